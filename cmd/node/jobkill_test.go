@@ -197,10 +197,17 @@ roles:
 	runs("began")
 	h.kill(h.nodes[:2]...)
 	h.until("no quorum", 20*time.Second, func(st api.Status) bool { return !st.Quorum })
+	h.until("a reader that knows of both deaths", 30*time.Second, func(api.Status) bool {
+		err := api.Do(t.Context(), "unix:"+reader.socket(), "POST /v1/pipelines/jobs/jobs", 2, nil)
+		if !strings.HasPrefix(fmt.Sprint(err), "there is no leader") {
+			t.Fatalf("another job: %v", err)
+		}
+		return strings.Contains(err.Error(), "1/3 voters")
+	})
 	fastest := time.Hour // others use the machine too
 	for range 10 {
 		began := time.Now()
-		err := api.Do(t.Context(), "unix:"+reader.socket(), "submit", api.Submit{Pipeline: "jobs", Doc: json.RawMessage("2")}, new(api.Job))
+		err := api.Do(t.Context(), "unix:"+reader.socket(), "POST /v1/pipelines/jobs/jobs", 2, nil)
 		if err == nil || !strings.Contains(err.Error(), "NO QUORUM (1/3 voters)") {
 			t.Fatalf("another job: %v", err)
 		}
