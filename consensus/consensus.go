@@ -12,9 +12,9 @@
 // It does not use gossip and does not choose the voters: the orchestrator calls AddVoters and RemoveVoter. Only a call from
 // a voter can start raft on another node.
 //
-// Goroutines: Run has two. One owns the vote: it starts and stops raft, and proposes the first entry of a leader. The other
-// watches a peer while raft does not replicate to this node. Raft's goroutines are joined by its Shutdown. Handlers run in
-// the goroutine of their caller and return when their ctx is done.
+// Goroutines: Run has three. One owns the vote: it starts and stops raft, and proposes the first entry of a leader. One
+// watches a peer while raft does not replicate to this node. One tells the other voters of committed jobs. Raft's
+// goroutines are joined by its Shutdown. Handlers run in the goroutine of their caller and return when their ctx is done.
 package consensus
 
 import (
@@ -106,6 +106,7 @@ type Consensus struct {
 	inits      chan chan<- error    // Run makes a cluster of one
 	recoveries chan recovery        // Run starts a new log
 	fatal      chan error           // length 1: why the node must stop
+	committed  chan struct{}        // a flag: spreadLoop has work
 	making     atomic.Uint64        // the number that Init announces while it makes a cluster, else 0
 
 	// Only voteLoop uses these. They describe the last State that was saved.
@@ -151,6 +152,7 @@ func New(c Config) (*Consensus, error) {
 		inits:      make(chan chan<- error),
 		recoveries: make(chan recovery),
 		fatal:      make(chan error, 1),
+		committed:  make(chan struct{}, 1),
 		state:      state,
 		history:    history{before: state.Index},
 		notified:   state.Index,
@@ -167,6 +169,7 @@ func New(c Config) (*Consensus, error) {
 func (c *Consensus) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { c.watchLoop(ctx); return nil })
+	group.Go(func() error { c.spreadLoop(ctx); return nil })
 	group.Go(func() error { return c.voteLoop(ctx) })
 	return group.Wait()
 }

@@ -2,13 +2,9 @@ package consensus
 
 import (
 	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
-
-	"github.com/hashicorp/raft"
 
 	"weir/topology"
 )
@@ -356,35 +352,4 @@ func (j *Job) note(n News, partial bool) {
 			j.State = JobFailed
 		}
 	}
-}
-
-// isJobs reports whether an encoded command is about jobs.
-func isJobs(b []byte) bool {
-	var c struct{ Kind commandKind }
-	_ = json.Unmarshal(b, &c) // it was applied
-	return c.Kind == kindSubmit || c.Kind == kindRetry || c.Kind == kindTell
-}
-
-// spread has the other voters learn at once what was committed. Raft tells them with the next entry, or after up to 100 ms, and somebody waits
-// for each job. The call is the one that raft makes then, so a voter may get it late, or twice.
-func (v *voter) spread(s *State) {
-	if v.unspread.Add(1) > 1 {
-		return // the loop below goes on
-	}
-	in := raft.AppendEntriesRequest{RPCHeader: v.trans.timeoutNow().RPCHeader, Term: s.Term, PrevLogTerm: s.Term}
-	go func() { // ended by the timeouts of calls
-		for n := int32(1); n > 0; {
-			told := v.unspread.Load()
-			in.LeaderCommitIndex = v.raft.CommitIndex()
-			in.PrevLogEntry = in.LeaderCommitIndex
-			var calls sync.WaitGroup
-			for _, server := range s.Servers {
-				if id := raft.ServerID(server); id != v.id {
-					calls.Go(func() { _ = v.trans.AppendEntries(id, "", &in, new(raft.AppendEntriesResponse)) }) // raft tells it later
-				}
-			}
-			calls.Wait()
-			n = v.unspread.Add(-told)
-		}
-	}()
 }

@@ -157,7 +157,7 @@ func (c *Consensus) proposeAt(ctx context.Context, s Server, b []byte) (outcome,
 
 // proposeHere puts b into the log if this node leads, else it returns ErrNotLeader.
 func (c *Consensus) proposeHere(b []byte) error {
-	v, s := c.vote(), c.State()
+	v := c.vote()
 	if v == nil || !c.IsLeader() {
 		return ErrNotLeader
 	}
@@ -168,7 +168,7 @@ func (c *Consensus) proposeHere(b []byte) error {
 			return Refusal(refused.Error())
 		}
 		if isJobs(b) {
-			v.spread(s)
+			c.spreadSoon()
 		}
 		return nil
 	case errors.Is(err, raft.ErrNotLeader):

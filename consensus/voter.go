@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -40,7 +39,6 @@ type voter struct {
 	listed       bool          // it was in the list of voters before
 	proposed     time.Time     // when it last proposed the first entry of a leader
 	proposedTerm uint64        // the term of that entry
-	unspread     atomic.Int32  // commits since the last calls of spread began, and those before
 }
 
 // newVoter starts raft. It goes on with the log of the store, or makes a cluster of one, or waits for a leader's entries.

@@ -1,0 +1,59 @@
+package consensus
+
+import (
+	"context"
+	"encoding/json"
+	"sync"
+
+	"github.com/hashicorp/raft"
+)
+
+// isJobs reports whether an encoded command is about jobs.
+func isJobs(b []byte) bool {
+	var c struct{ Kind commandKind }
+	_ = json.Unmarshal(b, &c) // it was applied
+	return c.Kind == kindSubmit || c.Kind == kindRetry || c.Kind == kindTell
+}
+
+// spreadSoon wakes spreadLoop.
+func (c *Consensus) spreadSoon() {
+	select {
+	case c.committed <- struct{}{}:
+	default:
+	}
+}
+
+// spreadLoop tells the other voters at once that a command about jobs is committed, until ctx is done. Raft tells them only with the
+// next entry, or after up to 100 ms, and somebody waits for each job.
+func (c *Consensus) spreadLoop(ctx context.Context) {
+	for {
+		select {
+		case <-c.committed:
+		case <-ctx.Done():
+			return
+		}
+		if v, s := c.vote(), c.State(); v != nil && s.Leader == c.id {
+			v.spread(s)
+		}
+	}
+}
+
+// spread sends the commit index of the leader of s. Raft makes the same call later, so a voter may get the call late, or twice.
+func (v *voter) spread(s *State) {
+	index := v.raft.CommitIndex()
+	if !v.elected() || v.raft.CurrentTerm() != s.Term { // the index may be that of a later leader's entry
+		return
+	}
+	in := raft.AppendEntriesRequest{
+		RPCHeader: v.trans.timeoutNow().RPCHeader, Term: s.Term, PrevLogTerm: s.Term, PrevLogEntry: index, LeaderCommitIndex: index,
+	}
+	var calls sync.WaitGroup
+	for _, server := range s.Servers {
+		if id := raft.ServerID(server); id != v.id {
+			calls.Go(func() { // ended by the timeout of the call, or the end of the transport
+				_ = v.trans.AppendEntries(id, "", &in, new(raft.AppendEntriesResponse)) // raft tells the voter later
+			})
+		}
+	}
+	calls.Wait()
+}
