@@ -48,6 +48,13 @@ func (r Refusal) Error() string { return string(r) }
 // a Refusal if the State refuses it, and ErrNoLeader if there is no leader within 3 s or before ctx is done. After ErrNoLeader the
 // command may still be in the log. Every command may be proposed twice. Propose may return up to an election after ctx is done.
 func (c *Consensus) Propose(ctx context.Context, cmd Command) error {
+	if c.hooks != nil && c.hooks.Propose != nil {
+		return c.hooks.Propose(ctx, cmd, c.proposeAnywhere)
+	}
+	return c.proposeAnywhere(ctx, cmd)
+}
+
+func (c *Consensus) proposeAnywhere(ctx context.Context, cmd Command) error {
 	b, err := json.Marshal(cmd)
 	if err != nil {
 		return fmt.Errorf("propose %s: %w", cmd.Kind, err)

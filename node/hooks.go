@@ -20,6 +20,7 @@ type Hooks struct {
 	State   func(StateSeen)   // the node takes this State as agreed
 	Layout  func(epoch uint64, links []topology.Link)
 	Letter  func(stream.Letter) // a dead letter of a role of this node is kept
+	Log     consensus.Wraps     // these may be nil
 }
 
 // StateSeen is a summary of a State.
@@ -71,7 +72,7 @@ func (h *Hooks) ofConsensus() *consensus.Hooks {
 	if h == nil {
 		return nil
 	}
-	return &consensus.Hooks{Elected: h.Elected, Reached: h.Reached, ForgetVotes: h.Bug == BugTwoLeaders}
+	return &consensus.Hooks{Elected: h.Elected, Reached: h.Reached, ForgetVotes: h.Bug == BugTwoLeaders, Wraps: h.Log}
 }
 
 // ofMux is told by the mux of rare branches.
