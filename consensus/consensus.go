@@ -119,6 +119,7 @@ type Consensus struct {
 	notified          uint64 // index of the last State that Moved told of
 	told              uint64 // the same of Changed
 	history           history
+	awaited           awaitedJobs
 	changed           chan struct{} // closed and replaced when state changes in more than jobs
 	moved             chan struct{} // the same for all changes that watchers get
 	voter             *voter
@@ -155,6 +156,7 @@ func New(c Config) (*Consensus, error) {
 		committed:  make(chan struct{}, 1),
 		state:      state,
 		history:    history{before: state.Index},
+		awaited:    make(awaitedJobs),
 		notified:   state.Index,
 		told:       state.Index,
 		saved:      state.Index,
@@ -447,6 +449,7 @@ func (c *Consensus) publish(next *State, e *entry, seen []Election) {
 	case e.checkpointsOnly:
 		return
 	default:
+		c.awaited.takeEnds(e)
 		c.history.add(e)
 	}
 	c.notified = s.Index

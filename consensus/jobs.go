@@ -13,9 +13,6 @@ import (
 // back here. So a job survives what the State survives.
 
 const (
-	// jobsBytesMax is how many bytes the open jobs of a cluster may have, and again the ended ones that are kept. A State with both must fit
-	// into a frame.
-	jobsBytesMax = 4 << 20
 	// JobBytesMax is how many bytes a document may have, and all results of a job together.
 	JobBytesMax = 64 << 10
 	// NewsMax is how many News one command may have.
@@ -49,6 +46,9 @@ type Job struct {
 	Steps      []JobStep   `json:"steps,omitempty"`
 	Callback   string      `json:"callback,omitempty"` // a URL that is told of the end; "" = none
 	Called     string      `json:"called,omitempty"`   // what came of that; "" = nothing so far
+
+	AllowPartial bool     `json:"allow_partial,omitempty"` // a job with a result is done, though a part of it failed
+	Skipped      []string `json:"skipped,omitempty"`       // the roles that got nothing because of Failure; set at the end
 }
 
 // JobStep is a role that a record of a job has passed.
@@ -69,6 +69,7 @@ type JobResult struct {
 // JobFailure is why a job has no result: a dead letter of its record.
 type JobFailure struct {
 	Role     string `json:"role"`
+	Node     string `json:"node,omitempty"`
 	Attempts int    `json:"attempts"`
 	Reason   string `json:"reason"`
 	Stderr   string `json:"stderr,omitempty"`
@@ -90,6 +91,11 @@ type Jobs struct {
 	Last  uint64 `json:"last"`  // the number that was given last
 	Open  []*Job `json:"open"`  // by number
 	Ended []*Job `json:"ended"` // the last ones, oldest first
+
+	EndedMS int64 `json:"ended_ms,omitempty"` // when the last job ended
+
+	openBytes, endedBytes int // of Open and Ended
+	droppedBytes          int // of the jobs before Ended in its array
 }
 
 // ErrBusy is the refusal of a job for which there is no room.
@@ -98,6 +104,16 @@ const ErrBusy = Refusal("the pipeline's buffer is busy, try again later")
 // Submit accepts documents as jobs. A job whose ID is known is not accepted again, unless its document is another.
 func Submit(pipeline string, jobs ...Job) Command {
 	return Command{Version: commandVersion, Kind: kindSubmit, Name: pipeline, Jobs: jobs}
+}
+
+// Probe changes nothing. It is refused with ErrBusy if the log has none of the jobs. So a node can refuse jobs that it may not know of
+// yet, and their documents stay out of the log.
+func Probe(pipeline string, ids ...string) Command {
+	c := Submit(pipeline)
+	for _, id := range ids {
+		c.Jobs = append(c.Jobs, Job{ID: id})
+	}
+	return c
 }
 
 // Tell notes what happened to jobs.
@@ -156,117 +172,109 @@ func (j *Jobs) openIndex(number uint64) (int, bool) {
 	return slices.BinarySearchFunc(j.Open, number, func(job *Job, n uint64) int { return cmp.Compare(job.Number, n) })
 }
 
-func (j *Job) bytes() int {
-	n := len(j.ID) + len(j.Doc) + len(j.Callback) + len(j.Called) + 256
-	for _, r := range j.Results {
-		n += len(r.Body)
-	}
-	if j.Failure != nil {
-		n += len(j.Failure.Reason) + len(j.Failure.Stderr)
-	}
-	for _, s := range j.Steps {
-		n += len(s.Role) + len(s.Node) + 64
-	}
-	return n
-}
-
-// editJobs returns the jobs of a pipeline to change. It copies what leads there, so that the previous State does not change.
-func (s *State) editJobs(name string) (*Jobs, topology.Role, error) {
-	p := s.editPipeline(name)
-	if p == nil {
-		return nil, topology.Role{}, fmt.Errorf("the cluster has no pipeline %s", name)
-	}
-	i := slices.IndexFunc(p.Roles, func(r topology.Role) bool { return r.Jobs != nil })
-	switch {
-	case i < 0:
-		return nil, topology.Role{}, fmt.Errorf("pipeline %s takes no jobs: it has no tap: jobs", name)
-	case p.Failed != nil:
-		return nil, topology.Role{}, fmt.Errorf("pipeline %s has failed: %s", name, p.Failed.Reason)
-	case p.Removed:
-		return nil, topology.Role{}, fmt.Errorf("pipeline %s is being removed", name)
-	}
-	jobs := &Jobs{}
-	if p.Jobs != nil {
-		*jobs = Jobs{Last: p.Jobs.Last, Open: slices.Clone(p.Jobs.Open), Ended: slices.Clone(p.Jobs.Ended)}
-	}
-	p.Jobs = jobs
-	return jobs, p.Roles[i], nil
-}
-
-// submit carries out Submit. It accepts all jobs or none.
-func (s *State) submit(name string, submitted []Job) error {
-	jobs, role, err := s.editJobs(name)
-	if err != nil {
-		return err
-	}
-	for _, err := range jobs.submit(submitted, role.Jobs, s.openBytes()) {
-		if err != nil {
-			return err
+// limitsOf returns the limits of a pipeline's jobs; nil: it takes none.
+func limitsOf(p topology.Pipeline) *topology.Jobs {
+	for _, r := range p.Roles {
+		if r.Jobs != nil {
+			return r.Jobs
 		}
 	}
 	return nil
 }
 
+// editJobs returns a pipeline whose jobs may be changed. It copies what leads there, so that the previous State does not change.
+func (s *State) editJobs(name string) (*Pipeline, error) {
+	p := s.editPipeline(name)
+	if p == nil {
+		return nil, fmt.Errorf("the cluster has no pipeline %s", name)
+	}
+	jobs := *cmp.Or(p.Jobs, &Jobs{})
+	jobs.Open, jobs.Ended, jobs.droppedBytes = slices.Clone(jobs.Open), slices.Clone(jobs.Ended), 0
+	p.Jobs = &jobs
+	return p, nil
+}
+
+// editAccepting is editJobs for a pipeline that accepts jobs. The limit of bytes is lowered to what other pipelines leave.
+func (s *State) editAccepting(name string) (jobs *Jobs, limits topology.Jobs, err error) {
+	p, err := s.editJobs(name)
+	switch {
+	case err != nil:
+		return nil, limits, err
+	case p.Failed != nil:
+		return nil, limits, fmt.Errorf("pipeline %s has failed: %s", name, p.Failed.Reason)
+	case p.Removed:
+		return nil, limits, fmt.Errorf("pipeline %s is being removed", name)
+	case limitsOf(p.Pipeline) == nil:
+		return nil, limits, fmt.Errorf("pipeline %s takes no jobs: it has no tap: jobs", name)
+	}
+	open, _ := s.jobsBytes()
+	limits = *limitsOf(p.Pipeline)
+	limits.Bytes = min(cmp.Or(limits.Bytes, acceptBytesMax), acceptBytesMax-(open-p.Jobs.openBytes))
+	return p.Jobs, limits, nil
+}
+
+// submit carries out Submit and Probe. It accepts all jobs or none.
+func (s *State) submit(name string, submitted []Job) error {
+	jobs, limits, err := s.editAccepting(name)
+	if err != nil {
+		return err
+	}
+	if len(submitted) == 0 || submitted[0].Doc != nil {
+		return cmp.Or(jobs.submit(submitted, limits)...)
+	}
+	for _, known := range jobs.FindAll(submitted) {
+		if known != nil {
+			return nil
+		}
+	}
+	return ErrBusy
+}
+
 // Accepts returns, for each of the jobs, why a pipeline would refuse it. nil: it would accept the job, or has it already.
 func (s *State) Accepts(pipeline string, submitted []Job) ([]error, error) {
 	next := *s
-	jobs, role, err := next.editJobs(pipeline)
+	jobs, limits, err := next.editAccepting(pipeline)
 	if err != nil {
 		return nil, err
 	}
-	return jobs.submit(submitted, role.Jobs, s.openBytes()), nil
+	return jobs.submit(submitted, limits), nil
 }
 
-// openBytes is how many bytes the open jobs of the cluster have.
-func (s *State) openBytes() (n int) {
-	for _, p := range s.Pipelines {
-		if p.Jobs != nil {
-			for _, job := range p.Jobs.Open {
-				n += job.bytes()
-			}
-		}
-	}
-	return n
-}
-
-// submit accepts jobs, and returns an error for each. bytes is how many the open jobs of the cluster have.
-func (j *Jobs) submit(submitted []Job, limits *topology.Jobs, bytes int) []error {
+// submit accepts jobs, and returns an error for each.
+func (j *Jobs) submit(submitted []Job, limits topology.Jobs) []error {
 	known := j.FindAll(submitted)
 	errs := make([]error, len(submitted))
 	for i, job := range submitted {
-		switch old, n := known[job.ID], job.bytes(); {
-		case old != nil && string(old.Doc) != string(job.Doc):
+		if old := known[job.ID]; old == nil {
+			known[job.ID], errs[i] = j.accept(&job, limits)
+		} else if string(old.Doc) != string(job.Doc) {
 			errs[i] = fmt.Errorf("job %s was submitted before with another document", job.ID)
-		case old != nil:
-		case len(j.Open) >= limits.Max || bytes+n > jobsBytesMax:
-			errs[i] = ErrBusy
-		default:
-			if job.TimeoutMS == 0 {
-				job.TimeoutMS = limits.Timeout.Milliseconds()
-			}
-			bytes += n
-			known[job.ID] = j.accept(&job)
 		}
 	}
 	return errs
 }
 
-// accept makes a job the next one.
-func (j *Jobs) accept(job *Job) *Job {
-	j.Last++
+// accept makes a job the next one, or returns ErrBusy.
+func (j *Jobs) accept(job *Job, limits topology.Jobs) (*Job, error) {
 	next := &Job{
-		ID: job.ID, Number: j.Last, Attempt: job.Attempt + 1, Doc: job.Doc, TimeoutMS: job.TimeoutMS, AcceptedMS: job.AcceptedMS,
-		State: JobAccepted, Callback: job.Callback,
+		ID: job.ID, Number: j.Last + 1, Attempt: job.Attempt + 1, Doc: job.Doc, AcceptedMS: job.AcceptedMS, State: JobAccepted,
+		TimeoutMS: cmp.Or(job.TimeoutMS, limits.Timeout.Milliseconds()), AllowPartial: job.AllowPartial || limits.Partial,
+		Callback: job.Callback,
 	}
-	j.Open = append(j.Open, next)
-	return next
+	bytes := j.openBytes + next.bytes()
+	if len(j.Open) >= limits.Max || bytes > limits.Bytes {
+		return nil, ErrBusy
+	}
+	j.Last, j.Open, j.openBytes = next.Number, append(j.Open, next), bytes
+	return next, nil
 }
 
+// retry carries out Retry.
 func (s *State) retry(name string, which []Job) error {
 	if len(which) != 1 {
 		return errors.New("retry a job: none is named")
 	}
-	jobs, _, err := s.editJobs(name)
+	jobs, limits, err := s.editAccepting(name)
 	if err != nil {
 		return err
 	}
@@ -280,76 +288,7 @@ func (s *State) retry(name string, which []Job) error {
 	again := *jobs.Ended[i]
 	again.AcceptedMS = which[0].AcceptedMS
 	jobs.Ended = slices.Delete(jobs.Ended, i, i+1)
-	jobs.accept(&again)
-	return nil
-}
-
-// tell carries out Tell.
-func (s *State) tell(name string, news []News) error {
-	jobs, role, err := s.editJobs(name)
-	if err != nil {
-		return err
-	}
-	for _, n := range news {
-		if n.Called != "" {
-			jobs.called(n)
-		}
-		i, open := jobs.openIndex(n.Number)
-		if !open {
-			continue
-		}
-		job := *jobs.Open[i] // the previous State keeps the old one
-		job.note(n, role.Jobs.Partial)
-		jobs.Open[i] = &job
-		if job.State != JobAccepted {
-			jobs.Open = slices.Delete(jobs.Open, i, i+1)
-			jobs.Ended = append(jobs.Ended, &job)
-		}
-	}
-	bytes := 0
-	for i, job := range slices.Backward(jobs.Ended) {
-		if bytes += job.bytes(); len(jobs.Ended)-i > role.Jobs.History || bytes > jobsBytesMax {
-			jobs.Ended = jobs.Ended[i+1:]
-			break
-		}
-	}
-	return nil
-}
-
-// called notes what came of the callback of a job that has ended.
-func (j *Jobs) called(n News) {
-	if i := slices.IndexFunc(j.Ended, func(job *Job) bool { return job.Number == n.Number }); i >= 0 {
-		job := *j.Ended[i]
-		job.Called = n.Called
-		j.Ended[i] = &job
-	}
-}
-
-// note changes a job. With partial, one that has a result is done though a part of it failed.
-func (j *Job) note(n News, partial bool) {
-	if r := n.Result; r != nil && !slices.ContainsFunc(j.Results, func(old JobResult) bool { return old.ID == r.ID }) {
-		bytes := len(r.Body)
-		for _, old := range j.Results {
-			bytes += len(old.Body)
-		}
-		if bytes > JobBytesMax {
-			n.Failure = &JobFailure{Reason: fmt.Sprintf("its results have more than %d bytes together", JobBytesMax)}
-		} else {
-			j.Results = append(slices.Clip(j.Results), *r)
-		}
-	}
-	if n.Failure != nil && j.Failure == nil {
-		j.Failure = n.Failure
-	}
-	for _, step := range n.Steps {
-		if !slices.ContainsFunc(j.Steps, func(old JobStep) bool { return old.Role == step.Role }) {
-			j.Steps = append(slices.Clip(j.Steps), step)
-		}
-	}
-	if n.Ended != "" {
-		j.State, j.EndedMS = n.Ended, n.AtMS
-		if n.Ended == JobDone && j.Failure != nil && !(partial && len(j.Results) > 0) {
-			j.State = JobFailed
-		}
-	}
+	jobs.endedBytes -= again.bytes()
+	_, err = jobs.accept(&again, limits)
+	return err
 }

@@ -126,8 +126,8 @@ func (s *State) makeRoom(p *topology.Pipeline) error {
 
 // used returns when the last job ended, in Unix milliseconds. While there are open jobs, or none was submitted yet, that is never.
 func (j *Jobs) used() int64 {
-	if j == nil || len(j.Open) > 0 || len(j.Ended) == 0 {
+	if j == nil || len(j.Open) > 0 || j.Last == 0 {
 		return math.MaxInt64
 	}
-	return j.Ended[len(j.Ended)-1].EndedMS
+	return j.EndedMS
 }

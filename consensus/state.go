@@ -214,6 +214,8 @@ type entry struct {
 
 	checkpointsOnly bool // set by apply: nobody is notified, and watchers do not get the entry
 	jobsOnly        bool // set by apply: only those are notified who ask for Moved
+
+	ended jobEnds // set by apply, taken by publish
 }
 
 // errCannotApply stops the node, because its State would differ from that of the others.
@@ -274,7 +276,7 @@ func (s *State) apply(e *entry) (next *State, refused, err error) {
 	case kindRetry:
 		refused = n.retry(c.Name, c.Jobs)
 	case kindTell:
-		refused = n.tell(c.Name, c.News)
+		e.ended, refused = n.tell(c.Name, c.News)
 	case kindRegister:
 		refused = n.register(c.Processor)
 	default:

@@ -10,6 +10,9 @@ import (
 	"weir/stream/wire"
 )
 
+// HeaderPartial marks a record whose merges go on without a branch that made a dead letter, as with Gather.Any.
+const HeaderPartial = "weir-job-partial"
+
 // merge puts a part to the others of its fork, and hands all on when they are there.
 func (g *gatherer) merge(p *part) {
 	before, fork, steps, ok := trail(p.rec.Trail).cut()
@@ -100,6 +103,7 @@ func (g *gatherer) complete(x *group, missing []string) {
 	case !above && x.refusal != nil:
 		x.real = nil // refuse let go of their bodies
 	case !above && len(x.real) > 0 && (len(missing) == 0 || g.Any):
+	case !above && len(x.real) > 0 && void == voidLetter && x.real[0].rec.Header[HeaderPartial] != "":
 	case above || void == voidLetter || len(missing) == 0 || g.Any:
 		for _, p := range x.real {
 			p.release()

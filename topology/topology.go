@@ -114,6 +114,7 @@ type Jobs struct {
 	Max     int `json:"max"`     // that are accepted and have not ended
 	History int `json:"history"` // that have ended and are kept
 
+	Bytes   int           `json:"bytes,omitempty"`   // of those that have not ended; 0 = as many as the cluster holds
 	Timeout time.Duration `json:"timeout,omitempty"` // of each, where its submitter says none; 0 = for ever
 	Partial bool          `json:"partial,omitempty"` // a job that has a result is done, though a part of it failed
 }

@@ -47,7 +47,28 @@ func Stamp(role, node string) func(*stream.Record, map[string]string, time.Time)
 			return header
 		}
 		stamped[headerStep+role] = fmt.Sprint(node, " ", began.UnixMilli(), " ", time.Since(began).Milliseconds())
+		dropSteps(stamped)
 		return stamped
+	}
+}
+
+// headersMax and headerBytesMax are the limits of stream.Out.
+const headersMax, headerBytesMax = 32, 4 << 10
+
+// dropSteps drops the oldest steps until the headers fit into a record. Otherwise the record would lose all headers of its job.
+func dropSteps(header map[string]string) {
+	fits := func() bool {
+		bytes := 0
+		for name, value := range header {
+			bytes += len(name) + len(value)
+		}
+		return len(header) <= headersMax && bytes <= headerBytesMax
+	}
+	if fits() {
+		return
+	}
+	for steps := stepsOf(&stream.Record{Out: stream.Out{Header: header}}); len(steps) > 0 && !fits(); steps = steps[1:] {
+		delete(header, headerStep+steps[0].Role)
 	}
 }
 
@@ -80,7 +101,7 @@ type Tap struct {
 }
 
 // In returns the tap as it reads the jobs of a pipeline. The zero value only says that a role is such a tap.
-func (*Tap) In(log Log, pipeline string) *Tap { return &Tap{log, pipeline} }
+func (*Tap) In(log Log, pipeline string) stream.Tap { return &Tap{log, pipeline} }
 
 // Shared says that all nodes of the role see the same jobs.
 func (t *Tap) Shared() bool { return true }
@@ -143,6 +164,9 @@ func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 				return stream.Out{}, r.position[:], stream.ErrGone
 			}
 			header := map[string]string{HeaderJob: job.ID, headerNumber: strconv.FormatUint(job.Number, 10)}
+			if job.AllowPartial {
+				header[stream.HeaderPartial] = "true"
+			}
 			return stream.Out{Body: job.Doc, Header: header}, r.position[:], nil
 		}
 		fed := stream.Starved(ctx)
@@ -224,13 +248,18 @@ const lookEvery = 100 * time.Millisecond
 // tellAgain is the pause after a proposal that no leader took.
 const tellAgain = 100 * time.Millisecond
 
-// tell brings news to the log. It tries until ctx is done. What the log refuses is about a pipeline that is gone.
+// tell brings news to the log. It tries until ctx is done. It drops the news of a pipeline that is gone.
 func tell(ctx context.Context, log Log, pipeline string, news []consensus.News) error {
+	var full time.Time // since when the log has no room for the next results
 	for len(news) > 0 {
 		some := news[:fit(news)]
 		err := log.Propose(ctx, consensus.Tell(pipeline, some...))
-		refusal := consensus.Refusal("")
-		if err == nil || errors.As(err, &refusal) {
+		if errors.Is(err, consensus.ErrBusy) {
+			if full = cmp.Or(full, time.Now()); !awaitRoom(ctx, log, full.Add(roomWait)) && ctx.Err() == nil {
+				failAll(some)
+			}
+		} else if _, refused := errors.AsType[consensus.Refusal](err); err == nil || refused {
+			full = time.Time{}
 			news = news[len(some):]
 			continue
 		}
@@ -243,18 +272,40 @@ func tell(ctx context.Context, log Log, pipeline string, news []consensus.News) 
 	return nil
 }
 
-// newsBytes is how many bytes of results a command has, if it has more than one. With another result, in base64, it fits into an entry.
-const newsBytes = 512 << 10
+// roomWait is how long results wait for room in the log. Jobs that end make room, but all of them may wait for this very sink.
+const roomWait = 30 * time.Second
 
-// stepBytes is how many of them a step has, about.
-const stepBytes = 200
+// awaitRoom reports whether the log has room for results before a deadline.
+func awaitRoom(ctx context.Context, log Log, deadline time.Time) bool {
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	for ctx.Err() == nil {
+		moved := log.Moved()
+		if log.State().HasRoomForResults() {
+			return true
+		}
+		select {
+		case <-moved:
+		case <-ctx.Done():
+		}
+	}
+	return false
+}
+
+// failAll replaces results by failures, which the log always takes.
+func failAll(results []consensus.News) {
+	for i, n := range results {
+		results[i] = consensus.News{Number: n.Number, Failure: &consensus.JobFailure{Reason: consensus.NoRoom}}
+	}
+}
+
+// newsBytes is how many bytes of results a command has, if it has more than one. With another result it fits into an entry.
+const newsBytes = 512 << 10
 
 // fit returns how many of the first news go into one command.
 func fit(news []consensus.News) (n int) {
 	for bytes := 0; n < min(len(news), consensus.NewsMax) && bytes < newsBytes; n++ {
-		if r := news[n].Result; r != nil {
-			bytes += len(r.Body) + stepBytes*len(news[n].Steps)
-		}
+		bytes += news[n].Bytes()
 	}
 	return n
 }
@@ -303,6 +354,17 @@ func NumberOf(r *stream.Record) uint64 {
 	return n
 }
 
+// numberByID returns the number of a record's job by the ID of its root; 0: it is of none. The tap makes one root for each number. A merge
+// that got nothing from any branch has no headers, but this ID.
+func numberByID(p consensus.Pipeline, id stream.ID) uint64 {
+	for _, r := range p.Whole().Roles {
+		if r.Jobs != nil && id.Source == stream.SourceID(p.Name, r.Name, partition) {
+			return id.Seq + 1
+		}
+	}
+	return 0
+}
+
 // over reports whether a job has ended. A node may not know the newest jobs yet.
 func over(jobs *consensus.Jobs, number uint64) bool {
 	return number > 0 && jobs != nil && number <= jobs.Last && jobs.OpenAt(number) == nil
@@ -310,17 +372,18 @@ func over(jobs *consensus.Jobs, number uint64) bool {
 
 // Failed returns a function that keeps dead letters as next does, and notes the failure of their jobs. Without next, the failure is
 // all that is kept. Nothing is kept of a job that has ended.
-func Failed(log Log, next func(context.Context, stream.Letter) error) func(context.Context, stream.Letter) error {
+func Failed(log Log, node string, next func(context.Context, stream.Letter) error) func(context.Context, stream.Letter) error {
 	return func(ctx context.Context, l stream.Letter) error {
-		number := NumberOf(&l.Record)
+		p, _ := log.State().Pipeline(l.Pipeline)
+		number := cmp.Or(NumberOf(&l.Record), numberByID(p, l.Record.ID))
 		if number == 0 && next == nil {
 			return fmt.Errorf("%s, and nobody keeps dead letters", l.Reason)
 		}
-		if p, _ := log.State().Pipeline(l.Pipeline); over(p.Jobs, number) {
+		if over(p.Jobs, number) {
 			return nil
 		}
 		if number > 0 {
-			f := consensus.JobFailure{Role: l.Role, Attempts: l.Record.Attempt, Reason: cut(l.Reason), Stderr: cut(l.Stderr)}
+			f := consensus.JobFailure{Role: l.Role, Node: node, Attempts: l.Record.Attempt, Reason: cut(l.Reason), Stderr: cut(l.Stderr)}
 			if err := tell(ctx, log, l.Pipeline, []consensus.News{{Number: number, Failure: &f, Steps: stepsOf(&l.Record)}}); err != nil {
 				return err
 			}

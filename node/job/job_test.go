@@ -44,7 +44,7 @@ func TestFit(t *testing.T) {
 	for i := range large {
 		large[i].Result = &consensus.JobResult{Body: make([]byte, consensus.JobBytesMax)}
 	}
-	if n := fit(large); n != 8 {
+	if n := fit(large); n != 6 {
 		t.Errorf("%d large results go into one command", n)
 	}
 	if n := fit(small); n != consensus.NewsMax {

@@ -11,9 +11,14 @@ import (
 	"weir/topology"
 )
 
+// jobTap is a job.Tap, or a tap that wraps one.
+type jobTap interface {
+	In(log job.Log, pipeline string) stream.Tap
+}
+
 // withJobs gives a tap: jobs and a sink: result the log, and has the dead letters of jobs noted there.
 func (c *common) withJobs(p consensus.Pipeline, cfg Role) Role {
-	if t, ok := cfg.Tap.(*job.Tap); ok {
+	if t, ok := cfg.Tap.(jobTap); ok {
 		cfg.Tap = t.In(c.Consensus, p.Name)
 	}
 	if s, ok := cfg.Sink.(*job.Sink); ok {
@@ -45,7 +50,7 @@ func takesJobs(p consensus.Pipeline) bool {
 // deadOf returns what keeps the dead letters of a pipeline.
 func (c *common) deadOf(p consensus.Pipeline) func(context.Context, stream.Letter) error {
 	if takesJobs(p) {
-		return job.Failed(c.Consensus, c.Dead)
+		return job.Failed(c.Consensus, string(c.Self.ID), c.Dead)
 	}
 	return c.Dead
 }

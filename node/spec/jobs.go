@@ -11,6 +11,8 @@ const (
 	jobsMax = 10_000
 	// jobsHistory is how many ended ones are kept by default, and the most.
 	jobsHistory = 10_000
+	// jobsBytesMin and jobsBytesMax limit bytes. The least holds the largest job. The most is what the log holds for all pipelines.
+	jobsBytesMin, jobsBytesMax = 128 << 10, 4 << 20
 )
 
 // jobs reads the limits of a tap: jobs.
@@ -21,6 +23,12 @@ func (d *decoder) jobs(n ast.Node) (*JobsTap, error) {
 		"history": func(_, v ast.Node) (err error) { j.History, err = d.number(v, "history", 1, jobsHistory); return err },
 		"timeout": func(_, v ast.Node) (err error) { j.Timeout, err = d.duration(v, "timeout", takeoverMax); return err },
 		"partial": func(_, v ast.Node) error { j.Partial = true; return d.yes(v, "partial") },
+		"bytes": func(_, v ast.Node) (err error) {
+			if j.Bytes, err = d.size(v, "bytes", jobsBytesMax); err == nil && j.Bytes < jobsBytesMin {
+				err = d.fail(v, "bytes must be at least %dKiB, so that the largest job fits", jobsBytesMin>>10)
+			}
+			return err
+		},
 	})
 	return &j, err
 }
@@ -30,5 +38,6 @@ func (r Role) jobs() *topology.Jobs {
 	if r.Tap == nil || r.Tap.Jobs == nil {
 		return nil
 	}
-	return &topology.Jobs{Max: r.Tap.Jobs.Max, History: r.Tap.Jobs.History, Timeout: r.Tap.Jobs.Timeout, Partial: r.Tap.Jobs.Partial}
+	j := r.Tap.Jobs
+	return &topology.Jobs{Max: j.Max, Bytes: j.Bytes, History: j.History, Timeout: j.Timeout, Partial: j.Partial}
 }

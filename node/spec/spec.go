@@ -92,6 +92,7 @@ type JobsTap struct {
 	Max     int           // that have not ended
 	History int           // that have ended and are kept
 	Timeout time.Duration `json:",omitempty"` // of each; 0 = none
+	Bytes   int           `json:",omitempty"` // of the open jobs; 0 = as many as the cluster holds
 	Partial bool          `json:",omitempty"` // a result is enough, though a part of the job failed
 }
 
