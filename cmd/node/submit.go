@@ -2,12 +2,16 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -26,9 +30,10 @@ const (
 // submitConfig is what `submit` was asked to do.
 type submitConfig struct {
 	api.Submit
-	addr string
-	file string
-	wait bool
+	addr   string
+	file   string
+	wait   bool
+	asJSON bool
 }
 
 func newSubmit() *cobra.Command {
@@ -53,6 +58,8 @@ the lines.`,
 	flags.StringVar(&cfg.ID, "id", "", "call the job `NAME`; what is submitted twice with one name is one job")
 	flags.DurationVar(&cfg.Timeout, "timeout", 0, "end the job after this `TIME` (default that of the pipeline)")
 	flags.StringVar(&cfg.Callback, "callback", "", "have the job posted to this `URL` when it has ended")
+	flags.BoolVar(&cfg.AllowPartial, "allow-partial", false, "let merges go on without a branch that failed, and take what is left as the result")
+	flags.BoolVar(&cfg.asJSON, "json", false, "print each job as a line of JSON, not its id or result")
 	cmd.Args = func(_ *cobra.Command, args []string) error {
 		switch {
 		case cfg.file == "" && len(args) != 2:
@@ -76,10 +83,9 @@ the lines.`,
 			return err
 		}
 		if !cfg.wait {
-			_, err := fmt.Fprintln(cmd.OutOrStdout(), job.ID)
-			return err
+			return writeOutcome(cmd.OutOrStdout(), job, job.ID, cfg.asJSON)
 		}
-		return writeEnd(cmd, node, job)
+		return writeEnd(cmd, node, job, cfg.asJSON)
 	})
 	return cmd
 }
@@ -91,26 +97,64 @@ func (cfg submitConfig) submit(ctx context.Context, by func(ctx context.Context,
 	}
 	cfg.ID = cmp.Or(cfg.ID, api.NewJobID()) // so that it is one job, though it may be submitted again
 	route := api.Path("POST /v1/pipelines/%s/jobs?id=%s&timeout=%s&callback=%s", cfg.Pipeline, cfg.ID, cfg.Timeout.String(), cfg.Callback)
+	if cfg.AllowPartial {
+		route += "&allow_partial=true"
+	}
+	switch { // after any wait the node keeps the result for the next call, though the history may drop it
+	case cfg.wait && cfg.file != "":
+		route += "&wait=1s" // most jobs then need no second call
+	case cfg.wait:
+		route += "&wait=1ms" // the caller learns at once that the job is accepted
+	}
 	err = by(ctx, route, cfg.Doc, &job)
 	return job, err
 }
 
 // writeEnd waits until a job has ended, and prints its result. The error says why the job has none.
-func writeEnd(cmd *cobra.Command, node *jobNode, job api.Job) error {
+func writeEnd(cmd *cobra.Command, node *jobNode, job api.Job, asJSON bool) error {
 	con := newConsole(cmd.ErrOrStderr())
 	con.show(fmt.Sprintf("waiting for job %s, which goes on after Ctrl-C", job.ID))
 	job, err := node.await(cmd.Context(), job)
 	con.show("")
-	if err = cmp.Or(err, failureOf(job)); err != nil {
+	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s\n", job.Result)
+	if job.Partial {
+		con.line("weir: " + partialOf(job))
+	}
+	return cmp.Or(writeOutcome(cmd.OutOrStdout(), job, string(job.Result), asJSON), failureOf(job))
+}
+
+// writeOutcome prints a job as a line of JSON, or else a line of text; "": none.
+func writeOutcome(out io.Writer, job api.Job, text string, asJSON bool) (err error) {
+	if asJSON {
+		return writeJSON(out, job, false)
+	}
+	if text != "" {
+		_, err = fmt.Fprintln(out, text)
+	}
 	return err
 }
 
-// failureOf returns why an ended job has no result, with the end of stderr.
+// partialOf says why the result of a job is partial.
+func partialOf(job api.Job) string {
+	return fmt.Sprintf("the result of job %s is partial: %s", job.ID, reasonOf(job))
+}
+
+// reasonOf returns the role and the reason of a job's failure; "": it has none.
+func reasonOf(job api.Job) string {
+	if job.Failure == nil {
+		return ""
+	}
+	return strings.Trim(job.Failure.Role+": "+job.Failure.Reason, ": ")
+}
+
+// failureOf returns why an ended job has no result, with the skipped roles and the end of stderr.
 func failureOf(job api.Job) error {
 	err := job.Err()
+	if err != nil && len(job.Skipped) > 0 {
+		err = fmt.Errorf("%w\nskipped: %s", err, strings.Join(job.Skipped, ", "))
+	}
 	if err != nil && job.Failure != nil && job.Failure.Stderr != "" {
 		err = fmt.Errorf("%w\n%s", err, indented(job.Failure.Stderr))
 	}
@@ -149,22 +193,12 @@ func (cfg submitConfig) submitLines(cmd *cobra.Command) error {
 			con.show(fmt.Sprintf("%s: %s so far", cfg.Pipeline, plural(uint64(lines), "job")))
 			shown = now
 		}
-		line := <-next
-		lines++
-		refused, _ := errors.AsType[*api.Error](line.err)
-		switch {
-		case line.err == nil && cfg.wait:
-			_, err = fmt.Fprintf(out, "%s\n", line.job.Result)
-		case line.err == nil:
-			_, err = fmt.Fprintln(out, line.job.ID)
-		case line.job.EndedMS > 0 || refused != nil && refused.Exit == exitData: // the others may do well
-			failed++
-			con.line(fmt.Sprintf("weir: line %d: %v", line.number, line.err))
-		default:
-			err = fmt.Errorf("line %d: %w", line.number, line.err)
-		}
+		ok, err := cfg.writeLine(out, con, <-next)
 		if err != nil {
 			return err
+		}
+		if lines++; !ok {
+			failed++
 		}
 	}
 	if err := <-read; err != nil {
@@ -176,6 +210,26 @@ func (cfg submitConfig) submitLines(cmd *cobra.Command) error {
 	return nil
 }
 
+// writeLine prints the outcome of a line, and reports whether the line did well. An error says that later lines cannot do well either.
+func (cfg submitConfig) writeLine(out io.Writer, con *console, line jobLine) (ok bool, err error) {
+	say := func(what any) { con.line(fmt.Sprintf("weir: line %d: %v", line.number, what)) }
+	refused, _ := errors.AsType[*api.Error](line.err)
+	switch job := line.job; {
+	case refused != nil && (refused.Exit == exitData || refused.Status == http.StatusNotFound && job.ID != ""):
+		say(line.err)
+		return false, nil
+	case line.err != nil:
+		return false, fmt.Errorf("line %d: %w", line.number, line.err)
+	case !cfg.wait:
+		return true, writeOutcome(out, job, job.ID, cfg.asJSON)
+	case job.Partial:
+		say(partialOf(job))
+	case job.Err() != nil:
+		say(job.Err())
+	}
+	return line.job.Err() == nil, writeOutcome(out, line.job, string(line.job.Result), cfg.asJSON)
+}
+
 // startLines begins a job for each line of r, and sends on order where its outcome will be.
 func (cfg submitConfig) startLines(ctx context.Context, r *os.File, order chan<- chan jobLine) error {
 	node := &jobNode{addr: cfg.addr}
@@ -184,7 +238,7 @@ func (cfg submitConfig) startLines(ctx context.Context, r *os.File, order chan<-
 	number := 0
 	for lines.Scan() {
 		number++
-		if len(lines.Bytes()) == 0 {
+		if len(bytes.TrimSpace(lines.Bytes())) == 0 {
 			continue
 		}
 		line, done := jobLine{number: number}, make(chan jobLine, 1) // length 1: nobody may look any more
@@ -198,9 +252,7 @@ func (cfg submitConfig) startLines(ctx context.Context, r *os.File, order chan<-
 		go func() { // ended by ctx or the end of the job
 			line.job, line.err = one.submit(ctx, node.persist)
 			if line.err == nil && cfg.wait {
-				if line.job, line.err = node.await(ctx, line.job); line.err == nil {
-					line.err = line.job.Err()
-				}
+				line.job, line.err = node.await(ctx, line.job)
 			}
 			done <- line
 		}()

@@ -49,6 +49,9 @@ func (f *fleet) onJob(end jobEnd) {
 	}
 	if end.err == nil {
 		f.con.show("")
+		if end.job.Partial {
+			f.con.line("weir: " + partialOf(end.job))
+		}
 		_, end.err = fmt.Fprintf(f.stdout, "%s\n", end.job.Result)
 	}
 	f.stop(end.err)

@@ -20,56 +20,90 @@ import (
 const (
 	// jobWaitMax is how long a call may wait for the end of a job. Who wants to wait longer calls again.
 	jobWaitMax = 10 * time.Minute
+	// jobWaitGap is how long a node keeps the end of a job for a caller whose wait has run out, and who may call again.
+	jobWaitGap = 5 * time.Second
 	// jobsMax is the most jobs that a list has.
 	jobsMax = 1000
 )
 
 // changeJob proposes a command about a job. It returns the job as this node then has it.
-func (a *Admin) changeJob(
-	ctx context.Context, c consensus.Command, pipeline string, job *consensus.Job, shown func(*consensus.Job) bool,
-) (api.Job, error) {
+func (a *Admin) changeJob(ctx context.Context, c consensus.Command, id string, shown func(*consensus.Job) bool) (api.Job, error) {
+	defer a.cfg.Consensus.Await(c.Name, id)()
+	var job *consensus.Job
 	err := a.propose(ctx, c, func(s *consensus.State) bool {
-		now := findJob(s, pipeline, job.ID)
-		if now != nil {
-			job = now
-		}
-		return shown(now)
+		job = a.awaitedJob(s, c.Name, id)
+		return job != nil && shown(job)
 	})
-	if err != nil {
+	switch {
+	case err != nil:
 		return api.Job{}, err
+	case job == nil || !shown(job):
+		return api.Job{}, api.Errorf(http.StatusServiceUnavailable, 75,
+			"the leader has the request, but this node does not know the outcome yet: see weir jobs show %s", id)
 	}
-	return jobOf(pipeline, job, true), nil
+	return jobOf(c.Name, job, true), nil
 }
 
 // Wait returns a job, named "ID" or "PIPELINE/ID", when it has ended. When ctx is done first, it returns the job as it is, and the cause.
 func (a *Admin) Wait(ctx context.Context, name string) (api.Job, error) {
-	var pipeline string
-	var job *consensus.Job
-	var err error
-	for began := time.Now(); ; {
+	pipeline, job, err := a.knownJob(ctx, name)
+	if err != nil {
+		return api.Job{}, err
+	}
+	defer a.cfg.Consensus.Await(pipeline, job.ID)()
+	for job.State == consensus.JobAccepted {
 		changed := a.cfg.Consensus.Moved()
 		s := a.cfg.Consensus.State()
-		if now := openJob(s, pipeline, job); now != nil { // the usual case, and fast: many may wait
-			job = now
-		} else {
-			pipeline, job, err = pickJob(s, name)
-		}
+		p, _ := s.Pipeline(pipeline)
+		open := p.Jobs.OpenAt(job.Number) // the usual case, and fast: many may wait
 		switch {
-		case err == nil && job.State != consensus.JobAccepted:
-			return jobOf(pipeline, job, true), nil
-		case err != nil && !a.cfg.Consensus.Quorum():
-			return api.Job{}, a.leaderless() // the leader may know the job
-		case err != nil && (ctx.Err() != nil || time.Since(began) >= showWait): // until then another node may have accepted it just now
-			return api.Job{}, err
+		case open == nil:
+			if job = a.awaitedJob(s, pipeline, job.ID); job == nil {
+				return api.Job{}, noJob(name)
+			}
+			continue
 		case ctx.Err() != nil:
-			return jobOf(pipeline, job, true), context.Cause(ctx)
+			return jobOf(pipeline, open, true), context.Cause(ctx)
+		case p.Failed != nil:
+			return api.Job{}, api.Errorf(http.StatusConflict, 1, "job %s waits until pipeline %s is applied again, which has failed: %s",
+				job.ID, pipeline, p.Failed.Reason)
 		}
 		select {
 		case <-changed:
-		case <-time.After(showWait):
 		case <-ctx.Done():
 		}
 	}
+	return jobOf(pipeline, job, true), nil
+}
+
+// knownJob finds a job by "ID" or "PIPELINE/ID". It waits a moment for an unknown one, which another node may have accepted just now.
+func (a *Admin) knownJob(ctx context.Context, name string) (pipeline string, job *consensus.Job, err error) {
+	ctx, cancel := context.WithTimeout(ctx, showWait)
+	defer cancel()
+	for {
+		changed := a.cfg.Consensus.Moved()
+		if pipeline, job, err = pickJob(a.cfg.Consensus.State(), name); err == nil {
+			return pipeline, job, nil
+		}
+		pipeline, id, _ := strings.Cut(name, "/")
+		switch job := a.cfg.Consensus.Awaited(pipeline, id); {
+		case job != nil:
+			return pipeline, job, nil
+		case !a.cfg.Consensus.Quorum():
+			return "", nil, a.leaderless() // the leader may know the job
+		case ctx.Err() != nil:
+			return "", nil, err
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// awaitedJob returns a job, or nil. It also finds an awaited job that the history has dropped.
+func (a *Admin) awaitedJob(s *consensus.State, pipeline, id string) *consensus.Job {
+	return cmp.Or(findJob(s, pipeline, id), a.cfg.Consensus.Awaited(pipeline, id))
 }
 
 // newJob is a document to be submitted.
@@ -78,6 +112,7 @@ type newJob struct {
 	ID       string          `query:"id" doc:"the name of the job: what is submitted twice with one name is one job; the default is random"`
 	Timeout  api.Duration    `query:"timeout" doc:"how long the job may take, such as 90s; the pipeline has a default"`
 	Callback string          `query:"callback" doc:"a URL to which the job is posted when it has ended"`
+	Partial  bool            `query:"allow_partial" doc:"merges go on without a branch that failed, and the job is done with what is left"`
 	Wait     api.Duration    `query:"wait" doc:"how long the answer may wait for the end of the job, such as 30s; at most 10m"`
 	Body     json.RawMessage `doc:"the document: any JSON of up to 64 KiB"`
 }
@@ -90,10 +125,12 @@ type newJobAnswer struct {
 }
 
 func (a *Admin) postJob(ctx context.Context, in *newJob) (*newJobAnswer, error) {
-	job, err := a.Submit(ctx, api.Submit{
-		Pipeline: in.Pipeline, ID: in.ID, Doc: in.Body, Timeout: in.Timeout.Duration, Callback: in.Callback,
+	id := cmp.Or(in.ID, api.NewJobID())
+	defer a.cfg.Consensus.Await(in.Pipeline, id)()
+	job, err := a.submit(ctx, id, api.Submit{
+		Pipeline: in.Pipeline, ID: in.ID, Doc: in.Body, Timeout: in.Timeout.Duration, Callback: in.Callback, AllowPartial: in.Partial,
 	})
-	if err == nil && in.Wait.Duration > 0 {
+	if err == nil && !job.Ended() && in.Wait.Duration > 0 {
 		job, err = a.waitFor(ctx, job.Pipeline+"/"+job.ID, in.Wait)
 	}
 	if err != nil {
@@ -116,9 +153,14 @@ type jobWait struct {
 func (a *Admin) waitFor(ctx context.Context, name string, wait api.Duration) (api.Job, error) {
 	waiting, cancel := context.WithTimeout(ctx, min(wait.Duration, jobWaitMax))
 	defer cancel()
+	pipeline, id, _ := strings.Cut(name, "/")
+	release := a.cfg.Consensus.Await(pipeline, id)
 	found, err := a.Wait(waiting, name)
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = nil
+		time.AfterFunc(jobWaitGap, release)
+	} else {
+		release()
 	}
 	if err != nil || wait.Duration > 0 { // who waits for the end has no use for more
 		return found, err
@@ -136,7 +178,7 @@ func (a *Admin) listJobs(ctx context.Context, p api.PickJobs) (api.Jobs, error) 
 			return api.Jobs{}, err
 		}
 	}
-	var found []api.Job
+	found := []api.Job{}
 	for _, pipeline := range s.Pipelines {
 		if pipeline.Jobs == nil || p.Pipeline != "" && pipeline.Name != p.Pipeline {
 			continue
@@ -156,29 +198,41 @@ func (a *Admin) listJobs(ctx context.Context, p api.PickJobs) (api.Jobs, error) 
 
 // Retry has a pipeline work once more on a job that has ended, named "ID" or "PIPELINE/ID".
 func (a *Admin) Retry(ctx context.Context, name string) (api.Job, error) {
-	pipeline, job, err := pickJob(a.cfg.Consensus.State(), name)
+	pipeline, job, err := a.knownJob(ctx, name)
 	if err != nil {
 		return api.Job{}, err
 	}
 	if job.State == consensus.JobAccepted {
 		return api.Job{}, api.Errorf(http.StatusConflict, 1, "job %s has not ended: weir jobs cancel %s first", job.ID, name)
 	}
-	again := func(now *consensus.Job) bool { return now != nil && now.Number > job.Number }
-	return a.changeJob(ctx, consensus.Retry(pipeline, job.ID, job.Number, time.Now().UnixMilli()), pipeline, job, again)
+	again := func(now *consensus.Job) bool { return now.Number > job.Number }
+	return a.changeJob(ctx, consensus.Retry(pipeline, job.ID, job.Number, time.Now().UnixMilli()), job.ID, again)
 }
 
 // Cancel ends a job, named "ID" or "PIPELINE/ID". What comes of the job later is dropped.
 func (a *Admin) Cancel(ctx context.Context, name string) (api.Job, error) {
-	pipeline, job, err := pickJob(a.cfg.Consensus.State(), name)
+	pipeline, job, err := a.knownJob(ctx, name)
 	if err != nil {
 		return api.Job{}, err
 	}
 	if job.State != consensus.JobAccepted {
-		return api.Job{}, api.Errorf(http.StatusConflict, 1, "job %s has ended before: %s", job.ID, job.State)
+		return api.Job{}, endedBefore(job.ID, string(job.State))
 	}
 	news := consensus.News{Number: job.Number, Ended: consensus.JobCancelled, AtMS: time.Now().UnixMilli()}
-	ended := func(now *consensus.Job) bool { return now == nil || now.State != consensus.JobAccepted }
-	return a.changeJob(ctx, consensus.Tell(pipeline, news), pipeline, job, ended)
+	ended := func(now *consensus.Job) bool { return now.Number > job.Number || now.State != consensus.JobAccepted }
+	now, err := a.changeJob(ctx, consensus.Tell(pipeline, news), job.ID, ended)
+	if err == nil && now.State != string(consensus.JobCancelled) {
+		return api.Job{}, endedBefore(now.ID, now.State)
+	}
+	return now, err
+}
+
+func endedBefore(id, state string) error {
+	return api.Errorf(http.StatusConflict, 1, "job %s has ended before: %s", id, state)
+}
+
+func noJob(name string) error {
+	return api.Errorf(http.StatusNotFound, 2, "there is no job %s, or it ended long ago: weir jobs lists those that are kept", name)
 }
 
 // jobsOf returns a pipeline that takes jobs, and their limits.
@@ -201,15 +255,6 @@ func findJob(s *consensus.State, pipeline, id string) *consensus.Job {
 	return p.Jobs.Find(id)
 }
 
-// openJob returns a job as it is now; nil: it is not open any more, or there was none.
-func openJob(s *consensus.State, pipeline string, job *consensus.Job) *consensus.Job {
-	if job == nil {
-		return nil
-	}
-	p, _ := s.Pipeline(pipeline)
-	return p.Jobs.OpenAt(job.Number)
-}
-
 // pickJob finds a job by "ID" or "PIPELINE/ID".
 func pickJob(s *consensus.State, name string) (pipeline string, job *consensus.Job, err error) {
 	of, id, named := strings.Cut(name, "/")
@@ -228,22 +273,25 @@ func pickJob(s *consensus.State, name string) (pipeline string, job *consensus.J
 		}
 	}
 	if job == nil {
-		return "", nil, api.Errorf(http.StatusNotFound, 2, "there is no job %s, or it ended long ago: weir jobs lists those that are kept", name)
+		return "", nil, noJob(name)
 	}
 	return pipeline, job, nil
 }
 
-// jobOf is a job as people see it.
+// jobOf is a job as people see it. Unless it is whole, it has only names and figures: a list needs no token.
 func jobOf(pipeline string, j *consensus.Job, whole bool) api.Job {
 	out := api.Job{
 		ID: j.ID, Pipeline: pipeline, State: string(j.State), Attempt: j.Attempt, AcceptedMS: j.AcceptedMS, EndedMS: j.EndedMS,
-		Callback: j.Callback, Called: j.Called,
+		Partial: j.State == consensus.JobDone && j.Failure != nil, Skipped: j.Skipped,
 	}
 	if f := j.Failure; f != nil {
-		out.Failure = &api.JobFailure{Role: f.Role, Attempts: f.Attempts, Reason: f.Reason, Stderr: f.Stderr}
+		out.Failure = &api.JobFailure{Role: f.Role, Node: f.Node, Attempts: f.Attempts}
+		if whole {
+			out.Failure.Reason, out.Failure.Stderr = f.Reason, f.Stderr
+		}
 	}
 	if whole {
-		out.Doc = j.Doc
+		out.Doc, out.Callback, out.Called = j.Doc, j.Callback, j.Called
 		for _, s := range j.Steps {
 			out.Steps = append(out.Steps, api.JobStep(s))
 		}

@@ -18,7 +18,7 @@ import (
 const (
 	// submitMax is how many jobs one entry of the log has at most.
 	submitMax = 256
-	// submitBytes is how many bytes of documents an entry has, if it has more than one. With another one, in base64, it has less than 1 MiB.
+	// submitBytes is how many bytes of documents and URLs an entry has, if it has several. With one more, in base64, it has less than 1 MiB.
 	submitBytes = 512 << 10
 )
 
@@ -41,6 +41,11 @@ type submission struct {
 // Submit has a pipeline work on a document. When it returns, the voters have the job. The error is api.ErrBusy where the pipeline has no
 // room. After another error the log may have the job all the same: submit the job again with the same ID.
 func (a *Admin) Submit(ctx context.Context, j api.Submit) (api.Job, error) {
+	return a.submit(ctx, cmp.Or(j.ID, api.NewJobID()), j)
+}
+
+// submit is Submit for a job whose ID is chosen. j.ID is still "" if the ID is a random one.
+func (a *Admin) submit(ctx context.Context, id string, j api.Submit) (api.Job, error) {
 	if err := j.Check(); err != nil {
 		return api.Job{}, err
 	}
@@ -55,16 +60,17 @@ func (a *Admin) Submit(ctx context.Context, j api.Submit) (api.Job, error) {
 		return api.Job{}, err
 	}
 	one := &submission{pipeline: j.Pipeline, named: j.ID != "", done: make(chan error, 1), job: consensus.Job{
-		ID: cmp.Or(j.ID, api.NewJobID()), Doc: doc.Bytes(), AcceptedMS: time.Now().UnixMilli(), TimeoutMS: j.Timeout.Milliseconds(),
-		Callback: j.Callback,
+		ID: id, Doc: doc.Bytes(), AcceptedMS: time.Now().UnixMilli(), TimeoutMS: j.Timeout.Milliseconds(),
+		Callback: j.Callback, AllowPartial: j.AllowPartial,
 	}}
+	defer a.cfg.Consensus.Await(j.Pipeline, id)()
 	if err := a.submitWith(ctx, one); err != nil {
 		return api.Job{}, err
 	}
-	if job := findJob(a.cfg.Consensus.State(), j.Pipeline, one.job.ID); job != nil {
+	if job := a.awaitedJob(a.cfg.Consensus.State(), j.Pipeline, one.job.ID); job != nil {
 		return jobOf(j.Pipeline, job, true), nil
 	}
-	one.job.State = consensus.JobAccepted // this node will show it
+	one.job.State, one.job.Attempt = consensus.JobAccepted, 1 // this node will show it
 	return jobOf(j.Pipeline, &one.job, true), nil
 }
 
@@ -107,7 +113,7 @@ func (s *submissions) next() (some []*submission) {
 	for _, one := range s.wait {
 		if len(some) < submitMax && size < submitBytes && (len(some) == 0 || one.pipeline == some[0].pipeline) {
 			some = append(some, one)
-			size += len(one.job.Doc)
+			size += len(one.job.Doc) + len(`\u0026`)*len(one.job.Callback)
 		} else {
 			rest = append(rest, one)
 		}
@@ -127,33 +133,61 @@ func (a *Admin) submitAll(ctx context.Context, some []*submission) {
 		jobs[i] = one.job
 	}
 	refusals, err := a.cfg.Consensus.State().Accepts(pipeline, jobs) // the log would say so too, and keep an entry for it
-	var fit []*submission
-	jobs = jobs[:0]
+	var fit, busy []*submission
 	for i, one := range some {
 		switch {
 		case err != nil:
 			one.done <- api.Errorf(http.StatusConflict, 75, "%v", err)
 		case errors.Is(refusals[i], consensus.ErrBusy) && !one.named: // else the log may have it, though this node does not know that yet
 			one.done <- api.ErrBusy
-		case refusals[i] != nil && !errors.Is(refusals[i], consensus.ErrBusy):
+		case errors.Is(refusals[i], consensus.ErrBusy):
+			busy = append(busy, one)
+		case refusals[i] != nil:
 			one.done <- api.Errorf(http.StatusConflict, 65, "%v: choose another id", refusals[i])
 		default:
-			fit, jobs = append(fit, one), append(jobs, one.job)
+			fit = append(fit, one)
 		}
 	}
-	if len(fit) == 0 {
+	a.proposeJobs(ctx, fit)
+	a.refuseJobs(ctx, busy)
+}
+
+// proposeJobs proposes jobs of one pipeline together. If the log refuses them, another node was faster, and some may still fit.
+func (a *Admin) proposeJobs(ctx context.Context, some []*submission) {
+	if len(some) == 0 {
 		return
 	}
-	last := jobs[len(jobs)-1].ID
-	err = a.propose(ctx, consensus.Submit(pipeline, jobs...), func(s *consensus.State) bool { return findJob(s, pipeline, last) != nil })
-	refused, _ := errors.AsType[*api.Error](err)
-	if len(fit) > 1 && refused != nil && refused.Status != http.StatusServiceUnavailable { // another node was faster: some may still fit
-		for _, one := range fit {
-			a.submitAll(ctx, []*submission{one})
-		}
+	last := some[len(some)-1]
+	c := consensus.Submit(last.pipeline)
+	for _, one := range some {
+		c.Jobs = append(c.Jobs, one.job)
+	}
+	err := a.propose(ctx, c, func(s *consensus.State) bool { return a.awaitedJob(s, last.pipeline, last.job.ID) != nil })
+	if refused, _ := errors.AsType[*api.Error](err); len(some) > 1 && refused != nil && refused.Status != http.StatusServiceUnavailable {
+		a.submitAll(ctx, some[:len(some)/2])
+		a.submitAll(ctx, some[len(some)/2:])
 		return
 	}
-	for _, one := range fit {
+	for _, one := range some {
+		one.done <- err
+	}
+}
+
+// refuseJobs refuses named jobs of one pipeline for which this node sees no room, unless the log has them from an earlier call.
+func (a *Admin) refuseJobs(ctx context.Context, some []*submission) {
+	if len(some) == 0 {
+		return
+	}
+	var ids []string
+	for _, one := range some {
+		ids = append(ids, one.job.ID)
+	}
+	err := a.propose(ctx, consensus.Probe(some[0].pipeline, ids...), func(*consensus.State) bool { return true })
+	if err == nil {
+		a.proposeJobs(ctx, some)
+		return
+	}
+	for _, one := range some {
 		one.done <- err
 	}
 }

@@ -24,6 +24,9 @@ type Submit struct {
 	Doc      json.RawMessage
 	Timeout  time.Duration // 0 = that of the pipeline
 	Callback string        // a URL to which the job is posted as a Job when it has ended; "" = none
+
+	// AllowPartial lets merges go on without a branch that failed. A job with a result is then done, and Partial.
+	AllowPartial bool
 }
 
 // jobID is what an ID may be. It has no slash, since a job is also named PIPELINE/ID.
@@ -44,7 +47,7 @@ func (s Submit) Check() error {
 		return Errorf(http.StatusUnprocessableEntity, 65, "the document is no JSON: %v", err)
 	case s.ID != "" && !jobID.MatchString(s.ID):
 		return Errorf(http.StatusUnprocessableEntity, 2, "a job cannot have the id %.80q: use up to 64 letters, digits, and _ . : @ + -", s.ID)
-	case s.Timeout < 0:
+	case s.Timeout != 0 && s.Timeout < time.Millisecond:
 		return Errorf(http.StatusUnprocessableEntity, 2, "a job cannot end within %s: choose a timeout from 1ms on", s.Timeout)
 	}
 	if u, err := url.Parse(s.Callback); s.Callback != "" &&
@@ -66,12 +69,14 @@ type Job struct {
 	AcceptedMS int64           `json:"accepted_ms"`
 	EndedMS    int64           `json:"ended_ms,omitempty"`
 	Failure    *JobFailure     `json:"failure,omitempty"`
-	Running    []JobStep       `json:"running,omitempty"` // the roles that have it in hand, and for how long
-	Steps      []JobStep       `json:"steps,omitempty"`   // a list has none
-	Doc        json.RawMessage `json:"doc,omitempty"`     // a list has none
-	Result     json.RawMessage `json:"result,omitempty"`  // of a job that is done; an array of several, null for none; a list has none
-	Callback   string          `json:"callback,omitempty"`
-	Called     string          `json:"called,omitempty"` // the answer of the callback, or why it was given up
+	Partial    bool            `json:"partial,omitempty"`  // it is done, though a part of it failed
+	Skipped    []string        `json:"skipped,omitempty"`  // the roles that got nothing because of the failure
+	Running    []JobStep       `json:"running,omitempty"`  // the roles that have it in hand, and for how long
+	Steps      []JobStep       `json:"steps,omitempty"`    // a list has none
+	Doc        json.RawMessage `json:"doc,omitempty"`      // a list has none
+	Result     json.RawMessage `json:"result,omitempty"`   // of a job that is done; an array of several, null for none; a list has none
+	Callback   string          `json:"callback,omitempty"` // a list has none
+	Called     string          `json:"called,omitempty"`   // the answer of the callback, or why it was given up; a list has none
 }
 
 // JobRunning is the state of a job that a role has in hand. The log does not know it: the nodes are asked.
@@ -88,9 +93,10 @@ type JobStep struct {
 // JobFailure is why a job failed.
 type JobFailure struct {
 	Role     string `json:"role"`
+	Node     string `json:"node,omitempty"`
 	Attempts int    `json:"attempts"`
-	Reason   string `json:"reason"`
-	Stderr   string `json:"stderr,omitempty"` // the end of it
+	Reason   string `json:"reason,omitempty"` // a list has none, since it may quote stderr or the document
+	Stderr   string `json:"stderr,omitempty"` // the end of it; a list has none
 }
 
 // Ended reports whether nothing more becomes of the job, unless it is retried.
@@ -101,6 +107,7 @@ func (j Job) Err() error {
 	switch f := j.Failure; {
 	case j.State == "done":
 		return nil
+	case j.State != "failed":
 	case f != nil && f.Role == "":
 		return fmt.Errorf("job %s failed: %s", j.ID, f.Reason)
 	case f != nil:
