@@ -42,7 +42,7 @@ node/names                       <- topology, consensus, node/api, node/spec
 node/links                       <- topology, stream, stream/mux, gossip, consensus
 node/runner                      <- topology, stream, stream/mux, stream/wire, consensus, node/api, node/report, node/worker, node/links, node/job
 node/processor                   <- topology, stream, consensus, node/api, node/job, node/peers, node/post
-node/letters                     <- topology, stream, consensus, node/api, node/dead, node/names, node/peers, node/runner
+node/letters                     <- topology, stream, consensus, node/api, node/dead, node/job, node/names, node/peers, node/runner
 node/admin                       <- topology, stream, gossip, consensus, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap
 node                             <- all of the above
 mapreduce                        <- topology, stream, node, node/sink, node/tap
@@ -77,6 +77,7 @@ github.com/danielgtaylor/huma   <- node/api
 golang.org/x/net                <- stream/mux
 golang.org/x/sync               <- *
 golang.org/x/sys                <- *
+github.com/anishathalye/porcupine <- tests
 github.com/chromedp/chromedp    <- tests
 github.com/google/go-cmp        <- tests
 github.com/rogpeppe/go-internal <- tests

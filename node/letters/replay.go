@@ -14,6 +14,7 @@ import (
 
 	"weir/node/api"
 	"weir/node/dead"
+	"weir/node/job"
 	"weir/node/runner"
 	"weir/stream"
 )
@@ -174,6 +175,9 @@ func (lr *letterReader) Next(ctx context.Context) (stream.Out, stream.Position, 
 		case l.Port != "":
 			lr.r.note("letter %s came out of role %s by port %s, where no edge starts: there is no role to replay it into",
 				l.ID, l.Role, l.Port)
+			continue
+		case c.Header[job.HeaderJob] != "": // roles drop the records of a job that has ended
+			lr.r.note("letter %s is of a job: run weir jobs retry %s, and drop the letter", l.ID, c.Header[job.HeaderJob])
 			continue
 		case len(c.Body) > most && (most > 0 || len(c.Body) > stream.RecordBytesMax):
 			lr.r.note("letter %s has %d bytes, more than a record of the pipeline may have: raise record-max", l.ID, len(c.Body))
