@@ -1,6 +1,6 @@
 # What is typed often. Nothing here is needed to build: go build -o weir ./cmd/node
 
-.PHONY: build test race lint figures series parallel jobs random sim-night page-lib ci
+.PHONY: build test race lint figures series parallel jobs random sim-jobs sim-night page-lib ci
 
 build:
 	go build -o weir ./cmd/node
@@ -36,6 +36,10 @@ jobs:
 # fails is printed with the command that runs it again.
 random:
 	go test ./cmd/node -run TestRandomPipelines -random-runs 2000 -random-seed "$$(date +%s)" -count=1 -timeout 3h
+
+# Jobs in the simulator, with 300 seeds of faults: a quarter of an hour.
+sim-jobs:
+	go test ./sim -run "^TestJobsUnderFaults$$" -job-seeds 300 -count=1 -timeout 2h
 
 # An hour of chaos: each seed that fails is printed with the command that runs it again.
 sim-night:

@@ -12,6 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/anishathalye/porcupine"
+
+	"weir/consensus"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/job"
@@ -30,20 +33,15 @@ const (
 	jobLate = time.Minute
 )
 
-// jobsBug is a bug that the checks must find; "": none.
-type jobsBug string
-
-const (
-	bugOldResult jobsBug = "the result of an older attempt is taken"
-	bugForgotten jobsBug = "a job that comes again is taken for done"
-	bugRefused   jobsBug = "a refused job is done"
-)
-
 // jobsRun is clients that submit jobs to a lab, the handlers that do them, and what both saw.
 type jobsRun struct {
 	*lab
 	seed    uint64
-	bug     jobsBug
+	tap     stream.Tap
+	silent  []string        // roles that answer nothing
+	rests   bool            // the faults and the clients have ended
+	clock   atomic.Int64    // orders calls: many have the same virtual time
+	ids     sync.Map        // of jobs, by the numbers of their attempts
 	ctx     context.Context // of the clients
 	alive   atomic.Pointer[[]*labNode]
 	turn    atomic.Uint64
@@ -57,12 +55,14 @@ type jobsRun struct {
 type jobSeen struct {
 	accepted, refused bool
 	retries           int
-	began             []string          // the numbers of the attempts that a handler got
-	told              map[int][]api.Job // the ends that clients were told, by attempt
+	began             []string           // the numbers of the attempts that a handler got
+	told              map[int][]api.Job  // the ends that clients were told, by attempt
+	roots             map[stream.ID]bool // of the records that a handler got
+	calls             []porcupine.Operation
 }
 
-// runJobs does so many jobs while f does harm, and returns what was not as promised.
-func runJobs(t *testing.T, seed uint64, n int, bug jobsBug, f func(*jobsRun)) (broken []string) {
+// runJobs does so many jobs while f does harm, and returns what was not as promised. prepare may be nil.
+func runJobs(t *testing.T, seed uint64, n int, prepare, f func(*jobsRun)) (broken []string) {
 	graph := "tap -> a -> sink"
 	if seed%2 == 1 {
 		graph = "tap -> a, b -> c -> sink"
@@ -80,11 +80,15 @@ func runJobs(t *testing.T, seed uint64, n int, bug jobsBug, f func(*jobsRun)) (b
 		}
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
-		r := &jobsRun{lab: l, seed: seed, bug: bug, ctx: ctx, jobs: make(map[string]*jobSeen)}
+		r := &jobsRun{lab: l, seed: seed, tap: new(job.Tap), ctx: ctx, jobs: make(map[string]*jobSeen)}
+		l.wraps.Snapshot = func(s *consensus.State) *consensus.State { return s } // the voters compact their logs often
+		if prepare != nil {
+			prepare(r)
+		}
 		for _, id := range jobNodes {
 			r.begin(id)
 		}
-		l.until("n1", "three voters, and a reader", func(st api.Status) bool { return led(3)(st) && len(readers(st)) == 1 })
+		l.until("n1", "three voters, and a reader", func(st api.Status) bool { return led(3)(st) && len(readers(st)) > 0 })
 		r.clients.Go(func() { // ended by the last job
 			for i := range n {
 				r.clients.Go(func() { r.client(fmt.Sprint("job-", i)) }) // ended by the end of its job, or cancel
@@ -95,6 +99,7 @@ func runJobs(t *testing.T, seed uint64, n int, bug jobsBug, f func(*jobsRun)) (b
 		late := time.AfterFunc(time.Duration(n)*jobEvery+jobLate, cancel)
 		r.clients.Wait()
 		late.Stop()
+		r.rest()
 		broken = r.check()
 	})
 	return broken
@@ -105,11 +110,16 @@ var jobNodes = []string{"n1", "n2", "n3", "w1", "w2"}
 
 // begin starts a node, at the address that it had.
 func (r *jobsRun) begin(id string) {
-	roles := []node.Role{{Name: "tap", Tap: new(job.Tap)}}
+	roles := []node.Role{{Name: "tap", Tap: r.tap}}
 	if id[0] == 'w' {
 		roles = []node.Role{
 			{Name: "a", Handler: stream.Each(r.handle)}, {Name: "b", Handler: stream.Each(r.handle)},
 			{Name: "c", Handler: stream.Each(r.merge), Gather: new(stream.Gather)}, {Name: "sink", Sink: new(job.Sink)},
+		}
+	}
+	for i := range roles {
+		if slices.Contains(r.silent, roles[i].Name) {
+			roles[i].Handler = stream.Each(func(context.Context, stream.Record, stream.Emitter) error { return nil })
 		}
 	}
 	if _, again := r.addrs[id]; again {
@@ -158,7 +168,7 @@ func (r *jobsRun) see(id string, f func(*jobSeen)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.jobs[id] == nil {
-		r.jobs[id] = &jobSeen{told: make(map[int][]api.Job)}
+		r.jobs[id] = &jobSeen{told: make(map[int][]api.Job), roots: make(map[stream.ID]bool)}
 	}
 	f(r.jobs[id])
 }
@@ -179,23 +189,17 @@ func (r *jobsRun) fated(id, state string) bool {
 // handle does a job. Its result is the number of the attempt; or true, as many other jobs have it.
 func (r *jobsRun) handle(ctx context.Context, in stream.Record, out stream.Emitter) error {
 	id, number := in.Header[job.HeaderJob], in.Header[job.HeaderJob+"-number"]
-	again := false
+	r.ids.Store(job.NumberOf(&in), id)
 	r.see(id, func(j *jobSeen) {
-		again = slices.Contains(j.began, number)
 		j.began = append(j.began, number)
+		j.roots[stream.ID{Source: in.ID.Source, Gen: in.ID.Gen, Seq: in.ID.Seq}] = true
 	})
-	if again && r.bug == bugForgotten {
-		return nil
-	}
 	takes := time.Duration(r.chance(id, "takes", 200)) * time.Millisecond
 	if r.chance(id, "slow", 20) == 0 {
 		takes = 3 * time.Second
 	}
 	if err := pause(ctx, takes); err != nil {
 		return err
-	}
-	if r.bug == bugOldResult {
-		r.see(id, func(j *jobSeen) { in.Header[job.HeaderJob+"-number"] = j.newest() })
 	}
 	if r.fated(id, "failed") {
 		return stream.Poison(errors.New("a bad job"))
@@ -221,12 +225,13 @@ func (r *jobsRun) client(id string) {
 		return
 	}
 	if r.fated(id, "cancelled") {
+		r.clients.Go(func() { r.wait(id, 1) }) // ended by the end of the job, or cancel
 		time.Sleep(jobEvery)
-		_, _ = r.any().Cancel(r.ctx, id)
+		_, _ = r.call(id, "cancel", func() (api.Job, error) { return r.any().Cancel(r.ctx, id) })
 	}
 	if r.wait(id, 1) && r.chance(id, "retry", 3) == 0 {
 		r.see(id, func(j *jobSeen) { j.retries++ })
-		if _, err := r.any().Retry(r.ctx, id); err == nil {
+		if _, err := r.call(id, "retry", func() (api.Job, error) { return r.any().Retry(r.ctx, id) }); err == nil {
 			r.wait(id, 2)
 		}
 	}
@@ -240,7 +245,7 @@ func (r *jobsRun) submit(id string) bool {
 	}
 	for ; r.ctx.Err() == nil; time.Sleep(jobEvery) {
 		ctx, cancel := context.WithTimeout(r.ctx, 5*time.Second)
-		_, err := r.any().Submit(ctx, doc)
+		_, err := r.call(id, "submit", func() (api.Job, error) { return r.any().Submit(ctx, doc) })
 		cancel()
 		switch {
 		case err == nil:
@@ -248,10 +253,6 @@ func (r *jobsRun) submit(id string) bool {
 			return true
 		case errors.Is(err, node.ErrBusy):
 			r.see(id, func(j *jobSeen) { j.refused = true })
-			if r.bug == bugRefused {
-				time.Sleep(10 * jobEvery)
-				_, _ = r.any().Submit(r.ctx, doc)
-			}
 			return false
 		}
 	}
@@ -262,7 +263,7 @@ func (r *jobsRun) submit(id string) bool {
 func (r *jobsRun) wait(id string, attempt int) bool {
 	for ; r.ctx.Err() == nil; time.Sleep(jobEvery) {
 		ctx, cancel := context.WithTimeout(r.ctx, 5*time.Second)
-		j, err := r.any().Wait(ctx, id)
+		j, err := r.call(id, "wait", func() (api.Job, error) { return r.any().Wait(ctx, id) })
 		cancel()
 		if err == nil && j.Attempt >= attempt {
 			r.see(id, func(seen *jobSeen) { seen.told[j.Attempt] = append(seen.told[j.Attempt], j) })
@@ -270,6 +271,26 @@ func (r *jobsRun) wait(id string, attempt int) bool {
 		}
 	}
 	return false
+}
+
+// rest waits until each node has a leader and no open job, for at most jobLate. A retry with an unknown outcome has no client that waits.
+func (r *jobsRun) rest() {
+	ctx, cancel := context.WithTimeout(context.Background(), jobLate)
+	defer cancel()
+	for _, at := range jobNodes {
+		r.until(at, "a quorum", func(st api.Status) bool { return st.Quorum })
+	}
+	r.mu.Lock()
+	jobs := maps.Clone(r.jobs)
+	r.mu.Unlock()
+	for id, seen := range jobs {
+		for _, n := range r.nodes {
+			if seen.retries > 0 {
+				_, _ = n.Wait(ctx, id) // check asks again
+			}
+		}
+	}
+	r.rests = true
 }
 
 // check says what was not as promised. It asks all nodes, which must agree.
@@ -289,7 +310,7 @@ func (r *jobsRun) check() (broken []string) {
 		}
 		for _, at := range slices.Sorted(maps.Keys(r.nodes)) {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-			j, err := r.nodes[at].Wait(ctx, id)
+			j, err := r.call(id, "wait", func() (api.Job, error) { return r.nodes[at].Wait(ctx, id) })
 			cancel()
 			if err != nil {
 				broken = append(broken, fmt.Sprintf("%s was accepted, and has not ended on %s: %v, %+v", id, at, err, j))
@@ -339,6 +360,12 @@ func (j *jobSeen) broken() (why []string) {
 			}
 		}
 	}
+	if attempts := slices.Compact(slices.Sorted(slices.Values(j.began))); len(j.roots) > len(attempts) {
+		why = append(why, "has two roots for one attempt, so a store would have its effect twice")
+	}
+	if !linearizable(j.calls) {
+		why = append(why, fmt.Sprintf("has calls that are not linearizable: %v", j.calls))
+	}
 	last, result := j.last(), string(j.last().Result)
 	if last.Attempt > 1+j.retries {
 		why = append(why, fmt.Sprintf("has attempt %d after %d retries", last.Attempt, j.retries))
@@ -355,7 +382,7 @@ func (j *jobSeen) broken() (why []string) {
 // Jobs are done while nothing happens, and when the node that reads them dies. Some have two branches, and a merge.
 func TestJobs(t *testing.T) {
 	for seed := range uint64(2) {
-		for _, why := range runJobs(t, seed, 100, "", func(r *jobsRun) {
+		for _, why := range runJobs(t, seed, 100, nil, func(r *jobsRun) {
 			time.Sleep(3 * time.Second)
 			st := r.until("w1", "a reader", func(st api.Status) bool { return len(readers(st)) == 1 })
 			reader := st.Pipelines[0].Taps[0].Node
@@ -370,7 +397,7 @@ func TestJobs(t *testing.T) {
 
 // A submit that fails while a node is cut off does not arrive later. By then the job may have been refused elsewhere.
 func TestSubmitIsNotLate(t *testing.T) {
-	runJobs(t, 0, 1, "", func(r *jobsRun) {
+	runJobs(t, 0, 1, nil, func(r *jobsRun) {
 		for _, id := range jobNodes {
 			lift := r.net.Impose(fault.Cut{}, fault.Scope{From: []string{id}, Both: true})
 			_, err := r.nodes[id].Submit(r.ctx, api.Submit{Pipeline: "p", ID: "by-" + id, Doc: []byte(`{}`)})
@@ -384,83 +411,12 @@ func TestSubmitIsNotLate(t *testing.T) {
 	})
 }
 
-// A job has failed if a merge gets nothing of one branch.
+// A job has failed if a merge gets nothing of one branch, or of both.
 func TestJobLacksABranch(t *testing.T) {
-	why := runJobs(t, 1, 1, bugForgotten, func(*jobsRun) {})
-	if len(why) != 1 || !strings.Contains(why[0], "failed in role c, attempt 1: nothing to merge came from") {
-		t.Errorf("got %q", why)
-	}
-}
-
-// harm ends nodes, or cuts them off, as the seed has it. They come back.
-func harm(r *jobsRun) {
-	for i := range jobFaults {
-		drawn := func(what string, n uint64) uint64 { return r.chance(fmt.Sprint("fault-", i), what, n) }
-		time.Sleep(time.Second + time.Duration(drawn("after", 3000))*time.Millisecond)
-		lasts := time.Duration(200+drawn("lasts", 8000)) * time.Millisecond
-		nodes := r.victims(drawn("victims", 5), drawn("node", uint64(len(jobNodes))))
-		if len(nodes) == 1 && drawn("cut", 3) == 0 {
-			r.t.Logf("%s is cut off for %v", nodes[0], lasts)
-			lift := r.net.Impose(fault.Cut{}, fault.Scope{From: nodes, Both: true})
-			time.Sleep(lasts)
-			lift()
-			continue
+	for _, silent := range [][]string{{"a"}, {"a", "b"}} {
+		why := runJobs(t, 1, 1, func(r *jobsRun) { r.silent = silent }, func(*jobsRun) {})
+		if len(why) != 1 || !strings.Contains(why[0], "failed in role c, attempt 1: nothing to merge came from "+strings.Join(silent, " and ")) {
+			t.Errorf("without %v: got %q", silent, why)
 		}
-		if len(nodes) == 1 && drawn("leave", 3) == 0 {
-			r.t.Logf("%s leaves for %v", nodes[0], lasts)
-			r.leave(nodes[0])
-		} else {
-			r.t.Logf("%s are dead for %v", nodes, lasts)
-		}
-		for _, id := range nodes {
-			r.end(id)
-		}
-		time.Sleep(lasts)
-		for _, id := range nodes {
-			r.begin(id)
-		}
-	}
-}
-
-// victims returns nodes to harm: who reads the jobs, who leads, a majority, all, or any node.
-func (r *jobsRun) victims(which, node uint64) []string {
-	st, err := r.any().Status(context.Background())
-	switch {
-	case which == 0 && err == nil && len(readers(st)) == 1:
-		return slices.Collect(maps.Keys(readers(st)))
-	case which == 1 && err == nil && r.nodes[st.Leader] != nil:
-		return []string{st.Leader}
-	case which == 2 && err == nil && len(st.Voters) == 3:
-		return st.Voters[:2]
-	case which == 3:
-		return jobNodes
-	}
-	return jobNodes[node : node+1]
-}
-
-// jobFaults is how many faults a run has.
-const jobFaults = 5
-
-func TestJobsUnderFaults(t *testing.T) {
-	long(t)
-	for seed := range uint64(5) {
-		for _, why := range runJobs(t, seed, 200, "", harm) {
-			t.Errorf("seed %d: %s", seed, why)
-		}
-	}
-}
-
-func TestPlantedInJobs(t *testing.T) {
-	long(t)
-	for _, bug := range []jobsBug{bugOldResult, bugForgotten, bugRefused} {
-		t.Run(string(bug), func(t *testing.T) {
-			for seed := range uint64(plantedSeeds) {
-				if broken := runJobs(t, 2*seed, 200, bug, harm); len(broken) > 0 {
-					t.Logf("seed %d: %s", 2*seed, broken[0])
-					return
-				}
-			}
-			t.Errorf("not noticed with %d seeds", plantedSeeds)
-		})
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/consensus"
 	"weir/node"
 	"weir/node/api"
 	"weir/sim/check"
@@ -37,6 +38,7 @@ type lab struct {
 	disks   string                    // the folder of the nodes' data dirs; "" = there are none
 	bare    []string                  // nodes without a data dir where the others have one
 	bug     stream.Bug                // planted in nodes with data dirs; "" = none
+	wraps   consensus.Wraps           // of nodes with data dirs
 	history *check.History            // of nodes with data dirs
 }
 
@@ -119,7 +121,7 @@ func (l *lab) startAt(addr netip.AddrPort, id string, roles ...node.Role) *labNo
 	if l.disks != "" && !slices.Contains(l.bare, id) {
 		cfg.DataDir = filepath.Join(l.disks, id)
 		cfg.Hooks = load.HooksFor(l.history, cfg.ID)
-		cfg.Hooks.Bug = l.bug
+		cfg.Hooks.Bug, cfg.Hooks.Log = l.bug, l.wraps
 		cfg.Hooks.Letter = func(stream.Letter) {}
 	}
 	var err error
