@@ -255,7 +255,7 @@ func raftConfig(id raft.ServerID, log *slog.Logger) *raft.Config {
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = electionTimeout, electionTimeout, electionTimeout
 	c.MaxAppendEntries = appendMax
 	c.SnapshotThreshold, c.TrailingLogs = snapshotEvery, snapshotTrail
-	c.SnapshotInterval = 30 * time.Second
+	c.SnapshotInterval = 2 * time.Second // how often raft counts the entries: jobs add hundreds a second
 	c.ShutdownOnRemove = false // Run stops raft
 	c.NoLegacyTelemetry = true
 	c.LogOutput, c.LogLevel = raftLog{log}, "DEBUG"
