@@ -16,7 +16,7 @@ const (
 	// JobBytesMax is how many bytes a document may have, and all results of a job together.
 	JobBytesMax = 64 << 10
 	// NewsMax is how many News one command may have.
-	NewsMax = 64
+	NewsMax = 256
 )
 
 // JobState says how far a job is.

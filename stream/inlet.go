@@ -54,6 +54,8 @@ type InletConfig struct {
 	// Serial gives the handler one batch at a time, of one source and as large as there is:
 	// for sinks.
 	Serial bool
+	// BatchRecords and BatchBytes end a batch earlier; 0 = the defaults. No record is acked before its whole batch is handed on.
+	BatchRecords, BatchBytes int
 	// Gather has the handler wait for records that belong together; nil: it does not.
 	Gather *Gather
 	// OnLowWater is told of each newer low-water mark; it must not block.

@@ -2,6 +2,7 @@ package stream
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,8 +46,9 @@ func (in *Inlet) finish(ctx context.Context, b *Batch, err error, took time.Dura
 
 // portion is how much one batch may have: as much as the handler does in handleTarget.
 func (in *Inlet) portion() (records, bytes int) {
+	records, bytes = cmp.Or(in.cfg.BatchRecords, sinkRecordsMax), cmp.Or(in.cfg.BatchBytes, sinkBytesMax)
 	if in.cfg.Serial {
-		return sinkRecordsMax, sinkBytesMax
+		return records, bytes
 	}
 	n, target := batchRecordsMax, handleTarget
 	if in.cfg.HandlerLoops > 0 {
@@ -57,7 +59,7 @@ func (in *Inlet) portion() (records, bytes int) {
 	} else if in.last == 0 {
 		n = 1 // nothing is known yet
 	}
-	return min(max(n, 1), batchRecordsMax, in.cfg.Capacity-in.busy, in.pace.most()), sinkBytesMax
+	return min(max(n, 1), records, batchRecordsMax, in.cfg.Capacity-in.busy, in.pace.most()), bytes
 }
 
 // learn notes how long the handler takes for a record. Refused records do not count: a refusal may take no time, and then one

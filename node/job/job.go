@@ -302,6 +302,9 @@ func failAll(results []consensus.News) {
 // newsBytes is how many bytes of results a command has, if it has more than one. With another result it fits into an entry.
 const newsBytes = 512 << 10
 
+// WriteBytes is how many bytes of results a Write of the Sink should get. In base64 and with their steps they fit into one command.
+const WriteBytes = newsBytes / 2
+
 // fit returns how many of the first news go into one command.
 func fit(news []consensus.News) (n int) {
 	for bytes := 0; n < min(len(news), consensus.NewsMax) && bytes < newsBytes; n++ {

@@ -1,12 +1,16 @@
 package job
 
 import (
+	"context"
 	"fmt"
+	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"weir/consensus"
 	"weir/stream"
+	"weir/stream/wire"
 )
 
 // What is made of a job's record belongs to the job, also if a program gives it other headers, and has the steps of all parts.
@@ -40,7 +44,7 @@ func TestStamp(t *testing.T) {
 
 // Large results go in several commands, since an entry of the log has a most.
 func TestFit(t *testing.T) {
-	large, small := make([]consensus.News, 100), make([]consensus.News, 100)
+	large, small := make([]consensus.News, 100), make([]consensus.News, 1000)
 	for i := range large {
 		large[i].Result = &consensus.JobResult{Body: make([]byte, consensus.JobBytesMax)}
 	}
@@ -50,4 +54,45 @@ func TestFit(t *testing.T) {
 	if n := fit(small); n != consensus.NewsMax {
 		t.Errorf("%d news without a result go into one command", n)
 	}
+}
+
+// A record of a long pipeline loses its oldest steps, not its job.
+func TestStampOfManySteps(t *testing.T) {
+	r := &stream.Record{Out: stream.Out{Header: map[string]string{HeaderJob: "a", headerNumber: "7"}}}
+	for i := range 40 {
+		r.Header = Stamp(fmt.Sprint("role-", i), "node")(r, nil, time.UnixMilli(int64(i)))
+	}
+	if err := (&wire.Record{Header: r.Header}).Check(); err != nil || NumberOf(r) != 7 || stepsOf(r)[0].Role != "role-10" {
+		t.Errorf("%v: the record has the headers %v", err, r.Header)
+	}
+}
+
+// fullLog has no room for results until a time.
+type fullLog struct {
+	until time.Time
+	news  []consensus.News
+}
+
+func (*fullLog) State() *consensus.State { return new(consensus.State) }
+func (*fullLog) Moved() <-chan struct{}  { return nil }
+
+func (l *fullLog) Propose(_ context.Context, c consensus.Command) error {
+	if c.News[0].Result != nil && time.Now().Before(l.until) {
+		return consensus.ErrBusy
+	}
+	l.news = slices.Concat(l.news, c.News)
+	return nil
+}
+
+// A result waits for room. If none comes, its job fails.
+func TestResultWithoutRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, full := range []time.Duration{roomWait / 2, 2 * roomWait} {
+			log := &fullLog{until: time.Now().Add(full)}
+			err := tell(t.Context(), log, "p", []consensus.News{{Number: 1, Result: new(consensus.JobResult)}})
+			if err != nil || len(log.news) != 1 || (log.news[0].Failure != nil) != (full > roomWait) {
+				t.Errorf("full for %v: %v, the log has %+v", full, err, log.news)
+			}
+		}
+	})
 }

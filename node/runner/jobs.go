@@ -43,6 +43,18 @@ func (c *common) handler(p consensus.Pipeline, role string, h stream.Handler) st
 	return c.Jobs.Handler(c.Consensus, p.Name, role, h)
 }
 
+// batchOf returns the limits of a role's batches; 0: the default. A job cannot end before its whole batch is handed on, and the log has
+// room for few results of open jobs. So a handler gets one job at a time, and the result sink as many as one command holds.
+func batchOf(p consensus.Pipeline, cfg Role) (records, bytes int) {
+	if _, results := cfg.Sink.(*job.Sink); results {
+		return consensus.NewsMax, job.WriteBytes
+	}
+	if cfg.Sink == nil && takesJobs(p) {
+		return 1, 0
+	}
+	return 0, 0
+}
+
 func takesJobs(p consensus.Pipeline) bool {
 	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Jobs != nil })
 }

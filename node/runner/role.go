@@ -106,6 +106,7 @@ func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.
 		in.Handler, in.Serial, in.OnLowWater = rr.sink, true, rr.sink.ForgetBelow
 		in.Deadline = 0 // a sink may wait for its store for ever
 	}
+	in.BatchRecords, in.BatchBytes = batchOf(p, cfg)
 	rr.inlet = stream.NewInlet(in)
 	rr.inlet.SetRate(cfg.Rate) // until shareRates sets this node's share
 	rr.revise(s, p, r)
