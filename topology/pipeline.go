@@ -87,6 +87,7 @@ func (p Pipeline) Validate() error {
 	p.checkKeys(&ps)
 	p.checkLossy(&ps)
 	p.checkEnds(&ps)
+	p.checkJobs(&ps)
 	if len(ps) == 0 {
 		p.checkGather(&ps)
 	}
@@ -238,5 +239,17 @@ func (p Pipeline) checkEnds(ps *Problems) {
 	}
 	if sinks == 0 {
 		ps.add("", "the pipeline has no sink: records would never end")
+	}
+}
+
+// checkJobs checks that at most one tap reads the jobs. The first tap that is done with a job would end it for the others.
+func (p Pipeline) checkJobs(ps *Problems) {
+	first := ""
+	for _, r := range p.Roles {
+		if r.Jobs != nil && first != "" {
+			ps.add(r.Name, "roles %s and %s both have tap: jobs: keep one, and give it the edges of both", first, r.Name)
+		} else if r.Jobs != nil {
+			first = r.Name
+		}
 	}
 }

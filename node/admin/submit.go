@@ -49,7 +49,8 @@ func (a *Admin) submit(ctx context.Context, id string, j api.Submit) (api.Job, e
 	if err := j.Check(); err != nil {
 		return api.Job{}, err
 	}
-	if _, _, err := jobsOf(a.cfg.Consensus.State(), j.Pipeline); err != nil {
+	p, _, err := jobsOf(a.cfg.Consensus.State(), j.Pipeline)
+	if err != nil {
 		return api.Job{}, err
 	}
 	if log := a.cfg.Consensus; log.Age() > 0 && !log.Quorum() { // the proposal would look for a leader for seconds
@@ -58,6 +59,10 @@ func (a *Admin) submit(ctx context.Context, id string, j api.Submit) (api.Job, e
 	var doc bytes.Buffer // in one line, as a program reads it
 	if err := json.Compact(&doc, j.Doc); err != nil {
 		return api.Job{}, err
+	}
+	if p.RecordMax > 0 && doc.Len() > p.RecordMax { // the tap could not read it, and the whole pipeline would fail
+		return api.Job{}, api.Errorf(http.StatusRequestEntityTooLarge, 65, "the document has %d bytes, and pipeline %s has a record-max of %d",
+			doc.Len(), p.Name, p.RecordMax)
 	}
 	one := &submission{pipeline: j.Pipeline, named: j.ID != "", done: make(chan error, 1), job: consensus.Job{
 		ID: id, Doc: doc.Bytes(), AcceptedMS: time.Now().UnixMilli(), TimeoutMS: j.Timeout.Milliseconds(),
