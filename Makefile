@@ -15,10 +15,11 @@ lint:
 	go vet ./...
 	test -z "$$(gofmt -l .)"
 
-# The figures of the README, measured on this machine in about six minutes; add a row in
+# The figures of the README, measured on this machine in about eight minutes; add a row in
 # cmd/node/figures_test.go.
 figures:
 	WEIR_FIGURES=1 go test ./cmd/node ./stream -run "^Test(Hop)?Figures$$" -v -count=1 -timeout=20m -p 1
+	$(MAKE) jobs
 
 # Ten million users through two services, in some minutes: no node may take more than 150 MiB.
 series:
@@ -28,9 +29,9 @@ series:
 parallel:
 	go test ./cmd/node -run "^TestParallel$$" -series-users 1000000 -v -count=1 -timeout 30m
 
-# Thirty thousand jobs of two steps, in a minute or two: says how many a second, and how much memory they took.
+# The figures of docs/jobs.md, in two minutes. It fails if one misses its target, so it needs a quiet machine.
 jobs:
-	go test ./cmd/node -run "^TestManyJobs$$" -jobs 30000 -v -count=1
+	go test ./cmd/node -run "^TestJobFigures$$" -job-figures -v -count=1
 
 # Two thousand small pipelines drawn from seeds, each compared with a plain loop: an hour. One that
 # fails is printed with the command that runs it again.

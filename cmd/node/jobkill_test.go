@@ -1,29 +1,22 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"database/sql"
 	"encoding/json"
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	"weir/node/api"
 )
 
-// manyJobs is how many jobs TestManyJobs submits: make jobs has 30,000. jobKills is how often TestJobsKilled kills each of its victims.
-var (
-	manyJobs = flag.Int("jobs", 2000, "how many jobs TestManyJobs submits")
-	jobKills = flag.Int("job-kills", 1, "how often TestJobsKilled kills each of its victims")
-)
+var jobKills = flag.Int("job-kills", 1, "how often TestJobsKilled kills each of its victims; above 1 it checks times too")
 
 // submit has a node accept a job, and tries again while the node is away.
 func (n *started) submit(ctx context.Context, id, doc string) (api.Job, error) {
@@ -163,6 +156,9 @@ roles:
 		}
 		slices.Sort(slowest)
 		t.Logf("%s killed %d times, the slowest job: p50 %v, at most %v", v.name, len(slowest), slowest[len(slowest)/2], slowest[len(slowest)-1])
+		if *jobKills > 1 && slowest[len(slowest)-1] > 6*time.Second {
+			t.Errorf("%s killed: a job took more than 6 s: %v", v.name, slowest)
+		}
 	}
 	t.Logf("%d jobs, each done once", rows)
 }
@@ -226,50 +222,6 @@ roles:
 		t.Errorf("%v: %+v", err, job)
 	}
 	runs("began ended")
-}
-
-// TestManyJobs submits the lines of a file, and waits for all results. Neither the client nor the nodes grow with the number of jobs.
-func TestManyJobs(t *testing.T) {
-	const all = "accept one two answer"
-	h := newHand(t, `
-pipeline: jobs
-graph: accept -> one -> two -> answer
-roles:
-  accept: {tap: jobs}
-  one:    {exec: [sed, -u, 's/}/,"one":1}/'], mode: line}
-  two:    {exec: [sed, -u, 's/}/,"two":2}/'], mode: line}
-  answer: {sink: result}
-`, "n1="+all, "n2="+all, "n3="+all)
-	for _, n := range h.nodes {
-		n.start()
-	}
-	h.until("three voters", 20*time.Second, votes(3))
-	var docs, want strings.Builder
-	for i := range *manyJobs {
-		fmt.Fprintf(&docs, "{\"n\":%d}\n", i)
-		fmt.Fprintf(&want, "{\"n\":%d,\"one\":1,\"two\":2}\n", i)
-	}
-	if err := os.WriteFile(h.path("docs"), []byte(docs.String()), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	st := h.until("a leader", 20*time.Second, func(st api.Status) bool { return st.Leader != "" })
-	follower := h.nodes[slices.IndexFunc(h.nodes, func(n *started) bool { return n.name != st.Leader })]
-	cmd := exec.Command("weir", "submit", "jobs", "-f", h.path("docs"), "--wait", "--addr", "unix:"+follower.socket())
-	var stderr bytes.Buffer
-	cmd.Stderr = &stderr
-	began := time.Now()
-	out, err := cmd.Output()
-	took := time.Since(began)
-	if err != nil || string(out) != want.String() {
-		t.Fatalf("%v: %d bytes of results, want %d\n%s", err, len(out), want.Len(), stderr.String())
-	}
-	client := uint64(cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss) << 10
-	most := uint64(0)
-	for _, n := range h.nodes {
-		most = max(most, n.rss())
-	}
-	t.Logf("%d jobs in %v, %.0f a second; at most %d MiB of the client, %d MiB of a node", *manyJobs, took,
-		float64(*manyJobs)/took.Seconds(), client>>20, most>>20)
 }
 
 // TestJobsBusy fills a pipeline that nobody works on. It refuses the next job at once, also after all nodes were killed, and does those
