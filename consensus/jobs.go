@@ -106,8 +106,8 @@ func Submit(pipeline string, jobs ...Job) Command {
 	return Command{Version: commandVersion, Kind: kindSubmit, Name: pipeline, Jobs: jobs}
 }
 
-// Probe changes nothing. It is refused with ErrBusy if the log has none of the jobs. So a node can refuse jobs that it may not know of
-// yet, and their documents stay out of the log.
+// Probe is a Submit without documents, and changes nothing. It is refused with ErrBusy if the log has none of the jobs. So a node that
+// may lag learns whether they exist. A pipeline of "" is any.
 func Probe(pipeline string, ids ...string) Command {
 	c := Submit(pipeline)
 	for _, id := range ids {
@@ -215,16 +215,26 @@ func (s *State) editAccepting(name string) (jobs *Jobs, limits topology.Jobs, er
 
 // submit carries out Submit and Probe. It accepts all jobs or none.
 func (s *State) submit(name string, submitted []Job) error {
+	if len(submitted) > 0 && submitted[0].Doc == nil {
+		return s.probe(name, submitted)
+	}
 	jobs, limits, err := s.editAccepting(name)
 	if err != nil {
 		return err
 	}
-	if len(submitted) == 0 || submitted[0].Doc != nil {
-		return cmp.Or(jobs.submit(submitted, limits)...)
-	}
-	for _, known := range jobs.FindAll(submitted) {
-		if known != nil {
-			return nil
+	return cmp.Or(jobs.submit(submitted, limits)...)
+}
+
+// probe carries out Probe.
+func (s *State) probe(name string, jobs []Job) error {
+	for _, p := range s.Pipelines {
+		if p.Jobs == nil || name != "" && p.Name != name {
+			continue
+		}
+		for _, known := range p.Jobs.FindAll(jobs) {
+			if known != nil {
+				return nil
+			}
 		}
 	}
 	return ErrBusy

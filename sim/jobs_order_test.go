@@ -68,8 +68,7 @@ func linearizable(calls []porcupine.Operation) bool {
 	}, calls)
 }
 
-// call makes a call about a job, and notes it. A call with an unknown outcome may take effect at any later time. A node that lags may not
-// know a job, so "not found" counts only when the cluster is at rest.
+// call makes a call about a job, and notes it. A call with an unknown outcome may take effect at any later time.
 func (r *jobsRun) call(id, verb string, do func() (api.Job, error)) (api.Job, error) {
 	op := porcupine.Operation{Call: r.clock.Add(1)}
 	j, err := do()
@@ -78,8 +77,6 @@ func (r *jobsRun) call(id, verb string, do func() (api.Job, error)) (api.Job, er
 	switch refused, _ := errors.AsType[*api.Error](err); {
 	case err == nil:
 		c = jobCall{verb, http.StatusOK, j.Attempt, j.State, string(j.Result)}
-	case refused != nil && refused.Status == http.StatusNotFound && !r.rests:
-		return j, err
 	case refused != nil && refused.Status != http.StatusServiceUnavailable:
 		c.status = refused.Status
 	case verb == "wait":

@@ -20,7 +20,7 @@ var plantedInJobs = []struct {
 	plant      func(*jobsRun)
 }{
 	{"the result of an older attempt is taken", "want that of attempt", takeOldResults},
-	{"compaction forgets accepted jobs", "there is no job", func(r *jobsRun) { r.wraps.Snapshot = withoutOpenJobs }},
+	{"compaction forgets accepted jobs", "not linearizable", func(r *jobsRun) { r.wraps.Snapshot = withoutOpenJobs }},
 	{"a job runs after its refusal", "was refused, and done", keepRefused},
 	{"two homes", "has two roots", func(r *jobsRun) { r.tap = twoHomes{new(job.Tap)} }},
 }

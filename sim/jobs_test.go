@@ -39,7 +39,6 @@ type jobsRun struct {
 	seed    uint64
 	tap     stream.Tap
 	silent  []string        // roles that answer nothing
-	rests   bool            // the faults and the clients have ended
 	clock   atomic.Int64    // orders calls: many have the same virtual time
 	ids     sync.Map        // of jobs, by the numbers of their attempts
 	ctx     context.Context // of the clients
@@ -290,7 +289,6 @@ func (r *jobsRun) rest() {
 			}
 		}
 	}
-	r.rests = true
 }
 
 // check says what was not as promised. It asks all nodes, which must agree.

@@ -80,25 +80,42 @@ func (a *Admin) Wait(ctx context.Context, name string) (api.Job, error) {
 func (a *Admin) knownJob(ctx context.Context, name string) (pipeline string, job *consensus.Job, err error) {
 	ctx, cancel := context.WithTimeout(ctx, showWait)
 	defer cancel()
+	of, id := splitJob(name)
 	for {
 		changed := a.cfg.Consensus.Moved()
-		if pipeline, job, err = pickJob(a.cfg.Consensus.State(), name); err == nil {
-			return pipeline, job, nil
+		if pipeline, job, err = pickJob(a.cfg.Consensus.State(), name); job != nil || err != nil {
+			return pipeline, job, err
 		}
-		pipeline, id, _ := strings.Cut(name, "/")
-		switch job := a.cfg.Consensus.Awaited(pipeline, id); {
+		switch job := a.cfg.Consensus.Awaited(of, id); {
 		case job != nil:
-			return pipeline, job, nil
+			return of, job, nil
 		case !a.cfg.Consensus.Quorum():
 			return "", nil, a.leaderless() // the leader may know the job
 		case ctx.Err() != nil:
-			return "", nil, err
+			return a.probeJob(context.WithoutCancel(ctx), name)
 		}
 		select {
 		case <-changed:
 		case <-ctx.Done():
 		}
 	}
+}
+
+// probeJob asks the log for a job that this node does not have. A node may lag by seconds after a restart.
+func (a *Admin) probeJob(ctx context.Context, name string) (pipeline string, job *consensus.Job, err error) {
+	of, id := splitJob(name)
+	switch refusal := a.propose(ctx, consensus.Probe(of, id), func(s *consensus.State) bool {
+		pipeline, job, err = pickJob(s, name)
+		return job != nil || err != nil
+	}); {
+	case errors.Is(refusal, api.ErrBusy):
+		err = noJob(name)
+	case refusal != nil:
+		err = refusal
+	case job == nil && err == nil:
+		err = api.Errorf(http.StatusServiceUnavailable, 75, "this node lags, and does not have job %s yet: try again", name)
+	}
+	return pipeline, job, err
 }
 
 // awaitedJob returns a job, or nil. It also finds an awaited job that the history has dropped.
@@ -153,8 +170,7 @@ type jobWait struct {
 func (a *Admin) waitFor(ctx context.Context, name string, wait api.Duration) (api.Job, error) {
 	waiting, cancel := context.WithTimeout(ctx, min(wait.Duration, jobWaitMax))
 	defer cancel()
-	pipeline, id, _ := strings.Cut(name, "/")
-	release := a.cfg.Consensus.Await(pipeline, id)
+	release := a.cfg.Consensus.Await(splitJob(name))
 	found, err := a.Wait(waiting, name)
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = nil
@@ -255,25 +271,27 @@ func findJob(s *consensus.State, pipeline, id string) *consensus.Job {
 	return p.Jobs.Find(id)
 }
 
-// pickJob finds a job by "ID" or "PIPELINE/ID".
-func pickJob(s *consensus.State, name string) (pipeline string, job *consensus.Job, err error) {
-	of, id, named := strings.Cut(name, "/")
-	if !named {
-		of, id = "", name
+// splitJob splits "ID" or "PIPELINE/ID".
+func splitJob(name string) (pipeline, id string) {
+	if pipeline, id, named := strings.Cut(name, "/"); named {
+		return pipeline, id
 	}
+	return "", name
+}
+
+// pickJob finds a job by "ID" or "PIPELINE/ID"; nil: the State has none.
+func pickJob(s *consensus.State, name string) (pipeline string, job *consensus.Job, err error) {
+	of, id := splitJob(name)
 	for _, p := range s.Pipelines {
 		found := p.Jobs.Find(id)
 		switch {
-		case found == nil || named && p.Name != of:
+		case found == nil || of != "" && p.Name != of:
 		case job != nil:
 			return "", nil, api.Errorf(http.StatusConflict, 2, "pipelines %s and %s both have a job %s: choose %[1]s/%[3]s or %[2]s/%[3]s",
 				pipeline, p.Name, id)
 		default:
 			pipeline, job = p.Name, found
 		}
-	}
-	if job == nil {
-		return "", nil, noJob(name)
 	}
 	return pipeline, job, nil
 }
