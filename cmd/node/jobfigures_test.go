@@ -129,7 +129,9 @@ func TestJobFigures(t *testing.T) {
 		}
 	}
 	b := newJobBench(t)
-	byHTTP := b.median(func() error { return api.Do(t.Context(), b.addr, "POST /v1/pipelines/jobs/jobs?wait=10s", struct{}{}, nil) })
+	byHTTP := b.median(func() error {
+		return api.Do(t.Context(), b.addr, "POST /v1/pipelines/jobs/jobs?wait=10s", struct{}{}, nil)
+	})
 	byCommand := b.median(func() error { return exec.Command("weir", "submit", "jobs", "{}", "--wait", "--addr", b.addr).Run() })
 	row(byCommand <= 25*time.Millisecond, "an empty job of two steps, p50", "%v by `weir submit --wait`, %v by HTTP", byCommand, byHTTP)
 

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -27,7 +28,9 @@ func (n *started) submit(ctx context.Context, id, doc string) (api.Job, error) {
 // jobLoad is 100 jobs a second, and how long each took.
 type jobLoad struct {
 	*hand
-	jobs sync.WaitGroup
+	jobs  sync.WaitGroup
+	begun atomic.Int64
+	open  sync.Map // by id
 
 	mu   sync.Mutex
 	took []jobTime
@@ -42,12 +45,15 @@ func (l *jobLoad) run(ctx context.Context) {
 	defer tick.Stop()
 	for id := 0; ctx.Err() == nil; id++ {
 		<-tick.C
+		l.open.Store(int64(id), true)
+		l.begun.Add(1)
 		l.jobs.Go(func() { l.one(id) }) // ended by the end of the job
 	}
 }
 
 // one submits a job, and waits for its result.
 func (l *jobLoad) one(id int) {
+	defer l.open.Delete(int64(id))
 	ctx, n, began := l.t.Context(), l.nodes[id%len(l.nodes)], time.Now()
 	job, err := n.submit(ctx, fmt.Sprint("job-", id), `{"the":"same"}`)
 	if err == nil {
@@ -59,6 +65,16 @@ func (l *jobLoad) one(id int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.took = append(l.took, jobTime{began, time.Now()})
+}
+
+// endedBelow reports whether the first n jobs have ended.
+func (l *jobLoad) endedBelow(n int64) bool {
+	for id := range l.open.Range {
+		if id.(int64) < n {
+			return false
+		}
+	}
+	return true
 }
 
 // slowest returns the longest time of a job that was open at some moment from one time to another.
@@ -132,6 +148,8 @@ roles:
 			n.start()
 		}
 		h.until("three voters and a reader", 20*time.Second, ready)
+		back := load.begun.Load() // the next kill must not hit the jobs that this one has delayed
+		h.until("the end of the delayed jobs", 2*time.Minute, func(api.Status) bool { return load.endedBelow(back) })
 		harmed[kill%len(jobVictims)] = append(harmed[kill%len(jobVictims)], jobTime{killed, time.Now()})
 	}
 	stop()
