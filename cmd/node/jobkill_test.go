@@ -4,8 +4,10 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
+	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -51,16 +53,27 @@ func (l *jobLoad) run(ctx context.Context) {
 	}
 }
 
-// one submits a job, and waits for its result.
+// one submits a job, and waits for its result. When its node is dead it asks the next one, as weir submit does without --addr.
 func (l *jobLoad) one(id int) {
 	defer l.open.Delete(int64(id))
-	ctx, n, began := l.t.Context(), l.nodes[id%len(l.nodes)], time.Now()
-	job, err := n.submit(ctx, fmt.Sprint("job-", id), `{"the":"same"}`)
-	if err == nil {
-		job, err = (&jobNode{addr: "unix:" + n.socket()}).await(ctx, job)
+	ctx, at, began := l.t.Context(), id%len(l.nodes), time.Now()
+	persist := func(ctx context.Context, route string, body, out any) error {
+		for ; ; time.Sleep(jobAgain) {
+			err := api.Do(ctx, "unix:"+l.nodes[at].socket(), route, body, out)
+			if _, dead := errors.AsType[*api.UnreachableError](err); dead {
+				at = (at + 1) % len(l.nodes)
+			} else if refused, _ := errors.AsType[*api.Error](err); refused == nil || refused.Status != http.StatusServiceUnavailable {
+				return err
+			}
+		}
 	}
-	if err != nil || job.State != "done" || string(job.Result) != `"done"` {
-		l.t.Errorf("job-%d by %s: %v; %+v, result %s", id, n.name, err, job, job.Result)
+	cfg := submitConfig{Submit: api.Submit{Pipeline: "jobs", ID: fmt.Sprint("job-", id), Doc: []byte(`{"the":"same"}`)}}
+	job, err := cfg.submit(ctx, persist)
+	for err == nil && !job.Ended() {
+		err = persist(ctx, "GET /v1/jobs/"+cfg.ID+"?wait=10s", nil, &job)
+	}
+	if ctx.Err() == nil && (err != nil || job.State != "done" || string(job.Result) != `"done"`) {
+		l.t.Errorf("job-%d by %s: %v; %+v, result %s", id, l.nodes[at].name, err, job, job.Result)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -133,6 +146,7 @@ roles:
 	load := &jobLoad{hand: h}
 	submitting, stop := context.WithCancel(t.Context())
 	defer stop()
+	t.Cleanup(load.jobs.Wait)
 	load.jobs.Go(func() { load.run(submitting) }) // ended by stop
 	harmed := make([][]jobTime, len(jobVictims))  // from each kill until all was well again
 	for kill := range *jobKills * len(jobVictims) {
@@ -148,9 +162,9 @@ roles:
 			n.start()
 		}
 		h.until("three voters and a reader", 20*time.Second, ready)
+		harmed[kill%len(jobVictims)] = append(harmed[kill%len(jobVictims)], jobTime{killed, time.Now()})
 		back := load.begun.Load() // the next kill must not hit the jobs that this one has delayed
 		h.until("the end of the delayed jobs", 2*time.Minute, func(api.Status) bool { return load.endedBelow(back) })
-		harmed[kill%len(jobVictims)] = append(harmed[kill%len(jobVictims)], jobTime{killed, time.Now()})
 	}
 	stop()
 	load.jobs.Wait()
