@@ -45,6 +45,9 @@ type State struct {
 	// Processors are those that have registered, sorted by name and ID.
 	Processors []Processor `json:"processors,omitempty"`
 
+	// Tokens open the HTTP API over TCP. The oldest is first.
+	Tokens []Token `json:"tokens,omitempty"`
+
 	// Departed are the last nodes that left, oldest first. Gossip may still show them, but they are not admitted again in the
 	// same boot.
 	Departed []Departure `json:"departed,omitempty"`
@@ -127,6 +130,7 @@ type Command struct {
 	Jobs        []Job              `json:"jobs,omitempty"` // submit; retry: one
 	News        []News             `json:"news,omitempty"` // tell
 	Processor   *Processor         `json:"processor,omitempty"`
+	Token       *Token             `json:"token,omitempty"`  // grant, revoke
 	LogID       uint64             `json:"log_id,omitempty"` // leader: the LogID of a new log
 }
 
@@ -152,6 +156,8 @@ const (
 	kindRetry       commandKind = "retry"
 	kindTell        commandKind = "tell"
 	kindRegister    commandKind = "register"
+	kindGrant       commandKind = "grant"
+	kindRevoke      commandKind = "revoke"
 )
 
 // Admit adds nodes to the roster, or updates them. It ignores a node in an older boot, or in one that left.
@@ -235,50 +241,8 @@ func (s *State) apply(e *entry) (next *State, refused, err error) {
 	if c.Version != commandVersion {
 		return nil, nil, fmt.Errorf("entry %d: %w: its version is %d", e.Index, errCannotApply, c.Version)
 	}
-	switch c.Kind {
-	case kindLeader:
-		n.setLeader(e.Term, c)
-	case kindAdmit:
-		refused = n.admit(c.Nodes)
-	case kindEvict:
-		n.evict(c.IDs, c.Left)
-	case kindGiveUp:
-		n.giveUp(c.Nodes)
-	case kindCreate:
-		refused = n.create(c.Pipeline)
-	case kindApply:
-		refused = n.applyRevision(c.Pipeline, c.At)
-	case kindRemove:
-		refused = n.remove(c.Name, c.At)
-	case kindSettle:
-		n.settle(c.Name, c.At)
-	case kindPause:
-		refused = n.pause(c.Name, c.Role, c.Paused, c.At)
-	case kindFail:
-		refused = n.fail(c.Name, c.Failure)
-	case kindOpen:
-		refused = n.open(c.Name, c.Opening)
-	case kindClaim:
-		if refused = n.claim(c.Name, c.Claims); refused == nil {
-			n.checkpoint(e.Checkpoints)
-			e.Checkpoints = n.checkpointsOf(c.Name, c.Claims)
-		}
-	case kindBegin:
-		refused = n.begin(c.Name, c.Claims)
-	case kindCheckpoints:
-		e.checkpointsOnly = !n.checkpoint(c.Checkpoints)
-	case kindReset:
-		refused = n.reset(c.Name, c.Claims, c.Gen)
-	case kindSubmit:
-		refused = n.submit(c.Name, c.Jobs)
-	case kindRetry:
-		refused = n.retry(c.Name, c.Jobs)
-	case kindTell:
-		refused = n.tell(c.Name, c.News)
-	case kindRegister:
-		refused = n.register(c.Processor)
-	default:
-		return nil, nil, fmt.Errorf("entry %d: %w: its kind is %q", e.Index, errCannotApply, c.Kind)
+	if refused, err = n.carryOut(e, c); err != nil {
+		return nil, nil, err
 	}
 	e.jobsOnly = c.Kind == kindSubmit || c.Kind == kindRetry || c.Kind == kindTell
 	if refused != nil {
@@ -290,6 +254,60 @@ func (s *State) apply(e *entry) (next *State, refused, err error) {
 		n.setKeepers()
 	}
 	return &n, refused, nil
+}
+
+// carryOut changes a copy of the State by the command of an entry.
+func (s *State) carryOut(e *entry, c Command) (refused, err error) {
+	switch c.Kind {
+	case kindLeader:
+		s.setLeader(e.Term, c)
+	case kindAdmit:
+		refused = s.admit(c.Nodes)
+	case kindEvict:
+		s.evict(c.IDs, c.Left)
+	case kindGiveUp:
+		s.giveUp(c.Nodes)
+	case kindCreate:
+		refused = s.create(c.Pipeline)
+	case kindApply:
+		refused = s.applyRevision(c.Pipeline, c.At)
+	case kindRemove:
+		refused = s.remove(c.Name, c.At)
+	case kindSettle:
+		s.settle(c.Name, c.At)
+	case kindPause:
+		refused = s.pause(c.Name, c.Role, c.Paused, c.At)
+	case kindFail:
+		refused = s.fail(c.Name, c.Failure)
+	case kindOpen:
+		refused = s.open(c.Name, c.Opening)
+	case kindClaim:
+		if refused = s.claim(c.Name, c.Claims); refused == nil {
+			s.checkpoint(e.Checkpoints)
+			e.Checkpoints = s.checkpointsOf(c.Name, c.Claims)
+		}
+	case kindBegin:
+		refused = s.begin(c.Name, c.Claims)
+	case kindCheckpoints:
+		e.checkpointsOnly = !s.checkpoint(c.Checkpoints)
+	case kindReset:
+		refused = s.reset(c.Name, c.Claims, c.Gen)
+	case kindSubmit:
+		refused = s.submit(c.Name, c.Jobs)
+	case kindRetry:
+		refused = s.retry(c.Name, c.Jobs)
+	case kindTell:
+		refused = s.tell(c.Name, c.News)
+	case kindRegister:
+		refused = s.register(c.Processor)
+	case kindGrant:
+		refused = s.grant(c.Token)
+	case kindRevoke:
+		s.revoke(c.Token)
+	default:
+		return nil, fmt.Errorf("entry %d: %w: its kind is %q", e.Index, errCannotApply, c.Kind)
+	}
+	return refused, nil
 }
 
 func (s *State) setServers(e *entry) {

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"strconv"
 	"time"
 
 	"weir/node/admin"
+	"weir/node/api"
 	"weir/node/runner"
 	"weir/topology"
 )
@@ -37,7 +37,7 @@ type Config struct {
 	Secret    []byte              // 32 bytes; nil: made at random, only for a cluster of one
 	Listen    string              // host:port of the UDP port; "" = :7411
 	Advertise string              // host or host:port that others are told; "" = the address bound, or the one that the way to Join starts at
-	HTTP      string              // host:port of the API on loopback; "" = none
+	HTTP      api.TCP             // the API and the page over TCP; zero = none
 	Socket    string              // path of the API's Unix socket; "" = none
 	DataDir   string              // keeps what a restart needs; no other node may use it; "" = nothing is kept
 	Machine   string              // without DataDir: a later node with the same Machine goes on where the taps of this one were; "" = ID
@@ -81,7 +81,7 @@ func (c Config) validate() error {
 			return fmt.Errorf("role %s: Rate goes with Handler", r.Name)
 		}
 	}
-	if err := checkHTTP(c.HTTP); err != nil {
+	if err := c.HTTP.Check(); err != nil {
 		return err
 	}
 	for _, seed := range c.Join {
@@ -119,21 +119,3 @@ func (e *usageError) Error() string { return e.text }
 
 // ExitCode is the exit code for a wrong flag.
 func (e *usageError) ExitCode() int { return 2 }
-
-// checkHTTP refuses an address that is not on loopback, since the API asks for no password.
-func checkHTTP(addr string) error {
-	if addr == "" {
-		return nil
-	}
-	host, port, err := net.SplitHostPort(addr)
-	if err != nil {
-		return &usageError{fmt.Sprintf("--http %s: want 127.0.0.1:PORT", addr)}
-	}
-	if ip := net.ParseIP(host); host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-		return &usageError{fmt.Sprintf("--http %s: the API is open to all who reach it, so it listens on loopback only, as 127.0.0.1:%s", addr, port)}
-	}
-	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-		return &usageError{fmt.Sprintf("--http %s: a port is a number from 1 to 65535", addr)}
-	}
-	return nil
-}

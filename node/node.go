@@ -264,9 +264,9 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	rooms.Go(func() error { return ended("callbacks", n.CallBack(work)) })
 	rooms.Go(func() error { return ended("create", n.create(work)) })
 	rooms.Go(func() error { return ended("processors", n.processors.Run(work)) })
-	table := n.table(work)
+	table := sync.OnceValue(func() *api.Table { return n.table(work) }) // a node without listeners needs none
 	for _, l := range listeners {
-		rooms.Go(func() error { return ended("api", api.Serve(work, l, table)) })
+		rooms.Go(func() error { return ended("api", api.Serve(work, l, table())) })
 	}
 	select {
 	case <-ctx.Done():
@@ -302,12 +302,11 @@ func ended(room string, err error) error {
 
 // table makes the table of what this node answers over HTTP until ctx is done.
 func (n *Node) table(ctx context.Context) *api.Table {
-	t := api.NewTable(ctx, Version, n)
+	t := api.NewTable(ctx, api.Config{Version: Version, Source: n, TokenOf: n.TokenOf, Log: n.log})
 	n.Routes(t)
 	n.processors.Routes(t)
-	// Handlers that are not in the OpenAPI document go here: t.Plain(api.RightLook, "GET /metrics", ...)
 	for _, pattern := range []string{"GET /{$}", "GET /page/"} {
-		t.Plain(api.RightLook, pattern, page.Handler(n.graph))
+		t.Plain(pattern, page.Handler(n.graph))
 	}
 	return t
 }
@@ -319,10 +318,12 @@ func (n *Node) graph(pipeline string) (topology.Graph, bool) {
 }
 
 func (n *Node) listenAPI() (ls []net.Listener, err error) {
-	if n.cfg.HTTP != "" {
-		l, err := net.Listen("tcp", n.cfg.HTTP)
+	if tcp := n.cfg.HTTP; tcp.Addr != "" {
+		machine, _ := os.Hostname() // without one the node has a name less
+		tcp.Names = append([]string{machine, n.self.Addr}, tcp.Names...)
+		l, err := tcp.Listen()
 		if err != nil {
-			return nil, fmt.Errorf("serve the API: %w", err)
+			return nil, err
 		}
 		ls = append(ls, l)
 	}

@@ -17,7 +17,8 @@ import (
 
 // addAddr adds --addr to the flags of a verb that asks a node.
 func addAddr(flags *pflag.FlagSet, addr *string) {
-	flags.StringVar(addr, "addr", "", "ask the node at `ADDR`: unix:PATH (default any node of yours, if all are of one cluster)")
+	flags.StringVar(addr, "addr", "", "ask the node at `ADDR`: unix:PATH, or [https://]HOST:PORT with the token of WEIR_TOKEN "+
+		"(default any node of yours, if all are of one cluster)")
 }
 
 // nodeAt returns the address of the node to ask: addr, or else one that runs here.

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	"weir/node/api"
+
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )
@@ -169,4 +171,28 @@ func oneFile(cmd *cobra.Command, args []string) error {
 		return fmt.Errorf("%s takes one pipeline file, not %d", cmd.Name(), len(args))
 	}
 	return nil
+}
+
+// addHTTP adds --http, and the flags that go with it.
+func addHTTP(flags *pflag.FlagSet, tcp *api.TCP) {
+	flags.StringVar(&tcp.Addr, "http", "", "serve the page, the API and metrics on `HOST:PORT`; changes there need a token")
+	flags.StringVar(&tcp.Cert, "http-cert", "", "serve --http with TLS, and the certificate of the PEM `FILE`")
+	flags.StringVar(&tcp.Key, "http-key", "", "the PEM `FILE` with the key of --http-cert")
+	flags.BoolVar(&tcp.Insecure, "http-insecure", false, "allow --http beyond loopback without TLS: the network sees the tokens")
+	flags.StringSliceVar(&tcp.Names, "http-name", nil, "also answer requests for the host `NAME`, as behind a proxy; may be repeated")
+}
+
+// httpArgs returns the flags of addHTTP for a child.
+func httpArgs(tcp api.TCP) (args []string) {
+	for _, flag := range [][2]string{
+		{"--http", tcp.Addr}, {"--http-cert", tcp.Cert}, {"--http-key", tcp.Key}, {"--http-name", strings.Join(tcp.Names, ",")},
+	} {
+		if flag[1] != "" {
+			args = append(args, flag[:]...)
+		}
+	}
+	if tcp.Insecure {
+		args = append(args, "--http-insecure")
+	}
+	return args
 }

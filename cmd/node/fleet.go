@@ -176,9 +176,7 @@ func (f *fleet) start(n plannedNode, join string) error {
 		args = append(args, "--join", join)
 	} else {
 		args = append(args, "--socket", f.socket)
-		if f.cfg.HTTP != "" {
-			args = append(args, "--http", f.cfg.HTTP)
-		}
+		args = append(args, httpArgs(f.cfg.HTTP)...)
 	}
 	c := &child{plannedNode: n, cmd: &exec.Cmd{Path: f.exe, Args: args, Env: f.env}}
 	role := f.spec.Roles[n.Role]

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"net/http"
 	"sync"
 	"time"
 
@@ -59,7 +58,7 @@ func (n *jobNode) persist(ctx context.Context, route string, body, out any) erro
 		switch {
 		case err == nil:
 			return nil
-		case refused != nil && (refused.Status == http.StatusTooManyRequests || refused.Status == http.StatusServiceUnavailable):
+		case refused != nil && refused.Temporary():
 			heard = time.Now()
 		case refused != nil, code.Code != exitUnreachable, time.Since(heard) > jobLost:
 			return err

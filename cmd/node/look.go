@@ -110,10 +110,7 @@ ends, whatever its --log-level.`,
 	cmd.Flags().BoolVarP(&on, "follow", "f", false, "go on with those that come, until Ctrl-C")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print a JSON object for each line")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
-		pipeline, role := splitRole(args[0])
-		route := "GET /v1/logs" + query(map[string]string{
-			"pipeline": pipeline, "role": role, "last": strconv.Itoa(last), "follow": strconv.FormatBool(on),
-		})
+		route := api.Path("GET /v1/logs?role=%s&last=%s&follow=%s", args[0], strconv.Itoa(last), strconv.FormatBool(on))
 		if last < 0 {
 			return &exitError{exitUsage, fmt.Errorf("--last %d: choose 0 or more", last)}
 		}

@@ -81,7 +81,8 @@ Every flag can be set by the environment: --log-level is WEIR_LOG_LEVEL. An empt
 an argument or a variable, is refused.
 
 Exit codes: 0 done, 1 failed, 2 usage, 3 plan: something would change, 65 bad data, 69 unreachable,
-74 disk, 75 busy, try again, 78 bad pipeline file or setting, 130 interrupted, 141 nobody reads stdout.`,
+74 disk, 75 busy, try again, 77 no token allows it, 78 bad pipeline file or setting,
+130 interrupted, 141 nobody reads stdout.`,
 		SilenceErrors:     true,
 		SilenceUsage:      true,
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true}, // ours is in the groups
@@ -110,7 +111,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 plan: something would change, 65 bad da
 		{"First steps:", []*cobra.Command{newUp(), newPipe(), newMapReduce(), newStart(), newStatus(), newApply(), newSim()}},
 		{"Pipelines:", []*cobra.Command{newLint(), newPlan(), newGraph(), newPause(), newResume(), newRemove(), newPut(), newSubmit(), newJobs(), newDead()}},
 		{"Looking:", []*cobra.Command{newPeek(), newLogs(), newEvents()}},
-		{"Nodes:", []*cobra.Command{newCluster(), newDrain()}},
+		{"Nodes:", []*cobra.Command{newCluster(), newDrain(), newToken()}},
 		{"Besides:", []*cobra.Command{newBench(), newBenchNode(), newCompletion(), newVersion()}},
 	} {
 		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title})

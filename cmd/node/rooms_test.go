@@ -43,7 +43,7 @@ node/links                       <- topology, stream, stream/mux, gossip, consen
 node/runner                      <- topology, stream, stream/mux, stream/wire, consensus, node/api, node/report, node/worker, node/links, node/job
 node/processor                   <- topology, stream, consensus, node/api, node/job, node/peers, node/post
 node/letters                     <- topology, stream, consensus, node/api, node/dead, node/names, node/peers, node/runner
-node/admin                       <- topology, stream, gossip, consensus, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap
+node/admin                       <- topology, stream, gossip, consensus, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/processor, node/report, node/runner, node/tap
 node                             <- all of the above
 mapreduce                        <- topology, stream, node, node/sink, node/tap
 sim/draw                         <-
@@ -75,6 +75,7 @@ github.com/zeebo/xxh3           <- stream, stream/wire, node, node/runner
 github.com/tidwall/gjson        <- stream, node/worker
 github.com/danielgtaylor/huma   <- node/api
 golang.org/x/net                <- stream/mux
+golang.org/x/time               <- node/api
 golang.org/x/sync               <- *
 golang.org/x/sys                <- *
 github.com/chromedp/chromedp    <- tests

@@ -48,7 +48,7 @@ type startConfig struct {
 	Join       []string
 	Listen     string
 	Advertise  string
-	HTTP       string
+	HTTP       api.TCP
 	Socket     string
 	DataDir    string
 	Letters    bool // records that cannot be handled become dead letters
@@ -119,7 +119,7 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 	flags.StringVar(&cfg.Listen, "listen", ":7411", "`HOST:PORT` of the one UDP port")
 	flags.StringVar(&cfg.Advertise, "advertise", "", "`HOST[:PORT]` at which the others reach this node (default the address "+
 		"from which it reaches the first --join)")
-	flags.StringVar(&cfg.HTTP, "http", "", "serve the API on loopback `HOST:PORT`")
+	addHTTP(flags, &cfg.HTTP)
 	flags.StringVar(&cfg.Socket, "socket", "", "serve the API on the Unix socket `PATH` (default named after the node, where "+
 		"weir status looks)")
 	flags.StringVar(&cfg.SecretFile, "secret-file", "", "read the cluster's secret from `FILE`")

@@ -51,7 +51,7 @@ func newStatus() *cobra.Command {
 		Use:   "status",
 		Short: "Show what a running cluster does",
 		Long: `status asks a node of this machine, by its Unix socket, what the whole cluster does.
-From elsewhere: ssh HOST weir status.
+From elsewhere, --addr names the --http address of a node.
 ` + statusHelp,
 		Example: "  weir status --watch\n  weir status nodes\n  weir status --json | jq .pipelines",
 		Args:    cobra.NoArgs,
@@ -76,8 +76,7 @@ func newStatusNodes() *cobra.Command {
 // addTo makes cmd show what cfg says.
 func (cfg *statusConfig) addTo(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringVar(&cfg.Addr, "addr", "", "ask the node at `ADDR`: unix:PATH or HOST:PORT (default any node of yours, if all "+
-		"are of one cluster)")
+	addAddr(flags, &cfg.Addr)
 	flags.BoolVar(&cfg.JSON, "json", false, "print JSON; with --watch, a line each time")
 	flags.BoolVarP(&cfg.Watch, "watch", "w", false, "show it every second until Ctrl-C")
 	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error {

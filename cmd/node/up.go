@@ -27,7 +27,7 @@ import (
 type upConfig struct {
 	File      string
 	Set       map[string]string
-	HTTP      string
+	HTTP      api.TCP       // of the first node
 	DataDir   string        // "": nothing is kept
 	KillAfter time.Duration // 0: nobody is killed
 	Voters    int
@@ -59,7 +59,7 @@ A pipeline with tap: jobs runs until Ctrl-C. With --submit it does one job, prin
 	}
 	flags := cmd.Flags()
 	cfg.Set = addSet(flags)
-	flags.StringVar(&cfg.HTTP, "http", "", "serve the API of the first tap's node on loopback `HOST:PORT`")
+	addHTTP(flags, &cfg.HTTP)
 	flags.StringVar(&cfg.DataDir, "data-dir", "", "keep dead letters, and how far the taps are, in `DIR` (default nothing is kept)")
 	flags.DurationVar(&cfg.KillAfter, "kill-orchestrator", 0,
 		"kill -9 the orchestrator's process this long `AFTER` the first record reached a sink")

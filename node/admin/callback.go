@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/node/processor"
 )
 
 const (
@@ -86,7 +87,11 @@ func uncalled(s *consensus.State) func(yield func(string, *consensus.Job) bool) 
 
 // callBack posts a job until the URL takes it, and notes the outcome in the log.
 func (a *Admin) callBack(ctx context.Context, client *http.Client, pipeline string, job *consensus.Job) {
-	body, err := json.Marshal(jobOf(pipeline, job, true))
+	var end any = jobOf(pipeline, job, true)
+	if p, _ := a.cfg.Consensus.State().Pipeline(pipeline); p.HasProcessors() {
+		end = processor.OutcomeOf(p.Pipeline, job)
+	}
+	body, err := json.Marshal(end)
 	if err != nil {
 		a.cfg.Log.Error("a job cannot be posted", "job", job.ID, "err", err)
 		return

@@ -127,18 +127,17 @@ func (a *Admin) answerLogs(ctx context.Context, in json.RawMessage, tell func(an
 	}
 }
 
-// logsOf names the role whose log is asked for.
+// logsOf names the role whose log is asked for. Roles of one name share a log, so a token for one pipeline must not read it.
 type logsOf struct {
-	Pipeline string `query:"pipeline" doc:"the pipeline of the role"`
-	Role     string `query:"role" required:"true"`
-	Last     int    `query:"last" default:"100" minimum:"0" doc:"how many of the last lines of each node"`
-	Follow   bool   `query:"follow" doc:"go on with the lines that come"`
+	Role   string `query:"role" required:"true" doc:"ROLE or PIPELINE/ROLE"`
+	Last   int    `query:"last" default:"100" minimum:"0" doc:"how many of the last lines of each node"`
+	Follow bool   `query:"follow" doc:"go on with the lines that come"`
 }
 
 // logs tells the log of a role from all nodes.
 func (a *Admin) logs(ctx context.Context, in *logsOf, tell func(...api.LogLine) error) (err error) {
 	q := logQuery{Last: in.Last, Follow: in.Follow}
-	if q.Role, err = names.Role(a.cfg.Consensus.State(), api.Place{Pipeline: in.Pipeline, Role: in.Role}.Name()); err != nil {
+	if q.Role, err = names.Role(a.cfg.Consensus.State(), in.Role); err != nil {
 		return err
 	}
 	return peers.Follow(ctx, a.cfg.Peers, "logs", q, q.Follow, func(told []api.LogLine, missed uint64) error {

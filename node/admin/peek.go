@@ -57,7 +57,7 @@ func (a *Admin) answerPeek(ctx context.Context, in json.RawMessage, tell func(an
 // edgeName names an edge.
 type edgeName struct {
 	Pipeline string `query:"pipeline" doc:"the pipeline; needed where several have such an edge"`
-	From     string `query:"from" required:"true" doc:"the role that sends, or role.port"`
+	From     string `query:"from" required:"true" pattern:"^[^/]+$" doc:"the role that sends, or role.port"`
 	To       string `query:"to" required:"true" doc:"the role that receives"`
 }
 

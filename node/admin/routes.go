@@ -20,6 +20,7 @@ func (a *Admin) Routes(t *api.Table) {
 	a.jobRoutes(t)
 	a.pipelineRoutes(t)
 	a.nodeRoutes(t)
+	a.tokenRoutes(t)
 	a.cfg.Letters.Routes(t)
 }
 
@@ -94,4 +95,10 @@ func (a *Admin) nodeRoutes(t *api.Table) {
 		func(ctx context.Context, in *api.Recover) (*api.Answer[api.Recovery], error) {
 			return api.Reply(a.Recover(ctx, *in))
 		})
+}
+
+func (a *Admin) tokenRoutes(t *api.Table) {
+	api.Add(t, api.RightAdmin, "POST /v1/tokens", "Create a token", a.createToken)
+	api.Add(t, api.RightAdmin, "GET /v1/tokens", "List tokens", a.listTokens)
+	api.Add(t, api.RightAdmin, "DELETE /v1/tokens/{name}", "Revoke a token", a.revokeToken)
 }

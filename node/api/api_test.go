@@ -100,7 +100,7 @@ func TestAtEnd(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	served := make(chan error, 1)
-	go func() { served <- Serve(ctx, l, NewTable(ctx, "", src)) }()
+	go func() { served <- Serve(ctx, l, NewTable(ctx, Config{Source: src})) }()
 
 	gone, leave := context.WithCancel(t.Context())
 	if _, err := AtEnd(gone, "unix:"+sock); err != nil {
@@ -230,7 +230,7 @@ func TestGetNobody(t *testing.T) {
 			t.Errorf("Get(%s): %v, want an UnreachableError", addr, err)
 		}
 	}
-	for _, addr := range []string{"", "unix:", "n1", "n1:", "https://127.0.0.1", "http://", "http://h/path"} {
+	for _, addr := range []string{"", "unix:", "n1", "n1:", "ftp://127.0.0.1", "http://", "http://h/path"} {
 		if _, err := Get(t.Context(), addr); !errors.Is(err, ErrAddress) {
 			t.Errorf("Get(%q): %v", addr, err)
 		}

@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"os"
 	"strings"
 	"time"
 
@@ -28,7 +29,7 @@ const (
 )
 
 // ErrAddress is the error of an address that Get cannot read.
-var ErrAddress = errors.New("an address is unix:PATH, HOST:PORT or http://HOST:PORT")
+var ErrAddress = errors.New("an address is unix:PATH, HOST:PORT, http://HOST:PORT or https://HOST:PORT")
 
 // UnreachableError says that nobody answers at an address.
 type UnreachableError struct {
@@ -51,7 +52,8 @@ func Path(format string, names ...string) string {
 	return fmt.Sprintf(format, escaped...)
 }
 
-// Get asks the node at addr, "unix:PATH" or "[http://]HOST:PORT", for the status of its cluster.
+// Get asks the node at addr, "unix:PATH" or "[http[s]://]HOST:PORT", for the status of its cluster. Like all calls over TCP, it sends
+// the token of TokenEnv, if that is set.
 func Get(ctx context.Context, addr string) (st Status, err error) {
 	ctx, cancel := context.WithTimeout(ctx, getWait)
 	defer cancel()
@@ -159,6 +161,9 @@ func send(ctx context.Context, addr, route string, body io.Reader) (*http.Respon
 	if err != nil {
 		return nil, fmt.Errorf("address %s: %w", addr, err)
 	}
+	if secret := strings.TrimSpace(os.Getenv(TokenEnv)); secret != "" && !strings.HasPrefix(addr, "unix:") {
+		req.Header.Set("Authorization", "Bearer "+secret)
+	}
 	resp, err := (&http.Client{Transport: tr}).Do(req)
 	if err != nil {
 		if errors.Is(ctx.Err(), context.Canceled) {
@@ -192,7 +197,7 @@ func errorOf(value []byte) error {
 
 // parseAddr splits an address into the base of its URLs and how to get there.
 func parseAddr(addr string) (base string, tr *http.Transport, err error) {
-	tr = &http.Transport{Proxy: nil} // a local node is never behind a proxy
+	tr = &http.Transport{Proxy: nil} // nodes are asked directly
 	if path, ok := strings.CutPrefix(addr, "unix:"); ok && path != "" {
 		tr.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "unix", path)
@@ -200,12 +205,12 @@ func parseAddr(addr string) (base string, tr *http.Transport, err error) {
 		return "http://weir", tr, nil
 	}
 	text := addr
-	if _, port, err := net.SplitHostPort(addr); err == nil && port != "" {
+	if _, port, err := net.SplitHostPort(addr); err == nil && port != "" && !strings.Contains(addr, "://") {
 		text = "http://" + addr
 	}
 	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "http" || u.Host == "" || (u.Path != "" && u.Path != "/") {
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || (u.Path != "" && u.Path != "/") {
 		return "", nil, fmt.Errorf("%q: %w", addr, ErrAddress)
 	}
-	return "http://" + u.Host, tr, nil
+	return u.Scheme + "://" + u.Host, tr, nil
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"reflect"
 	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -26,8 +25,6 @@ type Problem struct {
 	Exit   int    `json:"exit" doc:"the exit code that weir has in this case"`
 }
 
-var problemOf = reflect.TypeFor[Problem]()
-
 // Error is why a node did not do what it was asked: one sentence for the user, who may be far away.
 type Error struct {
 	Status int    `json:"-"`     // of HTTP
@@ -48,6 +45,11 @@ func (e *Error) Error() string { return e.Text }
 // ExitCode is the exit code of a command that asked.
 func (e *Error) ExitCode() int { return e.Exit }
 
+// Temporary reports whether the same request may succeed later: the pipeline is busy, or nobody leads.
+func (e *Error) Temporary() bool {
+	return e.Status == http.StatusServiceUnavailable || e.Status == http.StatusTooManyRequests && e.Exit != exitDenied
+}
+
 // GetStatus is part of huma.StatusError.
 func (e *Error) GetStatus() int { return e.Status }
 
@@ -56,8 +58,11 @@ func (e *Error) ContentType(string) string { return problemType }
 
 // GetHeaders is part of huma.HeadersError.
 func (e *Error) GetHeaders() http.Header {
-	if e.Status == http.StatusTooManyRequests || e.Status == http.StatusServiceUnavailable {
+	switch e.Status {
+	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		return http.Header{"Retry-After": {"1"}}
+	case http.StatusUnauthorized:
+		return http.Header{"Www-Authenticate": {`Bearer realm="weir"`}}
 	}
 	return nil
 }

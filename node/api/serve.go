@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log"
 	"net"
 	"net/http"
 	"time"
@@ -11,8 +12,7 @@ import (
 
 // Limits of the server.
 const (
-	// headerWait is how long a client may take to send its request: a GET has no body, that of a
-	// call comes from this machine, so nothing slower is honest.
+	// headerWait is how long a client may take to send its request: the largest body needs 2 Mbit/s.
 	headerWait = 5 * time.Second
 	// answerWait is how long a client may take to read a part of an answer, 4 KiB or more.
 	answerWait = 15 * time.Second
@@ -31,12 +31,17 @@ const (
 // returns with nothing running; the error is nil when ctx ended it.
 func Serve(ctx context.Context, l net.Listener, t *Table) error {
 	srv := &http.Server{
-		Handler:           guard(l.Addr().Network(), t.mux),
-		ReadHeaderTimeout: headerWait,
-		ReadTimeout:       headerWait,
-		IdleTimeout:       idleWait,
-		MaxHeaderBytes:    headerBytesMax,
-		BaseContext:       func(net.Listener) context.Context { return ctx },
+		Handler:                      t.handler(l),
+		ErrorLog:                     log.New(t.guard, "", 0),
+		DisableGeneralOptionsHandler: true,
+		ReadHeaderTimeout:            headerWait,
+		ReadTimeout:                  headerWait,
+		IdleTimeout:                  idleWait,
+		MaxHeaderBytes:               headerBytesMax,
+		BaseContext:                  func(net.Listener) context.Context { return ctx },
+	}
+	if l.Addr().Network() != "unix" {
+		srv.ConnState = (&conns{guard: t.guard, since: make(map[net.Conn]time.Time)}).change
 	}
 	served := make(chan error, 1) // length 1: Serve may end before we look
 	go func() { served <- srv.Serve(l) }()
@@ -86,10 +91,9 @@ func (t *Table) addStatus(ctx context.Context, src Source) {
 		})
 }
 
-// guard lets through what may ask. Over TCP the Host must be a name of this machine: a page in
-// the user's browser whose own name was made to point here sends its own name (DNS rebinding).
-// A Unix socket is guarded by its file mode, and only there may one do more than look.
-func guard(network string, next http.Handler) http.Handler {
+// handler does what all routes of a listener have in common.
+func (t *Table) handler(l net.Listener) http.Handler {
+	named, _ := l.(namedListener)
 	return http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
 		w := slowWriter{out, http.NewResponseController(out)}
 		defer w.wait() // for what is still to be flushed
@@ -103,15 +107,14 @@ func guard(network string, next http.Handler) http.Handler {
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("X-Frame-Options", "DENY")
 		h.Set("Content-Security-Policy", "default-src 'none'")
-		if network != "unix" && !localHost(r.Host) {
-			Refuse(w, Errorf(http.StatusMisdirectedRequest, 77, "host %.100q is not this machine: ask for 127.0.0.1 or localhost", r.Host))
-			return
+		h.Set("Cache-Control", "no-store")
+		if l.Addr().Network() != "unix" {
+			if err := named.check(r); err != nil {
+				t.guard.refuse(w, r, err)
+				return
+			}
 		}
-		if network != "unix" && r.Method != http.MethodGet && r.Method != http.MethodHead {
-			Refuse(w, Errorf(http.StatusUnauthorized, 77, "over TCP this API only answers GET: ask by the node's Unix socket"))
-			return
-		}
-		next.ServeHTTP(w, r)
+		t.mux.ServeHTTP(w, r)
 	})
 }
 
@@ -130,20 +133,3 @@ func (w slowWriter) Write(b []byte) (int, error) {
 
 // Unwrap is for http.ResponseController.
 func (w slowWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
-
-// localHost reports whether a Host header names this machine by a name that no stranger's DNS
-// can give away.
-func localHost(hostport string) bool {
-	host, _, err := net.SplitHostPort(hostport)
-	if err != nil { // no port
-		host = hostport
-	}
-	if n := len(host); n > 2 && host[0] == '[' && host[n-1] == ']' {
-		host = host[1 : n-1]
-	}
-	if host == "localhost" {
-		return true
-	}
-	ip := net.ParseIP(host)
-	return ip != nil && ip.IsLoopback()
-}

@@ -1,6 +1,11 @@
-// Package api shows a node to people and programs over HTTP, and takes their calls: a Unix socket
-// for the user of the machine, loopback TCP, only to look, when asked. It reads a Source, passes
-// Calls on and owns no state and, but for the server's, no goroutine.
+// Package api is the HTTP API of a node: the values that it carries, its server and its client.
+//
+// Other packages add their routes to a Table, which makes the OpenAPI document from their Go types. Serve answers on the Unix socket,
+// where the user may do all, and on TCP, where a request passes three checks:
+//
+//	conns: is there room? ──> namedListener: are Host and Origin ours? ──> routeGuard: does the token allow the route?
+//
+// Beside the goroutines of net/http, each request with a token has one that checks the token again.
 package api
 
 import "context"

@@ -53,9 +53,10 @@ var feedType = reflect.TypeFor[Feed]()
 // gone. Its error is the answer, or the last line of the answer if something was told before.
 func AddStream[In, Out any](t *Table, right Right, route, summary string, f func(ctx context.Context, in *In, tell func(...Out) error) error) {
 	op := t.operation(right, route, summary)
-	op.Responses["200"] = t.streamed("a JSON value a line, as they come; if the last one has the type of an error, it is why there are no more",
+	op.Responses["200"] = t.response("a JSON value a line, as they come; if the last one has the type of an error, it is why there are no more",
 		linesType, reflect.TypeFor[Out]())
 	if field, has := reflect.TypeFor[In]().FieldByName("Feed"); has && field.Type == feedType {
+		op.MaxBodyBytes = -1 // nobody holds the body
 		op.RequestBody = &huma.RequestBody{Content: map[string]*huma.MediaType{
 			"application/octet-stream": {Schema: &huma.Schema{Type: huma.TypeString, Format: "binary"}},
 		}}
@@ -81,7 +82,11 @@ func AddStream[In, Out any](t *Table, right Right, route, summary string, f func
 				}
 				return http.NewResponseController(w).Flush()
 			}
-			switch err := f(ctx.Context(), in, tell); {
+			err := f(ctx.Context(), in, tell)
+			if denied, ok := errors.AsType[*Error](context.Cause(ctx.Context())); ok {
+				err = denied // the token has ended
+			}
+			switch {
 			case err != nil && begun:
 				_ = encode(w, asError(err).problem()) // the client has gone: there is nobody to tell
 			case err != nil:
@@ -100,7 +105,7 @@ type SendEvent[E any] func(id string, e *E) error
 // is done because the client has gone.
 func AddEvents[In, E any](t *Table, right Right, route, summary string, f func(context.Context, *In, SendEvent[E]) error) {
 	op := t.operation(right, route, summary)
-	op.Responses["200"] = t.streamed("events as they come, each with this JSON as its data", eventsType, reflect.TypeFor[E]())
+	op.Responses["200"] = t.response("events as they come, each with this JSON as its data", eventsType, reflect.TypeFor[E]())
 	huma.Register(t.api, op, func(_ context.Context, in *In) (*huma.StreamResponse, error) {
 		return &huma.StreamResponse{Body: func(ctx huma.Context) {
 			_, w := humago.Unwrap(ctx)
@@ -126,12 +131,6 @@ func AddEvents[In, E any](t *Table, right Right, route, summary string, f func(c
 			})
 		}}, nil
 	})
-}
-
-// streamed documents an answer that comes bit by bit.
-func (t *Table) streamed(description, contentType string, of reflect.Type) *huma.Response {
-	schema := t.api.OpenAPI().Components.Schemas.Schema(of, true, "")
-	return &huma.Response{Description: description, Content: map[string]*huma.MediaType{contentType: {Schema: schema}}}
 }
 
 // encode writes v as JSON, with < and > as they are: the documents of jobs are shown as they came.

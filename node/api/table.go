@@ -2,61 +2,64 @@ package api
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"io"
-	"net"
+	"log/slog"
 	"net/http"
 	"path"
 	"reflect"
 	"strings"
+	"sync"
 
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 	"github.com/danielgtaylor/huma/v2/casing"
-)
-
-// Right is what a caller must be allowed to do. Each right includes those before it.
-type Right int
-
-// The rights.
-const (
-	RightLook   Right = iota // see names and figures: over TCP everybody may
-	RightRead                // see what records, jobs and logs contain
-	RightSubmit              // give a pipeline work
-	RightAdmin               // change pipelines, nodes and tokens
+	"golang.org/x/time/rate"
 )
 
 // Table is what a node can be asked over HTTP, and the OpenAPI document of it. It is filled before it is served.
 type Table struct {
-	mux *http.ServeMux
-	api huma.API
+	mux   *http.ServeMux
+	api   huma.API
+	guard *guard
 }
 
 // bodyBytesMax is the most that a request may bring, in bytes: what becomes an entry of the log may hold 1 MiB.
 const bodyBytesMax = 1 << 20
 
+// Config is what a Table uses of its node.
+type Config struct {
+	Version string
+	Source  Source
+	TokenOf func(secret string) (Token, bool) // finds a token; it is called concurrently
+	Log     *slog.Logger
+}
+
 // NewTable makes a table that has the routes of every node. The node ends with ctx.
-func NewTable(ctx context.Context, version string, src Source) *Table {
-	cfg := huma.DefaultConfig("weir", version)
+func NewTable(ctx context.Context, of Config) *Table {
+	cfg := huma.DefaultConfig("weir", of.Version)
 	cfg.OpenAPIPath, cfg.DocsPath, cfg.SchemasPath, cfg.CreateHooks = "", "", "", nil
 	cfg.Components.Schemas = huma.NewMapRegistry("#/components/schemas/", schemaName)
+	cfg.Components.SecuritySchemes = map[string]*huma.SecurityScheme{
+		"token": {Type: "http", Scheme: "bearer", Description: "made by weir token create; the Unix socket needs none"},
+	}
 	cfg.RejectUnknownQueryParameters = true
 	cfg.Transformers = []huma.Transformer{func(_ huma.Context, _ string, v any) (any, error) { return toProblem(v), nil }}
-	t := &Table{mux: http.NewServeMux()}
+	t := &Table{mux: http.NewServeMux(), guard: &guard{tokenOf: of.TokenOf, log: of.Log, refusals: rate.NewLimiter(1, refusalsBurst)}}
 	t.api = humago.New(t.mux, cfg)
-	t.Plain(RightLook, "/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	t.Plain("/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		Refuse(w, Errorf(http.StatusNotFound, 2, "there is no %.10s %.100s: GET /openapi.json lists what there is", r.Method, r.URL.Path))
 	}))
-	t.Plain(RightLook, "GET /openapi.json", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	document := sync.OnceValues(t.api.OpenAPI().MarshalJSON)
+	t.Plain("GET /openapi.json", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		b, err := document()
+		if err != nil {
+			Refuse(w, err)
+			return
+		}
 		w.Header().Set("Content-Type", "application/openapi+json")
-		_ = json.NewEncoder(w).Encode(t.api.OpenAPI()) // the client has gone: there is nobody to tell
+		_, _ = w.Write(b) // the client has gone: there is nobody to tell
 	}))
-	t.Plain(RightLook, "GET /livez", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-		_, _ = io.WriteString(w, "ok\n")
-	}))
-	t.addStatus(ctx, src)
+	AddText(t, "GET /livez", "Say that the process answers", func(context.Context, *struct{}) ([]byte, error) { return []byte("ok\n"), nil })
+	t.addStatus(ctx, of.Source)
 	return t
 }
 
@@ -72,19 +75,11 @@ func schemaName(t reflect.Type, hint string) string {
 	return name
 }
 
-// Plain adds a route that is not in the document: a page, or one whose form somebody else has defined. The pattern is one of
-// http.ServeMux. The handler gets bodies of up to 1 MiB.
-func (t *Table) Plain(right Right, pattern string, h http.Handler) {
+// Plain adds a route that is not in the document, such as a file of the page. Everybody may GET it. The pattern is one of http.ServeMux.
+func (t *Table) Plain(pattern string, h http.Handler) {
+	g := &routeGuard{guard: t.guard, right: RightLook}
 	t.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-		err := allow(r, right)
-		if err == nil {
-			err = readBody(w, r)
-		}
-		if err != nil {
-			Refuse(w, err)
-			return
-		}
-		h.ServeHTTP(w, r)
+		g.serve(w, r, "", func(context.Context) { h.ServeHTTP(w, r) })
 	})
 }
 
@@ -100,47 +95,74 @@ func Reply[T any](body T, err error) (*Answer[T], error) {
 }
 
 // Add adds an operation. The route is "METHOD /path/{name}". The fields of In are the parameters, with a path or query tag, and
-// Body; those of Out are the headers and Body (package huma). The error should be an *Error. The summary is a short sentence, and
-// names the operation. It has no other operation's name.
+// Body. Those of Out are the headers and Body (package huma), and Status if the answer may be 202. The error should be an *Error. The
+// summary is a short sentence, and names the operation.
+//
+// An operation with a parameter called pipeline must keep to that pipeline: it is open to a token for that pipeline alone.
 func Add[In, Out any](t *Table, right Right, route, summary string, f func(context.Context, *In) (*Out, error)) {
-	huma.Register(t.api, t.operation(right, route, summary), f)
+	op := t.operation(right, route, summary)
+	huma.Register(t.api, op, f)
+	if _, has := reflect.TypeFor[Out]().FieldByName("Status"); has {
+		accepted := *op.Responses["200"]
+		accepted.Description = "the work is accepted, and has not ended"
+		op.Responses["202"] = &accepted
+	}
+}
+
+// AddText is Add for an operation that everybody may ask for, and whose answer is plain text.
+func AddText[In any](t *Table, route, summary string, f func(context.Context, *In) ([]byte, error)) {
+	op := t.operation(RightLook, route, summary)
+	op.Responses["200"] = t.response("OK", "text/plain", reflect.TypeFor[string]())
+	huma.Register(t.api, op, func(ctx context.Context, in *In) (*huma.StreamResponse, error) {
+		text, err := f(ctx, in)
+		if err != nil {
+			return nil, err
+		}
+		return &huma.StreamResponse{Body: func(ctx huma.Context) {
+			ctx.SetHeader("Content-Type", "text/plain; charset=utf-8")
+			_, _ = ctx.BodyWriter().Write(text) // the client has gone: there is nobody to tell
+		}}, nil
+	})
 }
 
 // operation makes the operation of a route.
 func (t *Table) operation(right Right, route, summary string) huma.Operation {
 	method, at, _ := strings.Cut(route, " ")
-	op := huma.Operation{Method: method, Path: at, Summary: summary, OperationID: casing.Kebab(summary)}
-	op.Responses = map[string]*huma.Response{"default": {Description: "why not", Content: map[string]*huma.MediaType{
-		problemType: {Schema: huma.SchemaFromType(t.api.OpenAPI().Components.Schemas, problemOf)},
-	}}}
+	op := huma.Operation{Method: method, Path: at, Summary: summary, OperationID: casing.Kebab(summary), MaxBodyBytes: bodyBytesMax}
+	op.Responses = map[string]*huma.Response{"default": t.response("why not", problemType, reflect.TypeFor[Problem]())}
+	if right != RightLook {
+		op.Security = []map[string][]string{{"token": {string(right)}}}
+	}
+	g := &routeGuard{guard: t.guard, right: right}
 	op.Middlewares = huma.Middlewares{func(ctx huma.Context, next func(huma.Context)) {
 		r, w := humago.Unwrap(ctx)
-		if err := allow(r, right); err != nil {
-			Refuse(w, err)
-			return
-		}
-		next(ctx)
+		g.serve(w, r, pipelineOf(ctx), func(allowed context.Context) {
+			if most := ctx.Operation().MaxBodyBytes; most > 0 && r.ContentLength > most {
+				g.refuse(w, r, Errorf(http.StatusRequestEntityTooLarge, 2, "request body is too large: at most %s are allowed", Size(most)))
+				return
+			}
+			next(huma.WithContext(ctx, allowed))
+		})
 	}}
 	return op
 }
 
-// allow returns an error if the caller may not do what needs the right. The Unix socket is guarded by its mode.
-func allow(r *http.Request, right Right) error {
-	if at, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr); at == nil || at.Network() == "unix" || right == RightLook {
-		return nil
+// pipelineOf returns the pipeline that an operation is asked about; "" = none.
+func pipelineOf(ctx huma.Context) string {
+	for _, p := range ctx.Operation().Parameters {
+		switch {
+		case p.Name != "pipeline":
+		case p.In == "path":
+			return ctx.Param(p.Name)
+		default:
+			return ctx.Query(p.Name)
+		}
 	}
-	return Errorf(http.StatusUnauthorized, 77, "over TCP this needs a token: ask by the node's Unix socket")
+	return ""
 }
 
-// readBody replaces the body of a request by one that is already here. So a slow sender holds no handler.
-func readBody(w http.ResponseWriter, r *http.Request) error {
-	b, err := io.ReadAll(http.MaxBytesReader(w, r.Body, bodyBytesMax))
-	if _, tooLong := errors.AsType[*http.MaxBytesError](err); tooLong {
-		return Errorf(http.StatusRequestEntityTooLarge, 2, "the body holds more than %d KiB", bodyBytesMax>>10)
-	}
-	if err != nil {
-		return Errorf(http.StatusRequestTimeout, 2, "the body did not come: %v", err)
-	}
-	r.Body = io.NopCloser(strings.NewReader(string(b)))
-	return nil
+// response documents an answer.
+func (t *Table) response(description, contentType string, of reflect.Type) *huma.Response {
+	schema := t.api.OpenAPI().Components.Schemas.Schema(of, true, "")
+	return &huma.Response{Description: description, Content: map[string]*huma.MediaType{contentType: {Schema: schema}}}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"strings"
@@ -17,7 +18,7 @@ import (
 func serveTable(t *testing.T, l net.Listener, src Source, add func(*Table)) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	table := NewTable(ctx, "", src)
+	table := NewTable(ctx, Config{Source: src, Log: slog.New(slog.DiscardHandler)})
 	add(table)
 	done := make(chan error, 1)
 	go func() { done <- Serve(ctx, l, table) }()
@@ -194,15 +195,4 @@ type endless struct{}
 func (*endless) Read(b []byte) (int, error) {
 	time.Sleep(time.Millisecond)
 	return len(b), nil
-}
-
-// Over TCP nobody can say who asks, so nobody may do more than look.
-func TestRights(t *testing.T) {
-	l := listenTCP(t)
-	serveTable(t, l, source{}, addEchoes)
-	var out echo
-	err := Do(t.Context(), l.Addr().String(), "POST /v1/echo/a", echo{"x"}, &out)
-	if refused, _ := errors.AsType[*Error](err); refused == nil || refused.Status != http.StatusUnauthorized || out.Text != "" {
-		t.Errorf("%+v, %v", out, err)
-	}
 }

@@ -47,6 +47,14 @@ func Check(s *consensus.State, name string) error {
 	return api.Errorf(http.StatusNotFound, 2, "%s", text)
 }
 
+// Pipeline returns an error unless the State has a pipeline of that name.
+func Pipeline(s *consensus.State, name string) error {
+	if pipeline, _, isRole := strings.Cut(name, "/"); isRole {
+		return api.Errorf(http.StatusUnprocessableEntity, 2, "%s names a role: name only its pipeline, %s", name, pipeline)
+	}
+	return Check(s, name)
+}
+
 // Role finds a role by "role" or "pipeline/role", and returns its name without the pipeline.
 func Role(s *consensus.State, name string) (role string, err error) {
 	if _, role, named := strings.Cut(name, "/"); named {

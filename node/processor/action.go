@@ -18,16 +18,27 @@ const completeWait = 5 * time.Second
 
 // action is what POST /action takes.
 type action struct {
-	ID       string          `json:"action_id"` // "" = a random one; what comes twice with one ID is one action
-	Jobs     []string        `json:"jobs"`      // the names of processors, in their order
+	ID       string          `json:"action_id,omitempty" doc:"what comes twice with one id is one action; default: a random id"`
+	Jobs     []string        `json:"jobs" doc:"the names of processors, in their order"`
 	Data     json.RawMessage `json:"data"`
-	Timeout  float64         `json:"timeout"` // seconds; 0 = timeoutDefault
-	Partial  bool            `json:"allow_partial"`
-	Response string          `json:"response_url"`
+	Timeout  float64         `json:"timeout,omitempty" doc:"in seconds; default: 300"`
+	Partial  bool            `json:"allow_partial,omitempty" doc:"if a step fails or hangs, the result is that of the step before"`
+	Response string          `json:"response_url,omitempty" doc:"the outcome is posted to this URL"`
 }
 
-// outcome is what became of an action.
-type outcome struct {
+type actionRequest struct {
+	Wait bool `query:"wait" doc:"answer when the action has ended"`
+	Body action
+}
+
+// actionAnswer has status 202 where the action has not ended.
+type actionAnswer struct {
+	Status int
+	Body   Outcome
+}
+
+// Outcome is what became of an action.
+type Outcome struct {
 	ID     string          `json:"action_id"`
 	State  string          `json:"state"` // as that of a job
 	Result json.RawMessage `json:"result,omitempty"`
@@ -41,31 +52,40 @@ type step struct {
 }
 
 // act submits an action. With ?wait=1 it answers when the action has ended.
-func (ps *Processors) act(r *http.Request, in action) (int, any, error) {
-	s := ps.cfg.Log.State()
+func (ps *Processors) act(ctx context.Context, r *actionRequest) (*actionAnswer, error) {
+	in, s := r.Body, ps.cfg.Log.State()
 	if err := in.check(s.Processors); err != nil {
-		return 0, nil, err
+		return nil, err
 	}
 	p := chain(in.Jobs, in.Partial)
+	submit := api.Submit{
+		Pipeline: p.Name, ID: in.ID, Doc: in.Data, Timeout: time.Duration(in.Timeout * float64(time.Second)), Callback: in.Response,
+	}
+	if err := submit.Check(); err != nil { // before the pipeline is made
+		return nil, err
+	}
 	has := func(s *consensus.State) bool { _, has := s.Pipeline(p.Name); return has }
 	if !has(s) {
-		if err := ps.propose(r.Context(), consensus.Create(p), has); err != nil {
-			return 0, nil, err
+		if err := ps.propose(ctx, consensus.Create(p), has); err != nil {
+			return nil, err
 		}
 	}
-	submit := api.Submit{Pipeline: p.Name, ID: in.ID, Doc: in.Data, Timeout: time.Duration(in.Timeout * float64(time.Second))}
-	job, err := ps.cfg.Jobs.Submit(r.Context(), submit)
+	job, err := ps.cfg.Jobs.Submit(ctx, submit)
 	if err != nil {
-		return 0, nil, err
+		return nil, err
 	}
-	if r.URL.Query().Get("wait") == "" {
-		return http.StatusAccepted, outcome{ID: job.ID, State: job.State}, nil
+	if !r.Wait {
+		return &actionAnswer{http.StatusAccepted, Outcome{ID: job.ID, State: job.State}}, nil
 	}
-	if _, err = ps.cfg.Jobs.Wait(r.Context(), p.Name+"/"+job.ID); err != nil {
-		return 0, nil, err
+	if _, err = ps.cfg.Jobs.Wait(ctx, p.Name+"/"+job.ID); err != nil {
+		return nil, err
 	}
 	now, _ := ps.cfg.Log.State().Pipeline(p.Name)
-	return http.StatusOK, outcomeOf(p, now.Jobs.Find(job.ID)), nil
+	ended := now.Jobs.Find(job.ID)
+	if ended == nil {
+		return nil, api.Errorf(http.StatusGone, 1, "action %s has ended, and later ones have pushed its outcome out of the history", job.ID)
+	}
+	return &actionAnswer{http.StatusOK, OutcomeOf(p, ended)}, nil
 }
 
 // check returns an error for what no processors can do.
@@ -84,9 +104,9 @@ func (in action) check(known []consensus.Processor) error {
 	return nil
 }
 
-// outcomeOf returns what became of a job of a chain. The result is that of the last step that is done.
-func outcomeOf(p topology.Pipeline, j *consensus.Job) outcome {
-	out := outcome{ID: j.ID, State: string(j.State)}
+// OutcomeOf returns what became of a job of a chain. The result is that of the last step that is done.
+func OutcomeOf(p topology.Pipeline, j *consensus.Job) Outcome {
+	out := Outcome{ID: j.ID, State: string(j.State)}
 	if f := j.Failure; f != nil {
 		out.Error = f.Role + ": " + f.Reason
 	}
@@ -106,18 +126,18 @@ func outcomeOf(p topology.Pipeline, j *consensus.Job) outcome {
 }
 
 // complete hands what a processor has made to the node that called it. Nothing happens if nobody waits for it any more.
-func (ps *Processors) complete(r *http.Request, in item) (int, any, error) {
-	node := nodeOf(in.Token)
+func (ps *Processors) complete(ctx context.Context, r *struct{ Body item }) (*api.Answer[struct{}], error) {
+	node := nodeOf(r.Body.Token)
 	if _, there := ps.cfg.Log.State().Node(node); !there {
-		return http.StatusOK, struct{}{}, nil
+		return api.Reply(struct{}{}, nil)
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), completeWait)
+	ctx, cancel := context.WithTimeout(ctx, completeWait)
 	defer cancel()
-	out, err := peers.AskOne[struct{}](ctx, ps.cfg.Peers, node, "processor/complete", in)
+	out, err := peers.AskOne[struct{}](ctx, ps.cfg.Peers, node, "processor/complete", r.Body)
 	if err != nil {
-		return 0, nil, api.Errorf(http.StatusServiceUnavailable, 75, "node %s does not answer: try again", node)
+		return nil, api.Errorf(http.StatusServiceUnavailable, 75, "node %s does not answer: try again", node)
 	}
-	return http.StatusOK, out, nil
+	return api.Reply(out, nil)
 }
 
 // completed ends the call of an item, if this node waits for it.

@@ -35,8 +35,8 @@ const (
 
 // item is what POST /process gets, and POST /complete.
 type item struct {
-	Action string          `json:"action_id"`
-	Job    string          `json:"job"` // the name of the processor
+	Action string          `json:"action_id" required:"false"`
+	Job    string          `json:"job" required:"false"` // the name of the processor
 	Data   json.RawMessage `json:"data"`
 	Token  string          `json:"token"` // of this call
 }

@@ -13,8 +13,10 @@ import (
 	"context"
 	"encoding/json"
 	"log/slog"
+	"maps"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -114,6 +116,7 @@ func (ps *Processors) Run(ctx context.Context) error {
 		case <-changed:
 		case <-look.C:
 		case <-ask.C:
+			ps.forget(s)
 			for _, p := range s.Processors {
 				if p.Node == ps.cfg.Self && ps.mayAsk(p) {
 					group.Go(func() { ps.ask(ctx, p) }) // ended by askWait
@@ -133,4 +136,13 @@ func (ps *Processors) of(k key) *figures {
 		ps.figures[k] = f
 	}
 	return f
+}
+
+// forget drops the figures of processors that the log does not have, and that nothing uses.
+func (ps *Processors) forget(s *consensus.State) {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	maps.DeleteFunc(ps.figures, func(k key, f *figures) bool {
+		return f.calls == 0 && !f.asks && !slices.ContainsFunc(s.Processors, func(p consensus.Processor) bool { return keyOf(p) == k })
+	})
 }

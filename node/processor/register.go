@@ -27,9 +27,10 @@ const (
 
 // registration is what POST /register takes.
 type registration struct {
-	Name string `json:"name"`
-	ID   string `json:"id"`
-	URL  string `json:"url"`
+	Name string   `json:"name"`
+	ID   string   `json:"id"`
+	URL  string   `json:"url" doc:"below which the processor answers GET /meta and POST /process"`
+	_    struct{} `additionalProperties:"true"` // a processor may send all of its /meta
 }
 
 // check returns an error for what cannot be a processor.
@@ -44,32 +45,37 @@ func (in registration) check() error {
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.RawQuery != "" || u.Fragment != "" || len(in.URL) > urlBytesMax {
 		return api.Errorf(http.StatusUnprocessableEntity, 2, "url: write the address of the processor as http://HOST:PORT")
 	}
+	if u.User != nil {
+		return api.Errorf(http.StatusUnprocessableEntity, 2, "url: leave out the user and password, since GET /meta shows the URL to everybody")
+	}
 	return nil
 }
 
 // register asks a processor who it is, and notes it in the log.
-func (ps *Processors) register(r *http.Request, in registration) (int, any, error) {
+func (ps *Processors) register(ctx context.Context, r *struct{ Body registration }) (*api.Answer[registration], error) {
+	in := r.Body
 	in.URL = strings.TrimRight(in.URL, "/")
 	if err := in.check(); err != nil {
-		return 0, nil, err
+		return nil, err
 	}
-	m, err := ps.metaOf(r.Context(), in.URL)
+	m, err := ps.metaOf(ctx, in.URL)
 	switch {
 	case err != nil:
-		return 0, nil, api.Errorf(http.StatusBadGateway, 69, "processor %s does not answer: %v", in.Name, err)
+		return nil, api.Errorf(http.StatusBadGateway, 69, "processor %s does not answer: %v", in.Name, err)
 	case m.Name != in.Name || m.ID != in.ID:
-		return 0, nil, api.Errorf(http.StatusConflict, 65, "%s/meta says that it is %.64q with the id %.64q, not %q with the id %q",
+		return nil, api.Errorf(http.StatusConflict, 65, "%s/meta says that it is %.64q with the id %.64q, not %q with the id %q",
 			in.URL, m.Name, m.ID, in.Name, in.ID)
 	}
-	ps.mu.Lock()
-	ps.of(key{in.Name, in.ID}).usage = m.Usage
-	ps.mu.Unlock()
 	p := consensus.Processor{Name: in.Name, ID: in.ID, URL: in.URL, Node: ps.cfg.Self, SinceMS: time.Now().UnixMilli()}
-	return http.StatusOK, in, ps.propose(r.Context(), consensus.Register(p), func(s *consensus.State) bool {
+	err = ps.propose(ctx, consensus.Register(p), func(s *consensus.State) bool {
 		return slices.ContainsFunc(s.Processors, func(other consensus.Processor) bool {
 			return other.Compare(p) == 0 && other.URL == p.URL && other.AwayMS == 0
 		})
 	})
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	ps.of(keyOf(p)).usage = m.Usage
+	return api.Reply(in, err)
 }
 
 // shown is what GET /meta says of a processor.
@@ -90,9 +96,17 @@ type usage struct {
 	RSSMax     int64   `json:"rss_max_bytes"`
 }
 
+// manager is the answer to GET /meta.
+type manager struct {
+	Name       string          `json:"name"`
+	ID         topology.NodeID `json:"id"`
+	Usage      usage           `json:"usage"`
+	Processors []shown         `json:"processors"`
+}
+
 // meta shows the usage of this node, and all processors.
-func (ps *Processors) meta(r *http.Request) (int, any, error) {
-	nodes, _ := peers.AskAll[[]figure](r.Context(), ps.cfg.Peers, ps.cfg.Peers.Roster(), "processor/figures", struct{}{}, figuresWait)
+func (ps *Processors) meta(ctx context.Context, _ *struct{}) (*api.Answer[manager], error) {
+	nodes, _ := peers.AskAll[[]figure](ctx, ps.cfg.Peers, ps.cfg.Peers.Roster(), "processor/figures", struct{}{}, figuresWait)
 	list := []shown{}
 	for _, p := range ps.cfg.Log.State().Processors {
 		one := shown{Name: p.Name, ID: p.ID, URL: p.URL, Available: p.AwayMS == 0, Connected: time.UnixMilli(p.SinceMS).UTC()}
@@ -114,12 +128,8 @@ func (ps *Processors) meta(r *http.Request) (int, any, error) {
 	}
 	var self syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &self) // fails for a wrong argument only
-	return http.StatusOK, struct {
-		Name       string          `json:"name"`
-		ID         topology.NodeID `json:"id"`
-		Usage      usage           `json:"usage"`
-		Processors []shown         `json:"processors"`
-	}{"weir", ps.cfg.Self, usage{time.Duration(self.Utime.Nano() + self.Stime.Nano()).Seconds(), self.Maxrss << 10}, list}, nil
+	used := usage{time.Duration(self.Utime.Nano() + self.Stime.Nano()).Seconds(), self.Maxrss << 10}
+	return api.Reply(manager{"weir", ps.cfg.Self, used, list}, nil)
 }
 
 // figure is what one node knows of a processor.

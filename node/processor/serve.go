@@ -2,7 +2,6 @@ package processor
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"net/http"
 
@@ -13,43 +12,15 @@ import (
 
 // Routes adds the calls over HTTP to the table.
 func (ps *Processors) Routes(t *api.Table) {
-	t.Plain(api.RightSubmit, "POST /register", typed(ps.register))
-	t.Plain(api.RightSubmit, "POST /action", typed(ps.act))
-	t.Plain(api.RightSubmit, "POST /complete", typed(ps.complete))
-	t.Plain(api.RightLook, "GET /meta", answer(ps.meta))
+	api.Add(t, api.RightSubmit, "POST /register", "Register a processor", ps.register)
+	api.Add(t, api.RightSubmit, "POST /action", "Have processors work on data, one after the other", ps.act)
+	api.Add(t, api.RightSubmit, "POST /complete", "End a step that a processor has accepted", ps.complete)
+	api.Add(t, api.RightLook, "GET /meta", "List processors", ps.meta)
 }
 
 // Answers are the calls of peers.
 func (ps *Processors) Answers() map[string]peers.Answer {
 	return map[string]peers.Answer{"processor/complete": peers.Once(ps.completed), "processor/figures": peers.Once(ps.ownFigures)}
-}
-
-// answer makes a handler of a function that returns the status and the body of the answer.
-func answer(f func(*http.Request) (int, any, error)) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		status, out, err := f(r)
-		if err != nil {
-			api.Refuse(w, err)
-			return
-		}
-		w.Header().Set("Content-Type", "application/json")
-		w.Header().Set("Cache-Control", "no-store")
-		w.WriteHeader(status)
-		enc := json.NewEncoder(w)
-		enc.SetEscapeHTML(false)
-		_ = enc.Encode(out) // the client has gone: there is nobody to tell
-	})
-}
-
-// typed is answer for a function that takes a value from the body of the request.
-func typed[In any](f func(*http.Request, In) (int, any, error)) http.Handler {
-	return answer(func(r *http.Request) (int, any, error) {
-		var in In
-		if err := json.NewDecoder(r.Body).Decode(&in); err != nil {
-			return 0, nil, api.Errorf(http.StatusBadRequest, 2, "the body is not the JSON that this call takes: %v", err)
-		}
-		return f(r, in)
-	})
 }
 
 // propose puts a command into the log, and waits until this node shows the change.

@@ -23,7 +23,7 @@ export function Role({ pipeline, role }) {
     <${Nodes} pipeline=${pipeline.name} role=${role} />
     ${token.value
       ? html`<${Letters} key=${`letters ${name}`} query=${query} />
-        <${Lines} key=${`logs ${name}`} title="Log" route=${`v1/logs?${query}&last=${linesMax}&follow=true`} write=${logLine} />
+        <${Lines} key=${`logs ${name}`} title="Log" route=${`v1/logs?role=${encodeURIComponent(name)}&last=${linesMax}&follow=true`} write=${logLine} />
         ${status.value.edges.filter((e) => e.pipeline === pipeline.name && e.from.split(".")[0] === role).map((e) => {
           const edge = new URLSearchParams({ pipeline: e.pipeline, from: e.from, to: e.to });
           return html`<${Lines} key=${`${name} ${e.to}`} title="Records to ${e.to}" route=${`v1/peek?${edge}`} write=${record} />`;
