@@ -219,7 +219,7 @@ func (c *Consensus) proposeFor(b []byte) error {
 	}
 	switch cmd.Kind {
 	case kindAdmit, kindEvict, kindGiveUp, kindCreate, kindApply, kindRemove, kindSettle, kindPause, kindFail, kindOpen,
-		kindClaim, kindBegin, kindCheckpoints, kindReset, kindSubmit, kindRetry, kindTell, kindRegister:
+		kindClaim, kindBegin, kindCheckpoints, kindReset, kindSubmit, kindRetry, kindTell, kindRegister, kindGrant, kindRevoke:
 		return c.proposeHere(b)
 	default:
 		return fmt.Errorf("the leader takes no command %q from other nodes", cmd.Kind)

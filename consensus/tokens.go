@@ -47,7 +47,7 @@ func (s *State) grant(t *Token) error {
 	case taken && old.Same(*t):
 		return nil // the command comes again
 	case taken:
-		return fmt.Errorf("there is a token %s already: choose another name, or revoke that token", t.Name)
+		return fmt.Errorf("somebody has just created a token %s: choose another name", t.Name)
 	case len(s.Tokens) >= tokensMax:
 		return fmt.Errorf("the cluster has %d tokens, the most it holds: revoke one", tokensMax)
 	}

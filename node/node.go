@@ -13,6 +13,7 @@
 //	admin         answers questions of people and peers, and changes the cluster for them
 //	peers         carries questions from node to node
 //	report        is what a node says of itself, and the sums over all nodes
+//	why, metrics  read reports: what limits a pipeline, and what Prometheus gets
 //
 // Run owns a goroutine for each of these that runs all the time, one for each listener of the API, and some that wait for
 // one thing to say or do. They end in the reverse order of their start.
@@ -183,15 +184,23 @@ func (n *Node) wire() error {
 	n.letters = letters.New(letters.Config{
 		Self: n.self.ID, Store: n.dir.letters, State: n.consensus.State, Peers: n.peers, Runner: n.runner, Kept: n.cfg.Hooks.letter, Log: n.log,
 	})
+	_, onSocket := n.conn.(*net.UDPConn)
 	n.Admin = admin.New(admin.Config{
 		Self: n.self, Cluster: n.mux.ClusterID(), Consensus: n.consensus, Gossip: n.gossip, Peers: n.peers, Runner: n.runner, Letters: n.letters,
 		Budget: n.budget, Logbook: n.cfg.Logbook, Leave: n.beginLeave, Log: n.log,
+		Version: Version, DataDir: n.cfg.DataDir, Simulated: !onSocket, Paths: n.mux.Paths, Slack: n.slack.extra,
 	})
 	n.processors = processor.New(processor.Config{Self: n.self.ID, Log: n.consensus, Jobs: n.Admin, Peers: n.peers, Slog: n.log})
 	n.orchestrator = orchestrator.New(orchestrator.Config{
 		Self: n.self.ID, Voters: n.cfg.Voters, Members: n.gossip, Ledger: n.consensus, Electorate: n.consensus,
 		Reports: n.Reports, Slack: n.slack.extra, Log: n.log,
 	})
+	n.handle()
+	return nil
+}
+
+// handle gives each kind of packet and stream to its room.
+func (n *Node) handle() {
 	n.mux.HandlePacket(n.gossip.HandlePacket)
 	n.mux.Handle(mux.KindGossip, func(_ context.Context, _ mux.Peer, c net.Conn) { n.gossip.HandleStream(c) })
 	n.mux.Handle(mux.KindRaft, onlyID(n.consensus.HandleRaft))
@@ -201,7 +210,6 @@ func (n *Node) wire() error {
 	maps.Copy(answers, n.processors.Answers())
 	n.mux.Handle(mux.KindCall, n.peers.Handle(answers))
 	n.mux.Handle(mux.KindLink, n.runner.HandleLink)
-	return nil
 }
 
 // Addr is the address of the node's UDP port, as the node tells it to others.
@@ -358,7 +366,7 @@ func (n *Node) announce(ctx context.Context) error {
 		for i, node := range s.Roster {
 			roster[i] = node.Addr
 		}
-		n.gossip.Announce(s.LogID, s.Votes(n.self.ID), roster)
+		n.gossip.Announce(s.LogID, slices.Contains(s.Servers, n.consensus.Server()), roster) // a vote that it has lost does not count
 		select {
 		case <-changed:
 		case <-ctx.Done():

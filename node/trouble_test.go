@@ -51,7 +51,7 @@ func TestSilentLinkIsNamed(t *testing.T) {
 	st := c.until(20*time.Second, "the link is named", func(st api.Status) bool {
 		return strings.Contains(st.Pipelines[0].Reason, "link source -> sink to "+string(c.nodes[1].ID())+" carries nothing")
 	})
-	if took := time.Since(fell); took > 5*time.Second {
+	if took := time.Since(fell); took > 5*time.Second+c.nodes[0].slack.extra() { // on a busy machine the sender waits so much longer
 		t.Errorf("it is named after %s", took)
 	}
 	if p := st.Pipelines[0]; p.State != "waiting" || !strings.Contains(p.Reason, "1228 bytes") {

@@ -36,6 +36,7 @@ type lab struct {
 	addrs   map[string]netip.AddrPort // of the last start of each node
 	disks   string                    // the folder of the nodes' data dirs; "" = there are none
 	bare    []string                  // nodes without a data dir where the others have one
+	memory  int64                     // of each node; 0 = the default
 	bug     stream.Bug                // planted in nodes with data dirs; "" = none
 	history *check.History            // of nodes with data dirs
 }
@@ -113,6 +114,7 @@ func (l *lab) startAt(addr netip.AddrPort, id string, roles ...node.Role) *labNo
 	seeds := slices.DeleteFunc(slices.Clone(l.seeds), func(s string) bool { return s == addr.String() })
 	n := &labNode{port: l.net.Listen(id, addr), done: make(chan error, 1)}
 	cfg := node.Config{ID: topology.NodeID(id), Secret: l.secret, Join: seeds, Roles: roles, Pipelines: []topology.Pipeline{l.first}, Conn: n.port}
+	cfg.Memory = l.memory
 	if os.Getenv("WEIR_TEST_LOG") != "" {
 		cfg.Log = slog.New(slog.NewTextHandler(os.Stderr, nil))
 	}

@@ -28,8 +28,8 @@ func bucket(d time.Duration) int {
 	return min(4*(log-1)+int(us>>(log-2)&3), LatencyBuckets-1)
 }
 
-// bucketMax is the largest number of microseconds in a bucket.
-func bucketMax(i int) uint64 {
+// BucketMax is the largest number of microseconds in a bucket.
+func BucketMax(i int) uint64 {
 	if i < 4 {
 		return uint64(i)
 	}
@@ -47,7 +47,7 @@ func Quantile(counts *[LatencyBuckets]uint64, q float64) uint64 {
 	for i, n := range counts {
 		seen += n
 		if n > 0 && float64(seen) >= q*float64(total) {
-			return bucketMax(i)
+			return BucketMax(i)
 		}
 	}
 	return 0

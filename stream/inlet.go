@@ -108,6 +108,7 @@ type Inlet struct {
 	pace      pace
 	closed    bool
 	handled   uint64        // records
+	bytes     uint64        // that handlers got
 	service   time.Duration // smoothed time of a handler per record
 	last      time.Duration // of the last batch
 	waits     waits
@@ -156,7 +157,7 @@ func NewInlet(cfg InletConfig) *Inlet {
 	} else {
 		in.meter = &meter{at: time.Now()}
 	}
-	in.meter.handlers = cmp.Or(cfg.Procs, in.most())
+	in.meter.handlers = min(cmp.Or(cfg.Procs, in.most()), cfg.Capacity)
 	in.work.L, in.more.L, in.cleared.L = &in.mu, &in.mu, &in.mu
 	return in
 }
@@ -313,6 +314,7 @@ func (in *Inlet) take(b *Batch) bool {
 	if len(b.Records) > 0 {
 		in.idle--
 		in.busy += len(b.Records)
+		in.bytes += uint64(b.bytes)
 		in.measure(now)
 		in.spend(b, now)
 	}

@@ -172,24 +172,3 @@ func (l *letter) header() map[string]string {
 		}
 	}
 }
-
-// InletStats is what an inlet counts.
-type InletStats struct {
-	Handled     uint64 // records
-	Dead        uint64 // letters made
-	DeadWaiting int    // letters that have no place yet
-	Stuck       int    // handlers that made no progress for too long and have not returned
-	Hangs       bool   // Stuck is as many handlers as the role may have: it takes few records, or none
-	Waits       string // why records are tried again later, by a Retry; "" where none is
-	Rests       bool   // records wait for the rate
-}
-
-// Stats returns the counts.
-func (in *Inlet) Stats() InletStats {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	return InletStats{
-		Handled: in.handled, Dead: in.dead.Load(), DeadWaiting: len(in.letters), Stuck: in.stuck, Hangs: in.stuck >= in.most(),
-		Waits: in.waits.text(), Rests: in.pace.rests && len(in.queue) > 0,
-	}
-}

@@ -20,6 +20,11 @@ func (t Times) Plus(o Times) Times {
 	return Times{t.Handlers + o.Handlers, t.Busy + o.Busy, t.Blocked + o.Blocked, t.Idle + o.Idle}
 }
 
+// Since returns how much the times have grown since an earlier look.
+func (t Times) Since(o Times) Times {
+	return Times{t.Handlers, t.Busy - o.Busy, t.Blocked - o.Blocked, t.Idle - o.Idle}
+}
+
 // meter makes the Times of a role. It looks at the clock when a handler gets a batch or has finished one, and when something begins or ends
 // to wait: never for each record.
 type meter struct {

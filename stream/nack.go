@@ -66,6 +66,7 @@ func (s *Sender) giveBack(n wire.Nack) (stop bool) {
 		return false
 	}
 	o.cfg.Hooks.Sometimes("a record is nacked")
+	s.e.nacks++
 	if !sl.handled {
 		s.e.quarantine.handled(s, sl.suspicion)
 	}

@@ -59,6 +59,8 @@ type Outlet struct {
 	routes  map[topology.Edge]topology.Route
 	failed  bool // the run must stop: what was nacked stays here
 	closed  bool // un-acked records are forgotten
+
+	lacksMemory bool // at the last wait of an emitter
 }
 
 // outEdge is one edge that starts at the outlet's role. The outlet's mu guards it.
@@ -81,6 +83,7 @@ type outEdge struct {
 	lossy      *lossyEdge // nil: it drops none
 
 	records, deliveries, redelivered uint64
+	acks, nacks                      uint64
 	firstRedelivered                 time.Time // when the first redelivered record was acked
 	latency                          histogram
 	inflight                         int // records in senders' windows
@@ -261,6 +264,7 @@ func (o *Outlet) awaitLink(ctx context.Context, e *outEdge, need int, must bool)
 func (o *Outlet) wait(ctx context.Context, need int, freed uint64) error {
 	ready := make(chan struct{}, 1) // a flag
 	o.waiters = append(o.waiters, ready)
+	o.lacksMemory = !o.room(pendingBytes(need))
 	o.cfg.Budget.awaitFreed(ready, pendingBytes(need), freed)
 	o.mu.Unlock()
 	defer o.mu.Lock()
@@ -432,58 +436,4 @@ func ExitCode(err error) int {
 		return e.ExitCode()
 	}
 	return 0
-}
-
-// EdgeStats is the counts of one edge of an outlet.
-type EdgeStats struct {
-	Edge             topology.Edge
-	Links            int
-	Inflight         int    // sent, not acked, and waiting for a link
-	Waiting          int    // emitters that wait for a link, or room in one
-	CreditUsed       uint64 // sent, not taken
-	CreditLimit      uint64 // credit used and left
-	Records          uint64 // distinct
-	Deliveries       uint64
-	Redelivered      uint64
-	Lossy            bool
-	Dropped          uint64            // by a lossy edge
-	FirstRedelivered time.Time         // when the first of these was acked; zero: none
-	Retries          int               // records that wait to be tried again
-	Suspects         int               // records in quarantine: each may be the reason why a node died
-	Pinned           int64             // bytes
-	Carrying         []topology.NodeID // peers whose link has carried records, or has none to carry
-	Latency          [LatencyBuckets]uint64
-	NoKey            uint64 // lines without a key, on a keyed edge
-	WaitingSlots     int    // slots whose records wait for the node that owns them
-}
-
-// Stats returns the counts of each edge.
-func (o *Outlet) Stats() []EdgeStats {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	var all []EdgeStats
-	for _, e := range o.edges {
-		st := EdgeStats{
-			Edge: e.edge, Links: len(e.senders), Inflight: e.inflight + len(e.unassigned) + e.kept(), Waiting: e.waiting,
-			Retries: len(e.retries), Suspects: e.quarantine.held() + e.quarantine.sent,
-			Records: e.records, Deliveries: e.deliveries, Redelivered: e.redelivered,
-			FirstRedelivered: e.firstRedelivered, Latency: e.latency.counts,
-		}
-		if e.keyed != nil {
-			st.NoKey, st.WaitingSlots = e.keyed.noKey, len(e.keyed.lines)
-		}
-		if e.lossy != nil {
-			st.Lossy, st.Dropped = true, e.lossy.dropped
-		}
-		for _, s := range e.senders {
-			st.CreditUsed += s.untaken()
-			st.CreditLimit += s.untaken() + max(s.limit, s.win.next) - s.win.next
-			st.Pinned += s.pinned
-			if s.spoke || s.sent() == s.taken {
-				st.Carrying = append(st.Carrying, s.peer)
-			}
-		}
-		all = append(all, st)
-	}
-	return all
 }

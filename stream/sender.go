@@ -386,7 +386,9 @@ func (s *Sender) acked(a *wire.Ack, trees []*tree) ([]*tree, error) {
 	}
 	for _, r := range a.Acked {
 		s.watch(EventFreed, r.Lo, r.Hi)
+		before := len(trees)
 		trees = s.free(r, now, trees)
+		s.e.acks += uint64(len(trees) - before)
 	}
 	o.adopt(s.e)
 	if s.suspects.clears(s.taken) || s.draining && s.win.records == s.win.parked {

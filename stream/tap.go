@@ -76,3 +76,6 @@ type WholeTap interface {
 	// Waits returns how much input waits for the program, when the program runs, and why something is tried again.
 	Waits() (bytes int64, when, fault string)
 }
+
+// WholeRuns is when the program of a WholeTap runs, while it does.
+const WholeRuns = "runs now"

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"weir/node/api"
+
 	"github.com/spf13/cobra"
 )
 
@@ -40,6 +42,7 @@ type benchConfig struct {
 	Size   byteSize
 	Rounds int
 	JSON   bool
+	HTTP   string
 }
 
 func newBench() *cobra.Command {
@@ -64,6 +67,7 @@ CPU is that of all processes together while records went as fast as they could. 
 	flags.IntVar(&cfg.Hops, "hops", 1, fmt.Sprintf("`NUMBER` of links that a record goes over, 1 to %d", benchHopsMax))
 	flags.Var(&cfg.Size, "size", "bytes of a record's body, up to 1MiB")
 	flags.IntVar(&cfg.Rounds, "rounds", benchRoundsDefault, fmt.Sprintf("`NUMBER` of rounds of 1.5 s each, 1 to %d", benchRoundsMax))
+	flags.StringVar(&cfg.HTTP, "http", "", "serve the page and metrics on loopback `HOST:PORT`, to measure what watching costs")
 	flags.BoolVar(&cfg.JSON, "json", false, "print the figures as one JSON object")
 	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error {
 		f, err := runBench(cfg, cmd.ErrOrStderr())
@@ -85,7 +89,7 @@ func (c benchConfig) validate() error {
 	case c.Rounds < 1 || c.Rounds > benchRoundsMax:
 		return &exitError{exitUsage, fmt.Errorf("--rounds %d: choose 1 to %d", c.Rounds, benchRoundsMax)}
 	}
-	return nil
+	return api.TCP{Addr: c.HTTP}.Check()
 }
 
 // benchFigures are what `bench --json` prints: medians of the rounds.

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/node"
+	"weir/node/api"
 	"weir/node/bench"
 	"weir/topology"
 )
@@ -34,6 +35,7 @@ type benchSeat struct {
 	Size   int
 	Secret []byte
 	Join   string // "": it is the first
+	HTTP   string // of the first; "" = none
 }
 
 // role is the name of the seat's role.
@@ -144,10 +146,10 @@ func (s benchSeat) config(b benchNode) node.Config {
 	}
 	c := node.Config{
 		ID: topology.NodeID(s.role()), Roles: []node.Role{me}, Secret: s.Secret, Listen: "127.0.0.1:0",
-		Pipelines: []topology.Pipeline{benchPipeline(s)}, Voters: 1,
+		Pipelines: []topology.Pipeline{benchPipeline(s)}, Voters: 1, HTTP: api.TCP{Addr: s.HTTP},
 	}
 	if s.Join != "" {
-		c.Join, c.Pipelines = []string{s.Join}, nil
+		c.Join, c.Pipelines, c.HTTP = []string{s.Join}, nil, api.TCP{}
 	}
 	return c
 }

@@ -56,7 +56,7 @@ func startBench(cfg benchConfig, stderr io.Writer) (team benchTeam, hello benchA
 	if err != nil {
 		return nil, hello, fmt.Errorf("find the program to run nodes with: %w", err)
 	}
-	seat := benchSeat{Hops: cfg.Hops, Size: int(cfg.Size), Secret: newSecret()}
+	seat := benchSeat{Hops: cfg.Hops, Size: int(cfg.Size), Secret: newSecret(), HTTP: cfg.HTTP}
 	for ; seat.Index <= cfg.Hops; seat.Index++ {
 		m, err := startMate(exe, seat, stderr)
 		if err != nil {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -16,8 +15,8 @@ import (
 	"weir/node/api"
 )
 
-// console is stderr of `up`: log lines, and below them, on a terminal only, one line of progress
-// that is rewritten in place. One goroutine uses it.
+// console is stderr of `up`: log lines, and below them, on a terminal only, lines of progress
+// that are rewritten in place. One goroutine uses it.
 type console struct {
 	w        io.Writer
 	terminal bool
@@ -87,14 +86,20 @@ func (c *sharedConsole) show(text string) {
 	c.con.show(text)
 }
 
-// columns is the width of the terminal, 80 where it does not say.
+// columns is the width of the terminal.
 func (c *console) columns() int {
-	if f, ok := bare(c.w).(*os.File); ok {
-		if ws, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ); err == nil && ws.Col > 0 {
-			return int(ws.Col)
+	columns, _ := sizeOf(c.w)
+	return columns
+}
+
+// sizeOf is the size of a terminal, 80 by 24 where it does not say.
+func sizeOf(w io.Writer) (columns, rows int) {
+	if f, ok := bare(w).(*os.File); ok {
+		if ws, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ); err == nil && ws.Col > 0 && ws.Row > 0 {
+			return int(ws.Col), int(ws.Row)
 		}
 	}
-	return 80
+	return 80, 24
 }
 
 // log writes a line of a node's log.
@@ -109,19 +114,24 @@ func (c *console) line(text string) {
 	c.draw()
 }
 
-// show replaces the progress line; "" takes it away.
+// show replaces the lines of progress; "" takes them away.
 func (c *console) show(text string) {
 	if !c.terminal {
 		return
 	}
 	c.wipe()
-	c.progress = cut(text, c.columns()-1) // or it would wrap, and only its last row be wiped
+	columns, rows := sizeOf(c.w) // what wraps or scrolls away cannot be wiped
+	lines := strings.Split(firstLines(text, rows/2), "\n")
+	for i, line := range lines {
+		lines[i] = cut(line, columns-1)
+	}
+	c.progress = strings.Join(lines, "\n")
 	c.draw()
 }
 
 func (c *console) wipe() {
 	if c.progress != "" {
-		fmt.Fprint(bare(c.w), "\r\x1b[K")
+		fmt.Fprint(bare(c.w), "\r\x1b[K"+strings.Repeat("\x1b[A\x1b[K", strings.Count(c.progress, "\n")))
 	}
 }
 
@@ -208,22 +218,8 @@ func heldBytes(st api.Status) int64 {
 	return sum
 }
 
-// plural counts things: "1 line", "2 lines".
-func plural(n uint64, thing string) string {
-	if n == 1 {
-		return "1 " + thing
-	}
-	return count(n) + " " + thing + "s"
-}
-
-// count writes a number with a comma between thousands.
-func count(n uint64) string {
-	s := strconv.FormatUint(n, 10)
-	for i := len(s) - 3; i > 0; i -= 3 {
-		s = s[:i] + "," + s[i:]
-	}
-	return s
-}
+// plural and count write figures as the nodes do.
+var plural, count = api.Plural[uint64], api.Count
 
 // micros writes microseconds in the unit a reader expects.
 func micros(us int64) string {

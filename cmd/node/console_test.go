@@ -24,6 +24,12 @@ func TestConsole(t *testing.T) {
 		t.Errorf("terminal got\n%q\nwant\n%q", b.String(), want)
 	}
 	b.Reset()
+	c.show("one\ntwo")
+	c.show("")
+	if want := "one\ntwo" + wipe + "\x1b[A\x1b[K"; b.String() != want {
+		t.Errorf("two lines are shown and wiped by %q, want %q", b.String(), want)
+	}
+	b.Reset()
 	c = newConsole(&b)
 	c.show("progress")
 	c.line("news")

@@ -64,7 +64,8 @@ func TestDocsShell(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, block := range blocks {
-				cmd := exec.Command("sh", "-eu", "-c", block)
+				// timeout ends all processes of a block that hangs, and the trap those that a block which fails leaves behind.
+				cmd := exec.Command("timeout", "5m", "sh", "-eu", "-c", "trap 'kill ${!-} 2>/dev/null || true' EXIT\n"+block)
 				cmd.Dir, cmd.Env = dir, env
 				if out, err := cmd.CombinedOutput(); err != nil {
 					t.Errorf("%v\n%s\n%s", err, block, out)

@@ -82,7 +82,7 @@ func fakeNode(args []string) int {
 			fmt.Fprintln(os.Stderr, err)
 			return 97
 		}
-		if err := api.Serve(ctx, l, api.NewTable(ctx, "", &fakeStatus{cfg: cfg, id: *id})); err != nil {
+		if err := api.Serve(ctx, l, api.NewTable(ctx, api.Config{Source: &fakeStatus{cfg: cfg, id: *id}})); err != nil {
 			return 96
 		}
 		return 0

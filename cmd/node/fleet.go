@@ -61,8 +61,9 @@ type fleet struct {
 	live     int // children not waited for
 	began    time.Time
 
-	last    api.Status // the last one that knew of the pipeline
-	seen    bool       // there was one
+	last    api.Status   // the last one that knew of the pipeline
+	recent  []api.Status // those of the last second, the oldest first
+	seen    bool         // there was one
 	heldMax int64
 	total   int64   // bytes that the taps have to read; 0 = not known
 	rate    float64 // lines read a second, smoothed
@@ -289,6 +290,7 @@ func (f *fleet) onAnswer(a answer) {
 		f.rate += rateWeight * (perSecond - f.rate)
 	}
 	f.last, f.seen, f.rateAt = a.status, true, now
+	f.recent = append(f.recent[max(0, len(f.recent)-int(time.Second/pollEvery)):], a.status)
 	for _, n := range a.status.Nodes {
 		f.heldMax = max(f.heldMax, n.HeldBytes)
 	}
@@ -307,11 +309,16 @@ func (f *fleet) onAnswer(a answer) {
 	}
 }
 
-// progress is the progress line for p.
+// progress is the progress line for p, and a bar for each role. Records on the terminal would be wiped with the bars, so it then has none.
 func (f *fleet) progress(p api.Pipeline) string {
-	return progress{
+	text := progress{
 		Pipeline: p, Status: f.last, Nodes: len(f.plan), PerSecond: f.rate, Took: time.Since(f.began), Total: f.total,
 	}.line(f.con.columns() - 1)
+	usesTerminal := func(c *child) bool { return c.cmd.Stdout != nil || c.cmd.Stdin != nil && isTerminal(onScreen(f.stdin)) }
+	if f.con.terminal && p.RecordsIn > 0 && !slices.ContainsFunc(f.children, usesTerminal) {
+		text += roleBars(f.recent[0], f.last, p)
+	}
+	return text
 }
 
 // onLast takes in what the first node said at its end. It is all there is to say if no other tap

@@ -126,7 +126,7 @@ ends, whatever its --log-level.`,
 
 func newEvents() *cobra.Command {
 	var addr string
-	var asJSON, on bool
+	var asJSON, on, jobs bool
 	cmd := &cobra.Command{
 		Use:   "events",
 		Short: "Show what has changed in the cluster",
@@ -139,8 +139,10 @@ older has a - instead of a time.`,
 	addAddr(cmd.Flags(), &addr)
 	cmd.Flags().BoolVarP(&on, "follow", "f", false, "go on with those that come, until Ctrl-C")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print a JSON object for each event")
+	cmd.Flags().BoolVar(&jobs, "jobs", false, "follow, and also tell of each job that is accepted or ends from now on")
 	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error {
-		return look(cmd.Context(), addr, api.Path("GET /v1/events?follow=%s", strconv.FormatBool(on)), func(e api.Event) error {
+		route := fmt.Sprintf("GET /v1/events?follow=%t&jobs=%t", on || jobs, jobs)
+		return look(cmd.Context(), addr, route, func(e api.Event) error {
 			if asJSON {
 				return writeJSON(cmd.OutOrStdout(), e, false)
 			}

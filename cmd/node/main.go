@@ -7,6 +7,7 @@
 //	weir up FILE                a whole pipeline on this machine, a process per node
 //	weir start                  one node of a cluster of machines
 //	weir status                 what a running cluster does
+//	weir why, weir top          what limits its pipelines
 //	weir apply FILE             make its pipeline what a file says; plan, graph, pause, drain, ...
 //	weir put, weir dead         bring lines in; look after those that could not be handled
 //	weir sim                    break a simulated cluster, and check its promises
@@ -110,7 +111,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 plan: something would change, 65 bad da
 	}{
 		{"First steps:", []*cobra.Command{newUp(), newPipe(), newMapReduce(), newStart(), newStatus(), newApply(), newSim()}},
 		{"Pipelines:", []*cobra.Command{newLint(), newPlan(), newGraph(), newPause(), newResume(), newRemove(), newPut(), newSubmit(), newJobs(), newDead()}},
-		{"Looking:", []*cobra.Command{newPeek(), newLogs(), newEvents()}},
+		{"Looking:", []*cobra.Command{newWhy(), newTop(), newPeek(), newLogs(), newEvents()}},
 		{"Nodes:", []*cobra.Command{newCluster(), newDrain(), newToken()}},
 		{"Besides:", []*cobra.Command{newBench(), newBenchNode(), newCompletion(), newVersion()}},
 	} {

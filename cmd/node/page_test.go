@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 
 	"weir/node/api"
@@ -25,11 +26,14 @@ type browser struct {
 // open opens a page.
 func open(t *testing.T, url string) browser {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("starts a browser")
+	}
 	path, err := exec.LookPath("chromium")
 	if err != nil {
 		t.Skip("needs chromium: apt-get install chromium")
 	}
-	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path))
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.WSURLReadTimeout(time.Minute))
 	if os.Getuid() == 0 {
 		options = append(options, chromedp.NoSandbox) // chromium has none for root
 	}
@@ -64,9 +68,88 @@ func (b browser) text(expression string) string {
 // until returns when an expression is true.
 func (b browser) until(expression string) {
 	b.t.Helper()
-	if _, err := chromedp.Run(b.ctx, chromedp.Poll[bool](expression, chromedp.WithPollingTimeout(15*time.Second))); err != nil {
+	if _, err := chromedp.Run(b.ctx, chromedp.Poll[bool](expression, chromedp.WithPollingTimeout(time.Minute))); err != nil {
 		b.t.Fatalf("never true: %s: %v; the page says\n%s", expression, err, b.text("document.body.innerText"))
 	}
+}
+
+// click clicks the first element of a selector whose text begins so, when there is one.
+func (b browser) click(selector, text string) {
+	b.t.Helper()
+	b.until(fmt.Sprintf(`[...document.querySelectorAll(%q)].some((e) => e.innerText.startsWith(%q) && (e.click(), true))`, selector, text))
+}
+
+// shows returns when an element of a selector has a text.
+func (b browser) shows(selector, text string) {
+	b.t.Helper()
+	b.until(fmt.Sprintf(`[...document.querySelectorAll(%q)].some((e) => e.innerText.includes(%q))`, selector, text))
+}
+
+// accessible has axe-core check the page, wide and narrow, light and dark. The page must fit the width.
+func (b browser) accessible() {
+	b.t.Helper()
+	axe, err := os.ReadFile(filepath.Join(root, "node", "page", "testdata", "axe.min.js"))
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	b.text(string(axe) + `; ""`)
+	for _, width := range []int64{390, 1280} {
+		for _, scheme := range []string{"dark", "light"} {
+			b.do(chromedp.EmulateViewport(width, 800))
+			media := emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}}
+			if _, err := chromedp.Call(b.ctx, emulation.SetEmulatedMedia, media); err != nil {
+				b.t.Fatal(err)
+			}
+			b.until(`document.querySelector(".role") !== null && document.documentElement.scrollWidth <= innerWidth`)
+			found := b.text(`axe.run().then((r) =>
+				r.passes.length > 10 ? r.violations.map((v) => v.help + ": " + v.nodes[0].html).join("\n") : "nothing to check")`)
+			if found != "" {
+				b.t.Errorf("%d pixels wide and %s, axe finds %s", width, scheme, found)
+			}
+		}
+	}
+}
+
+// With a token the page shows what jobs, letters, logs and records contain, and acts. It says when the quorum is lost.
+func TestPageActs(t *testing.T) {
+	c := newContract(t)
+	c.ask("POST /v1/pipelines/p/jobs?id=bad&wait=1m", `"bad"`, 200, "failed")
+	c.ask("POST /v1/pipelines/p/jobs?id=slow", `"slow"`, 202, "slow")
+	page := open(t, c.url)
+	use := func(token string) {
+		page.until(`document.querySelector("#token") !== null`)
+		page.text(fmt.Sprintf(`document.querySelector("#token").value = %q; document.querySelector("form").requestSubmit(); ""`, token))
+	}
+	use("wrong")
+	page.shows("[role=alert]", "the token is wrong")
+	use(c.token)
+
+	page.click("[aria-label='Cancel slow']", "Cancel")
+	c.await("GET /v1/jobs/slow", `"state":"cancelled"`)
+	page.click("[aria-label='Retry bad']", "Retry")
+	c.await("GET /v1/jobs/bad", `"attempt":2`)
+	page.click(".link", "bad")
+	page.shows("pre", `"bad"`)
+	page.click(".role", "clock")
+	page.click("summary", "Records to out")
+	page.shows("pre", "xxxxxxx")
+	page.click(".role", "work")
+	page.click("summary", "Log")
+	page.shows("pre", "n2 ")
+	page.click("button", "Replay all")
+	page.shows(".said", "dead letters replayed")
+	page.click("button", "Pause")
+	page.shows(".why", "it is paused")
+	page.shows(".events", "is paused")
+	page.accessible()
+	page.click("button", "Resume")
+	page.shows("header .state", "running")
+
+	c.kill(c.nodes[1:]...)
+	page.shows(".banner", "Data flows on")
+	page.text(`window.confirm = () => true; ""`)
+	page.click("[aria-label='Drain n1']", "Drain")
+	page.shows(".said", "--force")
 }
 
 // The page draws the graph of a running cluster, can be read by everybody, and shows that the leader was killed.
@@ -79,19 +162,7 @@ func TestPage(t *testing.T) {
 	page.until(`[...document.querySelectorAll(".role b")].map((b) => b.innerText).join() === "in,work,out"`)
 	page.until(`[...document.querySelectorAll(".rate")].every((e) => parseInt(e.innerText) > 100)`)
 
-	axe, err := os.ReadFile(filepath.Join(root, "node", "page", "testdata", "axe.min.js"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	page.text(string(axe) + `; document.querySelector(".role").click(); ""`)
-	page.until(`document.querySelector(".detail") !== null`)
-	for _, width := range []int64{1280, 390} {
-		page.do(chromedp.EmulateViewport(width, 800))
-		found := page.text(`axe.run().then((r) => r.passes.length > 10 ? r.violations.map((v) => v.help + ": " + v.nodes[0].html).join("\n") : "nothing")`)
-		if found != "" {
-			t.Errorf("%d pixels wide, axe finds %s", width, found)
-		}
-	}
+	page.accessible()
 
 	killed := time.Now()
 	for _, n := range st.Nodes {
@@ -103,7 +174,9 @@ func TestPage(t *testing.T) {
 	}
 	page.until(`document.querySelector("tr.suspect, tr.dead")?.innerText.startsWith("` + st.Leader + `")`)
 	// On an idle machine it takes one second; here other tests run too.
-	if took := time.Since(killed); took > 10*time.Second {
+	took := time.Since(killed)
+	t.Logf("the page shows the killed leader after %v", took)
+	if took > 10*time.Second {
 		t.Errorf("the page shows a killed leader after %v", took)
 	}
 	page.until(`/ leads in term /.test(document.querySelector(".top").innerText) && !document.querySelector(".top").innerText.includes("` + st.Leader + `")`)

@@ -198,6 +198,9 @@ func TestFirstProcessReaps(t *testing.T) {
 
 // Nobody finds the secret in /proc: a program may read the environment that any process of its user was started with.
 func TestSecretIsInNoEnvironment(t *testing.T) {
+	if signal.Ignored(syscall.SIGHUP) {
+		t.Skip("the tests run below nohup, so SIGHUP would not end the node")
+	}
 	secret := strings.Repeat("0f", secretBytes)
 	t.Setenv(secretEnv, secret)
 	look := func(t *testing.T, processes int) {

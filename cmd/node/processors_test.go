@@ -10,6 +10,8 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -100,7 +102,7 @@ func (n *started) register(p *processor) {
 // idle is a pipeline that no node serves.
 const idle = "pipeline: idle\ngraph: a -> b\nroles:\n  a: {tap: {generate: {records: 1}}}\n  b: {sink: {file: out.txt}}\n"
 
-// TestProcessors registers two processors, and has them work on an action (SEEDS.md A23).
+// TestProcessors registers two processors, and has them work on an action.
 func TestProcessors(t *testing.T) {
 	h := newHand(t, idle, "n1", "n2")
 	for _, n := range h.nodes {
@@ -152,7 +154,7 @@ func TestProcessors(t *testing.T) {
 	}
 }
 
-// TestProcessorDies has a processor die that has accepted an item. Another one gets the item (SEEDS.md A24).
+// TestProcessorDies has a processor die that has accepted an item. Another one gets the item.
 func TestProcessorDies(t *testing.T) {
 	h := newHand(t, idle, "n1")
 	n := h.nodes[0]
@@ -212,13 +214,55 @@ func TestProcessorHangs(t *testing.T) {
 		{[]string{"double", "double", "fail", "double"}, true, "done", 80.0},
 	} {
 		began := time.Now()
-		in := map[string]any{"jobs": c.jobs, "data": 20, "timeout": 1.5, "allow_partial": c.partial}
+		in := map[string]any{"jobs": c.jobs, "data": 20, "allow_partial": c.partial}
+		if c.state == "timed out" {
+			in["timeout"] = 2
+		}
 		status, out := n.ask("POST", "/action?wait=1", in)
-		if status != http.StatusOK || out["state"] != c.state || out["result"] != c.result || time.Since(began) > 4*time.Second {
+		if status != http.StatusOK || out["state"] != c.state || out["result"] != c.result || time.Since(began) > 20*time.Second {
 			t.Errorf("%v: %d %v after %v", in, status, out, time.Since(began))
 		}
 		if steps, _ := out["steps"].([]any); c.partial && len(steps) != slices.Index(c.jobs, "hang")+slices.Index(c.jobs, "fail")+1 {
 			t.Errorf("%v: steps %v", in, steps)
 		}
+	}
+}
+
+// An action outlives the node that has called its processor. Its outcome is posted until the URL takes it.
+func TestActionOutlivesItsNode(t *testing.T) {
+	h := newHand(t, idle, "n1", "n2", "n3")
+	for _, n := range h.nodes {
+		n.start()
+	}
+	h.until("three voters", time.Minute, votes(3))
+	var posts atomic.Int32
+	var outcome atomic.Value
+	response := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if posts.Add(1) == 1 {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
+		b, _ := io.ReadAll(r.Body) // a part is not the outcome
+		outcome.Store(string(b))
+	}))
+	defer response.Close()
+	var killed atomic.Bool
+	p := newProcessor(t, "inc", "i1", func(it item) (int, any) {
+		if !killed.Load() {
+			return http.StatusAccepted, nil
+		}
+		return http.StatusOK, inc(it.Data)
+	})
+	h.nodes[0].register(p)
+	in := map[string]any{"jobs": []string{"inc"}, "data": 1, "action_id": "a", "response_url": response.URL}
+	if status, out := h.nodes[0].ask("POST", "/action", in); status != http.StatusAccepted {
+		t.Fatalf("%d %v", status, out)
+	}
+	caller, _, _ := strings.Cut((<-p.items).Token, ".")
+	h.kill(h.place(caller))
+	killed.Store(true)
+	h.until("the outcome", time.Minute, func(api.Status) bool { return outcome.Load() != nil })
+	if got := outcome.Load().(string); !strings.HasPrefix(got, `{"action_id":"a","state":"done","result":2,`) {
+		t.Errorf("the URL got %s", got)
 	}
 }

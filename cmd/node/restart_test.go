@@ -38,6 +38,7 @@ type started struct {
 	role  string     // or several, with spaces; "" = none
 	seeds []*started // to join; none: it makes the cluster
 	addr  string
+	flags []string  // besides the usual ones
 	cmd   *exec.Cmd // nil: nobody there
 }
 
@@ -86,7 +87,7 @@ func (n *started) start() {
 	for _, seed := range n.seeds {
 		args = append(args, "--join", seed.addr)
 	}
-	n.cmd = exec.Command("weir", args...)
+	n.cmd = exec.Command("weir", append(args, n.flags...)...)
 	log, err := os.OpenFile(h.path(n.name+".log"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		h.t.Fatal(err)

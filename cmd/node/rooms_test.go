@@ -35,7 +35,10 @@ node/dead                        <-
 node/job                         <- stream, consensus
 node/api                         <- topology, node/job, node/dead
 node/page                        <- topology
-node/report                      <- topology, stream, gossip, consensus, node/api
+node/report                      <- topology, stream, stream/mux, gossip, consensus, node/api
+node/host                        <- node/api
+node/why                         <- topology, stream, consensus, node/api, node/report
+node/metrics                     <- topology, stream, gossip, consensus, node/report
 node/peers                       <- topology, consensus, stream/mux, node/api
 node/orchestrator                <- topology, gossip, consensus, node/report
 node/names                       <- topology, consensus, node/api, node/spec
@@ -43,7 +46,7 @@ node/links                       <- topology, stream, stream/mux, gossip, consen
 node/runner                      <- topology, stream, stream/mux, stream/wire, consensus, node/api, node/report, node/worker, node/links, node/job
 node/processor                   <- topology, stream, consensus, node/api, node/job, node/peers, node/post
 node/letters                     <- topology, stream, consensus, node/api, node/dead, node/names, node/peers, node/runner
-node/admin                       <- topology, stream, gossip, consensus, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/processor, node/report, node/runner, node/tap
+node/admin                       <- topology, stream, gossip, consensus, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/processor, node/report, node/runner, node/tap, node/host, node/why, node/metrics
 node                             <- all of the above
 mapreduce                        <- topology, stream, node, node/sink, node/tap
 sim/draw                         <-
@@ -74,11 +77,13 @@ modernc.org/sqlite              <- node/sink
 github.com/zeebo/xxh3           <- stream, stream/wire, node, node/runner
 github.com/tidwall/gjson        <- stream, node/worker
 github.com/danielgtaylor/huma   <- node/api
+github.com/prometheus           <- node/metrics, node/host
 golang.org/x/net                <- stream/mux
 golang.org/x/time               <- node/api
 golang.org/x/sync               <- *
 golang.org/x/sys                <- *
-github.com/chromedp/chromedp    <- tests
+github.com/chromedp             <- tests
+github.com/getkin/kin-openapi   <- tests
 github.com/google/go-cmp        <- tests
 github.com/rogpeppe/go-internal <- tests
 go.uber.org/goleak              <- tests

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -12,7 +11,6 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -80,17 +78,13 @@ func (cfg *statusConfig) addTo(cmd *cobra.Command) {
 	flags.BoolVar(&cfg.JSON, "json", false, "print JSON; with --watch, a line each time")
 	flags.BoolVarP(&cfg.Watch, "watch", "w", false, "show it every second until Ctrl-C")
 	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error {
+		v := view{cfg.text, cfg.JSON}
 		if cfg.Watch {
 			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
-			return cfg.watch(ctx, cmd.OutOrStdout(), cmd.ErrOrStderr())
+			return v.watch(ctx, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		}
-		text, err := cfg.text(cmd.Context())
-		if err != nil {
-			return err
-		}
-		_, err = io.WriteString(cmd.OutOrStdout(), text)
-		return err
+		return v.show(cmd.Context(), cmd.OutOrStdout())
 	})
 }
 
@@ -119,52 +113,6 @@ func (cfg *statusConfig) text(ctx context.Context) (string, error) {
 		err = writeStatus(b, st)
 	}
 	return b.String(), err
-}
-
-const (
-	// watchEvery is how often --watch asks.
-	watchEvery = time.Second
-	// clearScreen moves a terminal's cursor to its first place and wipes all behind it.
-	clearScreen = "\x1b[H\x1b[2J"
-)
-
-// watch shows the status again and again until ctx is done. A node that does not answer may
-// come back: what is wrong is shown in place of the status, or beside the JSON.
-func (cfg *statusConfig) watch(ctx context.Context, w, errs io.Writer) error {
-	tick := time.NewTicker(watchEvery)
-	defer tick.Stop()
-	before, between := "", "\n"
-	switch {
-	case cfg.JSON:
-		between = ""
-	case isTerminal(w):
-		before, between = clearScreen, clearScreen
-	}
-	for ; ; before = between {
-		text, err := cfg.text(ctx)
-		switch {
-		case ctx.Err() != nil:
-			return errInterrupted
-		case err != nil && errors.Is(err, api.ErrAddress):
-			return err
-		case err != nil && cfg.JSON:
-			fmt.Fprintf(errs, "weir: %v; asking again\n", err)
-		case err != nil:
-			text = fmt.Sprintf("%v; asking again\n", err)
-		}
-		if _, ok := w.(screen); ok {
-			text = printable(text)
-		}
-		// One write for each block: whoever reads a pipe gets it whole, and a terminal does not flicker.
-		if _, err := io.WriteString(bare(w), before+text); err != nil {
-			return err
-		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return errInterrupted
-		}
-	}
 }
 
 // writeStatus shows a status to a person.

@@ -115,7 +115,7 @@ func TestWatch(t *testing.T) {
 			start := time.Now()
 			cfg := statusConfig{Watch: true, JSON: asJSON}
 			var errs strings.Builder
-			if err := cfg.watch(ctx, b, &errs); !errors.Is(err, errInterrupted) {
+			if err := (view{cfg.text, cfg.JSON}).watch(ctx, b, &errs); !errors.Is(err, errInterrupted) {
 				t.Errorf("it ends with %v", err)
 			}
 			text := strings.Join(b.texts, "")
@@ -128,7 +128,7 @@ func TestWatch(t *testing.T) {
 		})
 	}
 	cfg := statusConfig{Watch: true, Addr: "nowhere"}
-	if err := cfg.watch(context.Background(), io.Discard, io.Discard); !errors.Is(err, api.ErrAddress) {
+	if err := (view{cfg.text, cfg.JSON}).watch(context.Background(), io.Discard, io.Discard); !errors.Is(err, api.ErrAddress) {
 		t.Errorf("an address that is none: %v", err)
 	}
 }

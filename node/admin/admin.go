@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"sync/atomic"
+	"time"
 
 	"weir/consensus"
 	"weir/gossip"
@@ -23,6 +24,9 @@ import (
 type Config struct {
 	Self      topology.Node
 	Cluster   string // its name
+	Version   string // of the program
+	DataDir   string // "" = none
+	Simulated bool   // the figures of this machine say nothing about the node
 	Consensus *consensus.Consensus
 	Gossip    *gossip.Gossip
 	Peers     *peers.Peers
@@ -31,6 +35,8 @@ type Config struct {
 	Budget    *stream.Budget
 	Logbook   *Logbook // nil: weir logs shows nothing of this node
 	Leave     func()   // makes the node finish its work and leave; returns at once
+	Paths     func() map[topology.NodeID]report.Path
+	Slack     func() time.Duration // how much longer than usual to wait for peers
 	Log       *slog.Logger
 }
 
@@ -52,7 +58,7 @@ func New(cfg Config) *Admin {
 func (a *Admin) Answers() map[string]peers.Answer {
 	answers := map[string]peers.Answer{
 		"status": a.answerStatus, "state": a.answerState, "drain": a.answerDrain, "end": a.answerEnd, "peek": a.answerPeek, "logs": a.answerLogs,
-		"jobs/work": peers.Once(a.answerWork),
+		"jobs/work": peers.Once(a.answerWork), "sample": peers.Once(a.answerSample), "node": peers.Once(a.answerNode),
 	}
 	maps.Copy(answers, a.cfg.Letters.Answers())
 	return answers

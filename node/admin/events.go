@@ -29,12 +29,13 @@ func (a *Admin) WatchEvents(ctx context.Context) error {
 		self, _ := now.Node(a.cfg.Self.ID)
 		current = current || self.Boot == a.cfg.Self.Boot || a.cfg.Consensus.IsLeader()
 		if before != nil {
-			for _, e := range eventsBetween(before, now) {
+			events := eventsBetween(before, now)
+			for i := range events {
 				if current {
-					e.Time = time.Now()
+					events[i].Time = time.Now()
 				}
-				a.events.Add(e)
 			}
+			a.events.Add(events...)
 		}
 		before = now
 		select {
@@ -150,6 +151,29 @@ func claimChanges(was, is consensus.Pipeline, add func(name, text string, args .
 	}
 }
 
+// jobEvents tells which jobs were accepted from one State to a later one, and which have ended. It is pure.
+func jobEvents(old, now *consensus.State) (es []api.Event) {
+	for _, p := range now.Pipelines {
+		was, _ := old.Pipeline(p.Name)
+		if p.Jobs == nil || p.Jobs == was.Jobs {
+			continue
+		}
+		add := func(job *consensus.Job, atMS int64, text string) {
+			es = append(es, api.Event{Index: now.Index, Time: time.UnixMilli(atMS), Kind: "job", Name: p.Name + "/" + job.ID, Text: text})
+		}
+		for _, job := range slices.Concat(p.Jobs.Ended, p.Jobs.Open) {
+			fresh := was.Jobs == nil || job.Number > was.Jobs.Last
+			if fresh {
+				add(job, job.AcceptedMS, "accepted")
+			}
+			if job.State != consensus.JobAccepted && (fresh || was.Jobs.OpenAt(job.Number) != nil) {
+				add(job, job.EndedMS, fmt.Sprintf("%s after %d ms", job.State, job.EndedMS-job.AcceptedMS))
+			}
+		}
+	}
+	return es
+}
+
 func union(a, b []string) []string {
 	all := slices.Concat(a, b)
 	slices.Sort(all)
@@ -177,11 +201,13 @@ func join(ids []topology.NodeID) string {
 type eventsAfter struct {
 	After  uint64 `header:"Last-Event-ID" doc:"only the events after this one: a browser that reconnects says so by itself"`
 	Follow bool   `query:"follow" default:"true" doc:"go on with the events that come"`
+	Jobs   bool   `query:"jobs" doc:"also each job that is accepted or ends from now on; these events have no id, and are not kept"`
 }
 
 // sendEvents sends the events that this node keeps, and those that come.
 func (a *Admin) sendEvents(ctx context.Context, in *eventsAfter, send api.SendEvent[api.Event]) error {
 	events, _, next, more := a.events.After(0)
+	told, alive := a.cfg.Consensus.State(), time.Tick(eventsPause)
 	for {
 		for i, e := range events {
 			id := strconv.FormatUint(e.Index, 10)
@@ -198,9 +224,21 @@ func (a *Admin) sendEvents(ctx context.Context, in *eventsAfter, send api.SendEv
 		if !in.Follow {
 			return nil
 		}
+		var moved <-chan struct{}
+		if in.Jobs {
+			moved = a.cfg.Consensus.Moved()
+			now := a.cfg.Consensus.State()
+			for _, e := range jobEvents(told, now) {
+				if err := send("", &e); err != nil {
+					return err
+				}
+			}
+			told = now
+		}
 		select {
 		case <-more:
-		case <-time.After(eventsPause):
+		case <-moved:
+		case <-alive:
 			if err := send("", nil); err != nil {
 				return err
 			}

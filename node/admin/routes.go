@@ -21,11 +21,21 @@ func (a *Admin) Routes(t *api.Table) {
 	a.pipelineRoutes(t)
 	a.nodeRoutes(t)
 	a.tokenRoutes(t)
+	a.carbontubeRoutes(t)
 	a.cfg.Letters.Routes(t)
 }
 
 // lookRoutes change nothing.
 func (a *Admin) lookRoutes(t *api.Table) {
+	type only struct {
+		Pipeline string `query:"pipeline" doc:"only this pipeline"`
+	}
+	api.AddText(t, "GET /readyz", "Say whether the node does its work", a.ready)
+	api.AddText(t, "GET /metrics", "Show metrics for Prometheus", a.metrics)
+	api.Add(t, api.RightLook, "GET /v1/why", "Say what limits each pipeline",
+		func(ctx context.Context, in *only) (*api.Answer[api.Why], error) {
+			return api.Reply(a.Why(ctx, in.Pipeline))
+		})
 	api.AddEvents(t, api.RightLook, "GET /v1/events", "Show what has changed in the cluster", a.sendEvents)
 	api.AddStream(t, api.RightRead, "GET /v1/peek", "Show records that go from one role to another", a.peek)
 	api.AddStream(t, api.RightRead, "GET /v1/logs", "Show what the nodes and programs of a role said", a.logs)
@@ -74,6 +84,7 @@ func (a *Admin) pipelineRoutes(t *api.Table) {
 }
 
 func (a *Admin) nodeRoutes(t *api.Table) {
+	api.Add(t, api.RightLook, "GET /v1/nodes/{node}", "Show a node with its machine and its processes", a.showNode)
 	api.AddStream(t, api.RightLook, "GET /v1/nodes/{node}/end", "Wait for the end of a node", a.awaitEnd)
 	api.Add(t, api.RightAdmin, "POST /v1/nodes/{node}/drain", "Have a node finish what is in flight and leave",
 		func(ctx context.Context, in *api.Drain) (*api.Answer[api.Drained], error) {

@@ -42,7 +42,7 @@ func (a *Admin) report() report.Node {
 	r := report.Node{
 		ID: a.cfg.Self.ID, Boot: a.cfg.Self.Boot, PID: os.Getpid(), CPU: cpu(), RSS: rss(), Held: a.cfg.Budget.Held(), Memory: a.cfg.Budget.Max(),
 		Server: log.Server(), Index: log.State().Index, Heard: log.Age(), Quorum: log.Quorum(), Recovers: a.recovering.Load(),
-		Dead: a.cfg.Letters.Counts(),
+		Dead: a.cfg.Letters.Counts(), Paths: a.cfg.Paths(),
 	}
 	a.cfg.Runner.Report(&r)
 	return r

@@ -36,6 +36,9 @@ func (a *Admin) createToken(ctx context.Context, in *struct{ Body api.NewToken }
 	if err := topology.CheckName(asked.Name); err != nil {
 		return nil, api.Errorf(http.StatusUnprocessableEntity, 2, "the name of the token: %v", err)
 	}
+	if _, taken := a.cfg.Consensus.State().Token(asked.Name); taken {
+		return nil, api.Errorf(http.StatusConflict, 2, "there is a token %s already: choose another name, or revoke that token", asked.Name)
+	}
 	if asked.Pipeline != "" {
 		if err := names.Pipeline(a.cfg.Consensus.State(), asked.Pipeline); err != nil {
 			return nil, err

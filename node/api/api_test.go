@@ -32,7 +32,7 @@ func (s source) Status(context.Context) (Status, error) { return s.status, s.err
 // serve serves the table of every node on l until the test ends.
 func serve(t *testing.T, l net.Listener, src Source) {
 	t.Helper()
-	serveTable(t, l, src, func(*Table) {})
+	serveTable(t, l, Config{Source: src}, func(*Table) {})
 }
 
 func listenTCP(t *testing.T) net.Listener {

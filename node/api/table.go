@@ -65,6 +65,9 @@ func NewTable(ctx context.Context, of Config) *Table {
 
 // schemaName names a type in the document. Types of other packages than this one begin with the name of theirs.
 func schemaName(t reflect.Type, hint string) string {
+	if t == reflect.TypeFor[struct{}]() {
+		return "Empty"
+	}
 	name := huma.DefaultSchemaNamer(t, hint)
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
@@ -137,7 +140,8 @@ func (t *Table) operation(right Right, route, summary string) huma.Operation {
 	op.Middlewares = huma.Middlewares{func(ctx huma.Context, next func(huma.Context)) {
 		r, w := humago.Unwrap(ctx)
 		g.serve(w, r, pipelineOf(ctx), func(allowed context.Context) {
-			if most := ctx.Operation().MaxBodyBytes; most > 0 && r.ContentLength > most {
+			// huma reads a body up to the limit before it refuses, so that a client that is still writing gets the answer.
+			if most := ctx.Operation().MaxBodyBytes; most > 0 && r.ContentLength > 2*most {
 				g.refuse(w, r, Errorf(http.StatusRequestEntityTooLarge, 2, "request body is too large: at most %s are allowed", Size(most)))
 				return
 			}

@@ -15,10 +15,13 @@ import (
 )
 
 // serveTable serves a table on l until the test ends. add adds operations to the table.
-func serveTable(t *testing.T, l net.Listener, src Source, add func(*Table)) {
+func serveTable(t *testing.T, l net.Listener, cfg Config, add func(*Table)) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	table := NewTable(ctx, Config{Source: src, Log: slog.New(slog.DiscardHandler)})
+	if cfg.Log == nil {
+		cfg.Log = slog.New(slog.DiscardHandler)
+	}
+	table := NewTable(ctx, cfg)
 	add(table)
 	done := make(chan error, 1)
 	go func() { done <- Serve(ctx, l, table) }()
@@ -38,7 +41,7 @@ func socket(t *testing.T, add func(*Table)) (addr string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	serveTable(t, l, source{}, add)
+	serveTable(t, l, Config{}, add)
 	return "unix:" + path
 }
 

@@ -21,12 +21,12 @@ const policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect
 
 // wide and narrow leave room for the figures in the boxes and on the lines.
 var (
-	wide   = topology.Measures{Row: 44, Box: 60, Port: 22, Char: 7.9, Padding: 12, Least: 132, Gutter: 110, Margin: 4}
-	narrow = topology.Measures{Down: true, Box: 60, Port: 22, Char: 7.9, Padding: 12, Least: 108, Gutter: 64, Margin: 4}
+	wide   = topology.Measures{Row: 56, Box: 60, Port: 22, Char: 7.9, Padding: 12, Least: 132, Gutter: 130, Margin: 4}
+	narrow = topology.Measures{Down: true, Box: 60, Port: 22, Char: 7.9, Padding: 12, Least: 132, Gutter: 76, Margin: 4}
 )
 
-// Handler serves the page at /, its files below /page/, and at /page/graph/PIPELINE the picture of a graph, for a narrow screen with ?narrow. graph returns the
-// graph of a pipeline, and may be called concurrently; false: there is none.
+// Handler serves the page at /, its files below /page/, and at /page/graph/PIPELINE the picture of a graph, for a narrow screen
+// with ?narrow. graph returns the graph of a pipeline, and may be called concurrently; false: there is none.
 func Handler(graph func(pipeline string) (topology.Graph, bool)) http.Handler {
 	static, err := fs.Sub(files, "static")
 	if err != nil {

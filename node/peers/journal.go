@@ -18,15 +18,17 @@ func NewJournal[T any](size int) *Journal[T] {
 	return &Journal[T]{size: size, more: make(chan struct{})}
 }
 
-// Add adds a value. It may drop the oldest quarter.
-func (j *Journal[T]) Add(v T) {
+// Add adds values, which a reader gets together. It may drop the oldest quarter.
+func (j *Journal[T]) Add(vs ...T) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if len(j.kept) == j.size {
-		j.kept = append(j.kept[:0], j.kept[j.size/4+1:]...) // many at once: each time all others are copied
+	for _, v := range vs {
+		if len(j.kept) == j.size {
+			j.kept = append(j.kept[:0], j.kept[j.size/4+1:]...) // many at once: each time all others are copied
+		}
+		j.kept = append(j.kept, v)
+		j.next++
 	}
-	j.kept = append(j.kept, v)
-	j.next++
 	close(j.more)
 	j.more = make(chan struct{})
 }

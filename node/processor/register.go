@@ -118,7 +118,7 @@ func (ps *Processors) meta(ctx context.Context, _ *struct{}) (*api.Answer[manage
 				}
 				one.Items += f.Items
 				took += f.Took
-				if node == p.Node {
+				if f.Usage != nil && (node == p.Node || one.Usage == nil) { // p.Node has the newest
 					one.Usage = f.Usage
 				}
 			}

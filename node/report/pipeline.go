@@ -12,8 +12,8 @@ import (
 	"weir/topology"
 )
 
-// pipeline sums up a pipeline. silent lists roles whose nodes do not answer, as sentences for the user.
-func (v Survey) pipeline(s *consensus.State, p consensus.Pipeline, silent []string) api.Pipeline {
+// Pipeline sums up a pipeline. silent lists roles whose nodes do not answer, as sentences for the user.
+func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []string) api.Pipeline {
 	out := api.Pipeline{
 		Name: p.Name, Version: p.Version, Graph: p.Graph.String(), Roles: p.Graph.Roles(), State: "running", Paused: Paused(p), Ending: ending(p),
 		Taps: v.partitions(p),

@@ -13,6 +13,7 @@ import (
 	"weir/consensus"
 	"weir/node/api"
 	"weir/stream"
+	"weir/stream/mux"
 	"weir/topology"
 )
 
@@ -38,7 +39,12 @@ type Node struct {
 	Programs map[string]string `json:"programs,omitempty"` // a hash of each role's program, by the role's name in the node's config
 	Idle     map[string]string `json:"idle,omitempty"`     // why a role that it serves does not run, by "pipeline/role"
 	Dead     map[string]int    `json:"dead,omitempty"`     // how many dead letters it keeps, by "pipeline/role"
+
+	Paths map[topology.NodeID]Path `json:"paths,omitempty"` // to the nodes with which it has links
 }
+
+// Path is what the network between two nodes does.
+type Path = mux.Path
 
 // Role is the report of a role on one node.
 type Role struct {
@@ -52,7 +58,7 @@ type Role struct {
 	Begun       bool      `json:"begun,omitempty"` // a sink: its output is open for this run
 	Records     uint64    `json:"records,omitempty"`
 	Lines       uint64    `json:"lines,omitempty"`
-	Bytes       uint64    `json:"bytes,omitempty"`    // read by a tap
+	Bytes       uint64    `json:"bytes,omitempty"`    // that it has read or got
 	Dups        uint64    `json:"dups,omitempty"`     // duplicates that a sink dropped
 	Others      uint64    `json:"others,omitempty"`   // records that came again with another content, and were written
 	Waits       string    `json:"waits,omitempty"`    // why the role is trying something again
@@ -65,21 +71,33 @@ type Role struct {
 
 	ErrLost uint64 `json:"err_lost,omitempty"` // lines of stderr that port err lost
 
-	Times   stream.Times `json:"times"`
-	Handled uint64       `json:"handled,omitempty"` // records that a handler had; those of taps and sinks are Records
+	Times       stream.Times `json:"times"`
+	Handled     uint64       `json:"handled,omitempty"`      // records that a handler had; those of taps and sinks are Records
+	Dead        uint64       `json:"dead,omitempty"`         // letters that it has made
+	LacksMemory bool         `json:"lacks_memory,omitempty"` // its last wait was for memory
 
 	Past bool `json:"-"` // from earlier starts of the node: only the counts are valid
+}
+
+// Taken is how many records a tap has read, or another role has handled.
+func (r Role) Taken() uint64 {
+	if r.Tap {
+		return r.Handled + r.Records // a whole role does both
+	}
+	return r.Handled
 }
 
 // Edge is the report of an edge on one node.
 type Edge struct {
 	api.Edge
+	Acked   uint64         `json:"acked"` // records
+	Nacked  uint64         `json:"nacked,omitempty"`
 	Latency map[int]uint64 `json:"latency,omitempty"` // records by bucket of stream's histogram
 }
 
 // NewEdge makes the report of an edge from its outlet's counts.
 func NewEdge(pipeline string, st stream.EdgeStats) Edge {
-	e := Edge{Latency: make(map[int]uint64), Edge: api.Edge{
+	e := Edge{Acked: st.Acked, Nacked: st.Nacked, Latency: make(map[int]uint64), Edge: api.Edge{
 		Pipeline: pipeline, From: st.Edge.Source(), To: st.Edge.To, Links: st.Links,
 		InflightRecords: int64(st.Inflight), CreditUsed: int64(st.CreditUsed), CreditLimit: int64(st.CreditLimit),
 		RecordsTotal: st.Records, DeliveriesTotal: st.Deliveries, RedeliveredTotal: st.Redelivered, DroppedTotal: st.Dropped,
@@ -108,6 +126,8 @@ func (e *Edge) add(o Edge, present bool) {
 		e.RetryRecords += o.RetryRecords
 		e.WaitingSlots = max(e.WaitingSlots, o.WaitingSlots) // each sender has the same slots
 	}
+	e.Acked += o.Acked
+	e.Nacked += o.Nacked
 	e.NoKeyLines += o.NoKeyLines
 	e.RecordsTotal += o.RecordsTotal
 	e.DeliveriesTotal += o.DeliveriesTotal
@@ -130,6 +150,7 @@ func (r Role) Plus(o Role) Role {
 	r.Others += o.Others
 	r.ErrLost += o.ErrLost
 	r.Handled += o.Handled
+	r.Dead += o.Dead
 	r.Times = r.Times.Plus(o.Times)
 	r.Edges = slices.Clone(r.Edges)
 	for _, e := range o.Edges {

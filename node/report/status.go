@@ -23,7 +23,7 @@ func (v Survey) Status(s *consensus.State, self topology.NodeID, members []gossi
 	st := api.Status{
 		Epoch: s.Epoch, Term: s.Term, Quorum: quorum,
 		Leader: string(s.Leader), Voters: []string{}, VotersThere: v.Voters(s), Elections: []api.Election{},
-		Nodes: v.nodes(s, self, members), Edges: v.edges(s), Roles: v.roles(s), Pipelines: []api.Pipeline{},
+		Nodes: v.nodes(s, self, members), Edges: v.edges(s), Roles: v.Roles(s), Pipelines: []api.Pipeline{},
 	}
 	for _, id := range s.Voters {
 		st.Voters = append(st.Voters, string(id))
@@ -38,7 +38,7 @@ func (v Survey) Status(s *consensus.State, self topology.NodeID, members []gossi
 				silent = append(silent, fmt.Sprintf("no node of role %s answers", role))
 			}
 		}
-		st.Pipelines = append(st.Pipelines, v.pipeline(s, p, silent))
+		st.Pipelines = append(st.Pipelines, v.Pipeline(s, p, silent))
 	}
 	return st
 }
@@ -96,8 +96,8 @@ func (v Survey) nodes(s *consensus.State, self topology.NodeID, all []gossip.Mem
 	return nodes
 }
 
-// roles lists the roles of the nodes in the roster, in the order of the graphs.
-func (v Survey) roles(s *consensus.State) []api.Role {
+// Roles lists the roles of the nodes in the roster, in the order of the graphs.
+func (v Survey) Roles(s *consensus.State) []api.Role {
 	all := []api.Role{}
 	for _, p := range s.Pipelines {
 		whole := p.Whole()

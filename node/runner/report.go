@@ -36,6 +36,7 @@ func (rr *roleRun) report() report.Role {
 		for _, st := range stats {
 			out.Edges = append(out.Edges, report.NewEdge(rr.key.Pipeline, st))
 		}
+		out.LacksMemory = rr.outlet.LacksMemory()
 		out.Links = rr.Links.Troubles(rr.key.Pipeline, rr.key.Role, stats)
 	}
 	if rr.sink != nil {
@@ -51,7 +52,7 @@ func (rr *roleRun) report() report.Role {
 	}
 	if rr.inlet != nil {
 		st := rr.inlet.Stats()
-		out.Times, out.Handled = rr.inlet.Times(), st.Handled
+		out.Times, out.Handled, out.Bytes, out.Dead = rr.inlet.Times(), st.Handled, st.Bytes, st.Dead
 		if st.Hangs {
 			out.Stuck = st.Stuck
 		}
@@ -138,7 +139,8 @@ func (is *injections) report() (rs []report.Role) {
 
 func (in *Injection) report() report.Role {
 	st := in.source.Stats()
-	r := report.Role{Pipeline: in.Pipeline, Role: in.Tap, Tap: true, Records: st.Read, Lines: st.Lines, Times: in.outlet.Times()}
+	r := report.Role{Pipeline: in.Pipeline, Role: in.Tap, Tap: true, Records: st.Read, Lines: st.Lines, Bytes: st.Bytes}
+	r.Times, r.LacksMemory = in.outlet.Times(), in.outlet.LacksMemory()
 	for _, st := range in.outlet.Stats() {
 		st.Edge.Port = "" // the port in the graph
 		r.Edges = append(r.Edges, report.NewEdge(in.Pipeline, st))

@@ -65,7 +65,7 @@ func (out *output) Waits() (bytes int64, when, fault string) {
 	}
 	switch {
 	case r.runs:
-		when = "runs now"
+		when = stream.WholeRuns
 	case r.cfg.Every > 0:
 		when = fmt.Sprintf("runs every %v", r.cfg.Every)
 	case slices.Contains(inputs, r.input(0)):

@@ -265,6 +265,23 @@ func (m *Mux) Peers() []Peer {
 	return peers
 }
 
+// Path is what the connections for links to a peer have measured, since they began.
+type Path struct {
+	RTT  time.Duration `json:"rtt"`  // smoothed (RFC 9002, section 5.3)
+	Sent uint64        `json:"sent"` // packets
+	Lost uint64        `json:"lost"`
+}
+
+// Paths returns the path to each peer with which this node has links.
+func (m *Mux) Paths() map[topology.NodeID]Path {
+	paths := make(map[topology.NodeID]Path)
+	for _, c := range m.table.ofLinks() {
+		sum, st := paths[c.peer.ID], c.q.ConnectionStats()
+		paths[c.peer.ID] = Path{max(sum.RTT, st.SmoothedRTT), sum.Sent + st.PacketsSent, sum.Lost + st.PacketsLost}
+	}
+	return paths
+}
+
 // ClusterID names the cluster: 16 hex digits that follow from its secret.
 func (m *Mux) ClusterID() string { return hex.EncodeToString(m.keys.cluster[:]) }
 

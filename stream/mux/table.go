@@ -178,6 +178,18 @@ func (t *table) peers() []Peer {
 	return peers
 }
 
+// ofLinks returns the connections that carry links.
+func (t *table) ofLinks() (conns []*conn) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for c := range t.all {
+		if c.place.class == classData {
+			conns = append(conns, c)
+		}
+	}
+	return conns
+}
+
 // close takes no more connections; those that are there end with Run.
 func (t *table) close() {
 	t.mu.Lock()

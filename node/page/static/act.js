@@ -16,9 +16,10 @@ export async function act(does) {
   }
 }
 
-export function Act({ route, method = "POST", does = () => ask(route, method).then(() => ""), label, children }) {
+// Act is a button. With sure, it asks that question first.
+export function Act({ route, method = "POST", does = () => ask(route, method).then(() => ""), label, sure, children }) {
   if (!token.value) return null;
-  return html`<button aria-label=${label} onClick=${() => act(does)}>${children}</button>`;
+  return html`<button aria-label=${label} onClick=${() => (!sure || confirm(sure)) && act(does)}>${children}</button>`;
 }
 
 // Said shows what became of the last action.

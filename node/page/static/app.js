@@ -11,13 +11,15 @@ import { Role } from "./role.js";
 import { keep, Time } from "./time.js";
 import { Token } from "./token.js";
 
+const whyEveryMS = 3000; // each node watches itself for the answer
+
 function Page() {
   const st = status.value;
   return html`
     <header class="top">
       <h1>weir</h1>
       ${st && html`<p>${plural(st.nodes.filter((n) => n.state === "alive").length, "node")},
-        ${st.leader ? html` <b>${st.leader}</b> leads in term ${st.term}` : " no leader"},
+        ${st.leader && st.quorum ? html` <b>${st.leader}</b> leads in term ${st.term}` : " no leader"},
         ${` ${st.voters_there.length} of ${plural(st.voters.length, "voter")}`}</p>`}
       <${Token} />
     </header>
@@ -31,10 +33,10 @@ function Page() {
 }
 
 function Pipelines() {
-  const limits = useAnswer("v1/why")?.limits ?? [];
+  const limits = useAnswer("v1/why", whyEveryMS)?.limits ?? [];
   const { pipelines } = status.value;
   if (!pipelines.length) return html`<p>There is no pipeline yet: <code>weir apply FILE</code> makes one.</p>`;
-  return pipelines.map((p) => html`<${Pipeline} key=${p.name} pipeline=${p} limits=${limits.filter((l) => l.pipeline === p.name)} />`);
+  return pipelines.map((p) => html`<${Pipeline} key=${p.name} pipeline=${p} limits=${limits.filter((l) => l.pipeline === p.name && l.cause !== "none")} />`);
 }
 
 function Pipeline({ pipeline: p, limits }) {
@@ -47,8 +49,9 @@ function Pipeline({ pipeline: p, limits }) {
       <span class="state ${p.state}">${p.state}</span>
       <span>${total("records_in")}/s in, ${total("records_out")}/s out</span>
       <${Act} route="v1/pipelines/${encodeURIComponent(p.name)}/${paused ? "resume" : "pause"}">${paused ? "Resume" : "Pause"}<//>
+      <span class="legend"><span class="key">busy</span> <span class="key blocked">blocked</span></span>
     </header>
-    ${p.reason && html`<p class="reason">${p.reason}</p>`}
+    ${p.reason && !limits.length && html`<p class="reason">${p.reason}</p>`}
     ${limits.map((l) => html`<p class="why">${l.text} <span class="quiet">${l.advice}</span></p>`)}
     <${Graph} pipeline=${p} />
     ${owner === p.name && html`<${Role} pipeline=${p} role=${role} />`}

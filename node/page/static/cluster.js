@@ -1,7 +1,7 @@
 // What the node says of the cluster, and how it is asked.
 import { useEffect, useState } from "./lib/hooks.js";
 import { computed, signal } from "./lib/signals.js";
-import { authorization } from "./token.js";
+import { authorization, refused, token } from "./token.js";
 
 const everyMS = 1000;
 const patienceMS = 5000;
@@ -13,6 +13,7 @@ export const silent = signal(""); // why the node does not answer; "": it does
 
 // send asks the node, and throws an Error that says why not.
 async function send(route, method, signal) {
+  const sent = token.peek();
   const answer = await fetch(route, { method, headers: authorization(), signal });
   if (answer.ok) return answer;
   let why = `${answer.status} ${answer.statusText}`;
@@ -21,6 +22,7 @@ async function send(route, method, signal) {
   } catch {
     // Somebody between this page and the node has answered.
   }
+  if (answer.status === 401) refused(sent, why);
   throw new Error(why);
 }
 
@@ -64,8 +66,8 @@ export async function watch() {
 
 // growth returns how much a total has grown in the last seconds. total finds it in a status.
 function growth(total) {
-  const [now, old] = [recent.value[0], recent.value.at(-1)];
-  return Math.max(0, (total(now) ?? 0) - (total(old) ?? 0));
+  const [now, old] = [total(recent.value[0]) ?? 0, total(recent.value.at(-1))];
+  return Math.max(0, now - (old ?? now));
 }
 
 // rate returns how much a total grows in a second.
@@ -84,14 +86,14 @@ export function shares(pipeline, role, node) {
   return all ? { busy: busy / all, blocked: blocked / all, idle: idle / all } : undefined;
 }
 
-// useAnswer asks a route each second while an element is shown. Its value is undefined until there is an answer. "" asks nothing.
-export function useAnswer(route) {
+// useAnswer asks a route again and again while an element is shown. Its value is undefined until there is an answer. "" asks nothing.
+export function useAnswer(route, pauseMS = everyMS) {
   const [answer, setAnswer] = useState();
   useEffect(() => {
     if (!route) return undefined;
     const look = () => ask(route).then(setAnswer, () => {}); // the next look may do better
     look();
-    const timer = setInterval(look, everyMS);
+    const timer = setInterval(look, pauseMS);
     return () => clearInterval(timer);
   }, [route]);
   return answer;

@@ -62,18 +62,22 @@ function Box({ pipeline, box }) {
   const nodes = nodesOf(pipeline.name, box.name);
   const dead = pipeline.dead?.find((d) => d.role === box.name)?.letters;
   const paused = pipeline.paused?.includes(name);
-  return html`<button class="role" style=${place} aria-expanded=${chosen.value === name}
+  const time = shares(pipeline.name, box.name);
+  const mostly = time?.busy > 0.75 ? "works" : time?.blocked > 0.5 ? "waits" : "";
+  return html`<button class="role ${mostly}" style=${place} aria-expanded=${chosen.value === name}
       onClick=${() => { chosen.value = chosen.value === name ? "" : name; }}>
     <b>${box.name}</b>
-    <span class=${nodes.length ? "" : "bad"}>${plural(nodes.length, "node")}${paused && " · paused"}
+    <span class=${!nodes.length && pipeline.state === "waiting" ? "bad" : ""}>${plural(nodes.length, "node")}${paused && " · paused"}
       ${dead > 0 && html` · <span class="bad">${dead} dead</span>`}</span>
-    <${Shares} shares=${shares(pipeline.name, box.name)} />
+    <${Shares} shares=${time} />
   </button>`;
 }
 
 // nodesOf returns the nodes that serve a role and are there.
 export function nodesOf(pipeline, role) {
-  return status.value.nodes.filter((n) => (n.state === "alive" || n.state === "draining") && n.roles.includes(`${pipeline}/${role}`));
+  const { nodes, roles } = status.value;
+  const runs = (n) => roles.some((r) => r.pipeline === pipeline && r.role === role && r.node === n.id);
+  return nodes.filter((n) => (n.state === "alive" || n.state === "draining") && runs(n));
 }
 
 // Shares is a bar of the time that a role is busy, blocked and idle.

@@ -6,7 +6,7 @@ import { clock, html } from "./html.js";
 import { token } from "./token.js";
 
 const jobsMax = 20;
-const states = ["accepted", "done", "failed", "timed out", "cancelled"];
+const states = ["accepted", "running", "done", "failed", "timed out", "cancelled"];
 
 export function Jobs() {
   const [state, setState] = useState("");
@@ -29,7 +29,7 @@ export function Jobs() {
           <td>${clock(job.accepted_ms)}</td>
           <td class="figure">${job.ended_ms ? `${job.ended_ms - job.accepted_ms} ms` : ""}</td>
           <td class="wide">${job.failure?.reason}</td>
-          <td class="act">${job.state === "accepted"
+          <td class="act">${!job.ended_ms
             ? html`<${Act} route=${route + query} method="DELETE" label="Cancel ${job.id}">Cancel<//>`
             : job.state !== "done" && html`<${Act} route=${`${route}/retry${query}`} label="Retry ${job.id}">Retry<//>`}</td>
         </tr>

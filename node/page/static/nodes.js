@@ -14,12 +14,14 @@ export function Nodes() {
       <tbody>${st.nodes.map((n) => html`<tr key=${n.id} class=${n.state}>
         <td><b>${n.id}</b></td>
         <td><span class="state ${n.state}">${n.state}</span></td>
-        <td class="roles">${n.roles.map((r) => r.split("/")[1]).join(", ")}</td>
+        <td class="roles">${n.roles.map((r) => r.split("/").at(-1)).join(", ")}</td>
         <td>${n.leader ? "leader" : n.vote_lost ? "lost" : n.voter ? "voter" : ""}</td>
-        <td class="figure" title="of ${bytes(n.memory_bytes)}">${bytes(n.held_bytes)}</td>
-        <td class="figure">${bytes(n.rss_bytes)}</td>
-        <td class="figure">${percent(rate((old) => old.nodes.find((o) => o.id === n.id)?.cpu_seconds))}</td>
-        ${token.value && html`<td class="act">${n.state === "alive" && html`<${Act} route="v1/nodes/${encodeURIComponent(n.id)}/drain" label="Drain ${n.id}">Drain<//>`}</td>`}
+        ${n.state === "dead" || n.state === "left" ? html`<td></td><td></td><td></td>` : html`
+          <td class="figure" title="of ${bytes(n.memory_bytes)}">${bytes(n.held_bytes)}</td>
+          <td class="figure">${bytes(n.rss_bytes)}</td>
+          <td class="figure">${percent(rate((old) => old.nodes.find((o) => o.id === n.id)?.cpu_seconds))}</td>`}
+        ${token.value && html`<td class="act">${n.state === "alive" && html`<${Act} route="v1/nodes/${encodeURIComponent(n.id)}/drain" label="Drain ${n.id}"
+          sure="Drain ${n.id}? Its process ends.">Drain<//>`}</td>`}
       </tr>`)}</tbody>
     </table></div>
   </section>`;

@@ -52,7 +52,7 @@ function Letters({ query }) {
   const replay = (which) => async () => {
     let last;
     await listen(`v1/dead/replay?${which}`, "POST", undefined, (progress) => { last = progress; });
-    return last && `${last.letters} of ${last.of} dead letters replayed, ${last.again} failed again`;
+    return last && `${last.letters} of ${last.of} dead letters replayed, ${last.again} failed again. ${last.notes?.join(" ") ?? ""}`;
   };
   return html`<h4>Dead letters <${Act} does=${replay(query)}>Replay all<//></h4>
     <div class="scroll" tabindex="0" role="region" aria-label="Dead letters"><table>

@@ -7,7 +7,7 @@ import { events } from "./events.js";
 import { bytes, clock, count, html } from "./html.js";
 
 const samplesMax = 600; // ten minutes
-const spanSeconds = 120; // the least that the axis shows
+const spanSeconds = 60; // the least that the axis shows
 const labelWidth = 48; // pixels that a mark's word needs
 
 const samples = signal([[], [], [], []]); // Unix seconds, records/s of taps and of sinks, bytes held
@@ -17,8 +17,9 @@ export function keep() {
   effect(() => {
     if (!status.value) return;
     const sum = (name) => rate((st) => st.pipelines.reduce((all, p) => all + p[name], 0));
-    const held = status.value.nodes.reduce((all, n) => all + n.held_bytes, 0);
-    const now = [Date.now() / 1000, sum("records_in"), sum("records_out"), held];
+    const held = status.value.nodes.filter((n) => n.state !== "dead" && n.state !== "left").reduce((all, n) => all + n.held_bytes, 0);
+    const first = samples.peek()[0].length === 0; // a rate needs two answers
+    const now = [Date.now() / 1000, ...["records_in", "records_out"].map((name) => (first ? null : sum(name))), held];
     samples.value = samples.peek().map((column, i) => [...column, now[i]].slice(-samplesMax));
   });
 }
@@ -26,7 +27,7 @@ export function keep() {
 // markOf returns the word for an event that is worth a mark, or undefined.
 function markOf(event) {
   if (event.kind === "leader") return "election";
-  if (event.kind === "node") return /^(joined|started)/.test(event.text) ? "join" : /^moved/.test(event.text) ? undefined : "leave";
+  if (event.kind === "node") return { joined: "join", started: "join", left: "leave", is: "death" }[event.text.split(" ")[0]];
   if (event.kind === "pipeline") return /^is at version|^is new/.test(event.text) ? "plan" : /^is paused|^goes on/.test(event.text) ? "pause" : undefined;
   return undefined;
 }
@@ -41,7 +42,8 @@ function drawMarks(plot) {
   ctx.strokeStyle = ctx.fillStyle = colour("quiet");
   ctx.font = `${10 * scale}px system-ui, sans-serif`;
   ctx.textBaseline = "top";
-  let free = left; // where the next word may begin
+  ctx.textAlign = "right";
+  const free = [left, left, left]; // where the next word of each row may begin
   for (const event of events.peek().toReversed()) {
     const x = Math.round(plot.valToPos(event.ms / 1000, "x", true));
     const word = markOf(event);
@@ -49,9 +51,12 @@ function drawMarks(plot) {
     ctx.globalAlpha = 0.6;
     ctx.fillRect(x, top, scale, height);
     ctx.globalAlpha = 1;
-    if (x < free) continue;
-    ctx.fillText(word, x + 4 * scale, top);
-    free = x + labelWidth * scale;
+    const row = free.findIndex((from) => x - labelWidth * scale >= from);
+    if (row < 0) continue;
+    const y = top + height - 12 * (row + 1) * scale;
+    ctx.clearRect(x - 2 * scale, y, -ctx.measureText(word).width - 4 * scale, 11 * scale);
+    ctx.fillText(word, x - 4 * scale, y);
+    free[row] = x;
   }
   ctx.restore();
 }

@@ -7,7 +7,17 @@ export const token = signal(sessionStorage.getItem(place) ?? "");
 
 export const authorization = () => (token.value ? { Authorization: `Bearer ${token.value}` } : {});
 
+const problem = signal(""); // why the last token was forgotten
+
+// refused forgets a token that the node does not take, so that the page goes on without it.
+export function refused(sent, why) {
+  if (!sent || sent !== token.value) return;
+  keep("");
+  problem.value = why;
+}
+
 function keep(value) {
+  problem.value = "";
   token.value = value;
   if (value) sessionStorage.setItem(place, value);
   else sessionStorage.removeItem(place);
@@ -20,12 +30,13 @@ export function Token() {
     event.preventDefault();
     keep(new FormData(event.target).get("token").trim());
   };
-  return html`<details class="token">
+  return html`<details class="token" open=${problem.value !== ""}>
     <summary>Read-only</summary>
     <form onSubmit=${submit}>
       <label for="token">Token</label>
       <input id="token" name="token" type="password" autocomplete="off" required />
       <button>Use</button>
+      ${problem.value && html`<p role="alert"><span class="bad">${problem.value}</span></p>`}
       <p>To pause, retry or replay, make a token in a terminal: <code>weir token create NAME --can admin</code></p>
     </form>
   </details>`;

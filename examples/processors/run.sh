@@ -1,0 +1,33 @@
+#!/usr/bin/env bash
+# Starts a node without a pipeline file, and three processors that register there. An action passes two of them, also after one was killed.
+#
+# Needs Go, bash, curl and python3; takes some 5 seconds.
+set -eu
+cd "$(dirname "$0")"
+dir=$(mktemp -d)
+trap 'kill $(jobs -p) 2>/dev/null || true; wait; rm -rf "$dir"' EXIT
+export XDG_RUNTIME_DIR=$dir/run # a socket of our own
+(cd ../.. && go build -o "$dir/weir" ./cmd/node)
+addr=127.0.0.1:${PORT:-7480}
+
+"$dir/weir" start --listen 127.0.0.1:0 --http "$addr" 2>"$dir/log" &
+curl -sf --retry 30 --retry-delay 1 --retry-connrefused "$addr/readyz" || { cat "$dir/log"; exit 1; }
+WEIR_TOKEN=$("$dir/weir" token create example --can submit)
+export WEIR_TOKEN
+
+for name in double inc inc; do
+  ./processor.py $name "http://$addr" &
+  until curl -sf "$addr/meta" | grep -q "\"id\":\"$!\""; do
+    kill -0 $!
+    sleep 0.1
+  done
+done
+
+act() {
+  curl -s "$addr/action?wait=1" -H "Authorization: Bearer $WEIR_TOKEN" -d '{"jobs": ["double", "inc"], "data": 20}' | grep '"result":41'
+}
+act
+kill $!
+act
+curl -sf "$addr/meta"
+echo "20 was doubled and increased, also after a processor had died"

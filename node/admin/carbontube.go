@@ -1,0 +1,110 @@
+package admin
+
+import (
+	"context"
+	"slices"
+
+	"weir/node/api"
+	"weir/topology"
+)
+
+// The four pages of JSON that carbontube's web server has, in its words: a phase or job type is a role, and a worker is a role on a node.
+
+func (a *Admin) carbontubeRoutes(t *api.Table) {
+	api.Add(t, api.RightLook, "GET /api/pipelines", "List the pipelines that take jobs, as carbontube does", a.tubePipelines)
+	api.Add(t, api.RightLook, "GET /api/queues", "Count what waits before each role, as carbontube does", a.tubeQueues)
+	api.Add(t, api.RightLook, "GET /api/workers/available", "List the roles of the living nodes, as carbontube does", a.tubeWorkers)
+	api.Add(t, api.RightLook, "GET /api/jobs", "List the newest jobs by state and role, as carbontube does", a.tubeJobs)
+}
+
+type tubePipeline struct {
+	Name   string   `json:"name"`
+	Phases []string `json:"phases"`
+}
+
+func (a *Admin) tubePipelines(context.Context, *struct{}) (*api.Answer[[]tubePipeline], error) {
+	all := []tubePipeline{}
+	for _, p := range a.cfg.Consensus.State().Pipelines {
+		if slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Jobs != nil }) {
+			phases := slices.DeleteFunc(p.Graph.Roles(), func(name string) bool { r, _ := p.Role(name); return !isPhase(r.Kind) })
+			all = append(all, tubePipeline{p.Name, phases})
+		}
+	}
+	return api.Reply(all, nil)
+}
+
+func isPhase(k topology.Kind) bool { return k != topology.KindTap && k != topology.KindSink }
+
+type tubeQueue struct {
+	Pipeline string `json:"pipeline"`
+	From     string `json:"from"`
+	JobType  string `json:"job_type"`
+	Enqueued int64  `json:"enqueued" doc:"records that were sent, and that no handler has taken"`
+}
+
+func (a *Admin) tubeQueues(ctx context.Context, _ *struct{}) (*api.Answer[[]tubeQueue], error) {
+	st, err := a.Status(ctx)
+	all := []tubeQueue{}
+	for _, e := range st.Edges {
+		all = append(all, tubeQueue{e.Pipeline, e.From, e.To, e.CreditUsed})
+	}
+	return api.Reply(all, err)
+}
+
+type tubeWorker struct {
+	ID       string `json:"id"`
+	Address  string `json:"address"`
+	Pipeline string `json:"pipeline"`
+	JobType  string `json:"job_type"`
+	Success  uint64 `json:"success_count"`
+	Failed   uint64 `json:"failed_count"`
+}
+
+func (a *Admin) tubeWorkers(ctx context.Context, _ *struct{}) (*api.Answer[[]tubeWorker], error) {
+	s, reports, all := a.cfg.Consensus.State(), a.Reports(ctx, a.cfg.Peers.Roster()), []tubeWorker{}
+	for _, node := range s.Roster {
+		for _, r := range reports[node.ID].Roles {
+			p, _ := s.Pipeline(r.Pipeline)
+			if role, _ := p.Role(r.Role); isPhase(role.Kind) {
+				all = append(all, tubeWorker{string(node.ID), node.Addr, r.Pipeline, r.Role, r.Handled, r.Dead})
+			}
+		}
+	}
+	return api.Reply(all, ctx.Err())
+}
+
+// tubeJobs has the jobs of each state by job type: the role that works on a job or has failed on it, else its pipeline.
+type tubeJobs struct {
+	Enqueued   map[string][]api.Job `json:"enqueued"`
+	Running    map[string][]api.Job `json:"running"`
+	Success    map[string][]api.Job `json:"success"`
+	Failed     map[string][]api.Job `json:"failed"`
+	Mainstream []api.Job            `json:"mainstream" doc:"the jobs that have not ended"`
+	Sink       []api.Job            `json:"sink" doc:"the jobs that have ended"`
+}
+
+func (a *Admin) tubeJobs(ctx context.Context, in *api.PickJobs) (*api.Answer[tubeJobs], error) {
+	type byType = map[string][]api.Job
+	out := tubeJobs{byType{}, byType{}, byType{}, byType{}, []api.Job{}, []api.Job{}}
+	list, err := a.listJobs(ctx, *in)
+	for _, job := range list.Jobs {
+		state, kind := out.Failed, job.Pipeline
+		switch {
+		case len(job.Running) > 0:
+			state, kind = out.Running, job.Running[0].Role
+		case !job.Ended():
+			state = out.Enqueued
+		case job.Err() == nil:
+			state = out.Success
+		case job.Failure != nil && job.Failure.Role != "":
+			kind = job.Failure.Role
+		}
+		state[kind] = append(state[kind], job)
+		if job.Ended() {
+			out.Sink = append(out.Sink, job)
+		} else {
+			out.Mainstream = append(out.Mainstream, job)
+		}
+	}
+	return api.Reply(out, err)
+}

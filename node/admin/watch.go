@@ -1,0 +1,132 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+
+	"weir/node/api"
+	"weir/node/host"
+	"weir/node/metrics"
+	"weir/node/names"
+	"weir/node/peers"
+	"weir/node/report"
+	"weir/node/why"
+	"weir/topology"
+)
+
+// sampleWait is how long a node may take to send its sample. So Why answers within a second, also where a node is dead.
+const sampleWait = why.Window + 400*time.Millisecond
+
+// Why has all nodes watch themselves for half a second, and says what limits a pipeline; "" = each pipeline.
+func (a *Admin) Why(ctx context.Context, pipeline string) (api.Why, error) {
+	if pipeline != "" {
+		if err := names.Pipeline(a.cfg.Consensus.State(), pipeline); err != nil {
+			return api.Why{}, err
+		}
+	}
+	samples, silent := peers.AskAll[why.Sample](ctx, a.cfg.Peers, a.cfg.Peers.Roster(), "sample", struct{}{}, sampleWait+a.cfg.Slack())
+	out := why.Explain(a.cfg.Consensus.State(), samples, pipeline)
+	for _, id := range silent {
+		out.Silent = append(out.Silent, string(id))
+	}
+	return out, ctx.Err()
+}
+
+// answerSample says what this node does in a window.
+func (a *Admin) answerSample(ctx context.Context, _ struct{}) (why.Sample, error) {
+	cpu := func() (float64, bool) { return 0, false }
+	if !a.cfg.Simulated {
+		cpu = host.WatchCPU()
+	}
+	began := time.Now()
+	s := why.Sample{Before: a.report(), CPUs: runtime.NumCPU()}
+	select {
+	case <-time.After(why.Window):
+	case <-ctx.Done():
+		return s, context.Cause(ctx)
+	}
+	s.After, s.Took = a.report(), time.Since(began)
+	s.CPU, s.CPUSpent = cpu()
+	return s, nil
+}
+
+// showNode asks a node for the figures of its machine and its processes.
+func (a *Admin) showNode(ctx context.Context, in *nodeName) (*api.Answer[api.NodeDetail], error) {
+	if in.Node == "-" {
+		return api.Reply(a.answerNode(ctx, struct{}{}))
+	}
+	s, id := a.cfg.Consensus.State(), topology.NodeID(in.Node)
+	if _, known := s.Node(id); !known {
+		return nil, names.NoNode(s, in.Node)
+	}
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout+a.cfg.Slack())
+	defer cancel()
+	detail, err := peers.AskOne[api.NodeDetail](ctx, a.cfg.Peers, id, "node", struct{}{})
+	if err != nil {
+		return nil, api.Errorf(http.StatusBadGateway, 69, "node %s does not answer", in.Node)
+	}
+	return api.Reply(detail, nil)
+}
+
+func (a *Admin) answerNode(context.Context, struct{}) (api.NodeDetail, error) {
+	self := a.cfg.Self
+	own := report.Survey{Last: map[topology.NodeID]report.Node{self.ID: a.report()}}
+	detail := api.NodeDetail{
+		ID: string(self.ID), Addr: self.Addr, Host: host.Machine(cmp.Or(a.cfg.DataDir, ".")), Processes: host.Processes(),
+		Roles: own.Roles(a.cfg.Consensus.State()), Jobs: []api.NodeJob{},
+	}
+	for _, w := range a.cfg.Runner.Jobs.All() {
+		detail.Jobs = append(detail.Jobs, api.NodeJob{ID: w.Job, Pipeline: w.Pipeline, Role: w.Role, StartMS: w.Since.UnixMilli()})
+	}
+	return detail, nil
+}
+
+type scrape struct {
+	Nodes string `query:"nodes" enum:"self,all" default:"self" doc:"all: also the roles and edges of the other nodes"`
+}
+
+func (a *Admin) metrics(ctx context.Context, in *scrape) ([]byte, error) {
+	ids, log := []topology.NodeID{a.cfg.Self.ID}, a.cfg.Consensus
+	if in.Nodes == "all" {
+		ids = a.cfg.Peers.Roster()
+	}
+	return metrics.Scrape{
+		Version: a.cfg.Version, State: log.State(), Leads: log.IsLeader(), Quorum: log.Quorum(),
+		Members: a.cfg.Gossip.Members(), Reports: a.Reports(ctx, ids),
+	}.Text()
+}
+
+type readiness struct {
+	Verbose bool `query:"verbose" doc:"name each check"`
+}
+
+// ready says whether the node does its work. It needs no leader: records flow without one.
+func (a *Admin) ready(_ context.Context, in *readiness) (text []byte, err error) {
+	s, own := a.cfg.Consensus.State(), a.report()
+	var failed []string
+	for _, check := range []struct {
+		name, failure string
+		holds         bool
+	}{
+		{"cluster", "it belongs to no cluster yet", s.LogID != 0},
+		{"admitted", "it is not in the roster", slices.Contains(a.cfg.Peers.Roster(), own.ID)},
+		{"roles", "it has not started its roles yet", own.Epoch > 0},
+		{"staying", "it drains", !own.Draining},
+	} {
+		if !check.holds {
+			failed = append(failed, check.failure)
+		} else if in.Verbose {
+			text = fmt.Appendf(text, "[+]%s ok\n", check.name)
+		}
+	}
+	if len(failed) > 0 {
+		return nil, api.Errorf(http.StatusServiceUnavailable, 75, "node %s is not ready: %s", own.ID, strings.Join(failed, ", "))
+	}
+	return append(text, "ok\n"...), nil
+}

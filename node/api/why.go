@@ -1,0 +1,78 @@
+package api
+
+// Why is what the cluster did in half a second, and what limited each pipeline.
+type Why struct {
+	Limits []Limit    `json:"limits" doc:"one for each pipeline"`
+	Roles  []RoleLoad `json:"roles" doc:"the roles that limit first, then the busiest"`
+	Edges  []EdgeLoad `json:"edges" doc:"in the order of the roles that they lead to"`
+	Nodes  []NodeLoad `json:"nodes" doc:"those that answered, the busiest first"`
+	Silent []string   `json:"silent,omitempty" doc:"nodes that did not answer in time"`
+}
+
+// Limit is why a pipeline is not faster.
+type Limit struct {
+	Pipeline string `json:"pipeline"`
+	Cause    Cause  `json:"cause" doc:"a word that stays the same; none: nothing limits"`
+	Role     string `json:"role,omitempty" doc:"that limits, or to which the edge leads that does"`
+	Text     string `json:"text" doc:"what limits, with the figures"`
+	Advice   string `json:"advice,omitempty" doc:"what to do"`
+}
+
+// Cause is a kind of Limit.
+type Cause string
+
+// The causes. docs/watch.md explains them.
+const (
+	CauseNone        Cause = "none"
+	CauseFailed      Cause = "failed"
+	CausePaused      Cause = "paused"
+	CauseNoNode      Cause = "no-node"
+	CauseSlowProgram Cause = "slow-program"
+	CauseFewHandlers Cause = "few-handlers"
+	CauseSlowSink    Cause = "slow-sink"
+	CauseStoreAway   Cause = "store-away"
+	CauseSlowTap     Cause = "slow-tap"
+	CauseSkewedKey   Cause = "skewed-key"
+	CauseSlowNode    Cause = "slow-node"
+	CauseMemory      Cause = "memory"
+	CauseRetry       Cause = "retry"
+	CauseRate        Cause = "rate"
+	CauseQuarantine  Cause = "quarantine"
+	CauseBranch      Cause = "branch"
+	CauseNetworkLoss Cause = "network-loss"
+	CauseLink        Cause = "link"
+	CauseCPU         Cause = "cpu"
+)
+
+// RoleLoad is a role on all of its nodes. Busy, Blocked and Idle are shares of its handlers' time, and sum up to 1.
+type RoleLoad struct {
+	Pipeline  string  `json:"pipeline"`
+	Role      string  `json:"role"`
+	Nodes     int     `json:"nodes"`
+	Handlers  int     `json:"handlers"`
+	Busy      float64 `json:"busy"`
+	Blocked   float64 `json:"blocked"`
+	Idle      float64 `json:"idle"`
+	PerSecond float64 `json:"records_per_s"`
+}
+
+// EdgeLoad is an edge with all of its links.
+type EdgeLoad struct {
+	Pipeline         string  `json:"pipeline"`
+	From             string  `json:"from"`
+	To               string  `json:"to"`
+	PerSecond        float64 `json:"records_per_s"`
+	InflightRecords  int64   `json:"inflight_records"`
+	CreditUsed       int64   `json:"credit_used"`
+	CreditLimit      int64   `json:"credit_limit"`
+	RedeliveredTotal uint64  `json:"redelivered_total"`
+}
+
+// NodeLoad is what a node uses.
+type NodeLoad struct {
+	ID          string  `json:"id"`
+	CPU         float64 `json:"cpu" doc:"how many CPUs the node and its programs use"`
+	RSSBytes    int64   `json:"rss_bytes"`
+	HeldBytes   int64   `json:"held_bytes"`
+	MemoryBytes int64   `json:"memory_bytes"`
+}

@@ -1,0 +1,131 @@
+// Package host reads the figures of this machine, of this process and of the programs that it runs, from Linux's /proc. A figure that
+// cannot be read is 0. All functions may be called concurrently.
+package host
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/prometheus/procfs"
+	"golang.org/x/sys/unix"
+
+	"weir/node/api"
+)
+
+const (
+	// processesMax is how many processes of a node are looked at: a program may fork without end.
+	processesMax = 1024
+	// ticks is how many units of CPU time make a second in /proc (USER_HZ, proc(5)).
+	ticks = 100
+	// idleLeast is the share of its time that a machine must be idle to have CPU left.
+	idleLeast = 0.15
+)
+
+// Machine returns the figures of this machine, with the disk that has dir.
+func Machine(dir string) api.Host {
+	h := api.Host{CPUs: runtime.NumCPU()}
+	h.Name, _ = os.Hostname()
+	h.CPUBusySeconds, h.CPUIdleSeconds = machineCPU()
+	if info := new(unix.Sysinfo_t); unix.Sysinfo(info) == nil {
+		unit := uint64(info.Unit)
+		h.UptimeSeconds, h.Load1 = int64(info.Uptime), float64(info.Loads[0])/(1<<unix.SI_LOAD_SHIFT)
+		h.MemoryBytes, h.SwapBytes, h.SwapFreeBytes = uint64(info.Totalram)*unit, uint64(info.Totalswap)*unit, uint64(info.Freeswap)*unit
+	}
+	if disk := new(unix.Statfs_t); unix.Statfs(dir, disk) == nil {
+		h.DiskBytes, h.DiskFreeBytes = disk.Blocks*uint64(disk.Bsize), disk.Bavail*uint64(disk.Bsize)
+	}
+	fs, err := procfs.NewDefaultFS()
+	if err != nil {
+		return h
+	}
+	if mem, err := fs.Meminfo(); err == nil && mem.MemAvailableBytes != nil {
+		h.MemoryFreeBytes = *mem.MemAvailableBytes
+	}
+	if devices, err := fs.NetDev(); err == nil {
+		all := devices.Total()
+		h.ReceivedBytes, h.SentBytes = all.RxBytes, all.TxBytes
+	}
+	return h
+}
+
+// machineCPU returns for how many seconds the CPUs that this process may use have worked, and rested.
+func machineCPU() (busy, idle float64) {
+	var ours unix.CPUSet
+	fs, err := procfs.NewDefaultFS()
+	if err != nil || unix.SchedGetaffinity(0, &ours) != nil {
+		return 0, 0
+	}
+	stat, _ := fs.Stat()
+	for number, cpu := range stat.CPU {
+		if ours.IsSet(int(number)) {
+			busy += cpu.User + cpu.Nice + cpu.System + cpu.IRQ + cpu.SoftIRQ + cpu.Steal
+			idle += cpu.Idle + cpu.Iowait
+		}
+	}
+	return busy, idle
+}
+
+// Processes returns this process, and then those below it.
+func Processes() (all []api.Process) {
+	for _, p := range tree() {
+		started, _ := p.StartTime()
+		all = append(all, api.Process{
+			PID: p.PID, Parent: p.PPID, Name: p.Comm, StartedMS: int64(started * 1000),
+			CPUSeconds: p.CPUTime(), RSSBytes: int64(p.ResidentMemory()), VirtualBytes: int64(p.VirtualMemory()),
+		})
+	}
+	return all
+}
+
+// tree reads this process and those below it.
+func tree() (all []procfs.ProcStat) {
+	for pids := []int{os.Getpid()}; len(pids) > 0 && len(all) < processesMax; pids = pids[1:] {
+		p, err := procfs.NewProc(pids[0])
+		if err != nil {
+			continue // the process has ended
+		}
+		if stat, err := p.Stat(); err == nil {
+			all, pids = append(all, stat), append(pids, children(p.PID)...)
+		}
+	}
+	return all
+}
+
+func children(pid int) (pids []int) {
+	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
+	for _, path := range lists {
+		list, _ := os.ReadFile(path) // the thread has ended
+		for field := range strings.FieldsSeq(string(list)) {
+			if child, err := strconv.Atoi(field); err == nil {
+				pids = append(pids, child)
+			}
+		}
+	}
+	return pids
+}
+
+// treeCPU returns the CPU seconds of this process and of all its programs, also of those that have ended.
+func treeCPU() (seconds float64) {
+	for _, p := range tree() {
+		seconds += p.CPUTime() + float64(p.CUTime+p.CSTime)/ticks
+	}
+	return seconds
+}
+
+// WatchCPU begins to measure. The function that it returns says how many CPUs this process and its programs have used since, and
+// whether they can get no more: the machine has none left, or the quota of their container is spent.
+func WatchCPU() func() (used float64, spent bool) {
+	began, own := time.Now(), treeCPU()
+	busy, idle := machineCPU()
+	return func() (used float64, spent bool) {
+		used = max(treeCPU()-own, 0) / time.Since(began).Seconds()
+		busyNow, idleNow := machineCPU()
+		quota := float64(runtime.GOMAXPROCS(0)) // Go takes it from the cgroup
+		return used, idleNow-idle < idleLeast*(busyNow-busy+idleNow-idle) || used > (1-idleLeast)*quota
+	}
+}

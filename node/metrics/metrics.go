@@ -1,0 +1,194 @@
+// Package metrics writes the reports of nodes as Prometheus reads them. It counts nothing itself: a scrape costs one report, and a record
+// costs nothing. All labels are names of nodes, pipelines and roles, so their number is bounded by the State.
+package metrics
+
+import (
+	"bytes"
+	"runtime"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/common/expfmt"
+
+	"weir/consensus"
+	"weir/gossip"
+	"weir/node/report"
+	"weir/stream"
+	"weir/topology"
+)
+
+// Scrape is what a node knows at one moment.
+type Scrape struct {
+	Version string
+	State   *consensus.State
+	Leads   bool
+	Quorum  bool
+	Members []gossip.Member
+	Reports map[topology.NodeID]report.Node
+}
+
+// Text returns the metrics of the scrape and of this process, in the text format 0.0.4.
+func (s Scrape) Text() ([]byte, error) {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(s, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	families, err := registry.Gather()
+	if err != nil {
+		return nil, err
+	}
+	var text bytes.Buffer
+	for _, family := range families {
+		if _, err := expfmt.MetricFamilyToText(&text, family); err != nil {
+			return nil, err
+		}
+	}
+	return text.Bytes(), nil
+}
+
+func describe(name, help string, labels ...string) *prometheus.Desc {
+	return prometheus.NewDesc("weir_"+name, help, labels, nil)
+}
+
+// The metrics of the cluster, as the node that is asked sees it.
+var (
+	buildInfo     = describe("build_info", "The version of the program; always 1.", "version", "goversion")
+	isLeader      = describe("raft_is_leader", "1 if this node leads.")
+	hasQuorum     = describe("raft_has_quorum", "1 if this node has just heard of a leader.")
+	term          = describe("raft_term", "The term of the last leader.")
+	leaderChanges = describe("leader_changes_total", "Elections that were won after the first.")
+	members       = describe("gossip_members", "Nodes that gossip knows.", "state")
+	failed        = describe("pipeline_failed", "1 if the pipeline has failed.", "pipeline")
+	jobs          = describe("jobs", "Jobs that the cluster keeps.", "pipeline", "state")
+)
+
+// The metrics of a node, its roles, and the edges that start there.
+var (
+	held        = describe("held_bytes", "Bytes of records that the node keeps until they are acked.", "node")
+	heldMax     = describe("held_limit_bytes", "The most that the node may hold.", "node")
+	rtt         = describe("quic_rtt_seconds", "The smoothed round trip to a node with which there are links.", "node", "peer")
+	records     = describe("records_total", "Records of a role, by what became of them.", "node", "pipeline", "role", "what")
+	taken       = describe("bytes_total", "Bytes of the records that a role has read or got.", "node", "pipeline", "role")
+	roleSeconds = describe("role_seconds_total", "Time of the handlers of a role.", "node", "pipeline", "role", "state")
+	inflight    = describe("edge_inflight_records", "Records that were sent and are not acked.", "node", "pipeline", "from", "to")
+	creditUsed  = describe("edge_credit_used_ratio", "The part of its credit that an edge has used.", "node", "pipeline", "from", "to")
+	latency     = describe("edge_latency_seconds", "Time from sending a record to the end of its handler.", "node", "pipeline", "from", "to")
+)
+
+// Describe is part of prometheus.Collector. It describes nothing, since each registry is used once.
+func (Scrape) Describe(chan<- *prometheus.Desc) {}
+
+// Collect is part of prometheus.Collector.
+func (s Scrape) Collect(to chan<- prometheus.Metric) {
+	out := samples(to)
+	out.gauge(buildInfo, 1, s.Version, runtime.Version())
+	out.flag(isLeader, s.Leads)
+	out.flag(hasQuorum, s.Quorum)
+	out.gauge(term, float64(s.State.Term))
+	out.counter(leaderChanges, float64(max(s.State.Elections, 1)-1))
+	states := map[gossip.State]int{gossip.StateAlive: 0, gossip.StateDead: 0, gossip.StateLeft: 0}
+	for _, m := range s.Members {
+		states[m.State]++
+	}
+	for state, n := range states {
+		out.gauge(members, float64(n), string(state))
+	}
+	for _, p := range s.State.Pipelines {
+		out.pipeline(p)
+	}
+	for _, r := range s.Reports {
+		out.node(r)
+	}
+}
+
+// samples takes the samples of a scrape.
+type samples chan<- prometheus.Metric
+
+func (out samples) pipeline(p consensus.Pipeline) {
+	out.flag(failed, p.Failed != nil, p.Name)
+	if p.Jobs == nil {
+		return
+	}
+	states := map[consensus.JobState]int{
+		consensus.JobAccepted: len(p.Jobs.Open), consensus.JobDone: 0, consensus.JobFailed: 0, consensus.JobTimedOut: 0, consensus.JobCancelled: 0,
+	}
+	for _, job := range p.Jobs.Ended {
+		states[job.State]++
+	}
+	for state, n := range states {
+		out.gauge(jobs, float64(n), p.Name, string(state))
+	}
+}
+
+func (out samples) node(n report.Node) {
+	id := string(n.ID)
+	out.gauge(held, float64(n.Held), id)
+	out.gauge(heldMax, float64(n.Memory), id)
+	for peer, path := range n.Paths {
+		out.gauge(rtt, path.RTT.Seconds(), id, string(peer))
+	}
+	roles := make(map[[2]string]report.Role) // a role may be there twice while its pipeline changes
+	for _, r := range n.Roles {
+		key := [2]string{r.Pipeline, r.Role}
+		roles[key] = r.Plus(roles[key])
+	}
+	for _, r := range roles {
+		out.role(id, r)
+	}
+}
+
+func (out samples) role(node string, r report.Role) {
+	counts := map[string]uint64{"taken": r.Taken(), "duplicate": r.Dups, "dead": r.Dead}
+	for _, e := range r.Edges {
+		counts["acked"] += e.Acked
+		counts["nacked"] += e.Nacked
+		counts["redelivered"] += e.RedeliveredTotal
+		counts["dropped"] += e.DroppedTotal
+		labels := []string{node, r.Pipeline, e.From, e.To}
+		out.gauge(inflight, float64(e.InflightRecords), labels...)
+		out.gauge(creditUsed, float64(e.CreditUsed)/float64(max(e.CreditLimit, 1)), labels...)
+		out.latency(e.Latency, labels)
+	}
+	for what, n := range counts {
+		out.counter(records, float64(n), node, r.Pipeline, r.Role, what)
+	}
+	out.counter(taken, float64(r.Bytes), node, r.Pipeline, r.Role)
+	out.counter(roleSeconds, r.Times.Busy.Seconds(), node, r.Pipeline, r.Role, "busy")
+	out.counter(roleSeconds, r.Times.Blocked.Seconds(), node, r.Pipeline, r.Role, "blocked")
+	out.counter(roleSeconds, r.Times.Idle.Seconds(), node, r.Pipeline, r.Role, "idle")
+}
+
+// latency turns the histogram of an edge into one with a bucket for each power of 4 from 64 µs to 67 s. These are bounds of the edge's own
+// buckets, so the counts are exact. The sum takes each record at the top of its bucket, which is up to 25 % too much.
+func (out samples) latency(counts map[int]uint64, labels []string) {
+	var count, micros uint64
+	for i, n := range counts {
+		count += n
+		micros += n * stream.BucketMax(i)
+	}
+	buckets := make(map[float64]uint64)
+	for bound := uint64(1 << 6); bound <= 1<<26; bound *= 4 {
+		var below uint64
+		for i, n := range counts {
+			if stream.BucketMax(i) < bound {
+				below += n
+			}
+		}
+		buckets[float64(bound)/1e6] = below
+	}
+	out <- prometheus.MustNewConstHistogram(latency, count, float64(micros)/1e6, buckets, labels...)
+}
+
+func (out samples) counter(d *prometheus.Desc, value float64, labels ...string) {
+	out <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, value, labels...)
+}
+
+func (out samples) gauge(d *prometheus.Desc, value float64, labels ...string) {
+	out <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value, labels...)
+}
+
+func (out samples) flag(d *prometheus.Desc, on bool, labels ...string) {
+	value := 0.0
+	if on {
+		value = 1
+	}
+	out.gauge(d, value, labels...)
+}

@@ -1,0 +1,280 @@
+package why
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"weir/node/api"
+	"weir/stream"
+	"weir/topology"
+)
+
+// Thresholds. They are chosen, not derived: the tests make each cause on purpose, and find its figures far from these.
+const (
+	// saturated is the share of its time from which a role counts as always busy. Handlers rest a little between batches.
+	saturated = 0.75
+	// heldUp is the share of its time from which a role counts as blocked.
+	heldUp = 0.3
+	// uneven is how many times the work, or the time for a record, of the other nodes makes one node stand out.
+	uneven = 3
+	// few is the least number of records, or of lost packets, that says something.
+	few = 5
+	// computing is how many CPUs a node uses at least if its role computes, unless many nodes share the machine. One that waits uses 0.03.
+	computing = 0.15
+	// lossy is the share of lost packets that slows a link. A link that only probes for more bandwidth loses fewer.
+	lossy = 0.02
+)
+
+// rule returns the limit that a role has for one reason, or nil.
+type rule func(*role) *api.Limit
+
+// limit applies the rules, from the surest to the vaguest. status is that of the pipeline at the end of the window.
+func (p *pipeline) limit(status api.Pipeline) api.Limit {
+	switch status.State {
+	case "failed":
+		return api.Limit{Cause: api.CauseFailed, Text: "it has failed: " + status.Reason, Advice: "Mend that, and weir apply its file again."}
+	case "finished":
+		return api.Limit{Cause: api.CauseNone, Text: "nothing limits it: it has finished."}
+	}
+	roles := slices.DeleteFunc(p.ranked(""), func(r *role) bool { return !slices.Contains(p.roles, r) })
+	pressed := slices.DeleteFunc(slices.Clone(roles), func(r *role) bool { return r.pressure() < heldUp && !r.keeps() })
+	taps := slices.DeleteFunc(slices.Clone(roles), func(r *role) bool { return !r.Kind.Reads() })
+	for _, step := range []struct {
+		roles []*role
+		rules []rule
+	}{
+		{p.roles, []rule{p.paused, p.noNode}},
+		{pressed, []rule{p.overloaded, hindered, losesPackets, hotKey, waitsForBranch, lacksMemory, slowRecords, slowLink}},
+		{taps, []rule{hindered, slowTap}},
+	} {
+		for _, applies := range step.rules {
+			for _, r := range step.roles {
+				if limit := applies(r); limit != nil {
+					return *limit
+				}
+			}
+		}
+	}
+	var read float64
+	for _, r := range taps {
+		read += r.perSecond
+	}
+	return api.Limit{Cause: api.CauseNone, Text: fmt.Sprintf("nothing limits it: it keeps up with its input (%s).", rate(read))}
+}
+
+func (p *pipeline) paused(r *role) *api.Limit {
+	switch {
+	case p.Paused:
+		return &api.Limit{Cause: api.CausePaused, Text: "it is paused.", Advice: "weir resume " + p.Name + " lets it go on."}
+	case slices.Contains(p.PausedRoles, r.Name):
+		return &api.Limit{
+			Cause: api.CausePaused, Role: r.Name, Text: r.Name + " is paused.", Advice: "weir resume " + p.Name + "/" + r.Name + " lets it go on.",
+		}
+	}
+	return nil
+}
+
+func (p *pipeline) noNode(r *role) *api.Limit {
+	if len(r.parts) > 0 || r.Put {
+		return nil
+	}
+	flags := strings.Join(append([]string{"--role " + r.Name}, r.Needs...), " --tag ")
+	return &api.Limit{
+		Cause: api.CauseNoNode, Role: r.Name, Text: r.Name + " runs on no node that answers.",
+		Advice: "Start a node with " + flags + "; if there is one, weir status says what it lacks.",
+	}
+}
+
+// overloaded finds a role whose handlers never rest, at least on one node, and says what they spend their time on.
+func (p *pipeline) overloaded(r *role) *api.Limit {
+	if r.busiest().busy() < saturated {
+		return nil
+	}
+	limit := cmp.Or(hindered(r), slowNode(r), hotNode(r), noCPU(r), slowSink(r), fewHandlers(r), slowProgram(r))
+	if m, waits := find(p.roles, func(m *role) bool { return m.Gather == topology.GatherParts && m.awaits(r) }); waits {
+		limit.Text += fmt.Sprintf(" The merge at %s waits for this branch.", m.Name)
+	}
+	return limit
+}
+
+// awaits reports whether another role is on some of the branches that lead to this one, and not on all.
+func (r *role) awaits(other *role) bool {
+	passes := func(e *edge) bool { return e.from == other || slices.Contains(e.from.upstream(), other) }
+	return slices.ContainsFunc(r.in, passes) && slices.ContainsFunc(r.in, func(e *edge) bool { return !passes(e) })
+}
+
+// hindered finds a role that says itself what it waits for.
+func hindered(r *role) *api.Limit {
+	logs := "weir logs " + r.Name + " says more."
+	if e, ok := find(r.in, func(e *edge) bool { return e.suspects > 0 }); ok {
+		return r.limits(api.CauseQuarantine, "Wait: this finds a record that kills nodes, and ends by itself.",
+			"A node died with %s in hand, which now go on one at a time.", api.Plural(e.suspects, "record"))
+	}
+	for _, p := range r.parts {
+		switch waits := cmp.Or(p.after.Waits, p.before.Waits); {
+		case p.after.DeadWaits != "":
+			return r.limits(api.CauseStoreAway, "Give a node a --data-dir with room.", "On %s, %s.", p.id(), p.after.DeadWaits)
+		case waits != "" && r.Kind == topology.KindSink:
+			return r.limits(api.CauseStoreAway, "Bring the store back: nothing is lost meanwhile.", "On %s it cannot write: %s.", p.id(), waits)
+		case waits != "":
+			return r.limits(api.CauseRetry, logs, "On %s it pauses and tries again: %s.", p.id(), waits)
+		case p.after.Stuck > 0:
+			return r.limits(api.CauseSlowProgram, logs, "On %s its handlers hang, past their deadline.", p.id())
+		case p.after.RateLimited || p.before.RateLimited:
+			return r.limits(api.CauseRate, "Raise rate: in its file, if what it calls allows that.", "It takes as much as its rate allows.")
+		}
+	}
+	if e, ok := find(r.in, func(e *edge) bool { return e.retries > 0 }); ok {
+		return r.limits(api.CauseRetry, logs, "It has asked to get %s again later.", api.Plural(e.retries, "record"))
+	}
+	return nil
+}
+
+func slowNode(r *role) *api.Limit {
+	p := slices.MaxFunc(r.parts, func(a, b part) int { return cmp.Compare(a.each(), b.each()) })
+	others := r.others(p)
+	if p.busy() < saturated || others.records < few*uint64(len(r.parts)) || p.each() < uneven*others.each() {
+		return nil
+	}
+	return r.limits(api.CauseSlowNode, fmt.Sprintf("Look at that machine, or weir drain %s.", p.id()),
+		"Node %s takes %s a record, the others take %s.", p.id(), short(p.each()), short(others.each()))
+}
+
+const otherKey = "Choose a key with more values: more nodes do not help."
+
+// hotNode finds a node that gets most records of a keyed edge.
+func hotNode(r *role) *api.Limit {
+	e, keyed := find(r.in, func(e *edge) bool { return e.key != "" })
+	p := r.busiest()
+	if !keyed || len(r.parts) < 2 || p.busy() < uneven*r.others(p).busy() {
+		return nil
+	}
+	return r.limits(api.CauseSkewedKey, otherKey, "The key %s is skewed: node %s is busy %s, the others %s.",
+		e.key, p.id(), api.Percent(p.busy()), api.Percent(r.others(p).busy()))
+}
+
+// hotKey finds a role whose handlers rest while records wait there for the earlier ones of their key.
+func hotKey(r *role) *api.Limit {
+	e, keyed := find(r.in, func(e *edge) bool { return e.key != "" })
+	p := r.busiest()
+	if oneWorks := p.busy()*float64(p.Handlers) >= saturated; !keyed || !oneWorks && !(r.keeps() && p.Busy > p.Blocked) {
+		return nil
+	}
+	return r.limits(api.CauseSkewedKey, otherKey, "The key %s is skewed: most records have the same, and node %s takes those one at a time.",
+		e.key, p.id())
+}
+
+func noCPU(r *role) *api.Limit {
+	var used float64
+	for _, p := range r.parts {
+		if p.node.CPUSpent {
+			used += p.node.CPU
+		}
+	}
+	if used < min(computing*float64(len(r.parts)), float64(r.busiest().node.CPUs)/2) {
+		return nil
+	}
+	return r.limits(api.CauseCPU, "Start nodes on another machine: more procs do not help.",
+		"Its machine has no CPU left: its nodes and their programs get %.1f.", used)
+}
+
+func slowSink(r *role) *api.Limit {
+	if !r.Kind.Ends() {
+		return nil
+	}
+	return r.limits(api.CauseSlowSink, "Give it a faster disk or server, or more nodes.", "It waits until its writes are durable: %s.", r.pace())
+}
+
+// fewHandlers finds a role that was told to do less at once than it does by default.
+func fewHandlers(r *role) *api.Limit {
+	p := r.busiest()
+	usual := stream.CapacityDefault
+	if r.isProgram() {
+		usual = p.node.CPUs
+	}
+	if p.Handlers >= usual {
+		return nil
+	}
+	return r.limits(api.CauseFewHandlers, fmt.Sprintf("Raise %s: the default is %d.", r.knob(), usual),
+		"It has only %s on %s: %s.", api.Plural(p.Handlers, "handler"), p.id(), r.pace())
+}
+
+func slowProgram(r *role) *api.Limit {
+	return r.limits(api.CauseSlowProgram, fmt.Sprintf("Start more nodes, or raise %s.", r.knob()), "It waits for its %s: %s.", r.worker(), r.pace())
+}
+
+// losesPackets finds an edge to the role whose network is bad.
+func losesPackets(r *role) *api.Limit {
+	const advice = "Check the network between these machines, and its MTU."
+	for _, e := range r.in {
+		for _, p := range e.from.parts {
+			if trouble, ok := find(p.after.Links, func(text string) bool { return strings.Contains(text, e.From+" -> "+e.To+" ") }); ok {
+				return e.limits(api.CauseNetworkLoss, advice, "On %s, %s.", p.id(), trouble)
+			}
+			if path := p.paths(r); path.Lost >= few && float64(path.Lost) >= lossy*float64(path.Sent) {
+				return e.limits(api.CauseNetworkLoss, advice, "The network loses %s of the packets of %s.",
+					api.Percent(float64(path.Lost)/float64(max(path.Sent, path.Lost))), p.id())
+			}
+		}
+	}
+	return nil
+}
+
+// waitsForBranch finds a merge or an order whose records wait for a few others, on which a role before it still works.
+func waitsForBranch(r *role) *api.Limit {
+	if r.Gather == "" || !r.keeps() {
+		return nil
+	}
+	late, ok := find(r.upstream(), func(before *role) bool { return before.keeps() && before.Busy > before.Blocked })
+	if !ok {
+		return nil
+	}
+	return r.limits(api.CauseBranch, fmt.Sprintf("Give role %s a deadline in the file, so that one slow record cannot hold up the others.", late.Name),
+		"Its records wait for others that %s still works on.", late.Name)
+}
+
+// lacksMemory finds a node that would send more to the role, and may hold no more.
+func lacksMemory(r *role) *api.Limit {
+	for _, e := range r.in {
+		if p, ok := find(e.from.parts, func(p part) bool { return p.blocked() >= heldUp && p.after.LacksMemory }); ok {
+			return e.from.limits(api.CauseMemory, "Raise --memory of that node.",
+				"Node %s has no memory for more records in flight: it holds %s of %s.", p.id(), api.Size(p.node.After.Held), api.Size(p.node.After.Memory))
+		}
+	}
+	return nil
+}
+
+// slowRecords finds a role that has handlers to spare, since all waits for the few records that it works on.
+func slowRecords(r *role) *api.Limit {
+	if !r.keeps() || r.Busy <= r.Blocked || slices.ContainsFunc(r.in, func(e *edge) bool { return e.CreditUsed > 0 }) {
+		return nil
+	}
+	return r.limits(api.CauseSlowProgram, fmt.Sprintf("Only a faster %s helps: no record waits for a handler.", r.worker()),
+		"It waits for its %s: %s.", r.worker(), r.pace())
+}
+
+// slowLink finds an edge whose sender is blocked though the role would take more.
+func slowLink(r *role) *api.Limit {
+	e, ok := find(r.in, func(e *edge) bool { return e.from.blocked() >= heldUp })
+	if !ok || r.blocked() >= heldUp {
+		return nil
+	}
+	return cmp.Or(noCPU(r), noCPU(e.from), e.limits(api.CauseLink, "Send blocks of lines, or start more nodes: each link has its own window.",
+		"Its records are on their way, or wait for their acks: %d are in flight, and a round trip takes %s.",
+		e.InflightRecords, short(e.from.busiest().paths(r).RTT)))
+}
+
+// slowTap finds a role that reads as fast as it can, or whose program runs over its whole input.
+func slowTap(r *role) *api.Limit {
+	if p, ok := find(r.parts, func(p part) bool { return p.after.Gathers == stream.WholeRuns }); ok {
+		return r.limits(api.CauseSlowProgram, "With a key, several nodes share that work.",
+			"Its program runs over %s of input on %s.", api.Size(p.after.Gathered), p.id())
+	}
+	if r.busy() < saturated {
+		return nil
+	}
+	return cmp.Or(noCPU(r), r.limits(api.CauseSlowTap, "Split its input, and read the parts on several nodes with shared: true.",
+		"It reads no faster: %s.", r.pace()))
+}

@@ -1,0 +1,74 @@
+package why
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"weir/node/api"
+	"weir/topology"
+)
+
+// limits says that the role limits its pipeline, with its figures and a reason.
+func (r *role) limits(cause api.Cause, advice, reason string, args ...any) *api.Limit {
+	figures := fmt.Sprintf("%s, busy %s, %s", api.Plural(len(r.parts), "node"), api.Percent(r.busy()), rate(r.perSecond))
+	if pressure := r.pressure(); pressure >= heldUp {
+		figures += "; upstream blocked " + api.Percent(pressure)
+	}
+	text := fmt.Sprintf("%s limits it (%s). %s", r.Name, figures, fmt.Sprintf(reason, args...))
+	return &api.Limit{Cause: cause, Role: r.Name, Text: text, Advice: advice}
+}
+
+// limits says that the edge limits its pipeline, with its figures and a reason.
+func (e *edge) limits(cause api.Cause, advice, reason string, args ...any) *api.Limit {
+	text := fmt.Sprintf("the edge %s -> %s limits it (%s; %s blocked %s, %s busy %s). %s", e.From, e.To, rate(e.PerSecond),
+		e.from.Name, api.Percent(e.from.blocked()), e.To, api.Percent(e.to.busy()), fmt.Sprintf(reason, args...))
+	return &api.Limit{Cause: cause, Role: e.To, Text: text, Advice: advice}
+}
+
+// pace says how long a handler of the role takes for a record.
+func (r *role) pace() string {
+	switch total := r.total(); {
+	case r.records >= few:
+		return short(r.each()) + " a record"
+	case total.records > 0:
+		return short(total.each()) + " a record so far"
+	}
+	return "no record is done yet"
+}
+
+func (r *role) isProgram() bool {
+	return r.Kind == topology.KindEach || r.Kind == topology.KindLine || r.Kind == topology.KindFrame
+}
+
+// worker is what does the work of the role.
+func (r *role) worker() string {
+	switch {
+	case r.isProgram():
+		return "program"
+	case r.Kind == topology.KindHTTP:
+		return "endpoint"
+	case r.Kind.Ends():
+		return "store"
+	}
+	return "handler"
+}
+
+// knob is the key of a pipeline file that gives the role more handlers.
+func (r *role) knob() string {
+	if r.isProgram() {
+		return "procs"
+	}
+	return "capacity"
+}
+
+func rate(perSecond float64) string { return api.Count(uint64(perSecond+0.5)) + " records/s" }
+
+// short writes a time with two digits, as 20 ms.
+func short(d time.Duration) string {
+	unit := time.Nanosecond
+	for d >= 100*unit {
+		unit *= 10
+	}
+	return strings.NewReplacer("ns", " ns", "µs", " µs", "ms", " ms", "m", " min ", "s", " s").Replace(d.Round(unit).String())
+}

@@ -1,0 +1,91 @@
+package stream
+
+import (
+	"time"
+
+	"weir/topology"
+)
+
+// EdgeStats is the counts of one edge of an outlet.
+type EdgeStats struct {
+	Edge             topology.Edge
+	Links            int
+	Inflight         int    // sent, not acked, and waiting for a link
+	Waiting          int    // emitters that wait for a link, or room in one
+	CreditUsed       uint64 // sent, not taken
+	CreditLimit      uint64 // credit used and left
+	Records          uint64 // distinct
+	Deliveries       uint64
+	Redelivered      uint64
+	Acked, Nacked    uint64
+	Lossy            bool
+	Dropped          uint64            // by a lossy edge
+	FirstRedelivered time.Time         // when the first of these was acked; zero: none
+	Retries          int               // records that wait to be tried again
+	Suspects         int               // records in quarantine: each may be the reason why a node died
+	Pinned           int64             // bytes
+	Carrying         []topology.NodeID // peers whose link has carried records, or has none to carry
+	Latency          [LatencyBuckets]uint64
+	NoKey            uint64 // lines without a key, on a keyed edge
+	WaitingSlots     int    // slots whose records wait for the node that owns them
+}
+
+// Stats returns the counts of each edge.
+func (o *Outlet) Stats() []EdgeStats {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	var all []EdgeStats
+	for _, e := range o.edges {
+		st := EdgeStats{
+			Edge: e.edge, Links: len(e.senders), Inflight: e.inflight + len(e.unassigned) + e.kept(), Waiting: e.waiting,
+			Retries: len(e.retries), Suspects: e.quarantine.held() + e.quarantine.sent,
+			Records: e.records, Deliveries: e.deliveries, Redelivered: e.redelivered, Acked: e.acks, Nacked: e.nacks,
+			FirstRedelivered: e.firstRedelivered, Latency: e.latency.counts,
+		}
+		if e.keyed != nil {
+			st.NoKey, st.WaitingSlots = e.keyed.noKey, len(e.keyed.lines)
+		}
+		if e.lossy != nil {
+			st.Lossy, st.Dropped = true, e.lossy.dropped
+		}
+		for _, s := range e.senders {
+			st.CreditUsed += s.untaken()
+			st.CreditLimit += s.untaken() + max(s.limit, s.win.next) - s.win.next
+			st.Pinned += s.pinned
+			if s.spoke || s.sent() == s.taken {
+				st.Carrying = append(st.Carrying, s.peer)
+			}
+		}
+		all = append(all, st)
+	}
+	return all
+}
+
+// LacksMemory reports whether the memory was spent when an emitter last had to wait.
+func (o *Outlet) LacksMemory() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.lacksMemory
+}
+
+// InletStats is what an inlet counts.
+type InletStats struct {
+	Handled     uint64 // records
+	Bytes       uint64 // that handlers got
+	Dead        uint64 // letters made
+	DeadWaiting int    // letters that have no place yet
+	Stuck       int    // handlers that made no progress for too long and have not returned
+	Hangs       bool   // Stuck is as many handlers as the role may have: it takes few records, or none
+	Waits       string // why records are tried again later, by a Retry; "" where none is
+	Rests       bool   // records wait for the rate
+}
+
+// Stats returns the counts.
+func (in *Inlet) Stats() InletStats {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return InletStats{
+		Handled: in.handled, Dead: in.dead.Load(), DeadWaiting: len(in.letters), Stuck: in.stuck, Hangs: in.stuck >= in.most(),
+		Bytes: in.bytes, Waits: in.waits.text(), Rests: in.pace.rests && len(in.queue) > 0,
+	}
+}
