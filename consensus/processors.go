@@ -39,12 +39,15 @@ func Register(p Processor) Command {
 	return Command{Version: commandVersion, Kind: kindRegister, Processor: &p}
 }
 
+// Unregister removes a processor.
+func Unregister(name, id string) Command { return Register(Processor{Name: name, ID: id}) }
+
 // Compare orders processors by name, then by ID.
 func (p Processor) Compare(other Processor) int {
 	return cmp.Or(cmp.Compare(p.Name, other.Name), cmp.Compare(p.ID, other.ID))
 }
 
-// register carries out Register. A new processor takes the place of one that has been away for long.
+// register carries out Register and Unregister. It forgets processors that have been away for long, or at all if there is no room.
 func (s *State) register(p *Processor) error {
 	if p == nil {
 		return errors.New("register a processor: none is named")
@@ -53,9 +56,14 @@ func (s *State) register(p *Processor) error {
 	if p.Index != 0 && (!known || s.Processors[i].Index != p.Index) {
 		return nil
 	}
+	full := !known && len(s.Processors) >= processorsMax
 	next := slices.DeleteFunc(slices.Clone(s.Processors), func(old Processor) bool {
-		return old.Compare(*p) == 0 || p.Index == 0 && old.AwayMS > 0 && old.AwayMS < p.SinceMS-processorKept.Milliseconds()
+		return old.Compare(*p) == 0 || p.Index == 0 && old.AwayMS > 0 && (full || old.AwayMS < p.SinceMS-processorKept.Milliseconds())
 	})
+	if p.URL == "" {
+		s.Processors = next
+		return nil
+	}
 	if len(next) >= processorsMax {
 		return fmt.Errorf("register processor %s: the cluster has %d, the most it holds", p.Name, processorsMax)
 	}
@@ -124,10 +132,16 @@ func (s *State) makeRoom(p *topology.Pipeline) error {
 	return nil
 }
 
-// used returns when the last job ended, in Unix milliseconds. While there are open jobs, or none was submitted yet, that is never.
+// used returns when the last job ended, in Unix milliseconds. While there are open jobs, that is never. A pipeline without any
+// job goes last, since its first one may be on the way.
 func (j *Jobs) used() int64 {
-	if j == nil || len(j.Open) > 0 || len(j.Ended) == 0 {
+	switch {
+	case j == nil:
+		return math.MaxInt64 - 1
+	case len(j.Open) > 0:
 		return math.MaxInt64
+	case len(j.Ended) == 0:
+		return 0 // its jobs have left the history
 	}
 	return j.Ended[len(j.Ended)-1].EndedMS
 }

@@ -69,8 +69,22 @@ func TestWhy(t *testing.T) {
 	}{
 		{name: "slow tap", cause: api.CauseSlowTap, graph: line, roles: []node.Role{endlessTap(10*ms, 10), taking("a", ms, 0)},
 			says: `^tap limits it \(1 node, busy 100 %, 100 records/s\)\. It reads no faster: 10 ms a record`},
+		{name: "slow, with handlers to spare", cause: api.CauseSlowTap, graph: line,
+			roles: []node.Role{endlessTap(time.Second, 10), taking("a", 3*time.Second, 0)}},
+		{name: "dead node", cause: api.CauseNoNode, graph: line, roles: []node.Role{endlessTap(10*ms, 10), taking("a", ms, 0)},
+			after: func(l *lab) {
+				l.kill("a")
+				if why, _ := l.nodes["n1"].Why(l.t.Context(), "p"); why.Limits[0].Cause != api.CauseUnknown {
+					l.t.Errorf("before the cluster knows: %+v", why.Limits)
+				}
+				time.Sleep(time.Minute) // virtual
+			}},
 		{name: "memory", cause: api.CauseMemory, graph: line, roles: []node.Role{endlessTap(0, 100<<10), taking("a", 100*ms, 0)},
 			before: func(l *lab) { l.memory = 1 << 20 }, says: `Node tap has no memory .* of 1 MiB`},
+		{name: "memory with even keys", cause: api.CauseMemory, graph: line, roles: []node.Role{endlessTap(0, 100<<10), taking("a", 100*ms, 0)},
+			before: func(l *lab) {
+				l.memory, l.first.Keys = 2<<20, []topology.EdgeKey{{Edge: l.first.Graph.Edges[0], Key: topology.Key{Kind: topology.KeyRecord}}}
+			}},
 		{name: "network loss", cause: api.CauseNetworkLoss, graph: line, roles: []node.Role{endlessTap(ms, 8<<10), taking("a", ms, 0)},
 			after: func(l *lab) { l.net.Impose(fault.Loss{Share: 0.1}, between) }, says: `^the edge tap -> a .* loses \d+ % of the packets of tap`},
 		{name: "long way", cause: api.CauseLink, graph: line, roles: []node.Role{endlessTap(ms, 8<<10), taking("a", ms, 0)},
@@ -82,9 +96,9 @@ func TestWhy(t *testing.T) {
 			says:  `^b limits it .* 100 ms a record\. The merge at join waits for this branch`},
 		{name: "late part", cause: api.CauseBranch, graph: fork,
 			roles: []node.Role{onePartition(100).tap("tap"), taking("a", ms, 0), taking("b", ms, 7), merger},
-			says:  `^join limits it .* that b still works on`},
+			says:  `^b limits it .* wait for those at join`},
 		{name: "gap in the order", cause: api.CauseBranch, graph: line, roles: []node.Role{endlessTap(10*ms, 10), taking("a", ms, 7)},
-			before: func(l *lab) { l.first.Roles[1].Gather = topology.GatherOrder }, says: `^sink limits it .* that a still works on`},
+			before: func(l *lab) { l.first.Roles[1].Gather = topology.GatherOrder }, says: `^a limits it .* wait for those at sink`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			inLab(t, c.graph, func(l *lab) {

@@ -10,6 +10,9 @@ import (
 	"weir/stream/wire"
 )
 
+// lessAmplified is the remedy for a record of which too much has come.
+const lessAmplified = "make less of each record, or raise --memory"
+
 // merge puts a part to the others of its fork, and hands all on when they are there.
 func (g *gatherer) merge(p *part) {
 	before, fork, steps, ok := trail(p.rec.Trail).cut()
@@ -45,7 +48,7 @@ func (g *gatherer) merge(p *part) {
 	}
 	x.add(p)
 	if most := int(g.in.cfg.Budget.max / gatherShare); x.bytes > most {
-		x.refuse(fmt.Errorf("amplification: the parts of one record have more than %d bytes, a fourth of the memory", most))
+		x.refuse(fmt.Errorf("amplification: the parts of one record have more than %d bytes, a fourth of the memory: %s", most, lessAmplified))
 	}
 	switch {
 	case trail(p.rec.Trail).void() == voidDone:

@@ -256,7 +256,8 @@ func (f *fan) trace(it *item, void bool, cs []copyOf) bool {
 func (e *emitter) keep(o *Out) error {
 	most := int(e.b.outlet.cfg.Budget.max / gatherShare)
 	if e.keptBytes += len(o.Body) + waitingBytes; e.keptBytes > most {
-		return Poison(fmt.Errorf("amplification: its outputs have more than %d bytes, a fourth of the memory, on the way to a role that gathers", most))
+		return Poison(fmt.Errorf("amplification: its outputs have more than %d bytes, a fourth of the memory, before a merge or an order: %s",
+			most, lessAmplified))
 	}
 	if e.has {
 		e.kept = append(e.kept, e.held)

@@ -180,7 +180,8 @@ func (p Pipeline) checkFork(ps *Problems, g gatherer) {
 		ps.add(g.Name, "merge %s has no fork: only %s leads to it; let one role send to several, and let these lead to %s",
 			g.Name, branches[0].Source(), g.Name)
 	case len(branches) > branchesMax:
-		ps.add(g.Name, "merge %s has %d branches from %s, at most %d are allowed", g.Name, len(branches), g.fork, branchesMax)
+		ps.add(g.Name, "merge %s has %d branches from %s, at most %d are allowed: fork and merge in two stages",
+			g.Name, len(branches), g.fork, branchesMax)
 	case fork.Send == SendSplit:
 		ps.add(g.fork, "role %s has send: split, so merge %s never gets two parts of a record: take send: split away", g.fork, g.Name)
 	}

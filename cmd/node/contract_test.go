@@ -195,6 +195,12 @@ func (c *contract) askProcessors() {
 	c.ask("POST /action", `{"jobs":["inc"],"data":1}`, 202, `"action_id"`)
 	c.ask("POST /complete", `{"token":"n1.late","data":1}`, 200, `\{\}`)
 	c.ask("GET /meta", "", 200, `"name":"inc"`)
+	p.Close()
+	c.ask("POST /action", `{"jobs":["inc"],"data":1}`, 202, `"action_id"`)
+	c.ask("DELETE /v1/processors/inc/i1", "", 204, "")
+	c.ask("GET /meta", "", 200, `"processors":\[\]`)
+	c.await("GET /v1/why", "no processor inc answers")
+	c.ask("GET /v1/events", "", 200, `(?s)"inc/i1","text":"is available".*"inc/i1","text":"is away"`)
 }
 
 func (c *contract) askPipelines() {
@@ -248,10 +254,10 @@ func (c *contract) askNodes() {
 		}
 	}
 
-	gone := c.send("GET /v1/nodes/n3/end", "", "")
+	gone := c.send("GET /v1/nodes/n3/end", "", c.token)
 	c.ask("POST /v1/nodes/n3/drain", "", 200, `"node":"n3"`)
 	c.check(gone, 200, "")
-	last := c.send("GET /v1/status/end", "", "")
+	last := c.send("GET /v1/status/end", "", c.token)
 	c.ask("POST /v1/nodes/-/drain?force=true", "", 200, `"self":true`)
 	c.check(last, 200, `"pipelines"`)
 }

@@ -66,7 +66,7 @@ func flagError(format string, err error) error {
 	case "int", "uint64":
 		want = errors.New("want a number")
 	case "duration":
-		want = errors.New("want a time, as 1s or 500ms")
+		want = errors.New("want a time, as 1s or 500ms; the largest unit is h")
 	case "bool":
 		want = errors.New("want true or false")
 	}

@@ -160,7 +160,7 @@ func TestPage(t *testing.T) {
 	})
 	page := open(t, r.addr)
 	page.until(`[...document.querySelectorAll(".role b")].map((b) => b.innerText).join() === "in,work,out"`)
-	page.until(`[...document.querySelectorAll(".rate")].every((e) => parseInt(e.innerText) > 100)`)
+	page.until(`[...document.querySelectorAll(".rate")].filter((e) => parseInt(e.innerText) > 100).length === 2`)
 
 	page.accessible()
 

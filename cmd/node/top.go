@@ -116,13 +116,17 @@ func loadText(why api.Why) string {
 	}
 	roles := newTable("ROLE", ">NODES", ">RECORDS/S", ">BUSY", ">BLOCKED", ">IDLE", "")
 	for _, r := range why.Roles {
+		if r.Nodes == 0 {
+			roles.add(named(r.Pipeline, r.Role), "0", "-", "-", "-", "-")
+			continue
+		}
 		roles.add(named(r.Pipeline, r.Role), strconv.Itoa(r.Nodes), count(uint64(math.Round(r.PerSecond))),
 			api.Percent(r.Busy), api.Percent(r.Blocked), api.Percent(r.Idle), bar(r.Busy, r.Blocked))
 	}
-	edges := newTable("EDGE", ">RECORDS/S", ">IN FLIGHT", ">CREDIT", ">REDELIVERED")
+	edges := newTable("EDGE", ">RECORDS/S", ">IN FLIGHT", ">CREDIT", ">REDELIVERED", ">DROPPED")
 	for _, e := range why.Edges {
 		edges.add(named(e.Pipeline, e.From+" -> "+e.To), count(uint64(math.Round(e.PerSecond))), count(uint64(e.InflightRecords)),
-			fmt.Sprintf("%d/%d", e.CreditUsed, e.CreditLimit), count(e.RedeliveredTotal))
+			fmt.Sprintf("%d/%d", e.CreditUsed, e.CreditLimit), count(e.RedeliveredTotal), count(e.DroppedTotal))
 	}
 	nodes := newTable("NODE", ">CPU", ">RSS", ">HELD", ">OF")
 	for _, n := range why.Nodes {

@@ -42,6 +42,7 @@ func TestWhy(t *testing.T) {
 		says           string
 	}{
 		{api.CauseNone, "{generate: {size: 20, rate: 50}}", cat, discard, "", 1, `nothing limits it: it keeps up with its input \([1-9]\d`},
+		{api.CauseNone, "{generate: {size: 20, rate: 4}}", "{sh: 'exit 65'}", discard, "", 1, `But work gives records up`},
 		{api.CauseSlowProgram, flood, sleeper("0.02", cpus), discard, "", 2,
 			`work limits it \(2 nodes, busy \d+ %, [\d,]+ records/s; upstream blocked \d+ %\)\. It waits for its program: \d\d ms a record`},
 		{api.CauseFewHandlers, flood, sleeper("0.02", 1), discard, "", 1, `only 1 handler on w1.* Raise procs`},
@@ -54,7 +55,7 @@ func TestWhy(t *testing.T) {
 		{api.CauseCPU, flood, fmt.Sprintf(`{exec: [perl, -pe, '$| = 1; 1 for 1..1e6'], mode: line, procs: %d}`, 3*cpus), discard, "", 1,
 			`work limits it .* no CPU left`},
 		{api.CausePaused, flood, sleeper("0.02", 1), discard, "", 1, `work is paused\. weir resume p/work`},
-		{api.CauseNoNode, flood, cat, discard, "", 0, `work runs on no node .* --role work`},
+		{api.CauseNoNode, flood, cat, discard, "", 0, `work runs on no node.* --role work`},
 	} {
 		t.Run(string(c.cause), func(t *testing.T) {
 			if c.cause == api.CauseFewHandlers && cpus == 1 {

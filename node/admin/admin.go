@@ -7,7 +7,10 @@ import (
 	"log/slog"
 	"maps"
 	"sync/atomic"
+
 	"time"
+
+	"golang.org/x/sync/singleflight"
 
 	"weir/consensus"
 	"weir/gossip"
@@ -43,6 +46,7 @@ type Config struct {
 // Admin answers calls. Its methods may be called concurrently.
 type Admin struct {
 	cfg         Config
+	sampling    singleflight.Group // of Why
 	history     report.History
 	events      *peers.Journal[api.Event]
 	recovering  atomic.Bool // Recover is at work

@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// callbacksMax is how many jobs are posted at once. A URL that does not answer takes one of these places for callbackTries * callbackWait
-	// at most, and as long as its pauses.
-	callbacksMax = 64
+	// callbacksMax is how many jobs are being posted at once, and hostCallbacksMax how many of them to one host. A host that does not
+	// answer keeps its places for minutes.
+	callbacksMax, hostCallbacksMax = 1024, 64
 	// callbackTries is how often a job is posted before its callback is given up: for some four minutes.
 	callbackTries = 8
 	// callbackPause is the pause after the first try. Each pause is twice as long as the one before.
@@ -40,6 +40,7 @@ func (a *Admin) CallBack(ctx context.Context) error {
 	defer client.CloseIdleConnections()
 	var mu sync.Mutex
 	busy := make(map[string]bool) // jobs that are being posted, by pipeline and number; guarded by mu
+	hosts := make(map[string]int) // how many of them go to each host; likewise
 	for look := time.Tick(callbackLook); ; {
 		select {
 		case <-look:
@@ -50,11 +51,12 @@ func (a *Admin) CallBack(ctx context.Context) error {
 			continue
 		}
 		for pipeline, job := range uncalled(a.cfg.Consensus.State()) {
-			key := fmt.Sprint(pipeline, "/", job.Number)
+			key, host := fmt.Sprint(pipeline, "/", job.Number), hostOf(job.Callback)
 			mu.Lock()
-			begin := !busy[key] && len(busy) < callbacksMax
+			begin := !busy[key] && len(busy) < callbacksMax && hosts[host] < hostCallbacksMax
 			if begin {
 				busy[key] = true
+				hosts[host]++
 			}
 			mu.Unlock()
 			if begin {
@@ -63,10 +65,21 @@ func (a *Admin) CallBack(ctx context.Context) error {
 					mu.Lock()
 					defer mu.Unlock()
 					delete(busy, key)
+					if hosts[host]--; hosts[host] == 0 {
+						delete(hosts, host)
+					}
 				})
 			}
 		}
 	}
+}
+
+func hostOf(url string) string {
+	u, err := neturl.Parse(url)
+	if err != nil {
+		return "" // post says so
+	}
+	return u.Host
 }
 
 // uncalled yields the jobs that have ended, and whose callback has no outcome, with the names of their pipelines.

@@ -19,6 +19,9 @@ const eventsMax = 1024
 // eventsPause is how long a client hears nothing while nothing changes. Proxies end a connection that is silent for a minute.
 const eventsPause = 10 * time.Second
 
+// jobEventsEvery is how often the jobs are compared for a client that asks for their events.
+const jobEventsEvery = 100 * time.Millisecond
+
 // WatchEvents turns changes of the State into events until ctx is done.
 func (a *Admin) WatchEvents(ctx context.Context) error {
 	var before *consensus.State
@@ -99,7 +102,25 @@ func eventsBetween(old, now *consensus.State) (es []api.Event) {
 		pipelineChanges(was, is, func(name, text string, args ...any) { add("pipeline", name, text, args...) })
 		claimChanges(was, is, func(name, text string, args ...any) { add("claim", name, text, args...) })
 	}
+	processorChanges(old, now, func(name, text string) { add("processor", name, "%s", text) })
 	return es
+}
+
+func processorChanges(old, now *consensus.State, add func(name, text string)) {
+	answers := func(s *consensus.State, p consensus.Processor) bool {
+		i, known := slices.BinarySearchFunc(s.Processors, p, consensus.Processor.Compare)
+		return known && s.Processors[i].AwayMS == 0
+	}
+	for _, p := range now.Processors {
+		if p.AwayMS == 0 && !answers(old, p) {
+			add(p.Name+"/"+p.ID, "is available")
+		}
+	}
+	for _, p := range old.Processors {
+		if p.AwayMS == 0 && !answers(now, p) {
+			add(p.Name+"/"+p.ID, "is away")
+		}
+	}
 }
 
 func pipelineChanges(was, is consensus.Pipeline, add func(name, text string, args ...any)) {
@@ -224,9 +245,9 @@ func (a *Admin) sendEvents(ctx context.Context, in *eventsAfter, send api.SendEv
 		if !in.Follow {
 			return nil
 		}
-		var moved <-chan struct{}
+		var look <-chan time.Time
 		if in.Jobs {
-			moved = a.cfg.Consensus.Moved()
+			look = time.After(jobEventsEvery)
 			now := a.cfg.Consensus.State()
 			for _, e := range jobEvents(told, now) {
 				if err := send("", &e); err != nil {
@@ -237,7 +258,7 @@ func (a *Admin) sendEvents(ctx context.Context, in *eventsAfter, send api.SendEv
 		}
 		select {
 		case <-more:
-		case <-moved:
+		case <-look:
 		case <-alive:
 			if err := send("", nil); err != nil {
 				return err

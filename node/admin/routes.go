@@ -85,7 +85,7 @@ func (a *Admin) pipelineRoutes(t *api.Table) {
 
 func (a *Admin) nodeRoutes(t *api.Table) {
 	api.Add(t, api.RightLook, "GET /v1/nodes/{node}", "Show a node with its machine and its processes", a.showNode)
-	api.AddStream(t, api.RightLook, "GET /v1/nodes/{node}/end", "Wait for the end of a node", a.awaitEnd)
+	api.AddStream(t, api.RightRead, "GET /v1/nodes/{node}/end", "Wait for the end of a node", a.awaitEnd)
 	api.Add(t, api.RightAdmin, "POST /v1/nodes/{node}/drain", "Have a node finish what is in flight and leave",
 		func(ctx context.Context, in *api.Drain) (*api.Answer[api.Drained], error) {
 			return api.Reply(a.Drain(ctx, *in))

@@ -20,8 +20,12 @@ import (
 	"weir/topology"
 )
 
-// sampleWait is how long a node may take to send its sample. So Why answers within a second, also where a node is dead.
-const sampleWait = why.Window + 400*time.Millisecond
+const (
+	// sampleWait is how long a node may take to send its sample. So Why answers within a second, also where a node is dead.
+	sampleWait = why.Window + 400*time.Millisecond
+	// cpuWait is how long a sample waits for the figures of the CPU after its window. A busy machine is slow to list many processes.
+	cpuWait = 150 * time.Millisecond
+)
 
 // Why has all nodes watch themselves for half a second, and says what limits a pipeline; "" = each pipeline.
 func (a *Admin) Why(ctx context.Context, pipeline string) (api.Why, error) {
@@ -30,29 +34,36 @@ func (a *Admin) Why(ctx context.Context, pipeline string) (api.Why, error) {
 			return api.Why{}, err
 		}
 	}
-	samples, silent := peers.AskAll[why.Sample](ctx, a.cfg.Peers, a.cfg.Peers.Roster(), "sample", struct{}{}, sampleWait+a.cfg.Slack())
-	out := why.Explain(a.cfg.Consensus.State(), samples, pipeline)
-	for _, id := range silent {
-		out.Silent = append(out.Silent, string(id))
-	}
-	return out, ctx.Err()
+	// Callers share a round, so that many of them cost the other nodes no more than one.
+	samples, _, _ := a.sampling.Do("", func() (any, error) {
+		ids, wait := a.cfg.Peers.Roster(), sampleWait+a.cfg.Slack()
+		samples, _ := peers.AskAll[why.Sample](context.WithoutCancel(ctx), a.cfg.Peers, ids, "sample", struct{}{}, wait)
+		return samples, nil
+	})
+	return why.Explain(a.cfg.Consensus.State(), samples.(map[topology.NodeID]why.Sample), pipeline), ctx.Err()
 }
 
 // answerSample says what this node does in a window.
-func (a *Admin) answerSample(ctx context.Context, _ struct{}) (why.Sample, error) {
-	cpu := func() (float64, bool) { return 0, false }
+func (a *Admin) answerSample(ctx context.Context, _ struct{}) (s why.Sample, err error) {
+	cpu := make(chan why.Sample, 1) // length 1: it may come too late
 	if !a.cfg.Simulated {
-		cpu = host.WatchCPU()
+		go func() { // ends by itself: the answer must not wait for it
+			used, spent := host.MeasureCPU(why.Window - cpuWait/2)
+			cpu <- why.Sample{CPU: used, CPUSpent: spent}
+		}()
 	}
-	began := time.Now()
-	s := why.Sample{Before: a.report(), CPUs: runtime.NumCPU()}
+	began, before := time.Now(), a.report()
 	select {
 	case <-time.After(why.Window):
 	case <-ctx.Done():
 		return s, context.Cause(ctx)
 	}
-	s.After, s.Took = a.report(), time.Since(began)
-	s.CPU, s.CPUSpent = cpu()
+	took, after := time.Since(began), a.report()
+	select {
+	case s = <-cpu:
+	case <-time.After(cpuWait):
+	}
+	s.Before, s.After, s.Took, s.CPUs = before, after, took, runtime.NumCPU()
 	return s, nil
 }
 

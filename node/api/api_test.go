@@ -133,14 +133,13 @@ func TestAtEnd(t *testing.T) {
 
 // Waiting for the end is for a few.
 func TestAtEndIsBounded(t *testing.T) {
-	l := listenTCP(t)
-	serve(t, l, source{})
+	addr := socket(t, func(*Table) {})
 	for range endsMax {
-		if _, err := AtEnd(t.Context(), l.Addr().String()); err != nil { // waits as long as the context
+		if _, err := AtEnd(t.Context(), addr); err != nil { // waits as long as the context
 			t.Fatal(err)
 		}
 	}
-	if _, err := AtEnd(t.Context(), l.Addr().String()); err == nil || !strings.Contains(err.Error(), "16 others wait") {
+	if _, err := AtEnd(t.Context(), addr); err == nil || !strings.Contains(err.Error(), "16 others wait") {
 		t.Errorf("one more: %v", err)
 	}
 }

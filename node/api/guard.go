@@ -47,12 +47,12 @@ func (g *routeGuard) serve(w http.ResponseWriter, r *http.Request, pipeline stri
 		next(r.Context())
 		return
 	}
-	header := r.Header.Get("Authorization")
-	if header == "" {
+	scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	if secret == "" || !strings.EqualFold(scheme, "Bearer") { // a proxy may pass its own password on
 		g.serveAnonymous(w, r, next)
 		return
 	}
-	if err := g.check(header, pipeline); err != nil {
+	if err := g.check(secret, pipeline); err != nil {
 		g.refuse(w, r, err)
 		return
 	}
@@ -64,7 +64,7 @@ func (g *routeGuard) serve(w http.ResponseWriter, r *http.Request, pipeline stri
 		for tick := time.Tick(recheckEvery); ; {
 			select {
 			case <-tick:
-				if err := g.check(header, pipeline); err != nil {
+				if err := g.check(secret, pipeline); err != nil {
 					cancel(err)
 				}
 			case <-ctx.Done():
@@ -91,12 +91,9 @@ func (g *routeGuard) serveAnonymous(w http.ResponseWriter, r *http.Request, next
 	}
 }
 
-// check returns an error unless an Authorization header allows the route for a pipeline. No error has the secret.
-func (g *routeGuard) check(header, pipeline string) error {
-	scheme, secret, _ := strings.Cut(header, " ")
+// check returns an error unless a secret allows the route for a pipeline. No error has the secret.
+func (g *routeGuard) check(secret, pipeline string) error {
 	switch t, known := g.tokenOf(strings.TrimSpace(secret)); {
-	case !strings.EqualFold(scheme, "Bearer"):
-		return Errorf(http.StatusUnauthorized, exitDenied, "send the token as Authorization: Bearer TOKEN")
 	case !known:
 		return Errorf(http.StatusUnauthorized, exitDenied, "the token is wrong, or it was revoked: weir token create makes another")
 	case t.ExpiresMS != 0 && t.ExpiresMS <= time.Now().UnixMilli():
@@ -104,7 +101,8 @@ func (g *routeGuard) check(header, pipeline string) error {
 	case !t.Can.Includes(g.right):
 		return Errorf(http.StatusForbidden, exitDenied, "token %s can %s, and this needs a token with --can %s", t.Name, t.Can, g.right)
 	case t.Pipeline != "" && t.Pipeline != pipeline && g.right != RightLook:
-		return Errorf(http.StatusForbidden, exitDenied, "token %s is only for requests that name pipeline %s", t.Name, t.Pipeline)
+		return Errorf(http.StatusForbidden, exitDenied, "token %s is only for requests that name pipeline %s, as in ?pipeline=%[2]s or %[2]s/ID",
+			t.Name, t.Pipeline)
 	}
 	return nil
 }

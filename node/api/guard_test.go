@@ -183,7 +183,7 @@ func TestWrongTokensFlood(t *testing.T) {
 func TestSlowloris(t *testing.T) {
 	g := newGuarded(t)
 	var slow []net.Conn
-	for range connsMax + 100 {
+	for len(slow) < 3*connsMax && !strings.Contains(g.logged(), "too many connections") { // on a busy machine the first time out meanwhile
 		slow = append(slow, g.dial("GET /livez HTTP/1.1\r\nHost: localhost\r\n"))
 	}
 	if status := g.ask("POST /all", bearer+"admin"); status != 204 || !strings.Contains(g.logged(), "too many connections") {

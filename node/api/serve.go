@@ -68,7 +68,7 @@ func (t *Table) addStatus(ctx context.Context, src Source) {
 		return Reply(src.Status(ctx))
 	})
 	ends := make(chan struct{}, endsMax)
-	AddStream(t, RightLook, "GET /v1/status/end", "Show the cluster when the node ends",
+	AddStream(t, RightRead, "GET /v1/status/end", "Show the cluster when the node ends",
 		func(asked context.Context, _ *struct{}, tell func(...Status) error) error {
 			select {
 			case ends <- struct{}{}:

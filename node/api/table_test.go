@@ -41,7 +41,7 @@ func socket(t *testing.T, add func(*Table)) (addr string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	serveTable(t, l, Config{}, add)
+	serveTable(t, l, Config{Source: source{}}, add)
 	return "unix:" + path
 }
 

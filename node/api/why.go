@@ -24,6 +24,7 @@ type Cause string
 // The causes. docs/watch.md explains them.
 const (
 	CauseNone        Cause = "none"
+	CauseUnknown     Cause = "unknown"
 	CauseFailed      Cause = "failed"
 	CausePaused      Cause = "paused"
 	CauseNoNode      Cause = "no-node"
@@ -66,6 +67,7 @@ type EdgeLoad struct {
 	CreditUsed       int64   `json:"credit_used"`
 	CreditLimit      int64   `json:"credit_limit"`
 	RedeliveredTotal uint64  `json:"redelivered_total"`
+	DroppedTotal     uint64  `json:"dropped_total"`
 }
 
 // NodeLoad is what a node uses.

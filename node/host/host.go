@@ -84,22 +84,29 @@ func Processes() (all []api.Process) {
 
 // tree reads this process and those below it.
 func tree() (all []procfs.ProcStat) {
+	fs, err := procfs.NewDefaultFS()
+	if err != nil {
+		return nil
+	}
 	for pids := []int{os.Getpid()}; len(pids) > 0 && len(all) < processesMax; pids = pids[1:] {
-		p, err := procfs.NewProc(pids[0])
+		p, err := fs.Proc(pids[0])
 		if err != nil {
 			continue // the process has ended
 		}
 		if stat, err := p.Stat(); err == nil {
-			all, pids = append(all, stat), append(pids, children(p.PID)...)
+			all, pids = append(all, stat), append(pids, children(stat)...)
 		}
 	}
 	return all
 }
 
-func children(pid int) (pids []int) {
-	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
-	for _, path := range lists {
-		list, _ := os.ReadFile(path) // the thread has ended
+func children(p procfs.ProcStat) (pids []int) {
+	threads := []string{fmt.Sprintf("/proc/%d/task/%[1]d", p.PID)}
+	if p.NumThreads > 1 {
+		threads, _ = filepath.Glob(fmt.Sprintf("/proc/%d/task/*", p.PID))
+	}
+	for _, thread := range threads {
+		list, _ := os.ReadFile(thread + "/children") // the thread has ended
 		for field := range strings.FieldsSeq(string(list)) {
 			if child, err := strconv.Atoi(field); err == nil {
 				pids = append(pids, child)
@@ -117,15 +124,15 @@ func treeCPU() (seconds float64) {
 	return seconds
 }
 
-// WatchCPU begins to measure. The function that it returns says how many CPUs this process and its programs have used since, and
+// MeasureCPU takes so long, and longer on a busy machine. It says how many CPUs this process and its programs have used meanwhile, and
 // whether they can get no more: the machine has none left, or the quota of their container is spent.
-func WatchCPU() func() (used float64, spent bool) {
+func MeasureCPU(d time.Duration) (used float64, spent bool) {
 	began, own := time.Now(), treeCPU()
 	busy, idle := machineCPU()
-	return func() (used float64, spent bool) {
-		used = max(treeCPU()-own, 0) / time.Since(began).Seconds()
-		busyNow, idleNow := machineCPU()
-		quota := float64(runtime.GOMAXPROCS(0)) // Go takes it from the cgroup
-		return used, idleNow-idle < idleLeast*(busyNow-busy+idleNow-idle) || used > (1-idleLeast)*quota
-	}
+	time.Sleep(d - time.Since(began))
+	took := time.Since(began)
+	used = max(treeCPU()-own, 0) / took.Seconds()
+	busyNow, idleNow := machineCPU()
+	quota := float64(runtime.GOMAXPROCS(0)) // Go takes it from the cgroup
+	return used, idleNow-idle < idleLeast*(busyNow-busy+idleNow-idle) || used > (1-idleLeast)*quota
 }

@@ -49,8 +49,8 @@ func Check(s *consensus.State, name string) error {
 
 // Pipeline returns an error unless the State has a pipeline of that name.
 func Pipeline(s *consensus.State, name string) error {
-	if pipeline, _, isRole := strings.Cut(name, "/"); isRole {
-		return api.Errorf(http.StatusUnprocessableEntity, 2, "%s names a role: name only its pipeline, %s", name, pipeline)
+	if strings.Contains(name, "/") {
+		return api.Errorf(http.StatusUnprocessableEntity, 2, "%.100s is no name of a pipeline: weir status lists them", name)
 	}
 	return Check(s, name)
 }

@@ -33,8 +33,9 @@ type actionRequest struct {
 
 // actionAnswer has status 202 where the action has not ended.
 type actionAnswer struct {
-	Status int
-	Body   Outcome
+	Status   int
+	Location string `header:"Location" doc:"where the action is shown, as a job"`
+	Body     Outcome
 }
 
 // Outcome is what became of an action.
@@ -74,8 +75,9 @@ func (ps *Processors) act(ctx context.Context, r *actionRequest) (*actionAnswer,
 	if err != nil {
 		return nil, err
 	}
+	at := api.Path("/v1/jobs/%s?pipeline=%s", job.ID, p.Name)
 	if !r.Wait {
-		return &actionAnswer{http.StatusAccepted, Outcome{ID: job.ID, State: job.State}}, nil
+		return &actionAnswer{http.StatusAccepted, at, Outcome{ID: job.ID, State: job.State}}, nil
 	}
 	if _, err = ps.cfg.Jobs.Wait(ctx, p.Name+"/"+job.ID); err != nil {
 		return nil, err
@@ -85,7 +87,7 @@ func (ps *Processors) act(ctx context.Context, r *actionRequest) (*actionAnswer,
 	if ended == nil {
 		return nil, api.Errorf(http.StatusGone, 1, "action %s has ended, and later ones have pushed its outcome out of the history", job.ID)
 	}
-	return &actionAnswer{http.StatusOK, OutcomeOf(p, ended)}, nil
+	return &actionAnswer{http.StatusOK, at, OutcomeOf(p, ended)}, nil
 }
 
 // check returns an error for what no processors can do.

@@ -31,7 +31,6 @@ type Log interface {
 	State() *consensus.State
 	Changed() <-chan struct{}
 	Propose(context.Context, consensus.Command) error
-	ProposeUntil(context.Context, consensus.Command, func(*consensus.State) bool) error
 }
 
 // Jobs is what submits jobs and waits for them.

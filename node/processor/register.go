@@ -78,6 +78,22 @@ func (ps *Processors) register(ctx context.Context, r *struct{ Body registration
 	return api.Reply(in, err)
 }
 
+type processorName struct {
+	Name string `path:"name"`
+	ID   string `path:"id"`
+}
+
+// unregister takes a processor out. Other processors get its items.
+func (ps *Processors) unregister(ctx context.Context, in *processorName) (*struct{}, error) {
+	gone := func(s *consensus.State) bool {
+		return !slices.ContainsFunc(s.Processors, func(p consensus.Processor) bool { return keyOf(p) == key{in.Name, in.ID} })
+	}
+	if gone(ps.cfg.Log.State()) {
+		return nil, api.Errorf(http.StatusNotFound, 2, "there is no processor %.64q with the id %.64q: GET /meta lists them", in.Name, in.ID)
+	}
+	return nil, ps.propose(ctx, consensus.Unregister(in.Name, in.ID), gone)
+}
+
 // shown is what GET /meta says of a processor.
 type shown struct {
 	Name      string          `json:"name"`

@@ -4,11 +4,15 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"time"
 
 	"weir/consensus"
 	"weir/node/api"
 	"weir/node/peers"
 )
+
+// showWait is how long a call waits until this node sees the change that the leader made.
+const showWait = 5 * time.Second
 
 // Routes adds the calls over HTTP to the table.
 func (ps *Processors) Routes(t *api.Table) {
@@ -16,6 +20,7 @@ func (ps *Processors) Routes(t *api.Table) {
 	api.Add(t, api.RightSubmit, "POST /action", "Have processors work on data, one after the other", ps.act)
 	api.Add(t, api.RightSubmit, "POST /complete", "End a step that a processor has accepted", ps.complete)
 	api.Add(t, api.RightLook, "GET /meta", "List processors", ps.meta)
+	api.Add(t, api.RightAdmin, "DELETE /v1/processors/{name}/{id}", "Take a processor out", ps.unregister)
 }
 
 // Answers are the calls of peers.
@@ -32,13 +37,15 @@ func (ps *Processors) propose(ctx context.Context, c consensus.Command, shows fu
 	if err != nil {
 		return api.Errorf(http.StatusServiceUnavailable, 75, "%v", err)
 	}
-	for {
+	for timeout := time.After(showWait); ; {
 		changed := ps.cfg.Log.Changed()
 		if shows(ps.cfg.Log.State()) {
 			return nil
 		}
 		select {
 		case <-changed:
+		case <-timeout:
+			return nil // a later change has undone it
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

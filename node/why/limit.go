@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
+	"weir/consensus"
 	"weir/node/api"
 	"weir/stream"
 	"weir/topology"
@@ -23,6 +25,10 @@ const (
 	few = 5
 	// computing is how many CPUs a node uses at least if its role computes, unless many nodes share the machine. One that waits uses 0.03.
 	computing = 0.15
+	// quickProgram is the time for a record below which the start of a process is much of the work, on a busy machine.
+	quickProgram = 50 * time.Millisecond
+	// hotKeys is how many handlers work at most, in the mean, where most records have one key.
+	hotKeys = 2
 	// lossy is the share of lost packets that slows a link. A link that only probes for more bandwidth loses fewer.
 	lossy = 0.02
 )
@@ -38,16 +44,16 @@ func (p *pipeline) limit(status api.Pipeline) api.Limit {
 	case "finished":
 		return api.Limit{Cause: api.CauseNone, Text: "nothing limits it: it has finished."}
 	}
-	roles := slices.DeleteFunc(p.ranked(""), func(r *role) bool { return !slices.Contains(p.roles, r) })
-	pressed := slices.DeleteFunc(slices.Clone(roles), func(r *role) bool { return r.pressure() < heldUp && !r.keeps() })
-	taps := slices.DeleteFunc(slices.Clone(roles), func(r *role) bool { return !r.Kind.Reads() })
+	pressed := p.where((*role).pressed)
 	for _, step := range []struct {
 		roles []*role
 		rules []rule
 	}{
 		{p.roles, []rule{p.paused, p.noNode}},
-		{pressed, []rule{p.overloaded, hindered, losesPackets, hotKey, waitsForBranch, lacksMemory, slowRecords, slowLink}},
-		{taps, []rule{hindered, slowTap}},
+		{pressed, []rule{p.overloaded}},
+		{p.where(func(r *role) bool { return r.pressed() || r.keeps() || r.Kind.Reads() }), []rule{hindered, losesPackets}},
+		{pressed, []rule{hotKey, waitsForBranch, lacksMemory, slowRecords, slowLink}},
+		{p.where(func(r *role) bool { return r.Kind.Reads() }), []rule{slowTap}},
 	} {
 		for _, applies := range step.rules {
 			for _, r := range step.roles {
@@ -57,11 +63,7 @@ func (p *pipeline) limit(status api.Pipeline) api.Limit {
 			}
 		}
 	}
-	var read float64
-	for _, r := range taps {
-		read += r.perSecond
-	}
-	return api.Limit{Cause: api.CauseNone, Text: fmt.Sprintf("nothing limits it: it keeps up with its input (%s).", rate(read))}
+	return api.Limit{Cause: api.CauseNone, Text: p.keepsUp()}
 }
 
 func (p *pipeline) paused(r *role) *api.Limit {
@@ -77,12 +79,22 @@ func (p *pipeline) paused(r *role) *api.Limit {
 }
 
 func (p *pipeline) noNode(r *role) *api.Limit {
+	answers := func(other consensus.Processor) bool { return other.Name == r.Processor && other.AwayMS == 0 }
+	if r.Processor != "" && !slices.ContainsFunc(p.processors, answers) {
+		return &api.Limit{Cause: api.CauseNoNode, Role: r.Name, Text: "no processor " + r.Processor + " answers.", Advice: "Start one."}
+	}
 	if len(r.parts) > 0 || r.Put {
 		return nil
 	}
+	if n, ok := find(p.silent, func(n topology.Node) bool { return p.ServedBy(n, r.Name) }); ok {
+		return &api.Limit{
+			Cause: api.CauseUnknown, Role: r.Name, Text: fmt.Sprintf("nothing is known of %s: its node %s did not answer in time.", r.Name, n.ID),
+			Advice: "That node is dead, or its machine is overloaded: ask again.",
+		}
+	}
 	flags := strings.Join(append([]string{"--role " + r.Name}, r.Needs...), " --tag ")
 	return &api.Limit{
-		Cause: api.CauseNoNode, Role: r.Name, Text: r.Name + " runs on no node that answers.",
+		Cause: api.CauseNoNode, Role: r.Name, Text: r.Name + " runs on no node.",
 		Advice: "Start a node with " + flags + "; if there is one, weir status says what it lacks.",
 	}
 }
@@ -115,7 +127,7 @@ func hindered(r *role) *api.Limit {
 	for _, p := range r.parts {
 		switch waits := cmp.Or(p.after.Waits, p.before.Waits); {
 		case p.after.DeadWaits != "":
-			return r.limits(api.CauseStoreAway, "Give a node a --data-dir with room.", "On %s, %s.", p.id(), p.after.DeadWaits)
+			return r.limits(api.CauseStoreAway, "", "On %s, %s.", p.id(), p.after.DeadWaits)
 		case waits != "" && r.Kind == topology.KindSink:
 			return r.limits(api.CauseStoreAway, "Bring the store back: nothing is lost meanwhile.", "On %s it cannot write: %s.", p.id(), waits)
 		case waits != "":
@@ -159,7 +171,8 @@ func hotNode(r *role) *api.Limit {
 func hotKey(r *role) *api.Limit {
 	e, keyed := find(r.in, func(e *edge) bool { return e.key != "" })
 	p := r.busiest()
-	if oneWorks := p.busy()*float64(p.Handlers) >= saturated; !keyed || !oneWorks && !(r.keeps() && p.Busy > p.Blocked) {
+	working := r.busy() * float64(r.Handlers) // handlers, in the mean
+	if !keyed || working > hotKeys || r.holds() < few*hotKeys || working < saturated && !(r.keeps() && p.Busy > p.Blocked) {
 		return nil
 	}
 	return r.limits(api.CauseSkewedKey, otherKey, "The key %s is skewed: most records have the same, and node %s takes those one at a time.",
@@ -176,15 +189,18 @@ func noCPU(r *role) *api.Limit {
 	if used < min(computing*float64(len(r.parts)), float64(r.busiest().node.CPUs)/2) {
 		return nil
 	}
-	return r.limits(api.CauseCPU, "Start nodes on another machine: more procs do not help.",
-		"Its machine has no CPU left: its nodes and their programs get %.1f.", used)
+	advice := "Start nodes on another machine."
+	if r.Kind == topology.KindEach && r.total().each() < quickProgram {
+		advice = "Try mode: line, which starts no process for each record, or start nodes on another machine."
+	}
+	return r.limits(api.CauseCPU, advice, "Its machine has no CPU left: its nodes and their programs get %.1f cores.", used)
 }
 
 func slowSink(r *role) *api.Limit {
 	if !r.Kind.Ends() {
 		return nil
 	}
-	return r.limits(api.CauseSlowSink, "Give it a faster disk or server, or more nodes.", "It waits until its writes are durable: %s.", r.pace())
+	return r.limits(api.CauseSlowSink, "Give it a faster disk, server or program, or more nodes.", "It waits until its writes are durable.")
 }
 
 // fewHandlers finds a role that was told to do less at once than it does by default.
@@ -231,8 +247,8 @@ func waitsForBranch(r *role) *api.Limit {
 	if !ok {
 		return nil
 	}
-	return r.limits(api.CauseBranch, fmt.Sprintf("Give role %s a deadline in the file, so that one slow record cannot hold up the others.", late.Name),
-		"Its records wait for others that %s still works on.", late.Name)
+	return late.limits(api.CauseBranch, "Give it a deadline, so that one slow record cannot hold up the others.",
+		"It still works on a few records, and the others wait for those at %s.", r.Name)
 }
 
 // lacksMemory finds a node that would send more to the role, and may hold no more.
@@ -251,7 +267,7 @@ func slowRecords(r *role) *api.Limit {
 	if !r.keeps() || r.Busy <= r.Blocked || slices.ContainsFunc(r.in, func(e *edge) bool { return e.CreditUsed > 0 }) {
 		return nil
 	}
-	return r.limits(api.CauseSlowProgram, fmt.Sprintf("Only a faster %s helps: no record waits for a handler.", r.worker()),
+	return r.limits(api.CauseSlowProgram, "It has handlers to spare: if its records are blocks, records: line at the tap gives work to all.",
 		"It waits for its %s: %s.", r.worker(), r.pace())
 }
 

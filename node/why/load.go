@@ -16,8 +16,10 @@ import (
 // pipeline is what a pipeline did in the window.
 type pipeline struct {
 	consensus.Pipeline
-	all   []*role // in the order of the graph
-	roles []*role // those that can hold the taps up: no lossy edge leads to them
+	all        []*role               // in the order of the graph
+	roles      []*role               // those that can hold the taps up: no lossy edge leads to them
+	silent     []topology.Node       // of the roster, without a sample
+	processors []consensus.Processor // of the cluster
 }
 
 // work is what some handlers did in the window.
@@ -47,6 +49,7 @@ type edge struct {
 	api.EdgeLoad
 	from, to          *role
 	key               string // "" = none
+	drops             bool   // in the window
 	stayed            int64  // records that were in flight all through the window, at least
 	retries, suspects int64  // records, at the end of the window
 }
@@ -107,6 +110,8 @@ func (e *edge) addSender(p part) {
 	e.CreditUsed += after.CreditUsed
 	e.CreditLimit += after.CreditLimit
 	e.RedeliveredTotal += after.RedeliveredTotal
+	e.DroppedTotal += after.DroppedTotal
+	e.drops = e.drops || after.DroppedTotal > before.DroppedTotal
 	e.stayed += max(before.InflightRecords-int64(after.Acked-before.Acked), 0)
 	e.retries += max(before.RetryRecords, after.RetryRecords)
 	e.suspects += after.SuspectRecords
@@ -121,6 +126,11 @@ func (p *pipeline) ranked(first string) []*role {
 		return r.busy()
 	}
 	return slices.SortedStableFunc(slices.Values(p.all), func(a, b *role) int { return cmp.Compare(rank(b), rank(a)) })
+}
+
+// where returns some of the roles that can hold the taps up, the busiest first.
+func (p *pipeline) where(wanted func(*role) bool) []*role {
+	return slices.DeleteFunc(p.ranked(""), func(r *role) bool { return !slices.Contains(p.roles, r) || !wanted(r) })
 }
 
 func (w work) plus(o work) work {
@@ -159,14 +169,31 @@ func (r *role) others(but part) (w work) {
 
 // keeps reports whether records wait at the role itself, and not for the roles after it.
 func (r *role) keeps() bool {
+	return r.excess(func(e *edge) int64 { return e.stayed }) > 0
+}
+
+// pressed reports whether the pipeline would be faster if the role were: a role before it is blocked, or records queue for its handlers,
+// or the input has ended and only its records are left.
+func (r *role) pressed() bool {
+	reads := func(before *role) bool { return before.Kind == topology.KindTap && before.Handlers > 0 }
+	return r.pressure() >= heldUp || r.keeps() && (r.holds() > int64(r.Handlers) || !slices.ContainsFunc(r.upstream(), reads))
+}
+
+// holds is how many records are at the role itself at the end of the window, if it makes one of each.
+func (r *role) holds() int64 {
+	return r.excess(func(e *edge) int64 { return e.InflightRecords })
+}
+
+// excess is how much larger a figure is on the edges to the role than on those from it.
+func (r *role) excess(figure func(*edge) int64) int64 {
 	var in, out int64
 	for _, e := range r.in {
-		in = max(in, e.stayed)
+		in = max(in, figure(e))
 	}
 	for _, e := range r.out {
-		out = max(out, e.stayed)
+		out = max(out, figure(e))
 	}
-	return in > out
+	return in - out
 }
 
 // upstream returns the roles that lead to the role, the nearest first.

@@ -46,11 +46,16 @@ func Explain(s *consensus.State, samples map[topology.NodeID]Sample, only string
 		})
 	}
 	slices.SortStableFunc(out.Nodes, func(a, b api.NodeLoad) int { return cmp.Compare(b.CPU, a.CPU) })
+	silent := slices.DeleteFunc(slices.Clone(s.Roster), func(n topology.Node) bool { return survey.Answered[n.ID] })
+	for _, n := range silent {
+		out.Silent = append(out.Silent, string(n.ID))
+	}
 	for _, p := range s.Pipelines {
 		if only != "" && p.Name != only {
 			continue
 		}
 		load := measure(p, samples)
+		load.silent, load.processors = silent, s.Processors
 		limit := load.limit(survey.Pipeline(s, p, nil))
 		limit.Pipeline = p.Name
 		out.Limits = append(out.Limits, limit)

@@ -2,6 +2,7 @@ package why
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -26,10 +27,28 @@ func (e *edge) limits(cause api.Cause, advice, reason string, args ...any) *api.
 	return &api.Limit{Cause: cause, Role: e.To, Text: text, Advice: advice}
 }
 
+// keepsUp says that nothing limits the pipeline, and which records do not arrive all the same.
+func (p *pipeline) keepsUp() string {
+	var read float64
+	var but string
+	for _, r := range p.all {
+		if r.Kind == topology.KindTap {
+			read += r.perSecond
+		}
+		if slices.ContainsFunc(r.parts, func(p part) bool { return p.after.Dead > p.before.Dead }) {
+			but += fmt.Sprintf(" But %s gives records up as dead letters.", r.Name)
+		}
+		if e, ok := find(r.in, func(e *edge) bool { return e.drops }); ok {
+			but += fmt.Sprintf(" But the lossy edge %s -> %s drops records.", e.From, e.To)
+		}
+	}
+	return fmt.Sprintf("nothing limits it: it keeps up with its input (%s).%s", rate(read), but)
+}
+
 // pace says how long a handler of the role takes for a record.
 func (r *role) pace() string {
 	switch total := r.total(); {
-	case r.records >= few:
+	case r.records >= few*uint64(max(r.Handlers, 1)):
 		return short(r.each()) + " a record"
 	case total.records > 0:
 		return short(total.each()) + " a record so far"
@@ -70,5 +89,8 @@ func short(d time.Duration) string {
 	for d >= 100*unit {
 		unit *= 10
 	}
-	return strings.NewReplacer("ns", " ns", "µs", " µs", "ms", " ms", "m", " min ", "s", " s").Replace(d.Round(unit).String())
+	if d = d.Round(unit); d >= time.Minute {
+		return fmt.Sprintf("%.0f s", d.Seconds())
+	}
+	return strings.NewReplacer("ns", " ns", "µs", " µs", "ms", " ms", "s", " s").Replace(d.String())
 }

@@ -241,11 +241,11 @@ func lookUp(name, dir string) (string, error) {
 	return path, nil
 }
 
-// environ is the environment of every program: ours without the cluster's secret.
+// environ is the environment of every program: ours without the cluster's secret and the user's token.
 func environ(cfg Config) []string {
 	env := make([]string, 0, len(os.Environ())+5)
 	for _, kv := range os.Environ() {
-		if !strings.HasPrefix(kv, "WEIR_SECRET=") {
+		if !strings.HasPrefix(kv, "WEIR_SECRET=") && !strings.HasPrefix(kv, "WEIR_TOKEN=") {
 			env = append(env, kv)
 		}
 	}

@@ -227,10 +227,11 @@ func TestExit127OK(t *testing.T) {
 
 func TestEnvironment(t *testing.T) {
 	t.Setenv("WEIR_SECRET", "deep")
+	t.Setenv("WEIR_TOKEN", "mine")
 	t.Setenv("WEIR_ROLE", "of another")
 	t.Setenv("MINE", "kept")
 	p, ctx := start(t, Config{
-		Sh:       `echo $WEIR_PIPELINE $WEIR_ROLE $WEIR_NODE $WEIR_ATTEMPT $PYTHONUNBUFFERED $MINE ${WEIR_SECRET-none}`,
+		Sh:       `echo $WEIR_PIPELINE $WEIR_ROLE $WEIR_NODE $WEIR_ATTEMPT $PYTHONUNBUFFERED $MINE ${WEIR_SECRET-none}$WEIR_TOKEN`,
 		Pipeline: "enrich", Role: "facebook", Node: "n3",
 	})
 	r := record("")
