@@ -1,10 +1,14 @@
 package stream
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"testing"
 	"testing/synctest"
+	"time"
+
+	"weir/topology"
 )
 
 func TestOrder(t *testing.T) {
@@ -47,4 +51,38 @@ func keepsOrder(t *testing.T, graph string, seed uint64, deaths int) {
 			t.Errorf("%d is lost", i)
 		}
 	}
+}
+
+// While an order waits for one record, a role makes much of each small one behind it. The tap stops, though it holds little itself.
+func TestOrderStopsTheTapForAnotherNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const n, size, memory, capacity = 2000, 64 << 10, 4 << 20, 4
+		first := Each(func(ctx context.Context, r Record, e Emitter) error {
+			if time.Sleep(50 * time.Millisecond); r.ID.Seq == 0 {
+				time.Sleep(time.Minute)
+			}
+			return e.Emit(ctx, r.Out)
+		})
+		grow := Each(func(ctx context.Context, _ Record, e Emitter) error {
+			return e.Emit(ctx, Out{Body: make([]byte, size)})
+		})
+		sink := NewSinkHandler(SinkHandlerConfig{Sink: nothing{}})
+		m := newTeam(t, "tap -> a -> b -> sink", map[string]role{
+			"a": {handler: first, capacity: capacity}, "b": {handler: grow, capacity: capacity}, "sink": {sink: sink, gather: &Gather{Order: true}},
+		})
+		ofTap := m.budget
+		for _, id := range []topology.NodeID{"a1", "sink1", "b1"} {
+			m.budget = NewBudget(memory)
+			m.start(id)
+		}
+		_, done := m.r.source(m.tap, ofTap, &numbers{n: n})
+		time.Sleep(50 * time.Second)
+		if held := m.budget.Held(); held < memory || held > 2*memory { // what had credit still comes
+			t.Errorf("b holds %d KiB of %d", held>>10, memory>>10)
+		}
+		m.finish(done)
+		if got := sink.Stats().Records; got != n {
+			t.Errorf("%d of %d records have arrived", got, n)
+		}
+	})
 }

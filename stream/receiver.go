@@ -307,18 +307,19 @@ func (r *Receiver) writeAcks(ctx context.Context) error {
 	var frames []byte
 	tick := time.NewTicker(wordEvery)
 	defer tick.Stop()
-	for read := uint64(0); ; {
+	for read, overdrawn := uint64(0), false; ; {
 		select {
 		case <-r.wake:
-		case <-tick.C: // an ACK without news says that this node lives
-			if busy := r.busy(read); !busy {
+		case <-tick.C: // an ACK without news says that this node lives, or that it has memory again
+			if !r.busy(read) && !overdrawn {
 				continue
 			}
 			read = r.bytes.n.Load()
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		frames = r.frames(frames[:0])
+		overdrawn = r.in.cfg.Outlet.overdrawn()
+		frames = r.frames(frames[:0], overdrawn)
 		if _, err := r.conn.Write(frames); err != nil {
 			return fmt.Errorf("write acks: %w", err)
 		}
@@ -326,7 +327,7 @@ func (r *Receiver) writeAcks(ctx context.Context) error {
 }
 
 // frames appends all NACKs and ACKs that are due. An ACK has at most RangesMax ranges.
-func (r *Receiver) frames(b []byte) []byte {
+func (r *Receiver) frames(b []byte, overdrawn bool) []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, n := range r.nacks {
@@ -339,7 +340,7 @@ func (r *Receiver) frames(b []byte) []byte {
 	for first := true; first || len(handled)+len(acked) > 0; first = false {
 		a := r.credit
 		n, m := min(len(handled), wire.RangesMax/2), min(len(acked), wire.RangesMax/2)
-		a.Handled, a.Acked = handled[:n], acked[:m]
+		a.Handled, a.Acked, a.Overdrawn = handled[:n], acked[:m], overdrawn
 		b = a.Append(b)
 		handled, acked = handled[n:], acked[m:]
 	}

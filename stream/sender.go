@@ -64,6 +64,7 @@ type Sender struct {
 	suspects     linkSuspects
 	draining     bool
 	spoke        bool // an ACK has come
+	overdrawn    bool // as its last ACK says
 
 	heard atomic.Bool // a frame has come since listen looked last
 
@@ -375,7 +376,7 @@ func (s *Sender) acked(a *wire.Ack, trees []*tree) ([]*tree, error) {
 		o.mu.Unlock()
 		return nil, fmt.Errorf("ack of records that were never sent: %w", wire.ErrBad)
 	}
-	s.spoke = true
+	s.spoke, s.overdrawn = true, a.Overdrawn
 	if a.Taken > s.taken || a.Limit > s.limit { // else it is a word, or an ack
 		s.taken, s.limit = max(s.taken, a.Taken), max(s.limit, a.Limit)
 		s.watch(EventGrant, s.taken, s.limit)

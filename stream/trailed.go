@@ -62,17 +62,40 @@ func (o *Outlet) findWays() {
 	o.ways.Store(w)
 }
 
-// awaitShare waits until the outlet pins no more than its share. A tap reads on only then: where roles ahead gather, an edge takes records
-// beyond that, since they may be those that others wait for.
+// awaitShare waits until the outlet pins no more than its share, and no node ahead is overdrawn. A tap reads on only then: where roles
+// ahead gather, an edge takes records beyond the memory, since they may be those that others wait for.
 func (o *Outlet) awaitShare(ctx context.Context) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for o.pinned > o.cfg.Share && slices.ContainsFunc(o.edges, func(e *outEdge) bool { return e.inflight > 0 }) {
+	for o.pinned > o.cfg.Share && slices.ContainsFunc(o.edges, func(e *outEdge) bool { return e.inflight > 0 }) || o.overdrawnAheadLocked() {
 		if err := o.wait(ctx, 0, o.cfg.Budget.freed()); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// overdrawn reports whether this node, or one ahead, holds more than its memory of records that wait for others. The outlet may be nil.
+func (o *Outlet) overdrawn() bool {
+	if o == nil || o.ways.Load().count == 0 {
+		return false
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	parks := func(e *outEdge) bool { return e.parked > 0 }
+	return o.cfg.Budget.Held() > o.cfg.Budget.max && slices.ContainsFunc(o.edges, parks) || o.overdrawnAheadLocked()
+}
+
+// overdrawnAheadLocked counts only links with records in flight. So a tap whose records are all acked always reads on.
+func (o *Outlet) overdrawnAheadLocked() bool {
+	for _, e := range o.edges {
+		for _, s := range e.senders {
+			if s.overdrawn && s.win.records > 0 && e.lossy == nil {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // emitTrailed hands on an output, and the voids that go with it.

@@ -12,6 +12,8 @@ type Ack struct {
 	Limit   uint64  // records with a link seq below it may be sent
 	Handled []Range // the handler returned, outputs not yet all acked
 	Acked   []Range // done with, here and downstream
+	// Overdrawn says that this node, or one behind it, holds more than its memory of records that wait for others. It is a last byte of 1.
+	Overdrawn bool
 }
 
 // RangesMax is the most ranges an ACK may carry, Handled and Acked together.
@@ -25,6 +27,9 @@ func (a *Ack) Append(b []byte) []byte {
 	b = binary.AppendUvarint(b, a.Limit)
 	b = appendRanges(b, a.Handled)
 	b = appendRanges(b, a.Acked)
+	if a.Overdrawn {
+		b = append(b, 1)
+	}
 	PutHeader(b[at:], TypeAck, len(b)-at-HeaderBytes)
 	return b
 }
@@ -35,6 +40,9 @@ func (a *Ack) Parse(body []byte) error {
 	a.Taken, a.Limit = d.uvarint(), d.uvarint()
 	a.Handled = d.ranges(a.Handled[:0])
 	a.Acked = d.ranges(a.Acked[:0])
+	if a.Overdrawn = len(d.b) == 1 && d.b[0] == 1; a.Overdrawn {
+		d.b = nil
+	}
 	return d.end()
 }
 

@@ -78,7 +78,7 @@ func TestControlRoundTrip(t *testing.T) {
 	low := LowWater{1, 2, 3, 4, []byte("pos")}
 	taken := TakenAck{1 << 40}
 	nack := Nack{5, CodeStop, 78, 1500, "no such program"}
-	ack := Ack{7, 9, []Range{{0, 3}}, []Range{{4, 5}, {7, 100}}}
+	ack := Ack{7, 9, []Range{{0, 3}}, []Range{{4, 5}, {7, 100}}, false}
 	check := func(name string, frame []byte, parse func([]byte) (any, error), want any) {
 		t.Helper()
 		_, n, err := Header(frame, 1<<20)
@@ -195,5 +195,15 @@ func BenchmarkCoder(b *testing.B) {
 		}
 		buf = c.Append(buf, &Record{Source: 1, Gen: 1, Seq: uint64(i), Path: 1, Attempt: 1, Body: body})
 		n++
+	}
+}
+
+// An ACK without the last byte is whole too, as nodes without merges and order send it.
+func TestOverdrawn(t *testing.T) {
+	var got Ack
+	for _, want := range []bool{true, false} {
+		if err := got.Parse((&Ack{Overdrawn: want}).Append(nil)[HeaderBytes:]); err != nil || got.Overdrawn != want {
+			t.Errorf("got %+v, %v; want %t", got, err, want)
+		}
 	}
 }
