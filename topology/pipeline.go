@@ -133,6 +133,9 @@ func (p Pipeline) checkRoles(ps *Problems) {
 		if r.Kind != KindTap && (r.Shared || r.Takeover != 0 || r.Put) {
 			ps.add(r.Name, "role %s is no tap: it cannot be shared, taken over or put to", r.Name)
 		}
+		if j := r.Jobs; j != nil && (r.Kind != KindTap || j.Max < 0 || j.History < 0 || j.Timeout < 0) {
+			ps.add(r.Name, "role %s takes jobs: it must be a tap, and no limit may be negative", r.Name)
+		}
 		if len(r.Needs) > TagsMax {
 			ps.add(r.Name, "role %s needs %d tags, at most %d are allowed", r.Name, len(r.Needs), TagsMax)
 		}

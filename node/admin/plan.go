@@ -22,6 +22,9 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	if err := r.Pipeline.Validate(); err != nil {
 		return api.Plan{}, api.Errorf(http.StatusUnprocessableEntity, 78, "%s", err.Error())
 	}
+	if r.Pipeline.Home != "" || r.Pipeline.HasProcessors() {
+		return api.Plan{}, api.Errorf(http.StatusUnprocessableEntity, 78, "only POST /action makes pipelines with processors or a home")
+	}
 	s := a.cfg.Consensus.State()
 	if s.LogID == 0 {
 		return api.Plan{}, a.leaderless()

@@ -21,6 +21,10 @@ const (
 	refusedWait = 250 * time.Millisecond
 	// anonymousMax is how many requests without a token one route works on at once: as many open pages.
 	anonymousMax = 64
+	// anonymousRate is how many of them begin in a second; the others wait. One may make this node ask all the others.
+	anonymousRate = 40
+	// tokenRequestsMax is how many requests one token has at once. It leaves connections for the request that revokes the token.
+	tokenRequestsMax = connsMax * 3 / 4
 	// recheckEvery is how often the token of a request that goes on is checked again.
 	recheckEvery = time.Second
 )
@@ -31,13 +35,26 @@ type guard struct {
 	log      *slog.Logger
 	refusals *rate.Limiter
 	unlogged atomic.Uint64 // refusals since the last one that was logged
+
+	mu     sync.Mutex
+	atWork map[string]int // requests, by the name of their token
 }
 
 // routeGuard guards one route.
 type routeGuard struct {
 	*guard
 	right     Right
-	anonymous atomic.Int32 // requests without a token that are at work
+	anonymous atomic.Int32  // requests without a token that are at work
+	pace      *rate.Limiter // of those
+}
+
+func newGuard(cfg Config) *guard {
+	return &guard{tokenOf: cfg.TokenOf, log: cfg.Log, refusals: rate.NewLimiter(1, refusalsBurst), atWork: make(map[string]int)}
+}
+
+// route makes the guard of a route that needs a right.
+func (g *guard) route(right Right) *routeGuard {
+	return &routeGuard{guard: g, right: right, pace: rate.NewLimiter(anonymousRate, anonymousRate/2)}
 }
 
 // serve calls next if the caller may ask for the route, and refuses otherwise. pipeline is the one that the request is confined to;
@@ -54,6 +71,12 @@ func (g *routeGuard) serve(w http.ResponseWriter, r *http.Request, pipeline stri
 	}
 	if err := g.check(secret, pipeline); err != nil {
 		g.refuse(w, r, err)
+		return
+	}
+	t, _ := g.tokenOf(secret)
+	defer g.count(t.Name, -1)
+	if g.count(t.Name, 1) > tokenRequestsMax {
+		g.refuse(w, r, Errorf(http.StatusTooManyRequests, 75, "token %s has %d requests at work: try again", t.Name, tokenRequestsMax))
 		return
 	}
 	ctx, cancel := context.WithCancelCause(r.Context())
@@ -86,6 +109,8 @@ func (g *routeGuard) serveAnonymous(w http.ResponseWriter, r *http.Request, next
 		g.refuse(w, r, Errorf(http.StatusUnauthorized, exitDenied, "without a token this node answers only a GET without a body"))
 	case atWork > anonymousMax:
 		g.refuse(w, r, Errorf(http.StatusTooManyRequests, 75, "%d others ask for this without a token: try again, or send one", anonymousMax))
+	case g.pace.Wait(r.Context()) != nil:
+		Refuse(w, ErrLeft) // or the client has
 	default:
 		next(r.Context())
 	}
@@ -93,7 +118,7 @@ func (g *routeGuard) serveAnonymous(w http.ResponseWriter, r *http.Request, next
 
 // check returns an error unless a secret allows the route for a pipeline. No error has the secret.
 func (g *routeGuard) check(secret, pipeline string) error {
-	switch t, known := g.tokenOf(strings.TrimSpace(secret)); {
+	switch t, known := g.tokenOf(secret); {
 	case !known:
 		return Errorf(http.StatusUnauthorized, exitDenied, "the token is wrong, or it was revoked: weir token create makes another")
 	case t.ExpiresMS != 0 && t.ExpiresMS <= time.Now().UnixMilli():
@@ -107,9 +132,19 @@ func (g *routeGuard) check(secret, pipeline string) error {
 	return nil
 }
 
+// count adds to the requests of a token, and returns how many there are.
+func (g *guard) count(token string, n int) int {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.atWork[token] += n; g.atWork[token] == 0 {
+		delete(g.atWork, token)
+	}
+	return g.atWork[token]
+}
+
 // refuse answers with an error and ends the connection. It logs the route, not the URL, in which a careless client may have a secret.
 func (g *guard) refuse(w http.ResponseWriter, r *http.Request, err error) {
-	if !g.note(r.RemoteAddr, "route", r.Pattern, "err", err) {
+	if !g.note(r.RemoteAddr, "route", r.Pattern, "err", err) && !asError(err).Temporary() {
 		err = Errorf(http.StatusTooManyRequests, exitDenied, "this request is refused, as too many others were: ask again later to hear why")
 	}
 	w.Header().Set("Connection", "close")

@@ -221,3 +221,13 @@ func TestAnonymousRequestsAreBounded(t *testing.T) {
 		t.Errorf("one more: %d, another route: %d, with a token: %d", more, other, known)
 	}
 }
+
+func TestOneTokenLeavesRoom(t *testing.T) {
+	g := newGuarded(t)
+	for range tokenRequestsMax {
+		g.open("GET /closed", "localhost", bearer+"reader")
+	}
+	if more, other := g.ask("GET /livez", bearer+"reader"), g.ask("POST /all", bearer+"admin"); more != 429 || other != 204 {
+		t.Errorf("one more: %d, another token: %d", more, other)
+	}
+}

@@ -32,6 +32,7 @@ type Feed struct {
 // Resolve is part of huma.Resolver.
 func (f *Feed) Resolve(ctx huma.Context) []error {
 	r, w := humago.Unwrap(ctx)
+	w.Header().Set("Connection", "close") // the body may stay unread
 	f.Reader, f.rc = r.Body, http.NewResponseController(w)
 	if err := errors.Join(f.rc.EnableFullDuplex(), f.rc.SetReadDeadline(time.Time{})); err != nil {
 		return []error{err}

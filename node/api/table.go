@@ -12,7 +12,6 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 	"github.com/danielgtaylor/huma/v2/casing"
-	"golang.org/x/time/rate"
 )
 
 // Table is what a node can be asked over HTTP, and the OpenAPI document of it. It is filled before it is served.
@@ -43,7 +42,7 @@ func NewTable(ctx context.Context, of Config) *Table {
 	}
 	cfg.RejectUnknownQueryParameters = true
 	cfg.Transformers = []huma.Transformer{func(_ huma.Context, _ string, v any) (any, error) { return toProblem(v), nil }}
-	t := &Table{mux: http.NewServeMux(), guard: &guard{tokenOf: of.TokenOf, log: of.Log, refusals: rate.NewLimiter(1, refusalsBurst)}}
+	t := &Table{mux: http.NewServeMux(), guard: newGuard(of)}
 	t.api = humago.New(t.mux, cfg)
 	t.Plain("/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		Refuse(w, Errorf(http.StatusNotFound, 2, "there is no %.10s %.100s: GET /openapi.json lists what there is", r.Method, r.URL.Path))
@@ -80,7 +79,7 @@ func schemaName(t reflect.Type, hint string) string {
 
 // Plain adds a route that is not in the document, such as a file of the page. Everybody may GET it. The pattern is one of http.ServeMux.
 func (t *Table) Plain(pattern string, h http.Handler) {
-	g := &routeGuard{guard: t.guard, right: RightLook}
+	g := t.guard.route(RightLook)
 	t.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 		g.serve(w, r, "", func(context.Context) { h.ServeHTTP(w, r) })
 	})
@@ -136,12 +135,15 @@ func (t *Table) operation(right Right, route, summary string) huma.Operation {
 	if right != RightLook {
 		op.Security = []map[string][]string{{"token": {string(right)}}}
 	}
-	g := &routeGuard{guard: t.guard, right: right}
+	if right != RightAdmin {
+		op.MaxBodyBytes = 2 * DocBytesMax // a body is decoded before it is checked, which may take 50 times its size
+	}
+	g := t.guard.route(right)
 	op.Middlewares = huma.Middlewares{func(ctx huma.Context, next func(huma.Context)) {
 		r, w := humago.Unwrap(ctx)
 		g.serve(w, r, pipelineOf(ctx), func(allowed context.Context) {
 			// huma reads a body up to the limit before it refuses, so that a client that is still writing gets the answer.
-			if most := ctx.Operation().MaxBodyBytes; most > 0 && r.ContentLength > 2*most {
+			if most := ctx.Operation().MaxBodyBytes; most > 0 && r.ContentLength > 2*bodyBytesMax {
 				g.refuse(w, r, Errorf(http.StatusRequestEntityTooLarge, 2, "request body is too large: at most %s are allowed", Size(most)))
 				return
 			}

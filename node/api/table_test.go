@@ -84,7 +84,7 @@ func TestDo(t *testing.T) {
 		{"POST /v1/echo/bug", "something else", echo{}, 500, 1},
 		{"POST /v1/echo/a", "body.texts: unexpected property", map[string]string{"text": "", "texts": "x"}, 422, 2},
 		{"POST /v1/echo/a", "body: expected object", []int{1}, 422, 2},
-		{"POST /v1/echo/a", "request body is too large", echo{strings.Repeat("x", bodyBytesMax)}, 413, 2},
+		{"POST /v1/echo/a", "request body is too large", echo{strings.Repeat("x", 2*DocBytesMax)}, 413, 2},
 		{"POST /v1/echo/a?b=c", "query.b: unknown query parameter", echo{}, 422, 2},
 		{"POST /v1/none", "there is no POST /v1/none: GET /openapi.json", echo{}, 404, 2},
 	} {

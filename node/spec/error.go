@@ -52,6 +52,9 @@ func clip(s string) string {
 func Nearest(word string, candidates []string) string {
 	best, bestDist := "", 1+min((len(word)+1)/2, 3)
 	for _, c := range slices.Sorted(slices.Values(candidates)) {
+		if len(word) > len(c)+bestDist {
+			continue // a stranger may send a long word
+		}
 		d := distance(word, c)
 		if d < bestDist || d == bestDist && best != "" && shared(word, c) > shared(word, best) {
 			best, bestDist = c, d

@@ -83,10 +83,15 @@ func (p *pipeline) noNode(r *role) *api.Limit {
 	if r.Processor != "" && !slices.ContainsFunc(p.processors, answers) {
 		return &api.Limit{Cause: api.CauseNoNode, Role: r.Name, Text: "no processor " + r.Processor + " answers.", Advice: "Start one."}
 	}
+	n, silent := find(p.silent, func(n topology.Node) bool { return p.ServedBy(n, r.Name) })
+	if silent && len(r.parts) > 0 && r.records == 0 && slices.ContainsFunc(r.in, func(e *edge) bool { return e.waitingSlots > 0 }) {
+		return r.limits(api.CauseNoNode, "Start that node again: without a leader no other node takes its part.",
+			"Records wait for node %s, which does not answer.", n.ID)
+	}
 	if len(r.parts) > 0 || r.Put {
 		return nil
 	}
-	if n, ok := find(p.silent, func(n topology.Node) bool { return p.ServedBy(n, r.Name) }); ok {
+	if silent {
 		return &api.Limit{
 			Cause: api.CauseUnknown, Role: r.Name, Text: fmt.Sprintf("nothing is known of %s: its node %s did not answer in time.", r.Name, n.ID),
 			Advice: "That node is dead, or its machine is overloaded: ask again.",

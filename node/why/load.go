@@ -52,6 +52,7 @@ type edge struct {
 	drops             bool   // in the window
 	stayed            int64  // records that were in flight all through the window, at least
 	retries, suspects int64  // records, at the end of the window
+	waitingSlots      int    // whose records wait for their node
 }
 
 // measure works out what a pipeline did.
@@ -112,6 +113,7 @@ func (e *edge) addSender(p part) {
 	e.RedeliveredTotal += after.RedeliveredTotal
 	e.DroppedTotal += after.DroppedTotal
 	e.drops = e.drops || after.DroppedTotal > before.DroppedTotal
+	e.waitingSlots += after.WaitingSlots
 	e.stayed += max(before.InflightRecords-int64(after.Acked-before.Acked), 0)
 	e.retries += max(before.RetryRecords, after.RetryRecords)
 	e.suspects += after.SuspectRecords
