@@ -256,7 +256,7 @@ func raftConfig(id raft.ServerID, log *slog.Logger) *raft.Config {
 	c.MaxAppendEntries = appendMax
 	c.SnapshotThreshold, c.TrailingLogs = snapshotEvery, snapshotTrail
 	c.SnapshotInterval = 2 * time.Second // how often raft counts the entries: jobs add hundreds a second
-	c.ShutdownOnRemove = false // Run stops raft
+	c.ShutdownOnRemove = false           // Run stops raft
 	c.NoLegacyTelemetry = true
 	c.LogOutput, c.LogLevel = raftLog{log}, "DEBUG"
 	return c

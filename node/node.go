@@ -13,6 +13,7 @@
 //	admin         answers questions of people and peers, and changes the cluster for them
 //	peers         carries questions from node to node
 //	report        is what a node says of itself, and the sums over all nodes
+//	why, metrics  read reports: what limits a pipeline, and what Prometheus gets
 //
 // Run owns a goroutine for each of these that runs all the time, one for each listener of the API, and some that wait for
 // one thing to say or do. They end in the reverse order of their start.
@@ -183,15 +184,23 @@ func (n *Node) wire() error {
 	n.letters = letters.New(letters.Config{
 		Self: n.self.ID, Store: n.dir.letters, State: n.consensus.State, Peers: n.peers, Runner: n.runner, Kept: n.cfg.Hooks.letter, Log: n.log,
 	})
+	_, onSocket := n.conn.(*net.UDPConn)
 	n.Admin = admin.New(admin.Config{
 		Self: n.self, Cluster: n.mux.ClusterID(), Consensus: n.consensus, Gossip: n.gossip, Peers: n.peers, Runner: n.runner, Letters: n.letters,
 		Budget: n.budget, Logbook: n.cfg.Logbook, Leave: n.beginLeave, Log: n.log,
+		Version: Version, DataDir: n.cfg.DataDir, Simulated: !onSocket, Paths: n.mux.Paths, Slack: n.slack.extra,
 	})
 	n.processors = processor.New(processor.Config{Self: n.self.ID, Log: n.consensus, Jobs: n.Admin, Peers: n.peers, Slog: n.log})
 	n.orchestrator = orchestrator.New(orchestrator.Config{
 		Self: n.self.ID, Voters: n.cfg.Voters, Members: n.gossip, Ledger: n.consensus, Electorate: n.consensus,
 		Reports: n.Reports, Slack: n.slack.extra, Log: n.log,
 	})
+	n.handle()
+	return nil
+}
+
+// handle gives each kind of packet and stream to its room.
+func (n *Node) handle() {
 	n.mux.HandlePacket(n.gossip.HandlePacket)
 	n.mux.Handle(mux.KindGossip, func(_ context.Context, _ mux.Peer, c net.Conn) { n.gossip.HandleStream(c) })
 	n.mux.Handle(mux.KindRaft, onlyID(n.consensus.HandleRaft))
@@ -201,7 +210,6 @@ func (n *Node) wire() error {
 	maps.Copy(answers, n.processors.Answers())
 	n.mux.Handle(mux.KindCall, n.peers.Handle(answers))
 	n.mux.Handle(mux.KindLink, n.runner.HandleLink)
-	return nil
 }
 
 // Addr is the address of the node's UDP port, as the node tells it to others.
@@ -264,9 +272,9 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	rooms.Go(func() error { return ended("callbacks", n.CallBack(work)) })
 	rooms.Go(func() error { return ended("create", n.create(work)) })
 	rooms.Go(func() error { return ended("processors", n.processors.Run(work)) })
-	table := n.table(work)
+	table := sync.OnceValue(func() *api.Table { return n.table(work) }) // a node without listeners needs none
 	for _, l := range listeners {
-		rooms.Go(func() error { return ended("api", api.Serve(work, l, table)) })
+		rooms.Go(func() error { return ended("api", api.Serve(work, l, table())) })
 	}
 	select {
 	case <-ctx.Done():
@@ -302,12 +310,11 @@ func ended(room string, err error) error {
 
 // table makes the table of what this node answers over HTTP until ctx is done.
 func (n *Node) table(ctx context.Context) *api.Table {
-	t := api.NewTable(ctx, Version, n)
+	t := api.NewTable(ctx, api.Config{Version: Version, Source: n, TokenOf: n.TokenOf, Log: n.log})
 	n.Routes(t)
 	n.processors.Routes(t)
-	// Handlers that are not in the OpenAPI document go here: t.Plain(api.RightLook, "GET /metrics", ...)
 	for _, pattern := range []string{"GET /{$}", "GET /page/"} {
-		t.Plain(api.RightLook, pattern, page.Handler(n.graph))
+		t.Plain(pattern, page.Handler(n.graph))
 	}
 	return t
 }
@@ -319,10 +326,12 @@ func (n *Node) graph(pipeline string) (topology.Graph, bool) {
 }
 
 func (n *Node) listenAPI() (ls []net.Listener, err error) {
-	if n.cfg.HTTP != "" {
-		l, err := net.Listen("tcp", n.cfg.HTTP)
+	if tcp := n.cfg.HTTP; tcp.Addr != "" {
+		machine, _ := os.Hostname() // without one the node has a name less
+		tcp.Names = append([]string{machine, n.self.Addr}, tcp.Names...)
+		l, err := tcp.Listen()
 		if err != nil {
-			return nil, fmt.Errorf("serve the API: %w", err)
+			return nil, err
 		}
 		ls = append(ls, l)
 	}
@@ -357,7 +366,7 @@ func (n *Node) announce(ctx context.Context) error {
 		for i, node := range s.Roster {
 			roster[i] = node.Addr
 		}
-		n.gossip.Announce(s.LogID, s.Votes(n.self.ID), roster)
+		n.gossip.Announce(s.LogID, slices.Contains(s.Servers, n.consensus.Server()), roster) // a vote that it has lost does not count
 		select {
 		case <-changed:
 		case <-ctx.Done():

@@ -8,6 +8,10 @@ import (
 	"maps"
 	"sync/atomic"
 
+	"time"
+
+	"golang.org/x/sync/singleflight"
+
 	"weir/consensus"
 	"weir/gossip"
 	"weir/node/api"
@@ -23,6 +27,9 @@ import (
 type Config struct {
 	Self      topology.Node
 	Cluster   string // its name
+	Version   string // of the program
+	DataDir   string // "" = none
+	Simulated bool   // the figures of this machine say nothing about the node
 	Consensus *consensus.Consensus
 	Gossip    *gossip.Gossip
 	Peers     *peers.Peers
@@ -31,12 +38,15 @@ type Config struct {
 	Budget    *stream.Budget
 	Logbook   *Logbook // nil: weir logs shows nothing of this node
 	Leave     func()   // makes the node finish its work and leave; returns at once
+	Paths     func() map[topology.NodeID]report.Path
+	Slack     func() time.Duration // how much longer than usual to wait for peers
 	Log       *slog.Logger
 }
 
 // Admin answers calls. Its methods may be called concurrently.
 type Admin struct {
 	cfg         Config
+	sampling    singleflight.Group // of Why
 	history     report.History
 	events      *peers.Journal[api.Event]
 	recovering  atomic.Bool // Recover is at work
@@ -52,7 +62,7 @@ func New(cfg Config) *Admin {
 func (a *Admin) Answers() map[string]peers.Answer {
 	answers := map[string]peers.Answer{
 		"status": a.answerStatus, "state": a.answerState, "drain": a.answerDrain, "end": a.answerEnd, "peek": a.answerPeek, "logs": a.answerLogs,
-		"jobs/work": peers.Once(a.answerWork),
+		"jobs/work": peers.Once(a.answerWork), "sample": peers.Once(a.answerSample), "node": peers.Once(a.answerNode),
 	}
 	maps.Copy(answers, a.cfg.Letters.Answers())
 	return answers

@@ -32,7 +32,7 @@ func (s source) Status(context.Context) (Status, error) { return s.status, s.err
 // serve serves the table of every node on l until the test ends.
 func serve(t *testing.T, l net.Listener, src Source) {
 	t.Helper()
-	serveTable(t, l, src, func(*Table) {})
+	serveTable(t, l, Config{Source: src}, func(*Table) {})
 }
 
 func listenTCP(t *testing.T) net.Listener {
@@ -100,7 +100,7 @@ func TestAtEnd(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	served := make(chan error, 1)
-	go func() { served <- Serve(ctx, l, NewTable(ctx, "", src)) }()
+	go func() { served <- Serve(ctx, l, NewTable(ctx, Config{Source: src})) }()
 
 	gone, leave := context.WithCancel(t.Context())
 	if _, err := AtEnd(gone, "unix:"+sock); err != nil {
@@ -133,14 +133,13 @@ func TestAtEnd(t *testing.T) {
 
 // Waiting for the end is for a few.
 func TestAtEndIsBounded(t *testing.T) {
-	l := listenTCP(t)
-	serve(t, l, source{})
+	addr := socket(t, func(*Table) {})
 	for range endsMax {
-		if _, err := AtEnd(t.Context(), l.Addr().String()); err != nil { // waits as long as the context
+		if _, err := AtEnd(t.Context(), addr); err != nil { // waits as long as the context
 			t.Fatal(err)
 		}
 	}
-	if _, err := AtEnd(t.Context(), l.Addr().String()); err == nil || !strings.Contains(err.Error(), "16 others wait") {
+	if _, err := AtEnd(t.Context(), addr); err == nil || !strings.Contains(err.Error(), "16 others wait") {
 		t.Errorf("one more: %v", err)
 	}
 }
@@ -230,7 +229,7 @@ func TestGetNobody(t *testing.T) {
 			t.Errorf("Get(%s): %v, want an UnreachableError", addr, err)
 		}
 	}
-	for _, addr := range []string{"", "unix:", "n1", "n1:", "https://127.0.0.1", "http://", "http://h/path"} {
+	for _, addr := range []string{"", "unix:", "n1", "n1:", "ftp://127.0.0.1", "http://", "http://h/path"} {
 		if _, err := Get(t.Context(), addr); !errors.Is(err, ErrAddress) {
 			t.Errorf("Get(%q): %v", addr, err)
 		}

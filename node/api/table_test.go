@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"strings"
@@ -14,10 +15,13 @@ import (
 )
 
 // serveTable serves a table on l until the test ends. add adds operations to the table.
-func serveTable(t *testing.T, l net.Listener, src Source, add func(*Table)) {
+func serveTable(t *testing.T, l net.Listener, cfg Config, add func(*Table)) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	table := NewTable(ctx, "", src)
+	if cfg.Log == nil {
+		cfg.Log = slog.New(slog.DiscardHandler)
+	}
+	table := NewTable(ctx, cfg)
 	add(table)
 	done := make(chan error, 1)
 	go func() { done <- Serve(ctx, l, table) }()
@@ -37,7 +41,7 @@ func socket(t *testing.T, add func(*Table)) (addr string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	serveTable(t, l, source{}, add)
+	serveTable(t, l, Config{Source: source{}}, add)
 	return "unix:" + path
 }
 
@@ -80,7 +84,7 @@ func TestDo(t *testing.T) {
 		{"POST /v1/echo/bug", "something else", echo{}, 500, 1},
 		{"POST /v1/echo/a", "body.texts: unexpected property", map[string]string{"text": "", "texts": "x"}, 422, 2},
 		{"POST /v1/echo/a", "body: expected object", []int{1}, 422, 2},
-		{"POST /v1/echo/a", "request body is too large", echo{strings.Repeat("x", bodyBytesMax)}, 413, 2},
+		{"POST /v1/echo/a", "request body is too large", echo{strings.Repeat("x", 2*DocBytesMax)}, 413, 2},
 		{"POST /v1/echo/a?b=c", "query.b: unknown query parameter", echo{}, 422, 2},
 		{"POST /v1/none", "there is no POST /v1/none: GET /openapi.json", echo{}, 404, 2},
 	} {
@@ -194,15 +198,4 @@ type endless struct{}
 func (*endless) Read(b []byte) (int, error) {
 	time.Sleep(time.Millisecond)
 	return len(b), nil
-}
-
-// Over TCP nobody can say who asks, so nobody may do more than look.
-func TestRights(t *testing.T) {
-	l := listenTCP(t)
-	serveTable(t, l, source{}, addEchoes)
-	var out echo
-	err := Do(t.Context(), l.Addr().String(), "POST /v1/echo/a", echo{"x"}, &out)
-	if refused, _ := errors.AsType[*Error](err); refused == nil || refused.Status != http.StatusUnauthorized || out.Text != "" {
-		t.Errorf("%+v, %v", out, err)
-	}
 }

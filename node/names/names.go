@@ -47,6 +47,14 @@ func Check(s *consensus.State, name string) error {
 	return api.Errorf(http.StatusNotFound, 2, "%s", text)
 }
 
+// Pipeline returns an error unless the State has a pipeline of that name.
+func Pipeline(s *consensus.State, name string) error {
+	if strings.Contains(name, "/") {
+		return api.Errorf(http.StatusUnprocessableEntity, 2, "%.100s is no name of a pipeline: weir status lists them", name)
+	}
+	return Check(s, name)
+}
+
 // Role finds a role by "role" or "pipeline/role", and returns its name without the pipeline.
 func Role(s *consensus.State, name string) (role string, err error) {
 	if _, role, named := strings.Cut(name, "/"); named {
