@@ -96,7 +96,8 @@ func (r *jobsRun) call(id, verb string, do func() (api.Job, error)) (api.Job, er
 func TestJobModel(t *testing.T) {
 	submit, busy := jobCall{verb: "submit", status: 200}, jobCall{verb: "submit", status: 429}
 	cancel, late, retry := jobCall{verb: "cancel", status: 200}, jobCall{verb: "cancel", status: 409}, jobCall{verb: "retry", status: 200}
-	done, again, cancelled := jobCall{"wait", 200, 1, "done", "1"}, jobCall{"wait", 200, 2, "done", "2"}, jobCall{"wait", 200, 1, "cancelled", ""}
+	done, again := jobCall{"wait", 200, 1, "done", "1"}, jobCall{"wait", 200, 2, "done", "2"}
+	cancelled := jobCall{"wait", 200, 1, "cancelled", ""}
 	for want, histories := range map[bool][][]jobCall{
 		true: {{busy, submit, submit, late, done, done}, {submit, cancel, cancelled, retry, again}},
 		false: {

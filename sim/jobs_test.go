@@ -413,7 +413,8 @@ func TestSubmitIsNotLate(t *testing.T) {
 func TestJobLacksABranch(t *testing.T) {
 	for _, silent := range [][]string{{"a"}, {"a", "b"}} {
 		why := runJobs(t, 1, 1, func(r *jobsRun) { r.silent = silent }, func(*jobsRun) {})
-		if len(why) != 1 || !strings.Contains(why[0], "failed in role c, attempt 1: nothing to merge came from "+strings.Join(silent, " and ")) {
+		want := "failed in role c, attempt 1: nothing to merge came from " + strings.Join(silent, " and ")
+		if len(why) != 1 || !strings.Contains(why[0], want) {
 			t.Errorf("without %v: got %q", silent, why)
 		}
 	}

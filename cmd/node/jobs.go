@@ -77,7 +77,8 @@ var jobVerbs = []jobVerb{
 	{"wait", "Wait until jobs have ended, and print their results", "GET /v1/jobs/%s", isOpen, nil},
 	{"retry", "Have jobs that have ended done once more, from the start", "POST /v1/jobs/%s/retry", api.Job.Ended,
 		func(j api.Job) string { return fmt.Sprintf("%s begins attempt %d", j.ID, j.Attempt) }},
-	{"cancel", "End jobs, and drop what comes of them", "DELETE /v1/jobs/%s", isOpen, func(j api.Job) string { return j.ID + " is cancelled" }},
+	{"cancel", "End jobs, and drop what comes of them", "DELETE /v1/jobs/%s", isOpen,
+		func(j api.Job) string { return j.ID + " is cancelled" }},
 }
 
 func isOpen(j api.Job) bool { return !j.Ended() }

@@ -58,7 +58,7 @@ the lines.`,
 	flags.StringVar(&cfg.ID, "id", "", "call the job `NAME`; what is submitted twice with one name is one job")
 	flags.DurationVar(&cfg.Timeout, "timeout", 0, "end the job after this `TIME` (default that of the pipeline)")
 	flags.StringVar(&cfg.Callback, "callback", "", "have the job posted to this `URL` when it has ended")
-	flags.BoolVar(&cfg.AllowPartial, "allow-partial", false, "let merges go on without a branch that failed, and take what is left as the result")
+	flags.BoolVar(&cfg.AllowPartial, "allow-partial", false, "let merges go on without a branch that failed, and take what is left")
 	flags.BoolVar(&cfg.asJSON, "json", false, "print each job as a line of JSON, not its id or result")
 	cmd.Args = func(_ *cobra.Command, args []string) error {
 		switch {

@@ -65,8 +65,8 @@ func (a *Admin) Wait(ctx context.Context, name string) (api.Job, error) {
 		case ctx.Err() != nil:
 			return jobOf(pipeline, open, true), context.Cause(ctx)
 		case p.Failed != nil:
-			return api.Job{}, api.Errorf(http.StatusConflict, 1, "job %s waits until pipeline %s is applied again: the pipeline has failed: %s",
-				job.ID, pipeline, p.Failed.Reason)
+			return api.Job{}, api.Errorf(http.StatusConflict, 1,
+				"job %s waits until pipeline %s is applied again: the pipeline has failed: %s", job.ID, pipeline, p.Failed.Reason)
 		}
 		select {
 		case <-changed:

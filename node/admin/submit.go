@@ -61,8 +61,8 @@ func (a *Admin) submit(ctx context.Context, id string, j api.Submit) (api.Job, e
 		return api.Job{}, err
 	}
 	if p.RecordMax > 0 && doc.Len() > p.RecordMax { // the tap could not read it, and the whole pipeline would fail
-		return api.Job{}, api.Errorf(http.StatusRequestEntityTooLarge, 65, "the document has %d bytes, and pipeline %s has a record-max of %d",
-			doc.Len(), p.Name, p.RecordMax)
+		return api.Job{}, api.Errorf(http.StatusRequestEntityTooLarge, 65,
+			"the document has %d bytes, and pipeline %s has a record-max of %d", doc.Len(), p.Name, p.RecordMax)
 	}
 	one := &submission{pipeline: j.Pipeline, named: j.ID != "", done: make(chan error, 1), job: consensus.Job{
 		ID: id, Doc: doc.Bytes(), AcceptedMS: time.Now().UnixMilli(), TimeoutMS: j.Timeout.Milliseconds(),
