@@ -106,7 +106,7 @@ func Submit(pipeline string, jobs ...Job) Command {
 	return Command{Version: commandVersion, Kind: kindSubmit, Name: pipeline, Jobs: jobs}
 }
 
-// Probe is a Submit without documents, and changes nothing. It is refused with ErrBusy if the log has none of the jobs. So a node that
+// Probe is a Submit without documents, and accepts nothing. It is refused with ErrBusy if the log has none of the jobs. So a node that
 // may lag learns whether they exist. A pipeline of "" is any.
 func Probe(pipeline string, ids ...string) Command {
 	c := Submit(pipeline)

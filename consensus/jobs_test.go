@@ -100,3 +100,21 @@ func TestJobResultsTooLong(t *testing.T) {
 		}
 	}
 }
+
+// A submit that arrives after the refusal of its job is refused too, also when the State has forgotten that refusal.
+func TestLateSubmit(t *testing.T) {
+	s := jobsState(t, topology.Jobs{Max: 9, History: 9})
+	submit := func(id string) Command { return Submit("p", Job{ID: id, Doc: []byte("1")}).Fenced(s) }
+	late, other := submit("a"), submit("b")
+	s = carriedOut(t, s, Probe("p", "a").Fenced(s), ErrBusy)
+	carriedOut(t, s, late, ErrBusy)
+	carriedOut(t, s, other, nil)
+	var ids []string
+	for i := range fencesMax {
+		ids = append(ids, fmt.Sprint(i))
+	}
+	s = carriedOut(t, s, Probe("p", ids...).Fenced(s), ErrBusy)
+	carriedOut(t, s, late, ErrBusy)
+	s = carriedOut(t, s, submit("a"), nil)
+	carriedOut(t, s, late, nil) // the log has the job now
+}

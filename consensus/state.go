@@ -48,6 +48,9 @@ type State struct {
 	// Tokens open the HTTP API over TCP. The oldest is first.
 	Tokens []Token `json:"tokens,omitempty"`
 
+	// Fences are the last jobs that were refused, oldest first.
+	Fences []JobFence `json:"fences,omitempty"`
+
 	// Departed are the last nodes that left, oldest first. Gossip may still show them, but they are not admitted again in the
 	// same boot.
 	Departed []Departure `json:"departed,omitempty"`
@@ -118,7 +121,7 @@ type Command struct {
 	IDs         []topology.NodeID  `json:"ids,omitempty"`      // evict; leader: one
 	Left        bool               `json:"left,omitempty"`     // evict
 	Pipeline    *topology.Pipeline `json:"pipeline,omitempty"` // create, apply
-	At          uint64             `json:"at,omitempty"`       // apply, remove, settle: the pipeline's version; pause: the State's index
+	At          uint64             `json:"at,omitempty"`       // apply, remove, settle: pipeline version; pause, submit: State index
 	Name        string             `json:"name,omitempty"`     // fail, remove, settle, pause, open, claim, begin, reset
 	Role        string             `json:"role,omitempty"`     // pause; "" = the whole pipeline
 	Paused      bool               `json:"paused,omitempty"`   // pause; false = resume
@@ -227,8 +230,8 @@ type entry struct {
 // errCannotApply stops the node, because its State would differ from that of the others.
 var errCannotApply = errors.New("this node cannot apply an entry of the log, run a newer program")
 
-// apply returns the State after e, and sets in e what watchers need. A refused command changes only the index. After err the
-// node must stop.
+// apply returns the State after e, and sets in e what watchers need. A refused command changes only the index and Fences.
+// After err the node must stop.
 func (s *State) apply(e *entry) (next *State, refused, err error) {
 	n := *s
 	n.Version, n.Index = stateVersion, e.Index
@@ -250,6 +253,7 @@ func (s *State) apply(e *entry) (next *State, refused, err error) {
 	if refused != nil {
 		n = *s
 		n.Version, n.Index = stateVersion, e.Index
+		n.fence(c, refused)
 	}
 	if n.Epoch != s.Epoch {
 		n.setHomes()
@@ -295,7 +299,7 @@ func (s *State) carryOut(e *entry, c Command) (refused, err error) {
 	case kindReset:
 		refused = s.reset(c.Name, c.Claims, c.Gen)
 	case kindSubmit:
-		refused = s.submit(c.Name, c.Jobs)
+		refused = s.submitFenced(c)
 	case kindRetry:
 		refused = s.retry(c.Name, c.Jobs)
 	case kindTell:

@@ -163,7 +163,7 @@ func (a *Admin) proposeJobs(ctx context.Context, some []*submission) {
 		return
 	}
 	last := some[len(some)-1]
-	c := consensus.Submit(last.pipeline)
+	c := consensus.Submit(last.pipeline).Fenced(a.cfg.Consensus.State())
 	for _, one := range some {
 		c.Jobs = append(c.Jobs, one.job)
 	}
@@ -187,7 +187,8 @@ func (a *Admin) refuseJobs(ctx context.Context, some []*submission) {
 	for _, one := range some {
 		ids = append(ids, one.job.ID)
 	}
-	err := a.propose(ctx, consensus.Probe(some[0].pipeline, ids...), func(*consensus.State) bool { return true })
+	probe := consensus.Probe(some[0].pipeline, ids...).Fenced(a.cfg.Consensus.State())
+	err := a.propose(ctx, probe, func(*consensus.State) bool { return true })
 	if err == nil {
 		a.proposeJobs(ctx, some)
 		return
