@@ -129,10 +129,14 @@ func TestJobFigures(t *testing.T) {
 		}
 	}
 	b := newJobBench(t)
+	weir := b.path("weir") // the weir of tests is the test program, which takes twice as long to start
+	if out, err := exec.Command("go", "build", "-o", weir, ".").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
 	byHTTP := b.median(func() error {
 		return api.Do(t.Context(), b.addr, "POST /v1/pipelines/jobs/jobs?wait=10s", struct{}{}, nil)
 	})
-	byCommand := b.median(func() error { return exec.Command("weir", "submit", "jobs", "{}", "--wait", "--addr", b.addr).Run() })
+	byCommand := b.median(func() error { return exec.Command(weir, "submit", "jobs", "{}", "--wait", "--addr", b.addr).Run() })
 	row(byCommand <= 25*time.Millisecond, "an empty job of two steps, p50", "%v by `weir submit --wait`, %v by HTTP", byCommand, byHTTP)
 
 	s := b.submitAll(100_000)
