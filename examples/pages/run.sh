@@ -38,7 +38,7 @@ if ./weir submit pages "{\"url\": \"file://$dir/site/none.html\"}" --id none --w
 fi
 cat why
 grep -q 'failed in role download' why
-grep -q Traceback why
+grep -q 'No such file' why
 grep -q 'skipped: words, links, collect, answer, keep' why
 [ "$(ls results | wc -l)" = 3 ]
 echo "3 pages are counted, and the one that is not there has failed"
