@@ -63,9 +63,10 @@ func (g *gatherer) merge(p *part) {
 func (g *gatherer) again(x *group, p *part, before trail) {
 	p.release()
 	kind := trail(p.rec.Trail).void()
-	if kind > voidAbove && kind%voidAbove == voidDone && p.steps.first() { // what was made of the fork waits beyond for what is done with
+	// What was made of the fork may wait beyond for what is done with. A void from above the fork comes by each branch.
+	if x.rec.Trail != nil && (kind == voidDone || kind%voidAbove == voidDone && p.steps.first()) {
 		r := x.rec
-		r.Trail = before.become(kind - voidAbove)
+		r.Trail = before.become(max(kind, voidAbove+voidDone) - voidAbove)
 		g.hand(waiting{rec: r, t: p.t})
 		return
 	}

@@ -2,6 +2,9 @@ package stream
 
 import (
 	"context"
+	"errors"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -103,6 +106,36 @@ func TestMergeSettled(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		m.start("merge1")
 		m.start("b1")
+		m.finish(done)
+	})
+}
+
+// Two outputs of a record come again when all is done. The inner merge remembers only one, so the other one comes to the outer merge alone.
+func TestOuterMergeSettled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		twice := Each(func(ctx context.Context, r Record, e Emitter) error {
+			return errors.Join(e.Emit(ctx, r.Out), e.Emit(ctx, r.Out))
+		})
+		merge := role{handler: join, gather: &Gather{}}
+		m := newTeam(t, "tap -> f, c; f -> a, b -> inner -> outer; c -> outer -> sink", map[string]role{
+			"f": {handler: twice}, "a": {handler: pass}, "b": {handler: pass}, "c": {handler: pass}, "inner": merge, "outer": merge,
+			"sink": {sink: NewSinkHandler(SinkHandlerConfig{Sink: nothing{}})},
+		})
+		for _, id := range []topology.NodeID{"f1", "a1", "b1", "c1", "inner1", "outer1", "sink1"} {
+			m.start(id)
+		}
+		synctest.Wait()
+		m.nodes["f1"].in.cfg.dropAcks, m.nodes["c1"].in.cfg.dropAcks = true, true
+		_, done := m.r.source(m.tap, m.budget, &numbers{n: 1})
+		time.Sleep(time.Second)
+		inner := m.nodes["inner1"].in
+		inner.mu.Lock()
+		delete(inner.gather.groups, slices.Collect(maps.Keys(inner.gather.groups))[0])
+		inner.mu.Unlock()
+		for _, id := range []topology.NodeID{"outer1", "f1", "c1"} {
+			m.kill(id)
+			m.start(id)
+		}
 		m.finish(done)
 	})
 }
