@@ -110,7 +110,9 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 plan: something would change, 65 bad da
 		verbs []*cobra.Command
 	}{
 		{"First steps:", []*cobra.Command{newUp(), newPipe(), newMapReduce(), newStart(), newStatus(), newApply(), newSim()}},
-		{"Pipelines:", []*cobra.Command{newLint(), newPlan(), newGraph(), newPause(), newResume(), newRemove(), newPut(), newSubmit(), newJobs(), newDead()}},
+		{"Pipelines:", []*cobra.Command{
+			newLint(), newPlan(), newGraph(), newPause(), newResume(), newRemove(), newPut(), newSubmit(), newJobs(), newDead(),
+		}},
 		{"Looking:", []*cobra.Command{newWhy(), newTop(), newPeek(), newLogs(), newEvents()}},
 		{"Nodes:", []*cobra.Command{newCluster(), newDrain(), newToken()}},
 		{"Besides:", []*cobra.Command{newBench(), newBenchNode(), newCompletion(), newVersion()}},

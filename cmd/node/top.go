@@ -157,7 +157,9 @@ func roleBars(before, now api.Status, p api.Pipeline) string {
 		for _, r := range now.Roles {
 			for _, old := range before.Roles {
 				if r.Pipeline == p.Name && r.Role == name && old.Pipeline == p.Name && old.Role == name && old.Node == r.Node {
-					busy, blocked, idle = busy+r.BusySeconds-old.BusySeconds, blocked+r.BlockedSeconds-old.BlockedSeconds, idle+r.IdleSeconds-old.IdleSeconds
+					busy += r.BusySeconds - old.BusySeconds
+					blocked += r.BlockedSeconds - old.BlockedSeconds
+					idle += r.IdleSeconds - old.IdleSeconds
 				}
 			}
 		}

@@ -52,7 +52,9 @@ var feedType = reflect.TypeFor[Feed]()
 // AddStream adds an operation that answers bit by bit. It is like Add, but f tells values: each is a line of JSON. Without a value
 // tell sends an empty line, which shows that the node is still there. f ends when it returns, or when ctx does because the client has
 // gone. Its error is the answer, or the last line of the answer if something was told before.
-func AddStream[In, Out any](t *Table, right Right, route, summary string, f func(ctx context.Context, in *In, tell func(...Out) error) error) {
+func AddStream[In, Out any](
+	t *Table, right Right, route, summary string, f func(ctx context.Context, in *In, tell func(...Out) error) error,
+) {
 	op := t.operation(right, route, summary)
 	op.Responses["200"] = t.response("a JSON value a line, as they come; if the last one has the type of an error, it is why there are no more",
 		linesType, reflect.TypeFor[Out]())

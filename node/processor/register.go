@@ -42,7 +42,8 @@ func (in registration) check() error {
 		return api.Errorf(http.StatusUnprocessableEntity, 2, "id: give each processor of a name its own, of 1 to %d bytes", idBytesMax)
 	}
 	u, err := url.Parse(in.URL)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.RawQuery != "" || u.Fragment != "" || len(in.URL) > urlBytesMax {
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" ||
+		u.RawQuery != "" || u.Fragment != "" || len(in.URL) > urlBytesMax {
 		return api.Errorf(http.StatusUnprocessableEntity, 2, "url: write the address of the processor as http://HOST:PORT")
 	}
 	if u.User != nil {

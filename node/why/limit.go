@@ -223,7 +223,8 @@ func fewHandlers(r *role) *api.Limit {
 }
 
 func slowProgram(r *role) *api.Limit {
-	return r.limits(api.CauseSlowProgram, fmt.Sprintf("Start more nodes, or raise %s.", r.knob()), "It waits for its %s: %s.", r.worker(), r.pace())
+	return r.limits(api.CauseSlowProgram, fmt.Sprintf("Start more nodes, or raise %s.", r.knob()),
+		"It waits for its %s: %s.", r.worker(), r.pace())
 }
 
 // losesPackets finds an edge to the role whose network is bad.
@@ -261,7 +262,8 @@ func lacksMemory(r *role) *api.Limit {
 	for _, e := range r.in {
 		if p, ok := find(e.from.parts, func(p part) bool { return p.blocked() >= heldUp && p.after.LacksMemory }); ok {
 			return e.from.limits(api.CauseMemory, "Raise --memory of that node.",
-				"Node %s has no memory for more records in flight: it holds %s of %s.", p.id(), api.Size(p.node.After.Held), api.Size(p.node.After.Memory))
+				"Node %s has no memory for more records in flight: it holds %s of %s.",
+				p.id(), api.Size(p.node.After.Held), api.Size(p.node.After.Memory))
 		}
 	}
 	return nil
