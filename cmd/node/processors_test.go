@@ -84,7 +84,7 @@ func (n *started) ask(method, path string, in any) (status int, out map[string]a
 		n.hand.t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	b, err := io.ReadAll(resp.Body)
+	b, _ := io.ReadAll(resp.Body) // a part is no JSON
 	if err := json.Unmarshal(b, &out); err != nil {
 		n.hand.t.Fatalf("%s %s: %v in %s", method, path, err, b)
 	}

@@ -32,7 +32,7 @@ node/store                       <-
 node/servertest                  <-
 node/whole                       <- stream, node/sink, node/tap, node/pipes
 node/dead                        <-
-node/job                         <- stream, consensus
+node/job                         <- topology, stream, consensus
 node/api                         <- topology, node/job, node/dead
 node/page                        <- topology
 node/report                      <- topology, stream, stream/mux, gossip, consensus, node/api

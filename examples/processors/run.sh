@@ -29,5 +29,6 @@ act() {
 act
 kill $!
 act
+curl -s "$addr/action?wait=1" -H "Authorization: Bearer $WEIR_TOKEN" -d '{"jobs": ["inc"], "data": "x", "timeout": 60}' | grep '"state":"failed"'
 curl -sf "$addr/meta"
 echo "20 was doubled and increased, also after a processor had died"

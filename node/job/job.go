@@ -18,6 +18,7 @@ import (
 
 	"weir/consensus"
 	"weir/stream"
+	"weir/topology"
 )
 
 // Headers of the records of a job.
@@ -373,8 +374,8 @@ func over(jobs *consensus.Jobs, number uint64) bool {
 	return number > 0 && jobs != nil && number <= jobs.Last && jobs.OpenAt(number) == nil
 }
 
-// Failed returns a function that keeps dead letters as next does, and notes the failure of their jobs. Without next, the failure is
-// all that is kept. Nothing is kept of a job that has ended.
+// Failed returns a function that keeps dead letters as next does, and notes the failure of their jobs. Without next, or without a node
+// that has a disk, the failure is all that is kept. Nothing is kept of a job that has ended.
 func Failed(log Log, node string, next func(context.Context, stream.Letter) error) func(context.Context, stream.Letter) error {
 	return func(ctx context.Context, l stream.Letter) error {
 		p, _ := log.State().Pipeline(l.Pipeline)
@@ -391,7 +392,7 @@ func Failed(log Log, node string, next func(context.Context, stream.Letter) erro
 				return err
 			}
 		}
-		if next == nil {
+		if next == nil || number > 0 && !slices.ContainsFunc(log.State().Roster, func(n topology.Node) bool { return n.Disk }) {
 			return nil
 		}
 		return next(ctx, l)

@@ -1,6 +1,7 @@
 package processor
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -58,6 +59,7 @@ func (ps *Processors) act(ctx context.Context, r *actionRequest) (*actionAnswer,
 	if err := in.check(s.Processors); err != nil {
 		return nil, err
 	}
+	in.ID = cmp.Or(in.ID, api.NewJobID())
 	p := chain(in.Jobs, in.Partial)
 	submit := api.Submit{
 		Pipeline: p.Name, ID: in.ID, Doc: in.Data, Timeout: time.Duration(in.Timeout * float64(time.Second)), Callback: in.Response,
@@ -71,6 +73,7 @@ func (ps *Processors) act(ctx context.Context, r *actionRequest) (*actionAnswer,
 			return nil, err
 		}
 	}
+	defer ps.cfg.Log.Await(p.Name, in.ID)()
 	job, err := ps.cfg.Jobs.Submit(ctx, submit)
 	if err != nil {
 		return nil, err
@@ -83,7 +86,7 @@ func (ps *Processors) act(ctx context.Context, r *actionRequest) (*actionAnswer,
 		return nil, err
 	}
 	now, _ := ps.cfg.Log.State().Pipeline(p.Name)
-	ended := now.Jobs.Find(job.ID)
+	ended := cmp.Or(now.Jobs.Find(job.ID), ps.cfg.Log.Awaited(p.Name, job.ID))
 	if ended == nil {
 		return nil, api.Errorf(http.StatusGone, 1, "action %s has ended, and later ones have pushed its outcome out of the history", job.ID)
 	}

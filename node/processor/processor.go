@@ -30,6 +30,8 @@ import (
 type Log interface {
 	State() *consensus.State
 	Changed() <-chan struct{}
+	Await(pipeline, id string) (release func())
+	Awaited(pipeline, id string) *consensus.Job
 	Propose(context.Context, consensus.Command) error
 }
 

@@ -18,7 +18,7 @@ export function Jobs() {
       <option value="">all</option>${states.map((s) => html`<option>${s}</option>`)}
     </select></h2>
     <div class="scroll" tabindex="0" role="region" aria-label="Table of jobs"><table>
-      <thead><tr><th>Job</th><th>Pipeline</th><th>State</th><th>Accepted</th><th class="figure">Took</th><th>Reason</th><td></td></tr></thead>
+      <thead><tr><th>Job</th><th>Pipeline</th><th>State</th><th>Accepted</th><th class="figure">Took</th><th>Failed in</th><td></td></tr></thead>
       <tbody>${list?.jobs.map((job) => {
         const route = `v1/jobs/${encodeURIComponent(job.id)}`, query = `?pipeline=${encodeURIComponent(job.pipeline)}`;
         const key = `${job.pipeline}/${job.id}`;
@@ -28,7 +28,7 @@ export function Jobs() {
           <td><span class="state ${job.state.replace(" ", "-")}">${job.state}</span></td>
           <td>${clock(job.accepted_ms)}</td>
           <td class="figure">${job.ended_ms ? `${job.ended_ms - job.accepted_ms} ms` : ""}</td>
-          <td class="wide">${job.failure?.reason}</td>
+          <td class="wide">${job.failure?.role}</td>
           <td class="act">${!job.ended_ms
             ? html`<${Act} route=${route + query} method="DELETE" label="Cancel ${job.id}">Cancel<//>`
             : job.state !== "done" && html`<${Act} route=${`${route}/retry${query}`} label="Retry ${job.id}">Retry<//>`}</td>
