@@ -134,8 +134,10 @@ func TestLossyFigures(t *testing.T) {
 		t.Skip("WEIR_FIGURES=1 measures")
 	}
 	const rounds, d = 15, 200 * time.Millisecond
+	pipe := quicPipe(t)
 	run := func(size int, drops topology.Lossy) float64 {
 		r := newRig(t)
+		r.pipe = pipe
 		defer r.stop()
 		b := NewBudget(0)
 		to := []string{"sink"}

@@ -23,8 +23,9 @@ const (
 	uneven = 3
 	// few is the least number of records, or of lost packets, that says something.
 	few = 5
-	// computing is how many CPUs a node uses at least if its role computes, unless many nodes share the machine. One that waits uses 0.03.
-	computing = 0.15
+	// resting is how many CPUs a node uses while it is asked why, and its role only waits (measured: 1.2 for 28 nodes). One whose role
+	// computes uses at least computing more, unless many such nodes share the machine.
+	resting, computing = 0.04, 0.1
 	// quickProgram is the time for a record below which the start of a process is much of the work, on a busy machine.
 	quickProgram = 50 * time.Millisecond
 	// hotKeys is how many handlers work at most, in the mean, where most records have one key.
@@ -191,7 +192,7 @@ func noCPU(r *role) *api.Limit {
 			used += p.node.CPU
 		}
 	}
-	if used < min(computing*float64(len(r.parts)), float64(r.busiest().node.CPUs)/2) {
+	if nodes := float64(len(r.parts)); used < resting*nodes+min(computing*nodes, float64(r.busiest().node.CPUs)/4) {
 		return nil
 	}
 	advice := "Start nodes on another machine."
