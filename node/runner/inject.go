@@ -215,6 +215,7 @@ func (is *injections) inject(ctx context.Context, in *Injection) error {
 	source := stream.NewSource(stream.SourceConfig{
 		ID: in.ID.Source, Gen: in.ID.Gen, Partition: in.Port, Reader: in.Reader, Outlet: outlet, Budget: is.Budget,
 	})
+	source.Pause(true) // until follow has looked whether the pipeline is paused
 	is.show(in, outlet, source)
 	defer is.count(in)
 	set := is.Links.NewSet()
