@@ -104,7 +104,7 @@ func TestUsage(t *testing.T) {
 		{"pipe cat -j 0", 2, "-j 0: choose 1 to 4096"},
 		{"pipe cat -j 4097", 2, "-j 4097: choose 1 to 4096"},
 		{"status x", 2, "unknown command"},
-		{"status --addr x", 2, "an address is unix:PATH, HOST:PORT or http://HOST:PORT"},
+		{"status --addr x", 2, "an address is unix:PATH, HOST:PORT, http://HOST:PORT or https://HOST:PORT"},
 		{"status --addr http://127.0.0.1:1", 69, "no node answers at http://127.0.0.1:1"},
 		{"status --addr 127.0.0.1:1", 69, "no node answers at 127.0.0.1:1"},
 		{"cluster nosuch", 2, "unknown command"},
