@@ -219,7 +219,7 @@ func (s *shards) check(done chan error, r *keyedLines) {
 
 // The order of each key stays while handlers refuse records, links break, and nodes die, come and go.
 func TestOrderOfKeys(t *testing.T) {
-	for seed := range uint64(12) {
+	for seed := range seeds(12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				if wrong := orderOfKeys(t, seed, nil); len(wrong) > 0 {
