@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -43,6 +44,9 @@ func upWhile(t *testing.T, text string, args ...string) (r *running, dir string)
 	r = &running{t: t, addr: "http://" + addr}
 	r.cmd = exec.Command("weir", append([]string{"up", path, "--json", "--http", addr}, args...)...)
 	r.cmd.Stdout, r.cmd.Stderr = &r.stdout, &r.stderr
+	m := rand.Text()
+	r.cmd.Env = append(os.Environ(), markEnv+"="+m)
+	awaitAtEnd(t, m)
 	if err := r.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -89,6 +89,15 @@ func awaitNone(mark string, within time.Duration) error {
 	}
 }
 
+// awaitAtEnd has the test wait for the processes with a mark before it removes its directories: the nodes of a killed up still write there.
+func awaitAtEnd(t *testing.T, mark string) {
+	t.Cleanup(func() {
+		if err := awaitNone(mark, 30*time.Second); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // runtimeDir gives the test a runtime folder whose path is short enough for sockets.
 func runtimeDir(t *testing.T) string {
 	t.Helper()

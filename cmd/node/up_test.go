@@ -46,6 +46,7 @@ func startUp(t *testing.T, args ...string) (cmd *exec.Cmd, m string) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
+	awaitAtEnd(t, m)
 	waitForFile(t, filepath.Join(filepath.Dir(path), "started"))
 	return cmd, m
 }
