@@ -58,7 +58,7 @@ func (l *jobLoad) one(id int) {
 	defer l.open.Delete(int64(id))
 	ctx, at, began := l.t.Context(), id%len(l.nodes), time.Now()
 	persist := func(ctx context.Context, route string, body, out any) error {
-		for ; ; time.Sleep(jobAgain) {
+		for ; ; time.Sleep(jobAgain) { // between two tries
 			err := api.Do(ctx, "unix:"+l.nodes[at].socket(), route, body, out)
 			if _, dead := errors.AsType[*api.UnreachableError](err); dead {
 				at = (at + 1) % len(l.nodes)
