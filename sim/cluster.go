@@ -275,6 +275,16 @@ func (c *cluster) up() []*member {
 	return slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return m.life == nil })
 }
 
+// holding returns an event for each node that holds records.
+func (c *cluster) holding() (left []check.Event) {
+	for _, m := range c.up() {
+		if held := m.life.node.View().Held; held > 0 {
+			left = append(left, check.Event{Kind: check.EventLeft, Node: m.life.id, N: uint64(held)})
+		}
+	}
+	return left
+}
+
 // leader returns the member that leads in the highest term; nil = nobody leads.
 func (c *cluster) leader() (leader *member, view node.View) {
 	for _, m := range c.up() {

@@ -169,11 +169,11 @@ func (r *run) sample(d *director, work *load.Workload) {
 	d.plan(0, sample)
 }
 
-// settle waits until all records have been acked for a while, or time is up. Meanwhile the links become idle, so that the
-// checks can compare their ends.
+// settle waits until all records have been acked and no node has held one for a while, or time is up. Meanwhile the links become
+// idle, so that the checks can compare their ends.
 func (r *run) settle(d *director, work *load.Workload) error {
 	at := d.net.Now()
-	if d.unacked == 0 || !work.Settled() {
+	if d.unacked == 0 || !work.Settled() || len(d.cluster.holding()) > 0 {
 		d.unacked = at
 	}
 	last := max(d.healed, d.scenario.Length, at-time.Since(work.LastRead())) // taps may still read what they missed
@@ -199,6 +199,9 @@ func (r *run) conclude(d *director, work *load.Workload, h *check.History) {
 		if f := &res.Timeline.Faults[i]; f.To < f.From {
 			f.To = res.Virtual
 		}
+	}
+	for _, e := range d.cluster.holding() {
+		h.Add(e)
 	}
 	h.Add(check.Event{Kind: check.EventOver})
 	res.Violations = check.Check(h, expect)

@@ -2,7 +2,6 @@ package stream
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -20,7 +19,7 @@ func (o *Outlet) Revise(edges []topology.Edge, send topology.Send) {
 	for _, e := range o.edges {
 		e.closed = true
 	}
-	ms := make(lowWaters)
+	var ms lowWaters
 	if len(o.edges) > 0 {
 		ms = o.edges[0].lowWaters // the same for all
 	}
@@ -28,7 +27,10 @@ func (o *Outlet) Revise(edges []topology.Edge, send topology.Send) {
 	for _, edge := range edges {
 		e := o.edgeLocked(edge)
 		if e == nil {
-			e = &outEdge{edge: edge, lowWaters: maps.Clone(ms), quarantine: quarantine{hooks: o.cfg.Hooks}}
+			e = &outEdge{edge: edge, lowWaters: make(lowWaters), quarantine: quarantine{hooks: o.cfg.Hooks}}
+			for m := range ms.all {
+				e.lowWaters.note(m)
+			}
 			if route := o.routes[edge]; route.Owners != nil {
 				e.keyed = &keyedEdge{key: route.Key, owners: route.Owners}
 			}

@@ -34,21 +34,25 @@ type gatherer struct {
 	groups  map[groupID]*group
 	looked  int // how many groups there were when the acked ones were last forgotten
 	spare   []*group
-	cleaned time.Time           // when the acked ones were last forgotten, though there are few
-	sources map[uint64]*readOut // with Order
-	ring    *readOut            // the last one that got a ring
-	ready   int                 // bytes of records that wait for a handler only
-	timed   bool                // a timer for Timeout runs
+	cleaned time.Time          // when the acked ones were last forgotten, though there are few
+	sources map[genID]*readOut // with Order
+	last    *readOut           // that of the last record
+	ring    *readOut           // the last one that got a ring
+	ready   int                // bytes of records that wait for a handler only
+	timed   bool               // a timer for Timeout runs
 
 	batch          *Batch // is being filled with at most so many records and bytes; nil: none is
 	records, bytes int
 	part           part // that sort has
 }
 
-type groupID struct{ source, gen, seq, fork uint64 }
+type groupID struct {
+	genID
+	seq, fork uint64
+}
 
 func newGatherer(in *Inlet) *gatherer {
-	return &gatherer{Gather: *in.cfg.Gather, in: in, groups: make(map[groupID]*group), sources: make(map[uint64]*readOut)}
+	return &gatherer{Gather: *in.cfg.Gather, in: in, groups: make(map[groupID]*group), sources: make(map[genID]*readOut)}
 }
 
 // full reports whether so much waits for a handler that links are read no further. What waits for other records does not count.
@@ -93,8 +97,7 @@ func (g *gatherer) group(id groupID) *group {
 // the missing parts may still come.
 func (g *gatherer) forget() {
 	for id, x := range g.groups {
-		m, known := g.in.lowWaters[id.source]
-		over := known && m.Gen == id.gen && id.seq < m.Next
+		over := id.seq < g.in.lowWaters.next(id.genID)
 		if over && !x.given {
 			x.close()
 		}
@@ -148,6 +151,7 @@ func (g *gatherer) lowWater(m wire.LowWater) {
 	if now := time.Now(); now.Sub(g.cleaned) >= cleanEvery {
 		g.cleaned = now
 		g.forget()
+		g.forgetReadOuts()
 	}
 }
 

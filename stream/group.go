@@ -29,7 +29,8 @@ type group struct {
 	slabs *slabs
 	left  atomic.Int32 // trees of handed records that are not acked
 
-	free atomic.Bool // nothing uses it any more
+	free      atomic.Bool // nothing uses it any more
+	abandoned atomic.Bool // nobody waits for its ack
 
 	mu    sync.Mutex
 	acked bool
@@ -156,10 +157,15 @@ func (g *group) done() {
 // close acks all that came, since nothing more is to be done with it.
 func (g *group) close() {
 	g.given = true
+	g.release()
+	g.done()
+}
+
+// release lets go of the bodies of all parts.
+func (g *group) release() {
 	for i := range g.parts {
 		g.parts[i].release()
 	}
-	g.done()
 }
 
 // refuse makes the group a dead letter, and lets go of its bodies.
@@ -168,9 +174,7 @@ func (g *group) refuse(why error) {
 		return
 	}
 	g.refusal = why
-	for i := range g.parts {
-		g.parts[i].release()
-	}
+	g.release()
 }
 
 // hold keeps the buffers of the parts for one more attempt.

@@ -186,9 +186,9 @@ func (b *Batch) add(w *wire.Record, t *tree) {
 	e.has, e.nack, e.closed, e.ordinal = false, nil, false, -1
 	e.keyed, e.slot, e.group = w.Keyed, w.Slot, nil
 	b.keyed = b.keyed || w.Keyed
-	e.trail = w.Trail
-	if b.trailed = b.trailed || w.Trail != nil && b.outlet != nil; b.trailed {
-		e.kept, e.keptBytes = e.kept[:0], 0
+	e.trail, e.kept, e.keptBytes = nil, e.kept[:0], 0
+	if w.Trail != nil && b.passesTrails() {
+		e.trail, b.trailed = w.Trail, true
 	}
 	if e.unrouted != nil {
 		e.unrouted, e.unroutedBytes = nil, 0

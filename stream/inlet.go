@@ -444,6 +444,7 @@ func (in *Inlet) forget(r *Receiver) {
 	in.watchLink(EventEnd, r)
 	in.credit.close(r.taken, r.limit)
 	in.leaveLines(r)
+	r.abandon(r.next)
 	in.queue = slices.DeleteFunc(in.queue, func(bl *block) bool {
 		if bl.r == r {
 			bl.release(in.cfg.Budget)

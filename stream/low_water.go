@@ -1,37 +1,86 @@
 package stream
 
-import "weir/stream/wire"
+import (
+	"slices"
 
-// sourcesMax bounds the sources whose low-water marks are remembered.
-const sourcesMax = 4096
+	"weir/stream/wire"
+)
 
-// lowWaters is the highest low-water mark known of each source. Pure.
-type lowWaters map[uint64]wire.LowWater
+const (
+	// sourcesMax bounds the sources whose low-water marks are remembered.
+	sourcesMax = 4096
+	// marksMax bounds the generations of each. A new link gets all their marks, which must not push a generation out of a sink's memory.
+	marksMax = generationsMax / 2
+)
 
-// note keeps m and reports whether it is news: the next seq is higher or the generation another, not
-// one of an older claim. Where there are too many sources any one is forgotten, so that its next
-// mark is news.
+// genID names a generation of a source. Generations are random numbers: of two with one claim, nobody knows which is the newer one.
+type genID struct{ source, gen uint64 }
+
+// lowWaters is the highest low-water mark known of each generation, by source. The mark that rose last comes last. Pure.
+type lowWaters map[uint64][]wire.LowWater
+
+// note keeps m and reports whether it is news: it is higher than the mark of its generation, and no newer claim has begun another
+// generation. Where there are too many sources, any one is forgotten, so that its next mark is news.
 func (ms lowWaters) note(m wire.LowWater) bool {
-	old, known := ms[m.Source]
-	switch {
-	case !known && len(ms) >= sourcesMax:
+	marks, known := ms[m.Source]
+	for _, old := range marks {
+		if old.Gen == m.Gen && m.Next <= old.Next {
+			return false
+		}
+	}
+	if known && marks[len(marks)-1].Gen != m.Gen && m.Claim < marks[len(marks)-1].Claim {
+		return false
+	}
+	if !known && len(ms) >= sourcesMax {
 		for source := range ms {
 			delete(ms, source)
 			break
 		}
-	case known && old.Gen == m.Gen && m.Next <= old.Next, known && old.Gen != m.Gen && m.Claim < old.Claim:
-		return false
 	}
-	ms[m.Source] = m
+	marks = slices.DeleteFunc(marks, func(old wire.LowWater) bool { return old.Gen == m.Gen })
+	if len(marks) == marksMax {
+		marks = slices.Delete(marks, 0, 1)
+	}
+	ms[m.Source] = append(marks, m)
 	return true
 }
 
-// list is all of them.
-func (ms lowWaters) list() (all []wire.LowWater) {
-	for _, m := range ms {
-		all = append(all, m)
+// find returns the mark of a generation, or nil. It is valid until the next call of note.
+func (ms lowWaters) find(id genID) *wire.LowWater {
+	marks := ms[id.source]
+	for i := range marks {
+		if marks[i].Gen == id.gen {
+			return &marks[i]
+		}
 	}
-	return all
+	return nil
+}
+
+// next returns the first root of a generation that is not known to be acked.
+func (ms lowWaters) next(id genID) uint64 {
+	if m := ms.find(id); m != nil {
+		return m.Next
+	}
+	return 0
+}
+
+// all yields all marks.
+func (ms lowWaters) all(yield func(wire.LowWater) bool) {
+	for _, marks := range ms {
+		for _, m := range marks {
+			if !yield(m) {
+				return
+			}
+		}
+	}
+}
+
+// latest returns of each source the mark that rose last.
+func (ms lowWaters) latest() (latest []wire.LowWater) {
+	for _, marks := range ms {
+		latest = append(latest, marks[len(marks)-1])
+	}
+	return latest
 }
 
 // lowWater notes a low-water mark, and passes it on when it is new.
@@ -53,27 +102,28 @@ func (in *Inlet) lowWater(m wire.LowWater) {
 	}
 }
 
-// SendLowWater passes a low-water mark on; each link gets the newest of each source.
+// SendLowWater passes a low-water mark on; each link gets the highest of each generation.
 func (o *Outlet) SendLowWater(m wire.LowWater) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, e := range o.edges {
 		if e.lowWaters.note(m) {
 			for _, s := range e.senders {
-				s.lowWaterRose(m.Source)
+				s.lowWaterRose(m)
 			}
 		}
 	}
 }
 
-// Known is the highest low-water mark that receivers knew of a source when links to them were
-// opened. A start of the source goes on there if that is higher than what the log has of the same
-// generation.
-func (o *Outlet) Known(source uint64) (m wire.LowWater, ok bool) {
+// Known is the highest low-water mark that receivers knew of a generation when links to them were opened. A start of the source goes
+// on there if that is higher than what the log has.
+func (o *Outlet) Known(source, gen uint64) (wire.LowWater, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	m, ok = o.known[source]
-	return m, ok
+	if m := o.known.find(genID{source, gen}); m != nil {
+		return *m, true
+	}
+	return wire.LowWater{}, false
 }
 
 // learn keeps what a receiver knows of sources.

@@ -27,9 +27,16 @@ func TestMarks(t *testing.T) {
 		{wire.LowWater{Gen: 2, Claim: 2, Next: 0}, true},
 		{wire.LowWater{Gen: 1, Claim: 1, Next: 9}, false}, // late
 		{wire.LowWater{Gen: 2, Claim: 1, Next: 1}, true},
+		{wire.LowWater{Gen: 3, Claim: 1, Next: 1}, true},
+		{wire.LowWater{Gen: 2, Claim: 1, Next: 1}, false}, // both generations are known
 	} {
 		if got := ms.note(tc.m); got != tc.news {
 			t.Errorf("%d: %+v is news: %v", i, tc.m, got)
+		}
+	}
+	for gen := range uint64(2 * marksMax) {
+		if !ms.note(wire.LowWater{Gen: 10 + gen, Claim: 2}) || len(ms[0]) > marksMax {
+			t.Fatalf("generation %d of %d known ones", gen, len(ms[0]))
 		}
 	}
 	for source := range uint64(2 * sourcesMax) {
@@ -63,7 +70,7 @@ func TestSourceGoesOn(t *testing.T) {
 			o := r.outlet("tap", b, "", "sink")
 			l := r.link(o, "tap", "sink", sink, "n1")
 			synctest.Wait()
-			if known, ok := o.Known(77); ok != (life > 0) || known.Gen != gen && ok || known.Next < next {
+			if known, ok := o.Known(77, gen); ok != (life > 0) || known.Gen != gen && ok || known.Next < next {
 				t.Fatalf("life %d: %+v known, the log has %d", life, known, next)
 			} else if ok {
 				next, position = known.Next, known.Position

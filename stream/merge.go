@@ -20,9 +20,10 @@ const lessAmplified = "make less of each record, or raise --memory"
 func (g *gatherer) merge(p *part) {
 	before, fork, steps, ok := trail(p.rec.Trail).cut()
 	p.steps = steps
+	gen := genID{p.rec.Source, p.rec.Gen}
 	var x *group
 	if ok {
-		x = g.group(groupID{p.rec.Source, p.rec.Gen, p.rec.Seq, fork})
+		x = g.group(groupID{gen, p.rec.Seq, fork})
 	} else { // it left before there was a fork
 		before, fork = p.rec.Trail, p.rec.Path
 		x = &group{slabs: &g.in.cfg.Budget.slabs}
@@ -31,7 +32,7 @@ func (g *gatherer) merge(p *part) {
 		g.again(x, p, before)
 		return
 	}
-	if m := g.in.lowWaters[p.rec.Source]; m.Gen == p.rec.Gen && p.rec.Seq < m.Next { // its sender was cut off meanwhile
+	if p.rec.Seq < g.in.lowWaters.next(gen) { // its sender was cut off meanwhile
 		x.add(p)
 		x.close()
 		return

@@ -129,7 +129,7 @@ func (o *Outlet) ring() {
 	defer o.mu.Unlock()
 	now := time.Now()
 	o.rings = time.Time{}
-	o.tellSettled(now)
+	o.lookIfDue(now)
 	for _, e := range o.edges {
 		e.retries = slices.DeleteFunc(e.retries, func(u unassigned) bool {
 			if u.due.After(now) {

@@ -1,31 +1,25 @@
 package stream
 
 import (
-	"cmp"
+	"maps"
 	"math/bits"
-	"slices"
 
 	"weir/stream/wire"
 )
 
-const (
-	// pastMax is how many earlier generations of a source are told from a new one.
-	pastMax = 8
-	// ringMax is how many roots ahead a record of its own may be in the ring. Others are groups.
-	ringMax = 1 << 17
-)
+// ringMax is how many roots ahead a record of its own may be in the ring. Others are groups.
+const ringMax = 1 << 17
 
-// readOut is how far the records of a source were handed on in order. There are as many as the log has partitions.
+// readOut is how far the records of a generation were handed on in order.
 type readOut struct {
-	source, gen, claim uint64
-	next               uint64   // the root that comes next
-	past               []uint64 // earlier generations
-	ring               []part   // the records that are all that came of their roots, by seq; without a tree: there is none
-	held               int      // records in it
+	genID
+	next uint64 // the root that comes next
+	ring []part // the records that are all that came of their roots, by seq; without a tree: there is none
+	held int    // records in it
 }
 
 // root returns the ID of the group that has the records of a root.
-func (q *readOut) root(seq uint64) groupID { return groupID{source: q.source, gen: q.gen, seq: seq} }
+func (q *readOut) root(seq uint64) groupID { return groupID{genID: q.genID, seq: seq} }
 
 // at returns the place in the ring for a root; nil: it is too far ahead.
 func (g *gatherer) at(q *readOut, seq uint64) *part {
@@ -59,7 +53,7 @@ func (g *gatherer) direct(bl *block) bool {
 		return false
 	}
 	q := g.readOut(r)
-	if q == nil || r.Seq != q.next || r.Trail == nil || !trail(r.Trail).steps().alone() || g.groups[q.root(r.Seq)] != nil ||
+	if r.Seq != q.next || r.Trail == nil || !trail(r.Trail).steps().alone() || g.groups[q.root(r.Seq)] != nil ||
 		q.held > 0 && g.at(q, r.Seq).t != nil {
 		return false
 	}
@@ -73,7 +67,7 @@ func (g *gatherer) direct(bl *block) bool {
 // queue hands a record on when all before it were.
 func (g *gatherer) queue(p *part) {
 	q := g.readOut(&p.rec)
-	if q == nil || p.rec.Trail == nil {
+	if p.rec.Trail == nil {
 		g.give(p) // nothing that comes now is before it
 		return
 	}
@@ -108,27 +102,32 @@ func (g *gatherer) queue(p *part) {
 	g.advance(q)
 }
 
-// readOut returns how far the source of a record is. It returns nil for records of an earlier generation.
+// readOut returns how far the generation of a record is.
 func (g *gatherer) readOut(r *wire.Record) *readOut {
-	q := g.sources[r.Source]
-	switch {
-	case q == nil:
-		q = &readOut{source: r.Source}
-		g.sources[r.Source] = q
-	case q.gen == r.Gen:
-		return q
-	case r.Claim < q.claim || slices.Contains(q.past, r.Gen):
-		return nil
-	default: // what the tap had not sent of the last one does not come
-		g.in.cfg.Hooks.Sometimes("a source begins anew before a role that keeps order")
-		g.leave(q, ^uint64(0), g.giveRoot)
-		q.past = append(q.past[max(0, len(q.past)+1-pastMax):], q.gen)
+	id := genID{r.Source, r.Gen}
+	if g.last == nil || g.last.genID != id {
+		if g.sources[id] == nil {
+			g.sources[id] = &readOut{genID: id, next: g.in.lowWaters.next(id)}
+		}
+		g.last = g.sources[id]
 	}
-	q.gen, q.claim, q.next = r.Gen, r.Claim, 0
-	if m := g.in.lowWaters[r.Source]; m.Gen == r.Gen {
-		q.next = m.Next
+	return g.last
+}
+
+// forgetReadOuts forgets the generations of which nothing is here, unless their low-water mark is behind. If another record comes, the
+// order goes on from that mark, as on a new node.
+func (g *gatherer) forgetReadOuts() {
+	if len(g.sources) <= 1 {
+		return
 	}
-	return q
+	used := make(map[genID]bool)
+	for id := range g.groups {
+		used[id.genID] = true
+	}
+	maps.DeleteFunc(g.sources, func(id genID, q *readOut) bool {
+		m := g.in.lowWaters.find(id)
+		return q != g.last && q.held == 0 && !used[id] && (m == nil || m.Next >= q.next)
+	})
 }
 
 // advance hands on the roots that are whole, up to the first that is not.
@@ -177,37 +176,20 @@ func (g *gatherer) giveRoot(id groupID, x *group) {
 	}
 }
 
-// leave goes on behind the roots below a seq. What waits of them goes to give, in their order.
-func (g *gatherer) leave(q *readOut, below uint64, give func(groupID, *group)) {
-	var ids []groupID
+// skip goes on behind the roots that are acked. It acks what waits of them.
+func (g *gatherer) skip(m wire.LowWater) {
+	q := g.sources[genID{m.Source, m.Gen}]
+	if q == nil || m.Next <= q.next {
+		return
+	}
 	for i := range q.ring {
-		if p := &q.ring[i]; p.t != nil && p.rec.Seq < below {
+		if p := &q.ring[i]; p.t != nil && p.rec.Seq < m.Next {
 			g.group(q.root(p.rec.Seq)).add(p)
 			*p = part{}
 			q.held--
 		}
 	}
-	for id, x := range g.groups {
-		if id.source == q.source && id.gen == q.gen && id.seq < below && !x.given {
-			ids = append(ids, id)
-		}
-	}
-	slices.SortFunc(ids, func(a, b groupID) int { return cmp.Compare(a.seq, b.seq) })
-	for _, id := range ids {
-		give(id, g.groups[id])
-	}
-}
-
-// skip goes on behind the roots that are acked.
-func (g *gatherer) skip(m wire.LowWater) {
-	q := g.sources[m.Source]
-	if q == nil || q.gen != m.Gen || m.Next <= q.next {
-		return
-	}
-	g.leave(q, m.Next, func(id groupID, x *group) {
-		x.close()
-		delete(g.groups, id)
-	})
+	g.forget()
 	q.next = m.Next
 	g.advance(q)
 }

@@ -12,7 +12,10 @@ import (
 )
 
 func TestOrder(t *testing.T) {
-	for _, graph := range []string{"tap -> a -> sink", "tap -> a -> b -> sink", "tap -> a, b -> merge -> sink", "tap -> a, b -> c -> sink"} {
+	for _, graph := range []string{
+		"tap -> a -> sink", "tap -> a -> b -> sink", "tap -> a, b -> merge -> sink", "tap -> a, b -> c -> sink",
+		"tap -> a -> order -> b -> sink", "tap -> order -> a, b -> merge -> sink",
+	} {
 		for seed := range seeds(10) {
 			t.Run(fmt.Sprint(graph, " ", seed), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) { keepsOrder(t, graph, seed, 8) })
@@ -29,6 +32,7 @@ func keepsOrder(t *testing.T, graph string, seed uint64, deaths int) {
 	sink := NewSinkHandler(SinkHandlerConfig{Sink: out})
 	m := newTeam(t, graph, map[string]role{
 		"a": {handler: branch("a", d)}, "b": {handler: branch("b", d)}, "c": {handler: branch("c", d)},
+		"order": {handler: pass, gather: &Gather{Order: true}},
 		"merge": {handler: join, gather: &Gather{}}, "sink": {sink: sink, gather: &Gather{Order: true}},
 	})
 	ids := m.twoEach()

@@ -54,7 +54,7 @@ type Outlet struct {
 	pinned  int64           // bytes, by all senders and unassigned records
 	timer   *time.Timer     // for records that are to be tried later; nil: none yet
 	rings   time.Time       // when timer fires; zero: it is not set
-	look    time.Time       // when tellSettled is to look next; zero: it need not
+	look    time.Time       // when lookIfDue is to look next; zero: it need not
 	known   lowWaters       // what receivers knew of sources
 	routes  map[topology.Edge]topology.Route
 	failed  bool // the run must stop: what was nacked stays here

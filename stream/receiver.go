@@ -76,6 +76,7 @@ type Receiver struct {
 	room  chan struct{} // a flag: a block is all taken
 	wake  chan struct{} // a flag: there is something to ack
 	stop  context.CancelCauseFunc
+	base  atomic.Uint64 // the sender waits for no ack below this link seq
 
 	// in.mu guards these; link seqs.
 	next    uint64 // read
@@ -106,7 +107,7 @@ func newReceiver(in *Inlet, l *Incoming, from topology.NodeID, stop context.Canc
 func (r *Receiver) run(ctx context.Context) error {
 	r.in.mu.Lock()
 	ok := wire.HelloOK{Version: wire.Version, Limit: r.limit, Capacity: uint64(r.in.cfg.Capacity),
-		Attempts: uint64(r.in.cfg.Attempts), Incarnation: r.in.incarnation, LowWater: r.in.lowWaters.list()}
+		Attempts: uint64(r.in.cfg.Attempts), Incarnation: r.in.incarnation, LowWater: r.in.lowWaters.latest()}
 	r.in.mu.Unlock()
 	if _, err := r.conn.Write(ok.Append(nil)); err != nil {
 		return fmt.Errorf("answer hello: %w", err)
@@ -178,6 +179,14 @@ func (r *Receiver) control(t wire.Type, body []byte) error {
 			return fmt.Errorf("taken-ack: %w", err)
 		}
 		return r.in.clear(r, c.Below)
+	case t == wire.TypeBase:
+		f, err := wire.ParseBase(body)
+		r.in.mu.Lock()
+		defer r.in.mu.Unlock()
+		if err != nil || f.Seq > r.next {
+			return fmt.Errorf("base %d where %d records came: %w", f.Seq, r.next, errors.Join(wire.ErrBad, err))
+		}
+		r.abandon(f.Seq)
 	case !t.Skippable():
 		return fmt.Errorf("frame of type %d on the data direction: %w", t, wire.ErrBad)
 	}

@@ -56,11 +56,12 @@ type Sender struct {
 
 	since        time.Time // when the link was opened
 	win          window
-	pending      *chunk   // being filled
-	lowWaterDue  []uint64 // sources whose newest low-water mark is to be sent
-	taken, limit uint64   // absolute, as the receiver said
-	pinned, live int64    // bytes of its chunks, and of the un-acked records in them
-	packed       int64    // what was pinned when packing was last tried
+	pending      *chunk  // being filled
+	lowWaterDue  []genID // those whose low-water mark is to be sent
+	baseDue      bool    // orphans were dropped, and the receiver does not know yet
+	taken, limit uint64  // absolute, as the receiver said
+	pinned, live int64   // bytes of its chunks, and of the un-acked records in them
+	packed       int64   // what was pinned when packing was last tried
 	suspects     linkSuspects
 	draining     bool
 	spoke        bool // an ACK has come
@@ -228,8 +229,8 @@ func (o *Outlet) connect(s *Sender, attempts uint64) {
 	s.since = time.Now()
 	s.e.senders = append(s.e.senders, s)
 	s.e.quarantine.changed, s.e.quarantine.attempts = s.since, attempts
-	for source := range s.e.lowWaters {
-		s.lowWaterRose(source)
+	for m := range s.e.lowWaters.all {
+		s.lowWaterRose(m)
 	}
 	if s.e.keyed != nil {
 		s.e.keyed.aim(s.e.senders)
@@ -239,10 +240,10 @@ func (o *Outlet) connect(s *Sender, attempts uint64) {
 	o.wake()
 }
 
-// lowWaterRose has the writer send the newest low-water mark of a source.
-func (s *Sender) lowWaterRose(source uint64) {
-	if !slices.Contains(s.lowWaterDue, source) {
-		s.lowWaterDue = append(s.lowWaterDue, source)
+// lowWaterRose has the writer send a low-water mark, or a later one of its generation.
+func (s *Sender) lowWaterRose(m wire.LowWater) {
+	if id := (genID{m.Source, m.Gen}); !slices.Contains(s.lowWaterDue, id) {
+		s.lowWaterDue = append(s.lowWaterDue, id)
 	}
 	raise(s.wake)
 }
@@ -284,16 +285,20 @@ func (s *Sender) write(ctx context.Context) error {
 	}
 }
 
-// takePending takes the pending chunk for the writer, and appends the LOW-WATER and TAKEN-ACK frames that are due.
+// takePending takes the pending chunk for the writer, and appends the other frames that are due.
 func (s *Sender) takePending(frames []byte) (*chunk, []byte) {
 	s.o.mu.Lock()
 	defer s.o.mu.Unlock()
-	for _, source := range s.lowWaterDue {
-		if m, ok := s.e.lowWaters[source]; ok {
+	for _, id := range s.lowWaterDue {
+		if m := s.e.lowWaters.find(id); m != nil {
 			frames = m.Append(frames)
 		}
 	}
 	s.lowWaterDue = s.lowWaterDue[:0]
+	if s.baseDue {
+		s.baseDue = false
+		frames = wire.Base{Seq: min(s.win.base, s.sent())}.Append(frames)
+	}
 	if s.suspects.clears(s.taken) {
 		s.suspects.cleared = s.taken
 		frames = wire.TakenAck{Below: s.taken}.Append(frames)
@@ -422,6 +427,7 @@ func (s *Sender) noteHandled(r wire.Range, now time.Time) {
 			if sl.trailed {
 				s.win.parked++
 				s.e.parked++
+				s.o.lookLater(now)
 				if sl.keyed {
 					s.e.keyed.slots[sl.slot].inflight--
 				}

@@ -10,42 +10,45 @@ import (
 // one comes to the next node of that role, which would wait for the first for ever. So the sender that has the ack of one of several
 // records tells the others' receivers that what they wait for is done with.
 
-// settledEvery is how often an outlet looks for such records. They are told of at the second look, since most acks are on their way.
-const settledEvery = time.Second
+// lookEvery is how often an outlet looks for such records, and for orphans.
+const lookEvery = time.Second
 
-// lookLater has tellSettled look.
+// lookLater has the outlet look at the records that may wait for others.
 func (o *Outlet) lookLater(now time.Time) {
 	if o.look.IsZero() {
-		o.look = now.Add(settledEvery)
+		o.look = now.Add(lookEvery)
 		o.alarm(o.look, now)
 	}
 }
 
-// tellSettled sends a void of kind voidDone behind each record that another one of its group was acked without.
-func (o *Outlet) tellSettled(now time.Time) {
-	switch {
-	case o.look.IsZero():
-		return
-	case now.Before(o.look):
+// lookIfDue looks at these records, if it is time.
+func (o *Outlet) lookIfDue(now time.Time) {
+	if o.look.IsZero() || now.Before(o.look) {
 		o.alarm(o.look, now)
 		return
 	}
 	o.look = time.Time{}
 	for _, e := range o.edges {
-		if e.trail.Way == 0 {
+		for _, s := range e.senders {
+			s.dropOrphans(now)
+			if e.trail.Way > 0 {
+				s.tellSettled(now)
+			}
+		}
+	}
+}
+
+// tellSettled sends a void of kind voidDone behind each record that another one of its group was acked without. It waits for the second
+// look, since most acks are on their way.
+func (s *Sender) tellSettled(now time.Time) {
+	for seq := s.win.base; seq < s.win.next; seq++ {
+		en := s.win.at(seq)
+		if en.t == nil || en.settled == nil || !*en.settled {
 			continue
 		}
-		for _, s := range e.senders {
-			for seq := s.win.base; seq < s.win.next; seq++ {
-				en := s.win.at(seq)
-				if en.t == nil || en.settled == nil || !*en.settled {
-					continue
-				}
-				o.lookLater(now)
-				if en.looks++; en.looks&(en.looks-1) == 0 && en.looks > 1 { // at looks 2, 4, 8 and so on
-					o.tell(e, en, seq)
-				}
-			}
+		s.o.lookLater(now)
+		if en.looks++; en.looks&(en.looks-1) == 0 && en.looks > 1 { // at looks 2, 4, 8 and so on
+			s.o.tell(s.e, en, seq)
 		}
 	}
 }

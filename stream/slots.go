@@ -203,8 +203,10 @@ func (in *Inlet) tryAgain(b *Batch, i int, n wire.Nack) bool {
 	} else {
 		w.rec.Attempt++
 	}
-	if e.group != nil {
-		w.r, w.g = nil, e.group
+	if in.gather != nil {
+		w.r = nil // the records behind it stay too
+	}
+	if w.g = e.group; w.g != nil {
 		w.g.hold()
 	}
 	b.again = append(b.again, w)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -62,7 +63,8 @@ type Source struct {
 	room  chan struct{} // a flag: the low-water mark rose
 	moved chan struct{} // a flag: the same, for sendLowWater
 
-	fenced chan struct{} // a flag: a newer claim reads the partition
+	fenced   chan struct{} // a flag: a newer claim reads the partition
+	returned atomic.Bool   // Run has
 }
 
 // roots is the un-acked records of a source: a ring from the low-water mark on. Its fields
@@ -123,6 +125,7 @@ func NewSource(cfg SourceConfig) *Source {
 // Run reads until the reader ends or reading, a child of ctx, is done. Then it returns nil when all that was read is acked. It
 // returns an error when the reader fails or ctx is done, and ErrFenced when another claim is newer.
 func (s *Source) Run(ctx, reading context.Context) error {
+	defer s.returned.Store(true)
 	s.watch(EventSource, s.cfg.Next)
 	g, ctx := errgroup.WithContext(ctx)
 	reading, stop := context.WithCancel(context.WithValue(reading, meterKey{}, s.cfg.Outlet.meter))
@@ -170,7 +173,7 @@ func (s *Source) read(ctx, reading context.Context) error {
 		}
 		gone := errors.Is(err, ErrGone)
 		if err != nil && !gone {
-			if ExitCode(err) == 65 { // the input is wrong: the records before that are finished
+			if s.finishesBefore(err) {
 				return cmp.Or(s.waitBelow(ctx, 0), err)
 			}
 			return err
@@ -220,6 +223,12 @@ func (s *Source) read(ctx, reading context.Context) error {
 		done.done(items[0].t) // the handler's part of the count
 		done.flush()
 	}
+}
+
+// finishesBefore reports whether all records must be acked before an error of the reader ends the source. That is so where the input is
+// wrong. It is also so where the input begins anew and roles ahead gather: they know no order of generations.
+func (s *Source) finishesBefore(err error) bool {
+	return ExitCode(err) == 65 || errors.Is(err, ErrReset) && s.cfg.Outlet.ways.Load().count > 0
 }
 
 // errStopped says that the reading was ended from outside.

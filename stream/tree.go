@@ -25,6 +25,8 @@ type owner interface {
 	ack(lo, hi uint64)
 	// fence is called when a newer claim reads the source; the caller may have locks.
 	fence()
+	// orphan reports whether nobody waits for the ack of an input; the caller may have locks.
+	orphan(seq uint64) bool
 }
 
 // slab holds the trees of one batch, so that they are made and dropped together.

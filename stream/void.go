@@ -28,6 +28,13 @@ type void struct {
 	t   *tree
 }
 
+// passesTrails reports whether the outputs of the batch go on with the trails of their records. Trails end at a sink, and at a role that
+// keeps an order and has no other such role behind it.
+func (b *Batch) passesTrails() bool {
+	g := b.in.gather
+	return b.outlet != nil && (g == nil || !g.Order || b.outlet.ways.Load().count > 0)
+}
+
 // passVoids hands on the voids of a batch, and acks them when they are acked there.
 func (in *Inlet) passVoids(ctx context.Context, b *Batch) {
 	if len(b.voids) == 0 {
@@ -39,7 +46,7 @@ func (in *Inlet) passVoids(ctx context.Context, b *Batch) {
 	defer acks.flush()
 	for i := range b.voids {
 		v := &b.voids[i]
-		if o := b.outlet; o != nil {
+		if o := b.outlet; b.passesTrails() {
 			it := item{rec: v.rec, parent: parent{t: v.t}}
 			it.rec.Path = childPath(v.rec.Path, o.path, 0, true)
 			it.rec.Keyed, it.rec.Slot, it.rec.Attempt = false, 0, 1

@@ -419,7 +419,7 @@ func (t *tapRunner) known(ctx context.Context, c consensus.Claim, source uint64)
 			return m
 		}
 	}
-	m, _ = t.rr.outlet.Known(source)
+	m, _ = t.rr.outlet.Known(source, c.Gen)
 	return m
 }
 

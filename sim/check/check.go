@@ -18,9 +18,10 @@
 //	I16  without faults few records are sent again
 //	I17  sinks get the records of a key in the order in which the tap read them
 //	I18  one node of a whole role gets all records of a key
-//	I19  a sink that keeps order gets the records in the order in which the tap read them
+//	I19  a role that keeps order gets the records in the order in which the tap read them
 //	I20  a merge gets all parts of one fork, and in the order of the branches
 //	I21  a lossy edge counts each record that it drops
+//	I22  in the end no node holds a record, not even one of a tap that has died
 //	F3   links to a dead node end soon
 //	F24  a record that crashes its node ends only a few nodes
 //	A6   a paused role takes no records

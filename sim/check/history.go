@@ -20,7 +20,7 @@ const (
 	EventOpened  // a tap opened partition Text for the Nth time, to read from Record on
 	EventRead    // a tap read Record; N = which opening of partition Text
 	EventAcked   // the tap got the ack of Record
-	EventHandled // a handler of role Text got Record; N = attempt
+	EventHandled // a handler of role Text got Record; N = attempt, M = generation of its source
 	EventLate    // a handler of role Text was stopped while it had Record
 	EventCrashed // Record ended the node
 	EventSunk    // role Text wrote Record durably; M = generation of its source
@@ -49,6 +49,7 @@ const (
 	EventLowWater // source Record is acked below M in generation N
 	EventSeen     // the node's sink remembers Roots roots of source Record in generation N, all below M
 	EventHeld     // the node's windows hold N bytes, more than ever before
+	EventLeft     // at the end of the run they still hold N bytes
 
 	// Control, from the nodes.
 	EventElected // the node leads in term N

@@ -9,15 +9,12 @@ import (
 func KeyOf(number, keys uint64) uint64 { return number & (1<<RecordBits - 1) % keys }
 
 // orderRules checks I17 and I19. A record may come again at any time. What counts is when it was written first. What a live tap read
-// before its last start has no place among what it reads now. Nor have the records of a partition that began again: some may never come,
-// so a role that keeps order does not wait for them.
+// before its last start has no place among what it reads now. A role that keeps order does so within each generation.
 type orderRules struct {
 	c       *check
 	written map[placeInOrder]bool
 	newest  map[sequence]placeInOrder
 	begun   map[uint64]uint64 // by partition: the first record since the last start of a live tap
-	gens    map[string]uint64 // the last generation of each partition
-	past    map[uint64]bool   // generations before it
 }
 
 // placeInOrder is a record, and the number of the path that it came by.
@@ -34,7 +31,6 @@ type sequence struct {
 func newOrderRules(c *check) *orderRules {
 	return &orderRules{
 		c: c, written: make(map[placeInOrder]bool), newest: make(map[sequence]placeInOrder), begun: make(map[uint64]uint64),
-		gens: make(map[string]uint64), past: make(map[uint64]bool),
 	}
 }
 
@@ -42,17 +38,13 @@ func (r *orderRules) see(e *Event) {
 	if e.Kind == EventOpened && r.c.x.Live[TapOf(e.Text)] {
 		r.begun[e.Record>>RecordBits] = e.Record
 	}
-	if e.Kind == EventSource && r.gens[e.Text] != e.N {
-		r.past[r.gens[e.Text]] = true
-		r.gens[e.Text] = e.N
-	}
 	ranks, ordered := r.c.x.Ordered[e.Text]
 	this := placeInOrder{e.Record, e.Leaf}
-	if r.c.x.Keys == 0 && !ordered || e.Kind != EventSunk || r.written[this] {
+	if counts := e.Kind == EventSunk && (ordered || r.c.x.Keys > 0) || e.Kind == EventHandled && ordered; !counts || r.written[this] {
 		return
 	}
 	r.written[this] = true
-	if e.Record < r.begun[e.Record>>RecordBits] || ordered && r.past[e.M] {
+	if !ordered && e.Record < r.begun[e.Record>>RecordBits] {
 		return
 	}
 	of, rule, what := sequence{partition: e.Record >> RecordBits}, "I17", "which has the same key"
@@ -64,7 +56,7 @@ func (r *orderRules) see(e *Event) {
 	}
 	newest, some := r.newest[of]
 	if some && cmp.Or(cmp.Compare(this.record, newest.record), cmp.Compare(ranks[this.leaf], ranks[newest.leaf])) < 0 {
-		r.c.violated(rule, e.At, aboutRecord(e.Record), "%s writes record %s after record %s, %s",
+		r.c.violated(rule, e.At, aboutRecord(e.Record), "%s gets record %s after record %s, %s",
 			e.Node, recordName(e.Record), recordName(newest.record), what)
 		return
 	}

@@ -56,7 +56,7 @@ func TestOrderOfTap(t *testing.T) {
 		{"an earlier output comes later", []any{sunk(2, last), sunk(2, first)}, true},
 		{"an earlier record comes again", []any{sunk(1, first), sunk(2, first), sunk(1, first)}, false},
 		{"an earlier record of a later generation", []any{sunk(2, first), newer}, false},
-		{"out of order, of an input that was replaced", []any{sunk(2, first), Event{Kind: EventSource, Node: tapNode, Record: 77, N: 6, Text: part}, sunk(1, first)}, false},
+		{"out of order, of an input that was replaced", []any{sunk(2, first), Event{Kind: EventSource, Node: tapNode, Record: 77, N: 6, Text: part}, sunk(1, first)}, true},
 	} {
 		s := new(script)
 		s.add(begins(), test.steps)

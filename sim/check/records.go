@@ -7,13 +7,14 @@ import (
 	"weir/topology"
 )
 
-// recordRules checks what happens to records: I1, I2, I13 and A25.
+// recordRules checks what happens to records: I1, I2, I13, I22 and A25.
 type recordRules struct {
 	c      *check
 	quiet  *quiet
 	parts  []*partSeen                // by index
 	stores map[topology.NodeID]uint32 // files of sinks, numbered
 	gens   map[opener]uint64          // generations of the sources
+	left   []*Event                   // of nodes that hold records in the end
 }
 
 // partSeen is one partition of a tap.
@@ -76,6 +77,8 @@ func (r *recordRules) see(e *Event) {
 		r.c.violated("I2", e.At, subject{}, "%s", e.Text)
 	case EventParts:
 		r.c.violated("I20", e.At, aboutRecord(e.Record), "%s was given %s", e.Node, e.Text)
+	case EventLeft:
+		r.left = append(r.left, e)
 	case EventOver:
 		r.over(e)
 	}
@@ -204,6 +207,7 @@ func (r *recordRules) end(at time.Duration) {
 			return
 		}
 	}
+	r.checkLeft(at)
 	for _, p := range r.parts {
 		since := max(p.lastRead, r.quiet.last)
 		if r.c.x.Settle == 0 || r.quiet.disturbed() || at-since < r.c.x.Settle || p.opened == nil || r.quiet.down[p.opened.Node] {
@@ -226,6 +230,20 @@ func (r *recordRules) end(at time.Duration) {
 			r.c.violated("I13", at, aboutRecord(number), "%d records of %s are not acked %v after the last fault and read; the first is %s",
 				n, p.name, at-since, recordName(number))
 		}
+	}
+}
+
+// checkLeft checks that no node holds a record long after the last fault and read.
+func (r *recordRules) checkLeft(at time.Duration) {
+	since := r.quiet.last
+	for _, p := range r.parts {
+		since = max(since, p.lastRead)
+	}
+	if r.c.x.Settle == 0 || r.quiet.disturbed() || at-since < r.c.x.Settle {
+		return
+	}
+	for _, e := range r.left {
+		r.c.violated("I22", at, aboutNode(e), "%s holds %d bytes of records, %v after the last fault and read", e.Node, e.N, at-since)
 	}
 }
 

@@ -41,7 +41,7 @@ var verbsOf = map[EventKind]string{
 	EventDropped: "drops %d records of the lossy edge %s",
 	EventDone:    "acks on %s link seqs %d to %d",
 	EventSource:  "starts generation %x of %s", EventLowWater: "marks %s below %d", EventClaimed: "takes records of source %x with claim %d",
-	EventSeen: "remembers %d roots of source %x below %d", EventHeld: "holds %d bytes",
+	EventSeen: "remembers %d roots of source %x below %d", EventHeld: "holds %d bytes", EventLeft: "still holds %d bytes",
 	EventElected: "leads in term %d", EventState: "has applied index %d, epoch %d, hash %x", EventLayout: "follows %d links of epoch %d",
 	EventStarted: "starts", EventKilled: "is killed", EventStopped: "has left", EventFrozen: "is frozen", EventThawed: "goes on",
 	EventPauseAsked: "the cluster is asked to pause %q", EventPaused: "the cluster has paused %q",
@@ -79,7 +79,7 @@ func (h *History) values(e *Event) []any {
 		return []any{e.Record, e.N}
 	case EventSeen:
 		return []any{e.Roots, e.Record, e.M}
-	case EventHeld, EventElected:
+	case EventHeld, EventLeft, EventElected:
 		return []any{e.N}
 	case EventState:
 		return []any{e.N, e.State.Epoch, e.State.Hash}

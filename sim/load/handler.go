@@ -39,7 +39,7 @@ func (h *handler) one(ctx context.Context, r stream.Record, e stream.Emitter) er
 	}
 	h.checkParts(number, path, r.Parts)
 	h.w.history.Add(check.Event{
-		Kind: check.EventHandled, Node: h.id, Record: number, Leaf: draw.Hash(path), N: uint64(r.Attempt), Text: h.role.Name,
+		Kind: check.EventHandled, Node: h.id, Record: number, Leaf: draw.Hash(path), N: uint64(r.Attempt), M: r.ID.Gen, Text: h.role.Name,
 	})
 	path += ">" + h.role.Name
 	chance := draw.Mix(draw.Mix(h.w.seed, number), draw.Hash(path))

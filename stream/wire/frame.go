@@ -3,7 +3,7 @@
 //
 // A link is one bidirectional stream, opened by the sender of records:
 //
-//	sender   → HELLO, then any of BATCH, LOW-WATER, TAKEN-ACK
+//	sender   → HELLO, then any of BATCH, LOW-WATER, TAKEN-ACK, BASE
 //	receiver → HELLO-OK or HELLO-ERR, then any of ACK, NACK
 //
 // Every frame is a type byte, a length of four bytes (big endian) and as many bytes. Types
@@ -35,6 +35,7 @@ const (
 	TypeTakenAck Type = 8
 
 	typeSkippable Type = 0x80
+	TypeBase      Type = 0x81
 )
 
 // Skippable reports whether a reader that does not know the type may go on.
@@ -260,6 +261,23 @@ func ParseTakenAck(body []byte) (TakenAck, error) {
 	d := decoder{b: body}
 	c := TakenAck{Below: d.uvarint()}
 	return c, d.end()
+}
+
+// Base says that the sender waits for the ack of no record with a link seq below Seq.
+type Base struct {
+	Seq uint64
+}
+
+// Append appends the frame.
+func (f Base) Append(b []byte) []byte {
+	return frame(b, TypeBase, func(b []byte) []byte { return binary.AppendUvarint(b, f.Seq) })
+}
+
+// ParseBase reads the body of a BASE.
+func ParseBase(body []byte) (Base, error) {
+	d := decoder{b: body}
+	f := Base{Seq: d.uvarint()}
+	return f, d.end()
 }
 
 // Nack gives one record back.

@@ -102,6 +102,7 @@ func TestControlRoundTrip(t *testing.T) {
 	check("hello-ok", ok.Append(nil), func(b []byte) (any, error) { return ParseHelloOK(b) }, ok)
 	check("hello-err", refuse.Append(nil), func(b []byte) (any, error) { return ParseHelloErr(b) }, refuse)
 	check("low-water", low.Append(nil), func(b []byte) (any, error) { return ParseLowWater(b) }, low)
+	check("base", Base{1 << 40}.Append(nil), func(b []byte) (any, error) { return ParseBase(b) }, Base{1 << 40})
 	check("taken-ack", taken.Append(nil), func(b []byte) (any, error) { return ParseTakenAck(b) }, taken)
 	check("nack", nack.Append(nil), func(b []byte) (any, error) { return ParseNack(b) }, nack)
 	check("ack", ack.Append(nil), func(b []byte) (any, error) { var a Ack; err := a.Parse(b); return a, err }, ack)
@@ -157,6 +158,7 @@ func FuzzDecode(f *testing.F) {
 		_, _ = ParseLowWater(body)
 		_, _ = ParseNack(body)
 		_, _ = ParseTakenAck(body)
+		_, _ = ParseBase(body)
 		var a Ack
 		if a.Parse(body) == nil {
 			var again Ack

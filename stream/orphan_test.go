@@ -1,0 +1,186 @@
+package stream
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/stream/wire"
+	"weir/topology"
+)
+
+// What roles that gather do when a tap dies, or begins again.
+
+// read starts a generation of the tap's source.
+func (m *team) read(gen uint64, reader Reader) chan error {
+	s := NewSource(SourceConfig{ID: 1, Gen: gen, Partition: "test", Reader: reader, Outlet: m.tap, Budget: m.tap.cfg.Budget})
+	done := make(chan error, 1)
+	m.r.group.Go(func() { done <- s.Run(m.r.ctx, m.r.ctx) })
+	return done
+}
+
+// slowAt hands records on, and takes a minute for the one with this number.
+func slowAt(number int) Handler {
+	return Each(func(ctx context.Context, r Record, e Emitter) error {
+		if numberOf(string(r.Body)) == number {
+			time.Sleep(time.Minute)
+		}
+		return e.Emit(ctx, r.Out)
+	})
+}
+
+// numbersOf returns the numbers of the rows from lo to below hi, in their order.
+func numbersOf(out *rows, lo, hi int) (ns []int) {
+	for _, row := range out.all {
+		if n := numberOf(row); n >= lo && n < hi {
+			ns = append(ns, n)
+		}
+	}
+	return ns
+}
+
+// The node of a fork dies for good while a branch stands still. No node keeps the parts that wait for this branch.
+func TestOrphansAreDropped(t *testing.T) {
+	for _, graph := range []string{
+		"tap -> f -> a, stopped -> merge -> sink",
+		"tap -> f -> a, stopped; a -> b -> c; c, stopped -> merge -> sink",
+		"tap -> f -> a, stopped; a -> b, c -> inner; inner, stopped -> merge -> sink",
+		"tap -> f -> stopped, a -> order -> sink",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			merge, out := role{handler: join, gather: &Gather{}}, &rows{}
+			m := newTeam(t, graph, map[string]role{
+				"f": {handler: pass}, "a": {handler: pass}, "b": {handler: pass}, "c": {handler: pass}, "stopped": {handler: pass},
+				"inner": merge, "merge": merge, "order": {handler: pass, gather: &Gather{Order: true}},
+				"sink": {sink: NewSinkHandler(SinkHandlerConfig{Sink: out})},
+			})
+			m.budget = NewBudget(0) // of all but the tap
+			for _, name := range m.p.Graph.Roles()[1:] {
+				m.start(topology.NodeID(name + "1"))
+			}
+			m.nodes["stopped1"].in.Pause(true)
+			const n = 20
+			done := m.read(1, &numbers{n: n})
+			time.Sleep(time.Minute)
+			m.kill("f1")
+			synctest.Wait()
+			if m.budget.Held() == 0 {
+				t.Errorf("%s: no part waits", graph)
+			}
+			m.nodes["stopped1"].in.Pause(false)
+			time.Sleep(time.Minute)
+			if held := m.budget.Held(); held != 0 {
+				t.Errorf("%s: %d bytes are held", graph, held)
+			}
+			for id, w := range m.nodes {
+				w.in.mu.Lock()
+				if g := w.in.gather; g != nil && len(g.groups) > 0 {
+					t.Errorf("%s: %s has %d groups", graph, id, len(g.groups))
+				}
+				w.in.mu.Unlock()
+			}
+			m.start("f1") // the tap still has all records
+			m.finish(done)
+			if got := slices.Compact(slices.Sorted(slices.Values(numbersOf(out, 0, n)))); len(got) != n {
+				t.Errorf("%s: the sink has %v", graph, got)
+			}
+		})
+	}
+}
+
+// newOrder makes a team of one worker and a sink that keeps order.
+func newOrder(t *testing.T, a Handler) (*team, *rows) {
+	out := &rows{}
+	m := newTeam(t, "tap -> a -> sink", map[string]role{
+		"a": {handler: a}, "sink": {sink: NewSinkHandler(SinkHandlerConfig{Sink: out}), gather: &Gather{Order: true}},
+	})
+	m.start("a1")
+	m.start("sink1")
+	return m, out
+}
+
+// Nothing says which of two generations is the newer one. So records of one do not disturb the order of the other.
+func TestOrderOfTwoGenerations(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, out := newOrder(t, slowAt(5))
+		done := m.read(2, &steady{numbers{n: 20}})
+		time.Sleep(time.Second)
+		m.read(1, &numbers{at: 100, n: 110})
+		m.finish(done)
+		if got := numbersOf(out, 0, 100); len(got) != 20 || !slices.IsSorted(got) {
+			t.Errorf("the sink has %v", got)
+		}
+	})
+}
+
+// The last mark that came was of another generation. A new node of an order still learns where the present one goes on.
+func TestOrderAfterALateMark(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, _ := newOrder(t, slowAt(5))
+		done := m.read(2, &steady{numbers{n: 20}})
+		time.Sleep(time.Second)
+		m.tap.SendLowWater(wire.LowWater{Source: 1, Gen: 1, Next: 3})
+		time.Sleep(time.Second)
+		m.kill("sink1")
+		m.start("sink1")
+		m.finish(done)
+	})
+}
+
+// truncated is numbers whose input begins anew at their end.
+type truncated struct{ numbers }
+
+func (r *truncated) Next(ctx context.Context) (Out, Position, error) {
+	out, at, err := r.numbers.Next(ctx)
+	if err == io.EOF {
+		err = ErrReset
+	}
+	return out, at, err
+}
+
+// The records of an input come before those of the input that has replaced it.
+func TestOrderOverAReset(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, out := newOrder(t, slowAt(5))
+		if err := <-m.read(1, &truncated{numbers{n: 10}}); !errors.Is(err, ErrReset) {
+			t.Fatal(err)
+		}
+		m.finish(m.read(2, &numbers{at: 10, n: 20}))
+		if got := numbersOf(out, 0, 20); len(got) != 20 || !slices.IsSorted(got) {
+			t.Errorf("the sink has %v", got)
+		}
+	})
+}
+
+// A record that is to be tried later keeps its place in the order, also when its link ends meanwhile.
+func TestOrderOfARetry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		out, until := &rows{}, time.Now().Add(5*time.Second)
+		busy := Each(func(ctx context.Context, r Record, e Emitter) error {
+			if r.ID.Seq == 3 && time.Now().Before(until) {
+				return Retry(10*time.Second, errors.New("later"))
+			}
+			return e.Emit(ctx, r.Out)
+		})
+		m := newTeam(t, "tap -> a -> order -> sink", map[string]role{
+			"a": {handler: pass}, "order": {handler: busy, gather: &Gather{Order: true}},
+			"sink": {sink: NewSinkHandler(SinkHandlerConfig{Sink: out})},
+		})
+		for _, id := range []topology.NodeID{"a1", "order1", "sink1"} {
+			m.start(id)
+		}
+		done := m.read(1, &numbers{n: 10})
+		time.Sleep(time.Second)
+		m.kill("a1")
+		time.Sleep(time.Second)
+		m.start("a1")
+		m.finish(done)
+		if got := numbersOf(out, 0, 10); len(got) != 10 || !slices.IsSorted(got) {
+			t.Errorf("the sink has %v", got)
+		}
+	})
+}
