@@ -46,7 +46,7 @@ type Leaving struct {
 	Lossy []topology.EdgeLossy `json:"lossy,omitempty"` // of these edges
 	Roles []topology.Role      `json:"roles,omitempty"` // sorted by name
 
-	// Trails are those that the edges had. An edge that stays may have lost its trail.
+	// Trails are those that the edges had.
 	Trails []edgeTrail `json:"trails,omitempty"`
 }
 
@@ -153,7 +153,7 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	if err := checkLive(before, p); err != nil {
 		return Pipeline{}, err
 	}
-	if err := old.CheckGathered(p); err != nil {
+	if err := checkGathered(old, p); err != nil {
 		return Pipeline{}, fmt.Errorf("pipeline %s: %w, or %s", p.Name, err, remedy)
 	}
 	for _, r := range p.Roles {
@@ -163,7 +163,7 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 		}
 	}
 	next.Leaving = leaving(before, p)
-	next.Leaving.Trails = lostTrails(old, p)
+	next.Leaving.Trails = leavingTrails(old, p)
 	if err := next.Whole().Graph.Check(); err != nil {
 		return Pipeline{}, fmt.Errorf("pipeline %s: the new edges and those that end make a loop until nothing is in flight: "+
 			"apply a file without the new ones first (%w)", p.Name, err)
@@ -171,20 +171,42 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	return next, nil
 }
 
-// lostTrails returns the trails of the edges that have none in p.
-func lostTrails(old Pipeline, p topology.Pipeline) (lost []edgeTrail) {
-	for _, role := range old.Whole().Graph.Roles() {
-		was, is := old.trails(role), p.Trails(role)
-		for _, e := range old.Whole().Graph.Out(role) {
-			t, had := was[e]
-			if _, has := is[e]; !had || has {
-				continue
+// checkGathered returns an error if a role that stays would work for other merges or orders than before. The records that the role
+// holds have their places there: an old merge would wait for them for ever, and a new one would get them without their other parts.
+func checkGathered(old Pipeline, p topology.Pipeline) error {
+	whole := old.Whole()
+	staying, leaving, next := old.Awaited(), whole.Awaited(), p.Awaited()
+	for _, r := range p.Roles {
+		if _, known := whole.Role(r.Name); !known {
+			continue
+		}
+		was, is := staying[r.Name], next[r.Name]
+		if old.Leaves(r.Name) {
+			was = leaving[r.Name]
+		}
+		for _, g := range slices.Concat(was, is) {
+			switch {
+			case !slices.Contains(is, g):
+				return fmt.Errorf("role %[1]s may hold records that %[2]s waits for: give %[1]s another name", r.Name, g)
+			case !slices.Contains(was, g):
+				return fmt.Errorf("role %[1]s may hold records that %[2]s cannot merge or put in order: give %[1]s another name", r.Name, g)
 			}
-			t.Lost = slices.Contains(p.Graph.Edges, e)
-			lost = append(lost, edgeTrail{e, t})
 		}
 	}
-	return lost
+	return nil
+}
+
+// leavingTrails returns the trails of the edges that p does not have.
+func leavingTrails(old Pipeline, p topology.Pipeline) (trails []edgeTrail) {
+	for _, role := range old.Whole().Graph.Roles() {
+		was := old.trails(role)
+		for _, e := range old.Whole().Graph.Out(role) {
+			if t, had := was[e]; had && !slices.Contains(p.Graph.Edges, e) {
+				trails = append(trails, edgeTrail{e, t})
+			}
+		}
+	}
+	return trails
 }
 
 // Unfinished returns the whole roles that have yet to give all results. What they were sent is acked, and lost if they go.
@@ -272,16 +294,23 @@ func leaving(old, p topology.Pipeline) (l Leaving) {
 	return l
 }
 
-// samePipeline reports whether only versions and the order of edges differ.
+// samePipeline reports whether only versions and the order of edges differ. The order of the branches to a role that gathers counts.
 func samePipeline(a, b topology.Pipeline) bool {
-	a.Graph.Edges, b.Graph.Edges = sortedEdges(a.Graph), sortedEdges(b.Graph)
+	a.Graph.Edges, b.Graph.Edges = sortedEdges(a), sortedEdges(b)
 	a.Version, b.Version = 0, 0
 	return reflect.DeepEqual(a, b)
 }
 
-func sortedEdges(g topology.Graph) []topology.Edge {
-	return slices.SortedFunc(slices.Values(g.Edges), func(a, b topology.Edge) int {
-		return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(a.Port, b.Port), cmp.Compare(a.To, b.To))
+func sortedEdges(p topology.Pipeline) []topology.Edge {
+	awaited := p.Awaited()
+	to := func(e topology.Edge) string {
+		if r, _ := p.Role(e.To); r.Gather != "" || awaited[e.To] != nil {
+			return ""
+		}
+		return e.To
+	}
+	return slices.SortedStableFunc(slices.Values(p.Graph.Edges), func(a, b topology.Edge) int {
+		return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(a.Port, b.Port), cmp.Compare(to(a), to(b)))
 	})
 }
 

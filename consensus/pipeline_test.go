@@ -294,17 +294,17 @@ func TestApplyAfterFailure(t *testing.T) {
 	}
 }
 
-// While records flow, a role whose edges lose their trails knows that records with trails may come.
-func TestReviseLosesTrails(t *testing.T) {
+// While records flow, the edges that end keep their trails.
+func TestReviseKeepsTrails(t *testing.T) {
 	ordered := pipelineOf(t, "tap -> a -> b -> old", map[string]topology.Kind{"tap": topology.KindTap, "old": topology.KindSink})
 	ordered.Roles[2].Gather = topology.GatherOrder
-	plain := pipelineOf(t, "tap -> a -> b -> sink", tapAndSink)
+	plain := pipelineOf(t, "tap -> sink", tapAndSink)
 	s := must(t, &State{}, Admit(topology.Node{ID: "n1", Boot: 1, Roles: []string{"tap"}}))
 	s = must(t, s, Apply(ordered, 0))
 	s = must(t, s, Apply(plain, 1))
 	p, _ := s.Pipeline("p")
 	for _, e := range p.Whole().Graph.Edges {
-		want := topology.Trail{Way: 1, Inside: true, Lost: e.To != "old"}
+		want := topology.Trail{Way: 1, Inside: true}
 		if e.To == "sink" {
 			want = topology.Trail{}
 		}
@@ -338,17 +338,20 @@ func TestReviseMerge(t *testing.T) {
 		{"tap -> a, b -> m -> sink", "tap -> a, c; a -> m; c -> b -> m -> sink", ""},
 		{"tap -> a, b -> m -> sink", "tap -> f -> a, b -> m -> sink", ""},
 		{"tap -> f -> a, b -> m -> sink", "tap -> g -> a, b -> m -> sink", ""},
-		{"tap -> a, b -> m -> sink", "tap -> a -> sink", ""}, // what they have goes on by the old edges
-		{"tap -> a -> out, log", "tap -> a -> out", ""},
-		{"tap -> a -> sink", "tap -> a, b -> m -> sink", ""},
+		{"tap -> a, b -> m -> sink", "tap -> b, a -> m -> sink", ""},
+		{"tap -> f -> a, b -> m -> sink", "tap -> f -> c -> sink", ""},
+		{"tap -> f -> c -> sink", "tap -> f -> a, b -> m -> sink", ""},
+		{"tap -> a -> sink", "tap -> b -> out", ""},
+		{"tap -> a, b -> m -> sink", "tap -> a -> sink", "role a may hold records that m waits for: give a another name"},
+		{"tap -> a -> out, log", "tap -> a -> out", "role a may hold records that log waits for: give a another name"},
+		{"tap -> a -> sink", "tap -> a, b -> m -> sink", "role a may hold records that m cannot merge or put in order: give a another name"},
 		{"tap -> a, b, c -> m -> sink", "tap -> a, b -> m -> sink; tap -> c -> sink",
-			"role c no longer leads to m, which waits for what c has: give c another name"},
+			"role c may hold records that m waits for: give c another name"},
 		{"tap -> f, c; f -> a, b; a, b, c -> m -> sink", "tap -> f -> a, b -> m -> sink",
-			"merge m cannot turn to the copies of f from those of tap while role f stays: give f another name"},
+			"role f may hold records that m waits for: give f another name"},
 		{"tap -> f -> a, b -> m -> sink", "tap -> f, c; f -> a, b; a, b, c -> m -> sink",
-			"merge m cannot turn to the copies of tap from those of f while role f stays: give f another name"},
-		{"tap -> a, b -> m, n -> sink", "tap -> a, b -> m -> sink",
-			"merge n cannot go while role a stays, since it waits for what a has: give a another name"},
+			"role f may hold records that m cannot merge or put in order: give f another name"},
+		{"tap -> a, b -> m, n -> sink", "tap -> a, b -> m -> sink", "role a may hold records that n waits for: give a another name"},
 	} {
 		s := must(t, &State{}, Admit(topology.Node{ID: "n1", Boot: 1, Roles: []string{"tap"}}))
 		s = must(t, s, Apply(gathering(tt.from), 0))
@@ -356,8 +359,10 @@ func TestReviseMerge(t *testing.T) {
 		if tt.refused != "" {
 			want = "pipeline p: " + tt.refused + ", " + remedy
 		}
-		if _, refused := do(t, s, Apply(gathering(tt.to), 1)); refused != want {
+		if next, refused := do(t, s, Apply(gathering(tt.to), 1)); refused != want {
 			t.Errorf("from %s to %s: refused with %q, want %q", tt.from, tt.to, refused, want)
+		} else if want == "" && next.Pipelines[0].Version != 2 {
+			t.Errorf("from %s to %s: taken for no change", tt.from, tt.to)
 		}
 	}
 }

@@ -143,7 +143,7 @@ func drawCluster(seed uint64, nodes int) (c clusterDraw) {
 	whole, keys := one("whole", chaosWhole), one("keys", chaosKeys)
 	c.disks = whole || !one("disks", chaosDisks)
 	if !whole {
-		c.graph, c.sink = drawGraph(seed, nodes, c.disks)
+		c.graph, c.sink = drawGraph(seed, nodes, c.disks, keys)
 	}
 	rate, size := chaosRate, "2KiB"
 	if c.graph != "" {

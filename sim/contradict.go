@@ -101,7 +101,7 @@ func noteAbsence(st *step, name string, away map[string]absence, left map[string
 // setTwice checks that no earlier step sets the same thing, for the whole network or the same role, when step i begins.
 func (s *Scenario) setTwice(i int) error {
 	st := &s.steps[i]
-	if st.act.verb != verbPause && !slices.Contains(networkVerbs, st.act.verb) || st.act.groups != nil {
+	if st.act.verb != verbPause && st.act.verb != verbOmit && !slices.Contains(networkVerbs, st.act.verb) || st.act.groups != nil {
 		return nil
 	}
 	for k := range s.steps[:i] {

@@ -22,7 +22,8 @@ type director struct {
 	healed   time.Duration // when the last fault ended
 	unacked  time.Duration // when a record was last found that is not acked; 0 = nobody has looked yet
 	over     bool
-	requests map[string]*pauseRequest // by role: those that the cluster has not carried out yet
+	requests map[string]*request // by subject: those that the cluster has not carried out yet
+	omitted  map[string]bool     // the roles that the graph is to be without
 
 	timeline *Timeline
 }
@@ -123,6 +124,8 @@ func (d *director) carryOut(i int, st step) error {
 		}
 	case verbFreeze, verbStall, verbSlow, verbBusy, verbFull:
 		undo = d.hinder(st, first)
+	case verbOmit:
+		undo = d.omit(st)
 	case verbPause:
 		undo = d.pause(st)
 	default:

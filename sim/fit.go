@@ -31,7 +31,7 @@ func Fit(text string, shape Shape) string {
 			b.WriteString(line)
 			continue
 		}
-		if words[0] == "graph" || words[0] == "role" && slices.ContainsFunc(words, ofShape) {
+		if words[0] == "graph" || slices.Contains(words, verbOmit) || words[0] == "role" && slices.ContainsFunc(words, ofShape) {
 			continue // Shape has the graph, and its roles that need more than single records
 		}
 		for i := 1; i < len(words); i++ {

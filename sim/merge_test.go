@@ -29,30 +29,18 @@ var mergeRows = []string{"a+b", "ab+b", "a+b+c", "ab+b+c", "a+c", "ab+c"}
 func TestMergeChanges(t *testing.T) {
 	long(t)
 	for seed := range uint64(2) {
-		if wrong := changeMerge(t, seed, ""); wrong != nil {
+		if wrong := changeMerge(t, seed); wrong != nil {
 			t.Errorf("seed %d: %d are wrong; %s", seed, len(wrong), wrong[0])
 		}
 	}
 }
 
-// With this bug a row has branches of two versions, and that is noticed.
-func TestVersionsMixed(t *testing.T) {
-	long(t)
-	for seed := range uint64(plantedSeeds) {
-		if wrong := changeMerge(t, seed, stream.BugOldEdges); wrong != nil {
-			t.Logf("seed %d: %s", seed, wrong[0])
-			return
-		}
-	}
-	t.Errorf("not noticed with %d seeds", plantedSeeds)
-}
-
 // changeMerge changes the graph of a merge ten times, and returns what is wrong with the rows.
-func changeMerge(t *testing.T, seed uint64, bug stream.Bug) (wrong []string) {
+func changeMerge(t *testing.T, seed uint64) (wrong []string) {
 	inLab(t, mergeVersions[0], func(l *lab) {
 		const n = 20_000
 		r := rand.New(rand.NewPCG(seed, 1))
-		l.disks, l.bug = t.TempDir(), bug
+		l.disks = t.TempDir()
 		sink := newArrivals()
 		l.start("n1")
 		l.start("s1", node.Role{Name: "sink", Sink: sink})
@@ -73,7 +61,7 @@ func changeMerge(t *testing.T, seed uint64, bug stream.Bug) (wrong []string) {
 			time.Sleep(time.Duration(100+r.IntN(1000)) * time.Millisecond)
 			now = (now + 1 + r.IntN(len(mergeVersions)-1)) % len(mergeVersions)
 			l.apply("n1", mergeVersions[now])
-			if name := roles[r.IntN(len(roles))]; bug == "" && r.IntN(2) == 0 {
+			if name := roles[r.IntN(len(roles))]; r.IntN(2) == 0 {
 				l.kill(name + "1")
 				l.restart(name+"1", worker(name))
 			}

@@ -45,6 +45,8 @@ var planted = []struct {
 		inMerges(func(ps []stream.Record) []stream.Record { return []stream.Record{ps[1], ps[0]} })},
 	{"a part counted twice", "I20", merging, inMerges(func(ps []stream.Record) []stream.Record { return append(ps, ps[0]) })},
 	{"a void forgotten", "I1", merging, inside(stream.BugNoVoid)},
+	{"versions mixed in one fork", "I20", changing, inside(stream.BugNoShape)},
+	{"orphans kept", "I22", merging + "\nrole source live 1\nat 3s stall right for 2s\nat 4s restart source", inside(stream.BugOrphans)},
 	{"an order released over a gap", "I19", "role sink keeps order nodes 1",
 		inSinks(func(s fileSink) stream.Sink { return gappySink{s} })},
 	{"a sink without low-water marks", "I15", "", inside(stream.BugNoMarks)},
@@ -60,6 +62,10 @@ const lossyBranch = "graph source -> work -> sink; source -> some\nlossy newest 
 
 // merging has a merge of two branches, of which one drops records.
 const merging = "graph source -> left, right -> join -> sink\nrole left takes 5ms\nrole right takes 50ms drops 5%\nrole join merges all\ndisks"
+
+// changing has a merge whose first branch goes while it has records. Then the tap sends these again.
+const changing = "graph source -> extra, left, right -> join -> sink\nrole left takes 5ms\nrole right takes 200ms\nrole join merges all\ndisks\n" +
+	"at 2s stall extra for 3s\nat 2500ms omit extra\nat 3s restart source"
 
 // inMerges changes the parts that each merge gets of every tenth record.
 func inMerges(change func([]stream.Record) []stream.Record) func(*member, *node.Config) {

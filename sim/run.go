@@ -123,7 +123,9 @@ func (r *run) run() error {
 		defer os.RemoveAll(dir) // all nodes have ended
 		c.disks = dir
 	}
-	d := &director{scenario: s, cluster: c, net: net, requests: make(map[string]*pauseRequest), timeline: &r.result.Timeline}
+	d := &director{
+		scenario: s, cluster: c, net: net, timeline: &r.result.Timeline, requests: make(map[string]*request), omitted: make(map[string]bool),
+	}
 	var carrier sync.WaitGroup
 	carrier.Go(func() { _ = net.Run(ctx) }) // ended by cancel
 	d.prepare()

@@ -48,6 +48,7 @@ import (
 //	every 5s from 20s until 50s restart random worker
 //	at 40s partition work-1 sink-1 | rest for 20s     rest = all nodes that no other group names
 //	at 50s pause sink for 3s                          as weir pause does; without a role: the whole pipeline
+//	at 50s omit extra for 5s                          the graph changes, and is without this role of a branch
 //	at 55s crash random sink for 3s                   a power cut: its disk loses what was not synced
 //	at 50s replace source                             its next start finds another input
 //	at 55s full sink-1 for 3s                         its disk has no room
@@ -306,13 +307,18 @@ func (p *parser) cluster(shape Shape) error {
 	return p.s.checkGather()
 }
 
+// workload returns a workload that serves to check the scenario.
+func (s *Scenario) workload() *load.Workload {
+	return load.New(load.Config{Graph: s.Graph, Roles: s.Roles, Keys: s.Keys, Lossy: s.Lossy})
+}
+
 // checkGather checks that the graph leads to each role that merges or keeps an order as it must.
 func (s *Scenario) checkGather() error {
 	if !slices.ContainsFunc(s.Roles, func(r load.Role) bool { return r.Gather != "" }) {
 		return nil
 	}
 	var ps topology.Problems
-	if errors.As(load.New(load.Config{Graph: s.Graph, Roles: s.Roles, Keys: s.Keys}).Pipeline().Validate(), &ps) {
+	if errors.As(s.workload().Pipeline().Validate(), &ps) {
 		return errors.New(ps[0].Text)
 	}
 	return nil

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"strings"
 
-	"weir/sim/load"
 	"weir/topology"
 )
 
@@ -30,5 +29,5 @@ func (s *Scenario) checkLossy() error {
 	if len(s.Lossy) == 0 {
 		return nil
 	}
-	return load.New(load.Config{Graph: s.Graph, Roles: s.Roles, Keys: s.Keys, Lossy: s.Lossy}).Pipeline().Validate()
+	return s.workload().Pipeline().Validate()
 }

@@ -24,6 +24,7 @@ const (
 	verbMove      = "move"      // move NODES: restart at another address
 	verbFreeze    = "freeze"    // freeze NODES: as SIGSTOP does
 	verbPause     = "pause"     // pause [ROLE]: as weir pause does, for a role or the whole pipeline
+	verbOmit      = "omit"      // omit ROLE: as weir apply does with a file that lacks this role of a branch
 	verbStall     = "stall"     // stall NODES: their handlers and sinks take records and do not finish them
 	verbSlow      = "slow"      // slow NODES 10x: their handlers and sinks take ten times as long
 	verbReplace   = "replace"   // replace NODES: these taps find another input at their next start
@@ -44,7 +45,8 @@ var (
 	removingVerbs  = []string{verbKill, verbDrain, verbRestart, verbCrash, verbMove}
 	hinderingVerbs = []string{verbFreeze, verbStall, verbSlow, verbBusy, verbFull}
 	networkVerbs   = []string{verbLoss, verbDuplicate, verbReorder, verbDelay, verbBandwidth, verbMTU}
-	verbs          = slices.Concat(removingVerbs, hinderingVerbs, []string{verbPause, verbReplace, verbAdd, verbPartition, verbCut}, networkVerbs)
+	otherVerbs     = []string{verbPause, verbOmit, verbReplace, verbAdd, verbPartition, verbCut}
+	verbs          = slices.Concat(removingVerbs, hinderingVerbs, otherVerbs, networkVerbs)
 )
 
 // action is what a step does. Its verb says which fields count.
@@ -61,7 +63,7 @@ type action struct {
 	factor        float64
 	count         int
 	role          string   // add
-	roles         []string // pause; empty = the whole pipeline
+	roles         []string // pause and omit; empty = the whole pipeline
 }
 
 // target names nodes. The director finds them when the step begins.
@@ -192,6 +194,8 @@ func (p *parser) action(verb string, words []string) (a action, err error) {
 		a.groups, err = p.groups(words[:last], "|", 1)
 	case verbAdd:
 		err = p.add(&a, words)
+	case verbOmit:
+		a.roles, err = p.omitted(words)
 	case verbPause:
 		a.roles, err = p.paused(words)
 	case verbPartition:

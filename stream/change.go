@@ -24,6 +24,7 @@ func (o *Outlet) Revise(edges []topology.Edge, send topology.Send) {
 		ms = o.edges[0].lowWaters // the same for all
 	}
 	var ports []string
+	o.open, o.lossy = nil, nil
 	for _, edge := range edges {
 		e := o.edgeLocked(edge)
 		if e == nil {
@@ -31,13 +32,15 @@ func (o *Outlet) Revise(edges []topology.Edge, send topology.Send) {
 			for m := range ms.all {
 				e.lowWaters.note(m)
 			}
-			if route := o.routes[edge]; route.Owners != nil {
-				e.keyed = &keyedEdge{key: route.Key, owners: route.Owners}
-			}
 			o.edges = append(o.edges, e)
 		}
 		e.closed, e.trail = false, o.routes[edge].Trail
-		o.setLossy(e, o.routes[edge].Lossy)
+		e.setKey(o.routes[edge])
+		e.setLossy(o.routes[edge].Lossy)
+		o.open = append(o.open, e)
+		if e.lossy != nil {
+			o.lossy = append(o.lossy, e)
+		}
 		if !slices.Contains(ports, edge.Port) {
 			ports = append(ports, edge.Port)
 		}
@@ -55,18 +58,13 @@ func (o *Outlet) Route(routes map[topology.Edge]topology.Route) {
 	defer o.mu.Unlock()
 	o.routes = routes
 	for _, e := range o.edges {
-		route, ok := routes[e.edge]
-		if !ok {
-			e.trail = topology.Trail{} // no record with a trail is left on its way there
-		}
-		if ok && e.keyed != nil {
+		if route := routes[e.edge]; route.Owners != nil && e.keyed != nil {
 			e.keyed.owners = route.Owners
 			e.keyed.aim(e.senders)
 			o.reclaim(e)
 			o.adopt(e)
 		}
 	}
-	o.findWays()
 	o.wake()
 }
 

@@ -14,13 +14,14 @@ type Gather struct {
 	// Any gives the handler also the parts of a fork of which some branch gave nothing. Without it, such a fork is a dead letter.
 	Any bool
 	// Timeout is how long the parts of a fork wait for the others; 0: for ever. Then those that are missing count as nothing.
+	// Time does not count in which the role takes no records, since the missing parts may wait at its door.
 	Timeout time.Duration
 }
 
 const (
 	// gatherShare is which part of a node's memory the records may have that came of one root or fork: a fourth.
 	gatherShare = 4
-	// groupsMin is from how many groups on those that are acked are looked for.
+	// groupsMin is the least number of groups at which a new group makes the gatherer forget the acked ones.
 	groupsMin = 1024
 	// cleanEvery is how often the acked ones are forgotten where there are fewer. They may keep the buffers of records that came twice.
 	cleanEvery = time.Second
@@ -43,7 +44,7 @@ type gatherer struct {
 
 	batch          *Batch // is being filled with at most so many records and bytes; nil: none is
 	records, bytes int
-	part           part // that sort has
+	part           part // the record that take is working on
 }
 
 type groupID struct {
@@ -60,14 +61,19 @@ func (g *gatherer) full() bool { return g != nil && g.ready >= sinkBytesMax }
 
 // take takes the peeked record of a block. It goes to a handler when the records are there for which it has to wait.
 func (g *gatherer) take(bl *block) {
-	if g.Order && g.direct(bl) {
-		return
+	if g.Order {
+		bl.rec.Keyed, bl.rec.Slot = true, 0 // the records of one slot are handled one at a time
+		if g.direct(bl) {
+			return
+		}
 	}
 	g.part = part{rec: bl.rec, t: bl.take(), bl: bl}
 	p := &g.part
+	if bl.r.orphan(p.t.seq) { // its sender has given it to another node meanwhile
+		return
+	}
 	bl.refs.Add(1)
 	if g.Order {
-		p.rec.Keyed, p.rec.Slot = true, 0 // one line
 		p.steps = trail(p.rec.Trail).steps()
 		g.queue(p)
 		return
@@ -116,6 +122,19 @@ func (g *gatherer) forget() {
 	g.looked = len(g.groups)
 }
 
+// handIfWhole hands on a group that has all its parts. In an order, the group also waits for the roots before it.
+func (g *gatherer) handIfWhole(id groupID, x *group) {
+	switch {
+	case !x.whole():
+	case !g.Order:
+		g.complete(x, nil)
+	case id.seq < g.sources[id.genID].next: // it comes again
+		g.giveRoot(id, x)
+	default:
+		g.advance(g.sources[id.genID])
+	}
+}
+
 // hand puts a record into the line for a handler.
 func (g *gatherer) hand(w waiting) {
 	sl := &g.in.slots.all[w.rec.Slot]
@@ -155,7 +174,7 @@ func (g *gatherer) lowWater(m wire.LowWater) {
 	}
 }
 
-// addWaiting takes a record out of the line. A void goes by the handler.
+// addWaiting takes a record out of the line. No handler gets a void.
 func (b *Batch) addWaiting(w *waiting) {
 	if w.bl != nil {
 		b.blocks = append(b.blocks, w.bl)
@@ -179,7 +198,9 @@ func (b *Batch) addParts(x *group) {
 		p := &x.real[k]
 		b.parts = append(b.parts, recordOf(&p.rec, p.t))
 		b.bytes += len(p.rec.Body)
-		b.blocks = append(b.blocks, p.bl)
+		if p.bl != nil {
+			b.blocks = append(b.blocks, p.bl)
+		}
 	}
 	b.Records[i].Parts = b.parts[from:len(b.parts):len(b.parts)]
 }

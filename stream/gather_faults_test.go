@@ -33,7 +33,7 @@ func TestPendingChunkOfMovedRecords(t *testing.T) {
 		s1, s2 := mk("m1"), mk("m2")
 		o.connect(s1, 3)
 		sl := b.slabs.get(1, &group{slabs: &b.slabs}, 0)
-		it := item{parent: parent{t: &sl.trees[0]}, at: place{counted: true, of: rootTrail, last: true}}
+		it := item{parent: parent{t: &sl.trees[0]}, at: place{of: rootTrail, last: true}}
 		it.rec.Body, it.rec.Attempt, it.rec.Path = []byte("x"), 1, 7
 		if err := o.emit(context.Background(), []item{it}); err != nil {
 			t.Fatal(err)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -28,8 +27,7 @@ type team struct {
 	tap    *Outlet
 	roles  map[string]role
 	nodes  map[topology.NodeID]*worker
-	keyed  bool                             // all edges have a key
-	lost   map[topology.Edge]topology.Route // of edges that end, or that have lost their trail
+	keyed  bool // all edges have a key
 }
 
 // role is what the nodes of a role do.
@@ -53,23 +51,31 @@ type worker struct {
 }
 
 func newTeam(t testing.TB, graph string, roles map[string]role) *team {
+	m := &team{t: t, r: newRig(t), budget: NewBudget(0), roles: roles, nodes: make(map[topology.NodeID]*worker)}
+	m.setGraph(graph)
+	m.keyed = strings.Contains(t.Name(), "Keyed")
+	m.tap = m.outlet("tap")
+	return m
+}
+
+// setGraph gives the team its pipeline.
+func (m *team) setGraph(graph string) {
 	g, err := topology.Parse(graph)
 	if err != nil {
-		t.Fatal(err)
+		m.t.Fatal(err)
 	}
-	m := &team{t: t, r: newRig(t), budget: NewBudget(0), roles: roles, nodes: make(map[topology.NodeID]*worker),
-		p: topology.Pipeline{Name: "p", Graph: g}}
+	m.p = topology.Pipeline{Name: "p", Graph: g}
 	for _, name := range slices.Sorted(slices.Values(g.Roles())) {
 		r := topology.Role{Name: name, Kind: topology.KindGo}
-		switch gather := roles[name].gather; {
+		switch gather := m.roles[name].gather; {
 		case name == "tap":
 			r.Kind = topology.KindTap
-		case roles[name].sink != nil:
+		case m.roles[name].sink != nil:
 			r.Kind = topology.KindSink
 		case gather != nil && !gather.Order:
 			r.Kind = topology.KindMerge
 		}
-		if gather := roles[name].gather; gather != nil {
+		if gather := m.roles[name].gather; gather != nil {
 			if r.Gather = topology.GatherParts; gather.Order {
 				r.Gather = topology.GatherOrder
 			}
@@ -77,11 +83,17 @@ func newTeam(t testing.TB, graph string, roles map[string]role) *team {
 		m.p.Roles = append(m.p.Roles, r)
 	}
 	if err := m.p.Validate(); err != nil {
-		t.Fatal(err)
+		m.t.Fatal(err)
 	}
-	m.keyed = strings.Contains(t.Name(), "Keyed")
-	m.tap = m.outlet("tap")
-	return m
+}
+
+// startAll starts a node of each role that has none, but of these.
+func (m *team) startAll(but ...string) {
+	for _, name := range m.p.Graph.Roles() {
+		if id := topology.NodeID(name + "1"); name != "tap" && m.nodes[id] == nil && !slices.Contains(but, name) {
+			m.start(id)
+		}
+	}
 }
 
 // roster is the nodes that are there.
@@ -104,10 +116,7 @@ func (m *team) outlet(name string) *Outlet {
 }
 
 func (m *team) routes(name string) map[topology.Edge]topology.Route {
-	routes := maps.Clone(m.lost)
-	if routes == nil {
-		routes = make(map[topology.Edge]topology.Route)
-	}
+	routes := make(map[topology.Edge]topology.Route)
 	for e, trail := range m.p.Trails(name) {
 		routes[e] = topology.Route{Trail: trail}
 	}

@@ -5,29 +5,33 @@ import (
 	"sort"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"weir/stream/wire"
 )
 
+// detachedBytes is how much is kept of each body of a group that is too large: enough to see in its dead letter which record it is.
+const detachedBytes = 256
+
 // group is the records that came of a fork, or of a root with several, at a role that gathers. They are acked together, when all that
 // was made of them is acked. So a sender that has the ack of one knows that the others are done with too (settled.go).
 type group struct {
-	parts []part // in the order of their trails; the inlet's mu guards these until they are handed on
-	gaps  int    // places between them, before or behind, where a part is missing
-	voids int    // parts that are no records
-	bytes int
-	over  bool // it needs no more parts: they were done with before
-	given bool // it was handed on
-	early bool // it was handed on before all parts came
+	parts     []part // in the order of their trails; the inlet's mu guards these until they are handed on
+	displaced []part // those whose places others have taken: they came twice, or are of another attempt
+	gaps      int    // places between them, before or behind, where a part is missing
+	voids     int    // parts that are no records
+	bytes     int
+	over      bool // it needs no more parts: they were done with before
+	given     bool // it was handed on
+	early     bool // it was handed on before all parts came
 
 	rec     wire.Record // of a fork: what its parts have in common
 	real    []part      // of a fork: those that are no voids
 	refusal error       // why a fork is a dead letter
-	since   time.Time
+	ticks   int         // of the clock for Timeout, since its first part came
 
-	slabs *slabs
-	left  atomic.Int32 // trees of handed records that are not acked
+	slabs  *slabs
+	left   atomic.Int32 // trees of handed records that are not acked
+	partly atomic.Bool  // some of these trees are acked
 
 	free      atomic.Bool // nothing uses it any more
 	abandoned atomic.Bool // nobody waits for its ack
@@ -57,7 +61,7 @@ func (p *part) clash(other *part) bool {
 	return how == clashes
 }
 
-// add puts a part into its place. A part that cannot be beside it is of an earlier attempt, and goes.
+// add puts a part into its place. It displaces the parts that cannot be beside it, which are most likely of an earlier attempt.
 func (g *group) add(p *part) {
 	at := sort.Search(len(g.parts), func(i int) bool {
 		before, _ := g.parts[i].steps.compare(p.steps)
@@ -74,13 +78,11 @@ func (g *group) add(p *part) {
 		g.gaps -= g.gap(i)
 	}
 	for i := from; i < to; i++ {
-		old := &g.parts[i]
-		g.count(old, -1)
-		g.late = append(g.late, old.t)
-		old.release()
+		g.count(&g.parts[i], -1)
+		g.displaced = append(g.displaced, g.parts[i])
 	}
 	if g.refusal != nil {
-		p.release()
+		p.detach()
 	}
 	if from == len(g.parts) {
 		g.parts = append(g.parts, *p) // the usual case
@@ -129,8 +131,26 @@ func (p *part) release() {
 	}
 }
 
+// detach lets go of the part's buffer, and keeps its trail and the start of its body.
+func (p *part) detach() {
+	p.rec.Trail, p.steps, p.rec.Key = slices.Clone(p.rec.Trail), slices.Clone(p.steps), nil
+	p.rec.Body = slices.Clone(p.rec.Body[:min(len(p.rec.Body), detachedBytes)])
+	p.release()
+}
+
+// seal notes that the group takes no more parts. The displaced ones are acked with it.
+func (g *group) seal() {
+	g.given = true
+	for i := range g.displaced {
+		g.displaced[i].release()
+		g.late = append(g.late, g.displaced[i].t)
+	}
+	g.displaced = nil
+}
+
 // ack is told that records made of the parts are acked. With the last of them the parts are.
 func (g *group) ack(lo, hi uint64) {
+	g.partly.Store(true)
 	if g.left.Add(-int32(hi-lo)) == 0 {
 		g.done()
 	}
@@ -156,7 +176,7 @@ func (g *group) done() {
 
 // close acks all that came, since nothing more is to be done with it.
 func (g *group) close() {
-	g.given = true
+	g.seal()
 	g.release()
 	g.done()
 }
@@ -174,13 +194,17 @@ func (g *group) refuse(why error) {
 		return
 	}
 	g.refusal = why
-	g.release()
+	for i := range g.parts {
+		g.parts[i].detach()
+	}
 }
 
 // hold keeps the buffers of the parts for one more attempt.
 func (g *group) hold() {
 	for i := range g.real {
-		g.real[i].bl.refs.Add(1)
+		if bl := g.real[i].bl; bl != nil {
+			bl.refs.Add(1)
+		}
 	}
 }
 

@@ -37,7 +37,7 @@ type StderrCounter interface {
 }
 
 // Emitter hands on what a handler makes of one record. It is safe for concurrent use until the handler returns. Then its
-// methods return ErrClosed.
+// methods return ErrClosed. Before a merge or an order no method blocks: the outputs leave when the handler has returned.
 type Emitter interface {
 	// Emit copies o, and blocks while no node downstream has credit. A handler returns its error.
 	Emit(ctx context.Context, o Out) error
@@ -151,7 +151,7 @@ const heldBytesMax = 4 << 10
 func (b *Batch) reset() {
 	b.Records, b.trees, b.claims, b.blocks, b.bytes = b.Records[:0], b.trees[:0], b.claims[:0], b.blocks[:0], 0
 	b.lone, b.suspects, b.keyed, b.voids, b.parts = false, false, false, b.voids[:0], b.parts[:0]
-	b.trailed = b.outlet != nil && b.outlet.ways.Load().count > 0
+	b.trailed = b.outlet.gathered()
 }
 
 // release lets go of what the records are parts of.
@@ -186,9 +186,8 @@ func (b *Batch) add(w *wire.Record, t *tree) {
 	e.has, e.nack, e.closed, e.ordinal = false, nil, false, -1
 	e.keyed, e.slot, e.group = w.Keyed, w.Slot, nil
 	b.keyed = b.keyed || w.Keyed
-	e.trail, e.kept, e.keptBytes = nil, e.kept[:0], 0
-	if w.Trail != nil && b.passesTrails() {
-		e.trail, b.trailed = w.Trail, true
+	if e.trail = nil; b.trailed { // else the trail ends here
+		e.trail, e.kept, e.keptBytes = w.Trail, e.kept[:0], 0
 	}
 	if e.unrouted != nil {
 		e.unrouted, e.unroutedBytes = nil, 0

@@ -59,7 +59,8 @@ const (
 	BugFreedEarly Bug = "record freed when written" // a sender keeps a record only until it is written
 	BugNoMarks    Bug = "a sink without marks"      // a sink forgets nothing
 	BugNoVoid     Bug = "no void"                   // a role that gives nothing does not say so to the merge ahead
-	BugOldEdges   Bug = "old edges too"             // what leaves by new edges also leaves by those that they replaced
+	BugNoShape    Bug = "versions mixed"            // the copies of a record do not say which branches there were
+	BugOrphans    Bug = "orphans kept"              // a sender keeps the records that wait for those of a dead tap
 	BugUncounted  Bug = "uncounted drops"           // a lossy edge does not count what it has no room for
 )
 

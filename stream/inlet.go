@@ -283,7 +283,6 @@ func (in *Inlet) handlerLoop(ctx context.Context) {
 func (in *Inlet) take(b *Batch) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	b.reset()
 	for !in.closed {
 		_, some := in.waiting()
 		if !in.paused && !in.pace.rests && some && (in.busy < in.cfg.Capacity || in.cfg.Serial) {
@@ -297,6 +296,7 @@ func (in *Inlet) take(b *Batch) bool {
 	if in.closed {
 		return false
 	}
+	b.reset()
 	now := time.Now()
 	records, bytes := in.portion()
 	if g := in.gather; g != nil { // the queue comes first, and may go right into the batch
@@ -444,7 +444,7 @@ func (in *Inlet) forget(r *Receiver) {
 	in.watchLink(EventEnd, r)
 	in.credit.close(r.taken, r.limit)
 	in.leaveLines(r)
-	r.abandon(r.next)
+	r.cancel(ranges{{Hi: r.next}})
 	in.queue = slices.DeleteFunc(in.queue, func(bl *block) bool {
 		if bl.r == r {
 			bl.release(in.cfg.Budget)

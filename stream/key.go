@@ -3,6 +3,7 @@ package stream
 import (
 	"bytes"
 	"encoding/binary"
+	"encoding/json"
 	"sync"
 
 	"github.com/tidwall/gjson"
@@ -32,6 +33,10 @@ var cutters = sync.Pool{New: func() any { return new(cutter) }}
 func (c *cutter) cut(k *topology.Key, r *wire.Record) []wire.Record {
 	c.parts, c.noKey = append(c.parts[:0], *r), 0
 	c.parts[0].Keyed = true
+	if k.Gathers() {
+		c.parts[0].Slot = gatherSlot(k, r)
+		return c.parts
+	}
 	if !inLines(k, r.Body) {
 		c.parts[0].Slot = c.slot(k, r, r.Body)
 		return c.parts
@@ -92,7 +97,7 @@ func inLines(k *topology.Key, body []byte) bool {
 		return false
 	}
 	first, _, more := bytes.Cut(body, newline)
-	return more && (k.Kind != topology.KeyJSON || gjson.ValidBytes(first) || !gjson.ValidBytes(body))
+	return more && (k.Kind != topology.KeyJSON || json.Valid(first) || !json.Valid(body))
 }
 
 // slot returns the slot that the key of a line falls into.
@@ -125,7 +130,7 @@ func gatherSlot(k *topology.Key, r *wire.Record) uint8 {
 		return 0
 	}
 	_, fork, _, ok := trail(r.Trail).cut()
-	if !ok { // it left before there was a fork
+	if !ok { // no fork has sent it
 		fork = r.Path
 	}
 	return uint8(xxh3.Hash(idOf(r, fork)))

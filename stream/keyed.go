@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -46,6 +47,17 @@ type outSlot struct {
 	line     []unassigned // records on no link, in their order
 }
 
+// setKey gives an edge that opens its key, or none. If the edge had another key before, nothing is in flight on it.
+func (e *outEdge) setKey(route topology.Route) {
+	switch {
+	case route.Owners == nil:
+		e.keyed = nil
+	case e.keyed == nil || e.keyed.key != route.Key:
+		e.keyed = &keyedEdge{key: route.Key, owners: route.Owners}
+		e.keyed.aim(e.senders)
+	}
+}
+
 // link returns the link that the slot's next record may go to; nil: it has to wait.
 func (k *keyedEdge) link(sl *outSlot) *Sender {
 	if !k.key.Gathers() && sl.moves() && !sl.owner.o.cfg.Hooks.Has(BugSlotEarly) {
@@ -89,8 +101,7 @@ func (o *Outlet) reclaim(e *outEdge) {
 			}
 			o.cfg.Hooks.Sometimes("what waits at a role that gathers moves to another node")
 			back = append(back, o.copyOut(en, seq))
-			s.remove(seq)
-			s.drop(en.c, 1, int(en.bytes))
+			s.cancel(seq)
 		}
 		e.keyed.takeBack(back)
 		raise(s.wake) // it may be drained now
@@ -100,6 +111,16 @@ func (o *Outlet) reclaim(e *outEdge) {
 // full reports whether the lines have no room for a new record of need bytes.
 func (k *keyedEdge) full(o *Outlet, need int) bool {
 	return k.held >= linesRecordsMax || k.bytes+need > linesBytesMax && k.held > 0 || !o.room(int64(need))
+}
+
+// stands reports whether the records of a slot wait for something other than credit: for a link, for a move, or behind a suspect.
+func (k *keyedEdge) stands(sl *outSlot) bool {
+	return k.link(sl) == nil || len(sl.line) > 0 && sl.line[0].suspicion.quarantined()
+}
+
+// admits reports whether the edge takes a record of need bytes, whatever its keys are. So at most one record waits in lines for credit.
+func (k *keyedEdge) admits(o *Outlet, need int) bool {
+	return k.held == 0 || !k.full(o, need) && !slices.ContainsFunc(k.lines, func(slot uint8) bool { return !k.stands(&k.slots[slot]) })
 }
 
 // hold puts records of one slot into its line, before the one at index i.
@@ -140,12 +161,6 @@ func (k *keyedEdge) forget() {
 // emitKeyed hands on an item in parts, each to the owner of its slot. It blocks while the next part's owner has no credit, or while
 // the lines are full. It reports false where the edge was closed before.
 func (o *Outlet) emitKeyed(ctx context.Context, e *outEdge, it *item) (bool, error) {
-	if e.keyed.key.Gathers() {
-		it.rec.Keyed, it.rec.Slot = true, gatherSlot(&e.keyed.key, &it.rec)
-		sent, err := o.emitPart(ctx, e, &it.rec, it.parent, it.at.must)
-		it.rec.Keyed = false // for other edges
-		return sent, err
-	}
 	c := cutters.Get().(*cutter)
 	defer cutters.Put(c)
 	large := len(it.rec.Body) > lockedCutMax
@@ -153,19 +168,14 @@ func (o *Outlet) emitKeyed(ctx context.Context, e *outEdge, it *item) (bool, err
 		o.mu.Unlock()
 	}
 	parts := c.cut(&e.keyed.key, &it.rec)
-	for i := range parts {
-		if len(parts) > 1 && it.rec.Trail != nil {
-			parts[i].Trail = slices.Clone(trail(it.rec.Trail)).step(i, i == len(parts)-1)
-		}
-	}
 	if large {
 		o.mu.Lock()
 	}
-	if e.closed && !it.at.must {
+	if e.closed {
 		return false, nil
 	}
 	for i := range parts {
-		if sent, err := o.emitPart(ctx, e, &parts[i], it.parent, i > 0 || it.at.must); !sent {
+		if sent, err := o.emitPart(ctx, e, &parts[i], it.parent, i > 0); !sent {
 			return false, err
 		}
 	}
@@ -198,8 +208,14 @@ func (o *Outlet) emitPart(ctx context.Context, e *outEdge, r *wire.Record, from 
 func (o *Outlet) offerKeyed(e *outEdge, it *item) {
 	c := cutters.Get().(*cutter)
 	defer cutters.Put(c)
-	for _, part := range c.cut(&e.keyed.key, &it.rec) {
-		o.route(e, &part, it.parent, wire.RecordBytes(&part), true)
+	parts, from := c.cut(&e.keyed.key, &it.rec), it.parent
+	for i := range parts {
+		part := &parts[i]
+		if len(parts) > 1 && part.Trail != nil {
+			part.Trail = slices.Clone(trail(part.Trail)).step(i, i == len(parts)-1)
+			from.settled = cmp.Or(from.settled, new(bool))
+		}
+		o.route(e, part, from, wire.RecordBytes(part), true)
 	}
 	e.keyed.noKey += c.noKey
 }
@@ -214,8 +230,7 @@ func (o *Outlet) route(e *outEdge, r *wire.Record, from parent, need int, must b
 		o.place(s, r, from, need)
 		return true
 	}
-	waits := len(e.senders) > 0 && (s == nil || len(sl.line) > 0 && sl.line[0].suspicion.quarantined())
-	if !must && (!waits || e.keyed.full(o, need)) {
+	if !must && (len(e.senders) == 0 || !e.keyed.stands(sl) || e.keyed.full(o, need)) {
 		return false
 	}
 	o.cfg.Hooks.Sometimes("a record waits until its slot has moved")

@@ -125,7 +125,7 @@ func (in *Inlet) deliver(ctx context.Context, l *letter) error {
 		Path:    childPath(id.Path, o.path, letterOrdinal, true),
 		Attempt: 1,
 	}}
-	it.at = place{counted: o.ways.Load().count > 0 || l.trail != nil, of: l.trail, void: voidLetter, last: true}
+	it.at = place{of: l.trail, void: voidLetter, last: true}
 	if o.carries(PortDead) {
 		it := it
 		it.rec.Key, it.rec.Body, it.rec.Header = l.Record.Key, l.Record.Body, l.header()

@@ -282,7 +282,7 @@ func TestHostileSender(t *testing.T) {
 		"a batch of 2 GiB":               {byte(wire.TypeBatch), 0x80, 0, 0, 0},
 		"a record longer than its batch": broken,
 		"a frame of an unknown type":     {0x41, 0, 0, 0, 0},
-		"a base beyond what was sent":    wire.Base{Seq: 1}.Append(nil),
+		"a cancel of an empty range":     wire.Cancel{Seqs: []wire.Range{{}}}.Append(nil),
 		"a taken-ack of none taken":      wire.TakenAck{Below: 1}.Append(nil),
 		"a second hello":                 hello.Append(nil),
 	} {

@@ -30,16 +30,13 @@ type lossyEdge struct {
 	dropped uint64
 }
 
-// setLossy makes an edge that opens lossy, or not. If the edge was there before, nothing is in flight on it.
-func (o *Outlet) setLossy(e *outEdge, drops topology.Lossy) {
-	if e.lossy != nil && e.lossy.drops == drops || e.lossy == nil && drops == "" {
-		return
-	}
-	o.lossy = slices.DeleteFunc(o.lossy, func(other *outEdge) bool { return other == e })
-	e.lossy = nil
-	if drops != "" {
+// setLossy makes an edge that opens lossy, or not. If the edge was otherwise before, nothing is in flight on it.
+func (e *outEdge) setLossy(drops topology.Lossy) {
+	switch {
+	case drops == "":
+		e.lossy = nil
+	case e.lossy == nil || e.lossy.drops != drops:
 		e.lossy = &lossyEdge{drops: drops, t: tree{left: 1}} // left never reaches 0
-		o.lossy = append(o.lossy, e)
 	}
 }
 
@@ -60,7 +57,7 @@ func (o *Outlet) dropped(e *outEdge, n int) {
 // emitLossy hands an item to the lossy edges of its port. It reports false where there is none.
 func (o *Outlet) emitLossy(it *item, need int) (sent bool) {
 	for _, e := range o.lossy {
-		if e.closed || e.edge.Port != it.port {
+		if e.edge.Port != it.port {
 			continue
 		}
 		sent = true
@@ -164,7 +161,7 @@ func (o *Outlet) lossyFits(e *outEdge, size int64) bool {
 }
 
 // lossyBytesMax is how many bytes a lossy edge may pin.
-func (o *Outlet) lossyBytesMax() int64 { return o.cfg.Share / lossyShare / int64(len(o.lossy)) }
+func (o *Outlet) lossyBytesMax() int64 { return o.cfg.Share / lossyShare / int64(max(len(o.lossy), 1)) }
 
 // losesNacked reports whether an edge drops a record that a handler refused, since too many of them wait.
 func (o *Outlet) losesNacked(e *outEdge, code wire.Code) bool {

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/zeebo/xxh3"
+
 	"weir/stream/wire"
 )
 
@@ -16,6 +18,9 @@ const HeaderPartial = "weir-job-partial"
 // lessAmplified is the remedy for a record of which too much has come.
 const lessAmplified = "make less of each record, or raise --memory"
 
+// timeoutTicks is how often the clock for Timeout ticks in that time. So a fork waits at most an eighth longer.
+const timeoutTicks = 8
+
 // merge puts a part to the others of its fork, and hands all on when they are there.
 func (g *gatherer) merge(p *part) {
 	before, fork, steps, ok := trail(p.rec.Trail).cut()
@@ -23,8 +28,8 @@ func (g *gatherer) merge(p *part) {
 	gen := genID{p.rec.Source, p.rec.Gen}
 	var x *group
 	if ok {
-		x = g.group(groupID{gen, p.rec.Seq, fork})
-	} else { // it left before there was a fork
+		x = g.group(groupID{gen, p.rec.Seq, forkKey(fork, before)})
+	} else { // no fork has sent it: it is merged alone
 		before, fork = p.rec.Trail, p.rec.Path
 		x = &group{slabs: &g.in.cfg.Budget.slabs}
 	}
@@ -45,10 +50,7 @@ func (g *gatherer) merge(p *part) {
 		if len(before) > 1 || len(before) == 1 && before[0]&trailOuter != 0 { // a role gathers beyond this fork
 			x.rec.Trail = before.become(0)
 		}
-		if g.Timeout > 0 {
-			x.since = time.Now()
-			g.setTimer(g.Timeout)
-		}
+		g.setTimer()
 	}
 	x.add(p)
 	if most := int(g.in.cfg.Budget.max / gatherShare); x.bytes > most {
@@ -63,14 +65,26 @@ func (g *gatherer) merge(p *part) {
 	}
 }
 
+// forkKey tells forks apart that have one ID, but different places at a role that gathers further on. They are of two attempts.
+func forkKey(fork uint64, before trail) uint64 {
+	if len(before) <= 1 {
+		return fork
+	}
+	return xxh3.HashSeed(before.steps(), fork)
+}
+
 // again takes a part of a fork that was handed on.
 func (g *gatherer) again(x *group, p *part, before trail) {
 	p.release()
 	kind := trail(p.rec.Trail).void()
-	// What was made of the fork may wait beyond for what is done with. A void from above the fork comes by each branch.
-	if x.rec.Trail != nil && (kind == voidDone || kind%voidAbove == voidDone && p.steps.first()) {
+	if kind >= voidAbove && p.steps.first() { // such a void comes by each branch: one is enough
+		kind -= voidAbove
+	} else if kind != voidDone {
+		kind = 0
+	}
+	if x.rec.Trail != nil && kind%voidAbove == voidDone { // what was made of the fork may wait further on, for a group that is acked
 		r := x.rec
-		r.Trail = before.become(max(kind, voidAbove+voidDone) - voidAbove)
+		r.Trail = before.become(kind)
 		g.hand(waiting{rec: r, t: p.t})
 		return
 	}
@@ -80,48 +94,18 @@ func (g *gatherer) again(x *group, p *part, before trail) {
 
 // complete hands on a fork. Of the roles in missing nothing has come.
 func (g *gatherer) complete(x *group, missing []string) {
-	x.given = true
+	x.seal()
 	x.real = x.parts
-	if x.voids > 0 {
-		x.real = nil
-	}
-	void, above := byte(0), false // what goes on if there is nothing to merge; the fork got no record
-	for i := range x.parts {
-		if x.voids == 0 {
-			break
+	if x.voids > 0 || len(missing) > 0 {
+		if void := g.judge(x, missing); void != 0 {
+			x.release()
+			x.real, x.refusal = nil, nil
+			if x.rec.Trail == nil { // no role further on waits for it
+				x.done()
+				return
+			}
+			x.rec.Trail = trail(x.rec.Trail).become(void)
 		}
-		p := &x.parts[i]
-		switch kind := trail(p.rec.Trail).void(); {
-		case kind == 0:
-			x.real = append(x.real, *p)
-			continue
-		case kind >= voidAbove: // so are the others, or they are of an attempt that counts no more
-			void, above = kind-voidAbove, true
-		case kind == voidGone: // nobody misses it
-		default:
-			void = max(void, kind)
-			missing = append(missing, string(p.rec.Body))
-		}
-		p.release()
-	}
-	switch {
-	case !above && x.refusal != nil:
-		x.real = nil // refuse let go of their bodies
-	case !above && len(x.real) > 0 && (len(missing) == 0 || g.Any):
-	case !above && len(x.real) > 0 && void == voidLetter && x.real[0].rec.Header[HeaderPartial] != "":
-	case above || void == voidLetter || len(missing) == 0 || g.Any:
-		for _, p := range x.real {
-			p.release()
-		}
-		if x.rec.Trail == nil { // nobody waits for it
-			x.done()
-			return
-		}
-		x.rec.Trail = trail(x.rec.Trail).become(max(void, voidNothing))
-		x.real = nil
-	default:
-		slices.Sort(missing)
-		x.refusal = fmt.Errorf("nothing to merge came from %s", strings.Join(slices.Compact(missing), " and "))
 	}
 	x.left.Store(1)
 	t := &x.slabs.get(1, x, 0).trees[0]
@@ -134,30 +118,62 @@ func (g *gatherer) complete(x *group, missing []string) {
 	g.hand(waiting{rec: x.rec, t: t, g: x})
 }
 
-// setTimer has expire look at the forks after a time.
-func (g *gatherer) setTimer(after time.Duration) {
-	if g.timed {
+// judge decides about a fork of which some branch gave nothing. It returns the void that goes on instead of a record. If it returns 0,
+// the real parts are merged, or refused.
+func (g *gatherer) judge(x *group, missing []string) (void byte) {
+	x.real = nil
+	for i := range x.parts {
+		p := &x.parts[i]
+		if kind := trail(p.rec.Trail).void(); kind == 0 {
+			x.real = append(x.real, *p)
+		} else {
+			void, missing = max(void, kind), append(missing, string(p.rec.Body))
+			p.release()
+		}
+	}
+	switch {
+	case void >= voidAbove: // the fork itself got no record
+		return void - voidAbove
+	case x.refusal != nil, len(x.real) > 0 && (g.Any || void == voidLetter && x.real[0].rec.Header[HeaderPartial] != ""):
+		return 0
+	case g.Any, void == voidLetter: // there is nothing to merge, or the record has its dead letter already
+		return void
+	}
+	slices.Sort(missing)
+	x.refusal = fmt.Errorf("nothing to merge came from %s", strings.Join(slices.Compact(missing), " and "))
+	return 0
+}
+
+// setTimer sets the clock for Timeout, unless it runs.
+func (g *gatherer) setTimer() {
+	if g.timed || g.Timeout == 0 {
 		return
 	}
 	g.timed = true
-	time.AfterFunc(after, func() { // it does not wait for anything
-		g.in.mu.Lock()
-		defer g.in.mu.Unlock()
-		g.timed = false
-		g.expire()
+	tick := max(g.Timeout/timeoutTicks, time.Millisecond)
+	time.AfterFunc(tick, func() { // it does not wait for anything
+		in := g.in
+		in.mu.Lock()
+		defer in.mu.Unlock()
+		switch g.timed = false; {
+		case in.closed:
+		case in.paused || g.full() || len(in.queue) > 0 && time.Since(in.queue[0].at) > patience: // missing parts may be here, unread
+			g.setTimer()
+		default:
+			g.expire()
+		}
 	})
 }
 
-// expire hands on the forks that have waited for too long.
+// expire counts a tick for each fork that waits, and hands on those that have waited for too long.
 func (g *gatherer) expire() {
-	next := time.Duration(0)
+	g.forget()
 	for _, x := range g.groups {
 		if x.given {
 			continue
 		}
-		left := g.Timeout - time.Since(x.since)
-		if left > 0 {
-			next = max(next, left)
+		if x.ticks++; x.ticks <= timeoutTicks {
+			g.setTimer()
 			continue
 		}
 		g.in.cfg.Hooks.Sometimes("the parts of a fork wait no longer")
@@ -168,13 +184,10 @@ func (g *gatherer) expire() {
 			}
 		}
 		if len(missing) == 0 {
-			missing = []string{"another node in time"}
+			missing = []string{"a branch within the timeout"}
 		}
 		x.early = true
 		g.complete(x, missing)
-	}
-	if next > 0 {
-		g.setTimer(min(next, max(g.Timeout/8, time.Millisecond)))
 	}
 }
 

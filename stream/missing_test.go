@@ -54,18 +54,98 @@ func TestMergeAmplification(t *testing.T) {
 	})
 }
 
-// A fork that waited for too long is a dead letter, also if the branch that is missing has no node.
-func TestMergeWithoutNode(t *testing.T) {
+// A timeout makes a dead letter where a branch takes too long. It makes none where something else holds the parts up.
+func TestMergeTimeout(t *testing.T) {
+	for _, test := range []struct {
+		what       string
+		b          role
+		late       string // the role whose node starts after a minute
+		n, letters int
+	}{
+		{"a slow record", marks("b", 60, 0), "", 20, 1},
+		{"a branch without a node", marks("b"), "b", 20, 0},
+		{"backpressure", marks("b", 0.01), "sink", 2000, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			m, out := newFork(t, test.b.handler, Gather{Timeout: 30 * time.Second})
+			m.startAll(test.late)
+			done := m.read(1, &numbers{n: test.n})
+			time.Sleep(time.Minute)
+			m.startAll()
+			m.finish(done)
+			if len(out.all) != test.n-test.letters || len(m.dead.letters) != test.letters {
+				t.Errorf("%s: %d rows and %d dead letters of %d records", test.what, len(out.all), len(m.dead.letters), test.n)
+			}
+		})
+	}
+}
+
+// Parts that have moved to a new node do not time out at the old one, also while the low-water mark stands still.
+func TestMergeTimeoutAfterAMove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m, out := newFork(t, pass, Gather{Timeout: time.Second}, "a", "merge", "sink")
-		_, done := m.r.source(m.tap, m.budget, &numbers{n: 1})
-		time.Sleep(3 * time.Second)
-		m.start("b1")
+		m, out := newFork(t, marks("b", 2).handler, Gather{Timeout: 30 * time.Second})
+		m.startAll()
+		m.nodes["sink1"].in.Pause(true)
+		done := m.read(1, &numbers{n: 20})
+		time.Sleep(time.Second)
+		m.start("merge2")
+		time.Sleep(time.Minute)
+		m.nodes["sink1"].in.Pause(false)
 		m.finish(done)
-		if len(out.all) != 0 || len(m.dead.letters) != 1 {
-			t.Errorf("rows %q and %d letters, want one letter", out.all, len(m.dead.letters))
+		if len(out.all) != 20 || len(m.dead.letters) != 0 {
+			t.Errorf("%d rows and %d dead letters of 20 records", len(out.all), len(m.dead.letters))
 		}
 	})
+}
+
+// A fork that is too large gives its buffers back, and still knows which parts it has.
+func TestAmplifiedForkWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		large := role{handler: Each(func(ctx context.Context, r Record, e Emitter) error {
+			time.Sleep(time.Duration(r.ID.Seq) * time.Second)
+			return e.Emit(ctx, Out{Body: append(slices.Clone(r.Body), make([]byte, 200<<10)...)})
+		})}
+		m, _ := newMarking(t, "tap -> a, b, c -> merge -> sink", map[string]role{"a": large, "b": large, "c": marks("c", 30)})
+		m.startAll("merge")
+		m.budget = NewBudget(1 << 20)
+		m.startAll()
+		m.finish(m.read(1, &numbers{n: 10}))
+		if len(m.dead.letters) != 10 || !strings.HasPrefix(string(m.dead.letters[0].Record.Body), "record ") {
+			t.Errorf("the letters are %.40q", m.dead.all())
+		}
+	})
+}
+
+// Two records came of one root. One is acked, and then the nodes die that know of it. The other one does not wait for it.
+func TestHalfARootIsAcked(t *testing.T) {
+	lines := Each(func(ctx context.Context, _ Record, e Emitter) error { return e.Emit(ctx, Out{Body: []byte("0\n1")}) })
+	records := Each(func(ctx context.Context, _ Record, e Emitter) error {
+		return e.EmitBatch(ctx, []Out{{Body: []byte("0")}, {Body: []byte("1")}})
+	})
+	for name, test := range map[string]struct {
+		graph string
+		f     Handler
+	}{
+		"Keyed lines":     {"tap -> f -> a -> order -> sink; a -> b -> log", lines},
+		"behind an order": {"tap -> f -> first -> a -> order -> sink; a -> b -> log", records},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m, _ := newMarking(t, test.graph, map[string]role{
+					"f": {handler: test.f}, "b": {handler: slowAt(1)}, "first": {handler: pass, gather: &Gather{Order: true}},
+					"log": {sink: NewSinkHandler(SinkHandlerConfig{Sink: nothing{}})},
+				})
+				m.startAll()
+				done := m.read(1, &numbers{n: 1})
+				time.Sleep(time.Second)
+				m.kill("a1")
+				m.kill("order1")
+				m.start("order1")
+				m.start("a1")
+				m.finish(done)
+			})
+		})
+	}
 }
 
 // steady is numbers at 200 a second.

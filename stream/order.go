@@ -21,11 +21,11 @@ type readOut struct {
 // root returns the ID of the group that has the records of a root.
 func (q *readOut) root(seq uint64) groupID { return groupID{genID: q.genID, seq: seq} }
 
-// at returns the place in the ring for a root; nil: it is too far ahead.
+// at returns the place in the ring for a root; nil: it is too far ahead, or has had its turn.
 func (g *gatherer) at(q *readOut, seq uint64) *part {
 	if last := g.ring; last != q && q.ring == nil {
 		if last != nil && last.held == 0 {
-			q.ring, last.ring = last.ring, nil // so many small files need one ring
+			q.ring, last.ring = last.ring, nil // short sources that follow each other share one ring
 		}
 		g.ring = q
 	}
@@ -48,7 +48,6 @@ func (g *gatherer) at(q *readOut, seq uint64) *part {
 // direct puts a block's next record right into the batch, if all before it are there. It reports false if it did not.
 func (g *gatherer) direct(bl *block) bool {
 	r := &bl.rec
-	r.Keyed, r.Slot = true, 0 // all have one line
 	if !g.takes(r) {
 		return false
 	}
@@ -78,7 +77,7 @@ func (g *gatherer) queue(p *part) {
 		p.release()
 		x.addLate(p.t)
 		return
-	case x == nil && p.rec.Seq < q.next:
+	case x == nil && p.rec.Seq < q.next && (p.steps.alone() || p.rec.Seq < g.in.lowWaters.next(q.genID)):
 		g.give(p) // it came before: a sink drops it
 		return
 	}
@@ -99,7 +98,7 @@ func (g *gatherer) queue(p *part) {
 	x = g.group(id)
 	x.over = x.over || done
 	x.add(p)
-	g.advance(q)
+	g.handIfWhole(id, x)
 }
 
 // readOut returns how far the generation of a record is.
@@ -155,7 +154,7 @@ func (g *gatherer) advance(q *readOut) {
 
 // giveRoot hands on what came of a root.
 func (g *gatherer) giveRoot(id groupID, x *group) {
-	x.given = true
+	x.seal()
 	switch n := len(x.parts); {
 	case x.over:
 		x.close()

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"weir/stream/wire"
-	"weir/topology"
 )
 
 // What roles that gather do when a tap dies, or begins again.
@@ -59,9 +58,7 @@ func TestOrphansAreDropped(t *testing.T) {
 				"sink": {sink: NewSinkHandler(SinkHandlerConfig{Sink: out})},
 			})
 			m.budget = NewBudget(0) // of all but the tap
-			for _, name := range m.p.Graph.Roles()[1:] {
-				m.start(topology.NodeID(name + "1"))
-			}
+			m.startAll()
 			m.nodes["stopped1"].in.Pause(true)
 			const n = 20
 			done := m.read(1, &numbers{n: n})
@@ -170,9 +167,7 @@ func TestOrderOfARetry(t *testing.T) {
 			"a": {handler: pass}, "order": {handler: busy, gather: &Gather{Order: true}},
 			"sink": {sink: NewSinkHandler(SinkHandlerConfig{Sink: out})},
 		})
-		for _, id := range []topology.NodeID{"a1", "order1", "sink1"} {
-			m.start(id)
-		}
+		m.startAll()
 		done := m.read(1, &numbers{n: 10})
 		time.Sleep(time.Second)
 		m.kill("a1")

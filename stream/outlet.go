@@ -49,7 +49,9 @@ type Outlet struct {
 	mu      sync.Mutex
 	send    topology.Send
 	edges   []*outEdge      // with closed ones
-	lossy   []*outEdge      // those of them that are lossy
+	open    []*outEdge      // in the order of the graph
+	lossy   []*outEdge      // the open ones that are lossy
+	fan     fan             // used again for each output
 	waiters []chan struct{} // emitters without credit
 	pinned  int64           // bytes, by all senders and unassigned records
 	timer   *time.Timer     // for records that are to be tried later; nil: none yet
@@ -152,48 +154,44 @@ func (o *Outlet) emit(ctx context.Context, items []item) error {
 	defer o.mu.Unlock()
 	for i := range items {
 		it := &items[i]
-		if it.at.counted {
+		if !o.gathered() && !it.at.none {
+			if err := o.emitPlain(ctx, it); err != nil {
+				return err
+			}
+		}
+		if o.gathered() { // perhaps by a change that came while emitPlain waited
 			if err := o.emitTrailed(ctx, it); err != nil {
 				return err
 			}
+		}
+	}
+	return nil
+}
+
+// emitPlain hands on an item by the edges that have no trails, one after the other.
+func (o *Outlet) emitPlain(ctx context.Context, it *item) (err error) {
+	need := wire.RecordBytes(&it.rec)
+	sent := false
+	for k := 0; k < len(o.edges) && !(sent && o.split()); k++ { // there may be more after a wait
+		e, done := o.edges[k], false
+		switch {
+		case e.closed || e.edge.Port != it.port || e.lossy != nil || e.trail.Way > 0:
 			continue
+		case e.keyed != nil:
+			done, err = o.emitKeyed(ctx, e, it)
+		default:
+			done, err = o.emitAny(ctx, e, it, need)
 		}
-		need := wire.RecordBytes(&it.rec)
-		sent := false
-		for k := 0; k < len(o.edges); k++ { // there may be more after a wait
-			e := o.edges[k]
-			if e.closed || e.edge.Port != it.port || e.lossy != nil {
-				continue
-			}
-			if e.keyed != nil {
-				done, err := o.emitKeyed(ctx, e, it)
-				if err != nil {
-					return err
-				}
-				if sent = sent || done; !sent {
-					k = -1
-				}
-				continue
-			}
-			s, err := o.awaitLink(ctx, e, need, false)
-			if err != nil {
-				return err
-			}
-			if s == nil { // closed while we waited: another edge may have come for it
-				if !sent {
-					k = -1
-				}
-				continue
-			}
-			o.push(s, it, need)
-			sent = true
-			if o.split() {
-				break
-			}
+		if err != nil {
+			return err
 		}
-		if !o.emitLossy(it, need) && !sent { // its last edge was closed since it was checked
-			return o.noEdge(it.port)
+		if sent = sent || done; !sent { // closed while we waited: another edge may have come for it
+			k = -1
 		}
+	}
+	it.at.onlyWays = o.emitLossy(it, need) || sent
+	if !it.at.onlyWays && !o.gathered() { // its last edge was closed since it was checked
+		return o.noEdge(it.port)
 	}
 	return nil
 }
@@ -204,6 +202,12 @@ func (o *Outlet) split() bool { return o.send == topology.SendSplit }
 func (o *Outlet) offer(it *item) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	if o.gathered() { // since the handler began
+		if busy, err := o.offerTrailed(it); busy == nil {
+			return err
+		}
+		return ErrBusy
+	}
 	need := wire.RecordBytes(&it.rec)
 	var links []*Sender
 	var keyed []*outEdge
@@ -239,24 +243,26 @@ func (o *Outlet) offer(it *item) error {
 	return nil
 }
 
-// awaitLink returns a link for a record on edge e, when there is one. It returns nil when e is closed, unless the record must go there.
-func (o *Outlet) awaitLink(ctx context.Context, e *outEdge, need int, must bool) (*Sender, error) {
-	for must || !e.closed {
-		if s := o.best(e, need); s != nil {
-			return s, nil
+// emitAny puts an item on any link of an edge, when one can take it. It reports false if the edge is closed before.
+func (o *Outlet) emitAny(ctx context.Context, e *outEdge, it *item, need int) (bool, error) {
+	for !e.closed {
+		s, freed := o.best(e, need), uint64(0)
+		if s == nil {
+			freed = o.cfg.Budget.freed()
+			s = o.best(e, need) // memory may have come free in between
 		}
-		freed := o.cfg.Budget.freed()
-		if s := o.best(e, need); s != nil { // memory may have come free in between
-			return s, nil
+		if s != nil {
+			o.push(s, it, need)
+			return true, nil
 		}
 		e.waiting++
 		err := o.wait(ctx, need, freed)
 		e.waiting--
 		if err != nil {
-			return nil, err
+			return false, err
 		}
 	}
-	return nil, nil
+	return false, nil
 }
 
 // wait gives up mu until a record was acked or written, or a link opened, here. Where the node's memory is short, it also

@@ -2,6 +2,7 @@ package stream
 
 import (
 	"slices"
+	"sort"
 
 	"weir/stream/wire"
 )
@@ -33,4 +34,10 @@ func (rs *ranges) add(lo, hi uint64) {
 		merged.Lo, merged.Hi = min(merged.Lo, s[j].Lo), max(merged.Hi, s[j].Hi)
 	}
 	*rs = slices.Replace(s, i, j, merged)
+}
+
+// has reports whether n is in the set.
+func (rs ranges) has(n uint64) bool {
+	i := sort.Search(len(rs), func(i int) bool { return rs[i].Hi > n })
+	return i < len(rs) && rs[i].Lo <= n
 }

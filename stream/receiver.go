@@ -76,7 +76,8 @@ type Receiver struct {
 	room  chan struct{} // a flag: a block is all taken
 	wake  chan struct{} // a flag: there is something to ack
 	stop  context.CancelCauseFunc
-	base  atomic.Uint64 // the sender waits for no ack below this link seq
+
+	cancelled atomic.Pointer[ranges] // link seqs for whose acks the sender does not wait; nil: none
 
 	// in.mu guards these; link seqs.
 	next    uint64 // read
@@ -179,14 +180,16 @@ func (r *Receiver) control(t wire.Type, body []byte) error {
 			return fmt.Errorf("taken-ack: %w", err)
 		}
 		return r.in.clear(r, c.Below)
-	case t == wire.TypeBase:
-		f, err := wire.ParseBase(body)
+	case t == wire.TypeCancel:
+		c, err := wire.ParseCancel(body)
+		if err != nil {
+			return fmt.Errorf("cancel: %w", err)
+		}
 		r.in.mu.Lock()
 		defer r.in.mu.Unlock()
-		if err != nil || f.Seq > r.next {
-			return fmt.Errorf("base %d where %d records came: %w", f.Seq, r.next, errors.Join(wire.ErrBad, err))
+		if !r.gone {
+			r.cancel(c.Seqs)
 		}
-		r.abandon(f.Seq)
 	case !t.Skippable():
 		return fmt.Errorf("frame of type %d on the data direction: %w", t, wire.ErrBad)
 	}

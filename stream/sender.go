@@ -58,7 +58,8 @@ type Sender struct {
 	win          window
 	pending      *chunk  // being filled
 	lowWaterDue  []genID // those whose low-water mark is to be sent
-	baseDue      bool    // orphans were dropped, and the receiver does not know yet
+	cancelDue    bool    // a CANCEL is to be sent
+	cancelCut    bool    // the last one had no room for all ranges
 	taken, limit uint64  // absolute, as the receiver said
 	pinned, live int64   // bytes of its chunks, and of the un-acked records in them
 	packed       int64   // what was pinned when packing was last tried
@@ -295,9 +296,8 @@ func (s *Sender) takePending(frames []byte) (*chunk, []byte) {
 		}
 	}
 	s.lowWaterDue = s.lowWaterDue[:0]
-	if s.baseDue {
-		s.baseDue = false
-		frames = wire.Base{Seq: min(s.win.base, s.sent())}.Append(frames)
+	if s.cancelDue {
+		frames = s.appendCancel(frames)
 	}
 	if s.suspects.clears(s.taken) {
 		s.suspects.cleared = s.taken
@@ -319,8 +319,8 @@ func (s *Sender) takePending(frames []byte) (*chunk, []byte) {
 	return c, frames
 }
 
-// drained reports whether a link that drains has ended. What waits for others at a role that gathers goes to the next link, if these
-// others can have no link before.
+// drained reports whether a link that drains has ended. It also ends if all its records wait at a role that gathers, while the
+// records that they wait for may need the next link.
 func (s *Sender) drained() bool {
 	s.o.mu.Lock()
 	defer s.o.mu.Unlock()
@@ -471,7 +471,6 @@ func (s *Sender) free(r wire.Range, now time.Time, trees []*tree) []*tree {
 		trees = append(trees, sl.t)
 		if sl.settled != nil {
 			*sl.settled = true
-			s.o.lookLater(now)
 		}
 	}
 	s.drop(c, records, bytes)

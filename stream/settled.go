@@ -30,27 +30,40 @@ func (o *Outlet) lookIfDue(now time.Time) {
 	o.look = time.Time{}
 	for _, e := range o.edges {
 		for _, s := range e.senders {
-			s.dropOrphans(now)
-			if e.trail.Way > 0 {
-				s.tellSettled(now)
+			if s.win.parked > 0 || s.cancelCut {
+				s.look()
+				o.lookLater(now)
 			}
 		}
 	}
 }
 
-// tellSettled sends a void of kind voidDone behind each record that another one of its group was acked without. It waits for the second
+// look drops the orphans that wait for others, and sends a void behind each record whose group is acked. It sends the void at the second
 // look, since most acks are on their way.
-func (s *Sender) tellSettled(now time.Time) {
+func (s *Sender) look() {
+	if s.cancelCut {
+		s.cancelDue = true
+		raise(s.wake)
+	}
 	for seq := s.win.base; seq < s.win.next; seq++ {
-		en := s.win.at(seq)
-		if en.t == nil || en.settled == nil || !*en.settled {
-			continue
-		}
-		s.o.lookLater(now)
-		if en.looks++; en.looks&(en.looks-1) == 0 && en.looks > 1 { // at looks 2, 4, 8 and so on
-			s.o.tell(s.e, en, seq)
+		switch en := s.win.at(seq); {
+		case !en.trailed || !en.handled:
+		case en.t.orphan() && !s.o.cfg.Hooks.Has(BugOrphans):
+			s.o.cfg.Hooks.Sometimes("a sender drops an orphan")
+			s.cancel(seq)
+		case s.settled(en):
+			if en.looks++; en.looks&(en.looks-1) == 0 && en.looks > 1 { // at looks 2, 4, 8 and so on
+				s.o.tell(s.e, en, seq)
+			}
 		}
 	}
+}
+
+// settled reports whether a record is acked that the role ahead acks together with this one. That is another output of the same input,
+// or, where this role keeps an order too, another record of the same root.
+func (s *Sender) settled(en *entry) bool {
+	root, several := en.t.slab.owner.(*group)
+	return en.settled != nil && *en.settled || several && s.e.trail.Inside && root.partly.Load()
 }
 
 // tell has a void follow a record.

@@ -194,7 +194,7 @@ func (s *Source) read(ctx, reading context.Context) error {
 				return err
 			}
 		}
-		gathered := s.cfg.Outlet.ways.Load().count > 0
+		gathered := s.cfg.Outlet.gathered()
 		if gathered {
 			if err := s.cfg.Outlet.awaitShare(ctx); err != nil {
 				return err
@@ -212,7 +212,7 @@ func (s *Source) read(ctx, reading context.Context) error {
 			parent: parent{t: &sl.trees[used]},
 		}}
 		if gathered {
-			items[0].at = place{counted: true, of: rootTrail, root: true, none: gone, void: voidNothing, last: true}
+			items[0].at = place{of: rootTrail, root: true, none: gone, void: voidNothing, last: true}
 		}
 		if gathered || !gone {
 			if err := s.cfg.Outlet.emit(ctx, items[:]); err != nil {
@@ -228,7 +228,7 @@ func (s *Source) read(ctx, reading context.Context) error {
 // finishesBefore reports whether all records must be acked before an error of the reader ends the source. That is so where the input is
 // wrong. It is also so where the input begins anew and roles ahead gather: they know no order of generations.
 func (s *Source) finishesBefore(err error) bool {
-	return ExitCode(err) == 65 || errors.Is(err, ErrReset) && s.cfg.Outlet.ways.Load().count > 0
+	return ExitCode(err) == 65 || errors.Is(err, ErrReset) && s.cfg.Outlet.gathered()
 }
 
 // errStopped says that the reading was ended from outside.

@@ -6,25 +6,24 @@ import (
 
 // A trail says where a record comes among all that became of its root, for the gathering roles ahead. It is a byte of what the record
 // is, and a step for each hop: the number of the output among those of its parent, and whether it is the last one. Copies for several
-// edges have one more step. Where the copies are to be merged, the ID of the fork is before that.
+// edges have two more steps: their shape, and the number of the copy. Where the copies are to be merged, the ID of the fork is before these.
 type trail []byte
 
-// What a record is that has a trail: 0, or a void, which says that no record comes here. A void goes by no handler.
+// What a record is that has a trail: 0, or a void, which says that no record comes here. No handler gets a void.
 const (
-	voidGone    = 1 // a change took the branch away before it got its copy of the fork: no merge misses that
-	voidNothing = 2 // a role gave nothing for its record
-	voidLetter  = 3 // the record is a dead letter
-	voidDone    = 4 // what waits for this place is done with
-	voidKinds   = 4
-	// voidAbove is added at each fork that a void comes to: it is no part that the merge of the fork waits for.
-	voidAbove = voidKinds + 1
+	voidNothing = 1 // a role gave nothing for its record
+	voidLetter  = 2 // the record is a dead letter
+	voidDone    = 3 // the group of this place is acked
+	// voidAbove is added at each fork that a void passes, and taken off at its merge: no branch of that fork is to blame.
+	voidAbove = 4
 	// trailOuter is a bit: a role gathers beyond all forks of the trail.
 	trailOuter = 1 << 7
 )
 
 const (
-	stepLast = 1 << 1 // the number of a step is in the bits above
-	stepFork = 1      // the ID of a fork follows, 8 bytes
+	stepLast  = 1 << 1 // the number of a step is in the bits above
+	stepFork  = 1      // the ID of a fork follows, 8 bytes
+	stepShape = 3      // a hash of the edges that got copies is in the bits above
 )
 
 // rootTrail is that of a root, which the roles ahead order.
@@ -43,6 +42,13 @@ func (t trail) step(n int, last bool) trail {
 func (t trail) fork(id uint64) trail {
 	return binary.BigEndian.AppendUint64(append(t, stepFork), id)
 }
+
+// shape appends 26 bits of a hash of the edges that get copies. So copies that left by two versions of the graph are never put together.
+func (t trail) shape(hash uint64) trail {
+	return binary.AppendUvarint(t, hash>>38<<2|stepShape)
+}
+
+func isShape(step uint64) bool { return step&stepShape == stepShape }
 
 // void returns what the record is.
 func (t trail) void() byte {
@@ -100,7 +106,7 @@ func (s steps) next() (uint64, steps) {
 func (s steps) first() bool {
 	for len(s) > 0 {
 		var step uint64
-		if step, s = s.next(); step>>2 != 0 {
+		if step, s = s.next(); step>>2 != 0 && !isShape(step) {
 			return false
 		}
 	}
@@ -146,6 +152,8 @@ func (a steps) compare(b steps) (before bool, how relation) {
 		switch {
 		case x == y:
 			continue
+		case isShape(x) || isShape(y):
+			return false, clashes
 		case x>>2 == y>>2:
 			return y&stepLast == 0, clashes
 		case x > y:

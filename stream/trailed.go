@@ -4,26 +4,26 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
+
+	"github.com/zeebo/xxh3"
 
 	"weir/stream/wire"
 )
 
 // How a role sends where roles ahead gather. The outputs of a record leave together, when its handler has returned: only then is it
 // known how many there are, and an attempt that failed leaves none behind. Where there are none, or none for one of the ways, a void
-// goes instead.
+// goes instead. The copies of an output leave at one moment, when all their edges can take them. So no change of the graph comes between them.
 
-// place says where an output comes among those of its parent.
+// place says where an output comes among those of its parent. The zero value is that of an output which no role ahead waits for.
 type place struct {
-	counted bool  // the other fields are set
-	of      trail // of the parent; nil: it has none
-	root    bool  // the output is a root, and has no parent
-	none    bool  // there is no output: only voids go
-	void    byte  // what goes by ways to which the output does not go
-	n       int   // from 0
-	last    bool
-	settled []bool // by way: an output of the parent is acked; nil: there is no other
-	must    bool   // the copy that is sent goes also where its edge was closed
+	of       trail // of the parent; nil: it has none
+	root     bool  // the output is a root, and has no parent
+	none     bool  // there is no output: only voids go
+	void     byte  // what goes by ways to which the output does not go
+	n        int   // from 0
+	last     bool
+	settled  []bool // by way: an output of the parent is acked; nil: there is no other
+	onlyWays bool   // the edges without trails have their copies already
 }
 
 // fan is the copies of an output. Their trails are parts of one buffer.
@@ -32,15 +32,12 @@ type fan struct {
 	trails trail
 }
 
-var fans = sync.Pool{New: func() any { return new(fan) }}
-
 // copyOf is an output on its way to one edge.
 type copyOf struct {
 	e       *outEdge
-	way     int // of the edge: a change may take it away
+	link    *Sender // takes it; nil: the edge has a key
 	trail   trail
 	void    bool
-	must    bool // it goes by an edge that a change took away
 	settled *bool
 }
 
@@ -50,10 +47,10 @@ type ways struct {
 	ports []string // that have edges of them
 }
 
-// findWays notes the ways of the edges; the caller has mu.
+// findWays notes the ways of the open edges; the caller has mu.
 func (o *Outlet) findWays() {
 	w := new(ways)
-	for _, e := range o.edges {
+	for _, e := range o.open {
 		if e.trail.Way > 0 && !slices.Contains(w.ports, e.edge.Port) {
 			w.ports = append(w.ports, e.edge.Port)
 		}
@@ -61,6 +58,9 @@ func (o *Outlet) findWays() {
 	}
 	o.ways.Store(w)
 }
+
+// gathered reports whether roles ahead gather. The outlet may be nil.
+func (o *Outlet) gathered() bool { return o != nil && o.ways.Load().count > 0 }
 
 // awaitShare waits until the outlet pins no more than its share, and no node ahead is overdrawn. A tap reads on only then: where roles
 // ahead gather, an edge takes records beyond the memory, since they may be those that others wait for.
@@ -77,7 +77,7 @@ func (o *Outlet) awaitShare(ctx context.Context) error {
 
 // overdrawn reports whether this node, or one ahead, holds more than its memory of records that wait for others. The outlet may be nil.
 func (o *Outlet) overdrawn() bool {
-	if o == nil || o.ways.Load().count == 0 {
+	if !o.gathered() {
 		return false
 	}
 	o.mu.Lock()
@@ -98,139 +98,112 @@ func (o *Outlet) overdrawnAheadLocked() bool {
 	return false
 }
 
-// emitTrailed hands on an output, and the voids that go with it.
+// emitTrailed hands on an output, and the voids that go with it. It waits until all their edges can take them.
 func (o *Outlet) emitTrailed(ctx context.Context, it *item) error {
-	for it.at.of != nil && o.ways.Load().count == 0 { // the node before this one has heard of a change first
-		o.cfg.Hooks.Sometimes("a record with a trail waits for the change that gave it one")
-		if err := o.wait(ctx, 0, o.cfg.Budget.freed()); err != nil {
+	for {
+		freed := o.cfg.Budget.freed()
+		busy, err := o.offerTrailed(it)
+		if busy == nil {
+			return err
+		}
+		busy.waiting++
+		err = o.wait(ctx, wire.RecordBytes(&it.rec), freed)
+		busy.waiting--
+		if err != nil {
 			return err
 		}
 	}
-	f := fans.Get().(*fan)
-	defer fans.Put(f)
-	for {
-		o.fanOut(f, it)
-		if len(f.copies) > 0 {
-			sent, err := o.emitCopies(ctx, f.copies, it)
-			if err != nil {
-				return err
+}
+
+// offerTrailed hands on all copies of an output. If an edge cannot take its copy now, it hands on none, and returns that edge.
+func (o *Outlet) offerTrailed(it *item) (busy *outEdge, err error) {
+	f := &o.fan
+	o.fanOut(f, it)
+	for i := range f.copies {
+		c := &f.copies[i]
+		r := o.recordFor(c, it)
+		if need := wire.RecordBytes(&r); c.e.keyed == nil {
+			if c.link = o.best(c.e, need); c.link == nil {
+				return c.e, nil
 			}
-			if !sent { // its edge was closed before: others may have taken its place
-				continue
-			}
+		} else if len(c.e.senders) == 0 || !c.e.keyed.admits(o, need) {
+			return c.e, nil
 		}
-		if !it.at.none && !o.emitLossy(it, wire.RecordBytes(&it.rec)) && len(f.copies) == 0 {
-			return o.noEdge(it.port)
-		}
-		return nil
 	}
+	for i := range f.copies { // the second edge may go beyond the memory that both looked at
+		c := &f.copies[i]
+		out := item{rec: o.recordFor(c, it), parent: parent{it.t, c.settled}}
+		if c.link != nil {
+			o.push(c.link, &out, wire.RecordBytes(&out.rec))
+		} else {
+			o.offerKeyed(c.e, &out)
+		}
+	}
+	if !it.at.none && !it.at.onlyWays && !o.emitLossy(it, wire.RecordBytes(&it.rec)) && len(f.copies) == 0 {
+		return nil, o.noEdge(it.port)
+	}
+	return nil, nil
 }
 
-// emitCopies hands on the copies of an output. It reports false where the edge of the first was closed before.
-func (o *Outlet) emitCopies(ctx context.Context, copies []copyOf, it *item) (bool, error) {
-	out := it.rec
-	defer func() { it.rec = out }()
-	for i, c := range copies {
-		it.rec, it.settled, it.at.must = out, c.settled, c.must
-		it.rec.Trail = c.trail
-		if c.void && (!it.at.none || out.Body == nil) {
-			it.rec.Body = []byte(o.cfg.Role)
-		}
-		if c.void {
-			it.rec.Key, it.rec.Header = nil, nil
-		}
-		sent, err := o.emitCopy(ctx, c.e, it)
-		if err == nil && !sent && i > 0 {
-			err = o.emitInstead(ctx, c, it)
-		} else if !sent {
-			return false, err
-		}
-		if err != nil {
-			return false, err
+// recordFor returns the record that a copy is. The body of a void names the role that gave nothing.
+func (o *Outlet) recordFor(c *copyOf, it *item) wire.Record {
+	r := it.rec
+	r.Trail = c.trail
+	if c.void {
+		if r.Key, r.Header = nil, nil; !it.at.none || r.Body == nil {
+			r.Body = []byte(o.cfg.Role)
 		}
 	}
-	return true, nil
-}
-
-// emitInstead hands on a void for a copy whose edge was closed, since the other copies name it. Any edge of the way leads there.
-func (o *Outlet) emitInstead(ctx context.Context, gone copyOf, it *item) error {
-	if gone.way == 0 {
-		return nil
-	}
-	o.cfg.Hooks.Sometimes("a branch is gone before its copy of a record was sent")
-	it.rec.Key, it.rec.Header, it.rec.Body = nil, nil, []byte(gone.e.edge.To)
-	it.rec.Trail = trail(it.rec.Trail).become(voidGone)
-	e := gone.e
-	for _, other := range o.edges {
-		if other.trail.Way == gone.way && !other.closed {
-			e = other
-		}
-	}
-	it.at.must = true
-	_, err := o.emitCopy(ctx, e, it)
-	return err
-}
-
-// emitCopy hands on an output on one edge. It reports false if the edge was closed before, unless the copy must go there.
-func (o *Outlet) emitCopy(ctx context.Context, e *outEdge, it *item) (bool, error) {
-	if e.keyed != nil {
-		return o.emitKeyed(ctx, e, it)
-	}
-	need := wire.RecordBytes(&it.rec)
-	s, err := o.awaitLink(ctx, e, need, it.at.must)
-	if s == nil {
-		return false, err
-	}
-	o.push(s, it, need)
-	return true, nil
+	return r
 }
 
 // fanOut finds the copies of an item.
 func (o *Outlet) fanOut(f *fan, it *item) {
 	f.copies, f.trails = f.copies[:0], f.trails[:0]
-	// What is on its way to a merge that a change of the graph has cut off goes on by the old edges.
-	old := it.at.of != nil && !it.at.root && !slices.ContainsFunc(o.edges, func(e *outEdge) bool { return e.trail.Way > 0 && !e.old() })
 	for way := 1; way <= o.ways.Load().count; way++ {
 		from := len(f.copies)
 		if !it.at.none {
-			f.add(o, way, old, &it.port)
+			f.add(o, way, &it.port)
 		}
 		void := len(f.copies) == from
 		if void {
-			f.add(o, way, old, nil)
+			f.add(o, way, nil)
 		}
-		if len(f.copies) > from && !f.trace(it, void, f.copies[from:]) {
+		if cs := f.copies[from:]; len(cs) > 0 && !f.trace(it, void, cs, o.shapeOf(cs)) {
 			f.copies = f.copies[:from]
 		}
 	}
-	if !old && !it.at.none && !(o.split() && len(f.copies) > 0) {
-		f.add(o, 0, false, &it.port)
+	if !it.at.none && !it.at.onlyWays && !(o.split() && len(f.copies) > 0) {
+		f.add(o, 0, &it.port)
 	}
 }
 
-// old reports whether a change took the edge or its trail away.
-func (e *outEdge) old() bool { return e.closed || e.trail.Lost }
-
-// add adds a copy for each edge of a way, at one port or at all. With split, there is one. What goes on by the old edges takes those
-// that have lost their trail for what they were. To all else they have none.
-func (f *fan) add(o *Outlet, way int, old bool, port *string) {
-	for _, e := range o.edges {
-		of, may := e.trail.Way, e.old() == old || o.cfg.Hooks.Has(BugOldEdges)
-		if !old && e.trail.Lost {
-			of, may = 0, !e.closed
-		}
-		if of != way || !may || port != nil && e.edge.Port != *port || e.lossy != nil {
+// add adds a copy for each edge of a way, at one port or at all. With split, there is one.
+func (f *fan) add(o *Outlet, way int, port *string) {
+	for _, e := range o.open {
+		if e.trail.Way != way || port != nil && e.edge.Port != *port || e.lossy != nil {
 			continue
 		}
-		f.copies = append(f.copies, copyOf{e: e, way: way, must: e.closed})
+		f.copies = append(f.copies, copyOf{e: e})
 		if o.split() {
 			return
 		}
 	}
 }
 
+// shapeOf returns a hash of the roles that get copies, and of their order.
+func (o *Outlet) shapeOf(cs []copyOf) (hash uint64) {
+	if len(cs) == 1 || o.cfg.Hooks.Has(BugNoShape) {
+		return 0
+	}
+	for i := range cs {
+		hash = xxh3.HashStringSeed(cs[i].e.edge.To, hash)
+	}
+	return hash
+}
+
 // trace gives the copies for one way their trails. It reports false for voids that nobody waits for.
-func (f *fan) trace(it *item, void bool, cs []copyOf) bool {
+func (f *fan) trace(it *item, void bool, cs []copyOf, shape uint64) bool {
 	at, edge := &it.at, cs[0].e.trail
 	inside, what := edge.Inside && at.of != nil, byte(0)
 	if void {
@@ -265,9 +238,10 @@ func (f *fan) trace(it *item, void bool, cs []copyOf) bool {
 			}
 		}
 		if edge.Fork {
-			t = t.fork(it.rec.Path).step(i, last)
-		} else if len(cs) > 1 {
-			t = t.step(i, last)
+			t = t.fork(it.rec.Path)
+		}
+		if len(cs) > 1 {
+			t = t.shape(shape).step(i, last)
 		}
 		f.trails = t
 		cs[i].trail, cs[i].void, cs[i].settled = t[start:len(t):len(t)], void, settled
@@ -311,14 +285,14 @@ func (e *emitter) placed(items []item) []item {
 	for i := range e.kept {
 		it := e.item(&e.kept[i], i, i == len(e.kept)-1)
 		if counts(&e.kept[i]) {
-			it.at = place{counted: true, of: e.trail, void: voidNothing, n: n, last: n == total-1, settled: settled}
+			it.at = place{of: e.trail, void: voidNothing, n: n, last: n == total-1, settled: settled}
 			n++
 		}
 		items = append(items, it)
 	}
 	if total == 0 && e.trail != nil && !e.b.outlet.cfg.Hooks.Has(BugNoVoid) {
 		it := e.item(&Out{}, 0, true)
-		it.at = place{counted: true, of: e.trail, none: true, void: voidNothing, last: true}
+		it.at = place{of: e.trail, none: true, void: voidNothing, last: true}
 		items = append(items, it)
 	}
 	return items

@@ -51,9 +51,6 @@ func (o *Outlet) place(s *Sender, r *wire.Record, from parent, need int) {
 	s.live += int64(bytes)
 	s.e.inflight++
 	s.e.deliveries++
-	if from.settled != nil && *from.settled {
-		o.lookLater(time.Now())
-	}
 }
 
 // remove takes a record out of the window; false when it is not there.
@@ -244,9 +241,6 @@ func (o *Outlet) assign(s *Sender, u *unassigned, need int) {
 	sl := s.win.at(s.win.next - 1)
 	sl.again, sl.suspicion = !u.fresh, u.suspicion
 	s.e.quarantine.place(s, u.suspicion)
-	if u.settled != nil && *u.settled {
-		o.lookLater(time.Now()) // no look has seen it while it was on no link
-	}
 	if !u.fresh {
 		s.e.redelivered++
 	}

@@ -22,17 +22,10 @@ func (in *Inlet) aside(bl *block, b *Batch) bool {
 	return true
 }
 
-// void says that no record comes to a place. It goes by the handler.
+// void says that no record comes to a place. No handler gets it.
 type void struct {
 	rec wire.Record
 	t   *tree
-}
-
-// passesTrails reports whether the outputs of the batch go on with the trails of their records. Trails end at a sink, and at a role that
-// keeps an order and has no other such role behind it.
-func (b *Batch) passesTrails() bool {
-	g := b.in.gather
-	return b.outlet != nil && (g == nil || !g.Order || b.outlet.ways.Load().count > 0)
 }
 
 // passVoids hands on the voids of a batch, and acks them when they are acked there.
@@ -46,11 +39,11 @@ func (in *Inlet) passVoids(ctx context.Context, b *Batch) {
 	defer acks.flush()
 	for i := range b.voids {
 		v := &b.voids[i]
-		if o := b.outlet; b.passesTrails() {
+		if o := b.outlet; o.gathered() {
 			it := item{rec: v.rec, parent: parent{t: v.t}}
 			it.rec.Path = childPath(v.rec.Path, o.path, 0, true)
 			it.rec.Keyed, it.rec.Slot, it.rec.Attempt = false, 0, 1
-			it.at = place{counted: true, of: v.rec.Trail, none: true, void: trail(v.rec.Trail).void(), last: true}
+			it.at = place{of: v.rec.Trail, none: true, void: trail(v.rec.Trail).void(), last: true}
 			if err := o.emit(ctx, []item{it}); err != nil {
 				return // the role ends: the senders keep them
 			}

@@ -1,36 +1,17 @@
 package topology
 
-import (
-	"fmt"
-	"slices"
-)
-
-// CheckGathered returns an error if next cannot take the place of p while records flow: a role that gathers would wait for ever for
-// records that are on their way.
-func (p Pipeline) CheckGathered(next Pipeline) error {
-	later := next.gatherers()
+// Awaited returns, by role, the gathering roles that wait for what the role makes of its records. Taps and forks are not in it: a
+// gathering role waits for nothing that they have not sent.
+func (p Pipeline) Awaited() map[string][]string {
+	awaited := make(map[string][]string)
 	for _, g := range p.gatherers() {
-		i := slices.IndexFunc(later, func(h gatherer) bool { return h.Name == g.Name })
-		for _, r := range next.Roles {
-			if _, before := g.before[r.Name]; !before {
-				continue
-			}
-			between := r.Name != g.fork
-			switch {
-			case i >= 0 && between == later[i].between(r.Name):
-			case i >= 0 && g.fork != later[i].fork:
-				return fmt.Errorf("merge %s cannot turn to the copies of %s from those of %s while role %s stays: give %s another name",
-					g.Name, later[i].fork, g.fork, r.Name, r.Name)
-			case i >= 0:
-				return fmt.Errorf("role %s no longer leads to %s, which waits for what %s has: give %s another name",
-					r.Name, g.Name, r.Name, r.Name)
-			case g.Gather == GatherParts && between && slices.ContainsFunc(later, func(h gatherer) bool { return h.between(r.Name) }):
-				return fmt.Errorf("merge %s cannot go while role %s stays, since it waits for what %s has: give %s another name",
-					g.Name, r.Name, r.Name, r.Name)
+		for role, kind := range g.before {
+			if g.between(role) && !kind.Reads() {
+				awaited[role] = append(awaited[role], g.Name)
 			}
 		}
 	}
-	return nil
+	return awaited
 }
 
 // ForkOf returns the role whose copies a role merges; "" where it merges none.

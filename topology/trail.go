@@ -26,8 +26,6 @@ type Trail struct {
 	Inside bool `json:"inside,omitempty"`
 	// Fork says that each record which leaves by this way is a fork: its copies are merged.
 	Fork bool `json:"fork,omitempty"`
-	// Lost says that the edge had this trail before a change of the graph. Only records that have a trail already go on with it.
-	Lost bool `json:"lost,omitempty"`
 }
 
 // Trails returns the trails of the edges that start at a role. An edge without a trail is not there.
@@ -96,7 +94,7 @@ func (p Pipeline) gatherers() (gs []gatherer) {
 			continue
 		}
 		g := gatherer{Role: r, before: make(map[string]Kind)}
-		open := 0 // so many roles have been found and not passed; a tap is never passed, so that a fork is behind all taps
+		open := 0 // roles found whose inputs were not followed yet. A tap stays open, so a fork is behind all taps.
 		back := func(role string) {
 			for _, from := range in[role] {
 				if _, seen := g.before[from]; !seen {
@@ -126,8 +124,8 @@ func (p Pipeline) gatherers() (gs []gatherer) {
 
 // Limits of what gathers.
 const (
-	gatherersMax = 64 // roles of a pipeline: checkWays compares each with each
-	branchesMax  = 64 // of a fork: they have a bit each
+	gatherersMax = 31 // roles of a pipeline: a trail has five bits to count forks within each other
+	branchesMax  = 64 // of a fork: a copy for each may pin a batch of 128 KiB
 )
 
 // checkGather checks that each role which gathers gets all that it waits for. The rest of the pipeline must be valid.
@@ -161,6 +159,7 @@ func (p Pipeline) checkGather(ps *Problems) {
 	if len(*ps) == 0 {
 		p.checkWays(ps, gatherers)
 		p.checkNested(ps, gatherers)
+		p.checkSplits(ps, gatherers)
 	}
 }
 
@@ -249,6 +248,25 @@ func (p Pipeline) checkNested(ps *Problems, gatherers []gatherer) {
 			if slices.Contains(roles, g.Name) {
 				ps.add(h.fork, "the branches from %s to merge %s also lead past it to %s: let only %s lead to %s",
 					h.fork, h.Name, g.Name, h.Name, g.Name)
+			}
+		}
+	}
+}
+
+// checkSplits checks that a role which gathers gets all records of a role with send: split, or none, whichever edge they take. An edge
+// to the gathering role itself has a key, so it cannot share records with another edge.
+func (p Pipeline) checkSplits(ps *Problems, gatherers []gatherer) {
+	for _, g := range gatherers {
+		for _, e := range p.Graph.Edges {
+			if from, _ := p.Role(e.From); from.Send != SendSplit || !g.gets(e) {
+				continue
+			}
+			for _, other := range p.Graph.Out(e.From) {
+				if other != e && other.Port == e.Port && (e.To == g.Name || !g.gets(other)) {
+					ps.add(e.From, "role %s has send: split, and %s waits for all its records: let each of its edges lead to a role before %s",
+						e.From, g.Name, g.Name)
+					return
+				}
 			}
 		}
 	}

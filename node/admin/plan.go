@@ -107,11 +107,34 @@ func changes(old consensus.Pipeline, p topology.Pipeline) []string {
 			add("- role %s", r.Name)
 		}
 	}
+	list = append(list, reordered(old.Pipeline, p)...)
 	if old.Version > 0 && old.RecordMax != p.RecordMax {
 		add("~ record-max: %d -> %d bytes", cmp.Or(old.RecordMax, stream.RecordBytesMax), cmp.Or(p.RecordMax, stream.RecordBytesMax))
 	}
 	if old.Failed != nil {
 		add("~ it failed, and starts again: %s", old.Failed.Reason)
+	}
+	return list
+}
+
+// reordered lists the roles whose branches to a merge or an order stay, but in another order.
+func reordered(old, p topology.Pipeline) (list []string) {
+	for _, r := range p.Roles {
+		if len(p.Graph.Out(r.Name)) < 2 {
+			continue
+		}
+		trails := p.Trails(r.Name)
+		branches := func(g topology.Graph) (to []string) {
+			for _, e := range g.Out(r.Name) {
+				if trails[e].Way > 0 && slices.Contains(old.Graph.Edges, e) {
+					to = append(to, e.To)
+				}
+			}
+			return to
+		}
+		if was, is := branches(old.Graph), branches(p.Graph); !slices.Equal(was, is) {
+			list = append(list, fmt.Sprintf("~ role %s: branches %s -> %s", r.Name, strings.Join(was, ", "), strings.Join(is, ", ")))
+		}
 	}
 	return list
 }

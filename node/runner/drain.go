@@ -91,13 +91,13 @@ func (rn *Runner) unfinished(s *consensus.State, roles map[*roleRun]*progress) (
 		if isFed || rr.busy() {
 			roles[rr].worked = time.Now()
 		}
-		trails := time.Since(roles[rr].worked) < drainLossy && rr.trails()
+		lossy := time.Since(roles[rr].worked) < drainLossy && rr.holdsLossy()
 		switch {
 		case rn.givesUp(s, rr, roles[rr]):
 			done = append(done, rr)
-		case rr.cfg.Tap != nil && (rr.busy() || trails):
+		case rr.cfg.Tap != nil && (rr.busy() || lossy):
 			reads = append(reads, rr)
-		case isFed || trails:
+		case isFed || lossy:
 			fed = append(fed, rr)
 		case !rr.busy() && (rr.inlet == nil || !rr.inlet.Fed("")):
 			done = append(done, rr)

@@ -319,8 +319,8 @@ func cutOff(e stream.EdgeStats) bool {
 	return e.Links == 0 && !e.Lossy && (e.Inflight > 0 || e.Waiting > 0)
 }
 
-// trails reports whether a lossy edge of the role has records in flight.
-func (rr *roleRun) trails() bool {
+// holdsLossy reports whether a lossy edge of the role has records in flight.
+func (rr *roleRun) holdsLossy() bool {
 	return rr.outlet != nil && rr.ctx.Err() == nil &&
 		slices.ContainsFunc(rr.outlet.Stats(), func(e stream.EdgeStats) bool { return e.Inflight > 0 && e.Lossy })
 }

@@ -71,6 +71,8 @@ func (d *decoder) fitsGather(what string, r Role, seen map[string]ast.Node) erro
 	}
 	switch m := r.Merge; {
 	case m == nil:
+	case r.Order && r.program():
+		return d.fail(seen["order"], "%s has merge and order: let a role behind it keep the order", what)
 	case m.As == mergeParts && r.Mode != topology.KindFrame:
 		return d.fail(seen["merge"], "%s has merge: parts, which goes with a program of mode: frame", what)
 	case m.As != mergeParts && r.program():

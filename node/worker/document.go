@@ -6,8 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"github.com/tidwall/gjson"
-
 	"weir/node/spec"
 	"weir/stream"
 )
@@ -59,7 +57,7 @@ func (a *answers) Emit(ctx context.Context, o stream.Out) error {
 	}
 	answer := stream.Record{From: a.role, Out: o}
 	if a.under != "" {
-		if !gjson.ValidBytes(o.Body) {
+		if !json.Valid(o.Body) {
 			return stream.Poison(noValue(&answer))
 		}
 		name, _ := json.Marshal(a.under) // a text can be encoded

@@ -70,7 +70,7 @@ func (cfg MergeConfig) texts(parts []stream.Record) ([]byte, error) {
 func values(parts []stream.Record) ([]byte, error) {
 	out := []byte{'['}
 	for i, p := range parts {
-		if !gjson.ValidBytes(p.Body) {
+		if !json.Valid(p.Body) {
 			return nil, noValue(&p)
 		}
 		if i > 0 {
@@ -88,7 +88,7 @@ func noValue(r *stream.Record) error {
 // objectOf returns the JSON object that a record is.
 func objectOf(r *stream.Record) (gjson.Result, error) {
 	object := gjson.ParseBytes(r.Body)
-	if !gjson.ValidBytes(r.Body) || !object.IsObject() {
+	if !json.Valid(r.Body) || !object.IsObject() {
 		return object, fmt.Errorf("role %s gave no JSON object: %.80q", r.From, r.Body)
 	}
 	return object, nil
@@ -114,7 +114,7 @@ func (cfg MergeConfig) objects(parts []stream.Record) ([]byte, error) {
 			case !known:
 				places[name.String()] = len(members)
 				members = append(members, m)
-			case cfg.Conflict && members[i].value != m.value:
+			case cfg.Conflict && !bytes.Equal(compact([]byte(members[i].value)), compact([]byte(m.value))):
 				err = fmt.Errorf("roles %s and %s gave two values of %s: %.80s and %.80s", members[i].from, p.From, m.name, members[i].value, m.value)
 			default:
 				members[i] = m
@@ -140,6 +140,11 @@ func inLine(text []byte) []byte {
 	if !bytes.ContainsRune(text, '\n') {
 		return text
 	}
+	return compact(text)
+}
+
+// compact returns valid JSON without blanks between its tokens.
+func compact(text []byte) []byte {
 	var line bytes.Buffer
 	_ = json.Compact(&line, text) // it is valid
 	return line.Bytes()

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"weir/stream"
@@ -23,6 +24,8 @@ func TestMerge(t *testing.T) {
 		{fail, []string{`{"a":1,"b":2}`, `{"a":1}`, `{"b":3}`}, `roles a and c gave two values of "b": 2 and 3`},
 		{MergeConfig{Array: true}, []string{`{"a":1}`, ` "b" `, `1.0`}, `[{"a":1},"b",1.0]`},
 		{MergeConfig{Array: true}, []string{`1`, `b`}, `role b gave no JSON value: "b"`},
+		{fail, []string{`{"a": [1, 2]}`, `{"a":[1,2]}`}, `{"a":[1,2]}`},
+		{MergeConfig{Array: true}, []string{strings.Repeat("[", 16<<20)}, `role a gave no JSON value: "` + strings.Repeat("[", 80) + `"`},
 		{MergeConfig{Sep: "\n"}, []string{"a\nb", "c"}, "a\nb\nc"},
 		{MergeConfig{Sep: "; ", Lines: true}, []string{"a\nb", "c\nd"}, "a; c\nb; d"},
 		{lines, []string{"{\"a\":1}\n{\"a\":2}", "{\"b\":1}\n{\"b\":2}"}, "{\"a\":1,\"b\":1}\n{\"a\":2,\"b\":2}"},
@@ -40,7 +43,7 @@ func TestMerge(t *testing.T) {
 			got = err.Error()
 		}
 		if got != tc.want {
-			t.Errorf("%+v of %q:\ngot  %s\nwant %s", tc.cfg, tc.parts, got, tc.want)
+			t.Errorf("%+v of %.80q:\ngot  %s\nwant %s", tc.cfg, tc.parts, got, tc.want)
 		}
 	}
 }

@@ -9,7 +9,6 @@ import (
 // have not tested it. A test compares the list with the calls in the product.
 var branches = []string{
 	"a batch comes on a link that was replaced",
-	"a branch is gone before its copy of a record was sent",
 	"a broken link leaves the layout",
 	"a handler misses its deadline",
 	"a heartbeat finds a peer dead",
@@ -38,7 +37,6 @@ var branches = []string{
 	"a record of an older claim is refused",
 	"a record waits for another one of its slot",
 	"a record waits until its slot has moved",
-	"a record with a trail waits for the change that gave it one",
 	"a record without a link waits for one",
 	"a sender drops an orphan",
 	"a sender says that a group is done with",

@@ -46,7 +46,7 @@ type Expect struct {
 	Live     map[string]bool                                    // by tap: it cannot read a record again
 	Whole    map[string]bool                                    // by role: it needs its whole input
 	Keys     uint64                                             // how many keys the records have, if they keep their order
-	Ordered  map[string]map[uint64]int                          // by sink that keeps order, and leaf: its place among those of a record
+	Ordered  map[string]map[uint64]int                          // by role that keeps order, and leaf: its place among those of a record
 	Late     map[string]bool                                    // by role: a lossy edge leads there, so records come late
 	Lossy    []topology.Edge                                    // the lossy edges from a tap to a sink
 	Once     bool                                               // a sink's file has a record once

@@ -41,6 +41,7 @@ func (h *handler) one(ctx context.Context, r stream.Record, e stream.Emitter) er
 	h.w.history.Add(check.Event{
 		Kind: check.EventHandled, Node: h.id, Record: number, Leaf: draw.Hash(path), N: uint64(r.Attempt), M: r.ID.Gen, Text: h.role.Name,
 	})
+	before := path
 	path += ">" + h.role.Name
 	chance := draw.Mix(draw.Mix(h.w.seed, number), draw.Hash(path))
 	if err := sleep(ctx, h.w.takes(h.role, number, chance)); err != nil {
@@ -58,6 +59,8 @@ func (h *handler) one(ctx context.Context, r stream.Record, e stream.Emitter) er
 		return context.Cause(ctx)
 	case r.Attempt <= fate.Fails:
 		return errPlanned
+	case h.role.Optional:
+		return h.passOn(ctx, r, e, number, before)
 	case !h.emits, fate.None:
 		return nil
 	}

@@ -40,7 +40,7 @@ func (h *handler) checkParts(number uint64, fork string, parts []stream.Record) 
 	want, void := h.w.parts(h.role.Name, h.w.forks[h.role.Name], number, fork, nil)
 	next := 0
 	right := h.role.Any || void == 0
-	for _, p := range parts {
+	for _, p := range h.w.required(number, fork, parts) {
 		n, path, err := h.w.parse(p.Body)
 		i := slices.Index(want[next:], path)
 		right = right && err == nil && n == number && i >= 0 && (i == 0 || h.role.Any)
@@ -116,7 +116,7 @@ func (w *Workload) through(merge string, r Role, n uint64, path string, letters 
 
 // next returns the roles that handle what a role makes. A merge is behind its fork, but this one is behind the ends of its branches.
 func (w *Workload) next(role, merge string) (roles []string) {
-	for _, e := range w.pipeline.Graph.Out(role) {
+	for _, e := range w.least.Graph.Out(role) {
 		if e.Port == "" && (w.forks[e.To] == "" || e.To == merge) { // the workload uses no ports
 			roles = append(roles, e.To)
 		}

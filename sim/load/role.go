@@ -19,6 +19,7 @@ type Role struct {
 	Deadline time.Duration   // of a handler; 0 = none
 	Gather   topology.Gather // which records it waits for; "" = none
 	Any      bool            // a merge takes also what there is where a branch gives nothing
+	Optional bool            // the scenario takes it out of the graph for a time
 	Every    time.Duration   // a whole role runs its program over each such period; 0 = once, over all
 
 	Partitions int           // of a tap, on each node; default: 1

@@ -42,6 +42,7 @@ const (
 type Workload struct {
 	seed     uint64
 	pipeline topology.Pipeline
+	least    topology.Pipeline // without the optional roles
 	roles    map[string]Role
 	size     int               // of a body, at least
 	keys     uint64            // how many keys records have; 0 = none
@@ -83,10 +84,10 @@ func New(s Config) *Workload {
 		pipeline: topology.Pipeline{Name: pipelineName, Graph: s.Graph, Lossy: s.Lossy},
 		roles:    make(map[string]Role), forks: make(map[string]string), mixes: true, partitions: make(map[string]*partition),
 	}
-	parts, most := 0, 0
+	parts, most, optional := 0, 0, make(map[string]bool)
 	for _, r := range s.Roles {
 		most = max(most, r.Nodes)
-		w.roles[r.Name] = r
+		w.roles[r.Name], optional[r.Name] = r, r.Optional
 		w.pipeline.Roles = append(w.pipeline.Roles, topology.Role{
 			Name: r.Name, Kind: r.Kind, Nodes: r.wholeNodes(), Send: r.Send, Needs: r.needs(), Shared: r.Shared, Takeover: r.Takeover,
 			Gather: r.Gather,
@@ -100,19 +101,23 @@ func New(s Config) *Workload {
 			w.forks[r.Name] = w.pipeline.ForkOf(r.Name)
 		}
 	}
-	if s.Keys > 0 {
-		for _, e := range s.Graph.Edges {
-			if w.roles[e.To].Gather != "" {
-				continue // the product has a key of its own
-			}
-			w.pipeline.Keys = append(w.pipeline.Keys, topology.EdgeKey{Edge: e, Key: topology.Key{Kind: topology.KeyHeader, Name: keyHeader}})
-		}
-	}
+	w.pipeline.Keys = w.keysOf(s.Graph)
+	w.least = w.Without(optional)
 	w.rate = max(s.Rate, 1)
 	w.gap = w.gapOf(max(parts, 1))
 	w.every = time.Second * time.Duration(most*readFor) / time.Duration(max(s.Rate, 1))
 	w.every = min(max(w.every.Truncate(readEvery), readEvery), readEveryMax)
 	return w
+}
+
+// keysOf returns the keys of the edges, if records have keys. The product has its own for edges to a role that gathers.
+func (w *Workload) keysOf(g topology.Graph) (keys []topology.EdgeKey) {
+	for _, e := range g.Edges {
+		if w.keys > 0 && w.roles[e.To].Gather == "" {
+			keys = append(keys, topology.EdgeKey{Edge: e, Key: topology.Key{Kind: topology.KeyHeader, Name: keyHeader}})
+		}
+	}
+	return keys
 }
 
 // gapOf returns the time between records of one partition, where so many are read at the workload's rate.

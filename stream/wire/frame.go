@@ -3,7 +3,7 @@
 //
 // A link is one bidirectional stream, opened by the sender of records:
 //
-//	sender   → HELLO, then any of BATCH, LOW-WATER, TAKEN-ACK, BASE
+//	sender   → HELLO, then any of BATCH, LOW-WATER, TAKEN-ACK, CANCEL
 //	receiver → HELLO-OK or HELLO-ERR, then any of ACK, NACK
 //
 // Every frame is a type byte, a length of four bytes (big endian) and as many bytes. Types
@@ -35,7 +35,7 @@ const (
 	TypeTakenAck Type = 8
 
 	typeSkippable Type = 0x80
-	TypeBase      Type = 0x81
+	TypeCancel    Type = 0x81
 )
 
 // Skippable reports whether a reader that does not know the type may go on.
@@ -263,21 +263,21 @@ func ParseTakenAck(body []byte) (TakenAck, error) {
 	return c, d.end()
 }
 
-// Base says that the sender waits for the ack of no record with a link seq below Seq.
-type Base struct {
-	Seq uint64
+// Cancel says that the sender waits for no ack of these records. It replaces the CANCEL before it.
+type Cancel struct {
+	Seqs []Range // of the link; at most RangesMax, which ascend and do not touch
 }
 
 // Append appends the frame.
-func (f Base) Append(b []byte) []byte {
-	return frame(b, TypeBase, func(b []byte) []byte { return binary.AppendUvarint(b, f.Seq) })
+func (c Cancel) Append(b []byte) []byte {
+	return frame(b, TypeCancel, func(b []byte) []byte { return appendRanges(b, c.Seqs) })
 }
 
-// ParseBase reads the body of a BASE.
-func ParseBase(body []byte) (Base, error) {
+// ParseCancel reads the body of a CANCEL.
+func ParseCancel(body []byte) (Cancel, error) {
 	d := decoder{b: body}
-	f := Base{Seq: d.uvarint()}
-	return f, d.end()
+	c := Cancel{Seqs: d.ranges(nil)}
+	return c, d.end()
 }
 
 // Nack gives one record back.

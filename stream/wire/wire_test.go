@@ -102,7 +102,8 @@ func TestControlRoundTrip(t *testing.T) {
 	check("hello-ok", ok.Append(nil), func(b []byte) (any, error) { return ParseHelloOK(b) }, ok)
 	check("hello-err", refuse.Append(nil), func(b []byte) (any, error) { return ParseHelloErr(b) }, refuse)
 	check("low-water", low.Append(nil), func(b []byte) (any, error) { return ParseLowWater(b) }, low)
-	check("base", Base{1 << 40}.Append(nil), func(b []byte) (any, error) { return ParseBase(b) }, Base{1 << 40})
+	cancel := Cancel{[]Range{{0, 3}, {5, 1 << 40}}}
+	check("cancel", cancel.Append(nil), func(b []byte) (any, error) { return ParseCancel(b) }, cancel)
 	check("taken-ack", taken.Append(nil), func(b []byte) (any, error) { return ParseTakenAck(b) }, taken)
 	check("nack", nack.Append(nil), func(b []byte) (any, error) { return ParseNack(b) }, nack)
 	check("ack", ack.Append(nil), func(b []byte) (any, error) { var a Ack; err := a.Parse(b); return a, err }, ack)
@@ -158,7 +159,7 @@ func FuzzDecode(f *testing.F) {
 		_, _ = ParseLowWater(body)
 		_, _ = ParseNack(body)
 		_, _ = ParseTakenAck(body)
-		_, _ = ParseBase(body)
+		_, _ = ParseCancel(body)
 		var a Ack
 		if a.Parse(body) == nil {
 			var again Ack

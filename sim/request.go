@@ -1,0 +1,63 @@
+package sim
+
+import (
+	"time"
+
+	"weir/node"
+	"weir/sim/draw"
+)
+
+// askEvery is how often a run looks for the answer to a call, and makes a refused call again.
+const askEvery = 100 * time.Millisecond
+
+// command is something that a user asks of the cluster.
+type command struct {
+	call func(*node.Node) error
+	done func() // is told that the cluster has carried it out; may be nil
+}
+
+// request is the commands about one subject, of which only the newest counts. The director calls any living node, as a user would, until
+// one answers that it is done, or the run is over.
+type request struct {
+	subject       string
+	wanted, asked *command   // the newest one, and that of the last call
+	calls         uint64     // so far
+	answer        chan error // of the last call; nil = no call is under way
+}
+
+// request has a command carried out.
+func (d *director) request(subject string, c command) {
+	if r := d.requests[subject]; r != nil { // an earlier one is not done yet
+		r.wanted = &c
+		return
+	}
+	d.requests[subject] = &request{subject: subject, wanted: &c}
+	d.pursue(d.requests[subject])
+}
+
+// pursue calls a node again and again until the request is done.
+func (d *director) pursue(r *request) {
+	if d.over {
+		return
+	}
+	select {
+	case err := <-r.answer:
+		r.answer = nil
+		if err == nil && r.asked == r.wanted {
+			delete(d.requests, r.subject)
+			if r.asked.done != nil {
+				r.asked.done()
+			}
+			return
+		}
+	default:
+	}
+	if up := d.cluster.up(); r.answer == nil && len(up) > 0 {
+		r.calls++
+		r.asked, r.answer = r.wanted, make(chan error, 1) // nobody may wait for the answer
+		m := up[draw.Mix(draw.Mix(d.cluster.seed, draw.Hash(r.subject)), r.calls)%uint64(len(up))]
+		call, answer, n := r.asked.call, r.answer, m.life.node
+		m.lives.Go(func() { answer <- call(n) }) // ended by the node's time limit for such a call; joined by cluster.close
+	}
+	d.plan(d.net.Now()+askEvery, func() error { d.pursue(r); return nil })
+}
