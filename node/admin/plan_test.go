@@ -40,6 +40,18 @@ func TestChanges(t *testing.T) {
 	}
 }
 
+// The order of the branches decides what a merge makes, so it is a change.
+func TestChangeOfBranchOrder(t *testing.T) {
+	pipeline := func(graph string) topology.Pipeline {
+		g, _ := topology.Parse(graph)
+		return topology.Pipeline{Graph: g, Roles: []topology.Role{{Name: "a"}, {Name: "b"}, {Name: "f"}, {Name: "m", Gather: topology.GatherParts}}}
+	}
+	got := changes(consensus.Pipeline{Pipeline: pipeline("f -> a, b -> m")}, pipeline("f -> b, a -> m"))
+	if diff := cmp.Diff([]string{"~ role f: branches a, b -> b, a"}, got); diff != "" {
+		t.Errorf("changes (-want +got):\n%s", diff)
+	}
+}
+
 func TestLacks(t *testing.T) {
 	p := topology.Pipeline{Name: "p", Roles: []topology.Role{
 		{Name: "a", Kind: topology.KindEach},

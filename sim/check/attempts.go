@@ -36,7 +36,7 @@ func (r *attemptRules) see(e *Event) {
 		if r.dying = e.Node; r.busy > 0 || r.begun(e) < r.opened[e.Record>>RecordBits] {
 			return
 		}
-		if r.crashed[e.Record]++; most > 0 && r.crashed[e.Record] > most+2 {
+		if r.crashed[e.Record]++; most > 0 && r.crashed[e.Record] > (most+2)*r.copies(e) {
 			r.c.violated("F24", e.At, aboutRecord(e.Record), "record %s has ended %d nodes", recordName(e.Record), r.crashed[e.Record])
 		}
 	case EventOpened: // the new reader counts from zero
@@ -51,6 +51,20 @@ func (r *attemptRules) see(e *Event) {
 		}
 		r.dying = ""
 	}
+}
+
+// copies returns how often a role before has handed on the record that ended a node; at least 1. Each copy goes through quarantine alone.
+func (r *attemptRules) copies(crashed *Event) (n uint64) {
+	before := make(map[string]bool)
+	for _, e := range r.c.h.All {
+		switch {
+		case e.Kind == EventLinkAccept && e.Node == crashed.Node:
+			before[r.c.h.Life(e.Life).Link.Edge.From] = true
+		case e.Kind == EventHandled && e.Record == crashed.Record && before[e.Text] && e.At <= crashed.At:
+			n++
+		}
+	}
+	return max(n, 1)
 }
 
 // begun returns when the node that a record ended got it.
