@@ -22,12 +22,13 @@ const (
 
 // lossyEdge is what an outlet knows of a lossy edge. The outlet's mu guards it.
 type lossyEdge struct {
-	drops   topology.Lossy
-	t       tree  // stands for the inputs of all records, which do not wait
-	bytes   int64 // pinned by records that wait for a link
-	full    bool  // there was no room for the last record, or is none for the next, and no link has changed since
-	oldest  int   // the index of the record that has waited longest, while it is full
-	dropped uint64
+	drops    topology.Lossy
+	t        tree  // stands for the inputs of all records, which do not wait
+	bytes    int64 // pinned by records that wait for a link
+	full     bool  // there was no room for the last record, or is none for the next, and no link has changed since
+	oldest   int   // the index of the record that has waited longest, while it is full
+	replaced bool  // some records that wait are not decoded
+	dropped  uint64
 }
 
 // setLossy makes an edge that opens lossy, or not. If the edge was otherwise before, nothing is in flight on it.
@@ -118,16 +119,22 @@ func (l *lossyEdge) replace(e *outEdge, r *wire.Record, need int) bool {
 	}
 	*u.c = chunk{buf: u.c.buf[:wire.BatchPrefix], seqs: u.c.seqs[:0]}
 	u.c.append(0, r)
-	u.c.find(0, &u.rec)
+	l.replaced = true
 	l.oldest = (l.oldest + 1) % lossyWaitMax
 	return true
 }
 
-// sort puts the records that wait back into their order.
+// sort puts the records that wait back into their order, and decodes those that have replaced others.
 func (l *lossyEdge) sort(e *outEdge) {
-	if l.oldest > 0 {
-		e.unassigned = slices.Concat(e.unassigned[l.oldest:], e.unassigned[:l.oldest])
-		l.oldest = 0
+	if !l.replaced {
+		return
+	}
+	e.unassigned = slices.Concat(e.unassigned[l.oldest:], e.unassigned[:l.oldest])
+	l.oldest, l.replaced = 0, false
+	for i := range e.unassigned {
+		if u := &e.unassigned[i]; u.c.found == 0 {
+			u.c.find(0, &u.rec)
+		}
 	}
 }
 
