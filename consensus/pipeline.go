@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -46,6 +47,8 @@ type Leaving struct {
 	Lossy []topology.EdgeLossy `json:"lossy,omitempty"` // of these edges
 	Roles []topology.Role      `json:"roles,omitempty"` // sorted by name
 
+	// Closed are those of the edges that were closed before the last change. They stay so when the role before them leaves too.
+	Closed []topology.Edge `json:"closed,omitempty"`
 	// Trails are those that the edges had.
 	Trails []edgeTrail `json:"trails,omitempty"`
 }
@@ -88,7 +91,7 @@ func (p Pipeline) Leaves(role string) bool {
 
 // Closed reports whether an edge gets no new records, because the edge is leaving and the role before it stays.
 func (p Pipeline) Closed(e topology.Edge) bool {
-	return !p.Leaves(e.From) && slices.Contains(p.Leaving.Edges, e)
+	return !p.Leaves(e.From) && slices.Contains(p.Leaving.Edges, e) || slices.Contains(p.Leaving.Closed, e)
 }
 
 // Pauses reports whether a role is paused.
@@ -164,6 +167,11 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	}
 	next.Leaving = leaving(before, p)
 	next.Leaving.Trails = leavingTrails(old, p)
+	for _, e := range next.Leaving.Edges {
+		if old.Closed(e) {
+			next.Leaving.Closed = append(next.Leaving.Closed, e)
+		}
+	}
 	if err := next.Whole().Graph.Check(); err != nil {
 		return Pipeline{}, fmt.Errorf("pipeline %s: the new edges and those that end make a loop until nothing is in flight: "+
 			"apply a file without the new ones first (%w)", p.Name, err)
@@ -175,15 +183,11 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 // holds have their places there: an old merge would wait for them for ever, and a new one would get them without their other parts.
 func checkGathered(old Pipeline, p topology.Pipeline) error {
 	whole := old.Whole()
-	staying, leaving, next := old.Awaited(), whole.Awaited(), p.Awaited()
 	for _, r := range p.Roles {
-		if _, known := whole.Role(r.Name); !known {
+		if _, known := whole.Role(r.Name); !known || r.Kind.Reads() { // a tap gives a record its place when it sends it
 			continue
 		}
-		was, is := staying[r.Name], next[r.Name]
-		if old.Leaves(r.Name) {
-			was = leaving[r.Name]
-		}
+		was, is := waitingFor(old.trails(r.Name)), waitingFor(p.Trails(r.Name))
 		for _, g := range slices.Concat(was, is) {
 			switch {
 			case !slices.Contains(is, g):
@@ -194,6 +198,15 @@ func checkGathered(old Pipeline, p topology.Pipeline) error {
 		}
 	}
 	return nil
+}
+
+// waitingFor lists the gathering roles that wait for the records of these edges, sorted.
+func waitingFor(trails map[topology.Edge]topology.Trail) (roles []string) {
+	for _, t := range trails {
+		roles = append(roles, strings.Fields(t.For)...)
+	}
+	slices.Sort(roles)
+	return roles
 }
 
 // leavingTrails returns the trails of the edges that p does not have.
@@ -302,9 +315,12 @@ func samePipeline(a, b topology.Pipeline) bool {
 }
 
 func sortedEdges(p topology.Pipeline) []topology.Edge {
-	awaited := p.Awaited()
+	trails := make(map[topology.Edge]topology.Trail)
+	for _, r := range p.Roles {
+		maps.Copy(trails, p.Trails(r.Name))
+	}
 	to := func(e topology.Edge) string {
-		if r, _ := p.Role(e.To); r.Gather != "" || awaited[e.To] != nil {
+		if trails[e].Way > 0 {
 			return ""
 		}
 		return e.To

@@ -304,7 +304,7 @@ func TestReviseKeepsTrails(t *testing.T) {
 	s = must(t, s, Apply(plain, 1))
 	p, _ := s.Pipeline("p")
 	for _, e := range p.Whole().Graph.Edges {
-		want := topology.Trail{Way: 1, Inside: true}
+		want := topology.Trail{Way: 1, For: "old"}
 		if e.To == "sink" {
 			want = topology.Trail{}
 		}
@@ -314,23 +314,25 @@ func TestReviseKeepsTrails(t *testing.T) {
 	}
 }
 
+// gathering returns a pipeline in which m and n merge, and log and out keep an order.
+func gathering(t *testing.T, graph string) topology.Pipeline {
+	p := pipelineOf(t, graph, tapAndSink)
+	for i, r := range p.Roles {
+		switch r.Name {
+		case "m", "n":
+			p.Roles[i].Kind, p.Roles[i].Gather = topology.KindMerge, topology.GatherParts
+		case "log", "out":
+			p.Roles[i].Kind, p.Roles[i].Gather = topology.KindSink, topology.GatherOrder
+		}
+	}
+	if err := p.Validate(); err != nil {
+		t.Fatalf("%s: %v", graph, err)
+	}
+	return p
+}
+
 // While records flow, a role that stays must bring what a merge waits for.
 func TestReviseMerge(t *testing.T) {
-	gathering := func(graph string) topology.Pipeline {
-		p := pipelineOf(t, graph, tapAndSink)
-		for i, r := range p.Roles {
-			switch r.Name {
-			case "m", "n":
-				p.Roles[i].Kind, p.Roles[i].Gather = topology.KindMerge, topology.GatherParts
-			case "log", "out":
-				p.Roles[i].Kind, p.Roles[i].Gather = topology.KindSink, topology.GatherOrder
-			}
-		}
-		if err := p.Validate(); err != nil {
-			t.Fatalf("%s: %v", graph, err)
-		}
-		return p
-	}
 	const remedy = "or stop the nodes that serve the pipeline, apply, and start them again"
 	for _, tt := range []struct{ from, to, refused string }{
 		{"tap -> a, b -> m -> sink", "tap -> a, b, c -> m -> sink", ""},
@@ -354,15 +356,36 @@ func TestReviseMerge(t *testing.T) {
 		{"tap -> a, b -> m, n -> sink", "tap -> a, b -> m -> sink", "role a may hold records that n waits for: give a another name"},
 	} {
 		s := must(t, &State{}, Admit(topology.Node{ID: "n1", Boot: 1, Roles: []string{"tap"}}))
-		s = must(t, s, Apply(gathering(tt.from), 0))
+		s = must(t, s, Apply(gathering(t, tt.from), 0))
 		want := ""
 		if tt.refused != "" {
 			want = "pipeline p: " + tt.refused + ", " + remedy
 		}
-		if next, refused := do(t, s, Apply(gathering(tt.to), 1)); refused != want {
+		if next, refused := do(t, s, Apply(gathering(t, tt.to), 1)); refused != want {
 			t.Errorf("from %s to %s: refused with %q, want %q", tt.from, tt.to, refused, want)
 		} else if want == "" && next.Pipelines[0].Version != 2 {
 			t.Errorf("from %s to %s: taken for no change", tt.from, tt.to)
+		}
+	}
+}
+
+// A second change comes before the first one has settled.
+func TestReviseMergeTwice(t *testing.T) {
+	const first = "tap -> f -> a, b -> m -> sink"
+	s := must(t, &State{}, Admit(topology.Node{ID: "n1", Boot: 1, Roles: []string{"tap"}}))
+	s = must(t, s, Apply(gathering(t, first), 0))
+
+	replaced := must(t, s, Apply(gathering(t, "tap -> g -> a, b -> m -> sink"), 1))
+	must(t, replaced, Apply(gathering(t, first), 2))
+	if _, refused := do(t, replaced, Apply(gathering(t, "tap -> f, c; f -> a, b; a, b, c -> m -> sink"), 2)); refused == "" {
+		t.Error("a fork came back as a branch, though it may hold records without a trail")
+	}
+
+	s = must(t, s, Apply(gathering(t, "tap -> f -> c, d -> n -> sink"), 1))
+	s = must(t, s, Apply(gathering(t, "tap -> g -> c, d -> n -> sink"), 2))
+	for _, e := range s.Pipelines[0].Whole().Graph.Out("f") {
+		if closed := s.Pipelines[0].Closed(e); closed != (e.To == "a" || e.To == "b") {
+			t.Errorf("%s is closed: %v", e, closed)
 		}
 	}
 }

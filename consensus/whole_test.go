@@ -93,7 +93,7 @@ func TestOrderHasOneNode(t *testing.T) {
 		role, _ := now.Role("sink")
 		toSink := now.Graph.In("sink")[0]
 		route := now.Routes(toSink.From, s.Roster)[toSink]
-		if route.Owners == nil || route.Owners[0] != want || route.Owners[255] != want || !route.Trail.Inside {
+		if route.Owners == nil || route.Owners[0] != want || route.Owners[255] != want || route.Trail.For == "" {
 			t.Errorf("the route is %+v, not to %s", route, want)
 		}
 		got := ""

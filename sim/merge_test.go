@@ -98,3 +98,15 @@ func wrongRows(s *arrivals, n int) (wrong []string) {
 	}
 	return wrong
 }
+
+// A node that has not heard of a change refuses the links of the new graph as stale. It takes them when it has caught up.
+func TestLinkToANodeThatIsBehind(t *testing.T) {
+	long(t)
+	const text = "graph source -> extra, left, right -> join -> sink\nrole join merges any\nrate 50\nlength 20s\nbare 3\n" +
+		"at 6s omit extra for 3s\nat 8s cut voter <-> extra for 6s"
+	r := Run(Config{Scenario: parsed(t, "stale", text, Shape{Nodes: 10}), Seed: 1})
+	allAcked(t, r)
+	if r.History.Reached()["a link is refused because our state is behind"] == 0 {
+		t.Error("no link was refused")
+	}
+}

@@ -157,6 +157,7 @@ func TestRevise(t *testing.T) {
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
+		ma.check(t, int(edgeTo(t, tap, "a").Records), same) // b has copies of some
 		got := make(map[string]bool)
 		for body := range ma.bodies {
 			got[body] = true

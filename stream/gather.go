@@ -14,7 +14,7 @@ type Gather struct {
 	// Any gives the handler also the parts of a fork of which some branch gave nothing. Without it, such a fork is a dead letter.
 	Any bool
 	// Timeout is how long the parts of a fork wait for the others; 0: for ever. Then those that are missing count as nothing.
-	// Time does not count in which the role takes no records, since the missing parts may wait at its door.
+	// Time does not count in which records wait for the role, since the missing parts may be among them.
 	Timeout time.Duration
 }
 

@@ -94,6 +94,49 @@ func TestChangeUnderAFork(t *testing.T) {
 	}
 }
 
+// A node dies far before the fork. So both attempts at a record go on to the end, with other branches, and their parts come in turn.
+func TestTwoAttemptsOfAFork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, out := newMarking(t, "tap -> x -> g -> f -> a, b -> merge -> sink", map[string]role{"b": marks("b", 5)})
+		m.startAll()
+		done := m.read(1, &numbers{n: 1})
+		time.Sleep(1100 * time.Millisecond)
+		m.change("tap -> x -> g -> f -> a, b, c -> merge -> sink")
+		m.startAll()
+		m.kill("x1")
+		m.start("x1")
+		m.finish(done)
+		if !slices.Equal(out.all, []string{"0a,0b"}) {
+			t.Errorf("the rows are %q", out.all)
+		}
+	})
+}
+
+// The edges to two orders change places between the outputs of one record. The ack of one order says nothing about the other.
+func TestWaysChangePlaces(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		many := Each(func(ctx context.Context, r Record, e Emitter) error {
+			time.Sleep(2 * time.Second * time.Duration(r.ID.Seq))
+			return e.EmitBatch(ctx, slices.Repeat([]Out{r.Out}, 1+999*int(r.ID.Seq)))
+		})
+		m, out := newMarking(t, "tap -> f -> log, b; b -> order -> sink", map[string]role{
+			"f": {handler: many}, "b": {handler: slowAt(0)},
+			"log": {sink: NewSinkHandler(SinkHandlerConfig{Sink: nothing{}}), gather: &Gather{Order: true}},
+		})
+		m.startAll()
+		done := m.read(1, &numbers{n: 2})
+		time.Sleep(time.Second)
+		m.nodes["b1"].in.Pause(true)
+		time.Sleep(3 * time.Second)
+		m.change("tap -> f -> b, log; b -> order -> sink")
+		m.nodes["b1"].in.Pause(false)
+		m.finish(done)
+		if len(out.all) != 1001 {
+			t.Errorf("%d of 1001 rows", len(out.all))
+		}
+	})
+}
+
 // An edge that has ended may come back with a key that it did not have, or without the one that it had.
 func TestEdgeComesBackOtherwise(t *testing.T) {
 	e := topology.Edge{From: "a", To: "out"}

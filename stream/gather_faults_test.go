@@ -2,6 +2,7 @@ package stream
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"testing"
@@ -22,7 +23,7 @@ func TestPendingChunkOfMovedRecords(t *testing.T) {
 			for i := range ow {
 				ow[i] = id
 			}
-			return map[topology.Edge]topology.Route{edge: {Key: topology.Key{Kind: topology.KeyFork}, Owners: &ow, Trail: topology.Trail{Way: 1, Inside: true}}}
+			return map[topology.Edge]topology.Route{edge: {Key: topology.Key{Kind: topology.KeyFork}, Owners: &ow, Trail: topology.Trail{Way: 1, For: "m"}}}
 		}
 		o.Route(owners("m1"))
 		o.Revise([]topology.Edge{edge}, "")
@@ -131,6 +132,44 @@ func TestSomeLinesArePoison(t *testing.T) {
 			if len(out.all) != 5 || len(m.dead.letters) != 5 {
 				t.Errorf("%d rows and %d dead letters of 5 records", len(out.all), len(m.dead.letters))
 			}
+		}
+	})
+}
+
+// A dead letter leaves a void for an order, and goes to port dead too. Between these two, send: split does not choose.
+func TestLetterOfASplit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bad := &rows{}
+		m, _ := newMarking(t, "tap -> f -> a, b -> order -> sink; f.dead -> bad", map[string]role{
+			"f":   {handler: Each(func(context.Context, Record, Emitter) error { return Poison(errors.New("bad")) })},
+			"bad": {sink: NewSinkHandler(SinkHandlerConfig{Sink: bad})},
+		})
+		m.startAll()
+		m.nodes["f1"].out.Revise(m.p.Graph.Out("f"), topology.SendSplit)
+		m.finish(m.read(1, &numbers{n: 5}))
+		if len(bad.all) != 5 {
+			t.Errorf("%d of 5 letters", len(bad.all))
+		}
+	})
+}
+
+// A merge stops the run, though the link of the first part has ended.
+func TestMergeStopsTheRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		broken := Each(func(context.Context, Record, Emitter) error {
+			time.Sleep(5 * time.Second)
+			return &ConfigError{Err: errors.New("no such program")}
+		})
+		m, _ := newMarking(t, "tap -> a, b -> merge -> sink", map[string]role{"merge": {handler: broken, gather: &Gather{}}})
+		defer m.r.stop()
+		m.startAll()
+		m.read(1, &numbers{n: 1})
+		time.Sleep(time.Second)
+		m.kill("a1")
+		m.start("a1")
+		time.Sleep(time.Minute)
+		if len(m.r.failed) == 0 {
+			t.Error("the run goes on")
 		}
 	})
 }

@@ -37,6 +37,7 @@ type role struct {
 	gather  *Gather
 
 	capacity int
+	deadline time.Duration
 }
 
 // worker is a node that serves one role. Its ID is the role's name and a number.
@@ -152,7 +153,7 @@ func (m *team) start(id topology.NodeID) {
 	ctx, die := context.WithCancel(m.r.ctx)
 	w := &worker{id: id, role: name, die: die}
 	cfg := InletConfig{Role: name, Handler: r.handler, Budget: m.budget, Gather: r.gather, Capacity: r.capacity, Attempts: 3, Dead: m.dead.Dead,
-		Log: slog.New(slog.DiscardHandler), Hooks: m.hooks}
+		Deadline: r.deadline, Log: slog.New(slog.DiscardHandler), Hooks: m.hooks}
 	if r.sink != nil {
 		cfg.Handler, cfg.Serial, cfg.OnLowWater = r.sink, true, r.sink.ForgetBelow
 	} else {
@@ -221,6 +222,7 @@ func (m *team) restart(ids []topology.NodeID, times int, d *dice) {
 // finish waits for the source.
 func (m *team) finish(done chan error) {
 	m.t.Helper()
+	defer m.r.stop()
 	select {
 	case err := <-done:
 		if err != nil {
@@ -237,7 +239,6 @@ func (m *team) finish(done chan error) {
 		}
 		m.t.FailNow()
 	}
-	m.r.stop()
 }
 
 // rows is a sink that keeps bodies in the order in which they come, each once.

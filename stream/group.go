@@ -61,19 +61,40 @@ func (p *part) clash(other *part) bool {
 	return how == clashes
 }
 
-// add puts a part into its place. It displaces the parts that cannot be beside it, which are most likely of an earlier attempt.
-func (g *group) add(p *part) {
-	at := sort.Search(len(g.parts), func(i int) bool {
+// place returns where a part belongs: it cannot be beside the parts from one index to below the other.
+func (g *group) place(p *part) (from, to int) {
+	from = sort.Search(len(g.parts), func(i int) bool {
 		before, _ := g.parts[i].steps.compare(p.steps)
 		return !before
 	})
-	from, to := at, at
+	to = from
 	for from > 0 && g.parts[from-1].clash(p) {
 		from--
 	}
 	for to < len(g.parts) && g.parts[to].clash(p) {
 		to++
 	}
+	return from, to
+}
+
+// add puts a part into its place. If it displaces parts of another attempt, those of its own attempt may have room again.
+func (g *group) add(p *part) {
+	from, to := g.place(p)
+	another := from < to && !slices.Equal(g.parts[from].steps, p.steps)
+	g.put(p, from, to)
+	if another {
+		g.displaced = slices.DeleteFunc(g.displaced, func(old part) bool {
+			from, to := g.place(&old)
+			if from == to {
+				g.put(&old, from, to)
+			}
+			return from == to
+		})
+	}
+}
+
+// put has a part displace those from one index to below the other.
+func (g *group) put(p *part, from, to int) {
 	for i := from; i <= to; i++ {
 		g.gaps -= g.gap(i)
 	}
@@ -231,4 +252,23 @@ func (t *tree) link() (*Receiver, uint64) {
 		t = g.parts[0].t
 	}
 	return t.slab.owner.(*Receiver), t.seq
+}
+
+// stop tells the sender of a record that the run must stop. Of a group it tells all senders, since the links of some may have ended.
+func (t *tree) stop(n wire.Nack) {
+	g, ok := t.slab.owner.(*group)
+	if !ok {
+		n.Code, n.Seq = wire.CodeStop, t.seq
+		t.slab.owner.(*Receiver).nack(n)
+		return
+	}
+	g.mu.Lock()
+	trees := slices.Clone(g.late)
+	g.mu.Unlock()
+	for i := range g.parts {
+		trees = append(trees, g.parts[i].t)
+	}
+	for _, part := range trees {
+		part.stop(n)
+	}
 }

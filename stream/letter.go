@@ -61,7 +61,7 @@ func (in *Inlet) keepsLetters() bool {
 // too many letters wait.
 func (in *Inlet) deadLetter(ctx context.Context, b *Batch, i int, rec Record, err error) {
 	t := b.trees[i]
-	r, seq := t.link()
+	r, _ := t.link()
 	l := &letter{t: t, claim: b.claims[i], trail: slices.Clone(b.emitters[i].trail), Letter: Letter{
 		Pipeline: r.hello.Pipeline, Role: in.cfg.Role, Record: rec, Reason: err.Error(),
 	}}
@@ -87,7 +87,7 @@ func (in *Inlet) deadLetter(ctx context.Context, b *Batch, i int, rec Record, er
 			in.letterKept(t)
 		case ctx.Err() == nil:
 			reason := fmt.Sprintf("role %s has no place for a dead letter: %v", in.cfg.Role, err)
-			r.nack(wire.Nack{Seq: seq, Code: wire.CodeStop, Reason: reason})
+			t.stop(wire.Nack{Reason: reason})
 		}
 	})
 }

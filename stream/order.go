@@ -1,7 +1,6 @@
 package stream
 
 import (
-	"maps"
 	"math/bits"
 
 	"weir/stream/wire"
@@ -113,8 +112,8 @@ func (g *gatherer) readOut(r *wire.Record) *readOut {
 	return g.last
 }
 
-// forgetReadOuts forgets the generations of which nothing is here, unless their low-water mark is behind. If another record comes, the
-// order goes on from that mark, as on a new node.
+// forgetReadOuts takes the rings from the generations of which nothing is here. It forgets those whose marks other generations have
+// pushed out: each put is a generation.
 func (g *gatherer) forgetReadOuts() {
 	if len(g.sources) <= 1 {
 		return
@@ -123,10 +122,15 @@ func (g *gatherer) forgetReadOuts() {
 	for id := range g.groups {
 		used[id.genID] = true
 	}
-	maps.DeleteFunc(g.sources, func(id genID, q *readOut) bool {
-		m := g.in.lowWaters.find(id)
-		return q != g.last && q.held == 0 && !used[id] && (m == nil || m.Next >= q.next)
-	})
+	for id, q := range g.sources {
+		if q == g.last || q.held > 0 || used[id] {
+			continue
+		}
+		q.ring = nil
+		if marks := g.in.lowWaters; marks.find(id) == nil && len(marks[id.source]) == marksMax {
+			delete(g.sources, id)
+		}
+	}
 }
 
 // advance hands on the roots that are whole, up to the first that is not.

@@ -179,3 +179,18 @@ func TestOrderOfARetry(t *testing.T) {
 		}
 	})
 }
+
+// An order remembers a few generations of a source, however many there were.
+func TestOrderForgetsGenerations(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, out := newOrder(t, pass)
+		for gen := range uint64(50) {
+			<-m.read(gen, &numbers{n: 10})
+			time.Sleep(time.Second)
+		}
+		m.r.stop()
+		if n := len(m.nodes["sink1"].in.gather.sources); n > marksMax || len(out.all) != 500 {
+			t.Errorf("%d rows, and %d generations remembered", len(out.all), n)
+		}
+	})
+}

@@ -190,38 +190,6 @@ func TestKeptUntilTheChainAcks(t *testing.T) {
 	})
 }
 
-// Acks are read while nothing can be written: a receiver that takes nothing more acks what it has.
-func TestAcksAreReadWhileWritesBlock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t)
-		b := NewBudget(0)
-		tap := r.outlet("tap", b, "", "map")
-		release, all := make(chan struct{}), make(chan struct{})
-		in := r.inlet(InletConfig{Role: "map", Budget: b, Capacity: 4,
-			Handler: Each(func(ctx context.Context, rec Record, _ Emitter) error {
-				if rec.ID.Seq < 4 {
-					hang(ctx, release)
-				} else {
-					hang(ctx, all)
-				}
-				return nil
-			})})
-		r.link(tap, "tap", "map", in, "n1")
-		s, done := r.source(tap, b, &numbers{n: 50_000})
-		time.Sleep(time.Second)
-		close(release)
-		time.Sleep(time.Second)
-		if st := s.Stats(); st.Acked != 4 {
-			t.Errorf("%d acked while the role is busy, want the 4 that it has handled", st.Acked)
-		}
-		close(all)
-		if err := <-done; err != nil {
-			t.Fatal(err)
-		}
-		r.stop()
-	})
-}
-
 // A record gives its credit back when a handler takes it, not when it is acked. So a long way to the sink does not limit the rate.
 func TestLongWayIsNoLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -173,7 +173,9 @@ func (in *Inlet) refused(ctx context.Context, b *Batch, i int, err error) (lette
 		in.blames.note(rec.ID, rec.Attempt)
 		in.mu.Unlock()
 	}
-	if !in.tryAgain(b, i, n) {
+	if n.Code == wire.CodeStop {
+		b.trees[i].stop(n)
+	} else if !in.tryAgain(b, i, n) {
 		r.nack(n)
 	}
 	return false

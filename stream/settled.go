@@ -63,7 +63,7 @@ func (s *Sender) look() {
 // or, where this role keeps an order too, another record of the same root.
 func (s *Sender) settled(en *entry) bool {
 	root, several := en.t.slab.owner.(*group)
-	return en.settled != nil && *en.settled || several && s.e.trail.Inside && root.partly.Load()
+	return en.settled != nil && *en.settled || several && s.e.trail.For != "" && root.partly.Load()
 }
 
 // tell has a void follow a record.

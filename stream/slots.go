@@ -185,7 +185,7 @@ func (in *Inlet) giveTurns(b *Batch) {
 // tryAgain keeps a refused record of a keyed edge for another attempt. It reports false for records of other edges: they go back.
 func (in *Inlet) tryAgain(b *Batch, i int, n wire.Nack) bool {
 	e, rec := b.emitters[i], &b.Records[i]
-	if !e.keyed || n.Code == wire.CodeStop {
+	if !e.keyed {
 		return false
 	}
 	in.cfg.Hooks.Sometimes("a record of a keyed edge is tried again here")

@@ -22,8 +22,8 @@ type place struct {
 	void     byte  // what goes by ways to which the output does not go
 	n        int   // from 0
 	last     bool
-	settled  []bool // by way: an output of the parent is acked; nil: there is no other
-	onlyWays bool   // the edges without trails have their copies already
+	settled  map[string]*bool // by Trail.For: an output of the parent is acked; nil: there is no other output
+	onlyWays bool             // the edges without trails have their copies already
 }
 
 // fan is the copies of an output. Their trails are parts of one buffer.
@@ -173,7 +173,7 @@ func (o *Outlet) fanOut(f *fan, it *item) {
 			f.copies = f.copies[:from]
 		}
 	}
-	if !it.at.none && !it.at.onlyWays && !(o.split() && len(f.copies) > 0) {
+	if !it.at.none && !it.at.onlyWays { // with split, the edges of a port are all of one way, or of none
 		f.add(o, 0, &it.port)
 	}
 }
@@ -205,7 +205,7 @@ func (o *Outlet) shapeOf(cs []copyOf) (hash uint64) {
 // trace gives the copies for one way their trails. It reports false for voids that nobody waits for.
 func (f *fan) trace(it *item, void bool, cs []copyOf, shape uint64) bool {
 	at, edge := &it.at, cs[0].e.trail
-	inside, what := edge.Inside && at.of != nil, byte(0)
+	inside, what := edge.For != "" && at.of != nil, byte(0)
 	if void {
 		if !inside {
 			return false
@@ -219,11 +219,11 @@ func (f *fan) trace(it *item, void bool, cs []copyOf, shape uint64) bool {
 	}
 	var settled *bool
 	switch {
-	case inside && (len(cs) > 1 || !at.last || at.n > 0):
-		if len(at.settled) < edge.Way {
-			at.settled = make([]bool, edge.Way)
+	case inside && at.settled != nil:
+		if at.settled[edge.For] == nil {
+			at.settled[edge.For] = new(bool)
 		}
-		settled = &at.settled[edge.Way-1]
+		settled = at.settled[edge.For]
 	case len(cs) > 1:
 		settled = new(bool)
 	}
@@ -277,9 +277,9 @@ func (e *emitter) placed(items []item) []item {
 			total++
 		}
 	}
-	var settled []bool
+	var settled map[string]*bool
 	if total > 1 {
-		settled = make([]bool, ways.count)
+		settled = make(map[string]*bool)
 	}
 	n := 0
 	for i := range e.kept {

@@ -1,19 +1,5 @@
 package topology
 
-// Awaited returns, by role, the gathering roles that wait for what the role makes of its records. Taps and forks are not in it: a
-// gathering role waits for nothing that they have not sent.
-func (p Pipeline) Awaited() map[string][]string {
-	awaited := make(map[string][]string)
-	for _, g := range p.gatherers() {
-		for role, kind := range g.before {
-			if g.between(role) && !kind.Reads() {
-				awaited[role] = append(awaited[role], g.Name)
-			}
-		}
-	}
-	return awaited
-}
-
 // ForkOf returns the role whose copies a role merges; "" where it merges none.
 func (p Pipeline) ForkOf(role string) string {
 	for _, g := range p.gatherers() {

@@ -3,6 +3,7 @@ package topology
 import (
 	"cmp"
 	"slices"
+	"strings"
 )
 
 // Roles that gather, and the edges that lead to them. A record that splits up on its way to such a role has a trail there. The trail
@@ -22,8 +23,9 @@ const (
 type Trail struct {
 	// Way counts from 1. The edges of a role that lead to a common gathering role are one way.
 	Way int `json:"way"`
-	// Inside says that the role is between a fork, or a tap, and the role that gathers what came of it.
-	Inside bool `json:"inside,omitempty"`
+	// For names the gathering roles ahead that wait for what the role makes of its records, with blanks between them. The role is between
+	// each of them and its fork, or its tap. Unlike Way, it does not depend on the order of the edges.
+	For string `json:"for,omitempty"`
 	// Fork says that each record which leaves by this way is a fork: its copies are merged.
 	Fork bool `json:"fork,omitempty"`
 }
@@ -48,7 +50,7 @@ func (p Pipeline) Trails(role string) map[Edge]Trail {
 			if g.fork == role {
 				t.Fork = true
 			} else {
-				t.Inside = true
+				t.For = strings.TrimSpace(t.For + " " + g.Name)
 			}
 		}
 		if t.Way > 0 {

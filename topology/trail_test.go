@@ -46,7 +46,7 @@ func TestTrails(t *testing.T) {
 			for _, e := range p.Graph.Out(role) {
 				if trail, ok := trails[e]; ok {
 					fmt.Fprintf(&b, "%s: way %d", e, trail.Way)
-					if trail.Inside {
+					if trail.For != "" {
 						b.WriteString(", inside")
 					}
 					if trail.Fork {
@@ -92,7 +92,7 @@ func TestTrailsLeadToWhatGathers(t *testing.T) {
 			trails := p.Trails(role)
 			for _, e := range p.Graph.Out(role) {
 				next := slices.Clone(forks)
-				if trail := trails[e]; !trail.Inside {
+				if trail := trails[e]; trail.For == "" {
 					next = nil
 				} else if len(next) == 0 {
 					t.Fatalf("%s: %s is inside, but its records have no fork", p.Graph, e)

@@ -53,7 +53,7 @@ sim/draw                         <-
 sim/fault                        <- stream, node/sink, sim/draw
 sim/check                        <- topology
 sim/load                         <- topology, stream, node, node/sink, node/whole, sim/draw, sim/fault, sim/check
-sim                              <- topology, stream, node, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load
+sim                              <- topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load
 cmd/node                         <- topology, node, node/*, sim, sim/check
 examples/library                 <- topology, stream, node, node/tap, node/sink
 examples/users                   <-
