@@ -112,11 +112,11 @@ func TestOrderHasOneNode(t *testing.T) {
 	s = must(t, s, serving("b"))
 	check("b", "b", "")
 	s = must(t, s, serving("a"))
-	check("b", "a", "role sink keeps an order, so it has one node, which is b: start it on no other one")
+	check("b", "a", "role sink keeps an order, so it has one node, which is b: this node takes over when that one is gone")
 	more := pipelineOf(t, "tap -> a -> sink", tapAndSink)
 	more.Roles[1].Gather = topology.GatherOrder
 	s = must(t, s, Apply(more, 1))
-	check("b", "a", "role sink keeps an order, so it has one node, which is b: start it on no other one")
+	check("b", "a", "role sink keeps an order, so it has one node, which is b: this node takes over when that one is gone")
 	s = must(t, s, Evict(false, "b"))
 	check("a", "a", "")
 }

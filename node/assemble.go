@@ -144,7 +144,7 @@ func assembleWhole(f *spec.File, name string, r spec.Role, opt AssembleOptions) 
 	}
 	cfg := whole.Config{
 		Node: string(opt.Node), Run: run, Every: r.Every, Attempts: r.Attempts, Log: opt.Log,
-		Tap: tap.Config{Block: !f.FeedsMerge(name), RecordMax: f.Pipeline.RecordMax, Log: opt.Log},
+		Tap: tap.Config{Block: !f.NeedsLines(name), RecordMax: f.Pipeline.RecordMax, Log: opt.Log},
 	}
 	if opt.DataDir != "" {
 		cfg.Dir = filepath.Join(opt.DataDir, "whole", f.Pipeline.Name, name)
@@ -280,7 +280,7 @@ func assembleSink(f *spec.File, role string, r spec.Role, opt AssembleOptions) (
 		table, err := sink.Postgres(string(s.Postgres.URL), s.Postgres.Table, cs...)
 		return sink.WarnMissing(table, cs, opt.Log), err
 	case s.HTTP != nil:
-		return sink.HTTP(sink.HTTPConfig{URL: string(s.HTTP.URL), Header: s.HTTP.Headers(), Timeout: s.HTTP.Timeout})
+		return sink.HTTP(sink.HTTPConfig{URL: string(s.HTTP.URL), Header: s.HTTP.Headers(), Timeout: s.HTTP.Timeout, Ordered: r.Order})
 	case s.SQLite != nil:
 		cs := columns(s.SQLite.Columns)
 		table := sink.SQLite(strings.ReplaceAll(s.SQLite.File, "{node}", string(opt.Node)), s.SQLite.Table, cs...)

@@ -37,6 +37,7 @@ type lab struct {
 	addrs   map[string]netip.AddrPort // of the last start of each node
 	disks   string                    // the folder of the nodes' data dirs; "" = there are none
 	bare    []string                  // nodes without a data dir where the others have one
+	put     bool                      // the tap is put
 	memory  int64                     // of each node; 0 = the default
 	bug     stream.Bug                // planted in nodes with data dirs; "" = none
 	wraps   consensus.Wraps           // of nodes with data dirs
@@ -87,7 +88,7 @@ func (l *lab) pipeline(graph string) topology.Pipeline {
 			if kind == "" {
 				kind = topology.KindGo
 			}
-			r := topology.Role{Name: name, Kind: kind}
+			r := topology.Role{Name: name, Kind: kind, Put: l.put && name == "tap"}
 			if name == "join" {
 				r.Gather = topology.GatherParts
 			}

@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -10,6 +12,7 @@ import (
 	"time"
 
 	"weir/node"
+	"weir/node/api"
 	"weir/stream"
 )
 
@@ -108,5 +111,72 @@ func TestLinkToANodeThatIsBehind(t *testing.T) {
 	allAcked(t, r)
 	if r.History.Reached()["a link is refused because our state is behind"] == 0 {
 		t.Error("no link was refused")
+	}
+}
+
+// inMergeLab runs f while a put brings n records to a merge, of which branch b takes 100 ms for each. It checks that all arrive once.
+func inMergeLab(t *testing.T, f func(l *lab, merge node.Role)) {
+	inLab(t, mergeVersions[0], func(l *lab) {
+		const n = 3000
+		l.put = true
+		l.first = l.pipeline(mergeVersions[0])
+		sink, merge := newArrivals(), node.Role{Name: "join", Handler: join, Gather: &stream.Gather{}}
+		slow := stream.Each(func(ctx context.Context, r stream.Record, e stream.Emitter) error {
+			return cmp.Or(pause(ctx, 100*time.Millisecond), e.Emit(ctx, r.Out))
+		})
+		first := l.start("n1", node.Role{Name: "sink", Sink: sink})
+		l.start("a1", node.Role{Name: "a", Handler: via("a")}, node.Role{Name: "c", Handler: via("c")})
+		l.start("b1", node.Role{Name: "b", Handler: slow})
+		l.start("join1", merge)
+		l.until("n1", "four nodes", func(api.Status) bool { return len(first.View().Roster) == 4 })
+		var lines bytes.Buffer
+		for i := range n {
+			fmt.Fprintln(&lines, i)
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		defer cancel()
+		put := make(chan error, 1)
+		go func() {
+			put <- first.Put(ctx, &api.PutTo{Pipeline: "p", Feed: api.Feed{Reader: &lines}}, func(...api.Put) error { return nil })
+		}()
+		time.Sleep(2 * time.Second)
+		f(l, merge)
+		if err := <-put; err != nil {
+			t.Error(err)
+		}
+		sink.check(t, n, false)
+	})
+}
+
+// The links of a put stay until the merge that goes has all its parts.
+func TestMergeGoesDuringAPut(t *testing.T) {
+	inMergeLab(t, func(l *lab, _ node.Role) { l.apply("n1", "tap -> c -> sink") })
+}
+
+// The only node of a merge leaves. It does not wait for parts that can no longer come.
+func TestOnlyMergeLeaves(t *testing.T) {
+	inMergeLab(t, func(l *lab, merge node.Role) {
+		began := time.Now()
+		l.nodes["join1"].stop(context.Canceled)
+		<-l.nodes["join1"].done
+		if took := time.Since(began); took > 6*time.Second {
+			l.t.Errorf("it took %v to leave", took)
+		}
+		l.start("join2", merge)
+	})
+}
+
+func TestOmitIsRefused(t *testing.T) {
+	const graph = "graph source -> left, right -> join -> sink\nrole join merges any\nrole right drops 1%\n"
+	for step, want := range map[string]string{
+		"omit":       "want: omit ROLE",
+		"omit lft":   "did you mean left?",
+		"omit join":  "want a role in a branch of a merge",
+		"omit right": "the role must give one record for each",
+		"omit left":  "a merge must keep two branches",
+	} {
+		if _, err := ParseScenario("omit", graph+step, Shape{}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %s", step, err, want)
+		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"encoding/json"
+	"slices"
 	"sync"
 
 	"github.com/tidwall/gjson"
@@ -58,8 +59,30 @@ func (c *cutter) cut(k *topology.Key, r *wire.Record) []wire.Record {
 		c.parts[0].Slot = c.lines[0]
 		return c.parts
 	}
-	c.sort(r, &bytesOf, slots)
+	if r.Trail != nil {
+		c.runs(r)
+	} else {
+		c.sort(r, &bytesOf, slots)
+	}
 	return c.parts
+}
+
+// runs makes a part of each run of lines that have one slot. So a role that gathers gets the lines in their order.
+func (c *cutter) runs(r *wire.Record) {
+	c.parts = c.parts[:0]
+	from, rest := 0, r.Body
+	for i, slot := range c.lines {
+		line, behind, more := bytes.Cut(rest, newline)
+		to := len(r.Body) - len(rest) + len(line)
+		if rest = behind; more && c.lines[i+1] == slot {
+			continue
+		}
+		part := *r
+		part.Keyed, part.Slot, part.Body = true, slot, r.Body[from:to]
+		part.Path = childPath(r.Path, 0, topology.Slots+len(c.parts), !more && r.Path&1 == 1)
+		part.Trail = slices.Clone(trail(r.Trail)).step(len(c.parts), !more)
+		c.parts, from = append(c.parts, part), to+1
+	}
 }
 
 // sort copies the lines of a body into a part for each slot.
@@ -93,7 +116,7 @@ func (c *cutter) sort(r *wire.Record, bytesOf *[topology.Slots]int, slots int) {
 
 // inLines reports whether each line of a body has a key of its own. A JSON value of several lines has one key.
 func inLines(k *topology.Key, body []byte) bool {
-	if k.Whole || k.Kind == topology.KeyHeader || k.Kind == topology.KeyRecord {
+	if !k.OfLines() {
 		return false
 	}
 	first, _, more := bytes.Cut(body, newline)

@@ -209,13 +209,11 @@ func (o *Outlet) offerKeyed(e *outEdge, it *item) {
 	c := cutters.Get().(*cutter)
 	defer cutters.Put(c)
 	parts, from := c.cut(&e.keyed.key, &it.rec), it.parent
+	if len(parts) > 1 && it.rec.Trail != nil {
+		from.settled = cmp.Or(from.settled, new(bool))
+	}
 	for i := range parts {
-		part := &parts[i]
-		if len(parts) > 1 && part.Trail != nil {
-			part.Trail = slices.Clone(trail(part.Trail)).step(i, i == len(parts)-1)
-			from.settled = cmp.Or(from.settled, new(bool))
-		}
-		o.route(e, part, from, wire.RecordBytes(part), true)
+		o.route(e, &parts[i], from, wire.RecordBytes(&parts[i]), true)
 	}
 	e.keyed.noKey += c.noKey
 }

@@ -141,6 +141,9 @@ func (g *gatherer) judge(x *group, missing []string) (void byte) {
 	}
 	slices.Sort(missing)
 	x.refusal = fmt.Errorf("nothing to merge came from %s", strings.Join(slices.Compact(missing), " and "))
+	if x.early {
+		x.refusal = fmt.Errorf("%w within the timeout of %v", x.refusal, g.Timeout)
+	}
 	return 0
 }
 
@@ -184,7 +187,7 @@ func (g *gatherer) expire() {
 			}
 		}
 		if len(missing) == 0 {
-			missing = []string{"a branch within the timeout"}
+			missing = []string{"a branch"}
 		}
 		x.early = true
 		g.complete(x, missing)

@@ -64,6 +64,7 @@ type Sender struct {
 	pinned, live int64   // bytes of its chunks, and of the un-acked records in them
 	packed       int64   // what was pinned when packing was last tried
 	suspects     linkSuspects
+	quiet        int // looks at its records since the last one was acked, or the drain began
 	draining     bool
 	spoke        bool // an ACK has come
 	overdrawn    bool // as its last ACK says
@@ -140,7 +141,7 @@ func expire(conn net.Conn) { _ = conn.SetDeadline(time.Unix(1, 0)) }
 func (s *Sender) drain() {
 	s.o.mu.Lock()
 	defer s.o.mu.Unlock()
-	s.draining = true
+	s.draining, s.quiet = true, 0
 	raise(s.wake)
 }
 
@@ -327,10 +328,11 @@ func (s *Sender) drained() bool {
 	return s.draining && (s.win.records == 0 || s.win.records == s.win.parked && s.blocks())
 }
 
-// blocks reports whether records may wait for the link that comes after this one; the caller has the outlet's mu.
+// blocks reports whether records may wait for the link that comes after this one; the caller has the outlet's mu. Where the last
+// node of a role leaves, that is so when the node has acked what it can.
 func (s *Sender) blocks() bool {
 	if k := s.e.keyed; k != nil {
-		return slices.ContainsFunc(k.slots[:], func(sl outSlot) bool { return sl.owner == s })
+		return slices.ContainsFunc(k.slots[:], func(sl outSlot) bool { return sl.owner == s || sl.owner == nil && s.quiet > 1 })
 	}
 	return !slices.ContainsFunc(s.e.senders, func(other *Sender) bool { return !other.draining })
 }
@@ -394,6 +396,7 @@ func (s *Sender) acked(a *wire.Ack, trees []*tree) ([]*tree, error) {
 		s.watch(EventFreed, r.Lo, r.Hi)
 		before := len(trees)
 		trees = s.free(r, now, trees)
+		s.quiet = 0
 		s.e.acks += uint64(len(trees) - before)
 	}
 	o.adopt(s.e)

@@ -41,8 +41,8 @@ func (o *Outlet) lookIfDue(now time.Time) {
 // look drops the orphans that wait for others, and sends a void behind each record whose group is acked. It sends the void at the second
 // look, since most acks are on their way.
 func (s *Sender) look() {
-	if s.cancelCut {
-		s.cancelDue = true
+	s.quiet++
+	if s.cancelDue = s.cancelDue || s.cancelCut; s.cancelDue || s.draining {
 		raise(s.wake)
 	}
 	for seq := s.win.base; seq < s.win.next; seq++ {

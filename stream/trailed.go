@@ -45,6 +45,7 @@ type copyOf struct {
 type ways struct {
 	count int
 	ports []string // that have edges of them
+	cut   bool     // one of these edges may make a record of each line
 }
 
 // findWays notes the ways of the open edges; the caller has mu.
@@ -54,6 +55,7 @@ func (o *Outlet) findWays() {
 		if e.trail.Way > 0 && !slices.Contains(w.ports, e.edge.Port) {
 			w.ports = append(w.ports, e.edge.Port)
 		}
+		w.cut = w.cut || e.trail.Way > 0 && e.keyed != nil && e.keyed.key.OfLines()
 		w.count = max(w.count, e.trail.Way)
 	}
 	o.ways.Store(w)
@@ -252,7 +254,11 @@ func (f *fan) trace(it *item, void bool, cs []copyOf, shape uint64) bool {
 // keep keeps an output until the handler returns. The caller has the batch's mu.
 func (e *emitter) keep(o *Out) error {
 	most := int(e.b.outlet.cfg.Budget.max / gatherShare)
-	if e.keptBytes += len(o.Body) + waitingBytes; e.keptBytes > most {
+	records := 1
+	if e.b.outlet.ways.Load().cut {
+		records = int(Lines(o.Body))
+	}
+	if e.keptBytes += len(o.Body) + records*waitingBytes; e.keptBytes > most {
 		return Poison(fmt.Errorf("amplification: its outputs have more than %d bytes, a fourth of the memory, before a merge or an order: %s",
 			most, lessAmplified))
 	}

@@ -40,6 +40,11 @@ type Key struct {
 	Whole bool    `json:"whole,omitempty"` // records are whole files: each has one key, not one for each line
 }
 
+// OfLines reports whether each line of a record has a key of its own.
+func (k *Key) OfLines() bool {
+	return !k.Whole && (k.Kind == KeyField || k.Kind == KeyJSON || k.Kind == KeyLine)
+}
+
 // ParseKey reads field:2, json:user.id, header:x or line.
 func ParseKey(text string) (Key, error) {
 	kind, rest, _ := strings.Cut(text, ":")

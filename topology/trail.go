@@ -174,7 +174,11 @@ func (p Pipeline) checkFork(ps *Problems, g gatherer) {
 		}
 	}
 	fork, _ := p.Role(g.fork)
+	whole := slices.IndexFunc(p.Roles, func(r Role) bool { return g.before[r.Name] == KindWhole })
 	switch {
+	case g.fork == "" && whole >= 0:
+		ps.add(g.Name, "merge %s has no fork: role %s has mode: whole, so its lines belong to no record before it; put it before the fork",
+			g.Name, p.Roles[whole].Name)
 	case g.fork == "":
 		ps.add(g.Name, "merge %s has no fork: no role before it sends to all of its inputs; let one role send to all of them", g.Name)
 	case len(branches) == 1:

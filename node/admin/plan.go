@@ -90,7 +90,11 @@ func changes(old consensus.Pipeline, p topology.Pipeline) []string {
 		switch {
 		case slices.Contains(old.Graph.Edges, e) && key != was:
 			add("~ edge %s: by %s -> %s", e, cmp.Or(was.String(), "any"), cmp.Or(key.String(), "any"))
+		case slices.Contains(old.Graph.Edges, e) && p.LossyOf(e) != old.LossyOf(e):
+			add("~ edge %s: lossy %s -> %s", e, cmp.Or(old.LossyOf(e), "no"), cmp.Or(p.LossyOf(e), "no"))
 		case slices.Contains(old.Graph.Edges, e):
+		case p.LossyOf(e) != "":
+			add("+ edge %s, lossy %s", e, p.LossyOf(e))
 		case key != topology.Key{}:
 			add("+ edge %s by %s", e, key)
 		default:

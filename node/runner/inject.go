@@ -282,7 +282,11 @@ func (is *injections) follow(ctx, following context.Context, in *Injection, set 
 func (is *injections) targets(s *consensus.State, p consensus.Pipeline, in *Injection) map[topology.Link]bool {
 	whole := p.Whole()
 	want, routes := make(map[topology.Link]bool), in.routes(s, p)
-	for _, e := range in.edges(p) {
+	for _, st := range in.outlet.Stats() { // with the edges that end: they need links while they have records
+		e := st.Edge
+		if in.Tap != "" && !slices.Contains(whole.Graph.Edges, topology.Edge{From: e.From, To: e.To}) {
+			continue
+		}
 		var ids []topology.NodeID
 		for _, node := range s.Roster {
 			if whole.ServedBy(node, e.To) && !s.Spare(topology.Link{Pipeline: p.Name, Edge: e, To: node.ID}) {

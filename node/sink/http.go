@@ -26,6 +26,7 @@ type HTTPConfig struct {
 	URL     string // http or https; a user and password in it are sent as basic authentication
 	Header  map[string]string
 	Timeout time.Duration // for one request, its answer included; 0 = 30 s
+	Ordered bool          // a record is posted only when the one before it was taken, or is a dead letter
 }
 
 // Limits of posting.
@@ -131,7 +132,9 @@ func (s *endpoint) postAll(ctx context.Context, rs []stream.Record) []error {
 	results := make([]error, len(rs))
 	var standing atomic.Bool // no further request is any use now
 	var g errgroup.Group     // each request ends by its timeout
-	g.SetLimit(postsMax)
+	if g.SetLimit(postsMax); s.cfg.Ordered {
+		g.SetLimit(1)
+	}
 	for i := range rs {
 		if s.taken[rs[i].ID] {
 			continue
@@ -142,7 +145,7 @@ func (s *endpoint) postAll(ctx context.Context, rs []stream.Record) []error {
 				return nil
 			}
 			results[i] = s.post(ctx, &rs[i], rs[i].Body, "")
-			if results[i] != nil && !isFault(results[i]) && !stream.IsPoison(results[i]) {
+			if results[i] != nil && (s.cfg.Ordered || !isFault(results[i]) && !stream.IsPoison(results[i])) {
 				standing.Store(true)
 			}
 			return nil

@@ -353,3 +353,37 @@ func TestHTTPFault(t *testing.T) {
 	write(0, 1, 0, exitRetry) // nothing is known of it any more
 	write(0, 1, patienceMax, exitPoison)
 }
+
+// With an order no record overtakes another one: neither a slow one, nor one that has to be posted again.
+func TestHTTPKeepsOrder(t *testing.T) {
+	var mu sync.Mutex
+	var got []byte
+	failed := false
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		if body[0] == 'a' {
+			time.Sleep(20 * time.Millisecond) // time for others to overtake it
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		if body[0] == 'c' && !failed {
+			failed = true
+			w.WriteHeader(http.StatusInternalServerError)
+			return
+		}
+		got = append(got, body[0])
+	}))
+	s, err := HTTP(HTTPConfig{URL: server.URL, Ordered: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	var rs []stream.Record
+	for i, letter := range []byte("abcdef") {
+		rs = append(rs, stream.Record{ID: stream.ID{Seq: uint64(i)}, Out: stream.Out{Body: []byte{letter}}})
+	}
+	first, second := s.Write(t.Context(), rs, stream.Seen{}), s.Write(t.Context(), rs, stream.Seen{})
+	if server.Close(); first == nil || second != nil || string(got) != "abcdef" {
+		t.Errorf("the endpoint took %s; the errors are %v and %v", got, first, second)
+	}
+}

@@ -94,7 +94,7 @@ func (f *File) Lint() []Problem {
 				}
 			}
 		}
-		for _, text := range slices.Concat(f.lintFiles(name), r.lintOrder(), f.lintDocuments(name)) {
+		for _, text := range slices.Concat(f.lintFiles(name), f.lintGather(name), f.lintDocuments(name)) {
 			add(SeverityError, "%s", text)
 		}
 		for _, text := range slices.Concat(r.lint(f.onlyFiles(name)), f.lintInput(name)) {
@@ -164,7 +164,7 @@ func (f *File) lintInput(name string) (texts []string) {
 		case t.Tap.Follow && r.Mode == topology.KindEach:
 			say("starts its program anew for each line that role %s follows, some 200 a second: "+
 				"mode: line does 20,000, with a program that answers each line by one", from)
-		case r.Mode == topology.KindEach && t.Records == "line" && f.written[from].Records == "" && t.Tap.Jobs == nil && f.FeedsMerge(from):
+		case r.Mode == topology.KindEach && t.Records == "line" && f.written[from].Records == "" && t.Tap.Jobs == nil && f.feedsMerge(from):
 			say("starts its program anew for each line, some 200 a second, as what role %s reads is merged: mode: line does 20,000, with a "+
 				"program that answers each line by one", from)
 		case posts && t.Records == "block" && f.written[from].Records == "":

@@ -251,7 +251,7 @@ func (f *File) Program(role string) string {
 // records is how a tap cuts by default: in blocks, where only programs of mode each without a rate read it and nothing is
 // merged, else in lines.
 func (f *File) records(tap string) string {
-	if t := f.Roles[tap].Tap; t.Follow || t.Jobs != nil || f.Roles[tap].Origin || f.FeedsMerge(tap) {
+	if t := f.Roles[tap].Tap; t.Follow || t.Jobs != nil || f.Roles[tap].Origin || f.NeedsLines(tap) {
 		return "line"
 	}
 	if f.blocks(tap) {

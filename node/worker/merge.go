@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"reflect"
+	"strings"
 
 	"github.com/tidwall/gjson"
 
@@ -114,7 +116,7 @@ func (cfg MergeConfig) objects(parts []stream.Record) ([]byte, error) {
 			case !known:
 				places[name.String()] = len(members)
 				members = append(members, m)
-			case cfg.Conflict && !bytes.Equal(compact([]byte(members[i].value)), compact([]byte(m.value))):
+			case cfg.Conflict && members[i].value != m.value && !reflect.DeepEqual(decode(members[i].value), decode(m.value)):
 				err = fmt.Errorf("roles %s and %s gave two values of %s: %.80s and %.80s", members[i].from, p.From, m.name, members[i].value, m.value)
 			default:
 				members[i] = m
@@ -135,16 +137,19 @@ func (cfg MergeConfig) objects(parts []stream.Record) ([]byte, error) {
 	return inLine(append(out, '}')), nil
 }
 
+// decode returns the value of valid JSON. Numbers stay as they are written, so none is rounded.
+func decode(text string) (value any) {
+	d := json.NewDecoder(strings.NewReader(text))
+	d.UseNumber()
+	_ = d.Decode(&value) // it is valid
+	return value
+}
+
 // inLine returns valid JSON without newlines: a record is a line.
 func inLine(text []byte) []byte {
 	if !bytes.ContainsRune(text, '\n') {
 		return text
 	}
-	return compact(text)
-}
-
-// compact returns valid JSON without blanks between its tokens.
-func compact(text []byte) []byte {
 	var line bytes.Buffer
 	_ = json.Compact(&line, text) // it is valid
 	return line.Bytes()

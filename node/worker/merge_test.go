@@ -24,7 +24,7 @@ func TestMerge(t *testing.T) {
 		{fail, []string{`{"a":1,"b":2}`, `{"a":1}`, `{"b":3}`}, `roles a and c gave two values of "b": 2 and 3`},
 		{MergeConfig{Array: true}, []string{`{"a":1}`, ` "b" `, `1.0`}, `[{"a":1},"b",1.0]`},
 		{MergeConfig{Array: true}, []string{`1`, `b`}, `role b gave no JSON value: "b"`},
-		{fail, []string{`{"a": [1, 2]}`, `{"a":[1,2]}`}, `{"a":[1,2]}`},
+		{fail, []string{`{"a": {"x": 1, "y": 2}}`, `{"a":{"y":2,"x":1}}`}, `{"a":{"y":2,"x":1}}`},
 		{MergeConfig{Array: true}, []string{strings.Repeat("[", 16<<20)}, `role a gave no JSON value: "` + strings.Repeat("[", 80) + `"`},
 		{MergeConfig{Sep: "\n"}, []string{"a\nb", "c"}, "a\nb\nc"},
 		{MergeConfig{Sep: "; ", Lines: true}, []string{"a\nb", "c\nd"}, "a; c\nb; d"},
