@@ -467,3 +467,16 @@ func TestNewRefuses(t *testing.T) {
 		}
 	}
 }
+
+// A refusal is an entry of the log too. It does not make ProposeUntil try again at once.
+func TestRefusalsComeSlowly(t *testing.T) {
+	bubble(t, func(t *testing.T, net *fabric) {
+		leader := net.cluster(1, 1)[0]
+		ctx, cancel := context.WithTimeout(leader.ctx, 10*time.Second)
+		defer cancel()
+		most := leader.State().Index + 20
+		if leader.ProposeUntil(ctx, Reset("none", Claim{}, 1), func(s *State) bool { return s.Index > most }) == nil {
+			t.Error("more than 20 proposals in 10 s")
+		}
+	})
+}

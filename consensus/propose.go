@@ -90,6 +90,9 @@ func (c *Consensus) ProposeUntil(ctx context.Context, cmd Command, done func(*St
 		}
 		if err := c.Propose(ctx, cmd); err != nil {
 			c.log.Debug("propose again later", "err", err)
+			if _, refused := errors.AsType[Refusal](err); refused {
+				changed = nil // the refusal itself has moved the State
+			}
 		}
 		select {
 		case <-changed:

@@ -73,7 +73,8 @@ func (p Pipeline) MayServe(role topology.Role, id topology.NodeID) error {
 	case role.Kind == topology.KindWhole:
 		return fmt.Errorf("role %s has the %d nodes that it began with", role.Name, role.Nodes)
 	}
-	return fmt.Errorf("role %s keeps an order, so it has one node, which is %s: this node takes over when that one is gone", role.Name, nodes[0].ID)
+	return fmt.Errorf("role %s keeps an order, so it has one node, which is %s: this node takes over when that one is gone",
+		role.Name, nodes[0].ID)
 }
 
 // OwnersOf gives each slot of a role to a node; "" where no node has it yet.

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/consensus"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/sink"
@@ -133,4 +134,42 @@ func TestFileReplacedBeforeTheFirstCheckpoint(t *testing.T) {
 			})
 		})
 	}
+}
+
+// resetOnce is a tap whose input has begun anew when it is first read.
+type resetOnce struct {
+	stream.Tap
+	stream.Reader
+}
+
+func (t *resetOnce) Open(ctx context.Context, partition string, at stream.Position) (stream.Reader, error) {
+	r, err := t.Tap.Open(ctx, partition, at)
+	if t.Reader != nil {
+		return r, err
+	}
+	t.Reader = r
+	return t, err
+}
+
+func (*resetOnce) Next(context.Context) (stream.Out, stream.Position, error) {
+	return stream.Out{}, nil, stream.ErrReset
+}
+
+// The log has another new generation than the tap proposes, as if an earlier start of its node had been first. The tap reads that one.
+func TestAnotherResetComesFirst(t *testing.T) {
+	inLab(t, "tap -> sink", func(l *lab) {
+		l.disks = t.TempDir()
+		l.wraps.Propose = func(ctx context.Context, c consensus.Command, next func(context.Context, consensus.Command) error) error {
+			if c.Gen != 0 {
+				c.Gen++
+				time.Sleep(time.Second)
+			}
+			return next(ctx, c)
+		}
+		sink, role := newArrivals(), onePartition(100).tap("n1")
+		role.Tap = &resetOnce{Tap: role.Tap}
+		l.start("n1", role, node.Role{Name: "sink", Sink: sink})
+		l.until("n1", "the end", finished)
+		sink.check(t, 100, false)
+	})
 }

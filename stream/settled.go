@@ -68,9 +68,11 @@ func (s *Sender) settled(en *entry) bool {
 
 // tell has a void follow a record.
 func (o *Outlet) tell(e *outEdge, en *entry, seq uint64) {
-	o.cfg.Hooks.Sometimes("a sender says that a group is done with")
 	var r wire.Record
-	en.c.find(seq, &r)
+	if en.c.find(seq, &r); trail(r.Trail).void() == voidDone {
+		return // or such voids would multiply while the role ahead is away
+	}
+	o.cfg.Hooks.Sometimes("a sender says that a group is done with")
 	r.Key, r.Header, r.Body, r.Attempt, r.Suspect = nil, nil, nil, 1, false
 	r.Trail = trail(r.Trail).become(voidDone)
 	from := parent{t: en.t}

@@ -456,7 +456,7 @@ func (t *tapRunner) renew(run *sourceRun, gen uint64, why error) error {
 	err := rr.Consensus.ProposeUntil(ctx, consensus.Reset(rr.key.Pipeline, c, gen), func(s *consensus.State) bool {
 		p, _ := s.Pipeline(rr.key.Pipeline)
 		now, _ := p.Claim(c.Role, c.Partition)
-		return now.Number != c.Number || now.Gen == gen
+		return now.Number != c.Number || now.Gen != c.Gen // an earlier start of this node may have been first
 	})
 	if err == nil {
 		err = errRenewed
