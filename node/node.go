@@ -256,6 +256,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	votes, stopVotes := context.WithCancel(carrier)
 	defer stopVotes()
 	logs, votes := errgroup.WithContext(votes)
+	first := n.consensus.State() // before anything changes it
 	logs.Go(func() error { return ended("consensus", n.consensus.Run(votes)) })
 
 	work, stopWork := context.WithCancel(votes)
@@ -268,7 +269,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	rooms.Go(func() error { return n.awaitDuplicate(work) })
 	rooms.Go(func() error { n.dir.watch(work, n.log); return nil })
 	rooms.Go(func() error { return ended("runner", n.runner.Run(work)) })
-	rooms.Go(func() error { return ended("events", n.WatchEvents(work)) })
+	rooms.Go(func() error { return ended("events", n.WatchEvents(work, first)) })
 	rooms.Go(func() error { return ended("callbacks", n.CallBack(work)) })
 	rooms.Go(func() error { return ended("create", n.create(work)) })
 	rooms.Go(func() error { return ended("processors", n.processors.Run(work)) })

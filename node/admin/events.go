@@ -22,24 +22,21 @@ const eventsPause = 10 * time.Second
 // jobEventsEvery is how often the jobs are compared for a client that asks for their events.
 const jobEventsEvery = 100 * time.Millisecond
 
-// WatchEvents turns changes of the State into events until ctx is done.
-func (a *Admin) WatchEvents(ctx context.Context) error {
-	var before *consensus.State
+// WatchEvents turns the changes since a State into events until ctx is done.
+func (a *Admin) WatchEvents(ctx context.Context, before *consensus.State) error {
 	current := false // the log knows this start of the node, so changes are new and not replayed: they get a time
 	for {
 		changed := a.cfg.Consensus.Changed()
 		now := a.cfg.Consensus.State()
 		self, _ := now.Node(a.cfg.Self.ID)
 		current = current || self.Boot == a.cfg.Self.Boot || a.cfg.Consensus.IsLeader()
-		if before != nil {
-			events := eventsBetween(before, now)
-			for i := range events {
-				if current {
-					events[i].Time = time.Now()
-				}
+		events := eventsBetween(before, now)
+		for i := range events {
+			if current {
+				events[i].Time = time.Now()
 			}
-			a.events.Add(events...)
 		}
+		a.events.Add(events...)
 		before = now
 		select {
 		case <-changed:
