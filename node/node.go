@@ -258,7 +258,6 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	logs, votes := errgroup.WithContext(votes)
 	first := n.consensus.State() // before anything changes it
 	logs.Go(func() error { return ended("consensus", n.consensus.Run(votes)) })
-
 	work, stopWork := context.WithCancel(votes)
 	defer stopWork()
 	rooms, work := errgroup.WithContext(work)

@@ -234,7 +234,7 @@ func TestOrderOfKeys(t *testing.T) {
 func TestSlotOpenedEarlyIsFound(t *testing.T) {
 	hooks := &Hooks{Watch: func(Event) {}, Reached: func(string) {}, Bug: BugSlotEarly}
 	found := 0
-	for seed := range uint64(10) {
+	for seed := uint64(0); seed < 10 && found == 0; seed++ {
 		synctest.Test(t, func(t *testing.T) { found += len(orderOfKeys(t, seed, hooks)) })
 	}
 	if found == 0 {

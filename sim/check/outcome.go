@@ -15,6 +15,7 @@ type Outcome struct {
 	All    []Outcome
 	One    []Outcome           // where the role splits its records
 	Lossy  bool                // a lossy edge leads to the role: the record may be missing, or there twice after a fault
+	Detour bool                // an optional role is before the role: a record that comes again by the other way has another ID
 	Second *Outcome            // of the second record that the role makes of one
 	Paired func(n uint64) bool // whether the role makes two records of record n
 	Mixed  bool                // it makes them in an order that changes
@@ -80,10 +81,10 @@ func (o *Outcome) Rank(role string, ranks map[uint64]int) {
 	}
 }
 
-// repeats reports whether a file may have a leaf of record n more than once. That is so behind a lossy edge, and after a role
+// repeats reports whether a file may have a leaf of record n more than once. That is so behind a lossy edge or a detour, and after a role
 // that makes two records of one in an order that changes: a repeated attempt gives them other IDs, and no sink can tell.
 func (o *Outcome) repeats(n, leaf uint64) bool {
-	if (o.Lossy || o.Mixed && o.Paired(n)) && o.Find(leaf) != nil {
+	if (o.Lossy || o.Detour || o.Mixed && o.Paired(n)) && o.Find(leaf) != nil {
 		return true
 	}
 	for _, next := range [][]Outcome{o.All, o.One} {

@@ -1,6 +1,8 @@
 package load
 
 import (
+	"slices"
+
 	"weir/sim/check"
 	"weir/sim/draw"
 	"weir/topology"
@@ -49,7 +51,9 @@ func (w *Workload) made(r topology.Role, path string) check.Outcome {
 	for _, name := range w.next(r.Name, "") {
 		to, _ := w.pipeline.Role(name)
 		o := w.outcome(to, path+">"+name)
-		o.Lossy = w.pipeline.LossyOf(topology.Edge{From: r.Name, To: name}) != ""
+		edge := topology.Edge{From: r.Name, To: name}
+		o.Lossy = w.pipeline.LossyOf(edge) != ""
+		o.Detour = w.forks[name] == "" && !slices.Contains(w.pipeline.Graph.Edges, edge) // what a merge makes has the ID of its fork
 		next = append(next, o)
 	}
 	if r.Send == topology.SendSplit {
