@@ -91,3 +91,17 @@ func (r *steadyReader) Next(ctx context.Context) (stream.Out, stream.Position, e
 	out.Body = append(out.Body, make([]byte, 800)...) // a packet that the hole takes
 	return out, mark, err
 }
+
+// lateTap opens its partition when begin is closed.
+type lateTap struct {
+	numbered
+	begin <-chan struct{}
+}
+
+func (t lateTap) Open(ctx context.Context, partition string, at stream.Position) (stream.Reader, error) {
+	select {
+	case <-t.begin:
+	case <-ctx.Done():
+	}
+	return t.numbered.Open(ctx, partition, at)
+}
