@@ -89,7 +89,7 @@ func (p Pipeline) Leaves(role string) bool {
 	return p.Removed || slices.ContainsFunc(p.Leaving.Roles, func(r topology.Role) bool { return r.Name == role })
 }
 
-// Closed reports whether an edge gets no new records, because the edge is leaving and the role before it stays.
+// Closed reports whether an edge gets no new records, because the edge began to leave while the role before it stayed.
 func (p Pipeline) Closed(e topology.Edge) bool {
 	return !p.Leaves(e.From) && slices.Contains(p.Leaving.Edges, e) || slices.Contains(p.Leaving.Closed, e)
 }

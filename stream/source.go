@@ -64,7 +64,7 @@ type Source struct {
 	moved chan struct{} // a flag: the same, for sendLowWater
 
 	fenced   chan struct{} // a flag: a newer claim reads the partition
-	returned atomic.Bool   // Run has
+	returned atomic.Bool   // Run has returned, so nobody waits for acks
 }
 
 // roots is the un-acked records of a source: a ring from the low-water mark on. Its fields

@@ -16,7 +16,7 @@ import (
 // The nodes of the merge are killed in turn. Each record ends as one row, or as one dead letter that names the branch.
 func TestMergeKilled(t *testing.T) {
 	if _, err := exec.LookPath("jq"); err != nil {
-		t.Skip(err)
+		t.Skip("needs jq: apt-get install jq")
 	}
 	const rate = 1000
 	lines := rate * int(*mayhem/time.Second)
