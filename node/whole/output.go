@@ -182,9 +182,10 @@ func (r *role) awaitCut(ctx context.Context, n int) error {
 	defer stream.Starved(ctx)()
 	for {
 		r.mu.Lock()
+		now := time.Now()
 		var err error
 		if n == r.number { // else it is complete, whatever becomes of the next one
-			err = r.cutLocked()
+			err = r.cutLocked(now)
 		}
 		if over := r.over && n == r.number; over && r.last.IsZero() && (n > 0 || r.cfg.Every > 0) {
 			err = io.EOF
@@ -201,7 +202,7 @@ func (r *role) awaitCut(ctx context.Context, n int) error {
 		case retry:
 			ended, look = nil, time.After(diskLook)
 		case r.cfg.Every > 0:
-			look = time.After(time.Until(time.Now().Truncate(r.cfg.Every).Add(r.cfg.Every)))
+			look = time.After(time.Until(now.Truncate(r.cfg.Every).Add(r.cfg.Every)))
 		}
 		select {
 		case <-look:

@@ -175,12 +175,13 @@ func (in *input) Write(ctx context.Context, rs []stream.Record, seen stream.Seen
 	if r.over || r.cfg.Every == 0 && r.number > 0 { // a dead letter that is replayed, for example
 		return stream.Poison(errors.New("it comes too late: the program has got all of its input"))
 	}
-	if err := r.cutLocked(); err != nil {
+	now := time.Now() // not after the Write: under load, each period ends during one
+	if err := r.cutLocked(now); err != nil {
 		return err
 	}
 	err := r.spool.Write(ctx, rs, seen)
 	if err == nil {
-		r.last = time.Now()
+		r.last = now
 		r.feedLocked(ctx)
 	}
 	return err
@@ -204,8 +205,8 @@ func (r *role) feedLocked(ctx context.Context) {
 }
 
 // cutLocked cuts the input if the period of its last records is over.
-func (r *role) cutLocked() error {
-	if r.cfg.Every == 0 || r.last.IsZero() || time.Now().Truncate(r.cfg.Every).Equal(r.last.Truncate(r.cfg.Every)) {
+func (r *role) cutLocked(now time.Time) error {
+	if r.cfg.Every == 0 || r.last.IsZero() || now.Truncate(r.cfg.Every).Equal(r.last.Truncate(r.cfg.Every)) {
 		return nil
 	}
 	return r.nextLocked()

@@ -106,6 +106,27 @@ func TestEvery(t *testing.T) {
 	}
 }
 
+// slow is a disk that takes 25 seconds for each Write.
+type slow struct{ spool }
+
+func (s slow) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
+	time.Sleep(25 * time.Second)
+	return s.spool.Write(ctx, rs, seen)
+}
+
+// TestEveryUnderLoad writes without a pause, so that each minute ends during a Write.
+func TestEveryUnderLoad(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := begin(t, Config{Node: "n", Run: count, Every: time.Minute}, true)
+		h.tap.role.spool = slow{h.tap.role.spool}
+		h.write("a", "a", "a", "b", "b", "c")
+		h.tap.End()
+		if got, _ := h.read(nil, 9); !slices.Equal(got, []string{"a 3", "b 2", "c 1", "end"}) {
+			t.Errorf("%q", got)
+		}
+	})
+}
+
 // TestEveryGoesOn stops a role between cut, run and read: what was cut is read once, what was not comes with the rest, and the sink
 // still knows what it has seen.
 func TestEveryGoesOn(t *testing.T) {
