@@ -60,7 +60,7 @@ func newContract(t *testing.T) *contract {
 	for _, n := range c.nodes {
 		n.start()
 	}
-	c.until("three voters, and records", time.Minute, func(st api.Status) bool { return votes(3)(st) && allServed(st) })
+	c.until("three voters, and records", func(st api.Status) bool { return votes(3)(st) && allServed(st) })
 	c.token = c.nodes[0].weir("token", "create", "test", "--can", "admin")
 	resp := c.send("GET /openapi.json", "", "")
 	defer resp.Body.Close()
@@ -139,7 +139,7 @@ func (c *contract) check(resp *http.Response, status int, want string) string {
 // await asks until the answer has a text.
 func (c *contract) await(route, text string) {
 	c.t.Helper()
-	c.until(route+" has "+text, time.Minute, func(api.Status) bool { return strings.Contains(c.ask(route, "", 200, ".+"), text) })
+	c.until(route+" has "+text, func(api.Status) bool { return strings.Contains(c.ask(route, "", 200, ".+"), text) })
 }
 
 // TestContract validates the OpenAPI document, and asks each of its routes.
@@ -305,7 +305,7 @@ func (c *contract) compareDocs() {
 func TestReadyWithoutALeader(t *testing.T) {
 	c := newContract(t)
 	c.kill(c.nodes[1:]...)
-	c.until("no quorum", time.Minute, func(st api.Status) bool { return !st.Quorum })
+	c.until("no quorum", func(st api.Status) bool { return !st.Quorum })
 	c.ask("GET /readyz?verbose", "", 200, `\[\+\]cluster ok\n(?s:.*)\nok\n`)
 	resp := c.send("POST /v1/pipelines/p/jobs", "1", c.token)
 	if c.check(resp, 503, `"exit":75`); resp.Header.Get("Retry-After") == "" {
@@ -316,7 +316,7 @@ func TestReadyWithoutALeader(t *testing.T) {
 	c.kill(n)
 	n.name, n.seeds = "lonely", c.nodes[1:]
 	n.start()
-	c.until("an answer", time.Minute, func(api.Status) bool { return true })
+	c.until("an answer", func(api.Status) bool { return true })
 	c.check(c.send("GET /livez", "", ""), 200, "ok")
 	c.check(c.send("GET /readyz", "", ""), 503, "belongs to no cluster yet")
 }

@@ -8,7 +8,6 @@ import (
 	"os"
 	"strings"
 	"testing"
-	"time"
 
 	"weir/node/api"
 )
@@ -41,7 +40,7 @@ func TestCSVKilledOnTheWay(t *testing.T) {
 		n.start()
 	}
 	for i, victims := range [][]*started{{h.place("in")}, {h.place("out")}, {h.place("in"), h.place("work"), h.place("out")}} {
-		h.until("rows in the table", 30*time.Second, func(st api.Status) bool {
+		h.until("rows in the table", func(st api.Status) bool {
 			return len(st.Pipelines) == 1 && st.Pipelines[0].LinesOut > uint64(1+i)*rows/8
 		})
 		h.kill(victims...)
@@ -49,9 +48,7 @@ func TestCSVKilledOnTheWay(t *testing.T) {
 			n.start()
 		}
 	}
-	h.until("the end of the run", 60*time.Second, func(st api.Status) bool {
-		return len(st.Pipelines) == 1 && st.Pipelines[0].State == "finished"
-	})
+	h.until("the end of the run", runEnded)
 	db, err := sql.Open("sqlite", h.path("out.db"))
 	if err != nil {
 		t.Fatal(err)

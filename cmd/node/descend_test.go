@@ -5,7 +5,6 @@ import (
 	"os/exec"
 	"slices"
 	"testing"
-	"time"
 )
 
 func TestParentOf(t *testing.T) {
@@ -53,7 +52,7 @@ func TestKillTree(t *testing.T) {
 	if err := cmd.Wait(); err == nil {
 		t.Error("the first process was not killed")
 	}
-	if err := awaitNone(m, 5*time.Second); err != nil {
+	if err := awaitNone(m); err != nil {
 		t.Error(err)
 	}
 }

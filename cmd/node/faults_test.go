@@ -60,9 +60,9 @@ func upWhile(t *testing.T, text string, args ...string) (r *running, dir string)
 }
 
 // until polls the status until f holds.
-func (r *running) until(what string, limit time.Duration, f func(api.Status) bool) api.Status {
+func (r *running) until(what string, f func(api.Status) bool) api.Status {
 	r.t.Helper()
-	deadline := time.Now().Add(limit)
+	deadline := time.Now().Add(patience)
 	for {
 		ctx, cancel := context.WithDeadline(context.Background(), deadline)
 		st, err := api.Get(ctx, r.addr)
@@ -71,7 +71,7 @@ func (r *running) until(what string, limit time.Duration, f func(api.Status) boo
 			return st
 		}
 		if time.Now().After(deadline) {
-			r.t.Fatalf("not within %v: %s: %v\n%s", limit, what, err, &r.stderr)
+			r.t.Fatalf("waited in vain for: %s: %v\n%s", what, err, &r.stderr)
 		}
 		time.Sleep(20 * time.Millisecond) // between two questions; the deadline is above
 	}
@@ -131,7 +131,7 @@ const fourWorkers = `
 pipeline: four
 graph: in -> work -> out
 roles:
-  in:   {tap: {generate: {records: %d, size: 100, rate: %d}}, records: line}
+  in:   %s
   work: {exec: [cat], mode: line, nodes: 4}
   out:  {sink: {file: out.txt}}
 `
@@ -140,8 +140,8 @@ roles:
 // on no TCP port but that of --http.
 func TestOneSocket(t *testing.T) {
 	t.Parallel()
-	r, _ := upWhile(t, fmt.Sprintf(fourWorkers, 1_000_000, 200))
-	st := r.until("records at the sink", 20*time.Second, allServed)
+	r, _ := upWhile(t, fmt.Sprintf(fourWorkers, generator(1_000_000, 200)))
+	st := r.until("records at the sink", allServed)
 	for _, n := range st.Nodes {
 		udp, tcp := sockets(t, n.PID)
 		listening := 0
@@ -194,9 +194,9 @@ func sockets(t *testing.T, pid int) (udp, listening int) {
 // others, the first within 2.5 s, and none is lost.
 func TestWorkerKilled(t *testing.T) {
 	t.Parallel()
-	const n, rate = 3000, 500
-	r, dir := upWhile(t, fmt.Sprintf(fourWorkers, n, rate))
-	st := r.until("records at the sink", 20*time.Second, func(st api.Status) bool {
+	const rate = 500
+	r, dir := upWhile(t, fmt.Sprintf(fourWorkers, counter(rate)))
+	st := r.until("records at the sink", func(st api.Status) bool {
 		return allServed(st) && st.Pipelines[0].RecordsOut > rate
 	})
 	i := slices.IndexFunc(st.Nodes, func(n api.Node) bool {
@@ -206,19 +206,18 @@ func TestWorkerKilled(t *testing.T) {
 	if err := syscall.Kill(st.Nodes[i].PID, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	st = r.until("a redelivered record acked", 20*time.Second, func(st api.Status) bool {
+	st = r.until("a redelivered record acked", func(st api.Status) bool {
 		return st.Edges[0].FirstRedeliveredMS > 0
 	})
 	after := time.UnixMilli(st.Edges[0].FirstRedeliveredMS).Sub(killed)
+	n := endCounter(t, dir)
 	f := r.end()
 	lines, again := linesOf(t, filepath.Join(dir, "out.txt"))
 	t.Logf("first redelivered record acked %v after the kill; %d redelivered, %d twice", after, f.Redelivered, again)
 	if lines != n || again > 0 || f.Duplicates > f.Redelivered {
 		t.Errorf("%d of %d lines arrived, %d twice; %+v", lines, n, again, f)
 	}
-	if !raceEnabled && after > 2500*time.Millisecond {
-		t.Errorf("the first redelivered record was acked %v after the kill, want 2.5 s", after)
-	}
+	promised(t, "the first redelivery", after, 2500*time.Millisecond)
 }
 
 // TestOrchestratorKilled has up kill the leader's process while lines flow: each arrives once, and another leads.
@@ -227,8 +226,11 @@ func TestOrchestratorKilled(t *testing.T) {
 		t.Skip("starts processes")
 	}
 	t.Parallel()
-	const n, rate = 5000, 1000
-	r, dir := upWhile(t, fmt.Sprintf(fourWorkers, n, rate), "--kill-orchestrator", "1s")
+	r, dir := upWhile(t, fmt.Sprintf(fourWorkers, counter(1000)), "--kill-orchestrator", "1s")
+	r.until("a leader that has buried the last one", func(st api.Status) bool {
+		return st.Quorum && slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.State == "dead" && n.ID != st.Leader })
+	})
+	n := endCounter(t, dir)
 	f := r.end()
 	if lines, again := linesOf(t, filepath.Join(dir, "out.txt")); lines != n || again > 0 || f.Duplicates > f.Redelivered || f.LeaderGapMS == nil {
 		t.Errorf("%d of %d lines arrived, %d twice; %+v", lines, n, again, f)
@@ -239,16 +241,16 @@ func TestOrchestratorKilled(t *testing.T) {
 // at the sink's file in buckets of 250 ms.
 func figureOutage(t *testing.T) string {
 	free, _ := upWhile(t, "pipeline: free\ngraph: in -> work -> out\nroles:\n  in: {tap: {generate: {records: 60000, size: 100}}, records: line}\n  work: {exec: [cat], mode: line, nodes: 4}\n  out: {sink: {file: out.txt}}\n")
-	st := free.until("records at the sink", 20*time.Second, allServed)
+	st := free.until("records at the sink", allServed)
 	before, at := st.Pipelines[0].RecordsOut, time.Now()
 	time.Sleep(3 * time.Second) // the rate is measured over it
-	st = free.until("status", 5*time.Second, allServed)
+	st = free.until("status", allServed)
 	full := float64(st.Pipelines[0].RecordsOut-before) / time.Since(at).Seconds()
 	_ = free.cmd.Process.Signal(syscall.SIGINT)
 	_ = free.cmd.Wait() // 130
 
 	rate := int(0.3 * full)
-	r, dir := upWhile(t, fmt.Sprintf(fourWorkers, 8*rate, rate), "--kill-orchestrator", "2s")
+	r, dir := upWhile(t, fmt.Sprintf(fourWorkers, generator(8*rate, rate)), "--kill-orchestrator", "2s")
 	out := filepath.Join(dir, "out.txt")
 	size := func() int64 {
 		info, err := os.Stat(out)
@@ -257,10 +259,8 @@ func figureOutage(t *testing.T) string {
 		}
 		return info.Size()
 	}
-	for deadline := time.Now().Add(20 * time.Second); size() == 0; time.Sleep(10 * time.Millisecond) { // between two looks
-		if time.Now().After(deadline) {
-			t.Fatal("no line at the sink within 20 s")
-		}
+	if !eventually(func() bool { return size() > 0 }) {
+		t.Fatal("no line at the sink")
 	}
 	const buckets = 20 // 5 s: the outage is in the middle
 	least, last := int64(1<<62), size()
@@ -307,7 +307,7 @@ func figureStalledSink(t *testing.T) string {
 	}
 	defer in.Close()
 	r, _ := upWhile(t, stalled, "--set", "fifo="+fifo)
-	st := r.until("all nodes", 20*time.Second, func(st api.Status) bool { return len(st.Nodes) >= 5 && allAnswered(st) })
+	st := r.until("all nodes", func(st api.Status) bool { return len(st.Nodes) >= 5 && allAnswered(st) })
 	start := make(map[string]int64)
 	for _, n := range st.Nodes {
 		start[n.ID] = n.RSSBytes
@@ -316,7 +316,7 @@ func figureStalledSink(t *testing.T) string {
 	var worst int64 = -1 << 62
 	var read uint64
 	for time.Since(began) < stop {
-		st = r.until("status", 5*time.Second, allAnswered)
+		st = r.until("status", allAnswered)
 		for _, n := range st.Nodes {
 			worst = max(worst, n.RSSBytes-start[n.ID]-2*n.HeldBytes)
 		}

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"syscall"
 	"testing"
-	"time"
 
 	"weir/node/api"
 )
@@ -46,7 +45,7 @@ func TestFilesWhileKilled(t *testing.T) {
 		want[name] = fmt.Sprintf("%s%d.png\n", body, i)
 	}
 	r, dir := upWhile(t, fmt.Sprintf(pictures, in))
-	st := r.until("files at the sink", 30*time.Second, func(st api.Status) bool {
+	st := r.until("files at the sink", func(st api.Status) bool {
 		return allServed(st) && st.Pipelines[0].RecordsOut > n/10
 	})
 	for _, victim := range []string{"in-2", "work-2", "out-2"} { // in-1 tells how the run goes

@@ -208,14 +208,8 @@ func fakesDir(t *testing.T) string {
 // waitForFile returns when the file is there.
 func waitForFile(t *testing.T, path string) {
 	t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); ; time.Sleep(5 * time.Millisecond) { // between two looks
-		if _, err := os.Stat(path); err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Errorf("%s is not there within 20 s", path) // also from a goroutine of a test's own
-			return
-		}
+	if !eventually(func() bool { _, err := os.Stat(path); return err == nil }) {
+		t.Errorf("%s is not there", path) // also from a goroutine of a test's own
 	}
 }
 
@@ -241,7 +235,7 @@ func TestFleetDiesWithItsParent(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = cmd.Wait() // killed
-	if err := awaitNone(m, 5*time.Second); err != nil {
+	if err := awaitNone(m); err != nil {
 		t.Error(err)
 	}
 }

@@ -37,7 +37,7 @@ roles:
 	for _, n := range h.nodes {
 		n.start()
 	}
-	st := h.until("three voters and a reader", 20*time.Second, func(st api.Status) bool { return votes(3)(st) && readerOf(st) != "" })
+	st := h.until("three voters and a reader", func(st api.Status) bool { return votes(3)(st) && readerOf(st) != "" })
 	follower := h.nodes[slices.IndexFunc(h.nodes, func(n *started) bool { return n.name != st.Leader })]
 	return jobBench{h, "unix:" + follower.socket()}
 }

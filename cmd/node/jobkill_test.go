@@ -141,7 +141,7 @@ roles:
 		n.start()
 	}
 	ready := func(st api.Status) bool { return votes(3)(st) && readerOf(st) != "" }
-	h.until("three voters and a reader", 20*time.Second, ready)
+	h.until("three voters and a reader", ready)
 
 	load := &jobLoad{hand: h}
 	submitting, stop := context.WithCancel(t.Context())
@@ -151,20 +151,20 @@ roles:
 	harmed := make([][]jobTime, len(jobVictims))  // from each kill until all was well again
 	for kill := range *jobKills * len(jobVictims) {
 		v := jobVictims[kill%len(jobVictims)]
-		before := h.until("three voters and a reader", 20*time.Second, ready)
+		before := h.until("three voters and a reader", ready)
 		victims := v.kill(h, h.place(readerOf(before)), h.place(before.Leader))
 		killed := time.Now()
 		h.kill(victims...)
 		if v.until != nil {
-			h.until("life without "+v.name, 20*time.Second, func(now api.Status) bool { return v.until(before, now) })
+			h.until("life without "+v.name, func(now api.Status) bool { return v.until(before, now) })
 		}
 		for _, n := range victims {
 			n.start()
 		}
-		h.until("three voters and a reader", 20*time.Second, ready)
+		h.until("three voters and a reader", ready)
 		harmed[kill%len(jobVictims)] = append(harmed[kill%len(jobVictims)], jobTime{killed, time.Now()})
 		back := load.begun.Load() // the next kill must not hit the jobs that this one has delayed
-		h.until("the end of the delayed jobs", 2*time.Minute, func(api.Status) bool { return load.endedBelow(back) })
+		h.until("the end of the delayed jobs", func(api.Status) bool { return load.endedBelow(back) })
 	}
 	stop()
 	load.jobs.Wait()
@@ -208,7 +208,7 @@ roles:
 	for _, n := range h.nodes {
 		n.start()
 	}
-	h.until("three voters without roles", 30*time.Second, func(st api.Status) bool {
+	h.until("three voters without roles", func(st api.Status) bool {
 		return votes(3)(st) && !slices.ContainsFunc(st.Voters, func(id string) bool { return h.place(id).role != "" }) && readerOf(st) == "r"
 	})
 	reader := h.place("r")
@@ -217,15 +217,15 @@ roles:
 		t.Fatal(err)
 	}
 	runs := func(want string) {
-		h.until("a program that "+want, 10*time.Second, func(api.Status) bool {
+		h.until("a program that "+want, func(api.Status) bool {
 			b, _ := os.ReadFile(h.path("runs")) // none so far: as good as empty
 			return strings.Join(strings.Fields(string(b)), " ") == want
 		})
 	}
 	runs("began")
 	h.kill(h.nodes[:2]...)
-	h.until("no quorum", 20*time.Second, func(st api.Status) bool { return !st.Quorum })
-	h.until("a reader that knows of both deaths", 30*time.Second, func(api.Status) bool {
+	h.until("no quorum", func(st api.Status) bool { return !st.Quorum })
+	h.until("a reader that knows of both deaths", func(api.Status) bool {
 		err := api.Do(t.Context(), "unix:"+reader.socket(), "POST /v1/pipelines/jobs/jobs", 2, nil)
 		if !strings.HasPrefix(fmt.Sprint(err), "there is no leader") {
 			t.Fatalf("another job: %v", err)
@@ -245,9 +245,7 @@ roles:
 	if fastest > 100*time.Millisecond {
 		t.Errorf("the fastest refusal took %v", fastest)
 	}
-	if err := os.WriteFile(h.path("go"), nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	touch(t, h.path("go"))
 	runs("began ended")
 	h.nodes[0].start()
 	if job, err = (&jobNode{addr: "unix:" + reader.socket()}).await(t.Context(), job); err != nil || string(job.Result) != "1" {
@@ -271,7 +269,7 @@ roles:
 	for _, n := range voters {
 		n.start()
 	}
-	h.until("three voters", 20*time.Second, votes(3))
+	h.until("three voters", votes(3))
 	var jobs []api.Job
 	for i := range 10 {
 		job, err := h.nodes[i%3].submit(t.Context(), fmt.Sprint("job-", i), "1")
@@ -298,7 +296,7 @@ roles:
 		for _, n := range voters {
 			n.start()
 		}
-		h.until("three voters", 20*time.Second, votes(3))
+		h.until("three voters", votes(3))
 	}
 	worker.start()
 	for _, job := range jobs {

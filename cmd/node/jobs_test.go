@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
 	"weir/node/api"
 )
@@ -24,7 +23,7 @@ roles:
   answer: {sink: result}
 `, "n=accept work answer")
 	h.nodes[0].start()
-	h.until("a reader", 20*time.Second, func(st api.Status) bool { return readerOf(st) != "" })
+	h.until("a reader", func(st api.Status) bool { return readerOf(st) != "" })
 	return h, "unix:" + h.nodes[0].socket()
 }
 
@@ -91,7 +90,7 @@ roles:
   answer: {sink: result}
 `, "n=accept work answer")
 	h.nodes[0].start()
-	h.until("a reader", 20*time.Second, func(st api.Status) bool { return readerOf(st) != "" })
+	h.until("a reader", func(st api.Status) bool { return readerOf(st) != "" })
 	cmd := exec.Command("weir", "submit", "jobs", "-f", "-", "--wait", "--timeout", "1m", "--addr", "unix:"+h.nodes[0].socket())
 	cmd.Stdin = strings.NewReader(strings.Repeat("\"x\"\n", 300))
 	if out, err := cmd.Output(); err != nil || len(out) != 300*60_003 {

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"fmt"
 	"os"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -16,29 +17,29 @@ const keysRound = 10 * time.Second
 // order. With -mayhem 400s these are two million lines. A worker has one line of a slot at a time, so a busy machine is slow here.
 func TestKeysKeepTheirOrder(t *testing.T) {
 	const rate = 5_000
-	lines := rate * int(*mayhem/time.Second)
+	tap := strings.Replace(counter(rate), `++$n,`, `++$n + 0, " ", $n % 10000,`, 1)
 	h := newHand(t, fmt.Sprintf(`
 pipeline: keys
 graph: in -> work -> out
 edges: {in -> work -> out: {by: key, key: field:2}}
 roles:
-  in:   {tap: {exec: [perl, -e, '$| = 1; for (1..%d) { print "$_ ", $_ %% 10000, "\n"; select(undef, undef, undef, 0.01) unless $_ %% %d }']}, records: line}
+  in:   %s
   work: {exec: [cat], mode: line, nodes: 4}
   out:  {sink: {file: out.txt}}
-`, lines, rate/100), "v1", "v2", "v3", "in=in", "w1=work", "w2=work", "w3=work", "w4=work", "out=out")
+`, tap), "v1", "v2", "v3", "in=in", "w1=work", "w2=work", "w3=work", "w4=work", "out=out")
 	for _, n := range h.nodes {
 		if n.name != "w4" {
 			n.start()
 		}
 	}
-	h.flowing(20 * time.Second)
+	h.flowing()
 	paused := h.watchPauses()
 
 	away := h.place("w4")
 	for round := range max(1, int(*mayhem/keysRound)) {
 		next := time.Now().Add(keysRound)
 		away.start()
-		h.flowing(10 * time.Second)
+		h.flowing()
 		away = h.place(fmt.Sprint("w", 1+round%4))
 		if err := away.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 			t.Fatal(err)
@@ -47,14 +48,14 @@ roles:
 			t.Errorf("%s left: %v", away.name, err)
 		}
 		away.cmd = nil
-		h.flowing(10 * time.Second)
+		h.flowing()
 		dies := h.place(fmt.Sprint("w", 1+(round+2)%4)) // it leaves in the round after the next
 		h.kill(dies)
 		time.Sleep(time.Until(next)) // the others have its keys by now
 		dies.start()
 	}
 	t.Logf("the sink got nothing for %v at most", paused())
-	h.finish(lines, 2*time.Minute+2**mayhem)
+	h.finish(endCounter(t, h.dir))
 	if wrong := inversions(t, h.path("out.txt")); wrong > 0 {
 		t.Errorf("%d lines came before an earlier one of their key", wrong)
 	}

@@ -7,7 +7,6 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
 	"weir/node/api"
 )
@@ -39,7 +38,7 @@ roles:
 		n.start()
 	}
 	deaths := 0
-	h.until("the end of the run", time.Minute, func(st api.Status) bool {
+	h.until("the end of the run", func(st api.Status) bool {
 		for _, name := range []string{"w1", "w2", "w3"} { // the record's wish: it is at the test's hands that they die
 			if os.Remove(h.path("die-"+name)) == nil {
 				h.kill(h.place(name))
@@ -47,9 +46,9 @@ roles:
 				deaths++
 			}
 		}
-		return len(st.Pipelines) == 1 && st.Pipelines[0].State == "finished"
+		return runEnded(st)
 	})
-	h.finish(lines, time.Second)
+	h.finish(lines)
 	out, err := exec.Command("weir", "dead", "list", "--json", "--addr", "unix:"+h.place("v1").socket()).Output()
 	if err != nil || !json.Valid(out) {
 		t.Fatalf("dead list: %v\n%s", err, out)

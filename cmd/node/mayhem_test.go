@@ -43,15 +43,15 @@ roles:
 	}
 	t.Logf("-mayhem %v -mayhem-seed %d", *mayhem, *mayhemSeed)
 	random := rand.New(rand.NewPCG(*mayhemSeed, 0))
-	h.flowing(20 * time.Second)
-	h.until("three voters", 20*time.Second, votes(3))
+	h.flowing()
+	h.until("three voters", votes(3))
 
 	victims := []string{"in", "w1", "w2", "p1", "p2", "out", "leader"}
 	killed := make(map[string]int)
 	var again, read, kills, rss uint64
 	for end := time.Now().Add(*mayhem); time.Now().Before(end); kills++ {
 		next := time.Now().Add(every)
-		st := h.until("a leader", 10*time.Second, func(st api.Status) bool {
+		st := h.until("a leader", func(st api.Status) bool {
 			return st.Quorum && st.Leader != "" && len(st.Pipelines) == 1
 		})
 		what := victims[random.IntN(len(victims))]
@@ -76,7 +76,7 @@ roles:
 		victim.start()
 		time.Sleep(time.Until(next)) // the pace of the kills
 	}
-	h.finish(lines, 2*time.Minute)
+	h.finish(lines)
 	again += h.place("out").counts().Duplicates
 	read += h.place("in").read()
 	for _, n := range h.nodes {

@@ -10,8 +10,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"weir/node/api"
 )
 
 var mergeRate = flag.Int("merge-rate", 2000, "how many records a second TestMergeChanges sends")
@@ -20,18 +18,17 @@ var mergeRate = flag.Int("merge-rate", 2000, "how many records a second TestMerg
 // becomes one row, with a part of each branch that there was when it was forked.
 func TestMergeChanges(t *testing.T) {
 	const changes = 4
-	lines := *mergeRate * 3 * changes / 2
 	file := func(graph, more string) string {
 		return fmt.Sprintf(`
 pipeline: merges
 graph: %s
 roles:
-  in:  {tap: {exec: [perl, -e, '$| = 1; for (1..%d) { print "$_\n"; select(undef, undef, undef, 0.01) unless $_ %% %d }']}, records: line}
+  in:  %s
   a:   {exec: [cat], mode: line}
   b:   {exec: [cat], mode: line}
   m:   {merge: text, sep: ','}
   out: {sink: {file: out.txt}}
-%s`, graph, lines, *mergeRate/100, more)
+%s`, graph, counter(*mergeRate), more)
 	}
 	c, x := "  c:   {exec: [cat], mode: line}\n", "  x:   {exec: [cat], mode: line}\n"
 	versions := []string{
@@ -44,7 +41,7 @@ roles:
 	for _, n := range h.nodes[:8] {
 		n.start()
 	}
-	h.flowing(30 * time.Second)
+	h.flowing()
 	if err := os.WriteFile(h.path("weir.yaml"), []byte(versions[2]), 0o600); err != nil { // it has all roles
 		t.Fatal(err)
 	}
@@ -65,12 +62,11 @@ roles:
 		if err != nil {
 			t.Fatalf("change %d: %v\n%s", i, err, out)
 		}
-		h.flowing(10 * time.Second)
+		h.flowing()
 		t.Logf("change %d at %d records a second; the sink got nothing for %v at most", i, *mergeRate, paused())
 	}
-	h.until("the end of the run", 2*time.Minute, func(st api.Status) bool {
-		return len(st.Pipelines) == 1 && st.Pipelines[0].State == "finished"
-	})
+	lines := endCounter(t, h.dir)
+	h.until("the end of the run", runEnded)
 	b, err := os.ReadFile(h.path("out.txt"))
 	if err != nil {
 		t.Fatal(err)

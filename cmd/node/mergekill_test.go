@@ -8,8 +8,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"weir/node/api"
 )
 
 // TestMergeKilled has three branches of which one drops every third record, one makes three of each and one fails for every hundredth.
@@ -18,8 +16,6 @@ func TestMergeKilled(t *testing.T) {
 	if _, err := exec.LookPath("jq"); err != nil {
 		t.Skip("needs jq: apt-get install jq")
 	}
-	const rate = 1000
-	lines := rate * int(*mayhem/time.Second)
 	h := newHand(t, fmt.Sprintf(`
 pipeline: merges
 graph: |
@@ -27,7 +23,7 @@ graph: |
   fails.dead -> failed
   m.dead -> dropped
 roles:
-  in:      {tap: {exec: [perl, -e, '$| = 1; for (1..%d) { print "$_\n"; select(undef, undef, undef, 0.01) unless $_ %% %d }']}, records: line}
+  in:      %s
   drops:   {exec: [jq, --unbuffered, -c, 'if (.body|tonumber) %% 3 == 0 then {id, done: true} else {id, body, done: true} end'], mode: frame}
   triples: {exec: [jq, --unbuffered, -c, '{id, body}, {id, body}, {id, body, done: true}'], mode: frame}
   fails:   {exec: [jq, --unbuffered, -c, 'if (.body|tonumber) %% 100 == 0 then {id, error: "bad", poison: true} else {id, body, done: true} end'], mode: frame}
@@ -35,11 +31,11 @@ roles:
   out:     {sink: {file: out.txt}}
   failed:  {sink: {file: failed.txt}}
   dropped: {sink: {file: dropped.txt}}
-`, lines, rate/100), "v1", "v2", "v3=in", "b1=drops", "b2=triples", "b3=fails", "m1=m", "m2=m", "out=out", "f=failed", "d=dropped")
+`, counter(1000)), "v1", "v2", "v3=in", "b1=drops", "b2=triples", "b3=fails", "m1=m", "m2=m", "out=out", "f=failed", "d=dropped")
 	for _, n := range h.nodes {
 		n.start()
 	}
-	h.flowing(30 * time.Second)
+	h.flowing()
 	deaths := 0
 	for end := time.Now().Add(*mayhem); time.Now().Before(end); deaths++ {
 		n := h.place(fmt.Sprint("m", 1+deaths%2))
@@ -48,8 +44,9 @@ roles:
 		n.start()
 		time.Sleep(mergeDeathEvery / 2)
 	}
+	lines := endCounter(t, h.dir)
 	count := make(map[string]int)
-	h.until("each record has ended", 2*time.Minute+*mayhem, func(api.Status) bool {
+	h.waitFor("each record has ended", func() bool {
 		clear(count)
 		for _, name := range []string{"out.txt", "failed.txt", "dropped.txt"} {
 			b, err := os.ReadFile(h.path(name))

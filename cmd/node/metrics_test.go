@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
@@ -45,7 +44,7 @@ func TestMetrics(t *testing.T) {
 		`weir_gossip_members{state="alive"} 3`,
 		`weir_raft_has_quorum 1`,
 	} {
-		c.until(line, 20*time.Second, func(api.Status) bool {
+		c.until(line, func(api.Status) bool {
 			text = c.scrape("?nodes=all")
 			return strings.Contains(text, "\n"+line+"\n")
 		})

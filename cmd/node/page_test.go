@@ -154,8 +154,8 @@ func TestPageActs(t *testing.T) {
 
 // The page draws the graph of a running cluster, can be read by everybody, and shows that the leader was killed.
 func TestPage(t *testing.T) {
-	r, _ := upWhile(t, fmt.Sprintf(fourWorkers, 1_000_000, 200))
-	st := r.until("a leader other than the first node", 20*time.Second, func(st api.Status) bool {
+	r, _ := upWhile(t, fmt.Sprintf(fourWorkers, generator(1_000_000, 200)))
+	st := r.until("a leader other than the first node", func(st api.Status) bool {
 		return allServed(st) && st.Leader != "" && st.Leader != "in-1" && len(st.Voters) == 3
 	})
 	page := open(t, r.addr)
@@ -203,7 +203,7 @@ func TestPageOutlivesItsNode(t *testing.T) {
 	}
 	end := start()
 	defer func() { end() }()
-	(&running{t: t, addr: "http://" + addr}).until("the pipeline runs", 20*time.Second, allServed)
+	(&running{t: t, addr: "http://" + addr}).until("the pipeline runs", allServed)
 	page := open(t, "http://"+addr)
 	const flows = `parseInt(document.querySelector(".rate")?.innerText) > 10 && !document.querySelector(".banner")`
 	page.until(flows)

@@ -37,7 +37,7 @@ func startNode(t *testing.T, work string, before ...string) *aNode {
 	runtimeDir(t)
 	m := mark(t)
 	t.Cleanup(func() {
-		if err := awaitNone(m, 5*time.Second); err != nil {
+		if err := awaitNone(m); err != nil {
 			t.Error(err)
 		}
 	})
@@ -69,7 +69,7 @@ func startNode(t *testing.T, work string, before ...string) *aNode {
 // awaitLines returns the lines of the sink's file once there are so many.
 func (n *aNode) awaitLines(t *testing.T, want int) []string {
 	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(10 * time.Millisecond) { // between two looks
+	for deadline := time.Now().Add(patience); ; time.Sleep(10 * time.Millisecond) { // between two looks
 		b, _ := os.ReadFile(filepath.Join(n.dir, "out.txt")) // not there yet
 		if lines := strings.Split(string(b), "\n"); len(lines) > want {
 			return lines[:len(lines)-1]
@@ -100,9 +100,7 @@ func TestSignalsLeaveNothing(t *testing.T) {
 				t.Skip("the tests run below nohup, and so would the node")
 			}
 			n := startNode(t, hanging)
-			if err := os.WriteFile(filepath.Join(n.dir, "hang"), nil, 0o600); err != nil {
-				t.Fatal(err)
-			}
+			touch(t, filepath.Join(n.dir, "hang"))
 			waitForFile(t, filepath.Join(n.dir, "hangs"))
 			n.signal(t, signals[0])
 			if len(signals) > 1 {
@@ -221,9 +219,7 @@ func TestSecretIsInNoEnvironment(t *testing.T) {
 		}
 	}
 	n := startNode(t, hanging)
-	if err := os.WriteFile(filepath.Join(n.dir, "hang"), nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	touch(t, filepath.Join(n.dir, "hang"))
 	waitForFile(t, filepath.Join(n.dir, "hangs"))
 	look(t, 3) // the node, the shell, sleep
 	waitForText(t, n.stderr, "with the same secret")
@@ -236,7 +232,7 @@ func TestSecretIsInNoEnvironment(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = up.Wait()
-	if err := awaitNone(os.Getenv(markEnv), 5*time.Second); err != nil {
+	if err := awaitNone(os.Getenv(markEnv)); err != nil {
 		t.Error(err)
 	}
 }

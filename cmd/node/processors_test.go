@@ -108,7 +108,7 @@ func TestProcessors(t *testing.T) {
 	for _, n := range h.nodes {
 		n.start()
 	}
-	h.until("two nodes", 20*time.Second, func(st api.Status) bool { return st.Quorum && len(st.Nodes) == 2 })
+	h.until("two nodes", func(st api.Status) bool { return st.Quorum && len(st.Nodes) == 2 })
 	n1, n2 := h.nodes[0], h.nodes[1]
 	d, i := newProcessor(t, "double", "d1", done(double)), newProcessor(t, "inc", "i1", done(inc))
 	gone := newProcessor(t, "gone", "g1", nil)
@@ -159,7 +159,7 @@ func TestProcessorDies(t *testing.T) {
 	h := newHand(t, idle, "n1")
 	n := h.nodes[0]
 	n.start()
-	h.until("a leader", 20*time.Second, func(st api.Status) bool { return st.Quorum && len(st.Nodes) == 1 })
+	h.until("a leader", func(st api.Status) bool { return st.Quorum && len(st.Nodes) == 1 })
 	later := func(item) (int, any) { return http.StatusAccepted, nil }
 	first, second := newProcessor(t, "inc", "i1", later), newProcessor(t, "inc", "i2", later)
 	n.register(first)
@@ -196,7 +196,7 @@ func TestProcessorHangs(t *testing.T) {
 	h := newHand(t, idle, "n1")
 	n := h.nodes[0]
 	n.start()
-	h.until("a leader", 20*time.Second, func(st api.Status) bool { return st.Quorum && len(st.Nodes) == 1 })
+	h.until("a leader", func(st api.Status) bool { return st.Quorum && len(st.Nodes) == 1 })
 	hangs := make(chan struct{})
 	defer close(hangs)
 	n.register(newProcessor(t, "double", "d1", done(double)))
@@ -234,7 +234,7 @@ func TestActionOutlivesItsNode(t *testing.T) {
 	for _, n := range h.nodes {
 		n.start()
 	}
-	h.until("three voters", time.Minute, votes(3))
+	h.until("three voters", votes(3))
 	var posts atomic.Int32
 	var outcome atomic.Value
 	response := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -261,7 +261,7 @@ func TestActionOutlivesItsNode(t *testing.T) {
 	caller, _, _ := strings.Cut((<-p.items).Token, ".")
 	h.kill(h.place(caller))
 	killed.Store(true)
-	h.until("the outcome", time.Minute, func(api.Status) bool { return outcome.Load() != nil })
+	h.until("the outcome", func(api.Status) bool { return outcome.Load() != nil })
 	if got := outcome.Load().(string); !strings.HasPrefix(got, `{"action_id":"a","state":"done","result":2,`) {
 		t.Errorf("the URL got %s", got)
 	}

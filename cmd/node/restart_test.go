@@ -24,11 +24,12 @@ var leaderKills = flag.Int("leader-kills", 2, "how often the leader is killed")
 
 // hand is nodes that are started by hand, each with a data dir.
 type hand struct {
-	t       *testing.T
-	dir     string
-	sockets string // the directory of the nodes' sockets: its path is short
-	secret  string
-	nodes   []*started
+	t        *testing.T
+	dir      string
+	sockets  string // the directory of the nodes' sockets: its path is short
+	secret   string
+	nodes    []*started
+	patience time.Duration // of until
 }
 
 // started is a place for a node: its name, what it serves, and its process.
@@ -49,7 +50,7 @@ func newHand(t *testing.T, pipeline string, places ...string) *hand {
 		t.Skip("starts processes")
 	}
 	t.Parallel()
-	h := &hand{t: t, dir: t.TempDir(), sockets: shortDir(t), secret: fmt.Sprintf("%064x", rand.Uint64())}
+	h := &hand{t: t, patience: patience, dir: t.TempDir(), sockets: shortDir(t), secret: fmt.Sprintf("%064x", rand.Uint64())}
 	if err := os.WriteFile(h.path("weir.yaml"), []byte(pipeline), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -102,10 +103,7 @@ func (n *started) start() {
 
 // log is what the place's processes have said, the end of it.
 func (n *started) log() string {
-	b, err := os.ReadFile(n.hand.path(n.name + ".log"))
-	if err != nil {
-		n.hand.t.Fatal(err)
-	}
+	b, _ := os.ReadFile(n.hand.path(n.name + ".log")) // a node that never started has said nothing
 	return string(b[max(0, len(b)-3000):])
 }
 
@@ -131,10 +129,10 @@ func (h *hand) place(name string) *started {
 }
 
 // until asks the nodes that run, one after the other, until one's status is as it should be.
-func (h *hand) until(what string, limit time.Duration, ok func(api.Status) bool) api.Status {
+func (h *hand) until(what string, ok func(api.Status) bool) api.Status {
 	h.t.Helper()
 	var last api.Status
-	for deadline := time.Now().Add(limit); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) { // between two rounds
+	for deadline := time.Now().Add(h.patience); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) { // between two rounds
 		for _, n := range h.nodes {
 			if n.cmd == nil {
 				continue
@@ -150,15 +148,35 @@ func (h *hand) until(what string, limit time.Duration, ok func(api.Status) bool)
 			}
 		}
 	}
-	for _, n := range h.nodes {
-		h.t.Logf("%s: …%s", n.name, n.log())
-	}
-	h.t.Fatalf("not within %v: %s\n%+v", limit, what, last)
+	h.giveUp(fmt.Sprintf("%s\n%+v", what, last))
 	return last
 }
 
+// waitFor waits for a state that needs no status.
+func (h *hand) waitFor(what string, ok func() bool) {
+	h.t.Helper()
+	if !eventually(ok) {
+		h.giveUp(what)
+	}
+}
+
+// giveUp ends the test with what the nodes have said.
+func (h *hand) giveUp(what string) {
+	h.t.Helper()
+	for _, n := range h.nodes {
+		h.t.Logf("%s: …%s", n.name, n.log())
+	}
+	h.t.Fatalf("waited in vain for: %s", what)
+}
+
+// says waits for a text in the node's log.
+func (n *started) says(text string) {
+	n.hand.t.Helper()
+	n.hand.waitFor(n.name+" says "+text, func() bool { return strings.Contains(n.log(), text) })
+}
+
 // flowing waits until more lines are at the sink than there are now.
-func (h *hand) flowing(limit time.Duration) {
+func (h *hand) flowing() {
 	h.t.Helper()
 	size := func() int64 {
 		info, err := os.Stat(h.path("out.txt"))
@@ -168,19 +186,13 @@ func (h *hand) flowing(limit time.Duration) {
 		return info.Size()
 	}
 	before := size()
-	for deadline := time.Now().Add(limit); size() <= before; time.Sleep(5 * time.Millisecond) { // between two looks
-		if time.Now().After(deadline) {
-			h.until("lines at the sink", 0, func(api.Status) bool { return false })
-		}
-	}
+	h.waitFor("lines at the sink", func() bool { return size() > before })
 }
 
 // finish waits for the end of the run and checks that each of n lines arrived, once.
-func (h *hand) finish(n int, limit time.Duration) api.Status {
+func (h *hand) finish(n int) api.Status {
 	h.t.Helper()
-	st := h.until("the end of the run", limit, func(st api.Status) bool {
-		return len(st.Pipelines) == 1 && st.Pipelines[0].State == "finished"
-	})
+	st := h.until("the end of the run", runEnded)
 	lines, again := linesOf(h.t, h.path("out.txt"))
 	h.t.Logf("%d of %d lines arrived, %d more than once", lines, n, again)
 	// A line that says which worker it went by is another one when it goes by another.
@@ -188,6 +200,10 @@ func (h *hand) finish(n int, limit time.Duration) api.Status {
 		h.t.Errorf("%d of %d lines arrived, %d more than once, of which %d by another worker", lines, n, again, others)
 	}
 	return st
+}
+
+func runEnded(st api.Status) bool {
+	return len(st.Pipelines) == 1 && st.Pipelines[0].State == "finished"
 }
 
 func votes(n int) func(api.Status) bool {
@@ -206,7 +222,7 @@ const tended = `
 pipeline: tended
 graph: in -> work -> out
 roles:
-  in:   {tap: {generate: {records: %d, size: 60, rate: %d}}, records: line}
+  in:   %s
   work: {exec: [perl, -pe, 'BEGIN { $| = 1 } s/$/ $ENV{WEIR_NODE}/'], mode: line, nodes: 2}
   out:  {sink: {file: out.txt}}
 `
@@ -215,45 +231,42 @@ roles:
 // with its data dir: nothing is lost, and another leads soon.
 func TestLeaderKilledAgainAndAgain(t *testing.T) {
 	const rate, down, up = 400, 5 * time.Second, 2 * time.Second
-	lines := rate * (5 + *leaderKills*int((down+up)/time.Second))
-	h := newHand(t, fmt.Sprintf(tended, lines, rate), "v1", "v2", "v3", "in=in", "w1=work", "w2=work", "out=out")
+	h := newHand(t, fmt.Sprintf(tended, counter(rate)), "v1", "v2", "v3", "in=in", "w1=work", "w2=work", "out=out")
 	for _, n := range h.nodes {
 		n.start()
 	}
-	h.flowing(20 * time.Second)
+	h.flowing()
 	var gaps []time.Duration
 	for range *leaderKills {
-		st := h.until("three voters", 20*time.Second, votes(3))
+		st := h.until("three voters", votes(3))
 		leader := h.place(st.Leader)
 		killed := time.Now()
 		h.kill(leader)
-		st = h.until("another leader", 10*time.Second, func(now api.Status) bool { return now.Term > st.Term && now.Quorum })
+		st = h.until("another leader", func(now api.Status) bool { return now.Term > st.Term && now.Quorum })
 		i := slices.IndexFunc(st.Elections, func(e api.Election) bool { return e.CommittedMS >= killed.UnixMilli() })
 		if i < 0 {
 			t.Fatalf("no election after the kill at %v: %+v", killed.UnixMilli(), st.Elections)
 		}
 		gaps = append(gaps, time.UnixMilli(st.Elections[i].CommittedMS).Sub(killed))
-		h.flowing(2 * time.Second)
+		h.flowing()
 		time.Sleep(time.Until(killed.Add(down))) // it is missed for that long
 		leader.start()
 		time.Sleep(up) // and back for that long before the next one dies
 	}
-	h.finish(lines, 60*time.Second)
+	h.finish(endCounter(t, h.dir))
 	slices.Sort(gaps)
 	t.Logf("kill -9 to the next leader's first commit, %d times: p50 %v, p99 %v; %v", len(gaps), gaps[len(gaps)/2], gaps[len(gaps)-1], gaps)
-	if most := gaps[len(gaps)-1]; !raceEnabled && most > 2*time.Second {
-		t.Errorf("the slowest took %v", most)
-	}
+	promised(t, "the slowest election", gaps[len(gaps)-1], 2*time.Second)
 }
 
 // TestAllKilledAtOnce kills -9 every process and starts them in another order, at other addresses.
 func TestAllKilledAtOnce(t *testing.T) {
-	const lines, rate = 4000, 1000
-	h := newHand(t, fmt.Sprintf(tended, lines, rate), "v1", "v2", "v3", "in=in", "w1=work", "w2=work", "out=out")
+	const lines, rate = 10_000, 1000
+	h := newHand(t, fmt.Sprintf(tended, generator(lines, rate)), "v1", "v2", "v3", "in=in", "w1=work", "w2=work", "out=out")
 	for _, n := range h.nodes {
 		n.start()
 	}
-	before := h.until("three voters and lines", 20*time.Second, func(st api.Status) bool {
+	before := h.until("three voters and lines", func(st api.Status) bool {
 		return votes(3)(st) && len(st.Nodes) == 7 && len(st.Pipelines) == 1 && st.Pipelines[0].LinesOut > 100
 	})
 	h.kill(h.nodes...)
@@ -264,20 +277,15 @@ func TestAllKilledAtOnce(t *testing.T) {
 	h.newPorts()
 	first := h.place("w2")
 	first.start()
-	const waits = `msg="waiting for a leader, whom a majority of the voters elects" node=w2`
-	for deadline := time.Now().Add(10 * time.Second); !strings.Contains(first.log(), waits); time.Sleep(20 * time.Millisecond) { // between two looks
-		if time.Now().After(deadline) {
-			t.Fatalf("it does not say whom it waits for:\n%s", first.log())
-		}
-	}
+	first.says(`msg="waiting for a leader, whom a majority of the voters elects" node=w2`)
 	for _, name := range []string{"out", "v3", "in", "v1", "w1", "v2"} {
 		h.place(name).start()
 		time.Sleep(200 * time.Millisecond) // so that they start one after the other
 	}
 	last := time.Now()
-	h.flowing(10 * time.Second)
+	h.flowing()
 	t.Logf("lines at the sink %v after the last voter's start", time.Since(last))
-	after := h.until("all nodes", 10*time.Second, func(st api.Status) bool { return votes(3)(st) && len(st.Nodes) == 7 })
+	after := h.until("all nodes", func(st api.Status) bool { return votes(3)(st) && len(st.Nodes) == 7 })
 	if after.Cluster != before.Cluster || !slices.Equal(after.Voters, before.Voters) || after.Term <= before.Term || after.Epoch < before.Epoch {
 		t.Errorf("came back as %+v, was %+v", after, before)
 	}
@@ -286,21 +294,21 @@ func TestAllKilledAtOnce(t *testing.T) {
 	} else if now.Size() < info.Size() {
 		t.Errorf("the sink's file was emptied: it had %d bytes and has %d", info.Size(), now.Size())
 	}
-	h.finish(lines, 30*time.Second)
+	h.finish(lines)
 }
 
 // TestWorkerJoinsWithoutALeader starts a worker while the quorum is gone: it gets records as soon
 // as there is a leader.
 func TestWorkerJoinsWithoutALeader(t *testing.T) {
-	h := newHand(t, fmt.Sprintf(tended, 1_000_000, 300), "v1", "v2", "v3", "in=in", "w1=work", "out=out", "late=work")
+	h := newHand(t, fmt.Sprintf(tended, counter(300)), "v1", "v2", "v3", "in=in", "w1=work", "out=out", "late=work")
 	late := h.place("late")
 	for _, n := range h.nodes {
 		if n != late {
 			n.start()
 		}
 	}
-	st := h.until("three voters", 20*time.Second, votes(3))
-	h.flowing(10 * time.Second)
+	st := h.until("three voters", votes(3))
+	h.flowing()
 	var dead []*started
 	for _, id := range st.Voters {
 		if n := h.place(id); n.role == "" && len(dead) < 2 {
@@ -309,13 +317,9 @@ func TestWorkerJoinsWithoutALeader(t *testing.T) {
 	}
 	h.kill(dead...)
 	late.seeds = []*started{h.place("in")}
-	h.until("no quorum", 10*time.Second, func(st api.Status) bool { return !st.Quorum })
+	h.until("no quorum", func(st api.Status) bool { return !st.Quorum })
 	late.start()
-	for deadline := time.Now().Add(20 * time.Second); !strings.Contains(late.log(), `serves="nothing yet"`); time.Sleep(20 * time.Millisecond) { // between two looks
-		if time.Now().After(deadline) {
-			t.Fatalf("it does not say that it serves nothing:\n%s", late.log())
-		}
-	}
+	late.says(`serves="nothing yet"`)
 	served := func() bool {
 		b, err := os.ReadFile(h.path("out.txt"))
 		if err != nil {
@@ -326,28 +330,23 @@ func TestWorkerJoinsWithoutALeader(t *testing.T) {
 	if served() {
 		t.Fatal("it got records without a leader to admit it")
 	}
-	h.flowing(2 * time.Second) // the others go on meanwhile
+	h.flowing() // the others go on meanwhile
 	dead[0].start()
-	h.until("a quorum", 10*time.Second, func(st api.Status) bool { return st.Quorum })
+	h.until("a quorum", func(st api.Status) bool { return st.Quorum })
 	led := time.Now()
-	for !served() {
-		if time.Since(led) > 15*time.Second { // a second, and what a busy machine takes
-			h.until("records at the late worker", 0, func(api.Status) bool { return false })
-		}
-		time.Sleep(20 * time.Millisecond) // between two looks
-	}
+	h.waitFor("records at the late worker", served)
 	t.Logf("records at the late worker %v after a leader was seen", time.Since(led))
 }
 
 // TestLeaderTerminated ends the leader's process in good order: another leads before it is gone,
 // and a fourth node gets its vote.
 func TestLeaderTerminated(t *testing.T) {
-	h := newHand(t, fmt.Sprintf(tended, 1_000_000, 300), "v1", "v2", "v3", "v4", "in=in", "w1=work", "w2=work", "out=out")
+	h := newHand(t, fmt.Sprintf(tended, counter(300)), "v1", "v2", "v3", "v4", "in=in", "w1=work", "w2=work", "out=out")
 	for _, n := range h.nodes {
 		n.start()
 	}
-	st := h.until("three voters", 20*time.Second, votes(3))
-	h.flowing(10 * time.Second)
+	st := h.until("three voters", votes(3))
+	h.flowing()
 	leader := h.place(st.Leader)
 	if err := leader.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
@@ -357,7 +356,7 @@ func TestLeaderTerminated(t *testing.T) {
 	}
 	ended := time.Now()
 	leader.cmd = nil
-	after := h.until("another leader, three voters", 10*time.Second, func(now api.Status) bool {
+	after := h.until("another leader, three voters", func(now api.Status) bool {
 		return votes(3)(now) && now.Term > st.Term && !slices.Contains(now.Voters, st.Leader)
 	})
 	took := ended.Sub(time.UnixMilli(after.Elections[len(after.Elections)-1].CommittedMS))

@@ -33,7 +33,7 @@ func TestScripts(t *testing.T) {
 			env.Setenv(markEnv, m)
 			env.Setenv("XDG_RUNTIME_DIR", filepath.Join(env.WorkDir, "run"))
 			env.Defer(func() {
-				if err := awaitNone(m, 5*time.Second); err != nil {
+				if err := awaitNone(m); err != nil {
 					env.T().Log(err)
 					env.T().FailNow()
 				}
@@ -107,7 +107,7 @@ func until(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	want, err := regexp.Compile("(?m)" + args[0])
 	ts.Check(err)
-	deadline := time.Now().Add(2 * time.Minute)
+	deadline := time.Now().Add(patience)
 	for ts.Exec(args[1], args[2:]...) != nil || !want.MatchString(ts.ReadFile("stdout")) {
 		if time.Now().After(deadline) {
 			ts.Fatalf("%q did not come", args[0])

@@ -147,9 +147,8 @@ func (h *hand) runs(rssMax uint64) {
 	for _, n := range h.nodes {
 		n.start()
 	}
-	h.until("the end of the run", 20*time.Minute, func(st api.Status) bool {
-		return len(st.Pipelines) == 1 && st.Pipelines[0].State == "finished"
-	})
+	h.patience = 20 * time.Minute
+	h.until("the end of the run", runEnded)
 	var most uint64
 	for _, n := range h.nodes {
 		most = max(most, n.rss())

@@ -2,6 +2,7 @@ package main
 
 import (
 	"flag"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -24,14 +25,14 @@ func TestSinkKilledAgainAndAgain(t *testing.T) {
 	for _, n := range h.nodes {
 		n.start()
 	}
-	h.flowing(20 * time.Second)
+	h.flowing()
 	sink := h.place("out")
 	for range *sinkKills {
 		time.Sleep(700 * time.Millisecond) // of work between two kills
 		h.kill(sink)
 		sink.start()
 	}
-	st := h.finish(lines, 120*time.Second)
+	st := h.finish(lines)
 	t.Logf("%d records came to the sink again", st.Pipelines[0].Duplicates)
 }
 
@@ -39,9 +40,9 @@ const narrow = `
 pipeline: narrow
 graph: in -> work -> out
 roles:
-  in:   {tap: {generate: {records: 4000, size: 100, rate: 1000}}, records: line}
+  in:   %s
   work: {exec: [cat], mode: line, nodes: 2}
-  out:  {sink: {file: DISK/out.txt}}
+  out:  {sink: {file: %s/out.txt}}
 `
 
 // TestDiskFull fills the disk of a sink: the run waits, says for what, and goes on within two seconds
@@ -59,13 +60,13 @@ func TestDiskFull(t *testing.T) {
 		t.Skip("no file system of its own:", err)
 	}
 	t.Cleanup(func() { _ = syscall.Unmount(disk, syscall.MNT_DETACH) })
-	r, _ := upWhile(t, strings.Replace(narrow, "DISK", disk, 1))
-	r.until("records at the sink", 20*time.Second, allServed)
+	r, dir := upWhile(t, fmt.Sprintf(narrow, counter(1000), disk))
+	r.until("records at the sink", allServed)
 	stuffing := filepath.Join(disk, "stuffing")
 	if err := os.WriteFile(stuffing, make([]byte, 2<<20), 0o600); err == nil {
 		t.Fatal("a disk of 1 MiB took 2")
 	}
-	st := r.until("the sink waits for space", 20*time.Second, func(st api.Status) bool {
+	st := r.until("the sink waits for space", func(st api.Status) bool {
 		return st.Pipelines[0].State == "waiting"
 	})
 	file, _ := strings.CutPrefix(st.Pipelines[0].Reason, "role out on out-1 tries again: write "+disk+"/")
@@ -73,21 +74,20 @@ func TestDiskFull(t *testing.T) {
 		t.Errorf("it waits for %q, want for space for its file, or for what it remembers of it", st.Pipelines[0].Reason)
 	}
 	time.Sleep(2 * time.Second) // so that the pauses are as long as they get
-	st = r.until("a status", time.Second, func(api.Status) bool { return true })
+	st = r.until("a status", func(api.Status) bool { return true })
 	if err := os.Remove(stuffing); err != nil {
 		t.Fatal(err)
 	}
 	start := time.Now()
 	before := st.Pipelines[0].RecordsOut
-	r.until("more records at the sink", 10*time.Second, func(st api.Status) bool { return st.Pipelines[0].RecordsOut > before })
+	r.until("more records at the sink", func(st api.Status) bool { return st.Pipelines[0].RecordsOut > before })
 	took := time.Since(start)
+	n := endCounter(t, dir)
 	f := r.end()
 	lines, again := linesOf(t, filepath.Join(disk, "out.txt"))
 	t.Logf("it went on %v after there was space; %d lines, %d twice", took, lines, again)
-	if lines != 4000 || again > 0 || f.LinesOut != 4000 {
+	if lines != n || again > 0 || f.LinesOut != uint64(n) {
 		t.Errorf("%d lines arrived, %d twice; %+v", lines, again, f)
 	}
-	if !raceEnabled && took > 2*time.Second {
-		t.Errorf("it went on %v after there was space, want 2 s", took)
-	}
+	promised(t, "the first write with space", took, 2*time.Second)
 }

@@ -54,13 +54,13 @@ func TestStoreAway(t *testing.T) {
 			server := tc.start(t)
 			began := time.Now()
 			r, _ := upWhile(t, fmt.Sprintf(tc.pipeline, n, rate, server.URL()))
-			st := r.until("lines in the store", 20*time.Second, func(st api.Status) bool {
+			st := r.until("lines in the store", func(st api.Status) bool {
 				return allServed(st) && st.Pipelines[0].LinesOut > rate/2
 			})
 			server.Kill()
 			st = standStill(t, r, st, *storeStall)
 			server.Start()
-			st = r.until("lines again", 20*time.Second, func(now api.Status) bool {
+			st = r.until("lines again", func(now api.Status) bool {
 				return now.Pipelines[0].LinesOut > st.Pipelines[0].LinesOut+rate/2
 			})
 			server.Freeze()
@@ -82,7 +82,7 @@ func standStill(t *testing.T, r *running, st api.Status, during time.Duration) a
 	t.Helper()
 	began, read, most, why := time.Now(), st.Pipelines[0].LinesIn, int64(0), ""
 	late := false
-	r.until("the end of the stall", during+20*time.Second, func(now api.Status) bool {
+	r.until("the end of the stall", func(now api.Status) bool {
 		p := now.Pipelines[0]
 		switch p.State {
 		case "waiting":
@@ -138,7 +138,7 @@ roles:
 			for _, node := range h.nodes {
 				node.start()
 			}
-			h.until("lines in the store", 30*time.Second, func(st api.Status) bool {
+			h.until("lines in the store", func(st api.Status) bool {
 				return len(st.Pipelines) == 1 && st.Pipelines[0].LinesOut > rate/4
 			})
 			for _, victim := range []string{"o1", "in", "o1"} {
@@ -147,9 +147,7 @@ roles:
 				node.start()
 				time.Sleep(time.Second) // of work between two kills
 			}
-			h.until("the end of the run", 60*time.Second, func(st api.Status) bool {
-				return len(st.Pipelines) == 1 && st.Pipelines[0].State == "finished"
-			})
+			h.until("the end of the run", runEnded)
 			lines, different := tc.count(t, server.URL())
 			if lines != n || different != n {
 				t.Errorf("the store has %d lines, %d of them different, want %d", lines, different, n)

@@ -3,7 +3,6 @@ package main
 import (
 	"flag"
 	"fmt"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -36,17 +35,17 @@ func TestZombieTap(t *testing.T) {
 	for _, n := range h.nodes {
 		n.start()
 	}
-	h.flowing(20 * time.Second)
+	h.flowing()
 	reads := func(by string) func(api.Status) bool {
 		return func(st api.Status) bool {
 			return len(st.Pipelines) == 1 && len(st.Pipelines[0].Taps) == 1 && st.Pipelines[0].Taps[0].Node == by
 		}
 	}
 	first, second := h.place("a"), h.place("b")
-	if st := h.until("who reads", 5*time.Second, func(st api.Status) bool { return reads("a")(st) || reads("b")(st) }); reads("b")(st) {
+	if st := h.until("who reads", func(st api.Status) bool { return reads("a")(st) || reads("b")(st) }); reads("b")(st) {
 		first, second = second, first
 	}
-	h.until("both nodes of the role", 10*time.Second, func(st api.Status) bool { return len(st.Nodes) == 5 })
+	h.until("both nodes of the role", func(st api.Status) bool { return len(st.Nodes) == 5 })
 	time.Sleep(1200 * time.Millisecond) // so that a mark is in the log
 	stopped := time.Now()
 	if err := first.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
@@ -54,23 +53,18 @@ func TestZombieTap(t *testing.T) {
 	}
 	places := h.nodes // the one that stands still does not answer
 	h.nodes = []*started{h.place("v1"), second, h.place("work"), h.place("out")}
-	h.until("another node reads", *takeover+10*time.Second, reads(second.name))
+	h.until("another node reads", reads(second.name))
 	t.Logf("%s reads %v after %s was stopped", second.name, time.Since(stopped), first.name)
 	if early := time.Since(stopped) < *takeover; early {
 		t.Error("it did not wait for the first")
 	}
-	h.flowing(5 * time.Second)
+	h.flowing()
 	time.Sleep(time.Until(stopped.Add(*zombie)))
 	if err := first.cmd.Process.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
 	h.nodes = places
-	const lost = "a partition is read by another node"
-	for deadline := time.Now().Add(10 * time.Second); !strings.Contains(first.log(), lost); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("the first does not say that it reads no more:\n%s", first.log())
-		}
-	}
-	h.finish(lines, 120*time.Second)
+	first.says("a partition is read by another node")
+	h.finish(lines)
 	checkOnce(t, h)
 }

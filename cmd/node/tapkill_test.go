@@ -37,7 +37,7 @@ func TestTapKilledAgainAndAgain(t *testing.T) {
 	for _, n := range h.nodes {
 		n.start()
 	}
-	h.flowing(20 * time.Second)
+	h.flowing()
 	tap := h.place("in")
 	var took []time.Duration
 	for range *tapKills {
@@ -45,22 +45,15 @@ func TestTapKilledAgainAndAgain(t *testing.T) {
 		h.kill(tap)
 		start := time.Now()
 		tap.start()
-		for tap.read() == 0 {
-			if time.Since(start) > 10*time.Second {
-				t.Fatalf("it does not read on:\n%s", tap.log())
-			}
-			time.Sleep(5 * time.Millisecond) // between two looks
-		}
+		h.waitFor("the tap reads on", func() bool { return tap.read() > 0 })
 		took = append(took, time.Since(start))
 	}
-	h.finish(lines, 120*time.Second)
+	h.finish(lines)
 	slices.Sort(took)
 	t.Logf("start to first record read, %d times: p50 %v, most %v", len(took), took[len(took)/2], took[len(took)-1])
-	if most := took[len(took)-1]; !raceEnabled && most > 2*time.Second {
-		t.Errorf("the slowest took %v", most)
-	}
+	promised(t, "the slowest start", took[len(took)-1], 2*time.Second)
 	checkOnce(t, h)
-	again := h.until("the counts of the sink", time.Second, func(st api.Status) bool { return len(st.Pipelines) == 1 }).Pipelines[0].Duplicates
+	again := h.until("the counts of the sink", func(st api.Status) bool { return len(st.Pipelines) == 1 }).Pipelines[0].Duplicates
 	t.Logf("%d records came to the sink again, %d a kill", again, again/uint64(*tapKills))
 	if most := uint64(*tapKills * replayMax); again > most {
 		t.Errorf("%d records came again, at most %d in all windows", again, most)

@@ -19,24 +19,12 @@ import (
 var redisAway = flag.Duration("redis-away", 2*time.Second, "how long the Redis that a tap reads is stopped")
 
 // complete waits until n numbers are in the file of the sink, and fails if one is there twice.
-func (h *hand) complete(n int, limit time.Duration) {
+func (h *hand) complete(n int) {
 	h.t.Helper()
-	deadline := time.Now().Add(limit)
-	have := func() int {
-		if _, err := os.Stat(h.path("out.txt")); err != nil {
-			return 0 // the sink has yet to make it
-		}
-		return len(numbersIn(h.t, h.path("out.txt")))
-	}
-	for have() < n {
-		if time.Now().After(deadline) {
-			for _, node := range h.nodes {
-				h.t.Logf("%s: …%s", node.name, node.log())
-			}
-			h.t.Fatalf("%d of %d lines arrived within %v", have(), n, limit)
-		}
-		time.Sleep(100 * time.Millisecond) // between two looks
-	}
+	h.waitFor(fmt.Sprint(n, " lines"), func() bool {
+		_, err := os.Stat(h.path("out.txt"))
+		return err == nil && len(numbersIn(h.t, h.path("out.txt"))) >= n
+	})
 	checkOnce(h.t, h)
 }
 
@@ -78,7 +66,7 @@ func TestFollowedLogIsRotated(t *testing.T) {
 		writeMore()
 		switch rotated := fmt.Sprintf("%s.%d", log, i); step {
 		case "settle":
-			h.complete(total, 60*time.Second)
+			h.complete(total)
 		case "rename":
 			check(os.Rename(log, rotated))
 		case "copy":
@@ -92,7 +80,7 @@ func TestFollowedLogIsRotated(t *testing.T) {
 			h.place("in").start()
 		}
 	}
-	h.complete(total, 90*time.Second)
+	h.complete(total)
 }
 
 // TestFileIsReplacedWhileDown has a node read a file, killed, find a shorter one in its place: all of that
@@ -103,18 +91,16 @@ func TestFileIsReplacedWhileDown(t *testing.T) {
 	for _, n := range h.nodes {
 		n.start()
 	}
-	h.flowing(30 * time.Second)
+	h.flowing()
 	in := h.place("in")
-	h.until("a mark in the log", 20*time.Second, func(api.Status) bool { return in.read() > 3000 })
+	h.until("a mark in the log", func(api.Status) bool { return in.read() > 3000 })
 	time.Sleep(1200 * time.Millisecond) // one a second
 	h.kill(in)
 	if err := os.WriteFile(h.path("in.txt"), []byte("1000001 is new\n1000002 is new\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	in.start()
-	h.until("the end of the run", 60*time.Second, func(st api.Status) bool {
-		return len(st.Pipelines) == 1 && st.Pipelines[0].State == "finished"
-	})
+	h.until("the end of the run", runEnded)
 	counts := numbersIn(t, h.path("out.txt"))
 	if counts["1000001"] != 1 || counts["1000002"] != 1 || len(counts) >= 100_000 {
 		t.Errorf("%d lines, of the new ones %d and %d", len(counts), counts["1000001"], counts["1000002"])
@@ -146,7 +132,7 @@ func TestRedisTap(t *testing.T) {
 	add := func(n int) {
 		t.Helper()
 		var c net.Conn
-		for deadline := time.Now().Add(10 * time.Second); ; {
+		for deadline := time.Now().Add(patience); ; {
 			var err error
 			if c, err = net.Dial("tcp", server.Addr); err == nil && pong(c) {
 				break
@@ -169,19 +155,19 @@ func TestRedisTap(t *testing.T) {
 		}
 	}
 	add(500)
-	h.complete(total, 60*time.Second)
+	h.complete(total)
 	add(500)
 	server.Kill()
 	time.Sleep(*redisAway) // it is away
 	server.Start()
 	add(500)
-	h.complete(total, 60*time.Second)
+	h.complete(total)
 	for _, name := range []string{"a", "b"} {
 		add(200)
 		h.kill(h.place(name))
 		add(200)
 		h.place(name).start()
-		h.complete(total, 60*time.Second)
+		h.complete(total)
 	}
 }
 
@@ -219,7 +205,7 @@ func TestHTTPTap(t *testing.T) {
 		n.start()
 	}
 	const clients, each = 8, 250
-	deadline := time.Now().Add(90 * time.Second)
+	deadline := time.Now().Add(patience)
 	var wg sync.WaitGroup
 	for c := range clients {
 		wg.Go(func() { // ended by its last answer, or the deadline
@@ -238,7 +224,7 @@ func TestHTTPTap(t *testing.T) {
 			}
 		})
 	}
-	h.flowing(30 * time.Second)
+	h.flowing()
 	held := []*started{h.place("in"), h.place("work"), h.place("out")}
 	h.kill(held[2])         // so that there are some
 	time.Sleep(time.Second) // in which they fill their windows

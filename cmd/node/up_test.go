@@ -72,7 +72,7 @@ func TestUpDiesWithItsParent(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = cmd.Wait() // killed
-	if err := awaitNone(m, 5*time.Second); err != nil {
+	if err := awaitNone(m); err != nil {
 		t.Error(err)
 	}
 }
@@ -89,7 +89,7 @@ func TestUpInterruptedTwice(t *testing.T) {
 	if code := cmd.ProcessState.ExitCode(); code != exitInterrupted {
 		t.Errorf("exit code %d, want %d", code, exitInterrupted)
 	}
-	if err := awaitNone(m, time.Second); err != nil { // they were killed, and end in their own time
+	if err := awaitNone(m); err != nil { // they were killed, and end in their own time
 		t.Error(err)
 	}
 }
@@ -152,7 +152,7 @@ func TestUpHTTP(t *testing.T) {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
 	}()
-	st := (&running{t: t, addr: "http://" + addr}).until("an answer of each node", 20*time.Second, func(st api.Status) bool {
+	st := (&running{t: t, addr: "http://" + addr}).until("an answer of each node", func(st api.Status) bool {
 		return len(st.Nodes) >= 4 && allAnswered(st)
 	})
 	for _, n := range st.Nodes {

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"weir/node/api"
 )
@@ -18,7 +17,7 @@ graph: in -> work -> count -> out
 edges: {work -> count: {by: key, key: line}}
 roles:
   in:    {tap: {file: in.txt}, records: line}
-  work:  {exec: [perl, -ne, '$| = 1; select(undef, undef, undef, 0.0002); print $_ % 100, "\n"'], mode: line, procs: 2, nodes: 2}
+  work:  {exec: [perl, -ne, '$| = 1; select(undef, undef, undef, 0.0002); sleep 1 until $_ < 19000 || -e "go"; print $_ % 100, "\n"'], mode: line, procs: 2, nodes: 2}
   count: {sh: 'sleep 1; sort -n | uniq -c', mode: whole, nodes: 2}
   out:   {sink: {file: out.txt}}
 `
@@ -27,8 +26,8 @@ const everySecond = `
 pipeline: counted
 graph: in -> work -> count -> out
 roles:
-  in:    {tap: {file: in.txt}, records: line}
-  work:  {exec: [perl, -ne, '$| = 1; print $_ % 100, "\n"'], mode: line, rate: 4000/s}
+  in:    %s
+  work:  {exec: [perl, -ne, '$| = 1; print $_ %% 100, "\n"'], mode: line}
   count: {sh: 'sleep 0.2; sort -n | uniq -c', mode: whole, every: 1s}
   out:   {sink: {file: out.txt}}
 `
@@ -43,15 +42,16 @@ func TestWholeKilled(t *testing.T) {
 		n.start()
 	}
 	read := func(part int) {
-		h.until(fmt.Sprintf("%d lines read", lines/part), time.Minute, func(st api.Status) bool {
+		h.until(fmt.Sprintf("%d lines read", lines/part), func(st api.Status) bool {
 			return len(st.Pipelines) == 1 && st.Pipelines[0].LinesIn >= uint64(lines/part)
 		})
 	}
 	read(8)
 	h.place("late").start()
-	h.until("why nothing is counted yet", time.Minute, func(st api.Status) bool {
+	h.until("why nothing is counted yet", func(st api.Status) bool {
 		return regexp.MustCompile("^role count has .* KiB of input, and runs when all of it is there$").MatchString(st.Pipelines[0].Reason)
 	})
+	touch(t, h.path("go")) // the last lines have waited for this
 	h.kill(h.place("c1"))
 	h.place("c1").start()
 	read(4)
@@ -60,7 +60,7 @@ func TestWholeKilled(t *testing.T) {
 	read(2)
 	h.kill(h.place("c2"))
 	h.place("c2").start()
-	h.until("the end of the input", time.Minute, func(st api.Status) bool {
+	h.until("the end of the input", func(st api.Status) bool {
 		for _, tap := range st.Pipelines[0].Taps {
 			if tap.Role == "in" && tap.Done {
 				return true
@@ -70,9 +70,7 @@ func TestWholeKilled(t *testing.T) {
 	})
 	h.kill(h.place("c1")) // its program has begun, or is about to
 	h.place("c1").start()
-	h.until("the end of the run", time.Minute, func(st api.Status) bool {
-		return len(st.Pipelines) == 1 && st.Pipelines[0].State == "finished"
-	})
+	h.until("the end of the run", runEnded)
 	got, err := os.ReadFile(h.path("out.txt"))
 	if err != nil {
 		t.Fatal(err)
@@ -91,25 +89,22 @@ func TestWholeKilled(t *testing.T) {
 
 // TestEveryKilled kills -9 the node of a program that runs every second, also while it runs: each line is counted once.
 func TestEveryKilled(t *testing.T) {
-	const lines = 20_000
-	h := newHand(t, everySecond, "v1", "in=in", "work=work", "count=count", "out=out")
-	writeNumbers(t, h.path("in.txt"), lines)
+	h := newHand(t, fmt.Sprintf(everySecond, counter(4000)), "v1", "in=in", "work=work", "count=count", "out=out")
 	for _, n := range h.nodes {
 		n.start()
 	}
 	for part := range 3 {
-		h.flowing(30 * time.Second)
+		h.flowing()
 		if part == 0 {
-			h.until("why it waits", 30*time.Second, func(st api.Status) bool {
+			h.until("why it waits", func(st api.Status) bool {
 				return regexp.MustCompile("^role count has .* of input, and runs every 1s$").MatchString(st.Pipelines[0].Reason)
 			})
 		}
 		h.kill(h.place("count"))
 		h.place("count").start()
 	}
-	h.until("the end of the run", time.Minute, func(st api.Status) bool {
-		return len(st.Pipelines) == 1 && st.Pipelines[0].State == "finished"
-	})
+	lines := endCounter(t, h.dir)
+	h.until("the end of the run", runEnded)
 	counts := make(map[string]int)
 	text, err := os.ReadFile(h.path("out.txt"))
 	if err != nil {

@@ -33,6 +33,7 @@ roles:
   count: {sh: 'sort | uniq -c', mode: whole, nodes: 2}
   out:   {sink: {file: out.txt}}
 `, "v1", "in=in", "w1=words", "w2=words", "c1=count", "c2=count", "out=out")
+	h.patience = 20 * time.Minute
 	var sources bytes.Buffer
 	find := exec.Command("sh", "-c", `find "$(go env GOROOT)/src" -name '*.go' -type f -exec cat {} +`)
 	find.Stdout = &sources
@@ -59,16 +60,14 @@ roles:
 	}
 	var most uint64
 	for i, name := range []string{"w1", "c1"} {
-		h.until("some of the lines", 10*time.Minute, func(st api.Status) bool {
+		h.until("some of the lines", func(st api.Status) bool {
 			return len(st.Pipelines) == 1 && st.Pipelines[0].BytesIn > uint64(size)/3*uint64(i+1)
 		})
 		most = max(most, h.place(name).rss())
 		h.kill(h.place(name))
 		h.place(name).start()
 	}
-	h.until("the end of the run", 20*time.Minute, func(st api.Status) bool {
-		return len(st.Pipelines) == 1 && st.Pipelines[0].State == "finished"
-	})
+	h.until("the end of the run", runEnded)
 	for _, n := range h.nodes {
 		most = max(most, n.rss())
 	}

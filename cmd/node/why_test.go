@@ -8,7 +8,6 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"time"
 
 	"weir/node/api"
 )
@@ -70,14 +69,14 @@ func TestWhy(t *testing.T) {
 			for _, n := range h.nodes {
 				n.start()
 			}
-			h.until("all roles", time.Minute, func(st api.Status) bool { return len(st.Roles) == len(h.nodes) })
+			h.until("all roles", func(st api.Status) bool { return len(st.Roles) == len(h.nodes) })
 			if c.cause == api.CausePaused {
-				h.until("a pause", time.Minute, func(api.Status) bool {
+				h.until("a pause", func(api.Status) bool {
 					return api.Do(t.Context(), "unix:"+h.nodes[0].socket(), "POST /v1/pipelines/p/pause?role=work", nil, nil) == nil
 				})
 			}
 			inARow := 0 // one right answer may be chance
-			h.until("the right answer, three times in a row", time.Minute, func(api.Status) bool {
+			h.until("the right answer, three times in a row", func(api.Status) bool {
 				why, err := askWhy(t.Context(), "unix:"+h.nodes[0].socket(), []string{"p"})
 				t.Log(strings.TrimSpace(limitsText(why)), err)
 				if inARow++; err != nil || why.Limits[0].Cause != c.cause || !regexp.MustCompile(c.says).MatchString(limitsText(why)) {
