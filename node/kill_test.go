@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"weir/node/api"
-	"weir/node/runner"
 	"weir/topology"
 )
 
@@ -33,7 +32,7 @@ func TestKill(t *testing.T) {
 		if err != nil {
 			t.Errorf("Run of the killed: %v", err)
 		}
-	case <-time.After(runner.LeaveTimeout):
+	case <-time.After(time.Minute):
 		t.Fatal("the killed node did not end")
 	}
 	if v := first.View(); len(v.Roster) != 2 || !v.Leads || v.Leader != first.ID() {

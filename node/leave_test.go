@@ -140,7 +140,7 @@ func twoNodes(t *testing.T, first, second string) (stops []func(), sent *atomic.
 // it, and all arrives.
 func TestLeaveOfAStrandedWorker(t *testing.T) {
 	t.Parallel()
-	const n = 300
+	const n = 2000 // five seconds of work
 	kinds := map[string]topology.Kind{"tap": topology.KindTap, "a": topology.KindGo, "b": topology.KindGo, "sink": topology.KindSink}
 	c := newCluster(t, "tap -> a -> b -> sink", kinds)
 	var count atomic.Int64

@@ -274,27 +274,27 @@ func TestNoDownstream(t *testing.T) {
 	sink.check(t, n, "")
 }
 
+func twoLinksEach(st api.Status) bool {
+	return len(st.Edges) == 2 && st.Edges[0].Links == 2 && st.Edges[1].Links == 2
+}
+
 // A10: two equal filters get 50 +- 5 % each; the seed gave 75 and 25.
 func TestFairness(t *testing.T) {
+	t.Parallel()
 	const n = 10_000
 	c := newCluster(t, "tap -> map -> sink", mapKinds)
 	var counts [2]atomic.Int64
 	for i := range counts {
-		c.add(Role{Name: "map", Capacity: 10, Handler: work(time.Millisecond, &counts[i])})
+		c.add(Role{Name: "map", Capacity: 10, Handler: work(10*time.Millisecond, &counts[i])})
 	}
 	sink := newCollect()
 	c.add(Role{Name: "sink", Sink: sink})
 	linked := make(chan struct{}) // the tap would begin with its first link
 	c.add(Role{Name: "tap", Tap: lateTap{numbered{n}, linked}})
-	c.until(20*time.Second, "all links", func(st api.Status) bool {
-		return len(st.Edges) == 2 && st.Edges[0].Links == 2 && st.Edges[1].Links == 2
-	})
+	c.until(20*time.Second, "all links", twoLinksEach)
 	close(linked)
 	c.until(60*time.Second, "finished", finished)
 	sink.check(t, n, "+")
-	if testing.Short() {
-		return // under the race detector the CPU sets the pace, not the filters: their shares vary by 3 %
-	}
 	if a := counts[0].Load(); a < n*45/100 || a > n*55/100 {
 		t.Errorf("the filters got %d and %d of %d records", a, counts[1].Load(), n)
 	}
@@ -306,11 +306,14 @@ func TestLeave(t *testing.T) {
 	const n = 5_000
 	c := newCluster(t, "tap -> map -> sink", mapKinds)
 	sink := newCollect()
-	c.add(Role{Name: "tap", Tap: numbered{n}})
+	linked := make(chan struct{})
+	c.add(Role{Name: "tap", Tap: lateTap{numbered{n}, linked}})
 	var stay, leave atomic.Int64
 	c.add(Role{Name: "map", Capacity: 4, Handler: work(time.Millisecond, &stay)})
 	_, stop := c.add(Role{Name: "map", Capacity: 4, Handler: work(time.Millisecond, &leave)})
 	c.add(Role{Name: "sink", Sink: sink})
+	c.until(30*time.Second, "all links", twoLinksEach)
+	close(linked)
 	c.until(30*time.Second, "both at work", func(api.Status) bool { return stay.Load() > 100 && leave.Load() > 100 })
 	stop()
 	st := c.until(60*time.Second, "finished", finished)

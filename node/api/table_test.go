@@ -160,9 +160,10 @@ func isUnreachable(err error) bool {
 
 // A client that goes away ends the operation, whether or not its body had ended. A client misses a node that goes away.
 func TestStreamBroken(t *testing.T) {
-	ended := make(chan struct{})
+	begun, ended := make(chan struct{}), make(chan struct{})
 	addr := socket(t, func(t *Table) {
 		AddStream(t, RightSubmit, "POST /v1/wait", "Wait", func(ctx context.Context, in *countIn, tell func(...string) error) error {
+			begun <- struct{}{}
 			defer func() { ended <- struct{}{} }()
 			if _, err := io.Copy(io.Discard, in); err != nil {
 				return err
@@ -179,11 +180,11 @@ func TestStreamBroken(t *testing.T) {
 		})
 	})
 	for _, body := range []io.Reader{nil, &endless{}} {
-		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-		if err := Stream(ctx, addr, "POST /v1/wait", body, func(json.RawMessage) error { return nil }); !errors.Is(err, context.DeadlineExceeded) {
+		ctx, cancel := context.WithCancel(t.Context())
+		go func() { <-begun; cancel() }() // ended by the operation
+		if err := Stream(ctx, addr, "POST /v1/wait", body, func(json.RawMessage) error { return nil }); !errors.Is(err, context.Canceled) {
 			t.Errorf("given up: %v", err)
 		}
-		cancel()
 		<-ended
 	}
 	got := 0

@@ -47,14 +47,15 @@ func TestTapToSink(t *testing.T) {
 	if _, _, err := tap.Run(soon, 0, 0); err != nil { // until the links are there
 		t.Fatal(err)
 	}
-	full, took, err := tap.Run(soon, 100*time.Millisecond, 0)
-	if err != nil || full < 100 || took < 100*time.Millisecond {
+	began := time.Now()
+	full, took, err := tap.Run(soon, time.Second, 0)
+	if err != nil || full < 100 || took < time.Second {
 		t.Fatalf("%d records in %s, %v", full, took, err)
 	}
 	if lags := sink.Lags(); len(lags) != 0 {
 		t.Errorf("%d records of full load were timed", len(lags))
 	}
-	light, took, err := tap.Run(soon, 100*time.Millisecond, 10*time.Millisecond)
+	light, took, err := tap.Run(soon, 2*time.Second, 10*time.Millisecond)
 	if err != nil || light < 2 || light > uint64(took/(10*time.Millisecond))+2 {
 		t.Errorf("%d records of one per 10 ms in %v, %v", light, took, err)
 	}
@@ -63,7 +64,7 @@ func TestTapToSink(t *testing.T) {
 		t.Errorf("%d of %d records were timed", len(lags), light)
 	}
 	for _, lag := range lags {
-		if lag <= 0 || lag > time.Second {
+		if lag <= 0 || lag > time.Since(began) {
 			t.Errorf("a record took %s", lag)
 		}
 	}

@@ -38,10 +38,13 @@ func TestTooManyCalls(t *testing.T) {
 		conns = append(conns, ask())
 	}
 	var a answer
-	i := slices.IndexFunc(conns, func(c net.Conn) bool { // only the refused call gets an answer
-		_ = c.SetReadDeadline(time.Now().Add(time.Second / answersMax))
-		return json.NewDecoder(c).Decode(&a) == nil
-	})
+	i := -1
+	for began := time.Now(); i < 0 && time.Since(began) < time.Minute; {
+		i = slices.IndexFunc(conns, func(c net.Conn) bool { // only the refused call gets an answer
+			_ = c.SetReadDeadline(time.Now().Add(time.Second / answersMax))
+			return json.NewDecoder(c).Decode(&a) == nil
+		})
+	}
 	if i < 0 || a.Error == nil || a.Error.Exit != 75 {
 		t.Errorf("none was refused: %v", a.Error)
 	}

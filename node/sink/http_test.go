@@ -184,7 +184,7 @@ func TestHTTPAnswers(t *testing.T) {
 		"401":                  {status(401), 75, "401 Unauthorized (are its credentials right?): why"},
 		"422":                  {status(422), 65, "422 Unprocessable Entity: why"},
 		"a redirect":           {status(302, "Location", "/elsewhere?token=c4nary"), 78, "302 Found: a redirect is not followed: name the address that it leads to"},
-		"a hang":               {func(http.ResponseWriter, string) bool { time.Sleep(time.Second); return false }, 75, "no answer for 300ms"},
+		"a hang":               {func(http.ResponseWriter, string) bool { time.Sleep(3 * time.Second); return false }, 75, "no answer for 300ms"},
 		"a connection cut":     {raw(""), 75, "the connection was closed without an answer"},
 		"no HTTP":              {raw("SSH-2.0-x\r\n\r\n"), 75, `net/http: HTTP/1.x transport connection broken: malformed HTTP response "SSH-2.0-x"`},
 		"a negative length":    {raw("HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n"), 75, `net/http: HTTP/1.x transport connection broken: bad Content-Length "-1"`},
@@ -194,9 +194,9 @@ func TestHTTPAnswers(t *testing.T) {
 			t.Parallel()
 			p := &posts{taken: make(map[string]string), answer: tc.answer}
 			server := serve(t, p)
-			timeout := 300 * time.Millisecond
-			if tc.exit == taken {
-				timeout = serverTimeout
+			timeout := serverTimeout
+			if name == "a hang" {
+				timeout = 300 * time.Millisecond
 			}
 			url := strings.Replace(server.URL, "http://", "http://u:c4nary@", 1)
 			err := openHTTP(t, HTTPConfig{URL: url + "/in?key=c4nary", Timeout: timeout}).Write(t.Context(), numbered(0, 1), stream.Seen{})

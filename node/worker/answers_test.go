@@ -28,6 +28,7 @@ func TestLineOvertaken(t *testing.T) {
 func TestLineBadData(t *testing.T) {
 	t.Parallel()
 	l, ctx := startLine(t, Config{Sh: `while read x; do test "$x" = bad && exit 65; echo "$x"; done`})
+	l.doubt.Store(int64(time.Minute)) // a program that is only late has left out no line
 	for _, tc := range []struct {
 		body    string
 		attempt int

@@ -155,7 +155,10 @@ func TestLineErrors(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			l, ctx := startLine(t, Config{Sh: tc.sh})
-			l.probe, l.grace = time.Second, 2*time.Second
+			if strings.Contains(tc.want, "for 1s") {
+				l.probe = time.Second
+			}
+			l.doubt.Store(int64(time.Minute)) // a program that is only late has left out no line
 			b := newFakeBatch(len(tc.in))
 			if err := l.handle(ctx, batchOf(tc.in...), b); err != nil {
 				t.Fatal(err)
@@ -304,6 +307,7 @@ func TestLineRestarts(t *testing.T) {
 func TestLineSuspects(t *testing.T) {
 	t.Parallel()
 	l, ctx := startLine(t, Config{Sh: `while read x; do test "$x" = bad && exit 3; echo "$x"; done`})
+	l.doubt.Store(int64(time.Minute)) // a program that is only late has left out no line
 	rs := batchOf("a", "bad", "b", "c")
 	b := newFakeBatch(len(rs))
 	if err := l.handle(ctx, rs, b); err != nil {

@@ -99,7 +99,7 @@ func TestCancelEndsTheGroup(t *testing.T) {
 }
 
 func TestDaemons(t *testing.T) {
-	const held = "sh: exited, but 200ms later something it started still held its standard output: send that one's elsewhere"
+	const held = "sh: exited, but 2s later something it started still held its standard output: send that one's elsewhere"
 	for _, tc := range []struct{ name, sh, want, err string }{
 		{"holds stdout", `sleep 600 & echo hi`, "", held},
 		{"holds stdout of one that fails", `sleep 600 & exit 3`, "", "sh: exit 3"},

@@ -25,7 +25,6 @@ func start(t *testing.T, cfg Config) (*program, context.Context) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.grace = 200 * time.Millisecond
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
 	return p, ctx
@@ -315,7 +314,8 @@ func TestDir(t *testing.T) {
 func TestProcs(t *testing.T) {
 	dir := t.TempDir()
 	const procs = 2
-	p, ctx := start(t, Config{Sh: `mkdir $$; ls | wc -l; sleep 0.05; rmdir $$`, Dir: dir, Procs: procs})
+	const sh = `mkdir $$; until [ -e .met ] || [ $(ls | wc -l) -ge 2 ]; do sleep 0.01; done; ls | wc -l; touch .met; sleep 0.05; rmdir $$`
+	p, ctx := start(t, Config{Sh: sh, Dir: dir, Procs: procs})
 	var em fakeEmitter
 	var wg sync.WaitGroup
 	for range 4 * procs {
