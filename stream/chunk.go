@@ -71,6 +71,7 @@ func (c *chunk) append(seq uint64, r *wire.Record) (bytes int) {
 	before := len(c.buf)
 	c.buf = c.coder.Append(c.buf, r)
 	c.seqs = append(c.seqs, seq)
+	c.found = 0 // the finder has the buffer without this record
 	bytes = len(c.buf) - before
 	c.live++
 	c.liveBytes += bytes

@@ -4,6 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/stream/wire"
+
 	"pgregory.net/rapid"
 )
 
@@ -127,5 +129,17 @@ func TestHistogram(t *testing.T) {
 	}
 	if Quantile(new([LatencyBuckets]uint64), 0.99) != 0 {
 		t.Error("an empty histogram has a quantile")
+	}
+}
+
+// A slot may move twice while a batch is filled.
+func TestFindInAChunkThatGrows(t *testing.T) {
+	c := newChunk(1 << 10)
+	for seq := range uint64(3) {
+		c.append(seq, &wire.Record{Seq: 10 + seq, Attempt: 1})
+		var r wire.Record
+		if c.find(seq, &r); r.Seq != 10+seq {
+			t.Errorf("found record %d at link seq %d", r.Seq, seq)
+		}
 	}
 }
