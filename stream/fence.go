@@ -71,7 +71,5 @@ func (in *Inlet) bar(bl *block) {
 	t := bl.take()
 	bl.r.nack(wire.Nack{Seq: t.seq, Code: wire.CodeFenced, Reason: ErrFenced.Error()})
 	t.nacked = true
-	done := ackBatch{slabs: &in.cfg.Budget.slabs}
-	done.done(t)
-	done.flush()
+	in.cfg.Budget.slabs.done(t)
 }

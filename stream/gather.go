@@ -23,6 +23,8 @@ const (
 	gatherShare = 4
 	// groupsMin is the least number of groups at which a new group makes the gatherer forget the acked ones.
 	groupsMin = 1024
+	// mergedMax is how many groups a merge with a Timeout has at most before it forgets acked ones above the low-water mark: some 12 MiB.
+	mergedMax = 1 << 15
 	// cleanEvery is how often the acked ones are forgotten where there are fewer. They may keep the buffers of records that came twice.
 	cleanEvery = time.Second
 )
@@ -39,6 +41,7 @@ type gatherer struct {
 	sources map[genID]*readOut // with Order
 	last    *readOut           // that of the last record
 	ring    *readOut           // the last one that got a ring
+	places  int                // of all rings
 	ready   int                // bytes of records that wait for a handler only
 	timed   bool               // a timer for Timeout runs
 
@@ -61,6 +64,7 @@ func (g *gatherer) full() bool { return g != nil && g.ready >= sinkBytesMax }
 
 // take takes the peeked record of a block. It goes to a handler when the records are there for which it has to wait.
 func (g *gatherer) take(bl *block) {
+	bl.rec.Suspect = false // there is no quarantine before such a role, whatever a peer says
 	if g.Order {
 		bl.rec.Keyed, bl.rec.Slot = true, 0 // the records of one slot are handled one at a time
 		if g.direct(bl) {
@@ -100,7 +104,7 @@ func (g *gatherer) group(id groupID) *group {
 }
 
 // forget drops the groups that are acked, and those of roots that are. A group that was handed on early stays as long as its root, since
-// the missing parts may still come.
+// the missing parts may still come. With a Timeout the others stay too: a part that comes again alone must not time out.
 func (g *gatherer) forget() {
 	for id, x := range g.groups {
 		over := id.seq < g.in.lowWaters.next(id.genID)
@@ -109,7 +113,7 @@ func (g *gatherer) forget() {
 		}
 		switch {
 		case !x.free.Load():
-		case x.early && !over:
+		case !over && (x.early || g.Timeout > 0 && len(g.groups) <= mergedMax):
 			x.parts, x.real = nil, nil // they pin no buffers
 		default:
 			delete(g.groups, id)

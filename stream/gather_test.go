@@ -18,16 +18,17 @@ import (
 
 // team is a pipeline in which each role may have several nodes, some of which die and come back.
 type team struct {
-	t      testing.TB
-	r      *rig
-	budget *Budget
-	p      topology.Pipeline
-	hooks  *Hooks
-	dead   graves
-	tap    *Outlet
-	roles  map[string]role
-	nodes  map[topology.NodeID]*worker
-	keyed  bool // all edges have a key
+	t        testing.TB
+	r        *rig
+	budget   *Budget
+	p        topology.Pipeline
+	hooks    *Hooks
+	dead     graves
+	tap      *Outlet
+	roles    map[string]role
+	nodes    map[topology.NodeID]*worker
+	keyed    bool // all edges have a key
+	attempts int  // of each role
 }
 
 // role is what the nodes of a role do.
@@ -52,7 +53,7 @@ type worker struct {
 }
 
 func newTeam(t testing.TB, graph string, roles map[string]role) *team {
-	m := &team{t: t, r: newRig(t), budget: NewBudget(0), roles: roles, nodes: make(map[topology.NodeID]*worker)}
+	m := &team{t: t, attempts: 3, r: newRig(t), budget: NewBudget(0), roles: roles, nodes: make(map[topology.NodeID]*worker)}
 	m.setGraph(graph)
 	m.keyed = strings.Contains(t.Name(), "Keyed")
 	m.tap = m.outlet("tap")
@@ -61,31 +62,36 @@ func newTeam(t testing.TB, graph string, roles map[string]role) *team {
 
 // setGraph gives the team its pipeline.
 func (m *team) setGraph(graph string) {
-	g, err := topology.Parse(graph)
-	if err != nil {
+	var err error
+	if m.p, err = pipelineOf(graph, m.roles); err != nil {
 		m.t.Fatal(err)
 	}
-	m.p = topology.Pipeline{Name: "p", Graph: g}
+}
+
+func pipelineOf(graph string, roles map[string]role) (topology.Pipeline, error) {
+	g, err := topology.Parse(graph)
+	if err != nil {
+		return topology.Pipeline{}, err
+	}
+	p := topology.Pipeline{Name: "p", Graph: g}
 	for _, name := range slices.Sorted(slices.Values(g.Roles())) {
 		r := topology.Role{Name: name, Kind: topology.KindGo}
-		switch gather := m.roles[name].gather; {
+		switch gather := roles[name].gather; {
 		case name == "tap":
 			r.Kind = topology.KindTap
-		case m.roles[name].sink != nil:
+		case roles[name].sink != nil:
 			r.Kind = topology.KindSink
 		case gather != nil && !gather.Order:
 			r.Kind = topology.KindMerge
 		}
-		if gather := m.roles[name].gather; gather != nil {
+		if gather := roles[name].gather; gather != nil {
 			if r.Gather = topology.GatherParts; gather.Order {
 				r.Gather = topology.GatherOrder
 			}
 		}
-		m.p.Roles = append(m.p.Roles, r)
+		p.Roles = append(p.Roles, r)
 	}
-	if err := m.p.Validate(); err != nil {
-		m.t.Fatal(err)
-	}
+	return p, p.Validate()
 }
 
 // startAll starts a node of each role that has none, but of these.
@@ -152,8 +158,8 @@ func (m *team) start(id topology.NodeID) {
 	r := m.roles[name]
 	ctx, die := context.WithCancel(m.r.ctx)
 	w := &worker{id: id, role: name, die: die}
-	cfg := InletConfig{Role: name, Handler: r.handler, Budget: m.budget, Gather: r.gather, Capacity: r.capacity, Attempts: 3, Dead: m.dead.Dead,
-		Deadline: r.deadline, Log: slog.New(slog.DiscardHandler), Hooks: m.hooks}
+	cfg := InletConfig{Role: name, Handler: r.handler, Budget: m.budget, Gather: r.gather, Capacity: r.capacity, Attempts: m.attempts,
+		Dead: m.dead.Dead, Deadline: r.deadline, Log: slog.New(slog.DiscardHandler), Hooks: m.hooks}
 	if r.sink != nil {
 		cfg.Handler, cfg.Serial, cfg.OnLowWater = r.sink, true, r.sink.ForgetBelow
 	} else {

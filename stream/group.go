@@ -238,9 +238,7 @@ func (g *group) addLate(t *tree) {
 		return
 	}
 	g.mu.Unlock()
-	acks := ackBatch{slabs: g.slabs}
-	acks.done(t)
-	acks.flush()
+	g.slabs.done(t)
 }
 
 // fence does nothing: only sources are fenced.

@@ -296,9 +296,7 @@ func (e *emitter) send(ctx context.Context, items []item, sent []byte) error {
 		e.nack = err
 	}
 	e.b.mu.Unlock()
-	done := ackBatch{slabs: &e.b.outlet.cfg.Budget.slabs}
-	done.done(t)
-	done.flush()
+	e.b.outlet.cfg.Budget.slabs.done(t)
 	return err
 }
 

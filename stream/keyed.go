@@ -89,7 +89,7 @@ func (k *keyedEdge) aim(links []*Sender) {
 
 // reclaim takes back what is on links to nodes that own its slot no more, where the role gathers: what it waits for goes to the new owner.
 func (o *Outlet) reclaim(e *outEdge) {
-	if !e.keyed.key.Gathers() {
+	if !e.keyed.key.Gathers() || o.closed {
 		return
 	}
 	for _, s := range e.senders {
@@ -210,7 +210,7 @@ func (o *Outlet) offerKeyed(e *outEdge, it *item) {
 	defer cutters.Put(c)
 	parts, from := c.cut(&e.keyed.key, &it.rec), it.parent
 	if len(parts) > 1 && it.rec.Trail != nil {
-		from.settled = cmp.Or(from.settled, new(bool))
+		from.siblings = cmp.Or(from.siblings, new(siblings))
 	}
 	for i := range parts {
 		o.route(e, &parts[i], from, wire.RecordBytes(&parts[i]), true)

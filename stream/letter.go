@@ -84,7 +84,7 @@ func (in *Inlet) deadLetter(ctx context.Context, b *Batch, i int, rec Record, er
 		switch err := in.deliver(ctx, l); {
 		case err == nil:
 			in.dead.Add(1)
-			in.letterKept(t)
+			in.cfg.Budget.slabs.done(t)
 		case ctx.Err() == nil:
 			reason := fmt.Sprintf("role %s has no place for a dead letter: %v", in.cfg.Role, err)
 			t.stop(wire.Nack{Reason: reason})
@@ -105,15 +105,8 @@ func (in *Inlet) unroutedLetters(ctx context.Context, b *Batch, i int) {
 	}
 }
 
-// letterKept takes from a tree what a letter held of it.
-func (in *Inlet) letterKept(t *tree) {
-	done := ackBatch{slabs: &in.cfg.Budget.slabs}
-	done.done(t)
-	done.flush()
-}
-
 // deliver hands a letter on: by the port dead where an edge starts there, unless the letter is an output for another
-// port, else to Config.Dead.
+// port, else to Config.Dead. The parts of a fork together may be too large for an edge.
 func (in *Inlet) deliver(ctx context.Context, l *letter) error {
 	o := in.cfg.Outlet
 	if o == nil || l.Record.Port != "" {
@@ -126,7 +119,7 @@ func (in *Inlet) deliver(ctx context.Context, l *letter) error {
 		Attempt: 1,
 	}}
 	it.at = place{of: l.trail, void: voidLetter, last: true}
-	if o.carries(PortDead) {
+	if o.carries(PortDead) && len(l.Record.Body) <= o.cfg.RecordMax {
 		it := it
 		it.rec.Key, it.rec.Body, it.rec.Header = l.Record.Key, l.Record.Body, l.header()
 		if err := o.emit(ctx, []item{it}); !errors.Is(err, ErrNoEdge) {

@@ -188,4 +188,5 @@ func (o *Outlet) loseLink(s *Sender) {
 	o.lose(s.e, s.win.records)
 	o.charge(s, -s.pinned)
 	o.adopt(s.e)
+	o.wake()
 }

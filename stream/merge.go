@@ -25,6 +25,10 @@ const timeoutTicks = 8
 func (g *gatherer) merge(p *part) {
 	before, fork, steps, ok := trail(p.rec.Trail).cut()
 	p.steps = steps
+	if void := trail(p.rec.Trail).void(); ok && void > voidAbove && void%voidAbove == voidDone {
+		g.passDone(p, before.become(void-voidAbove), fork)
+		return
+	}
 	gen := genID{p.rec.Source, p.rec.Gen}
 	var x *group
 	if ok {
@@ -65,6 +69,17 @@ func (g *gatherer) merge(p *part) {
 	}
 }
 
+// passDone hands on a void which says that a role further on is done. The fork is merged nevertheless: other roles may wait for its row.
+func (g *gatherer) passDone(p *part, t trail, fork uint64) {
+	if p.steps.first() { // such a void comes by each branch: one is enough
+		p.rec.Path, p.rec.Trail = fork, t
+		g.give(p)
+		return
+	}
+	p.release()
+	g.in.cfg.Budget.slabs.done(p.t)
+}
+
 // forkKey tells forks apart that have one ID, but different places at a role that gathers further on. They are of two attempts.
 func forkKey(fork uint64, before trail) uint64 {
 	if len(before) <= 1 {
@@ -76,15 +91,9 @@ func forkKey(fork uint64, before trail) uint64 {
 // again takes a part of a fork that was handed on.
 func (g *gatherer) again(x *group, p *part, before trail) {
 	p.release()
-	kind := trail(p.rec.Trail).void()
-	if kind >= voidAbove && p.steps.first() { // such a void comes by each branch: one is enough
-		kind -= voidAbove
-	} else if kind != voidDone {
-		kind = 0
-	}
-	if x.rec.Trail != nil && kind%voidAbove == voidDone { // what was made of the fork may wait further on, for a group that is acked
+	if x.rec.Trail != nil && trail(p.rec.Trail).void() == voidDone { // what was made of the fork may wait further on, for a group that is acked
 		r := x.rec
-		r.Trail = before.become(kind)
+		r.Trail = before.become(voidDone)
 		g.hand(waiting{rec: r, t: p.t})
 		return
 	}
@@ -131,10 +140,13 @@ func (g *gatherer) judge(x *group, missing []string) (void byte) {
 			p.release()
 		}
 	}
-	switch {
-	case void >= voidAbove: // the fork itself got no record
+	if void >= voidAbove { // the fork itself got no record
+		x.rec.Body = []byte(missing[len(missing)-1])
 		return void - voidAbove
-	case x.refusal != nil, len(x.real) > 0 && (g.Any || void == voidLetter && x.real[0].rec.Header[HeaderPartial] != ""):
+	}
+	missing = slices.DeleteFunc(missing, func(role string) bool { return role == elsewhere && len(x.real) > 0 })
+	switch {
+	case len(missing) == 0, x.refusal != nil, len(x.real) > 0 && (g.Any || void == voidLetter && x.real[0].rec.Header[HeaderPartial] != ""):
 		return 0
 	case g.Any, void == voidLetter: // there is nothing to merge, or the record has its dead letter already
 		return void

@@ -44,7 +44,10 @@ func (b *backoff) reset() { b.pause = 0 }
 
 // nacked takes a record back. It calls Fail where the run must stop.
 func (s *Sender) nacked(n wire.Nack) error {
-	if s.e.keyed != nil && n.Code != wire.CodeStop && n.Code != wire.CodeFenced {
+	s.o.mu.Lock()
+	keyed := s.e.keyed != nil
+	s.o.mu.Unlock()
+	if keyed && n.Code != wire.CodeStop && n.Code != wire.CodeFenced {
 		return fmt.Errorf("a record of a keyed edge came back with code %d: %w", n.Code, wire.ErrBad) // its node tries it again
 	}
 	if s.giveBack(n) && s.o.cfg.Fail != nil {

@@ -6,7 +6,7 @@ import (
 	"weir/stream/wire"
 )
 
-// ringMax is how many roots ahead a record of its own may be in the ring. Others are groups.
+// ringMax is how many places the rings of an order have together. A record without a place is a group.
 const ringMax = 1 << 17
 
 // readOut is how far the records of a generation were handed on in order.
@@ -29,12 +29,12 @@ func (g *gatherer) at(q *readOut, seq uint64) *part {
 		g.ring = q
 	}
 	if n := seq - q.next; n >= uint64(len(q.ring)) {
-		if n >= ringMax {
+		old, size := q.ring, max(64, 1<<bits.Len64(min(n, ringMax)))
+		if g.places+size-len(old) > ringMax {
 			return nil
 		}
-		old := q.ring
-		q.ring = make([]part, max(64, 2*len(old), int(2*n)))
-		q.ring = q.ring[:1<<(bits.Len(uint(len(q.ring)))-1)]
+		g.places += size - len(old)
+		q.ring = make([]part, size)
 		for i := range uint64(len(old)) {
 			if p := &old[(q.next+i)&uint64(len(old)-1)]; p.t != nil {
 				q.ring[p.rec.Seq&uint64(len(q.ring)-1)] = *p
@@ -126,6 +126,7 @@ func (g *gatherer) forgetReadOuts() {
 		if q == g.last || q.held > 0 || used[id] {
 			continue
 		}
+		g.places -= len(q.ring)
 		q.ring = nil
 		if marks := g.in.lowWaters; marks.find(id) == nil && len(marks[id.source]) == marksMax {
 			delete(g.sources, id)

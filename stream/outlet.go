@@ -119,8 +119,8 @@ type item struct {
 
 // parent is what an output counts for.
 type parent struct {
-	t       *tree
-	settled *bool // set when one of several outputs that roles ahead gather is acked; nil: there is one
+	t        *tree
+	siblings *siblings // nil: no role ahead gathers it with other outputs
 }
 
 // check refuses an output that no link could carry.

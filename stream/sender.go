@@ -472,9 +472,7 @@ func (s *Sender) free(r wire.Range, now time.Time, trees []*tree) []*tree {
 			trees = append(trees, sl.t)
 		}
 		trees = append(trees, sl.t)
-		if sl.settled != nil {
-			*sl.settled = true
-		}
+		sl.siblings.ack()
 	}
 	s.drop(c, records, bytes)
 	if fresh {

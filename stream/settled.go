@@ -10,6 +10,23 @@ import (
 // one comes to the next node of that role, which would wait for the first for ever. So the sender that has the ack of one of several
 // records tells the others' receivers that what they wait for is done with.
 
+// siblings is the outputs of one input that roles ahead ack together. The outlet's mu guards it.
+type siblings struct {
+	acked bool      // one of them is
+	fork  bool      // they are the copies of one output, and a merge acks them together
+	outer *siblings // of a fork: all outputs of the input, which a role behind the merge acks together; nil: there is one
+}
+
+// ack notes that one of the siblings is acked. They may be nil.
+func (s *siblings) ack() {
+	for ; s != nil; s = s.outer {
+		s.acked = true
+	}
+}
+
+// anyAcked reports whether one of the siblings is acked, or one of the outer ones. They may be nil.
+func (s *siblings) anyAcked() bool { return s != nil && (s.acked || s.outer.anyAcked()) }
+
 // lookEvery is how often an outlet looks for such records, and for orphans.
 const lookEvery = time.Second
 
@@ -27,7 +44,9 @@ func (o *Outlet) lookIfDue(now time.Time) {
 		o.alarm(o.look, now)
 		return
 	}
-	o.look = time.Time{}
+	if o.look = (time.Time{}); o.closed {
+		return
+	}
 	for _, e := range o.edges {
 		for _, s := range e.senders {
 			if s.win.parked > 0 || s.cancelCut {
@@ -63,18 +82,22 @@ func (s *Sender) look() {
 // or, where this role keeps an order too, another record of the same root.
 func (s *Sender) settled(en *entry) bool {
 	root, several := en.t.slab.owner.(*group)
-	return en.settled != nil && *en.settled || several && s.e.trail.For != "" && root.partly.Load()
+	return en.siblings.anyAcked() || several && s.e.trail.For != "" && root.partly.Load()
 }
 
 // tell has a void follow a record.
 func (o *Outlet) tell(e *outEdge, en *entry, seq uint64) {
 	var r wire.Record
-	if en.c.find(seq, &r); trail(r.Trail).void() == voidDone {
+	if en.c.find(seq, &r); trail(r.Trail).void()%voidAbove == voidDone {
 		return // or such voids would multiply while the role ahead is away
 	}
 	o.cfg.Hooks.Sometimes("a sender says that a group is done with")
 	r.Key, r.Header, r.Body, r.Attempt, r.Suspect = nil, nil, nil, 1, false
-	r.Trail = trail(r.Trail).become(voidDone)
+	void := byte(voidDone)
+	if s := en.siblings; s != nil && s.fork && !s.acked { // only a role behind the merge is done
+		void += voidAbove
+	}
+	r.Trail = trail(r.Trail).become(void)
 	from := parent{t: en.t}
 	e.note(&r, en.t)
 	u := o.keepCopy(&r, from)

@@ -62,9 +62,10 @@ type SinkHandler struct {
 	cfg SinkHandlerConfig
 
 	// Handle's alone.
-	at   []int    // indices of a batch's records
-	some []Record // those of them that are new, where some are not
-	code []byte   // of what was seen
+	at     []int    // indices of a batch's records
+	some   []Record // those of them that are new, where some are not
+	code   []byte   // of what was seen
+	failed error    // of a Write whose records come again, and which the later ones of the batch must not overtake
 
 	mu      sync.Mutex
 	sources map[uint64]*seen // at most sourcesMax
@@ -89,7 +90,7 @@ func (h *SinkHandler) Handle(ctx context.Context, b *Batch) error {
 	if err := h.load(ctx, source); err != nil {
 		return err
 	}
-	h.at = h.at[:0]
+	h.at, h.failed = h.at[:0], nil
 	for i := range b.Records {
 		h.at = append(h.at, i)
 	}
@@ -158,7 +159,10 @@ func (h *SinkHandler) source(source uint64) *seen {
 func (h *SinkHandler) settle(ctx context.Context, b *Batch, at []int) {
 	for len(at) > 0 {
 		fresh, pending, seen := h.sort(b, at)
-		err := h.write(ctx, h.records(b, fresh), seen)
+		err := h.failed
+		if err == nil {
+			err = h.write(ctx, h.records(b, fresh), seen)
+		}
 		switch {
 		case err == nil:
 			h.written(b, fresh)
@@ -171,6 +175,9 @@ func (h *SinkHandler) settle(ctx context.Context, b *Batch, at []int) {
 			h.undo(seen.Source)
 			if poison, ok := errors.AsType[*poisonError](err); ok && poison.lines != nil {
 				h.wrote(Lines(b.Records[fresh[0]].Body) - Lines(poison.lines.body))
+			}
+			if b.keyed && !IsPoison(err) {
+				h.failed = err
 			}
 			for _, i := range fresh {
 				b.Nack(i, err)

@@ -31,7 +31,7 @@ const (
 
 // SourceConfig configures a Source. The fields above Claim are needed.
 type SourceConfig struct {
-	ID, Gen   uint64
+	ID, Gen   uint64 // one generation of a source reads at a time: an order forgets the old ones
 	Partition string
 	Reader    Reader
 	Outlet    *Outlet
@@ -219,9 +219,7 @@ func (s *Source) read(ctx, reading context.Context) error {
 				return err
 			}
 		}
-		done := ackBatch{slabs: &s.cfg.Budget.slabs}
-		done.done(items[0].t) // the handler's part of the count
-		done.flush()
+		s.cfg.Budget.slabs.done(items[0].t) // the handler's part of the count
 	}
 }
 

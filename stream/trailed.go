@@ -22,9 +22,19 @@ type place struct {
 	void     byte  // what goes by ways to which the output does not go
 	n        int   // from 0
 	last     bool
-	settled  map[string]*bool // by Trail.For: an output of the parent is acked; nil: there is no other output
-	onlyWays bool             // the edges without trails have their copies already
+	family   *family // nil: the parent has no other output
+	onlyWays bool    // the edges without trails have their copies already
 }
+
+// family is what the outputs of one parent have in common.
+type family struct {
+	ports    []string             // at which they leave
+	siblings map[string]*siblings // by Trail.For
+}
+
+// elsewhere is the body of a void that only fills a place: its output went another way, and other outputs of the parent go this one. No
+// role has this name.
+const elsewhere = "."
 
 // fan is the copies of an output. Their trails are parts of one buffer.
 type fan struct {
@@ -34,11 +44,11 @@ type fan struct {
 
 // copyOf is an output on its way to one edge.
 type copyOf struct {
-	e       *outEdge
-	link    *Sender // takes it; nil: the edge has a key
-	trail   trail
-	void    bool
-	settled *bool
+	e        *outEdge
+	link     *Sender // takes it; nil: the edge has a key
+	trail    trail
+	void     []byte // the body of a void; nil: the copy is a record
+	siblings *siblings
 }
 
 // ways is what an outlet knows of the ways to roles that gather.
@@ -69,7 +79,8 @@ func (o *Outlet) gathered() bool { return o != nil && o.ways.Load().count > 0 }
 func (o *Outlet) awaitShare(ctx context.Context) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for o.pinned > o.cfg.Share && slices.ContainsFunc(o.edges, func(e *outEdge) bool { return e.inflight > 0 }) || o.overdrawnAheadLocked() {
+	awaited := func(e *outEdge) bool { return e.inflight > 0 && e.lossy == nil }
+	for o.pinned > o.cfg.Share && slices.ContainsFunc(o.edges, awaited) || o.overdrawnAheadLocked() {
 		if err := o.wait(ctx, 0, o.cfg.Budget.freed()); err != nil {
 			return err
 		}
@@ -123,7 +134,7 @@ func (o *Outlet) offerTrailed(it *item) (busy *outEdge, err error) {
 	o.fanOut(f, it)
 	for i := range f.copies {
 		c := &f.copies[i]
-		r := o.recordFor(c, it)
+		r := c.record(it)
 		if need := wire.RecordBytes(&r); c.e.keyed == nil {
 			if c.link = o.best(c.e, need); c.link == nil {
 				return c.e, nil
@@ -134,7 +145,7 @@ func (o *Outlet) offerTrailed(it *item) (busy *outEdge, err error) {
 	}
 	for i := range f.copies { // the second edge may go beyond the memory that both looked at
 		c := &f.copies[i]
-		out := item{rec: o.recordFor(c, it), parent: parent{it.t, c.settled}}
+		out := item{rec: c.record(it), parent: parent{it.t, c.siblings}}
 		if c.link != nil {
 			o.push(c.link, &out, wire.RecordBytes(&out.rec))
 		} else {
@@ -147,16 +158,26 @@ func (o *Outlet) offerTrailed(it *item) (busy *outEdge, err error) {
 	return nil, nil
 }
 
-// recordFor returns the record that a copy is. The body of a void names the role that gave nothing.
-func (o *Outlet) recordFor(c *copyOf, it *item) wire.Record {
+// record returns the record that a copy is.
+func (c *copyOf) record(it *item) wire.Record {
 	r := it.rec
 	r.Trail = c.trail
-	if c.void {
-		if r.Key, r.Header = nil, nil; !it.at.none || r.Body == nil {
-			r.Body = []byte(o.cfg.Role)
-		}
+	if c.void != nil {
+		r.Key, r.Header, r.Body = nil, nil, c.void
 	}
 	return r
+}
+
+// voidFor returns the body of the void that goes by a way instead of an item. It names the role that gave nothing.
+func (o *Outlet) voidFor(way int, it *item) []byte {
+	getsAnother := func(e *outEdge) bool { return e.trail.Way == way && slices.Contains(it.at.family.ports, e.edge.Port) }
+	switch {
+	case it.at.none && it.rec.Body != nil:
+		return it.rec.Body
+	case it.at.family != nil && slices.ContainsFunc(o.open, getsAnother):
+		return []byte(elsewhere)
+	}
+	return []byte(o.cfg.Role)
 }
 
 // fanOut finds the copies of an item.
@@ -167,8 +188,9 @@ func (o *Outlet) fanOut(f *fan, it *item) {
 		if !it.at.none {
 			f.add(o, way, &it.port)
 		}
-		void := len(f.copies) == from
-		if void {
+		var void []byte
+		if len(f.copies) == from {
+			void = o.voidFor(way, it)
 			f.add(o, way, nil)
 		}
 		if cs := f.copies[from:]; len(cs) > 0 && !f.trace(it, void, cs, o.shapeOf(cs)) {
@@ -205,10 +227,10 @@ func (o *Outlet) shapeOf(cs []copyOf) (hash uint64) {
 }
 
 // trace gives the copies for one way their trails. It reports false for voids that nobody waits for.
-func (f *fan) trace(it *item, void bool, cs []copyOf, shape uint64) bool {
+func (f *fan) trace(it *item, void []byte, cs []copyOf, shape uint64) bool {
 	at, edge := &it.at, cs[0].e.trail
 	inside, what := edge.For != "" && at.of != nil, byte(0)
-	if void {
+	if void != nil {
 		if !inside {
 			return false
 		}
@@ -219,15 +241,15 @@ func (f *fan) trace(it *item, void bool, cs []copyOf, shape uint64) bool {
 	if !inside && !edge.Fork {
 		return true
 	}
-	var settled *bool
-	switch {
-	case inside && at.settled != nil:
-		if at.settled[edge.For] == nil {
-			at.settled[edge.For] = new(bool)
+	var together *siblings
+	if inside && at.family != nil {
+		if together = at.family.siblings[edge.For]; together == nil {
+			together = new(siblings)
+			at.family.siblings[edge.For] = together
 		}
-		settled = at.settled[edge.For]
-	case len(cs) > 1:
-		settled = new(bool)
+	}
+	if edge.Fork || together == nil && len(cs) > 1 {
+		together = &siblings{fork: edge.Fork, outer: together}
 	}
 	for i := range cs {
 		start, last := len(f.trails), i == len(cs)-1
@@ -246,7 +268,7 @@ func (f *fan) trace(it *item, void bool, cs []copyOf, shape uint64) bool {
 			t = t.shape(shape).step(i, last)
 		}
 		f.trails = t
-		cs[i].trail, cs[i].void, cs[i].settled = t[start:len(t):len(t)], void, settled
+		cs[i].trail, cs[i].void, cs[i].siblings = t[start:len(t):len(t)], void, together
 	}
 	return true
 }
@@ -259,8 +281,9 @@ func (e *emitter) keep(o *Out) error {
 		records = int(Lines(o.Body))
 	}
 	if e.keptBytes += len(o.Body) + records*waitingBytes; e.keptBytes > most {
-		return Poison(fmt.Errorf("amplification: its outputs have more than %d bytes, a fourth of the memory, before a merge or an order: %s",
+		e.nack = Poison(fmt.Errorf("amplification: its outputs have more than %d bytes, a fourth of the memory, before a merge or an order: %s",
 			most, lessAmplified))
+		return e.nack // an output is lost, whatever the handler makes of the error
 	}
 	if e.has {
 		e.kept = append(e.kept, e.held)
@@ -283,15 +306,18 @@ func (e *emitter) placed(items []item) []item {
 			total++
 		}
 	}
-	var settled map[string]*bool
+	var all *family
 	if total > 1 {
-		settled = make(map[string]*bool)
+		all = &family{siblings: make(map[string]*siblings)}
 	}
 	n := 0
 	for i := range e.kept {
 		it := e.item(&e.kept[i], i, i == len(e.kept)-1)
 		if counts(&e.kept[i]) {
-			it.at = place{of: e.trail, void: voidNothing, n: n, last: n == total-1, settled: settled}
+			it.at = place{of: e.trail, void: voidNothing, n: n, last: n == total-1, family: all}
+			if all != nil && !slices.Contains(all.ports, it.port) {
+				all.ports = append(all.ports, it.port)
+			}
 			n++
 		}
 		items = append(items, it)

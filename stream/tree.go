@@ -62,6 +62,13 @@ func (p *slabs) get(n int, o owner, first uint64) *slab {
 
 func (p *slabs) put(s *slab) { p[bits.Len(uint(len(s.trees)-1))].Put(s) }
 
+// done is ackBatch.done for one input alone.
+func (p *slabs) done(t *tree) {
+	acks := ackBatch{slabs: p}
+	acks.done(t)
+	acks.flush()
+}
+
 // ackBatch gathers finished inputs of a slab into ranges, so that their owner gets many in one call. Call flush at the end.
 type ackBatch struct {
 	slab   *slab  // nil: none yet

@@ -160,12 +160,13 @@ func appendMore(b []byte, r *Record) []byte {
 
 // Batch reads the records of a batch's body.
 type Batch struct {
-	First uint64 // link seq of the first record
-	Count int
-	Spent bool // the sender's credit ends with it
-	left  int
-	d     decoder
-	c     Coder
+	First    uint64 // link seq of the first record
+	Count    int
+	Spent    bool // the sender's credit ends with it
+	left     int
+	trailMax int // bytes
+	d        decoder
+	c        Coder
 }
 
 // ParseBatch reads the header of a batch's body. Every record has two bytes at least, so a
@@ -182,13 +183,14 @@ func ParseBatch(body []byte) (Batch, error) {
 		return Batch{}, fmt.Errorf("batch of %d records in %d bytes: %w", n, len(body), ErrBad)
 	}
 	b := Records(body[batchHeaderBytes:], int(n))
+	b.trailMax = trailBytesMax
 	b.First, b.Spent = binary.BigEndian.Uint64(body[1:]), body[0] != 0
 	return b, nil
 }
 
-// Records reads n records that follow a prefix, without it.
+// Records reads n records that follow a prefix, without it. It is for what this node has written, so trails may have any length.
 func Records(b []byte, n int) Batch {
-	return Batch{Count: n, left: n, d: decoder{b: b}}
+	return Batch{Count: n, left: n, trailMax: len(b), d: decoder{b: b}}
 }
 
 // Left is the number of records not yet read.
@@ -203,7 +205,9 @@ func (b *Batch) Next(r *Record) error {
 	var trail []byte
 	if flags&flagMore != 0 {
 		if more = d.byte(); more&moreTrail != 0 {
-			trail = d.bytes(trailBytesMax)
+			if trail = d.bytes(b.trailMax); len(trail) == 0 {
+				trail = nil // a trail has its first byte
+			}
 		}
 	}
 	if flags&flagSource != 0 {

@@ -1,0 +1,165 @@
+package stream
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/stream/wire"
+	"weir/topology"
+)
+
+// What merges and orders do with records that are too large, refused or forged.
+
+// The parts of a fork together are larger than a record may be. So their letter cannot leave by the port dead, and the node keeps it.
+func TestLetterOfLargeParts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		large := gives(Out{Body: make([]byte, RecordBytesMax*6/10)})
+		m, _ := newMarking(t, "tap -> a, b -> merge -> sink; merge.dead -> log", map[string]role{"a": large, "b": large, "log": writes(nothing{}, nil)})
+		m.startAll()
+		m.finish(m.read(1, &numbers{n: 1}))
+		if len(m.dead.letters) != 1 {
+			t.Errorf("%d letters", len(m.dead.letters))
+		}
+	})
+}
+
+// A handler makes too much of a record, and ignores the error. The record must not be acked with a part of its outputs.
+func TestAmplificationIgnored(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		careless := Each(func(ctx context.Context, _ Record, e Emitter) error {
+			for range 20 {
+				_ = e.Emit(ctx, Out{Body: make([]byte, RecordBytesMax)})
+			}
+			return nil
+		})
+		m, out := newMarking(t, "tap -> a -> order -> sink", map[string]role{"a": {handler: careless}})
+		m.startAll()
+		m.finish(m.read(1, &numbers{n: 1}))
+		if len(out.all) > 0 || len(m.dead.letters) != 1 || !strings.HasPrefix(m.dead.letters[0].Reason, "amplification") {
+			t.Errorf("%d rows, %d letters", len(out.all), len(m.dead.letters))
+		}
+	})
+}
+
+// picky is a sink that refuses record 7. Its first Write without that record fails.
+type picky struct {
+	rows
+	failed atomic.Bool
+}
+
+func (s *picky) Write(ctx context.Context, rs []Record, seen Seen) error {
+	if slices.ContainsFunc(rs, func(r Record) bool { return r.ID.Seq == 7 }) {
+		return Poison(errors.New("bad"))
+	}
+	if !s.failed.Swap(true) {
+		return errors.New("once")
+	}
+	return s.rows.Write(ctx, rs, seen)
+}
+
+// A Write fails while a sink looks for the record that it refuses. The later records must not overtake those of that Write.
+func TestOrderWhileBisecting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		out := &picky{}
+		m, _ := newMarking(t, "tap -> a -> sink", map[string]role{"a": {handler: slowAt(0)}, "sink": writes(out, &Gather{Order: true})})
+		m.startAll()
+		m.finish(m.read(1, &numbers{n: 8}))
+		if got := numbersOf(&out.rows, 0, 8); len(got) != 7 || !slices.IsSorted(got) {
+			t.Errorf("the sink has %v", got)
+		}
+	})
+}
+
+// A stopped lossy branch has one record that is larger than the tap's share of the memory. The tap reads on for its order.
+func TestLossyBesideAnOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, _ := newMarking(t, "tap -> sink, log", map[string]role{"sink": writes(nothing{}, &Gather{Order: true}), "log": writes(nothing{}, nil)})
+		m.tap.cfg.Share = 1
+		m.startAll()
+		synctest.Wait()
+		routes := m.routes("tap")
+		routes[topology.Edge{From: "tap", To: "log"}] = topology.Route{Lossy: topology.LossyNewest}
+		m.tap.Route(routes)
+		m.tap.Revise(m.p.Graph.Out("tap"), "")
+		m.nodes["log1"].in.Pause(true)
+		m.finish(m.read(1, &numbers{n: 3}))
+	})
+}
+
+// The race detector judges this test.
+func TestNackDuringAChange(t *testing.T) {
+	failsOnce := Each(func(_ context.Context, r Record, _ Emitter) error {
+		if r.Attempt == 1 {
+			return errors.New("once")
+		}
+		return nil
+	})
+	m, _ := newMarking(t, "tap -> a -> sink", map[string]role{"a": {handler: failsOnce}})
+	m.startAll()
+	done := m.read(1, &numbers{n: 500})
+	for len(done) == 0 {
+		m.tap.Revise(m.p.Graph.Out("tap"), "")
+		time.Sleep(50 * time.Microsecond) // between two changes
+	}
+	m.finish(done)
+}
+
+// forge puts a record on the first link of the tap, as a peer may.
+func (m *team) forge(r wire.Record) {
+	synctest.Wait()
+	defer synctest.Wait()
+	m.tap.mu.Lock()
+	defer m.tap.mu.Unlock()
+	if e := m.tap.edges[0]; len(e.senders) > 0 { // the last record may have ended the link
+		r.Keyed = e.keyed != nil
+		m.tap.place(e.senders[0], &r, parent{t: &tree{left: 9, slab: &slab{owner: &group{}}}}, wire.RecordBytes(&r))
+	}
+}
+
+// A peer sends one record of each of many generations, far ahead of its turn.
+func TestRingsAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, _ := newMarking(t, "tap -> order -> sink", nil)
+		m.startAll()
+		defer m.r.stop()
+		for gen := range uint64(5) {
+			m.forge(wire.Record{Source: 1, Gen: gen, Seq: ringMax - 1, Attempt: 1, Trail: rootTrail})
+		}
+		places := 0
+		for _, q := range m.nodes["order1"].in.gather.sources {
+			places += cap(q.ring)
+		}
+		if places > ringMax {
+			t.Errorf("the rings have %d places for 5 records", places)
+		}
+	})
+}
+
+// FuzzForgedTrails has a peer send three records with any trails. No node may panic.
+func FuzzForgedTrails(f *testing.F) {
+	graphs := []string{"tap -> a -> order -> sink", "tap -> order -> sink", "tap -> merge, a; a -> merge -> order -> sink",
+		"tap -> f -> a, b -> merge -> order -> sink"}
+	for graph := range graphs {
+		for _, t := range []trail{{trailOuter}, slices.Clip(trail{trailOuter}.fork(1))} {
+			f.Add(uint8(graph), true, uint8(1), []byte(t.step(0, false)), []byte(t.step(1, true)), []byte{})
+		}
+	}
+	f.Add(uint8(0), false, uint8(1), make([]byte, 1<<10), []byte{}, []byte{}) // one more step makes it too long
+	f.Fuzz(func(t *testing.T, graph uint8, suspect bool, attempt uint8, a, b, c []byte) {
+		synctest.Test(t, func(t *testing.T) {
+			m, _ := newMarking(t, graphs[int(graph)%len(graphs)], nil)
+			m.startAll()
+			defer m.r.stop()
+			for _, trail := range [][]byte{a, b, c} {
+				m.forge(wire.Record{Source: 1, Suspect: suspect, Attempt: uint64(attempt), Trail: trail})
+			}
+			time.Sleep(5 * time.Second)
+		})
+	})
+}
