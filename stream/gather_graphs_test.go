@@ -195,8 +195,10 @@ func runGraph(t *testing.T, graph string, d *dice) map[string]*rows {
 	for _, w := range m.nodes {
 		w.in.Pause(false)
 	}
+	synctest.Wait()
 	for end := time.Now().Add(10 * time.Minute); time.Now().Before(end) && (len(done) == 0 || m.budget.Held() > 0); {
 		time.Sleep(time.Second)
+		synctest.Wait()
 	}
 	if held := m.budget.Held(); held > 0 {
 		t.Errorf("%d bytes are held in the end", held)

@@ -3,6 +3,7 @@ package stream
 import (
 	"context"
 	"errors"
+	"net"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -162,4 +163,19 @@ func FuzzForgedTrails(f *testing.F) {
 			time.Sleep(5 * time.Second)
 		})
 	})
+}
+
+// A link breaks as its sender says that all records of the next batch are cancelled. Nothing else would free that batch.
+func TestCancelledBatchIsFreed(t *testing.T) {
+	o := NewOutlet(OutletConfig{Pipeline: "p", Role: "a", Budget: NewBudget(0)})
+	o.Revise([]topology.Edge{{From: "a", To: "b"}}, "")
+	conn, _ := net.Pipe()
+	conn.Close()
+	s := &Sender{o: o, e: o.edges[0], conn: conn}
+	o.place(s, &wire.Record{Attempt: 1}, parent{t: new(tree)}, 0)
+	s.cancel(0)
+	err := s.write(t.Context())
+	if o.disconnect(s, false); err == nil || o.cfg.Budget.Held() != 0 {
+		t.Errorf("%d bytes are held after %v", o.cfg.Budget.Held(), err)
+	}
 }

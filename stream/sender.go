@@ -261,6 +261,9 @@ func (s *Sender) write(ctx context.Context) error {
 		c, frames = s.takePending(frames[:0])
 		if len(frames) > 0 {
 			if _, err := s.conn.Write(frames); err != nil {
+				if c != nil {
+					s.wrote(c) // all its records may be cancelled
+				}
 				return fmt.Errorf("write control frames: %w", err)
 			}
 		}

@@ -91,7 +91,7 @@ func (h *hand) watchPauses() func() time.Duration {
 		for {
 			select {
 			case <-stop:
-				longest <- most
+				longest <- max(most, time.Since(grew))
 				return
 			case <-time.After(10 * time.Millisecond):
 			}

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"weir/node/api"
 )
 
 var mergeRate = flag.Int("merge-rate", 2000, "how many records a second TestMergeChanges sends")
@@ -48,9 +50,9 @@ roles:
 	for _, n := range h.nodes[8:] {
 		n.start()
 	}
+	h.until("all nodes", func(st api.Status) bool { return len(st.Nodes) == len(h.nodes) && allAnswered(st) })
 	for i := range changes {
 		paused := h.watchPauses()
-		time.Sleep(time.Second / 2) // so many records of each version
 		name := fmt.Sprintf("v%d.yaml", i)
 		if err := os.WriteFile(h.path(name), []byte(versions[(i+1)%len(versions)]), 0o600); err != nil {
 			t.Fatal(err)
@@ -62,6 +64,7 @@ roles:
 		if err != nil {
 			t.Fatalf("change %d: %v\n%s", i, err, out)
 		}
+		time.Sleep(time.Second) // so many records of each version
 		h.flowing()
 		t.Logf("change %d at %d records a second; the sink got nothing for %v at most", i, *mergeRate, paused())
 	}
