@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"weir/node/api"
+	"weir/node/runner"
 	"weir/topology"
 )
 
@@ -32,7 +33,7 @@ func TestKill(t *testing.T) {
 		if err != nil {
 			t.Errorf("Run of the killed: %v", err)
 		}
-	case <-time.After(time.Minute):
+	case <-time.After(runner.LeaveTimeout):
 		t.Fatal("the killed node did not end")
 	}
 	if v := first.View(); len(v.Roster) != 2 || !v.Leads || v.Leader != first.ID() {

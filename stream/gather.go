@@ -113,7 +113,7 @@ func (g *gatherer) forget() {
 		}
 		switch {
 		case !x.free.Load():
-		case !over && (x.early || g.Timeout > 0 && len(g.groups) <= mergedMax):
+		case !over && (x.early || g.Timeout > 0 && len(g.groups) <= mergedMax && !g.pushedOut(id.genID)):
 			x.parts, x.real = nil, nil // they pin no buffers
 		default:
 			delete(g.groups, id)
@@ -124,6 +124,11 @@ func (g *gatherer) forget() {
 		}
 	}
 	g.looked = len(g.groups)
+}
+
+// pushedOut reports whether other generations of a source have taken the place of this one's mark. Each put is a generation.
+func (g *gatherer) pushedOut(id genID) bool {
+	return g.in.lowWaters.find(id) == nil && len(g.in.lowWaters[id.source]) == marksMax
 }
 
 // handIfWhole hands on a group that has all its parts. In an order, the group also waits for the roots before it.

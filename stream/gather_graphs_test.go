@@ -2,11 +2,13 @@ package stream
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -37,17 +39,19 @@ func TestTwoSinks(t *testing.T) {
 	for _, test := range []struct {
 		what, graph string
 		roles       map[string]role
-		restarts    topology.NodeID // while the log is paused
+		restarts    string // nodes, while the log is paused
 		sink, log   string
 	}{
 		{"an order is done with both outputs of the fork", sharedFork, map[string]role{"f": two, "c": {handler: slowAt(1)}}, "",
 			"0a,0b 1a,1b", "0a,0b 1a,1b"},
 		{"an order is done with both outputs before the fork", sharedFork, map[string]role{"x": two, "c": {handler: slowAt(1)}}, "",
 			"0a,0b 1a,1b", "0a,0b 1a,1b"},
-		{"the outer merge is done, and the inner one restarts", nested, map[string]role{"b": marks("b", 0, 5)}, "inner1", "0a,0b,0c", "0a,0b"},
+		{"the outer merge is done, and the inner one restarts", nested, map[string]role{}, "inner1", "0a,0b,0c", "0a,0b"},
 		{"the outer merge times out", nested, map[string]role{"b": marks("b", 20), "merge": timesOut(5 * time.Second)}, "", "0c", "0a,0b"},
 		{"a part of a merged fork comes again", "tap -> a, b -> merge -> sink; a -> log", map[string]role{"merge": timesOut(time.Second / 2)}, "a1",
 			"0a,0b", "0a"},
+		{"only the inner merge remembers the fork", "tap -> f -> g, c; g -> a, b -> inner; inner, c -> merge -> sink; f -> log",
+			map[string]role{"merge": timesOut(time.Second), "inner": timesOut(time.Second)}, "f1 merge1", "0a,0b,0c", "0"},
 		{"a branch has a port for each merge", "tap -> a, b -> merge -> sink; a.side -> inner; b -> inner -> log", map[string]role{"a": twoPorts}, "",
 			"0a,0b", "0s,0b"},
 		{"a branch forks at another port", "tap -> a, b -> merge -> sink; a.side -> c, x -> inner -> log", map[string]role{"a": twoPorts}, "",
@@ -56,25 +60,63 @@ func TestTwoSinks(t *testing.T) {
 			map[string]role{"a": twoPorts, "join": {handler: join, gather: &Gather{}}}, "", "0,0,0b", "0c,0x"},
 	} {
 		t.Run(test.what, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				log := &rows{}
-				test.roles["log"] = writes(log, nil)
-				m, out := newMarking(t, test.graph, test.roles)
-				m.startAll()
-				m.nodes["log1"].in.Pause(test.restarts != "")
-				done := m.read(1, &numbers{n: 1})
-				if test.restarts != "" {
-					time.Sleep(500 * time.Millisecond)
-					m.kill(test.restarts)
-					time.Sleep(5 * time.Second)
-					m.start(test.restarts)
-					m.nodes["log1"].in.Pause(false)
+			for range 20 { // the parts come in any order
+				synctest.Test(t, func(t *testing.T) {
+					log := &rows{}
+					test.roles["log"] = writes(log, nil)
+					m, out := newMarking(t, test.graph, test.roles)
+					m.startAll()
+					m.nodes["log1"].in.Pause(test.restarts != "")
+					done := m.read(1, &numbers{n: 1})
+					if test.restarts != "" {
+						time.Sleep(500 * time.Millisecond)
+						for id := range strings.FieldsSeq(test.restarts) {
+							m.kill(topology.NodeID(id))
+						}
+						time.Sleep(5 * time.Second)
+						for id := range strings.FieldsSeq(test.restarts) {
+							m.start(topology.NodeID(id))
+						}
+						m.nodes["log1"].in.Pause(false)
+					}
+					m.finish(done)
+					if strings.Join(out.all, " ") != test.sink || strings.Join(log.all, " ") != test.log || len(m.dead.letters) > 0 {
+						t.Errorf("sink %q, want %q; log %q, want %q; letters %q", out.all, test.sink, log.all, test.log, m.dead.all())
+					}
+				})
+			}
+		})
+	}
+}
+
+// A handler warns only at its first attempt. Its other outputs must have the same IDs at the second one, so that the sink drops them.
+func TestStderrChangesNoID(t *testing.T) {
+	warning, row := Out{Body: []byte("warning"), Port: PortErr}, Out{Body: []byte("row")}
+	for _, gather := range []*Gather{nil, {Order: true}} {
+		synctest.Test(t, func(t *testing.T) {
+			var warned atomic.Bool
+			warnsOnce := Each(func(ctx context.Context, _ Record, e Emitter) error {
+				if warned.Swap(true) {
+					return e.EmitBatch(ctx, []Out{row, row})
 				}
-				m.finish(done)
-				if strings.Join(out.all, " ") != test.sink || strings.Join(log.all, " ") != test.log || len(m.dead.letters) > 0 {
-					t.Errorf("sink %q, want %q; log %q, want %q; letters %q", out.all, test.sink, log.all, test.log, m.dead.all())
-				}
+				return errors.Join(e.Offer(warning), e.EmitBatch(ctx, []Out{row, warning, row}), e.Emit(ctx, warning))
 			})
+			out, log := &rows{}, &rows{}
+			m := newTeam(t, "tap -> f -> a -> sink; a.err -> log; f -> paused", map[string]role{
+				"f": {handler: pass}, "a": {handler: warnsOnce}, "sink": writes(out, gather), "log": writes(log, nil), "paused": writes(nothing{}, nil),
+			})
+			m.startAll()
+			m.nodes["paused1"].in.Pause(true)
+			synctest.Wait()
+			done := m.read(1, &numbers{n: 1})
+			time.Sleep(5 * time.Second)
+			m.kill("f1")
+			m.start("f1")
+			m.nodes["paused1"].in.Pause(false)
+			m.finish(done)
+			if len(out.all) != 2 || len(log.all) != 3 {
+				t.Errorf("with order %v: rows %q, log %q", gather != nil, out.all, log.all)
+			}
 		})
 	}
 }

@@ -64,17 +64,20 @@ func (s *picky) Write(ctx context.Context, rs []Record, seen Seen) error {
 	return s.rows.Write(ctx, rs, seen)
 }
 
-// A Write fails while a sink looks for the record that it refuses. The later records must not overtake those of that Write.
+// A Write fails while a sink looks for the record that it refuses. The later records must not overtake those of that Write, nor fail with them.
 func TestOrderWhileBisecting(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		out := &picky{}
-		m, _ := newMarking(t, "tap -> a -> sink", map[string]role{"a": {handler: slowAt(0)}, "sink": writes(out, &Gather{Order: true})})
-		m.startAll()
-		m.finish(m.read(1, &numbers{n: 8}))
-		if got := numbersOf(&out.rows, 0, 8); len(got) != 7 || !slices.IsSorted(got) {
-			t.Errorf("the sink has %v", got)
-		}
-	})
+	for attempts, want := range map[int][]int{3: {0, 1, 2, 3, 4, 5, 6}, 1: {4, 5, 6}} {
+		synctest.Test(t, func(t *testing.T) {
+			out := &picky{}
+			m, _ := newMarking(t, "tap -> a -> sink", map[string]role{"a": {handler: slowAt(0)}, "sink": writes(out, &Gather{Order: true})})
+			m.attempts = attempts
+			m.startAll()
+			m.finish(m.read(1, &numbers{n: 8}))
+			if got := numbersOf(&out.rows, 0, 8); !slices.Equal(got, want) {
+				t.Errorf("with %d attempts the sink has %v", attempts, got)
+			}
+		})
+	}
 }
 
 // A stopped lossy branch has one record that is larger than the tap's share of the memory. The tap reads on for its order.
@@ -178,4 +181,20 @@ func TestCancelledBatchIsFreed(t *testing.T) {
 	if o.disconnect(s, false); err == nil || o.cfg.Budget.Held() != 0 {
 		t.Errorf("%d bytes are held after %v", o.cfg.Budget.Held(), err)
 	}
+}
+
+// Each put is a generation. A merge with a timeout must not remember the forks of all of them.
+func TestShortGenerationsAreForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, _ := newMarking(t, "tap -> a, b -> merge -> sink", map[string]role{"merge": {handler: join, gather: &Gather{Timeout: time.Minute}}})
+		m.startAll()
+		for gen := range uint64(100) {
+			<-m.read(gen, &numbers{n: 10})
+		}
+		time.Sleep(time.Minute)
+		m.finish(m.read(100, &numbers{n: 1}))
+		if n := len(m.nodes["merge1"].in.gather.groups); n > 10 {
+			t.Errorf("it has %d groups", n)
+		}
+	})
 }

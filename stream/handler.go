@@ -126,6 +126,7 @@ type emitter struct {
 	spare   []byte // another, for an output on its way
 	has     bool
 	ordinal int // of the held output
+	errs    int // outputs at PortErr so far
 	nack    error
 	closed  bool
 	keyed   bool // the record came on a keyed edge; its key falls into slot
@@ -183,7 +184,7 @@ func (b *Batch) add(w *wire.Record, t *tree) {
 		b.emitters = append(b.emitters, &emitter{b: b, i: i})
 	}
 	e := b.emitters[i]
-	e.has, e.nack, e.closed, e.ordinal = false, nil, false, -1
+	e.has, e.nack, e.closed, e.ordinal, e.errs = false, nil, false, -1, 0
 	e.keyed, e.slot, e.group = w.Keyed, w.Slot, nil
 	b.keyed = b.keyed || w.Keyed
 	if e.trail = nil; b.trailed { // else the trail ends here
@@ -206,6 +207,22 @@ func (e *emitter) item(o *Out, ordinal int, last bool) item {
 		port:   o.Port,
 		parent: parent{t: e.b.trees[e.i]},
 	}
+}
+
+// errItem is the next output at PortErr. These have numbers of their own, and none is held back. A program may say other things at each
+// attempt, and that must not change the IDs of its other outputs.
+func (e *emitter) errItem(o *Out) item {
+	e.errs++
+	return e.item(o, errOrdinal-e.errs, false)
+}
+
+// lastOutput returns the index of the last output that is not at PortErr; -1: there is none.
+func lastOutput(os []Out) int {
+	last := len(os) - 1
+	for last >= 0 && os[last].Port == PortErr {
+		last--
+	}
+	return last
 }
 
 // header returns the headers of an output. If there is no room for a stamp, they stay as they are.
@@ -267,6 +284,9 @@ func (e *emitter) Emit(ctx context.Context, o Out) error {
 	if e.b.trailed {
 		defer e.b.mu.Unlock()
 		return e.keep(&o)
+	}
+	if o.Port == PortErr {
+		return e.send(ctx, []item{e.errItem(&o)}, nil)
 	}
 	if !e.has {
 		e.hold(&o)
@@ -339,16 +359,22 @@ func (e *emitter) EmitBatch(ctx context.Context, os []Out) error {
 		return nil
 	}
 	items := make([]item, 0, len(os))
-	if e.has {
+	last := lastOutput(os)
+	if e.has && last >= 0 {
 		items = append(items, e.item(&e.held, e.ordinal, false))
 		e.buf = nil // the item has it
 	}
-	last := len(os) - 1
-	for i := range os[:last] {
-		e.ordinal++
-		items = append(items, e.item(&os[i], e.ordinal, false))
+	for i := range os {
+		switch {
+		case os[i].Port == PortErr:
+			items = append(items, e.errItem(&os[i]))
+		case i == last:
+			e.hold(&os[i])
+		default:
+			e.ordinal++
+			items = append(items, e.item(&os[i], e.ordinal, false))
+		}
 	}
-	e.hold(&os[last])
 	if len(items) == 0 {
 		e.b.mu.Unlock()
 		return nil
@@ -364,6 +390,15 @@ func (e *emitter) Offer(o Out) error {
 	}
 	if e.b.trailed {
 		return e.keep(&o)
+	}
+	if o.Port == PortErr {
+		it := e.errItem(&o)
+		err := e.b.outlet.offer(&it)
+		if err != nil {
+			e.errs--
+			e.b.Progress()
+		}
+		return err
 	}
 	if e.has {
 		before := e.item(&e.held, e.ordinal, false)

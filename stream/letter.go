@@ -34,6 +34,8 @@ const (
 	// letterOrdinal is the ordinal of a record that leaves by the port dead. Unrouted outputs have the ordinals below it,
 	// other outputs those from 0 on.
 	letterOrdinal = -1
+	// errOrdinal is the least ordinal of an unrouted output. Outputs at the port err have those below it.
+	errOrdinal = letterOrdinal - unroutedMax
 )
 
 // Headers of a record that leaves by the port dead. HeaderReason is also what a handler may give an

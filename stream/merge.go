@@ -91,7 +91,8 @@ func forkKey(fork uint64, before trail) uint64 {
 // again takes a part of a fork that was handed on.
 func (g *gatherer) again(x *group, p *part, before trail) {
 	p.release()
-	if x.rec.Trail != nil && trail(p.rec.Trail).void() == voidDone { // what was made of the fork may wait further on, for a group that is acked
+	// Further on, what was made of the fork may wait for records that are acked. Or records that came again wait for what is acked here.
+	if x.rec.Trail != nil && (trail(p.rec.Trail).void() == voidDone || x.free.Load()) {
 		r := x.rec
 		r.Trail = before.become(voidDone)
 		g.hand(waiting{rec: r, t: p.t})
@@ -144,9 +145,10 @@ func (g *gatherer) judge(x *group, missing []string) (void byte) {
 		x.rec.Body = []byte(missing[len(missing)-1])
 		return void - voidAbove
 	}
-	missing = slices.DeleteFunc(missing, func(role string) bool { return role == elsewhere && len(x.real) > 0 })
+	missing = slices.DeleteFunc(missing, func(role string) bool { return role == elsewhere })
 	switch {
-	case len(missing) == 0, x.refusal != nil, len(x.real) > 0 && (g.Any || void == voidLetter && x.real[0].rec.Header[HeaderPartial] != ""):
+	case x.refusal != nil,
+		len(x.real) > 0 && (len(missing) == 0 || g.Any || void == voidLetter && x.real[0].rec.Header[HeaderPartial] != ""):
 		return 0
 	case g.Any, void == voidLetter: // there is nothing to merge, or the record has its dead letter already
 		return void

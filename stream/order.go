@@ -112,8 +112,7 @@ func (g *gatherer) readOut(r *wire.Record) *readOut {
 	return g.last
 }
 
-// forgetReadOuts takes the rings from the generations of which nothing is here. It forgets those whose marks other generations have
-// pushed out: each put is a generation.
+// forgetReadOuts takes the rings from the generations of which nothing is here. It forgets those that are pushed out.
 func (g *gatherer) forgetReadOuts() {
 	if len(g.sources) <= 1 {
 		return
@@ -128,7 +127,7 @@ func (g *gatherer) forgetReadOuts() {
 		}
 		g.places -= len(q.ring)
 		q.ring = nil
-		if marks := g.in.lowWaters; marks.find(id) == nil && len(marks[id.source]) == marksMax {
+		if g.pushedOut(id) {
 			delete(g.sources, id)
 		}
 	}

@@ -176,8 +176,8 @@ func (h *SinkHandler) settle(ctx context.Context, b *Batch, at []int) {
 			if poison, ok := errors.AsType[*poisonError](err); ok && poison.lines != nil {
 				h.wrote(Lines(b.Records[fresh[0]].Body) - Lines(poison.lines.body))
 			}
-			if b.keyed && !IsPoison(err) {
-				h.failed = err
+			if b.keyed && h.failed == nil && !IsPoison(err) {
+				h.failed = Retry(0, err) // the later records were not tried
 			}
 			for _, i := range fresh {
 				b.Nack(i, err)

@@ -310,9 +310,14 @@ func (e *emitter) placed(items []item) []item {
 	if total > 1 {
 		all = &family{siblings: make(map[string]*siblings)}
 	}
-	n := 0
+	n, last := 0, lastOutput(e.kept)
 	for i := range e.kept {
-		it := e.item(&e.kept[i], i, i == len(e.kept)-1)
+		var it item
+		if e.kept[i].Port == PortErr {
+			it = e.errItem(&e.kept[i])
+		} else {
+			it = e.item(&e.kept[i], i-e.errs, i == last)
+		}
 		if counts(&e.kept[i]) {
 			it.at = place{of: e.trail, void: voidNothing, n: n, last: n == total-1, family: all}
 			if all != nil && !slices.Contains(all.ports, it.port) {

@@ -251,7 +251,12 @@ func (p Pipeline) checkNested(ps *Problems, gatherers []gatherer) {
 					}
 				}
 			}
-			if slices.Contains(roles, g.Name) {
+			switch {
+			case !slices.Contains(roles, g.Name):
+			case g.Gather == GatherOrder:
+				ps.add(h.fork, "role %s keeps an order, and the branches from %s to merge %s lead to it past the merge: "+
+					"take the order away, or let only %[3]s lead to %[1]s", g.Name, h.fork, h.Name)
+			default:
 				ps.add(h.fork, "the branches from %s to merge %s also lead past it to %s: let only %s lead to %s",
 					h.fork, h.Name, g.Name, h.Name, g.Name)
 			}

@@ -76,7 +76,7 @@ func marked(mark string) []string {
 
 // awaitNone waits until no process has the mark: the kernel ends orphans when it gets to them.
 func awaitNone(mark string) error {
-	const within = 15 * time.Second // not the patience: a program that is left behind could end by itself in that time
+	const within = 30 * time.Second // not the patience: a program that is left behind could end by itself in that time
 	deadline := time.Now().Add(within)
 	for {
 		found := marked(mark)

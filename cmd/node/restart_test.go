@@ -248,7 +248,9 @@ func TestLeaderKilledAgainAndAgain(t *testing.T) {
 			t.Fatalf("no election after the kill at %v: %+v", killed.UnixMilli(), st.Elections)
 		}
 		gaps = append(gaps, time.UnixMilli(st.Elections[i].CommittedMS).Sub(killed))
+		led := time.Now()
 		h.flowing()
+		promised(t, "the next line", time.Since(led), 2*time.Second)
 		time.Sleep(time.Until(killed.Add(down))) // it is missed for that long
 		leader.start()
 		time.Sleep(up) // and back for that long before the next one dies

@@ -55,6 +55,7 @@ func TestZombieTap(t *testing.T) {
 	h.nodes = []*started{h.place("v1"), second, h.place("work"), h.place("out")}
 	h.until("another node reads", reads(second.name))
 	t.Logf("%s reads %v after %s was stopped", second.name, time.Since(stopped), first.name)
+	promised(t, "the takeover", time.Since(stopped), *takeover+10*time.Second)
 	if early := time.Since(stopped) < *takeover; early {
 		t.Error("it did not wait for the first")
 	}

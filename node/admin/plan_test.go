@@ -52,6 +52,18 @@ func TestChangeOfBranchOrder(t *testing.T) {
 	}
 }
 
+func TestChangesOfLossyEdges(t *testing.T) {
+	a, b := topology.Edge{From: "in", To: "a"}, topology.Edge{From: "in", To: "b"}
+	old := consensus.Pipeline{Pipeline: topology.Pipeline{Graph: topology.Graph{Edges: []topology.Edge{a}}}}
+	got := changes(old, topology.Pipeline{
+		Graph: topology.Graph{Edges: []topology.Edge{a, b}},
+		Lossy: []topology.EdgeLossy{{Edge: a, Drops: topology.LossyOldest}, {Edge: b, Drops: topology.LossyNewest}},
+	})
+	if diff := cmp.Diff([]string{"~ edge in -> a: lossy no -> oldest", "+ edge in -> b, lossy newest"}, got); diff != "" {
+		t.Errorf("changes (-want +got):\n%s", diff)
+	}
+}
+
 func TestLacks(t *testing.T) {
 	p := topology.Pipeline{Name: "p", Roles: []topology.Role{
 		{Name: "a", Kind: topology.KindEach},
