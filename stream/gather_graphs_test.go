@@ -69,11 +69,11 @@ func TestTwoSinks(t *testing.T) {
 					m.nodes["log1"].in.Pause(test.restarts != "")
 					done := m.read(1, &numbers{n: 1})
 					if test.restarts != "" {
-						time.Sleep(500 * time.Millisecond)
+						time.Sleep(500 * time.Millisecond) // virtual: the sink has its row, and no sender has looked yet
 						for id := range strings.FieldsSeq(test.restarts) {
 							m.kill(topology.NodeID(id))
 						}
-						time.Sleep(5 * time.Second)
+						time.Sleep(5 * time.Second) // virtual: the voids are sent meanwhile
 						for id := range strings.FieldsSeq(test.restarts) {
 							m.start(topology.NodeID(id))
 						}
@@ -109,7 +109,7 @@ func TestStderrChangesNoID(t *testing.T) {
 			m.nodes["paused1"].in.Pause(true)
 			synctest.Wait()
 			done := m.read(1, &numbers{n: 1})
-			time.Sleep(5 * time.Second)
+			time.Sleep(5 * time.Second) // virtual: the first attempt reaches the sinks
 			m.kill("f1")
 			m.start("f1")
 			m.nodes["paused1"].in.Pause(false)
@@ -199,7 +199,7 @@ func rolesOf(graph string, d *dice) (roles map[string]role, sinks map[string]*ro
 func noneToTwo(name string, side bool, d *dice) Handler {
 	return Each(func(ctx context.Context, r Record, e Emitter) error {
 		if d != nil && d.roll(6) == 0 {
-			time.Sleep(time.Duration(d.roll(6000)) * time.Millisecond)
+			time.Sleep(time.Duration(d.roll(6000)) * time.Millisecond) // virtual: voids may overtake the record
 		}
 		mark := name[len(name)-1]
 		var outs []Out
@@ -231,7 +231,7 @@ func runGraph(t *testing.T, graph string, d *dice) map[string]*rows {
 				m.nodes[id].in.Pause(!slices.Contains(mortal, id) && d.roll(3) > 0)
 			}
 		}
-		time.Sleep(time.Duration(d.roll(5000)) * time.Millisecond)
+		time.Sleep(time.Duration(d.roll(5000)) * time.Millisecond) // virtual: the deaths come at any moment
 		m.restart(mortal, 1, d)
 	}
 	for _, w := range m.nodes {
@@ -239,7 +239,7 @@ func runGraph(t *testing.T, graph string, d *dice) map[string]*rows {
 	}
 	synctest.Wait()
 	for end := time.Now().Add(10 * time.Minute); time.Now().Before(end) && (len(done) == 0 || m.budget.Held() > 0); {
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // between two looks
 		synctest.Wait()
 	}
 	if held := m.budget.Held(); held > 0 {

@@ -163,7 +163,7 @@ func FuzzForgedTrails(f *testing.F) {
 			for _, trail := range [][]byte{a, b, c} {
 				m.forge(wire.Record{Source: 1, Suspect: suspect, Attempt: uint64(attempt), Trail: trail})
 			}
-			time.Sleep(5 * time.Second)
+			time.Sleep(5 * time.Second) // virtual: the senders look, and send their voids
 		})
 	})
 }
@@ -191,7 +191,7 @@ func TestShortGenerationsAreForgotten(t *testing.T) {
 		for gen := range uint64(100) {
 			<-m.read(gen, &numbers{n: 10})
 		}
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute) // virtual: the next mark has the merge forget
 		m.finish(m.read(100, &numbers{n: 1}))
 		if n := len(m.nodes["merge1"].in.gather.groups); n > 10 {
 			t.Errorf("it has %d groups", n)

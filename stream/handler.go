@@ -209,8 +209,8 @@ func (e *emitter) item(o *Out, ordinal int, last bool) item {
 	}
 }
 
-// errItem is the next output at PortErr. These have numbers of their own, and none is held back. A program may say other things at each
-// attempt, and that must not change the IDs of its other outputs.
+// errItem is the next output at PortErr. These have numbers of their own: a program may say other things at each attempt,
+// and that must not change the IDs of its other outputs.
 func (e *emitter) errItem(o *Out) item {
 	e.errs++
 	return e.item(o, errOrdinal-e.errs, false)

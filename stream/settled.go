@@ -44,7 +44,8 @@ func (o *Outlet) lookIfDue(now time.Time) {
 		o.alarm(o.look, now)
 		return
 	}
-	if o.look = (time.Time{}); o.closed {
+	o.look = time.Time{}
+	if o.closed { // nothing would free a void
 		return
 	}
 	for _, e := range o.edges {

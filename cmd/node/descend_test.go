@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"slices"
 	"testing"
+	"time"
 )
 
 func TestParentOf(t *testing.T) {
@@ -52,7 +53,7 @@ func TestKillTree(t *testing.T) {
 	if err := cmd.Wait(); err == nil {
 		t.Error("the first process was not killed")
 	}
-	if err := awaitNone(m); err != nil {
+	if err := awaitNone(m, 5*time.Second); err != nil {
 		t.Error(err)
 	}
 }

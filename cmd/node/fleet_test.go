@@ -235,7 +235,7 @@ func TestFleetDiesWithItsParent(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = cmd.Wait() // killed
-	if err := awaitNone(m); err != nil {
+	if err := awaitNone(m, 5*time.Second); err != nil {
 		t.Error(err)
 	}
 }

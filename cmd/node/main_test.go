@@ -75,8 +75,7 @@ func marked(mark string) []string {
 }
 
 // awaitNone waits until no process has the mark: the kernel ends orphans when it gets to them.
-func awaitNone(mark string) error {
-	const within = 30 * time.Second // not the patience: a program that is left behind could end by itself in that time
+func awaitNone(mark string, within time.Duration) error {
 	deadline := time.Now().Add(within)
 	for {
 		found := marked(mark)
@@ -93,7 +92,7 @@ func awaitNone(mark string) error {
 // awaitAtEnd has the test wait for the processes with a mark before it removes its directories: the nodes of a killed up still write there.
 func awaitAtEnd(t *testing.T, mark string) {
 	t.Cleanup(func() {
-		if err := awaitNone(mark); err != nil {
+		if err := awaitNone(mark, 30*time.Second); err != nil {
 			t.Error(err)
 		}
 	})

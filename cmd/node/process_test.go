@@ -37,7 +37,7 @@ func startNode(t *testing.T, work string, before ...string) *aNode {
 	runtimeDir(t)
 	m := mark(t)
 	t.Cleanup(func() {
-		if err := awaitNone(m); err != nil {
+		if err := awaitNone(m, 5*time.Second); err != nil {
 			t.Error(err)
 		}
 	})
@@ -232,7 +232,7 @@ func TestSecretIsInNoEnvironment(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = up.Wait()
-	if err := awaitNone(os.Getenv(markEnv)); err != nil {
+	if err := awaitNone(os.Getenv(markEnv), 5*time.Second); err != nil {
 		t.Error(err)
 	}
 }

@@ -33,7 +33,7 @@ func TestScripts(t *testing.T) {
 			env.Setenv(markEnv, m)
 			env.Setenv("XDG_RUNTIME_DIR", filepath.Join(env.WorkDir, "run"))
 			env.Defer(func() {
-				if err := awaitNone(m); err != nil {
+				if err := awaitNone(m, 5*time.Second); err != nil {
 					env.T().Log(err)
 					env.T().FailNow()
 				}

@@ -72,7 +72,7 @@ func TestUpDiesWithItsParent(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = cmd.Wait() // killed
-	if err := awaitNone(m); err != nil {
+	if err := awaitNone(m, 5*time.Second); err != nil {
 		t.Error(err)
 	}
 }
@@ -89,7 +89,7 @@ func TestUpInterruptedTwice(t *testing.T) {
 	if code := cmd.ProcessState.ExitCode(); code != exitInterrupted {
 		t.Errorf("exit code %d, want %d", code, exitInterrupted)
 	}
-	if err := awaitNone(m); err != nil { // they were killed, and end in their own time
+	if err := awaitNone(m, time.Second); err != nil { // they were killed, and end in their own time
 		t.Error(err)
 	}
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -25,14 +24,9 @@ func eventually(ok func() bool) bool {
 	return true
 }
 
-var idleMachine = flag.Bool("idle", false, "the machine has no other work: promised times must hold exactly")
-
-// promised fails a test in which something took longer than the docs say. Without -idle it allows four times as long.
+// promised fails a test in which something took longer than the docs say.
 func promised(t *testing.T, what string, took, most time.Duration) {
 	t.Helper()
-	if !*idleMachine {
-		most *= 4
-	}
 	if took > most && !raceEnabled {
 		t.Errorf("%s took %v, want at most %v", what, took, most)
 	}

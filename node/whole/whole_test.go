@@ -110,7 +110,7 @@ func TestEvery(t *testing.T) {
 type slow struct{ spool }
 
 func (s slow) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
-	time.Sleep(25 * time.Second)
+	time.Sleep(25 * time.Second) // virtual
 	return s.spool.Write(ctx, rs, seen)
 }
 
