@@ -203,8 +203,8 @@ func TestSecretIsInNoEnvironment(t *testing.T) {
 	t.Setenv(secretEnv, secret)
 	look := func(t *testing.T, processes int) {
 		t.Helper()
-		found := marked(os.Getenv(markEnv))
-		if len(found) < processes {
+		var found []string
+		if !eventually(func() bool { found = marked(os.Getenv(markEnv)); return len(found) >= processes }) {
 			t.Fatalf("%d processes, want %d", len(found), processes)
 		}
 		for _, p := range found {
