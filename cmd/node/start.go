@@ -13,6 +13,7 @@ import (
 	"runtime/pprof"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 
@@ -228,8 +229,12 @@ func start(ctx context.Context, cfg startConfig, stderr io.Writer, running *atom
 			return err
 		}
 		greet(stderr, n, cfg, secret)
-		defer context.AfterFunc(ctx, func() { log.Info("draining: a second signal stops at once") })()
-		return n.Run(ctx)
+		say := sync.OnceFunc(func() { log.Info("draining: a second signal stops at once") })
+		defer context.AfterFunc(ctx, say)()
+		if err = n.Run(ctx); ctx.Err() != nil {
+			say() // the node may have drained before the other goroutine ran
+		}
+		return err
 	}
 	syscall.CloseOnExec(cfg.HelloFD) // a program we run must not keep the other end waiting
 	out := os.NewFile(uintptr(cfg.HelloFD), "hello")
