@@ -2,9 +2,15 @@ package node
 
 import (
 	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
+	"weir/consensus"
 	"weir/gossip"
+	"weir/node/orchestrator"
+	"weir/topology"
 )
 
 const (
@@ -36,8 +42,8 @@ func (n *Node) leave(ctx context.Context) {
 	n.runner.SaveCheckpoints(ctx)
 }
 
-// passVote leaves the roster and waits until the others can decide without this node's vote: either the voters that stay are
-// a majority, or the orchestrator has taken this node's vote. When voters leave at once, the log orders their leaves, and the
+// passVote leaves the roster and waits until the others can decide without this node's vote: either a majority of the voters stays
+// and answers, or the orchestrator has taken this node's vote. When voters leave at once, the log orders their leaves, and the
 // later one waits. Only a State with this node's leave is sure to have all votes.
 func (n *Node) passVote(ctx context.Context) {
 	most := passVoteMax + n.slack.extra()
@@ -46,16 +52,8 @@ func (n *Node) passVote(ctx context.Context) {
 	for left := false; ; {
 		changed := n.consensus.Changed()
 		s := n.consensus.State()
-		others, voters := 0, 0 // that stay
-		for _, m := range n.gossip.Members() {
-			if _, in := s.Node(m.ID); in && m.ID != n.self.ID && m.State == gossip.StateAlive {
-				others++
-				if s.Votes(m.ID) {
-					voters++
-				}
-			}
-		}
-		if !n.consensus.HasVote() || others == 0 || left && (!s.Votes(n.self.ID) || 2*voters > len(s.Voters)) {
+		others := n.staying(s)
+		if !n.consensus.HasVote() || len(others) == 0 || left && (!s.Votes(n.self.ID) || n.haveMajority(ctx, s, others)) {
 			return
 		}
 		if !left {
@@ -74,6 +72,37 @@ func (n *Node) passVote(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// staying returns the other nodes of the roster that gossip calls alive.
+func (n *Node) staying(s *consensus.State) (ids []topology.NodeID) {
+	for _, m := range n.gossip.Members() {
+		if _, in := s.Node(m.ID); in && m.ID != n.self.ID && m.State == gossip.StateAlive {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
+}
+
+// haveMajority reports whether a majority of the voters is among these nodes and answers now. Gossip calls a dead node alive for seconds.
+func (n *Node) haveMajority(ctx context.Context, s *consensus.State, nodes []topology.NodeID) bool {
+	voters := slices.DeleteFunc(slices.Clone(nodes), func(id topology.NodeID) bool { return !s.Votes(id) })
+	if 2*len(voters) <= len(s.Voters) {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, orchestrator.ProbeWait+n.slack.extra())
+	defer cancel()
+	var probes sync.WaitGroup
+	var answers atomic.Int32
+	for _, id := range voters {
+		probes.Go(func() {
+			if n.consensus.Probe(ctx, id) == nil {
+				answers.Add(1)
+			}
+		})
+	}
+	probes.Wait()
+	return 2*int(answers.Load()) > len(s.Voters)
 }
 
 // handOver makes another voter the leader if this node leads, so that its end is no election.

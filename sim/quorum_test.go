@@ -216,6 +216,30 @@ func TestDrainInQuickSuccession(t *testing.T) {
 	}
 }
 
+// A voter drains while gossip still calls a dead voter alive. The last one has a quorum.
+func TestDrainBeforeDeathIsKnown(t *testing.T) {
+	for _, order := range []string{"n1 n2 n3", "n1 n3 n2", "n2 n1 n3", "n2 n3 n1", "n3 n1 n2", "n3 n2 n1"} {
+		t.Run(order, func(t *testing.T) {
+			ids := strings.Fields(order)
+			dies, leaves, stays := ids[0], ids[1], ids[2]
+			inLab(t, "tap -> sink", func(l *lab) {
+				l.disks = t.TempDir()
+				for _, id := range []string{"n1", "n2", "n3"} {
+					l.start(id)
+				}
+				l.until(stays, "three voters", led(3))
+				l.kill(dies)
+				l.nodes[leaves].stop(nil)
+				if err := <-l.nodes[leaves].done; err != nil {
+					t.Error(err)
+				}
+				delete(l.nodes, leaves)
+				l.until(stays, "one voter that leads", led(1))
+			})
+		})
+	}
+}
+
 // A worker joins while nobody leads. Records flow meanwhile, and the worker works soon after the next election (A8).
 func TestJoinWithoutLeader(t *testing.T) {
 	long(t)
