@@ -154,7 +154,7 @@ func FuzzForgedTrails(f *testing.F) {
 			f.Add(uint8(graph), true, uint8(1), []byte(t.step(0, false)), []byte(t.step(1, true)), []byte{})
 		}
 	}
-	f.Add(uint8(0), false, uint8(1), make([]byte, 1<<10), []byte{}, []byte{}) // one more step makes it too long
+	f.Add(uint8(0), false, uint8(1), make([]byte, 2<<10), []byte{}, []byte{}) // one more step makes it too long
 	f.Fuzz(func(t *testing.T, graph uint8, suspect bool, attempt uint8, a, b, c []byte) {
 		synctest.Test(t, func(t *testing.T) {
 			m, _ := newMarking(t, graphs[int(graph)%len(graphs)], nil)

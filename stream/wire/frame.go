@@ -47,8 +47,8 @@ const (
 	// ControlBytesMax bounds every frame but BATCH. It is checked before allocation.
 	ControlBytesMax = 64 << 10
 	// RecordOverheadMax is the most a record takes on the wire besides its body: flags, ID,
-	// attempt, lengths, a key and headers.
-	RecordOverheadMax = 1 + 5*binary.MaxVarintLen64 + 8 + keyBytesMax + headerBytesMax +
+	// attempt, slot, lengths, a trail, a key and headers.
+	RecordOverheadMax = 3 + 5*binary.MaxVarintLen64 + 8 + trailBytesMax + keyBytesMax + headerBytesMax +
 		2*headersMax*binary.MaxVarintLen16 + 4*binary.MaxVarintLen32
 	// BatchBytes is how large a batch of several records may be: writes of 128 KiB measured best. A single record may be
 	// larger.

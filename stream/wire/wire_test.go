@@ -3,6 +3,8 @@ package wire
 import (
 	"bytes"
 	"errors"
+	"fmt"
+	"math"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -208,5 +210,25 @@ func TestOverdrawn(t *testing.T) {
 		if err := got.Parse((&Ack{Overdrawn: want}).Append(nil)[HeaderBytes:]); err != nil || got.Overdrawn != want {
 			t.Errorf("got %+v, %v; want %t", got, err, want)
 		}
+	}
+}
+
+// A record that is at all its limits fits a frame. A link would break on it each time otherwise.
+func TestLargestRecordFits(t *testing.T) {
+	const recordMax = 1 << 20
+	r := Record{
+		Source: 1, Gen: 1, Claim: math.MaxUint64, Seq: math.MaxInt64, Path: 1, Attempt: math.MaxUint64, Keyed: true, Suspect: true,
+		Trail: make([]byte, trailBytesMax), Key: make([]byte, keyBytesMax), Header: make(map[string]string), Body: make([]byte, recordMax),
+	}
+	for i := range headersMax {
+		r.Header[fmt.Sprintf("%0*d", headerBytesMax/headersMax, i)] = ""
+	}
+	if err := r.Check(); err != nil {
+		t.Fatal(err)
+	}
+	b := new(Coder).Append(make([]byte, BatchPrefix), &r)
+	FinishBatch(b, 0, 1, false)
+	if _, _, err := Header(b, recordMax); err != nil {
+		t.Error(err)
 	}
 }
