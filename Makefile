@@ -1,6 +1,6 @@
 # What is typed often. Nothing here is needed to build: go build -o weir ./cmd/node
 
-.PHONY: build test race lint figures series parallel jobs random sim-jobs sim-night page-lib ci
+.PHONY: build test race lint figures series parallel ordered jobs random sim-jobs sim-night page-lib ci
 
 build:
 	go build -o weir ./cmd/node
@@ -29,6 +29,11 @@ series:
 # One million users through two services at once.
 parallel:
 	go test ./cmd/node -run "^TestParallel$$" -series-users 1000000 -v -count=1 -timeout 30m
+
+# 1 GiB through weir pipe --ordered and through the shell: both must print the same bytes.
+ordered: build
+	numbers() { seq 1 inf | head -c 1G; }; \
+	test "$$(numbers | ./weir pipe --ordered -j 4 'grep 7 | sed s/7/x/' | sha256sum)" = "$$(numbers | grep 7 | sed s/7/x/ | sha256sum)"
 
 # The figures of docs/jobs.md, in two minutes. It fails if one misses its target, so it needs a quiet machine.
 jobs:

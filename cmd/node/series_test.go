@@ -83,6 +83,29 @@ func enrich(t *testing.T, pipeline, format string, nodes ...string) {
 	}
 }
 
+const skewed = `
+pipeline: skewed
+graph: in -> fast, slow -> m -> out
+roles:
+  in:   {tap: {exec: [perl, -e, 'print "x" x 65535, "\n" for 1 .. 4000']}}
+  fast: {exec: [cat], mode: line}
+  slow: {exec: [perl, -pe, '$| = 1; select undef, undef, undef, 0.1'], mode: line, procs: 1}
+  m:    {merge: text}
+  out:  {sink: {file: /dev/null}}
+`
+
+// TestSlowBranch has a branch that takes ten records a second, beside one that could take all 250 MiB in a few seconds. The parts
+// of the fast branch do not pile up.
+func TestSlowBranch(t *testing.T) {
+	h := newHand(t, skewed, "v1", "in=in", "fast=fast", "slow=slow", "m=m", "out=out")
+	for _, n := range h.nodes {
+		n.start()
+	}
+	st := h.until("100 rows", func(st api.Status) bool { return len(st.Pipelines) == 1 && st.Pipelines[0].RecordsOut >= 100 })
+	t.Logf("%d records were read", st.Pipelines[0].RecordsIn)
+	h.checkRSS(seriesRSSMax)
+}
+
 const manyKeys = `
 pipeline: keys
 graph: in -> count -> out
@@ -149,11 +172,18 @@ func (h *hand) runs(rssMax uint64) {
 	}
 	h.patience = 20 * time.Minute
 	h.until("the end of the run", runEnded)
+	h.t.Logf("the run took %v", time.Since(began).Round(time.Second))
+	h.checkRSS(rssMax)
+}
+
+// checkRSS checks how much memory each node has had.
+func (h *hand) checkRSS(rssMax uint64) {
+	h.t.Helper()
 	var most uint64
 	for _, n := range h.nodes {
 		most = max(most, n.rss())
 	}
-	h.t.Logf("%v, at most %s a node", time.Since(began).Round(time.Second), api.Size(int64(most)))
+	h.t.Logf("at most %s a node", api.Size(int64(most)))
 	if most > rssMax {
 		h.t.Errorf("a node held %s", api.Size(int64(most)))
 	}
