@@ -142,6 +142,36 @@ func TestAnyGraph(t *testing.T) {
 	}
 }
 
+// TestFickleHandlers has the workers of such graphs give their outputs in another order at each attempt. Rows may then come twice. But no
+// row may be lost, and none may be made of two attempts.
+func TestFickleHandlers(t *testing.T) {
+	for seed := range seeds(*graphs) {
+		t.Run(fmt.Sprint([]string{"Keyed", "", ""}[seed%3], seed), func(t *testing.T) {
+			d := &dice{Rand: rand.New(rand.NewPCG(seed, 1)), fickle: true}
+			graph := drawGraph(d)
+			t.Log(graph)
+			var calm, wild map[string]*rows
+			synctest.Test(t, func(t *testing.T) { calm = runGraph(t, graph, nil) })
+			synctest.Test(t, func(t *testing.T) { wild = runGraph(t, graph, d) })
+			for name, got := range wild {
+				if got, want := wordsOf(got.all), wordsOf(calm[name].all); !slices.Equal(got, want) {
+					t.Errorf("%s has\n%q, want\n%q", name, got, want)
+				}
+			}
+		})
+	}
+}
+
+// wordsOf returns the different rows, each with its words sorted.
+func wordsOf(rows []string) (sorted []string) {
+	for _, row := range rows {
+		words := slices.Sorted(strings.FieldsSeq(strings.ReplaceAll(row, ",", " ")))
+		sorted = append(sorted, strings.Join(words, " "))
+	}
+	slices.Sort(sorted)
+	return slices.Compact(sorted)
+}
+
 // drawGraph draws a valid graph with a merge. The name of a role says what it does: see rolesOf.
 func drawGraph(d *dice) string {
 	for {
@@ -208,6 +238,9 @@ func noneToTwo(name string, side bool, d *dice) Handler {
 		}
 		if side && r.ID.Seq%3 > 0 {
 			outs = append(outs, Out{Body: fmt.Appendf(nil, "%s %c.", r.Body, mark), Port: "side"})
+		}
+		if d != nil && d.fickle && d.roll(2) == 0 {
+			slices.Reverse(outs)
 		}
 		return e.EmitBatch(ctx, outs)
 	})

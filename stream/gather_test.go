@@ -275,6 +275,7 @@ var join = Each(func(ctx context.Context, r Record, e Emitter) error {
 type dice struct {
 	mu sync.Mutex
 	*rand.Rand
+	fickle bool // handlers give their outputs in any order
 }
 
 func (d *dice) roll(n int) int {

@@ -71,6 +71,7 @@ func (c *cutter) cut(k *topology.Key, r *wire.Record) []wire.Record {
 func (c *cutter) runs(r *wire.Record) {
 	c.parts = c.parts[:0]
 	from, rest := 0, r.Body
+	block := slices.Clip(slices.Clip(trail(r.Trail)).shape(xxh3.Hash(r.Body))) // each step copies it
 	for i, slot := range c.lines {
 		line, behind, more := bytes.Cut(rest, newline)
 		to := len(r.Body) - len(rest) + len(line)
@@ -80,7 +81,7 @@ func (c *cutter) runs(r *wire.Record) {
 		part := *r
 		part.Keyed, part.Slot, part.Body = true, slot, r.Body[from:to]
 		part.Path = childPath(r.Path, 0, topology.Slots+len(c.parts), !more && r.Path&1 == 1)
-		part.Trail = slices.Clone(trail(r.Trail)).step(len(c.parts), !more)
+		part.Trail = block.step(len(c.parts), !more)
 		c.parts, from = append(c.parts, part), to+1
 	}
 }

@@ -32,7 +32,7 @@ func (g *gatherer) merge(p *part) {
 	gen := genID{p.rec.Source, p.rec.Gen}
 	var x *group
 	if ok {
-		x = g.group(groupID{gen, p.rec.Seq, forkKey(fork, before)})
+		x = g.group(groupID{gen, p.rec.Seq, forkKey(fork, before, steps)})
 	} else { // no fork has sent it: it is merged alone
 		before, fork = p.rec.Trail, p.rec.Path
 		x = &group{slabs: &g.in.cfg.Budget.slabs}
@@ -80,8 +80,13 @@ func (g *gatherer) passDone(p *part, t trail, fork uint64) {
 	g.in.cfg.Budget.slabs.done(p.t)
 }
 
-// forkKey tells forks apart that have one ID, but different places at a role that gathers further on. They are of two attempts.
-func forkKey(fork uint64, before trail) uint64 {
+// forkKey tells forks apart that have one ID, but different bodies, or different places at a role that gathers further on. They are of
+// two attempts.
+func forkKey(fork uint64, before trail, since steps) uint64 {
+	if len(since) > 0 {
+		content, _ := since.next()
+		fork ^= content
+	}
 	if len(before) <= 1 {
 		return fork
 	}

@@ -5,8 +5,9 @@ import (
 )
 
 // A trail says where a record comes among all that became of its root, for the gathering roles ahead. It is a byte of what the record
-// is, and a step for each hop: the number of the output among those of its parent, and whether it is the last one. Copies for several
-// edges have two more steps: their shape, and the number of the copy. Where the copies are to be merged, the ID of the fork is before these.
+// is, and a step for each hop: the number of the output among those of its parent, and whether it is the last one. Several outputs
+// have their shape before that step. Copies for several edges have two more steps: their shape, and the number of the copy. Where the
+// copies are to be merged, the ID of the fork and the shape of its body are before these.
 type trail []byte
 
 // What a record is that has a trail: 0, or a void, which says that no record comes here. No handler gets a void.
@@ -23,7 +24,7 @@ const (
 const (
 	stepLast  = 1 << 1 // the number of a step is in the bits above
 	stepFork  = 1      // the ID of a fork follows, 8 bytes
-	stepShape = 3      // a hash of the edges that got copies is in the bits above
+	stepShape = 3      // a hash is in the bits above
 )
 
 // rootTrail is that of a root, which the roles ahead order.
@@ -43,7 +44,8 @@ func (t trail) fork(id uint64) trail {
 	return binary.BigEndian.AppendUint64(append(t, stepFork), id)
 }
 
-// shape appends 26 bits of a hash of the edges that get copies. So copies that left by two versions of the graph are never put together.
+// shape appends 26 bits of a hash of what the next step counts: the outputs of a record, or the edges that get copies. So records of two
+// attempts are never put together if the handler gave other outputs, or the graph has changed.
 func (t trail) shape(hash uint64) trail {
 	return binary.AppendUvarint(t, hash>>38<<2|stepShape)
 }

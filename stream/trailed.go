@@ -29,7 +29,16 @@ type place struct {
 // family is what the outputs of one parent have in common.
 type family struct {
 	ports    []string             // at which they leave
+	shape    uint64               // a hash of them all, in their order
 	siblings map[string]*siblings // by Trail.For
+}
+
+// add notes the next output.
+func (f *family) add(it *item) {
+	f.shape = xxh3.HashSeed(it.rec.Body, xxh3.HashStringSeed(it.port, f.shape))
+	if !slices.Contains(f.ports, it.port) {
+		f.ports = append(f.ports, it.port)
+	}
 }
 
 // elsewhere is the body of a void that only fills a place: its output went another way, and other outputs of the parent go this one. No
@@ -251,18 +260,25 @@ func (f *fan) trace(it *item, void []byte, cs []copyOf, shape uint64) bool {
 	if edge.Fork || together == nil && len(cs) > 1 {
 		together = &siblings{fork: edge.Fork, outer: together}
 	}
+	var content uint64
+	if edge.Fork && !at.root { // a root is the same at each attempt
+		content = xxh3.Hash(it.rec.Body)
+	}
 	for i := range cs {
 		start, last := len(f.trails), i == len(cs)-1
 		t := append(f.trails, what)
 		if inside {
 			t = append(t, at.of[1:]...)
 			t[start] |= at.of[0] & trailOuter
+			if at.family != nil {
+				t = t.shape(at.family.shape)
+			}
 			if !at.root {
 				t = t.step(at.n, at.last)
 			}
 		}
 		if edge.Fork {
-			t = t.fork(it.rec.Path)
+			t = t.fork(it.rec.Path).shape(content)
 		}
 		if len(cs) > 1 {
 			t = t.shape(shape).step(i, last)
@@ -320,8 +336,8 @@ func (e *emitter) placed(items []item) []item {
 		}
 		if counts(&e.kept[i]) {
 			it.at = place{of: e.trail, void: voidNothing, n: n, last: n == total-1, family: all}
-			if all != nil && !slices.Contains(all.ports, it.port) {
-				all.ports = append(all.ports, it.port)
+			if all != nil {
+				all.add(&it)
 			}
 			n++
 		}

@@ -40,7 +40,7 @@ const (
 	moreSuspect = 1 << 0
 	moreTrail   = 1 << 1 // with its length
 
-	// trailBytesMax is more than a valid graph needs: each of the 64 roles of a path adds at most 16 bytes, and each of 31 forks adds 9.
+	// trailBytesMax is more than a valid graph needs: each of the 64 roles of a path adds at most 24 bytes, and each of 31 forks adds 13.
 	trailBytesMax = 2 << 10
 )
 
