@@ -29,7 +29,7 @@ func (b *Batch) snapshot() (p progress, waiting bool) {
 	defer b.mu.Unlock()
 	p.steps = b.steps.Load()
 	for i, e := range b.emitters[:len(b.Records)] {
-		p.outputs += e.ordinal + len(e.unrouted)
+		p.outputs += e.ordinal + e.errs + len(e.unrouted)
 		if e.nack != nil {
 			p.nacks++
 		}

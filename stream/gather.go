@@ -113,7 +113,7 @@ func (g *gatherer) forget() {
 		}
 		switch {
 		case !x.free.Load():
-		case !over && (x.early || g.Timeout > 0 && len(g.groups) <= mergedMax && !g.pushedOut(id.genID)):
+		case !over && (x.early || g.Timeout > 0 && len(g.groups) <= mergedMax):
 			x.parts, x.real = nil, nil // they pin no buffers
 		default:
 			delete(g.groups, id)
@@ -126,7 +126,7 @@ func (g *gatherer) forget() {
 	g.looked = len(g.groups)
 }
 
-// pushedOut reports whether other generations of a source have taken the place of this one's mark. Each put is a generation.
+// pushedOut reports whether other generations of a source have all places for marks. Each put is a generation. This one may be a new one.
 func (g *gatherer) pushedOut(id genID) bool {
 	return g.in.lowWaters.find(id) == nil && len(g.in.lowWaters[id.source]) == marksMax
 }

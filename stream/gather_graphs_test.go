@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -119,6 +120,25 @@ func TestStderrChangesNoID(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A handler only warns, for three times its deadline. That is progress.
+func TestStderrIsProgress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		warns := Each(func(ctx context.Context, _ Record, e Emitter) (err error) {
+			for i := 0; i < 30 && err == nil; i++ {
+				time.Sleep(101 * time.Millisecond) // virtual: its work
+				err = e.Emit(ctx, Out{Port: PortErr})
+			}
+			return cmp.Or(err, ctx.Err())
+		})
+		m, _ := newMarking(t, "tap -> a -> sink; a.err -> log", map[string]role{"a": {handler: warns, deadline: time.Second}, "log": writes(nothing{}, nil)})
+		m.startAll()
+		m.finish(m.read(1, &numbers{n: 1}))
+		if len(m.dead.letters) > 0 {
+			t.Errorf("letters %q", m.dead.all())
+		}
+	})
 }
 
 var graphs = flag.Uint64("graphs", 150, "how many graphs TestAnyGraph draws")

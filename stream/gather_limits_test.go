@@ -198,3 +198,68 @@ func TestShortGenerationsAreForgotten(t *testing.T) {
 		}
 	})
 }
+
+// The same holds for forks that timed out.
+func TestTimedOutForksAreForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		late := Each(func(context.Context, Record, Emitter) error {
+			time.Sleep(50 * time.Millisecond) // virtual: longer than the timeout
+			return nil
+		})
+		m, _ := newMarking(t, "tap -> a, b -> merge -> sink",
+			map[string]role{"b": {handler: late}, "merge": {handler: join, gather: &Gather{Any: true, Timeout: 10 * time.Millisecond}}})
+		m.startAll()
+		for gen := range uint64(100) {
+			<-m.read(gen, &numbers{n: 1})
+		}
+		time.Sleep(time.Minute) // virtual: the next mark has the merge forget
+		m.finish(m.read(100, &numbers{n: 1}))
+		if n := len(m.nodes["merge1"].in.gather.groups); n > 1 {
+			t.Errorf("it has %d groups", n)
+		}
+	})
+}
+
+// A generation has no mark yet, and older ones have all places for marks. A part of its merged fork comes again, and must not time out.
+func TestNewGenerationIsRemembered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, out := newMarking(t, "tap -> a, b -> merge -> sink; a -> log",
+			map[string]role{"merge": {handler: join, gather: &Gather{Any: true, Timeout: time.Second / 2}}, "log": writes(nothing{}, nil)})
+		m.startAll()
+		for gen := range uint64(marksMax) {
+			<-m.read(gen, &numbers{n: 1})
+		}
+		m.nodes["log1"].in.Pause(true)
+		done := m.read(marksMax, &numbers{n: 1})
+		time.Sleep(time.Second / 2) // virtual: the fork is merged
+		m.kill("a1")
+		time.Sleep(5 * time.Second) // virtual: the merge forgets what it may
+		m.start("a1")
+		m.nodes["log1"].in.Pause(false)
+		m.finish(done)
+		if got := out.all[marksMax:]; len(got) != 1 {
+			t.Errorf("rows %q", got)
+		}
+	})
+}
+
+// A window has more gaps than a CANCEL has ranges. The frame is valid, and the sender knows that another one is needed.
+func TestCancelOfManyRanges(t *testing.T) {
+	o := NewOutlet(OutletConfig{Pipeline: "p", Role: "a", Budget: NewBudget(0)})
+	o.Revise([]topology.Edge{{From: "a", To: "b"}}, "")
+	s := &Sender{o: o, e: o.edges[0], win: window{parked: wire.RangesMax}}
+	for seq := range uint64(2*wire.RangesMax + 2) {
+		o.place(s, &wire.Record{Attempt: 1}, parent{t: new(tree)}, 0)
+		if seq%2 == 1 {
+			s.cancel(seq)
+		}
+	}
+	for _, cut := range []bool{true, false} {
+		c, err := wire.ParseCancel(s.appendCancel(nil)[wire.HeaderBytes:])
+		if err != nil || s.cancelCut != cut || ranges(c.Seqs).has(s.win.next-1) == cut {
+			t.Fatalf("%d ranges, cut %v: %v", len(c.Seqs), s.cancelCut, err)
+		}
+		s.cancel(s.win.base)
+		s.cancel(s.win.base)
+	}
+}

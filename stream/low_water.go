@@ -86,6 +86,9 @@ func (ms lowWaters) latest() (latest []wire.LowWater) {
 // lowWater notes a low-water mark, and passes it on when it is new.
 func (in *Inlet) lowWater(m wire.LowWater) {
 	in.mu.Lock()
+	if g := in.gather; g != nil && g.Timeout > 0 && g.pushedOut(genID{m.Source, m.Gen}) {
+		g.forget() // m takes the place of a mark, and only that mark says that the forks of its generation are acked
+	}
 	fresh := in.lowWaters.note(m)
 	if fresh && in.gather != nil {
 		in.gather.lowWater(m)
