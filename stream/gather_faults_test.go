@@ -173,3 +173,49 @@ func TestMergeStopsTheRun(t *testing.T) {
 		}
 	})
 }
+
+// Two orders are done with both outputs of a record, and lose their memory. The first output comes again to one of them, and the second
+// to the other. So no output is acked whole, and the role that made them does not learn that the orders are done.
+func TestAcksLostCrosswise(t *testing.T) {
+	detours := func(output byte) role {
+		return role{handler: Each(func(ctx context.Context, r Record, e Emitter) error {
+			if r.Body[0] == output {
+				r.Port = "side"
+			}
+			return e.Emit(ctx, r.Out)
+		})}
+	}
+	for _, middle := range []string{"f -> x, y", "f -> b, c -> merge, inner; merge -> x; inner -> y"} {
+		t.Run(middle, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				left, right, passes := &rows{}, &rows{}, role{handler: pass}
+				m, _ := newMarking(t, "tap -> g -> a -> "+middle+"; x.side -> p; y.side -> q; x, p -> left; y, q -> right; g -> log", map[string]role{
+					"a": gives(Out{Body: []byte("1")}, Out{Body: []byte("2")}), "x": detours('1'), "y": detours('2'),
+					"f": passes, "b": passes, "c": passes, "p": passes, "q": passes,
+					"left": writes(left, &Gather{Order: true}), "right": writes(right, &Gather{Order: true}), "log": writes(nothing{}, nil),
+				})
+				restart := func(ids ...topology.NodeID) {
+					for _, id := range ids {
+						if m.nodes[id] != nil {
+							m.kill(id)
+							m.start(id)
+						}
+					}
+					time.Sleep(100 * time.Millisecond) // virtual: all that can be acked is
+				}
+				m.startAll()
+				m.nodes["log1"].in.Pause(true)
+				done := m.read(1, &numbers{n: 1})
+				restart()
+				m.nodes["p1"].in.Pause(true)
+				m.nodes["q1"].in.Pause(true)
+				restart("merge1", "inner1", "g1", "log1")
+				restart("merge1", "inner1", "left1", "right1", "p1", "q1")
+				m.finish(done)
+				if len(left.all) != 2 || len(right.all) != 2 {
+					t.Errorf("rows %q and %q", left.all, right.all)
+				}
+			})
+		})
+	}
+}

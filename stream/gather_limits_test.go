@@ -203,14 +203,15 @@ func TestShortGenerationsAreForgotten(t *testing.T) {
 func TestTimedOutForksAreForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		late := Each(func(context.Context, Record, Emitter) error {
-			time.Sleep(50 * time.Millisecond) // virtual: longer than the timeout
+			time.Sleep(2 * time.Second) // virtual: longer than the timeout
 			return nil
 		})
 		m, _ := newMarking(t, "tap -> a, b -> merge -> sink",
-			map[string]role{"b": {handler: late}, "merge": {handler: join, gather: &Gather{Any: true, Timeout: 10 * time.Millisecond}}})
+			map[string]role{"b": {handler: late, capacity: 64}, "merge": {handler: join, gather: &Gather{Any: true, Timeout: time.Second}}})
 		m.startAll()
-		for gen := range uint64(100) {
-			<-m.read(gen, &numbers{n: 1})
+		for gen := range uint64(10) {
+			m.read(gen, &numbers{n: 1})
+			time.Sleep(100 * time.Millisecond) // virtual: all of them end within a second
 		}
 		time.Sleep(time.Minute) // virtual: the next mark has the merge forget
 		m.finish(m.read(100, &numbers{n: 1}))

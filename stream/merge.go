@@ -56,15 +56,17 @@ func (g *gatherer) merge(p *part) {
 		}
 		g.setTimer()
 	}
+	if trail(p.rec.Trail).void() == voidDone {
+		g.in.cfg.Hooks.Sometimes("a merge hears that a fork is done with")
+		x.close()
+		g.again(x, p, before)
+		return
+	}
 	x.add(p)
 	if most := int(g.in.cfg.Budget.max / gatherShare); x.bytes > most {
 		x.refuse(fmt.Errorf("amplification: the parts of one record have more than %d bytes, a fourth of the memory: %s", most, lessAmplified))
 	}
-	switch {
-	case trail(p.rec.Trail).void() == voidDone:
-		g.in.cfg.Hooks.Sometimes("a merge hears that a fork is done with")
-		x.close()
-	case x.whole():
+	if x.whole() {
 		g.complete(x, nil)
 	}
 }

@@ -22,7 +22,7 @@ type place struct {
 	void     byte  // what goes by ways to which the output does not go
 	n        int   // from 0
 	last     bool
-	family   *family // nil: the parent has no other output
+	family   *family // nil: the parent has no other output, and its ways need not know of each other
 	onlyWays bool    // the edges without trails have their copies already
 }
 
@@ -31,7 +31,10 @@ type family struct {
 	ports    []string             // at which they leave
 	shape    uint64               // a hash of them all, in their order
 	siblings map[string]*siblings // by Trail.For
+	of       trail                // of the parent, where there are several ways and others wait for it; else nil
 }
+
+func newFamily() *family { return &family{siblings: make(map[string]*siblings)} }
 
 // add notes the next output.
 func (f *family) add(it *item) {
@@ -192,6 +195,12 @@ func (o *Outlet) voidFor(way int, it *item) []byte {
 // fanOut finds the copies of an item.
 func (o *Outlet) fanOut(f *fan, it *item) {
 	f.copies, f.trails = f.copies[:0], f.trails[:0]
+	if at := &it.at; o.ways.Load().count > 1 && !at.of.steps().alone() {
+		if at.family == nil {
+			at.family = newFamily()
+		}
+		at.family.of = append(at.family.of[:0], at.of...)
+	}
 	for way := 1; way <= o.ways.Load().count; way++ {
 		from := len(f.copies)
 		if !it.at.none {
@@ -253,7 +262,7 @@ func (f *fan) trace(it *item, void []byte, cs []copyOf, shape uint64) bool {
 	var together *siblings
 	if inside && at.family != nil {
 		if together = at.family.siblings[edge.For]; together == nil {
-			together = new(siblings)
+			together = &siblings{family: at.family}
 			at.family.siblings[edge.For] = together
 		}
 	}
@@ -270,7 +279,7 @@ func (f *fan) trace(it *item, void []byte, cs []copyOf, shape uint64) bool {
 		if inside {
 			t = append(t, at.of[1:]...)
 			t[start] |= at.of[0] & trailOuter
-			if at.family != nil {
+			if at.n > 0 || !at.last {
 				t = t.shape(at.family.shape)
 			}
 			if !at.root {
@@ -324,7 +333,7 @@ func (e *emitter) placed(items []item) []item {
 	}
 	var all *family
 	if total > 1 {
-		all = &family{siblings: make(map[string]*siblings)}
+		all = newFamily()
 	}
 	n, last := 0, lastOutput(e.kept)
 	for i := range e.kept {
