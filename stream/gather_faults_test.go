@@ -219,3 +219,33 @@ func TestAcksLostCrosswise(t *testing.T) {
 		})
 	}
 }
+
+// The node before an order dies, and the records that it had are suspects. The order waits for these, so new records must not slow them down.
+func TestSuspectsBeforeAnOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		program := make(chan struct{}, 1) // it works on one record at a time
+		m, out := newMarking(t, "tap -> a -> order -> sink", map[string]role{"a": {capacity: 64,
+			handler: Each(func(ctx context.Context, r Record, e Emitter) error {
+				if program <- struct{}{}; ctx.Err() == nil {
+					time.Sleep(20 * time.Millisecond) // virtual: 50 records a second
+				}
+				<-program
+				return e.Emit(ctx, r.Out)
+			})}})
+		rowsAfter := func(d time.Duration) int {
+			time.Sleep(d) // virtual
+			out.mu.Lock()
+			defer out.mu.Unlock()
+			return len(out.all)
+		}
+		m.startAll()
+		done := m.read(1, &numbers{n: 2000})
+		before := rowsAfter(5 * time.Second)
+		m.kill("a1")
+		m.start("a1")
+		if n := rowsAfter(8*time.Second) - before; n < 300 {
+			t.Errorf("%d rows came in the time for 400", n)
+		}
+		m.finish(done)
+	})
+}

@@ -51,7 +51,7 @@ func (g *gatherer) merge(p *part) {
 			Source: p.rec.Source, Gen: p.rec.Gen, Claim: p.rec.Claim, Seq: p.rec.Seq, Path: fork,
 			Attempt: 1, Keyed: true, Slot: p.rec.Slot,
 		}
-		if len(before) > 1 || len(before) == 1 && before[0]&trailOuter != 0 { // a role gathers beyond this fork
+		if len(before) > 1 || before.outer() { // a role gathers beyond this fork
 			x.rec.Trail = before.become(0)
 		}
 		g.setTimer()

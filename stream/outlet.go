@@ -330,9 +330,9 @@ func (e *outEdge) kept() int {
 }
 
 // swamped reports whether so many records of an edge came back that it gets no new ones. Those that came back are in no window,
-// but need a bound as well.
+// but need a bound as well. New records would also slow down the suspects that an order waits for.
 func (o *Outlet) swamped(e *outEdge, need int) bool {
-	return e.kept() >= windowRecords || e.inflight == 0 && !o.room(pendingBytes(need))
+	return e.kept() >= windowRecords || e.inflight == 0 && !o.room(pendingBytes(need)) || e.quarantine.holdsUpOrder()
 }
 
 // push puts an item on a link.

@@ -102,6 +102,11 @@ type linkSuspects struct {
 // held is how many suspects are on no link.
 func (q *quarantine) held() int { return len(q.waiting) + len(q.pending) }
 
+// holdsUpOrder reports whether an order ahead waits for the next suspect. Isolated ones are left out: they may wait long for a node.
+func (q *quarantine) holdsUpOrder() bool {
+	return len(q.waiting) > 0 && q.waiting[0].suspicion.level == suspect && trail(q.waiting[0].rec.Trail).outer()
+}
+
 // place notes that a record is the last one on a link.
 func (q *quarantine) place(s *Sender, x *suspicion) {
 	if !x.quarantined() {

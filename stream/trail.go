@@ -60,6 +60,9 @@ func (t trail) void() byte {
 	return t[0] &^ trailOuter
 }
 
+// outer reports whether a role gathers beyond all forks of the trail: it keeps an order.
+func (t trail) outer() bool { return len(t) > 0 && t[0]&trailOuter != 0 }
+
 // become returns a copy of the trail for a record that is this, with room for some steps.
 func (t trail) become(void byte) trail {
 	c := append(make(trail, 0, len(t)+16), t...)
