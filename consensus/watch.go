@@ -50,7 +50,8 @@ type watchRequest struct {
 
 // watchFrame is what a watched node sends: a pulse with all new entries.
 type watchFrame struct {
-	Err     string     `json:"err,omitempty"` // why the watch is refused
+	Err     string     `json:"err,omitempty"`    // why the watch is refused
+	Server  Server     `json:"server,omitempty"` // as which the sender votes
 	LogID   uint64     `json:"log_id,omitempty"`
 	Index   uint64     `json:"index,omitempty"`  // of the sender's state
 	AgeMS   int64      `json:"age_ms,omitempty"` // since the sender's last contact with a leader; negative = never
@@ -107,11 +108,11 @@ func (c *Consensus) serveWatch(ctx context.Context, conn net.Conn) error {
 
 // frameAfter returns the next frame for a watcher that has applied index at.
 func (c *Consensus) frameAfter(r watchRequest, at uint64) watchFrame {
-	age := c.Age()
+	server, age := c.Server(), c.Age()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.state
-	f := watchFrame{LogID: s.LogID, Index: s.Index, AgeMS: age.Milliseconds()}
+	f := watchFrame{Server: server, LogID: s.LogID, Index: s.Index, AgeMS: age.Milliseconds()}
 	if age < 0 {
 		f.AgeMS = -1
 	}
@@ -141,6 +142,13 @@ func (c *Consensus) Probe(ctx context.Context, n topology.NodeID) error {
 		return fmt.Errorf("probe %s: %w", n, err)
 	}
 	return nil
+}
+
+// CanVote reports whether a voter answers as Probe asks, and still has its vote: it may have started again without its store.
+func (c *Consensus) CanVote(ctx context.Context, n topology.NodeID) bool {
+	f, err := c.firstFrame(ctx, peer{id: n})
+	server, votes := c.State().Server(n)
+	return err == nil && votes && f.Server == server
 }
 
 // firstFrame returns the first frame that p sends to a watcher.

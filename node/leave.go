@@ -96,7 +96,7 @@ func (n *Node) haveMajority(ctx context.Context, s *consensus.State, nodes []top
 	var answers atomic.Int32
 	for _, id := range voters {
 		probes.Go(func() {
-			if n.consensus.Probe(ctx, id) == nil {
+			if n.consensus.CanVote(ctx, id) {
 				answers.Add(1)
 			}
 		})

@@ -240,6 +240,27 @@ func TestDrainBeforeDeathIsKnown(t *testing.T) {
 	}
 }
 
+// A voter drains right after another one has started again without its data dir. That node answers, but its vote is gone.
+func TestDrainBesideALostVote(t *testing.T) {
+	inLab(t, "tap -> sink", func(l *lab) {
+		l.disks = t.TempDir()
+		for _, id := range []string{"n1", "n2", "n3"} {
+			l.start(id)
+		}
+		l.until("n1", "three voters", led(3))
+		time.Sleep(3 * time.Second) // virtual: gossip settles
+		l.kill("n3")
+		l.disks = t.TempDir()
+		l.restart("n3")
+		l.nodes["n2"].stop(nil)
+		if err := <-l.nodes["n2"].done; err != nil {
+			t.Error(err)
+		}
+		delete(l.nodes, "n2")
+		l.until("n1", "a quorum without n2", func(st api.Status) bool { return st.Quorum && !slices.Contains(st.Voters, "n2") })
+	})
+}
+
 // A worker joins while nobody leads. Records flow meanwhile, and the worker works soon after the next election (A8).
 func TestJoinWithoutLeader(t *testing.T) {
 	long(t)
