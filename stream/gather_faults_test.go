@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -247,5 +248,31 @@ func TestSuspectsBeforeAnOrder(t *testing.T) {
 			t.Errorf("%d rows came in the time for 400", n)
 		}
 		m.finish(done)
+	})
+}
+
+// A role numbers its attempts, and dies when one of two copies has reached the order. Both rows must be of the second attempt.
+func TestCopiesOfOneAttempt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var attempts atomic.Int32
+		stamps := Each(func(ctx context.Context, _ Record, e Emitter) error {
+			return e.Emit(ctx, Out{Body: fmt.Append(nil, attempts.Add(1))})
+		})
+		m, out := newMarking(t, "tap -> f -> a, b -> order -> sink", map[string]role{"f": {handler: stamps}, "a": {handler: pass}, "b": {handler: pass}})
+		m.startAll()
+		m.nodes["b1"].in.Pause(true)
+		done := m.read(1, &numbers{n: 1})
+		time.Sleep(50 * time.Millisecond) // virtual: the first attempt passes a
+		m.nodes["a1"].in.Pause(true)
+		m.kill("f1")
+		m.kill("b1")
+		m.start("b1")
+		m.start("f1")
+		time.Sleep(500 * time.Millisecond) // virtual: the second attempt passes b
+		m.nodes["a1"].in.Pause(false)
+		m.finish(done)
+		if !slices.Equal(out.all, []string{"2", "2"}) {
+			t.Errorf("rows %q", out.all)
+		}
 	})
 }

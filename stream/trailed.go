@@ -270,7 +270,7 @@ func (f *fan) trace(it *item, void []byte, cs []copyOf, shape uint64) bool {
 		together = &siblings{fork: edge.Fork, outer: together}
 	}
 	var content uint64
-	if edge.Fork && !at.root { // a root is the same at each attempt
+	if len(cs) > 1 && !at.root { // a root is the same at each attempt
 		content = xxh3.Hash(it.rec.Body)
 	}
 	for i := range cs {
@@ -290,7 +290,7 @@ func (f *fan) trace(it *item, void []byte, cs []copyOf, shape uint64) bool {
 			t = t.fork(it.rec.Path).shape(content)
 		}
 		if len(cs) > 1 {
-			t = t.shape(shape).step(i, last)
+			t = t.shape(shape^content).step(i, last)
 		}
 		f.trails = t
 		cs[i].trail, cs[i].void, cs[i].siblings = t[start:len(t):len(t)], void, together
