@@ -66,7 +66,7 @@ func (p Pipeline) checkLossy(ps *Problems) {
 		}
 		for _, name := range p.Graph.reach(l.To) {
 			if r, _ := p.Role(name); r.Gather != "" || r.Kind == KindWhole || r.Kind == KindMerge {
-				ps.add(name, "the edge %s is lossy and leads to role %s, which needs all records", l.Edge, name)
+				ps.add(name, "the edge %s is lossy and leads to role %s, which needs all records: take lossy away", l.Edge, name)
 			}
 		}
 	}

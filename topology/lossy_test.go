@@ -30,7 +30,7 @@ func TestValidateLossy(t *testing.T) {
 		{graph: "a -> b, c", lossy: "a -> c",
 			want:  "role a has send: split, and the edge a -> c is lossy: it would get records that then go nowhere",
 			spoil: func(p *topology.Pipeline) { p.Roles[0].Send = topology.SendSplit }},
-		{graph: "a -> b, c -> d -> e", lossy: "a -> c", want: "the edge a -> c is lossy and leads to role d, which needs all records",
+		{graph: "a -> b, c -> d -> e", lossy: "a -> c", want: "the edge a -> c is lossy and leads to role d, which needs all records: take lossy away",
 			spoil: func(p *topology.Pipeline) { p.Roles[3].Gather = topology.GatherParts }},
 	} {
 		p := pipeline(t, "p", c.graph)

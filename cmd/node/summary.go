@@ -161,8 +161,12 @@ func writeSummary(w io.Writer, f figures, st api.Status, k kill, cfg upConfig) {
 	}
 	t.writeTo(b, "  ")
 	for _, e := range st.Edges {
-		if e.Pipeline == f.Pipeline && e.DroppedTotal > 0 {
-			fmt.Fprintf(b, "  %s -> %s is lossy, and has dropped %s\n", e.From, e.To, plural(e.DroppedTotal, "record"))
+		if e.Pipeline == f.Pipeline && e.Lossy {
+			fmt.Fprintf(b, "  %s -> %s is lossy, and has dropped %s", e.From, e.To, plural(e.DroppedTotal, "record"))
+			if e.InflightRecords > 0 {
+				fmt.Fprintf(b, "; %s more had no ack at the end", count(uint64(e.InflightRecords)))
+			}
+			fmt.Fprintln(b)
 		}
 	}
 	fmt.Fprint(w, b) // stderr is gone if it fails: there is nobody to tell

@@ -85,6 +85,7 @@ type Edge struct {
 	RecordsTotal     uint64 `json:"records_total"` // distinct records handed to the edge
 	DeliveriesTotal  uint64 `json:"deliveries_total"`
 	RedeliveredTotal uint64 `json:"redelivered_total"`
+	Lossy            bool   `json:"lossy,omitempty"`
 	DroppedTotal     uint64 `json:"dropped_total,omitempty"` // by a lossy edge: these are neither acked nor in flight
 	// SuspectRecords may be why a node died: they go on one at a time. RetryRecords came back to be tried
 	// again later.

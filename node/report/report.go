@@ -100,7 +100,7 @@ func NewEdge(pipeline string, st stream.EdgeStats) Edge {
 	e := Edge{Acked: st.Acked, Nacked: st.Nacked, Latency: make(map[int]uint64), Edge: api.Edge{
 		Pipeline: pipeline, From: st.Edge.Source(), To: st.Edge.To, Links: st.Links,
 		InflightRecords: int64(st.Inflight), CreditUsed: int64(st.CreditUsed), CreditLimit: int64(st.CreditLimit),
-		RecordsTotal: st.Records, DeliveriesTotal: st.Deliveries, RedeliveredTotal: st.Redelivered, DroppedTotal: st.Dropped,
+		RecordsTotal: st.Records, DeliveriesTotal: st.Deliveries, RedeliveredTotal: st.Redelivered, Lossy: st.Lossy, DroppedTotal: st.Dropped,
 		SuspectRecords: int64(st.Suspects), RetryRecords: int64(st.Retries),
 		NoKeyLines: st.NoKey, WaitingSlots: st.WaitingSlots,
 	}}
@@ -132,6 +132,7 @@ func (e *Edge) add(o Edge, present bool) {
 	e.RecordsTotal += o.RecordsTotal
 	e.DeliveriesTotal += o.DeliveriesTotal
 	e.RedeliveredTotal += o.RedeliveredTotal
+	e.Lossy = e.Lossy || o.Lossy
 	e.DroppedTotal += o.DroppedTotal
 	if first := o.FirstRedeliveredMS; first > 0 && (e.FirstRedeliveredMS == 0 || first < e.FirstRedeliveredMS) {
 		e.FirstRedeliveredMS = first
