@@ -205,7 +205,7 @@ func (b *Batch) addParts(x *group) {
 	from := len(b.parts)
 	for k := range x.real {
 		p := &x.real[k]
-		b.parts = append(b.parts, recordOf(&p.rec, p.t))
+		b.parts = appendRecord(b.parts, &p.rec, p.t)
 		b.bytes += len(p.rec.Body)
 		if p.bl != nil {
 			b.blocks = append(b.blocks, p.bl)

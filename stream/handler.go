@@ -162,21 +162,21 @@ func (b *Batch) release() {
 	}
 }
 
-// recordOf is a record as a handler gets it.
-func recordOf(w *wire.Record, t *tree) Record {
-	r, _ := t.link()
-	return Record{
-		ID:      ID{Source: w.Source, Gen: w.Gen, Seq: w.Seq, Path: w.Path},
-		From:    r.key.edge.From,
-		Attempt: int(w.Attempt),
-		Out:     Out{Body: w.Body, Key: w.Key, Header: w.Header},
-	}
+// appendRecord appends a record as a handler gets it. It fills the record in place, since a copy shows in the profile of a hop.
+func appendRecord(rs []Record, w *wire.Record, t *tree) []Record {
+	rs = append(rs, Record{})
+	r := &rs[len(rs)-1]
+	link, _ := t.link()
+	r.ID.Source, r.ID.Gen, r.ID.Seq, r.ID.Path = w.Source, w.Gen, w.Seq, w.Path
+	r.From, r.Attempt = link.key.edge.From, int(w.Attempt)
+	r.Body, r.Key, r.Header = w.Body, w.Key, w.Header
+	return rs
 }
 
 // add adds a record of a link.
 func (b *Batch) add(w *wire.Record, t *tree) {
 	i := len(b.Records)
-	b.Records = append(b.Records, recordOf(w, t))
+	b.Records = appendRecord(b.Records, w, t)
 	b.trees = append(b.trees, t)
 	b.claims = append(b.claims, w.Claim)
 	b.bytes += len(w.Body)

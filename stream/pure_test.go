@@ -89,7 +89,7 @@ func TestWindow(t *testing.T) {
 		for range rapid.IntRange(1, 300).Draw(t, "steps") {
 			if rapid.Bool().Draw(t, "add") {
 				tr := new(tree)
-				there[w.add(entry{parent: parent{t: tr}})] = tr
+				there[w.add(parent{t: tr})] = tr
 				continue
 			}
 			seq := rapid.Uint64Range(0, w.next+1).Draw(t, "seq")

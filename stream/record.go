@@ -30,7 +30,7 @@ const (
 )
 
 // IsFile reports whether the body is a whole file.
-func (o *Out) IsFile() bool { return o.Header[HeaderRecord] == RecordFile }
+func (o *Out) IsFile() bool { return o.Header != nil && o.Header[HeaderRecord] == RecordFile }
 
 // lines is how many lines the body counts as: a file is one.
 func (o *Out) lines() uint64 {

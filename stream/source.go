@@ -160,10 +160,13 @@ func (s *Source) read(ctx, reading context.Context) error {
 	s.cfg.Outlet.meter.read(1, 1)
 	defer s.cfg.Outlet.meter.read(-1, -1)
 	path := rootPath(s.cfg.Outlet.cfg.Pipeline, s.cfg.Outlet.cfg.Role)
+	items := []item{{rec: wire.Record{Source: s.cfg.ID, Gen: s.cfg.Gen, Claim: s.cfg.Claim, Path: path, Attempt: 1}}}
+	it := &items[0] // of each record in turn
 	var sl *slab
 	var positions []byte // positions are copied into it, many to one allocation
 	for used := rootsPerSlab; ; used++ {
-		out, position, err := s.readNext(ctx, reading)
+		var out Out
+		position, err := s.readNext(ctx, reading, &out)
 		if errors.Is(err, io.EOF) || errors.Is(err, errStopped) {
 			s.abandon(sl, used)
 			s.mu.Lock()
@@ -203,23 +206,17 @@ func (s *Source) read(ctx, reading context.Context) error {
 		if used == rootsPerSlab {
 			sl, used = s.cfg.Budget.slabs.get(rootsPerSlab, s, seq), 0
 		}
-		items := [1]item{{
-			rec: wire.Record{
-				Source: s.cfg.ID, Gen: s.cfg.Gen, Claim: s.cfg.Claim, Seq: seq, Path: path,
-				Attempt: 1, Key: out.Key, Body: out.Body, Header: out.Header,
-			},
-			port:   out.Port,
-			parent: parent{t: &sl.trees[used]},
-		}}
+		it.rec.Seq, it.rec.Key, it.rec.Body, it.rec.Header = seq, out.Key, out.Body, out.Header
+		it.port, it.t, it.at = out.Port, &sl.trees[used], place{}
 		if gathered {
-			items[0].at = place{of: rootTrail, root: true, none: gone, void: voidNothing, last: true}
+			it.at = place{of: rootTrail, root: true, none: gone, void: voidNothing, last: true}
 		}
 		if gathered || !gone {
-			if err := s.cfg.Outlet.emit(ctx, items[:]); err != nil {
+			if err := s.cfg.Outlet.emit(ctx, items); err != nil {
 				return err
 			}
 		}
-		s.cfg.Budget.slabs.done(items[0].t) // the handler's part of the count
+		s.cfg.Budget.slabs.done(it.t) // the handler's part of the count
 	}
 }
 
@@ -233,11 +230,11 @@ func (s *Source) finishesBefore(err error) bool {
 var errStopped = errors.New("the source was stopped")
 
 // readNext calls the reader's Next. The end of reading ends the wait for a record. A record that was read is delivered.
-func (s *Source) readNext(ctx, reading context.Context) (Out, Position, error) {
+func (s *Source) readNext(ctx, reading context.Context, out *Out) (position Position, err error) {
 	if reading.Err() != nil && ctx.Err() == nil {
-		return Out{}, nil, errStopped
+		return nil, errStopped
 	}
-	out, position, err := s.cfg.Reader.Next(reading)
+	*out, position, err = s.cfg.Reader.Next(reading)
 	gone := errors.Is(err, ErrGone)
 	if gone {
 		err = nil
@@ -258,7 +255,7 @@ func (s *Source) readNext(ctx, reading context.Context) (Out, Position, error) {
 	if err == nil && gone {
 		err = ErrGone
 	}
-	return out, position, err
+	return position, err
 }
 
 // abandon counts the trees of a slab that are not needed as done.

@@ -44,7 +44,8 @@ func (o *Outlet) place(s *Sender, r *wire.Record, from parent, need int) {
 		raise(s.wake)
 	}
 	bytes := s.pending.append(s.win.next, r)
-	s.win.add(entry{parent: from, c: s.pending, bytes: uint32(bytes), keyed: r.Keyed, slot: r.Slot, trailed: r.Trail != nil})
+	en := s.win.at(s.win.add(from))
+	en.c, en.bytes, en.keyed, en.slot, en.trailed = s.pending, uint32(bytes), r.Keyed, r.Slot, r.Trail != nil
 	if r.Keyed {
 		s.e.keyed.slots[r.Slot].sent(s)
 	}

@@ -41,8 +41,8 @@ func (w *window) full() bool {
 	return w.records-w.parked >= windowRecords || w.next-w.base >= windowSpan && w.parked == 0
 }
 
-// add gives a record the next link seq.
-func (w *window) add(s entry) (seq uint64) {
+// add gives a record the next link seq. The caller fills in the rest of its entry.
+func (w *window) add(from parent) (seq uint64) {
 	if w.full() {
 		panic("stream: window overrun")
 	}
@@ -50,7 +50,7 @@ func (w *window) add(s entry) (seq uint64) {
 		w.grow()
 	}
 	seq = w.next
-	*w.at(seq) = s
+	w.at(seq).parent = from
 	w.next++
 	w.records++
 	return seq

@@ -77,6 +77,9 @@ func RecordBytes(r *Record) int {
 	if r.Key != nil {
 		n += binary.MaxVarintLen32 + len(r.Key)
 	}
+	if r.Header == nil { // a loop over no map takes its time too
+		return n
+	}
 	for k, v := range r.Header {
 		n += 2*binary.MaxVarintLen32 + len(k) + len(v)
 	}
@@ -221,10 +224,9 @@ func (b *Batch) Next(r *Record) error {
 	if flags&flagPath != 0 {
 		b.c.path = d.uint64()
 	}
-	*r = Record{
-		Source: b.c.source, Gen: b.c.gen, Claim: b.c.claim, Seq: b.c.seq, Path: b.c.path,
-		Attempt: 1, Suspect: more&moreSuspect != 0, Trail: trail,
-	}
+	*r = Record{} // a literal with fields would be built elsewhere, and copied
+	r.Source, r.Gen, r.Claim, r.Seq, r.Path = b.c.source, b.c.gen, b.c.claim, b.c.seq, b.c.path
+	r.Attempt, r.Suspect, r.Trail = 1, more&moreSuspect != 0, trail
 	if flags&flagAttempt != 0 {
 		r.Attempt = d.uvarint()
 	}
