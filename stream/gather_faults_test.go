@@ -276,3 +276,18 @@ func TestCopiesOfOneAttempt(t *testing.T) {
 		}
 	})
 }
+
+// One way stands still for a while. The voids by the other way must not wait for a role without a node, which no record needs.
+func TestIdleRoleBesideASlowWay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, _ := newMarking(t, "tap -> g -> f -> b -> order -> sink; f.side -> a -> order; f -> x -> right",
+			map[string]role{"g": gives(Out{}, Out{}), "f": {handler: pass}, "b": {handler: pass}, "x": {handler: pass},
+				"right": writes(nothing{}, &Gather{Order: true})})
+		m.startAll("a")
+		m.nodes["right1"].in.Pause(true)
+		done := m.read(1, &numbers{n: 1})
+		time.Sleep(2 * besideAfter) // virtual
+		m.nodes["right1"].in.Pause(false)
+		m.finish(done)
+	})
+}

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"slices"
 	"time"
 
 	"weir/stream/wire"
@@ -87,10 +88,12 @@ func (s *Sender) look() {
 		case en.t.orphan() && !s.o.cfg.Hooks.Has(BugOrphans):
 			s.o.cfg.Hooks.Sometimes("a sender drops an orphan")
 			s.cancel(seq)
-		case s.settled(en) || en.siblings.beside() != nil:
+		case s.settled(en):
 			if en.looks++; en.looks&(en.looks-1) == 0 && en.looks > 1 { // at looks 2, 4, 8 and so on
-				s.tell(en, seq)
+				s.o.tell(s.e, en, seq)
 			}
+		case en.siblings.beside() != nil:
+			s.o.tellBeside(en.siblings.beside(), en, seq)
 		}
 	}
 }
@@ -102,52 +105,53 @@ func (s *Sender) settled(en *entry) bool {
 	return en.siblings.anyAcked() || several && s.e.trail.For != "" && root.partly.Load()
 }
 
-// tell has a void follow a record that waits, or go the other ways of its input.
-func (s *Sender) tell(en *entry, seq uint64) {
+// tell has a void follow a record.
+func (o *Outlet) tell(e *outEdge, en *entry, seq uint64) {
 	var r wire.Record
 	if en.c.find(seq, &r); trail(r.Trail).void()%voidAbove == voidDone {
 		return // or such voids would multiply while the role ahead is away
 	}
-	s.o.cfg.Hooks.Sometimes("a sender says that a group is done with")
+	o.cfg.Hooks.Sometimes("a sender says that a group is done with")
 	r.Key, r.Header, r.Body, r.Attempt, r.Suspect = nil, nil, nil, 1, false
-	if !s.settled(en) {
-		s.o.tellBeside(en.siblings.beside(), r, en.t)
-		return
-	}
 	void := byte(voidDone)
-	if copies := en.siblings; copies != nil && copies.fork && !copies.acked { // only a role behind the merge is done
+	if s := en.siblings; s != nil && s.fork && !s.acked { // only a role behind the merge is done
 		void += voidAbove
 	}
 	r.Trail = trail(r.Trail).become(void)
-	s.o.queueVoid(s.e, &r, en.t)
-}
-
-// tellBeside sends a void by each way that has acked outputs of a family. The input is not acked, since r waits on another way. So the
-// senders before this role cannot learn that these groups are done with, and what r waits for may itself wait at one of them.
-func (o *Outlet) tellBeside(all *family, r wire.Record, t *tree) {
-	r.Keyed, r.Slot = false, 0
-	it := item{rec: r, at: place{of: all.of, none: true, void: voidDone, last: true}}
-	o.fanOut(&o.fan, &it)
-	for _, c := range o.fan.copies {
-		if !all.siblings[c.e.trail.For].anyAcked() {
-			continue
-		}
-		void := c.record(&it)
-		if c.e.keyed != nil {
-			void = new(cutter).cut(&c.e.keyed.key, &void)[0]
-		}
-		o.queueVoid(c.e, &void, t)
-	}
-}
-
-// queueVoid keeps a void until a link of the edge takes it. The input t waits for its ack.
-func (o *Outlet) queueVoid(e *outEdge, r *wire.Record, t *tree) {
-	e.note(r, t)
-	u := o.keepCopy(r, parent{t: t})
+	from := parent{t: en.t}
+	e.note(&r, en.t)
+	u := o.keepCopy(&r, from)
 	u.fresh = true
 	if e.keyed != nil {
 		e.keyed.hold(len(e.keyed.slots[r.Slot].line), u)
 	} else {
 		e.unassigned = append(e.unassigned, u)
+	}
+}
+
+// besideAfter is how long an input waits on one way before the others are told. Each further wait is twice as long.
+const besideAfter = 8 * time.Second
+
+// tellBeside sends a void by each way that has acked outputs of a record's input. That input is not acked, since the record waits. So the
+// senders before this role cannot learn that these groups are done with, and what the record waits for may itself wait at one of them.
+func (o *Outlet) tellBeside(all *family, en *entry, seq uint64) {
+	now := time.Now()
+	if all.wait == 0 {
+		all.told, all.wait = now, besideAfter
+	}
+	if now.Sub(all.told) < all.wait {
+		return
+	}
+	var r wire.Record
+	en.c.find(seq, &r)
+	it := item{parent: parent{t: en.t}, at: place{of: all.of, none: true, void: voidDone, last: true}}
+	it.rec = wire.Record{Source: r.Source, Gen: r.Gen, Claim: r.Claim, Seq: r.Seq, Path: r.Path, Attempt: 1}
+	o.fanOut(&o.fan, &it)
+	voids := slices.DeleteFunc(o.fan.copies, func(c copyOf) bool {
+		away := len(c.e.senders) == 0 && o.best(c.e, 0) == nil // with split, another edge may take it
+		return away || !all.siblings[c.e.trail.For].anyAcked()
+	})
+	if o.offerCopies(voids, &it) == nil {
+		all.told, all.wait = now, 2*all.wait
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/zeebo/xxh3"
 
@@ -32,6 +33,8 @@ type family struct {
 	shape    uint64               // a hash of them all, in their order
 	siblings map[string]*siblings // by Trail.For
 	of       trail                // of the parent, where there are several ways and others wait for it; else nil
+	told     time.Time            // when tellBeside last sent voids, or first looked
+	wait     time.Duration        // from then until it does so again
 }
 
 func newFamily() *family { return &family{siblings: make(map[string]*siblings)} }
@@ -142,21 +145,31 @@ func (o *Outlet) emitTrailed(ctx context.Context, it *item) error {
 
 // offerTrailed hands on all copies of an output. If an edge cannot take its copy now, it hands on none, and returns that edge.
 func (o *Outlet) offerTrailed(it *item) (busy *outEdge, err error) {
-	f := &o.fan
-	o.fanOut(f, it)
-	for i := range f.copies {
-		c := &f.copies[i]
+	o.fanOut(&o.fan, it)
+	if busy := o.offerCopies(o.fan.copies, it); busy != nil {
+		return busy, nil
+	}
+	if !it.at.none && !it.at.onlyWays && !o.emitLossy(it, wire.RecordBytes(&it.rec)) && len(o.fan.copies) == 0 {
+		return nil, o.noEdge(it.port)
+	}
+	return nil, nil
+}
+
+// offerCopies hands on all of these copies, or returns an edge that cannot take its copy now.
+func (o *Outlet) offerCopies(copies []copyOf, it *item) (busy *outEdge) {
+	for i := range copies {
+		c := &copies[i]
 		r := c.record(it)
 		if need := wire.RecordBytes(&r); c.e.keyed == nil {
 			if c.link = o.best(c.e, need); c.link == nil {
-				return c.e, nil
+				return c.e
 			}
 		} else if len(c.e.senders) == 0 || !c.e.keyed.admits(o, need) {
-			return c.e, nil
+			return c.e
 		}
 	}
-	for i := range f.copies { // the second edge may go beyond the memory that both looked at
-		c := &f.copies[i]
+	for i := range copies { // the second edge may go beyond the memory that both looked at
+		c := &copies[i]
 		out := item{rec: c.record(it), parent: parent{it.t, c.siblings}}
 		if c.link != nil {
 			o.push(c.link, &out, wire.RecordBytes(&out.rec))
@@ -164,10 +177,7 @@ func (o *Outlet) offerTrailed(it *item) (busy *outEdge, err error) {
 			o.offerKeyed(c.e, &out)
 		}
 	}
-	if !it.at.none && !it.at.onlyWays && !o.emitLossy(it, wire.RecordBytes(&it.rec)) && len(f.copies) == 0 {
-		return nil, o.noEdge(it.port)
-	}
-	return nil, nil
+	return nil
 }
 
 // record returns the record that a copy is.
@@ -195,7 +205,7 @@ func (o *Outlet) voidFor(way int, it *item) []byte {
 // fanOut finds the copies of an item.
 func (o *Outlet) fanOut(f *fan, it *item) {
 	f.copies, f.trails = f.copies[:0], f.trails[:0]
-	if at := &it.at; o.ways.Load().count > 1 && !at.of.steps().alone() {
+	if at := &it.at; o.ways.Load().count > 1 && !at.of.steps().alone() && at.void%voidAbove != voidDone {
 		if at.family == nil {
 			at.family = newFamily()
 		}
