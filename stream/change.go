@@ -51,6 +51,18 @@ func (o *Outlet) Revise(edges []topology.Edge, send topology.Send) {
 	o.wake()
 }
 
+// Closing returns the edges that Revise has taken away, and that still have records which must not be lost.
+func (o *Outlet) Closing() (edges []topology.Edge) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, e := range o.edges {
+		if e.closed && e.lossy == nil && e.inflight+len(e.unassigned)+e.kept() > 0 {
+			edges = append(edges, e.edge)
+		}
+	}
+	return edges
+}
+
 // Route says where the records of keyed edges go from now on, and which edges have trails. It must know an edge before Revise opens it.
 // The key of an open edge stays.
 func (o *Outlet) Route(routes map[topology.Edge]topology.Route) {

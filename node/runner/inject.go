@@ -267,6 +267,11 @@ func (is *injections) follow(ctx, following context.Context, in *Injection, set 
 			in.outlet.Revise(in.edges(p), from.Send)
 			version = p.Version
 		}
+		for _, e := range in.outlet.Closing() {
+			if e.Port = ""; !p.Closed(e) {
+				return api.Errorf(http.StatusServiceUnavailable, 75, "%v: bring them again", errStranded)
+			}
+		}
 		in.source.Pause(p.Paused || slices.Contains(p.PausedRoles, in.Tap))
 		set.Want(ctx, in.outlet, is.targets(s, p, in))
 		select {

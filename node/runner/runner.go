@@ -105,17 +105,22 @@ func (rn *Runner) Run(ctx context.Context) error {
 		select {
 		case <-changed:
 		case key := <-rn.retire:
-			rn.layout.Links = slices.DeleteFunc(slices.Clone(rn.layout.Links), func(l topology.Link) bool {
-				ends := l.From == rn.Self.ID && l.Pipeline == key.Pipeline && l.Edge.From == key.Role
-				if ends {
-					rn.links.Drain(l)
-				}
-				return ends
-			})
+			rn.endLinks(key)
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
+}
+
+// endLinks drains the links that start at a role of this node.
+func (rn *Runner) endLinks(key Key) {
+	rn.layout.Links = slices.DeleteFunc(slices.Clone(rn.layout.Links), func(l topology.Link) bool {
+		ends := l.From == rn.Self.ID && l.Pipeline == key.Pipeline && l.Edge.From == key.Role
+		if ends {
+			rn.links.Drain(l)
+		}
+		return ends
+	})
 }
 
 // follow makes the roles and links of this node agree with s.
@@ -189,7 +194,12 @@ func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pip
 			before.cancel(refused)
 		}
 		before.revise(s, p, r)
-		return
+		if !stranded(before.outlet, p) {
+			return
+		}
+		rn.Log.Warn("role starts again, as after a death", "pipeline", p.Name, "role", r.Name, "why", errStranded)
+		before.cancel(errStranded)
+		rn.endLinks(key)
 	}
 	maker := rn.maker(p, r)
 	if maker == nil || ctx.Err() != nil {
@@ -237,6 +247,14 @@ func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pip
 		rr.run()
 	})
 	rn.Log.Info("role runs", "pipeline", p.Name, "role", r.Name)
+}
+
+// errStranded says why records can never be delivered. Only the nodes of the roster have a say in when an edge ends.
+var errStranded = errors.New("records are on an edge that was removed while the others took this node for dead")
+
+// stranded reports whether an outlet has records on an edge that has ended. The outlet may be nil.
+func stranded(o *stream.Outlet, p consensus.Pipeline) bool {
+	return o != nil && slices.ContainsFunc(o.Closing(), func(e topology.Edge) bool { return !p.Closed(e) })
 }
 
 // maker returns what makes a role of this node; nil: the node does not serve it.

@@ -10,9 +10,11 @@ func KeyOf(number, keys uint64) uint64 { return number & (1<<RecordBits - 1) % k
 
 // orderRules checks I17 and I19. A record may come again at any time. What counts is when it was written first. What a live tap read
 // before its last start has no place among what it reads now. A role that keeps order does so within each generation.
+// A dead letter takes the turn of its record there. If the ack is lost, a later attempt may succeed, and comes late as a replay does.
 type orderRules struct {
 	c       *check
 	written map[placeInOrder]bool
+	dead    map[uint64]bool // records of which there is a dead letter
 	newest  map[sequence]placeInOrder
 	begun   map[uint64]uint64 // by partition: the first record since the last start of a live tap
 }
@@ -31,6 +33,7 @@ type sequence struct {
 func newOrderRules(c *check) *orderRules {
 	return &orderRules{
 		c: c, written: make(map[placeInOrder]bool), newest: make(map[sequence]placeInOrder), begun: make(map[uint64]uint64),
+		dead: make(map[uint64]bool),
 	}
 }
 
@@ -38,13 +41,16 @@ func (r *orderRules) see(e *Event) {
 	if e.Kind == EventOpened && r.c.x.Live[TapOf(e.Text)] {
 		r.begun[e.Record>>RecordBits] = e.Record
 	}
+	if e.Kind == EventLetter {
+		r.dead[e.Record] = true
+	}
 	ranks, ordered := r.c.x.Ordered[e.Text]
 	this := placeInOrder{e.Record, e.Leaf}
 	if counts := e.Kind == EventSunk && (ordered || r.c.x.Keys > 0) || e.Kind == EventHandled && ordered; !counts || r.written[this] {
 		return
 	}
 	r.written[this] = true
-	if !ordered && e.Record < r.begun[e.Record>>RecordBits] {
+	if ordered && r.dead[e.Record] || !ordered && e.Record < r.begun[e.Record>>RecordBits] {
 		return
 	}
 	of, rule, what := sequence{partition: e.Record >> RecordBits}, "I17", "which has the same key"
