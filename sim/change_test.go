@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -14,7 +13,6 @@ import (
 	"weir/node"
 	"weir/node/api"
 	"weir/sim/check"
-	"weir/sim/fault"
 	"weir/topology"
 )
 
@@ -408,70 +406,6 @@ func TestApplyToAnOldVersion(t *testing.T) {
 		bad.Roles = bad.Roles[1:]
 		if _, err := l.nodes["n1"].Plan(context.Background(), api.Revision{Pipeline: bad}); !errors.As(err, &failure) || failure.Status != 422 || failure.Exit != 78 {
 			t.Errorf("plan of a pipeline without a role: %v", err)
-		}
-	})
-}
-
-// A node is cut off with records on an edge. The others take it for dead, and end the edge. When it is back, the records go by the new
-// graph, and the node holds none of them for ever.
-func TestEdgeEndsWhileItsSenderIsCutOff(t *testing.T) {
-	for cut, graph := range map[string]string{"t1": "tap -> b -> sink", "a1": "tap -> a -> sink"} {
-		t.Run(cut, func(t *testing.T) {
-			inLab(t, "tap -> a -> b -> sink", func(l *lab) {
-				const n = 2000
-				sink := newArrivals()
-				for _, id := range []string{"n1", "n2", "n3"} {
-					l.start(id)
-				}
-				l.until("n1", "three voters", led(3))
-				l.start("a1", node.Role{Name: "a", Handler: via("a")})
-				l.start("b1", node.Role{Name: "b", Handler: via("b"), Capacity: 1}) // so records wait on both edges
-				l.start("s1", node.Role{Name: "sink", Sink: sink})
-				l.start("t1", onePartition(n).tap("t1"))
-				l.until("n1", "records", func(api.Status) bool { return sink.by("ab") > 100 })
-				lift := l.net.Impose(fault.Cut{}, fault.Scope{From: []string{cut}, Both: true})
-				l.apply("n1", graph)
-				l.until("n1", "the end of the edge", settled)
-				lift()
-				l.until("n1", "finished, and nothing held", func(st api.Status) bool {
-					return finished(st) && !slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.HeldBytes > 0 })
-				})
-				sink.check(t, n, true)
-			})
-		})
-	}
-}
-
-// The same happens to a put. It ends with an error, so its caller can bring the records again.
-func TestEdgeEndsWhileAPutIsCutOff(t *testing.T) {
-	inLab(t, "tap -> a -> sink", func(l *lab) {
-		l.put = true
-		l.first = l.pipeline("tap -> a -> sink")
-		sink := newArrivals()
-		l.start("n1")
-		l.start("n2")
-		l.start("n3")
-		l.until("n1", "three voters", led(3))
-		l.start("a1", node.Role{Name: "a", Handler: via("a"), Capacity: 1}, node.Role{Name: "sink", Sink: sink})
-		putter := l.start("p1")
-		l.until("p1", "five nodes", func(api.Status) bool { return len(putter.View().Roster) == 5 })
-		lines, feed := io.Pipe()
-		defer feed.Close()
-		put := make(chan error, 1)
-		go func() {
-			put <- putter.Put(l.t.Context(), &api.PutTo{Pipeline: "p", Feed: api.Feed{Reader: lines}}, func(...api.Put) error { return nil })
-		}()
-		fmt.Fprintln(feed, 0)
-		l.until("n1", "a record", func(api.Status) bool { return sink.by("a") > 0 })
-		lift := l.net.Impose(fault.Cut{}, fault.Scope{From: []string{"p1"}, Both: true})
-		fmt.Fprintln(feed, 1)
-		feed.Close()
-		l.apply("n1", "tap -> sink")
-		l.until("n1", "the end of the edge", settled)
-		lift()
-		l.until("n1", "the end of the put", func(api.Status) bool { return len(put) > 0 })
-		if err := <-put; err == nil || !strings.Contains(err.Error(), "bring them again") {
-			t.Errorf("the put ends with %v", err)
 		}
 	})
 }

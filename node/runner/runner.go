@@ -199,7 +199,6 @@ func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pip
 		}
 		rn.Log.Warn("role starts again, as after a death", "pipeline", p.Name, "role", r.Name, "why", errStranded)
 		before.cancel(errStranded)
-		rn.endLinks(key)
 	}
 	maker := rn.maker(p, r)
 	if maker == nil || ctx.Err() != nil {
@@ -227,6 +226,7 @@ func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pip
 		}
 		return
 	}
+	rn.endLinks(key) // those of an earlier run have ended with it, though the layout may still have them
 	cfg = rn.withJobs(p, cfg)
 	rr, all := newRoleRun(ctx, rn.common, s, p, r, cfg), rn.all()
 	rn.mu.Lock()
