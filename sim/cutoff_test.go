@@ -1,6 +1,9 @@
 package sim
 
 import (
+	"bytes"
+	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"slices"
@@ -10,10 +13,27 @@ import (
 
 	"weir/node"
 	"weir/node/api"
+	"weir/node/tap"
 	"weir/sim/fault"
+	"weir/stream"
 )
 
 // The graph changes while the others take a node for dead.
+
+// threeVoters starts three nodes without roles, and waits until they vote.
+func (l *lab) threeVoters() {
+	for _, id := range []string{"n1", "n2", "n3"} {
+		l.start(id)
+	}
+	l.until("n1", "three voters", led(3))
+}
+
+// applyWithout cuts a node off until the graph is changed, and nothing is left of the old one.
+func (l *lab) applyWithout(id, graph string) api.Status {
+	defer l.net.Impose(fault.Cut{}, fault.Scope{From: []string{id}, Both: true})()
+	l.apply("n1", graph)
+	return l.until("n1", "the end of the old graph", settled)
+}
 
 // A node is cut off with records on an edge. The others take it for dead, and end the edge. When it is back, the records go by the new
 // graph, and the node holds none of them for ever.
@@ -23,19 +43,13 @@ func TestEdgeEndsWhileItsSenderIsCutOff(t *testing.T) {
 			inLab(t, "tap -> a -> b -> sink", func(l *lab) {
 				const n = 2000
 				sink := newArrivals()
-				for _, id := range []string{"n1", "n2", "n3"} {
-					l.start(id)
-				}
-				l.until("n1", "three voters", led(3))
+				l.threeVoters()
 				l.start("a1", node.Role{Name: "a", Handler: via("a")})
 				l.start("b1", node.Role{Name: "b", Handler: via("b"), Capacity: 1}) // so records wait on both edges
 				l.start("s1", node.Role{Name: "sink", Sink: sink})
 				l.start("t1", onePartition(n).tap("t1"))
 				l.until("n1", "records", func(api.Status) bool { return sink.by("ab") > 100 })
-				lift := l.net.Impose(fault.Cut{}, fault.Scope{From: []string{cut}, Both: true})
-				l.apply("n1", graph)
-				l.until("n1", "the end of the edge", settled)
-				lift()
+				l.applyWithout(cut, graph)
 				l.until("n1", "finished, and nothing held", func(st api.Status) bool {
 					return finished(st) && !slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.HeldBytes > 0 })
 				})
@@ -51,10 +65,7 @@ func TestEdgeEndsWhileAPutIsCutOff(t *testing.T) {
 		l.put = true
 		l.first = l.pipeline("tap -> a -> sink")
 		sink := newArrivals()
-		l.start("n1")
-		l.start("n2")
-		l.start("n3")
-		l.until("n1", "three voters", led(3))
+		l.threeVoters()
 		l.start("a1", node.Role{Name: "a", Handler: via("a"), Capacity: 1}, node.Role{Name: "sink", Sink: sink})
 		putter := l.start("p1")
 		l.until("p1", "five nodes", func(api.Status) bool { return len(putter.View().Roster) == 5 })
@@ -83,23 +94,62 @@ func TestEdgeEndsWhileAPutIsCutOff(t *testing.T) {
 func TestRoleReturnsBeforeItsNode(t *testing.T) {
 	inLab(t, "tap -> a -> sink", func(l *lab) {
 		sink := newArrivals()
-		l.start("n1")
-		l.start("n2")
-		l.start("n3")
-		l.until("n1", "three voters", led(3))
+		l.threeVoters()
 		worker := l.start("a1", node.Role{Name: "a", Handler: via("a")})
 		l.start("s1", node.Role{Name: "sink", Sink: sink})
 		l.until("a1", "five nodes", func(api.Status) bool { return len(worker.View().Roster) == 5 })
-		lift := l.net.Impose(fault.Cut{}, fault.Scope{From: []string{"a1"}, Both: true})
-		l.apply("n1", "tap -> sink")
-		st := l.until("n1", "the end of a", settled)
-		lift()
+		st := l.applyWithout("a1", "tap -> sink")
 		for end := time.Now().Add(time.Minute); worker.View().Epoch < st.Epoch && time.Now().Before(end); {
 			time.Sleep(time.Millisecond) // virtual: between two looks
 		}
 		l.apply("n1", "tap -> a -> sink")
 		l.start("t1", onePartition(100).tap("t1"))
 		l.until("n1", "finished", finished)
+		sink.check(t, 100, false)
+	})
+}
+
+// stdinBeforeASlowRole has t1 read n lines of standard input, and returns when some are at the sink and others on their way to a.
+func (l *lab) stdinBeforeASlowRole(n int) *arrivals {
+	var lines bytes.Buffer
+	for i := range n {
+		fmt.Fprintln(&lines, i)
+	}
+	stdin, err := tap.Stdin(&lines, tap.Config{})
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	slow := stream.Each(func(ctx context.Context, r stream.Record, e stream.Emitter) error {
+		return cmp.Or(pause(ctx, 2*time.Second), e.Emit(ctx, r.Out))
+	})
+	sink := newArrivals()
+	l.threeVoters()
+	l.start("a1", node.Role{Name: "a", Handler: slow, Capacity: 1})
+	l.start("s1", node.Role{Name: "sink", Sink: sink})
+	l.start("t1", node.Role{Name: "tap", Tap: stdin})
+	l.until("n1", "a record", func(api.Status) bool { return sink.by("") > 0 })
+	return sink
+}
+
+// Standard input cannot be read again. So the run fails: it must not finish without the records of the edge.
+func TestEdgeEndsWhileStdinIsCutOff(t *testing.T) {
+	inLab(t, "tap -> a -> sink", func(l *lab) {
+		l.stdinBeforeASlowRole(100)
+		l.applyWithout("t1", "tap -> sink")
+		l.until("n1", "a failure", func(st api.Status) bool { return st.Pipelines[0].State == "failed" })
+	})
+}
+
+// No node is cut off here. An edge is still leaving when its pipeline is removed, and its records arrive.
+func TestRemoveWhileAnEdgeLeaves(t *testing.T) {
+	inLab(t, "tap -> a -> sink", func(l *lab) {
+		sink := l.stdinBeforeASlowRole(100)
+		l.apply("n1", "tap -> sink")
+		l.until("n1", "all lines read", func(st api.Status) bool { return st.Pipelines[0].RecordsIn == 100 })
+		if _, err := l.nodes["n1"].Remove(l.t.Context(), api.Remove{Name: "p"}); err != nil {
+			t.Fatal(err)
+		}
+		l.until("n1", "the end of the pipeline", func(st api.Status) bool { return len(st.Pipelines) == 0 })
 		sink.check(t, 100, false)
 	})
 }

@@ -268,7 +268,7 @@ func (is *injections) follow(ctx, following context.Context, in *Injection, set 
 			version = p.Version
 		}
 		for _, e := range in.outlet.Closing() {
-			if e.Port = ""; !p.Closed(e) {
+			if e.Port = ""; !slices.Contains(p.Leaving.Edges, e) {
 				return api.Errorf(http.StatusServiceUnavailable, 75, "%v: bring them again", errStranded)
 			}
 		}

@@ -254,7 +254,7 @@ var errStranded = errors.New("records are on an edge that was removed while the 
 
 // stranded reports whether an outlet has records on an edge that has ended. The outlet may be nil.
 func stranded(o *stream.Outlet, p consensus.Pipeline) bool {
-	return o != nil && slices.ContainsFunc(o.Closing(), func(e topology.Edge) bool { return !p.Closed(e) })
+	return o != nil && slices.ContainsFunc(o.Closing(), func(e topology.Edge) bool { return !slices.Contains(p.Leaving.Edges, e) })
 }
 
 // maker returns what makes a role of this node; nil: the node does not serve it.

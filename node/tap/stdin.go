@@ -2,6 +2,7 @@ package tap
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -26,6 +27,7 @@ type stdinTap struct {
 	scope
 	cfg Config
 	r   io.Reader
+	src *stdin // of the last Open; nil: there was none
 }
 
 func (t *stdinTap) Partitions(context.Context) ([]string, error) {
@@ -40,7 +42,11 @@ func (t *stdinTap) Open(_ context.Context, partition string, at stream.Position)
 	if len(at) > 0 {
 		return nil, fmt.Errorf("open tap %s: standard input cannot be read again from a mark", partition)
 	}
+	if t.src != nil && t.src.taken > 0 {
+		return nil, errors.New("the tap has started again, but standard input cannot be read again: run the pipeline once more")
+	}
 	src := &stdin{r: t.r}
+	t.src = src
 	if f, ok := t.r.(*os.File); ok {
 		pipes.Grow(f)
 		src.file = f
