@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -289,5 +290,44 @@ func TestIdleRoleBesideASlowWay(t *testing.T) {
 		time.Sleep(2 * besideAfter) // virtual
 		m.nodes["right1"].in.Pause(false)
 		m.finish(done)
+	})
+}
+
+// Two records of one key are orphans. The first is handled, and then their node dies. The second must not go to the
+// next node alone: it would overtake the first.
+func TestKeyedOrphansLeaveNoGap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var mu sync.Mutex
+		var got []uint64
+		notes := Each(func(ctx context.Context, r Record, e Emitter) error {
+			mu.Lock()
+			got = append(got, r.ID.Seq)
+			mu.Unlock()
+			return e.Emit(ctx, r.Out)
+		})
+		hangsAtSecond := Each(func(ctx context.Context, r Record, e Emitter) error {
+			if r.ID.Seq == 1 {
+				<-ctx.Done()
+			}
+			return e.Emit(ctx, r.Out)
+		})
+		oneKey := gives(Out{Body: []byte("key")})
+		oneKey.gather = &Gather{Order: true}
+		m, _ := newMarking(t, "tap -> g -> f -> a -> order -> sink", map[string]role{"g": {handler: pass}, "f": oneKey, "a": {handler: hangsAtSecond}})
+		m.startAll()
+		m.nodes["sink1"].in.Pause(true)
+		done := m.read(1, &numbers{n: 2})
+		time.Sleep(time.Second / 2) // virtual: a has both
+		m.kill("g1")
+		time.Sleep(2 * lookEvery) // virtual: f looks for orphans
+		m.kill("a1")
+		m.roles["a"] = role{handler: notes}
+		m.start("a1")
+		m.start("g1")
+		m.nodes["sink1"].in.Pause(false)
+		m.finish(done)
+		if got[0] != 0 {
+			t.Errorf("the next node got the records %v", got)
+		}
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"weir/stream/wire"
+	"weir/topology"
 )
 
 // An orphan is a record whose ack nobody waits for, since a link on its way has ended. A node before that link sends the record again,
@@ -20,6 +21,24 @@ func (s *Source) orphan(uint64) bool { return s.returned.Load() }
 func (r *Receiver) orphan(seq uint64) bool {
 	cancelled := r.cancelled.Load()
 	return cancelled != nil && cancelled.has(seq)
+}
+
+// orphansUnderWay returns the slots of a keyed edge that have orphans which are not handled yet. The orphans before these must stay: if the
+// link ends, the next node would get the later records of a key without the earlier ones. The caller has the outlet's mu.
+func (s *Sender) orphansUnderWay() (slots [topology.Slots]bool) {
+	k := s.e.keyed
+	if k == nil || k.key.Gathers() {
+		return slots
+	}
+	for _, slot := range k.lines {
+		slots[slot] = slices.ContainsFunc(k.slots[slot].line, func(u unassigned) bool { return u.t.orphan() })
+	}
+	for seq := s.win.base; seq < s.win.next; seq++ {
+		if en := s.win.at(seq); en.t != nil && !en.handled && en.t.orphan() {
+			slots[en.slot] = true
+		}
+	}
+	return slots
 }
 
 // cancel takes a record out of the window without an ack. The caller has the outlet's mu.

@@ -82,9 +82,11 @@ func (s *Sender) look() {
 	if s.cancelDue = s.cancelDue || s.cancelCut; s.cancelDue || s.draining {
 		raise(s.wake)
 	}
+	followed := s.orphansUnderWay()
 	for seq := s.win.base; seq < s.win.next; seq++ {
 		switch en := s.win.at(seq); {
 		case !en.trailed || !en.handled:
+		case en.t.orphan() && followed[en.slot]:
 		case en.t.orphan() && !s.o.cfg.Hooks.Has(BugOrphans):
 			s.o.cfg.Hooks.Sometimes("a sender drops an orphan")
 			s.cancel(seq)
