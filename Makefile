@@ -20,6 +20,7 @@ lint:
 figures:
 	WEIR_FIGURES=1 go test ./cmd/node ./stream -run "^Test(Hop|Gather|Lossy)?Figures$$" -v -count=1 -timeout=20m -p 1
 	WEIR_FIGURES=1 go test ./node -run "^TestSilentLinkIsNamed$$" -count=1
+	go test ./cmd/node -run "^TestMergeChanges$$" -merge-rate 20000 -merge-gap 250ms -v -count=1
 	$(MAKE) jobs
 
 # Ten million users through two services, in some minutes: no node may take more than 150 MiB.

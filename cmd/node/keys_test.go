@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 )
@@ -41,13 +40,7 @@ roles:
 		away.start()
 		h.flowing()
 		away = h.place(fmt.Sprint("w", 1+round%4))
-		if err := away.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-			t.Fatal(err)
-		}
-		if err := away.cmd.Wait(); err != nil {
-			t.Errorf("%s left: %v", away.name, err)
-		}
-		away.cmd = nil
+		away.leave()
 		h.flowing()
 		dies := h.place(fmt.Sprint("w", 1+(round+2)%4)) // it leaves in the round after the next
 		h.kill(dies)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -14,60 +15,93 @@ import (
 	"weir/node/api"
 )
 
-var mergeRate = flag.Int("merge-rate", 2000, "how many records a second TestMergeChanges sends")
+var (
+	mergeRate = flag.Int("merge-rate", 2000, "how many records a second TestMergeChanges sends")
+	mergeGap  = flag.Duration("merge-gap", patience, "how long the sink of TestMergeChanges may get nothing")
+)
 
-// TestMergeChanges adds a branch to a merge while records flow, puts a role into another branch, and takes both away again. Each record
-// becomes one row, with a part of each branch that there was when it was forked.
+// TestMergeChanges changes a merge while records flow: its branches, their routing, and the nodes of its roles. Each record becomes
+// one row, with a part of each branch that there was when it was forked.
 func TestMergeChanges(t *testing.T) {
-	const changes = 4
-	file := func(graph, more string) string {
-		return fmt.Sprintf(`
+	file := func(graph, send string, more ...string) string {
+		text := fmt.Sprintf(`
 pipeline: merges
-graph: %s
+graph: '%s'
 roles:
   in:  %s
-  a:   {exec: [cat], mode: line}
+  a:   {exec: [cat], mode: line, send: %s}
   b:   {exec: [cat], mode: line}
   m:   {merge: text, sep: ','}
   out: {sink: {file: out.txt}}
-%s`, graph, counter(*mergeRate), more)
+`, graph, counter(*mergeRate), send)
+		for _, role := range more {
+			text += "  " + role + ": {exec: [cat], mode: line}\n"
+		}
+		return text
 	}
-	c, x := "  c:   {exec: [cat], mode: line}\n", "  x:   {exec: [cat], mode: line}\n"
-	versions := []string{
-		file("in -> a, b -> m -> out", ""),
-		file("in -> a, b, c -> m -> out", c),
-		file("'in -> a, b, c; a -> x; x, b, c -> m -> out'", c+x),
-		file("'in -> a, b; a -> x; x, b -> m -> out'", x),
-	}
-	h := newHand(t, versions[0], "v1", "v2", "in=in", "a=a", "b=b", "m1=m", "m2=m", "out=out", "c=c", "x=x")
+	const plain, inner = "in -> a, b -> m -> out", "in -> a, b; a -> x, c; x, c, b -> m -> out"
+	h := newHand(t, file(plain, "copy"), "v1", "v2", "in=in", "a1=a", "b=b", "m1=m", "m2=m", "out=out", "c=c", "x=x", "a2=a", "m3=m")
 	for _, n := range h.nodes[:8] {
 		n.start()
 	}
 	h.flowing()
-	if err := os.WriteFile(h.path("weir.yaml"), []byte(versions[2]), 0o600); err != nil { // it has all roles
-		t.Fatal(err)
-	}
-	for _, n := range h.nodes[8:] {
-		n.start()
-	}
-	h.until("all nodes", func(st api.Status) bool { return len(st.Nodes) == len(h.nodes) && allAnswered(st) })
-	for i := range changes {
+	h.writeFile("weir.yaml", file(inner, "copy", "c", "x")) // a node needs a file that has its role
+	h.joins(h.place("c"), h.place("x"))
+	for _, change := range []struct {
+		what string
+		do   func()
+	}{
+		{"a branch comes", func() { h.apply(file("in -> a, b, c -> m -> out", "copy", "c")) }},
+		{"a branch gets a role", func() { h.apply(file("in -> a, b, c; a -> x; x, b, c -> m -> out", "copy", "c", "x")) }},
+		{"a branch goes", func() { h.apply(file("in -> a, b; a -> x; x, b -> m -> out", "copy", "x")) }},
+		{"a branch sends to two roles", func() { h.apply(file(inner, "copy", "c", "x")) }},
+		{"a branch splits its records", func() { h.apply(file(inner, "split", "c", "x")) }},
+		{"a branch and the merge get a node", func() { h.joins(h.place("a2"), h.place("m3")) }},
+		{"a node of a branch leaves", h.place("a1").leave},
+		{"a node of the merge leaves", h.place("m1").leave},
+		{"a branch loses its roles", func() { h.apply(file(plain, "copy")) }},
+	} {
 		paused := h.watchPauses()
-		name := fmt.Sprintf("v%d.yaml", i)
-		if err := os.WriteFile(h.path(name), []byte(versions[(i+1)%len(versions)]), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-		cmd := exec.CommandContext(ctx, "weir", "apply", "--addr", "unix:"+h.nodes[0].socket(), h.path(name))
-		out, err := cmd.CombinedOutput()
-		cancel()
-		if err != nil {
-			t.Fatalf("change %d: %v\n%s", i, err, out)
-		}
+		change.do()
 		time.Sleep(time.Second) // so many records of each version
 		h.flowing()
-		t.Logf("change %d at %d records a second; the sink got nothing for %v at most", i, *mergeRate, paused())
+		gap := paused()
+		t.Logf("%s at %d records a second: the sink got nothing for %v at most", change.what, *mergeRate, gap)
+		if gap > *mergeGap {
+			t.Errorf("%s: the sink got nothing for more than %v", change.what, *mergeGap)
+		}
 	}
+	h.checkRows()
+}
+
+// apply changes the pipeline to that of a text.
+func (h *hand) apply(text string) {
+	h.t.Helper()
+	h.writeFile("next.yaml", text)
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	out, err := exec.CommandContext(ctx, "weir", "apply", "--addr", "unix:"+h.nodes[0].socket(), h.path("next.yaml")).CombinedOutput()
+	if err != nil {
+		h.t.Fatalf("apply: %v\n%s", err, out)
+	}
+}
+
+// joins starts nodes, and waits until they answer.
+func (h *hand) joins(nodes ...*started) {
+	h.t.Helper()
+	for _, n := range nodes {
+		n.start()
+	}
+	for _, n := range nodes {
+		h.until(n.name+" answers", func(st api.Status) bool {
+			return allAnswered(st) && slices.ContainsFunc(st.Nodes, func(m api.Node) bool { return m.ID == n.name })
+		})
+	}
+}
+
+// checkRows ends the input, and looks for one row of each record. Some rows must have two parts, and all others three.
+func (h *hand) checkRows() {
+	t := h.t
 	lines := endCounter(t, h.dir)
 	h.until("the end of the run", runEnded)
 	b, err := os.ReadFile(h.path("out.txt"))

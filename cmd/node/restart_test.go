@@ -51,9 +51,7 @@ func newHand(t *testing.T, pipeline string, places ...string) *hand {
 	}
 	t.Parallel()
 	h := &hand{t: t, patience: patience, dir: t.TempDir(), sockets: shortDir(t), secret: fmt.Sprintf("%064x", rand.Uint64())}
-	if err := os.WriteFile(h.path("weir.yaml"), []byte(pipeline), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	h.writeFile("weir.yaml", pipeline)
 	for _, place := range places {
 		name, role, _ := strings.Cut(place, "=")
 		h.nodes = append(h.nodes, &started{hand: h, name: name, role: role})
@@ -67,6 +65,13 @@ func newHand(t *testing.T, pipeline string, places ...string) *hand {
 }
 
 func (h *hand) path(name string) string { return filepath.Join(h.dir, name) }
+
+func (h *hand) writeFile(name, text string) {
+	h.t.Helper()
+	if err := os.WriteFile(h.path(name), []byte(text), 0o600); err != nil {
+		h.t.Fatal(err)
+	}
+}
 
 // newPorts gives each place a port that is free now.
 func (h *hand) newPorts() {
@@ -99,6 +104,19 @@ func (n *started) start() {
 	if err := n.cmd.Start(); err != nil {
 		h.t.Fatal(err)
 	}
+}
+
+// leave has the node of a place leave in good order, and waits for its end.
+func (n *started) leave() {
+	t := n.hand.t
+	t.Helper()
+	if err := n.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	if err := n.cmd.Wait(); err != nil {
+		t.Errorf("%s ended with %v\n%s", n.name, err, n.log())
+	}
+	n.cmd = nil
 }
 
 // log is what the place's processes have said, the end of it.
@@ -350,14 +368,8 @@ func TestLeaderTerminated(t *testing.T) {
 	st := h.until("three voters", votes(3))
 	h.flowing()
 	leader := h.place(st.Leader)
-	if err := leader.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	if err := leader.cmd.Wait(); err != nil {
-		t.Errorf("the leader ended with %v\n%s", err, leader.log())
-	}
+	leader.leave()
 	ended := time.Now()
-	leader.cmd = nil
 	after := h.until("another leader, three voters", func(now api.Status) bool {
 		return votes(3)(now) && now.Term > st.Term && !slices.Contains(now.Voters, st.Leader)
 	})
