@@ -78,6 +78,12 @@ func (c *chunk) append(seq uint64, r *wire.Record) (bytes int) {
 	return bytes
 }
 
+// rewrite puts a record in the place of the only one, which is never sent from this buffer.
+func (c *chunk) rewrite(r *wire.Record) {
+	c.buf = new(wire.Coder).Append(c.buf[:wire.BatchPrefix], r)
+	c.found = 0
+}
+
 // finish makes the buffer a frame; spent says that the link has no credit left after it.
 func (c *chunk) finish(spent bool) { wire.FinishBatch(c.buf, c.seqs[0], len(c.seqs), spent) }
 

@@ -106,6 +106,13 @@ func (s *Sender) watchSent(c *chunk) {
 	h.Watch(e)
 }
 
+// watchDropped tells the hooks of records that a lossy edge has dropped; the caller has mu.
+func (o *Outlet) watchDropped(e *outEdge, n int) {
+	if !o.cfg.Hooks.Has(BugUncounted) || !e.lossy.full {
+		o.cfg.Hooks.Watch(Event{Kind: EventDropped, Hello: Hello{Link: topology.Link{Edge: e.edge}}, Hi: uint64(n)})
+	}
+}
+
 // watch tells the hooks how far a link is; the caller has mu.
 func (in *Inlet) watchLink(kind EventKind, r *Receiver) {
 	if h := in.cfg.Hooks; h != nil {

@@ -47,11 +47,11 @@ func (o *Outlet) lose(e *outEdge, n int) {
 	o.dropped(e, n)
 }
 
-// dropped counts records as dropped.
+// dropped counts records as dropped. It is short enough to be inlined.
 func (o *Outlet) dropped(e *outEdge, n int) {
 	e.lossy.dropped += uint64(n)
-	if h := o.cfg.Hooks; h != nil {
-		h.Watch(Event{Kind: EventDropped, Hello: Hello{Link: topology.Link{Edge: e.edge}}, Hi: uint64(n)})
+	if o.cfg.Hooks != nil {
+		o.watchDropped(e, n)
 	}
 }
 
@@ -63,16 +63,9 @@ func (o *Outlet) emitLossy(it *item, need int) (sent bool) {
 		}
 		sent = true
 		l := e.lossy
-		if l.full && l.replace(e, &it.rec, need) {
+		if l.full && (l.drops == topology.LossyNewest || l.replace(e, &it.rec, need)) { // each record of a stopped branch comes here
 			e.records++
 			o.dropped(e, 1)
-			continue
-		}
-		if l.full && l.drops == topology.LossyNewest { // this costs the other edges next to nothing
-			e.records++
-			if !o.cfg.Hooks.Has(BugUncounted) {
-				o.dropped(e, 1)
-			}
 			continue
 		}
 		e.note(&it.rec, &l.t)
@@ -110,15 +103,14 @@ func (o *Outlet) holdLossy(e *outEdge, r *wire.Record, need int) {
 
 // replace puts a record in the place of the one that has waited longest, and into its buffer. It reports false where the buffer is too small.
 func (l *lossyEdge) replace(e *outEdge, r *wire.Record, need int) bool {
-	if l.drops != topology.LossyOldest || len(e.unassigned) < lossyWaitMax {
+	if len(e.unassigned) < lossyWaitMax {
 		return false
 	}
 	u := &e.unassigned[l.oldest]
 	if cap(u.c.buf) < wire.BatchPrefix+need {
 		return false
 	}
-	*u.c = chunk{buf: u.c.buf[:wire.BatchPrefix], seqs: u.c.seqs[:0]}
-	u.c.append(0, r)
+	u.c.rewrite(r)
 	l.replaced = true
 	l.oldest = (l.oldest + 1) % lossyWaitMax
 	return true

@@ -3,7 +3,10 @@ package stream
 import (
 	"context"
 	"fmt"
+	"math"
+	"math/rand/v2"
 	"os"
+	"slices"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -127,48 +130,73 @@ func cpu() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// TestLossyFigures holds the rate to a role beside a stopped lossy branch against the rate without that branch, in turn within one run. It
-// counts records a second of CPU, which other work on the machine hardly changes.
+// TestLossyFigures holds the rate to a role beside a stopped lossy branch against the rate without that branch. It counts records a
+// second of CPU. The speed of a shared machine changes by more than the branch costs, so the taps take short turns.
 func TestLossyFigures(t *testing.T) {
 	if os.Getenv("WEIR_FIGURES") == "" {
 		t.Skip("WEIR_FIGURES=1 measures")
 	}
-	const rounds, d = 15, 200 * time.Millisecond
+	const starts, rounds, turn = 20, 40, 10 * time.Millisecond
+	kinds := []topology.Lossy{"", topology.LossyNewest, topology.LossyOldest}
 	pipe := quicPipe(t)
-	run := func(size int, drops topology.Lossy) float64 {
-		r := newRig(t)
-		r.pipe = pipe
-		defer r.stop()
-		b := NewBudget(0)
-		to := []string{"sink"}
-		if drops != "" {
-			to = append(to, "metrics")
-		}
-		tap := r.lossyOutlet(b, drops, to...)
-		r.link(tap, "tap", "sink", r.inlet(InletConfig{Role: "sink", Handler: drop, Budget: b, Capacity: 512}), "n1")
-		if drops != "" {
-			metrics := r.inlet(InletConfig{Role: "metrics", Handler: drop, Budget: b, Capacity: 512})
-			metrics.Pause(true)
-			r.link(tap, "tap", "metrics", metrics, "n2")
-		}
-		reader := &bodies{body: make([]byte, size)}
-		defer time.AfterFunc(d, func() { reader.stop.Store(true) }).Stop()
-		begun := cpu()
-		s, done := r.source(tap, b, reader)
-		if err := <-done; err != nil {
-			t.Fatal(err)
-		}
-		return float64(s.Stats().Acked) / (cpu() - begun).Seconds()
-	}
 	for _, size := range []int{128, 1024} {
-		for _, drops := range []topology.Lossy{topology.LossyNewest, topology.LossyOldest} {
-			var ratios []float64
-			for range rounds {
-				alone := run(size, "")
-				beside := run(size, drops)
-				ratios = append(ratios, beside/alone, beside/run(size, "")) // one before and one after
+		ratios := make([][]float64, len(kinds))
+		for range starts {
+			r := newRig(t)
+			r.pipe = pipe
+			var taps []*Source
+			for _, drops := range kinds {
+				taps = append(taps, r.tapBeside(drops, size))
 			}
-			fmt.Printf("| %d bytes beside a stopped branch, lossy: %s | %.3f of the rate alone |\n", size, drops, median(ratios))
+			for range rounds {
+				rates := make([]float64, len(kinds))
+				for _, i := range rand.Perm(len(kinds)) {
+					rates[i] = readFor(taps[i], turn)
+				}
+				for i, rate := range rates {
+					ratios[i] = append(ratios[i], rate/rates[0])
+				}
+			}
+			r.stop()
+		}
+		for i := 1; i < len(kinds); i++ {
+			sorted, half := slices.Sorted(slices.Values(ratios[i])), starts*rounds/2
+			off := int(math.Sqrt(starts * rounds)) // by the sign test, the true median is within so many ranks in 95 % of all runs
+			fmt.Printf("| %d bytes beside a stopped branch, lossy: %s | %.3f of the rate alone (%.3f to %.3f) |\n",
+				size, kinds[i], sorted[half], sorted[half-off], sorted[half+off])
 		}
 	}
+}
+
+// tapBeside starts an endless tap with a sink, and with a stopped lossy branch unless drops is empty. The tap is paused.
+func (r *rig) tapBeside(drops topology.Lossy, size int) *Source {
+	b := NewBudget(0)
+	to := []string{"sink"}
+	if drops != "" {
+		to = append(to, "metrics")
+	}
+	tap := r.lossyOutlet(b, drops, to...)
+	for _, role := range to {
+		in := r.inlet(InletConfig{Role: role, Handler: drop, Budget: b, Capacity: 512})
+		in.Pause(role == "metrics")
+		r.link(tap, "tap", role, in, topology.NodeID(role))
+	}
+	s, _ := r.source(tap, b, &bodies{body: make([]byte, size)})
+	readFor(s, 20*time.Millisecond) // the branch fills up
+	return s
+}
+
+// readFor has a paused tap read for a time, waits for the acks, and returns the records a second of CPU.
+func readFor(s *Source, d time.Duration) float64 {
+	begun, before := cpu(), s.Stats().Acked
+	s.Pause(false)
+	time.Sleep(d)
+	for s.Stats().Acked == before {
+		time.Sleep(d)
+	}
+	s.Pause(true)
+	for st := s.Stats(); st.Acked < st.Read; st = s.Stats() {
+		time.Sleep(time.Millisecond)
+	}
+	return float64(s.Stats().Acked-before) / (cpu() - begun).Seconds()
 }

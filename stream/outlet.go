@@ -175,7 +175,7 @@ func (o *Outlet) emitPlain(ctx context.Context, it *item) (err error) {
 	for k := 0; k < len(o.edges) && !(sent && o.split()); k++ { // there may be more after a wait
 		e, done := o.edges[k], false
 		switch {
-		case e.closed || e.edge.Port != it.port || e.lossy != nil || e.trail.Way > 0:
+		case e.closed || e.lossy != nil || e.trail.Way > 0 || e.edge.Port != it.port:
 			continue
 		case e.keyed != nil:
 			done, err = o.emitKeyed(ctx, e, it)
