@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"weir/topology"
 )
@@ -12,12 +13,15 @@ import (
 // What may change while a role works: its edges, and whether it is paused.
 
 // Revise replaces the edges, which all start at the outlet's role. Records that are on their way on an edge that is gone
-// are still delivered, to another node of that edge where necessary.
+// are still delivered, to another node of that edge where necessary. A lossy edge drops what is left of them after a second at most.
 func (o *Outlet) Revise(edges []topology.Edge, send topology.Send) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, e := range o.edges {
 		e.closed = true
+	}
+	if len(o.lossy) > 0 {
+		o.lookLater(time.Now())
 	}
 	var ms lowWaters
 	if len(o.edges) > 0 {
@@ -36,7 +40,7 @@ func (o *Outlet) Revise(edges []topology.Edge, send topology.Send) {
 		}
 		e.closed, e.trail = false, o.routes[edge].Trail
 		e.setKey(o.routes[edge])
-		e.setLossy(o.routes[edge].Lossy)
+		o.setLossy(e, o.routes[edge].Lossy)
 		o.open = append(o.open, e)
 		if e.lossy != nil {
 			o.lossy = append(o.lossy, e)

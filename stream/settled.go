@@ -47,7 +47,7 @@ func (s *siblings) beside() *family {
 // lookEvery is how often an outlet looks for such records, and for orphans.
 const lookEvery = time.Second
 
-// lookLater has the outlet look at the records that may wait for others.
+// lookLater has the outlet look at the records that may wait for others, and at lossy edges that have ended.
 func (o *Outlet) lookLater(now time.Time) {
 	if o.look.IsZero() {
 		o.look = now.Add(lookEvery)
@@ -66,6 +66,9 @@ func (o *Outlet) lookIfDue(now time.Time) {
 		return
 	}
 	for _, e := range o.edges {
+		if e.closed && e.lossy != nil {
+			o.dropAll(e)
+		}
 		for _, s := range e.senders {
 			if s.win.parked > 0 || s.cancelCut {
 				s.look()

@@ -43,7 +43,9 @@ func (o *Orchestrator) survey(ctx context.Context, s *consensus.State) (all []re
 
 // quiet reports whether the leaving edges of p have nothing in flight, and no leaving tap reads. Then nothing is in flight behind
 // them either: a record stays un-acked on the first edge until all that came of it is acked.
+// A role that leaves need not finish what may be lost: its lossy edges, and what came to it by one.
 func quiet(p consensus.Pipeline, all []report.Node) bool {
+	whole := p.Whole()
 	leaves := func(e report.Edge) bool {
 		return p.Removed || slices.ContainsFunc(p.Leaving.Edges, func(x topology.Edge) bool { return x.Source() == e.From && x.To == e.To })
 	}
@@ -55,8 +57,10 @@ func quiet(p consensus.Pipeline, all []report.Node) bool {
 			if role.Tap && p.Leaves(role.Role) && !role.Over {
 				return false
 			}
-			if slices.ContainsFunc(role.Edges, func(e report.Edge) bool { return leaves(e) && e.InflightRecords > 0 }) {
-				return false
+			for _, e := range role.Edges {
+				if leaves(e) && e.InflightRecords > 0 && !(p.Leaves(role.Role) && (e.Lossy || whole.BehindLossy(role.Role))) {
+					return false
+				}
 			}
 		}
 	}
