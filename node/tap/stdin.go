@@ -42,7 +42,7 @@ func (t *stdinTap) Open(_ context.Context, partition string, at stream.Position)
 	if len(at) > 0 {
 		return nil, fmt.Errorf("open tap %s: standard input cannot be read again from a mark", partition)
 	}
-	if t.src != nil && t.src.taken > 0 {
+	if t.src != nil && t.src.begun {
 		return nil, errors.New("the tap has started again, but standard input cannot be read again: run the pipeline once more")
 	}
 	src := &stdin{r: t.r}
@@ -59,6 +59,7 @@ type stdin struct {
 	r     io.Reader
 	file  *os.File // r, where it is a file
 	taken int64    // bytes
+	begun bool     // some bytes were read, if only half a line
 }
 
 // readMax is the most that is taken of standard input at once, in bytes: a block. Its rest is
@@ -74,6 +75,7 @@ func (s *stdin) read(ctx context.Context, p []byte) (int, error) {
 	}
 	n, err := s.r.Read(p[:min(len(p), readMax)])
 	if n > 0 {
+		s.begun = true
 		return n, nil // an error comes again, and an end too
 	}
 	return 0, err

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -192,5 +193,23 @@ func TestStdinHasNoMarks(t *testing.T) {
 	_, err = open(t, tp, stream.Position{1})
 	if want := "open tap stdin: standard input cannot be read again from a mark"; text(err) != want {
 		t.Errorf("error %q, want %q", text(err), want)
+	}
+}
+
+// Half a line is read when the tap starts again. The other half must not pass for a line.
+func TestStdinIsOpenedOnce(t *testing.T) {
+	tp, err := Stdin(io.MultiReader(strings.NewReader("12"), iotest.ErrReader(errors.New("interrupted")), strings.NewReader("34\n")), Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, err := open(t, tp, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if out, _, err := r.Next(t.Context()); err == nil {
+		t.Fatalf("half a line is a record: %q", out.Body)
+	}
+	if _, err := open(t, tp, nil); !strings.Contains(text(err), "cannot be read again") {
+		t.Errorf("the second start has the error %q", text(err))
 	}
 }
