@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -85,6 +86,22 @@ func TestWholeKilled(t *testing.T) {
 	if !slices.Equal(counts, want) {
 		t.Errorf("the counts are wrong:\n%s", got)
 	}
+}
+
+// TestEveryForgets has a node without a vote run a program every second. The node removes the results that are acked.
+func TestEveryForgets(t *testing.T) {
+	h := newHand(t, fmt.Sprintf(everySecond, counter(1000)), "v1", "in=in", "work=work", "count=count", "out=out")
+	h.nodes[0].flags = []string{"--voters", "1"}
+	h.nodes[0].start()
+	h.until("the voter", votes(1))
+	for _, n := range h.nodes[1:] {
+		n.start()
+	}
+	h.flowing()
+	h.waitFor("the first result is removed", func() bool {
+		results, _ := filepath.Glob(h.path("count/whole/*/count/result.*"))
+		return len(results) > 0 && filepath.Base(results[0]) != "result.0"
+	})
 }
 
 // TestEveryKilled kills -9 the node of a program that runs every second, also while it runs: each line is counted once.

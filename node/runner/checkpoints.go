@@ -135,6 +135,16 @@ func (cs *checkpoints) send(ctx context.Context) {
 	}
 }
 
+// logged returns the last checkpoint of a claim that the log took; zero: there is none. The State of a node without a vote lacks it.
+func (cs *checkpoints) logged(key Key, c consensus.Claim) consensus.Checkpoint {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	if x := cs.taken[checkpointKey{key.Pipeline, key.Role, c.Partition}]; x.Claim == c.Number && x.Gen == c.Gen {
+		return x
+	}
+	return consensus.Checkpoint{}
+}
+
 // forget drops what resend would propose for a removed pipeline.
 func (cs *checkpoints) forget(pipeline string) {
 	cs.mu.Lock()

@@ -30,9 +30,8 @@ func (t *tapRunner) attend(run *sourceRun, tap stream.WholeTap) error {
 			if t.pause(run.ctx, min(pause, inputEveryMax)) != nil {
 				return
 			}
-			p, _ := t.rr.Consensus.State().Pipeline(t.rr.key.Pipeline)
-			if c, ok := t.claim(p, run.part); ok && c.Next > 0 {
-				tap.Forget(c.Position)
+			if x := t.rr.checkpoints.logged(t.rr.key, run.claim); x.Next > 0 {
+				tap.Forget(x.Position)
 			}
 		}
 		tap.End()
