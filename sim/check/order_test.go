@@ -55,6 +55,8 @@ func TestOrderOfTap(t *testing.T) {
 		{"an earlier record comes later", []any{sunk(2, first), sunk(1, last)}, true},
 		{"an earlier output comes later", []any{sunk(2, last), sunk(2, first)}, true},
 		{"an earlier record comes again", []any{sunk(1, first), sunk(2, first), sunk(1, first)}, false},
+		{"a record comes late that was a dead letter", []any{Event{Kind: EventLetter, Record: 1}, sunk(2, first), sunk(1, first)}, false},
+		{"a record comes late beside a dead letter", []any{Event{Kind: EventLetter, Record: 0}, sunk(2, first), sunk(1, first)}, true},
 		{"an earlier record of a later generation", []any{sunk(2, first), newer}, false},
 		{"out of order, of an input that was replaced", []any{sunk(2, first), Event{Kind: EventSource, Node: tapNode, Record: 77, N: 6, Text: part}, sunk(1, first)}, true},
 	} {
