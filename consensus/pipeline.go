@@ -18,6 +18,9 @@ import (
 type Pipeline struct {
 	topology.Pipeline
 
+	// Created is the index of the entry that made it. A pipeline that is removed and made again has the same name and versions.
+	Created uint64 `json:"created,omitempty"`
+
 	Failed *Failure `json:"failed,omitempty"` // nil = it has not failed
 
 	Paused      bool     `json:"paused,omitempty"`       // all taps are paused
@@ -124,7 +127,7 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	old, known := s.Pipeline(p.Name)
 	p.Version = 1
 	if !known {
-		return Pipeline{Pipeline: p}, nil
+		return Pipeline{Pipeline: p, Created: s.Index}, nil
 	}
 	if old.Removed {
 		return Pipeline{}, fmt.Errorf("pipeline %s is being removed: apply again when weir status no longer shows it", p.Name)
@@ -133,7 +136,7 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 		return old, nil
 	}
 	p.Version = old.Version + 1
-	next := Pipeline{Pipeline: p, Paused: old.Paused, PausedAt: old.PausedAt, Keepers: old.Keepers, Jobs: old.Jobs}
+	next := Pipeline{Pipeline: p, Created: old.Created, Paused: old.Paused, PausedAt: old.PausedAt, Keepers: old.Keepers, Jobs: old.Jobs}
 	if old.Failed == nil {
 		next.Opened, next.Claims = old.Opened, old.Claims
 	}
@@ -149,7 +152,11 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 		}
 	}
 	before := old.Whole()
-	if !s.anyServes(before) {
+	live := s.anyServes(before)
+	if err := checkCuts(old, p, live); err != nil {
+		return Pipeline{}, err
+	}
+	if !live {
 		next.Claims = claimsOf(p, next.Claims)
 		return next, nil // no record is in flight
 	}

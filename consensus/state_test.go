@@ -165,6 +165,7 @@ func TestStateFormat(t *testing.T) {
     "edges": null
    },
    "roles": null,
+   "created": 12,
    "failed": {
     "reason": "why",
     "exit_code": 65

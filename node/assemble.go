@@ -48,7 +48,7 @@ func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 		return Role{}, err
 	}
 	made := Role{
-		Name: role, Capacity: r.Capacity, Attempts: r.Attempts, Program: f.Program(name),
+		Name: role, Capacity: r.Capacity, Attempts: r.Attempts, Program: f.Program(name), Records: r.Records,
 		Rate: stream.Rate{PerSecond: r.Rate, Lines: r.HTTP == nil}, Gather: gatherOf(r),
 	}
 	if err := readsOutput(f); err != nil {
@@ -116,7 +116,7 @@ func gatherOf(r spec.Role) *stream.Gather {
 
 // exec makes a role of a command that the log has. Its files are gone when the role ends.
 func (n *Node) exec(p topology.Pipeline, r topology.Role) (Role, error) {
-	made := spec.Role{Sh: r.Sh, Mode: r.Kind, OK: spec.DefaultOK(nil, r.Sh), Order: r.Gather == topology.GatherOrder}
+	made := spec.Role{Sh: r.Sh, Mode: r.Kind, Records: r.Records, OK: spec.DefaultOK(nil, r.Sh), Order: r.Gather == topology.GatherOrder}
 	f := &spec.File{Pipeline: p, Roles: map[string]spec.Role{r.Name: made}}
 	return Assemble(f, p.Name+"/"+r.Name, AssembleOptions{Node: n.self.ID, Log: n.log})
 }
@@ -144,7 +144,7 @@ func assembleWhole(f *spec.File, name string, r spec.Role, opt AssembleOptions) 
 	}
 	cfg := whole.Config{
 		Node: string(opt.Node), Run: run, Every: r.Every, Attempts: r.Attempts, Log: opt.Log,
-		Tap: tap.Config{Block: !f.NeedsLines(name), RecordMax: f.Pipeline.RecordMax, Log: opt.Log},
+		Tap: tap.Config{Block: r.Records == "block", RecordMax: f.Pipeline.RecordMax, Log: opt.Log},
 	}
 	if opt.DataDir != "" {
 		cfg.Dir = filepath.Join(opt.DataDir, "whole", f.Pipeline.Name, name)

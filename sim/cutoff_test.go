@@ -16,6 +16,7 @@ import (
 	"weir/node/tap"
 	"weir/sim/fault"
 	"weir/stream"
+	"weir/topology"
 )
 
 // The graph changes while the others take a node for dead.
@@ -151,5 +152,88 @@ func TestRemoveWhileAnEdgeLeaves(t *testing.T) {
 		}
 		l.until("n1", "the end of the pipeline", func(st api.Status) bool { return len(st.Pipelines) == 0 })
 		sink.check(t, 100, false)
+	})
+}
+
+// The cluster changes twice while a tap's node is cut off. The node then finds its edge with another key, or another pipeline of the same
+// name and version.
+func TestTwoChangesAreMissed(t *testing.T) {
+	line, field := topology.Key{Kind: topology.KeyLine}, topology.Key{Kind: topology.KeyField, Field: 1}
+	rekey := func(keys ...topology.Key) func(*lab) {
+		return func(l *lab) {
+			l.apply("n1", "tap -> sink")
+			st := l.until("n1", "the end of the edge", settled)
+			l.applyTo(withKey(l.pipeline("tap -> a -> sink"), keys), st.Pipelines[0].Version)
+		}
+	}
+	for name, c := range map[string]struct {
+		keys   []topology.Key
+		change func(*lab)
+	}{
+		"a key comes": {nil, rekey(line)},
+		"a key goes":  {[]topology.Key{line}, rekey()},
+		"another key": {[]topology.Key{line}, rekey(field)},
+		"another pipeline": {nil, func(l *lab) {
+			if _, err := l.nodes["n1"].Remove(l.t.Context(), api.Remove{Name: "p"}); err != nil {
+				l.t.Fatal(err)
+			}
+			l.until("n1", "the end of the pipeline", func(st api.Status) bool { return len(st.Pipelines) == 0 })
+			l.applyTo(l.pipeline("tap -> sink"), 0)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inLab(t, "tap -> a -> sink", func(l *lab) {
+				const n = 2000
+				l.first = withKey(l.first, c.keys)
+				sink := newArrivals()
+				l.threeVoters()
+				l.start("a1", node.Role{Name: "a", Handler: via("a"), Capacity: 1})
+				l.start("s1", node.Role{Name: "sink", Sink: sink})
+				l.start("t1", onePartition(n).tap("t1"))
+				l.until("n1", "records", func(api.Status) bool { return sink.by("a") > 100 })
+				lift := l.net.Impose(fault.Cut{}, fault.Scope{From: []string{"t1"}, Both: true})
+				c.change(l)
+				lift()
+				l.until("n1", "finished", finished)
+				if len(sink.paths) != n {
+					t.Errorf("%d of %d records arrived", len(sink.paths), n)
+				}
+			})
+		})
+	}
+}
+
+// withKey gives the edge from tap to a these keys: one, or none.
+func withKey(p topology.Pipeline, keys []topology.Key) topology.Pipeline {
+	for _, key := range keys {
+		p.Keys = append(p.Keys, topology.EdgeKey{Edge: topology.Edge{From: "tap", To: "a"}, Key: key})
+	}
+	return p
+}
+
+// applyTo replaces a version of the pipeline.
+func (l *lab) applyTo(p topology.Pipeline, version uint64) {
+	if _, err := l.nodes["n1"].Apply(l.t.Context(), api.Revision{Pipeline: p, Version: version}); err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+// No node is cut off here. A put waits, since no node serves the pipeline. So its edge may lose its key.
+func TestKeyGoesDuringAPut(t *testing.T) {
+	inLab(t, "tap -> a -> sink", func(l *lab) {
+		l.put = true
+		l.first = withKey(l.pipeline("tap -> a -> sink"), []topology.Key{{Kind: topology.KeyLine}})
+		l.threeVoters()
+		put := make(chan error, 1)
+		go func() {
+			to := &api.PutTo{Pipeline: "p", Feed: api.Feed{Reader: strings.NewReader("1\n")}}
+			put <- l.nodes["n1"].Put(l.t.Context(), to, func(...api.Put) error { return nil })
+		}()
+		l.until("n1", "a record that waits", func(st api.Status) bool { return st.Pipelines[0].RecordsIn == 1 })
+		l.apply("n1", "tap -> a -> sink")
+		l.until("n1", "the end of the put", func(api.Status) bool { return len(put) > 0 })
+		if err := <-put; err == nil || !strings.Contains(err.Error(), "bring them again") {
+			t.Errorf("the put ends with %v", err)
+		}
 	})
 }

@@ -14,9 +14,16 @@ import (
 
 // Revise replaces the edges, which all start at the outlet's role. Records that are on their way on an edge that is gone
 // are still delivered, to another node of that edge where necessary. A lossy edge drops what is left of them after a second at most.
-func (o *Outlet) Revise(edges []topology.Edge, send topology.Send) {
+//
+// Revise changes nothing, and reports false, if an edge that is in use would get another key, or turn lossy or back.
+func (o *Outlet) Revise(edges []topology.Edge, send topology.Send) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	for _, edge := range edges {
+		if e := o.edgeLocked(edge); e != nil && e.held()+e.waiting > 0 && !e.follows(o.routes[edge]) {
+			return false
+		}
+	}
 	for _, e := range o.edges {
 		e.closed = true
 	}
@@ -40,7 +47,7 @@ func (o *Outlet) Revise(edges []topology.Edge, send topology.Send) {
 		}
 		e.closed, e.trail = false, o.routes[edge].Trail
 		e.setKey(o.routes[edge])
-		o.setLossy(e, o.routes[edge].Lossy)
+		e.setLossy(o.routes[edge].Lossy)
 		o.open = append(o.open, e)
 		if e.lossy != nil {
 			o.lossy = append(o.lossy, e)
@@ -53,14 +60,30 @@ func (o *Outlet) Revise(edges []topology.Edge, send topology.Send) {
 	o.ports.Store(&ports)
 	o.findWays()
 	o.wake()
+	return true
 }
+
+// follows reports whether an edge has the key of a route, and drops what the route drops.
+func (e *outEdge) follows(route topology.Route) bool {
+	var has topology.Route
+	if e.keyed != nil {
+		has.Key = e.keyed.key
+	}
+	if e.lossy != nil {
+		has.Lossy = e.lossy.drops
+	}
+	return has.Key == route.Key && has.Lossy == route.Lossy
+}
+
+// held is how many records of an edge are not acked.
+func (e *outEdge) held() int { return e.inflight + len(e.unassigned) + e.kept() }
 
 // Closing returns the edges that Revise has taken away, and that still have records which must not be lost.
 func (o *Outlet) Closing() (edges []topology.Edge) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, e := range o.edges {
-		if e.closed && e.lossy == nil && e.inflight+len(e.unassigned)+e.kept() > 0 {
+		if e.closed && e.lossy == nil && e.held() > 0 {
 			edges = append(edges, e.edge)
 		}
 	}

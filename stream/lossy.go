@@ -31,25 +31,20 @@ type lossyEdge struct {
 	dropped  uint64
 }
 
-// setLossy makes an edge that opens lossy, or not.
-func (o *Outlet) setLossy(e *outEdge, drops topology.Lossy) {
-	if e.lossy != nil && e.lossy.drops != drops {
-		o.dropAll(e) // a node that was cut off has missed the end of the edge
+// setLossy makes an edge that opens lossy, or not. If the edge was otherwise before, nothing is in flight on it.
+func (e *outEdge) setLossy(drops topology.Lossy) {
+	switch {
+	case drops == "":
 		e.lossy = nil
-	}
-	if e.lossy == nil && drops != "" {
+	case e.lossy == nil || e.lossy.drops != drops:
 		e.lossy = &lossyEdge{drops: drops, t: tree{left: 1}} // left never reaches 0
 	}
 }
 
 // dropAll drops all records of a lossy edge that are not acked. So a stopped branch does not keep its edge from ending.
 func (o *Outlet) dropAll(e *outEdge) {
-	waiting := slices.Concat(e.unassigned, e.nacked, e.retries)
-	if len(waiting)+e.inflight == 0 {
-		return
-	}
-	o.lose(e, len(waiting)+e.inflight)
-	for _, u := range waiting {
+	o.lose(e, e.held())
+	for _, u := range slices.Concat(e.unassigned, e.nacked, e.retries) {
 		o.pin(-int64(cap(u.c.buf)))
 	}
 	e.unassigned, e.nacked, e.retries = nil, nil, nil

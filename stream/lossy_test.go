@@ -125,43 +125,44 @@ func TestLossyLinkDies(t *testing.T) {
 
 // A lossy edge that is taken away drops what its stopped branch does not take. It may come back as an edge that drops nothing.
 func TestLossyEdgeGoes(t *testing.T) {
-	for _, wait := range []time.Duration{0, 2 * lookEvery} { // 0: the node was cut off, and learns of both changes at once
-		synctest.Test(t, func(t *testing.T) {
-			const records = 1000
-			r := newRig(t)
-			b := NewBudget(0)
-			tap := r.lossyOutlet(b, topology.LossyOldest, "metrics", "sink")
-			r.link(tap, "tap", "sink", r.inlet(InletConfig{Role: "sink", Handler: drop, Budget: b}), "n1")
-			metrics := r.inlet(InletConfig{Role: "metrics", Handler: drop, Budget: b})
-			metrics.Pause(true)
-			r.link(tap, "tap", "metrics", metrics, "n2")
-			synctest.Wait()
+	synctest.Test(t, func(t *testing.T) {
+		const records = 1000
+		r := newRig(t)
+		b := NewBudget(0)
+		tap := r.lossyOutlet(b, topology.LossyOldest, "metrics", "sink")
+		r.link(tap, "tap", "sink", r.inlet(InletConfig{Role: "sink", Handler: drop, Budget: b}), "n1")
+		metrics := r.inlet(InletConfig{Role: "metrics", Handler: drop, Budget: b})
+		metrics.Pause(true)
+		r.link(tap, "tap", "metrics", metrics, "n2")
+		synctest.Wait()
+		send := func() {
 			_, done := r.source(tap, b, &numbers{n: records})
 			if err := <-done; err != nil {
 				t.Fatal(err)
 			}
-			edges := []topology.Edge{{From: "tap", To: "sink"}, {From: "tap", To: "metrics"}}
-			tap.Revise(edges[:1], "")
-			time.Sleep(wait)
-			if st := edgeTo(t, tap, "metrics"); wait > 0 && (st.Inflight != 0 || st.Dropped != records) {
-				t.Errorf("%d records are in flight, and %d of %d were dropped", st.Inflight, st.Dropped, records)
-			}
-			tap.Route(nil)
-			tap.Revise(edges, "")
-			metrics.Pause(false)
-			_, done = r.source(tap, b, &numbers{n: records})
-			if err := <-done; err != nil {
-				t.Fatal(err)
-			}
-			if st := edgeTo(t, tap, "metrics"); st.Inflight != 0 || st.Acked != records {
-				t.Errorf("after %v: %d records are in flight, and %d are acked, want %d", wait, st.Inflight, st.Acked, records)
-			}
-			r.stop()
-			if held := b.Held(); held != 0 {
-				t.Errorf("after %v: %d bytes held in the end", wait, held)
-			}
-		})
-	}
+		}
+		send()
+		edges := []topology.Edge{{From: "tap", To: "sink"}, {From: "tap", To: "metrics"}}
+		tap.Revise(edges[:1], "")
+		tap.Route(nil)
+		if tap.Revise(edges, "") {
+			t.Fatal("an edge with records has ceased to be lossy")
+		}
+		time.Sleep(2 * lookEvery) // virtual
+		if st := edgeTo(t, tap, "metrics"); st.Inflight != 0 || st.Dropped != records {
+			t.Errorf("%d records are in flight, and %d of %d were dropped", st.Inflight, st.Dropped, records)
+		}
+		tap.Revise(edges, "")
+		metrics.Pause(false)
+		send()
+		if st := edgeTo(t, tap, "metrics"); st.Inflight != 0 || st.Acked != records {
+			t.Errorf("%d records are in flight, and %d are acked, want %d", st.Inflight, st.Acked, records)
+		}
+		r.stop()
+		if held := b.Held(); held != 0 {
+			t.Errorf("%d bytes held in the end", held)
+		}
+	})
 }
 
 // cpu is the time that this process has had on all cores.

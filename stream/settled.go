@@ -66,7 +66,7 @@ func (o *Outlet) lookIfDue(now time.Time) {
 		return
 	}
 	for _, e := range o.edges {
-		if e.closed && e.lossy != nil {
+		if e.closed && e.lossy != nil && e.held() > 0 {
 			o.dropAll(e)
 		}
 		for _, s := range e.senders {

@@ -37,7 +37,7 @@ func (o *Outlet) Stats() []EdgeStats {
 	var all []EdgeStats
 	for _, e := range o.edges {
 		st := EdgeStats{
-			Edge: e.edge, Links: len(e.senders), Inflight: e.inflight + len(e.unassigned) + e.kept(), Waiting: e.waiting,
+			Edge: e.edge, Links: len(e.senders), Inflight: e.held(), Waiting: e.waiting,
 			Retries: len(e.retries), Suspects: e.quarantine.held() + e.quarantine.sent,
 			Records: e.records, Deliveries: e.deliveries, Redelivered: e.redelivered, Acked: e.acks, Nacked: e.nacks,
 			FirstRedelivered: e.firstRedelivered, Latency: e.latency.counts,

@@ -210,7 +210,7 @@ func (g Graph) Check() error {
 type cycleError struct{ roles []string } // as cycle returns them
 
 func (e *cycleError) Error() string {
-	return "the graph has a cycle: " + strings.Join(e.roles, " -> ")
+	return "the graph has a cycle: " + strings.Join(e.roles, " -> ") + ": take one of these edges away"
 }
 
 // CheckName returns an error if name cannot name a role, port, tag or pipeline.

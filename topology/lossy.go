@@ -62,7 +62,7 @@ func (p Pipeline) checkLossy(ps *Problems) {
 		case from.Send == SendSplit:
 			ps.add(l.From, "role %s has send: split, and the edge %s is lossy: it would get records that then go nowhere", l.From, l.Edge)
 		case l.Port != PortErr && !slices.ContainsFunc(p.Graph.Edges, safe):
-			ps.add(l.From, "the edge %s is lossy, and its records go nowhere else: all of them could be lost", l.Edge)
+			ps.add(l.From, "the edge %s is lossy, and its records go nowhere else: all of them could be lost: take lossy away", l.Edge)
 		}
 		for _, name := range p.Graph.reach(l.To) {
 			if r, _ := p.Role(name); r.Gather != "" || r.Kind == KindWhole || r.Kind == KindMerge {

@@ -16,10 +16,10 @@ func TestValidateLossy(t *testing.T) {
 		{graph: "a -> b, c", lossy: "a -> c"},
 		{graph: "a -> b -> c; b.err -> d", lossy: "b.err -> d"}, // stderr may be lost anyway
 		{graph: "a -> b, c", lossy: "a -> b; a -> c",
-			want: "the edge a -> b is lossy, and its records go nowhere else: all of them could be lost\n" +
-				"the edge a -> c is lossy, and its records go nowhere else: all of them could be lost"},
+			want: "the edge a -> b is lossy, and its records go nowhere else: all of them could be lost: take lossy away\n" +
+				"the edge a -> c is lossy, and its records go nowhere else: all of them could be lost: take lossy away"},
 		{graph: "a -> b -> c; b.dead -> d", lossy: "b.dead -> d",
-			want: "the edge b.dead -> d is lossy, and its records go nowhere else: all of them could be lost"},
+			want: "the edge b.dead -> d is lossy, and its records go nowhere else: all of them could be lost: take lossy away"},
 		{graph: "a -> b", lossy: "a -> c", want: "the graph has no edge a -> c, which is lossy"},
 		{graph: "a -> b, c", lossy: "a -> c", want: `the edge a -> c drops "some": it can be newest or oldest`,
 			spoil: func(p *topology.Pipeline) { p.Lossy[0].Drops = "some" }},

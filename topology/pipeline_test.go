@@ -92,5 +92,5 @@ func ExampleNew() {
 func ExampleParse() {
 	_, err := topology.Parse("a -> b\nb -> a")
 	fmt.Println(err)
-	// Output: graph line 2, column 6: the graph has a cycle: a -> b -> a
+	// Output: graph line 2, column 6: the graph has a cycle: a -> b -> a: take one of these edges away
 }

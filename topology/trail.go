@@ -180,7 +180,8 @@ func (p Pipeline) checkFork(ps *Problems, g gatherer) {
 		ps.add(g.Name, "merge %s has no fork: role %s has mode: whole, so its lines belong to no record before it; put it before the fork",
 			g.Name, p.Roles[whole].Name)
 	case g.fork == "":
-		ps.add(g.Name, "merge %s has no fork: no role before it sends to all of its inputs; let one role send to all of them", g.Name)
+		ps.add(g.Name, "merge %s has no fork: its records come from several taps, and no role gets them all; "+
+			"let the taps lead to one role, and that role to the branches", g.Name)
 	case len(branches) == 1:
 		ps.add(g.Name, "merge %s has no fork: only %s leads to it; let one role send to several, and let these lead to %s",
 			g.Name, branches[0].Source(), g.Name)

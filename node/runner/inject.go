@@ -203,19 +203,16 @@ func (is *injections) inject(ctx context.Context, in *Injection) error {
 		return err
 	}
 	defer release()
-	from, _ := p.Role(in.Tap)
 	outlet := stream.NewOutlet(stream.OutletConfig{
 		Slack:    is.Slack,
 		Pipeline: in.Pipeline, Role: in.Tap, Budget: is.Budget,
 		Share: is.Budget.Max() / int64(len(is.Roles)+1), RecordMax: p.RecordMax, Hooks: is.Hooks,
 		Fail: func(reason string, exit int) { cancel(&runStopped{reason, exit}) },
 	})
-	outlet.Route(in.routes(s, p))
-	outlet.Revise(in.edges(p), from.Send)
 	source := stream.NewSource(stream.SourceConfig{
 		ID: in.ID.Source, Gen: in.ID.Gen, Partition: in.Port, Reader: in.Reader, Outlet: outlet, Budget: is.Budget,
 	})
-	source.Pause(true) // until follow has looked whether the pipeline is paused
+	source.Pause(true) // until follow has given the outlet its edges, and looked whether the pipeline is paused
 	is.show(in, outlet, source)
 	defer is.count(in)
 	set := is.Links.NewSet()
@@ -253,7 +250,6 @@ func (is *injections) inject(ctx context.Context, in *Injection) error {
 // follow opens and drains links as the State requires, until following is done or the pipeline takes no more records. The links
 // live until ctx is done.
 func (is *injections) follow(ctx, following context.Context, in *Injection, set *links.Set) error {
-	var version uint64
 	for {
 		changed := is.Consensus.Changed()
 		s := is.Consensus.State()
@@ -261,16 +257,8 @@ func (is *injections) follow(ctx, following context.Context, in *Injection, set 
 		if err := in.fits(p, known); err != nil {
 			return err
 		}
-		in.outlet.Route(in.routes(s, p))
-		if p.Version != version {
-			from, _ := p.Role(in.Tap)
-			in.outlet.Revise(in.edges(p), from.Send)
-			version = p.Version
-		}
-		for _, e := range in.outlet.Closing() {
-			if e.Port = ""; !slices.Contains(p.Leaving.Edges, e) {
-				return api.Errorf(http.StatusServiceUnavailable, 75, "%v: bring them again", errStranded)
-			}
+		if !in.revise(s, p) {
+			return api.Errorf(http.StatusServiceUnavailable, 75, "%v: bring them again", errStranded)
 		}
 		in.source.Pause(p.Paused || slices.Contains(p.PausedRoles, in.Tap))
 		set.Want(ctx, in.outlet, is.targets(s, p, in))
@@ -280,6 +268,20 @@ func (is *injections) follow(ctx, following context.Context, in *Injection, set 
 			return nil
 		}
 	}
+}
+
+// revise gives the outlet the edges of a pipeline. It reports false if records are on an edge that has ended or changed.
+func (in *Injection) revise(s *consensus.State, p consensus.Pipeline) bool {
+	from, _ := p.Role(in.Tap)
+	in.outlet.Route(in.routes(s, p))
+	if !in.outlet.Revise(in.edges(p), from.Send) {
+		return false
+	}
+	closing := in.outlet.Closing()
+	for i := range closing {
+		closing[i].Port = "" // the port in the graph
+	}
+	return !stranded(closing, p)
 }
 
 // targets returns the links that an injection needs: for each edge one to every node of its role, up to injectionLinksMax where the

@@ -35,6 +35,7 @@ type Role struct {
 	Rate     stream.Rate    // of a Handler: the most that all nodes of the role take together; zero = no limit
 	Gather   *stream.Gather // of a Handler or Sink: which records it waits for; nil: none
 	Program  string         // a hash of what the role runs, by which plan compares nodes; "" = unknown
+	Records  string         // how a Tap cuts its input, as in topology.Role; "" = unknown
 	Handler  stream.Handler
 	Tap      stream.Tap
 	Sink     stream.Sink
@@ -65,6 +66,7 @@ type roleRun struct {
 
 	begun atomic.Bool // the sink is ready for records
 
+	created uint64   // of the pipeline
 	version uint64   // of the pipeline, for which outlet has the edges; only Runner.Run uses it
 	routes  routesOf // that outlet has; likewise
 
@@ -80,7 +82,7 @@ type roleRun struct {
 
 // newRoleRun makes a role. It ends with ctx, with a failure of its pipeline, or with a version that lacks it.
 func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.Pipeline, r topology.Role, cfg Role) *roleRun {
-	rr := &roleRun{common: c, key: Key{p.Name, r.Name}, cfg: cfg, ended: make(chan struct{})}
+	rr := &roleRun{common: c, key: Key{p.Name, r.Name}, cfg: cfg, created: p.Created, ended: make(chan struct{})}
 	rr.ctx, rr.cancel = context.WithCancelCause(ctx)
 	rr.reading, rr.stopReading = context.WithCancel(rr.ctx)
 	if cfg.Sink == nil || cfg.Tap != nil {
@@ -113,8 +115,12 @@ func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.
 	return rr
 }
 
-// revise applies a new version of the pipeline to the role. A leaving edge gets no new records. A leaving tap stops reading.
-func (rr *roleRun) revise(s *consensus.State, p consensus.Pipeline, r topology.Role) {
+// revise applies a new version of the pipeline to the role. A leaving edge gets no new records. A leaving tap stops reading. revise
+// reports false if the role has records that the new version cannot deliver: then its node has missed a version, and the role must end.
+func (rr *roleRun) revise(s *consensus.State, p consensus.Pipeline, r topology.Role) bool {
+	if rr.created != p.Created {
+		return false
+	}
 	if routes := (routesOf{s.Epoch, len(p.Claims)}); rr.outlet != nil && rr.routes != routes {
 		rr.outlet.Route(p.Routes(r.Name, s.Roster))
 		rr.routes = routes
@@ -126,7 +132,9 @@ func (rr *roleRun) revise(s *consensus.State, p consensus.Pipeline, r topology.R
 				open = append(open, e)
 			}
 		}
-		rr.outlet.Revise(open, r.Send)
+		if !rr.outlet.Revise(open, r.Send) {
+			return false
+		}
 		rr.version = p.Version
 	}
 	if p.Leaves(r.Name) {
@@ -136,6 +144,7 @@ func (rr *roleRun) revise(s *consensus.State, p consensus.Pipeline, r topology.R
 		rr.sink.TakeLate(p.Whole().BehindLossy(r.Name))
 	}
 	rr.pause(p.Pauses(r))
+	return rr.outlet == nil || !stranded(rr.outlet.Closing(), p)
 }
 
 // pause stops the role from taking or reading records, or lets it go on.

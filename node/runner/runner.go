@@ -193,8 +193,7 @@ func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pip
 		if refused != nil { // other nodes claimed it first
 			before.cancel(refused)
 		}
-		before.revise(s, p, r)
-		if !stranded(before.outlet, p) {
+		if before.revise(s, p, r) {
 			return
 		}
 		rn.Log.Warn("role starts again, as after a death", "pipeline", p.Name, "role", r.Name, "why", errStranded)
@@ -210,7 +209,7 @@ func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pip
 		cfg, err = maker(p.Whole(), r)
 	}
 	if err == nil {
-		err = rn.fits(key, r, cfg)
+		err = cmp.Or(rn.fits(key, r, cfg), p.MayCut(r, cfg.Records))
 	}
 	if err != nil {
 		rn.mu.Lock()
@@ -249,12 +248,12 @@ func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pip
 	rn.Log.Info("role runs", "pipeline", p.Name, "role", r.Name)
 }
 
-// errStranded says why records can never be delivered. Only the nodes of the roster have a say in when an edge ends.
-var errStranded = errors.New("records are on an edge that was removed while the others took this node for dead")
+// errStranded says why records can never be delivered. Only the nodes that the roster has for a pipeline have a say in when an edge ends.
+var errStranded = errors.New("records are on an edge that was removed or changed, and the cluster did not know of them")
 
-// stranded reports whether an outlet has records on an edge that has ended. The outlet may be nil.
-func stranded(o *stream.Outlet, p consensus.Pipeline) bool {
-	return o != nil && slices.ContainsFunc(o.Closing(), func(e topology.Edge) bool { return !slices.Contains(p.Leaving.Edges, e) })
+// stranded reports whether one of these edges, which are closed and have records, has ended.
+func stranded(closing []topology.Edge, p consensus.Pipeline) bool {
+	return slices.ContainsFunc(closing, func(e topology.Edge) bool { return !slices.Contains(p.Leaving.Edges, e) })
 }
 
 // maker returns what makes a role of this node; nil: the node does not serve it.

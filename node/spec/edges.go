@@ -67,7 +67,7 @@ func (d *decoder) edge(name string, at, n ast.Node) (key topology.Key, lossy top
 			lossy = topology.Lossy(word)
 			return err
 		},
-	}, "compress", "order")
+	}, "compress")
 	switch {
 	case err != nil:
 		return key, lossy, err

@@ -133,8 +133,8 @@ func (f *File) cutBeforeGather(tap string) *topology.Edge {
 	return nil
 }
 
-// NeedsLines reports whether a tap, or a role of mode: whole, must make a record of each line, since roles ahead gather.
-func (f *File) NeedsLines(role string) bool {
+// needsLines reports whether a tap, or a role of mode: whole, must make a record of each line, since roles ahead gather.
+func (f *File) needsLines(role string) bool {
 	return f.feedsMerge(role) || f.cutBeforeGather(role) != nil
 }
 

@@ -98,6 +98,9 @@ func (d *decoder) role(name string, at, n ast.Node) (Role, error) {
 	if r.Tap != nil {
 		return r, d.fitsTap(what, r, seen)
 	}
+	if n := seen["records"]; n != nil && (r.Mode != topology.KindWhole || r.Records == "file") {
+		return r, d.fail(n, "%s has records, which goes with tap, or as line or block with mode: whole", what)
+	}
 	if n := seen["deadline"]; n != nil && r.Sink != nil && len(r.Sink.Exec) == 0 && r.Sink.Sh == "" {
 		return r, d.fail(n, "%s has deadline, which goes with exec or sh: its sink runs no program", what)
 	}
@@ -165,7 +168,7 @@ func (d *decoder) fits(what string, at ast.Node, seen map[string]ast.Node) error
 	if err := only("attempts", "exec", "sh", "http", "sink"); err != nil {
 		return err
 	}
-	for _, key := range []string{"records", "origin", "shared", "takeover"} {
+	for _, key := range []string{"origin", "shared", "takeover"} {
 		if err := only(key, "tap"); err != nil {
 			return err
 		}

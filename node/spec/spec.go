@@ -174,10 +174,13 @@ func (f *File) Resolve() error {
 		r.Nodes = max(r.Nodes, 1)
 		r.setMode()
 		r.Shared = r.Shared || r.Tap != nil && (r.Tap.Redis != nil || r.Tap.Jobs != nil)
-		if r.Tap != nil && r.Records == "" {
-			r.Records = f.records(name)
-		}
 		f.Roles[name] = r
+	}
+	for name, r := range f.Roles {
+		if r.Kind().Reads() && r.Records == "" {
+			r.Records = f.records(name)
+			f.Roles[name] = r
+		}
 	}
 	for i, k := range f.Pipeline.Keys {
 		f.Pipeline.Keys[i].Key.Whole = f.Roles[k.From].Records == "file" || f.onlyFiles(k.From)
@@ -249,12 +252,14 @@ func (f *File) Program(role string) string {
 }
 
 // records is how a tap cuts by default: in blocks, where only programs of mode each without a rate read it and nothing is
-// merged, else in lines.
-func (f *File) records(tap string) string {
-	if t := f.Roles[tap].Tap; t.Follow || t.Jobs != nil || f.Roles[tap].Origin || f.NeedsLines(tap) {
-		return "line"
-	}
-	if f.blocks(tap) {
+// merged, else in lines. A whole role cuts its results in blocks for any program.
+func (f *File) records(role string) string {
+	switch r := f.Roles[role]; {
+	case f.needsLines(role):
+	case r.Tap == nil:
+		return "block"
+	case r.Tap.Follow || r.Tap.Jobs != nil || r.Tap.HTTP != nil || r.Tap.Redis != nil || r.Origin:
+	case f.blocks(role):
 		return "block"
 	}
 	return "line"

@@ -152,6 +152,12 @@ func (d *decoder) pos(n ast.Node) Pos {
 // keys says what to do with the value of each key of a mapping.
 type keys map[string]func(key, value ast.Node) error
 
+// belongs says where the keys go that people write in other places.
+var belongs = map[string]string{
+	"order": "with a role, as in {sink: stdout, order: source}",
+	"lossy": "with an edge, as in edges: {a -> b: {lossy: newest}}",
+}
+
 // mapping reads n, which is what. Keys in later are known and refused.
 func (d *decoder) mapping(n ast.Node, what string, known keys, later ...string) error {
 	return d.each(n, what, func(key string, at, value ast.Node) error {
@@ -161,6 +167,9 @@ func (d *decoder) mapping(n ast.Node, what string, known keys, later ...string) 
 		}
 		if slices.Contains(later, key) {
 			return d.notYet(at, key)
+		}
+		if place := belongs[key]; place != "" {
+			return d.fail(at, "%s has no key %q: it goes %s", what, key, place)
 		}
 		names := slices.Sorted(maps.Keys(known))
 		if near := Nearest(key, names); near != "" {
