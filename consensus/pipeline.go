@@ -125,12 +125,17 @@ func (s *State) editPipeline(name string) *Pipeline {
 // are refused while nodes serve the pipeline; the error says what to do instead.
 func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	old, known := s.Pipeline(p.Name)
-	p.Version = 1
-	if !known {
-		return Pipeline{Pipeline: p, Created: s.Index}, nil
-	}
 	if old.Removed {
 		return Pipeline{}, fmt.Errorf("pipeline %s is being removed: apply again when weir status no longer shows it", p.Name)
+	}
+	before := old.Whole()
+	live := s.anyServes(before)
+	roles, err := keepCuts(old, p, live)
+	if err != nil {
+		return Pipeline{}, err
+	}
+	if p.Version, p.Roles = 1, roles; !known {
+		return Pipeline{Pipeline: p, Created: s.Index}, nil
 	}
 	if old.Failed == nil && samePipeline(old.Pipeline, p) {
 		return old, nil
@@ -150,11 +155,6 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 			return Pipeline{}, fmt.Errorf("pipeline %s: role %s cannot go before its program has run over all lines: "+
 				"wait until the role is done, or give the lines up with weir remove %s", p.Name, role, p.Name)
 		}
-	}
-	before := old.Whole()
-	live := s.anyServes(before)
-	if err := checkCuts(old, p, live); err != nil {
-		return Pipeline{}, err
 	}
 	if !live {
 		next.Claims = claimsOf(p, next.Claims)

@@ -48,7 +48,7 @@ func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 		return Role{}, err
 	}
 	made := Role{
-		Name: role, Capacity: r.Capacity, Attempts: r.Attempts, Program: f.Program(name), Records: r.Records,
+		Name: role, Capacity: r.Capacity, Attempts: r.Attempts, Program: f.Program(name),
 		Rate: stream.Rate{PerSecond: r.Rate, Lines: r.HTTP == nil}, Gather: gatherOf(r),
 	}
 	if err := readsOutput(f); err != nil {
@@ -100,7 +100,25 @@ func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 	if err != nil {
 		return Role{}, fmt.Errorf("role %s: %w", name, err)
 	}
+	if made.Tap != nil && r.Records != "file" && (r.Tap == nil || !r.Tap.Follow) {
+		made.Cut = cutter(f, name, made, opt)
+	}
 	return made, nil
+}
+
+// cutter returns the Cut of a tap or a whole role.
+func cutter(f *spec.File, name string, made Role, opt AssembleOptions) func(string) (stream.Tap, stream.Sink, error) {
+	return func(records string) (stream.Tap, stream.Sink, error) {
+		r := f.Roles[name]
+		if records == r.Records {
+			return made.Tap, made.Sink, nil
+		}
+		if r.Records = records; r.Tap == nil {
+			return assembleWhole(f, name, r, opt)
+		}
+		t, err := assembleTap(f, name, r, opt)
+		return t, nil, err
+	}
 }
 
 // gatherOf says which records a role waits for; nil: none.

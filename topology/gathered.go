@@ -1,7 +1,5 @@
 package topology
 
-import "slices"
-
 // ForkOf returns the role whose copies a role merges; "" where it merges none.
 func (p Pipeline) ForkOf(role string) string {
 	for _, g := range p.gatherers() {
@@ -26,12 +24,4 @@ func (p Pipeline) MergeOf(role string) string {
 func (g gatherer) between(role string) bool {
 	_, before := g.before[role]
 	return before && role != g.fork
-}
-
-// Gathered reports whether what a role makes comes to a merge or an order.
-func (p Pipeline) Gathered(role string) bool {
-	return slices.ContainsFunc(p.Graph.reach(role)[1:], func(name string) bool {
-		r, _ := p.Role(name)
-		return r.Gather != ""
-	})
 }

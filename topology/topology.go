@@ -76,6 +76,9 @@ type Role struct {
 	Send    Send     `json:"send,omitempty"`
 	Needs   []string `json:"needs,omitempty"` // tags that a node must have to serve the role
 
+	// AnyRecords says that lines and blocks would both do. A role that has begun with the other of the two keeps that.
+	AnyRecords bool `json:"any_records,omitempty"`
+
 	// Sh is a command for sh -c. Each node with TagExec serves the role by it. "" = only nodes that name the role serve it.
 	Sh string `json:"sh,omitempty"`
 

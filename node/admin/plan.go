@@ -36,7 +36,7 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 		plan.Next, plan.Refused = old.Version+1, err.Error()
 		return plan, nil
 	}
-	plan.Next = next.Version
+	plan.Next, plan.Changes = next.Version, changes(old, next.Pipeline) // a tap may keep its records
 	plan.Lacks = append(plan.Lacks, lacks(s, r, a.survey(ctx, s).Last)...)
 	return plan, ctx.Err()
 }

@@ -51,7 +51,7 @@ func quiet(p consensus.Pipeline, all []report.Node) bool {
 	}
 	for _, r := range all {
 		for _, role := range r.Roles {
-			if role.Pipeline != p.Name {
+			if _, has := whole.Role(role.Role); role.Pipeline != p.Name || !has { // a role that has ended may still be reported
 				continue
 			}
 			if role.Tap && p.Leaves(role.Role) && !role.Over {

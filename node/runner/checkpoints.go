@@ -122,7 +122,7 @@ func (cs *checkpoints) send(ctx context.Context) {
 	clear(cs.newest)
 	cs.mu.Unlock()
 	for batch := range slices.Chunk(all, consensus.CheckpointsMax) {
-		if err := cs.propose(ctx, consensus.Checkpoints(batch...)); err != nil && ctx.Err() == nil {
+		if err := cs.propose(ctx, consensus.Checkpoints(batch...)); err != nil {
 			cs.log.Debug("checkpoints not proposed, trying again", "err", err)
 			cs.restore(batch)
 			continue

@@ -35,10 +35,19 @@ type Role struct {
 	Rate     stream.Rate    // of a Handler: the most that all nodes of the role take together; zero = no limit
 	Gather   *stream.Gather // of a Handler or Sink: which records it waits for; nil: none
 	Program  string         // a hash of what the role runs, by which plan compares nodes; "" = unknown
-	Records  string         // how a Tap cuts its input, as in topology.Role; "" = unknown
 	Handler  stream.Handler
 	Tap      stream.Tap
 	Sink     stream.Sink
+	// Cut makes Tap and Sink anew, for records that are "line" or "block"; nil: the role has one way to cut its input.
+	Cut func(records string) (stream.Tap, stream.Sink, error)
+}
+
+// cutAs has a tap cut its input as the log says, whatever the file of this node says. The positions in the log hold for that cut only.
+func (c *Role) cutAs(r topology.Role) (err error) {
+	if c.Cut != nil && replayable(c.Tap) && (r.Records == "line" || r.Records == "block") {
+		c.Tap, c.Sink, err = c.Cut(r.Records)
+	}
+	return err
 }
 
 // routesOf is what the routes of a role follow from.

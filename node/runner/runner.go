@@ -209,7 +209,7 @@ func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pip
 		cfg, err = maker(p.Whole(), r)
 	}
 	if err == nil {
-		err = cmp.Or(rn.fits(key, r, cfg), p.MayCut(r, cfg.Records))
+		err = cmp.Or(rn.fits(key, r, cfg), cfg.cutAs(r))
 	}
 	if err != nil {
 		rn.mu.Lock()

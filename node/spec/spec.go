@@ -63,12 +63,14 @@ type Role struct {
 	Attempts int           // how often a record may be blamed; 0 = 3
 	Rate     float64       // how much all nodes of the role take a second: requests of HTTP, else lines; 0 = no bound
 	Needs    []string      // tags that a node must have to serve the role, sorted
-	Records  string        // of a tap: line, block or file; "" for other roles
+	Records  string        // of a tap or a whole role: line, block or file; "" for other roles
 	Block    int           // of a tap that cuts blocks: bytes of each; 0 = they grow with the input. No file sets it
 	Send     topology.Send // "" = copy
 	Origin   bool          // of a tap: records have headers that say where they come from
 	Shared   bool          // of a tap: all nodes of the role see the same
 	Takeover time.Duration // of a shared tap: see topology.Role
+
+	AnyRecords bool // Resolve has chosen Records, and the other of line and block would do too
 }
 
 // Tap is where records come from: exactly one field is set, but for Follow and CSV.
@@ -178,7 +180,7 @@ func (f *File) Resolve() error {
 	}
 	for name, r := range f.Roles {
 		if r.Kind().Reads() && r.Records == "" {
-			r.Records = f.records(name)
+			r.Records, r.AnyRecords = f.records(name)
 			f.Roles[name] = r
 		}
 	}
@@ -188,7 +190,8 @@ func (f *File) Resolve() error {
 	for _, name := range slices.Sorted(maps.Keys(f.Roles)) {
 		r := f.Roles[name]
 		f.Pipeline.Roles = append(f.Pipeline.Roles, topology.Role{
-			Name: name, Kind: r.Kind(), Nodes: r.wholeNodes(), Records: r.Records, Send: r.Send, Needs: r.Needs, Gather: r.gathers(),
+			Name: name, Kind: r.Kind(), Nodes: r.wholeNodes(), Records: r.Records, AnyRecords: r.AnyRecords,
+			Send: r.Send, Needs: r.Needs, Gather: r.gathers(),
 			Shared: r.Shared, Takeover: r.Takeover, Put: r.Tap != nil && r.Tap.Put,
 			Jobs: r.jobs(), Origin: r.Origin && r.Tap != nil && r.Tap.Put, CSV: r.Tap != nil && r.Tap.Put && r.Tap.CSV,
 		})
@@ -252,17 +255,16 @@ func (f *File) Program(role string) string {
 }
 
 // records is how a tap cuts by default: in blocks, where only programs of mode each without a rate read it and nothing is
-// merged, else in lines. A whole role cuts its results in blocks for any program.
-func (f *File) records(role string) string {
-	switch r := f.Roles[role]; {
-	case f.needsLines(role):
-	case r.Tap == nil:
-		return "block"
-	case r.Tap.Follow || r.Tap.Jobs != nil || r.Tap.HTTP != nil || r.Tap.Redis != nil || r.Origin:
-	case f.blocks(role):
-		return "block"
+// merged, else in lines. A whole role cuts its results in blocks for any program. either says that the other cut would do too.
+func (f *File) records(role string) (records string, either bool) {
+	r := f.Roles[role]
+	switch t := r.Tap; {
+	case f.needsLines(role), t != nil && (t.Follow || t.Jobs != nil || t.HTTP != nil || t.Redis != nil || r.Origin):
+		return "line", false
+	case t == nil || f.blocks(role):
+		return "block", true
 	}
-	return "line"
+	return "line", true
 }
 
 // blocks reports whether records of a tap may be blocks of lines, which only programs of mode each and whole take.

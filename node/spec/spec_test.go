@@ -120,23 +120,23 @@ func TestParse(t *testing.T) {
 		Pipeline: topology.Pipeline{
 			Name: "enrich", Graph: g, RecordMax: 4 << 20,
 			Roles: []topology.Role{
-				{Name: "again", Kind: topology.KindTap, Records: "block"},
+				{Name: "again", Kind: topology.KindTap, Records: "block", AnyRecords: true},
 				{Name: "facebook", Kind: each, Needs: []string{"gpu", "pipe-29"}},
-				{Name: "made", Kind: topology.KindTap, Records: "line", Send: topology.SendSplit},
+				{Name: "made", Kind: topology.KindTap, Records: "line", AnyRecords: true, Send: topology.SendSplit},
 				{Name: "nothing", Kind: topology.KindSink},
 				{Name: "out", Kind: topology.KindSink},
 				{Name: "parser", Kind: topology.KindTap, Records: "line"},
 				{Name: "shown", Kind: topology.KindSink},
 				{Name: "twitter", Kind: each},
-				{Name: "typed", Kind: topology.KindTap, Records: "line"},
+				{Name: "typed", Kind: topology.KindTap, Records: "line", AnyRecords: true},
 			},
 		},
 		Roles: map[string]spec.Role{
 			"parser": {Tap: &spec.Tap{File: "/etc/weir/users.jsonl"}, Records: "line", Nodes: 1},
-			"again":  {Tap: &spec.Tap{Glob: []string{"/etc/weir/a/**/*.txt", "/abs/this-*.txt"}}, Records: "block", Nodes: 1},
+			"again":  {Tap: &spec.Tap{Glob: []string{"/etc/weir/a/**/*.txt", "/abs/this-*.txt"}}, Records: "block", AnyRecords: true, Nodes: 1},
 			"made": {Tap: &spec.Tap{Generate: &spec.Generate{Records: 1000, Size: 1024, Rate: 50}},
-				Records: "line", Nodes: 1, Send: topology.SendSplit},
-			"typed": {Tap: &spec.Tap{Stdin: true}, Records: "line", Nodes: 1},
+				Records: "line", AnyRecords: true, Nodes: 1, Send: topology.SendSplit},
+			"typed": {Tap: &spec.Tap{Stdin: true}, Records: "line", AnyRecords: true, Nodes: 1},
 			"facebook": {Exec: []string{"/etc/weir/facebook.sh", "-n", "1", "true", "this", "${WHAT}", "./x"},
 				Mode: each, Nodes: 2, Capacity: 10, Procs: 3, OK: []int{0, 2, 3}, Needs: []string{"gpu", "pipe-29"}, Rate: 1.5},
 			"twitter": {Sh: "grep -v \"$X\" | # keep\ngrep ${Y}\n", Mode: each, Nodes: 1, OK: []int{0, 1}},
@@ -299,7 +299,7 @@ func TestResolve(t *testing.T) {
 		}
 	}
 	want := []topology.Role{
-		{Name: "in", Kind: topology.KindTap, Records: "block"},
+		{Name: "in", Kind: topology.KindTap, Records: "block", AnyRecords: true},
 		{Name: "out", Kind: topology.KindSink},
 		{Name: "work", Kind: topology.KindEach},
 	}

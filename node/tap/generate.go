@@ -210,10 +210,7 @@ func (p *pace) wait(ctx context.Context) (int, error) {
 			return n, nil
 		}
 		at := p.began.Add(time.Duration(float64(p.taken) / p.rate * float64(time.Second)))
-		fed := stream.Starved(ctx)
-		err := rest(ctx, max(time.Until(at), time.Microsecond)) // at may be rounded down
-		fed()
-		if err != nil {
+		if err := rest(ctx, max(time.Until(at), time.Microsecond)); err != nil { // at may be rounded down
 			return 0, err
 		}
 	}
