@@ -59,6 +59,8 @@ func TestWhy(t *testing.T) {
 	merger := node.Role{Name: "join", Handler: join, Gather: new(stream.Gather)}
 	between := fault.Scope{From: []string{"tap"}, To: []string{"a"}, Both: true}
 	far := func(l *lab) { l.net.Impose(fault.Delay{Base: 100 * ms}, between) }
+	// Without it, a burst of packets comes at one virtual moment. A receiver that is scheduled late loses some, and that is another cause.
+	paced := func(l *lab) { l.net.Impose(fault.NewBandwidth(100e6, 8<<20), between) }
 	for _, c := range []struct {
 		name          string
 		cause         api.Cause
@@ -80,11 +82,11 @@ func TestWhy(t *testing.T) {
 				time.Sleep(time.Minute) // virtual
 			}},
 		{name: "memory", cause: api.CauseMemory, graph: line, roles: []node.Role{endlessTap(0, 100<<10), taking("a", 100*ms, 0)},
-			before: func(l *lab) { l.memory = 1 << 20 }, says: `Node tap has no memory .* of 1 MiB`},
+			before: func(l *lab) { l.memory = 1 << 20 }, after: paced, says: `Node tap has no memory .* of 1 MiB`},
 		{name: "memory with even keys", cause: api.CauseMemory, graph: line, roles: []node.Role{endlessTap(0, 100<<10), taking("a", 100*ms, 0)},
 			before: func(l *lab) {
 				l.memory, l.first.Keys = 2<<20, []topology.EdgeKey{{Edge: l.first.Graph.Edges[0], Key: topology.Key{Kind: topology.KeyRecord}}}
-			}},
+			}, after: paced},
 		{name: "network loss", cause: api.CauseNetworkLoss, graph: line, roles: []node.Role{endlessTap(ms, 8<<10), taking("a", ms, 0)},
 			after: func(l *lab) { l.net.Impose(fault.Loss{Share: 0.1}, between) }, says: `^the edge tap -> a .* loses \d+ % of the packets of tap`},
 		{name: "long way", cause: api.CauseLink, graph: line, roles: []node.Role{endlessTap(ms, 8<<10), taking("a", ms, 0)},
