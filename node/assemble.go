@@ -106,18 +106,19 @@ func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 	return made, nil
 }
 
-// cutter returns the Cut of a tap or a whole role.
+// cutter returns the Cut of a tap or a whole role. It keeps what it has made last, since a tap knows whether it was opened before.
 func cutter(f *spec.File, name string, made Role, opt AssembleOptions) func(string) (stream.Tap, stream.Sink, error) {
+	r := f.Roles[name]
+	var err error
 	return func(records string) (stream.Tap, stream.Sink, error) {
-		r := f.Roles[name]
-		if records == r.Records {
-			return made.Tap, made.Sink, nil
+		if records != r.Records {
+			if r.Records = records; r.Tap == nil {
+				made.Tap, made.Sink, err = assembleWhole(f, name, r, opt)
+			} else {
+				made.Tap, err = assembleTap(f, name, r, opt)
+			}
 		}
-		if r.Records = records; r.Tap == nil {
-			return assembleWhole(f, name, r, opt)
-		}
-		t, err := assembleTap(f, name, r, opt)
-		return t, nil, err
+		return made.Tap, made.Sink, err
 	}
 }
 

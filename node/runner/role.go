@@ -38,13 +38,14 @@ type Role struct {
 	Handler  stream.Handler
 	Tap      stream.Tap
 	Sink     stream.Sink
-	// Cut makes Tap and Sink anew, for records that are "line" or "block"; nil: the role has one way to cut its input.
+	// Cut returns Tap and Sink for records that are "line" or "block"; nil: the role has one way to cut its input. One goroutine calls it.
 	Cut func(records string) (stream.Tap, stream.Sink, error)
 }
 
-// cutAs has a tap cut its input as the log says, whatever the file of this node says. The positions in the log hold for that cut only.
+// cutAs has a tap cut its input as the log says, whatever the file of this node says. A merge relies on the lines of the log, and
+// positions on either cut.
 func (c *Role) cutAs(r topology.Role) (err error) {
-	if c.Cut != nil && replayable(c.Tap) && (r.Records == "line" || r.Records == "block") {
+	if c.Cut != nil && (r.Records == "line" || r.Records == "block" && replayable(c.Tap)) {
 		c.Tap, c.Sink, err = c.Cut(r.Records)
 	}
 	return err
