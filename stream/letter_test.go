@@ -288,12 +288,14 @@ func TestRetry(t *testing.T) {
 		}))
 		want := backoffMin
 		for i := 1; i < len(at); i++ {
-			if pause := at[i] - at[i-1]; pause < want || pause > want+10*time.Millisecond {
+			pause := at[i] - at[i-1]
+			if i == 2 && pause < want { // another record was handled after the first Retry, which ends the backoff
+				want = backoffMin
+			}
+			if pause < want || pause > want+10*time.Millisecond {
 				t.Errorf("pause %d is %v, want %v", i, pause, want)
 			}
-			if i > 1 { // by then all others are handled
-				want = min(2*want, backoffMax)
-			}
+			want = min(2*want, backoffMax)
 		}
 		if len(at) != 12 || len(m.bodies) != 200 || len(g.letters) != 0 {
 			t.Errorf("%d deliveries, %d records, %d letters; want 12, 200, 0", len(at), len(m.bodies), len(g.letters))
