@@ -158,6 +158,7 @@ func TestRemoveWhileAnEdgeLeaves(t *testing.T) {
 // The cluster changes twice while a tap's node is cut off. The node then finds its edge with another key, or another pipeline of the same
 // name and version.
 func TestTwoChangesAreMissed(t *testing.T) {
+	long(t)
 	line, field := topology.Key{Kind: topology.KeyLine}, topology.Key{Kind: topology.KeyField, Field: 1}
 	rekey := func(keys ...topology.Key) func(*lab) {
 		return func(l *lab) {
