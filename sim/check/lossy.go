@@ -14,7 +14,8 @@ type lossyRules struct {
 	read    map[topology.NodeID]uint64
 	acked   map[edgeFrom]uint64
 	dropped map[edgeFrom]uint64
-	again   bool // a partition was opened a second time
+	opened  map[string]bool // by name: the count of an event begins anew with a replaced input
+	again   bool            // a partition was opened a second time
 }
 
 type edgeFrom struct {
@@ -25,13 +26,15 @@ type edgeFrom struct {
 func newLossyRules(c *check, q *quiet) *lossyRules {
 	return &lossyRules{
 		c: c, quiet: q, read: make(map[topology.NodeID]uint64), acked: make(map[edgeFrom]uint64), dropped: make(map[edgeFrom]uint64),
+		opened: make(map[string]bool),
 	}
 }
 
 func (r *lossyRules) see(e *Event) {
 	switch e.Kind {
 	case EventOpened:
-		r.again = r.again || e.N > 1
+		r.again = r.again || r.opened[e.Text]
+		r.opened[e.Text] = true
 	case EventRead:
 		r.read[e.Node]++
 	case EventFreed:
