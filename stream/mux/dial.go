@@ -141,10 +141,10 @@ func (m *Mux) greet(ctx context.Context, q *quic.Conn, to target) (*conn, error)
 	switch {
 	case err != nil:
 		return nil, err
+	case to.id != "" && certified != to.id: // also at our own address: a dead node may have had it before
+		return nil, fmt.Errorf("%w: %s", ErrNotPeer, certified)
 	case certified == m.cfg.ID && m.ours(cert):
 		return nil, errSelf
-	case to.id != "" && certified != to.id:
-		return nil, fmt.Errorf("%w: %s", ErrNotPeer, certified)
 	}
 	s, err := q.OpenStream()
 	if err != nil {
