@@ -3,12 +3,14 @@ package main
 import (
 	"bytes"
 	"crypto/rand"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -45,7 +47,19 @@ func (m tests) Run() int {
 	}
 	defer os.RemoveAll(dir)
 	os.Setenv("XDG_RUNTIME_DIR", dir)
+	killAtTimeout()
 	return m.M.Run()
+}
+
+// killAtTimeout kills all processes of the tests a moment before go test gives up. It runs no cleanup then, so the nodes would live on.
+func killAtTimeout() {
+	flag.Parse()
+	if limit := flag.Lookup("test.timeout").Value.(flag.Getter).Get().(time.Duration); limit > 0 {
+		time.AfterFunc(limit-time.Second, func() {
+			syscall.ForkLock.Lock() // nothing new is started
+			killBelow(os.Getpid())
+		})
+	}
 }
 
 // mark makes all processes that come from this test known and returns their mark.
