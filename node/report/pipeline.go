@@ -20,6 +20,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 	}
 	ends, undone := make(map[string]bool), slices.ContainsFunc(out.Taps, func(t api.Tap) bool { return !t.Done })
 	waits := append(stranded(s, p), silent...)
+	var lossyWaits []string // they hold up no other role
 	for _, id := range slices.Sorted(maps.Keys(v.Last)) {
 		_, admitted := s.Node(id)
 		for role, n := range v.Last[id].Dead {
@@ -38,7 +39,11 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 			if r.Past {
 				continue
 			}
-			waits = append(waits, r.waiting(id, admitted)...)
+			if p.BehindLossy(r.Role) {
+				lossyWaits = append(lossyWaits, r.waiting(id, admitted)...)
+			} else {
+				waits = append(waits, r.waiting(id, admitted)...)
+			}
 			switch {
 			case !known:
 			case r.Tap:
@@ -53,7 +58,8 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 		}
 	}
 	out.Dead = sumDead(out.Dead)
-	switch lacking, idle := Unserved(s, p.Pipeline), v.idlers(p); {
+	needed, lossy := splitLossy(p.Pipeline)
+	switch why := cmp.Or(v.absent(s, needed), strings.Join(waits, "; ")); {
 	case p.Failed != nil:
 		out.State, out.Reason, out.ExitCode = "failed", p.Failed.Reason, p.Failed.ExitCode
 	case len(ends) > 0 && len(ends) == endRoles(p.Pipeline) && !undone:
@@ -63,19 +69,28 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 	case len(out.Paused) > 0:
 		out.State = "paused"
 		out.Reason = "weir resume " + strings.Join(out.Paused, ", weir resume ")
-	case len(lacking) > 0:
-		out.State = "waiting"
-		out.Reason = "no node serves " + strings.Join(lacking, ", ")
-	case len(idle) > 0:
-		out.State = "waiting"
-		out.Reason = strings.Join(idle, "; ")
-	case len(waits) > 0:
-		out.State = "waiting"
-		out.Reason = strings.Join(waits, "; ")
+	case why != "":
+		out.State, out.Reason = "waiting", why
 	default:
-		out.Reason = cmp.Or(v.atRate(p), v.gathering(p))
+		out.Reason = cmp.Or(v.absent(s, lossy), strings.Join(lossyWaits, "; "), v.atRate(p), v.gathering(p))
 	}
 	return out
+}
+
+// splitLossy returns the pipeline twice: with the roles that its taps wait for, and with those behind a lossy edge.
+func splitLossy(p topology.Pipeline) (needed, lossy topology.Pipeline) {
+	needed, lossy = p, p
+	needed.Roles = slices.DeleteFunc(slices.Clone(p.Roles), func(r topology.Role) bool { return p.BehindLossy(r.Name) })
+	lossy.Roles = slices.DeleteFunc(slices.Clone(p.Roles), func(r topology.Role) bool { return !p.BehindLossy(r.Name) })
+	return needed, lossy
+}
+
+// absent says which roles run on no node, and why; "": all run.
+func (v Survey) absent(s *consensus.State, p topology.Pipeline) string {
+	if lacking := Unserved(s, p); len(lacking) > 0 {
+		return "no node serves " + strings.Join(lacking, ", ")
+	}
+	return strings.Join(v.idlers(p), "; ")
 }
 
 // count adds the counts of a role on one node.
@@ -109,7 +124,7 @@ func sumDead(parts []api.DeadLetters) (sums []api.DeadLetters) {
 }
 
 // idlers says why roles that nodes serve run on none of them.
-func (v Survey) idlers(p consensus.Pipeline) (why []string) {
+func (v Survey) idlers(p topology.Pipeline) (why []string) {
 	for _, role := range p.Roles {
 		runs := false
 		var reasons []string

@@ -34,7 +34,8 @@ func (v Survey) Status(s *consensus.State, self topology.NodeID, members []gossi
 	for _, p := range s.Pipelines {
 		var silent []string
 		if !quorum { // without a leader, dead nodes stay in the roster
-			for _, role := range Deserted(s, p.Whole(), v.Answered) {
+			needed, _ := splitLossy(p.Whole())
+			for _, role := range Deserted(s, needed, v.Answered) {
 				silent = append(silent, fmt.Sprintf("no node of role %s answers", role))
 			}
 		}
