@@ -86,6 +86,25 @@ func TestRefusalsAreSaidOnce(t *testing.T) {
 	}
 }
 
+// Nodes look for a dead node at its address for an hour, also the node that has the address now. That is no reason for a warning.
+func TestDeadNodeAtOurAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		wire := newMemnet()
+		var log warnings
+		n1 := start(t, wire.listen("10.0.0.1:1"), "n1", log.set)
+		n2 := start(t, wire.listen("10.0.0.2:1"), "n2", log.set)
+		for _, from := range []*node{n1, n2} {
+			if _, err := from.Open(within(t, time.Minute), "dead", n1.addr, KindLink); !errors.Is(err, ErrNotPeer) {
+				t.Errorf("%s: %v, want %v", from.cfg.ID, err, ErrNotPeer)
+			}
+		}
+		time.Sleep(time.Minute)
+		if lines := log.lines(); len(lines) > 0 {
+			t.Error(lines)
+		}
+	})
+}
+
 // The dialler names both clusters: its own, and that of the certificate it cannot verify.
 func TestOtherClusterIsNamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -303,7 +303,8 @@ func (m *Mux) countHandshake(ctx context.Context, info *quic.ClientInfo) (contex
 	done := sync.OnceFunc(func() { m.crowd.leave(info.RemoteAddr) })
 	stop := context.AfterFunc(ctx, func() {
 		done()
-		if err := dialError(context.Cause(ctx)); reasonOf(err) != nil {
+		// ErrNotPeer only says that the dialler looks for a node that had this address.
+		if err := dialError(context.Cause(ctx)); reasonOf(err) != nil && !errors.Is(err, ErrNotPeer) {
 			m.refused(info.RemoteAddr.String(), err)
 		}
 	})

@@ -243,7 +243,7 @@ func TestCloseAndReset(t *testing.T) {
 	})
 }
 
-// Our own id, and an address that is our own, lead to our own handler without a socket. Another id at our address does not.
+// Our own id, and an address that is our own, lead to our own handler without a socket.
 func TestOwnID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n1 := start(t, newMemnet().listen("10.0.0.1:1"), "n1", serveEcho(KindLink))
@@ -260,9 +260,6 @@ func TestOwnID(t *testing.T) {
 		}
 		if p, err := n1.Resolve(ctx, n1.addr); err != nil || p.ID != "n1" || p.Boot != 1 {
 			t.Errorf("Resolve(own address) = %+v, %v", p, err)
-		}
-		if _, err := n1.Open(ctx, "n0", n1.addr, KindLink); !errors.Is(err, ErrNotPeer) {
-			t.Errorf("a node that had our address before: %v", err)
 		}
 		if _, err := n1.Open(ctx, "n1", n1.addr, KindRaft); !errors.Is(err, ErrNoHandler) {
 			t.Errorf("a kind without a handler: %v", err)
