@@ -86,7 +86,7 @@ type Config struct {
 	Hooks     *Hooks // of the simulator; nil = none
 	// Slack returns how much longer to wait for other nodes because this process runs late. nil = 0
 	Slack func() time.Duration
-	// Others returns the living nodes that have a log. This node watches them while it has none. nil = none
+	// Others returns the living nodes that have a log. This node also watches those that its roster lacks. nil = none
 	Others func() []topology.NodeID
 }
 

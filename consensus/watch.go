@@ -231,9 +231,11 @@ func (c *Consensus) peers(s *State, last peer) []peer {
 			others = append(others, peer{id: n.ID})
 		}
 	}
-	if s.LogID == 0 && c.others != nil {
+	if c.others != nil { // the roster may be so old that none of its nodes lives
 		for _, id := range c.others() {
-			others = append(others, peer{id: id})
+			if _, known := s.Node(id); !known && id != c.id {
+				others = append(others, peer{id: id})
+			}
 		}
 	}
 	for _, addr := range c.seeds {

@@ -160,3 +160,26 @@ func TestVotesMoveToDisks(t *testing.T) {
 		l.until("v2", "the same voters", onDisks)
 	})
 }
+
+// While a node is away, new nodes take the addresses of all that it knew. It finds them by gossip when it starts again.
+func TestAllPeersAreReplaced(t *testing.T) {
+	inLab(t, "tap -> sink", func(l *lab) {
+		l.disks, l.bare = t.TempDir(), []string{"n1", "n2", "n3", "m1", "m2", "m3"}
+		for _, id := range []string{"n1", "n2", "n3"} {
+			l.start(id)
+		}
+		l.until("n1", "three voters", led(3))
+		l.start("away")
+		l.until("away", "a leader", led(3))
+		l.kill("away")
+		for _, n := range []string{"1", "2", "3"} {
+			gone := "n" + n
+			l.until(gone, "three living voters", led(3))
+			l.kill(gone)
+			l.startAt(l.addrs[gone], "m"+n)
+			l.until("m"+n, "no vote of "+gone, func(st api.Status) bool { return led(3)(st) && !slices.Contains(st.Voters, gone) })
+		}
+		l.restart("away")
+		l.until("away", "a leader among the new nodes", led(3))
+	})
+}
