@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -109,8 +110,12 @@ func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 // cutter returns the Cut of a tap or a whole role. It keeps what it has made last, since a tap knows whether it was opened before.
 func cutter(f *spec.File, name string, made Role, opt AssembleOptions) func(string) (stream.Tap, stream.Sink, error) {
 	r := f.Roles[name]
+	needsLines := r.Records == "line" && !r.AnyRecords
 	var err error
 	return func(records string) (stream.Tap, stream.Sink, error) {
+		if needsLines && records == "block" {
+			return nil, nil, errors.New("it has begun with records: block, and this file needs lines: write records: block there, or begin anew")
+		}
 		if records != r.Records {
 			if r.Records = records; r.Tap == nil {
 				made.Tap, made.Sink, err = assembleWhole(f, name, r, opt)

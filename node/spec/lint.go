@@ -160,14 +160,14 @@ func (f *File) lintInput(name string) (texts []string) {
 	}
 	for _, from := range f.tapsBefore(name) {
 		t := f.Roles[from]
-		switch posts := r.HTTP != nil || r.Sink != nil && r.Sink.HTTP != nil; {
+		switch {
 		case t.Tap.Follow && r.Mode == topology.KindEach:
 			say("starts its program anew for each line that role %s follows, some 200 a second: "+
 				"mode: line does 20,000, with a program that answers each line by one", from)
 		case r.Mode == topology.KindEach && t.Records == "line" && f.written[from].Records == "" && t.Tap.Jobs == nil && f.feedsMerge(from):
 			say("starts its program anew for each line, some 200 a second, as what role %s reads is merged: mode: line does 20,000, with a "+
 				"program that answers each line by one", from)
-		case posts && t.Records == "block" && f.written[from].Records == "":
+		case r.posts() && t.Records == "block" && f.written[from].Records == "":
 			say("posts blocks of many lines, as role %s cuts them: set records: line there for a request a line, or records: block if "+
 				"that is meant", from)
 		}

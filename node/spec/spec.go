@@ -264,8 +264,11 @@ func (f *File) records(role string) (records string, either bool) {
 	case t == nil || f.blocks(role):
 		return "block", true
 	}
-	return "line", true
+	return "line", !slices.ContainsFunc(f.Pipeline.Graph.Out(role), func(e topology.Edge) bool { return f.Roles[e.To].posts() })
 }
+
+// posts reports whether the role makes an HTTP request of each record, also of a block.
+func (r Role) posts() bool { return r.HTTP != nil || r.Sink != nil && r.Sink.HTTP != nil }
 
 // blocks reports whether records of a tap may be blocks of lines, which only programs of mode each and whole take.
 func (f *File) blocks(tap string) bool {
