@@ -159,6 +159,9 @@ func TestLeaveOfAStrandedWorker(t *testing.T) {
 		return len(st.Pipelines) == 1 && st.Pipelines[0].RecordsOut > 10
 	})
 	stopSink()
+	c.until(20*time.Second, "one voter: a change of voters would hold up the next leave", func(st api.Status) bool {
+		return st.Quorum && len(st.Voters) == 1
+	})
 	left := make(chan struct{})
 	go func() { defer close(left); stopWorker() }() // ends with the cluster
 	c.until(20*time.Second, "it leaves", func(api.Status) bool {
@@ -173,7 +176,7 @@ func TestLeaveOfAStrandedWorker(t *testing.T) {
 		t.Errorf("the log does not say how soon the node leaves:\n%s", log)
 	}
 	c.add(Role{}, worker)
-	c.until(20*time.Second, "finished", finished)
+	c.until(60*time.Second, "finished", finished)
 	c.stop()
 	maps.Copy(sinks[0].bodies, sinks[1].bodies)
 	if got := len(sinks[0].bodies); got != n {

@@ -102,7 +102,7 @@ func (c *cluster) until(limit time.Duration, what string, f func(api.Status) boo
 		if time.Now().After(deadline) {
 			c.t.Fatalf("not within %v: %s\n%+v", limit, what, st)
 		}
-		time.Sleep(time.Millisecond) // between two looks: the nodes need the processor
+		time.Sleep(20 * time.Millisecond) // between two looks: each asks all nodes, and these need the processor
 	}
 }
 
