@@ -412,8 +412,12 @@ func TestEntryOfANewerProgramStopsTheNode(t *testing.T) {
 			if err := ms[0].stop(); !errors.Is(err, errCannotApply) {
 				t.Errorf("run after %s: %v, want %v", command, err, errCannotApply)
 			}
+			if err := ms[1].stop(); err != nil && !errors.Is(err, errCannotApply) { // the leader may have told it of the commit
+				t.Errorf("the other voter: %v", err)
+			}
 			net.mu.Lock()
-			delete(net.members, ms[0].node.ID) // it has ended, as it should
+			delete(net.members, ms[0].node.ID) // they have ended, as they should
+			delete(net.members, ms[1].node.ID)
 			net.mu.Unlock()
 			if s := ms[2].State(); s.Index != before {
 				t.Errorf("a watcher went on to %+v", s)
