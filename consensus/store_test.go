@@ -139,6 +139,9 @@ func TestStoreDeletesALongRange(t *testing.T) {
 
 // After any change of a bit, and after any cut, the store either does not open or has its old content.
 func TestStoreDamaged(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long under the race detector")
+	}
 	dir := t.TempDir()
 	path := filepath.Join(dir, "log")
 	s := openTest(t, path)

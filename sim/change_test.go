@@ -200,6 +200,7 @@ func TestPauseOutlivesTheLeader(t *testing.T) {
 
 // Without a leader a call fails and says why. Records flow on.
 func TestCallsWithoutLeader(t *testing.T) {
+	long(t)
 	inLab(t, "tap -> a -> sink", func(l *lab) {
 		sink := newArrivals()
 		l.start("n1")
@@ -349,6 +350,7 @@ func TestLeaveWithoutVoters(t *testing.T) {
 
 // A node of a paused role drains. Other nodes get its records when the role is resumed.
 func TestDrainPaused(t *testing.T) {
+	long(t)
 	inLab(t, "tap -> a -> sink", func(l *lab) {
 		const n = 20_000
 		sink := newArrivals()

@@ -180,6 +180,7 @@ func TestTapsWithOwnPartitions(t *testing.T) {
 
 // A replaced input is read from its start, in a new generation. So a sink does not drop its records as duplicates.
 func TestReplacedInputIsANewGeneration(t *testing.T) {
+	long(t)
 	for _, bug := range []stream.Bug{"", runner.BugEpochGen} {
 		t.Run(string(bug), func(t *testing.T) {
 			inLab(t, "tap -> a -> sink", func(l *lab) {

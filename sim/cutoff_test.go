@@ -39,6 +39,7 @@ func (l *lab) applyWithout(id, graph string) api.Status {
 // A node is cut off with records on an edge. The others take it for dead, and end the edge. When it is back, the records go by the new
 // graph, and the node holds none of them for ever.
 func TestEdgeEndsWhileItsSenderIsCutOff(t *testing.T) {
+	long(t)
 	for cut, graph := range map[string]string{"t1": "tap -> b -> sink", "a1": "tap -> a -> sink"} {
 		t.Run(cut, func(t *testing.T) {
 			inLab(t, "tap -> a -> b -> sink", func(l *lab) {

@@ -395,6 +395,7 @@ func TestJobs(t *testing.T) {
 
 // A submit that fails while a node is cut off does not arrive later. By then the job may have been refused elsewhere.
 func TestSubmitIsNotLate(t *testing.T) {
+	long(t)
 	runJobs(t, 0, 1, nil, func(r *jobsRun) {
 		for _, id := range jobNodes {
 			lift := r.net.Impose(fault.Cut{}, fault.Scope{From: []string{id}, Both: true})

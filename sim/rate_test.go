@@ -12,6 +12,7 @@ import (
 
 // The nodes of a role share its rate. It stays the same when nodes come and go.
 func TestRateIsShared(t *testing.T) {
+	long(t)
 	inLab(t, "tap -> a -> sink", func(l *lab) {
 		const rate = 200
 		sink := newArrivals()

@@ -14,6 +14,7 @@ import (
 // A cluster has lost two of three voters. Recover begins a new log while records flow, and the cluster has three voters
 // again. Each record arrives once. Evict takes the dead nodes out.
 func TestRecoverAndEvict(t *testing.T) {
+	long(t)
 	inLab(t, "tap -> a -> sink", func(l *lab) {
 		const n = 60_000
 		sink, ctx := newArrivals(), context.Background()

@@ -43,6 +43,7 @@ func TestRestartKeepsTheID(t *testing.T) {
 // A node starts again under another ID at the same address, and becomes the leader. It must evict its earlier self, or the keys of that
 // node wait for ever.
 func TestLeaderAtTheAddressOfADeadNode(t *testing.T) {
+	long(t)
 	t.Parallel()
 	text := "length 15s\nrate 20\nkeys 10\nnodes 4\nrole work nodes 1\nat 5s restart work-1"
 	allAcked(t, Run(Config{Scenario: parsed(t, "same address", text, Shape{}), Seed: 1}))

@@ -39,6 +39,7 @@ func TestSeeds(t *testing.T) {
 // A node dies while its links drain. Its peers must notice that by a heartbeat, though the node has left the roster: the idle
 // timeout of QUIC is 10 s.
 func TestNodeDiesWhileItDrains(t *testing.T) {
+	long(t)
 	t.Parallel()
 	text := "nodes 7\nrole work nodes 2\nrate 100\nlength 20s\nat 5s stall work-1 for 12s\nat 6s drain work-1 for 3s"
 	allAcked(t, Run(Config{Scenario: parsed(t, "drain", text, Shape{}), Seed: 1}))

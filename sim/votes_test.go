@@ -163,6 +163,7 @@ func TestVotesMoveToDisks(t *testing.T) {
 
 // While a node is away, new nodes take the addresses of all that it knew. It finds them by gossip when it starts again.
 func TestAllPeersAreReplaced(t *testing.T) {
+	long(t)
 	inLab(t, "tap -> sink", func(l *lab) {
 		l.disks, l.bare = t.TempDir(), []string{"n1", "n2", "n3", "m1", "m2", "m3"}
 		for _, id := range []string{"n1", "n2", "n3"} {

@@ -307,6 +307,9 @@ func TestRetry(t *testing.T) {
 // What a handler refuses at once is no reason to hand it more at a time when it works again, nor to grant more
 // than it does in a second: all of that would wait here, with other nodes free. Nor is it where it never worked.
 func TestRefusalsAreNoWork(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long under the race detector")
+	}
 	for _, works := range []time.Duration{300 * time.Millisecond, 0} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newRig(t)
@@ -345,6 +348,9 @@ func TestRefusalsAreNoWork(t *testing.T) {
 // A service that refuses everything for a while holds up the tap in bounds and loses nothing. A round of
 // refusals doubles the pause once, so all is there soon after the service is.
 func TestRetryStorm(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long under the race detector")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		const n, long = 20_000, 2 * time.Second
 		r := newRig(t)

@@ -350,6 +350,9 @@ func (u *upstream) check(t *testing.T, f *tornInode, name string) {
 
 // A sink is killed, or loses power, at each step of its work, now and then on a full disk. Started again it has each line once.
 func TestFileIsExact(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long under the race detector")
+	}
 	cases := 0
 	synctest.Test(t, func(t *testing.T) { // for the pauses while the disk is full
 		for seed := range uint64(100) {

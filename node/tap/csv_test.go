@@ -164,6 +164,9 @@ func (r *again) Read(p []byte) (n int, err error) {
 
 // A tap of 100 MB of CSV holds no more than some blocks.
 func TestCSVMemory(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long under the race detector")
+	}
 	row := strings.Repeat(`"a, ""b""`+"\nc\",", 9) + "\n"
 	rows := 100_000_000 / len(row)
 	text := io.MultiReader(strings.NewReader("a,b,c,d,e,f,g,h,i,j\n"), io.LimitReader(&again{text: row}, int64(rows*len(row))))

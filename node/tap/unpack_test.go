@@ -202,6 +202,9 @@ func TestUnpackErrors(t *testing.T) {
 
 // What a file unpacks to is bounded by a record, and what is remembered by a window.
 func TestUnpackBombs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long under the race detector")
+	}
 	dir := t.TempDir()
 	const size = 128 << 20
 	for _, ext := range []string{".gz", ".zst"} {
