@@ -51,7 +51,7 @@ func (m tests) Run() int {
 	return m.M.Run()
 }
 
-// killAtTimeout kills all processes of the tests a moment before go test gives up. It runs no cleanup then, so the nodes would live on.
+// killAtTimeout kills all processes of the tests a moment before go test gives up. go test runs no cleanup then, so nodes would live on.
 func killAtTimeout() {
 	flag.Parse()
 	if limit := flag.Lookup("test.timeout").Value.(flag.Getter).Get().(time.Duration); limit > 0 {

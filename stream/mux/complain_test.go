@@ -98,7 +98,7 @@ func TestDeadNodeAtOurAddress(t *testing.T) {
 				t.Errorf("%s: %v, want %v", from.cfg.ID, err, ErrNotPeer)
 			}
 		}
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute) // virtual: the refused connections are gone by then
 		if lines := log.lines(); len(lines) > 0 {
 			t.Error(lines)
 		}
