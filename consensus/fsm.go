@@ -71,7 +71,7 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	if err := json.NewEncoder(sink).Encode(s.state); err != nil {
 		return fmt.Errorf("write snapshot: %w", err)
 	}
-	return sink.Close()
+	return nil // raft closes the sink
 }
 
 func (s snapshot) Release() {}

@@ -136,9 +136,8 @@ func (c *Consensus) recoverHere(ctx context.Context, s *State) error {
 	}}
 	var k storage
 	if c.store == nil {
-		memory := raft.NewInmemStore()
-		k = storage{id, memory, memory, &snapshots{latest: first}}
-		err = memory.SetUint64(keyTerm, s.Term)
+		k = inMemory(id, first)
+		err = k.stable.SetUint64(keyTerm, s.Term)
 	} else if err = c.store.replaceVote(id, first); err == nil {
 		k, err = c.voteStorage()
 	}

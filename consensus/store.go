@@ -296,6 +296,17 @@ func (s *Store) undoHalfBootstrap() error {
 	return s.SetUint64(keyTerm, 0)
 }
 
+// checkLogAfter returns an error if an entry between index and the end of the log is missing. Raft would panic.
+func (s *Store) checkLogAfter(index uint64) error {
+	last, err := s.LastIndex()
+	for i := index + 1; err == nil && i <= last; i++ {
+		if err = s.GetLog(i, new(raft.Log)); err == raft.ErrLogNotFound {
+			return &StoreError{Path: s.path, Err: fmt.Errorf("%w: entry %d is missing", ErrDamaged, i)}
+		}
+	}
+	return err
+}
+
 // state returns the newest State in the store, or an empty one.
 func (s *Store) state() (*State, error) {
 	state := &State{Version: stateVersion}
@@ -350,12 +361,6 @@ func (s *Store) setSnapshot(snap *savedSnapshot) error {
 		return fmt.Errorf("encode snapshot: %w", err)
 	}
 	return s.update("write a snapshot", func(tx *bbolt.Tx) error {
-		if last, _ := tx.Bucket(bucketLog).Cursor().Last(); last != nil && binary.BigEndian.Uint64(last) < snap.meta.Index {
-			// The snapshot comes from a leader. Entries before it would leave a gap in the log, which looks like damage.
-			if err := empty(tx, bucketLog); err != nil {
-				return err
-			}
-		}
 		return errors.Join(put(tx, bucketNode, keySnapshotMeta, meta), put(tx, bucketNode, keySnapshot, snap.data))
 	})
 }

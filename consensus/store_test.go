@@ -102,14 +102,6 @@ func TestStoreKeeps(t *testing.T) {
 	if got, err := content(s); err != nil || got != want {
 		t.Errorf("after a restart: %v\n%s", err, cmp.Diff(want, got))
 	}
-	// A snapshot beyond the log comes from a leader. The log continues after it.
-	snap := &savedSnapshot{meta: raft.SnapshotMeta{ID: "4-80", Index: 80}}
-	if err := errors.Join(s.setSnapshot(snap), s.StoreLog(&raft.Log{Index: 81})); err != nil {
-		t.Fatal(err)
-	}
-	if first, err := s.FirstIndex(); first != 81 || err != nil {
-		t.Errorf("the log begins at %d, %v", first, err)
-	}
 	if err := s.deleteVote(); err != nil {
 		t.Fatal(err)
 	}

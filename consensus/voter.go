@@ -32,6 +32,7 @@ type voter struct {
 	id    raft.ServerID
 	raft  *raft.Raft
 	logs  raft.LogStore
+	snaps *snapshots
 	trans *transport
 	since time.Time
 
@@ -65,7 +66,7 @@ func (c *Consensus) newVoter(ctx context.Context, k storage, bootstrap bool) (*v
 	if err != nil {
 		return nil, fmt.Errorf("start raft as %s: %w", k.id, err)
 	}
-	v := &voter{id: k.id, raft: r, logs: k.logs, trans: trans, since: time.Now(), timeout: electionTimeout}
+	v := &voter{id: k.id, raft: r, logs: k.logs, snaps: k.snaps, trans: trans, since: time.Now(), timeout: electionTimeout}
 	v.listed = old && v.votes()
 	if bootstrap { // there is no other voter to wait for
 		v.standNow()
@@ -116,6 +117,24 @@ type storage struct {
 	snaps  *snapshots
 }
 
+// inMemory returns the storage of a node without a store. first may be nil.
+func inMemory(id raft.ServerID, first *savedSnapshot) storage {
+	memory := memoryLog{raft.NewInmemStore()}
+	return storage{id, memory, memory, newSnapshots(nil, memory, first)}
+}
+
+type memoryLog struct{ *raft.InmemStore }
+
+// DeleteRange cuts the range to the log. InmemStore visits every index of a range, and its last index overflows if the range begins with 0.
+func (m memoryLog) DeleteRange(from, to uint64) error {
+	first, _ := m.FirstIndex() // InmemStore has no errors
+	last, _ := m.LastIndex()
+	if from, to = max(from, first), min(to, last); last == 0 || from > to {
+		return nil
+	}
+	return m.InmemStore.DeleteRange(from, to)
+}
+
 // voteStorage returns the vote in the store, or a new one in the store or in memory.
 func (c *Consensus) voteStorage() (storage, error) {
 	id, err := c.store.server()
@@ -127,8 +146,7 @@ func (c *Consensus) voteStorage() (storage, error) {
 		id = raft.ServerID(newServer(c.id))
 	}
 	if c.store == nil {
-		memory := raft.NewInmemStore()
-		return storage{id, memory, memory, new(snapshots)}, nil
+		return inMemory(id, nil), nil
 	}
 	if !known {
 		if err := c.store.setServer(id); err != nil {
@@ -136,7 +154,14 @@ func (c *Consensus) voteStorage() (storage, error) {
 		}
 	}
 	latest, err := c.store.snapshot()
-	return storage{id, c.store, c.store, &snapshots{store: c.store, latest: latest}}, err
+	if err != nil {
+		return storage{}, err
+	}
+	snaps := newSnapshots(c.store, c.store, latest)
+	if err := snaps.dropReplaced(); err != nil { // the process may have died right after it wrote the snapshot
+		return storage{}, err
+	}
+	return storage{id, c.store, c.store, snaps}, c.store.checkLogAfter(snaps.index())
 }
 
 // close hands leadership over if another voter can take it, and waits for raft to end. It closes the transport first, because
@@ -159,12 +184,43 @@ func (v *voter) elected() bool { return v.raft.State() == raft.Leader }
 // before it uses the new list of voters (raft.go, appendConfigurationEntry). It might count this ack and commit the entry
 // with one voter too few, and relaxLogCheck would not be safe.
 func (v *voter) serve(in request, data io.Reader) response {
+	if in.Snapshot != nil && v.hasEntriesOf(in) {
+		if _, err := io.Copy(io.Discard, data); err != nil { // the leader writes all data before it reads the answer
+			return response{Err: err.Error()}
+		}
+		return response{Snapshot: &raft.InstallSnapshotResponse{Term: in.Snapshot.Term, Success: true}}
+	}
+	if a := in.Append; a != nil {
+		// Raft would also commit entries of its log that the call does not reach. They may be those of a deposed leader.
+		a.LeaderCommitIndex = min(a.LeaderCommitIndex, a.PrevLogEntry+uint64(len(a.Entries)))
+		skipCompacted(a, v.snaps.index())
+	}
 	had := in.Append != nil && len(in.Append.Entries) > 0 && v.votes()
 	out := v.trans.serve(v.relaxLogCheck(v.stripCandidate(in)), data)
 	if had && !v.votes() {
 		return response{Err: errLosingVote.Error()}
 	}
 	return out
+}
+
+// hasEntriesOf reports whether this voter has all entries of a leader's snapshot. Raft would install the snapshot nevertheless, and go
+// back to its State and its list of voters. So raft gets a call without entries first, which also checks the leader's term.
+func (v *voter) hasEntriesOf(in request) bool {
+	s := in.Snapshot
+	out := v.serve(request{To: in.To, Append: &raft.AppendEntriesRequest{
+		RPCHeader: s.RPCHeader, Term: s.Term, PrevLogEntry: s.LastLogIndex, PrevLogTerm: s.LastLogTerm,
+	}}, nil)
+	return out.Append != nil && out.Append.Success
+}
+
+// skipCompacted removes the entries up to the index of this voter's snapshot from a call, and the check of the entry before them.
+// They are committed, so every later leader has the same. Raft would look for them in its log, refuse the call, and get the same
+// snapshot again and again.
+func skipCompacted(a *raft.AppendEntriesRequest, snapshot uint64) {
+	if a.PrevLogEntry <= snapshot {
+		a.Entries = slices.DeleteFunc(a.Entries, func(l *raft.Log) bool { return l.Index <= snapshot })
+		a.PrevLogEntry, a.PrevLogTerm = 0, 0
+	}
 }
 
 // stripCandidate removes the candidate's name from a call for votes.

@@ -1,0 +1,243 @@
+package consensus
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"io"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+
+	"github.com/hashicorp/raft"
+)
+
+// follower is a voter whose leaders are played by the test.
+type follower struct {
+	*voter
+	t *testing.T
+	c *Consensus
+}
+
+var fromLeader = raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("n1/a"), Addr: []byte("n1/a")}
+
+// withFollower runs f in virtual time, once with a log on disk and once with a log in memory.
+func withFollower(t *testing.T, f func(*follower)) {
+	for _, where := range []string{"disk", "memory"} {
+		t.Run(where, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				config := Config{ID: "n2", Net: &member{}, Seeds: []string{testNode(1).Addr}}
+				if where == "disk" {
+					config.Store = openTest(t, filepath.Join(t.TempDir(), "log"))
+					defer config.Store.Close()
+				}
+				c, err := New(config)
+				if err != nil {
+					t.Fatal(err)
+				}
+				v := &follower{t: t, c: c}
+				if err := v.start(); err != nil {
+					t.Fatal(err)
+				}
+				defer func() { v.close() }()
+				f(v)
+			})
+		})
+	}
+}
+
+func (f *follower) start() error {
+	k, err := f.c.voteStorage()
+	if err != nil {
+		return err
+	}
+	v, err := f.c.newVoter(f.t.Context(), k, false)
+	if err == nil {
+		f.voter = v
+	}
+	return err
+}
+
+// restart starts raft again from the disk, if there is one.
+func (f *follower) restart() {
+	f.t.Helper()
+	if f.c.store == nil {
+		return
+	}
+	if err := errors.Join(f.close(), f.start()); err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+// append sends the entries from first to last, all of the leader's term. The entry before them has prevTerm.
+func (f *follower) append(term, prevTerm, first, last, commit uint64) {
+	f.t.Helper()
+	command, _ := json.Marshal(Admit(testNode(1)))
+	in := &raft.AppendEntriesRequest{RPCHeader: fromLeader, Term: term, PrevLogEntry: first - 1, PrevLogTerm: prevTerm, LeaderCommitIndex: commit}
+	for i := first; i <= last; i++ {
+		in.Entries = append(in.Entries, &raft.Log{Index: i, Term: term, Data: command})
+	}
+	if out := f.serve(request{To: f.id, Append: in}, nil); out.Err != "" || !out.Append.Success {
+		f.t.Errorf("entries %d to %d are refused: %q", first, last, out.Err)
+	}
+	synctest.Wait()
+}
+
+// install sends a snapshot of the leader's term, and reports whether the follower took it. With a gate, the data come when it is closed.
+func (f *follower) install(term, index uint64, gate <-chan struct{}) bool {
+	state, _ := json.Marshal(&State{Version: stateVersion, Index: index})
+	data := bytes.NewReader(state)
+	out := f.serve(request{To: f.id, Snapshot: &raft.InstallSnapshotRequest{
+		RPCHeader: fromLeader, SnapshotVersion: raft.SnapshotVersionMax, Term: term, LastLogIndex: index, LastLogTerm: term,
+		Size: data.Size(), Configuration: raft.EncodeConfiguration(raft.Configuration{}),
+	}}, gated{data, gate})
+	if data.Len() > 0 {
+		f.t.Errorf("the leader still waits to write snapshot %d", index)
+	}
+	return out.Err == "" && out.Snapshot.Success
+}
+
+type gated struct {
+	io.Reader
+	gate <-chan struct{}
+}
+
+func (g gated) Read(p []byte) (int, error) {
+	if g.gate != nil {
+		<-g.gate
+	}
+	return g.Reader.Read(p)
+}
+
+func (f *follower) mustInstall(term, index uint64) {
+	f.t.Helper()
+	if !f.install(term, index, nil) {
+		f.t.Errorf("snapshot %d is refused", index)
+	}
+}
+
+func (f *follower) wantApplied(index uint64) {
+	f.t.Helper()
+	if got := f.raft.AppliedIndex(); got != index {
+		f.t.Errorf("the follower has applied %d, want %d", got, index)
+	}
+}
+
+// A voter begins its own snapshot while a newer one arrives from its leader. Raft finishes the leader's first.
+func TestOwnSnapshotEndsAfterANewerOne(t *testing.T) {
+	withFollower(t, func(f *follower) {
+		f.append(1, 0, 1, 10, 10)
+		gate := make(chan struct{})
+		go f.install(1, 100, gate)
+		synctest.Wait()
+		go f.raft.Snapshot()
+		synctest.Wait()
+		close(gate)
+		synctest.Wait()
+		f.append(1, 1, 101, 105, 105)
+		f.restart()
+		f.append(1, 1, 106, 106, 106)
+		f.wantApplied(106)
+	})
+}
+
+// A snapshot arrives late, or comes from a new leader that has not compacted as far.
+func TestSnapshotOfWhatTheVoterHas(t *testing.T) {
+	withFollower(t, func(f *follower) {
+		f.mustInstall(1, 100)
+		f.append(1, 1, 101, 110, 110)
+		for _, index := range []uint64{105, 100, 50} {
+			f.mustInstall(1, index)
+			f.wantApplied(110)
+		}
+		f.append(2, 1, 111, 111, 111)
+		if f.install(1, 50, nil) {
+			f.t.Error("a deposed leader's snapshot is acked")
+		}
+		f.restart()
+		f.append(2, 2, 112, 112, 112)
+		f.wantApplied(112)
+	})
+}
+
+// The answer to the first entries after a snapshot is lost, so the leader sends them again. A new leader may go back further.
+func TestEntriesAgainAfterASnapshot(t *testing.T) {
+	withFollower(t, func(f *follower) {
+		f.mustInstall(1, 100)
+		f.append(1, 1, 101, 105, 100)
+		f.append(1, 1, 101, 105, 100)
+		f.append(1, 1, 51, 58, 100)
+		f.append(1, 1, 99, 106, 106)
+		f.wantApplied(106)
+	})
+}
+
+// A deposed leader has entries that nobody committed, before and after the index of the snapshot that it gets.
+func TestSnapshotOverEntriesOfAnOldTerm(t *testing.T) {
+	for name, last := range map[string]uint64{"shorter log": 90, "log as long": 100, "longer log": 110} {
+		t.Run(name, func(t *testing.T) {
+			withFollower(t, func(f *follower) {
+				f.append(1, 0, 1, last, 10)
+				f.mustInstall(2, 100)
+				if err := f.logs.GetLog(90, new(raft.Log)); err != raft.ErrLogNotFound {
+					f.t.Errorf("as a leader it would send an entry that was never committed: %v", err)
+				}
+				f.append(2, 2, 51, 58, 120)
+				f.wantApplied(100)
+				f.append(2, 2, 101, 102, 120)
+				f.wantApplied(102)
+			})
+		})
+	}
+}
+
+// A voter dies between the write of a leader's snapshot and the deletion of the entries that the snapshot replaces.
+func TestKilledWhileASnapshotIsInstalled(t *testing.T) {
+	withFollower(t, func(f *follower) {
+		if f.c.store == nil {
+			return
+		}
+		f.append(1, 0, 1, 90, 10)
+		state, _ := json.Marshal(&State{Version: stateVersion, Index: 100})
+		meta := raft.SnapshotMeta{Version: raft.SnapshotVersionMax, ID: "2-100", Index: 100, Term: 2}
+		if err := f.c.store.setSnapshot(&savedSnapshot{meta, state}); err != nil {
+			f.t.Fatal(err)
+		}
+		f.restart()
+		if first, err := f.logs.FirstIndex(); first != 0 || err != nil {
+			f.t.Errorf("the log begins at %d, %v", first, err)
+		}
+	})
+}
+
+func TestGapInTheLogIsDamage(t *testing.T) {
+	withFollower(t, func(f *follower) {
+		if f.c.store == nil {
+			return
+		}
+		f.append(1, 0, 1, 10, 10)
+		if err := errors.Join(f.close(), f.logs.DeleteRange(4, 5)); err != nil {
+			f.t.Fatal(err)
+		}
+		err := f.start()
+		if _, ok := errors.AsType[*StoreError](err); !ok || !errors.Is(err, ErrDamaged) {
+			f.t.Errorf("start: %v, want a damaged store", err)
+		}
+	})
+}
+
+// After a snapshot has emptied the log, raft deletes the range from 0 to its old end. A recovered log has very high indexes.
+func TestSnapshotEmptiesALongLog(t *testing.T) {
+	for _, began := range []uint64{1000, 1 << 50} {
+		withFollower(t, func(f *follower) {
+			f.mustInstall(1, began)
+			f.append(1, 1, began+1, began+5, began+5)
+			f.mustInstall(1, began+100)
+			f.append(1, 1, began+101, began+102, began+102)
+			first, _ := f.logs.FirstIndex()
+			if last, _ := f.logs.LastIndex(); first != began+101 || last != began+102 {
+				f.t.Fatalf("the log has entries %d to %d, want %d to %d", first, last, began+101, began+102)
+			}
+		})
+	}
+}
