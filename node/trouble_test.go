@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -34,13 +35,7 @@ func TestSilentLinkIsNamed(t *testing.T) {
 	t.Setenv("QUIC_GO_DISABLE_GSO", "true") // so that a write is a packet
 	c := newCluster(t, "source -> sink", map[string]topology.Kind{"source": topology.KindTap, "sink": topology.KindSink})
 	var hole atomic.Int64
-	through := func(cfg *Config) {
-		udp, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
-		if err != nil {
-			t.Fatal(err)
-		}
-		cfg.Conn = &holed{udp, &hole}
-	}
+	through := throughHole(t, &hole)
 	end := make(chan struct{})
 	c.add(Role{Name: "source", Tap: steady{end: end}}, through)
 	sink := &collect{bodies: make(map[string]int)}
@@ -62,6 +57,42 @@ func TestSilentLinkIsNamed(t *testing.T) {
 	hole.Store(0)
 	close(end)
 	c.until(20*time.Second, "all records are there", finished)
+}
+
+// A silent link into a lossy branch is named too, but nothing waits for it.
+func TestSilentLossyLink(t *testing.T) {
+	t.Setenv("QUIC_GO_DISABLE_GSO", "true")
+	kinds := map[string]topology.Kind{"source": topology.KindTap, "sink": topology.KindSink, "side": topology.KindSink}
+	c := newCluster(t, "source -> sink, side", kinds)
+	c.graph.Lossy = []topology.EdgeLossy{{Edge: topology.Edge{From: "source", To: "side"}, Drops: topology.LossyNewest}}
+	var hole atomic.Int64
+	c.add(Role{Name: "source", Tap: steady{}}, func(cfg *Config) {
+		cfg.Roles = append(cfg.Roles, Role{Name: "sink", Sink: &collect{bodies: make(map[string]int)}})
+		cfg.Voters = 1
+	}, throughHole(t, &hole))
+	c.add(Role{Name: "side", Sink: &collect{bodies: make(map[string]int)}})
+	c.until(20*time.Second, "records reach the branch", func(st api.Status) bool {
+		return slices.ContainsFunc(st.Roles, func(r api.Role) bool { return r.Role == "side" && r.RecordsTotal > 0 })
+	})
+	hole.Store(600)
+	st := c.until(20*time.Second, "the link is named", func(st api.Status) bool {
+		return strings.Contains(st.Pipelines[0].Reason, "link source -> side to "+string(c.nodes[1].ID())+" carries nothing")
+	})
+	hole.Store(0)
+	if p := st.Pipelines[0]; p.State != "running" {
+		t.Errorf("%s: %s", p.State, p.Reason)
+	}
+}
+
+// throughHole gives a node a holed socket.
+func throughHole(t *testing.T, hole *atomic.Int64) func(*Config) {
+	return func(cfg *Config) {
+		udp, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		cfg.Conn = &holed{udp, hole}
+	}
 }
 
 // steady is a tap of a record each millisecond, until end is closed.

@@ -296,9 +296,12 @@ func (f *fleet) onAnswer(a answer) {
 	}
 	f.con.show(f.progress(p))
 	f.killLeader(p)
+	refused := refusedRole(f.spec, f.last.Nodes)
 	switch _, known := leaderGap(f.last.Elections, f.kill); {
 	case p.State == "failed":
 		f.stop(f.cfg.failure(p))
+	case refused != nil:
+		f.stop(refused)
 	case p.State != "finished":
 	case f.kill.Node != "" && !known && now.Sub(f.kill.At) < gapWait:
 	case !f.finished:

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 
+	"weir/node/api"
 	"weir/node/spec"
 )
 
@@ -47,4 +48,20 @@ func planNodes(f *spec.File, voters int) []plannedNode {
 		}
 	}
 	return nodes
+}
+
+// refusedRole returns an error if all planned nodes of a role refuse to run it. No other node will come.
+func refusedRole(f *spec.File, nodes []api.Node) error {
+	for _, name := range f.Pipeline.Graph.Roles() {
+		var whys []string
+		for _, n := range nodes {
+			if why, ok := n.NotRunning[f.Pipeline.Name+"/"+name]; ok {
+				whys = append(whys, why)
+			}
+		}
+		if len(whys) >= max(f.Roles[name].Nodes, 1) {
+			return &exitError{exitConfig, fmt.Errorf("role %s cannot run: %s", name, whys[0])}
+		}
+	}
+	return nil
 }

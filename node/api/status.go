@@ -57,6 +57,8 @@ type Node struct {
 	RSSBytes    int64    `json:"rss_bytes"`
 	HeldBytes   int64    `json:"held_bytes"`   // pinned by sender windows
 	MemoryBytes int64    `json:"memory_bytes"` // the bound of the former
+
+	NotRunning map[string]string `json:"not_running,omitempty"` // why a role that it serves does not run there, by "pipeline/role"
 }
 
 // Role is a role on one node. All totals are since the role began there. The three times grow by one second a second and handler.

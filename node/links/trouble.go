@@ -69,8 +69,9 @@ func (op *Opener) untroubled(l topology.Link) {
 	delete(op.troubles, l)
 }
 
-// Troubles says why links of a role do not work although gossip sees their peers alive. edges are those of the role.
-func (op *Opener) Troubles(pipeline, role string, edges []stream.EdgeStats) (why []string) {
+// Troubles says why links of a role do not work although gossip sees their peers alive. edges are those of the role. The links
+// of lossy edges are listed apart, because the role does not wait for them.
+func (op *Opener) Troubles(pipeline, role string, edges []stream.EdgeStats) (needed, lossy []string) {
 	now := time.Now()
 	alive := make(map[topology.NodeID]bool)
 	for _, m := range op.cfg.Members() {
@@ -80,16 +81,21 @@ func (op *Opener) Troubles(pipeline, role string, edges []stream.EdgeStats) (why
 	defer op.mu.Unlock()
 	for l, t := range op.troubles {
 		works := func(st stream.EdgeStats) bool { return st.Edge == l.Edge && slices.Contains(st.Carrying, l.To) }
+		list := &needed
+		if slices.ContainsFunc(edges, func(st stream.EdgeStats) bool { return st.Edge == l.Edge && st.Lossy }) {
+			list = &lossy
+		}
 		switch {
 		case l.Pipeline != pipeline || l.Edge.From != role:
 		case slices.ContainsFunc(edges, works):
 			delete(op.troubles, l)
 		case alive[l.To] && now.Sub(t.since) >= troubleMin:
-			why = append(why, fmt.Sprintf("link %s to %s carries nothing: %s", l.Edge, l.To, t.why))
+			*list = append(*list, fmt.Sprintf("link %s to %s carries nothing: %s", l.Edge, l.To, t.why))
 		}
 	}
-	slices.Sort(why)
-	return why[:min(len(why), troublesMax)]
+	slices.Sort(needed)
+	slices.Sort(lossy)
+	return needed[:min(len(needed), troublesMax)], lossy[:min(len(lossy), troublesMax)]
 }
 
 // whyNot says in a sentence why a link to a living peer does not work. A timeout most likely means that the path loses large

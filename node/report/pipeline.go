@@ -39,6 +39,9 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 			if r.Past {
 				continue
 			}
+			if admitted {
+				lossyWaits = append(lossyWaits, onNode(id, r.LossyLinks)...)
+			}
 			if p.BehindLossy(r.Role) {
 				lossyWaits = append(lossyWaits, r.waiting(id, admitted)...)
 			} else {

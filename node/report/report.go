@@ -69,7 +69,8 @@ type Role struct {
 	Gathered    int64     `json:"gathered,omitempty"` // bytes of input that wait for the program of a whole role
 	Gathers     string    `json:"gathers,omitempty"`  // when that program runs
 
-	ErrLost uint64 `json:"err_lost,omitempty"` // lines of stderr that port err lost
+	LossyLinks []string `json:"lossy_links,omitempty"` // as Links, for its lossy edges
+	ErrLost    uint64   `json:"err_lost,omitempty"`    // lines of stderr that port err lost
 
 	Times       stream.Times `json:"times"`
 	Handled     uint64       `json:"handled,omitempty"`      // records that a handler had; those of taps and sinks are Records
@@ -175,16 +176,22 @@ func (r *Role) waiting(id topology.NodeID, admitted bool) (why []string) {
 	if r.Stuck > 0 {
 		why = append(why, fmt.Sprintf("role %s on %s: %d handlers hang, past their deadline", r.Role, id, r.Stuck))
 	}
-	for _, link := range r.Links {
-		if admitted {
-			why = append(why, fmt.Sprintf("on %s, %s", id, link))
-		}
+	if admitted {
+		why = append(why, onNode(id, r.Links)...)
 	}
 	if r.DeadWaits != "" {
 		why = append(why, fmt.Sprintf("role %s on %s: %s", r.Role, id, r.DeadWaits))
 	}
 	if r.Waits != "" {
 		why = append(why, fmt.Sprintf("role %s on %s tries again: %s", r.Role, id, r.Waits))
+	}
+	return why
+}
+
+// onNode adds the node to what it says of its links.
+func onNode(id topology.NodeID, links []string) (why []string) {
+	for _, link := range links {
+		why = append(why, fmt.Sprintf("on %s, %s", id, link))
 	}
 	return why
 }

@@ -76,7 +76,7 @@ func (v Survey) nodes(s *consensus.State, self topology.NodeID, all []gossip.Mem
 		out := api.Node{
 			ID: string(id), Addr: node.Addr, Roles: append([]string{}, node.Roles...), Tags: node.Tags, State: "alive",
 			Voter: s.Votes(id), Leader: s.Leader == id,
-			PID: last.PID, CPUSeconds: last.CPU, RSSBytes: last.RSS, HeldBytes: last.Held, MemoryBytes: last.Memory,
+			PID: last.PID, CPUSeconds: last.CPU, RSSBytes: last.RSS, HeldBytes: last.Held, MemoryBytes: last.Memory, NotRunning: last.Idle,
 		}
 		if m, ok := members[id]; ok && id != self {
 			out.State = string(m.State)

@@ -37,7 +37,7 @@ func (rr *roleRun) report() report.Role {
 			out.Edges = append(out.Edges, report.NewEdge(rr.key.Pipeline, st))
 		}
 		out.LacksMemory = rr.outlet.LacksMemory()
-		out.Links = rr.Links.Troubles(rr.key.Pipeline, rr.key.Role, stats)
+		out.Links, out.LossyLinks = rr.Links.Troubles(rr.key.Pipeline, rr.key.Role, stats)
 	}
 	if rr.sink != nil {
 		st := rr.sink.Stats()
