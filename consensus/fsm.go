@@ -53,16 +53,24 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) { return snapshot{f.state}, n
 
 func (f *fsm) Restore(r io.ReadCloser) error {
 	defer r.Close()
-	s := new(State)
-	if err := json.NewDecoder(io.LimitReader(r, snapshotBytesMax)).Decode(s); err != nil {
-		return fmt.Errorf("decode snapshot: %w", err)
-	}
-	if s.Version != stateVersion {
-		return fmt.Errorf("snapshot: %w: its version is %d", errCannotApply, s.Version)
+	s, err := decodeSnapshot(r)
+	if err != nil {
+		return err
 	}
 	f.state = s
 	f.publish(s, nil, nil)
 	return nil
+}
+
+func decodeSnapshot(r io.Reader) (*State, error) {
+	s := new(State)
+	if err := json.NewDecoder(io.LimitReader(r, snapshotBytesMax)).Decode(s); err != nil {
+		return nil, fmt.Errorf("decode snapshot: %w", err)
+	}
+	if s.Version != stateVersion {
+		return nil, fmt.Errorf("snapshot: %w: its version is %d", errCannotApply, s.Version)
+	}
+	return s, nil
 }
 
 type snapshot struct{ state *State }

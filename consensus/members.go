@@ -1,7 +1,9 @@
 package consensus
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -207,28 +209,28 @@ func (c *Consensus) HandleRaft(ctx context.Context, from topology.NodeID, conn n
 			}
 			return
 		}
-		data := io.LimitReader(conn, 0)
 		if in.Snapshot != nil {
 			if in.Snapshot.Size < 0 || in.Snapshot.Size > snapshotBytesMax {
 				c.log.Warn("snapshot refused", "peer", from, "bytes", in.Snapshot.Size, "most", snapshotBytesMax)
 				return
 			}
-			data = io.LimitReader(conn, in.Snapshot.Size)
+			var data bytes.Buffer // raft would stand still while the data arrive
+			if _, err := io.CopyN(&data, conn, in.Snapshot.Size); err != nil {
+				return
+			}
+			in.data = data.Bytes()
 		}
-		out := c.serveRaft(ctx, from, in, data)
+		out := c.serveRaft(ctx, from, in)
 		if err := conn.SetWriteDeadline(time.Now().Add(appendWait)); err != nil {
 			return
 		}
 		if err := writeFrame(conn, out); err != nil {
 			return
 		}
-		if in.Snapshot != nil {
-			return // raft need not have read it all
-		}
 	}
 }
 
-func (c *Consensus) serveRaft(ctx context.Context, from topology.NodeID, in request, data io.Reader) response {
+func (c *Consensus) serveRaft(ctx context.Context, from topology.NodeID, in request) response {
 	if in.Start {
 		return c.startFor(ctx, from, in.Began)
 	}
@@ -236,12 +238,15 @@ func (c *Consensus) serveRaft(ctx context.Context, from topology.NodeID, in requ
 		return response{Err: fmt.Sprintf("node %s calls as server %s", from, in.sender())}
 	}
 	if err := in.check(); err != nil {
+		if errors.Is(err, errCannotApply) {
+			c.stop(err)
+		}
 		return response{Err: err.Error()}
 	}
 	v := c.vote()
 	switch {
 	case v != nil:
-		return v.serve(in, data)
+		return v.serve(in)
 	case c.Server() == Server(in.To):
 		return response{Err: errNotRunning.Error()} // the node starts or stops
 	}

@@ -87,7 +87,7 @@ func takeVote(t *testing.T, leader, gone *member) response {
 		Term:      term, PrevLogEntry: last, PrevLogTerm: term,
 		Entries: []*raft.Log{{Index: last + 1, Term: term, Type: raft.LogConfiguration,
 			Data: raft.EncodeConfiguration(raft.Configuration{Servers: rest})}},
-	}}, nil)
+	}})
 }
 
 // The leader takes a vote and dies when only the owner of that vote knows it. The others need the vote to elect a leader.

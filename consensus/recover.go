@@ -56,6 +56,9 @@ func (c *Consensus) Newest() (*State, error) {
 		} else if err != nil {
 			break
 		}
+		if l.Term < s.Term {
+			return s, nil // a later leader has overwritten the rest of this log
+		}
 		e := &entry{Index: l.Index, Term: l.Term, Command: l.Data}
 		switch l.Type {
 		case raft.LogCommand:

@@ -1,7 +1,6 @@
 package consensus
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"io"
@@ -53,7 +52,7 @@ func (f *follower) start() error {
 	}
 	v, err := f.c.newVoter(f.t.Context(), k, false)
 	if err == nil {
-		f.voter = v
+		f.voter, f.c.voter = v, v
 	}
 	return err
 }
@@ -69,6 +68,11 @@ func (f *follower) restart() {
 	}
 }
 
+func (f *follower) call(in request) response {
+	in.To = f.id
+	return f.c.serveRaft(f.t.Context(), "n1", in)
+}
+
 // append sends the entries from first to last, all of the leader's term. The entry before them has prevTerm.
 func (f *follower) append(term, prevTerm, first, last, commit uint64) {
 	f.t.Helper()
@@ -77,41 +81,42 @@ func (f *follower) append(term, prevTerm, first, last, commit uint64) {
 	for i := first; i <= last; i++ {
 		in.Entries = append(in.Entries, &raft.Log{Index: i, Term: term, Data: command})
 	}
-	if out := f.serve(request{To: f.id, Append: in}, nil); out.Err != "" || !out.Append.Success {
+	if out := f.call(request{Append: in}); out.Err != "" || !out.Append.Success {
 		f.t.Errorf("entries %d to %d are refused: %q", first, last, out.Err)
 	}
 	synctest.Wait()
 }
 
-// install sends a snapshot of the leader's term, and reports whether the follower took it. With a gate, the data come when it is closed.
-func (f *follower) install(term, index uint64, gate <-chan struct{}) bool {
-	state, _ := json.Marshal(&State{Version: stateVersion, Index: index})
-	data := bytes.NewReader(state)
-	out := f.serve(request{To: f.id, Snapshot: &raft.InstallSnapshotRequest{
+// snapshotCall returns a snapshot whose last entry is of the leader's term. It lists no voters.
+func snapshotCall(term, index uint64) request {
+	state, _ := json.Marshal(&State{Version: stateVersion, Index: index, Term: term})
+	return request{data: state, Snapshot: &raft.InstallSnapshotRequest{
 		RPCHeader: fromLeader, SnapshotVersion: raft.SnapshotVersionMax, Term: term, LastLogIndex: index, LastLogTerm: term,
-		Size: data.Size(), Configuration: raft.EncodeConfiguration(raft.Configuration{}),
-	}}, gated{data, gate})
-	if data.Len() > 0 {
-		f.t.Errorf("the leader still waits to write snapshot %d", index)
-	}
+		Size: int64(len(state)), Configuration: raft.EncodeConfiguration(raft.Configuration{}),
+	}}
+}
+
+// install sends a snapshot, and reports whether the follower acked it.
+func (f *follower) install(term, index uint64) bool {
+	out := f.call(snapshotCall(term, index))
 	return out.Err == "" && out.Snapshot.Success
 }
 
-type gated struct {
-	io.Reader
-	gate <-chan struct{}
-}
-
-func (g gated) Read(p []byte) (int, error) {
-	if g.gate != nil {
-		<-g.gate
+// beginInstall keeps raft's main goroutine busy with a snapshot until finish is called.
+func (f *follower) beginInstall(term, index uint64) (finish func()) {
+	in := snapshotCall(term, index)
+	r, w := io.Pipe()
+	f.trans.calls <- raft.RPC{Command: in.Snapshot, Reader: r, RespChan: make(chan raft.RPCResponse, 1)}
+	return func() {
+		w.Write(in.data)
+		w.Close()
+		synctest.Wait()
 	}
-	return g.Reader.Read(p)
 }
 
 func (f *follower) mustInstall(term, index uint64) {
 	f.t.Helper()
-	if !f.install(term, index, nil) {
+	if !f.install(term, index) {
 		f.t.Errorf("snapshot %d is refused", index)
 	}
 }
@@ -127,13 +132,10 @@ func (f *follower) wantApplied(index uint64) {
 func TestOwnSnapshotEndsAfterANewerOne(t *testing.T) {
 	withFollower(t, func(f *follower) {
 		f.append(1, 0, 1, 10, 10)
-		gate := make(chan struct{})
-		go f.install(1, 100, gate)
-		synctest.Wait()
+		finish := f.beginInstall(1, 100)
 		go f.raft.Snapshot()
 		synctest.Wait()
-		close(gate)
-		synctest.Wait()
+		finish()
 		f.append(1, 1, 101, 105, 105)
 		f.restart()
 		f.append(1, 1, 106, 106, 106)
@@ -151,12 +153,45 @@ func TestSnapshotOfWhatTheVoterHas(t *testing.T) {
 			f.wantApplied(110)
 		}
 		f.append(2, 1, 111, 111, 111)
-		if f.install(1, 50, nil) {
+		if f.install(1, 50) {
 			f.t.Error("a deposed leader's snapshot is acked")
 		}
 		f.restart()
 		f.append(2, 2, 112, 112, 112)
 		f.wantApplied(112)
+	})
+}
+
+// A snapshot and newer entries wait for a busy voter. The snapshot must not undo a change of voters among the entries.
+func TestSnapshotAndEntriesAtOnce(t *testing.T) {
+	withFollower(t, func(f *follower) {
+		finish := f.beginInstall(1, 100)
+		go f.install(1, 101)
+		synctest.Wait()
+		voters := raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: "n3/new", Address: "n3/new"}}})
+		go f.call(request{Append: &raft.AppendEntriesRequest{
+			RPCHeader: fromLeader, Term: 1, PrevLogEntry: 100, PrevLogTerm: 1,
+			Entries: []*raft.Log{{Index: 101, Term: 1, Type: raft.LogNoop}, {Index: 102, Term: 1, Type: raft.LogConfiguration, Data: voters}},
+		}})
+		synctest.Wait()
+		finish()
+		if c := f.raft.GetConfiguration().Configuration(); !isVoter(c, "n3/new") {
+			f.t.Errorf("the voters are %v", c.Servers)
+		}
+	})
+}
+
+func TestSnapshotOfANewerProgramStopsTheNode(t *testing.T) {
+	withFollower(t, func(f *follower) {
+		in := snapshotCall(1, 100)
+		in.data, _ = json.Marshal(&State{Version: stateVersion + 1, Index: 100})
+		in.Snapshot.Size = int64(len(in.data))
+		if out := f.call(in); out.Err == "" || f.snaps.index() != 0 {
+			f.t.Fatalf("the answer is %+v, and the latest snapshot ends at %d", out, f.snaps.index())
+		}
+		if err := <-f.c.fatal; !errors.Is(err, errCannotApply) {
+			f.t.Errorf("the node stops with %v", err)
+		}
 	})
 }
 
@@ -181,6 +216,9 @@ func TestSnapshotOverEntriesOfAnOldTerm(t *testing.T) {
 				f.mustInstall(2, 100)
 				if err := f.logs.GetLog(90, new(raft.Log)); err != raft.ErrLogNotFound {
 					f.t.Errorf("as a leader it would send an entry that was never committed: %v", err)
+				}
+				if s, err := f.c.Newest(); err != nil || s.Index != 100 {
+					f.t.Errorf("a recovery would begin with %+v, %v", s, err)
 				}
 				f.append(2, 2, 51, 58, 120)
 				f.wantApplied(100)

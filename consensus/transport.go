@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -42,6 +43,8 @@ type request struct {
 	Snapshot *raft.InstallSnapshotRequest `json:"snapshot,omitempty"` // the data come after the request
 	Start    bool                         `json:"stand,omitempty"`    // start raft
 	Began    uint64                       `json:"began,omitempty"`    // with Start: State.Began of the caller
+
+	data []byte // of a snapshot that has arrived
 }
 
 // response answers a request. With Err the request was not carried out.
@@ -287,8 +290,8 @@ func (t *transport) drop(id raft.ServerID, c net.Conn) {
 	}
 }
 
-// serve passes a request to raft and returns the answer. data is that of a snapshot.
-func (t *transport) serve(in request, data io.Reader) response {
+// serve passes a request to raft and returns the answer.
+func (t *transport) serve(in request) response {
 	reply := make(chan raft.RPCResponse, 1)
 	call := raft.RPC{RespChan: reply}
 	isBeat := false
@@ -305,7 +308,7 @@ func (t *transport) serve(in request, data io.Reader) response {
 	case in.Timeout != nil:
 		call.Command = in.Timeout
 	case in.Snapshot != nil:
-		call.Command, call.Reader = in.Snapshot, data
+		call.Command, call.Reader = in.Snapshot, bytes.NewReader(in.data)
 	default:
 		return response{Err: "unknown call: run a newer program"}
 	}
@@ -338,6 +341,9 @@ func (in request) check() (err error) {
 	}()
 	if in.Snapshot != nil {
 		raft.DecodeConfiguration(in.Snapshot.Configuration)
+		if _, err := decodeSnapshot(bytes.NewReader(in.data)); err != nil { // raft stores a snapshot before it reads it
+			return err
+		}
 	}
 	if in.Append == nil {
 		return nil

@@ -42,11 +42,11 @@ func TestRaftCallsThatAreRefused(t *testing.T) {
 				"voters that cannot be read"},
 			{"start raft, by no voter", "n3", request{Start: true}, "n3 is no voter as far as this node knows"},
 		} {
-			if got := to.serveRaft(to.ctx, tt.from, tt.in, strings.NewReader("")); !strings.Contains(got.Err, tt.want) || got.Err == "" {
+			if got := to.serveRaft(to.ctx, tt.from, tt.in); !strings.Contains(got.Err, tt.want) || got.Err == "" {
 				t.Errorf("%s: %+v, want %q", tt.name, got, tt.want)
 			}
 		}
-		if got := ms[2].serveRaft(to.ctx, "n1", request{To: "n3/x", Vote: vote()}, nil); got.Err != errNoVote.Error() {
+		if got := ms[2].serveRaft(to.ctx, "n1", request{To: "n3/x", Vote: vote()}); got.Err != errNoVote.Error() {
 			t.Errorf("a watcher answers %+v", got)
 		}
 	})

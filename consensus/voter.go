@@ -34,6 +34,7 @@ type voter struct {
 	logs  raft.LogStore
 	snaps *snapshots
 	trans *transport
+	turn  chan struct{} // full while a call changes the log
 	since time.Time
 
 	timeout      time.Duration // raft's heartbeat and election timeout now
@@ -66,7 +67,10 @@ func (c *Consensus) newVoter(ctx context.Context, k storage, bootstrap bool) (*v
 	if err != nil {
 		return nil, fmt.Errorf("start raft as %s: %w", k.id, err)
 	}
-	v := &voter{id: k.id, raft: r, logs: k.logs, snaps: k.snaps, trans: trans, since: time.Now(), timeout: electionTimeout}
+	v := &voter{
+		id: k.id, raft: r, logs: k.logs, snaps: k.snaps, trans: trans, turn: make(chan struct{}, 1),
+		since: time.Now(), timeout: electionTimeout,
+	}
 	v.listed = old && v.votes()
 	if bootstrap { // there is no other voter to wait for
 		v.standNow()
@@ -129,7 +133,7 @@ type memoryLog struct{ *raft.InmemStore }
 func (m memoryLog) DeleteRange(from, to uint64) error {
 	first, _ := m.FirstIndex() // InmemStore has no errors
 	last, _ := m.LastIndex()
-	if from, to = max(from, first), min(to, last); last == 0 || from > to {
+	if from, to = max(from, first), min(to, last); first == 0 || from > to {
 		return nil
 	}
 	return m.InmemStore.DeleteRange(from, to)
@@ -180,37 +184,47 @@ func (v *voter) close() error {
 // elected reports whether raft elected this voter.
 func (v *voter) elected() bool { return v.raft.State() == raft.Leader }
 
-// serve answers a call of another voter. It does not ack the entry that takes this node's vote: the leader writes that entry
+// serve answers a call of another voter. Calls that change the log go to raft one at a time, since what raft is given depends on
+// the log. Heartbeats and votes do not wait.
+func (v *voter) serve(in request) response {
+	if in.Snapshot == nil && (in.Append == nil || isHeartbeat(in.Append)) {
+		return v.trans.serve(v.relaxLogCheck(v.stripCandidate(in)))
+	}
+	v.turn <- struct{}{} // the call that has the turn ends when the transport closes
+	defer func() { <-v.turn }()
+	if in.Snapshot != nil {
+		return v.serveSnapshot(in)
+	}
+	return v.serveAppend(in)
+}
+
+// serveSnapshot installs a leader's snapshot, unless this voter has all of its entries. Raft would install it nevertheless, and go
+// back to its State and its list of voters. So raft first gets a call without entries, which also checks the leader's term.
+func (v *voter) serveSnapshot(in request) response {
+	s := in.Snapshot
+	probe := v.serveAppend(request{To: in.To, Append: &raft.AppendEntriesRequest{
+		RPCHeader: s.RPCHeader, Term: s.Term, PrevLogEntry: s.LastLogIndex, PrevLogTerm: s.LastLogTerm,
+	}})
+	if probe.Append != nil && probe.Append.Success {
+		return response{Snapshot: &raft.InstallSnapshotResponse{Term: s.Term, Success: true}}
+	}
+	return v.trans.serve(in)
+}
+
+// serveAppend stores a leader's entries. It does not ack the entry that takes this node's vote: the leader writes that entry
 // before it uses the new list of voters (raft.go, appendConfigurationEntry). It might count this ack and commit the entry
 // with one voter too few, and relaxLogCheck would not be safe.
-func (v *voter) serve(in request, data io.Reader) response {
-	if in.Snapshot != nil && v.hasEntriesOf(in) {
-		if _, err := io.Copy(io.Discard, data); err != nil { // the leader writes all data before it reads the answer
-			return response{Err: err.Error()}
-		}
-		return response{Snapshot: &raft.InstallSnapshotResponse{Term: in.Snapshot.Term, Success: true}}
-	}
-	if a := in.Append; a != nil {
-		// Raft would also commit entries of its log that the call does not reach. They may be those of a deposed leader.
-		a.LeaderCommitIndex = min(a.LeaderCommitIndex, a.PrevLogEntry+uint64(len(a.Entries)))
-		skipCompacted(a, v.snaps.index())
-	}
-	had := in.Append != nil && len(in.Append.Entries) > 0 && v.votes()
-	out := v.trans.serve(v.relaxLogCheck(v.stripCandidate(in)), data)
+func (v *voter) serveAppend(in request) response {
+	a := in.Append
+	// Raft would also commit entries of its log that the call does not reach. They may be those of a deposed leader.
+	a.LeaderCommitIndex = min(a.LeaderCommitIndex, a.PrevLogEntry+uint64(len(a.Entries)))
+	skipCompacted(a, v.snaps.index())
+	had := len(a.Entries) > 0 && v.votes()
+	out := v.trans.serve(in)
 	if had && !v.votes() {
 		return response{Err: errLosingVote.Error()}
 	}
 	return out
-}
-
-// hasEntriesOf reports whether this voter has all entries of a leader's snapshot. Raft would install the snapshot nevertheless, and go
-// back to its State and its list of voters. So raft gets a call without entries first, which also checks the leader's term.
-func (v *voter) hasEntriesOf(in request) bool {
-	s := in.Snapshot
-	out := v.serve(request{To: in.To, Append: &raft.AppendEntriesRequest{
-		RPCHeader: s.RPCHeader, Term: s.Term, PrevLogEntry: s.LastLogIndex, PrevLogTerm: s.LastLogTerm,
-	}}, nil)
-	return out.Append != nil && out.Append.Success
 }
 
 // skipCompacted removes the entries up to the index of this voter's snapshot from a call, and the check of the entry before them.
