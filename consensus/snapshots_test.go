@@ -233,7 +233,7 @@ func TestSnapshotOverEntriesOfAnOldTerm(t *testing.T) {
 func TestKilledWhileASnapshotIsInstalled(t *testing.T) {
 	withFollower(t, func(f *follower) {
 		if f.c.store == nil {
-			return
+			f.t.Skip("a log in memory does not outlive its process")
 		}
 		f.append(1, 0, 1, 90, 10)
 		state, _ := json.Marshal(&State{Version: stateVersion, Index: 100})
@@ -251,7 +251,7 @@ func TestKilledWhileASnapshotIsInstalled(t *testing.T) {
 func TestGapInTheLogIsDamage(t *testing.T) {
 	withFollower(t, func(f *follower) {
 		if f.c.store == nil {
-			return
+			f.t.Skip("a log in memory does not outlive its process")
 		}
 		f.append(1, 0, 1, 10, 10)
 		if err := errors.Join(f.close(), f.logs.DeleteRange(4, 5)); err != nil {
