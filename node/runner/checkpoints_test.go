@@ -45,6 +45,7 @@ func TestCheckpointsGoToTheLogOnceASecond(t *testing.T) {
 		x := checkpointOf(Key{"p", "tap"}, c, next, nil)
 		x.Done = done
 		m.add(x)
+		synctest.Wait() // without it, run wakes at any point between two calls
 	}
 	for _, tt := range []struct {
 		name string
@@ -58,7 +59,7 @@ func TestCheckpointsGoToTheLogOnceASecond(t *testing.T) {
 				time.Sleep(time.Millisecond)
 				synctest.Wait()
 			}
-		}, []string{"0s: x 1.1 0, y 1.1 0", "1s: x 1.1 999, y 1.1 1998", "2s: x 1.1 1999, y 1.1 3998", "3s: x 1.1 2499, y 1.1 4998"}},
+		}, []string{"0s: x 1.1 0", "1s: x 1.1 999, y 1.1 1998", "2s: x 1.1 1999, y 1.1 3998", "3s: x 1.1 2499, y 1.1 4998"}},
 		{"the last of a partition at once", func(m *checkpoints, _ *fakeLog) {
 			put(m, "x", 1, 1, 5, false)
 			time.Sleep(time.Millisecond)
@@ -76,15 +77,14 @@ func TestCheckpointsGoToTheLogOnceASecond(t *testing.T) {
 			time.Sleep(time.Second)
 			l.dead.Store(false)
 		}, []string{"4s: x 1.1 6, y 1.2 0, z 1.1 7"}},
-		{"the log begins anew", func(m *checkpoints, l *fakeLog) {
+		{"the log begins anew", func(m *checkpoints, _ *fakeLog) {
 			put(m, "x", 1, 1, 5, false)
 			put(m, "y", 1, 1, 1, true)
 			time.Sleep(2 * time.Second)
-			l.dead.Store(true)
 			put(m, "x", 1, 1, 6, false)
+			put(m, "x", 1, 1, 7, false) // newer than what the old log took
 			m.resend()
-			l.dead.Store(false)
-		}, []string{"0s: x 1.1 5, y 1.1 1 done", "2s: x 1.1 6, y 1.1 1 done"}},
+		}, []string{"0s: x 1.1 5", "0s: y 1.1 1 done", "2s: x 1.1 6", "3s: x 1.1 7, y 1.1 1 done"}},
 		{"settled", func(m *checkpoints, _ *fakeLog) {
 			put(m, "x", 1, 1, 5, false)
 			time.Sleep(300 * time.Millisecond)
