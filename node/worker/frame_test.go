@@ -135,6 +135,9 @@ func TestFrameFailures(t *testing.T) {
 	}
 }
 
+// late is the fate of the one record that a program with a deadline of 2 s does not answer.
+const late = `!sh: gave no sign of the record it has had longest for 2s, with 1 unanswered, and was killed: raise deadline if it is slow `
+
 // What is no answer ends the process, and its records say why: at the start it is the wrong program.
 func TestFrameErrors(t *testing.T) {
 	t.Parallel()
@@ -169,15 +172,19 @@ func TestFrameErrors(t *testing.T) {
 		{"is killed", ok + "kill -SEGV $$", false, "!sh: killed by SIGSEGV "},
 		{"ends early", ok, false, "!sh: ended with 1 of its records unanswered: in mode: frame it must read until its input ends "},
 		{"closes its output", ok + "exec >&-; trap '' TERM; sleep 600; sleep 600", false, "!sh: closed its output, and was killed as it did not end "},
-		{"closes its input", ok + "exec <&-; sleep 600", false, "!sh: gave no sign of the record it has had longest for 2s, with 1 unanswered, and was killed: raise deadline if it is slow "},
-		{"hangs, ignoring SIGTERM", ok + "trap '' TERM; sleep 600; sleep 600", false, "!sh: gave no sign of the record it has had longest for 2s, with 1 unanswered, and was killed: raise deadline if it is slow "},
+		{"closes its input", ok + "exec <&-; sleep 600", false, late},
+		{"hangs, ignoring SIGTERM", ok + "trap '' TERM; sleep 600; sleep 600", false, late},
 		{"leaves a daemon", ok + "sleep 600 & exit 3", false, "!sh: exit 3 "},
 		{"not found", "no-such-program", true, "!sh: exit 127, program not found: /bin/sh: 1: no-such-program: not found ~"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			w := newWatch(t)
-			s, ctx := startFrame(t, Config{Sh: "exec 3>" + w.path + "; echo up >&3; " + tc.sh, Deadline: 2 * time.Second})
+			cfg := Config{Sh: "exec 3>" + w.path + "; echo up >&3; " + tc.sh}
+			if tc.want == late { // in the other cases, a deadline as short as the grace would race with the grace
+				cfg.Deadline = 2 * time.Second
+			}
+			s, ctx := startFrame(t, cfg)
 			b := newFakeBatch(2)
 			done := make(chan error, 1)
 			go func() { done <- s.handle(ctx, batchOf("a", "b"), b) }() // ended by the program's end
@@ -225,7 +232,6 @@ func TestFrameOrder(t *testing.T) {
 // The deadline is of the record that the program has had longest.
 func TestFrameDeadline(t *testing.T) {
 	t.Parallel()
-	const late = `!sh: gave no sign of the record it has had longest for 2s, with 1 unanswered, and was killed: raise deadline if it is slow `
 	for _, tc := range []struct{ name, sh, want string }{
 		{"one after the other", each(`sleep 0.8; echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`), `"1""2""3"`},
 		{"slow, with signs", each(`sleep 0.7; echo "{\"id\":$id}"; sleep 0.7; echo "{\"id\":$id}"; sleep 0.7; echo "{\"id\":$id,\"done\":true}"`), ``},
