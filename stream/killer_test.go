@@ -261,7 +261,7 @@ func TestEndedLinkBlamesNobody(t *testing.T) {
 		b := NewBudget(0)
 		tap := r.outlet("tap", b, "", "map")
 		release := make(chan struct{})
-		stuck := Each(func(ctx context.Context, _ Record, _ Emitter) error { hang(ctx, release); return nil })
+		stuck := Each(func(ctx context.Context, _ Record, _ Emitter) error { hang(ctx, release); return ctx.Err() })
 		ctx, end := context.WithCancel(r.ctx)
 		in := NewInlet(InletConfig{Role: "map", Handler: stuck, Budget: b, Capacity: 10, Log: slog.New(slog.DiscardHandler)})
 		r.group.Go(func() { _ = in.Run(ctx) })
@@ -270,8 +270,8 @@ func TestEndedLinkBlamesNobody(t *testing.T) {
 		time.Sleep(time.Second)
 		end()
 		<-l.drained
-		if st := tap.Stats()[0]; st.Suspects != 0 || st.Inflight == 0 {
-			t.Errorf("after a link that its peer ended: %+v, want no suspects", st)
+		if st := tap.Stats()[0]; st.Suspects != 0 || st.Acked != 0 {
+			t.Errorf("after a link that its peer ended: %+v, want no suspects and no acks", st)
 		}
 		close(release)
 		r.link(tap, "tap", "map", r.inlet(InletConfig{Role: "map", Handler: stuck, Budget: b}), "n2")

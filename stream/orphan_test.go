@@ -42,6 +42,21 @@ func numbersOf(out *rows, lo, hi int) (ns []int) {
 	return ns
 }
 
+// gathered counts the groups of all merges, and the records that wait for their turn in an order.
+func (m *team) gathered() (n int) {
+	for _, w := range m.nodes {
+		w.in.mu.Lock()
+		if g := w.in.gather; g != nil {
+			n += len(g.groups)
+			for _, q := range g.sources {
+				n += q.held
+			}
+		}
+		w.in.mu.Unlock()
+	}
+	return n
+}
+
 // The node of a fork dies for good while a branch stands still. No node keeps the parts that wait for this branch.
 func TestOrphansAreDropped(t *testing.T) {
 	for _, graph := range []string{
@@ -63,22 +78,18 @@ func TestOrphansAreDropped(t *testing.T) {
 			const n = 20
 			done := m.read(1, &numbers{n: n})
 			time.Sleep(time.Minute)
-			m.kill("f1")
-			synctest.Wait()
-			if m.budget.Held() == 0 {
+			if m.gathered() == 0 {
 				t.Errorf("%s: no part waits", graph)
 			}
+			m.kill("f1")
+			synctest.Wait()
 			m.nodes["stopped1"].in.Pause(false)
 			time.Sleep(time.Minute)
 			if held := m.budget.Held(); held != 0 {
 				t.Errorf("%s: %d bytes are held", graph, held)
 			}
-			for id, w := range m.nodes {
-				w.in.mu.Lock()
-				if g := w.in.gather; g != nil && len(g.groups) > 0 {
-					t.Errorf("%s: %s has %d groups", graph, id, len(g.groups))
-				}
-				w.in.mu.Unlock()
+			if left := m.gathered(); left > 0 {
+				t.Errorf("%s: %d groups or records still wait", graph, left)
 			}
 			m.start("f1") // the tap still has all records
 			m.finish(done)
