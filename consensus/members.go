@@ -60,11 +60,19 @@ func (c *Consensus) AddVoters(ctx context.Context, nodes []topology.NodeID, prev
 		}
 	}
 	for _, id := range ids {
-		if prev, err = c.await(ctx, v.raft.AddVoter(id, raft.ServerAddress(id), prev, changeWait)); err != nil {
+		if prev, err = c.promote(ctx, v, id, prev); err != nil {
 			return "", fmt.Errorf("add voter %s: %w", id, err)
 		}
 	}
 	return "", nil
+}
+
+// promote gives a vote to a server that has the log, and returns the new ConfigIndex. Raft may miss the server's ack of this
+// entry, and then waits for the ack of a later one. So an empty entry follows if the change takes long.
+func (c *Consensus) promote(ctx context.Context, v *voter, id raft.ServerID, prev uint64) (uint64, error) {
+	f := v.raft.AddVoter(id, raft.ServerAddress(id), prev, changeWait)
+	defer time.AfterFunc(changeWait, func() { v.raft.Barrier(0) }).Stop()
+	return c.await(ctx, f)
 }
 
 // dropLearners removes servers without a vote that never became voters, except those in keep. It returns the new

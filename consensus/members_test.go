@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/go-metrics"
 	"github.com/hashicorp/raft"
 
 	"weir/topology"
@@ -197,5 +198,39 @@ func TestNodeWithoutTheLogGetsNoVote(t *testing.T) {
 		if f := lead.vote().raft.GetConfiguration(); len(f.Configuration().Servers) != 3 {
 			t.Errorf("servers %v, want the three that live", f.Configuration().Servers)
 		}
+	})
+}
+
+// slowDispatch makes a leader stand still after it has sent an entry. Raft's metrics are the only call at that point.
+type slowDispatch struct{ metrics.BlackholeSink }
+
+func (*slowDispatch) AddSampleWithLabels(key []string, _ float32, _ []metrics.Label) {
+	if key[len(key)-1] == "dispatchLog" {
+		time.Sleep(10 * time.Millisecond)
+	}
+}
+
+// The new voter acks its vote before raft counts its acks. With another voter dead, the vote was never committed.
+func TestVoteThatIsAckedTooEarly(t *testing.T) {
+	_, _ = metrics.NewGlobal(&metrics.Config{FilterDefault: true}, new(slowDispatch)) // it has no error
+	defer metrics.NewGlobal(&metrics.Config{}, new(metrics.BlackholeSink))
+	bubble(t, func(t *testing.T, net *fabric) {
+		ms := net.cluster(4, 3)
+		lead, slow, next := ms[0], ms[1], ms[3].node.ID
+		net.kill(ms[2])
+		id, _, err := lead.askToStart(lead.ctx, next)
+		if err != nil {
+			t.Fatal(err)
+		}
+		v := lead.vote()
+		if err := v.raft.AddNonvoter(id, raft.ServerAddress(id), 0, changeWait).Error(); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)     // it gets the log
+		net.sever(lead, slow, true) // or the old voters commit the entry while the leader stands still
+		net.group.Go(func() { _, _ = lead.promote(lead.ctx, v, id, 0) })
+		time.Sleep(20 * time.Millisecond)
+		net.sever(lead, slow, false)
+		await(t, lead, 5*time.Second, "with a fourth voter", func(s *State) bool { return s.Votes(next) })
 	})
 }
