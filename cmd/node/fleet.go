@@ -68,6 +68,7 @@ type fleet struct {
 	total   int64   // bytes that the taps have to read; 0 = not known
 	rate    float64 // lines read a second, smoothed
 	rateAt  time.Time
+	refusal refusal
 	kill    kill
 	killDue <-chan time.Time // nil until a record reached a sink
 	killNow bool             // it is time, once somebody leads whom we may kill
@@ -296,7 +297,7 @@ func (f *fleet) onAnswer(a answer) {
 	}
 	f.con.show(f.progress(p))
 	f.killLeader(p)
-	refused := refusedRole(f.spec, f.last.Nodes)
+	refused := f.refusal.check(f.spec, f.plan, f.last, now)
 	switch _, known := leaderGap(f.last.Elections, f.kill); {
 	case p.State == "failed":
 		f.stop(f.cfg.failure(p))

@@ -2,6 +2,8 @@ package main
 
 import (
 	"fmt"
+	"slices"
+	"time"
 
 	"weir/node/api"
 	"weir/node/spec"
@@ -50,18 +52,39 @@ func planNodes(f *spec.File, voters int) []plannedNode {
 	return nodes
 }
 
-// refusedRole returns an error if all planned nodes of a role refuse to run it. No other node will come.
-func refusedRole(f *spec.File, nodes []api.Node) error {
+// refusalWait is how long a refusal must last. A node that has restarted judges its roles by its saved State until it has heard of a leader.
+const refusalWait = 2 * time.Second
+
+// refusal finds a role that all its planned nodes refuse to run. No other node will come for such a role.
+type refusal struct{ since time.Time }
+
+// check takes in a status, and returns an error once a refusal has lasted while the cluster had a quorum.
+func (r *refusal) check(f *spec.File, plan []plannedNode, st api.Status, now time.Time) error {
+	role, why := refusedRole(f, plan, st.Nodes)
+	switch {
+	case role == "" || !st.Quorum:
+		r.since = time.Time{}
+	case r.since.IsZero():
+		r.since = now
+	case now.Sub(r.since) >= refusalWait:
+		return &exitError{exitConfig, fmt.Errorf("role %s cannot run: %s", role, why)}
+	}
+	return nil
+}
+
+// refusedRole returns the first role that all its planned nodes refuse, and a reason. A node that has joined by hand, such as a
+// standby, does not count.
+func refusedRole(f *spec.File, plan []plannedNode, nodes []api.Node) (role, why string) {
 	for _, name := range f.Pipeline.Graph.Roles() {
 		var whys []string
 		for _, n := range nodes {
-			if why, ok := n.NotRunning[f.Pipeline.Name+"/"+name]; ok {
+			if why, ok := n.NotRunning[f.Pipeline.Name+"/"+name]; ok && slices.Contains(plan, plannedNode{n.ID, name}) {
 				whys = append(whys, why)
 			}
 		}
 		if len(whys) >= max(f.Roles[name].Nodes, 1) {
-			return &exitError{exitConfig, fmt.Errorf("role %s cannot run: %s", name, whys[0])}
+			return name, whys[0]
 		}
 	}
-	return nil
+	return "", ""
 }

@@ -3,7 +3,9 @@ package main
 import (
 	"strings"
 	"testing"
+	"time"
 
+	"weir/node/api"
 	"weir/node/spec"
 )
 
@@ -46,5 +48,39 @@ func TestPlanNodes(t *testing.T) {
 				t.Errorf("planNodes = %s\nwant        %s", s, tt.want)
 			}
 		})
+	}
+}
+
+// weir up ends only for a refusal of its own nodes, and only if the refusal lasts under a leader.
+func TestRefusal(t *testing.T) {
+	f, err := spec.Parse("t.yaml", []byte("pipeline: p\ngraph: a -> b\nroles: {a: {tap: {stdin: true}}, b: {sink: discard}}\n"), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	by := func(id string, quorum bool) api.Status {
+		return api.Status{Quorum: quorum, Nodes: []api.Node{{ID: id, NotRunning: map[string]string{"p/b": "it needs gpu"}}}}
+	}
+	refuses, runs := by("b-1", true), api.Status{Quorum: true}
+	for _, tt := range []struct {
+		name string
+		seen []api.Status // refusalWait apart
+		want string
+	}{
+		{"it lasts", []api.Status{refuses, refuses}, "role b cannot run: it needs gpu"},
+		{"it passes", []api.Status{refuses, runs, refuses}, ""},
+		{"without a leader", []api.Status{by("b-1", false), by("b-1", false), refuses}, ""},
+		{"a standby", []api.Status{by("spare", true), by("spare", true)}, ""},
+	} {
+		var r refusal
+		got, now := "", time.Now()
+		for _, st := range tt.seen {
+			if err := r.check(f, planNodes(f, 1), st, now); err != nil {
+				got = err.Error()
+			}
+			now = now.Add(refusalWait)
+		}
+		if got != tt.want {
+			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
+		}
 	}
 }
