@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -343,7 +344,7 @@ func (rn *Runner) end(p topology.Pipeline) {
 	}
 }
 
-// forget ends the roles of removed pipelines.
+// forget ends the roles of removed pipelines, and drops the reasons why removed roles did not run.
 func (rn *Runner) forget(s *consensus.State) {
 	for _, rr := range rn.all() {
 		if _, has := s.Pipeline(rr.key.Pipeline); !has && rr.ctx.Err() == nil {
@@ -352,6 +353,13 @@ func (rn *Runner) forget(s *consensus.State) {
 			rn.checkpoints.forget(rr.key.Pipeline)
 		}
 	}
+	rn.mu.Lock()
+	defer rn.mu.Unlock()
+	maps.DeleteFunc(rn.idle, func(key Key, _ string) bool {
+		p, _ := s.Pipeline(key.Pipeline)
+		_, has := p.Whole().Role(key.Role)
+		return !has
+	})
 }
 
 func (rn *Runner) get(key Key) *roleRun {
