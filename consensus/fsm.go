@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 
@@ -64,11 +65,13 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 
 func decodeSnapshot(r io.Reader) (*State, error) {
 	s := new(State)
-	if err := json.NewDecoder(io.LimitReader(r, snapshotBytesMax)).Decode(s); err != nil {
-		return nil, fmt.Errorf("decode snapshot: %w", err)
-	}
-	if s.Version != stateVersion {
+	switch err := json.NewDecoder(io.LimitReader(r, snapshotBytesMax)).Decode(s); {
+	case s.Version > stateVersion: // also if another field did not decode, since its type may have changed
 		return nil, fmt.Errorf("snapshot: %w: its version is %d", errCannotApply, s.Version)
+	case err != nil:
+		return nil, fmt.Errorf("decode snapshot: %w", err)
+	case s.Version < 1:
+		return nil, errors.New("decode snapshot: it has no version")
 	}
 	return s, nil
 }

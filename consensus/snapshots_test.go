@@ -3,6 +3,7 @@ package consensus
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"path/filepath"
 	"testing"
@@ -184,13 +185,18 @@ func TestSnapshotAndEntriesAtOnce(t *testing.T) {
 func TestSnapshotOfANewerProgramStopsTheNode(t *testing.T) {
 	withFollower(t, func(f *follower) {
 		in := snapshotCall(1, 100)
-		in.data, _ = json.Marshal(&State{Version: stateVersion + 1, Index: 100})
-		in.Snapshot.Size = int64(len(in.data))
-		if out := f.call(in); out.Err == "" || f.snaps.index() != 0 {
-			f.t.Fatalf("the answer is %+v, and the latest snapshot ends at %d", out, f.snaps.index())
+		refused := func(data string) (stops bool) {
+			in.data, in.Snapshot.Size = []byte(data), int64(len(data))
+			if out := f.call(in); out.Err == "" || f.snaps.index() != 0 {
+				f.t.Fatalf("%s: the answer is %+v, and the latest snapshot ends at %d", data, out, f.snaps.index())
+			}
+			return len(f.c.fatal) > 0 && errors.Is(<-f.c.fatal, errCannotApply)
 		}
-		if err := <-f.c.fatal; !errors.Is(err, errCannotApply) {
-			f.t.Errorf("the node stops with %v", err)
+		if refused(`{}`) {
+			f.t.Error("a snapshot without a version stops the node")
+		}
+		if !refused(fmt.Sprintf(`{"version":%d,"roster":"of another type"}`, stateVersion+1)) {
+			f.t.Error("a snapshot of a newer program does not stop the node")
 		}
 	})
 }
