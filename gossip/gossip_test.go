@@ -3,6 +3,8 @@ package gossip
 import (
 	"bytes"
 	"log/slog"
+	"os"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -12,6 +14,13 @@ import (
 
 	"weir/topology"
 )
+
+// TestMain gives the tests one processor. In virtual time the tickers of all members fire at once, and Go's race detector
+// can crash if two threads run timers of one bubble (go.dev/issue/78156).
+func TestMain(m *testing.M) {
+	runtime.GOMAXPROCS(1)
+	os.Exit(m.Run())
+}
 
 func TestMembersJoinAnnounceLeaveAndDie(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

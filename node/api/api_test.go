@@ -252,7 +252,8 @@ func TestGetStrangers(t *testing.T) {
 		}
 	}))
 	defer endless.Close()
-	if _, err := Get(t.Context(), endless.URL); err == nil || !strings.Contains(err.Error(), "longer than 86 MiB") {
+	// Not Get: under the race detector a busy machine does not read so much within getWait.
+	if err := Do(t.Context(), endless.URL, "GET /v1/status", nil, nil); err == nil || !strings.Contains(err.Error(), "longer than 86 MiB") {
 		t.Errorf("an endless answer: %v", err)
 	}
 }
