@@ -58,7 +58,7 @@ func TestElectionWithTwoListsOfVoters(t *testing.T) {
 		}
 		time.Sleep(100 * time.Millisecond)
 		net.sever(lead, old, true)
-		if err := r.AddVoter(id, addr, 0, changeWait).Error(); err != nil {
+		if _, err := lead.promote(lead.ctx, lead.vote(), id, 0); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(100 * time.Millisecond)

@@ -86,6 +86,7 @@ github.com/anishathalye         <- tests
 github.com/chromedp             <- tests
 github.com/getkin/kin-openapi   <- tests
 github.com/google/go-cmp        <- tests
+github.com/hashicorp/go-metrics <- tests
 github.com/rogpeppe/go-internal <- tests
 go.uber.org/goleak              <- tests
 pgregory.net/rapid              <- tests
