@@ -103,9 +103,7 @@ func (o *Outlet) Serve(ctx context.Context, conn net.Conn, h Hello, drain <-chan
 	running := ctx
 	defer func() { o.disconnect(s, !s.ended && !s.silent && running.Err() == nil) }()
 	g, ctx := errgroup.WithContext(ctx)
-	last := make(chan struct{})
 	g.Go(func() error { // ended by the deadline
-		defer close(last)
 		err := s.readAcks(r)
 		s.ended = errors.Is(err, io.EOF)
 		return err
@@ -113,14 +111,13 @@ func (o *Outlet) Serve(ctx context.Context, conn net.Conn, h Hello, drain <-chan
 	g.Go(func() error { // ended by ctx or the deadline
 		err := s.write(ctx)
 		if ctx.Err() == nil && !errors.Is(err, ErrDrained) {
-			await(last, lastWord)
+			await(ctx.Done(), lastWord)
 		}
 		return err
 	})
-	g.Go(func() error { // ended by ctx, or silence
-		defer expire(conn)
-		return s.listen(ctx, drain)
-	})
+	g.Go(func() error { return s.listen(ctx, drain) }) // ended by ctx, or silence
+	<-ctx.Done()                                       // only now, so that the timeouts do not hide the first error
+	expire(conn)
 	return g.Wait()
 }
 
