@@ -63,13 +63,14 @@ func TestRefusal(t *testing.T) {
 	refuses, runs := by("b-1", true), api.Status{Quorum: true}
 	for _, tt := range []struct {
 		name string
-		seen []api.Status // refusalWait apart
+		seen []api.Status // half of refusalWait apart
 		want string
 	}{
-		{"it lasts", []api.Status{refuses, refuses}, "role b cannot run: it needs gpu"},
+		{"it lasts", []api.Status{refuses, refuses, refuses}, "role b cannot run: it needs gpu"},
+		{"it is young", []api.Status{refuses, refuses}, ""},
 		{"it passes", []api.Status{refuses, runs, refuses}, ""},
 		{"without a leader", []api.Status{by("b-1", false), by("b-1", false), refuses}, ""},
-		{"a standby", []api.Status{by("spare", true), by("spare", true)}, ""},
+		{"a standby", []api.Status{by("spare", true), by("spare", true), by("spare", true)}, ""},
 	} {
 		var r refusal
 		got, now := "", time.Now()
@@ -77,7 +78,7 @@ func TestRefusal(t *testing.T) {
 			if err := r.check(f, planNodes(f, 1), st, now); err != nil {
 				got = err.Error()
 			}
-			now = now.Add(refusalWait)
+			now = now.Add(refusalWait / 2)
 		}
 		if got != tt.want {
 			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
