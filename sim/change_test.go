@@ -210,10 +210,7 @@ func TestCallsWithoutLeader(t *testing.T) {
 		l.start("a1", node.Role{Name: "a", Handler: via("a")})
 		l.start("t1", onePartition(60_000).tap("t1"))
 		st := l.until("t1", "three voters", func(st api.Status) bool { return sink.by("a") > 100 && len(st.Voters) == 3 })
-		for _, v := range st.Voters[:2] {
-			l.kill(v)
-		}
-		time.Sleep(5 * time.Second)
+		l.loseQuorum("s1", st.Voters)
 		before := sink.by("a")
 		err := l.nodes["s1"].Pause(context.Background(), "p", true)
 		var failure *api.Error

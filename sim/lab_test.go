@@ -170,6 +170,20 @@ func (l *lab) until(at, what string, f func(api.Status) bool) api.Status {
 	panic("not reached")
 }
 
+// loseQuorum kills two of three voters. It waits until a node has no quorum and knows of both deaths. Gossip probes
+// the nodes in a random order, so no fixed time is enough.
+func (l *lab) loseQuorum(at string, voters []string) {
+	l.t.Helper()
+	l.kill(voters[0])
+	l.kill(voters[1])
+	l.until(at, "no quorum, and two dead voters", func(st api.Status) bool { return !st.Quorum && dead(st, voters[0]) && dead(st, voters[1]) })
+}
+
+// dead reports whether gossip has found a node dead.
+func dead(st api.Status, id string) bool {
+	return slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.ID == id && n.State == "dead" })
+}
+
 // revise changes the graph through a node.
 func (l *lab) revise(at, graph string) error {
 	st, err := l.nodes[at].Status(context.Background())

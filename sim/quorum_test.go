@@ -199,7 +199,7 @@ func TestDrainInQuickSuccession(t *testing.T) {
 				if c.dies != "" {
 					l.kill(c.dies)
 					l.until(c.stays, "a leader that has noticed the death", func(st api.Status) bool {
-						return st.Quorum && st.Leader != c.dies && slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.ID == c.dies && n.State == "dead" })
+						return st.Quorum && st.Leader != c.dies && dead(st, c.dies)
 					})
 				}
 				for _, id := range strings.Fields(c.leave) {

@@ -31,9 +31,7 @@ func TestRecoverAndEvict(t *testing.T) {
 			}
 		}
 		st := l.until("t1", "three voters", func(st api.Status) bool { return sink.by("a") > 100 && len(st.Voters) == 3 })
-		for _, id := range st.Voters[:2] {
-			l.kill(id)
-		}
+		l.loseQuorum("s1", st.Voters)
 		here := l.nodes["s1"]
 		_, err := here.Evict(ctx, api.Evict{Node: st.Voters[0]})
 		refused(err, 75, "there is no leader: NO QUORUM (1/3 voters): the graph is frozen; start the lost voters, or see weir cluster recover --help")
