@@ -19,8 +19,8 @@ const (
 	// milliseconds, and a person who forgot the -u should not wait.
 	probeTime = 2 * time.Second
 	// settleTime is how long we look for a second line after the first answer of a role. A prompt, or a second
-	// answer, follows at once.
-	settleTime = 200 * time.Millisecond
+	// answer, follows at once. A role that comes into a running graph holds up its records for so long.
+	settleTime = 100 * time.Millisecond
 	// doubtMin is how long a program may be silent, at least, that has read all its lines. Then its input is closed, and
 	// it prints the answers that it still has. That costs a new process, so the time is never less than a process
 	// takes to its first answer.
@@ -219,8 +219,8 @@ func (d *lineChild) silentBehind(br *bufio.Reader, r io.Reader) bool {
 	if br.Buffered() > 0 || pipes.Unread(r) > 0 {
 		return false
 	}
-	if !d.l.proven.Load() {
-		return !d.goesOn(br, r)
+	if !d.l.proven.Load() && d.goesOn(br, r) {
+		return false
 	}
 	if !d.busy {
 		d.busy = !sleeps(d.cmd.Process.Pid)
