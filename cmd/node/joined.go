@@ -55,7 +55,8 @@ func (h *here) runJoined(ctx context.Context) error {
 		h.show(st)
 		p := pipelineOf(st, name)
 		lost := cmp.Or(context.Cause(ctx), reducerLost(st, p))
-		switch joined := slices.ContainsFunc(st.Nodes, func(o api.Node) bool { return o.ID == name }); {
+		// Only a node of the roster reports its process. A roster with this node has all nodes that came before it.
+		switch joined := slices.ContainsFunc(st.Nodes, func(o api.Node) bool { return o.ID == name && o.PID != 0 }); {
 		case applied && (lost != nil || p.State == "finished" || p.State == "failed"):
 			_, err := n.Remove(context.WithoutCancel(ctx), api.Remove{Name: name})
 			return errors.Join(lost, err)
