@@ -85,9 +85,11 @@ func TestGraphChangesWhileLeadersDie(t *testing.T) {
 		l.until("t1", "records, and three voters", func(st api.Status) bool { return sink.by("a") > 0 && led(3)(st) })
 
 		graphs := []string{"tap -> b -> sink", "tap -> a, b -> sink", "tap -> a -> c -> sink", "tap -> a -> sink"}
-		killed, began, last := "", time.Now(), time.Time{}
+		const pace = time.Minute / changes
+		killed, next, last := "", time.Now(), time.Time{}
 		for i := range changes {
-			time.Sleep(time.Until(began.Add(time.Duration(i) * time.Minute / changes)))
+			time.Sleep(time.Until(next))
+			next = next.Add(pace)
 			switch i % 10 {
 			case 2:
 				killed = l.until("t1", "a leader", func(st api.Status) bool {
@@ -96,6 +98,11 @@ func TestGraphChangesWhileLeadersDie(t *testing.T) {
 				l.kill(killed)
 			case 5:
 				l.restart(killed, roles[killed]...)
+			}
+			// A call waits for a dead node, so the changes fall behind, and catch up after its restart. The last ones keep their
+			// pace instead: a peer that dialed the dead node needs up to 2 s to reach it, and that is not the time of a change.
+			if i == changes-5 {
+				next = time.Now().Add(pace)
 			}
 			last = time.Now()
 			for err := l.revise("t1", graphs[i%len(graphs)]); err != nil; err = l.revise("t1", graphs[i%len(graphs)]) {

@@ -174,6 +174,7 @@ func (l *lab) until(at, what string, f func(api.Status) bool) api.Status {
 // the nodes in a random order, so no fixed time is enough.
 func (l *lab) loseQuorum(at string, voters []string) {
 	l.t.Helper()
+	l.until(voters[2], "three voters at the one that stays", led(3))
 	l.kill(voters[0])
 	l.kill(voters[1])
 	l.until(at, "no quorum, and two dead voters", func(st api.Status) bool { return !st.Quorum && dead(st, voters[0]) && dead(st, voters[1]) })

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"math"
+	"slices"
 	"testing"
 	"time"
 
@@ -39,6 +40,7 @@ func TestRateIsShared(t *testing.T) {
 			return st.Pipelines[0].State == "running" && st.Pipelines[0].Reason == "as fast as the rate of role a allows"
 		})
 		l.kill("a1")
+		l.until("n1", "the eviction", func(api.Status) bool { return !slices.Contains(l.nodes["n1"].View().Roster, "a1") })
 		check("two nodes")
 	})
 }
