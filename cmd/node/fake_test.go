@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -21,7 +22,7 @@ import (
 
 // fakes says what the fake nodes of a run do. Each is a process of the test binary.
 type fakes struct {
-	Dir   string            // where each fake writes its process id, in a file of its name
+	Dir   string            // where each fake writes its process id, in a file of its name, and NAME.acted after its word
 	Nodes map[string]string // what a node does besides its duty, a word of fakeNode
 	// The pipeline is finished at this question for the status, 0 = never; it fails there
 	// instead if Fail is set.
@@ -65,6 +66,14 @@ func fakeNode(args []string) int {
 	if *join != "" && *join != addr {
 		return 98
 	}
+	var l net.Listener
+	if *socket != "" { // before the hello, as a real node does
+		var err error
+		if l, err = api.Listen(*socket); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			return 97
+		}
+	}
 	_ = sendHello(out, hello{Addr: addr})
 	switch {
 	case does == "die":
@@ -76,12 +85,10 @@ func fakeNode(args []string) int {
 	case does == "chatter":
 		fmt.Fprintf(os.Stderr, "one\r\ntwo\n%s\nlast", strings.Repeat("x", 3*logLineMax))
 	}
-	if *socket != "" {
-		l, err := api.Listen(*socket)
-		if err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			return 97
-		}
+	if err := os.WriteFile(filepath.Join(cfg.Dir, *id+".acted"), nil, 0o600); err != nil {
+		return 99
+	}
+	if l != nil {
 		if err := api.Serve(ctx, l, api.NewTable(ctx, api.Config{Source: &fakeStatus{cfg: cfg, id: *id}})); err != nil {
 			return 96
 		}
@@ -104,7 +111,9 @@ type fakeStatus struct {
 func (s *fakeStatus) Status(context.Context) (api.Status, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.asked++
+	if s.acted() {
+		s.asked++
+	}
 	n := uint64(s.asked)
 	if s.elections == nil {
 		s.elections = []api.Election{{Term: 1, Leader: s.id, CommittedMS: 1}}
@@ -128,6 +137,16 @@ func (s *fakeStatus) Status(context.Context) (api.Status, error) {
 		Edges:     []api.Edge{{Pipeline: "p", From: "in", To: "work", RecordsTotal: 10 * n, DeliveriesTotal: 10*n + 1, RedeliveredTotal: 1, P99US: 1200}},
 		Pipelines: []api.Pipeline{p},
 	}, nil
+}
+
+// acted reports whether all nodes have done what the test asks of them. The pipeline does not move before that.
+func (s *fakeStatus) acted() bool {
+	for id := range s.cfg.Nodes {
+		if !s.started(id+".acted") && s.alive(id) {
+			return false
+		}
+	}
+	return true
 }
 
 // started reports whether a node has begun.

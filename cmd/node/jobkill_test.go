@@ -208,9 +208,7 @@ roles:
 	for _, n := range h.nodes {
 		n.start()
 	}
-	h.until("three voters without roles", func(st api.Status) bool {
-		return votes(3)(st) && !slices.ContainsFunc(st.Voters, func(id string) bool { return h.place(id).role != "" }) && readerOf(st) == "r"
-	})
+	h.until("three voters without roles", func(st api.Status) bool { return spareVoters(st) && readerOf(st) == "r" })
 	reader := h.place("r")
 	job, err := reader.submit(t.Context(), "", "1")
 	if err != nil {

@@ -236,6 +236,18 @@ func votes(n int) func(api.Status) bool {
 	}
 }
 
+// spareVoters reports whether there are three voters, and none of them is the only node of its role. Until then the leader
+// still moves votes.
+func spareVoters(st api.Status) bool {
+	for _, n := range st.Nodes {
+		same := func(o api.Node) bool { return o.ID != n.ID && slices.Equal(o.Roles, n.Roles) }
+		if n.Voter && len(n.Roles) > 0 && !slices.ContainsFunc(st.Nodes, same) {
+			return false
+		}
+	}
+	return votes(3)(st) && allAnswered(st)
+}
+
 const tended = `
 pipeline: tended
 graph: in -> work -> out
@@ -256,16 +268,12 @@ func TestLeaderKilledAgainAndAgain(t *testing.T) {
 	h.flowing()
 	var gaps []time.Duration
 	for range *leaderKills {
-		st := h.until("three voters", votes(3))
-		leader := h.place(st.Leader)
+		leader := h.place(h.until("three voters", spareVoters).Leader)
 		killed := time.Now()
 		h.kill(leader)
-		st = h.until("another leader", func(now api.Status) bool { return now.Term > st.Term && now.Quorum })
-		i := slices.IndexFunc(st.Elections, func(e api.Election) bool { return e.CommittedMS >= killed.UnixMilli() })
-		if i < 0 {
-			t.Fatalf("no election after the kill at %v: %+v", killed.UnixMilli(), st.Elections)
-		}
-		gaps = append(gaps, time.UnixMilli(st.Elections[i].CommittedMS).Sub(killed))
+		after := func(e api.Election) bool { return e.CommittedMS >= killed.UnixMilli() }
+		st := h.until("another leader", func(st api.Status) bool { return st.Quorum && slices.ContainsFunc(st.Elections, after) })
+		gaps = append(gaps, time.UnixMilli(st.Elections[slices.IndexFunc(st.Elections, after)].CommittedMS).Sub(killed))
 		led := time.Now()
 		h.flowing()
 		promised(t, "the next line", time.Since(led), 2*time.Second)
@@ -287,7 +295,7 @@ func TestAllKilledAtOnce(t *testing.T) {
 		n.start()
 	}
 	before := h.until("three voters and lines", func(st api.Status) bool {
-		return votes(3)(st) && len(st.Nodes) == 7 && len(st.Pipelines) == 1 && st.Pipelines[0].LinesOut > 100
+		return spareVoters(st) && len(st.Nodes) == 7 && len(st.Pipelines) == 1 && st.Pipelines[0].LinesOut > 100
 	})
 	h.kill(h.nodes...)
 	info, err := os.Stat(h.path("out.txt"))
@@ -327,14 +335,9 @@ func TestWorkerJoinsWithoutALeader(t *testing.T) {
 			n.start()
 		}
 	}
-	st := h.until("three voters", votes(3))
+	h.until("three voters", spareVoters)
 	h.flowing()
-	var dead []*started
-	for _, id := range st.Voters {
-		if n := h.place(id); n.role == "" && len(dead) < 2 {
-			dead = append(dead, n)
-		}
-	}
+	dead := h.nodes[:2]
 	h.kill(dead...)
 	late.seeds = []*started{h.place("in")}
 	h.until("no quorum", func(st api.Status) bool { return !st.Quorum })
@@ -365,8 +368,8 @@ func TestLeaderTerminated(t *testing.T) {
 	for _, n := range h.nodes {
 		n.start()
 	}
-	st := h.until("three voters", votes(3))
 	h.flowing()
+	st := h.until("all nodes, and three voters", func(st api.Status) bool { return spareVoters(st) && len(st.Nodes) == len(h.nodes) })
 	leader := h.place(st.Leader)
 	leader.leave()
 	ended := time.Now()

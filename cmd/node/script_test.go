@@ -65,14 +65,15 @@ func deadSocket(ts *testscript.TestScript, _ bool, args []string) {
 // script ends.
 func port(ts *testscript.TestScript, _ bool, args []string) {
 	addr := servertest.FreeAddr()
+	if len(args) > 1 {
+		l, err := net.Listen("tcp", "127.0.0.1:0") // a child of another script may still have the socket that FreeAddr tried
+		ts.Check(err)
+		ts.Defer(func() { l.Close() })
+		addr = l.Addr().String()
+	}
 	_, number, err := net.SplitHostPort(addr)
 	ts.Check(err)
 	ts.Setenv(args[0], number)
-	if len(args) > 1 {
-		l, err := net.Listen("tcp", addr)
-		ts.Check(err)
-		ts.Defer(func() { l.Close() })
-	}
 }
 
 // exits CODE PROGRAM ARG... runs a program that must exit with a code.

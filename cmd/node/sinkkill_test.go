@@ -67,7 +67,7 @@ func TestDiskFull(t *testing.T) {
 		t.Fatal("a disk of 1 MiB took 2")
 	}
 	st := r.until("the sink waits for space", func(st api.Status) bool {
-		return st.Pipelines[0].State == "waiting"
+		return st.Pipelines[0].State == "waiting" && strings.Contains(st.Pipelines[0].Reason, "no space left")
 	})
 	file, _ := strings.CutPrefix(st.Pipelines[0].Reason, "role out on out-1 tries again: write "+disk+"/")
 	if file, ok := strings.CutSuffix(file, ": no space left on device: make room there, and the sink goes on"); !ok || file != "out.txt" && file != ".out.txt.seen.new" {

@@ -73,7 +73,7 @@ func (n *started) read() uint64 { return n.counts().RecordsIn }
 
 // counts is what the node has seen of its pipeline since it started, nothing if it does not answer.
 func (n *started) counts() (p api.Pipeline) {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second) // the node itself waits a second for a silent peer
 	defer cancel()
 	st, err := api.Get(ctx, "unix:"+n.socket())
 	if err != nil || len(st.Pipelines) == 0 {

@@ -89,7 +89,7 @@ func TestUpInterruptedTwice(t *testing.T) {
 	if code := cmd.ProcessState.ExitCode(); code != exitInterrupted {
 		t.Errorf("exit code %d, want %d", code, exitInterrupted)
 	}
-	if err := awaitNone(m, time.Second); err != nil { // they were killed, and end in their own time
+	if err := awaitNone(m, patience); err != nil { // they were killed, and end in their own time
 		t.Error(err)
 	}
 }
@@ -152,16 +152,13 @@ func TestUpHTTP(t *testing.T) {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
 	}()
-	st := (&running{t: t, addr: "http://" + addr}).until("an answer of each node", func(st api.Status) bool {
-		return len(st.Nodes) >= 4 && allAnswered(st)
+	st := (&running{t: t, addr: "http://" + addr}).until("a run, and an answer of each node", func(st api.Status) bool {
+		return len(st.Nodes) == 5 && allAnswered(st) && pipelineOf(st, "s").State == "running"
 	})
 	for _, n := range st.Nodes {
 		cmdline, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", n.PID))
 		if want := "weir\x00start\x00--id\x00" + n.ID + "\x00"; err != nil || !bytes.HasPrefix(cmdline, []byte(want)) {
 			t.Errorf("node %s is said to be process %d, which is %q, %v", n.ID, n.PID, cmdline, err)
 		}
-	}
-	if p := pipelineOf(st, "s"); p.State != "running" {
-		t.Errorf("pipeline %+v", p)
 	}
 }

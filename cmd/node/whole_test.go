@@ -50,7 +50,7 @@ func TestWholeKilled(t *testing.T) {
 	read(8)
 	h.place("late").start()
 	h.until("why nothing is counted yet", func(st api.Status) bool {
-		return regexp.MustCompile("^role count has .* KiB of input, and runs when all of it is there$").MatchString(st.Pipelines[0].Reason)
+		return regexp.MustCompile("^role count has .* KiB of input, and runs when all of it is there$").MatchString(pipelineOf(st, "counted").Reason)
 	})
 	touch(t, h.path("go")) // the last lines have waited for this
 	h.kill(h.place("c1"))
@@ -62,7 +62,7 @@ func TestWholeKilled(t *testing.T) {
 	h.kill(h.place("c2"))
 	h.place("c2").start()
 	h.until("the end of the input", func(st api.Status) bool {
-		for _, tap := range st.Pipelines[0].Taps {
+		for _, tap := range pipelineOf(st, "counted").Taps {
 			if tap.Role == "in" && tap.Done {
 				return true
 			}

@@ -34,6 +34,9 @@ fi
 cat why
 grep -q 'failed in role delete, attempt 3: .*Traceback' why
 grep -q 'file already deleted: None' why
-./weir dead list
-./weir dead list | grep -q phases/delete
+for _ in $(seq 300); do # the letter is stored a moment after the job has failed
+  ./weir dead list | grep phases/delete && break
+  sleep 0.1
+done >letters
+grep phases/delete letters
 echo "a file was made, hashed and deleted, and the job without one is a dead letter"
