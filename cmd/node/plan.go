@@ -56,16 +56,19 @@ func planNodes(f *spec.File, voters int) []plannedNode {
 const refusalWait = 2 * time.Second
 
 // refusal finds a role that all its planned nodes refuse to run. No other node will come for such a role.
-type refusal struct{ since time.Time }
+type refusal struct {
+	role  string // "" = none
+	since time.Time
+}
 
 // check takes in a status, and returns an error once a refusal has lasted while the cluster had a quorum.
 func (r *refusal) check(f *spec.File, plan []plannedNode, st api.Status, now time.Time) error {
 	role, why := refusedRole(f, plan, st.Nodes)
 	switch {
 	case role == "" || !st.Quorum:
-		r.since = time.Time{}
-	case r.since.IsZero():
-		r.since = now
+		r.role = ""
+	case role != r.role:
+		r.role, r.since = role, now
 	case now.Sub(r.since) >= refusalWait:
 		return &exitError{exitConfig, fmt.Errorf("role %s cannot run: %s", role, why)}
 	}

@@ -61,6 +61,7 @@ func TestRefusal(t *testing.T) {
 		return api.Status{Quorum: quorum, Nodes: []api.Node{{ID: id, NotRunning: map[string]string{"p/b": "it needs gpu"}}}}
 	}
 	refuses, runs := by("b-1", true), api.Status{Quorum: true}
+	other := api.Status{Quorum: true, Nodes: []api.Node{{ID: "a-1", NotRunning: map[string]string{"p/a": "it needs lines"}}}}
 	for _, tt := range []struct {
 		name string
 		seen []api.Status // half of refusalWait apart
@@ -69,6 +70,7 @@ func TestRefusal(t *testing.T) {
 		{"it lasts", []api.Status{refuses, refuses, refuses}, "role b cannot run: it needs gpu"},
 		{"it is young", []api.Status{refuses, refuses}, ""},
 		{"it passes", []api.Status{refuses, runs, refuses}, ""},
+		{"another role", []api.Status{refuses, refuses, other}, ""},
 		{"without a leader", []api.Status{by("b-1", false), by("b-1", false), refuses}, ""},
 		{"a standby", []api.Status{by("spare", true), by("spare", true), by("spare", true)}, ""},
 	} {
