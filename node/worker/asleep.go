@@ -17,10 +17,11 @@ const restless = 100 * time.Millisecond
 func sleeps(pid int) bool {
 	wait := 10 * time.Microsecond
 	for began := time.Now(); !asleep(pid); wait *= 2 {
-		if time.Since(began) > restless {
+		left := restless - time.Since(began)
+		if left <= 0 {
 			return false
 		}
-		time.Sleep(wait)
+		time.Sleep(min(wait, left))
 	}
 	return true
 }
