@@ -56,11 +56,12 @@ func (h *here) runJoined(ctx context.Context) error {
 		p := pipelineOf(st, name)
 		lost := cmp.Or(context.Cause(ctx), reducerLost(st, p))
 		// Only a node of the roster reports its process. A roster with this node has all nodes that came before it.
-		switch joined := slices.ContainsFunc(st.Nodes, func(o api.Node) bool { return o.ID == name && o.PID != 0 }); {
+		// Without a quorum nobody admits this node, and Apply says so.
+		switch admitted := slices.ContainsFunc(st.Nodes, func(o api.Node) bool { return o.ID == name && o.PID != 0 }); {
 		case applied && (lost != nil || p.State == "finished" || p.State == "failed"):
 			_, err := n.Remove(context.WithoutCancel(ctx), api.Remove{Name: name})
 			return errors.Join(lost, err)
-		case applied, !joined, st.Leader == "":
+		case applied, !admitted && st.Quorum, st.Leader == "":
 			return context.Cause(ctx)
 		}
 		if err := h.allowed(st); err != nil {
