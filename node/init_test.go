@@ -3,7 +3,9 @@ package node
 import (
 	"errors"
 	"fmt"
+	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -75,7 +77,17 @@ func TestInitApart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b, bLog := runLogged(t, Config{Secret: secret, Listen: addr})
+	udp, err := net.ListenPacket("udp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var hole atomic.Int64
+	hole.Store(1) // a node without a log takes any connection, so b answers only when it has one
+	b, bLog := runLogged(t, Config{Secret: secret, Conn: &holed{udp.(*net.UDPConn), &hole}})
+	for b.consensus.State().LogID == 0 {
+		time.Sleep(10 * time.Millisecond)
+	}
+	hole.Store(0)
 	aLine := aLog.await(t, "connection refused", 15*time.Second)
 	bLine := bLog.await(t, "connection refused", 15*time.Second)
 	bMade := fmt.Sprintf("%016x", b.consensus.State().LogID)

@@ -117,7 +117,7 @@ func TestSayWaiting(t *testing.T) {
 		"silence":      {socket(t, false), ": no answer: is a node running there, is the address right, and its UDP port open in every firewall between?"},
 		"not weir":     {socket(t, true), ": what answers there is no weir node: is the address right?"},
 		"other secret": {other.Addr(), ": the peer belongs to another cluster (other secret): give both the same secret: cluster " + other.mux.ClusterID() + " there, cluster "},
-		"no such name": {"no-such-host.invalid:7411", ": the name does not resolve, is it spelled right? ("},
+		"no such name": {"no..such.invalid:7411", ": the name does not resolve, is it spelled right? ("},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

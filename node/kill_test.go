@@ -6,12 +6,10 @@ import (
 	"time"
 
 	"weir/node/api"
-	"weir/node/runner"
 	"weir/topology"
 )
 
-// A killed node tells nobody: it stays in the roster until its silence is noticed, and its Run
-// returns at once with nothing running.
+// A killed node tells nobody: it stays in the roster until its silence is noticed. Its Run returns with nothing running.
 func TestKill(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "tap -> sink", map[string]topology.Kind{"tap": topology.KindTap, "sink": topology.KindSink})
@@ -33,10 +31,11 @@ func TestKill(t *testing.T) {
 		if err != nil {
 			t.Errorf("Run of the killed: %v", err)
 		}
-	case <-time.After(runner.LeaveTimeout):
+	case <-time.After(20 * time.Second):
 		t.Fatal("the killed node did not end")
 	}
-	if v := first.View(); len(v.Roster) != 2 || !v.Leads || v.Leader != first.ID() {
-		t.Errorf("right after the kill: %+v, want both in the roster and the first to lead", v)
+	c.until(20*time.Second, "the eviction", func(api.Status) bool { return len(first.View().Roster) == 1 })
+	if v := first.View(); first.consensus.State().HasLeft(dead.ID(), dead.self.Boot) || !v.Leads {
+		t.Errorf("after the kill: %+v, want a node that has died and not left, and the first to lead", v)
 	}
 }

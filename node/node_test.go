@@ -107,7 +107,8 @@ func (c *cluster) until(limit time.Duration, what string, f func(api.Status) boo
 }
 
 func finished(st api.Status) bool {
-	return len(st.Pipelines) == 1 && st.Pipelines[0].State == "finished"
+	silent := slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.State == "suspect" }) // its counts are old
+	return len(st.Pipelines) == 1 && st.Pipelines[0].State == "finished" && !silent
 }
 
 // numbered is a Tap of n records of JSON.

@@ -29,7 +29,7 @@ func putCluster(t *testing.T) (c *cluster, asked *Node, got *collect) {
 	c.add(Role{Name: "work", Handler: picky(new(atomic.Bool))})
 	c.add(Role{Name: "work", Handler: picky(new(atomic.Bool))})
 	c.until(20*time.Second, "all run", func(st api.Status) bool {
-		return len(st.Nodes) == 3 && len(st.Pipelines) == 1 && st.Pipelines[0].State == "running"
+		return len(c.nodes[2].View().Roster) == 3 && len(st.Pipelines) == 1 && st.Pipelines[0].State == "running"
 	})
 	return c, c.nodes[2], got
 }

@@ -12,8 +12,8 @@ import (
 // A process that another one of the role overtakes with the first answer has the whole deadline.
 func TestLineOvertaken(t *testing.T) {
 	t.Parallel()
-	l, ctx := startLine(t, Config{Procs: 2, Sh: `while read x; do test "$x" = slow && sleep 1; echo "$x"; done`})
-	l.probe = 500 * time.Millisecond
+	l, ctx := startLine(t, Config{Procs: 2, Sh: `while read x; do test "$x" = slow && sleep 3; echo "$x"; done`})
+	l.probe = time.Second
 	slow, fast := newFakeBatch(1), newFakeBatch(1)
 	var done sync.WaitGroup
 	done.Go(func() { _ = l.handle(ctx, batchOf("slow"), slow) })

@@ -12,12 +12,12 @@ import (
 // on a busy machine.
 const restless = 100 * time.Millisecond
 
-// sleeps waits until a process and its children sleep, since they have no more to print; false: they work on. Without
+// sleeps waits until a process and its children sleep, since they have no more to print; false: they work on after limit. Without
 // it, a program that printed two lines for one would seem done while it works on its last line.
-func sleeps(pid int) bool {
+func sleeps(pid int, limit time.Duration) bool {
 	wait := 10 * time.Microsecond
 	for began := time.Now(); !asleep(pid); wait *= 2 {
-		left := restless - time.Since(began)
+		left := limit - time.Since(began)
 		if left <= 0 {
 			return false
 		}

@@ -30,15 +30,16 @@ const (
 // line is a program that reads lines without end and answers each, in order, with one line.
 type line struct {
 	*resident
-	probe time.Duration
-	fix   string // how the program is kept from holding answers back; "" = not known
+	probe    time.Duration
+	restless time.Duration
+	fix      string // how the program is kept from holding answers back; "" = not known
 
 	doubt atomic.Int64 // nanoseconds: doubtMin, doubled by each process that was doubted and had answers
 	start atomic.Int64 // nanoseconds that the newest process took to its first answer
 }
 
 func newLine(p *program, cfg Config) *line {
-	l := &line{resident: newResident(p), probe: probeTime, fix: spec.Unbuffered(cfg.Exec, cfg.Sh)}
+	l := &line{resident: newResident(p), probe: probeTime, restless: restless, fix: spec.Unbuffered(cfg.Exec, cfg.Sh)}
 	l.alone = true
 	l.doubt.Store(int64(doubtMin))
 	if cfg.Deadline > 0 {
@@ -223,7 +224,7 @@ func (d *lineChild) silentBehind(br *bufio.Reader, r io.Reader) bool {
 		return false
 	}
 	if !d.busy {
-		d.busy = !sleeps(d.cmd.Process.Pid)
+		d.busy = !sleeps(d.cmd.Process.Pid, d.l.restless)
 	}
 	return pipes.Unread(r) == 0
 }

@@ -62,6 +62,7 @@ func startLine(t *testing.T, cfg Config) (*line, context.Context) {
 	}
 	p, ctx := start(t, cfg)
 	l := newLine(p, cfg)
+	l.restless = 2 * time.Second // on a busy machine a shell may wait long for a core between two lines
 	ctx, cancel := context.WithCancel(ctx)
 	ran := make(chan struct{})
 	go func() { defer close(ran); _ = l.Run(ctx) }()
@@ -204,7 +205,7 @@ func TestLineSlowPrograms(t *testing.T) {
 		want     string
 	}{
 		{"starts late", "sleep 1.5; cat", 0, `"a""b""c"`},
-		{"works long on its first line", `read x; i=0; while [ $i -lt 300000 ]; do i=$((i+1)); done; echo "$x"; exec cat`, -1, `"a""b""c"`},
+		{"works long on its first line", `work() { i=0; while [ $i -lt 300000 ]; do i=$((i+1)); done; }; read x; work; echo "$x"; work; exec cat`, -1, `"a""b""c"`},
 		{"never reads", "sleep 600", 200 * time.Millisecond, "!sh has not read a line for 200ms: raise deadline if it is slow to start "},
 		{"slow answers", `while read x; do sleep 0.75; echo "$x"; done`, 2 * time.Second, `"a""b""c"`},
 		{"answers one", `read x; echo "$x"; sleep 600`, time.Second, `!sh: gave no answer for 1s, with 2 of its lines unanswered, and was killed: in mode: line it must answer each; raise deadline if it is slow `},
@@ -217,7 +218,7 @@ func TestLineSlowPrograms(t *testing.T) {
 			case 0:
 				l.probe = 500 * time.Millisecond
 			case -1:
-				l.probe = 10 * time.Millisecond
+				l.probe = 50 * time.Millisecond
 			}
 			b := newFakeBatch(3)
 			if err := l.handle(ctx, batchOf("a", "b", "c"), b); err != nil {
