@@ -85,7 +85,7 @@ func TestInitApart(t *testing.T) {
 	hole.Store(1) // a node without a log takes any connection, so b answers only when it has one
 	b, bLog := runLogged(t, Config{Secret: secret, Conn: &holed{udp.(*net.UDPConn), &hole}})
 	for b.consensus.State().LogID == 0 {
-		time.Sleep(10 * time.Millisecond)
+		time.Sleep(10 * time.Millisecond) // between two looks
 	}
 	hole.Store(0)
 	aLine := aLog.await(t, "connection refused", 15*time.Second)

@@ -88,7 +88,7 @@ func TestGraphChangesWhileLeadersDie(t *testing.T) {
 		const pace = time.Minute / changes
 		killed, next, last := "", time.Now(), time.Time{}
 		for i := range changes {
-			time.Sleep(time.Until(next))
+			time.Sleep(time.Until(next)) // virtual: the pace of the changes
 			next = next.Add(pace)
 			switch i % 10 {
 			case 2:
