@@ -52,7 +52,7 @@ func taking(name string, each time.Duration, slow uint64) node.Role {
 	})}
 }
 
-// TestWhy makes the causes that need a bad network, or a handler in Go. The TestWhy of cmd/node makes the others.
+// TestWhy makes the causes that need a bad network, or a handler in Go. The TestWhy of internal/cli makes the others.
 func TestWhy(t *testing.T) {
 	long(t)
 	const line, fork, ms = "tap -> a -> sink", "tap -> a, b -> join -> sink", time.Millisecond

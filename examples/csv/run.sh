@@ -9,7 +9,7 @@ trap 'rm -rf "$dir"' EXIT
 export XDG_RUNTIME_DIR=$dir/run # a socket of our own
 mkdir -m 700 "$dir/run"
 cp orders.csv schema.sql weir.yaml "$dir"
-(cd ../.. && go build -o "$dir/weir" ./cmd/node)
+(cd ../.. && go build -o "$dir/weir" ./cmd/weir)
 cd "$dir"
 python3 -c 'import sqlite3; sqlite3.connect("orders.db").executescript(open("schema.sql").read())'
 ./weir up weir.yaml

@@ -12,7 +12,7 @@ trap '[ -z "$running" ] || kill "$running" 2>/dev/null || true; rm -rf "$dir"' E
 export XDG_RUNTIME_DIR=$dir/run # a socket of our own: another weir of yours is not asked
 mkdir -m 700 "$dir/run"
 
-(cd ../.. && go build -o "$dir/weir" ./cmd/node)
+(cd ../.. && go build -o "$dir/weir" ./cmd/weir)
 seq 1 "$count" >"$dir/numbers"
 "$dir/weir" up weir.yaml <"$dir/numbers" >"$dir/out" 2>"$dir/log" &
 running=$!

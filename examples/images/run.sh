@@ -9,7 +9,7 @@ trap 'rm -rf "$dir"' EXIT
 export XDG_RUNTIME_DIR=$dir/run # a socket of our own
 mkdir -m 700 "$dir/run"
 cp weir.yaml negative "$dir"
-(cd ../.. && go build -o "$dir/weir" ./cmd/node)
+(cd ../.. && go build -o "$dir/weir" ./cmd/weir)
 cd "$dir"
 mkdir in want
 perl -e 'for $n (1..500) {

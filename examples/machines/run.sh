@@ -31,7 +31,7 @@ trap finish EXIT
 ip netns add "$net" 2>/dev/null || skip "this kernel or container has no network namespaces"
 
 weir=${1:-}
-[ -n "$weir" ] || { (cd ../.. && go build -o "$work/weir" ./cmd/node) && weir=$work/weir; }
+[ -n "$weir" ] || { (cd ../.. && go build -o "$work/weir" ./cmd/weir) && weir=$work/weir; }
 weir=$(realpath "$weir")
 
 # The wire: a switch, and five machines at 10.77.0.1 to 10.77.0.5.

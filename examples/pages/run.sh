@@ -10,7 +10,7 @@ trap '[ -z "$running" ] || kill "$running"; wait; rm -rf "$dir"' EXIT
 export XDG_RUNTIME_DIR=$dir/run # a socket of our own
 mkdir -m 700 "$dir/run"
 cp -r weir.yaml download.py count.py site "$dir"
-(cd ../.. && go build -o "$dir/weir" ./cmd/node)
+(cd ../.. && go build -o "$dir/weir" ./cmd/weir)
 cd "$dir"
 ./weir up weir.yaml >log 2>&1 &
 running=$!

@@ -7,7 +7,7 @@ cd "$(dirname "$0")"
 dir=$(mktemp -d)
 trap 'kill $(jobs -p) 2>/dev/null || true; wait; rm -rf "$dir"' EXIT
 export XDG_RUNTIME_DIR=$dir/run # a socket of our own
-(cd ../.. && go build -o "$dir/weir" ./cmd/node)
+(cd ../.. && go build -o "$dir/weir" ./cmd/weir)
 addr=127.0.0.1:${PORT:-7480}
 
 "$dir/weir" start --listen 127.0.0.1:0 --http "$addr" 2>"$dir/log" &

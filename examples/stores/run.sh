@@ -9,7 +9,7 @@ trap 'rm -rf "$dir"' EXIT
 export XDG_RUNTIME_DIR=$dir/run # a socket of our own
 mkdir -m 700 "$dir/run"
 cp weir.yaml "$dir"
-(cd ../.. && go build -o "$dir/weir" ./cmd/node)
+(cd ../.. && go build -o "$dir/weir" ./cmd/weir)
 cd "$dir"
 ./weir up weir.yaml
 python3 - <<'PYTHON'

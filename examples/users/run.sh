@@ -13,7 +13,7 @@ export XDG_RUNTIME_DIR=$dir/run # a socket of our own
 mkdir -m 700 "$dir/run"
 cp series.yaml parallel.yaml "$dir"
 go build -o "$dir/services" services.go
-(cd ../.. && go build -o "$dir/weir" ./cmd/node)
+(cd ../.. && go build -o "$dir/weir" ./cmd/weir)
 cd "$dir"
 seq -f '{"id":%.0f}' 0 $((count - 1)) >users.jsonl
 ./services &

@@ -7,7 +7,7 @@ cd "$(dirname "$0")"
 dir=$(mktemp -d)
 nodes=()
 trap 'kill "${nodes[@]}" 2>/dev/null || true; wait; rm -rf "$dir"' EXIT
-(cd ../.. && go build -o "$dir/weir" ./cmd/node)
+(cd ../.. && go build -o "$dir/weir" ./cmd/weir)
 
 # server N ARGUMENT...: starts the node of a server in its directory.
 server() {

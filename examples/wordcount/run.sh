@@ -11,7 +11,7 @@ trap 'kill "${nodes[@]}" 2>/dev/null || true; wait; rm -rf "$dir"' EXIT
 export XDG_RUNTIME_DIR=$dir/run # a socket of our own
 mkdir -m 700 "$dir/run"
 cp weir.yaml ../../docs/*.md "$dir"
-(cd ../.. && go build -o "$dir/weir" ./cmd/node)
+(cd ../.. && go build -o "$dir/weir" ./cmd/weir)
 cd "$dir"
 
 # equal FILE: whether the counts are those of the shell.

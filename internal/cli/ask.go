@@ -1,0 +1,99 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/url"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"weir/node/api"
+)
+
+// addAddr adds --addr to the flags of a verb that asks a node.
+func addAddr(flags *pflag.FlagSet, addr *string) {
+	flags.StringVar(addr, "addr", "", "ask the node at `ADDR`: unix:PATH, or [https://]HOST:PORT with the token of WEIR_TOKEN "+
+		"(default any node of yours, if all are of one cluster)")
+}
+
+// nodeAt returns the address of the node to ask: addr, or else one that runs here.
+func nodeAt(ctx context.Context, addr string) (string, error) {
+	if addr != "" {
+		return addr, nil
+	}
+	paths, err := api.Sockets()
+	if len(paths) < 2 || err != nil {
+		return onlySocket(paths, err)
+	}
+	cluster := ""
+	for _, path := range paths {
+		st, err := api.Get(ctx, "unix:"+path)
+		switch {
+		case err != nil: // it comes or goes
+		case cluster == "":
+			addr, cluster = "unix:"+path, st.Cluster
+		case st.Cluster != cluster:
+			return onlySocket(paths, nil)
+		}
+	}
+	return cmp.Or(addr, "unix:"+paths[0]), nil
+}
+
+// onlySocket picks the node to ask among the sockets of this user.
+func onlySocket(paths []string, err error) (addr string, _ error) {
+	switch {
+	case err != nil:
+		return "", err
+	case len(paths) == 0:
+		return "", &exitError{exitUnreachable, fmt.Errorf("no node of yours runs here: there is no socket in %s; name one "+
+			"with --addr", api.Dir())}
+	case len(paths) > 1:
+		return "", &exitError{exitUsage, fmt.Errorf("several nodes of yours run here; choose one:\n  --addr unix:%s",
+			strings.Join(paths, "\n  --addr unix:"))}
+	}
+	return "unix:" + filepath.Clean(paths[0]), nil
+}
+
+// writeJSON prints v for programs, and for people if indented; "->" stays as it is.
+func writeJSON(w io.Writer, v any, indented bool) error {
+	enc := json.NewEncoder(w)
+	enc.SetEscapeHTML(false)
+	if indented {
+		enc.SetIndent("", "  ")
+	}
+	return enc.Encode(v)
+}
+
+// call asks the node at addr, as nodeAt takes it, for "METHOD /path" (api.Do).
+func call(ctx context.Context, addr, route string, body, out any) error {
+	addr, err := nodeAt(ctx, addr)
+	if err != nil {
+		return err
+	}
+	return api.Do(ctx, addr, route, body, out)
+}
+
+// flow is call for what takes long (api.Stream).
+func flow(ctx context.Context, addr, route string, body io.Reader, each func(json.RawMessage) error) error {
+	addr, err := nodeAt(ctx, addr)
+	if err != nil {
+		return err
+	}
+	return api.Stream(ctx, addr, route, body, each)
+}
+
+// query writes the parameters of a route, without those that are "".
+func query(params map[string]string) string {
+	q := make(url.Values)
+	for name, value := range params {
+		if value != "" {
+			q.Set(name, value)
+		}
+	}
+	return "?" + q.Encode()
+}

@@ -1,0 +1,127 @@
+// Package cli is the command weir: the one program that every node of a pipeline runs, and the
+// command line to try, start, watch and check them. cmd/weir and cmd/node only call Main.
+//
+//	weir pipe 'CMD' 'CMD' ...   stdin through programs to stdout, one process
+//	weir up FILE                a whole pipeline on this machine, a process per node
+//	weir start                  one node of a cluster of machines
+//	weir status                 what a running cluster does
+//	weir why, weir top          what limits its pipelines
+//	weir apply FILE             make its pipeline what a file says; plan, graph, pause, drain, ...
+//	weir put, weir dead         bring lines in; look after those that could not be handled
+//	weir sim                    break a simulated cluster, and check its promises
+//	weir bench                  how fast records go, beside raw QUIC and TLS
+//
+// `up` runs `start` of the same binary once for each node. Its main goroutine starts, watches and ends the processes (fleet.go). One
+// goroutine for each process reports its start and end (child.go), and one polls the status (fleet.go). All have ended when `up`
+// returns.
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"runtime"
+	"syscall"
+
+	"github.com/spf13/cobra"
+)
+
+// Main runs the command line of this process and exits. Call it from the main goroutine.
+func Main() {
+	// A child gets its Pdeathsig when the thread ends that started it, not the process (prctl(2)). The main goroutine starts all
+	// children. Locked here, it stays on the main thread, which lives as long as the process.
+	runtime.LockOSThread()
+	if err := hideSecret(); err != nil {
+		fmt.Fprintf(os.Stderr, "weir: %v\n", err)
+		os.Exit(exitFailed)
+	}
+	if os.Getpid() == 1 {
+		os.Exit(runAsFirst(os.Stderr))
+	}
+	// With a handler for SIGPIPE, a write to a closed pipe returns an error. Without one the runtime would end the process
+	// (os/signal).
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
+	os.Exit(run(os.Args[1:], os.Stdout, os.Stderr))
+}
+
+// run is Main with its surroundings as arguments; it returns the exit code.
+func run(args []string, stdout, stderr io.Writer) int {
+	stdout, stderr = onScreen(stdout), onScreen(stderr)
+	root := newRoot()
+	root.SetArgs(args)
+	root.SetOut(stdout)
+	root.SetErr(stderr)
+	cmd, err := root.ExecuteC()
+	var failure *exitError
+	switch {
+	case err == nil:
+		return exitOK
+	case !errors.As(err, &failure): // cobra's own: nothing has run
+		fmt.Fprintf(stderr, "weir: %v\nSee %q.\n", err, cmd.CommandPath()+" --help")
+		return exitUsage
+	case failure.Err != nil:
+		for _, err := range parts(failure.Err) {
+			fmt.Fprintf(stderr, "weir: %s\n", printable(err.Error()))
+		}
+	}
+	return failure.Code
+}
+
+func newRoot() *cobra.Command {
+	var showVersion bool
+	root := &cobra.Command{
+		Use:   "weir",
+		Short: "Move records through a graph of programs, on this machine or many",
+		Long: `weir moves records through a graph of roles spread over processes or machines,
+without a broker and without a fixed orchestrator. Any Unix filter is a worker.
+
+Every flag can be set by the environment: --log-level is WEIR_LOG_LEVEL. An empty value, of a flag,
+an argument or a variable, is refused.
+
+Exit codes: 0 done, 1 failed, 2 usage, 3 plan: something would change, 65 bad data, 69 unreachable,
+74 disk, 75 busy, try again, 77 no token allows it, 78 bad pipeline file or setting,
+130 interrupted, 141 nobody reads stdout.`,
+		SilenceErrors:     true,
+		SilenceUsage:      true,
+		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true}, // ours is in the groups
+		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
+			if dash := cmd.ArgsLenAtDash(); dash >= 0 { // a program's own may be empty
+				args = args[:dash]
+			} else if cmd.Name() == cobra.ShellCompRequestCmd { // what is typed so far may be as well
+				args = nil
+			}
+			return errors.Join(setFromEnv(cmd.Flags(), os.LookupEnv), refuseEmpty(cmd.Flags(), args))
+		},
+	}
+	root.Flags().BoolVar(&showVersion, "version", false, "print the version of this program")
+	root.RunE = verb(func(cmd *cobra.Command, _ []string) error {
+		if showVersion {
+			return writeVersion(cmd.OutOrStdout(), false)
+		}
+		return cmd.Help()
+	})
+	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return flagError("--%s %s", err) })
+	cobra.EnableCommandSorting = false // verbs stand in the order of their use
+	for _, g := range []struct {
+		title string
+		verbs []*cobra.Command
+	}{
+		{"First steps:", []*cobra.Command{newUp(), newPipe(), newMapReduce(), newStart(), newStatus(), newApply(), newSim()}},
+		{"Pipelines:", []*cobra.Command{
+			newLint(), newPlan(), newGraph(), newPause(), newResume(), newRemove(), newPut(), newSubmit(), newJobs(), newDead(),
+		}},
+		{"Looking:", []*cobra.Command{newWhy(), newTop(), newPeek(), newLogs(), newEvents()}},
+		{"Nodes:", []*cobra.Command{newCluster(), newDrain(), newToken()}},
+		{"Besides:", []*cobra.Command{newBench(), newBenchNode(), newCompletion(), newVersion()}},
+	} {
+		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title})
+		for _, v := range g.verbs {
+			v.GroupID = g.title
+			root.AddCommand(v)
+		}
+	}
+	root.SetHelpCommandGroupID("Besides:")
+	return root
+}

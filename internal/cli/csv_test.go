@@ -1,0 +1,72 @@
+package cli
+
+import (
+	"bytes"
+	"database/sql"
+	"encoding/csv"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"weir/node/api"
+)
+
+const tabled = `
+pipeline: tabled
+graph: in -> work -> out
+roles:
+  in:   {tap: {file: in.csv, csv: true}, records: block}
+  work: {exec: [cat], mode: line, rate: 8000/s}
+  out:  {sink: {sqlite: {file: out.db, table: t, columns: {id: json:id, note: json:note}}}}
+`
+
+// TestCSVKilledOnTheWay kills -9 the nodes that read a CSV and fill a table, and starts them again: the table has each row once.
+func TestCSVKilledOnTheWay(t *testing.T) {
+	const rows = 40_000
+	h := newHand(t, tabled, "v1", "in=in", "work=work", "out=out")
+	var text bytes.Buffer
+	w := csv.NewWriter(&text)
+	note := func(id int) string { return strings.Repeat("a \"quote\",\n", id%5) + fmt.Sprint(id) }
+	_ = w.Write([]string{"id", "note"}) // a buffer takes all
+	for id := range rows {
+		_ = w.Write([]string{fmt.Sprint(id), note(id)})
+	}
+	w.Flush()
+	if err := os.WriteFile(h.path("in.csv"), text.Bytes(), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, n := range h.nodes {
+		n.start()
+	}
+	for i, victims := range [][]*started{{h.place("in")}, {h.place("out")}, {h.place("in"), h.place("work"), h.place("out")}} {
+		h.until("rows in the table", func(st api.Status) bool {
+			return len(st.Pipelines) == 1 && st.Pipelines[0].LinesOut > uint64(1+i)*rows/8
+		})
+		h.kill(victims...)
+		for _, n := range victims {
+			n.start()
+		}
+	}
+	h.until("the end of the run", runEnded)
+	db, err := sql.Open("sqlite", h.path("out.db"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer db.Close()
+	found, err := db.Query("SELECT id, note FROM t ORDER BY CAST(id AS INTEGER)")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer found.Close()
+	id := 0
+	for ; found.Next(); id++ {
+		var gotID, got string
+		if err := found.Scan(&gotID, &got); err != nil || gotID != fmt.Sprint(id) || got != note(id) {
+			t.Fatalf("row %d is %s, %q, %v", id, gotID, got, err)
+		}
+	}
+	if id != rows || found.Err() != nil {
+		t.Errorf("the table has %d rows of %d, %v", id, rows, found.Err())
+	}
+}

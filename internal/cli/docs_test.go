@@ -1,0 +1,248 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"weir/node/spec"
+)
+
+// root is the repository, from here.
+var root = filepath.Join("..", "..")
+
+// pages are the README and all of docs, by path from root.
+func pages(t *testing.T) map[string]string {
+	t.Helper()
+	paths, err := filepath.Glob(filepath.Join(root, "docs", "*.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	texts := make(map[string]string)
+	for _, path := range append(paths, filepath.Join(root, "README.md")) {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		name, _ := filepath.Rel(root, path)
+		texts[name] = string(text)
+	}
+	return texts
+}
+
+var fence = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$")
+
+// fenced returns the blocks of a language.
+func fenced(page, language string) (blocks []string) {
+	for _, m := range fence.FindAllStringSubmatch(page, -1) {
+		if m[1] == language {
+			blocks = append(blocks, m[2])
+		}
+	}
+	return blocks
+}
+
+// TestDocsShell runs the sh blocks of each page, one after the other, in a copy of the examples.
+func TestDocsShell(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	for name, page := range pages(t) {
+		blocks := fenced(page, "sh")
+		if len(blocks) == 0 {
+			continue
+		}
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			env, dir := append(os.Environ(), "XDG_RUNTIME_DIR="+shortDir(t)), t.TempDir()
+			if err := os.CopyFS(filepath.Join(dir, "examples"), os.DirFS(filepath.Join(root, "examples"))); err != nil {
+				t.Fatal(err)
+			}
+			for _, block := range blocks {
+				// timeout ends all processes of a block that hangs, and the trap those that a block which fails leaves behind.
+				cmd := exec.Command("timeout", "5m", "sh", "-eu", "-c", "trap 'kill ${!-} 2>/dev/null || true' EXIT\n"+block)
+				cmd.Dir, cmd.Env = dir, env
+				if out, err := cmd.CombinedOutput(); err != nil {
+					t.Errorf("%v\n%s\n%s", err, block, out)
+				}
+			}
+		})
+	}
+}
+
+var typed = regexp.MustCompile(`^\w*\$ (.*)`)
+
+// TestDocsConsole checks the verbs and flags of weir in console blocks, whose lines with a $ are typed.
+func TestDocsConsole(t *testing.T) {
+	commands := 0
+	for name, page := range pages(t) {
+		for _, block := range fenced(page, "console") {
+			for line := range strings.Lines(block) {
+				m := typed.FindStringSubmatch(line)
+				if m == nil {
+					continue
+				}
+				_, args, ok := strings.Cut(m[1], "weir ")
+				if !ok || strings.Contains(m[1], "go ") {
+					continue
+				}
+				commands++
+				if err := parses(args); err != nil {
+					t.Errorf("%s: %s: %v", name, strings.TrimSpace(line), err)
+				}
+			}
+		}
+	}
+	if commands < 10 {
+		t.Errorf("only %d commands were found", commands)
+	}
+}
+
+// parses reports whether weir takes the words up to a comment or what the shell does besides.
+func parses(line string) error {
+	words := strings.Fields(line)
+	if i := slices.IndexFunc(words, func(w string) bool { return strings.ContainsAny(w[:1], "#|<>;&") }); i >= 0 {
+		words = words[:i]
+	}
+	for i, word := range words {
+		words[i] = strings.Trim(word, "')")
+	}
+	cmd, rest, err := newRoot().Find(words)
+	if err != nil {
+		return err
+	}
+	if !cmd.HasParent() {
+		return fmt.Errorf("weir has no verb %q", words)
+	}
+	if err := cmd.ParseFlags(rest); err != nil {
+		return err
+	}
+	return cmd.ValidateArgs(cmd.Flags().Args())
+}
+
+// TestDocsYAML lints each pipeline file, and each key of a role that a table of docs/file.md begins with.
+func TestDocsYAML(t *testing.T) {
+	all := pages(t)
+	for name, page := range all {
+		for _, block := range fenced(page, "yaml") {
+			lintText(t, name, block)
+		}
+	}
+	_, roles, _ := strings.Cut(all[filepath.Join("docs", "file.md")], "## The keys of every role")
+	keys := regexp.MustCompile("(?m)^\\| `([a-z]+): (.*?)` \\|").FindAllStringSubmatch(roles, -1)
+	if len(keys) < 45 {
+		t.Errorf("only %d keys were found", len(keys))
+	}
+	for _, m := range keys {
+		lintText(t, "docs/file.md", keyFile(m[1], strings.ReplaceAll(m[1]+": "+m[2], `\|`, "|")))
+	}
+}
+
+// keyFile is a pipeline file in which a role has a key, with what the key needs beside it.
+func keyFile(key, text string) string {
+	tap, program, sink := "tap: stdin", "sh: cat", "sink: discard"
+	switch key {
+	case "tap":
+		tap = text
+	case "sink":
+		sink = text
+		if strings.Contains(text, "directory") {
+			tap = "tap: {file: in.txt}, records: file"
+		}
+	case "exec", "sh", "http", "merge":
+		program = text
+	case "wait", "timeout":
+		program = "merge: text, " + text
+	case "records", "origin", "shared":
+		tap = "tap: {file: in.txt}, " + text
+	case "takeover":
+		tap = "tap: {file: in.txt}, shared: true, " + text
+	default:
+		program += ", " + text
+	}
+	graph, branches := "in -> work -> out", ""
+	if strings.Contains(program, "merge") {
+		graph, branches = "in -> a, b -> work -> out", "  a: {sh: cat}\n  b: {sh: cat}\n"
+	}
+	return fmt.Sprintf("pipeline: p\ngraph: %s\nroles:\n%s  in: {%s}\n  work: {%s}\n  out: {%s}\n", graph, branches, tap, program, sink)
+}
+
+func lintText(t *testing.T, name, text string) {
+	t.Helper()
+	f, err := spec.Parse(name, []byte(text), nil)
+	if err != nil {
+		t.Errorf("%v\n%s", err, text)
+		return
+	}
+	for _, p := range f.Lint() {
+		if p.Severity == spec.SeverityError {
+			t.Errorf("%s\n%s", p, text)
+		}
+	}
+}
+
+// TestDocsLinks looks for the files, and the headings, that links lead to.
+func TestDocsLinks(t *testing.T) {
+	all := pages(t)
+	for name, page := range all {
+		for _, m := range regexp.MustCompile(`\]\(([^)#:]*)(#[^)]*)?\)`).FindAllStringSubmatch(page, -1) {
+			path := filepath.Join(filepath.Dir(name), m[1])
+			if m[1] == "" {
+				path = name
+			}
+			if _, err := os.Stat(filepath.Join(root, path)); err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+			heading := strings.ReplaceAll(strings.TrimPrefix(m[2], "#"), "-", "[ -]")
+			if !regexp.MustCompile(`(?im)^#+ `+heading).MatchString(all[path]) && heading != "" {
+				t.Errorf("%s: %s has no heading %s", name, path, m[2])
+			}
+		}
+	}
+}
+
+// TestDocsMessages looks for the messages that docs/operate.md explains in the code. What changes in one is ... or in capitals.
+func TestDocsMessages(t *testing.T) {
+	var code strings.Builder
+	for _, s := range sources(t) {
+		if !s.test {
+			text, err := os.ReadFile(filepath.Join(root, s.path))
+			if err != nil {
+				t.Fatal(err)
+			}
+			code.Write(text)
+		}
+	}
+	_, tables, _ := strings.Cut(pages(t)[filepath.Join("docs", "operate.md")], "## What a message means")
+	messages := regexp.MustCompile("(?m)^\\| `(.*?)`").FindAllStringSubmatch(tables, -1)
+	for _, m := range messages {
+		for _, part := range regexp.MustCompile(`\.\.\.|\b[A-Z]+\b( ->)?`).Split(m[1], -1) {
+			if !strings.Contains(code.String(), strings.TrimSpace(part)) {
+				t.Errorf("no code says %q, of %q", part, m[1])
+			}
+		}
+	}
+	if len(messages) < 20 {
+		t.Errorf("only %d messages were found", len(messages))
+	}
+}
+
+// TestDocsPicture compares the picture of the README with what weir graph draws.
+func TestDocsPicture(t *testing.T) {
+	f, err := spec.Load(filepath.Join(root, "examples", "stores", "weir.yaml"), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, err := os.ReadFile(filepath.Join(root, "docs", "stores.svg"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if want := f.Pipeline.Graph.SVG(f.Pipeline.Name); string(got) != want {
+		t.Errorf("draw it again: weir graph examples/stores/weir.yaml --format svg >docs/stores.svg")
+	}
+}

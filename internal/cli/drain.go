@@ -1,0 +1,176 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+
+	"weir/node/api"
+)
+
+// drainLook is how often drain looks how far a node is.
+const drainLook = 300 * time.Millisecond
+
+func newDrain() *cobra.Command {
+	var addr string
+	var force bool
+	cmd := &cobra.Command{
+		Use:   "drain [NODE]",
+		Short: "Have a node finish what is in flight and leave",
+		Long: `drain does to a node what SIGTERM does: its taps stop, it finishes what is in flight, leaves the cluster and ends.
+Without NODE it drains the node that is asked. Ctrl-C ends the waiting, not the drain. When drain has ended,
+another node may start with the same --data-dir.
+
+The node gives a role up that finished no record for 30 s, or for the longest deadline in its file. It waits 8 s
+where a role behind has no node. What it gives up is sent or read again. Only records from stdin, http or a
+program cannot be read again: they are given up after 10 minutes, and are lost.
+
+Without a quorum drain refuses a node that has a vote, or that is the last one of a role. --force drains it all
+the same.`,
+		Example:           "  weir drain facebook-2",
+		ValidArgsFunction: completeNames(nodeNames),
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) > 1 {
+				return fmt.Errorf("drain takes one node, not %d", len(args))
+			}
+			return nil
+		},
+	}
+	addAddr(cmd.Flags(), &addr)
+	cmd.Flags().BoolVar(&force, "force", false, "drain the node though data stops, or a vote goes, without a quorum")
+	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+		node := "" // the one that is asked
+		at, err := addr, error(nil)
+		if len(args) > 0 {
+			node = args[0]
+			at, err = nodeAt(cmd.Context(), addr)
+		} else if addr == "" { // not any: the one there is
+			at, err = onlySocket(api.Sockets())
+		}
+		if err != nil {
+			return err
+		}
+		if paths, err := api.Sockets(); err == nil && addr == "" && slices.Contains(paths, api.SocketOf(node)) {
+			at = "unix:" + api.SocketOf(node) // the end of its process can be seen
+		}
+		end := watchEnd(cmd.Context(), at, node)
+		defer end.close()
+		var d api.Drained
+		if err := call(cmd.Context(), at, api.Path("POST /v1/nodes/%s/drain?force=%s", cmp.Or(node, "-"), strconv.FormatBool(force)), nil, &d); err != nil {
+			return err
+		}
+		con := newConsole(cmd.ErrOrStderr())
+		for _, note := range d.Notes {
+			con.line("weir: warning: " + note)
+		}
+		return awaitLeft(cmd.Context(), con, at, d, end)
+	})
+	return cmd
+}
+
+// ending tells whether a node has ended.
+type ending struct {
+	process int           // descriptor of the process of the node that is asked (pidfd_open(2)), -1 where it is not ours to see
+	over    chan struct{} // closed when the node that is asked no longer sees the one that is named
+	cancel  context.CancelFunc
+}
+
+// watchEnd begins to watch a node, or where name is "" the one at addr. It returns when it sees it, or cannot.
+func watchEnd(ctx context.Context, addr, name string) *ending {
+	ctx, cancel := context.WithCancel(ctx)
+	e := &ending{process: -1, over: make(chan struct{}), cancel: cancel}
+	if pid, err := api.PID(addr); err == nil {
+		if fd, err := unix.PidfdOpen(pid, 0); err == nil {
+			e.process = fd
+		}
+	}
+	seen := make(chan struct{}, 1) // a flag
+	go func() {                    // ended by close
+		defer close(e.over)
+		if name == "" {
+			return
+		}
+		// Its error is nothing to tell: what ails the node the call says.
+		_ = flow(ctx, addr, api.Path("GET /v1/nodes/%s/end", name), nil, func(json.RawMessage) error {
+			select {
+			case seen <- struct{}{}:
+			default: // it is up
+			}
+			return nil
+		})
+	}()
+	select {
+	case <-seen:
+	case <-e.over:
+	}
+	return e
+}
+
+func (e *ending) close() {
+	e.cancel()
+	<-e.over
+	if e.process >= 0 {
+		_ = unix.Close(e.process)
+	}
+}
+
+// here reports whether the process of the asked node has ended. gone says that the node does not answer: of a process in another
+// container nothing else can be known.
+func (e *ending) here(gone bool) bool {
+	if e.process < 0 {
+		return gone
+	}
+	n, err := unix.Poll([]unix.PollFd{{Fd: int32(e.process), Events: unix.POLLIN}}, 0)
+	return err == nil && n > 0
+}
+
+// there reports whether the node that is named has ended.
+func (e *ending) there() bool {
+	select {
+	case <-e.over:
+		return true
+	default:
+		return false
+	}
+}
+
+// awaitLeft watches a node drain until it has left and its process has ended: another may start in its data dir then.
+func awaitLeft(ctx context.Context, con *console, addr string, d api.Drained, end *ending) error {
+	tick := time.NewTicker(drainLook)
+	defer tick.Stop()
+	start := time.Now()
+	for {
+		st, err := api.Get(ctx, addr)
+		_, gone := errors.AsType[*api.UnreachableError](err)
+		i := slices.IndexFunc(st.Nodes, func(n api.Node) bool { return n.ID == d.Node })
+		left := err == nil && (i < 0 || st.Nodes[i].State == "left")
+		switch {
+		case d.Self && end.here(gone), left && !d.Self && end.there():
+			con.show("")
+			con.line(d.Node + " has left")
+			return nil
+		case err != nil && !d.Self:
+			return fmt.Errorf("%w; %s was told to drain, and may have left by now", err, d.Node)
+		case err != nil, left:
+			con.show(d.Node + " has left, and its process is about to end")
+		case st.Nodes[i].State == "dead":
+			con.show("")
+			return fmt.Errorf("node %s died while it drained: what it had in flight is sent again", d.Node)
+		default:
+			con.show(fmt.Sprintf("%s drains, %s held, %.0fs", d.Node, api.Size(st.Nodes[i].HeldBytes), time.Since(start).Seconds()))
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}

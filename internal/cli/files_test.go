@@ -1,0 +1,78 @@
+package cli
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"testing"
+
+	"weir/node/api"
+)
+
+const pictures = `
+pipeline: pictures
+graph: in -> work -> out
+roles:
+  in:   {tap: {glob: '%s/**'}, records: file, shared: true, takeover: 1s, nodes: 2}
+  work: {sh: 'sleep .05; cat; echo "$WEIR_HEADER_NAME"', nodes: 4}
+  out:  {sink: {directory: out}, nodes: 2}
+`
+
+// TestFilesWhileKilled has 500 files go through a program on 4 nodes. It kills -9 one of these, one that reads and one that
+// writes: there is one whole file for each, with its name, and nothing else.
+func TestFilesWhileKilled(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	t.Parallel()
+	const n = 500
+	in, want := t.TempDir(), make(map[string]string)
+	random := rand.NewChaCha8([32]byte{})
+	for i := range n {
+		name := fmt.Sprintf("%d/%d.png", i%3, i)
+		body := make([]byte, i*100)
+		_, _ = random.Read(body) // it never fails
+		path := filepath.Join(in, name)
+		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(path, body, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		want[name] = fmt.Sprintf("%s%d.png\n", body, i)
+	}
+	r, dir := upWhile(t, fmt.Sprintf(pictures, in))
+	st := r.until("files at the sink", func(st api.Status) bool {
+		return allServed(st) && st.Pipelines[0].RecordsOut > n/10
+	})
+	for _, victim := range []string{"in-2", "work-2", "out-2"} { // in-1 tells how the run goes
+		i := slices.IndexFunc(st.Nodes, func(n api.Node) bool { return n.ID == victim })
+		if err := syscall.Kill(st.Nodes[i].PID, syscall.SIGKILL); err != nil {
+			t.Fatal(err)
+		}
+	}
+	f := r.end()
+	t.Logf("%d records were sent again", f.Redelivered)
+	if f.Redelivered == 0 || f.DeadLetters > 0 {
+		t.Errorf("%d records were sent again, %d are dead letters", f.Redelivered, f.DeadLetters)
+	}
+	out := filepath.Join(dir, "out")
+	err := filepath.WalkDir(out, func(path string, d os.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		got, err := os.ReadFile(path)
+		name, _ := filepath.Rel(out, path)
+		if body, ok := want[name]; !ok || string(got) != body {
+			t.Errorf("%s has %d bytes, want %d", name, len(got), len(body))
+		}
+		delete(want, name)
+		return err
+	})
+	if err != nil || len(want) > 0 {
+		t.Errorf("%d files are missing, %v", len(want), err)
+	}
+}

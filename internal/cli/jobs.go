@@ -1,0 +1,242 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"weir/node/api"
+)
+
+// jobsShown is how many jobs a list has unless told: a few screens.
+const jobsShown = 50
+
+// jobStates are the states of a job.
+var jobStates = []string{"accepted", api.JobRunning, "done", "failed", "timed out", "cancelled"}
+
+func newJobs() *cobra.Command {
+	cmd := newJobsList("jobs", "List, show, await, retry and cancel jobs")
+	cmd.AddCommand(newJobsList("list", "List jobs, as weir jobs does"))
+	for _, v := range jobVerbs {
+		cmd.AddCommand(v.command())
+	}
+	return cmd
+}
+
+func newJobsList(name, short string) *cobra.Command {
+	var addr string
+	var pick api.PickJobs
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:   name + " [PIPELINE]",
+		Short: short,
+		Long: `jobs lists the jobs that were submitted, the newest first. The cluster keeps all that have not ended, and the last ones that
+have. A job is named by its id, or as PIPELINE/ID.`,
+		Example:           "  weir jobs pages --state failed\n  weir jobs retry h3xv5",
+		Args:              atMostOne,
+		ValidArgsFunction: completeNames(pipelineNames),
+	}
+	addAddr(cmd.Flags(), &addr)
+	cmd.Flags().StringVar(&pick.State, "state", "", "only those in this `STATE`: "+strings.Join(jobStates, ", "))
+	completeFlag(cmd, "state", jobStates...)
+	cmd.Flags().IntVar(&pick.Limit, "limit", jobsShown, "show at most `NUMBER`")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+		if pick.State != "" && !slices.Contains(jobStates, pick.State) {
+			return &exitError{exitUsage, fmt.Errorf("--state %s: choose %s", pick.State, strings.Join(jobStates, ", "))}
+		}
+		pick.Pipeline = strings.Join(args, "")
+		var list api.Jobs
+		if err := call(cmd.Context(), addr, listJobs(pick), nil, &list); err != nil {
+			return err
+		}
+		addReasons(cmd.Context(), addr, list.Jobs)
+		if asJSON {
+			return writeJSON(cmd.OutOrStdout(), list, true)
+		}
+		return writeJobs(cmd, list)
+	})
+	return cmd
+}
+
+// jobVerb is a verb that makes a call for each job that is named.
+type jobVerb struct {
+	name, short, route string
+	fits               func(api.Job) bool   // the jobs whose ids are completed; nil = all
+	text               func(api.Job) string // what the verb prints; nil = it waits for the result
+}
+
+var jobVerbs = []jobVerb{
+	{"show", "Show whole jobs: document, result, or why there is none", "GET /v1/jobs/%s", nil, jobText},
+	{"wait", "Wait until jobs have ended, and print their results", "GET /v1/jobs/%s", isOpen, nil},
+	{"retry", "Have jobs that have ended done once more, from the start", "POST /v1/jobs/%s/retry", api.Job.Ended,
+		func(j api.Job) string { return fmt.Sprintf("%s begins attempt %d", j.ID, j.Attempt) }},
+	{"cancel", "End jobs, and drop what comes of them", "DELETE /v1/jobs/%s", isOpen,
+		func(j api.Job) string { return j.ID + " is cancelled" }},
+}
+
+func isOpen(j api.Job) bool { return !j.Ended() }
+
+// do does the verb for one job.
+func (v jobVerb) do(cmd *cobra.Command, addr, name string, asJSON bool) error {
+	job, err := askJob(cmd.Context(), addr, v.route, name)
+	switch {
+	case err != nil:
+		return err
+	case v.text == nil:
+		return writeEnd(cmd, &jobNode{addr: addr}, job, asJSON)
+	}
+	return writeOutcome(cmd.OutOrStdout(), job, v.text(job), asJSON)
+}
+
+// command returns the command of the verb, which tells the errors of all jobs.
+func (v jobVerb) command() *cobra.Command {
+	var addr string
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:     v.name + " ID...",
+		Short:   v.short,
+		Example: "  weir jobs " + v.name + " h3xv5",
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return fmt.Errorf("%s takes ids of jobs: weir jobs lists them", v.name)
+			}
+			return nil
+		},
+		ValidArgsFunction: func(cmd *cobra.Command, args []string, _ string) (ids []string, _ cobra.ShellCompDirective) {
+			ctx, cancel := context.WithTimeout(cmd.Context(), completeWait)
+			defer cancel()
+			var list api.Jobs // none where no node answers
+			_ = call(ctx, addr, listJobs(api.PickJobs{Limit: jobsShown}), nil, &list)
+			for _, job := range list.Jobs {
+				if !slices.Contains(args, job.ID) && (v.fits == nil || v.fits(job)) {
+					ids = append(ids, job.ID)
+				}
+			}
+			return ids, cobra.ShellCompDirectiveNoFileComp
+		},
+	}
+	addAddr(cmd.Flags(), &addr)
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print each job as a line of JSON")
+	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+		var errs []error
+		for _, id := range args {
+			errs = append(errs, v.do(cmd, addr, id, asJSON))
+		}
+		return errors.Join(errs...)
+	})
+	return cmd
+}
+
+// listJobs is the route of a list.
+func listJobs(p api.PickJobs) string {
+	return "GET /v1/jobs" + query(map[string]string{"pipeline": p.Pipeline, "state": p.State, "limit": strconv.Itoa(p.Limit)})
+}
+
+// addReasons asks for the reasons of the failures, which a list does not have. A caller who may not read jobs gets none.
+func addReasons(ctx context.Context, addr string, jobs []api.Job) {
+	node := &jobNode{addr: addr}
+	for _, j := range jobs {
+		if j.Failure == nil {
+			continue
+		}
+		var whole api.Job
+		if node.call(ctx, api.Path("GET /v1/jobs/%s?pipeline=%s", j.ID, j.Pipeline), nil, &whole) != nil {
+			return // or the history has dropped the job, and the older ones too
+		}
+		if whole.Failure != nil {
+			j.Failure.Reason = whole.Failure.Reason
+		}
+	}
+}
+
+// jobState returns the state of a job for a person.
+func jobState(j api.Job) string {
+	if j.Partial {
+		return j.State + " (partial)"
+	}
+	return j.State
+}
+
+// askJob asks for what a route does with a job, named ID or PIPELINE/ID. It returns the job.
+func askJob(ctx context.Context, addr, route, name string) (job api.Job, err error) {
+	pipeline, id, named := strings.Cut(name, "/")
+	if !named {
+		pipeline, id = "", name
+	}
+	err = call(ctx, addr, api.Path(route, id)+query(map[string]string{"pipeline": pipeline}), nil, &job)
+	return job, err
+}
+
+// writeJobs shows a list to a person.
+func writeJobs(cmd *cobra.Command, list api.Jobs) error {
+	b := new(strings.Builder)
+	if len(list.Jobs) == 0 {
+		b.WriteString("no jobs\n")
+	} else {
+		t := newTable("ID", "PIPELINE", "STATE", ">ATTEMPT", "SUBMITTED", ">TOOK", "REASON")
+		for _, j := range list.Jobs {
+			took := ""
+			if j.Ended() {
+				took = micros((j.EndedMS - j.AcceptedMS) * 1000)
+			}
+			t.add(j.ID, j.Pipeline, jobState(j), strconv.Itoa(j.Attempt), when(j.AcceptedMS), took, oneLine(reasonOf(j), reasonShown))
+		}
+		t.writeTo(b, "")
+	}
+	if list.More > 0 {
+		fmt.Fprintf(b, "and %s more: --limit shows them\n", count(uint64(list.More)))
+	}
+	_, err := fmt.Fprint(cmd.OutOrStdout(), b)
+	return err
+}
+
+// jobText shows one job to a person.
+func jobText(j api.Job) string {
+	b := new(strings.Builder)
+	row := func(name, value string) { fmt.Fprintf(b, "%-9s %s\n", name, value) }
+	row("id", j.ID)
+	row("pipeline", j.Pipeline)
+	row("state", fmt.Sprintf("%s, attempt %d", jobState(j), j.Attempt))
+	row("submitted", when(j.AcceptedMS))
+	if j.Ended() {
+		row("ended", when(j.EndedMS))
+	}
+	for _, s := range j.Running {
+		row("now in", fmt.Sprintf("%s on %s, for %s", s.Role, s.Node, micros(s.TookMS*1000)))
+	}
+	if j.Callback != "" {
+		row("callback", j.Callback+": "+cmp.Or(j.Called, "not called yet"))
+	}
+	row("document", string(j.Doc))
+	if j.Result != nil {
+		row("result", string(j.Result))
+	}
+	if len(j.Steps) > 0 {
+		b.WriteString("steps\n")
+		t := newTable("ROLE", "NODE", "STARTED", ">TOOK")
+		for _, s := range j.Steps {
+			t.add(s.Role, s.Node, when(s.StartMS), strconv.FormatInt(s.TookMS, 10)+" ms")
+		}
+		t.writeTo(b, "  ")
+	}
+	if f := j.Failure; f != nil {
+		if f.Role != "" {
+			row("failed in", fmt.Sprintf("role %s on %s, after %s", f.Role, cmp.Or(f.Node, "a node"), plural(uint64(f.Attempts), "attempt")))
+		}
+		if len(j.Skipped) > 0 {
+			row("skipped", strings.Join(j.Skipped, ", "))
+		}
+		fmt.Fprintf(b, "reason\n%s", indented(f.Reason))
+		if f.Stderr != "" {
+			fmt.Fprintf(b, "stderr\n%s", indented(f.Stderr))
+		}
+	}
+	return strings.TrimSuffix(b.String(), "\n")
+}

@@ -1,0 +1,132 @@
+package cli
+
+import (
+	"bytes"
+	"crypto/rand"
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/rogpeppe/go-internal/testscript"
+)
+
+// Environment variables that make the test binary something else. They do not begin with WEIR_,
+// so that they reach children.
+const (
+	fakeEnv = "TEST_FAKE_NODES" // `weir start` is a fake node (fake_test.go)
+	markEnv = "TEST_MARK"       // marks a test's processes and all that come from them
+)
+
+func TestMain(m *testing.M) {
+	testscript.Main(tests{m}, map[string]func(){
+		"weir": func() {
+			if os.Getenv(fakeEnv) != "" && len(os.Args) > 1 && os.Args[1] == "start" {
+				os.Exit(fakeNode(os.Args[2:]))
+			}
+			Main()
+		},
+		"twist": twistMain,
+	})
+}
+
+// tests are the tests of this package, with a runtime folder that all of them share: a socket there has the name of
+// its process.
+type tests struct{ *testing.M }
+
+func (m tests) Run() int {
+	dir, err := os.MkdirTemp("", "weir-run") // short, as the paths of sockets must be
+	if err != nil {
+		panic(err)
+	}
+	defer os.RemoveAll(dir)
+	os.Setenv("XDG_RUNTIME_DIR", dir)
+	killAtTimeout()
+	return m.M.Run()
+}
+
+// killAtTimeout kills all processes of the tests a moment before go test gives up. go test runs no cleanup then, so nodes would live on.
+func killAtTimeout() {
+	flag.Parse()
+	if limit := flag.Lookup("test.timeout").Value.(flag.Getter).Get().(time.Duration); limit > 0 {
+		time.AfterFunc(limit-time.Second, func() {
+			syscall.ForkLock.Lock() // nothing new is started
+			killBelow(os.Getpid())
+		})
+	}
+}
+
+// mark makes all processes that come from this test known and returns their mark.
+func mark(t *testing.T) string {
+	t.Helper()
+	m := rand.Text()
+	t.Setenv(markEnv, m)
+	return m
+}
+
+// marked lists the processes with a mark, less our own.
+func marked(mark string) []string {
+	var found []string
+	environs, _ := filepath.Glob("/proc/[0-9]*/environ")
+	for _, path := range environs {
+		env, err := os.ReadFile(path)
+		dir := filepath.Dir(path)
+		if err != nil || filepath.Base(dir) == strconv.Itoa(os.Getpid()) {
+			continue // it has ended
+		}
+		if slices.Contains(strings.Split(string(env), "\x00"), markEnv+"="+mark) {
+			cmdline, _ := os.ReadFile(filepath.Join(dir, "cmdline"))
+			found = append(found, fmt.Sprintf("%s: %q", filepath.Base(dir), bytes.ReplaceAll(cmdline, []byte{0}, []byte{' '})))
+		}
+	}
+	return found
+}
+
+// awaitNone waits until no process has the mark: the kernel ends orphans when it gets to them.
+func awaitNone(mark string, within time.Duration) error {
+	deadline := time.Now().Add(within)
+	for {
+		found := marked(mark)
+		if len(found) == 0 {
+			return nil
+		}
+		if time.Now().After(deadline) {
+			return fmt.Errorf("still running after %s: %s", within, strings.Join(found, ", "))
+		}
+		time.Sleep(10 * time.Millisecond) // between two looks
+	}
+}
+
+// awaitAtEnd has the test wait for the processes with a mark before it removes its directories: the nodes of a killed up still write there.
+func awaitAtEnd(t *testing.T, mark string) {
+	t.Cleanup(func() {
+		if err := awaitNone(mark, 30*time.Second); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// runtimeDir gives the test a runtime folder whose path is short enough for sockets.
+func runtimeDir(t *testing.T) string {
+	t.Helper()
+	dir := shortDir(t)
+	t.Setenv("XDG_RUNTIME_DIR", dir)
+	return dir
+}
+
+// shortDir is a directory for sockets, whose paths must be short.
+func shortDir(t *testing.T) string {
+	t.Helper()
+	dir, err := os.MkdirTemp("", "weir-run")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	return dir
+}

@@ -1,0 +1,238 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"runtime"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"weir/node"
+	"weir/node/api"
+	"weir/node/spec"
+	"weir/node/tap"
+	"weir/topology"
+)
+
+// mapReduceName is the pipeline that `mapreduce` makes, and its first node.
+const mapReduceName = "mapreduce"
+
+const (
+	// blocksEach is how many blocks of a small input each worker gets, so that all end at about the same time.
+	blocksEach = 8
+	// blockMax is the largest block, in bytes. A process is started for each.
+	blockMax = 1 << 20
+	// reducersMax is how many reducers share the keys at most. Each is a node, and nodes take time to find each other.
+	reducersMax = 8
+	// failuresMax is how many failures are listed. All are counted.
+	failuresMax = 100
+	// failureShown is how much of a line that failed is shown, in characters.
+	failureShown = 200
+)
+
+// mapReduceConfig is what `mapreduce` was asked to do.
+type mapReduceConfig struct {
+	Maps          []string
+	Reduce        string
+	Key           string   // "": one reducer
+	Files         []string // none: stdin
+	Workers       int      // processes of each map at once, and reducers where there is a key
+	Ordered       bool
+	AllowFailures bool
+	Join          string // host:port of a node of a cluster that runs the commands; "": this process does
+	SecretFile    string
+	SecretFD      int    // 0: the secret comes from the environment or from SecretFile
+	secret        []byte // of that cluster
+	RecordMax     byteSize
+	Memory        byteSize
+	LogLevel      slog.Level
+}
+
+func newMapReduce() *cobra.Command {
+	cfg := mapReduceConfig{
+		Workers: runtime.NumCPU(), RecordMax: recordMaxDefault, Memory: memoryDefault, LogLevel: slog.LevelWarn,
+	}
+	cmd := &cobra.Command{
+		Use:   "mapreduce --map 'CMD' --reduce 'CMD' [FILE ...]",
+		Short: "Run files through a command in parallel, and all that it prints through another",
+		Long: `mapreduce reads lines from the files, or from stdin, and runs them through each --map command in turn.
+Each of these is run by sh -c for a block of lines, in several processes at once, so it must treat each
+line alone. Then the --reduce command runs once. Its stdin is all that the last map printed, in any order,
+or with --ordered in the order of the input. What it prints goes to stdout.
+
+With --key there are as many reducers as workers, up to 8, and all lines of a key go to one of them. The key is
+field:2, json:user.id or line. What one reducer prints stays together.
+
+A line that a map fails on three times is left out. The end of stderr lists these lines with the reasons, and
+the exit code is 1.`,
+		Example: `  weir mapreduce --map 'grep -oE "[[:alpha:]]+"' --reduce 'sort | uniq -c' *.txt`,
+	}
+	flags := cmd.Flags()
+	flags.StringArrayVar(&cfg.Maps, "map", nil, "run blocks of lines through `CMD`; may be given several times")
+	flags.StringVar(&cfg.Reduce, "reduce", "", "run `CMD` once over all that the maps print")
+	flags.StringVar(&cfg.Key, "key", "", "share the lines between several reducers by their `KEY`")
+	flags.BoolVar(&cfg.Ordered, "ordered", false, "give the reducer what comes of the lines in the order of the input")
+	flags.IntVarP(&cfg.Workers, "workers", "j", cfg.Workers, "run `NUMBER` processes of each map at once, and with --key as many reducers")
+	flags.BoolVar(&cfg.AllowFailures, "allow-failures", false, "exit with 0 though lines have failed")
+	cfg.addJoin(flags)
+	flags.Var(&cfg.RecordMax, "record-max", "how long a line may be")
+	flags.Var(&cfg.Memory, "memory", "how much may be in flight")
+	addLogLevel(cmd, &cfg.LogLevel)
+	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+		cfg.Files = args
+		switch {
+		case cfg.Reduce == "":
+			return &exitError{exitUsage, errors.New("mapreduce needs --reduce: without one, weir pipe does the same")}
+		case cfg.Ordered && cfg.Key != "":
+			return &exitError{exitUsage, errors.New("--ordered and --key: several reducers have no common order, so leave one of both out")}
+		case cfg.Workers < 1 || cfg.Workers > procsMax:
+			return &exitError{exitUsage, fmt.Errorf("-j %d: choose 1 to %d", cfg.Workers, procsMax)}
+		}
+		if err := cfg.findSecret(cmd.ErrOrStderr()); err != nil {
+			return err
+		}
+		f, err := mapReduceFile(cfg)
+		if err != nil {
+			return &exitError{exitConfig, err}
+		}
+		return mapReduce(cmd, cfg, f)
+	})
+	return cmd
+}
+
+// mapReduce runs the pipeline, with a line of progress on a terminal, and lists what has failed.
+func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
+	con, began := &sharedConsole{con: newConsole(cmd.ErrOrStderr())}, time.Now()
+	var failed failures
+	h := &here{file: f, memory: cfg.Memory, log: slog.NewTextHandler(con, &slog.HandlerOptions{Level: cfg.LogLevel}), letter: failed.add}
+	h.join, h.secret, h.show = cfg.Join, cfg.secret, func(api.Status) {}
+	h.hasty = true // a part of the result is of no use
+	if con.con.terminal {
+		var shown time.Time
+		total := tap.Size(f.Roles["input"].Tap)
+		h.show = func(st api.Status) {
+			if time.Since(shown) < pollEvery {
+				return
+			}
+			shown = time.Now()
+			p := progress{Pipeline: pipelineOf(st, f.Pipeline.Name), Status: st, Nodes: len(st.Nodes), Took: time.Since(began), Total: total}
+			p.PerSecond = float64(p.LinesIn) / p.Took.Seconds()
+			con.show(p.line(con.con.columns() - 1))
+		}
+	}
+	err := h.run(cmd)
+	con.show("")
+	failed.write(cmd.ErrOrStderr())
+	if err == nil && failed.lines > 0 && !cfg.AllowFailures {
+		return &exitError{exitFailed, fmt.Errorf("%s failed, and the result lacks what would have come of them: --allow-failures takes that for success",
+			plural(uint64(failed.lines), "record"))}
+	}
+	return err
+}
+
+// mapReduceFile is the pipeline file that the commands stand for.
+func mapReduceFile(cfg mapReduceConfig) (*spec.File, error) {
+	f := &spec.File{
+		Pipeline: topology.Pipeline{Name: mapReduceName, RecordMax: int(cfg.RecordMax)},
+		Roles: map[string]spec.Role{
+			"input":  {Tap: &spec.Tap{Stdin: true}},
+			"reduce": {Sh: cfg.Reduce, Mode: topology.KindWhole, Order: cfg.Ordered},
+			"output": {Sink: &spec.Sink{Stdout: true}},
+		},
+	}
+	var err error
+	if f.Dir, err = os.Getwd(); err != nil {
+		return nil, fmt.Errorf("find the current directory: %w", err)
+	}
+	if len(cfg.Files) > 0 {
+		if f.Roles["input"], err = readFiles(cfg); err != nil {
+			return nil, err
+		}
+	}
+	last := "input"
+	var edges []topology.Edge
+	for i, command := range cfg.Maps {
+		name := fmt.Sprintf("map-%d", i+1)
+		f.Roles[name] = spec.Role{Sh: command, Procs: cfg.Workers}
+		f.Roles[lettersRole] = spec.Role{Sink: &spec.Sink{Discard: true}}
+		edges = append(edges, topology.Edge{From: last, To: name}, topology.Edge{From: name, Port: topology.PortDead, To: lettersRole})
+		last = name
+	}
+	toReduce := topology.Edge{From: last, To: "reduce"}
+	f.Pipeline.Graph.Edges = append(edges, toReduce, topology.Edge{From: "reduce", To: "output"})
+	if cfg.Key != "" {
+		key, err := topology.ParseKey(cfg.Key)
+		if err != nil {
+			return nil, fmt.Errorf("--key: %w", err)
+		}
+		f.Pipeline.Keys = []topology.EdgeKey{{Edge: toReduce, Key: key}}
+		f.Roles["reduce"] = spec.Role{Sh: cfg.Reduce, Mode: topology.KindWhole, Nodes: min(cfg.Workers, reducersMax)}
+	}
+	if cfg.Join != "" {
+		f.Pipeline.Name = string(node.NewID(mapReduceName)) // the cluster may run several
+	}
+	if err := f.Resolve(); err != nil {
+		return nil, err
+	}
+	for i, r := range f.Pipeline.Roles {
+		if cfg.Join != "" {
+			f.Pipeline.Roles[i].Sh = f.Roles[r.Name].Sh
+		}
+	}
+	return f, nil
+}
+
+// readFiles is the tap of the files. Its blocks are as large as its workers can have them.
+func readFiles(cfg mapReduceConfig) (spec.Role, error) {
+	t, size, last, given := &spec.Tap{}, 0, "", make(map[string]bool)
+	for _, name := range cfg.Files {
+		info, err := os.Stat(name)
+		if err != nil {
+			return spec.Role{}, err
+		}
+		if info.IsDir() {
+			return spec.Role{}, fmt.Errorf("%s is a directory: name the files in it", name)
+		}
+		size += int(info.Size())
+		if name, err = filepath.Abs(name); err != nil {
+			return spec.Role{}, err
+		}
+		if given[name] { // a glob reads it once
+			return spec.Role{}, fmt.Errorf("%s is given twice: a file is read only once", name)
+		}
+		if cfg.Ordered && name < last { // a glob sorts them
+			return spec.Role{}, fmt.Errorf("--ordered reads files in the order of their paths, so %s would come before %s: "+
+				"bring them by stdin instead, as in cat B A | weir mapreduce --ordered", name, last)
+		}
+		given[name], last, t.Glob = true, name, append(t.Glob, spec.Literal(name))
+	}
+	return spec.Role{Tap: t, Block: min(size/(blocksEach*cfg.Workers), blockMax)}, nil
+}
+
+// failures are the records that no map could handle. The zero value has none.
+type failures struct {
+	lines int
+	first []string // a text for each of the first ones
+}
+
+// add notes a dead letter.
+func (f *failures) add(role, reason string, record []byte) {
+	if f.lines++; len(f.first) < failuresMax {
+		f.first = append(f.first, fmt.Sprintf("%s: %s: %s", role, reason, cut(string(record), failureShown)))
+	}
+}
+
+// write lists the failures.
+func (f *failures) write(w io.Writer) {
+	for _, text := range f.first {
+		fmt.Fprintln(w, printable(text))
+	}
+	if more := f.lines - len(f.first); more > 0 {
+		fmt.Fprintf(w, "and %s more\n", count(uint64(more)))
+	}
+}

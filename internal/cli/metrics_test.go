@@ -1,0 +1,75 @@
+package cli
+
+import (
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
+
+	"weir/node/api"
+)
+
+func (c *contract) scrape(query string) string {
+	resp := c.send("GET /metrics"+query, "", "")
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	return string(text)
+}
+
+// TestMetrics counts three jobs, of which one fails. The dashboard, the alerts and the docs name only metrics and labels that there are.
+func TestMetrics(t *testing.T) {
+	c := newContract(t)
+	for _, doc := range []string{`"one"`, `"two"`, `"bad"`} {
+		c.ask("POST /v1/pipelines/p/jobs?wait=1m", doc, 200, "state")
+	}
+	var text string
+	for _, line := range []string{
+		`weir_records_total{node="n1",pipeline="p",role="accept",what="taken"} 3`,
+		`weir_records_total{node="n1",pipeline="p",role="accept",what="acked"} 3`,
+		`weir_records_total{node="n2",pipeline="p",role="work",what="acked"} 2`,
+		`weir_records_total{node="n2",pipeline="p",role="work",what="dead"} 1`,
+		`weir_bytes_total{node="n2",pipeline="p",role="work"} 15`,
+		`weir_edge_latency_seconds_bucket{from="work",node="n2",pipeline="p",to="answer",le="67.108864"} 2`,
+		`weir_edge_inflight_records{from="accept",node="n1",pipeline="p",to="work"} 0`,
+		`weir_jobs{pipeline="p",state="done"} 2`,
+		`weir_jobs{pipeline="p",state="failed"} 1`,
+		`weir_gossip_members{state="alive"} 3`,
+		`weir_raft_has_quorum 1`,
+	} {
+		c.until(line, func(api.Status) bool {
+			text = c.scrape("?nodes=all")
+			return strings.Contains(text, "\n"+line+"\n")
+		})
+	}
+	if own := c.scrape(""); strings.Contains(own, `node="n2"`) || !strings.Contains(own, `weir_quic_rtt_seconds{node="n1",peer="n2"} `) {
+		t.Errorf("the metrics of n1 alone:\n%s", own)
+	}
+	if problems, err := promlint.New(strings.NewReader(text)).Lint(); err != nil || len(problems) > 0 {
+		t.Errorf("%v, %v", problems, err)
+	}
+
+	selector, lines := regexp.MustCompile(`\b((?:weir|process|go)_[a-z_]+)(\{.*?\})?`), strings.Split(text, "\n")
+	for _, path := range []string{"examples/monitoring/dashboard.json", "examples/monitoring/alerts.yaml", "docs/watch.md"} {
+		file, err := os.ReadFile(filepath.Join(root, path))
+		used := selector.FindAllStringSubmatch(strings.ReplaceAll(string(file), `\"`, `"`), -1)
+		if err != nil || len(used) < 5 {
+			t.Fatalf("%s names %d metrics: %v", path, len(used), err)
+		}
+		for _, m := range used {
+			name, labels := regexp.MustCompile(`^(# TYPE )?`+m[1]+`[{ ]`), regexp.MustCompile(`\w+=("\w+")?`).FindAllString(m[2], -1)
+			if !slices.ContainsFunc(lines, func(line string) bool {
+				return name.MatchString(line) && !slices.ContainsFunc(labels, func(label string) bool { return !strings.Contains(line, label) })
+			}) {
+				t.Errorf("%s: there is no %s", path, m[0])
+			}
+		}
+	}
+}

@@ -1,0 +1,214 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/chromedp"
+
+	"weir/node/api"
+	"weir/node/servertest"
+)
+
+// browser is a tab of Debian's chromium.
+type browser struct {
+	t   *testing.T
+	ctx context.Context
+}
+
+// open opens a page.
+func open(t *testing.T, url string) browser {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("starts a browser")
+	}
+	path, err := exec.LookPath("chromium")
+	if err != nil {
+		t.Skip("needs chromium: apt-get install chromium")
+	}
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.WSURLReadTimeout(time.Minute))
+	if os.Getuid() == 0 {
+		options = append(options, chromedp.NoSandbox) // chromium has none for root
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	t.Cleanup(cancel)
+	ctx, cancel = chromedp.NewExecAllocator(ctx, options...)
+	t.Cleanup(cancel)
+	ctx, cancel = chromedp.NewContext(ctx)
+	t.Cleanup(cancel)
+	b := browser{t, ctx}
+	b.do(chromedp.Navigate(url))
+	return b
+}
+
+func (b browser) do(steps ...chromedp.Action[chromedp.Void]) {
+	b.t.Helper()
+	if err := chromedp.Do(b.ctx, steps...); err != nil {
+		b.t.Fatal(err)
+	}
+}
+
+// text evaluates an expression, or what its promise becomes.
+func (b browser) text(expression string) string {
+	b.t.Helper()
+	text, err := chromedp.Run(b.ctx, chromedp.Evaluate[string](expression, chromedp.EvalAwaitPromise))
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	return text
+}
+
+// until returns when an expression is true.
+func (b browser) until(expression string) {
+	b.t.Helper()
+	if _, err := chromedp.Run(b.ctx, chromedp.Poll[bool](expression, chromedp.WithPollingTimeout(time.Minute))); err != nil {
+		b.t.Fatalf("never true: %s: %v; the page says\n%s", expression, err, b.text("document.body.innerText"))
+	}
+}
+
+// click clicks the first element of a selector whose text begins so, when there is one.
+func (b browser) click(selector, text string) {
+	b.t.Helper()
+	b.until(fmt.Sprintf(`[...document.querySelectorAll(%q)].some((e) => e.innerText.startsWith(%q) && (e.click(), true))`, selector, text))
+}
+
+// shows returns when an element of a selector has a text.
+func (b browser) shows(selector, text string) {
+	b.t.Helper()
+	b.until(fmt.Sprintf(`[...document.querySelectorAll(%q)].some((e) => e.innerText.includes(%q))`, selector, text))
+}
+
+// accessible has axe-core check the page, wide and narrow, light and dark. The page must fit the width.
+func (b browser) accessible() {
+	b.t.Helper()
+	axe, err := os.ReadFile(filepath.Join(root, "node", "page", "testdata", "axe.min.js"))
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	b.text(string(axe) + `; ""`)
+	for _, width := range []int64{390, 1280} {
+		for _, scheme := range []string{"dark", "light"} {
+			b.do(chromedp.EmulateViewport(width, 800))
+			media := emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}}
+			if _, err := chromedp.Call(b.ctx, emulation.SetEmulatedMedia, media); err != nil {
+				b.t.Fatal(err)
+			}
+			b.until(`document.querySelector(".role") !== null && document.documentElement.scrollWidth <= innerWidth`)
+			found := b.text(`axe.run().then((r) =>
+				r.passes.length > 10 ? r.violations.map((v) => v.help + ": " + v.nodes[0].html).join("\n") : "nothing to check")`)
+			if found != "" {
+				b.t.Errorf("%d pixels wide and %s, axe finds %s", width, scheme, found)
+			}
+		}
+	}
+}
+
+// With a token the page shows what jobs, letters, logs and records contain, and acts. It says when the quorum is lost.
+func TestPageActs(t *testing.T) {
+	c := newContract(t)
+	c.ask("POST /v1/pipelines/p/jobs?id=bad&wait=1m", `"bad"`, 200, "failed")
+	c.ask("POST /v1/pipelines/p/jobs?id=slow", `"slow"`, 202, "slow")
+	page := open(t, c.url)
+	use := func(token string) {
+		page.until(`document.querySelector("#token") !== null`)
+		page.text(fmt.Sprintf(`document.querySelector("#token").value = %q; document.querySelector("form").requestSubmit(); ""`, token))
+	}
+	use("wrong")
+	page.shows("[role=alert]", "the token is wrong")
+	use(c.token)
+
+	page.click("[aria-label='Cancel slow']", "Cancel")
+	c.await("GET /v1/jobs/slow", `"state":"cancelled"`)
+	page.click("[aria-label='Retry bad']", "Retry")
+	c.await("GET /v1/jobs/bad", `"attempt":2`)
+	page.click(".link", "bad")
+	page.shows("pre", `"bad"`)
+	page.click(".role", "clock")
+	page.click("summary", "Records to out")
+	page.shows("pre", "xxxxxxx")
+	page.click(".role", "work")
+	page.click("summary", "Log")
+	page.shows("pre", "n2 ")
+	page.click("button", "Replay all")
+	page.shows(".said", "dead letters replayed")
+	page.click("button", "Pause")
+	page.shows(".why", "it is paused")
+	page.shows(".events", "is paused")
+	page.accessible()
+	page.click("button", "Resume")
+	page.shows("header .state", "running")
+
+	c.kill(c.nodes[1:]...)
+	page.shows(".banner", "Data flows on")
+	page.text(`window.confirm = () => true; ""`)
+	page.click("[aria-label='Drain n1']", "Drain")
+	page.shows(".said", "--force")
+}
+
+// The page draws the graph of a running cluster, can be read by everybody, and shows that the leader was killed.
+func TestPage(t *testing.T) {
+	r, _ := upWhile(t, fmt.Sprintf(fourWorkers, generator(1_000_000, 200)))
+	st := r.until("a leader other than the first node", func(st api.Status) bool {
+		return allServed(st) && st.Leader != "" && st.Leader != "in-1" && len(st.Voters) == 3
+	})
+	page := open(t, r.addr)
+	page.until(`[...document.querySelectorAll(".role b")].map((b) => b.innerText).join() === "in,work,out"`)
+	page.until(`[...document.querySelectorAll(".rate")].filter((e) => parseInt(e.innerText) > 100).length === 2`)
+
+	page.accessible()
+
+	killed := time.Now()
+	for _, n := range st.Nodes {
+		if n.Leader {
+			if err := syscall.Kill(n.PID, syscall.SIGKILL); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	page.until(`document.querySelector("tr.suspect, tr.dead")?.innerText.startsWith("` + st.Leader + `")`)
+	// On an idle machine it takes one second; here other tests run too.
+	took := time.Since(killed)
+	t.Logf("the page shows the killed leader after %v", took)
+	if took > 10*time.Second {
+		t.Errorf("the page shows a killed leader after %v", took)
+	}
+	page.until(`/ leads in term /.test(document.querySelector(".top").innerText) && !document.querySelector(".top").innerText.includes("` + st.Leader + `")`)
+}
+
+// A page that is open while its node restarts goes on by itself.
+func TestPageOutlivesItsNode(t *testing.T) {
+	dir, addr := t.TempDir(), servertest.FreeAddr()
+	runtimeDir(t)
+	if err := os.WriteFile(filepath.Join(dir, "p.yaml"), []byte("pipeline: p\ngraph: in -> out\n"+
+		"roles: {in: {tap: {generate: {rate: 50, size: 10}}, records: line}, out: {sink: {discard: true}}}\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	start := func() (end func()) {
+		node := exec.Command("weir", "start", "--file", "p.yaml", "--role", "in", "--role", "out", "--listen", "127.0.0.1:0", "--http", addr)
+		node.Dir = dir
+		if err := node.Start(); err != nil {
+			t.Fatal(err)
+		}
+		return func() {
+			_ = node.Process.Kill() // it may have ended
+			_ = node.Wait()
+		}
+	}
+	end := start()
+	defer func() { end() }()
+	(&running{t: t, addr: "http://" + addr}).until("the pipeline runs", allServed)
+	page := open(t, "http://"+addr)
+	const flows = `parseInt(document.querySelector(".rate")?.innerText) > 10 && !document.querySelector(".banner")`
+	page.until(flows)
+	end()
+	page.until(`document.querySelector(".banner")?.innerText.startsWith("This node does not answer")`)
+	end = start()
+	page.until(flows)
+}

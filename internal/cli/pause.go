@@ -1,0 +1,58 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"weir/node/api"
+)
+
+func newPause() *cobra.Command {
+	return pausing(&cobra.Command{
+		Use:   "pause PIPELINE[/ROLE]",
+		Short: "Pause a pipeline, or one of its roles",
+		Long: `pause PIPELINE stops the taps; what they read still flows to the sinks. pause PIPELINE/ROLE stops one role: it
+finishes the records that it has and takes no more. The roles before it wait when their windows are full, and
+at last the tap does. The cluster keeps the pause until weir resume, whichever nodes end.`,
+		Example:           "  weir pause enrich\n  weir pause enrich/database",
+		ValidArgsFunction: completeNames(pausable),
+	}, "paused")
+}
+
+func newResume() *cobra.Command {
+	return pausing(&cobra.Command{
+		Use:               "resume PIPELINE[/ROLE]",
+		Short:             "Resume a pipeline, or one of its roles",
+		Long:              `resume PIPELINE ends the pause of its taps and of all its roles. resume PIPELINE/ROLE ends that of one role.`,
+		Example:           "  weir resume enrich",
+		ValidArgsFunction: completeNames(resumable),
+	}, "goes on")
+}
+
+// pausing completes pause and resume: both make the call of their name, and print done at the end.
+func pausing(cmd *cobra.Command, done string) *cobra.Command {
+	var addr string
+	cmd.Args = oneArg("a pipeline, or a role of one as PIPELINE/ROLE")
+	addAddr(cmd.Flags(), &addr)
+	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+		pipeline, role, _ := strings.Cut(args[0], "/")
+		if err := call(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/%s?role=%s", pipeline, cmd.Name(), role), nil, nil); err != nil {
+			return err
+		}
+		_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s %s\n", args[0], done)
+		return err
+	})
+	return cmd
+}
+
+// oneArg is for verbs that take one argument and nothing else.
+func oneArg(what string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) != 1 {
+			return fmt.Errorf("%s takes %s, not %d arguments", cmd.Name(), what, len(args))
+		}
+		return nil
+	}
+}

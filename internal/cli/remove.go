@@ -1,0 +1,87 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"weir/node/api"
+)
+
+func newRemove() *cobra.Command {
+	var addr string
+	cmd := &cobra.Command{
+		Use:   "remove PIPELINE",
+		Short: "End a pipeline: finish what is in flight, then forget it",
+		Long: `remove stops the taps of a pipeline, waits until all that was read has arrived, and has the cluster forget the
+pipeline. Ctrl-C ends the waiting, not the removal. What the sinks wrote and the dead letters stay.
+A role of mode: whole whose input has not ended loses the lines over which its program has yet to run.
+
+The cluster also forgets how far the taps were: if you apply the pipeline again, it reads its input from the
+start. A node that is started with the pipeline's file makes the pipeline again.`,
+		Example:           "  weir remove enrich",
+		Args:              oneArg("a pipeline"),
+		ValidArgsFunction: completeNames(pipelineNames),
+	}
+	addAddr(cmd.Flags(), &addr)
+	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+		at, err := nodeAt(cmd.Context(), addr)
+		if err != nil {
+			return err
+		}
+		var r api.Removed
+		if err := call(cmd.Context(), at, api.Path("DELETE /v1/pipelines/%s", args[0]), nil, &r); err != nil {
+			return err
+		}
+		con := newConsole(cmd.ErrOrStderr())
+		if r.Partitions > 0 {
+			con.line(fmt.Sprintf("weir: how far %s is read will be forgotten", plural(uint64(r.Partitions), "input")))
+		}
+		for _, role := range r.Lose {
+			con.line(fmt.Sprintf("weir: role %s loses the lines over which its program has yet to run", role))
+		}
+		if err := awaitRemoved(cmd.Context(), con, at, r.Name); err != nil {
+			return err
+		}
+		text := r.Name + " is removed"
+		if r.Letters > 0 {
+			text += fmt.Sprintf("; %s stay: weir dead list %s", plural(uint64(r.Letters), "dead letter"), r.Name)
+		}
+		_, err = fmt.Fprintln(cmd.OutOrStdout(), text)
+		return err
+	})
+	return cmd
+}
+
+// awaitRemoved watches a pipeline end until the cluster has forgotten it.
+func awaitRemoved(ctx context.Context, con *console, addr, name string) error {
+	tick := time.NewTicker(drainLook)
+	defer tick.Stop()
+	defer con.show("")
+	for start := time.Now(); ; {
+		st, err := api.Get(ctx, addr)
+		if err != nil {
+			return fmt.Errorf("%w; %s ends all the same", err, name)
+		}
+		p := pipelineOf(st, name)
+		if p.State == "" {
+			return nil
+		}
+		con.show(fmt.Sprintf("%s ends, %.0fs: %s", name, time.Since(start).Seconds(), p.Reason))
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// pipelineNames are the pipelines.
+func pipelineNames(st api.Status) (names []string) {
+	for _, p := range st.Pipelines {
+		names = append(names, p.Name)
+	}
+	return names
+}

@@ -1,0 +1,415 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"os/signal"
+	"runtime/pprof"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"weir/node"
+	"weir/node/admin"
+	"weir/node/api"
+	"weir/node/spec"
+	"weir/topology"
+)
+
+const (
+	votersDefault = 3 // survive the loss of one
+	votersMax     = 5 // more make elections slower and nothing safer
+
+	memoryDefault byteSize = 64 << 20 // per node
+
+	// capacityMax is the most records a node works on at once: as many as a file may ask for (spec).
+	capacityMax = 4096
+)
+
+// startConfig is what `start` was asked to do.
+type startConfig struct {
+	ID         string
+	File       string
+	Set        map[string]string
+	Roles      []string
+	Program    []string // of the only role, after --
+	Capacity   int
+	Tags       []string
+	AllowExec  bool
+	Join       []string
+	Listen     string
+	Advertise  string
+	HTTP       api.TCP
+	Socket     string
+	DataDir    string
+	Letters    bool // records that cannot be handled become dead letters
+	SecretFile string
+	Memory     byteSize
+	Voters     int
+	LogLevel   slog.Level
+	HelloFD    int // 0: nobody waits for a hello
+	SecretFD   int // 0: the secret comes from the environment or from SecretFile
+}
+
+func newStart() *cobra.Command {
+	cfg := startConfig{Memory: memoryDefault, LogLevel: slog.LevelInfo}
+	cmd := &cobra.Command{
+		Use:   "start [--role ROLE]... [--file FILE] [--join HOST:PORT]... [-- PROGRAM ARG...]",
+		Short: "Run one node of a cluster of machines",
+		Long: `start runs one node until it is told to stop. All nodes that have one secret are a cluster. --role says
+what the node does. --file says what a role is, or its program follows --. A node without a role may
+still elect the orchestrator.
+
+Without --join the node makes a cluster of one. If it has no secret either, it makes one and prints the
+line to type elsewhere. With --join it waits until one of those nodes belongs to a cluster, and says what
+it waits for. The secret comes from the environment, as WEIR_SECRET, or from --secret-file.
+
+At SIGTERM or Ctrl-C the node finishes what is in flight and leaves. At the second one it stops at once.`,
+		Example: `  weir start --role numbers --role out --file sums.yaml
+  WEIR_SECRET=... weir start --join 10.0.0.1:7411 --role double -- awk '{ print 2 * $1 }'
+  WEIR_SECRET=... weir start --join 10.0.0.1:7411`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 && cmd.ArgsLenAtDash() != 0 {
+				return fmt.Errorf("start does not know what %q is: the program of a role comes after --", args[0])
+			}
+			return nil
+		},
+	}
+	cfg.addFlags(cmd)
+	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+		cfg.Program = args
+		if err := cfg.check(); err != nil {
+			return &exitError{exitUsage, err}
+		}
+		var running atomic.Pointer[node.Node]
+		ctx, stop := drainOnSignal(cmd.Context(), cfg.HelloFD != 0, func() { running.Load().Abandon() })
+		defer stop()
+		return start(ctx, cfg, cmd.ErrOrStderr(), &running)
+	})
+	return cmd
+}
+
+func (cfg *startConfig) addFlags(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	cfg.Set = addSet(flags)
+	flags.StringVar(&cfg.ID, "id", "", "`NAME` of the node (default that of the data dir, else made from the first role)")
+	flags.StringVar(&cfg.DataDir, "data-dir", "", "keep the node's name, key, log and dead letters in `DIR`, so that it is the "+
+		"same node when it starts again (default nothing is kept)")
+	flags.BoolVar(&cfg.Letters, "dead-letters", true, "")
+	_ = flags.MarkHidden("dead-letters") // up's own; it fails only for a flag that is not there
+	flags.StringVar(&cfg.File, "file", "", "pipeline `FILE` that says what the roles are; the cluster gets this pipeline if it "+
+		"has none of that name")
+	flags.StringArrayVar(&cfg.Roles, "role", nil, "serve `ROLE` of the pipeline of --file, or PIPELINE/ROLE; */ROLE is the role "+
+		"of that name of every pipeline, and so is ROLE with its program after --; may be repeated with --file")
+	flags.IntVar(&cfg.Capacity, "capacity", 0, "how many `RECORDS` each role works on at once, and how many processes a program "+
+		"after -- has (default as the file says, else one a CPU)")
+	flags.StringArrayVar(&cfg.Tags, "tag", nil, "this node has `TAG`, which a role may need; may be repeated")
+	flags.BoolVar(&cfg.AllowExec, "allow-exec", false, "run the commands of weir mapreduce --join: any command, from anybody who knows "+
+		"the cluster's secret")
+	flags.StringSliceVar(&cfg.Join, "join", nil, "join the cluster of the node at `HOST:PORT`; may be repeated, or a list with commas")
+	flags.StringVar(&cfg.Listen, "listen", ":7411", "`HOST:PORT` of the one UDP port")
+	flags.StringVar(&cfg.Advertise, "advertise", "", "`HOST[:PORT]` at which the others reach this node (default the address "+
+		"from which it reaches the first --join)")
+	addHTTP(flags, &cfg.HTTP)
+	flags.StringVar(&cfg.Socket, "socket", "", "serve the API on the Unix socket `PATH` (default named after the node, where "+
+		"weir status looks)")
+	flags.StringVar(&cfg.SecretFile, "secret-file", "", "read the cluster's secret from `FILE`")
+	flags.Var(&cfg.Memory, "memory", "how much the node holds of records at most")
+	flags.IntVar(&cfg.Voters, "voters", votersDefault, "`NUMBER` of nodes that elect the orchestrator, 1 to 5")
+	flags.IntVar(&cfg.HelloFD, "hello-fd", 0, "write address or error as one JSON line to this descriptor")
+	_ = flags.MarkHidden("hello-fd") // fails only for a flag that is not there
+	flags.IntVar(&cfg.SecretFD, "secret-fd", 0, "read the cluster's secret from this descriptor")
+	_ = flags.MarkHidden("secret-fd") // fails only for a flag that is not there
+	addLogLevel(cmd, &cfg.LogLevel)
+}
+
+// check looks at what does not go together.
+func (cfg *startConfig) check() error {
+	distinct := slices.Compact(slices.Sorted(slices.Values(cfg.Roles)))
+	switch {
+	case len(cfg.Program) > 0 && cfg.File != "":
+		return errors.New("the role's program comes from --file or after --, not from both")
+	case len(cfg.Program) > 0 && len(cfg.Roles) != 1:
+		return fmt.Errorf("a program after -- needs one --role that it is to serve, not %d", len(cfg.Roles))
+	case len(cfg.Roles) > 1 && cfg.File == "":
+		return errors.New("several --role need --file, which says what the roles are")
+	case len(cfg.Roles) > 0 && cfg.File == "" && len(cfg.Program) == 0:
+		return fmt.Errorf("--role %s needs --file FILE, which says what it is, or its program after --", cfg.Roles[0])
+	case len(distinct) < len(cfg.Roles):
+		return errors.New("a --role is there twice")
+	case cfg.Capacity < 0 || cfg.Capacity > capacityMax:
+		return fmt.Errorf("--capacity %d: choose 1 to %d", cfg.Capacity, capacityMax)
+	case cfg.Voters < 1 || cfg.Voters > votersMax:
+		return fmt.Errorf("--voters %d: choose 1 to %d", cfg.Voters, votersMax)
+	}
+	if err := topology.CheckName(cfg.ID); cfg.ID != "" && err != nil {
+		return fmt.Errorf("--id: %w", err)
+	}
+	for _, role := range distinct {
+		for part := range strings.SplitSeq(strings.TrimPrefix(role, "*/"), "/") {
+			if err := topology.CheckName(part); err != nil {
+				return fmt.Errorf("--role: %w", err)
+			}
+		}
+	}
+	return nil
+}
+
+// parentGone is the signal that a node of up gets when up has died (child.start). It is not SIGHUP, which is
+// ignored below nohup.
+const parentGone = syscall.SIGUSR1
+
+// drainOnSignal returns a context that the first SIGINT or SIGTERM ends, with errInterrupted as its cause. The second one calls abandon
+// and ends the process and its programs at once. So do SIGHUP, SIGQUIT (which prints all goroutines) and, in a node of up, parentGone.
+// SIGHUP and SIGQUIT stay ignored if they were, as below nohup. A node of up ignores SIGINT: up sends it SIGTERM when it is time.
+func drainOnSignal(ctx context.Context, ofUp bool, abandon func()) (context.Context, func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	got := make(chan os.Signal, 2) // length 2: signal.Notify does not wait, nor may the second get lost
+	signal.Notify(got, syscall.SIGINT, syscall.SIGTERM)
+	for _, s := range []os.Signal{syscall.SIGHUP, syscall.SIGQUIT} {
+		if !signal.Ignored(s) {
+			signal.Notify(got, s)
+		}
+	}
+	if ofUp {
+		signal.Notify(got, parentGone)
+	}
+	quit, done := make(chan struct{}), make(chan struct{})
+	go func() { // ends with the returned function
+		defer close(done)
+		for draining := false; ; {
+			select {
+			case s := <-got:
+				switch s {
+				case syscall.SIGINT:
+					if ofUp {
+						continue
+					}
+				case syscall.SIGQUIT:
+					_ = pprof.Lookup("goroutine").WriteTo(os.Stderr, 2) // 2: as a panic shows them
+				}
+				if draining || s != syscall.SIGINT && s != syscall.SIGTERM {
+					abandon()
+					exitWithAll(exitInterrupted)
+				}
+				draining = true
+				cancel(errInterrupted)
+			case <-quit:
+				return
+			}
+		}
+	}()
+	return ctx, func() {
+		signal.Stop(got)
+		close(quit)
+		<-done
+		cancel(nil)
+	}
+}
+
+// start runs a node until ctx is done and it has drained. Whoever started it learns its address,
+// or why it has none, from one line on the hello descriptor, a person from some on stderr. The node is put into
+// running before it runs.
+func start(ctx context.Context, cfg startConfig, stderr io.Writer, running *atomic.Pointer[node.Node]) error {
+	book := admin.NewLogbook(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: cfg.LogLevel}))
+	log := slog.New(book)
+	if cfg.HelloFD == 0 {
+		n, secret, err := newNode(cfg, stderr, book, running)
+		if err != nil {
+			return err
+		}
+		greet(stderr, n, cfg, secret)
+		say := sync.OnceFunc(func() { log.Info("draining: a second signal stops at once") })
+		defer context.AfterFunc(ctx, say)()
+		if err = n.Run(ctx); ctx.Err() != nil {
+			say() // the node may have drained before the other goroutine ran
+		}
+		return err
+	}
+	syscall.CloseOnExec(cfg.HelloFD) // a program we run must not keep the other end waiting
+	out := os.NewFile(uintptr(cfg.HelloFD), "hello")
+	defer out.Close()
+	n, _, err := newNode(cfg, stderr, book, running)
+	if err != nil {
+		err = withCode(err)
+		var coded *exitError
+		errors.As(err, &coded)
+		_ = sendHello(out, hello{Error: err.Error(), Exit: coded.Code}) // if up has gone nobody wants to know
+		return &exitError{Code: coded.Code}                             // it is said
+	}
+	if err := sendHello(out, hello{Addr: n.Addr()}); err != nil {
+		return &exitError{Code: exitInterrupted} // up died before drainOnSignal could see parentGone
+	}
+	return n.Run(ctx)
+}
+
+// sendHello fails where the process that started this one has gone.
+func sendHello(w io.Writer, h hello) error { return json.NewEncoder(w).Encode(h) }
+
+// greet tells a person what was started, and how others join it. A secret that was made here is
+// told nowhere else.
+func greet(w io.Writer, n *node.Node, cfg startConfig, secret []byte) {
+	var b strings.Builder
+	fmt.Fprintf(&b, "node %s at %s, cluster %s\n", n.ID(), n.Addr(), n.Cluster())
+	switch {
+	case len(cfg.Join) > 0:
+		fmt.Fprintf(&b, "joining through %s\n", strings.Join(cfg.Join, ", "))
+	case secret == nil:
+		fmt.Fprintf(&b, "to add a node, type elsewhere, with the same secret, with or without a role:\n  weir start --join %s "+
+			"--role ROLE -- PROGRAM ARG...\n", n.Addr())
+	default:
+		fmt.Fprintf(&b, "to add a node, type elsewhere, with or without a role:\n  %s=%x weir start --join %s --role ROLE -- PROGRAM ARG...\n",
+			secretEnv, secret, n.Addr())
+	}
+	if secret != nil && cfg.DataDir != "" {
+		fmt.Fprintf(&b, "and keep %s: this node needs it when it starts again\n", secretEnv)
+	}
+	_, _ = io.WriteString(w, b.String()) // nobody reads it
+}
+
+// newNode assembles the roles of a node, binds its socket, and puts the node into running. It returns the secret
+// if it made it.
+func newNode(
+	cfg startConfig, stderr io.Writer, book *admin.Logbook, running *atomic.Pointer[node.Node],
+) (n *node.Node, made []byte, err error) {
+	log := slog.New(book)
+	nc := node.Config{
+		ID:        topology.NodeID(cfg.ID),
+		Machine:   cfg.machine(os.Hostname),
+		Tags:      cfg.Tags,
+		AllowExec: cfg.AllowExec,
+		Memory:    int64(cfg.Memory),
+		Join:      cfg.Join,
+		Listen:    cfg.Listen,
+		Advertise: cfg.Advertise,
+		HTTP:      cfg.HTTP,
+		Socket:    cfg.Socket,
+		DataDir:   cfg.DataDir,
+		Voters:    cfg.Voters,
+
+		DeadLetters: cfg.Letters,
+		Log:         log,
+		Logbook:     book,
+		Broken: func(err error) {
+			running.Load().Abandon()
+			exitBroken(stderr, err)
+		},
+	}
+	kept, err := node.KeptID(cfg.DataDir)
+	if err != nil {
+		return nil, nil, err
+	}
+	nc.ID = cmp.Or(nc.ID, kept, node.NewID(append(cfg.Roles, "node")[0]))
+	if nc.Socket == "" && cfg.HelloFD == 0 {
+		nc.Socket = api.SocketOf(string(nc.ID))
+	}
+	if nc.Secret, made, err = cfg.secret(kept != "", stderr); err != nil {
+		return nil, nil, err
+	}
+	f, err := cfg.file()
+	if err != nil {
+		return nil, nil, err
+	}
+	if cfg.File != "" {
+		nc.Pipelines = []topology.Pipeline{f.Pipeline}
+	}
+	for _, name := range cfg.Roles {
+		opt := node.AssembleOptions{Node: nc.ID, DataDir: cfg.DataDir, Log: log, Stdin: os.Stdin, Stdout: os.Stdout, Keep: cfg.HelloFD == 0} // up replaces
+		role, err := node.Assemble(f, cfg.serves(f, name), opt)
+		if err != nil {
+			return nil, nil, err
+		}
+		role.Capacity = cmp.Or(cfg.Capacity, role.Capacity)
+		nc.Roles = append(nc.Roles, role)
+	}
+	if n, err = node.New(nc); err == nil {
+		running.Store(n)
+	}
+	return n, made, err
+}
+
+// secret finds the secret of the cluster. A node that belongs to none yet, and joins none, makes one: then made has it too.
+func (cfg *startConfig) secret(belongs bool, stderr io.Writer) (secret, made []byte, err error) {
+	given, err := givenSecret(cfg.SecretFD)
+	if err != nil {
+		return nil, nil, err
+	}
+	secret, err = findSecret(given, cfg.SecretFile, stderr)
+	switch {
+	case err != nil || secret != nil:
+		return secret, nil, err
+	case len(cfg.Join) > 0:
+		err = fmt.Errorf("--join needs the secret of the cluster: %s in the environment, or --secret-file", secretEnv)
+	case belongs:
+		err = fmt.Errorf("--data-dir %s belongs to a cluster, whose secret is needed: %s in the environment, or --secret-file",
+			cfg.DataDir, secretEnv)
+	default:
+		made = newSecret()
+		return made, made, nil
+	}
+	return nil, nil, &exitError{exitUsage, err}
+}
+
+// machine is the name of this machine for a node that has another name at each start; "": it has the same, or there is
+// none. Two machines of one name would take each other's files for their own, and many are called localhost.
+func (cfg *startConfig) machine(hostname func() (string, error)) string {
+	name, _ := hostname()
+	if first, _, _ := strings.Cut(name, "."); cfg.ID != "" || first == "localhost" {
+		return ""
+	}
+	return name
+}
+
+// serves is the role of a node that a --role is, as node.Role has it: that of the file's pipeline, unless
+// it names another, or all.
+func (cfg *startConfig) serves(f *spec.File, role string) string {
+	if all, ok := strings.CutPrefix(role, "*/"); ok {
+		return all
+	}
+	if cfg.File == "" || strings.Contains(role, "/") {
+		return role
+	}
+	return f.Pipeline.Name + "/" + role
+}
+
+// exitBroken ends the process when its data dir can no longer be written. It does not wait for calls that hang in the kernel, since
+// other nodes take this one for alive until the process is gone.
+func exitBroken(stderr io.Writer, err error) {
+	fmt.Fprintf(stderr, "%s%v\n", reasonPrefix, err)
+	exitWithAll(exitDisk)
+}
+
+// file says what the roles are: the one that was named, or one made of the program after --,
+// which serves the role in whatever pipeline there is.
+func (cfg *startConfig) file() (*spec.File, error) {
+	if cfg.File != "" {
+		f, err := spec.Load(cfg.File, cfg.Set)
+		if err != nil {
+			return nil, &exitError{exitConfig, err}
+		}
+		return f, nil
+	}
+	f := new(spec.File)
+	if len(cfg.Program) == 0 {
+		return f, nil
+	}
+	pipeline, role, of := strings.Cut(cfg.serves(f, cfg.Roles[0]), "/")
+	if !of {
+		pipeline, role = "", pipeline
+	}
+	f.Pipeline = topology.Pipeline{Name: pipeline, RecordMax: topology.RecordBytesCeiling} // the pipeline's own is not known yet
+	f.Roles = map[string]spec.Role{role: {
+		Exec: cfg.Program, Mode: topology.KindEach, Procs: cfg.Capacity, OK: spec.DefaultOK(cfg.Program, ""),
+	}}
+	return f, nil
+}

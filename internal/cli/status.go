@@ -1,0 +1,301 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"os/signal"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"weir/node/api"
+)
+
+// statusHelp explains the columns of a status.
+const statusHelp = `
+  LINES, RECORDS IN   what the taps read since their nodes started; a record is a line or a block of lines
+  LINES, RECORDS OUT  what the sinks wrote since their nodes started
+  DUPLICATES          records that a sink got a second time, after a fault, and dropped
+  PARTITION, READ BY  a part of a tap's input whose place the cluster keeps, and the node that reads it
+  READ, ACKED         records of the partition since the nodes started: read, and done with end to end
+  LINKS               pairs of nodes that the edge connects
+  RECORDS             records handed to the edge
+  REDELIVERED         how many of these records were sent once more, to another node
+  IN FLIGHT           records that were sent and are not acked yet
+  CREDIT              records that were sent and no handler took yet, of what the receivers allow
+  P99                 the time from sending a record to the end of its work there; 1 % take longer
+  STATE               alive, draining, suspect (does not answer), dead, left
+  VOTE                leads: the orchestrator; votes: elects it; lost: started again without its vote; -: neither
+  HELD, OF            bytes of records that the node keeps until they are acked, and the most that it may keep
+  RSS                 the memory of the node's process, without its programs`
+
+// statusConfig is what status was asked to do.
+type statusConfig struct {
+	Addr  string
+	JSON  bool
+	Watch bool
+	Nodes bool // nothing but the nodes
+}
+
+func newStatus() *cobra.Command {
+	var cfg statusConfig
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show what a running cluster does",
+		Long: `status asks a node of this machine, by its Unix socket, what the whole cluster does.
+From elsewhere, --addr names the --http address of a node.
+` + statusHelp,
+		Example: "  weir status --watch\n  weir status nodes\n  weir status --json | jq .pipelines",
+		Args:    cobra.NoArgs,
+	}
+	cmd.AddCommand(newStatusNodes())
+	cfg.addTo(cmd)
+	return cmd
+}
+
+func newStatusNodes() *cobra.Command {
+	cfg := statusConfig{Nodes: true}
+	cmd := &cobra.Command{
+		Use:   "nodes",
+		Short: "Show only the nodes",
+		Long:  "nodes shows the last table of status.",
+		Args:  cobra.NoArgs,
+	}
+	cfg.addTo(cmd)
+	return cmd
+}
+
+// addTo makes cmd show what cfg says.
+func (cfg *statusConfig) addTo(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	addAddr(flags, &cfg.Addr)
+	flags.BoolVar(&cfg.JSON, "json", false, "print JSON; with --watch, a line each time")
+	flags.BoolVarP(&cfg.Watch, "watch", "w", false, "show it every second until Ctrl-C")
+	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error {
+		v := view{cfg.text, cfg.JSON}
+		if cfg.Watch {
+			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
+			defer stop()
+			return v.watch(ctx, cmd.OutOrStdout(), cmd.ErrOrStderr())
+		}
+		return v.show(cmd.Context(), cmd.OutOrStdout())
+	})
+}
+
+// text asks a node and returns what to show.
+func (cfg *statusConfig) text(ctx context.Context) (string, error) {
+	at, err := nodeAt(ctx, cfg.Addr)
+	if err != nil {
+		return "", err
+	}
+	st, err := api.Get(ctx, at)
+	if err != nil {
+		return "", err
+	}
+	b := new(strings.Builder)
+	switch {
+	case cfg.JSON:
+		var what any = st
+		if cfg.Nodes {
+			what = st.Nodes
+		}
+		err = writeJSON(b, what, !cfg.Watch)
+	case cfg.Nodes:
+		writeNodes(b, st)
+		return strings.TrimPrefix(b.String(), "\n"), nil
+	default:
+		err = writeStatus(b, st)
+	}
+	return b.String(), err
+}
+
+// writeStatus shows a status to a person.
+func writeStatus(w io.Writer, st api.Status) error {
+	b := new(strings.Builder)
+	fmt.Fprintf(b, "cluster %.8s, epoch %d, %s\n", st.Cluster, st.Epoch, leadership(st))
+	writePipelines(b, st.Pipelines)
+	writeTaps(b, st.Pipelines)
+	writeEdges(b, st.Edges)
+	writeNodes(b, st)
+	_, err := io.WriteString(w, b.String())
+	return err
+}
+
+// leadership says who leads, or that nobody can, and which pipelines run without a leader.
+func leadership(st api.Status) string {
+	there := len(st.VotersThere)
+	switch {
+	case len(st.Voters) == 0:
+		return "no cluster yet: it waits for one of its seeds, or for weir cluster init"
+	case !st.Quorum:
+		return fmt.Sprintf("NO QUORUM (%d/%d voters): %sgraph frozen", there, len(st.Voters), flowing(st))
+	case st.Leader == "":
+		return "no leader yet"
+	}
+	return fmt.Sprintf("%s leads in term %d, %d of %d voters alive", st.Leader, st.Term, there, len(st.Voters))
+}
+
+// flowing says in which pipelines data flows without a leader.
+func flowing(st api.Status) string {
+	var runs, waits []string
+	for _, p := range st.Pipelines {
+		switch p.State {
+		case "running":
+			runs = append(runs, p.Name)
+		case "waiting":
+			waits = append(waits, p.Name)
+		}
+	}
+	switch {
+	case len(runs) > 0 && len(waits) > 0:
+		return fmt.Sprintf("data flows on in %s, not in %s, ", strings.Join(runs, ", "), strings.Join(waits, ", "))
+	case len(runs) > 0:
+		return fmt.Sprintf("data flows on epoch %d, ", st.Epoch)
+	case len(waits) > 0:
+		return "data waits, "
+	}
+	return ""
+}
+
+func writePipelines(b *strings.Builder, ps []api.Pipeline) {
+	if len(ps) == 0 {
+		b.WriteString("\nno pipeline yet\n")
+		return
+	}
+	t := newTable("PIPELINE", "STATE", ">LINES IN", ">LINES OUT", ">RECORDS IN", ">RECORDS OUT", ">DUPLICATES")
+	for _, p := range ps {
+		t.add(p.Name, p.State, count(p.LinesIn), count(p.LinesOut), count(p.RecordsIn), count(p.RecordsOut), count(p.Duplicates))
+	}
+	b.WriteByte('\n')
+	t.writeTo(b, "")
+	for _, p := range ps {
+		if p.Reason != "" {
+			fmt.Fprintf(b, "%s %s: %s\n", p.Name, p.State, printable(p.Reason))
+		}
+		if p.State == "failed" {
+			fmt.Fprintf(b, "%s: when that is mended, weir apply FILE starts it again; its taps read from the start\n", p.Name)
+		}
+		for _, d := range p.Dead {
+			name := p.Name + "/" + d.Role
+			fmt.Fprintf(b, "%s: dead letters: %s: weir dead list %s\n", name, count(uint64(d.Letters)), name)
+		}
+		if len(p.Ending) > 0 {
+			fmt.Fprintf(b, "%s: ending, with what is in flight there: %s\n", p.Name, strings.Join(p.Ending, ", "))
+		}
+	}
+}
+
+// writeTaps shows the partitions that the log keeps the places of.
+func writeTaps(b *strings.Builder, ps []api.Pipeline) {
+	t, rows := newTable("PARTITION", "READ BY", ">READ", ">ACKED", "STATE"), 0
+	for _, p := range ps {
+		for _, tap := range p.Taps {
+			if tap.Claim == 0 {
+				continue
+			}
+			state := "reads"
+			switch {
+			case tap.Done:
+				state = "done"
+			case tap.Node == "":
+				state = "waits"
+			}
+			t.add(p.Name+"/"+tap.Role+" "+tap.Partition, cmp.Or(tap.Node, "-"), count(tap.Read), count(tap.Acked), state)
+			rows++
+		}
+	}
+	if rows > 0 {
+		b.WriteByte('\n')
+		t.writeTo(b, "")
+	}
+}
+
+func writeEdges(b *strings.Builder, es []api.Edge) {
+	if len(es) == 0 {
+		return
+	}
+	t := newTable("EDGE", ">LINKS", ">RECORDS", ">REDELIVERED", ">IN FLIGHT", ">CREDIT", ">P99")
+	for _, e := range es {
+		t.add(fmt.Sprintf("%s/%s -> %s", e.Pipeline, e.From, e.To), strconv.Itoa(e.Links), count(e.RecordsTotal),
+			count(e.RedeliveredTotal), strconv.FormatInt(e.InflightRecords, 10),
+			fmt.Sprintf("%d/%d", e.CreditUsed, e.CreditLimit), micros(e.P99US))
+	}
+	b.WriteByte('\n')
+	t.writeTo(b, "")
+	for _, e := range es {
+		writeKey(b, e)
+		if e.DroppedTotal > 0 {
+			fmt.Fprintf(b, "%s/%s -> %s: lossy, and has dropped %s\n", e.Pipeline, e.From, e.To, plural(e.DroppedTotal, "record"))
+		}
+		if e.RetryRecords > 0 {
+			fmt.Fprintf(b, "%s/%s -> %s: %d records wait to be tried again\n", e.Pipeline, e.From, e.To, e.RetryRecords)
+		}
+		if e.SuspectRecords > 0 {
+			fmt.Fprintf(b, "%s/%s -> %s: %d records that a node died with go on one at a time\n", e.Pipeline, e.From, e.To, e.SuspectRecords)
+		}
+	}
+}
+
+// writeKey says which node has how many of the keys of an edge.
+func writeKey(b *strings.Builder, e api.Edge) {
+	if e.Key == "" {
+		return
+	}
+	var owners []string
+	for _, node := range slices.Sorted(maps.Keys(e.Slots)) {
+		owners = append(owners, fmt.Sprintf("%s %d", cmp.Or(node, "no node"), e.Slots[node]))
+	}
+	fmt.Fprintf(b, "%s/%s -> %s: by %s, slots: %s", e.Pipeline, e.From, e.To, e.Key, strings.Join(owners, ", "))
+	if e.WaitingSlots > 0 {
+		fmt.Fprintf(b, "; %d wait for their node", e.WaitingSlots)
+	}
+	if e.NoKeyLines > 0 {
+		fmt.Fprintf(b, "; no key: %s lines", count(e.NoKeyLines))
+	}
+	b.WriteByte('\n')
+}
+
+// writeNodes lists the nodes; where there is one pipeline their roles go without its name.
+func writeNodes(b *strings.Builder, st api.Status) {
+	ns, only := st.Nodes, ""
+	if len(st.Pipelines) == 1 {
+		only = st.Pipelines[0].Name + "/"
+	}
+	head := []string{"NODE", "STATE", "ROLES", "VOTE", ">HELD", ">OF", ">RSS", ">PID", "ADDRESS"}
+	tagged := slices.ContainsFunc(ns, func(n api.Node) bool { return len(n.Tags) > 0 })
+	if tagged {
+		head = append(head, "TAGS")
+	}
+	t := newTable(head...)
+	for _, n := range ns {
+		vote := "-"
+		switch {
+		case n.Leader:
+			vote = "leads"
+		case n.VoteLost:
+			vote = "lost"
+		case n.Voter:
+			vote = "votes"
+		}
+		var roles []string
+		for _, r := range n.Roles {
+			roles = append(roles, strings.TrimPrefix(r, only))
+		}
+		row := []string{
+			n.ID, n.State, cmp.Or(strings.Join(roles, ","), "-"), vote, api.Size(n.HeldBytes), api.Size(n.MemoryBytes), api.Size(n.RSSBytes),
+			strconv.Itoa(n.PID), n.Addr,
+		}
+		if tagged {
+			row = append(row, cmp.Or(strings.Join(n.Tags, ","), "-"))
+		}
+		t.add(row...)
+	}
+	b.WriteByte('\n')
+	t.writeTo(b, "")
+}

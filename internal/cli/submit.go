@@ -1,0 +1,264 @@
+package cli
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"weir/node/api"
+)
+
+const (
+	// jobsInFlight is how many lines of a file are submitted, and perhaps waited for, at once: many jobs share one entry of the log, and
+	// each waits for disks.
+	jobsInFlight = 512
+	// jobLineMax is the longest line of a file, in bytes. Spaces in a document do not count for its size.
+	jobLineMax = 1 << 20
+)
+
+// submitConfig is what `submit` was asked to do.
+type submitConfig struct {
+	api.Submit
+	addr   string
+	file   string
+	wait   bool
+	asJSON bool
+}
+
+func newSubmit() *cobra.Command {
+	var cfg submitConfig
+	cmd := &cobra.Command{
+		Use:   "submit PIPELINE JSON | submit PIPELINE -f FILE",
+		Short: "Have a pipeline work on a document, and get the result",
+		Long: `submit gives a JSON document to a pipeline with tap: jobs. The cluster then has the document as a job, and works on it whichever
+nodes die. submit prints the id of the job. With --wait it prints the result: one as it is, several as an array, none as null.
+It exits 1 where the job failed, and 75 where the pipeline has no room for the job.
+
+With -f each line of a file is a job. submit waits while the pipeline has no room, and prints ids or results in the order of
+the lines.`,
+		Example: `  weir submit pages '{"url": "https://example.org"}' --wait` + "\n" +
+			"  weir submit pages -f urls.jsonl --wait >results.jsonl",
+		ValidArgsFunction: completeNames(pipelineNames),
+	}
+	flags := cmd.Flags()
+	addAddr(flags, &cfg.addr)
+	flags.BoolVar(&cfg.wait, "wait", false, "wait until the job has ended, and print its result")
+	flags.StringVarP(&cfg.file, "file", "f", "", "submit each line of `FILE`; - is stdin")
+	flags.StringVar(&cfg.ID, "id", "", "call the job `NAME`; what is submitted twice with one name is one job")
+	flags.DurationVar(&cfg.Timeout, "timeout", 0, "end the job after this `TIME` (default that of the pipeline)")
+	flags.StringVar(&cfg.Callback, "callback", "", "have the job posted to this `URL` when it has ended")
+	flags.BoolVar(&cfg.AllowPartial, "allow-partial", false, "let merges go on without a branch that failed, and take what is left")
+	flags.BoolVar(&cfg.asJSON, "json", false, "print each job as a line of JSON, not its id or result")
+	cmd.Args = func(_ *cobra.Command, args []string) error {
+		switch {
+		case cfg.file == "" && len(args) != 2:
+			return errors.New("submit takes a pipeline and a JSON document, or a pipeline and -f FILE")
+		case cfg.file != "" && len(args) != 1:
+			return errors.New("submit -f FILE takes a pipeline and nothing else")
+		case cfg.file != "" && cfg.ID != "":
+			return errors.New("--id names one job, and -f makes many")
+		}
+		return nil
+	}
+	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+		cfg.Pipeline = args[0]
+		if cfg.file != "" {
+			return cfg.submitLines(cmd)
+		}
+		cfg.Doc = json.RawMessage(args[1])
+		node := &jobNode{addr: cfg.addr}
+		job, err := cfg.submit(cmd.Context(), node.call)
+		if err != nil {
+			return err
+		}
+		if !cfg.wait {
+			return writeOutcome(cmd.OutOrStdout(), job, job.ID, cfg.asJSON)
+		}
+		return writeEnd(cmd, node, job, cfg.asJSON)
+	})
+	return cmd
+}
+
+// submit submits one job by the call or persist of a jobNode.
+func (cfg submitConfig) submit(ctx context.Context, by func(ctx context.Context, route string, body, out any) error) (job api.Job, err error) {
+	if err := cfg.Check(); err != nil {
+		return job, err
+	}
+	cfg.ID = cmp.Or(cfg.ID, api.NewJobID()) // so that it is one job, though it may be submitted again
+	route := api.Path("POST /v1/pipelines/%s/jobs?id=%s&timeout=%s&callback=%s", cfg.Pipeline, cfg.ID, cfg.Timeout.String(), cfg.Callback)
+	if cfg.AllowPartial {
+		route += "&allow_partial=true"
+	}
+	switch { // after any wait the node keeps the result for the next call, though the history may drop it
+	case cfg.wait && cfg.file != "":
+		route += "&wait=1s" // most jobs then need no second call
+	case cfg.wait:
+		route += "&wait=1ms" // the caller learns at once that the job is accepted
+	}
+	err = by(ctx, route, cfg.Doc, &job)
+	return job, err
+}
+
+// writeEnd waits until a job has ended, and prints its result. The error says why the job has none.
+func writeEnd(cmd *cobra.Command, node *jobNode, job api.Job, asJSON bool) error {
+	con := newConsole(cmd.ErrOrStderr())
+	con.show(fmt.Sprintf("waiting for job %s, which goes on after Ctrl-C", job.ID))
+	job, err := node.await(cmd.Context(), job)
+	con.show("")
+	if err != nil {
+		return err
+	}
+	if job.Partial {
+		con.line("weir: " + partialOf(job))
+	}
+	return cmp.Or(writeOutcome(cmd.OutOrStdout(), job, string(job.Result), asJSON), failureOf(job))
+}
+
+// writeOutcome prints a job as a line of JSON, or else a line of text; "": none.
+func writeOutcome(out io.Writer, job api.Job, text string, asJSON bool) (err error) {
+	if asJSON {
+		return writeJSON(out, job, false)
+	}
+	if text != "" {
+		_, err = fmt.Fprintln(out, text)
+	}
+	return err
+}
+
+// partialOf says why the result of a job is partial.
+func partialOf(job api.Job) string {
+	return fmt.Sprintf("the result of job %s is partial: %s", job.ID, reasonOf(job))
+}
+
+// reasonOf returns the role and the reason of a job's failure; "": it has none.
+func reasonOf(job api.Job) string {
+	if job.Failure == nil {
+		return ""
+	}
+	return strings.Trim(job.Failure.Role+": "+job.Failure.Reason, ": ")
+}
+
+// failureOf returns why an ended job has no result, with the skipped roles and the end of stderr.
+func failureOf(job api.Job) error {
+	err := job.Err()
+	if err != nil && len(job.Skipped) > 0 {
+		err = fmt.Errorf("%w\nskipped: %s", err, strings.Join(job.Skipped, ", "))
+	}
+	if err != nil && job.Failure != nil && job.Failure.Stderr != "" {
+		err = fmt.Errorf("%w\n%s", err, indented(job.Failure.Stderr))
+	}
+	return err
+}
+
+// jobLine is what became of a line of a file.
+type jobLine struct {
+	number int
+	job    api.Job
+	err    error
+}
+
+// submitLines submits each line of a file, and prints ids or results in the order of the lines.
+func (cfg submitConfig) submitLines(cmd *cobra.Command) error {
+	files, err := openAll([]string{cfg.file})
+	if err != nil {
+		return err
+	}
+	defer files[0].Close()
+	ctx, cancel := context.WithCancel(cmd.Context())
+	defer cancel()
+	order := make(chan chan jobLine, jobsInFlight)
+	read := make(chan error, 1) // length 1: it is looked at last
+	go func() {                 // ended by the end of the file, or ctx and the next line
+		read <- cfg.startLines(ctx, files[0], order)
+		close(order)
+	}()
+	out := cmd.OutOrStdout()
+	con := newConsole(cmd.ErrOrStderr())
+	con.terminal = con.terminal && !isTerminal(out) // there the lines of stdout show how it goes
+	defer con.show("")
+	lines, failed, shown := 0, 0, time.Time{}
+	for next := range order {
+		if now := time.Now(); now.Sub(shown) > jobAgain {
+			con.show(fmt.Sprintf("%s: %s so far", cfg.Pipeline, plural(uint64(lines), "job")))
+			shown = now
+		}
+		ok, err := cfg.writeLine(out, con, <-next)
+		if err != nil {
+			return err
+		}
+		if lines++; !ok {
+			failed++
+		}
+	}
+	if err := <-read; err != nil {
+		return err
+	}
+	if failed > 0 {
+		return &exitError{exitFailed, fmt.Errorf("%d of %s failed", failed, plural(uint64(lines), "job"))}
+	}
+	return nil
+}
+
+// writeLine prints the outcome of a line, and reports whether the line did well. An error says that later lines cannot do well either.
+func (cfg submitConfig) writeLine(out io.Writer, con *console, line jobLine) (ok bool, err error) {
+	say := func(what any) { con.line(fmt.Sprintf("weir: line %d: %v", line.number, what)) }
+	refused, _ := errors.AsType[*api.Error](line.err)
+	switch job := line.job; {
+	case refused != nil && (refused.Exit == exitData || refused.Status == http.StatusNotFound && job.ID != ""):
+		say(line.err)
+		return false, nil
+	case line.err != nil:
+		return false, fmt.Errorf("line %d: %w", line.number, line.err)
+	case !cfg.wait:
+		return true, writeOutcome(out, job, job.ID, cfg.asJSON)
+	case job.Partial:
+		say(partialOf(job))
+	case job.Err() != nil:
+		say(job.Err())
+	}
+	return line.job.Err() == nil, writeOutcome(out, line.job, string(line.job.Result), cfg.asJSON)
+}
+
+// startLines begins a job for each line of r, and sends on order where its outcome will be.
+func (cfg submitConfig) startLines(ctx context.Context, r *os.File, order chan<- chan jobLine) error {
+	node := &jobNode{addr: cfg.addr}
+	lines := bufio.NewScanner(r)
+	lines.Buffer(nil, jobLineMax)
+	number := 0
+	for lines.Scan() {
+		number++
+		if len(bytes.TrimSpace(lines.Bytes())) == 0 {
+			continue
+		}
+		line, done := jobLine{number: number}, make(chan jobLine, 1) // length 1: nobody may look any more
+		one := cfg
+		one.Doc = append(json.RawMessage(nil), lines.Bytes()...)
+		select {
+		case order <- done:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+		go func() { // ended by ctx or the end of the job
+			line.job, line.err = one.submit(ctx, node.persist)
+			if line.err == nil && cfg.wait {
+				line.job, line.err = node.await(ctx, line.job)
+			}
+			done <- line
+		}()
+	}
+	if errors.Is(lines.Err(), bufio.ErrTooLong) {
+		return &exitError{exitData, fmt.Errorf("line %d has more than %d bytes", number+1, jobLineMax)}
+	}
+	return lines.Err()
+}

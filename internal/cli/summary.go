@@ -1,0 +1,196 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"weir/node/api"
+	"weir/node/spec"
+)
+
+// figures is what `up` tells at its end. The JSON names are stable; null means that there was
+// nothing to measure.
+type figures struct {
+	Pipeline          string           `json:"pipeline"`
+	State             string           `json:"state"` // finished, failed, interrupted
+	Reason            string           `json:"reason,omitempty"`
+	RecordsIn         uint64           `json:"records_in"`
+	RecordsOut        uint64           `json:"records_out"`
+	LinesIn           uint64           `json:"lines_in"`
+	LinesOut          uint64           `json:"lines_out"`
+	Deliveries        uint64           `json:"deliveries"`
+	Redelivered       uint64           `json:"redelivered"`
+	Duplicates        uint64           `json:"duplicates"` // dropped
+	DeadLetters       int              `json:"dead_letters"`
+	LeaderChanges     int              `json:"leader_changes"`
+	LeaderGapMS       *int64           `json:"leader_gap_ms"`       // from the kill to the next leader's first committed entry
+	FirstRedeliveryMS *int64           `json:"first_redelivery_ms"` // from the kill to the first redelivered record's ack
+	P99US             map[string]int64 `json:"p99_us"`              // per edge, from written to handled
+	HeldBytesMax      int64            `json:"held_bytes_max"`      // the most one node was seen to hold
+	Seconds           float64          `json:"seconds"`
+	Nodes             int              `json:"nodes"`
+	AtLeast           bool             `json:"at_least,omitempty"` // the nodes could not be asked at the end: counts are of a moment before
+}
+
+// kill is the orchestrator's: who led, in which term, and when it was killed. The zero value
+// is none.
+type kill struct {
+	Node string
+	Term uint64
+	At   time.Time
+}
+
+// leaderGap is how long after k the next leader committed its first entry; false: not yet.
+func leaderGap(elections []api.Election, k kill) (ms int64, ok bool) {
+	for _, e := range elections {
+		if e.Term > k.Term && !k.At.IsZero() {
+			return max(e.CommittedMS-k.At.UnixMilli(), 0), true
+		}
+	}
+	return 0, false
+}
+
+// leaderChanges counts how often another node led than before: one that runs late may be elected again.
+func leaderChanges(elections []api.Election) (changes int) {
+	for i, e := range elections {
+		if i > 0 && e.Leader != elections[i-1].Leader {
+			changes++
+		}
+	}
+	return changes
+}
+
+// figuresOf reads a run's figures off the last status seen. It is pure.
+func figuresOf(st api.Status, pipeline string, k kill) figures {
+	f := figures{
+		Pipeline:      pipeline,
+		P99US:         make(map[string]int64),
+		LeaderChanges: leaderChanges(st.Elections),
+	}
+	p := pipelineOf(st, pipeline)
+	f.RecordsIn, f.RecordsOut = p.RecordsIn, p.RecordsOut
+	f.LinesIn, f.LinesOut = p.LinesIn, p.LinesOut
+	f.Duplicates = p.Duplicates
+	for _, d := range p.Dead {
+		f.DeadLetters += d.Letters
+	}
+	first := int64(0)
+	for _, e := range st.Edges {
+		if e.Pipeline != pipeline {
+			continue
+		}
+		f.Deliveries += e.DeliveriesTotal
+		f.Redelivered += e.RedeliveredTotal
+		f.P99US[e.From+" -> "+e.To] = e.P99US
+		if ms := e.FirstRedeliveredMS; ms > 0 && (first == 0 || ms < first) {
+			first = ms
+		}
+	}
+	if ms, ok := leaderGap(st.Elections, k); ok {
+		f.LeaderGapMS = &ms
+	}
+	if after := first - k.At.UnixMilli(); !k.At.IsZero() && first > 0 && after >= 0 {
+		f.FirstRedeliveryMS = &after
+	}
+	return f
+}
+
+// pipelineOf finds a pipeline in a status; the zero value with its name if it is not there yet.
+func pipelineOf(st api.Status, name string) api.Pipeline {
+	for _, p := range st.Pipelines {
+		if p.Name == name {
+			return p
+		}
+	}
+	return api.Pipeline{Name: name}
+}
+
+// readsFiles reports whether every tap makes a record of each file.
+func readsFiles(f *spec.File) bool {
+	for _, r := range f.Roles {
+		if r.Tap != nil && r.Records != "file" {
+			return false
+		}
+	}
+	return true
+}
+
+// writeSummary tells a person how a run went.
+func writeSummary(w io.Writer, f figures, st api.Status, k kill, cfg upConfig) {
+	b := new(strings.Builder)
+	atLeast := ""
+	if f.AtLeast {
+		atLeast = "at least "
+	}
+	amount := func(lines, records uint64) string {
+		if cfg.files {
+			return plural(records, "record")
+		}
+		return plural(lines, "line") + " in " + plural(records, "record")
+	}
+	fmt.Fprintf(b, "%s %s after %.1f s on %s\n", f.Pipeline, f.State, f.Seconds, plural(uint64(f.Nodes), "node"))
+	if f.RecordsIn == 0 && f.State == "finished" && cfg.again {
+		fmt.Fprintf(b, "  read   0 lines: all of it was read by an earlier run; remove %s to start over\n", cfg.DataDir)
+	} else {
+		fmt.Fprintf(b, "  read   %s%s\n", atLeast, amount(f.LinesIn, f.RecordsIn))
+	}
+	fmt.Fprintf(b, "  wrote  %s%s, %s dropped\n", atLeast, amount(f.LinesOut, f.RecordsOut), plural(f.Duplicates, "duplicate"))
+	if f.DeadLetters > 0 {
+		fmt.Fprintf(b, "  kept   %s: weir dead list --data-dir %s\n", plural(uint64(f.DeadLetters), "dead letter"), cfg.DataDir)
+	}
+	fmt.Fprintf(b, "  held   at most %s on one node\n", api.Size(f.HeldBytesMax))
+	if k.Node != "" {
+		fmt.Fprintf(b, "  killed %s, which led\n", k.Node)
+	}
+	if f.LeaderGapMS != nil {
+		fmt.Fprintf(b, "         the next leader committed after %s ms\n", count(uint64(*f.LeaderGapMS)))
+	}
+	if f.FirstRedeliveryMS != nil {
+		fmt.Fprintf(b, "         the first record sent again was done after %s ms\n", count(uint64(*f.FirstRedeliveryMS)))
+	}
+	t := newTable("edge", ">records", ">redelivered", ">p99")
+	for _, e := range st.Edges {
+		if e.Pipeline == f.Pipeline {
+			t.add(e.From+" -> "+e.To, count(e.RecordsTotal), count(e.RedeliveredTotal), micros(e.P99US))
+		}
+	}
+	t.writeTo(b, "  ")
+	for _, e := range st.Edges {
+		if e.Pipeline == f.Pipeline && e.Lossy {
+			fmt.Fprintf(b, "  %s -> %s is lossy, and has dropped %s", e.From, e.To, plural(e.DroppedTotal, "record"))
+			if e.InflightRecords > 0 {
+				fmt.Fprintf(b, "; %s more had no ack at the end", count(uint64(e.InflightRecords)))
+			}
+			fmt.Fprintln(b)
+		}
+	}
+	fmt.Fprint(w, b) // stderr is gone if it fails: there is nobody to tell
+}
+
+// writeResults says where the sinks have written, as far as that is a file.
+func writeResults(w io.Writer, f *spec.File) {
+	for _, name := range f.Pipeline.Graph.Roles() {
+		s := f.Roles[name].Sink
+		if s == nil {
+			continue
+		}
+		path := cmp.Or(s.File, s.Directory)
+		if s.SQLite != nil {
+			path = s.SQLite.File
+		}
+		if path == "" {
+			continue
+		}
+		if here, err := os.Getwd(); err == nil {
+			if short, err := filepath.Rel(here, path); err == nil && !strings.HasPrefix(short, "..") {
+				path = short
+			}
+		}
+		fmt.Fprintf(w, "  result %s\n", path)
+	}
+}

@@ -1,0 +1,131 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"weir/node/api"
+)
+
+func newToken() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "token",
+		Short: "Create, list and revoke the tokens that open --http",
+		Long: `Everybody who reaches the --http address of a node sees names and figures there. All else needs a token, which every
+node of the cluster knows. A program sends it as "Authorization: Bearer TOKEN". weir itself takes it from WEIR_TOKEN.
+The Unix socket of a node needs no token.`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(newTokenCreate(), newTokenList(), newTokenRevoke())
+	return cmd
+}
+
+func newTokenCreate() *cobra.Command {
+	var addr string
+	var asked api.NewToken
+	var can []string
+	var ttl time.Duration
+	cmd := &cobra.Command{
+		Use:   "create NAME",
+		Short: "Make a token, and print it once",
+		Long: `create prints a new token. The cluster keeps only its hash. Each right includes those above it:
+
+  read    see what jobs, records, dead letters and logs contain
+  submit  submit, retry and cancel jobs, put records, register processors
+  admin   change pipelines, nodes and tokens`,
+		Example:           "  weir token create shop --can submit --for pages --ttl 720h",
+		Args:              oneArg("a name for the token"),
+		ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	flags := cmd.Flags()
+	addAddr(flags, &addr)
+	flags.StringSliceVar(&can, "can", []string{"read"}, "what the token allows: the `RIGHT` read, submit or admin, or a list with commas")
+	completeFlag(cmd, "can", "read", "submit", "admin")
+	flags.StringVar(&asked.Pipeline, "for", "", "allow only requests that name this `PIPELINE`")
+	flags.DurationVar(&ttl, "ttl", 0, "let the token expire after this `TIME`, as 720h (default never)")
+	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+		if flags.Changed("ttl") && ttl < time.Millisecond {
+			return &exitError{exitUsage, fmt.Errorf("--ttl %s: choose a time from 1ms on", ttl)}
+		}
+		for _, name := range can {
+			switch right := api.Right(name); {
+			case !slices.Contains(api.Rights, right):
+				return &exitError{exitUsage, fmt.Errorf("--can %s: choose read, submit or admin", name)}
+			case right.Includes(asked.Can):
+				asked.Can = right
+			}
+		}
+		asked.Name, asked.TTLMS = args[0], ttl.Milliseconds()
+		var made api.Token
+		if err := call(cmd.Context(), addr, "POST /v1/tokens", asked, &made); err != nil {
+			return err
+		}
+		_, err := fmt.Fprintln(cmd.OutOrStdout(), made.Secret)
+		return err
+	})
+	return cmd
+}
+
+func newTokenList() *cobra.Command {
+	var addr string
+	var asJSON bool
+	cmd := &cobra.Command{Use: "list", Short: "List the tokens, without their secrets", Example: "  weir token list", Args: cobra.NoArgs}
+	addAddr(cmd.Flags(), &addr)
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error {
+		var list api.Tokens
+		if err := call(cmd.Context(), addr, "GET /v1/tokens", nil, &list); err != nil {
+			return err
+		}
+		if asJSON {
+			return writeJSON(cmd.OutOrStdout(), list, true)
+		}
+		_, err := fmt.Fprint(cmd.OutOrStdout(), tokensText(list.Tokens))
+		return err
+	})
+	return cmd
+}
+
+func tokensText(tokens []api.Token) string {
+	if len(tokens) == 0 {
+		return "no tokens\n"
+	}
+	b, t := new(strings.Builder), newTable("NAME", "CAN", "FOR", "CREATED", "EXPIRES")
+	for _, token := range tokens {
+		expires := when(token.ExpiresMS)
+		if token.ExpiresMS == 0 {
+			expires = "never"
+		} else if token.ExpiresMS <= time.Now().UnixMilli() {
+			expires = "expired"
+		}
+		t.add(token.Name, string(token.Can), cmp.Or(token.Pipeline, "-"), when(token.CreatedMS), expires)
+	}
+	t.writeTo(b, "")
+	return b.String()
+}
+
+func newTokenRevoke() *cobra.Command {
+	var addr string
+	cmd := &cobra.Command{
+		Use:               "revoke NAME",
+		Short:             "End a token, and the requests that use it",
+		Example:           "  weir token revoke shop",
+		Args:              oneArg("the name of a token"),
+		ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	addAddr(cmd.Flags(), &addr)
+	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+		if err := call(cmd.Context(), addr, api.Path("DELETE /v1/tokens/%s", args[0]), nil, nil); err != nil {
+			return err
+		}
+		_, err := fmt.Fprintf(cmd.OutOrStdout(), "token %s is revoked\n", args[0])
+		return err
+	})
+	return cmd
+}

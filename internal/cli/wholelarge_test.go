@@ -1,0 +1,93 @@
+package cli
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"testing"
+	"time"
+
+	"weir/node/api"
+)
+
+var wholeMiB = flag.Int("whole-mib", 0, "how many MiB of text TestWholeLarge counts the words of")
+
+// TestWholeLarge counts words of more text than the nodes have memory for, and kills -9 a node before the count and one that counts.
+func TestWholeLarge(t *testing.T) {
+	if *wholeMiB == 0 {
+		t.Skip("-whole-mib 2048 runs it, in some ten minutes")
+	}
+	const rssMax = 150 << 20 // bytes, of every node
+	h := newHand(t, `
+pipeline: large
+record-max: 4MiB
+graph: in -> words -> count -> out
+edges: {words -> count: {by: key, key: line}}
+roles:
+  in:    {tap: {file: in.txt}}
+  words: {sh: "tr -s '[:space:]' '\\n' | sed '/^$/d'", nodes: 2}
+  count: {sh: 'sort | uniq -c', mode: whole, nodes: 2}
+  out:   {sink: {file: out.txt}}
+`, "v1", "in=in", "w1=words", "w2=words", "c1=count", "c2=count", "out=out")
+	h.patience = 20 * time.Minute
+	var sources bytes.Buffer
+	find := exec.Command("sh", "-c", `find "$(go env GOROOT)/src" -name '*.go' -type f -exec cat {} +`)
+	find.Stdout = &sources
+	if err := find.Run(); err != nil {
+		t.Fatal(err)
+	}
+	in, err := os.Create(h.path("in.txt"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	size := 0
+	for size < *wholeMiB<<20 {
+		n, err := in.Write(sources.Bytes())
+		if err != nil {
+			t.Fatal(err)
+		}
+		size += n
+	}
+	if err := in.Close(); err != nil {
+		t.Fatal(err)
+	}
+	for _, n := range h.nodes {
+		n.start()
+	}
+	var most uint64
+	for i, name := range []string{"w1", "c1"} {
+		h.until("some of the lines", func(st api.Status) bool {
+			return len(st.Pipelines) == 1 && st.Pipelines[0].BytesIn > uint64(size)/3*uint64(i+1)
+		})
+		most = max(most, h.place(name).rss())
+		h.kill(h.place(name))
+		h.place(name).start()
+	}
+	h.until("the end of the run", runEnded)
+	for _, n := range h.nodes {
+		most = max(most, n.rss())
+	}
+	t.Logf("%d bytes; at most %d MiB a node", size, most>>20)
+	if most > rssMax {
+		t.Errorf("a node held %d MiB, at most %d", most>>20, rssMax>>20)
+	}
+	got, want := h.sum("LC_ALL=C sort out.txt"), h.sum("tr -s '[:space:]' '\\n' <in.txt | sed '/^$/d' | sort | uniq -c | LC_ALL=C sort")
+	if got != want {
+		t.Errorf("the words are counted in another way than by the shell")
+	}
+}
+
+// sum returns the SHA-256 of what a shell command prints.
+func (h *hand) sum(command string) string {
+	hash := sha256.New()
+	c := exec.Command("sh", "-c", command)
+	c.Dir, c.Stdout, c.Stderr = h.dir, io.Writer(hash), os.Stderr
+	if err := c.Run(); err != nil {
+		h.t.Fatal(err)
+	}
+	return fmt.Sprintf("%x", hash.Sum(nil))
+}

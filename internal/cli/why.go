@@ -1,0 +1,60 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"weir/node/api"
+)
+
+func newWhy() *cobra.Command {
+	var addr string
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:   "why [PIPELINE]",
+		Short: "Say what limits a pipeline, and what to do about it",
+		Long: `why has all nodes watch themselves for half a second. Then it names the role or edge that sets the pace of each
+pipeline, the reason, and what helps. Where a pipeline keeps up with its input, it says so. weir top shows all figures.`,
+		Example:           "  weir why enrich\n  weir why --json | jq -r '.limits[].cause'",
+		Args:              cobra.MaximumNArgs(1),
+		ValidArgsFunction: completeNames(pipelineNames),
+	}
+	addAddr(cmd.Flags(), &addr)
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON, with the figures of all roles, edges and nodes")
+	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+		why, err := askWhy(cmd.Context(), addr, args)
+		if err != nil {
+			return err
+		}
+		if asJSON {
+			return writeJSON(cmd.OutOrStdout(), why, true)
+		}
+		_, err = fmt.Fprint(cmd.OutOrStdout(), limitsText(why))
+		return err
+	})
+	return cmd
+}
+
+// askWhy asks about the pipeline that args name, or about all.
+func askWhy(ctx context.Context, addr string, args []string) (why api.Why, err error) {
+	err = call(ctx, addr, api.Path("GET /v1/why?pipeline=%s", strings.Join(args, "")), nil, &why)
+	return why, err
+}
+
+// limitsText has a line for each pipeline.
+func limitsText(why api.Why) string {
+	b := new(strings.Builder)
+	if len(why.Limits) == 0 {
+		b.WriteString("no pipeline yet\n")
+	}
+	for _, l := range why.Limits {
+		fmt.Fprintf(b, "%s: %s\n", l.Pipeline, printable(strings.TrimSpace(l.Text+" "+l.Advice)))
+	}
+	if len(why.Silent) > 0 {
+		fmt.Fprintf(b, "not counted, since no answer came in time: %s\n", strings.Join(why.Silent, ", "))
+	}
+	return b.String()
+}

@@ -1,0 +1,6 @@
+//go:build figures
+
+package tier
+
+// Running is the tier that the build tags select.
+const Running = Figures

@@ -1,0 +1,6 @@
+//go:build soak
+
+package tier
+
+// Running is the tier that the build tags select.
+const Running = Soak
