@@ -9,7 +9,7 @@ import (
 )
 
 // pause requests a pause of roles, or of the whole pipeline. The run counts as disturbed from this request to the
-// request to resume. The cluster must then resume in time (I13).
+// request to resume. The cluster must then resume in time.
 func (d *director) pause(st step) (undo func() error) {
 	roles := st.act.roles
 	if len(roles) == 0 {

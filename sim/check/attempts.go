@@ -8,7 +8,7 @@ import (
 	"weir/topology"
 )
 
-// attemptRules checks I9 and F24.
+// attemptRules checks how many attempts a record has, which records become dead letters, and how many nodes a record ends.
 type attemptRules struct {
 	c       *check
 	crashed map[uint64]uint64        // by record: nodes that it ended since the last fault or the tap's start

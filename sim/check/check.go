@@ -1,5 +1,5 @@
 // Package check keeps the history of a simulated run and finds in it the promises that were broken. It runs no
-// nodes. History may be used concurrently; all else is pure. The rules are:
+// nodes. History may be used concurrently; all else is pure. Violation.Rule, which reports show, has one of these codes:
 //
 //	I1   a record is acked to its tap when all its sinks have it durably, or when it is a dead letter
 //	I2   a sink has only records that a tap read, by paths of the graph; its file has each once a generation

@@ -6,7 +6,7 @@ import (
 	"weir/topology"
 )
 
-// controlRules checks what nodes agree on: I11, I12 and I14.
+// controlRules checks what nodes agree on: the leader of a term, the log with its states, and the layout of an epoch.
 type controlRules struct {
 	c       *check
 	leaders map[uint64]topology.NodeID // by term

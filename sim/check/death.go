@@ -17,7 +17,7 @@ const (
 	youngMax = 3 * time.Second
 )
 
-// deathRules checks F3: links to a dead or frozen node end soon, so that its records go to other nodes.
+// deathRules checks that links to a dead or frozen node end soon, so that its records go to other nodes.
 type deathRules struct {
 	c      *check
 	open   map[topology.NodeID]map[LifeID]time.Duration // by receiver: when each link was opened

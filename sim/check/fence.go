@@ -7,7 +7,7 @@ import (
 	"weir/topology"
 )
 
-// fenceRules checks I5.
+// fenceRules checks that a receiver reads only the newest generation of a link, and refuses records of older claims.
 type fenceRules struct {
 	c      *check
 	links  map[topology.Link]*fenceSeen

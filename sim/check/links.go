@@ -7,7 +7,7 @@ import (
 	"weir/topology"
 )
 
-// linkRules compares both ends of each life of a link: I4, I6 and I7.
+// linkRules compares both ends of each life of a link: they must agree on its records, its acks and its credit.
 type linkRules struct {
 	c     *check
 	quiet *quiet

@@ -6,8 +6,8 @@ import (
 	"weir/topology"
 )
 
-// lossyRules checks I21 for the edges from a tap to a sink: the tap sends each record that it reads there once, and it is acked or
-// dropped. It does so only where each partition was read once, since a tap that ends tells nobody what it had in flight.
+// lossyRules checks the counts of lossy edges from a tap to a sink: the tap sends each record that it reads there once, and it is
+// acked or dropped. It does so only where each partition was read once, since a tap that ends tells nobody what it had in flight.
 type lossyRules struct {
 	c       *check
 	quiet   *quiet

@@ -6,7 +6,7 @@ import (
 	"weir/topology"
 )
 
-// markRules checks I3 for each generation of a source.
+// markRules checks, for each generation of a source, that its low-water mark never falls and never passes an un-acked record.
 type markRules struct {
 	c       *check
 	openers map[opener]*openingSeen

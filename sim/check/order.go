@@ -8,7 +8,8 @@ import (
 // KeyOf returns the key of a record, where records have so many.
 func KeyOf(number, keys uint64) uint64 { return number & (1<<RecordBits - 1) % keys }
 
-// orderRules checks I17 and I19. A record may come again at any time. What counts is when it was written first. What a live tap read
+// orderRules checks that the records of a key, and those of a role that keeps order, come in the order in which the tap read them.
+// A record may come again at any time. What counts is when it was written first. What a live tap read
 // before its last start has no place among what it reads now. A role that keeps order does so within each generation.
 // A dead letter takes the turn of its record there. If the ack is lost, a later attempt may succeed, and comes late as a replay does.
 type orderRules struct {

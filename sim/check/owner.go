@@ -2,7 +2,8 @@ package check
 
 import "time"
 
-// ownerRules checks I18. Otherwise a program that counts keys would print two counts of one key.
+// ownerRules checks that one node of a whole role gets all records of a key.
+// Otherwise a program that counts keys would print two counts of one key.
 type ownerRules struct {
 	c      *check
 	owners map[keyAt]string // names of nodes

@@ -6,8 +6,8 @@ import (
 	"weir/topology"
 )
 
-// pauseRules checks A6, as soon as all nodes know of the pause. It checks only while there is no other fault,
-// because a node that is cut off does not know. I13 checks that the role works again afterwards.
+// pauseRules checks that a paused role takes no records, as soon as all nodes know of the pause. It checks only while there is no
+// other fault, because a node that is cut off does not know. recordRules checks that the role works again afterwards.
 type pauseRules struct {
 	c      *check
 	quiet  *quiet

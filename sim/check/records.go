@@ -7,7 +7,8 @@ import (
 	"weir/topology"
 )
 
-// recordRules checks what happens to records: I1, I2, I13, I22 and A25.
+// recordRules checks what happens to records: none is lost or made up, all are acked in time, no node holds one in the end, and
+// only nodes with a role's tag work on them.
 type recordRules struct {
 	c      *check
 	quiet  *quiet

@@ -8,7 +8,7 @@ import (
 // seenPage is how many records a sink forgets at once (stream/seen.go).
 const seenPage = 64
 
-// seenRules checks I15: a sink remembers no more roots than were not acked when the tap read the newest of them.
+// seenRules checks that a sink remembers no more roots than were not acked when the tap read the newest of them.
 // Every link carries a mark before the records that were read after it, so this is true during faults too.
 // Only the newest generation of a source is checked, because the marks of older ones are not sent on.
 type seenRules struct {

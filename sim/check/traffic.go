@@ -11,7 +11,7 @@ const (
 	steadyAfter = 10 * time.Second
 )
 
-// trafficRules checks I8 and I16.
+// trafficRules checks that a node holds no more bytes than it may, and that few records are sent again without a fault.
 type trafficRules struct {
 	c           *check
 	quiet       *quiet
