@@ -25,15 +25,15 @@ type Builtin struct {
 
 // notYet are the faults that cannot be simulated yet.
 var notYet = []Builtin{
-	{Name: "f12-leader-disk-hang", Lacks: "simulated disks do not hang: see the tests of package consensus"},
-	{Name: "f13-clock-jump", Lacks: "virtual time has one clock for all nodes"},
-	{Name: "f15-torn-log", Lacks: "only the disks of sinks tear: see the tests of package consensus"},
-	{Name: "f16-out-of-memory", Lacks: "all nodes share one process here: see real processes"},
-	{Name: "f19-foreign-cluster", Lacks: "one cluster a run so far"},
-	{Name: "f20-two-clusters", Lacks: "one cluster a run so far"},
-	{Name: "f21-mixed-versions", Lacks: "there is one version so far"},
-	{Name: "f22-graph-change-in-failover", Lacks: "a scenario cannot change its graph: see the tests of package sim"},
-	{Name: "f35-out-of-files", Lacks: "simulated nodes open no files"},
+	{Name: "leader-disk-hang", Lacks: "simulated disks do not hang: see the tests of package consensus"},
+	{Name: "clock-jump", Lacks: "virtual time has one clock for all nodes"},
+	{Name: "torn-log", Lacks: "only the disks of sinks tear: see the tests of package consensus"},
+	{Name: "out-of-memory", Lacks: "all nodes share one process here: see real processes"},
+	{Name: "foreign-cluster", Lacks: "one cluster a run so far"},
+	{Name: "two-clusters", Lacks: "one cluster a run so far"},
+	{Name: "mixed-versions", Lacks: "there is one version so far"},
+	{Name: "graph-change-in-failover", Lacks: "a scenario cannot change its graph: see the tests of package sim"},
+	{Name: "out-of-files", Lacks: "simulated nodes open no files"},
 }
 
 // Builtins lists the scenarios that come with the program, and the faults that cannot be simulated yet. The default
@@ -64,28 +64,34 @@ func Builtins() []Builtin {
 		case b.Name == DefaultScenario:
 			return 1
 		}
-		return compareNames(a.Name, b.Name)
+		return strings.Compare(a.Name, b.Name)
 	})
 	return all
 }
 
-// compareNames orders f2 before f10.
-func compareNames(a, b string) int {
-	pad := func(s string) string {
-		head, tail, _ := strings.Cut(s, "-")
-		return fmt.Sprintf("%4s-%s", head, tail)
-	}
-	return strings.Compare(pad(a), pad(b))
+// aliases are further names of scenarios. Each stands for the name that follows its first dash.
+var aliases = []string{
+	"f1-leader-dies", "f2-voter-dies", "f3-worker-dies", "f4-source-dies", "f5-sink-dies", "f6-two-die-at-once", "f7-no-quorum",
+	"f8-one-way-cuts", "f9-acks-cut", "f10-bridge", "f11-grey", "f12-leader-disk-hang", "f13-clock-jump", "f14-disk-full",
+	"f15-torn-log", "f16-out-of-memory", "f17-bad-network", "f18-mtu-hole", "f19-foreign-cluster", "f20-two-clusters",
+	"f21-mixed-versions", "f22-graph-change-in-failover", "f23-poison-record", "f24-killer-record", "f25-crash-loop",
+	"f26-hung-worker", "f27-zombie", "f28-lost-acks", "f29-source-reset", "f30-partial-write", "f31-sink-stands",
+	"f32-power-loss-of-all", "f33-many-join-and-leave", "f34-overload", "f35-out-of-files",
 }
 
-// FindBuiltin returns the text of a scenario that comes with the program.
+// FindBuiltin returns the text of a scenario that comes with the program. It also takes the numbered names, such as
+// f1-leader-dies for leader-dies.
 func FindBuiltin(name string) (string, error) {
+	wanted := name
+	if slices.Contains(aliases, name) {
+		_, wanted, _ = strings.Cut(name, "-")
+	}
 	var names []string
 	for _, b := range Builtins() {
-		if b.Name == name && b.Lacks != "" {
+		if b.Name == wanted && b.Lacks != "" {
 			return "", fmt.Errorf("scenario %s cannot run yet: %s", name, b.Lacks)
 		}
-		if b.Name == name {
+		if b.Name == wanted {
 			return b.Text, nil
 		}
 		if b.Lacks == "" {

@@ -199,20 +199,18 @@ func TestShape(t *testing.T) {
 	}
 }
 
-// Every scenario that comes with the program has no mistakes, and says what it shows. Each fault of docs/faults.md has a
-// scenario, or a reason why it has none.
+// Every scenario that comes with the program has no mistakes, and says what it shows, or why it cannot run.
 func TestBuiltins(t *testing.T) {
-	faults := make(map[string]bool)
+	names := make(map[string]bool)
 	all := Builtins()
 	if all[0].Name != DefaultScenario {
 		t.Errorf("the first is %s, want %s", all[0].Name, DefaultScenario)
 	}
 	for _, b := range all {
-		f, _, _ := strings.Cut(b.Name, "-")
-		if faults[f] {
-			t.Errorf("%s is there twice", f)
+		if names[b.Name] {
+			t.Errorf("%s is there twice", b.Name)
 		}
-		faults[f] = true
+		names[b.Name] = true
 		if b.Lacks != "" {
 			if _, err := FindBuiltin(b.Name); err == nil || !strings.Contains(err.Error(), b.Lacks) {
 				t.Errorf("%s, which cannot run yet: %v", b.Name, err)
@@ -225,11 +223,6 @@ func TestBuiltins(t *testing.T) {
 		}
 		if s.About == "" || len(s.steps) == 0 {
 			t.Errorf("%s: about %q, %d steps", b.Name, s.About, len(s.steps))
-		}
-	}
-	for f := 1; f <= 35; f++ {
-		if !faults[fmt.Sprintf("f%d", f)] {
-			t.Errorf("fault F%d has no scenario and no reason", f)
 		}
 	}
 	if _, err := FindBuiltin("tuor"); err == nil || err.Error() != "unknown scenario tuor: did you mean tour?" {

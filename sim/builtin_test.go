@@ -1,0 +1,40 @@
+package sim
+
+import (
+	"strings"
+	"testing"
+)
+
+// releasedNames are the numbered names that weir sim --list of the releases prints.
+const releasedNames = `
+f1-leader-dies f2-voter-dies f3-worker-dies f4-source-dies f5-sink-dies f6-two-die-at-once f7-no-quorum f8-one-way-cuts
+f9-acks-cut f10-bridge f11-grey f12-leader-disk-hang f13-clock-jump f14-disk-full f15-torn-log f16-out-of-memory
+f17-bad-network f18-mtu-hole f19-foreign-cluster f20-two-clusters f21-mixed-versions f22-graph-change-in-failover
+f23-poison-record f24-killer-record f25-crash-loop f26-hung-worker f27-zombie f28-lost-acks f29-source-reset
+f30-partial-write f31-sink-stands f32-power-loss-of-all f33-many-join-and-leave f34-overload f35-out-of-files`
+
+// A numbered name gives what the plain name gives: the same text, so the same run of a seed, or the same reason why it cannot run.
+func TestNumberedScenarioNames(t *testing.T) {
+	listed := make(map[string]Builtin)
+	for _, b := range Builtins() {
+		listed[b.Name] = b
+	}
+	for _, numbered := range strings.Fields(releasedNames) {
+		_, plain, _ := strings.Cut(numbered, "-")
+		want, ok := listed[plain]
+		if _, twice := listed[numbered]; !ok || twice {
+			t.Errorf("the list must have %s, and not %s", plain, numbered)
+		}
+		for _, name := range []string{plain, numbered} {
+			text, err := FindBuiltin(name)
+			if text != want.Text || (err == nil) != (want.Lacks == "") || err != nil && !strings.Contains(err.Error(), want.Lacks) {
+				t.Errorf("%s: %q, %v; want %+v", name, text, err, want)
+			}
+		}
+	}
+	for _, name := range []string{"f1", "f1-", "f2-leader-dies", "f1-tour"} {
+		if _, err := FindBuiltin(name); err == nil || !strings.HasPrefix(err.Error(), "unknown scenario "+name+":") {
+			t.Errorf("%s: %v, want an unknown scenario", name, err)
+		}
+	}
+}
