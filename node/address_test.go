@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"runtime"
 	"strings"
 	"testing"
 )
@@ -58,7 +59,10 @@ func TestPortInUse(t *testing.T) {
 	defer conn.Close()
 	port := conn.LocalAddr().(*net.UDPAddr).Port
 	_, err = New(Config{Listen: conn.LocalAddr().String()})
-	want := fmt.Sprintf("UDP port %d is in use by pid %d (", port, os.Getpid())
+	want := fmt.Sprintf("UDP port %d is in use", port)
+	if runtime.GOOS == "linux" {
+		want += fmt.Sprintf(" by pid %d (", os.Getpid())
+	}
 	if err == nil || !strings.HasPrefix(err.Error(), want) || !strings.Contains(err.Error(), "choose another with --listen") {
 		t.Errorf("New: %v, want %q and what to do", err, want)
 	}

@@ -7,10 +7,8 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -154,71 +152,44 @@ func TestDataDirRefused(t *testing.T) {
 			"data dir DIR: there is a file of that name: choose another directory"},
 		{"below a file", func(t *testing.T, dir string, cfg *Config) { cfg.DataDir = dir + "/log/x" }, 78,
 			"data dir DIR: there is a file of that name: choose another directory"},
-		{"read-only", func(t *testing.T, dir string, cfg *Config) {
-			cfg.DataDir = mount(t, syscall.MS_RDONLY, "") + "/d"
-		}, 74, "data dir DIR: make it: read-only file system: a node must be able to write there"},
-		{"full", func(t *testing.T, dir string, cfg *Config) { cfg.DataDir = mount(t, 0, "size=16k") }, 74,
-			"log store DIR/log: no space left on device (0 bytes are free)"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := t.TempDir()
 			id := openAndClose(t, dir)
 			cfg := dirConfig(dir, 1)
 			tt.spoil(t, dir, &cfg)
-			_, err := openDataDir(cfg)
-			want := strings.NewReplacer("DIR", cfg.DataDir, "ID", string(id)).Replace(tt.want)
-			var coded interface{ ExitCode() int }
-			if !errors.As(err, &coded) || coded.ExitCode() != tt.code || !strings.HasPrefix(err.Error(), want) || strings.Contains(err.Error(), "\n") {
-				t.Errorf("%v\nwant %d, %s", err, tt.code, want)
-			}
+			refused(t, cfg, tt.code, strings.ReplaceAll(tt.want, "ID", string(id)))
 		})
 	}
 }
 
-// mount makes a file system of its own for the test, which needs root.
-func mount(t *testing.T, flags uintptr, options string) string {
+// refused checks that a data dir is refused with an exit code, and with one line that begins with want. DIR stands for its path.
+func refused(t *testing.T, cfg Config, code int, want string) {
 	t.Helper()
-	dir := t.TempDir()
-	if err := syscall.Mount("tmpfs", dir, "tmpfs", flags, options); err != nil {
-		t.Skipf("only root may mount: %v", err)
+	_, err := openDataDir(cfg)
+	want = strings.ReplaceAll(want, "DIR", cfg.DataDir)
+	var coded interface{ ExitCode() int }
+	if !errors.As(err, &coded) || coded.ExitCode() != code || !strings.HasPrefix(err.Error(), want) || strings.Contains(err.Error(), "\n") {
+		t.Errorf("%v\nwant %d, %s", err, code, want)
 	}
-	t.Cleanup(func() {
-		if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {
-			t.Error(err)
-		}
-	})
-	return dir
 }
 
-// TestDataDirInUse starts a process that holds the directory: the others are told its number.
+// Who finds the directory in use is told the number of the process that holds it. The lock belongs to an open file, so it
+// keeps out this process too.
 func TestDataDirInUse(t *testing.T) {
-	dir := t.TempDir()
-	openAndClose(t, dir)
-	holder := exec.Command("flock", filepath.Join(dir, "lock"), "-c", "echo $$ >"+filepath.Join(dir, "lock")+"; echo; exec sleep 60")
-	out, err := holder.StdoutPipe()
+	cfg := dirConfig(t.TempDir(), 1)
+	holder, err := openDataDir(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := holder.Start(); err != nil {
-		t.Skipf("flock(1) is not here to hold the lock: %v", err)
-	}
-	defer func() {
-		_ = holder.Process.Kill()
-		_ = holder.Wait() // killed
-	}()
-	if _, err := out.Read(make([]byte, 1)); err != nil {
+	defer holder.close()
+	const want = "data dir DIR: it is in use by process %d: stop that node, or choose another directory"
+	refused(t, cfg, 75, fmt.Sprintf(want, os.Getpid()))
+	other := os.Getpid() + 1
+	if err := os.WriteFile(filepath.Join(cfg.DataDir, "lock"), fmt.Appendln(nil, other), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	pid, err := os.ReadFile(filepath.Join(dir, "lock"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, err = openDataDir(dirConfig(dir, 1))
-	want := fmt.Sprintf("data dir %s: it is in use by process %s: stop that node, or choose another directory", dir, bytes.TrimSpace(pid))
-	var coded interface{ ExitCode() int }
-	if !errors.As(err, &coded) || coded.ExitCode() != 75 || err.Error() != want {
-		t.Errorf("%v\nwant %s", err, want)
-	}
+	refused(t, cfg, 75, fmt.Sprintf(want, other))
 }
 
 // A node goes on without its directory, and says what that means.

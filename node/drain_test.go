@@ -30,6 +30,7 @@ func (d deaf) ReadFrom(b []byte) (int, net.Addr, error) {
 }
 func (d deaf) WriteTo(b []byte, _ net.Addr) (int, error) { return len(b), nil }
 func (d deaf) SetReadBuffer(int) error                   { return nil } // quic-go asks
+func (d deaf) SetWriteBuffer(int) error                  { return nil }
 func (d deaf) LocalAddr() net.Addr                       { return &net.UDPAddr{IP: net.IPv4(10, 0, 0, 1), Port: 7411} }
 
 // once is a tap that cannot read again.
@@ -84,6 +85,14 @@ func TestDrainIsBounded(t *testing.T) {
 	}
 }
 
+// stuckSink takes nothing.
+type stuckSink struct{ *collect }
+
+func (stuckSink) Write(ctx context.Context, _ []stream.Record, _ stream.Seen) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
 // A node that leaves waits for what is put no longer than for what it read: who puts it is told how much has arrived.
 func TestDrainOfAPutIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -92,7 +101,7 @@ func TestDrainOfAPutIsBounded(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		put := make(chan error, 1)
 		go func() { // ended by cancel
-			put <- n.Put(ctx, putOf("p", strings.NewReader("a line\n")), func(...api.Put) error { return nil })
+			put <- n.Put(ctx, &api.PutTo{Pipeline: "p", Feed: api.Feed{Reader: strings.NewReader("a line\n")}}, func(...api.Put) error { return nil })
 		}()
 		time.Sleep(time.Second)
 		if took := stop(); took < runner.DrainIdle || took > runner.DrainIdle+5*time.Second {
@@ -108,15 +117,11 @@ func TestDrainOfAPutIsBounded(t *testing.T) {
 // runAlone runs a node that is a cluster; stop has it leave, and returns how long that took.
 func runAlone(t *testing.T, graph string, roles []Role) (n *Node, stop func() time.Duration) {
 	t.Helper()
-	g, err := topology.Parse(graph)
-	if err != nil {
-		t.Fatal(err)
+	p := pipelineOf(t, graph)
+	for i, r := range p.Roles {
+		p.Roles[i].Put = r.Name == "tap" && roles[0].Tap == nil
 	}
-	p := topology.Pipeline{Name: "p", Graph: g}
-	for _, name := range g.Roles() {
-		p.Roles = append(p.Roles, topology.Role{Name: name, Kind: mapKinds[name], Put: name == "tap" && roles[0].Tap == nil})
-	}
-	n, err = New(Config{Roles: roles, Pipelines: []topology.Pipeline{p}, Conn: newDeaf()})
+	n, err := New(Config{Roles: roles, Pipelines: []topology.Pipeline{p}, Conn: newDeaf()})
 	if err != nil {
 		t.Fatal(err)
 	}

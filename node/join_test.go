@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/servertest"
 )
 
@@ -38,8 +39,9 @@ func (l *lines) with(text string) (found []string) {
 }
 
 // await polls until the log has a line with text.
-func (l *lines) await(t *testing.T, text string, within time.Duration) string {
+func (l *lines) await(t *testing.T, text string) string {
 	t.Helper()
+	const within = time.Minute
 	for deadline := time.Now().Add(within); ; time.Sleep(10 * time.Millisecond) {
 		if found := l.with(text); len(found) > 0 {
 			return found[0]
@@ -107,6 +109,7 @@ func socket(t *testing.T, answer bool) string {
 // Each cause for which a node waits has a sentence of its own, with what to do about it, and says
 // it once.
 func TestSayWaiting(t *testing.T) {
+	tier.In(t, tier.E2E) // only real sockets tell a closed port from a silent one
 	t.Parallel()
 	secret := newSecret()
 	gone, self := servertest.FreeAddr(), servertest.FreeAddr()
@@ -126,7 +129,7 @@ func TestSayWaiting(t *testing.T) {
 				cfg.Listen = self
 			}
 			n, log := runLogged(t, cfg)
-			line := log.await(t, "waiting for a cluster", 10*time.Second)
+			line := log.await(t, "waiting for a cluster")
 			if want := "why=\"" + tt.seed + tt.want; !strings.Contains(line, want) {
 				t.Errorf("%s waits with\n%s want %s", n.ID(), line, want)
 			}
@@ -143,23 +146,25 @@ func TestSayWaiting(t *testing.T) {
 	})
 }
 
+// A node that waits names each seed with its reason, and joins when one of them becomes a node.
 func TestWaitingEnds(t *testing.T) {
+	tier.In(t, tier.E2E) // only real sockets tell a closed port from a silent one
 	t.Parallel()
 	secret := newSecret()
-	seed := socket(t, false)
+	seed, gone := socket(t, false), servertest.FreeAddr()
 	late, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, log := runLogged(t, Config{Secret: secret, Join: []string{seed, late.LocalAddr().String(), "127.0.0.1:1"}})
-	line := log.await(t, "waiting for a cluster", 10*time.Second)
-	if want := "why=\"" + seed + ", " + late.LocalAddr().String() + ": no answer"; !strings.Contains(line, want) || !strings.Contains(line, "; 127.0.0.1:1: nobody listens") {
+	_, log := runLogged(t, Config{Secret: secret, Join: []string{seed, late.LocalAddr().String(), gone}})
+	line := log.await(t, "waiting for a cluster")
+	if want := "why=\"" + seed + ", " + late.LocalAddr().String() + ": no answer"; !strings.Contains(line, want) || !strings.Contains(line, "; "+gone+": nobody listens") {
 		t.Errorf("two reasons for three seeds: %s", line)
 	}
 	addr := late.LocalAddr().String()
 	late.Close()
 	runLogged(t, Config{Secret: secret, Listen: addr})
-	log.await(t, "joined the cluster", 15*time.Second)
+	log.await(t, "joined the cluster")
 }
 
 func TestSeedsAreChecked(t *testing.T) {

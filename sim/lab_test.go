@@ -3,6 +3,7 @@ package sim
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -16,6 +17,7 @@ import (
 	"weir/consensus"
 	"weir/node"
 	"weir/node/api"
+	"weir/node/runner"
 	"weir/sim/check"
 	"weir/sim/fault"
 	"weir/sim/load"
@@ -73,6 +75,14 @@ func inLab(t *testing.T, graph string, f func(l *lab)) {
 	})
 }
 
+// inTidyLab is inLab whose nodes leave in good order when f has returned.
+func inTidyLab(t *testing.T, graph string, f func(t *testing.T, l *lab)) {
+	inLab(t, graph, func(l *lab) {
+		f(l.t, l)
+		l.leave(slices.Collect(maps.Keys(l.nodes))...)
+	})
+}
+
 // pipeline returns a version of the pipeline p. The names of the roles say their kinds.
 func (l *lab) pipeline(graph string) topology.Pipeline {
 	l.t.Helper()
@@ -101,9 +111,20 @@ func (l *lab) pipeline(graph string) topology.Pipeline {
 // start starts a node at a new address. The first node begins the cluster.
 func (l *lab) start(id string, roles ...node.Role) *labNode {
 	l.t.Helper()
-	addr := netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(len(l.seeds) + 1)}), simPort)
+	return l.startWith(func(*node.Config) {}, id, roles...)
+}
+
+// startWith is start for a node whose config is edited.
+func (l *lab) startWith(edit func(*node.Config), id string, roles ...node.Role) *labNode {
+	l.t.Helper()
+	addr := labAddr(len(l.seeds) + 1)
 	l.seeds = append(l.seeds, addr.String())
-	return l.startAt(addr, id, roles...)
+	return l.launch(edit, addr, id, roles)
+}
+
+// labAddr is the address of the nth node that is started, from 1.
+func labAddr(n int) netip.AddrPort {
+	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(n)}), simPort)
 }
 
 // restart starts a node at the address that it had.
@@ -113,6 +134,11 @@ func (l *lab) restart(id string, roles ...node.Role) *labNode {
 }
 
 func (l *lab) startAt(addr netip.AddrPort, id string, roles ...node.Role) *labNode {
+	l.t.Helper()
+	return l.launch(func(*node.Config) {}, addr, id, roles)
+}
+
+func (l *lab) launch(edit func(*node.Config), addr netip.AddrPort, id string, roles []node.Role) *labNode {
 	l.t.Helper()
 	seeds := slices.DeleteFunc(slices.Clone(l.seeds), func(s string) bool { return s == addr.String() })
 	n := &labNode{port: l.net.Listen(id, addr), done: make(chan error, 1)}
@@ -127,6 +153,7 @@ func (l *lab) startAt(addr netip.AddrPort, id string, roles ...node.Role) *labNo
 		cfg.Hooks.Bug, cfg.Hooks.Log = l.bug, l.wraps
 		cfg.Hooks.Letter = func(stream.Letter) {}
 	}
+	edit(&cfg)
 	var err error
 	if n.Node, err = node.New(cfg); err != nil {
 		l.t.Fatal(err)
@@ -136,6 +163,11 @@ func (l *lab) startAt(addr netip.AddrPort, id string, roles ...node.Role) *labNo
 	l.group.Go(func() { n.done <- n.Run(ctx) })
 	l.nodes[id], l.addrs[id] = n, addr
 	return n
+}
+
+// role returns a role of the first version of the pipeline, for a test to edit before it starts a node.
+func (l *lab) role(name string) *topology.Role {
+	return &l.first.Roles[slices.IndexFunc(l.first.Roles, func(r topology.Role) bool { return r.Name == name })]
 }
 
 // shared lets all nodes of the tap share its partitions. takeover is that of topology.Role.
@@ -154,6 +186,32 @@ func (l *lab) kill(id string) {
 	<-l.nodes[id].done
 	delete(l.nodes, id)
 }
+
+// leave has nodes leave at the same time, and waits until they have. That may take leaveMax, and none may end with an error.
+func (l *lab) leave(ids ...string) {
+	l.t.Helper()
+	for _, id := range ids {
+		l.nodes[id].stop(context.Canceled)
+	}
+	late := time.After(leaveMax)
+	for _, id := range ids {
+		select {
+		case err := <-l.nodes[id].done:
+			if err != nil {
+				l.t.Errorf("node %s: %v", id, err)
+			}
+			delete(l.nodes, id)
+		case <-late:
+			for _, n := range l.nodes {
+				_ = n.port.Close() // never fails; a node that drains ends only without its socket
+			}
+			l.t.Fatalf("node %s has not left after %v", id, leaveMax)
+		}
+	}
+}
+
+// leaveMax is how long nodes whose work goes on may take to leave.
+const leaveMax = 4 * runner.DrainQuiet
 
 // until asks a node for the status until f accepts it, for at most a minute.
 func (l *lab) until(at, what string, f func(api.Status) bool) api.Status {

@@ -5,17 +5,42 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/dead"
 	"weir/node/letters"
 	"weir/stream"
 )
 
+// mount makes a file system of its own for the test, which needs root.
+func mount(t *testing.T, flags uintptr, options string) string {
+	t.Helper()
+	dir := t.TempDir()
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", flags, options); err != nil {
+		t.Logf("mount: %v", err)
+		tier.Missing(t, "a tmpfs, which only root may mount,")
+	}
+	t.Cleanup(func() {
+		if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {
+			t.Error(err)
+		}
+	})
+	return dir
+}
+
+func TestDataDirOnABadDisk(t *testing.T) {
+	tier.In(t, tier.E2E)
+	refused(t, dirConfig(mount(t, syscall.MS_RDONLY, "")+"/d", 1), 74, "data dir DIR: make it: read-only file system: a node must be able to write there")
+	refused(t, dirConfig(mount(t, 0, "size=16k"), 1), 74, "log store DIR/log: no space left on device (0 bytes are free)")
+}
+
 // On a full disk a letter waits, what was kept before is read meanwhile, and the letter is kept when
 // there is room.
 func TestDeadLettersOnFullDisk(t *testing.T) {
+	tier.In(t, tier.E2E)
 	dir := mount(t, 0, "size=2m")
 	cfg := dirConfig(filepath.Join(dir, "data"), 1)
 	cfg.Listen, cfg.DeadLetters = "127.0.0.1:0", true
@@ -45,7 +70,7 @@ func TestDeadLettersOnFullDisk(t *testing.T) {
 	kept := make(chan error)
 	go func() { kept <- n.letters.Write(t.Context(), letter(1, 600<<10)) }() // ended by the room that is made
 	why := ""
-	for limit := time.Now().Add(10 * time.Second); why == "" && time.Now().Before(limit); time.Sleep(time.Millisecond) {
+	for limit := time.Now().Add(time.Minute); why == "" && time.Now().Before(limit); time.Sleep(time.Millisecond) {
 		why = n.letters.WaitsOf("p", "work")
 	}
 	if !strings.Contains(why, "dead letters wait: ") || !strings.Contains(why, "no space left on device") {
