@@ -2,6 +2,7 @@
 # Runs the example in a directory of its own, and compares the table with one that Python fills from the same file.
 #
 # Needs Go, bash and python3; takes some 10 seconds.
+# With WEIR=/path/to/weir it uses that program and builds none.
 set -eu
 cd "$(dirname "$0")"
 dir=$(mktemp -d)
@@ -9,7 +10,7 @@ trap 'rm -rf "$dir"' EXIT
 export XDG_RUNTIME_DIR=$dir/run # a socket of our own
 mkdir -m 700 "$dir/run"
 cp orders.csv schema.sql weir.yaml "$dir"
-(cd ../.. && go build -o "$dir/weir" ./cmd/weir)
+if [ -n "${WEIR:-}" ]; then cp "$WEIR" "$dir/weir"; else go build -o "$dir/weir" ../../cmd/weir; fi
 cd "$dir"
 python3 -c 'import sqlite3; sqlite3.connect("orders.db").executescript(open("schema.sql").read())'
 ./weir up weir.yaml

@@ -3,6 +3,7 @@
 # of every three. What it could not take waits upstream, at the tap at last: nothing is lost.
 #
 # Needs Go, bash and coreutils; takes some 20 seconds. Exits 0 if every number that was to arrive did.
+# With WEIR=/path/to/weir it uses that program and builds none.
 set -eu
 cd "$(dirname "$0")"
 count=${1:-150}
@@ -12,7 +13,7 @@ trap '[ -z "$running" ] || kill "$running" 2>/dev/null || true; rm -rf "$dir"' E
 export XDG_RUNTIME_DIR=$dir/run # a socket of our own: another weir of yours is not asked
 mkdir -m 700 "$dir/run"
 
-(cd ../.. && go build -o "$dir/weir" ./cmd/weir)
+if [ -n "${WEIR:-}" ]; then cp "$WEIR" "$dir/weir"; else go build -o "$dir/weir" ../../cmd/weir; fi
 seq 1 "$count" >"$dir/numbers"
 "$dir/weir" up weir.yaml <"$dir/numbers" >"$dir/out" 2>"$dir/log" &
 running=$!

@@ -2,6 +2,7 @@
 # Runs the example in a directory of its own, and compares what it makes of 500 images with what a loop of the shell makes.
 #
 # Needs Go, bash and perl; takes some 10 seconds.
+# With WEIR=/path/to/weir it uses that program and builds none.
 set -eu
 cd "$(dirname "$0")"
 dir=$(mktemp -d)
@@ -9,7 +10,7 @@ trap 'rm -rf "$dir"' EXIT
 export XDG_RUNTIME_DIR=$dir/run # a socket of our own
 mkdir -m 700 "$dir/run"
 cp weir.yaml negative "$dir"
-(cd ../.. && go build -o "$dir/weir" ./cmd/weir)
+if [ -n "${WEIR:-}" ]; then cp "$WEIR" "$dir/weir"; else go build -o "$dir/weir" ../../cmd/weir; fi
 cd "$dir"
 mkdir in want
 perl -e 'for $n (1..500) {

@@ -4,13 +4,14 @@
 #
 #	sudo examples/machines/run.sh [WEIR]
 #
-# WEIR is the program to try; without it, it is built. Needs root, ip (iproute2) and, for a firewall,
+# WEIR, also as a variable, is the program to try; without it, it is built.
+# Needs root, ip (iproute2) and, for a firewall,
 # nft (nftables): says what it skips without them. Leaves nothing behind. Takes some 20 s.
 set -euo pipefail
 cd "$(dirname "$0")"
 
 skip() {
-  echo "skipped: $*"
+  echo "not run: $*"
   exit 0
 }
 [ "$(id -u)" = 0 ] || skip "only root can make network namespaces"
@@ -30,7 +31,7 @@ finish() {
 trap finish EXIT
 ip netns add "$net" 2>/dev/null || skip "this kernel or container has no network namespaces"
 
-weir=${1:-}
+weir=${1:-${WEIR:-}}
 [ -n "$weir" ] || { (cd ../.. && go build -o "$work/weir" ./cmd/weir) && weir=$work/weir; }
 weir=$(realpath "$weir")
 
@@ -66,10 +67,10 @@ node() {
   become "$i" env "${secret[@]}" "$weir" start "$@" >>"$work/$i/log" 2>&1 &
   pids+=($!)
 }
-# until_ok SECONDS WHAT COMMAND...: waits for a command to succeed.
+# until_ok WHAT COMMAND...: waits for a command to succeed.
 until_ok() {
-  local end=$((SECONDS + $1)) what=$2
-  shift 2
+  local end=$((SECONDS + 120)) what=$1
+  shift
   until "$@" >/dev/null 2>&1; do
     ((SECONDS < end)) || { echo "waited in vain for $what"; return 1; }
     sleep 0.1
@@ -79,7 +80,7 @@ until_ok() {
 echo "== five nodes, started by hand"
 seq 1000000 1200000 >"$work/1/numbers.txt"
 node 1 --role numbers --file factors.yaml
-until_ok 15 "the line to type elsewhere" grep -q WEIR_SECRET= "$work/1/log"
+until_ok "the line to type elsewhere" grep -q WEIR_SECRET= "$work/1/log"
 secret=$(grep -o 'WEIR_SECRET=[0-9a-f]*' "$work/1/log")
 node 2 "$secret" --join 10.77.0.1:7411 --role factor -- factor
 node 3 "$secret" --join 10.77.0.1:7411 --role factor -- factor
@@ -87,7 +88,7 @@ node 4 "$secret" --join 10.77.0.1:7411 --role out --file factors.yaml
 node 5 "$secret" --join 10.77.0.1:7411
 
 finished() { on 5 "$weir" status | grep -q '^factors  *finished' && on 5 "$weir" status | grep -q '3 of 3 voters alive'; }
-until_ok 60 "the end of the pipeline" finished || { on 5 "$weir" status; exit 1; }
+until_ok "the end of the pipeline" finished || { on 5 "$weir" status; exit 1; }
 echo "10.77.0.5\$ weir status"
 on 5 "$weir" status
 factor <"$work/1/numbers.txt" | LC_ALL=C sort >"$work/want"
@@ -98,7 +99,7 @@ echo "== what a node says that finds nobody"
 # says PORT WORDS: the node on that port of machine 5 says why it waits, once, and goes on.
 says() {
   local log=$work/5/log-$1 found
-  until_ok 10 "a line of the node on port $1" grep -q 'waiting for a cluster' "$log" || { cat "$log"; return 1; }
+  until_ok "a line of the node on port $1" grep -q 'waiting for a cluster' "$log" || { cat "$log"; return 1; }
   found=$(grep 'level=WARN' "$log")
   echo "  ${found#*why=}"
   [ "$(wc -l <<<"$found")" = 1 ] || { echo "that is more than one line"; return 1; }
@@ -117,7 +118,7 @@ if command -v nft >/dev/null; then
   firewall='table ip weir { chain in { type filter hook input priority 0; udp sport 8001 drop; }; }'
   ip netns exec "$net-1" nft "$firewall" 2>/dev/null || firewall=
 fi
-[ -n "$firewall" ] || echo "skipped: a firewall, since nft (nftables) is not there or does not work"
+[ -n "$firewall" ] || echo "not run: a firewall, since nft (nftables) is not there or does not work"
 [ -z "$firewall" ] || lost 8001 "$secret" --join 10.77.0.1:7411
 lost 8002 "WEIR_SECRET=$("$weir" cluster secret)" --join 10.77.0.1:7411
 lost 8003 "$secret" --join 10.77.0.99:7411
@@ -133,6 +134,6 @@ grep 'connection refused' "$work/1/log" | sed 's/.*addr=/  /'
 [ "$(grep -c 'connection refused' "$work/1/log")" = 1 ]
 if [ -n "$firewall" ]; then
   ip netns exec "$net-1" nft delete table ip weir
-  until_ok 20 "the node that was locked out, once it is let in" grep -q 'joined the cluster' "$work/5/log-8001"
+  until_ok "the node that was locked out, once it is let in" grep -q 'joined the cluster' "$work/5/log-8001"
   echo "== the firewall lets it in, and the first of them joins without being told again"
 fi

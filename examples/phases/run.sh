@@ -2,6 +2,7 @@
 # Runs the example in a directory of its own. A job has a file made, hashed and deleted. Another one has no file, so it fails.
 #
 # Needs Go, bash, coreutils and python3; takes some 10 seconds.
+# With WEIR=/path/to/weir it uses that program and builds none.
 set -eu
 cd "$(dirname "$0")"
 dir=$(mktemp -d)
@@ -10,7 +11,7 @@ trap '[ -z "$running" ] || kill "$running"; wait; rm -rf "$dir"' EXIT
 export XDG_RUNTIME_DIR=$dir/run # a socket of our own
 mkdir -m 700 "$dir/run"
 cp weir.yaml phase.py "$dir"
-(cd ../.. && go build -o "$dir/weir" ./cmd/weir)
+if [ -n "${WEIR:-}" ]; then cp "$WEIR" "$dir/weir"; else go build -o "$dir/weir" ../../cmd/weir; fi
 cd "$dir"
 ./weir up weir.yaml --data-dir data >log 2>&1 &
 running=$!

@@ -2,12 +2,13 @@
 # Starts a node without a pipeline file, and three processors that register there. An action passes two of them, also after one was killed.
 #
 # Needs Go, bash, curl and python3; takes some 5 seconds.
+# With WEIR=/path/to/weir it uses that program and builds none.
 set -eu
 cd "$(dirname "$0")"
 dir=$(mktemp -d)
 trap 'kill $(jobs -p) 2>/dev/null || true; wait; rm -rf "$dir"' EXIT
 export XDG_RUNTIME_DIR=$dir/run # a socket of our own
-(cd ../.. && go build -o "$dir/weir" ./cmd/weir)
+if [ -n "${WEIR:-}" ]; then cp "$WEIR" "$dir/weir"; else go build -o "$dir/weir" ../../cmd/weir; fi
 addr=127.0.0.1:${PORT:-7480}
 
 "$dir/weir" start --listen 127.0.0.1:0 --http "$addr" 2>"$dir/log" &

@@ -3,6 +3,7 @@
 # fields.
 #
 # Needs Go, bash and python3; takes some 20 seconds for 2000 users, or for as many as the first argument says.
+# With WEIR=/path/to/weir it uses that program and builds none.
 set -eu
 cd "$(dirname "$0")"
 count=${1:-2000}
@@ -13,7 +14,7 @@ export XDG_RUNTIME_DIR=$dir/run # a socket of our own
 mkdir -m 700 "$dir/run"
 cp series.yaml parallel.yaml "$dir"
 go build -o "$dir/services" services.go
-(cd ../.. && go build -o "$dir/weir" ./cmd/weir)
+if [ -n "${WEIR:-}" ]; then cp "$WEIR" "$dir/weir"; else go build -o "$dir/weir" ../../cmd/weir; fi
 cd "$dir"
 seq -f '{"id":%.0f}' 0 $((count - 1)) >users.jsonl
 ./services &

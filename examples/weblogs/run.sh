@@ -2,12 +2,13 @@
 # Plays three web servers on this machine, each with a log and a node, and compares the counts with those of the shell.
 #
 # Needs Go, bash and awk; takes some 10 seconds.
+# With WEIR=/path/to/weir it uses that program and builds none.
 set -eu
 cd "$(dirname "$0")"
 dir=$(mktemp -d)
 nodes=()
 trap 'kill "${nodes[@]}" 2>/dev/null || true; wait; rm -rf "$dir"' EXIT
-(cd ../.. && go build -o "$dir/weir" ./cmd/weir)
+if [ -n "${WEIR:-}" ]; then cp "$WEIR" "$dir/weir"; else go build -o "$dir/weir" ../../cmd/weir; fi
 
 # server N ARGUMENT...: starts the node of a server in its directory.
 server() {

@@ -3,6 +3,7 @@
 # mapreduce in one process, and with mapreduce on two nodes that run commands of others.
 #
 # Needs Go and bash; takes some 10 seconds.
+# With WEIR=/path/to/weir it uses that program and builds none.
 set -eu
 cd "$(dirname "$0")"
 dir=$(mktemp -d)
@@ -11,7 +12,7 @@ trap 'kill "${nodes[@]}" 2>/dev/null || true; wait; rm -rf "$dir"' EXIT
 export XDG_RUNTIME_DIR=$dir/run # a socket of our own
 mkdir -m 700 "$dir/run"
 cp weir.yaml ../../docs/*.md "$dir"
-(cd ../.. && go build -o "$dir/weir" ./cmd/weir)
+if [ -n "${WEIR:-}" ]; then cp "$WEIR" "$dir/weir"; else go build -o "$dir/weir" ../../cmd/weir; fi
 cd "$dir"
 
 # equal FILE: whether the counts are those of the shell.

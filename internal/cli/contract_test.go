@@ -21,6 +21,7 @@ import (
 
 	"github.com/getkin/kin-openapi/openapi3"
 
+	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/servertest"
 	"weir/node/spec"
@@ -144,6 +145,7 @@ func (c *contract) await(route, text string) {
 
 // TestContract validates the OpenAPI document, and asks each of its routes.
 func TestContract(t *testing.T) {
+	tier.In(t, tier.E2E)
 	c := newContract(t)
 	if err := c.doc.Validate(t.Context()); err != nil || !strings.HasPrefix(c.doc.OpenAPI, "3.1") {
 		t.Errorf("OpenAPI %s: %v", c.doc.OpenAPI, err)
@@ -294,7 +296,7 @@ func (c *contract) compareDocs() {
 	if *update {
 		err = os.WriteFile(path, []byte(want), 0o600)
 	} else if want != string(page) {
-		c.t.Error("docs/api.md has other routes than the document: go test ./internal/cli -run TestContract -update")
+		c.t.Error("docs/api.md has other routes than the document: go test -tags e2e ./internal/cli -run TestContract -update")
 	}
 	if err != nil {
 		c.t.Fatal(err)
@@ -303,6 +305,7 @@ func (c *contract) compareDocs() {
 
 // Without a quorum a node is ready, and says when to ask for a change again. A node without a cluster is not ready.
 func TestReadyWithoutALeader(t *testing.T) {
+	tier.In(t, tier.E2E)
 	c := newContract(t)
 	c.kill(c.nodes[1:]...)
 	c.until("no quorum", func(st api.Status) bool { return !st.Quorum })

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/tier"
 	"weir/node/api"
 )
 
@@ -23,6 +24,7 @@ roles:
 
 // TestCSVKilledOnTheWay kills -9 the nodes that read a CSV and fill a table, and starts them again: the table has each row once.
 func TestCSVKilledOnTheWay(t *testing.T) {
+	tier.In(t, tier.E2E)
 	const rows = 40_000
 	h := newHand(t, tabled, "v1", "in=in", "work=work", "out=out")
 	var text bytes.Buffer

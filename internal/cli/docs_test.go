@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/tier"
 	"weir/node/spec"
 )
 
@@ -49,16 +50,16 @@ func fenced(page, language string) (blocks []string) {
 
 // TestDocsShell runs the sh blocks of each page, one after the other, in a copy of the examples.
 func TestDocsShell(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
+	tier.In(t, tier.E2E)
+	sideBySide(t)
 	for name, page := range pages(t) {
 		blocks := fenced(page, "sh")
 		if len(blocks) == 0 {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			needTools(t, strings.Join(blocks, ""))
+			sideBySide(t)
 			env, dir := append(os.Environ(), "XDG_RUNTIME_DIR="+shortDir(t)), t.TempDir()
 			if err := os.CopyFS(filepath.Join(dir, "examples"), os.DirFS(filepath.Join(root, "examples"))); err != nil {
 				t.Fatal(err)

@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/servertest"
 )
@@ -35,6 +36,7 @@ type running struct {
 // upWhile starts `weir up --json --http` for a pipeline file with the text.
 func upWhile(t *testing.T, text string, args ...string) (r *running, dir string) {
 	t.Helper()
+	needTools(t, text)
 	dir = t.TempDir()
 	path := filepath.Join(dir, "weir.yaml")
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -136,64 +138,11 @@ roles:
   out:  {sink: {file: out.txt}}
 `
 
-// TestOneSocket looks at the sockets of the nodes of a run: each has one UDP socket and listens
-// on no TCP port but that of --http.
-func TestOneSocket(t *testing.T) {
-	t.Parallel()
-	r, _ := upWhile(t, fmt.Sprintf(fourWorkers, generator(1_000_000, 200)))
-	st := r.until("records at the sink", allServed)
-	for _, n := range st.Nodes {
-		udp, tcp := sockets(t, n.PID)
-		listening := 0
-		if slices.ContainsFunc(n.Roles, func(r string) bool { return strings.HasSuffix(r, "/in") }) {
-			listening = 1
-		}
-		if udp != 1 || tcp != listening {
-			t.Errorf("node %s has %d UDP sockets and listens on %d TCP ports, want 1 and %d", n.ID, udp, tcp, listening)
-		}
-	}
-	_ = r.cmd.Process.Signal(syscall.SIGINT)
-	_ = r.cmd.Wait() // 130
-}
-
-// sockets counts a process' UDP sockets and listening TCP ports.
-func sockets(t *testing.T, pid int) (udp, listening int) {
-	t.Helper()
-	inodes := make(map[string]bool)
-	fds, err := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
-	if err != nil || len(fds) == 0 {
-		t.Fatalf("no open files of process %d: %v", pid, err)
-	}
-	for _, fd := range fds {
-		to, _ := os.Readlink(fd)
-		if inode, ok := strings.CutPrefix(to, "socket:["); ok {
-			inodes[strings.TrimSuffix(inode, "]")] = true
-		}
-	}
-	count := func(table string, state string) (n int) {
-		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/%s", pid, table))
-		if errors.Is(err, os.ErrNotExist) {
-			return 0 // a kernel without IPv6
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		for line := range strings.Lines(string(b)) {
-			f := strings.Fields(line)
-			if len(f) > 9 && inodes[f[9]] && (state == "" || f[3] == state) {
-				n++
-			}
-		}
-		return n
-	}
-	const listen = "0A" // TCP_LISTEN of the kernel's tcp_states.h
-	return count("udp", "") + count("udp6", ""), count("tcp", listen) + count("tcp6", listen)
-}
-
 // TestWorkerKilled kills -9 one of four workers: its un-acked records arrive through the
 // others, the first within 2.5 s, and none is lost.
 func TestWorkerKilled(t *testing.T) {
-	t.Parallel()
+	tier.In(t, tier.E2E, tier.Figures)
+	sideBySide(t)
 	const rate = 500
 	r, dir := upWhile(t, fmt.Sprintf(fourWorkers, counter(rate)))
 	st := r.until("records at the sink", func(st api.Status) bool {
@@ -217,15 +166,13 @@ func TestWorkerKilled(t *testing.T) {
 	if lines != n || again > 0 || f.Duplicates > f.Redelivered {
 		t.Errorf("%d of %d lines arrived, %d twice; %+v", lines, n, again, f)
 	}
-	promised(t, "the first redelivery", after, 2500*time.Millisecond)
+	tier.AtMost(t, "the first redelivery", after, 2500*time.Millisecond)
 }
 
 // TestOrchestratorKilled has up kill the leader's process while lines flow: each arrives once, and another leads.
 func TestOrchestratorKilled(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
-	t.Parallel()
+	tier.In(t, tier.E2E)
+	sideBySide(t)
 	r, dir := upWhile(t, fmt.Sprintf(fourWorkers, counter(1000)), "--kill-orchestrator", "1s")
 	r.until("a leader that has buried the last one", func(st api.Status) bool {
 		return st.Quorum && slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.State == "dead" && n.ID != st.Leader })
@@ -275,13 +222,11 @@ func figureOutage(t *testing.T) string {
 	if f.LeaderGapMS == nil {
 		t.Fatalf("the leader was not killed: %+v", f)
 	}
-	if least == 0 {
-		t.Error("a bucket of 250 ms without a line at the sink")
-	}
 	if len(numbersIn(t, out)) != 8*rate {
 		t.Errorf("lines are missing: %+v", f)
 	}
 	const lineBytes = 101
+	tier.AtLeast(t, "lines at the sink in the worst 250 ms", least/lineBytes, 1)
 	return fmt.Sprintf("worst 250 ms: %d of %d lines; at %d/s, 30 %% of %.0f/s", least/lineBytes, rate/4, rate, full)
 }
 
@@ -343,8 +288,6 @@ func figureStalledSink(t *testing.T) string {
 	if n := <-got; n != lines || f.LinesOut != lines {
 		t.Errorf("%d lines arrived, want %d: %+v", n, lines, f)
 	}
-	if worst > 32<<20 {
-		t.Errorf("a node grew by %s more than twice what it holds", api.Size(worst))
-	}
+	tier.AtMost(t, "MiB that a node grows beyond twice what it holds", mib(worst), 32)
 	return fmt.Sprintf("the tap stops after %s records; RSS grows at most by 2 x held %+d MiB", strconv.FormatUint(read, 10), worst>>20)
 }

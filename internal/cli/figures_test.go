@@ -14,10 +14,12 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"weir/internal/tier"
 )
 
-// figureRows is the table of README: add a row here. A row measures one thing on this machine
-// and writes its result as a person would say it.
+// figureRows are figures of docs/figures.md. A row measures one thing on this machine and writes its result as a person
+// would say it. A row that has a target reports that too.
 var figureRows = []struct {
 	name    string
 	measure func(t *testing.T) string
@@ -35,14 +37,11 @@ var figureRows = []struct {
 
 // TestFigures measures; it is a test so that it finds the binary and the example as tests do.
 func TestFigures(t *testing.T) {
-	if os.Getenv("WEIR_FIGURES") == "" {
-		t.Skip("measures for minutes: make figures")
-	}
-	os.Unsetenv("WEIR_FIGURES")
+	tier.In(t, tier.Figures)
 	t.Logf("%s, %d CPUs", runtime.Version(), runtime.NumCPU())
 	for _, row := range figureRows {
 		t.Run(row.name, func(t *testing.T) {
-			fmt.Printf("| %s | %s |\n", row.name, row.measure(t))
+			t.Logf("figure: %s: %s", row.name, row.measure(t))
 		})
 	}
 }
@@ -130,6 +129,7 @@ func figureLeaderGap(t *testing.T) string {
 		gaps = append(gaps, *f.LeaderGapMS)
 	}
 	slices.Sort(gaps)
+	tier.AtMost(t, "the slowest election", time.Duration(gaps[9])*time.Millisecond, 2*time.Second)
 	return fmt.Sprintf("%d ms (%d to %d)", (gaps[4]+gaps[5])/2, gaps[0], gaps[9])
 }
 

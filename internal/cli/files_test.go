@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"weir/internal/tier"
 	"weir/node/api"
 )
 
@@ -24,10 +25,8 @@ roles:
 // TestFilesWhileKilled has 500 files go through a program on 4 nodes. It kills -9 one of these, one that reads and one that
 // writes: there is one whole file for each, with its name, and nothing else.
 func TestFilesWhileKilled(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
-	t.Parallel()
+	tier.In(t, tier.E2E)
+	sideBySide(t)
 	const n = 500
 	in, want := t.TempDir(), make(map[string]string)
 	random := rand.NewChaCha8([32]byte{})

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/spec"
 )
@@ -37,9 +38,6 @@ roles:
 // newFakeFleet prepares a run whose nodes do as told.
 func newFakeFleet(t *testing.T, cfg upConfig, do fakes) (*fleet, *bytes.Buffer) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	runtime.LockOSThread() // as main: see child.start
 	t.Cleanup(runtime.UnlockOSThread)
 	do.Dir = t.TempDir()
@@ -75,6 +73,7 @@ func newFakeFleet(t *testing.T, cfg upConfig, do fakes) (*fleet, *bytes.Buffer) 
 }
 
 func TestFleetEnds(t *testing.T) {
+	tier.In(t, tier.E2E)
 	tests := []struct {
 		name   string
 		do     fakes
@@ -134,6 +133,7 @@ func TestFleetEnds(t *testing.T) {
 }
 
 func TestFleetKillsTheOrchestrator(t *testing.T) {
+	tier.In(t, tier.E2E)
 	f, stderr := newFakeFleet(t, upConfig{KillAfter: time.Millisecond}, fakes{EndAt: 15})
 	if err := f.run(nil); err != nil {
 		t.Fatalf("run: %v\n%s", err, stderr)
@@ -165,6 +165,7 @@ func TestFleetSparesTheTap(t *testing.T) {
 }
 
 func TestFleetInterrupted(t *testing.T) {
+	tier.In(t, tier.E2E)
 	for _, tt := range []struct {
 		name    string
 		tap     string
@@ -215,6 +216,7 @@ func waitForFile(t *testing.T, path string) {
 
 // TestFleetDiesWithItsParent kills -9 a whole `weir up`: the kernel ends its nodes.
 func TestFleetDiesWithItsParent(t *testing.T) {
+	tier.In(t, tier.E2E)
 	newFakeFleet(t, upConfig{}, fakes{})
 	m := os.Getenv(markEnv)
 	path := filepath.Join(t.TempDir(), "p.yaml")
@@ -235,7 +237,7 @@ func TestFleetDiesWithItsParent(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = cmd.Wait() // killed
-	if err := awaitNone(m, 5*time.Second); err != nil {
+	if err := awaitNone(m, patience); err != nil {
 		t.Error(err)
 	}
 }

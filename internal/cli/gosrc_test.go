@@ -5,19 +5,15 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"weir/internal/tier"
 )
 
-// TestGosrc runs examples/gosrc against the same programs in a shell pipeline. The
-// race detector makes nodes several times slower, so .ci/run -race has a part of the sources.
+// TestGosrc runs examples/gosrc against the same programs in a shell pipeline.
 func TestGosrc(t *testing.T) {
-	if testing.Short() {
-		t.Skip("reads all Go sources")
-	}
+	tier.In(t, tier.E2E, tier.Soak)
 	m := mark(t)
-	src := goSources(t)
-	if raceEnabled {
-		src = filepath.Join(src, "net")
-	}
+	src := filepath.Join(goSources(t), tier.Size("net", "."))
 	want, err := exec.Command("sh", "-c", gosrcShell, "sh", src).Output()
 	if err != nil {
 		t.Fatal(err)

@@ -3,7 +3,6 @@ package cli
 import (
 	"bufio"
 	"bytes"
-	"flag"
 	"fmt"
 	"io/fs"
 	"os/exec"
@@ -12,10 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/api"
 )
-
-var jobFigures = flag.Bool("job-figures", false, "run TestJobFigures")
 
 // jobBench is three voters with data dirs, and a pipeline of two steps. The second step takes 10 ms, unless the document is empty.
 type jobBench struct {
@@ -116,38 +114,35 @@ func (b jobBench) disk() (most int64) {
 	return most
 }
 
-func TestManyJobs(t *testing.T) { newJobBench(t).submitAll(2000) }
+func TestManyJobs(t *testing.T) {
+	tier.In(t, tier.E2E)
+	newJobBench(t).submitAll(2000)
+}
 
-// TestJobFigures prints the figures of docs/jobs.md, and fails if one misses its target. It needs a quiet machine.
+// TestJobFigures measures how fast jobs are, and what they take of memory and disk.
 func TestJobFigures(t *testing.T) {
-	if !*jobFigures {
-		t.Skip("measures for minutes: make jobs")
-	}
-	row := func(ok bool, what, format string, values ...any) {
-		if fmt.Printf("| %s | %s |\n", what, fmt.Sprintf(format, values...)); !ok {
-			t.Errorf("%s: that misses the target", what)
-		}
-	}
+	tier.In(t, tier.Figures)
+	weir := built(t)
 	b := newJobBench(t)
-	weir := b.path("weir") // the weir of tests is the test program, which takes twice as long to start
-	if out, err := exec.Command("go", "build", "-o", weir, ".").CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
 	byHTTP := b.median(func() error {
 		return api.Do(t.Context(), b.addr, "POST /v1/pipelines/jobs/jobs?wait=10s", struct{}{}, nil)
 	})
 	byCommand := b.median(func() error { return exec.Command(weir, "submit", "jobs", "{}", "--wait", "--addr", b.addr).Run() })
-	row(byCommand <= 25*time.Millisecond, "an empty job of two steps, p50", "%v by `weir submit --wait`, %v by HTTP", byCommand, byHTTP)
+	t.Logf("figure: an empty job of two steps by HTTP, p50: %v", byHTTP)
+	tier.AtMost(t, "an empty job of two steps by weir submit --wait, p50", byCommand, 25*time.Millisecond)
 
 	s := b.submitAll(100_000)
-	t.Log(s)
-	rate := func(s []jobSample) float64 { return 30_000 / (s[0].took + s[1].took + s[2].took).Seconds() }
-	first, last := rate(s), rate(s[7:])
-	row(first >= 1000, "30,000 jobs of two steps, with fsync", "%.0f jobs/s", first)
-	row(last >= 0.8*first, "the last 30,000 of 100,000 jobs", "%.0f jobs/s", last)
-	const when = " after 10,000, 30,000 and 100,000 jobs"
-	row(4*s[9].client <= 5*s[0].client, "peak RSS of `weir submit`"+when, "%d, %d, %d MiB", s[0].client, s[2].client, s[9].client)
+	if len(s) < 10 {
+		return // a result was wrong
+	}
+	rate := func(s []jobSample) int { return int(30_000 / (s[0].took + s[1].took + s[2].took).Seconds()) }
+	tier.AtLeast(t, "jobs/s of 30,000 jobs of two steps, with fsync", rate(s), 1000)
+	tier.AtLeast(t, "jobs/s of the last 30,000 of 100,000 jobs", rate(s[7:]), rate(s)*4/5)
+	for _, i := range []int{0, 2} {
+		t.Logf("figure: peak MiB after %d0,000 jobs: %d of weir submit, %d of a voter", i+1, s[i].client, s[i].voter)
+	}
+	tier.AtMost(t, "peak MiB of weir submit after 100,000 jobs", s[9].client, s[0].client*5/4)
 	// The history is full after 10,000 jobs, and snapshots have their full size only then.
-	row(4*s[9].voter <= 5*s[2].voter, "peak RSS of a voter"+when, "%d, %d, %d MiB", s[0].voter, s[2].voter, s[9].voter)
-	row(b.disk() <= 64, "data dir of a voter after 100,000 jobs", "%d MiB", b.disk())
+	tier.AtMost(t, "peak MiB of a voter after 100,000 jobs", s[9].voter, s[2].voter*5/4)
+	tier.AtMost(t, "MiB in the data dir of a voter after 100,000 jobs", b.disk(), 64)
 }

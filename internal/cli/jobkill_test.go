@@ -16,10 +16,11 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/api"
 )
 
-var jobKills = flag.Int("job-kills", 1, "how often TestJobsKilled kills each of its victims; above 1 it checks times too")
+var jobKills = flag.Int("job-kills", tier.Size(1, 20), "how often TestJobsKilled kills each of its victims")
 
 // submit has a node accept a job, and tries again while the node is away.
 func (n *started) submit(ctx context.Context, id, doc string) (api.Job, error) {
@@ -127,6 +128,7 @@ func readerOf(st api.Status) string {
 // TestJobsKilled submits 100 jobs a second, and kills -9 in turn the node that reads them, the leader, both, and all nodes. Each job ends
 // once, with its result, and its row is in the table once.
 func TestJobsKilled(t *testing.T) {
+	tier.In(t, tier.E2E, tier.Figures)
 	const all = "accept work answer effects"
 	h := newHand(t, `
 pipeline: jobs
@@ -188,15 +190,14 @@ roles:
 		}
 		slices.Sort(slowest)
 		t.Logf("%s killed %d times, the slowest job: p50 %v, at most %v", v.name, len(slowest), slowest[len(slowest)/2], slowest[len(slowest)-1])
-		if *jobKills > 1 && slowest[len(slowest)-1] > 6*time.Second {
-			t.Errorf("%s killed: a job took more than 6 s: %v", v.name, slowest)
-		}
+		tier.AtMost(t, "the slowest job after a kill of "+v.name, slowest[len(slowest)-1], 6*time.Second)
 	}
 	t.Logf("%d jobs, each done once", rows)
 }
 
 // A program that works on a job goes on when the voters are gone. Its result waits for them, and nobody accepts other jobs meanwhile.
 func TestJobWithoutAQuorum(t *testing.T) {
+	tier.In(t, tier.E2E, tier.Figures)
 	h := newHand(t, `
 pipeline: jobs
 graph: accept -> work -> answer
@@ -239,10 +240,7 @@ roles:
 		}
 		fastest = min(fastest, time.Since(began))
 	}
-	t.Logf("refused within %v", fastest)
-	if fastest > 100*time.Millisecond {
-		t.Errorf("the fastest refusal took %v", fastest)
-	}
+	tier.AtMost(t, "the fastest refusal of a job", fastest, 100*time.Millisecond)
 	touch(t, h.path("go"))
 	runs("began ended")
 	h.nodes[0].start()
@@ -255,6 +253,7 @@ roles:
 // TestJobsBusy fills a pipeline that nobody works on. It refuses the next job at once, also after all nodes were killed, and does those
 // that it has accepted.
 func TestJobsBusy(t *testing.T) {
+	tier.In(t, tier.E2E, tier.Figures)
 	h := newHand(t, `
 pipeline: jobs
 graph: accept -> work -> answer
@@ -286,10 +285,7 @@ roles:
 			}
 			fastest = min(fastest, time.Since(began))
 		}
-		t.Logf("refused within %v", fastest)
-		if fastest > 100*time.Millisecond {
-			t.Errorf("the fastest refusal took %v", fastest)
-		}
+		tier.AtMost(t, "the fastest refusal of a job", fastest, 100*time.Millisecond)
 		h.kill(voters...)
 		for _, n := range voters {
 			n.start()

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/tier"
 	"weir/node/api"
 )
 
@@ -29,6 +30,7 @@ roles:
 
 // Everybody may list jobs, so a list has nothing of a document, of stderr or of a callback.
 func TestJobListHasNoSecret(t *testing.T) {
+	tier.In(t, tier.E2E)
 	h, addr := oneJobNode(t, "cat >&2; exit 1")
 	cfg := submitConfig{Submit: api.Submit{Pipeline: "jobs", Doc: []byte(`"hush"`), Callback: "http://me:hush@" + h.nodes[0].addr}}
 	node := &jobNode{addr: addr}
@@ -48,6 +50,7 @@ func TestJobListHasNoSecret(t *testing.T) {
 
 // The documents of refused jobs do not reach the disk.
 func TestRefusedJobsAreNotKept(t *testing.T) {
+	tier.In(t, tier.E2E)
 	h, addr := oneJobNode(t, "while [ -e weir.yaml ]; do sleep 0.1; done")
 	if _, err := h.nodes[0].submit(t.Context(), "first", "1"); err != nil {
 		t.Fatal(err)
@@ -66,6 +69,7 @@ func TestRefusedJobsAreNotKept(t *testing.T) {
 
 // Nobody waits for ever for a job of a pipeline that has failed, and the job can be cancelled.
 func TestJobOfAFailedPipeline(t *testing.T) {
+	tier.In(t, tier.E2E)
 	h, addr := oneJobNode(t, "no-such-program")
 	job, err := h.nodes[0].submit(t.Context(), "one", "1")
 	if err == nil {
@@ -81,6 +85,7 @@ func TestJobOfAFailedPipeline(t *testing.T) {
 
 // The results of these jobs together are larger than all room that the cluster has for jobs. None is lost.
 func TestJobsWithLargeResults(t *testing.T) {
+	tier.In(t, tier.E2E)
 	h := newHand(t, `
 pipeline: jobs
 graph: accept -> work -> answer

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"weir/internal/tier"
 )
 
 // keysRound is how often TestKeysKeepTheirOrder has one worker join, one leave and one die.
@@ -15,6 +17,7 @@ const keysRound = 10 * time.Second
 // TestKeysKeepTheirOrder has nodes join, leave and die under lines of 10,000 keys. The lines of each key arrive once and in their
 // order. With -mayhem 400s these are two million lines. A worker has one line of a slot at a time, so a busy machine is slow here.
 func TestKeysKeepTheirOrder(t *testing.T) {
+	tier.In(t, tier.E2E, tier.Soak)
 	const rate = 5_000
 	tap := strings.Replace(counter(rate), `++$n,`, `++$n + 0, " ", $n % 10000,`, 1)
 	h := newHand(t, fmt.Sprintf(`

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/tier"
 	"weir/node/api"
 )
 
@@ -15,6 +16,7 @@ import (
 // as there are attempts and the one that made it a suspect; every other record arrives, and there is
 // always a worker.
 func TestRecordThatKills(t *testing.T) {
+	tier.In(t, tier.E2E)
 	const lines = 500
 	h := newHand(t, `
 pipeline: killer

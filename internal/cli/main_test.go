@@ -6,6 +6,8 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -47,6 +49,11 @@ func (m tests) Run() int {
 	}
 	defer os.RemoveAll(dir)
 	os.Setenv("XDG_RUNTIME_DIR", dir)
+	for _, s := range []os.Signal{syscall.SIGHUP, syscall.SIGINT} {
+		if signal.Ignored(s) { // as below nohup: children inherit a signal that is ignored, but not one that is caught
+			signal.Notify(make(chan os.Signal, 1), s)
+		}
+	}
 	killAtTimeout()
 	return m.M.Run()
 }
@@ -70,7 +77,7 @@ func mark(t *testing.T) string {
 	return m
 }
 
-// marked lists the processes with a mark, less our own.
+// marked lists the processes with a mark, less our own. Without /proc it finds none.
 func marked(mark string) []string {
 	var found []string
 	environs, _ := filepath.Glob("/proc/[0-9]*/environ")
@@ -106,7 +113,7 @@ func awaitNone(mark string, within time.Duration) error {
 // awaitAtEnd has the test wait for the processes with a mark before it removes its directories: the nodes of a killed up still write there.
 func awaitAtEnd(t *testing.T, mark string) {
 	t.Cleanup(func() {
-		if err := awaitNone(mark, 30*time.Second); err != nil {
+		if err := awaitNone(mark, patience); err != nil {
 			t.Error(err)
 		}
 	})
@@ -118,6 +125,16 @@ func runtimeDir(t *testing.T) string {
 	dir := shortDir(t)
 	t.Setenv("XDG_RUNTIME_DIR", dir)
 	return dir
+}
+
+// built builds the program as users have it. The weir on the PATH is the test program, which takes twice as long to start.
+func built(t *testing.T) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "weir")
+	if out, err := exec.Command("go", "build", "-o", path, "weir/cmd/weir").CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	return path
 }
 
 // shortDir is a directory for sockets, whose paths must be short.

@@ -11,22 +11,24 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/api"
 )
 
 var (
-	mayhem     = flag.Duration("mayhem", 10*time.Second, "how long TestMayhem kills processes")
-	mayhemSeed = flag.Uint64("mayhem-seed", rand.Uint64(), "what fixes whom it kills")
+	mayhem     = flag.Duration("mayhem", tier.Size(10*time.Second, time.Minute), "how long TestMayhem kills processes")
+	mayhemSeed = flag.Uint64("mayhem-seed", tier.Size(1, rand.Uint64()), "what fixes whom it kills")
 )
 
 // TestMayhem kills -9 taps, workers, sinks and whoever leads, one of them every 2 s, under 20,000
 // lines a second, and starts each again: every line is at the sink once, and none is a dead letter.
 func TestMayhem(t *testing.T) {
+	tier.In(t, tier.E2E, tier.Soak, tier.Figures)
 	const (
 		rate   = 20_000
 		every  = 2 * time.Second
-		rssMax = 200 << 20 // bytes, of every node
-		window = 4096      // records that a link may have un-acked
+		rssMax = 200  // MiB, of every node
+		window = 4096 // records that a link may have un-acked
 	)
 	lines := rate * int(*mayhem/time.Second)
 	h := newHand(t, fmt.Sprintf(`
@@ -85,13 +87,11 @@ roles:
 	// A tap goes on at the oldest record that was not acked. Where records of a dead worker are still on their way,
 	// one by one, that is older than a window; what one costs that dies alone is TestTapKilledAgainAndAgain's.
 	reread := read - min(read, uint64(lines))
-	t.Logf("killed %v; the sink was given %d records that it had, the tap had read %d again; at most %d MiB a node", killed, again, reread, rss>>20)
+	t.Logf("killed %v; the sink was given %d records that it had, the tap had read %d again", killed, again, reread)
 	if most := kills*window + reread; again > most {
 		t.Errorf("%d records came again after %d kills: at most %d", again, kills, most)
 	}
-	if rss > rssMax {
-		t.Errorf("a node held %d MiB, at most %d", rss>>20, rssMax>>20)
-	}
+	tier.AtMost(t, "peak MiB of a node", mib(rss), rssMax)
 	letters, err := exec.Command("weir", "dead", "list", "--json", "--addr", "unix:"+h.place("v1").socket()).Output()
 	if err != nil {
 		t.Fatal(err)
@@ -100,6 +100,9 @@ roles:
 		t.Errorf("dead letters of innocent records:\n%s", letters)
 	}
 }
+
+// mib is a number of bytes in MiB, rounded up.
+func mib[T int64 | uint64](bytes T) T { return (bytes + 1<<20 - 1) >> 20 }
 
 // rss is the most memory that the process has had, in bytes.
 func (n *started) rss() uint64 {

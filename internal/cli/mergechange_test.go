@@ -12,17 +12,19 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/api"
 )
 
 var (
-	mergeRate = flag.Int("merge-rate", 2000, "how many records a second TestMergeChanges sends")
-	mergeGap  = flag.Duration("merge-gap", patience, "how long the sink of TestMergeChanges may get nothing")
+	mergeRate = flag.Int("merge-rate", tier.Size(2000, 20_000), "how many records a second TestMergeChanges sends")
+	mergeGap  = flag.Duration("merge-gap", 250*time.Millisecond, "how long the sink of TestMergeChanges may get nothing")
 )
 
 // TestMergeChanges changes a merge while records flow: its branches, their routing, and the nodes of its roles. Each record becomes
 // one row, with a part of each branch that there was when it was forked.
 func TestMergeChanges(t *testing.T) {
+	tier.In(t, tier.E2E, tier.Figures)
 	file := func(graph, send string, more ...string) string {
 		text := fmt.Sprintf(`
 pipeline: merges
@@ -65,11 +67,7 @@ roles:
 		change.do()
 		time.Sleep(time.Second) // so many records of each version
 		h.flowing()
-		gap := paused()
-		t.Logf("%s at %d records a second: the sink got nothing for %v at most", change.what, *mergeRate, gap)
-		if gap > *mergeGap {
-			t.Errorf("%s: the sink got nothing for more than %v", change.what, *mergeGap)
-		}
+		tier.AtMost(t, fmt.Sprintf("%s at %d records/s, the longest pause of the sink", change.what, *mergeRate), paused(), *mergeGap)
 	}
 	h.checkRows()
 }

@@ -4,18 +4,17 @@ import (
 	"bytes"
 	"fmt"
 	"os"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
+
+	"weir/internal/tier"
 )
 
 // TestMergeKilled has three branches of which one drops every third record, one makes three of each and one fails for every hundredth.
 // The nodes of the merge are killed in turn. Each record ends as one row, or as one dead letter that names the branch.
 func TestMergeKilled(t *testing.T) {
-	if _, err := exec.LookPath("jq"); err != nil {
-		t.Skip("needs jq: apt-get install jq")
-	}
+	tier.In(t, tier.E2E, tier.Soak)
 	h := newHand(t, fmt.Sprintf(`
 pipeline: merges
 graph: |

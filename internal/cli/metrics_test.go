@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
+	"weir/internal/tier"
 	"weir/node/api"
 )
 
@@ -26,6 +27,7 @@ func (c *contract) scrape(query string) string {
 
 // TestMetrics counts three jobs, of which one fails. The dashboard, the alerts and the docs name only metrics and labels that there are.
 func TestMetrics(t *testing.T) {
+	tier.In(t, tier.E2E)
 	c := newContract(t)
 	for _, doc := range []string{`"one"`, `"two"`, `"bad"`} {
 		c.ask("POST /v1/pipelines/p/jobs?wait=1m", doc, 200, "state")

@@ -13,6 +13,7 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 
+	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/servertest"
 )
@@ -26,14 +27,8 @@ type browser struct {
 // open opens a page.
 func open(t *testing.T, url string) browser {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts a browser")
-	}
-	path, err := exec.LookPath("chromium")
-	if err != nil {
-		t.Skip("needs chromium: apt-get install chromium")
-	}
-	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.WSURLReadTimeout(time.Minute))
+	tier.Need(t, "chromium")
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath("chromium"), chromedp.WSURLReadTimeout(time.Minute))
 	if os.Getuid() == 0 {
 		options = append(options, chromedp.NoSandbox) // chromium has none for root
 	}
@@ -112,6 +107,7 @@ func (b browser) accessible() {
 
 // With a token the page shows what jobs, letters, logs and records contain, and acts. It says when the quorum is lost.
 func TestPageActs(t *testing.T) {
+	tier.In(t, tier.E2E)
 	c := newContract(t)
 	c.ask("POST /v1/pipelines/p/jobs?id=bad&wait=1m", `"bad"`, 200, "failed")
 	c.ask("POST /v1/pipelines/p/jobs?id=slow", `"slow"`, 202, "slow")
@@ -154,6 +150,8 @@ func TestPageActs(t *testing.T) {
 
 // The page draws the graph of a running cluster, can be read by everybody, and shows that the leader was killed.
 func TestPage(t *testing.T) {
+	tier.In(t, tier.E2E, tier.Figures)
+	sideBySide(t)
 	r, _ := upWhile(t, fmt.Sprintf(fourWorkers, generator(1_000_000, 200)))
 	st := r.until("a leader other than the first node", func(st api.Status) bool {
 		return allServed(st) && st.Leader != "" && st.Leader != "in-1" && len(st.Voters) == 3
@@ -173,26 +171,23 @@ func TestPage(t *testing.T) {
 		}
 	}
 	page.until(`document.querySelector("tr.suspect, tr.dead")?.innerText.startsWith("` + st.Leader + `")`)
-	// On an idle machine it takes one second; here other tests run too.
-	took := time.Since(killed)
-	t.Logf("the page shows the killed leader after %v", took)
-	if took > 10*time.Second {
-		t.Errorf("the page shows a killed leader after %v", took)
-	}
+	tier.AtMost(t, "a killed leader is on the page after", time.Since(killed), 10*time.Second)
 	page.until(`/ leads in term /.test(document.querySelector(".top").innerText) && !document.querySelector(".top").innerText.includes("` + st.Leader + `")`)
 }
 
 // A page that is open while its node restarts goes on by itself.
 func TestPageOutlivesItsNode(t *testing.T) {
+	tier.In(t, tier.E2E)
+	sideBySide(t)
 	dir, addr := t.TempDir(), servertest.FreeAddr()
-	runtimeDir(t)
 	if err := os.WriteFile(filepath.Join(dir, "p.yaml"), []byte("pipeline: p\ngraph: in -> out\n"+
 		"roles: {in: {tap: {generate: {rate: 50, size: 10}}, records: line}, out: {sink: {discard: true}}}\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	env := append(os.Environ(), "XDG_RUNTIME_DIR="+shortDir(t))
 	start := func() (end func()) {
 		node := exec.Command("weir", "start", "--file", "p.yaml", "--role", "in", "--role", "out", "--listen", "127.0.0.1:0", "--http", addr)
-		node.Dir = dir
+		node.Dir, node.Env = dir, env
 		if err := node.Start(); err != nil {
 			t.Fatal(err)
 		}

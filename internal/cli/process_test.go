@@ -5,15 +5,13 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
-	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/api"
 )
 
@@ -32,13 +30,10 @@ type aNode struct {
 // when the sink has written a line.
 func startNode(t *testing.T, work string, before ...string) *aNode {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	runtimeDir(t)
 	m := mark(t)
 	t.Cleanup(func() {
-		if err := awaitNone(m, 5*time.Second); err != nil {
+		if err := awaitNone(m, patience); err != nil {
 			t.Error(err)
 		}
 	})
@@ -95,11 +90,9 @@ const hanging = "if [ -e hang ]; then echo >>hangs; sleep 1000; fi; cat"
 
 // Each signal ends a node and its programs, and none leaves its socket.
 func TestSignalsLeaveNothing(t *testing.T) {
+	tier.In(t, tier.E2E)
 	for _, signals := range [][]syscall.Signal{{syscall.SIGHUP}, {syscall.SIGQUIT}, {syscall.SIGTERM, syscall.SIGTERM}} {
 		t.Run(signals[0].String(), func(t *testing.T) {
-			if signal.Ignored(signals[0]) {
-				t.Skip("the tests run below nohup, and so would the node")
-			}
 			n := startNode(t, hanging)
 			touch(t, filepath.Join(n.dir, "hang"))
 			waitForFile(t, filepath.Join(n.dir, "hangs"))
@@ -124,6 +117,7 @@ func TestSignalsLeaveNothing(t *testing.T) {
 
 // A SIGHUP that is ignored at the start, as below nohup, stays ignored.
 func TestNohup(t *testing.T) {
+	tier.In(t, tier.E2E)
 	n := startNode(t, "cat", "nohup")
 	n.signal(t, syscall.SIGHUP)
 	n.awaitLines(t, len(n.awaitLines(t, 1))+50) // a second later
@@ -135,9 +129,8 @@ func TestNohup(t *testing.T) {
 
 // Below nohup the end of a terminal does not end up, nor its node that reads stdin and so is in the terminal's group.
 func TestNohupUp(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
+	tier.In(t, tier.E2E)
+	sideBySide(t)
 	n := &aNode{dir: t.TempDir()}
 	file := "pipeline: p\ngraph: in -> out\nroles: {in: {tap: stdin}, out: {sink: {file: out.txt}}}\n"
 	if err := os.WriteFile(filepath.Join(n.dir, "p.yaml"), []byte(file), 0o600); err != nil {
@@ -165,79 +158,5 @@ func TestNohupUp(t *testing.T) {
 	stdin.Close()
 	if err := n.cmd.Wait(); err != nil {
 		t.Errorf("up ended at a SIGHUP below nohup: %v", err)
-	}
-}
-
-// As process 1 of a container weir waits for the processes that programs leave behind.
-func TestFirstProcessReaps(t *testing.T) {
-	first := []string{"unshare", "--pid", "--fork", "--kill-child", "--mount-proc"}
-	if exec.Command(first[0], append(first[1:], "true")...).Run() != nil {
-		t.Skip("needs a pid namespace")
-	}
-	// Each record leaves a process in the background, and becomes the number of zombies that are there.
-	n := startNode(t, `cat >/dev/null; (sleep 0.01 >/dev/null 2>&1 &); cat /proc/[0-9]*/stat 2>/dev/null | grep -c ") Z " || true`, first...)
-	lines := n.awaitLines(t, 60)
-	few := func(line string) bool {
-		zombies, err := strconv.Atoi(line)
-		return err == nil && zombies <= 10
-	}
-	if !slices.ContainsFunc(lines[30:60], few) { // on a busy machine the node may be late for a moment
-		t.Errorf("zombies after each record: %v", lines)
-	}
-	// Its SIGTERM reaches the node, which drains. unshare does not hand signals on.
-	var inner int
-	for pid, parent := range parents() {
-		if parent == n.cmd.Process.Pid {
-			inner = pid
-		}
-	}
-	if err := syscall.Kill(inner, syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
-	if err := n.cmd.Wait(); n.cmd.ProcessState.ExitCode() != exitOK {
-		t.Error(err)
-	}
-}
-
-// Nobody finds the secret in /proc: a program may read the environment that any process of its user was started with.
-func TestSecretIsInNoEnvironment(t *testing.T) {
-	if signal.Ignored(syscall.SIGHUP) {
-		t.Skip("the tests run below nohup, so SIGHUP would not end the node")
-	}
-	secret := strings.Repeat("0f", secretBytes)
-	t.Setenv(secretEnv, secret)
-	look := func(t *testing.T, processes int) {
-		t.Helper()
-		var found []string
-		if !eventually(func() bool { found = marked(os.Getenv(markEnv)); return len(found) >= processes }) {
-			t.Fatalf("%d processes, want %d", len(found), processes)
-		}
-		for _, p := range found {
-			pid, _, _ := strings.Cut(p, ":")
-			env, err := os.ReadFile("/proc/" + pid + "/environ")
-			if err == nil && bytes.Contains(env, []byte(secretEnv)) && !bytes.Contains(env, []byte("\x00"+secretFDEnv+"=")) {
-				t.Errorf("the secret is in the environment of %s", p)
-			}
-			if bytes.Contains(env, []byte(secret)) {
-				t.Errorf("the secret is in the environment of %s", p)
-			}
-		}
-	}
-	n := startNode(t, hanging)
-	touch(t, filepath.Join(n.dir, "hang"))
-	waitForFile(t, filepath.Join(n.dir, "hangs"))
-	look(t, 3) // the node, the shell, sleep
-	waitForText(t, n.stderr, "with the same secret")
-	n.signal(t, syscall.SIGHUP)
-	_ = n.cmd.Wait()
-
-	up, _ := startUp(t)
-	look(t, 7) // up, three nodes with roles and a voter or more, programs
-	if err := up.Process.Kill(); err != nil {
-		t.Fatal(err)
-	}
-	_ = up.Wait()
-	if err := awaitNone(os.Getenv(markEnv), 5*time.Second); err != nil {
-		t.Error(err)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/api"
 )
 
@@ -104,6 +105,7 @@ const idle = "pipeline: idle\ngraph: a -> b\nroles:\n  a: {tap: {generate: {reco
 
 // TestProcessors registers two processors, and has them work on an action.
 func TestProcessors(t *testing.T) {
+	tier.In(t, tier.E2E)
 	h := newHand(t, idle, "n1", "n2")
 	for _, n := range h.nodes {
 		n.start()
@@ -130,6 +132,7 @@ func TestProcessors(t *testing.T) {
 			t.Errorf("%s %v: %d %v, want %d", bad.path, bad.in, status, out, bad.status)
 		}
 	}
+	began := time.Now().Truncate(time.Second)
 	n1.register(d)
 	n2.register(i)
 	for _, n := range h.nodes { // any node takes an action
@@ -148,7 +151,7 @@ func TestProcessors(t *testing.T) {
 		p := processors[k].(map[string]any)
 		since, err := time.Parse(time.RFC3339, fmt.Sprint(p["connected_on"]))
 		if p["name"] != want.name || p["id"] != want.id || p["items_processed"] != 2.0 || p["average_ms"] == 0.0 || p["available"] != true ||
-			fmt.Sprint(p["usage"]) != "map[cpu:0.5]" || err != nil || time.Since(since) > time.Minute {
+			fmt.Sprint(p["usage"]) != "map[cpu:0.5]" || err != nil || since.Before(began) || since.After(time.Now()) {
 			t.Errorf("/meta: %v, %v", p, err)
 		}
 	}
@@ -156,6 +159,7 @@ func TestProcessors(t *testing.T) {
 
 // TestProcessorDies has a processor die that has accepted an item. Another one gets the item.
 func TestProcessorDies(t *testing.T) {
+	tier.In(t, tier.E2E)
 	h := newHand(t, idle, "n1")
 	n := h.nodes[0]
 	n.start()
@@ -193,6 +197,7 @@ func TestProcessorDies(t *testing.T) {
 
 // TestProcessorHangs has a processor never answer. The action ends by its timeout, and keeps what is done where that is allowed.
 func TestProcessorHangs(t *testing.T) {
+	tier.In(t, tier.E2E, tier.Figures)
 	h := newHand(t, idle, "n1")
 	n := h.nodes[0]
 	n.start()
@@ -219,9 +224,10 @@ func TestProcessorHangs(t *testing.T) {
 			in["timeout"] = 2
 		}
 		status, out := n.ask("POST", "/action?wait=1", in)
-		if status != http.StatusOK || out["state"] != c.state || out["result"] != c.result || time.Since(began) > 20*time.Second {
+		if status != http.StatusOK || out["state"] != c.state || out["result"] != c.result {
 			t.Errorf("%v: %d %v after %v", in, status, out, time.Since(began))
 		}
+		tier.AtMost(t, fmt.Sprint("an action of ", c.jobs), time.Since(began), 20*time.Second)
 		if steps, _ := out["steps"].([]any); c.partial && len(steps) != slices.Index(c.jobs, "hang")+slices.Index(c.jobs, "fail")+1 {
 			t.Errorf("%v: steps %v", in, steps)
 		}
@@ -230,6 +236,7 @@ func TestProcessorHangs(t *testing.T) {
 
 // An action outlives the node that has called its processor. Its outcome is posted until the URL takes it.
 func TestActionOutlivesItsNode(t *testing.T) {
+	tier.In(t, tier.E2E)
 	h := newHand(t, idle, "n1", "n2", "n3")
 	for _, n := range h.nodes {
 		n.start()

@@ -19,11 +19,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"weir/internal/tier"
 )
 
 var (
-	randomSeed = flag.Uint64("random-seed", 1, "the first seed of TestRandomPipelines")
-	randomRuns = flag.Int("random-runs", 10, "how many pipelines TestRandomPipelines draws and runs")
+	randomSeed = flag.Uint64("random-seed", tier.Size(1, uint64(time.Now().Unix())), "the first seed of TestRandomPipelines")
+	randomRuns = flag.Int("random-runs", tier.Size(10, 2000), "how many pipelines TestRandomPipelines draws and runs")
 )
 
 // randomDeadline is how long a pipeline may take; the longest seen on a busy machine took 20 s.
@@ -31,17 +33,16 @@ const randomDeadline = 2 * time.Minute
 
 // TestRandomPipelines draws small pipelines from seeds, runs each with `weir up`, and compares what it wrote with what a
 // plain loop over the same lines computes: nothing lost, nothing twice, in order where every role has one worker or the sink
-// asks for it, and exit code 0 only where that holds. `make random` runs thousands.
+// asks for it, and exit code 0 only where that holds. `make soak` runs thousands.
 func TestRandomPipelines(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
+	tier.In(t, tier.E2E, tier.Soak)
+	sideBySide(t)
 	for seed := *randomSeed; seed < *randomSeed+uint64(*randomRuns); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			t.Parallel()
+			sideBySide(t)
 			d := draw(t, seed)
 			if err := d.run(); err != nil {
-				t.Errorf("%v\n%s\nrun it again: go test ./internal/cli -run TestRandomPipelines -random-runs 1 -random-seed %d", err, d.yaml, seed)
+				t.Errorf("%v\n%s\nrun it again: go test -tags soak ./internal/cli -run TestRandomPipelines -random-runs 1 -random-seed %d", err, d.yaml, seed)
 			}
 		})
 	}

@@ -15,12 +15,13 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/servertest"
 )
 
-// leaderKills is how often TestLeaderKilledAgainAndAgain kills: 20 for the figure in DESIGN.md.
-var leaderKills = flag.Int("leader-kills", 2, "how often the leader is killed")
+// leaderKills is how often TestLeaderKilledAgainAndAgain kills.
+var leaderKills = flag.Int("leader-kills", tier.Size(2, 20), "how often the leader is killed")
 
 // hand is nodes that are started by hand, each with a data dir.
 type hand struct {
@@ -46,10 +47,8 @@ type started struct {
 // newHand writes the pipeline's file and makes places for nodes, "name" or "name=role"; the first
 // makes the cluster. Tests with such nodes run side by side, since most of their time they wait.
 func newHand(t *testing.T, pipeline string, places ...string) *hand {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
-	t.Parallel()
+	needTools(t, pipeline)
+	sideBySide(t)
 	h := &hand{t: t, patience: patience, dir: t.TempDir(), sockets: shortDir(t), secret: fmt.Sprintf("%064x", rand.Uint64())}
 	h.writeFile("weir.yaml", pipeline)
 	for _, place := range places {
@@ -260,6 +259,7 @@ roles:
 // TestLeaderKilledAgainAndAgain kills -9 whoever leads while records flow, and starts it again
 // with its data dir: nothing is lost, and another leads soon.
 func TestLeaderKilledAgainAndAgain(t *testing.T) {
+	tier.In(t, tier.E2E, tier.Figures)
 	const rate, down, up = 400, 5 * time.Second, 2 * time.Second
 	h := newHand(t, fmt.Sprintf(tended, counter(rate)), "v1", "v2", "v3", "in=in", "w1=work", "w2=work", "out=out")
 	for _, n := range h.nodes {
@@ -276,7 +276,7 @@ func TestLeaderKilledAgainAndAgain(t *testing.T) {
 		gaps = append(gaps, time.UnixMilli(st.Elections[slices.IndexFunc(st.Elections, after)].CommittedMS).Sub(killed))
 		led := time.Now()
 		h.flowing()
-		promised(t, "the next line", time.Since(led), 2*time.Second)
+		tier.AtMost(t, "the next line", time.Since(led), 2*time.Second)
 		time.Sleep(time.Until(killed.Add(down))) // it is missed for that long
 		leader.start()
 		time.Sleep(up) // and back for that long before the next one dies
@@ -284,11 +284,12 @@ func TestLeaderKilledAgainAndAgain(t *testing.T) {
 	h.finish(endCounter(t, h.dir))
 	slices.Sort(gaps)
 	t.Logf("kill -9 to the next leader's first commit, %d times: p50 %v, p99 %v; %v", len(gaps), gaps[len(gaps)/2], gaps[len(gaps)-1], gaps)
-	promised(t, "the slowest election", gaps[len(gaps)-1], 2*time.Second)
+	tier.AtMost(t, "the slowest election", gaps[len(gaps)-1], 2*time.Second)
 }
 
 // TestAllKilledAtOnce kills -9 every process and starts them in another order, at other addresses.
 func TestAllKilledAtOnce(t *testing.T) {
+	tier.In(t, tier.E2E, tier.Figures)
 	const lines, rate = 10_000, 1000
 	h := newHand(t, fmt.Sprintf(tended, generator(lines, rate)), "v1", "v2", "v3", "in=in", "w1=work", "w2=work", "out=out")
 	for _, n := range h.nodes {
@@ -312,7 +313,7 @@ func TestAllKilledAtOnce(t *testing.T) {
 	}
 	last := time.Now()
 	h.flowing()
-	t.Logf("lines at the sink %v after the last voter's start", time.Since(last))
+	t.Logf("figure: lines at the sink after the last voter's start: %v", time.Since(last))
 	after := h.until("all nodes", func(st api.Status) bool { return votes(3)(st) && len(st.Nodes) == 7 })
 	if after.Cluster != before.Cluster || !slices.Equal(after.Voters, before.Voters) || after.Term <= before.Term || after.Epoch < before.Epoch {
 		t.Errorf("came back as %+v, was %+v", after, before)
@@ -328,6 +329,7 @@ func TestAllKilledAtOnce(t *testing.T) {
 // TestWorkerJoinsWithoutALeader starts a worker while the quorum is gone: it gets records as soon
 // as there is a leader.
 func TestWorkerJoinsWithoutALeader(t *testing.T) {
+	tier.In(t, tier.E2E)
 	h := newHand(t, fmt.Sprintf(tended, counter(300)), "v1", "v2", "v3", "in=in", "w1=work", "out=out", "late=work")
 	late := h.place("late")
 	for _, n := range h.nodes {
@@ -364,6 +366,7 @@ func TestWorkerJoinsWithoutALeader(t *testing.T) {
 // TestLeaderTerminated ends the leader's process in good order: another leads before it is gone,
 // and a fourth node gets its vote.
 func TestLeaderTerminated(t *testing.T) {
+	tier.In(t, tier.E2E)
 	h := newHand(t, fmt.Sprintf(tended, counter(300)), "v1", "v2", "v3", "v4", "in=in", "w1=work", "w2=work", "out=out")
 	for _, n := range h.nodes {
 		n.start()

@@ -189,9 +189,6 @@ type source struct {
 // sources reads every Go file of the module.
 func sources(t *testing.T) []source {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("reads all sources")
-	}
 	root := filepath.Join("..", "..")
 	var all []source
 	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {

@@ -3,6 +3,7 @@ package cli
 import (
 	"crypto/rand"
 	"errors"
+	"math"
 	"net"
 	"os"
 	"os/exec"
@@ -15,39 +16,67 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"weir/internal/tier"
 	"weir/node/servertest"
 )
 
-// TestScripts runs the scripts of testdata/script: the command line as a user has it, real
-// nodes as real processes. After each script nothing that it started may still run.
-func TestScripts(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
+// TestSmoke runs a script of each main scenario. These scripts are cheap, need only a POSIX shell and its utilities, and pass with
+// the build tag portable too.
+func TestSmoke(t *testing.T) {
+	var files []string
+	for _, name := range []string{"orchestrator", "start", "dead", "up", "datadir", "jobs_state", "pipe", "sim"} {
+		files = append(files, filepath.Join("testdata", "script", name+".txtar"))
 	}
-	testscript.Run(t, testscript.Params{
-		Dir:                 filepath.Join("testdata", "script"),
-		UpdateScripts:       *update,
-		RequireExplicitExec: true,
-		Setup: func(env *testscript.Env) error {
-			m := rand.Text()
-			env.Setenv(markEnv, m)
-			env.Setenv("XDG_RUNTIME_DIR", filepath.Join(env.WorkDir, "run"))
-			env.Defer(func() {
-				if err := awaitNone(m, 5*time.Second); err != nil {
-					env.T().Log(err)
-					env.T().FailNow()
-				}
-			})
-			return os.Mkdir(filepath.Join(env.WorkDir, "run"), 0o700)
-		},
-		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"dead-socket": deadSocket,
-			"exits":       exits,
-			"lock":        lock,
-			"port":        port,
-			"until":       until,
-		},
+	// The only limit is that of go test. A script that hangs gives up before it, and says where.
+	runScripts(t, testscript.Params{Files: files}, func() time.Duration {
+		if end, ok := t.Deadline(); ok {
+			return time.Until(end) / 10 * 8
+		}
+		return math.MaxInt64
 	})
+}
+
+// TestScripts runs all scripts of testdata/script: the command line as a user has it, real nodes as real processes.
+func TestScripts(t *testing.T) {
+	tier.In(t, tier.E2E)
+	sideBySide(t)
+	runScripts(t, testscript.Params{Dir: filepath.Join("testdata", "script")}, func() time.Duration { return patience })
+}
+
+// runScripts runs scripts that wait so long for a state. After each script nothing that it started may still run.
+func runScripts(t *testing.T, p testscript.Params, within func() time.Duration) {
+	p.UpdateScripts, p.RequireExplicitExec = *update, true
+	p.Setup = func(env *testscript.Env) error {
+		m := rand.Text()
+		env.Setenv(markEnv, m)
+		env.Setenv("XDG_RUNTIME_DIR", filepath.Join(env.WorkDir, "run"))
+		env.Setenv("GORACE", "atexit_sleep_ms=0 "+os.Getenv("GORACE")) // or each command takes a second more
+		env.Values[testKey{}] = env.T()
+		env.Defer(func() {
+			if err := awaitNone(m, within()/4); err != nil { // a program that was left behind must not have time to end by itself
+				env.T().Log(err)
+				env.T().FailNow()
+			}
+		})
+		return os.Mkdir(filepath.Join(env.WorkDir, "run"), 0o700)
+	}
+	p.Cmds = map[string]func(*testscript.TestScript, bool, []string){
+		"dead-socket": deadSocket,
+		"exits":       exits,
+		"lock":        lock,
+		"need":        need,
+		"port":        port,
+		"until":       func(ts *testscript.TestScript, neg bool, args []string) { until(ts, neg, args, within()) },
+	}
+	testscript.Run(t, p)
+}
+
+// testKey finds the test of a script among its values.
+type testKey struct{}
+
+// need PROGRAM... ends a script for which a program is not installed, as tier.Need does.
+func need(ts *testscript.TestScript, _ bool, args []string) {
+	tier.Need(ts.Value(testKey{}).(testing.TB), args...)
 }
 
 // deadSocket PATH leaves a Unix socket there as a node does that was killed some time ago.
@@ -102,15 +131,15 @@ func lock(ts *testscript.TestScript, _ bool, args []string) {
 }
 
 // until REGEXP PROGRAM ARG... runs a program again and again until its stdout matches.
-func until(ts *testscript.TestScript, neg bool, args []string) {
+func until(ts *testscript.TestScript, neg bool, args []string, within time.Duration) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: until REGEXP PROGRAM ARG...")
 	}
 	want, err := regexp.Compile("(?m)" + args[0])
 	ts.Check(err)
-	deadline := time.Now().Add(patience)
+	began := time.Now()
 	for ts.Exec(args[1], args[2:]...) != nil || !want.MatchString(ts.ReadFile("stdout")) {
-		if time.Now().After(deadline) {
+		if time.Since(began) > within {
 			ts.Fatalf("%q did not come", args[0])
 		}
 		time.Sleep(50 * time.Millisecond) // between two looks

@@ -3,6 +3,7 @@ package cli
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"flag"
 	"fmt"
 	"os"
@@ -11,14 +12,15 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/api"
 )
 
-// seriesUsers is how many users TestSeries and TestParallel have: 10 million by make series, 1 million by make parallel.
-var seriesUsers = flag.Int("series-users", 100_000, "how many users go through two services")
+// seriesUsers is how many users TestSeries and TestParallel have; 0: as many as the tier says.
+var seriesUsers = flag.Int("series-users", 0, "how many users go through two services")
 
-// seriesRSSMax is the most memory of a node, in bytes, however many records it has passed on.
-const seriesRSSMax = 150 << 20
+// seriesRSSMax is the most memory of a node, in MiB, however many records it has passed on.
+const seriesRSSMax = 150
 
 const series = `
 pipeline: series
@@ -33,7 +35,8 @@ roles:
 // TestSeries has two services add a field each to every user. Each user is in the database once, with both fields, and no node
 // grows with their number.
 func TestSeries(t *testing.T) {
-	enrich(t, series, `{"id":%d,"tw":"t%[1]d","fb":"f%[1]d"}`,
+	tier.In(t, tier.E2E, tier.Figures)
+	enrich(t, tier.Size(30_000, 10_000_000), series, `{"id":%d,"tw":"t%[1]d","fb":"f%[1]d"}`,
 		"v1", "parser=parser", "facebook=facebook", "twitter=twitter", "db=db")
 }
 
@@ -50,23 +53,25 @@ roles:
 
 // TestParallel is TestSeries with both services at once.
 func TestParallel(t *testing.T) {
-	enrich(t, parallel, `{"id":%d,"fb":"f%[1]d","tw":"t%[1]d"}`,
+	tier.In(t, tier.E2E, tier.Figures)
+	enrich(t, tier.Size(30_000, 1_000_000), parallel, `{"id":%d,"fb":"f%[1]d","tw":"t%[1]d"}`,
 		"v1", "parser=parser", "facebook=facebook", "twitter=twitter", "merger=merger", "db=db")
 }
 
-// enrich runs a pipeline over seriesUsers users, and looks for each in the database, once and as wanted. The database has one node: if
+// enrich runs a pipeline over so many users, and looks for each in the database, once and as wanted. The database has one node: if
 // one of two stands still on a busy machine, both may write a user.
-func enrich(t *testing.T, pipeline, format string, nodes ...string) {
+func enrich(t *testing.T, total int, pipeline, format string, nodes ...string) {
 	t.Helper()
+	total = cmp.Or(*seriesUsers, total)
 	h := newHand(t, pipeline, nodes...)
-	writeLines(t, h.path("users.jsonl"), *seriesUsers, `{"id":%d}`)
+	writeLines(t, h.path("users.jsonl"), total, `{"id":%d}`)
 	h.runs(seriesRSSMax)
 	f, err := os.Open(h.path("db.jsonl"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	seen := make([]bool, *seriesUsers)
+	seen := make([]bool, total)
 	users := 0
 	var want []byte
 	for s := bufio.NewScanner(f); s.Scan(); users++ {
@@ -78,8 +83,8 @@ func enrich(t *testing.T, pipeline, format string, nodes ...string) {
 		}
 		seen[id] = true
 	}
-	if users != *seriesUsers {
-		t.Errorf("%d users arrived, want %d", users, *seriesUsers)
+	if users != total {
+		t.Errorf("%d users arrived, want %d", users, total)
 	}
 }
 
@@ -97,6 +102,7 @@ roles:
 // TestSlowBranch has a branch that takes ten records a second, beside one that could take all 250 MiB in a few seconds. The parts
 // of the fast branch do not pile up.
 func TestSlowBranch(t *testing.T) {
+	tier.In(t, tier.Figures)
 	h := newHand(t, skewed, "v1", "in=in", "fast=fast", "slow=slow", "m=m", "out=out")
 	for _, n := range h.nodes {
 		n.start()
@@ -116,9 +122,10 @@ roles:
   out:   {sink: {file: out.txt}}
 `
 
-// TestManyKeys has two million keys, and one of 1 MiB: no node keeps a list of them.
+// TestManyKeys has up to two million keys, and one of 1 MiB: no node keeps a list of them.
 func TestManyKeys(t *testing.T) {
-	const keys = 2_000_000
+	tier.In(t, tier.E2E, tier.Figures)
+	keys := tier.Size(200_000, 2_000_000)
 	h := newHand(t, manyKeys, "v1", "in=in", "c1=count", "c2=count", "out=out")
 	writeLines(t, h.path("in.txt"), keys, "%d")
 	f, err := os.OpenFile(h.path("in.txt"), os.O_APPEND|os.O_WRONLY, 0)
@@ -170,7 +177,7 @@ func (h *hand) runs(rssMax uint64) {
 	for _, n := range h.nodes {
 		n.start()
 	}
-	h.patience = 20 * time.Minute
+	h.patience = tier.Size(patience, 20*time.Minute)
 	h.until("the end of the run", runEnded)
 	h.t.Logf("the run took %v", time.Since(began).Round(time.Second))
 	h.checkRSS(rssMax)
@@ -183,8 +190,5 @@ func (h *hand) checkRSS(rssMax uint64) {
 	for _, n := range h.nodes {
 		most = max(most, n.rss())
 	}
-	h.t.Logf("at most %s a node", api.Size(int64(most)))
-	if most > rssMax {
-		h.t.Errorf("a node held %s", api.Size(int64(most)))
-	}
+	tier.AtMost(h.t, "peak MiB of a node", mib(most), rssMax)
 }

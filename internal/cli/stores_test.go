@@ -8,14 +8,15 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/servertest"
 )
 
-var storeStall = flag.Duration("store-stall", 1500*time.Millisecond, "how long TestStoreAway kills and freezes a server")
+var storeStall = flag.Duration("store-stall", tier.Size(1500*time.Millisecond, 20*time.Second), "how long TestStoreAway kills and freezes a server")
 
-// storeRSSMax is the most that a node may take while its store is away, in bytes.
-const storeRSSMax = 200 << 20
+// storeRSSMax is the most that a node may take while its store is away, in MiB.
+const storeRSSMax = 200
 
 const postgresPipeline = `
 pipeline: p
@@ -36,10 +37,8 @@ roles:
 // TestStoreAway runs lines into a real server that is killed, and later frozen, for a while: the tap
 // stops meanwhile, memory stays where it was, and in the end each line is there once.
 func TestStoreAway(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
-	t.Parallel()
+	tier.In(t, tier.E2E, tier.Figures)
+	sideBySide(t)
 	for name, tc := range map[string]struct {
 		start    func(servertest.T) *servertest.Server
 		pipeline string
@@ -49,7 +48,7 @@ func TestStoreAway(t *testing.T) {
 		"redis":    {func(t servertest.T) *servertest.Server { return servertest.Redis(t) }, redisPipeline, countRedis},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			sideBySide(t)
 			const n, rate = 60_000, 20_000
 			server := tc.start(t)
 			began := time.Now()
@@ -81,7 +80,7 @@ func TestStoreAway(t *testing.T) {
 func standStill(t *testing.T, r *running, st api.Status, during time.Duration) api.Status {
 	t.Helper()
 	began, read, most, why := time.Now(), st.Pipelines[0].LinesIn, int64(0), ""
-	late := false
+	var late uint64
 	r.until("the end of the stall", func(now api.Status) bool {
 		p := now.Pipelines[0]
 		switch p.State {
@@ -93,9 +92,8 @@ func standStill(t *testing.T, r *running, st api.Status, during time.Duration) a
 		}
 		if time.Since(began) < during*3/4 {
 			read = p.LinesIn
-		} else if p.LinesIn > read && time.Since(began) < during && !late {
-			late = true
-			t.Errorf("after %v with the store away %d lines were read, %d before", time.Since(began), p.LinesIn, read)
+		} else if p.LinesIn > read && time.Since(began) < during {
+			late = p.LinesIn - read
 		}
 		for _, n := range now.Nodes {
 			most = max(most, n.RSSBytes)
@@ -103,19 +101,17 @@ func standStill(t *testing.T, r *running, st api.Status, during time.Duration) a
 		st = now
 		return time.Since(began) >= during
 	})
-	if most > storeRSSMax {
-		t.Errorf("a node takes %d MiB", most>>20)
-	}
-	t.Logf("stood for %v with %d lines read, at most %d MiB a node: %s", during, st.Pipelines[0].LinesIn, most>>20, why)
+	t.Logf("stood for %v with %d lines read: %s", during, st.Pipelines[0].LinesIn, why)
+	tier.AtMost(t, "lines read in the last quarter of the time that the store is away", late, 0)
+	tier.AtMost(t, "MiB of a node while the store is away", mib(most), storeRSSMax)
 	return st
 }
 
 // TestStoreSinkKilled kills -9 the nodes that fill a store, and its tap, and starts them again with their
 // data dirs: each line is there once. In Postgres that is so over nodes too.
 func TestStoreSinkKilled(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
+	tier.In(t, tier.E2E)
+	sideBySide(t)
 	for name, tc := range map[string]struct {
 		start func(servertest.T) *servertest.Server
 		sink  string

@@ -7,14 +7,14 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/api"
 )
 
-// zombie is how long TestZombieTap stops a process, and takeover how long the others wait: 30 s and 10 s, the
-// default, for the figures in node/DESIGN.md.
+// zombie is how long TestZombieTap stops a process, and takeover how long the others wait.
 var (
-	zombie   = flag.Duration("zombie", 4*time.Second, "how long the node that reads is stopped")
-	takeover = flag.Duration("takeover", time.Second, "how long the others wait for it")
+	zombie   = flag.Duration("zombie", tier.Size(4*time.Second, 30*time.Second), "how long the node that reads is stopped")
+	takeover = flag.Duration("takeover", tier.Size(time.Second, 10*time.Second), "how long the others wait for it")
 )
 
 const shared = `
@@ -29,6 +29,7 @@ roles:
 // TestZombieTap stops the process that reads a shared file: another node takes over, and what the first
 // still says when it goes on is refused.
 func TestZombieTap(t *testing.T) {
+	tier.In(t, tier.E2E, tier.Figures)
 	lines := int((*zombie + *takeover + 4*time.Second).Seconds() * 3000)
 	h := newHand(t, fmt.Sprintf(shared, *takeover), "v1", "a=in", "b=in", "work=work", "out=out")
 	writeNumbers(t, h.path("in.txt"), lines)
@@ -55,7 +56,7 @@ func TestZombieTap(t *testing.T) {
 	h.nodes = []*started{h.place("v1"), second, h.place("work"), h.place("out")}
 	h.until("another node reads", reads(second.name))
 	t.Logf("%s reads %v after %s was stopped", second.name, time.Since(stopped), first.name)
-	promised(t, "the takeover", time.Since(stopped), *takeover+10*time.Second)
+	tier.AtMost(t, "the takeover", time.Since(stopped), *takeover+10*time.Second)
 	if early := time.Since(stopped) < *takeover; early {
 		t.Error("it did not wait for the first")
 	}

@@ -10,11 +10,12 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/api"
 )
 
-// tapKills is how often TestTapKilledAgainAndAgain kills: 20 for the figure in node/DESIGN.md.
-var tapKills = flag.Int("tap-kills", 3, "how often the tap is killed")
+// tapKills is how often TestTapKilledAgainAndAgain kills.
+var tapKills = flag.Int("tap-kills", tier.Size(3, 20), "how often the tap is killed")
 
 // replayMax is how many records of a link may be sent again after a death: its window.
 const replayMax = 4096
@@ -31,6 +32,7 @@ roles:
 // TestTapKilledAgainAndAgain kills -9 the node that reads a file, and starts it again with its data
 // dir: it goes on from its mark within a second.
 func TestTapKilledAgainAndAgain(t *testing.T) {
+	tier.In(t, tier.E2E, tier.Figures)
 	lines := 10_000 * *tapKills
 	h := newHand(t, copied, "v1", "in=in", "work=work", "out=out")
 	writeNumbers(t, h.path("in.txt"), lines)
@@ -51,7 +53,7 @@ func TestTapKilledAgainAndAgain(t *testing.T) {
 	h.finish(lines)
 	slices.Sort(took)
 	t.Logf("start to first record read, %d times: p50 %v, most %v", len(took), took[len(took)/2], took[len(took)-1])
-	promised(t, "the slowest start", took[len(took)-1], 2*time.Second)
+	tier.AtMost(t, "the slowest start", took[len(took)-1], 2*time.Second)
 	checkOnce(t, h)
 	again := h.until("the counts of the sink", func(st api.Status) bool { return len(st.Pipelines) == 1 }).Pipelines[0].Duplicates
 	t.Logf("%d records came to the sink again, %d a kill", again, again/uint64(*tapKills))

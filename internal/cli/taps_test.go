@@ -11,12 +11,13 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/servertest"
 )
 
-// redisAway is how long TestRedisTap stops the server: 20 s for what the issue asks.
-var redisAway = flag.Duration("redis-away", 2*time.Second, "how long the Redis that a tap reads is stopped")
+// redisAway is how long TestRedisTap stops the server.
+var redisAway = flag.Duration("redis-away", tier.Size(2*time.Second, 20*time.Second), "how long the Redis that a tap reads is stopped")
 
 // complete waits until n numbers are in the file of the sink, and fails if one is there twice.
 func (h *hand) complete(n int) {
@@ -39,6 +40,7 @@ roles:
 // TestFollowedLogIsRotated writes a log that is renamed, or copied and truncated, again and again, while
 // the node that follows it is killed and started again: each line arrives once.
 func TestFollowedLogIsRotated(t *testing.T) {
+	tier.In(t, tier.E2E)
 	const lines = 50
 	const script = "settle copy settle kill copy start rename settle rename copy settle kill rename write copy rename start settle copy copy kill write rename start"
 	h := newHand(t, followed, "v1", "in=in", "out=out")
@@ -86,6 +88,7 @@ func TestFollowedLogIsRotated(t *testing.T) {
 // TestFileIsReplacedWhileDown has a node read a file, killed, find a shorter one in its place: all of that
 // is read, as a new generation, and a log line says why.
 func TestFileIsReplacedWhileDown(t *testing.T) {
+	tier.In(t, tier.E2E)
 	h := newHand(t, copied, "v1", "in=in", "work=work", "out=out")
 	writeNumbers(t, h.path("in.txt"), 100_000)
 	for _, n := range h.nodes {
@@ -123,6 +126,7 @@ roles:
 // TestRedisTap kills the server, and a node that reads from it, while a stream is written: each entry
 // arrives once.
 func TestRedisTap(t *testing.T) {
+	tier.In(t, tier.E2E, tier.Soak)
 	server := servertest.Redis(t)
 	h := newHand(t, fmt.Sprintf(entriesOf, server.URL()), "v1", "a=in", "b=in", "out=out")
 	for _, n := range h.nodes {
@@ -199,6 +203,7 @@ roles:
 // TestHTTPTap posts numbers, each until it is answered 200, while all nodes that hold records are killed at
 // once: what was answered 200 is in the file.
 func TestHTTPTap(t *testing.T) {
+	tier.In(t, tier.E2E)
 	addr := servertest.FreeAddr()
 	h := newHand(t, fmt.Sprintf(posted, addr), "v1", "in=in", "work=work", "out=out")
 	for _, n := range h.nodes {

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/servertest"
 )
@@ -28,9 +29,6 @@ roles:
 // startUp starts `weir up` of a pipeline over real nodes and returns when its programs have run.
 func startUp(t *testing.T, args ...string) (cmd *exec.Cmd, m string) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
 	m = mark(t)
 	path := filepath.Join(t.TempDir(), "s.yaml")
 	if err := os.WriteFile(path, []byte(sleepers), 0o600); err != nil {
@@ -67,17 +65,19 @@ func waitForText(t *testing.T, path, text string) {
 }
 
 func TestUpDiesWithItsParent(t *testing.T) {
+	tier.In(t, tier.E2E)
 	cmd, m := startUp(t)
 	if err := cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	_ = cmd.Wait() // killed
-	if err := awaitNone(m, 5*time.Second); err != nil {
+	if err := awaitNone(m, patience); err != nil {
 		t.Error(err)
 	}
 }
 
 func TestUpInterruptedTwice(t *testing.T) {
+	tier.In(t, tier.E2E)
 	cmd, m := startUp(t)
 	for _, before := range []string{"", "interrupt again to stop at once"} {
 		waitForText(t, cmd.Stderr.(*os.File).Name(), before) // two signals at once would be one
@@ -97,9 +97,8 @@ func TestUpInterruptedTwice(t *testing.T) {
 // A Ctrl-C goes to all processes of the terminal's group: up and its node that reads stdin. It is
 // one, although up then signals the node too, and what was read is finished.
 func TestUpInterruptedAtTheTerminal(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
+	tier.In(t, tier.E2E)
+	sideBySide(t)
 	dir := t.TempDir()
 	path := filepath.Join(dir, "s.yaml")
 	text := `
@@ -146,6 +145,7 @@ roles:
 
 // TestUpHTTP checks that --http shows the run, and that each node is a process of its own.
 func TestUpHTTP(t *testing.T) {
+	tier.In(t, tier.E2E)
 	addr := servertest.FreeAddr()
 	cmd, _ := startUp(t, "--http", addr)
 	defer func() {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"testing"
 	"time"
@@ -26,10 +27,20 @@ func eventually(ok func() bool) bool {
 	return true
 }
 
-// promised fails a test in which something took longer than the docs say.
-func promised(t *testing.T, what string, took, most time.Duration) {
+// sideBySide lets a test that mostly waits run beside others. A test that measures has the machine to itself.
+func sideBySide(t *testing.T) {
+	if tier.Running != tier.Figures {
+		t.Parallel()
+	}
+}
+
+// tools are the programs of tests and examples that a POSIX system may lack.
+var tools = regexp.MustCompile(`\b(curl|ip|jq|nft|perl|python3)\b`)
+
+// needTools ends the test if a pipeline file or a shell script names a tool that is not installed.
+func needTools(t *testing.T, text string) {
 	t.Helper()
-	tier.AtMost(t, what, took, most)
+	tier.Need(t, tools.FindAllString(text, -1)...)
 }
 
 // generator is a role whose tap gives so many lines, so many a second. Unlike a counter it goes on after a restart.

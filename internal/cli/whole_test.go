@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/tier"
 	"weir/node/api"
 )
 
@@ -36,6 +37,7 @@ roles:
 // TestWholeKilled kills -9 the nodes that each keep a part of the keys for a program, as the lines come and as the program runs over
 // them, and a node before them. A third one comes and gets no keys. With their data dirs the counts are those of a run without a kill.
 func TestWholeKilled(t *testing.T) {
+	tier.In(t, tier.E2E)
 	const lines = 20_000
 	h := newHand(t, counted, "v1", "in=in", "w1=work", "w2=work", "c1=count", "c2=count", "out=out", "late=count")
 	writeNumbers(t, h.path("in.txt"), lines)
@@ -90,6 +92,7 @@ func TestWholeKilled(t *testing.T) {
 
 // TestEveryForgets has a node without a vote run a program every second. The node removes the results that are acked.
 func TestEveryForgets(t *testing.T) {
+	tier.In(t, tier.E2E)
 	h := newHand(t, fmt.Sprintf(everySecond, counter(1000)), "v1", "in=in", "work=work", "count=count", "out=out")
 	h.nodes[0].flags = []string{"--voters", "1"}
 	h.nodes[0].start()
@@ -106,6 +109,7 @@ func TestEveryForgets(t *testing.T) {
 
 // TestEveryKilled kills -9 the node of a program that runs every second, also while it runs: each line is counted once.
 func TestEveryKilled(t *testing.T) {
+	tier.In(t, tier.E2E)
 	h := newHand(t, fmt.Sprintf(everySecond, counter(4000)), "v1", "in=in", "work=work", "count=count", "out=out")
 	for _, n := range h.nodes {
 		n.start()

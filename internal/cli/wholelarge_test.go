@@ -11,17 +11,15 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/api"
 )
 
-var wholeMiB = flag.Int("whole-mib", 0, "how many MiB of text TestWholeLarge counts the words of")
+var wholeMiB = flag.Int64("whole-mib", 2048, "how many MiB of text TestWholeLarge counts the words of")
 
 // TestWholeLarge counts words of more text than the nodes have memory for, and kills -9 a node before the count and one that counts.
 func TestWholeLarge(t *testing.T) {
-	if *wholeMiB == 0 {
-		t.Skip("-whole-mib 2048 runs it, in some ten minutes")
-	}
-	const rssMax = 150 << 20 // bytes, of every node
+	tier.In(t, tier.Soak, tier.Figures)
 	h := newHand(t, `
 pipeline: large
 record-max: 4MiB
@@ -44,13 +42,13 @@ roles:
 	if err != nil {
 		t.Fatal(err)
 	}
-	size := 0
+	var size int64
 	for size < *wholeMiB<<20 {
 		n, err := in.Write(sources.Bytes())
 		if err != nil {
 			t.Fatal(err)
 		}
-		size += n
+		size += int64(n)
 	}
 	if err := in.Close(); err != nil {
 		t.Fatal(err)
@@ -71,13 +69,22 @@ roles:
 	for _, n := range h.nodes {
 		most = max(most, n.rss())
 	}
-	t.Logf("%d bytes; at most %d MiB a node", size, most>>20)
-	if most > rssMax {
-		t.Errorf("a node held %d MiB, at most %d", most>>20, rssMax>>20)
-	}
+	tier.AtMost(t, fmt.Sprintf("peak MiB of a node over %d MiB of text", size>>20), mib(most), 150)
 	got, want := h.sum("LC_ALL=C sort out.txt"), h.sum("tr -s '[:space:]' '\\n' <in.txt | sed '/^$/d' | sort | uniq -c | LC_ALL=C sort")
 	if got != want {
 		t.Errorf("the words are counted in another way than by the shell")
+	}
+}
+
+// TestOrderedLarge sends numbers through weir pipe --ordered and through the shell: both print the same bytes.
+func TestOrderedLarge(t *testing.T) {
+	tier.In(t, tier.E2E, tier.Soak)
+	sideBySide(t)
+	h := &hand{t: t, dir: t.TempDir()}
+	numbers := fmt.Sprintf("seq 1 inf | head -c %d | ", tier.Size(16<<20, gibibyte))
+	const filter = "grep 7 | sed s/7/x/"
+	if h.sum(numbers+"weir pipe --ordered -j 4 '"+filter+"'") != h.sum(numbers+filter) {
+		t.Error("weir pipe --ordered prints other bytes than the shell")
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/tier"
 	"weir/node/api"
 )
 
@@ -31,6 +32,8 @@ func (n *started) weir(args ...string) string {
 
 // TestWhy makes causes on purpose, with real processes. The simulator's TestWhy makes the others.
 func TestWhy(t *testing.T) {
+	tier.In(t, tier.E2E)
+	sideBySide(t)
 	cpus := runtime.NumCPU()
 	const flood, cat, discard = "{generate: {size: 20}}", "{exec: [cat], mode: line}", "discard"
 	for _, c := range []struct {
