@@ -23,6 +23,7 @@ func (a *Admin) Routes(t *api.Table) {
 	a.tokenRoutes(t)
 	a.carbontubeRoutes(t)
 	a.cfg.Letters.Routes(t)
+	a.deprecatedRoutes(t)
 }
 
 // lookRoutes change nothing.

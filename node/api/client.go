@@ -88,7 +88,7 @@ func Do(ctx context.Context, addr, route string, body, out any) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, callWait)
 	defer cancel()
-	resp, err := send(ctx, addr, route, sent)
+	resp, err := send(ctx, addr, routeOfCall(route), sent)
 	if err != nil {
 		return err
 	}

@@ -68,27 +68,28 @@ func (t *Table) addStatus(ctx context.Context, src Source) {
 		return Reply(src.Status(ctx))
 	})
 	ends := make(chan struct{}, endsMax)
-	AddStream(t, RightRead, "GET /v1/status/end", "Show the cluster when the node ends",
-		func(asked context.Context, _ *struct{}, tell func(...Status) error) error {
-			select {
-			case ends <- struct{}{}:
-				defer func() { <-ends }()
-			default:
-				return Errorf(http.StatusServiceUnavailable, 75, "%d others wait for the end already", endsMax)
-			}
-			if err := tell(); err != nil { // the client may now end the node
-				return err
-			}
-			<-asked.Done()
-			if ctx.Err() == nil {
-				return context.Cause(asked) // the client has gone
-			}
-			st, err := src.Status(context.WithoutCancel(ctx))
-			if err != nil {
-				return err
-			}
-			return tell(st)
-		})
+	atEnd := func(asked context.Context, _ *struct{}, tell func(...Status) error) error {
+		select {
+		case ends <- struct{}{}:
+			defer func() { <-ends }()
+		default:
+			return Errorf(http.StatusServiceUnavailable, 75, "%d others wait for the end already", endsMax)
+		}
+		if err := tell(); err != nil { // the client may now end the node
+			return err
+		}
+		<-asked.Done()
+		if ctx.Err() == nil {
+			return context.Cause(asked) // the client has gone
+		}
+		st, err := src.Status(context.WithoutCancel(ctx))
+		if err != nil {
+			return err
+		}
+		return tell(st)
+	}
+	AddStream(t, RightRead, "GET /v1/status/end", "Show the cluster when the node ends", atEnd)
+	t.addStatusAtEnd(RightRead, atEnd)
 }
 
 // handler does what all routes of a listener have in common.
@@ -114,7 +115,7 @@ func (t *Table) handler(l net.Listener) http.Handler {
 				return
 			}
 		}
-		t.mux.ServeHTTP(w, r)
+		t.handlerOf(r).ServeHTTP(w, r)
 	})
 }
 

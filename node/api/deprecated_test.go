@@ -1,0 +1,133 @@
+package api
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"testing"
+)
+
+// answerOf returns the status and the body of an answer, whatever they are.
+func answerOf(t *testing.T, addr, route string, body io.Reader) (int, string) {
+	t.Helper()
+	base, tr, err := parseAddr(addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	tr.DisableKeepAlives = true
+	method, path, _ := strings.Cut(route, " ")
+	req, _ := http.NewRequestWithContext(t.Context(), method, base+path, body)
+	req.Header.Set("Authorization", "Bearer admin")
+	resp, err := tr.RoundTrip(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	answer, err := io.ReadAll(resp.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return resp.StatusCode, string(answer)
+}
+
+func TestDeprecatedCall(t *testing.T) {
+	addr := socket(t, func(table *Table) {
+		table.AddCalls(Calls{"echo": Typed(func(_ context.Context, e echo) (echo, error) {
+			if e.Text == "no" {
+				return e, Errorf(http.StatusConflict, 75, "not now")
+			}
+			return e, nil
+		})}, nil)
+	})
+	for _, c := range []struct {
+		body, has string
+		status    int
+	}{
+		{`{"text":"a"}`, `{"text":"a"}`, 200},
+		{`{"text":"no"}`, `"exit":75,"error":"not now"`, 409},
+		{`{"txt":"a"}`, "unknown field", 400},
+		{`{} {}`, "goes on after", 400},
+		{strings.Repeat(" ", bodyBytesMax) + "{}", "too large", 413},
+	} {
+		if status, got := answerOf(t, addr, "POST /v1/echo", strings.NewReader(c.body)); status != c.status || !strings.Contains(got, c.has) {
+			t.Errorf("%.20q: %d %s, want %d with %s", c.body, status, got, c.status, c.has)
+		}
+	}
+	var out echo
+	if err := Do(t.Context(), addr, "echo", echo{"a"}, &out); err != nil || out.Text != "a" {
+		t.Errorf("Do by name: %+v, %v", out, err)
+	}
+	if e, ok := errors.AsType[*Error](Do(t.Context(), addr, "echo", echo{"no"}, &out)); !ok || *e != (Error{409, 75, "not now"}) {
+		t.Errorf("Do by name is refused with %+v", e)
+	}
+}
+
+// Not even a token for everything opens a call or a flow over TCP.
+func TestDeprecatedRoutesAreNotOnTCP(t *testing.T) {
+	var ran atomic.Bool
+	l := listenTCP(t)
+	serveTable(t, l, Config{TokenOf: func(string) (Token, bool) { return Token{Can: RightAdmin}, true }}, func(table *Table) {
+		table.AddCalls(Calls{"call": func(context.Context, []byte) (any, error) { ran.Store(true); return nil, nil }},
+			Flows{"dead/replay": func(context.Context, url.Values, Body, func(any) error) error { ran.Store(true); return nil }})
+	})
+	for _, route := range []string{"POST /v1/call", replayRoute + "?name=p"} {
+		if status, got := answerOf(t, l.Addr().String(), route, nil); status != http.StatusNotFound || ran.Load() {
+			t.Errorf("%s: %d %s", route, status, got)
+		}
+	}
+}
+
+// The flow and the operation share a route, and each client gets what it can read.
+func TestDeprecatedReplay(t *testing.T) {
+	addr := socket(t, func(table *Table) {
+		AddStream(table, RightAdmin, replayRoute, "Replay", func(_ context.Context, _ *struct {
+			Place
+			ID string `query:"id"`
+		}, tell func(...Replayed) error) error {
+			return tell(Replayed{Of: 1})
+		})
+		table.AddCalls(nil, Flows{"dead/replay": func(_ context.Context, q url.Values, _ Body, tell func(any) error) error {
+			if q.Get("id") == "none" {
+				return Errorf(http.StatusNotFound, 2, "no letter")
+			}
+			return tell(Replayed{Of: 2})
+		}})
+	})
+	chunked := func() io.Reader { return io.NopCloser(http.NoBody) }
+	const operation, flow = `"of":1}` + "\n", `"of":2}` + "\n" + `{"end":true,"letters":0,"again":0,"of":2}` + "\n"
+	for _, c := range []struct {
+		query, has string
+		body       io.Reader
+	}{
+		{"?id=a", operation, nil}, {"", operation, nil}, {"?pipeline=p", operation, chunked()}, {"?nmae=p", "unknown query parameter", chunked()},
+		{"?id=a", flow, chunked()}, {"?", flow, chunked()}, {"?name=p", flow, nil},
+		{"?id=none", `{"end":true,"failure":{"exit":2,"error":"no letter"}`, chunked()},
+	} {
+		if _, got := answerOf(t, addr, replayRoute+c.query, c.body); !strings.Contains(got, c.has) || c.has == operation && strings.Contains(got, "end") {
+			t.Errorf("%s: %s, want %s", c.query, got, c.has)
+		}
+	}
+	err := Stream(t.Context(), addr, replayRoute+"?id=none", chunked(), func(json.RawMessage) error { return nil })
+	if e, ok := errors.AsType[*Error](err); !ok || *e != (Error{404, 2, "no letter"}) {
+		t.Errorf("Stream reads the end of the flow as %v", err)
+	}
+}
+
+func TestDeprecatedStatusAtEndIsGuarded(t *testing.T) {
+	g := newGuarded(t)
+	for want, headers := range map[int][][]string{
+		401: {nil, {bearer + "wrong"}, {bearer + "old"}},
+		403: {{bearer + "of-a"}, {bearer + "admin", "Origin: http://other.example"}},
+	} {
+		for _, h := range headers {
+			if got, successor := g.ask(statusAtEnd, h...), g.ask("GET /v1/status/end", h...); got != want || successor != want {
+				t.Errorf("%q: %d, and %d of the successor; want %d", h, got, successor, want)
+			}
+		}
+	}
+}

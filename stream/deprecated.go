@@ -1,0 +1,23 @@
+package stream
+
+import "weir/stream/wire"
+
+// Mark is a place in a partition.
+//
+// Deprecated: Use [Position].
+type Mark = Position
+
+// EventMark is the kind of the event that tells of a low-water mark.
+//
+// Deprecated: Use [EventLowWater].
+const EventMark = EventLowWater
+
+// Mark passes a low-water mark on.
+//
+// Deprecated: Use [Outlet.SendLowWater].
+func (o *Outlet) Mark(m wire.LowWater) { o.SendLowWater(m) }
+
+// Mark forgets what is below a low-water mark.
+//
+// Deprecated: Use [SinkHandler.ForgetBelow].
+func (h *SinkHandler) Mark(m wire.LowWater) { h.ForgetBelow(m) }
