@@ -35,12 +35,12 @@ func readFrame(r io.Reader, limit int, v any) error {
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return err
 	}
-	n := int(binary.BigEndian.Uint32(head[:]))
-	if n > limit {
+	n := int64(binary.BigEndian.Uint32(head[:]))
+	if n > int64(limit) {
 		return fmt.Errorf("a message announces %d bytes, %d is the most", n, limit)
 	}
 	var b bytes.Buffer
-	if _, err := io.CopyN(&b, r, int64(n)); err != nil {
+	if _, err := io.CopyN(&b, r, n); err != nil {
 		if err == io.EOF {
 			err = io.ErrUnexpectedEOF
 		}

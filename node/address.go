@@ -1,19 +1,17 @@
 package node
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"strconv"
-	"strings"
 	"syscall"
 	"time"
+
+	"weir/internal/platform"
 )
 
 const (
@@ -57,41 +55,7 @@ func listen(addr string) (*net.UDPConn, error) {
 }
 
 // portHolder names the process that has a UDP port, as " by pid 42 (name)"; "" if this user may not know.
-func portHolder(port int) string {
-	for _, table := range []string{"/proc/net/udp", "/proc/net/udp6"} {
-		for _, inode := range socketsAt(table, port) {
-			fds, err := filepath.Glob("/proc/[0-9]*/fd/*")
-			if err != nil {
-				return ""
-			}
-			for _, fd := range fds {
-				if to, err := os.Readlink(fd); err != nil || to != "socket:["+inode+"]" {
-					continue
-				}
-				pid := strings.Split(fd, "/")[2]
-				name, _ := os.ReadFile("/proc/" + pid + "/comm")
-				return fmt.Sprintf(" by pid %s (%s)", pid, strings.TrimSpace(string(name)))
-			}
-		}
-	}
-	return ""
-}
-
-// socketsAt lists the inodes of the sockets on a local port. Of each line, field 2 is ADDRESS:PORT in hex and field 10 the
-// inode (proc(5)).
-func socketsAt(table string, port int) (inodes []string) {
-	f, err := os.Open(table)
-	if err != nil {
-		return nil
-	}
-	defer f.Close()
-	for lines := bufio.NewScanner(f); lines.Scan(); {
-		if fields := strings.Fields(lines.Text()); len(fields) > 9 && strings.HasSuffix(fields[1], fmt.Sprintf(":%04X", port)) {
-			inodes = append(inodes, fields[9])
-		}
-	}
-	return inodes
-}
+func portHolder(port int) string { return platform.PortHolder(port) }
 
 // advertised is the address at which others reach this node: that of --advertise, else the one bound, else the one from which
 // this machine reaches the first seed, else that of the default route. An address that a seed cannot reach is refused.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weir/gossip"
+	"weir/internal/platform"
 	"weir/node/links"
 	"weir/stream/mux"
 	"weir/topology"
@@ -208,7 +209,7 @@ func sentence(err error) string {
 // knock sends a bare packet to a seed from a socket of its own. Its error tells more than silence does: nobody listens there,
 // there is no way there, or the one who answers is no node. nil: no answer came.
 func knock(ctx context.Context, seed string) error {
-	conn, err := (&net.Dialer{Control: reportErrors}).DialContext(ctx, "udp", seed)
+	conn, err := (&net.Dialer{Control: platform.ReportErrors}).DialContext(ctx, "udp", seed)
 	if err != nil {
 		return err
 	}
@@ -227,17 +228,6 @@ func knock(ctx context.Context, seed string) error {
 		return err
 	}
 	return nil
-}
-
-// reportErrors has a socket report unreachable addresses as errors (IP_RECVERR, ip(7)).
-func reportErrors(network, _ string, raw syscall.RawConn) error {
-	level, option := syscall.IPPROTO_IP, syscall.IP_RECVERR
-	if network == "udp6" {
-		level, option = syscall.IPPROTO_IPV6, syscall.IPV6_RECVERR
-	}
-	var refused error
-	err := raw.Control(func(fd uintptr) { refused = syscall.SetsockoptInt(int(fd), level, option, 1) })
-	return errors.Join(err, refused)
 }
 
 // checkSeed refuses a seed that is not HOST:PORT.

@@ -3,6 +3,7 @@ package stream
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -63,7 +64,7 @@ func (g *gatherer) merge(p *part) {
 		return
 	}
 	x.add(p)
-	if most := int(g.in.cfg.Budget.max / gatherShare); x.bytes > most {
+	if most := int(min(g.in.cfg.Budget.max/gatherShare, math.MaxInt/2)); x.bytes > most {
 		x.refuse(fmt.Errorf("amplification: the parts of one record have more than %d bytes, a fourth of the memory: %s", most, lessAmplified))
 	}
 	if x.whole() {

@@ -3,6 +3,7 @@ package stream
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -310,7 +311,7 @@ func (f *fan) trace(it *item, void []byte, cs []copyOf, shape uint64) bool {
 
 // keep keeps an output until the handler returns. The caller has the batch's mu.
 func (e *emitter) keep(o *Out) error {
-	most := int(e.b.outlet.cfg.Budget.max / gatherShare)
+	most := int(min(e.b.outlet.cfg.Budget.max/gatherShare, math.MaxInt/2)) // half: the sum must not overflow
 	records := 1
 	if e.b.outlet.ways.Load().cut {
 		records = int(Lines(o.Body))

@@ -9,6 +9,8 @@ import (
 	"os/exec"
 	"syscall"
 	"time"
+
+	"weir/internal/platform"
 )
 
 // benchTeam is the processes of a bench, tap first, sink last. Each is asked one thing at a time.
@@ -75,7 +77,6 @@ func startBench(cfg benchConfig, stderr io.Writer) (team benchTeam, hello benchA
 
 func startMate(exe string, seat benchSeat, stderr io.Writer) (*benchMate, error) {
 	m := &benchMate{role: seat.role(), cmd: &exec.Cmd{Path: exe, Args: []string{"weir", "bench-node"}, Stderr: stderr}}
-	m.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	stdin, err := m.cmd.StdinPipe()
 	if err != nil {
 		return nil, fmt.Errorf("start the process of %s: %w", m.role, err)
@@ -84,7 +85,7 @@ func startMate(exe string, seat benchSeat, stderr io.Writer) (*benchMate, error)
 	if err != nil {
 		return nil, fmt.Errorf("start the process of %s: %w", m.role, err)
 	}
-	if err := m.cmd.Start(); err != nil {
+	if err := platform.Start(m.cmd, syscall.SIGKILL); err != nil {
 		return nil, fmt.Errorf("start the process of %s: %w", m.role, err)
 	}
 	m.stdin, m.in, m.out = stdin, json.NewEncoder(stdin), json.NewDecoder(stdout)
@@ -102,7 +103,7 @@ func (t benchTeam) stop() error {
 		m.stdin.Close()
 	}
 	for _, m := range t {
-		if err := m.cmd.Wait(); err != nil {
+		if err := platform.Wait(m.cmd); err != nil {
 			errs = append(errs, fmt.Errorf("the process of %s: %w", m.role, err))
 		}
 	}

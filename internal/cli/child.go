@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"weir/internal/platform"
 )
 
 const (
@@ -84,13 +86,12 @@ func (c *child) start(secret string, lines chan<- logLine, out chan<- report) (w
 	c.cmd.ExtraFiles = []*os.File{w, s}
 	c.cmd.WaitDelay = outputWait
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{
-		// Not SIGKILL: a node ends its programs and what these started first (drainOnSignal).
-		Pdeathsig: parentGone,
 		// Ctrl-C is ours to hand on, tap first. A process outside the terminal's group may not
 		// read from it, so a node that reads stdin stays in it.
 		Setpgid: c.cmd.Stdin == nil,
 	}
-	if err := c.cmd.Start(); err != nil {
+	// Not SIGKILL: a node ends its programs and what these started first (drainOnSignal).
+	if err := platform.Start(c.cmd, parentGone); err != nil {
 		r.Close()
 		return nil, fmt.Errorf("start node %s: %w", c.ID, err)
 	}
@@ -100,7 +101,7 @@ func (c *child) start(secret string, lines chan<- logLine, out chan<- report) (w
 		if err == nil {
 			out <- report{child: c, hello: h}
 		}
-		err = c.cmd.Wait()
+		err = platform.Wait(c.cmd)
 		log.flush()
 		// The loop that reads out ends only when it has seen every child's end.
 		out <- report{child: c, err: err}

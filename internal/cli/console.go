@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weir/internal/platform"
 	"weir/node/api"
 )
 
@@ -46,7 +47,7 @@ func onScreen(w io.Writer) io.Writer {
 	if !ok {
 		return w
 	}
-	if _, err := unix.IoctlGetTermios(int(f.Fd()), unix.TCGETS); err != nil {
+	if _, err := unix.IoctlGetTermios(int(f.Fd()), platform.GetTermios); err != nil {
 		return w
 	}
 	return screen{f}

@@ -1,11 +1,10 @@
 package cli
 
 import (
-	"bytes"
 	"os"
-	"path/filepath"
-	"strconv"
 	"syscall"
+
+	"weir/internal/platform"
 )
 
 // depthMax bounds how deep below a node killBelow looks: each look finds at least one generation.
@@ -22,7 +21,7 @@ func killTree(pid int) {
 
 // exitWithAll ends this process and all that come from it.
 func exitWithAll(code int) {
-	syscall.ForkLock.Lock() // for good: nothing new is started (syscall.ForkExec)
+	platform.StopStarting()
 	killBelow(os.Getpid())
 	os.Exit(code)
 }
@@ -61,32 +60,4 @@ func descendants(pid int, parent map[int]int) []int {
 }
 
 // parents maps each process of this machine to its parent.
-func parents() map[int]int {
-	all := make(map[int]int)
-	stats, _ := filepath.Glob("/proc/[0-9]*/stat") // the pattern is well formed
-	for _, path := range stats {
-		text, err := os.ReadFile(path)
-		if err != nil {
-			continue // it has ended
-		}
-		pid, err := strconv.Atoi(filepath.Base(filepath.Dir(path)))
-		if err != nil {
-			continue
-		}
-		if parent, ok := parentOf(text); ok {
-			all[pid] = parent
-		}
-	}
-	return all
-}
-
-// parentOf reads the parent from a process' stat line, of which the name, in brackets, may
-// itself hold anything (proc(5)): 42 (sh) S 1 ...
-func parentOf(stat []byte) (pid int, ok bool) {
-	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
-	if len(fields) < 2 || string(fields[0]) == "Z" { // a dead one has no children, and may be ours to wait for
-		return 0, false
-	}
-	pid, err := strconv.Atoi(string(fields[1]))
-	return pid, err == nil
-}
+func parents() map[int]int { return platform.Parents() }

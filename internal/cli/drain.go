@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
 
+	"weir/internal/platform"
 	"weir/node/api"
 )
 
@@ -78,7 +78,8 @@ the same.`,
 
 // ending tells whether a node has ended.
 type ending struct {
-	process int           // descriptor of the process of the node that is asked (pidfd_open(2)), -1 where it is not ours to see
+	ended   func() bool // of the process of the node that is asked; nil where it is not ours to see
+	unwatch func()
 	over    chan struct{} // closed when the node that is asked no longer sees the one that is named
 	cancel  context.CancelFunc
 }
@@ -86,11 +87,9 @@ type ending struct {
 // watchEnd begins to watch a node, or where name is "" the one at addr. It returns when it sees it, or cannot.
 func watchEnd(ctx context.Context, addr, name string) *ending {
 	ctx, cancel := context.WithCancel(ctx)
-	e := &ending{process: -1, over: make(chan struct{}), cancel: cancel}
+	e := &ending{over: make(chan struct{}), cancel: cancel}
 	if pid, err := api.PID(addr); err == nil {
-		if fd, err := unix.PidfdOpen(pid, 0); err == nil {
-			e.process = fd
-		}
+		e.ended, e.unwatch, _ = platform.Watch(pid) // else they are nil
 	}
 	seen := make(chan struct{}, 1) // a flag
 	go func() {                    // ended by close
@@ -117,19 +116,18 @@ func watchEnd(ctx context.Context, addr, name string) *ending {
 func (e *ending) close() {
 	e.cancel()
 	<-e.over
-	if e.process >= 0 {
-		_ = unix.Close(e.process)
+	if e.unwatch != nil {
+		e.unwatch()
 	}
 }
 
 // here reports whether the process of the asked node has ended. gone says that the node does not answer: of a process in another
 // container nothing else can be known.
 func (e *ending) here(gone bool) bool {
-	if e.process < 0 {
+	if e.ended == nil {
 		return gone
 	}
-	n, err := unix.Poll([]unix.PollFd{{Fd: int32(e.process), Events: unix.POLLIN}}, 0)
-	return err == nil && n > 0
+	return e.ended()
 }
 
 // there reports whether the node that is named has ended.

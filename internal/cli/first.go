@@ -8,6 +8,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"weir/internal/platform"
 )
 
 // runAsFirst is the main function of process 1 of a container. It runs this program once more as its child, passes signals on, and
@@ -27,7 +29,7 @@ func runAsFirst(stderr io.Writer) int {
 	}
 	// In a group of its own the child does not get a terminal's Ctrl-C twice, from the terminal and from us.
 	sys := &syscall.SysProcAttr{Setpgid: true}
-	if _, err := unix.IoctlGetTermios(0, unix.TCGETS); err == nil {
+	if _, err := unix.IoctlGetTermios(0, platform.GetTermios); err == nil {
 		signal.Ignore(syscall.SIGTTOU) // else the child would stop where it takes the terminal
 		sys.Foreground = true          // of descriptor 0
 	}

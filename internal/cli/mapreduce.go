@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -138,7 +139,7 @@ func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
 // mapReduceFile is the pipeline file that the commands stand for.
 func mapReduceFile(cfg mapReduceConfig) (*spec.File, error) {
 	f := &spec.File{
-		Pipeline: topology.Pipeline{Name: mapReduceName, RecordMax: int(cfg.RecordMax)},
+		Pipeline: topology.Pipeline{Name: mapReduceName, RecordMax: int(min(cfg.RecordMax, math.MaxInt))},
 		Roles: map[string]spec.Role{
 			"input":  {Tap: &spec.Tap{Stdin: true}},
 			"reduce": {Sh: cfg.Reduce, Mode: topology.KindWhole, Order: cfg.Ordered},
@@ -189,7 +190,7 @@ func mapReduceFile(cfg mapReduceConfig) (*spec.File, error) {
 
 // readFiles is the tap of the files. Its blocks are as large as its workers can have them.
 func readFiles(cfg mapReduceConfig) (spec.Role, error) {
-	t, size, last, given := &spec.Tap{}, 0, "", make(map[string]bool)
+	t, size, last, given := &spec.Tap{}, int64(0), "", make(map[string]bool)
 	for _, name := range cfg.Files {
 		info, err := os.Stat(name)
 		if err != nil {
@@ -198,7 +199,7 @@ func readFiles(cfg mapReduceConfig) (spec.Role, error) {
 		if info.IsDir() {
 			return spec.Role{}, fmt.Errorf("%s is a directory: name the files in it", name)
 		}
-		size += int(info.Size())
+		size += info.Size()
 		if name, err = filepath.Abs(name); err != nil {
 			return spec.Role{}, err
 		}
@@ -211,7 +212,7 @@ func readFiles(cfg mapReduceConfig) (spec.Role, error) {
 		}
 		given[name], last, t.Glob = true, name, append(t.Glob, spec.Literal(name))
 	}
-	return spec.Role{Tap: t, Block: min(size/(blocksEach*cfg.Workers), blockMax)}, nil
+	return spec.Role{Tap: t, Block: int(min(size/(blocksEach*int64(cfg.Workers)), blockMax))}, nil
 }
 
 // failures are the records that no map could handle. The zero value has none.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -82,7 +83,7 @@ must treat each line alone, as grep, sed, cut, tr and awk do and sort does not.`
 // pipeFile is the pipeline file that the commands stand for.
 func pipeFile(cfg pipeConfig) (*spec.File, error) {
 	f := &spec.File{
-		Pipeline: topology.Pipeline{Name: pipeName, RecordMax: int(cfg.RecordMax)},
+		Pipeline: topology.Pipeline{Name: pipeName, RecordMax: int(min(cfg.RecordMax, math.MaxInt))},
 		Roles:    map[string]spec.Role{"stdin": {Tap: &spec.Tap{Stdin: true}}},
 	}
 	graph := topology.New().From("stdin")

@@ -18,6 +18,7 @@ import (
 // the same thing, it is either a noun (topology) or it is two things."
 const rooms = `
 internal/tier                    <-
+internal/platform                <-
 topology                         <-
 stream/wire                      <-
 stream/mux                       <- topology
@@ -26,28 +27,28 @@ gossip                           <- topology
 consensus                        <- topology
 node/spec                        <- topology
 node/post                        <- stream
-node/pipes                       <-
-node/worker, node/tap, node/sink <- stream, node/spec, node/post, node/pipes
+node/pipes                       <- internal/platform
+node/worker, node/tap, node/sink <- stream, node/spec, node/post, node/pipes, internal/platform
 node/bench                       <- stream
 node/store                       <-
-node/servertest                  <- internal/tier
+node/servertest                  <- internal/tier, internal/platform
 node/whole                       <- stream, node/sink, node/tap, node/pipes
 node/dead                        <-
 node/job                         <- topology, stream, consensus
-node/api                         <- topology, node/job, node/dead
+node/api                         <- topology, node/job, node/dead, internal/platform
 node/page                        <- topology
 node/report                      <- topology, stream, stream/mux, gossip, consensus, node/api
-node/host                        <- node/api
+node/host                        <- node/api, internal/platform
 node/why                         <- topology, stream, consensus, node/api, node/report
 node/metrics                     <- topology, stream, gossip, consensus, node/report
 node/peers                       <- topology, consensus, stream/mux, node/api
 node/orchestrator                <- topology, gossip, consensus, node/report
 node/names                       <- topology, consensus, node/api, node/spec
-node/links                       <- topology, stream, stream/mux, gossip, consensus
+node/links                       <- topology, stream, stream/mux, gossip, consensus, internal/platform
 node/runner                      <- topology, stream, stream/mux, stream/wire, consensus, node/api, node/report, node/worker, node/links, node/job
-node/processor                   <- topology, stream, consensus, node/api, node/job, node/peers, node/post
+node/processor                   <- topology, stream, consensus, node/api, node/job, node/peers, node/post, internal/platform
 node/letters                     <- topology, stream, consensus, node/api, node/dead, node/job, node/names, node/peers, node/runner
-node/admin                       <- topology, stream, gossip, consensus, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/processor, node/report, node/runner, node/tap, node/host, node/why, node/metrics
+node/admin                       <- topology, stream, gossip, consensus, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/processor, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/platform
 node                             <- all of the above
 mapreduce                        <- topology, stream, node, node/sink, node/tap
 sim/draw                         <-
@@ -55,7 +56,7 @@ sim/fault                        <- stream, node/sink, sim/draw
 sim/check                        <- topology
 sim/load                         <- topology, stream, node, node/sink, node/whole, sim/draw, sim/fault, sim/check
 sim                              <- topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load
-internal/cli                     <- topology, node, node/*, sim, sim/check
+internal/cli                     <- topology, node, node/*, sim, sim/check, internal/platform
 cmd/weir, cmd/node               <- internal/cli
 examples/library                 <- topology, stream, node, node/tap, node/sink
 examples/users                   <-

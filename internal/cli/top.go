@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"weir/internal/platform"
 	"weir/node/api"
 )
 
@@ -83,14 +84,14 @@ weir status --help explains the other columns.`,
 
 // takeScreen switches to the terminal's other screen, and calls quit when q is typed. The function that it returns undoes all that.
 func takeScreen(w io.Writer, quit func()) (leave func()) {
-	before, err := unix.IoctlGetTermios(unix.Stdin, unix.TCGETS)
+	before, err := unix.IoctlGetTermios(unix.Stdin, platform.GetTermios)
 	if err != nil { // there is no keyboard
 		return func() {}
 	}
 	keys := *before
 	keys.Lflag &^= unix.ICANON | unix.ECHO
 	keys.Cc[unix.VMIN], keys.Cc[unix.VSUSP], keys.Cc[unix.VQUIT] = 1, 0, 0 // the last two would leave the shell on this screen
-	_ = unix.IoctlSetTermios(unix.Stdin, unix.TCSETS, &keys)               // else q needs Enter
+	_ = unix.IoctlSetTermios(unix.Stdin, platform.SetTermios, &keys)       // else q needs Enter
 	fmt.Fprint(w, enterScreen)
 	go func() { // ended by q, or with the process: nothing can interrupt the read
 		for key := make([]byte, 1); key[0] != 'q'; {
@@ -102,7 +103,7 @@ func takeScreen(w io.Writer, quit func()) (leave func()) {
 	}()
 	return func() {
 		fmt.Fprint(w, leaveScreen)
-		_ = unix.IoctlSetTermios(unix.Stdin, unix.TCSETS, before) // the terminal has gone
+		_ = unix.IoctlSetTermios(unix.Stdin, platform.SetTermios, before) // the terminal has gone
 	}
 }
 

@@ -6,12 +6,11 @@ import (
 	"maps"
 	"os"
 	"slices"
-	"strconv"
-	"strings"
 	"syscall"
 	"time"
 
 	"weir/consensus"
+	"weir/internal/platform"
 	"weir/node/api"
 	"weir/node/peers"
 	"weir/node/report"
@@ -40,7 +39,8 @@ func (a *Admin) Reports(ctx context.Context, ids []topology.NodeID) map[topology
 func (a *Admin) report() report.Node {
 	log := a.cfg.Consensus
 	r := report.Node{
-		ID: a.cfg.Self.ID, Boot: a.cfg.Self.Boot, PID: os.Getpid(), CPU: cpu(), RSS: rss(), Held: a.cfg.Budget.Held(), Memory: a.cfg.Budget.Max(),
+		ID: a.cfg.Self.ID, Boot: a.cfg.Self.Boot, PID: os.Getpid(), CPU: cpu(), RSS: platform.ResidentBytes(),
+		Held: a.cfg.Budget.Held(), Memory: a.cfg.Budget.Max(),
 		Server: log.Server(), Index: log.State().Index, Heard: log.Age(), Quorum: log.Quorum(), Recovers: a.recovering.Load(),
 		Dead: a.cfg.Letters.Counts(), Paths: a.cfg.Paths(),
 	}
@@ -55,20 +55,6 @@ func cpu() float64 {
 		return 0
 	}
 	return time.Duration(used.Utime.Nano() + used.Stime.Nano()).Seconds()
-}
-
-// rss returns the resident memory of this process in bytes; 0: unknown.
-func rss() int64 {
-	b, err := os.ReadFile("/proc/self/statm")
-	if err != nil {
-		return 0
-	}
-	fields := strings.Fields(string(b))
-	if len(fields) < 2 {
-		return 0
-	}
-	pages, _ := strconv.ParseInt(fields[1], 10, 64)
-	return pages * int64(os.Getpagesize())
 }
 
 // Status returns the status of the whole cluster. For a node that does not answer within a second it uses the last report.

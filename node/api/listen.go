@@ -11,13 +11,12 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"weir/internal/platform"
 )
 
 const (
-	// socketPathMax is the longest path of a Unix socket on Linux, in bytes: sun_path holds 108
-	// with the final zero (unix(7)).
-	socketPathMax = 107
+	// socketPathMax is the longest path of a Unix socket, in bytes: sun_path holds it with a final zero (unix(7)).
+	socketPathMax = len(syscall.RawSockaddrUnix{}.Path) - 1
 	// staleWait is how long a left-over socket may take to show that somebody still listens: a
 	// local connect is answered by the kernel at once, and a new socket is listened on at once.
 	staleWait = time.Second
@@ -48,18 +47,18 @@ func PID(addr string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	var cred *unix.Ucred
+	var pid int
 	var failed error
-	if err := rc.Control(func(fd uintptr) { cred, failed = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }); err != nil {
+	if err := rc.Control(func(fd uintptr) { pid, failed = platform.PeerPID(fd) }); err != nil {
 		return 0, err
 	}
 	if failed != nil {
 		return 0, failed
 	}
-	if cred.Pid == 0 { // it is in another container
+	if pid == 0 { // it is in another container
 		return 0, errors.New("the process that listens cannot be seen from here")
 	}
-	return int(cred.Pid), nil
+	return pid, nil
 }
 
 // Sockets lists the sockets in Dir on which a node listens, sorted. It removes those whose node

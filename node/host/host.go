@@ -1,17 +1,12 @@
-// Package host reads the figures of this machine, of this process and of the programs that it runs, from Linux's /proc. A figure that
-// cannot be read is 0. All functions may be called concurrently.
+// Package host reads the figures of this machine, of this process and of the programs that it runs, from Linux's /proc, or elsewhere
+// from ps. A figure that cannot be read is 0. All functions may be called concurrently.
 package host
 
 import (
-	"fmt"
 	"os"
-	"path/filepath"
 	"runtime"
-	"strconv"
-	"strings"
 	"time"
 
-	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
 	"weir/node/api"
@@ -20,8 +15,6 @@ import (
 const (
 	// processesMax is how many processes of a node are looked at: a program may fork without end.
 	processesMax = 1024
-	// ticks is how many units of CPU time make a second in /proc (USER_HZ, proc(5)).
-	ticks = 100
 	// idleLeast is the share of its time that a machine must be idle to have CPU left.
 	idleLeast = 0.15
 )
@@ -31,98 +24,15 @@ func Machine(dir string) api.Host {
 	h := api.Host{CPUs: runtime.NumCPU()}
 	h.Name, _ = os.Hostname()
 	h.CPUBusySeconds, h.CPUIdleSeconds = machineCPU()
-	if info := new(unix.Sysinfo_t); unix.Sysinfo(info) == nil {
-		unit := uint64(info.Unit)
-		h.UptimeSeconds, h.Load1 = int64(info.Uptime), float64(info.Loads[0])/(1<<unix.SI_LOAD_SHIFT)
-		h.MemoryBytes, h.SwapBytes, h.SwapFreeBytes = uint64(info.Totalram)*unit, uint64(info.Totalswap)*unit, uint64(info.Freeswap)*unit
-	}
 	if disk := new(unix.Statfs_t); unix.Statfs(dir, disk) == nil {
 		h.DiskBytes, h.DiskFreeBytes = disk.Blocks*uint64(disk.Bsize), disk.Bavail*uint64(disk.Bsize)
 	}
-	fs, err := procfs.NewDefaultFS()
-	if err != nil {
-		return h
-	}
-	if mem, err := fs.Meminfo(); err == nil && mem.MemAvailableBytes != nil {
-		h.MemoryFreeBytes = *mem.MemAvailableBytes
-	}
-	if devices, err := fs.NetDev(); err == nil {
-		all := devices.Total()
-		h.ReceivedBytes, h.SentBytes = all.RxBytes, all.TxBytes
-	}
+	addFigures(&h)
 	return h
 }
 
-// machineCPU returns for how many seconds the CPUs that this process may use have worked, and rested.
-func machineCPU() (busy, idle float64) {
-	var ours unix.CPUSet
-	fs, err := procfs.NewDefaultFS()
-	if err != nil || unix.SchedGetaffinity(0, &ours) != nil {
-		return 0, 0
-	}
-	stat, _ := fs.Stat()
-	for number, cpu := range stat.CPU {
-		if ours.IsSet(int(number)) {
-			busy += cpu.User + cpu.Nice + cpu.System + cpu.IRQ + cpu.SoftIRQ + cpu.Steal
-			idle += cpu.Idle + cpu.Iowait
-		}
-	}
-	return busy, idle
-}
-
 // Processes returns this process, and then those below it.
-func Processes() (all []api.Process) {
-	for _, p := range tree() {
-		started, _ := p.StartTime()
-		all = append(all, api.Process{
-			PID: p.PID, Parent: p.PPID, Name: p.Comm, StartedMS: int64(started * 1000),
-			CPUSeconds: p.CPUTime(), RSSBytes: int64(p.ResidentMemory()), VirtualBytes: int64(p.VirtualMemory()),
-		})
-	}
-	return all
-}
-
-// tree reads this process and those below it.
-func tree() (all []procfs.ProcStat) {
-	fs, err := procfs.NewDefaultFS()
-	if err != nil {
-		return nil
-	}
-	for pids := []int{os.Getpid()}; len(pids) > 0 && len(all) < processesMax; pids = pids[1:] {
-		p, err := fs.Proc(pids[0])
-		if err != nil {
-			continue // the process has ended
-		}
-		if stat, err := p.Stat(); err == nil {
-			all, pids = append(all, stat), append(pids, children(stat)...)
-		}
-	}
-	return all
-}
-
-func children(p procfs.ProcStat) (pids []int) {
-	threads := []string{fmt.Sprintf("/proc/%d/task/%[1]d", p.PID)}
-	if p.NumThreads > 1 {
-		threads, _ = filepath.Glob(fmt.Sprintf("/proc/%d/task/*", p.PID))
-	}
-	for _, thread := range threads {
-		list, _ := os.ReadFile(thread + "/children") // the thread has ended
-		for field := range strings.FieldsSeq(string(list)) {
-			if child, err := strconv.Atoi(field); err == nil {
-				pids = append(pids, child)
-			}
-		}
-	}
-	return pids
-}
-
-// treeCPU returns the CPU seconds of this process and of all its programs, also of those that have ended.
-func treeCPU() (seconds float64) {
-	for _, p := range tree() {
-		seconds += p.CPUTime() + float64(p.CUTime+p.CSTime)/ticks
-	}
-	return seconds
-}
+func Processes() []api.Process { return processes() }
 
 // MeasureCPU takes so long, and longer on a busy machine. It says how many CPUs this process and its programs have used meanwhile, and
 // whether they can get no more: the machine has none left, or the quota of their container is spent.

@@ -4,13 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"slices"
-	"syscall"
 	"time"
 
 	"weir/gossip"
+	"weir/internal/platform"
 	"weir/stream"
 	"weir/stream/mux"
 	"weir/topology"
@@ -112,7 +111,7 @@ func (op *Opener) whyNot(to topology.NodeID, err error) string {
 // PathHint says how large the packets are that QUIC needs on the path to an address, and what the kernel knows of the path.
 func PathHint(addr string) string {
 	need := mux.PathBytesMin(addr)
-	if size := pathBytes(addr); size > 0 && size < need {
+	if size := platform.PathBytes(addr); size > 0 && size < need {
 		return fmt.Sprintf("the path carries packets of %d bytes, and QUIC needs %d: raise its MTU", size, need)
 	}
 	return fmt.Sprintf("does every part of the path carry packets of %d bytes (MTU)?", need)
@@ -120,27 +119,6 @@ func PathHint(addr string) string {
 
 // TooNarrow reports whether the kernel knows that the path is too small for QUIC's packets.
 func TooNarrow(addr string) bool {
-	size := pathBytes(addr)
+	size := platform.PathBytes(addr)
 	return size > 0 && size < mux.PathBytesMin(addr)
-}
-
-// pathBytes is the size of the longest packet that the kernel expects to reach an address, in bytes; 0: unknown.
-func pathBytes(addr string) int {
-	conn, err := net.Dial("udp", addr) // sends nothing
-	if err != nil {
-		return 0
-	}
-	defer conn.Close()
-	udp := conn.(*net.UDPConn)
-	raw, err := udp.SyscallConn()
-	if err != nil {
-		return 0
-	}
-	level, option := syscall.IPPROTO_IP, syscall.IP_MTU
-	if udp.RemoteAddr().(*net.UDPAddr).IP.To4() == nil {
-		level, option = syscall.IPPROTO_IPV6, syscall.IPV6_MTU
-	}
-	size := 0
-	_ = raw.Control(func(fd uintptr) { size, _ = syscall.GetsockoptInt(int(fd), level, option) })
-	return size
 }

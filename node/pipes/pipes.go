@@ -4,7 +4,7 @@ package pipes
 import (
 	"syscall"
 
-	"golang.org/x/sys/unix"
+	"weir/internal/platform"
 )
 
 // Size is what a pipe is asked to hold, in bytes: the largest block that a tap cuts, so that neither side waits for the other
@@ -14,12 +14,12 @@ const Size = 1 << 20
 
 // Grow makes the pipe f hold a large block. If the kernel refuses (pipe-user-pages-soft), the pipe is only slower.
 func Grow(f any) {
-	control(f, func(fd uintptr) { _, _ = unix.FcntlInt(fd, unix.F_SETPIPE_SZ, Size) })
+	control(f, func(fd uintptr) { platform.GrowPipe(fd, Size) })
 }
 
 // Unread is how many bytes the pipe f holds; 0 if it is not known.
 func Unread(f any) (n int) {
-	control(f, func(fd uintptr) { n, _ = unix.IoctlGetInt(int(fd), unix.TIOCINQ) }) // FIONREAD
+	control(f, func(fd uintptr) { n = platform.Unread(fd) })
 	return n
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/platform"
 	"weir/node/api"
 	"weir/node/peers"
 	"weir/topology"
@@ -145,7 +146,7 @@ func (ps *Processors) meta(ctx context.Context, _ *struct{}) (*api.Answer[manage
 	}
 	var self syscall.Rusage
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &self) // fails for a wrong argument only
-	used := usage{time.Duration(self.Utime.Nano() + self.Stime.Nano()).Seconds(), self.Maxrss << 10}
+	used := usage{time.Duration(self.Utime.Nano() + self.Stime.Nano()).Seconds(), platform.PeakResidentBytes()}
 	return api.Reply(manager{"weir", ps.cfg.Self, used, list}, nil)
 }
 

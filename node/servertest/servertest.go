@@ -17,6 +17,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"weir/internal/platform"
 )
 
 // T is what a server needs of a *testing.T.
@@ -158,7 +160,7 @@ func (s *Server) giveTo(t T, name string) {
 func (s *Server) command(argv ...string) *exec.Cmd {
 	cmd := exec.Command(argv[0], argv[1:]...)
 	cmd.Dir = s.Dir
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: s.cred, Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: s.cred}
 	return cmd
 }
 
@@ -173,7 +175,7 @@ func (s *Server) Start() {
 		}
 		s.cmd = s.command(s.argv...)
 		s.cmd.Stdout, s.cmd.Stderr = out, out
-		err = s.cmd.Start()
+		err = platform.Start(s.cmd, syscall.SIGKILL)
 		_ = out.Close() // the server has it
 		if err != nil {
 			s.t.Fatal(err)
@@ -212,7 +214,7 @@ func (s *Server) Kill() {
 		return
 	}
 	_ = s.cmd.Process.Kill()
-	_ = s.cmd.Wait()
+	_ = platform.Wait(s.cmd)
 	s.cmd = nil
 }
 
@@ -226,15 +228,8 @@ func (s *Server) signal(sig syscall.Signal) {
 	s.t.Helper()
 	pid := s.cmd.Process.Pid
 	pids := []int{pid}
-	stats, _ := filepath.Glob("/proc/[0-9]*/stat")
-	for _, path := range stats {
-		text, err := os.ReadFile(path)
-		if err != nil {
-			continue // it has ended
-		}
-		child, _ := strconv.Atoi(strings.Split(path, "/")[2])
-		_, rest, _ := strings.Cut(string(text), ") ") // proc(5): pid (name) state ppid
-		if f := strings.Fields(rest); len(f) > 1 && f[1] == strconv.Itoa(pid) {
+	for child, parent := range platform.Parents() {
+		if parent == pid {
 			pids = append(pids, child)
 		}
 	}

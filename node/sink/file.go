@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"weir/internal/platform"
 	"weir/stream"
 )
 
@@ -25,7 +26,9 @@ type FileConfig struct {
 	Disk   Disk         // nil = the system's
 	Log    *slog.Logger // nil = discard
 
-	boot string // of the system's disk
+	// boot names this life of the machine, for the system's disk. As long as it is the same, no power was cut and what was written
+	// to a file is there in order. Empty: nobody knows.
+	boot string
 }
 
 // OpenFile opens the file at cfg.Path, or makes it, and locks it until Close: a second OpenFile on this machine is
@@ -43,7 +46,7 @@ func OpenFile(cfg FileConfig) (stream.Sink, error) {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	if cfg.Disk == nil {
-		cfg.Disk, cfg.boot = systemDisk{cfg.Hasty}, bootOf()
+		cfg.Disk, cfg.boot = systemDisk{cfg.Hasty}, platform.BootID()
 		if info, err := os.Stat(cfg.Path); err == nil && !info.Mode().IsRegular() && !info.IsDir() {
 			f, err := os.OpenFile(cfg.Path, os.O_WRONLY|syscall.O_NOCTTY, 0)
 			if err != nil {

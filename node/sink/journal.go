@@ -9,13 +9,10 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"io/fs"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 )
 
 // journal is the hidden file beside a sink's file. It says how far the sink's file is whole, and what was seen of each source. It
@@ -361,14 +358,4 @@ func (j *journal) close() error {
 		return nil
 	}
 	return f.Close()
-}
-
-// bootOf names this life of the machine: as long as it is the same, no power was cut and what was
-// written to a file is there in order. Empty: nobody knows.
-func bootOf() string {
-	b, err := fs.ReadFile(os.DirFS("/proc/sys/kernel/random"), "boot_id")
-	if err != nil {
-		return ""
-	}
-	return strings.TrimSpace(string(b))
 }

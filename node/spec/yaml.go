@@ -264,17 +264,17 @@ func (d *decoder) number(n ast.Node, what string, low, high int) (int, error) {
 	if !ok {
 		return 0, d.fail(n, "%s must be a number, not %s", what, shape(n))
 	}
-	i, err := strconv.Atoi(strings.ReplaceAll(s, "_", ""))
+	i, err := strconv.ParseInt(strings.ReplaceAll(s, "_", ""), 10, 64)
 	if err != nil {
 		return 0, d.fail(n, "%s must be a whole number, not %q", what, s)
 	}
-	if i < low {
+	if i < int64(low) {
 		return 0, d.fail(n, "%s is %d, it must be at least %d", what, i, low)
 	}
-	if i > high {
+	if i > int64(high) {
 		return 0, d.fail(n, "%s is %d, it can be at most %d", what, i, high)
 	}
-	return i, nil
+	return int(i), nil
 }
 
 // size reads bytes, as 4096 or 4KiB or 1MiB, from 1 to high.

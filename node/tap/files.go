@@ -13,8 +13,8 @@ import (
 	"slices"
 	"sort"
 	"strings"
-	"syscall"
 
+	"weir/internal/platform"
 	"weir/stream"
 )
 
@@ -207,7 +207,7 @@ func (s *files) locate() error {
 func changedAt(path string) (ns int64) {
 	for _, stat := range []func(string) (os.FileInfo, error){os.Lstat, os.Stat} {
 		if info, err := stat(path); err == nil {
-			ns = max(ns, info.Sys().(*syscall.Stat_t).Ctim.Nano())
+			ns = max(ns, platform.Ctime(info))
 		}
 	}
 	return ns

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 
+	"weir/internal/platform"
 	"weir/stream"
 )
 
@@ -46,7 +47,7 @@ func neighbours(path string) ([]neighbour, error) {
 		}
 	}
 	slices.SortStableFunc(files, func(a, b neighbour) int {
-		return cmp.Or(a.info.ModTime().Compare(b.info.ModTime()), cmp.Compare(ctimeOf(a.info), ctimeOf(b.info)))
+		return cmp.Or(a.info.ModTime().Compare(b.info.ModTime()), cmp.Compare(platform.Ctime(a.info), platform.Ctime(b.info)))
 	})
 	return files, nil
 }
@@ -60,9 +61,6 @@ func unpackedName(name string) string {
 }
 
 func inodeOf(info os.FileInfo) uint64 { return info.Sys().(*syscall.Stat_t).Ino }
-
-// ctimeOf is when a file was last written, renamed or otherwise changed, in ns since 1970.
-func ctimeOf(info os.FileInfo) int64 { return info.Sys().(*syscall.Stat_t).Ctim.Nano() }
 
 // numbers are what a rotation puts into a name: 1, or 2026-12-18, or .3 with what is before it.
 var numbers = regexp.MustCompile(`[-._]*[0-9][-._0-9]*`)

@@ -2,12 +2,12 @@ package tap
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
-	"fmt"
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"weir/internal/platform"
 )
 
 // waitReadable returns when f has something to read or has ended, or with ctx's cause. It
@@ -19,27 +19,26 @@ func waitReadable(ctx context.Context, f *os.File) error {
 	if err != nil {
 		return err
 	}
-	wake, err := unix.Eventfd(0, unix.EFD_CLOEXEC)
+	alarm, ring, free, err := platform.Alarm()
 	if err != nil {
-		return fmt.Errorf("eventfd: %w", err)
+		return err
 	}
-	defer unix.Close(wake)
+	defer free()
 	woken := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
 		defer close(woken)
-		_, _ = unix.Write(wake, binary.NativeEndian.AppendUint64(nil, 1)) // an eventfd takes it
+		ring()
 	})
 	var pollErr error
 	err = conn.Control(func(fd uintptr) {
-		fds := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}, {Fd: int32(wake), Events: unix.POLLIN}}
 		for {
-			if _, pollErr = unix.Poll(fds, -1); !errors.Is(pollErr, unix.EINTR) {
+			if pollErr = platform.AwaitReadable(fd, alarm); !errors.Is(pollErr, unix.EINTR) {
 				return
 			}
 		}
 	})
 	if !stop() {
-		<-woken // before wake is closed and its number another file's
+		<-woken // before alarm is closed and its number another file's
 	}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)

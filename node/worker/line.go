@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/platform"
 	"weir/node/pipes"
 	"weir/node/spec"
 	"weir/stream"
@@ -298,7 +299,7 @@ func (d *lineChild) late() error {
 			d.over = true
 			raise(d.room)
 		}
-	case (unread || !asleep(d.cmd.Process.Pid)) && time.Since(d.began) < d.l.deadline, d.unread && !unread: // or it may have read just now
+	case (unread || !platform.Asleep(d.cmd.Process.Pid)) && time.Since(d.began) < d.l.deadline, d.unread && !unread: // or it may have read just now
 		d.unread = unread
 	case unread:
 		return &stream.ConfigError{Err: fmt.Errorf("%s has not read a line for %v: raise deadline if it is "+

@@ -6,7 +6,7 @@ import (
 	"os"
 	"syscall"
 
-	"golang.org/x/sys/unix"
+	"weir/internal/platform"
 )
 
 // Prints returns a function that runs the program once, without input. The program prints to stdout, a file that the caller
@@ -28,7 +28,7 @@ func Prints(cfg Config) (func(ctx context.Context, stdout *os.File, rest func() 
 		if err := p.start(cmd); err != nil {
 			return err
 		}
-		awaitExit(cmd.Process.Pid)
+		platform.AwaitExit(cmd.Process.Pid)
 		if rest() {
 			_ = signalGroup(cmd, syscall.SIGKILL)
 		}
@@ -71,10 +71,4 @@ func Reads(cfg Config) (func(ctx context.Context, stdin, stdout *os.File) error,
 		}
 		return nil
 	}, nil
-}
-
-// awaitExit returns when a child has ended. It does not reap the child, so that no other process gets its number.
-func awaitExit(pid int) {
-	for unix.Waitid(unix.P_PID, pid, nil, unix.WEXITED|unix.WNOWAIT, nil) == unix.EINTR {
-	}
 }

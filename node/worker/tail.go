@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weir/internal/platform"
 	"weir/stream"
 )
 
@@ -127,7 +128,7 @@ func (t *tail) catchUp() {
 		return
 	}
 	_ = rc.Control(func(fd uintptr) {
-		left, _ := unix.IoctlGetInt(int(fd), unix.TIOCINQ) // FIONREAD
+		left := platform.Unread(fd)
 		for n := 1; n > 0; left -= n {
 			if n, _ = t.readNow(fd); n >= left { // once at least: it waits for who reads at this moment
 				return

@@ -39,6 +39,7 @@ import (
 	"syscall"
 	"time"
 
+	"weir/internal/platform"
 	"weir/node/spec"
 	"weir/stream"
 )
@@ -108,10 +109,6 @@ const exitMax = 255
 
 // niceness lowers the priority of programs (nice(2)): a busy program must not delay the heartbeat of a node.
 const niceness = 5
-
-// oomScore has the kernel kill a program before its node when memory runs out (oom_score_adj, proc(5)). Then the
-// record has failed once.
-const oomScore = "500"
 
 // grace is how long a program may go on after SIGTERM, and how long a process that it left behind may hold its
 // standard output.
@@ -289,32 +286,25 @@ func (p *program) command(ctx context.Context) *exec.Cmd {
 	cmd.Env = p.env
 	cmd.Cancel = func() error { return signalGroup(cmd, syscall.SIGTERM) }
 	cmd.WaitDelay = p.grace
-	cmd.SysProcAttr = &syscall.SysProcAttr{
-		Setpgid: true,
-		// The signal is sent when the thread that forked ends, not the process. Threads of
-		// Go end only with a goroutine that locked itself to one and returned so; nobody
-		// locks here.
-		Pdeathsig: syscall.SIGKILL,
-	}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	return cmd
 }
 
 func signalGroup(cmd *exec.Cmd, sig syscall.Signal) error { return syscall.Kill(-cmd.Process.Pid, sig) }
 
 func (p *program) start(cmd *exec.Cmd) error {
-	if err := cmd.Start(); err != nil {
+	if err := platform.Start(cmd, syscall.SIGKILL); err != nil {
 		return p.startError(err)
 	}
 	// By group, as the program may have forked already. A refusal leaves it at our niceness.
 	_ = syscall.Setpriority(syscall.PRIO_PGRP, cmd.Process.Pid, niceness)
-	// Likewise: a refusal leaves the choice to the kernel.
-	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", cmd.Process.Pid), []byte(oomScore), 0)
+	platform.KillFirst(cmd.Process.Pid) // the node lives to say why it died
 	return nil
 }
 
 // wait waits for a process, and for those of os/exec that copy for it.
 func (p *program) wait(ctx context.Context, cmd *exec.Cmd) error {
-	err := cmd.Wait()
+	err := platform.Wait(cmd)
 	if ctx.Err() != nil || err != nil {
 		// What the program left behind. Where that is nothing the number is free, and will be
 		// for as long as the kernel goes round all others first.

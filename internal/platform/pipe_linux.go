@@ -1,0 +1,29 @@
+//go:build linux && !portable
+
+package platform
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"golang.org/x/sys/unix"
+)
+
+// GrowPipe asks that a pipe hold so many bytes. If the kernel refuses (pipe-user-pages-soft), the pipe stays as it is.
+func GrowPipe(fd uintptr, bytes int) { _, _ = unix.FcntlInt(fd, unix.F_SETPIPE_SZ, bytes) }
+
+// Alarm returns a descriptor that ring makes readable, for AwaitReadable. free closes it.
+func Alarm() (fd uintptr, ring, free func(), err error) {
+	event, err := unix.Eventfd(0, unix.EFD_CLOEXEC)
+	if err != nil {
+		return 0, nil, nil, fmt.Errorf("eventfd: %w", err)
+	}
+	ring = func() { _, _ = unix.Write(event, binary.NativeEndian.AppendUint64(nil, 1)) } // an eventfd takes it
+	return uintptr(event), ring, func() { _ = unix.Close(event) }, nil
+}
+
+// AwaitReadable returns when one of two descriptors has something to read or has ended, or with EINTR.
+func AwaitReadable(a, b uintptr) error {
+	_, err := unix.Poll([]unix.PollFd{{Fd: int32(a), Events: unix.POLLIN}, {Fd: int32(b), Events: unix.POLLIN}}, -1)
+	return err
+}
