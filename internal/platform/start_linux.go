@@ -9,7 +9,8 @@ import (
 	"syscall"
 )
 
-// oomScore has the kernel kill a program before its node when memory runs out (oom_score_adj, proc(5)).
+// oomScore has the kernel kill a program before its node when memory runs out (oom_score_adj, proc(5)). Then the
+// record has failed once.
 const oomScore = "500"
 
 // start leaves the signal to the kernel, which sends it when the thread that forked ends, not the process (prctl(2)). A thread of Go

@@ -60,7 +60,7 @@ func processes() (all []api.Process) {
 		started, _ := p.StartTime()
 		all = append(all, api.Process{
 			PID: p.PID, Parent: p.PPID, Name: p.Comm, StartedMS: int64(started * 1000),
-			CPUSeconds: p.CPUTime(), RSSBytes: int64(p.ResidentMemory()), VirtualBytes: int64(p.VirtualMemory()),
+			CPUSeconds: p.CPUTime(), RSSBytes: int64(p.RSS) * int64(os.Getpagesize()), VirtualBytes: int64(p.VirtualMemory()),
 		})
 	}
 	return all
