@@ -140,9 +140,13 @@ func TestLeaveOfAStrandedWorker(t *testing.T) {
 			return st.Quorum && len(st.Voters) == 1
 		})
 		leaver.stop(context.Canceled)
+		told := time.Now()
 		l.until("tap", "it leaves", func(api.Status) bool { return !slices.Contains(tap.View().Roster, "leaver") })
 		l.start("sink1", sinks[1].role())
 		l.leave("leaver")
+		if took := time.Since(told); took > 2*runner.DrainQuiet {
+			t.Errorf("it left after %v, want about %v", took, runner.DrainQuiet)
+		}
 		if said := strings.Join(log.with(""), ""); !regexp.MustCompile(`still draining.* gives_up_in=[0-3]s`).MatchString(said) {
 			t.Errorf("the log does not say how soon the node leaves:\n%s", said)
 		}
