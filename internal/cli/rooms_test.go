@@ -58,6 +58,7 @@ sim/load                         <- topology, stream, node, node/sink, node/whol
 sim                              <- topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load
 internal/cli                     <- topology, node, node/*, sim, sim/check, internal/platform
 cmd/weir, cmd/node               <- internal/cli
+internal/compat                  <-
 examples/library                 <- topology, stream, node, node/tap, node/sink
 examples/users                   <-
 `

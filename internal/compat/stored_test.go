@@ -1,0 +1,263 @@
+package compat
+
+import (
+	"archive/tar"
+	"compress/gzip"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"weir/internal/tier"
+	"weir/node/dead"
+	"weir/node/servertest"
+)
+
+// The fixtures of testdata/stored are what a release left when it was killed. make.sh there makes them, and says what each holds.
+
+// pipelineFile is the path by which the releases got the pipeline file. The log names files by their absolute paths, and below
+// this one they are the same in each directory.
+const pipelineFile = "/proc/self/cwd/p.yaml"
+
+// startNode is the command line of a fixture's one node.
+var startNode = []string{
+	"start", "--listen", "127.0.0.1:0", "--secret-file", "secret", "--data-dir", "d", "--file", pipelineFile,
+	"--role", "in", "--role", "work", "--role", "out",
+}
+
+// storedRun is a run over numbered lines that was killed half way. Two lines are dead letters, the tap's position is before the
+// line in the middle, and lines behind that one have arrived.
+type storedRun struct {
+	name     string
+	releases []string
+	lines    int
+	arrived  string // a pattern for the file that has what arrived
+	args     []string
+}
+
+var storedRuns = []storedRun{
+	{"start", releases, 60, "out.txt", startNode},
+	{"follow", releases, 60, "out.txt", startNode},
+	{"glob", releases, 60, "out.txt", startNode},
+	{"whole", releases[1:], 60, "d/whole/p/*/input.0", slices.Concat(startNode, []string{"--role", "all"})},
+}
+
+// line is that of make.sh.
+func (r storedRun) line(i int) string {
+	word := "good"
+	switch {
+	case i == r.lines/10, i == r.lines/4:
+		word = "bad"
+	case i == r.lines/2:
+		word = "held"
+	case i > r.lines*8/10:
+		word = "late"
+	}
+	return fmt.Sprintf("%d %s %0400d\n", i, word, 0)
+}
+
+func TestStoredRuns(t *testing.T) {
+	t.Parallel()
+	for _, r := range storedRuns {
+		for _, release := range r.releases {
+			t.Run(release+"-"+r.name, func(t *testing.T) {
+				t.Parallel()
+				r.finish(unpack(t, release+"-"+r.name))
+			})
+		}
+	}
+}
+
+// finish has the current program finish the run.
+func (r storedRun) finish(s *site) {
+	t := s.t
+	before, position := r.progress(s)
+
+	s.write("held", "") // so that the run is not over before the letters are replayed
+	p := s.start(current, r.args...)
+	s.await("the pipeline to run", func() bool { return state(s) == "running" && s.read("worked") != "" })
+	r.checkLetters(s)
+	s.run(current, "dead", "replay", "--all", "p")
+	if left := letters(s); len(left) > 0 {
+		t.Errorf("letters are left after the replay: %+v", left)
+	}
+	must(t, os.Remove(s.path("held")))
+	if r.name == "follow" {
+		s.await("the last line", func() bool { return strings.Contains(s.read("out.txt"), r.line(r.lines)) })
+	} else {
+		s.await("the pipeline to finish", func() bool { return state(s) == "finished" })
+	}
+	s.stop(p)
+
+	out := s.read("out.txt")
+	eachOnce(t, out, r.lines, r.line)
+	if r.arrived == "out.txt" && !strings.HasPrefix(out, before) {
+		t.Error("the sink did not write on behind what the release had written")
+	}
+	for _, field := range strings.Fields(s.read("worked")) {
+		i, err := strconv.Atoi(field)
+		must(t, err)
+		if i < position && !strings.Contains(r.line(i), "bad") {
+			t.Fatalf("line %d was read again, though the release had come to line %d", i, position)
+		}
+	}
+}
+
+// TestStoredUp finishes a run of weir up, whose records are blocks. The tap's node has no vote, so it may begin at an older position
+// while the voters elect a leader: then only the sink's journal keeps lines from being there twice.
+func TestStoredUp(t *testing.T) {
+	tier.In(t, tier.E2E)
+	t.Parallel()
+	r := storedRun{lines: 1000, arrived: "out.txt"}
+	for _, release := range releases {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			s := unpack(t, release+"-up")
+			before, _ := r.progress(s)
+			r.checkLetters(s, "--data-dir", "d")
+			s.write("bad", "")
+			s.wait(s.start(current, "up", pipelineFile, "--data-dir", "d"))
+			out := s.read("out.txt")
+			eachOnce(t, out+r.checkLetters(s, "--data-dir", "d"), r.lines, r.line)
+			if !strings.HasPrefix(out, before) {
+				t.Error("the sink did not write on behind what the release had written")
+			}
+		})
+	}
+}
+
+// progress returns what had arrived, and the first line that was not acked.
+func (r storedRun) progress(s *site) (arrived string, position int) {
+	paths, _ := filepath.Glob(s.path(r.arrived))
+	if len(paths) != 1 {
+		s.t.Fatalf("the fixture has %d files %s", len(paths), r.arrived)
+	}
+	text, err := os.ReadFile(paths[0])
+	must(s.t, err)
+	has := func(i int) bool { return strings.Contains("\n"+string(text), "\n"+r.line(i)) }
+	position = r.lines/4 + 1
+	for has(position) {
+		position++
+	}
+	// Lines behind the position come again, and only the sink's journal keeps them from being there twice.
+	if position > r.lines/2 || !has(r.lines*7/10) || has(r.lines) {
+		s.t.Fatalf("the fixture is not of a run that was killed half way: line %d is the first that it lacks", position)
+	}
+	return string(text), position
+}
+
+// checkLetters checks the two dead letters, and returns their lines.
+func (r storedRun) checkLetters(s *site, flags ...string) string {
+	var bodies, want []string
+	for _, l := range letters(s, flags...) {
+		if l.Pipeline != "p" || l.Role != "work" || l.Reason != "sh: exit 65: a bad line" {
+			s.t.Errorf("letter %+v is not one that role work refused", l)
+		}
+		bodies = append(bodies, strings.TrimSpace(s.run(current, append([]string{"dead", "show", l.ID, "--body"}, flags...)...)))
+	}
+	for _, i := range []int{r.lines / 10, r.lines / 4} {
+		want = append(want, strings.TrimSpace(r.line(i)))
+	}
+	slices.Sort(bodies)
+	slices.Sort(want)
+	if !slices.Equal(bodies, want) {
+		s.t.Fatalf("the dead letters are %.12q, want %.12q", bodies, want)
+	}
+	return strings.Join(bodies, "\n") + "\n"
+}
+
+// TestStoredJobs opens jobs and tokens. Those whose names end in 1 are in a snapshot, and the others in entries behind it.
+func TestStoredJobs(t *testing.T) {
+	t.Parallel()
+	for _, release := range releases[1:] {
+		t.Run(release, func(t *testing.T) {
+			s := unpack(t, release+"-jobs")
+			addr := servertest.FreeAddr()
+			p := s.start(current, slices.Concat(startNode, []string{"--http", addr})...)
+			s.await("the pipeline to run", func() bool { return state(s) == "running" })
+			for _, n := range []string{"1", "2"} {
+				checkJobs(s, addr, n)
+			}
+			if got := letters(s); len(got) != 2 {
+				t.Errorf("the letters of the two failed jobs are %+v", got)
+			}
+			worked := strings.Fields(s.read("worked"))
+			slices.Sort(worked)
+			if want := []string{`{"bad":1}`, `{"bad":2}`, `{"held":1}`, `{"held":2}`}; !slices.Equal(worked, want) {
+				t.Errorf("the role worked on %q, want only the open and the retried jobs, %q", worked, want)
+			}
+			s.stop(p)
+		})
+	}
+}
+
+func checkJobs(s *site, addr, n string) {
+	result := func(name string) {
+		if got, want := s.run(current, "jobs", "wait", name+n), fmt.Sprintf("{%q:%s}\n", name, n); got != want {
+			s.t.Errorf("job %s%s has the result %q, want %q", name, n, got, want)
+		}
+	}
+	result("held")
+	result("good")
+	if failed := s.run(current, "jobs", "show", "bad"+n); !strings.Contains(failed, "failed") || !strings.Contains(failed, "a bad line") {
+		s.t.Errorf("job bad%s has lost its failure:\n%s", n, failed)
+	}
+	s.run(current, "jobs", "retry", "bad"+n)
+	result("bad")
+
+	for token, want := range map[string]int{"kept": 0, "revoked": 77} {
+		cmd := s.command(current, "jobs", "show", "good"+n, "--addr", addr)
+		cmd.Env = append(cmd.Env, "WEIR_TOKEN="+strings.TrimSpace(s.read(token+n+".token")))
+		if out, err := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != want {
+			s.t.Errorf("with token %s%s: %v, want exit code %d\n%s", token, n, err, want, out)
+		}
+	}
+}
+
+// state is that of the one pipeline, or "" until the cluster has a leader.
+func state(s *site) string {
+	s.t.Helper()
+	if st := s.status(current); st.Quorum && len(st.Pipelines) == 1 {
+		return st.Pipelines[0].State
+	}
+	return ""
+}
+
+func letters(s *site, flags ...string) []dead.Letter {
+	s.t.Helper()
+	var list struct{ Letters []dead.Letter }
+	must(s.t, json.Unmarshal([]byte(s.run(current, append([]string{"dead", "list", "--json"}, flags...)...)), &list))
+	return list.Letters
+}
+
+// unpack makes a site of a fixture.
+func unpack(t *testing.T, name string) *site {
+	if _, err := os.Stat(filepath.Dir(pipelineFile)); err != nil {
+		t.Skipf("the fixtures name their files by a path of Linux: %v", err)
+	}
+	s := newSite(t)
+	f, err := os.Open(filepath.Join("testdata", "stored", name+".tar.gz"))
+	must(t, err)
+	defer f.Close()
+	packed, err := gzip.NewReader(f)
+	must(t, err)
+	for r := tar.NewReader(packed); ; {
+		h, err := r.Next()
+		if err == io.EOF {
+			return s
+		}
+		must(t, err)
+		if h.Typeflag == tar.TypeDir {
+			must(t, os.MkdirAll(s.path(h.Name), 0o700))
+			continue
+		}
+		text, err := io.ReadAll(r)
+		must(t, err)
+		s.write(h.Name, string(text))
+	}
+}

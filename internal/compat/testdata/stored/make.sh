@@ -1,0 +1,148 @@
+#!/bin/sh
+# make.sh RELEASE PROGRAM [RUN...] has the program of a release begin some runs, kills each half way, and packs what it left as
+# RELEASE-RUN.tar.gz beside this script. It needs Linux, GNU tar and curl. Nothing that the program wrote is edited.
+#
+# The log names inputs and outputs by their absolute paths. So the pipeline file is given as /proc/self/cwd/p.yaml, which is the
+# same path in every directory. With a data directory a partition has the name of its node, not of the host.
+set -eu
+release=$1 weir=$(realpath "$2") here=$(realpath "$(dirname "$0")")
+shift 2
+if [ $# = 0 ]; then
+	set -- start follow glob up
+	[ "$release" = e7801f5 ] || set -- "$@" whole jobs
+fi
+top=$(mktemp -d) pid=
+trap '[ -z "$pid" ] || halt; rm -rf "$top"' EXIT
+export XDG_RUNTIME_DIR="$top"
+
+# halt kills all nodes at once.
+halt() {
+	kill -KILL "$pid" $(find d -name lock -exec cat {} +) 2>/dev/null || true
+	wait "$pid" || true
+	pid=
+}
+
+# await COMMAND... runs a command until it succeeds.
+await() {
+	for _ in $(seq 300); do
+		"$@" >/dev/null 2>&1 && return
+		sleep 1
+	done
+	echo "make.sh: $run: gave up on: $*" >&2
+	exit 1
+}
+
+# lines N prints N long lines. The program of the role work refuses those that say bad, and waits at those that say held or late,
+# each while a file of that name is there. So the tap's position stays before the held line, and the sink gets lines behind it.
+lines() {
+	seq "$1" | awk -v n="$1" '{
+		word = $1 == n / 10 || $1 == n / 4 ? "bad" : $1 == n / 2 ? "held" : $1 > n * 0.8 ? "late" : "good"
+		printf "%d %s %0400d\n", $1, word, 0
+	}'
+}
+
+# pipeline GRAPH ROLE... writes p.yaml.
+pipeline() {
+	printf 'pipeline: p\ngraph: %s\nroles:\n  work: {exec: [sh, work.sh], procs: 4}\n' "$1" >p.yaml
+	shift
+	printf '  %s\n' "$@" >>p.yaml
+	cat >work.sh <<-'END'
+		text=$(cat)
+		printf '%s\n' "$text" | cut -d ' ' -f 1 >>worked
+		for word in held late; do
+		  case $text in *$word*) while test -e $word; do sleep 1; done ;; esac
+		done
+		case $text in *bad*) if test -e bad; then echo 'a bad line' >&2; exit 65; fi ;; esac
+		printf '%s\n' "$text"
+	END
+	touch bad held late
+}
+
+# start FLAG... starts one node with the roles in, work and out.
+start() {
+	(umask 077 && "$weir" cluster secret >secret)
+	"$weir" start --listen 127.0.0.1:0 --secret-file secret --data-dir d --file /proc/self/cwd/p.yaml --role in --role work --role out "$@" &
+	pid=$!
+}
+
+# snapshot adds entries to the log until the node has made a snapshot of all before them.
+snapshot() {
+	route=pipelines/p/ body=
+	[ "$release" != e7801f5 ] || route='' body='{\"name\":\"p\"}'
+	for _ in $(seq 700); do
+		for verb in pause resume; do
+			printf 'next\nfail\nunix-socket %s\nurl http://localhost/v1/%s\njson "%s"\n' "$top"/weir/*.sock "$route$verb" "$body"
+		done
+	done | sed 1d | curl --silent --show-error --fail-early --config - >/dev/null
+	await grep -q 'snapshot meta' d/log
+}
+
+# halfway LINE FILE waits until the file has that line, and the log has the tap's position, which it gets each second.
+halfway() {
+	await sh -c "grep -q '^$1 ' $2"
+	await sh -c "'$weir' dead list | grep -c p/work | grep -qx 2"
+	sleep 10
+	# A voter saves its copy of the State at a pause, and not at each position. Without this the next run would begin at an older
+	# position whenever its election is slow.
+	await "$weir" pause p
+	await "$weir" resume p
+	sleep 5
+}
+
+for run; do
+	mkdir "$top/$run"
+	cd "$top/$run"
+	rm -rf "$top/weir"
+	case $run in
+	start) # lines of a file; the position is in a snapshot
+		lines 60 >in.txt
+		pipeline 'in -> work -> out' 'in: {tap: {file: in.txt}, records: line}' 'out: {sink: {file: out.txt}}'
+		start
+		halfway 48 out.txt
+		snapshot
+		;;
+	follow) # the position has an inode, and the unpacked file has another one
+		lines 60 >in.txt
+		pipeline 'in -> work -> out' 'in: {tap: {file: in.txt, follow: true}}' 'out: {sink: {file: out.txt}}'
+		start
+		halfway 48 out.txt
+		;;
+	glob) # the position is in the second of three files
+		lines 60 | split -l 20 - in.
+		pipeline 'in -> work -> out' 'in: {tap: {glob: in.*}, records: line}' 'out: {sink: {file: out.txt}}'
+		start
+		halfway 48 out.txt
+		;;
+	up) # blocks, on several nodes
+		lines 1000 >in.txt
+		pipeline 'in -> work -> out' 'in: {tap: {file: in.txt}}' 'out: {sink: {file: out.txt}}'
+		"$weir" up /proc/self/cwd/p.yaml --data-dir d &
+		pid=$!
+		halfway 700 out.txt
+		;;
+	whole)
+		lines 60 >in.txt
+		pipeline 'in -> work -> all -> out' 'in: {tap: {file: in.txt}, records: line}' 'all: {sh: sort -n, mode: whole}' 'out: {sink: {file: out.txt}}'
+		start --role all
+		halfway 48 '$(find d/whole -name input.0) /dev/null'
+		;;
+	jobs) # a token and a job of each state in a snapshot (1), and in the entries behind it (2)
+		pipeline 'in -> work -> out' 'in: {tap: jobs}' 'out: {sink: result}'
+		start
+		await sh -c "'$weir' status | grep -q '^p  *running'"
+		for n in 1 2; do
+			"$weir" token create "kept$n" --can read >"kept$n.token"
+			"$weir" token create "revoked$n" --can read >"revoked$n.token"
+			"$weir" token revoke "revoked$n"
+			"$weir" submit p "{\"good\":$n}" --id "good$n" --wait
+			"$weir" submit p "{\"bad\":$n}" --id "bad$n" --wait && exit 1
+			"$weir" submit p "{\"held\":$n}" --id "held$n"
+			[ $n = 2 ] || snapshot
+		done
+		;;
+	esac
+	halt
+	# A glob is read anew if a file before its position has changed, as an unpacked one has by its ctime. Such a file may go.
+	rm -f bad held late worked in.aa
+	tar --create --sort=name --owner=0 --group=0 --numeric-owner . | gzip -9n >"$here/$release-$run.tar.gz"
+done
