@@ -8,8 +8,11 @@ import (
 
 	"pgregory.net/rapid"
 
+	"weir/internal/tier"
 	"weir/topology"
 )
+
+func init() { tier.SeedRapid() }
 
 // enrich is a pipeline with a tap, two roles and a sink.
 var enrich = Pipeline{Pipeline: topology.Pipeline{Name: "enrich", Roles: []topology.Role{
@@ -107,6 +110,7 @@ func TestChooseVoters(t *testing.T) {
 
 // From every start the changes come to an end, and no change takes the quorum away. If no node died, the number of voters is odd.
 func TestChooseVotersSettles(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	roles := []string{"", "tap", "fb", "tw", "db"}
 	rapid.Check(t, func(t *rapid.T) {
 		s := &State{Pipelines: []Pipeline{enrich}}

@@ -12,6 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
+	"weir/internal/tier"
 	"weir/topology"
 )
 
@@ -107,6 +108,7 @@ func isRefusal(refused error, want string) bool {
 
 // Others read the old State while apply makes the next one.
 func TestApplyDoesNotChangeTheOldState(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	rapid.Check(t, func(rt *rapid.T) {
 		s := &State{}
 		for i := range rapid.IntRange(1, 30).Draw(rt, "entries") {
@@ -193,6 +195,7 @@ func TestStateFormat(t *testing.T) {
 }
 
 func TestHistory(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	rapid.Check(t, func(rt *rapid.T) {
 		var h history
 		var all []uint64

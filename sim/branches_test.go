@@ -1,10 +1,14 @@
 package sim
 
-import "testing"
+import (
+	"testing"
+
+	"weir/internal/tier"
+)
 
 // Each of these scenarios always reaches the branches that it was made for.
 func TestScenariosReachTheirBranches(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	for name, wanted := range map[string][]string{
 		"full-windows":      {"a window has no room for another chunk", "chunks are packed"},
 		"f14-disk-full":     {"a sink waits for its store"},

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"weir/internal/tier"
 )
 
 // TestMain gives all tests one processor, as `weir sim` has it: in virtual time nodes wait for each other, and a second
@@ -27,6 +29,7 @@ func TestMain(m *testing.M) {
 // In virtual time an hour takes no time. Errors and panics are returned. The error for a goroutine that waits forever names
 // it.
 func TestVirtually(t *testing.T) {
+	tier.In(t, tier.Default, tier.Figures)
 	start := time.Now()
 	var slept time.Duration
 	err := virtually(func() error {
@@ -38,9 +41,7 @@ func TestVirtually(t *testing.T) {
 	if err == nil || err.Error() != "as it is" || slept != time.Hour {
 		t.Errorf("slept %v, err %v", slept, err)
 	}
-	if took := time.Since(start); took > 10*time.Second {
-		t.Errorf("an hour of virtual time took %v", took)
-	}
+	tier.AtMost(t, "real time for an hour of virtual time", time.Since(start), 10*time.Second)
 	err = virtually(func() error { panic("at the disco") })
 	if err == nil || !strings.HasPrefix(err.Error(), "panic: at the disco\n") {
 		t.Errorf("a panic was returned as %v", err)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
 	"weir/sim/check"
@@ -19,7 +20,7 @@ import (
 // The graph changes while records flow. Roles come and go, and in one case a node dies while its role goes. No record is
 // lost, and all nodes of old roles end.
 func TestGraphChanges(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	for _, dies := range []bool{false, true} {
 		t.Run(fmt.Sprint("dies=", dies), func(t *testing.T) {
 			inLab(t, "tap -> a -> sink\ntap -> log", func(l *lab) {
@@ -70,7 +71,7 @@ func TestGraphChanges(t *testing.T) {
 // The graph changes 100 times a minute, and leaders are killed meanwhile. In every epoch both ends of a link agree on it. Two seconds
 // after the last change nothing is left of other versions.
 func TestGraphChangesWhileLeadersDie(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	inLab(t, "tap -> a -> sink", func(l *lab) {
 		const changes, n = 100, 70_000
 		l.disks = t.TempDir()
@@ -154,9 +155,9 @@ func TestTapIsRemoved(t *testing.T) {
 	})
 }
 
-// A paused role takes no records, also under the next leader. The roles before it read no more than fits their windows (A6).
+// A paused role takes no records, also under the next leader. The roles before it read no more than fits their windows.
 func TestPauseOutlivesTheLeader(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	inLab(t, "tap -> a -> sink", func(l *lab) {
 		const n = 30_000
 		sink := newArrivals()
@@ -207,7 +208,6 @@ func TestPauseOutlivesTheLeader(t *testing.T) {
 
 // Without a leader a call fails and says why. Records flow on.
 func TestCallsWithoutLeader(t *testing.T) {
-	long(t)
 	inLab(t, "tap -> a -> sink", func(l *lab) {
 		sink := newArrivals()
 		l.start("n1")
@@ -354,7 +354,6 @@ func TestLeaveWithoutVoters(t *testing.T) {
 
 // A node of a paused role drains. Other nodes get its records when the role is resumed.
 func TestDrainPaused(t *testing.T) {
-	long(t)
 	inLab(t, "tap -> a -> sink", func(l *lab) {
 		const n = 20_000
 		sink := newArrivals()

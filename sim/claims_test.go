@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/runner"
@@ -120,7 +121,6 @@ const checkpointed = 2 * time.Second
 // A tap whose node was killed reads on from its checkpoint, in the same generation. Records that were not acked come again,
 // and the sink drops those that it has.
 func TestKilledTapReadsOn(t *testing.T) {
-	long(t)
 	inLab(t, "tap -> a -> sink", func(l *lab) {
 		l.disks = t.TempDir()
 		const n = 15_000
@@ -180,7 +180,7 @@ func TestTapsWithOwnPartitions(t *testing.T) {
 
 // A replaced input is read from its start, in a new generation. So a sink does not drop its records as duplicates.
 func TestReplacedInputIsANewGeneration(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	for _, bug := range []stream.Bug{"", runner.BugEpochGen} {
 		t.Run(string(bug), func(t *testing.T) {
 			inLab(t, "tap -> a -> sink", func(l *lab) {
@@ -335,7 +335,7 @@ func TestTapThatIsNotReplayable(t *testing.T) {
 // Shared partitions are spread over the nodes of the role. When a node leaves, others read its partitions at once. When it
 // dies, they do so after the takeover time.
 func TestSharedTap(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	inLab(t, "tap -> a -> sink", func(l *lab) {
 		l.shared(0)
 		const n = 30_000
@@ -402,7 +402,7 @@ func TestFirstNodeNamesThePartitions(t *testing.T) {
 
 // Without a leader a node stops reading a partition as soon as another node may read it. It reads on if none may.
 func TestReadingWithoutALeader(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	for _, tt := range []struct {
 		name   string
 		taps   []string

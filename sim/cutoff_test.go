@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/tap"
@@ -39,7 +40,7 @@ func (l *lab) applyWithout(id, graph string) api.Status {
 // A node is cut off with records on an edge. The others take it for dead, and end the edge. When it is back, the records go by the new
 // graph, and the node holds none of them for ever.
 func TestEdgeEndsWhileItsSenderIsCutOff(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	for cut, graph := range map[string]string{"t1": "tap -> b -> sink", "a1": "tap -> a -> sink"} {
 		t.Run(cut, func(t *testing.T) {
 			inLab(t, "tap -> a -> b -> sink", func(l *lab) {
@@ -159,7 +160,7 @@ func TestRemoveWhileAnEdgeLeaves(t *testing.T) {
 // The cluster changes twice while a tap's node is cut off. The node then finds its edge with another key, or another pipeline of the same
 // name and version.
 func TestTwoChangesAreMissed(t *testing.T) {
-	long(t)
+	tier.In(t, tier.Soak)
 	line, field := topology.Key{Kind: topology.KeyLine}, topology.Key{Kind: topology.KeyField, Field: 1}
 	rekey := func(keys ...topology.Key) func(*lab) {
 		return func(l *lab) {

@@ -10,15 +10,20 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/sim/fault"
 )
 
-var jobSeeds = flag.Uint64("job-seeds", 3, "how many seeds TestJobsUnderFaults runs")
+var jobSeeds = flag.Uint64("job-seeds", tier.Size[uint64](1, 300), "how many fixed seeds TestJobsUnderFaults runs")
 
-// Each seed is a subtest: -run 'TestJobsUnderFaults/^17$' -job-seeds 300 runs one again.
+// Each seed is a subtest: -tags soak -run 'TestJobsUnderFaults/^17$' runs one again.
 func TestJobsUnderFaults(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E, tier.Soak)
+	seeds := tier.FreshSeeds(t, 10)
 	for seed := range *jobSeeds {
+		seeds = append(seeds, seed)
+	}
+	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			for _, why := range runJobs(t, seed, 200, nil, harmAll) {
 				t.Error(why)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/tier"
 	"weir/node/job"
 	"weir/stream"
 )
@@ -26,7 +27,7 @@ var plantedInJobs = []struct {
 }
 
 func TestPlantedInJobs(t *testing.T) {
-	long(t)
+	tier.In(t, tier.Soak)
 	for _, bug := range plantedInJobs {
 		t.Run(bug.name, func(t *testing.T) {
 			for seed := range uint64(plantedSeeds) {

@@ -15,6 +15,7 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"weir/consensus"
+	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/job"
@@ -395,7 +396,7 @@ func TestJobs(t *testing.T) {
 
 // A submit that fails while a node is cut off does not arrive later. By then the job may have been refused elsewhere.
 func TestSubmitIsNotLate(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	runJobs(t, 0, 1, nil, func(r *jobsRun) {
 		for _, id := range jobNodes {
 			lift := r.net.Impose(fault.Cut{}, fault.Scope{From: []string{id}, Both: true})

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
 	"weir/stream"
@@ -30,7 +31,7 @@ var mergeRows = []string{"a+b", "ab+b", "a+b+c", "ab+b+c", "a+c", "ab+c"}
 
 // Each record is merged once, and with the branches of one version of the graph, while these change and nodes die.
 func TestMergeChanges(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	for seed := range uint64(2) {
 		if wrong := changeMerge(t, seed); wrong != nil {
 			t.Errorf("seed %d: %d are wrong; %s", seed, len(wrong), wrong[0])
@@ -104,7 +105,7 @@ func wrongRows(s *arrivals, n int) (wrong []string) {
 
 // A node that has not heard of a change refuses the links of the new graph as stale. It takes them when it has caught up.
 func TestLinkToANodeThatIsBehind(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	const text = "graph source -> extra, left, right -> join -> sink\nrole join merges any\nrate 50\nlength 20s\nbare 3\n" +
 		"at 6s omit extra for 3s\nat 8s cut voter <-> extra for 6s"
 	r := Run(Config{Scenario: parsed(t, "stale", text, Shape{Nodes: 10}), Seed: 1})

@@ -4,13 +4,14 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/sim/check"
 )
 
-// A paused sink takes nothing for 3 s, the taps stop soon, and no record is lost (A6). A pause that was requested while
+// A paused sink takes nothing for 3 s, the taps stop soon, and no record is lost. A pause that was requested while
 // nobody led is carried out by the next leader.
 func TestPause(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	r := Run(Config{Scenario: builtin(t, "pause"), Seed: 1})
 	allAcked(t, r)

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"weir/internal/tier"
 	"weir/node"
 	"weir/node/links"
 	"weir/node/runner"
@@ -257,7 +258,7 @@ func moved(at stream.Position, by int) stream.Position {
 const plantedSeeds = 200
 
 func TestPlanted(t *testing.T) {
-	long(t)
+	tier.In(t, tier.Soak)
 	for _, p := range planted {
 		t.Run(p.name, func(t *testing.T) {
 			s := plantedScenario(t, p.scenario)
@@ -276,7 +277,7 @@ func TestPlanted(t *testing.T) {
 
 // The same runs without a bug keep all promises. So the violations above come from the bugs.
 func TestNothingPlanted(t *testing.T) {
-	long(t)
+	tier.In(t, tier.Soak)
 	for _, p := range planted {
 		t.Run(p.name, func(t *testing.T) { held(t, Run(Config{Scenario: plantedScenario(t, p.scenario), Seed: 1})) })
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
 	"weir/sim/check"
@@ -45,7 +46,7 @@ func withoutQuorum(t *testing.T, taps []string, shared bool, n int, f func(l *la
 // A tap's node starts again without a quorum. If no other node can have its partitions, the tap reads on from its position,
 // and also under the next leader.
 func TestTapStartsAgainWithoutAQuorum(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	for _, shared := range []bool{false, true} {
 		t.Run(fmt.Sprintf("shared %v", shared), func(t *testing.T) { tapStartsAgain(t, shared) })
 	}
@@ -121,7 +122,7 @@ func TestTapLearnsOfItsNewerClaim(t *testing.T) {
 
 // A partition that another node may read waits for a leader, and status says so.
 func TestStatusSaysWhyATapWaits(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	withoutQuorum(t, []string{"t1", "t2"}, true, 1_000_000, func(l *lab, numbers *pool, sink *arrivals) {
 		waits := func(why string) func(api.Status) bool {
 			return func(st api.Status) bool {
@@ -138,7 +139,7 @@ func TestStatusSaysWhyATapWaits(t *testing.T) {
 
 // Without a quorum a node does not drain if a role would have no node, or the cluster one voter less. Force makes it drain.
 func TestDrainWithoutAQuorum(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	withoutQuorum(t, []string{"t1"}, false, 1_000_000, func(l *lab, numbers *pool, sink *arrivals) {
 		for id, want := range map[string]string{
 			"a1": "NO QUORUM (1/3 voters): without node a1 role a of pipeline p stops; ",
@@ -264,9 +265,9 @@ func TestDrainBesideALostVote(t *testing.T) {
 	})
 }
 
-// A worker joins while nobody leads. Records flow meanwhile, and the worker works soon after the next election (A8).
+// A worker joins while nobody leads. Records flow meanwhile, and the worker works soon after the next election.
 func TestJoinWithoutLeader(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	s := builtin(t, "join-without-leader")
 	r := Run(Config{Scenario: s, Seed: 1})
 	held(t, r)

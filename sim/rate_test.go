@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
 	"weir/stream"
@@ -13,7 +14,7 @@ import (
 
 // The nodes of a role share its rate. It stays the same when nodes come and go.
 func TestRateIsShared(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	inLab(t, "tap -> a -> sink", func(l *lab) {
 		const rate = 200
 		sink := newArrivals()

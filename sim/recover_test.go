@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
 )
@@ -14,7 +15,7 @@ import (
 // A cluster has lost two of three voters. Recover begins a new log while records flow, and the cluster has three voters
 // again. Each record arrives once. Evict takes the dead nodes out.
 func TestRecoverAndEvict(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	inLab(t, "tap -> a -> sink", func(l *lab) {
 		const n = 60_000
 		sink, ctx := newArrivals(), context.Background()

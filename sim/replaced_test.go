@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/sink"
@@ -51,7 +52,7 @@ func table(other string, n int) (lines []string) {
 // All nodes die before the first checkpoint, and the sink has lines on its disk. Meanwhile the input file is replaced. All
 // lines of another file must arrive, also if it begins with the same line. Of the same file only the missing lines must.
 func TestFileReplacedBeforeTheFirstCheckpoint(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	old := table("old", 20000)
 	for _, tc := range []struct {
 		name       string

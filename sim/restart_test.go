@@ -3,13 +3,14 @@ package sim
 import (
 	"testing"
 
+	"weir/internal/tier"
 	"weir/sim/check"
 )
 
 // A worker crashes again and again, and comes back under another ID at the same address. Its peers must not dial the dead
 // node there ten times a second: each try is a handshake of some twenty packets.
 func TestCrashLoopIsCheap(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	text := "length 15s\nrate 20\nrole work nodes 3\nbare 3\nevery 400ms from 5s until 12s restart work-1"
 	r := Run(Config{Scenario: parsed(t, "crash loop", text, Shape{}), Seed: 1})
 	held(t, r)
@@ -21,7 +22,7 @@ func TestCrashLoopIsCheap(t *testing.T) {
 
 // A node with a disk keeps its ID when it starts again. Without a disk it gets a new one.
 func TestRestartKeepsTheID(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	for _, test := range []struct{ text, second string }{
 		{"disks\n", "work-1"},
 		{"", "work-1.2"},
@@ -43,7 +44,7 @@ func TestRestartKeepsTheID(t *testing.T) {
 // A node starts again under another ID at the same address, and becomes the leader. It must evict its earlier self, or the keys of that
 // node wait for ever.
 func TestLeaderAtTheAddressOfADeadNode(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	text := "length 15s\nrate 20\nkeys 10\nnodes 4\nrole work nodes 1\nat 5s restart work-1"
 	allAcked(t, Run(Config{Scenario: parsed(t, "same address", text, Shape{}), Seed: 1}))

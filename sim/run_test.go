@@ -1,10 +1,12 @@
 package sim
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/sim/check"
 )
 
@@ -60,7 +62,6 @@ func allAcked(t testing.TB, r *Result) {
 
 // `weir sim` runs this scenario by default. Its faults come at their times, and all promises hold.
 func TestTour(t *testing.T) {
-	long(t)
 	t.Parallel()
 	r := Run(Config{Scenario: builtin(t, DefaultScenario), Seed: 1})
 	allAcked(t, r)
@@ -127,7 +128,7 @@ at 20s kill work-4
 
 // A run works also in real time, and takes its length.
 func TestRealtime(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	s := parsed(t, "short", "nodes 5\nrate 200\nlength 3s\nat 2s kill leader for 500ms", Shape{})
 	r := Run(Config{Scenario: s, Seed: 1, Realtime: true})
@@ -142,7 +143,7 @@ func TestRealtime(t *testing.T) {
 
 // A run without a living sink does not keep its promises, and says so.
 func TestNoSinkIsLeft(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	s := parsed(t, "no sink", "nodes 5\nrate 100\nlength 10s\nat 5s kill random sink\nat 6s kill random sink", Shape{})
 	r := Run(Config{Scenario: s, Seed: 1})
@@ -153,7 +154,7 @@ func TestNoSinkIsLeft(t *testing.T) {
 
 // Two runs of one seed have the same faults at the same times, and the same outcome. Another seed has other faults.
 func TestDifference(t *testing.T) {
-	long(t)
+	tier.In(t, tier.Soak)
 	t.Parallel()
 	run := func(seed uint64) *Result {
 		return Run(Config{Scenario: chaos(t, LevelLow, seed, 6), Seed: seed})
@@ -167,14 +168,42 @@ func TestDifference(t *testing.T) {
 	}
 }
 
-// All promises hold with these seeds. `weir sim --seeds` runs more.
+// The main scenarios keep all promises with one seed. The soak tier runs every scenario, also with a fresh seed.
+func TestScenariosHold(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
+	var all []string
+	for _, b := range Builtins() {
+		if b.Lacks == "" {
+			all = append(all, b.Name)
+		}
+	}
+	main := []string{"f1-leader-dies", "f3-worker-dies", "f5-sink-dies", "keys", "merge", "order"}
+	seeds := append([]uint64{1}, tier.FreshSeeds(t, 1)...)
+	for _, name := range tier.Size(main, all) {
+		t.Run(name, func(t *testing.T) {
+			for _, seed := range seeds {
+				held(t, Run(Config{Scenario: builtin(t, name), Seed: seed}))
+			}
+		})
+	}
+}
+
+// All promises hold in chaos: with the first seeds of each level, and with fresh ones.
 func TestChaosHolds(t *testing.T) {
-	long(t)
-	t.Parallel()
+	tier.In(t, tier.Soak)
 	for _, c := range []struct {
-		level Level
-		seed  uint64
-	}{{LevelMedium, 1}, {LevelMedium, 2}, {LevelHigh, 2}} {
-		held(t, Run(Config{Scenario: chaos(t, c.level, c.seed, 9), Seed: c.seed}))
+		level        Level
+		nodes        int // 0: as many as the graph needs
+		fixed, fresh int
+	}{{LevelMedium, 9, 20, 10}, {LevelHigh, 0, 10, 5}, {LevelHigh, 9, 2, 5}} {
+		var seeds []uint64
+		for seed := range uint64(c.fixed) {
+			seeds = append(seeds, seed+1)
+		}
+		for _, seed := range append(seeds, tier.FreshSeeds(t, c.fresh)...) {
+			t.Run(fmt.Sprintf("%s,nodes=%d,seed=%d", c.level, c.nodes, seed), func(t *testing.T) {
+				held(t, Run(Config{Scenario: chaos(t, c.level, seed, c.nodes), Seed: seed}))
+			})
+		}
 	}
 }

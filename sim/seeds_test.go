@@ -4,12 +4,14 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"weir/internal/tier"
 )
 
 // TestSeeds repeats runs that found a bug. A seed does not fix the order of goroutines. So each bug also has the test that is
 // named here, which always fails without the fix.
 func TestSeeds(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	for _, r := range []struct {
 		test string
 		text string
@@ -39,7 +41,7 @@ func TestSeeds(t *testing.T) {
 // A node dies while its links drain. Its peers must notice that by a heartbeat, though the node has left the roster: the idle
 // timeout of QUIC is 10 s.
 func TestNodeDiesWhileItDrains(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	text := "nodes 7\nrole work nodes 2\nrate 100\nlength 20s\nat 5s stall work-1 for 12s\nat 6s drain work-1 for 3s"
 	allAcked(t, Run(Config{Scenario: parsed(t, "drain", text, Shape{}), Seed: 1}))

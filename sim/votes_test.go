@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
 )
@@ -77,7 +78,7 @@ func TestStatusOfANodeThatStaysAway(t *testing.T) {
 
 // When a node loses its vote with its data, the leader gives the vote to a node that has none, within seconds.
 func TestVotesOfNodesThatStartAgain(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	ids := []string{"n1", "n2", "n3", "n4", "n5"}
 	t.Run("without data dirs, one after the other", func(t *testing.T) {
 		inLab(t, "tap -> sink", func(l *lab) {
@@ -163,7 +164,7 @@ func TestVotesMoveToDisks(t *testing.T) {
 
 // While a node is away, new nodes take the addresses of all that it knew. It finds them by gossip when it starts again.
 func TestAllPeersAreReplaced(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	inLab(t, "tap -> sink", func(l *lab) {
 		l.disks, l.bare = t.TempDir(), []string{"n1", "n2", "n3", "m1", "m2", "m3"}
 		for _, id := range []string{"n1", "n2", "n3"} {

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
 	"weir/sim/fault"
@@ -54,7 +55,7 @@ func taking(name string, each time.Duration, slow uint64) node.Role {
 
 // TestWhy makes the causes that need a bad network, or a handler in Go. The TestWhy of internal/cli makes the others.
 func TestWhy(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	const line, fork, ms = "tap -> a -> sink", "tap -> a, b -> join -> sink", time.Millisecond
 	merger := node.Role{Name: "join", Handler: join, Gather: new(stream.Gather)}
 	between := fault.Scope{From: []string{"tap"}, To: []string{"a"}, Both: true}
@@ -134,7 +135,7 @@ func TestWhy(t *testing.T) {
 
 // The answer of 30 nodes takes less than a second, also where one has just died.
 func TestWhyOfManyNodes(t *testing.T) {
-	long(t)
+	tier.In(t, tier.E2E)
 	inLab(t, "tap -> a -> sink", func(l *lab) {
 		l.start("n1", endlessTap(0, 10))
 		l.start("sink", node.Role{Name: "sink", Sink: newArrivals()})

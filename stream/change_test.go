@@ -21,7 +21,7 @@ func (r *paced) Next(ctx context.Context) (Out, Position, error) {
 	return r.numbers.Next(ctx)
 }
 
-// A6: a sink that is paused takes nothing, its tap stops within a window, nothing is lost.
+// A sink that is paused takes nothing, its tap stops within a window, nothing is lost.
 func TestPauseInlet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)

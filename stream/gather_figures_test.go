@@ -4,19 +4,17 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"os"
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/stream/mux"
 	"weir/topology"
 )
 
 // TestGatherFigures holds a merge, and a sink that orders, against the same graph with plain edges, in turn within one run.
 func TestGatherFigures(t *testing.T) {
-	if os.Getenv("WEIR_FIGURES") == "" {
-		t.Skip("WEIR_FIGURES=1 measures")
-	}
+	tier.In(t, tier.Figures)
 	const rounds, d = 5, time.Second
 	pipe := quicPipe(t)
 	run := func(graph string, gather map[string]*Gather) float64 {
@@ -57,9 +55,7 @@ func TestGatherFigures(t *testing.T) {
 			all, ratios = append(all, gathered), append(ratios, gathered/plain)
 		}
 		fmt.Printf("| records of 128 bytes, %s | %.2f M records a CPU second, %.2f of the same without that |\n", c.what, median(all)/1e6, median(ratios))
-		if got := median(ratios); got < c.want {
-			t.Errorf("%s: %.2f of the same without that, want %.2f", c.what, got, c.want)
-		}
+		tier.AtLeast(t, "records "+c.what+", share of the rate with plain edges", median(ratios), c.want)
 	}
 }
 

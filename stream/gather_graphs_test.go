@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/tier"
 	"weir/topology"
 )
 
@@ -145,6 +146,7 @@ var graphs = flag.Uint64("graphs", 150, "how many graphs TestAnyGraph draws")
 
 // TestAnyGraph draws from all graphs that are valid. With delays, pauses and deaths, each sink must get the rows that it gets without.
 func TestAnyGraph(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	for seed := range seeds(*graphs) {
 		t.Run(fmt.Sprint([]string{"Keyed", "", ""}[seed%3], seed), func(t *testing.T) {
 			d := &dice{Rand: rand.New(rand.NewPCG(seed, 0))}
@@ -165,6 +167,7 @@ func TestAnyGraph(t *testing.T) {
 // TestFickleHandlers has the workers of such graphs give their outputs in another order at each attempt. Rows may then come twice. But no
 // row may be lost, and none may be made of two attempts.
 func TestFickleHandlers(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	for seed := range seeds(*graphs) {
 		t.Run(fmt.Sprint([]string{"Keyed", "", ""}[seed%3], seed), func(t *testing.T) {
 			d := &dice{Rand: rand.New(rand.NewPCG(seed, 1)), fickle: true}

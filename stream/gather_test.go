@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/tier"
 	"weir/topology"
 )
 
@@ -324,15 +325,11 @@ func want(n int) string {
 	return fmt.Sprintf("%da,%db", n, n)
 }
 
-// seeds is how many seeds a test tries: fewer with -short, as the race detector has it.
-func seeds(n uint64) uint64 {
-	if testing.Short() {
-		return n / 10
-	}
-	return n
-}
+// seeds is how many seeds a test tries: n in the soak tier, and a tenth of that elsewhere.
+func seeds(n uint64) uint64 { return tier.Size(n/10, n) }
 
 func TestMerge(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	for seed := range seeds(40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { merges(t, "tap -> a, b -> merge -> sink", "", seed, 10) })
@@ -341,6 +338,7 @@ func TestMerge(t *testing.T) {
 }
 
 func TestKeyedMerge(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	for seed := range seeds(20) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { merges(t, "tap -> a, b -> merge -> sink", "", seed, 10) })
@@ -349,6 +347,7 @@ func TestKeyedMerge(t *testing.T) {
 }
 
 func TestMergeWithinMerge(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	for seed := range seeds(10) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -19,12 +19,10 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
-	"github.com/quic-go/quic-go"
-
+	"weir/internal/tier"
 	"weir/stream/mux"
 	"weir/stream/wire"
 	"weir/topology"
@@ -35,7 +33,7 @@ import (
 // the odd ones in the other process, which is this test binary again.
 //
 //	go test ./stream -run '^$' -bench Hop
-//	WEIR_FIGURES=1 go test ./stream -run TestHopFigures -v
+//	go test -tags figures ./stream -run TestHopFigures -v
 
 const hopEnv = "WEIR_TEST_HOP" // the secret; set in the other process
 
@@ -175,7 +173,6 @@ func newHops(t testing.TB) *hops {
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), hopEnv+"="+hex.EncodeToString(secret))
 	cmd.Stderr = os.Stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	stdin, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -333,9 +330,7 @@ func BenchmarkHop(b *testing.B) {
 // TestHopFigures holds the hop against a raw quic-go stream and against itself without acks,
 // each pair in turn within one run.
 func TestHopFigures(t *testing.T) {
-	if os.Getenv("WEIR_FIGURES") == "" {
-		t.Skip("WEIR_FIGURES=1 measures")
-	}
+	tier.In(t, tier.Figures)
 	const rounds, d = 5, time.Second
 	h := newHops(t)
 	for _, size := range []int{128, 1024} {
@@ -353,12 +348,8 @@ func TestHopFigures(t *testing.T) {
 		fmt.Printf("| %d bytes over one hop, two processes | %.2f M records/s, %.0f MB/s, %.2f of a raw quic-go stream (%.0f MB/s) |\n",
 			size, median(one)/1e6, median(one)*float64(size)/1e6, median(ofRaw), median(raw)/1e6)
 		fmt.Printf("| %d bytes: acked of the same without acks; three hops of one | %.2f; %.2f |\n", size, median(ofUnacked), median(ofOne))
-		if got := median(ofRaw); got < 0.5 {
-			t.Errorf("%d bytes: one hop has %.2f of a raw quic-go stream, want 0.5", size, got)
-		}
-		if got := median(ofUnacked); got < 0.9 {
-			t.Errorf("%d bytes: acked has %.2f of unacked, want 0.9", size, got)
-		}
+		tier.AtLeast(t, fmt.Sprintf("%d bytes over one hop, share of a raw quic-go stream", size), median(ofRaw), 0.5)
+		tier.AtLeast(t, fmt.Sprintf("%d bytes with acks, share of the rate without", size), median(ofUnacked), 0.9)
 	}
 }
 
@@ -393,9 +384,7 @@ func (r *lines) Next(context.Context) (Out, Position, error) {
 
 // TestKeyedFigures holds an edge with a key against one without, in turn within one run.
 func TestKeyedFigures(t *testing.T) {
-	if os.Getenv("WEIR_FIGURES") == "" {
-		t.Skip("WEIR_FIGURES=1 measures")
-	}
+	tier.In(t, tier.Figures)
 	const rounds, d = 5, time.Second
 	h := newHops(t)
 	run := func(r *lines, keyed bool) float64 {
@@ -425,9 +414,7 @@ func TestKeyedFigures(t *testing.T) {
 			all, ratios = append(all, key), append(ratios, key/any)
 		}
 		fmt.Printf("| %s, with a key | %.2f M lines/s, %.2f of the same without one |\n", c.what, median(all)/1e6, median(ratios))
-		if got := median(ratios); got < c.want {
-			t.Errorf("%s: with a key %.2f of the same without one, want %.2f", c.what, got, c.want)
-		}
+		tier.AtLeast(t, c.what+" with a key, share of the rate without", median(ratios), c.want)
 	}
 }
 

@@ -7,9 +7,12 @@ import (
 
 	"pgregory.net/rapid"
 
+	"weir/internal/tier"
 	"weir/stream/wire"
 	"weir/topology"
 )
+
+func init() { tier.SeedRapid() }
 
 func TestKeyOf(t *testing.T) {
 	for _, c := range []struct{ key, sep, line, want string }{
@@ -44,6 +47,7 @@ func TestKeyOf(t *testing.T) {
 // The parts of a record have all of its lines, and those of one key in their order. Each part has its own path, and one of them is
 // the last output if the record is.
 func TestParts(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	rapid.Check(t, func(t *rapid.T) {
 		lines := rapid.SliceOfN(rapid.StringMatching(`[a-c]{0,2}( [0-9])?`), 1, 40).Draw(t, "lines")
 		r := wire.Record{Path: rapid.Uint64().Draw(t, "path"), Body: []byte(strings.Join(lines, "\n"))}

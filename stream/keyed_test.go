@@ -16,6 +16,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/tier"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -219,6 +220,7 @@ func (s *shards) check(done chan error, r *keyedLines) {
 
 // The order of each key stays while handlers refuse records, links break, and nodes die, come and go.
 func TestOrderOfKeys(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	for seed := range seeds(12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/tier"
 	"weir/topology"
 )
 
@@ -154,9 +155,7 @@ func TestKillerOfNodesThatStayAway(t *testing.T) {
 // Nodes that die by chance condemn no record, and ordinary records do not wait for suspects. DESIGN.md says which
 // chance remains.
 func TestInnocentsAreSpared(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes long under the race detector")
-	}
+	tier.In(t, tier.E2E)
 	for slow, every := range map[time.Duration]time.Duration{
 		time.Millisecond: 50 * time.Millisecond, 30 * time.Millisecond: 2 * time.Second, 500 * time.Millisecond: 8 * time.Second,
 	} {

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/tier"
 	"weir/topology"
 )
 
@@ -307,9 +308,7 @@ func TestRetry(t *testing.T) {
 // What a handler refuses at once is no reason to hand it more at a time when it works again, nor to grant more
 // than it does in a second: all of that would wait here, with other nodes free. Nor is it where it never worked.
 func TestRefusalsAreNoWork(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes long under the race detector")
-	}
+	tier.In(t, tier.E2E)
 	for _, works := range []time.Duration{300 * time.Millisecond, 0} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newRig(t)
@@ -348,9 +347,7 @@ func TestRefusalsAreNoWork(t *testing.T) {
 // A service that refuses everything for a while holds up the tap in bounds and loses nothing. A round of
 // refusals doubles the pause once, so all is there soon after the service is.
 func TestRetryStorm(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes long under the race detector")
-	}
+	tier.In(t, tier.E2E)
 	synctest.Test(t, func(t *testing.T) {
 		const n, long = 20_000, 2 * time.Second
 		r := newRig(t)

@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"weir/internal/tier"
 	"weir/topology"
 )
 
@@ -175,9 +175,7 @@ func cpu() time.Duration {
 // TestLossyFigures holds the rate to a role beside a stopped lossy branch against the rate without that branch. It counts records a
 // second of CPU. The speed of a shared machine changes by more than the branch costs, so the taps take short turns.
 func TestLossyFigures(t *testing.T) {
-	if os.Getenv("WEIR_FIGURES") == "" {
-		t.Skip("WEIR_FIGURES=1 measures")
-	}
+	tier.In(t, tier.Figures)
 	const starts, rounds, turn = 20, 40, 10 * time.Millisecond
 	kinds := []topology.Lossy{"", topology.LossyNewest, topology.LossyOldest}
 	pipe := quicPipe(t)

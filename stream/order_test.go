@@ -8,10 +8,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/tier"
 	"weir/topology"
 )
 
 func TestOrder(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	for _, graph := range []string{
 		"tap -> a -> sink", "tap -> a -> b -> sink", "tap -> a, b -> merge -> sink", "tap -> a, b -> c -> sink",
 		"tap -> a -> order -> b -> sink", "tap -> order -> a, b -> merge -> sink",

@@ -4,13 +4,15 @@ import (
 	"testing"
 	"time"
 
-	"weir/stream/wire"
-
 	"pgregory.net/rapid"
+
+	"weir/internal/tier"
+	"weir/stream/wire"
 )
 
 // ranges against a plain set.
 func TestRanges(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	rapid.Check(t, func(t *rapid.T) {
 		var rs ranges
 		set := make(map[uint64]bool)
@@ -42,6 +44,7 @@ func TestRanges(t *testing.T) {
 // The credit of many links: limits never fall, unused shares are counted right and bounded, and
 // no link that sends is ever left without credit.
 func TestCredit(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	type link struct{ taken, limit uint64 }
 	rapid.Check(t, func(t *rapid.T) {
 		c := newCredit(rapid.IntRange(1, 3000).Draw(t, "capacity"))
@@ -83,6 +86,7 @@ func TestCredit(t *testing.T) {
 
 // window against a plain map.
 func TestWindow(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	rapid.Check(t, func(t *rapid.T) {
 		var w window
 		there := make(map[uint64]*tree)
@@ -111,6 +115,7 @@ func TestWindow(t *testing.T) {
 }
 
 func TestHistogram(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	rapid.Check(t, func(t *rapid.T) {
 		us := rapid.Uint64Range(0, 1<<38).Draw(t, "us")
 		var h histogram

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"weir/internal/tier"
 )
 
 // hop gives each of some records up to three outputs, or a void.
@@ -20,6 +22,7 @@ func hop(t *rapid.T, in []trail) (out []trail) {
 
 // The parts of a fork are whole when all have come, in any order, and not before. Their order is that in which they were made.
 func TestGroupIsWhole(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	rapid.Check(t, func(t *rapid.T) {
 		made := []trail{{0}}
 		for range rapid.IntRange(1, 3).Draw(t, "hops") {
@@ -56,6 +59,7 @@ func indices(n int) []int {
 
 // A handler that gives another number of outputs at its second attempt: what is left of the first one does not count.
 func TestLaterAttemptCounts(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	rapid.Check(t, func(t *rapid.T) {
 		var g group
 		for range 2 {

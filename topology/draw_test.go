@@ -11,8 +11,11 @@ import (
 
 	"pgregory.net/rapid"
 
+	"weir/internal/tier"
 	"weir/topology"
 )
+
+func init() { tier.SeedRapid() }
 
 func TestASCII(t *testing.T) {
 	golden(t, "draw.txt", func(input string) string {
@@ -62,6 +65,7 @@ func dags(t *rapid.T) topology.Graph {
 
 // The lines of a drawing connect the same roles as the graph.
 func TestASCIISaysTheGraph(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	drawn := 0
 	rapid.Check(t, func(t *rapid.T) {
 		g := dags(t)
@@ -161,6 +165,7 @@ func (r *reader) follow(s step) {
 
 // With any title, a picture is well-formed and loads nothing.
 func TestSVGIsXML(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	rapid.Check(t, func(t *rapid.T) {
 		svg := dags(t).SVG(rapid.String().Draw(t, "title"))
 		for d := xml.NewDecoder(strings.NewReader(svg)); ; {

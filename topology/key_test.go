@@ -6,6 +6,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"weir/internal/tier"
 	"weir/topology"
 )
 
@@ -16,6 +17,7 @@ func ownersOf(roster []topology.Node) *topology.Owners {
 
 // A node that comes takes slots from the others, and gives them back when it goes. No other slot moves.
 func TestOwnersMoveLittle(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	rapid.Check(t, func(t *rapid.T) {
 		roster := nodes("b", rapid.IntRange(1, 40).Draw(t, "nodes"), "b")
 		at := rapid.IntRange(0, len(roster)-1).Draw(t, "one")

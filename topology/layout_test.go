@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"weir/internal/tier"
 	"weir/topology"
 )
 
@@ -184,6 +185,7 @@ func sides(roster []topology.Node) (a, b []topology.NodeID) {
 }
 
 func TestComputeForProperties(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	ps := []topology.Pipeline{pipeline(t, "p", "a -> b")}
 	rapid.Check(t, func(t *rapid.T) {
 		roster := rosters(t)
@@ -220,6 +222,7 @@ func TestComputeForProperties(t *testing.T) {
 // When a node leaves, only its links go, and each node that had one gets at most one new link. A join is the reverse. All links may
 // change only if the number of pairs crosses 256.
 func TestLeaveIsMinimal(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	ps := []topology.Pipeline{pipeline(t, "p", "a -> b")}
 	rapid.Check(t, func(t *rapid.T) {
 		roster := rosters(t)
@@ -279,6 +282,7 @@ func TestPicksSpread(t *testing.T) {
 }
 
 func TestDiff(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	ps := []topology.Pipeline{pipeline(t, "p", "a -> b -> c")}
 	rapid.Check(t, func(t *rapid.T) {
 		old := topology.ComputeFor(ps, append(rosters(t), nodes("c", 2, "c")...), "ab0")

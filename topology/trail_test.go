@@ -8,6 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"weir/internal/tier"
 	"weir/topology"
 )
 
@@ -63,6 +64,7 @@ func TestTrails(t *testing.T) {
 // A record on any path has a fork for each merge that is still to come, and the tap for an order. It takes one along where its trail
 // says so, and a merge takes the last one away.
 func TestTrailsLeadToWhatGathers(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	rapid.Check(t, func(t *rapid.T) {
 		p := gathering(t)
 		for range 20 { // few pipelines are valid

@@ -344,6 +344,10 @@ func TestSockets(t *testing.T) {
 	if err := os.Chtimes(filepath.Join(Dir(), "killed.sock"), old, old); err != nil {
 		t.Fatal(err)
 	}
+	young := time.Now().Add(time.Hour) // however long this test takes
+	if err := os.Chtimes(filepath.Join(Dir(), "new.sock"), young, young); err != nil {
+		t.Fatal(err)
+	}
 	mine := filepath.Join(Dir(), "mine.sock")
 	if err := os.WriteFile(mine, nil, 0o600); err != nil {
 		t.Fatal(err)

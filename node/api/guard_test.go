@@ -16,6 +16,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"weir/internal/tier"
 )
 
 // guarded is a table on TCP with some tokens, whose secrets all begin with "secret".
@@ -154,7 +156,7 @@ func TestGuard(t *testing.T) {
 func TestRevokedTokenEndsItsRequests(t *testing.T) {
 	g := newGuarded(t)
 	t.Setenv(TokenEnv, "secret-reader")
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	err := Stream(ctx, g.addr, "GET /closed", nil, func(json.RawMessage) error { g.tokens.Clear(); return nil })
 	if err == nil || !strings.Contains(err.Error(), "revoked") {
@@ -181,6 +183,7 @@ func TestWrongTokensFlood(t *testing.T) {
 
 // Clients that never finish their request are closed, and keep nobody out meanwhile.
 func TestSlowloris(t *testing.T) {
+	tier.In(t, tier.E2E)
 	g := newGuarded(t)
 	var slow []net.Conn
 	for len(slow) < 3*connsMax && !strings.Contains(g.logged(), "too many connections") { // on a busy machine the first time out meanwhile

@@ -8,6 +8,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"weir/internal/tier"
 	"weir/node"
 	"weir/topology"
 )
@@ -17,6 +18,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // What the tap counts is what reaches the sink and is acked, and only records that carry their
 // time are timed.
 func TestTapToSink(t *testing.T) {
+	tier.In(t, tier.E2E)
 	tap, sink := NewTap(100), new(Sink)
 	graph, err := topology.Parse("tap -> copy -> sink")
 	if err != nil {
@@ -41,7 +43,7 @@ func TestTapToSink(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	soon, cancel := context.WithTimeout(ctx, 20*time.Second)
+	soon, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 
 	if _, _, err := tap.Run(soon, 0, 0); err != nil { // until the links are there

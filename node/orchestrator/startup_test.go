@@ -10,6 +10,7 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
+	"weir/internal/tier"
 	"weir/topology"
 )
 
@@ -54,9 +55,7 @@ func (b *bench) forget(w *wired) { b.set(w.member(gossip.StateDead)) }
 
 // If any node dies at any moment of the start, the others go on within 2 s and replace it, or say that they cannot.
 func TestAnyNodeMayDieWhileTheClusterStarts(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes long under the race detector")
-	}
+	tier.In(t, tier.E2E)
 	var moments []time.Duration
 	for at := 100 * time.Millisecond; at <= 4*time.Second; at += 100 * time.Millisecond {
 		moments = append(moments, at)

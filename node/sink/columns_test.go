@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"weir/internal/tier"
 	"weir/node/servertest"
 	"weir/stream"
 )
@@ -59,6 +60,7 @@ func TestSQLiteColumns(t *testing.T) {
 
 // A table that is made has text; one that is there may have any type that the header can be.
 func TestPostgresColumns(t *testing.T) {
+	tier.In(t, tier.E2E)
 	server := servertest.Postgres(t)
 	conn, err := pgx.Connect(t.Context(), server.URL())
 	if err != nil {
@@ -158,6 +160,7 @@ func TestSQLiteJSON(t *testing.T) {
 
 // A line that a type refuses is a dead letter with the reason of Postgres.
 func TestPostgresJSON(t *testing.T) {
+	tier.In(t, tier.E2E)
 	server := servertest.Postgres(t)
 	conn, err := pgx.Connect(t.Context(), server.URL())
 	if err != nil {

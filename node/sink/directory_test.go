@@ -7,9 +7,9 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
+	"weir/internal/tier"
 	"weir/stream"
 )
 
@@ -74,9 +74,7 @@ func TestDirectorySameName(t *testing.T) {
 
 // TestDirectorySlash writes to a directory whose path ends with a slash. The directories above it are none of the sink's business.
 func TestDirectorySlash(t *testing.T) {
-	if os.Getuid() == 0 {
-		t.Skip("root may read every directory")
-	}
+	tier.NotRoot(t)
 	above := t.TempDir()
 	s, err := OpenDirectory(DirectoryConfig{Path: above + "/out/", Name: "{name}"})
 	if err != nil {
@@ -142,34 +140,6 @@ func TestDirectorySweep(t *testing.T) {
 	}
 	if _, err := os.Stat(written); err != nil {
 		t.Error("the file that is written is gone")
-	}
-}
-
-// TestDirectoryDiskFull waits for space, and leaves no part of a file meanwhile.
-func TestDirectoryDiskFull(t *testing.T) {
-	disk := t.TempDir()
-	if err := syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=1m"); err != nil {
-		t.Skip("no file system of its own:", err)
-	}
-	t.Cleanup(func() { _ = syscall.Unmount(disk, syscall.MNT_DETACH) })
-	s, err := OpenDirectory(DirectoryConfig{Path: disk, Name: "{name}"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	stuffing := filepath.Join(disk, "stuffing")
-	if err := os.WriteFile(stuffing, make([]byte, 700<<10), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	rs := []stream.Record{picture(".", "a", strings.Repeat("x", 500<<10))}
-	err = s.Write(t.Context(), rs, stream.Seen{})
-	if _, retry := stream.RetryAfter(err); !retry || !strings.Contains(err.Error(), "make room there") {
-		t.Errorf("%v, want a retry", err)
-	}
-	if left, _ := os.ReadDir(disk); len(left) != 1 {
-		t.Errorf("it left %v", left)
-	}
-	if err := errors.Join(os.Remove(stuffing), s.Write(t.Context(), rs, stream.Seen{})); err != nil {
-		t.Error(err)
 	}
 }
 

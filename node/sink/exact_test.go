@@ -15,6 +15,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"weir/internal/tier"
 	"weir/stream"
 	"weir/stream/wire"
 )
@@ -350,12 +351,10 @@ func (u *upstream) check(t *testing.T, f *tornInode, name string) {
 
 // A sink is killed, or loses power, at each step of its work, now and then on a full disk. Started again it has each line once.
 func TestFileIsExact(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes long under the race detector")
-	}
+	tier.In(t, tier.Default, tier.Soak)
 	cases := 0
 	synctest.Test(t, func(t *testing.T) { // for the pauses while the disk is full
-		for seed := range uint64(100) {
+		for seed := range tier.Size[uint64](10, 100) {
 			ops := exact(t, seed, 0, false)
 			for k := 1; k <= ops; k++ {
 				exact(t, seed, k, false)
@@ -365,7 +364,7 @@ func TestFileIsExact(t *testing.T) {
 		}
 	})
 	t.Logf("%d cases", cases)
-	if cases < 10_000 {
-		t.Errorf("%d cases, want 10,000", cases)
+	if least := tier.Size(500, 10_000); cases < least {
+		t.Errorf("%d cases, want %d", cases, least)
 	}
 }

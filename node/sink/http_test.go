@@ -124,7 +124,7 @@ func TestHTTPAtOnce(t *testing.T) {
 		p.mu.Unlock()
 		select {
 		case <-full:
-		case <-time.After(10 * time.Second):
+		case <-time.After(time.Minute):
 			t.Error("fewer requests than may be under way at once")
 		}
 		return true

@@ -16,15 +16,17 @@ import (
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
 
+	"weir/internal/tier"
 	"weir/stream"
 )
 
 var packings = []struct{ ext, unpack string }{{".gz", "gzip"}, {".zst", "zstd"}}
 
-// unpack is what the program of that packing makes of a file; where it is not there, our library.
+// unpack decompresses a file: with the program in the e2e tier, and with our library elsewhere.
 func unpack(t *testing.T, program, path string) (string, error) {
 	t.Helper()
-	if _, err := exec.LookPath(program); err == nil {
+	if tier.Running == tier.E2E {
+		tier.Need(t, program)
 		out, err := exec.Command(program, "-dc", path).Output()
 		return string(out), err
 	}
@@ -66,6 +68,7 @@ func writeRun(t *testing.T, path string, keep, fresh bool, writes ...[]stream.Re
 
 // What was acked can be unpacked, of a file without records too, and by others.
 func TestPacked(t *testing.T) {
+	tier.In(t, tier.Default, tier.E2E)
 	large := strings.Repeat("x y z", gatherBytes/5)
 	for _, p := range packings {
 		path := filepath.Join(t.TempDir(), "out"+p.ext)
@@ -96,6 +99,7 @@ func TestPacked(t *testing.T) {
 
 // Wherever a file is torn, the run goes on behind the last part that is all there.
 func TestPackedGoesOnAfterTearing(t *testing.T) {
+	tier.In(t, tier.Default, tier.E2E)
 	for _, p := range packings {
 		dir := t.TempDir()
 		path := filepath.Join(dir, "out"+p.ext)
@@ -229,10 +233,9 @@ func TestPackedBeginCancelled(t *testing.T) {
 
 // A file that another program packed is gone on with too.
 func TestPackedForeign(t *testing.T) {
+	tier.In(t, tier.E2E)
 	for _, p := range packings {
-		if _, err := exec.LookPath(p.unpack); err != nil {
-			t.Skipf("%s is not here to pack a file: %v", p.unpack, err)
-		}
+		tier.Need(t, p.unpack)
 		path := filepath.Join(t.TempDir(), "out"+p.ext)
 		long := strings.Repeat("a line of another program\n", 40_000)
 		pack := exec.Command(p.unpack, "-c")

@@ -9,11 +9,13 @@ import (
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/errgroup"
 
+	"weir/internal/tier"
 	"weir/node/servertest"
 	"weir/stream"
 )
 
 func TestPostgres(t *testing.T) {
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	server := servertest.Postgres(t)
 	exec := func(t *testing.T, sql string) {

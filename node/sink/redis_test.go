@@ -15,6 +15,7 @@ import (
 
 	"github.com/redis/rueidis"
 
+	"weir/internal/tier"
 	"weir/node/servertest"
 	"weir/stream"
 )
@@ -48,6 +49,7 @@ func openRedis(t *testing.T, cfg RedisConfig) stream.Sink {
 }
 
 func TestRedis(t *testing.T) {
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	server := servertest.Redis(t)
 	testStore(t, store{
@@ -62,6 +64,7 @@ func TestRedis(t *testing.T) {
 // A connection that dies with the answer to a Write on it, or with the Write itself, makes no entry
 // twice and loses none.
 func TestRedisAnswerLost(t *testing.T) {
+	tier.In(t, tier.E2E)
 	server := servertest.Redis(t)
 	c := servertest.RedisClient(t, server.URL())
 	for name, fault := range map[string]func(p *proxy) (heal func()){
@@ -97,6 +100,7 @@ func TestRedisAnswerLost(t *testing.T) {
 
 // A sink that was taken for dead writes no more once another has begun.
 func TestRedisTwoSinks(t *testing.T) {
+	tier.In(t, tier.E2E)
 	server := servertest.Redis(t)
 	old := remember(t, openRedis(t, RedisConfig{URL: server.URL(), Stream: "s"}))
 	if err := old.write(t.Context(), numbered(0, 10)); err != nil {
@@ -116,6 +120,7 @@ func TestRedisTwoSinks(t *testing.T) {
 }
 
 func TestRedisSeen(t *testing.T) {
+	tier.In(t, tier.E2E)
 	server := servertest.Redis(t)
 	s := openRedis(t, RedisConfig{URL: server.URL(), Stream: "s", MaxLen: 100})
 	for i, seen := range []stream.Seen{
@@ -138,6 +143,7 @@ func TestRedisSeen(t *testing.T) {
 }
 
 func TestRedisMisconfigured(t *testing.T) {
+	tier.In(t, tier.E2E)
 	server := servertest.Redis(t, "--requirepass", "right", "--appendfsync", "everysec")
 	at := "redis at " + server.Addr + ", stream "
 	url := func(password string) string { return "redis://:" + password + "@" + server.Addr }
@@ -198,6 +204,7 @@ func TestRedisMisconfigured(t *testing.T) {
 
 // A server that became a replica keeps its connections, while its address leads to another: the sink connects again.
 func TestRedisFailover(t *testing.T) {
+	tier.In(t, tier.E2E)
 	old, next := servertest.Redis(t), servertest.Redis(t)
 	p := newProxy(t, old.Addr)
 	r := remember(t, openRedis(t, RedisConfig{URL: "redis://" + p.addr, Stream: "s"}))
@@ -229,6 +236,7 @@ func atoi(t *testing.T, s string) int64 {
 
 // In a cluster all keys of a stream are in its slot, whatever its name.
 func TestRedisCluster(t *testing.T) {
+	tier.In(t, tier.E2E)
 	server := servertest.Redis(t, "--cluster-enabled", "yes")
 	c := servertest.RedisClient(t, server.URL())
 	if err := c.Do(t.Context(), c.B().ClusterAddslotsrange().StartSlotEndSlot().StartSlotEndSlot(0, 16383).Build()).Error(); err != nil {
@@ -368,6 +376,7 @@ func (p *proxy) release() {
 
 // Each line of a record has the record's headers as fields, whatever their names; the record behind it has its own. A whole file is one entry.
 func TestRedisHeaders(t *testing.T) {
+	tier.In(t, tier.E2E)
 	server := servertest.Redis(t)
 	s := openRedis(t, RedisConfig{URL: server.URL(), Stream: "s"})
 	rs := []stream.Record{

@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"weir/internal/tier"
 	"weir/node/spec"
 	"weir/topology"
 )
@@ -234,6 +235,7 @@ func TestNoValue(t *testing.T) {
 }
 
 func TestLoad(t *testing.T) {
+	tier.NotRoot(t)
 	dir := t.TempDir()
 	path := filepath.Join(dir, "f.yaml")
 	if err := os.WriteFile(path, []byte(full), 0o644); err != nil {
@@ -270,9 +272,6 @@ func TestLoad(t *testing.T) {
 		"big.yaml":    "big.yaml:1:1: the file is larger than 262144 bytes",
 		"secret.yaml": "secret.yaml: the file may not be read by this user",
 	} {
-		if path == "secret.yaml" && os.Geteuid() == 0 {
-			continue // root may read everything
-		}
 		if _, err := spec.Load(path, nil); err == nil || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)
 		}

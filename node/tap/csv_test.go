@@ -16,8 +16,11 @@ import (
 
 	"pgregory.net/rapid"
 
+	"weir/internal/tier"
 	"weir/stream"
 )
+
+func init() { tier.SeedRapid() }
 
 func TestCSV(t *testing.T) {
 	for _, tc := range []struct{ name, in, want, err string }{
@@ -93,6 +96,7 @@ func writeRows(t *rapid.T, path string) (want []byte) {
 
 // Rows are whole at the bounds of blocks, reads and files, and behind each position the same records follow.
 func TestCSVIsWhole(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	rapid.Check(t, func(t *rapid.T) {
 		dir, err := os.MkdirTemp("", "csv")
 		if err != nil {
@@ -164,9 +168,7 @@ func (r *again) Read(p []byte) (n int, err error) {
 
 // A tap of 100 MB of CSV holds no more than some blocks.
 func TestCSVMemory(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes long under the race detector")
-	}
+	tier.In(t, tier.E2E)
 	row := strings.Repeat(`"a, ""b""`+"\nc\",", 9) + "\n"
 	rows := 100_000_000 / len(row)
 	text := io.MultiReader(strings.NewReader("a,b,c,d,e,f,g,h,i,j\n"), io.LimitReader(&again{text: row}, int64(rows*len(row))))

@@ -12,6 +12,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"weir/internal/tier"
 	"weir/stream"
 )
 
@@ -188,6 +189,7 @@ func (c *chunks) Read(p []byte) (int, error) {
 
 // A record goes on from any mark as it did the first time.
 func TestReadFromAnyMark(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	rapid.Check(t, func(t *rapid.T) {
 		dir := writeTree(t)
 		cfg := Config{Block: rapid.Bool().Draw(t, "block"), RecordMax: 64 << 10}

@@ -16,6 +16,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"weir/internal/tier"
 	"weir/stream"
 )
 
@@ -51,9 +52,8 @@ func writeTree(t *rapid.T) string {
 const catSh = `shopt -s globstar nullglob; export LC_ALL=C; for f in $1; do test -d "$f" || printf '%s\n' "$f"; done | sort -u | while read -r f; do sed '$a\' "$f"; done`
 
 func TestGlobIsCat(t *testing.T) {
-	if _, err := exec.LookPath("bash"); err != nil {
-		t.Skip("there is no bash to compare with")
-	}
+	tier.In(t, tier.E2E, tier.Soak)
+	tier.Need(t, "bash")
 	rapid.Check(t, func(t *rapid.T) {
 		dir := writeTree(t)
 		pattern := dir + "/" + rapid.SampledFrom([]string{"*", "**", "**/*.go", "*/*", "**/b/**/*.go", "b/**", "**/c/*", "[ab]*", "?/*", ".h/*", "**/.h/**", "d.go/*.txt", "**/*/*", "**/**/*.txt"}).Draw(t, "pattern")
@@ -391,9 +391,7 @@ func TestNamedPipe(t *testing.T) {
 
 // A directory that may not be listed could hold files: it is named, not passed over.
 func TestGlobUnreadableDirectory(t *testing.T) {
-	if os.Getuid() == 0 {
-		t.Skip("root may read everything")
-	}
+	tier.NotRoot(t)
 	dir := t.TempDir()
 	write(t, dir, "in/f", "a\n")
 	if err := os.Chmod(dir+"/in", 0); err != nil {

@@ -70,7 +70,7 @@ func followWith(t *testing.T, path string, at stream.Position, show func(stream.
 func rotate(t *testing.T, dir, script string) {
 	t.Helper()
 	for line := range strings.SplitSeq(script, ";") {
-		_ = unix.Nanosleep(&unix.Timespec{Nsec: 10e6}, nil)
+		_, _ = unix.Poll(nil, 10) // 10 ms of real time, for the clock that files are dated by
 		w := append(strings.Fields(line), "", "", "")
 		path := filepath.Join(dir, w[1])
 		switch w[0] {

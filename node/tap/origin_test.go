@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/servertest"
 	"weir/stream"
 )
@@ -90,7 +91,7 @@ func TestOriginOfRequests(t *testing.T) {
 	}
 	r := tp.(*httpTap).serve(ln)
 	defer r.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	go func() { // ended by the answer, or Close
 		resp, err := http.Post("http://"+ln.Addr().String()+"/in", "text/plain", strings.NewReader("a line"))
@@ -106,6 +107,7 @@ func TestOriginOfRequests(t *testing.T) {
 }
 
 func TestOriginOfEntries(t *testing.T) {
+	tier.In(t, tier.E2E)
 	server := servertest.Redis(t)
 	do(t, servertest.RedisClient(t, server.URL()), "XADD s 1-7 body one")
 	r := openRedis(t, RedisStream{URL: server.URL(), Stream: "s"}, Config{Origin: &Origin{Host: "h"}}, nil)

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/worker"
 	"weir/stream"
 )
@@ -68,6 +69,7 @@ func TestProgram(t *testing.T) {
 // What a program and those that it left behind have printed is read to its end, however long the records wait for what
 // follows. A Read that is late finds more in the pipe than it can hold, since the program has ended by then.
 func TestProgramIsReadSlowly(t *testing.T) {
+	tier.In(t, tier.E2E)
 	programs := []string{
 		"seq 100000",
 		"seq 50000; sleep 0.1; seq 50001 100000",
@@ -104,7 +106,8 @@ func TestProgramIsReadSlowly(t *testing.T) {
 // A program that prints as fast as it can is held up by whoever reads, and ended with the tap: by
 // SIGKILL, where it does not hear.
 func TestProgramIsEnded(t *testing.T) {
-	for _, sh := range []string{"yes", "trap '' TERM; yes", "trap '' TERM; sleep 60"} {
+	tier.In(t, tier.Default, tier.Figures)
+	for _, sh := range []string{"yes", "trap '' TERM; yes", "trap '' TERM; sleep 3600"} {
 		pidFile := t.TempDir() + "/pid"
 		r := openProgram(t, "echo $$ >"+pidFile+"; echo first; "+sh, Config{Block: true})
 		if _, _, err := r.Next(t.Context()); err != nil {
@@ -124,9 +127,7 @@ func TestProgramIsEnded(t *testing.T) {
 		if err := r.Close(); err != nil {
 			t.Error(err)
 		}
-		if took := time.Since(began); took > 20*time.Second {
-			t.Errorf("%s: ended after %v", sh, took)
-		}
+		tier.AtMost(t, "time to end the tap "+sh, time.Since(began), 20*time.Second)
 		text, err := os.ReadFile(pidFile)
 		if err != nil {
 			t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/redis/rueidis"
 
+	"weir/internal/tier"
 	"weir/node/servertest"
 	"weir/stream"
 )
@@ -60,6 +61,7 @@ func openRedis(t *testing.T, in RedisStream, cfg Config, at stream.Position) str
 
 // From the mark behind its first record a stream is read from its start, if it still begins with that.
 func TestRedisAgain(t *testing.T) {
+	tier.In(t, tier.E2E)
 	server := servertest.Redis(t)
 	c := servertest.RedisClient(t, server.URL())
 	for i, tc := range []struct{ name, change, want string }{
@@ -105,6 +107,7 @@ func TestRedisAgain(t *testing.T) {
 // The server is killed, and frozen, while a stream is read: every entry comes once, in order, and from
 // any mark those that follow it.
 func TestRedisAway(t *testing.T) {
+	tier.In(t, tier.E2E)
 	server := servertest.Redis(t)
 	c := servertest.RedisClient(t, server.URL())
 	r := openRedis(t, RedisStream{URL: server.URL(), Stream: "s"}, Config{}, nil)
@@ -147,6 +150,7 @@ func TestRedisAway(t *testing.T) {
 }
 
 func TestRedisBodies(t *testing.T) {
+	tier.In(t, tier.E2E)
 	server := servertest.Redis(t)
 	c := servertest.RedisClient(t, server.URL())
 	for i, tc := range []struct{ field, entry, want string }{
@@ -183,6 +187,7 @@ func TestRedisBodies(t *testing.T) {
 // What was taken out before it was read is said, with a count; what is gone that was read is not. A
 // stream that begins anew is a reset, whether its IDs are lower or not, while it is read or at the start.
 func TestRedisTrimmedAndDeleted(t *testing.T) {
+	tier.In(t, tier.E2E)
 	server := servertest.Redis(t)
 	c := servertest.RedisClient(t, server.URL())
 	for i, tc := range []struct{ name, change, next, warns, reset string }{
@@ -237,6 +242,7 @@ func TestRedisTrimmedAndDeleted(t *testing.T) {
 }
 
 func TestRedisRefuses(t *testing.T) {
+	tier.In(t, tier.E2E)
 	server := servertest.Redis(t, "--requirepass", "right")
 	c := servertest.RedisClient(t, "redis://:right@"+server.Addr)
 	do(t, c, "SET text x")

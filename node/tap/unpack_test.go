@@ -15,6 +15,7 @@ import (
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
 
+	"weir/internal/tier"
 	"weir/stream"
 )
 
@@ -202,9 +203,7 @@ func TestUnpackErrors(t *testing.T) {
 
 // What a file unpacks to is bounded by a record, and what is remembered by a window.
 func TestUnpackBombs(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes long under the race detector")
-	}
+	tier.In(t, tier.E2E)
 	dir := t.TempDir()
 	const size = 128 << 20
 	for _, ext := range []string{".gz", ".zst"} {

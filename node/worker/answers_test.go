@@ -6,11 +6,13 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/stream"
 )
 
 // A process that another one of the role overtakes with the first answer has the whole deadline.
 func TestLineOvertaken(t *testing.T) {
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	l, ctx := startLine(t, Config{Procs: 2, Sh: `while read x; do test "$x" = slow && sleep 3; echo "$x"; done`})
 	l.probe = time.Second

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/pipes"
 	"weir/stream"
 )
@@ -161,6 +162,7 @@ func TestExitCodes(t *testing.T) {
 
 // A program that hangs is ended, with all that it started; one that is slow is not.
 func TestDeadline(t *testing.T) {
+	tier.In(t, tier.E2E)
 	const hung = "run sh: it neither read nor printed a byte for 2.5s, and was killed: raise deadline if it is slow"
 	large := strings.Repeat("x", 6*pipes.Size)
 	for _, tc := range []struct{ name, sh, in, want, err string }{
@@ -193,6 +195,7 @@ func TestDeadline(t *testing.T) {
 
 // A block of which one line hangs the program loses that line, and is done in time.
 func TestBisectHung(t *testing.T) {
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	p, ctx := start(t, Config{Sh: `while read x; do test "$x" = 3 && sleep 600; echo "$x"; done`, Deadline: time.Second})
 	r := record(numbers(4))

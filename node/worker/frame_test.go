@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/stream"
 )
 
@@ -37,6 +38,7 @@ func each(sh string) string {
 
 // The helpers that docs/programs.md names do what it says.
 func TestFrameExamples(t *testing.T) {
+	tier.In(t, tier.E2E)
 	for _, tc := range []struct {
 		program, needs, in, want string
 	}{
@@ -46,7 +48,7 @@ func TestFrameExamples(t *testing.T) {
 		{"words.sh", "jq", "one two\n3, 4\nfive", `"one""two"!words.sh: no words in it "five"`},
 	} {
 		t.Run(tc.program, func(t *testing.T) {
-			need(t, tc.needs)
+			tier.Need(t, tc.needs)
 			path, err := filepath.Abs("../../examples/frame/" + tc.program)
 			if err != nil {
 				t.Fatal(err)
@@ -140,6 +142,7 @@ const late = `!sh: gave no sign of the record it has had longest for 2s, with 1 
 
 // What is no answer ends the process, and its records say why: at the start it is the wrong program.
 func TestFrameErrors(t *testing.T) {
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	const ok = `read -r line; echo '{"id":1,"done":true}'; read -r line; `
 	no := func(why, text string) string {
@@ -231,6 +234,7 @@ func TestFrameOrder(t *testing.T) {
 
 // The deadline is of the record that the program has had longest.
 func TestFrameDeadline(t *testing.T) {
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	for _, tc := range []struct{ name, sh, want string }{
 		{"one after the other", each(`sleep 0.8; echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`), `"1""2""3"`},
@@ -288,6 +292,7 @@ func (e slowEmitter) Emit(ctx context.Context, o stream.Out) error {
 
 // Where nobody takes what a program makes, it is not to blame, however long that lasts.
 func TestResidentWaitsForCredit(t *testing.T) {
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	for name, start := range map[string]func() (*resident, context.Context){
 		"line": func() (*resident, context.Context) {
@@ -336,8 +341,9 @@ func TestFrameSuspects(t *testing.T) {
 
 // Many records, large ones among them, go through several processes at once.
 func TestFrameFlow(t *testing.T) {
+	tier.In(t, tier.E2E)
 	t.Parallel()
-	need(t, "python3")
+	tier.Need(t, "python3")
 	const echo = `import sys, json
 for l in sys.stdin:
 	r = json.loads(l)
@@ -420,6 +426,7 @@ func TestFrameRestarts(t *testing.T) {
 
 // A program that never ends a record, though it prints outputs, ends its run after a few kills.
 func TestFrameNeverEndsARecord(t *testing.T) {
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	s, ctx := startFrame(t, Config{Sh: each(`echo "{\"id\":$id,\"body\":\"x\"}"`), Deadline: 50 * time.Millisecond})
 	for kills := 1; ; kills++ {

@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/servertest"
 	"weir/stream"
 )
@@ -194,6 +195,7 @@ func TestHTTPRecordMax(t *testing.T) {
 
 // Endpoints that hang, lie or never end cost their record an attempt, and nothing else.
 func TestHTTPBadEndpoints(t *testing.T) {
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	const head = "HTTP/1.1 200 OK\r\n"
 	hang := func(c net.Conn) { _, _ = io.Copy(io.Discard, c) }

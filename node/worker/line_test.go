@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -14,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/pipes"
 	"weir/stream"
 )
@@ -78,21 +78,12 @@ func batchOf(bodies ...string) []stream.Record {
 	return rs
 }
 
-// need skips a test of a program that is not there.
-func need(t *testing.T, names ...string) {
-	t.Helper()
-	for _, name := range names {
-		if _, err := exec.LookPath(name); err != nil {
-			t.Skipf("%s is not here: %v", name, err)
-		}
-	}
-}
-
 const python = `import sys
 for l in sys.stdin: print(l.rstrip("\n").upper())`
 
 // Real programs answer lines, and blocks of them with blocks.
 func TestLinePrograms(t *testing.T) {
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	for _, tc := range []struct {
 		name string
@@ -111,7 +102,7 @@ func TestLinePrograms(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			if len(tc.cfg.Exec) > 0 {
-				need(t, tc.cfg.Exec[0])
+				tier.Need(t, tc.cfg.Exec[0])
 			}
 			l, ctx := startLine(t, tc.cfg)
 			for range 2 { // the second time the program is there
@@ -129,6 +120,7 @@ func TestLinePrograms(t *testing.T) {
 
 // What a program may do wrong ends it, and its records say how.
 func TestLineErrors(t *testing.T) {
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	const asks = "sh printed a line that nobody asked for: in mode: line it must answer each line with one; mode: each lets it print any number"
 	for _, tc := range []struct {
@@ -198,6 +190,7 @@ func TestLineRecordMax(t *testing.T) {
 
 // A program that is slow to start, or between two answers, is not one that holds back.
 func TestLineSlowPrograms(t *testing.T) {
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	for _, tc := range []struct {
 		name, sh string

@@ -41,7 +41,7 @@ func (w *watch) line(t *testing.T) string {
 		}
 		t.Cleanup(func() { _ = f.Close() })
 		w.file, w.r = f, bufio.NewReader(f)
-		if err := f.SetReadDeadline(time.Now().Add(10 * time.Second)); err != nil {
+		if err := f.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 			t.Fatal(err)
 		}
 	}

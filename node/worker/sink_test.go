@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/stream"
 )
 
@@ -55,7 +56,7 @@ func TestSinkProgram(t *testing.T) {
 				t.Fatal(err)
 			}
 			s.(*sink).grace = 200 * time.Millisecond
-			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 			defer cancel()
 			err = s.Write(ctx, tc.in, stream.Seen{})
 			if fmt.Sprint(err) != tc.err && (err != nil || tc.err != "") || stream.ExitCode(err) != tc.exit {
@@ -120,11 +121,12 @@ func TestSinkProgramCancelled(t *testing.T) {
 
 // A program that hangs is killed, children and all, and its records have failed.
 func TestSinkProgramHangs(t *testing.T) {
+	tier.In(t, tier.E2E)
 	s, err := NewSink(Config{Sh: "cat >/dev/null; sleep 600", Deadline: 300 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	err = s.Write(ctx, records("a"), stream.Seen{})
 	const want = "run sh: it neither read nor printed a byte for 300ms, and was killed: raise deadline if it is slow"

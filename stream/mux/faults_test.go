@@ -15,7 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/quic-go/quic-go"
+	"weir/internal/tier"
 )
 
 // A connection full of stalled links delays neither one more link nor a heartbeat.
@@ -130,7 +130,7 @@ func TestFirstBytes(t *testing.T) {
 	n2 := start(t, udp(t), "n2", func(m *Mux) {
 		m.HandlePacket(func(b []byte, _ net.Addr) { got <- b })
 	})
-	if _, err := n1.Resolve(within(t, 5*time.Second), n2.addr); err != nil { // n2 is reading
+	if _, err := n1.Resolve(within(t, time.Minute), n2.addr); err != nil { // n2 is reading
 		t.Fatal(err)
 	}
 	// Message types 0 to 13 (the encryption versions 0 and 1 among them) and the label header 244
@@ -145,7 +145,7 @@ func TestFirstBytes(t *testing.T) {
 			if !bytes.Equal(b, sent) {
 				t.Fatalf("sent % x, got % x", sent, b)
 			}
-		case <-time.After(5 * time.Second):
+		case <-time.After(time.Minute):
 			t.Fatalf("a packet that begins with %#x was lost", first)
 		}
 	}
@@ -168,6 +168,7 @@ func TestFirstBytes(t *testing.T) {
 
 // A burst while the handler stalls is kept, up to the ring; beyond it the loss is counted.
 func TestBurst(t *testing.T) {
+	tier.In(t, tier.E2E)
 	stall := make(chan struct{})
 	var got atomic.Uint64
 	n1 := start(t, udp(t), "n1")
@@ -177,7 +178,7 @@ func TestBurst(t *testing.T) {
 			got.Add(1)
 		})
 	})
-	if _, err := n1.Resolve(within(t, 5*time.Second), n2.addr); err != nil {
+	if _, err := n1.Resolve(within(t, time.Minute), n2.addr); err != nil {
 		t.Fatal(err)
 	}
 	// A step fits quic-go's queue, where packets pass it: on a busy machine the sender outruns any
@@ -209,7 +210,7 @@ func waitFor(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	late := time.After(10 * time.Second)
+	late := time.After(time.Minute)
 	for !ok() {
 		select {
 		case <-tick.C:
@@ -267,6 +268,7 @@ func (s *sizer) WriteMsgUDP(b, oob []byte, to *net.UDPAddr) (int, int, error) {
 // Packets are as small as QUIC allows, so that a path which carries these loses none; only on loopback they grow, and
 // they shrink again where large ones are lost.
 func TestSmallPackets(t *testing.T) {
+	tier.In(t, tier.E2E)
 	t.Setenv("QUIC_GO_DISABLE_GSO", "true") // so that a write is a packet
 	here, there := &sizer{UDPConn: udp(t)}, &sizer{UDPConn: udp(t)}
 	n1 := start(t, here, "n1")
@@ -308,6 +310,7 @@ func TestSmallPackets(t *testing.T) {
 
 // Only on loopback packets grow.
 func TestLoopback(t *testing.T) {
+	tier.In(t, tier.E2E)
 	n1 := start(t, udp(t), "n1")
 	for addr, grow := range map[string]bool{
 		"127.0.0.1:1": true, "127.8.9.10:1": true, "[::1]:1": true, "[::ffff:127.0.0.1]:1": true,

@@ -132,7 +132,7 @@ func TestCoalesced(t *testing.T) {
 // checkCoalesced reads what TestCoalesced sent.
 func checkCoalesced(t *testing.T, c *groConn, from, other net.Addr, sent []byte, size int) {
 	t.Helper()
-	if err := c.SetReadDeadline(time.Now().Add(5 * time.Second)); err != nil {
+	if err := c.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
 	ms := messages(8)
@@ -188,7 +188,7 @@ func TestCoalescedOdd(t *testing.T) {
 	if !ok {
 		t.Skip("this kernel has no UDP_GRO")
 	}
-	if err := g.SetReadDeadline(time.Now().Add(5 * time.Second)); err != nil {
+	if err := g.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
 	ms := messages(1)

@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"weir/internal/tier"
 	"weir/topology"
 )
 
@@ -123,7 +124,12 @@ func say(c net.Conn, text string) error {
 }
 
 func TestStreamsBothWays(t *testing.T) {
-	for _, network := range []string{"udp", "memory"} {
+	tier.In(t, tier.Default, tier.E2E)
+	networks := []string{"memory"}
+	if tier.Running == tier.E2E { // on real sockets the limits of time below are real too
+		networks = append(networks, "udp")
+	}
+	for _, network := range networks {
 		t.Run(network, func(t *testing.T) {
 			run := func(t *testing.T, a, b net.PacketConn) {
 				epoch := func(c *Config) { c.Epoch = func() uint64 { return 17 } }
@@ -150,7 +156,7 @@ func TestStreamsBothWays(t *testing.T) {
 					t.Errorf("the handler saw %+v", p)
 				}
 				// The other way over the same connections, whatever the address.
-				c, err := n2.Open(ctx, "n1", "192.0.2.1:9", KindLink)
+				c, err := n2.Open(ctx, "n1", n2.addr, KindLink)
 				if err != nil {
 					t.Fatal(err)
 				}

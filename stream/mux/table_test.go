@@ -11,11 +11,15 @@ import (
 
 	"pgregory.net/rapid"
 
+	"weir/internal/tier"
 	"weir/topology"
 )
 
+func init() { tier.SeedRapid() }
+
 // Both ends of two connections come to one outcome, in whichever order each saw them.
 func TestOutcomeAgrees(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	rapid.Check(t, func(t *rapid.T) {
 		// x and y as the lower node sees them; the higher sees ours the other way round.
 		draw := func(name string, serial uint64) origin {

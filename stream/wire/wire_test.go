@@ -9,7 +9,11 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
+
+	"weir/internal/tier"
 )
+
+func init() { tier.SeedRapid() }
 
 func genRecord(t *rapid.T) Record {
 	r := Record{
@@ -35,6 +39,7 @@ func genRecord(t *rapid.T) Record {
 }
 
 func TestBatchRoundTrip(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
 	rapid.Check(t, func(t *rapid.T) {
 		want := rapid.SliceOfN(rapid.Custom(genRecord), 1, 50).Draw(t, "records")
 		buf := make([]byte, BatchPrefix)
@@ -129,7 +134,7 @@ func TestHelloOKFits(t *testing.T) {
 // A stranger's lengths never make us allocate.
 func TestLengthsBeforeAllocation(t *testing.T) {
 	huge := make([]byte, HeaderBytes)
-	PutHeader(huge, TypeBatch, 1<<31)
+	PutHeader(huge, TypeBatch, 1<<31-1)
 	if _, _, err := Header(huge, 1<<20); !errors.Is(err, ErrLarge) {
 		t.Errorf("a batch of 2 GiB: %v", err)
 	}

@@ -1,0 +1,73 @@
+package consensus
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/hashicorp/raft"
+)
+
+// After the first failed write all writes fail, even if the disk has room again.
+func TestStorePoisoned(t *testing.T) {
+	var held []int // descriptors of the database
+	path := filepath.Join(t.TempDir(), "log")
+	var told []error
+	s, err := OpenStore(StoreConfig{Path: path, Broken: func(err error) { told = append(told, err) }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	fill(t, s)
+	fds, _ := filepath.Glob("/proc/self/fd/*")
+	for _, fd := range fds {
+		if to, _ := os.Readlink(fd); to == path {
+			var n int
+			if _, err := fmt.Sscan(filepath.Base(fd), &n); err != nil {
+				t.Fatal(err)
+			}
+			held = append(held, n) // no os.File: its finalizer would close it once more
+		}
+	}
+	if len(held) != 1 {
+		t.Fatalf("the database has %d descriptors, want 1", len(held))
+	}
+	fd := held[0]
+	saved, err := syscall.Dup(fd)
+	if err != nil {
+		t.Fatal(err)
+	}
+	full, err := os.OpenFile("/dev/full", os.O_RDWR, 0)
+	if err != nil {
+		t.Fatal(err) // every Linux has it
+	}
+	defer full.Close()
+	if err := syscall.Dup3(int(full.Fd()), fd, 0); err != nil {
+		t.Fatal(err)
+	}
+	first := s.SetUint64([]byte("CurrentTerm"), 6)
+	if !errors.Is(first, syscall.ENOSPC) || !strings.Contains(first.Error(), path) || !strings.Contains(first.Error(), "bytes are free") {
+		t.Errorf("a write to a full disk: %v", first)
+	}
+	if err := errors.Join(syscall.Dup3(saved, fd, 0), syscall.Close(saved)); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.SetUint64([]byte("CurrentTerm"), 6); err != first {
+		t.Errorf("the next write: %v", err)
+	}
+	if err := s.GetLog(20, new(raft.Log)); err != first {
+		t.Errorf("a read after that: %v", err)
+	}
+	if len(told) != 1 || told[0] != first {
+		t.Errorf("told %v", told)
+	}
+	select {
+	case <-s.failure():
+	default:
+		t.Error("Run is not told")
+	}
+}
