@@ -22,6 +22,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quic-go/quic-go"
+
 	"weir/internal/tier"
 	"weir/stream/mux"
 	"weir/stream/wire"

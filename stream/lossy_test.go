@@ -178,6 +178,7 @@ func TestLossyFigures(t *testing.T) {
 	tier.In(t, tier.Figures)
 	const starts, rounds, turn = 20, 40, 10 * time.Millisecond
 	kinds := []topology.Lossy{"", topology.LossyNewest, topology.LossyOldest}
+	least := []float64{1, 0.95, 0.85} // by kind: oldest copies each record
 	pipe := quicPipe(t)
 	for _, size := range []int{128, 1024} {
 		ratios := make([][]float64, len(kinds))
@@ -204,6 +205,7 @@ func TestLossyFigures(t *testing.T) {
 			off := int(math.Sqrt(starts * rounds)) // by the sign test, the true median is within so many ranks in 95 % of all runs
 			fmt.Printf("| %d bytes beside a stopped branch, lossy: %s | %.3f of the rate alone (%.3f to %.3f) |\n",
 				size, kinds[i], sorted[half], sorted[half-off], sorted[half+off])
+			tier.AtLeast(t, fmt.Sprintf("%d bytes beside a stopped branch, lossy: %s, share of the rate alone", size, kinds[i]), sorted[half], least[i])
 		}
 	}
 }

@@ -55,7 +55,6 @@ func TestSinkProgram(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			s.(*sink).grace = 200 * time.Millisecond
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 			defer cancel()
 			err = s.Write(ctx, tc.in, stream.Seen{})
