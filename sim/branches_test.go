@@ -8,18 +8,18 @@ import (
 
 // Each of these scenarios always reaches the branches that it was made for.
 func TestScenariosReachTheirBranches(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Soak)
 	for name, wanted := range map[string][]string{
-		"full-windows":      {"a window has no room for another chunk", "chunks are packed"},
-		"f14-disk-full":     {"a sink waits for its store"},
-		"f23-poison-record": {"a sink looks for the record that it refuses"},
-		"f24-killer-record": {"a suspect goes through quarantine", "a record is condemned"},
-		"f26-hung-worker":   {"a handler misses its deadline"},
-		"f27-zombie":        {"a shared partition is not read without a leader", "a sink drops what it had"},
-		"f29-source-reset":  {"a partition begins again"},
-		"f4-source-dies":    {"a partition is read on"},
-		"whole":             {"a partition is read on", "a record waits until its slot has moved"},
-		"restarts":          {"a later start of a peer connects", "a heartbeat finds that a peer has started anew"},
+		"full-windows":  {"a window has no room for another chunk", "chunks are packed"},
+		"disk-full":     {"a sink waits for its store"},
+		"poison-record": {"a sink looks for the record that it refuses"},
+		"killer-record": {"a suspect goes through quarantine", "a record is condemned"},
+		"hung-worker":   {"a handler misses its deadline"},
+		"zombie":        {"a shared partition is not read without a leader", "a sink drops what it had"},
+		"source-reset":  {"a partition begins again"},
+		"source-dies":   {"a partition is read on"},
+		"whole":         {"a partition is read on", "a record waits until its slot has moved"},
+		"restarts":      {"a later start of a peer connects", "a heartbeat finds that a peer has started anew"},
 	} {
 		r := Run(Config{Scenario: builtin(t, name), Seed: 1})
 		held(t, r)

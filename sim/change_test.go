@@ -354,6 +354,7 @@ func TestLeaveWithoutVoters(t *testing.T) {
 
 // A node of a paused role drains. Other nodes get its records when the role is resumed.
 func TestDrainPaused(t *testing.T) {
+	tier.In(t, tier.E2E)
 	inLab(t, "tap -> a -> sink", func(l *lab) {
 		const n = 20_000
 		sink := newArrivals()

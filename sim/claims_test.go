@@ -121,6 +121,7 @@ const checkpointed = 2 * time.Second
 // A tap whose node was killed reads on from its checkpoint, in the same generation. Records that were not acked come again,
 // and the sink drops those that it has.
 func TestKilledTapReadsOn(t *testing.T) {
+	tier.In(t, tier.E2E)
 	inLab(t, "tap -> a -> sink", func(l *lab) {
 		l.disks = t.TempDir()
 		const n = 15_000

@@ -32,6 +32,7 @@ func gives(outs ...Out) role {
 
 // One record goes to two sinks. What becomes of it on its way to one must not change the rows of the other.
 func TestTwoSinks(t *testing.T) {
+	tier.In(t, tier.E2E)
 	const (
 		sharedFork = "tap -> x -> f -> a, b -> merge -> order -> sink; b -> c; a, c -> inner -> log"
 		nested     = "tap -> g, c; g -> a, b -> inner; inner, c -> merge -> sink; inner -> log"

@@ -166,6 +166,7 @@ func TestRevokedTokenEndsItsRequests(t *testing.T) {
 
 // A flood of wrong tokens does not fill the log, and does not keep a right token out.
 func TestWrongTokensFlood(t *testing.T) {
+	tier.In(t, tier.E2E)
 	g, began := newGuarded(t), time.Now()
 	const requests = 10_000
 	answers := make(map[int]int)

@@ -78,6 +78,7 @@ func TestBisect(t *testing.T) {
 
 // However many lines fail, each that does not goes on.
 func TestBisectEveryOtherLine(t *testing.T) {
+	tier.In(t, tier.E2E)
 	t.Parallel()
 	p, ctx := start(t, Config{Sh: `while read x; do test $(($x % 2)) = 0 || exit 65; echo $x; done`})
 	var em fakeEmitter
