@@ -343,13 +343,6 @@ func finished(st api.Status) bool {
 	return len(st.Pipelines) == 1 && st.Pipelines[0].State == "finished"
 }
 
-// long skips a long test under -short. The race detector, for example, makes it ten times as long.
-func long(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes long")
-	}
-}
-
 // pause waits for d, or until ctx ends.
 func pause(ctx context.Context, d time.Duration) error {
 	if d <= 0 {
