@@ -21,3 +21,8 @@ func (o *Outlet) Mark(m wire.LowWater) { o.SendLowWater(m) }
 //
 // Deprecated: Use [SinkHandler.ForgetBelow].
 func (h *SinkHandler) Mark(m wire.LowWater) { h.ForgetBelow(m) }
+
+// BugCustody is BugFreedEarly.
+//
+// Deprecated: Use [BugFreedEarly].
+const BugCustody = BugFreedEarly

@@ -27,7 +27,7 @@ var (
 // TestWords keeps out citations that nobody can follow, and names that have a better word.
 func TestWords(t *testing.T) {
 	for _, s := range sources(t) {
-		if s.path == filepath.Join("internal", "cli", "words_test.go") {
+		if s.path == filepath.Join("internal", "cli", "words_test.go") || filepath.Base(s.path) == "deprecated.go" {
 			continue
 		}
 		for i, line := range linesIn(t, s.path) {

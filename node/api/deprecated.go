@@ -172,7 +172,7 @@ func (f Flow) serve(w http.ResponseWriter, r *http.Request) {
 	_ = tell(end) // the client has gone: there is nobody to tell
 }
 
-// addStatusAtEnd adds statusAtEnd, with the right and the function of its successor. The answer is one JSON value, and its head is
+// addStatusAtEnd adds statusAtEnd, with the function of its successor. The answer is one JSON value, and its head is
 // sent at once.
 func (t *Table) addStatusAtEnd(right Right, atEnd func(context.Context, *struct{}, func(...Status) error) error) {
 	g := t.guard.route(right)

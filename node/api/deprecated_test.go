@@ -118,16 +118,18 @@ func TestDeprecatedReplay(t *testing.T) {
 	}
 }
 
-func TestDeprecatedStatusAtEndIsGuarded(t *testing.T) {
+// The deprecated route shows what GET /v1/status shows, and needs no token either. Its callers leave the successor alone.
+func TestDeprecatedStatusAtEndHasItsOwnLimit(t *testing.T) {
 	g := newGuarded(t)
-	for want, headers := range map[int][][]string{
-		401: {nil, {bearer + "wrong"}, {bearer + "old"}},
-		403: {{bearer + "of-a"}, {bearer + "admin", "Origin: http://other.example"}},
-	} {
-		for _, h := range headers {
-			if got, successor := g.ask(statusAtEnd, h...), g.ask("GET /v1/status/end", h...); got != want || successor != want {
-				t.Errorf("%q: %d, and %d of the successor; want %d", h, got, successor, want)
-			}
+	for range endsMax {
+		if status, _ := g.open(statusAtEnd, "localhost"); status != 200 {
+			t.Fatalf("without a token: %d", status)
 		}
+	}
+	if status := g.ask(statusAtEnd); status != 503 {
+		t.Errorf("one caller too many: %d", status)
+	}
+	if without, with := g.ask("GET /v1/status/end"), g.ask("GET /v1/status/end", bearer+"reader"); without != 401 || with != 200 {
+		t.Errorf("the successor: %d without a token, and %d with one", without, with)
 	}
 }

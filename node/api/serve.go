@@ -67,8 +67,14 @@ func (t *Table) addStatus(ctx context.Context, src Source) {
 	Add(t, RightLook, "GET /v1/status", "Show the cluster", func(ctx context.Context, _ *struct{}) (*Answer[Status], error) {
 		return Reply(src.Status(ctx))
 	})
+	AddStream(t, RightRead, "GET /v1/status/end", "Show the cluster when the node ends", statusWhenEnded(ctx, src))
+	t.addStatusAtEnd(RightLook, statusWhenEnded(ctx, src)) // it needs no token, so its callers must not fill the places of the other
+}
+
+// statusWhenEnded returns a route that answers when ctx ends. Up to endsMax callers may wait at it.
+func statusWhenEnded(ctx context.Context, src Source) func(context.Context, *struct{}, func(...Status) error) error {
 	ends := make(chan struct{}, endsMax)
-	atEnd := func(asked context.Context, _ *struct{}, tell func(...Status) error) error {
+	return func(asked context.Context, _ *struct{}, tell func(...Status) error) error {
 		select {
 		case ends <- struct{}{}:
 			defer func() { <-ends }()
@@ -88,8 +94,6 @@ func (t *Table) addStatus(ctx context.Context, src Source) {
 		}
 		return tell(st)
 	}
-	AddStream(t, RightRead, "GET /v1/status/end", "Show the cluster when the node ends", atEnd)
-	t.addStatusAtEnd(RightRead, atEnd)
 }
 
 // handler does what all routes of a listener have in common.
