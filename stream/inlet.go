@@ -214,7 +214,7 @@ func (in *Inlet) oversee(ctx context.Context) {
 			go in.handlerLoop(ctx) // ended by closed
 		}
 	}
-	timer := time.AfterFunc(wait, in.more.Signal)
+	timer := time.AfterFunc(wait, func() { in.mu.Lock(); in.more.Signal(); in.mu.Unlock() }) // without mu it could come before Wait
 	in.more.Wait()
 	timer.Stop()
 }
