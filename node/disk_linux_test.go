@@ -21,7 +21,7 @@ func mount(t *testing.T, flags uintptr, options string) string {
 	dir := t.TempDir()
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", flags, options); err != nil {
 		t.Logf("mount: %v", err)
-		tier.Missing(t, "a tmpfs, which only root may mount,")
+		t.Skip("only root may mount a tmpfs")
 	}
 	t.Cleanup(func() {
 		if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {

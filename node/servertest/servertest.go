@@ -46,12 +46,21 @@ type Server struct {
 // its children to end and reads its log, on a machine that does other work.
 const readyWithin = 30 * time.Second
 
+// missing is tier.Missing for a T: it fails where the variable CI is set, and skips elsewhere.
+func missing(t T, server string) {
+	t.Helper()
+	if os.Getenv("CI") != "" {
+		t.Fatal(server + " is not installed")
+	}
+	t.Skip(server + " is not installed")
+}
+
 // Redis starts a redis-server that writes each command to its disk before it answers.
 func Redis(t T, args ...string) *Server {
 	t.Helper()
 	path, err := exec.LookPath("redis-server")
 	if err != nil {
-		t.Skip("redis-server is not installed")
+		missing(t, "redis-server")
 	}
 	s := newServer(t)
 	_, port, _ := net.SplitHostPort(s.Addr)
@@ -70,7 +79,7 @@ func Postgres(t T) *Server {
 	t.Helper()
 	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb") // where Debian has it
 	if len(found) == 0 {
-		t.Skip("postgresql is not installed")
+		missing(t, "postgresql")
 	}
 	bin := filepath.Dir(found[len(found)-1])
 	s := newServer(t)
