@@ -11,7 +11,6 @@ func TestDeprecatedHistory(t *testing.T) {
 	h := NewHistory()
 	h.Add(Event{Kind: EventElected, Node: "a", N: 1})
 	h.Add(Event{Kind: EventElected, Node: "b", N: 1})
-	//lint:ignore SA1019 The test is about the deprecated name.
 	if n := h.Len(); n != 2 {
 		t.Errorf("the history has %d events, want 2", n)
 	}

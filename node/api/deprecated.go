@@ -19,6 +19,9 @@ const (
 	replayRoute = "POST /v1/dead/replay"
 )
 
+// deprecatedRoutes are handlers by route. They are not in the document.
+type deprecatedRoutes map[string]http.HandlerFunc
+
 // Call answers POST /v1/NAME. It gets the request's body, and what it returns is sent as JSON. The error should be an *Error.
 //
 // Deprecated: Use [Add].
@@ -75,10 +78,10 @@ func Typed[In, Out any](f func(context.Context, In) (Out, error)) Call {
 // Deprecated: Use [Add] and [AddStream].
 func (t *Table) AddCalls(calls Calls, flows Flows) {
 	for name, call := range calls {
-		t.deprecated[routeOfCall(name)] = call.serve
+		(*t.deprecated)[routeOfCall(name)] = call.serve
 	}
 	for name, flow := range flows {
-		t.deprecated[routeOfCall(name)] = flow.serve
+		(*t.deprecated)[routeOfCall(name)] = flow.serve
 	}
 }
 
@@ -93,9 +96,9 @@ func routeOfCall(name string) string {
 // handlerOf returns the deprecated route that a request asks for, or else the handler of all others.
 func (t *Table) handlerOf(r *http.Request) http.Handler {
 	route := r.Method + " " + r.URL.Path
-	switch h := t.deprecated[route]; {
+	switch h := (*t.deprecated)[route]; {
 	case route == "GET /v1/status" && r.URL.Query().Get("at") == "end":
-		return t.deprecated[statusAtEnd]
+		return (*t.deprecated)[statusAtEnd]
 	case h == nil || localAddr(r).Network() != "unix":
 		return t.mux
 	case route == replayRoute && !asksForFlow(r):
@@ -176,7 +179,7 @@ func (f Flow) serve(w http.ResponseWriter, r *http.Request) {
 // sent at once.
 func (t *Table) addStatusAtEnd(right Right, atEnd func(context.Context, *struct{}, func(...Status) error) error) {
 	g := t.guard.route(right)
-	t.deprecated[statusAtEnd] = func(w http.ResponseWriter, r *http.Request) {
+	(*t.deprecated)[statusAtEnd] = func(w http.ResponseWriter, r *http.Request) {
 		r.Pattern = statusAtEnd // for the log of refusals
 		g.serve(w, r, "", func(ctx context.Context) {
 			begun := false

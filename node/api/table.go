@@ -20,7 +20,7 @@ type Table struct {
 	api   huma.API
 	guard *guard
 
-	deprecated map[string]http.HandlerFunc // by route; they are not in the document
+	deprecated *deprecatedRoutes // a pointer, so that a Table stays comparable
 }
 
 // bodyBytesMax is the most that a request may bring, in bytes: what becomes an entry of the log may hold 1 MiB.
@@ -44,7 +44,7 @@ func NewTable(ctx context.Context, of Config) *Table {
 	}
 	cfg.RejectUnknownQueryParameters = true
 	cfg.Transformers = []huma.Transformer{func(_ huma.Context, _ string, v any) (any, error) { return toProblem(v), nil }}
-	t := &Table{mux: http.NewServeMux(), guard: newGuard(of), deprecated: make(map[string]http.HandlerFunc)}
+	t := &Table{mux: http.NewServeMux(), guard: newGuard(of), deprecated: &deprecatedRoutes{}}
 	t.api = humago.New(t.mux, cfg)
 	t.Plain("/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		Refuse(w, Errorf(http.StatusNotFound, 2, "there is no %.10s %.100s: GET /openapi.json lists what there is", r.Method, r.URL.Path))
