@@ -27,7 +27,7 @@ func TestInstall(t *testing.T) {
 
 	output(t, exec.Command("git", "clone", "-q", "file://"+repository, clone))
 	commit := output(t, exec.Command("git", "-C", clone, "rev-parse", "HEAD"))[:12]
-	install := exec.Command("go", "-C", clone, "install", "-trimpath", "./cmd/weir") // -trimpath: the build cache serves any clone
+	install := exec.Command("go", "-C", clone, "install", "-trimpath", "-buildvcs=auto", "./cmd/weir") // -trimpath: the build cache serves any clone
 	install.Env = append(os.Environ(), "GOBIN="+dir, "CGO_ENABLED=0")
 	output(t, install)
 	check(t, os.CopyFS(home, os.DirFS(filepath.Join(clone, "examples", "stores"))))

@@ -26,7 +26,8 @@ func await(state func() bool) {
 
 // beParent starts three children, waits for the second, and stays. The others say which signal ends them.
 func beParent(t *testing.T) {
-	const stays = `trap 'echo signalled; kill $!; exit' USR1; sleep 60 >/dev/null & echo ready; wait; echo forgotten`
+	// Linux sends the signal again for each thread of the parent that a child is handed on to.
+	const stays = `trap 'trap "" USR1; [ -z "$said" ] && said=1 && echo signalled; kill $!; exit' USR1; sleep 60 >/dev/null & echo ready; wait; echo forgotten`
 	var all []*exec.Cmd
 	for _, script := range []string{stays, "exit", stays} {
 		cmd := exec.Command("sh", "-c", script)
