@@ -301,13 +301,17 @@ func assembleSink(f *spec.File, role string, r spec.Role, opt AssembleOptions) (
 		return sink.Discard(), nil
 	case s.Postgres != nil:
 		cs := columns(s.Postgres.Columns)
-		table, err := sink.Postgres(string(s.Postgres.URL), s.Postgres.Table, cs...)
+		table, err := sink.OpenPostgres(string(s.Postgres.URL), sink.TableConfig{
+			Table: s.Postgres.Table, Columns: cs, Upsert: s.Postgres.Upsert, Role: f.Pipeline.Name + "/" + role, Log: opt.Log,
+		})
 		return sink.WarnMissing(table, cs, opt.Log), err
 	case s.HTTP != nil:
 		return sink.HTTP(sink.HTTPConfig{URL: string(s.HTTP.URL), Header: s.HTTP.Headers(), Timeout: s.HTTP.Timeout, Ordered: r.Order})
 	case s.SQLite != nil:
 		cs := columns(s.SQLite.Columns)
-		table := sink.SQLite(strings.ReplaceAll(s.SQLite.File, "{node}", string(opt.Node)), s.SQLite.Table, cs...)
+		table := sink.OpenSQLite(strings.ReplaceAll(s.SQLite.File, "{node}", string(opt.Node)), sink.TableConfig{
+			Table: s.SQLite.Table, Columns: cs, Upsert: s.SQLite.Upsert, Role: f.Pipeline.Name + "/" + role, Log: opt.Log,
+		})
 		return sink.WarnMissing(table, cs, opt.Log), nil
 	case s.Redis != nil:
 		return sink.Redis(sink.RedisConfig{

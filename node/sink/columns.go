@@ -44,46 +44,40 @@ func orBody(columns []Column) []Column {
 // quoted is the column's name as SQL has it. It has no quotes.
 func (c Column) quoted() string { return `"` + c.Name + `"` }
 
-// create is the text that makes a table with these columns. ofID and ofJSON are the types of the record's ID and of fields.
-func create(table, ofID, ofJSON string, columns []Column) string {
-	var b strings.Builder
-	id, line := keys(columns)
-	fmt.Fprintf(&b, `CREATE TABLE IF NOT EXISTS %s (%s %s NOT NULL, %s INTEGER NOT NULL`, table, id, ofID, line)
-	for _, c := range columns {
-		b.WriteString(", " + c.quoted())
-		switch {
-		case c.isLine():
-			b.WriteString(" TEXT NOT NULL")
-		case c.JSON != "":
-			b.WriteString(" " + ofJSON)
-		default:
-			b.WriteString(" TEXT")
-		}
-	}
-	return fmt.Sprintf("%s, PRIMARY KEY (%s, %s))", b.String(), id, line)
-}
-
 // statement is the INSERT that fits the table's columns. It makes the table where it is not there.
 func (s *postgres) statement(ctx context.Context) (string, error) {
 	kinds, err := s.kinds(ctx)
 	if err != nil {
 		return "", err
 	}
-	id, line := keys(s.columns)
-	key := id + ", " + line
-	names, values, arrays := key, key, "$1::bytea[], $2::int4[]"
-	for i, c := range s.columns {
+	var values, arrays []string
+	if !s.upserts() {
+		values, arrays = []string{s.key()}, []string{"$1::bytea[]", "$2::int4[]"}
+	}
+	for _, c := range s.columns {
 		if kinds[c.Name].name == "" {
-			return "", &stream.ConfigError{Err: fmt.Errorf("it has no column %s: it needs %s bytea, %s integer, %s text", c.Name, id, line, c.Name)}
+			return "", &stream.ConfigError{Err: s.lacks(c)}
 		}
 		value, err := c.value(kinds[c.Name])
 		if err != nil {
 			return "", &stream.ConfigError{Err: err}
 		}
-		names, values, arrays = names+", "+c.quoted(), values+", "+value, fmt.Sprintf("%s, $%d::bytea[]", arrays, i+3)
+		values, arrays = append(values, value+" AS "+c.quoted()), append(arrays, fmt.Sprintf("$%d::bytea[]", len(arrays)+1))
 	}
-	return fmt.Sprintf(`INSERT INTO %s (%s) SELECT %s FROM unnest(%s) AS rows (%s) ON CONFLICT (%s) DO NOTHING`,
-		s.table, names, values, arrays, names, key), nil
+	from := fmt.Sprintf(`%s FROM unnest(%s) WITH ORDINALITY AS rows (%s, "row number")`, strings.Join(values, ", "), strings.Join(arrays, ", "), s.names())
+	if s.upserts() { // one statement may update a row only once, so it takes the last line of each key
+		from = fmt.Sprintf(`DISTINCT ON (%[1]s) %[2]s FROM (SELECT "row number", %[3]s) AS typed ORDER BY %[1]s, "row number" DESC`, s.key(), s.names(), from)
+	}
+	return `INSERT INTO ` + s.table + ` (` + s.names() + `) SELECT ` + from + s.onConflict(), nil
+}
+
+// lacks is the error of a table without a column.
+func (s *postgres) lacks(c Column) error {
+	if s.upserts() {
+		return fmt.Errorf("it has no column %s", c.Name)
+	}
+	id, line := keys(s.columns)
+	return fmt.Errorf("it has no column %s: it needs %s bytea, %s integer, %s text", c.Name, id, line, c.Name)
 }
 
 // value is the bytes of a column as a value of its type in Postgres.
@@ -116,7 +110,7 @@ type kind struct {
 func (s *postgres) kinds(ctx context.Context) (map[string]kind, error) {
 	kinds, err := s.findKinds(ctx)
 	if pe, ok := errors.AsType[*pgconn.PgError](err); ok && pe.Code == "42P01" { // there is no such table
-		_, made := s.conn.Exec(ctx, create(s.table, "bytea", "TEXT", s.columns))
+		_, made := s.conn.Exec(ctx, s.create(s.table, "bytea", "TEXT"))
 		kinds, err = s.findKinds(ctx)
 		if err != nil && made != nil { // where it is there now, another node was as fast, whatever the error says
 			return nil, made

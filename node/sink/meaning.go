@@ -143,7 +143,7 @@ var redisKinds = map[string]meaning{
 // ofRedis is the meaning of an error of Redis. One that has no kind of its own comes without the word ERR.
 func ofRedis(text string) meaning {
 	for begin, m := range map[string]meaning{"max number of clients": passes, "unknown command": lasts, "DB index": lasts,
-		"invalid DB index": lasts} {
+		"invalid DB index": lasts, "The user executing the script": lasts, "ACL failure in script": lasts} {
 		if strings.HasPrefix(text, begin) {
 			return m
 		}

@@ -1,9 +1,11 @@
 package sink
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"os"
 	"strconv"
@@ -34,6 +36,11 @@ const serverTimeout = 30 * time.Second
 // constraint) is a stream.Poison; of a block only that line is. Any other error is a *stream.ConfigError. No error
 // shows the URL's password.
 func Postgres(url, table string, columns ...Column) (stream.Sink, error) {
+	return OpenPostgres(url, TableConfig{Table: table, Columns: columns})
+}
+
+// OpenPostgres is Postgres with all settings. It connects when the first record comes.
+func OpenPostgres(url string, of TableConfig) (stream.Sink, error) {
 	cfg, err := pgx.ParseConfig(url)
 	if err != nil { // its text may hold what it could not read
 		return nil, &stream.ConfigError{Err: errors.New("postgres: the URL cannot be read: write it as " +
@@ -46,37 +53,46 @@ func Postgres(url, table string, columns ...Column) (stream.Sink, error) {
 		cfg.RuntimeParams["application_name"] = "weir"
 	}
 	return &postgres{
-		cfg: cfg, columns: orBody(columns),
-		table: pgx.Identifier(strings.Split(table, ".")).Sanitize(),
-		name:  fmt.Sprintf("postgres at %s, table %s", net.JoinHostPort(cfg.Host, strconv.Itoa(int(cfg.Port))), table),
+		cfg: cfg, shape: shapeOf(of), progress: progress{role: of.Role}, log: cmp.Or(of.Log, slog.New(slog.DiscardHandler)),
+		table: pgx.Identifier(strings.Split(of.Table, ".")).Sanitize(),
+		name:  fmt.Sprintf("postgres at %s, table %s", net.JoinHostPort(cfg.Host, strconv.Itoa(int(cfg.Port))), of.Table),
 	}, nil
 }
 
 type postgres struct {
-	unseen
+	shape
 	cfg   *pgx.ConnConfig
 	table string // quoted
 	name  string // in errors
 
-	columns []Column
+	log *slog.Logger
 
 	patience patience
+	progress progress
 
 	conn   *pgx.Conn // nil: none
 	begin  string    // begins a transaction that is durable when it is committed
 	insert string    // made for the table when conn was; "" = that was not to be
 }
 
-// Write inserts the rows in one transaction.
-func (s *postgres) Write(ctx context.Context, rs []stream.Record, _ stream.Seen) error {
-	return writeTable(ctx, s, rs)
+// Load returns what a sink with upsert has seen of the source. Others need not know, since the table refuses an ID that it has.
+func (s *postgres) Load(ctx context.Context, source uint64) ([]byte, error) {
+	if !s.upserts() {
+		return nil, nil
+	}
+	return s.progress.load(ctx, s, source)
 }
 
-func (s *postgres) transact(ctx context.Context, apart bool, do func(insert func([]row) error) error) error {
+// Write inserts the rows in one transaction.
+func (s *postgres) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
+	return writeTable(ctx, s, &s.progress, rs, seen)
+}
+
+func (s *postgres) transact(ctx context.Context, apart bool, do func(transaction) error) error {
 	return lookAgain(s.conn != nil, func() error { return s.try(ctx, apart, do) })
 }
 
-func (s *postgres) try(ctx context.Context, apart bool, do func(insert func([]row) error) error) error {
+func (s *postgres) try(ctx context.Context, apart bool, do func(transaction) error) error {
 	try, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	clock := time.AfterFunc(serverTimeout, func() { cancel(fmt.Errorf("no answer for %v", serverTimeout)) })
@@ -101,15 +117,23 @@ func (s *postgres) try(ctx context.Context, apart bool, do func(insert func([]ro
 }
 
 // work does one transaction. What it inserts sets the clock back.
-func (s *postgres) work(ctx context.Context, apart bool, do func(insert func([]row) error) error, clock *time.Timer) error {
+func (s *postgres) work(ctx context.Context, apart bool, do func(transaction) error, clock *time.Timer) error {
 	begin := s.begin
 	if apart {
 		begin += "; SET CONSTRAINTS ALL IMMEDIATE; SAVEPOINT weir"
 	}
 	return pgx.BeginTxFunc(ctx, s.conn, pgx.TxOptions{BeginQuery: begin}, func(tx pgx.Tx) error {
-		return do(func(part []row) error {
-			clock.Reset(serverTimeout)
-			return s.insertRows(ctx, tx, apart, part)
+		return do(transaction{
+			insert: func(part []row) error {
+				clock.Reset(serverTimeout)
+				return s.insertRows(ctx, tx, apart, part)
+			},
+			query: func(sql string, args ...any) (value []byte, err error) {
+				if err = tx.QueryRow(ctx, sql, args...).Scan(&value); errors.Is(err, pgx.ErrNoRows) {
+					err = nil
+				}
+				return value, err
+			},
 		})
 	})
 }
@@ -143,7 +167,7 @@ func (s *postgres) arrays(part []row) ([]any, error) {
 		columns[i] = make([][]byte, len(part))
 	}
 	for i, r := range part {
-		values, err := r.values(s.columns)
+		values, err := s.values(&r)
 		if err != nil {
 			return nil, err
 		}
@@ -152,7 +176,10 @@ func (s *postgres) arrays(part []row) ([]any, error) {
 			columns[k][i] = value
 		}
 	}
-	args := []any{ids, lines}
+	var args []any
+	if !s.upserts() {
+		args = append(args, ids, lines)
+	}
 	for _, values := range columns {
 		args = append(args, values)
 	}
@@ -177,8 +204,27 @@ func (s *postgres) connect(ctx context.Context) error {
 	if s.begin = "BEGIN"; durable == "off" {
 		s.begin += "; SET LOCAL synchronous_commit = on"
 	}
+	if s.upserts() {
+		if err := s.findProgress(ctx); err != nil {
+			return err
+		}
+	}
 	s.insert, err = s.statement(ctx)
 	return err
+}
+
+// findProgress makes the table of progress where there is none. A user without the rights for it goes on without it.
+func (s *postgres) findProgress(ctx context.Context) error {
+	_, made := s.conn.Exec(ctx, createProgress("bytea")) // it may be there, though this user may not make it
+	const may = `SELECT coalesce(bool_and(has_table_privilege(to_regclass('weir_seen'), p)), false) FROM unnest('{SELECT,INSERT,UPDATE}'::text[]) p`
+	if err := s.conn.QueryRow(ctx, may).Scan(&s.progress.kept); err != nil {
+		return err
+	}
+	if !s.progress.kept {
+		s.log.Warn("upsert may not use the table weir_seen: if this node dies, an earlier line can overwrite a later one",
+			"sink", s.name, "remedy", createProgress("bytea")+", and grant SELECT, INSERT and UPDATE on it", "err", made)
+	}
+	return nil
 }
 
 // judge says what is to be done about an error.
@@ -196,7 +242,7 @@ func (s *postgres) judge(err error) error {
 		return stream.Retry(0, fmt.Errorf("%s: %w", s.name, network(err)))
 	}
 	if pe.Code == "42P10" { // its own words are about the ON CONFLICT of ours
-		pe.Message = "it has no unique key of id and line"
+		pe.Message = "it has no unique key of " + s.keyInWords()
 	}
 	err = fmt.Errorf("%s: %s (SQLSTATE %s)", s.name, pe.Message, pe.Code)
 	m := ofSQLState(pe.Code)

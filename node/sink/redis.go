@@ -1,6 +1,7 @@
 package sink
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	_ "embed"
@@ -9,6 +10,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -100,7 +102,7 @@ func (s *redis) Write(ctx context.Context, rs []stream.Record, seen stream.Seen)
 		mode = "replace"
 	}
 	args := make([]string, 0, 5+2*len(rs))
-	args = append(args, s.token(s.count), s.token(s.count+1), strconv.Itoa(s.cfg.MaxLen), mode, rueidis.BinaryString(seen.Bytes))
+	args = append(args, s.token(s.count), s.token(s.count+1), strconv.Itoa(cmp.Or(s.cfg.MaxLen, math.MaxInt)), mode, rueidis.BinaryString(seen.Bytes))
 	var id [idBytes]byte
 	for i := range rs {
 		args = append(args, hex.EncodeToString(appendID(id[:0], rs[i].ID)), rueidis.BinaryString(rs[i].Body))

@@ -126,13 +126,24 @@ func lookAgain(known bool, try func() error) error {
 type table interface {
 	// transact commits what do inserts. With apart, an insert that is a Poison writes nothing and
 	// leaves the others as they are; else it ends the transaction.
-	transact(ctx context.Context, apart bool, do func(insert func([]row) error) error) error
+	transact(ctx context.Context, apart bool, do func(transaction) error) error
+}
+
+// transaction is what can be done within one.
+type transaction struct {
+	insert func([]row) error
+	query  func(sql string, args ...any) ([]byte, error) // returns the one value that it selects; nil: none
 }
 
 // writeTable writes records as rows, all or none. Of a block that is refused alone all lines are written but those
 // to blame.
-func writeTable(ctx context.Context, t table, rs []stream.Record) error {
-	err := t.transact(ctx, false, func(insert func([]row) error) error { return rows(rs, insert) })
+func writeTable(ctx context.Context, t table, p *progress, rs []stream.Record, seen stream.Seen) error {
+	err := t.transact(ctx, false, func(tx transaction) error {
+		if err := rows(rs, tx.insert); err != nil {
+			return err
+		}
+		return p.save(tx, seen)
+	})
 	if len(rs) != 1 || !stream.IsPoison(err) || rs[0].IsFile() || !bytes.Contains(rs[0].Body, newline) {
 		return err
 	}
@@ -143,9 +154,9 @@ func writeTable(ctx context.Context, t table, rs []stream.Record) error {
 			lines[i] = part[i].body
 		}
 		before := refused
-		return t.transact(ctx, true, func(insert func([]row) error) error {
+		return t.transact(ctx, true, func(tx transaction) error {
 			refused = before // it may be tried a second time
-			return refused.Sift(lines, int(part[0].line), nil, func(lo, hi int) error { return insert(part[lo:hi]) })
+			return refused.Sift(lines, int(part[0].line), nil, func(lo, hi int) error { return tx.insert(part[lo:hi]) })
 		})
 	})
 	return cmp.Or(err, refused.Err())

@@ -29,7 +29,15 @@ import (
 // The sink waits for a full disk, and for a database that another process locks. A row that the table refuses (a
 // CHECK) is a stream.Poison; of a block only that line is. Any other error is a *stream.ConfigError.
 func SQLite(path, table string, columns ...Column) stream.Sink {
-	return &sqliteTable{path: path, columns: orBody(columns), table: `"` + table + `"`, name: fmt.Sprintf("sqlite %s, table %s", path, table)}
+	return OpenSQLite(path, TableConfig{Table: table, Columns: columns})
+}
+
+// OpenSQLite is SQLite with all settings. It opens the file when the first record comes.
+func OpenSQLite(path string, of TableConfig) stream.Sink {
+	return &sqliteTable{
+		path: path, shape: shapeOf(of), progress: progress{role: of.Role, kept: len(of.Upsert) > 0},
+		table: `"` + of.Table + `"`, name: fmt.Sprintf("sqlite %s, table %s", path, of.Table),
+	}
 }
 
 // busyMillis is how long SQLite itself waits for another that writes, in milliseconds: as long as
@@ -37,14 +45,13 @@ func SQLite(path, table string, columns ...Column) stream.Sink {
 const busyMillis = 1000
 
 type sqliteTable struct {
-	unseen
+	shape
 	path  string
 	table string // quoted
 	name  string // in errors
 
-	columns []Column
-
 	patience patience
+	progress progress
 
 	db     *sql.DB // of one connection; nil: not open
 	insert *sql.Stmt
@@ -52,16 +59,24 @@ type sqliteTable struct {
 	wal    bool        // what is committed is in a second file at first
 }
 
-// Write inserts the rows in one transaction.
-func (s *sqliteTable) Write(ctx context.Context, rs []stream.Record, _ stream.Seen) error {
-	return writeTable(ctx, s, rs)
+// Load returns what a sink with upsert has seen of the source. Others need not know, since the table refuses an ID that it has.
+func (s *sqliteTable) Load(ctx context.Context, source uint64) ([]byte, error) {
+	if !s.upserts() {
+		return nil, nil
+	}
+	return s.progress.load(ctx, s, source)
 }
 
-func (s *sqliteTable) transact(ctx context.Context, apart bool, do func(insert func([]row) error) error) error {
+// Write inserts the rows in one transaction.
+func (s *sqliteTable) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
+	return writeTable(ctx, s, &s.progress, rs, seen)
+}
+
+func (s *sqliteTable) transact(ctx context.Context, apart bool, do func(transaction) error) error {
 	return lookAgain(s.db != nil, func() error { return s.try(ctx, apart, do) })
 }
 
-func (s *sqliteTable) try(ctx context.Context, apart bool, do func(insert func([]row) error) error) error {
+func (s *sqliteTable) try(ctx context.Context, apart bool, do func(transaction) error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -110,15 +125,13 @@ func (s *sqliteTable) open(ctx context.Context) error {
 	}
 	db.SetMaxOpenConns(1)
 	var insert *sql.Stmt
-	_, err = db.ExecContext(ctx, create(s.table, "BLOB", "", s.columns))
+	_, err = db.ExecContext(ctx, s.create(s.table, "BLOB", ""))
 	if err == nil {
-		id, line := keys(s.columns)
-		key, names := id+", "+line, ""
-		for _, c := range s.columns {
-			names += ", " + c.quoted()
-		}
-		insert, err = db.PrepareContext(ctx, `INSERT INTO `+s.table+` (`+key+names+`) VALUES (?, ?`+strings.Repeat(", ?", len(s.columns))+
-			`) ON CONFLICT (`+key+`) DO NOTHING`)
+		marks := "?" + strings.Repeat(", ?", strings.Count(s.names(), ","))
+		insert, err = db.PrepareContext(ctx, `INSERT INTO `+s.table+` (`+s.names()+`) VALUES (`+marks+`)`+s.onConflict())
+	}
+	if err == nil && s.upserts() {
+		_, err = db.ExecContext(ctx, createProgress("BLOB"))
 	}
 	var file os.FileInfo
 	var mode string
@@ -136,13 +149,22 @@ func (s *sqliteTable) open(ctx context.Context) error {
 	return nil
 }
 
-func (s *sqliteTable) write(ctx context.Context, apart bool, do func(insert func([]row) error) error) error {
+func (s *sqliteTable) write(ctx context.Context, apart bool, do func(transaction) error) error {
 	tx, err := s.db.BeginTx(ctx, nil)
 	if err != nil {
 		return err
 	}
 	insert := tx.StmtContext(ctx, s.insert)
-	if err = do(func(part []row) error { return s.insertRows(ctx, tx, insert, apart, part) }); err != nil {
+	err = do(transaction{
+		insert: func(part []row) error { return s.insertRows(ctx, tx, insert, apart, part) },
+		query: func(text string, args ...any) (value []byte, err error) {
+			if err = tx.QueryRowContext(ctx, text, args...).Scan(&value); errors.Is(err, sql.ErrNoRows) {
+				err = nil
+			}
+			return value, err
+		},
+	})
+	if err != nil {
 		_ = tx.Rollback() // or SQLite has already
 		return err
 	}
@@ -157,15 +179,17 @@ func (s *sqliteTable) insertRows(ctx context.Context, tx *sql.Tx, insert *sql.St
 		}
 	}
 	var err error
-	args := make([]any, 2+len(s.columns))
+	var args []any
 	for _, r := range part {
 		var values [][]byte
-		if values, err = r.values(s.columns); err != nil {
+		if values, err = s.values(&r); err != nil {
 			break
 		}
-		args[0], args[1] = r.id, r.line
+		if args = args[:0]; !s.upserts() {
+			args = append(args, r.id, r.line)
+		}
 		for i, c := range s.columns {
-			args[2+i] = c.bound(values[i])
+			args = append(args, c.bound(values[i]))
 		}
 		if _, err = insert.ExecContext(ctx, args...); err != nil {
 			break
@@ -225,7 +249,9 @@ func (s *sqliteTable) judge(err error) error {
 	}
 	code := se.Code() & 0xff // the rest says how
 	m := sqliteCodes[code]
-	if code == sqlite3.SQLITE_ERROR {
+	if code == sqlite3.SQLITE_ERROR && s.upserts() {
+		err = fmt.Errorf("%w: upsert needs a table with its columns, and a unique key of %s", err, s.keyInWords())
+	} else if code == sqlite3.SQLITE_ERROR {
 		id, line := keys(s.columns)
 		err = fmt.Errorf("%w: the sink needs a table with its columns, %s BLOB, %s INTEGER, and a unique key of these two", err, id, line)
 	}

@@ -3,6 +3,7 @@ package spec
 // The columns of a sink's table. Pure.
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -40,4 +41,35 @@ func (d *decoder) columns(n ast.Node) (map[string]string, error) {
 		err = d.fail(n, "columns has %d columns, it can have 1 to %d", len(columns), columnsMax)
 	}
 	return columns, err
+}
+
+// upsert reads the columns that are the unique key of a table.
+func (d *decoder) upsert(n ast.Node, columns map[string]string) ([]string, error) {
+	if len(columns) == 0 {
+		return nil, d.fail(n, "upsert goes with columns, as in {columns: {id: json:id, name: json:name}, upsert: [id]}")
+	}
+	values := []ast.Node{n}
+	if _, one := scalar(n); !one {
+		var err error
+		if values, err = d.values(n, "upsert", "[id]"); err != nil {
+			return nil, err
+		}
+	}
+	var key []string
+	for _, v := range values {
+		name, err := d.word(v, "a column of upsert", slices.Sorted(maps.Keys(columns)))
+		if err != nil {
+			return nil, err
+		}
+		if slices.Contains(key, name) {
+			return nil, d.fail(v, "upsert names the column %s twice", name)
+		}
+		key = append(key, name)
+	}
+	return key, nil
+}
+
+// upserts reports whether the sink updates rows. The later line must win, so such a sink keeps the order of its input.
+func (s *Sink) upserts() bool {
+	return s != nil && (s.Postgres != nil && len(s.Postgres.Upsert) > 0 || s.SQLite != nil && len(s.SQLite.Upsert) > 0)
 }

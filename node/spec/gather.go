@@ -91,7 +91,9 @@ func (f *File) lintGather(name string) (texts []string) {
 	if e := f.cutBeforeGather(name); e != nil && r.Records == "block" {
 		texts = append(texts, fmt.Sprintf("cuts blocks, which the key of %s takes apart before a merge or an order: set records: line", e))
 	}
-	if r.Order && r.Nodes > 1 {
+	if r.Sink.upserts() && r.Nodes > 1 {
+		texts = append(texts, fmt.Sprintf("has upsert and %d nodes, but the later line can win only where one node writes in order: set nodes: 1", r.Nodes))
+	} else if r.Order && r.Nodes > 1 {
 		texts = append(texts, fmt.Sprintf("has order: source and %d nodes, and each would have a part of the order: set nodes: 1", r.Nodes))
 	}
 	return texts

@@ -175,6 +175,7 @@ func (f *File) Resolve() error {
 	for name, r := range f.Roles {
 		r.Nodes = max(r.Nodes, 1)
 		r.setMode()
+		r.Order = r.Order || r.Sink.upserts()
 		r.Shared = r.Shared || r.Tap != nil && (r.Tap.Redis != nil || r.Tap.Jobs != nil)
 		f.Roles[name] = r
 	}

@@ -49,6 +49,7 @@ type PostgresTable struct {
 	Table string // or SCHEMA.TABLE
 
 	Columns map[string]string `json:",omitempty"` // what each column has, as in the file: body, header:NAME or json:FIELD; none = one column named body
+	Upsert  []string          `json:",omitempty"` // the Columns that are its unique key: a line updates the row of its key
 }
 
 // SQLiteTable is a table of a database that is a file.
@@ -57,6 +58,7 @@ type SQLiteTable struct {
 	Table string
 
 	Columns map[string]string `json:",omitempty"` // as of Postgres
+	Upsert  []string          `json:",omitempty"`
 }
 
 // RedisStream is a stream that a sink appends to.
@@ -96,6 +98,7 @@ const (
 
 func (d *decoder) postgres(n ast.Node) (*PostgresTable, error) {
 	var t PostgresTable
+	var upsert ast.Node
 	err := d.mapping(n, "postgres", keys{
 		"url": func(_, v ast.Node) (err error) {
 			t.URL, err = d.url(v, "postgres", "postgresql")
@@ -106,7 +109,11 @@ func (d *decoder) postgres(n ast.Node) (*PostgresTable, error) {
 			return err
 		},
 		"columns": func(_, v ast.Node) (err error) { t.Columns, err = d.columns(v); return err },
+		"upsert":  func(_, v ast.Node) error { upsert = v; return nil },
 	})
+	if err == nil && upsert != nil {
+		t.Upsert, err = d.upsert(upsert, t.Columns)
+	}
 	if err == nil && (t.URL == "" || t.Table == "") {
 		err = d.fail(n, "postgres needs url and table, as in {url: 'postgres://${USER}:${PASSWORD}@db.example/app', table: lines}")
 	}
@@ -115,6 +122,7 @@ func (d *decoder) postgres(n ast.Node) (*PostgresTable, error) {
 
 func (d *decoder) sqlite(n ast.Node) (*SQLiteTable, error) {
 	var t SQLiteTable
+	var upsert ast.Node
 	err := d.mapping(n, "sqlite", keys{
 		"file": func(_, v ast.Node) (err error) {
 			t.File, err = d.path(v, "file")
@@ -125,7 +133,11 @@ func (d *decoder) sqlite(n ast.Node) (*SQLiteTable, error) {
 			return err
 		},
 		"columns": func(_, v ast.Node) (err error) { t.Columns, err = d.columns(v); return err },
+		"upsert":  func(_, v ast.Node) error { upsert = v; return nil },
 	})
+	if err == nil && upsert != nil {
+		t.Upsert, err = d.upsert(upsert, t.Columns)
+	}
 	if err == nil && (t.File == "" || t.Table == "") {
 		err = d.fail(n, "sqlite needs file and table, as in {file: out.db, table: lines}")
 	}

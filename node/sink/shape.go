@@ -1,0 +1,105 @@
+package sink
+
+import (
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+
+	"weir/stream"
+)
+
+// TableConfig says which table a sink fills, and how.
+type TableConfig struct {
+	Table   string
+	Columns []Column // none = one column named body
+
+	// Upsert names the Columns that are a unique key of the table, which then has no columns for the ID of a record. A line
+	// with the key of an existing row updates that row, so the sink must get its records in order. A line without a value
+	// for the key is a stream.Poison.
+	Upsert []string
+
+	Role string       // "pipeline/role": with Upsert, the sink keeps its progress under this name in the table weir_seen
+	Log  *slog.Logger // nil = discard
+}
+
+// shape is the columns of a table and its unique key.
+type shape struct {
+	columns []Column
+	upsert  []string // nil: the key is the ID of the record and the number of the line
+}
+
+func shapeOf(cfg TableConfig) shape { return shape{orBody(cfg.Columns), cfg.Upsert} }
+
+func (s shape) upserts() bool { return len(s.upsert) > 0 }
+
+// key is the columns of the unique key, as SQL lists them.
+func (s shape) key() string {
+	if s.upserts() {
+		return `"` + strings.Join(s.upsert, `", "`) + `"`
+	}
+	id, line := keys(s.columns)
+	return id + ", " + line
+}
+
+// keyInWords is key for a message.
+func (s shape) keyInWords() string {
+	return strings.NewReplacer(`"`, "", ", ", " and ").Replace(s.key())
+}
+
+// names is all columns that an INSERT fills, as SQL lists them.
+func (s shape) names() string {
+	var names []string
+	if !s.upserts() {
+		names = append(names, s.key())
+	}
+	for _, c := range s.columns {
+		names = append(names, c.quoted())
+	}
+	return strings.Join(names, ", ")
+}
+
+// create is the text that makes the table. ofID and ofJSON are the types of the record's ID and of fields.
+func (s shape) create(table, ofID, ofJSON string) string {
+	var columns []string
+	if id, line := keys(s.columns); !s.upserts() {
+		columns = append(columns, id+" "+ofID+" NOT NULL", line+" INTEGER NOT NULL")
+	}
+	for _, c := range s.columns {
+		switch {
+		case c.isLine():
+			columns = append(columns, c.quoted()+" TEXT NOT NULL")
+		case c.JSON != "":
+			columns = append(columns, c.quoted()+" "+ofJSON)
+		default:
+			columns = append(columns, c.quoted()+" TEXT")
+		}
+	}
+	return fmt.Sprintf(`CREATE TABLE IF NOT EXISTS %s (%s, PRIMARY KEY (%s))`, table, strings.Join(columns, ", "), s.key())
+}
+
+// onConflict ends an INSERT.
+func (s shape) onConflict() string {
+	var sets []string
+	for _, c := range s.columns {
+		if s.upserts() && !slices.Contains(s.upsert, c.Name) {
+			sets = append(sets, c.quoted()+" = excluded."+c.quoted())
+		}
+	}
+	if len(sets) == 0 {
+		return " ON CONFLICT (" + s.key() + ") DO NOTHING"
+	}
+	return " ON CONFLICT (" + s.key() + ") DO UPDATE SET " + strings.Join(sets, ", ")
+}
+
+// values is what a row has in the columns. NULL equals nothing in a unique key, so each load would add such a row again.
+func (s shape) values(r *row) ([][]byte, error) {
+	values, err := r.values(s.columns)
+	for i, value := range values {
+		c := s.columns[i]
+		if (len(value) == 0 || c.JSON != "" && string(value) == `""`) && slices.Contains(s.upsert, c.Name) {
+			return nil, stream.Poison(fmt.Errorf("column %s is the key of upsert, and the line has no value for it", c.Name))
+		}
+	}
+	return values, err
+}

@@ -1,0 +1,137 @@
+package sink
+
+import (
+	"bytes"
+	"database/sql"
+	"log/slog"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	_ "github.com/jackc/pgx/v5/stdlib"
+
+	"weir/internal/tier"
+	"weir/node/servertest"
+	"weir/stream"
+)
+
+func upserting(table string, key ...string) TableConfig {
+	return TableConfig{Table: table, Columns: []Column{{Name: "id", JSON: "id"}, {Name: "name", JSON: "name"}}, Upsert: key, Role: "p/out"}
+}
+
+// block is one record of lines.
+func block(lines ...string) []stream.Record {
+	rs := numbered(0, 1)
+	rs[0].Body = []byte(strings.Join(lines, "\n"))
+	return rs
+}
+
+func openSQL(t *testing.T, driver, name string) *sql.DB {
+	db, err := sql.Open(driver, name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { db.Close() })
+	return db
+}
+
+func execSQL(t *testing.T, db *sql.DB, text string) {
+	t.Helper()
+	if _, err := db.Exec(text); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func testUpsert(t *testing.T, db *sql.DB, open func(TableConfig) stream.Sink) {
+	has := func(query, want string) {
+		t.Helper()
+		var got string
+		if err := db.QueryRow(`SELECT string_agg(x, ', ' ORDER BY x) FROM (` + query + `) AS q`).Scan(&got); err != nil || got != want {
+			t.Errorf("%s: %q, %v, want %q", query, got, err, want)
+		}
+	}
+	write := func(cfg TableConfig, seen stream.Seen, lines ...string) error {
+		s := open(cfg)
+		defer s.Close()
+		return s.Write(t.Context(), block(lines...), seen)
+	}
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	const users = `SELECT id || ' ' || name || ' ' || note AS x FROM users`
+	execSQL(t, db, `CREATE TABLE users (id integer UNIQUE, name text CHECK (name <> 'bad'), note text DEFAULT 'new')`)
+	execSQL(t, db, `INSERT INTO users VALUES (1, 'old', 'mine')`)
+
+	// The later line wins, also where the two spell the key differently. Other columns stay.
+	must(write(upserting("users", "id"), stream.Seen{}, `{"id":1,"name":"a"}`, `{"id":2,"name":"b"}`, `{"id":"1","name":"c"}`))
+	has(users, "1 c mine, 2 b new")
+
+	// Lines without a key are refused alone, as are those that the table refuses.
+	err := write(upserting("users", "id"), stream.Seen{},
+		`{"id":2,"name":"d"}`, `{"name":"x"}`, `{"id":"","name":"y"}`, `{"id":2,"name":"bad"}`, `{"id":3,"name":"e"}`)
+	if !stream.IsPoison(err) {
+		t.Errorf("lines without a key: %v", err)
+	}
+	has(users, "1 c mine, 2 d new, 3 e new")
+
+	for range 2 { // a table that the sink makes, and whose columns are all of the key
+		must(write(upserting("pairs", "id", "name"), stream.Seen{}, `{"id":1,"name":"a"}`, `{"id":1,"name":"b"}`, `{"id":1,"name":"a"}`))
+	}
+	has(`SELECT id || name AS x FROM pairs`, "1a, 1b")
+
+	err = write(upserting("users", "name"), stream.Seen{}, `{"id":9,"name":"z"}`)
+	if stream.ExitCode(err) != 78 || !strings.Contains(err.Error(), "unique key of name") {
+		t.Errorf("a key that is not unique: %v", err)
+	}
+
+	// The next start of the role knows what was written, and another role does not.
+	for _, seen := range []stream.Seen{{Bytes: []byte("gone")}, {Bytes: []byte("a\x00"), Whole: true}, {Bytes: []byte("\xffb")}} {
+		seen.Source = 7
+		must(write(upserting("users", "id"), seen, `{"id":3,"name":"e"}`))
+	}
+	for role, want := range map[string]string{"p/out": "a\x00\xffb", "p/other": ""} {
+		cfg := upserting("users", "id")
+		cfg.Role = role
+		s := open(cfg)
+		if got, err := s.Load(t.Context(), 7); err != nil || string(got) != want {
+			t.Errorf("%s has seen %q, %v, want %q", role, got, err, want)
+		}
+		must(s.Close())
+	}
+}
+
+func TestSQLiteUpsert(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "x.db")
+	testUpsert(t, openSQL(t, "sqlite", path), func(cfg TableConfig) stream.Sink { return OpenSQLite(path, cfg) })
+}
+
+func TestPostgresUpsert(t *testing.T) {
+	tier.In(t, tier.E2E)
+	t.Parallel()
+	url := servertest.Postgres(t).URL()
+	db := openSQL(t, "pgx", url)
+	open := func(url string, cfg TableConfig) stream.Sink {
+		s, err := OpenPostgres(url, cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	testUpsert(t, db, func(cfg TableConfig) stream.Sink { return open(url, cfg) })
+
+	// A user who has rights only on the table can load it, and is told what that risks.
+	execSQL(t, db, `CREATE ROLE loader; GRANT SELECT, INSERT, UPDATE ON users TO loader`)
+	var log bytes.Buffer
+	cfg := upserting("users", "id")
+	cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
+	separator := map[bool]string{true: "&", false: "?"}[strings.Contains(url, "?")]
+	s := open(url+separator+"role=loader", cfg)
+	defer s.Close()
+	err := s.Write(t.Context(), block(`{"id":1,"name":"z"}`), stream.Seen{Source: 7, Bytes: []byte("x")})
+	if err != nil || !strings.Contains(log.String(), "weir_seen") {
+		t.Errorf("without rights on weir_seen: %v, and the log has %q", err, &log)
+	}
+}
