@@ -338,7 +338,9 @@ func (c *Consensus) checkVote(now time.Time) error {
 func (c *Consensus) lead(v *voter) error {
 	var logID [8]byte
 	rand.Read(logID[:])
-	b, err := json.Marshal(leader(c.id, max(1, binary.BigEndian.Uint64(logID[:]))))
+	first := leader(c.id, max(1, binary.BigEndian.Uint64(logID[:])))
+	first.Rules = RulesNow
+	b, err := json.Marshal(first)
 	if err != nil {
 		return fmt.Errorf("encode leader entry: %w", err)
 	}

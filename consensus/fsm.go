@@ -70,7 +70,7 @@ func decodeSnapshot(r io.Reader) (*State, error) {
 		return nil, fmt.Errorf("snapshot: %w: its version is %d", errCannotApply, s.Version)
 	case err != nil:
 		return nil, fmt.Errorf("decode snapshot: %w", err)
-	case s.Version < 1:
+	case s.Version < stateVersionFirst:
 		return nil, errors.New("decode snapshot: it has no version")
 	}
 	return s, nil

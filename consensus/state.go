@@ -13,8 +13,10 @@ import (
 // Pure: what the log holds, and how an entry changes it.
 
 const (
-	stateVersion   = 1
-	commandVersion = 1
+	// stateVersionFirst is the Version of a State whose Rules are 0, stateVersion the highest that this program reads.
+	stateVersionFirst = 1
+	stateVersion      = stateVersionFirst + RulesNow
+	commandVersion    = 1
 
 	// rosterMax is how many nodes a cluster may have.
 	rosterMax = 4096
@@ -33,6 +35,9 @@ type State struct {
 	Epoch   uint64 `json:"epoch"`           // rises when the roster or a graph changes
 	LogID   uint64 `json:"log_id"`          // 0 = there is no log yet
 	Began   uint64 `json:"began,omitempty"` // the first index after the last Recover; 0 = there was none
+
+	// Rules is the version of the rules by which entries are applied. It rises to RulesNow when all nodes know these.
+	Rules int `json:"rules,omitempty"`
 
 	Leader    topology.NodeID `json:"leader"` // of Term; it may be dead
 	Term      uint64          `json:"term"`
@@ -135,6 +140,7 @@ type Command struct {
 	Processor   *Processor         `json:"processor,omitempty"`
 	Token       *Token             `json:"token,omitempty"`  // grant, revoke
 	LogID       uint64             `json:"log_id,omitempty"` // leader: the LogID of a new log
+	Rules       int                `json:"rules,omitempty"`  // rules; leader: those of a new log
 }
 
 type commandKind string
@@ -161,6 +167,7 @@ const (
 	kindRegister    commandKind = "register"
 	kindGrant       commandKind = "grant"
 	kindRevoke      commandKind = "revoke"
+	kindRules       commandKind = "rules"
 )
 
 // Admit adds nodes to the roster, or updates them. It ignores a node in an older boot, or in one that left.
@@ -234,7 +241,7 @@ var errCannotApply = errors.New("this node cannot apply an entry of the log, run
 // After err the node must stop.
 func (s *State) apply(e *entry) (next *State, refused, err error) {
 	n := *s
-	n.Version, n.Index = stateVersion, e.Index
+	n.Version, n.Index = stateVersionFirst+s.Rules, e.Index
 	if e.Command == nil {
 		n.setServers(e)
 		return &n, nil, nil
@@ -252,7 +259,7 @@ func (s *State) apply(e *entry) (next *State, refused, err error) {
 	e.jobsOnly = c.Kind == kindSubmit || c.Kind == kindRetry || c.Kind == kindTell
 	if refused != nil {
 		n = *s
-		n.Version, n.Index = stateVersion, e.Index
+		n.Version, n.Index = stateVersionFirst+s.Rules, e.Index
 		n.fence(c, refused)
 	}
 	if n.Epoch != s.Epoch {
@@ -266,7 +273,12 @@ func (s *State) apply(e *entry) (next *State, refused, err error) {
 func (s *State) carryOut(e *entry, c Command) (refused, err error) {
 	switch c.Kind {
 	case kindLeader:
+		if s.LogID == 0 {
+			err = s.raise(c.Rules)
+		}
 		s.setLeader(e.Term, c)
+	case kindRules:
+		err = s.raise(c.Rules)
 	case kindAdmit:
 		refused = s.admit(c.Nodes)
 	case kindEvict:
@@ -313,7 +325,7 @@ func (s *State) carryOut(e *entry, c Command) (refused, err error) {
 	default:
 		return nil, fmt.Errorf("entry %d: %w: its kind is %q", e.Index, errCannotApply, c.Kind)
 	}
-	return refused, nil
+	return refused, err
 }
 
 func (s *State) setServers(e *entry) {

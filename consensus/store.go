@@ -309,7 +309,7 @@ func (s *Store) checkLogAfter(index uint64) error {
 
 // state returns the newest State in the store, or an empty one.
 func (s *Store) state() (*State, error) {
-	state := &State{Version: stateVersion}
+	state := &State{Version: stateVersionFirst}
 	if s == nil {
 		return state, nil
 	}
@@ -323,7 +323,7 @@ func (s *Store) state() (*State, error) {
 	if err := decode(b, state); err != nil {
 		return nil, &StoreError{Path: s.path, Err: err}
 	}
-	if state.Version != stateVersion {
+	if state.Version < stateVersionFirst || state.Version > stateVersion {
 		err := fmt.Errorf("its state has version %d, this program knows %d", state.Version, stateVersion)
 		return nil, &StoreError{Path: s.path, Err: err, Newer: true}
 	}

@@ -62,7 +62,7 @@ func (c *Consensus) newVoter(ctx context.Context, k storage, bootstrap bool) (*v
 			return nil, fmt.Errorf("make a cluster of one: %w", err)
 		}
 	}
-	f := c.hooks.compact(conf, &fsm{state: &State{Version: stateVersion}, publish: c.publish, broken: c.stop})
+	f := c.hooks.compact(conf, &fsm{state: &State{Version: stateVersionFirst}, publish: c.publish, broken: c.stop})
 	r, err := raft.NewRaft(conf, f, k.logs, c.hooks.stable(k.stable), k.snaps, trans)
 	if err != nil {
 		return nil, fmt.Errorf("start raft as %s: %w", k.id, err)

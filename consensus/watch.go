@@ -46,6 +46,12 @@ type watchRequest struct {
 	Version int    `json:"version"`
 	LogID   uint64 `json:"log_id"`
 	Index   uint64 `json:"index"`
+	Rules   int    `json:"rules,omitempty"` // RulesNow of the watcher's program
+}
+
+// requestAfter returns the request of a node that has the State s.
+func requestAfter(s *State) watchRequest {
+	return watchRequest{Version: watchVersion, LogID: s.LogID, Index: s.Index, Rules: RulesNow}
 }
 
 // watchFrame is what a watched node sends: a pulse with all new entries.
@@ -124,6 +130,9 @@ func (c *Consensus) frameAfter(r watchRequest, at uint64) watchFrame {
 	case s.LogID == 0:
 		f.Making = c.making.Load()
 		return f
+	case r.Rules < s.Rules:
+		f.Entries = []*entry{s.stopEntry(r.Index)}
+		return f
 	case at >= s.Index:
 		return f
 	}
@@ -159,8 +168,7 @@ func (c *Consensus) firstFrame(ctx context.Context, p peer) (f watchFrame, err e
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	s := c.State()
-	if err := writeFrame(conn, watchRequest{watchVersion, s.LogID, s.Index}); err != nil {
+	if err := writeFrame(conn, requestAfter(c.State())); err != nil {
 		return f, err
 	}
 	err = readFrame(conn, frameBytesMax, &f)
@@ -269,11 +277,10 @@ func (c *Consensus) watch(ctx context.Context, p peer) error {
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	s := c.State()
 	if err := conn.SetDeadline(time.Now().Add(pulseWait + c.slack())); err != nil {
 		return err
 	}
-	if err := writeFrame(conn, watchRequest{watchVersion, s.LogID, s.Index}); err != nil {
+	if err := writeFrame(conn, requestAfter(c.State())); err != nil {
 		return fmt.Errorf("ask: %w", err)
 	}
 	for !c.replicating() {
@@ -304,8 +311,10 @@ func (c *Consensus) applyFrame(f *watchFrame, now time.Time) error {
 		return fmt.Errorf("it belongs to another cluster of the same secret: log %x, ours is %x", f.LogID, s.LogID)
 	}
 	if f.State != nil {
-		if f.State.Version != stateVersion {
-			c.stop(fmt.Errorf("watched state: %w: its version is %d", errCannotApply, f.State.Version))
+		if f.State.Version > stateVersion {
+			err := fmt.Errorf("watched state: %w: its version is %d", errCannotApply, f.State.Version)
+			c.stop(err)
+			return err
 		}
 		c.hooks.sometimes("a watcher is sent a whole state")
 		next := f.State

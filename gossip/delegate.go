@@ -79,6 +79,7 @@ func (d *delegate) note(n *memberlist.Node, s State) {
 		Roles:   m.roles,
 		Tags:    m.tags,
 		Version: m.version,
+		Rules:   m.rules,
 		Voter:   m.voter,
 		Disk:    m.disk,
 		State:   s,

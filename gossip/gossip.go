@@ -78,6 +78,7 @@ type Member struct {
 	Roles   []string
 	Tags    []string
 	Version string // of its program
+	Rules   int    // the newest version of the log's rules that its program knows, at most 31
 	Voter   bool   // it says that it votes; only the log is sure
 	Disk    bool   // it has a data dir
 	State   State

@@ -20,6 +20,8 @@ const (
 	flagVoter   = 1 << 0
 	flagLeaving = 1 << 1
 	flagDisk    = 1 << 2
+	// rulesShift is where Member.Rules begins: it has the other five bits of the flags.
+	rulesShift = 3
 )
 
 var errMeta = errors.New("what it says of itself is cut off or damaged")
@@ -28,6 +30,7 @@ type meta struct {
 	boot, logID    uint64
 	voter, leaving bool
 	disk           bool
+	rules          int
 	version        string
 	roles, tags    []string
 }
@@ -35,12 +38,12 @@ type meta struct {
 func metaOf(m Member, leaving bool) meta {
 	return meta{
 		boot: m.Boot, logID: m.LogID, voter: m.Voter, leaving: leaving, disk: m.Disk,
-		version: m.Version, roles: m.Roles, tags: m.Tags,
+		rules: m.Rules, version: m.Version, roles: m.Roles, tags: m.Tags,
 	}
 }
 
 func (m meta) encode() ([]byte, error) {
-	b := []byte{metaVersion, 0}
+	b := []byte{metaVersion, byte(m.rules << rulesShift)}
 	if m.voter {
 		b[1] |= flagVoter
 	}
@@ -74,6 +77,7 @@ func decodeMeta(b []byte) (meta, error) {
 		return meta{}, fmt.Errorf("it gossips in version %d, this node in version %d", b[0], metaVersion)
 	}
 	m := meta{voter: b[1]&flagVoter != 0, leaving: b[1]&flagLeaving != 0, disk: b[1]&flagDisk != 0, logID: binary.BigEndian.Uint64(b[2:])}
+	m.rules = int(b[1] >> rulesShift)
 	r := reader{b: b[10:]}
 	m.boot = r.uvarint()
 	m.version = r.text()

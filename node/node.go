@@ -155,7 +155,8 @@ func (n *Node) wire() error {
 	}
 	n.gossip, err = gossip.New(gossip.Config{
 		Self: gossip.Member{
-			ID: n.self.ID, Addr: n.self.Addr, Boot: n.self.Boot, Roles: n.self.Roles, Tags: n.self.Tags, Disk: n.self.Disk, Version: Version,
+			ID: n.self.ID, Addr: n.self.Addr, Boot: n.self.Boot, Roles: n.self.Roles, Tags: n.self.Tags, Disk: n.self.Disk,
+			Version: Version, Rules: consensus.RulesNow,
 		},
 		Net: gossipNet{n.mux}, Secret: n.cfg.Secret, Seeds: n.cfg.Join, Log: n.log,
 	})

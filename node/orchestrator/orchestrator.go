@@ -102,6 +102,7 @@ func New(cfg Config) *Orchestrator {
 type member struct {
 	node  topology.Node
 	state gossip.State
+	rules int
 }
 
 // Run makes the decisions while this node leads, until ctx is done.
@@ -153,6 +154,7 @@ func (o *Orchestrator) look(ctx context.Context, now time.Time) {
 	if dead := o.probe(ctx, lost, now); len(dead) > 0 {
 		o.propose(ctx, consensus.Evict(false, dead...), "evicted the dead", dead)
 	}
+	o.raise(ctx, members)
 	o.assign(ctx, members, now)
 	o.settle(ctx)
 	if o.calm(now) {
@@ -275,19 +277,23 @@ func ours(all []gossip.Member, logID uint64) map[topology.NodeID]member {
 	members := make(map[topology.NodeID]member, len(all))
 	for _, m := range all {
 		if m.LogID == 0 || m.LogID == logID {
-			members[m.ID] = member{topology.Node{ID: m.ID, Boot: m.Boot, Addr: m.Addr, Roles: m.Roles, Tags: m.Tags, Disk: m.Disk}, m.State}
+			node := topology.Node{ID: m.ID, Boot: m.Boot, Addr: m.Addr, Roles: m.Roles, Tags: m.Tags, Disk: m.Disk}
+			members[m.ID] = member{node, m.State, m.Rules}
 		}
 	}
 	return members
 }
 
 // toAdmit returns the living members that the roster lacks, or has with other data. A member must be the same for two rounds, so
-// that nodes that join together share one entry. Only this node itself need not wait.
+// that nodes that join together share one entry. Only this node itself need not wait. A program that lacks the log's rules stays out.
 func toAdmit(s *consensus.State, members, before map[topology.NodeID]member, self topology.NodeID) (nodes []topology.Node) {
 	for id, m := range members {
 		known, ok := s.Node(id)
+		if s.Rules == 0 {
+			known.Disk = m.node.Disk // release e7801f5 has no Disk: an entry that changed only this would not raise the epoch there
+		}
 		switch {
-		case m.state != gossip.StateAlive || s.HasLeft(id, m.node.Boot):
+		case m.state != gossip.StateAlive || s.HasLeft(id, m.node.Boot) || m.rules < s.Rules:
 		case ok && (m.node.Boot < known.Boot || m.node.Equal(known)):
 		case id == self || sameMember(m, before[id]):
 			nodes = append(nodes, m.node)
@@ -314,7 +320,9 @@ func toEvict(s *consensus.State, members map[topology.NodeID]member, self topolo
 	return left, lost
 }
 
-func sameMember(a, b member) bool { return a.state == b.state && a.node.Equal(b.node) }
+func sameMember(a, b member) bool {
+	return a.state == b.state && a.rules == b.rules && a.node.Equal(b.node)
+}
 
 func idsOf(nodes []topology.Node) (ids []topology.NodeID) {
 	for _, n := range nodes {

@@ -255,7 +255,7 @@ func TestVotersChangeOnceNodesHaveSettled(t *testing.T) {
 func TestToEvictWaitsForGossip(t *testing.T) {
 	s := &consensus.State{Roster: []topology.Node{{ID: "a", Boot: 1}, {ID: "b", Boot: 2}, {ID: "c", Boot: 1}}}
 	members := map[topology.NodeID]member{
-		"b": {topology.Node{ID: "b", Boot: 1}, gossip.StateLeft}, // its former start
+		"b": {topology.Node{ID: "b", Boot: 1}, gossip.StateLeft, 0}, // its former start
 	}
 	for unseen, want := range map[bool]string{false: "[]", true: "[c]"} {
 		left, lost := toEvict(s, members, "a", unseen)

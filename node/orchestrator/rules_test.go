@@ -1,0 +1,52 @@
+package orchestrator
+
+import (
+	"testing"
+
+	"weir/consensus"
+	"weir/gossip"
+	"weir/topology"
+)
+
+func upgraded(id string) gossip.Member {
+	m := up(id)
+	m.Rules = consensus.RulesNow
+	return m
+}
+
+func TestRulesRiseWhenAllKnowThem(t *testing.T) {
+	s := &consensus.State{
+		Roster: []topology.Node{{ID: "a", Boot: 1}, {ID: "b", Boot: 1}}, Voters: []topology.NodeID{"a", "v"},
+	}
+	a, b, v, earlier := upgraded("a"), upgraded("b"), upgraded("v"), upgraded("b")
+	earlier.Boot = 0
+	for _, c := range []struct {
+		what    string
+		members []gossip.Member
+		want    bool
+	}{
+		{"all are upgraded", []gossip.Member{a, b, v}, true},
+		{"an old node has gone", []gossip.Member{a, b, v, gone(up("x"), gossip.StateLeft)}, true},
+		{"an old node is in the roster", []gossip.Member{a, up("b"), v}, false},
+		{"a node of the roster is unknown", []gossip.Member{a, v}, false},
+		{"only an earlier start of it is known", []gossip.Member{a, earlier, v}, false},
+		{"an old voter is away", []gossip.Member{a, b, gone(up("v"), gossip.StateDead)}, false},
+		{"an old node is about to join", []gossip.Member{a, b, v, up("x")}, false},
+	} {
+		if got := allKnow(consensus.RulesNow, s, ours(c.members, 7)); got != c.want {
+			t.Errorf("%s: %v, want %v", c.what, got, c.want)
+		}
+	}
+}
+
+func TestAdmissionFollowsTheRules(t *testing.T) {
+	withDisk := upgraded("a")
+	withDisk.Disk = true
+	members := ours([]gossip.Member{withDisk, up("old")}, 7)
+	for rules, want := range []topology.NodeID{"old", "a"} {
+		s := &consensus.State{Rules: rules, Roster: []topology.Node{{ID: "a", Boot: 1, Addr: "a:1"}}}
+		if got := idsOf(toAdmit(s, members, members, "a")); len(got) != 1 || got[0] != want {
+			t.Errorf("rules %d: admits %v, want %s", rules, got, want)
+		}
+	}
+}
