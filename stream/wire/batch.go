@@ -171,6 +171,8 @@ type Batch struct {
 	trailMax int // bytes
 	d        decoder
 	c        Coder
+
+	firstRelease bool // it has written the records
 }
 
 // ParseBatch reads the header of a batch's body. Every record has two bytes at least, so a
@@ -207,7 +209,11 @@ func (b *Batch) Next(r *Record) error {
 	flags := d.byte()
 	var more byte
 	var trail []byte
-	if flags&flagMore != 0 {
+	switch {
+	case flags&flagMore == 0:
+	case b.firstRelease:
+		more = moreSuspect
+	default:
 		if more = d.byte(); more&moreTrail != 0 {
 			if trail = d.bytes(b.trailMax); len(trail) == 0 {
 				trail = nil // a trail has its first byte
