@@ -12,9 +12,10 @@
 // It does not use gossip and does not choose the voters: the orchestrator calls AddVoters and RemoveVoter. Only a call from
 // a voter can start raft on another node.
 //
-// Goroutines: Run has three. One owns the vote: it starts and stops raft, and proposes the first entry of a leader. One
-// watches a peer while raft does not replicate to this node. One tells the other voters of committed jobs. Raft's
-// goroutines are joined by its Shutdown. Handlers run in the goroutine of their caller and return when their ctx is done.
+// Goroutines: Run has four. One owns the vote: it starts and stops raft, and proposes the first entry of a leader. One
+// watches a peer while raft does not replicate to this node. One tells the other voters of committed jobs. One compares the
+// State with the leader's. Raft's goroutines are joined by its Shutdown. Handlers run in the goroutine of their caller and
+// return when their ctx is done.
 package consensus
 
 import (
@@ -68,8 +69,6 @@ const (
 	idleMax = 10 * time.Second
 	// leadAgain is how long a new leader waits for its first entry before it proposes another.
 	leadAgain = time.Second
-	// saveEvery is the shortest time between two writes of the State to the store.
-	saveEvery = time.Second
 	// quorumAge is how old the last contact with a leader may be before Quorum reports that there is no quorum. Several
 	// elections fit into it.
 	quorumAge = 3 * time.Second
@@ -88,6 +87,8 @@ type Config struct {
 	Slack func() time.Duration
 	// Others returns the living nodes that have a log. This node also watches those that its roster lacks. nil = none
 	Others func() []topology.NodeID
+	// FirstRelease returns the nodes of a State's roster that run release e7801f5. nil = none
+	FirstRelease func(context.Context, *State) []topology.NodeID
 }
 
 // Consensus is this node's view of the log, and its vote. Its methods are safe for concurrent use.
@@ -101,6 +102,9 @@ type Consensus struct {
 	hooks     *Hooks
 	slack     func() time.Duration
 	others    func() []topology.NodeID // Config.Others, may be nil
+
+	firstRelease func(context.Context, *State) []topology.NodeID // Config.FirstRelease, may be nil
+	applying     turn                                            // held while entries are applied or the State is replaced; taken before mu
 
 	starts     chan chan<- response // Run starts raft and answers with the vote
 	inits      chan chan<- error    // Run makes a cluster of one
@@ -118,6 +122,7 @@ type Consensus struct {
 	state             *State
 	notified          uint64 // index of the last State that Moved told of
 	told              uint64 // the same of Changed
+	healed            bool   // the State was replaced by the leader's, and is not saved yet
 	history           history
 	awaited           awaitedJobs
 	changed           chan struct{} // closed and replaced when state changes in more than jobs
@@ -148,7 +153,8 @@ func New(c Config) (*Consensus, error) {
 	}
 	return &Consensus{
 		id: c.ID, bootstrap: c.Bootstrap, seeds: c.Seeds, net: c.Net, store: c.Store,
-		log: c.Log, hooks: c.Hooks, slack: c.Slack, others: c.Others,
+		log: c.Log, hooks: c.Hooks, slack: c.Slack, others: c.Others, firstRelease: c.FirstRelease,
+		applying:   make(turn, 1),
 		starts:     make(chan chan<- response),
 		inits:      make(chan chan<- error),
 		recoveries: make(chan recovery),
@@ -172,6 +178,7 @@ func (c *Consensus) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { c.watchLoop(ctx); return nil })
 	group.Go(func() error { c.spreadLoop(ctx); return nil })
+	group.Go(func() error { c.compareLoop(ctx); return nil })
 	group.Go(func() error { return c.voteLoop(ctx) })
 	return group.Wait()
 }
@@ -219,25 +226,6 @@ func (c *Consensus) voteLoop(ctx context.Context) (err error) {
 			return err
 		}
 	}
-}
-
-// save writes the State to the store, so that a restarted node knows its log and the other nodes at once. It skips
-// States that differ only in checkpoints, and on a voter those that differ only in jobs.
-func (c *Consensus) save(now time.Time) error {
-	c.mu.Lock()
-	s, notified := c.state, c.notified
-	if c.voter != nil {
-		notified = c.told // its log has the jobs, which change often and may have megabytes
-	}
-	c.mu.Unlock()
-	if c.store == nil || notified == c.saved || s.LogID == c.savedLog && now.Sub(c.savedAt) < saveEvery {
-		return nil
-	}
-	if err := c.store.setState(s); err != nil {
-		return err
-	}
-	c.saved, c.savedLog, c.savedAt = notified, s.LogID, now
-	return nil
 }
 
 // startVoter starts raft if it does not run. With bootstrap it makes a cluster of one.
@@ -320,7 +308,7 @@ func (c *Consensus) checkVote(now time.Time) error {
 		v.listed = true
 	case v.listed && (!v.votes() || s.Index > v.raft.LastIndex()): // a State that is older than raft's log proves nothing
 		return c.dropVote("the others took it")
-	case v.idle(now) > idleMax && !v.votes():
+	case v.idle(now) > idleMax && (!v.votes() || s.Index > v.raft.LastIndex()):
 		return c.dropVote("nobody asked for it again")
 	}
 	if term := v.raft.CurrentTerm(); v.elected() && s.Term < term && (term > v.proposedTerm || now.Sub(v.proposed) > leadAgain) {
@@ -438,12 +426,14 @@ func (c *Consensus) Age() time.Duration {
 func (c *Consensus) publish(next *State, e *entry, seen []Election) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	old := c.state
-	if next.Index <= old.Index {
-		return // raft and a watch bring the same entries
+	if next.Index > c.state.Index { // raft and a watch bring the same entries
+		c.publishLocked(next, e, seen)
 	}
+}
+
+func (c *Consensus) publishLocked(next *State, e *entry, seen []Election) {
 	s := *next
-	s.Recent = recentOf(&s, old, seen, time.Now().UnixMilli())
+	s.Recent = recentOf(&s, c.state, seen, time.Now().UnixMilli())
 	c.state = &s
 	switch {
 	case e == nil:

@@ -403,7 +403,7 @@ func TestEntryOfANewerProgramStopsTheNode(t *testing.T) {
 	for _, command := range []string{`{"version":1,"kind":"shuffle"}`, `{"version":2,"kind":"admit"}`, `what`} {
 		bubble(t, func(t *testing.T, net *fabric) {
 			ms := net.cluster(3, 2)
-			if err := ms[0].proposeFor([]byte(command)); err == nil {
+			if err := ms[0].proposeFor(t.Context(), []byte(command)); err == nil {
 				t.Errorf("%s is taken from a peer", command)
 			}
 			before := ms[2].State().Index

@@ -11,7 +11,10 @@ import (
 
 // fsm applies the log on a voter. Raft calls it in one goroutine.
 type fsm struct {
-	state   *State
+	applying turn // guards state and reached
+	state    *State
+	reached  uint64 // the last entry from raft; a State from the leader may be ahead of it
+
 	publish func(*State, *entry, []Election) // as Consensus.publish
 	broken  func(error)
 }
@@ -37,6 +40,10 @@ func entryOf(index uint64, c raft.Configuration) *entry {
 }
 
 func (f *fsm) apply(e *entry) any {
+	defer f.applying.take()()
+	if f.reached = e.Index; e.Index <= f.state.Index {
+		return nil // the State from the leader has it
+	}
 	next, refused, err := f.state.apply(e)
 	if err != nil {
 		f.broken(err)
@@ -50,7 +57,19 @@ func (f *fsm) apply(e *entry) any {
 	return nil
 }
 
-func (f *fsm) Snapshot() (raft.FSMSnapshot, error) { return snapshot{f.state}, nil }
+func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
+	s, err := f.toSave()
+	return snapshot{s}, err
+}
+
+// toSave returns the State after the last entry from raft.
+func (f *fsm) toSave() (*State, error) {
+	defer f.applying.take()()
+	if f.reached < f.state.Index {
+		return nil, errors.New("the state is ahead of the log")
+	}
+	return f.state, nil
+}
 
 func (f *fsm) Restore(r io.ReadCloser) error {
 	defer r.Close()
@@ -58,7 +77,8 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	if err != nil {
 		return err
 	}
-	f.state = s
+	defer f.applying.take()()
+	f.state, f.reached = s, s.Index
 	f.publish(s, nil, nil)
 	return nil
 }

@@ -37,7 +37,13 @@ type wrappedFSM struct {
 	wrap func(*State) *State
 }
 
-func (f wrappedFSM) Snapshot() (raft.FSMSnapshot, error) { return snapshot{f.wrap(f.state)}, nil }
+func (f wrappedFSM) Snapshot() (raft.FSMSnapshot, error) {
+	s, err := f.toSave()
+	if err != nil {
+		return nil, err
+	}
+	return snapshot{f.wrap(s)}, nil
+}
 
 func (h *Hooks) elected(v *voter, term uint64) {
 	if h != nil && v.raft.CurrentTerm() == term { // the term may have ended since the caller read it

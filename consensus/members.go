@@ -28,6 +28,8 @@ const (
 	handOverWait = electionTimeout
 )
 
+var errFailedTrial = errors.New("it failed before its vote was committed")
+
 // AddVoters makes nodes voters, or returns the one that failed. All nodes first start raft and get the log without a vote.
 // Then they get their votes within a few round trips. So a node that dies meanwhile does not cost the quorum, not even that of
 // a new cluster with one voter. Only the leader can add voters. prev is the ConfigIndex that the decision was based on; if
@@ -46,6 +48,8 @@ func (c *Consensus) AddVoters(ctx context.Context, nodes []topology.NodeID, prev
 			return n, fmt.Errorf("add voter %s: it votes as %s", n, ids[i])
 		}
 	}
+	v.trans.trial.expect(ids)
+	defer v.trans.trial.expect(nil)
 	if prev, err = c.dropLearners(ctx, v, ids, prev); err != nil {
 		return "", fmt.Errorf("add voters: %w", err)
 	}
@@ -59,8 +63,10 @@ func (c *Consensus) AddVoters(ctx context.Context, nodes []topology.NodeID, prev
 			return n, fmt.Errorf("add voter %s: %w", ids[i], err)
 		}
 	}
-	for _, id := range ids {
-		if prev, err = c.promote(ctx, v, id, prev); err != nil {
+	for i, id := range ids {
+		if prev, err = c.promote(ctx, v, id, prev); errors.Is(err, errFailedTrial) {
+			return nodes[i], fmt.Errorf("add voter %s: %w", id, err)
+		} else if err != nil {
 			return "", fmt.Errorf("add voter %s: %w", id, err)
 		}
 	}
@@ -70,8 +76,18 @@ func (c *Consensus) AddVoters(ctx context.Context, nodes []topology.NodeID, prev
 // promote gives a vote to a server that has the log, and returns the new ConfigIndex. Raft may miss the server's ack of this
 // entry, and then waits for the ack of a later one. So an empty entry follows if the change takes long.
 func (c *Consensus) promote(ctx context.Context, v *voter, id raft.ServerID, prev uint64) (uint64, error) {
+	if term := v.raft.CurrentTerm(); v.raisesQuorum(id) {
+		v.trans.trial.begin(id, term)
+		defer v.trans.trial.end()
+	}
 	f := v.raft.AddVoter(id, raft.ServerAddress(id), prev, changeWait)
 	defer time.AfterFunc(changeWait, func() { v.raft.Barrier(0) }).Stop()
+	_ = f.Error() // await reports it
+	if !v.trans.trial.pass() {
+		// No other change may follow acks in the server's name. So this one has no time limit, and fails only with the term.
+		_, err := c.await(ctx, v.raft.RemoveServer(id, 0, 0))
+		return 0, errors.Join(errFailedTrial, err)
+	}
 	return c.await(ctx, f)
 }
 

@@ -55,6 +55,10 @@ func (c *Consensus) Propose(ctx context.Context, cmd Command) error {
 }
 
 func (c *Consensus) proposeAnywhere(ctx context.Context, cmd Command) error {
+	cmd, err := c.screen(ctx, cmd)
+	if err != nil {
+		return fmt.Errorf("propose %s: %w", cmd.Kind, err)
+	}
 	b, err := json.Marshal(cmd)
 	if err != nil {
 		return fmt.Errorf("propose %s: %w", cmd.Kind, err)
@@ -204,7 +208,7 @@ func (c *Consensus) HandlePropose(ctx context.Context, from topology.NodeID, con
 		return
 	}
 	var v outcome
-	switch err := c.proposeFor(p.Command); {
+	switch err := c.proposeFor(ctx, p.Command); {
 	case errors.Is(err, ErrNotLeader), errors.Is(err, ErrNoLeader):
 		v.NotLeader = true
 	case err != nil:
@@ -216,7 +220,7 @@ func (c *Consensus) HandlePropose(ctx context.Context, from topology.NodeID, con
 }
 
 // proposeFor checks a peer's command before it reaches the log, where a command that no node can apply would stop all nodes.
-func (c *Consensus) proposeFor(b []byte) error {
+func (c *Consensus) proposeFor(ctx context.Context, b []byte) error {
 	var cmd Command
 	if err := json.Unmarshal(b, &cmd); err != nil {
 		return fmt.Errorf("decode proposal: %w", err)
@@ -230,8 +234,18 @@ func (c *Consensus) proposeFor(b []byte) error {
 	switch cmd.Kind {
 	case kindAdmit, kindEvict, kindGiveUp, kindCreate, kindApply, kindRemove, kindSettle, kindPause, kindFail, kindOpen,
 		kindClaim, kindBegin, kindCheckpoints, kindReset, kindSubmit, kindRetry, kindTell, kindRegister, kindGrant, kindRevoke:
-		return c.proposeHere(b)
 	default:
 		return fmt.Errorf("the leader takes no command %q from other nodes", cmd.Kind)
 	}
+	if !c.IsLeader() {
+		return ErrNotLeader
+	}
+	screened, err := c.screen(ctx, cmd) // an older program has not done that
+	if err == nil && screened.Pipeline != cmd.Pipeline {
+		b, err = json.Marshal(screened)
+	}
+	if err != nil {
+		return err
+	}
+	return c.proposeHere(b)
 }

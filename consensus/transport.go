@@ -67,6 +67,8 @@ type transport struct {
 	id    raft.ServerID
 	slack func() time.Duration // as in Config
 
+	trial trial
+
 	calls chan raft.RPC
 	done  <-chan struct{} // closed by Close
 	close context.CancelFunc
@@ -146,7 +148,13 @@ func (t *transport) AppendEntries(
 	if len(in.Entries) > 0 {
 		wait = appendWait
 	}
-	r, err := t.call(id, wait, request{Append: in}, nil)
+	r, err := response{}, errNoVote
+	if wait = t.trial.limit(id, in, wait, t.slack()); wait > 0 {
+		r, err = t.call(id, wait, request{Append: in}, nil)
+	}
+	if err != nil && t.trial.standsIn(id, in) {
+		r.Append, err = &raft.AppendEntriesResponse{Term: in.Term, Success: true}, nil
+	}
 	return answer(out, r.Append, err)
 }
 

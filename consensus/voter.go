@@ -31,10 +31,11 @@ const (
 type voter struct {
 	id    raft.ServerID
 	raft  *raft.Raft
+	fsm   *fsm
 	logs  raft.LogStore
 	snaps *snapshots
 	trans *transport
-	turn  chan struct{} // full while a call changes the log
+	turn  turn // held while a call changes the log
 	since time.Time
 
 	timeout      time.Duration // raft's heartbeat and election timeout now
@@ -62,13 +63,13 @@ func (c *Consensus) newVoter(ctx context.Context, k storage, bootstrap bool) (*v
 			return nil, fmt.Errorf("make a cluster of one: %w", err)
 		}
 	}
-	f := c.hooks.compact(conf, &fsm{state: &State{Version: stateVersionFirst}, publish: c.publish, broken: c.stop})
-	r, err := raft.NewRaft(conf, f, k.logs, c.hooks.stable(k.stable), k.snaps, trans)
+	f := &fsm{applying: c.applying, state: &State{Version: stateVersionFirst}, publish: c.publish, broken: c.stop}
+	r, err := raft.NewRaft(conf, c.hooks.compact(conf, f), k.logs, c.hooks.stable(k.stable), k.snaps, trans)
 	if err != nil {
 		return nil, fmt.Errorf("start raft as %s: %w", k.id, err)
 	}
 	v := &voter{
-		id: k.id, raft: r, logs: k.logs, snaps: k.snaps, trans: trans, turn: make(chan struct{}, 1),
+		id: k.id, raft: r, fsm: f, logs: k.logs, snaps: k.snaps, trans: trans, turn: make(turn, 1),
 		since: time.Now(), timeout: electionTimeout,
 	}
 	v.listed = old && v.votes()
@@ -190,8 +191,7 @@ func (v *voter) serve(in request) response {
 	if in.Snapshot == nil && (in.Append == nil || isHeartbeat(in.Append)) {
 		return v.trans.serve(v.relaxLogCheck(v.stripCandidate(in)))
 	}
-	v.turn <- struct{}{} // the call that has the turn ends when the transport closes
-	defer func() { <-v.turn }()
+	defer v.turn.take()() // the call that has the turn ends when the transport closes
 	if in.Snapshot != nil {
 		return v.serveSnapshot(in)
 	}

@@ -47,6 +47,7 @@ type watchRequest struct {
 	LogID   uint64 `json:"log_id"`
 	Index   uint64 `json:"index"`
 	Rules   int    `json:"rules,omitempty"` // RulesNow of the watcher's program
+	Ask     string `json:"ask,omitempty"`   // askHashes or askState: the leader answers with one frame
 }
 
 // requestAfter returns the request of a node that has the State s.
@@ -65,6 +66,9 @@ type watchFrame struct {
 	State   *State     `json:"state,omitempty"`  // if the sender no longer has all entries
 	Entries []*entry   `json:"entries,omitempty"`
 	Recent  []Election `json:"recent,omitempty"` // with State or Entries
+
+	Hash     string `json:"hash,omitempty"` // after askHashes: of the leader's State
+	JobsHash string `json:"jobs_hash,omitempty"`
 }
 
 // peer is a node to watch: an ID, or the address of a seed.
@@ -89,6 +93,9 @@ func (c *Consensus) serveWatch(ctx context.Context, conn net.Conn) error {
 	}
 	if err := readFrame(conn, requestBytesMax, &r); err != nil {
 		return fmt.Errorf("read request: %w", err)
+	}
+	if r.Ask != "" {
+		return errors.Join(conn.SetWriteDeadline(time.Now().Add(watchWriteWait)), writeFrame(conn, c.leaderFrame(r)))
 	}
 	for at := r.Index; ; {
 		changed := c.Moved()
@@ -161,14 +168,18 @@ func (c *Consensus) CanVote(ctx context.Context, n topology.NodeID) bool {
 }
 
 // firstFrame returns the first frame that p sends to a watcher.
-func (c *Consensus) firstFrame(ctx context.Context, p peer) (f watchFrame, err error) {
+func (c *Consensus) firstFrame(ctx context.Context, p peer) (watchFrame, error) {
+	return c.answerTo(ctx, p, requestAfter(c.State()))
+}
+
+func (c *Consensus) answerTo(ctx context.Context, p peer, r watchRequest) (f watchFrame, err error) {
 	conn, err := c.net.Open(ctx, p.id, p.addr, StreamWatch)
 	if err != nil {
 		return f, err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	if err := writeFrame(conn, requestAfter(c.State())); err != nil {
+	if err := writeFrame(conn, r); err != nil {
 		return f, err
 	}
 	err = readFrame(conn, frameBytesMax, &f)
@@ -300,6 +311,7 @@ func (c *Consensus) watch(ctx context.Context, p peer) error {
 
 // applyFrame applies a frame of a watched node. After an error the caller must watch another node.
 func (c *Consensus) applyFrame(f *watchFrame, now time.Time) error {
+	defer c.applying.take()()
 	s := c.State()
 	switch {
 	case f.Err != "":
