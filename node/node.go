@@ -148,7 +148,7 @@ func (n *Node) wire() error {
 	}
 	n.consensus, err = consensus.New(consensus.Config{
 		ID: n.self.ID, Bootstrap: len(n.cfg.Join) == 0, Seeds: n.cfg.Join, Net: consensusNet{n}, Store: n.dir.store, Log: n.log,
-		Hooks: n.cfg.Hooks.ofConsensus(), Slack: n.slack.extra, Others: n.withLog,
+		Hooks: n.cfg.Hooks.ofConsensus(), Slack: n.slack.extra, Others: n.withLog, FirstRelease: n.firstFinder(),
 	})
 	if err != nil {
 		return err
@@ -177,6 +177,7 @@ func (n *Node) wire() error {
 		Self: n.self, Owner: n.cfg.owner(n.self.ID), Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extra,
 		Links: links.New(links.Config{
 			Self: n.self, Mux: n.mux, AddrOf: n.addrOf, State: n.consensus.State, Members: n.gossip.Members, Hooks: n.cfg.Hooks.ofStream(), Log: n.log,
+			FirstRelease: n.runsFirst,
 		}),
 		Dead: dead, DeadWaits: func(pipeline, role string) string { return n.letters.WaitsOf(pipeline, role) },
 		InputEnded: func(ctx context.Context, pipeline, role string) bool { return n.Admin.InputEnded(ctx, pipeline, role) },
@@ -295,7 +296,11 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	stopWork()
 	err = rooms.Wait()
 	stopVotes()
-	err = errors.Join(err, logs.Wait())
+	logErr := logs.Wait()
+	if logErr == nil && carrier.Err() == nil { // the node was not killed
+		logErr = ended("consensus", n.consensus.Save())
+	}
+	err = errors.Join(err, logErr)
 	_ = closeDir() // its error is joined at the return
 	stopNetwork()
 	return errors.Join(err, net.Wait())

@@ -272,6 +272,10 @@ func writeNodes(b *strings.Builder, st api.Status) {
 	if tagged {
 		head = append(head, "TAGS")
 	}
+	hashed := slices.ContainsFunc(ns, func(n api.Node) bool { return n.StateHash != "" })
+	if hashed {
+		head = append(head, "HASH")
+	}
 	t := newTable(head...)
 	for _, n := range ns {
 		vote := "-"
@@ -293,6 +297,9 @@ func writeNodes(b *strings.Builder, st api.Status) {
 		}
 		if tagged {
 			row = append(row, cmp.Or(strings.Join(n.Tags, ","), "-"))
+		}
+		if hashed {
+			row = append(row, fmt.Sprintf("%.8s", cmp.Or(n.StateHash, "-")))
 		}
 		t.add(row...)
 	}

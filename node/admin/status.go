@@ -29,6 +29,12 @@ func (a *Admin) Reports(ctx context.Context, ids []topology.NodeID) map[topology
 	own, others := a.report(), slices.DeleteFunc(slices.Clone(ids), func(id topology.NodeID) bool { return id == a.cfg.Self.ID })
 	all, _ := peers.AskAll[report.Node](ctx, a.cfg.Peers, others, "status", struct{}{}, reportTimeout)
 	maps.DeleteFunc(all, func(id topology.NodeID, r report.Node) bool { return r.ID != id }) // another node has its address now
+	for id, r := range all {
+		if r.Boot == 0 { // release e7801f5 reports neither its boot nor its vote
+			r.Server, _ = a.cfg.Consensus.State().Server(id)
+			all[id] = r
+		}
+	}
 	if len(others) < len(ids) {
 		all[a.cfg.Self.ID] = own
 	}
@@ -42,7 +48,7 @@ func (a *Admin) report() report.Node {
 		ID: a.cfg.Self.ID, Boot: a.cfg.Self.Boot, PID: os.Getpid(), CPU: cpu(), RSS: platform.ResidentBytes(),
 		Held: a.cfg.Budget.Held(), Memory: a.cfg.Budget.Max(),
 		Server: log.Server(), Index: log.State().Index, Heard: log.Age(), Quorum: log.Quorum(), Recovers: a.recovering.Load(),
-		Dead: a.cfg.Letters.Counts(), Paths: a.cfg.Paths(),
+		Dead: a.cfg.Letters.Counts(), Paths: a.cfg.Paths(), Hash: log.State().Hash(),
 	}
 	a.cfg.Runner.Report(&r)
 	return r
@@ -60,8 +66,14 @@ func cpu() float64 {
 // Status returns the status of the whole cluster. For a node that does not answer within a second it uses the last report.
 func (a *Admin) Status(ctx context.Context) (api.Status, error) {
 	s := a.cfg.Consensus.State()
-	st := a.survey(ctx, s).Status(s, a.cfg.Self.ID, a.cfg.Gossip.Members(), a.cfg.Consensus.Quorum())
-	st.Cluster = a.cfg.Cluster
+	survey := a.survey(ctx, s)
+	st := survey.Status(s, a.cfg.Self.ID, a.cfg.Gossip.Members(), a.cfg.Consensus.Quorum())
+	st.Cluster, st.Rules = a.cfg.Cluster, s.Rules
+	for i, n := range st.Nodes {
+		if id := topology.NodeID(n.ID); survey.Answered[id] {
+			st.Nodes[i].StateHash = survey.Last[id].Hash
+		}
+	}
 	return st, ctx.Err()
 }
 

@@ -33,6 +33,8 @@ type Status struct {
 	Edges       []Edge     `json:"edges"`
 	Roles       []Role     `json:"roles"`
 	Pipelines   []Pipeline `json:"pipelines"`
+	// Rules is the version of the log's rules. It rises when all nodes are upgraded, and older programs cannot join then.
+	Rules int `json:"rules,omitempty"`
 }
 
 // Election is a change of leader as the answering node applied it.
@@ -59,6 +61,8 @@ type Node struct {
 	MemoryBytes int64    `json:"memory_bytes"` // the bound of the former
 
 	NotRunning map[string]string `json:"not_running,omitempty"` // why a role that it serves does not run there, by "pipeline/role"
+	// StateHash is the same on all nodes that have the same state. A node that does not answer, or runs an older release, has none.
+	StateHash string `json:"state_hash,omitempty"`
 }
 
 // Role is a role on one node. All totals are since the role began there. The three times grow by one second a second and handler.

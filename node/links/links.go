@@ -37,6 +37,9 @@ type Config struct {
 	Members func() []gossip.Member
 	Hooks   *stream.Hooks // nil: none
 	Log     *slog.Logger
+
+	// FirstRelease reports whether a node runs release e7801f5, which codes records in another way. nil: none does
+	FirstRelease func(context.Context, topology.NodeID) (bool, error)
 }
 
 // BugDeaf is a bug for the simulator to find.
@@ -190,6 +193,10 @@ func (op *Opener) serve(ctx context.Context, o *stream.Outlet, l topology.Link, 
 	if _, ok := s.Node(l.To); !ok {
 		return errors.New("the peer is not in the roster")
 	}
+	first, err := op.FirstRelease(ctx, l.To)
+	if err != nil {
+		return err
+	}
 	conn, err := op.cfg.Mux.Open(ctx, l.To, op.cfg.AddrOf(l.To), mux.KindLink)
 	if err != nil {
 		return err
@@ -205,7 +212,16 @@ func (op *Opener) serve(ctx context.Context, o *stream.Outlet, l topology.Link, 
 		case <-ctx.Done():
 		}
 	})
-	return o.Serve(ctx, conn, stream.Hello{Link: l, Boot: op.cfg.Self.Boot, Generation: op.generation.Add(1), Epoch: s.Epoch}, drain)
+	hello := stream.Hello{Link: l, Boot: op.cfg.Self.Boot, Generation: op.generation.Add(1), Epoch: s.Epoch, FirstRelease: first}
+	return o.Serve(ctx, conn, hello, drain)
+}
+
+// FirstRelease is that of the Config.
+func (op *Opener) FirstRelease(ctx context.Context, peer topology.NodeID) (bool, error) {
+	if op.cfg.FirstRelease == nil {
+		return false, nil
+	}
+	return op.cfg.FirstRelease(ctx, peer)
 }
 
 // Beat exchanges heartbeats with a peer until ctx is done. It tries a dead peer less and less often: if another node has its

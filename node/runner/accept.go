@@ -26,6 +26,10 @@ func (rn *Runner) HandleLink(ctx context.Context, p mux.Peer, c net.Conn) {
 		rn.Log.Debug("link not accepted", "peer", p.ID, "err", err)
 		return
 	}
+	if l.FirstRelease, err = rn.Links.FirstRelease(ctx, p.ID); err != nil {
+		_ = l.Refuse(wire.CodeStale, err.Error()) // a peer that does not hear it tries again
+		return
+	}
 	rr, err := rn.accept(ctx, l, p.ID)
 	if err != nil {
 		rn.Log.Debug("link refused", "peer", p.ID, "role", l.To, "err", err)

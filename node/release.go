@@ -1,0 +1,82 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"weir/consensus"
+	"weir/gossip"
+	"weir/node/peers"
+	"weir/topology"
+)
+
+// The first release, e7801f5, has the same protocol versions as the second, but codes records in another way and knows fewer commands.
+// Only its report tells it from the second: that has no boot number.
+
+const (
+	// releaseWait is how long a node may take to send its report.
+	releaseWait = time.Second
+	// releaseKept is how long the answers of all nodes are used, if the roster stays the same.
+	releaseKept = 10 * time.Second
+)
+
+type bootReport struct {
+	Boot uint64 `json:"boot"`
+}
+
+// firstNodes are the nodes of a roster that run the first release.
+type firstNodes struct {
+	ids   []topology.NodeID
+	epoch uint64
+	at    time.Time
+}
+
+// mayBeFirst returns those of the nodes that must be asked for their release.
+func (n *Node) mayBeFirst(ids ...topology.NodeID) []topology.NodeID {
+	if n.consensus.State().Rules > 0 {
+		return nil
+	}
+	later := map[topology.NodeID]bool{n.self.ID: true}
+	for _, m := range n.gossip.Members() {
+		later[m.ID] = later[m.ID] || m.Rules > 0 && m.State == gossip.StateAlive
+	}
+	return slices.DeleteFunc(ids, func(id topology.NodeID) bool { return later[id] })
+}
+
+// runsFirst reports whether a node runs the first release.
+func (n *Node) runsFirst(ctx context.Context, id topology.NodeID) (bool, error) {
+	if len(n.mayBeFirst(id)) == 0 {
+		return false, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, releaseWait+n.slack.extra())
+	defer cancel()
+	r, err := peers.AskOne[bootReport](ctx, n.peers, id, "status", struct{}{})
+	if err != nil {
+		return false, fmt.Errorf("find out its release: %w", err)
+	}
+	return r.Boot == 0, nil
+}
+
+// firstFinder returns a function that finds the nodes of a roster that answer and run the first release.
+func (n *Node) firstFinder() func(context.Context, *consensus.State) []topology.NodeID {
+	var last atomic.Pointer[firstNodes]
+	return func(ctx context.Context, s *consensus.State) []topology.NodeID {
+		if f := last.Load(); f != nil && f.epoch == s.Epoch && time.Since(f.at) < releaseKept {
+			return f.ids
+		}
+		var all []topology.NodeID
+		for _, node := range s.Roster {
+			all = append(all, node.ID)
+		}
+		all = n.mayBeFirst(all...)
+		reports, _ := peers.AskAll[bootReport](ctx, n.peers, all, "status", struct{}{}, releaseWait+n.slack.extra())
+		ids := slices.DeleteFunc(all, func(id topology.NodeID) bool { r, ok := reports[id]; return !ok || r.Boot > 0 })
+		if ctx.Err() == nil {
+			last.Store(&firstNodes{ids, s.Epoch, time.Now()})
+		}
+		return ids
+	}
+}

@@ -1,0 +1,51 @@
+package node
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/consensus"
+)
+
+// While a node runs, it saves its State at most once a second.
+func TestNodeStartsWithTheStateThatItStoppedWith(t *testing.T) {
+	cfg := dirConfig(t.TempDir(), 1)
+	cfg.Roles = nil
+	start := func(t *testing.T) *Node {
+		cfg.Conn = newDeaf()
+		n, err := New(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return n
+	}
+	run := func(t *testing.T, n *Node, meanwhile func()) {
+		ctx, cancel := context.WithCancel(t.Context())
+		ended := make(chan error, 1)
+		go func() { ended <- n.Run(ctx) }() // ended by cancel
+		time.Sleep(5 * time.Second)
+		meanwhile()
+		cancel()
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	}
+	synctest.Test(t, func(t *testing.T) {
+		n := start(t)
+		run(t, n, func() {
+			for _, c := range []consensus.Command{consensus.Create(pipelineOf(t, "tap -> sink")), consensus.Checkpoints()} {
+				if err := n.consensus.Propose(t.Context(), c); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+		want := n.consensus.State()
+		n = start(t)
+		if got := n.consensus.State(); got.Index != want.Index || len(got.Pipelines) != 1 {
+			t.Errorf("it starts with index %d and %d pipelines, want %d and 1", got.Index, len(got.Pipelines), want.Index)
+		}
+		run(t, n, func() {})
+	})
+}
