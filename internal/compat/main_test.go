@@ -120,6 +120,7 @@ func (s *site) await(what string, there func() bool) {
 // process is weir start or weir up.
 type process struct {
 	cmd     *exec.Cmd
+	log     string // the file that has what it prints
 	done    chan struct{}
 	leaving bool // the test expects its end
 }
@@ -131,7 +132,7 @@ func (s *site) start(program string, args ...string) *process {
 	log, err := os.Create(s.path(name))
 	must(s.t, err)
 	defer log.Close()
-	p := &process{cmd: s.command(program, args...), done: make(chan struct{})}
+	p := &process{cmd: s.command(program, args...), log: name, done: make(chan struct{})}
 	p.cmd.Stdout, p.cmd.Stderr = log, log
 	must(s.t, p.cmd.Start())
 	go func() {

@@ -10,9 +10,11 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
+	"weir/consensus"
 	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/servertest"
@@ -22,29 +24,36 @@ import (
 const releasesEnv = "TEST_RELEASES"
 
 const rollingPipeline = `pipeline: p
-graph: in -> work -> out
+graph: in -> work -> out, spare
 roles:
+  spare: {sink: discard}
   in:   {tap: {file: in.txt, follow: true}}
   work: {exec: [cat], mode: line, nodes: 3}
   out:  {sink: {file: out.txt}}
 `
 
 // TestRollingUpgrade upgrades three voters one after the other, as docs/operate.md says, while lines are written to the input.
+// Meanwhile an edge is removed and added again, and an old node seems dead for a while.
 func TestRollingUpgrade(t *testing.T) {
 	tier.In(t, tier.Soak)
 	for _, release := range releases {
 		t.Run(release, func(t *testing.T) {
-			c := newCluster(t, programOf(t, release))
+			old := programOf(t, release)
+			c := newCluster(t, old)
 			stop := c.load()
 			c.flows()
-			for _, m := range c.members {
-				c.upgrade(m)
-				c.flows() // after the first two nodes, this is the place for what a mixed cluster must do besides
-			}
+			n1, n2, n3 := c.members[0], c.members[1], c.members[2]
+			c.upgrade(n1)
+			c.apply(n1, strings.NewReplacer(", spare", "", "  spare: {sink: discard}\n", "").Replace(rollingPipeline))
+			c.freeze(n2)
+			c.upgrade(n2)
+			c.apply(n3, rollingPipeline) // by the old program
+			c.upgrade(n3)
 			lines := stop()
-			c.await("the last line, three votes and one epoch", func() bool {
-				return strings.Contains(c.read("out.txt"), rollingLine(lines)) && c.agrees()
+			c.await("the last line, and equal states under the new rules", func() bool {
+				return strings.Contains(c.read("out.txt"), rollingLine(lines)) && c.agrees() && c.equal()
 			})
+			c.refuses(old)
 			for _, m := range c.members { // the tap first, so that nothing is in flight
 				c.stop(m.process)
 			}
@@ -96,7 +105,7 @@ func newCluster(t *testing.T, program string) *cluster {
 	c.write("p.yaml", rollingPipeline)
 	c.write("in.txt", "")
 	c.write("secret", c.run(program, "cluster", "secret"))
-	for i, roles := range [][]string{{"in", "work"}, {"work"}, {"work", "out"}} {
+	for i, roles := range [][]string{{"in", "work"}, {"work"}, {"work", "out", "spare"}} {
 		m := &member{id: fmt.Sprintf("n%d", i+1), addr: servertest.FreeAddr(), roles: roles, program: program}
 		c.members = append(c.members, m)
 		c.join(m)
@@ -135,6 +144,32 @@ func (c *cluster) upgrade(m *member) {
 	m.program = current
 	c.join(m)
 	c.await("three voters with the new "+m.id, func() bool { return c.complete(m) })
+	c.flows()
+}
+
+// apply changes the pipeline at a node, and waits until all nodes run the new version and nothing else.
+func (c *cluster) apply(m *member, pipeline string) {
+	version := c.ask(m).Pipelines[0].Version + 1
+	c.write("next.yaml", pipeline)
+	c.run(m.program, "apply", "next.yaml", "--addr", "unix:"+c.socket(m))
+	c.await("the new version, and one epoch", func() bool {
+		return c.agrees() && !slices.ContainsFunc(c.members, func(m *member) bool {
+			ps := c.ask(m).Pipelines
+			return len(ps) != 1 || ps[0].Version != version || len(ps[0].Ending) > 0
+		})
+	})
+	c.flows()
+}
+
+// freeze stops a worker until its records have gone to other nodes as suspects, and all that was read by then has arrived.
+func (c *cluster) freeze(m *member) {
+	must(c.t, m.process.cmd.Process.Signal(syscall.SIGSTOP))
+	c.flows()
+	lines := strings.Count(c.read("in.txt"), "\n")
+	c.await("the lines that "+m.id+" had", func() bool { return strings.Count(c.read("out.txt"), "\n") > lines })
+	must(c.t, m.process.cmd.Process.Signal(syscall.SIGCONT))
+	c.await("three voters with "+m.id+" again", func() bool { return c.complete(c.members[0]) && c.agrees() })
+	c.flows()
 }
 
 // complete reports whether a node sees that all are alive and vote.
@@ -149,8 +184,25 @@ func (c *cluster) agrees() bool {
 	epoch := c.ask(c.members[0]).Epoch
 	return !slices.ContainsFunc(c.members, func(m *member) bool {
 		st := c.ask(m)
-		return st.Epoch != epoch || len(st.VotersThere) != len(c.members)
+		return st.Epoch != epoch || m.program == current && len(st.VotersThere) != len(c.members)
 	})
+}
+
+// equal reports whether the cluster uses the current rules, and all nodes have the same State.
+func (c *cluster) equal() bool {
+	st := c.ask(c.members[0])
+	return st.Rules == consensus.RulesNow && len(st.Nodes) == len(c.members) &&
+		!slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.StateHash == "" || n.StateHash != st.Nodes[0].StateHash })
+}
+
+// refuses checks that a node of an older program ends by itself, and says why.
+func (c *cluster) refuses(program string) {
+	p := c.start(program, "start", "--id", "late", "--listen", servertest.FreeAddr(), "--secret-file", "secret", "--join", c.members[0].addr)
+	p.leaving = true
+	c.await("the end of an old node that joins", p.ended)
+	if p.cmd.ProcessState.Success() || !strings.Contains(c.read(p.log), "run a newer program") {
+		c.t.Errorf("an old node that joins after the upgrade ends with %v", p.cmd.ProcessState)
+	}
 }
 
 // load appends some 2,000 lines a second to the input. stop ends that, and returns their number.
