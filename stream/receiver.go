@@ -21,6 +21,8 @@ import (
 // Incoming is a link that a sender opened and nobody has accepted yet.
 type Incoming struct {
 	wire.Hello
+	FirstRelease bool // the caller sets it if the sender runs release e7801f5
+
 	conn  net.Conn
 	bytes *counted
 	r     *bufio.Reader // of bytes
@@ -44,7 +46,7 @@ func Accept(conn net.Conn) (*Incoming, error) {
 	if err != nil {
 		return nil, fmt.Errorf("hello: %w", err)
 	}
-	l := &Incoming{h, conn, bytes, r}
+	l := &Incoming{Hello: h, conn: conn, bytes: bytes, r: r}
 	if h.Min > wire.Version || h.Max < wire.Version {
 		text := fmt.Sprintf("this node speaks version %d of the link protocol, not %d to %d", wire.Version, h.Min, h.Max)
 		return nil, errors.Join(&Refused{wire.CodeVersion, text}, l.Refuse(wire.CodeVersion, text))
@@ -76,6 +78,7 @@ type Receiver struct {
 	room  chan struct{} // a flag: a block is all taken
 	wake  chan struct{} // a flag: there is something to ack
 	stop  context.CancelCauseFunc
+	first bool // as Incoming.FirstRelease
 
 	cancelled atomic.Pointer[ranges] // link seqs for whose acks the sender does not wait; nil: none
 
@@ -100,7 +103,7 @@ type Receiver struct {
 func newReceiver(in *Inlet, l *Incoming, from topology.NodeID, stop context.CancelCauseFunc) *Receiver {
 	return &Receiver{
 		in: in, conn: l.conn, bytes: l.bytes, br: l.r, hello: l.Hello, key: linkKey{l.Edge(), from}, stop: stop,
-		root: rootPath(l.Pipeline, l.From),
+		root: rootPath(l.Pipeline, l.From), first: l.FirstRelease,
 		room: make(chan struct{}, 1), wake: make(chan struct{}, 1),
 	}
 }
@@ -222,6 +225,9 @@ func (r *Receiver) readBatch(c *chunk) error {
 	batch, err := wire.ParseBatch(c.buf[wire.HeaderBytes:])
 	if err != nil {
 		return err
+	}
+	if r.first {
+		batch.FromFirstRelease()
 	}
 	in := r.in
 	in.mu.Lock()
@@ -352,7 +358,7 @@ func (r *Receiver) frames(b []byte, overdrawn bool) []byte {
 	for first := true; first || len(handled)+len(acked) > 0; first = false {
 		a := r.credit
 		n, m := min(len(handled), wire.RangesMax/2), min(len(acked), wire.RangesMax/2)
-		a.Handled, a.Acked, a.Overdrawn = handled[:n], acked[:m], overdrawn
+		a.Handled, a.Acked, a.Overdrawn = handled[:n], acked[:m], overdrawn && !r.first
 		b = a.Append(b)
 		handled, acked = handled[n:], acked[m:]
 	}

@@ -81,6 +81,8 @@ type Hello struct {
 	Boot       uint64
 	Generation uint64
 	Epoch      uint64
+
+	FirstRelease bool // the receiver runs release e7801f5
 }
 
 // Serve opens a link on conn and runs it until ctx is done or the link breaks. After drain is closed, it takes no more records
@@ -266,7 +268,7 @@ func (s *Sender) write(ctx context.Context) error {
 		}
 		if c != nil {
 			first, n := c.seqs[0], uint64(len(c.seqs))
-			_, err := s.conn.Write(c.buf)
+			err := s.writeBatch(c.buf)
 			s.wrote(c)
 			if err != nil {
 				return fmt.Errorf("write batch: %w", err)

@@ -30,6 +30,7 @@ type Node struct {
 	Server consensus.Server `json:"server,omitempty"` // its vote in the log; empty: it does not vote
 
 	Index    uint64        `json:"index"`              // of its State
+	Hash     string        `json:"hash,omitempty"`     // of its State
 	Heard    time.Duration `json:"heard"`              // time since it last heard of a leader; negative: never
 	Quorum   bool          `json:"quorum,omitempty"`   // it heard of a leader a moment ago
 	Recovers bool          `json:"recovers,omitempty"` // it is replacing a log whose voters are lost
