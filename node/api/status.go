@@ -118,8 +118,9 @@ type Pipeline struct {
 	State      string   `json:"state"`            // waiting, running, paused, finished, failed
 	Reason     string   `json:"reason,omitempty"` // why it waits or failed, or how it goes on
 	ExitCode   int      `json:"exit_code,omitempty"`
-	Paused     []string `json:"paused,omitempty"` // what resume lets go on: the pipeline, or pipeline/role
-	Ending     []string `json:"ending,omitempty"` // edges and roles that earlier versions had, until nothing is in flight there
+	GoesOn     bool     `json:"goes_on,omitempty"` // it has failed, and an apply has it go on where it was; false: an apply starts it over
+	Paused     []string `json:"paused,omitempty"`  // what resume lets go on: the pipeline, or pipeline/role
+	Ending     []string `json:"ending,omitempty"`  // edges and roles that earlier versions had, until nothing is in flight there
 	LinesIn    uint64   `json:"lines_in"`
 	LinesOut   uint64   `json:"lines_out"`
 	BytesIn    uint64   `json:"bytes_in"`
@@ -149,4 +150,5 @@ type Tap struct {
 	Read      uint64 `json:"read"`            // since the nodes started
 	Acked     uint64 `json:"acked"`
 	Done      bool   `json:"done"`
+	Files     Files  `json:"files,omitzero"`
 }
