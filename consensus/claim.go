@@ -40,6 +40,9 @@ type Claim struct {
 	Position []byte `json:"position,omitempty"` // of record Next; if Next is 0, see Begin
 	Done     bool   `json:"done,omitempty"`     // it was read to its end, and all records are acked
 
+	// Ledger says what the earlier generations have read, and may have a part of this one: all of it, if Done. Only the tap reads it.
+	Ledger []byte `json:"ledger,omitempty"`
+
 	// All is only for the command Claims, which then has all partitions of the role. If the role already has another
 	// partition, the claim is skipped.
 	All bool `json:"all,omitempty"`
@@ -55,6 +58,7 @@ type Checkpoint struct {
 	Next      uint64 `json:"next"`
 	Position  []byte `json:"position,omitempty"`
 	Done      bool   `json:"done,omitempty"`
+	Ledger    []byte `json:"ledger,omitempty"` // empty: the claim's stays
 }
 
 func (p Pipeline) Claim(role, partition string) (Claim, bool) {
@@ -86,13 +90,13 @@ func (p Pipeline) findClaim(role, partition string) (int, bool) {
 // skipped; 0 means that there is none, and Gen and Shared are used too. A node claims the partitions that only it sees. The
 // leader assigns the shared ones: a node reports one by a claim without a Holder.
 func Claims(pipeline string, cs ...Claim) Command {
-	return Command{Version: commandVersion, Kind: kindClaim, Name: pipeline, Claims: cs}
+	return Command{Version: commandVersion, Kind: kindClaim, Name: pipeline, Claims: withoutLedgers(cs...)}
 }
 
 // Begin notes the Position behind the first record of a claim's generation, which identifies the input. It must be in the
 // log before a record of that generation is sent.
 func Begin(pipeline string, c Claim) Command {
-	return Command{Version: commandVersion, Kind: kindBegin, Name: pipeline, Claims: []Claim{c}}
+	return Command{Version: commandVersion, Kind: kindBegin, Name: pipeline, Claims: withoutLedgers(c)}
 }
 
 // Checkpoints notes how far partitions are acked. A checkpoint counts if its claim and generation are the newest and if it is
@@ -103,7 +107,7 @@ func Checkpoints(ms ...Checkpoint) Command {
 
 // Reset makes a partition start again from its first record, with the same claim and a new generation.
 func Reset(pipeline string, c Claim, gen uint64) Command {
-	return Command{Version: commandVersion, Kind: kindReset, Name: pipeline, Claims: []Claim{c}, Gen: gen}
+	return Command{Version: commandVersion, Kind: kindReset, Name: pipeline, Claims: withoutLedgers(c), Gen: gen}
 }
 
 func (s *State) claim(name string, cs []Claim) error {
@@ -201,10 +205,11 @@ func (s *State) reset(name string, cs []Claim, gen uint64) error {
 		return fmt.Errorf("reset %s: it has another claim or generation by now", cs[0].Partition)
 	}
 	c.Gen, c.Next, c.Position, c.Done = gen, 0, nil, false
+	s.setLedger(c, cs[0].Ledger)
 	return nil
 }
 
-// checkpoint applies Checkpoints. It reports whether a partition is done, which the nodes must learn at once.
+// checkpoint applies Checkpoints. It reports whether a partition is done or has another ledger, which the nodes must learn at once.
 func (s *State) checkpoint(ms []Checkpoint) (notify bool) {
 	room := s.roomForPositions()
 	for _, m := range ms {
@@ -216,7 +221,7 @@ func (s *State) checkpoint(ms []Checkpoint) (notify bool) {
 			c.Next, c.Position = m.Next, m.Position
 			room -= grows
 		}
-		notify = notify || m.Done
+		notify = s.setLedger(c, m.Ledger) || notify || m.Done
 		c.Done = c.Done || m.Done
 	}
 	return notify
@@ -253,7 +258,7 @@ func (s *State) checkpointsOf(name string, cs []Claim) (ms []Checkpoint) {
 	p, _ := s.Pipeline(name)
 	for _, c := range cs {
 		if c, ok := p.Claim(c.Role, c.Partition); ok && c.Next > 0 {
-			ms = append(ms, Checkpoint{name, c.Role, c.Partition, c.Number, c.Gen, c.Next, c.Position, c.Done})
+			ms = append(ms, Checkpoint{name, c.Role, c.Partition, c.Number, c.Gen, c.Next, c.Position, c.Done, nil})
 		}
 	}
 	return ms

@@ -36,7 +36,7 @@ type Pipeline struct {
 	// Keepers are the nodes of the roles that keep an order, by role: one each.
 	Keepers map[string]topology.NodeID `json:"keepers,omitempty"`
 
-	// Opened and Claims begin empty again when a failed pipeline is applied again.
+	// Opened and Claims begin empty again when a failed pipeline is applied again, unless it goes on (State.GoesOn).
 	Opened []Opening `json:"opened,omitempty"` // the files that its sinks have emptied
 	Claims []Claim   `json:"claims,omitempty"` // the partitions of its taps, sorted by role and partition
 
@@ -97,6 +97,19 @@ func (p Pipeline) Closed(e topology.Edge) bool {
 	return !p.Leaves(e.From) && slices.Contains(p.Leaving.Edges, e) || slices.Contains(p.Leaving.Closed, e)
 }
 
+// Upstream returns the roles from which records may come to a role.
+func (p Pipeline) Upstream(role string) []string {
+	graph, before := p.Whole().Graph, []string{role}
+	for i := 0; i < len(before); i++ {
+		for _, e := range graph.In(before[i]) {
+			if !slices.Contains(before, e.From) {
+				before = append(before, e.From)
+			}
+		}
+	}
+	return before[1:]
+}
+
 // Pauses reports whether a role is paused.
 func (p Pipeline) Pauses(r topology.Role) bool {
 	return p.Paused && r.Kind == topology.KindTap || slices.Contains(p.PausedRoles, r.Name)
@@ -142,7 +155,7 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	}
 	p.Version = old.Version + 1
 	next := Pipeline{Pipeline: p, Created: old.Created, Paused: old.Paused, PausedAt: old.PausedAt, Keepers: old.Keepers, Jobs: old.Jobs}
-	if old.Failed == nil {
+	if s.GoesOn(old) {
 		next.Opened, next.Claims = old.Opened, old.Claims
 	}
 	for _, role := range old.PausedRoles {
@@ -159,6 +172,9 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	if !live {
 		next.Claims = claimsOf(p, next.Claims)
 		return next, nil // no record is in flight
+	}
+	if old.Failed != nil && s.Rules >= 1 {
+		before.RecordMax = p.RecordMax // no record is in flight, and it may be why the pipeline failed
 	}
 	if err := checkLive(before, p); err != nil {
 		return Pipeline{}, err
