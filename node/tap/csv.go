@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"unicode/utf8"
 
 	"weir/stream"
@@ -92,14 +91,27 @@ func (r *rows) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 				return stream.Out{}, nil, io.EOF
 			}
 			if r.turn {
-				r.turn, r.names, r.lines, r.resumed = false, nil, 0, 0
+				err = r.nextFile()
 			}
-			err = r.fill(ctx)
+			if err == nil {
+				err = r.fill(ctx)
+			}
 		}
 		if err != nil {
 			return stream.Out{}, nil, err
 		}
 	}
+}
+
+// nextFile forgets the names. If the next file is not read from its start, it reads its names.
+func (r *rows) nextFile() error {
+	r.turn, r.names, r.lines, r.resumed = false, nil, 0, 0
+	if src, ok := r.src.(*files); ok {
+		if path, offset := src.at(); offset > 0 {
+			return r.resume(path, offset)
+		}
+	}
+	return nil
 }
 
 // nextRows is next for CSV. Each quote there has a partner, and a newline between the two ends no row.
@@ -156,10 +168,12 @@ func (r *rows) name(text []byte) error {
 	if err != nil && err != io.EOF {
 		return r.refused(err, 0)
 	}
-	for i, name := range fields {
-		if slices.Contains(fields[:i], name) {
+	seen := make(map[string]bool, len(fields))
+	for _, name := range fields {
+		if seen[name] {
 			return r.wrong(1, "has the name %q twice", name)
 		}
+		seen[name] = true
 		if !utf8.ValidString(name) {
 			return r.wrong(1, notUTF8)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"os"
 	"path/filepath"
@@ -39,24 +40,10 @@ func (e *FileSizeError) ExitCode() int { return 65 }
 type eachFile struct {
 	tap   *filesTap
 	paths []string // that are left
+	pass  *pass    // its last tasks are those of paths; nil: there is no ledger
 	place place
 	mark  []byte
 	body  []byte
-}
-
-func (t *filesTap) openEach(partition string, at stream.Position) (stream.Reader, error) {
-	from, err := rule{cut: cutFile}.resume(at) // record-max changes no record
-	if err != nil {
-		return nil, fmt.Errorf("open tap %s: %w", t.partition, err)
-	}
-	src := files{place: from}
-	if src.paths, err = t.list(partition, len(at) == 0); err != nil {
-		return nil, err
-	}
-	if err := src.locate(); err != nil {
-		return nil, err
-	}
-	return &eachFile{tap: t, paths: src.paths[src.index:], place: src.place}, nil
 }
 
 // Next returns the next file. Body and mark are the caller's until the next call.
@@ -69,6 +56,18 @@ func (r *eachFile) Next(ctx context.Context) (stream.Out, stream.Position, error
 	}
 	path := r.paths[0]
 	written, err := r.read(path)
+	if r.pass != nil {
+		i := len(r.pass.todo) - len(r.paths)
+		if r.pass.gone(i, err) {
+			r.paths = r.paths[1:]
+			return r.Next(ctx)
+		}
+		if err == nil {
+			r.pass.begins(i)
+			r.pass.ends(i, int64(len(r.body)), crc32.Checksum(r.body, castagnoli()))
+			r.place.inode = progress{left: len(r.paths) - 1}.pack()
+		}
+	}
 	if err != nil {
 		return stream.Out{}, nil, err
 	}

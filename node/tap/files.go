@@ -1,20 +1,17 @@
 package tap
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"hash/fnv"
 	"io"
 	"io/fs"
-	"log/slog"
-	"os"
-	"slices"
 	"sort"
+	"strconv"
 	"strings"
 
-	"weir/internal/platform"
 	"weir/stream"
 )
 
@@ -42,83 +39,103 @@ type filesTap struct {
 	partition string
 	path      string   // the one file
 	patterns  []string // of several; nil: path
+
+	lister lister
+	idle   idle
+	tally
 }
 
 // bucketsMax is how many partitions the files of a shared glob are divided into, by their names.
 const bucketsMax = 64
 
-// Partitions of a shared glob are those that have a file now.
+// apart reports whether the files are in several partitions.
+func (t *filesTap) apart() bool { return t.patterns != nil && t.shared }
+
+// Partitions of a shared glob are those that have a file now, or all if it is watched.
 func (t *filesTap) Partitions(context.Context) ([]string, error) {
-	if t.patterns == nil || !t.shared {
+	if !t.apart() {
 		return []string{t.partition}, nil
 	}
-	paths, err := t.matches(t.cfg.log(), "")
+	l, err := t.listing(true)
 	if err != nil {
 		return nil, err
 	}
 	var names []string
-	for _, path := range paths {
-		if name := t.bucket(path); !slices.Contains(names, name) {
-			names = append(names, name)
+	for i, files := range l.buckets {
+		if len(files) > 0 || t.cfg.Watch {
+			names = append(names, fmt.Sprintf("%s#%d", t.partition, i))
 		}
 	}
-	return names, nil
+	if t.cfg.Watch {
+		return names, nil
+	}
+	return names, l.unmatched
 }
 
-// bucket is the partition that a file of a shared glob is in.
-func (t *filesTap) bucket(path string) string {
-	h := fnv.New64a()
-	_, _ = io.WriteString(h, path) // it takes all
-	return fmt.Sprintf("%s#%d", t.partition, h.Sum64()%bucketsMax)
+// bucket returns the index of a partition in a listing.
+func (t *filesTap) bucket(partition string) (_ uint64, ours bool) {
+	if !t.apart() {
+		return 0, partition == t.partition
+	}
+	number, cut := strings.CutPrefix(partition, t.partition+"#")
+	n, err := strconv.ParseUint(number, 10, 64)
+	return n, cut && err == nil && n < bucketsMax
 }
 
-// list is the files of a partition, sorted. From a mark there may be none left.
-func (t *filesTap) list(partition string, fresh bool) ([]string, error) {
-	if t.patterns == nil {
-		return []string{t.path}, nil
+// files returns the files of a partition, sorted. See listing for exact. If they are needed, each pattern must match one.
+func (t *filesTap) files(partition string, exact, needed bool) ([]found, error) {
+	bucket, ours := t.bucket(partition)
+	if !ours {
+		return nil, fmt.Errorf("open tap %s: it has no partition %s", t.partition, partition)
 	}
-	log := t.cfg.log()
-	if t.shared {
-		log = slog.New(slog.DiscardHandler) // Partitions has said it
-	} else {
-		partition = ""
+	l, err := t.listing(exact)
+	switch {
+	case err != nil:
+		return nil, err
+	case needed && l.unmatched != nil && (!t.apart() || len(l.buckets[bucket]) == 0):
+		return nil, l.unmatched
 	}
-	paths, err := t.matches(log, partition)
-	if errors.Is(err, errNoMatch) && !fresh {
-		return nil, nil
-	}
-	return paths, err
+	return l.buckets[bucket], nil
 }
 
 // Open lists the files and opens the first to read. From a mark it goes on only where what comes
 // before is what was read before; else the error is stream.ErrReset, with the reason. DESIGN.md says
 // what may come and go.
 func (t *filesTap) Open(_ context.Context, partition string, at stream.Position) (stream.Reader, error) {
-	apart := t.patterns != nil && t.shared
-	if apart && !strings.HasPrefix(partition, t.partition+"#") || !apart && partition != t.partition {
-		return nil, fmt.Errorf("open tap %s: it has no partition %s", t.partition, partition)
-	}
-	if t.cfg.Files {
-		return t.openEach(partition, at)
-	}
-	r := t.cfg.rule(cutBlock)
-	var how []any
-	if t.cfg.CSV {
-		how = append(how, "csv")
-	}
-	from, err := r.resume(at, how...)
+	from, err := t.placeOf(at)
 	if err != nil {
-		return nil, fmt.Errorf("open tap %s: %w", t.partition, err)
-	}
-	src := &files{many: t.patterns != nil, apart: t.cfg.CSV, table: castagnoli(), whole: true}
-	if src.paths, err = t.list(partition, len(at) == 0); err != nil {
 		return nil, err
 	}
+	all, err := t.files(partition, true, len(at) == 0) // from a mark there may be none left
+	if err != nil {
+		return nil, err
+	}
+	src := &files{place: from}
+	for _, f := range all {
+		src.paths = append(src.paths, f.path)
+	}
+	if t.patterns == nil {
+		src.paths = []string{t.path}
+	}
+	if t.patterns != nil || t.cfg.Files {
+		if err := src.locate(all); err != nil {
+			return nil, err
+		}
+	}
+	if t.cfg.Files {
+		return &eachFile{tap: t, paths: src.paths[src.index:], place: src.place}, nil
+	}
+	return t.text(src, src.place)
+}
+
+// text returns the reader of the text of files from a place on.
+func (t *filesTap) text(src *files, from place) (stream.Reader, error) {
+	src.many, src.apart, src.table, src.whole = t.patterns != nil, t.cfg.CSV, castagnoli(), true
 	if err := src.begin(from); err != nil {
 		return nil, err
 	}
-	made := t.cfg.reader(src, r, from.before)
-	if table, ok := made.(*rows); ok && src.place.offset > 0 {
+	made := t.cfg.reader(src, t.cfg.rule(cutBlock), from.before)
+	if table, ok := made.(*rows); ok && src.place.offset > 0 && src.index < len(src.paths) {
 		if err := table.resume(src.paths[src.index], src.place.offset); err != nil {
 			src.close()
 			return nil, err
@@ -133,53 +150,83 @@ type files struct {
 	many  bool // each place has the name of its file
 	apart bool // no record has text of two
 	table *crc32.Table
+	pass  *pass // has a task for each path; nil: there is no ledger
 
 	index int     // of the file that is read
 	in    *input  // paths[index]; nil: it is to be opened, or there is none left
 	had   int64   // bytes of it that were read
+	sum   uint32  // CRC-32C of them, with a pass
 	whole bool    // they end with a line
 	ends  []int64 // bytes of each file from paths[taken] to the one before paths[index]
 
-	taken int   // index of the file of place
-	place place // behind all that was taken
+	taken int    // index of the file of place
+	place place  // behind all that was taken
+	all   uint32 // CRC-32C of its file before it, with a pass
 	mark  []byte
 }
 
-// begin continues from a place, or starts.
-func (s *files) begin(from place) (err error) {
-	s.place = from
-	if s.many {
-		if err := s.locate(); err != nil {
-			return err
-		}
-	}
-	s.taken, s.had = s.index, s.place.offset
+// begin continues from a place in paths[index], or starts.
+func (s *files) begin(from place) error {
+	s.place, s.taken = from, s.index
 	if s.index == len(s.paths) {
 		return nil
 	}
-	s.in, err = openInput(s.paths[s.index])
+	if s.pass != nil {
+		s.enter()
+	}
+	err := s.open(s.place)
 	if errors.Is(err, fs.ErrNotExist) && from.offset > 0 {
 		return reset("%s is gone, and %d bytes of it were read before", s.paths[s.index], from.offset)
 	}
-	if err == nil {
-		err = s.in.resume(s.table, s.place, 0)
+	if err == nil && s.in != nil && s.place.before == 0 && s.place.offset == 0 {
+		s.place.head = s.in.begin(s.table, 0)
 	}
+	return err
+}
+
+// start is where the reading of a file begins.
+func (s *files) start(i int) point {
+	if s.pass == nil {
+		return point{}
+	}
+	return s.pass.todo[i].from
+}
+
+// enter moves the place to where the reading of paths[taken] begins.
+func (s *files) enter() {
+	at := s.start(s.taken)
+	s.place.offset, s.place.sum, s.all = at.offset, at.sum, at.all
+	if s.many {
+		s.place.name = s.paths[s.taken]
+	}
+}
+
+// open opens paths[index] at a place. A watched file that is gone has no text.
+func (s *files) open(at place) (err error) {
+	s.had, s.sum = at.offset, s.start(s.index).all
+	s.in, err = openInput(s.paths[s.index])
 	if err != nil {
-		s.close()
+		if s.pass != nil && s.pass.gone(s.index, err) {
+			return nil
+		}
 		return err
 	}
-	if s.place.before == 0 {
-		s.place.head = s.in.begin(s.table, 0)
+	if err := s.in.resume(s.table, at, 0); err != nil {
+		_ = s.close()
+		return err
+	}
+	if s.pass != nil {
+		s.pass.begins(s.index)
 	}
 	return nil
 }
 
 // locate finds the file of the place among several. The files that sort before it were read. If one of them has changed since
 // they were listed, that is a reset. At the first position, a change of any other file is one too.
-func (s *files) locate() error {
+func (s *files) locate(all []found) error {
 	from := s.place
-	for _, path := range s.paths {
-		changed := changedAt(path)
+	for _, f := range all {
+		path, changed := f.path, f.changed
 		switch {
 		case changed <= from.listed:
 		case path < from.name:
@@ -202,35 +249,11 @@ func (s *files) locate() error {
 	return nil
 }
 
-// changedAt is when the file, or the link that leads to it, was made, written, renamed or put in place
-// there, by the clock of its file system, in ns since 1970; 0: it cannot be told.
-func changedAt(path string) (ns int64) {
-	for _, stat := range []func(string) (os.FileInfo, error){os.Lstat, os.Stat} {
-		if info, err := stat(path); err == nil {
-			ns = max(ns, platform.Ctime(info))
-		}
-	}
-	return ns
-}
-
 // read reads of the present file, or of the next that has something.
 func (s *files) read(ctx context.Context, p []byte) (int, error) {
 	for s.index < len(s.paths) {
-		if s.in == nil {
-			var err error
-			if s.in, err = openInput(s.paths[s.index]); err != nil {
-				return 0, err
-			}
-		}
-		if !s.in.regular {
-			if err := waitReadable(ctx, s.in.File); err != nil {
-				return 0, fmt.Errorf("read %s: %w", s.in.Name(), err)
-			}
-		}
-		n, err := s.in.Read(p)
-		s.had += int64(n)
+		n, err := s.readFile(ctx, p)
 		if n > 0 {
-			s.whole = p[n-1] == '\n'
 			return n, nil // an error comes again, and an end too
 		}
 		if err != nil && err != io.EOF {
@@ -256,19 +279,49 @@ func (s *files) read(ctx context.Context, p []byte) (int, error) {
 	return 0, io.EOF
 }
 
+// readFile reads of paths[index].
+func (s *files) readFile(ctx context.Context, p []byte) (int, error) {
+	if s.in == nil {
+		at := s.start(s.index)
+		if err := s.open(place{offset: at.offset, sum: at.sum}); err != nil || s.in == nil {
+			return 0, cmp.Or(err, io.EOF)
+		}
+	}
+	if !s.in.regular {
+		if err := waitReadable(ctx, s.in.File); err != nil {
+			return 0, fmt.Errorf("read %s: %w", s.in.Name(), err)
+		}
+	}
+	n, err := s.in.Read(p)
+	if s.had += int64(n); n > 0 {
+		s.whole = p[n-1] == '\n'
+	}
+	if s.pass != nil {
+		if s.sum = crc32.Update(s.sum, s.table, p[:n]); n == 0 && err == io.EOF {
+			s.pass.ends(s.index, s.had, s.sum)
+		}
+	}
+	return n, err
+}
+
 func (s *files) take(p []byte) stream.Position {
 	for {
 		n := int64(len(p))
 		if len(s.ends) > 0 {
 			n = min(n, s.ends[0]-s.place.offset)
 		}
-		s.place.add(s.table, p[:n])
+		if s.place.add(s.table, p[:n]); s.pass != nil {
+			s.all = crc32.Update(s.all, s.table, p[:n])
+		}
 		if p = p[n:]; len(p) == 0 {
 			break
 		}
 		s.next()
 	}
 	mark := s.place
+	if s.pass != nil {
+		mark.inode = progress{s.all, len(s.paths) - 1 - s.taken}.pack()
+	}
 	if s.many && s.atEnd() {
 		mark.name, mark.offset, mark.sum = mark.name+"\x00", 0, sum{} // behind it, whatever becomes of it
 	}
@@ -280,7 +333,8 @@ func (s *files) take(p []byte) stream.Position {
 func (s *files) next() {
 	s.ends = s.ends[1:]
 	s.taken++
-	s.place.offset, s.place.sum, s.place.head, s.place.name = 0, sum{}, head{}, s.paths[s.taken]
+	s.place.head = head{}
+	s.enter()
 }
 
 // atEnd reports whether the place is known to be at the end of its file.
@@ -288,7 +342,7 @@ func (s *files) atEnd() bool {
 	if len(s.ends) > 0 {
 		return s.place.offset == s.ends[0]
 	}
-	return s.in != nil && s.in.size > 0 && s.place.offset == s.in.size
+	return s.pass == nil && s.in != nil && s.in.size > 0 && s.place.offset == s.in.size
 }
 
 func (s *files) at() (string, int64) {

@@ -411,7 +411,6 @@ func TestGlobUnreadableDirectory(t *testing.T) {
 // Several patterns are one list: sorted, each file once.
 func TestGlobPatterns(t *testing.T) {
 	dir := t.TempDir()
-	all := func(string) bool { return true }
 	for _, name := range []string{"b", "a", "B", "sub/a", ".hidden", "a.b"} {
 		write(t, dir, name, "")
 	}
@@ -430,7 +429,8 @@ func TestGlobPatterns(t *testing.T) {
 		for p := range strings.FieldsSeq(tc.patterns) {
 			patterns = append(patterns, dir+"/"+p)
 		}
-		got, err := expand(patterns, all)
+		got, unmatched, err := expand(patterns)
+		err = errors.Join(err, unmatched)
 		if err != nil {
 			t.Errorf("%s: %v", tc.patterns, err)
 		}
@@ -439,7 +439,7 @@ func TestGlobPatterns(t *testing.T) {
 		}
 	}
 	t.Chdir(dir)
-	if got, err := expand([]string{"*/a", "./b"}, all); err != nil || strings.Join(got, " ") != "./b sub/a" {
+	if got, _, err := expand([]string{"*/a", "./b"}); err != nil || strings.Join(got, " ") != "./b sub/a" {
 		t.Errorf("relative: got %s, %v", got, err)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io/fs"
-	"log/slog"
 	"maps"
 	"os"
 	"path"
@@ -23,7 +22,7 @@ import (
 //
 // Patterns are those of a shell: `*`, `?` and `[a-z]` within a name, `**` for any number of directories, also none.
 // Names that begin with a dot match only a pattern that does, and `**` follows no symbolic links. The tap looks for
-// the files when it is opened; it is an error if there is none.
+// the files when it is opened; it is an error if there is none, unless they are watched.
 func Glob(patterns []string, cfg Config) (stream.Tap, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("tap glob: %w", err)
@@ -53,72 +52,36 @@ var errNoMatch = errors.New("matches no file")
 // that names more is a mistake, such as /**.
 const filesMax = 1 << 20
 
-// matches lists the files that are read, of one partition or, "", of all. No other file is looked at: 64 looks at each of 20,000
-// took longer than reading them.
-func (t *filesTap) matches(log *slog.Logger, partition string) ([]string, error) {
-	paths, err := expand(t.patterns, func(path string) bool { return partition == "" || t.bucket(path) == partition })
-	if err != nil {
-		return nil, err
-	}
-	var own []os.FileInfo
-	for _, path := range t.cfg.Outputs {
-		if info, err := os.Stat(path); err == nil {
-			own = append(own, info)
-		}
-	}
-	paths = slices.DeleteFunc(paths, func(path string) bool {
-		info, err := os.Stat(path)
-		why := ""
-		switch {
-		case err != nil: // reading it says why
-		case slices.ContainsFunc(own, func(o os.FileInfo) bool { return os.SameFile(o, info) }):
-			why = "the pipeline writes it"
-		case !info.Mode().IsRegular() && !slices.Contains(t.patterns, path):
-			why = "it is no regular file: name it without a pattern to have it read"
-		}
-		if why != "" {
-			log.Warn("a file that a pattern names is passed over", "file", path, "reason", why)
-		}
-		return why != ""
-	})
-	if len(paths) == 0 && partition == "" {
-		return nil, fmt.Errorf("glob %q %w that is to be read", t.partition, errNoMatch)
-	}
-	return paths, nil
-}
-
-// expand lists the files that match the patterns and that keep accepts. Each pattern must match a file, accepted or not.
-func expand(patterns []string, keep func(path string) bool) ([]string, error) {
-	all := map[string]bool{}
+// expand lists the files that match the patterns, sorted. unmatched says that a pattern matches none.
+func expand(patterns []string) (paths []string, unmatched, err error) {
+	all := matched{}
 	for _, p := range patterns {
 		dir, rest := "", p
 		if strings.HasPrefix(p, "/") {
 			dir, rest = "/", strings.TrimLeft(p, "/")
 		}
-		found := matched{keep: keep, files: map[string]bool{}}
+		found := matched{}
 		if err := walk(dir, strings.Split(rest, "/"), found); err != nil {
-			return nil, fmt.Errorf("glob %q: %w", p, err)
+			return nil, nil, fmt.Errorf("glob %q: %w", p, err)
 		}
-		if len(found.files) == 0 {
-			return nil, fmt.Errorf("glob %q %w", p, errNoMatch)
+		if len(found) == 0 && unmatched == nil {
+			unmatched = fmt.Errorf("glob %q %w", p, errNoMatch)
 		}
-		maps.Copy(all, found.files)
+		maps.Copy(all, found)
 	}
-	maps.DeleteFunc(all, func(_ string, kept bool) bool { return !kept })
-	return slices.Sorted(maps.Keys(all)), nil
+	return slices.Sorted(maps.Keys(all)), unmatched, nil
 }
 
-// matched is what a pattern names.
-type matched struct {
-	keep  func(path string) bool
-	files map[string]bool // by path: whether it is kept
-}
+// matched is the paths that a pattern names.
+type matched map[string]bool
 
 // walk adds to found the files below dir ("" is the working directory) that the segments name.
 func walk(dir string, segs []string, found matched) error {
 	seg, rest := segs[0], segs[1:]
 	switch {
 	case seg == "" && len(rest) > 0: // two slashes are one
+		return walk(dir, rest, found)
+	case seg == "**" && len(rest) > 0 && rest[0] == "**": // so are two of these, and each would walk the tree for each directory
 		return walk(dir, rest, found)
 	case seg == "**":
 		return walkAll(dir, rest, found)
@@ -170,18 +133,17 @@ func step(name string, rest []string, found matched) error {
 	if len(rest) > 0 {
 		return walk(name, rest, found)
 	}
-	if !found.keep(name) {
-		found.files[name] = false
+	info, err := os.Lstat(name)
+	if missing(err) {
 		return nil
 	}
-	if _, err := os.Lstat(name); missing(err) {
+	if err == nil && info.Mode()&fs.ModeSymlink != 0 {
+		info, err = os.Stat(name) // a link that leads nowhere is found too: reading it says so, as `cat` would
+	}
+	if err == nil && info.IsDir() {
 		return nil
 	}
-	// A link that leads nowhere is found too: reading it says so, as `cat` would.
-	if info, err := os.Stat(name); err == nil && info.IsDir() {
-		return nil
-	}
-	if found.files[name] = true; len(found.files) > filesMax {
+	if found[name] = true; len(found) > filesMax {
 		return fmt.Errorf("matches more than %d files", filesMax)
 	}
 	return nil

@@ -1,6 +1,7 @@
 package tap
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,15 +15,17 @@ import (
 
 const (
 	// restartMin and restartMax are how long a program that failed is left alone.
-	restartMin = 100 * time.Millisecond
+	restartMin = time.Second
 	restartMax = 30 * time.Second
+	// programSoon is how long a program must have run for its failure not to count as an attempt.
+	programSoon = 30 * time.Second
 	// programRest is how long what a program left behind may hold its output without printing, while somebody reads.
 	programRest = 2 * time.Second
 )
 
 // Program is a tap of the lines that a program prints. One goroutine calls run, which runs the program once. If run
-// returns nil or a *stream.ConfigError, the tap has ended. After any other error the program starts again, after 100
-// ms to 30 s, and what it prints then are new records.
+// returns nil or a *stream.ConfigError, the tap has ended. After any other error the program starts again, after 1 s
+// to 30 s, and what it prints then are new records. If it fails within 30 s of its start cfg.Attempts times in a row, the tap fails.
 //
 // A program cannot be read again: lines that nobody had acked are lost with the node. Close of the reader ends the
 // program.
@@ -72,6 +75,7 @@ type program struct {
 	result chan error    // of length 1: why the process ended
 	began  time.Time
 	pause  time.Duration // the last one before a start
+	fails  int           // in a row, each soon after its start
 	taken  int64         // bytes
 }
 
@@ -164,8 +168,13 @@ func (s *program) over(ctx context.Context, held bool) (err error) {
 		return io.EOF
 	case errors.As(err, &config):
 		return err
-	case time.Since(s.began) > restartMax:
-		s.pause = 0
+	case time.Since(s.began) > programSoon:
+		s.pause, s.fails = 0, 0
+	default:
+		s.fails++
+	}
+	if s.fails >= cmp.Or(s.tap.cfg.Attempts, stream.AttemptsDefault) {
+		return fmt.Errorf("its program failed soon after its start, in attempt %d of %[1]d: %v", s.fails, err)
 	}
 	s.pause = min(max(2*s.pause, restartMin), restartMax)
 	s.tap.cfg.log().Warn("a program that is read has failed: it is started again", "program", s.tap.name, "after", s.pause, "err", err)

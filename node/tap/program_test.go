@@ -46,18 +46,20 @@ func TestProgram(t *testing.T) {
 		{"it closes its output, then fails", again + `echo x; exec >&-; sleep 0.1; exit 3`, `["x"]`, "exit 3"},
 		{"it fails", again + `printf 'a\nb'; echo wrong >&2; exit 3`, `["a" "b"]`, "wrong"},
 		{"it is killed", again + `echo a; kill -9 $$`, `["a"]`, "killed"},
+		{"it fails at each start", `echo a; exit 3`, `["a" "a"] error of exit code 1`, "exit 3"},
 		{"it leaves a daemon", `sleep 5 & echo a`, `["a"]`, ""},
 		{"not there", `no-such-program`, `[] error of exit code 78`, ""},
 		{"a line without end", `yes | tr -d '\n'`, `[] error of exit code 65`, ""},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
+			t.Parallel()
 			var log bytes.Buffer
 			sh := strings.ReplaceAll(tc.sh, "$0", fmt.Sprint(i))
-			cfg := Config{Log: slog.New(slog.NewTextHandler(&log, nil))}
+			cfg := Config{Attempts: 2, Log: slog.New(slog.NewTextHandler(&log, nil))}
 			bodies, _, err := readAll(openProgram(t, sh, cfg))
 			got := fmt.Sprintf("%q", bodies)
 			if err != nil {
-				got += fmt.Sprintf(" error of exit code %d", stream.ExitCode(err))
+				got += fmt.Sprintf(" error of exit code %d", max(stream.ExitCode(err), 1))
 			}
 			if got != tc.want || !strings.Contains(log.String(), tc.log) {
 				t.Errorf("got %s, %v; want %s; the log is %s", got, err, tc.want, log.String())

@@ -28,6 +28,7 @@ type rangesTap struct {
 	cfg  Config
 	path string
 	each int64 // bytes of a range, at least
+	tally
 }
 
 // span is a range of a file: the lines that begin at first or behind it, and before end.
@@ -100,19 +101,16 @@ func (t *rangesTap) Keep(known []string) []string {
 }
 
 func (t *rangesTap) Open(_ context.Context, partition string, at stream.Position) (stream.Reader, error) {
-	s, ok := t.span(partition)
-	if !ok {
-		return nil, fmt.Errorf("open tap %s: it has no partition %s", t.path, partition)
-	}
 	r := t.cfg.rule(cutBlock)
 	from, err := r.resume(at)
 	if err != nil {
 		return nil, fmt.Errorf("open tap %s: %w", partition, err)
 	}
-	src := &ranged{span: s, place: from, table: castagnoli()}
-	if src.in, err = openInput(t.path); err != nil {
+	src, _, err := t.source(partition)
+	if err != nil {
 		return nil, err
 	}
+	src.place = from
 	if err := src.begin(len(at) == 0); err != nil {
 		_ = src.close()
 		return nil, err
@@ -125,19 +123,20 @@ type ranged struct {
 	span
 	in    *input
 	table *crc32.Table
+	start int64 // of its first line
 	had   int64 // where in the file reading is
 	ended bool  // the line that begins last was read
 
 	place place // behind all that was taken
 	mark  []byte
+
+	passes bool   // there is a ledger
+	all    uint32 // CRC-32C from start to place, if passes
 }
 
 // begin goes to the place, or to the range's first line.
-func (s *ranged) begin(fresh bool) error {
-	start, err := s.firstLine()
-	if err != nil {
-		return fmt.Errorf("read the input: %w", err)
-	}
+func (s *ranged) begin(fresh bool) (err error) {
+	start := s.start
 	if fresh {
 		s.place.offset = start
 		if _, err = s.in.Seek(start, io.SeekStart); err == nil {
@@ -195,7 +194,10 @@ func (s *ranged) read(_ context.Context, p []byte) (int, error) {
 }
 
 func (s *ranged) take(p []byte) stream.Position {
-	s.place.add(s.table, p)
+	if s.place.add(s.table, p); s.passes {
+		s.all = crc32.Update(s.all, s.table, p)
+		s.place.inode = progress{all: s.all}.pack()
+	}
 	s.mark = s.place.append(s.mark[:0])
 	return s.mark
 }

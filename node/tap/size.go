@@ -14,12 +14,12 @@ import (
 func Size(t *spec.Tap) (sum int64) {
 	paths := []string{t.File}
 	switch {
-	case t.CSV:
+	case t.CSV, t.Watch:
 		return 0
 	case t.Generate != nil:
 		return int64(t.Generate.Records) * int64(cmp.Or(t.Generate.Size, 128)+1) // as spec.Generate says
 	case len(t.Glob) > 0:
-		paths, _ = expand(t.Glob, func(string) bool { return true }) // the tap says what is wrong
+		paths, _, _ = expand(t.Glob) // the tap says what is wrong
 	case t.File == "" || t.Follow:
 		return 0
 	}

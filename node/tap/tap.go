@@ -32,6 +32,8 @@ type Config struct {
 	Files      bool         // a record for each file, to the byte; neither Block nor CSV applies
 	RecordMax  int          // bytes of a record's body; 0 = stream.RecordBytesMax
 	Shared     bool         // all nodes of the role see the same files
+	Watch      bool         // a glob has no end: its node reads each file that comes, once it is complete
+	Attempts   int          // how often in a row a program may fail soon after its start; 0 = stream.AttemptsDefault
 	Origin     *Origin      // headers that say where records come from; nil: none
 	Outputs    []string     // paths of files that the pipeline writes: no glob reads them
 	Log        *slog.Logger // nil = discard

@@ -1,0 +1,158 @@
+package tap
+
+import (
+	"cmp"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"log/slog"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"weir/internal/platform"
+)
+
+const (
+	// watchQuiet is how long a watched file must stay the same to count as complete: longer than the pauses of a copy.
+	watchQuiet = 2 * time.Second
+	// listEvery is how old a listing may be to tell whether something is new. listShare is how many times older it may be than it took
+	// to make, so that a large directory costs a twentieth of a core.
+	listEvery = 500 * time.Millisecond
+	listShare = 20
+)
+
+// found is a file of a tap.
+type found struct {
+	path string
+	stamp
+	regular bool
+	empty   bool
+	since   time.Time // when a listing first had this stamp
+	quiet   bool      // that was watchQuiet ago
+}
+
+// listing is the files of a tap at one time.
+type listing struct {
+	buckets   [bucketsMax][]found // each sorted by path; a tap that is not shared has all in the first
+	unmatched error               // a pattern names no file
+	number    uint64
+	stale     time.Time
+}
+
+// lister makes one listing at a time for all partitions of a tap.
+type lister struct {
+	begun atomic.Uint64 // the number of the last listing that was begun
+
+	mu   sync.Mutex // held while files are listed
+	last *listing
+}
+
+// listing returns one that was begun after the call. If not exact, a recent one will do.
+func (t *filesTap) listing(exact bool) (*listing, error) {
+	before := t.lister.begun.Load()
+	t.lister.mu.Lock()
+	defer t.lister.mu.Unlock()
+	last, log := t.lister.last, slog.New(slog.DiscardHandler)
+	switch {
+	case last == nil:
+		last, log = new(listing), t.cfg.log() // what is passed over is said once
+	case last.number > before, !exact && time.Now().Before(last.stale):
+		return last, nil
+	}
+	l, began := &listing{number: t.lister.begun.Add(1)}, time.Now()
+	files, err := t.find(log, l)
+	if err != nil {
+		return nil, err
+	}
+	for _, f := range files {
+		b := 0
+		if t.apart() {
+			b = int(f.key % bucketsMax)
+		}
+		f.since = time.Now()
+		i, had := slices.BinarySearchFunc(last.buckets[b], f.path, func(f found, path string) int { return cmp.Compare(f.path, path) })
+		if had && last.buckets[b][i].stamp == f.stamp {
+			f.since = last.buckets[b][i].since
+		}
+		f.quiet = began.Sub(f.since) >= watchQuiet
+		l.buckets[b] = append(l.buckets[b], f)
+	}
+	l.stale = time.Now().Add(max(listEvery, listShare*time.Since(began)))
+	t.lister.last = l
+	return l, nil
+}
+
+// find returns the files that are read, sorted. It notes in l if a pattern names none.
+func (t *filesTap) find(log *slog.Logger, l *listing) (files []found, err error) {
+	if t.patterns == nil {
+		f, _, err := stat(t.path)
+		if err != nil {
+			l.unmatched = fmt.Errorf("read the input: %w", &fs.PathError{Op: "open", Path: t.path, Err: unwrapPath(err)})
+			return nil, nil
+		}
+		return []found{f}, nil
+	}
+	var paths []string
+	if paths, l.unmatched, err = expand(t.patterns); err != nil {
+		return nil, err
+	}
+	var own []os.FileInfo
+	for _, path := range t.cfg.Outputs {
+		if info, err := os.Stat(path); err == nil {
+			own = append(own, info)
+		}
+	}
+	for _, path := range paths {
+		f, info, err := stat(path)
+		why := ""
+		switch {
+		case err != nil && t.cfg.Watch:
+			continue
+		case err != nil: // reading it says why
+		case slices.ContainsFunc(own, func(o os.FileInfo) bool { return os.SameFile(o, info) }):
+			why = "the pipeline writes it"
+		case !f.regular && t.cfg.Watch:
+			why = "it is no regular file"
+		case !f.regular && !slices.Contains(t.patterns, path):
+			why = "it is no regular file: name it without a pattern to have it read"
+		}
+		if why != "" {
+			log.Warn("a file that a pattern names is passed over", "file", path, "reason", why)
+			continue
+		}
+		files = append(files, f)
+	}
+	if len(files) == 0 && l.unmatched == nil {
+		l.unmatched = fmt.Errorf("glob %q %w that is to be read", t.partition, errNoMatch)
+	}
+	return files, nil
+}
+
+func unwrapPath(err error) error {
+	if e, ok := err.(*fs.PathError); ok {
+		return e.Err
+	}
+	return err
+}
+
+// stat looks at a file. Its time of change is when the file, or the link that leads to it, was made, written, renamed or put in place
+// there, by the clock of its file system, in ns since 1970.
+func stat(path string) (found, os.FileInfo, error) {
+	f := found{path: path, stamp: stamp{key: keyOf(path)}}
+	info, err := os.Lstat(path)
+	if err == nil && info.Mode()&fs.ModeSymlink != 0 {
+		f.changed = platform.Ctime(info)
+		info, err = os.Stat(path)
+	}
+	if err != nil {
+		return f, nil, err
+	}
+	f.changed, f.regular = max(f.changed, platform.Ctime(info)), info.Mode().IsRegular()
+	f.empty = f.regular && info.Size() == 0
+	f.id = crc32.ChecksumIEEE(fmt.Append(nil, info.Sys().(*syscall.Stat_t).Ino, info.Size(), info.ModTime().UnixNano())) | 1
+	return f, info, nil
+}

@@ -1,0 +1,241 @@
+package tap
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"math"
+
+	"weir/stream"
+)
+
+// pass is one generation of a partition of files. It reads what the ledger of the earlier ones lacks.
+type pass struct {
+	tap       *filesTap
+	partition string
+	ledger    ledger  // has only files that are there
+	before    []found // an earlier reader of this generation has read them, and the ledger lacks that
+	todo      []task  // sorted by path
+	listed    int64   // no file that was left for the next generation has changed at this time or before
+}
+
+// task is a file that a pass reads.
+type task struct {
+	found
+	from     point
+	replaced bool
+	read     *entry // nil until its end was read
+}
+
+// progress is what the position of a pass has in the place of an inode, where releases without a ledger do not look.
+type progress struct {
+	all  uint32 // CRC-32C of the file before the place
+	left int    // files of the pass behind this one; -1: the position is not of a pass
+}
+
+func (p progress) pack() uint64 { return uint64(p.all)<<32 | uint64(p.left+1) }
+
+func (p *place) progress() progress { return progress{uint32(p.inode >> 32), int(uint32(p.inode)) - 1} }
+
+// survey returns a pass without tasks, and the files that the ledger does not cover.
+func (t *filesTap) survey(partition string, encoded []byte, exact bool) (*pass, []found, error) {
+	old, err := parseLedger(encoded)
+	if err != nil {
+		return nil, nil, err
+	}
+	files, err := t.files(partition, exact, false)
+	if err != nil {
+		return nil, nil, err
+	}
+	t.count(partition, func(in *stream.Input) { in.Files = len(files) })
+	p := &pass{tap: t, partition: partition, ledger: ledger{files: make(map[uint64]entry, len(files)), floor: old.floor}}
+	byID := make(map[uint32]entry, len(old.files))
+	for _, e := range old.files {
+		byID[e.id] = e
+	}
+	var open []found
+	for _, f := range files {
+		e, known := old.files[f.key]
+		if renamed, ok := byID[f.id]; ok && f.regular && e.id != f.id {
+			e, known = renamed, true
+			e.key, e.id = f.key, 0
+		}
+		if known {
+			p.ledger.files[f.key] = e
+		}
+		if !f.regular || !old.covers(f.stamp) {
+			open = append(open, f)
+		}
+	}
+	return p, open, nil
+}
+
+// plan gives the pass its tasks. from is where an earlier reader of the generation was, or nil. The records behind it must get the
+// numbers that they had, so files that came since are left for the next generation. With anew, that reader's files are read again.
+func (p *pass) plan(ctx context.Context, open []found, from *place, anew bool) error {
+	waits := int64(math.MaxInt64) // when the oldest file changed that is left
+	for _, f := range open {
+		take := false
+		switch {
+		case from == nil:
+			take = p.tap.complete(f)
+		case f.path < from.name && !anew:
+			if f.changed <= from.listed {
+				p.before = append(p.before, f)
+				continue
+			}
+		default:
+			take = f.path == from.name || f.changed <= from.listed || from.progress().left < 0 && p.tap.complete(f)
+		}
+		if !take {
+			waits = min(waits, f.changed)
+			continue
+		}
+		p.listed = max(p.listed, f.changed)
+		if err := p.add(ctx, f); err != nil {
+			return err
+		}
+	}
+	if p.listed = max(0, min(p.listed, waits-1)); from != nil {
+		p.listed = max(p.listed, from.listed)
+	}
+	return nil
+}
+
+// add makes a task of what the ledger lacks of a file.
+func (p *pass) add(ctx context.Context, f found) error {
+	e, known := p.ledger.files[f.key]
+	if !known || !f.regular {
+		p.todo = append(p.todo, task{found: f})
+		return nil
+	}
+	cfg := p.tap.cfg
+	had, err := cfg.readPrefix(ctx, f.path, 0, e.size)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+	case err != nil:
+		return err
+	case had.is(e) && len(had.next) == 0:
+		e.stamp = f.stamp
+		p.ledger.files[f.key] = e
+	case had.is(e) && !cfg.Files:
+		if had.behind().offset < e.size {
+			cfg.log().Warn("the last line of a file had no newline, and is longer now: it is read again", "file", f.path)
+		}
+		p.todo = append(p.todo, task{found: f, from: had.behind()})
+	default:
+		p.todo = append(p.todo, task{found: f, replaced: true})
+	}
+	return nil
+}
+
+// resume has the pass go on at a place. The error is a reset if the records behind it may be other ones than before: sinks would take
+// them for those that they have.
+func (p *pass) resume(ctx context.Context, from place) error {
+	was, left, within := from.progress(), 0, -1
+	for i, t := range p.todo {
+		if t.path == from.name {
+			within = i
+		} else if t.path > from.name {
+			left++
+		}
+	}
+	switch {
+	case was.left >= 0 && was.left != left:
+		return reset("files behind %s were changed or removed since they were listed", from.file())
+	case from.offset == 0:
+		return nil
+	case within < 0:
+		return reset("%s is gone or was read to its end", from.name)
+	}
+	t := &p.todo[within]
+	at := point{from.offset, from.sum, was.all}
+	if t.regular && (was.left < 0 || t.changed > from.listed) {
+		if was.left > 0 {
+			return reset("%s was changed since the files were listed", t.path)
+		}
+		had, err := p.tap.cfg.readPrefix(ctx, t.path, 0, from.offset)
+		if err != nil {
+			return err
+		}
+		if at.all = had.end.all; had.behind().offset != from.offset || was.left == 0 && was.all != at.all {
+			return reset("%s is another file than the one of which %d bytes were read before", t.path, from.offset)
+		}
+	}
+	if within == 0 {
+		t.from, t.replaced = at, false
+	}
+	return nil
+}
+
+// begins notes that the reading of a file begins.
+func (p *pass) begins(i int) {
+	t := p.todo[i]
+	if t.replaced {
+		p.tap.cfg.log().Warn("a file has another content than the one that was read: it is read from its start", "file", t.path)
+	}
+	p.tap.count(p.partition, func(in *stream.Input) {
+		switch {
+		case t.replaced:
+			in.Replaced++
+		case t.from.offset > 0:
+			in.Resumed++
+		default:
+			in.New++
+		}
+	})
+}
+
+// gone reports whether the error of opening a file says that a watched one was removed since it was listed.
+func (p *pass) gone(i int, err error) bool {
+	if !p.tap.cfg.Watch || !errors.Is(err, fs.ErrNotExist) {
+		return false
+	}
+	p.tap.cfg.log().Warn("a file was removed before it was read", "file", p.todo[i].path)
+	return true
+}
+
+// ends notes that a file was read to its end.
+func (p *pass) ends(i int, size int64, sum uint32) {
+	p.todo[i].read = &entry{p.todo[i].stamp, size, sum}
+}
+
+// Ledger implements stream.LedgerReader.
+func (p *pass) Ledger(ctx context.Context, at stream.Position, done bool) ([]byte, error) {
+	acked, _ := parseMark(at) // without a position no file is before it
+	for _, t := range p.todo {
+		if t.read != nil && (done || t.path < acked.name) {
+			p.ledger.files[t.key] = *t.read
+		}
+	}
+	for _, f := range p.before {
+		if !done {
+			break
+		}
+		if err := p.enter(ctx, f); err != nil {
+			return nil, err
+		}
+	}
+	return p.ledger.encode(), nil
+}
+
+// enter puts all of a file into the ledger, unless it has changed since it was listed.
+func (p *pass) enter(ctx context.Context, f found) error {
+	if !f.regular {
+		return nil
+	}
+	all, err := p.tap.cfg.readPrefix(ctx, f.path, 0, toEnd)
+	if now, _, gone := stat(f.path); gone != nil || now.stamp != f.stamp {
+		return nil
+	}
+	if err == nil {
+		p.ledger.files[f.key] = entry{f.stamp, all.end.offset, all.end.all}
+	}
+	return err
+}
+
+// passReader is the reader of a pass.
+type passReader struct {
+	stream.Reader
+	*pass
+}
