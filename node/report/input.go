@@ -13,16 +13,8 @@ import (
 // InputEnded reports whether a role has got all that it ever will: every role before it that begins records has ended, and each of
 // its records is acked.
 func (v Survey) InputEnded(s *consensus.State, p consensus.Pipeline, role string) bool {
-	before := []string{role}
-	for i := 0; i < len(before); i++ {
-		for _, e := range p.Whole().Graph.In(before[i]) {
-			if !slices.Contains(before, e.From) {
-				before = append(before, e.From)
-			}
-		}
-	}
 	ends := 0
-	for _, name := range before[1:] {
+	for _, name := range p.Upstream(role) {
 		r, _ := p.Whole().Role(name)
 		if !r.Kind.Reads() {
 			continue
@@ -41,7 +33,7 @@ func (v Survey) ended(s *consensus.State, p consensus.Pipeline, r topology.Role)
 	for _, c := range p.Claims {
 		if c.Role == r.Name {
 			claims++
-			if !c.Done {
+			if !c.Done && !v.abandoned(p, c) {
 				return false
 			}
 		}

@@ -17,7 +17,9 @@ func (v Survey) partitions(p consensus.Pipeline) []api.Tap {
 	type key struct{ role, partition string }
 	taps := make(map[key]api.Tap)
 	for _, c := range p.Claims {
-		taps[key{c.Role, c.Partition}] = api.Tap{Node: string(c.Holder), Claim: c.Number, Done: c.Done}
+		if !v.abandoned(p, c) {
+			taps[key{c.Role, c.Partition}] = api.Tap{Node: string(c.Holder), Claim: c.Number, Done: c.Done}
+		}
 	}
 	for id, r := range v.Last {
 		for _, role := range r.Roles {
@@ -32,6 +34,9 @@ func (v Survey) partitions(p consensus.Pipeline) []api.Tap {
 				}
 				sum.Read += t.Read
 				sum.Acked += t.Acked
+				there := max(sum.Files.Read()+sum.Files.Passed, t.Files.Read()+t.Files.Passed) // the nodes of a shared tap see the same
+				sum.Files = sum.Files.Plus(t.Files)
+				sum.Files.Passed = max(0, there-sum.Files.Read())
 				sum.Done = sum.Done || t.Done
 				taps[k] = sum
 			}
@@ -46,6 +51,15 @@ func (v Survey) partitions(p consensus.Pipeline) []api.Tap {
 		return cmp.Or(cmp.Compare(a.Role, b.Role), cmp.Compare(a.Partition, b.Partition))
 	})
 	return list
+}
+
+// abandoned reports whether the holder of an unfinished partition has read all of its input, and has no such partition. Then it was
+// started again with another path, and nobody will read on.
+func (v Survey) abandoned(p consensus.Pipeline, c consensus.Claim) bool {
+	return !c.Done && !c.Shared && slices.ContainsFunc(v.Last[c.Holder].Roles, func(r Role) bool {
+		return r.Pipeline == p.Name && r.Role == c.Role && r.Done &&
+			!slices.ContainsFunc(r.Taps, func(t api.Tap) bool { return t.Partition == c.Partition })
+	})
 }
 
 // stranded says why partitions are not read.

@@ -64,7 +64,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 	needed, lossy := splitLossy(p.Pipeline)
 	switch why := cmp.Or(v.absent(s, needed), strings.Join(waits, "; ")); {
 	case p.Failed != nil:
-		out.State, out.Reason, out.ExitCode = "failed", p.Failed.Reason, p.Failed.ExitCode
+		out.State, out.Reason, out.ExitCode, out.GoesOn = "failed", p.Failed.Reason, p.Failed.ExitCode, s.GoesOn(p)
 	case len(ends) > 0 && len(ends) == endRoles(p.Pipeline) && !undone:
 		out.State = "finished"
 	case p.Removed:

@@ -14,6 +14,9 @@ import (
 // checkpointsEvery is the least time between two proposals of checkpoints.
 const checkpointsEvery = time.Second
 
+// batchLedgersMax is how many bytes the ledgers of several checkpoints may have in one command, beside their names and positions.
+const batchLedgersMax = 128 << 10
+
 // checkpoints brings the checkpoints of this node's taps to the log. It keeps only the newest of each partition, and waits while
 // nobody leads. Its methods may be called concurrently.
 type checkpoints struct {
@@ -64,7 +67,9 @@ func (cs *checkpoints) mergedLocked(x consensus.Checkpoint) consensus.Checkpoint
 	if old.Next > x.Next {
 		x.Next, x.Position = old.Next, old.Position
 	}
-	x.Done = x.Done || old.Done
+	if x.Done = x.Done || old.Done; len(x.Ledger) == 0 {
+		x.Ledger = old.Ledger
+	}
 	return x
 }
 
@@ -121,7 +126,7 @@ func (cs *checkpoints) send(ctx context.Context) {
 	all := slices.Collect(maps.Values(cs.newest))
 	clear(cs.newest)
 	cs.mu.Unlock()
-	for batch := range slices.Chunk(all, consensus.CheckpointsMax) {
+	for _, batch := range batches(all) {
 		if err := cs.propose(ctx, consensus.Checkpoints(batch...)); err != nil {
 			cs.log.Debug("checkpoints not proposed, trying again", "err", err)
 			cs.restore(batch)
@@ -133,6 +138,20 @@ func (cs *checkpoints) send(ctx context.Context) {
 		}
 		cs.mu.Unlock()
 	}
+}
+
+// batches divides checkpoints so that each part fits into a command.
+func batches(all []consensus.Checkpoint) (parts [][]consensus.Checkpoint) {
+	for len(all) > 0 {
+		n, bytes := 1, len(all[0].Ledger)
+		for ; n < min(len(all), consensus.CheckpointsMax); n++ {
+			if bytes += len(all[n].Ledger); bytes > batchLedgersMax {
+				break
+			}
+		}
+		parts, all = append(parts, all[:n]), all[n:]
+	}
+	return parts
 }
 
 // logged returns the last checkpoint of a claim that the log took; zero: there is none. The State of a node without a vote lacks it.

@@ -25,7 +25,7 @@ func (t *tapRunner) attend(run *sourceRun, tap stream.WholeTap) error {
 		}
 	}
 	t.group.Go(func() { // ended by run.ctx
-		for began := time.Now(); !t.rr.InputEnded(run.ctx, t.rr.key.Pipeline, t.rr.key.Role); {
+		for began := time.Now(); !t.inputEnded(run); {
 			pause := max(inputEvery*time.Duration(len(t.rr.Consensus.State().Roster)), time.Since(began)/50)
 			if t.pause(run.ctx, min(pause, inputEveryMax)) != nil {
 				return
@@ -37,6 +37,16 @@ func (t *tapRunner) attend(run *sourceRun, tap stream.WholeTap) error {
 		tap.End()
 	})
 	return nil
+}
+
+// inputEnded reports whether a whole role has all input of the generations that the taps before it have now.
+func (t *tapRunner) inputEnded(run *sourceRun) bool {
+	rr, s := t.rr, t.rr.Consensus.State()
+	p, _ := s.Pipeline(rr.key.Pipeline)
+	rr.mu.Lock()
+	run.part.upstream = upstream(p, rr.key.Role)
+	rr.mu.Unlock()
+	return rr.InputEnded(run.ctx, rr.key.Pipeline, rr.key.Role)
 }
 
 // pause waits, unless the reading ends.

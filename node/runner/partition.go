@@ -18,6 +18,14 @@ type partition struct {
 	lost uint64             // the newest claim that this node has lost
 	done bool               // read to its end on any node, and acked
 
+	doneGen   uint64          // the generation that is done
+	upstream  uint64          // of a whole role: see upstream, as of the end of its input
+	looked    bool            // this start of the node has looked for new input, or need not
+	stale     uint64          // the claim under which it was first seen done; that claim's position may be old
+	last      consensus.Claim // under which this node read it last; zero: the log has a newer generation
+	began     uint64          // of the last State
+	forgotten bool            // the log went back to before the generation of last
+
 	lowWater wire.LowWater // the newest of any source here, which the log may lack; only the goroutine that reads uses it
 }
 
@@ -41,7 +49,13 @@ type sourceRun struct {
 	ctx    context.Context // its cause is errNotOurs if the claim was lost
 	cancel context.CancelCauseFunc
 	source *stream.Source // nil until the partition is open; the role's mu guards it
-	err    error          // why the source ended
+	alone  bool           // no leader has confirmed the claim, so its position may be old
+
+	// The goroutine that reads sets these.
+	acked  wire.LowWater // how far the generation is acked
+	ledger []byte        // for the log; empty: it has the newest
+	done   bool          // the partition is read to its end, and acked
+	err    error         // why the source ended
 }
 
 // reopen opens a partition at its start. It returns an error if the first record does not end at first, as it did before: then the

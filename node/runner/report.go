@@ -74,7 +74,7 @@ func (rr *roleRun) report() report.Role {
 		}
 		for _, p := range rr.partitions {
 			st := p.stats()
-			out.Taps = append(out.Taps, api.Tap{Partition: p.name, Read: st.Read, Acked: st.Acked, Done: p.done})
+			out.Taps = append(out.Taps, api.Tap{Partition: p.name, Read: st.Read, Acked: st.Acked, Done: p.done, Files: rr.files(p)})
 			out.Records += st.Read
 			out.Lines += st.Lines
 			out.Bytes += st.Bytes
