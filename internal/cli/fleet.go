@@ -69,6 +69,7 @@ type fleet struct {
 	rate    float64 // lines read a second, smoothed
 	rateAt  time.Time
 	refusal refusal
+	earlier uint64 // the version of the pipeline that an earlier run left failed; 0: none
 	kill    kill
 	killDue <-chan time.Time // nil until a record reached a sink
 	killNow bool             // it is time, once somebody leads whom we may kill
@@ -300,7 +301,7 @@ func (f *fleet) onAnswer(a answer) {
 	refused := f.refusal.check(f.spec, f.plan, f.last, now)
 	switch _, known := leaderGap(f.last.Elections, f.kill); {
 	case p.State == "failed":
-		f.stop(f.cfg.failure(p))
+		f.onFailed(p)
 	case refused != nil:
 		f.stop(refused)
 	case p.State != "finished":

@@ -23,6 +23,7 @@ type figures struct {
 	RecordsOut        uint64           `json:"records_out"`
 	LinesIn           uint64           `json:"lines_in"`
 	LinesOut          uint64           `json:"lines_out"`
+	Files             api.Files        `json:"files,omitzero"` // of all taps; passed over: not read by this run
 	Deliveries        uint64           `json:"deliveries"`
 	Redelivered       uint64           `json:"redelivered"`
 	Duplicates        uint64           `json:"duplicates"` // dropped
@@ -76,6 +77,9 @@ func figuresOf(st api.Status, pipeline string, k kill) figures {
 	f.RecordsIn, f.RecordsOut = p.RecordsIn, p.RecordsOut
 	f.LinesIn, f.LinesOut = p.LinesIn, p.LinesOut
 	f.Duplicates = p.Duplicates
+	for _, t := range p.Taps {
+		f.Files = f.Files.Plus(t.Files)
+	}
 	for _, d := range p.Dead {
 		f.DeadLetters += d.Letters
 	}
@@ -139,6 +143,9 @@ func writeSummary(w io.Writer, f figures, st api.Status, k kill, cfg upConfig) {
 	} else {
 		fmt.Fprintf(b, "  read   %s%s\n", atLeast, amount(f.LinesIn, f.RecordsIn))
 	}
+	if cfg.again && f.Files != (api.Files{}) {
+		fmt.Fprintf(b, "  files  %s\n", filesRead(f))
+	}
 	fmt.Fprintf(b, "  wrote  %s%s, %s dropped\n", atLeast, amount(f.LinesOut, f.RecordsOut), plural(f.Duplicates, "duplicate"))
 	if f.DeadLetters > 0 {
 		fmt.Fprintf(b, "  kept   %s: weir dead list --data-dir %s\n", plural(uint64(f.DeadLetters), "dead letter"), cfg.DataDir)
@@ -170,6 +177,21 @@ func writeSummary(w io.Writer, f figures, st api.Status, k kill, cfg upConfig) {
 		}
 	}
 	fmt.Fprint(w, b) // stderr is gone if it fails: there is nobody to tell
+}
+
+// filesRead says which files a run has read that is not the first in its data dir, and how many it has passed over.
+func filesRead(f figures) string {
+	passed := "passed over, which an earlier run has read"
+	if f.State != "finished" {
+		passed = "not read by this run"
+	}
+	var parts []string
+	for i, n := range []int{f.Files.New, f.Files.Replaced, f.Files.Resumed, f.Files.Passed} {
+		if n > 0 {
+			parts = append(parts, count(uint64(n))+" "+[]string{"new", "replaced", "read on behind an earlier run", passed}[i])
+		}
+	}
+	return strings.Join(parts, "; ")
 }
 
 // writeResults says where the sinks have written, as far as that is a file.

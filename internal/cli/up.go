@@ -17,7 +17,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/node"
 	"weir/node/api"
 	"weir/node/spec"
 	"weir/topology"
@@ -50,7 +49,8 @@ read is acked. The first Ctrl-C stops the taps and finishes what is in flight. T
 at once.
 
 A record that a role cannot handle stops the run. With --data-dir the record becomes a dead letter in
-that directory, and the run goes on. The next run in the same directory reads on where this one ended.
+that directory, and the run goes on. The next run in the same directory reads on where this one ended,
+also after a failure. It reads new and replaced files and appended lines, and passes over all else.
 
 A pipeline with tap: jobs runs until Ctrl-C. With --submit it does one job, prints the result, and ends.`,
 		Example:           "  weir up examples/gosrc/weir.yaml --set src=$(go env GOROOT)/src",
@@ -136,14 +136,6 @@ func up(cfg upConfig, stdout, stderr io.Writer) error {
 		writeResults(stderr, f)
 	}
 	return runErr
-}
-
-// failure is why the pipeline failed, and what that means for the next run in its data dir.
-func (cfg *upConfig) failure(p api.Pipeline) error {
-	if cfg.DataDir != "" && p.ExitCode != exitReaderGone {
-		p.Reason += fmt.Sprintf("; %s remembers that: choose another --data-dir for the next run, or remove it", cfg.DataDir)
-	}
-	return &node.FailedError{Pipeline: p}
 }
 
 // secret is that of the run's cluster, kept beside its data dirs, if there are any.
