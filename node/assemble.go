@@ -240,7 +240,7 @@ func readsOutput(f *spec.File) error {
 func assembleTap(f *spec.File, name string, r spec.Role, opt AssembleOptions) (stream.Tap, error) {
 	cfg := tap.Config{
 		Block: r.Records == "block", BlockBytes: r.Block, Files: r.Records == "file", CSV: r.Tap.CSV,
-		RecordMax: f.Pipeline.RecordMax, Shared: r.Shared, Log: opt.Log,
+		RecordMax: f.Pipeline.RecordMax, Shared: r.Shared, Watch: r.Tap.Watch, Attempts: r.Attempts, Log: opt.Log,
 	}
 	if r.Origin {
 		host, _ := os.Hostname() // Linux always has one

@@ -165,7 +165,7 @@ func (d *decoder) fits(what string, at ast.Node, seen map[string]ast.Node) error
 			return err
 		}
 	}
-	if err := only("attempts", "exec", "sh", "http", "sink"); err != nil {
+	if err := only("attempts", "exec", "sh", "http", "sink"); err != nil && does[0] != "tap" { // see fitsTap
 		return err
 	}
 	for _, key := range []string{"origin", "shared", "takeover"} {

@@ -73,11 +73,12 @@ type Role struct {
 	AnyRecords bool // Resolve has chosen Records, and the other of line and block would do too
 }
 
-// Tap is where records come from: exactly one field is set, but for Follow and CSV.
+// Tap is where records come from: exactly one field is set, but for Follow, Watch and CSV.
 type Tap struct {
 	File     string    `json:",omitempty"` // path; .gz and .zst are unpacked
 	Follow   bool      `json:",omitempty"` // of File: its lines as they are written, for ever
 	Glob     []string  `json:",omitempty"` // patterns of paths; ** is any number of directories
+	Watch    bool      `json:",omitempty"` // of Glob: each file that comes, for ever
 	Stdin    bool      `json:",omitempty"`
 	Generate *Generate `json:",omitempty"`
 	HTTP     *HTTPTap  `json:",omitempty"`

@@ -32,7 +32,7 @@ func (d *decoder) tap(n ast.Node) (*Tap, error) {
 		return &t, nil
 	}
 	kinds := []string{"file", "glob", "directory", "stdin", "generate", "http", "redis", "exec", "sh", "put", "jobs"}
-	var followAt, csvAt ast.Node
+	var followAt, watchAt, csvAt ast.Node
 	err := d.one(n, "tap", kinds, keys{
 		"file": func(_, v ast.Node) (err error) {
 			t.File, err = d.filePath(v, "tap: stdin")
@@ -63,12 +63,10 @@ func (d *decoder) tap(n ast.Node) (*Tap, error) {
 			t.Redis, err = d.redisTap(v)
 			return err
 		},
-		"exec": func(_, v ast.Node) (err error) { t.Exec, err = d.argv(v); return err },
-		"sh":   func(_, v ast.Node) (err error) { t.Sh, err = d.text(v, "sh"); return err },
-		"follow": func(at, v ast.Node) error {
-			t.Follow, followAt = true, at
-			return d.yes(v, "follow")
-		},
+		"exec":   func(_, v ast.Node) (err error) { t.Exec, err = d.argv(v); return err },
+		"sh":     func(_, v ast.Node) (err error) { t.Sh, err = d.text(v, "sh"); return err },
+		"follow": func(at, v ast.Node) error { t.Follow, followAt = true, at; return d.yes(v, "follow") },
+		"watch":  func(at, v ast.Node) error { t.Watch, watchAt = true, at; return d.yes(v, "watch") },
 		"csv": func(at, v ast.Node) error {
 			t.CSV, csvAt = true, at
 			return d.yes(v, "csv")
@@ -83,6 +81,8 @@ func (d *decoder) tap(n ast.Node) (*Tap, error) {
 	case err != nil:
 	case t.Follow && t.File == "":
 		err = d.fail(followAt, "tap has follow, which goes with file")
+	case t.Watch && len(t.Glob) == 0:
+		err = d.fail(watchAt, "tap has watch, which goes with glob and directory: for one file that grows there is follow")
 	case t.CSV && (t.Follow || t.Generate != nil || t.HTTP != nil || t.Redis != nil):
 		err = d.fail(csvAt, "tap has csv, which goes with file, glob, directory, stdin, exec, sh and put, and not with follow")
 	}
@@ -105,6 +105,8 @@ func (d *decoder) fitsTap(what string, r Role, seen map[string]ast.Node) error {
 	switch n := seen["shared"]; {
 	case n != nil && !r.Tap.sharable():
 		return d.fail(n, "%s has shared, which goes with file or glob: what else can be read on several nodes is shared anyway", what)
+	case seen["attempts"] != nil && r.Tap.Sh == "" && len(r.Tap.Exec) == 0:
+		return d.fail(seen["attempts"], "%s has attempts, which goes with a tap of exec or sh: no other tap is started again", what)
 	case r.Records == "file" && (!r.Tap.sharable() || r.Tap.Follow):
 		return d.fail(seen["records"], "%s has records: file, which goes with file, glob or directory, and not with follow: "+
 			"no other tap has whole files", what)
@@ -125,7 +127,7 @@ func (t *Tap) sharable() bool { return t.File != "" || len(t.Glob) > 0 }
 
 // endless reports whether the tap never ends by itself.
 func (t *Tap) endless() bool {
-	return t.Follow || t.Put || t.Jobs != nil || t.HTTP != nil || t.Redis != nil || t.Generate != nil && t.Generate.Records == 0
+	return t.Follow || t.Watch || t.Put || t.Jobs != nil || t.HTTP != nil || t.Redis != nil || t.Generate != nil && t.Generate.Records == 0
 }
 
 // Literal is a pattern of a glob that matches only this path.
