@@ -50,7 +50,7 @@ func (p *pipeline) limit(status api.Pipeline) api.Limit {
 		roles []*role
 		rules []rule
 	}{
-		{p.roles, []rule{p.paused, p.noNode}},
+		{p.roles, []rule{p.paused, p.holderGone, p.noNode}},
 		{pressed, []rule{p.overloaded}},
 		{p.where(func(r *role) bool { return r.pressed() || r.keeps() || r.Kind.Reads() }), []rule{hindered, losesPackets}},
 		{pressed, []rule{hotKey, waitsForBranch, lacksMemory, slowRecords, slowLink}},
@@ -64,7 +64,39 @@ func (p *pipeline) limit(status api.Pipeline) api.Limit {
 			}
 		}
 	}
-	return api.Limit{Cause: api.CauseNone, Text: p.keepsUp()}
+	return *cmp.Or(p.stands(status), &api.Limit{Cause: api.CauseNone, Text: p.keepsUp()})
+}
+
+// stands finds a pipeline that does not keep up, though no rule knows the cause: its status says that it waits, or records lie on an
+// edge that has not moved in the window.
+func (p *pipeline) stands(status api.Pipeline) *api.Limit {
+	const advice = "weir status and weir logs may say more."
+	if status.State == "waiting" {
+		return &api.Limit{Cause: api.CauseUnknown, Text: "it waits: " + status.Reason + ".", Advice: advice}
+	}
+	for _, r := range p.roles {
+		if e, ok := find(r.out, func(e *edge) bool { return e.waitingSlots > 0 }); ok {
+			return e.limits(api.CauseUnknown, advice, "The records of some keys wait for their node.")
+		}
+		if e, ok := find(r.out, func(e *edge) bool { return e.acked == 0 && (e.stayed > 0 || r.records == 0 && r.blocked() >= heldUp) }); ok {
+			return e.limits(api.CauseUnknown, advice, "It stands: records wait, and none was acked in %s.", short(Window))
+		}
+	}
+	return nil
+}
+
+// holderGone finds a whole role that waits for one of its nodes, which no other can replace.
+func (p *pipeline) holderGone(r *role) *api.Limit {
+	c, gone := find(p.Claims, func(c consensus.Claim) bool {
+		return c.Role == r.Name && !c.Done && !slices.ContainsFunc(p.roster, func(n topology.Node) bool { return n.ID == c.Holder })
+	})
+	if !gone || r.Kind != topology.KindWhole {
+		return nil
+	}
+	return &api.Limit{
+		Cause: api.CauseNoNode, Role: r.Name, Text: fmt.Sprintf("%s waits for node %s, which has a part of its input.", r.Name, c.Holder),
+		Advice: fmt.Sprintf("Start that node again, with its data directory. If it is gone for good, weir cluster evict %s ends the run.", c.Holder),
+	}
 }
 
 func (p *pipeline) paused(r *role) *api.Limit {

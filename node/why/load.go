@@ -18,6 +18,7 @@ type pipeline struct {
 	consensus.Pipeline
 	all        []*role               // in the order of the graph
 	roles      []*role               // those that can hold the taps up: no lossy edge leads to them
+	roster     []topology.Node       // of the cluster
 	silent     []topology.Node       // of the roster, without a sample
 	processors []consensus.Processor // of the cluster
 }
@@ -50,6 +51,7 @@ type edge struct {
 	from, to          *role
 	key               string // "" = none
 	drops             bool   // in the window
+	acked             int64  // records, in the window
 	stayed            int64  // records that were in flight all through the window, at least
 	retries, suspects int64  // records, at the end of the window
 	waitingSlots      int    // whose records wait for their node
@@ -114,6 +116,7 @@ func (e *edge) addSender(p part) {
 	e.DroppedTotal += after.DroppedTotal
 	e.drops = e.drops || after.DroppedTotal > before.DroppedTotal
 	e.waitingSlots += after.WaitingSlots
+	e.acked += int64(after.Acked - before.Acked)
 	e.stayed += max(before.InflightRecords-int64(after.Acked-before.Acked), 0)
 	e.retries += max(before.RetryRecords, after.RetryRecords)
 	e.suspects += after.SuspectRecords

@@ -55,7 +55,7 @@ func Explain(s *consensus.State, samples map[topology.NodeID]Sample, only string
 			continue
 		}
 		load := measure(p, samples)
-		load.silent, load.processors = silent, s.Processors
+		load.roster, load.silent, load.processors = s.Roster, silent, s.Processors
 		limit := load.limit(survey.Pipeline(s, p, nil))
 		limit.Pipeline = p.Name
 		out.Limits = append(out.Limits, limit)

@@ -1,0 +1,45 @@
+package why
+
+import (
+	"strings"
+	"testing"
+
+	"weir/consensus"
+	"weir/node/api"
+	"weir/node/report"
+	"weir/stream"
+	"weir/topology"
+)
+
+// TestStanding has a pipeline stand in ways that no role shows by its times. None is called healthy.
+func TestStanding(t *testing.T) {
+	graph, _ := topology.Parse("in -> w -> out")
+	for name, c := range map[string]struct {
+		edge   api.Edge
+		claims []consensus.Claim
+		want   string
+	}{
+		"idle":          {want: "nothing limits it"},
+		"keys wait":     {edge: api.Edge{WaitingSlots: 3}, want: "wait for their node"},
+		"none is acked": {edge: api.Edge{InflightRecords: 1}, want: "It stands"},
+		"holder gone":   {claims: []consensus.Claim{{Role: "w", Partition: "c:result", Holder: "c"}}, want: "w waits for node c"},
+		"reader gone":   {claims: []consensus.Claim{{Role: "in", Partition: "c:x", Holder: "c"}}, want: "it waits: c:x of role in waits for node c"},
+	} {
+		p := topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{
+			{Name: "in", Kind: topology.KindTap}, {Name: "out", Kind: topology.KindSink}, {Name: "w", Kind: topology.KindWhole, Nodes: 1},
+		}}
+		s := &consensus.State{
+			Pipelines: []consensus.Pipeline{{Pipeline: p, Claims: c.claims}}, Roster: []topology.Node{{ID: "n", Roles: []string{"in", "out", "w"}}},
+		}
+		c.edge.From, c.edge.To = "in", "w"
+		times := stream.Times{Handlers: 1}
+		n := report.Node{ID: "n", Roles: []report.Role{
+			{Pipeline: "p", Role: "in", Tap: true, Times: times, Edges: []report.Edge{{Edge: c.edge}}},
+			{Pipeline: "p", Role: "w", Tap: true, Times: times}, {Pipeline: "p", Role: "out", Begun: true, Times: times},
+		}}
+		got := Explain(s, map[topology.NodeID]Sample{"n": {Before: n, After: n, Took: Window}}, "").Limits[0]
+		if !strings.Contains(got.Text, c.want) || (got.Cause == api.CauseNone) != (name == "idle") {
+			t.Errorf("%s: %+v, want %q", name, got, c.want)
+		}
+	}
+}
