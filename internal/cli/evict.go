@@ -15,7 +15,9 @@ func newClusterEvict() *cobra.Command {
 		Short: "Take a dead node out for good",
 		Long: `evict says that a dead node will not come back. The cluster takes its vote at once, other nodes read on what they
 share with it, and status shows it no more. A node that lives is refused: drain it. If the node was only cut
-off, it ends when it reaches the cluster again. Started again, it joins like any other node.`,
+off, it ends when it reaches the cluster again. Started again, it joins like any other node.
+
+If the node holds lines of a role with mode: whole, they are lost, and its pipeline fails with that reason.`,
 		Example:           "  weir cluster evict facebook-2",
 		Args:              oneArg("a node"),
 		ValidArgsFunction: completeNames(deadNames),

@@ -13,7 +13,8 @@ import (
 	"weir/topology"
 )
 
-// Evict removes a dead node from the cluster for good. The answer names the partitions that only that node can read.
+// Evict removes a dead node from the cluster for good. The answer names the partitions that only that node can read. A pipeline fails
+// if the node has input of a whole role: that input is acked, so nobody sends it again.
 func (a *Admin) Evict(ctx context.Context, ask api.Evict) (api.Evicted, error) {
 	s, id, e := a.cfg.Consensus.State(), topology.NodeID(ask.Node), api.Evicted{Node: ask.Node}
 	ids, boot := slices.Clone(s.Voters), uint64(0)
@@ -26,10 +27,17 @@ func (a *Admin) Evict(ctx context.Context, ask api.Evict) (api.Evicted, error) {
 			boot = m.Boot
 		}
 	}
+	lost := make(map[string]string) // why a pipeline fails, by its name
 	for _, p := range s.Pipelines {
 		for _, c := range p.Claims {
 			ids = append(ids, c.Holder)
-			if c.Holder == id && !c.Shared && !c.Done {
+			switch r, _ := p.Role(c.Role); {
+			case c.Holder != id || c.Shared || c.Done || p.Failed != nil:
+			case r.Kind == topology.KindWhole:
+				lost[p.Name] = fmt.Sprintf("role %s: node %s was evicted, and the lines that it held are lost: "+
+					"weir apply starts the run again", c.Role, id)
+				e.Notes = append(e.Notes, fmt.Sprintf("pipeline %s fails: %s", p.Name, lost[p.Name]))
+			default:
 				e.Notes = append(e.Notes, fmt.Sprintf("only node %s sees %s of role %s in pipeline %s: "+
 					"it is not read on until that node comes back", id, c.Partition, c.Role, p.Name))
 			}
@@ -38,12 +46,21 @@ func (a *Admin) Evict(ctx context.Context, ask api.Evict) (api.Evicted, error) {
 	ctx, cancel := context.WithTimeout(ctx, recoverWait)
 	defer cancel()
 	switch {
-	case s.GaveUp(id):
+	case s.GaveUp(id) && len(lost) == 0:
 		return e, api.Errorf(http.StatusConflict, 1, "node %s was evicted before", id)
 	case id == "" || !slices.Contains(ids, id):
 		return e, names.NoNode(s, e.Node, ids...)
 	case id == a.cfg.Self.ID || a.isAlive(ctx, id):
 		return e, api.Errorf(http.StatusConflict, 1, "node %s is alive: weir drain %s has it finish what is in flight and leave", id, id)
+	}
+	for name, reason := range lost {
+		err := a.propose(ctx, consensus.Fail(name, reason, 1), func(s *consensus.State) bool {
+			p, known := s.Pipeline(name)
+			return !known || p.Failed != nil
+		})
+		if err != nil {
+			return e, err
+		}
 	}
 	return e, a.propose(ctx, consensus.GiveUp(id, boot), func(s *consensus.State) bool { return s.GaveUp(id) })
 }
