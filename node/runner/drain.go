@@ -41,10 +41,14 @@ const (
 // and serve all its roles, since these records may come back here. After that it drains the links of each finished role: the node at the
 // other end may be leaving too, and wait for that.
 //
+// A whole role with periods ends its period, and Drain waits for the result: see windows.
+//
 // If all nodes stop at the same time, there may be no leader to take the leave. Then Drain returns an error after LeaveTimeout, when the
 // nodes that send to this one have ended too.
 func (rn *Runner) Drain(ctx context.Context) error {
 	rn.failLost(ctx)
+	defer rn.failEmptied(ctx)
+	var stays error // why the log has not taken the leave
 	roles := make(map[*roleRun]*progress)
 	puts := newProgress(0)
 	ctx, cancel := context.WithCancel(ctx)
@@ -59,20 +63,18 @@ func (rn *Runner) Drain(ctx context.Context) error {
 		if putting {
 			puts.warn(rn.Log, "put", DrainIdle)
 		}
-		if len(reads) == 0 && len(fed) == 0 && !putting {
-			return nil
+		first, last := rn.windows(s, roles, reads, fed, putting, stays != nil)
+		if reads = append(reads, first...); len(last) == 0 && (stays != nil || len(reads) == 0 && len(fed) == 0 && !putting) {
+			return stays
 		}
 		if _, in := s.Node(rn.Self.ID); !in {
 			rn.drainLinks(ctx, done)
-		} else if left == nil && len(fed) > 0 && !putting && (len(reads) == 0 || rn.handsOver(s, reads)) {
+		} else if left == nil && stays == nil && len(fed) > 0 && !putting && (len(reads) == 0 || rn.handsOver(s, reads)) {
 			left = make(chan error, 1) // length 1: we may have returned
 			leave.Go(func() { left <- rn.Withdraw(ctx) })
 		}
 		select {
-		case err := <-left:
-			if err != nil {
-				return err
-			}
+		case stays = <-left:
 			left = nil
 		case <-time.After(drainEvery):
 		case <-ctx.Done():
@@ -95,6 +97,10 @@ func (rn *Runner) unfinished(s *consensus.State, roles map[*roleRun]*progress) (
 		switch {
 		case rn.givesUp(s, rr, roles[rr]):
 			done = append(done, rr)
+		case rr.windowed() != nil:
+			if isFed {
+				fed = append(fed, rr)
+			}
 		case rr.cfg.Tap != nil && (rr.busy() || lossy):
 			reads = append(reads, rr)
 		case isFed || lossy:
@@ -138,6 +144,7 @@ type progress struct {
 	warned   time.Time // when the log last named the role
 	worked   time.Time // when it last had more than records on lossy edges
 	givenUp  bool
+	cut      bool // its period was ended while other nodes still sent to it
 }
 
 func newProgress(finished uint64) *progress {
@@ -148,9 +155,9 @@ func newProgress(finished uint64) *progress {
 // idle returns for how long no record was finished.
 func (p *progress) idle(finished uint64) time.Duration {
 	if finished != p.finished {
-		worked := p.worked
+		worked, cut := p.worked, p.cut
 		*p = *newProgress(finished)
-		p.worked = worked
+		p.worked, p.cut = worked, cut
 	}
 	return time.Since(p.last)
 }
@@ -187,7 +194,7 @@ func (rn *Runner) givesUp(s *consensus.State, rr *roleRun, p *progress) bool {
 // patience returns how long a node that leaves waits while the role finishes no record.
 func (rr *roleRun) patience() time.Duration {
 	least := DrainIdle
-	if rr.cfg.Tap != nil && !replayable(rr.cfg.Tap) {
+	if rr.cfg.Tap != nil && !replayable(rr.cfg.Tap) || rr.computes() {
 		least = DrainLost
 	}
 	return max(least, rr.cfg.Deadline, rr.cfg.Patience)

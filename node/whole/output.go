@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"weir/node/tap"
@@ -24,15 +24,41 @@ type output struct{ role *role }
 // Partitions names the results.
 func (out *output) Partitions(context.Context) ([]string, error) { return []string{"result"}, nil }
 
-// End says that the sink has all input.
-func (out *output) End() {
-	r := out.role
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !r.over {
-		r.over = true
-		close(r.ended)
+// End says that the sink has all input. Records that come all the same take that back.
+func (out *output) End() { out.Ending()() }
+
+// Ending returns a function that ends the input, unless records have come in between.
+func (out *output) Ending() func() {
+	r, writes := out.role, out.role.writes.Load()
+	return func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.over = r.over || r.writes.Load() == writes
+		raise(r.wake)
 	}
+}
+
+// Late receives when records have come after the end.
+func (out *output) Late() <-chan struct{} { return out.role.late }
+
+// Holds reports whether the newest input has records, and whether the reader has yet to get through the ones before it.
+func (out *output) Holds() (open, cut bool) {
+	r := out.role
+	r.shown.Lock()
+	defer r.shown.Unlock()
+	return r.open, r.reading < r.cuts || r.hurry
+}
+
+// Periodic reports whether Config.Every is set.
+func (out *output) Periodic() bool { return out.role.cfg.Every > 0 }
+
+// Cut ends the present period, if it has records.
+func (out *output) Cut() {
+	r := out.role
+	r.shown.Lock()
+	defer r.shown.Unlock()
+	r.hurry = r.open && r.cfg.Every > 0
+	raise(r.wake)
 }
 
 // Kept reports whether the input is in a directory that the next start of the node uses too.
@@ -44,8 +70,11 @@ func (out *output) Forget(at stream.Position) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	n, _ := cutPosition(at)
-	for ; r.kept < min(n, r.reading); r.kept++ {
-		_ = os.Remove(r.result(r.kept)) // an earlier start of the node may have done so
+	r.shown.Lock()
+	n = min(n, r.reading)
+	r.shown.Unlock()
+	for ; r.kept < n; r.kept++ {
+		_, _ = os.Remove(r.result(r.kept)), os.Remove(sumPath(r.result(r.kept))) // an earlier start of the node may have done so
 	}
 }
 
@@ -68,34 +97,40 @@ func (out *output) Waits() (bytes int64, when, fault string) {
 		when = stream.WholeRuns
 	case r.cfg.Every > 0:
 		when = fmt.Sprintf("runs every %v", r.cfg.Every)
-	case slices.Contains(inputs, r.input(0)):
+	case r.cuts == 0 || r.open:
 		when = "runs when all of it is there"
 	}
 	return bytes, when, r.fault
 }
 
-// Open opens the results from a position on. The error is a stream.Retry where the results there were removed, since they are acked: then
-// there is a newer position.
+// Open opens the results from a position on. Results are only removed behind a note of where to go on. Where there is no note, as in the
+// files of release f705d50, the error for a missing result is a stream.Retry: the log may have a newer position.
 func (out *output) Open(ctx context.Context, _ string, at stream.Position) (stream.Reader, error) {
 	r := &reader{role: out.role}
 	r.number, at = cutPosition(at)
 	out.role.reads(r.number)
 	_, input := os.Stat(r.role.input(r.number))
 	_, result := os.Stat(r.role.result(r.number))
-	if input != nil && result != nil {
+	switch {
+	case input != nil && result != nil && out.Noted() != nil:
+		return nil, damaged(r.role.result(r.number), result)
+	case input != nil && result != nil:
 		return nil, stream.Retry(0, fmt.Errorf("the results from %d on are acked: the log has a newer position", r.number))
+	case len(at) == 0:
+		return r, nil
 	}
-	var err error
-	if len(at) > 0 {
-		r.file, err = out.role.open(ctx, r.number, at)
+	err := r.open(ctx, at, r.role.cfg.Tap)
+	if errors.Is(err, stream.ErrReset) && r.endsAt(ctx, at) {
+		r.advance()
+		return r, nil
 	}
 	return r, err
 }
 
-// reads notes which result is read.
+// reads notes which result is read. Forget keeps that one from then on.
 func (r *role) reads(n int) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.shown.Lock()
+	defer r.shown.Unlock()
 	r.reading = n
 }
 
@@ -107,74 +142,112 @@ func cutPosition(at stream.Position) (n int, in stream.Position) {
 	return int(binary.BigEndian.Uint64(at)), at[8:]
 }
 
-func (r *role) open(ctx context.Context, n int, at stream.Position) (stream.Reader, error) {
-	if _, err := os.Stat(r.result(n)); err != nil {
-		return nil, err
-	}
-	file, err := tap.File(r.result(n), r.cfg.Tap)
-	if err != nil {
-		return nil, err
-	}
-	return file.Open(ctx, r.result(n), at)
-}
-
 // reader reads one result after the other.
 type reader struct {
 	role   *role
 	number int           // of the result
 	file   stream.Reader // of the result; nil: it is to be opened
+	same   *os.File      // the result once more, to check it at its end; nil: it has no sum
+	sum    sum
 	at     stream.Position
+}
+
+// open checks the result, and opens it at a position.
+func (r *reader) open(ctx context.Context, at stream.Position, cut tap.Config) (err error) {
+	path, known := r.role.result(r.number), false
+	if r.sum, known, err = loadSum(path); err != nil {
+		return err
+	}
+	same, err := os.Open(path)
+	if err != nil {
+		return damaged(path, err)
+	}
+	file, err := tap.File(path, cut)
+	if err == nil && known {
+		err = r.sum.check(same)
+	}
+	if err == nil {
+		r.file, err = file.Open(ctx, path, at)
+	}
+	if err != nil || !known {
+		_ = same.Close() // it was only read
+		return err
+	}
+	r.same = same
+	return nil
+}
+
+// endsAt reports whether a position is the end of the result, as that was cut at first. A second run may cut records otherwise.
+func (r *reader) endsAt(ctx context.Context, at stream.Position) bool {
+	cut := r.role.cfg.Tap
+	cut.Block, cut.RecordMax = r.sum.Block, int(r.sum.RecordMax)
+	if r.open(ctx, at, cut) != nil {
+		return false
+	}
+	defer r.Close() // it is only read
+	_, _, err := r.file.Next(ctx)
+	return errors.Is(err, io.EOF)
 }
 
 func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	for {
 		if r.file == nil {
-			err := r.role.make(ctx, r.number)
-			if err == nil {
-				r.file, err = r.role.open(ctx, r.number, nil)
-			}
-			if err != nil {
+			if err := r.make(ctx); err != nil {
 				return stream.Out{}, nil, err
 			}
 		}
 		out, at, err := r.file.Next(ctx)
-		if errors.Is(err, io.EOF) {
-			_ = r.Close() // it was only read
-			r.number++
-			r.role.reads(r.number)
-			continue
+		if !errors.Is(err, io.EOF) {
+			r.at = append(binary.BigEndian.AppendUint64(r.at[:0], uint64(r.number)), at...)
+			return out, r.at, err
 		}
-		r.at = append(binary.BigEndian.AppendUint64(r.at[:0], uint64(r.number)), at...)
-		return out, r.at, err
+		if r.same != nil { // it may have changed while it was read
+			if err := r.sum.check(r.same); err != nil {
+				return stream.Out{}, nil, err
+			}
+		}
+		r.advance()
 	}
+}
+
+// advance goes on to the next result.
+func (r *reader) advance() {
+	_ = r.Close() // it was only read
+	r.number++
+	r.role.reads(r.number)
 }
 
 func (r *reader) Done(stream.Position, error) {}
 
-func (r *reader) Close() error {
-	if r.file == nil {
-		return nil
+func (r *reader) Close() (err error) {
+	if r.file != nil {
+		err = r.file.Close()
 	}
-	err := r.file.Close()
-	r.file = nil
+	if r.same != nil {
+		err = errors.Join(err, r.same.Close())
+	}
+	r.file, r.same = nil, nil
 	return err
 }
 
-// make waits until an input is complete, and has the program make its result, if that is not there.
-func (r *role) make(ctx context.Context, n int) error {
-	if err := r.awaitCut(ctx, n); err != nil {
+// make waits until an input is complete, has the program make its result if that is not there, and opens it.
+func (r *reader) make(ctx context.Context) error {
+	role, n := r.role, r.number
+	if err := role.awaitCut(ctx, n); err != nil {
 		return err
 	}
-	if _, err := os.Stat(r.input(n)); err != nil {
-		return nil // it is removed when its result is there
-	}
-	if _, err := os.Stat(r.result(n)); err != nil {
-		if err := r.run(ctx, n); err != nil {
+	if _, err := os.Stat(role.result(n)); err != nil {
+		if err := role.run(ctx, n); err != nil {
 			return err
 		}
 	}
-	_ = os.Remove(r.journal(n)) // it is of no use without the input
-	return os.Remove(r.input(n))
+	if err := r.open(ctx, nil, role.cfg.Tap); err != nil {
+		return err
+	}
+	for _, path := range []string{role.journal(n), role.input(n), sumPath(role.input(n))} {
+		_ = os.Remove(path) // an earlier reader may have done so
+	}
+	return nil
 }
 
 // awaitCut returns when an input is complete. io.EOF says that there will be no such input.
@@ -186,13 +259,15 @@ func (r *role) awaitCut(ctx context.Context, n int) error {
 		var err error
 		if n == r.number { // else it is complete, whatever becomes of the next one
 			err = r.cutLocked(now)
+		} else if n > r.number {
+			err = damaged(r.journal(n), fs.ErrNotExist)
 		}
 		if over := r.over && n == r.number; over && r.last.IsZero() && (n > 0 || r.cfg.Every > 0) {
 			err = io.EOF
 		} else if over && err == nil { // a program that runs once also runs over nothing
 			err = r.nextLocked()
 		}
-		cut, ended := n < r.number, r.ended
+		cut, wake := n < r.number, r.wake
 		r.mu.Unlock()
 		r.note(false, err)
 		var look <-chan time.Time
@@ -200,13 +275,13 @@ func (r *role) awaitCut(ctx context.Context, n int) error {
 		case cut || err != nil && !retry:
 			return err
 		case retry:
-			ended, look = nil, time.After(diskLook)
+			wake, look = nil, time.After(diskLook)
 		case r.cfg.Every > 0:
-			look = time.After(time.Until(now.Truncate(r.cfg.Every).Add(r.cfg.Every)))
+			look = time.After(time.Until(r.periodEnd(now)))
 		}
 		select {
 		case <-look:
-		case <-ended:
+		case <-wake:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

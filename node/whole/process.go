@@ -1,12 +1,14 @@
 package whole
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
+	"math"
 	"os"
-	"strings"
 	"syscall"
 	"time"
 
@@ -62,6 +64,15 @@ func (r *role) note(runs bool, err error) {
 	}
 }
 
+// hindered notes for the status why the program is held up; nil: it is not.
+func (r *role) hindered(err error) {
+	r.shown.Lock()
+	defer r.shown.Unlock()
+	if r.fault = ""; err != nil {
+		r.fault = err.Error()
+	}
+}
+
 // runOnce returns when the program has read an input, and ended.
 func (r *role) runOnce(ctx context.Context, n int) (err error) {
 	r.mu.Lock()
@@ -74,32 +85,46 @@ func (r *role) runOnce(ctx context.Context, n int) (err error) {
 		}
 	}
 	defer context.AfterFunc(ctx, p.kill)()
-	return p.end()
+	defer p.result.drop()
+	if err := p.end(); err != nil {
+		return err
+	}
+	return p.result.keep()
 }
 
 // process is a run of the program.
 type process struct {
-	input *os.File // what the program has not got of it follows
-	stdin *os.File // a pipe: sort takes twice the time to sort a file
-	kill  context.CancelFunc
-	ended chan error
+	input  *os.File // what the program has not got of it follows
+	fed    sum      // of what was read of input
+	stdin  *os.File // a pipe: sort takes twice the time to sort a file
+	result *result
+	kill   context.CancelFunc
+	ended  chan error
 }
 
-// start starts the program. Somebody must call end.
+// start starts the program. Somebody must call end, and drop the result.
 func (r *role) start(ctx context.Context, n int) (*process, error) {
 	input, err := os.Open(r.input(n))
-	if err != nil {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, damaged(r.input(n), err)
+	} else if err != nil {
 		return nil, &stream.ConfigError{Err: err}
+	}
+	file, err := r.create(r.result(n) + ".new")
+	if err != nil {
+		_ = input.Close() // it was not read
+		return nil, sink.DiskFailed(r.result(n), err)
 	}
 	stdin, feed, err := os.Pipe()
 	if err != nil {
-		return nil, stream.Retry(0, errors.Join(err, input.Close()))
+		return nil, stream.Retry(0, errors.Join(err, input.Close(), file.Close()))
 	}
 	pipes.Grow(feed)
 	p := &process{input: input, stdin: feed, ended: make(chan error, 1)} // length 1: end may come later
+	p.result = &result{role: r, path: r.result(n), file: file}
 	ctx, p.kill = context.WithCancel(ctx)
 	go func() { // ended by the program's end; end waits for it
-		err := r.keep(ctx, n, stdin)
+		err := p.result.print(ctx, stdin)
 		_ = stdin.Close() // from here on writes to the pipe fail
 		p.ended <- err
 	}()
@@ -108,7 +133,7 @@ func (r *role) start(ctx context.Context, n int) (*process, error) {
 
 // feed gives the program what is new in its input.
 func (p *process) feed() error {
-	_, err := io.Copy(p.stdin, p.input)
+	_, err := io.Copy(p.stdin, io.TeeReader(p.input, &p.fed))
 	if errors.Is(err, syscall.EPIPE) {
 		return nil // the program needs no more
 	}
@@ -119,50 +144,24 @@ func (p *process) feed() error {
 func (p *process) end() error {
 	defer p.kill()
 	err := p.feed()
+	if err == nil {
+		err = p.check()
+	}
 	if err != nil {
 		p.kill() // it must not take a part for the whole
 	}
 	_, _ = p.input.Close(), p.stdin.Close() // all is read, and written
-	return errors.Join(err, <-p.ended)
+	return cmp.Or(err, <-p.ended)
 }
 
-// keep runs the program, and keeps what it prints. The result has its name when all of it is on the disk.
-func (r *role) keep(ctx context.Context, n int, stdin *os.File) error {
-	path := r.result(n) + ".new"
-	out, err := os.Create(path)
-	if err != nil {
-		return sink.DiskFailed(path, err)
-	}
-	defer out.Close() // it is synced
-	err = r.cfg.Run(ctx, stdin, out)
-	if full := room(out); full != nil && ctx.Err() == nil { // the program may not have noticed
-		return errors.Join(sink.DiskFailed(path, full), out.Truncate(0))
-	}
-	switch {
-	case err != nil:
-		return err
-	case r.cfg.Dir != "":
-		err = out.Sync()
-	}
-	if err == nil {
-		err = os.Rename(path, r.result(n))
-	}
-	if err != nil {
-		return sink.DiskFailed(path, err)
-	}
-	dir, err := os.Open(r.dir)
-	if err != nil {
-		return &stream.ConfigError{Err: err}
-	}
-	return errors.Join(dir.Sync(), dir.Close())
-}
-
-// room returns an error if the disk of a file is full.
-func room(f *os.File) error {
-	info, err := f.Stat()
-	if err != nil {
+// check returns an error unless the program was given the input as it was written.
+func (p *process) check() error {
+	want, known, err := loadSum(p.input.Name())
+	if !known {
 		return err
 	}
-	_, err = f.WriteAt([]byte(strings.Repeat("\n", os.Getpagesize())), info.Size())
-	return errors.Join(err, f.Truncate(info.Size()))
+	if err := p.fed.read(p.input, math.MaxInt64); err != nil { // what the program did not want
+		return damaged(p.input.Name(), err)
+	}
+	return want.match(p.input.Name(), p.fed)
 }

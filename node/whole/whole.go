@@ -9,19 +9,26 @@
 // written at once. If it fails, it runs again over the input.
 //
 // Config.Every cuts the input: input.0 has the records of the first period, input.1 those of the next one that has any. Each has a
-// result of its own, and the tap reads these one after the other.
+// result of its own, and the tap reads these one after the other. Records that come after the end of the input, such as those of a
+// second run or of a replay, begin another input in the same way.
+//
+// No file is trusted. Each has a checksum of what was written to it (sum.go), and a difference fails the run.
 package whole
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
+	"math"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/node/sink"
@@ -34,10 +41,15 @@ type Config struct {
 	Dir      string // keeps inputs and results; "" = one that is made, and removed at the end
 	Node     string // each node has an input of its own
 	Run      Run
-	Every    time.Duration // the program runs over the records of each such period, by the node's clock; 0 = once, over all
-	Attempts int           // how often the program may fail; 0 = stream.AttemptsDefault
+	Every    time.Duration  // the program runs over the records of each such period, by the node's clock; 0 = once, over all
+	Zone     *time.Location // by whose clocks the periods begin; nil = UTC
+	Attempts int            // how often the program may fail; 0 = stream.AttemptsDefault
 	Tap      tap.Config
 	Log      *slog.Logger // nil = discard
+
+	// Direct says that Run returns the error of each write that fails. Its stdout is the file of the result then, and no pipe, which
+	// would stop the clock of testing/synctest.
+	Direct bool
 }
 
 // Run runs the program once. An error that is a stream.Retry is not the program's fault.
@@ -45,28 +57,38 @@ type Run = func(ctx context.Context, stdin, stdout *os.File) error
 
 // role is both halves.
 type role struct {
-	cfg Config
+	cfg    Config
+	create func(path string) (resultFile, error)
+	wake   chan struct{} // a flag: the reader may have something to do
+	late   chan struct{} // a flag: records came while over was set
+	writes atomic.Uint64 // that have succeeded
 
-	mu      sync.Mutex    // held while the disk is waited for
-	spool   spool         // writes input.<number>; nil: Begin was not called
-	number  int           // all inputs before it are cut
-	last    time.Time     // when the last records came to it; zero: it has none
-	ended   chan struct{} // closed when all input is there
-	over    bool          // ended is closed
-	kept    int           // the results before it are removed
-	reading int           // the result that is read
-	early   *process      // reads the input as it is written; nil: none does
+	mu     sync.Mutex // held while the disk is waited for
+	spool  spool      // writes input.<number>; nil: Begin was not called
+	sum    sum        // of that input
+	number int        // all inputs before it are cut
+	last   time.Time  // when the last records came to it; zero: it has none
+	over   bool       // all input is there
+	kept   int        // the results before it are removed
+	early  *process   // reads the input as it is written; nil: none does
 
 	shown sync.Mutex // guards what the status shows, also while the disk hangs
 	dir   string     // has the files; "": there is none yet
 	runs  bool       // the program does
 	fault string     // why something is tried again; "": nothing is
+
+	open    bool // input.<number> has records
+	cuts    int  // number
+	hurry   bool // the period ends now
+	reading int  // the result that is read
 }
 
 // spool is a sink.OpenFile.
 type spool interface {
 	stream.Sink
 	Begin(ctx context.Context, fresh bool) error
+	Intact() error
+	Written() []byte
 	Next(path string) error
 }
 
@@ -74,7 +96,7 @@ func (r *role) input(n int) string   { return filepath.Join(r.dir, fmt.Sprintf("
 func (r *role) journal(n int) string { return filepath.Join(r.dir, fmt.Sprintf(".input.%d.seen", n)) }
 func (r *role) result(n int) string  { return filepath.Join(r.dir, fmt.Sprintf("result.%d", n)) }
 
-// New makes the two halves of a role.
+// New makes the two halves of a role. The tap is a stream.SpoolTap.
 func New(cfg Config) (stream.WholeTap, stream.Sink, error) {
 	if cfg.Attempts <= 0 {
 		cfg.Attempts = stream.AttemptsDefault
@@ -87,7 +109,9 @@ func New(cfg Config) (stream.WholeTap, stream.Sink, error) {
 			return nil, nil, fmt.Errorf("keep the input of a role: %w", err)
 		}
 	}
-	r := &role{cfg: cfg}
+	cfg.Zone = cmp.Or(cfg.Zone, time.UTC)
+	r := &role{cfg: cfg, wake: make(chan struct{}, 1), late: make(chan struct{}, 1)}
+	r.create = func(path string) (resultFile, error) { return os.Create(path) }
 	r.dir = cfg.Dir
 	return &output{r}, &input{r}, nil
 }
@@ -115,15 +139,64 @@ func (in *input) Begin(ctx context.Context, fresh bool) error {
 		return err
 	}
 	r.spool = file.(spool) // it is a regular file
-	before, _ := os.Stat(r.input(r.number))
-	if err := r.spool.Begin(ctx, fresh); err != nil {
-		return err
+	if !fresh {
+		if err := r.spool.Intact(); err != nil {
+			return damaged(r.input(r.number), err)
+		}
 	}
-	r.last, r.kept, r.reading, r.ended, r.over = time.Time{}, 0, 0, make(chan struct{}), false
-	if after, err := os.Stat(r.input(r.number)); err == nil && after.Size() > 0 {
+	before, err := os.Stat(r.input(r.number))
+	if err == nil {
+		err = r.spool.Begin(ctx, fresh)
+	}
+	if err == nil {
+		err = r.resumeSumLocked()
+	}
+	r.last, r.kept, r.over = time.Time{}, 0, false
+	if err == nil && r.sum.Bytes > 0 {
 		r.last = before.ModTime()
 	}
-	return nil
+	r.reads(0)
+	r.showLocked()
+	return err
+}
+
+// resumeSumLocked checks the newest input against its sum, which may lack the last writes, and adds those.
+func (r *role) resumeSumLocked() error {
+	path := r.input(r.number)
+	want, _, err := loadSum(path)
+	if err != nil {
+		return err
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return damaged(path, err)
+	}
+	defer f.Close() // it is only read
+	r.sum = sum{}
+	err = r.sum.read(f, want.Bytes)
+	known := r.sum
+	if err = cmp.Or(err, r.sum.read(f, math.MaxInt64)); err != nil {
+		return damaged(path, err)
+	}
+	if err := want.match(path, known); err != nil {
+		return err
+	}
+	return r.sum.save(path, false)
+}
+
+// showLocked tells Holds of a change.
+func (r *role) showLocked() {
+	r.shown.Lock()
+	defer r.shown.Unlock()
+	r.open, r.cuts = !r.last.IsZero(), r.number
+	r.hurry = r.hurry && r.open
+}
+
+func raise(flag chan struct{}) {
+	select {
+	case flag <- struct{}{}:
+	default:
+	}
 }
 
 func (r *role) setDir(dir string) {
@@ -145,6 +218,9 @@ func (r *role) prepare(fresh bool) (err error) {
 	files, err := os.ReadDir(r.dir)
 	for _, f := range files {
 		if fresh {
+			if info, _ := f.Info(); info != nil && info.Size() > 0 && strings.HasPrefix(f.Name(), "input.") {
+				r.cfg.Log.Warn("the run begins anew: lines that an earlier run has gathered are dropped", "dir", r.dir, "bytes", info.Size())
+			}
 			err = errors.Join(err, os.Remove(filepath.Join(r.dir, f.Name())))
 		} else if name, ok := strings.CutSuffix(f.Name(), ".seen"); ok {
 			n, _ := strconv.Atoi(strings.TrimPrefix(name, ".input."))
@@ -158,6 +234,10 @@ func (r *role) prepare(fresh bool) (err error) {
 		r.number = 0
 	case r.number < 0:
 		return &stream.ConfigError{Err: errors.New("the input that this node had is lost with it: start the run again, with --data-dir if nodes may die")}
+	default:
+		if next, err := os.Stat(r.input(r.number + 1)); err == nil && next.Size() > 0 {
+			return damaged(r.journal(r.number+1), fs.ErrNotExist)
+		}
 	}
 	return nil
 }
@@ -172,25 +252,35 @@ func (in *input) Write(ctx context.Context, rs []stream.Record, seen stream.Seen
 	r := in.role
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.over || r.cfg.Every == 0 && r.number > 0 { // a dead letter that is replayed, for example
-		return stream.Poison(errors.New("it comes too late: the program has got all of its input"))
-	}
 	now := time.Now() // not after the Write: under load, each period ends during one
 	if err := r.cutLocked(now); err != nil {
 		return err
 	}
-	err := r.spool.Write(ctx, rs, seen)
-	if err == nil {
-		r.last = now
-		r.feedLocked(ctx)
+	path := r.input(r.number)
+	if info, err := os.Stat(path); err != nil {
+		return damaged(path, err)
+	} else if info.Size() != r.sum.Bytes { // the spool would go on behind what is there
+		return r.sum.match(path, sum{Bytes: info.Size()})
 	}
-	return err
+	if err := r.spool.Write(ctx, rs, seen); err != nil {
+		return err
+	}
+	_, _ = r.sum.Write(r.spool.Written()) // it takes all
+	_ = r.sum.save(path, false)           // it may lag until the input is cut
+	r.last = now
+	r.showLocked()
+	if r.writes.Add(1); r.over {
+		r.over = false
+		raise(r.late)
+	}
+	r.feedLocked(ctx)
+	return nil
 }
 
 // feedLocked has the program read what is new, if it need not wait for the rest. The records are written, so an error must not bring them
 // again: runOnce starts a program that does not start here, and meets the error of feed.
 func (r *role) feedLocked(ctx context.Context) {
-	if r.cfg.Dir != "" || r.cfg.Every > 0 {
+	if r.cfg.Dir != "" || r.cfg.Every > 0 || r.number > 0 {
 		return
 	}
 	if r.early == nil {
@@ -206,18 +296,28 @@ func (r *role) feedLocked(ctx context.Context) {
 
 // cutLocked cuts the input if the period of its last records is over.
 func (r *role) cutLocked(now time.Time) error {
-	if r.cfg.Every == 0 || r.last.IsZero() || now.Truncate(r.cfg.Every).Equal(r.last.Truncate(r.cfg.Every)) {
+	r.shown.Lock()
+	hurry := r.hurry
+	r.shown.Unlock()
+	if r.cfg.Every == 0 || r.last.IsZero() || !hurry && r.periodEnd(now).Equal(r.periodEnd(r.last)) {
 		return nil
 	}
 	return r.nextLocked()
 }
 
+func (r *role) periodEnd(t time.Time) time.Time { return periodEnd(t, r.cfg.Every, r.cfg.Zone) }
+
 // nextLocked has what comes from now on go to another input.
 func (r *role) nextLocked() error {
-	err := r.spool.Next(r.input(r.number + 1))
+	err := r.sum.save(r.input(r.number), r.cfg.Dir != "")
+	if err == nil {
+		err = r.spool.Next(r.input(r.number + 1))
+	}
 	if err == nil {
 		r.number++
-		r.last = time.Time{}
+		r.last, r.sum = time.Time{}, sum{}
+		r.showLocked()
+		raise(r.wake)
 	}
 	return err
 }
@@ -234,6 +334,7 @@ func (in *input) Close() error {
 	if r.early != nil {
 		r.early.kill()
 		_ = r.early.end() // nobody needs it any more
+		r.early.result.drop()
 		r.early = nil
 	}
 	if r.cfg.Dir == "" {

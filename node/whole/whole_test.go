@@ -250,23 +250,43 @@ func TestNoProgram(t *testing.T) {
 	}
 }
 
-// TestTooLate writes a line, such as a dead letter that is replayed, after the program has got all. Nobody would read the line.
-func TestTooLate(t *testing.T) {
-	cfg := Config{Node: "n", Dir: t.TempDir(), Run: count}
-	h := begin(t, cfg, true)
-	h.write("a")
-	h.tap.End()
-	if got, _ := h.read(nil, 9); !slices.Equal(got, []string{"a 1", "end"}) {
-		t.Errorf("%q", got)
-	}
-	late := []stream.Record{{Out: stream.Out{Body: []byte("b")}}}
-	if err := h.sink.Write(t.Context(), late, stream.Seen{}); !stream.IsPoison(err) {
-		t.Errorf("%v, want a refusal", err)
-	}
-	h.sink.Close()
-	h = begin(t, cfg, false)
-	if err := h.sink.Write(t.Context(), late, stream.Seen{}); !stream.IsPoison(err) {
-		t.Errorf("after a restart: %v, want a refusal", err)
+// TestAfterTheEnd writes lines when the program has got all, as a replay or a second run does. The program runs over those alone.
+func TestAfterTheEnd(t *testing.T) {
+	for _, every := range []time.Duration{0, time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			cfg := Config{Node: "n", Dir: t.TempDir(), Run: count, Every: every}
+			h := begin(t, cfg, true)
+			var at stream.Position
+			run := func(lines ...string) {
+				t.Helper()
+				h.write(lines...)
+				if open, _ := h.tap.Holds(); !open {
+					t.Errorf("it does not hold %q", lines)
+				}
+				h.tap.End()
+				var got []string
+				if got, at = h.read(at, 9); !slices.Equal(got, []string{fmt.Sprint(lines[0], " ", len(lines)), "end"}) {
+					t.Errorf("of %q came %q", lines, got)
+				}
+			}
+			run("a")
+			run("b", "b")
+			if len(h.tap.Late()) == 0 {
+				t.Error("nobody is told of the late lines")
+			}
+			h.sink.Close()
+			cfg.Tap.Block = true // a second run may cut records otherwise
+			h = begin(t, cfg, false)
+			end := h.tap.Ending()
+			h.write("c")
+			if end(); h.tap.role.over {
+				t.Error("an end counts that was found before the last line came")
+			}
+			h.tap.End()
+			if got, _ := h.read(at, 9); !slices.Equal(got, []string{"c 1", "end"}) {
+				t.Errorf("after a restart: %q", got)
+			}
+		})
 	}
 }
 
