@@ -12,6 +12,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"time"
 
 	"weir/node/job"
 	"weir/node/sink"
@@ -166,8 +167,12 @@ func assembleWhole(f *spec.File, name string, r spec.Role, opt AssembleOptions) 
 	if err != nil {
 		return nil, nil, err
 	}
+	zone, err := time.LoadLocation(r.Zone)
+	if err != nil {
+		return nil, nil, &stream.ConfigError{Err: err}
+	}
 	cfg := whole.Config{
-		Node: string(opt.Node), Run: run, Every: r.Every, Attempts: r.Attempts, Log: opt.Log,
+		Node: string(opt.Node), Run: run, Every: r.Every, Zone: zone, Attempts: r.Attempts, Log: opt.Log,
 		Tap: tap.Config{Block: r.Records == "block", RecordMax: f.Pipeline.RecordMax, Log: opt.Log},
 	}
 	if opt.DataDir != "" {

@@ -74,6 +74,8 @@ type fleet struct {
 	killDue <-chan time.Time // nil until a record reached a sink
 	killNow bool             // it is time, once somebody leads whom we may kill
 
+	emitting []*child // nodes of roles with every that are told to end
+
 	finished bool // said the last status
 	draining bool // interrupted once: the taps are told to end
 	untapped bool // all taps have ended
@@ -235,7 +237,7 @@ func (f *fleet) onEnd(c *child, err error) {
 			left++
 		}
 	}
-	if f.draining && f.isTap(c) {
+	if f.draining && (f.isTap(c) || slices.Contains(f.emitting, c)) {
 		f.untapped = !slices.ContainsFunc(f.children, func(o *child) bool { return f.isTap(o) && !o.gone })
 		f.drained()
 		return
@@ -352,7 +354,7 @@ func (f *fleet) drain() {
 
 // drained ends a run that was interrupted, when there is nothing more to wait for.
 func (f *fleet) drained() {
-	if f.untapped && f.lastWord {
+	if f.untapped && f.lastWord && !f.emitWindows() {
 		f.stop(errInterrupted)
 	}
 }
@@ -390,8 +392,11 @@ func (f *fleet) onSignal(ctx context.Context) {
 	case f.draining || f.stopping:
 		f.stop(errInterrupted)
 		f.forAll((*child).kill)
-	case len(f.children) < len(f.plan), !slices.ContainsFunc(f.children, f.isTap): // nothing flows yet, or only what is put
+	case len(f.children) < len(f.plan): // nothing flows yet
 		f.stop(errInterrupted)
+	case !slices.ContainsFunc(f.children, f.isTap): // only what is put flows
+		f.draining, f.untapped, f.lastWord = true, true, true
+		f.drained()
 	default:
 		f.draining = true
 		f.con.line("weir: interrupted: finishing what is in flight; interrupt again to stop at once")

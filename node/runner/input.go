@@ -2,12 +2,10 @@ package runner
 
 import (
 	"context"
-	"fmt"
-	"slices"
 	"time"
 
-	"weir/consensus"
 	"weir/stream"
+	"weir/stream/wire"
 )
 
 const (
@@ -24,17 +22,33 @@ func (t *tapRunner) attend(run *sourceRun, tap stream.WholeTap) error {
 			return err
 		}
 	}
+	noted, err := t.resume(run)
+	if err != nil {
+		return err
+	}
+	kept := run.part.lowWater.Next
 	t.group.Go(func() { // ended by run.ctx
-		for began := time.Now(); !t.inputEnded(run); {
+		for began, ended := time.Now(), false; ; {
+			if noted && !ended { // so that it cannot overtake the checkpoint of this end
+				t.undo(run)
+			}
+			end := tap.End
+			if spool, ok := tap.(stream.SpoolTap); ok {
+				end = spool.Ending()
+			}
+			if ended = t.inputEnded(run); ended {
+				end()
+			}
 			pause := max(inputEvery*time.Duration(len(t.rr.Consensus.State().Roster)), time.Since(began)/50)
 			if t.pause(run.ctx, min(pause, inputEveryMax)) != nil {
 				return
 			}
-			if x := t.rr.checkpoints.logged(t.rr.key, run.claim); x.Next > 0 {
+			x := t.rr.checkpoints.logged(t.rr.key, run.claim)
+			if x.Next > kept && t.note(wire.LowWater{Gen: x.Gen, Next: x.Next, Position: x.Position}) == nil {
+				kept = x.Next
 				tap.Forget(x.Position)
 			}
 		}
-		tap.End()
 	})
 	return nil
 }
@@ -58,28 +72,5 @@ func (t *tapRunner) pause(ctx context.Context, d time.Duration) error {
 		return context.Cause(t.rr.reading)
 	case <-ctx.Done():
 		return context.Cause(ctx)
-	}
-}
-
-// failLost fails the pipelines whose input, or what came of it, this node takes with it: no other node has that. It gives up after
-// LeaveTimeout.
-func (rn *Runner) failLost(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, LeaveTimeout)
-	defer cancel()
-	for _, rr := range rn.all() {
-		tap, ok := rr.cfg.Tap.(stream.WholeTap)
-		p, _ := rn.Consensus.State().Pipeline(rr.key.Pipeline)
-		claimed := slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool {
-			return c.Role == rr.key.Role && c.Holder == rn.Self.ID && !c.Done
-		})
-		if !ok || tap.Kept() || !claimed || rr.done() || rr.ctx.Err() != nil {
-			continue
-		}
-		reason := fmt.Sprintf("role %s: node %s has left with its input: start the run again, with --data-dir if nodes may leave", rr.key.Role, rn.Self.ID)
-		rr.Log.Warn("a pipeline fails, since this node leaves", "pipeline", rr.key.Pipeline, "reason", reason)
-		_ = rn.Consensus.ProposeUntil(ctx, consensus.Fail(rr.key.Pipeline, reason, 1), func(s *consensus.State) bool {
-			p, known := s.Pipeline(rr.key.Pipeline)
-			return !known || p.Failed != nil
-		})
 	}
 }

@@ -60,7 +60,7 @@ func (t *tapRunner) reviewLocked(s *consensus.State, p consensus.Pipeline, part 
 	if known && !c.Done && t.current(s) {
 		part.looked = true // the reading that is under way finds what is there
 	}
-	if part.done && (t.whole && part.upstream != upstream(p, t.rr.key.Role) || t.rereads != nil && c.Gen != part.doneGen) {
+	if part.done && (t.rr.more() || t.whole && part.upstream != upstream(p, t.rr.key.Role) || t.rereads != nil && c.Gen != part.doneGen) {
 		part.done = false
 	}
 }

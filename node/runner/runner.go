@@ -384,7 +384,7 @@ func (rn *Runner) all() []*roleRun {
 func (rn *Runner) StopReading() bool {
 	first := !rn.leaving.Swap(true)
 	for _, rr := range rn.all() {
-		rr.stopReading()
+		rr.stopTap()
 	}
 	rn.injections.stop()
 	return first

@@ -110,6 +110,7 @@ func (t *tapRunner) run(ctx context.Context) error {
 		case <-retry:
 			t.asking = false
 		case <-lease:
+		case <-t.late():
 		case <-stopped:
 			stopped = nil
 		case err := <-t.claimed:

@@ -74,6 +74,7 @@ func (d *decoder) role(name string, at, n ast.Node) (Role, error) {
 		"ok":       note("ok", func(v ast.Node) (err error) { r.OK, err = d.codes(v); return err }),
 		"mode":     note("mode", func(v ast.Node) (err error) { r.Mode, err = d.mode(v); return err }),
 		"every":    note("every", func(v ast.Node) (err error) { r.Every, err = d.duration(v, "every", everyMax); return err }),
+		"zone":     note("zone", func(v ast.Node) (err error) { r.Zone, err = d.zone(v); return err }),
 		"deadline": note("deadline", func(v ast.Node) (err error) { r.Deadline, err = d.duration(v, "deadline", deadlineMax); return err }),
 		"needs":    note("needs", func(v ast.Node) (err error) { r.Needs, err = d.tags(v); return err }),
 		"records": note("records", func(v ast.Node) (err error) {
@@ -117,6 +118,9 @@ func (d *decoder) mode(n ast.Node) (topology.Kind, error) {
 func (d *decoder) fitsMode(what string, mode topology.Kind, seen map[string]ast.Node) error {
 	if (mode == topology.KindLine || mode == topology.KindFrame) && seen["ok"] != nil {
 		return d.fail(seen["ok"], "%s has ok, which goes with mode: each: a program of mode: %s stays, and acks by its answers", what, mode)
+	}
+	if seen["zone"] != nil && seen["every"] == nil {
+		return d.fail(seen["zone"], "%s has zone, which goes with every", what)
 	}
 	if seen["every"] != nil && mode != topology.KindWhole {
 		return d.fail(seen["every"], "%s has every, which goes with mode: whole", what)

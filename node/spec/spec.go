@@ -59,6 +59,7 @@ type Role struct {
 	Procs    int           // processes at once; 0 = one a CPU
 	OK       []int         // exit codes that ack, sorted, 0 among them; nil but for KindEach
 	Every    time.Duration // of KindWhole: the program runs over the lines of each such period; 0 = once, over all
+	Zone     string        // of Every: by whose clocks the periods begin; "" = UTC
 	Deadline time.Duration // of a program: how long without a sign of progress; 0 = the worker's default
 	Attempts int           // how often a record may be blamed; 0 = 3
 	Rate     float64       // how much all nodes of the role take a second: requests of HTTP, else lines; 0 = no bound
@@ -247,10 +248,11 @@ func (f *File) Program(role string) string {
 		Merge  *Merge        `json:",omitempty"`
 		Mode   topology.Kind `json:",omitempty"`
 		Every  time.Duration `json:",omitempty"`
+		Zone   string        `json:",omitempty"`
 		OK     []int         `json:",omitempty"`
 		Rate   float64       `json:",omitempty"`
 		Origin bool          `json:",omitempty"`
-	}{r.Exec, r.Sh, r.Document, r.HTTP, r.Tap, r.Sink, r.Merge, r.Mode, r.Every, r.OK, r.Rate, r.Origin})
+	}{r.Exec, r.Sh, r.Document, r.HTTP, r.Tap, r.Sink, r.Merge, r.Mode, r.Every, r.Zone, r.OK, r.Rate, r.Origin})
 	h := fnv.New64a()
 	_, _ = h.Write(text) // it takes all
 	return hex.EncodeToString(h.Sum(nil))

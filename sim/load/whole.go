@@ -19,7 +19,7 @@ import (
 // whole makes both halves of a whole role, as the product has them. They keep their files in dir.
 func (w *Workload) whole(r Role, id topology.NodeID, dir string, pace *Pace) (stream.Tap, stream.Sink, error) {
 	out, in, err := whole.New(whole.Config{
-		Dir: filepath.Join(dir, "whole", r.Name), Node: string(id), Every: r.Every, Attempts: attemptsMax,
+		Dir: filepath.Join(dir, "whole", r.Name), Node: string(id), Every: r.Every, Attempts: attemptsMax, Direct: true,
 		Run: func(ctx context.Context, stdin, stdout *os.File) error {
 			return pace.work(ctx, func() error { return w.sort(ctx, id, r, stdin, stdout) })
 		},
@@ -30,7 +30,7 @@ func (w *Workload) whole(r Role, id topology.NodeID, dir string, pace *Pace) (st
 	spool := r
 	spool.Takes = 0 // it is the program's
 	made := &checkedSink{fileSink: in.(fileSink), w: w, id: id, role: spool, pace: pace}
-	return &result{out, &tap{w, id, r, pace, w.gapOf(r.Nodes)}}, made, nil
+	return &result{out.(stream.SpoolTap), &tap{w, id, r, pace, w.gapOf(r.Nodes)}}, made, nil
 }
 
 // sort is the program of a whole role. It prints a line for each line that it reads, in the order of their records.
@@ -66,7 +66,7 @@ func (w *Workload) sort(ctx context.Context, id topology.NodeID, r Role, stdin, 
 // result is the tap of what the program printed. Its partition is one of the workload, whose records are the printed lines. So the
 // checks of taps hold for it too.
 type result struct {
-	stream.WholeTap
+	stream.SpoolTap
 	*tap
 }
 
@@ -74,7 +74,7 @@ func (t *result) Partitions(ctx context.Context) ([]string, error) { return t.ta
 
 func (t *result) Forget(at stream.Position) {
 	if len(at) > positionBytes {
-		t.WholeTap.Forget(at[positionBytes:])
+		t.SpoolTap.Forget(at[positionBytes:])
 	}
 }
 
@@ -84,7 +84,7 @@ func (t *result) Open(ctx context.Context, name string, at stream.Position) (str
 	if at != nil {
 		behind = at[positionBytes:]
 	}
-	lines, err := t.WholeTap.Open(ctx, "result", behind)
+	lines, err := t.SpoolTap.Open(ctx, "result", behind)
 	if err != nil {
 		return nil, err
 	}
@@ -98,7 +98,7 @@ func (t *result) Open(ctx context.Context, name string, at stream.Position) (str
 
 // Again opens the result at its start, if the position belongs to it.
 func (t *result) Again(ctx context.Context, name string, at stream.Position) (stream.Reader, error) {
-	lines, err := t.WholeTap.Open(ctx, "result", at[positionBytes:])
+	lines, err := t.SpoolTap.Open(ctx, "result", at[positionBytes:])
 	if err == nil {
 		err = lines.Close()
 	}
