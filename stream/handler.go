@@ -82,8 +82,8 @@ func (b *Batch) Len() int { return len(b.Records) }
 func (b *Batch) To(i int) Emitter { return b.emitters[i] }
 
 // Nack says that record i was not handled, whatever Handle returns. With a Retry the record comes again later. With a Poison
-// it is a dead letter. With any other error it has failed: it goes to another node, whose handler gets it alone, and it is a
-// dead letter when it has failed too often.
+// it is a dead letter. With any other error it has failed: after its role's Backoff it goes to another node,
+// whose handler gets it alone, and it is a dead letter when it has failed too often.
 func (b *Batch) Nack(i int, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

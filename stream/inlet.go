@@ -51,8 +51,7 @@ type InletConfig struct {
 	// Procs is how many processes work on the records, where these take several at once; 0: each handler loop works by itself. Only
 	// Times looks at it.
 	Procs int
-	// Serial gives the handler one batch at a time, of one source and as large as there is:
-	// for sinks.
+	// Serial gives the handler one batch at a time, of one source and as large as there is: for sinks.
 	Serial bool
 	// BatchRecords and BatchBytes end a batch earlier; 0 = the defaults. No record is acked before its whole batch is handed on.
 	BatchRecords, BatchBytes int
@@ -62,6 +61,7 @@ type InletConfig struct {
 	OnLowWater func(wire.LowWater)
 	// Attempts is how often a record may fail before it is a dead letter; 0 = AttemptsDefault.
 	Attempts int
+	Backoff  Backoff // between two attempts; zero = none
 	// Deadline is how long a handler may go without progress, 0 = for ever. Progress is an output emitted or acked, a
 	// record nacked, or a call of Batch.Progress. After that its context ends, and the records that it has not handled
 	// have failed.
@@ -176,7 +176,7 @@ func (in *Inlet) Run(ctx context.Context) error {
 	})
 	defer stop()
 	in.mu.Lock()
-	for !in.closed {
+	for ctx := context.WithValue(ctx, paceKey{}, in); !in.closed; {
 		in.oversee(ctx)
 	}
 	in.mu.Unlock()

@@ -19,16 +19,23 @@ const (
 	// retryAfterMax bounds the pause that a handler or a sink may ask for: an HTTP endpoint may say any
 	// number of seconds that has 32 bits.
 	retryAfterMax = (1<<32 - 1) * time.Second
+	// ringEvery is how often at most an outlet goes through the records that wait. With jitter each is due at another time.
+	ringEvery = 5 * time.Millisecond
 )
 
-// backoff is how long an edge keeps records after a Retry. Pure: the caller has the clock.
-type backoff struct {
+// pauseOf is how long a nack asks that its record be kept.
+func pauseOf(n wire.Nack) time.Duration {
+	return time.Duration(min(n.After, uint64(retryAfterMax/time.Millisecond))) * time.Millisecond
+}
+
+// edgePause is how long an edge keeps records after a Retry. Pure: the caller has the clock.
+type edgePause struct {
 	pause time.Duration // 0: the last record was handled
 	until time.Time     // nacks before this do not double the pause
 }
 
 // retry notes a Retry, and returns for how long its record is kept.
-func (b *backoff) retry(now time.Time) time.Duration {
+func (b *edgePause) retry(now time.Time) time.Duration {
 	if b.pause == 0 {
 		b.pause = backoffMin
 		b.until = now.Add(b.pause)
@@ -40,7 +47,7 @@ func (b *backoff) retry(now time.Time) time.Duration {
 }
 
 // reset notes that a record was handled.
-func (b *backoff) reset() { b.pause = 0 }
+func (b *edgePause) reset() { b.pause = 0 }
 
 // nacked takes a record back. It calls Fail where the run must stop.
 func (s *Sender) nacked(n wire.Nack) error {
@@ -92,9 +99,12 @@ func (s *Sender) giveBack(n wire.Nack) (stop bool) {
 		stop = !o.failed
 		o.failed = true
 	case wire.CodeRetry:
-		o.keep(s.e, &u, time.Duration(min(n.After, uint64(retryAfterMax/time.Millisecond)))*time.Millisecond)
+		o.cfg.Hooks.Sometimes("a record is to be tried later")
+		o.keep(s.e, &u, max(pauseOf(n), s.e.backoff.retry(time.Now())))
 	default:
-		u.rec.Attempt++
+		if u.rec.Attempt++; n.After > 0 {
+			o.keep(s.e, &u, pauseOf(n))
+		}
 	}
 	if u.due.IsZero() {
 		s.e.nacked = append(s.e.nacked, u)
@@ -104,11 +114,10 @@ func (s *Sender) giveBack(n wire.Nack) (stop bool) {
 	return stop
 }
 
-// keep has a record wait at least for the given time and for the edge's backoff.
+// keep has a record wait for the given time.
 func (o *Outlet) keep(e *outEdge, u *unassigned, after time.Duration) {
-	o.cfg.Hooks.Sometimes("a record is to be tried later")
 	now := time.Now()
-	u.due = now.Add(max(after, e.backoff.retry(now)))
+	u.due = now.Add(after)
 	e.retries = append(e.retries, *u)
 	o.alarm(u.due, now)
 }
@@ -136,7 +145,7 @@ func (o *Outlet) ring() {
 	for _, e := range o.edges {
 		e.retries = slices.DeleteFunc(e.retries, func(u unassigned) bool {
 			if u.due.After(now) {
-				o.alarm(u.due, now)
+				o.alarm(now.Add(max(u.due.Sub(now), ringEvery)), now)
 				return false
 			}
 			e.nacked = append(e.nacked, u)

@@ -72,7 +72,7 @@ type outEdge struct {
 	trail     topology.Trail
 	senders   []*Sender
 	turn      int
-	backoff   backoff
+	backoff   edgePause
 	lowWaters lowWaters
 	peeks     []*Peek // who looks at it
 

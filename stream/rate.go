@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"context"
 	"math"
 	"time"
 )
@@ -84,6 +85,39 @@ func (in *Inlet) spend(b *Batch, now time.Time) {
 		}
 	}
 	in.rest()
+}
+
+// paceKey finds the inlet in the context of its handler.
+type paceKey struct{}
+
+// Pace waits until the role's rate allows work that a handler does beyond its records as they came: a part of a block that has
+// so many lines, or a request that is made again. ctx is the handler's. Without a rate it returns at once.
+func Pace(ctx context.Context, lines int) error {
+	in, ok := ctx.Value(paceKey{}).(*Inlet)
+	if !ok {
+		return nil
+	}
+	if wait := in.reserve(lines); wait > 0 {
+		await(ctx.Done(), wait)
+	}
+	return context.Cause(ctx)
+}
+
+// reserve takes the tokens for a record of so many lines, and returns when the first of them is there.
+func (in *Inlet) reserve(lines int) time.Duration {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.pace.PerSecond == 0 {
+		return 0
+	}
+	if !in.pace.Lines {
+		lines = 1
+	}
+	in.pace.fill(time.Now())
+	wait := in.pace.wait()
+	in.pace.tokens -= float64(lines)
+	in.rest()
+	return wait
 }
 
 // rest stops the handler loops from taking records until there is a token; the caller has mu.

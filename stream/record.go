@@ -60,7 +60,24 @@ type Letter struct {
 
 // Retry is an error that is not the record's fault: the record is tried again after the given time, here or on another node
 // (HTTP 429, exit code 75). 0: the sender chooses the time.
-func Retry(after time.Duration, err error) error { return &retryError{err, after} }
+func Retry(after time.Duration, err error) error { return &retryError{error: err, after: after} }
+
+// Defer is a Retry that is about one record. Where a sink returns it, that record waits and the others go on.
+func Defer(after time.Duration, err error) error {
+	return &retryError{error: err, after: after, alone: true}
+}
+
+// Doubt is an error that may be the record's fault. It is a failed attempt, but it makes no dead letter: at the last attempt
+// it is a Defer.
+func Doubt(after time.Duration, err error) error {
+	return &retryError{error: err, after: after, alone: true, counts: true}
+}
+
+// IsDeferred reports whether an error is a Defer or a Doubt.
+func IsDeferred(err error) bool {
+	e, ok := errors.AsType[*retryError](err)
+	return ok && e.alone
+}
 
 // Poison is an error that no other attempt can help: the record is a dead letter at once (exit code 65).
 func Poison(err error) error { return &poisonError{err, nil} }
@@ -76,7 +93,9 @@ func PoisonLines(err error, lines []byte, numbers string) error {
 
 type retryError struct {
 	error
-	after time.Duration
+	after  time.Duration
+	alone  bool // it is about one record
+	counts bool // as an attempt, unless that is the last one
 }
 
 func (e *retryError) Unwrap() error { return e.error }

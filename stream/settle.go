@@ -153,9 +153,10 @@ func (in *Inlet) refused(ctx context.Context, b *Batch, i int, err error) (lette
 		return false
 	case errors.As(err, &config):
 		n.Code, n.Reason = wire.CodeStop, fmt.Sprintf("role %s: %v", in.cfg.Role, err)
-	case errors.As(err, &retry):
+	case errors.As(err, &retry) && !(retry.counts && rec.Attempt < in.cfg.Attempts):
 		n.Code, n.After = wire.CodeRetry, uint64(max(retry.after, 0)/time.Millisecond)
-	case !errors.As(err, &poison) && rec.Attempt < in.cfg.Attempts:
+	case (retry != nil || !errors.As(err, &poison)) && rec.Attempt < in.cfg.Attempts:
+		n.After = uint64(in.cfg.Backoff.Pause(rec.Attempt) / time.Millisecond)
 	case in.keepsLetters():
 		dead := rec.joined()
 		if poison != nil && poison.lines != nil {

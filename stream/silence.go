@@ -85,5 +85,5 @@ func (r *Receiver) busy(before uint64) bool {
 	}
 	r.in.mu.Lock()
 	defer r.in.mu.Unlock()
-	return r.taken < r.next || r.inLines > 0
+	return r.taken < r.next || r.inLines > 0 || r.in.gather.full()
 }

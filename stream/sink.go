@@ -18,8 +18,8 @@ type Sink interface {
 	Load(ctx context.Context, source uint64) ([]byte, error)
 	// Write stores records of one source, and seen with them; nil says that both survive a power cut. An error that
 	// is a Retry is about the store (a full disk, a server that is away): the same Write is tried again until it
-	// succeeds, and the role takes nothing meanwhile. An error that is a Poison is about one of the records:
-	// Writes of fewer records find which.
+	// succeeds, and the role takes nothing meanwhile. An error that is a Poison, a Defer or a Doubt is about
+	// one of the records: Writes of fewer records find which.
 	Write(ctx context.Context, rs []Record, seen Seen) error
 	Close() error
 }
@@ -166,7 +166,7 @@ func (h *SinkHandler) settle(ctx context.Context, b *Batch, at []int) {
 		switch {
 		case err == nil:
 			h.written(b, fresh)
-		case len(fresh) > 1 && IsPoison(err):
+		case len(fresh) > 1 && (IsPoison(err) || IsDeferred(err)):
 			h.cfg.Hooks.Sometimes("a sink looks for the record that it refuses")
 			h.undo(seen.Source)
 			h.settle(ctx, b, fresh[:len(fresh)/2])
@@ -274,12 +274,12 @@ func (h *SinkHandler) write(ctx context.Context, rs []Record, seen Seen) error {
 	return h.Insist(ctx, func() error { return h.cfg.Sink.Write(ctx, rs, seen) })
 }
 
-// Insist calls do until its error is no Retry, or ctx is done. Stats says why it waits.
+// Insist calls do until its error is no Retry about the store, or ctx is done. Stats says why it waits.
 func (h *SinkHandler) Insist(ctx context.Context, do func() error) error {
 	for pause, tries := sinkRetryMin, 0; ; pause, tries = min(2*pause, sinkRetryMax), tries+1 {
 		err := do()
 		after, ok := RetryAfter(err)
-		if !ok {
+		if !ok || IsDeferred(err) {
 			if tries > 0 {
 				h.waits("")
 				h.cfg.Log.Info("sink goes on", "err", err)

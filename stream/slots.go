@@ -24,7 +24,7 @@ type slots struct {
 	all     [topology.Slots]inSlot
 	ready   []uint8   // the slots of which a record may be taken now, first come first served
 	since   time.Time // when ready was last empty
-	backoff backoff   // of records that are to be tried later
+	backoff edgePause // of records that are to be tried later
 }
 
 type inSlot struct {
@@ -198,10 +198,10 @@ func (in *Inlet) tryAgain(b *Batch, i int, n wire.Nack) bool {
 	if n.Code == wire.CodeRetry {
 		in.mu.Lock()
 		now := time.Now()
-		w.due = now.Add(max(time.Duration(min(n.After, uint64(retryAfterMax/time.Millisecond)))*time.Millisecond, in.slots.backoff.retry(now)))
+		w.due = now.Add(max(pauseOf(n), in.slots.backoff.retry(now)))
 		in.mu.Unlock()
-	} else {
-		w.rec.Attempt++
+	} else if w.rec.Attempt++; n.After > 0 {
+		w.due = time.Now().Add(pauseOf(n))
 	}
 	if in.gather != nil {
 		w.r = nil // the records behind it stay too
@@ -211,6 +211,17 @@ func (in *Inlet) tryAgain(b *Batch, i int, n wire.Nack) bool {
 	}
 	b.again = append(b.again, w)
 	return true
+}
+
+// backsOff says that a record holds up its slot until its next attempt; "": none does.
+func (q *slots) backsOff() string {
+	now := time.Now()
+	for i := range q.all {
+		if line := q.all[i].line; len(line) > 0 && line[0].rec.Attempt > 1 && line[0].due.After(now) {
+			return "a record has failed, and those behind it wait for its next attempt"
+		}
+	}
+	return ""
 }
 
 // leaveLines drops what waits of a link that ended; the caller has mu.

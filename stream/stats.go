@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"time"
 
 	"weir/topology"
@@ -76,7 +77,7 @@ type InletStats struct {
 	DeadWaiting int    // letters that have no place yet
 	Stuck       int    // handlers that made no progress for too long and have not returned
 	Hangs       bool   // Stuck is as many handlers as the role may have: it takes few records, or none
-	Waits       string // why records are tried again later, by a Retry; "" where none is
+	Waits       string // why records are tried again later; "" where none is
 	Rests       bool   // records wait for the rate
 }
 
@@ -86,6 +87,6 @@ func (in *Inlet) Stats() InletStats {
 	defer in.mu.Unlock()
 	return InletStats{
 		Handled: in.handled, Dead: in.dead.Load(), DeadWaiting: len(in.letters), Stuck: in.stuck, Hangs: in.stuck >= in.most(),
-		Bytes: in.bytes, Waits: in.waits.text(), Rests: in.pace.rests && len(in.queue) > 0,
+		Bytes: in.bytes, Waits: cmp.Or(in.waits.text(), in.slots.backsOff()), Rests: in.pace.rests && len(in.queue) > 0,
 	}
 }

@@ -28,6 +28,11 @@ type Role struct {
 	HandlerLoops int    // calls of Handler at once; 0 = up to Capacity
 	Procs        int    // processes of Handler, where these work on several records at once; 0 = the calls of Handler work
 	Attempts     int    // how often a record may fail before it is a dead letter; 0 = 3
+	// Backoff is how long a record waits between two attempts; zero = 1.5 s to 10 s.
+	Backoff stream.Backoff
+	// Pauses is how long a record may wait between its attempts in all roles together. A Tap that cannot read its records again
+	// waits so much longer for them when its node leaves.
+	Pauses time.Duration
 	// Deadline is how long a Handler may make no progress before its records fail: see stream.InletConfig. 0 = for ever.
 	Deadline time.Duration
 	// Patience is how long a node that leaves waits while the role finishes no record. The least is 30 s.
@@ -92,6 +97,9 @@ type roleRun struct {
 
 // newRoleRun makes a role. It ends with ctx, with a failure of its pipeline, or with a version that lacks it.
 func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.Pipeline, r topology.Role, cfg Role) *roleRun {
+	if cfg.Tap != nil && !replayable(cfg.Tap) {
+		cfg.Patience = max(cfg.Patience, DrainLost) + cfg.Pauses
+	}
 	rr := &roleRun{common: c, key: Key{p.Name, r.Name}, cfg: cfg, created: p.Created, ended: make(chan struct{})}
 	rr.ctx, rr.cancel = context.WithCancelCause(ctx)
 	rr.reading, rr.stopReading = context.WithCancel(rr.ctx)
@@ -109,7 +117,7 @@ func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.
 	}
 	in := stream.InletConfig{
 		Role: r.Name, Handler: c.handler(p, r.Name, cfg.Handler), Capacity: cfg.Capacity, HandlerLoops: cfg.HandlerLoops, Procs: cfg.Procs,
-		Outlet: rr.outlet, Attempts: cfg.Attempts, Deadline: cfg.Deadline, Claim: c.claim, Gather: cfg.Gather,
+		Outlet: rr.outlet, Attempts: cfg.Attempts, Backoff: cfg.Backoff.OrDefault(), Deadline: cfg.Deadline, Claim: c.claim, Gather: cfg.Gather,
 		Dead: c.deadOf(p), Budget: c.Budget, RecordMax: p.RecordMax, Log: c.Log, Hooks: c.Hooks,
 	}
 	if cfg.Sink != nil {

@@ -116,6 +116,9 @@ func cutLines(text []byte, n int) (head, rest []byte) {
 }
 
 func (b *bisection) try(ctx context.Context, part []byte, line, lines int, deadline time.Duration) error {
+	if err := stream.Pace(ctx, lines); err != nil {
+		return err
+	}
 	err := b.p.run(ctx, b.r, part, deadline, b.out, b.said)
 	switch {
 	case err == nil:
