@@ -25,10 +25,12 @@ stream/mux                       <- topology
 stream                           <- topology, stream/wire
 gossip                           <- topology
 consensus                        <- topology
-node/spec                        <- topology
+internal/address                 <-
+node/spec                        <- topology, internal/address
 node/post                        <- stream
+internal/endpoint                <- stream, node/post, internal/address
 node/pipes                       <- internal/platform
-node/worker, node/tap, node/sink <- stream, node/spec, node/post, node/pipes, internal/platform
+node/worker, node/tap, node/sink <- stream, node/spec, node/post, node/pipes, internal/platform, internal/endpoint
 node/bench                       <- stream
 node/store                       <-
 node/servertest                  <- internal/tier, internal/platform
@@ -46,7 +48,7 @@ node/orchestrator                <- topology, gossip, consensus, node/report
 node/names                       <- topology, consensus, node/api, node/spec
 node/links                       <- topology, stream, stream/mux, gossip, consensus, internal/platform
 node/runner                      <- topology, stream, stream/mux, stream/wire, consensus, node/api, node/report, node/worker, node/links, node/job
-node/processor                   <- topology, stream, consensus, node/api, node/job, node/peers, node/post, internal/platform
+node/processor                   <- topology, stream, consensus, node/api, node/job, node/peers, internal/address, internal/endpoint, internal/platform
 node/letters                     <- topology, stream, consensus, node/api, node/dead, node/job, node/names, node/peers, node/runner
 node/admin                       <- topology, stream, gossip, consensus, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/processor, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/platform
 node                             <- all of the above
@@ -79,7 +81,7 @@ github.com/jackc/pgx            <- node/sink
 github.com/redis/rueidis        <- node/sink, node/tap, node/servertest
 modernc.org/sqlite              <- node/sink
 github.com/zeebo/xxh3           <- stream, stream/wire, node, node/runner
-github.com/tidwall/gjson        <- stream, node/worker
+github.com/tidwall/gjson        <- stream, internal/address, node/worker
 github.com/danielgtaylor/huma   <- node/api
 github.com/prometheus           <- node/metrics, node/host
 golang.org/x/net                <- stream/mux

@@ -37,7 +37,7 @@ var refusals = map[int]string{
 	http.StatusPaymentRequired:               "is the account in order?",
 	http.StatusForbidden:                     "may they post there?",
 	http.StatusNotFound:                      "is the url right?",
-	http.StatusMethodNotAllowed:              "does the url take POST?",
+	http.StatusMethodNotAllowed:              "does the url take that method?",
 	http.StatusProxyAuthRequired:             "does the proxy know us?",
 	http.StatusGone:                          "is the url still right?",
 	http.StatusRequestURITooLong:             "is the url right?",
@@ -48,14 +48,14 @@ var refusals = map[int]string{
 	http.StatusNetworkAuthenticationRequired: "does the network know us?",
 }
 
-// Name is what errors call an endpoint: its URL without user, password and query, none of which an
-// error may show. A URL that cannot be used is a *stream.ConfigError.
+// Name is what errors call an endpoint: its scheme and host. All else of a URL may be secret, also
+// its path. A URL that cannot be used is a *stream.ConfigError.
 func Name(text string) (string, error) {
 	u, err := url.Parse(text)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" { // the text may hold the password
 		return "", &stream.ConfigError{Err: errors.New("http: the URL cannot be read: write it as https://HOST/PATH")}
 	}
-	return "post " + u.Scheme + "://" + u.Host + u.EscapedPath(), nil
+	return "post " + u.Scheme + "://" + u.Host, nil
 }
 
 // Outcome says what an answer means by its status; start is the beginning of its body. 2xx is nil. 408, 423,
@@ -85,6 +85,14 @@ func Outcome(resp *http.Response, start []byte, now time.Time) error {
 		return stream.Poison(err)
 	}
 	return err
+}
+
+// IsRefusal reports whether a status says that the endpoint does not know the path, or us. Some endpoints mean one record by it.
+func IsRefusal(status int) bool { return refusals[status] != "" }
+
+// RetryAfter is how long an answer asks to wait; 0: it does not.
+func RetryAfter(resp *http.Response, now time.Time) time.Duration {
+	return retryAfter(resp.Header, now)
 }
 
 // retryAfter reads seconds or a date (RFC 9110 section 10.2.3); 0: neither. The date is by the clock of the endpoint,

@@ -16,8 +16,9 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/address"
+	"weir/internal/endpoint"
 	"weir/node/job"
-	"weir/node/post"
 	"weir/stream"
 	"weir/topology"
 )
@@ -51,18 +52,21 @@ type call struct {
 }
 
 var (
+	errURL   = errors.New("its URL cannot be used")
 	errEnded = errors.New("the action has ended")
 	errAway  = errors.New("it does not answer GET /meta any more")
 )
 
 // Handler returns the handler of a role of a pipeline: it posts records to the processors that the role names.
 func (ps *Processors) Handler(p topology.Pipeline, r topology.Role) stream.Handler {
+	var judge endpoint.Judge
 	return stream.Each(func(ctx context.Context, rec stream.Record, em stream.Emitter) error {
+		request := judge.Begin(rec.ID, "")
 		data, err := ps.process(ctx, p.Name, r.Processor, &rec)
 		if errors.Is(err, errEnded) {
 			return nil
 		}
-		if err != nil {
+		if err = judge.Verdict(request, rec.Attempt >= stream.AttemptsDefault, err); err != nil {
 			return err
 		}
 		return em.Emit(ctx, stream.Out{Body: data, Header: rec.Header})
@@ -101,7 +105,7 @@ func (ps *Processors) process(ctx context.Context, pipeline, name string, r *str
 	}
 	if err != nil {
 		f.failed = time.Now()
-		return nil, fmt.Errorf("processor %s at %s: %w", p.ID, p.URL, err)
+		return nil, fmt.Errorf("processor %s at %s: %w", p.ID, address.Shown(p.URL), err)
 	}
 	f.items++
 	f.took += time.Since(began)
@@ -144,15 +148,16 @@ func (ps *Processors) post(ctx context.Context, p consensus.Processor, c *call, 
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.URL+"/process", bytes.NewReader(body))
 	if err != nil {
-		return nil, err
+		return nil, errURL
 	}
 	req.Header.Set("Content-Type", "application/json")
+	secrets := address.SecretsOf(p.URL)
 	resp, err := ps.client.Do(req)
 	if dial, ok := errors.AsType[*net.OpError](err); ok && dial.Op == "dial" {
-		return nil, stream.Retry(again, err) // the record has not been there
+		return nil, stream.Retry(again, dial) // the record has not been there
 	}
 	if err != nil {
-		return nil, err
+		return nil, secrets.HideIn(err)
 	}
 	defer resp.Body.Close()
 	answer, err := io.ReadAll(io.LimitReader(resp.Body, dataBytesMax+1))
@@ -169,7 +174,7 @@ func (ps *Processors) post(ctx context.Context, p consensus.Processor, c *call, 
 			return nil, context.Cause(ctx)
 		}
 	}
-	if err := post.Outcome(resp, answer[:min(len(answer), post.AnswerShown)], time.Now()); err != nil {
+	if err := (endpoint.Table{Secrets: secrets}).Outcome(resp, answer); err != nil {
 		return nil, err
 	}
 	var made struct {
@@ -179,7 +184,7 @@ func (ps *Processors) post(ctx context.Context, p consensus.Processor, c *call, 
 		return nil, stream.Poison(fmt.Errorf("the answer has more than %d bytes: keep the data in a store, and give its place", dataBytesMax))
 	}
 	if err := json.Unmarshal(answer, &made); err != nil || made.Data == nil {
-		return nil, fmt.Errorf(`the answer is not {"data": …}: %.100q`, answer)
+		return nil, fmt.Errorf(`the answer is not {"data": …}: %.100q`, secrets.Hide(string(answer)))
 	}
 	return compact(made.Data)
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/address"
 )
 
 const (
@@ -34,11 +35,11 @@ func (ps *Processors) metaOf(ctx context.Context, url string) (m meta, err error
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url+"/meta", http.NoBody)
 	if err != nil {
-		return m, err
+		return m, errURL
 	}
 	resp, err := ps.client.Do(req)
 	if err != nil {
-		return m, err
+		return m, address.SecretsOf(url).HideIn(err)
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {

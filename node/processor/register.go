@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/address"
 	"weir/internal/platform"
 	"weir/node/api"
 	"weir/node/peers"
@@ -48,7 +49,7 @@ func (in registration) check() error {
 		return api.Errorf(http.StatusUnprocessableEntity, 2, "url: write the address of the processor as http://HOST:PORT")
 	}
 	if u.User != nil {
-		return api.Errorf(http.StatusUnprocessableEntity, 2, "url: leave out the user and password, since GET /meta shows the URL to everybody")
+		return api.Errorf(http.StatusUnprocessableEntity, 2, "url: leave out the user and password, since every node keeps the URL in its log")
 	}
 	return nil
 }
@@ -100,7 +101,7 @@ func (ps *Processors) unregister(ctx context.Context, in *processorName) (*struc
 type shown struct {
 	Name      string          `json:"name"`
 	ID        string          `json:"id"`
-	URL       string          `json:"url"`
+	URL       string          `json:"url"` // a path is /***
 	Available bool            `json:"available"`
 	Connected time.Time       `json:"connected_on"`
 	Usage     json.RawMessage `json:"usage"` // as the processor says
@@ -127,7 +128,7 @@ func (ps *Processors) meta(ctx context.Context, _ *struct{}) (*api.Answer[manage
 	nodes, _ := peers.AskAll[[]figure](ctx, ps.cfg.Peers, ps.cfg.Peers.Roster(), "processor/figures", struct{}{}, figuresWait)
 	list := []shown{}
 	for _, p := range ps.cfg.Log.State().Processors {
-		one := shown{Name: p.Name, ID: p.ID, URL: p.URL, Available: p.AwayMS == 0, Connected: time.UnixMilli(p.SinceMS).UTC()}
+		one := shown{Name: p.Name, ID: p.ID, URL: address.Shown(p.URL), Available: p.AwayMS == 0, Connected: time.UnixMilli(p.SinceMS).UTC()}
 		var took time.Duration
 		for node, all := range nodes {
 			for _, f := range all {

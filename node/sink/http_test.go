@@ -203,7 +203,7 @@ func TestHTTPAnswers(t *testing.T) {
 			if stream.ExitCode(err) != tc.exit {
 				t.Fatalf("error %v (%d), want %d", err, stream.ExitCode(err), tc.exit)
 			}
-			if want := "post " + server.URL + "/in: " + tc.text; err != nil && err.Error() != want {
+			if want := "post " + server.URL + ": " + tc.text; err != nil && err.Error() != want {
 				t.Errorf("error %v, want %s", err, want)
 			}
 		})
@@ -238,15 +238,15 @@ func TestHTTPPart(t *testing.T) {
 	if err := s.Write(t.Context(), numbered(0, 1000), stream.Seen{}); stream.ExitCode(err) != 65 {
 		t.Fatalf("error %v, want a Poison", err)
 	}
-	for _, half := range [][2]int{{0, 500}, {501, 1000}} {
-		if err := s.Write(t.Context(), numbered(half[0], half[1]), stream.Seen{}); err != nil {
+	for _, half := range [][2]int{{0, 500}, {500, 501}, {501, 1000}} {
+		if err := s.Write(t.Context(), numbered(half[0], half[1]), stream.Seen{}); (err != nil) != (half[0] == 500) {
 			t.Fatal(err)
 		}
 	}
 	if p.again != 0 || len(p.taken) != 999 {
 		t.Errorf("%d records taken, %d posted again", len(p.taken), p.again)
 	}
-	if n := len(s.(*endpoint).taken); n != 0 {
+	if n := len(s.(*poster).known); n != 0 {
 		t.Errorf("%d are still remembered", n)
 	}
 }
@@ -297,9 +297,8 @@ func TestHTTPBlock(t *testing.T) {
 		status func(body string) int
 		letter int // lines
 	}{
-		"too large":      {func(body string) int { return map[bool]int{true: 413, false: 200}[len(body) > 100] }, 0},
-		"every tenth":    {func(body string) int { return map[bool]int{true: 400, false: 200}[tenth(body)] }, 30},
-		"a fault of its": {func(body string) int { return map[bool]int{true: 500, false: 200}[strings.Contains(body, "line 077")] }, 1},
+		"too large":   {func(body string) int { return map[bool]int{true: 413, false: 200}[len(body) > 100] }, 0},
+		"every tenth": {func(body string) int { return map[bool]int{true: 400, false: 200}[tenth(body)] }, 30},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -309,7 +308,6 @@ func TestHTTPBlock(t *testing.T) {
 				return tc.status(body) == 200
 			}
 			s := openHTTP(t, HTTPConfig{URL: serve(t, p).URL})
-			s.(*endpoint).since = time.Now().Add(-faultMin)
 			rs := numbered(0, 1)
 			rs[0].Body = []byte(strings.Join(lines, "\n"))
 			err := s.Write(t.Context(), rs, stream.Seen{})
@@ -326,32 +324,27 @@ func TestHTTPBlock(t *testing.T) {
 // tenth reports whether one of the lines ends in 7.
 func tenth(body string) bool { return strings.Contains(body+"\n", "7\n") }
 
-// What may be the endpoint's fault is waited out while it takes nothing else, but not for ever.
+// A record that may be at fault waits alone, and the search for it posts nothing.
 func TestHTTPFault(t *testing.T) {
-	p := &posts{taken: make(map[string]string)}
-	p.answer = func(w http.ResponseWriter, body string) bool {
-		if body == "record 000000" {
-			w.WriteHeader(500)
+	for _, status := range []int{404, 500} {
+		p := &posts{taken: make(map[string]string)}
+		p.answer = func(w http.ResponseWriter, body string) bool {
+			if body == "record 000000" {
+				w.WriteHeader(status)
+			}
+			return body != "record 000000"
 		}
-		return body != "record 000000"
+		s := openHTTP(t, HTTPConfig{URL: serve(t, p).URL, Attempts: 3})
+		for _, span := range [][2]int{{0, 100}, {0, 50}, {0, 1}, {1, 50}, {50, 100}} {
+			err := s.Write(t.Context(), numbered(span[0], span[1]), stream.Seen{})
+			if span[0] == 0 && !stream.IsDeferred(err) || span[0] > 0 && err != nil {
+				t.Errorf("%d, records %v: %v", status, span, err)
+			}
+		}
+		if p.asked != 100 {
+			t.Errorf("%d: %d requests for 100 records", status, p.asked)
+		}
 	}
-	s := openHTTP(t, HTTPConfig{URL: serve(t, p).URL}).(*endpoint)
-	write := func(lo, hi int, waited time.Duration, want int) {
-		t.Helper()
-		if waited > 0 {
-			s.since = time.Now().Add(-waited)
-		}
-		if err := s.Write(t.Context(), numbered(lo, hi), stream.Seen{}); stream.ExitCode(err) != want {
-			t.Errorf("error %v (%d), want %d", err, stream.ExitCode(err), want)
-		}
-	}
-	write(0, 1, 0, exitRetry)
-	write(0, 1, faultMin, exitRetry) // nothing else was posted
-	write(0, 500, 0, exitPoison)     // most of these were taken later
-	write(1, 500, 0, 0)
-	write(0, 1, 0, exitPoison)
-	write(0, 1, 0, exitRetry) // nothing is known of it any more
-	write(0, 1, patienceMax, exitPoison)
 }
 
 // With an order no record overtakes another one: neither a slow one, nor one that has to be posted again.

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/goccy/go-yaml/ast"
+
+	"weir/internal/address"
 )
 
 // url reads an address of one of the schemes. What is in it may be secret: no error repeats it.
@@ -19,6 +21,9 @@ func (d *decoder) url(n ast.Node, schemes ...string) (URL, error) {
 	}
 	if err != nil || strings.Contains(s, "${") || strings.Contains(s, asWrittenMark) {
 		return URL(s), err // a variable without a value
+	}
+	if _, err := address.Fields(s); err != nil && strings.HasPrefix(schemes[0], "http") {
+		return "", d.fail(n, "%v", err)
 	}
 	u, err := url.Parse(s)
 	switch {

@@ -147,7 +147,7 @@ func TestHTTPStatus(t *testing.T) {
 			t.Errorf("%d: code %d, want %d", status, got, want)
 		}
 		if said := text(err); strings.Contains(said, "secret") || len(said) > 400 ||
-			status >= 400 && !strings.HasPrefix(said, fmt.Sprintf("post %s/: %d %s", url, status, http.StatusText(status))) || status >= 400 && !strings.Contains(said, ": because of it xxx") {
+			status >= 400 && !strings.HasPrefix(said, fmt.Sprintf("post %s: %d %s", url, status, http.StatusText(status))) || status >= 400 && !strings.Contains(said, ": because of it xxx") {
 			t.Errorf("%d: %s", status, said)
 		}
 	}
@@ -175,6 +175,65 @@ func TestHTTPBlock(t *testing.T) {
 		if got := bodies(&em); got != strconv.Quote(want) || stream.IsPoison(err) != (tc.status != 413) {
 			t.Errorf("%s: emitted %s, error %v", name, got, err)
 		}
+	}
+}
+
+// A request that gets no answer on a used connection is made once more at most, however many others are idle.
+func TestHTTPRepeats(t *testing.T) {
+	for _, method := range []string{"GET", "POST"} {
+		var bad atomic.Int32
+		var together sync.WaitGroup
+		together.Add(8)
+		url := serve(t, func(_ http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/bad" {
+				bad.Add(1)
+				panic(http.ErrAbortHandler)
+			}
+			together.Done()
+			together.Wait()
+		})
+		h, ctx := startHTTP(t, HTTPConfig{URL: url + "/{json:id}", Method: method})
+		var group sync.WaitGroup
+		for range 8 {
+			group.Go(func() { _ = h.handle(ctx, record(`{"id":1}`), discard{}) })
+		}
+		group.Wait()
+		r := record(`{"id":"bad"}`)
+		for r.Attempt = 1; r.Attempt <= 3; r.Attempt++ {
+			if err := h.handle(ctx, r, discard{}); err == nil || stream.ExitCode(err) != 0 {
+				t.Errorf("%s: error %v, want a failed attempt", method, err)
+			}
+		}
+		if n := bad.Load(); n < 3 || n > 4 {
+			t.Errorf("%s: %d requests in three attempts", method, n)
+		}
+	}
+}
+
+// Each line of a block has its own URL, and a line that was answered is not asked for again.
+func TestHTTPFields(t *testing.T) {
+	var asked atomic.Int32
+	url := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		n := asked.Add(1)
+		if r.URL.Path == "/u/gone" {
+			w.WriteHeader(http.StatusNotFound)
+		} else if n == 2 {
+			w.WriteHeader(http.StatusConflict)
+		}
+		fmt.Fprintln(w, r.Method, r.RequestURI, r.ContentLength)
+	})
+	h, ctx := startHTTP(t, HTTPConfig{URL: url + "/u/{json:id}", Method: "get", Dead: []int{404}, Retry: []int{409}})
+	r := record(`{"id":"a/b"}` + "\n" + `{"id":".."}` + "\n" + `{"id":"gone"}` + "\n{}")
+	var em fakeEmitter
+	if err := h.handle(ctx, r, &em); stream.ExitCode(err) != 75 || len(em.outs) > 0 {
+		t.Fatalf("error %v, emitted %s; want it later", err, bodies(&em))
+	}
+	err := h.handle(ctx, r, &em)
+	if got, want := bodies(&em), strconv.Quote("GET /u/a%2Fb 0\nGET /u/%2E%2E 0"); got != want || asked.Load() != 4 {
+		t.Errorf("emitted %s after %d requests, want %s after 4", got, asked.Load(), want)
+	}
+	if !stream.IsPoison(err) || !strings.HasPrefix(err.Error(), "line 3 of it: get "+url+": 404 Not Found") {
+		t.Errorf("error %v", err)
 	}
 }
 
@@ -252,7 +311,7 @@ func TestHTTPBadEndpoints(t *testing.T) {
 			h, ctx := startHTTP(t, HTTPConfig{URL: speak(t, tc.says, tc.more), Timeout: time.Second})
 			var em fakeEmitter
 			err := h.handle(ctx, record("a"), &em)
-			if got := strings.TrimPrefix(text(err), h.name+": "); !strings.Contains(got, tc.err) || tc.err == "" && got != "" {
+			if got := text(err); !strings.Contains(got, tc.err) || tc.err == "" && got != "" {
 				t.Errorf("error %q, want %q", got, tc.err)
 			}
 			if code := stream.ExitCode(err); code != 0 {

@@ -1,0 +1,120 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"weir/node/api"
+	"weir/node/sink"
+	"weir/node/worker"
+	"weir/stream"
+)
+
+// pipeListener accepts connections in memory, so that HTTP works in virtual time.
+type pipeListener chan net.Conn
+
+func (l pipeListener) Accept() (net.Conn, error) {
+	if c, ok := <-l; ok {
+		return c, nil
+	}
+	return nil, net.ErrClosed
+}
+
+func (l pipeListener) Close() error   { return nil }
+func (l pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
+
+func (l pipeListener) dial(context.Context, string, string) (net.Conn, error) {
+	ours, theirs := net.Pipe()
+	l <- theirs
+	return ours, nil
+}
+
+// answers is the status for a record, so long after the first request.
+type answers func(body string, since time.Duration) int
+
+// withEndpoint sends 200 records to an endpoint for 40 s, by a role or a sink with default settings. It returns how many the endpoint
+// took, how many are dead letters, and what the status says.
+func withEndpoint(t *testing.T, asSink bool, status answers) (taken, dead int, said string) {
+	graph := "tap -> api -> out"
+	if asSink {
+		graph = "tap -> api"
+	}
+	inCluster(t, graph, func(t *testing.T, c *cluster) {
+		l, took := make(pipeListener), new(atomic.Int32)
+		first := sync.OnceValue(time.Now)
+		server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			body, _ := io.ReadAll(r.Body)
+			code := status(string(body), time.Since(first()))
+			if w.WriteHeader(code); code == http.StatusOK {
+				took.Add(1)
+			} else {
+				fmt.Fprint(w, "Cannot POST ", r.URL.Path)
+			}
+		})}
+		go func() { _ = server.Serve(l) }() // ended by close
+		usual := http.DefaultTransport
+		http.DefaultTransport = &http.Transport{DialContext: l.dial}
+		roles := []Role{{Name: "api"}}
+		var err error
+		if asSink {
+			roles[0].Sink, err = sink.HTTP(sink.HTTPConfig{URL: "http://127.0.0.1/c4nary", Attempts: stream.AttemptsDefault})
+		} else {
+			roles[0].Handler, err = worker.HTTP(worker.HTTPConfig{URL: "http://127.0.0.1/c4nary"})
+			roles = append(roles, Role{Name: "out", Sink: newCollect()})
+		}
+		if http.DefaultTransport = usual; err != nil {
+			t.Fatal(err)
+		}
+		_, stop := c.add(Role{Name: "tap", Tap: numbered{200}}, letterKeeping, func(cfg *Config) {
+			cfg.Roles, cfg.DataDir = append(cfg.Roles, roles...), t.TempDir()
+		})
+		time.Sleep(40 * time.Second) // virtual
+		st := c.until("a status", func(st api.Status) bool { return len(st.Pipelines) == 1 })
+		for _, d := range st.Pipelines[0].Dead {
+			dead += int(d.Letters)
+		}
+		taken, said = int(took.Load()), fmt.Sprintf("%+v", st)
+		stop()
+		close(l)
+		_ = server.Close()
+	})
+	return taken, dead, said
+}
+
+// Trouble of an endpoint costs no record, and a record that it refuses holds up no run.
+func TestEndpointTrouble(t *testing.T) {
+	when := func(status int, f func(string, time.Duration) bool) answers {
+		return func(body string, since time.Duration) int {
+			if f(body, since) {
+				return status
+			}
+			return http.StatusOK
+		}
+	}
+	for name, tc := range map[string]struct {
+		status      answers
+		taken, dead int
+	}{
+		"502 for 3 s":       {when(502, func(_ string, d time.Duration) bool { return d <= 3*time.Second }), 200, 0},
+		"404 for 20 s":      {when(404, func(_ string, d time.Duration) bool { return d <= 20*time.Second }), 200, 0},
+		"404 for some":      {when(404, func(b string, _ time.Duration) bool { return strings.HasSuffix(b, "0}") }), 180, 20},
+		"403 for the last":  {when(403, func(b string, _ time.Duration) bool { return b == `{"id":199}` }), 199, 1},
+		"500 for the first": {when(500, func(b string, _ time.Duration) bool { return b == `{"id":0}` }), 199, 1},
+		"404 for all":       {when(404, func(string, time.Duration) bool { return true }), 0, 0},
+	} {
+		for _, asSink := range []bool{false, true} {
+			taken, dead, said := withEndpoint(t, asSink, tc.status)
+			if taken != tc.taken || dead != tc.dead || strings.Contains(said, "c4nary") || taken == 0 && !strings.Contains(said, "404 Not Found") {
+				t.Errorf("%s, sink %t: %d records taken and %d dead, want %d and %d\n%.900s", name, asSink, taken, dead, tc.taken, tc.dead, said)
+			}
+		}
+	}
+}
