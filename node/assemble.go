@@ -50,7 +50,7 @@ func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 		return Role{}, err
 	}
 	made := Role{
-		Name: role, Capacity: r.Capacity, Attempts: r.Attempts, Program: f.Program(name),
+		Name: role, Capacity: r.Capacity, Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff), Program: f.Program(name),
 		Rate: stream.Rate{PerSecond: r.Rate, Lines: r.HTTP == nil}, Gather: gatherOf(r),
 	}
 	if err := readsOutput(f); err != nil {
@@ -58,6 +58,7 @@ func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 	}
 	for _, other := range f.Roles { // a record may be with each of them
 		made.Patience = max(made.Patience, other.Deadline)
+		made.Pauses += stream.Backoff(other.Backoff).OrDefault().Longest(cmp.Or(other.Attempts, stream.AttemptsDefault))
 	}
 	var err error
 	switch {
@@ -72,7 +73,7 @@ func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 	case r.HTTP != nil:
 		made.Handler, err = worker.HTTP(worker.HTTPConfig{
 			URL: string(r.HTTP.URL), Header: r.HTTP.Headers(), Timeout: r.HTTP.Timeout, Role: name, Document: r.Document,
-			Attempts: r.Attempts, Capacity: r.Capacity, RecordMax: f.Pipeline.RecordMax,
+			Method: r.HTTP.Method, Dead: r.HTTP.Dead, Retry: r.HTTP.Retry, Attempts: r.Attempts, Capacity: r.Capacity, RecordMax: f.Pipeline.RecordMax,
 		})
 	case r.Kind() == topology.KindMerge:
 		made.Handler = worker.Merge(worker.MergeConfig{
@@ -172,7 +173,7 @@ func assembleWhole(f *spec.File, name string, r spec.Role, opt AssembleOptions) 
 		return nil, nil, &stream.ConfigError{Err: err}
 	}
 	cfg := whole.Config{
-		Node: string(opt.Node), Run: run, Every: r.Every, Zone: zone, Attempts: r.Attempts, Log: opt.Log,
+		Node: string(opt.Node), Run: run, Every: r.Every, Zone: zone, Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff).OrDefault(), Log: opt.Log,
 		Tap: tap.Config{Block: r.Records == "block", RecordMax: f.Pipeline.RecordMax, Log: opt.Log},
 	}
 	if opt.DataDir != "" {
@@ -311,7 +312,10 @@ func assembleSink(f *spec.File, role string, r spec.Role, opt AssembleOptions) (
 		})
 		return sink.WarnMissing(table, cs, opt.Log), err
 	case s.HTTP != nil:
-		return sink.HTTP(sink.HTTPConfig{URL: string(s.HTTP.URL), Header: s.HTTP.Headers(), Timeout: s.HTTP.Timeout, Ordered: r.Order})
+		return sink.HTTP(sink.HTTPConfig{
+			URL: string(s.HTTP.URL), Header: s.HTTP.Headers(), Timeout: s.HTTP.Timeout, Ordered: r.Order,
+			Method: s.HTTP.Method, Dead: s.HTTP.Dead, Retry: s.HTTP.Retry, Attempts: cmp.Or(r.Attempts, stream.AttemptsDefault),
+		})
 	case s.SQLite != nil:
 		cs := columns(s.SQLite.Columns)
 		table := sink.OpenSQLite(strings.ReplaceAll(s.SQLite.File, "{node}", string(opt.Node)), sink.TableConfig{

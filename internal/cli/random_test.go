@@ -229,7 +229,7 @@ func (d *drawn) worker(t *testing.T) (role, op string) {
 	}
 	tail := fmt.Sprintf(", nodes: %d", nodes)
 	if fault != "skips" {
-		tail += ", attempts: 100" // chance may not end a run
+		tail += ", attempts: 100, backoff: 1ms" // chance may not end a run
 	}
 	if mode == "http" {
 		server := httptest.NewServer(twister{op, fault})

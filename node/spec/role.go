@@ -70,6 +70,7 @@ func (d *decoder) role(name string, at, n ast.Node) (Role, error) {
 		"capacity": number("capacity", &r.Capacity, capacityMax),
 		"procs":    number("procs", &r.Procs, procsMax),
 		"attempts": number("attempts", &r.Attempts, attemptsMax),
+		"backoff":  note("backoff", func(v ast.Node) (err error) { r.Backoff, err = d.backoff(v); return err }),
 		"rate":     note("rate", func(v ast.Node) (err error) { r.Rate, err = d.rate(v); return err }),
 		"ok":       note("ok", func(v ast.Node) (err error) { r.OK, err = d.codes(v); return err }),
 		"mode":     note("mode", func(v ast.Node) (err error) { r.Mode, err = d.mode(v); return err }),
@@ -170,6 +171,9 @@ func (d *decoder) fits(what string, at ast.Node, seen map[string]ast.Node) error
 		}
 	}
 	if err := only("attempts", "exec", "sh", "http", "sink"); err != nil && does[0] != "tap" { // see fitsTap
+		return err
+	}
+	if err := only("backoff", "exec", "sh", "http", "sink"); err != nil {
 		return err
 	}
 	for _, key := range []string{"origin", "shared", "takeover"} {

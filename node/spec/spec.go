@@ -62,6 +62,7 @@ type Role struct {
 	Zone     string        // of Every: by whose clocks the periods begin; "" = UTC
 	Deadline time.Duration // of a program: how long without a sign of progress; 0 = the worker's default
 	Attempts int           // how often a record may be blamed; 0 = 3
+	Backoff  Backoff       // between two attempts
 	Rate     float64       // how much all nodes of the role take a second: requests of HTTP, else lines; 0 = no bound
 	Needs    []string      // tags that a node must have to serve the role, sorted
 	Records  string        // of a tap or a whole role: line, block or file; "" for other roles

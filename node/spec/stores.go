@@ -73,6 +73,9 @@ type Endpoint struct {
 	URL     URL
 	Header  map[string]Secret `json:",omitempty"`
 	Timeout time.Duration     `json:",omitempty"` // 0 = 30 s
+	Method  string            `json:",omitempty"` // "" = POST
+	Dead    []int             `json:",omitempty"` // statuses that make a dead letter
+	Retry   []int             `json:",omitempty"` // statuses that ask for later
 }
 
 // Headers returns the headers with their secret values.
@@ -195,6 +198,9 @@ func (d *decoder) endpoint(n ast.Node) (*Endpoint, error) {
 			e.Timeout, err = d.duration(v, "timeout", timeoutMax)
 			return err
 		},
+		"method": func(_, v ast.Node) (err error) { e.Method, err = d.method(v); return err },
+		"dead":   func(_, v ast.Node) (err error) { e.Dead, err = d.statuses(v, "dead", e.Retry); return err },
+		"retry":  func(_, v ast.Node) (err error) { e.Retry, err = d.statuses(v, "retry", e.Dead); return err },
 	})
 	if err == nil && e.URL == "" {
 		err = d.fail(n, "http needs url, as in {url: 'https://example.org/in'}")

@@ -37,6 +37,7 @@ func (r *role) run(ctx context.Context, n int) error {
 		after, retry := stream.RetryAfter(err)
 		if !retry {
 			failed++
+			after = r.cfg.Backoff.Pause(failed)
 		}
 		if _, config := errors.AsType[*stream.ConfigError](err); config {
 			return err

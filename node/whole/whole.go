@@ -44,6 +44,7 @@ type Config struct {
 	Every    time.Duration  // the program runs over the records of each such period, by the node's clock; 0 = once, over all
 	Zone     *time.Location // by whose clocks the periods begin; nil = UTC
 	Attempts int            // how often the program may fail; 0 = stream.AttemptsDefault
+	Backoff  stream.Backoff // between two of its attempts
 	Tap      tap.Config
 	Log      *slog.Logger // nil = discard
 

@@ -43,6 +43,9 @@ func (l *line) apart(ctx context.Context, r *stream.Record, em stream.Emitter) e
 	for text, n := r.Body, 1; text != nil; n++ {
 		one := *r
 		one.Body, text = cutLines(text, 1)
+		if err := stream.Pace(ctx, 1); err != nil {
+			return err
+		}
 		err := answers.run(ctx, l.resident, one)
 		switch {
 		case err == nil:

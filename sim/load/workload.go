@@ -147,6 +147,7 @@ func (w *Workload) Tags(role, name string) []string {
 func (w *Workload) Role(name string, id topology.NodeID, m *fault.Mount, dir string, pace *Pace) (node.Role, error) {
 	r := w.roles[name]
 	made := node.Role{Name: name, Capacity: r.Capacity, Attempts: attemptsMax, Deadline: r.Deadline, Gather: r.gather()}
+	made.Backoff = stream.Backoff{Min: backoffMin, Max: backoffMax}
 	switch r.Kind {
 	case topology.KindTap:
 		made.Tap = &tap{w, id, r, pace, w.gap}
@@ -218,6 +219,8 @@ func (w *Workload) Settled() bool {
 const (
 	// attemptsMax is how often a record may be tried.
 	attemptsMax = 3
+	// backoffMin and backoffMax bound the pause between two attempts: short, since a record that fails holds up its key.
+	backoffMin, backoffMax = 2 * time.Millisecond, 5 * time.Millisecond
 	// settleMax is how long after the last fault and the last read all must be acked, if no role takes longer.
 	settleMax = 10 * time.Second
 	// takeoverMax is how long a shared partition waits for its node by default (as in package node).
