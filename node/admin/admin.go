@@ -51,11 +51,15 @@ type Admin struct {
 	events      *peers.Journal[api.Event]
 	recovering  atomic.Bool // Recover is at work
 	submissions submissions
+	probes      chan struct{} // a semaphore
 }
 
 // New makes the admin of a node.
 func New(cfg Config) *Admin {
-	return &Admin{cfg: cfg, events: peers.NewJournal[api.Event](eventsMax), submissions: submissions{turn: make(chan struct{}, 1)}}
+	return &Admin{
+		cfg: cfg, events: peers.NewJournal[api.Event](eventsMax), submissions: submissions{turn: make(chan struct{}, 1)},
+		probes: make(chan struct{}, probesMax),
+	}
 }
 
 // Answers are the calls of peers.

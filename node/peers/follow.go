@@ -3,9 +3,12 @@ package peers
 import (
 	"context"
 	"encoding/json"
+	"errors"
+	"net/http"
 	"sync"
 	"time"
 
+	"weir/node/api"
 	"weir/topology"
 )
 
@@ -50,14 +53,22 @@ func (f *followed[T]) take() (told []T, missed uint64) {
 
 // Follow calls all nodes of the roster, and hands their answers to tell as they come, with the number of those it had to drop.
 // If forever is set, it also calls nodes that join or come back, until ctx is done. Otherwise it returns after the last answer.
+// It fails if this node or another has no room for one more follower.
 func Follow[T any](ctx context.Context, ps *Peers, name string, in any, forever bool, tell func(told []T, missed uint64) error) error {
-	ctx, cancel := context.WithCancel(ctx)
+	select {
+	case ps.followers <- struct{}{}:
+		defer func() { <-ps.followers }()
+	default:
+		return api.Errorf(http.StatusTooManyRequests, exitBusy,
+			"%d others follow logs or records through node %s: try again, or ask another node", followersMax, ps.cfg.Self)
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
 	f := followed[T]{some: make(chan struct{}, 1)}
 	asked := make(map[topology.NodeID]bool)
 	ended := make(chan topology.NodeID) // the call of that node
 	var group sync.WaitGroup
 	defer group.Wait()
-	defer cancel()
+	defer cancel(nil)
 	ask := func() {
 		for _, id := range ps.Roster() {
 			if asked[id] {
@@ -73,7 +84,10 @@ func Follow[T any](ctx context.Context, ps *Peers, name string, in any, forever 
 					}
 					return err
 				})
-				if err != nil {
+				if refused, ok := errors.AsType[*api.Error](err); ok && refused.Exit == exitBusy {
+					cancel(err) // the client would miss all that this node has to tell
+					return
+				} else if err != nil {
 					ps.cfg.Log.Debug("call ended early", "peer", id, "call", name, "err", err)
 				}
 				select {

@@ -17,6 +17,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -30,8 +31,7 @@ const (
 	// answerBytesMax is the most bytes of a call and of each answer. The largest carries a record of 64 MiB in base64, with its
 	// headers and reason.
 	answerBytesMax = topology.RecordBytesCeiling/3*4 + 1<<20
-	// answersMax is how many calls of peers a node answers at once. All nodes may ask for a report at the same time; only people
-	// start calls that take long.
+	// answersMax is how many short calls of peers a node answers at once. All nodes may ask for a report at the same time.
 	answersMax = 256
 	// AnswerWait is how long a peer may take to send its call, and to take an answer: the largest over a slow line.
 	AnswerWait = 30 * time.Second
@@ -61,10 +61,13 @@ type Config struct {
 }
 
 // Peers calls the other nodes of the cluster, and answers their calls. Its methods may be called concurrently.
-type Peers struct{ cfg Config }
+type Peers struct {
+	cfg       Config
+	followers chan struct{} // a semaphore
+}
 
 // New makes the peers of a node.
-func New(cfg Config) *Peers { return &Peers{cfg} }
+func New(cfg Config) *Peers { return &Peers{cfg, make(chan struct{}, followersMax)} }
 
 // Once makes an Answer from a function that returns a single answer.
 func Once[In, Out any](f func(context.Context, In) (Out, error)) Answer {
@@ -83,7 +86,7 @@ func Once[In, Out any](f func(context.Context, In) (Out, error)) Answer {
 
 // Handle returns a handler of streams that answers each call with the Answer of its name.
 func (ps *Peers) Handle(answers map[string]Answer) func(context.Context, mux.Peer, net.Conn) {
-	slots := make(chan struct{}, answersMax)
+	short, long := make(chan struct{}, answersMax), make(chan struct{}, lastingAnswersMax) // semaphores
 	return func(ctx context.Context, p mux.Peer, c net.Conn) {
 		tell := func(a answer) error {
 			if err := c.SetDeadline(time.Now().Add(AnswerWait)); err != nil {
@@ -100,6 +103,10 @@ func (ps *Peers) Handle(answers map[string]Answer) func(context.Context, mux.Pee
 			ps.cfg.Log.Debug("call not read", "peer", p.ID, "err", err)
 			return
 		}
+		slots := short
+		if lasting[q.Name] {
+			slots = long
+		}
 		select {
 		case slots <- struct{}{}:
 			defer func() { <-slots }()
@@ -112,10 +119,10 @@ func (ps *Peers) Handle(answers map[string]Answer) func(context.Context, mux.Pee
 					return tell(answer{Out: b})
 				})
 			} else { // the peer runs a later version
-				err = api.Errorf(http.StatusNotFound, 1, "node %s knows no call %.40q", ps.cfg.Self, q.Name)
+				err = api.Errorf(http.StatusNotFound, 1, "node %s %s %.40q", ps.cfg.Self, unknownCall, q.Name)
 			}
 		default:
-			err = api.Errorf(http.StatusServiceUnavailable, 75, "node %s has too many calls at once: try again", ps.cfg.Self)
+			err = tooManyCalls(ps.cfg.Self)
 		}
 		if err == nil {
 			return
@@ -130,6 +137,15 @@ func (ps *Peers) Handle(answers map[string]Answer) func(context.Context, mux.Pee
 	}
 }
 
+// unknownCall is how the nodes of all releases say that they have no Answer of a name.
+const unknownCall = "knows no call"
+
+// Unknown reports whether a call failed since the node runs a release that does not have it.
+func Unknown(err error) bool {
+	refused, ok := errors.AsType[*api.Error](err)
+	return ok && strings.Contains(refused.Text, unknownCall)
+}
+
 // Ask calls a node, which may be this one, and hands each answer to each. An *api.Error says why the node refused or failed.
 // After any other error the node may or may not have done what was asked. Ask has no timeout of its own.
 func (ps *Peers) Ask(ctx context.Context, to topology.NodeID, name string, in any, each func(json.RawMessage) error) error {
@@ -137,7 +153,7 @@ func (ps *Peers) Ask(ctx context.Context, to topology.NodeID, name string, in an
 	if err != nil {
 		return fmt.Errorf("ask %s: %w", name, err)
 	}
-	c, err := ps.cfg.Mux.Open(ctx, to, ps.cfg.AddrOf(to), mux.KindCall)
+	c, err := ps.open(ctx, to, name)
 	if err != nil {
 		return err
 	}

@@ -35,7 +35,7 @@ const indexMax = 8
 
 // connsMax is how many connections one start of a node may have with us: each place once, and once
 // more while the one that lost it drains.
-const connsMax = 2 * (indexMax + 1)
+const connsMax = 2 * (indexMax + ctlIndexMax)
 
 // Windows of flow control, in bytes, and the streams that follow from them. They are fixed at the
 // handshake, and the same for both classes, because a server must choose them before it knows the
@@ -128,6 +128,7 @@ type conn struct {
 	beaten chan struct{} // a flag: the peer beats us and hears our answers
 	opened atomic.Int32  // streams opened here and not closed
 	active atomic.Int32  // streams of both sides not closed here
+	calls  atomic.Int32  // see openCall
 }
 
 func (c *conn) origin() origin { return origin{boot: c.peer.Boot, ours: c.ours, serial: c.serial} }
@@ -137,10 +138,16 @@ func (c *conn) gone() bool { return c.q.Context().Err() != nil }
 
 func (c *conn) close(code quic.ApplicationErrorCode, why string) { _ = c.q.CloseWithError(code, why) }
 
-// open opens a stream and writes its kind. A full data connection is errFull; on a full control
-// connection it waits.
+// open opens a stream and writes its kind. If the connection is full, it waits or returns errFull: see place.waits.
 func (c *conn) open(ctx context.Context, k Kind) (*stream, error) {
-	if c.opened.Add(1) > streamsMax && c.place.class == classData {
+	if k == KindCall && c.place.index == 0 {
+		return c.openCall(ctx)
+	}
+	return c.openStream(ctx, k)
+}
+
+func (c *conn) openStream(ctx context.Context, k Kind) (*stream, error) {
+	if c.opened.Add(1) > streamsMax && !c.place.waits() {
 		c.opened.Add(-1)
 		return nil, errFull
 	}
@@ -158,7 +165,7 @@ func (c *conn) open(ctx context.Context, k Kind) (*stream, error) {
 }
 
 func (c *conn) openQUIC(ctx context.Context) (*quic.Stream, error) {
-	if c.place.class == classCtl {
+	if c.place.waits() {
 		q, err := c.q.OpenStreamSync(ctx)
 		return q, streamError(err)
 	}

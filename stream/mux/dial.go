@@ -17,10 +17,13 @@ import (
 // certificate of the cluster; more than quic-go's queue of 32 wait there or are refused.
 const greetingsMax = 64
 
-// open opens a stream over a live connection or a new one, and over the next of the class if the
-// first is full.
+// openRemote opens a stream over a live connection or a new one.
 func (m *Mux) openRemote(ctx context.Context, id topology.NodeID, addr string, k Kind) (*stream, error) {
-	to := target{id: id, addr: addr, class: k.class()}
+	return m.openFrom(ctx, target{id: id, addr: addr, class: k.class()}, k)
+}
+
+// openFrom opens a stream over a connection, and over the next of its class if that is full.
+func (m *Mux) openFrom(ctx context.Context, to target, k Kind) (*stream, error) {
 	for retried := false; ; {
 		c, err := m.connect(ctx, to)
 		if err != nil {
@@ -33,6 +36,8 @@ func (m *Mux) openRemote(ctx context.Context, id topology.NodeID, addr string, k
 		case errors.Is(err, errFull):
 			if to.index++; to.index == indexMax {
 				return nil, ErrTooManyLinks
+			} else if to.class == classCtl && to.index == ctlIndexMax {
+				return nil, ErrTooManyCalls
 			}
 			to.id = c.peer.ID
 		case errors.Is(err, ErrLost) && !retried: // it died between our look and our use

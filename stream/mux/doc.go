@@ -18,7 +18,8 @@
 //
 // Unread data must never delay a heartbeat: QUIC's flow control window of a connection is shared
 // by its streams, so control and data have connections of their own, and the window of each
-// holds all the streams it may carry at their fullest.
+// holds all the streams it may carry at their fullest. Nor may calls use up the streams of the
+// control connection: they have further ones (calls.go).
 //
 // Goroutines, all joined by Run: the accept loop; the packet reader and the packet handler; one
 // per connection, which accepts its streams; one per accepted stream, which runs the handler; one

@@ -1,6 +1,7 @@
 package mux
 
 import (
+	"io"
 	"net"
 	"sync/atomic"
 
@@ -15,6 +16,7 @@ type stream struct {
 
 	writing atomic.Int32
 	closed  atomic.Bool
+	call    atomic.Bool // it counts in c.calls
 }
 
 func newStream(c *conn, q *quic.Stream, ours bool) *stream {
@@ -27,6 +29,9 @@ func (s *stream) Read(p []byte) (int, error) {
 	n, err := s.Stream.Read(p)
 	if err != nil {
 		err = streamError(err)
+	}
+	if err == io.EOF && s.call.Swap(false) {
+		s.c.calls.Add(-1)
 	}
 	return n, err
 }

@@ -1,0 +1,61 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"weir/node/admin"
+	"weir/node/api"
+	"weir/node/peers"
+)
+
+// Followers at several nodes are served up to a limit, and refused beyond it. The cluster answers and changes its log meanwhile.
+func TestFollowersStarveNothing(t *testing.T) {
+	inCluster(t, "a -> b", func(t *testing.T, c *cluster) {
+		const nodes, each, served = 3, 150, 128
+		book := admin.NewLogbook(slog.DiscardHandler)
+		slog.New(book).Info("hello", "role", "a")
+		first, _ := c.add(Role{Name: "a", Tap: numbered{0}}, func(cfg *Config) { cfg.Logbook = book })
+		for range nodes - 1 {
+			c.add(Role{Name: "b", Sink: newCollect()})
+		}
+		c.until("all vote", func(st api.Status) bool { return len(st.VotersThere) == nodes && finished(st) })
+		ctx, stop := context.WithCancel(t.Context())
+		var followers sync.WaitGroup
+		defer followers.Wait()
+		defer stop()
+		var heard, refused atomic.Int64
+		for _, n := range c.nodes {
+			for range each {
+				followers.Go(func() { // ended by stop
+					query := json.RawMessage(`{"role": "a", "last": 1, "follow": true}`)
+					err := peers.Follow(ctx, n.peers, "logs", query, true, func(lines []api.LogLine, _ uint64) error {
+						heard.Add(int64(len(lines)))
+						return nil
+					})
+					if e, ok := errors.AsType[*api.Error](err); ok && e.Exit == 75 {
+						refused.Add(1)
+					}
+				})
+			}
+		}
+		time.Sleep(3 * time.Second) // virtual
+		if heard.Load() != nodes*served || refused.Load() != nodes*(each-served) {
+			t.Errorf("%d followers have the line, %d are refused", heard.Load(), refused.Load())
+		}
+		for i, n := range c.nodes {
+			if err := n.Pause(t.Context(), "p", i%2 == 1); err != nil {
+				t.Errorf("a proposal of %s: %v", n.ID(), err)
+			}
+			if _, answered := n.Reports(t.Context(), n.peers.Roster())[first.ID()]; !answered {
+				t.Errorf("%s gets no report", n.ID())
+			}
+		}
+	})
+}
