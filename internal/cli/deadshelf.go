@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -50,13 +51,15 @@ func askDead[Out any](
 	return on(s, p)
 }
 
+var errNoShelf = errors.New("no node has kept dead letters there")
+
 // openShelf opens the letters of the data dir, or of all that are in it.
 func openShelf(dir string) (*shelf, error) {
 	paths, err := filepath.Glob(filepath.Join(dir, "dead.db"))
 	more, _ := filepath.Glob(filepath.Join(dir, "*", "dead.db")) // the same pattern is good or bad
 	paths = append(paths, more...)
 	if err != nil || len(paths) == 0 {
-		return nil, &exitError{exitUsage, fmt.Errorf("--data-dir %s: no node has kept dead letters there", dir)}
+		return nil, &exitError{exitUsage, fmt.Errorf("--data-dir %s: %w", dir, errNoShelf)}
 	}
 	s := new(shelf)
 	for _, path := range paths {
@@ -80,18 +83,48 @@ func (s *shelf) close() {
 	}
 }
 
+// ids returns the letters that are meant, each with the place of a store that has it. Nodes that have ended may not have compared their
+// letters, so several may have one, or one that another has retired.
+func (s *shelf) ids(f dead.Filter) (map[string]int, error) {
+	at := make(map[string]int)
+	for i, store := range slices.Backward(s.stores) {
+		if err := store.Each(f, func(l dead.Letter) { at[l.ID] = i }); err != nil {
+			return nil, err
+		}
+	}
+	for _, store := range s.stores {
+		_, retired, err := store.Find(slices.Collect(maps.Keys(at)))
+		if err != nil {
+			return nil, err
+		}
+		for _, id := range retired {
+			delete(at, id)
+		}
+	}
+	return at, nil
+}
+
 func (s *shelf) list(p api.Pick) (api.Letters, error) {
 	out := api.Letters{Letters: []dead.Letter{}}
+	at, err := s.ids(dead.Filter{Name: p.Name})
+	if err != nil {
+		return out, err
+	}
 	for i, store := range s.stores {
-		ls, more, err := store.List(dead.Filter{Name: p.Name, Limit: p.Limit})
-		if err != nil {
-			return out, err
-		}
-		for _, l := range ls {
+		taken := 0
+		if err := store.Each(dead.Filter{Name: p.Name}, func(l dead.Letter) {
+			if first, meant := at[l.ID]; !meant || first != i {
+				return
+			}
+			if taken++; taken > p.Limit && p.Limit > 0 {
+				out.More++
+				return
+			}
 			l.Keeper = s.nodes[i]
 			out.Letters = append(out.Letters, l)
+		}); err != nil {
+			return out, err
 		}
-		out.More += more
 	}
 	slices.SortStableFunc(out.Letters, func(a, b dead.Letter) int { return cmp.Compare(b.TimeMS, a.TimeMS) })
 	if over := len(out.Letters) - p.Limit; p.Limit > 0 && over > 0 {
@@ -105,11 +138,9 @@ func (s *shelf) find(prefix string) (id string, at int, err error) {
 	if err := dead.CheckPrefix(prefix); err != nil {
 		return "", 0, &exitError{exitUsage, err}
 	}
-	var ids []string
-	for i, store := range s.stores {
-		err = errors.Join(err, store.Each(dead.Filter{Prefix: prefix}, func(l dead.Letter) { ids, at = append(ids, l.ID), i }))
-	}
-	switch ids = slices.Compact(slices.Sorted(slices.Values(ids))); {
+	places, err := s.ids(dead.Filter{Prefix: prefix})
+	ids := slices.Sorted(maps.Keys(places))
+	switch {
 	case err != nil:
 		return "", 0, err
 	case len(ids) == 0:
@@ -117,7 +148,7 @@ func (s *shelf) find(prefix string) (id string, at int, err error) {
 	case len(ids) > 1:
 		return "", 0, &exitError{exitUsage, fmt.Errorf("%s begins several dead letters: %s", prefix, strings.Join(ids[:min(len(ids), 4)], ", "))}
 	}
-	return ids[0], at, nil
+	return ids[0], places[ids[0]], nil
 }
 
 func (s *shelf) show(p api.Pick) (out api.Letter, err error) {
@@ -131,25 +162,27 @@ func (s *shelf) show(p api.Pick) (out api.Letter, err error) {
 }
 
 func (s *shelf) drop(p api.Pick) (out api.Dropped, err error) {
-	ids := make([][]string, len(s.stores))
+	meant := make(map[string]int)
+	if len(p.IDs) == 0 {
+		if meant, err = s.ids(dead.Filter{Name: p.Name}); err != nil {
+			return out, err
+		}
+	}
 	for _, prefix := range p.IDs {
 		id, at, err := s.find(prefix)
 		if err != nil {
 			return out, err
 		}
-		ids[at] = append(ids[at], id)
+		meant[id] = at
 	}
-	for i, store := range s.stores {
-		if len(p.IDs) == 0 {
-			err = store.Each(dead.Filter{Name: p.Name}, func(l dead.Letter) { ids[i] = append(ids[i], l.ID) })
+	for _, store := range s.stores {
+		held, _, err := store.Find(slices.Sorted(maps.Keys(meant)))
+		if err == nil && len(held) > 0 {
+			_, err = store.Retire(held...)
 		}
-		n := 0
-		if err == nil {
-			n, err = store.Drop(ids[i]...)
-		}
-		if out.Letters += n; err != nil {
+		if err != nil {
 			return out, err
 		}
 	}
-	return out, nil
+	return api.Dropped{Letters: len(meant)}, nil
 }

@@ -64,10 +64,12 @@ type Filter struct {
 	Prefix string `json:"prefix,omitempty"` // of the id
 	Record string `json:"record,omitempty"` // a prefix of the record's ID: all of one source
 	Limit  int    `json:"limit,omitempty"`  // how many at most, the newest; 0: no bound
+
+	BeforeMS int64 `json:"before_ms,omitempty"` // only those that are older, in Unix milliseconds; 0: no bound
 }
 
 func (f Filter) fits(l *Letter) bool {
-	return (f.Name == "" || f.Name == l.Pipeline || f.Name == l.Of()) &&
+	return (f.Name == "" || f.Name == l.Pipeline || f.Name == l.Of()) && (f.BeforeMS == 0 || l.TimeMS < f.BeforeMS) &&
 		strings.HasPrefix(l.ID, f.Prefix) && strings.HasPrefix(l.Record, f.Record)
 }
 

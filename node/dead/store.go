@@ -156,7 +156,7 @@ func (s *Store) read() error {
 // Close closes the file.
 func (s *Store) Close() error { return s.db.Close() }
 
-// Put keeps a letter, unless the record's is there already, and returns its id when it is on the
+// Put keeps a letter, unless the record's is there already or is retired, and returns its id when it is on the
 // disk, in the file of that name. A failed Put may be tried again.
 func (s *Store) Put(l Letter, c Content) (id string, err error) {
 	l.limit()
@@ -191,13 +191,13 @@ func (s *Store) Put(l Letter, c Content) (id string, err error) {
 	return l.ID, nil
 }
 
-// free finds the id of a letter; fresh: it is not there yet.
+// free finds the id of a letter; fresh: it is not there yet, and not retired.
 func free(tx *bbolt.Tx, l *Letter) (id string, fresh bool, err error) {
 	for n := l.id(); ; n++ { // ends at the first free one: others of the same hash are few
 		id = idOf(n)
 		switch other, err := letter(tx, []byte(id)); {
 		case errors.Is(err, ErrNone):
-			return id, true, nil
+			return id, !isRetired(tx, id), nil
 		case err != nil:
 			return id, false, err
 		case other.Record == l.Record && other.Of() == l.Of():
@@ -222,6 +222,15 @@ func (s *Store) List(f Filter) (ls []Letter, more int, err error) {
 // call the store.
 func (s *Store) Each(f Filter, do func(Letter)) error {
 	return s.db.View(func(tx *bbolt.Tx) error {
+		if len(f.Prefix) == idDigits {
+			l, err := letter(tx, []byte(f.Prefix))
+			if errors.Is(err, ErrNone) {
+				return nil
+			} else if err == nil && f.fits(&l) {
+				do(l)
+			}
+			return err
+		}
 		cursor := tx.Bucket(bucketTimes).Cursor()
 		for k, _ := cursor.Last(); k != nil; k, _ = cursor.Prev() {
 			l, err := letter(tx, k[8:])
@@ -254,6 +263,11 @@ func (s *Store) Get(id string) (l Letter, c Content, err error) {
 
 // Drop removes letters and returns how many were there.
 func (s *Store) Drop(ids ...string) (int, error) {
+	return s.drop(ids, func(*bbolt.Tx) error { return nil })
+}
+
+// drop is Drop, and calls also in the same transaction.
+func (s *Store) drop(ids []string, also func(*bbolt.Tx) error) (int, error) {
 	var gone []string
 	err := s.db.Batch(func(tx *bbolt.Tx) error {
 		gone = gone[:0]
@@ -272,7 +286,7 @@ func (s *Store) Drop(ids ...string) (int, error) {
 			}
 			gone = append(gone, l.Of())
 		}
-		return nil
+		return also(tx)
 	})
 	if err != nil {
 		return 0, err

@@ -27,14 +27,15 @@ type deadList struct {
 func (ls *Letters) Answers() map[string]peers.Answer {
 	return map[string]peers.Answer{
 		"dead/keep": peers.Once(ls.answerKeep), "dead/list": peers.Once(ls.answerList), "dead/get": peers.Once(ls.answerGet),
-		"dead/drop": peers.Once(ls.answerDrop), "dead/replay": ls.answerReplay,
+		"dead/drop": peers.Once(ls.answerDrop), "dead/replay": ls.answerReplay, "dead/compare": peers.Once(ls.answerCompare),
 	}
 }
 
-func (ls *Letters) answerList(_ context.Context, f dead.Filter) (l deadList, err error) {
+func (ls *Letters) answerList(ctx context.Context, f dead.Filter) (l deadList, err error) {
 	if ls.Store == nil {
 		return l, nil
 	}
+	ls.catchUpBriefly(ctx) // so that no copy is counted
 	f.Limit = min(cmp.Or(f.Limit, lettersShown), lettersShown)
 	l.Letters, l.More, err = ls.Store.List(f)
 	for i := range l.Letters {
@@ -60,7 +61,7 @@ func (ls *Letters) answerDrop(_ context.Context, q selection) (d api.Dropped, er
 	defer ls.unlock(locked)
 	d.Busy = busy
 	if len(locked) > 0 {
-		d.Letters, err = ls.Store.Drop(idsOf(locked)...)
+		d.Letters, err = ls.retire(idsOf(locked))
 	}
 	return d, err
 }
@@ -108,6 +109,7 @@ func (ls *Letters) unlock(locked []lockedLetter) {
 	defer ls.mu.Unlock()
 	for _, l := range locked {
 		delete(ls.locked, l.id)
+		delete(ls.replaying, l.id)
 	}
 }
 

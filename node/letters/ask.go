@@ -57,8 +57,12 @@ func (ls *Letters) Routes(t *api.Table) {
 		return api.Reply(ls.Drop(ctx, in.pick()))
 	})
 	api.AddStream(t, api.RightAdmin, "POST /v1/dead/replay", "Replay dead letters",
-		func(ctx context.Context, in *selected, tell func(...api.Replayed) error) error {
-			return ls.Replay(ctx, in.pick(), tell)
+		func(ctx context.Context, in *struct {
+			api.Place
+			IDs      []string `query:"id,explode" doc:"only the letters whose ids begin so; may be repeated"`
+			BeforeMS int64    `query:"before_ms" minimum:"0" doc:"without id: only the letters that are older than this time, in Unix milliseconds"`
+		}, tell func(...api.Replayed) error) error {
+			return ls.replayBefore(ctx, selected{in.Place, in.IDs}.pick(), in.BeforeMS, tell)
 		})
 }
 
@@ -72,7 +76,7 @@ func (ls *Letters) List(ctx context.Context, p api.Pick) (api.Letters, error) {
 	for _, id := range slices.Sorted(maps.Keys(lists)) {
 		out.More += lists[id].More
 		for _, l := range lists[id].Letters {
-			if !seen[l.ID] { // two nodes keep a letter if the answer of the first was lost
+			if !seen[l.ID] { // two nodes may not have compared their letters yet
 				seen[l.ID] = true
 				out.Letters = append(out.Letters, l)
 			}
@@ -212,6 +216,11 @@ func (ls *Letters) Of(ctx context.Context, id stream.ID) (count int) {
 
 // Replay makes each node replay its letters that p selects. It tells the sum of their progress.
 func (ls *Letters) Replay(ctx context.Context, p api.Pick, tell func(...api.Replayed) error) error {
+	return ls.replayBefore(ctx, p, 0, tell)
+}
+
+// replayBefore is Replay for the letters that are older than a time; 0: for all.
+func (ls *Letters) replayBefore(ctx context.Context, p api.Pick, ms int64, tell func(...api.Replayed) error) error {
 	keepers, silent, err := ls.pick(ctx, p)
 	if err != nil {
 		return err
@@ -232,7 +241,7 @@ func (ls *Letters) Replay(ctx context.Context, p api.Pick, tell func(...api.Repl
 	var group sync.WaitGroup
 	for keeper, ids := range keepers {
 		group.Go(func() { // ended by ctx or the keeper's last answer
-			err := ls.Peers.Ask(ctx, keeper, "dead/replay", selection{dead.Filter{Name: p.Name}, ids}, func(b json.RawMessage) error {
+			err := ls.Peers.Ask(ctx, keeper, "dead/replay", selection{dead.Filter{Name: p.Name, BeforeMS: ms}, ids}, func(b json.RawMessage) error {
 				var r api.Replayed
 				if err := json.Unmarshal(b, &r); err != nil {
 					return err

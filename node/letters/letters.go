@@ -1,13 +1,15 @@
 // Package letters keeps dead letters: records that a role could not handle. A node with a data dir keeps its own. Any other node
 // sends them to one that has a data dir. Every node can list, replay and drop the letters of the whole cluster.
 //
-// Write runs in the goroutine of the handler that failed. A replay starts a goroutine for each role, and waits for them.
+// Write runs in the goroutine of the handler that failed. A replay starts a goroutine for each role, and a comparison of letters one for
+// each other node. Both wait for them.
 package letters
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"log/slog"
 	"slices"
 	"sync"
@@ -46,17 +48,25 @@ type Config struct {
 // Letters handles the dead letters of a node, and those that it keeps for others. Its methods may be called concurrently.
 type Letters struct {
 	Config
+	backlog  backlog
+	yielding sync.Mutex // held while copies are dropped, and while a replay takes its letters: so no replay has a copy that yields
 
 	mu     sync.Mutex
 	waits  map[*stream.Letter]string // why each waiting letter is not stored yet
 	warned time.Time                 // when the log last said so
 	keeper topology.NodeID           // the node that stored the last letter
 	locked map[string]bool           // the ids of letters that are being replayed or dropped
+
+	replaying map[string]bool // those of locked that a replay has taken
+	changed   []string        // the ids of letters that came or went since the last round
 }
 
 // New makes the letters of a node.
 func New(cfg Config) *Letters {
-	return &Letters{Config: cfg, waits: make(map[*stream.Letter]string), locked: make(map[string]bool)}
+	return &Letters{
+		Config: cfg, backlog: backlog{some: make(chan struct{}, 1), turn: make(chan struct{}, 1)},
+		waits: make(map[*stream.Letter]string), locked: make(map[string]bool), replaying: make(map[string]bool),
+	}
 }
 
 // encoded is a letter with its record, as nodes send it to each other.
@@ -74,6 +84,9 @@ func (ls *Letters) Write(ctx context.Context, l stream.Letter) error {
 			Attempts: l.Record.Attempt, Reason: l.Reason, Stderr: l.Stderr, Record: recordName(l.Record.ID),
 		},
 		Record: dead.Content{Key: l.Record.Key, Header: l.Record.Header, Body: l.Record.Body}.Encode(),
+	}
+	if l.Record.Port == "" && l.Record.Header[stream.HeaderLine] != "" { // another attempt may give up other lines of the same block
+		b.Letter.Record += fmt.Sprintf("-%08x", crc32.ChecksumIEEE(l.Record.Body))
 	}
 	if b.Letter.Port == stream.PortDead { // the role gave up a part of its input: a replay enters at the role again
 		b.Letter.Port = ""
@@ -154,7 +167,10 @@ func (ls *Letters) answerKeep(_ context.Context, b encoded) (id string, err erro
 	if err != nil {
 		return "", err
 	}
-	return ls.Store.Put(b.Letter, c)
+	if id, err = ls.Store.Put(b.Letter, c); err == nil {
+		ls.note(id)
+	}
+	return id, err
 }
 
 // noteWaiting notes why a letter waits, and logs it now and then.

@@ -50,8 +50,13 @@ func (ls *Letters) answerReplay(ctx context.Context, in json.RawMessage, tell fu
 		return err
 	}
 	defer ls.unlock(locked)
+	taken, elsewhere, err := ls.take(ctx, locked)
+	if err != nil {
+		return err
+	}
 	r := &replay{ls: ls, wake: make(chan struct{}, 1)}
-	r.out.Of = len(locked) + busy
+	busy += elsewhere
+	r.out.Of = len(taken) + busy
 	if busy > 0 {
 		r.note("%d are being replayed or dropped already", busy)
 	}
@@ -59,7 +64,7 @@ func (ls *Letters) answerReplay(ctx context.Context, in json.RawMessage, tell fu
 		return err
 	}
 	roles := make(map[runner.Key][]string)
-	for _, l := range locked {
+	for _, l := range taken {
 		roles[l.role] = append(roles[l.role], l.id)
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -87,6 +92,7 @@ func (ls *Letters) answerReplay(ctx context.Context, in json.RawMessage, tell fu
 			}
 		case <-finished:
 			r.drop()
+			ls.catchUpBriefly(ctx) // this node may end right after the replay
 			return tell(r.progress())
 		}
 	}
@@ -120,13 +126,14 @@ func (r *replay) drop() {
 	if len(ids) == 0 {
 		return
 	}
-	n, err := r.ls.Store.Drop(ids...)
+	_, err := r.ls.retire(ids)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.out.Letters += n
 	if err != nil {
 		r.noteLocked("%d were replayed and are still there: %v", len(ids), err)
+		return
 	}
+	r.out.Letters += len(ids)
 }
 
 func (r *replay) progress() api.Replayed {
