@@ -29,7 +29,7 @@ func (j *Jobs) UnmarshalJSON(b []byte) error {
 	if err := json.Unmarshal(b, (*plain)(j)); err != nil {
 		return err
 	}
-	for _, job := range j.Open {
+	for _, job := range slices.Concat(j.Open, j.Calling) {
 		j.openBytes += job.bytes()
 	}
 	for _, job := range j.Ended {
@@ -66,14 +66,17 @@ func (s *State) trimEnded() {
 			}
 		}
 		jobs := *most.Jobs // the previous State keeps the old ones
-		jobs.dropOldest()
+		jobs.dropOldest(s.keepsCalling())
 		most.Jobs = &jobs
 	}
 }
 
 // dropOldest drops the oldest ended job. It does not change the array of Ended, which an earlier State may share. It copies the array when
-// that keeps too many dropped jobs from the garbage collector.
-func (j *Jobs) dropOldest() {
+// that keeps too many dropped jobs from the garbage collector. With calling, the job stays for its callback.
+func (j *Jobs) dropOldest(calling bool) {
+	if calling {
+		j.keepCalling(j.Ended[0])
+	}
 	n := j.Ended[0].bytes()
 	j.Ended, j.endedBytes, j.droppedBytes = j.Ended[1:], j.endedBytes-n, j.droppedBytes+n
 	if j.droppedBytes > j.endedBytes {

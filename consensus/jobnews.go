@@ -48,7 +48,7 @@ func (s *State) tell(name string, news []News) (ended jobEnds, err error) {
 		ended = jobEnds{name, append(ended.jobs, &job)}
 	}
 	for limits := limitsOf(all); limits != nil && len(jobs.Ended) > limits.History; {
-		jobs.dropOldest()
+		jobs.dropOldest(s.keepsCalling())
 	}
 	s.trimEnded()
 	return ended, nil
@@ -56,16 +56,6 @@ func (s *State) tell(name string, news []News) (ended jobEnds, err error) {
 
 // NoRoom is the reason of a job whose result, or whose true reason, did not fit into the State. Each open job may have it, so it is short.
 const NoRoom = "the cluster had no room for the outcome"
-
-// called notes what came of the callback of a job that has ended.
-func (j *Jobs) called(n News) {
-	if i := slices.IndexFunc(j.Ended, func(job *Job) bool { return job.Number == n.Number }); i >= 0 {
-		job := *j.Ended[i]
-		job.Called = n.Called
-		j.endedBytes += job.bytes() - j.Ended[i].bytes()
-		j.Ended[i] = &job
-	}
-}
 
 // note changes a job.
 func (j *Job) note(n News) {

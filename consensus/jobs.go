@@ -49,6 +49,7 @@ type Job struct {
 
 	AllowPartial bool     `json:"allow_partial,omitempty"` // a job with a result is done, though a part of it failed
 	Skipped      []string `json:"skipped,omitempty"`       // the roles that got nothing because of Failure; set at the end
+	Retried      bool     `json:"retried,omitempty"`       // a later attempt has the ID: this one stays only for its callback
 }
 
 // JobStep is a role that a record of a job has passed.
@@ -92,9 +93,11 @@ type Jobs struct {
 	Open  []*Job `json:"open"`  // by number
 	Ended []*Job `json:"ended"` // the last ones, oldest first
 
+	Calling []*Job `json:"calling,omitempty"` // have left Ended, and stay until their callbacks have an outcome
+
 	EndedMS int64 `json:"ended_ms,omitempty"` // when the last job ended
 
-	openBytes, endedBytes int // of Open and Ended
+	openBytes, endedBytes int // of Open with Calling, and of Ended
 	droppedBytes          int // of the jobs before Ended in its array
 }
 
@@ -131,9 +134,9 @@ func (j *Jobs) Find(id string) *Job {
 	if j == nil {
 		return nil
 	}
-	for _, list := range [2][]*Job{j.Open, j.Ended} {
+	for _, list := range [3][]*Job{j.Open, j.Ended, j.Calling} {
 		for _, job := range slices.Backward(list) {
-			if job.ID == id {
+			if job.ID == id && !job.Retried {
 				return job
 			}
 		}
@@ -147,14 +150,19 @@ func (j *Jobs) FindAll(jobs []Job) map[string]*Job {
 	for _, job := range jobs {
 		found[job.ID] = nil
 	}
-	for _, list := range [2][]*Job{j.Ended, j.Open} {
+	for _, list := range [3][]*Job{j.Calling, j.Ended, j.Open} {
 		for _, job := range list {
-			if _, wanted := found[job.ID]; wanted {
+			if _, wanted := found[job.ID]; wanted && !job.Retried {
 				found[job.ID] = job
 			}
 		}
 	}
 	return found
+}
+
+// All returns the jobs that Find knows: those that have ended, then the open ones.
+func (j *Jobs) All() []*Job {
+	return slices.DeleteFunc(slices.Concat(j.Calling, j.Ended, j.Open), func(job *Job) bool { return job.Retried })
 }
 
 // OpenAt returns an open job by its number, or nil.
@@ -190,6 +198,7 @@ func (s *State) editJobs(name string) (*Pipeline, error) {
 	}
 	jobs := *cmp.Or(p.Jobs, &Jobs{})
 	jobs.Open, jobs.Ended, jobs.droppedBytes = slices.Clone(jobs.Open), slices.Clone(jobs.Ended), 0
+	jobs.Calling = slices.Clone(jobs.Calling)
 	p.Jobs = &jobs
 	return p, nil
 }
@@ -288,17 +297,22 @@ func (s *State) retry(name string, which []Job) error {
 	if err != nil {
 		return err
 	}
-	if now := jobs.Find(which[0].ID); now != nil && now.Number > which[0].Number {
+	now := jobs.Find(which[0].ID)
+	if now != nil && now.Number > which[0].Number {
 		return nil // the command comes again
 	}
-	i := slices.IndexFunc(jobs.Ended, func(job *Job) bool { return job.ID == which[0].ID })
-	if i < 0 {
+	if i := slices.Index(jobs.Ended, now); i >= 0 {
+		jobs.Ended, jobs.endedBytes = slices.Delete(jobs.Ended, i, i+1), jobs.endedBytes-now.bytes()
+	} else if i := slices.Index(jobs.Calling, now); i >= 0 {
+		jobs.dropCalling(i)
+	} else {
 		return fmt.Errorf("job %s has not ended, or is not known any more", which[0].ID)
 	}
-	again := *jobs.Ended[i]
-	again.AcceptedMS = which[0].AcceptedMS
-	jobs.Ended = slices.Delete(jobs.Ended, i, i+1)
-	jobs.endedBytes -= again.bytes()
+	before, again := *now, *now
+	before.Retried, again.AcceptedMS = true, which[0].AcceptedMS
+	if s.keepsCalling() {
+		jobs.keepCalling(&before)
+	}
 	_, err = jobs.accept(&again, limits)
 	return err
 }

@@ -7,18 +7,22 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
+	"maps"
 	"net/http"
 	neturl "net/url"
+	"slices"
 	"sync"
 	"time"
 
 	"weir/consensus"
 	"weir/node/processor"
+	"weir/topology"
 )
 
 const (
-	// callbacksMax is how many jobs are being posted at once, and hostCallbacksMax how many of them to one host. A host that does not
-	// answer keeps its places for minutes.
+	// callbacksMax is how many jobs are being posted at once, and hostCallbacksMax how many of them to one host. A job that waits for
+	// its next try has no place.
 	callbacksMax, hostCallbacksMax = 1024, 64
 	// callbackTries is how often a job is posted before its callback is given up: for some four minutes.
 	callbackTries = 8
@@ -30,47 +34,126 @@ const (
 	callbackLook = 250 * time.Millisecond
 )
 
+// callbackLog is what callbacks need of the cluster's log.
+type callbackLog interface {
+	State() *consensus.State
+	IsLeader() bool
+	Propose(context.Context, consensus.Command) error
+}
+
+// callbacks posts jobs. Each job has a goroutine until it has had its tries, so the limits of the State bound their number.
+type callbacks struct {
+	log    callbackLog
+	slog   *slog.Logger
+	client *http.Client
+	places chan struct{} // a semaphore
+	some   chan struct{} // a flag: there are outcomes
+
+	mu    sync.Mutex
+	begun map[attempt]string       // the outcome of each, until the State has it; "" = there is none yet
+	hosts map[string]*callbackHost // those that have jobs without an outcome
+}
+
+// attempt names an attempt of a job. A pipeline that is made again gives the same numbers to other jobs.
+type attempt struct {
+	pipeline        string
+	created, number uint64
+}
+
+type callbackHost struct {
+	places chan struct{} // a semaphore
+	jobs   int
+}
+
 // CallBack posts jobs that have ended to the URLs that their submitters gave. It does so while this node leads, until ctx is done.
 // After a change of the leader a job may be posted twice.
 func (a *Admin) CallBack(ctx context.Context) error {
+	return newCallbacks(a.cfg.Consensus, a.cfg.Log).run(ctx)
+}
+
+func newCallbacks(log callbackLog, slog *slog.Logger) *callbacks {
+	return &callbacks{
+		log: log, slog: slog, places: make(chan struct{}, callbacksMax), some: make(chan struct{}, 1),
+		begun: make(map[attempt]string), hosts: make(map[string]*callbackHost),
+		// No redirect is followed, as it would lose the body.
+		client: &http.Client{Timeout: callbackWait, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }},
+	}
+}
+
+func (cs *callbacks) run(ctx context.Context) error {
 	var posts sync.WaitGroup
+	defer cs.client.CloseIdleConnections()
 	defer posts.Wait()
-	// No redirect is followed, as it would lose the body.
-	client := &http.Client{Timeout: callbackWait, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
-	defer client.CloseIdleConnections()
-	var mu sync.Mutex
-	busy := make(map[string]bool) // jobs that are being posted, by pipeline and number; guarded by mu
-	hosts := make(map[string]int) // how many of them go to each host; likewise
 	for look := time.Tick(callbackLook); ; {
 		select {
 		case <-look:
+		case <-cs.some:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		if !a.cfg.Consensus.IsLeader() {
+		cs.mu.Lock()
+		outcomes := maps.Clone(cs.begun)
+		cs.mu.Unlock()
+		leads := cs.log.IsLeader()
+		if !leads && len(outcomes) == 0 {
 			continue
 		}
-		for pipeline, job := range uncalled(a.cfg.Consensus.State()) {
-			key, host := fmt.Sprint(pipeline, "/", job.Number), hostOf(job.Callback)
-			mu.Lock()
-			begin := !busy[key] && len(busy) < callbacksMax && hosts[host] < hostCallbacksMax
-			if begin {
-				busy[key] = true
-				hosts[host]++
+		for _, p := range cs.log.State().Pipelines {
+			var news []consensus.News
+			for job := range p.Jobs.Uncalled() {
+				key := attempt{p.Name, p.Created, job.Number}
+				switch called, begun := outcomes[key]; {
+				case called != "":
+					news = append(news, consensus.News{Number: job.Number, Called: called})
+				case !begun && leads:
+					host, p := cs.begin(key, job), p.Pipeline                        // without its jobs, which a slow callback would keep in memory
+					posts.Go(func() { cs.end(key, job, cs.try(ctx, host, p, job)) }) // ended by ctx, or callbackTries
+				}
+				delete(outcomes, key)
 			}
-			mu.Unlock()
-			if begin {
-				posts.Go(func() { // ended by ctx, or callbackTries
-					a.callBack(ctx, client, pipeline, job)
-					mu.Lock()
-					defer mu.Unlock()
-					delete(busy, key)
-					if hosts[host]--; hosts[host] == 0 {
-						delete(hosts, host)
-					}
-				})
-			}
+			cs.tell(ctx, p.Name, news)
 		}
+		cs.mu.Lock()
+		maps.DeleteFunc(cs.begun, func(key attempt, _ string) bool { return outcomes[key] != "" }) // the State awaits them no more
+		cs.mu.Unlock()
+	}
+}
+
+// tell brings outcomes to the log. The next look finds those that the log has not taken.
+func (cs *callbacks) tell(ctx context.Context, pipeline string, news []consensus.News) {
+	for some := range slices.Chunk(news, consensus.NewsMax) {
+		if err := cs.log.Propose(ctx, consensus.Tell(pipeline, some...)); err != nil {
+			cs.slog.Debug("outcomes of callbacks not proposed, trying again", "pipeline", pipeline, "err", err)
+			return
+		}
+	}
+}
+
+// begin notes that a job is being posted, and returns its host.
+func (cs *callbacks) begin(key attempt, job *consensus.Job) *callbackHost {
+	name := hostOf(job.Callback)
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	if cs.hosts[name] == nil {
+		cs.hosts[name] = &callbackHost{places: make(chan struct{}, hostCallbacksMax)}
+	}
+	cs.begun[key] = ""
+	cs.hosts[name].jobs++
+	return cs.hosts[name]
+}
+
+// end notes the outcome of a job.
+func (cs *callbacks) end(key attempt, job *consensus.Job, called string) {
+	name := hostOf(job.Callback)
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	cs.begun[key] = called
+	if cs.hosts[name].jobs--; cs.hosts[name].jobs == 0 {
+		delete(cs.hosts, name)
+	}
+	select {
+	case cs.some <- struct{}{}:
+	default:
 	}
 }
 
@@ -82,58 +165,45 @@ func hostOf(url string) string {
 	return u.Host
 }
 
-// uncalled yields the jobs that have ended, and whose callback has no outcome, with the names of their pipelines.
-func uncalled(s *consensus.State) func(yield func(string, *consensus.Job) bool) {
-	return func(yield func(string, *consensus.Job) bool) {
-		for _, p := range s.Pipelines {
-			if p.Jobs == nil {
-				continue
-			}
-			for _, job := range p.Jobs.Ended {
-				if job.Callback != "" && job.Called == "" && !yield(p.Name, job) {
-					return
-				}
-			}
+// try posts a job until the URL takes it, and returns the outcome; "": ctx is done, and the next leader begins anew.
+func (cs *callbacks) try(ctx context.Context, host *callbackHost, p topology.Pipeline, job *consensus.Job) string {
+	var end any = jobOf(p.Name, job, true)
+	if p.HasProcessors() {
+		end = processor.OutcomeOf(p, job)
+	}
+	body, err := json.Marshal(end)
+	if err != nil {
+		return cutText("it cannot be posted: " + err.Error())
+	}
+	for try, pause := 1, callbackPause; ; try, pause = try+1, 2*pause {
+		called, taken := cs.postInTurn(ctx, host, job.Callback, body)
+		switch {
+		case taken:
+			return called
+		case ctx.Err() != nil:
+			return ""
+		case try == callbackTries:
+			cs.slog.Warn("a callback is given up", "pipeline", p.Name, "job", job.ID, "err", called)
+			return fmt.Sprintf("given up after %d tries: %s", try, called)
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
 		}
 	}
 }
 
-// callBack posts a job until the URL takes it, and notes the outcome in the log.
-func (a *Admin) callBack(ctx context.Context, client *http.Client, pipeline string, job *consensus.Job) {
-	var end any = jobOf(pipeline, job, true)
-	if p, _ := a.cfg.Consensus.State().Pipeline(pipeline); p.HasProcessors() {
-		end = processor.OutcomeOf(p.Pipeline, job)
-	}
-	body, err := json.Marshal(end)
-	if err != nil {
-		a.cfg.Log.Error("a job cannot be posted", "job", job.ID, "err", err)
-		return
-	}
-	called, pause := "", callbackPause
-	for try := 1; ; try++ {
-		var taken bool
-		if called, taken = post(ctx, client, job.Callback, body); taken {
-			break
-		}
-		if try == callbackTries {
-			called = fmt.Sprintf("given up after %d tries: %s", try, called)
-			break
-		}
+// postInTurn is post, as soon as the host and this node have a place.
+func (cs *callbacks) postInTurn(ctx context.Context, host *callbackHost, url string, body []byte) (answer string, taken bool) {
+	for _, places := range []chan struct{}{host.places, cs.places} {
 		select {
-		case <-time.After(pause):
-			pause *= 2
+		case places <- struct{}{}:
+			defer func() { <-places }()
 		case <-ctx.Done():
-			return // the next leader begins anew
+			return "", false
 		}
 	}
-	news := consensus.Tell(pipeline, consensus.News{Number: job.Number, Called: called})
-	noted := func(s *consensus.State) bool { // so that CallBack does not begin anew
-		now := findJob(s, pipeline, job.ID)
-		return now == nil || now.Number != job.Number || now.Called != ""
-	}
-	if err := a.propose(ctx, news, noted); err != nil {
-		a.cfg.Log.Warn("a job was posted, and the log does not have that: it will be posted again", "job", job.ID, "err", err)
-	}
+	return post(ctx, cs.client, url, body)
 }
 
 // post posts a job once. It returns the answer, and whether the URL took the job.

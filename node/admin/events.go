@@ -179,7 +179,7 @@ func jobEvents(old, now *consensus.State) (es []api.Event) {
 		add := func(job *consensus.Job, atMS int64, text string) {
 			es = append(es, api.Event{Index: now.Index, Time: time.UnixMilli(atMS), Kind: "job", Name: p.Name + "/" + job.ID, Text: text})
 		}
-		for _, job := range slices.Concat(p.Jobs.Ended, p.Jobs.Open) {
+		for _, job := range p.Jobs.All() {
 			fresh := was.Jobs == nil || job.Number > was.Jobs.Last
 			if fresh {
 				add(job, job.AcceptedMS, "accepted")

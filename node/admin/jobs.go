@@ -24,6 +24,10 @@ const (
 	jobWaitGap = 5 * time.Second
 	// jobsMax is the most jobs that a list has.
 	jobsMax = 1000
+	// probesMax is how many calls ask the log for an unknown job at once. Each takes a stream to the leader, as a submit does.
+	probesMax = 8
+	// probeWait is how long such a call waits for its turn.
+	probeWait = 5 * time.Second
 )
 
 // changeJob proposes a command about a job. It returns the job as this node then has it.
@@ -57,7 +61,7 @@ func (a *Admin) Wait(ctx context.Context, name string) (api.Job, error) {
 		p, _ := s.Pipeline(pipeline)
 		open := p.Jobs.OpenAt(job.Number) // the usual case, and fast: many may wait
 		switch {
-		case open == nil:
+		case open == nil: // it has ended, or a recovery of the log has given it another number
 			if job = a.awaitedJob(s, pipeline, job.ID); job == nil {
 				return api.Job{}, noJob(name)
 			}
@@ -103,6 +107,12 @@ func (a *Admin) knownJob(ctx context.Context, name string) (pipeline string, job
 
 // probeJob asks the log for a job that this node does not have. A node may lag by seconds after a restart.
 func (a *Admin) probeJob(ctx context.Context, name string) (pipeline string, job *consensus.Job, err error) {
+	select {
+	case a.probes <- struct{}{}:
+		defer func() { <-a.probes }()
+	case <-time.After(probeWait):
+		return "", nil, api.Errorf(http.StatusServiceUnavailable, 75, "too many ask this node for jobs that it does not know: try again")
+	}
 	of, id := splitJob(name)
 	switch refusal := a.propose(ctx, consensus.Probe(of, id), func(s *consensus.State) bool {
 		pipeline, job, err = pickJob(s, name)
@@ -199,7 +209,7 @@ func (a *Admin) listJobs(ctx context.Context, p api.PickJobs) (api.Jobs, error) 
 		if pipeline.Jobs == nil || p.Pipeline != "" && pipeline.Name != p.Pipeline {
 			continue
 		}
-		for _, job := range slices.Concat(pipeline.Jobs.Ended, pipeline.Jobs.Open) {
+		for _, job := range pipeline.Jobs.All() {
 			found = append(found, jobOf(pipeline.Name, job, false))
 		}
 	}

@@ -115,7 +115,7 @@ func (t *Tap) Open(_ context.Context, _ string, after stream.Position) (stream.R
 	if len(after) != 0 && len(after) != 8 {
 		return nil, stream.ErrReset
 	}
-	r := &reader{tap: t}
+	r := &reader{tap: t, last: t.jobs().Base()}
 	if len(after) > 0 {
 		r.last = binary.BigEndian.Uint64(after)
 	}
@@ -256,7 +256,7 @@ func tell(ctx context.Context, log Log, pipeline string, news []consensus.News) 
 		some := news[:fit(news)]
 		err := log.Propose(ctx, consensus.Tell(pipeline, some...))
 		if errors.Is(err, consensus.ErrBusy) {
-			if full = cmp.Or(full, time.Now()); !awaitRoom(ctx, log, full.Add(roomWait)) && ctx.Err() == nil {
+			if full = cmp.Or(full, time.Now()); !awaitRoom(ctx, log, &full) && ctx.Err() == nil {
 				failAll(some)
 			}
 		} else if _, refused := errors.AsType[consensus.Refusal](err); err == nil || refused {
@@ -276,18 +276,21 @@ func tell(ctx context.Context, log Log, pipeline string, news []consensus.News) 
 // roomWait is how long results wait for room in the log. Jobs that end make room, but all of them may wait for this very sink.
 const roomWait = 30 * time.Second
 
-// awaitRoom reports whether the log has room for results before a deadline.
-func awaitRoom(ctx context.Context, log Log, deadline time.Time) bool {
-	ctx, cancel := context.WithDeadline(ctx, deadline)
-	defer cancel()
-	for ctx.Err() == nil {
-		moved := log.Moved()
-		if log.State().HasRoomForResults() {
+// awaitRoom reports whether the log has room for results within roomWait after full. While callbacks take room it moves full on: they
+// end without this sink.
+func awaitRoom(ctx context.Context, log Log, full *time.Time) bool {
+	for ctx.Err() == nil && time.Since(*full) < roomWait {
+		moved, s := log.Moved(), log.State()
+		if s.HasRoomForResults() {
 			return true
 		}
 		select {
 		case <-moved:
+		case <-time.After(roomWait - time.Since(*full)):
 		case <-ctx.Done():
+		}
+		if s.CallbacksTakeRoom() {
+			*full = time.Now()
 		}
 	}
 	return false
@@ -362,9 +365,13 @@ func NumberOf(r *stream.Record) uint64 {
 // that got nothing from any branch has no headers, but this ID.
 func numberByID(p consensus.Pipeline, id stream.ID) uint64 {
 	for _, r := range p.Whole().Roles {
-		if r.Jobs != nil && id.Source == stream.SourceID(p.Name, r.Name, partition) {
-			return id.Seq + 1
+		if r.Jobs == nil || id.Source != stream.SourceID(p.Name, r.Name, partition) {
+			continue
 		}
+		if c, known := p.Claim(r.Name, partition); known && c.Gen != id.Gen && p.Jobs.Base() > 0 {
+			return p.Jobs.Base() // the record is of an earlier series, and no job has this number
+		}
+		return p.Jobs.Base() + id.Seq + 1
 	}
 	return 0
 }
