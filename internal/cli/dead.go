@@ -120,7 +120,7 @@ func newDeadReplay() *cobra.Command {
 the letters are gone. A record that fails again is a new letter, and replay exits 65.
 
 Ctrl-C, or the death of a node, leaves the letters that were in flight. Their records may then arrive twice when you
-replay them again.`,
+replay them again. After weir up has ended, use weir up FILE --data-dir DIR --replay-dead.`,
 		Example:           "  weir dead replay 3f2a 77c0\n  weir dead replay --all enrich/facebook",
 		ValidArgsFunction: completeNames(pausable),
 	}
