@@ -116,7 +116,7 @@ func (s *State) makeRoom(p *topology.Pipeline) error {
 			continue
 		}
 		n++
-		if used := other.Jobs.used(); used < oldest {
+		if used := other.Jobs.used(); used < oldest && !(s.keepsCalling() && other.Jobs.AwaitsCallbacks()) {
 			oldest, unused = used, other.Name
 		}
 	}

@@ -107,6 +107,7 @@ func firstState(states []*State, server Server) *State {
 	n.Began = n.Index + indexGap + uint64(binary.BigEndian.Uint32(random[:]))
 	n.setServers(&entry{Index: n.Began, Servers: []Server{server}})
 	n.Index = n.Began
+	n.restartJobs()
 	return &n
 }
 

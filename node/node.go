@@ -272,6 +272,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	rooms.Go(func() error { return ended("runner", n.runner.Run(work)) })
 	rooms.Go(func() error { return ended("events", n.WatchEvents(work, first)) })
 	rooms.Go(func() error { return ended("callbacks", n.CallBack(work)) })
+	rooms.Go(func() error { return ended("letters", n.letters.Run(work, n.consensus.Changed)) })
 	rooms.Go(func() error { return ended("create", n.create(work)) })
 	rooms.Go(func() error { return ended("processors", n.processors.Run(work)) })
 	table := sync.OnceValue(func() *api.Table { return n.table(work) }) // a node without listeners needs none

@@ -47,6 +47,7 @@ type fleet struct {
 	stdout io.Writer
 	con    *console
 	grace  time.Duration // from SIGTERM to SIGKILL
+	replay *upReplay     // nil: there is none
 
 	lines   chan logLine
 	reports chan report
@@ -306,7 +307,7 @@ func (f *fleet) onAnswer(a answer) {
 		f.onFailed(p)
 	case refused != nil:
 		f.stop(refused)
-	case p.State != "finished":
+	case f.replays(), p.State != "finished":
 	case f.kill.Node != "" && !known && now.Sub(f.kill.At) < gapWait:
 	case !f.finished:
 		f.finished = true // a sink may have counted before the tap did: look once more

@@ -36,6 +36,8 @@ type figures struct {
 	Seconds           float64          `json:"seconds"`
 	Nodes             int              `json:"nodes"`
 	AtLeast           bool             `json:"at_least,omitempty"` // the nodes could not be asked at the end: counts are of a moment before
+
+	Replayed *replayFigures `json:"replayed,omitempty"` // only with --replay-dead
 }
 
 // kill is the orchestrator's: who led, in which term, and when it was killed. The zero value
@@ -147,9 +149,7 @@ func writeSummary(w io.Writer, f figures, st api.Status, k kill, cfg upConfig) {
 		fmt.Fprintf(b, "  files  %s\n", filesRead(f))
 	}
 	fmt.Fprintf(b, "  wrote  %s%s, %s dropped\n", atLeast, amount(f.LinesOut, f.RecordsOut), plural(f.Duplicates, "duplicate"))
-	if f.DeadLetters > 0 {
-		fmt.Fprintf(b, "  kept   %s: weir dead list --data-dir %s\n", plural(uint64(f.DeadLetters), "dead letter"), cfg.DataDir)
-	}
+	b.WriteString(deadSummary(f, cfg))
 	fmt.Fprintf(b, "  held   at most %s on one node\n", api.Size(f.HeldBytesMax))
 	if k.Node != "" {
 		fmt.Fprintf(b, "  killed %s, which led\n", k.Node)

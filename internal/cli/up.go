@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -35,6 +36,8 @@ type upConfig struct {
 	JSON      bool
 	Submit    string // the document of the one job to do; "": the run ends with its taps
 
+	ReplayDead bool
+
 	again bool // DataDir is that of an earlier run
 	files bool // each record is a whole file: there are no lines to count
 }
@@ -67,6 +70,7 @@ A pipeline with tap: jobs runs until Ctrl-C. With --submit it does one job, prin
 	flags.Var(&cfg.Memory, "memory", "the most a node may hold of records")
 	flags.BoolVar(&cfg.JSON, "json", false, "print the figures of the run as one JSON object, the last line of stdout")
 	flags.StringVar(&cfg.Submit, "submit", "", "do the job of the document `JSON`, print its result, and end")
+	flags.BoolVar(&cfg.ReplayDead, "replay-dead", false, "also replay the dead letters that earlier runs have left in --data-dir")
 	addLogLevel(cmd, &cfg.LogLevel)
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		cfg.File = args[0]
@@ -99,6 +103,10 @@ func up(cfg upConfig, stdout, stderr io.Writer) error {
 			return err
 		}
 	}
+	replay, err := newUpReplay(cfg, f.Pipeline.Name, planNodes(f, cfg.Voters))
+	if err != nil {
+		return err
+	}
 	secret, err := cfg.secret(stderr)
 	if err != nil {
 		return err
@@ -118,6 +126,7 @@ func up(cfg upConfig, stdout, stderr io.Writer) error {
 		stdout: stdout,
 		con:    newConsole(stderr),
 		grace:  stopGrace,
+		replay: replay,
 	}
 	defer os.Remove(fl.socket) // a killed node leaves it behind
 	// Length 2: the second Ctrl-C must not get lost behind the first.
@@ -126,6 +135,7 @@ func up(cfg upConfig, stdout, stderr io.Writer) error {
 	defer signal.Stop(signals)
 	runErr := fl.run(signals)
 	figs := fl.figures()
+	replayErr := replay.end(&figs, fl.con)
 	if cfg.JSON {
 		if err := json.NewEncoder(stdout).Encode(figs); err != nil {
 			return fmt.Errorf("write the figures: %w", err)
@@ -135,7 +145,7 @@ func up(cfg upConfig, stdout, stderr io.Writer) error {
 		writeSummary(stderr, figs, fl.last, fl.kill, cfg)
 		writeResults(stderr, f)
 	}
-	return runErr
+	return cmp.Or(runErr, replayErr)
 }
 
 // secret is that of the run's cluster, kept beside its data dirs, if there are any.

@@ -20,7 +20,7 @@ func (o *Orchestrator) settle(ctx context.Context) {
 		return // the missing nodes may hold records
 	}
 	for _, p := range s.Pipelines {
-		if !p.Ends() || !quiet(p, all) {
+		if !p.Ends() || !quiet(p, all) || p.Removed && p.Jobs.AwaitsCallbacks() {
 			continue
 		}
 		if err := o.cfg.Ledger.Propose(ctx, consensus.Settle(p.Name, p.Version)); err != nil {
