@@ -26,6 +26,8 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
+
+	"weir/internal/platform"
 )
 
 // Main runs the command line of this process and exits. Call it from the main goroutine.
@@ -43,7 +45,9 @@ func Main() {
 	// With a handler for SIGPIPE, a write to a closed pipe returns an error. Without one the runtime would end the process
 	// (os/signal).
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
-	os.Exit(run(os.Args[1:], os.Stdout, os.Stderr))
+	code := run(os.Args[1:], os.Stdout, os.Stderr)
+	platform.KillFamilies()
+	os.Exit(code)
 }
 
 // run is Main with its surroundings as arguments; it returns the exit code.

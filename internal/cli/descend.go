@@ -23,6 +23,7 @@ func killTree(pid int) {
 func exitWithAll(code int) {
 	platform.StopStarting()
 	killBelow(os.Getpid())
+	platform.KillFamilies()
 	os.Exit(code)
 }
 

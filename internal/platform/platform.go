@@ -4,7 +4,8 @@
 //     portable selects the second on Linux too, so that it can be tested there.
 //   - system_linux.go and system_darwin.go hold what both systems have, each under a name of its own.
 //
-// The package starts no goroutines. All functions may be called concurrently.
+// The package starts no goroutines, but shells that clean up when this process has died.
+// All functions may be called concurrently.
 package platform
 
 import (

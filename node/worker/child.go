@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -25,7 +24,7 @@ type child struct {
 	d     dialect
 	began time.Time
 	kill  context.CancelCauseFunc
-	cmd   *exec.Cmd
+	cmd   *process
 	errs  *tail
 	last  bool          // if it ends before the role's first answer, no other is started
 	room  chan struct{} // length 1, a flag: something was answered
@@ -216,6 +215,7 @@ func (c *child) late() {
 	case c.left > 1:
 		c.left--
 		c.timer.Reset(c.limit / looks)
+	case c.cmd.exited(): // what it left behind holds its pipes, until the grace is over
 	case c.closing:
 		err = fmt.Errorf("%s: closed its output, and was killed as it did not end", c.s.name)
 	case c.emitting:

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"strconv"
-	"syscall"
 	"time"
 
 	"weir/stream"
@@ -64,17 +63,16 @@ func (p *program) run(ctx context.Context, r *stream.Record, body []byte, deadli
 	in := &input{body: body, exact: r.IsFile()}
 	cmd := p.command(ctx)
 	cmd.Env = append(headerEnv(p.env, r.Header), "WEIR_ATTEMPT="+strconv.Itoa(r.Attempt))
+	cmd.alone = ofJob(*r)
 	cmd.Stdin = in
 	cmd.Stdout = out
 	cmd.Stderr = errs
-	out.begin(p.outputMax, func() { _ = signalGroup(cmd, syscall.SIGKILL) })
+	out.begin(p.outputMax, cmd.family.Kill)
 
 	if err := p.start(cmd); err != nil {
 		return err
 	}
-	stop := guard(deadline, func() int64 { return in.read() + out.n.Load() + errs.n.Load() }, func() {
-		kill(fmt.Errorf("it neither read nor printed a byte for %v, and was killed: raise deadline if it is slow", deadline))
-	})
+	stop := cmd.guard(deadline, func() int64 { return in.read() + out.n.Load() + errs.n.Load() }, kill)
 	err := p.wait(ctx, cmd)
 	stop()
 	errs.end()

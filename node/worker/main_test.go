@@ -8,7 +8,13 @@ import (
 	"go.uber.org/goleak"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	if os.Getenv("WEIR_TEST_STRAY") != "" {
+		beStray()
+		return
+	}
+	goleak.VerifyTestMain(m)
+}
 
 // Files and processes that were opened for a record are gone with it, however it went.
 func TestNothingStaysOpen(t *testing.T) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"syscall"
 
 	"weir/internal/platform"
 )
@@ -13,7 +12,7 @@ import (
 // closes. When the process has ended, the function calls rest. There the caller reads what processes print that the program
 // left behind; rest reports whether one of them still holds stdout and is to be killed.
 //
-// It returns nil for one of the exit codes that OK has, and ends the process group with ctx. Errors are those of New's
+// It returns nil for one of the exit codes that OK has, and ends the program and its descendants with ctx. Errors are those of New's
 // handler: a *stream.ConfigError where there is nothing to run. One goroutine uses it.
 func Prints(cfg Config) (func(ctx context.Context, stdout *os.File, rest func() (held bool)) error, error) {
 	p, err := newProgram(cfg)
@@ -30,7 +29,7 @@ func Prints(cfg Config) (func(ctx context.Context, stdout *os.File, rest func() 
 		}
 		platform.AwaitExit(cmd.Process.Pid)
 		if rest() {
-			_ = signalGroup(cmd, syscall.SIGKILL)
+			cmd.family.Kill()
 		}
 		_ = p.wait(ctx, cmd) // the state says it too
 		errs.end()

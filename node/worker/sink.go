@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"slices"
 	"strconv"
 
 	"weir/stream"
@@ -61,7 +62,7 @@ func (s *sink) Write(ctx context.Context, rs []stream.Record, _ stream.Seen) err
 // write runs the program for one file, or for some records of text. These may have different headers, so it gets none.
 func (s *sink) write(ctx context.Context, rs []stream.Record) error {
 	if rs[0].IsFile() {
-		return s.run(ctx, &rs[0], &input{body: rs[0].Body, exact: true})
+		return s.run(ctx, &rs[0], &input{body: rs[0].Body, exact: true}, ofJob(rs[0]))
 	}
 	s.buf = s.buf[:0]
 	for i := range rs {
@@ -70,7 +71,7 @@ func (s *sink) write(ctx context.Context, rs []stream.Record) error {
 		}
 		s.buf = append(s.buf, rs[i].Body...)
 	}
-	err := s.run(ctx, &stream.Record{Attempt: rs[0].Attempt}, &input{body: s.buf})
+	err := s.run(ctx, &stream.Record{Attempt: rs[0].Attempt}, &input{body: s.buf}, slices.ContainsFunc(rs, ofJob))
 	if cap(s.buf) > sinkKeepMax {
 		s.buf = nil
 	}
@@ -78,20 +79,19 @@ func (s *sink) write(ctx context.Context, rs []stream.Record) error {
 }
 
 // run runs one process for a record.
-func (s *sink) run(ctx context.Context, r *stream.Record, in *input) error {
+func (s *sink) run(ctx context.Context, r *stream.Record, in *input, job bool) error {
 	ctx, kill := context.WithCancelCause(ctx)
 	defer kill(nil)
 	s.printed.begin(s.stdout, func([]byte) {})
 	s.errs.begin(s.stderr, func([]byte) {})
 	cmd := s.command(ctx)
 	cmd.Env = append(headerEnv(s.env, r.Header), "WEIR_ATTEMPT="+strconv.Itoa(r.Attempt))
+	cmd.alone = job
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = in, &s.printed, &s.errs
 	if err := s.start(cmd); err != nil {
 		return err
 	}
-	stop := guard(s.deadline, func() int64 { return in.read() + s.printed.n.Load() + s.errs.n.Load() }, func() {
-		kill(fmt.Errorf("it neither read nor printed a byte for %v, and was killed: raise deadline if it is slow", s.deadline))
-	})
+	stop := cmd.guard(s.deadline, func() int64 { return in.read() + s.printed.n.Load() + s.errs.n.Load() }, kill)
 	err := s.wait(ctx, cmd)
 	stop()
 	s.printed.end()

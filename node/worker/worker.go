@@ -16,13 +16,12 @@
 //	                  └── at most a window of records that wait for an answer
 //
 // The package never retries, and never interprets stderr. Run starts a goroutine for each process of mode line or
-// frame. Those of os/exec have ended when Handle or Run returns. A process that a program leaves in its process group
-// is killed when the run fails or is cancelled, and when it holds the program's standard output. DESIGN.md says why.
+// frame. Those of os/exec have ended when Handle or Run returns. All descendants of a program are killed when its
+// run fails or is cancelled, when it was for a job, and at the latest when this process ends. DESIGN.md says how.
 package worker
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -39,7 +38,6 @@ import (
 	"syscall"
 	"time"
 
-	"weir/internal/platform"
 	"weir/node/spec"
 	"weir/stream"
 )
@@ -275,40 +273,4 @@ func variableRune(r rune) rune {
 		return r
 	}
 	return '_'
-}
-
-// command is a process of the program to start. At ctx's end its group is sent SIGTERM; what lives
-// on after p.grace is killed by wait.
-func (p *program) command(ctx context.Context) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, p.path)
-	cmd.Args = p.argv
-	cmd.Dir = p.dir
-	cmd.Env = p.env
-	cmd.Cancel = func() error { return signalGroup(cmd, syscall.SIGTERM) }
-	cmd.WaitDelay = p.grace
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	return cmd
-}
-
-func signalGroup(cmd *exec.Cmd, sig syscall.Signal) error { return syscall.Kill(-cmd.Process.Pid, sig) }
-
-func (p *program) start(cmd *exec.Cmd) error {
-	if err := platform.Start(cmd, syscall.SIGKILL); err != nil {
-		return p.startError(err)
-	}
-	// By group, as the program may have forked already. A refusal leaves it at our niceness.
-	_ = syscall.Setpriority(syscall.PRIO_PGRP, cmd.Process.Pid, niceness)
-	platform.KillFirst(cmd.Process.Pid) // the node lives to say why it died
-	return nil
-}
-
-// wait waits for a process, and for those of os/exec that copy for it.
-func (p *program) wait(ctx context.Context, cmd *exec.Cmd) error {
-	err := platform.Wait(cmd)
-	if ctx.Err() != nil || err != nil {
-		// What the program left behind. Where that is nothing the number is free, and will be
-		// for as long as the kernel goes round all others first.
-		_ = signalGroup(cmd, syscall.SIGKILL)
-	}
-	return err
 }
