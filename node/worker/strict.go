@@ -13,13 +13,14 @@ import (
 // strict finds what encoding/json would change silently in a JSON object: half of a surrogate pair, which becomes U+FFFD, a
 // key that is there twice, and a key that differs from ours in upper and lower case. The text must be one valid object.
 func strict(text []byte) error {
-	var keys [2][]string // of the object itself, and of the one within it (header)
+	keys := [2]map[string]bool{{}, {}} // of the object itself, and of the one within it (header)
 	depth, isKey := 0, false
 	for i := 0; i < len(text); i++ {
 		switch text[i] {
 		case '{':
 			depth++
-			keys[depth-1], isKey = keys[depth-1][:0], true
+			clear(keys[depth-1])
+			isKey = true
 		case '}':
 			depth--
 			isKey = false
@@ -42,10 +43,10 @@ func strict(text []byte) error {
 			switch {
 			case depth == 1 && !slices.Contains(answerKeys, key):
 				return fmt.Errorf("unknown field %s", s)
-			case slices.Contains(keys[depth-1], key):
+			case keys[depth-1][key]:
 				return fmt.Errorf("the key %s is there twice", s)
 			}
-			keys[depth-1] = append(keys[depth-1], key)
+			keys[depth-1][key] = true
 		}
 	}
 	return nil
