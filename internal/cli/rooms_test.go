@@ -80,8 +80,8 @@ github.com/spf13/pflag          <- internal/cli
 github.com/jackc/pgx            <- node/sink
 github.com/redis/rueidis        <- node/sink, node/tap, node/servertest
 modernc.org/sqlite              <- node/sink
-github.com/zeebo/xxh3           <- stream, stream/wire, node, node/runner
-github.com/tidwall/gjson        <- stream, internal/address, node/worker
+github.com/zeebo/xxh3 <- stream, stream/wire, node, node/runner, node/worker
+github.com/tidwall/gjson <- stream, internal/address, node/worker
 github.com/danielgtaylor/huma   <- node/api
 github.com/prometheus           <- node/metrics, node/host
 golang.org/x/net                <- stream/mux

@@ -5,6 +5,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
+	"slices"
 
 	"weir/node/spec"
 	"weir/stream"
@@ -24,17 +26,17 @@ func documents(d *spec.Document, role string, handle handler) handler {
 		if err != nil {
 			return stream.Poison(err)
 		}
-		fields := object.Map()
 		for _, name := range d.Requires {
-			if !fields[name].Exists() {
+			if _, has := object.places[name]; !has {
 				return stream.Poison(fmt.Errorf("the document has no %q, which role %s requires", name, role))
 			}
 		}
 		if !d.Merge {
 			return handle(ctx, r, em)
 		}
+		a := &answers{Emitter: em, under: d.Under, role: role, sent: r.Body, fields: object}
 		r.Body = inLine(r.Body)
-		a := &answers{Emitter: em, under: d.Under, role: role, doc: r}
+		a.doc = r.Out
 		if err := handle(ctx, r, a); err != nil {
 			return err
 		}
@@ -46,7 +48,9 @@ func documents(d *spec.Document, role string, handle handler) handler {
 type answers struct {
 	stream.Emitter
 	under, role string
-	doc         stream.Record
+	sent        []byte     // the document as it came
+	doc         stream.Out // as the program gets it
+	fields      object
 	some        bool // there was an answer
 }
 
@@ -63,13 +67,25 @@ func (a *answers) Emit(ctx context.Context, o stream.Out) error {
 		name, _ := json.Marshal(a.under) // a text can be encoded
 		answer.Body = fmt.Appendf(nil, "{%s:%s}", name, o.Body)
 	}
-	body, err := MergeConfig{}.objects([]stream.Record{a.doc, answer})
-	if err != nil {
+	merged := object{slices.Clone(a.fields.members), maps.Clone(a.fields.places)}
+	if err := merged.read(&answer); err != nil {
 		return stream.Poison(err)
 	}
+	o.Body = merged.text()
+	return a.handOn(ctx, o, merged)
+}
+
+// handOn emits what the document has become. Within a branch, a note tells the merge what has changed.
+func (a *answers) handOn(ctx context.Context, o stream.Out, fields object) error {
 	a.some = true
-	o.Body = body
-	return a.Emitter.Emit(ctx, o)
+	noter, _ := a.Emitter.(stream.Noter)
+	room, awaited := noteRoom(noter)
+	if !awaited {
+		return a.Emitter.Emit(ctx, o)
+	}
+	c := changesOf(a.fields.members, fields.members)
+	c.from, c.to = bodySum(a.sent), bodySum(o.Body)
+	return noter.EmitNoted(ctx, o, c.note(room))
 }
 
 // EmitBatch takes what the program wrote to stderr, which follows its answers.
@@ -85,8 +101,7 @@ func (a *answers) end(ctx context.Context) error {
 	if a.some {
 		return nil
 	}
-	a.some = true
-	return a.Emitter.Emit(ctx, a.doc.Out)
+	return a.handOn(ctx, a.doc, a.fields)
 }
 
 // ofDocuments is the handler of a program that stays and gets documents.

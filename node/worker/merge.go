@@ -6,10 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"reflect"
-	"strings"
-
-	"github.com/tidwall/gjson"
 
 	"weir/stream"
 )
@@ -17,7 +13,7 @@ import (
 // MergeConfig says how the parts of a record become one again. The zero value puts their texts together.
 type MergeConfig struct {
 	Object   bool   // the parts are JSON objects, whose members become those of one
-	Conflict bool   // of Object: two values of one member are an error; false: the later part has the last word
+	Conflict bool   // of Object: two different changes of one member are an error; false: the later part has the last word
 	Array    bool   // the parts are JSON values, which become those of an array
 	Sep      string // between texts
 	Lines    bool   // the parts are blocks of lines: the first line of each goes into the first line of the result, and so on
@@ -26,26 +22,36 @@ type MergeConfig struct {
 // Merge returns a handler of records with Parts. Parts that do not fit are a Poison that names the role they came from.
 func Merge(cfg MergeConfig) stream.Handler {
 	return stream.Each(func(ctx context.Context, r stream.Record, e stream.Emitter) error {
-		out, err := cfg.merge(r.Parts)
-		if err != nil {
+		noter, _ := e.(stream.Noter)
+		out, note, err := cfg.merge(r.Parts, noter)
+		switch {
+		case err != nil:
 			return stream.Poison(err)
+		case note != nil:
+			return noter.EmitNoted(ctx, out, note)
 		}
 		return e.Emit(ctx, out)
 	})
 }
 
-// merge returns what the parts become. It has all their headers, and the first key.
-func (cfg MergeConfig) merge(parts []stream.Record) (out stream.Out, err error) {
+// merge returns what the parts become, and its note. It has all their headers, and the first key. noter may be nil.
+func (cfg MergeConfig) merge(parts []stream.Record, noter stream.Noter) (out stream.Out, note []byte, err error) {
 	bodies := cfg.texts
 	switch {
 	case cfg.Object:
-		bodies = cfg.objects
+		bodies = func(lines []stream.Record) ([]byte, error) { // a block is no document, so it has no notes
+			body, _, err := cfg.objects(lines, nil)
+			return body, err
+		}
 	case cfg.Array:
 		bodies = values
 	}
-	if cfg.Lines {
+	switch {
+	case cfg.Lines:
 		out.Body, err = byLine(parts, bodies)
-	} else {
+	case cfg.Object:
+		out.Body, note, err = cfg.objects(parts, noter)
+	default:
 		out.Body, err = bodies(parts)
 	}
 	for _, p := range parts {
@@ -58,7 +64,7 @@ func (cfg MergeConfig) merge(parts []stream.Record) (out stream.Out, err error) 
 			maps.Copy(out.Header, p.Header)
 		}
 	}
-	return out, err
+	return out, note, err
 }
 
 func (cfg MergeConfig) texts(parts []stream.Record) ([]byte, error) {
@@ -87,62 +93,29 @@ func noValue(r *stream.Record) error {
 	return fmt.Errorf("role %s gave no JSON value: %.80q", r.From, r.Body)
 }
 
-// objectOf returns the JSON object that a record is.
-func objectOf(r *stream.Record) (gjson.Result, error) {
-	object := gjson.ParseBytes(r.Body)
-	if !json.Valid(r.Body) || !object.IsObject() {
-		return object, fmt.Errorf("role %s gave no JSON object: %.80q", r.From, r.Body)
+// objects merges what the branches have changed. noter has the notes of the parts, or is nil. The note is for a merge further on.
+func (cfg MergeConfig) objects(parts []stream.Record, noter stream.Noter) (body, note []byte, err error) {
+	f, err := forkOf(parts, noter)
+	if err != nil {
+		return nil, nil, err
 	}
-	return object, nil
+	room, awaited := noteRoom(noter)
+	if !awaited || !f.noted {
+		merged, err := f.merge(nil, cfg.Conflict)
+		return merged.text(), nil, err
+	}
+	merged, c, err := f.mergeWithin(cfg.Conflict)
+	body = merged.text()
+	c.to = bodySum(body)
+	return body, c.note(room), err
 }
 
-// objects keeps the members in the order in which they came first, with names and values as they are written.
-func (cfg MergeConfig) objects(parts []stream.Record) ([]byte, error) {
-	type member struct {
-		name, value string // JSON
-		from        string
+// noteRoom is that of a Noter, which may be nil.
+func noteRoom(noter stream.Noter) (bytes int, awaited bool) {
+	if noter == nil {
+		return 0, false
 	}
-	var members []member
-	places := make(map[string]int) // by name
-	for _, p := range parts {
-		object, err := objectOf(&p)
-		if err != nil {
-			return nil, err
-		}
-		object.ForEach(func(name, value gjson.Result) bool {
-			m := member{name.Raw, value.Raw, p.From}
-			i, known := places[name.String()]
-			switch {
-			case !known:
-				places[name.String()] = len(members)
-				members = append(members, m)
-			case cfg.Conflict && members[i].value != m.value && !reflect.DeepEqual(decode(members[i].value), decode(m.value)):
-				err = fmt.Errorf("roles %s and %s gave two values of %s: %.80s and %.80s", members[i].from, p.From, m.name, members[i].value, m.value)
-			default:
-				members[i] = m
-			}
-			return err == nil
-		})
-		if err != nil {
-			return nil, err
-		}
-	}
-	out := []byte{'{'}
-	for i, m := range members {
-		if i > 0 {
-			out = append(out, ',')
-		}
-		out = append(append(append(out, m.name...), ':'), m.value...)
-	}
-	return inLine(append(out, '}')), nil
-}
-
-// decode returns the value of valid JSON. Numbers stay as they are written, so none is rounded.
-func decode(text string) (value any) {
-	d := json.NewDecoder(strings.NewReader(text))
-	d.UseNumber()
-	_ = d.Decode(&value) // it is valid
-	return value
+	return noter.NoteRoom()
 }
 
 // inLine returns valid JSON without newlines: a record is a line.

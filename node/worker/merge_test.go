@@ -37,7 +37,7 @@ func TestMerge(t *testing.T) {
 		for i, body := range tc.parts {
 			parts = append(parts, stream.Record{From: string(rune('a' + i)), Out: stream.Out{Body: []byte(body)}})
 		}
-		out, err := tc.cfg.merge(parts)
+		out, _, err := tc.cfg.merge(parts, nil)
 		got := string(out.Body)
 		if err != nil {
 			got = err.Error()
@@ -54,7 +54,7 @@ func TestMergeHeaders(t *testing.T) {
 		return stream.Record{Out: stream.Out{Key: []byte(key), Header: header}}
 	}
 	first := map[string]string{stream.HeaderRecord: stream.RecordFile, "name": "a"}
-	out, _ := MergeConfig{}.merge([]stream.Record{part("k", first), part("l", map[string]string{"name": "b"})})
+	out, _, _ := MergeConfig{}.merge([]stream.Record{part("k", first), part("l", map[string]string{"name": "b"})}, nil)
 	if got := fmt.Sprintf("%s %v", out.Key, out.Header); got != "k map[name:b weir-record:file]" || first["name"] != "a" {
 		t.Errorf("it has %s; the part has %v", got, first)
 	}

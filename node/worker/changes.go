@@ -1,0 +1,240 @@
+package worker
+
+// What the branches of a fork have changed in a document. Pure. DESIGN.md has the rules.
+
+import (
+	"cmp"
+	"encoding/binary"
+	"encoding/json"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+)
+
+// changes says how a document has become another one, which has the same fields in the same places, and perhaps more behind them.
+// It travels to the merge as a note (stream.Noter).
+type changes struct {
+	from, to uint64 // sums of the two bodies; 0: not known
+	fields   int    // that the first document has
+	written  []span // the places of those that were overwritten; they may overlap
+	// old has the sum of the first value of each overwritten field, by the sum of its name. It holds also where from is not known.
+	old     map[uint32]uint32
+	lacking bool // a note had no room for all of old
+}
+
+// span is the places from one to below the other.
+type span struct{ from, to int }
+
+// bodySum is never 0. It has 48 bits, so that the note of a role which only adds fields takes two steps of a trail.
+func bodySum(body []byte) uint64 { return xxh3.Hash(body)>>16 | 1 }
+
+// changesOf compares two documents. The second begins with the fields of the first.
+func changesOf(before, after []member) changes {
+	c := changes{fields: len(before)}
+	for i, m := range before {
+		if m.value == after[i].value {
+			continue
+		}
+		if n := len(c.written); n > 0 && c.written[n-1].to == i {
+			c.written[n-1].to++
+		} else {
+			c.written = append(c.written, span{i, i + 1})
+		}
+		c.keepOld(m.nameSum(), m.valueSum())
+	}
+	return c
+}
+
+// keepOld notes the value of a field, unless an older one is known.
+func (c *changes) keepOld(name, value uint32) {
+	if c.old == nil {
+		c.old = make(map[uint32]uint32)
+	}
+	if _, known := c.old[name]; !known {
+		c.old[name] = value
+	}
+}
+
+// learn takes over what other changes know of old values.
+func (c *changes) learn(other changes) {
+	c.lacking = c.lacking || other.lacking
+	for name, value := range other.old {
+		c.keepOld(name, value)
+	}
+}
+
+// then adds the changes that came next. If another role has changed the document between them, the places say nothing.
+func (c *changes) then(next changes) {
+	if c.to != next.from {
+		c.from = 0
+	}
+	c.to, c.written = next.to, append(c.written, next.written...)
+	c.learn(next)
+}
+
+// overwritten says for each of so many places whether its field was overwritten.
+func (c *changes) overwritten(places int) []bool {
+	is := make([]bool, places)
+	for _, s := range c.written {
+		for i := s.from; i < min(s.to, places); i++ {
+			is[i] = true
+		}
+	}
+	return is
+}
+
+// The bits of a note's first byte. The first is in each note. Where a note has no places, it has nothing else.
+const (
+	noteVersion = 1 << iota
+	noteLacking
+	notePlaces
+	// noteLeast is the room that a note leaves for a later one to say that it had none: one step of a trail, in bytes.
+	noteLeast = 7
+)
+
+// note encodes as much of the changes as has room. Old values may take half of the room, since more roles may follow. It is the flags,
+// two sums of 6 bytes, and varints: fields, the number of spans, the gap before each and its length, the number of old values. These
+// have 8 bytes each. Zeros at the end are left out.
+func (c *changes) note(room int) []byte {
+	b := []byte{noteVersion | notePlaces}
+	for _, sum := range []uint64{c.from, c.to} {
+		b = append(b, binary.BigEndian.AppendUint64(nil, sum)[2:]...)
+	}
+	b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(c.fields)), uint64(len(c.written)))
+	at := 0
+	for _, s := range c.written {
+		b = binary.AppendUvarint(binary.AppendVarint(b, int64(s.from-at)), uint64(s.to-s.from))
+		at = s.to
+	}
+	if len(b)+noteLeast > room {
+		return []byte{noteVersion | noteLacking}
+	}
+	if len(c.old) > 0 && len(b)+1+8*len(c.old) > room/2 {
+		b[0] |= noteLacking
+		return b
+	}
+	if c.lacking {
+		b[0] |= noteLacking
+	}
+	b = binary.AppendUvarint(b, uint64(len(c.old)))
+	for _, name := range slices.Sorted(maps.Keys(c.old)) {
+		b = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(b, name), c.old[name])
+	}
+	return []byte(strings.TrimRight(string(b), "\x00"))
+}
+
+// noteReader reads a note, and zeros behind its end.
+type noteReader []byte
+
+func (r *noteReader) fixed(bytes int) (n uint64) {
+	for range bytes {
+		if n <<= 8; len(*r) > 0 {
+			n, *r = n|uint64((*r)[0]), (*r)[1:]
+		}
+	}
+	return n
+}
+
+// number reads a varint of at most 28 bits: more than a record has fields.
+func (r *noteReader) number() (n int) {
+	for shift := 0; shift < 28; shift += 7 {
+		b := int(r.fixed(1))
+		if n |= b & 0x7f << shift; b < 0x80 {
+			break
+		}
+	}
+	return n
+}
+
+// parseNote decodes a note. One that it does not understand says nothing.
+func parseNote(note []byte) (c changes) {
+	r := noteReader(note)
+	flags := r.fixed(1)
+	if c.lacking = flags&noteLacking != 0; flags&^noteLacking != noteVersion|notePlaces {
+		return c
+	}
+	c.from, c.to, c.fields = r.fixed(6), r.fixed(6), r.number()
+	at := 0
+	for range min(r.number(), len(note)) {
+		gap := r.number()
+		from := max(at+(gap>>1^-(gap&1)), 0)
+		at = from + r.number()
+		c.written = append(c.written, span{from, at})
+	}
+	for range min(r.number(), len(note)) {
+		c.keepOld(uint32(r.fixed(4)), uint32(r.fixed(4)))
+	}
+	return c
+}
+
+// history returns what the notes of a part say together. Without notes the body is as it has been.
+func history(notes [][]byte, body []byte) (c changes, began uint64) {
+	sum := bodySum(body)
+	if len(notes) == 0 {
+		return changes{from: sum, to: sum, fields: math.MaxInt}, sum
+	}
+	c = parseNote(notes[0])
+	began = c.from
+	for _, note := range notes[1:] {
+		c.then(parseNote(note))
+	}
+	c.then(changes{from: sum, to: sum})
+	return c, began
+}
+
+func (m *member) nameSum() uint32 { return uint32(xxh3.HashString(m.key)) }
+
+func (m *member) valueSum() uint32 { return uint32(xxh3.HashString(plain(m.value))) }
+
+// plain returns one spelling for all that mean the same JSON value. A program that prints a field as it has read it may
+// change blanks, escapes, the order of members, and 1.50 to 1.5.
+func plain(value string) string {
+	if value[0] == '"' && !strings.Contains(value, `\`) {
+		return value
+	}
+	var b strings.Builder
+	spell(&b, decode(value))
+	return b.String()
+}
+
+// floatDigits is how many digits a float64 tells apart in any case (DBL_DIG).
+const floatDigits = 15
+
+func spell(b *strings.Builder, value any) {
+	switch v := value.(type) {
+	case map[string]any:
+		b.WriteByte('{')
+		for _, name := range slices.Sorted(maps.Keys(v)) {
+			b.WriteString(strconv.Quote(name))
+			spell(b, v[name])
+			b.WriteByte(',')
+		}
+		b.WriteByte('}')
+	case []any:
+		b.WriteByte('[')
+		for _, item := range v {
+			spell(b, item)
+			b.WriteByte(',')
+		}
+		b.WriteByte(']')
+	case json.Number:
+		short := ""
+		if f, err := v.Float64(); err == nil && len(v) <= floatDigits {
+			short = strconv.FormatFloat(f, 'g', floatDigits, 64)
+		}
+		b.WriteString(cmp.Or(short, string(v)))
+	case string:
+		b.WriteString(`"` + quoted.Replace(v) + `"`)
+	case bool:
+		b.WriteString(strconv.FormatBool(v))
+	default:
+		b.WriteString("null")
+	}
+}
+
+// quoted escapes only what a JSON string cannot have as it is, so a string without escapes is plain already.
+var quoted = strings.NewReplacer(`\`, `\\`, `"`, `\"`)

@@ -1,0 +1,231 @@
+package worker
+
+// JSON objects, and how several become one. Pure.
+
+import (
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/tidwall/gjson"
+
+	"weir/stream"
+)
+
+// member is a field of an object.
+type member struct {
+	key         string // its name
+	name, value string // as they are written
+}
+
+// object has its members in the order in which their names came first. Of two with one name, the later one counts.
+type object struct {
+	members []member
+	places  map[string]int // by key
+}
+
+// objectOf returns the JSON object that a record is.
+func objectOf(r *stream.Record) (object, error) {
+	o := object{places: make(map[string]int)}
+	err := o.read(r)
+	return o, err
+}
+
+// read puts in the members of the JSON object that a record is.
+func (o *object) read(r *stream.Record) error {
+	parsed := gjson.ParseBytes(r.Body)
+	if !json.Valid(r.Body) || !parsed.IsObject() {
+		return fmt.Errorf("role %s gave no JSON object: %.80q", r.From, r.Body)
+	}
+	parsed.ForEach(func(name, value gjson.Result) bool {
+		o.put(member{name.String(), name.Raw, value.Raw})
+		return true
+	})
+	return nil
+}
+
+func (o *object) put(m member) {
+	if i, known := o.places[m.key]; known {
+		o.members[i] = m
+		return
+	}
+	o.places[m.key] = len(o.members)
+	o.members = append(o.members, m)
+}
+
+// text is the object as a line.
+func (o *object) text() []byte {
+	out := []byte{'{'}
+	for i, m := range o.members {
+		if i > 0 {
+			out = append(out, ',')
+		}
+		out = append(append(append(out, m.name...), ':'), m.value...)
+	}
+	return inLine(append(out, '}'))
+}
+
+// decode returns the value of valid JSON. Numbers stay as they are written, so none is rounded.
+func decode(text string) (value any) {
+	d := json.NewDecoder(strings.NewReader(text))
+	d.UseNumber()
+	_ = d.Decode(&value) // it is valid
+	return value
+}
+
+// branch is a part of a merge of objects.
+type branch struct {
+	object
+	changes
+	role      string
+	traced    bool   // its changes lead from the fork's document to it
+	rewritten []bool // by place, where it is traced
+}
+
+// fork is the parts of a merge of objects, and what they tell of the document that the fork sent.
+type fork struct {
+	branches []branch
+	noted    bool    // some part has a note
+	known    changes // from, and the old values of all branches
+}
+
+// forkOf reads the parts, and their notes where noter is not nil. If none has a note, no role has merged an answer into a document,
+// and each field of each part counts as a change.
+func forkOf(parts []stream.Record, noter stream.Noter) (*fork, error) {
+	f := &fork{branches: make([]branch, len(parts))}
+	notes, direct := make([][][]byte, len(parts)), make([]bool, len(parts))
+	for i := range parts {
+		o, err := objectOf(&parts[i])
+		if err != nil {
+			return nil, err
+		}
+		f.branches[i] = branch{object: o, role: parts[i].From}
+		if noter != nil {
+			notes[i], direct[i] = noter.Notes(i)
+			f.noted = f.noted || notes[i] != nil
+		}
+	}
+	if !f.noted {
+		return f, nil
+	}
+	for i := range parts {
+		var began uint64
+		if f.branches[i].changes, began = history(notes[i], parts[i].Body); direct[i] && began != 0 {
+			f.known.from = began
+		}
+	}
+	for _, traced := range []bool{true, false} { // what the traced ones know is certain
+		for i := range f.branches {
+			if b := &f.branches[i]; traced == (b.from != 0 && b.from == f.known.from) {
+				b.traced, b.rewritten = traced, b.overwritten(len(b.members))
+				f.known.learn(b.changes)
+			}
+		}
+	}
+	return f, nil
+}
+
+// offer is a field as one branch has it.
+type offer struct {
+	*member
+	by    *branch
+	place int
+}
+
+// carried reports whether the field is certainly as the fork sent it.
+func (o offer) carried() bool { return o.by.traced && !o.added() && !o.by.rewritten[o.place] }
+
+// added reports whether the fork's document certainly has no such field.
+func (o offer) added() bool { return o.by.traced && o.place >= o.by.fields }
+
+// merge returns the object with what the branches have changed. Its fields are in the order in which they came first, but those of
+// first come before all others. conflict: two different changes of a field are an error.
+func (f *fork) merge(first []member, conflict bool) (object, error) {
+	merged := object{places: make(map[string]int)}
+	for _, m := range first {
+		merged.put(m)
+	}
+	offers := make([][]offer, len(first))
+	for i := range f.branches {
+		b := &f.branches[i]
+		for place := range b.members {
+			m := &b.members[place]
+			if merged.put(*m); len(offers) < len(merged.members) {
+				offers = append(offers, nil)
+			}
+			at := merged.places[m.key]
+			offers[at] = append(offers[at], offer{m, b, place})
+		}
+	}
+	for at, all := range offers {
+		if !slices.ContainsFunc(all, func(o offer) bool { return o.value != all[0].value }) {
+			continue
+		}
+		changed, err := f.changed(all)
+		for i := 1; conflict && err == nil && i < len(changed); i++ {
+			if a, b := changed[i-1], changed[i]; a.value != b.value && !reflect.DeepEqual(decode(a.value), decode(b.value)) {
+				err = fmt.Errorf("roles %s and %s gave two values of %s: %.80s and %.80s", a.by.role, b.by.role, b.name, a.value, b.value)
+			}
+		}
+		if err != nil {
+			return merged, err
+		}
+		merged.members[at] = *changed[len(changed)-1].member
+	}
+	return merged, nil
+}
+
+// changed returns the offers of a field that differ from what the fork sent. If none does, it returns one of the others.
+func (f *fork) changed(all []offer) ([]offer, error) {
+	var stale func(offer) bool
+	carrier := slices.IndexFunc(all, offer.carried)
+	old, known := f.known.old[all[0].nameSum()]
+	switch {
+	case carrier >= 0:
+		sent := plain(all[carrier].value)
+		stale = func(o offer) bool { return o.carried() || plain(o.value) == sent }
+	case slices.ContainsFunc(all, offer.added):
+		return all, nil
+	case known:
+		stale = func(o offer) bool { return o.valueSum() == old }
+	case f.known.lacking && slices.ContainsFunc(all, func(o offer) bool { return !o.by.traced }):
+		return nil, fmt.Errorf("the branches have overwritten too many fields to tell which of them has changed %s: "+
+			"let the fork lead to the merge too", all[0].name)
+	default:
+		return all, nil
+	}
+	if changed := slices.DeleteFunc(slices.Clone(all), stale); len(changed) > 0 {
+		return changed, nil
+	}
+	last := len(all) - 1
+	for last > 0 && all[last].carried() { // another spelling is a change too, if there is no other
+		last--
+	}
+	return all[last : last+1], nil
+}
+
+// traced returns a branch whose changes lead from the fork's document to it; nil: there is none.
+func (f *fork) traced() *branch {
+	if i := slices.IndexFunc(f.branches, func(b branch) bool { return b.traced }); i >= 0 {
+		return &f.branches[i]
+	}
+	return nil
+}
+
+// mergeWithin is merge for a fork within a branch of another one. It also returns the changes since this fork.
+func (f *fork) mergeWithin(conflict bool) (object, changes, error) {
+	b := f.traced()
+	if b == nil {
+		merged, err := f.merge(nil, conflict)
+		return merged, changes{old: f.known.old, lacking: f.known.lacking}, err
+	}
+	sent := b.members[:min(b.fields, len(b.members))]
+	merged, err := f.merge(sent, conflict)
+	c := changesOf(sent, merged.members)
+	f.known.learn(c)
+	return merged, changes{
+		from: b.from, fields: len(sent), written: append(c.written, b.written...), old: f.known.old, lacking: f.known.lacking,
+	}, err
+}
