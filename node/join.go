@@ -69,7 +69,7 @@ func (n *Node) sayWaiting(ctx context.Context) error {
 			return nil
 		case joined:
 			continue
-		case n.cfg.JoinWait > 0 && time.Since(began) < n.cfg.JoinWait:
+		case n.cfg.JoinWait > 0 && time.Since(began) < n.cfg.JoinWait && !n.refused(why):
 			continue
 		case n.cfg.JoinWait > 0:
 			return &JoinError{why}
@@ -83,6 +83,11 @@ func (n *Node) sayWaiting(ctx context.Context) error {
 	}
 	n.log.Info("joined the cluster", "cluster", n.mux.ClusterID(), "log", fmt.Sprintf("%016x", n.consensus.State().LogID))
 	return n.sayLeaderless(ctx)
+}
+
+// refused reports whether the only seed has another secret, which no wait can change.
+func (n *Node) refused(why string) bool {
+	return len(n.cfg.Join) == 1 && strings.Contains(why, mux.ErrOtherCluster.Error())
 }
 
 // sayLeaderless logs which voters are away until this node hears of a leader: first after leaderWait, then once a minute.

@@ -136,6 +136,7 @@ type emitter struct {
 	trail     trail // of the record
 	kept      []Out // the outputs before the held one, where trailed
 	keptBytes int
+	notes     map[int]trail // of the kept outputs, by their ordinals
 
 	unrouted      []Out // outputs for ports without an edge: dead letters, once the record is handled
 	unroutedBytes int
@@ -188,7 +189,7 @@ func (b *Batch) add(w *wire.Record, t *tree) {
 	e.keyed, e.slot, e.group = w.Keyed, w.Slot, nil
 	b.keyed = b.keyed || w.Keyed
 	if e.trail = nil; b.trailed { // else the trail ends here
-		e.trail, e.kept, e.keptBytes = w.Trail, e.kept[:0], 0
+		e.trail, e.kept, e.keptBytes, e.notes = w.Trail, e.kept[:0], 0, nil
 	}
 	if e.unrouted != nil {
 		e.unrouted, e.unroutedBytes = nil, 0

@@ -19,6 +19,7 @@ import (
 // place says where an output comes among those of its parent. The zero value is that of an output which no role ahead waits for.
 type place struct {
 	of       trail // of the parent; nil: it has none
+	note     trail // the steps of its note
 	root     bool  // the output is a root, and has no parent
 	none     bool  // there is no output: only voids go
 	void     byte  // what goes by ways to which the output does not go
@@ -294,7 +295,7 @@ func (f *fan) trace(it *item, void []byte, cs []copyOf, shape uint64) bool {
 				t = t.shape(at.family.shape)
 			}
 			if !at.root {
-				t = t.step(at.n, at.last)
+				t = append(t.step(at.n, at.last), at.note...)
 			}
 		}
 		if edge.Fork {
@@ -355,7 +356,7 @@ func (e *emitter) placed(items []item) []item {
 			it = e.item(&e.kept[i], i-e.errs, i == last)
 		}
 		if counts(&e.kept[i]) {
-			it.at = place{of: e.trail, void: voidNothing, n: n, last: n == total-1, family: all}
+			it.at = place{of: e.trail, note: e.notes[i], void: voidNothing, n: n, last: n == total-1, family: all}
 			if all != nil {
 				all.add(&it)
 			}
