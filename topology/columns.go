@@ -35,11 +35,12 @@ type cell struct {
 func newDrawing(g Graph) *drawing {
 	places := make(map[string]*cell)
 	d := &drawing{places: places}
-	column := columnsOf(g)
+	x := Pipeline{Graph: g}.Index()
+	column := columnsOf(g, x)
 	for _, role := range g.Roles() {
 		c := d.add(role, column[role])
 		places[role] = c
-		for _, e := range g.Out(role) {
+		for _, e := range x.Out(role) {
 			if places[e.Source()] == nil {
 				port := d.add(e.Source(), column[role])
 				port.owner, c.hasPorts = c, true
@@ -72,7 +73,7 @@ func newDrawing(g Graph) *drawing {
 
 // columnsOf returns the column of each role: the length of the longest path to it. A role without an input is right before
 // the first role that it leads to.
-func columnsOf(g Graph) map[string]int {
+func columnsOf(g Graph, x *Index) map[string]int {
 	column := make(map[string]int)
 	var place func(role string) int
 	place = func(role string) int {
@@ -80,7 +81,7 @@ func columnsOf(g Graph) map[string]int {
 		if known {
 			return at
 		}
-		for _, e := range g.In(role) {
+		for _, e := range x.In(role) {
 			at = max(at, place(e.From)+1)
 		}
 		column[role] = at
@@ -91,7 +92,7 @@ func columnsOf(g Graph) map[string]int {
 	}
 	for _, role := range g.Starters() {
 		first := math.MaxInt
-		for _, e := range g.Out(role) {
+		for _, e := range x.Out(role) {
 			first = min(first, column[e.To])
 		}
 		column[role] = first - 1

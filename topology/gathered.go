@@ -2,7 +2,7 @@ package topology
 
 // ForkOf returns the role whose copies a role merges; "" where it merges none.
 func (p Pipeline) ForkOf(role string) string {
-	for _, g := range p.gatherers() {
+	for _, g := range p.gatherers(p.Index()) {
 		if g.Name == role {
 			return g.fork
 		}
@@ -12,7 +12,7 @@ func (p Pipeline) ForkOf(role string) string {
 
 // MergeOf returns the merge that a role is, or to which it brings a part of a record; "" = none.
 func (p Pipeline) MergeOf(role string) string {
-	for _, g := range p.gatherers() {
+	for _, g := range p.gatherers(p.Index()) {
 		if g.Gather == GatherParts && (g.Name == role || g.between(role)) {
 			return g.Name
 		}

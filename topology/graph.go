@@ -134,11 +134,11 @@ func (g Graph) cycle() []string {
 	var path []string // to the role that is visited
 	var visit func(string) []string
 	visit = func(role string) []string {
-		if i := slices.Index(path, role); i >= 0 {
-			return append(path[i:], role)
-		}
 		if done[role] {
 			return nil
+		}
+		if i := slices.Index(path, role); i >= 0 {
+			return append(path[i:], role)
 		}
 		path = append(path, role)
 		for _, to := range out[role] {

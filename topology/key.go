@@ -97,17 +97,26 @@ type EdgeKey struct {
 
 // Key returns the key of an edge; false where it has none. What a role gathers comes to one node by a key of its own.
 func (p Pipeline) Key(e Edge) (Key, bool) {
-	switch to, _ := p.Role(e.To); to.Gather {
-	case GatherParts:
-		return Key{Kind: KeyFork}, true
-	case GatherOrder:
-		return Key{Kind: KeyAll}, true
+	to, _ := p.Role(e.To)
+	if key, ok := to.Gather.key(); ok {
+		return key, true
 	}
 	i := slices.IndexFunc(p.Keys, func(k EdgeKey) bool { return k.Edge == e })
 	if i < 0 {
 		return Key{}, false
 	}
 	return p.Keys[i].Key, true
+}
+
+// key returns the key of the edges to a role that gathers.
+func (g Gather) key() (Key, bool) {
+	switch g {
+	case GatherParts:
+		return Key{Kind: KeyFork}, true
+	case GatherOrder:
+		return Key{Kind: KeyAll}, true
+	}
+	return Key{}, false
 }
 
 // Owners is the node that owns each slot of a role; "" where no node serves the role.
@@ -143,11 +152,11 @@ type Route struct {
 }
 
 // checkKeys checks that each key belongs to an edge, and that the role before it sends to all of its edges.
-func (p Pipeline) checkKeys(ps *Problems) {
+func (p Pipeline) checkKeys(ps *Problems, x *Index) {
 	for _, k := range p.Keys {
 		from, _ := p.Role(k.From)
 		switch {
-		case !slices.Contains(p.Graph.Edges, k.Edge):
+		case !x.Has(k.Edge):
 			ps.add(k.From, "the graph has no edge %s, which has a key", k.Edge)
 		case from.Send == SendSplit:
 			ps.add(k.From, "role %s has send: split, and the edge %s has a key: a record cannot choose its edge and its node", k.From, k.Edge)

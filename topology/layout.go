@@ -32,7 +32,10 @@ func ComputeFor(pipelines []Pipeline, roster []Node, self NodeID) Layout {
 	}
 	var links []Link
 	for _, p := range pipelines {
-		c := computation{p, nodes, make(map[string][]hashed)}
+		c := computation{p, p.Index(), nodes, make(map[string][]hashed), make(map[string]bool)}
+		for _, role := range p.Graph.Roles() {
+			c.mine[role] = p.ServedBy(nodes[i].Node, role)
+		}
 		for _, e := range p.Graph.Edges {
 			links = c.appendLinks(links, e, nodes[i])
 		}
@@ -78,8 +81,10 @@ type hashed struct {
 // computation computes the links of one pipeline.
 type computation struct {
 	pipeline Pipeline
+	index    *Index
 	nodes    []hashed
 	serving  map[string][]hashed // by role, filled by nodesOf
+	mine     map[string]bool     // the roles of the node whose links these are
 }
 
 func (c computation) nodesOf(role string) []hashed {
@@ -97,13 +102,13 @@ func (c computation) nodesOf(role string) []hashed {
 
 // appendLinks appends the links that node me has on edge e.
 func (c computation) appendLinks(links []Link, e Edge, me hashed) []Link {
-	sends, receives := c.pipeline.ServedBy(me.Node, e.From), c.pipeline.ServedBy(me.Node, e.To)
+	sends, receives := c.mine[e.From], c.mine[e.To]
 	if !sends && !receives {
 		return links
 	}
 	from, to := c.nodesOf(e.From), c.nodesOf(e.To)
 	edge := hashString(c.pipeline.Name + "\x00" + e.String())
-	_, keyed := c.pipeline.Key(e)
+	_, keyed := c.index.Key(e)
 	mesh := keyed || len(from)*len(to) <= meshLinksMax
 	if sends {
 		for _, t := range peers(edge, mesh, me, from, to) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"sort"
 	"strings"
 )
 
@@ -42,7 +43,10 @@ func (ps *Problems) add(role, format string, args ...any) {
 
 // Role returns the role of that name.
 func (p Pipeline) Role(name string) (Role, bool) {
-	i := slices.IndexFunc(p.Roles, func(r Role) bool { return r.Name == name })
+	i, found := sort.Find(len(p.Roles), func(i int) int { return strings.Compare(name, p.Roles[i].Name) })
+	if !found { // the roles of a pipeline that is not valid may have any order
+		i = slices.IndexFunc(p.Roles, func(r Role) bool { return r.Name == name })
+	}
 	if i < 0 {
 		return Role{}, false
 	}
@@ -84,12 +88,13 @@ func (p Pipeline) Validate() error {
 	}
 	p.checkRoles(&ps)
 	p.checkEdges(&ps)
-	p.checkKeys(&ps)
-	p.checkLossy(&ps)
+	x := p.Index()
+	p.checkKeys(&ps, x)
+	p.checkLossy(&ps, x)
 	p.checkEnds(&ps)
 	p.checkJobs(&ps)
 	if len(ps) == 0 {
-		p.checkGather(&ps)
+		p.checkGather(&ps, x)
 	}
 	if len(ps) == 0 {
 		return nil

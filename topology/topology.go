@@ -7,6 +7,7 @@
 package topology
 
 import (
+	"maps"
 	"slices"
 	"time"
 )
@@ -68,7 +69,7 @@ const (
 	SendSplit Send = "split" // one of them
 )
 
-// Role is what all nodes know of a role. How it runs is in the pipeline file of each node.
+// Role is what all nodes know of a role. Its program, tap or sink is in the pipeline file of each node.
 type Role struct {
 	Name    string   `json:"name"`
 	Kind    Kind     `json:"kind"`
@@ -90,6 +91,10 @@ type Role struct {
 
 	// Gather says which records the role waits for; "" = none.
 	Gather Gather `json:"gather,omitempty"`
+
+	// Settings are the other keys that say how the role behaves, such as output and attempts, each with its value as a line of YAML.
+	// nil = they are not known, and the file of each node decides.
+	Settings map[string]string `json:"settings,omitzero"`
 
 	// The other fields are only for taps.
 
@@ -124,6 +129,11 @@ type Jobs struct {
 
 // TakeoverNever is a Takeover: the partition waits for ever.
 const TakeoverNever time.Duration = -1
+
+// SameSettings reports whether two roles have the same Kind, Gather and Settings. Settings that are not known count as none.
+func (r Role) SameSettings(other Role) bool {
+	return r.Kind == other.Kind && r.Gather == other.Gather && maps.Equal(r.Settings, other.Settings)
+}
 
 // Lacks returns the first tag that the role needs and n does not have, or "".
 func (r Role) Lacks(n Node) string {

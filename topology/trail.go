@@ -33,9 +33,27 @@ type Trail struct {
 // Trails returns the trails of the edges that start at a role. An edge without a trail is not there.
 func (p Pipeline) Trails(role string) map[Edge]Trail {
 	trails := make(map[Edge]Trail)
-	gatherers := p.gatherers()
+	if p.gathers() {
+		x := p.Index()
+		addTrails(trails, role, x.Out(role), p.gatherers(x))
+	}
+	return trails
+}
+
+// AllTrails returns the Trails of all roles. It costs little more than those of one.
+func (p Pipeline) AllTrails() map[Edge]Trail {
+	trails, x := make(map[Edge]Trail), p.Index()
+	gatherers := p.gatherers(x)
+	for role, edges := range x.out {
+		addTrails(trails, role, edges, gatherers)
+	}
+	return trails
+}
+
+// addTrails adds the trails of the edges that start at a role.
+func addTrails(trails map[Edge]Trail, role string, edges []Edge, gatherers []gatherer) {
 	ways := make(map[string]int) // by the first gathering role ahead: checkWays has the edges of a way lead to the same ones
-	for _, e := range p.Graph.Out(role) {
+	for _, e := range edges {
 		var t Trail
 		for _, g := range gatherers {
 			if !g.gets(e) {
@@ -57,7 +75,6 @@ func (p Pipeline) Trails(role string) map[Edge]Trail {
 			trails[e] = t
 		}
 	}
-	return trails
 }
 
 // gatherer is a role that gathers, and where its records come from.
@@ -76,19 +93,21 @@ func (g gatherer) gets(e Edge) bool {
 	return e.To == g.Name || between && !to.Ends()
 }
 
+// gathers reports whether any role gathers.
+func (p Pipeline) gathers() bool {
+	return slices.ContainsFunc(p.Roles, func(r Role) bool { return r.Gather != "" })
+}
+
 // gatherers returns the roles that gather. The graph must have no cycle.
-func (p Pipeline) gatherers() (gs []gatherer) {
-	if !slices.ContainsFunc(p.Roles, func(r Role) bool { return r.Gather != "" }) {
+func (p Pipeline) gatherers(x *Index) (gs []gatherer) {
+	if !p.gathers() {
 		return nil
 	}
-	kinds, in := make(map[string]Kind), make(map[string][]string)
+	kinds := make(map[string]Kind)
 	for _, r := range p.Roles {
 		kinds[r.Name] = r.Kind
 	}
-	for _, e := range p.Graph.Edges {
-		in[e.To] = append(in[e.To], e.From)
-	}
-	column := columnsOf(p.Graph)
+	column := columnsOf(p.Graph, x)
 	last := p.Graph.Roles() // each role comes after all that it leads to
 	slices.SortStableFunc(last, func(a, b string) int { return cmp.Compare(column[b], column[a]) })
 	for _, r := range p.Roles {
@@ -98,9 +117,9 @@ func (p Pipeline) gatherers() (gs []gatherer) {
 		g := gatherer{Role: r, before: make(map[string]Kind)}
 		open := 0 // roles found whose inputs were not followed yet. A tap stays open, so a fork is behind all taps.
 		back := func(role string) {
-			for _, from := range in[role] {
-				if _, seen := g.before[from]; !seen {
-					g.before[from] = kinds[from]
+			for _, e := range x.In(role) {
+				if _, seen := g.before[e.From]; !seen {
+					g.before[e.From] = kinds[e.From]
 					open++
 				}
 			}
@@ -131,8 +150,8 @@ const (
 )
 
 // checkGather checks that each role which gathers gets all that it waits for. The rest of the pipeline must be valid.
-func (p Pipeline) checkGather(ps *Problems) {
-	gatherers := p.gatherers()
+func (p Pipeline) checkGather(ps *Problems, x *Index) {
+	gatherers := p.gatherers(x)
 	if n := len(gatherers); n > gatherersMax {
 		ps.add("", "%d roles merge or keep an order, at most %d are allowed", n, gatherersMax)
 		return
@@ -159,9 +178,9 @@ func (p Pipeline) checkGather(ps *Problems) {
 		}
 	}
 	if len(*ps) == 0 {
-		p.checkWays(ps, gatherers)
-		p.checkNested(ps, gatherers)
-		p.checkSplits(ps, gatherers)
+		p.checkWays(ps, x, gatherers)
+		p.checkNested(ps, x, gatherers)
+		p.checkSplits(ps, x, gatherers)
 	}
 }
 
@@ -202,58 +221,56 @@ func (p Pipeline) checkFork(ps *Problems, g gatherer) {
 
 // checkWays checks that all edges of a way lead to the same gathering roles. What leaves by a way is counted together, so a role
 // would wait for ever for a record that went past it.
-func (p Pipeline) checkWays(ps *Problems, gatherers []gatherer) {
+func (p Pipeline) checkWays(ps *Problems, x *Index, gatherers []gatherer) {
 	for _, role := range p.Graph.Roles() {
-		edges := p.Graph.Out(role)
+		edges := x.Out(role)
 		for _, g := range gatherers {
+			got := slices.DeleteFunc(slices.Clone(edges), func(e Edge) bool { return !g.gets(e) })
+			if len(got) < 2 {
+				continue
+			}
 			for _, h := range gatherers {
-				checkWay(ps, role, edges, g, h)
+				checkWay(ps, role, got, g, h)
 			}
 		}
 	}
 }
 
-// checkWay checks the edges of a role that lead to both g and h.
+// checkWay checks that all or none of the edges from a role to g lead to h too.
 func checkWay(ps *Problems, role string, edges []Edge, g, h gatherer) {
-	var both, past []Edge
-	for _, e := range edges {
-		switch {
-		case g.gets(e) && h.gets(e):
-			both = append(both, e)
-		case g.gets(e):
-			past = append(past, e)
-		}
-	}
+	both := slices.IndexFunc(edges, h.gets)
+	past := slices.IndexFunc(edges, func(e Edge) bool { return !h.gets(e) })
 	switch {
-	case len(both) == 0:
-	case len(past) > 0 && h.fork == role:
+	case both < 0 || past < 0:
+	case h.fork == role:
 		ps.add(role, "%s leads to %s, but %s leads past it to %s: put one role between %s and the branches of %s",
-			both[0], h.Name, past[0], g.Name, role, h.Name)
-	case len(past) > 0:
-		ps.add(role, "%s leads to %s, but %s leads past it to %s: let both edges lead to %s", both[0], h.Name, past[0], g.Name, h.Name)
+			edges[both], h.Name, edges[past], g.Name, role, h.Name)
+	default:
+		ps.add(role, "%s leads to %s, but %s leads past it to %s: let both edges lead to %s", edges[both], h.Name, edges[past], g.Name, h.Name)
 	}
 }
 
 // checkNested checks that a role gets no branches of a fork that is behind its own: another merge must come first.
-func (p Pipeline) checkNested(ps *Problems, gatherers []gatherer) {
+func (p Pipeline) checkNested(ps *Problems, x *Index, gatherers []gatherer) {
+	forks := make(map[string]string) // by merge
+	for _, g := range gatherers {
+		forks[g.Name] = g.fork
+	}
 	for _, g := range gatherers {
 		for _, h := range gatherers {
 			if h.fork == "" || !g.between(h.fork) {
 				continue
 			}
-			merged := func(role string) bool {
-				return slices.ContainsFunc(gatherers, func(m gatherer) bool { return m.Name == role && m.fork == h.fork })
-			}
-			roles := []string{h.fork}
-			for i := 0; i < len(roles) && !slices.Contains(roles, g.Name); i++ {
-				for _, e := range p.Graph.Out(roles[i]) {
-					if g.gets(e) && (i > 0 || h.gets(e)) && !merged(e.To) && !slices.Contains(roles, e.To) {
-						roles = append(roles, e.To)
+			roles, found := []string{h.fork}, make(map[string]bool)
+			for i := 0; i < len(roles) && !found[g.Name]; i++ {
+				for _, e := range x.Out(roles[i]) {
+					if !found[e.To] && g.gets(e) && (i > 0 || h.gets(e)) && forks[e.To] != h.fork {
+						roles, found[e.To] = append(roles, e.To), true
 					}
 				}
 			}
 			switch {
-			case !slices.Contains(roles, g.Name):
+			case !found[g.Name]:
 			case g.Gather == GatherOrder:
 				ps.add(h.fork, "role %s keeps an order, and the branches from %s to merge %s lead to it past the merge: "+
 					"take the order away, or let only %[3]s lead to %[1]s", g.Name, h.fork, h.Name)
@@ -267,16 +284,24 @@ func (p Pipeline) checkNested(ps *Problems, gatherers []gatherer) {
 
 // checkSplits checks that a role which gathers gets all records of a role with send: split, or none, whichever edge they take. An edge
 // to the gathering role itself has a key, so it cannot share records with another edge.
-func (p Pipeline) checkSplits(ps *Problems, gatherers []gatherer) {
+func (p Pipeline) checkSplits(ps *Problems, x *Index, gatherers []gatherer) {
 	for _, g := range gatherers {
-		for _, e := range p.Graph.Edges {
-			if from, _ := p.Role(e.From); from.Send != SendSplit || !g.gets(e) {
+		for _, r := range p.Roles {
+			if r.Send != SendSplit {
 				continue
 			}
-			for _, other := range p.Graph.Out(e.From) {
-				if other != e && other.Port == e.Port && (e.To == g.Name || !g.gets(other)) {
-					ps.add(e.From, "role %s has send: split, and %s waits for all its records: let each of its edges lead to a role before %s",
-						e.From, g.Name, g.Name)
+			edges, got, direct := make(map[string]int), make(map[string]int), make(map[string]bool) // by port
+			for _, e := range x.Out(r.Name) {
+				edges[e.Port]++
+				if g.gets(e) {
+					got[e.Port]++
+					direct[e.Port] = direct[e.Port] || e.To == g.Name
+				}
+			}
+			for port, n := range got {
+				if edges[port] > 1 && (direct[port] || n < edges[port]) {
+					ps.add(r.Name, "role %s has send: split, and %s waits for all its records: let each of its edges lead to a role before %s",
+						r.Name, g.Name, g.Name)
 					return
 				}
 			}

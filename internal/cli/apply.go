@@ -19,8 +19,8 @@ func newApply() *cobra.Command {
 at once. Edges and roles that the file no longer has end when nothing is in flight there. If somebody else
 changed the pipeline meanwhile, apply does nothing and exits 75.
 
-Only the graph goes to the cluster. Each node has the file for its own programs, taps and sinks. At its end
-apply lists what nodes lack.`,
+The graph and the settings of the roles, such as output and attempts, go to the cluster. Each node has the
+file for its own programs, taps and sinks. At its end apply lists what nodes lack.`,
 		Example: "  weir plan enrich.yaml; weir apply enrich.yaml",
 	}
 	return revising(cmd, func(cmd *cobra.Command, addr string, r api.Revision) (plan api.Plan, err error) {
@@ -37,15 +37,15 @@ apply lists what nodes lack.`,
 func newPlan() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "plan FILE",
-		Short: "Say what apply would change; exit 3 if anything",
+		Short: "Say what apply would change and what nodes lack; exit 3 if anything",
 		Long: `plan says what apply would change. It also says what nodes lack that the file needs: roles that no node
-serves, and programs that differ from those of the file. It changes nothing. It exits 3 if apply would
-change something, 0 if not, and 1 if apply would refuse.`,
+serves, and programs that differ from those of the file. It changes nothing. It exits 3 if it reports any
+such difference, 0 if the cluster runs what the file says, and 1 if apply would refuse.`,
 		Example: "  weir plan enrich.yaml",
 	}
 	return revising(cmd, func(cmd *cobra.Command, addr string, r api.Revision) (plan api.Plan, err error) {
 		err = call(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/plan", r.Pipeline.Name), r, &plan)
-		if err == nil && plan.Refused == "" && plan.Version != plan.Next {
+		if err == nil && plan.Refused == "" && (plan.Version != plan.Next || len(plan.Changes)+len(plan.Lacks) > 0) {
 			err = &exitError{Code: exitWouldChange}
 		}
 		return plan, err

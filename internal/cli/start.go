@@ -70,6 +70,9 @@ func newStart() *cobra.Command {
 what the node does. --file says what a role is, or its program follows --. A node without a role may
 still elect the orchestrator.
 
+A role behaves as the cluster's pipeline says: mode, output, attempts, rate and the like come from there.
+A node whose file has another mode, output, under or ok does not run the role, and weir status says so.
+
 Without --join the node makes a cluster of one. If it has no secret either, it makes one and prints the
 line to type elsewhere. With --join it waits until one of those nodes belongs to a cluster, and says what
 it waits for. The secret comes from the environment, as WEIR_SECRET, or from --secret-file.
@@ -325,17 +328,31 @@ func newNode(
 	}
 	for _, name := range cfg.Roles {
 		opt := node.AssembleOptions{Node: nc.ID, DataDir: cfg.DataDir, Log: log, Stdin: os.Stdin, Stdout: os.Stdout, Keep: cfg.HelloFD == 0} // up replaces
-		role, err := node.Assemble(f, cfg.serves(f, name), opt)
+		role, err := cfg.role(f, name, opt)
 		if err != nil {
 			return nil, nil, err
 		}
-		role.Capacity = cmp.Or(cfg.Capacity, role.Capacity)
 		nc.Roles = append(nc.Roles, role)
 	}
 	if n, err = node.New(nc); err == nil {
 		running.Store(n)
 	}
 	return n, made, err
+}
+
+// role assembles a role. It takes its settings from the cluster, but for a node of up: the file of that run is newer than what its data
+// dir remembers.
+func (cfg *startConfig) role(f *spec.File, name string, opt node.AssembleOptions) (node.Role, error) {
+	name = cfg.serves(f, name)
+	inFile := strings.TrimPrefix(name, f.Pipeline.Name+"/")
+	if r, ok := f.Roles[inFile]; ok {
+		r.Capacity = cmp.Or(cfg.Capacity, r.Capacity)
+		f.Roles[inFile] = r
+	}
+	if cfg.HelloFD != 0 {
+		return node.Assemble(f, name, opt)
+	}
+	return node.Adopting(f, name, opt)
 }
 
 // secret finds the secret of the cluster. A node that belongs to none yet, and joins none, makes one: then made has it too.
@@ -407,9 +424,5 @@ func (cfg *startConfig) file() (*spec.File, error) {
 	if !of {
 		pipeline, role = "", pipeline
 	}
-	f.Pipeline = topology.Pipeline{Name: pipeline, RecordMax: topology.RecordBytesCeiling} // the pipeline's own is not known yet
-	f.Roles = map[string]spec.Role{role: {
-		Exec: cfg.Program, Mode: topology.KindEach, Procs: cfg.Capacity, OK: spec.DefaultOK(cfg.Program, ""),
-	}}
-	return f, nil
+	return spec.Command(pipeline, role, cfg.Program, cfg.Capacity), nil
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -13,6 +14,7 @@ import (
 	"weir/consensus"
 	"weir/node/api"
 	"weir/node/report"
+	"weir/node/runner"
 	"weir/stream"
 	"weir/topology"
 )
@@ -50,10 +52,29 @@ func (a *Admin) Apply(ctx context.Context, r api.Revision) (api.Plan, error) {
 	case plan.Refused != "":
 		return plan, api.Errorf(http.StatusConflict, 1, "%s", plan.Refused)
 	}
-	return plan, a.propose(ctx, consensus.Apply(r.Pipeline, r.Version), func(s *consensus.State) bool {
+	err = a.propose(ctx, consensus.Apply(r.Pipeline, r.Version), func(s *consensus.State) bool {
 		p, _ := s.Pipeline(r.Pipeline.Name)
 		return p.Version >= plan.Next
 	})
+	if err == nil && plan.Version > 0 && slices.ContainsFunc(plan.Changes, func(c string) bool { return strings.HasPrefix(c, "~ role") }) {
+		plan.Lacks = append([]string{}, a.lacksAfter(ctx, r)...)
+	}
+	return plan, err
+}
+
+// followWait is how long Apply waits for the nodes to follow a change of settings, and followEvery how often it asks them.
+const followWait, followEvery = 2 * time.Second, 50 * time.Millisecond
+
+// lacksAfter lists what nodes lack once they have followed a revision. Most of them take new settings by themselves.
+func (a *Admin) lacksAfter(ctx context.Context, r api.Revision) []string {
+	s := a.cfg.Consensus.State()
+	for began := time.Now(); ; time.Sleep(followEvery) {
+		v := a.survey(ctx, s)
+		behind := slices.ContainsFunc(s.Roster, func(n topology.Node) bool { return v.Answered[n.ID] && v.Last[n.ID].Epoch < s.Epoch })
+		if !behind || ctx.Err() != nil || time.Since(began) > followWait {
+			return lacks(s, r, v.Last)
+		}
+	}
 }
 
 // changes lists the differences from old to p: + is new, - is gone, ~ has changed.
@@ -83,29 +104,9 @@ func changes(old consensus.Pipeline, p topology.Pipeline) []string {
 				add("~ role %s: %s %s -> %s", r.Name, field.name, field.from, field.to)
 			}
 		}
+		list = append(list, settingChanges(was, r)...)
 	}
-	for _, e := range p.Graph.Edges {
-		was, _ := old.Key(e)
-		key, _ := p.Key(e)
-		switch {
-		case slices.Contains(old.Graph.Edges, e) && key != was:
-			add("~ edge %s: by %s -> %s", e, cmp.Or(was.String(), "any"), cmp.Or(key.String(), "any"))
-		case slices.Contains(old.Graph.Edges, e) && p.LossyOf(e) != old.LossyOf(e):
-			add("~ edge %s: lossy %s -> %s", e, cmp.Or(old.LossyOf(e), "no"), cmp.Or(p.LossyOf(e), "no"))
-		case slices.Contains(old.Graph.Edges, e):
-		case p.LossyOf(e) != "":
-			add("+ edge %s, lossy %s", e, p.LossyOf(e))
-		case key != topology.Key{}:
-			add("+ edge %s by %s", e, key)
-		default:
-			add("+ edge %s", e)
-		}
-	}
-	for _, e := range old.Graph.Edges {
-		if !slices.Contains(p.Graph.Edges, e) {
-			add("- edge %s", e)
-		}
-	}
+	list = append(list, edgeChanges(old.Index(), old.Graph, p)...)
 	for _, r := range old.Roles {
 		if _, stays := p.Role(r.Name); !stays {
 			add("- role %s", r.Name)
@@ -121,22 +122,66 @@ func changes(old consensus.Pipeline, p topology.Pipeline) []string {
 	return list
 }
 
+// settingChanges lists the settings of a role that differ.
+func settingChanges(was, r topology.Role) (list []string) {
+	value := func(r topology.Role, key string) string {
+		if r.Settings == nil {
+			return "not stored"
+		}
+		return cmp.Or(r.Settings[key], "default")
+	}
+	keys := slices.AppendSeq(slices.Collect(maps.Keys(was.Settings)), maps.Keys(r.Settings))
+	slices.Sort(keys)
+	for _, key := range slices.Compact(keys) {
+		if from, to := value(was, key), value(r, key); from != to {
+			list = append(list, fmt.Sprintf("~ role %s: %s %s -> %s", r.Name, key, from, to))
+		}
+	}
+	return list
+}
+
+// edgeChanges lists the edges that are new, changed or gone.
+func edgeChanges(old *topology.Index, graph topology.Graph, p topology.Pipeline) (list []string) {
+	add := func(format string, args ...any) { list = append(list, fmt.Sprintf(format, args...)) }
+	next := p.Index()
+	for _, e := range p.Graph.Edges {
+		was, _ := old.Key(e)
+		key, _ := next.Key(e)
+		switch {
+		case old.Has(e) && key != was:
+			add("~ edge %s: by %s -> %s", e, cmp.Or(was.String(), "any"), cmp.Or(key.String(), "any"))
+		case old.Has(e) && next.LossyOf(e) != old.LossyOf(e):
+			add("~ edge %s: lossy %s -> %s", e, cmp.Or(old.LossyOf(e), "no"), cmp.Or(next.LossyOf(e), "no"))
+		case old.Has(e):
+		case next.LossyOf(e) != "":
+			add("+ edge %s, lossy %s", e, next.LossyOf(e))
+		case key != topology.Key{}:
+			add("+ edge %s by %s", e, key)
+		default:
+			add("+ edge %s", e)
+		}
+	}
+	for _, e := range graph.Edges {
+		if !next.Has(e) {
+			add("- edge %s", e)
+		}
+	}
+	return list
+}
+
 // reordered lists the roles whose branches to a merge or an order stay, but in another order.
 func reordered(old, p topology.Pipeline) (list []string) {
+	trails, before, after := p.AllTrails(), old.Index(), p.Index()
 	for _, r := range p.Roles {
-		if len(p.Graph.Out(r.Name)) < 2 {
-			continue
-		}
-		trails := p.Trails(r.Name)
-		branches := func(g topology.Graph) (to []string) {
-			for _, e := range g.Out(r.Name) {
-				if trails[e].Way > 0 && slices.Contains(old.Graph.Edges, e) {
+		branches := func(x *topology.Index) (to []string) {
+			for _, e := range x.Out(r.Name) {
+				if trails[e].Way > 0 && before.Has(e) {
 					to = append(to, e.To)
 				}
 			}
 			return to
 		}
-		if was, is := branches(old.Graph), branches(p.Graph); !slices.Equal(was, is) {
+		if was, is := branches(before), branches(after); !slices.Equal(was, is) {
 			list = append(list, fmt.Sprintf("~ role %s: branches %s -> %s", r.Name, strings.Join(was, ", "), strings.Join(is, ", ")))
 		}
 	}
@@ -157,7 +202,10 @@ func takeover(t time.Duration) string {
 // lacks lists what nodes lack for the revision.
 func lacks(s *consensus.State, r api.Revision, all map[topology.NodeID]report.Node) (list []string) {
 	p := r.Pipeline
+	stored, _ := s.Pipeline(p.Name)
 	for _, role := range p.Roles {
+		was, _ := stored.Role(role.Name)
+		same := was.SameSettings(role)
 		for _, n := range s.Roster {
 			if !n.Serves(p.Name, role.Name) {
 				continue
@@ -166,13 +214,18 @@ func lacks(s *consensus.State, r api.Revision, all map[topology.NodeID]report.No
 				list = append(list, fmt.Sprintf("%s: role %s needs %s, which the node has not: start it with --tag %s", n.ID, role.Name, tag, tag))
 				continue
 			}
-			programs := all[n.ID].Programs
+			programs, idle := all[n.ID].Programs, all[n.ID].Idle[p.Name+"/"+role.Name]
 			runs := programs[p.Name+"/"+role.Name]
 			if runs == "" {
 				runs = programs[role.Name]
 			}
-			if want := r.Programs[role.Name]; runs != "" && want != "" && runs != want {
+			switch want := r.Programs[role.Name]; {
+			case runs == runner.ProgramBehind:
+				list = append(list, fmt.Sprintf("%s: role %s runs with the settings of an earlier version: start the node again", n.ID, role.Name))
+			case runs != "" && want != "" && runs != want:
 				list = append(list, fmt.Sprintf("%s: role %s runs another program than this file: start the node again with it", n.ID, role.Name))
+			case idle != "" && same && stored.MayServe(role, n.ID) == nil: // a standby lacks nothing
+				list = append(list, fmt.Sprintf("%s: role %s does not run: %s", n.ID, role.Name, idle))
 			}
 		}
 	}

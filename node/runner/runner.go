@@ -69,6 +69,7 @@ type Runner struct {
 	roles   map[Key]*roleRun // ended ones too, for their counts
 	changed chan struct{}    // closed and replaced when roles changes
 	idle    map[Key]string   // why a role that this node serves does not run here
+	adopted map[Key]adoption // of the roles with Adopt
 
 	// only Run uses these
 	began  uint64 // of the last State
@@ -90,6 +91,7 @@ func New(cfg Config) *Runner {
 	return &Runner{
 		common: c, injections: newInjections(c), links: cfg.Links.NewSet(),
 		retire: make(chan Key), roles: make(map[Key]*roleRun), changed: make(chan struct{}), idle: make(map[Key]string),
+		adopted: make(map[Key]adoption),
 	}
 }
 
@@ -194,11 +196,15 @@ func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pip
 		if refused != nil { // other nodes claimed it first
 			before.cancel(refused)
 		}
+		why := errStranded
 		if before.revise(s, p, r) {
-			return
+			if refused != nil || rn.leaving.Load() || !rn.outdated(before, p, r) {
+				return
+			}
+			why = errSettings
 		}
-		rn.Log.Warn("role starts again, as after a death", "pipeline", p.Name, "role", r.Name, "why", errStranded)
-		before.cancel(errStranded)
+		rn.Log.Warn("role starts again, as after a death", "pipeline", p.Name, "role", r.Name, "why", why)
+		before.cancel(why)
 	}
 	maker := rn.maker(p, r)
 	if maker == nil || ctx.Err() != nil {
@@ -232,6 +238,9 @@ func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pip
 	rn.mu.Lock()
 	delete(rn.idle, key)
 	rn.roles[key] = rr
+	if rn.adopter(p, r) != nil {
+		rn.adopted[key] = adoption{r, r}
+	}
 	close(rn.changed)
 	rn.changed = make(chan struct{})
 	rn.mu.Unlock()
@@ -259,18 +268,26 @@ func stranded(closing []topology.Edge, p consensus.Pipeline) bool {
 
 // maker returns what makes a role of this node; nil: the node does not serve it.
 func (rn *Runner) maker(p consensus.Pipeline, r topology.Role) func(topology.Pipeline, topology.Role) (Role, error) {
-	i := slices.IndexFunc(rn.Roles, func(c Role) bool { return c.Name == r.Name || c.Name == p.Name+"/"+r.Name })
+	i := rn.configured(p, r)
 	switch {
 	case p.Home == rn.Self.ID:
 		return rn.Process
 	case p.Home != "":
 		return nil
+	case i >= 0 && rn.Roles[i].Adopt != nil:
+		return rn.Roles[i].Adopt
 	case i >= 0:
 		return func(topology.Pipeline, topology.Role) (Role, error) { return rn.Roles[i], nil }
 	case r.Sh != "":
 		return rn.Exec
 	}
 	return nil
+}
+
+// configured returns the place of a role in Roles, or -1.
+func (rn *Runner) configured(p consensus.Pipeline, r topology.Role) int {
+	full := p.Name + "/" + r.Name
+	return slices.IndexFunc(rn.Roles, func(c Role) bool { return c.Name == r.Name || c.Name == full })
 }
 
 // fits returns an error if this node cannot run a role. It has another kind of role of that name, lacks a tag, or uses the same tap or

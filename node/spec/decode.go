@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/goccy/go-yaml/ast"
 
@@ -30,6 +31,11 @@ type decoder struct {
 
 // asWrittenMark stands for values that differ between machines: no file can contain it.
 const asWrittenMark = "\x01"
+
+// open reports whether a text has a mark or a variable without a value in it. Such a text cannot be checked yet.
+func (d *decoder) open(text string) bool {
+	return d.dir == asWrittenMark && strings.Contains(text, asWrittenMark) || len(d.unset) > 0 && strings.Contains(text, "${")
+}
 
 // Parse reads text as the pipeline file called name, in whose directory relative paths begin. The
 // values of ${NAME} come from set, then from the environment: see Unset.
@@ -66,6 +72,7 @@ func (d *decoder) file(doc ast.Node) (*File, error) {
 	asWritten.lookup = func(name string) (string, bool) { return asWrittenMark + name, true }
 	p := &f.Pipeline
 	var edges ast.Node
+	settings := make(map[string]map[string]string) // by role
 	err := d.mapping(doc, "the file", keys{
 		"pipeline": func(_, v ast.Node) (err error) {
 			p.Name, err = d.pipeline(v)
@@ -80,7 +87,8 @@ func (d *decoder) file(doc ast.Node) (*File, error) {
 			return d.each(v, "roles", func(name string, at, v ast.Node) (err error) {
 				d.rolesAt[name], f.places[name], d.unset = at, d.pos(at), nil
 				if f.Roles[name], err = d.role(name, at, v); err == nil {
-					f.written[name], err = asWritten.role(name, at, v)
+					f.written[name], _ = asWritten.role(name, at, v) // a mark that fails a check is no fault of the file
+					settings[name] = settingsOf(v)
 				}
 				f.unset[name] = d.unset
 				return err
@@ -112,6 +120,9 @@ func (d *decoder) file(doc ast.Node) (*File, error) {
 	}
 	if err := f.Resolve(); err != nil {
 		return nil, d.place(err)
+	}
+	for i, r := range p.Roles {
+		p.Roles[i].Settings = settings[r.Name]
 	}
 	f.odd = d.odd
 	return f, nil

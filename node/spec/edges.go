@@ -15,6 +15,7 @@ import (
 
 // edges reads the section edges, whose keys are edges of the graph.
 func (d *decoder) edges(n ast.Node, p *topology.Pipeline) error {
+	graph, keyed, lossies := p.Index(), make(map[topology.Edge]bool), make(map[topology.Edge]bool)
 	err := d.each(n, "edges", func(name string, at, v ast.Node) error {
 		named, err := topology.Parse(name)
 		if p := (*topology.ParseError)(nil); errors.As(err, &p) {
@@ -25,19 +26,20 @@ func (d *decoder) edges(n ast.Node, p *topology.Pipeline) error {
 			return err
 		}
 		for _, e := range named.Edges {
-			if !slices.Contains(p.Graph.Edges, e) {
+			if !graph.Has(e) {
 				return d.fail(at, "the graph has no edge %s", e)
 			}
-			if _, twice := p.Key(e); twice {
+			if keyed[e] {
 				return d.fail(at, "the edge %s has a key already", e)
 			}
-			if p.LossyOf(e) != "" {
+			if lossies[e] {
 				return d.fail(at, "the edge %s is lossy already", e)
 			}
-			if key != (topology.Key{}) {
+			keyed[e], lossies[e] = key != (topology.Key{}), lossy != ""
+			if keyed[e] {
 				p.Keys = append(p.Keys, topology.EdgeKey{Edge: e, Key: key})
 			}
-			if lossy != "" {
+			if lossies[e] {
 				p.Lossy = append(p.Lossy, topology.EdgeLossy{Edge: e, Drops: lossy})
 			}
 		}

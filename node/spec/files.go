@@ -62,15 +62,15 @@ func FillFileName(name string, word func(string) error, text func(string)) error
 }
 
 // lintFiles returns what cannot work with records that are whole files, and with the names of a sink's files.
-func (f *File) lintFiles(role string) (texts []string) {
+func (f *flow) lintFiles(role string) (texts []string) {
 	say := func(format string, args ...any) { texts = append(texts, fmt.Sprintf(format, args...)) }
-	r, taps := f.Roles[role], f.tapsBefore(role)
+	r, taps := f.Roles[role], f.taps[role]
 	files := slices.IndexFunc(taps, func(tap string) bool { return f.Roles[tap].Records == "file" })
 	if files >= 0 && r.Mode == topology.KindLine {
 		say("has mode: line, and gets whole files from role %s: use mode: each", taps[files])
 	}
-	whole := f.follows(role, topology.KindWhole)
-	if r.Sink == nil || r.Sink.Directory == "" || files >= 0 && !whole || f.follows(role, topology.KindFrame) { // frame can set headers
+	whole := f.follows[topology.KindWhole][role]
+	if r.Sink == nil || r.Sink.Directory == "" || files >= 0 && !whole || f.follows[topology.KindFrame][role] { // frame can set headers
 		return texts
 	}
 	remedy := "set records: file at the tap, or use {id}"
@@ -86,19 +86,9 @@ func (f *File) lintFiles(role string) (texts []string) {
 	return texts
 }
 
-// follows reports whether a role gets what a program of that mode has made, directly or through other roles.
-func (f *File) follows(role string, mode topology.Kind) bool {
-	for _, e := range f.Pipeline.Graph.In(role) {
-		if f.Roles[e.From].Mode == mode || f.follows(e.From, mode) {
-			return true
-		}
-	}
-	return false
-}
-
 // onlyFiles reports whether all that a role gets is whole files.
-func (f *File) onlyFiles(role string) bool {
-	taps := f.tapsBefore(role)
+func (f *flow) onlyFiles(role string) bool {
+	taps := f.taps[role]
 	return len(taps) > 0 && !slices.ContainsFunc(taps, func(tap string) bool { return f.Roles[tap].Records != "file" })
 }
 
@@ -109,14 +99,14 @@ func oneDirectory(glob string) bool {
 }
 
 // sameNames returns the tap whose files a sink may give the same name, as they are in several directories; "" = none.
-func (f *File) sameNames(role string) string {
+func (f *flow) sameNames(role string) string {
 	name := f.Roles[role].Sink.Name
 	for _, word := range []string{"{dir}", "{id}", "{key}", "{header:"} {
 		if strings.Contains(name, word) {
 			return ""
 		}
 	}
-	for _, tap := range f.tapsBefore(role) {
+	for _, tap := range f.taps[role] {
 		globs := f.Roles[tap].Tap.Glob
 		if len(globs) > 1 || slices.ContainsFunc(globs, func(glob string) bool { return !oneDirectory(glob) }) {
 			return tap

@@ -42,7 +42,9 @@ func (p Problem) String() string {
 }
 
 // Lint returns the problems, sorted by role.
-func (f *File) Lint() []Problem {
+func (f *File) Lint() []Problem { return f.flow().lint() }
+
+func (f *flow) lint() []Problem {
 	ps := slices.Clone(f.odd)
 	writers := make(map[string]string) // path of a sink -> role
 	stdin := ""
@@ -83,12 +85,12 @@ func (f *File) Lint() []Problem {
 			}
 		}
 		if r.Mode == topology.KindWhole {
-			for _, e := range f.Pipeline.Graph.In(name) {
-				if _, keyed := f.Pipeline.Key(e); r.Nodes > 1 && !keyed {
+			for _, e := range f.index.In(name) {
+				if _, keyed := f.index.Key(e); r.Nodes > 1 && !keyed {
 					add(SeverityError, "has %d nodes, and the program of each would get a part of the lines: set nodes: 1, or give the edge %s a key", r.Nodes, e)
 				}
 			}
-			for _, from := range f.tapsBefore(name) {
+			for _, from := range f.taps[name] {
 				if f.Roles[from].Tap.endless() && r.Every == 0 {
 					add(SeverityError, "runs its program when all lines are there, and role %s never ends: set every: 1m, for example", from)
 				}
@@ -150,21 +152,21 @@ func (r Role) lint(files bool) []string {
 const afterwards = "mode: whole runs it once, over all of them"
 
 // lintInput returns what may surprise about the records that reach a role, or that a tap reads.
-func (f *File) lintInput(name string) (texts []string) {
+func (f *flow) lintInput(name string) (texts []string) {
 	say := func(format string, args ...any) { texts = append(texts, fmt.Sprintf(format, args...)) }
 	r := f.Roles[name]
-	for _, k := range f.Pipeline.Keys {
-		if k.To == name && r.Mode == topology.KindEach && f.Roles[k.From].Records == "block" {
-			say("starts its program for each of up to 256 parts of a block, since the edge %s has a key: mode: line starts it once", k.Edge)
+	for _, e := range f.index.In(name) {
+		if _, keyed := f.index.Key(e); keyed && r.gathers() == "" && r.Mode == topology.KindEach && f.Roles[e.From].Records == "block" {
+			say("starts its program for each of up to 256 parts of a block, since the edge %s has a key: mode: line starts it once", e)
 		}
 	}
-	for _, from := range f.tapsBefore(name) {
+	for _, from := range f.taps[name] {
 		t := f.Roles[from]
 		switch {
 		case t.Tap.Follow && r.Mode == topology.KindEach:
 			say("starts its program anew for each line that role %s follows, some 200 a second: "+
 				"mode: line does 20,000, with a program that answers each line by one", from)
-		case r.Mode == topology.KindEach && t.Records == "line" && f.written[from].Records == "" && t.Tap.Jobs == nil && f.feedsMerge(from):
+		case r.Mode == topology.KindEach && t.Records == "line" && f.written[from].Records == "" && t.Tap.Jobs == nil && f.feedsMerge[from]:
 			say("starts its program anew for each line, some 200 a second, as what role %s reads is merged: mode: line does 20,000, with a "+
 				"program that answers each line by one", from)
 		case r.posts() && t.Records == "block" && f.written[from].Records == "":
@@ -186,31 +188,12 @@ func (f *File) lintInput(name string) (texts []string) {
 			break
 		}
 	}
-	for _, sink := range slices.Sorted(maps.Keys(f.Roles)) {
-		s := f.Roles[sink].Sink
-		if s != nil && s.writes() != "" && slices.ContainsFunc(r.Tap.Glob, func(glob string) bool { return matches(glob, s.writes()) }) {
+	for _, sink := range f.sinks {
+		if slices.ContainsFunc(r.Tap.Glob, func(glob string) bool { return matches(glob, f.Roles[sink].Sink.writes()) }) {
 			say("has a glob that matches the file of role %s, so that a run reads the result of the last one: write that to another directory", sink)
 		}
 	}
 	return texts
-}
-
-// tapsBefore returns the taps from which records reach a role, directly or through other roles, sorted.
-func (f *File) tapsBefore(role string) (taps []string) {
-	roles := []string{role}
-	for i := 0; i < len(roles); i++ {
-		for _, e := range f.Pipeline.Graph.In(roles[i]) {
-			if slices.Contains(roles, e.From) {
-				continue
-			}
-			roles = append(roles, e.From)
-			if f.Roles[e.From].Tap != nil {
-				taps = append(taps, e.From)
-			}
-		}
-	}
-	slices.Sort(taps)
-	return taps
 }
 
 // matches reports whether the pattern of a glob matches a path: ** is any number of directories.

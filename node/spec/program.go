@@ -107,7 +107,10 @@ func silentJQ(cs []command) bool {
 
 // cut reports whether the text of a shell, a line of it, ends within quotes.
 func cut(sh string) bool {
-	for i := 0; i < len(sh) && !strings.Contains(sh, "\n"); i++ {
+	if strings.Contains(sh, "\n") {
+		return false
+	}
+	for i := 0; i < len(sh); i++ {
 		switch sh[i] {
 		case '\\':
 			i++

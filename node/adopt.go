@@ -1,0 +1,56 @@
+package node
+
+import (
+	"log/slog"
+	"maps"
+	"strings"
+
+	"weir/node/spec"
+	"weir/topology"
+)
+
+// Adopting is Assemble for a role that behaves as the cluster's pipeline says, whatever f says: see spec.File.Adopt. The node may
+// assemble such a role again, so changes that the caller makes to the Role do not last.
+func Adopting(f *spec.File, role string, opt AssembleOptions) (Role, error) {
+	own, err := Assemble(f, role, opt)
+	if err != nil {
+		return Role{}, err
+	}
+	log := opt.Log
+	if log == nil {
+		log = slog.New(slog.DiscardHandler)
+	}
+	_, inFile := f.Pipeline.Role(strings.TrimPrefix(role, f.Pipeline.Name+"/"))
+	made := own
+	made.Adopt = func(p topology.Pipeline, r topology.Role) (Role, error) {
+		adopted, err := f.Adopt(p, r.Name)
+		switch {
+		case err != nil || adopted == f:
+			return own, err
+		case inFile:
+			log.Warn("role has other settings in the cluster than in this node's file, and uses the cluster's: weir plan shows them",
+				"pipeline", p.Name, "role", r.Name)
+		case r.Settings == nil && r.Kind != topology.KindGo:
+			log.Warn("the cluster knows only the mode of this role: if its file has output or other settings, weir apply that file",
+				"pipeline", p.Name, "role", r.Name)
+		}
+		return reassemble(adopted, r.Name, own, opt)
+	}
+	return made, nil
+}
+
+// reassemble makes the role own anew from a file with other settings. A sink of files stays, since it holds their locks.
+func reassemble(f *spec.File, name string, own Role, opt AssembleOptions) (Role, error) {
+	r := f.Roles[name]
+	locks := r.Sink != nil && (r.Sink.File != "" || r.Sink.Directory != "")
+	if locks {
+		without := *f
+		r.Sink, without.Roles = &spec.Sink{Discard: true}, maps.Clone(f.Roles)
+		without.Roles[name], f = r, &without
+	}
+	made, err := Assemble(f, name, opt)
+	if made.Name = own.Name; locks {
+		made.Sink, made.Program = own.Sink, own.Program
+	}
+	return made, err
+}

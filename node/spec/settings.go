@@ -1,0 +1,172 @@
+package spec
+
+// The settings of a role: the keys that say how it behaves. They belong to the pipeline, so the log has them. Pure.
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/goccy/go-yaml/ast"
+
+	"weir/topology"
+)
+
+// notSettings are the keys of a role that topology.Role.Settings does not have. Every other key is a setting, also a new one.
+var notSettings = []string{
+	"exec", "sh", "http", "tap", "sink", // they may hold secrets, and paths of one machine
+	"nodes", "capacity", "procs", // each machine has its own
+	"mode", "order", "needs", "records", "send", "origin", "shared", "takeover", // topology.Role has a field for each
+}
+
+// settingsOf returns the settings of a role that was read without an error. They are as written, so no value of a variable is in them.
+func settingsOf(role ast.Node) map[string]string {
+	settings := make(map[string]string)
+	for _, v := range role.(*ast.MappingNode).Values {
+		if key := keyText(v.Key); !slices.Contains(notSettings, key) {
+			settings[key] = flowText(v.Value)
+		}
+	}
+	return settings
+}
+
+// plain matches texts that YAML reads the same without quotes.
+var plain = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_./]*$`)
+
+// flowText writes a value as one line of YAML.
+func flowText(n ast.Node) string {
+	var parts []string
+	switch n := n.(type) {
+	case *ast.SequenceNode:
+		for _, v := range n.Values {
+			parts = append(parts, flowText(v))
+		}
+		return "[" + strings.Join(parts, ", ") + "]"
+	case *ast.MappingNode:
+		for _, v := range n.Values {
+			parts = append(parts, flowText(v.Key)+": "+flowText(v.Value))
+		}
+		slices.Sort(parts)
+		return "{" + strings.Join(parts, ", ") + "}"
+	}
+	text, _ := scalar(n)
+	if plain.MatchString(text) && !strings.EqualFold(text, "null") {
+		return text
+	}
+	return strconv.Quote(text)
+}
+
+// Command returns a File of one role that runs a program and has no settings of its own: see Adopt.
+func Command(pipeline, role string, argv []string, procs int) *File {
+	written := slices.Clone(argv)
+	if strings.Contains(argv[0], "/") {
+		written[0] = (&decoder{dir: asWrittenMark}).join(argv[0])
+	}
+	return &File{
+		Pipeline: topology.Pipeline{Name: pipeline, RecordMax: topology.RecordBytesCeiling},
+		Roles:    map[string]Role{role: {Exec: argv, Mode: topology.KindEach, Procs: procs, OK: DefaultOK(argv, "")}},
+		written:  map[string]Role{role: {Exec: written}},
+	}
+}
+
+// Adopt returns the file with a role that behaves as the cluster's pipeline p says. The role keeps its program, tap or sink. Adopt
+// returns f itself if the role needs no change, or if p was stored without settings and f has its own.
+//
+// A program is written for one way to read its answers. So Adopt fails if f is a pipeline file and has another mode, output, under
+// or ok than p. A File of Command takes these from p too.
+func (f *File) Adopt(p topology.Pipeline, name string) (*File, error) {
+	own := f.Roles[name]
+	theirs, _ := p.Role(name)
+	mine, inFile := f.Pipeline.Role(name)
+	if inFile && (theirs.Settings == nil || mine.SameSettings(theirs)) {
+		return f, nil
+	}
+	if (own.Kind() == topology.KindMerge) != (theirs.Kind == topology.KindMerge) || (own.Tap != nil) != (theirs.Kind == topology.KindTap) ||
+		(own.Sink != nil) != (theirs.Kind == topology.KindSink) {
+		return nil, fmt.Errorf("this node has another kind of role than the cluster's %s", theirs.Kind)
+	}
+	if theirs.Settings == nil && theirs.Kind == topology.KindWhole {
+		return nil, errors.New("the cluster does not know when its program is to run: start this node with --file, or weir apply that file")
+	}
+	set, err := readSettings(own, theirs)
+	if err != nil {
+		return nil, fmt.Errorf("this node cannot do what the pipeline says (%w): start it with the pipeline's file and the cluster's weir", err)
+	}
+	adopted := own.with(set)
+	adopted.setMode()
+	if key := own.answersDiffer(adopted); inFile && key != "" {
+		return nil, fmt.Errorf("its file has another %s than the cluster's pipeline: start it with the pipeline's file, or weir apply this one", key)
+	}
+	next := *f
+	next.Roles, next.written = maps.Clone(f.Roles), maps.Clone(f.written)
+	if written, ok := f.written[name]; ok {
+		next.written[name] = written.with(set)
+	}
+	if !inFile {
+		next.Pipeline.Name, next.Pipeline.RecordMax = p.Name, p.RecordMax
+		adopted.Records, adopted.AnyRecords = theirs.Records, true
+	}
+	next.Roles[name] = adopted
+	return &next, nil
+}
+
+// readSettings reads the settings of the cluster's role as those of a role like own. They pass all checks that a file passes.
+func readSettings(own Role, theirs topology.Role) (Role, error) {
+	var text strings.Builder
+	switch {
+	case own.Tap != nil:
+		text.WriteString("tap: {sh: x}\n")
+	case own.Sink != nil:
+		text.WriteString("sink: {sh: x}\n")
+	case own.HTTP != nil:
+		text.WriteString("http: 'http://x'\n")
+	case own.program():
+		text.WriteString("sh: x\n")
+		if slices.Contains([]topology.Kind{topology.KindLine, topology.KindFrame, topology.KindWhole}, theirs.Kind) {
+			fmt.Fprintf(&text, "mode: %s\n", theirs.Kind)
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(theirs.Settings)) {
+		fmt.Fprintf(&text, "%q: %s\n", key, theirs.Settings[key])
+	}
+	d := decoder{lookup: func(string) (string, bool) { return "", false }}
+	var r Role
+	doc, err := d.document([]byte(text.String()))
+	if err == nil {
+		r, err = d.role(theirs.Name, doc, doc)
+	}
+	if bad, ok := errors.AsType[*Error](cmp.Or(err, errors.Join(d.unset...))); ok {
+		err = errors.New(bad.Text) // its place is in no file
+	}
+	r.Order = theirs.Gather == topology.GatherOrder
+	return r, err
+}
+
+// with returns set, with all that r has for the keys that are no settings.
+func (r Role) with(set Role) Role {
+	set.Exec, set.Sh, set.HTTP, set.Tap, set.Sink = r.Exec, r.Sh, r.HTTP, r.Tap, r.Sink
+	set.Nodes, set.Capacity, set.Procs, set.Needs, set.Send = r.Nodes, r.Capacity, r.Procs, r.Needs, r.Send
+	set.Records, set.AnyRecords, set.Block, set.Origin, set.Shared, set.Takeover = r.Records, r.AnyRecords, r.Block, r.Origin, r.Shared, r.Takeover
+	return set
+}
+
+// answersDiffer returns a key by which two roles read the answers of one program in different ways; "" = none.
+func (r Role) answersDiffer(other Role) string {
+	a, b := cmp.Or(r.Document, new(Document)), cmp.Or(other.Document, new(Document))
+	switch {
+	case r.Mode != other.Mode:
+		return "mode"
+	case a.Merge != b.Merge:
+		return "output"
+	case a.Under != b.Under:
+		return "under"
+	case !slices.Equal(r.OK, other.OK):
+		return "ok"
+	}
+	return ""
+}

@@ -1,0 +1,113 @@
+package spec
+
+import (
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"strings"
+	"testing"
+)
+
+// fileWith is a file whose role a has these keys.
+func fileWith(t *testing.T, keys string) *File {
+	t.Helper()
+	graph := "in -> a -> out"
+	if strings.HasPrefix(keys, "merge:") {
+		graph = "in -> a; in -> b -> a -> out"
+		keys += "}\n  b: {sh: cat"
+	}
+	text := fmt.Sprintf("pipeline: p\ngraph: %s\nroles:\n  in: {tap: stdin}\n  out: {sink: discard}\n  a: {%s}\n", graph, keys)
+	f, err := Parse("/etc/f.yaml", []byte(text), map[string]string{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return f
+}
+
+// A program that a node names gets the role that the file has, and the same hash.
+func TestCommandAdoptsAllSettings(t *testing.T) {
+	for _, keys := range []string{
+		"mode: each", "mode: line, output: merge", `output: merge, under: "a: b\n\"é\" #", requires: [x, 'null', '1', 'y, z']`,
+		"ok: [3, 4], attempts: 7, deadline: 1m30s, rate: 90/m", "mode: frame, order: source", "mode: whole, every: 1h",
+	} {
+		f := fileWith(t, "exec: [./x, -n], "+keys)
+		got, err := Command("", "a", []string{"./x", "-n"}, 0).Adopt(f.Pipeline, "a")
+		if err != nil {
+			t.Fatalf("%s: %v", keys, err)
+		}
+		r, want := got.Roles["a"], f.Roles["a"]
+		r.Exec, r.Nodes, r.AnyRecords = want.Exec, want.Nodes, want.AnyRecords
+		if !reflect.DeepEqual(r, want) || got.Program("a") != f.Program("a") {
+			t.Errorf("%s: got %+v with hash %s, want %+v with %s", keys, r, got.Program("a"), want, f.Program("a"))
+		}
+	}
+}
+
+func TestFileAdoptsOrIsRefused(t *testing.T) {
+	for _, c := range []struct{ own, cluster, refusal string }{
+		{"sh: cat, attempts: 2, output: replace", "sh: cat, rate: 5/s", ""},
+		{"merge: object, conflict: fail", `merge: text, sep: "\t", wait: any, timeout: 5s`, ""},
+		{"sh: cat", "sh: cat, mode: line", "another mode"},
+		{"sh: cat, output: merge", "sh: cat", "another output"},
+		{"sh: cat, output: merge", "sh: cat, output: merge, under: x", "another under"},
+		{"sh: cat, ok: [1]", "sh: cat", "another ok"},
+		{"sh: cat", "merge: text", "another kind of role"},
+	} {
+		cluster := fileWith(t, c.cluster)
+		got, err := fileWith(t, c.own).Adopt(cluster.Pipeline, "a")
+		if c.refusal != "" && (err == nil || !strings.Contains(err.Error(), c.refusal)) ||
+			c.refusal == "" && (err != nil || !reflect.DeepEqual(got.Roles["a"], cluster.Roles["a"])) {
+			t.Errorf("%+v: %+v, %v", c, got, err)
+		}
+	}
+}
+
+func TestSettingsThatAreUnknown(t *testing.T) {
+	own, p := fileWith(t, "sh: cat, output: merge"), fileWith(t, "sh: cat, mode: line").Pipeline
+	p.Roles[0].Settings = nil
+	if got, err := own.Adopt(p, "a"); got != own {
+		t.Errorf("a file does not decide where the cluster has no settings: %v", err)
+	}
+	if got, err := Command("", "a", []string{"cat"}, 0).Adopt(p, "a"); err != nil || got.Roles["a"].Mode != "line" {
+		t.Errorf("the mode is not adopted: %v", err)
+	}
+	for _, key := range []string{"later", "exec"} {
+		p.Roles[0].Settings = map[string]string{key: "[x]"}
+		if _, err := own.Adopt(p, "a"); err == nil || !strings.Contains(err.Error(), key) {
+			t.Errorf("setting %s: %v", key, err)
+		}
+	}
+}
+
+func TestPipelineHasNoSecret(t *testing.T) {
+	t.Setenv("KEY", "hush")
+	for _, keys := range []string{"sh: echo hush", "exec: [x, '${KEY}']", "http: {url: 'http://h/hush', header: {A: '${KEY}'}}", "sh: x, requires: ['${KEY}']"} {
+		if text, _ := json.Marshal(fileWith(t, keys).Pipeline); strings.Contains(string(text), "hush") {
+			t.Errorf("%s: %s", keys, text)
+		}
+	}
+}
+
+// A text with a variable is checked with its value, and not without one. Its hash does not depend on the value.
+func TestVariablesInCheckedTexts(t *testing.T) {
+	for _, c := range []struct{ tap, sink, good, bad string }{
+		{"{http: '127.0.0.1:${v}'}", "discard", "8080", "x"},
+		{"{http: {listen: '${v}', path: /in}}", "discard", ":8080", "8080"},
+		{"{glob: 'a[${v}'}", "discard", "b]", "b"},
+		{"stdin", "{directory: d, name: '{${v}}'}", "id", "di"},
+		{"stdin", "{directory: d, name: '${v}'}", "{id}", "../x"},
+	} {
+		text := []byte(fmt.Sprintf("pipeline: p\ngraph: a -> b\nroles:\n  a: {tap: %s}\n  b: {sink: %s}\n", c.tap, c.sink))
+		set, err := Parse("f.yaml", text, map[string]string{"v": c.good})
+		unset, errUnset := Parse("f.yaml", text, nil)
+		if err != nil || errUnset != nil {
+			t.Fatalf("%+v: %v; without a value: %v", c, err, errUnset)
+		}
+		if unset.Unset() == nil || set.Program("a")+set.Program("b") != unset.Program("a")+unset.Program("b") {
+			t.Errorf("%+v: the variable is not missed, or changes the hash", c)
+		}
+		if _, err := Parse("f.yaml", text, map[string]string{"v": c.bad}); err == nil || !strings.Contains(err.Error(), c.bad) && !strings.Contains(err.Error(), "bracket") {
+			t.Errorf("%+v: with a wrong value: %v", c, err)
+		}
+	}
+}
