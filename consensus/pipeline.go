@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -147,6 +146,11 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	if err != nil {
 		return Pipeline{}, err
 	}
+	for i := range roles {
+		if s.Rules < 1 { // an older program does not know the field
+			roles[i].Settings = nil
+		}
+	}
 	if p.Version, p.Roles = 1, roles; !known {
 		return Pipeline{Pipeline: p, Created: s.Index}, nil
 	}
@@ -205,12 +209,12 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 // checkGathered returns an error if a role that stays would work for other merges or orders than before. The records that the role
 // holds have their places there: an old merge would wait for them for ever, and a new one would get them without their other parts.
 func checkGathered(old Pipeline, p topology.Pipeline) error {
-	whole := old.Whole()
+	whole, before, after := old.Whole(), waitingFor(old.allTrails()), waitingFor(p.AllTrails())
 	for _, r := range p.Roles {
 		if _, known := whole.Role(r.Name); !known || r.Kind.Reads() { // a tap gives a record its place when it sends it
 			continue
 		}
-		was, is := waitingFor(old.trails(r.Name)), waitingFor(p.Trails(r.Name))
+		was, is := before[r.Name], after[r.Name]
 		for _, g := range slices.Concat(was, is) {
 			switch {
 			case !slices.Contains(is, g):
@@ -223,21 +227,34 @@ func checkGathered(old Pipeline, p topology.Pipeline) error {
 	return nil
 }
 
-// waitingFor lists the gathering roles that wait for the records of these edges, sorted.
-func waitingFor(trails map[topology.Edge]topology.Trail) (roles []string) {
-	for _, t := range trails {
-		roles = append(roles, strings.Fields(t.For)...)
+// waitingFor lists, by role, the gathering roles that wait for its records, sorted.
+func waitingFor(trails map[topology.Edge]topology.Trail) map[string][]string {
+	roles := make(map[string][]string)
+	for e, t := range trails {
+		roles[e.From] = append(roles[e.From], strings.Fields(t.For)...)
 	}
-	slices.Sort(roles)
+	for role, list := range roles {
+		slices.Sort(list)
+		roles[role] = slices.Compact(list)
+	}
 	return roles
+}
+
+// allTrails returns the trails of all edges. An edge that is leaving keeps its trail.
+func (p Pipeline) allTrails() map[topology.Edge]topology.Trail {
+	trails := p.AllTrails()
+	for _, t := range p.Leaving.Trails {
+		trails[t.Edge] = t.Trail
+	}
+	return trails
 }
 
 // leavingTrails returns the trails of the edges that p does not have.
 func leavingTrails(old Pipeline, p topology.Pipeline) (trails []edgeTrail) {
+	was, before, after := old.allTrails(), old.Whole().Index(), p.Index()
 	for _, role := range old.Whole().Graph.Roles() {
-		was := old.trails(role)
-		for _, e := range old.Whole().Graph.Out(role) {
-			if t, had := was[e]; had && !slices.Contains(p.Graph.Edges, e) {
+		for _, e := range before.Out(role) {
+			if t, had := was[e]; had && !after.Has(e) {
 				trails = append(trails, edgeTrail{e, t})
 			}
 		}
@@ -285,15 +302,16 @@ func checkLive(old, p topology.Pipeline) error {
 				"give it another name, or %s", p.Name, r.Name, remedy)
 		}
 	}
+	before, after := old.Index(), p.Index()
 	for _, e := range p.Graph.Edges {
-		if !slices.Contains(old.Graph.Edges, e) {
+		if !before.Has(e) {
 			continue
 		}
-		was, _ := old.Key(e)
-		if key, _ := p.Key(e); key != was {
+		was, _ := before.Key(e)
+		if key, _ := after.Key(e); key != was {
 			return fmt.Errorf("pipeline %s: the key of %s cannot change while it runs: %s", p.Name, e, remedy)
 		}
-		if p.LossyOf(e) != old.LossyOf(e) {
+		if after.LossyOf(e) != before.LossyOf(e) {
 			return fmt.Errorf("pipeline %s: whether %s is lossy cannot change while it runs: %s", p.Name, e, remedy)
 		}
 	}
@@ -310,15 +328,16 @@ func endKind(k topology.Kind) topology.Kind {
 
 // leaving returns the roles and edges that old has and p does not have.
 func leaving(old, p topology.Pipeline) (l Leaving) {
+	before, after := old.Index(), p.Index()
 	for _, e := range old.Graph.Edges {
-		if slices.Contains(p.Graph.Edges, e) {
+		if after.Has(e) {
 			continue
 		}
 		l.Edges = append(l.Edges, e)
-		if key, ok := old.Key(e); ok {
+		if key, ok := before.Key(e); ok {
 			l.Keys = append(l.Keys, topology.EdgeKey{Edge: e, Key: key})
 		}
-		if drops := old.LossyOf(e); drops != "" {
+		if drops := before.LossyOf(e); drops != "" {
 			l.Lossy = append(l.Lossy, topology.EdgeLossy{Edge: e, Drops: drops})
 		}
 	}
@@ -334,14 +353,17 @@ func leaving(old, p topology.Pipeline) (l Leaving) {
 func samePipeline(a, b topology.Pipeline) bool {
 	a.Graph.Edges, b.Graph.Edges = sortedEdges(a), sortedEdges(b)
 	a.Version, b.Version = 0, 0
+	a.Roles = slices.Clone(a.Roles)
+	for i, r := range a.Roles {
+		if other, _ := b.Role(r.Name); r.SameSettings(other) { // no settings are as good as unknown ones
+			a.Roles[i].Settings = other.Settings
+		}
+	}
 	return reflect.DeepEqual(a, b)
 }
 
 func sortedEdges(p topology.Pipeline) []topology.Edge {
-	trails := make(map[topology.Edge]topology.Trail)
-	for _, r := range p.Roles {
-		maps.Copy(trails, p.Trails(r.Name))
-	}
+	trails := p.AllTrails()
 	to := func(e topology.Edge) string {
 		if trails[e].Way > 0 {
 			return ""

@@ -53,7 +53,7 @@ func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 		Name: role, Capacity: r.Capacity, Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff), Program: f.Program(name),
 		Rate: stream.Rate{PerSecond: r.Rate, Lines: r.HTTP == nil}, Gather: gatherOf(r),
 	}
-	if err := readsOutput(f); err != nil {
+	if err := readsOutput(f, r); err != nil {
 		return Role{}, err
 	}
 	for _, other := range f.Roles { // a record may be with each of them
@@ -221,11 +221,15 @@ func outputs(r spec.Role) []string {
 	return paths
 }
 
-// readsOutput refuses a tap of a file that the pipeline writes, under any name: the sink would empty the file under the tap.
-func readsOutput(f *spec.File) error {
+// readsOutput refuses a tap of a file that the pipeline writes, under any name: the sink would empty the file under the tap. It looks
+// only at files that own reads or writes.
+func readsOutput(f *spec.File, own spec.Role) error {
+	if own.Tap == nil && own.Sink == nil {
+		return nil
+	}
 	for _, name := range slices.Sorted(maps.Keys(f.Roles)) {
 		t := f.Roles[name].Tap
-		if t == nil || t.File == "" {
+		if t == nil || t.File == "" || own.Tap != nil && t != own.Tap {
 			continue
 		}
 		input, err := os.Stat(t.File)
@@ -233,6 +237,9 @@ func readsOutput(f *spec.File) error {
 			continue // its tap says what is wrong
 		}
 		for writer, r := range f.Roles {
+			if r.Sink == nil || own.Sink != nil && r.Sink != own.Sink {
+				continue
+			}
 			for _, path := range outputs(r) {
 				if output, err := os.Stat(path); err == nil && os.SameFile(input, output) {
 					return &stream.ConfigError{Err: fmt.Errorf("role %s reads %s, which role %s writes as %s: give each its own", name, t.File, writer, path)}

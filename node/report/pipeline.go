@@ -20,6 +20,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 	}
 	ends, undone := make(map[string]bool), slices.ContainsFunc(out.Taps, func(t api.Tap) bool { return !t.Done })
 	waits := append(stranded(s, p), silent...)
+	behindLossy := p.LossyRoles()
 	var lossyWaits []string // they hold up no other role
 	for _, id := range slices.Sorted(maps.Keys(v.Last)) {
 		_, admitted := s.Node(id)
@@ -42,7 +43,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 			if admitted {
 				lossyWaits = append(lossyWaits, onNode(id, r.LossyLinks)...)
 			}
-			if p.BehindLossy(r.Role) {
+			if behindLossy[r.Role] {
 				lossyWaits = append(lossyWaits, r.waiting(id, admitted)...)
 			} else {
 				waits = append(waits, r.waiting(id, admitted)...)
@@ -83,8 +84,9 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 // splitLossy returns the pipeline twice: with the roles that its taps wait for, and with those behind a lossy edge.
 func splitLossy(p topology.Pipeline) (needed, lossy topology.Pipeline) {
 	needed, lossy = p, p
-	needed.Roles = slices.DeleteFunc(slices.Clone(p.Roles), func(r topology.Role) bool { return p.BehindLossy(r.Name) })
-	lossy.Roles = slices.DeleteFunc(slices.Clone(p.Roles), func(r topology.Role) bool { return !p.BehindLossy(r.Name) })
+	behind := p.LossyRoles()
+	needed.Roles = slices.DeleteFunc(slices.Clone(p.Roles), func(r topology.Role) bool { return behind[r.Name] })
+	lossy.Roles = slices.DeleteFunc(slices.Clone(p.Roles), func(r topology.Role) bool { return !behind[r.Name] })
 	return needed, lossy
 }
 

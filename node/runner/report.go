@@ -19,6 +19,7 @@ func (rn *Runner) Report(r *report.Node) {
 			r.Programs[role.Name] = role.Program
 		}
 	}
+	rn.adoptedPrograms(r.Programs)
 	for _, rr := range rn.all() {
 		if _, idle := r.Idle[rr.key.Pipeline+"/"+rr.key.Role]; !idle { // the end of the run does not wait for one that may not run
 			r.Roles = append(r.Roles, rr.report())

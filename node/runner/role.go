@@ -43,6 +43,8 @@ type Role struct {
 	Handler  stream.Handler
 	Tap      stream.Tap
 	Sink     stream.Sink
+	// Adopt returns the role as it runs in a pipeline, with that pipeline's settings; nil: it runs as it is. One goroutine calls it.
+	Adopt func(topology.Pipeline, topology.Role) (Role, error)
 	// Cut returns Tap and Sink for records that are "line" or "block"; nil: the role has one way to cut its input. One goroutine calls it.
 	Cut func(records string) (stream.Tap, stream.Sink, error)
 }

@@ -58,7 +58,7 @@ func (d *decoder) sink(n ast.Node) (*Sink, error) {
 		},
 		"name": func(at, v ast.Node) (err error) {
 			nameAt = at
-			if s.Name, err = d.expanded(v, "name"); err == nil {
+			if s.Name, err = d.expanded(v, "name"); err == nil && !d.open(s.Name) {
 				if wrong := CheckFileName(s.Name); wrong != nil {
 					err = d.fail(v, "name is %q: %v", clip(s.Name), wrong)
 				}

@@ -4,8 +4,6 @@ package spec
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/goccy/go-yaml/ast"
@@ -86,9 +84,9 @@ func (d *decoder) fitsGather(what string, r Role, seen map[string]ast.Node) erro
 }
 
 // lintGather returns what cannot work with a merge or an order.
-func (f *File) lintGather(name string) (texts []string) {
+func (f *flow) lintGather(name string) (texts []string) {
 	r := f.Roles[name]
-	if e := f.cutBeforeGather(name); e != nil && r.Records == "block" {
+	if e := f.cutBeforeGather[name]; e != nil && r.Records == "block" {
 		texts = append(texts, fmt.Sprintf("cuts blocks, which the key of %s takes apart before a merge or an order: set records: line", e))
 	}
 	if r.Sink.upserts() && r.Nodes > 1 {
@@ -108,60 +106,4 @@ func (r Role) gathers() topology.Gather {
 		return topology.GatherOrder
 	}
 	return ""
-}
-
-// feedsMerge reports whether records of a tap, or of a role of mode: whole, come to a merge, or to a role that gets documents.
-func (f *File) feedsMerge(role string) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Keys(f.Roles)), func(name string) bool {
-		return (f.Roles[name].Merge != nil || f.Roles[name].Document != nil) && slices.Contains(f.begins(name), role)
-	})
-}
-
-// cutBeforeGather returns an edge that sends the lines of a tap by their keys, on their way to a merge or an order; nil: there is none.
-func (f *File) cutBeforeGather(tap string) *topology.Edge {
-	if !f.Roles[tap].Kind().Reads() {
-		return nil
-	}
-	for _, k := range f.Pipeline.Keys {
-		if !k.Key.OfLines() || !slices.Contains(f.begins(k.To), tap) {
-			continue
-		}
-		for name, r := range f.Roles {
-			if r.gathers() != "" && !f.Roles[k.To].Kind().Reads() && slices.Contains(f.before(name), k.To) {
-				return &k.Edge
-			}
-		}
-	}
-	return nil
-}
-
-// needsLines reports whether a tap, or a role of mode: whole, must make a record of each line, since roles ahead gather.
-func (f *File) needsLines(role string) bool {
-	return f.feedsMerge(role) || f.cutBeforeGather(role) != nil
-}
-
-// MergesLines reports whether blocks of lines come to a merge.
-func (f *File) MergesLines(merge string) bool {
-	return slices.ContainsFunc(f.begins(merge), func(role string) bool { return f.Roles[role].Records == "block" })
-}
-
-// begins returns the taps, and the roles of mode: whole, where the records of a role begin.
-func (f *File) begins(role string) []string {
-	return slices.DeleteFunc(f.before(role), func(name string) bool { return !f.Roles[name].Kind().Reads() })
-}
-
-// before returns the roles that the records of a role have passed since they began.
-func (f *File) before(role string) []string {
-	roles := []string{role}
-	for i := 0; i < len(roles); i++ {
-		if r := f.Roles[roles[i]]; i > 0 && r.Kind().Reads() {
-			continue
-		}
-		for _, e := range f.Pipeline.Graph.In(roles[i]) {
-			if !slices.Contains(roles, e.From) {
-				roles = append(roles, e.From)
-			}
-		}
-	}
-	return roles[1:]
 }

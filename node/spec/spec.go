@@ -182,14 +182,15 @@ func (f *File) Resolve() error {
 		r.Shared = r.Shared || r.Tap != nil && (r.Tap.Redis != nil || r.Tap.Jobs != nil)
 		f.Roles[name] = r
 	}
+	fl := f.flow()
 	for name, r := range f.Roles {
 		if r.Kind().Reads() && r.Records == "" {
-			r.Records, r.AnyRecords = f.records(name)
+			r.Records, r.AnyRecords = fl.records(name)
 			f.Roles[name] = r
 		}
 	}
 	for i, k := range f.Pipeline.Keys {
-		f.Pipeline.Keys[i].Key.Whole = f.Roles[k.From].Records == "file" || f.onlyFiles(k.From)
+		f.Pipeline.Keys[i].Key.Whole = f.Roles[k.From].Records == "file" || fl.onlyFiles(k.From)
 	}
 	for _, name := range slices.Sorted(maps.Keys(f.Roles)) {
 		r := f.Roles[name]
@@ -261,7 +262,7 @@ func (f *File) Program(role string) string {
 
 // records is how a tap cuts by default: in blocks, where only programs of mode each without a rate read it and nothing is
 // merged, else in lines. A whole role cuts its results in blocks for any program. either says that the other cut would do too.
-func (f *File) records(role string) (records string, either bool) {
+func (f *flow) records(role string) (records string, either bool) {
 	r := f.Roles[role]
 	switch t := r.Tap; {
 	case f.needsLines(role), t != nil && (t.Follow || t.Jobs != nil || t.HTTP != nil || t.Redis != nil || r.Origin):
@@ -269,15 +270,15 @@ func (f *File) records(role string) (records string, either bool) {
 	case t == nil || f.blocks(role):
 		return "block", true
 	}
-	return "line", !slices.ContainsFunc(f.Pipeline.Graph.Out(role), func(e topology.Edge) bool { return f.Roles[e.To].posts() })
+	return "line", !slices.ContainsFunc(f.index.Out(role), func(e topology.Edge) bool { return f.Roles[e.To].posts() })
 }
 
 // posts reports whether the role makes an HTTP request of each record, also of a block.
 func (r Role) posts() bool { return r.HTTP != nil || r.Sink != nil && r.Sink.HTTP != nil }
 
 // blocks reports whether records of a tap may be blocks of lines, which only programs of mode each and whole take.
-func (f *File) blocks(tap string) bool {
-	for _, e := range f.Pipeline.Graph.Out(tap) {
+func (f *flow) blocks(tap string) bool {
+	for _, e := range f.index.Out(tap) {
 		if r := f.Roles[e.To]; !r.program() || r.Rate > 0 || r.Mode == topology.KindLine || r.Mode == topology.KindFrame {
 			return false
 		}

@@ -171,7 +171,7 @@ func (d *decoder) redisStream(n ast.Node) (*RedisStream, error) {
 
 func (d *decoder) streamName(n ast.Node) (string, error) {
 	s, err := d.expanded(n, "stream")
-	if err == nil && len(s) > streamBytesMax {
+	if err == nil && len(s) > streamBytesMax && !d.open(s) {
 		err = d.fail(n, "stream has %d bytes, it can have %d", len(s), streamBytesMax)
 	}
 	return s, err

@@ -156,7 +156,7 @@ func (d *decoder) httpTap(n ast.Node) (*HTTPTap, error) {
 		if err != nil {
 			return err
 		}
-		if h.Listen, err = d.expand(v, s); err != nil {
+		if h.Listen, err = d.expand(v, s); err != nil || d.open(h.Listen) {
 			return err
 		}
 		host, port, err := net.SplitHostPort(h.Listen)
@@ -202,7 +202,7 @@ func (d *decoder) globs(n ast.Node) ([]string, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err := CheckGlob(g); err != nil {
+		if err := CheckGlob(g); err != nil && !d.open(g) {
 			return nil, d.fail(v, "glob: %v", err)
 		}
 		globs = append(globs, g)
