@@ -21,7 +21,7 @@
 // record that a handler refused goes to another node, at once or after a pause. A record that failed too often is a
 // dead letter. Where nobody keeps dead letters, the run stops.
 //
-// An edge may have a key: then each record goes to the node that owns its slot (keyed.go), which handles the records of a slot in
+// An edge may have a key: then each record goes to the node that owns its slot (keyed.go), which handles the records of a key in
 // their order (slots.go). A role may also gather: it gets the parts of a fork together, or all records in the order of their tap (gather.go).
 //
 // A role may change while it works: [Outlet.Revise] gives it other edges, [Inlet.Pause] and [Source.Pause] stop what it

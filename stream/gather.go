@@ -64,7 +64,7 @@ func (g *gatherer) full() bool { return g != nil && g.ready >= sinkBytesMax }
 
 // take takes the peeked record of a block. It goes to a handler when the records are there for which it has to wait.
 func (g *gatherer) take(bl *block) {
-	bl.rec.Suspect = false // there is no quarantine before such a role, whatever a peer says
+	bl.rec.Suspect, bl.rec.Lane = false, 0 // such a role has no quarantine and no lanes, whatever a peer says
 	if g.Order {
 		bl.rec.Keyed, bl.rec.Slot = true, 0 // the records of one slot are handled one at a time
 		if g.direct(bl) {
@@ -146,8 +146,7 @@ func (g *gatherer) handIfWhole(id groupID, x *group) {
 
 // hand puts a record into the line for a handler.
 func (g *gatherer) hand(w waiting) {
-	sl := &g.in.slots.all[w.rec.Slot]
-	sl.line = append(sl.line, w)
+	g.in.slots.all[w.rec.Slot].join(w)
 	g.in.countLine(&w, 1)
 	g.in.turn(w.rec.Slot)
 }
@@ -155,7 +154,7 @@ func (g *gatherer) hand(w waiting) {
 // takes reports whether a record may go right into the batch that is being filled, since no other waits before it.
 func (g *gatherer) takes(r *wire.Record) bool {
 	b, sl := g.batch, &g.in.slots.all[r.Slot]
-	return b != nil && !b.lone && len(sl.line) == 0 && sl.by == nil && r.Attempt == 1 && !g.in.once() && trail(r.Trail).void() == 0 &&
+	return b != nil && !b.lone && len(sl.line) == 0 && sl.busy == 0 && r.Attempt == 1 && !g.in.once() && trail(r.Trail).void() == 0 &&
 		len(b.Records) < g.records && b.bytes < g.bytes &&
 		(len(b.Records) == 0 || !g.in.cfg.Serial || r.Source == b.Records[0].ID.Source)
 }
@@ -163,7 +162,7 @@ func (g *gatherer) takes(r *wire.Record) bool {
 // give hands on a record with its own ack.
 func (g *gatherer) give(p *part) {
 	if g.takes(&p.rec) {
-		g.in.begin(p.rec.Slot, g.batch)
+		g.in.begin(&p.rec, g.batch)
 		g.batch.add(&p.rec, p.t)
 		g.batch.blocks = append(g.batch.blocks, p.bl)
 		return

@@ -129,8 +129,9 @@ type emitter struct {
 	errs    int // outputs at PortErr so far
 	nack    error
 	closed  bool
-	keyed   bool // the record came on a keyed edge; its key falls into slot
+	keyed   bool // the record came on a keyed edge; its key falls into slot and lane
 	slot    uint8
+	lane    uint8
 	group   *group // what its parts are from; nil: it has none
 
 	trail     trail // of the record
@@ -186,7 +187,7 @@ func (b *Batch) add(w *wire.Record, t *tree) {
 	}
 	e := b.emitters[i]
 	e.has, e.nack, e.closed, e.ordinal, e.errs = false, nil, false, -1, 0
-	e.keyed, e.slot, e.group = w.Keyed, w.Slot, nil
+	e.keyed, e.slot, e.lane, e.group = w.Keyed, w.Slot, w.Lane, nil
 	b.keyed = b.keyed || w.Keyed
 	if e.trail = nil; b.trailed { // else the trail ends here
 		e.trail, e.kept, e.keptBytes, e.notes = w.Trail, e.kept[:0], 0, nil

@@ -345,7 +345,7 @@ func (in *Inlet) takeFrom(bl *block, b *Batch, records, bytes int, now time.Time
 			taken++
 			continue
 		}
-		if bl.rec.Keyed && !in.mayTake(bl.rec.Slot) {
+		if bl.rec.Keyed && !in.mayTake(&bl.rec) {
 			if in.slots.all[bl.rec.Slot].by == b && in.cfg.HandlerLoops == 0 {
 				more = false // it is free soon: handlers without a fixed number of loops get short batches
 				break
@@ -362,7 +362,7 @@ func (in *Inlet) takeFrom(bl *block, b *Batch, records, bytes int, now time.Time
 		}
 		b.lone, b.suspects = lone, bl.rec.Suspect
 		if bl.rec.Keyed {
-			in.begin(bl.rec.Slot, b)
+			in.begin(&bl.rec, b)
 		}
 		b.add(&bl.rec, bl.take())
 		taken++

@@ -33,13 +33,13 @@ var cutters = sync.Pool{New: func() any { return new(cutter) }}
 // cut returns the parts of a record, by slot. They are lent until the next call.
 func (c *cutter) cut(k *topology.Key, r *wire.Record) []wire.Record {
 	c.parts, c.noKey = append(c.parts[:0], *r), 0
-	c.parts[0].Keyed = true
+	c.parts[0].Keyed, c.parts[0].Lane = true, 0
 	if k.Gathers() {
 		c.parts[0].Slot = gatherSlot(k, r)
 		return c.parts
 	}
 	if !inLines(k, r.Body) {
-		c.parts[0].Slot = c.slot(k, r, r.Body)
+		c.parts[0].Slot, c.parts[0].Lane = c.slot(k, r, r.Body)
 		return c.parts
 	}
 	var bytesOf [topology.Slots]int // with newlines
@@ -48,7 +48,7 @@ func (c *cutter) cut(k *topology.Key, r *wire.Record) []wire.Record {
 	for rest, more := r.Body, true; more; {
 		var line []byte
 		line, rest, more = bytes.Cut(rest, newline)
-		slot := c.slot(k, r, line)
+		slot, _ := c.slot(k, r, line)
 		c.lines = append(c.lines, slot)
 		if bytesOf[slot] == 0 {
 			slots++
@@ -124,13 +124,14 @@ func inLines(k *topology.Key, body []byte) bool {
 	return more && (k.Kind != topology.KeyJSON || json.Valid(first) || !json.Valid(body))
 }
 
-// slot returns the slot that the key of a line falls into.
-func (c *cutter) slot(k *topology.Key, r *wire.Record, line []byte) uint8 {
+// slot returns the slot and the lane that the key of a line falls into.
+func (c *cutter) slot(k *topology.Key, r *wire.Record, line []byte) (slot, lane uint8) {
 	key := keyOf(k, r, line)
 	if len(key) == 0 {
 		c.noKey++
 	}
-	return uint8(xxh3.Hash(key)) // all nodes and versions must agree on it
+	hash := xxh3.Hash(key) // all nodes and versions must agree on it
+	return uint8(hash), uint8(1 + hash>>8%wire.Lanes)
 }
 
 // keyOf returns the key of a line of a record; empty: it has none.

@@ -128,7 +128,7 @@ func (g *gatherer) complete(x *group, missing []string) {
 	x.left.Store(1)
 	t := &x.slabs.get(1, x, 0).trees[0]
 	if x.refusal == nil && g.takes(&x.rec) {
-		g.in.begin(x.rec.Slot, g.batch)
+		g.in.begin(&x.rec, g.batch)
 		g.batch.add(&x.rec, t)
 		g.batch.addParts(x)
 		return

@@ -136,7 +136,7 @@ type endedLink struct {
 	single  bool   // there was one suspect, if any
 	inDoubt uint64 // how many records may have been taken though the ACK that says so is lost
 
-	begun [topology.Slots]bool // of a keyed edge: the slot's first record that was not handled was met
+	begun [topology.Slots]lanes // of a keyed edge: the lanes in which a record that was not handled was met
 }
 
 // ended begins to classify the records of a link; died says that its peer may be dead.
@@ -152,10 +152,10 @@ func (l *endedLink) classify(sl *entry, seq uint64) *suspicion {
 	}
 	l.s.e.quarantine.handled(l.s, x)
 	if sl.keyed {
-		if l.begun[sl.slot] {
+		waited := l.begun[sl.slot]&lanesOf(sl.lane) != 0
+		if l.begun[sl.slot] |= lanesOf(sl.lane); waited {
 			return x // the one before it was with the handler
 		}
-		l.begun[sl.slot] = true
 	}
 	switch {
 	case !l.died || seq >= l.sent || x.quarantined() && seq >= l.s.suspects.cleared: // no handler had it, or none died

@@ -8,8 +8,8 @@ import (
 	"weir/topology"
 )
 
-// How an inlet handles the records of keyed edges: of each slot one at a time, in the order in which they came. Records of other
-// slots go on meanwhile. A refused record is tried again here, before the next one of its slot.
+// How an inlet handles the records of keyed edges: of each lane one at a time, in the order in which they came. Records of other
+// lanes go on meanwhile (lanes.go). A refused record is tried again here, before the next one of its lane.
 
 const (
 	// linkWaitsMax is how many bytes of one link may wait for their slots before the link is read no further: enough that one slow
@@ -25,12 +25,6 @@ type slots struct {
 	ready   []uint8   // the slots of which a record may be taken now, first come first served
 	since   time.Time // when ready was last empty
 	backoff edgePause // of records that are to be tried later
-}
-
-type inSlot struct {
-	by    *Batch // has a record of it; nil: none, or a sink's
-	ready bool   // it is in slots.ready
-	line  []waiting
 }
 
 // waiting is a record that waits for its slot.
@@ -56,15 +50,16 @@ func (w *waiting) bytes() int {
 }
 
 // mayTake reports whether a record that just came may go to a handler.
-func (in *Inlet) mayTake(slot uint8) bool {
-	sl := &in.slots.all[slot]
-	return len(sl.line) == 0 && sl.by == nil
+func (in *Inlet) mayTake(r *wire.Record) bool {
+	sl := &in.slots.all[r.Slot]
+	return (sl.busy|sl.lined)&lanesOf(r.Lane) == 0
 }
 
-// begin notes that a batch has a record of a slot. A sink may have many, since it writes them in their order.
-func (in *Inlet) begin(slot uint8, b *Batch) {
+// begin notes that a batch has a record. A sink may have many of a lane, since it writes them in their order.
+func (in *Inlet) begin(r *wire.Record, b *Batch) {
 	if !in.cfg.Serial {
-		in.slots.all[slot].by = b
+		sl := &in.slots.all[r.Slot]
+		sl.by, sl.busy = b, sl.busy|lanesOf(r.Lane)
 	}
 }
 
@@ -74,10 +69,10 @@ func (in *Inlet) once() bool { return in.cfg.Attempts == 1 && !in.cfg.Serial }
 // lineUp has the peeked record of a block wait for its slot; the caller has mu.
 func (in *Inlet) lineUp(bl *block) {
 	in.cfg.Hooks.Sometimes("a record waits for another one of its slot")
-	line := &in.slots.all[bl.rec.Slot].line
 	w := newWaiting(bl.r, bl.rec, bl.take())
-	*line = append(*line, w)
+	in.slots.all[w.rec.Slot].join(w)
 	in.countLine(&w, 1)
+	in.turn(w.rec.Slot) // its lane may have no other record any more
 }
 
 // countLine notes that a record joins a line, or leaves it with sign -1.
@@ -102,21 +97,17 @@ func (in *Inlet) takeReady(b *Batch, records, bytes int) {
 	for len(q.ready) > 0 && len(b.Records) < records && b.bytes < bytes && !b.lone {
 		slot := q.ready[0]
 		sl := &q.all[slot]
-		w := sl.line[0]
+		i, _ := sl.next()
+		w := sl.line[i]
 		lone := w.rec.Attempt > 1 || w.rec.Suspect || in.once() || w.g != nil && w.g.refusal != nil
 		if len(b.Records) > 0 && (lone || in.cfg.Serial && w.rec.Source != b.Records[0].ID.Source) {
 			return
 		}
 		b.lone, b.suspects = lone, w.rec.Suspect
 		if b.addWaiting(&w); trail(w.rec.Trail).void() == 0 {
-			in.begin(slot, b)
+			in.begin(&w.rec, b)
 		}
-		sl.line[0] = waiting{} // it pins no buffers
-		if len(sl.line) == 1 {
-			sl.line = sl.line[:0] // the next one takes its place
-		} else {
-			sl.line = sl.line[1:]
-		}
+		sl.leave(i)
 		in.countLine(&w, -1)
 		if in.cfg.Serial && len(sl.line) > 0 && sl.line[0].due.IsZero() {
 			continue
@@ -126,24 +117,27 @@ func (in *Inlet) takeReady(b *Batch, records, bytes int) {
 	}
 }
 
-// turn makes a slot ready if its next record may be taken, or when that is due; the caller has mu.
+// turn makes a slot ready if one of its records may be taken, or when that is due; the caller has mu.
 func (in *Inlet) turn(slot uint8) {
 	q := &in.slots
 	sl := &q.all[slot]
-	if sl.by != nil || sl.ready || len(sl.line) == 0 {
+	if sl.ready {
 		return
 	}
-	now := time.Now()
-	if wait := sl.line[0].due.Sub(now); wait > 0 {
-		time.AfterFunc(wait, func() { // it does not wait for anything
+	i, due := sl.next()
+	if !due.IsZero() && !due.Equal(sl.alarm) {
+		sl.alarm = due
+		time.AfterFunc(time.Until(due), func() { // it does not wait for anything
 			in.mu.Lock()
 			defer in.mu.Unlock()
 			in.turn(slot)
 		})
+	}
+	if i < 0 {
 		return
 	}
 	if len(q.ready) == 0 {
-		q.since = now
+		q.since = time.Now()
 	}
 	q.ready, sl.ready = append(q.ready, slot), true
 	in.work.Signal()
@@ -166,8 +160,8 @@ func (in *Inlet) giveTurns(b *Batch) {
 	}
 	for _, w := range slices.Backward(b.again) {
 		if w.r == nil || !w.r.gone {
-			line := &in.slots.all[w.rec.Slot].line
-			*line = slices.Insert(*line, 0, w)
+			sl := &in.slots.all[w.rec.Slot]
+			sl.line, sl.lined = slices.Insert(sl.line, 0, w), sl.lined|lanesOf(w.rec.Lane)
 			in.countLine(&w, 1)
 			in.unready(w.rec.Slot)
 		}
@@ -176,7 +170,8 @@ func (in *Inlet) giveTurns(b *Batch) {
 	b.again = b.again[:0]
 	for _, e := range b.emitters[:len(b.Records)] {
 		if e.keyed {
-			in.slots.all[e.slot].by = nil
+			sl := &in.slots.all[e.slot]
+			sl.by, sl.busy = nil, sl.busy&^lanesOf(e.lane)
 			in.turn(e.slot)
 		}
 	}
@@ -193,7 +188,7 @@ func (in *Inlet) tryAgain(b *Batch, i int, n wire.Nack) bool {
 	r, _ := t.link()
 	w := newWaiting(r, wire.Record{
 		Source: rec.ID.Source, Gen: rec.ID.Gen, Claim: b.claims[i], Seq: rec.ID.Seq, Path: rec.ID.Path,
-		Attempt: uint64(rec.Attempt), Keyed: true, Slot: e.slot, Trail: e.trail, Key: rec.Key, Body: rec.Body, Header: rec.Header,
+		Attempt: uint64(rec.Attempt), Keyed: true, Slot: e.slot, Lane: e.lane, Trail: e.trail, Key: rec.Key, Body: rec.Body, Header: rec.Header,
 	}, t)
 	if n.Code == wire.CodeRetry {
 		in.mu.Lock()
@@ -232,7 +227,7 @@ func (in *Inlet) leaveLines(r *Receiver) {
 	r.inLines = 0
 	for i := range in.slots.all {
 		slot := uint8(i)
-		in.slots.all[i].line = slices.DeleteFunc(in.slots.all[i].line, func(w waiting) bool { return w.r == r })
+		in.slots.all[i].drop(r)
 		in.unready(slot)
 		in.turn(slot)
 	}

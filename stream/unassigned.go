@@ -47,6 +47,7 @@ func (o *Outlet) place(s *Sender, r *wire.Record, from parent, need int) {
 	en := s.win.at(s.win.add(from))
 	en.c, en.bytes, en.keyed, en.slot, en.trailed = s.pending, uint32(bytes), r.Keyed, r.Slot, r.Trail != nil
 	if r.Keyed {
+		en.lane = r.Lane
 		s.e.keyed.slots[r.Slot].sent(s)
 	}
 	s.live += int64(bytes)

@@ -42,7 +42,7 @@ func (in *Inlet) passVoids(ctx context.Context, b *Batch) {
 		if o := b.outlet; o.gathered() {
 			it := item{rec: v.rec, parent: parent{t: v.t}}
 			it.rec.Path = childPath(v.rec.Path, o.path, 0, true)
-			it.rec.Keyed, it.rec.Slot, it.rec.Attempt = false, 0, 1
+			it.rec.Keyed, it.rec.Slot, it.rec.Lane, it.rec.Attempt = false, 0, 0, 1
 			it.at = place{of: v.rec.Trail, none: true, void: trail(v.rec.Trail).void(), last: true}
 			if err := o.emit(ctx, []item{it}); err != nil {
 				return // the role ends: the senders keep them

@@ -20,8 +20,9 @@ type entry struct {
 	again     bool   // it was sent before, on another link or to be nacked
 	trailed   bool   // roles ahead gather: once it is handled, it may wait for others, and has no room here
 	looks     uint16 // at it since another record of its group was acked
-	keyed     bool   // its edge has a key, which falls into slot
+	keyed     bool   // its edge has a key, which falls into slot and lane
 	slot      uint8
+	lane      uint8
 	suspicion *suspicion
 }
 

@@ -14,10 +14,14 @@ type Record struct {
 	Suspect            bool   // it waits for a TAKEN-ACK before it is handled
 	Keyed              bool   // its edge has a key, which falls into Slot
 	Slot               uint8
+	Lane               uint8  // which part of the slot, up to Lanes; 0: it may have any key of the slot
 	Trail              []byte // where it comes among what became of its root or fork; nil: its edge has no trails
 	Key, Body          []byte
 	Header             map[string]string // nil or up to 32 entries of 4 KiB together
 }
+
+// Lanes is how many lanes a slot has. A node that knows none sends 0, and takes no notice of those that it gets.
+const Lanes = 63
 
 // A batch's body is a byte of flags, the link seq of its first record (8 bytes), the number of
 // records (4 bytes), and the records. A record is a byte of flags, the fields that these announce,
@@ -34,11 +38,12 @@ const (
 	flagAttempt = 1 << 3 // other than 1
 	flagKey     = 1 << 4
 	flagHeader  = 1 << 5
-	flagMore    = 1 << 6 // a second byte of flags, the next two
+	flagMore    = 1 << 6 // a second byte of flags, the next three
 	flagSlot    = 1 << 7 // 1 byte
 
 	moreSuspect = 1 << 0
 	moreTrail   = 1 << 1 // with its length
+	laneShift   = 2      // the other six bits are the lane
 
 	// trailBytesMax is more than a valid graph needs: each of the 64 roles of a path adds at most 24 bytes, and each of 31 forks adds 13.
 	trailBytesMax = 2 << 10
@@ -69,7 +74,7 @@ type Coder struct {
 func RecordBytes(r *Record) int {
 	n := 1 + 16 + 10 + 10 + 8 + 10 + uvarintBytes(uint64(len(r.Body))) + len(r.Body)
 	if r.Keyed {
-		n++
+		n += 2
 	}
 	if r.Suspect || r.Trail != nil {
 		n += 1 + binary.MaxVarintLen16 + len(r.Trail)
@@ -108,7 +113,7 @@ func (c *Coder) Append(b []byte, r *Record) []byte {
 	at := len(b)
 	b = append(b, 0)
 	var flags byte
-	if r.Suspect || r.Trail != nil {
+	if r.Suspect || r.Trail != nil || r.Lane != 0 {
 		flags |= flagMore
 		b = appendMore(b, r)
 	}
@@ -152,7 +157,7 @@ func (c *Coder) Append(b []byte, r *Record) []byte {
 
 // appendMore appends the second byte of flags, and what they announce.
 func appendMore(b []byte, r *Record) []byte {
-	var more byte
+	more := r.Lane << laneShift
 	if r.Suspect {
 		more |= moreSuspect
 	}
@@ -237,7 +242,7 @@ func (b *Batch) Next(r *Record) error {
 		r.Attempt = d.uvarint()
 	}
 	if flags&flagSlot != 0 {
-		r.Keyed, r.Slot = true, d.byte()
+		r.Keyed, r.Slot, r.Lane = true, d.byte(), more>>laneShift
 	}
 	if flags&flagKey != 0 {
 		r.Key = d.bytes(keyBytesMax)

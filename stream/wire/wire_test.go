@@ -27,7 +27,7 @@ func genRecord(t *rapid.T) Record {
 	r.Attempt = rapid.Uint64Range(1, 4).Draw(t, "attempt")
 	r.Suspect = rapid.Bool().Draw(t, "suspect")
 	if r.Keyed = rapid.Bool().Draw(t, "keyed"); r.Keyed {
-		r.Slot = rapid.Uint8().Draw(t, "slot")
+		r.Slot, r.Lane = rapid.Uint8().Draw(t, "slot"), rapid.Uint8Max(Lanes).Draw(t, "lane")
 	}
 	if rapid.Bool().Draw(t, "keyed") {
 		r.Key = rapid.SliceOfN(rapid.Byte(), 0, 20).Draw(t, "key")
