@@ -34,7 +34,7 @@ type hardness struct {
 	pauses     bool          // one seed in chaosPauses pauses a role or the pipeline
 	severe     bool          // taps are restarted too
 	badRecords float64       // how many records cannot be handled, relative to LevelHigh
-	torn       bool          // power cuts, full disks and replaced inputs
+	torn       bool          // power cuts, full disks, replaced inputs, and the steps of drawOperator
 }
 
 var hardnesses = map[Level]hardness{
@@ -121,10 +121,14 @@ func Chaos(level Level, seed uint64, nodes int) (string, error) {
 		lasts := millis(r, 500, int(h.lasts/time.Millisecond))
 		fmt.Fprintf(b, "at %v %s\n", at, fill(r, faults[r.IntN(len(faults))], lasts))
 	}
-	if h.pauses && draw.Mix(seed, draw.Hash("pause"))%chaosPauses == 0 {
+	pauses := h.pauses && draw.Mix(seed, draw.Hash("pause"))%chaosPauses == 0
+	if pauses {
 		at := chaosStart + time.Duration(r.Int64N(int64(chaosLength-chaosQuiet-chaosStart))).Round(time.Millisecond)
 		roles := []string{"", " tap", " worker", " sink"}[r.IntN(4)]
 		fmt.Fprintf(b, "at %v pause%s for %v\n", at, roles, millis(r, 500, int(h.lasts/time.Millisecond)))
+	}
+	if h.torn {
+		b.WriteString(drawOperator(seed, c, pauses))
 	}
 	return b.String(), nil
 }
@@ -135,13 +139,14 @@ type clusterDraw struct {
 	graph string // those about its graph and roles, if it merges or keeps an order
 	sink  string // words about sink
 	disks bool
+	whole bool // it has the whole role sort
 	large bool // it has more roles than others
 }
 
 func drawCluster(seed uint64, nodes int) (c clusterDraw) {
 	one := func(of string, in uint64) bool { return draw.Mix(seed, draw.Hash(of))%in == 0 }
 	whole, keys := one("whole", chaosWhole), one("keys", chaosKeys)
-	c.disks = whole || !one("disks", chaosDisks)
+	c.whole, c.disks = whole, whole || !one("disks", chaosDisks)
 	if !whole {
 		c.graph, c.sink = drawGraph(seed, nodes, c.disks, keys)
 	}

@@ -58,6 +58,8 @@ type member struct {
 	life       *life // nil = no node is there
 	last       *life // the last one that was started; it may have ended
 	leaving    *life // the one that was told to drain
+	lost       int   // the steps that keep it away
+	due        bool  // it starts when they are over
 	lives      sync.WaitGroup
 	disk       *fault.Disk
 	stores     []string // files of its sinks
@@ -69,6 +71,7 @@ type life struct {
 	node    *node.Node
 	port    *fault.Port
 	mount   *fault.Mount
+	ctx     context.Context // of the calls that users make to it
 	stop    context.CancelCauseFunc
 	pace    *load.Pace
 	ended   chan struct{}
@@ -157,7 +160,7 @@ func (c *cluster) start(m *member) error {
 		return fmt.Errorf("start %s: %w", id, err)
 	}
 	ctx, stop := context.WithCancelCause(context.Background()) // close ends it
-	l := &life{id: id, node: n, port: cfg.Conn.(*fault.Port), stop: stop, pace: pace, mount: mount, ended: make(chan struct{})}
+	l := &life{id: id, node: n, port: cfg.Conn.(*fault.Port), ctx: ctx, stop: stop, pace: pace, mount: mount, ended: make(chan struct{})}
 	m.life, m.last = l, l
 	c.history.Add(check.Event{Kind: check.EventStarted, Node: id, N: uint64(m.boots)})
 	m.lives.Go(func() { // ended by stop; joined by close

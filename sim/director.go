@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"weir/sim/check"
@@ -22,8 +23,10 @@ type director struct {
 	healed   time.Duration // when the last fault ended
 	unacked  time.Duration // when a record was last found that is not acked; 0 = nobody has looked yet
 	over     bool
+	ending   bool                // a run of the pipeline ends, and another will follow
 	requests map[string]*request // by subject: those that the cluster has not carried out yet
 	omitted  map[string]bool     // the roles that the graph is to be without
+	replays  atomic.Int64        // calls that have not ended
 
 	timeline *Timeline
 }
@@ -108,6 +111,10 @@ func (d *director) carryOut(i int, st step) error {
 		d.show(st, ": there is no such node now", true)
 		return nil
 	}
+	if st.act.verb == verbRerun {
+		d.rerun(i, st)
+		return nil
+	}
 	end := d.scenario.Length
 	if st.lasts > 0 {
 		end = min(end, st.at+st.lasts)
@@ -128,6 +135,10 @@ func (d *director) carryOut(i int, st step) error {
 		undo = d.omit(st)
 	case verbPause:
 		undo = d.pause(st)
+	case verbRecover:
+		undo = d.recover(st, first[0])
+	case verbReplay:
+		d.replay(i)
 	default:
 		undo = d.disturb(st, sides)
 	}
@@ -177,20 +188,28 @@ func (d *director) remove(st step, members []*member, end time.Duration) (undo f
 			if st.act.verb == verbMove {
 				d.cluster.move(m)
 			}
-			at := end
-			if len(members) > 1 { // they come back in any order
-				at += time.Duration(draw.Unit(draw.Mix(draw.Mix(d.cluster.seed, uint64(end)), draw.Hash(m.name))) * float64(bootsApart))
-			}
-			d.plan(at, func() error { return d.bringBack(m) })
 		}
+		d.bringAllBack(members)
 		return nil
 	}, end
 }
 
-// bringBack starts the node of a member, unless another step has started it.
+// bringAllBack starts the nodes of members in any order.
+func (d *director) bringAllBack(members []*member) {
+	now := d.net.Now()
+	for _, m := range members {
+		at := now
+		if len(members) > 1 {
+			at += time.Duration(draw.Unit(draw.Mix(draw.Mix(d.cluster.seed, uint64(now)), draw.Hash(m.name))) * float64(bootsApart))
+		}
+		d.plan(at, func() error { return d.bringBack(m) })
+	}
+}
+
+// bringBack starts the node of a member, unless another step has started it or keeps it away.
 func (d *director) bringBack(m *member) error {
 	d.healed = d.net.Now()
-	if m.life != nil {
+	if m.due = m.lost > 0; m.due || m.life != nil {
 		return nil
 	}
 	return d.cluster.start(m)
@@ -294,7 +313,7 @@ func (d *director) sides(i int, st step) (sides [][]*member) {
 func (d *director) find(st step, t target, chance uint64) (found []*member) {
 	removes := slices.Contains(removingVerbs, st.act.verb)
 	forGood := removes && st.lasts == 0 && st.act.verb != verbRestart && st.act.verb != verbMove
-	needsNode := removes || slices.Contains(hinderingVerbs, st.act.verb)
+	needsNode := removes || st.act.verb == verbRecover || slices.Contains(hinderingVerbs, st.act.verb)
 	leader, _ := d.cluster.leader()
 	voters, _ := d.cluster.voters()
 	for _, m := range d.cluster.members {

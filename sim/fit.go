@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"weir/sim/check"
+	"weir/sim/load"
 	"weir/topology"
 )
 
@@ -24,6 +25,7 @@ func Fit(text string, shape Shape) string {
 		}
 	}
 	classes, described := ownClasses(text), make(map[string]bool)
+	gathers := slices.ContainsFunc(shape.Roles, func(r load.Role) bool { return r.Gather != "" })
 	var b strings.Builder
 	for line := range strings.Lines(text) {
 		words := strings.Fields(line)
@@ -33,6 +35,9 @@ func Fit(text string, shape Shape) string {
 		}
 		if words[0] == "graph" || slices.Contains(words, verbOmit) || words[0] == "role" && slices.ContainsFunc(words, ofShape) {
 			continue // Shape has the graph, and its roles that need more than single records
+		}
+		if gathers && replays(words) {
+			continue
 		}
 		for i := 1; i < len(words); i++ {
 			word := words[i]
@@ -67,6 +72,13 @@ func Fit(text string, shape Shape) string {
 
 // ofShape reports whether a word about a role says which records it waits for.
 func ofShape(word string) bool { return word == "mode" || word == "merges" || word == "keeps" }
+
+// replays reports whether a line is the step replay: nothing but its time comes before that word.
+func replays(words []string) bool {
+	n := len(words)
+	_, err := duration(words[max(n-2, 0)])
+	return words[n-1] == verbReplay && (n == 1 || err == nil)
+}
 
 // ownClasses returns the class of each role in the graph of a text. A class is its own class.
 func ownClasses(text string) map[string]string {

@@ -30,6 +30,10 @@ var planted = []struct {
 	{"a dead letter that nobody keeps", "I1", "disks\nrole work poisons 1%",
 		func(_ *member, c *node.Config) { c.Hooks.Letter = func(stream.Letter) {} }},
 	{"fsync skipped", "I1", "every 1s from 2s crash random sink for 300ms", func(m *member, _ *node.Config) { m.disk.NoSync = true }},
+	{"a replayed letter that is nowhere", "I1", replaying, inReplays(0)},
+	{"a letter replayed twice", "I23", replaying, inReplays(2)},
+	{"a second run that reads nothing", "I13", rerunning, inRereaders(func(t rereader) stream.Tap { return blindTap{t} })},
+	{"a second run that reads all again", "I24", rerunning, inRereaders(func(t rereader) stream.Tap { return forgetfulTap{t} })},
 
 	{"the acks of both deliveries count", "I1", "graph source -> left, right -> sink\nrole left takes 1ms fails 20%\nrole right takes 50ms",
 		inside(stream.BugCounter)},
@@ -56,6 +60,12 @@ var planted = []struct {
 	{"no heartbeats", "F3", "length 10s\nrate 20\nrole work takes 10s\nat 5s pause source for 4500ms\nat 6s kill work-1", inside(links.BugDeaf)},
 	{"two leaders", "I11", "delay 20ms\nevery 1s from 3s freeze leader for 700ms", inside(node.BugTwoLeaders)},
 }
+
+// replaying has a replay when all dead letters are there, and rerunning a second run.
+const (
+	replaying = "disks\nrole work poisons 1%\nat 3s pause source\nat 5s replay"
+	rerunning = "disks\nat 3s rerun"
+)
 
 // lossyBranch has a sink that gets only some of the records.
 const lossyBranch = "graph source -> work -> sink; source -> some\nlossy newest source -> some\nsize 2KiB\nmemory 1MiB\n" +

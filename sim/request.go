@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	"weir/node"
@@ -13,7 +14,8 @@ const askEvery = 100 * time.Millisecond
 // command is something that a user asks of the cluster.
 type command struct {
 	call func(*node.Node) error
-	done func() // is told that the cluster has carried it out; may be nil
+	at   *member // the one to ask; nil = any
+	done func()  // is told that the cluster has carried it out; may be nil
 }
 
 // request is the commands about one subject, of which only the newest counts. The director calls any living node, as a user would, until
@@ -52,7 +54,8 @@ func (d *director) pursue(r *request) {
 		}
 	default:
 	}
-	if up := d.cluster.up(); r.answer == nil && len(up) > 0 {
+	up := slices.DeleteFunc(d.cluster.up(), func(m *member) bool { return r.wanted.at != nil && m != r.wanted.at })
+	if r.answer == nil && len(up) > 0 {
 		r.calls++
 		r.asked, r.answer = r.wanted, make(chan error, 1) // nobody may wait for the answer
 		m := up[draw.Mix(draw.Mix(d.cluster.seed, draw.Hash(r.subject)), r.calls)%uint64(len(up))]

@@ -111,7 +111,7 @@ func (r *run) run() error {
 	history := check.NewHistory()
 	work := load.New(load.Config{
 		Graph: s.Graph, Roles: s.Roles, Rate: s.Rate, Size: s.Size, Keys: s.Keys, Lossy: s.Lossy, Memory: s.Memory,
-		Seed: r.cfg.Seed, History: history,
+		Reruns: s.reruns(), Seed: r.cfg.Seed, History: history,
 	})
 	c := newCluster(s, r.cfg, net, work, history)
 	if s.Disks {
@@ -136,8 +136,10 @@ func (r *run) run() error {
 	d.plan(s.Length, func() error { work.Stop(); return r.settle(d, work) })
 	err := d.run(ctx)
 	err = errors.Join(err, c.stored())
-	r.conclude(d, work, history)
+	r.conclude(d, history)
 	c.close()
+	err = errors.Join(err, c.kept())
+	r.judge(work, history)
 	cancel()
 	carrier.Wait()
 	if !r.cfg.Realtime {
@@ -175,7 +177,7 @@ func (r *run) sample(d *director, work *load.Workload) {
 // idle, so that the checks can compare their ends.
 func (r *run) settle(d *director, work *load.Workload) error {
 	at := d.net.Now()
-	if d.unacked == 0 || !work.Settled() || len(d.cluster.holding()) > 0 {
+	if d.unacked == 0 || !work.Settled() || d.replays.Load() > 0 || d.ending || len(d.cluster.holding()) > 0 {
 		d.unacked = at
 	}
 	last := max(d.healed, d.scenario.Length, at-time.Since(work.LastRead())) // taps may still read what they missed
@@ -187,14 +189,12 @@ func (r *run) settle(d *director, work *load.Workload) error {
 	return nil
 }
 
-// conclude fills in the result, and checks the history.
-func (r *run) conclude(d *director, work *load.Workload, h *check.History) {
+// conclude fills in the result, and ends the history.
+func (r *run) conclude(d *director, h *check.History) {
 	res := r.result
 	res.Virtual = d.net.Now()
 	res.Nodes, res.Packets = len(d.cluster.members), d.net.Packets()
 	res.History = h
-	expect := work.Expect()
-	res.Tally = check.Count(h, expect.Outcomes)
 	res.LeaderChanges = max(len(res.Timeline.Elections)-1, 0)
 	res.Timeline.End = res.Virtual
 	for i := range res.Timeline.Faults {
@@ -205,6 +205,11 @@ func (r *run) conclude(d *director, work *load.Workload, h *check.History) {
 	for _, e := range d.cluster.holding() {
 		h.Add(e)
 	}
-	h.Add(check.Event{Kind: check.EventOver})
-	res.Violations = check.Check(h, expect)
+	h.Add(check.Event{Kind: check.EventOver, N: 1})
+}
+
+// judge counts the records of the history, and checks it.
+func (r *run) judge(work *load.Workload, h *check.History) {
+	expect := work.Expect()
+	r.result.Tally, r.result.Violations = check.Count(h, expect.Outcomes), check.Check(h, expect)
 }

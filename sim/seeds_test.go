@@ -38,6 +38,13 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
+// Keys that share a slot catch up after many faults: see stream.TestKeysOfASlotDoNotTakeTurns.
+func TestKeysCatchUp(t *testing.T) {
+	tier.In(t, tier.E2E)
+	const seed = 9310080
+	allAcked(t, Run(Config{Scenario: chaos(t, LevelHigh, seed, 0), Seed: seed}))
+}
+
 // A node dies while its links drain. Its peers must notice that by a heartbeat, though the node has left the roster: the idle
 // timeout of QUIC is 10 s.
 func TestNodeDiesWhileItDrains(t *testing.T) {

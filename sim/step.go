@@ -25,6 +25,9 @@ const (
 	verbFreeze    = "freeze"    // freeze NODES: as SIGSTOP does
 	verbPause     = "pause"     // pause [ROLE]: as weir pause does, for a role or the whole pipeline
 	verbOmit      = "omit"      // omit ROLE: as weir apply does with a file that lacks this role of a branch
+	verbRecover   = "recover"   // recover NODE [behind 5s]: all other voters are lost, and weir cluster recover is typed there
+	verbReplay    = "replay"    // replay: as weir dead replay --all does, after the cause was mended
+	verbRerun     = "rerun"     // rerun: the input ends; when the pipeline has finished, all nodes start again, and find more
 	verbStall     = "stall"     // stall NODES: their handlers and sinks take records and do not finish them
 	verbSlow      = "slow"      // slow NODES 10x: their handlers and sinks take ten times as long
 	verbReplace   = "replace"   // replace NODES: these taps find another input at their next start
@@ -45,7 +48,7 @@ var (
 	removingVerbs  = []string{verbKill, verbDrain, verbRestart, verbCrash, verbMove}
 	hinderingVerbs = []string{verbFreeze, verbStall, verbSlow, verbBusy, verbFull}
 	networkVerbs   = []string{verbLoss, verbDuplicate, verbReorder, verbDelay, verbBandwidth, verbMTU}
-	otherVerbs     = []string{verbPause, verbOmit, verbReplace, verbAdd, verbPartition, verbCut}
+	otherVerbs     = []string{verbPause, verbOmit, verbRerun, verbRecover, verbReplay, verbReplace, verbAdd, verbPartition, verbCut}
 	verbs          = slices.Concat(removingVerbs, hinderingVerbs, otherVerbs, networkVerbs)
 )
 
@@ -135,6 +138,12 @@ func (p *parser) step(words []string) (err error) {
 	if st.act, err = p.action(words[0], words[1:]); err != nil {
 		return err
 	}
+	if st.act.verb == verbRecover && st.lasts > 0 && st.act.delay >= st.lasts {
+		return fmt.Errorf("the step is over before the voters are lost: it must last longer than %v", st.act.delay)
+	}
+	if (st.act.verb == verbRerun || st.act.verb == verbReplay) && st.lasts > 0 {
+		return fmt.Errorf("%s lasts as long as it takes: leave out \"for\"", st.act.verb)
+	}
 	st.text = strings.Join(words, " ")
 	if st.lasts > 0 {
 		st.text += " for " + shortTime(st.lasts)
@@ -198,6 +207,12 @@ func (p *parser) action(verb string, words []string) (a action, err error) {
 		a.roles, err = p.omitted(words)
 	case verbPause:
 		a.roles, err = p.paused(words)
+	case verbRecover:
+		err = p.recovery(&a, words)
+	case verbRerun:
+		err = p.checkRerun(words)
+	case verbReplay:
+		err = p.checkReplay(words)
 	case verbPartition:
 		a.groups, err = p.groups(words, "|", 2)
 	case verbCut:

@@ -14,11 +14,12 @@ type attemptRules struct {
 	crashed map[uint64]uint64        // by record: nodes that it ended since the last fault or the tap's start
 	opened  map[uint64]time.Duration // when each partition was opened last
 	dying   topology.NodeID          // the node that a record ended last
+	replays map[uint64]bool          // records that a replay has brought
 	busy    int                      // busy faults that go on: a node that puts a record off clears it of suspicion
 }
 
 func newAttemptRules(c *check) *attemptRules {
-	return &attemptRules{c: c, crashed: make(map[uint64]uint64), opened: make(map[uint64]time.Duration)}
+	return &attemptRules{c: c, crashed: make(map[uint64]uint64), opened: make(map[uint64]time.Duration), replays: make(map[uint64]bool)}
 }
 
 func (r *attemptRules) see(e *Event) {
@@ -30,6 +31,8 @@ func (r *attemptRules) see(e *Event) {
 		}
 	case EventLetter:
 		r.letter(e)
+	case EventReplayed:
+		r.replays[e.Record] = true
 	case EventCrashed:
 		// A record is suspected after the first crash. At the second the node may have had others too. After
 		// that each crash counts as an attempt of this record.
@@ -88,6 +91,7 @@ func (r *attemptRules) letter(e *Event) {
 	case !ok:
 		return // the graph has no such path: recordRules says so
 	case fate.AtOnce:
+	case r.c.x.Whole[e.Text] && r.replays[e.Record]: // it may come after the end of the input
 	case !fate.Hopeless() && r.blames(e, fate) < r.c.x.Attempts:
 		r.c.violated("I9", e.At, aboutRecord(e.Record), "record %s is a dead letter of %s, but its handler can handle it",
 			recordName(e.Record), e.Text)

@@ -10,7 +10,7 @@
 //	I7   no credit is lost, and none is granted beyond the limit
 //	I8   a node's windows hold no more bytes than it may use
 //	I9   no record has more attempts than allowed, and only one that deserves it becomes a dead letter
-//	I11  a term has one leader, an index of the log one state
+//	I11  a term of a log has one leader, an index one state
 //	I12  both ends of a link follow the same layout of an epoch
 //	I13  after the last fault all records are read and acked within a bounded time
 //	I14  all nodes follow one log
@@ -22,6 +22,8 @@
 //	I20  a merge gets all parts of one fork, and in the order of the branches
 //	I21  a lossy edge counts each record that it drops
 //	I22  in the end no node holds a record, not even one of a tap that has died
+//	I23  a replay brings each dead letter to its role, and only once
+//	I24  a later run reads no record of an earlier one
 //	F3   links to a dead node end soon
 //	F24  a record that crashes its node ends only a few nodes
 //	A6   a paused role takes no records
@@ -50,6 +52,7 @@ type Expect struct {
 	Late     map[string]bool                                    // by role: a lossy edge leads there, so records come late
 	Lossy    []topology.Edge                                    // the lossy edges from a tap to a sink
 	Once     bool                                               // a sink's file has a record once
+	Ledgers  bool                                               // taps know what earlier runs have read
 	Fails    float64                                            // share of attempts that the workload lets fail
 	Attempts uint64                                             // the most of a record
 	Memory   uint64                                             // the most bytes in a node's windows
@@ -107,14 +110,16 @@ func Check(h *History, x Expect) []Violation {
 		quiet,
 		newRecordRules(c, quiet), newAttemptRules(c), newMarkRules(c), newSeenRules(c), newLinkRules(c, quiet), newFenceRules(c),
 		newDeathRules(c), newControlRules(c), newTrafficRules(c, quiet), newPauseRules(c, quiet), newOrderRules(c), newOwnerRules(c),
-		newLossyRules(c, quiet),
+		newLossyRules(c, quiet), newReplayRules(c, quiet),
 	}
 	var end time.Duration
-	for _, e := range h.All {
+	for e := range h.run {
 		for _, r := range rules {
 			r.see(e)
 		}
-		end = e.At
+		if e.Kind != EventKept {
+			end = e.At
+		}
 	}
 	for _, r := range rules {
 		r.end(end)
@@ -224,6 +229,10 @@ func (h *History) part(v *Violation) (part []Event) {
 
 func (s *subject) matches(e *Event) bool {
 	switch {
+	case e.Kind == EventReplayed, e.Kind == EventKept:
+		return s.record != nil && e.Record == *s.record
+	case e.Kind > EventOver:
+		return true
 	case e.Kind >= EventStarted: // a fault
 		return s.from > 0 || slices.Contains(s.nodes, e.Node)
 	case s.record != nil && e.Record == *s.record && e.Kind >= EventRead && e.Kind <= EventStored:

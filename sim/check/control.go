@@ -9,11 +9,19 @@ import (
 // controlRules checks what nodes agree on: the leader of a term, the log with its states, and the layout of an epoch.
 type controlRules struct {
 	c       *check
-	leaders map[uint64]topology.NodeID // by term
-	states  map[uint64]*Event          // by index
-	log     *Event                     // the first state of a log
-	epochs  map[uint64]*epochSeen
+	leaders map[inLog]topology.NodeID // by term
+	states  map[uint64]*Event         // by index
+	log     *Event                    // the first state of a log
+	epochs  map[inLog]*epochSeen
+	logs    map[topology.NodeID]uint64 // which one each node follows
+	pending []*Event                   // elections and layouts: the state that they follow may come later at the same time
 }
+
+// inLog is a term or an epoch of a log. After a recovery the old voters may go on with theirs until they hear of the new one.
+type inLog struct{ log, n uint64 }
+
+// logBits is how many bits of an index count within its log: a recovery skips at least 2^32 indexes (consensus/recover.go).
+const logBits = 32
 
 // epochSeen is the links of one epoch, as the nodes report them.
 type epochSeen struct {
@@ -23,22 +31,37 @@ type epochSeen struct {
 
 func newControlRules(c *check) *controlRules {
 	return &controlRules{
-		c: c, leaders: make(map[uint64]topology.NodeID), states: make(map[uint64]*Event), epochs: make(map[uint64]*epochSeen),
+		c: c, leaders: make(map[inLog]topology.NodeID), states: make(map[uint64]*Event), epochs: make(map[inLog]*epochSeen),
+		logs: make(map[topology.NodeID]uint64),
 	}
 }
 
 func (r *controlRules) see(e *Event) {
+	if len(r.pending) > 0 && r.pending[0].At < e.At {
+		r.judge()
+	}
 	switch e.Kind {
-	case EventElected:
-		if other, ok := r.leaders[e.N]; ok && other != e.Node {
+	case EventElected, EventLayout:
+		r.pending = append(r.pending, e)
+	case EventState:
+		r.logs[e.Node] = e.State.Index >> logBits
+		r.state(e)
+	}
+}
+
+func (r *controlRules) judge() {
+	for _, e := range r.pending {
+		at := inLog{r.logs[e.Node], e.N}
+		if e.Kind == EventLayout {
+			r.layout(e, at)
+			continue
+		}
+		if other, ok := r.leaders[at]; ok && other != e.Node {
 			r.violated("I11", e, other, "%s and %s both lead in term %d", e.Node, other, e.N)
 		}
-		r.leaders[e.N] = e.Node
-	case EventState:
-		r.state(e)
-	case EventLayout:
-		r.layout(e)
+		r.leaders[at] = e.Node
 	}
+	r.pending = r.pending[:0]
 }
 
 func (r *controlRules) state(e *Event) {
@@ -63,11 +86,11 @@ func (r *controlRules) state(e *Event) {
 
 // layout checks that both ends of a link have it once both follow the epoch. A node without links is left out:
 // its pipeline may have failed, and the epoch does not say so.
-func (r *controlRules) layout(e *Event) {
-	ep := r.epochs[e.N]
+func (r *controlRules) layout(e *Event, at inLog) {
+	ep := r.epochs[at]
 	if ep == nil {
 		ep = &epochSeen{make(map[topology.NodeID]map[uint64]bool), make(map[topology.NodeID][]LinkSeen)}
-		r.epochs[e.N] = ep
+		r.epochs[at] = ep
 	}
 	if len(e.State.Layout) == 0 || ep.links[e.Node] != nil {
 		return
@@ -97,4 +120,4 @@ func (r *controlRules) violated(rule string, e *Event, other topology.NodeID, fo
 	r.c.violated(rule, e.At, s, format, args...)
 }
 
-func (r *controlRules) end(time.Duration) {}
+func (r *controlRules) end(time.Duration) { r.judge() }

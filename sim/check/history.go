@@ -24,7 +24,7 @@ const (
 	EventLate    // a handler of role Text was stopped while it had Record
 	EventCrashed // Record ended the node
 	EventSunk    // role Text wrote Record durably; M = generation of its source
-	EventLetter  // Record is a durable dead letter of role Text; N = attempt
+	EventLetter  // Record is a durable dead letter of role Text; N = attempt, M = a hash of its ID
 	EventStored  // at the end of the run Record is in the file of role Text
 	EventReadAll // a tap has read all records before Record, and there will be no more; N = which opening
 	EventBroken  // a record had a body that nobody sent: Text
@@ -67,7 +67,15 @@ const (
 	EventResumed    // the cluster is asked to resume role Text
 	EventFaultBegin // a fault starts; Text = its line in the scenario; without Node it is one of the network
 	EventFaultEnd   // the fault Text ends
-	EventOver       // the run is over
+	EventOver       // the run is over; N = 1: an EventKept follows for each dead letter that is left
+
+	// What an operator does, and what comes of it.
+	EventAppended    // the next run finds more in partition Text, from Record on
+	EventRecovered   // the node has begun a new log
+	EventReplayAsked // the node is asked to replay all dead letters; N = which call
+	EventReplayEnded // call N has ended; Text = why it is not complete
+	EventReplayed    // role Text got Record by a replay; Leaf is that of its letter, M = a hash of its new ID
+	EventKept        // after the end of the run the node keeps Record as a dead letter of role Text
 )
 
 // Event is one thing that happened at one place.
@@ -179,6 +187,17 @@ func (h *History) All(yield func(int, *Event) bool) {
 		if !yield(i, &chunks[i/eventsChunk][i%eventsChunk]) {
 			return
 		}
+	}
+}
+
+// run ranges over the events up to the end of the run, and over the dead letters that were found after it.
+func (h *History) run(yield func(*Event) bool) {
+	over := false
+	for _, e := range h.All {
+		if (!over || e.Kind == EventKept) && !yield(e) {
+			return
+		}
+		over = over || e.Kind == EventOver
 	}
 }
 

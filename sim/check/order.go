@@ -16,6 +16,7 @@ type orderRules struct {
 	c       *check
 	written map[placeInOrder]bool
 	dead    map[uint64]bool // records of which there is a dead letter
+	late    map[uint64]bool // records that a replay has brought
 	newest  map[sequence]placeInOrder
 	begun   map[uint64]uint64 // by partition: the first record since the last start of a live tap
 }
@@ -34,7 +35,7 @@ type sequence struct {
 func newOrderRules(c *check) *orderRules {
 	return &orderRules{
 		c: c, written: make(map[placeInOrder]bool), newest: make(map[sequence]placeInOrder), begun: make(map[uint64]uint64),
-		dead: make(map[uint64]bool),
+		dead: make(map[uint64]bool), late: make(map[uint64]bool),
 	}
 }
 
@@ -45,13 +46,16 @@ func (r *orderRules) see(e *Event) {
 	if e.Kind == EventLetter {
 		r.dead[e.Record] = true
 	}
+	if e.Kind == EventReplayed {
+		r.late[e.Record] = true
+	}
 	ranks, ordered := r.c.x.Ordered[e.Text]
 	this := placeInOrder{e.Record, e.Leaf}
 	if counts := e.Kind == EventSunk && (ordered || r.c.x.Keys > 0) || e.Kind == EventHandled && ordered; !counts || r.written[this] {
 		return
 	}
 	r.written[this] = true
-	if ordered && r.dead[e.Record] || !ordered && e.Record < r.begun[e.Record>>RecordBits] {
+	if r.late[e.Record] || ordered && r.dead[e.Record] || !ordered && e.Record < r.begun[e.Record>>RecordBits] {
 		return
 	}
 	of, rule, what := sequence{partition: e.Record >> RecordBits}, "I17", "which has the same key"

@@ -16,6 +16,8 @@ type recordRules struct {
 	stores map[topology.NodeID]uint32 // files of sinks, numbered
 	gens   map[opener]uint64          // generations of the sources
 	left   []*Event                   // of nodes that hold records in the end
+	over   *Event
+	back   bool // a recovery may have taken the log back
 }
 
 // partSeen is one partition of a tap.
@@ -33,7 +35,8 @@ type partSeen struct {
 type recordSeen struct {
 	leaves  []uint64 // numbers of its outputs that sinks wrote, and of its dead letters, each once
 	kept    []kept   // its copies in the files of sinks at the end
-	gens    []uint64 // generations of sources that read it
+	letters []uint64 // its dead letters that nodes keep at the end
+	gens    []uint64 // generations of sources that read it, and the IDs with which replays brought it
 	readIn  uint64   // the last opening that read it; 0: none
 	ackedIn uint64   // the last opening that was told of its ack; 0: none
 }
@@ -53,11 +56,12 @@ func (r *recordRules) see(e *Event) {
 	case EventOpened:
 		r.opened(e)
 	case EventRead:
-		p, rec := r.find(e)
-		rec.readIn, p.lastRead = max(rec.readIn, e.N), e.At
-		if gen := r.gens[opener{e.Node, e.Text}]; !slices.Contains(rec.gens, gen) {
-			rec.gens = append(rec.gens, gen)
-		}
+		r.read(e)
+	case EventAppended:
+		p, _ := r.find(e)
+		p.readAll = false
+	case EventRecovered:
+		r.back = true
 	case EventSource:
 		r.gens[opener{e.Node, e.Text}] = e.N
 	case EventReadAll:
@@ -81,8 +85,29 @@ func (r *recordRules) see(e *Event) {
 	case EventLeft:
 		r.left = append(r.left, e)
 	case EventOver:
-		r.over(e)
+		r.over = e
+	case EventKept:
+		_, rec := r.find(e)
+		rec.letters = append(rec.letters, e.Leaf)
+	case EventReplayed:
+		if _, rec := r.find(e); !slices.Contains(rec.gens, e.M) {
+			rec.gens = append(rec.gens, e.M)
+		}
 	}
+}
+
+// read notes the generation of a record. Sinks write it once for each, so no run may read what an earlier one has.
+func (r *recordRules) read(e *Event) {
+	p, rec := r.find(e)
+	rec.readIn, p.lastRead = max(rec.readIn, e.N), e.At
+	gen := r.gens[opener{e.Node, e.Text}]
+	if slices.Contains(rec.gens, gen) {
+		return
+	}
+	if x := &r.c.x; x.Ledgers && len(rec.gens) > 0 && !r.back && !x.Whole[TapOf(e.Text)] {
+		r.c.violated("I24", e.At, aboutRecord(e.Record), "%s reads record %s again, in another generation", e.Node, recordName(e.Record))
+	}
+	rec.gens = append(rec.gens, gen)
 }
 
 func (r *recordRules) opened(e *Event) {
@@ -167,14 +192,14 @@ func (r *recordRules) stored(e *Event) {
 		}
 	}
 	if most := max(len(rec.gens), 1); r.c.x.Once && n > most && !p.outcome.repeats(e.Record, e.Leaf) {
-		r.c.violated("I2", e.At, aboutRecord(e.Record), "the file of %s has record %s %d times, and it was read in %d generations",
+		r.c.violated("I2", e.At, aboutRecord(e.Record), "the file of %s has record %s %d times, and it was read or replayed in %d generations",
 			e.Node, recordName(e.Record), n, most)
 	}
 }
 
-// over checks that every acked record is in the files of its sinks or a dead letter.
-func (r *recordRules) over(e *Event) {
-	if len(r.stores) == 0 {
+// checkFound checks that every acked record is in the files of its sinks or a dead letter.
+func (r *recordRules) checkFound(e *Event) {
+	if e == nil || len(r.stores) == 0 {
 		return // the files were not looked at
 	}
 	for i, p := range r.parts {
@@ -183,12 +208,12 @@ func (r *recordRules) over(e *Event) {
 			if rec.ackedIn == 0 {
 				continue
 			}
-			var got []uint64
+			got := slices.Clone(rec.letters)
 			for _, k := range rec.kept {
 				got = append(got, k.leaf)
 			}
 			for _, leaf := range rec.leaves {
-				if o := p.outcome.Find(leaf); o != nil && o.Letter == leaf {
+				if o := p.outcome.Find(leaf); e.N == 0 && o != nil && o.Letter == leaf {
 					got = append(got, leaf)
 				}
 			}
@@ -203,6 +228,7 @@ func (r *recordRules) over(e *Event) {
 // end checks that all records were read and acked some time after the last fault, if the tap lives and every role
 // has a node.
 func (r *recordRules) end(at time.Duration) {
+	r.checkFound(r.over)
 	for role := range r.c.x.Capacity {
 		if !r.quiet.serves(role, r.c.x.Tagged[role]) {
 			return

@@ -46,7 +46,9 @@ var verbsOf = map[EventKind]string{
 	EventStarted: "starts", EventKilled: "is killed", EventStopped: "has left", EventFrozen: "is frozen", EventThawed: "goes on",
 	EventPauseAsked: "the cluster is asked to pause %q", EventPaused: "the cluster has paused %q",
 	EventResumed: "the cluster is asked to resume %q", EventFaultBegin: "fault starts: %s", EventFaultEnd: "fault ends: %s",
-	EventOver: "the run is over",
+	EventOver: "the run is over", EventAppended: "the input %s grows for the next run",
+	EventRecovered: "begins a new log", EventReplayAsked: "is asked to replay the dead letters",
+	EventReplayEnded: "ends the replay %s", EventReplayed: "(%s) gets record %s by a replay", EventKept: "(%s) keeps record %s as a dead letter",
 }
 
 func (h *History) values(e *Event) []any {
@@ -55,7 +57,7 @@ func (h *History) values(e *Event) []any {
 		return []any{e.Text, e.N}
 	case EventRead, EventAcked, EventReadAll, EventCrashed:
 		return []any{recordName(e.Record)}
-	case EventStored, EventLate:
+	case EventStored, EventLate, EventReplayed, EventKept:
 		return []any{e.Text, recordName(e.Record)}
 	case EventHandled, EventSunk, EventLetter:
 		return []any{e.Text, recordName(e.Record), e.N}
@@ -85,7 +87,8 @@ func (h *History) values(e *Event) []any {
 		return []any{e.N, e.State.Epoch, e.State.Hash}
 	case EventLayout:
 		return []any{len(e.State.Layout), e.N}
-	case EventBroken, EventParts, EventPauseAsked, EventPaused, EventResumed, EventFaultBegin, EventFaultEnd:
+	case EventBroken, EventParts, EventPauseAsked, EventPaused, EventResumed, EventFaultBegin, EventFaultEnd, EventReplayEnded,
+		EventAppended:
 		return []any{e.Text}
 	}
 	return nil

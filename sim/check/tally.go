@@ -7,7 +7,7 @@ type Tally struct {
 	Read, Acked uint64
 	Lost        uint64 // acked, but missing in a sink's file and no dead letter
 	Duplicates  uint64 // further copies in the files of sinks
-	Letters     uint64 // dead letters, each counted once
+	Letters     uint64 // dead letters, each counted once, with those that were replayed
 }
 
 // Count counts the records of a history. The outcomes are those of each tap.
@@ -15,7 +15,8 @@ func Count(h *History, outcomes map[string]Outcome) (t Tally) {
 	tapOf := make(map[uint64]string) // by record
 	there := make(map[uint64][]uint64)
 	acked := make(map[uint64]bool)
-	for _, e := range h.All {
+	letters := make(map[placeInOrder]bool)
+	for e := range h.run {
 		tap := TapOf(e.Text)
 		_, begins := outcomes[tap] // a whole role reads what its program printed
 		switch {
@@ -23,18 +24,24 @@ func Count(h *History, outcomes map[string]Outcome) (t Tally) {
 			tapOf[e.Record] = tap
 		case e.Kind == EventAcked && begins:
 			acked[e.Record] = true
-		case e.Kind == EventStored, e.Kind == EventLetter:
-			switch {
-			case !slices.Contains(there[e.Record], e.Leaf):
-				there[e.Record] = append(there[e.Record], e.Leaf)
-				if e.Kind == EventLetter {
-					t.Letters++
-				}
-			case e.Kind == EventStored:
-				t.Duplicates++
+		case e.Kind == EventStored && slices.Contains(there[e.Record], e.Leaf):
+			t.Duplicates++
+		case e.Kind == EventStored:
+			there[e.Record] = append(there[e.Record], e.Leaf)
+		case e.Kind == EventLetter, e.Kind == EventKept:
+			letters[placeInOrder{e.Record, e.Leaf}] = true
+		case e.Kind == EventOver && e.N > 0:
+			for l := range letters {
+				letters[l] = false
 			}
 		}
 	}
+	for l, kept := range letters {
+		if kept {
+			there[l.record] = append(there[l.record], l.leaf)
+		}
+	}
+	t.Letters = uint64(len(letters))
 	for record := range acked {
 		if o := outcomes[tapOf[record]]; o.Missing(record, there[record]) != "" {
 			t.Lost++

@@ -43,11 +43,11 @@ func (h *handler) one(ctx context.Context, r stream.Record, e stream.Emitter) er
 	})
 	before := path
 	path += ">" + h.role.Name
+	fate := h.w.meet(h.id, h.role, &r, number, path)
 	chance := draw.Mix(draw.Mix(h.w.seed, number), draw.Hash(path))
 	if err := sleep(ctx, h.w.takes(h.role, number, chance)); err != nil {
 		return err
 	}
-	fate := h.w.fate(h.role, number, path)
 	switch {
 	case fate.Poison:
 		return poisoned(fate, chance)

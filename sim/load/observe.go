@@ -27,7 +27,8 @@ func (w *Workload) Hooks(id topology.NodeID) *node.Hooks {
 			return
 		}
 		w.history.Add(check.Event{
-			Kind: check.EventLetter, Node: id, Record: number, Leaf: letterOf(path + ">" + l.Role), N: uint64(l.Record.Attempt), Text: l.Role,
+			Kind: check.EventLetter, Node: id, Record: number, Leaf: letterOf(path + ">" + l.Role), N: uint64(l.Record.Attempt),
+			M: hashOf(l.Record.ID), Text: l.Role,
 		})
 	}
 	return hooks

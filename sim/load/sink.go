@@ -62,7 +62,7 @@ func (s *checkedSink) write(ctx context.Context, rs []stream.Record, seen stream
 			return err
 		}
 		path += ">" + s.role.Name
-		if s.w.fate(s.role, number, path).Poison {
+		if s.w.meet(s.id, s.role, &r, number, path).Poison {
 			return stream.Poison(errPlanned)
 		}
 		s.rs[i].Body = bytes.TrimRight(r.Body, ".")

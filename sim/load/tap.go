@@ -141,12 +141,22 @@ func (r *reader) due(ctx context.Context) (bool, error) {
 	}
 	r.w.mu.Lock()
 	defer r.w.mu.Unlock()
-	return r.w.end.IsZero() || !at.After(r.w.end), nil
+	return r.w.hasLocked(at), nil
+}
+
+// dueAt returns when the nth record of a partition is due.
+func (w *Workload) dueAt(p *partition, n uint64, gap time.Duration) time.Time {
+	return p.since.Add((time.Duration(n) * gap).Truncate(w.every))
+}
+
+// hasLocked reports whether the input of this run has the records that are due at a time.
+func (w *Workload) hasLocked(at time.Time) bool {
+	return (w.end.IsZero() || !at.After(w.end)) && (w.cut.IsZero() || !at.After(w.cut))
 }
 
 // await waits for the time of the next record, or until stopped is closed.
 func (r *reader) await(ctx context.Context, stopped <-chan struct{}) (at time.Time, err error) {
-	at = r.p.since.Add((time.Duration(r.next) * r.gap).Truncate(r.w.every))
+	at = r.w.dueAt(r.p, r.next, r.gap)
 	if wait := time.Until(at); wait > 0 {
 		timer := time.NewTimer(wait)
 		defer timer.Stop()

@@ -49,6 +49,7 @@ type Workload struct {
 	forks    map[string]string // by merge: the role whose copies it merges
 	mixes    bool              // roles that make two records of one do so in an order that changes
 	memory   uint64            // that a node's windows may hold
+	reruns   bool
 	history  *check.History
 	rate     int           // records a second, of all taps together
 	gap      time.Duration // between records of one partition
@@ -60,6 +61,7 @@ type Workload struct {
 	partitions map[string]*partition // by name, as they are now
 	inputs     uint64                // number of partitions so far, with replaced ones
 	end        time.Time             // taps read no records that are due later; zero = not stopped
+	cut        time.Time             // nor do those of this run; zero = it is the last one
 	last       time.Time             // when the last record was read
 }
 
@@ -71,7 +73,8 @@ type Config struct {
 	Size    int    // bytes of a record, at least
 	Keys    int    // how many keys records have; 0 = the edges have none
 	Lossy   []topology.EdgeLossy
-	Memory  int // bytes that a node's windows may hold; 0 = the product's default
+	Memory  int  // bytes that a node's windows may hold; 0 = the product's default
+	Reruns  bool // there are several runs, so taps keep a ledger
 	Seed    uint64
 	History *check.History
 }
@@ -80,7 +83,7 @@ type Config struct {
 func New(s Config) *Workload {
 	w := &Workload{
 		seed: s.Seed, history: s.History, stopped: make(chan struct{}), crashes: make(chan Crash),
-		size: s.Size, keys: uint64(s.Keys), memory: uint64(cmp.Or(s.Memory, stream.MemoryDefault)),
+		reruns: s.Reruns, size: s.Size, keys: uint64(s.Keys), memory: uint64(cmp.Or(s.Memory, stream.MemoryDefault)),
 		pipeline: topology.Pipeline{Name: pipelineName, Graph: s.Graph, Lossy: s.Lossy},
 		roles:    make(map[string]Role), forks: make(map[string]string), mixes: true, partitions: make(map[string]*partition),
 	}
@@ -150,7 +153,10 @@ func (w *Workload) Role(name string, id topology.NodeID, m *fault.Mount, dir str
 	made.Backoff = stream.Backoff{Min: backoffMin, Max: backoffMax}
 	switch r.Kind {
 	case topology.KindTap:
-		made.Tap = &tap{w, id, r, pace, w.gap}
+		t := &tap{w, id, r, pace, w.gap}
+		if made.Tap = t; w.reruns && !r.Live {
+			made.Tap = rereadTap{tap: t}
+		}
 	case topology.KindWhole:
 		var err error
 		made.Tap, made.Sink, err = w.whole(r, id, dir, pace)
@@ -266,7 +272,7 @@ func (w *Workload) Expect() check.Expect {
 		Fate:     func(role string, n uint64, path string) check.Fate { return w.fate(w.roles[role], n, path) },
 		Capacity: make(map[string]int), Tagged: make(map[string]int), Live: make(map[string]bool), Whole: make(map[string]bool),
 		Ordered:  make(map[string]map[uint64]int),
-		Attempts: attemptsMax, Once: true, Settle: w.Settle(),
+		Attempts: attemptsMax, Once: true, Ledgers: w.reruns, Settle: w.Settle(),
 		Memory: w.memory + edgeSlack*uint64(len(w.pipeline.Graph.Edges)),
 		Late:   make(map[string]bool),
 	}

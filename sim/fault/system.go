@@ -1,0 +1,62 @@
+package fault
+
+import (
+	"io/fs"
+	"os"
+	"syscall"
+
+	"weir/node/sink"
+)
+
+// System returns the real files of this machine, which have no room while the disk has none. Nothing is synced, and no power cut harms them.
+func (m *Mount) System() sink.Disk { return system{m.d} }
+
+type system struct{ d *Disk }
+
+func (s system) Open(path string) (sink.File, error) {
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	return systemFile{f, s.d}, nil
+}
+
+func (system) Rename(from, to string) error { return os.Rename(from, to) }
+func (system) Remove(path string) error     { return os.Remove(path) }
+func (system) SyncDir(string) error         { return nil }
+
+type systemFile struct {
+	*os.File
+	d *Disk
+}
+
+// WriteAt writes half of p if the disk is full.
+func (f systemFile) WriteAt(p []byte, at int64) (int, error) {
+	f.d.mu.Lock()
+	full := f.d.fills > 0
+	f.d.mu.Unlock()
+	if size, err := f.Size(); !full || err != nil || at+int64(len(p)) <= size {
+		return f.File.WriteAt(p, at)
+	}
+	n, _ := f.File.WriteAt(p[:len(p)/2], at) // it fails in any case
+	return n, &fs.PathError{Op: "write", Path: f.Name(), Err: syscall.ENOSPC}
+}
+
+func (f systemFile) Size() (int64, error) {
+	info, err := f.Stat()
+	if err != nil {
+		return 0, err
+	}
+	return info.Size(), nil
+}
+
+func (systemFile) Sync() error { return nil }
+
+// Lock does nothing: the lock of the data dir keeps other nodes out.
+func (systemFile) Lock() error { return nil }
+
+func (f systemFile) Named() bool {
+	ours, _ := f.Stat()
+	there, err := os.Stat(f.Name())
+	return err == nil && os.SameFile(ours, there)
+}

@@ -1,0 +1,91 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+
+	"weir/node"
+	"weir/node/api"
+	"weir/sim/check"
+	"weir/sim/fault"
+)
+
+// recovery reads "NODE [behind TIME]".
+func (p *parser) recovery(a *action, words []string) (err error) {
+	if n := len(words); n > 2 && words[n-2] == "behind" {
+		if a.delay, err = duration(words[n-1]); err != nil {
+			return err
+		}
+		words = words[:n-2]
+	}
+	if a.groups, err = p.groups(words, "|", 1); err != nil {
+		return err
+	}
+	if t := a.groups[0][0]; len(a.groups) > 1 || len(a.groups[0]) > 1 || len(p.s.namedBy(t)) > 1 ||
+		!t.random && slices.Contains([]string{"voter", "follower", "rest"}, t.word) {
+		return errors.New("recover takes one node, as in: recover random follower behind 5s")
+	}
+	return nil
+}
+
+// recover cuts a node off from the voters until its log is behind, ends all of them, and has the node begin a new log. It asks again and
+// again, as the node refuses while it has just heard of a leader. undo starts the lost voters, with their old log if they have disks.
+func (d *director) recover(st step, here *member) (undo func() error) {
+	c := d.cluster
+	c.history.Add(check.Event{Kind: check.EventFaultBegin, Text: st.text})
+	lift := d.net.Impose(fault.Cut{}, fault.Scope{From: []string{here.name}, To: namesOf(c.mayVote(here)), Both: true})
+	var lost []*member
+	var over atomic.Bool
+	d.plan(st.at+st.act.delay, func() error {
+		if over.Load() {
+			return nil
+		}
+		lost = c.mayVote(here)
+		for _, m := range lost {
+			c.forceStop(m)
+			if m.lost++; m.life != nil {
+				m.due = true
+				c.kill(m)
+			}
+		}
+		d.request(verbRecover, command{at: here, call: func(n *node.Node) error {
+			if over.Load() {
+				return nil
+			}
+			_, err := n.Recover(context.Background(), api.Recover{Cluster: n.Cluster()})
+			if err == nil {
+				c.history.Add(check.Event{Kind: check.EventRecovered, Node: n.ID()})
+			}
+			return err
+		}})
+		return nil
+	})
+	return func() error {
+		over.Store(true)
+		lift()
+		c.history.Add(check.Event{Kind: check.EventFaultEnd, Text: st.text})
+		if st.lasts == 0 {
+			return nil
+		}
+		for _, m := range lost {
+			m.lost--
+		}
+		d.bringAllBack(slices.DeleteFunc(lost, func(m *member) bool { return !m.due }))
+		return nil
+	}
+}
+
+// mayVote returns the members that any living node takes for voters, but for one.
+func (c *cluster) mayVote(but *member) (voters []*member) {
+	for _, witness := range c.up() {
+		ids := witness.life.node.View().Voters
+		for _, m := range c.members {
+			if m != but && m.last != nil && slices.Contains(ids, m.last.id) && !slices.Contains(voters, m) {
+				voters = append(voters, m)
+			}
+		}
+	}
+	return voters
+}
