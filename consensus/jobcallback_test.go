@@ -85,7 +85,9 @@ func TestJobsOfARecoveredLog(t *testing.T) {
 	s = carriedOut(t, s, Submit("p", Job{ID: "b", Doc: []byte("2")}), nil)
 	lost := old.Pipelines[0].Claims[0]
 	next := carriedOut(t, s, Tell("p", News{Number: 1, Ended: JobDone}, News{Number: 2, Ended: JobDone}), nil)
-	next = carriedOut(t, next, Checkpoints(Checkpoint{"p", "accept", "jobs", lost.Number, lost.Gen, 9, []byte("position"), false}), nil)
+	next = carriedOut(t, next, Checkpoints(Checkpoint{
+		Pipeline: "p", Role: "accept", Partition: "jobs", Claim: lost.Number, Gen: lost.Gen, Next: 9, Position: []byte("position"),
+	}), nil)
 	p := next.Pipelines[0]
 	if len(p.Jobs.Open) != 2 || p.Jobs.Open[0].Results != nil || !reflect.DeepEqual(p.Claims, s.Pipelines[0].Claims) || p.Claims[0].Gen == lost.Gen {
 		t.Errorf("%d jobs are open, the claim is %+v", len(p.Jobs.Open), p.Claims)

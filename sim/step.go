@@ -32,7 +32,7 @@ const (
 	verbSlow      = "slow"      // slow NODES 10x: their handlers and sinks take ten times as long
 	verbReplace   = "replace"   // replace NODES: these taps find another input at their next start
 	verbBusy      = "busy"      // busy NODES: their handlers and sinks ask to try each record later
-	verbFull      = "full"      // full NODES: their disks have no room for the sinks
+	verbFull      = "full"      // full NODES: their disks have no room for sinks and whole roles
 	verbAdd       = "add"       // add 50 ROLE, or 3 bare
 	verbPartition = "partition" // partition NODES | NODES: packets between the groups are lost
 	verbCut       = "cut"       // cut NODES -> NODES: packets in this direction are lost; <->: in both

@@ -65,7 +65,7 @@ func TestParts(t *testing.T) {
 			}
 			for line := range strings.SplitSeq(string(p.Body), "\n") {
 				key := string(keyOf(&k, &r, []byte(line)))
-				if other := (&cutter{}).slot(&k, &r, []byte(line)); other != p.Slot {
+				if other, _ := (&cutter{}).slot(&k, &r, []byte(line)); other != p.Slot {
 					t.Fatalf("%q is in slot %d, its key has %d", line, p.Slot, other)
 				}
 				byKey[key] = append(byKey[key], line)

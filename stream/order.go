@@ -55,7 +55,7 @@ func (g *gatherer) direct(bl *block) bool {
 		q.held > 0 && g.at(q, r.Seq).t != nil {
 		return false
 	}
-	g.in.begin(0, g.batch)
+	g.in.begin(r, g.batch)
 	g.batch.add(r, bl.take())
 	q.next++
 	g.advance(q)

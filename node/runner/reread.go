@@ -2,7 +2,6 @@ package runner
 
 import (
 	"bytes"
-	"context"
 	"slices"
 	"time"
 

@@ -99,15 +99,15 @@ func (s *poster) Write(ctx context.Context, rs []stream.Record, _ stream.Seen) e
 	for i := range rs {
 		if err == nil || len(rs) == 1 {
 			delete(s.known, rs[i].ID)
-		} else if results[i] == nil || ofRecord(results[i]) {
+		} else if results[i] == nil || blamesRecord(results[i]) {
 			s.known[rs[i].ID] = results[i]
 		}
 	}
 	return err
 }
 
-// ofRecord reports whether an error is about its record, and says nothing of the others.
-func ofRecord(err error) bool { return stream.IsPoison(err) || stream.IsDeferred(err) }
+// blamesRecord reports whether an error is about its record, and says nothing of the others.
+func blamesRecord(err error) bool { return stream.IsPoison(err) || stream.IsDeferred(err) }
 
 // postAll posts the records of which nothing is known yet, and returns what became of each; nil: it was taken.
 func (s *poster) postAll(ctx context.Context, rs []stream.Record) []error {
@@ -132,7 +132,7 @@ func (s *poster) postAll(ctx context.Context, rs []stream.Record) []error {
 				return nil
 			}
 			results[i] = s.client.Deliver(ctx, &rs[i], func([]byte) error { return nil })
-			if results[i] != nil && (s.cfg.Ordered || !ofRecord(results[i])) {
+			if results[i] != nil && (s.cfg.Ordered || !blamesRecord(results[i])) {
 				standing.Store(true)
 			}
 			return nil

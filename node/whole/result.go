@@ -28,8 +28,34 @@ type resultFile interface {
 	Sync() error
 }
 
+// createResult makes an empty file.
+func (r *role) createResult(path string) (resultFile, error) {
+	if r.cfg.Disk == nil {
+		return os.Create(path)
+	}
+	_ = r.cfg.Disk.Remove(path) // a node that died may have left it
+	f, err := r.cfg.Disk.Open(path)
+	return struct {
+		io.Writer
+		sink.File
+	}{io.NewOffsetWriter(f, 0), f}, err
+}
+
+// writer is an io.Writer.
+type writer func([]byte) error
+
+func (w writer) Write(p []byte) (int, error) {
+	if err := w(p); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
+
 // print runs the program. It prints to a pipe: many a program goes on, and ends well, after a write to a file has failed.
 func (res *result) print(ctx context.Context, stdin *os.File) error {
+	if run := res.role.cfg.Print; run != nil {
+		return run(ctx, stdin, writer(func(p []byte) error { return res.write(ctx, p) }))
+	}
 	if f, ok := res.file.(*os.File); ok && res.role.cfg.Direct {
 		if err := res.role.cfg.Run(ctx, stdin, f); err != nil {
 			return err

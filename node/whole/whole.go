@@ -20,6 +20,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"math"
@@ -51,6 +52,11 @@ type Config struct {
 	// Direct says that Run returns the error of each write that fails. Its stdout is the file of the result then, and no pipe, which
 	// would stop the clock of testing/synctest.
 	Direct bool
+
+	// For a simulator. Disk writes the inputs and results, which must be files of this machine. Print takes the place of Run, and
+	// needs no pipe either.
+	Disk  sink.Disk
+	Print func(ctx context.Context, stdin io.Reader, stdout io.Writer) error
 }
 
 // Run runs the program once. An error that is a stream.Retry is not the program's fault.
@@ -112,7 +118,7 @@ func New(cfg Config) (stream.WholeTap, stream.Sink, error) {
 	}
 	cfg.Zone = cmp.Or(cfg.Zone, time.UTC)
 	r := &role{cfg: cfg, wake: make(chan struct{}, 1), late: make(chan struct{}, 1)}
-	r.create = func(path string) (resultFile, error) { return os.Create(path) }
+	r.create = r.createResult
 	r.dir = cfg.Dir
 	return &output{r}, &input{r}, nil
 }
@@ -135,7 +141,7 @@ func (in *input) Begin(ctx context.Context, fresh bool) error {
 	if err := r.prepare(fresh); err != nil {
 		return err
 	}
-	file, err := sink.OpenFile(sink.FileConfig{Path: r.input(r.number), Hasty: r.cfg.Dir == "", Log: r.cfg.Log})
+	file, err := sink.OpenFile(sink.FileConfig{Path: r.input(r.number), Hasty: r.cfg.Dir == "", Disk: r.cfg.Disk, Log: r.cfg.Log})
 	if err != nil {
 		return err
 	}

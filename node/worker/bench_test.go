@@ -146,7 +146,7 @@ func BenchmarkHTTP(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	defer h.transport.CloseIdleConnections()
+	defer h.client.Close()
 	r := record(string(block()[:100]))
 	b.ReportAllocs()
 	b.RunParallel(func(pb *testing.PB) {

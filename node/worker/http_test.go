@@ -327,7 +327,7 @@ func TestHTTPBadEndpoints(t *testing.T) {
 // An endpoint that is away blames no record.
 func TestHTTPAway(t *testing.T) {
 	addr := servertest.FreeAddr()
-	for _, url := range []string{"http://" + addr, "https://" + addr, "http://no-such-host.invalid"} {
+	for _, url := range []string{"http://" + addr, "https://" + addr, "http://no..host"} { // that name fails without a query
 		h, ctx := startHTTP(t, HTTPConfig{URL: url})
 		if err := h.handle(ctx, record("a"), &fakeEmitter{}); stream.ExitCode(err) != 75 || !strings.Contains(err.Error(), "dial tcp") {
 			t.Errorf("error %v with code %d", err, stream.ExitCode(err))

@@ -1,26 +1,29 @@
 package load
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"context"
 	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"weir/node/whole"
+	"weir/sim/fault"
 	"weir/stream"
 	"weir/topology"
 )
 
+// printParts is in how many writes the program of a whole role prints, so that a fault may meet one between others.
+const printParts = 8
+
 // whole makes both halves of a whole role, as the product has them. They keep their files in dir.
-func (w *Workload) whole(r Role, id topology.NodeID, dir string, pace *Pace) (stream.Tap, stream.Sink, error) {
+func (w *Workload) whole(r Role, id topology.NodeID, m *fault.Mount, dir string, pace *Pace) (stream.Tap, stream.Sink, error) {
 	out, in, err := whole.New(whole.Config{
-		Dir: filepath.Join(dir, "whole", r.Name), Node: string(id), Every: r.Every, Attempts: attemptsMax, Direct: true,
-		Run: func(ctx context.Context, stdin, stdout *os.File) error {
+		Dir: filepath.Join(dir, "whole", r.Name), Node: string(id), Every: r.Every, Attempts: attemptsMax,
+		Disk: m.System(),
+		Print: func(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 			return pace.work(ctx, func() error { return w.sort(ctx, id, r, stdin, stdout) })
 		},
 	})
@@ -34,12 +37,9 @@ func (w *Workload) whole(r Role, id topology.NodeID, dir string, pace *Pace) (st
 }
 
 // sort is the program of a whole role. It prints a line for each line that it reads, in the order of their records.
-func (w *Workload) sort(ctx context.Context, id topology.NodeID, r Role, stdin, stdout *os.File) error {
+func (w *Workload) sort(ctx context.Context, id topology.NodeID, r Role, stdin io.Reader, stdout io.Writer) error {
 	text, err := io.ReadAll(stdin)
 	if err != nil {
-		return err
-	}
-	if err := sleep(ctx, r.Takes); err != nil {
 		return err
 	}
 	type record struct {
@@ -56,11 +56,19 @@ func (w *Workload) sort(ctx context.Context, id topology.NodeID, r Role, stdin, 
 		records = append(records, record{number, path + ">" + r.Name})
 	}
 	slices.SortStableFunc(records, func(a, b record) int { return cmp.Compare(a.number, b.number) })
-	out := bufio.NewWriter(stdout)
-	for _, one := range records {
-		_, _ = out.Write(append(w.body(one.number, one.path), '\n')) // Flush has the error
+	for part := range printParts {
+		var out []byte
+		for _, one := range records[part*len(records)/printParts : (part+1)*len(records)/printParts] {
+			out = append(append(out, w.body(one.number, one.path)...), '\n')
+		}
+		if err := sleep(ctx, r.Takes/printParts); err != nil {
+			return err
+		}
+		if _, err := stdout.Write(out); err != nil {
+			return err
+		}
 	}
-	return out.Flush()
+	return nil
 }
 
 // result is the tap of what the program printed. Its partition is one of the workload, whose records are the printed lines. So the

@@ -159,7 +159,7 @@ func (w *Workload) Role(name string, id topology.NodeID, m *fault.Mount, dir str
 		}
 	case topology.KindWhole:
 		var err error
-		made.Tap, made.Sink, err = w.whole(r, id, dir, pace)
+		made.Tap, made.Sink, err = w.whole(r, id, m, dir, pace)
 		return made, err
 	case topology.KindSink:
 		file, err := openStore(StoreOf(name, id), m)
