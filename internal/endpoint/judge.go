@@ -1,6 +1,7 @@
 package endpoint
 
 import (
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -81,7 +82,7 @@ type guilty struct {
 func (j *Judge) Verdict(t Ticket, last bool, err error) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	d, doubtful := err.(*Doubtful)
+	d, doubtful := errors.AsType[*Doubtful](err)
 	if !doubtful {
 		if err == nil {
 			j.taken = max(j.taken, t.number)
@@ -92,7 +93,7 @@ func (j *Judge) Verdict(t Ticket, last bool, err error) error {
 		}
 		return err
 	}
-	s := j.suspect(t)
+	s, why := j.suspect(t), errors.New(err.Error()) // with what the caller has added, and without its exit code
 	waited := time.Since(s.since)
 	works := j.taken > 0 && len(j.row) <= fewMax
 	sure := j.taken > s.begun && waited >= d.Proven || d.Ever > 0 && waited >= d.Ever
@@ -100,13 +101,13 @@ func (j *Judge) Verdict(t Ticket, last bool, err error) error {
 	switch {
 	case blamed && last:
 		delete(j.suspects, t.request)
-		return stream.Poison(&guilty{d.Err, sure})
+		return stream.Poison(&guilty{why, sure})
 	case blamed, works, j.taken > s.begun:
-		return stream.Doubt(d.Pause, d.Err)
+		return stream.Doubt(d.Pause, why)
 	case d.Stands && len(j.row) > fewMax:
-		return stream.Retry(0, d.Err)
+		return stream.Retry(0, why)
 	}
-	return stream.Defer(d.Pause, d.Err)
+	return stream.Defer(d.Pause, why)
 }
 
 // suspect returns when a request failed first. The caller has mu.

@@ -35,7 +35,7 @@ func TestWhoIsToBlame(t *testing.T) {
 					}
 					var err error
 					if c == '-' {
-						err = refusal()
+						err = fmt.Errorf("processor p: %w", refusal())
 					}
 					err = j.Verdict(j.Begin(stream.ID{Seq: uint64(i)}, ""), true, err)
 					if done[i] = !stream.IsDeferred(err); stream.IsPoison(err) {
