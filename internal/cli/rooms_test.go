@@ -56,7 +56,7 @@ mapreduce                        <- topology, stream, node, node/sink, node/tap
 sim/draw                         <-
 sim/fault                        <- stream, node/sink, sim/draw
 sim/check                        <- topology
-sim/load                         <- topology, stream, node, node/sink, node/whole, sim/draw, sim/fault, sim/check
+sim/load                         <- topology, stream, node, node/dead, node/sink, node/whole, sim/draw, sim/fault, sim/check
 sim                              <- topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load
 internal/cli                     <- topology, node, node/*, sim, sim/check, internal/platform
 cmd/weir, cmd/node               <- internal/cli
