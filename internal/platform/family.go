@@ -66,6 +66,9 @@ func (f *Family) Start(cmd *exec.Cmd) error {
 func (f *Family) Terminate() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if f.pid == 0 { // kill(2) would take it for our own group
+		return os.ErrProcessDone
+	}
 	members := f.members() // first, while parents lead to their children
 	err := syscall.Kill(-f.pid, syscall.SIGTERM)
 	for _, p := range members {

@@ -13,10 +13,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// markedScript prints the processes with a mark of $token.
+// markedScript prints the processes with a mark of $token, but none that only has its text in the value of another variable.
+// A grep without -z, as that of BusyBox, ends a line at a zero byte anyway.
 const markedScript = `{
+	echo | grep -qz '' && z=-z
 	grep -ls "^Max file locks  *$token[0-9]\{9\} " /proc/[0-9]*/limits
-	grep -ls "WEIR_FAMILY_$token=" /proc/[0-9]*/environ
+	grep -ls $z "^WEIR_FAMILY_$token=" /proc/[0-9]*/environ
 } | while IFS=/ read -r root proc pid file; do echo "$pid"; done`
 
 // mark gives the program a second mark, for descendants that clear or overwrite their environment: its soft limit of file locks,

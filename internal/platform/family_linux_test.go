@@ -1,0 +1,43 @@
+//go:build linux && !portable
+
+package platform
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// The node and its sweeper find the same process: not those of another node, nor one that has the mark as a value.
+func TestOnlyOurMarkIsFound(t *testing.T) {
+	ours, other := markName+"=1", fmt.Sprintf("WEIR_FAMILY_%d=1", token+1)
+	var pids []int
+	for _, env := range [][]string{{other, ours}, {other}, {"SEEN=" + ours}, {"NOT_" + ours}, {}} {
+		cat := exec.Command("cat")
+		cat.Env = env
+		in, _ := cat.StdinPipe()
+		out, _ := cat.StdoutPipe()
+		if err := cat.Start(); err != nil {
+			t.Fatal(err)
+		}
+		defer cat.Wait()
+		defer in.Close()
+		fmt.Fprintln(in)
+		if _, err := out.Read(make([]byte, 1)); err != nil { // now it has its environment
+			t.Fatal(err)
+		}
+		pids = append(pids, cat.Process.Pid)
+	}
+	if found := new(Family).members(); len(found) == 0 || slices.ContainsFunc(found, func(p suspect) bool { return p.pid != pids[0] }) {
+		t.Errorf("of %v the node finds %v, want the first", pids, found)
+	}
+	shell := exec.Command("sh", "-c", markedScript)
+	shell.Env = []string{"LC_ALL=C", "PATH=" + os.Getenv("PATH"), fmt.Sprint("token=", token)}
+	if out, err := shell.Output(); strings.TrimSpace(string(out)) != strconv.Itoa(pids[0]) {
+		t.Errorf("of %v the sweeper finds %q, %v, want the first", pids, out, err)
+	}
+}
