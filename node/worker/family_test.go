@@ -56,7 +56,7 @@ func TestNothingOutlivesAFailureOrAJob(t *testing.T) {
 		"each":  {3, each(record(""))},
 		"a job": {0, each(job)},
 		"line":  {3, func(cfg Config) { l, ctx := startLine(t, cfg); _ = l.one(ctx, record(""), &fakeEmitter{}) }},
-		"sink":  {0, func(cfg Config) { s, _ := NewSink(cfg); _ = s.Write(t.Context(), []stream.Record{job}, nil) }},
+		"sink":  {0, func(cfg Config) { s, _ := NewSink(cfg); _ = s.Write(t.Context(), []stream.Record{job}, stream.Seen{}) }},
 		"tap":   {3, func(cfg Config) { run, _ := Prints(cfg); _ = run(t.Context(), os.Stdout, func() bool { return false }) }},
 		"whole": {3, func(cfg Config) { run, _ := Reads(cfg); _ = run(t.Context(), os.Stdin, os.Stdout) }},
 	} {
