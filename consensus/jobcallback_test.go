@@ -77,6 +77,10 @@ func TestJobsOfARecoveredLog(t *testing.T) {
 	old = carriedOut(t, old, Claims("p", Claim{Role: "accept", Partition: "jobs", Holder: "n1", Gen: 7}), nil)
 	old = carriedOut(t, old, Submit("p", Job{ID: "a", Doc: []byte("1")}), nil)
 	old = carriedOut(t, old, Tell("p", News{Number: 1, Result: &JobResult{Body: []byte("part")}}), nil)
+	if s := firstState([]*State{old}, "n2/x"); !reflect.DeepEqual(s.Pipelines, old.Pipelines) {
+		t.Error("the jobs have new numbers while older programs may run")
+	}
+	old.Rules = 1
 	before, _ := json.Marshal(old)
 	s := firstState([]*State{old}, "n2/x")
 	if after, _ := json.Marshal(old); string(after) != string(before) {

@@ -76,13 +76,16 @@ func (c *Consensus) AddVoters(ctx context.Context, nodes []topology.NodeID, prev
 // promote gives a vote to a server that has the log, and returns the new ConfigIndex. Raft may miss the server's ack of this
 // entry, and then waits for the ack of a later one. So an empty entry follows if the change takes long.
 func (c *Consensus) promote(ctx context.Context, v *voter, id raft.ServerID, prev uint64) (uint64, error) {
-	if term := v.raft.CurrentTerm(); v.raisesQuorum(id) {
+	term, tried := v.raft.CurrentTerm(), v.raisesQuorum(id)
+	if tried {
 		v.trans.trial.begin(id, term)
 		defer v.trans.trial.end()
 	}
 	f := v.raft.AddVoter(id, raft.ServerAddress(id), prev, changeWait)
 	defer time.AfterFunc(changeWait, func() { v.raft.Barrier(0) }).Stop()
-	_ = f.Error() // await reports it
+	if f.Error() == nil && tried { // await reports the errors
+		_ = v.raft.Barrier(0).Error() // raft may have committed the vote by the old quorum, as a single voter always does
+	}
 	if !v.trans.trial.pass() {
 		// No other change may follow acks in the server's name. So this one has no time limit, and fails only with the term.
 		_, err := c.await(ctx, v.raft.RemoveServer(id, 0, 0))

@@ -107,7 +107,9 @@ func firstState(states []*State, server Server) *State {
 	n.Began = n.Index + indexGap + uint64(binary.BigEndian.Uint32(random[:]))
 	n.setServers(&entry{Index: n.Began, Servers: []Server{server}})
 	n.Index = n.Began
-	n.restartJobs()
+	if n.Rules >= 1 { // an older program finds a job by the number of its record alone
+		n.restartJobs()
+	}
 	return &n
 }
 

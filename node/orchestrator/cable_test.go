@@ -118,7 +118,7 @@ func (c *cable) start(t *testing.T, b *bench, i int, roles ...string) *wired {
 }
 
 func (w *wired) member(s gossip.State) gossip.Member {
-	return gossip.Member{ID: w.node.ID, Boot: 1, Addr: w.node.Addr, Roles: w.node.Roles, State: s}
+	return gossip.Member{ID: w.node.ID, Boot: 1, Addr: w.node.Addr, Roles: w.node.Roles, Rules: consensus.RulesNow, State: s}
 }
 
 // kill ends a node as kill -9 does: the others hear nothing of it.
