@@ -3,8 +3,8 @@ package sim
 import (
 	"context"
 	"fmt"
+	"io"
 	"maps"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -249,7 +249,7 @@ func TestLeaveWithTheInput(t *testing.T) {
 				}
 				l.start("ends", numbers{n: lines, gap: 10 * time.Millisecond}.role(), node.Role{Name: "sink", Sink: shutSink{newArrivals()}})
 				// The program does not read its input: virtual time stands still while a goroutine waits for a pipe.
-				results, input, err := whole.New(whole.Config{Node: "n", Run: func(_ context.Context, _, stdout *os.File) error {
+				results, input, err := whole.New(whole.Config{Node: "n", Print: func(_ context.Context, _ io.Reader, stdout io.Writer) error {
 					_, err := fmt.Fprintln(stdout, "a result")
 					return err
 				}})

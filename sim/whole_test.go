@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
@@ -21,7 +20,7 @@ import (
 // wholeRole makes a whole role that prints its input, for a node of the lab.
 func (l *lab) wholeRole(name, id string, every time.Duration) node.Role {
 	l.role(name).Kind, l.role(name).Nodes = topology.KindWhole, 1
-	cfg := whole.Config{Node: id, Every: every, Run: func(_ context.Context, stdin, stdout *os.File) error {
+	cfg := whole.Config{Node: id, Every: every, Print: func(_ context.Context, stdin io.Reader, stdout io.Writer) error {
 		_, err := io.Copy(stdout, stdin)
 		return err
 	}}

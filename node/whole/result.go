@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"math"
 	"os"
 	"syscall"
 	"time"
@@ -55,12 +54,6 @@ func (w writer) Write(p []byte) (int, error) {
 func (res *result) print(ctx context.Context, stdin *os.File) error {
 	if run := res.role.cfg.Print; run != nil {
 		return run(ctx, stdin, writer(func(p []byte) error { return res.write(ctx, p) }))
-	}
-	if f, ok := res.file.(*os.File); ok && res.role.cfg.Direct {
-		if err := res.role.cfg.Run(ctx, stdin, f); err != nil {
-			return err
-		}
-		return res.sum.read(f, math.MaxInt64)
 	}
 	printed, stdout, err := os.Pipe()
 	if err != nil {

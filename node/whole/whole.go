@@ -49,12 +49,8 @@ type Config struct {
 	Tap      tap.Config
 	Log      *slog.Logger // nil = discard
 
-	// Direct says that Run returns the error of each write that fails. Its stdout is the file of the result then, and no pipe, which
-	// would stop the clock of testing/synctest.
-	Direct bool
-
-	// For a simulator. Disk writes the inputs and results, which must be files of this machine. Print takes the place of Run, and
-	// needs no pipe either.
+	// For a simulator. Disk writes the inputs and results, which must be files of this machine. Print takes the place of Run: its
+	// stdout is no pipe, which would stop the clock of testing/synctest.
 	Disk  sink.Disk
 	Print func(ctx context.Context, stdin io.Reader, stdout io.Writer) error
 }
