@@ -95,7 +95,8 @@ func TestReplayAfterTheEnd(t *testing.T) {
 					return e.Emit(ctx, stream.Out{Body: r.Body})
 				})
 				sink, a := newArrivals(), l.wholeRole("a", "w", every)
-				n := l.start("n", numbers{n: 10}.role(), node.Role{Name: "b", Handler: picky}, sink.role())
+				keeps := func(c *node.Config) { c.DeadLetters = true }
+				n := l.startWith(keeps, "n", numbers{n: 10}.role(), node.Role{Name: "b", Handler: picky}, sink.role())
 				l.start("v")
 				l.start("w", a)
 				l.until("n", "finished", finished)

@@ -46,7 +46,7 @@ func (out *output) Holds() (open, cut bool) {
 	r := out.role
 	r.shown.Lock()
 	defer r.shown.Unlock()
-	return r.open, r.reading < r.cuts || r.hurry
+	return r.open, r.reading < r.cuts || r.force
 }
 
 // Periodic reports whether Config.Every is set.
@@ -57,7 +57,7 @@ func (out *output) Cut() {
 	r := out.role
 	r.shown.Lock()
 	defer r.shown.Unlock()
-	r.hurry = r.open && r.cfg.Every > 0
+	r.force = r.open && r.cfg.Every > 0
 	raise(r.wake)
 }
 

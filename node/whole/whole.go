@@ -82,7 +82,7 @@ type role struct {
 
 	open    bool // input.<number> has records
 	cuts    int  // number
-	hurry   bool // the period ends now
+	force   bool // the period ends now
 	reading int  // the result that is read
 }
 
@@ -192,7 +192,7 @@ func (r *role) showLocked() {
 	r.shown.Lock()
 	defer r.shown.Unlock()
 	r.open, r.cuts = !r.last.IsZero(), r.number
-	r.hurry = r.hurry && r.open
+	r.force = r.force && r.open
 }
 
 func raise(flag chan struct{}) {
@@ -300,9 +300,9 @@ func (r *role) feedLocked(ctx context.Context) {
 // cutLocked cuts the input if the period of its last records is over.
 func (r *role) cutLocked(now time.Time) error {
 	r.shown.Lock()
-	hurry := r.hurry
+	force := r.force
 	r.shown.Unlock()
-	if r.cfg.Every == 0 || r.last.IsZero() || !hurry && r.periodEnd(now).Equal(r.periodEnd(r.last)) {
+	if r.cfg.Every == 0 || r.last.IsZero() || !force && r.periodEnd(now).Equal(r.periodEnd(r.last)) {
 		return nil
 	}
 	return r.nextLocked()
