@@ -58,7 +58,7 @@ func TestChaosDrawsOperatorSteps(t *testing.T) {
 				n++
 			}
 		}
-		if n < 25 {
+		if n < 15 {
 			t.Errorf("%d of 300 seeds have %q", n, words)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 var branches = []string{
 	"a batch comes on a link that was replaced",
 	"a broken link leaves the layout",
+	"a finished partition has more input",
 	"a handler misses its deadline",
 	"a heartbeat finds a peer dead",
 	"a heartbeat finds that a peer has started anew",
@@ -55,6 +56,7 @@ var branches = []string{
 	"chunks are packed",
 	"credit doubles",
 	"heartbeats go on over another stream",
+	"the log has forgotten a generation",
 	"the parts of a fork wait no longer",
 	"two nodes dial each other at once",
 	"what waits at a role that gathers moves to another node",
