@@ -17,11 +17,13 @@ import (
 // The log is recovered from a voter that has missed many jobs, and the end of one. The node that has done them comes back. Each job of
 // the new log gets its own result.
 func TestJobsAfterTheLogWentBack(t *testing.T) {
-	t.Run("cut off", func(t *testing.T) { jobsAfterTheLogWentBack(t, false) })
-	t.Run("killed", func(t *testing.T) { jobsAfterTheLogWentBack(t, true) })
+	t.Run("cut off", func(t *testing.T) { jobsAfterTheLogWentBack(t, false, false) })
+	t.Run("killed", func(t *testing.T) { jobsAfterTheLogWentBack(t, true, false) })
+	t.Run("before the claim", func(t *testing.T) { jobsAfterTheLogWentBack(t, false, true) })
 }
 
-func jobsAfterTheLogWentBack(t *testing.T, killed bool) {
+// early: the voter has also missed that the tap was claimed.
+func jobsAfterTheLogWentBack(t *testing.T, killed, early bool) {
 	inLab(t, "tap -> a -> sink", func(l *lab) {
 		l.disks = l.t.TempDir()
 		l.shared(3 * time.Second)
@@ -51,13 +53,17 @@ func jobsAfterTheLogWentBack(t *testing.T, killed bool) {
 			l.start(id)
 		}
 		l.until("n1", "three voters", led(3))
-		l.start("w", roles...)
-		l.until("w", "a reader", func(st api.Status) bool { return led(3)(st) && len(readers(st)) > 0 })
+		if !early {
+			l.start("w", roles...)
+			l.until("w", "a reader", func(st api.Status) bool { return led(3)(st) && len(readers(st)) > 0 })
+		}
 		submit("n3", 0)
 		time.Sleep(time.Second)
-		l.kill("n3")
+		if l.kill("n3"); early {
+			l.start("w", roles...)
+		}
 		close(may)
-		l.until("w", "a leader", func(st api.Status) bool { return st.Quorum && st.Leader != "n3" })
+		l.until("w", "a leader", func(st api.Status) bool { return st.Quorum && st.Leader != "n3" && len(st.Pipelines) > 0 })
 		for i := 1; i <= 5; i++ {
 			submit("w", i)
 			done("w", i)

@@ -51,7 +51,8 @@ func (t *tapRunner) reviewLocked(s *consensus.State, p consensus.Pipeline, part 
 	}
 	if s.Began != part.began { // the log may have gone back
 		part.began, part.done = s.Began, false
-		part.forgotten = part.last.Number > 0 && (!known || c.Number <= part.last.Number && c.Gen != part.last.Gen)
+		role, _ := p.Role(t.rr.key.Role) // jobs are in the log, so what it has forgotten of them is never read again
+		part.forgotten = role.Jobs == nil && part.last.Number > 0 && (!known || c.Number <= part.last.Number && c.Gen != part.last.Gen)
 		if part.forgotten && part.run != nil {
 			part.run.cancel(errRenewed)
 		}

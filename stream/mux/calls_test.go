@@ -35,12 +35,12 @@ func TestCallsLeaveRoom(t *testing.T) {
 				}
 				opened := 0
 				s, err := open()
-				for ; err == nil && opened < 1000; s, err = open() {
+				for ; err == nil && opened < 2*want; s, err = open() {
 					if opened++; c.givenUp {
 						s.Close()
 					}
 				}
-				if opened < want || !errors.Is(err, wantErr) {
+				if opened < want || !errors.Is(err, wantErr) && !(c.givenUp && err == nil) { // the stream of one that is given up may come free
 					t.Errorf("%d calls, then %v; want %d, then %v", opened, err, want, wantErr)
 				}
 				for range streamsMax - firstCallsMax {
