@@ -199,8 +199,8 @@ func (ls *Letters) follow(theirs holdings) (replaying []string, err error) {
 	if len(theirs.Retired) > 0 {
 		_, err = ls.Store.Retire(theirs.Retired...)
 	}
-	ls.yielding.Lock()
-	defer ls.yielding.Unlock()
+	ls.yielding <- struct{}{}
+	defer func() { <-ls.yielding }()
 	var idle []string
 	ls.mu.Lock()
 	for _, id := range theirs.Held {
@@ -229,8 +229,8 @@ func (ls *Letters) take(ctx context.Context, locked []lockedLetter) (taken []loc
 		due[node] = ids
 	}
 	_, elsewhere := ls.compareAll(ctx, due) // a node that does not answer compares when it is back
-	ls.yielding.Lock()
-	defer ls.yielding.Unlock()
+	ls.yielding <- struct{}{}
+	defer func() { <-ls.yielding }()
 	held, _, err := ls.Store.Find(ids)
 	if err = errors.Join(err, context.Cause(ctx)); err != nil {
 		return nil, 0, err

@@ -48,8 +48,10 @@ type Config struct {
 // Letters handles the dead letters of a node, and those that it keeps for others. Its methods may be called concurrently.
 type Letters struct {
 	Config
-	backlog  backlog
-	yielding sync.Mutex // held while copies are dropped, and while a replay takes its letters: so no replay has a copy that yields
+	backlog backlog
+	// yielding has length 1. It is held while copies are dropped, and while a replay takes its letters: so no replay has a copy that
+	// yields. It is no mutex, since a drop waits for a timer, and virtual time stands while a goroutine waits for a mutex.
+	yielding chan struct{}
 
 	mu     sync.Mutex
 	waits  map[*stream.Letter]string // why each waiting letter is not stored yet
@@ -64,7 +66,7 @@ type Letters struct {
 // New makes the letters of a node.
 func New(cfg Config) *Letters {
 	return &Letters{
-		Config: cfg, backlog: backlog{some: make(chan struct{}, 1), turn: make(chan struct{}, 1)},
+		Config: cfg, backlog: backlog{some: make(chan struct{}, 1), turn: make(chan struct{}, 1)}, yielding: make(chan struct{}, 1),
 		waits: make(map[*stream.Letter]string), locked: make(map[string]bool), replaying: make(map[string]bool),
 	}
 }
