@@ -50,6 +50,7 @@ func TestFollowersStarveNothing(t *testing.T) {
 			t.Errorf("%d followers have the line, %d are refused", heard.Load(), refused.Load())
 		}
 		for i, n := range c.nodes {
+			time.Sleep(time.Second) // virtual: the node learns of the proposal before
 			if err := n.Pause(t.Context(), "p", i%2 == 1); err != nil {
 				t.Errorf("a proposal of %s: %v", n.ID(), err)
 			}
