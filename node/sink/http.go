@@ -67,7 +67,7 @@ const (
 // go on. It is to blame if the endpoint takes these, and for a 5xx after 5 minutes in any case.
 func HTTP(cfg HTTPConfig) (stream.Sink, error) {
 	cfg.Timeout = cmp.Or(cfg.Timeout, serverTimeout)
-	s := &poster{cfg: cfg, known: make(map[stream.ID]error)}
+	s := &poster{cfg: cfg, known: make(map[stream.ID]outcome)}
 	var err error
 	s.client, err = endpoint.New(endpoint.Config{
 		URL: cfg.URL, Method: cfg.Method, Header: cfg.Header, Dead: cfg.Dead, Retry: cfg.Retry, Timeout: cfg.Timeout,
@@ -83,7 +83,13 @@ type poster struct {
 	unseen
 	cfg    HTTPConfig
 	client *endpoint.Client
-	known  map[stream.ID]error // of Writes that failed: what became of their records; nil: it was taken
+	known  map[stream.ID]outcome // of the records of Writes that failed
+}
+
+// outcome is what became of a record in a Write of so many.
+type outcome struct {
+	err   error // nil: it was taken
+	among int
 }
 
 // Write posts the records. Where some fail, none is posted again by the Writes of fewer records that find them.
@@ -100,7 +106,7 @@ func (s *poster) Write(ctx context.Context, rs []stream.Record, _ stream.Seen) e
 		if err == nil || len(rs) == 1 {
 			delete(s.known, rs[i].ID)
 		} else if results[i] == nil || blamesRecord(results[i]) {
-			s.known[rs[i].ID] = results[i]
+			s.known[rs[i].ID] = outcome{results[i], len(rs)}
 		}
 	}
 	return err
@@ -118,9 +124,9 @@ func (s *poster) postAll(ctx context.Context, rs []stream.Record) []error {
 		g.SetLimit(1)
 	}
 	for i := range rs {
-		var known bool
-		if results[i], known = s.known[rs[i].ID]; known {
-			if results[i] != nil && s.cfg.Ordered {
+		// A record that has to wait is posted again by any Write that is no part of the search for it.
+		if was, known := s.known[rs[i].ID]; known && (!stream.IsDeferred(was.err) || len(rs) < was.among) {
+			if results[i] = was.err; was.err != nil && s.cfg.Ordered {
 				_ = g.Wait() // the records before it are posted
 				standing.Store(true)
 			}
