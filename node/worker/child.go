@@ -59,13 +59,12 @@ func newChild(s *resident) *child {
 func (c *child) run(ctx context.Context, first job) error {
 	life, kill := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer kill(nil)
-	c.kill = kill
+	cmd := c.s.command(life)
+	c.kill, c.cmd = kill, cmd // before the timer, which reads them
 	c.timer = time.AfterFunc(never, c.late)
 	defer c.timer.Stop()
 	first = c.add(first)
 
-	cmd := c.s.command(life)
-	c.cmd = cmd
 	cmd.Stdin = writing(func(w io.Writer) { c.write(ctx, w, first) })
 	cmd.Stdout = reading(func(r io.Reader) {
 		defer c.close() // it has to end now

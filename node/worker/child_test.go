@@ -14,7 +14,7 @@ func (mute) late() error { return errors.New("no answer") }
 // A timer that is late, as this process stood still, counts no more than one that is not: the program stood still too.
 func TestStoodStill(t *testing.T) {
 	killed := false
-	c := &child{s: &resident{program: &program{}}, d: mute{}, kill: func(error) { killed = true }, timer: time.NewTimer(never)}
+	c := &child{s: &resident{program: &program{}}, d: mute{}, cmd: new(process), kill: func(error) { killed = true }, timer: time.NewTimer(never)}
 	c.wait(time.Minute)
 	for look := range looks {
 		if killed {
