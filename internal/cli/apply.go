@@ -65,6 +65,12 @@ func revising(cmd *cobra.Command, ask func(*cobra.Command, string, api.Revision)
 			return err
 		}
 		plan, asked := ask(cmd, addr, revision(f))
+		if asked != nil && strings.Contains(asked.Error(), "settings: unexpected property") { // the node runs a release that stores none
+			for i := range f.Pipeline.Roles {
+				f.Pipeline.Roles[i].Settings = nil
+			}
+			plan, asked = ask(cmd, addr, revision(f))
+		}
 		if plan.Pipeline == "" {
 			return asked
 		}
