@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
@@ -96,17 +97,9 @@ func (p Pipeline) Closed(e topology.Edge) bool {
 	return !p.Leaves(e.From) && slices.Contains(p.Leaving.Edges, e) || slices.Contains(p.Leaving.Closed, e)
 }
 
-// Upstream returns the roles from which records may come to a role.
+// Upstream returns the roles from which records may come to a role, sorted.
 func (p Pipeline) Upstream(role string) []string {
-	graph, before := p.Whole().Graph, []string{role}
-	for i := 0; i < len(before); i++ {
-		for _, e := range graph.In(before[i]) {
-			if !slices.Contains(before, e.From) {
-				before = append(before, e.From)
-			}
-		}
-	}
-	return before[1:]
+	return slices.Sorted(maps.Keys(p.Whole().Index().Upstream(nil, role)))
 }
 
 // Pauses reports whether a role is paused.
