@@ -99,6 +99,7 @@ func (f *File) Adopt(p topology.Pipeline, name string) (*File, error) {
 	}
 	adopted := own.with(set)
 	adopted.setMode()
+	adopted.Order = adopted.Order || adopted.Sink.upserts()
 	if key := own.answersDiffer(adopted); inFile && key != "" {
 		return nil, fmt.Errorf("its file has another %s than the cluster's pipeline: start it with the pipeline's file, or weir apply this one", key)
 	}

@@ -29,6 +29,7 @@ func TestCommandAdoptsAllSettings(t *testing.T) {
 	for _, keys := range []string{
 		"mode: each", "mode: line, output: merge", `output: merge, under: "a: b\n\"é\" #", requires: [x, 'null', '1', 'y, z']`,
 		"ok: [3, 4], attempts: 7, deadline: 1m30s, rate: 90/m", "mode: frame, order: source", "mode: whole, every: 1h",
+		"backoff: 1s..10m", "mode: whole, every: 24h, zone: America/Port-au-Prince",
 	} {
 		f := fileWith(t, "exec: [./x, -n], "+keys)
 		got, err := Command("", "a", []string{"./x", "-n"}, 0).Adopt(f.Pipeline, "a")
@@ -58,6 +59,23 @@ func TestFileAdoptsOrIsRefused(t *testing.T) {
 		if c.refusal != "" && (err == nil || !strings.Contains(err.Error(), c.refusal)) ||
 			c.refusal == "" && (err != nil || !reflect.DeepEqual(got.Roles["a"], cluster.Roles["a"])) {
 			t.Errorf("%+v: %+v, %v", c, got, err)
+		}
+	}
+}
+
+// The later line must win, so a sink with upsert asks for an order also where the pipeline has none. Its node then refuses the role.
+func TestUpsertKeepsItsOrder(t *testing.T) {
+	parse := func(sink string) *File {
+		f, err := Parse("f.yaml", []byte("pipeline: p\ngraph: a -> b\nroles:\n  a: {tap: stdin}\n  b: {sink: "+sink+"}\n"), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return f
+	}
+	const table = "{sqlite: {file: d.db, table: t, columns: {id: 'json:id'}, upsert: [id]}}"
+	for _, cluster := range []string{"discard", table + ", attempts: 5"} {
+		if got, err := parse(table).Adopt(parse(cluster).Pipeline, "b"); err != nil || !got.Roles["b"].Order {
+			t.Errorf("with %s in the cluster: %+v, %v", cluster, got, err)
 		}
 	}
 }
