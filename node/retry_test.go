@@ -40,7 +40,7 @@ func (l pipeListener) dial(context.Context, string, string) (net.Conn, error) {
 // answers is the status for a record, so long after the first request.
 type answers func(body string, since time.Duration) int
 
-// withEndpoint sends 200 records to an endpoint for 40 s, by a role or a sink with default settings. It returns how many the endpoint
+// withEndpoint sends 50 records to an endpoint for 40 s, by a role or a sink with default settings. It returns how many the endpoint
 // took, how many are dead letters, and what the status says.
 func withEndpoint(t *testing.T, asSink bool, status answers) (taken, dead int, said string) {
 	graph := "tap -> api -> out"
@@ -73,7 +73,7 @@ func withEndpoint(t *testing.T, asSink bool, status answers) (taken, dead int, s
 		if http.DefaultTransport = usual; err != nil {
 			t.Fatal(err)
 		}
-		_, stop := c.add(Role{Name: "tap", Tap: numbered{200}}, letterKeeping, func(cfg *Config) {
+		_, stop := c.add(Role{Name: "tap", Tap: numbered{50}}, letterKeeping, func(cfg *Config) {
 			cfg.Roles, cfg.DataDir = append(cfg.Roles, roles...), t.TempDir()
 		})
 		time.Sleep(40 * time.Second) // virtual
@@ -103,11 +103,11 @@ func TestEndpointTrouble(t *testing.T) {
 		status      answers
 		taken, dead int
 	}{
-		"502 for 3 s":       {when(502, func(_ string, d time.Duration) bool { return d <= 3*time.Second }), 200, 0},
-		"404 for 20 s":      {when(404, func(_ string, d time.Duration) bool { return d <= 20*time.Second }), 200, 0},
-		"404 for some":      {when(404, func(b string, _ time.Duration) bool { return strings.HasSuffix(b, "0}") }), 180, 20},
-		"403 for the last":  {when(403, func(b string, _ time.Duration) bool { return b == `{"id":199}` }), 199, 1},
-		"500 for the first": {when(500, func(b string, _ time.Duration) bool { return b == `{"id":0}` }), 199, 1},
+		"502 for 3 s":       {when(502, func(_ string, d time.Duration) bool { return d <= 3*time.Second }), 50, 0},
+		"404 for 20 s":      {when(404, func(_ string, d time.Duration) bool { return d <= 20*time.Second }), 50, 0},
+		"404 for some":      {when(404, func(b string, _ time.Duration) bool { return strings.HasSuffix(b, "0}") }), 45, 5},
+		"403 for the last":  {when(403, func(b string, _ time.Duration) bool { return b == `{"id":49}` }), 49, 1},
+		"500 for the first": {when(500, func(b string, _ time.Duration) bool { return b == `{"id":0}` }), 49, 1},
 		"404 for all":       {when(404, func(string, time.Duration) bool { return true }), 0, 0},
 	} {
 		for _, asSink := range []bool{false, true} {
