@@ -18,6 +18,7 @@ func TestOperatorScenarios(t *testing.T) {
 		"rerun": check.EventAppended, "recover": check.EventRecovered, "replay": check.EventReplayed, "whole-disk-full": check.EventStored,
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			r := Run(Config{Scenario: builtin(t, name), Seed: 1})
 			allAcked(t, r)
 			for _, e := range r.History.All {
