@@ -263,18 +263,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	work, stopWork := context.WithCancel(votes)
 	defer stopWork()
 	rooms, work := errgroup.WithContext(work)
-	rooms.Go(func() error { return ended("gossip", n.gossip.Run(work)) })
-	rooms.Go(func() error { return ended("orchestrator", n.orchestrator.Run(work)) })
-	rooms.Go(func() error { return ended("announce", n.announce(work)) })
-	rooms.Go(func() error { return ended("join", n.sayWaiting(work)) })
-	rooms.Go(func() error { return n.awaitDuplicate(work) })
-	rooms.Go(func() error { n.dir.watch(work, n.log); return nil })
-	rooms.Go(func() error { return ended("runner", n.runner.Run(work)) })
-	rooms.Go(func() error { return ended("events", n.WatchEvents(work, first)) })
-	rooms.Go(func() error { return ended("callbacks", n.CallBack(work)) })
-	rooms.Go(func() error { return ended("letters", n.letters.Run(work, n.consensus.Changed)) })
-	rooms.Go(func() error { return ended("create", n.create(work)) })
-	rooms.Go(func() error { return ended("processors", n.processors.Run(work)) })
+	n.startRooms(work, rooms, first)
 	table := sync.OnceValue(func() *api.Table { return n.table(work) }) // a node without listeners needs none
 	for _, l := range listeners {
 		rooms.Go(func() error { return ended("api", api.Serve(work, l, table())) })
@@ -305,6 +294,22 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	_ = closeDir() // its error is joined at the return
 	stopNetwork()
 	return errors.Join(err, net.Wait())
+}
+
+// startRooms starts all that runs until work is done, except the API. first is the State that the node has started with.
+func (n *Node) startRooms(work context.Context, rooms *errgroup.Group, first *consensus.State) {
+	rooms.Go(func() error { return ended("gossip", n.gossip.Run(work)) })
+	rooms.Go(func() error { return ended("orchestrator", n.orchestrator.Run(work)) })
+	rooms.Go(func() error { return ended("announce", n.announce(work)) })
+	rooms.Go(func() error { return ended("join", n.sayWaiting(work)) })
+	rooms.Go(func() error { return n.awaitDuplicate(work) })
+	rooms.Go(func() error { n.dir.watch(work, n.log); return nil })
+	rooms.Go(func() error { return ended("runner", n.runner.Run(work)) })
+	rooms.Go(func() error { return ended("events", n.WatchEvents(work, first)) })
+	rooms.Go(func() error { return ended("callbacks", n.CallBack(work)) })
+	rooms.Go(func() error { return ended("letters", n.letters.Run(work, n.consensus.Changed)) })
+	rooms.Go(func() error { return ended("create", n.create(work)) })
+	rooms.Go(func() error { return ended("processors", n.processors.Run(work)) })
 }
 
 // ended adds the name of a room to the error that ended it. The end of its context is no error.
