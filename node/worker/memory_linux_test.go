@@ -3,6 +3,7 @@
 package worker
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -10,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -31,7 +33,11 @@ func TestOutOfMemory(t *testing.T) {
 		t.Skipf("only root can make a memory cgroup (v1): %v", err)
 	}
 	defer func() {
-		if err := os.Remove(group); err != nil {
+		err := os.Remove(group)
+		for began := time.Now(); errors.Is(err, unix.EBUSY) && time.Since(began) < time.Minute; err = os.Remove(group) {
+			time.Sleep(10 * time.Millisecond) // the node's sweeper ends after it, and nothing announces that
+		}
+		if err != nil {
 			t.Error(err)
 		}
 	}()
