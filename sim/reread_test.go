@@ -182,7 +182,7 @@ func TestRecoveredLogLacksAGeneration(t *testing.T) {
 		f.kill("n3")
 		old := f.restart("n1")
 		time.Sleep(5 * time.Second)
-		if _, err := old.Recover(t.Context(), api.Recover{Cluster: old.Cluster()}); err != nil {
+		if _, err := old.Recover(context.Background(), api.Recover{Cluster: old.Cluster()}); err != nil {
 			t.Fatal(err)
 		}
 		lift()

@@ -71,6 +71,7 @@ type fleet struct {
 	rateAt  time.Time
 	refusal refusal
 	earlier uint64 // the version of the pipeline that an earlier run left failed; 0: none
+	wentOn  bool   // the user was told that it goes on
 	kill    kill
 	killDue <-chan time.Time // nil until a record reached a sink
 	killNow bool             // it is time, once somebody leads whom we may kill

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -109,8 +110,8 @@ func TestFileIsReplacedWhileDown(t *testing.T) {
 		t.Errorf("%d lines, of the new ones %d and %d", len(counts), counts["1000001"], counts["1000002"])
 	}
 	checkOnce(t, h)
-	const said = "in.txt has 30 bytes, and"
-	if log := in.log(); !strings.Contains(log, "as a new generation") || !strings.Contains(log, said) {
+	said := regexp.MustCompile(`what was not acked is read anew.*in\.txt (is another file than|has 30 bytes, and)`)
+	if log := in.log(); !said.MatchString(log) {
 		t.Errorf("it does not say %q:\n%s", said, log)
 	}
 }

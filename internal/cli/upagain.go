@@ -36,7 +36,8 @@ func (f *fleet) onFailed(p api.Pipeline) {
 		var plan api.Plan
 		if api.Do(ctx, addr, api.Path("POST /v1/pipelines/%s/plan", p.Name), r, &plan) == nil && plan.Refused != "" {
 			f.stop(&exitError{exitConfig, fmt.Errorf("the run in %s cannot go on: %s", f.cfg.DataDir, plan.Refused)})
-		} else if api.Do(ctx, addr, api.Path("PUT /v1/pipelines/%s", p.Name), r, &plan) == nil { // else the next status has it tried again
+		} else if api.Do(ctx, addr, api.Path("PUT /v1/pipelines/%s", p.Name), r, &plan) == nil && !f.wentOn {
+			f.wentOn = true // the next status may still be of the failed version
 			f.con.line("weir: the run goes on where it had failed: " + p.Reason)
 		}
 	}

@@ -251,8 +251,8 @@ func (t *tapRunner) end(ctx context.Context, run *sourceRun) error {
 	case done:
 		part.done, part.doneGen, part.looked = true, run.claim.Gen, true
 	}
-	failed := run.err != nil && !lost && !errors.Is(run.err, errRenewed) &&
-		!(rr.reading.Err() != nil && errors.Is(run.err, context.Canceled))
+	renewed := errors.Is(run.err, errRenewed) || context.Cause(run.ctx) == errRenewed
+	failed := run.err != nil && !lost && !renewed && !(rr.reading.Err() != nil && errors.Is(run.err, context.Canceled))
 	rr.broken = rr.broken || failed
 	if t.logged && !lost && (done || len(run.ledger) > 0) {
 		m := checkpointOf(rr.key, run.claim, run.acked.Next, run.acked.Position)

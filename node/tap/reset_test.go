@@ -34,7 +34,7 @@ func changeFiles(t *testing.T, dir, script string) {
 	t.Helper()
 	time.Sleep(20 * time.Millisecond) // two ticks of the clock that files are dated by
 	for line := range strings.SplitSeq(script, ";") {
-		w := append(strings.Fields(line), "", "")
+		w := append(strings.Fields(line), "", "", "")
 		path, arg := filepath.Join(dir, w[1]), w[2]
 		var err error
 		switch w[0] {
