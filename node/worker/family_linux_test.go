@@ -11,7 +11,7 @@ import (
 func TestCancelEndsAnOrphanWithoutEnvironment(t *testing.T) {
 	const marked = `while grep -q '^Max file locks *unlimited' /proc/$$/limits; do :; done; `
 	ctx, cancel := context.WithCancel(t.Context())
-	w, done := run(t, ctx, "exec 3>$WATCH; "+marked+"(env -i "+stray()+" &); sleep 600", &fakeEmitter{})
+	w, done := run(t, ctx, "exec 3>$WATCH; "+marked+"(env -i "+runaway()+" &); sleep 600", &fakeEmitter{})
 	w.line(t)
 	cancel()
 	<-done

@@ -16,21 +16,21 @@ import (
 	"weir/stream"
 )
 
-// stray is the command of a process that leaves its group and session, says "up", and stays. It holds descriptor 3.
-func stray() string { return "WEIR_TEST_STRAY=1 '" + os.Args[0] + "' >/dev/null 2>&1" }
+// runaway is the command of a process that leaves its group and session, says "up", and stays. It holds descriptor 3.
+func runaway() string { return "WEIR_TEST_RUNAWAY=1 '" + os.Args[0] + "' >/dev/null 2>&1" }
 
-// strays are programs whose descendants get away.
-func strays() map[string]string {
+// runaways are programs whose descendants get away.
+func runaways() map[string]string {
 	return map[string]string{
-		"another session":     stray() + " & wait",
-		"an orphan":           "(" + stray() + " &); sleep 600",
-		"deaf to SIGTERM":     "(WEIR_TEST_DEAF=1 " + stray() + " &); sleep 600",
-		"without environment": "env -i " + stray() + " & wait",
+		"another session":     runaway() + " & wait",
+		"an orphan":           "(" + runaway() + " &); sleep 600",
+		"deaf to SIGTERM":     "(WEIR_TEST_DEAF=1 " + runaway() + " &); sleep 600",
+		"without environment": "env -i " + runaway() + " & wait",
 	}
 }
 
 func TestCancelEndsAllDescendants(t *testing.T) {
-	for name, sh := range strays() {
+	for name, sh := range runaways() {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
 			w, done := run(t, ctx, "exec 3>$WATCH; "+sh, &fakeEmitter{})
@@ -64,10 +64,10 @@ func TestNothingOutlivesAFailureOrAJob(t *testing.T) {
 		done := make(chan struct{})
 		go func() {
 			defer close(done)
-			tc.run(Config{Sh: fmt.Sprintf("exec 4>%s; (%s 3>%s &); read -r up <%[3]s; echo $up >&4; exit %d", w.path, stray(), up.path, tc.exit)})
+			tc.run(Config{Sh: fmt.Sprintf("exec 4>%s; (%s 3>%s &); read -r up <%[3]s; echo $up >&4; exit %d", w.path, runaway(), up.path, tc.exit)})
 		}()
 		if got := w.line(t); got != "up" {
-			t.Errorf("%s: the stray said %q", name, got)
+			t.Errorf("%s: the runaway said %q", name, got)
 		}
 		<-done
 		w.end(t)
@@ -125,8 +125,8 @@ func TestADaemonIsNoHungProgram(t *testing.T) {
 	}
 }
 
-// beStray is the process of stray.
-func beStray() {
+// beRunaway is the process of runaway.
+func beRunaway() {
 	if os.Getenv("WEIR_TEST_DEAF") != "" {
 		signal.Ignore(syscall.SIGTERM)
 	}

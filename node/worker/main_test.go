@@ -9,8 +9,8 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if os.Getenv("WEIR_TEST_STRAY") != "" {
-		beStray()
+	if os.Getenv("WEIR_TEST_RUNAWAY") != "" {
+		beRunaway()
 		return
 	}
 	goleak.VerifyTestMain(m)

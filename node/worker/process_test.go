@@ -132,7 +132,7 @@ func TestNiceness(t *testing.T) {
 // A node that is killed takes its programs with it, and their descendants.
 func TestProgramsDieWithTheNode(t *testing.T) {
 	if path := os.Getenv("WEIR_TEST_DIE"); path != "" { // this is the node
-		p, err := newProgram(Config{Sh: "exec 3>" + path + "; (" + stray() + " &); exec sleep 600"})
+		p, err := newProgram(Config{Sh: "exec 3>" + path + "; (" + runaway() + " &); exec sleep 600"})
 		if err != nil {
 			t.Fatal(err)
 		}
