@@ -11,15 +11,15 @@ import (
 // a change of the graph may ask for another cut. But a role that runs goes on with the cut that it has, and a position holds for one cut only.
 
 // keepCuts returns the roles of p, each with the cut that it has in old where it cannot change now. It returns an error if p needs the
-// change. live says that nodes serve the pipeline.
-func keepCuts(old Pipeline, p topology.Pipeline, live bool) ([]topology.Role, error) {
+// change. live says that nodes serve the pipeline, and goesOn that it keeps its claims.
+func keepCuts(old Pipeline, p topology.Pipeline, live, goesOn bool) ([]topology.Role, error) {
 	roles := slices.Clone(p.Roles)
 	for i := range roles {
 		r := &roles[i]
 		was, _ := old.Role(r.Name)
 		midway := slices.ContainsFunc(old.Claims, func(c Claim) bool { return c.Role == r.Name && !c.Done })
 		switch {
-		case was.Records == r.Records || was.Records == "" || r.Records == "" || old.Failed != nil || !live && !midway:
+		case was.Records == r.Records || was.Records == "" || r.Records == "" || !goesOn || (!live || old.Failed != nil) && !midway:
 		case r.AnyRecords && was.Records != "file":
 			r.Records = was.Records
 		case midway:

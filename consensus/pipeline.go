@@ -135,7 +135,7 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	}
 	before := old.Whole()
 	live := s.anyServes(before)
-	roles, err := keepCuts(old, p, live)
+	roles, err := keepCuts(old, p, live, s.GoesOn(old))
 	if err != nil {
 		return Pipeline{}, err
 	}
