@@ -16,6 +16,9 @@ import (
 type ledger struct {
 	files map[uint64]entry // by key
 	floor int64            // a file without an entry was read if it has not changed since then; ns since 1970
+
+	// unread is when the oldest file changed that is still to be read; 0 = there is none. The floor stays below it.
+	unread int64
 }
 
 // entry says what was read of a file.
@@ -61,7 +64,7 @@ func (l ledger) encode() []byte {
 		last = entries[0].changed
 	}
 	b := []byte{ledgerVersion}
-	for _, n := range []int64{l.floor, int64(len(entries)), last} {
+	for _, n := range []int64{l.floor, l.unread, int64(len(entries)), last} {
 		b = binary.AppendUvarint(b, uint64(n))
 	}
 	for _, e := range entries {
@@ -90,7 +93,7 @@ func parseLedger(b []byte) (ledger, error) {
 		b, whole = b[max(n, 0):], whole && n > 0
 		return int64(v)
 	}
-	l.floor = number()
+	l.floor, l.unread = number(), number()
 	count, last := number(), number()
 	if !whole {
 		return l, errLedger
@@ -98,6 +101,9 @@ func parseLedger(b []byte) (ledger, error) {
 	for range count {
 		older, size := number(), number()
 		if !whole || len(b) < entryFixed {
+			if l.unread > 0 {
+				last = min(last, l.unread-1)
+			}
 			l.floor = max(l.floor, last)
 			break
 		}

@@ -14,6 +14,7 @@ type pass struct {
 	tap       *filesTap
 	partition string
 	ledger    ledger  // has only files that are there
+	open      []found // the ledger of the earlier generations does not cover them
 	before    []found // an earlier reader of this generation has read them, and the ledger lacks that
 	todo      []task  // sorted by path
 	listed    int64   // no file that was left for the next generation has changed at this time or before
@@ -67,6 +68,7 @@ func (t *filesTap) survey(partition string, encoded []byte, exact bool) (*pass, 
 			open = append(open, f)
 		}
 	}
+	p.open = open
 	return p, open, nil
 }
 
@@ -216,7 +218,27 @@ func (p *pass) Ledger(ctx context.Context, at stream.Position, done bool) ([]byt
 			return nil, err
 		}
 	}
+	p.ledger.unread = p.oldestUnread(done)
 	return p.ledger.encode(), nil
+}
+
+// oldestUnread returns when the oldest file changed that a later generation has to read; 0 = there is none.
+func (p *pass) oldestUnread(done bool) (changed int64) {
+	handled := make(map[uint64]bool) // also those that were removed or changed meanwhile
+	if done {
+		for _, t := range p.todo {
+			handled[t.key] = true
+		}
+		for _, f := range p.before {
+			handled[f.key] = true
+		}
+	}
+	for _, f := range p.open {
+		if f.regular && !handled[f.key] && p.ledger.files[f.key].stamp != f.stamp && (changed == 0 || f.changed < changed) {
+			changed = f.changed
+		}
+	}
+	return changed
 }
 
 // enter puts all of a file into the ledger, unless it has changed since it was listed.
