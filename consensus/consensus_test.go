@@ -76,7 +76,9 @@ func (f *fabric) cluster(n, voters int) []*member {
 		f.addVoter(first, m)
 	}
 	for _, m := range ms {
-		await(f.t, m, 5*time.Second, fmt.Sprintf("%d voters", voters), func(s *State) bool { return len(s.Voters) == voters })
+		await(f.t, m, 5*time.Second, fmt.Sprintf("%d nodes and %d voters", n, voters), func(s *State) bool {
+			return len(s.Roster) == n && len(s.Voters) == voters
+		})
 	}
 	return ms
 }
