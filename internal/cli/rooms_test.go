@@ -26,7 +26,11 @@ stream                           <- topology, stream/wire
 gossip                           <- topology
 consensus                        <- topology
 internal/address                 <-
-node/spec                        <- topology, internal/address
+internal/jq                      <-
+internal/parse                   <-
+internal/aggregate               <- internal/jq
+internal/step                    <- stream, internal/jq, internal/parse, internal/aggregate
+node/spec                        <- topology, internal/address, internal/jq, internal/parse, internal/aggregate
 node/post                        <- stream
 internal/endpoint                <- stream, node/post, internal/address
 node/pipes                       <- internal/platform
@@ -75,6 +79,7 @@ go.etcd.io/bbolt                <- consensus, node/dead
 github.com/quic-go/quic-go      <- stream/mux, node/bench
 github.com/klauspost/compress   <- stream/wire, node/tap, node/sink
 github.com/goccy/go-yaml        <- node/spec
+github.com/itchyny/gojq         <- internal/jq
 github.com/spf13/cobra          <- internal/cli
 github.com/spf13/pflag          <- internal/cli
 github.com/jackc/pgx            <- node/sink
