@@ -1,0 +1,109 @@
+// Package parse turns a line of text into a JSON object: a line of an access log, of logfmt, of separated fields, or one
+// that a regular expression describes.
+//
+// The object is always valid JSON in UTF-8. A line that does not fit its format is an error, never a partial object.
+// The package has no goroutines and does no I/O.
+package parse
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Spec says how lines are parsed. Exactly one of Format, Regex and Fields is set.
+type Spec struct {
+	Format  string   // "combined" or "logfmt"
+	Regex   string   // in the syntax of package regexp; each named group becomes a member
+	Fields  []string // the names of the separated fields of a line
+	Sep     string   // what separates Fields; "" is any run of spaces and tabs
+	Numbers []string // the members that are numbers instead of strings
+}
+
+// Parser parses lines of one format. It is safe for concurrent use.
+type Parser struct {
+	format format
+}
+
+// format appends the members of a line, each with a comma before it. It appends at least one, or fails.
+type format interface {
+	appendMembers(dst, line []byte) ([]byte, error)
+}
+
+// Compile checks a Spec. Its error is one sentence for the user.
+func Compile(s Spec) (*Parser, error) {
+	var f format
+	var err error
+	switch named, regex, fields := s.Format != "", s.Regex != "", len(s.Fields) > 0; {
+	case named && regex, named && fields, regex && fields:
+		err = errors.New("give only one of a format, regex and fields")
+	case s.Sep != "" && !fields:
+		err = errors.New("sep needs fields, the names of what it separates")
+	case regex:
+		f, err = newRegex(s)
+	case fields:
+		f, err = newFields(s)
+	case s.Format == "combined":
+		f, err = newCombined(s)
+	case s.Format == "logfmt":
+		f = logfmt{numbers: slices.Clone(s.Numbers)}
+	case named:
+		err = fmt.Errorf("there is no format %q: use combined, logfmt, regex or fields", s.Format)
+	default:
+		err = errors.New("say how to parse a line: combined, logfmt, regex or fields")
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &Parser{f}, nil
+}
+
+// Append appends the JSON object of a line, without a newline. The line's ending (LF or CRLF) and a byte order mark are
+// ignored. After an error dst comes back as it was.
+func (p *Parser) Append(dst, line []byte) ([]byte, error) {
+	line = bytes.TrimPrefix(line, []byte("\ufeff"))
+	line = bytes.TrimSuffix(line, []byte("\n"))
+	line = bytes.TrimSuffix(line, []byte("\r"))
+	out, err := p.format.appendMembers(dst, line)
+	if err != nil {
+		return dst, err
+	}
+	out[len(dst)] = '{' // in place of the first comma
+	return append(out, '}'), nil
+}
+
+// member is a member of the object whose name is known before any line is read.
+type member struct {
+	name   string
+	prefix string // ,"name":
+	number bool
+}
+
+// newMembers returns a member for each name. Each of numbers must be one of names.
+func newMembers(names, numbers []string) ([]member, error) {
+	for _, name := range numbers {
+		if !slices.Contains(names, name) {
+			return nil, fmt.Errorf("numbers names %q, which is none of the fields %s", name, strings.Join(names, ", "))
+		}
+	}
+	members := make([]member, len(names))
+	for i, name := range names {
+		members[i] = member{name, "," + string(appendString(nil, []byte(name))) + ":", slices.Contains(numbers, name)}
+	}
+	return members, nil
+}
+
+// append appends the member with text as its value.
+func (m *member) append(dst, text []byte) ([]byte, error) {
+	dst = append(dst, m.prefix...)
+	if m.number {
+		return appendNumber(dst, text, m.name)
+	}
+	return appendString(dst, text), nil
+}
+
+func (m *member) appendNull(dst []byte) []byte {
+	return append(append(dst, m.prefix...), "null"...)
+}

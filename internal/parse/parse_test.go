@@ -1,0 +1,174 @@
+package parse
+
+import (
+	"encoding/json"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"unicode/utf8"
+)
+
+const (
+	head     = `::1 - - [01/Oct/2026:12:00:00 +0000] `
+	headJSON = `{"ip":"::1","user":null,"time":"2026-10-01T12:00:00Z",`
+	get      = head + `"GET / HTTP/1.1" `
+	getJSON  = headJSON + `"method":"GET","url":"/","protocol":"HTTP/1.1",`
+	noHTTP   = headJSON + `"method":null,"url":null,"protocol":null,`
+	common   = `"status":400,"bytes":0,"referer":null,"agent":null}`
+	typical  = `10.0.169.162 - - [01/Oct/2026:12:00:00 +0000] "GET /api/v1/items/137 HTTP/1.1" 500 8271 "-" "Mozilla/5.0 (X11; Linux x86_64) Firefox/131.0"`
+)
+
+// examples has, for each Spec, lines and their objects. What does not begin with a brace is a part of the error.
+var examples = []struct {
+	spec  Spec
+	lines [][2]string
+}{
+	{Spec{Format: "combined"}, [][2]string{
+		{`1.2.3.4 id frank [10/Dec/2000:13:55:36 -0730] "POST /a?b=c HTTP/2.0" 200 2326 "http://x/" "curl/8 (é)"` + "\r\n",
+			`{"ip":"1.2.3.4","ident":"id","user":"frank","time":"2000-12-10T13:55:36-07:30","method":"POST","url":"/a?b=c",` +
+				`"protocol":"HTTP/2.0","status":200,"bytes":2326,"referer":"http://x/","agent":"curl/8 (é)"}`},
+		{`::1 - a [b] \"c [01/Jan/2026:12:00:00 +0000] "-" 400 0`,
+			`{"ip":"::1","user":"a [b] \"c","time":"2026-01-01T12:00:00Z","method":null,"url":null,"protocol":null,` + common},
+		{"\ufeff" + get + `400 -`, getJSON + common},
+		{get + `000 0 "" "-" "1.1.1.1" 0.2`, getJSON + `"status":0,"bytes":0,"referer":"","agent":null,"rest":"\"1.1.1.1\" 0.2"}`},
+		{get + `- 5 17`, getJSON + `"status":null,"bytes":5,"referer":null,"agent":null,"rest":"17"}`},
+		{get + `200 1 "a\"b\\" "\x22\xC3\xa9\xff\t\q"`, getJSON + `"status":200,"bytes":1,"referer":"a\"b\\","agent":"\"é�\t\\q"}`},
+		{head + `"GET /a b\" HTTP/1.0" 400 0`, headJSON + `"method":"GET","url":"/a b\"","protocol":"HTTP/1.0",` + common},
+		{head + `"GET /" 400 0`, headJSON + `"method":"GET","url":"/","protocol":null,` + common},
+		{head + `"\x16\x03" 400 0`, noHTTP + `"request":"\u0016\u0003",` + common},
+		{head + `"OPTIONS / RTSP/1.0" 400 0`, noHTTP + `"request":"OPTIONS / RTSP/1.0",` + common},
+		{head + `"" 400 0`, noHTTP + `"request":"",` + common},
+		{"", "it ends before ADDRESS"},
+		{"example.org:80 " + get + "200 1", "expected ADDRESS"},
+		{strings.Replace(get, "Oct", "Okt", 1) + "200 1", "expected a time"},
+		{head + `"GET / HT`, "expected a request in quotes"},
+		{get + `2x0 1`, `expected a status at "2x0 1"`},
+		{get + `200`, "it ends before a number of bytes"},
+		{get + `200 -1`, "expected a number of bytes"},
+		{get + `200 1 "-" "Mozi`, "expected the agent in quotes"},
+		{get + `200 1 "-" "a"b"`, "expected the agent in quotes"},
+	}},
+	{Spec{Format: "combined", Numbers: []string{"status", "rest"}}, [][2]string{
+		{get + `200 1 "-" "-" 0.250`, getJSON + `"status":200,"bytes":1,"referer":null,"agent":null,"rest":0.250}`},
+	}},
+	{Spec{Format: "logfmt", Numbers: []string{"n"}}, [][2]string{
+		{` a=1  msg="x \"y\"\n\u00e9\ud83d\ude00\ud83d" ok e= n=07 u=/?a="b"`, `{"a":"1","msg":"x \"y\"\né😀�","ok":true,"e":"","n":7,"u":"/?a=\"b\""}`},
+		{`n=x b=2 n="3"`, `{"n":3,"b":"2"}`},
+		{`n=3ms`, `the field n is "3ms", which is not a number`},
+		{`just some words`, "no key=value"},
+		{`a="b`, "no closing quote"},
+		{`a="b"c`, "goes on after"},
+		{`a=1 =2`, `expected a key at "=2"`},
+		{`{"a":"b=c"}`, "expected a key"},
+		{strings.Repeat("a=1 ", pairsMax+1), "more than 1000 keys"},
+	}},
+	{Spec{Regex: `(?P<a>\w+)(?: (?P<n>\d+))?(?::(?P<b>.*)|;(?P<b>.))$`, Numbers: []string{"n"}}, [][2]string{
+		{"> x 01:\xff\x00\r", `{"a":"x","n":1,"b":"�\u0000"}`},
+		{"x;y", `{"a":"x","n":null,"b":"y"}`},
+		{"x", "does not match"},
+	}},
+	{Spec{Fields: []string{`a"`, "b"}}, [][2]string{
+		{" x \t y ", `{"a\"":"x","b":"y"}`},
+		{"x", "expected 2 fields separated by blanks, but the line has 1"},
+		{"x y z", "the line has 3"},
+		{"", "the line has 0"},
+	}},
+	{Spec{Fields: []string{"a", "n"}, Sep: "||", Numbers: []string{"n"}}, [][2]string{
+		{"||", `{"a":"","n":null}`}, {"x y||+1", `{"a":"x y","n":1}`}, {"||.5", `{"a":"","n":0.5}`}, {"|| -00.50E+03", `{"a":"","n":-0.50E+03}`},
+		{"||5.", `{"a":"","n":5}`}, {"||123456789012345678901234567890", `{"a":"","n":123456789012345678901234567890}`},
+		{"||-", "not a number"}, {"||.", "not a number"}, {"||1e", "not a number"}, {"||0x1", "not a number"}, {"||NaN", "not a number"},
+		{"a||b||1", `separated by "||", but the line has 3`},
+	}},
+}
+
+func compile(t testing.TB, s Spec) *Parser {
+	t.Helper()
+	p, err := Compile(s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+func TestLines(t *testing.T) {
+	for _, e := range examples {
+		p := compile(t, e.spec)
+		for _, c := range e.lines {
+			got, err := p.Append([]byte("before"), []byte(c[0]))
+			if c[1][0] == '{' {
+				if err != nil || string(got) != "before"+c[1] {
+					t.Errorf("%q:\n got %s, %v\nwant before%s", c[0], got, err, c[1])
+				}
+			} else if err == nil || !strings.Contains(err.Error(), c[1]) || string(got) != "before" {
+				t.Errorf("%q: got %s, %v; want the error %s", c[0], got, err, c[1])
+			}
+		}
+	}
+}
+
+func TestBadSpecs(t *testing.T) {
+	for want, s := range map[string]Spec{
+		"say how":                 {},
+		`no format "json"`:        {Format: "json"},
+		"only one of":             {Format: "logfmt", Regex: "a"},
+		"sep needs fields":        {Format: "logfmt", Sep: ","},
+		"no named group":          {Regex: `(\d+)`},
+		"missing closing )":       {Regex: `(?P<a>`},
+		`"a" twice`:               {Fields: []string{"a", "a"}},
+		"field 2 has no name":     {Fields: []string{"a", ""}},
+		"newline":                 {Fields: []string{"a"}, Sep: "\n"},
+		"none of the fields a, b": {Fields: []string{"a", "b"}, Numbers: []string{"c"}},
+		`numbers names "size"`:    {Format: "combined", Numbers: []string{"size"}},
+		"never a number":          {Format: "combined", Numbers: []string{"time"}},
+	} {
+		if _, err := Compile(s); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%+v: got %v, want %s", s, err, want)
+		}
+	}
+}
+
+func TestDamagedLinesGiveJSONOrAnError(t *testing.T) {
+	const alphabet = "\"\\ \t-=[]0.exu|\x00\x1f\x7f\x80\xc3\xff"
+	random := rand.New(rand.NewPCG(1, 2))
+	for _, e := range examples {
+		p, passed := compile(t, e.spec), 0
+		for range 20_000 {
+			line := []byte(e.lines[random.IntN(len(e.lines))][0] + " ")
+			for range 1 + random.IntN(3) {
+				line[random.IntN(len(line))] = alphabet[random.IntN(len(alphabet))]
+			}
+			line = line[:len(line)-random.IntN(1+random.IntN(len(line)))]
+			if got, err := p.Append(nil, line); err == nil {
+				if passed++; !json.Valid(got) || !utf8.Valid(got) {
+					t.Fatalf("%q gives %q", line, got)
+				}
+			}
+		}
+		if passed == 0 {
+			t.Errorf("%+v: no line passed, so nothing was checked", e.spec)
+		}
+	}
+}
+
+func BenchmarkAppend(b *testing.B) {
+	for name, c := range map[string]struct {
+		spec Spec
+		line string
+	}{
+		"combined": {Spec{Format: "combined"}, typical},
+		"logfmt":   {Spec{Format: "logfmt", Numbers: []string{"status"}}, `at=info method=GET path=/api/v1/items/137 status=200 msg="it works"`},
+		"fields":   {Spec{Fields: []string{"a", "b", "c"}, Numbers: []string{"c"}}, "GET /api/v1/items/137 8271"},
+		"regex":    {Spec{Regex: `^(?P<ip>\S+) [^"]*"\S+ (?P<url>\S+)`}, typical},
+	} {
+		b.Run(name, func(b *testing.B) {
+			p, line, dst := compile(b, c.spec), []byte(c.line), make([]byte, 0, 1024)
+			b.SetBytes(int64(len(line)))
+			b.ReportAllocs()
+			for b.Loop() {
+				if _, err := p.Append(dst, line); err != nil {
+					b.Fatal(err)
+				}
+			}
+		})
+	}
+}
