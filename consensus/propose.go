@@ -69,6 +69,7 @@ func (c *Consensus) proposeAnywhere(ctx context.Context, cmd Command) error {
 	ctx, cancel := context.WithTimeout(ctx, proposeWait)
 	defer cancel()
 	for {
+		changed := c.Changed()
 		err := c.proposeOnce(ctx, b)
 		if err == nil {
 			return nil
@@ -80,6 +81,7 @@ func (c *Consensus) proposeAnywhere(ctx context.Context, cmd Command) error {
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("propose %s: %w", cmd.Kind, err)
+		case <-changed: // it may have a leader
 		case <-time.After(proposeAgain):
 		}
 	}

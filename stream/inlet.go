@@ -31,6 +31,9 @@ const (
 	// steadily come in batches of a few: with one batch a Write, each would cost an fsync. Full batches are read one
 	// at a time, as for other roles.
 	sinkAheadBytes = wire.BatchBytes
+	// sinkBlockBytes is the size from which records are read further ahead, up to one Write from all links together.
+	// Otherwise each block of lines would cost an fsync.
+	sinkBlockBytes = 4 << 10
 	// patience is how long records may wait while another handler loop could take them: long for a handler of
 	// microseconds, short for a person.
 	patience = time.Millisecond

@@ -217,7 +217,18 @@ func (r *Receiver) awaitRoom(ctx context.Context) error {
 func (in *Inlet) mayRead(r *Receiver) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return (r.ahead == 0 || in.cfg.Serial && r.ahead < sinkAheadBytes) && r.inLines < linkWaitsMax && !in.gather.full()
+	return (r.ahead == 0 || in.cfg.Serial && (r.ahead < sinkAheadBytes || in.fewBlocksWait())) && r.inLines < linkWaitsMax && !in.gather.full()
+}
+
+// fewBlocksWait reports whether only large records wait, and less than one Write of them. The caller has mu.
+func (in *Inlet) fewBlocksWait() bool {
+	bytes := 0
+	for _, bl := range in.queue {
+		if bytes += cap(bl.c.buf); bytes >= sinkBytesMax || len(bl.c.buf) < bl.batch.Count*sinkBlockBytes {
+			return false
+		}
+	}
+	return true
 }
 
 // readBatch hands a batch to the inlet.

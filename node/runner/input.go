@@ -9,18 +9,22 @@ import (
 )
 
 const (
-	// inputEvery is the least pause after a question to one node whether the input of a whole role has ended, and inputEveryMax the
+	// inputEvery is the least pause after a question to one other node whether the input of a whole role has ended, and inputEveryMax the
 	// longest after all were asked. In between a role asks for some hundredths of its time, since it may have no end.
 	inputEvery    = 20 * time.Millisecond
 	inputEveryMax = time.Second
+	// inputEveryHere is that pause for the role's own node, which answers in microseconds.
+	inputEveryHere = 4 * time.Millisecond
 )
 
 // attend waits until the sink of a whole role has begun. From then on it tells the tap how far the log is, and when the input has ended.
 func (t *tapRunner) attend(run *sourceRun, tap stream.WholeTap) error {
-	for !t.rr.begun.Load() {
-		if err := t.pause(run.ctx, retryMin); err != nil {
-			return err
-		}
+	select {
+	case <-t.rr.begun:
+	case <-t.rr.reading.Done():
+		return context.Cause(t.rr.reading)
+	case <-run.ctx.Done():
+		return context.Cause(run.ctx)
 	}
 	noted, err := t.resume(run)
 	if err != nil {
@@ -39,7 +43,8 @@ func (t *tapRunner) attend(run *sourceRun, tap stream.WholeTap) error {
 			if ended = t.inputEnded(run); ended {
 				end()
 			}
-			pause := max(inputEvery*time.Duration(len(t.rr.Consensus.State().Roster)), time.Since(began)/50)
+			others := max(len(t.rr.Consensus.State().Roster)-1, 0)
+			pause := max(inputEveryHere+inputEvery*time.Duration(others), time.Since(began)/50)
 			if t.pause(run.ctx, min(pause, inputEveryMax)) != nil {
 				return
 			}

@@ -43,7 +43,11 @@ func (rr *roleRun) report() report.Role {
 	if rr.sink != nil {
 		st := rr.sink.Stats()
 		out.Records, out.Lines, out.Dups, out.Others, out.Waits = st.Records, st.Lines, st.Duplicates, st.Nondeterministic, st.Waits
-		out.Begun = rr.begun.Load()
+		select {
+		case <-rr.begun:
+			out.Begun = true
+		default:
+		}
 	}
 	if h, ok := rr.cfg.Handler.(stream.HandlerWaiter); ok {
 		out.Waits = h.Waits()

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/zeebo/xxh3"
@@ -81,7 +80,7 @@ type roleRun struct {
 	reading     context.Context // of a tap's reading, which ends before ctx when the node leaves
 	stopReading context.CancelFunc
 
-	begun atomic.Bool // the sink is ready for records
+	begun chan struct{} // closed when the sink is ready for records
 
 	created uint64   // of the pipeline
 	version uint64   // of the pipeline, for which outlet has the edges; only Runner.Run uses it
@@ -102,7 +101,7 @@ func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.
 	if cfg.Tap != nil && !replayable(cfg.Tap) {
 		cfg.Patience = max(cfg.Patience, DrainLost) + cfg.Pauses
 	}
-	rr := &roleRun{common: c, key: Key{p.Name, r.Name}, cfg: cfg, created: p.Created, ended: make(chan struct{})}
+	rr := &roleRun{common: c, key: Key{p.Name, r.Name}, cfg: cfg, created: p.Created, ended: make(chan struct{}), begun: make(chan struct{})}
 	rr.ctx, rr.cancel = context.WithCancelCause(ctx)
 	rr.reading, rr.stopReading = context.WithCancel(rr.ctx)
 	if cfg.Sink == nil || cfg.Tap != nil {
@@ -214,7 +213,7 @@ func (rr *roleRun) run() {
 			if err := rr.begin(); err != nil {
 				return err
 			}
-			rr.begun.Store(true)
+			close(rr.begun)
 			return rr.serve()
 		})
 	}
