@@ -1,7 +1,7 @@
 # What is typed often. Nothing here is needed to build: go install ./cmd/weir
 # docs/testing.md explains the tiers of tests.
 
-.PHONY: build test race lint e2e soak figures page-lib ci
+.PHONY: build test race lint e2e soak figures bench page-lib ci
 
 build:
 	go build -o weir ./cmd/weir
@@ -27,6 +27,12 @@ soak:
 figures: SHELL := bash
 figures:
 	set -o pipefail; .ci/tier figures -v -parallel 1 -timeout 3h | tee figures.log | grep -E --line-buffered 'figure: |^ *--- FAIL|^(ok|FAIL|panic)'
+
+# weir beside other tools; docs/figures.md says which. BENCH has flags, such as -jobs filter. pg_virtualenv is Debian's private Postgres.
+bench:
+	go build -o bench/bin/ ./cmd/weir
+	go build -C bench -o bin/ . tool
+	PATH="$(CURDIR)/bench/bin:$$PATH" $(if $(BENCH_POSTGRES),,$(if $(shell command -v pg_virtualenv),pg_virtualenv -t -o fsync=on env BENCH_POSTGRES=postgres:///postgres)) bench $(BENCH)
 
 # The libraries of the page, fetched again from npm; node/page/lib.sh has their versions.
 page-lib:

@@ -66,7 +66,7 @@ internal/cli                     <- topology, node, node/*, sim, sim/check, inte
 cmd/weir, cmd/node               <- internal/cli
 internal/compat                  <-
 examples/library                 <- topology, stream, node, node/tap, node/sink
-examples/users                   <-
+examples/users, bench            <-
 `
 
 // modules says which rooms may import which module: "Each heavy one has one room, so replacing

@@ -1,0 +1,139 @@
+// Bench runs everyday jobs by weir and by the tools that a user has already, on generated data. It checks that all give the same
+// result, and prints a table of wall time, CPU time and peak memory. docs/figures.md has the method and the figures.
+//
+// It is a module of its own, so that weir does not depend on Benthos.
+package main
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+)
+
+func main() {
+	lines := flag.Int("lines", 1_000_000, "lines of each input")
+	runs := flag.Int("runs", 5, "runs of each tool, whose median counts")
+	only := flag.String("jobs", "", "run only the jobs whose names match this regular expression")
+	tools := flag.String("tools", "", "run only the tools whose names match this regular expression")
+	flag.Parse()
+	if err := bench(*lines, *runs, *only, *tools); err != nil {
+		fmt.Fprintln(os.Stderr, "bench:", err)
+		os.Exit(1)
+	}
+}
+
+// bench runs the jobs. A missed target is printed, and a wrong result is an error.
+func bench(lines, runs int, onlyJobs, onlyTools string) error {
+	jobNames, jobErr := regexp.Compile(onlyJobs)
+	toolNames, toolErr := regexp.Compile(onlyTools)
+	if err := errors.Join(jobErr, toolErr); err != nil {
+		return err
+	}
+	if lines < 1 || runs < 1 {
+		return errors.New("-lines and -runs must be at least 1")
+	}
+	dir, err := os.MkdirTemp("", "weir-bench-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	if err := errors.Join(generate(dir, lines), os.Setenv("N", strconv.Itoa(lines))); err != nil {
+		return err
+	}
+	fmt.Println("| job | tool | wall | CPU | peak RSS | weir's wall time, as a share of this | target |\n|---|---|---|---|---|---|---|")
+	var errs []error
+	for _, j := range jobs {
+		if !jobNames.MatchString(j.name) {
+			continue
+		}
+		j.tools = slices.DeleteFunc(slices.Clone(j.tools), func(t tool) bool { return !toolNames.MatchString(t.name) || !installed(j, t) })
+		if err := j.run(dir, runs); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", j.name, err))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// installed reports whether a tool can run, and says why not.
+func installed(j job, t tool) bool {
+	if j.env != "" && os.Getenv(j.env) == "" {
+		fmt.Printf("| %s | %s | not run: %s is not set | | | | |\n", j.name, t.name, j.env)
+		return false
+	}
+	if _, err := exec.LookPath(t.program); err != nil {
+		fmt.Printf("| %s | %s | not run: %s is not on PATH | | | | |\n", j.name, t.name, t.program)
+		return false
+	}
+	return true
+}
+
+// run lets the tools take turns, so that a machine whose speed drifts slows all of them alike.
+func (j job) run(dir string, runs int) error {
+	for name, text := range j.files {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
+			return err
+		}
+	}
+	costs := make([][]cost, len(j.tools))
+	var want digest
+	for run := range runs {
+		for i, t := range j.tools {
+			c, got, err := j.once(dir, t)
+			if run == 0 && i == 0 {
+				want = got
+			}
+			switch {
+			case err != nil:
+				return fmt.Errorf("%s: %w", t.name, err)
+			case got.lines == 0:
+				return fmt.Errorf("%s has no result", t.name)
+			case got != want:
+				return fmt.Errorf("the result of %s (%d lines) is not that of %s (%d lines)", t.name, got.lines, j.tools[0].name, want.lines)
+			}
+			costs[i] = append(costs[i], c)
+		}
+	}
+	for i, t := range j.tools {
+		c, share, target := median(costs[i]), "", ""
+		if i > 0 && j.tools[0].program == "weir" {
+			ratio := median(costs[0]).wall.Seconds() / c.wall.Seconds()
+			share, target = fmt.Sprintf("%.2f", ratio), verdict(ratio, t.target, "")
+		} else if t.program == "weir" {
+			target = verdict(c.wall.Seconds(), t.target, " s")
+		}
+		fmt.Printf("| %s | %s | %.2f s | %.2f s | %d MiB | %s | %s |\n", j.name, t.name, c.wall.Seconds(), c.cpu.Seconds(), c.rss>>20, share, target)
+	}
+	return nil
+}
+
+// once measures a tool, and reads its result.
+func (j job) once(dir string, t tool) (c cost, d digest, err error) {
+	if _, err := shell(dir, "rm -f out out.* .out.*; sync\n"+j.before); err != nil {
+		return c, d, err
+	}
+	if c, err = shell(dir, t.command); err != nil {
+		return c, d, err
+	}
+	if _, err := shell(dir, j.after); err != nil {
+		return c, d, err
+	}
+	d, err = digestOf(filepath.Join(dir, "out"), j.json)
+	return c, d, err
+}
+
+// verdict says whether a figure meets its target; 0: it has none.
+func verdict(figure, target float64, unit string) string {
+	switch {
+	case target == 0:
+		return ""
+	case figure > target:
+		return fmt.Sprintf("%g%s: missed", target, unit)
+	}
+	return fmt.Sprintf("%g%s", target, unit)
+}

@@ -1,0 +1,87 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"hash/maphash"
+	"os"
+	"os/exec"
+	"runtime"
+	"slices"
+	"syscall"
+	"time"
+)
+
+// cost is what a command and its children took. A server's work is only in wall.
+type cost struct {
+	wall, cpu time.Duration
+	rss       int64 // bytes, of the largest process
+}
+
+// shell runs a command of sh in dir.
+func shell(dir, command string) (cost, error) {
+	cmd := exec.Command("sh", "-ec", command)
+	cmd.Dir = dir
+	began := time.Now()
+	said, err := cmd.CombinedOutput()
+	wall := time.Since(began)
+	if err != nil {
+		return cost{}, fmt.Errorf("%s: %w: %s", command, err, bytes.TrimSpace(said))
+	}
+	state := cmd.ProcessState
+	rss := int64(state.SysUsage().(*syscall.Rusage).Maxrss)
+	if runtime.GOOS == "linux" { // getrusage(2) counts KiB there
+		rss <<= 10
+	}
+	return cost{wall, state.UserTime() + state.SystemTime(), rss}, nil
+}
+
+// median has the median of each figure.
+func median(costs []cost) cost {
+	of := func(figure func(cost) int64) int64 {
+		var all []int64
+		for _, c := range costs {
+			all = append(all, figure(c))
+		}
+		slices.Sort(all)
+		return all[len(all)/2]
+	}
+	return cost{
+		wall: time.Duration(of(func(c cost) int64 { return int64(c.wall) })),
+		cpu:  time.Duration(of(func(c cost) int64 { return int64(c.cpu) })),
+		rss:  of(func(c cost) int64 { return c.rss }),
+	}
+}
+
+// digest is equal for two files that have the same lines, in any order. It needs no memory, which would count as that of the next
+// command: a child begins with the peak of its parent.
+type digest struct {
+	lines int
+	sum   uint64
+}
+
+var seed = maphash.MakeSeed()
+
+// digestOf reads a file. With asJSON the order of an object's members and blanks do not count.
+func digestOf(path string, asJSON bool) (d digest, err error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return d, err
+	}
+	defer f.Close()
+	lines := bufio.NewScanner(f)
+	for lines.Scan() {
+		line := lines.Bytes()
+		if d.lines++; asJSON {
+			var doc any
+			if err := json.Unmarshal(line, &doc); err != nil {
+				return d, fmt.Errorf("line %d of the result: %w", d.lines, err)
+			}
+			line, _ = json.Marshal(doc) // it came from JSON
+		}
+		d.sum += maphash.Bytes(seed, line)
+	}
+	return d, lines.Err()
+}
