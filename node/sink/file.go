@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 
 	"weir/internal/platform"
@@ -416,12 +417,19 @@ func (s *file) write(p []byte, e *entry) error {
 	return errors.Join(s.f.Sync(), <-synced)
 }
 
+// textKeepMax is the largest buffer that is kept for the next Write, in bytes: twice what a Write of blocks usually has.
+const textKeepMax = 8 << 20
+
 // text is the records as the file has them.
 func (s *file) text(rs []stream.Record) []byte {
-	if cap(s.buf)+cap(s.packed) > bufferKeepMax {
+	if max(cap(s.buf), cap(s.packed)) > textKeepMax {
 		s.buf, s.packed = nil, nil
 	}
-	s.buf = s.buf[:0]
+	bytes := 0
+	for i := range rs {
+		bytes += len(rs[i].Body) + 1
+	}
+	s.buf = slices.Grow(s.buf[:0], bytes)
 	for i := range rs {
 		s.buf = appendText(s.buf, &rs[i])
 	}
