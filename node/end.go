@@ -8,6 +8,13 @@ import (
 	"weir/node/api"
 )
 
+const (
+	// lookShare is the part of a run's time that may pass before its end is seen: a 64th.
+	lookShare = 64
+	// lookMin is the least time between two looks at the status, each of which takes some 0.1 ms.
+	lookMin = time.Millisecond
+)
+
 // FailedError says that a pipeline failed, and why.
 type FailedError struct{ Pipeline api.Pipeline }
 
@@ -23,19 +30,18 @@ type runnable interface {
 }
 
 // RunToEnd runs n until the pipeline has finished or failed, or ctx is done. It returns with nothing running. It asks for the
-// status once in every, and gives it to look, which may be nil. An error of look ends n.
+// status at least once in every, and more often while the run is young. It gives each status to look, which may be nil. An error of
+// look ends n.
 func RunToEnd(ctx context.Context, n runnable, pipeline string, every time.Duration, look func(api.Status) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	ran := make(chan error, 1) // length 1: Run may end before we look
 	go func() { ran <- n.Run(ctx) }()
-	tick := time.NewTicker(every)
-	defer tick.Stop()
-	for {
+	for began := time.Now(); ; {
 		select {
 		case err := <-ran: // by itself, or ctx is done and it has drained
 			return errors.Join(err, context.Cause(ctx))
-		case <-tick.C:
+		case <-time.After(min(max(time.Since(began)/lookShare, lookMin), every)):
 		}
 		st, err := n.Status(ctx)
 		if err != nil {

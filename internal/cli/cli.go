@@ -2,6 +2,7 @@
 // command line to try, start, watch and check them. cmd/weir and cmd/node only call Main.
 //
 //	weir pipe 'CMD' 'CMD' ...   stdin through programs to stdout, one process
+//	weir run FILE               a whole pipeline, one process
 //	weir up FILE                a whole pipeline on this machine, a process per node
 //	weir start                  one node of a cluster of machines
 //	weir status                 what a running cluster does
@@ -112,7 +113,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 plan: something would change, 65 bad da
 		title string
 		verbs []*cobra.Command
 	}{
-		{"First steps:", []*cobra.Command{newUp(), newPipe(), newMapReduce(), newStart(), newStatus(), newApply(), newSim()}},
+		{"First steps:", []*cobra.Command{newRun(), newUp(), newPipe(), newMapReduce(), newStart(), newStatus(), newApply(), newSim()}},
 		{"Pipelines:", []*cobra.Command{
 			newLint(), newPlan(), newGraph(), newPause(), newResume(), newRemove(), newPut(), newSubmit(), newJobs(), newDead(),
 		}},

@@ -16,12 +16,14 @@ import (
 	"weir/node/api"
 )
 
-// console is stderr of `up`: log lines, and below them, on a terminal only, lines of progress
-// that are rewritten in place. One goroutine uses it.
+// console is stderr of a run: log lines, and below them, on a terminal only, lines of progress
+// that are rewritten in place. Its methods may be called concurrently.
 type console struct {
 	w        io.Writer
 	terminal bool
 	names    int // width of the widest node name
+
+	mu       sync.Mutex
 	progress string
 }
 
@@ -67,24 +69,10 @@ func isTerminal(w io.Writer) bool {
 	return ok && os.Getenv("TERM") != "dumb"
 }
 
-// sharedConsole is a console for the log of nodes in this process, which has lines from any goroutine.
-type sharedConsole struct {
-	mu  sync.Mutex
-	con *console
-}
-
-// Write writes a line of a log.
-func (c *sharedConsole) Write(line []byte) (int, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.con.line(strings.TrimSuffix(string(line), "\n"))
+// Write writes a line of the log of a node in this process.
+func (c *console) Write(line []byte) (int, error) {
+	c.line(strings.TrimSuffix(string(line), "\n"))
 	return len(line), nil
-}
-
-func (c *sharedConsole) show(text string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.con.show(text)
 }
 
 // columns is the width of the terminal.
@@ -110,6 +98,8 @@ func (c *console) log(node, text string) {
 
 // line writes a line of our own.
 func (c *console) line(text string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.wipe()
 	fmt.Fprintln(c.w, text)
 	c.draw()
@@ -120,6 +110,8 @@ func (c *console) show(text string) {
 	if !c.terminal {
 		return
 	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.wipe()
 	columns, rows := sizeOf(c.w) // what wraps or scrolls away cannot be wiped
 	lines := strings.Split(firstLines(text, rows/2), "\n")

@@ -18,8 +18,8 @@ import (
 	"weir/topology"
 )
 
-// endEvery is how often a node in our own process is asked whether its pipeline has ended: no
-// person waits for less, and an answer costs microseconds.
+// endEvery is how often a node in our own process is asked whether its pipeline has ended, in a run that has lasted a while. No
+// person notices less, and an answer costs microseconds.
 const endEvery = 20 * time.Millisecond
 
 // here is a pipeline that runs in this process.
@@ -61,10 +61,8 @@ func (h *here) run(cmd *cobra.Command) error {
 	for _, r := range h.file.Roles {
 		nodes = max(nodes, r.Nodes)
 	}
-	cfg := node.Config{
-		ID: topology.NodeID(h.file.Pipeline.Name), Pipelines: []topology.Pipeline{h.file.Pipeline}, Secret: newSecret(),
-		Listen: "127.0.0.1:0", Memory: max(int64(h.memory)/int64(nodes), memoryLeast), Voters: 1, Log: slog.New(h.log),
-	}
+	cfg := alone(h.file, h.file.Pipeline.Name)
+	cfg.Secret, cfg.Memory, cfg.Log = newSecret(), max(int64(h.memory)/int64(nodes), memoryLeast), slog.New(h.log)
 	first, err := h.node(cfg, 1)
 	if err != nil {
 		return err
@@ -89,16 +87,22 @@ func (h *here) run(cmd *cobra.Command) error {
 	return errors.Join(err, g.Wait())
 }
 
+// alone is the config of a node in this process that makes a cluster for the pipeline of a file, and is its only voter.
+func alone(f *spec.File, id string) node.Config {
+	return node.Config{ID: topology.NodeID(id), Pipelines: []topology.Pipeline{f.Pipeline}, Listen: "127.0.0.1:0", Voters: 1}
+}
+
 // memoryLeast is the least memory of a node, in bytes.
 const memoryLeast = 1 << 20
 
 // node makes the node of that number, from 1. It serves the roles that have so many nodes.
 func (h *here) node(cfg node.Config, number int) (*node.Node, error) {
+	opt := node.AssembleOptions{Node: cfg.ID, DataDir: cfg.DataDir, Log: cfg.Log, Stdin: os.Stdin, Stdout: os.Stdout}
 	for _, name := range h.file.Pipeline.Graph.Roles() {
-		if r := h.file.Roles[name]; r.Nodes < number || h.join != "" && r.Sh != "" {
+		if r := h.file.Roles[name]; r.Nodes < number || h.join != "" && r.Sh != "" || r.Tap != nil && r.Tap.Put {
 			continue
 		}
-		role, err := node.Assemble(h.file, h.file.Pipeline.Name+"/"+name, node.AssembleOptions{Node: cfg.ID, Log: cfg.Log, Stdin: os.Stdin, Stdout: os.Stdout})
+		role, err := node.Assemble(h.file, h.file.Pipeline.Name+"/"+name, opt)
 		if err != nil {
 			return nil, err
 		}

@@ -108,12 +108,12 @@ the exit code is 1.`,
 
 // mapReduce runs the pipeline, with a line of progress on a terminal, and lists what has failed.
 func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
-	con, began := &sharedConsole{con: newConsole(cmd.ErrOrStderr())}, time.Now()
+	con, began := newConsole(cmd.ErrOrStderr()), time.Now()
 	var failed failures
 	h := &here{file: f, memory: cfg.Memory, log: slog.NewTextHandler(con, &slog.HandlerOptions{Level: cfg.LogLevel}), letter: failed.add}
 	h.join, h.secret, h.show = cfg.Join, cfg.secret, func(api.Status) {}
 	h.hasty = true // a part of the result is of no use
-	if con.con.terminal {
+	if con.terminal {
 		var shown time.Time
 		total := tap.Size(f.Roles["input"].Tap)
 		h.show = func(st api.Status) {
@@ -123,7 +123,7 @@ func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
 			shown = time.Now()
 			p := progress{Pipeline: pipelineOf(st, f.Pipeline.Name), Status: st, Nodes: len(st.Nodes), Took: time.Since(began), Total: total}
 			p.PerSecond = float64(p.LinesIn) / p.Took.Seconds()
-			con.show(p.line(con.con.columns() - 1))
+			con.show(p.line(con.columns() - 1))
 		}
 	}
 	err := h.run(cmd)

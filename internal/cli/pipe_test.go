@@ -90,10 +90,10 @@ func TestRunToEnd(t *testing.T) {
 		{name: "failed", node: endingNode{after: time.Second, state: api.Pipeline{State: "failed", Reason: "grep: exit 2", ExitCode: 2}},
 			code: 2, text: "grep: exit 2", took: time.Second},
 		{name: "reader gone", node: endingNode{state: api.Pipeline{State: "failed", Reason: "x", ExitCode: exitReaderGone}},
-			code: exitReaderGone, text: "exit", took: 2 * endEvery},
+			code: exitReaderGone, text: "exit", took: 2 * time.Millisecond},
 		{name: "the node breaks", node: endingNode{after: time.Hour, stopAt: time.Minute, err: boom}, code: exitFailed, text: "mux: boom", took: time.Minute},
 		{name: "interrupted", node: endingNode{after: time.Hour}, interrupt: time.Second, code: exitInterrupted, text: "exit", took: time.Second},
-		{name: "finished, then it breaks", node: endingNode{state: api.Pipeline{State: "finished"}, err: boom}, code: exitFailed, text: "mux: boom", took: 2 * endEvery},
+		{name: "finished, then it breaks", node: endingNode{state: api.Pipeline{State: "finished"}, err: boom}, code: exitFailed, text: "mux: boom", took: 2 * time.Millisecond},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -117,8 +117,8 @@ func TestRunToEnd(t *testing.T) {
 				if n.running {
 					t.Error("the node still runs")
 				}
-				if took := time.Since(n.began); took != tt.took {
-					t.Errorf("took %s, want %s", took, tt.took)
+				if took := time.Since(n.began); took < tt.took || took > tt.took+tt.took/50 {
+					t.Errorf("took %s, want %s, or up to 2 %% more", took, tt.took)
 				}
 			})
 		})

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -23,7 +22,7 @@ import (
 	"weir/topology"
 )
 
-// upConfig is what `up` was asked to do.
+// upConfig is what `up` or `run` was asked to do.
 type upConfig struct {
 	File      string
 	Set       map[string]string
@@ -40,6 +39,7 @@ type upConfig struct {
 
 	again bool // DataDir is that of an earlier run
 	files bool // each record is a whole file: there are no lines to count
+	quiet bool // there is a summary only if it tells of dead letters
 }
 
 func newUp() *cobra.Command {
@@ -60,23 +60,28 @@ A pipeline with tap: jobs runs until Ctrl-C. With --submit it does one job, prin
 		Args:              oneFile,
 		ValidArgsFunction: completeFile,
 	}
-	flags := cmd.Flags()
-	cfg.Set = addSet(flags)
-	addHTTP(flags, &cfg.HTTP)
-	flags.StringVar(&cfg.DataDir, "data-dir", "", "keep dead letters, and how far the taps are, in `DIR` (default nothing is kept)")
-	flags.DurationVar(&cfg.KillAfter, "kill-orchestrator", 0,
+	cfg.addFlags(cmd)
+	cmd.Flags().DurationVar(&cfg.KillAfter, "kill-orchestrator", 0,
 		"kill -9 the orchestrator's process this long `AFTER` the first record reached a sink")
-	flags.IntVar(&cfg.Voters, "voters", votersDefault, "`NUMBER` of nodes that elect the orchestrator, 1 to 5")
-	flags.Var(&cfg.Memory, "memory", "the most a node may hold of records")
-	flags.BoolVar(&cfg.JSON, "json", false, "print the figures of the run as one JSON object, the last line of stdout")
-	flags.StringVar(&cfg.Submit, "submit", "", "do the job of the document `JSON`, print its result, and end")
-	flags.BoolVar(&cfg.ReplayDead, "replay-dead", false, "also replay the dead letters that earlier runs have left in --data-dir")
-	addLogLevel(cmd, &cfg.LogLevel)
+	cmd.Flags().IntVar(&cfg.Voters, "voters", votersDefault, "`NUMBER` of nodes that elect the orchestrator, 1 to 5")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		cfg.File = args[0]
 		return up(cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
 	})
 	return cmd
+}
+
+// addFlags adds the flags that `up` and `run` share.
+func (cfg *upConfig) addFlags(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	cfg.Set = addSet(flags)
+	addHTTP(flags, &cfg.HTTP)
+	flags.StringVar(&cfg.DataDir, "data-dir", "", "keep dead letters, and how far the taps are, in `DIR` (default nothing is kept)")
+	flags.Var(&cfg.Memory, "memory", "the most a node may hold of records")
+	flags.BoolVar(&cfg.JSON, "json", false, "print the figures of the run as one JSON object, the last line of stdout")
+	flags.StringVar(&cfg.Submit, "submit", "", "do the job of the document `JSON`, print its result, and end")
+	flags.BoolVar(&cfg.ReplayDead, "replay-dead", false, "also replay the dead letters that earlier runs have left in --data-dir")
+	addLogLevel(cmd, &cfg.LogLevel)
 }
 
 // up runs the pipeline of a file to its end. Call it from the main goroutine: see main.
@@ -88,38 +93,62 @@ func up(cfg upConfig, stdout, stderr io.Writer) error {
 		return &exitError{exitUsage, fmt.Errorf("--kill-orchestrator %s: choose a time from 0 on", cfg.KillAfter)}
 	}
 	// Each node reads the file again.
-	if fi, err := os.Stat(cfg.File); err == nil && (spec.OwnStream(cfg.File) || fi.Mode()&(fs.ModeNamedPipe|fs.ModeSocket) != 0) {
+	if isStream(cfg.File) {
 		return &exitError{exitUsage, fmt.Errorf("%s can be read once only, and each node reads the pipeline file: write it to a file", cfg.File)}
 	}
 	f, err := loadSpec(cfg.File, cfg.Set, stderr)
 	if err != nil {
 		return err
 	}
-	if cfg.Submit != "" {
-		if !slices.ContainsFunc(f.Pipeline.Roles, func(r topology.Role) bool { return r.Jobs != nil }) {
-			return &exitError{exitUsage, fmt.Errorf("--submit: pipeline %s takes no jobs: no role of it has tap: jobs", f.Pipeline.Name)}
-		}
-		if err := (api.Submit{Doc: json.RawMessage(cfg.Submit)}).Check(); err != nil {
-			return err
-		}
-	}
-	replay, err := newUpReplay(cfg, f.Pipeline.Name, planNodes(f, cfg.Voters))
+	fl, err := newFleet(cfg, f, planNodes(f, cfg.Voters), stdout, stderr)
 	if err != nil {
 		return err
+	}
+	if fl.exe, err = os.Executable(); err != nil {
+		return fmt.Errorf("find the program to run nodes with: %w", err)
+	}
+	fl.env = withoutFlags(os.Environ(), newStart().Flags())
+	defer os.Remove(fl.socket) // a killed node leaves it behind
+	// Length 2: the second Ctrl-C must not get lost behind the first.
+	signals := make(chan os.Signal, 2)
+	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
+	defer signal.Stop(signals)
+	err = fl.run(signals)
+	return fl.conclude(fl.figures(), err)
+}
+
+// isStream reports whether path names something that can be read only once, such as a pipe.
+func isStream(path string) bool {
+	fi, err := os.Stat(path)
+	return err == nil && (spec.OwnStream(path) || fi.Mode()&(fs.ModeNamedPipe|fs.ModeSocket) != 0)
+}
+
+// newFleet checks the flags against the pipeline, and prepares the data dir for the nodes of the plan.
+func newFleet(cfg upConfig, f *spec.File, plan []plannedNode, stdout, stderr io.Writer) (*fleet, error) {
+	if cfg.Submit != "" {
+		if !slices.ContainsFunc(f.Pipeline.Roles, func(r topology.Role) bool { return r.Jobs != nil }) {
+			return nil, &exitError{exitUsage, fmt.Errorf("--submit: pipeline %s takes no jobs: no role of it has tap: jobs", f.Pipeline.Name)}
+		}
+		if err := (api.Submit{Doc: json.RawMessage(cfg.Submit)}).Check(); err != nil {
+			return nil, err
+		}
+	}
+	if err := checkOwner(cfg.DataDir, plan); err != nil {
+		return nil, err
+	}
+	replay, err := newUpReplay(cfg, f.Pipeline.Name, plan)
+	if err != nil {
+		return nil, err
 	}
 	secret, err := cfg.secret(stderr)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	exe, err := os.Executable()
-	if err != nil {
-		return fmt.Errorf("find the program to run nodes with: %w", err)
-	}
-	fl := &fleet{
+	cfg.files = readsFiles(f)
+	return &fleet{
 		cfg:    cfg,
 		spec:   f,
-		exe:    exe,
-		env:    withoutFlags(os.Environ(), newStart().Flags()),
+		plan:   plan,
 		secret: hex.EncodeToString(secret),
 		socket: filepath.Join(api.Dir(), fmt.Sprintf("%s-%d.sock", f.Pipeline.Name, os.Getpid())),
 		stdin:  os.Stdin,
@@ -127,43 +156,24 @@ func up(cfg upConfig, stdout, stderr io.Writer) error {
 		con:    newConsole(stderr),
 		grace:  stopGrace,
 		replay: replay,
-	}
-	defer os.Remove(fl.socket) // a killed node leaves it behind
-	// Length 2: the second Ctrl-C must not get lost behind the first.
-	signals := make(chan os.Signal, 2)
-	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
-	defer signal.Stop(signals)
-	runErr := fl.run(signals)
-	figs := fl.figures()
-	replayErr := replay.end(&figs, fl.con)
-	if cfg.JSON {
-		if err := json.NewEncoder(stdout).Encode(figs); err != nil {
-			return fmt.Errorf("write the figures: %w", err)
-		}
-	} else if cfg.Submit == "" && (runErr == nil || figs.LinesOut > 0) { // else its one sentence says it all
-		cfg.files = readsFiles(f)
-		writeSummary(stderr, figs, fl.last, fl.kill, cfg)
-		writeResults(stderr, f)
-	}
-	return cmp.Or(runErr, replayErr)
+	}, nil
 }
 
-// secret is that of the run's cluster, kept beside its data dirs, if there are any.
-func (cfg *upConfig) secret(stderr io.Writer) ([]byte, error) {
-	if cfg.DataDir == "" {
-		return newSecret(), nil
-	}
-	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
-		return nil, &exitError{exitDisk, fmt.Errorf("--data-dir: %w", err)}
-	}
-	path := filepath.Join(cfg.DataDir, "secret")
-	_, err := os.Lstat(path)
-	if cfg.again = !errors.Is(err, fs.ErrNotExist); !cfg.again {
-		if err := os.WriteFile(path, []byte(hex.EncodeToString(newSecret())+"\n"), 0o600); err != nil {
-			return nil, &exitError{exitDisk, fmt.Errorf("--data-dir: %w", err)}
+// conclude tells how a run went whose nodes have all ended, and returns the error of the verb.
+func (f *fleet) conclude(figs figures, runErr error) error {
+	replayErr := f.replay.end(&figs, f.con)
+	switch {
+	case f.cfg.JSON:
+		if err := json.NewEncoder(f.stdout).Encode(figs); err != nil {
+			return fmt.Errorf("write the figures: %w", err)
 		}
+	case f.cfg.Submit != "", runErr != nil && figs.LinesOut == 0: // the result or the error says it all
+	case f.cfg.quiet && figs.DeadLetters == 0 && figs.Replayed == nil:
+	default:
+		writeSummary(f.con.w, figs, f.last, f.kill, f.cfg)
+		writeResults(f.con.w, f.spec)
 	}
-	return findSecret("", path, stderr)
+	return cmp.Or(runErr, replayErr)
 }
 
 // loadSpec reads a pipeline file and lints it: problems go to w, an error among them ends it.
