@@ -1,0 +1,187 @@
+package aggregate
+
+import (
+	"bytes"
+	"hash/maphash"
+	"math/big"
+)
+
+// state is what a function has seen of some values. A single value is a state with the count 1.
+type state struct {
+	count  int64   // 0 if it has seen none; exact only for count and mean
+	number decimal // the sum, the minimum or the maximum
+	text   []byte  // in place of number, a minimum or maximum that is a string, as canonical JSON
+}
+
+// cell is a state in a table. It has no pointer, so the garbage collector does not read tables.
+type cell struct {
+	count int64
+	value int64 // the coefficient; of a large number, its index in larges; of a text, its offset in texts
+	size  int32 // the scale of a number, or the length of a text
+	kind  cellKind
+}
+
+type cellKind uint8
+
+const (
+	smallCell cellKind = iota
+	largeCell
+	textCell
+)
+
+// These are the sizes by which a table estimates its memory, in bytes.
+const (
+	cellBytes  = 24
+	groupBytes = 4 + 16 // its end in keys, and its entry while the table is sorted
+	slotBytes  = 8
+	largeBytes = 80 // a big.Int, a pointer to it and its spare words, without its digits
+)
+
+// slotsMin is the size of an empty hash table. It is a power of two.
+const slotsMin = 64
+
+// table has a row of cells for each key. Groups are numbered in the order in which they came.
+type table struct {
+	columns []column
+	seed    maphash.Seed
+	slots   []uint64 // open addressing, at most half full: 32 bits of the hash, then the group's number + 1
+	keys    []byte
+	ends    []uint32 // group g has keys[ends[g]:ends[g+1]]
+	cells   []cell
+
+	texts       []byte
+	larges      []*big.Int
+	largesBytes int
+	calculator
+}
+
+func newTable(columns []column) *table {
+	return &table{columns: columns, seed: maphash.MakeSeed(), slots: make([]uint64, slotsMin), ends: []uint32{0}}
+}
+
+func (t *table) groups() int { return len(t.ends) - 1 }
+
+func (t *table) key(group int) []byte { return t.keys[t.ends[group]:t.ends[group+1]] }
+
+func (t *table) row(group int) []cell { return t.cells[group*len(t.columns):][:len(t.columns)] }
+
+// bytes estimates the memory in use. A group has two to four slots.
+func (t *table) bytes() int {
+	return len(t.keys) + t.groups()*(groupBytes+3*slotBytes) + len(t.cells)*cellBytes + len(t.texts) + t.largesBytes
+}
+
+// reset empties the table, and keeps its memory.
+func (t *table) reset() {
+	clear(t.slots)
+	clear(t.larges)
+	t.keys, t.ends, t.cells, t.texts, t.larges, t.largesBytes = t.keys[:0], t.ends[:1], t.cells[:0], t.texts[:0], t.larges[:0], 0
+}
+
+// find returns the row of a key, which it adds if it is new. The row is valid until the next find.
+func (t *table) find(key []byte) []cell {
+	hash, mask := maphash.Bytes(t.seed, key)>>32, uint64(len(t.slots)-1)
+	i := hash & mask
+	for ; t.slots[i] != 0; i = (i + 1) & mask {
+		if group := int(uint32(t.slots[i])) - 1; t.slots[i]>>32 == hash && bytes.Equal(t.key(group), key) {
+			return t.row(group)
+		}
+	}
+	t.keys = append(t.keys, key...)
+	t.ends = append(t.ends, uint32(len(t.keys)))
+	for range t.columns {
+		t.cells = append(t.cells, cell{})
+	}
+	t.slots[i] = hash<<32 | uint64(t.groups())
+	if 2*t.groups() > len(t.slots) {
+		t.grow()
+	}
+	return t.row(t.groups() - 1)
+}
+
+func (t *table) grow() {
+	slots := make([]uint64, 2*len(t.slots))
+	mask := uint64(len(slots) - 1)
+	for _, slot := range t.slots {
+		if slot != 0 {
+			i := slot >> 32 & mask
+			for slots[i] != 0 {
+				i = (i + 1) & mask
+			}
+			slots[i] = slot
+		}
+	}
+	t.slots = slots
+}
+
+// merge adds s to a cell of the function f, and keeps no memory of s. It is commutative and associative.
+func (t *table) merge(c *cell, f function, s *state) {
+	switch {
+	case f == count || s.count == 0:
+	case f == sum || f == mean:
+		t.setNumber(c, t.add(t.number(c), s.number))
+	case c.count > 0 && (t.order(s, c) < 0) != (f == minimum):
+	case s.text != nil:
+		t.setText(c, s.text)
+	default:
+		t.setNumber(c, s.number)
+	}
+	c.count += s.count
+}
+
+// order compares the value of s with that of c. As in jq, all numbers come before all strings.
+func (t *table) order(s *state, c *cell) int {
+	switch {
+	case s.text != nil && c.kind == textCell:
+		return compareStrings(s.text, t.text(c))
+	case s.text != nil:
+		return 1
+	case c.kind == textCell:
+		return -1
+	}
+	return t.compare(s.number, t.number(c))
+}
+
+func (t *table) number(c *cell) decimal {
+	if c.kind == largeCell {
+		return decimal{large: t.larges[c.value], scale: int(c.size)}
+	}
+	return decimal{small: c.value, scale: int(c.size)}
+}
+
+func (t *table) setNumber(c *cell, d decimal) {
+	c.size = int32(d.scale)
+	if d.large == nil && c.kind != largeCell {
+		c.kind, c.value = smallCell, d.small
+	} else {
+		t.setLarge(c, d)
+	}
+}
+
+func (t *table) setLarge(c *cell, d decimal) {
+	if c.kind != largeCell {
+		c.kind, c.value = largeCell, int64(len(t.larges))
+		t.larges = append(t.larges, new(big.Int))
+		t.largesBytes += largeBytes
+	}
+	n := t.larges[c.value]
+	before := cap(n.Bits())
+	if d.large != nil {
+		n.Set(d.large)
+	} else {
+		n.SetInt64(d.small)
+	}
+	t.largesBytes += 8 * (cap(n.Bits()) - before)
+}
+
+func (t *table) text(c *cell) []byte { return t.texts[c.value:][:c.size] }
+
+// setText overwrites the cell's text if the new one fits. Otherwise the old one is waste until the next reset.
+func (t *table) setText(c *cell, text []byte) {
+	if c.kind == textCell && len(text) <= int(c.size) {
+		copy(t.texts[c.value:], text)
+	} else {
+		c.kind, c.value = textCell, int64(len(t.texts))
+		t.texts = append(t.texts, text...)
+	}
+	c.size = int32(len(text))
+}
