@@ -19,23 +19,29 @@ const (
 	// line is much work, so its first blocks are smaller.
 	firstRead = 128
 	readShare = 8
+	// rampFactor bounds the first blocks of a planned size: one holds at most 3 times the bytes before it. So the first
+	// results, or errors, come at once, and five blocks lead from blockMin to 1 MiB.
+	rampFactor = 3
 )
 
 // rule says where a record ends.
 type rule struct {
 	cut       cut
 	recordMax int // bytes of a body
-	block     int // bytes, with cutFixed
+	block     int // bytes: of each block with cutFixed, else the size that they grow to quickly; 0 = none
 }
 
+// cut is hashed into positions, so its numbers never change.
 type cut int
 
 const (
-	cutLine  cut = iota // at each newline
-	cutBlock            // at the first newline after a part of what came before
-	cutFixed            // at the first newline after so many bytes
-	cutRead             // at the last newline there is, within a part of what came before: for what cannot be read again
-	cutFile             // at the end of each file
+	cutLine    cut = iota // at each newline
+	cutBlock              // at the first newline after a part of what came before
+	cutFixed              // at the first newline after so many bytes
+	cutRead               // at the last newline there is, within a part of what came before: for what cannot be read again
+	cutFile               // at the end of each file
+	cutPlanned            // as cutBlock, but blocks soon have a size that follows from that of the input: see plan.go
+	cutApart              // as cutPlanned, and at the end of each file
 )
 
 // how names the rule, and what else the records follow from, for a mark.
@@ -48,24 +54,40 @@ func (r rule) how(more ...any) uint32 {
 func (r rule) target(before int64) int {
 	n := 1
 	switch r.cut {
-	case cutBlock:
-		n = int(min(max(before/blockShare, blockMin), blockMax))
+	case cutBlock, cutPlanned, cutApart:
+		n = r.grown(before, blockShare, blockMin)
 	case cutFixed:
 		n = r.block
 	case cutRead:
-		n = int(min(max(before/readShare, firstRead), blockMax))
+		n = r.grown(before, readShare, firstRead)
 	}
-	return max(1, min(n, r.recordMax+1))
+	return max(1, min(n, r.bodyMax()+1))
+}
+
+// grown is the size of a block behind so many bytes: a share of them, or more on the way to the planned size.
+func (r rule) grown(before, share, least int64) int {
+	return int(max(least, min(before/share, blockMax), min(rampFactor*before, int64(r.block))))
+}
+
+// bodyMax is the most bytes of a record. Only a planned block may have more than a line.
+func (r rule) bodyMax() int {
+	if r.cut != cutFixed && r.block > blockMax {
+		return max(r.recordMax, r.block)
+	}
+	return r.recordMax
 }
 
 // room is how many bytes to ask the source for, when so many are pending and that is not
 // enough: what is missing and some of the line that ends the record. For a line that goes on
 // and on it doubles, so that a long one is not searched and copied again and again.
 func (r rule) room(pending int, before int64) int {
-	if r.cut == cutRead {
+	missing := r.target(before) - pending
+	switch {
+	case r.cut == cutRead && r.block > 0 && missing >= readMin:
+		return missing // what lies behind the block would become a small one
+	case r.cut == cutRead:
 		return max(blockMax, pending)
 	}
-	missing := r.target(before) - pending
 	return readMin + max(missing, -missing)
 }
 
@@ -73,7 +95,20 @@ func (r rule) room(pending int, before int64) int {
 // more are needed, or, when the input has ended, there are no more records. Not ok: the line
 // they begin with is too long.
 func (r rule) next(pending []byte, before int64, ended bool) (n int, ok bool) {
-	window := pending[:min(len(pending), r.recordMax+1)]
+	n, ok = r.end(pending, before, ended)
+	for at := 0; n-at > r.recordMax; { // a large block ends before a line that is too long
+		i := bytes.LastIndexByte(pending[at:at+r.recordMax+1], '\n')
+		if i < 0 {
+			return at, at > 0
+		}
+		at += i + 1
+	}
+	return n, ok
+}
+
+// end is next without a look at the lines within a block.
+func (r rule) end(pending []byte, before int64, ended bool) (n int, ok bool) {
+	window := pending[:min(len(pending), r.bodyMax()+1)]
 	if r.cut == cutRead {
 		if n = bytes.LastIndexByte(window[:min(len(window), r.target(before))], '\n') + 1; n == 0 {
 			n = bytes.IndexByte(window, '\n') + 1
@@ -86,7 +121,7 @@ func (r rule) next(pending []byte, before int64, ended bool) (n int, ok bool) {
 	switch {
 	case n > 0:
 		return n, true
-	case len(window) > r.recordMax:
+	case len(window) > r.bodyMax():
 		// The line that would end the record makes it too large, so it begins the next.
 		n = bytes.LastIndexByte(window, '\n') + 1
 		return n, n > 0

@@ -28,6 +28,7 @@ func File(path string, cfg Config) (stream.Tap, error) {
 	if cfg.Shared && !cfg.CSV && !cfg.Files && packing(path) == "" {
 		return &rangesTap{scope: scope{true, true}, cfg: cfg, path: path, each: rangeBytesMin}, nil
 	}
+	cfg.planned = true
 	return &filesTap{scope: scope{cfg.Shared, true}, cfg: cfg, partition: path, path: path}, nil
 }
 
@@ -106,7 +107,30 @@ func (t *filesTap) Open(_ context.Context, partition string, at stream.Position)
 	if err != nil {
 		return nil, err
 	}
-	all, err := t.files(partition, true, len(at) == 0) // from a mark there may be none left
+	return t.from(partition, from, len(at) == 0)
+}
+
+// Again implements stream.Comparer. It cuts as the reader did whose first record ended at first.
+func (t *filesTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
+	was, err := t.placeOf(first)
+	if err != nil {
+		return nil, err
+	}
+	r, err := t.from(partition, place{how: was.how}, true) // before the check, so that an input which is replaced in between is found
+	if err != nil {
+		return nil, err
+	}
+	check, err := t.Open(ctx, partition, first)
+	if err != nil {
+		_ = r.Close() // nothing was read
+		return nil, err
+	}
+	return r, check.Close()
+}
+
+// from opens a partition at a place, or, if fresh, at its start.
+func (t *filesTap) from(partition string, from place, fresh bool) (stream.Reader, error) {
+	all, err := t.files(partition, true, fresh) // from a mark there may be none left
 	if err != nil {
 		return nil, err
 	}
@@ -130,11 +154,15 @@ func (t *filesTap) Open(_ context.Context, partition string, at stream.Position)
 
 // text returns the reader of the text of files from a place on.
 func (t *filesTap) text(src *files, from place) (stream.Reader, error) {
-	src.many, src.apart, src.table, src.whole = t.patterns != nil, t.cfg.CSV, castagnoli(), true
+	r, err := t.ruleAt(src, &from)
+	if err != nil {
+		return nil, err
+	}
+	src.many, src.apart, src.table, src.whole = t.patterns != nil, t.cfg.CSV || r.cut == cutApart, castagnoli(), true
 	if err := src.begin(from); err != nil {
 		return nil, err
 	}
-	made := t.cfg.reader(src, t.cfg.rule(cutBlock), from.before)
+	made := t.cfg.cutter(src, r, from.before)
 	if table, ok := made.(*rows); ok && src.place.offset > 0 && src.index < len(src.paths) {
 		if err := table.resume(src.paths[src.index], src.place.offset); err != nil {
 			src.close()

@@ -75,7 +75,7 @@ func (t *followTap) Open(_ context.Context, partition string, at stream.Position
 			src.complain(err) // the first read tries again
 		}
 	}
-	return &reader{src: src, rule: r, origin: t.cfg.Origin, before: from.before}, nil
+	return t.cfg.lines(src, r, from.before), nil
 }
 
 // Again finds the file as Open does, and goes back in it.

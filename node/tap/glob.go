@@ -39,6 +39,7 @@ func Glob(patterns []string, cfg Config) (stream.Tap, error) {
 	if len(name) > nameBytesMax {
 		name = fmt.Sprintf("%s and %d more, %08x", patterns[0], len(patterns)-1, crc32.ChecksumIEEE([]byte(name)))
 	}
+	cfg.planned = true
 	return &filesTap{scope: scope{cfg.Shared, true}, cfg: cfg, partition: name, patterns: patterns}, nil
 }
 

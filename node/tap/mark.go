@@ -81,10 +81,10 @@ func (r rule) resume(at stream.Position, more ...any) (place, error) {
 		return place{how: how}, nil
 	}
 	p, err := parseMark(at)
-	switch {
-	case err != nil:
+	if err != nil {
 		return p, reset("%v", err)
-	case p.how != how:
+	}
+	if _, ok := r.kept(p.how, more...); !ok {
 		return p, reset("records are cut otherwise than before")
 	}
 	return p, nil
@@ -94,8 +94,7 @@ func (r rule) resume(at stream.Position, more ...any) (place, error) {
 // window before it and that of what came since: 4 to 8 KiB, or all there is.
 const sumWindow = 4 << 10
 
-// sum is CRC-32C of the text before a place: it grows with each record and costs less than a
-// nanosecond for 8 bytes.
+// sum is CRC-32C of the text before a place. A record adds its last 8 KiB at most.
 type sum struct {
 	last uint32 // of the last whole window
 	now  uint32 // since then
@@ -103,6 +102,9 @@ type sum struct {
 
 // add counts p in, which begins at offset.
 func (s *sum) add(table *crc32.Table, p []byte, offset int64) {
+	if from := sumFrom(offset+int64(len(p)), offset); from > offset { // no earlier window is kept
+		*s, p, offset = sum{}, p[from-offset:], from
+	}
 	for len(p) > 0 {
 		n := min(len(p), sumWindow-int(offset%sumWindow))
 		s.now = crc32.Update(s.now, table, p[:n])

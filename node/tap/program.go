@@ -60,7 +60,7 @@ func (t *programTap) Open(ctx context.Context, partition string, at stream.Posit
 	}
 	src := &program{tap: t}
 	src.ctx, src.cancel = context.WithCancel(context.WithoutCancel(ctx)) // until Close
-	return t.cfg.reader(src, t.cfg.rule(cutRead), 0), nil
+	return t.cfg.cutter(src, t.cfg.rule(cutRead), 0), nil
 }
 
 // program is the source of a program.

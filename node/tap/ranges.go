@@ -115,7 +115,7 @@ func (t *rangesTap) Open(_ context.Context, partition string, at stream.Position
 		_ = src.close()
 		return nil, err
 	}
-	return &reader{src: src, rule: r, origin: t.cfg.Origin, before: from.before}, nil
+	return t.cfg.lines(src, r, from.before), nil
 }
 
 // ranged is the source of a range.

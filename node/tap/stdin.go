@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
+	"time"
 
 	"weir/node/pipes"
 	"weir/stream"
@@ -42,7 +44,7 @@ func (t *stdinTap) Open(_ context.Context, partition string, at stream.Position)
 	if len(at) > 0 {
 		return nil, fmt.Errorf("open tap %s: standard input cannot be read again from a mark", partition)
 	}
-	if t.src != nil && t.src.begun {
+	if t.src != nil && t.src.had > 0 {
 		return nil, errors.New("the tap has started again, but standard input cannot be read again: run the pipeline once more")
 	}
 	src := &stdin{r: t.r}
@@ -50,24 +52,60 @@ func (t *stdinTap) Open(_ context.Context, partition string, at stream.Position)
 	if f, ok := t.r.(*os.File); ok {
 		pipes.Grow(f)
 		src.file = f
+		if t.cfg.Block && t.cfg.Workers > 0 {
+			src.planFor(t.cfg)
+		}
 	}
-	return t.cfg.reader(src, t.cfg.rule(cutRead), 0), nil
+	return t.cfg.cutter(src, t.cfg.rule(cutRead), 0), nil
 }
 
 // stdin is the source of standard input.
 type stdin struct {
 	r     io.Reader
-	file  *os.File // r, where it is a file
-	taken int64    // bytes
-	begun bool     // some bytes were read, if only half a line
+	file  *os.File   // r, where it is a file
+	taken int64      // bytes
+	had   int64      // bytes that were read, if only half a line
+	plan  func() int // returns the size that blocks grow to; nil: they grow slowly
 }
 
-// readMax is the most that is taken of standard input at once, in bytes: a block. Its rest is
-// better off in the pipe, where the next block grows.
-const readMax = blockMax
+const (
+	// readMax is the most that is taken of a pipe at once, in bytes: a block. Its rest is better off in the pipe, where the next block grows.
+	readMax = blockMax
+	// gatherFor is how long a block of a planned size waits for a writer that was ahead of the tap: a pipe holds less than such a block,
+	// and its writer needs a core to fill it again.
+	gatherFor = 20 * time.Millisecond
+)
+
+// planFor has blocks grow as those of a file do. Of a pipe only what has come so far tells the size.
+func (s *stdin) planFor(cfg Config) {
+	var size int64
+	if info, err := s.file.Stat(); err == nil && info.Mode().IsRegular() {
+		at, _ := s.file.Seek(0, io.SeekCurrent) // a regular file has a place
+		size = info.Size() - at
+	}
+	s.plan = func() int {
+		if size > 0 {
+			return cfg.plan(size)
+		}
+		return max(cfg.plan(s.had), int(min(s.taken/readShare, int64(cfg.plan(math.MaxInt64)))))
+	}
+}
 
 func (s *stdin) read(ctx context.Context, p []byte) (int, error) {
 	defer stream.Starved(ctx)()
+	n, err := s.readOnce(ctx, p)
+	if s.plan == nil || n < readMin || n == len(p) {
+		return n, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, gatherFor)
+	defer cancel()
+	for more := n; more > 0 && n < len(p); n += more {
+		more, _ = s.readOnce(ctx, p[n:]) // an error comes again, and an end too
+	}
+	return n, nil
+}
+
+func (s *stdin) readOnce(ctx context.Context, p []byte) (int, error) {
 	if s.file != nil {
 		if err := waitReadable(ctx, s.file); err != nil {
 			return 0, fmt.Errorf("read stdin: %w", err)
@@ -75,7 +113,7 @@ func (s *stdin) read(ctx context.Context, p []byte) (int, error) {
 	}
 	n, err := s.r.Read(p[:min(len(p), readMax)])
 	if n > 0 {
-		s.begun = true
+		s.had += int64(n)
 		return n, nil // an error comes again, and an end too
 	}
 	return 0, err

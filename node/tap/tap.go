@@ -26,7 +26,10 @@ import (
 
 // Config says how a tap cuts records, and who sees what it reads. The zero value cuts lines.
 type Config struct {
-	Block      bool         // blocks of whole lines; false: a record for each line
+	// Block makes blocks of whole lines; false: a record for each line. A live tap (Follow, Program, Stdin) gives the lines that are
+	// there, and waits for no more.
+	Block bool
+
 	BlockBytes int          // with Block: bytes of each; 0 = they grow with the input
 	CSV        bool         // the lines are rows of CSV, which become JSON objects
 	Files      bool         // a record for each file, to the byte; neither Block nor CSV applies
@@ -37,12 +40,32 @@ type Config struct {
 	Origin     *Origin      // headers that say where records come from; nil: none
 	Outputs    []string     // paths of files that the pipeline writes: no glob reads them
 	Log        *slog.Logger // nil = discard
+
+	// Numbered gives each record of text the header stream.HeaderAt, and ends a block with its file. Records have no such header
+	// where their number is not known: rows of CSV, the later ranges of a shared file, and a block with lines of two files, which a
+	// run still cuts if it began without Numbered.
+	Numbered bool
+	// Workers is how many handlers or processes work on the blocks at once. Blocks of files and of stdin then soon have a size that
+	// gives each of them 16 blocks or more. 0: blocks grow slowly, to a 64th of the bytes before them.
+	Workers int
+	// BlockMax is the most that blocks grow to with Workers, in bytes, up to BlockBytesMax; 0 = 512 KiB. Set it only if all that read the
+	// tap take blocks above RecordMax, as programs of mode each do. RecordMax then limits lines. It has no effect on CSV, or with
+	// a RecordMax below the default.
+	BlockMax int
+
+	planned bool // the tap keeps a planned size of blocks in its positions
 }
 
 // Validate returns the first error, with the field's name.
 func (c Config) Validate() error {
 	if c.RecordMax < 0 {
 		return fmt.Errorf("RecordMax: %d is negative", c.RecordMax)
+	}
+	if c.Workers < 0 {
+		return fmt.Errorf("Workers: %d is negative", c.Workers)
+	}
+	if c.BlockMax < 0 || c.BlockMax > BlockBytesMax {
+		return fmt.Errorf("BlockMax: %d is not from 0 to %d", c.BlockMax, BlockBytesMax)
 	}
 	return nil
 }
@@ -80,6 +103,9 @@ func (c Config) rule(blocks cut) rule {
 	}
 	if r.cut == cutBlock && c.BlockBytes > 0 {
 		r.cut, r.block = cutFixed, c.BlockBytes
+	}
+	if r.cut == cutBlock && c.planned {
+		r.cut = cutPlanned
 	}
 	return r
 }
@@ -134,12 +160,30 @@ type reader struct {
 	src    source
 	rule   rule
 	origin *Origin
+	number *numbering // nil: records have no numbers
 
 	buf    []byte // [head:] is pending
 	head   int
 	before int64 // bytes of the partition before buf[head]
 	ended  bool  // the source has
 	turn   bool  // what is pending is the rest of a file, and another follows
+}
+
+// lines makes the reader of a source that is no CSV.
+func (c Config) lines(src source, r rule, before int64) *reader {
+	made := &reader{src: src, rule: r, origin: c.Origin, before: before}
+	if c.Numbered {
+		made.number = newNumbering()
+	}
+	return made
+}
+
+// cutter makes the reader of any source.
+func (c Config) cutter(src source, r rule, before int64) stream.Reader {
+	if c.CSV {
+		return c.reader(src, r, before)
+	}
+	return c.lines(src, r, before)
 }
 
 // Next returns the next record. Body and mark are the caller's until the next call.
@@ -156,12 +200,17 @@ func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 			name, offset := r.src.at()
 			return stream.Out{}, nil, &DataError{File: name, Offset: offset, RecordMax: r.rule.recordMax}
 		case n > 0:
-			r.head += n
-			r.before += int64(n)
 			out := stream.Out{Body: bytes.TrimSuffix(pending[:n], newline)}
 			if r.origin != nil {
 				out.Header = r.origin.header(r.src.at())
 			}
+			if r.number != nil {
+				if err := r.number.stamp(ctx, r.src, &out, n); err != nil {
+					return stream.Out{}, nil, err
+				}
+			}
+			r.head += n
+			r.before += int64(n)
 			return out, r.src.take(pending[:n]), nil
 		case r.ended:
 			return stream.Out{}, nil, io.EOF
@@ -182,6 +231,9 @@ func (r *reader) fill(ctx context.Context) error {
 		return context.Cause(ctx)
 	}
 	pending := r.buf[r.head:]
+	if in, ok := r.src.(*stdin); ok && in.plan != nil {
+		r.rule.block = in.plan()
+	}
 	room := r.rule.room(len(pending), r.before)
 	if cap(pending)-len(pending) < room {
 		to := r.buf[:0]
