@@ -73,6 +73,9 @@ type Batch struct {
 	mu       sync.Mutex
 	sending  int        // calls that hand outputs on, or wait for credit
 	emitters []*emitter // at least as many as Records; reused with their buffers
+
+	bundle  []lineLetter // that have not left yet; mu guards these two as well
+	bundled int          // bytes of their bodies
 }
 
 // Len is the number of records.
@@ -91,6 +94,9 @@ func (b *Batch) Nack(i int, err error) {
 		e.nack = err
 	}
 }
+
+// Carries reports whether an edge starts at a port now.
+func (b *Batch) Carries(port string) bool { return b.outlet != nil && b.outlet.carries(port) }
 
 // Progress says that the handler still works. A handler needs it where its role has a deadline, and neither outputs nor nacks
 // show progress.
@@ -125,8 +131,10 @@ type emitter struct {
 	buf     []byte // kept from batch to batch
 	spare   []byte // another, for an output on its way
 	has     bool
-	ordinal int // of the held output
-	errs    int // outputs at PortErr so far
+	ordinal int    // of the held output
+	errs    int    // outputs at PortErr so far
+	failed  int    // lines that are dead letters
+	at      string // the record's HeaderAt
 	nack    error
 	closed  bool
 	keyed   bool // the record came on a keyed edge; its key falls into slot and lane
@@ -154,7 +162,7 @@ const heldBytesMax = 4 << 10
 func (b *Batch) reset() {
 	b.Records, b.trees, b.claims, b.blocks, b.bytes = b.Records[:0], b.trees[:0], b.claims[:0], b.blocks[:0], 0
 	b.lone, b.suspects, b.keyed, b.voids, b.parts = false, false, false, b.voids[:0], b.parts[:0]
-	b.trailed = b.outlet.gathered()
+	b.trailed, b.bundle, b.bundled = b.outlet.gathered(), nil, 0
 }
 
 // release lets go of what the records are parts of.
@@ -171,7 +179,9 @@ func appendRecord(rs []Record, w *wire.Record, t *tree) []Record {
 	link, _ := t.link()
 	r.ID.Source, r.ID.Gen, r.ID.Seq, r.ID.Path = w.Source, w.Gen, w.Seq, w.Path
 	r.From, r.Attempt = link.key.edge.From, int(w.Attempt)
-	r.Body, r.Key, r.Header = w.Body, w.Key, w.Header
+	if r.Body, r.Key = w.Body, w.Key; w.Header != nil {
+		r.Header = withoutAt(w.Header)
+	}
 	return rs
 }
 
@@ -188,6 +198,9 @@ func (b *Batch) add(w *wire.Record, t *tree) {
 	e := b.emitters[i]
 	e.has, e.nack, e.closed, e.ordinal, e.errs = false, nil, false, -1, 0
 	e.keyed, e.slot, e.lane, e.group = w.Keyed, w.Slot, w.Lane, nil
+	if e.failed, e.at = 0, ""; w.Header != nil {
+		e.at = w.Header[HeaderAt]
+	}
 	b.keyed = b.keyed || w.Keyed
 	if e.trail = nil; b.trailed { // else the trail ends here
 		e.trail, e.kept, e.keptBytes, e.notes = w.Trail, e.kept[:0], 0, nil
@@ -416,7 +429,7 @@ func (e *emitter) Offer(o Out) error {
 	return nil
 }
 
-// flush hands on the held outputs of all records that were not nacked.
+// flush hands on the held outputs and letters of all records that were not nacked.
 func (b *Batch) flush(ctx context.Context) error {
 	b.mu.Lock()
 	b.items = b.items[:0]
@@ -424,16 +437,24 @@ func (b *Batch) flush(ctx context.Context) error {
 		switch {
 		case e.nack != nil && !handledPartly(e.nack):
 		case b.trailed:
+			before := len(b.items)
 			b.items = e.placed(b.items)
+			e.blameVoid(b.items[before:])
 		case e.has:
 			b.items = append(b.items, e.item(&e.held, e.ordinal, true))
 		}
 	}
+	letters := len(b.bundle) > 0
 	b.mu.Unlock()
-	if len(b.items) == 0 {
-		return nil
+	if len(b.items) > 0 {
+		if err := b.outlet.emit(ctx, b.items); err != nil {
+			return err
+		}
 	}
-	return b.outlet.emit(ctx, b.items)
+	if letters {
+		b.flushBundle(ctx)
+	}
+	return nil
 }
 
 // close ends the batch's emitters, makes err the reason of all records that were not nacked alone, and drops large buffers. A

@@ -62,36 +62,56 @@ func (in *Inlet) keepsLetters() bool {
 // deadLetter makes a dead letter of record i of a batch, which it copies, and brings it to its place. It waits only where
 // too many letters wait.
 func (in *Inlet) deadLetter(ctx context.Context, b *Batch, i int, rec Record, err error) {
-	t := b.trees[i]
-	r, _ := t.link()
-	l := &letter{t: t, claim: b.claims[i], trail: slices.Clone(b.emitters[i].trail), Letter: Letter{
-		Pipeline: r.hello.Pipeline, Role: in.cfg.Role, Record: rec, Reason: err.Error(),
-	}}
-	if handledPartly(err) {
-		l.trail = nil // the outputs have the record's place
+	rec.Body, rec.Key, rec.Header = slices.Clone(rec.Body), slices.Clone(rec.Key), maps.Clone(rec.Header)
+	l := b.letter(i, rec, err)
+	if !handledPartly(err) { // else the outputs have the record's place
+		l.trail = slices.Clone(b.emitters[i].trail)
 	}
-	l.Record.Body, l.Record.Key, l.Record.Header = slices.Clone(rec.Body), slices.Clone(rec.Key), maps.Clone(rec.Header)
-	var said interface{ Stderr() string }
-	if errors.As(err, &said) {
-		l.Stderr = said.Stderr()
-	}
-	atomic.AddInt32(&t.left, 1)
-	select {
-	case in.letters <- struct{}{}:
-	case <-ctx.Done():
+	atomic.AddInt32(&l.t.left, 1)
+	if in.admitLetter(ctx) != nil {
 		return // never acked: the end of its link gives it back
 	}
 	in.group.Go(func() { // ended by ctx or a place
 		defer func() { <-in.letters }()
-		switch err := in.deliver(ctx, l); {
-		case err == nil:
-			in.dead.Add(1)
-			in.cfg.Budget.slabs.done(t)
-		case ctx.Err() == nil:
-			reason := fmt.Sprintf("role %s has no place for a dead letter: %v", in.cfg.Role, err)
-			t.stop(wire.Nack{Reason: reason})
+		if in.post(ctx, l) == nil {
+			in.cfg.Budget.slabs.done(l.t)
 		}
 	})
+}
+
+// letter returns a letter without a trail for rec, which is record i or a part of it.
+func (b *Batch) letter(i int, rec Record, err error) *letter {
+	r, _ := b.trees[i].link()
+	l := &letter{t: b.trees[i], claim: b.claims[i], Letter: Letter{
+		Pipeline: r.hello.Pipeline, Role: b.in.cfg.Role, Record: rec, Reason: err.Error(),
+	}}
+	var said interface{ Stderr() string }
+	if errors.As(err, &said) {
+		l.Stderr = said.Stderr()
+	}
+	return l
+}
+
+// admitLetter waits until fewer than lettersMax letters wait, and counts one more.
+func (in *Inlet) admitLetter(ctx context.Context) error {
+	select {
+	case in.letters <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// post brings a letter to its place. Where there is none, it stops the run.
+func (in *Inlet) post(ctx context.Context, l *letter) error {
+	err := in.deliver(ctx, l)
+	switch {
+	case err == nil:
+		in.dead.Add(1)
+	case ctx.Err() == nil:
+		l.t.stop(wire.Nack{Reason: fmt.Sprintf("role %s has no place for a dead letter: %v", in.cfg.Role, err)})
+	}
+	return err
 }
 
 // unroutedLetters makes dead letters of what was made of record i for ports without an edge. They have IDs as other
