@@ -1,0 +1,142 @@
+package step
+
+import (
+	"bytes"
+	"context"
+	"maps"
+
+	"weir/stream"
+)
+
+// headersMax and headerBytesMax are the limits of stream.Out.
+const headersMax, headerBytesMax = 32, 4 << 10
+
+// output is the lines for one port that have not left yet.
+type output struct {
+	port string
+	// same is how many bytes at the start of the record are the output, with a newline behind each line. They are copied only when a line
+	// follows that is not the record's next. If it is above 0, text is empty.
+	same    int
+	text    []byte   // lines, each with a newline: so an empty line differs from none
+	numbers []uint64 // in the input, one for each line; empty unless the worker is numbered
+}
+
+// reset empties o. It lets go of a buffer that one line with many outputs has made large.
+func (o *output) reset(recordMax int) {
+	if cap(o.text)/4 > recordMax {
+		o.text, o.numbers = nil, nil
+	}
+	o.same, o.text, o.numbers = 0, o.text[:0], o.numbers[:0]
+}
+
+// add takes text for the output's: it has so many lines more, which came of the current line.
+func (w *worker) add(o *output, text []byte, lines int) {
+	o.text = text
+	w.full = w.full || len(text)-1 > w.cfg.RecordMax
+	if w.numbered {
+		number := w.place.number(w.index)
+		for range lines {
+			o.numbers = append(o.numbers, number)
+		}
+	}
+}
+
+// pass adds the current line to an output as it is.
+func (w *worker) pass(o *output, line []byte) {
+	if len(o.text) == 0 && o.same == w.offset && !bytes.HasPrefix(w.record.Body[w.offset:], byteOrderMark) {
+		o.same += len(line) + 1
+		w.add(o, o.text, 1)
+		return
+	}
+	if o.same > 0 {
+		o.text, o.same = append(o.text, w.record.Body[:o.same]...), 0
+	}
+	w.add(o, append(append(o.text, line...), '\n'), 1)
+}
+
+// emitFull hands on the records that are full, so that a record whose outputs are many times its size needs no more memory than others.
+func (w *worker) emitFull(ctx context.Context) error {
+	w.full = false
+	for k := range w.outputs {
+		if err := w.emit(ctx, &w.outputs[k], false); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// emit hands on the lines of an output in records that are as large as may be. Unless all is set, it keeps those of the last record.
+func (w *worker) emit(ctx context.Context, o *output, all bool) error {
+	text, numbers := o.text, o.numbers
+	if o.same > 0 && all {
+		text = w.record.Body[:o.same-1]
+	} else if len(text) > 0 {
+		text = text[:len(text)-1]
+	} else {
+		return nil
+	}
+	for {
+		end := w.cut(text)
+		if end == len(text) && !all {
+			o.text, o.numbers = append(append(o.text[:0], text...), '\n'), append(o.numbers[:0], numbers...)
+			return nil
+		}
+		lines := len(numbers)
+		if w.numbered && end < len(text) {
+			lines = int(stream.Lines(text[:end]))
+		}
+		out := stream.Out{Body: text[:end], Port: o.port}
+		if w.combiner == nil { // partial results are of many lines
+			out.Key, out.Header = w.record.Key, w.headerOf(numbers[:lines])
+		}
+		if err := w.batch.To(w.i).Emit(ctx, out); err != nil || end == len(text) {
+			return err
+		}
+		text, numbers = text[end+1:], numbers[lines:]
+	}
+}
+
+// cut returns where the first record of an output ends. No line of text is longer than a record.
+func (w *worker) cut(text []byte) int {
+	end := -1
+	switch {
+	case w.file && len(w.cfg.Routes) > 0: // a file that is passed on stays whole
+	case w.cfg.OneToOne && w.combiner == nil:
+		end = bytes.IndexByte(text, '\n')
+	case len(text) > w.cfg.RecordMax:
+		end = bytes.LastIndexByte(text[:w.cfg.RecordMax+1], '\n')
+	}
+	if end < 0 {
+		return len(text)
+	}
+	return end
+}
+
+// headerOf returns the headers of an output whose lines have these numbers in the input. They are lent until the next call.
+func (w *worker) headerOf(numbers []uint64) map[string]string {
+	if w.file && len(w.cfg.Routes) == 0 { // what is made of a file is lines
+		clear(w.header)
+		maps.Copy(w.header, w.record.Header)
+		delete(w.header, stream.HeaderRecord)
+		return w.header
+	}
+	if !w.numbered {
+		return w.record.Header
+	}
+	at := w.place.header(numbers)
+	if at == "" || !w.hasRoom(1, len(stream.HeaderAt)+len(at)) {
+		return w.record.Header
+	}
+	clear(w.header)
+	maps.Copy(w.header, w.record.Header)
+	w.header[stream.HeaderAt] = at
+	return w.header
+}
+
+// hasRoom reports whether the record could have so many headers more, of this size together.
+func (w *worker) hasRoom(headers, size int) bool {
+	for name, value := range w.record.Header {
+		size += len(name) + len(value)
+	}
+	return len(w.record.Header)+headers <= headersMax && size <= headerBytesMax
+}

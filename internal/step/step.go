@@ -1,0 +1,121 @@
+// Package step has the handlers of the built-in steps: jq, route, parse, and the half of aggregate that combines lines.
+//
+// A step works line by line within a record. A line that fails becomes a dead letter by itself, and the other lines go on. The outputs
+// follow from the record alone, so they have the same IDs at every attempt.
+//
+//	record → lines (worker.go) → filter, router, parser or combiner (kinds.go) → a block for each port (output.go)
+//
+// The package starts no goroutine. Each call of Handle has one timer, which ends endless filters (watchdog.go).
+package step
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"weir/internal/aggregate"
+	"weir/internal/jq"
+	"weir/internal/parse"
+	"weir/stream"
+)
+
+const (
+	// DeadlineDefault is how long a line may take by default. Lines take microseconds, and an endless filter may fill memory meanwhile.
+	DeadlineDefault = 10 * time.Second
+	// lineOutputsMin is how many bytes the outputs of one line may have together, or one record's worth if that is more. They are all
+	// in memory at once, since a line that fails must leave none.
+	lineOutputsMin = 16 << 20
+)
+
+// Route names the port for the lines of which a filter is true.
+type Route struct{ Port, Filter string }
+
+// Config says what a step does. Exactly one of JQ, Routes, Parse and Combine is set.
+type Config struct {
+	Role    string
+	JQ      string
+	Raw     bool    // of JQ: strings are printed as by jq -r
+	Routes  []Route // the first whose filter is true takes the line
+	Parse   *parse.Spec
+	Combine *aggregate.Spec
+
+	Deadline  time.Duration // for one line; 0 = DeadlineDefault. The role needs no Deadline of its own
+	RecordMax int           // bytes of an output; 0 = stream.RecordBytesMax
+
+	// DropRest is for Routes where no plain edge starts at the role: lines that no filter takes are dropped, until the role gets such an
+	// edge.
+	DropRest bool
+	// OneToOne makes a record of each output line, for roles downstream that take a record for one document: HTTP roles and sinks, roles
+	// with output: merge or requires, and merges of single lines. Otherwise the lines of a record's output stay together.
+	OneToOne bool
+	// Unnumbered leaves stream.HeaderAt out of the outputs. Set it where no built-in step is next: it saves a header for each record.
+	Unnumbered bool
+}
+
+// step is a stream.Handler. Only its pool changes.
+type step struct {
+	cfg     Config
+	workers sync.Pool
+}
+
+// New compiles a step. Its handler only computes, so the role needs one handler loop for each core.
+func New(cfg Config) (stream.Handler, error) {
+	cfg.Deadline = cmp.Or(cfg.Deadline, DeadlineDefault)
+	cfg.RecordMax = cmp.Or(cfg.RecordMax, stream.RecordBytesMax)
+	newKind, err := compile(cfg)
+	if err != nil {
+		return nil, err
+	}
+	s := &step{cfg: cfg}
+	s.workers.New = func() any { return newWorker(&s.cfg, newKind()) }
+	return s, nil
+}
+
+// compile returns what makes the kind of a step for each worker.
+func compile(cfg Config) (func() kind, error) {
+	kinds := 0
+	for _, set := range []bool{cfg.JQ != "", len(cfg.Routes) > 0, cfg.Parse != nil, cfg.Combine != nil} {
+		if set {
+			kinds++
+		}
+	}
+	outputsMax := max(cfg.RecordMax, lineOutputsMin)
+	switch {
+	case kinds != 1:
+		return nil, errors.New("a step needs exactly one of jq, route, parse and aggregate")
+	case cfg.JQ != "":
+		p, err := jq.Compile(cfg.JQ)
+		return func() kind { return filter{p.Machine(outputsMax), cfg.Raw} }, about("jq", err)
+	case cfg.Parse != nil:
+		p, err := parse.Compile(*cfg.Parse)
+		return func() kind { return parser{p} }, about("parse", err)
+	case cfg.Combine != nil:
+		a, err := aggregate.Compile(*cfg.Combine)
+		return func() kind { return &combiner{Combiner: a.Combiner()} }, about("aggregate", err)
+	}
+	filters := make([]string, len(cfg.Routes))
+	for i, r := range cfg.Routes {
+		filters[i] = r.Filter
+	}
+	p, err := jq.Compile(filters...)
+	return func() kind { return router{p.Machine(outputsMax), cfg.Routes} }, about("route", err)
+}
+
+// about says which key an error is about; nil stays nil.
+func about(key string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s: %w", key, err)
+}
+
+// Handle works on the records one after the other. Several goroutines may call it.
+func (s *step) Handle(ctx context.Context, b *stream.Batch) error {
+	w := s.workers.Get().(*worker)
+	w.handle(ctx, b)
+	s.workers.Put(w) // not after a panic, which may leave the worker in any state
+	return context.Cause(ctx)
+}

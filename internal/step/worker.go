@@ -1,0 +1,165 @@
+package step
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"strconv"
+
+	"weir/stream"
+)
+
+var (
+	newline       = []byte{'\n'}
+	byteOrderMark = []byte("\ufeff")
+)
+
+// excerptBytes is how much of a line a reason quotes where the line's number is not known.
+const excerptBytes = 40
+
+// worker has what one call of Handle needs. It keeps its machine and its buffers from call to call.
+type worker struct {
+	cfg      *Config
+	kind     kind
+	combiner *combiner // the kind, if it is one
+	watchdog watchdog
+	outputs  []output          // one for each route, and the plain one
+	plain    *output           // the last of outputs
+	header   map[string]string // of an output with stream.HeaderAt
+
+	// Of the batch.
+	batch     *stream.Batch
+	dropsRest bool
+
+	// Of the record.
+	i        int // in the batch
+	record   *stream.Record
+	file     bool // it is one document, whatever newlines it has
+	place    place
+	numbered bool  // its outputs say where their lines come from
+	failed   []int // the indices of its lines that a combiner has given up, in order
+	skip     []int // those of failed that a second pass has yet to pass over
+
+	// Of the line.
+	index  int  // among the lines of the record, from 0
+	offset int  // of its first byte in the record
+	full   bool // an output has enough for a record
+}
+
+func newWorker(cfg *Config, k kind) *worker {
+	w := &worker{cfg: cfg, kind: k, outputs: make([]output, len(cfg.Routes)+1), header: make(map[string]string)}
+	w.combiner, _ = k.(*combiner)
+	for i, r := range cfg.Routes {
+		w.outputs[i].port = r.Port
+	}
+	w.plain = &w.outputs[len(cfg.Routes)]
+	w.watchdog.deadline = cfg.Deadline
+	return w
+}
+
+// handle works on a batch until ctx is done.
+func (w *worker) handle(ctx context.Context, b *stream.Batch) {
+	w.batch, w.dropsRest = b, w.cfg.DropRest && !b.Carries("")
+	w.watchdog.start(ctx)
+	defer w.watchdog.stop()
+	for i := 0; i < len(b.Records) && ctx.Err() == nil; i++ {
+		if err := w.work(ctx, i); err != nil {
+			b.Nack(i, err)
+		}
+	}
+	w.batch, w.record = nil, nil
+}
+
+// work makes the outputs and the dead letters of record i. Its error is about no line: they could not be handed on.
+func (w *worker) work(ctx context.Context, i int) (err error) {
+	w.i, w.record, w.failed = i, &w.batch.Records[i], w.failed[:0]
+	w.file = w.record.IsFile()
+	w.place.parse(w.batch.At(i))
+	w.numbered = w.place.first > 0 && !w.file && !w.cfg.Unnumbered && w.combiner == nil
+	if w.combiner != nil {
+		err = w.combiner.combine(ctx, w)
+	} else {
+		err = w.lines(ctx)
+	}
+	for k := range w.outputs {
+		if err == nil {
+			err = w.emit(ctx, &w.outputs[k], true)
+		}
+		w.outputs[k].reset(w.cfg.RecordMax)
+	}
+	return err
+}
+
+// lines gives each line of the record to the kind.
+func (w *worker) lines(ctx context.Context) error {
+	body := w.record.Body
+	for w.index, w.offset = 0, 0; w.offset < len(body); w.index++ {
+		line := body[w.offset:]
+		if end := bytes.IndexByte(line, '\n'); end >= 0 && !w.file {
+			line = line[:end]
+		}
+		if len(w.skip) > 0 && w.skip[0] == w.index {
+			w.skip = w.skip[1:]
+		} else if err := w.line(ctx, line); err != nil {
+			return err
+		}
+		w.offset += len(line) + 1
+	}
+	return nil
+}
+
+// line gives a line to the kind, and makes a dead letter of it if it fails. Any line may begin with a byte order mark, so that the
+// result does not depend on where a tap has cut its input.
+func (w *worker) line(ctx context.Context, line []byte) error {
+	text := bytes.TrimPrefix(line, byteOrderMark)
+	if w.blank(text) {
+		return nil
+	}
+	err := w.kind.take(w.watchdog.next(), w, text)
+	if err != nil && w.watchdog.fired() && ctx.Err() == nil {
+		err = w.watchdog.again(func(ctx context.Context) error { return w.kind.take(ctx, w, text) })
+	}
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return context.Cause(ctx)
+	case err != nil:
+		return w.fail(ctx, line, err)
+	case w.full:
+		return w.emitFull(ctx)
+	}
+	return nil
+}
+
+// blank reports whether a line is only white space. Tabs between empty fields are not.
+func (w *worker) blank(line []byte) bool {
+	for _, c := range line {
+		if c != ' ' && c != '\t' && c != '\r' && c != '\n' {
+			return false
+		}
+	}
+	p := w.cfg.Parse
+	return p == nil || p.Sep == "" || !bytes.Contains(line, []byte(p.Sep))
+}
+
+// fail makes a dead letter of the current line. Its reason names the line by its number in the input, or else by how it begins.
+func (w *worker) fail(ctx context.Context, line []byte, why error) error {
+	if w.combiner != nil && !w.combiner.apart {
+		w.failed = append(w.failed, w.index)
+	}
+	l := stream.FailedLine{Index: w.index, Body: line}
+	switch number, path := w.place.number(w.index), w.record.Header["path"]; {
+	case w.file && path != "":
+		l.Err = fmt.Errorf("file %s: %w", path, why)
+	case !w.file && number > 0:
+		l.Err = fmt.Errorf("%s: %w", w.place.name(number), why)
+		text, at := strconv.FormatUint(number, 10), w.place.header([]uint64{number})
+		if w.hasRoom(2, len(stream.HeaderLine)+len(text)+len(stream.HeaderAt)+len(at)) {
+			l.Header = map[string]string{stream.HeaderLine: text, stream.HeaderAt: at} // a replay that fails again names the same line
+		}
+	case len(line) > excerptBytes:
+		l.Err = fmt.Errorf("the line that begins %q: %w", bytes.ToValidUTF8(line[:excerptBytes], nil), why)
+	default:
+		l.Err = fmt.Errorf("the line %q: %w", line, why)
+	}
+	return w.batch.PoisonLine(ctx, w.i, l)
+}
