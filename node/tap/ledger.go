@@ -26,7 +26,11 @@ type entry struct {
 	stamp        // of the file before it was read; id is 0 if it was not read to its end
 	size  int64  // bytes of text from its start
 	sum   uint32 // CRC-32C of them
+	lineage
 }
+
+// entry says of the file that so much was read.
+func (f found) entry(size int64, sum uint32) entry { return entry{f.stamp, size, sum, f.lineage} }
 
 // stamp tells without reading a file that it is the same as before.
 type stamp struct {
@@ -51,7 +55,7 @@ func (l ledger) covers(s stamp) bool {
 
 const (
 	ledgerVersion = 1
-	entryFixed    = 8 + 4 + 4 // bytes of key, id and sum
+	entryFixed    = 8 + 4*4 // bytes of key, id, sum and lineage
 )
 
 // encode writes the file that has changed last first. So a ledger that is cut short loses the oldest entries, and its floor rises instead.
@@ -71,8 +75,9 @@ func (l ledger) encode() []byte {
 		b = binary.AppendUvarint(b, uint64(last-e.changed))
 		b = binary.AppendUvarint(b, uint64(e.size))
 		b = binary.LittleEndian.AppendUint64(b, e.key)
-		b = binary.LittleEndian.AppendUint32(b, e.id)
-		b = binary.LittleEndian.AppendUint32(b, e.sum)
+		for _, n := range []uint32{e.id, e.sum, e.inode, e.log} {
+			b = binary.LittleEndian.AppendUint32(b, n)
+		}
 		last = e.changed
 	}
 	return b
@@ -108,8 +113,9 @@ func parseLedger(b []byte) (ledger, error) {
 			break
 		}
 		last -= older
-		s := stamp{binary.LittleEndian.Uint64(b), last, binary.LittleEndian.Uint32(b[8:])}
-		l.files[s.key] = entry{s, size, binary.LittleEndian.Uint32(b[12:])}
+		word := func(i int) uint32 { return binary.LittleEndian.Uint32(b[8+4*i:]) }
+		s := stamp{binary.LittleEndian.Uint64(b), last, word(0)}
+		l.files[s.key] = entry{s, size, word(1), lineage{word(2), word(3)}}
 		b = b[entryFixed:]
 	}
 	return l, nil

@@ -29,6 +29,8 @@ const (
 type found struct {
 	path string
 	stamp
+	lineage // only in a pass, of the files that it may read
+	ino     uint64
 	regular bool
 	empty   bool
 	since   time.Time // when a listing first had this stamp
@@ -153,6 +155,7 @@ func stat(path string) (found, os.FileInfo, error) {
 	}
 	f.changed, f.regular = max(f.changed, platform.Ctime(info)), info.Mode().IsRegular()
 	f.empty = f.regular && info.Size() == 0
-	f.id = crc32.ChecksumIEEE(fmt.Append(nil, info.Sys().(*syscall.Stat_t).Ino, info.Size(), info.ModTime().UnixNano())) | 1
+	f.ino = info.Sys().(*syscall.Stat_t).Ino
+	f.id = crc32.ChecksumIEEE(fmt.Append(nil, f.ino, info.Size(), info.ModTime().UnixNano())) | 1
 	return f, info, nil
 }

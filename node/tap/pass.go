@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"math"
+	"slices"
 
 	"weir/stream"
 )
@@ -13,11 +14,12 @@ import (
 type pass struct {
 	tap       *filesTap
 	partition string
-	ledger    ledger  // has only files that are there
-	open      []found // the ledger of the earlier generations does not cover them
-	before    []found // an earlier reader of this generation has read them, and the ledger lacks that
-	todo      []task  // sorted by path
-	listed    int64   // no file that was left for the next generation has changed at this time or before
+	old       map[uint64]entry // of the earlier generations
+	ledger    ledger           // has only files that are there
+	open      []found          // the ledger of the earlier generations does not cover them
+	before    []found          // an earlier reader of this generation has read them, and the ledger lacks that
+	todo      []task           // sorted by path
+	listed    int64            // no file that was left for the next generation has changed at this time or before
 }
 
 // task is a file that a pass reads.
@@ -50,18 +52,10 @@ func (t *filesTap) survey(partition string, encoded []byte, exact bool) (*pass, 
 	}
 	t.count(partition, func(in *stream.Input) { in.Files = len(files) })
 	p := &pass{tap: t, partition: partition, ledger: ledger{files: make(map[uint64]entry, len(files)), floor: old.floor}}
-	byID := make(map[uint32]entry, len(old.files))
-	for _, e := range old.files {
-		byID[e.id] = e
-	}
+	p.old = old.files
 	var open []found
 	for _, f := range files {
-		e, known := old.files[f.key]
-		if renamed, ok := byID[f.id]; ok && f.regular && e.id != f.id {
-			e, known = renamed, true
-			e.key, e.id = f.key, 0
-		}
-		if known {
+		if e, known := old.files[f.key]; known {
 			p.ledger.files[f.key] = e
 		}
 		if !f.regular || !old.covers(f.stamp) {
@@ -70,6 +64,16 @@ func (t *filesTap) survey(partition string, encoded []byte, exact bool) (*pass, 
 	}
 	p.open = open
 	return p, open, nil
+}
+
+// interrupted enters the file within which an earlier reader has ended. That file may have been rotated since.
+func (p *pass) interrupted(at place) {
+	key := keyOf(at.name)
+	e := entry{stamp{key, at.listed, 0}, at.offset, at.progress().all, lineage{p.old[key].inode, logSum(at.name)}}
+	if slices.ContainsFunc(p.open, func(f found) bool { return f.key == key && f.regular }) {
+		p.ledger.files[key] = e
+	}
+	p.old[key] = e
 }
 
 // plan gives the pass its tasks. from is where an earlier reader of the generation was, or nil. The records behind it must get the
@@ -118,8 +122,7 @@ func (p *pass) add(ctx context.Context, f found) error {
 	case err != nil:
 		return err
 	case had.is(e) && len(had.next) == 0:
-		e.stamp = f.stamp
-		p.ledger.files[f.key] = e
+		p.ledger.files[f.key] = f.entry(e.size, e.sum)
 	case had.is(e) && !cfg.Files:
 		if had.behind().offset < e.size {
 			cfg.log().Warn("the last line of a file had no newline, and is longer now: it is read again", "file", f.path)
@@ -199,7 +202,7 @@ func (p *pass) gone(i int, err error) bool {
 
 // ends notes that a file was read to its end.
 func (p *pass) ends(i int, size int64, sum uint32) {
-	p.todo[i].read = &entry{p.todo[i].stamp, size, sum}
+	p.todo[i].read = new(p.todo[i].entry(size, sum))
 }
 
 // Ledger implements stream.LedgerReader.
@@ -251,7 +254,7 @@ func (p *pass) enter(ctx context.Context, f found) error {
 		return nil
 	}
 	if err == nil {
-		p.ledger.files[f.key] = entry{f.stamp, all.end.offset, all.end.all}
+		p.ledger.files[f.key] = f.entry(all.end.offset, all.end.all)
 	}
 	return err
 }

@@ -146,5 +146,5 @@ func (r rangeReader) Ledger(_ context.Context, _ stream.Position, done bool) ([]
 	if !done {
 		return r.before, nil
 	}
-	return ledger{files: map[uint64]entry{r.stamp.key: {r.stamp, r.src.place.offset, r.src.all}}}.encode(), nil
+	return ledger{files: map[uint64]entry{r.stamp.key: {stamp: r.stamp, size: r.src.place.offset, sum: r.src.all}}}.encode(), nil
 }

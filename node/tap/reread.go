@@ -87,11 +87,18 @@ func (t *filesTap) Ledger(ctx context.Context, partition string, ledger []byte, 
 	if err != nil {
 		return nil, err
 	}
+	partly := from.offset > 0 && from.progress().left >= 0
+	if partly {
+		p.interrupted(from)
+	}
+	if err := p.trace(ctx); err != nil {
+		return nil, err
+	}
 	for _, f := range open {
 		switch {
 		case f.path < from.name && f.changed <= from.listed:
 			p.before = append(p.before, f)
-		case f.path == from.name && from.offset > 0 && f.regular:
+		case f.path == from.name && from.offset > 0 && f.regular && !partly:
 			if p.ledger.files[f.key], err = t.cfg.entryAt(ctx, f, 0, from); err != nil {
 				return nil, err
 			}
@@ -103,7 +110,7 @@ func (t *filesTap) Ledger(ctx context.Context, partition string, ledger []byte, 
 // entryAt returns the entry of a file that was read from first to a place. A position that is not of a pass has only the checksum of the
 // last windows, so the entry has that of today's file if these are the same.
 func (c Config) entryAt(ctx context.Context, f found, first int64, at place) (entry, error) {
-	e := entry{stamp{f.key, f.changed, 0}, at.offset, at.progress().all}
+	e := entry{stamp{f.key, f.changed, 0}, at.offset, at.progress().all, f.lineage}
 	if at.progress().left >= 0 {
 		return e, nil
 	}
@@ -151,6 +158,9 @@ func (t beyond) open(ctx context.Context, partition string, at stream.Position, 
 		return nil, err
 	}
 	p, open, err := t.survey(partition, t.ledger, true)
+	if err == nil {
+		err = p.trace(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}
