@@ -2,6 +2,10 @@ package sink
 
 import (
 	"context"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"strings"
 
 	"weir/stream"
 )
@@ -43,7 +47,46 @@ func (p *progress) save(tx transaction, seen stream.Seen) (err error) {
 			return err
 		}
 	}
-	_, err = tx.query(`INSERT INTO weir_seen VALUES ($1, $2, $3) ON CONFLICT (sink, source) DO UPDATE SET seen = excluded.seen`,
-		p.role, hexSource(seen.Source), append(before, seen.Bytes...))
+	return p.put(tx, hexSource(seen.Source), append(before, seen.Bytes...))
+}
+
+func (p *progress) put(tx transaction, key string, value []byte) error {
+	_, err := tx.query(`INSERT INTO weir_seen VALUES ($1, $2, $3) ON CONFLICT (sink, source) DO UPDATE SET seen = excluded.seen`, p.role, key, value)
 	return err
 }
+
+// saveRefusal notes that a block is written but for some lines. The block cannot count as seen: if it comes again, these
+// lines have yet to become a dead letter.
+func (p *progress) saveRefusal(tx transaction, block *stream.Record, refused refusal) error {
+	if !p.kept {
+		return nil
+	}
+	text, _ := json.Marshal(refused) // numbers and a text
+	return p.put(tx, hexID(block.ID), text)
+}
+
+// refusalOf returns what saveRefusal noted of any of the records.
+func (p *progress) refusalOf(tx transaction, rs []stream.Record) (refused refusal, err error) {
+	if !p.kept {
+		return refused, nil
+	}
+	var ids []string
+	for i := range rs {
+		if isBlock(&rs[i]) {
+			ids = append(ids, "'"+hexID(rs[i].ID)+"'")
+		}
+	}
+	if len(ids) == 0 {
+		return refused, nil
+	}
+	text, err := tx.query(`SELECT seen FROM weir_seen WHERE sink = $1 AND source IN (`+strings.Join(ids, ", ")+`) LIMIT 1`, p.role)
+	if err != nil || text == nil {
+		return refused, err
+	}
+	if err := json.Unmarshal(text, &refused); err != nil {
+		return refused, &stream.ConfigError{Err: fmt.Errorf("a row of the table weir_seen cannot be read: %w", err)}
+	}
+	return refused, nil
+}
+
+func hexID(id stream.ID) string { return hex.EncodeToString(appendID(nil, id)) }

@@ -138,26 +138,69 @@ type transaction struct {
 // writeTable writes records as rows, all or none. Of a block that is refused alone all lines are written but those
 // to blame.
 func writeTable(ctx context.Context, t table, p *progress, rs []stream.Record, seen stream.Seen) error {
-	err := t.transact(ctx, false, func(tx transaction) error {
+	var refused refusal
+	err := t.transact(ctx, false, func(tx transaction) (err error) {
+		if refused, err = p.refusalOf(tx, rs); err != nil || refused.Lines != nil {
+			return err
+		}
 		if err := rows(rs, tx.insert); err != nil {
 			return err
 		}
 		return p.save(tx, seen)
 	})
-	if len(rs) != 1 || !stream.IsPoison(err) || rs[0].IsFile() || !bytes.Contains(rs[0].Body, newline) {
-		return err
+	if len(rs) == 1 && stream.IsPoison(err) && isBlock(&rs[0]) {
+		err = t.transact(ctx, true, func(tx transaction) (err error) {
+			if refused, err = sift(tx, rs); err != nil {
+				return err
+			}
+			if refused.Lines == nil { // the table has changed
+				return p.save(tx, seen)
+			}
+			return p.saveRefusal(tx, &rs[0], refused)
+		})
 	}
-	var refused post.Refused
-	err = rows(rs, func(part []row) error {
-		lines := make([][]byte, len(part))
-		for i := range part {
-			lines[i] = part[i].body
-		}
-		before := refused
-		return t.transact(ctx, true, func(tx transaction) error {
-			refused = before // it may be tried a second time
-			return refused.Sift(lines, int(part[0].line), nil, func(lo, hi int) error { return tx.insert(part[lo:hi]) })
+	switch {
+	case err != nil || refused.Lines == nil:
+		return err
+	case len(rs) > 1: // the caller finds the block by Writes of fewer records
+		return stream.Poison(errors.New(refused.Why))
+	}
+	return refused.poison(&rs[0])
+}
+
+// isBlock reports whether a record is several rows.
+func isBlock(r *stream.Record) bool { return !r.IsFile() && bytes.Contains(r.Body, newline) }
+
+// refusal is the lines of a block that a table did not take. The table weir_seen has it as JSON.
+type refusal struct {
+	Lines []int  `json:"lines"` // from 0, ascending; nil: none
+	Why   string `json:"why"`   // of the first
+}
+
+// sift inserts all lines of one block that the table takes, in a transaction that keeps inserts apart.
+func sift(tx transaction, block []stream.Record) (refused refusal, err error) {
+	err = rows(block, func(part []row) error {
+		return new(post.Refused).Sift(make([][]byte, len(part)), 0, nil, func(lo, hi int) error {
+			err := tx.insert(part[lo:hi])
+			if hi-lo == 1 && stream.IsPoison(err) {
+				refused.Lines, refused.Why = append(refused.Lines, int(part[lo].line)), cmp.Or(refused.Why, err.Error())
+			}
+			return err
 		})
 	})
-	return cmp.Or(err, refused.Err())
+	return refused, err
+}
+
+// poison is the error that makes a dead letter of the refused lines.
+func (r refusal) poison(block *stream.Record) error {
+	var all post.Refused
+	why, left, number := stream.Poison(errors.New(r.Why)), r.Lines, 0
+	for line := range bytes.SplitSeq(block.Body, newline) {
+		if len(left) > 0 && left[0] == number {
+			_ = all.Sift([][]byte{line}, number, why, nil) // one line that is known to be refused is not tried
+			left = left[1:]
+		}
+		number++
+	}
+	return all.Err()
 }

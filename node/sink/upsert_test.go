@@ -3,6 +3,7 @@ package sink
 import (
 	"bytes"
 	"database/sql"
+	"hash/crc32"
 	"log/slog"
 	"path/filepath"
 	"strings"
@@ -19,10 +20,11 @@ func upserting(table string, key ...string) TableConfig {
 	return TableConfig{Table: table, Columns: []Column{{Name: "id", JSON: "id"}, {Name: "name", JSON: "name"}}, Upsert: key, Role: "p/out"}
 }
 
-// block is one record of lines.
+// block is one record of lines. Other lines make another ID.
 func block(lines ...string) []stream.Record {
 	rs := numbered(0, 1)
 	rs[0].Body = []byte(strings.Join(lines, "\n"))
+	rs[0].ID.Sum = uint64(crc32.ChecksumIEEE(rs[0].Body))
 	return rs
 }
 
@@ -103,9 +105,43 @@ func testUpsert(t *testing.T, db *sql.DB, open func(TableConfig) stream.Sink) {
 	}
 }
 
+// A block with a refused line comes again if the sink dies before it has reported that line. It must not overwrite later
+// rows, and must name the same lines, even if the table would take them by now.
+func testRefusedBlockAgain(t *testing.T, db *sql.DB, open func(TableConfig) stream.Sink) {
+	write := func(rs []stream.Record) error {
+		s := open(upserting("again", "id"))
+		defer s.Close()
+		return s.Write(t.Context(), rs, stream.Seen{Source: 7, Bytes: []byte("x")})
+	}
+	execSQL(t, db, `CREATE TABLE again (id integer UNIQUE, name text UNIQUE); INSERT INTO again VALUES (9, 'taken')`)
+	early := block(`{"id":1,"name":"early"}`, `{"id":2,"name":"taken"}`, `{"id":3,"name":"only"}`)
+	first := write(early)
+	if !stream.IsPoison(first) || !strings.HasPrefix(first.Error(), "line 2 of it: ") {
+		t.Fatalf("error %v, want a Poison of line 2", first)
+	}
+	if err := write(block(`{"id":1,"name":"late"}`)); err != nil {
+		t.Fatal(err)
+	}
+	for _, change := range []string{`SELECT 1`, `DELETE FROM again WHERE id = 9`} {
+		execSQL(t, db, change)
+		if err := write(append(block(`{"id":4,"name":"new"}`), early...)); !stream.IsPoison(err) {
+			t.Errorf("after %s, beside another record: %v, want a Poison", change, err)
+		}
+		if err := write(early); !stream.IsPoison(err) || err.Error() != first.Error() {
+			t.Errorf("after %s: %v, want %v", change, err, first)
+		}
+		var got string
+		if err := db.QueryRow(`SELECT string_agg(name, ' ' ORDER BY id) FROM again WHERE id < 9`).Scan(&got); err != nil || got != "late only" {
+			t.Errorf("after %s the table has %q, %v, want late only", change, got, err)
+		}
+	}
+}
+
 func TestSQLiteUpsert(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "x.db")
-	testUpsert(t, openSQL(t, "sqlite", path), func(cfg TableConfig) stream.Sink { return OpenSQLite(path, cfg) })
+	db, open := openSQL(t, "sqlite", path), func(cfg TableConfig) stream.Sink { return OpenSQLite(path, cfg) }
+	testUpsert(t, db, open)
+	testRefusedBlockAgain(t, db, open)
 }
 
 func TestPostgresUpsert(t *testing.T) {
@@ -121,6 +157,7 @@ func TestPostgresUpsert(t *testing.T) {
 		return s
 	}
 	testUpsert(t, db, func(cfg TableConfig) stream.Sink { return open(url, cfg) })
+	testRefusedBlockAgain(t, db, func(cfg TableConfig) stream.Sink { return open(url, cfg) })
 
 	// A user who has rights only on the table can load it, and is told what that risks.
 	execSQL(t, db, `CREATE ROLE loader; GRANT SELECT, INSERT, UPDATE ON users TO loader`)
