@@ -10,10 +10,9 @@ import (
 //	ip ident user [10/Oct/2000:13:55:36 -0700] "GET /url HTTP/1.0" 200 2326 "referer" "agent"
 type combined struct {
 	ip, ident, user, time, method, url, protocol, request, status, bytes, referer, agent, rest member
-}
 
-// timeBytes is the length of a time between its brackets.
-const timeBytes = len("10/Oct/2000:13:55:36 -0700")
+	usual bool // appendUsual may be tried: Numbers names none of the members that it writes as strings
+}
 
 func newCombined(s Spec) (*combined, error) {
 	m, err := newMembers([]string{
@@ -22,14 +21,25 @@ func newCombined(s Spec) (*combined, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &combined{m[0], m[1], m[2], m[3], m[4], m[5], m[6], m[7], m[8], m[9], m[10], m[11], m[12]}
-	if c.time.number {
-		return nil, fmt.Errorf("numbers names %q, which is never a number in an access log", c.time.name)
+	c := &combined{m[0], m[1], m[2], m[3], m[4], m[5], m[6], m[7], m[8], m[9], m[10], m[11], m[12], true}
+	for _, name := range s.Numbers {
+		switch name {
+		case "time":
+			return nil, fmt.Errorf("numbers names %q, which is never a number in an access log", name)
+		case "status", "bytes", "rest":
+		default:
+			c.usual = false
+		}
 	}
 	return c, nil
 }
 
 func (c *combined) appendMembers(dst, line []byte) ([]byte, error) {
+	if c.usual {
+		if out, rest := appendUsual(dst, line); out != nil {
+			return c.appendRest(out, rest)
+		}
+	}
 	dst, s, err := c.appendClient(dst, line)
 	if err != nil {
 		return nil, err
@@ -39,11 +49,11 @@ func (c *combined) appendMembers(dst, line []byte) ([]byte, error) {
 		return nil, expected("a time such as 10/Oct/2000:13:55:36 -0700", s)
 	}
 	s = s[timeBytes+len("] "):]
-	request, rest, plain := cutQuoted(s)
+	request, rest := cutQuoted(s)
 	if rest == nil {
 		return nil, expected("a request in quotes", s)
 	}
-	if dst, err = c.appendRequest(dst, request, plain); err != nil {
+	if dst, err = c.appendRequest(dst, request); err != nil {
 		return nil, err
 	}
 	if dst, s = appendCount(dst, &c.status, rest, "null"); s == nil {
@@ -71,7 +81,7 @@ func (c *combined) appendClient(dst, line []byte) (out, rest []byte, err error) 
 	if len(ip) == 0 || n+timeBytes+len(end) > len(s) || !isDash(ident) && bytes.IndexByte(user, ' ') >= 0 {
 		return nil, nil, expected(`ADDRESS IDENT USER [TIME] "REQUEST"`, line)
 	}
-	if dst, err = appendField(dst, &c.ip, ip, plainLen(line) >= len(ip)); err != nil {
+	if dst, err = appendField(dst, &c.ip, ip); err != nil {
 		return nil, nil, err
 	}
 	if !isDash(ident) {
@@ -84,12 +94,12 @@ func (c *combined) appendClient(dst, line []byte) (out, rest []byte, err error) 
 	} else if !isDash(user) && bytes.IndexByte(user, '\\') >= 0 {
 		user = unescape(user)
 	}
-	dst, err = appendField(dst, &c.user, user, false)
+	dst, err = appendField(dst, &c.user, user)
 	return dst, s[n+2:], err
 }
 
 // appendRequest appends the three parts of a request. If it does not have them, they are null, and the request is kept whole.
-func (c *combined) appendRequest(dst, request []byte, plain bool) (out []byte, err error) {
+func (c *combined) appendRequest(dst, request []byte) (out []byte, err error) {
 	method, url, protocol := splitRequest(request)
 	if method == nil {
 		dst = c.protocol.appendNull(c.url.appendNull(c.method.appendNull(dst)))
@@ -98,22 +108,22 @@ func (c *combined) appendRequest(dst, request []byte, plain bool) (out []byte, e
 		}
 		return c.request.append(dst, request)
 	}
-	if dst, err = appendField(dst, &c.method, method, true); err != nil {
+	if dst, err = appendField(dst, &c.method, method); err != nil {
 		return nil, err
 	}
-	if dst, err = appendField(dst, &c.url, url, plain); err != nil {
+	if dst, err = appendField(dst, &c.url, url); err != nil {
 		return nil, err
 	}
 	if protocol == nil {
 		return c.protocol.appendNull(dst), nil
 	}
-	return appendField(dst, &c.protocol, protocol, plain)
+	return appendField(dst, &c.protocol, protocol)
 }
 
 // splitRequest returns a nil method for what is not HTTP, and a nil protocol for HTTP/0.9. A URL may have spaces.
 func splitRequest(s []byte) (method, url, protocol []byte) {
 	i := 0
-	for i < len(s) && (s[i]|0x20-'a' < 26 || s[i] == '-' || s[i] == '_') {
+	for i < len(s) && (isLetter(s[i]) || s[i] == '-' || s[i] == '_') {
 		i++
 	}
 	if i == 0 || i+1 >= len(s) || s[i] != ' ' {
@@ -135,29 +145,30 @@ func (c *combined) appendTail(dst, s []byte) (out []byte, err error) {
 		dst = c.agent.appendNull(c.referer.appendNull(dst))
 	} else {
 		for _, m := range [...]*member{&c.referer, &c.agent} {
-			text, rest, plain := cutQuoted(s)
+			text, rest := cutQuoted(s)
 			if rest == nil || len(rest) > 0 && !isBlank(rest[0]) {
 				return nil, expected("the "+m.name+" in quotes", s)
 			}
-			if dst, err = appendField(dst, m, text, plain); err != nil {
+			if dst, err = appendField(dst, m, text); err != nil {
 				return nil, err
 			}
 			s = skipBlanks(rest)
 		}
 	}
-	if len(s) == 0 {
+	return c.appendRest(dst, s)
+}
+
+func (c *combined) appendRest(dst, s []byte) ([]byte, error) {
+	if s = skipBlanks(s); len(s) == 0 {
 		return dst, nil
 	}
 	return c.rest.append(dst, s)
 }
 
-// appendField appends a member, as null if the server had no value. plain says that text needs no escapes.
-func appendField(dst []byte, m *member, text []byte, plain bool) ([]byte, error) {
-	switch {
-	case isDash(text):
+// appendField appends a member, as null if the server had no value.
+func appendField(dst []byte, m *member, text []byte) ([]byte, error) {
+	if isDash(text) {
 		return m.appendNull(dst), nil
-	case plain && !m.number:
-		return append(append(append(append(dst, m.prefix...), '"'), text...), '"'), nil
 	}
 	return m.append(dst, text)
 }
@@ -183,26 +194,7 @@ func appendCount(dst []byte, m *member, s []byte, dash string) (out, rest []byte
 	return append(dst, digits...), rest
 }
 
-// appendTime appends the time as a string in RFC 3339, which sorts, and which databases and jq's fromdate read.
-func appendTime(dst []byte, t *[timeBytes]byte) ([]byte, bool) {
-	const months = "JanFebMarAprMayJunJulAugSepOctNovDec"
-	month := byte(1)
-	for s := months; len(s) >= 3 && (s[0] != t[3] || s[1] != t[4] || s[2] != t[5]); s = s[3:] {
-		month++
-	}
-	largest := max(t[0]-'0', t[1]-'0', t[7]-'0', t[8]-'0', t[9]-'0', t[10]-'0', t[12]-'0', t[13]-'0', t[15]-'0', t[16]-'0',
-		t[18]-'0', t[19]-'0', t[22]-'0', t[23]-'0', t[24]-'0', t[25]-'0')
-	if month > 12 || largest > 9 || t[2] != '/' || t[6] != '/' || t[11] != ':' || t[14] != ':' || t[17] != ':' ||
-		t[20] != ' ' || t[21] != '+' && t[21] != '-' {
-		return nil, false
-	}
-	dst = append(dst, '"', t[7], t[8], t[9], t[10], '-', '0'+month/10, '0'+month%10, '-', t[0], t[1],
-		'T', t[12], t[13], ':', t[15], t[16], ':', t[18], t[19])
-	if string(t[22:]) == "0000" {
-		return append(dst, 'Z', '"'), true
-	}
-	return append(dst, t[21], t[22], t[23], ':', t[24], t[25], '"'), true
-}
+func isLetter(c byte) bool { return (c|0x20)-'a' < 26 }
 
 func isDash(s []byte) bool { return len(s) == 1 && s[0] == '-' }
 

@@ -81,7 +81,7 @@ func cutPair(s []byte) (p pair, rest []byte, err error) {
 	case len(rest) == 1 || rest[1] != '"':
 		p.value, rest = cutWord(rest[1:])
 	default:
-		if p.value, rest, _ = cutQuoted(rest[1:]); rest == nil {
+		if p.value, rest = cutQuoted(rest[1:]); rest == nil {
 			return p, nil, fmt.Errorf("not logfmt: the value of %s has no closing quote", shown(p.key))
 		}
 		if len(rest) > 0 && !isBlank(rest[0]) {

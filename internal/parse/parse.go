@@ -6,7 +6,6 @@
 package parse
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -63,9 +62,16 @@ func Compile(s Spec) (*Parser, error) {
 // Append appends the JSON object of a line, without a newline. The line's ending (LF or CRLF) and a byte order mark are
 // ignored. After an error dst comes back as it was.
 func (p *Parser) Append(dst, line []byte) ([]byte, error) {
-	line = bytes.TrimPrefix(line, []byte("\ufeff"))
-	line = bytes.TrimSuffix(line, []byte("\n"))
-	line = bytes.TrimSuffix(line, []byte("\r"))
+	const mark = "\ufeff"
+	if begins(line, mark) {
+		line = line[len(mark):]
+	}
+	if n := len(line) - 1; n >= 0 && line[n] == '\n' {
+		line = line[:n]
+	}
+	if n := len(line) - 1; n >= 0 && line[n] == '\r' {
+		line = line[:n]
+	}
 	out, err := p.format.appendMembers(dst, line)
 	if err != nil {
 		return dst, err

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"time"
 	"unicode/utf8"
 )
 
@@ -41,6 +42,7 @@ var examples = []struct {
 		{"", "it ends before ADDRESS"},
 		{"example.org:80 " + get + "200 1", "expected ADDRESS"},
 		{strings.Replace(get, "Oct", "Okt", 1) + "200 1", "expected a time"},
+		{strings.Replace(get, "2026", "202:", 1) + "200 1", "expected a time"},
 		{head + `"GET / HT`, "expected a request in quotes"},
 		{get + `2x0 1`, `expected a status at "2x0 1"`},
 		{get + `200`, "it ends before a number of bytes"},
@@ -106,6 +108,16 @@ func TestLines(t *testing.T) {
 	}
 }
 
+func TestEachMonth(t *testing.T) {
+	for month := time.January; month <= time.December; month++ {
+		at := time.Date(2026, month, 28, 13, 45, 59, 0, time.FixedZone("", 5*3600+1800))
+		got, _ := appendTime(nil, (*[timeBytes]byte)(at.AppendFormat(nil, "02/Jan/2006:15:04:05 -0700")))
+		if want := at.Format(`"` + time.RFC3339 + `"`); string(got) != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
 func TestBadSpecs(t *testing.T) {
 	for want, s := range map[string]Spec{
 		"say how":                 {},
@@ -146,6 +158,28 @@ func TestDamagedLinesGiveJSONOrAnError(t *testing.T) {
 		}
 		if passed == 0 {
 			t.Errorf("%+v: no line passed, so nothing was checked", e.spec)
+		}
+	}
+}
+
+func TestTheUsualPathAgreesWithTheGeneralOne(t *testing.T) {
+	const alphabet = "\"\\ \t-+[]09/:aH\x1f\x7f\x80"
+	usual, general := compile(t, Spec{Format: "combined"}), compile(t, Spec{Format: "combined"})
+	general.format.(*combined).usual = false
+	lines := []string{typical, get + `200 0 "r" "-" x`, `a - u [31/May/1999:23:59:59 -0130] "A /b HTTP/2.0" 404 - "" ""`, get + "200 12"}
+	for _, line := range lines {
+		if out, _ := appendUsual(nil, []byte(line)); out == nil {
+			t.Errorf("%s is not usual", line)
+		}
+		for i := range len(line) {
+			for _, c := range append(strings.Split(alphabet, ""), "") {
+				for _, changed := range []string{line[:i] + c + line[i+1:], line[:i] + c + line[i:], line[:i] + c} {
+					got, _ := usual.Append(nil, []byte(changed))
+					if want, err := general.Append(nil, []byte(changed)); string(got) != string(want) {
+						t.Fatalf("%q:\n got %s\nwant %s, %v", changed, got, want, err)
+					}
+				}
+			}
 		}
 	}
 }

@@ -14,21 +14,26 @@ import (
 // shownBytesMax is how much of a line an error quotes: enough to recognise it.
 const shownBytesMax = 40
 
-// plainLen returns how many leading bytes of s are printable ASCII other than a quote or a backslash.
-func plainLen(s []byte) int {
-	const ones, highs = 0x0101010101010101, 0x8080808080808080
-	i := 0
-	for ; i+8 <= len(s); i += 8 {
+// ones and highs have the lowest and the highest bit of each byte of a word.
+const ones, highs = 0x0101010101010101, 0x8080808080808080
+
+// appendPlain appends the leading bytes of s that JSON takes as they are: ASCII from least up, but no quote or backslash.
+// It may write to the capacity of dst beyond them.
+func appendPlain(dst, s []byte, least byte) (out, rest []byte) {
+	floor := ones * uint64(least)
+	for ; len(s) > 8; s = s[8:] {
 		// A subtraction sets the high bit of a byte that is too small. Its borrow only disturbs later bytes.
-		w := binary.LittleEndian.Uint64(s[i:])
-		if found := (w | (w - ones*' ') | ((w ^ ones*'"') - ones) | ((w ^ ones*'\\') - ones)) & highs; found != 0 {
-			return i + bits.TrailingZeros64(found)/8
+		w := binary.LittleEndian.Uint64(s)
+		dst = binary.LittleEndian.AppendUint64(dst, w)
+		if found := (w | (w - floor) | ((w ^ ones*'"') - ones) | ((w ^ ones*'\\') - ones)) & highs; found != 0 {
+			n := bits.TrailingZeros64(found) / 8
+			return dst[:len(dst)-8+n], s[n:]
 		}
 	}
-	for i < len(s) && s[i] >= ' ' && s[i] < utf8.RuneSelf && s[i] != '"' && s[i] != '\\' {
-		i++
+	for len(s) > 0 && s[0] >= least && s[0] < utf8.RuneSelf && s[0] != '"' && s[0] != '\\' {
+		dst, s = append(dst, s[0]), s[1:]
 	}
-	return i
+	return dst, s
 }
 
 // appendString appends s as a JSON string. A byte that is not UTF-8 becomes U+FFFD, as in jq.
@@ -36,9 +41,7 @@ func appendString(dst, s []byte) []byte {
 	const hex = "0123456789abcdef"
 	dst = append(dst, '"')
 	for {
-		n := plainLen(s)
-		dst, s = append(dst, s[:n]...), s[n:]
-		if len(s) == 0 {
+		if dst, s = appendPlain(dst, s, ' '); len(s) == 0 {
 			return append(dst, '"')
 		}
 		r, size := utf8.DecodeRune(s)
@@ -120,23 +123,22 @@ func cutWord(s []byte) (word, rest []byte) {
 }
 
 // cutQuoted cuts a text in double quotes from the start of s, and resolves its escapes. It allocates only if there are
-// any. If plain is true, JSON needs no escape in the text. rest is nil if s does not begin with a whole quoted text.
-func cutQuoted(s []byte) (text, rest []byte, plain bool) {
+// any. rest is nil if s does not begin with a whole quoted text.
+func cutQuoted(s []byte) (text, rest []byte) {
 	if len(s) == 0 || s[0] != '"' {
-		return nil, nil, false
+		return nil, nil
 	}
-	first := 1 + plainLen(s[1:])
-	for i, escaped := first, false; i < len(s); i++ {
+	for i, escaped := 1, false; i < len(s); i++ {
 		switch {
 		case s[i] == '\\':
 			i, escaped = i+1, true
 		case s[i] == '"' && escaped:
-			return unescape(s[1:i]), s[i+1:], false
+			return unescape(s[1:i]), s[i+1:]
 		case s[i] == '"':
-			return s[1:i], s[i+1:], i == first
+			return s[1:i], s[i+1:]
 		}
 	}
-	return nil, nil, false
+	return nil, nil
 }
 
 // unescape resolves the escapes that Apache, nginx, Go and JSON write. Any other backslash stays.
@@ -182,4 +184,9 @@ func shown(text []byte) string {
 		return strconv.Quote(string(text[:shownBytesMax])) + "…"
 	}
 	return strconv.Quote(string(text))
+}
+
+// begins is bytes.HasPrefix in a form that compiles to a few instructions for a constant prefix.
+func begins(s []byte, prefix string) bool {
+	return len(s) >= len(prefix) && string(s[:len(prefix)]) == prefix
 }
