@@ -2,6 +2,7 @@ package tap
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"hash/fnv"
@@ -14,11 +15,15 @@ import (
 
 // ledger says what earlier generations of a partition have read.
 type ledger struct {
-	files map[uint64]entry // by key
-	floor int64            // a file without an entry was read if it has not changed since then; ns since 1970
+	files  map[uint64]entry // by key
+	unread int64            // when the oldest file changed that is still to be read; 0 = there is none
+	cut    *gap             // nil: no entry is missing
+}
 
-	// unread is when the oldest file changed that is still to be read; 0 = there is none. The floor stays below it.
-	unread int64
+// gap is what is known of the entries that were cut off a ledger.
+type gap struct {
+	digest  uint64 // the sum of the hashes of their stamps
+	changed int64  // none of their files had changed later
 }
 
 // entry says what was read of a file.
@@ -45,30 +50,49 @@ func keyOf(path string) uint64 {
 	return h.Sum64()
 }
 
-// covers reports whether a file was read to its end, and has not been touched since.
-func (l ledger) covers(s stamp) bool {
-	if e, known := l.files[s.key]; known {
-		return e.stamp == s
-	}
-	return s.changed > 0 && s.changed <= l.floor
+func hash64(b []byte) uint64 {
+	sum := sha256.Sum256(b)
+	return binary.LittleEndian.Uint64(sum[:])
 }
+
+func (s stamp) hash() uint64 {
+	var b [8 + 8 + 4]byte
+	binary.LittleEndian.PutUint64(b[:], s.key)
+	binary.LittleEndian.PutUint64(b[8:], uint64(s.changed))
+	binary.LittleEndian.PutUint32(b[16:], s.id)
+	return hash64(b[:])
+}
+
+// covers reports whether a file was read to its end, and has not been touched since.
+func (l ledger) covers(s stamp) bool { return l.files[s.key].stamp == s }
 
 const (
 	ledgerVersion = 1
-	entryFixed    = 8 + 4*4 // bytes of key, id, sum and lineage
+	nameEnd       = 1 + 8       // bytes of the version and the name, which is a hash of all that follows
+	ledgerFixed   = nameEnd + 8 // and of the digest of all stamps
+	entryFixed    = 8 + 4*4     // bytes of key, id, sum and lineage
 )
 
-// encode writes the file that has changed last first. So a ledger that is cut short loses the oldest entries, and its floor rises instead.
+// nameOf returns the name of an encoded ledger, and whether all of the ledger is there.
+func nameOf(b []byte) (name uint64, intact bool) {
+	if len(b) < nameEnd {
+		return 0, len(b) == 0
+	}
+	name = binary.LittleEndian.Uint64(b[1:])
+	return name, name == hash64(b[nameEnd:])
+}
+
+// encode writes the file that has changed last first. So a ledger that is cut short loses the entries that are least likely to change.
 func (l ledger) encode() []byte {
 	entries := slices.SortedFunc(maps.Values(l.files), func(a, b entry) int {
 		return cmp.Or(cmp.Compare(b.changed, a.changed), cmp.Compare(a.key, b.key))
 	})
-	last := l.floor
-	if len(entries) > 0 {
-		last = entries[0].changed
+	last, digest := int64(0), uint64(0)
+	for _, e := range entries {
+		last, digest = max(last, e.changed), digest+e.hash()
 	}
-	b := []byte{ledgerVersion}
-	for _, n := range []int64{l.floor, l.unread, int64(len(entries)), last} {
+	b := binary.LittleEndian.AppendUint64(make([]byte, nameEnd), digest)
+	for _, n := range []int64{l.unread, int64(len(entries)), last} {
 		b = binary.AppendUvarint(b, uint64(n))
 	}
 	for _, e := range entries {
@@ -80,6 +104,8 @@ func (l ledger) encode() []byte {
 		}
 		last = e.changed
 	}
+	b[0] = ledgerVersion
+	binary.LittleEndian.PutUint64(b[1:], hash64(b[nameEnd:]))
 	return b
 }
 
@@ -91,14 +117,17 @@ func parseLedger(b []byte) (ledger, error) {
 	if len(b) == 0 {
 		return l, nil
 	}
-	whole := b[0] == ledgerVersion
-	b = b[1:]
+	if b[0] != ledgerVersion || len(b) < ledgerFixed {
+		return l, errLedger
+	}
+	digest, whole := binary.LittleEndian.Uint64(b[nameEnd:]), true
+	b = b[ledgerFixed:]
 	number := func() int64 {
 		v, n := binary.Uvarint(b)
 		b, whole = b[max(n, 0):], whole && n > 0
 		return int64(v)
 	}
-	l.floor, l.unread = number(), number()
+	l.unread = number()
 	count, last := number(), number()
 	if !whole {
 		return l, errLedger
@@ -106,17 +135,14 @@ func parseLedger(b []byte) (ledger, error) {
 	for range count {
 		older, size := number(), number()
 		if !whole || len(b) < entryFixed {
-			if l.unread > 0 {
-				last = min(last, l.unread-1)
-			}
-			l.floor = max(l.floor, last)
+			l.cut = &gap{digest, last}
 			break
 		}
 		last -= older
 		word := func(i int) uint32 { return binary.LittleEndian.Uint32(b[8+4*i:]) }
 		s := stamp{binary.LittleEndian.Uint64(b), last, word(0)}
 		l.files[s.key] = entry{s, size, word(1), lineage{word(2), word(3)}}
-		b = b[entryFixed:]
+		b, digest = b[entryFixed:], digest-s.hash()
 	}
 	return l, nil
 }

@@ -14,7 +14,9 @@ import (
 type pass struct {
 	tap       *filesTap
 	partition string
-	old       map[uint64]entry // of the earlier generations
+	began     []byte           // the ledger of the earlier generations
+	forgotten []found          // their entries were cut off it
+	old       map[uint64]entry // its entries
 	ledger    ledger           // has only files that are there
 	open      []found          // the ledger of the earlier generations does not cover them
 	before    []found          // an earlier reader of this generation has read them, and the ledger lacks that
@@ -40,8 +42,10 @@ func (p progress) pack() uint64 { return uint64(p.all)<<32 | uint64(p.left+1) }
 
 func (p *place) progress() progress { return progress{uint32(p.inode >> 32), int(uint32(p.inode)) - 1} }
 
-// survey returns a pass without tasks, and the files that the ledger does not cover.
-func (t *filesTap) survey(partition string, encoded []byte, exact bool) (*pass, []found, error) {
+// survey returns a pass without tasks, and the files that the ledger does not cover. at names the file in or before which an earlier
+// reader of the generation was.
+func (t *filesTap) survey(partition string, encoded []byte, exact bool, at string) (*pass, []found, error) {
+	encoded = t.shelf.whole(partition, encoded)
 	old, err := parseLedger(encoded)
 	if err != nil {
 		return nil, nil, err
@@ -51,19 +55,35 @@ func (t *filesTap) survey(partition string, encoded []byte, exact bool) (*pass, 
 		return nil, nil, err
 	}
 	t.count(partition, func(in *stream.Input) { in.Files = len(files) })
-	p := &pass{tap: t, partition: partition, ledger: ledger{files: make(map[uint64]entry, len(files)), floor: old.floor}}
-	p.old = old.files
-	var open []found
+	p := &pass{tap: t, partition: partition, began: encoded, old: old.files, ledger: ledger{files: make(map[uint64]entry, len(files))}}
+	if old.cut != nil {
+		if p.forgotten, err = old.cutOff(partition, files, at); err != nil {
+			return nil, nil, err
+		}
+		for _, f := range p.forgotten {
+			old.files[f.key] = f.entry(0, 0) // until prepare has read it
+		}
+	}
 	for _, f := range files {
 		if e, known := old.files[f.key]; known {
 			p.ledger.files[f.key] = e
 		}
 		if !f.regular || !old.covers(f.stamp) {
-			open = append(open, f)
+			p.open = append(p.open, f)
 		}
 	}
-	p.open = open
-	return p, open, nil
+	return p, p.open, nil
+}
+
+// prepare gives each file that was read before its entry. Unlike survey, it reads files.
+func (p *pass) prepare(ctx context.Context) error {
+	for _, f := range p.forgotten {
+		f.lineage = lineageOf(f)
+		if err := p.enter(ctx, f); err != nil {
+			return err
+		}
+	}
+	return p.trace(ctx)
 }
 
 // interrupted enters the file within which an earlier reader has ended. That file may have been rotated since.
@@ -222,7 +242,11 @@ func (p *pass) Ledger(ctx context.Context, at stream.Position, done bool) ([]byt
 		}
 	}
 	p.ledger.unread = p.oldestUnread(done)
-	return p.ledger.encode(), nil
+	made := p.ledger.encode()
+	if err := p.tap.shelf.put(p.partition, p.began, made); err != nil {
+		p.tap.cfg.log().Warn("the list of the files that were read is not saved in the data directory: the cluster has what it has room for", "err", err)
+	}
+	return made, nil
 }
 
 // oldestUnread returns when the oldest file changed that a later generation has to read; 0 = there is none.

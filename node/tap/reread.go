@@ -14,6 +14,8 @@ import (
 
 // tally counts what a tap has done with the files of each partition.
 type tally struct {
+	shelf shelf
+
 	mu     sync.Mutex
 	inputs map[string]stream.Input
 }
@@ -51,8 +53,13 @@ func (t *filesTap) Unread(_ context.Context, partition string, ledger []byte) (b
 			return false, err
 		}
 	}
-	_, open, err := t.survey(partition, ledger, false)
+	p, open, err := t.survey(partition, ledger, false, "")
 	unread := slices.ContainsFunc(open, func(f found) bool { return (t.cfg.Files || !f.empty) && t.complete(f) })
+	if _, unknown := errors.AsType[*forgottenError](err); unknown {
+		unread, err = true, nil // the node that reads the partition may have all of the ledger
+	} else if err == nil && t.cfg.Watch && len(p.forgotten) > 0 {
+		unread = true // a pass makes the ledger whole before old files go
+	}
 	if unread {
 		t.idle.Delete(partition)
 	}
@@ -83,7 +90,7 @@ func (t *filesTap) Ledger(ctx context.Context, partition string, ledger []byte, 
 		return ledger, nil // nothing is acked, or the position tells nothing
 	}
 	from = t.named(from)
-	p, open, err := t.survey(partition, ledger, true)
+	p, open, err := t.survey(partition, ledger, true, from.name)
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +98,7 @@ func (t *filesTap) Ledger(ctx context.Context, partition string, ledger []byte, 
 	if partly {
 		p.interrupted(from)
 	}
-	if err := p.trace(ctx); err != nil {
+	if err := p.prepare(ctx); err != nil {
 		return nil, err
 	}
 	for _, f := range open {
@@ -157,9 +164,9 @@ func (t beyond) open(ctx context.Context, partition string, at stream.Position, 
 	if err != nil {
 		return nil, err
 	}
-	p, open, err := t.survey(partition, t.ledger, true)
+	p, open, err := t.survey(partition, t.ledger, true, from.name)
 	if err == nil {
-		err = p.trace(ctx)
+		err = p.prepare(ctx)
 	}
 	if err != nil {
 		return nil, err

@@ -230,23 +230,6 @@ func TestLedgerOfAnOldPosition(t *testing.T) {
 	}
 }
 
-// A ledger that is cut anywhere behind its head still covers its files, and none that has changed since.
-func TestLedgerCutShort(t *testing.T) {
-	l := ledger{files: make(map[uint64]entry)}
-	for i := range uint64(20) {
-		l.files[i] = entry{stamp: stamp{i, 1e18 + int64(i*i)*1e6, 1}, size: int64(i) << 20}
-	}
-	whole := l.encode()
-	for n := 32; n <= len(whole); n++ {
-		cut, err := parseLedger(whole[:n])
-		for _, e := range l.files {
-			if later := (stamp{e.key, 2e18, 1}); err != nil || !cut.covers(e.stamp) || cut.covers(later) {
-				t.Fatalf("%d of %d bytes: file %d is covered: %t, and when it has changed: %t; %v", n, len(whole), e.key, cut.covers(e.stamp), cut.covers(later), err)
-			}
-		}
-	}
-}
-
 // A watched file is read when it has been quiet. The ledger forgets those that are gone.
 func TestWatch(t *testing.T) {
 	dir := t.TempDir()
