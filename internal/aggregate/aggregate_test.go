@@ -68,11 +68,11 @@ func TestRows(t *testing.T) {
 		{"no lines", "k=.", "n=count", "", ""},
 	} {
 		a := compile(t, c.by, c.into)
-		partials := append(a.Empty(), combine(t, a.Combiner(), strings.Fields(c.lines)...)...)
-		var got strings.Builder
-		err := a.Reduce(t.Context(), bytes.NewReader(partials), &got, "")
-		if want := strings.ReplaceAll(strings.TrimLeft(c.want+" ", " "), " ", "\n"); err != nil || got.String() != want {
-			t.Errorf("%s: got %v\n%swant\n%s", c.name, err, &got, want)
+		partials := combine(t, a.Combiner(), strings.Fields(c.lines)...)
+		var got, spilled strings.Builder
+		err := errors.Join(a.Reduce(t.Context(), bytes.NewReader(partials), &got, ""), spilling(a, "").reduce(t.Context(), bytes.NewReader(partials), &spilled))
+		if want := strings.ReplaceAll(strings.TrimLeft(c.want+" ", " "), " ", "\n"); err != nil || got.String() != want || spilled.String() != want {
+			t.Errorf("%s: got %v\n%safter spilling\n%swant\n%s", c.name, err, &got, &spilled, want)
 		}
 	}
 }

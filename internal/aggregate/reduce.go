@@ -25,22 +25,13 @@ const (
 // yield takes groups in the order of their sort keys. It keeps neither slice.
 type yield func(sortKey, states []byte) error
 
-// Reduce merges partials, and writes a line of JSON for each group, sorted by key. Without partials it writes nothing.
+// Reduce merges partials, and writes a line of JSON for each group, sorted by key.
+// Without By it writes one row even if there are no partials, as SQL does, so such an aggregate must have only one Reduce.
 // Groups that do not fit in memory go to unlinked files in spillDir; "" is the temporary directory. After an error, what
 // it has written is incomplete. It ends when ctx does, but cannot interrupt a Read or Write that blocks.
 func (a *Aggregate) Reduce(ctx context.Context, partials io.Reader, result io.Writer, spillDir string) error {
 	r := reducer{aggregate: a, tableBytesMax: tableBytesMax, spill: spill{dir: spillDir, fanIn: fanInMax}}
 	return r.reduce(ctx, partials, result)
-}
-
-// Empty returns the partials of no lines: none if there is a By, and otherwise the one that makes Reduce write a row with
-// counts of 0, as SQL does. Where several calls of Reduce share the keys, only the one that gets this key may be given it.
-func (a *Aggregate) Empty() []byte {
-	t := newTable(a.into)
-	if len(a.by) == 0 {
-		t.find([]byte(noKey))
-	}
-	return a.appendPartials(nil, t)
 }
 
 // reducer is one call of Reduce.
@@ -56,6 +47,9 @@ type reducer struct {
 func (r *reducer) reduce(ctx context.Context, partials io.Reader, result io.Writer) error {
 	r.table, r.spill.columns = newTable(r.aggregate.into), r.aggregate.into
 	defer r.spill.close()
+	if len(r.aggregate.by) == 0 {
+		r.table.find(nil)
+	}
 	if err := r.read(ctx, partials); err != nil {
 		return err
 	}
