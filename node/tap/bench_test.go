@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"io"
 	"testing"
+
+	"weir/stream"
 )
 
 // BenchmarkFile reads lines of 128 bytes.
@@ -25,5 +27,32 @@ func BenchmarkFile(b *testing.B) {
 			_ = r.Close()
 			r, err = tp.Open(b.Context(), parts[0], nil)
 		}
+	}
+}
+
+// BenchmarkRead reads 32 MiB in lines of 128 bytes, as the runner does.
+func BenchmarkRead(b *testing.B) {
+	const size = 32 << 20
+	path := write(b, b.TempDir(), "f", string(bytes.Repeat(append(bytes.Repeat([]byte("x"), 127), '\n'), size/128)))
+	for name, tp := range map[string]stream.Tap{
+		"blocks":                  must(File(path, Config{Block: true, Workers: 2})).(stream.RereadTap).Beyond(nil),
+		"numbered blocks":         must(File(path, Config{Block: true, Workers: 2, Numbered: true})).(stream.RereadTap).Beyond(nil),
+		"followed lines":          must(Follow(path, Config{})),
+		"numbered followed lines": must(Follow(path, Config{Numbered: true})),
+	} {
+		b.Run(name, func(b *testing.B) {
+			b.SetBytes(size)
+			b.ReportAllocs()
+			for b.Loop() {
+				r := must(tp.Open(b.Context(), path, nil))
+				for n := 0; n < size; {
+					out, _, err := r.Next(b.Context())
+					if n += len(out.Body) + 1; err != nil {
+						b.Fatal(err)
+					}
+				}
+				_ = r.Close()
+			}
+		})
 	}
 }

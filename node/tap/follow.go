@@ -11,6 +11,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -33,17 +34,21 @@ const (
 //
 // From a position it goes on where it was, also in a rotated file, and reads what was rotated meanwhile. If that file
 // is gone, the error is stream.ErrReset. DESIGN.md says how it knows the files.
+//
+// With cfg.Block a record has all lines that are there. Such a tap is a stream.RereadTap that goes on in a new generation at each
+// start. So lines that were not acked at a crash may reach the sinks twice.
 func Follow(path string, cfg Config) (stream.Tap, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("tap follow %s: %w", path, err)
 	}
-	if cfg.Block {
-		return nil, fmt.Errorf("tap follow %s: it cuts lines: a block would wait for more of them", path)
-	}
 	if packing(path) != "" {
 		return nil, fmt.Errorf("tap follow %s: a packed file does not grow", path)
 	}
-	return &followTap{scope: scope{cfg.Shared, true}, cfg: cfg, path: path}, nil
+	t := &followTap{scope: scope{cfg.Shared, true}, cfg: cfg, path: path}
+	if cfg.Block {
+		return followBlocks{followTap: t, first: new(atomic.Pointer[stream.Position])}, nil
+	}
+	return t, nil
 }
 
 type followTap struct {
@@ -56,9 +61,16 @@ func (t *followTap) Partitions(context.Context) ([]string, error) {
 	return []string{t.path}, nil
 }
 
-func (t *followTap) Open(_ context.Context, partition string, at stream.Position) (stream.Reader, error) {
+func (t *followTap) has(partition string) error {
 	if partition != t.path {
-		return nil, fmt.Errorf("open tap %s: it has no partition %s", t.path, partition)
+		return fmt.Errorf("open tap %s: it has no partition %s", t.path, partition)
+	}
+	return nil
+}
+
+func (t *followTap) Open(_ context.Context, partition string, at stream.Position) (stream.Reader, error) {
+	if err := t.has(partition); err != nil {
+		return nil, err
 	}
 	r := t.cfg.rule(cutLine)
 	from, err := r.resume(at, "follow")
@@ -414,7 +426,7 @@ func (s *follower) gone() error {
 	s.log.Warn("a file that is followed was truncated or removed, and no copy is beside it: what was written since the last look is lost",
 		"file", s.path, "read", s.had)
 	_ = s.close()
-	s.lost = false
+	s.lost, s.again = false, false
 	return errTurn
 }
 

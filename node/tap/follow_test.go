@@ -330,7 +330,6 @@ func TestFollowErrors(t *testing.T) {
 		err  string
 	}{
 		{"x.gz", Config{}, "tap follow x.gz: a packed file does not grow"},
-		{"x", Config{Block: true}, "tap follow x: it cuts lines: a block would wait for more of them"},
 		{dir, Config{}, dir + " is no regular file: only those can be followed"},
 		{os.DevNull, Config{}, os.DevNull + " is no regular file: only those can be followed"},
 	} {

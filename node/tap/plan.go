@@ -26,6 +26,20 @@ func (c Config) blockMax() int {
 	return max(c.BlockMax, blockMax)
 }
 
+// BlockMax is the most bytes of a block, where that may be above the limit of records; else 0.
+func (t *filesTap) BlockMax() int { return t.cfg.largest() }
+
+// BlockMax is as for files.
+func (t *stdinTap) BlockMax() int { return t.cfg.largest() }
+
+// largest is not c.BlockMax: a generation may have planned its blocks on another machine.
+func (c Config) largest() int {
+	if c.BlockMax == 0 {
+		return 0
+	}
+	return BlockBytesMax
+}
+
 // plan returns the size of blocks for an input of so many bytes. It is blockMin or more, and 2 or 3 times a power of two.
 func (c Config) plan(size int64) int {
 	n := int(max(blockMin, min(size/int64(blocksEach*c.Workers), int64(c.blockMax()))))
