@@ -13,8 +13,11 @@ import (
 const Size = 1 << 20
 
 // Grow makes the pipe f hold a large block. If the kernel refuses (pipe-user-pages-soft), the pipe is only slower.
-func Grow(f any) {
-	control(f, func(fd uintptr) { platform.GrowPipe(fd, Size) })
+func Grow(f any) { GrowTo(f, Size) }
+
+// GrowTo is Grow for another size, in bytes.
+func GrowTo(f any, size int) {
+	control(f, func(fd uintptr) { platform.GrowPipe(fd, size) })
 }
 
 // Unread is how many bytes the pipe f holds; 0 if it is not known.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"time"
 
@@ -61,12 +62,36 @@ func (b *bisection) run(ctx context.Context, why error, lines int, free func()) 
 		b.p.broken.Store(nothing)
 	}
 	if nothing || errors.Is(err, errTakesNothing) {
-		return why
+		return b.giveUp(ctx, why)
 	}
 	if err != nil {
 		return err
 	}
 	return b.end(ctx)
+}
+
+// giveUp returns why, so that the block becomes one dead letter. A large block becomes several, which a port and a replay can carry.
+func (b *bisection) giveUp(ctx context.Context, why error) error {
+	if len(b.r.Body) < b.p.outputMax {
+		return why
+	}
+	b.dead = nil
+	for text, line := append(slices.Clip(b.r.Body), '\n'), 1; len(text) > 0; {
+		var head []byte
+		if head, text = b.p.cutRecord(text); head == nil {
+			return why
+		}
+		lines := int(stream.Lines(head))
+		b.deadLine(head, line, why)
+		if lines > 1 {
+			b.dead[len(b.dead)-1].Header[stream.HeaderLine] += "-" + strconv.Itoa(line+lines-1)
+		}
+		line += lines
+	}
+	if err := b.em.EmitBatch(ctx, b.dead); !errors.Is(err, stream.ErrNoEdge) {
+		return err
+	}
+	return why
 }
 
 // end emits the rest of the output, and the lines that failed.
@@ -83,7 +108,9 @@ func (b *bisection) end(ctx context.Context) error {
 
 // halve tries both halves of a part whose first line has the number line, or each line where there are few.
 func (b *bisection) halve(ctx context.Context, part []byte, line, lines int, deadline time.Duration) error {
-	deadline = max(deadline/2, min(partDeadlineMin, deadline)) // less to do
+	if len(part) <= 2*usualBlock { // else each half is as much as a usual block
+		deadline = max(deadline/2, min(partDeadlineMin, deadline)) // less to do
+	}
 	size := lines / 2
 	if lines <= fewLines {
 		size = 1
@@ -160,12 +187,9 @@ func (b *bisection) keep(ctx context.Context) error {
 
 // flush hands on what was printed.
 func (b *bisection) flush(ctx context.Context) error {
-	if len(b.text) == 0 {
-		return nil
-	}
-	body := b.text[:len(b.text)-1]
+	text := b.text
 	b.text = b.text[:0] // Emit copies
-	return b.em.Emit(ctx, stream.Out{Body: body, Key: b.r.Key, Header: b.r.Header})
+	return b.p.emitLines(ctx, text, b.r, b.em)
 }
 
 // deadLine keeps a line that the program fails on, for port dead.
@@ -175,7 +199,7 @@ func (b *bisection) deadLine(text []byte, line int, why error) {
 	if len(reason) > reasonMax {
 		reason = reason[:reasonMax]
 	}
-	header := maps.Clone(b.r.Header)
+	header := maps.Clone(unnumbered(b.r.Header))
 	if header == nil {
 		header = make(map[string]string)
 	}

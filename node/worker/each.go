@@ -42,8 +42,8 @@ func (p *program) handle(ctx context.Context, r stream.Record, em stream.Emitter
 		case err != nil:
 		case r.IsFile(): // an empty file too
 			err = em.Emit(ctx, stream.Out{Body: out.buf, Key: r.Key, Header: r.Header})
-		case len(out.buf) > 0:
-			err = em.Emit(ctx, stream.Out{Body: bytes.TrimSuffix(out.buf, newline), Key: r.Key, Header: r.Header})
+		default:
+			err = p.emitLines(ctx, out.buf, &r, em)
 		}
 	}
 	if err != nil {
@@ -67,7 +67,7 @@ func (p *program) run(ctx context.Context, r *stream.Record, body []byte, deadli
 	cmd.Stdin = in
 	cmd.Stdout = out
 	cmd.Stderr = errs
-	out.begin(p.outputMax, cmd.family.Kill)
+	out.begin(p.printMax(r), cmd.family.Kill)
 
 	if err := p.start(cmd); err != nil {
 		return err
@@ -78,6 +78,9 @@ func (p *program) run(ctx context.Context, r *stream.Record, body []byte, deadli
 	errs.end()
 	if ctx.Err() != nil {
 		return fmt.Errorf("run %s: %w", p.name, context.Cause(ctx))
+	}
+	if len(out.buf) > p.outputMax && !p.fits(out.buf) {
+		return p.tooMuch()
 	}
 	return p.outcome(cmd.ProcessState, err, out, errs)
 }

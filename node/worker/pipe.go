@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"errors"
 	"io"
-	"slices"
 	"sync/atomic"
+	"time"
 
 	"weir/node/pipes"
 )
@@ -28,19 +28,46 @@ const pieceBytes = 256 << 10
 
 // WriteTo is what os/exec uses: the body is written without a copy.
 func (in *input) WriteTo(w io.Writer) (int64, error) {
-	pipes.Grow(w)
+	large := len(in.body) > pipes.Size
+	if large {
+		pipes.GrowTo(w, usualBlock) // the deadline sees no progress in what the pipe holds at the end
+	} else {
+		pipes.Grow(w)
+	}
 	in.pipe.Store(w)
-	for piece := range slices.Chunk(in.body, pieceBytes) {
-		n, err := w.Write(piece)
+	for rest := in.body; len(rest) > 0; {
+		piece := pieceBytes
+		if large {
+			piece = awaitRoom(w)
+		}
+		n, err := w.Write(rest[:min(piece, len(rest))])
 		if in.n.Add(int64(n)); err != nil {
 			return in.n.Load(), err
 		}
+		rest = rest[n:]
 	}
 	if in.exact {
 		return in.n.Load(), nil
 	}
 	n, err := w.Write(newline)
 	return in.n.Add(int64(n)), err
+}
+
+// A full pipe wakes its writer for each page that is read, which costs more than the copy. So the writer of a large body rests for
+// pipeRest while the pipe has no room for half a piece.
+const (
+	pipeRest = 2 * time.Millisecond
+	pipePage = 4 << 10 // bytes
+)
+
+// awaitRoom returns how many bytes to write to a pipe that holds usualBlock. That is a page at least, which may have to wait.
+func awaitRoom(w io.Writer) int {
+	room := usualBlock - pipes.Unread(w)
+	if room < pieceBytes/2 {
+		time.Sleep(pipeRest)
+		room = usualBlock - pipes.Unread(w)
+	}
+	return min(max(room/pipePage-2, 1)*pipePage, pieceBytes) // a page that is partly read is not free
 }
 
 // read is how many bytes the program has read, as far as one can see: once the input has ended, all

@@ -65,6 +65,10 @@ type Config struct {
 	OK        []int // exit codes that ack, besides 0; not with Line or Frame
 	RecordMax int   // bytes a program may print for one record; 0 = stream.RecordBytesMax
 
+	// BlockMax is the most bytes of a block that a tap may send in spite of RecordMax; 0 = RecordMax holds. In mode each the program may then
+	// print twice as much as a large block has, which goes on in several records.
+	BlockMax int
+
 	Document *spec.Document // nil: records are any text
 
 	Pipeline, Role, Node string // told to the program and to the log
@@ -122,6 +126,7 @@ type program struct {
 	env       []string // capacity cut to length: appending copies
 	ok        [exitMax + 1]bool
 	outputMax int // bytes, the final newline included
+	blockMax  int // bytes
 	grace     time.Duration
 	deadline  time.Duration
 	attempts  int
@@ -171,6 +176,7 @@ func newProgram(cfg Config) (*program, error) {
 	}
 	p := &program{role: cfg.Role, argv: cfg.Exec, dir: cfg.Dir, grace: grace, outputMax: stream.RecordBytesMax + 1}
 	p.deadline, p.attempts = cmp.Or(cfg.Deadline, DeadlineEach), cmp.Or(cfg.Attempts, stream.AttemptsDefault)
+	p.blockMax = cfg.BlockMax
 	if cfg.Deadline == 0 && (cfg.Line || cfg.Frame) {
 		p.deadline = DeadlineDefault
 	}

@@ -77,7 +77,7 @@ func TestHandle(t *testing.T) {
 		{"stderr is no answer", Config{Sh: "echo warning >&2; echo answer"}, "a", `"answer"`, ""},
 		{"killed", Config{Sh: "echo oh >&2; kill -SEGV $$"}, "a", "", "sh: killed by SIGSEGV: oh"},
 		{"at the limit", Config{Sh: "printf 12345678; echo", RecordMax: 8}, "", `"12345678"`, ""},
-		{"above the limit", Config{Sh: "printf 123456789", RecordMax: 8}, "", `"123456789"`, ""},
+		{"above the limit", Config{Sh: "printf 123456789", RecordMax: 8}, "", "", "sh: printed more than 8 bytes for one record and was killed: raise record-max"},
 		{"above by a line", Config{Sh: "printf 123456789; echo", RecordMax: 8}, "", "", "sh: printed more than 8 bytes for one record and was killed: raise record-max"},
 		{"endless", Config{Exec: []string{"yes"}}, "", "", "yes: printed more than 1048576 bytes for one record and was killed: raise record-max"},
 		{"endless without newline", Config{Exec: []string{"cat", "/dev/zero"}}, "", "", "cat: printed more than 1048576 bytes for one record and was killed: raise record-max"},

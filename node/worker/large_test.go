@@ -1,0 +1,61 @@
+package worker
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"weir/stream"
+)
+
+// A block above the limit of records is one run, and all that comes of it is within that limit.
+func TestLargeBlock(t *testing.T) {
+	line := strings.Repeat("x", 1023)
+	block := strings.Repeat(line+"\n", 2047) + line
+	for _, tc := range []struct {
+		name, sh string
+		want     string // the outputs, joined
+		runs     int
+	}{
+		{"as it is", "cat", block, 1},
+		{"less", "tail -n 1", line, 1},
+		{"reads nothing", "echo a", "a", 1},
+		{"more than twice", "sed 'p;p'", strings.Repeat(block+"\n", 2) + block, 3},
+		{"one line for all", "tr -d '\\n'", strings.Repeat(line, 1024) + "\n" + strings.Repeat(line, 1024), 3},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			runs := filepath.Join(t.TempDir(), "runs")
+			p, ctx := start(t, Config{Sh: "echo >>" + runs + "; " + tc.sh, BlockMax: 4 << 20})
+			r := record(block)
+			r.Header = map[string]string{stream.HeaderAt: "1 in", "host": "h"}
+			var em fakeEmitter
+			if err := p.handle(ctx, r, &em); err != nil {
+				t.Fatal(err)
+			}
+			var got [][]byte
+			for _, o := range em.outs {
+				if got = append(got, o.Body); len(o.Body) > stream.RecordBytesMax || o.Port != "" || len(o.Header) != 1 || o.Header["host"] != "h" {
+					t.Errorf("an output of %d bytes on port %q with the headers %v", len(o.Body), o.Port, o.Header)
+				}
+			}
+			ran, _ := os.ReadFile(runs)
+			if text := bytes.Join(got, newline); string(text) != tc.want || len(ran) != tc.runs {
+				t.Errorf("%d bytes in %d runs, want %d in %d", len(text), len(ran), len(tc.want), tc.runs)
+			}
+		})
+	}
+}
+
+// The dead letters of a large block that fails as a whole are small enough to be replayed.
+func TestLargeBlockIsGivenUp(t *testing.T) {
+	p, ctx := start(t, Config{Sh: "exit 3", RecordMax: 4, BlockMax: 100, Attempts: 1})
+	var em fakeEmitter
+	if err := p.handle(ctx, record("a\nb\ncde\n\n"), &em); err != nil || bodies(&em) != `dead1-2:"a\nb"dead3-4:"cde\n"dead5:""` {
+		t.Errorf("%s, %v", bodies(&em), err)
+	}
+	if err := p.handle(ctx, record("a\nb\ncde"), &fakeEmitter{noDead: true}); text(err) != "sh: exit 3" {
+		t.Errorf("where nobody keeps letters: %v", err)
+	}
+}
