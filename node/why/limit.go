@@ -143,10 +143,25 @@ func (p *pipeline) overloaded(r *role) *api.Limit {
 		return nil
 	}
 	limit := cmp.Or(hindered(r), slowNode(r), hotNode(r), noCPU(r), slowSink(r), fewHandlers(r), slowProgram(r))
+	if tap, ok := p.feedsLines(r); ok && slices.Contains([]api.Cause{api.CauseCPU, api.CauseFewHandlers, api.CauseSlowProgram}, limit.Cause) {
+		limit.Advice += fmt.Sprintf(" Its program starts for each line: if %s follows a file or reads other text, records: block there "+
+			"gives it many lines a run.", tap.Name)
+	}
 	if m, waits := find(p.roles, func(m *role) bool { return m.Gather == topology.GatherParts && m.awaits(r) }); waits {
 		limit.Text += fmt.Sprintf(" The merge at %s waits for this branch.", m.Name)
 	}
 	return limit
+}
+
+// feedsLines finds a tap that makes a program start for each line, and might cut blocks instead. The log does not say what a tap reads.
+func (p *pipeline) feedsLines(r *role) (tap *role, ok bool) {
+	if r.Kind != topology.KindEach {
+		return nil, false
+	}
+	return find(r.upstream(), func(tap *role) bool {
+		merges := func(m *role) bool { return m.Gather == topology.GatherParts && slices.Contains(m.upstream(), tap) }
+		return tap.Kind == topology.KindTap && tap.Records == "line" && tap.Jobs == nil && !slices.ContainsFunc(p.all, merges)
+	})
 }
 
 // awaits reports whether another role is on some of the branches that lead to this one, and not on all.

@@ -11,6 +11,30 @@ import (
 	"weir/topology"
 )
 
+// TestProgramForEachLine has a tap wait for a program that is always busy.
+func TestProgramForEachLine(t *testing.T) {
+	graph, _ := topology.Parse("in -> w -> out")
+	for _, c := range []struct {
+		records string
+		mode    topology.Kind
+		named   bool
+	}{{"line", topology.KindEach, true}, {"block", topology.KindEach, false}, {"line", topology.KindLine, false}} {
+		p := topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{
+			{Name: "in", Kind: topology.KindTap, Records: c.records}, {Name: "out", Kind: topology.KindSink}, {Name: "w", Kind: c.mode},
+		}}
+		s := &consensus.State{Pipelines: []consensus.Pipeline{{Pipeline: p}}, Roster: []topology.Node{{ID: "n", Roles: []string{"in", "out", "w"}}}}
+		after := report.Node{ID: "n", Roles: []report.Role{
+			{Pipeline: "p", Role: "in", Tap: true, Records: 50, Times: stream.Times{Handlers: 1, Blocked: Window}},
+			{Pipeline: "p", Role: "w", Handled: 50, Times: stream.Times{Handlers: 1, Busy: Window}},
+			{Pipeline: "p", Role: "out", Begun: true, Times: stream.Times{Handlers: 1, Idle: Window}},
+		}}
+		got := Explain(s, map[topology.NodeID]Sample{"n": {After: after, Took: Window, CPUs: 1}}, "").Limits[0]
+		if got.Role != "w" || strings.Contains(got.Advice, "records: block") != c.named {
+			t.Errorf("%+v: %+v", c, got)
+		}
+	}
+}
+
 // TestStanding has a pipeline stand in ways that no role shows by its times. None is called healthy.
 func TestStanding(t *testing.T) {
 	graph, _ := topology.Parse("in -> w -> out")
