@@ -39,11 +39,13 @@ const generatedSize = 128
 
 // Assemble makes a role of f, named "role" or "pipeline/role". Its error is a *stream.ConfigError where a program cannot be run.
 // When Assemble returns, the file of a sink is open, locked and unchanged. The node that runs the role closes it.
+// The Role of an aggregate has its total in With.
 func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 	name := strings.TrimPrefix(role, f.Pipeline.Name+"/")
 	r, ok := f.Roles[name]
 	if !ok {
-		have := strings.Join(slices.Sorted(maps.Keys(f.Roles)), ", ")
+		names := slices.DeleteFunc(slices.Sorted(maps.Keys(f.Roles)), func(name string) bool { return f.Roles[name].IsTotal() })
+		have := strings.Join(names, ", ")
 		return Role{}, &usageError{fmt.Sprintf("pipeline %s has no role %s: it has %s", f.Pipeline.Name, name, have)}
 	}
 	if err := f.Unset(name); err != nil {
@@ -82,31 +84,40 @@ func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 		})
 	case r.Mode == topology.KindWhole:
 		made.Tap, made.Sink, err = assembleWhole(f, name, r, opt)
+	case r.Step != nil:
+		err = assembleStep(f, name, &made, opt)
 	default:
-		procs := cmp.Or(r.Procs, runtime.NumCPU())
-		window := procs
-		if r.Mode != topology.KindEach {
-			window *= worker.WindowRecords
-		}
-		if r.Mode == topology.KindLine {
-			made.HandlerLoops = procs // a process has one batch at a time
-		}
-		made.Procs, made.Capacity = procs, cmp.Or(r.Capacity, window)
-		made.Handler, err = worker.New(worker.Config{
-			Exec: r.Exec, Sh: r.Sh, Dir: f.Dir, Line: r.Mode == topology.KindLine, Frame: r.Mode == topology.KindFrame,
-			Deadline: r.Deadline, Attempts: r.Attempts, Document: r.Document,
-			Procs: procs, OK: r.OK, RecordMax: f.Pipeline.RecordMax,
-			Pipeline: f.Pipeline.Name, Role: name, Node: string(opt.Node),
-			Log: opt.Log,
-		})
+		err = assembleProgram(f, name, &made, opt)
 	}
 	if err != nil {
 		return Role{}, fmt.Errorf("role %s: %w", name, err)
 	}
-	if made.Tap != nil && r.Records != "file" && (r.Tap == nil || !r.Tap.Follow) {
+	if made.Tap != nil && r.Records != "file" {
 		made.Cut = cutter(f, name, made, opt)
 	}
 	return made, nil
+}
+
+// assembleProgram gives a role the handler that runs its program.
+func assembleProgram(f *spec.File, name string, made *Role, opt AssembleOptions) (err error) {
+	r := f.Roles[name]
+	procs := cmp.Or(r.Procs, runtime.NumCPU())
+	window := procs
+	if r.Mode != topology.KindEach {
+		window *= worker.WindowRecords
+	}
+	if r.Mode == topology.KindLine {
+		made.HandlerLoops = procs // a process has one batch at a time
+	}
+	made.Procs, made.Capacity = procs, cmp.Or(r.Capacity, window)
+	made.Handler, err = worker.New(worker.Config{
+		Exec: r.Exec, Sh: r.Sh, Dir: f.Dir, Line: r.Mode == topology.KindLine, Frame: r.Mode == topology.KindFrame,
+		Deadline: r.Deadline, Attempts: r.Attempts, Document: r.Document,
+		Procs: procs, OK: r.OK, RecordMax: f.Pipeline.RecordMax,
+		Pipeline: f.Pipeline.Name, Role: name, Node: string(opt.Node),
+		Log: opt.Log,
+	})
+	return err
 }
 
 // cutter returns the Cut of a tap or a whole role. It keeps what it has made last, since a tap knows whether it was opened before.
@@ -162,22 +173,26 @@ func (n *Node) process(p topology.Pipeline, r topology.Role) (Role, error) {
 }
 
 func assembleWhole(f *spec.File, name string, r spec.Role, opt AssembleOptions) (stream.Tap, stream.Sink, error) {
-	run, err := worker.Reads(worker.Config{
-		Exec: r.Exec, Sh: r.Sh, Dir: f.Dir, OK: r.OK, Pipeline: f.Pipeline.Name, Role: name, Node: string(opt.Node), Log: opt.Log,
-	})
-	if err != nil {
-		return nil, nil, err
-	}
 	zone, err := time.LoadLocation(r.Zone)
 	if err != nil {
 		return nil, nil, &stream.ConfigError{Err: err}
 	}
 	cfg := whole.Config{
-		Node: string(opt.Node), Run: run, Every: r.Every, Zone: zone, Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff).OrDefault(), Log: opt.Log,
+		Node: string(opt.Node), Every: r.Every, Zone: zone, Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff).OrDefault(), Log: opt.Log,
 		Tap: tap.Config{Block: r.Records == "block", RecordMax: f.Pipeline.RecordMax, Log: opt.Log},
 	}
 	if opt.DataDir != "" {
 		cfg.Dir = filepath.Join(opt.DataDir, "whole", f.Pipeline.Name, name)
+	}
+	if r.IsTotal() {
+		err = addUp(&cfg, r.Step.Aggregate)
+	} else {
+		cfg.Run, err = worker.Reads(worker.Config{
+			Exec: r.Exec, Sh: r.Sh, Dir: f.Dir, OK: r.OK, Pipeline: f.Pipeline.Name, Role: name, Node: string(opt.Node), Log: opt.Log,
+		})
+	}
+	if err != nil {
+		return nil, nil, err
 	}
 	return whole.New(cfg)
 }
@@ -254,6 +269,7 @@ func assembleTap(f *spec.File, name string, r spec.Role, opt AssembleOptions) (s
 	cfg := tap.Config{
 		Block: r.Records == "block", BlockBytes: r.Block, Files: r.Records == "file", CSV: r.Tap.CSV,
 		RecordMax: f.Pipeline.RecordMax, Shared: r.Shared, Watch: r.Tap.Watch, Attempts: r.Attempts, Log: opt.Log,
+		Numbered: f.Numbers(name), Workers: workers(f, name),
 	}
 	if r.Origin {
 		host, _ := os.Hostname() // Linux always has one

@@ -48,11 +48,12 @@ func newGraph() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			graph, keyed := f.Written()
 			keys := make(topology.Keys)
-			for _, k := range f.Pipeline.Keys {
+			for _, k := range keyed {
 				keys[k.Edge.String()] = k.Key.String()
 			}
-			return drawGraph(cmd.OutOrStdout(), format, f.Pipeline.Name, f.Pipeline.Graph, keys)
+			return drawGraph(cmd.OutOrStdout(), format, f.Pipeline.Name, graph, keys)
 		}
 		at, err := nodeAt(cmd.Context(), addr)
 		if err != nil {

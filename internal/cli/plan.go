@@ -25,8 +25,8 @@ func planNodes(f *spec.File, voters int) []plannedNode {
 	taken := make(map[string]bool)
 	for _, name := range f.Pipeline.Graph.Roles() {
 		role := f.Roles[name]
-		if role.Tap != nil && role.Tap.Put {
-			continue // any node is asked
+		if role.Tap != nil && role.Tap.Put || role.IsTotal() {
+			continue // any node is asked, or the nodes of the aggregate serve it
 		}
 		n := max(role.Nodes, 1)
 		for i := range n {

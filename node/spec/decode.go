@@ -32,6 +32,13 @@ type decoder struct {
 // asWrittenMark stands for values that differ between machines: no file can contain it.
 const asWrittenMark = "\x01"
 
+// marking returns a copy of d that puts marks in place of the file's directory and of the values of variables.
+func (d *decoder) marking() *decoder {
+	m := *d
+	m.dir, m.lookup = asWrittenMark, func(name string) (string, bool) { return asWrittenMark + name, true }
+	return &m
+}
+
 // open reports whether a text has a mark or a variable without a value in it. Such a text cannot be checked yet.
 func (d *decoder) open(text string) bool {
 	return d.dir == asWrittenMark && strings.Contains(text, asWrittenMark) || len(d.unset) > 0 && strings.Contains(text, "${")
@@ -47,29 +54,36 @@ func Parse(name string, text []byte, set map[string]string) (*File, error) {
 	d := decoder{name: name, dir: dir, rolesAt: make(map[string]ast.Node)}
 	unused := maps.Clone(set)
 	d.lookup = func(name string) (string, bool) {
-		if v, ok := set[name]; ok {
-			delete(unused, name)
-			return v, true
-		}
-		return os.LookupEnv(name)
+		delete(unused, name)
+		return variable(set, name)
 	}
 	doc, err := d.document(text)
 	if err != nil {
 		return nil, err
 	}
 	f, err := d.file(doc)
-	if names := slices.Sorted(maps.Keys(unused)); err == nil && len(names) > 0 {
+	if err != nil {
+		return nil, err
+	}
+	if names := slices.Sorted(maps.Keys(unused)); len(names) > 0 {
 		return nil, d.fail(doc, "--set %s: the file has no ${%s}", names[0], names[0])
 	}
-	return f, err
+	f.set = maps.Clone(set)
+	return f, nil
+}
+
+// variable returns the value of a variable: that of set, else that of the environment.
+func variable(set map[string]string, name string) (string, bool) {
+	if v, ok := set[name]; ok {
+		return v, true
+	}
+	return os.LookupEnv(name)
 }
 
 func (d *decoder) file(doc ast.Node) (*File, error) {
 	f := &File{Roles: make(map[string]Role), Dir: d.dir, places: make(map[string]Pos), written: make(map[string]Role),
 		unset: make(map[string][]error)}
-	asWritten := *d // puts marks in
-	asWritten.dir = asWrittenMark
-	asWritten.lookup = func(name string) (string, bool) { return asWrittenMark + name, true }
+	asWritten := d.marking()
 	p := &f.Pipeline
 	var edges ast.Node
 	settings := make(map[string]map[string]string) // by role
@@ -120,6 +134,11 @@ func (d *decoder) file(doc ast.Node) (*File, error) {
 	}
 	if err := f.Resolve(); err != nil {
 		return nil, d.place(err)
+	}
+	for name := range f.Roles {
+		if total := f.Total(name); total != "" {
+			settings[name], settings[total] = splitSettings(settings[name])
+		}
 	}
 	for i, r := range p.Roles {
 		p.Roles[i].Settings = settings[r.Name]

@@ -45,9 +45,14 @@ func (d *decoder) edges(n ast.Node, p *topology.Pipeline) error {
 		}
 		return nil
 	})
+	sortEdges(p)
+	return err
+}
+
+// sortEdges sorts the keyed and the lossy edges.
+func sortEdges(p *topology.Pipeline) {
 	slices.SortFunc(p.Keys, func(a, b topology.EdgeKey) int { return cmp.Compare(a.Edge.String(), b.Edge.String()) })
 	slices.SortFunc(p.Lossy, func(a, b topology.EdgeLossy) int { return cmp.Compare(a.Edge.String(), b.Edge.String()) })
-	return err
 }
 
 // edge reads which node gets a record of an edge, the zero key for any, and which record the edge drops.

@@ -51,7 +51,7 @@ func (f *flow) lint() []Problem {
 	for _, name := range slices.Sorted(maps.Keys(f.Roles)) {
 		r := f.Roles[name]
 		add := func(s Severity, format string, args ...any) {
-			ps = append(ps, Problem{f.places[name], s, name, fmt.Sprintf("role %s ", name) + fmt.Sprintf(format, args...)})
+			ps = append(ps, Problem{f.places[name], s, f.writtenName(name), f.asWritten("role " + name + " " + fmt.Sprintf(format, args...))})
 		}
 		switch {
 		case r.Tap != nil:
@@ -84,19 +84,7 @@ func (f *flow) lint() []Problem {
 				add(SeverityError, "has %d nodes that would write one stream: name it %s-{node}, or set nodes: 1", r.Nodes, r.Sink.Redis.Stream)
 			}
 		}
-		if r.Mode == topology.KindWhole {
-			for _, e := range f.index.In(name) {
-				if _, keyed := f.index.Key(e); r.Nodes > 1 && !keyed {
-					add(SeverityError, "has %d nodes, and the program of each would get a part of the lines: set nodes: 1, or give the edge %s a key", r.Nodes, e)
-				}
-			}
-			for _, from := range f.taps[name] {
-				if f.Roles[from].Tap.endless() && r.Every == 0 {
-					add(SeverityError, "runs its program when all lines are there, and role %s never ends: set every: 1m, for example", from)
-				}
-			}
-		}
-		for _, text := range slices.Concat(f.lintFiles(name), f.lintGather(name), f.lintDocuments(name)) {
+		for _, text := range slices.Concat(f.lintWhole(name), f.lintFiles(name), f.lintGather(name), f.lintDocuments(name)) {
 			add(SeverityError, "%s", text)
 		}
 		for _, text := range slices.Concat(r.lint(f.onlyFiles(name)), f.lintInput(name)) {
@@ -111,6 +99,29 @@ func (f *flow) lint() []Problem {
 	}
 	slices.SortStableFunc(ps, func(a, b Problem) int { return strings.Compare(a.Role, b.Role) })
 	return ps
+}
+
+// lintWhole returns what cannot work with a role that needs its whole input.
+func (f *flow) lintWhole(name string) (texts []string) {
+	r, waits := f.Roles[name], "runs its program"
+	if r.Mode != topology.KindWhole {
+		return nil
+	}
+	if r.IsTotal() {
+		waits = "gives its rows"
+	}
+	for _, e := range f.index.In(name) {
+		if _, keyed := f.index.Key(e); r.Nodes > 1 && !keyed {
+			texts = append(texts, fmt.Sprintf("has %d nodes, and the program of each would get a part of the lines: "+
+				"set nodes: 1, or give the edge %s a key", r.Nodes, e))
+		}
+	}
+	for _, from := range f.taps[name] {
+		if f.Roles[from].Tap.endless() && r.Every == 0 {
+			texts = append(texts, fmt.Sprintf("%s when all lines are there, and role %s never ends: set every: 1m, for example", waits, from))
+		}
+	}
+	return texts
 }
 
 // lint returns what may surprise about a role's program; files says that it gets whole files only.
@@ -163,9 +174,10 @@ func (f *flow) lintInput(name string) (texts []string) {
 	for _, from := range f.taps[name] {
 		t := f.Roles[from]
 		switch {
-		case t.Tap.Follow && r.Mode == topology.KindEach:
-			say("starts its program anew for each line that role %s follows, some 200 a second: "+
-				"mode: line does 20,000, with a program that answers each line by one", from)
+		case !slices.Contains(f.begins[name], from): // it gets the results of a whole role
+		case t.Tap.Follow && t.Records == "line" && r.Mode == topology.KindEach && !f.needsLines(from):
+			say("starts its program anew for each line that role %s follows, some 200 a second: set records: block there, which may "+
+				"repeat lines after a fault, or use mode: line, with a program that answers each line by one", from)
 		case r.Mode == topology.KindEach && t.Records == "line" && f.written[from].Records == "" && t.Tap.Jobs == nil && f.feedsMerge[from]:
 			say("starts its program anew for each line, some 200 a second, as what role %s reads is merged: mode: line does 20,000, with a "+
 				"program that answers each line by one", from)

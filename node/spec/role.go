@@ -60,6 +60,7 @@ func (d *decoder) role(name string, at, n ast.Node) (Role, error) {
 	}
 	known := d.gatherKeys(&r, note)
 	maps.Copy(known, d.documentKeys(&r, note))
+	maps.Copy(known, d.stepKeys(&r, note))
 	maps.Copy(known, keys{
 		"exec":     note("exec", func(v ast.Node) (err error) { r.Exec, err = d.argv(v); return err }),
 		"sh":       note("sh", func(v ast.Node) (err error) { r.Sh, err = d.text(v, "sh"); return err }),
@@ -94,19 +95,24 @@ func (d *decoder) role(name string, at, n ast.Node) (Role, error) {
 	if err := d.mapping(n, what, known, laterRoleKeys...); err != nil {
 		return r, err
 	}
-	if err := cmp.Or(d.fits(what, at, seen), d.fitsGather(what, r, seen), d.fitsDocument(what, r, seen)); err != nil {
-		return r, err
-	}
+	return r, cmp.Or(d.fits(what, at, seen), d.fitsGather(what, r, seen), d.fitsDocument(what, r, seen), d.fitsKind(what, r, seen))
+}
+
+// fitsKind checks the keys that go only with some taps, sinks or modes.
+func (d *decoder) fitsKind(what string, r Role, seen map[string]ast.Node) error {
 	if r.Tap != nil {
-		return r, d.fitsTap(what, r, seen)
+		return d.fitsTap(what, r, seen)
 	}
-	if n := seen["records"]; n != nil && (r.Mode != topology.KindWhole || r.Records == "file") {
-		return r, d.fail(n, "%s has records, which goes with tap, or as line or block with mode: whole", what)
+	if r.aggregates() {
+		r.Mode = topology.KindWhole // as its total
+	}
+	if n := seen["records"]; n != nil && (r.Mode != topology.KindWhole && r.Step == nil || r.Records == "file") {
+		return d.fail(n, "%s has records, which goes with tap, or as line or block with mode: whole or a built-in step", what)
 	}
 	if n := seen["deadline"]; n != nil && r.Sink != nil && len(r.Sink.Exec) == 0 && r.Sink.Sh == "" {
-		return r, d.fail(n, "%s has deadline, which goes with exec or sh: its sink runs no program", what)
+		return d.fail(n, "%s has deadline, which goes with exec or sh: its sink runs no program", what)
 	}
-	return r, d.fitsMode(what, r.Mode, seen)
+	return d.fitsMode(what, r.Mode, seen)
 }
 
 // mode reads how a program is run.
@@ -130,7 +136,24 @@ func (d *decoder) fitsMode(what string, mode topology.Kind, seen map[string]ast.
 }
 
 // doers are the keys that say what a role is. A role has exactly one of them.
-var doers = []string{"exec", "sh", "http", "tap", "sink", "merge"}
+var doers = append([]string{"exec", "sh", "http", "tap", "sink", "merge"}, stepKinds...)
+
+// builtIn stands for all of stepKinds in goesWith.
+const builtIn = "a built-in step"
+
+// goesWith lists the keys that only some doers can have.
+var goesWith = []struct{ keys, doers []string }{
+	{[]string{"procs", "ok", "mode"}, []string{"exec", "sh"}},
+	{[]string{"every"}, []string{"exec", "sh", "aggregate"}},
+	{[]string{"order"}, []string{"exec", "sh", "http", "sink", builtIn}},
+	{[]string{"deadline"}, []string{"exec", "sh", "sink", builtIn}},
+	{[]string{"rate"}, []string{"exec", "sh", "http", builtIn}},
+	{[]string{"output", "under", "requires"}, []string{"exec", "sh", "http"}},
+	{[]string{"attempts", "backoff"}, []string{"exec", "sh", "http", "sink"}},
+	{[]string{"origin", "shared", "takeover"}, []string{"tap"}},
+	{[]string{"send"}, []string{"exec", "sh", "http", "tap", "merge", builtIn}},
+	{[]string{"raw"}, []string{"jq"}},
+}
 
 // fits checks that the keys of a role go together.
 func (d *decoder) fits(what string, at ast.Node, seen map[string]ast.Node) error {
@@ -148,40 +171,21 @@ func (d *decoder) fits(what string, at ast.Node, seen map[string]ast.Node) error
 	default:
 		return d.fail(seen[does[1]], "%s has %s: it can have only one of %s", what, strings.Join(does, " and "), list(doers))
 	}
-	only := func(key string, of ...string) error {
-		if n := seen[key]; n != nil && !slices.Contains(of, does[0]) {
-			return d.fail(n, "%s has %s, which goes with %s, not with %s", what, key, list(of), does[0])
-		}
-		return nil
-	}
-	for _, key := range []string{"procs", "ok", "mode", "every"} {
-		if err := only(key, "exec", "sh"); err != nil {
-			return err
-		}
-	}
-	if err := only("order", "exec", "sh", "http", "sink"); err != nil {
+	doer := does[0]
+	if err := d.fitsStep(what, doer, seen); err != nil {
 		return err
 	}
-	if err := only("deadline", "exec", "sh", "sink"); err != nil {
-		return err
-	}
-	for _, key := range []string{"rate", "output", "under", "requires"} {
-		if err := only(key, "exec", "sh", "http"); err != nil {
-			return err
+	for _, only := range goesWith {
+		if slices.Contains(only.doers, doer) || slices.Contains(only.doers, builtIn) && slices.Contains(stepKinds, doer) {
+			continue
+		}
+		for _, key := range only.keys {
+			if n := seen[key]; n != nil && (key != "attempts" || doer != "tap") { // see fitsTap
+				return d.fail(n, "%s has %s, which goes with %s, not with %s", what, key, list(only.doers), doer)
+			}
 		}
 	}
-	if err := only("attempts", "exec", "sh", "http", "sink"); err != nil && does[0] != "tap" { // see fitsTap
-		return err
-	}
-	if err := only("backoff", "exec", "sh", "http", "sink"); err != nil {
-		return err
-	}
-	for _, key := range []string{"origin", "shared", "takeover"} {
-		if err := only(key, "tap"); err != nil {
-			return err
-		}
-	}
-	return only("send", "exec", "sh", "http", "tap", "merge")
+	return nil
 }
 
 // argv reads a program and its arguments.

@@ -29,7 +29,7 @@ func settingsOf(role ast.Node) map[string]string {
 	settings := make(map[string]string)
 	for _, v := range role.(*ast.MappingNode).Values {
 		if key := keyText(v.Key); !slices.Contains(notSettings, key) {
-			settings[key] = flowText(v.Value)
+			settings[key] = flowText(key, v.Value)
 		}
 	}
 	return settings
@@ -38,20 +38,25 @@ func settingsOf(role ast.Node) map[string]string {
 // plain matches texts that YAML reads the same without quotes.
 var plain = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_./]*$`)
 
-// flowText writes a value as one line of YAML.
-func flowText(n ast.Node) string {
+// ordered are the keys whose mappings mean something else in another order.
+var ordered = []string{"route", "by", "into"}
+
+// flowText writes the value of a key as one line of YAML.
+func flowText(key string, n ast.Node) string {
 	var parts []string
 	switch n := n.(type) {
 	case *ast.SequenceNode:
 		for _, v := range n.Values {
-			parts = append(parts, flowText(v))
+			parts = append(parts, flowText(key, v))
 		}
 		return "[" + strings.Join(parts, ", ") + "]"
 	case *ast.MappingNode:
 		for _, v := range n.Values {
-			parts = append(parts, flowText(v.Key)+": "+flowText(v.Value))
+			parts = append(parts, flowText("", v.Key)+": "+flowText(keyText(v.Key), v.Value))
 		}
-		slices.Sort(parts)
+		if !slices.Contains(ordered, key) {
+			slices.Sort(parts)
+		}
 		return "{" + strings.Join(parts, ", ") + "}"
 	}
 	text, _ := scalar(n)
@@ -78,22 +83,26 @@ func Command(pipeline, role string, argv []string, procs int) *File {
 // returns f itself if the role needs no change, or if p was stored without settings and f has its own.
 //
 // A program is written for one way to read its answers. So Adopt fails if f is a pipeline file and has another mode, output, under
-// or ok than p. A File of Command takes these from p too.
+// or ok than p. A File of Command takes these from p too. A step takes the filters of p, with the variables of f. An aggregate must be
+// that of p, since all its nodes add up each other's sums.
 func (f *File) Adopt(p topology.Pipeline, name string) (*File, error) {
 	own := f.Roles[name]
 	theirs, _ := p.Role(name)
 	mine, inFile := f.Pipeline.Role(name)
-	if inFile && (theirs.Settings == nil || mine.SameSettings(theirs)) {
+	if inFile && (theirs.Settings == nil || mine.SameSettings(theirs) && (!own.cutsOutput() || mine.Records == theirs.Records)) {
 		return f, nil
 	}
 	if (own.Kind() == topology.KindMerge) != (theirs.Kind == topology.KindMerge) || (own.Tap != nil) != (theirs.Kind == topology.KindTap) ||
 		(own.Sink != nil) != (theirs.Kind == topology.KindSink) {
 		return nil, fmt.Errorf("this node has another kind of role than the cluster's %s", theirs.Kind)
 	}
+	if err := stepsDiffer(mine, theirs); err != nil {
+		return nil, err
+	}
 	if theirs.Settings == nil && theirs.Kind == topology.KindWhole {
 		return nil, errors.New("the cluster does not know when its program is to run: start this node with --file, or weir apply that file")
 	}
-	set, err := readSettings(own, theirs)
+	set, err := readSettings(&decoder{lookup: func(name string) (string, bool) { return variable(f.set, name) }}, own, theirs)
 	if err != nil {
 		return nil, fmt.Errorf("this node cannot do what the pipeline says (%w): start it with the pipeline's file and the cluster's weir", err)
 	}
@@ -106,18 +115,39 @@ func (f *File) Adopt(p topology.Pipeline, name string) (*File, error) {
 	next := *f
 	next.Roles, next.written = maps.Clone(f.Roles), maps.Clone(f.written)
 	if written, ok := f.written[name]; ok {
-		next.written[name] = written.with(set)
+		asWritten, _ := readSettings(new(decoder).marking(), own, theirs) // it was read above
+		next.written[name] = written.with(asWritten)
 	}
 	if !inFile {
 		next.Pipeline.Name, next.Pipeline.RecordMax = p.Name, p.RecordMax
 		adopted.Records, adopted.AnyRecords = theirs.Records, true
 	}
+	if adopted.cutsOutput() {
+		adopted.Records = theirs.Records // the cluster's graph decides
+	}
 	next.Roles[name] = adopted
 	return &next, nil
 }
 
+// stepsDiffer returns an error if a node with the role mine cannot take the place of the cluster's step, or has a step in place of another role.
+func stepsDiffer(mine, theirs topology.Role) error {
+	kind := func(r topology.Role) int {
+		return slices.IndexFunc(stepKinds, func(key string) bool { return r.Settings[key] != "" })
+	}
+	switch own, other := kind(mine), kind(theirs); {
+	case own < 0 && other >= 0:
+		return fmt.Errorf("the cluster's role is the built-in step %s: start this node with the pipeline's file", stepKinds[other])
+	case own >= 0 && other < 0:
+		return fmt.Errorf("its file has the built-in step %s, and the cluster's pipeline has none: start it with the pipeline's file, "+
+			"or weir apply this one", stepKinds[own])
+	case mine.Settings["aggregate"] != theirs.Settings["aggregate"]:
+		return errors.New("its file has another aggregate than the cluster's pipeline: start it with the pipeline's file")
+	}
+	return nil
+}
+
 // readSettings reads the settings of the cluster's role as those of a role like own. They pass all checks that a file passes.
-func readSettings(own Role, theirs topology.Role) (Role, error) {
+func readSettings(d *decoder, own Role, theirs topology.Role) (Role, error) {
 	var text strings.Builder
 	switch {
 	case own.Tap != nil:
@@ -135,7 +165,6 @@ func readSettings(own Role, theirs topology.Role) (Role, error) {
 	for _, key := range slices.Sorted(maps.Keys(theirs.Settings)) {
 		fmt.Fprintf(&text, "%q: %s\n", key, theirs.Settings[key])
 	}
-	d := decoder{lookup: func(string) (string, bool) { return "", false }}
 	var r Role
 	doc, err := d.document([]byte(text.String()))
 	if err == nil {
@@ -143,6 +172,9 @@ func readSettings(own Role, theirs topology.Role) (Role, error) {
 	}
 	if bad, ok := errors.AsType[*Error](cmp.Or(err, errors.Join(d.unset...))); ok {
 		err = errors.New(bad.Text) // its place is in no file
+	}
+	if own.IsTotal() && r.aggregates() {
+		_, r = r.halves()
 	}
 	r.Order = theirs.Gather == topology.GatherOrder
 	return r, err

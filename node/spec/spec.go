@@ -37,14 +37,16 @@ type File struct {
 	places  map[string]Pos  // of the names of the roles; nil for a File made in Go
 	written map[string]Role // before variables and Dir were put in; nil for a File made in Go
 	unset   map[string][]error
-	odd     []Problem // what YAML reads in another way than it looks
+	odd     []Problem         // what YAML reads in another way than it looks
+	set     map[string]string // the values of variables that come before those of the environment
 }
 
-// Role is what a role does: exactly one of Exec, Sh, HTTP, Tap, Sink and Merge is set. A program may have a Merge too.
+// Role is what a role does: exactly one of Exec, Sh, HTTP, Step, Tap, Sink and Merge is set. A program may have a Merge too.
 type Role struct {
 	Exec []string // a program and its arguments; with a slash in it the program's path is joined to Dir
 	Sh   string   // the text of sh -c
 	HTTP *Endpoint
+	Step *Step
 	Tap  *Tap
 	Sink *Sink
 
@@ -65,7 +67,7 @@ type Role struct {
 	Backoff  Backoff       // between two attempts
 	Rate     float64       // how much all nodes of the role take a second: requests of HTTP, else lines; 0 = no bound
 	Needs    []string      // tags that a node must have to serve the role, sorted
-	Records  string        // of a tap or a whole role: line, block or file; "" for other roles
+	Records  string        // of a tap, a whole role or a step: line, block or file; "" for other roles
 	Block    int           // of a tap that cuts blocks: bytes of each; 0 = they grow with the input. No file sets it
 	Send     topology.Send // "" = copy
 	Origin   bool          // of a tap: records have headers that say where they come from
@@ -171,9 +173,12 @@ func read(path string) ([]byte, error) {
 	return text, nil
 }
 
-// Resolve fills in the defaults of each role, and Pipeline.Roles, and validates the pipeline. Its error is
-// topology.Problems. Parse calls it; call it for a File that you made in Go.
+// Resolve fills in the defaults of each role, and Pipeline.Roles, and validates the pipeline. It makes two roles of each aggregate: see
+// Total. Its error is topology.Problems. Parse calls it; call it for a File that you made in Go.
 func (f *File) Resolve() error {
+	if ps := f.splitAggregates(); len(ps) > 0 {
+		return ps
+	}
 	f.Pipeline.Roles = nil
 	for name, r := range f.Roles {
 		r.Nodes = max(r.Nodes, 1)
@@ -183,12 +188,7 @@ func (f *File) Resolve() error {
 		f.Roles[name] = r
 	}
 	fl := f.flow()
-	for name, r := range f.Roles {
-		if r.Kind().Reads() && r.Records == "" {
-			r.Records, r.AnyRecords = fl.records(name)
-			f.Roles[name] = r
-		}
-	}
+	fl.setRecords()
 	for i, k := range f.Pipeline.Keys {
 		f.Pipeline.Keys[i].Key.Whole = f.Roles[k.From].Records == "file" || fl.onlyFiles(k.From)
 	}
@@ -201,14 +201,30 @@ func (f *File) Resolve() error {
 			Jobs: r.jobs(), Origin: r.Origin && r.Tap != nil && r.Tap.Put, CSV: r.Tap != nil && r.Tap.Put && r.Tap.CSV,
 		})
 	}
-	return f.Pipeline.Validate()
+	return fl.validate()
+}
+
+// validate returns nil or all topology.Problems of the pipeline, each once.
+func (f *flow) validate() error {
+	invalid, _ := errors.AsType[topology.Problems](f.Pipeline.Validate())
+	var ps topology.Problems
+	for _, p := range slices.Concat(invalid, f.checkPorts()) {
+		if p = (topology.Problem{Role: f.writtenName(p.Role), Text: f.asWritten(p.Text)}); !slices.Contains(ps, p) {
+			ps = append(ps, p)
+		}
+	}
+	if len(ps) == 0 {
+		return nil
+	}
+	return ps
 }
 
 // Unset returns an error for each variable without a value in the named roles, or in all if none is named. Such a role
 // cannot run here, but its pipeline can be drawn, and other nodes can serve the role.
 func (f *File) Unset(roles ...string) error {
 	if len(roles) == 0 {
-		roles = f.Pipeline.Graph.Roles()
+		graph, _ := f.Written()
+		roles = graph.Roles()
 	}
 	var errs []error
 	for _, role := range roles {
@@ -227,7 +243,7 @@ func (r *Role) setMode() {
 	}
 }
 
-// Program is a hash of what the log does not hold of a role: its program, tap or sink, and how a program is run. It is
+// Program is a hash of what the log does not hold of a role: its program, step, tap or sink, and how a program is run. It is
 // 16 hex digits, or "" where the file has no such role.
 //
 // It is made of the file as written, without the values of variables and the file's directory. So machines that keep
@@ -254,36 +270,11 @@ func (f *File) Program(role string) string {
 		OK     []int         `json:",omitempty"`
 		Rate   float64       `json:",omitempty"`
 		Origin bool          `json:",omitempty"`
-	}{r.Exec, r.Sh, r.Document, r.HTTP, r.Tap, r.Sink, r.Merge, r.Mode, r.Every, r.Zone, r.OK, r.Rate, r.Origin})
+		Step   *Step         `json:",omitempty"`
+	}{r.Exec, r.Sh, r.Document, r.HTTP, r.Tap, r.Sink, r.Merge, r.Mode, r.Every, r.Zone, r.OK, r.Rate, r.Origin, r.Step})
 	h := fnv.New64a()
 	_, _ = h.Write(text) // it takes all
 	return hex.EncodeToString(h.Sum(nil))
-}
-
-// records is how a tap cuts by default: in blocks, where only programs of mode each without a rate read it and nothing is
-// merged, else in lines. A whole role cuts its results in blocks for any program. either says that the other cut would do too.
-func (f *flow) records(role string) (records string, either bool) {
-	r := f.Roles[role]
-	switch t := r.Tap; {
-	case f.needsLines(role), t != nil && (t.Follow || t.Jobs != nil || t.HTTP != nil || t.Redis != nil || r.Origin):
-		return "line", false
-	case t == nil || f.blocks(role):
-		return "block", true
-	}
-	return "line", !slices.ContainsFunc(f.index.Out(role), func(e topology.Edge) bool { return f.Roles[e.To].posts() })
-}
-
-// posts reports whether the role makes an HTTP request of each record, also of a block.
-func (r Role) posts() bool { return r.HTTP != nil || r.Sink != nil && r.Sink.HTTP != nil }
-
-// blocks reports whether records of a tap may be blocks of lines, which only programs of mode each and whole take.
-func (f *flow) blocks(tap string) bool {
-	for _, e := range f.index.Out(tap) {
-		if r := f.Roles[e.To]; !r.program() || r.Rate > 0 || r.Mode == topology.KindLine || r.Mode == topology.KindFrame {
-			return false
-		}
-	}
-	return true
 }
 
 // wholeNodes is how many nodes share the keys of a whole role; 0 for all others.
@@ -303,6 +294,8 @@ func (r Role) Kind() topology.Kind {
 		return topology.KindSink
 	case r.HTTP != nil:
 		return topology.KindHTTP
+	case r.Step != nil && !r.IsTotal():
+		return topology.KindGo // which every release knows
 	case r.Merge != nil && !r.program():
 		return topology.KindMerge
 	}

@@ -112,8 +112,6 @@ func (d *decoder) fitsTap(what string, r Role, seen map[string]ast.Node) error {
 			"no other tap has whole files", what)
 	case r.Records == "file" && r.Tap.CSV:
 		return d.fail(seen["records"], "%s has records: file, and its tap has csv: true, which makes a record of each row: leave one out", what)
-	case r.Tap.Follow && r.Records == "block":
-		return d.fail(seen["records"], "%s has records: block, and a tap that follows cuts lines: a block would wait for more of them", what)
 	case seen["records"] != nil && (r.Tap.HTTP != nil || r.Tap.Redis != nil || r.Tap.Jobs != nil):
 		return d.fail(seen["records"], "%s has records, which goes with taps of text: each request or entry is a record", what)
 	case seen["takeover"] != nil && !r.Shared && r.Tap.Redis == nil && r.Tap.Jobs == nil:

@@ -124,6 +124,9 @@ func (d *decoder) syntax(err error) error {
 	if strings.Contains(text, "'\t'") && pos.Line <= len(lines) {
 		return d.at(pos.Line, strings.IndexByte(lines[pos.Line-1], '\t')+1, "a tab cannot indent YAML: use spaces")
 	}
+	if pos.Line >= 1 && pos.Line <= len(lines) && unquotedFilter.MatchString(lines[pos.Line-1]) {
+		text += quoteHint
+	}
 	return d.at(pos.Line, pos.Column, "this is not YAML: %s", text)
 }
 
@@ -155,6 +158,7 @@ type keys map[string]func(key, value ast.Node) error
 // belongs says where the keys go that people write in other places.
 var belongs = map[string]string{
 	"order": "with a role, as in {sink: stdout, order: source}",
+	"every": "with a role, as in {aggregate: {into: {n: count}}, every: 1m}",
 	"lossy": "with an edge, as in edges: {a -> b: {lossy: newest}}",
 }
 
@@ -170,6 +174,9 @@ func (d *decoder) mapping(n ast.Node, what string, known keys, later ...string) 
 		}
 		if place := belongs[key]; place != "" {
 			return d.fail(at, "%s has no key %q: it goes %s", what, key, place)
+		}
+		if known["jq"] != nil && strings.ContainsAny(key, ".()|") {
+			return d.fail(at, "%s has no key %q%s", what, key, quoteHint)
 		}
 		names := slices.Sorted(maps.Keys(known))
 		if near := Nearest(key, names); near != "" {

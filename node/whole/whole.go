@@ -37,7 +37,7 @@ import (
 	"weir/stream"
 )
 
-// Config says where a role keeps its input, and which program reads it. Node, Run and Tap are needed.
+// Config says where a role keeps its input, and which program reads it. Node, Tap and one of Run and Print are needed.
 type Config struct {
 	Dir      string // keeps inputs and results; "" = one that is made, and removed at the end
 	Node     string // each node has an input of its own
@@ -49,10 +49,15 @@ type Config struct {
 	Tap      tap.Config
 	Log      *slog.Logger // nil = discard
 
-	// For a simulator. Disk writes the inputs and results, which must be files of this machine. Print takes the place of Run: its
-	// stdout is no pipe, which would stop the clock of testing/synctest.
-	Disk  sink.Disk
+	// Print takes the place of Run for a program within this process. Its stdout is no pipe, which would also stop the clock of
+	// testing/synctest.
 	Print func(ctx context.Context, stdin io.Reader, stdout io.Writer) error
+	// Pure says that the program does nothing but print. Then it reads the first input as that is written, also with a Dir.
+	Pure bool
+	// Format names what the records mean, where only one program can read them. The role refuses a Dir that has records of another.
+	Format string
+
+	Disk sink.Disk // for a simulator: it writes the inputs and results, which must be files of this machine
 }
 
 // Run runs the program once. An error that is a stream.Retry is not the program's fault.
@@ -135,6 +140,9 @@ func (in *input) Begin(ctx context.Context, fresh bool) error {
 		r.spool = nil
 	}
 	if err := r.prepare(fresh); err != nil {
+		return err
+	}
+	if err := r.checkFormat(); err != nil {
 		return err
 	}
 	file, err := sink.OpenFile(sink.FileConfig{Path: r.input(r.number), Hasty: r.cfg.Dir == "", Disk: r.cfg.Disk, Log: r.cfg.Log})
@@ -283,7 +291,7 @@ func (in *input) Write(ctx context.Context, rs []stream.Record, seen stream.Seen
 // feedLocked has the program read what is new, if it need not wait for the rest. The records are written, so an error must not bring them
 // again: runOnce starts a program that does not start here, and meets the error of feed.
 func (r *role) feedLocked(ctx context.Context) {
-	if r.cfg.Dir != "" || r.cfg.Every > 0 || r.number > 0 {
+	if r.cfg.Dir != "" && !r.cfg.Pure || r.cfg.Every > 0 || r.number > 0 {
 		return
 	}
 	if r.early == nil {

@@ -1,0 +1,96 @@
+package spec
+
+// Whether a role emits lines or blocks by default. Pure.
+
+import (
+	"slices"
+
+	"weir/topology"
+)
+
+// setRecords fills in how each role cuts. Steps come last, since they look at their taps.
+func (f *flow) setRecords() {
+	for _, cuts := range []func(Role) bool{func(r Role) bool { return r.Kind().Reads() }, Role.cutsOutput} {
+		for name, r := range f.Roles {
+			if cuts(r) && r.Records == "" {
+				r.Records, r.AnyRecords = f.records(name)
+				f.Roles[name] = r
+			}
+		}
+	}
+}
+
+// cutsOutput reports whether the role is a step that can emit its output as blocks, or as a record for each line.
+func (r Role) cutsOutput() bool { return r.Step != nil && r.Step.Aggregate == nil }
+
+// records is how a tap, a whole role or a step cuts by default: in blocks, where each role that follows does with a block what it
+// would do with its lines. A whole role with a program cuts blocks for any role. either says that the other cut would do too.
+func (f *flow) records(role string) (records string, either bool) {
+	r := f.Roles[role]
+	begins := func(is func(tap string) bool) bool { return slices.ContainsFunc(f.begins[role], is) }
+	switch t := r.Tap; {
+	case r.cutsOutput() && f.feedsMerge[role] && begins(func(tap string) bool { return f.Roles[tap].Records == "block" }):
+		return "block", false // the merge goes by the numbers of the lines
+	case f.needsLines(role), r.cutsOutput() && begins(func(tap string) bool { return f.cutBeforeGather[tap] != nil }),
+		t != nil && (t.Follow || t.Jobs != nil || t.HTTP != nil || t.Redis != nil || r.Origin):
+		return "line", false
+	case r.program():
+		return "block", true
+	}
+	edges := slices.DeleteFunc(slices.Clone(f.index.Out(role)), func(e topology.Edge) bool { return e.Port == topology.PortDead })
+	if slices.ContainsFunc(edges, func(e topology.Edge) bool { return !f.carriesBlocks(e) }) {
+		return "line", !slices.ContainsFunc(edges, func(e topology.Edge) bool { return r.Step != nil && !f.carriesBlocks(e) || f.Roles[e.To].posts() })
+	}
+	return "block", true
+}
+
+// carriesBlocks reports whether the records of an edge may be blocks of lines.
+func (f *flow) carriesBlocks(e topology.Edge) bool {
+	switch to := f.Roles[e.To]; {
+	case to.Rate > 0:
+		return false
+	case to.program():
+		return to.Mode == topology.KindEach || to.Mode == topology.KindWhole
+	case f.index.LossyOf(e) != "": // it would drop whole blocks
+		return false
+	default:
+		return to.Step != nil || to.Sink.takesBlocks() && !f.Roles[e.From].Tap.trickles()
+	}
+}
+
+// posts reports whether the role makes an HTTP request of each record, also of a block.
+func (r Role) posts() bool { return r.HTTP != nil || r.Sink != nil && r.Sink.HTTP != nil }
+
+// takesBlocks reports whether the sink, which may be nil, stores a block as it stores its lines.
+func (s *Sink) takesBlocks() bool {
+	return s != nil && (s.File != "" || s.Stdout || s.Discard || s.Postgres != nil || s.SQLite != nil)
+}
+
+// trickles reports whether the tap, which may be nil, gives lines as they come about. A sink gets these one by one.
+func (t *Tap) trickles() bool {
+	return t != nil && (t.Put || len(t.Exec) > 0 || t.Sh != "" || t.Generate != nil && t.Generate.Rate > 0)
+}
+
+// Numbers reports whether the records of a tap or a step are to say where in the input they begin. A built-in step that follows names
+// a line that fails by that. They do not if a step could be misled: by a key that takes blocks apart, or by a program that hands the
+// header on.
+func (f *File) Numbers(role string) (numbers bool) {
+	x := f.Pipeline.Index()
+	for _, e := range x.Out(role) {
+		key, _ := x.Key(e)
+		switch to := f.Roles[e.To]; {
+		case to.Kind().Ends():
+		case to.Step != nil && key.OfLines() && f.Roles[role].Records == "block":
+			return false
+		case to.Step != nil:
+			numbers = true
+		default:
+			for name := range x.Downstream(f.reads, e.To) {
+				if f.Roles[name].Step != nil {
+					return false
+				}
+			}
+		}
+	}
+	return numbers
+}

@@ -1,0 +1,137 @@
+package spec
+
+// Expressions in the jq language, and the variables in them. Pure but for variables of the environment.
+
+import (
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/goccy/go-yaml/ast"
+)
+
+// expression is the text of a filter, with the values of its variables.
+type expression struct {
+	node    ast.Node
+	what    string // names it in errors
+	written string
+	text    string
+	values  []substitution
+}
+
+// substitution is where the value of a variable is in the text of an expression, and where the variable is as written, in bytes.
+type substitution struct{ from, to, writtenFrom, writtenTo int }
+
+// expression reads an expression. A variable without a value counts as the empty string, so that the rest can be checked.
+func (d *decoder) expression(n ast.Node, what string) (e expression, err error) {
+	e = expression{node: n, what: what}
+	switch n.(type) {
+	case *ast.MappingNode, *ast.SequenceNode:
+		return e, d.fail(n, "YAML reads the filter of %s as %s: put it in single quotes", what, shape(n))
+	case *ast.NullNode:
+		return e, d.fail(n, "%s has no filter%s", what, commaHint(n))
+	}
+	if e.written, err = d.text(n, what); err != nil {
+		return e, err
+	}
+	if _, err := d.expand(n, e.written); err != nil { // it notes the variables without a value
+		return e, err
+	}
+	lenient := *d
+	lenient.lookup = func(name string) (string, bool) { value, _ := d.lookup(name); return value, true }
+	e.text, err = lenient.expandBy(n, e.written, func(before, value, after string) string {
+		value, end := jqValue(before, value), len(e.written)-len(after)
+		e.values = append(e.values, substitution{len(before), len(before) + len(value), strings.LastIndex(e.written[:end], "${"), end})
+		return value
+	})
+	return e, err
+}
+
+// mistake makes an error of a place in the text of an expression, in bytes.
+func (d *decoder) mistake(e expression, offset int, text string) error {
+	at := offset
+	for _, v := range e.values {
+		if offset >= v.to {
+			at = v.writtenTo + offset - v.to
+		} else if offset >= v.from {
+			at = v.writtenFrom
+		}
+	}
+	before := e.written[:min(max(at, 0), len(strings.TrimRight(e.written, "\n")))]
+	line, col := 1+strings.Count(before, "\n"), 1+utf8.RuneCountInString(before[strings.LastIndexByte(before, '\n')+1:])
+	return &Error{d.offset(e.node, line, col), clip(fmt.Sprintf("%s: %s", e.what, text))}
+}
+
+// jqLiteral matches the values that stand for themselves outside a string: the numbers and constants of JSON.
+var jqLiteral = regexp.MustCompile(`^(-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?|true|false|null)$`)
+
+// jqValue writes the value of a variable so that it is data, never code, where it follows the text before.
+func jqValue(before, value string) string {
+	quoted, _ := json.Marshal(value) // a text can be encoded
+	switch jqContextOf(before) {
+	case inString:
+		return string(quoted[1 : len(quoted)-1])
+	case inEscape:
+		return "?" // no escape has it, so the filter is refused: a value could complete the backslash to \(
+	case inComment:
+		return ""
+	}
+	if jqLiteral.MatchString(value) {
+		return "(" + value + ")" // it must not join the token before it
+	}
+	return string(quoted)
+}
+
+// jqContext is what a place of a filter is in.
+type jqContext int
+
+const (
+	inCode jqContext = iota
+	inString
+	inEscape // behind a backslash of a string
+	inComment
+)
+
+// jqContextOf returns what the end of a text is in.
+func jqContextOf(text string) jqContext {
+	context := inCode
+	var open []jqContext // what goes on behind each open parenthesis
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case context == inEscape && c == '(':
+			context, open = inCode, append(open, inString)
+		case context == inEscape, context == inCode && c == '"':
+			context = inString
+		case context == inString && c == '\\':
+			context = inEscape
+		case context == inComment && c == '\\': // a comment goes on behind a backslash at the end of its line
+			i++
+		case context == inString && c == '"', context == inComment && (c == '\n' || c == '\r'):
+			context = inCode
+		case context != inCode:
+		case c == '#':
+			context = inComment
+		case c == '(':
+			open = append(open, inCode)
+		case c == ')' && len(open) > 0:
+			context, open = open[len(open)-1], open[:len(open)-1]
+		}
+	}
+	return context
+}
+
+// quoteHint ends an error that a filter without quotes may have caused.
+const quoteHint = "; if this is part of a filter, put the whole filter in single quotes"
+
+// commaHint is quoteHint for a key without a value: within braces YAML takes what follows a comma for the next key.
+func commaHint(value ast.Node) string {
+	if _, empty := value.(*ast.NullNode); empty {
+		return quoteHint
+	}
+	return ""
+}
+
+// unquotedFilter matches a line of YAML with a value that looks like a filter and has no single quotes.
+var unquotedFilter = regexp.MustCompile(`\bjq: +[^' ]|: +(\.[A-Za-z_\[]|[a-z]+\()`)

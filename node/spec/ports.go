@@ -1,0 +1,56 @@
+package spec
+
+// The ports of built-in steps. The log knows a step as a role in Go, which may have any port, so only the file can be checked. Pure.
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"weir/topology"
+)
+
+// checkPorts checks that each line that leaves a step has an edge, and that each edge can get lines.
+func (f *flow) checkPorts() (ps topology.Problems) {
+	for _, name := range slices.Sorted(maps.Keys(f.Roles)) {
+		r, edges := f.Roles[name], f.index.Out(name)
+		if r.Step == nil || r.IsTotal() || len(edges)+len(f.index.In(name)) == 0 {
+			continue
+		}
+		if text := r.Step.misfit(name, edges); text != "" {
+			ps = append(ps, topology.Problem{Role: name, Text: "role " + name + " " + text})
+		}
+	}
+	return ps
+}
+
+// misfit returns the first thing that is wrong with the edges that start at a step; "" = nothing is.
+func (s *Step) misfit(role string, edges []topology.Edge) string {
+	var ports []string
+	for _, route := range s.Routes {
+		ports = append(ports, route.Port)
+	}
+	used := make(map[string]bool)
+	for _, e := range edges {
+		switch used[e.Port] = true; {
+		case e.Port == "" || e.Port == topology.PortDead || slices.Contains(ports, e.Port):
+		case len(ports) == 0:
+			return fmt.Sprintf("has no port %s: it has dead", e.Port)
+		default:
+			return fmt.Sprintf("has no route named %s, so the edge %s would get nothing: it has %s", e.Port, e, strings.Join(ports, ", "))
+		}
+	}
+	for _, port := range ports {
+		if !used[port] {
+			return fmt.Sprintf("routes lines to the port %s, which has no edge: add %s.%[1]s -> ROLE to the graph", port, role)
+		}
+	}
+	switch {
+	case used[""] || slices.ContainsFunc(s.Routes, func(r Route) bool { return strings.TrimSpace(r.Filter) == "true" }):
+		return ""
+	case len(ports) == 0:
+		return "has no output and is no sink"
+	}
+	return fmt.Sprintf("has no edge for the lines that no route matches: add %s -> ROLE to the graph, with sink: discard to drop them", role)
+}

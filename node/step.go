@@ -1,0 +1,70 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"io/fs"
+	"runtime"
+
+	"weir/internal/aggregate"
+	"weir/internal/step"
+	"weir/node/sink"
+	"weir/node/spec"
+	"weir/node/whole"
+)
+
+// stepRecords is the default capacity of a built-in step for each core: two full batches, so that a core never waits for single lines.
+// The node's memory limits how many blocks are in flight.
+const stepRecords = 512
+
+// assembleStep gives a role the handler of a built-in step. An aggregate also gets the role that adds up its partial sums.
+func assembleStep(f *spec.File, name string, made *Role, opt AssembleOptions) (err error) {
+	r := f.Roles[name]
+	cfg := step.Config{
+		Role: name, JQ: r.Step.JQ, Raw: r.Step.Raw, Parse: r.Step.Parse, Combine: r.Step.Aggregate,
+		Deadline: r.Deadline, RecordMax: f.Pipeline.RecordMax, OneToOne: r.Records == "line", Unnumbered: !f.Numbers(name),
+	}
+	for _, route := range r.Step.Routes {
+		cfg.Routes = append(cfg.Routes, step.Route{Port: route.Port, Filter: route.Filter})
+	}
+	made.HandlerLoops = runtime.GOMAXPROCS(0)
+	made.Capacity = cmp.Or(r.Capacity, min(stepRecords*made.HandlerLoops, capacityMax))
+	made.Handler, err = step.New(cfg)
+	return err
+}
+
+// workers is how many handlers or processes work on the blocks of a role at once, where its nodes are like this one.
+func workers(f *spec.File, name string) int {
+	most := 1
+	for _, e := range f.Pipeline.Graph.Out(name) {
+		if r := f.Roles[e.To]; !r.Kind().Ends() {
+			most = max(most, r.Nodes*cmp.Or(r.Procs, runtime.NumCPU()))
+		}
+	}
+	return most
+}
+
+// capacityMax is the most records that a role works on at once: the most credit that it gives.
+const capacityMax = 4096
+
+// addUp makes a whole role add up the partial sums of an aggregate, within this process.
+func addUp(cfg *whole.Config, of *spec.Aggregate) error {
+	a, err := aggregate.Compile(*of)
+	if err != nil {
+		return err
+	}
+	format, _ := json.Marshal(of) // texts can be encoded
+	dir := cfg.Dir
+	cfg.Format, cfg.Pure = string(format), true
+	cfg.Print = func(ctx context.Context, partials io.Reader, rows io.Writer) error {
+		err := a.Reduce(ctx, partials, rows, dir)
+		if spill, ok := errors.AsType[*fs.PathError](err); ok {
+			return sink.DiskFailed(spill.Path, err) // a full disk is waited for
+		}
+		return err
+	}
+	return nil
+}
