@@ -117,8 +117,9 @@ func (r *rows) nextFile() error {
 // nextRows is next for CSV. Each quote there has a partner, and a newline between the two ends no row.
 func (r rule) nextRows(pending []byte, before int64, ended bool) (n int, ok bool) {
 	window, target := pending[:min(len(pending), r.recordMax+1)], r.target(before)
-	whole, quoted := 0, false // whole: bytes of the rows that end in window
-	for at := 0; ; {
+	plain, _, _ := bytes.Cut(window[:min(len(window), target-1)], quote) // its newlines all end rows, and none ends the record
+	whole, quoted := bytes.LastIndexByte(plain, '\n')+1, false           // whole: bytes of the rows that end in window
+	for at := whole; ; {
 		i := bytes.IndexByte(window[at:], '\n')
 		if i < 0 {
 			break
@@ -188,28 +189,37 @@ func (r *rows) name(text []byte) error {
 // enough bytes, and before a row that is wrong or makes it too large.
 func (r *rows) objects(text []byte, enough int) (n int, err error) {
 	r.body = r.body[:0]
-	in := r.parse(text)
-	for len(r.body) < enough {
+	for len(r.body) < enough && n < len(text) {
 		had := len(r.body)
-		fields, err := in.Read()
-		if err == io.EOF {
-			return len(text), nil
+		if body, size := appendRow(r.body, r.names, text[n:]); size > 0 && len(body) <= r.rule.recordMax {
+			r.body, n = body, n+size
+			continue
 		}
-		if err != nil {
-			err = r.refused(err, len(fields))
-		} else {
-			line, _ := in.FieldPos(0)
-			err = r.object(fields, line)
-		}
+		size, err := r.oddRow(text[n:])
 		if err != nil {
 			if r.body = r.body[:had]; had > 0 {
 				break // the next record begins with this row
 			}
 			return 0, err
 		}
-		n = int(in.InputOffset())
+		n += size
 	}
 	return n, nil
+}
+
+// oddRow appends a row that appendRow leaves to encoding/csv, and returns how many bytes it has with the empty lines before it.
+// The line of an error is right if text begins the record.
+func (r *rows) oddRow(text []byte) (n int, err error) {
+	in := r.parse(text)
+	fields, err := in.Read()
+	if err == io.EOF {
+		return len(text), nil
+	}
+	if err != nil {
+		return 0, r.refused(err, len(fields))
+	}
+	line, _ := in.FieldPos(0)
+	return int(in.InputOffset()), r.object(fields, line)
 }
 
 // object appends a row to body.
@@ -234,16 +244,7 @@ func (r *rows) object(fields []string, line int) error {
 func appendJSON(b []byte, s string) []byte {
 	b = append(b, '"')
 	for i := range len(s) {
-		switch c := s[i]; {
-		case c == '"' || c == '\\':
-			b = append(b, '\\', c)
-		case c == '\n':
-			b = append(b, `\n`...)
-		case c < ' ':
-			b = fmt.Appendf(b, `\u%04x`, c)
-		default:
-			b = append(b, c)
-		}
+		b = appendEscaped(b, s[i])
 	}
 	return append(b, '"')
 }
