@@ -83,6 +83,7 @@ type Node struct {
 
 // New validates the config and binds the socket; it starts no goroutine.
 func New(cfg Config) (*Node, error) {
+	cfg.Roles = allRoles(cfg.Roles)
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
@@ -125,6 +126,19 @@ func NewID(role string) topology.NodeID {
 	_, _ = rand.Read(b)
 	random := "-" + strings.ToLower(base32.StdEncoding.EncodeToString(b))
 	return topology.NodeID(name[:min(len(name), idBytesMax-len(random))] + random)
+}
+
+// allRoles returns the roles and those that go with them, each once.
+func allRoles(roles []Role) []Role {
+	all := slices.Clone(roles)
+	for _, r := range roles {
+		for _, with := range r.With {
+			if !slices.Contains(namesOf(all), with.Name) {
+				all = append(all, with)
+			}
+		}
+	}
+	return all
 }
 
 func namesOf(roles []Role) (names []string) {

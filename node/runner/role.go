@@ -42,6 +42,8 @@ type Role struct {
 	Handler  stream.Handler
 	Tap      stream.Tap
 	Sink     stream.Sink
+	// With are roles that each node of this role serves too, such as the one that adds up the partial sums of an aggregate.
+	With []Role
 	// Adopt returns the role as it runs in a pipeline, with that pipeline's settings; nil: it runs as it is. One goroutine calls it.
 	Adopt func(topology.Pipeline, topology.Role) (Role, error)
 	// Cut returns Tap and Sink for records that are "line" or "block"; nil: the role has one way to cut its input. One goroutine calls it.
