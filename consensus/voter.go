@@ -73,7 +73,7 @@ func (c *Consensus) newVoter(ctx context.Context, k storage, bootstrap bool) (*v
 		since: time.Now(), timeout: electionTimeout,
 	}
 	v.listed = old && v.votes()
-	if bootstrap { // there is no other voter to wait for
+	if bootstrap || v.listed && len(r.GetConfiguration().Configuration().Servers) == 1 { // there is no other voter to wait for
 		v.standNow()
 	}
 	return v, nil

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"net/netip"
 	"time"
 
 	"weir/stream/mux"
@@ -52,7 +54,7 @@ func (n *Node) findDuplicate(ctx context.Context) error {
 		return &DuplicateError{ID: n.self.ID, Kept: n.cfg.DataDir != "", Evicted: s.GaveUp(n.self.ID)}
 	}
 	addr, elsewhere := n.elsewhere()
-	if !elsewhere {
+	if !elsewhere || n.vacant(addr) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, duplicateWait)
@@ -62,6 +64,16 @@ func (n *Node) findDuplicate(ctx context.Context) error {
 		return &DuplicateError{ID: n.self.ID, Addr: addr, Kept: n.cfg.DataDir != ""}
 	}
 	return nil
+}
+
+// vacant reports whether addr is a port of this machine's loopback that nobody has. Then there is no need to wait for an answer.
+func (n *Node) vacant(addr string) bool {
+	at, err := netip.ParseAddrPort(addr)
+	if _, onSocket := n.conn.(*net.UDPConn); !onSocket || err != nil || !at.Addr().IsLoopback() {
+		return false
+	}
+	conn, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(at))
+	return err == nil && conn.Close() == nil
 }
 
 // awaitDuplicate looks for one whenever the State changes, and again while none answers.
