@@ -5,7 +5,7 @@ import "slices"
 // Pure: what the earlier generations of a partition have read, and how a pipeline goes on after a failure.
 
 const (
-	// LedgerBytesMax is the most that is kept of one ledger. In base64 it fits into an entry. A tap of files needs about 22 bytes for each.
+	// LedgerBytesMax is the most that is kept of one ledger. In base64 it fits into an entry. A tap of files needs about 29 bytes for each.
 	LedgerBytesMax = 704 << 10
 	// ledgersMax limits all ledgers, in bytes, so that a State fits into a frame. Each one may have ledgerMin bytes beyond that.
 	ledgersMax = 3 << 20

@@ -271,6 +271,9 @@ func assembleTap(f *spec.File, name string, r spec.Role, opt AssembleOptions) (s
 		RecordMax: f.Pipeline.RecordMax, Shared: r.Shared, Watch: r.Tap.Watch, Attempts: r.Attempts, Log: opt.Log,
 		Numbered: f.Numbers(name), Workers: workers(f, name),
 	}
+	if opt.DataDir != "" {
+		cfg.LedgerDir = filepath.Join(opt.DataDir, "ledgers", f.Pipeline.Name, name)
+	}
 	if r.Origin {
 		host, _ := os.Hostname() // Linux always has one
 		cfg.Origin = &tap.Origin{Host: host}

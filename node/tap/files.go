@@ -43,6 +43,7 @@ type filesTap struct {
 
 	lister lister
 	idle   idle
+	shelf  shelf
 	tally
 }
 

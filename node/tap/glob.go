@@ -40,7 +40,7 @@ func Glob(patterns []string, cfg Config) (stream.Tap, error) {
 		name = fmt.Sprintf("%s and %d more, %08x", patterns[0], len(patterns)-1, crc32.ChecksumIEEE([]byte(name)))
 	}
 	cfg.planned = true
-	return &filesTap{scope: scope{cfg.Shared, true}, cfg: cfg, partition: name, patterns: patterns}, nil
+	return &filesTap{scope: scope{cfg.Shared, true}, cfg: cfg, partition: name, patterns: patterns, shelf: shelf{dir: cfg.LedgerDir}}, nil
 }
 
 // nameBytesMax is the longest list of patterns that names a partition, in bytes. The log has the name in each checkpoint.

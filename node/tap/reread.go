@@ -14,8 +14,6 @@ import (
 
 // tally counts what a tap has done with the files of each partition.
 type tally struct {
-	shelf shelf
-
 	mu     sync.Mutex
 	inputs map[string]stream.Input
 }
