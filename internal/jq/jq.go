@@ -1,42 +1,63 @@
 // Package jq runs filters in the jq language over lines of JSON.
+//
+// The language is that of gojq. Its common parts are compiled to closures that work on the bytes of the line:
+//
+//	line -> scanner -> closures -> outputs
+//	        validates,   |   |
+//	        notes paths  |   a part that is not compiled: gojq runs that part on that part's input
+//	                     an error or an odd case: gojq runs the whole filter again
+//
+// A filter reads no files and no environment. The package starts no goroutines. DESIGN.md has the reasons.
 package jq
 
 import (
-	"bytes"
+	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"strconv"
+	"math"
+)
 
-	"github.com/itchyny/gojq"
+const (
+	// outputBytesDefault bounds the outputs of a Run when the caller names no limit.
+	outputBytesDefault = 64 << 20
+	// outputsMax is how many outputs a filter may have for one line. Each takes 32 bytes besides its text.
+	outputsMax = 1_000_000
+	// stackMax is how many values compiled code holds at once, 32 bytes each. Beyond it gojq, which streams, takes over.
+	stackMax = 1 << 18
+	// scratchBytesMax is what compiled code may write in one Run, besides four times the line. Beyond it gojq takes over.
+	scratchBytesMax = 16 << 20
+	// keptBytesMax is the size of the buffers that a Machine keeps after a long line.
+	keptBytesMax = 4 << 20
 )
 
 // A Program is a list of compiled filters. It is safe for concurrent use.
-type Program struct{ codes []*gojq.Code }
-
-// A SyntaxError is a mistake in a filter.
-type SyntaxError struct {
-	Filter int    // the index of the filter among the arguments of Compile
-	Offset int    // in bytes from the start of that filter
-	Text   string // one sentence without a full stop
+type Program struct {
+	filters []filter
+	root    place // the constant paths that the filters read
+	places  int   // the number of places below root
+	slots   int   // the number of variables and operands
 }
 
-func (e *SyntaxError) Error() string { return e.Text }
+type filter struct {
+	compiled *expr // nil if gojq runs all of it
+	whole    *script
+}
 
 // Compile compiles filters that will run over the same documents. Its error is a *SyntaxError.
 func Compile(filters ...string) (*Program, error) {
 	p := &Program{}
 	for i, text := range filters {
-		q, err := gojq.Parse(text)
-		if e, ok := errors.AsType[*gojq.ParseError](err); ok {
-			return nil, &SyntaxError{i, max(e.Offset-len(e.Token), 0), e.Error()}
+		q, mistake := parse(text)
+		if mistake != nil {
+			mistake.Filter = i
+			return nil, mistake
 		}
-		code, err := gojq.Compile(q)
+		c := compiler{program: p, hints: newHints(text, q)}
+		whole, err := newScript(q, c.hints)
 		if err != nil {
-			return nil, &SyntaxError{i, 0, err.Error()}
+			return nil, &SyntaxError{Filter: i, Text: err.Error()}
 		}
-		p.codes = append(p.codes, code)
+		p.filters = append(p.filters, filter{c.native(q, &p.root), whole})
 	}
 	return p, nil
 }
@@ -45,104 +66,105 @@ func Compile(filters ...string) (*Program, error) {
 type Machine struct {
 	program        *Program
 	outputBytesMax int
-	document       any
+
+	scanner  scanner
+	document Value
+	codec    codec
+	guard    guard
+
+	// Compiled code keeps its state here, so that it does not allocate.
+	scratch    []byte   // the text of the values made since Load; it only grows, so they stay valid
+	scratchMax int      // the length of scratch at which this Run gives up
+	stack      []Value  // the outputs of expressions that are under way
+	members    []member // the members of objects that are being changed
+	slots      []Value  // variables and operands
+	odd        bool     // this Run met something that it leaves to gojq
 }
 
-// Machine returns a new Machine. A Run fails when its outputs exceed outputBytesMax.
+// Machine returns a new Machine. A Run fails when its outputs exceed outputBytesMax; 0 means 64 MiB.
 func (p *Program) Machine(outputBytesMax int) *Machine {
-	return &Machine{program: p, outputBytesMax: outputBytesMax}
-}
-
-// Load validates a line and makes it the input of the following Runs.
-func (m *Machine) Load(line []byte) error {
-	if !json.Valid(line) {
-		return errors.New("no JSON")
+	return &Machine{
+		program:        p,
+		outputBytesMax: min(cmp.Or(outputBytesMax, outputBytesDefault), math.MaxInt/2),
+		scanner:        scanner{spans: make([]span, p.places+1)},
+		document:       null,
+		slots:          make([]Value, p.slots),
 	}
-	d := json.NewDecoder(bytes.NewReader(line))
-	d.UseNumber()
-	m.document = nil
-	return d.Decode(&m.document)
 }
 
-// Run returns all outputs of a filter.
-func (m *Machine) Run(ctx context.Context, filter int) (outputs []Value, err error) {
-	iter, size := m.program.codes[filter].RunWithContext(ctx, m.document), 0
-	for v, ok := iter.Next(); ok; v, ok = iter.Next() {
-		if err, ok := v.(error); ok {
+// Load validates a line and makes a copy of it the input of the following Runs. The error is a phrase such as
+// `no JSON: unexpected "x" at column 7`; after it the input is null.
+func (m *Machine) Load(line []byte) (err error) {
+	if cap(m.scratch) > keptBytesMax && len(m.scratch) < keptBytesMax/4 {
+		m.scratch, m.stack, m.members = nil, nil, nil
+	}
+	m.scratch = m.scratch[:0]
+	m.codec.forget()
+	m.document, err = m.scanner.scan(line, &m.program.root)
+	return err
+}
+
+// Run returns all outputs of a filter, or none and an error of one line. The slice is valid until the next Run,
+// the Values until the next Load. If ctx ends a long filter, the error is ctx.Err().
+func (m *Machine) Run(ctx context.Context, filter int) ([]Value, error) {
+	f := &m.program.filters[filter]
+	m.guard.reset(ctx, len(m.document.text))
+	m.stack, m.members, m.odd = m.stack[:0], m.members[:0], f.compiled == nil
+	if !m.odd {
+		m.scratchMax = len(m.scratch) + scratchBytesMax + 4*len(m.document.text)
+		f.compiled.push(m, m.document)
+	}
+	if m.guard.err != nil {
+		return nil, m.guard.err
+	}
+	if m.odd {
+		m.stack = m.stack[:0]
+		if err := f.whole.run(m, m.document, false); err != nil {
 			return nil, err
 		}
-		outputs = append(outputs, Value{v})
-		if size += len(Value{v}.AppendJSON(nil)) + 1; m.outputBytesMax > 0 && size > m.outputBytesMax {
-			return nil, fmt.Errorf("the output exceeds %d bytes", m.outputBytesMax)
+	}
+	size := -1
+	for i := range m.stack {
+		if size += len(m.stack[i].text) + 1; size > m.outputBytesMax {
+			return nil, m.tooLong()
 		}
 	}
-	return outputs, nil
+	return m.stack, nil
 }
 
-// A Kind is the type of a Value. Kinds are in the order in which jq sorts them.
-type Kind uint8
-
-// The kinds of values.
-const (
-	Null Kind = iota
-	False
-	True
-	Number
-	String
-	Array
-	Object
-)
-
-// String returns the name that jq's type gives.
-func (k Kind) String() string {
-	return [...]string{"null", "boolean", "boolean", "number", "string", "array", "object"}[k]
+func (m *Machine) tooLong() error {
+	return fmt.Errorf("the output exceeds %d bytes", m.outputBytesMax)
 }
 
-// A Value is an output of a filter.
-type Value struct{ v any }
+// giveUp leaves the line to gojq. It returns no value, which ends the expressions that wait for one.
+func (m *Machine) giveUp() Value {
+	m.odd = true
+	return Value{}
+}
 
-// Kind returns the type of v.
-func (v Value) Kind() Kind {
-	switch x := v.v.(type) {
-	case nil:
-		return Null
-	case bool:
-		if x {
-			return True
-		}
-		return False
-	case string:
-		return String
-	case []any:
-		return Array
-	case map[string]any:
-		return Object
+// push adds an output to the stack, if there is one.
+func (m *Machine) push(v Value) {
+	if len(m.stack) >= stackMax {
+		m.odd = true
+	} else if !v.none() {
+		m.stack = append(m.stack, v)
 	}
-	return Number
 }
 
-// Truthy reports whether v is neither null nor false.
-func (v Value) Truthy() bool { return v.Kind() > False }
+// going reports whether a loop of compiled code goes on.
+func (m *Machine) going() bool { return !m.odd && m.guard.step() }
 
-// AppendJSON appends v as one line of JSON.
-func (v Value) AppendJSON(dst []byte) []byte {
-	text, _ := gojq.Marshal(v.v)
-	return append(dst, text...)
-}
-
-// AppendText appends v as jq -r prints it.
-func (v Value) AppendText(dst []byte) []byte {
-	if s, ok := v.v.(string); ok {
-		return append(dst, s...)
+// write adds the normal form of v to the value that is being made.
+func (m *Machine) write(v Value) {
+	if len(m.scratch) <= m.scratchMax {
+		m.scratch = v.appendNormal(m.scratch)
 	}
-	return v.AppendJSON(dst)
 }
 
-// AppendKey appends canonical JSON.
-func (v Value) AppendKey(dst []byte) []byte {
-	if n, ok := v.v.(json.Number); ok && bytes.ContainsAny([]byte(n), ".eE") {
-		f, _ := strconv.ParseFloat(string(n), 64)
-		v.v = f
+// made returns what was written to scratch since start.
+func (m *Machine) made(start int, f flags) Value {
+	if len(m.scratch) > m.scratchMax {
+		return m.giveUp()
 	}
-	return v.AppendJSON(dst)
+	return Value{m.scratch[start:], f}
 }

@@ -1,0 +1,322 @@
+package jq
+
+import (
+	"bytes"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"unicode/utf8"
+
+	"github.com/itchyny/gojq"
+)
+
+// The compiled builtins cover the usual types, and give up on the others.
+var (
+	unaries = map[string]unary{
+		"empty":          func(*Machine, Value) Value { return Value{} },
+		"not":            func(_ *Machine, v Value) Value { return boolean(!v.Truthy()) },
+		"type":           func(m *Machine, v Value) Value { return m.quote([]byte(v.Kind().String())) },
+		"length":         length,
+		"tostring":       toString,
+		"tojson":         toJSON,
+		"tonumber":       toNumber,
+		"ascii_downcase": changeCase('A'),
+		"ascii_upcase":   changeCase('a'),
+		"keys":           keys((*Machine).sorted),
+		"keys_unsorted":  keys((*Machine).listed),
+		"floor":          mathematical(math.Floor),
+		"ceil":           mathematical(math.Ceil),
+		"round":          mathematical(math.Round),
+		"sqrt":           mathematical(math.Sqrt),
+		"fabs":           mathematical(math.Abs),
+		"add":            overItems(sum),
+		"min":            overItems(extreme(true)),
+		"max":            overItems(extreme(false)),
+	}
+	dyads = map[string]dyad{
+		"has":        has,
+		"join":       join,
+		"split":      onStrings(split),
+		"startswith": onStrings(func(_ *Machine, s, t []byte) Value { return boolean(bytes.HasPrefix(s, t)) }),
+		"endswith":   onStrings(func(_ *Machine, s, t []byte) Value { return boolean(bytes.HasSuffix(s, t)) }),
+		"contains":   onStrings(func(_ *Machine, s, t []byte) Value { return boolean(bytes.Contains(s, t)) }),
+		"ltrimstr":   onStrings(func(m *Machine, s, t []byte) Value { return m.quote(bytes.TrimPrefix(s, t)) }),
+		"rtrimstr":   onStrings(func(m *Machine, s, t []byte) Value { return m.quote(bytes.TrimSuffix(s, t)) }),
+	}
+	formats = map[string]unary{
+		"": toString, "@text": toString, "@json": toJSON,
+		"@csv": row(',', `"`, &[256]string{'"': `""`, 0: `\0`}),
+		"@tsv": row('\t', "", &[256]string{'\t': `\t`, '\r': `\r`, '\n': `\n`, '\\': `\\`, 0: `\0`}),
+	}
+	// synonyms are builtins without arguments that are compiled from their definitions.
+	synonyms = map[string]string{
+		"first": ".[0]", "last": ".[-1]", "any": "any(.)", "all": "all(.)", "abs": "if . < 0 then -. else . end",
+		"values": "select(. != null)", "nulls": "select(. == null)", "scalars": "select(. < [])",
+		"booleans": `select(type == "boolean")`, "numbers": `select(type == "number")`, "strings": `select(type == "string")`,
+		"arrays": `select(type == "array")`, "objects": `select(type == "object")`,
+	}
+)
+
+func (c *compiler) call(f *gojq.Func, at *place) *expr {
+	switch args := f.Args; {
+	case f.Name[0] == '$':
+		return c.variable(f.Name)
+	case len(args) == 0 && unaries[f.Name] != nil:
+		return &expr{one: unaries[f.Name]}
+	case len(args) == 0 && synonyms[f.Name] != "":
+		q, _ := gojq.Parse(synonyms[f.Name])
+		return c.native(q, at)
+	case len(args) == 1 && dyads[f.Name] != nil:
+		if bare(args[0], gojq.TermTypeArray) != nil || bare(args[0], gojq.TermTypeObject) != nil {
+			return nil // such as contains(["a"]), which would give up on every line
+		}
+		return c.operation(identity(at), c.query(args[0], at), dyads[f.Name])
+	}
+	switch signature(f) {
+	case "select/1":
+		return selection(c.query(f.Args[0], at), at)
+	case "map/1":
+		return gather(pipe(&expr{many: iterate}, c.query(f.Args[0], nil)), array)
+	case "del/1":
+		return c.deletion(f.Args[0], at)
+	case "test/1", "test/2":
+		return test(f.Args)
+	case "any/1", "any/2", "all/1", "all/2", "IN/1":
+		return c.quantifier(f, at)
+	}
+	return nil
+}
+
+func signature(f *gojq.Func) string { return f.Name + "/" + strconv.Itoa(len(f.Args)) }
+
+// quantifier compiles any, all and IN. They end at the first answer in jq, so they must have no part that may be endless.
+func (c *compiler) quantifier(f *gojq.Func, at *place) *expr {
+	var answers *expr
+	scripts := c.scripts
+	switch {
+	case f.Name == "IN":
+		answers = c.operation(c.query(f.Args[0], at), identity(at), operator(gojq.OpEq))
+	case len(f.Args) == 1:
+		answers = pipe(&expr{many: iterate}, c.query(f.Args[0], nil))
+	default:
+		answers = pipe(c.query(f.Args[0], at), c.query(f.Args[1], nil))
+	}
+	if c.scripts > scripts {
+		return nil
+	}
+	decisive := f.Name != "all"
+	return gather(answers, func(_ *Machine, answers []Value) Value {
+		return boolean(slices.ContainsFunc(answers, func(v Value) bool { return v.Truthy() == decisive }) == decisive)
+	})
+}
+
+// test compiles a constant pattern, with no flag or with "i".
+func test(args []*gojq.Query) *expr {
+	pattern, ok := constantString(args[0])
+	if len(args) == 2 {
+		flags, _ := constantString(args[1])
+		pattern, ok = "(?i)"+pattern, ok && flags == "i"
+	}
+	re, err := regexp.Compile(pattern)
+	if !ok || err != nil {
+		return nil
+	}
+	return &expr{one: func(m *Machine, v Value) Value {
+		if v.Kind() != String {
+			return m.giveUp()
+		}
+		return boolean(re.Match(m.content(v)))
+	}}
+}
+
+func length(m *Machine, v Value) Value {
+	switch v.Kind() {
+	case Null:
+		return m.integer(0, 0)
+	case Number:
+		return v.part(len(v.text)-len(bytes.TrimPrefix(v.text, []byte("-"))), len(v.text))
+	case String:
+		return m.integer(int64(utf8.RuneCount(m.content(v))), 0)
+	case Array:
+		return m.integer(int64(count(v)), 0)
+	case Object:
+		return m.integer(int64(len(m.listed(v))), 0)
+	}
+	return m.giveUp()
+}
+
+func toString(m *Machine, v Value) Value {
+	if v.Kind() == String {
+		return v
+	}
+	return toJSON(m, v)
+}
+
+func toJSON(m *Machine, v Value) Value {
+	start := len(m.scratch)
+	m.write(v)
+	return m.quote(m.scratch[start:])
+}
+
+// changeCase flips the case of the 26 letters from first on.
+func changeCase(first byte) unary {
+	return func(m *Machine, v Value) Value {
+		if v.Kind() != String {
+			return m.giveUp()
+		}
+		content, start := m.content(v), len(m.scratch)
+		for _, c := range content {
+			if c-first < 26 {
+				c ^= 'a' - 'A'
+			}
+			m.scratch = append(m.scratch, c)
+		}
+		return m.quote(m.scratch[start:])
+	}
+}
+
+func keys(members func(*Machine, Value) []member) unary {
+	return func(m *Machine, v Value) Value {
+		if v.Kind() != Object {
+			return m.giveUp()
+		}
+		base := len(m.stack)
+		for _, member := range members(m, v) {
+			m.push(member.name)
+		}
+		v, m.stack = array(m, m.stack[base:]), m.stack[:base]
+		return v
+	}
+}
+
+func has(m *Machine, v, name Value) Value {
+	switch {
+	case v.Kind() == Null:
+		return no
+	case v.Kind() == Object && name.Kind() == String:
+		return boolean(!m.lookup(v, m.content(name)).none())
+	}
+	return m.giveUp()
+}
+
+func onStrings(f func(m *Machine, s, t []byte) Value) dyad {
+	return func(m *Machine, l, r Value) Value {
+		if l.Kind() != String || r.Kind() != String {
+			return m.giveUp()
+		}
+		return f(m, m.content(l), m.content(r))
+	}
+}
+
+func split(m *Machine, s, separator []byte) Value {
+	if len(separator) == 0 {
+		return m.giveUp()
+	}
+	start := len(m.scratch)
+	m.scratch = append(m.scratch, '[')
+	for more := len(s) > 0; more; {
+		var part []byte
+		part, s, more = bytes.Cut(s, separator)
+		m.scratch = append(appendQuoted(m.scratch, part), ',')
+	}
+	m.scratch = closed(m.scratch, ']')
+	return m.made(start, 0)
+}
+
+func join(m *Machine, v, separator Value) Value {
+	if v.Kind() != Array || separator.Kind() != String {
+		return m.giveUp()
+	}
+	start := len(m.scratch)
+	m.scratch = append(m.scratch, '"')
+	for item, i := v.next(1); !item.none(); {
+		switch item.Kind() {
+		case Array, Object:
+			return m.giveUp()
+		case String:
+			m.extend(item)
+		case False, True, Number:
+			m.write(item)
+		}
+		if item, i = v.next(i); !item.none() {
+			m.extend(separator)
+		}
+	}
+	m.scratch = append(m.scratch, '"')
+	return m.made(start, 0)
+}
+
+// row makes @csv and @tsv.
+func row(separator byte, quote string, escapes *[256]string) unary {
+	return overItems(func(m *Machine, items []Value) Value {
+		for i, item := range items { // first, since normal may write to scratch
+			if item.Kind() >= Array {
+				return m.giveUp()
+			} else if item.Kind() == String {
+				items[i] = m.normal(item)
+			}
+		}
+		start := len(m.scratch)
+		for i, item := range items {
+			if i > 0 {
+				m.scratch = append(m.scratch, separator)
+			}
+			if kind := item.Kind(); kind == String {
+				m.scratch = append(appendField(append(m.scratch, quote...), item.inner(), escapes), quote...)
+			} else if kind != Null {
+				m.write(item)
+			}
+		}
+		return m.quote(m.scratch[start:])
+	})
+}
+
+// appendField appends the inside of a string in normal form, with other escapes than those of JSON.
+func appendField(dst, s []byte, escapes *[256]string) []byte {
+	for i := 0; i < len(s); i++ {
+		c := s[i]
+		if c == '\\' {
+			r, size := unescape(s[i:])
+			c, i = byte(r), i+size-1
+		}
+		if escapes[c] != "" {
+			dst = append(dst, escapes[c]...)
+		} else {
+			dst = append(dst, c)
+		}
+	}
+	return dst
+}
+
+// overItems makes a builtin on arrays.
+func overItems(f func(m *Machine, items []Value) Value) unary {
+	all := gather(&expr{many: iterate}, f).one
+	return func(m *Machine, v Value) Value {
+		if v.Kind() != Array {
+			return m.giveUp()
+		}
+		return all(m, v)
+	}
+}
+
+func sum(m *Machine, items []Value) Value {
+	total := null
+	for i := 0; i < len(items) && m.going(); i++ {
+		total = plus(m, total, items[i])
+	}
+	return total
+}
+
+// extreme finds the first of the least items, or the last of the greatest.
+func extreme(least bool) func(*Machine, []Value) Value {
+	return func(m *Machine, items []Value) Value {
+		best := null
+		for i, item := range items {
+			if i == 0 || m.going() && m.compare(best, item) > 0 == least {
+				best = item
+			}
+		}
+		return best
+	}
+}

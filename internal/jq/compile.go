@@ -1,0 +1,246 @@
+package jq
+
+import (
+	"encoding/json"
+	"slices"
+	"strconv"
+	"unicode/utf8"
+
+	"github.com/itchyny/gojq"
+)
+
+// A compiler turns the syntax tree of one filter into exprs. Its methods take the place of their input, if it is
+// known, and return nil for what they do not compile.
+type compiler struct {
+	program   *Program
+	hints     *hints
+	variables []variable // in scope, the innermost last
+	scripts   int        // how many parts were left to gojq so far
+	captive   bool       // a part for gojq uses a variable from outside it, so gojq must run the binding too
+}
+
+type variable struct {
+	name string
+	slot int
+	at   *place
+}
+
+// query compiles q, or leaves it to gojq. It never returns nil.
+func (c *compiler) query(q *gojq.Query, at *place) *expr {
+	if e := c.native(q, at); e != nil {
+		return e
+	}
+	e := c.interpret(q)
+	if e == nil {
+		c.captive = true
+		return constant(Value{})
+	}
+	return e
+}
+
+func (c *compiler) interpret(q *gojq.Query) *expr {
+	s, err := newScript(q, c.hints)
+	if err != nil {
+		return nil
+	}
+	c.scripts++
+	return &expr{interpreted: true, many: func(m *Machine, in Value) {
+		if m.odd || s.run(m, in, true) != nil {
+			m.odd = true
+		}
+	}}
+}
+
+// native compiles the top of q. A definition takes its whole scope to gojq, so a name in compiled code is a builtin.
+func (c *compiler) native(q *gojq.Query, at *place) *expr {
+	switch {
+	case len(q.FuncDefs) > 0:
+		return nil
+	case q.Term != nil:
+		return c.term(q.Term, at)
+	case len(q.Patterns) > 0:
+		return c.binding(q, at)
+	}
+	switch q.Op {
+	case gojq.OpPipe:
+		left := c.query(q.Left, at)
+		if left.interpreted { // the rest stays in gojq, which saves printing and reading what is between
+			return nil
+		}
+		return pipe(left, c.query(q.Right, left.at))
+	case gojq.OpComma:
+		return comma(c.query(q.Left, at), c.query(q.Right, at))
+	case gojq.OpAlt:
+		return alternative(c.query(q.Left, at), c.query(q.Right, at))
+	case gojq.OpAnd:
+		return branch(c.query(q.Left, at), truth(c.query(q.Right, at)), constant(no))
+	case gojq.OpOr:
+		return branch(c.query(q.Left, at), constant(yes), truth(c.query(q.Right, at)))
+	}
+	if f := operator(q.Op); f != nil {
+		return c.operation(c.query(q.Left, at), c.query(q.Right, at), f)
+	}
+	return c.assignment(q, at)
+}
+
+func operator(op gojq.Operator) dyad {
+	switch op {
+	case gojq.OpEq:
+		return func(m *Machine, l, r Value) Value { return boolean(m.compare(l, r) == 0) }
+	case gojq.OpNe:
+		return func(m *Machine, l, r Value) Value { return boolean(m.compare(l, r) != 0) }
+	case gojq.OpLt:
+		return func(m *Machine, l, r Value) Value { return boolean(m.compare(l, r) < 0) }
+	case gojq.OpLe:
+		return func(m *Machine, l, r Value) Value { return boolean(m.compare(l, r) <= 0) }
+	case gojq.OpGt:
+		return func(m *Machine, l, r Value) Value { return boolean(m.compare(l, r) > 0) }
+	case gojq.OpGe:
+		return func(m *Machine, l, r Value) Value { return boolean(m.compare(l, r) >= 0) }
+	case gojq.OpAdd:
+		return plus
+	case gojq.OpSub, gojq.OpMul, gojq.OpDiv, gojq.OpMod:
+		return func(m *Machine, l, r Value) Value { return m.arithmetic(op, l, r) }
+	}
+	return nil
+}
+
+func (c *compiler) binding(q *gojq.Query, at *place) *expr {
+	if len(q.Patterns) != 1 || q.Patterns[0].Name == "" {
+		return nil
+	}
+	source := c.query(q.Left, at)
+	slot, outer := c.program.slots, c.captive
+	c.program.slots++
+	c.variables, c.captive = append(c.variables, variable{q.Patterns[0].Name, slot, source.at}), false
+	body := c.query(q.Right, at)
+	captive := c.captive
+	c.variables, c.captive = c.variables[:len(c.variables)-1], outer
+	if captive {
+		return nil
+	}
+	return bind(source, slot, body)
+}
+
+func (c *compiler) variable(name string) *expr {
+	for _, v := range slices.Backward(c.variables) {
+		if v.name == name {
+			return &expr{at: v.at, one: func(m *Machine, _ Value) Value { return m.slots[v.slot] }}
+		}
+	}
+	return nil
+}
+
+func (c *compiler) term(t *gojq.Term, at *place) *expr {
+	if len(t.SuffixList) > 0 {
+		return c.suffix(t, at)
+	}
+	switch t.Type {
+	case gojq.TermTypeIdentity:
+		return identity(at)
+	case gojq.TermTypeNull:
+		return constant(null)
+	case gojq.TermTypeTrue:
+		return constant(yes)
+	case gojq.TermTypeFalse:
+		return constant(no)
+	case gojq.TermTypeNumber:
+		return numeral(t.Number)
+	case gojq.TermTypeString:
+		return c.text(t.Str, at)
+	case gojq.TermTypeFormat:
+		if f := formats[t.Format]; f != nil {
+			return &expr{one: f}
+		}
+	case gojq.TermTypeIndex:
+		return c.index(nil, t.Index, at)
+	case gojq.TermTypeFunc:
+		return c.call(t.Func, at)
+	case gojq.TermTypeObject:
+		return c.object(t.Object, at)
+	case gojq.TermTypeArray:
+		if t.Array.Query == nil {
+			return constant(Value{text: []byte("[]")})
+		}
+		return gather(c.query(t.Array.Query, at), array)
+	case gojq.TermTypeUnary:
+		if t.Unary.Op == gojq.OpSub {
+			return pipe(c.query(&gojq.Query{Term: t.Unary.Term}, at), &expr{one: negate})
+		}
+	case gojq.TermTypeIf:
+		return c.conditional(t.If, at)
+	case gojq.TermTypeTry:
+		return c.try(t, at)
+	case gojq.TermTypeQuery:
+		return c.native(t.Query, at)
+	}
+	return nil
+}
+
+// numeral prints a literal as gojq would: 1.0 is 1.
+func numeral(text string) *expr {
+	if isInteger([]byte(text)) {
+		if json.Valid([]byte(text)) {
+			return constant(Value{text: []byte(text)})
+		}
+	} else if f, err := strconv.ParseFloat(text, 64); err == nil && survives(f) {
+		return constant(Value{appendFloat(nil, f), floating})
+	}
+	return nil
+}
+
+func literal(s string) *expr { return constant(Value{text: appendQuoted(nil, s)}) }
+
+// text compiles a string, which may have interpolations.
+func (c *compiler) text(s *gojq.String, at *place) *expr {
+	if s.Queries == nil {
+		if !utf8.ValidString(s.Str) {
+			return nil
+		}
+		return literal(s.Str)
+	}
+	format := formats[s.Format]
+	if format == nil {
+		return nil
+	}
+	var parts []*expr
+	for _, q := range slices.Backward(s.Queries) { // the last changes most slowly
+		part := c.query(q, at)
+		if q.Term.Str == nil {
+			part = pipe(part, &expr{one: format})
+		}
+		parts = append(parts, part)
+	}
+	return c.product(parts, func(m *Machine, _ Value, parts []Value) Value {
+		start := len(m.scratch)
+		m.scratch = append(m.scratch, '"')
+		for _, part := range slices.Backward(parts) {
+			m.extend(part)
+		}
+		m.scratch = append(m.scratch, '"')
+		return m.made(start, 0)
+	})
+}
+
+func (c *compiler) conditional(e *gojq.If, at *place) *expr {
+	otherwise := identity(at)
+	if e.Else != nil {
+		otherwise = c.query(e.Else, at)
+	}
+	for _, elif := range slices.Backward(e.Elif) {
+		otherwise = branch(c.query(elif.Cond, at), c.query(elif.Then, at), otherwise)
+	}
+	return branch(c.query(e.Cond, at), c.query(e.Then, at), otherwise)
+}
+
+// try runs the compiled body. If that fails, gojq runs the try expression, or else the whole filter.
+func (c *compiler) try(t *gojq.Term, at *place) *expr {
+	body := c.native(t.Try.Body, at)
+	if body == nil {
+		return nil
+	}
+	if fallback := c.interpret(&gojq.Query{Term: t}); fallback != nil {
+		return attempt(body, fallback)
+	}
+	return body
+}

@@ -1,0 +1,264 @@
+package jq
+
+import (
+	"context"
+	"errors"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"weir/internal/tier"
+)
+
+func machine(t testing.TB, filters ...string) *Machine {
+	t.Helper()
+	p, err := Compile(filters...)
+	if err != nil {
+		t.Fatalf("%s: %v", filters, err)
+	}
+	return p.Machine(1 << 20)
+}
+
+func run(t testing.TB, m *Machine, line string) []Value {
+	t.Helper()
+	if err := m.Load([]byte(line)); err != nil {
+		t.Fatalf("%s: %v", line, err)
+	}
+	outputs, err := m.Run(t.Context(), 0)
+	if err != nil {
+		t.Fatalf("%s: %v", line, err)
+	}
+	return outputs
+}
+
+func printed(outputs []Value) string {
+	var lines []string
+	for _, v := range outputs {
+		lines = append(lines, string(v.AppendJSON(nil)))
+	}
+	return strings.Join(lines, " ")
+}
+
+const request = `{"url": "/a\/\u00e9", "status": 503, "user": {"name": "Ann", "id": 7, "country": "ES"}, "id": 1, ` +
+	`"items": [{"sku": "b", "n": 2}, {"sku": "a", "n": 1.5}], "ts": "2026-10-01T12:00:00Z"}`
+
+// likeJQ has what jq -c prints for request. A fast filter needs neither gojq nor an allocation.
+var likeJQ = []struct {
+	fast         bool
+	filter, want string
+}{
+	{true, `select(.status >= 500) | {url, status, country: .user.country}`, `{"url":"/a/é","status":503,"country":"ES"}`},
+	{true, `select(.status < 500 or (.url | startswith("/b")))`, ``},
+	{true, `.user, .nothing.here, .id.x?, .items[-1].sku`, `{"name":"Ann","id":7,"country":"ES"} null "a"`},
+	{true, `{id, sku: .items[].sku}`, `{"id":1,"sku":"b"} {"id":1,"sku":"a"}`},
+	{true, `.id as $id | .items[] | select(.n > 1.5) | . + {$id, sku: "c"}`, `{"sku":"c","n":2,"id":1}`},
+	{true, `.user | del(.id) | .z.y = 1 | .name |= ascii_upcase`, `{"name":"ANN","country":"ES","z":{"y":1}}`},
+	{true, `"\(.ts[:10]) \(.status / 2) \(.items[0])"`, `"2026-10-01 251.5 {\"sku\":\"b\",\"n\":2}"`},
+	{true, `[.url, .id, null, "a\"b\tc"] | @csv, @tsv, join("-")`, `"\"/a/é\",1,,\"a\"\"b\tc\"" "/a/é\t1\t\ta\"b\\tc" "/a/é-1--a\"b\tc"`},
+	{true, `(.items | map(.n) | add, max, length), (.user | keys, keys_unsorted)`, `3.5 2 2 ["country","id","name"] ["name","id","country"]`},
+	{true, `if .status | IN(200, 204) then "ok" elif any(.items[]; .n == 2) then .why // "two" else "no" end`, `"two"`},
+	{true, `.url | split("/"), ltrimstr("/"), contains("é"), length`, `["","a","é"] "a/é" true 4`},
+
+	{false, `{url, at: (.ts | fromdate), id}`, `{"url":"/a/é","at":1790856000,"id":1}`},
+	{false, `def f: {z: .id, id: .status}; f`, `{"z":1,"id":503}`},
+	{false, `def length: "mine"; .items | length`, `"mine"`},
+	{false, `def select(f): 1; def tostring: "x"; select(false), "\(2)"`, `1 "x"`},
+	{false, `.items | sort_by(.sku) | map({n, name: .sku})`, `[{"n":1.5,"name":"a"},{"n":2,"name":"b"}]`},
+	{false, `.items[].n += 1 | del(.items[0], .url, .ts) | .user.z = 1 | .user.b = 2`,
+		`{"status":503,"user":{"name":"Ann","id":7,"country":"ES","z":1,"b":2},"id":1,"items":[{"sku":"a","n":2.5}]}`},
+	{false, `.user | with_entries(select(.key != "id")), (to_entries | map(.key))`, `{"name":"Ann","country":"ES"} ["name","id","country"]`},
+	{false, `reduce .user as $u (0; $u | tojson)`, `"{\"name\":\"Ann\",\"id\":7,\"country\":\"ES\"}"`},
+	{false, `.ts | capture("(?<year>\\d+)-(?<month>\\d+)-(?<day>\\d+)")`, `{"year":"2026","month":"10","day":"01"}`},
+	{false, `try (.url | tonumber) catch "none", first(range(1e9)), [limit(2; repeat(1))]`, `"none" 0 [1,1]`},
+}
+
+func TestFilters(t *testing.T) {
+	for _, c := range likeJQ {
+		m := machine(t, c.filter)
+		if got := printed(run(t, m, request)); got != c.want {
+			t.Errorf("%s\ngot  %s\nwant %s", c.filter, got, c.want)
+		}
+		if !c.fast {
+			continue
+		}
+		line, ctx := []byte(request), t.Context()
+		if n := testing.AllocsPerRun(10, func() { _ = m.Load(line); _, _ = m.Run(ctx, 0) }); n > 0 {
+			t.Errorf("%s allocates %v times a line", c.filter, n)
+		}
+	}
+}
+
+func TestInstalledJQPrintsTheSame(t *testing.T) {
+	tier.In(t, tier.E2E)
+	if _, err := exec.LookPath("jq"); err != nil {
+		t.Skip("jq is not installed")
+	}
+	for _, c := range likeJQ {
+		cmd := exec.CommandContext(t.Context(), "jq", "-c", c.filter)
+		cmd.Stdin = strings.NewReader(request)
+		out, err := cmd.CombinedOutput()
+		if got := strings.ReplaceAll(strings.TrimSpace(string(out)), "\n", " "); err != nil || got != c.want {
+			t.Errorf("%s: %v\njq   %s\nwant %s", c.filter, err, got, c.want)
+		}
+	}
+}
+
+// TestDocuments runs each filter compiled, and as a whole in gojq.
+func TestDocuments(t *testing.T) {
+	const odd = `{ "b" : 1.50, "a":"\u0041\/", "b":1e3 }`
+	deepest := strings.Repeat("[", depthMax) + strings.Repeat("]", depthMax)
+	for _, c := range [][3]string{
+		{`select(.a == "A/")`, odd, odd},
+		{`select(.a | ascii_downcase | explode[0] == 97)`, " " + odd + " \r", odd},
+		{`.`, `"\u0041"`, `"\u0041"`},
+		{`.`, "[1,\n2]", `[1,2]`},
+		{`.`, deepest, deepest},
+		{`del(.z)`, odd, odd},
+		{`.b, length, .c = 1`, odd, `1e3 2 {"b":1e3,"a":"A/","c":1}`},
+		{`.u.c, .u.d`, `{"u":{"c":1},"u":{"d":2}}`, `null 2`},
+		{`.a, .["é"], .l[0].a`, `{"\u0061":1,"\u00e9":2,"l":[{"\u0061":3}]}`, `1 2 3`},
+		{`{n}, .n == 9007199254740992, .n - 1`, `{"n":9007199254740993}`, `{"n":9007199254740993} false 9007199254740992`},
+		{`.n, .n > 123456789012345678901234567890, .n + 1`, `{"n":123456789012345678901234567891}`,
+			`123456789012345678901234567891 true 123456789012345678901234567892`},
+		{`.s`, `{"s":"\ud83d\ude00\ud800\u0000"}`, `"😀�\u0000"`},
+		{`[nan, infinite], (nan | type), ("/w==" | @base64d)`, `1`, `[null,1.7976931348623157e+308] "number" "�"`},
+		{`[range(300000)] | length`, `1`, `300000`},
+	} {
+		for _, filter := range []string{c[0], "def unused: 0; " + c[0]} {
+			if got := printed(run(t, machine(t, filter), c[1])); got != c[2] {
+				t.Errorf("%s on %s\ngot  %s\nwant %s", filter, c[1], got, c[2])
+			}
+		}
+	}
+}
+
+func TestValuesOutliveTheNextRun(t *testing.T) {
+	m := machine(t, `.s + "\n"`, `[.s, range(1000)]`)
+	line := []byte(`{"s":"\u00e9"}`)
+	if err := m.Load(line); err != nil {
+		t.Fatal(err)
+	}
+	clear(line)
+	outputs, _ := m.Run(t.Context(), 0)
+	v := outputs[0]
+	if outputs, err := m.Run(t.Context(), 1); err != nil || outputs[0].Kind() != Array {
+		t.Fatal(outputs, err)
+	}
+	if got := string(v.AppendText(nil)); got != "é\n" || v.Kind().String() != "string" || !v.Truthy() {
+		t.Errorf("got %q, a %v", got, v.Kind())
+	}
+}
+
+func TestInvalidLines(t *testing.T) {
+	m := machine(t, ".a")
+	for line, want := range map[string]string{
+		`{"é": x}`:                       `no JSON: unexpected "x" at column 7`,
+		`{"a":1} {}`:                     `no JSON: unexpected "{" at column 9`,
+		"{}\x00":                         `no JSON: unexpected "\x00" at column 3`,
+		`{"a":01}`:                       `no JSON: unexpected "1" at column 7`,
+		`[1.]`:                           `no JSON: unexpected "]" at column 4`,
+		`[1,]`:                           `no JSON: unexpected "]" at column 4`,
+		`NaN`:                            `no JSON: unexpected "N" at column 1`,
+		`"\x"`:                           `no JSON: unexpected "x" at column 3`,
+		"\"a\tb\"":                       `no JSON: unexpected "\t" at column 3`,
+		"\ufeff{}":                       `no JSON: unexpected "\ufeff" at column 1`,
+		"\"caf\xe9\"":                    `no JSON: byte 0xe9 at column 5 is not UTF-8`,
+		`{"a":"b`:                        `no JSON: the line ends too early, after column 7`,
+		" \r":                            `no JSON: the line is empty`,
+		strings.Repeat("[", 100_000):     `JSON nested more than 1000 deep`,
+		strings.Repeat(`{"a":`, 100_000): `JSON nested more than 1000 deep`,
+	} {
+		if err := m.Load([]byte(line)); err == nil || err.Error() != want {
+			t.Errorf("%.20q: %v, want %s", line, err, want)
+		}
+	}
+}
+
+func TestMistakes(t *testing.T) {
+	for marked, want := range map[string]string{ // ‸ is the offset
+		`.a | ‸| .b`:                           `unexpected token "|"`,
+		`select(.a‸`:                           `the filter ends too early`,
+		`‸`:                                    `the filter is empty; "." passes every line`,
+		`.selct, "selct", {selct} | ‸selct(.)`: `function not defined: selct/1`,
+		`length | ‸length(1)`:                  `function not defined: length/1`,
+		`. as $ab | $ab, {‸$a}`:                `variable not defined: $a`,
+		`break ‸$out`:                          `label not defined: $out`,
+		`‸$_codec`:                             `variable not defined: $_codec`,
+		`@csv, ‸@cs "\(.)"`:                    `format not defined: @cs`,
+		`test("a") or ‸test("(")`:              "the pattern of test is wrong: missing closing ): `(`",
+		`.env, ‸env.HOME`:                      `env is not available: a filter does not read the environment`,
+		`"\(‸$ENV)"`:                           `$ENV is not available: a filter does not read the environment`,
+		`[‸inputs]`:                            `inputs is not available: a filter sees one line at a time`,
+		`., ‸halt`:                             `halt is not available: use error to refuse a line`,
+		`‸debug("x")`:                          `debug is not available: a filter has no standard error`,
+		` ‸import "a" as a; .`:                 `import and include are not available: a filter does not read files`,
+		".a‸\x00 | b":                          `the filter has a zero byte`,
+		strings.Repeat(" ", 64<<10) + "‸.":     `the filter is longer than 65536 bytes`,
+	} {
+		before, after, _ := strings.Cut(marked, "‸")
+		_, err := Compile(".", before+after)
+		if e, ok := errors.AsType[*SyntaxError](err); !ok || *e != (SyntaxError{1, len(before), want}) {
+			t.Errorf("%.50s: %#v, want %s", marked, err, want)
+		}
+	}
+	t.Setenv("SECRET", "x")
+	if got := printed(run(t, machine(t, `(def env: 1; env), env`), "0")); got != "1 {}" {
+		t.Errorf("env outside the scope of a definition gives %s", got)
+	}
+}
+
+func TestFailures(t *testing.T) {
+	doubled := strings.Repeat("[., .] | ", 40)
+	for filter, want := range map[string]string{
+		`1, .a.b`:                              `expected an object but got: number (1)`,
+		`{x: (.a | ascii_downcase)}`:           `ascii_downcase cannot be applied to: number (1)`,
+		`error("two\nlines")`:                  `error: two lines`,
+		`error({a})`:                           `error: {"a":1}`,
+		`error("x" * 1000)`:                    `error: ` + strings.Repeat("x", 293) + ` ...`,
+		`repeat("x" * 100)`:                    `the output exceeds 1048576 bytes`,
+		`"x" * 600000 | ., .`:                  `the output exceeds 1048576 bytes`,
+		doubled + `.`:                          `the output exceeds 1048576 bytes`,
+		`reduce range(2000) as $i (0; [.])`:    `JSON nested more than 1000 deep`,
+		`"x" * 1000 | try until(false; . + .)`: `the filter takes more than 256 MiB of memory`,
+	} {
+		m := machine(t, filter)
+		if err := m.Load([]byte(`{"a":1}`)); err != nil {
+			t.Fatal(err)
+		}
+		if outputs, err := m.Run(t.Context(), 0); err == nil || err.Error() != want || outputs != nil {
+			t.Errorf("%.50s: %d outputs and %v, want %s", filter, len(outputs), err, want)
+		}
+	}
+}
+
+// A fuse is a context that ends when it has been asked often enough.
+type fuse struct {
+	context.Context
+	left *int
+}
+
+func (f fuse) Err() error {
+	if *f.left--; *f.left < 0 {
+		return context.DeadlineExceeded
+	}
+	return nil
+}
+
+func TestContextEndsEndlessFilters(t *testing.T) {
+	list := "[" + strings.Repeat("0,", 999) + "0]"
+	for _, filter := range []string{
+		`until(false; .)`, `def f: 1 + f; f`, `{a: (try until(false; .) catch 1)}`, `.[] | repeat(empty)`,
+		`.[] as $a | .[] as $b | .[] as $c | .[] as $d | empty`,
+	} {
+		m := machine(t, filter, "length")
+		if err := m.Load([]byte(list)); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := m.Run(fuse{t.Context(), new(1000)}, 0); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("%s: %v", filter, err)
+		}
+		if outputs, err := m.Run(t.Context(), 1); err != nil || printed(outputs) != "1000" {
+			t.Errorf("after %s: %s, %v", filter, printed(outputs), err)
+		}
+	}
+}

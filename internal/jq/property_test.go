@@ -1,0 +1,299 @@
+package jq
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+	"unicode/utf8"
+
+	"github.com/itchyny/gojq"
+
+	"weir/internal/tier"
+)
+
+var (
+	drawn = flag.Int("filters", 2000, "how many random filters each seed draws")
+	seed  = flag.Uint64("seed", 1, "the seed of the random filters and documents")
+)
+
+// A generator draws documents and filters over the same few names, so that paths often hit.
+type generator struct{ *rand.Rand }
+
+func (g generator) pick(choices ...string) string { return choices[g.IntN(len(choices))] }
+
+func (g generator) number() string {
+	if g.IntN(5) > 0 {
+		return g.pick("0", "1", "2", "3", "-1", "-2", "7", "500", "1.5", "0.1", "2.50", "1.0", "-0.25", "229.56")
+	}
+	return g.pick("-0", "0.0", "-0.0", "1e2", "1E-7", "1e21", "9007199254740992", "9007199254740993", "9007199254740992.0", "4503599627370497",
+		"9223372036854775807", "-9223372036854775808", "1759320000123456789", "123456789012345678901234567890", "1e999", "0.30000000000000004")
+}
+
+func (g generator) text() string {
+	return g.pick(`""`, `"a"`, `"b"`, `"ab"`, `"\u0061"`, `"A,b"`, `"é"`, `"\u00e9"`, `"a\"b\\"`, `"\t\n\u0000"`, `"\/x"`, `"12"`, `"-1.50"`, `"007"`,
+		`"\ud83d\ude00"`, `"😀 and more than eight bytes"`, `"\ud800"`, `"]}"`, `"a,b,,C"`)
+}
+
+// value draws JSON. Its kind mostly follows from the name of its member: n is a number, s a string, l a list, o an object.
+func (g generator) value(name string, depth int, blank string) string {
+	if g.IntN(8) == 0 || !strings.Contains("nslo", name) {
+		name = g.pick("n", "n", "s", "s", "l", "o", "")
+	}
+	var parts []string
+	switch {
+	case name == "n":
+		return g.number()
+	case name == "s":
+		return g.text()
+	case name == "l" && depth > 0:
+		kind := g.pick("n", "s", "o", "a")
+		for range g.IntN(4) {
+			parts = append(parts, g.value(kind, depth-1, blank))
+		}
+		return "[" + blank + strings.Join(parts, blank+","+blank) + blank + "]"
+	case name == "o" && depth > 0:
+		for range g.IntN(4 * depth) {
+			name := g.pick("n", "s", "l", "o", "n", "s", "l", "o", "a", "b", "é", `\u006e`, `\u006f`, `a\"b\\`)
+			parts = append(parts, `"`+name+`"`+blank+":"+blank+g.value(name, depth-1, blank))
+		}
+		return "{" + blank + strings.Join(parts, blank+","+blank) + blank + "}"
+	}
+	return g.pick("null", "true", "false")
+}
+
+func (g generator) document() string { return g.value("o", 3, g.pick("", "", " ", "\t\r")) }
+
+// grammar has the forms of filters. A capital letter after % stands for a filter that mostly gives: X anything,
+// N a number, S a string, L a list, O an object, B a boolean; P is a path. The first line of each has no such parts.
+var grammar = map[byte][2]string{
+	'P': {`.n ~ .s ~ .l ~ .o ~ .a ~ .o.n ~ .o.o.s ~ .["é"] ~ ."a\"b\\" ~ .o["a"] ~ .z ~ .z.y`, `%P`},
+	'N': {`.n ~ .n ~ .o.n ~ %# ~ %#`, `(%N + %N) ~ (%N - %N) ~ (%N * %N) ~ (%N / %N) ~ (%N %% %N) ~ (-%N) ~ (%X | length) ~ (%N | floor) ~
+		(%N | ceil) ~ (%N | round) ~ (%N | sqrt) ~ (%N | abs) ~ (%N | fabs) ~ (%S | tonumber) ~ (%N // %N) ~ ([%N, %N] | add) ~ (%N, %N) ~ (%N | exp2)`},
+	'S': {`.s ~ .s ~ .o.s ~ %$ ~ %$`, `(%S + %S) ~ (%S | ascii_downcase) ~ (%S | ascii_upcase) ~ (%S | ltrimstr(%$)) ~ (%S | rtrimstr(%$)) ~ (%X | type) ~
+		(%X | scalars | tostring) ~ "<\(%X | scalars)|\(%N)>" ~ ([%X | scalars] | tojson) ~ @json "\(%S)" ~ (%L | join(%$)) ~ (%L | @csv) ~ (%L | @tsv) ~
+		(%S)[%N:%N] ~ (%S)[1:] ~ (%S)[:-1] ~ (%S // %S) ~ (%S | @base64) ~ (%S, %S)`},
+	'L': {`.l ~ .l ~ .o.l ~ [] ~ [1, "a"]`, `[%X] ~ [%X, %X] ~ [%S, %N] ~ (%L + %L) ~ (%L | map(%X)) ~ (%O | keys) ~ (%S | split(%$)) ~ (%L)[%N:] ~ (%L)[:2] ~
+		[(%O)[]] ~ (%L | sort) ~ (%L - %L)`},
+	'O': {`. ~ . ~ .o ~ {} ~ {n, s} ~ {"é", o}`, `{a: %X, n: %N} ~ {s: %S, l, s: %X} ~ {(%S): %X, a: 1} ~ {"k\(%N)": %X} ~ (%O + %O) ~ (%O | del(%P)) ~ del(%P, %P) ~
+		(%P = %X) ~ (%O | %P = %X) ~ (%P |= %X) ~ (.n += %N) ~ (.o.n *= %N) ~ (.n -= %N) ~ (.n /= %N) ~ (.n %%= %N) ~ (%P //= %X) ~ select(%B) ~
+		(%X as $v | {$v, w: %X}) ~ (%S as $v | {$v: %X}) ~ (%O * %O) ~ (%O | with_entries(.))`},
+	'B': {`true ~ false ~ .a ~ has("n") ~ (.n > 1)`, `(%X == %X) ~ (%X != %X) ~ (%X < %X) ~ (%N <= %N) ~ (%N == %N) ~ (%S > %S) ~ (%N >= %N) ~ (%L < %L) ~ (%B and %B) ~
+		(%B or %X) ~ (%X | not) ~ (%S | startswith(%$)) ~ (%S | endswith(%$)) ~ (%S | contains(%$)) ~ (%S | test("^a|é$")) ~ (%S | test("A"; "i")) ~ (%O | has(%$)) ~
+		(%X | IN(%X, %X)) ~ (%L | any) ~ (%L | all(%B)) ~ any(%X; %B) ~ (%L | contains([1]))`},
+	'X': {`%P ~ %P ~ . ~ null ~ %# ~ %$ ~ .l[0] ~ .l[-1] ~ .l[] ~ .[]? ~ .a[]? ~ .a.n? ~ .n? ~ .l[1]? ~ .l[]?.n?`, `%N ~ %S ~ %L ~ %O ~ %B ~ %N ~ %S ~ %L ~ %O ~ %B ~ (%O | %X) ~
+		(%O | %X) ~ (%X, %X) ~ (%X // %X) ~ (%X, empty) ~ (%X)? ~ (try %X catch .) ~ if %B then %X else %X end ~ if %B then %X elif %B then %X end ~ (%L)[%N] ~
+		(%O)[%S] ~ .o[%S]? ~ (%L | first) ~ (%L | last) ~ (%L | min) ~ (%L | max) ~ (%L | add) ~ (%X | values) ~ (%X | strings) ~ (%X | numbers) ~ (%X | objects) ~
+		(%O as $v | %X | [., $v.n]) ~ (%X as $v | %O as $w | [$v] | index($w)) ~ first(%X) ~ (def length: 7; %X | length) ~ (select(%B) | %X)`},
+}
+
+func (g generator) filter(kind byte, depth int) string {
+	forms := grammar[kind][0]
+	if depth > 0 && g.IntN(5) > 0 {
+		forms = grammar[kind][1]
+	}
+	form := strings.TrimSpace(g.pick(strings.Split(forms, "~")...))
+	var b strings.Builder
+	for i := 0; i < len(form); i++ {
+		if form[i] != '%' {
+			b.WriteByte(form[i])
+			continue
+		}
+		switch i++; form[i] {
+		case '%':
+			b.WriteByte('%')
+		case '#':
+			b.WriteString(g.number())
+		case '$':
+			b.WriteString(g.text())
+		default:
+			b.WriteString(g.filter(form[i], depth-1))
+		}
+	}
+	return b.String()
+}
+
+// reread gives the values that encoding/json reads.
+func reread(t testing.TB, text []byte) (v any) {
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.UseNumber()
+	if err := d.Decode(&v); err != nil || !json.Valid(text) || !utf8.Valid(text) {
+		t.Fatalf("%q is no JSON: %v", text, err)
+	}
+	return v
+}
+
+func marshal(v any) string {
+	text, _ := gojq.Marshal(v)
+	return string(text)
+}
+
+// byGojq runs a filter with none of this package's code. The members of its outputs are sorted.
+func byGojq(t testing.TB, code *gojq.Code, line string) (outputs []string) {
+	for iter := code.Run(reread(t, []byte(line))); ; {
+		v, more := iter.Next()
+		if !more {
+			return outputs
+		}
+		if err, failed := v.(error); failed {
+			return []string{"fails: " + oneLine(err.Error())}
+		}
+		outputs = append(outputs, marshal(reread(t, []byte(marshal(v)))))
+	}
+}
+
+func TestCompiledCodeAgreesWithGojq(t *testing.T) {
+	for _, seed := range append(tier.FreshSeeds(t, 20), *seed) {
+		g := generator{rand.New(rand.NewPCG(seed, 0))}
+		var succeeded, fast, compiled int
+		for range *drawn {
+			text := g.filter('X', 1+g.IntN(4))
+			p, err := Compile(".o.o.n, .l", text) // the first adds places of its own
+			if err != nil {
+				t.Fatalf("seed %d: %s: %v", seed, text, err)
+			}
+			q, _ := gojq.Parse(text)
+			code, _ := gojq.Compile(q)
+			m := p.Machine(0)
+			if p.filters[1].compiled != nil {
+				compiled++
+			}
+			for range 8 {
+				line := g.document()
+				if err := m.Load([]byte(line)); err != nil {
+					t.Fatalf("seed %d: %s: %v", seed, line, err)
+				}
+				outputs, err := m.Run(t.Context(), 1)
+				got := []string{fmt.Sprint("fails: ", err)}
+				if err == nil {
+					got = got[:0]
+					if succeeded++; m.codec.source == nil { // gojq has read nothing
+						fast++
+					}
+				}
+				for _, v := range outputs {
+					got = append(got, marshal(reread(t, v.AppendJSON(nil))))
+					if text := v.AppendJSON(nil); v.flags&verbatim == 0 && !bytes.Equal(text, appendNormal(nil, text)) {
+						t.Fatalf("seed %d: %s on %s: %s is not in normal form", seed, q, line, text)
+					}
+				}
+				if want := byGojq(t, code, line); !slices.Equal(got, want) {
+					t.Errorf("seed %d: %s\non   %s\ngot  %s\nwant %s", seed, text, line, got, want)
+					break
+				}
+			}
+		}
+		t.Logf("seed %d: %d of %d filters compiled; %d of %d runs succeeded, %d of them without gojq", seed, compiled, *drawn, succeeded, *drawn*8, fast)
+		if compiled < *drawn*8/10 || succeeded < *drawn*8/2 || fast < succeeded*3/4 {
+			t.Errorf("seed %d: too few runs took the compiled code for this test to say much", seed)
+		}
+	}
+}
+
+func TestKeysAreEqualWhenValuesAre(t *testing.T) {
+	g := generator{rand.New(rand.NewPCG(*seed, 1))}
+	m := machine(t, ".[]")
+	equal := 0
+	for range *drawn * 10 {
+		kind := g.pick("n", "n", "s", "l", "o")
+		line := "[" + g.value(kind, 1, "") + "," + g.value(kind, 1, " ") + "]"
+		pair := run(t, m, line)
+		values := reread(t, []byte(line)).([]any)
+		a, b := pair[0].AppendKey(nil), pair[1].AppendKey(nil)
+		want := gojq.Compare(values[0], values[1]) == 0
+		if bytes.Equal(a, b) != want || gojq.Compare(reread(t, a), values[0]) != 0 || bytes.ContainsAny(b, "\t\n") {
+			t.Fatalf("%s has the keys %s and %s", line, a, b)
+		}
+		if want {
+			equal++
+		}
+	}
+	if equal < *drawn/10 {
+		t.Errorf("only %d pairs were equal", equal)
+	}
+}
+
+// checkLoad holds the scanner against encoding/json, and reports whether the line is valid.
+func checkLoad(t testing.TB, m *Machine, line []byte) bool {
+	err := m.Load(line)
+	if want := json.Valid(line) && utf8.Valid(line); (err == nil) != want && err != errDeep {
+		t.Fatalf("%q: %v, but valid is %v", line, err, want)
+	}
+	return err == nil
+}
+
+func TestScannerAgreesWithEncodingJSON(t *testing.T) {
+	g := generator{rand.New(rand.NewPCG(*seed, 2))}
+	m := machine(t, ".o.n, .s")
+	const likely = "{}[]\",:\\ 019.eE+-u\x00\x1f\x7f\x80\xc3\xff"
+	valid, total := 0, *drawn*25
+	for range total {
+		line := []byte(g.document())
+		i, c := g.IntN(len(line)), likely[g.IntN(len(likely))]
+		switch g.IntN(5) {
+		case 0:
+			line[i] = c
+		case 1:
+			line[i] = byte(g.Uint32())
+		case 2:
+			line = slices.Insert(line, i+g.IntN(2), c)
+		case 3:
+			line = slices.Delete(line, i, i+1)
+		case 4:
+			line = line[:i]
+		}
+		if checkLoad(t, m, line) {
+			valid++
+		}
+	}
+	if valid < total/20 || valid > total/2 {
+		t.Errorf("%d of %d changed lines are valid", valid, total)
+	}
+}
+
+// FuzzRun holds the scanner against encoding/json, and compiled code against the whole filter in gojq.
+func FuzzRun(f *testing.F) {
+	g := generator{rand.New(rand.NewPCG(1, 3))}
+	for range 50 {
+		f.Add(g.filter('X', 2), []byte(g.document()))
+	}
+	f.Fuzz(func(t *testing.T, text string, line []byte) {
+		p, err := Compile(text)
+		if err != nil {
+			if offset := err.(*SyntaxError).Offset; offset < 0 || offset > len(text) {
+				t.Fatalf("offset %d", offset)
+			}
+			return
+		}
+		m := p.Machine(1 << 16)
+		if !checkLoad(t, m, line) {
+			return
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		var results [2]string
+		for i := range results {
+			outputs, err := m.Run(ctx, 0)
+			if err != nil {
+				return
+			}
+			for _, v := range outputs {
+				reread(t, v.AppendJSON(nil))
+				results[i] += string(v.AppendKey(nil)) + "\n"
+			}
+			p.filters[0].compiled = nil
+		}
+		// These show the order of members, of which gojq has only an estimate, or the time.
+		unsteady := slices.ContainsFunc([]string{"tojson", "tostring", `\(`, "@", "_entries", "keys_unsorted", "now"},
+			func(s string) bool { return strings.Contains(text, s) })
+		if results[0] != results[1] && !unsteady {
+			t.Fatalf("compiled: %sgojq: %s", results[0], results[1])
+		}
+	})
+}

@@ -1,0 +1,115 @@
+package jq
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"unicode"
+
+	"github.com/itchyny/gojq"
+)
+
+// messageBytesMax is the length at which the message of an error is cut: error(.) holds the whole line.
+const messageBytesMax = 300
+
+// A script is a filter, or a part of one, that gojq runs.
+type script struct {
+	code  *gojq.Code
+	hints *hints
+}
+
+// prelude replaces the builtins that show the order of members, which gojq does not know. A filter cannot name
+// $_codec and the functions that take it, because parse has compiled the filter without them.
+const prelude = `
+	def tojson: _tojson($_codec);
+	def tostring: if type == "string" then . else tojson end;
+	def keys_unsorted: if type == "object" then _names($_codec) else keys end;
+	def to_entries: [keys_unsorted[] as $k | {key: $k, value: .[$k]}];
+	.`
+
+func newScript(q *gojq.Query, h *hints) (*script, error) {
+	outer, _ := gojq.Parse(prelude)
+	outer.Term = &gojq.Term{Type: gojq.TermTypeQuery, Query: q}
+	code, err := gojq.Compile(outer, gojq.WithVariables([]string{"$_codec"}),
+		gojq.WithFunction("_tojson", 1, 1, func(v any, args []any) any { return args[0].(*codec).toJSON(v) }),
+		gojq.WithFunction("_names", 1, 1, func(v any, args []any) any { return args[0].(*codec).keysUnsorted(v) }))
+	return &script{code, h}, err
+}
+
+// errPart ends a script whose outputs compiled code cannot take over.
+var errPart = errors.New("the whole filter must run in gojq")
+
+// run pushes the outputs for one input. If the script is a part of a filter, compiled code will go on with them.
+func (s *script) run(m *Machine, in Value, part bool) (err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("the filter broke gojq: %s", oneLine(fmt.Sprint(cause)))
+		}
+	}()
+	c := &m.codec
+	room := m.outputBytesMax + 1 // each output counts with its newline, and the last needs none
+	if part {
+		room = m.scratchMax - len(m.scratch)
+	}
+	c.load(in, s.hints)
+	for outputs := s.code.RunWithContext(&m.guard, c.root, c); ; {
+		v, more := outputs.Next()
+		if !more {
+			return nil
+		}
+		if err, failed := v.(error); failed {
+			return m.failure(err)
+		}
+		out := in
+		if !same(v, c.root) {
+			start := len(m.scratch)
+			c.lengthMax, c.lossy = start+min(room, math.MaxInt-start), false
+			if m.scratch, err = c.encode(m.scratch, v, c.root, 0); errors.Is(err, errLong) {
+				return m.tooLong()
+			} else if err != nil {
+				return err
+			} else if part && c.lossy {
+				return errPart
+			}
+			out = Value{m.scratch[start:], floating}
+		}
+		if room -= len(out.text) + 1; room < 0 || part && len(m.stack) >= stackMax {
+			return m.tooLong()
+		}
+		if len(m.stack) >= outputsMax {
+			return fmt.Errorf("the filter has more than %d outputs", outputsMax)
+		}
+		m.stack = append(m.stack, out)
+	}
+}
+
+// failure turns an error of gojq into one short line.
+func (m *Machine) failure(err error) error {
+	if m.guard.err != nil {
+		return m.guard.err
+	}
+	raised, ok := err.(gojq.ValueError)
+	if !ok {
+		return errors.New(oneLine(err.Error()))
+	}
+	text, ok := raised.Value().(string)
+	if !ok { // gojq would print all of the value, however large
+		m.codec.lengthMax = messageBytesMax
+		start, _ := m.codec.encode(nil, raised.Value(), m.codec.root, 0)
+		text = string(start)
+	}
+	return errors.New(oneLine("error: " + text))
+}
+
+func oneLine(s string) string {
+	if len(s) > messageBytesMax {
+		s = strings.ToValidUTF8(s[:messageBytesMax], "") + " ..."
+	}
+	return strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) {
+			return ' '
+		}
+		return r
+	}, s)
+}

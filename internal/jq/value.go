@@ -1,0 +1,193 @@
+package jq
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"maps"
+	"slices"
+
+	"github.com/itchyny/gojq"
+)
+
+// A Kind is the type of a Value. Kinds are in the order in which jq sorts them.
+type Kind uint8
+
+// The kinds of values.
+const (
+	Null Kind = iota
+	False
+	True
+	Number
+	String
+	Array
+	Object
+)
+
+// String returns the name that jq's function type gives.
+func (k Kind) String() string {
+	return [...]string{"null", "boolean", "boolean", "number", "string", "array", "object"}[k]
+}
+
+// kinds gives the kind of a value by its first byte.
+var kinds = [256]Kind{
+	'f': False, 't': True, '"': String, '[': Array, '{': Object, '-': Number,
+	'0': Number, '1': Number, '2': Number, '3': Number, '4': Number, '5': Number, '6': Number, '7': Number, '8': Number, '9': Number,
+}
+
+// A Value is an output of a filter. It points into the memory of its Machine. The zero Value reads as null.
+type Value struct {
+	text  []byte // valid JSON without blanks around it; nil stands for "no output" within the package
+	flags flags
+}
+
+type flags uint8
+
+const (
+	// loose text may have blanks and needless escapes. All other text is in normal form, as jq -c prints it.
+	loose flags = 1 << iota
+	// verbatim marks the document itself, which is printed as it came.
+	verbatim
+	// floating marks text in which a whole number may stand for a float64 of gojq, which rounds above 2^53.
+	floating
+)
+
+var (
+	null = Value{text: []byte("null")}
+	yes  = Value{text: []byte("true")}
+	no   = Value{text: []byte("false")}
+)
+
+func boolean(b bool) Value {
+	if b {
+		return yes
+	}
+	return no
+}
+
+// Kind returns the type of v.
+func (v Value) Kind() Kind {
+	if len(v.text) == 0 {
+		return Null
+	}
+	return kinds[v.text[0]]
+}
+
+// Truthy reports whether v is neither null nor false.
+func (v Value) Truthy() bool { return v.Kind() > False }
+
+// AppendJSON appends v as one line of JSON. A number has the digits that the document has, and the unchanged
+// document has its bytes, without the blanks around it.
+func (v Value) AppendJSON(dst []byte) []byte {
+	switch {
+	case v.none():
+		return append(dst, null.text...)
+	case v.flags&(verbatim|loose) == loose:
+		return appendNormal(dst, v.text)
+	}
+	return append(dst, v.text...)
+}
+
+// AppendText appends v as jq -r prints it: a string without quotes and escapes, all else as JSON.
+func (v Value) AppendText(dst []byte) []byte {
+	if v.Kind() == String {
+		return appendUnescaped(dst, v.inner())
+	}
+	return v.AppendJSON(dst)
+}
+
+// AppendKey appends canonical JSON without tabs or newlines: two values have the same bytes if and only if they are ==.
+func (v Value) AppendKey(dst []byte) []byte {
+	switch v.Kind() {
+	case Null:
+		return append(dst, null.text...)
+	case Number:
+		return appendNumberKey(dst, v.text)
+	case Array, Object:
+		return appendKey(dst, decode(v))
+	}
+	return v.appendNormal(dst)
+}
+
+func appendKey(dst []byte, v any) []byte {
+	switch v := v.(type) {
+	case json.Number:
+		return appendNumberKey(dst, []byte(v))
+	case string:
+		return appendQuoted(dst, v)
+	case []any:
+		dst = append(dst, '[')
+		for _, item := range v {
+			dst = append(appendKey(dst, item), ',')
+		}
+		return closed(dst, ']')
+	case map[string]any:
+		dst = append(dst, '{')
+		for _, name := range slices.Sorted(maps.Keys(v)) {
+			dst = append(appendKey(append(appendQuoted(dst, name), ':'), v[name]), ',')
+		}
+		return closed(dst, '}')
+	case bool:
+		return append(dst, boolean(v).text...)
+	}
+	return append(dst, null.text...)
+}
+
+func (v Value) none() bool { return v.text == nil }
+
+// inner returns what stands between the quotes or brackets.
+func (v Value) inner() []byte { return v.text[1 : len(v.text)-1] }
+
+// part returns a value within v.
+func (v Value) part(start, end int) Value { return Value{v.text[start:end], v.flags &^ verbatim} }
+
+// hollow reports whether an array or object is empty.
+func (v Value) hollow() bool { return skipBlanks(v.text, 1) == len(v.text)-1 }
+
+func (v Value) appendNormal(dst []byte) []byte {
+	if v.flags&loose != 0 {
+		return appendNormal(dst, v.text)
+	}
+	return append(dst, v.text...)
+}
+
+// content returns the characters of a string.
+func (m *Machine) content(v Value) []byte {
+	if bytes.IndexByte(v.text, '\\') < 0 {
+		return v.inner()
+	}
+	if len(m.scratch) > m.scratchMax {
+		m.odd = true
+		return nil
+	}
+	start := len(m.scratch)
+	m.scratch = appendUnescaped(m.scratch, v.inner())
+	return m.scratch[start:]
+}
+
+// quote makes a string of characters.
+func (m *Machine) quote(content []byte) Value {
+	start := len(m.scratch)
+	m.scratch = appendQuoted(m.scratch, content)
+	return m.made(start, 0)
+}
+
+// compare orders two values as jq does.
+func (m *Machine) compare(l, r Value) int {
+	kind := l.Kind()
+	switch {
+	case kind != r.Kind() || kind < Number:
+		return cmp.Compare(kind, r.Kind())
+	case kind == Number:
+		return compareNumbers(l.text, r.text)
+	case kind == String:
+		return bytes.Compare(m.content(l), m.content(r))
+	case l.hollow() && r.hollow():
+		return 0
+	case l.hollow():
+		return -1
+	case r.hollow():
+		return 1
+	}
+	return gojq.Compare(decode(l), decode(r))
+}
