@@ -3,7 +3,6 @@ package worker
 // What the branches of a fork have changed in a document. Pure. DESIGN.md has the rules.
 
 import (
-	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"maps"
@@ -22,8 +21,8 @@ type changes struct {
 	fields   int    // that the first document has
 	written  []span // the places of those that were overwritten; they may overlap
 	// old has the sum of the first value of each overwritten field, by the sum of its name. It holds also where from is not known.
-	old     map[uint32]uint32
-	lacking bool // a note had no room for all of old
+	old  map[uint32]uint32
+	sent []uint32 // a sum of each field of the first document, with its name; nil: not known
 }
 
 // span is the places from one to below the other.
@@ -49,6 +48,18 @@ func changesOf(before, after []member) changes {
 	return c
 }
 
+// sumsOf returns changes.sent for a note that has so much room. Only the first note of a record has it.
+func sumsOf(document []member, room int) (sums []uint32) {
+	if room < notesRoom || len(document) > sumsMax {
+		return nil
+	}
+	sums = make([]uint32, len(document))
+	for i := range document {
+		sums[i] = document[i].sum()
+	}
+	return sums
+}
+
 // keepOld notes the value of a field, unless an older one is known.
 func (c *changes) keepOld(name, value uint32) {
 	if c.old == nil {
@@ -61,17 +72,13 @@ func (c *changes) keepOld(name, value uint32) {
 
 // learn takes over what other changes know of old values.
 func (c *changes) learn(other changes) {
-	c.lacking = c.lacking || other.lacking
 	for name, value := range other.old {
 		c.keepOld(name, value)
 	}
 }
 
-// then adds the changes that came next. If another role has changed the document between them, the places say nothing.
+// then adds the changes that came next.
 func (c *changes) then(next changes) {
-	if c.to != next.from {
-		c.from = 0
-	}
 	c.to, c.written = next.to, append(c.written, next.written...)
 	c.learn(next)
 }
@@ -90,15 +97,16 @@ func (c *changes) overwritten(places int) []bool {
 // The bits of a note's first byte. The first is in each note. Where a note has no places, it has nothing else.
 const (
 	noteVersion = 1 << iota
-	noteLacking
 	notePlaces
 	// noteLeast is the room that a note leaves for a later one to say that it had none: one step of a trail, in bytes.
 	noteLeast = 7
+	// notesRoom is what stream gives all notes of a record, in bytes. sumsMax is how many fields may have their sums in one: under half of it.
+	notesRoom, sumsMax = 560, 64
 )
 
 // note encodes as much of the changes as has room. Old values may take half of the room, since more roles may follow. It is the flags,
-// two sums of 6 bytes, and varints: fields, the number of spans, the gap before each and its length, the number of old values. These
-// have 8 bytes each. Zeros at the end are left out.
+// two sums of 6 bytes, and varints: fields, the number of spans, the gap before each and its length, the number of sums of fields
+// and 4 bytes for each, the number of old values and 8 bytes for each. Zeros at the end are left out.
 func (c *changes) note(room int) []byte {
 	b := []byte{noteVersion | notePlaces}
 	for _, sum := range []uint64{c.from, c.to} {
@@ -111,14 +119,17 @@ func (c *changes) note(room int) []byte {
 		at = s.to
 	}
 	if len(b)+noteLeast > room {
-		return []byte{noteVersion | noteLacking}
+		return []byte{noteVersion}
 	}
-	if len(c.old) > 0 && len(b)+1+8*len(c.old) > room/2 {
-		b[0] |= noteLacking
+	places := len(b)
+	if b = append(b, 0); room >= notesRoom && len(b)+4*len(c.sent)+noteLeast <= room {
+		b[places] = byte(len(c.sent))
+		for _, sum := range c.sent {
+			b = binary.BigEndian.AppendUint32(b, sum)
+		}
+	}
+	if len(c.old) > 0 && places+1+8*len(c.old) > (room-len(b)+places)/2 {
 		return b
-	}
-	if c.lacking {
-		b[0] |= noteLacking
 	}
 	b = binary.AppendUvarint(b, uint64(len(c.old)))
 	for _, name := range slices.Sorted(maps.Keys(c.old)) {
@@ -153,8 +164,7 @@ func (r *noteReader) number() (n int) {
 // parseNote decodes a note. One that it does not understand says nothing.
 func parseNote(note []byte) (c changes) {
 	r := noteReader(note)
-	flags := r.fixed(1)
-	if c.lacking = flags&noteLacking != 0; flags&^noteLacking != noteVersion|notePlaces {
+	if r.fixed(1) != noteVersion|notePlaces {
 		return c
 	}
 	c.from, c.to, c.fields = r.fixed(6), r.fixed(6), r.number()
@@ -165,25 +175,35 @@ func parseNote(note []byte) (c changes) {
 		at = from + r.number()
 		c.written = append(c.written, span{from, at})
 	}
+	for range min(r.number(), sumsMax) {
+		c.sent = append(c.sent, uint32(r.fixed(4)))
+	}
 	for range min(r.number(), len(note)) {
 		c.keepOld(uint32(r.fixed(4)), uint32(r.fixed(4)))
 	}
 	return c
 }
 
-// history returns what the notes of a part say together. Without notes the body is as it has been.
-func history(notes [][]byte, body []byte) (c changes, began uint64) {
+// history returns what the notes of a part say, in stretches: between two of them a role without a note has changed the document. The last
+// stretch ends with the body. Without notes the body is as it has been.
+func history(notes [][]byte, body []byte) (stretches []changes) {
+	add := func(c changes) {
+		if n := len(stretches); n > 0 && c.from != 0 && stretches[n-1].to == c.from {
+			stretches[n-1].then(c)
+		} else {
+			stretches = append(stretches, c)
+		}
+	}
+	for _, note := range notes {
+		add(parseNote(note))
+	}
 	sum := bodySum(body)
-	if len(notes) == 0 {
-		return changes{from: sum, to: sum, fields: math.MaxInt}, sum
-	}
-	c = parseNote(notes[0])
-	began = c.from
-	for _, note := range notes[1:] {
-		c.then(parseNote(note))
-	}
-	c.then(changes{from: sum, to: sum})
-	return c, began
+	add(changes{from: sum, to: sum, fields: math.MaxInt})
+	return stretches
+}
+
+func (m *member) sum() uint32 {
+	return uint32(xxh3.HashStringSeed(plain(m.value), xxh3.HashString(m.key)))
 }
 
 func (m *member) nameSum() uint32 { return uint32(xxh3.HashString(m.key)) }
@@ -193,8 +213,11 @@ func (m *member) valueSum() uint32 { return uint32(xxh3.HashString(plain(m.value
 // plain returns one spelling for all that mean the same JSON value. A program that prints a field as it has read it may
 // change blanks, escapes, the order of members, and 1.50 to 1.5.
 func plain(value string) string {
-	if value[0] == '"' && !strings.Contains(value, `\`) {
+	switch first := value[0]; {
+	case first == '"' && !strings.Contains(value, `\`), first == 't', first == 'f', first == 'n':
 		return value
+	case first != '"' && first != '{' && first != '[':
+		return plainNumber(value)
 	}
 	var b strings.Builder
 	spell(&b, decode(value))
@@ -203,6 +226,17 @@ func plain(value string) string {
 
 // floatDigits is how many digits a float64 tells apart in any case (DBL_DIG).
 const floatDigits = 15
+
+func plainNumber(number string) string {
+	if len(number) > floatDigits || !strings.ContainsAny(number, ".eE") {
+		return number
+	}
+	f, err := strconv.ParseFloat(number, 64)
+	if err != nil {
+		return number
+	}
+	return strconv.FormatFloat(f, 'g', floatDigits, 64)
+}
 
 func spell(b *strings.Builder, value any) {
 	switch v := value.(type) {
@@ -222,11 +256,7 @@ func spell(b *strings.Builder, value any) {
 		}
 		b.WriteByte(']')
 	case json.Number:
-		short := ""
-		if f, err := v.Float64(); err == nil && len(v) <= floatDigits {
-			short = strconv.FormatFloat(f, 'g', floatDigits, 64)
-		}
-		b.WriteString(cmp.Or(short, string(v)))
+		b.WriteString(plainNumber(string(v)))
 	case string:
 		b.WriteString(`"` + quoted.Replace(v) + `"`)
 	case bool:

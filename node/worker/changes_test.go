@@ -21,9 +21,6 @@ type traveller struct {
 	indirect bool // a role without a note came before the first note
 }
 
-// notesRoom is what stream gives the notes of a record, in bytes.
-const notesRoom = 560
-
 // noter is the emitter of a role within a branch, or of a merge.
 type noter struct {
 	fakeEmitter
@@ -242,6 +239,49 @@ func TestMergeAgainstAModel(t *testing.T) {
 		doc := wide(3, 1, "0")
 		if got, _, err := merged(doc, nil, false, ways...); err != nil || !maps.Equal(fieldsOf(t, got), m(fieldsOf(t, doc))) {
 			t.Fatalf("seed %d: got %s, %v; want %v", seed, got, err, m(fieldsOf(t, doc)))
+		}
+	}
+}
+
+// Every branch has a program with output: replace. The merge is right or refuses, and with the remedy it is right.
+func TestMergeBehindProgramsThatReplace(t *testing.T) {
+	sets := func(name, value string) way {
+		return func(d *traveller) error {
+			o, _ := objectOf(new(record(d.body)))
+			o.put(member{name, `"` + name + `"`, value})
+			return prints(string(o.text()))(d)
+		}
+	}
+	cat, one, two := prints(""), adds(`{"x":1}`), adds(`{"y":2}`)
+	for name, tc := range map[string]struct {
+		a, b        way
+		small, wide bool // it can be told of a small document, and of a wide one
+	}{
+		"changed behind an answer":    {chain(one, sets("f0", "7")), chain(two, sets("z", "1")), true, false},
+		"changed by the later branch": {chain(one, sets("z", "1")), chain(two, sets("f0", "7")), true, false},
+		"both add a field":            {chain(one, sets("z", "1")), chain(adds(`{"x":2}`), sets("z", "1")), true, false},
+		"both overwrite a field":      {chain(adds(`{"f0":1}`), sets("z", "1")), chain(adds(`{"f0":2}`), sets("z", "1")), true, true},
+		"changed twice":               {chain(one, sets("f0", "7"), adds(`{"f0":8}`)), chain(two, sets("z", "1")), true, false},
+		"behind filters":              {chain(cat, one, sets("f0", "7")), chain(cat, two), true, true},
+		"the later answer counts":     {chain(sets("z", "1"), one), chain(sets("w", "1"), adds(`{"x":2}`)), true, true},
+		"overwritten behind programs": {chain(sets("z", "1"), adds(`{"f0":1}`)), chain(sets("w", "1"), two), true, true},
+		"changed before an answer":    {chain(sets("f0", "7"), one), chain(sets("z", "1"), two), false, false},
+		"changed before and by one":   {chain(sets("f0", "7"), adds(`{"f0":8}`)), chain(sets("z", "1"), two), false, false},
+	} {
+		for doc, told := range map[string]bool{wide(64, 1, "0"): tc.small, wide(65, 1, "0"): tc.wide} {
+			want := traveller{body: doc}
+			if err := chain(tc.a, tc.b)(&want); err != nil {
+				t.Fatal(err)
+			}
+			got, _, err := merged(doc, nil, false, tc.a, tc.b)
+			if refused := strings.Contains(text(err), "let the fork lead to the merge too"); refused == told {
+				t.Errorf("%s, %d bytes: the error is %q", name, len(doc), text(err))
+			} else if refused {
+				got, _, _ = merged(doc, nil, false, tc.a, tc.b, chain())
+			}
+			if !maps.Equal(fieldsOf(t, got), fieldsOf(t, want.body)) {
+				t.Errorf("%s, %d bytes: got %.20s, want %.20s", name, len(doc), got, want.body)
+			}
 		}
 	}
 }

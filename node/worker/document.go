@@ -84,7 +84,7 @@ func (a *answers) handOn(ctx context.Context, o stream.Out, fields object) error
 		return a.Emitter.Emit(ctx, o)
 	}
 	c := changesOf(a.fields.members, fields.members)
-	c.from, c.to = bodySum(a.sent), bodySum(o.Body)
+	c.from, c.to, c.sent = bodySum(a.sent), bodySum(o.Body), sumsOf(a.fields.members, room)
 	return noter.EmitNoted(ctx, o, c.note(room))
 }
 

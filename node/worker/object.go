@@ -78,17 +78,18 @@ func decode(text string) (value any) {
 // branch is a part of a merge of objects.
 type branch struct {
 	object
-	changes
+	changes   // since the last role that left no note
 	role      string
 	traced    bool   // its changes lead from the fork's document to it
-	rewritten []bool // by place, where it is traced
+	rewritten []bool // by place
 }
 
 // fork is the parts of a merge of objects, and what they tell of the document that the fork sent.
 type fork struct {
 	branches []branch
 	noted    bool    // some part has a note
-	known    changes // from, and the old values of all branches
+	known    changes // what is certain of the fork's document: from, sent and old values
+	seen     changes // the old values of all branches; a program with output: replace may have made them
 }
 
 // forkOf reads the parts, and their notes where noter is not nil. If none has a note, no role has merged an answer into a document,
@@ -110,18 +111,26 @@ func forkOf(parts []stream.Record, noter stream.Noter) (*fork, error) {
 	if !f.noted {
 		return f, nil
 	}
+	histories := make([][]changes, len(parts))
 	for i := range parts {
-		var began uint64
-		if f.branches[i].changes, began = history(notes[i], parts[i].Body); direct[i] && began != 0 {
-			f.known.from = began
+		if histories[i] = history(notes[i], parts[i].Body); direct[i] && histories[i][0].from != 0 {
+			f.known.from = histories[i][0].from
 		}
 	}
-	for _, traced := range []bool{true, false} { // what the traced ones know is certain
-		for i := range f.branches {
-			if b := &f.branches[i]; traced == (b.from != 0 && b.from == f.known.from) {
-				b.traced, b.rewritten = traced, b.overwritten(len(b.members))
-				f.known.learn(b.changes)
-			}
+	if first := histories[0][0].from; !slices.ContainsFunc(histories, func(h []changes) bool { return h[0].from != first }) {
+		f.known.from = first // what all branches began with is as good as what the fork sent
+	}
+	for i, h := range histories {
+		b, fromFork := &f.branches[i], h[0].from != 0 && h[0].from == f.known.from
+		b.changes, b.traced = h[len(h)-1], fromFork && len(h) == 1
+		if b.rewritten = b.overwritten(len(b.members)); fromFork {
+			f.known.learn(h[0])
+		}
+		if fromFork && h[0].sent != nil {
+			f.known.sent = h[0].sent
+		}
+		for _, c := range h {
+			f.seen.learn(c)
 		}
 	}
 	return f, nil
@@ -139,6 +148,16 @@ func (o offer) carried() bool { return o.by.traced && !o.added() && !o.by.rewrit
 
 // added reports whether the fork's document certainly has no such field.
 func (o offer) added() bool { return o.by.traced && o.place >= o.by.fields }
+
+// answered reports whether a role with output: merge has given the field this value.
+func (o offer) answered() bool {
+	return o.by.from != 0 && (o.place >= o.by.fields || o.by.rewritten[o.place])
+}
+
+// differ reports whether the offers have several values.
+func differ(offers []offer) bool {
+	return slices.ContainsFunc(offers, func(o offer) bool { return o.value != offers[0].value && plain(o.value) != plain(offers[0].value) })
+}
 
 // merge returns the object with what the branches have changed. Its fields are in the order in which they came first, but those of
 // first come before all others. conflict: two different changes of a field are an error.
@@ -186,15 +205,21 @@ func (f *fork) changed(all []offer) ([]offer, error) {
 	case carrier >= 0:
 		sent := plain(all[carrier].value)
 		stale = func(o offer) bool { return o.carried() || plain(o.value) == sent }
-	case slices.ContainsFunc(all, offer.added):
+	case !f.noted, slices.ContainsFunc(all, offer.added):
+		return all, nil
+	case f.known.sent != nil:
+		stale = func(o offer) bool { return slices.Contains(f.known.sent, o.sum()) }
+	case f.traced() != nil && !slices.ContainsFunc(all, func(o offer) bool { return o.by.traced }): // the fork sent no such field
 		return all, nil
 	case known:
 		stale = func(o offer) bool { return o.valueSum() == old }
-	case f.known.lacking && slices.ContainsFunc(all, func(o offer) bool { return !o.by.traced }):
-		return nil, fmt.Errorf("the branches have overwritten too many fields to tell which of them has changed %s: "+
-			"let the fork lead to the merge too", all[0].name)
 	default:
-		return all, nil
+		old, known = f.seen.old[all[0].nameSum()]
+		stale = func(o offer) bool { return known && o.valueSum() == old }
+		if rest := slices.DeleteFunc(slices.Clone(all), stale); differ(rest) && !rest[len(rest)-1].answered() {
+			return nil, fmt.Errorf("the branches gave several values of %s, and nothing tells whether that of role %s is a change: "+
+				"let the fork lead to the merge too", all[0].name, rest[len(rest)-1].by.role)
+		}
 	}
 	if changed := slices.DeleteFunc(slices.Clone(all), stale); len(changed) > 0 {
 		return changed, nil
@@ -219,13 +244,13 @@ func (f *fork) mergeWithin(conflict bool) (object, changes, error) {
 	b := f.traced()
 	if b == nil {
 		merged, err := f.merge(nil, conflict)
-		return merged, changes{old: f.known.old, lacking: f.known.lacking}, err
+		return merged, changes{old: f.seen.old}, err
 	}
 	sent := b.members[:min(b.fields, len(b.members))]
 	merged, err := f.merge(sent, conflict)
 	c := changesOf(sent, merged.members)
 	f.known.learn(c)
 	return merged, changes{
-		from: b.from, fields: len(sent), written: append(c.written, b.written...), old: f.known.old, lacking: f.known.lacking,
+		from: b.from, fields: len(sent), written: append(c.written, b.written...), old: f.known.old, sent: f.known.sent,
 	}, err
 }
