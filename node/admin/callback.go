@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/endpoint"
 	"weir/node/processor"
 	"weir/topology"
 )
@@ -75,8 +76,11 @@ func newCallbacks(log callbackLog, slog *slog.Logger) *callbacks {
 	return &callbacks{
 		log: log, slog: slog, places: make(chan struct{}, callbacksMax), some: make(chan struct{}, 1),
 		begun: make(map[attempt]string), hosts: make(map[string]*callbackHost),
-		// No redirect is followed, as it would lose the body.
-		client: &http.Client{Timeout: callbackWait, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }},
+		client: &http.Client{
+			Transport: endpoint.Transport(callbackWait), Timeout: callbackWait,
+			// No redirect is followed, as it would lose the body.
+			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		},
 	}
 }
 

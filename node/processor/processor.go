@@ -91,6 +91,7 @@ func New(cfg Config) *Processors {
 	return &Processors{
 		cfg: cfg, figures: make(map[key]*figures), calls: make(map[string]*call),
 		client: &http.Client{
+			// With a dialer of its own it speaks HTTP/1.1 only, where a call that is given up takes its connection along. So it needs no pings.
 			Transport: &http.Transport{
 				DialContext: dialer.DialContext, TLSHandshakeTimeout: connectWait, MaxIdleConnsPerHost: idleMax, IdleConnTimeout: time.Minute,
 				MaxResponseHeaderBytes: headerBytesMax,
