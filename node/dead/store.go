@@ -159,36 +159,54 @@ func (s *Store) Close() error { return s.db.Close() }
 // Put keeps a letter, unless the record's is there already or is retired, and returns its id when it is on the
 // disk, in the file of that name. A failed Put may be tried again.
 func (s *Store) Put(l Letter, c Content) (id string, err error) {
-	l.limit()
-	l.Key, l.Header, l.Bytes = string(c.Key), c.Header, len(c.Body)
-	record := seal(c.Encode())
-	var fresh bool
-	err = s.db.Batch(func(tx *bbolt.Tx) (err error) { // it may be called again
-		l.ID, fresh, err = free(tx, &l)
-		if err != nil || !fresh {
-			return err
-		}
-		b, err := json.Marshal(l)
-		if err != nil {
-			return err
-		}
-		return errors.Join(
-			tx.Bucket(bucketLetters).Put([]byte(l.ID), seal(b)),
-			tx.Bucket(bucketRecords).Put([]byte(l.ID), record),
-			tx.Bucket(bucketTimes).Put(timeKey(&l), nil),
-		)
-	})
+	ids, err := s.PutAll([]Letter{l}, []Content{c})
 	if err != nil {
 		return "", err
 	}
-	if fresh {
-		s.add(l.Of(), 1)
+	return ids[0], nil
+}
+
+// PutAll is Put for letters with their contents, in one transaction. It keeps all or none.
+func (s *Store) PutAll(ls []Letter, cs []Content) (ids []string, err error) {
+	ids = make([]string, len(ls))
+	fresh := make([]bool, len(ls))
+	err = s.db.Batch(func(tx *bbolt.Tx) (err error) { // it may be called again
+		for i := 0; i < len(ls) && err == nil; i++ {
+			ids[i], fresh[i], err = put(tx, ls[i], cs[i])
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	for i := range ls {
+		if fresh[i] {
+			s.add(ls[i].Of(), 1)
+		}
 	}
 	there, err := os.Stat(s.db.Path())
 	if err != nil || !os.SameFile(there, s.file) {
-		return "", fmt.Errorf("%s %w", s.db.Path(), ErrGone)
+		return nil, fmt.Errorf("%s %w", s.db.Path(), ErrGone)
 	}
-	return l.ID, nil
+	return ids, nil
+}
+
+// put writes a letter if it is fresh.
+func put(tx *bbolt.Tx, l Letter, c Content) (id string, fresh bool, err error) {
+	if l.ID, fresh, err = free(tx, &l); err != nil || !fresh {
+		return l.ID, false, err
+	}
+	l.limit()
+	l.Key, l.Header, l.Bytes = string(c.Key), c.Header, len(c.Body)
+	b, err := json.Marshal(l)
+	if err != nil {
+		return "", false, err
+	}
+	return l.ID, true, errors.Join(
+		tx.Bucket(bucketLetters).Put([]byte(l.ID), seal(b)),
+		tx.Bucket(bucketRecords).Put([]byte(l.ID), seal(c.Encode())),
+		tx.Bucket(bucketTimes).Put(timeKey(&l), nil),
+	)
 }
 
 // free finds the id of a letter; fresh: it is not there yet, and not retired.

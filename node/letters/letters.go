@@ -7,16 +7,13 @@ package letters
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"hash/crc32"
 	"log/slog"
-	"slices"
 	"sync"
 	"time"
 
 	"weir/consensus"
-	"weir/node/api"
 	"weir/node/dead"
 	"weir/node/peers"
 	"weir/node/runner"
@@ -52,8 +49,10 @@ type Letters struct {
 	// yielding has length 1. It is held while copies are dropped, and while a replay takes its letters: so no replay has a copy that
 	// yields. It is no mutex, since a drop waits for a timer, and virtual time stands while a goroutine waits for a mutex.
 	yielding chan struct{}
+	storing  chan struct{} // length 1: held while letters are stored
 
 	mu     sync.Mutex
+	queue  []*queued                 // letters that wait for the next turn to store
 	waits  map[*stream.Letter]string // why each waiting letter is not stored yet
 	warned time.Time                 // when the log last said so
 	keeper topology.NodeID           // the node that stored the last letter
@@ -67,7 +66,8 @@ type Letters struct {
 func New(cfg Config) *Letters {
 	return &Letters{
 		Config: cfg, backlog: backlog{some: make(chan struct{}, 1), turn: make(chan struct{}, 1)}, yielding: make(chan struct{}, 1),
-		waits: make(map[*stream.Letter]string), locked: make(map[string]bool), replaying: make(map[string]bool),
+		storing: make(chan struct{}, 1), waits: make(map[*stream.Letter]string), locked: make(map[string]bool),
+		replaying: make(map[string]bool),
 	}
 }
 
@@ -78,7 +78,7 @@ type encoded struct {
 }
 
 // Write stores a dead letter on the disk of this node or of another one. It tries until it succeeds or ctx is done, and status
-// says why it waits.
+// says why it waits. Concurrent calls share their writes.
 func (ls *Letters) Write(ctx context.Context, l stream.Letter) error {
 	b := encoded{
 		Letter: dead.Letter{
@@ -95,7 +95,7 @@ func (ls *Letters) Write(ctx context.Context, l stream.Letter) error {
 	}
 	defer ls.stopWaiting(&l)
 	for pause := retryMin; ; pause = min(2*pause, retryMax) {
-		id, err := ls.deliver(ctx, b)
+		id, err := ls.keep(ctx, b)
 		if err == nil {
 			if ls.Kept != nil {
 				ls.Kept(l)
@@ -120,60 +120,6 @@ func recordName(id stream.ID) string {
 }
 
 func sourceName(source, gen uint64) string { return fmt.Sprintf("%016x-%016x-", source, gen) }
-
-// errNoKeeper is why no node can store a letter.
-var errNoKeeper = errors.New("no node has a data dir: start one of this cluster with --data-dir")
-
-// deliver stores a letter on this node if that has a disk. Otherwise it asks the node that stored the last one, then the voters,
-// then all others.
-func (ls *Letters) deliver(ctx context.Context, b encoded) (id string, err error) {
-	if ls.Store != nil {
-		return ls.answerKeep(ctx, b)
-	}
-	s := ls.State()
-	ls.mu.Lock()
-	ids := slices.Concat([]topology.NodeID{ls.keeper}, s.Voters)
-	ls.mu.Unlock()
-	for _, node := range s.Roster {
-		ids = append(ids, node.ID)
-	}
-	err = errNoKeeper
-	asked := map[topology.NodeID]bool{ls.Self: true, "": true}
-	for _, to := range ids {
-		if _, admitted := s.Node(to); asked[to] || !admitted {
-			continue
-		}
-		asked[to] = true
-		asking, cancel := context.WithTimeout(ctx, keepWait)
-		id, failed := peers.AskOne[string](asking, ls.Peers, to, "dead/keep", b)
-		cancel()
-		if failed == nil {
-			ls.mu.Lock()
-			ls.keeper = to
-			ls.mu.Unlock()
-			return id, nil
-		}
-		if refused, ok := errors.AsType[*api.Error](failed); !ok || refused.Text != errNoKeeper.Error() {
-			err = failed // says more than that a node has no disk
-		}
-	}
-	return "", err
-}
-
-// answerKeep stores a letter on this node.
-func (ls *Letters) answerKeep(_ context.Context, b encoded) (id string, err error) {
-	if ls.Store == nil {
-		return "", errNoKeeper
-	}
-	c, err := dead.Decode(b.Record)
-	if err != nil {
-		return "", err
-	}
-	if id, err = ls.Store.Put(b.Letter, c); err == nil {
-		ls.note(id)
-	}
-	return id, err
-}
 
 // noteWaiting notes why a letter waits, and logs it now and then.
 func (ls *Letters) noteWaiting(l *stream.Letter, why error) {

@@ -1,0 +1,56 @@
+package letters
+
+import (
+	"context"
+	"log/slog"
+	"path/filepath"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/node/dead"
+	"weir/stream"
+)
+
+// Letters that come while others are stored share their transactions. One whose caller gives up is left out.
+func TestLettersShareWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, err := dead.Open(filepath.Join(t.TempDir(), "dead"), true)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer store.Close()
+		ls := New(Config{Store: store, Log: slog.New(slog.DiscardHandler)})
+		write := func(ctx context.Context, seq uint64) error {
+			return ls.Write(ctx, stream.Letter{Pipeline: "p", Role: "r", Record: stream.Record{ID: stream.ID{Seq: seq}}})
+		}
+		began := time.Now()
+		if err := write(t.Context(), 0); err != nil {
+			t.Fatal(err)
+		}
+		transaction := time.Since(began) // in virtual time each takes as long as the store waits for other callers
+
+		const letters = groupLetters + 10
+		ls.storing <- struct{}{}
+		var group sync.WaitGroup
+		for seq := range uint64(letters) {
+			group.Go(func() {
+				if err := write(t.Context(), seq); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		impatient, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if err := write(impatient, letters); err == nil {
+			t.Error("a letter was kept while others had the turn")
+		}
+		began = time.Now()
+		<-ls.storing
+		group.Wait()
+		if n, took := ls.Counts()["p/r"], time.Since(began); n != letters || took != 2*transaction || took == 0 {
+			t.Errorf("%d letters in %v, want %d in two transactions of %v", n, took, letters, transaction)
+		}
+	})
+}
