@@ -34,20 +34,27 @@ type replayFigures struct {
 	Of      int `json:"of"`
 }
 
-// newUpReplay finds the letters to replay. It returns nil without --replay-dead.
-func newUpReplay(cfg upConfig, pipeline string, plan []plannedNode) (*upReplay, error) {
+// checkReplay refuses a --replay-dead that does not go with the other flags.
+func (cfg *upConfig) checkReplay() error {
 	_, err := os.Stat(filepath.Join(cfg.DataDir, "secret"))
 	switch {
 	case !cfg.ReplayDead:
-		return nil, nil
 	case cfg.DataDir == "":
-		return nil, &exitError{exitUsage, errors.New("--replay-dead needs --data-dir: that of the run that has left the dead letters")}
+		return &exitError{exitUsage, errors.New("--replay-dead needs --data-dir: that of the run that has left the dead letters")}
 	case cfg.Submit != "":
-		return nil, &exitError{exitUsage, errors.New("--replay-dead does not go with --submit: a job is done again by submitting it again")}
+		return &exitError{exitUsage, errors.New("--replay-dead does not go with --submit: a job is done again by submitting it again")}
 	case err != nil:
-		return nil, &exitError{exitUsage, fmt.Errorf("--replay-dead: %s is not the data dir of an earlier run", cfg.DataDir)}
+		return &exitError{exitUsage, fmt.Errorf("--replay-dead: %s is not the data dir of an earlier run", cfg.DataDir)}
 	}
-	r := &upReplay{dir: cfg.DataDir, pipeline: pipeline}
+	return nil
+}
+
+// newUpReplay finds the letters to replay. It returns nil without --replay-dead.
+func newUpReplay(cfg upConfig, pipeline string, plan []plannedNode) (r *upReplay, err error) {
+	if !cfg.ReplayDead {
+		return nil, nil
+	}
+	r = &upReplay{dir: cfg.DataDir, pipeline: pipeline}
 	err = r.withShelf(func(s *shelf) error {
 		if r.before, err = s.ids(dead.Filter{Name: pipeline}); err != nil {
 			return err

@@ -10,7 +10,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"sync/atomic"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,6 +18,7 @@ import (
 	"weir/node"
 	"weir/node/admin"
 	"weir/node/api"
+	"weir/topology"
 )
 
 // runNode is the name of the one node of `run`. No node of `up` has it, since their names end in a number.
@@ -71,22 +72,30 @@ func runFile(ctx context.Context, cfg upConfig, stdout, stderr io.Writer) error 
 		return err
 	}
 	onOneNode(f)
-	fl, err := newFleet(cfg, f, []plannedNode{{ID: runNode}}, stdout, stderr)
+	plan := []plannedNode{{ID: runNode}}
+	if err := cfg.check(f, plan); err != nil {
+		return err
+	}
+	var noted *os.File
+	if cfg.DataDir != "" {
+		if noted, err = lockDir(cfg.DataDir); err != nil {
+			return err
+		}
+		defer noted.Close()
+	}
+	fl, err := newFleet(cfg, f, plan, stdout, stderr)
 	if err != nil {
 		return err
 	}
 	s := &solo{fleet: fl}
 	s.began, s.jobs = began, make(chan jobEnd)
-	s.finished = true // one look is enough, since the figures come from a last one
+	s.finished = s.replay == nil // no second look is needed for the figures, which come from a last one
 	s.fitRoles()
-	var running atomic.Pointer[node.Node]
-	ctx, stop := drainOnSignal(ctx, false, func() { running.Load().Abandon(); s.con.show("") })
+	ctx, stop := drainOnSignal(ctx, false, s.abandon)
 	defer stop()
-	n, err := (&here{file: f}).node(s.config(&running), 1)
-	if err != nil {
+	if n, err := s.node(ctx, noted); err != nil {
 		s.stop(err)
 	} else {
-		running.Store(n)
 		s.run(ctx, n)
 	}
 	figs := s.figures()
@@ -119,20 +128,29 @@ func isRegular(w io.Writer) bool {
 	return err == nil && fi.Mode().IsRegular()
 }
 
-// config is that of the node, without its roles.
-func (s *solo) config(running *atomic.Pointer[node.Node]) node.Config {
+// node makes the node with all its roles. noted is the file of lockDir; nil: there is no data dir.
+func (s *solo) node(ctx context.Context, noted *os.File) (*node.Node, error) {
 	book := admin.NewLogbook(slog.NewTextHandler(s.con, &slog.HandlerOptions{Level: s.cfg.LogLevel}))
 	cfg := alone(s.spec, runNode)
 	cfg.Secret, _ = hex.DecodeString(s.secret) // newFleet has encoded it
 	cfg.Memory, cfg.HTTP, cfg.Socket, cfg.Log, cfg.Logbook = int64(s.cfg.Memory), s.cfg.HTTP, s.socket, slog.New(book), book
-	if s.cfg.DataDir != "" {
+	if noted != nil {
 		cfg.DataDir, cfg.DeadLetters = filepath.Join(s.cfg.DataDir, runNode), true
+		cfg.Broken = func(err error) {
+			s.abandon()
+			exitBroken(s.con, err)
+		}
+		if err := s.revise(ctx, cfg, noted); err != nil {
+			return nil, err
+		}
 	}
-	cfg.Broken = func(err error) {
-		running.Load().Abandon()
-		exitBroken(s.con, err)
-	}
-	return cfg
+	return (&here{file: s.spec}).node(cfg, 1)
+}
+
+// abandon tidies up before the process ends at once. Any goroutine may call it.
+func (s *solo) abandon() {
+	_ = os.Remove(s.socket) // it may not be there yet
+	s.con.show("")
 }
 
 // run runs the node until the fleet stops, or ctx is done and the node has drained.
@@ -148,17 +166,38 @@ func (s *solo) run(ctx context.Context, n *node.Node) {
 		case <-asks.Done():
 		}
 	})
-	errs := parts(node.RunToEnd(ctx, n, "", endEvery, func(st api.Status) error { return s.look(asks, st) }))
-	if st, err := n.Status(asks); err == nil && pipelineOf(st, s.spec.Pipeline.Name).State != "" {
+	err := ownError(node.RunToEnd(ctx, n, "", endEvery, func(st api.Status) error { return s.look(asks, st) }))
+	st, _ := n.Status(asks) // it fails only if its context has ended
+	p := pipelineOf(st, s.spec.Pipeline.Name)
+	if p.State != "" {
 		s.last, s.exact = st, true
 	}
-	for _, err := range errs {
-		if err != nil && err != errStopped && (s.err == nil || !s.stopping) {
-			s.stopping = false // the node may break at its end, when the pipeline has finished
-			s.stop(err)
+	switch {
+	case s.stopping:
+		s.err = cmp.Or(s.err, err)
+	case p.State == "failed" && p.RecordsIn > 0 && !s.losesInput(): // while it drained
+		s.stop(s.cfg.failure(p))
+	default:
+		s.stop(cmp.Or(err, fmt.Errorf("node %s was drained before pipeline %s had finished", runNode, p.Name)))
+	}
+}
+
+// losesInput reports whether the pipeline fails by the mere end of the node, which takes the input of a whole role with it.
+func (s *solo) losesInput() bool {
+	return s.cfg.DataDir == "" && slices.ContainsFunc(s.served, func(n plannedNode) bool {
+		r := s.spec.Roles[n.Role]
+		return r.Mode == topology.KindWhole && r.Every == 0
+	})
+}
+
+// ownError returns the first part of an error of node.RunToEnd that is not errStopped.
+func ownError(err error) error {
+	for _, err := range parts(err) {
+		if !errors.Is(err, errStopped) {
+			return err
 		}
 	}
-	s.stop(cmp.Or(context.Cause(ctx), fmt.Errorf("node %s was drained before pipeline %s had finished", runNode, s.spec.Pipeline.Name)))
+	return nil
 }
 
 // look takes in a status. The fleet gets one in each pollEvery, as from `up`, and each one that it may have to act on.

@@ -24,7 +24,7 @@ import (
 // the build tag portable too.
 func TestSmoke(t *testing.T) {
 	var files []string
-	for _, name := range []string{"orchestrator", "start", "dead", "up", "datadir", "jobs_state", "pipe", "sim"} {
+	for _, name := range []string{"orchestrator", "start", "dead", "run", "up", "datadir", "jobs_state", "pipe", "sim"} {
 		files = append(files, filepath.Join("testdata", "script", name+".txtar"))
 	}
 	// The only limit is that of go test. A script that hangs gives up before it, and says where.

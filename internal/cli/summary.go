@@ -195,7 +195,7 @@ func filesRead(f figures) string {
 }
 
 // writeResults says where the sinks have written, as far as that is a file.
-func writeResults(w io.Writer, f *spec.File) {
+func writeResults(w io.Writer, f *spec.File, plan []plannedNode) {
 	for _, name := range f.Pipeline.Graph.Roles() {
 		s := f.Roles[name].Sink
 		if s == nil {
@@ -207,6 +207,9 @@ func writeResults(w io.Writer, f *spec.File) {
 		}
 		if path == "" {
 			continue
+		}
+		if len(plan) == 1 {
+			path = strings.ReplaceAll(path, "{node}", plan[0].ID)
 		}
 		if here, err := os.Getwd(); err == nil {
 			if short, err := filepath.Rel(here, path); err == nil && !strings.HasPrefix(short, "..") {

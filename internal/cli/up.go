@@ -100,7 +100,11 @@ func up(cfg upConfig, stdout, stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
-	fl, err := newFleet(cfg, f, planNodes(f, cfg.Voters), stdout, stderr)
+	plan := planNodes(f, cfg.Voters)
+	if err := cfg.check(f, plan); err != nil {
+		return err
+	}
+	fl, err := newFleet(cfg, f, plan, stdout, stderr)
 	if err != nil {
 		return err
 	}
@@ -123,19 +127,21 @@ func isStream(path string) bool {
 	return err == nil && (spec.OwnStream(path) || fi.Mode()&(fs.ModeNamedPipe|fs.ModeSocket) != 0)
 }
 
-// newFleet checks the flags against the pipeline, and prepares the data dir for the nodes of the plan.
-func newFleet(cfg upConfig, f *spec.File, plan []plannedNode, stdout, stderr io.Writer) (*fleet, error) {
+// check holds the flags against the pipeline, and the data dir against the nodes of the plan. It changes nothing.
+func (cfg *upConfig) check(f *spec.File, plan []plannedNode) error {
 	if cfg.Submit != "" {
 		if !slices.ContainsFunc(f.Pipeline.Roles, func(r topology.Role) bool { return r.Jobs != nil }) {
-			return nil, &exitError{exitUsage, fmt.Errorf("--submit: pipeline %s takes no jobs: no role of it has tap: jobs", f.Pipeline.Name)}
+			return &exitError{exitUsage, fmt.Errorf("--submit: pipeline %s takes no jobs: no role of it has tap: jobs", f.Pipeline.Name)}
 		}
 		if err := (api.Submit{Doc: json.RawMessage(cfg.Submit)}).Check(); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	if err := checkOwner(cfg.DataDir, plan); err != nil {
-		return nil, err
-	}
+	return cmp.Or(checkOwner(cfg.DataDir, plan), cfg.checkReplay())
+}
+
+// newFleet prepares the data dir for the nodes of the plan.
+func newFleet(cfg upConfig, f *spec.File, plan []plannedNode, stdout, stderr io.Writer) (*fleet, error) {
 	replay, err := newUpReplay(cfg, f.Pipeline.Name, plan)
 	if err != nil {
 		return nil, err
@@ -171,7 +177,7 @@ func (f *fleet) conclude(figs figures, runErr error) error {
 	case f.cfg.quiet && figs.DeadLetters == 0 && figs.Replayed == nil:
 	default:
 		writeSummary(f.con.w, figs, f.last, f.kill, f.cfg)
-		writeResults(f.con.w, f.spec)
+		writeResults(f.con.w, f.spec, f.plan)
 	}
 	return cmp.Or(runErr, replayErr)
 }

@@ -35,12 +35,21 @@ func (f *fleet) onFailed(p api.Pipeline) {
 		r.Version = p.Version
 		var plan api.Plan
 		if api.Do(ctx, addr, api.Path("POST /v1/pipelines/%s/plan", p.Name), r, &plan) == nil && plan.Refused != "" {
-			f.stop(&exitError{exitConfig, fmt.Errorf("the run in %s cannot go on: %s", f.cfg.DataDir, plan.Refused)})
+			f.stop(f.cfg.cannotGoOn(plan.Refused))
 		} else if api.Do(ctx, addr, api.Path("PUT /v1/pipelines/%s", p.Name), r, &plan) == nil && !f.wentOn {
 			f.wentOn = true // the next status may still be of the failed version
-			f.con.line("weir: the run goes on where it had failed: " + p.Reason)
+			f.sayGoesOn(p)
 		}
 	}
+}
+
+func (f *fleet) sayGoesOn(p api.Pipeline) {
+	f.con.line("weir: the run goes on where it had failed: " + p.Reason)
+}
+
+// cannotGoOn is the error of a file that the log in the data dir refuses.
+func (cfg *upConfig) cannotGoOn(why string) error {
+	return &exitError{exitConfig, fmt.Errorf("the run in %s cannot go on: %s", cfg.DataDir, why)}
 }
 
 // failure is why the pipeline failed, and what that means for the next run in its data dir.
