@@ -40,21 +40,24 @@ var largePowers = sync.OnceValue(func() []*big.Int {
 
 // parseDecimal reads a JSON number with at most wholeDigitsMax digits before its point, and digitsMax after it.
 func parseDecimal(text []byte, wholeDigitsMax int) (decimal, bool) {
-	s, negative := bytes.CutPrefix(text, []byte("-"))
-	n, point := int64(0), len(s)-1
-	for i, c := range s {
-		if c-'0' <= 9 && n < 1e17 {
-			n = n*10 + int64(c-'0')
-		} else if c == '.' && point == len(s)-1 && i < point && len(s) < digitsMax {
-			point = i
-		} else {
-			return parseLarge(text, wholeDigitsMax)
+	s, sign := text, int64(1)
+	if len(s) > 0 && s[0] == '-' {
+		s, sign = s[1:], -1
+	}
+	n, i := int64(0), 0
+	for ; i < len(s) && s[i]-'0' <= 9; i++ {
+		n = n*10 + int64(s[i]-'0')
+	}
+	digits, scale := i, 0
+	if i < len(s) && s[i] == '.' {
+		for i++; i < len(s) && s[i]-'0' <= 9; i++ {
+			n, scale = n*10+int64(s[i]-'0'), scale+1
 		}
 	}
-	if negative {
-		n = -n
+	if digits += scale; i < len(s) || digits == 0 || digits >= len(powers) {
+		return parseLarge(text, wholeDigitsMax)
 	}
-	return decimal{small: n, scale: len(s) - 1 - point}, len(s) > 0
+	return decimal{small: sign * n, scale: scale}, true
 }
 
 func parseLarge(text []byte, wholeDigitsMax int) (decimal, bool) {

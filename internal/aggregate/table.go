@@ -115,8 +115,16 @@ func (t *table) grow() {
 
 // merge adds s to a cell of the function f, and keeps no memory of s. It is commutative and associative.
 func (t *table) merge(c *cell, f function, s *state) {
-	switch {
+	// Most values are small numbers with the scale of their cell.
+	alike := c.kind == smallCell && s.text == nil && s.number.large == nil && s.number.scale == int(c.size)
+	switch x, y := c.value, s.number.small; {
 	case f == count || s.count == 0:
+	case alike && (f == sum || f == mean) && (x+y > x) == (y > 0):
+		c.value = x + y
+	case alike && f == minimum && c.count > 0:
+		c.value = min(x, y)
+	case alike && f == maximum && c.count > 0:
+		c.value = max(x, y)
 	case f == sum || f == mean:
 		t.setNumber(c, t.add(t.number(c), s.number))
 	case c.count > 0 && (t.order(s, c) < 0) != (f == minimum):
