@@ -44,3 +44,41 @@ func BenchmarkStores(b *testing.B) {
 		}
 	}
 }
+
+// BenchmarkTables writes three fields of JSON lines to tables, in Writes of eight blocks of 3,000 lines.
+func BenchmarkTables(b *testing.B) {
+	const blocks, lines = 8, 3000
+	columns := []Column{{Name: "url", JSON: "url"}, {Name: "status", JSON: "status"}, {Name: "country", JSON: "user.country"}}
+	for name, open := range map[string]func(*testing.B) (stream.Sink, error){
+		"postgres": func(b *testing.B) (stream.Sink, error) {
+			return Postgres(servertest.Postgres(b).URL(), "t", columns...)
+		},
+		"sqlite": func(b *testing.B) (stream.Sink, error) {
+			return SQLite(filepath.Join(b.TempDir(), "x.db"), "t", columns...), nil
+		},
+	} {
+		b.Run(name, func(b *testing.B) {
+			s, err := open(b)
+			if err != nil {
+				b.Fatal(err)
+			}
+			defer s.Close()
+			var body []byte
+			for i := range lines {
+				body = fmt.Appendf(body, `{"id":%d,"ts":"2026-10-01T12:00:00Z","method":"GET","url":"/api/v1/items/%d","status":200,"bytes":8271,`+
+					`"ms":229.56,"user":{"id":64937,"name":"user64937","country":"ES"}}`+"\n", i, i%500)
+			}
+			rs, seq := numbered(0, blocks), uint64(0)
+			b.ReportAllocs()
+			for b.Loop() {
+				for i := range rs {
+					rs[i].Body, rs[i].ID.Seq, seq = body[:len(body)-1], seq, seq+1
+				}
+				if err := s.Write(b.Context(), rs, stream.Seen{}); err != nil {
+					b.Fatal(err)
+				}
+			}
+			b.ReportMetric(float64(b.N)*blocks*lines/b.Elapsed().Seconds(), "lines/s")
+		})
+	}
+}

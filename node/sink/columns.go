@@ -44,31 +44,55 @@ func orBody(columns []Column) []Column {
 // quoted is the column's name as SQL has it. It has no quotes.
 func (c Column) quoted() string { return `"` + c.Name + `"` }
 
-// statement is the INSERT that fits the table's columns. It makes the table where it is not there.
-func (s *postgres) statement(ctx context.Context) (string, error) {
+// statements are the texts that fit a table of Postgres.
+type statements struct {
+	insert  string // takes an array for each column
+	explain string // plans insert, and needs no arguments
+	copy    string // "": COPY might store something else than insert does, or is refused
+	kinds   []kind // of the columns
+}
+
+// statements looks at the table's columns. It makes the table where it is not there.
+func (s *postgres) statements(ctx context.Context) (sql statements, err error) {
 	kinds, err := s.kinds(ctx)
 	if err != nil {
-		return "", err
+		return sql, err
 	}
-	var values, arrays []string
+	var values, arrays, nulls []string
+	array := func(of string) {
+		arrays, nulls = append(arrays, fmt.Sprintf("$%d::%s[]", len(arrays)+1, of)), append(nulls, "NULL::"+of+"[]")
+	}
 	if !s.upserts() {
-		values, arrays = []string{s.key()}, []string{"$1::bytea[]", "$2::int4[]"}
+		values, sql.copy = []string{s.key()}, `COPY `+s.table+` (`+s.names()+`) FROM STDIN (ENCODING 'UTF8')`
+		array("bytea")
+		array("int4")
 	}
-	for _, c := range s.columns {
-		if kinds[c.Name].name == "" {
-			return "", &stream.ConfigError{Err: s.lacks(c)}
+	for i, c := range s.columns {
+		kind := kinds[c.Name]
+		if kind.name == "" {
+			return statements{}, &stream.ConfigError{Err: s.lacks(c)}
 		}
-		value, err := c.value(kinds[c.Name])
+		value, err := c.value(kind)
 		if err != nil {
-			return "", &stream.ConfigError{Err: err}
+			return statements{}, &stream.ConfigError{Err: err}
 		}
-		values, arrays = append(values, value+" AS "+c.quoted()), append(arrays, fmt.Sprintf("$%d::bytea[]", len(arrays)+1))
+		values, sql.kinds = append(values, value+" AS "+c.quoted()), append(sql.kinds, kind)
+		array("bytea")
+		if s.fields.columns[i].asJSON = kind.isJSON() && c.JSON != ""; !kind.copies {
+			sql.copy = ""
+		}
 	}
+	sql.insert, sql.explain = s.insertText(values, arrays), "EXPLAIN "+s.insertText(values, nulls)
+	return sql, nil
+}
+
+// insertText is the INSERT of values that are computed from arrays.
+func (s *postgres) insertText(values, arrays []string) string {
 	from := fmt.Sprintf(`%s FROM unnest(%s) WITH ORDINALITY AS rows (%s, "row number")`, strings.Join(values, ", "), strings.Join(arrays, ", "), s.names())
 	if s.upserts() { // one statement may update a row only once, so it takes the last line of each key
 		from = fmt.Sprintf(`DISTINCT ON (%[1]s) %[2]s FROM (SELECT "row number", %[3]s) AS typed ORDER BY %[1]s, "row number" DESC`, s.key(), s.names(), from)
 	}
-	return `INSERT INTO ` + s.table + ` (` + s.names() + `) SELECT ` + from + s.onConflict(), nil
+	return `INSERT INTO ` + s.table + ` (` + s.names() + `) SELECT ` + from + s.onConflict()
 }
 
 // lacks is the error of a table without a column.
@@ -83,16 +107,10 @@ func (s *postgres) lacks(c Column) error {
 // value is the bytes of a column as a value of its type in Postgres.
 func (c Column) value(kind kind) (string, error) {
 	text := "convert_from(" + c.quoted() + ", 'UTF8')"
-	isJSON := kind.name == "json" || kind.name == "jsonb"
-	if c.JSON != "" && !isJSON {
-		text = "(" + text + "::json #>> '{}')" // a string without its quotes
-	}
 	switch {
-	case kind.name == "bytea" && c.JSON != "":
-		return "convert_to(" + text + ", 'UTF8')", nil
 	case kind.name == "bytea":
 		return c.quoted(), nil
-	case c.isLine() && !isJSON && kind.name != "text" && kind.name != "character varying":
+	case c.isLine() && !kind.isJSON() && kind.name != "text" && kind.name != "character varying":
 		return "", fmt.Errorf("its column %s is of type %s: it must be text, varchar, json, jsonb or bytea", c.Name, kind.name)
 	case kind.noEmpty:
 		text = "nullif(" + text + ", '')"
@@ -104,7 +122,10 @@ func (c Column) value(kind kind) (string, error) {
 type kind struct {
 	name    string // without a length: a cast to a type with one cuts the text, and an INSERT refuses it
 	noEmpty bool   // no number, date, time or boolean is an empty text
+	copies  bool   // COPY stores what an INSERT with a cast does
 }
+
+func (k kind) isJSON() bool { return k.name == "json" || k.name == "jsonb" }
 
 // kinds are the types of the table's columns by name. It makes the table where it is not there.
 func (s *postgres) kinds(ctx context.Context) (map[string]kind, error) {
@@ -120,8 +141,14 @@ func (s *postgres) kinds(ctx context.Context) (map[string]kind, error) {
 }
 
 func (s *postgres) findKinds(ctx context.Context) (map[string]kind, error) {
-	const find = `SELECT attname::text, format_type(atttypid, -1), typcategory IN ('B', 'D', 'N', 'T')
-		FROM pg_attribute JOIN pg_type t ON t.oid = atttypid WHERE attrelid = $1::regclass AND attnum > 0 AND NOT attisdropped`
+	// COPY ignores rules and casts that users have made, and refuses views and row security. It reads 1 as a day for the type
+	// "interval day", where a cast reads a second. It gives a column of text the ID in hex.
+	const find = `SELECT attname::text, format_type(atttypid, -1), typcategory IN ('B', 'D', 'N', 'T'),
+			relkind IN ('r', 'p') AND NOT relhasrules AND NOT relrowsecurity AND current_setting('bytea_output') = 'hex'
+			AND NOT ('interval'::regtype IN (atttypid, typbasetype, typelem) AND greatest(atttypmod, typtypmod) >= 0)
+			AND NOT EXISTS (SELECT FROM pg_cast c WHERE castsource = 'text'::regtype AND casttarget = atttypid AND castmethod = 'f' AND c.oid >= 16384)
+		FROM pg_attribute JOIN pg_type t ON t.oid = atttypid JOIN pg_class r ON r.oid = attrelid
+		WHERE attrelid = $1::regclass AND attnum > 0 AND NOT attisdropped`
 	found, err := s.conn.Query(ctx, find, s.table)
 	if err != nil {
 		return nil, err
@@ -129,6 +156,6 @@ func (s *postgres) findKinds(ctx context.Context) (map[string]kind, error) {
 	kinds := make(map[string]kind)
 	var name string
 	var k kind
-	_, err = pgx.ForEachRow(found, []any{&name, &k.name, &k.noEmpty}, func() error { kinds[name] = k; return nil })
+	_, err = pgx.ForEachRow(found, []any{&name, &k.name, &k.noEmpty, &k.copies}, func() error { kinds[name] = k; return nil })
 	return kinds, err
 }

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 
+	"weir/internal/jq"
 	"weir/stream"
 )
 
@@ -28,30 +29,33 @@ type missing struct {
 func (m *missing) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
 	err := m.Sink.Write(ctx, rs, seen)
 	if err == nil && len(m.columns) > 0 {
-		_ = rows(rs, m.look) // look has no error
+		_ = rows(rs, func(part []row) error { m.look(ctx, part); return nil })
 	}
 	return err
 }
 
-func (m *missing) look(part []row) error {
+func (m *missing) look(ctx context.Context, part []row) {
+	f := newFields(m.columns, nil)
 	for _, r := range part {
 		if len(m.columns) == 0 {
 			break
 		}
-		values, err := r.values(m.columns)
+		values, err := f.of(ctx, &r)
 		if err != nil {
 			continue // it was refused
 		}
 		for i := len(values) - 1; i >= 0; i-- {
-			if values[i] != nil {
+			if values[i].kind != jq.Null {
 				m.columns = slices.Delete(m.columns, i, i+1)
 			}
+		}
+		if len(m.columns) < len(values) {
+			f = newFields(m.columns, nil)
 		}
 		if m.rows++; m.rows == missingRows {
 			m.warn()
 		}
 	}
-	return nil
 }
 
 func (m *missing) warn() {

@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"weir/internal/jq"
 	"weir/stream"
 )
 
@@ -70,9 +71,9 @@ type postgres struct {
 	patience patience
 	progress progress
 
-	conn   *pgx.Conn // nil: none
-	begin  string    // begins a transaction that is durable when it is committed
-	insert string    // made for the table when conn was; "" = that was not to be
+	conn  *pgx.Conn  // nil: none
+	begin string     // begins a transaction that is durable when it is committed
+	sql   statements // made for the table when conn was; the zero value: that was not to be
 }
 
 // Load returns what a sink with upsert has seen of the source. Others need not know, since the table refuses an ID that it has.
@@ -124,6 +125,7 @@ func (s *postgres) work(ctx context.Context, apart bool, do func(transaction) er
 	}
 	return pgx.BeginTxFunc(ctx, s.conn, pgx.TxOptions{BeginQuery: begin}, func(tx pgx.Tx) error {
 		return do(transaction{
+			check: s.checker(ctx),
 			insert: func(part []row) error {
 				clock.Reset(serverTimeout)
 				return s.insertRows(ctx, tx, apart, part)
@@ -140,10 +142,7 @@ func (s *postgres) work(ctx context.Context, apart bool, do func(transaction) er
 
 // insertRows inserts rows. With apart, a Poison takes back these rows alone.
 func (s *postgres) insertRows(ctx context.Context, tx pgx.Tx, apart bool, part []row) error {
-	args, err := s.arrays(part)
-	if err == nil {
-		_, err = tx.Exec(ctx, s.insert, args...)
-	}
+	err := s.insertAll(ctx, tx, part)
 	if !apart {
 		return err
 	}
@@ -160,20 +159,39 @@ func (s *postgres) insertRows(ctx context.Context, tx pgx.Tx, apart bool, part [
 	return err
 }
 
-// arrays are the arguments of insert: one for each column, with the values of all rows.
-func (s *postgres) arrays(part []row) ([]any, error) {
+// insertAll writes rows by COPY if it can, and else by an INSERT.
+func (s *postgres) insertAll(ctx context.Context, tx pgx.Tx, part []row) error {
+	if s.sql.copy != "" && len(part) >= copyRowsMin {
+		if done, err := s.copyRows(ctx, tx, part); done || err != nil {
+			return err
+		}
+	}
+	args, err := s.arrays(ctx, part)
+	if err == nil {
+		_, err = tx.Exec(ctx, s.sql.insert, args...)
+	}
+	return err
+}
+
+// arrays are the arguments of the INSERT: one for each column, with the values of all rows.
+func (s *postgres) arrays(ctx context.Context, part []row) ([]any, error) {
 	ids, lines, columns := make([][]byte, len(part)), make([]int32, len(part)), make([][][]byte, len(s.columns))
 	for i := range columns {
 		columns[i] = make([][]byte, len(part))
 	}
-	for i, r := range part {
-		values, err := s.values(&r)
+	texts := []byte{} // never nil, which is NULL
+	for i := range part {
+		r := &part[i]
+		values, err := s.fields.of(ctx, r)
 		if err != nil {
 			return nil, err
 		}
 		ids[i], lines[i] = r.id, r.line
-		for k, value := range values {
-			columns[k][i] = value
+		for k, v := range values {
+			if v.kind != jq.Null {
+				texts = append(texts, v.text...)
+				columns[k][i] = texts[len(texts)-len(v.text):]
+			}
 		}
 	}
 	var args []any
@@ -188,7 +206,7 @@ func (s *postgres) arrays(part []row) ([]any, error) {
 
 // connect connects where there is no connection, and readies the table.
 func (s *postgres) connect(ctx context.Context) error {
-	if s.conn != nil && !s.conn.IsClosed() && s.insert != "" {
+	if s.conn != nil && !s.conn.IsClosed() && s.sql.insert != "" {
 		return nil
 	}
 	s.drop()
@@ -196,7 +214,7 @@ func (s *postgres) connect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.conn, s.insert = conn, ""
+	s.conn, s.sql = conn, statements{}
 	var durable string
 	if err := conn.QueryRow(ctx, `SELECT current_setting('synchronous_commit')`).Scan(&durable); err != nil {
 		return err
@@ -209,7 +227,7 @@ func (s *postgres) connect(ctx context.Context) error {
 			return err
 		}
 	}
-	s.insert, err = s.statement(ctx)
+	s.sql, err = s.statements(ctx)
 	return err
 }
 

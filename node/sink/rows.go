@@ -2,14 +2,10 @@ package sink
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
-	"fmt"
-	"strings"
-	"unicode/utf8"
+	"slices"
 
 	"weir/node/post"
 	"weir/stream"
@@ -23,45 +19,6 @@ type row struct {
 	body []byte
 
 	header map[string]string // of the record
-}
-
-// values are what the row has in the columns, as text or JSON; nil: nothing. The error is a stream.Poison.
-func (r *row) values(columns []Column) ([][]byte, error) {
-	var object map[string]json.RawMessage
-	values := make([][]byte, len(columns))
-	for i, c := range columns {
-		switch {
-		case c.isLine():
-			values[i] = r.body
-		case c.Header != "":
-			if value, has := r.header[c.Header]; has {
-				values[i] = []byte(value)
-			}
-		default:
-			if object == nil {
-				if err := json.Unmarshal(r.body, &object); err != nil || object == nil || !utf8.Valid(r.body) {
-					return nil, stream.Poison(fmt.Errorf("column %s needs a JSON object, and the line is none", c.Name))
-				}
-			}
-			values[i] = field(object, c.JSON)
-		}
-	}
-	return values, nil
-}
-
-// field is the field at a path, nil where there is none or it is null. A name may have dots itself.
-func field(object map[string]json.RawMessage, path string) []byte {
-	value, has := object[path]
-	if name, rest, nested := strings.Cut(path, "."); !has && nested {
-		var inner map[string]json.RawMessage
-		if json.Unmarshal(object[name], &inner) == nil {
-			return field(inner, rest)
-		}
-	}
-	if string(value) == "null" {
-		return nil
-	}
-	return value
 }
 
 // idBytes is the size of an ID as stores have it, in bytes.
@@ -125,12 +82,13 @@ func lookAgain(known bool, try func() error) error {
 // table is where a sink writes rows. Its errors are a stream.Poison, a stream.Retry or a *stream.ConfigError.
 type table interface {
 	// transact commits what do inserts. With apart, an insert that is a Poison writes nothing and
-	// leaves the others as they are; else it ends the transaction.
+	// leaves the others as they are; else it ends the transaction, and is final only for a single row.
 	transact(ctx context.Context, apart bool, do func(transaction) error) error
 }
 
 // transaction is what can be done within one.
 type transaction struct {
+	check  func(*row) error // is the Poison of a row that does not fit the columns, which needs no word from the store
 	insert func([]row) error
 	query  func(sql string, args ...any) ([]byte, error) // returns the one value that it selects; nil: none
 }
@@ -177,17 +135,35 @@ type refusal struct {
 	Why   string `json:"why"`   // of the first
 }
 
+// add notes a refused line, in any order.
+func (r *refusal) add(line int, why error) {
+	if r.Lines = append(r.Lines, line); len(r.Lines) == 1 || line < r.Lines[0] {
+		r.Lines[0], r.Lines[len(r.Lines)-1], r.Why = line, r.Lines[0], why.Error()
+	}
+}
+
 // sift inserts all lines of one block that the table takes, in a transaction that keeps inserts apart.
 func sift(tx transaction, block []stream.Record) (refused refusal, err error) {
 	err = rows(block, func(part []row) error {
+		part = slices.DeleteFunc(part, func(r row) bool {
+			err := tx.check(&r)
+			if stream.IsPoison(err) {
+				refused.add(int(r.line), err)
+			}
+			return stream.IsPoison(err)
+		})
+		if len(part) == 0 {
+			return nil
+		}
 		return new(post.Refused).Sift(make([][]byte, len(part)), 0, nil, func(lo, hi int) error {
 			err := tx.insert(part[lo:hi])
 			if hi-lo == 1 && stream.IsPoison(err) {
-				refused.Lines, refused.Why = append(refused.Lines, int(part[lo].line)), cmp.Or(refused.Why, err.Error())
+				refused.add(int(part[lo].line), err)
 			}
 			return err
 		})
 	})
+	slices.Sort(refused.Lines)
 	return refused, err
 }
 

@@ -1,12 +1,11 @@
 package sink
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"slices"
 	"strings"
-
-	"weir/stream"
 )
 
 // TableConfig says which table a sink fills, and how.
@@ -27,9 +26,13 @@ type TableConfig struct {
 type shape struct {
 	columns []Column
 	upsert  []string // nil: the key is the ID of the record and the number of the line
+	fields  *fields
 }
 
-func shapeOf(cfg TableConfig) shape { return shape{orBody(cfg.Columns), cfg.Upsert} }
+func shapeOf(cfg TableConfig) shape {
+	columns := orBody(cfg.Columns)
+	return shape{columns, cfg.Upsert, newFields(columns, cfg.Upsert)}
+}
 
 func (s shape) upserts() bool { return len(s.upsert) > 0 }
 
@@ -92,14 +95,10 @@ func (s shape) onConflict() string {
 	return " ON CONFLICT (" + s.key() + ") DO UPDATE SET " + strings.Join(sets, ", ")
 }
 
-// values is what a row has in the columns. NULL equals nothing in a unique key, so each load would add such a row again.
-func (s shape) values(r *row) ([][]byte, error) {
-	values, err := r.values(s.columns)
-	for i, value := range values {
-		c := s.columns[i]
-		if (len(value) == 0 || c.JSON != "" && string(value) == `""`) && slices.Contains(s.upsert, c.Name) {
-			return nil, stream.Poison(fmt.Errorf("column %s is the key of upsert, and the line has no value for it", c.Name))
-		}
+// checker is the check of a transaction.
+func (s shape) checker(ctx context.Context) func(*row) error {
+	return func(r *row) error {
+		_, err := s.fields.of(ctx, r)
+		return err
 	}
-	return values, err
 }

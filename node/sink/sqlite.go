@@ -3,14 +3,10 @@ package sink
 import (
 	"context"
 	"database/sql"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/url"
 	"os"
-	"strconv"
-	"strings"
-	"unicode/utf8"
 
 	"modernc.org/sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
@@ -44,6 +40,10 @@ func OpenSQLite(path string, of TableConfig) stream.Sink {
 // the longest pause between two tries of a Write.
 const busyMillis = 1000
 
+// cacheKiB is the size of SQLite's cache of pages. It holds what a Write of 4 MiB changes; a transaction that outgrows it syncs
+// its journal early, and locks readers out from then on.
+const cacheKiB = 12 << 10
+
 type sqliteTable struct {
 	shape
 	path  string
@@ -53,10 +53,9 @@ type sqliteTable struct {
 	patience patience
 	progress progress
 
-	db     *sql.DB // of one connection; nil: not open
-	insert *sql.Stmt
-	file   os.FileInfo // of the path when db was opened
-	wal    bool        // what is committed is in a second file at first
+	db   *sql.DB     // of one connection; nil: not open
+	file os.FileInfo // of the path when db was opened
+	wal  bool        // what is committed is in a second file at first
 }
 
 // Load returns what a sink with upsert has seen of the source. Others need not know, since the table refuses an ID that it has.
@@ -118,17 +117,19 @@ func (s *sqliteTable) open(ctx context.Context) error {
 	if s.db != nil {
 		return nil
 	}
-	q := url.Values{"_pragma": {fmt.Sprintf("busy_timeout(%d)", busyMillis), "synchronous(EXTRA)"}, "_txlock": {"immediate"}}
+	pragmas := []string{fmt.Sprintf("busy_timeout(%d)", busyMillis), fmt.Sprintf("cache_size(-%d)", cacheKiB), "synchronous(EXTRA)"}
+	q := url.Values{"_pragma": pragmas, "_txlock": {"immediate"}}
 	db, err := sql.Open("sqlite", (&url.URL{Scheme: "file", Path: s.path, RawQuery: q.Encode()}).String())
 	if err != nil {
 		return err
 	}
 	db.SetMaxOpenConns(1)
-	var insert *sql.Stmt
 	_, err = db.ExecContext(ctx, s.create(s.table, "BLOB", ""))
-	if err == nil {
-		marks := "?" + strings.Repeat(", ?", strings.Count(s.names(), ","))
-		insert, err = db.PrepareContext(ctx, `INSERT INTO `+s.table+` (`+s.names()+`) VALUES (`+marks+`)`+s.onConflict())
+	if err == nil { // a table that does not fit is found before any line is blamed
+		var insert *sql.Stmt
+		if insert, err = db.PrepareContext(ctx, s.insertText(form{rows: 1})); err == nil {
+			err = insert.Close()
+		}
 	}
 	if err == nil && s.upserts() {
 		_, err = db.ExecContext(ctx, createProgress("BLOB"))
@@ -145,7 +146,7 @@ func (s *sqliteTable) open(ctx context.Context) error {
 		_ = db.Close() // the error says more
 		return err
 	}
-	s.db, s.insert, s.file, s.wal = db, insert, file, mode == "wal"
+	s.db, s.file, s.wal = db, file, mode == "wal"
 	return nil
 }
 
@@ -154,9 +155,10 @@ func (s *sqliteTable) write(ctx context.Context, apart bool, do func(transaction
 	if err != nil {
 		return err
 	}
-	insert := tx.StmtContext(ctx, s.insert)
+	w := &sqliteRows{sqliteTable: s, tx: tx, apart: apart, prepared: make(map[form]*sql.Stmt)}
 	err = do(transaction{
-		insert: func(part []row) error { return s.insertRows(ctx, tx, insert, apart, part) },
+		check:  s.checker(ctx),
+		insert: func(part []row) error { return w.insert(ctx, part) },
 		query: func(text string, args ...any) (value []byte, err error) {
 			if err = tx.QueryRowContext(ctx, text, args...).Scan(&value); errors.Is(err, sql.ErrNoRows) {
 				err = nil
@@ -169,72 +171,6 @@ func (s *sqliteTable) write(ctx context.Context, apart bool, do func(transaction
 		return err
 	}
 	return tx.Commit()
-}
-
-// insertRows inserts rows. With apart, a Poison takes back these rows alone.
-func (s *sqliteTable) insertRows(ctx context.Context, tx *sql.Tx, insert *sql.Stmt, apart bool, part []row) error {
-	if apart {
-		if _, err := tx.ExecContext(ctx, "SAVEPOINT weir"); err != nil {
-			return err
-		}
-	}
-	var err error
-	var args []any
-	for _, r := range part {
-		var values [][]byte
-		if values, err = s.values(&r); err != nil {
-			break
-		}
-		if args = args[:0]; !s.upserts() {
-			args = append(args, r.id, r.line)
-		}
-		for i, c := range s.columns {
-			args = append(args, c.bound(values[i]))
-		}
-		if _, err = insert.ExecContext(ctx, args...); err != nil {
-			break
-		}
-	}
-	if !apart {
-		return err
-	}
-	after := "RELEASE weir"
-	if err != nil {
-		if err = s.judge(err); !stream.IsPoison(err) {
-			return err
-		}
-		after = "ROLLBACK TO weir; RELEASE weir"
-	}
-	if _, failed := tx.ExecContext(ctx, after); failed != nil {
-		return failed
-	}
-	return err
-}
-
-// bound is a value of the column as SQLite takes it.
-func (c Column) bound(value []byte) any {
-	text := string(value)
-	switch {
-	case value == nil && !c.isLine():
-		return nil
-	case c.JSON == "" || value[0] == '{' || value[0] == '[':
-	case value[0] == '"':
-		_ = json.Unmarshal(value, &text) // it is valid
-	case value[0] == 't', value[0] == 'f':
-		return text == "true"
-	default:
-		if n, err := strconv.ParseInt(text, 10, 64); err == nil {
-			return n
-		}
-		if n, err := strconv.ParseFloat(text, 64); err == nil && strings.ContainsAny(text, ".eE") {
-			return n
-		}
-		return text // a number that SQLite would cut
-	}
-	if utf8.ValidString(text) && strings.IndexByte(text, 0) < 0 {
-		return text
-	}
-	return []byte(text)
 }
 
 // judge says what is to be done about an error.
@@ -269,7 +205,7 @@ func (s *sqliteTable) judge(err error) error {
 // Close closes the database. All that was acked is in the file.
 func (s *sqliteTable) Close() error {
 	db := s.db
-	s.db, s.insert = nil, nil
+	s.db = nil
 	if db == nil {
 		return nil
 	}

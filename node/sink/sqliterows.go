@@ -1,0 +1,145 @@
+package sink
+
+import (
+	"bytes"
+	"context"
+	"database/sql"
+	"math/bits"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"weir/internal/jq"
+	"weir/stream"
+)
+
+// Bounds of one INSERT into SQLite. A statement of many rows keeps its place in the table and its indexes from row to row, which
+// halves the cost of a row. But the driver searches all arguments for each one that it binds.
+const (
+	statementRowsMax   = 64
+	statementValuesMax = 256
+)
+
+// form is what the text of an INSERT depends on.
+type form struct {
+	rows int
+	// adjacent says that the rows are adjacent lines of one record. Then the ID and the first line's number are bound once.
+	adjacent bool
+	// orFail spares SQLite a copy of each page that the statement changes. It also overrides what the table and its triggers
+	// say about conflicts, so a refusal is not final.
+	orFail bool
+}
+
+// insertText is the INSERT of a form.
+func (s *sqliteTable) insertText(f form) string {
+	verb, rows := "INSERT", make([]string, f.rows)
+	if f.orFail {
+		verb = "INSERT OR FAIL"
+	}
+	for i := range rows {
+		key := "?, ?, "
+		if s.upserts() {
+			key = ""
+		} else if f.adjacent {
+			key = "?1, ?2 + " + strconv.Itoa(i) + ", "
+		}
+		rows[i] = "(" + key + "?" + strings.Repeat(", ?", len(s.columns)-1) + ")"
+	}
+	return verb + ` INTO ` + s.table + ` (` + s.names() + `) VALUES ` + strings.Join(rows, ", ") + s.onConflict()
+}
+
+// sqliteRows inserts the rows of one transaction.
+type sqliteRows struct {
+	*sqliteTable
+	tx       *sql.Tx
+	apart    bool
+	prepared map[form]*sql.Stmt // they end with tx
+	args     []any
+}
+
+// insert inserts rows. With apart, a Poison takes back these rows alone.
+func (w *sqliteRows) insert(ctx context.Context, part []row) error {
+	if !w.apart {
+		return w.insertAll(ctx, part)
+	}
+	if _, err := w.tx.ExecContext(ctx, "SAVEPOINT weir"); err != nil {
+		return err
+	}
+	err, after := w.insertAll(ctx, part), "RELEASE weir"
+	if err != nil {
+		if err = w.judge(err); !stream.IsPoison(err) {
+			return err
+		}
+		after = "ROLLBACK TO weir; RELEASE weir"
+	}
+	if _, failed := w.tx.ExecContext(ctx, after); failed != nil {
+		return failed
+	}
+	return err
+}
+
+// insertAll inserts rows by statements whose sizes are powers of two, so that there are few to prepare.
+func (w *sqliteRows) insertAll(ctx context.Context, part []row) error {
+	for len(part) > 0 {
+		most := min(len(part), statementRowsMax, max(1, statementValuesMax/len(w.columns)))
+		n := 1 << (bits.Len(uint(most)) - 1)
+		if err := w.execute(ctx, part[:n]); err != nil {
+			return err
+		}
+		part = part[n:]
+	}
+	return nil
+}
+
+// execute inserts rows by one statement.
+func (w *sqliteRows) execute(ctx context.Context, part []row) (err error) {
+	f := form{rows: len(part), adjacent: !w.upserts(), orFail: !w.apart && len(part) > 1}
+	for i := range part {
+		f.adjacent = f.adjacent && part[i].line == part[0].line+int32(i) && bytes.Equal(part[i].id, part[0].id)
+	}
+	w.args = w.args[:0]
+	for i := range part {
+		values, err := w.fields.of(ctx, &part[i])
+		if err != nil {
+			return err
+		}
+		if !w.upserts() && (i == 0 || !f.adjacent) {
+			w.args = append(w.args, part[i].id, int64(part[i].line))
+		}
+		for _, v := range values {
+			w.args = append(w.args, v.bound())
+		}
+	}
+	statement := w.prepared[f]
+	if statement == nil {
+		if statement, err = w.tx.PrepareContext(ctx, w.insertText(f)); err != nil {
+			return err
+		}
+		w.prepared[f] = statement
+	}
+	_, err = statement.ExecContext(ctx, w.args...)
+	return err
+}
+
+// bound is a value as SQLite takes it.
+func (v value) bound() any {
+	switch v.kind {
+	case jq.Null:
+		return nil
+	case jq.False, jq.True:
+		return v.kind == jq.True
+	case jq.Number:
+		if bytes.ContainsAny(v.text, ".eE") {
+			if n, err := strconv.ParseFloat(string(v.text), 64); err == nil {
+				return n
+			}
+		} else if n, err := strconv.ParseInt(string(v.text), 10, 64); err == nil {
+			return n
+		}
+		// It is a number that SQLite would round, so it stays text.
+	}
+	if utf8.Valid(v.text) && bytes.IndexByte(v.text, 0) < 0 {
+		return string(v.text)
+	}
+	return bytes.Clone(v.text)
+}
