@@ -22,6 +22,13 @@ func Adopting(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 	}
 	_, inFile := f.Pipeline.Role(strings.TrimPrefix(role, f.Pipeline.Name+"/"))
 	made := own
+	made.With = nil
+	for _, with := range own.With {
+		if with, err = Adopting(f, with.Name, opt); err != nil {
+			return Role{}, err
+		}
+		made.With = append(made.With, with)
+	}
 	made.Adopt = func(p topology.Pipeline, r topology.Role) (Role, error) {
 		adopted, err := f.Adopt(p, r.Name)
 		switch {

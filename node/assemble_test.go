@@ -62,16 +62,16 @@ func TestAssembleTapsAndSinks(t *testing.T) {
 		records         int
 		want            string
 	}{
-		{"file", "{file: in.txt}", "{file: out.txt}", 2, "one\ntwo\n"},
-		{"glob, in blocks", "{glob: '*.txt'}, records: block", "{file: out.txt}", 1, "one\ntwo\n"},
-		{"shared file", "{file: in.txt}, shared: true", "{file: out.txt}", 2, "one\ntwo\n"},
+		{"file", "{file: in.txt}", "{file: out.txt}", 1, "one\ntwo\n"},
+		{"glob, in lines", "{glob: '*.txt'}, records: line", "{file: out.txt}", 2, "one\ntwo\n"},
+		{"shared file", "{file: in.txt}, shared: true", "{file: out.txt}", 1, "one\ntwo\n"},
 		{"directory", "{directory: 'a[*?'}", "stdout", 1, "in the directory\n"},
 		{"program", "{exec: [echo, a, b]}", "stdout", 1, "a b\n"},
 		{"shell, in its directory", "{sh: 'cat in.txt; echo $WEIR_ROLE/$WEIR_NODE'}, records: line", "stdout", 3, "one\ntwo\nin/n3\n"},
-		{"stdin to stdout", "stdin", "stdout", 3, "a\nb\nc\n"},
-		{"generate", "{generate: {records: 2, size: 14}}", "stdout", 2, "000000000001 x\n000000000002 x\n"},
+		{"stdin to stdout", "stdin, records: line", "stdout", 3, "a\nb\nc\n"},
+		{"generate", "{generate: {records: 2, size: 14}}", "stdout", 1, "000000000001 x\n000000000002 x\n"},
 		{"generate, no size", "{generate: {records: 1}}", "stdout", 1, "000000000001 " + strings.Repeat("x", 128-13) + "\n"},
-		{"discard", "{file: in.txt}", "discard", 2, ""},
+		{"discard", "{file: in.txt}", "discard", 1, ""},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			dir := t.TempDir()

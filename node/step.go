@@ -32,7 +32,12 @@ func assembleStep(f *spec.File, name string, made *Role, opt AssembleOptions) (e
 	}
 	made.HandlerLoops = runtime.GOMAXPROCS(0)
 	made.Capacity = cmp.Or(r.Capacity, min(stepRecords*made.HandlerLoops, capacityMax))
-	made.Handler, err = step.New(cfg)
+	if made.Handler, err = step.New(cfg); err != nil || f.Total(name) == "" {
+		return err
+	}
+	pipeline := made.Name[:len(made.Name)-len(name)] // "" or "pipeline/"
+	total, err := Assemble(f, pipeline+f.Total(name), opt)
+	made.With = []Role{total}
 	return err
 }
 

@@ -11,9 +11,22 @@ import (
 // This file is pure.
 
 // ShapeOf returns the cluster of a pipeline file: its graph, with simulated workers in place of its programs. Its taps
-// read numbered records. If an edge has a key, all have one. A merge takes what there is, since dead letters need disks.
+// read numbered records. If an edge has a key, all have one. A merge takes what there is, since dead letters need disks. Each
+// route of a step gets all records, and the total of an aggregate has nodes of its own.
 func ShapeOf(f *spec.File) Shape {
-	s := Shape{Graph: f.Pipeline.Graph, Lossy: f.Pipeline.Lossy}
+	var s Shape
+	for _, e := range f.Pipeline.Graph.Edges {
+		drops := f.Pipeline.LossyOf(e)
+		if f.Roles[e.From].Step != nil && e.Port != topology.PortDead {
+			e.Port = ""
+		}
+		if slices.Contains(s.Graph.Edges, e) {
+			continue
+		}
+		if s.Graph.Edges = append(s.Graph.Edges, e); drops != "" {
+			s.Lossy = append(s.Lossy, topology.EdgeLossy{Edge: e, Drops: drops})
+		}
+	}
 	if len(f.Pipeline.Keys) > 0 {
 		s.Keys = keysDefault
 	}

@@ -34,13 +34,36 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	old, _ := s.Pipeline(r.Pipeline.Name)
 	plan := api.Plan{Pipeline: r.Pipeline.Name, Version: old.Version, Changes: changes(old, r.Pipeline), Lacks: []string{}}
 	next, err := s.Revise(r.Pipeline)
-	if err != nil {
+	if err = cmp.Or(err, keepsAggregates(old, r.Pipeline, s.Roster)); err != nil {
 		plan.Next, plan.Refused = old.Version+1, err.Error()
 		return plan, nil
 	}
 	plan.Next, plan.Changes = next.Version, changes(old, next.Pipeline) // a tap may keep its records
 	plan.Lacks = append(plan.Lacks, lacks(s, r, a.survey(ctx, s).Last)...)
 	return plan, ctx.Err()
+}
+
+// keepsAggregates returns an error if p changes an aggregate that nodes serve. They would add up sums of both versions.
+func keepsAggregates(old consensus.Pipeline, p topology.Pipeline, roster []topology.Node) error {
+	for _, r := range p.Roles {
+		was, _ := old.Role(r.Name)
+		served := slices.ContainsFunc(roster, func(n topology.Node) bool { return n.Serves(p.Name, r.Name) })
+		if before := was.Settings["aggregate"]; before != "" && before != r.Settings["aggregate"] && served && old.Failed == nil {
+			return fmt.Errorf("pipeline %s: the aggregate of role %s cannot change while it runs: stop its nodes, apply, and start them again",
+				p.Name, r.Name)
+		}
+	}
+	return nil
+}
+
+// kindOf names the kind of a role. A built-in step has that of a role in Go, and a setting that says what it does.
+func kindOf(r topology.Role) string {
+	for _, step := range []string{"parse", "jq", "route", "aggregate"} {
+		if r.Settings[step] != "" {
+			return step
+		}
+	}
+	return string(r.Kind)
 }
 
 // Apply changes a pipeline as the revision says. It is refused if the pipeline has changed since the plan.
@@ -84,11 +107,11 @@ func changes(old consensus.Pipeline, p topology.Pipeline) []string {
 	for _, r := range p.Roles {
 		was, known := old.Role(r.Name)
 		if !known {
-			add("+ role %s (%s)", r.Name, r.Kind)
+			add("+ role %s (%s)", r.Name, kindOf(r))
 			continue
 		}
 		for _, field := range []struct{ name, from, to string }{
-			{"kind", string(was.Kind), string(r.Kind)},
+			{"kind", kindOf(was), kindOf(r)},
 			{"records", cmp.Or(was.Records, "default"), cmp.Or(r.Records, "default")},
 			{"send", string(cmp.Or(was.Send, topology.SendCopy)), string(cmp.Or(r.Send, topology.SendCopy))},
 			{"gathers", cmp.Or(string(was.Gather), "nothing"), cmp.Or(string(r.Gather), "nothing")},

@@ -91,3 +91,18 @@ func TestLacks(t *testing.T) {
 		t.Errorf("lacks (-want +got):\n%s", diff)
 	}
 }
+
+func TestAggregateStaysWhileServed(t *testing.T) {
+	with := func(aggregate string) topology.Pipeline {
+		return topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "a", Settings: map[string]string{"aggregate": aggregate}}}}
+	}
+	old, serving := consensus.Pipeline{Pipeline: with("x")}, []topology.Node{{Roles: []string{"p/a"}}}
+	if keepsAggregates(old, with("y"), serving) == nil {
+		t.Error("an aggregate may change while a node serves it")
+	}
+	for _, err := range []error{keepsAggregates(old, with("x"), serving), keepsAggregates(old, with("y"), []topology.Node{{}})} {
+		if err != nil {
+			t.Error(err)
+		}
+	}
+}

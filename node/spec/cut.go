@@ -39,7 +39,7 @@ func (f *flow) records(role string) (records string, either bool) {
 	}
 	edges := slices.DeleteFunc(slices.Clone(f.index.Out(role)), func(e topology.Edge) bool { return e.Port == topology.PortDead })
 	if slices.ContainsFunc(edges, func(e topology.Edge) bool { return !f.carriesBlocks(e) }) {
-		return "line", !slices.ContainsFunc(edges, func(e topology.Edge) bool { return r.Step != nil && !f.carriesBlocks(e) || f.Roles[e.To].posts() })
+		return "line", r.Step == nil && !slices.ContainsFunc(edges, func(e topology.Edge) bool { return f.Roles[e.To].posts() })
 	}
 	return "block", true
 }
@@ -68,8 +68,11 @@ func (s *Sink) takesBlocks() bool {
 
 // trickles reports whether the tap, which may be nil, gives lines as they come about. A sink gets these one by one.
 func (t *Tap) trickles() bool {
-	return t != nil && (t.Put || len(t.Exec) > 0 || t.Sh != "" || t.Generate != nil && t.Generate.Rate > 0)
+	return t != nil && (t.Put || t.program() || t.Generate != nil && t.Generate.Rate > 0)
 }
+
+// program reports whether the tap reads what a program prints.
+func (t *Tap) program() bool { return len(t.Exec) > 0 || t.Sh != "" }
 
 // Numbers reports whether the records of a tap or a step are to say where in the input they begin. A built-in step that follows names
 // a line that fails by that. They do not if a step could be misled: by a key that takes blocks apart, or by a program that hands the

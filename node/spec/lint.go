@@ -178,6 +178,10 @@ func (f *flow) lintInput(name string) (texts []string) {
 		case t.Tap.Follow && t.Records == "line" && r.Mode == topology.KindEach && !f.needsLines(from):
 			say("starts its program anew for each line that role %s follows, some 200 a second: set records: block there, which may "+
 				"repeat lines after a fault, or use mode: line, with a program that answers each line by one", from)
+		case (t.Tap.Stdin || t.Tap.program()) && t.Records == "line" && t.AnyRecords && r.Mode == topology.KindEach &&
+			f.index.Has(topology.Edge{From: from, To: name}) && r.Rate == 0:
+			say("starts its program anew for each line of role %s, some 200 a second: set records: block there, if all roles that "+
+				"read it take many lines at once", from)
 		case r.Mode == topology.KindEach && t.Records == "line" && f.written[from].Records == "" && t.Tap.Jobs == nil && f.feedsMerge[from]:
 			say("starts its program anew for each line, some 200 a second, as what role %s reads is merged: mode: line does 20,000, with a "+
 				"program that answers each line by one", from)

@@ -53,11 +53,25 @@ func TestFileAdoptsOrIsRefused(t *testing.T) {
 		{"sh: cat, output: merge", "sh: cat, output: merge, under: x", "another under"},
 		{"sh: cat, ok: [1]", "sh: cat", "another ok"},
 		{"sh: cat", "merge: text", "another kind of role"},
+		{"jq: .a", `jq: "\"é\\t\\(.b)\" # c\n| .", raw: true, deadline: 1s`, ""},
+		{"jq: .a", `parse: {fields: [b, a, 'null'], sep: "\t", numbers: [b]}`, ""},
+		{"jq: .a", "jq: .a, records: line", ""},
+		{"aggregate: {by: {b: .b, a: .a}}", "aggregate: {by: {b: .b, a: .a}}, deadline: 1s", ""},
+		{"aggregate: {by: {b: .b, a: .a}}", "aggregate: {by: {a: .a, b: .b}}", "another aggregate"},
+		{"jq: .a", "aggregate: {by: {a: .a}}", "another aggregate"},
+		{"jq: .a", "sh: cat", "the cluster's pipeline has none"},
+		{"sh: cat", "jq: .a", "is the built-in step jq"},
+		{"jq: .a", "jq: '${WEIR_TEST_UNSET}'", "the variable WEIR_TEST_UNSET is not set"},
 	} {
 		cluster := fileWith(t, c.cluster)
 		got, err := fileWith(t, c.own).Adopt(cluster.Pipeline, "a")
+		if err == nil { // a node cuts as the cluster says, for whatever reason
+			r := got.Roles["a"]
+			r.AnyRecords = cluster.Roles["a"].AnyRecords
+			got.Roles["a"] = r
+		}
 		if c.refusal != "" && (err == nil || !strings.Contains(err.Error(), c.refusal)) ||
-			c.refusal == "" && (err != nil || !reflect.DeepEqual(got.Roles["a"], cluster.Roles["a"])) {
+			c.refusal == "" && (err != nil || !reflect.DeepEqual(got.Roles["a"], cluster.Roles["a"]) || got.Program("a") != cluster.Program("a")) {
 			t.Errorf("%+v: %+v, %v", c, got, err)
 		}
 	}

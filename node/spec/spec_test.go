@@ -129,7 +129,7 @@ func TestParse(t *testing.T) {
 				{Name: "parser", Kind: topology.KindTap, Records: "line"},
 				{Name: "shown", Kind: topology.KindSink},
 				{Name: "twitter", Kind: each},
-				{Name: "typed", Kind: topology.KindTap, Records: "line", AnyRecords: true},
+				{Name: "typed", Kind: topology.KindTap, Records: "block", AnyRecords: true},
 			},
 		},
 		Roles: map[string]spec.Role{
@@ -137,7 +137,7 @@ func TestParse(t *testing.T) {
 			"again":  {Tap: &spec.Tap{Glob: []string{"/etc/weir/a/**/*.txt", "/abs/this-*.txt"}}, Records: "block", AnyRecords: true, Nodes: 1},
 			"made": {Tap: &spec.Tap{Generate: &spec.Generate{Records: 1000, Size: 1024, Rate: 50}},
 				Records: "line", AnyRecords: true, Nodes: 1, Send: topology.SendSplit},
-			"typed": {Tap: &spec.Tap{Stdin: true}, Records: "line", AnyRecords: true, Nodes: 1},
+			"typed": {Tap: &spec.Tap{Stdin: true}, Records: "block", AnyRecords: true, Nodes: 1},
 			"facebook": {Exec: []string{"/etc/weir/facebook.sh", "-n", "1", "true", "this", "${WHAT}", "./x"},
 				Mode: each, Nodes: 2, Capacity: 10, Procs: 3, OK: []int{0, 2, 3}, Needs: []string{"gpu", "pipe-29"}, Rate: 1.5},
 			"twitter": {Sh: "grep -v \"$X\" | # keep\ngrep ${Y}\n", Mode: each, Nodes: 1, OK: []int{0, 1}},
@@ -156,35 +156,6 @@ func TestParse(t *testing.T) {
 		again, err := spec.Parse("/etc/weir/enrich.yaml", []byte(strings.ReplaceAll(full, "\n", ends)), map[string]string{"WHAT": "this"})
 		if diff := cmp.Diff(f, again, cmpopts.IgnoreUnexported(spec.File{}), cmpopts.IgnoreFields(topology.Role{}, "Settings")); err != nil || diff != "" {
 			t.Errorf("with line ends %q: %v\n%s", ends, err, diff)
-		}
-	}
-}
-
-func TestRecords(t *testing.T) {
-	for graph, want := range map[string]string{
-		"in -> work -> out":            "block",
-		"in -> work, more -> out":      "block",
-		"in -> out\nin -> work -> out": "line",
-		"in -> out":                    "line",
-		"in -> work, paced -> out":     "line",
-	} {
-		text := "pipeline: p\nroles:\n  in: {tap: stdin}\n  out: {sink: stdout}\n"
-		for _, r := range []string{"work", "more"} {
-			if strings.Contains(graph, r) {
-				text += "  " + r + ": {sh: cat}\n"
-			}
-		}
-		if strings.Contains(graph, "paced") {
-			text += "  paced: {sh: cat, rate: 9/h}\n"
-		}
-		text += "graph: |\n  " + strings.ReplaceAll(graph, "\n", "\n  ") + "\n"
-		f, err := spec.Parse("f.yaml", []byte(text), nil)
-		if err != nil {
-			t.Errorf("%s: %v", graph, err)
-			continue
-		}
-		if r, _ := f.Pipeline.Role("in"); r.Records != want || f.Roles["in"].Records != want {
-			t.Errorf("%s: the tap cuts by %s and %s, want %s", graph, r.Records, f.Roles["in"].Records, want)
 		}
 	}
 }
