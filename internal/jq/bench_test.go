@@ -41,7 +41,8 @@ func BenchmarkLine(b *testing.B) {
 		{"strings", requests(""), []string{`select(.url | test("items/1")) | "\(.method | ascii_downcase) \(.ms / 1000)"`}},
 		{"change", requests(""), []string{`del(.user) | .kb = .bytes / 1024`}},
 		{"part in gojq", requests(""), []string{`{url, at: (.ts | fromdate)}`}},
-		{"all in gojq", requests(""), []string{`with_entries(select(.value != 200))`}},
+		{"entries", requests(""), []string{`with_entries(select(.value != 200))`}},
+		{"all in gojq", requests(""), []string{"def f: " + reshape + "; f"}},
 	} {
 		b.Run(c.name, func(b *testing.B) {
 			m, ctx := machine(b, c.filters...), b.Context()

@@ -25,6 +25,8 @@ var (
 		"ascii_upcase":   changeCase('a'),
 		"keys":           keys((*Machine).sorted),
 		"keys_unsorted":  keys((*Machine).listed),
+		"to_entries":     toEntries,
+		"from_entries":   overItems(fromEntries),
 		"floor":          mathematical(math.Floor),
 		"ceil":           mathematical(math.Ceil),
 		"round":          mathematical(math.Round),
@@ -78,6 +80,9 @@ func (c *compiler) call(f *gojq.Func, at *place) *expr {
 		return selection(c.query(f.Args[0], at), at)
 	case "map/1":
 		return gather(pipe(&expr{many: iterate}, c.query(f.Args[0], nil)), array)
+	case "with_entries/1":
+		entries := pipe(&expr{one: toEntries}, &expr{many: iterate})
+		return gather(pipe(entries, c.query(f.Args[0], nil)), fromEntries)
 	case "del/1":
 		return c.deletion(f.Args[0], at)
 	case "test/1", "test/2":
@@ -301,6 +306,9 @@ func overItems(f func(m *Machine, items []Value) Value) unary {
 }
 
 func sum(m *Machine, items []Value) Value {
+	if len(items) > 1 && !slices.ContainsFunc(items, func(v Value) bool { return v.Kind() != Object }) {
+		return m.assemble(m.spread(items...))
+	}
 	total := null
 	for i := 0; i < len(items) && m.going(); i++ {
 		total = plus(m, total, items[i])

@@ -9,6 +9,9 @@ import (
 	"github.com/itchyny/gojq"
 )
 
+// scriptsMax bounds the parts that are compiled for gojq. They may contain each other, so the work grows with the square.
+const scriptsMax = 100
+
 // A compiler turns the syntax tree of one filter into exprs. Its methods take the place of their input, if it is
 // known, and return nil for what they do not compile.
 type compiler struct {
@@ -16,7 +19,7 @@ type compiler struct {
 	hints     *hints
 	variables []variable // in scope, the innermost last
 	scripts   int        // how many parts were left to gojq so far
-	captive   bool       // a part for gojq uses a variable from outside it, so gojq must run the binding too
+	captive   bool       // a part cannot run alone, mostly since it uses a variable: gojq must run the binding, or all
 }
 
 type variable struct {
@@ -39,6 +42,9 @@ func (c *compiler) query(q *gojq.Query, at *place) *expr {
 }
 
 func (c *compiler) interpret(q *gojq.Query) *expr {
+	if c.scripts >= scriptsMax {
+		return nil
+	}
 	s, err := newScript(q, c.hints)
 	if err != nil {
 		return nil
@@ -64,10 +70,11 @@ func (c *compiler) native(q *gojq.Query, at *place) *expr {
 	switch q.Op {
 	case gojq.OpPipe:
 		left := c.query(q.Left, at)
-		if left.interpreted { // the rest stays in gojq, which saves printing and reading what is between
+		right := c.query(q.Right, left.at)
+		if left.interpreted && right.interpreted { // as one part they save printing and reading what is between them
 			return nil
 		}
-		return pipe(left, c.query(q.Right, left.at))
+		return pipe(left, right)
 	case gojq.OpComma:
 		return comma(c.query(q.Left, at), c.query(q.Right, at))
 	case gojq.OpAlt:

@@ -1,5 +1,7 @@
 package jq
 
+import "slices"
+
 // An expr is a compiled expression. It has one of two forms: most expressions have at most one output and return it,
 // and the others push theirs on the Machine's stack. All outputs of a part are made before the next part runs.
 type expr struct {
@@ -176,6 +178,17 @@ func (c *compiler) product(operands []*expr, f func(m *Machine, in Value, operan
 	first := c.program.slots
 	end := first + len(operands)
 	c.program.slots = end
+	if !slices.ContainsFunc(operands, func(e *expr) bool { return e.one == nil }) {
+		return &expr{one: func(m *Machine, in Value) Value {
+			values := m.slots[first:end]
+			for i, operand := range operands {
+				if values[i] = operand.one(m, in); values[i].none() {
+					return Value{}
+				}
+			}
+			return f(m, in, values)
+		}}
+	}
 	e := &expr{one: func(m *Machine, in Value) Value { return f(m, in, m.slots[first:end]) }}
 	for i := len(operands) - 1; i >= 0; i-- {
 		e = bind(operands[i], first+i, e)

@@ -24,6 +24,7 @@ const (
 type guard struct {
 	context.Context // of the Run under way
 
+	growthMax uint64 // in bytes
 	lineBytes int
 	steps     uint
 	err       error
@@ -60,7 +61,7 @@ func (g *guard) look() {
 }
 
 func (g *guard) weigh() error {
-	allowed := growthBytesMax + growthPerByte*uint64(g.lineBytes)
+	allowed := g.growthMax + growthPerByte*uint64(g.lineBytes)
 	size := heapBytes()
 	if g.heapStart == 0 {
 		g.heapStart, g.heapNext = size, size+allowed

@@ -57,7 +57,11 @@ func Compile(filters ...string) (*Program, error) {
 		if err != nil {
 			return nil, &SyntaxError{Filter: i, Text: err.Error()}
 		}
-		p.filters = append(p.filters, filter{c.native(q, &p.root), whole})
+		compiled := c.native(q, &p.root)
+		if c.captive {
+			compiled = nil
+		}
+		p.filters = append(p.filters, filter{compiled, whole})
 	}
 	return p, nil
 }
@@ -87,6 +91,7 @@ func (p *Program) Machine(outputBytesMax int) *Machine {
 		program:        p,
 		outputBytesMax: min(cmp.Or(outputBytesMax, outputBytesDefault), math.MaxInt/2),
 		scanner:        scanner{spans: make([]span, p.places+1)},
+		guard:          guard{growthMax: growthBytesMax},
 		document:       null,
 		slots:          make([]Value, p.slots),
 	}
@@ -156,7 +161,7 @@ func (m *Machine) going() bool { return !m.odd && m.guard.step() }
 
 // write adds the normal form of v to the value that is being made.
 func (m *Machine) write(v Value) {
-	if len(m.scratch) <= m.scratchMax {
+	if len(m.scratch) <= m.scratchMax && !v.none() {
 		m.scratch = v.appendNormal(m.scratch)
 	}
 }

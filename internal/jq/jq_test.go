@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os/exec"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -62,11 +63,13 @@ var likeJQ = []struct {
 	{false, `{url, at: (.ts | fromdate), id}`, `{"url":"/a/é","at":1790856000,"id":1}`},
 	{false, `def f: {z: .id, id: .status}; f`, `{"z":1,"id":503}`},
 	{false, `def length: "mine"; .items | length`, `"mine"`},
-	{false, `def select(f): 1; def tostring: "x"; select(false), "\(2)"`, `1 "x"`},
+	{false, `.id | (def select(f): 2; select(false)), select(true)`, `2 1`},
 	{false, `.items | sort_by(.sku) | map({n, name: .sku})`, `[{"n":1.5,"name":"a"},{"n":2,"name":"b"}]`},
 	{false, `.items[].n += 1 | del(.items[0], .url, .ts) | .user.z = 1 | .user.b = 2`,
 		`{"status":503,"user":{"name":"Ann","id":7,"country":"ES","z":1,"b":2},"id":1,"items":[{"sku":"a","n":2.5}]}`},
-	{false, `.user | with_entries(select(.key != "id")), (to_entries | map(.key))`, `{"name":"Ann","country":"ES"} ["name","id","country"]`},
+	{true, `.user | with_entries(.key |= ascii_upcase)`, `{"NAME":"Ann","ID":7,"COUNTRY":"ES"}`},
+	{false, `.user | to_entries | reverse | from_entries`, `{"country":"ES","id":7,"name":"Ann"}`},
+	{false, `def f: .user; f | with_entries(select(.key != "id")), (to_entries | map(.key))`, `{"name":"Ann","country":"ES"} ["name","id","country"]`},
 	{false, `reduce .user as $u (0; $u | tojson)`, `"{\"name\":\"Ann\",\"id\":7,\"country\":\"ES\"}"`},
 	{false, `.ts | capture("(?<year>\\d+)-(?<month>\\d+)-(?<day>\\d+)")`, `{"year":"2026","month":"10","day":"01"}`},
 	{false, `try (.url | tonumber) catch "none", first(range(1e9)), [limit(2; repeat(1))]`, `"none" 0 [1,1]`},
@@ -123,6 +126,7 @@ func TestDocuments(t *testing.T) {
 		{`.s`, `{"s":"\ud83d\ude00\ud800\u0000"}`, `"😀�\u0000"`},
 		{`[nan, infinite], (nan | type), ("/w==" | @base64d)`, `1`, `[null,1.7976931348623157e+308] "number" "�"`},
 		{`[range(300000)] | length`, `1`, `300000`},
+		{strings.Repeat("reverse | ", 2*scriptsMax+1) + ".[0]", `[1,2]`, `2`},
 	} {
 		for _, filter := range []string{c[0], "def unused: 0; " + c[0]} {
 			if got := printed(run(t, machine(t, filter), c[1])); got != c[2] {
@@ -210,16 +214,15 @@ func TestMistakes(t *testing.T) {
 func TestFailures(t *testing.T) {
 	doubled := strings.Repeat("[., .] | ", 40)
 	for filter, want := range map[string]string{
-		`1, .a.b`:                              `expected an object but got: number (1)`,
-		`{x: (.a | ascii_downcase)}`:           `ascii_downcase cannot be applied to: number (1)`,
-		`error("two\nlines")`:                  `error: two lines`,
-		`error({a})`:                           `error: {"a":1}`,
-		`error("x" * 1000)`:                    `error: ` + strings.Repeat("x", 293) + ` ...`,
-		`repeat("x" * 100)`:                    `the output exceeds 1048576 bytes`,
-		`"x" * 600000 | ., .`:                  `the output exceeds 1048576 bytes`,
-		doubled + `.`:                          `the output exceeds 1048576 bytes`,
-		`reduce range(2000) as $i (0; [.])`:    `JSON nested more than 1000 deep`,
-		`"x" * 1000 | try until(false; . + .)`: `the filter takes more than 256 MiB of memory`,
+		`1, .a.b`:                           `expected an object but got: number (1)`,
+		`{x: (.a | ascii_downcase)}`:        `ascii_downcase cannot be applied to: number (1)`,
+		`error("two\nlines")`:               `error: two lines`,
+		`error({a})`:                        `error: {"a":1}`,
+		`error("x" * 1000)`:                 `error: ` + strings.Repeat("x", 293) + ` ...`,
+		`repeat("x" * 100)`:                 `the output exceeds 1048576 bytes`,
+		`"x" * 600000 | ., .`:               `the output exceeds 1048576 bytes`,
+		doubled + `.`:                       `the output exceeds 1048576 bytes`,
+		`reduce range(2000) as $i (0; [.])`: `JSON nested more than 1000 deep`,
 	} {
 		m := machine(t, filter)
 		if err := m.Load([]byte(`{"a":1}`)); err != nil {
@@ -227,6 +230,17 @@ func TestFailures(t *testing.T) {
 		}
 		if outputs, err := m.Run(t.Context(), 0); err == nil || err.Error() != want || outputs != nil {
 			t.Errorf("%.50s: %d outputs and %v, want %s", filter, len(outputs), err, want)
+		}
+	}
+}
+
+func TestMemoryIsBounded(t *testing.T) {
+	for _, filter := range []string{`"x" | try until(false; . + .)`, `{a: [repeat(1)]}`, `def f: 1 + f; f`} {
+		m := machine(t, filter)
+		m.guard.growthMax = 4 << 20
+		runtime.GC() // the garbage of earlier tests would add to the allowance
+		if _, err := m.Run(t.Context(), 0); err == nil || err.Error() != "the filter takes more than 4 MiB of memory" {
+			t.Errorf("%s: %v", filter, err)
 		}
 	}
 }

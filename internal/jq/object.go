@@ -100,7 +100,7 @@ func computedObject(m *Machine, _ Value, operands []Value) Value {
 }
 
 func (m *Machine) normal(name Value) Value {
-	if name.flags&loose == 0 || bytes.IndexByte(name.text, '\\') < 0 {
+	if name.flags&escaped == 0 || bytes.IndexByte(name.text, '\\') < 0 {
 		return Value{text: name.text}
 	}
 	start := len(m.scratch)
@@ -133,16 +133,21 @@ func (m *Machine) spread(objects ...Value) (base int) {
 	base = len(m.members)
 	var seen [64]uint64 // a Bloom filter, which spares most names the search
 	for _, object := range objects {
-		for name, i := object.next(1); !name.none() && !m.odd; name, i = object.next(i) {
-			var value Value
-			value, i = object.next(i)
-			name = m.normal(name)
+		b := object.text
+		for i := skipSeparator(b, 1); b[i] == '"' && !m.odd; i = skipSeparator(b, i) {
+			end := skipString(b, i)
+			name, start := object.part(i, end), skipSeparator(b, end)
+			i = skipValue(b, start)
+			value := object.part(start, i)
+			if name.flags&escaped != 0 {
+				name = m.normal(name)
+			}
 			var hash uint
 			for _, c := range name.text {
 				hash = hash*31 + uint(c)
 			}
-			if word, bit := &seen[hash/64%64], uint64(1)<<(hash%64); *word&bit == 0 {
-				*word |= bit
+			if bucket, bit := &seen[hash/64%64], uint64(1)<<(hash%64); *bucket&bit == 0 {
+				*bucket |= bit
 				m.members = append(m.members, member{name, value})
 			} else {
 				m.put(base, name, value)
@@ -176,14 +181,43 @@ func (m *Machine) assemble(base int) Value {
 		return Value{}
 	}
 	start := len(m.scratch)
-	m.scratch = append(m.scratch, '{')
-	for _, member := range members {
-		m.scratch = append(append(m.scratch, member.name.text...), ':')
-		m.write(member.value)
-		m.scratch = append(m.scratch, ',')
+	b := append(m.scratch, '{')
+	for i := 0; i < len(members) && len(b) <= m.scratchMax; i++ {
+		b = append(members[i].value.appendNormal(append(append(b, members[i].name.text...), ':')), ',')
 	}
-	m.scratch = closed(m.scratch, '}')
+	m.scratch = closed(b, '}')
 	return m.made(start, floating)
+}
+
+func toEntries(m *Machine, v Value) Value {
+	if v.Kind() != Object {
+		return m.giveUp()
+	}
+	members, start := m.listed(v), len(m.scratch)
+	b := append(m.scratch, '[')
+	for _, member := range members {
+		b = append(append(append(b, `{"key":`...), member.name.text...), `,"value":`...)
+		b = append(member.value.appendNormal(b), "},"...)
+	}
+	m.scratch = closed(b, ']')
+	return m.made(start, v.flags&floating)
+}
+
+// fromEntries takes the entries that have a string as key, and a value.
+func fromEntries(m *Machine, entries []Value) Value {
+	base := len(m.members)
+	for _, entry := range entries {
+		var key, value Value
+		if entry.Kind() == Object {
+			key, value = m.lookup(entry, []byte("key")), m.lookup(entry, []byte("value"))
+		}
+		if key.Kind() != String || value.none() || len(entries) > membersMax {
+			m.odd = true
+			break
+		}
+		m.put(base, m.normal(key), value)
+	}
+	return m.assemble(base)
 }
 
 // plus is l + r.

@@ -150,7 +150,7 @@ func orNull(v Value) Value {
 // lookup returns the last member of an object that has the name, or no value.
 func (m *Machine) lookup(object Value, name []byte) (found Value) {
 	b := object.text
-	escapes := object.flags&loose != 0 || bytes.ContainsFunc(name, func(r rune) bool { return r < ' ' || r == '"' || r == '\\' })
+	escapes := object.flags&escaped != 0 || bytes.ContainsFunc(name, func(r rune) bool { return r < ' ' || r == '"' || r == '\\' })
 	for i := skipSeparator(b, 1); b[i] == '"'; i = skipSeparator(b, i) {
 		end := skipString(b, i)
 		key := b[i+1 : end-1]

@@ -38,16 +38,30 @@ type span struct{ start, end int }
 // A scanner validates a line by RFC 8259 in one pass, and notes the spans of the places.
 //
 // Its methods take the line and an offset, and return the offset behind what they read, or the complement of the
-// offset of a mistake. The line ends in eight zero bytes, which stop every loop and let it read a word anywhere.
+// offset of a mistake. The line ends in zero bytes, which stop every loop and let it read words anywhere.
 type scanner struct {
 	line  []byte
 	spans []span
 	name  []byte // the last member name that had escapes, without them
 	flags flags
 	deep  bool
+
+	guesses [guessCount]guess
+}
+
+// A guess is the start of a member, up to its value, that an earlier line had at the same point. Most lines have the
+// names of the line before them, and two comparisons then replace validating a name and looking it up.
+type guess struct {
+	words, masks [2]uint64
+	size         int // 0 if there is no guess
+	flags        flags
+	above, place *place
 }
 
 const (
+	guessCount = 512
+	padding    = 32 // zero bytes behind the line: the most that is read at once
+
 	ones  = 0x0101010101010101
 	highs = 0x8080808080808080
 )
@@ -56,12 +70,12 @@ func (s *scanner) scan(line []byte, root *place) (Value, error) {
 	if cap(s.line) > keptBytesMax && len(line) < keptBytesMax/4 {
 		s.line = nil
 	}
-	s.line = append(append(s.line[:0], line...), 0, 0, 0, 0, 0, 0, 0, 0)
+	s.line = append(append(s.line[:0], line...), make([]byte, padding)...)
 	b := s.line
 	clear(s.spans)
 	start := s.blanks(b, 0)
 	s.flags, s.deep = 0, false
-	end := s.value(b, start, root, 0)
+	end := s.value(b, start, root, 0, 0)
 	if end < 0 {
 		return null, s.mistake(line, ^end)
 	}
@@ -69,8 +83,8 @@ func (s *scanner) scan(line []byte, root *place) (Value, error) {
 	if i := s.blanks(b, end); i < len(line) {
 		return null, s.mistake(line, i)
 	}
-	if document.flags&loose != 0 && bytes.IndexByte(document.text, '\n') >= 0 {
-		document.flags = loose // an output is one line
+	if document.flags&spaced != 0 && bytes.IndexByte(document.text, '\n') >= 0 {
+		document.flags &^= verbatim // an output is one line
 	}
 	return document, nil
 }
@@ -94,20 +108,21 @@ func (s *scanner) mistake(line []byte, i int) error {
 
 func (s *scanner) blanks(b []byte, i int) int {
 	for b[i] <= ' ' && blank(b[i]) {
-		s.flags = loose
+		s.flags |= spaced
 		i++
 	}
 	return i
 }
 
-func (s *scanner) value(b []byte, i int, p *place, depth int) int {
+// value reads a value that lies at place p, if that is not nil. Its members use the guesses from point on.
+func (s *scanner) value(b []byte, i int, p *place, depth int, point uint) int {
 	switch b[i] {
 	case '"':
 		return s.text(b, i+1)
 	case '{':
-		return s.object(b, i+1, p, depth+1)
+		return s.object(b, i+1, p, depth+1, point)
 	case '[':
-		return s.array(b, i+1, depth+1)
+		return s.array(b, i+1, depth+1, point)
 	case 't':
 		return scanWord(b, i, "true")
 	case 'f':
@@ -118,8 +133,8 @@ func (s *scanner) value(b []byte, i int, p *place, depth int) int {
 	return scanNumber(b, i)
 }
 
-// object is the hot loop: plain names and strings, and whole numbers, are read without a call.
-func (s *scanner) object(b []byte, i int, p *place, depth int) int {
+// object is the hot loop: guessed names, short plain strings and whole numbers are read without a call.
+func (s *scanner) object(b []byte, i int, p *place, depth int, point uint) int {
 	if depth > depthMax {
 		s.deep = true
 		return ^i
@@ -127,42 +142,29 @@ func (s *scanner) object(b []byte, i int, p *place, depth int) int {
 	if i = s.blanks(b, i); b[i] == '}' {
 		return i + 1
 	}
-	for {
-		if b[i] != '"' {
-			return ^i
-		}
-		var member *place
-		start := i + 1
-		if i = plainEnd(b, start); b[i] == '"' {
-			if p != nil && p.lengths>>(uint(i-start)%64)&1 != 0 {
-				member = p.find(b[start:i])
-			}
-			i++
-		} else if i = s.text(b, i); i < 0 {
+	for ; ; point++ {
+		g, next := &s.guesses[point%guessCount], b[i:i+16]
+		if (word(next)^g.words[0])&g.masks[0]|(word(next[8:])^g.words[1])&g.masks[1] == 0 && g.above == p && g.size > 0 {
+			i += g.size
+			s.flags |= g.flags
+		} else if i = s.label(b, i, p, g); i < 0 {
 			return i
-		} else if p != nil && p.lengths != 0 {
-			s.name = appendUnescaped(s.name[:0], b[start:i-1])
-			member = p.find(s.name)
 		}
-		if b[i] != ':' {
-			if i = s.blanks(b, i); b[i] != ':' {
-				return ^i
-			}
-		}
-		start = s.blanks(b, i+1)
-		switch c := b[start]; {
+		start, member := i, g.place
+		switch c := b[i]; {
 		case c == '"':
-			if i = plainEnd(b, start+1); b[i] == '"' {
+			if i = plainEnd(b, i+1); b[i] == '"' {
 				i++
 			} else {
 				i = s.text(b, i)
 			}
 		case c-'1' < 9:
-			if i = digitsEnd(b, start+1); b[i] != ',' {
+			if i = digitsEnd(b, i+1); b[i] != ',' {
 				i = scanFraction(b, i)
 			}
 		default:
-			i = s.value(b, start, member, depth)
+			start = s.blanks(b, i)
+			i = s.value(b, start, member, depth, point*29+131) // any point that others seldom have
 		}
 		if i < 0 {
 			return i
@@ -177,11 +179,46 @@ func (s *scanner) object(b []byte, i int, p *place, depth int) int {
 				return ^i
 			}
 		}
-		i = s.blanks(b, i+1)
+		i++
 	}
 }
 
-func (s *scanner) array(b []byte, i, depth int) int {
+// label reads a member up to its value, and makes that the guess if it is short.
+func (s *scanner) label(b []byte, start int, p *place, g *guess) int {
+	before := s.flags
+	s.flags = 0
+	open := s.blanks(b, start)
+	if b[open] != '"' {
+		return ^open
+	}
+	i := plainEnd(b, open+1)
+	name := b[open+1 : i]
+	if b[i] == '"' {
+		i++
+	} else if i = s.text(b, i); i < 0 {
+		return i
+	} else if p != nil {
+		s.name = appendUnescaped(s.name[:0], b[open+1:i-1])
+		name = s.name
+	}
+	if i = s.blanks(b, i); b[i] != ':' {
+		return ^i
+	}
+	i = s.blanks(b, i+1)
+	g.size, g.flags, g.above, g.place = 0, s.flags, p, nil
+	if p != nil && p.lengths>>(uint(len(name))%64)&1 != 0 {
+		g.place = p.find(name)
+	}
+	if size := uint(i - start); size <= 16 {
+		g.size = int(size)
+		g.words[0], g.masks[0] = word(b[start:]), 1<<(8*size)-1
+		g.words[1], g.masks[1] = word(b[start+8:]), 1<<(8*(max(size, 8)-8))-1
+	}
+	s.flags |= before
+	return i
+}
+
+func (s *scanner) array(b []byte, i, depth int, point uint) int {
 	if depth > depthMax {
 		s.deep = true
 		return ^i
@@ -190,7 +227,7 @@ func (s *scanner) array(b []byte, i, depth int) int {
 		return i + 1
 	}
 	for {
-		if i = s.value(b, i, nil, depth); i < 0 {
+		if i = s.value(b, i, nil, depth, point); i < 0 {
 			return i
 		}
 		if i = s.blanks(b, i); b[i] == ']' {
@@ -202,30 +239,41 @@ func (s *scanner) array(b []byte, i, depth int) int {
 	}
 }
 
+func word(b []byte) uint64 { return binary.LittleEndian.Uint64(b) }
+
 // stops sets the high bit of the first byte of a word that is a quote, a backslash, a control character or not
 // ASCII. Flipping bit 1 moves the quote to 0x20, next to the control characters, so one subtraction finds them all.
-func stops(word uint64) uint64 {
-	return (((word ^ 2*ones) - 0x21*ones) | ((word ^ '\\'*ones) - ones)) & highs
+func stops(w uint64) uint64 {
+	return (((w ^ 2*ones) - 0x21*ones) | ((w ^ '\\'*ones) - ones)) & highs
 }
 
-// plainEnd returns the offset of the first byte that stops finds.
+// plainEnd returns the offset of the first byte that stops finds. It gives up after 32 bytes.
 func plainEnd(b []byte, i int) int {
-	for ; ; i += 8 {
+	for end := i + 32; i < end; i += 8 {
 		if found := stops(binary.LittleEndian.Uint64(b[i : i+8])); found != 0 {
 			return i + bits.TrailingZeros64(found)>>3
 		}
 	}
+	return i
 }
 
 // text reads the rest of a string.
 func (s *scanner) text(b []byte, i int) int {
 	var seen uint64
-	for start := i; ; {
-		word := binary.LittleEndian.Uint64(b[i : i+8])
-		seen |= word
-		found := stops(word) &^ word
+	for start, clean := i, 0; ; {
+		w := word(b[i : i+8])
+		seen |= w
+		found := stops(w) &^ w
 		if found == 0 {
 			i += 8
+			for clean++; clean > 3; i += 32 { // a long run
+				next := b[i : i+32]
+				w0, w1, w2, w3 := word(next), word(next[8:]), word(next[16:]), word(next[24:])
+				if seen |= w0 | w1 | w2 | w3; stops(w0)&^w0|stops(w1)&^w1|stops(w2)&^w2|stops(w3)&^w3 != 0 {
+					clean = 0
+					break
+				}
+			}
 			continue
 		}
 		switch i += bits.TrailingZeros64(found) >> 3; b[i] {
@@ -235,7 +283,7 @@ func (s *scanner) text(b []byte, i int) int {
 			}
 			return i + 1
 		case '\\':
-			if i = s.escape(b, i+1); i < 0 {
+			if i, clean = s.escape(b, i+1), 0; i < 0 {
 				return i
 			}
 		default:
@@ -249,10 +297,10 @@ func (s *scanner) escape(b []byte, i int) int {
 	case '"', '\\', 'b', 'f', 'n', 'r', 't':
 		return i + 1
 	case '/':
-		s.flags = loose
+		s.flags |= escaped
 		return i + 1
 	case 'u':
-		s.flags = loose
+		s.flags |= escaped
 		for j := i + 1; j < i+5; j++ {
 			if b[j]-'0' > 9 && (b[j]|0x20)-'a' > 5 {
 				return ^j
@@ -273,13 +321,13 @@ func firstInvalid(b []byte, i int) int {
 	}
 }
 
-func scanWord(b []byte, i int, word string) int {
-	for j := range len(word) {
-		if b[i+j] != word[j] {
+func scanWord(b []byte, i int, want string) int {
+	for j := range len(want) {
+		if b[i+j] != want[j] {
 			return ^(i + j)
 		}
 	}
-	return i + len(word)
+	return i + len(want)
 }
 
 func scanNumber(b []byte, i int) int {
@@ -318,8 +366,8 @@ func scanFraction(b []byte, i int) int {
 // digitsEnd returns the offset of the first byte that is no digit. It has no branch that depends on a short number's length.
 func digitsEnd(b []byte, i int) int {
 	for ; ; i += 8 {
-		word := binary.LittleEndian.Uint64(b[i : i+8])
-		if found := (((word ^ '0'*ones) + 0x76*ones) | word) & highs; found != 0 {
+		w := word(b[i : i+8])
+		if found := (((w ^ '0'*ones) + 0x76*ones) | w) & highs; found != 0 {
 			return i + bits.TrailingZeros64(found)>>3
 		}
 	}

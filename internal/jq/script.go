@@ -26,6 +26,7 @@ const prelude = `
 	def tostring: if type == "string" then . else tojson end;
 	def keys_unsorted: if type == "object" then _names($_codec) else keys end;
 	def to_entries: [keys_unsorted[] as $k | {key: $k, value: .[$k]}];
+	def with_entries(f): to_entries | map(f) | from_entries;
 	.`
 
 func newScript(q *gojq.Query, h *hints) (*script, error) {

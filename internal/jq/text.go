@@ -23,8 +23,8 @@ func skipBlanks(b []byte, i int) int {
 func skipString(b []byte, i int) int {
 	for i++; ; i++ {
 		for ; i+8 <= len(b); i += 8 {
-			word := binary.LittleEndian.Uint64(b[i : i+8])
-			if found := stops(word) &^ word; found != 0 {
+			w := binary.LittleEndian.Uint64(b[i : i+8])
+			if found := stops(w) &^ w; found != 0 {
 				i += bits.TrailingZeros64(found) >> 3
 				break
 			}
@@ -91,32 +91,37 @@ func closed(b []byte, bracket byte) []byte {
 
 // appendNormal appends JSON without blanks, and with only those escapes that are needed.
 func appendNormal(dst, b []byte) []byte {
-	for i := 0; i < len(b); i++ {
-		if b[i] != '"' {
-			if b[i] > ' ' {
-				dst = append(dst, b[i])
+	start, quoted := 0, false // b[start:i] is still to be copied
+	for i := 0; i < len(b); {
+		if quoted && i+8 <= len(b) {
+			w := word(b[i : i+8])
+			n := bits.TrailingZeros64(stops(w)&^w) >> 3
+			if i += n; n == 8 {
+				continue
 			}
-			continue
 		}
-		end := skipString(b, i)
-		for s := b[i:end]; len(s) > 0; {
-			j := bytes.IndexByte(s, '\\')
-			if j < 0 {
-				dst = append(dst, s...)
-				break
-			}
-			dst = append(dst, s[:j]...)
-			r, size := unescape(s[j:])
-			if r < ' ' || r == '"' || r == '\\' {
+		switch c := b[i]; {
+		case c == '\\' && (b[i+1] == 'u' || b[i+1] == '/'):
+			r, size := unescape(b[i:])
+			if dst = append(dst, b[start:i]...); r < ' ' || r == '"' || r == '\\' {
 				dst = appendEscape(dst, byte(r))
 			} else {
 				dst = utf8.AppendRune(dst, r)
 			}
-			s = s[j+size:]
+			i += size
+			start = i
+		case c == '\\':
+			i += 2
+		case c <= ' ' && !quoted:
+			dst = append(dst, b[start:i]...)
+			i++
+			start = i
+		default:
+			quoted = quoted != (c == '"')
+			i++
 		}
-		i = end - 1
 	}
-	return dst
+	return append(dst, b[start:]...)
 }
 
 // appendUnescaped appends the characters that the inside of a string stands for.

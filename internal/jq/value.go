@@ -44,13 +44,18 @@ type Value struct {
 type flags uint8
 
 const (
-	// loose text may have blanks and needless escapes. All other text is in normal form, as jq -c prints it.
-	loose flags = 1 << iota
+	// spaced text may have blanks between its values.
+	spaced flags = 1 << iota
+	// escaped text may have needless escapes. Text that is neither is in normal form, as jq -c prints it.
+	escaped
 	// verbatim marks the document itself, which is printed as it came.
 	verbatim
 	// floating marks text in which a whole number may stand for a float64 of gojq, which rounds above 2^53.
 	floating
 )
+
+// abnormal gives, by the first byte of a value, the flags that keep it from being copied as it is.
+var abnormal = [256]flags{'"': escaped, '[': spaced | escaped, '{': spaced | escaped}
 
 var (
 	null = Value{text: []byte("null")}
@@ -82,10 +87,10 @@ func (v Value) AppendJSON(dst []byte) []byte {
 	switch {
 	case v.none():
 		return append(dst, null.text...)
-	case v.flags&(verbatim|loose) == loose:
-		return appendNormal(dst, v.text)
+	case v.flags&verbatim != 0:
+		return append(dst, v.text...)
 	}
-	return append(dst, v.text...)
+	return v.appendNormal(dst)
 }
 
 // AppendText appends v as jq -r prints it: a string without quotes and escapes, all else as JSON.
@@ -145,7 +150,7 @@ func (v Value) part(start, end int) Value { return Value{v.text[start:end], v.fl
 func (v Value) hollow() bool { return skipBlanks(v.text, 1) == len(v.text)-1 }
 
 func (v Value) appendNormal(dst []byte) []byte {
-	if v.flags&loose != 0 {
+	if v.flags&abnormal[v.text[0]] != 0 {
 		return appendNormal(dst, v.text)
 	}
 	return append(dst, v.text...)
