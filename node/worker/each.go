@@ -27,7 +27,7 @@ func (p *program) handle(ctx context.Context, r stream.Record, em stream.Emitter
 	free := func() { <-p.slots } // Emit may block: another process may run meanwhile
 	out := p.outputs.Get().(*output)
 	defer func() {
-		if out.reset() {
+		if out.reset(p.blockMax) {
 			p.outputs.Put(out)
 		}
 	}()

@@ -113,10 +113,10 @@ func (o *output) begin(limit int, over func()) {
 	o.n.Store(0)
 }
 
-// reset forgets the process; false: the buffer is too large to keep.
-func (o *output) reset() bool {
+// reset forgets the process; false: the buffer is too large to keep, even for what comes of blocks of blockMax bytes.
+func (o *output) reset(blockMax int) bool {
 	o.begin(0, nil)
-	return cap(o.buf) <= outputKeepMax
+	return cap(o.buf) <= max(outputKeepMax, 2*blockMax+1)
 }
 
 // The sizes of an output's buffer, in bytes: the first, which is what a pipe holds, and the largest that is kept for the
