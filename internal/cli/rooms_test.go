@@ -54,7 +54,7 @@ node/links                       <- topology, stream, stream/mux, gossip, consen
 node/runner                      <- topology, stream, stream/mux, stream/wire, consensus, node/api, node/report, node/worker, node/links, node/job
 node/processor                   <- topology, stream, consensus, node/api, node/job, node/peers, internal/address, internal/endpoint, internal/platform
 node/letters                     <- topology, stream, consensus, node/api, node/dead, node/job, node/names, node/peers, node/runner
-node/admin                       <- topology, stream, gossip, consensus, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/processor, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/platform
+node/admin                       <- topology, stream, gossip, consensus, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/processor, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/endpoint, internal/platform
 node                             <- all of the above
 mapreduce                        <- topology, stream, node, node/sink, node/tap
 sim/draw                         <-
