@@ -227,9 +227,13 @@ func start(ctx context.Context, cfg startConfig, stderr io.Writer, running *atom
 	book := admin.NewLogbook(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: cfg.LogLevel}))
 	log := slog.New(book)
 	if cfg.HelloFD == 0 {
+		kept, _ := node.KeptID(cfg.DataDir) // newNode reports the error
 		n, secret, err := newNode(cfg, stderr, book, running)
 		if err != nil {
 			return err
+		}
+		if kept != "" && cfg.File != "" {
+			defer cfg.goOn(ctx, n, log)()
 		}
 		greet(stderr, n, cfg, secret)
 		say := sync.OnceFunc(func() { log.Info("draining: a second signal stops at once") })

@@ -1,0 +1,65 @@
+package cli
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"weir/node"
+	"weir/node/api"
+)
+
+// goOn looks for a failure that the pipeline of --file had before this start of the node. If the node is the whole cluster, goOn applies
+// the file once, so that the pipeline goes on. One node of several may start again for any reason, and with an old file: it only logs the
+// command. The returned function ends the looking.
+func (cfg *startConfig) goOn(ctx context.Context, n *node.Node, log *slog.Logger) (stop func()) {
+	if isStream(cfg.File) {
+		return func() {} // it cannot be read again
+	}
+	f, err := cfg.file()
+	if err != nil {
+		return func() {} // it has changed since the roles were made
+	}
+	ctx, cancel := context.WithTimeout(ctx, goOnWait)
+	var wg sync.WaitGroup
+	wg.Go(func() { // ended by ctx
+		for ; ctx.Err() == nil; time.Sleep(pollEvery) {
+			st, err := n.Status(ctx)
+			p := pipelineOf(st, f.Pipeline.Name)
+			switch {
+			case err != nil || !st.Quorum:
+			case p.State == "failed" && len(st.Nodes) == 1 && p.RecordsIn == 0 && p.GoesOn:
+				r := revision(f)
+				r.Version = p.Version
+				if _, err := n.Apply(ctx, r); err != nil {
+					cfg.sayFailed(log, p, err)
+				} else {
+					log.Info("the pipeline goes on where it had failed", "pipeline", p.Name, "reason", p.Reason)
+				}
+				return
+			case p.State == "failed":
+				cfg.sayFailed(log, p, nil)
+				return
+			case p.RecordsIn > 0 || len(st.Nodes) > 1 && p.State == "running":
+				return
+			}
+		}
+	})
+	return func() { cancel(); wg.Wait() }
+}
+
+// sayFailed logs how a failed pipeline goes on. refused is why this node could not do that; nil: it has not tried.
+func (cfg *startConfig) sayFailed(log *slog.Logger, p api.Pipeline, refused error) {
+	command := "weir apply " + cfg.File
+	for _, name := range slices.Sorted(maps.Keys(cfg.Set)) {
+		command += " --set " + name + "=..." // a value may be a secret
+	}
+	args := []any{"pipeline", p.Name, "reason", p.Reason, "command", command}
+	if refused != nil {
+		args = append(args, "err", refused)
+	}
+	log.Warn("the pipeline has failed: mend the cause, and run the command", args...)
+}
