@@ -27,11 +27,11 @@ func (r Role) cutsOutput() bool { return r.Step != nil && r.Step.Aggregate == ni
 // would do with its lines. A whole role with a program cuts blocks for any role. either says that the other cut would do too.
 func (f *flow) records(role string) (records string, either bool) {
 	r := f.Roles[role]
-	begins := func(is func(tap string) bool) bool { return slices.ContainsFunc(f.begins[role], is) }
+	keyed := func(tap string) bool { return f.cutBeforeGather[tap] != nil }
 	switch t := r.Tap; {
-	case r.cutsOutput() && f.feedsMerge[role] && begins(func(tap string) bool { return f.Roles[tap].Records == "block" }):
+	case r.cutsOutput() && f.feedsMerge[role] && f.blocksFrom(role) != "":
 		return "block", false // the merge goes by the numbers of the lines
-	case f.needsLines(role), r.cutsOutput() && begins(func(tap string) bool { return f.cutBeforeGather[tap] != nil }),
+	case f.needsLines(role), r.cutsOutput() && f.begin(role, "keyed", keyed) != "",
 		t != nil && (t.Follow || t.Jobs != nil || t.HTTP != nil || t.Redis != nil || r.Origin):
 		return "line", false
 	case r.program():

@@ -1,8 +1,6 @@
 package spec
 
 import (
-	"slices"
-
 	"github.com/goccy/go-yaml/ast"
 
 	"weir/topology"
@@ -58,12 +56,9 @@ func (d *decoder) fitsDocument(what string, r Role, seen map[string]ast.Node) er
 // lintDocuments returns what cannot work where a role gets documents.
 func (f *flow) lintDocuments(role string) (texts []string) {
 	if f.Roles[role].Document != nil {
-		for _, from := range f.begins[role] {
-			if f.Roles[from].Records == "block" {
-				texts = append(texts, "gets documents, and role "+from+" cuts blocks of many lines: set records: line there")
-			}
+		if from := f.blocksFrom(role); from != "" {
+			texts = append(texts, "gets documents, and role "+from+" cuts blocks of many lines: set records: line there")
 		}
 	}
-	slices.Sort(texts)
 	return texts
 }

@@ -39,10 +39,10 @@ func (d *decoder) expression(n ast.Node, what string) (e expression, err error) 
 	if _, err := d.expand(n, e.written); err != nil { // it notes the variables without a value
 		return e, err
 	}
-	lenient := *d
+	lenient, scanner := *d, jqScanner{}
 	lenient.lookup = func(name string) (string, bool) { value, _ := d.lookup(name); return value, true }
 	e.text, err = lenient.expandBy(n, e.written, func(before, value, after string) string {
-		value, end := jqValue(before, value), len(e.written)-len(after)
+		value, end := jqValue(scanner.contextOf(before), value), len(e.written)-len(after)
 		e.values = append(e.values, substitution{len(before), len(before) + len(value), strings.LastIndex(e.written[:end], "${"), end})
 		return value
 	})
@@ -67,10 +67,10 @@ func (d *decoder) mistake(e expression, offset int, text string) error {
 // jqLiteral matches the values that stand for themselves outside a string: the numbers and constants of JSON.
 var jqLiteral = regexp.MustCompile(`^(-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?|true|false|null)$`)
 
-// jqValue writes the value of a variable so that it is data, never code, where it follows the text before.
-func jqValue(before, value string) string {
+// jqValue writes the value of a variable so that it is data, never code, in its context.
+func jqValue(context jqContext, value string) string {
 	quoted, _ := json.Marshal(value) // a text can be encoded
-	switch jqContextOf(before) {
+	switch context {
 	case inString:
 		return string(quoted[1 : len(quoted)-1])
 	case inEscape:
@@ -94,11 +94,17 @@ const (
 	inComment
 )
 
-// jqContextOf returns what the end of a text is in.
-func jqContextOf(text string) jqContext {
-	context := inCode
-	var open []jqContext // what goes on behind each open parenthesis
-	for i := 0; i < len(text); i++ {
+// jqScanner goes through the text of a filter once, while that grows.
+type jqScanner struct {
+	at      int // bytes that it has seen
+	context jqContext
+	open    []jqContext // what goes on behind each open parenthesis
+}
+
+// contextOf returns what the end of a text is in. The text begins with that of the last call.
+func (s *jqScanner) contextOf(text string) jqContext {
+	i, context, open := s.at, s.context, s.open
+	for ; i < len(text); i++ {
 		switch c := text[i]; {
 		case context == inEscape && c == '(':
 			context, open = inCode, append(open, inString)
@@ -119,6 +125,7 @@ func jqContextOf(text string) jqContext {
 			context, open = open[len(open)-1], open[:len(open)-1]
 		}
 	}
+	*s = jqScanner{i, context, open}
 	return context
 }
 

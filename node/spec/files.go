@@ -64,13 +64,12 @@ func FillFileName(name string, word func(string) error, text func(string)) error
 // lintFiles returns what cannot work with records that are whole files, and with the names of a sink's files.
 func (f *flow) lintFiles(role string) (texts []string) {
 	say := func(format string, args ...any) { texts = append(texts, fmt.Sprintf(format, args...)) }
-	r, taps := f.Roles[role], f.taps[role]
-	files := slices.IndexFunc(taps, func(tap string) bool { return f.Roles[tap].Records == "file" })
-	if files >= 0 && r.Mode == topology.KindLine {
-		say("has mode: line, and gets whole files from role %s: use mode: each", taps[files])
+	r, files := f.Roles[role], f.filesFrom(role)
+	if files != "" && r.Mode == topology.KindLine {
+		say("has mode: line, and gets whole files from role %s: use mode: each", files)
 	}
 	whole := f.follows[topology.KindWhole][role]
-	if r.Sink == nil || r.Sink.Directory == "" || files >= 0 && !whole || f.follows[topology.KindFrame][role] { // frame can set headers
+	if r.Sink == nil || r.Sink.Directory == "" || files != "" && !whole || f.follows[topology.KindFrame][role] { // frame can set headers
 		return texts
 	}
 	remedy := "set records: file at the tap, or use {id}"
@@ -86,10 +85,14 @@ func (f *flow) lintFiles(role string) (texts []string) {
 	return texts
 }
 
+// filesFrom returns the first tap from which a role gets whole files; "" = none.
+func (f *flow) filesFrom(role string) string {
+	return f.tap(role, "files", func(tap string) bool { return f.Roles[tap].Records == "file" })
+}
+
 // onlyFiles reports whether all that a role gets is whole files.
 func (f *flow) onlyFiles(role string) bool {
-	taps := f.taps[role]
-	return len(taps) > 0 && !slices.ContainsFunc(taps, func(tap string) bool { return f.Roles[tap].Records != "file" })
+	return f.filesFrom(role) != "" && f.tap(role, "text", func(tap string) bool { return f.Roles[tap].Records != "file" }) == ""
 }
 
 // oneDirectory reports whether all files that a pattern matches are in one directory.
@@ -106,13 +109,25 @@ func (f *flow) sameNames(role string) string {
 			return ""
 		}
 	}
-	for _, tap := range f.taps[role] {
+	return f.tap(role, "directories", func(tap string) bool {
 		globs := f.Roles[tap].Tap.Glob
-		if len(globs) > 1 || slices.ContainsFunc(globs, func(glob string) bool { return !oneDirectory(glob) }) {
-			return tap
+		return len(globs) > 1 || slices.ContainsFunc(globs, func(glob string) bool { return !oneDirectory(glob) })
+	})
+}
+
+// sinksMatched returns the sinks whose files one of the patterns matches, sorted.
+func (f *flow) sinksMatched(globs []string) (sinks []string) {
+	for _, glob := range globs {
+		literal := strings.TrimSuffix(glob[:strings.IndexAny(glob+"*", `*?[\`)], "/") // a/** matches a
+		i, _ := slices.BinarySearchFunc(f.sinks, literal, func(w written, path string) int { return strings.Compare(w.path, path) })
+		for ; i < len(f.sinks) && strings.HasPrefix(f.sinks[i].path, literal); i++ {
+			if matches(glob, f.sinks[i].path) {
+				sinks = append(sinks, f.sinks[i].role)
+			}
 		}
 	}
-	return ""
+	slices.Sort(sinks)
+	return slices.Compact(sinks)
 }
 
 // writes is the path of a file that the sink writes, or of one like it; "" = none.

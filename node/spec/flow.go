@@ -5,6 +5,7 @@ package spec
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	"weir/topology"
 )
@@ -14,9 +15,8 @@ type flow struct {
 	*File
 	index *topology.Index
 
-	taps   map[string][]string // by role: the taps upstream of it, sorted
-	begins map[string][]string // by role: the taps, and the roles of mode: whole, where its records begin, sorted
-	sinks  []string            // those that write files, sorted
+	firsts map[question]map[string]string // the answers of first, by role
+	sinks  []written                      // sorted by path
 
 	follows    map[topology.Kind]map[string]bool // by mode: the roles downstream of a program of that mode
 	feedsMerge map[string]bool                   // the roles whose records come to a merge, or to a role that gets documents
@@ -24,11 +24,14 @@ type flow struct {
 	cutBeforeGather map[string]*topology.Edge
 }
 
+// written is a file that a sink writes, or one like it.
+type written struct{ path, role string }
+
 // flow walks the graph, which need not be valid.
 func (f *File) flow() *flow {
 	x := f.Pipeline.Index()
 	fl := &flow{
-		File: f, index: x, taps: make(map[string][]string), begins: make(map[string][]string),
+		File: f, index: x, firsts: make(map[question]map[string]string),
 		follows: make(map[topology.Kind]map[string]bool), cutBeforeGather: make(map[string]*topology.Edge),
 	}
 	var merging, gathering []string
@@ -36,14 +39,8 @@ func (f *File) flow() *flow {
 	for _, name := range slices.Sorted(maps.Keys(f.Roles)) {
 		r := f.Roles[name]
 		modes[r.Mode] = append(modes[r.Mode], name)
-		if r.Tap != nil {
-			appendTo(fl.taps, x.Downstream(nil, name), name)
-		}
-		if r.Kind().Reads() {
-			appendTo(fl.begins, x.Downstream(f.reads, name), name)
-		}
 		if r.Sink != nil && r.Sink.writes() != "" {
-			fl.sinks = append(fl.sinks, name)
+			fl.sinks = append(fl.sinks, written{r.Sink.writes(), name})
 		}
 		if r.Merge != nil || r.Document != nil {
 			merging = append(merging, name)
@@ -52,29 +49,73 @@ func (f *File) flow() *flow {
 			gathering = append(gathering, name)
 		}
 	}
+	slices.SortStableFunc(fl.sinks, func(a, b written) int { return strings.Compare(a.path, b.path) })
 	for mode, roles := range modes {
 		fl.follows[mode] = x.Downstream(nil, roles...)
 	}
 	fl.feedsMerge = x.Upstream(f.reads, merging...)
 	gathered := x.Upstream(f.reads, gathering...)
+	walked := make(map[string]bool) // what is upstream of these has its edge
 	for _, k := range f.Pipeline.Keys {
-		if !k.Key.OfLines() || !gathered[k.To] || f.reads(k.To) {
+		if !k.Key.OfLines() || !gathered[k.To] || f.reads(k.To) || walked[k.To] {
 			continue
 		}
-		delete(gathered, k.To) // its other edges have the same taps
-		for _, tap := range fl.begins[k.To] {
-			if fl.cutBeforeGather[tap] == nil {
-				fl.cutBeforeGather[tap] = &k.Edge
+		walked[k.To] = true
+		for role := range x.Upstream(func(role string) bool { return f.reads(role) || walked[role] }, k.To) {
+			if walked[role] = true; f.reads(role) && fl.cutBeforeGather[role] == nil {
+				fl.cutBeforeGather[role] = &k.Edge
 			}
 		}
 	}
 	return fl
 }
 
-func appendTo(lists map[string][]string, roles map[string]bool, name string) {
-	for role := range roles {
-		lists[role] = append(lists[role], name)
+// question names what first looks for.
+type question struct {
+	name   string
+	begins bool
+}
+
+// tap returns the first tap upstream of a role, by name, of which something is true; "" = none. The answers are kept under the name of
+// the question, so all roles together cost one walk.
+func (f *flow) tap(role, name string, is func(tap string) bool) string {
+	return f.first(role, question{name, false}, func(from string) bool { return f.Roles[from].Tap != nil && is(from) })
+}
+
+// begin is tap for the roles where the records of a role begin: taps, and roles of mode: whole.
+func (f *flow) begin(role, name string, is func(from string) bool) string {
+	return f.first(role, question{name, true}, func(from string) bool { return f.reads(from) && is(from) })
+}
+
+func (f *flow) first(role string, q question, is func(string) bool) string {
+	if f.firsts[q] == nil {
+		f.firsts[q] = make(map[string]string)
 	}
+	first, known := f.firsts[q][role]
+	if known {
+		return first
+	}
+	f.firsts[q][role] = "" // which ends a cycle
+	consider := func(from string) {
+		if from != "" && (first == "" || from < first) {
+			first = from
+		}
+	}
+	for _, e := range f.index.In(role) {
+		if is(e.From) {
+			consider(e.From)
+		}
+		if !q.begins || !f.reads(e.From) {
+			consider(f.first(e.From, q, is))
+		}
+	}
+	f.firsts[q][role] = first
+	return first
+}
+
+// blocksFrom returns the first role that cuts the records of a role as blocks; "" = none.
+func (f *flow) blocksFrom(role string) string {
+	return f.begin(role, "blocks", func(from string) bool { return f.Roles[from].Records == "block" })
 }
 
 // reads reports whether records begin at a role.

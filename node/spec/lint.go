@@ -116,10 +116,8 @@ func (f *flow) lintWhole(name string) (texts []string) {
 				"set nodes: 1, or give the edge %s a key", r.Nodes, e))
 		}
 	}
-	for _, from := range f.taps[name] {
-		if f.Roles[from].Tap.endless() && r.Every == 0 {
-			texts = append(texts, fmt.Sprintf("%s when all lines are there, and role %s never ends: set every: 1m, for example", waits, from))
-		}
+	if from := f.tap(name, "endless", func(tap string) bool { return f.Roles[tap].Tap.endless() }); from != "" && r.Every == 0 {
+		texts = append(texts, fmt.Sprintf("%s when all lines are there, and role %s never ends: set every: 1m, for example", waits, from))
 	}
 	return texts
 }
@@ -171,25 +169,31 @@ func (f *flow) lintInput(name string) (texts []string) {
 			say("starts its program for each of up to 256 parts of a block, since the edge %s has a key: mode: line starts it once", e)
 		}
 	}
-	for _, from := range f.taps[name] {
-		t := f.Roles[from]
-		switch {
-		case !slices.Contains(f.begins[name], from): // it gets the results of a whole role
-		case t.Tap.Follow && t.Records == "line" && r.Mode == topology.KindEach && !f.needsLines(from):
-			say("starts its program anew for each line that role %s follows, some 200 a second: set records: block there, which may "+
-				"repeat lines after a fault, or use mode: line, with a program that answers each line by one", from)
-		case (t.Tap.Stdin || t.Tap.program()) && t.Records == "line" && t.AnyRecords && r.Mode == topology.KindEach &&
-			f.index.Has(topology.Edge{From: from, To: name}) && r.Rate == 0:
-			say("starts its program anew for each line of role %s, some 200 a second: set records: block there, if all roles that "+
-				"read it take many lines at once", from)
-		case r.Mode == topology.KindEach && t.Records == "line" && f.written[from].Records == "" && t.Tap.Jobs == nil && f.feedsMerge[from]:
-			say("starts its program anew for each line, some 200 a second, as what role %s reads is merged: mode: line does 20,000, with a "+
-				"program that answers each line by one", from)
-		case r.posts() && t.Records == "block" && f.written[from].Records == "":
-			say("posts blocks of many lines, as role %s cuts them: set records: line there for a request a line, or records: block if "+
-				"that is meant", from)
+	blame := func(applies bool, question string, is func(from string, t Role) bool, format string) {
+		if !applies {
+			return
+		}
+		if tap := f.begin(name, question, func(from string) bool { return f.Roles[from].Tap != nil && is(from, f.Roles[from]) }); tap != "" {
+			say(format, tap)
 		}
 	}
+	blame(r.Mode == topology.KindEach, "followed", func(from string, t Role) bool {
+		return t.Tap.Follow && t.Records == "line" && !f.needsLines(from)
+	}, "starts its program anew for each line that role %s follows, some 200 a second: set records: block there, which may "+
+		"repeat lines after a fault, or use mode: line, with a program that answers each line by one")
+	for _, e := range f.index.In(name) {
+		t := f.Roles[e.From]
+		if t.Tap != nil && (t.Tap.Stdin || t.Tap.program()) && t.Records == "line" && t.AnyRecords && r.Mode == topology.KindEach && r.Rate == 0 {
+			say("starts its program anew for each line of role %s, some 200 a second: set records: block there, if all roles that "+
+				"read it take many lines at once", e.From)
+		}
+	}
+	blame(r.Mode == topology.KindEach, "merged", func(from string, t Role) bool {
+		return t.Records == "line" && f.written[from].Records == "" && t.Tap.Jobs == nil && f.feedsMerge[from]
+	}, "starts its program anew for each line, some 200 a second, as what role %s reads is merged: mode: line does 20,000, with a "+
+		"program that answers each line by one")
+	blame(r.posts(), "posted", func(from string, t Role) bool { return t.Records == "block" && f.written[from].Records == "" },
+		"posts blocks of many lines, as role %s cuts them: set records: line there for a request a line, or records: block if that is meant")
 	if r.Sink != nil && r.Sink.Directory != "" {
 		if tap := f.sameNames(name); tap != "" {
 			say("names files without their directory, and role %s reads several: files of one name replace each other, so add {dir}", tap)
@@ -204,10 +208,8 @@ func (f *flow) lintInput(name string) (texts []string) {
 			break
 		}
 	}
-	for _, sink := range f.sinks {
-		if slices.ContainsFunc(r.Tap.Glob, func(glob string) bool { return matches(glob, f.Roles[sink].Sink.writes()) }) {
-			say("has a glob that matches the file of role %s, so that a run reads the result of the last one: write that to another directory", sink)
-		}
+	for _, sink := range f.sinksMatched(r.Tap.Glob) {
+		say("has a glob that matches the file of role %s, so that a run reads the result of the last one: write that to another directory", sink)
 	}
 	return texts
 }

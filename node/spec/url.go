@@ -17,7 +17,7 @@ func (d *decoder) url(n ast.Node, schemes ...string) (URL, error) {
 	written, err := d.text(n, "url")
 	s := written
 	if err == nil {
-		s, err = d.expandBy(n, written, escape)
+		s, err = d.expandBy(n, written, new(escaper).escape)
 	}
 	if err != nil || strings.Contains(s, "${") || strings.Contains(s, asWrittenMark) {
 		return URL(s), err // a variable without a value
@@ -51,15 +51,24 @@ func authority(rest string) int {
 	return len(rest)
 }
 
+// escaper goes through an address while that grows.
+type escaper struct {
+	seen        int  // bytes of it, once its path has begun
+	path, query bool // they have begun
+}
+
 // escape returns a value as its place in an address needs it. before and after are the text around it. A value at the
 // beginning is an address itself, and one behind the @ is a host: these stay as they are.
-func escape(before, value, after string) string {
-	_, rest, inside := strings.Cut(before, "://")
+func (e *escaper) escape(before, value, after string) string {
+	rest, inside := before[e.seen:], true
+	if !e.path {
+		_, rest, inside = strings.Cut(before, "://")
+	}
 	if !inside || strings.Contains(value, asWrittenMark) {
 		return value
 	}
-	if authority(rest) < len(rest) {
-		if strings.ContainsAny(rest, "?#") {
+	if e.path = e.path || authority(rest) < len(rest); e.path {
+		if e.seen, e.query = len(before), e.query || strings.ContainsAny(rest, "?#"); e.query {
 			return escapeAll(value)
 		}
 		return (&url.URL{Path: value}).EscapedPath()
