@@ -82,3 +82,31 @@ func BenchmarkTables(b *testing.B) {
 		})
 	}
 }
+
+// BenchmarkRefused writes a block of which the table refuses every tenth line. The time of a line should not grow with the block.
+func BenchmarkRefused(b *testing.B) {
+	path, url := filepath.Join(b.TempDir(), "x.db"), servertest.Postgres(b).URL()
+	column := Column{Name: "n", JSON: "n"}
+	postgres, err := Postgres(url, "t", column)
+	if err != nil {
+		b.Fatal(err)
+	}
+	for _, store := range []struct {
+		driver, name string
+		sink         stream.Sink
+	}{{"sqlite", path, SQLite(path, "t", column)}, {"pgx", url, postgres}} {
+		execSQL(b, openSQL(b, store.driver, store.name), `CREATE TABLE t (id bytea, line int, n int CHECK (n % 10 <> 9), UNIQUE (id, line))`)
+		for _, n := range []int{1000, 10_000} {
+			b.Run(fmt.Sprint(store.driver, "/", n), func(b *testing.B) {
+				rs := block(counted(n)...)
+				for b.Loop() {
+					if rs[0].ID.Seq++; !stream.IsPoison(store.sink.Write(b.Context(), rs, stream.Seen{})) {
+						b.Fatal("no line is refused")
+					}
+				}
+				b.ReportMetric(float64(b.N*n)/b.Elapsed().Seconds(), "lines/s")
+			})
+		}
+		_ = store.sink.Close()
+	}
+}

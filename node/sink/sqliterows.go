@@ -7,6 +7,7 @@ import (
 	"math/bits"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"unicode/utf8"
 
 	"weir/internal/jq"
@@ -19,6 +20,9 @@ const (
 	statementRowsMax   = 64
 	statementValuesMax = 256
 )
+
+// statementsAheadMax is how many statements wait for SQLite: some milliseconds of its work, so that it does not wait for the scheduler.
+const statementsAheadMax = 16
 
 // form is what the text of an INSERT depends on.
 type form struct {
@@ -54,7 +58,6 @@ type sqliteRows struct {
 	tx       *sql.Tx
 	apart    bool
 	prepared map[form]*sql.Stmt // they end with tx
-	args     []any
 }
 
 // insert inserts rows. With apart, a Poison takes back these rows alone.
@@ -78,46 +81,71 @@ func (w *sqliteRows) insert(ctx context.Context, part []row) error {
 	return err
 }
 
-// insertAll inserts rows by statements whose sizes are powers of two, so that there are few to prepare.
-func (w *sqliteRows) insertAll(ctx context.Context, part []row) error {
-	for len(part) > 0 {
-		most := min(len(part), statementRowsMax, max(1, statementValuesMax/len(w.columns)))
-		n := 1 << (bits.Len(uint(most)) - 1)
-		if err := w.execute(ctx, part[:n]); err != nil {
-			return err
-		}
-		part = part[n:]
-	}
-	return nil
+// statement is an INSERT with its arguments, or the error of a row that would have been in it.
+type statement struct {
+	form
+	args []any
+	err  error
 }
 
-// execute inserts rows by one statement.
-func (w *sqliteRows) execute(ctx context.Context, part []row) (err error) {
+// insertAll inserts rows by statements whose sizes are powers of two, so that there are few to prepare. Another goroutine reads
+// the lines while SQLite works.
+func (w *sqliteRows) insertAll(ctx context.Context, part []row) error {
+	statements := make(chan statement, statementsAheadMax)
+	var stop atomic.Bool
+	go func() { // it ends with the rows, or at stop; the loop below takes all that it sends
+		defer close(statements)
+		most := min(statementRowsMax, max(1, statementValuesMax/len(w.columns)))
+		for len(part) > 0 && !stop.Load() {
+			n := 1 << (bits.Len(uint(min(len(part), most))) - 1)
+			statements <- w.statement(ctx, part[:n])
+			part = part[n:]
+		}
+	}()
+	var err error
+	for s := range statements {
+		if err == nil {
+			err = w.execute(ctx, s)
+			stop.Store(err != nil)
+		}
+	}
+	return err
+}
+
+// statement is the one that inserts these rows.
+func (w *sqliteRows) statement(ctx context.Context, part []row) statement {
 	f := form{rows: len(part), adjacent: !w.upserts(), orFail: !w.apart && len(part) > 1}
 	for i := range part {
 		f.adjacent = f.adjacent && part[i].line == part[0].line+int32(i) && bytes.Equal(part[i].id, part[0].id)
 	}
-	w.args = w.args[:0]
+	args := make([]any, 0, 2+len(part)*len(w.columns))
 	for i := range part {
 		values, err := w.fields.of(ctx, &part[i])
 		if err != nil {
-			return err
+			return statement{err: err}
 		}
 		if !w.upserts() && (i == 0 || !f.adjacent) {
-			w.args = append(w.args, part[i].id, int64(part[i].line))
+			args = append(args, part[i].id, int64(part[i].line))
 		}
 		for _, v := range values {
-			w.args = append(w.args, v.bound())
+			args = append(args, v.bound())
 		}
 	}
-	statement := w.prepared[f]
-	if statement == nil {
-		if statement, err = w.tx.PrepareContext(ctx, w.insertText(f)); err != nil {
+	return statement{form: f, args: args}
+}
+
+func (w *sqliteRows) execute(ctx context.Context, s statement) (err error) {
+	if s.err != nil {
+		return s.err
+	}
+	prepared := w.prepared[s.form]
+	if prepared == nil {
+		if prepared, err = w.tx.PrepareContext(ctx, w.insertText(s.form)); err != nil {
 			return err
 		}
-		w.prepared[f] = statement
+		w.prepared[s.form] = prepared
 	}
-	_, err = statement.ExecContext(ctx, w.args...)
+	_, err = prepared.ExecContext(ctx, s.args...)
 	return err
 }
 

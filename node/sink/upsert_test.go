@@ -28,7 +28,7 @@ func block(lines ...string) []stream.Record {
 	return rs
 }
 
-func openSQL(t *testing.T, driver, name string) *sql.DB {
+func openSQL(t testing.TB, driver, name string) *sql.DB {
 	db, err := sql.Open(driver, name)
 	if err != nil {
 		t.Fatal(err)
@@ -37,7 +37,7 @@ func openSQL(t *testing.T, driver, name string) *sql.DB {
 	return db
 }
 
-func execSQL(t *testing.T, db *sql.DB, text string) {
+func execSQL(t testing.TB, db *sql.DB, text string) {
 	t.Helper()
 	if _, err := db.Exec(text); err != nil {
 		t.Fatal(err)
