@@ -127,9 +127,10 @@ type emitter struct {
 	b *Batch
 	i int
 
-	held    Out    // its slices are parts of buf
-	buf     []byte // kept from batch to batch
-	spare   []byte // another, for an output on its way
+	held    Out               // its slices are parts of buf
+	buf     []byte            // kept from batch to batch
+	spare   []byte            // another, for an output on its way
+	headers map[string]string // of held; kept as buf is
 	has     bool
 	ordinal int    // of the held output
 	errs    int    // outputs at PortErr so far
@@ -257,7 +258,17 @@ func (e *emitter) header(o *Out) map[string]string {
 func (e *emitter) hold(o *Out) {
 	e.buf = append(append(e.buf[:0], o.Body...), o.Key...)
 	n := len(o.Body)
-	e.held = Out{Body: e.buf[:n:n], Header: maps.Clone(o.Header), Port: o.Port}
+	e.held = Out{Body: e.buf[:n:n], Port: o.Port}
+	if e.has { // the output before has the map
+		e.headers = nil
+	}
+	if o.Header != nil {
+		if clear(e.headers); e.headers == nil {
+			e.headers = make(map[string]string, len(o.Header))
+		}
+		maps.Copy(e.headers, o.Header)
+		e.held.Header = e.headers
+	}
 	if o.Key != nil {
 		e.held.Key = e.buf[n:]
 	}

@@ -50,11 +50,15 @@ var steps = map[string]struct {
 		Config{JQ: ".a"}, block("1", "\ufeff{\"a\":1}\r", "", " \t\r", "\ufeff", "x", "\ufeff{\"a\":2}", ""),
 		ports{"": {"1\n2"}}, []string{"x | line 5 of the input: no JSON…"},
 	},
-	"no output":       {Config{JQ: "empty"}, block("", "1", "2"), ports{"": nil}, nil},
-	"raw":             {Config{JQ: ".", Raw: true}, block("", `"a\nb"`, `""`, `[1]`, `""`), ports{"": {"a\nb\n\n[1]\n"}}, nil},
-	"one empty line":  {Config{JQ: ".", Raw: true}, block("", `""`), ports{"": {""}}, nil},
-	"cut at the most": {Config{JQ: ".", Raw: true, RecordMax: 5}, block("", "12", "34", `""`, "56789", `""`), ports{"": {"12\n34", "", "56789", ""}}, nil},
-	"one to one":      {Config{JQ: ".[]", Raw: true, OneToOne: true, RecordMax: 3}, block("", `[1,"",2]`, `[3,""]`), ports{"": {"1", "", "2", "3", ""}}, nil},
+	"no output":      {Config{JQ: "empty"}, block("", "1", "2"), ports{"": nil}, nil},
+	"raw":            {Config{JQ: ".", Raw: true}, block("", `"a\nb"`, `""`, `[1]`, `""`), ports{"": {"a\nb\n\n[1]\n"}}, nil},
+	"one empty line": {Config{JQ: ".", Raw: true}, block("", `""`), ports{"": {""}}, nil},
+	"cut at the most": {
+		Config{JQ: ".", Raw: true, RecordMax: 5}, block("", "12", "34", `""`, "56789", `""`), ports{"": {"12\n34", "", "56789", ""}}, nil,
+	},
+	"one to one": {
+		Config{JQ: ".[]", Raw: true, OneToOne: true, RecordMax: 3}, block("", `[1,"",2]`, `[3,""]`), ports{"": {"1", "", "2", "3", ""}}, nil,
+	},
 	"a line that fails leaves no output": {
 		Config{JQ: ".[] | . + 1"}, block("7 in.jsonl", "[1]", `[2,"x"]`, "[3]"),
 		ports{"": {"2\n4"}}, []string{`[2,"x"] | line 8 of in.jsonl: …`},
@@ -65,7 +69,10 @@ var steps = map[string]struct {
 	},
 	"no number": {
 		Config{JQ: "."}, block("", "x", "1", "x"+strings.Repeat("ä", 30)), ports{"": {"1"}},
-		[]string{`x | the line "x": no JSON…`, "x" + strings.Repeat("ä", 30) + ` | the line that begins "x` + strings.Repeat("ä", 19) + `": no JSON…`},
+		[]string{
+			`x | the line "x": no JSON…`,
+			"x" + strings.Repeat("ä", 30) + ` | the line that begins "x` + strings.Repeat("ä", 19) + `": no JSON…`,
+		},
 	},
 	"route": {
 		Config{Routes: bySize}, block("1", `{"n": 10}`, `{"n": 11.0}`, `{"n":0}`, "{", `{ "n":1}`, "[]", `{"n":12}`),
@@ -140,7 +147,9 @@ func TestCombine(t *testing.T) {
 		long := `{"k":"` + strings.Repeat("l", 60) + `","n":1}`
 		lines := []string{`{"k":"a","n":1}`, `{"k":"a","n":"x"}`, `{"k":"b","n":5}`, `{"k":"a","n":2}`}
 		r.run(r.step(Config{Combine: counted, RecordMax: 60}, r.sinks("")), block("1", lines...), block("5", append(lines, long)...))
-		same(t, "letters", r.dead(), []string{lines[1] + " | line 2 of…", lines[1] + " | line 6 of…", long + " | line 9 of the input: its output has…"})
+		same(t, "letters", r.dead(), []string{
+			lines[1] + " | line 2 of…", lines[1] + " | line 6 of…", long + " | line 9 of the input: its output has…",
+		})
 		a, _ := aggregate.Compile(*counted)
 		var result bytes.Buffer
 		if err := a.Reduce(t.Context(), strings.NewReader(strings.Join(r.bodies(""), "\n")+"\n"), &result, t.TempDir()); err != nil {
@@ -201,7 +210,8 @@ func TestWithoutAPlaceForLetters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.keep = nil
-		reason := r.feed(r.step(Config{Role: "short", JQ: `if . == 2 then error("two") end`}, r.sinks("")), 1, block("1233 in.jsonl", "1", "2", "x"))
+		short := r.step(Config{Role: "short", JQ: `if . == 2 then error("two") end`}, r.sinks(""))
+		reason := r.feed(short, 1, block("1233 in.jsonl", "1", "2", "x"))
 		if !strings.HasPrefix(reason, "role short: line 1234 of in.jsonl: ") || !strings.HasSuffix(reason, "two (exit 65)") {
 			t.Errorf("the run stops with %q", reason)
 		}
@@ -247,7 +257,7 @@ func TestDeadline(t *testing.T) {
 	})
 }
 
-// BenchmarkStep has a tap, a step and a sink, with blocks and with records of one line. An operation is a line.
+// BenchmarkStep has a tap, a step and a sink, with blocks and with records of one line, both numbered. An operation is a line.
 func BenchmarkStep(b *testing.B) {
 	const doc = `{"k":"/index.html","n":200,"user":{"id":12345,"country":"DE"},"agent":"Mozilla/5.0 (X11; Linux x86_64) Firefox/128.0"}`
 	const log = `10.0.0.1 - - [10/Oct/2025:13:55:36 +0000] "GET /index.html HTTP/1.1" 200 2326 "-" "Mozilla/5.0 (X11; Linux x86_64)"`
@@ -257,17 +267,14 @@ func BenchmarkStep(b *testing.B) {
 	} {
 		for _, lines := range []int{1, 4000} {
 			b.Run(fmt.Sprint(cfg.Role, "/", lines), func(b *testing.B) {
-				r, line, at := newRig(b), doc, ""
+				r, line := newRig(b), doc
 				if cfg.Parse != nil {
 					line = log
-				}
-				if lines > 1 {
-					at = "1 in"
 				}
 				drop := r.inlet(stream.InletConfig{Handler: stream.Each(func(context.Context, stream.Record, stream.Emitter) error { return nil })})
 				b.ReportAllocs()
 				b.SetBytes(int64(len(line) + 1))
-				if reason := r.feed(r.step(cfg, plain(drop)), b.N/lines, block(at, slices.Repeat([]string{line}, lines)...)); reason != "" {
+				if reason := r.feed(r.step(cfg, plain(drop)), b.N/lines, block("123456 in.jsonl", slices.Repeat([]string{line}, lines)...)); reason != "" {
 					b.Fatal(reason)
 				}
 			})
