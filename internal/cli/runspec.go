@@ -9,9 +9,11 @@ import (
 	"slices"
 
 	"weir/node/spec"
-	"weir/stream"
 	"weir/topology"
 )
+
+// capacityDefault is how many requests a node of an http role makes at once, unless the file says otherwise (stream.CapacityDefault).
+const capacityDefault = 50
 
 // pipedBytesMax is how much is read of a pipeline file that is a pipe, in bytes. It is more than spec.Parse accepts.
 const pipedBytesMax = 1 << 20
@@ -66,7 +68,7 @@ func onOneNode(f *spec.File) {
 		switch {
 		case r.Nodes < 2, r.Mode == topology.KindWhole:
 		case r.HTTP != nil:
-			r.Capacity = min(r.Nodes*cmp.Or(r.Capacity, stream.CapacityDefault), capacityMax)
+			r.Capacity = min(r.Nodes*cmp.Or(r.Capacity, capacityDefault), capacityMax)
 		case (len(r.Exec) > 0 || r.Sh != "") && (r.Mode == topology.KindEach || !keyed):
 			r.Procs = min(r.Nodes*cmp.Or(r.Procs, runtime.NumCPU()), procsMax)
 			r.Capacity = min(r.Nodes*r.Capacity, capacityMax)
