@@ -78,8 +78,10 @@ func (p *Peek) see(r *wire.Record) {
 		return
 	}
 	p.seen = append(p.seen, Peeked{
-		ID:    ID{Source: r.Source, Gen: r.Gen, Seq: r.Seq, Path: r.Path},
-		Out:   Out{Body: bytes.Clone(r.Body[:min(len(r.Body), PeekBytesMax)]), Key: bytes.Clone(r.Key), Header: maps.Clone(r.Header)},
+		ID: ID{Source: r.Source, Gen: r.Gen, Seq: r.Seq, Path: r.Path},
+		Out: Out{
+			Body: bytes.Clone(r.Body[:min(len(r.Body), PeekBytesMax)]), Key: bytes.Clone(r.Key), Header: maps.Clone(withoutAt(r.Header)),
+		},
 		Bytes: len(r.Body),
 	})
 }
