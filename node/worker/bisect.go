@@ -199,7 +199,7 @@ func (b *bisection) deadLine(text []byte, line int, why error) {
 	if len(reason) > reasonMax {
 		reason = reason[:reasonMax]
 	}
-	header := maps.Clone(unnumbered(b.r.Header))
+	header := maps.Clone(b.r.Header)
 	if header == nil {
 		header = make(map[string]string)
 	}

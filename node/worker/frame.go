@@ -257,7 +257,7 @@ func (d *frameChild) take(ctx context.Context, a *answer) error {
 // emit hands on the output of an answer, if it has one.
 func (d *frameChild) emit(ctx context.Context, j *job, a *answer) error {
 	r := j.record()
-	out := stream.Out{Body: a.Body64, Key: r.Key, Header: unnumbered(r.Header), Port: a.Port}
+	out := stream.Out{Body: a.Body64, Key: r.Key, Header: r.Header, Port: a.Port}
 	switch {
 	case a.Body != nil:
 		out.Body = []byte(*a.Body)

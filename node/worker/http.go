@@ -103,12 +103,12 @@ func (h *poster) handle(ctx context.Context, r stream.Record, em stream.Emitter)
 		if text, some = slices.Clip(answer), true; !had {
 			return nil
 		}
-		return em.Emit(ctx, stream.Out{Body: full, Key: r.Key, Header: unnumbered(r.Header)})
+		return em.Emit(ctx, stream.Out{Body: full, Key: r.Key, Header: r.Header})
 	})
 	if !some || err != nil && !stream.IsPoison(err) {
 		return err
 	}
-	return cmp.Or(em.Emit(ctx, stream.Out{Body: text, Key: r.Key, Header: unnumbered(r.Header)}), err)
+	return cmp.Or(em.Emit(ctx, stream.Out{Body: text, Key: r.Key, Header: r.Header}), err)
 }
 
 // post makes a request, and returns the body of a 2xx.

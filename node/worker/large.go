@@ -3,7 +3,6 @@ package worker
 import (
 	"bytes"
 	"context"
-	"maps"
 
 	"weir/stream"
 )
@@ -56,18 +55,9 @@ func (p *program) emitLines(ctx context.Context, text []byte, r *stream.Record, 
 		if head, text = p.cutRecord(text); head == nil {
 			return p.tooMuch()
 		}
-		if err := em.Emit(ctx, stream.Out{Body: head, Key: r.Key, Header: unnumbered(r.Header)}); err != nil {
+		if err := em.Emit(ctx, stream.Out{Body: head, Key: r.Key, Header: r.Header}); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// unnumbered returns the headers for what a program makes of a record: its lines are not those of the input.
-func unnumbered(header map[string]string) map[string]string {
-	if _, has := header[stream.HeaderAt]; has {
-		header = maps.Clone(header)
-		delete(header, stream.HeaderAt)
-	}
-	return header
 }

@@ -29,7 +29,7 @@ func TestLargeBlock(t *testing.T) {
 			runs := filepath.Join(t.TempDir(), "runs")
 			p, ctx := start(t, Config{Sh: "echo >>" + runs + "; " + tc.sh, BlockMax: 4 << 20})
 			r := record(block)
-			r.Header = map[string]string{stream.HeaderAt: "1 in", "host": "h"}
+			r.Header = map[string]string{"host": "h"}
 			var em fakeEmitter
 			if err := p.handle(ctx, r, &em); err != nil {
 				t.Fatal(err)
