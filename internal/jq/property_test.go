@@ -155,6 +155,11 @@ func TestCompiledCodeAgreesWithGojq(t *testing.T) {
 		var succeeded, fast, compiled int
 		for range *drawn {
 			text := g.filter('X', 1+g.IntN(4))
+			// Entries come in the document's order here and sorted in gojq, so another one may fail first.
+			entries := strings.Contains(text, "_entries")
+			if entries {
+				text = strings.ReplaceAll(text, "catch .", "catch 0")
+			}
 			p, err := Compile(".o.o.n, .l", text) // the first adds places of its own
 			if err != nil {
 				t.Fatalf("seed %d: %s: %v", seed, text, err)
@@ -185,8 +190,8 @@ func TestCompiledCodeAgreesWithGojq(t *testing.T) {
 					}
 				}
 				want := byGojq(t, code, line)
-				if err != nil && strings.Contains(text, "_entries") && strings.HasPrefix(strings.Join(want, ""), "fails: ") {
-					continue // entries come in the document's order here, so another one may fail first
+				if err != nil && entries && strings.HasPrefix(strings.Join(want, ""), "fails: ") {
+					continue
 				}
 				if !slices.Equal(got, want) {
 					t.Errorf("seed %d: %s\non   %s\ngot  %s\nwant %s", seed, text, line, got, want)
