@@ -10,7 +10,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,7 +17,6 @@ import (
 	"weir/node"
 	"weir/node/admin"
 	"weir/node/api"
-	"weir/topology"
 )
 
 // runNode is the name of the one node of `run`. No node of `up` has it, since their names end in a number.
@@ -175,19 +173,11 @@ func (s *solo) run(ctx context.Context, n *node.Node) {
 	switch {
 	case s.stopping:
 		s.err = cmp.Or(s.err, err)
-	case p.State == "failed" && p.RecordsIn > 0 && !s.losesInput(): // while it drained
+	case p.State == "failed" && p.RecordsIn > 0: // while it drained
 		s.stop(s.cfg.failure(p))
 	default:
 		s.stop(cmp.Or(err, fmt.Errorf("node %s was drained before pipeline %s had finished", runNode, p.Name)))
 	}
-}
-
-// losesInput reports whether the pipeline fails by the mere end of the node, which takes the input of a whole role with it.
-func (s *solo) losesInput() bool {
-	return s.cfg.DataDir == "" && slices.ContainsFunc(s.served, func(n plannedNode) bool {
-		r := s.spec.Roles[n.Role]
-		return r.Mode == topology.KindWhole && r.Every == 0
-	})
 }
 
 // ownError returns the first part of an error of node.RunToEnd that is not errStopped.

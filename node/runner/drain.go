@@ -46,7 +46,9 @@ const (
 // If all nodes stop at the same time, there may be no leader to take the leave. Then Drain returns an error after LeaveTimeout, when the
 // nodes that send to this one have ended too.
 func (rn *Runner) Drain(ctx context.Context) error {
-	rn.failLost(ctx)
+	if len(rn.Consensus.State().Roster) > 1 { // else nobody is left to hear of it, and a failure would end the roles that can still finish
+		rn.failLost(ctx)
+	}
 	defer rn.failEmptied(ctx)
 	var stays error // why the log has not taken the leave
 	roles := make(map[*roleRun]*progress)
