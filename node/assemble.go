@@ -32,6 +32,10 @@ type AssembleOptions struct {
 	Stdout  io.Writer       // of a stdout sink; nil = os.Stdout
 	Keep    bool            // a sink renames the file of an earlier run; false: the sink replaces the file
 	Log     *slog.Logger    // nil = discard
+
+	// Memory is that of each node, in bytes, if all nodes of the pipeline are in this process and have these options; else 0. Taps then
+	// fit their blocks to the input and the machine.
+	Memory int64
 }
 
 // generatedSize is the default size of a generated line, in bytes.
@@ -113,7 +117,7 @@ func assembleProgram(f *spec.File, name string, made *Role, opt AssembleOptions)
 	made.Handler, err = worker.New(worker.Config{
 		Exec: r.Exec, Sh: r.Sh, Dir: f.Dir, Line: r.Mode == topology.KindLine, Frame: r.Mode == topology.KindFrame,
 		Deadline: r.Deadline, Attempts: r.Attempts, Document: r.Document,
-		Procs: procs, OK: r.OK, RecordMax: f.Pipeline.RecordMax,
+		Procs: procs, OK: r.OK, RecordMax: f.Pipeline.RecordMax, BlockMax: largeBlocks(f, name, opt),
 		Pipeline: f.Pipeline.Name, Role: name, Node: string(opt.Node),
 		Log: opt.Log,
 	})
@@ -269,11 +273,12 @@ func assembleTap(f *spec.File, name string, r spec.Role, opt AssembleOptions) (s
 	cfg := tap.Config{
 		Block: r.Records == "block", BlockBytes: r.Block, Files: r.Records == "file", CSV: r.Tap.CSV,
 		RecordMax: f.Pipeline.RecordMax, Shared: r.Shared, Watch: r.Tap.Watch, Attempts: r.Attempts, Log: opt.Log,
-		Numbered: f.Numbers(name), Workers: workers(f, name),
+		Numbered: f.Numbers(name),
 	}
 	if opt.DataDir != "" {
 		cfg.LedgerDir = filepath.Join(opt.DataDir, "ledgers", f.Pipeline.Name, name)
 	}
+	cfg.Workers, cfg.BlockMax = planBlocks(f, name, opt)
 	if r.Origin {
 		host, _ := os.Hostname() // Linux always has one
 		cfg.Origin = &tap.Origin{Host: host}

@@ -41,17 +41,6 @@ func assembleStep(f *spec.File, name string, made *Role, opt AssembleOptions) (e
 	return err
 }
 
-// workers is how many handlers or processes work on the blocks of a role at once, where its nodes are like this one.
-func workers(f *spec.File, name string) int {
-	most := 1
-	for _, e := range f.Pipeline.Graph.Out(name) {
-		if r := f.Roles[e.To]; !r.Kind().Ends() {
-			most = max(most, r.Nodes*cmp.Or(r.Procs, runtime.NumCPU()))
-		}
-	}
-	return most
-}
-
 // capacityMax is the most records that a role works on at once: the most credit that it gives.
 const capacityMax = 4096
 

@@ -24,6 +24,9 @@ type OutletConfig struct {
 	// behind it on the same node always have memory.
 	Share     int64
 	RecordMax int // bytes of a body; 0 = RecordBytesMax
+	// BlockMax is the most bytes of a tap's blocks, where these may be above RecordMax. Then only Share bounds the bytes of a window,
+	// since each worker needs a block.
+	BlockMax int
 	// Fail is called once, with the reason why the run must stop: a record failed too often, or a role can never work. It
 	// must not block.
 	Fail func(reason string, exitCode int)
@@ -125,7 +128,7 @@ type parent struct {
 
 // check refuses an output that no link could carry.
 func (o *Outlet) check(out *Out) error {
-	if len(out.Body) > o.cfg.RecordMax {
+	if len(out.Body) > max(o.cfg.RecordMax, o.cfg.BlockMax) {
 		return fmt.Errorf("a record of %d bytes: at most %d (key record-max)", len(out.Body), o.cfg.RecordMax)
 	}
 	if out.Key != nil || out.Header != nil {
@@ -415,7 +418,7 @@ func pendingBytes(need int) int64 {
 
 // fits reports whether s may pin size bytes more.
 func (o *Outlet) fits(s *Sender, size int64) bool {
-	return (s.pinned+size <= windowBytes || s.win.records == 0) && o.room(size)
+	return (s.pinned+size <= windowBytes || s.win.records == 0 || o.cfg.BlockMax > 0) && o.room(size)
 }
 
 // room reports whether the outlet may pin size bytes more.

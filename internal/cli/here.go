@@ -98,6 +98,9 @@ const memoryLeast = 1 << 20
 // node makes the node of that number, from 1. It serves the roles that have so many nodes.
 func (h *here) node(cfg node.Config, number int) (*node.Node, error) {
 	opt := node.AssembleOptions{Node: cfg.ID, DataDir: cfg.DataDir, Log: cfg.Log, Stdin: os.Stdin, Stdout: os.Stdout}
+	if h.join == "" {
+		opt.Memory = cfg.Memory
+	}
 	for _, name := range h.file.Pipeline.Graph.Roles() {
 		if r := h.file.Roles[name]; r.Nodes < number || h.join != "" && r.Sh != "" || r.Tap != nil && r.Tap.Put {
 			continue

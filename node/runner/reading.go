@@ -205,8 +205,12 @@ func (t *tapRunner) renew(run *sourceRun, gen uint64, why error) error {
 			"role", rr.key.Role, "partition", run.part.name, "read", run.acked.Next, "err", why)
 		return t.next(run, gen, nil)
 	}
-	rr.Log.Warn("the input has changed while it was read: what was not acked is read anew, and may come twice",
-		"role", rr.key.Role, "partition", run.part.name, "read", run.acked.Next, "err", why)
+	if _, routine := why.(interface{ Routine() bool }); routine {
+		rr.Log.Info("a partition is read on, as a new generation", "role", rr.key.Role, "partition", run.part.name, "err", why)
+	} else {
+		rr.Log.Warn("the input has changed while it was read: what was not acked is read anew, and may come twice",
+			"role", rr.key.Role, "partition", run.part.name, "read", run.acked.Next, "err", why)
+	}
 	ledger, err := t.rereads.Ledger(run.ctx, run.part.here, ledger, run.acked.Position)
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -98,6 +99,14 @@ type roleRun struct {
 	held       string // why the first record of a partition is held back; "": it is not
 }
 
+// blockMax is the most bytes of a block that a tap cuts, or a handler takes, whatever record-max is; 0: record-max holds.
+func blockMax(tapOrHandler any) int {
+	if of, ok := tapOrHandler.(interface{ BlockMax() int }); ok {
+		return of.BlockMax()
+	}
+	return 0
+}
+
 // newRoleRun makes a role. It ends with ctx, with a failure of its pipeline, or with a version that lacks it.
 func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.Pipeline, r topology.Role, cfg Role) *roleRun {
 	if cfg.Tap != nil && !replayable(cfg.Tap) {
@@ -110,7 +119,7 @@ func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.
 		rr.outlet = stream.NewOutlet(stream.OutletConfig{
 			Slack:    c.Slack,
 			Pipeline: p.Name, Role: r.Name, Budget: c.Budget,
-			Share: rr.share(), RecordMax: p.RecordMax, Hooks: c.Hooks, Stamp: c.stamp(p, r.Name),
+			Share: rr.share(), RecordMax: p.RecordMax, BlockMax: blockMax(cfg.Tap), Hooks: c.Hooks, Stamp: c.stamp(p, r.Name),
 			Fail: func(reason string, exit int) { rr.fail(reason, exit) },
 		})
 	}
@@ -121,7 +130,8 @@ func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.
 	in := stream.InletConfig{
 		Role: r.Name, Handler: c.handler(p, r.Name, cfg.Handler), Capacity: cfg.Capacity, HandlerLoops: cfg.HandlerLoops, Procs: cfg.Procs,
 		Outlet: rr.outlet, Attempts: cfg.Attempts, Backoff: cfg.Backoff.OrDefault(), Deadline: cfg.Deadline, Claim: c.claim, Gather: cfg.Gather,
-		Dead: c.deadOf(p), Budget: c.Budget, RecordMax: p.RecordMax, Log: c.Log, Hooks: c.Hooks,
+		Dead: c.deadOf(p), Budget: c.Budget, RecordMax: max(cmp.Or(p.RecordMax, stream.RecordBytesMax), blockMax(cfg.Handler)),
+		Log: c.Log, Hooks: c.Hooks,
 	}
 	if cfg.Sink != nil {
 		in.Outlet = nil
@@ -201,6 +211,9 @@ func (rr *roleRun) share() int64 {
 	parts := len(rr.Roles)
 	if p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline); rr.Exec != nil || p.Home != "" {
 		parts += execRoles
+	}
+	if blockMax(rr.cfg.Tap) > 0 {
+		parts++ // its blocks fill all of the share, and their receivers have copies
 	}
 	return rr.Budget.Max() / int64(parts)
 }

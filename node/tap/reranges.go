@@ -98,7 +98,7 @@ func (t rangesBeyond) Open(ctx context.Context, partition string, at stream.Posi
 	}
 	t.count(partition, kind)
 	src.place.listed = f.changed
-	return rangeReader{&reader{src: src, rule: r, origin: t.cfg.Origin, before: from.before}, src, f.stamp, t.ledger}, nil
+	return rangeReader{t.cfg.lines(src, r, from.before), src, f.stamp, t.ledger}, nil
 }
 
 // skip moves a fresh source behind what the ledger has, or checks all text before the place of another if the file was changed. It
