@@ -34,7 +34,8 @@ node/spec                        <- topology, internal/address, internal/jq, int
 node/post                        <- stream
 internal/endpoint                <- stream, node/post, internal/address
 node/pipes                       <- internal/platform
-node/worker, node/tap, node/sink <- stream, node/spec, node/post, node/pipes, internal/platform, internal/endpoint
+node/worker, node/tap            <- stream, node/spec, node/post, node/pipes, internal/platform, internal/endpoint
+node/sink                        <- stream, node/spec, node/post, node/pipes, internal/platform, internal/endpoint, internal/jq
 node/bench                       <- stream
 node/store                       <-
 node/servertest                  <- internal/tier, internal/platform
