@@ -124,6 +124,9 @@ func (d *decoder) syntax(err error) error {
 	if strings.Contains(text, "'\t'") && pos.Line <= len(lines) {
 		return d.at(pos.Line, strings.IndexByte(lines[pos.Line-1], '\t')+1, "a tab cannot indent YAML: use spaces")
 	}
+	if before, _, found := strings.Cut(lines[min(max(pos.Line, 1), len(lines))-1], "\u00a0"); found {
+		text += fmt.Sprintf("; column %d has a no-break space, which is no blank in YAML", utf8.RuneCountInString(before)+1)
+	}
 	if pos.Line >= 1 && pos.Line <= len(lines) && unquotedFilter.MatchString(lines[pos.Line-1]) {
 		text += quoteHint
 	}
