@@ -169,8 +169,8 @@ func TestInvalidLines(t *testing.T) {
 		"\"caf\xe9\"":                    `no JSON: byte 0xe9 at column 5 is not UTF-8`,
 		`{"a":"b`:                        `no JSON: the line ends too early, after column 7`,
 		" \r":                            `no JSON: the line is empty`,
-		strings.Repeat("[", 100_000):     `JSON nested more than 1000 deep`,
-		strings.Repeat(`{"a":`, 100_000): `JSON nested more than 1000 deep`,
+		strings.Repeat("[", 100_000):     `JSON nested more than 10000 deep`,
+		strings.Repeat(`{"a":`, 100_000): `JSON nested more than 10000 deep`,
 	} {
 		if err := m.Load([]byte(line)); err == nil || err.Error() != want {
 			t.Errorf("%.20q: %v, want %s", line, err, want)
@@ -222,7 +222,7 @@ func TestFailures(t *testing.T) {
 		`repeat("x" * 100)`:                 `the output exceeds 1048576 bytes`,
 		`"x" * 600000 | ., .`:               `the output exceeds 1048576 bytes`,
 		doubled + `.`:                       `the output exceeds 1048576 bytes`,
-		`reduce range(2000) as $i (0; [.])`: `JSON nested more than 1000 deep`,
+		`reduce range(20000) as $i (0; [.])`: `JSON nested more than 10000 deep`,
 	} {
 		m := machine(t, filter)
 		if err := m.Load([]byte(`{"a":1}`)); err != nil {

@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// depthMax is how deep arrays and objects may nest, in a line and in what gojq makes. It bounds the Go stack.
-const depthMax = 1000
+// depthMax is how deep arrays and objects may nest, in a line and in what gojq makes. It bounds the Go stack, and is that of encoding/json.
+const depthMax = 10_000
 
 var errDeep = fmt.Errorf("JSON nested more than %d deep", depthMax)
 

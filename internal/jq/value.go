@@ -93,6 +93,12 @@ func (v Value) AppendJSON(dst []byte) []byte {
 	return v.appendNormal(dst)
 }
 
+// AppendWritten appends v with the blanks and escapes that the document has.
+func (v Value) AppendWritten(dst []byte) []byte {
+	v.flags |= verbatim
+	return v.AppendJSON(dst)
+}
+
 // AppendText appends v as jq -r prints it: a string without quotes and escapes, all else as JSON.
 func (v Value) AppendText(dst []byte) []byte {
 	if v.Kind() == String {

@@ -110,7 +110,7 @@ func TestPostgresColumns(t *testing.T) {
 // typed are lines of JSON, and what the columns have of each: id, name, ok, price, tags.
 var typed = []struct{ line, sqlite, postgres string }{
 	{`{"user": {"id": 7, "name": "é\\\""}, "ok": true, "price": 1.50, "tags": [1, "x"]}`,
-		`7 integer|é\" text|1 integer|1.5 real|[1,"x"] text`, `7|é\"|t|1.5|[1, "x"]`},
+		`7 integer|é\" text|1 integer|1.5 real|[1, "x"] text`, `7|é\"|t|1.5|[1, "x"]`},
 	{`{"user": {"id": "8"}, "ok": null}`, `8 text|NULL null|NULL null|NULL null|NULL null`, `8||||`},
 	{`{"user.id": -9, "user": 1, "price": 1e2, "tags": "a"}`, `-9 integer|NULL null|NULL null|100.0 real|a text`, `-9|||100|"a"`},
 	{`{"user": {"id": 12345678901234567890}}`, `12345678901234567890 text|NULL null|NULL null|NULL null|NULL null`, ""},

@@ -141,8 +141,8 @@ func (f *fields) find(ctx context.Context, c *field) (jq.Kind, error) {
 		case leads && kind != jq.Object:
 			return jq.Null, nil
 		case leads || kind == jq.Null:
-		case c.asJSON:
-			f.texts = found[0].AppendJSON(f.texts)
+		case c.asJSON || kind != jq.String:
+			f.texts = found[0].AppendWritten(f.texts)
 			return kind, nil
 		default:
 			f.texts = found[0].AppendText(f.texts)
