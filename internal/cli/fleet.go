@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,6 +49,8 @@ type fleet struct {
 	con    *console
 	grace  time.Duration // from SIGTERM to SIGKILL
 	replay *upReplay     // nil: there is none
+
+	applies bool // the nodes have no roles, and run only to take a changed file
 
 	lines   chan logLine
 	reports chan report
@@ -101,8 +104,11 @@ func (f *fleet) run(signals <-chan os.Signal) error {
 	f.plan = planNodes(f.spec, f.cfg.Voters)
 	f.lines, f.reports, f.answers = make(chan logLine), make(chan report), make(chan answer)
 	f.asked, f.lasts, f.jobs = make(chan struct{}), make(chan answer), make(chan jobEnd)
-	for _, n := range f.plan {
+	for i, n := range f.plan {
 		f.con.names = max(f.con.names, len(n.ID))
+		if f.applies {
+			f.plan[i].Role = ""
+		}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer f.wg.Wait()
@@ -258,6 +264,8 @@ func (f *fleet) onEnd(c *child, err error) {
 			how += ": " + c.said
 		}
 		f.stop(&exitError{exitCode(err), fmt.Errorf("role %s has no node left: %s %s", c.Role, c.ID, how)})
+	case f.applies:
+		f.stop(&exitError{exitCode(err), fmt.Errorf("node %s: %s", c.ID, cmp.Or(c.reason, how))})
 	case !c.killed:
 		if c.reason != "" {
 			how += ": " + c.reason
@@ -282,6 +290,10 @@ func (f *fleet) isTap(c *child) bool { return f.spec.Roles[c.Role].Tap != nil }
 func (f *fleet) onAnswer(a answer) {
 	if a.err != nil || f.stopping {
 		return // not up yet, or the figures of nodes that are about to end
+	}
+	if f.applies {
+		f.onRoleless(a.status)
+		return
 	}
 	p := pipelineOf(a.status, f.spec.Pipeline.Name)
 	if p.State == "" {

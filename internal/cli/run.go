@@ -74,13 +74,11 @@ func runFile(ctx context.Context, cfg upConfig, stdout, stderr io.Writer) error 
 	if err := cfg.check(f, plan); err != nil {
 		return err
 	}
-	var noted *os.File
-	if cfg.DataDir != "" {
-		if noted, err = lockDir(cfg.DataDir); err != nil {
-			return err
-		}
-		defer noted.Close()
+	noted, err := lockDir(cfg.DataDir)
+	if err != nil {
+		return err
 	}
+	defer noted.Close()
 	fl, err := newFleet(cfg, f, plan, stdout, stderr)
 	if err != nil {
 		return err
@@ -138,7 +136,7 @@ func (s *solo) node(ctx context.Context, noted *os.File) (*node.Node, error) {
 			s.abandon()
 			exitBroken(s.con, err)
 		}
-		if err := s.revise(ctx, cfg, noted); err != nil {
+		if err := s.revise(noted, func() error { return s.apply(ctx, cfg) }); err != nil {
 			return nil, err
 		}
 	}

@@ -141,7 +141,11 @@ func writeSummary(w io.Writer, f figures, st api.Status, k kill, cfg upConfig) {
 	}
 	fmt.Fprintf(b, "%s %s after %.1f s on %s\n", f.Pipeline, f.State, f.Seconds, plural(uint64(f.Nodes), "node"))
 	if f.RecordsIn == 0 && f.State == "finished" && cfg.again {
-		fmt.Fprintf(b, "  read   0 lines: all of it was read by an earlier run; remove %s to start over\n", cfg.DataDir)
+		b.WriteString("  read   0 lines: all of it was read by an earlier run")
+		if !cfg.ReplayDead && f.DeadLetters == 0 { // the letters would go too
+			fmt.Fprintf(b, "; remove %s to start over", cfg.DataDir)
+		}
+		b.WriteByte('\n')
 	} else {
 		fmt.Fprintf(b, "  read   %s%s\n", atLeast, amount(f.LinesIn, f.RecordsIn))
 	}

@@ -104,6 +104,11 @@ func up(cfg upConfig, stdout, stderr io.Writer) error {
 	if err := cfg.check(f, plan); err != nil {
 		return err
 	}
+	noted, err := lockDir(cfg.DataDir)
+	if err != nil {
+		return err
+	}
+	defer noted.Close()
 	fl, err := newFleet(cfg, f, plan, stdout, stderr)
 	if err != nil {
 		return err
@@ -117,6 +122,11 @@ func up(cfg upConfig, stdout, stderr io.Writer) error {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
 	defer signal.Stop(signals)
+	if noted != nil {
+		if err := fl.revise(noted, func() error { return fl.apply(signals) }); err != nil {
+			return err
+		}
+	}
 	err = fl.run(signals)
 	return fl.conclude(fl.figures(), err)
 }

@@ -28,19 +28,24 @@ func (f *fleet) onFailed(p api.Pipeline) {
 	case time.Since(f.began) > goOnWait:
 		p.Reason += fmt.Sprintf("; the run in %s cannot go on: choose another --data-dir", f.cfg.DataDir)
 		f.stop(&node.FailedError{Pipeline: p})
-	case p.GoesOn && f.last.Quorum:
-		ctx, cancel := context.WithTimeout(context.Background(), applyWait)
-		defer cancel()
-		r, addr := revision(f.spec), "unix:"+f.socket
-		r.Version = p.Version
-		var plan api.Plan
-		if api.Do(ctx, addr, api.Path("POST /v1/pipelines/%s/plan", p.Name), r, &plan) == nil && plan.Refused != "" {
-			f.stop(f.cfg.cannotGoOn(plan.Refused))
-		} else if api.Do(ctx, addr, api.Path("PUT /v1/pipelines/%s", p.Name), r, &plan) == nil && !f.wentOn {
-			f.wentOn = true // the next status may still be of the failed version
-			f.sayGoesOn(p)
-		}
+	case p.GoesOn && f.last.Quorum && f.applyFile(p) && !f.wentOn:
+		f.wentOn = true // the next status may still be of the failed version
+		f.sayGoesOn(p)
 	}
+}
+
+// applyFile tries once to put the file's pipeline in the place of p, and reports whether it did. A refusal stops the run.
+func (f *fleet) applyFile(p api.Pipeline) bool {
+	ctx, cancel := context.WithTimeout(context.Background(), applyWait)
+	defer cancel()
+	r, addr, name := revision(f.spec), "unix:"+f.socket, f.spec.Pipeline.Name
+	r.Version = p.Version
+	var plan api.Plan
+	if api.Do(ctx, addr, api.Path("POST /v1/pipelines/%s/plan", name), r, &plan) == nil && plan.Refused != "" {
+		f.stop(f.cfg.cannotGoOn(plan.Refused))
+		return false
+	}
+	return api.Do(ctx, addr, api.Path("PUT /v1/pipelines/%s", name), r, &plan) == nil
 }
 
 func (f *fleet) sayGoesOn(p api.Pipeline) {

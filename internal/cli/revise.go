@@ -10,15 +10,20 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
+	"time"
 
 	"weir/node"
 	"weir/node/api"
 )
 
 // lockDir takes the data dir for this process until the file is closed. The file holds the pipeline that the log of the node has, or
-// nothing if that is not known.
+// nothing if that is not known. Without a data dir the file is nil.
 func lockDir(dir string) (*os.File, error) {
+	if dir == "" {
+		return nil, nil
+	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, &exitError{exitDisk, fmt.Errorf("--data-dir: %w", err)}
 	}
@@ -31,14 +36,14 @@ func lockDir(dir string) (*os.File, error) {
 	}
 	f.Close()
 	if errors.Is(err, syscall.EWOULDBLOCK) {
-		return nil, &exitError{exitBusy, fmt.Errorf("data dir %s is in use by another weir run: wait for its end, or choose another directory", dir)}
+		return nil, &exitError{exitBusy, fmt.Errorf("data dir %s is in use by another run: wait for its end, or choose another directory", dir)}
 	}
 	return nil, &exitError{exitDisk, fmt.Errorf("--data-dir: lock %s: %w", f.Name(), err)}
 }
 
-// revise gives the log the pipeline of this run, if an earlier run had another one. noted is the file of lockDir.
-func (s *solo) revise(ctx context.Context, cfg node.Config, noted *os.File) error {
-	want, err := json.Marshal(s.spec.Pipeline)
+// revise calls apply if an earlier run had another pipeline than this one. noted is the file of lockDir.
+func (f *fleet) revise(noted *os.File, apply func() error) error {
+	want, err := json.Marshal(f.spec.Pipeline)
 	if err != nil {
 		return err
 	}
@@ -46,11 +51,11 @@ func (s *solo) revise(ctx context.Context, cfg node.Config, noted *os.File) erro
 	if err == nil && bytes.Equal(had, want) {
 		return nil
 	}
-	if s.cfg.again {
+	if f.cfg.again {
 		if err := errors.Join(noted.Truncate(0), noted.Sync()); err != nil {
 			return &exitError{exitDisk, fmt.Errorf("--data-dir: %w", err)}
 		}
-		if err := s.apply(ctx, cfg); err != nil {
+		if err := apply(); err != nil {
 			return err
 		}
 	}
@@ -81,4 +86,26 @@ func (s *solo) apply(ctx context.Context, cfg node.Config) error {
 		return errStopped
 	})
 	return cmp.Or(ownError(err), applied)
+}
+
+// apply does the same for up: it runs all nodes without their roles, until the log has the pipeline.
+func (f *fleet) apply(signals <-chan os.Signal) error {
+	first := &fleet{cfg: f.cfg, spec: f.spec, exe: f.exe, env: f.env, secret: f.secret, socket: f.socket, con: f.con, grace: f.grace, applies: true}
+	first.cfg.HTTP, first.cfg.Submit = api.TCP{}, ""
+	return first.run(signals)
+}
+
+// onRoleless applies the pipeline and stops the nodes, once the roster shows none with a role.
+func (f *fleet) onRoleless(st api.Status) {
+	p := pipelineOf(st, f.spec.Pipeline.Name)
+	serves := func(n api.Node) bool { return len(n.Roles) > 0 && n.State != "left" }
+	switch {
+	case time.Since(f.began) > goOnWait:
+		f.stop(f.cfg.cannotGoOn("its nodes do not take the changed file: run the earlier one, or choose another --data-dir"))
+	case st.Quorum && st.Epoch > 0 && !slices.ContainsFunc(st.Nodes, serves) && f.applyFile(p):
+		if p.State == "failed" {
+			f.sayGoesOn(p)
+		}
+		f.stop(nil)
+	}
 }
