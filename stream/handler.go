@@ -181,7 +181,7 @@ func appendRecord(rs []Record, w *wire.Record, t *tree) []Record {
 	r.ID.Source, r.ID.Gen, r.ID.Seq, r.ID.Path = w.Source, w.Gen, w.Seq, w.Path
 	r.From, r.Attempt = link.key.edge.From, int(w.Attempt)
 	if r.Body, r.Key = w.Body, w.Key; w.Header != nil {
-		r.Header = withoutAt(w.Header)
+		r.Header = w.Header
 	}
 	return rs
 }
@@ -199,9 +199,7 @@ func (b *Batch) add(w *wire.Record, t *tree) {
 	e := b.emitters[i]
 	e.has, e.nack, e.closed, e.ordinal, e.errs = false, nil, false, -1, 0
 	e.keyed, e.slot, e.lane, e.group = w.Keyed, w.Slot, w.Lane, nil
-	if e.failed, e.at = 0, ""; w.Header != nil {
-		e.at = w.Header[HeaderAt]
-	}
+	e.failed, e.at = 0, w.At
 	b.keyed = b.keyed || w.Keyed
 	if e.trail = nil; b.trailed { // else the trail ends here
 		e.trail, e.kept, e.keptBytes, e.notes = w.Trail, e.kept[:0], 0, nil

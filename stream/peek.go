@@ -77,11 +77,13 @@ func (p *Peek) see(r *wire.Record) {
 		p.missed++
 		return
 	}
+	header := maps.Clone(r.Header)
+	if delete(header, HeaderAt); len(header) == 0 {
+		header = nil
+	}
 	p.seen = append(p.seen, Peeked{
-		ID: ID{Source: r.Source, Gen: r.Gen, Seq: r.Seq, Path: r.Path},
-		Out: Out{
-			Body: bytes.Clone(r.Body[:min(len(r.Body), PeekBytesMax)]), Key: bytes.Clone(r.Key), Header: maps.Clone(withoutAt(r.Header)),
-		},
+		ID:    ID{Source: r.Source, Gen: r.Gen, Seq: r.Seq, Path: r.Path},
+		Out:   Out{Body: bytes.Clone(r.Body[:min(len(r.Body), PeekBytesMax)]), Key: bytes.Clone(r.Key), Header: header},
 		Bytes: len(r.Body),
 	})
 }

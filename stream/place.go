@@ -1,6 +1,6 @@
 package stream
 
-import "maps"
+import "weir/stream/wire"
 
 // HeaderAt is the header of a block whose lines follow each other in the input. It says where the first of them is: its number, from 1,
 // and, after a blank, the name of the file if there is one. Built-in steps name a line that fails by it. Where they drop or add lines,
@@ -8,7 +8,7 @@ import "maps"
 //
 // No handler or sink finds it among the headers of a record, since one that changes the lines would hand on wrong numbers. A handler
 // that wants it calls [Batch.At].
-const HeaderAt = "weir-at"
+const HeaderAt = wire.HeaderAt
 
 // At returns the HeaderAt of record i; "": it has none. Nor has a record that came on a keyed edge, since a key takes blocks apart.
 func (b *Batch) At(i int) string {
@@ -16,17 +16,4 @@ func (b *Batch) At(i int) string {
 		return e.at
 	}
 	return ""
-}
-
-// withoutAt returns the other headers; nil: there are none.
-func withoutAt(header map[string]string) map[string]string {
-	if _, has := header[HeaderAt]; !has {
-		return header
-	}
-	if len(header) == 1 {
-		return nil
-	}
-	header = maps.Clone(header)
-	delete(header, HeaderAt)
-	return header
 }

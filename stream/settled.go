@@ -117,7 +117,7 @@ func (o *Outlet) tell(e *outEdge, en *entry, seq uint64) {
 		return // or such voids would multiply while the role ahead is away
 	}
 	o.cfg.Hooks.Sometimes("a sender says that a group is done with")
-	r.Key, r.Header, r.Body, r.Attempt, r.Suspect = nil, nil, nil, 1, false
+	r.Key, r.Header, r.At, r.Body, r.Attempt, r.Suspect = nil, nil, "", nil, 1, false
 	void := byte(voidDone)
 	if s := en.siblings; s != nil && s.fork && !s.acked { // only a role behind the merge is done
 		void += voidAbove

@@ -187,7 +187,7 @@ func (c *copyOf) record(it *item) wire.Record {
 	r := it.rec
 	r.Trail = c.trail
 	if c.void != nil {
-		r.Key, r.Header, r.Body = nil, nil, c.void
+		r.Key, r.Header, r.At, r.Body = nil, nil, "", c.void
 	}
 	return r
 }

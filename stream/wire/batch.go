@@ -18,7 +18,13 @@ type Record struct {
 	Trail              []byte // where it comes among what became of its root or fork; nil: its edge has no trails
 	Key, Body          []byte
 	Header             map[string]string // nil or up to 32 entries of 4 KiB together
+
+	// At is the header HeaderAt of a record that was decoded. It is kept apart, since a map for each line would cost more than its hop.
+	At string
 }
+
+// HeaderAt is the header that says where in the input a record begins.
+const HeaderAt = "weir-at"
 
 // Lanes is how many lanes a slot has. A node that knows none sends 0, and takes no notice of those that it gets.
 const Lanes = 63
@@ -82,6 +88,9 @@ func RecordBytes(r *Record) int {
 	if r.Key != nil {
 		n += binary.MaxVarintLen32 + len(r.Key)
 	}
+	if r.At != "" {
+		n += 2*binary.MaxVarintLen32 + len(HeaderAt) + len(r.At)
+	}
 	if r.Header == nil { // a loop over no map takes its time too
 		return n
 	}
@@ -143,12 +152,9 @@ func (c *Coder) Append(b []byte, r *Record) []byte {
 		flags |= flagKey
 		b = appendBytes(b, r.Key)
 	}
-	if len(r.Header) > 0 {
+	if len(r.Header) > 0 || r.At != "" {
 		flags |= flagHeader
-		b = binary.AppendUvarint(b, uint64(len(r.Header)))
-		for k, v := range r.Header {
-			b = appendString(appendString(b, k), v)
-		}
+		b = appendHeader(b, r)
 	}
 	*c = Coder{r.Source, r.Gen, r.Claim, r.Seq, r.Path}
 	b[at] = flags
@@ -248,7 +254,7 @@ func (b *Batch) Next(r *Record) error {
 		r.Key = d.bytes(keyBytesMax)
 	}
 	if flags&flagHeader != 0 {
-		r.Header = d.header()
+		r.Header, r.At = d.header()
 	}
 	r.Body = d.bytes(len(d.b))
 	b.left--
@@ -258,19 +264,37 @@ func (b *Batch) Next(r *Record) error {
 	return d.err
 }
 
-func (d *decoder) header() map[string]string {
+func appendHeader(b []byte, r *Record) []byte {
+	if r.At == "" {
+		b = binary.AppendUvarint(b, uint64(len(r.Header)))
+	} else {
+		b = appendString(appendString(binary.AppendUvarint(b, uint64(len(r.Header)+1)), HeaderAt), r.At)
+	}
+	for k, v := range r.Header {
+		b = appendString(appendString(b, k), v)
+	}
+	return b
+}
+
+// header returns HeaderAt apart from the other headers, which are nil if there are none.
+func (d *decoder) header() (h map[string]string, at string) {
 	n := d.uvarint()
 	if n > headersMax {
 		d.fail(ErrLarge)
-		return nil
+		return nil, ""
 	}
-	h := make(map[string]string, n)
 	left := headerBytesMax
 	for range n {
-		k := d.string(left)
+		k := d.bytes(left)
 		v := d.string(left - len(k))
-		h[k] = v
-		left -= len(k) + len(v)
+		if left -= len(k) + len(v); string(k) == HeaderAt {
+			at = v
+			continue
+		}
+		if h == nil {
+			h = make(map[string]string, n)
+		}
+		h[string(k)] = v
 	}
-	return h
+	return h, at
 }
