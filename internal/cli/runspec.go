@@ -76,6 +76,8 @@ func onOneNode(f *spec.File) {
 		r.Nodes, r.Needs = 1, nil
 		f.Roles[name] = r
 	}
+	// One node has all groups of an aggregate, so its partial sums need not be parted by key.
+	f.Pipeline.Keys = slices.DeleteFunc(f.Pipeline.Keys, func(k topology.EdgeKey) bool { return f.Roles[k.To].IsTotal() })
 	for i := range f.Pipeline.Roles {
 		r := &f.Pipeline.Roles[i]
 		r.Nodes, r.Needs = min(r.Nodes, 1), nil
