@@ -32,7 +32,7 @@ figures:
 bench:
 	go build -o bench/bin/ ./cmd/weir
 	go build -C bench -o bin/ . tool
-	PATH="$(CURDIR)/bench/bin:$$PATH" $(if $(BENCH_POSTGRES),,$(if $(shell command -v pg_virtualenv),pg_virtualenv -t -o fsync=on env BENCH_POSTGRES=postgres:///postgres)) bench $(BENCH)
+	PATH="$(CURDIR)/bench/bin:$$PATH" $(if $(BENCH_POSTGRES),,$(if $(shell command -v pg_virtualenv),pg_virtualenv -t -o fsync=on env BENCH_POSTGRES=postgres://localhost/postgres)) bench $(BENCH)
 
 # The libraries of the page, fetched again from npm; node/page/lib.sh has their versions.
 page-lib:
