@@ -9,7 +9,6 @@ import (
 	"maps"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -44,6 +43,8 @@ type fleet struct {
 	env    []string // of the nodes
 	secret string   // of their cluster, in hex
 	socket string   // of the first node's API
+	join   string   // the first node's address
+	spare  string   // see makeSpare
 	stdin  *os.File
 	stdout io.Writer
 	con    *console
@@ -177,11 +178,7 @@ func (f *fleet) start(n plannedNode, join string) error {
 	if n.Role != "" {
 		args = append(args, "--role", n.Role)
 	}
-	if f.cfg.DataDir != "" {
-		args = append(args, "--data-dir", filepath.Join(f.cfg.DataDir, n.ID))
-	} else {
-		args = append(args, "--dead-letters=false") // there is no place for one
-	}
+	args = append(args, f.dirArgs(n)...)
 	for _, tag := range f.spec.Roles[n.Role].Needs { // one machine has to be all
 		args = append(args, "--tag", tag)
 	}
@@ -216,8 +213,9 @@ func (f *fleet) onHello(ctx context.Context, c *child, h *hello) {
 	case h.Error != "":
 		f.stop(&exitError{h.Exit, errors.New(h.Error)})
 	case c == f.children[0] && !f.stopping:
+		f.join = h.Addr
 		for _, n := range f.plan[1:] {
-			if err := f.start(n, h.Addr); err != nil {
+			if err := f.start(n, f.join); err != nil {
 				f.stop(err)
 				return
 			}
@@ -257,6 +255,8 @@ func (f *fleet) onEnd(c *child, err error) {
 	switch {
 	case exitCode(err) == exitReaderGone:
 		f.stop(&exitError{Code: exitReaderGone})
+	case f.keepsSums(c.Role):
+		f.restart(c, how)
 	case c.Role != "" && left == 0 && c.reason != "":
 		f.stop(&exitError{exitCode(err), fmt.Errorf("node %s: %s", c.ID, c.reason)})
 	case c.Role != "" && left == 0:
@@ -447,7 +447,7 @@ func (f *fleet) figures() figures {
 	}
 	figs.HeldBytesMax = f.heldMax
 	figs.Seconds = f.ended.Sub(f.began).Round(time.Millisecond).Seconds()
-	figs.Nodes = len(f.children)
+	figs.Nodes = min(len(f.children), len(f.plan))
 	figs.AtLeast = !f.exact
 	return figs
 }

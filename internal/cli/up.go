@@ -117,6 +117,10 @@ func up(cfg upConfig, stdout, stderr io.Writer) error {
 		return fmt.Errorf("find the program to run nodes with: %w", err)
 	}
 	fl.env = withoutFlags(os.Environ(), newStart().Flags())
+	if err := fl.makeSpare(); err != nil {
+		return err
+	}
+	defer os.RemoveAll(fl.spare)
 	defer os.Remove(fl.socket) // a killed node leaves it behind
 	// Length 2: the second Ctrl-C must not get lost behind the first.
 	signals := make(chan os.Signal, 2)
