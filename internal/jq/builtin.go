@@ -20,6 +20,7 @@ var (
 		"length":         length,
 		"tostring":       toString,
 		"tojson":         toJSON,
+		"fromjson":       fromJSON,
 		"tonumber":       toNumber,
 		"ascii_downcase": changeCase('A'),
 		"ascii_upcase":   changeCase('a'),
@@ -76,6 +77,14 @@ func (c *compiler) call(f *gojq.Func, at *place) *expr {
 		return c.operation(identity(at), c.query(args[0], at), dyads[f.Name])
 	}
 	switch signature(f) {
+	case eachName + "/0":
+		return &expr{many: iterate}
+	case eachOrNoneName + "/0":
+		return &expr{many: func(m *Machine, in Value) {
+			if in.Kind() >= Array {
+				iterate(m, in)
+			}
+		}}
 	case "select/1":
 		return selection(c.query(f.Args[0], at), at)
 	case "map/1":
@@ -162,6 +171,15 @@ func toJSON(m *Machine, v Value) Value {
 	start := len(m.scratch)
 	m.write(v)
 	return m.quote(m.scratch[start:])
+}
+
+func fromJSON(m *Machine, v Value) Value {
+	if v.Kind() == String {
+		if text := m.content(v); isJSON(text) {
+			return Value{bytes.TrimSpace(text), spaced | escaped}
+		}
+	}
+	return m.giveUp()
 }
 
 // changeCase flips the case of the 26 letters from first on.

@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"slices"
 	"strconv"
+	"strings"
 	"unicode/utf8"
 )
 
@@ -18,9 +19,10 @@ type codec struct {
 	root   any
 	hints  *hints
 
-	shapes map[uintptr]shape // of the objects in root, by the address of the map
-	names  []string          // of all members in root, in the order of the text
-	ranks  map[string]int    // the first index of each in names; made when first needed
+	shapes map[uintptr]shape // of the objects whose order is known, by the address of the map
+	names  []string          // of all members that were read, in the order of the text
+	ranks  map[string]int    // the first index of each in names[:ranked]; made when first needed
+	ranked int
 
 	lengthMax int  // the length of dst at which encode gives up
 	lossy     bool // encode met a value that its text does not give back, such as NaN
@@ -38,11 +40,11 @@ func (c *codec) forget() {
 	if c.source == nil {
 		return
 	}
-	if len(c.names) > 1024 { // clearing a map costs as much as its largest size
+	if len(c.names)+len(c.shapes) > 1024 { // clearing a map costs as much as its largest size
 		c.shapes, c.names = nil, nil
 	}
 	clear(c.shapes)
-	c.source, c.root, c.names, c.ranks = nil, nil, c.names[:0], nil
+	c.source, c.root, c.names, c.ranks, c.ranked = nil, nil, c.names[:0], nil, 0
 }
 
 // load makes v the root. Several scripts often have the same input, which is then read once.
@@ -230,6 +232,33 @@ func (c *codec) toJSON(v any) any {
 		return fmt.Errorf("tojson: %w", err)
 	}
 	return string(text)
+}
+
+// isJSON reports whether Load would take a text.
+func isJSON(text []byte) bool { return json.Valid(text) && utf8.Valid(text) }
+
+// fromJSON is the builtin fromjson on a string that is JSON.
+func (c *codec) fromJSON(v any) any {
+	text := strings.TrimSpace(v.(string))
+	d := decoder{b: []byte(text), s: text, codec: c}
+	return d.value()
+}
+
+// arranged notes that an object which from_entries has made has the order of its entries, if they all have a key.
+func (c *codec) arranged(v, entries any) any {
+	object := v.(map[string]any)
+	list, _ := entries.([]any)
+	names, seen := make([]string, 0, len(object)), make(map[string]bool, len(object))
+	for _, entry := range list {
+		members, _ := entry.(map[string]any)
+		if name, ok := members["key"].(string); ok && !seen[name] {
+			names, seen[name] = append(names, name), true
+		}
+	}
+	if len(names) == len(object) {
+		c.shapes[address(object)] = shape{object, names}
+	}
+	return object
 }
 
 // keysUnsorted is the builtin keys_unsorted on an object.

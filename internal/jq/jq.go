@@ -52,6 +52,7 @@ func Compile(filters ...string) (*Program, error) {
 			mistake.Filter = i
 			return nil, mistake
 		}
+		callEach(q)
 		c := compiler{program: p, hints: newHints(text, q)}
 		whole, err := newScript(q, c.hints)
 		if err != nil {

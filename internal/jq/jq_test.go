@@ -59,6 +59,7 @@ var likeJQ = []struct {
 	{true, `(.items | map(.n) | add, max, length), (.user | keys, keys_unsorted)`, `3.5 2 2 ["country","id","name"] ["name","id","country"]`},
 	{true, `if .status | IN(200, 204) then "ok" elif any(.items[]; .n == 2) then .why // "two" else "no" end`, `"two"`},
 	{true, `.url | split("/"), ltrimstr("/"), contains("é"), length`, `["","a","é"] "a/é" true 4`},
+	{true, `.user | (keys_unsorted, [.[]], map(type), [.[]?] | @tsv)`, `"name\tid\tcountry" "Ann\t7\tES" "string\tnumber\tstring" "Ann\t7\tES"`},
 
 	{false, `{url, at: (.ts | fromdate), id}`, `{"url":"/a/é","at":1790856000,"id":1}`},
 	{false, `def f: {z: .id, id: .status}; f`, `{"z":1,"id":503}`},
@@ -73,6 +74,12 @@ var likeJQ = []struct {
 	{false, `reduce .user as $u (0; $u | tojson)`, `"{\"name\":\"Ann\",\"id\":7,\"country\":\"ES\"}"`},
 	{false, `.ts | capture("(?<year>\\d+)-(?<month>\\d+)-(?<day>\\d+)")`, `{"year":"2026","month":"10","day":"01"}`},
 	{false, `try (.url | tonumber) catch "none", first(range(1e9)), [limit(2; repeat(1))]`, `"none" 0 [1,1]`},
+	{false, `def f: .user; f | [.[]], map(.), first(.[]?), join("-"), flatten, (del(.id) | add)`, `["Ann",7,"ES"] ["Ann",7,"ES"] "Ann" "Ann-7-ES" ["Ann",7,"ES"] "AnnES"`},
+	{false, `[.. | numbers], (.user | [paths], [paths(strings)])`, `[503,7,1,2,1.5] [["name"],["id"],["country"]] [["name"],["country"]]`},
+	{false, `{z: [[]], a: 1} | tostream`, `[["z",0],[]] [["z",0]] [["a"],1] [["a"]]`},
+	{false, `.items[0] | (@base64 | @base64d), @uri, @html`, `"{\"sku\":\"b\",\"n\":2}" "%7B%22sku%22%3A%22b%22%2C%22n%22%3A2%7D" "{&quot;sku&quot;:&quot;b&quot;,&quot;n&quot;:2}"`},
+	{false, `"{\"\(.id + 1)\": 0, \"\(.id)\": [ ]} " | fromjson, first(fromjson), (.[1:] | fromjson? // "no")`, `{"2":0,"1":[]} {"2":0,"1":[]} "no"`},
+	{false, `.user | walk(if type == "object" then with_entries(.key |= "x" + .) else . end)`, `{"xname":"Ann","xid":7,"xcountry":"ES"}`},
 }
 
 func TestFilters(t *testing.T) {
@@ -214,14 +221,14 @@ func TestMistakes(t *testing.T) {
 func TestFailures(t *testing.T) {
 	doubled := strings.Repeat("[., .] | ", 40)
 	for filter, want := range map[string]string{
-		`1, .a.b`:                           `expected an object but got: number (1)`,
-		`{x: (.a | ascii_downcase)}`:        `ascii_downcase cannot be applied to: number (1)`,
-		`error("two\nlines")`:               `error: two lines`,
-		`error({a})`:                        `error: {"a":1}`,
-		`error("x" * 1000)`:                 `error: ` + strings.Repeat("x", 293) + ` ...`,
-		`repeat("x" * 100)`:                 `the output exceeds 1048576 bytes`,
-		`"x" * 600000 | ., .`:               `the output exceeds 1048576 bytes`,
-		doubled + `.`:                       `the output exceeds 1048576 bytes`,
+		`1, .a.b`:                            `expected an object but got: number (1)`,
+		`{x: (.a | ascii_downcase)}`:         `ascii_downcase cannot be applied to: number (1)`,
+		`error("two\nlines")`:                `error: two lines`,
+		`error({a})`:                         `error: {"a":1}`,
+		`error("x" * 1000)`:                  `error: ` + strings.Repeat("x", 293) + ` ...`,
+		`repeat("x" * 100)`:                  `the output exceeds 1048576 bytes`,
+		`"x" * 600000 | ., .`:                `the output exceeds 1048576 bytes`,
+		doubled + `.`:                        `the output exceeds 1048576 bytes`,
 		`reduce range(20000) as $i (0; [.])`: `JSON nested more than 10000 deep`,
 	} {
 		m := machine(t, filter)

@@ -18,7 +18,8 @@ type hints struct {
 
 func newHints(text string, q *gojq.Query) *hints {
 	between := func(r rune) bool { return r != '_' && !unicode.IsLetter(r) && !unicode.IsDigit(r) }
-	h := &hints{words: firsts(strings.FieldsFunc(text, between))}
+	h := &hints{words: map[string]int{}}
+	addFirsts(h.words, strings.FieldsFunc(text, between), 0)
 	walk(q, func(node any) {
 		object, ok := node.(*gojq.Object)
 		if !ok {
@@ -37,17 +38,18 @@ func newHints(text string, q *gojq.Query) *hints {
 	return h
 }
 
-func firsts(words []string) map[string]int {
-	ranks := make(map[string]int, len(words))
-	for i, word := range slices.Backward(words) {
-		ranks[word] = i
+// addFirsts gives each word from an index on its index as a rank, unless it has one.
+func addFirsts(ranks map[string]int, words []string, from int) {
+	for i := from; i < len(words); i++ {
+		if _, ok := ranks[words[i]]; !ok {
+			ranks[words[i]] = i
+		}
 	}
-	return ranks
 }
 
 // order returns the names of an object of gojq, which is a Go map, in the order that jq most likely has:
 //
-//  1. An object of the input has its own order.
+//  1. An object of the input, of fromjson or of from_entries has its own order.
 //  2. An object with just the names of a {…} in the filter has the order of that.
 //  3. Otherwise the names of the guide come first, then those that the input has elsewhere, then those that the
 //     filter mentions, and the rest is sorted.
@@ -75,8 +77,10 @@ func (c *codec) order(object, guide map[string]any) []string {
 		return names
 	}
 	if c.ranks == nil {
-		c.ranks = firsts(c.names)
+		c.ranks = make(map[string]int, len(c.names))
 	}
+	addFirsts(c.ranks, c.names, c.ranked)
+	c.ranked = len(c.names)
 	first, second := c.ranks, c.hints.words
 	if guided > 0 { // these members are new, so the filter knows better
 		first, second = second, first

@@ -7,25 +7,16 @@ import (
 	"github.com/itchyny/gojq"
 )
 
-// suffix compiles a term that ends in an index, in [] or in a question mark.
+// suffix compiles a term that ends in an index or in a question mark.
 func (c *compiler) suffix(t *gojq.Term, at *place) *expr {
 	head, last := cutSuffix(t)
-	switch {
-	case last.Index != nil:
+	if last.Index != nil {
 		return c.index(head, last.Index, at)
-	case last.Iter:
-		return pipe(c.query(&gojq.Query{Term: head}, at), &expr{many: iterate})
 	}
 	// The question mark covers only the last step of a path.
 	before := identity(at)
 	if len(head.SuffixList) > 0 {
-		if rest, step := cutSuffix(head); step.Iter {
-			return pipe(c.query(&gojq.Query{Term: rest}, at), &expr{many: func(m *Machine, in Value) {
-				if in.Kind() >= Array {
-					iterate(m, in)
-				}
-			}})
-		} else if step.Index != nil {
+		if rest, step := cutSuffix(head); step.Index != nil {
 			before, head = c.query(&gojq.Query{Term: rest}, at), &gojq.Term{Type: gojq.TermTypeIndex, Index: step.Index}
 		}
 	}
@@ -198,7 +189,7 @@ func count(array Value) (n int) {
 	return n
 }
 
-// iterate is .[]. Like gojq, it takes the members of an object in the order of their names.
+// iterate is .[].
 func iterate(m *Machine, v Value) {
 	switch v.Kind() {
 	case Array:
@@ -206,7 +197,7 @@ func iterate(m *Machine, v Value) {
 			m.push(item)
 		}
 	case Object:
-		for _, member := range m.sorted(v) {
+		for _, member := range m.listed(v) {
 			m.push(member.value)
 		}
 	default:

@@ -71,7 +71,8 @@ func (g generator) value(name string, depth int, blank string) string {
 func (g generator) document() string { return g.value("o", 3, g.pick("", "", " ", "\t\r")) }
 
 // grammar has the forms of filters. A capital letter after % stands for a filter that mostly gives: X anything,
-// N a number, S a string, L a list, O an object, B a boolean; P is a path. The first line of each has no such parts.
+// N a number, S a string, L a list, O an object, B a boolean; P is a path, and I iterates in gojq. The first line of each
+// has no such parts.
 var grammar = map[byte][2]string{
 	'P': {`.n ~ .s ~ .l ~ .o ~ .a ~ .o.n ~ .o.o.s ~ .["é"] ~ ."a\"b\\" ~ .o["a"] ~ .z ~ .z.y`, `%P`},
 	'N': {`.n ~ .n ~ .o.n ~ %# ~ %#`, `(%N + %N) ~ (%N - %N) ~ (%N * %N) ~ (%N / %N) ~ (%N %% %N) ~ (-%N) ~ (%X | length) ~ (%N | floor) ~
@@ -88,10 +89,12 @@ var grammar = map[byte][2]string{
 	'B': {`true ~ false ~ .a ~ has("n") ~ (.n > 1)`, `(%X == %X) ~ (%X != %X) ~ (%X < %X) ~ (%N <= %N) ~ (%N == %N) ~ (%S > %S) ~ (%N >= %N) ~ (%L < %L) ~ (%B and %B) ~
 		(%B or %X) ~ (%X | not) ~ (%S | startswith(%$)) ~ (%S | endswith(%$)) ~ (%S | contains(%$)) ~ (%S | test("^a|é$")) ~ (%S | test("A"; "i")) ~ (%O | has(%$)) ~
 		(%X | IN(%X, %X)) ~ (%L | any) ~ (%L | all(%B)) ~ any(%X; %B) ~ (%L | contains([1]))`},
+	'I': {`.. ~ paths ~ tostream`, `(%X | ..) ~ (%X | paths) ~ (%X | tostream) ~ (%X | flatten) ~ (.l[]? |= %X) ~ del(.l[][]?)`},
 	'X': {`%P ~ %P ~ . ~ null ~ %# ~ %$ ~ .l[0] ~ .l[-1] ~ .l[] ~ .[]? ~ .a[]? ~ .a.n? ~ .n? ~ .l[1]? ~ .l[]?.n?`, `%N ~ %S ~ %L ~ %O ~ %B ~ %N ~ %S ~ %L ~ %O ~ %B ~ (%O | %X) ~
 		(%O | %X) ~ (%X, %X) ~ (%X // %X) ~ (%X, empty) ~ (%X)? ~ (try %X catch .) ~ if %B then %X else %X end ~ if %B then %X elif %B then %X end ~ (%L)[%N] ~
 		(%O)[%S] ~ .o[%S]? ~ (%L | first) ~ (%L | last) ~ (%L | min) ~ (%L | max) ~ (%L | add) ~ (%X | values) ~ (%X | strings) ~ (%X | numbers) ~ (%X | objects) ~
-		(%O as $v | %X | [., $v.n]) ~ (%X as $v | %O as $w | [$v] | index($w)) ~ first(%X) ~ (def length: 7; %X | length) ~ (select(%B) | %X)`},
+		(%O as $v | %X | [., $v.n]) ~ (%X as $v | %O as $w | [$v] | index($w)) ~ first(%X) ~
+		(%S | fromjson) ~ ([%N, %S] | tojson | fromjson) ~ (%L)[][%N]? ~ %I ~ (def length: 7; %X | length) ~ (select(%B) | %X)`},
 }
 
 func (g generator) filter(kind byte, depth int) string {
@@ -136,8 +139,8 @@ func marshal(v any) string {
 }
 
 // byGojq runs a filter with none of this package's code. The members of its outputs are sorted.
-func byGojq(t testing.TB, code *gojq.Code, line string) (outputs []string) {
-	for iter := code.Run(reread(t, []byte(line))); ; {
+func byGojq(t testing.TB, code *gojq.Code, line string, variables ...any) (outputs []string) {
+	for iter := code.Run(reread(t, []byte(line)), variables...); ; {
 		v, more := iter.Next()
 		if !more {
 			return outputs
@@ -152,14 +155,9 @@ func byGojq(t testing.TB, code *gojq.Code, line string) (outputs []string) {
 func TestCompiledCodeAgreesWithGojq(t *testing.T) {
 	for _, seed := range append(tier.FreshSeeds(t, 20), *seed) {
 		g := generator{rand.New(rand.NewPCG(seed, 0))}
-		var succeeded, fast, compiled int
+		var succeeded, fast, compiled, ordered int
 		for range *drawn {
 			text := g.filter('X', 1+g.IntN(4))
-			// Entries come in the document's order here and sorted in gojq, so another one may fail first.
-			entries := strings.Contains(text, "_entries")
-			if entries {
-				text = strings.ReplaceAll(text, "catch .", "catch 0")
-			}
 			p, err := Compile(".o.o.n, .l", text) // the first adds places of its own
 			if err != nil {
 				t.Fatalf("seed %d: %s: %v", seed, text, err)
@@ -190,17 +188,21 @@ func TestCompiledCodeAgreesWithGojq(t *testing.T) {
 					}
 				}
 				want := byGojq(t, code, line)
-				if err != nil && entries && strings.HasPrefix(strings.Join(want, ""), "fails: ") {
-					continue
-				}
 				if !slices.Equal(got, want) {
+					// A codec that has read nothing sorts members as gojq does. If it had to, the order explains the difference.
+					sorter := &codec{hints: &hints{}, shapes: map[uintptr]shape{}}
+					if sorted := byGojq(t, p.filters[1].whole.code, line, sorter); sorter.ranks != nil && slices.Equal(sorted, want) {
+						ordered++
+						continue
+					}
 					t.Errorf("seed %d: %s\non   %s\ngot  %s\nwant %s", seed, text, line, got, want)
 					break
 				}
 			}
 		}
-		t.Logf("seed %d: %d of %d filters compiled; %d of %d runs succeeded, %d of them without gojq", seed, compiled, *drawn, succeeded, *drawn*8, fast)
-		if compiled < *drawn*8/10 || succeeded < *drawn*8/2 || fast < succeeded*3/4 {
+		t.Logf("seed %d: %d of %d filters compiled; %d of %d runs succeeded, %d of them without gojq; %d differ by the order of members",
+			seed, compiled, *drawn, succeeded, *drawn*8, fast, ordered)
+		if compiled < *drawn*8/10 || succeeded < *drawn*8/2 || fast < succeeded*3/4 || ordered > *drawn*8/10 {
 			t.Errorf("seed %d: too few runs took the compiled code for this test to say much", seed)
 		}
 	}
@@ -300,7 +302,8 @@ func FuzzRun(f *testing.F) {
 			p.filters[0].compiled = nil
 		}
 		// These show the order of members, of which gojq has only an estimate, or the time.
-		unsteady := slices.ContainsFunc([]string{"tojson", "tostring", `\(`, "@", "_entries", "keys_unsorted", "now"},
+		unsteady := slices.ContainsFunc([]string{"tojson", "tostring", `\(`, "@", "_entries", "keys_unsorted", "now",
+			"[]", "..", "map", "add", "join", "paths", "recurse", "flatten", "tostream"},
 			func(s string) bool { return strings.Contains(text, s) })
 		if results[0] != results[1] && !unsteady {
 			t.Fatalf("compiled: %sgojq: %s", results[0], results[1])

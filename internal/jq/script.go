@@ -19,22 +19,8 @@ type script struct {
 	hints *hints
 }
 
-// prelude replaces the builtins that show the order of members, which gojq does not know. A filter cannot name
-// $_codec and the functions that take it, because parse has compiled the filter without them.
-const prelude = `
-	def tojson: _tojson($_codec);
-	def tostring: if type == "string" then . else tojson end;
-	def keys_unsorted: if type == "object" then _names($_codec) else keys end;
-	def to_entries: [keys_unsorted[] as $k | {key: $k, value: .[$k]}];
-	def with_entries(f): to_entries | map(f) | from_entries;
-	.`
-
 func newScript(q *gojq.Query, h *hints) (*script, error) {
-	outer, _ := gojq.Parse(prelude)
-	outer.Term = &gojq.Term{Type: gojq.TermTypeQuery, Query: q}
-	code, err := gojq.Compile(outer, gojq.WithVariables([]string{"$_codec"}),
-		gojq.WithFunction("_tojson", 1, 1, func(v any, args []any) any { return args[0].(*codec).toJSON(v) }),
-		gojq.WithFunction("_names", 1, 1, func(v any, args []any) any { return args[0].(*codec).keysUnsorted(v) }))
+	code, err := compileWithPrelude(q)
 	return &script{code, h}, err
 }
 

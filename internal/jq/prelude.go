@@ -1,0 +1,86 @@
+package jq
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/itchyny/gojq"
+)
+
+// The functions of the prelude that stand for .[] and .[]?.
+const eachName, eachOrNoneName = "_each_", "_each_or_none_"
+
+// prelude replaces the builtins that show the order of members, which gojq does not know. A filter cannot name
+// $_codec and the helpers, because parse has compiled the filter without them. A definition such as _add_
+// keeps gojq's builtin within reach. gojq calls _tobase64 for @base64, and recurse for "..".
+const prelude = `
+	def tojson: _tojson($_codec);
+	def tostring: if type == "string" then . else tojson end;
+	def _fromjson_: fromjson; def fromjson: if _isjson then _fromjson($_codec) else _fromjson_ end;
+	def _base64_: _tobase64;  def _tobase64: tostring | _base64_;
+	def _uri_: _touri;        def _touri: tostring | _uri_;
+	def _html_: _tohtml;      def _tohtml: tostring | _html_;
+
+	def keys_unsorted: if type == "object" then _names($_codec) else keys end;
+	def to_entries: [keys_unsorted[] as $k | {key: $k, value: .[$k]}];
+	def _from_entries_: from_entries;
+	def from_entries: . as $entries | _from_entries_ | _arranged($_codec; $entries);
+	def with_entries(f): to_entries | map(f) | from_entries;
+
+	def _each_: if type == "object" then .[_names($_codec)[]] else .[] end;
+	def _each_or_none_: if . >= [] then _each_ else empty end;
+	def map(f): [_each_ | f];
+	def recurse: recurse(_each_or_none_);
+	def paths(f): path(_each_or_none_ | .. | select(f));
+	def paths: path(_each_or_none_ | ..);
+	def tostream:
+		def events($at):
+			if . >= [] and length > 0
+			then keys_unsorted as $ks | ($ks[] as $k | .[$k] | events($at + [$k])), [$at + $ks[-1:]]
+			else [$at, .] end;
+		events([]);
+
+	def _items_: if type == "object" then [_each_] end;
+	def _add_: add;               def add: _items_ | _add_;
+	def _join_(s): join(s);       def join($s): _items_ | _join_($s);
+	def _flatten_(n): flatten(n); def flatten($n): _items_ | _flatten_($n); def flatten: flatten(infinite);
+	.`
+
+var definitions = sync.OnceValue(func() []*gojq.FuncDef {
+	q, err := gojq.Parse(prelude)
+	if err != nil {
+		panic(err)
+	}
+	return q.FuncDefs
+})
+
+func compileWithPrelude(q *gojq.Query) (*gojq.Code, error) {
+	withCodec := func(name string, f func(*codec, any) any) gojq.CompilerOption {
+		return gojq.WithFunction(name, 1, 1, func(v any, args []any) any { return f(args[0].(*codec), v) })
+	}
+	return gojq.Compile(&gojq.Query{FuncDefs: definitions(), Term: &gojq.Term{Type: gojq.TermTypeQuery, Query: q}},
+		gojq.WithVariables([]string{"$_codec"}),
+		withCodec("_tojson", (*codec).toJSON), withCodec("_fromjson", (*codec).fromJSON), withCodec("_names", (*codec).keysUnsorted),
+		gojq.WithFunction("_arranged", 2, 2, func(v any, args []any) any { return args[0].(*codec).arranged(v, args[1]) }),
+		gojq.WithFunction("_isjson", 0, 0, func(v any, _ []any) any { s, ok := v.(string); return ok && isJSON([]byte(s)) }))
+}
+
+// callEach turns each x[] into (x | _each_), since gojq's own instruction sorts the members of an object.
+func callEach(q *gojq.Query) {
+	walk(q, func(node any) {
+		t, ok := node.(*gojq.Term)
+		for ok {
+			i := slices.IndexFunc(t.SuffixList, func(s *gojq.Suffix) bool { return s.Iter })
+			if i < 0 {
+				return
+			}
+			head, name, rest := *t, eachName, t.SuffixList[i+1:]
+			if head.SuffixList = t.SuffixList[:i]; len(rest) > 0 && rest[0].Optional {
+				name, rest = eachOrNoneName, rest[1:]
+			}
+			call := &gojq.Query{Term: &gojq.Term{Type: gojq.TermTypeFunc, Func: &gojq.Func{Name: name}}}
+			piped := &gojq.Query{Left: &gojq.Query{Term: &head}, Op: gojq.OpPipe, Right: call}
+			*t = gojq.Term{Type: gojq.TermTypeQuery, Query: piped, SuffixList: rest}
+		}
+	})
+}
