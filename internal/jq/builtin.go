@@ -145,6 +145,7 @@ func test(args []*gojq.Query) *expr {
 }
 
 func length(m *Machine, v Value) Value {
+	m.search(v)
 	switch v.Kind() {
 	case Null:
 		return m.integer(0, 0)

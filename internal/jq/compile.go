@@ -51,7 +51,7 @@ func (c *compiler) interpret(q *gojq.Query) *expr {
 	}
 	c.scripts++
 	return &expr{interpreted: true, many: func(m *Machine, in Value) {
-		if m.odd || s.run(m, in, true) != nil {
+		if m.search(in); m.odd || s.run(m, in, true) != nil {
 			m.odd = true
 		}
 	}}

@@ -26,6 +26,9 @@ const (
 	stackMax = 1 << 18
 	// scratchBytesMax is what compiled code may write in one Run, besides four times the line. Beyond it gojq takes over.
 	scratchBytesMax = 16 << 20
+	// searchBytesMax is how much text compiled code may search in one Run, besides searchPerByte for each byte of the line.
+	// Beyond it gojq, which has an index, takes over: a loop over $array[$i] would cost the square of the line.
+	searchBytesMax, searchPerByte = 4 << 20, 64
 	// keptBytesMax is the size of the buffers that a Machine keeps after a long line.
 	keptBytesMax = 4 << 20
 )
@@ -80,6 +83,7 @@ type Machine struct {
 	// Compiled code keeps its state here, so that it does not allocate.
 	scratch    []byte   // the text of the values made since Load; it only grows, so they stay valid
 	scratchMax int      // the length of scratch at which this Run gives up
+	searchLeft int64    // the bytes that this Run may still search
 	stack      []Value  // the outputs of expressions that are under way
 	members    []member // the members of objects that are being changed
 	slots      []Value  // variables and operands
@@ -118,6 +122,7 @@ func (m *Machine) Run(ctx context.Context, filter int) ([]Value, error) {
 	m.stack, m.members, m.odd = m.stack[:0], m.members[:0], f.compiled == nil
 	if !m.odd {
 		m.scratchMax = len(m.scratch) + scratchBytesMax + 4*len(m.document.text)
+		m.searchLeft = searchBytesMax + searchPerByte*int64(len(m.document.text))
 		f.compiled.push(m, m.document)
 	}
 	if m.guard.err != nil {
@@ -146,6 +151,13 @@ func (m *Machine) tooLong() error {
 func (m *Machine) giveUp() Value {
 	m.odd = true
 	return Value{}
+}
+
+// search counts the text of v as read, where gojq would not have to read it.
+func (m *Machine) search(v Value) {
+	if m.searchLeft -= int64(len(v.text)); m.searchLeft < 0 {
+		m.odd = true
+	}
 }
 
 // push adds an output to the stack, if there is one.

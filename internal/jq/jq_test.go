@@ -3,6 +3,7 @@ package jq
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os/exec"
 	"runtime"
 	"strings"
@@ -248,6 +249,21 @@ func TestMemoryIsBounded(t *testing.T) {
 		runtime.GC() // the garbage of earlier tests would add to the allowance
 		if _, err := m.Run(t.Context(), 0); err == nil || err.Error() != "the filter takes more than 4 MiB of memory" {
 			t.Errorf("%s: %v", filter, err)
+		}
+	}
+}
+
+// Compiled code finds an item by reading those before it, so a loop of searches in a long line belongs to gojq.
+func TestManySearchesAreLeftToGojq(t *testing.T) {
+	var members []string
+	for i := range 3000 {
+		members = append(members, fmt.Sprintf(`"%d":1`, i))
+	}
+	line := `{"o":{` + strings.Join(members, ",") + `},"l":[` + strings.Repeat("1,", 2999) + `1]}`
+	for _, search := range []string{`.l[$i]`, `.o["2999"]`, `.l[$i:][0]`, `(.l | length) / 3000`} {
+		m := machine(t, `[.][0] | [.l[] as $i | `+search+`] | add`)
+		if got := printed(run(t, m, line)); got != "3000" || !m.odd || m.searchLeft < -int64(4*len(line)) {
+			t.Errorf("%s: got %s; left to gojq: %v, with %d bytes left to search", search, got, m.odd, m.searchLeft)
 		}
 	}
 }

@@ -140,6 +140,7 @@ func orNull(v Value) Value {
 
 // lookup returns the last member of an object that has the name, or no value.
 func (m *Machine) lookup(object Value, name []byte) (found Value) {
+	m.search(object)
 	b := object.text
 	escapes := object.flags&escaped != 0 || bytes.ContainsFunc(name, func(r rune) bool { return r < ' ' || r == '"' || r == '\\' })
 	for i := skipSeparator(b, 1); b[i] == '"'; i = skipSeparator(b, i) {
@@ -166,6 +167,7 @@ func element(m *Machine, v, index Value) Value {
 	case v.Kind() != Array:
 		return m.giveUp()
 	}
+	m.search(v)
 	n := len(v.text) // more than the items, and enough for an index from the start
 	if index.text[0] == '-' {
 		n = count(v)
@@ -216,6 +218,7 @@ func slice(m *Machine, v, from, to Value) Value {
 		s = s[runeOffset(s, start):]
 		return m.quote(s[:runeOffset(s, end-start)])
 	case Array:
+		m.search(v)
 		base := len(m.stack)
 		iterate(m, v)
 		start, end := m.bounds(from, to, len(m.stack)-base)
