@@ -253,6 +253,22 @@ func TestMemoryIsBounded(t *testing.T) {
 	}
 }
 
+func TestPatternsFromTheDataAreForgotten(t *testing.T) {
+	for filter, want := range map[string]bool{`.p as $p | .s | test($p)`: true, `.p as $p | .s | split($p; null) | length > 1`: true, `.s | sub("a"; "") == "b"`: false} {
+		m := machine(t, "def unused: 0; "+filter)
+		code := &m.program.filters[0].whole.code
+		first := code.Load()
+		for i := range 300 {
+			if got := printed(run(t, m, fmt.Sprintf(`{"s":"ab","p":"a|%d","more":"%1000s"}`, i, ""))); got != "true" {
+				t.Fatalf("%s: %s", filter, got)
+			}
+		}
+		if renewed := code.Load() != first; renewed != want {
+			t.Errorf("%s: compiled anew: %v", filter, renewed)
+		}
+	}
+}
+
 // Compiled code finds an item by reading those before it, so a loop of searches in a long line belongs to gojq.
 func TestManySearchesAreLeftToGojq(t *testing.T) {
 	var members []string

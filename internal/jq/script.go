@@ -5,23 +5,50 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"sync/atomic"
 	"unicode"
 
 	"github.com/itchyny/gojq"
 )
 
-// messageBytesMax is the length at which the message of an error is cut: error(.) holds the whole line.
-const messageBytesMax = 300
+const (
+	// messageBytesMax is the length at which the message of an error is cut: error(.) holds the whole line.
+	messageBytesMax = 300
+	// ageMax is the steps and bytes of input after which a script with computed patterns is compiled anew. They make some
+	// thousand patterns at most, of a few KiB each, and take twenty times as long as compiling does.
+	ageMax = 1 << 18
+)
 
 // A script is a filter, or a part of one, that gojq runs.
 type script struct {
-	code  *gojq.Code
-	hints *hints
+	query    *gojq.Query
+	hints    *hints
+	computed bool // it has a regular expression that is no constant
+
+	code atomic.Pointer[gojq.Code]
+	age  atomic.Int64 // of code, if computed
 }
 
 func newScript(q *gojq.Query, h *hints) (*script, error) {
 	code, err := compileWithPrelude(q)
-	return &script{code, h}, err
+	s := &script{query: q, hints: h}
+	s.code.Store(code)
+	walk(q, func(node any) {
+		if f, ok := node.(*gojq.Func); ok && takesPattern(f) {
+			_, constant := constantString(f.Args[0])
+			s.computed = s.computed || !constant
+		}
+	})
+	return s, err
+}
+
+// grow adds to the age of the code, and replaces it when it is old: gojq's code keeps every pattern that it has met.
+func (s *script) grow(work int) {
+	if s.age.Add(int64(work)) > ageMax {
+		s.age.Store(0)
+		code, _ := compileWithPrelude(s.query) // as before
+		s.code.Store(code)
+	}
 }
 
 // errPart ends a script whose outputs compiled code cannot take over.
@@ -29,7 +56,11 @@ var errPart = errors.New("the whole filter must run in gojq")
 
 // run pushes the outputs for one input. If the script is a part of a filter, compiled code will go on with them.
 func (s *script) run(m *Machine, in Value, part bool) (err error) {
+	steps := m.guard.steps
 	defer func() {
+		if s.computed {
+			s.grow(int(m.guard.steps-steps) + len(in.text))
+		}
 		if cause := recover(); cause != nil {
 			err = fmt.Errorf("the filter broke gojq: %s", oneLine(fmt.Sprint(cause)))
 		}
@@ -40,7 +71,7 @@ func (s *script) run(m *Machine, in Value, part bool) (err error) {
 		room = m.scratchMax - len(m.scratch)
 	}
 	c.load(in, s.hints)
-	for outputs := s.code.RunWithContext(&m.guard, c.root, c); ; {
+	for outputs := s.code.Load().RunWithContext(&m.guard, c.root, c); ; {
 		v, more := outputs.Next()
 		if !more {
 			return nil

@@ -42,12 +42,14 @@ var refused = func() map[string]string {
 	return reasons
 }()
 
-var (
-	// patterned is the builtins whose first argument is a regular expression.
-	patterned = []string{"test", "match", "capture", "scan", "splits", "sub", "gsub"}
-	// knownFormats is those of gojq, which reports another one only when a line reaches it.
-	knownFormats = []string{"", "@text", "@json", "@html", "@uri", "@urid", "@csv", "@tsv", "@sh", "@base64", "@base64d"}
-)
+// knownFormats is those of gojq, which reports another one only when a line reaches it.
+var knownFormats = []string{"", "@text", "@json", "@html", "@uri", "@urid", "@csv", "@tsv", "@sh", "@base64", "@base64d"}
+
+// takesPattern reports whether the first argument of a builtin is a regular expression.
+func takesPattern(f *gojq.Func) bool {
+	return signature(f) == "split/2" ||
+		len(f.Args) > 0 && slices.Contains([]string{"test", "match", "capture", "scan", "splits", "sub", "gsub"}, f.Name)
+}
 
 // parse returns the syntax tree of a filter that gojq can compile and that stays within its line.
 func parse(text string) (*gojq.Query, *SyntaxError) {
@@ -111,7 +113,7 @@ func inspect(text string, q *gojq.Query) (mistake *SyntaxError) {
 			sentence = f.Name + " is not available: " + reason
 		} else if f.Name[0] == '@' && !slices.Contains(knownFormats, f.Name) {
 			sentence = "format not defined: " + f.Name
-		} else if len(f.Args) > 0 && slices.Contains(patterned, f.Name) {
+		} else if takesPattern(f) {
 			pattern, _ := constantString(f.Args[0])
 			if _, err := regexp.Compile(pattern); err != nil {
 				sentence = "the pattern of " + f.Name + " is wrong: " + strings.TrimPrefix(err.Error(), "error parsing regexp: ")
