@@ -112,10 +112,10 @@ func (c *combiner) take(ctx context.Context, w *worker, line []byte) error {
 		return err
 	}
 	text := c.Flush(w.plain.text)
-	if size := len(text) - len(w.plain.text) - 1; size > w.cfg.RecordMax {
+	if size := longestLine(text[len(w.plain.text):]); size > w.cfg.RecordMax {
 		return tooLong(size, w.cfg.RecordMax)
 	}
-	w.plain.text = text
+	w.add(w.plain, text, 0) // partial results have no line numbers
 	return nil
 }
 

@@ -159,6 +159,20 @@ func TestCombine(t *testing.T) {
 	})
 }
 
+// Whether a line fails must not depend on the other lines of its block.
+func TestALineOfManyGroupsBesideOneThatIsTooLong(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		spec := &aggregate.Spec{By: []aggregate.Field{{Name: "k", Expr: ".[]"}}}
+		long := `["` + strings.Repeat("l", 30) + `"]`
+		r.run(r.step(Config{Combine: spec, RecordMax: 30}, r.sinks("")), block("1", "[1,2,3,4]", long, "[5]"))
+		same(t, "letters", r.dead(), []string{long + " | line 2 of the input: its output has…"})
+		if got := strings.Count(strings.Join(r.bodies(""), "\n"), "\t"); got != 5 {
+			t.Errorf("%d partial results, want 5", got)
+		}
+	})
+}
+
 // A line is named by its number in the input, also after steps that drop lines, add lines, and cut their output.
 func TestNumbersAfterSteps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
