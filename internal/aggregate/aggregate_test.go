@@ -60,6 +60,7 @@ func TestRows(t *testing.T) {
 		{"a number has one spelling", "k=.", "lo=min(.);hi=max(.)", "1.0 1 10e-1", `{"k":1,"lo":1,"hi":1}`},
 		{"keys keep their digits", "k=.", "n=count", "18446744073709551617 1e2 18446744073709551616 100 -0 0",
 			`{"k":0,"n":2} {"k":100,"n":2} {"k":18446744073709551616,"n":1} {"k":18446744073709551617,"n":1}`},
+		{"a large float is the integer that it spells", "k=.", "n=count", "1e23 100000000000000000000000", `{"k":100000000000000000000000,"n":2}`},
 		{"strings come after numbers", "", "lo=min(.);hi=max(.)", `"a\n" 10 "a!" 9 "a"`, `{"lo":9,"hi":"a!"}`},
 		{"distinct keys in order", "k=.", "", `10 "a!" [1] "a" 9 -1 true "a\t" 9 -1.5 0 null 0.05 "" false -20`,
 			`{"k":null} {"k":false} {"k":true} {"k":-20} {"k":-1.5} {"k":-1} {"k":0} {"k":0.05} {"k":9} {"k":10} {"k":""} {"k":"a"} {"k":"a\t"} {"k":"a!"} {"k":[1]}`},

@@ -111,7 +111,7 @@ func appendNumberKey(dst, text []byte) []byte {
 	case n.f == 0:
 		return append(dst, '0')
 	case n.f == math.Trunc(n.f):
-		return strconv.AppendFloat(dst, n.f, 'f', 0, 64)
+		return strconv.AppendFloat(dst, n.f, 'f', -1, 64) // 1e23 has zeros, not the digits of the nearest float
 	default:
 		return appendFloat(dst, n.f)
 	}

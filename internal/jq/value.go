@@ -108,6 +108,7 @@ func (v Value) AppendText(dst []byte) []byte {
 }
 
 // AppendKey appends canonical JSON without tabs or newlines: two values have the same bytes if and only if they are ==.
+// Only a float above 2^53 differs: it has the key of the integer that it is written for, which may not be its exact value.
 func (v Value) AppendKey(dst []byte) []byte {
 	switch v.Kind() {
 	case Null:
