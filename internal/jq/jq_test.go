@@ -198,6 +198,7 @@ func TestMistakes(t *testing.T) {
 		`‸$_codec`:                             `variable not defined: $_codec`,
 		`@csv, ‸@cs "\(.)"`:                    `format not defined: @cs`,
 		`test("a") or ‸test("(")`:              "the pattern of test is wrong: missing closing ): `(`",
+		`sub("a"; "x") | ‸test("a"; "ix")`:     `test has no flag "x": there are g, i and m`,
 		`.env, ‸env.HOME`:                      `env is not available: a filter does not read the environment`,
 		`"\(‸$ENV)"`:                           `$ENV is not available: a filter does not read the environment`,
 		`[‸inputs]`:                            `inputs is not available: a filter sees one line at a time`,

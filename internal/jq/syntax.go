@@ -117,6 +117,8 @@ func inspect(text string, q *gojq.Query) (mistake *SyntaxError) {
 			pattern, _ := constantString(f.Args[0])
 			if _, err := regexp.Compile(pattern); err != nil {
 				sentence = "the pattern of " + f.Name + " is wrong: " + strings.TrimPrefix(err.Error(), "error parsing regexp: ")
+			} else if flag := unknownFlag(f); flag != "" {
+				sentence = fmt.Sprintf("%s has no flag %q: there are g, i and m", f.Name, flag)
 			}
 		}
 		if sentence != "" {
@@ -124,6 +126,23 @@ func inspect(text string, q *gojq.Query) (mistake *SyntaxError) {
 		}
 	})
 	return mistake
+}
+
+// unknownFlag returns the first constant flag of a regular expression that gojq lacks, or "".
+func unknownFlag(f *gojq.Func) string {
+	i := 1
+	if strings.HasSuffix(f.Name, "sub") {
+		i = 2
+	}
+	if i < len(f.Args) {
+		flags, _ := constantString(f.Args[i])
+		for _, flag := range flags {
+			if !strings.ContainsRune("gim", flag) {
+				return string(flag)
+			}
+		}
+	}
+	return ""
 }
 
 // use returns the function, variable, label or format that a node of the syntax tree names, or nil.
