@@ -10,11 +10,9 @@ import (
 	"weir/topology"
 )
 
-// largeBlockMin is the first size above 512 KiB that a tap plans, in bytes.
-const largeBlockMin = 768 << 10
-
 // planBlocks returns Workers and BlockMax of a tap.Config. They are zero in a cluster: no node knows how many others will come, nor
-// whether they take blocks above record-max.
+// whether they take blocks above record-max. Otherwise only the graph says whether BlockMax is zero. So a run goes on with the large blocks
+// that it began with, also with less memory or more cores.
 func planBlocks(f *spec.File, name string, opt AssembleOptions) (workers, blockMax int) {
 	if opt.Memory == 0 || f.Roles[name].Tap == nil || f.Roles[name].Records != "block" {
 		return 0, 0
@@ -26,24 +24,25 @@ func planBlocks(f *spec.File, name string, opt AssembleOptions) (workers, blockM
 		large = large && !keyed && x.LossyOf(e) == "" && to.Kind() == topology.KindEach && (to.Sh != "" || len(to.Exec) > 0) && to.Document == nil
 	}
 	workers = 1
+	paced := false
 	for after := range x.Downstream(func(role string) bool { return f.Roles[role].Kind().Reads() }, name) {
 		r := f.Roles[after]
 		each := cmp.Or(r.Procs, runtime.NumCPU())
-		switch {
-		case r.Rate > 0:
-			return 0, 0
-		case r.HTTP != nil:
+		if r.HTTP != nil {
 			each = cmp.Or(r.Capacity, stream.CapacityDefault)
 		}
-		workers = max(workers, each, r.Nodes*r.Procs)
+		workers, paced = max(workers, each, r.Nodes*r.Procs), paced || r.Rate > 0
 		large = large && gatherOf(r) == nil // what comes of one record has a limit there
 	}
-	// The tap's share of the memory holds a block for each worker, and one more that waits for a worker or for its ack.
-	block := opt.Memory / int64((len(f.Roles)+1)*(workers+1))
-	if block -= block / 32; !large || block < largeBlockMin { // its buffer is a little larger
-		return workers, 0
+	if large {
+		// The tap's share of the memory holds a block for each worker, and one more that waits for a worker or for its ack.
+		block := opt.Memory / int64((len(f.Roles)+1)*(workers+1))
+		blockMax = int(min(max(block-block/32, 1), tap.BlockBytesMax)) // its buffer is a little larger
 	}
-	return workers, int(min(block, tap.BlockBytesMax))
+	if paced {
+		workers = 0
+	}
+	return workers, blockMax
 }
 
 // largeBlocks returns the BlockMax of a worker.Config.
