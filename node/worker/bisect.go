@@ -54,7 +54,7 @@ type bisection struct {
 // run bisects the record, which failed with why and has so many lines; free is called when there
 // are no more processes to run.
 func (b *bisection) run(ctx context.Context, why error, lines int, free func()) error {
-	*b.said = errLines{max: b.p.outputMax} // all that is said of each line is said again
+	*b.said = errLines{max: b.said.max} // all that is said of each line is said again
 	err := b.halve(ctx, b.r.Body, 1, lines, b.p.deadline)
 	free()
 	nothing := err == nil && !b.passed && b.fails > 0

@@ -31,7 +31,7 @@ func (p *program) handle(ctx context.Context, r stream.Record, em stream.Emitter
 			p.outputs.Put(out)
 		}
 	}()
-	said := errLines{max: p.outputMax}
+	said := errLines{max: p.printMax(&r)}
 	err := p.run(ctx, &r, r.Body, p.deadline, out, &said)
 	if lines := bytes.Count(r.Body, newline) + 1; lines > 1 && !r.IsFile() && p.final(ctx, err, r.Attempt) {
 		b := bisection{p: p, r: &r, em: em, out: out, said: &said}

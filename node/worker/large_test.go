@@ -59,3 +59,16 @@ func TestLargeBlockIsGivenUp(t *testing.T) {
 		t.Errorf("where nobody keeps letters: %v", err)
 	}
 }
+
+// The port err has room for as much of a large block as the output has.
+func TestStderrOfALargeBlock(t *testing.T) {
+	const lines = 2048
+	block := strings.Repeat(strings.Repeat("x", 1023)+"\n", lines-1) + "last"
+	for _, sh := range []string{"cat >&2", `[ "$(tee /dev/stderr | wc -l)" -lt 2048 ] || exit 65`} {
+		p, ctx := start(t, Config{Sh: sh, BlockMax: 4 << 20})
+		em := fakeEmitter{errs: true}
+		if err := p.handle(ctx, record(block), &em); err != nil || len(em.outs) != lines {
+			t.Errorf("%s: %d lines at the port err, %v; want %d", sh, len(em.outs), err, lines)
+		}
+	}
+}
