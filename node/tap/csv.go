@@ -3,6 +3,7 @@ package tap
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/csv"
 	"errors"
@@ -26,15 +27,6 @@ type rows struct {
 
 	text   bytes.Reader  // what is parsed
 	buffer *bufio.Reader // of text, as encoding/csv has one: a new one for each row would cost more than the parsing
-}
-
-// reader makes the reader of a source.
-func (c Config) reader(src source, r rule, before int64) stream.Reader {
-	plain := reader{src: src, rule: r, origin: c.Origin, before: before}
-	if c.CSV {
-		return &rows{reader: plain, buffer: bufio.NewReader(nil)}
-	}
-	return &plain
 }
 
 // resume reads the names of a file that is read from offset on.
@@ -88,7 +80,7 @@ func (r *rows) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 				r.take(0)
 			}
 			if r.ended {
-				return stream.Out{}, nil, io.EOF
+				return stream.Out{}, nil, cmp.Or(r.damage, io.EOF)
 			}
 			if r.turn {
 				err = r.nextFile()
@@ -98,7 +90,7 @@ func (r *rows) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 			}
 		}
 		if err != nil {
-			return stream.Out{}, nil, err
+			return stream.Out{}, nil, cmp.Or(r.damage, err) // a row that the damage cuts short is not to blame
 		}
 	}
 }

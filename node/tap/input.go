@@ -5,6 +5,8 @@ import (
 	"hash/crc32"
 	"io"
 	"os"
+
+	"weir/node/pipes"
 )
 
 // input is a file that is read: its text, where it is packed.
@@ -30,7 +32,9 @@ func openInput(path string) (*input, error) {
 	}
 	in := &input{File: f, info: info, packed: newUnpacker(f)}
 	if err == nil {
-		in.regular = info.Mode().IsRegular()
+		if in.regular = info.Mode().IsRegular(); !in.regular {
+			pipes.Grow(f) // a block has what the pipe holds
+		}
 		if in.packed != nil && !in.regular {
 			err = fmt.Errorf("%s is no regular file: have it unpacked before it comes here", f.Name())
 		}

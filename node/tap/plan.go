@@ -84,7 +84,9 @@ func (t *filesTap) ruleAt(src *files, from *place) (rule, error) {
 	if t.cfg.Workers > 0 {
 		r.block = t.cfg.plan(src.unread(int64(blocksEach * t.cfg.Workers * t.cfg.blockMax())))
 	}
-	switch {
+	switch info, err := statRegular(t.path); {
+	case info != nil && err != nil: // a named pipe: its writer may rest, and nothing of it is read again
+		r.cut, r.block = cutRead, 0
 	case t.cfg.Numbered && t.patterns != nil && !t.cfg.CSV:
 		r.cut = cutApart
 	case r.block <= blockMin:

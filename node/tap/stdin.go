@@ -65,6 +65,7 @@ type stdin struct {
 	file  *os.File   // r, where it is a file
 	taken int64      // bytes
 	had   int64      // bytes that were read, if only half a line
+	err   error      // of the last read: a socket tells of it only once
 	plan  func() int // returns the size that blocks grow to; nil: they grow slowly
 }
 
@@ -106,13 +107,16 @@ func (s *stdin) read(ctx context.Context, p []byte) (int, error) {
 }
 
 func (s *stdin) readOnce(ctx context.Context, p []byte) (int, error) {
+	if s.err != nil {
+		return 0, s.err
+	}
 	if s.file != nil {
 		if err := waitReadable(ctx, s.file); err != nil {
 			return 0, fmt.Errorf("read stdin: %w", err)
 		}
 	}
 	n, err := s.r.Read(p[:min(len(p), readMax)])
-	if n > 0 {
+	if s.err = err; n > 0 {
 		s.had += int64(n)
 		return n, nil // an error comes again, and an end too
 	}

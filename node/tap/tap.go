@@ -14,7 +14,9 @@
 package tap
 
 import (
+	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,9 +51,9 @@ type Config struct {
 	// Workers is how many handlers or processes work on the blocks at once. Blocks of files and of stdin then soon have a size that
 	// gives each of them 16 blocks or more. 0: blocks grow slowly, to a 64th of the bytes before them.
 	Workers int
-	// BlockMax is the most that blocks grow to with Workers, in bytes, up to BlockBytesMax; 0 = 512 KiB. Set it only if all that read the
-	// tap take blocks above RecordMax, as programs of mode each do. RecordMax then limits lines. It has no effect on CSV, or with
-	// a RecordMax below the default.
+	// BlockMax is the most that blocks grow to with Workers, in bytes, up to BlockBytesMax; less than 512 KiB counts as that. Set it only
+	// if all that read the tap take blocks above RecordMax, as programs of mode each do. RecordMax then limits lines. It has no effect on
+	// CSV, or with a RecordMax below the default.
 	BlockMax int
 
 	planned bool // the tap keeps a planned size of blocks in its positions
@@ -167,6 +169,7 @@ type reader struct {
 	head   int
 	before int64 // bytes of the partition before buf[head]
 	ended  bool  // the source has
+	damage error // why it has ended early; nil: it has not
 	turn   bool  // what is pending is the rest of a file, and another follows
 }
 
@@ -182,7 +185,7 @@ func (c Config) lines(src source, r rule, before int64) *reader {
 // cutter makes the reader of any source.
 func (c Config) cutter(src source, r rule, before int64) stream.Reader {
 	if c.CSV {
-		return c.reader(src, r, before)
+		return &rows{reader: reader{src: src, rule: r, origin: c.Origin, before: before}, buffer: bufio.NewReader(nil)}
 	}
 	return c.lines(src, r, before)
 }
@@ -214,7 +217,7 @@ func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 			r.before += int64(n)
 			return out, r.src.take(pending[:n]), nil
 		case r.ended:
-			return stream.Out{}, nil, io.EOF
+			return stream.Out{}, nil, cmp.Or(r.damage, io.EOF)
 		}
 		r.turn = false
 		if err := r.fill(ctx); err != nil {
@@ -253,6 +256,9 @@ func (r *reader) fill(ctx context.Context) error {
 		r.turn = true
 	case errors.Is(err, errAgain):
 		r.buf = r.buf[:r.head]
+	case stream.ExitCode(err) == 65: // the whole lines before go out, though they fill no block
+		r.buf = r.buf[:r.head+bytes.LastIndexByte(r.buf[r.head:], '\n')+1]
+		r.ended, r.damage = true, err
 	default:
 		return err
 	}
