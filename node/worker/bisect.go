@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"weir/stream"
@@ -29,6 +30,8 @@ const (
 	// reasonMax is how many bytes of an error the dead letter of a line has in its header: headers have a limit
 	// together (stream.Out).
 	reasonMax = 1 << 10
+	// lettersApart is how many lines of a block get a letter each. Further ones share letters: stream keeps 65,536 of one record.
+	lettersApart = 60_000
 )
 
 // errTakesNothing ends a bisection whose parts all fail.
@@ -194,6 +197,14 @@ func (b *bisection) flush(ctx context.Context) error {
 
 // deadLine keeps a line that the program fails on, for port dead.
 func (b *bisection) deadLine(text []byte, line int, why error) {
+	if n := len(b.dead); n > lettersApart && len(b.dead[n-1].Body)+1+len(text) < b.p.outputMax {
+		last := &b.dead[n-1]
+		if numbers := last.Header[stream.HeaderLine]; !strings.HasSuffix(numbers, ",...") {
+			last.Header[stream.HeaderLine] = numbers + ",..."
+		}
+		last.Body = append(append(last.Body, '\n'), text...)
+		return
+	}
 	b.first = cmp.Or(b.first, why)
 	reason := why.Error()
 	if len(reason) > reasonMax {
@@ -205,7 +216,7 @@ func (b *bisection) deadLine(text []byte, line int, why error) {
 	}
 	header[stream.HeaderLine], header[stream.HeaderReason] = strconv.Itoa(line), reason
 	header[stream.HeaderRole], header[stream.HeaderAttempts] = b.p.role, strconv.Itoa(b.r.Attempt)
-	b.dead = append(b.dead, stream.Out{Body: text, Key: b.r.Key, Header: header, Port: stream.PortDead})
+	b.dead = append(b.dead, stream.Out{Body: slices.Clip(text), Key: b.r.Key, Header: header, Port: stream.PortDead})
 }
 
 // final reports whether an error is the fault of the lines for good: the program exited 65, it printed too much, or this

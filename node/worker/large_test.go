@@ -2,6 +2,7 @@ package worker
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -70,5 +71,26 @@ func TestStderrOfALargeBlock(t *testing.T) {
 		if err := p.handle(ctx, record(block), &em); err != nil || len(em.outs) != lines {
 			t.Errorf("%s: %d lines at the port err, %v; want %d", sh, len(em.outs), err, lines)
 		}
+	}
+}
+
+// A record may have 65,536 letters, and a large block may have more bad lines.
+func TestManyBadLinesShareLetters(t *testing.T) {
+	p, _ := start(t, Config{Sh: "exit 65", BlockMax: 4 << 20})
+	const lines, line = 200_000, "0123456789"
+	r := record(strings.Repeat(line+"\ngood\n", lines))
+	b, why := bisection{p: p, r: &r}, errors.New("bad")
+	for i := range lines {
+		b.deadLine(r.Body[16*i:][:len(line)], 2*i+1, why)
+	}
+	var got []byte
+	for _, o := range b.dead {
+		if got = append(append(got, o.Body...), '\n'); len(o.Body) > stream.RecordBytesMax {
+			t.Errorf("a letter of %d bytes", len(o.Body))
+		}
+	}
+	last := b.dead[len(b.dead)-1].Header[stream.HeaderLine]
+	if len(b.dead) > 1<<16 || string(got) != strings.Repeat(line+"\n", lines) || !strings.HasSuffix(last, ",...") {
+		t.Errorf("%d letters with %d bytes; the last has the lines %s", len(b.dead), len(got), last)
 	}
 }
