@@ -166,6 +166,10 @@ func (in *Inlet) refused(ctx context.Context, b *Batch, i int, err error) (lette
 		return true
 	case poison != nil:
 		n.Code, n.Reason = wire.CodeStop, fmt.Sprintf("role %s cannot handle %s: %v", in.cfg.Role, describe(rec), err)
+		if poison.lines != nil { // nobody knows where in the input a block begins
+			line, _, _ := bytes.Cut(poison.lines.body, []byte{'\n'})
+			n.Reason += fmt.Sprintf(" (the line %s)", excerpt(line))
+		}
 	default:
 		n.Code, n.Reason = wire.CodeStop, fmt.Sprintf("role %s failed %d times on %s: %v", in.cfg.Role, in.cfg.Attempts, describe(rec), err)
 	}
