@@ -24,6 +24,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 	var lossyWaits []string // they hold up no other role
 	for _, id := range slices.Sorted(maps.Keys(v.Last)) {
 		_, admitted := s.Node(id)
+		works := admitted || v.Answered[id] && !v.Last[id].Draining // its report may be newer than s
 		for role, n := range v.Last[id].Dead {
 			if pipeline, name, _ := strings.Cut(role, "/"); pipeline == p.Name {
 				out.Dead = append(out.Dead, api.DeadLetters{Role: name, Letters: n})
@@ -52,12 +53,12 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 			case !known:
 			case r.Tap:
 				ends[r.Role] = true
-				undone = undone || admitted && !r.Done // it may see partitions that are not in the log yet
+				undone = undone || works && !r.Done // it may see partitions that are not in the log yet
 			case role.Kind == topology.KindSink:
 				if r.Begun {
 					ends[r.Role] = true
 				}
-				undone = undone || admitted && !r.Begun
+				undone = undone || works && !r.Begun
 			}
 		}
 	}

@@ -310,6 +310,9 @@ func TestReaderGone(t *testing.T) {
 			if !errors.As(err, &gone) || gone.ExitCode() != 141 || err.Error() != "nobody reads stdout any more" {
 				t.Errorf("%T: error %v", w, err)
 			}
+			if _, stops := errors.AsType[*stream.ConfigError](err); !stops {
+				t.Errorf("%T: the record would be retried, and become a dead letter", w)
+			}
 		}
 	}
 }

@@ -17,6 +17,9 @@ type ReaderGone struct{ Name string }
 
 func (e *ReaderGone) Error() string { return "nobody reads " + e.Name + " any more" }
 
+// Unwrap returns a *stream.ConfigError: no retry brings the reader back, and the record is not at fault.
+func (e *ReaderGone) Unwrap() error { return &stream.ConfigError{Err: syscall.EPIPE} }
+
 // ExitCode is what a shell shows of a program that SIGPIPE ended: 128 and the signal's 13.
 func (e *ReaderGone) ExitCode() int { return 141 }
 

@@ -1,0 +1,27 @@
+package report
+
+import (
+	"testing"
+
+	"weir/consensus"
+	"weir/topology"
+)
+
+// The reports come after the State was read. So a node may read its tap already, though that State does not have it in the roster.
+func TestNotFinishedByAStateOlderThanTheReports(t *testing.T) {
+	graph, err := topology.Parse("read -> write")
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{
+		{Name: "read", Kind: topology.KindTap}, {Name: "write", Kind: topology.KindSink},
+	}}}
+	for _, done := range []bool{false, true} {
+		v := Survey{Answered: map[topology.NodeID]bool{"a": true}, Last: map[topology.NodeID]Node{"a": {Roles: []Role{
+			{Pipeline: "p", Role: "read", Tap: true, Done: done}, {Pipeline: "p", Role: "write", Begun: true},
+		}}}}
+		if got := v.Pipeline(new(consensus.State), p, nil).State; (got == "finished") != done {
+			t.Errorf("the tap is done: %v; the pipeline is %s", done, got)
+		}
+	}
+}
