@@ -95,9 +95,6 @@ func (b *Batch) Nack(i int, err error) {
 	}
 }
 
-// Carries reports whether an edge starts at a port now.
-func (b *Batch) Carries(port string) bool { return b.outlet != nil && b.outlet.carries(port) }
-
 // Progress says that the handler still works. A handler needs it where its role has a deadline, and neither outputs nor nacks
 // show progress.
 func (b *Batch) Progress() { b.steps.Add(1) }

@@ -27,13 +27,6 @@ const (
 	// sinkRecordsMax and sinkBytesMax bound one Write of a sink: enough to pay for its fsync.
 	sinkRecordsMax = 4096
 	sinkBytesMax   = 4 << 20
-	// sinkAheadBytes is how much of a link is read before a sink takes it, in bytes of buffers. Records that come
-	// steadily come in batches of a few: with one batch a Write, each would cost an fsync. Full batches are read one
-	// at a time, as for other roles.
-	sinkAheadBytes = wire.BatchBytes
-	// sinkBlockBytes is the size from which records are read further ahead, up to one Write from all links together.
-	// Otherwise each block of lines would cost an fsync.
-	sinkBlockBytes = 4 << 10
 	// patience is how long records may wait while another handler loop could take them: long for a handler of
 	// microseconds, short for a person.
 	patience = time.Millisecond

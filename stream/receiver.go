@@ -18,6 +18,17 @@ import (
 	"weir/topology"
 )
 
+// How far the links of a sink are read ahead.
+const (
+	// sinkAheadBytes is how much of a link is read before a sink takes it, in bytes of buffers. Records that come
+	// steadily come in batches of a few: with one batch a Write, each would cost an fsync. Full batches are read one
+	// at a time, as for other roles.
+	sinkAheadBytes = wire.BatchBytes
+	// sinkBlockBytes is the size from which records are read further ahead, up to one Write from all links together.
+	// Otherwise each block of lines would cost an fsync.
+	sinkBlockBytes = 4 << 10
+)
+
 // Incoming is a link that a sender opened and nobody has accepted yet.
 type Incoming struct {
 	wire.Hello

@@ -79,9 +79,7 @@ func (r router) take(ctx context.Context, w *worker, line []byte) error {
 			}
 		}
 	}
-	if !w.dropsRest {
-		w.pass(w.plain, line)
-	}
+	w.pass(w.plain, line)
 	return nil
 }
 

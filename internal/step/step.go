@@ -45,9 +45,6 @@ type Config struct {
 	Deadline  time.Duration // for one line; 0 = DeadlineDefault. The role needs no Deadline of its own
 	RecordMax int           // bytes of an output; 0 = stream.RecordBytesMax
 
-	// DropRest is for Routes where no plain edge starts at the role: lines that no filter takes are dropped, until the role gets such an
-	// edge.
-	DropRest bool
 	// OneToOne makes a record of each output line, for roles downstream that take a record for one document: HTTP roles and sinks, roles
 	// with output: merge or requires, and merges of single lines. Otherwise the lines of a record's output stay together.
 	OneToOne bool

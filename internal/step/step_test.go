@@ -81,10 +81,6 @@ var steps = map[string]struct {
 	},
 	"route of all":     {Config{Routes: bySize[:1]}, block("", `{"n":0}`, `{"n":1}`), ports{"big": nil, "": {"{\"n\":0}\n{\"n\":1}"}}, nil},
 	"route and a mark": {Config{Routes: bySize[:1]}, block("", "\ufeff{}", "{}"), ports{"big": nil, "": {"{}\n{}"}}, nil},
-	"rest dropped":     {Config{Routes: bySize[:1], DropRest: true}, block("", "{}", `{"n":10}`), ports{"big": {`{"n":10}`}}, nil},
-	"rest with a new edge": {
-		Config{Routes: bySize[:1], DropRest: true}, block("", "{}", `{"n":10}`), ports{"big": {`{"n":10}`}, "": {"{}"}}, nil,
-	},
 	"parse": {
 		Config{Parse: &parse.Spec{Fields: []string{"a", "b"}, Sep: "\t"}}, block("1 t.tsv", "x\ty", "", "\t", "z"),
 		ports{"": {"{\"a\":\"x\",\"b\":\"y\"}\n{\"a\":\"\",\"b\":\"\"}"}}, []string{"z | line 4 of t.tsv: …"},
@@ -187,7 +183,7 @@ func TestNumbersAfterSteps(t *testing.T) {
 			}
 		}
 		last := r.step(Config{Role: "last", JQ: "error"}, r.sinks(""))
-		route := r.step(Config{Role: "route", Routes: []Route{{"p", ". % 5 > 0"}}, DropRest: true}, map[string]*stream.Inlet{"p": last})
+		route := r.step(Config{Role: "route", Routes: []Route{{"p", ". % 5 > 0"}}}, map[string]*stream.Inlet{"p": last, "": r.sinks("")[""]})
 		first := r.step(Config{Role: "first", JQ: "select(. % 3 > 0) | . as $n | range(. % 4) | $n", RecordMax: 50}, plain(route))
 		r.run(first, block("100 my file", lines...))
 		same(t, "letters", r.dead(), want)

@@ -28,8 +28,7 @@ type worker struct {
 	header   map[string]string // of an output with stream.HeaderAt
 
 	// Of the batch.
-	batch     *stream.Batch
-	dropsRest bool
+	batch *stream.Batch
 
 	// Of the record.
 	i        int // in the batch
@@ -59,7 +58,7 @@ func newWorker(cfg *Config, k kind) *worker {
 
 // handle works on a batch until ctx is done.
 func (w *worker) handle(ctx context.Context, b *stream.Batch) {
-	w.batch, w.dropsRest = b, w.cfg.DropRest && !b.Carries("")
+	w.batch = b
 	w.watchdog.start(ctx)
 	defer w.watchdog.stop()
 	for i := 0; i < len(b.Records) && ctx.Err() == nil; i++ {
