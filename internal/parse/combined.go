@@ -16,7 +16,7 @@ type combined struct {
 
 func newCombined(s Spec) (*combined, error) {
 	m, err := newMembers([]string{
-		"ip", "ident", "user", "time", "method", "url", "protocol", "request", "status", "bytes", "referer", "agent", "rest",
+		"ip", "ident", "remote_user", "time", "method", "url", "protocol", "request", "status", "bytes", "referer", "agent", "rest",
 	}, s.Numbers)
 	if err != nil {
 		return nil, err

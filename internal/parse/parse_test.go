@@ -11,7 +11,7 @@ import (
 
 const (
 	head     = `::1 - - [01/Oct/2026:12:00:00 +0000] `
-	headJSON = `{"ip":"::1","user":null,"time":"2026-10-01T12:00:00Z",`
+	headJSON = `{"ip":"::1","remote_user":null,"time":"2026-10-01T12:00:00Z",`
 	get      = head + `"GET / HTTP/1.1" `
 	getJSON  = headJSON + `"method":"GET","url":"/","protocol":"HTTP/1.1",`
 	noHTTP   = headJSON + `"method":null,"url":null,"protocol":null,`
@@ -26,10 +26,10 @@ var examples = []struct {
 }{
 	{Spec{Format: "combined"}, [][2]string{
 		{`1.2.3.4 id frank [10/Dec/2000:13:55:36 -0730] "POST /a?b=c HTTP/2.0" 200 2326 "http://x/" "curl/8 (é)"` + "\r\n",
-			`{"ip":"1.2.3.4","ident":"id","user":"frank","time":"2000-12-10T13:55:36-07:30","method":"POST","url":"/a?b=c",` +
+			`{"ip":"1.2.3.4","ident":"id","remote_user":"frank","time":"2000-12-10T13:55:36-07:30","method":"POST","url":"/a?b=c",` +
 				`"protocol":"HTTP/2.0","status":200,"bytes":2326,"referer":"http://x/","agent":"curl/8 (é)"}`},
 		{`::1 - a [b] \"c [01/Jan/2026:12:00:00 +0000] "-" 400 0`,
-			`{"ip":"::1","user":"a [b] \"c","time":"2026-01-01T12:00:00Z","method":null,"url":null,"protocol":null,` + common},
+			`{"ip":"::1","remote_user":"a [b] \"c","time":"2026-01-01T12:00:00Z","method":null,"url":null,"protocol":null,` + common},
 		{"\ufeff" + get + `400 -`, getJSON + common},
 		{get + `000 0 "" "-" "1.1.1.1" 0.2`, getJSON + `"status":0,"bytes":0,"referer":"","agent":null,"rest":"\"1.1.1.1\" 0.2"}`},
 		{get + `- 5 17`, getJSON + `"status":null,"bytes":5,"referer":null,"agent":null,"rest":"17"}`},

@@ -9,9 +9,9 @@ func appendUsual(dst, s []byte) (out, rest []byte) {
 	}
 	dst, s = appendPlain(append(dst, `,"ip":"`...), s, '!')
 	if begins(s, " - - [") {
-		dst, s = append(dst, `","user":null,"time":`...), s[len(" - - ["):]
+		dst, s = append(dst, `","remote_user":null,"time":`...), s[len(" - - ["):]
 	} else if begins(s, " - ") && !begins(s, " -  ") {
-		if dst, s = appendPlain(append(dst, `","user":"`...), s[len(" - "):], '!'); !begins(s, " [") {
+		if dst, s = appendPlain(append(dst, `","remote_user":"`...), s[len(" - "):], '!'); !begins(s, " [") {
 			return nil, nil
 		}
 		dst, s = append(dst, `","time":`...), s[len(" ["):]
