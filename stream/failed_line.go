@@ -4,8 +4,11 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -29,6 +32,36 @@ type FailedLine struct {
 	Body   []byte            // without a newline; all of the body where the record is a file
 	Header map[string]string // what the letter has besides the headers of the record, such as HeaderLine
 	Err    error             // the reason; it should say which line it is about
+}
+
+// FailedLines is the reason of a Poison by which a [Sink] says that it has stored a block but for these lines. Each of them becomes a dead
+// letter by itself. Their Err need not name the line: the letter's reason does.
+type FailedLines []FailedLine
+
+func (ls FailedLines) Error() string {
+	if len(ls) == 0 {
+		return "no line has failed"
+	}
+	return fmt.Sprintf("line %d of it: %v", ls[0].Index+1, ls[0].Err)
+}
+
+// poisonLines makes dead letters of the lines of record i that a sink has refused.
+func (b *Batch) poisonLines(ctx context.Context, i int, ls FailedLines) {
+	for _, l := range ls {
+		l.Err = fmt.Errorf("%s: %w", l.name(b.At(i)), l.Err)
+		if b.PoisonLine(ctx, i, l) != nil {
+			return // the record is nacked
+		}
+	}
+}
+
+// name names a line by its number in the input, if at is the HeaderAt of lines that follow each other there. Else it quotes the line.
+func (l FailedLine) name(at string) string {
+	digits, file, _ := strings.Cut(at, " ")
+	if first, err := strconv.ParseUint(digits, 10, 63); err == nil && first > 0 {
+		return fmt.Sprintf("line %d of %s", first+uint64(l.Index), cmp.Or(file, "the input"))
+	}
+	return "the line " + excerpt(l.Body)
 }
 
 // PoisonLine makes a dead letter of one line of record i, which it copies. What the handler makes of the other lines goes on, and the

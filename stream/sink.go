@@ -19,7 +19,7 @@ type Sink interface {
 	// Write stores records of one source, and seen with them; nil says that both survive a power cut. An error that
 	// is a Retry is about the store (a full disk, a server that is away): the same Write is tried again until it
 	// succeeds, and the role takes nothing meanwhile. An error that is a Poison, a Defer or a Doubt is about
-	// one of the records: Writes of fewer records find which.
+	// one of the records: Writes of fewer records find which. [FailedLines] and [PoisonLines] give up only some of its lines.
 	Write(ctx context.Context, rs []Record, seen Seen) error
 	Close() error
 }
@@ -163,7 +163,7 @@ func (h *SinkHandler) settle(ctx context.Context, b *Batch, at []int) {
 		if err == nil {
 			err = h.write(ctx, h.records(b, fresh), seen)
 		}
-		switch {
+		switch lines, _ := errors.AsType[FailedLines](err); {
 		case err == nil:
 			h.written(b, fresh)
 		case len(fresh) > 1 && (IsPoison(err) || IsDeferred(err)):
@@ -171,6 +171,10 @@ func (h *SinkHandler) settle(ctx context.Context, b *Batch, at []int) {
 			h.undo(seen.Source)
 			h.settle(ctx, b, fresh[:len(fresh)/2])
 			h.settle(ctx, b, fresh[len(fresh)/2:])
+		case len(lines) > 0 && IsPoison(err) && len(fresh) == 1:
+			h.undo(seen.Source) // if the block comes again, its letters may not be kept yet
+			h.wrote(uint64(max(int(b.Records[fresh[0]].lines())-len(lines), 0)))
+			b.poisonLines(ctx, fresh[0], lines)
 		default:
 			h.undo(seen.Source)
 			if poison, ok := errors.AsType[*poisonError](err); ok && poison.lines != nil {

@@ -2,6 +2,7 @@ package sink
 
 import (
 	"database/sql"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -84,14 +85,20 @@ func testBulk(t *testing.T, db *sql.DB, ofID string, open func(table string, col
 		t.Errorf("%s, want %s", got, want)
 	}
 
-	// The letter has the reason of the first refused line, whether the table or the sink refuses it.
+	// Each refused line has its own reason, whether the table or the sink refuses it.
 	execSQL(t, db, `DELETE FROM bulk`)
 	lines := counted(rowsMax + 300)
 	lines[200], lines[201], lines[rowsMax+1] = "x", "", "[]"
 	for range 2 {
 		err := s.Write(t.Context(), block(lines...), stream.Seen{})
-		if !stream.IsPoison(err) || !strings.HasPrefix(err.Error(), "line 101 of it: ") || !strings.Contains(err.Error(), "constraint") {
-			t.Errorf("error %v, want a Poison of line 101 for the constraint", err)
+		failed, _ := errors.AsType[stream.FailedLines](err)
+		if !stream.IsPoison(err) || len(failed) != 4 {
+			t.Fatalf("error %v with %d lines, want a Poison of 4", err, len(failed))
+		}
+		for k, index := range []int{100, 200, 201, rowsMax + 1} {
+			if l := failed[k]; l.Index != index || string(l.Body) != lines[index] || strings.Contains(l.Err.Error(), "constraint") != (k == 0) {
+				t.Errorf("line %d, %q, is refused with %q; want line %d", l.Index, l.Body, l.Err, index)
+			}
 		}
 		if got, want := selected(t, db, tally), fmt.Sprint(len(lines)-4, " rows of 1, wrong: 0"); got != want {
 			t.Errorf("%s, want %s", got, want)

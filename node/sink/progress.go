@@ -56,12 +56,12 @@ func (p *progress) put(tx transaction, key string, value []byte) error {
 }
 
 // saveRefusal notes that a block is written but for some lines. The block cannot count as seen: if it comes again, these
-// lines have yet to become a dead letter.
+// lines have yet to become dead letters.
 func (p *progress) saveRefusal(tx transaction, block *stream.Record, refused refusal) error {
 	if !p.kept {
 		return nil
 	}
-	text, _ := json.Marshal(refused) // numbers and a text
+	text, _ := json.Marshal(refused) // texts and numbers
 	return p.put(tx, hexID(block.ID), text)
 }
 

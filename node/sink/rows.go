@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
+	"strings"
 
 	"weir/node/post"
 	"weir/stream"
@@ -98,7 +99,7 @@ type transaction struct {
 func writeTable(ctx context.Context, t table, p *progress, rs []stream.Record, seen stream.Seen) error {
 	var refused refusal
 	err := t.transact(ctx, false, func(tx transaction) (err error) {
-		if refused, err = p.refusalOf(tx, rs); err != nil || refused.Lines != nil {
+		if refused, err = p.refusalOf(tx, rs); err != nil || len(refused) > 0 {
 			return err
 		}
 		if err := rows(rs, tx.insert); err != nil {
@@ -111,17 +112,17 @@ func writeTable(ctx context.Context, t table, p *progress, rs []stream.Record, s
 			if refused, err = sift(tx, rs); err != nil {
 				return err
 			}
-			if refused.Lines == nil { // the table has changed
+			if len(refused) == 0 { // the table has changed
 				return p.save(tx, seen)
 			}
 			return p.saveRefusal(tx, &rs[0], refused)
 		})
 	}
 	switch {
-	case err != nil || refused.Lines == nil:
+	case err != nil || len(refused) == 0:
 		return err
 	case len(rs) > 1: // the caller finds the block by Writes of fewer records
-		return stream.Poison(errors.New(refused.Why))
+		return stream.Poison(errors.New("the table has refused lines of one of these records"))
 	}
 	return refused.poison(&rs[0])
 }
@@ -129,26 +130,22 @@ func writeTable(ctx context.Context, t table, p *progress, rs []stream.Record, s
 // isBlock reports whether a record is several rows.
 func isBlock(r *stream.Record) bool { return !r.IsFile() && bytes.Contains(r.Body, newline) }
 
-// refusal is the lines of a block that a table did not take. The table weir_seen has it as JSON.
-type refusal struct {
-	Lines []int  `json:"lines"` // from 0, ascending; nil: none
-	Why   string `json:"why"`   // of the first
-}
+// refusal is the lines of a block that a table did not take, from 0, by their reasons. The table weir_seen has it as JSON.
+type refusal map[string][]int32
 
-// add notes a refused line, in any order.
-func (r *refusal) add(line int, why error) {
-	if r.Lines = append(r.Lines, line); len(r.Lines) == 1 || line < r.Lines[0] {
-		r.Lines[0], r.Lines[len(r.Lines)-1], r.Why = line, r.Lines[0], why.Error()
-	}
+func (r refusal) add(line int32, why error) {
+	text := strings.ToValidUTF8(why.Error(), "\ufffd") // else two reasons could become one key of JSON
+	r[text] = append(r[text], line)
 }
 
 // sift inserts all lines of one block that the table takes, in a transaction that keeps inserts apart.
 func sift(tx transaction, block []stream.Record) (refused refusal, err error) {
+	refused = make(refusal)
 	err = rows(block, func(part []row) error {
 		part = slices.DeleteFunc(part, func(r row) bool {
 			err := tx.check(&r)
 			if stream.IsPoison(err) {
-				refused.add(int(r.line), err)
+				refused.add(r.line, err)
 			}
 			return stream.IsPoison(err)
 		})
@@ -158,25 +155,29 @@ func sift(tx transaction, block []stream.Record) (refused refusal, err error) {
 		return new(post.Refused).Sift(make([][]byte, len(part)), 0, nil, func(lo, hi int) error {
 			err := tx.insert(part[lo:hi])
 			if hi-lo == 1 && stream.IsPoison(err) {
-				refused.add(int(part[lo].line), err)
+				refused.add(part[lo].line, err)
 			}
 			return err
 		})
 	})
-	slices.Sort(refused.Lines)
 	return refused, err
 }
 
-// poison is the error that makes a dead letter of the refused lines.
+// poison is the error that makes a dead letter of each refused line.
 func (r refusal) poison(block *stream.Record) error {
-	var all post.Refused
-	why, left, number := stream.Poison(errors.New(r.Why)), r.Lines, 0
-	for line := range bytes.SplitSeq(block.Body, newline) {
-		if len(left) > 0 && left[0] == number {
-			_ = all.Sift([][]byte{line}, number, why, nil) // one line that is known to be refused is not tried
-			left = left[1:]
+	reasons := make(map[int]error)
+	for text, lines := range r {
+		why := errors.New(text)
+		for _, line := range lines {
+			reasons[int(line)] = why
 		}
-		number++
 	}
-	return all.Err()
+	failed, index := make(stream.FailedLines, 0, len(reasons)), 0
+	for line := range bytes.SplitSeq(block.Body, newline) {
+		if why := reasons[index]; why != nil {
+			failed = append(failed, stream.FailedLine{Index: index, Body: line, Err: why})
+		}
+		index++
+	}
+	return stream.Poison(failed)
 }

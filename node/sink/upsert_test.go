@@ -3,9 +3,12 @@ package sink
 import (
 	"bytes"
 	"database/sql"
+	"errors"
+	"fmt"
 	"hash/crc32"
 	"log/slog"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -114,10 +117,17 @@ func testRefusedBlockAgain(t *testing.T, db *sql.DB, open func(TableConfig) stre
 		return s.Write(t.Context(), rs, stream.Seen{Source: 7, Bytes: []byte("x")})
 	}
 	execSQL(t, db, `CREATE TABLE again (id integer UNIQUE, name text UNIQUE); INSERT INTO again VALUES (9, 'taken')`)
-	early := block(`{"id":1,"name":"early"}`, `{"id":2,"name":"taken"}`, `{"id":3,"name":"only"}`)
+	early := block(`{"id":1,"name":"early"}`, `{"id":2,"name":"taken"}`, `{"id":3,"name":"only"}`, `[]`)
 	first := write(early)
-	if !stream.IsPoison(first) || !strings.HasPrefix(first.Error(), "line 2 of it: ") {
-		t.Fatalf("error %v, want a Poison of line 2", first)
+	letters := func(err error) (all string) {
+		failed, _ := errors.AsType[stream.FailedLines](err)
+		for _, l := range failed {
+			all += fmt.Sprintf("%d %s: %v\n", l.Index, l.Body, l.Err)
+		}
+		return all
+	}
+	if !regexp.MustCompile(`^1 .*taken.*constraint.*\n3 \[\]: .*JSON object.*\n$`).MatchString(letters(first)) {
+		t.Fatalf("error %v with the lines %q, want the second and the fourth, each with its reason", first, letters(first))
 	}
 	if err := write(block(`{"id":1,"name":"late"}`)); err != nil {
 		t.Fatal(err)
@@ -127,8 +137,8 @@ func testRefusedBlockAgain(t *testing.T, db *sql.DB, open func(TableConfig) stre
 		if err := write(append(block(`{"id":4,"name":"new"}`), early...)); !stream.IsPoison(err) {
 			t.Errorf("after %s, beside another record: %v, want a Poison", change, err)
 		}
-		if err := write(early); !stream.IsPoison(err) || err.Error() != first.Error() {
-			t.Errorf("after %s: %v, want %v", change, err, first)
+		if err := write(early); !stream.IsPoison(err) || letters(err) != letters(first) {
+			t.Errorf("after %s: %q, want %q", change, letters(err), letters(first))
 		}
 		var got string
 		if err := db.QueryRow(`SELECT string_agg(name, ' ' ORDER BY id) FROM again WHERE id < 9`).Scan(&got); err != nil || got != "late only" {

@@ -63,8 +63,11 @@ func (r Role) posts() bool { return r.HTTP != nil || r.Sink != nil && r.Sink.HTT
 
 // takesBlocks reports whether the sink, which may be nil, stores a block as it stores its lines.
 func (s *Sink) takesBlocks() bool {
-	return s != nil && (s.File != "" || s.Stdout || s.Discard || s.Postgres != nil || s.SQLite != nil)
+	return s != nil && (s.File != "" || s.Stdout || s.Discard || s.table())
 }
+
+// table reports whether the sink, which may be nil, makes a row of each line.
+func (s *Sink) table() bool { return s != nil && (s.Postgres != nil || s.SQLite != nil) }
 
 // trickles reports whether the tap, which may be nil, gives lines as they come about. A sink gets these one by one.
 func (t *Tap) trickles() bool {
@@ -75,14 +78,16 @@ func (t *Tap) trickles() bool {
 func (t *Tap) program() bool { return len(t.Exec) > 0 || t.Sh != "" }
 
 // Numbers reports whether the records of a tap or a step are to say where in the input they begin. A built-in step that follows names
-// a line that fails by that. They do not if a step could be misled: by a key that takes blocks apart, or by a program that hands the
-// header on.
+// a line that fails by that, and so does a table without an order that gets the blocks of a tap. They do not if a step could be misled: by a
+// key that takes blocks apart, or by a program that hands the header on.
 func (f *File) Numbers(role string) (numbers bool) {
 	x := f.Pipeline.Index()
 	for _, e := range x.Out(role) {
 		key, _ := x.Key(e)
 		switch to := f.Roles[e.To]; {
 		case to.Kind().Ends():
+			from := f.Roles[role]
+			numbers = numbers || to.Sink.table() && !to.Order && from.Tap != nil && from.Records == "block"
 		case to.Step != nil && key.OfLines() && f.Roles[role].Records == "block":
 			return false
 		case to.Step != nil:

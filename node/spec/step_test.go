@@ -59,7 +59,8 @@ func TestRecords(t *testing.T) {
 	for _, c := range []struct{ graph, more, want string }{ // a # marks a role whose records have line numbers
 		{"in -> work, more -> out", "", "in:block"},
 		{"in -> work, paced -> out", "", "in:line"},
-		{"file -> out, table, ordered", "", "file:block"},
+		{"file -> out, table, ordered", "", "file:block#"},
+		{"file -> out, ordered", "", "file:block"},
 		{"file -> out, post", "", "file:line"},
 		{"file -> out, dir", "", "file:line"},
 		{"file -> out, table", "edges: {file -> out: {lossy: newest}}", "file:line"},
