@@ -39,7 +39,7 @@ func (in *Inlet) finish(ctx context.Context, b *Batch, err error, took time.Dura
 	say := in.waits.note(later)
 	in.work.Signal()
 	in.mu.Unlock()
-	if say {
+	if say && !errors.Is(later, context.Canceled) { // else the role ends
 		in.cfg.Log.Warn("role tries again", "role", in.cfg.Role, "err", later)
 	}
 }

@@ -84,6 +84,7 @@ type fleet struct {
 
 	finished bool // said the last status
 	draining bool // interrupted once: the taps are told to end
+	cut      bool // interrupted twice: the nodes are killed
 	untapped bool // all taps have ended
 	lastWord bool // what came on lasts was taken in, or will never come
 	exact    bool // last counts all that was read and written
@@ -404,6 +405,7 @@ func (f *fleet) killLeader(p api.Pipeline) {
 func (f *fleet) onSignal(ctx context.Context) {
 	switch {
 	case f.draining || f.stopping:
+		f.cut = true
 		f.stop(errInterrupted)
 		f.forAll((*child).kill)
 	case len(f.children) < len(f.plan): // nothing flows yet

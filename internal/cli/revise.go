@@ -101,7 +101,7 @@ func (f *fleet) onRoleless(st api.Status) {
 	serves := func(n api.Node) bool { return len(n.Roles) > 0 && n.State != "left" }
 	switch {
 	case time.Since(f.began) > goOnWait:
-		f.stop(f.cfg.cannotGoOn("its nodes do not take the changed file: run the earlier one, or choose another --data-dir"))
+		f.stop(f.cfg.cannotGoOn("its nodes do not take the changed file"))
 	case st.Quorum && st.Epoch > 0 && !slices.ContainsFunc(st.Nodes, serves) && f.applyFile(p):
 		if p.State == "failed" {
 			f.sayGoesOn(p)

@@ -89,14 +89,16 @@ func runFile(ctx context.Context, cfg upConfig, stdout, stderr io.Writer) error 
 	s.fitRoles()
 	ctx, stop := drainOnSignal(ctx, false, s.abandon)
 	defer stop()
-	if n, err := s.node(ctx, noted); err != nil {
-		s.stop(err)
-	} else {
-		s.run(ctx, n)
-	}
-	figs := s.figures()
-	figs.Nodes = 1
-	return s.conclude(figs, s.err)
+	return s.takeOver(func() error {
+		if n, err := s.node(ctx, noted); err != nil {
+			s.stop(err)
+		} else {
+			s.run(ctx, n)
+		}
+		figs := s.figures()
+		figs.Nodes = 1
+		return s.conclude(figs, s.err)
+	})
 }
 
 // fitRoles notes the roles, and keeps progress and summary out of the way of records that may reach the terminal.

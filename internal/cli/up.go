@@ -126,13 +126,15 @@ func up(cfg upConfig, stdout, stderr io.Writer) error {
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
 	defer signal.Stop(signals)
-	if noted != nil {
-		if err := fl.revise(noted, func() error { return fl.apply(signals) }); err != nil {
-			return err
+	return fl.takeOver(func() error {
+		if noted != nil {
+			if err := fl.revise(noted, func() error { return fl.apply(signals) }); err != nil {
+				return err
+			}
 		}
-	}
-	err = fl.run(signals)
-	return fl.conclude(fl.figures(), err)
+		err := fl.run(signals)
+		return fl.conclude(fl.figures(), err)
+	})
 }
 
 // isStream reports whether path names something that can be read only once, such as a pipe.

@@ -54,7 +54,7 @@ func (f *fleet) sayGoesOn(p api.Pipeline) {
 
 // cannotGoOn is the error of a file that the log in the data dir refuses.
 func (cfg *upConfig) cannotGoOn(why string) error {
-	return &exitError{exitConfig, fmt.Errorf("the run in %s cannot go on: %s", cfg.DataDir, why)}
+	return &exitError{exitConfig, fmt.Errorf("the run in %s cannot go on: %s; run the earlier file, or choose another --data-dir", cfg.DataDir, why)}
 }
 
 // failure is why the pipeline failed, and what that means for the next run in its data dir.

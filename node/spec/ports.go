@@ -3,6 +3,7 @@ package spec
 // The ports of built-in steps. The log knows a step as a role in Go, which may have any port, so only the file can be checked. Pure.
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -18,11 +19,24 @@ func (f *flow) checkPorts() (ps topology.Problems) {
 		if r.Step == nil || r.IsTotal() || len(edges)+len(f.index.In(name)) == 0 {
 			continue
 		}
-		if text := r.Step.misfit(name, edges); text != "" {
+		if text := cmp.Or(r.Step.misfit(name, edges), f.losesJobs(name)); text != "" {
 			ps = append(ps, topology.Problem{Role: name, Text: "role " + name + " " + text})
 		}
 	}
 	return ps
+}
+
+// losesJobs says so if a role is an aggregate before the results of jobs. Its rows belong to no job.
+func (f *flow) losesJobs(role string) string {
+	if !f.Roles[role].aggregates() {
+		return ""
+	}
+	for after := range f.index.Downstream(nil, role) {
+		if s := f.Roles[after].Sink; s != nil && s.Result {
+			return "is an aggregate, whose rows belong to no job, and leads to sink: result: use a jq filter within the job's document"
+		}
+	}
+	return ""
 }
 
 // misfit returns the first thing that is wrong with the edges that start at a step; "" = nothing is.
