@@ -65,7 +65,7 @@ func (c Config) Validate() error {
 		return fmt.Errorf("RecordMax: %d is negative", c.RecordMax)
 	}
 	if c.Workers < 0 {
-		return fmt.Errorf("Workers: %d is negative", c.Workers)
+		return fmt.Errorf("field Workers: %d is negative", c.Workers)
 	}
 	if c.BlockMax < 0 || c.BlockMax > BlockBytesMax {
 		return fmt.Errorf("BlockMax: %d is not from 0 to %d", c.BlockMax, BlockBytesMax)
