@@ -222,6 +222,7 @@ func TestWatcherGoesOnElsewhere(t *testing.T) {
 		if w.vote() != nil {
 			t.Fatal("a node without a vote runs raft")
 		}
+		joined := w.State().Index
 		// One after the other, every voter except one becomes unreachable for the watcher.
 		for i := range 3 {
 			for j := range 3 {
@@ -238,7 +239,7 @@ func TestWatcherGoesOnElsewhere(t *testing.T) {
 		}
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if w.history.before > 2 {
+		if w.history.before > joined {
 			t.Errorf("the watcher's history starts after entry %d: it got a whole state again", w.history.before)
 		}
 	})

@@ -40,3 +40,13 @@ func TestNewClusterHasTheRulesAndStopsAnOlderWatcher(t *testing.T) {
 		}
 	})
 }
+
+// A node that passed through all States of the past could start a role with settings that the pipeline has no more.
+func TestNewWatcherGetsThePresentState(t *testing.T) {
+	bubble(t, func(t *testing.T, net *fabric) {
+		m := net.cluster(1, 1)[0]
+		if f := m.frameAfter(watchRequest{Version: watchVersion, Rules: RulesNow}, 0); f.State == nil || len(f.Entries) > 0 {
+			t.Errorf("it gets %d entries, and the State %v", len(f.Entries), f.State)
+		}
+	})
+}

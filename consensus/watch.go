@@ -144,7 +144,7 @@ func (c *Consensus) frameAfter(r watchRequest, at uint64) watchFrame {
 		return f
 	}
 	f.Recent = s.Recent
-	if es, ok := c.history.after(at); ok {
+	if es, ok := c.history.after(at); ok && at > 0 { // a new node would start its roles by a State of the past
 		f.Entries = es
 	} else {
 		f.State = s
