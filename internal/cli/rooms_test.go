@@ -27,6 +27,9 @@ gossip                           <- topology
 consensus                        <- topology
 internal/address                 <-
 internal/jq                      <-
+internal/shell                   <-
+internal/glob                    <-
+internal/field                   <-
 internal/parse                   <-
 internal/aggregate               <- internal/jq
 internal/step                    <- stream, internal/jq, internal/parse, internal/aggregate
@@ -80,7 +83,11 @@ go.etcd.io/bbolt                <- consensus, node/dead
 github.com/quic-go/quic-go      <- stream/mux, node/bench
 github.com/klauspost/compress   <- stream/wire, node/tap, node/sink
 github.com/goccy/go-yaml        <- node/spec
+go.yaml.in/yaml                 <- node/spec
 github.com/itchyny/gojq         <- internal/jq
+mvdan.cc/sh                     <- internal/shell
+github.com/bmatcuk/doublestar   <- internal/glob
+golang.org/x/text               <- node/tap, node/spec
 github.com/spf13/cobra          <- internal/cli
 github.com/spf13/pflag          <- internal/cli
 github.com/jackc/pgx            <- node/sink

@@ -11,8 +11,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/goccy/go-yaml/ast"
-
 	"weir/internal/aggregate"
 	"weir/topology"
 )
@@ -27,15 +25,15 @@ type AggregateField = aggregate.Field
 const totalSuffix = "-total"
 
 // aggregate reads by and into, each in the order of the file, and compiles them.
-func (d *decoder) aggregate(n ast.Node) (*Aggregate, error) {
+func (d *decoder) aggregate(n yamlNode) (*Aggregate, error) {
 	var a Aggregate
 	written := make(map[string]expression) // by name
-	fields := func(key, example string, to *[]AggregateField) func(_, v ast.Node) error {
-		return func(_, v ast.Node) error {
-			if _, ok := v.(*ast.MappingNode); !ok {
+	fields := func(key, example string, to *[]AggregateField) func(_, v yamlNode) error {
+		return func(_, v yamlNode) error {
+			if !isMapping(v) {
 				return d.fail(v, "%s must give each field a name, as in %s, not %s", key, example, shape(v))
 			}
-			return d.each(v, key, func(name string, at, v ast.Node) error {
+			return d.each(v, key, func(name string, at, v yamlNode) error {
 				if _, twice := written[name]; twice {
 					return d.fail(at, "%s is in by and in into, and a row can have it only once: rename one", name)
 				}

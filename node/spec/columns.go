@@ -6,8 +6,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-
-	"github.com/goccy/go-yaml/ast"
 )
 
 // columnsMax is the most columns of a table, beside the record's own: more would make a batch of small lines large.
@@ -17,9 +15,9 @@ const columnsMax = 256
 var sources = []string{"body", "header", "json"}
 
 // columns reads what the columns of a table have, by name.
-func (d *decoder) columns(n ast.Node) (map[string]string, error) {
+func (d *decoder) columns(n yamlNode) (map[string]string, error) {
 	columns := make(map[string]string)
-	err := d.each(n, "columns", func(name string, at, v ast.Node) error {
+	err := d.each(n, "columns", func(name string, at, v yamlNode) error {
 		if !isVariable(name) || len(name) > tableBytesMax {
 			return d.fail(at, "a column is %q: letters a-z and A-Z, digits and _ are allowed, %d at most", clip(name), tableBytesMax)
 		}
@@ -44,11 +42,11 @@ func (d *decoder) columns(n ast.Node) (map[string]string, error) {
 }
 
 // upsert reads the columns that are the unique key of a table.
-func (d *decoder) upsert(n ast.Node, columns map[string]string) ([]string, error) {
+func (d *decoder) upsert(n yamlNode, columns map[string]string) ([]string, error) {
 	if len(columns) == 0 {
 		return nil, d.fail(n, "upsert goes with columns, as in {columns: {id: json:id, name: json:name}, upsert: [id]}")
 	}
-	values := []ast.Node{n}
+	values := []yamlNode{n}
 	if _, one := scalar(n); !one {
 		var err error
 		if values, err = d.values(n, "upsert", "[id]"); err != nil {

@@ -11,8 +11,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/goccy/go-yaml/ast"
-
 	"weir/topology"
 )
 
@@ -23,8 +21,8 @@ type decoder struct {
 	source string // text of the file, with LF line ends
 	lookup func(name string) (value string, ok bool)
 
-	graphAt ast.Node            // the value of the key graph, nil until seen
-	rolesAt map[string]ast.Node // the name of each role
+	graphAt yamlNode            // the value of the key graph, nil until seen
+	rolesAt map[string]yamlNode // the name of each role
 	unset   []error             // variables that have no value, of the role that is read
 	odd     []Problem
 }
@@ -51,7 +49,7 @@ func Parse(name string, text []byte, set map[string]string) (*File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find the directory of %s: %w", name, err)
 	}
-	d := decoder{name: name, dir: dir, rolesAt: make(map[string]ast.Node)}
+	d := decoder{name: name, dir: dir, rolesAt: make(map[string]yamlNode)}
 	unused := maps.Clone(set)
 	d.lookup = func(name string) (string, bool) {
 		delete(unused, name)
@@ -80,25 +78,25 @@ func variable(set map[string]string, name string) (string, bool) {
 	return os.LookupEnv(name)
 }
 
-func (d *decoder) file(doc ast.Node) (*File, error) {
+func (d *decoder) file(doc yamlNode) (*File, error) {
 	f := &File{Roles: make(map[string]Role), Dir: d.dir, places: make(map[string]Pos), written: make(map[string]Role),
 		unset: make(map[string][]error)}
 	asWritten := d.marking()
 	p := &f.Pipeline
-	var edges ast.Node
+	var edges yamlNode
 	settings := make(map[string]map[string]string) // by role
 	err := d.mapping(doc, "the file", keys{
-		"pipeline": func(_, v ast.Node) (err error) {
+		"pipeline": func(_, v yamlNode) (err error) {
 			p.Name, err = d.pipeline(v)
 			return err
 		},
-		"graph": func(_, v ast.Node) (err error) {
+		"graph": func(_, v yamlNode) (err error) {
 			d.graphAt = v
 			p.Graph, err = d.graph(v)
 			return err
 		},
-		"roles": func(_, v ast.Node) error {
-			return d.each(v, "roles", func(name string, at, v ast.Node) (err error) {
+		"roles": func(_, v yamlNode) error {
+			return d.each(v, "roles", func(name string, at, v yamlNode) (err error) {
 				d.rolesAt[name], f.places[name], d.unset = at, d.pos(at), nil
 				if f.Roles[name], err = d.role(name, at, v); err == nil {
 					f.written[name], _ = asWritten.role(name, at, v) // a mark that fails a check is no fault of the file
@@ -108,11 +106,11 @@ func (d *decoder) file(doc ast.Node) (*File, error) {
 				return err
 			})
 		},
-		"edges": func(_, v ast.Node) error {
+		"edges": func(_, v yamlNode) error {
 			edges = v
 			return nil
 		},
-		"record-max": func(_, v ast.Node) (err error) {
+		"record-max": func(_, v yamlNode) (err error) {
 			p.RecordMax, err = d.size(v, "record-max", topology.RecordBytesCeiling)
 			return err
 		},
@@ -148,7 +146,7 @@ func (d *decoder) file(doc ast.Node) (*File, error) {
 }
 
 // pipeline reads the name of the pipeline.
-func (d *decoder) pipeline(n ast.Node) (string, error) {
+func (d *decoder) pipeline(n yamlNode) (string, error) {
 	s, err := d.text(n, "pipeline")
 	if err != nil {
 		return "", err
@@ -159,7 +157,7 @@ func (d *decoder) pipeline(n ast.Node) (string, error) {
 	return s, nil
 }
 
-func (d *decoder) graph(n ast.Node) (topology.Graph, error) {
+func (d *decoder) graph(n yamlNode) (topology.Graph, error) {
 	s, err := d.text(n, "graph")
 	if err != nil {
 		return topology.Graph{}, err

@@ -1,8 +1,6 @@
 package spec
 
 import (
-	"github.com/goccy/go-yaml/ast"
-
 	"weir/topology"
 )
 
@@ -14,18 +12,18 @@ type Document struct {
 }
 
 // documentKeys are the keys of a role that gets documents.
-func (d *decoder) documentKeys(r *Role, note func(string, func(ast.Node) error) func(key, v ast.Node) error) keys {
+func (d *decoder) documentKeys(r *Role, note func(string, func(yamlNode) error) func(key, v yamlNode) error) keys {
 	var doc Document
 	return keys{
-		"output": note("output", func(v ast.Node) error {
+		"output": note("output", func(v yamlNode) error {
 			word, err := d.word(v, "output", []string{"replace", "merge"})
 			if doc.Merge = word == "merge"; doc.Merge {
 				r.Document = &doc
 			}
 			return err
 		}),
-		"under": note("under", func(v ast.Node) (err error) { doc.Under, err = d.text(v, "under"); return err }),
-		"requires": note("requires", func(v ast.Node) error {
+		"under": note("under", func(v yamlNode) (err error) { doc.Under, err = d.text(v, "under"); return err }),
+		"requires": note("requires", func(v yamlNode) error {
 			r.Document = &doc
 			names, err := d.values(v, "requires", "[url]")
 			for _, n := range names {
@@ -41,7 +39,7 @@ func (d *decoder) documentKeys(r *Role, note func(string, func(ast.Node) error) 
 }
 
 // fitsDocument checks the keys of a role that gets documents.
-func (d *decoder) fitsDocument(what string, r Role, seen map[string]ast.Node) error {
+func (d *decoder) fitsDocument(what string, r Role, seen map[string]yamlNode) error {
 	if n := seen["under"]; n != nil && (r.Document == nil || !r.Document.Merge) {
 		return d.fail(n, "%s has under, which goes with output: merge", what)
 	}

@@ -8,15 +8,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/goccy/go-yaml/ast"
-
 	"weir/topology"
 )
 
 // edges reads the section edges, whose keys are edges of the graph.
-func (d *decoder) edges(n ast.Node, p *topology.Pipeline) error {
+func (d *decoder) edges(n yamlNode, p *topology.Pipeline) error {
 	graph, keyed, lossies := p.Index(), make(map[topology.Edge]bool), make(map[topology.Edge]bool)
-	err := d.each(n, "edges", func(name string, at, v ast.Node) error {
+	err := d.each(n, "edges", func(name string, at, v yamlNode) error {
 		named, err := topology.Parse(name)
 		if p := (*topology.ParseError)(nil); errors.As(err, &p) {
 			return d.fail(at, "%q is no edge: %v", name, p.Err)
@@ -56,20 +54,20 @@ func sortEdges(p *topology.Pipeline) {
 }
 
 // edge reads which node gets a record of an edge, the zero key for any, and which record the edge drops.
-func (d *decoder) edge(name string, at, n ast.Node) (key topology.Key, lossy topology.Lossy, err error) {
+func (d *decoder) edge(name string, at, n yamlNode) (key topology.Key, lossy topology.Lossy, err error) {
 	var by string
-	var keyAt ast.Node
+	var keyAt yamlNode
 	err = d.mapping(n, "the edge "+name, keys{
-		"by": func(_, v ast.Node) error {
+		"by": func(_, v yamlNode) error {
 			by, err = d.word(v, "by", []string{"any", "record", "key"})
 			return err
 		},
-		"key": func(at, v ast.Node) error {
+		"key": func(at, v yamlNode) error {
 			keyAt = at
 			key, err = d.key(v)
 			return err
 		},
-		"lossy": func(_, v ast.Node) error {
+		"lossy": func(_, v yamlNode) error {
 			word, err := d.word(v, "lossy", []string{string(topology.LossyNewest), string(topology.LossyOldest)})
 			lossy = topology.Lossy(word)
 			return err
@@ -89,8 +87,8 @@ func (d *decoder) edge(name string, at, n ast.Node) (key topology.Key, lossy top
 }
 
 // key reads field:2 and the like, or {field: 2, sep: ','}.
-func (d *decoder) key(n ast.Node) (topology.Key, error) {
-	if _, ok := n.(*ast.MappingNode); !ok {
+func (d *decoder) key(n yamlNode) (topology.Key, error) {
+	if !isMapping(n) {
 		text, err := d.text(n, "key")
 		if err != nil {
 			return topology.Key{}, err
@@ -103,11 +101,11 @@ func (d *decoder) key(n ast.Node) (topology.Key, error) {
 	}
 	key := topology.Key{Kind: topology.KeyField}
 	err := d.mapping(n, "key", keys{
-		"field": func(_, v ast.Node) (err error) {
+		"field": func(_, v yamlNode) (err error) {
 			key.Field, err = d.number(v, "field", 1, topology.FieldMax)
 			return err
 		},
-		"sep": func(_, v ast.Node) error {
+		"sep": func(_, v yamlNode) error {
 			text, ok := scalar(v)
 			if !ok || text == "" || strings.Contains(text, "\n") {
 				return d.fail(v, "sep must be the text between two fields, as in ','")

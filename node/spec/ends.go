@@ -23,7 +23,7 @@ func OwnStream(path string) bool {
 }
 
 // filePath reads the path of a tap or a sink. It refuses a stream of the process: word is what to write instead.
-func (d *decoder) filePath(n ast.Node, word string) (string, error) {
+func (d *decoder) filePath(n yamlNode, word string) (string, error) {
 	path, err := d.path(n, "file")
 	if err == nil && OwnStream(path) {
 		err = d.fail(n, "file is %s, which each process has its own of: write %s", path, word)
@@ -32,7 +32,7 @@ func (d *decoder) filePath(n ast.Node, word string) (string, error) {
 }
 
 // sink reads "stdout", "discard" or a mapping.
-func (d *decoder) sink(n ast.Node) (*Sink, error) {
+func (d *decoder) sink(n yamlNode) (*Sink, error) {
 	var s Sink
 	switch text, _ := scalar(n); text {
 	case "stdout":
@@ -46,17 +46,17 @@ func (d *decoder) sink(n ast.Node) (*Sink, error) {
 		return &s, nil
 	}
 	kinds := []string{"file", "directory", "stdout", "discard", "result", "postgres", "sqlite", "redis", "http", "exec", "sh"}
-	var appendAt, nameAt ast.Node
+	var appendAt, nameAt yamlNode
 	err := d.one(n, "sink", kinds, keys{
-		"file": func(_, v ast.Node) (err error) {
+		"file": func(_, v yamlNode) (err error) {
 			s.File, err = d.filePath(v, "sink: stdout")
 			return err
 		},
-		"directory": func(_, v ast.Node) (err error) {
+		"directory": func(_, v yamlNode) (err error) {
 			s.Directory, err = d.path(v, "directory")
 			return err
 		},
-		"name": func(at, v ast.Node) (err error) {
+		"name": func(at, v yamlNode) (err error) {
 			nameAt = at
 			if s.Name, err = d.expanded(v, "name"); err == nil && !d.open(s.Name) {
 				if wrong := CheckFileName(s.Name); wrong != nil {
@@ -65,29 +65,29 @@ func (d *decoder) sink(n ast.Node) (*Sink, error) {
 			}
 			return err
 		},
-		"append": func(at, v ast.Node) error {
+		"append": func(at, v yamlNode) error {
 			word, err := d.word(v, "append", []string{"true", "false"})
 			s.Append, appendAt = word == "true", at
 			return err
 		},
-		"stdout": func(_, v ast.Node) error {
+		"stdout": func(_, v yamlNode) error {
 			s.Stdout = true
 			return d.yes(v, "stdout")
 		},
-		"discard": func(_, v ast.Node) error {
+		"discard": func(_, v yamlNode) error {
 			s.Discard = true
 			return d.yes(v, "discard")
 		},
-		"result": func(_, v ast.Node) error {
+		"result": func(_, v yamlNode) error {
 			s.Result = true
 			return d.yes(v, "result")
 		},
-		"postgres": func(_, v ast.Node) (err error) { s.Postgres, err = d.postgres(v); return err },
-		"sqlite":   func(_, v ast.Node) (err error) { s.SQLite, err = d.sqlite(v); return err },
-		"redis":    func(_, v ast.Node) (err error) { s.Redis, err = d.redisStream(v); return err },
-		"http":     func(_, v ast.Node) (err error) { s.HTTP, err = d.endpoint(v); return err },
-		"exec":     func(_, v ast.Node) (err error) { s.Exec, err = d.argv(v); return err },
-		"sh":       func(_, v ast.Node) (err error) { s.Sh, err = d.text(v, "sh"); return err },
+		"postgres": func(_, v yamlNode) (err error) { s.Postgres, err = d.postgres(v); return err },
+		"sqlite":   func(_, v yamlNode) (err error) { s.SQLite, err = d.sqlite(v); return err },
+		"redis":    func(_, v yamlNode) (err error) { s.Redis, err = d.redisStream(v); return err },
+		"http":     func(_, v yamlNode) (err error) { s.HTTP, err = d.endpoint(v); return err },
+		"exec":     func(_, v yamlNode) (err error) { s.Exec, err = d.argv(v); return err },
+		"sh":       func(_, v yamlNode) (err error) { s.Sh, err = d.text(v, "sh"); return err },
 	}, "sink-grace")
 	switch {
 	case err != nil:
@@ -102,7 +102,7 @@ func (d *decoder) sink(n ast.Node) (*Sink, error) {
 }
 
 // one reads the mapping n that has exactly one of kinds.
-func (d *decoder) one(n ast.Node, what string, kinds []string, known keys, later ...string) error {
+func (d *decoder) one(n yamlNode, what string, kinds []string, known keys, later ...string) error {
 	if s, ok := scalar(n); ok {
 		if slices.Contains(later, s) {
 			return d.notYet(n, s)
@@ -125,7 +125,7 @@ func (d *decoder) one(n ast.Node, what string, kinds []string, known keys, later
 }
 
 // yes reads true, the only value of keys such as shared.
-func (d *decoder) yes(n ast.Node, what string) error {
+func (d *decoder) yes(n yamlNode, what string) error {
 	_, err := d.word(n, what, []string{"true"})
 	return err
 }

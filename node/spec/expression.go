@@ -14,7 +14,7 @@ import (
 
 // expression is the text of a filter, with the values of its variables.
 type expression struct {
-	node    ast.Node
+	node    yamlNode
 	what    string // names it in errors
 	written string
 	text    string
@@ -25,7 +25,7 @@ type expression struct {
 type substitution struct{ from, to, writtenFrom, writtenTo int }
 
 // expression reads an expression. A variable without a value counts as the empty string, so that the rest can be checked.
-func (d *decoder) expression(n ast.Node, what string) (e expression, err error) {
+func (d *decoder) expression(n yamlNode, what string) (e expression, err error) {
 	e = expression{node: n, what: what}
 	switch n.(type) {
 	case *ast.MappingNode, *ast.SequenceNode:
@@ -133,7 +133,7 @@ func (s *jqScanner) contextOf(text string) jqContext {
 const quoteHint = "; if this is part of a filter, put the whole filter in single quotes"
 
 // commaHint is quoteHint for a key without a value: within braces YAML takes what follows a comma for the next key.
-func commaHint(value ast.Node) string {
+func commaHint(value yamlNode) string {
 	if _, empty := value.(*ast.NullNode); empty {
 		return quoteHint
 	}

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/goccy/go-yaml/ast"
-
 	"weir/topology"
 )
 
@@ -27,41 +25,41 @@ type Merge struct {
 const mergeParts = "parts"
 
 // gatherKeys are the keys of a role that merges or keeps an order.
-func (d *decoder) gatherKeys(r *Role, note func(string, func(ast.Node) error) func(key, v ast.Node) error) keys {
+func (d *decoder) gatherKeys(r *Role, note func(string, func(yamlNode) error) func(key, v yamlNode) error) keys {
 	m := &Merge{Sep: "\n"}
-	either := func(key, usual, other string, to *bool) func(key, v ast.Node) error {
-		return note(key, func(v ast.Node) error {
+	either := func(key, usual, other string, to *bool) func(key, v yamlNode) error {
+		return note(key, func(v yamlNode) error {
 			word, err := d.word(v, key, []string{usual, other})
 			*to = word == other
 			return err
 		})
 	}
 	return keys{
-		"order": note("order", func(v ast.Node) error {
+		"order": note("order", func(v yamlNode) error {
 			r.Order = true
 			_, err := d.word(v, "order", []string{"source"})
 			return err
 		}),
-		"merge": note("merge", func(v ast.Node) (err error) {
+		"merge": note("merge", func(v yamlNode) (err error) {
 			r.Merge = m
 			m.As, err = d.word(v, "merge", []string{"object", "array", "text", mergeParts})
 			return err
 		}),
 		"conflict": either("conflict", "last", "fail", &m.Conflict),
 		"wait":     either("wait", "all", "any", &m.Any),
-		"sep": note("sep", func(v ast.Node) error {
+		"sep": note("sep", func(v yamlNode) error {
 			text, ok := scalar(v)
 			if m.Sep = text; !ok {
 				return d.fail(v, "sep must be text, not %s", shape(v))
 			}
 			return nil
 		}),
-		"timeout": note("timeout", func(v ast.Node) (err error) { m.Timeout, err = d.duration(v, "timeout", waitMax); return err }),
+		"timeout": note("timeout", func(v yamlNode) (err error) { m.Timeout, err = d.duration(v, "timeout", waitMax); return err }),
 	}
 }
 
 // fitsGather checks the keys of roles that merge or keep an order.
-func (d *decoder) fitsGather(what string, r Role, seen map[string]ast.Node) error {
+func (d *decoder) fitsGather(what string, r Role, seen map[string]yamlNode) error {
 	for _, key := range []string{"conflict", "wait", "sep", "timeout"} {
 		if n := seen[key]; n != nil && r.Merge == nil {
 			return d.fail(n, "%s has %s, which goes with merge", what, key)

@@ -1,8 +1,6 @@
 package spec
 
 import (
-	"github.com/goccy/go-yaml/ast"
-
 	"weir/topology"
 )
 
@@ -16,14 +14,14 @@ const (
 )
 
 // jobs reads the limits of a tap: jobs.
-func (d *decoder) jobs(n ast.Node) (*JobsTap, error) {
+func (d *decoder) jobs(n yamlNode) (*JobsTap, error) {
 	j := JobsTap{Max: jobsMax, History: jobsHistory}
 	err := d.mapping(n, "jobs", keys{
-		"max":     func(_, v ast.Node) (err error) { j.Max, err = d.number(v, "max", 1, jobsMax); return err },
-		"history": func(_, v ast.Node) (err error) { j.History, err = d.number(v, "history", 1, jobsHistory); return err },
-		"timeout": func(_, v ast.Node) (err error) { j.Timeout, err = d.duration(v, "timeout", takeoverMax); return err },
-		"partial": func(_, v ast.Node) error { j.Partial = true; return d.yes(v, "partial") },
-		"bytes": func(_, v ast.Node) (err error) {
+		"max":     func(_, v yamlNode) (err error) { j.Max, err = d.number(v, "max", 1, jobsMax); return err },
+		"history": func(_, v yamlNode) (err error) { j.History, err = d.number(v, "history", 1, jobsHistory); return err },
+		"timeout": func(_, v yamlNode) (err error) { j.Timeout, err = d.duration(v, "timeout", takeoverMax); return err },
+		"partial": func(_, v yamlNode) error { j.Partial = true; return d.yes(v, "partial") },
+		"bytes": func(_, v yamlNode) (err error) {
 			if j.Bytes, err = d.size(v, "bytes", jobsBytesMax); err == nil && j.Bytes < jobsBytesMin {
 				err = d.fail(v, "bytes must be at least %dKiB, so that the largest job fits", jobsBytesMin>>10)
 			}

@@ -5,7 +5,6 @@ package spec
 import (
 	"fmt"
 	"maps"
-	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -212,31 +211,6 @@ func (f *flow) lintInput(name string) (texts []string) {
 		say("has a glob that matches the file of role %s, so that a run reads the result of the last one: write that to another directory", sink)
 	}
 	return texts
-}
-
-// matches reports whether the pattern of a glob matches a path: ** is any number of directories.
-func matches(glob, file string) bool {
-	pattern, parts := strings.Split(glob, "/"), strings.Split(file, "/")
-	i, n, star, from := 0, 0, -1, 0 // star is the last ** so far, which takes parts[from:n]
-	for n < len(parts) {
-		fits := false
-		if i < len(pattern) && pattern[i] != "**" {
-			fits, _ = path.Match(pattern[i], parts[n]) // a wrong pattern is refused before
-		}
-		switch {
-		case i < len(pattern) && pattern[i] == "**":
-			star, from = i, n
-			i++
-		case fits:
-			i, n = i+1, n+1
-		case star < 0:
-			return false
-		default:
-			from++
-			i, n = star+1, from
-		}
-	}
-	return !slices.ContainsFunc(pattern[i:], func(part string) bool { return part != "**" })
 }
 
 // Place is where the file names a role; the zero value where there is no text.

@@ -5,15 +5,13 @@ package spec
 import (
 	"strconv"
 	"strings"
-
-	"github.com/goccy/go-yaml/ast"
 )
 
 // rateSeconds is how long the time of a rate is.
 var rateSeconds = map[string]float64{"s": 1, "m": 60, "h": 3600}
 
 // rate reads a rate, as 200/s, 10/m or 1000/h, and returns it a second.
-func (d *decoder) rate(n ast.Node) (float64, error) {
+func (d *decoder) rate(n yamlNode) (float64, error) {
 	s, ok := scalar(n)
 	if !ok {
 		return 0, d.fail(n, "rate must be a number in a time, as 200/s, 10/m or 1000/h, not %s", shape(n))

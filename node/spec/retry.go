@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/goccy/go-yaml/ast"
 )
 
 // backoffMax is the longest pause between two attempts: a day, as for one attempt.
@@ -19,7 +17,7 @@ type Backoff struct {
 }
 
 // backoff reads two times, as 1s..10m, or one for all pauses.
-func (d *decoder) backoff(n ast.Node) (Backoff, error) {
+func (d *decoder) backoff(n yamlNode) (Backoff, error) {
 	s, ok := scalar(n)
 	if !ok {
 		return Backoff{}, d.fail(n, "backoff must be the first pause and the longest, as 1s..10m, not %s", shape(n))
@@ -42,7 +40,7 @@ func (d *decoder) backoff(n ast.Node) (Backoff, error) {
 }
 
 // method reads the method of an endpoint, in either case.
-func (d *decoder) method(n ast.Node) (string, error) {
+func (d *decoder) method(n yamlNode) (string, error) {
 	methods := []string{"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"}
 	if s, _ := scalar(n); slices.Contains(methods, strings.ToUpper(s)) {
 		return strings.ToUpper(s), nil
@@ -51,7 +49,7 @@ func (d *decoder) method(n ast.Node) (string, error) {
 }
 
 // statuses reads the list of key, dead or retry; others is what the other list has.
-func (d *decoder) statuses(n ast.Node, key string, others []int) ([]int, error) {
+func (d *decoder) statuses(n yamlNode, key string, others []int) ([]int, error) {
 	list, err := d.values(n, key, "[404, 409]")
 	if err != nil {
 		return nil, err

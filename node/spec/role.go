@@ -10,8 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/goccy/go-yaml/ast"
-
 	"weir/topology"
 )
 
@@ -39,21 +37,21 @@ var laterRoleKeys = []string{
 }
 
 // role reads the role name; at is the place of the name.
-func (d *decoder) role(name string, at, n ast.Node) (Role, error) {
+func (d *decoder) role(name string, at, n yamlNode) (Role, error) {
 	var r Role
 	if err := topology.CheckName(name); err != nil {
 		return r, d.fail(at, "%v", err)
 	}
 	what := "role " + name
-	seen := make(map[string]ast.Node)
-	note := func(key string, read func(v ast.Node) error) func(key, v ast.Node) error {
-		return func(at, v ast.Node) error {
+	seen := make(map[string]yamlNode)
+	note := func(key string, read func(v yamlNode) error) func(key, v yamlNode) error {
+		return func(at, v yamlNode) error {
 			seen[key] = at
 			return read(v)
 		}
 	}
-	number := func(key string, to *int, most int) func(key, v ast.Node) error {
-		return note(key, func(v ast.Node) (err error) {
+	number := func(key string, to *int, most int) func(key, v yamlNode) error {
+		return note(key, func(v yamlNode) (err error) {
 			*to, err = d.number(v, key, 1, most)
 			return err
 		})
@@ -62,31 +60,31 @@ func (d *decoder) role(name string, at, n ast.Node) (Role, error) {
 	maps.Copy(known, d.documentKeys(&r, note))
 	maps.Copy(known, d.stepKeys(&r, note))
 	maps.Copy(known, keys{
-		"exec":     note("exec", func(v ast.Node) (err error) { r.Exec, err = d.argv(v); return err }),
-		"sh":       note("sh", func(v ast.Node) (err error) { r.Sh, err = d.text(v, "sh"); return err }),
-		"http":     note("http", func(v ast.Node) (err error) { r.HTTP, err = d.endpoint(v); return err }),
-		"tap":      note("tap", func(v ast.Node) (err error) { r.Tap, err = d.tap(v); return err }),
-		"sink":     note("sink", func(v ast.Node) (err error) { r.Sink, err = d.sink(v); return err }),
+		"exec":     note("exec", func(v yamlNode) (err error) { r.Exec, err = d.argv(v); return err }),
+		"sh":       note("sh", func(v yamlNode) (err error) { r.Sh, err = d.text(v, "sh"); return err }),
+		"http":     note("http", func(v yamlNode) (err error) { r.HTTP, err = d.endpoint(v); return err }),
+		"tap":      note("tap", func(v yamlNode) (err error) { r.Tap, err = d.tap(v); return err }),
+		"sink":     note("sink", func(v yamlNode) (err error) { r.Sink, err = d.sink(v); return err }),
 		"nodes":    number("nodes", &r.Nodes, nodesMax),
 		"capacity": number("capacity", &r.Capacity, capacityMax),
 		"procs":    number("procs", &r.Procs, procsMax),
 		"attempts": number("attempts", &r.Attempts, attemptsMax),
-		"backoff":  note("backoff", func(v ast.Node) (err error) { r.Backoff, err = d.backoff(v); return err }),
-		"rate":     note("rate", func(v ast.Node) (err error) { r.Rate, err = d.rate(v); return err }),
-		"ok":       note("ok", func(v ast.Node) (err error) { r.OK, err = d.codes(v); return err }),
-		"mode":     note("mode", func(v ast.Node) (err error) { r.Mode, err = d.mode(v); return err }),
-		"every":    note("every", func(v ast.Node) (err error) { r.Every, err = d.duration(v, "every", everyMax); return err }),
-		"zone":     note("zone", func(v ast.Node) (err error) { r.Zone, err = d.zone(v); return err }),
-		"deadline": note("deadline", func(v ast.Node) (err error) { r.Deadline, err = d.duration(v, "deadline", deadlineMax); return err }),
-		"needs":    note("needs", func(v ast.Node) (err error) { r.Needs, err = d.tags(v); return err }),
-		"records": note("records", func(v ast.Node) (err error) {
+		"backoff":  note("backoff", func(v yamlNode) (err error) { r.Backoff, err = d.backoff(v); return err }),
+		"rate":     note("rate", func(v yamlNode) (err error) { r.Rate, err = d.rate(v); return err }),
+		"ok":       note("ok", func(v yamlNode) (err error) { r.OK, err = d.codes(v); return err }),
+		"mode":     note("mode", func(v yamlNode) (err error) { r.Mode, err = d.mode(v); return err }),
+		"every":    note("every", func(v yamlNode) (err error) { r.Every, err = d.duration(v, "every", everyMax); return err }),
+		"zone":     note("zone", func(v yamlNode) (err error) { r.Zone, err = d.zone(v); return err }),
+		"deadline": note("deadline", func(v yamlNode) (err error) { r.Deadline, err = d.duration(v, "deadline", deadlineMax); return err }),
+		"needs":    note("needs", func(v yamlNode) (err error) { r.Needs, err = d.tags(v); return err }),
+		"records": note("records", func(v yamlNode) (err error) {
 			r.Records, err = d.word(v, "records", []string{"line", "block", "file"})
 			return err
 		}),
-		"origin":   note("origin", func(v ast.Node) error { r.Origin = true; return d.yes(v, "origin") }),
-		"shared":   note("shared", func(v ast.Node) error { r.Shared = true; return d.yes(v, "shared") }),
-		"takeover": note("takeover", func(v ast.Node) (err error) { r.Takeover, err = d.takeover(v); return err }),
-		"send": note("send", func(v ast.Node) error {
+		"origin":   note("origin", func(v yamlNode) error { r.Origin = true; return d.yes(v, "origin") }),
+		"shared":   note("shared", func(v yamlNode) error { r.Shared = true; return d.yes(v, "shared") }),
+		"takeover": note("takeover", func(v yamlNode) (err error) { r.Takeover, err = d.takeover(v); return err }),
+		"send": note("send", func(v yamlNode) error {
 			s, err := d.word(v, "send", []string{string(topology.SendCopy), string(topology.SendSplit)})
 			r.Send = topology.Send(s)
 			return err
@@ -99,7 +97,7 @@ func (d *decoder) role(name string, at, n ast.Node) (Role, error) {
 }
 
 // fitsKind checks the keys that go only with some taps, sinks or modes.
-func (d *decoder) fitsKind(what string, r Role, seen map[string]ast.Node) error {
+func (d *decoder) fitsKind(what string, r Role, seen map[string]yamlNode) error {
 	if r.Tap != nil {
 		return d.fitsTap(what, r, seen)
 	}
@@ -116,13 +114,13 @@ func (d *decoder) fitsKind(what string, r Role, seen map[string]ast.Node) error 
 }
 
 // mode reads how a program is run.
-func (d *decoder) mode(n ast.Node) (topology.Kind, error) {
+func (d *decoder) mode(n yamlNode) (topology.Kind, error) {
 	mode, err := d.word(n, "mode", []string{string(topology.KindEach), string(topology.KindLine), string(topology.KindFrame), string(topology.KindWhole)})
 	return topology.Kind(mode), err
 }
 
 // fitsMode checks that the keys of a program go with its mode.
-func (d *decoder) fitsMode(what string, mode topology.Kind, seen map[string]ast.Node) error {
+func (d *decoder) fitsMode(what string, mode topology.Kind, seen map[string]yamlNode) error {
 	if (mode == topology.KindLine || mode == topology.KindFrame) && seen["ok"] != nil {
 		return d.fail(seen["ok"], "%s has ok, which goes with mode: each: a program of mode: %s stays, and acks by its answers", what, mode)
 	}
@@ -156,7 +154,7 @@ var goesWith = []struct{ keys, doers []string }{
 }
 
 // fits checks that the keys of a role go together.
-func (d *decoder) fits(what string, at ast.Node, seen map[string]ast.Node) error {
+func (d *decoder) fits(what string, at yamlNode, seen map[string]yamlNode) error {
 	var does []string
 	runs := seen["exec"] != nil || seen["sh"] != nil
 	for _, k := range doers {
@@ -189,7 +187,7 @@ func (d *decoder) fits(what string, at ast.Node, seen map[string]ast.Node) error
 }
 
 // argv reads a program and its arguments.
-func (d *decoder) argv(n ast.Node) ([]string, error) {
+func (d *decoder) argv(n yamlNode) ([]string, error) {
 	args, err := d.values(n, "exec", "[grep, -v, draft]")
 	if err != nil {
 		return nil, err
@@ -217,7 +215,7 @@ func (d *decoder) argv(n ast.Node) ([]string, error) {
 }
 
 // codes reads further exit codes that ack; 0 always does.
-func (d *decoder) codes(n ast.Node) ([]int, error) {
+func (d *decoder) codes(n yamlNode) ([]int, error) {
 	list, err := d.values(n, "ok", "[0, 1]")
 	if err != nil {
 		return nil, err
@@ -235,9 +233,9 @@ func (d *decoder) codes(n ast.Node) ([]int, error) {
 }
 
 // tags reads the tags that a node must have.
-func (d *decoder) tags(n ast.Node) ([]string, error) {
-	values := []ast.Node{n}
-	if _, ok := n.(*ast.SequenceNode); ok {
+func (d *decoder) tags(n yamlNode) ([]string, error) {
+	values := []yamlNode{n}
+	if isList(n) {
 		var err error
 		if values, err = d.values(n, "needs", "[gpu]"); err != nil {
 			return nil, err
@@ -262,7 +260,7 @@ func (d *decoder) tags(n ast.Node) ([]string, error) {
 }
 
 // path reads a path: variables are replaced, and it is joined to the file's directory.
-func (d *decoder) path(n ast.Node, what string) (string, error) {
+func (d *decoder) path(n yamlNode, what string) (string, error) {
 	s, err := d.expanded(n, what)
 	if err != nil {
 		return "", err
@@ -278,12 +276,12 @@ func (d *decoder) join(path string) string {
 }
 
 // expand replaces ${NAME}; $${ stands for ${. A variable without a value stays as written, and d.unset says so.
-func (d *decoder) expand(n ast.Node, s string) (string, error) {
+func (d *decoder) expand(n yamlNode, s string) (string, error) {
 	return d.expandBy(n, s, func(_, value, _ string) string { return value })
 }
 
 // expandBy is expand with a function that writes each value: put gets the value and the text before and after it.
-func (d *decoder) expandBy(n ast.Node, s string, put func(before, value, after string) string) (string, error) {
+func (d *decoder) expandBy(n yamlNode, s string, put func(before, value, after string) string) (string, error) {
 	var out strings.Builder
 	for {
 		before, after, ok := strings.Cut(s, "${")

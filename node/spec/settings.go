@@ -25,7 +25,7 @@ var notSettings = []string{
 }
 
 // settingsOf returns the settings of a role that was read without an error. They are as written, so no value of a variable is in them.
-func settingsOf(role ast.Node) map[string]string {
+func settingsOf(role yamlNode) map[string]string {
 	settings := make(map[string]string)
 	for _, v := range role.(*ast.MappingNode).Values {
 		if key := keyText(v.Key); !slices.Contains(notSettings, key) {
@@ -42,7 +42,7 @@ var plain = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_./]*$`)
 var ordered = []string{"route", "by", "into"}
 
 // flowText writes the value of a key as one line of YAML.
-func flowText(key string, n ast.Node) string {
+func flowText(key string, n yamlNode) string {
 	var parts []string
 	switch n := n.(type) {
 	case *ast.SequenceNode:

@@ -77,23 +77,6 @@ type Role struct {
 	AnyRecords bool // Resolve has chosen Records, and the other of line and block would do too
 }
 
-// Tap is where records come from: exactly one field is set, but for Follow, Watch and CSV.
-type Tap struct {
-	File     string    `json:",omitempty"` // path; .gz and .zst are unpacked
-	Follow   bool      `json:",omitempty"` // of File: its lines as they are written, for ever
-	Glob     []string  `json:",omitempty"` // patterns of paths; ** is any number of directories
-	Watch    bool      `json:",omitempty"` // of Glob: each file that comes, for ever
-	Stdin    bool      `json:",omitempty"`
-	Generate *Generate `json:",omitempty"`
-	HTTP     *HTTPTap  `json:",omitempty"`
-	Redis    *RedisTap `json:",omitempty"` // all nodes of the role see the same
-	Exec     []string  `json:",omitempty"` // a program and its arguments, as of a role
-	Sh       string    `json:",omitempty"` // the text of sh -c
-	Put      bool      `json:",omitempty"` // what `weir put` brings: no node serves the role
-	Jobs     *JobsTap  `json:",omitempty"` // what `weir submit` accepts; all nodes of the role see the same
-	CSV      bool      `json:",omitempty"` // of text: its lines are rows of CSV, which become JSON objects
-}
-
 // JobsTap limits the jobs of a pipeline.
 type JobsTap struct {
 	Max     int           // that have not ended

@@ -7,8 +7,6 @@ import (
 	"regexp"
 	"slices"
 
-	"github.com/goccy/go-yaml/ast"
-
 	"weir/internal/jq"
 	"weir/internal/parse"
 	"weir/topology"
@@ -33,17 +31,17 @@ type LineFormat = parse.Spec
 var stepKinds = []string{"parse", "jq", "route", "aggregate"}
 
 // stepKeys are the keys of built-in steps.
-func (d *decoder) stepKeys(r *Role, note func(string, func(ast.Node) error) func(key, v ast.Node) error) keys {
+func (d *decoder) stepKeys(r *Role, note func(string, func(yamlNode) error) func(key, v yamlNode) error) keys {
 	var s Step
-	kind := func(key string, read func(ast.Node) error) func(key, v ast.Node) error {
-		return note(key, func(v ast.Node) error { r.Step = &s; return read(v) })
+	kind := func(key string, read func(yamlNode) error) func(key, v yamlNode) error {
+		return note(key, func(v yamlNode) error { r.Step = &s; return read(v) })
 	}
 	return keys{
-		"jq":        kind("jq", func(v ast.Node) (err error) { s.JQ, err = d.filter(v, "jq"); return err }),
-		"route":     kind("route", func(v ast.Node) (err error) { s.Routes, err = d.routes(v); return err }),
-		"parse":     kind("parse", func(v ast.Node) (err error) { s.Parse, err = d.lineFormat(v); return err }),
-		"aggregate": kind("aggregate", func(v ast.Node) (err error) { s.Aggregate, err = d.aggregate(v); return err }),
-		"raw": note("raw", func(v ast.Node) error {
+		"jq":        kind("jq", func(v yamlNode) (err error) { s.JQ, err = d.filter(v, "jq"); return err }),
+		"route":     kind("route", func(v yamlNode) (err error) { s.Routes, err = d.routes(v); return err }),
+		"parse":     kind("parse", func(v yamlNode) (err error) { s.Parse, err = d.lineFormat(v); return err }),
+		"aggregate": kind("aggregate", func(v yamlNode) (err error) { s.Aggregate, err = d.aggregate(v); return err }),
+		"raw": note("raw", func(v yamlNode) error {
 			word, err := d.word(v, "raw", []string{"true", "false"})
 			s.Raw = word == "true"
 			return err
@@ -63,7 +61,7 @@ var notOfSteps = []struct {
 }
 
 // fitsStep checks the keys of a step of that kind.
-func (d *decoder) fitsStep(what, kind string, seen map[string]ast.Node) error {
+func (d *decoder) fitsStep(what, kind string, seen map[string]yamlNode) error {
 	for _, not := range notOfSteps {
 		for _, key := range not.keys {
 			if seen[key] != nil && slices.Contains(not.kinds, kind) {
@@ -78,7 +76,7 @@ func (d *decoder) fitsStep(what, kind string, seen map[string]ast.Node) error {
 func (d *decoder) checks() bool { return d.dir != asWrittenMark }
 
 // filter reads a jq filter and compiles it.
-func (d *decoder) filter(n ast.Node, what string) (string, error) {
+func (d *decoder) filter(n yamlNode, what string) (string, error) {
 	e, err := d.expression(n, what)
 	if err != nil || !d.checks() {
 		return e.text, err
@@ -91,11 +89,11 @@ func (d *decoder) filter(n ast.Node, what string) (string, error) {
 }
 
 // routes reads ports and their filters, in the order of the file.
-func (d *decoder) routes(n ast.Node) (routes []Route, err error) {
-	if _, ok := n.(*ast.MappingNode); !ok {
+func (d *decoder) routes(n yamlNode) (routes []Route, err error) {
+	if !isMapping(n) {
 		return nil, d.fail(n, "route must name ports and their filters, as in {errors: '.status >= 500'}, not %s", shape(n))
 	}
-	err = d.each(n, "route", func(port string, at, v ast.Node) error {
+	err = d.each(n, "route", func(port string, at, v yamlNode) error {
 		if port == topology.PortDead || port == topology.PortErr {
 			return d.fail(at, "a route cannot be named %s, since that port has a meaning of its own: choose another name", port)
 		}
@@ -113,22 +111,22 @@ func (d *decoder) routes(n ast.Node) (routes []Route, err error) {
 }
 
 // lineFormat reads the name of a format, or a mapping.
-func (d *decoder) lineFormat(n ast.Node) (*LineFormat, error) {
+func (d *decoder) lineFormat(n yamlNode) (*LineFormat, error) {
 	var f LineFormat
 	at := n
-	format := func(_, v ast.Node) (err error) { f.Format, err = d.text(v, "parse"); return err }
+	format := func(_, v yamlNode) (err error) { f.Format, err = d.text(v, "parse"); return err }
 	known := keys{
 		"format": format,
-		"regex": func(_, v ast.Node) (err error) {
+		"regex": func(_, v yamlNode) (err error) {
 			at = v
 			if f.Regex, err = d.text(v, "regex"); err == nil {
 				f.Regex, err = d.expandBy(v, f.Regex, func(_, value, _ string) string { return regexp.QuoteMeta(value) })
 			}
 			return err
 		},
-		"fields":  func(_, v ast.Node) (err error) { f.Fields, err = d.names(v, "fields"); return err },
-		"numbers": func(_, v ast.Node) (err error) { f.Numbers, err = d.names(v, "numbers"); return err },
-		"sep": func(_, v ast.Node) error {
+		"fields":  func(_, v yamlNode) (err error) { f.Fields, err = d.names(v, "fields"); return err },
+		"numbers": func(_, v yamlNode) (err error) { f.Numbers, err = d.names(v, "numbers"); return err },
+		"sep": func(_, v yamlNode) error {
 			if f.Sep, _ = scalar(v); f.Sep == "" {
 				return d.fail(v, "sep must be the text between two fields, as in ','")
 			}
@@ -136,7 +134,7 @@ func (d *decoder) lineFormat(n ast.Node) (*LineFormat, error) {
 		},
 	}
 	var err error
-	if _, ok := n.(*ast.MappingNode); ok {
+	if isMapping(n) {
 		err = d.mapping(n, "parse", known)
 	} else {
 		err = format(nil, n)
@@ -151,7 +149,7 @@ func (d *decoder) lineFormat(n ast.Node) (*LineFormat, error) {
 }
 
 // names reads a list of names of fields.
-func (d *decoder) names(n ast.Node, what string) ([]string, error) {
+func (d *decoder) names(n yamlNode, what string) ([]string, error) {
 	values, err := d.values(n, what, "[status, bytes]")
 	names := make([]string, len(values))
 	for i, v := range values {

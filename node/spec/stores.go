@@ -6,8 +6,6 @@ import (
 	"math"
 	"strings"
 	"time"
-
-	"github.com/goccy/go-yaml/ast"
 )
 
 // URL is an address that may hold a password. Only string(u) shows the password.
@@ -99,20 +97,20 @@ const (
 	timeoutMax = time.Hour
 )
 
-func (d *decoder) postgres(n ast.Node) (*PostgresTable, error) {
+func (d *decoder) postgres(n yamlNode) (*PostgresTable, error) {
 	var t PostgresTable
-	var upsert ast.Node
+	var upsert yamlNode
 	err := d.mapping(n, "postgres", keys{
-		"url": func(_, v ast.Node) (err error) {
+		"url": func(_, v yamlNode) (err error) {
 			t.URL, err = d.url(v, "postgres", "postgresql")
 			return err
 		},
-		"table": func(_, v ast.Node) (err error) {
+		"table": func(_, v yamlNode) (err error) {
 			t.Table, err = d.table(v, 2)
 			return err
 		},
-		"columns": func(_, v ast.Node) (err error) { t.Columns, err = d.columns(v); return err },
-		"upsert":  func(_, v ast.Node) error { upsert = v; return nil },
+		"columns": func(_, v yamlNode) (err error) { t.Columns, err = d.columns(v); return err },
+		"upsert":  func(_, v yamlNode) error { upsert = v; return nil },
 	})
 	if err == nil && upsert != nil {
 		t.Upsert, err = d.upsert(upsert, t.Columns)
@@ -123,20 +121,20 @@ func (d *decoder) postgres(n ast.Node) (*PostgresTable, error) {
 	return &t, err
 }
 
-func (d *decoder) sqlite(n ast.Node) (*SQLiteTable, error) {
+func (d *decoder) sqlite(n yamlNode) (*SQLiteTable, error) {
 	var t SQLiteTable
-	var upsert ast.Node
+	var upsert yamlNode
 	err := d.mapping(n, "sqlite", keys{
-		"file": func(_, v ast.Node) (err error) {
+		"file": func(_, v yamlNode) (err error) {
 			t.File, err = d.path(v, "file")
 			return err
 		},
-		"table": func(_, v ast.Node) (err error) {
+		"table": func(_, v yamlNode) (err error) {
 			t.Table, err = d.table(v, 1)
 			return err
 		},
-		"columns": func(_, v ast.Node) (err error) { t.Columns, err = d.columns(v); return err },
-		"upsert":  func(_, v ast.Node) error { upsert = v; return nil },
+		"columns": func(_, v yamlNode) (err error) { t.Columns, err = d.columns(v); return err },
+		"upsert":  func(_, v yamlNode) error { upsert = v; return nil },
 	})
 	if err == nil && upsert != nil {
 		t.Upsert, err = d.upsert(upsert, t.Columns)
@@ -147,18 +145,18 @@ func (d *decoder) sqlite(n ast.Node) (*SQLiteTable, error) {
 	return &t, err
 }
 
-func (d *decoder) redisStream(n ast.Node) (*RedisStream, error) {
+func (d *decoder) redisStream(n yamlNode) (*RedisStream, error) {
 	var s RedisStream
 	err := d.mapping(n, "redis", keys{
-		"url": func(_, v ast.Node) (err error) {
+		"url": func(_, v yamlNode) (err error) {
 			s.URL, err = d.url(v, "redis", "rediss")
 			return err
 		},
-		"stream": func(_, v ast.Node) (err error) {
+		"stream": func(_, v yamlNode) (err error) {
 			s.Stream, err = d.streamName(v)
 			return err
 		},
-		"maxlen": func(_, v ast.Node) (err error) {
+		"maxlen": func(_, v yamlNode) (err error) {
 			s.MaxLen, err = d.number(v, "maxlen", 1, math.MaxInt)
 			return err
 		},
@@ -169,7 +167,7 @@ func (d *decoder) redisStream(n ast.Node) (*RedisStream, error) {
 	return &s, err
 }
 
-func (d *decoder) streamName(n ast.Node) (string, error) {
+func (d *decoder) streamName(n yamlNode) (string, error) {
 	s, err := d.expanded(n, "stream")
 	if err == nil && len(s) > streamBytesMax && !d.open(s) {
 		err = d.fail(n, "stream has %d bytes, it can have %d", len(s), streamBytesMax)
@@ -178,7 +176,7 @@ func (d *decoder) streamName(n ast.Node) (string, error) {
 }
 
 // endpoint reads a URL, or a mapping with one.
-func (d *decoder) endpoint(n ast.Node) (*Endpoint, error) {
+func (d *decoder) endpoint(n yamlNode) (*Endpoint, error) {
 	var e Endpoint
 	var err error
 	if _, ok := scalar(n); ok {
@@ -186,21 +184,21 @@ func (d *decoder) endpoint(n ast.Node) (*Endpoint, error) {
 		return &e, err
 	}
 	err = d.mapping(n, "http", keys{
-		"url": func(_, v ast.Node) (err error) {
+		"url": func(_, v yamlNode) (err error) {
 			e.URL, err = d.url(v, "http", "https")
 			return err
 		},
-		"header": func(_, v ast.Node) (err error) {
+		"header": func(_, v yamlNode) (err error) {
 			e.Header, err = d.header(v)
 			return err
 		},
-		"timeout": func(_, v ast.Node) (err error) {
+		"timeout": func(_, v yamlNode) (err error) {
 			e.Timeout, err = d.duration(v, "timeout", timeoutMax)
 			return err
 		},
-		"method": func(_, v ast.Node) (err error) { e.Method, err = d.method(v); return err },
-		"dead":   func(_, v ast.Node) (err error) { e.Dead, err = d.statuses(v, "dead", e.Retry); return err },
-		"retry":  func(_, v ast.Node) (err error) { e.Retry, err = d.statuses(v, "retry", e.Dead); return err },
+		"method": func(_, v yamlNode) (err error) { e.Method, err = d.method(v); return err },
+		"dead":   func(_, v yamlNode) (err error) { e.Dead, err = d.statuses(v, "dead", e.Retry); return err },
+		"retry":  func(_, v yamlNode) (err error) { e.Retry, err = d.statuses(v, "retry", e.Dead); return err },
 	})
 	if err == nil && e.URL == "" {
 		err = d.fail(n, "http needs url, as in {url: 'https://example.org/in'}")
@@ -209,9 +207,9 @@ func (d *decoder) endpoint(n ast.Node) (*Endpoint, error) {
 }
 
 // header reads what is sent with each request.
-func (d *decoder) header(n ast.Node) (map[string]Secret, error) {
+func (d *decoder) header(n yamlNode) (map[string]Secret, error) {
 	header := make(map[string]Secret)
-	err := d.each(n, "header", func(name string, at, v ast.Node) error {
+	err := d.each(n, "header", func(name string, at, v yamlNode) error {
 		if !isToken(name) {
 			return d.fail(at, "%q is no name of a header", name)
 		}
@@ -237,7 +235,7 @@ func isToken(s string) bool {
 }
 
 // expanded reads a text with variables in it.
-func (d *decoder) expanded(n ast.Node, what string) (string, error) {
+func (d *decoder) expanded(n yamlNode, what string) (string, error) {
 	written, err := d.text(n, what)
 	if err != nil {
 		return "", err
@@ -250,7 +248,7 @@ func (d *decoder) expanded(n ast.Node, what string) (string, error) {
 }
 
 // table reads the name of a table, of at most so many parts.
-func (d *decoder) table(n ast.Node, parts int) (string, error) {
+func (d *decoder) table(n yamlNode, parts int) (string, error) {
 	s, err := d.text(n, "table")
 	if err != nil {
 		return "", err

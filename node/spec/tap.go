@@ -3,22 +3,17 @@ package spec
 // Taps. Pure but for variables of the environment.
 
 import (
-	"errors"
-	"fmt"
 	"math"
 	"net"
-	"path"
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/goccy/go-yaml/ast"
 
 	"weir/topology"
 )
 
 // tap reads "stdin", "put" or a mapping.
-func (d *decoder) tap(n ast.Node) (*Tap, error) {
+func (d *decoder) tap(n yamlNode) (*Tap, error) {
 	var t Tap
 	switch text, _ := scalar(n); text {
 	case "stdin":
@@ -32,47 +27,47 @@ func (d *decoder) tap(n ast.Node) (*Tap, error) {
 		return &t, nil
 	}
 	kinds := []string{"file", "glob", "directory", "stdin", "generate", "http", "redis", "exec", "sh", "put", "jobs"}
-	var followAt, watchAt, csvAt ast.Node
+	var followAt, watchAt, csvAt yamlNode
 	err := d.one(n, "tap", kinds, keys{
-		"file": func(_, v ast.Node) (err error) {
+		"file": func(_, v yamlNode) (err error) {
 			t.File, err = d.filePath(v, "tap: stdin")
 			return err
 		},
-		"glob": func(_, v ast.Node) (err error) {
+		"glob": func(_, v yamlNode) (err error) {
 			t.Glob, err = d.globs(v)
 			return err
 		},
-		"directory": func(_, v ast.Node) error {
+		"directory": func(_, v yamlNode) error {
 			dir, err := d.path(v, "directory")
 			t.Glob = []string{Literal(dir) + "/*"}
 			return err
 		},
-		"stdin": func(_, v ast.Node) error {
+		"stdin": func(_, v yamlNode) error {
 			t.Stdin = true
 			return d.yes(v, "stdin")
 		},
-		"generate": func(_, v ast.Node) (err error) {
+		"generate": func(_, v yamlNode) (err error) {
 			t.Generate, err = d.generate(v)
 			return err
 		},
-		"http": func(_, v ast.Node) (err error) {
+		"http": func(_, v yamlNode) (err error) {
 			t.HTTP, err = d.httpTap(v)
 			return err
 		},
-		"redis": func(_, v ast.Node) (err error) {
+		"redis": func(_, v yamlNode) (err error) {
 			t.Redis, err = d.redisTap(v)
 			return err
 		},
-		"exec":   func(_, v ast.Node) (err error) { t.Exec, err = d.argv(v); return err },
-		"sh":     func(_, v ast.Node) (err error) { t.Sh, err = d.text(v, "sh"); return err },
-		"follow": func(at, v ast.Node) error { t.Follow, followAt = true, at; return d.yes(v, "follow") },
-		"watch":  func(at, v ast.Node) error { t.Watch, watchAt = true, at; return d.yes(v, "watch") },
-		"csv": func(at, v ast.Node) error {
+		"exec":   func(_, v yamlNode) (err error) { t.Exec, err = d.argv(v); return err },
+		"sh":     func(_, v yamlNode) (err error) { t.Sh, err = d.text(v, "sh"); return err },
+		"follow": func(at, v yamlNode) error { t.Follow, followAt = true, at; return d.yes(v, "follow") },
+		"watch":  func(at, v yamlNode) error { t.Watch, watchAt = true, at; return d.yes(v, "watch") },
+		"csv": func(at, v yamlNode) error {
 			t.CSV, csvAt = true, at
 			return d.yes(v, "csv")
 		},
-		"jobs": func(_, v ast.Node) (err error) { t.Jobs, err = d.jobs(v); return err },
-		"put": func(_, v ast.Node) error {
+		"jobs": func(_, v yamlNode) (err error) { t.Jobs, err = d.jobs(v); return err },
+		"put": func(_, v yamlNode) error {
 			t.Put = true
 			return d.yes(v, "put")
 		},
@@ -90,7 +85,7 @@ func (d *decoder) tap(n ast.Node) (*Tap, error) {
 }
 
 // takeover reads how long the nodes of a shared tap wait for one that is gone.
-func (d *decoder) takeover(n ast.Node) (time.Duration, error) {
+func (d *decoder) takeover(n yamlNode) (time.Duration, error) {
 	if s, ok := scalar(n); ok && s == "never" {
 		return topology.TakeoverNever, nil
 	}
@@ -98,7 +93,7 @@ func (d *decoder) takeover(n ast.Node) (time.Duration, error) {
 }
 
 // fitsTap checks that the keys of a tap's role go with its kind.
-func (d *decoder) fitsTap(what string, r Role, seen map[string]ast.Node) error {
+func (d *decoder) fitsTap(what string, r Role, seen map[string]yamlNode) error {
 	if n := seen["origin"]; n != nil && !r.Tap.sharable() && r.Tap.HTTP == nil && r.Tap.Redis == nil && !r.Tap.Put {
 		return d.fail(n, "%s has origin, which goes with taps of files, http, redis and put: no other knows where a line comes from", what)
 	}
@@ -128,17 +123,12 @@ func (t *Tap) endless() bool {
 	return t.Follow || t.Watch || t.Put || t.Jobs != nil || t.HTTP != nil || t.Redis != nil || t.Generate != nil && t.Generate.Records == 0
 }
 
-// Literal is a pattern of a glob that matches only this path.
-func Literal(path string) string {
-	return strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`).Replace(path)
-}
-
-func (d *decoder) redisTap(n ast.Node) (*RedisTap, error) {
+func (d *decoder) redisTap(n yamlNode) (*RedisTap, error) {
 	var r RedisTap
 	err := d.mapping(n, "redis", keys{
-		"url":    func(_, v ast.Node) (err error) { r.URL, err = d.url(v, "redis", "rediss"); return err },
-		"stream": func(_, v ast.Node) (err error) { r.Stream, err = d.streamName(v); return err },
-		"field":  func(_, v ast.Node) (err error) { r.Field, err = d.text(v, "field"); return err },
+		"url":    func(_, v yamlNode) (err error) { r.URL, err = d.url(v, "redis", "rediss"); return err },
+		"stream": func(_, v yamlNode) (err error) { r.Stream, err = d.streamName(v); return err },
+		"field":  func(_, v yamlNode) (err error) { r.Field, err = d.text(v, "field"); return err },
 	})
 	if err == nil && (r.URL == "" || r.Stream == "") {
 		err = d.fail(n, "redis needs url and stream, as in {url: 'redis://127.0.0.1:6379', stream: lines}")
@@ -147,9 +137,9 @@ func (d *decoder) redisTap(n ast.Node) (*RedisTap, error) {
 }
 
 // httpTap reads an address, or a mapping.
-func (d *decoder) httpTap(n ast.Node) (*HTTPTap, error) {
+func (d *decoder) httpTap(n yamlNode) (*HTTPTap, error) {
 	h := HTTPTap{Path: "/"}
-	listen := func(_, v ast.Node) error {
+	listen := func(_, v yamlNode) error {
 		s, err := d.text(v, "listen")
 		if err != nil {
 			return err
@@ -171,7 +161,7 @@ func (d *decoder) httpTap(n ast.Node) (*HTTPTap, error) {
 	}
 	err := d.mapping(n, "http", keys{
 		"listen": listen,
-		"path": func(_, v ast.Node) (err error) {
+		"path": func(_, v yamlNode) (err error) {
 			h.Path, err = d.text(v, "path")
 			if err == nil && (!strings.HasPrefix(h.Path, "/") || strings.ContainsAny(h.Path, "?# ")) {
 				err = d.fail(v, "path is %q: write it as /in", h.Path)
@@ -185,60 +175,38 @@ func (d *decoder) httpTap(n ast.Node) (*HTTPTap, error) {
 	return &h, err
 }
 
-// globs reads a pattern or a list of them.
-func (d *decoder) globs(n ast.Node) ([]string, error) {
-	values := []ast.Node{n}
-	if _, ok := n.(*ast.SequenceNode); ok {
-		var err error
-		if values, err = d.values(n, "glob", "['logs/*.txt']"); err != nil {
-			return nil, err
-		}
-	}
-	var globs []string
-	for _, v := range values {
-		g, err := d.path(v, "glob")
-		if err != nil {
-			return nil, err
-		}
-		if err := CheckGlob(g); err != nil && !d.open(g) {
-			return nil, d.fail(v, "glob: %v", err)
-		}
-		globs = append(globs, g)
-	}
-	return globs, nil
-}
-
-// CheckGlob returns what is wrong with the pattern of a glob, on any machine.
-func CheckGlob(pattern string) error {
-	if pattern == "" {
-		return errors.New("the pattern is empty")
-	}
-	for seg := range strings.SplitSeq(pattern, "/") {
-		if _, err := path.Match(seg, ""); err != nil {
-			return errors.New("a bracket is not closed, or a backslash is last")
-		}
-		if seg != "**" && strings.Contains(seg, "**") {
-			return fmt.Errorf("%q: ** stands alone between slashes", seg)
-		}
-	}
-	return nil
-}
-
-func (d *decoder) generate(n ast.Node) (*Generate, error) {
+func (d *decoder) generate(n yamlNode) (*Generate, error) {
 	var g Generate
 	err := d.mapping(n, "generate", keys{
-		"records": func(_, v ast.Node) (err error) {
+		"records": func(_, v yamlNode) (err error) {
 			g.Records, err = d.number(v, "records", 1, math.MaxInt)
 			return err
 		},
-		"size": func(_, v ast.Node) (err error) {
+		"size": func(_, v yamlNode) (err error) {
 			g.Size, err = d.size(v, "size", topology.RecordBytesCeiling)
 			return err
 		},
-		"rate": func(_, v ast.Node) (err error) {
+		"rate": func(_, v yamlNode) (err error) {
 			g.Rate, err = d.number(v, "rate", 1, math.MaxInt)
 			return err
 		},
 	})
 	return &g, err
+}
+
+// Tap is where records come from: exactly one field is set, but for Follow, Watch and CSV.
+type Tap struct {
+	File     string    `json:",omitempty"` // path; .gz and .zst are unpacked
+	Follow   bool      `json:",omitempty"` // of File: its lines as they are written, for ever
+	Glob     []string  `json:",omitempty"` // patterns of paths; ** is any number of directories
+	Watch    bool      `json:",omitempty"` // of Glob: each file that comes, for ever
+	Stdin    bool      `json:",omitempty"`
+	Generate *Generate `json:",omitempty"`
+	HTTP     *HTTPTap  `json:",omitempty"`
+	Redis    *RedisTap `json:",omitempty"` // all nodes of the role see the same
+	Exec     []string  `json:",omitempty"` // a program and its arguments, as of a role
+	Sh       string    `json:",omitempty"` // the text of sh -c
+	Put      bool      `json:",omitempty"` // what `weir put` brings: no node serves the role
+	Jobs     *JobsTap  `json:",omitempty"` // what `weir submit` accepts; all nodes of the role see the same
+	CSV      bool      `json:",omitempty"` // of text: its lines are rows of CSV, which become JSON objects
 }

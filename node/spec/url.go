@@ -7,13 +7,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/goccy/go-yaml/ast"
-
 	"weir/internal/address"
 )
 
 // url reads an address of one of the schemes. What is in it may be secret: no error repeats it.
-func (d *decoder) url(n ast.Node, schemes ...string) (URL, error) {
+func (d *decoder) url(n yamlNode, schemes ...string) (URL, error) {
 	written, err := d.text(n, "url")
 	s := written
 	if err == nil {

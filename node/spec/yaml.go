@@ -29,7 +29,7 @@ const (
 )
 
 // document parses text and returns its only document.
-func (d *decoder) document(text []byte) (ast.Node, error) {
+func (d *decoder) document(text []byte) (yamlNode, error) {
 	if err := d.checkBytes(text); err != nil {
 		return nil, err
 	}
@@ -45,7 +45,7 @@ func (d *decoder) document(text []byte) (ast.Node, error) {
 	if err != nil {
 		return nil, d.syntax(err)
 	}
-	var doc ast.Node
+	var doc yamlNode
 	for _, part := range file.Docs {
 		switch {
 		case part.Body == nil:
@@ -139,15 +139,15 @@ func (d *decoder) at(line, col int, format string, args ...any) error {
 }
 
 // fail makes an error of the place of n.
-func (d *decoder) fail(n ast.Node, format string, args ...any) error {
+func (d *decoder) fail(n yamlNode, format string, args ...any) error {
 	return &Error{d.pos(n), clip(fmt.Sprintf(format, args...))}
 }
 
-func (d *decoder) notYet(n ast.Node, what string) error {
+func (d *decoder) notYet(n yamlNode, what string) error {
 	return &NotYetError{d.pos(n), what}
 }
 
-func (d *decoder) pos(n ast.Node) Pos {
+func (d *decoder) pos(n yamlNode) Pos {
 	if m, ok := n.(*ast.MappingNode); ok && !m.IsFlowStyle && len(m.Values) > 0 {
 		n = m.Values[0].Key // the mapping's own token is its first colon
 	}
@@ -156,7 +156,7 @@ func (d *decoder) pos(n ast.Node) Pos {
 }
 
 // keys says what to do with the value of each key of a mapping.
-type keys map[string]func(key, value ast.Node) error
+type keys map[string]func(key, value yamlNode) error
 
 // belongs says where the keys go that people write in other places.
 var belongs = map[string]string{
@@ -166,8 +166,8 @@ var belongs = map[string]string{
 }
 
 // mapping reads n, which is what. Keys in later are known and refused.
-func (d *decoder) mapping(n ast.Node, what string, known keys, later ...string) error {
-	return d.each(n, what, func(key string, at, value ast.Node) error {
+func (d *decoder) mapping(n yamlNode, what string, known keys, later ...string) error {
+	return d.each(n, what, func(key string, at, value yamlNode) error {
 		if read := known[key]; read != nil {
 			d.noteKeyInside(key, value, known)
 			return read(at, value)
@@ -190,7 +190,7 @@ func (d *decoder) mapping(n ast.Node, what string, known keys, later ...string) 
 }
 
 // noteKeyInside warns of a value without quotes that has another key in it: a comma is missing, as in {file: a.txt; follow: true}.
-func (d *decoder) noteKeyInside(key string, value ast.Node, known keys) {
+func (d *decoder) noteKeyInside(key string, value yamlNode, known keys) {
 	text, _ := scalar(value)
 	if value.GetToken().Type != token.StringType {
 		return
@@ -206,7 +206,7 @@ func (d *decoder) noteKeyInside(key string, value ast.Node, known keys) {
 }
 
 // each calls f for every pair of the mapping n, which is what.
-func (d *decoder) each(n ast.Node, what string, f func(key string, at, value ast.Node) error) error {
+func (d *decoder) each(n yamlNode, what string, f func(key string, at, value yamlNode) error) error {
 	m, ok := n.(*ast.MappingNode)
 	if !ok {
 		return d.fail(n, "%s must be a mapping, as in key: value, not %s", what, shape(n))
@@ -228,7 +228,7 @@ func keyText(key ast.MapKeyNode) string {
 }
 
 // scalar is the text of a scalar, of a number as written.
-func scalar(n ast.Node) (string, bool) {
+func scalar(n yamlNode) (string, bool) {
 	switch n := n.(type) {
 	case *ast.StringNode:
 		return n.Value, true
@@ -241,7 +241,7 @@ func scalar(n ast.Node) (string, bool) {
 }
 
 // text reads a scalar that is not empty.
-func (d *decoder) text(n ast.Node, what string) (string, error) {
+func (d *decoder) text(n yamlNode, what string) (string, error) {
 	s, ok := scalar(n)
 	switch {
 	case !ok:
@@ -255,7 +255,7 @@ func (d *decoder) text(n ast.Node, what string) (string, error) {
 }
 
 // word reads one of words; those in later are known and refused.
-func (d *decoder) word(n ast.Node, key string, words []string, later ...string) (string, error) {
+func (d *decoder) word(n yamlNode, key string, words []string, later ...string) (string, error) {
 	s, ok := scalar(n)
 	switch {
 	case !ok:
@@ -269,7 +269,7 @@ func (d *decoder) word(n ast.Node, key string, words []string, later ...string) 
 }
 
 // number reads a whole number from low to high.
-func (d *decoder) number(n ast.Node, what string, low, high int) (int, error) {
+func (d *decoder) number(n yamlNode, what string, low, high int) (int, error) {
 	s, ok := scalar(n)
 	if !ok {
 		return 0, d.fail(n, "%s must be a number, not %s", what, shape(n))
@@ -288,7 +288,7 @@ func (d *decoder) number(n ast.Node, what string, low, high int) (int, error) {
 }
 
 // size reads bytes, as 4096 or 4KiB or 1MiB, from 1 to high.
-func (d *decoder) size(n ast.Node, what string, high int) (int, error) {
+func (d *decoder) size(n yamlNode, what string, high int) (int, error) {
 	s, ok := scalar(n)
 	if !ok {
 		return 0, d.fail(n, "%s must be a size as 4MiB, not %s", what, shape(n))
@@ -310,7 +310,7 @@ func (d *decoder) size(n ast.Node, what string, high int) (int, error) {
 }
 
 // duration reads a time, as 500ms or 2m, from 1 ms to high.
-func (d *decoder) duration(n ast.Node, what string, high time.Duration) (time.Duration, error) {
+func (d *decoder) duration(n yamlNode, what string, high time.Duration) (time.Duration, error) {
 	s, ok := scalar(n)
 	if !ok {
 		return 0, d.fail(n, "%s must be a time as 30s, not %s", what, shape(n))
@@ -326,7 +326,7 @@ func (d *decoder) duration(n ast.Node, what string, high time.Duration) (time.Du
 }
 
 // values reads a list with at least one value.
-func (d *decoder) values(n ast.Node, what, example string) ([]ast.Node, error) {
+func (d *decoder) values(n yamlNode, what, example string) ([]yamlNode, error) {
 	l, ok := n.(*ast.SequenceNode)
 	if !ok {
 		return nil, d.fail(n, "%s must be a list, as in %s, not %s", what, example, shape(n))
@@ -338,7 +338,7 @@ func (d *decoder) values(n ast.Node, what, example string) ([]ast.Node, error) {
 }
 
 // shape names the kind of a node, for errors.
-func shape(n ast.Node) string {
+func shape(n yamlNode) string {
 	switch n := n.(type) {
 	case *ast.MappingNode:
 		return "a mapping"
@@ -360,7 +360,7 @@ func shape(n ast.Node) string {
 
 // offset is the place of line and col of the text of n, a scalar, in the file: that of n where
 // quotes or folding hide it.
-func (d *decoder) offset(n ast.Node, line, col int) Pos {
+func (d *decoder) offset(n yamlNode, line, col int) Pos {
 	at := d.pos(n)
 	s, _ := scalar(n)
 	inner, outer := strings.Split(s, "\n"), strings.Split(d.source, "\n")
@@ -383,4 +383,17 @@ func (d *decoder) offset(n ast.Node, line, col int) Pos {
 		return at
 	}
 	return Pos{d.name, first + line - 1, from + utf8.RuneCountInString(before) + col}
+}
+
+// yamlNode is a value of the file, with its position.
+type yamlNode = ast.Node
+
+func isMapping(n yamlNode) bool {
+	_, ok := n.(*ast.MappingNode)
+	return ok
+}
+
+func isList(n yamlNode) bool {
+	_, ok := n.(*ast.SequenceNode)
+	return ok
 }

@@ -3,12 +3,10 @@ package spec
 import (
 	"time"
 	_ "time/tzdata" // a machine may have no zone files
-
-	"github.com/goccy/go-yaml/ast"
 )
 
 // zone reads the name of a time zone. Local is none: nodes would disagree on it.
-func (d *decoder) zone(n ast.Node) (string, error) {
+func (d *decoder) zone(n yamlNode) (string, error) {
 	name, err := d.text(n, "zone")
 	if err != nil {
 		return "", err
