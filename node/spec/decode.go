@@ -49,17 +49,37 @@ func Parse(name string, text []byte, set map[string]string) (*File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find the directory of %s: %w", name, err)
 	}
-	d := decoder{name: name, dir: dir, rolesAt: make(map[string]yamlNode)}
+	d := decoder{name: name, dir: dir}
+	if d.source, err = d.decodeText(text); err != nil {
+		return nil, err
+	}
+	f, err := d.read((*decoder).document, set)
+	if err == nil {
+		return f, nil
+	}
+	f, lenientErr := d.read((*decoder).lenientDocument, set)
+	if lenientErr == nil {
+		return f, nil
+	}
+	if _, syntax := errors.AsType[notYAML](err); syntax && !errors.Is(lenientErr, errNotLenient) {
+		err = lenientErr // the syntax would do, so the fault is another
+	}
+	return nil, d.blameLookalike(err)
+}
+
+// read reads the source with one of the two parsers. It works on a copy of the decoder.
+func (d decoder) read(parse func(*decoder) (yamlNode, error), set map[string]string) (*File, error) {
+	d.rolesAt = make(map[string]yamlNode)
 	unused := maps.Clone(set)
 	d.lookup = func(name string) (string, bool) {
 		delete(unused, name)
 		return variable(set, name)
 	}
-	doc, err := d.document(text)
+	doc, err := parse(&d)
 	if err != nil {
 		return nil, err
 	}
-	f, err := d.file(doc)
+	f, err := d.file(withoutShared(doc))
 	if err != nil {
 		return nil, err
 	}
@@ -68,6 +88,21 @@ func Parse(name string, text []byte, set map[string]string) (*File, error) {
 	}
 	f.set = maps.Clone(set)
 	return f, nil
+}
+
+// withoutShared returns the document without the keys that begin with x-. They hold what aliases refer to.
+func withoutShared(doc yamlNode) yamlNode {
+	if !isMapping(doc) {
+		return doc
+	}
+	rest := *doc
+	rest.Content = nil
+	for key, value := range pairs(doc) {
+		if !strings.HasPrefix(key.Value, "x-") {
+			rest.Content = append(rest.Content, key, value)
+		}
+	}
+	return &rest
 }
 
 // variable returns the value of a variable: that of set, else that of the environment.

@@ -6,8 +6,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-
-	"github.com/goccy/go-yaml/ast"
 )
 
 // OwnStream reports whether a path, such as /dev/stdin, is another stream in each process that opens it. A node that
@@ -113,8 +111,8 @@ func (d *decoder) one(n yamlNode, what string, kinds []string, known keys, later
 		return err
 	}
 	count := 0
-	for _, v := range n.(*ast.MappingNode).Values { // mapping has said so
-		if slices.Contains(kinds, keyText(v.Key)) {
+	for key := range pairs(n) {
+		if slices.Contains(kinds, key.Value) {
 			count++
 		}
 	}

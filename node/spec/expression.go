@@ -8,8 +8,6 @@ import (
 	"regexp"
 	"strings"
 	"unicode/utf8"
-
-	"github.com/goccy/go-yaml/ast"
 )
 
 // expression is the text of a filter, with the values of its variables.
@@ -27,10 +25,10 @@ type substitution struct{ from, to, writtenFrom, writtenTo int }
 // expression reads an expression. A variable without a value counts as the empty string, so that the rest can be checked.
 func (d *decoder) expression(n yamlNode, what string) (e expression, err error) {
 	e = expression{node: n, what: what}
-	switch n.(type) {
-	case *ast.MappingNode, *ast.SequenceNode:
+	switch {
+	case isMapping(n), isList(n):
 		return e, d.fail(n, "YAML reads the filter of %s as %s: put it in single quotes", what, shape(n))
-	case *ast.NullNode:
+	case isNull(n):
 		return e, d.fail(n, "%s has no filter%s", what, commaHint(n))
 	}
 	if e.written, err = d.text(n, what); err != nil {
@@ -134,7 +132,7 @@ const quoteHint = "; if this is part of a filter, put the whole filter in single
 
 // commaHint is quoteHint for a key without a value: within braces YAML takes what follows a comma for the next key.
 func commaHint(value yamlNode) string {
-	if _, empty := value.(*ast.NullNode); empty {
+	if isNull(value) {
 		return quoteHint
 	}
 	return ""

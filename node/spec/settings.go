@@ -12,8 +12,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/goccy/go-yaml/ast"
-
 	"weir/topology"
 )
 
@@ -27,9 +25,9 @@ var notSettings = []string{
 // settingsOf returns the settings of a role that was read without an error. They are as written, so no value of a variable is in them.
 func settingsOf(role yamlNode) map[string]string {
 	settings := make(map[string]string)
-	for _, v := range role.(*ast.MappingNode).Values {
-		if key := keyText(v.Key); !slices.Contains(notSettings, key) {
-			settings[key] = flowText(key, v.Value)
+	for key, value := range pairs(role) {
+		if !slices.Contains(notSettings, key.Value) {
+			settings[key.Value] = flowText(key.Value, value)
 		}
 	}
 	return settings
@@ -44,15 +42,15 @@ var ordered = []string{"route", "by", "into"}
 // flowText writes the value of a key as one line of YAML.
 func flowText(key string, n yamlNode) string {
 	var parts []string
-	switch n := n.(type) {
-	case *ast.SequenceNode:
-		for _, v := range n.Values {
+	switch {
+	case isList(n):
+		for _, v := range n.Content {
 			parts = append(parts, flowText(key, v))
 		}
 		return "[" + strings.Join(parts, ", ") + "]"
-	case *ast.MappingNode:
-		for _, v := range n.Values {
-			parts = append(parts, flowText("", v.Key)+": "+flowText(keyText(v.Key), v.Value))
+	case isMapping(n):
+		for k, v := range pairs(n) {
+			parts = append(parts, flowText("", k)+": "+flowText(k.Value, v))
 		}
 		if !slices.Contains(ordered, key) {
 			slices.Sort(parts)
@@ -166,7 +164,8 @@ func readSettings(d *decoder, own Role, theirs topology.Role) (Role, error) {
 		fmt.Fprintf(&text, "%q: %s\n", key, theirs.Settings[key])
 	}
 	var r Role
-	doc, err := d.document([]byte(text.String()))
+	d.source = text.String()
+	doc, err := d.document()
 	if err == nil {
 		r, err = d.role(theirs.Name, doc, doc)
 	}

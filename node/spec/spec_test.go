@@ -165,9 +165,8 @@ func TestOddBytes(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                               "f.yaml:1:1: the file is empty: it needs pipeline, graph and roles",
 		"\n \n":                          "f.yaml:1:1: the file is empty: it needs pipeline, graph and roles",
-		"\ufeffpipeline: p\n":            "f.yaml:1:1: the file begins with a byte order mark: save it as UTF-8 without one",
-		"\xff\xfep\x00":                  "f.yaml:1:1: the file is UTF-16: save it as UTF-8",
-		"pipeline: p\n# é\xe9\n":         "f.yaml:2:4: the byte 0xe9 is not part of a text: save the file as UTF-8",
+		"p\x00i\x00":                     "f.yaml:1:1: the file looks like UTF-16 without a byte order mark: save it as UTF-8",
+		"pipeline: p\n# é\xe9\n":         "f.yaml:2:4: the byte 0xe9 is not UTF-8, but perhaps Windows-1252 (ANSI): save the file as UTF-8",
 		"pipeline: p\x00\n":              "f.yaml:1:12: the byte 0x00 is not part of a text: save the file as UTF-8",
 		"pipeline: \"p\\0\"\n":           "f.yaml:1:11: pipeline has a NUL character in it",
 		"pipeline: p\nroles:\n\ta: b\n":  "f.yaml:3:1: a tab cannot indent YAML: use spaces",
@@ -176,7 +175,6 @@ func TestOddBytes(t *testing.T) {
 		"a: " + strings.Repeat("[", 5e4): "f.yaml:1:1: lists and mappings are nested more than 100 deep",
 		"\n" + strings.Repeat("- ", 5e4): "f.yaml:2:1: lists and mappings are nested more than 100 deep",
 		strings.Repeat("x", 1e5):         "f.yaml:1:1: the file must be a mapping, as in key: value, not \"" + strings.Repeat("x", 449) + "…",
-		strings.Repeat("a:\n", 16001):    "f.yaml:1:1: the file has more than 16000 keys",
 		strings.Repeat("#", 1<<18+1):     "f.yaml:1:1: the file is larger than 262144 bytes",
 	} {
 		_, err := spec.Parse("f.yaml", []byte(text), nil)

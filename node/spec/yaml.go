@@ -3,8 +3,8 @@ package spec
 // YAML nodes to Go values, each error with its place. Pure.
 
 import (
-	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"strconv"
@@ -12,125 +12,33 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/goccy/go-yaml"
-	"github.com/goccy/go-yaml/ast"
-	"github.com/goccy/go-yaml/parser"
-	"github.com/goccy/go-yaml/token"
+	"go.yaml.in/yaml/v4"
 )
 
-// Limits of what the YAML parser is given, as it takes time with the square of either.
-const (
-	// nestingMax is how deep lists and mappings may be nested: the file needs 4 (measured: 5 s at
-	// 50 000).
-	nestingMax = 100
-	// colonsMax is the most colons, each of which may end a key: 1000 roles with 10 each, and some
-	// for scripts (measured: 8 s for 40 000 keys of one mapping).
-	colonsMax = 16_000
-)
+// yamlNode is a value of the file, with its position. It is a scalar, a list or a mapping: see expansion.
+type yamlNode = *yaml.Node
 
-// document parses text and returns its only document.
-func (d *decoder) document(text []byte) (yamlNode, error) {
-	if err := d.checkBytes(text); err != nil {
-		return nil, err
-	}
-	// The YAML parser counts a CR LF as two lines.
-	d.source = strings.ReplaceAll(strings.ReplaceAll(string(text), "\r\n", "\n"), "\r", "\n")
-	if line, ok := tooDeep(d.source); ok {
-		return nil, d.at(line, 1, "lists and mappings are nested more than %d deep", nestingMax)
-	}
-	if strings.Count(d.source, ":") > colonsMax {
-		return nil, d.at(1, 1, "the file has more than %d keys", colonsMax)
-	}
-	file, err := parser.ParseBytes([]byte(d.source), 0)
-	if err != nil {
-		return nil, d.syntax(err)
-	}
-	var doc yamlNode
-	for _, part := range file.Docs {
-		switch {
-		case part.Body == nil:
-		case part.Body.Type() == ast.DirectiveType:
-		case doc != nil:
-			return nil, d.fail(part.Body, "a second document begins: a file holds one pipeline")
-		default:
-			doc = part.Body
-		}
-	}
-	if doc == nil {
-		return nil, d.at(1, 1, "the file is empty: it needs pipeline, graph and roles")
-	}
-	return doc, nil
+func isMapping(n yamlNode) bool { return n.Kind == yaml.MappingNode }
+
+func isList(n yamlNode) bool { return n.Kind == yaml.SequenceNode }
+
+// isPlain reports whether n is a scalar without quotes, a tag, | or >.
+func isPlain(n yamlNode) bool { return n.Kind == yaml.ScalarNode && n.Style == 0 }
+
+func isNull(n yamlNode) bool {
+	return isPlain(n) && slices.Contains([]string{"", "~", "null", "Null", "NULL"}, n.Value) ||
+		n.Style&yaml.TaggedStyle != 0 && n.Tag == "!!null"
 }
 
-// checkBytes refuses what is no UTF-8 text of a fit size.
-func (d *decoder) checkBytes(text []byte) error {
-	switch s := string(text[:min(len(text), 3)]); {
-	case len(text) > fileBytesMax:
-		return d.at(1, 1, "the file is larger than %d bytes", fileBytesMax)
-	case s == "\ufeff":
-		return d.at(1, 1, "the file begins with a byte order mark: save it as UTF-8 without one")
-	case strings.HasPrefix(s, "\xff\xfe"), strings.HasPrefix(s, "\xfe\xff"):
-		return d.at(1, 1, "the file is UTF-16: save it as UTF-8")
-	}
-	for i, line := range strings.Split(string(text), "\n") {
-		for at, r := range line {
-			if _, n := utf8.DecodeRuneInString(line[at:]); r == utf8.RuneError && n == 1 || r == 0 {
-				return d.at(i+1, utf8.RuneCountInString(line[:at])+1, "the byte 0x%02x is not part of a text: save the file as UTF-8", line[at])
+// pairs yields the keys and values of a mapping.
+func pairs(n yamlNode) iter.Seq2[yamlNode, yamlNode] {
+	return func(yield func(key, value yamlNode) bool) {
+		for i := 0; i+1 < len(n.Content); i += 2 {
+			if !yield(n.Content[i], n.Content[i+1]) {
+				return
 			}
 		}
 	}
-	return nil
-}
-
-// tooDeep returns the line where brackets or list dashes are nested too deep. Brackets in quotes
-// count too; no file in its senses has that many.
-func tooDeep(text string) (line int, ok bool) {
-	open := 0
-	for i, l := range strings.Split(text, "\n") {
-		dashes := 0
-		for rest := l; ; dashes++ {
-			after, ok := strings.CutPrefix(strings.TrimLeft(rest, " "), "- ")
-			if !ok {
-				break
-			}
-			rest = after
-		}
-		for _, c := range l {
-			switch c {
-			case '[', '{':
-				open++
-			case ']', '}':
-				open = max(open-1, 0)
-			}
-			if open > nestingMax || dashes > nestingMax {
-				return i + 1, true
-			}
-		}
-	}
-	return 0, false
-}
-
-// syntax makes an error of one of the YAML parser.
-func (d *decoder) syntax(err error) error {
-	var y yaml.Error
-	if !errors.As(err, &y) || y.GetToken() == nil {
-		return d.at(1, 1, "this is not YAML: %v", err)
-	}
-	pos, text := y.GetToken().Position, y.GetMessage()
-	lines := strings.Split(d.source, "\n")
-	if key, _, ok := strings.Cut(text, " already defined"); ok {
-		return d.at(pos.Line, pos.Column, "the %s is there twice", strings.TrimPrefix(key, "mapping "))
-	}
-	if strings.Contains(text, "'\t'") && pos.Line <= len(lines) {
-		return d.at(pos.Line, strings.IndexByte(lines[pos.Line-1], '\t')+1, "a tab cannot indent YAML: use spaces")
-	}
-	if before, _, found := strings.Cut(lines[min(max(pos.Line, 1), len(lines))-1], "\u00a0"); found {
-		text += fmt.Sprintf("; column %d has a no-break space, which is no blank in YAML", utf8.RuneCountInString(before)+1)
-	}
-	if pos.Line >= 1 && pos.Line <= len(lines) && unquotedFilter.MatchString(lines[pos.Line-1]) {
-		text += quoteHint
-	}
-	return d.at(pos.Line, pos.Column, "this is not YAML: %s", text)
 }
 
 // at makes an error of a place.
@@ -147,13 +55,7 @@ func (d *decoder) notYet(n yamlNode, what string) error {
 	return &NotYetError{d.pos(n), what}
 }
 
-func (d *decoder) pos(n yamlNode) Pos {
-	if m, ok := n.(*ast.MappingNode); ok && !m.IsFlowStyle && len(m.Values) > 0 {
-		n = m.Values[0].Key // the mapping's own token is its first colon
-	}
-	p := n.GetToken().Position
-	return Pos{d.name, p.Line, p.Column}
-}
+func (d *decoder) pos(n yamlNode) Pos { return Pos{d.name, n.Line, n.Column} }
 
 // keys says what to do with the value of each key of a mapping.
 type keys map[string]func(key, value yamlNode) error
@@ -192,7 +94,7 @@ func (d *decoder) mapping(n yamlNode, what string, known keys, later ...string) 
 // noteKeyInside warns of a value without quotes that has another key in it: a comma is missing, as in {file: a.txt; follow: true}.
 func (d *decoder) noteKeyInside(key string, value yamlNode, known keys) {
 	text, _ := scalar(value)
-	if value.GetToken().Type != token.StringType {
+	if !isPlain(value) {
 		return
 	}
 	for _, other := range slices.Sorted(maps.Keys(known)) {
@@ -207,37 +109,23 @@ func (d *decoder) noteKeyInside(key string, value yamlNode, known keys) {
 
 // each calls f for every pair of the mapping n, which is what.
 func (d *decoder) each(n yamlNode, what string, f func(key string, at, value yamlNode) error) error {
-	m, ok := n.(*ast.MappingNode)
-	if !ok {
+	if !isMapping(n) {
 		return d.fail(n, "%s must be a mapping, as in key: value, not %s", what, shape(n))
 	}
-	for _, v := range m.Values {
-		if err := f(keyText(v.Key), v.Key, v.Value); err != nil {
+	for key, value := range pairs(n) {
+		if err := f(key.Value, key, value); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// keyText is a key as written, without quotes.
-func keyText(key ast.MapKeyNode) string {
-	if s, ok := key.(*ast.StringNode); ok {
-		return s.Value
-	}
-	return key.GetToken().Value
-}
-
-// scalar is the text of a scalar, of a number as written.
+// scalar is the text of a scalar. A number keeps its spelling.
 func scalar(n yamlNode) (string, bool) {
-	switch n := n.(type) {
-	case *ast.StringNode:
-		return n.Value, true
-	case *ast.LiteralNode:
-		return n.Value.Value, true
-	case *ast.IntegerNode, *ast.FloatNode, *ast.BoolNode, *ast.InfinityNode, *ast.NanNode:
-		return n.GetToken().Value, true
+	if n.Kind != yaml.ScalarNode || isNull(n) {
+		return "", false
 	}
-	return "", false
+	return n.Value, true
 }
 
 // text reads a scalar that is not empty.
@@ -256,6 +144,9 @@ func (d *decoder) text(n yamlNode, what string) (string, error) {
 
 // word reads one of words; those in later are known and refused.
 func (d *decoder) word(n yamlNode, key string, words []string, later ...string) (string, error) {
+	if lower := strings.ToLower(n.Value); (lower == "true" || lower == "false") && slices.Contains(words, lower) {
+		n.Value = lower // the role's settings then have the one spelling that every release reads
+	}
 	s, ok := scalar(n)
 	switch {
 	case !ok:
@@ -327,35 +218,28 @@ func (d *decoder) duration(n yamlNode, what string, high time.Duration) (time.Du
 
 // values reads a list with at least one value.
 func (d *decoder) values(n yamlNode, what, example string) ([]yamlNode, error) {
-	l, ok := n.(*ast.SequenceNode)
-	if !ok {
+	if !isList(n) {
 		return nil, d.fail(n, "%s must be a list, as in %s, not %s", what, example, shape(n))
 	}
-	if len(l.Values) == 0 {
+	if len(n.Content) == 0 {
 		return nil, d.fail(n, "%s is empty", what)
 	}
-	return l.Values, nil
+	return n.Content, nil
 }
 
 // shape names the kind of a node, for errors.
 func shape(n yamlNode) string {
-	switch n := n.(type) {
-	case *ast.MappingNode:
+	switch {
+	case isMapping(n):
 		return "a mapping"
-	case *ast.SequenceNode:
+	case isList(n):
 		return "a list"
-	case *ast.NullNode:
+	case isNull(n) && n.Value != "":
+		return "an empty value (" + n.Value + " is text only in quotes)"
+	case isNull(n):
 		return "an empty value"
-	case *ast.AliasNode, *ast.AnchorNode:
-		return "an alias (& and * are not read)"
-	case *ast.TagNode:
-		return "a tag (! is not read)"
-	default:
-		if s, ok := scalar(n); ok {
-			return strconv.Quote(s)
-		}
-		return "this"
 	}
+	return strconv.Quote(n.Value)
 }
 
 // offset is the place of line and col of the text of n, a scalar, in the file: that of n where
@@ -365,10 +249,10 @@ func (d *decoder) offset(n yamlNode, line, col int) Pos {
 	s, _ := scalar(n)
 	inner, outer := strings.Split(s, "\n"), strings.Split(d.source, "\n")
 	first, from := at.Line, at.Col-1
-	if l, ok := n.(*ast.LiteralNode); ok {
-		if l.Start.Type != token.LiteralType {
-			return at
-		}
+	if n.Style&yaml.FoldedStyle != 0 {
+		return at
+	}
+	if n.Style&yaml.LiteralStyle != 0 {
 		first, from = at.Line+1, 0
 	}
 	if line > len(inner) || first+line-1 > len(outer) || line > 1 && from > 0 {
@@ -383,17 +267,4 @@ func (d *decoder) offset(n yamlNode, line, col int) Pos {
 		return at
 	}
 	return Pos{d.name, first + line - 1, from + utf8.RuneCountInString(before) + col}
-}
-
-// yamlNode is a value of the file, with its position.
-type yamlNode = ast.Node
-
-func isMapping(n yamlNode) bool {
-	_, ok := n.(*ast.MappingNode)
-	return ok
-}
-
-func isList(n yamlNode) bool {
-	_, ok := n.(*ast.SequenceNode)
-	return ok
 }

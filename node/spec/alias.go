@@ -1,0 +1,118 @@
+package spec
+
+// Aliases, merge keys and tags: what YAML has beyond scalars, lists and mappings. Pure.
+
+import (
+	"slices"
+
+	"go.yaml.in/yaml/v4"
+)
+
+// Limits of a document with its aliases written out. A few lines of aliases can stand for billions of values.
+const (
+	// nestingMax is how deep lists and mappings may be nested: the file needs 6.
+	nestingMax = 100
+	// valuesMax is the most keys and values: more than a file of fileBytesMax has without aliases.
+	valuesMax = 200_000
+	// expandedBytesMax is the most text in them, in bytes: 1000 roles that share a script of 4 KiB.
+	expandedBytesMax = 4 << 20
+)
+
+// coreTags are the tags that only say what a value is anyway.
+var coreTags = []string{"!!str", "!!int", "!!float", "!!bool", "!!null", "!!seq", "!!map", "!!merge"}
+
+// expansion copies a document. The copy has no alias, merge key, unknown tag or repeated key.
+type expansion struct {
+	*decoder
+	values, bytes int
+	alias         yamlNode // the outermost that is being written out
+}
+
+func (e *expansion) copy(n yamlNode, depth int) (yamlNode, error) {
+	if n.Kind == yaml.AliasNode {
+		if e.alias == nil {
+			e.alias = n
+			defer func() { e.alias = nil }()
+		}
+		n = n.Alias
+	}
+	if err := e.check(n, depth); err != nil {
+		return nil, err
+	}
+	if e.alias == nil {
+		e.noteLookalike(n)
+	}
+	c := *n
+	c.Content = make([]yamlNode, len(n.Content))
+	for i, child := range n.Content {
+		var err error
+		if c.Content[i], err = e.copy(child, depth+1); err != nil {
+			return nil, err
+		}
+	}
+	if isMapping(n) {
+		return &c, e.merge(&c)
+	}
+	return &c, nil
+}
+
+// check counts a node against the limits, and refuses a tag that asks for more than the value.
+func (e *expansion) check(n yamlNode, depth int) error {
+	e.values, e.bytes = e.values+1, e.bytes+len(n.Value)
+	at := n
+	if e.alias != nil {
+		at = e.alias
+	}
+	switch {
+	case depth > nestingMax && e.alias != nil:
+		return e.fail(at, "the alias *%s is part of its own anchor, or nests lists and mappings more than %d deep", at.Value, nestingMax)
+	case depth > nestingMax:
+		return e.fail(at, "lists and mappings are nested more than %d deep", nestingMax)
+	case e.values > valuesMax || e.bytes > expandedBytesMax:
+		return e.fail(at, "with its aliases written out, the file has more than %d values or %d MiB of text", valuesMax, expandedBytesMax>>20)
+	case n.Tag == "!" || n.Style&yaml.TaggedStyle != 0 && !slices.Contains(coreTags, n.Tag):
+		return e.fail(n, "YAML reads %s as a tag, which weir does not know: put a text that begins with ! in quotes", n.Tag)
+	}
+	return nil
+}
+
+func isMergeKey(key yamlNode) bool { return key.Value == "<<" && (isPlain(key) || key.Tag == "!!merge") }
+
+// merge puts the pairs that << names in its place. The mapping's own keys win, then those of the earlier mapping.
+func (e *expansion) merge(m yamlNode) error {
+	has := make(map[string]bool)
+	for key := range pairs(m) {
+		switch {
+		case key.Kind != yaml.ScalarNode:
+			return e.fail(key, "a key must be text, not %s: put a text that begins with { or [ in quotes", shape(key))
+		case has[key.Value] && isMergeKey(key):
+			return e.fail(key, "the key << is there twice: merge several mappings with <<: [*a, *b]")
+		case has[key.Value]:
+			return e.fail(key, "the key %q is there twice", key.Value)
+		}
+		has[key.Value] = true
+	}
+	var merged []yamlNode
+	for key, value := range pairs(m) {
+		if !isMergeKey(key) {
+			merged = append(merged, key, value)
+			continue
+		}
+		bases := []yamlNode{value}
+		if isList(value) {
+			bases = value.Content
+		}
+		for _, base := range bases {
+			if !isMapping(base) {
+				return e.fail(key, "<< merges mappings, as in <<: *base, not %s", shape(base))
+			}
+			for k, v := range pairs(base) {
+				if !has[k.Value] {
+					has[k.Value], merged = true, append(merged, k, v)
+				}
+			}
+		}
+	}
+	m.Content = merged
+	return nil
+}

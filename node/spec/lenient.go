@@ -1,0 +1,115 @@
+package spec
+
+// Release 0.1.0 read files with goccy/go-yaml, which takes some texts that are not YAML. Such a file still has to work, so Parse
+// tries that parser on a file that it would refuse otherwise. Pure.
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/goccy/go-yaml/ast"
+	"github.com/goccy/go-yaml/parser"
+	"github.com/goccy/go-yaml/token"
+	"go.yaml.in/yaml/v4"
+)
+
+// colonsMax is the most colons that the lenient parser is given, as each may end a key. It takes time with the square of the keys
+// (measured: 8 s for 40 000) and of the depth (5 s at 50 000).
+const colonsMax = 16_000
+
+var errNotLenient = errors.New("the lenient parser cannot read the file either")
+
+// lenientDocument is document with the lenient parser.
+func (d *decoder) lenientDocument() (yamlNode, error) {
+	if tooDeep(d.source) || strings.Count(d.source, ":") > colonsMax {
+		return nil, errNotLenient
+	}
+	file, err := parser.ParseBytes([]byte(d.source), 0)
+	if err != nil {
+		return nil, errNotLenient
+	}
+	var docs []yamlNode
+	c := converter{anchors: make(map[string]yamlNode)}
+	for _, part := range file.Docs {
+		if part.Body != nil && part.Body.Type() != ast.DirectiveType {
+			docs = append(docs, c.node(part.Body))
+		}
+	}
+	if c.failed {
+		return nil, errNotLenient
+	}
+	return d.only(docs)
+}
+
+// converter makes yamlNodes of the nodes of the lenient parser.
+type converter struct {
+	anchors map[string]yamlNode
+	failed  bool // it has met a tag or an unknown alias, which never worked
+}
+
+func (c *converter) node(from ast.Node) yamlNode {
+	t := from.GetToken()
+	n := &yaml.Node{Kind: yaml.ScalarNode, Value: t.Value, Line: t.Position.Line, Column: t.Position.Column}
+	switch from := from.(type) {
+	case *ast.MappingNode:
+		n.Kind, n.Value = yaml.MappingNode, ""
+		for _, pair := range from.Values {
+			n.Content = append(n.Content, c.node(pair.Key), c.node(pair.Value))
+		}
+		if !from.IsFlowStyle && len(n.Content) > 0 { // the mapping's own token is its first colon
+			n.Line, n.Column = n.Content[0].Line, n.Content[0].Column
+		}
+	case *ast.SequenceNode:
+		n.Kind, n.Value = yaml.SequenceNode, ""
+		for _, v := range from.Values {
+			n.Content = append(n.Content, c.node(v))
+		}
+	case *ast.LiteralNode:
+		if n.Value, n.Style = from.Value.Value, yaml.FoldedStyle; t.Type == token.LiteralType {
+			n.Style = yaml.LiteralStyle
+		}
+	case *ast.StringNode:
+		if written := strings.TrimSpace(t.Origin); t.Type != token.StringType {
+			n.Style = yaml.SingleQuotedStyle
+		} else if strings.ReplaceAll(written, "\t", "") == n.Value {
+			n.Value = written // this parser drops tabs
+		}
+	case *ast.NullNode:
+		if t.Type == token.ImplicitNullType {
+			n.Value = ""
+		}
+	case *ast.AnchorNode:
+		n = c.node(from.Value)
+		c.anchors[from.Name.GetToken().Value] = n
+	case *ast.AliasNode:
+		n.Kind, n.Value = yaml.AliasNode, from.Value.GetToken().Value
+		n.Alias = c.anchors[n.Value]
+		c.failed = c.failed || n.Alias == nil
+	case *ast.IntegerNode, *ast.FloatNode, *ast.BoolNode, *ast.InfinityNode, *ast.NanNode, *ast.MergeKeyNode:
+	default:
+		c.failed = true
+	}
+	return n
+}
+
+// tooDeep reports whether brackets or list dashes are nested more than nestingMax deep. Brackets in quotes count too.
+func tooDeep(text string) bool {
+	open := 0
+	for line := range strings.SplitSeq(text, "\n") {
+		if lead := line[:len(line)-len(strings.TrimLeft(line, "- "))]; strings.Count(lead, "- ") > nestingMax {
+			return true
+		}
+		for _, c := range line {
+			switch c {
+			case '[', '{':
+				open++
+			case ']', '}':
+				open = max(open-1, 0)
+			}
+			if open > nestingMax {
+				return true
+			}
+		}
+	}
+	return false
+}
