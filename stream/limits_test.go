@@ -18,14 +18,16 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/tier"
 	"weir/stream/wire"
 	"weir/topology"
 )
 
 // A hop costs no allocation per record in steady state: tap, link, handler, link, sink. A busy machine
 // starts another handler loop in mid-run, which makes its buffers once; what each record cost would be in each
-// stretch of them, so the cheapest one counts.
+// stretch of them, so the cheapest one counts. What a batch costs is spread over fewer records on a busy machine, so this is a figure.
 func TestAllocations(t *testing.T) {
+	tier.In(t, tier.Figures)
 	const stretch, stretches, bound = 50_000, 20, 0.25 // records, how many, and allocations: one more for each record would be 1
 	r := newRig(t)
 	defer r.stop()
@@ -57,10 +59,7 @@ func TestAllocations(t *testing.T) {
 	if err := <-done; err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("%.4f allocations a record", least)
-	if least > bound {
-		t.Errorf("%.3f allocations a record over two hops, want none but those per batch", least)
-	}
+	tier.AtMost(t, "allocations a record over two hops", least, bound)
 }
 
 // blobs is a Reader of n records of random sizes.
