@@ -67,6 +67,11 @@ func New(cfg Config) (*Client, error) {
 	if strings.ContainsFunc(cfg.Method, func(c rune) bool { return c < 'A' || c > 'Z' }) {
 		return nil, &stream.ConfigError{Err: fmt.Errorf("http: %.20q is no method", cfg.Method)}
 	}
+	for name, value := range cfg.Header {
+		if u, err := url.Parse("//" + value); strings.EqualFold(name, "Host") && (err != nil || u.Host != value) {
+			return nil, &stream.ConfigError{Err: errors.New("http: the header Host must be a name or NAME:PORT, as in app.example")}
+		}
+	}
 	c := &Client{cfg: cfg, url: t, name: strings.ToLower(cfg.Method) + " " + t.Origin(), kept: Transport(cfg.Timeout)}
 	c.table = Table{cfg.Dead, cfg.Retry, address.SecretsOf(cfg.URL, slices.Collect(maps.Values(cfg.Header))...)}
 	c.kept.MaxConnsPerHost, c.kept.MaxIdleConns, c.kept.MaxIdleConnsPerHost = cfg.Conns, cfg.Conns, cfg.Conns
@@ -184,6 +189,7 @@ func (c *Client) request(ctx context.Context, q *Request, t *trace) *http.Reques
 			req.Header.Set(name, value)
 		}
 	}
+	req.Host = cmp.Or(req.Header.Get("Host"), req.Host) // net/http ignores the header
 	return req
 }
 
