@@ -2,7 +2,6 @@ package topology
 
 import (
 	"fmt"
-	"html"
 	"strings"
 )
 
@@ -40,14 +39,27 @@ func (g Graph) Mermaid(keys Keys) string {
 	number := make(map[string]int)
 	for i, role := range g.Roles() {
 		number[role] = i
-		fmt.Fprintf(&b, "    r%d[\"%s\"]\n", i, html.EscapeString(role))
+		fmt.Fprintf(&b, "    r%d[\"%s\"]\n", i, mermaidText(role))
 	}
 	for _, e := range g.Edges {
 		label := keys.label(e)
 		if label != "" {
-			label = "|\"" + html.EscapeString(label) + "\"|"
+			label = "|\"" + mermaidText(label) + "\"|"
 		}
 		fmt.Fprintf(&b, "    r%d -->%s r%d\n", number[e.From], label, number[e.To])
+	}
+	return b.String()
+}
+
+// mermaidText escapes what has a meaning in a quoted label. Mermaid writes a character as #34;, without the ampersand of HTML.
+func mermaidText(text string) string {
+	var b strings.Builder
+	for _, c := range text {
+		if c < ' ' || strings.ContainsRune("\"#&<>`|\\$*%", c) {
+			fmt.Fprintf(&b, "#%d;", c)
+		} else {
+			b.WriteRune(c)
+		}
 	}
 	return b.String()
 }
