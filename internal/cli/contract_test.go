@@ -230,6 +230,7 @@ func (c *contract) askPipelines() {
 	if events := c.check(resp, 200, `(?s).*"goes on"`); strings.Contains(events, "is paused") || strings.Contains(events, "joined") {
 		c.t.Errorf("after event %s come %s", paused, events)
 	}
+	c.askThroughAProxy()
 }
 
 // askNodes ends with the node that is asked.

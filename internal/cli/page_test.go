@@ -111,7 +111,8 @@ func TestPageActs(t *testing.T) {
 	c := newContract(t)
 	c.ask("POST /v1/pipelines/p/jobs?id=bad&wait=1m", `"bad"`, 200, "failed")
 	c.ask("POST /v1/pipelines/p/jobs?id=slow", `"slow"`, 202, "slow")
-	page := open(t, c.url)
+	c.ask("POST /v1/pipelines/p/jobs?id=large&wait=1m", `{"row":1234567890123456789}`, 200, "done")
+	page := open(t, belowAPath(t, c.url))
 	use := func(token string) {
 		page.until(`document.querySelector("#token") !== null`)
 		page.text(fmt.Sprintf(`document.querySelector("#token").value = %q; document.querySelector("form").requestSubmit(); ""`, token))
@@ -126,6 +127,8 @@ func TestPageActs(t *testing.T) {
 	c.await("GET /v1/jobs/bad", `"attempt":2`)
 	page.click(".link", "bad")
 	page.shows("pre", `"bad"`)
+	page.click(".link", "large")
+	page.shows("pre", `{"row":1234567890123456789}`)
 	page.click(".role", "clock")
 	page.click("summary", "Records to out")
 	page.shows("pre", "xxxxxxx")

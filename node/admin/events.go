@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"weir/consensus"
@@ -222,17 +223,36 @@ type eventsAfter struct {
 	Jobs   bool   `query:"jobs" doc:"also each job that is accepted or ends from now on; these events have no id, and are not kept"`
 }
 
+// eventIDs is the range of the ids of one log's events.
+const eventIDs = 1 << 40
+
+// firstEventID is added to an event's index to give its id, so that the id of another cluster's event is not taken for one of
+// this log. Ids stay below 2^53, which JavaScript holds exactly.
+func firstEventID(s *consensus.State) uint64 { return eventIDs + s.LogID%(1<<52) }
+
+// heard returns the index up to which a client has the events of this log.
+func (in *eventsAfter) heard(s *consensus.State) uint64 {
+	switch first := firstEventID(s); {
+	case in.After >= first && in.After < first+eventIDs:
+		return in.After - first
+	case in.After <= s.Index: // an event's index, which earlier releases sent as its id
+		return in.After
+	}
+	return 0
+}
+
 // sendEvents sends the events that this node keeps, and those that come.
 func (a *Admin) sendEvents(ctx context.Context, in *eventsAfter, send api.SendEvent[api.Event]) error {
 	events, _, next, more := a.events.After(0)
 	told, alive := a.cfg.Consensus.State(), time.Tick(eventsPause)
+	heard := sync.OnceValue(func() uint64 { return in.heard(a.cfg.Consensus.State()) }) // at the first event: the node has a log then
 	for {
 		for i, e := range events {
-			id := strconv.FormatUint(e.Index, 10)
+			id := strconv.FormatUint(firstEventID(a.cfg.Consensus.State())+e.Index, 10)
 			if i+1 < len(events) && events[i+1].Index == e.Index {
 				id = "" // who reconnects between the events of one entry gets them all
 			}
-			if e.Index <= in.After {
+			if e.Index <= heard() {
 				continue
 			}
 			if err := send(id, &e); err != nil {

@@ -229,7 +229,7 @@ func TestGetNobody(t *testing.T) {
 			t.Errorf("Get(%s): %v, want an UnreachableError", addr, err)
 		}
 	}
-	for _, addr := range []string{"", "unix:", "n1", "n1:", "ftp://127.0.0.1", "http://", "http://h/path"} {
+	for _, addr := range []string{"", "unix:", "n1", "n1:", "ftp://127.0.0.1", "http://", "http://h/?query"} {
 		if _, err := Get(t.Context(), addr); !errors.Is(err, ErrAddress) {
 			t.Errorf("Get(%q): %v", addr, err)
 		}

@@ -209,8 +209,8 @@ func parseAddr(addr string) (base string, tr *http.Transport, err error) {
 		text = "http://" + addr
 	}
 	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || (u.Path != "" && u.Path != "/") {
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.RawQuery != "" || text != addr && u.Path != "" {
 		return "", nil, fmt.Errorf("%q: %w", addr, ErrAddress)
 	}
-	return u.Scheme + "://" + u.Host, tr, nil
+	return u.Scheme + "://" + u.Host + strings.TrimRight(u.EscapedPath(), "/"), tr, nil // a proxy may serve the node below a path
 }

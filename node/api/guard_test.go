@@ -124,6 +124,10 @@ func TestGuard(t *testing.T) {
 		{"POST /of/a", "localhost", []string{bearer + "of-a"}, 204, ""},
 		{"POST /some?pipeline=a", "localhost", []string{bearer + "of-a"}, 204, ""},
 		{"GET /livez", "localhost", []string{bearer + "of-a"}, 200, ""},
+		{"POST /all", "localhost", []string{bearer + "admin", "Origin: http://localhost:8"}, 204, ""}, // a proxy has dropped the port
+		{"POST /all", "localhost:1", []string{bearer + "admin", "Origin: https://proxy.example", "Sec-Fetch-Site: same-origin"}, 204, ""},
+		{"POST /all", "localhost:1", []string{bearer + "admin", "Origin: http://proxy.example:8", "X-Forwarded-Host: proxy.example:8"}, 204, ""},
+		{"POST /all", "localhost:1", []string{bearer + "admin", "Origin: http://weir.example"}, 204, ""},
 
 		{"POST /all?token=secret-admin", "localhost", nil, 401, "this needs a token"},
 		{"GET /closed", "localhost", nil, 401, "--can read"},
@@ -140,6 +144,8 @@ func TestGuard(t *testing.T) {
 		{"POST /all", "evil.example", []string{bearer + "admin"}, 421, "no name of this node"},
 		{"POST /all", "localhost", []string{bearer + "admin", "Origin: http://evil.example"}, 403, "may not ask"},
 		{"GET /livez", "localhost:1", []string{"Origin: http://localhost:2"}, 403, "may not ask"},
+		{"GET /livez", "localhost", []string{"Origin: http://localhost:2", "Sec-Fetch-Site: same-site"}, 403, "may not ask"},
+		{"GET /page/graph/p", "localhost", []string{"Origin: http://evil.example"}, 403, "may not ask"},
 		{"GET /livez", "localhost", []string{"Origin: null"}, 403, "may not ask"},
 		{"POST /body", "localhost", []string{bearer + "admin", "Content-Length: 1000000000"}, 413, "too large"},
 	} {

@@ -7,6 +7,7 @@ import (
 	"log"
 	"net"
 	"net/http"
+	"strings"
 	"time"
 )
 
@@ -100,7 +101,10 @@ func statusWhenEnded(ctx context.Context, src Source) func(context.Context, *str
 func (t *Table) handler(l net.Listener) http.Handler {
 	named, _ := l.(namedListener)
 	return http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
-		w := slowWriter{out, http.NewResponseController(out)}
+		w := slowWriter{ResponseWriter: out, rc: http.NewResponseController(out)}
+		if proxied(r) {
+			w.root = rootOf(r)
+		}
 		defer w.wait() // for what is still to be flushed
 		if r.Body == http.NoBody {
 			_ = w.rc.SetReadDeadline(time.Time{}) // it would end the context of a request that takes longer
@@ -113,6 +117,7 @@ func (t *Table) handler(l net.Listener) http.Handler {
 		h.Set("X-Frame-Options", "DENY")
 		h.Set("Content-Security-Policy", "default-src 'none'")
 		h.Set("Cache-Control", "no-store")
+		h.Set("X-Accel-Buffering", "no") // nginx would hold back events and logs
 		if l.Addr().Network() != "unix" {
 			if err := named.check(r); err != nil {
 				t.guard.refuse(w, r, err)
@@ -126,7 +131,15 @@ func (t *Table) handler(l net.Listener) http.Handler {
 // slowWriter gives the client answerWait for each write, however long the answer takes to make.
 type slowWriter struct {
 	http.ResponseWriter
-	rc *http.ResponseController
+	rc   *http.ResponseController
+	root string // replaces the slash at the start of a Location; "": it stays
+}
+
+func (w slowWriter) WriteHeader(status int) {
+	if path, ok := strings.CutPrefix(w.Header().Get("Location"), "/"); ok && w.root != "" {
+		w.Header().Set("Location", w.root+path)
+	}
+	w.ResponseWriter.WriteHeader(status)
 }
 
 func (w slowWriter) wait() { _ = w.rc.SetWriteDeadline(time.Now().Add(answerWait)) }

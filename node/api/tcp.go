@@ -81,10 +81,9 @@ func (l namedListener) check(r *http.Request) error {
 		return Errorf(http.StatusMisdirectedRequest, exitDenied,
 			"host %.100q is no name of this node: ask for its address, or start the node with --http-name", host)
 	}
-	if origin := r.Header.Get("Origin"); origin != "" {
-		if u, err := url.Parse(origin); err != nil || !strings.EqualFold(u.Host, r.Host) {
-			return Errorf(http.StatusForbidden, exitDenied, "a page of %.100q may not ask this node: open the node's own page", origin)
-		}
+	if origin := r.Header.Get("Origin"); origin != "" && !l.ownPage(r, origin) && !isScript(r) {
+		return Errorf(http.StatusForbidden, exitDenied,
+			"a page of %.100q may not ask this node: open the node's own page, or give a proxy's HOST:PORT to --http-name", origin)
 	}
 	return nil
 }

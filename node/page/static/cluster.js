@@ -26,10 +26,18 @@ async function send(route, method, signal) {
   throw new Error(why);
 }
 
+// parse reads JSON. In a job's document and result it keeps the digits of each number, which a JavaScript number may round.
+function parse(text) {
+  const answer = JSON.parse(text);
+  if (!JSON.rawJSON || !(answer?.doc !== undefined || answer?.result !== undefined)) return answer;
+  const { doc, result } = JSON.parse(text, (_, value, { source }) => (typeof value === "number" ? JSON.rawJSON(source) : value));
+  return { ...answer, doc, result };
+}
+
 // ask returns the JSON that the node answers.
 export async function ask(route, method = "GET") {
   const text = await (await send(route, method, AbortSignal.timeout(patienceMS))).text();
-  return text && JSON.parse(text);
+  return text && parse(text);
 }
 
 // listen hands each line of an answer that comes bit by bit to a function, until it ends or the signal aborts it.

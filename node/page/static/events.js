@@ -14,7 +14,8 @@ export function hear() {
   source.onmessage = (message) => {
     const e = JSON.parse(message.data);
     e.ms = Date.parse(e.time); // NaN: the event is older than the node
-    if (events.value.some((old) => old.index === e.index && old.name === e.name && old.text === e.text)) return;
+    e.id = message.lastEventId; // a cluster that was started anew has the same indices, but other ids
+    if (events.value.some((old) => old.id === e.id && old.index === e.index && old.name === e.name && old.text === e.text)) return;
     events.value = [e, ...events.value].slice(0, eventsMax);
   };
   source.onerror = () => {
@@ -25,7 +26,7 @@ export function hear() {
 export function Events() {
   return html`<section aria-label="Events" class="events">
     <h2>Events</h2>
-    <ol tabindex="0">${events.value.slice(0, shownMax).map((e) => html`<li key=${`${e.index} ${e.name} ${e.text}`}>
+    <ol tabindex="0">${events.value.slice(0, shownMax).map((e) => html`<li key=${`${e.id} ${e.index} ${e.name} ${e.text}`}>
       <time>${e.ms ? clock(e.ms) : "earlier"}</time> <b>${e.name}</b> ${e.text}
     </li>`)}</ol>
   </section>`;
