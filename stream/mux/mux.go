@@ -160,6 +160,7 @@ func New(cfg Config) (*Mux, error) {
 		done:     make(chan struct{}),
 	}
 	m.handlers[KindBeat] = echo
+	silenceQUIC()
 	m.tr = &quic.Transport{
 		Conn:                coalesce(cfg.Conn, m.arrived),
 		StatelessResetKey:   &m.keys.reset,
@@ -194,6 +195,7 @@ func (m *Mux) Run(ctx context.Context) error {
 		close(m.done)
 		return errors.Join(fmt.Errorf("listen on %s: %w", m.cfg.Conn.LocalAddr(), err), m.cfg.Conn.Close())
 	}
+	m.adviseBuffers()
 	var failed error // of the socket; written before cancel, read after group.Wait
 	m.group.Go(func() {
 		failed = m.accept(ctx, ln)
