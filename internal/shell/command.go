@@ -1,0 +1,189 @@
+package shell
+
+// Simple commands: their words, and the program behind wrappers such as env.
+
+import (
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"mvdan.cc/sh/v3/syntax"
+)
+
+// Command is one program of a command line, and what the table says of it. Its Stage has no Text.
+type Command struct {
+	Stage
+	Words []string // All words without their quotes, those before the program's name too.
+	// Across says that it is Whole for what it does with the lines of its input, and not because it ignores them.
+	Across bool
+	// Doubt says that it is Whole only because the table cannot tell.
+	Doubt bool
+
+	args   []string // The words behind the name.
+	script string   // The text of sh -c.
+}
+
+// word is a word of a command without its quotes.
+type word struct {
+	text    string
+	expands bool // The shell may make something else of it.
+}
+
+func literals(argv []string) []word {
+	words := make([]word, len(argv))
+	for i, arg := range argv {
+		words[i].text = arg
+	}
+	return words
+}
+
+var (
+	escaped       = regexp.MustCompile(`(?s)\\(.)`)
+	escapedQuoted = regexp.MustCompile("\\\\([$`\"\\\\])")
+	// expanding finds patterns of file names, a home directory, and the braces and $'…' of bash.
+	expanding  = regexp.MustCompile(`[*?]|\[.|^~|\{.*(,|\.\.)|\$$`)
+	assignment = regexp.MustCompile(`^[A-Za-z_]\w*=`)
+)
+
+// wordOf removes the quotes of a word. An expansion leaves a $ in the text.
+func wordOf(w *syntax.Word) (out word) {
+	var add func(parts []syntax.WordPart, quoted bool)
+	add = func(parts []syntax.WordPart, quoted bool) {
+		for i, part := range parts {
+			switch part := part.(type) {
+			case *syntax.Lit:
+				if quoted {
+					out.text += escapedQuoted.ReplaceAllString(part.Value, "$1")
+					continue
+				}
+				bare := escaped.ReplaceAllString(part.Value, "_")
+				if i == len(parts)-1 {
+					bare = strings.TrimSuffix(bare, "$")
+				}
+				out.text += escaped.ReplaceAllString(part.Value, "$1")
+				out.expands = out.expands || expanding.MatchString(bare)
+			case *syntax.SglQuoted:
+				out.text += part.Value
+			case *syntax.DblQuoted:
+				add(part.Parts, true)
+			default:
+				out.text, out.expands = out.text+"$", true
+			}
+		}
+	}
+	add(w.Parts, false)
+	return out
+}
+
+func ofCall(call *syntax.CallExpr) Command {
+	words := make([]word, len(call.Args))
+	for i, arg := range call.Args {
+		words[i] = wordOf(arg)
+	}
+	return ofWords(words)
+}
+
+// wrapper is a program that runs the command behind its own words.
+type wrapper struct {
+	valued   string // Its flags that take the next word.
+	operands int    // The words between its flags and the command.
+}
+
+var wrappers = map[string]wrapper{
+	"env": {valued: "-u --unset -C --chdir"}, "nice": {valued: "-n --adjustment"}, "ionice": {valued: "-c -n --class --classdata"},
+	"stdbuf": {valued: "-i -o -e --input --output --error"}, "timeout": {"-s -k --signal --kill-after", 1}, "taskset": {operands: 1},
+	"time": {valued: "-f -o --format --output"}, "sudo": {valued: "-u -g --user --group"},
+	"command": {}, "exec": {}, "nohup": {}, "setsid": {}, "busybox": {}, "toybox": {},
+}
+
+// unwrap returns the words from the name of the program that does the work.
+func unwrap(words []word) []word {
+	for len(words) > 0 {
+		w, wraps := wrappers[path.Base(words[0].text)]
+		if !wraps {
+			break
+		}
+		i := 1
+		for ; i < len(words) && (strings.HasPrefix(words[i].text, "-") || assignment.MatchString(words[i].text)); i++ {
+			if listed(w.valued, words[i].text) {
+				i++
+			}
+		}
+		words = words[min(i+w.operands, len(words)):]
+	}
+	return words
+}
+
+// ofWords looks a command up in the table.
+func ofWords(all []word) Command {
+	var c Command
+	for _, w := range all {
+		c.Words = append(c.Words, w.text)
+	}
+	words := unwrap(all)
+	if len(words) == 0 {
+		c.Stage = once("", "the command runs no program on its input")
+		return c
+	}
+	c.Name, c.args = path.Base(words[0].text), c.Words[len(all)-len(words)+1:]
+	expands := slices.ContainsFunc(words[1:], func(w word) bool { return w.expands })
+	if listed("sh bash dash ash ksh zsh", c.Name) {
+		if i := slices.IndexFunc(c.args, shellFlagC.MatchString); i >= 0 && i+1 < len(c.args) {
+			return c.ofScript(c.args[i+1], expands || slices.Contains(c.args[:i], "pipefail"))
+		}
+	}
+	c.Why = "the table does not know " + c.Name
+	if judge := toolNamed(c.Name); judge != nil {
+		judge(&c)
+	} else if strings.Contains(c.Name, " ") && len(words) < len(all) { // This is env -S.
+		c.doubt("is split into words by env")
+	}
+	if c.Scope == Each && expands {
+		c.doubt("has a word that the shell expands")
+	}
+	return c
+}
+
+var shellFlagC = regexp.MustCompile(`^-[a-z]*c[a-z]*$`)
+
+// ofScript judges sh -c by its text.
+func (c Command) ofScript(text string, doubt bool) Command {
+	file, _, err := parse(text)
+	if err != nil {
+		c.doubt("has a text that cannot be read")
+		return c
+	}
+	if c.Stage, c.script = ofList(file.Stmts), text; c.Scope == Each && doubt {
+		c.doubt("runs in a shell with expansions or pipefail")
+	}
+	return c
+}
+
+// each, whole, apart and doubt are the verdicts of the table. The phrase follows the program's name.
+func (c *Command) each() { c.Scope, c.Why = Each, c.Name+" treats each line alone" }
+
+func (c *Command) whole(phrase string) {
+	c.apart(phrase)
+	c.Across = true
+}
+
+// apart is for a command that does not work on the lines of its input.
+func (c *Command) apart(phrase string) {
+	c.Scope, c.Why, c.Concat, c.JSON = Whole, c.Name+" "+phrase, false, false
+}
+
+func (c *Command) doubt(phrase string) {
+	c.whole(phrase)
+	c.Doubt = true
+}
+
+// listed reports whether a list with spaces between its words has the word.
+func listed(list, word string) bool {
+	for w := range strings.FieldsSeq(list) {
+		if w == word {
+			return true
+		}
+	}
+	return false
+}

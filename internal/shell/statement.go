@@ -1,0 +1,169 @@
+package shell
+
+// The scope of the shell's own constructs: pipelines, lists, loops and redirections.
+
+import (
+	"slices"
+	"strings"
+
+	"mvdan.cc/sh/v3/syntax"
+)
+
+// ofPipeline returns a Stage for each command of a pipeline.
+func ofPipeline(parts []*syntax.Stmt) []Stage {
+	stages := make([]Stage, len(parts))
+	for i, part := range parts {
+		stages[i] = ofStatement(part)
+	}
+	Chain(stages)
+	return stages
+}
+
+// ofList is the Stage of statements that run one after another. One that works, behind some that only prepare, as in
+// cd x; grep y, gives its scope to all.
+func ofList(list []*syntax.Stmt) Stage {
+	if len(list) == 0 {
+		return once("", "there is no command")
+	}
+	last := len(list) - 1
+	if slices.ContainsFunc(list[:last], func(s *syntax.Stmt) bool { return !prepares(s) }) {
+		return ofCompound(list...)
+	}
+	return ofStatement(list[last])
+}
+
+// prepares reports whether a statement neither reads nor prints, and leaves exit codes as they are.
+func prepares(s *syntax.Stmt) bool {
+	if b, ok := s.Cmd.(*syntax.BinaryCmd); ok && b.Op == syntax.AndStmt {
+		return prepares(b.X) && prepares(b.Y)
+	}
+	call, ok := s.Cmd.(*syntax.CallExpr)
+	if !ok || len(s.Redirs) > 0 || s.Background {
+		return false
+	}
+	c := ofCall(call)
+	if c.Name == "sleep" {
+		return true
+	}
+	for node := range syntax.Preorder(call) {
+		if _, runs := node.(*syntax.CmdSubst); runs {
+			return false
+		}
+	}
+	return len(call.Args) == 0 || listed("cd export ulimit umask unset true :", c.Name) ||
+		c.Name == "set" && len(c.Words) == 2 && strings.Trim(c.Words[1], "eu") == "-"
+}
+
+// ofStatement is the Stage of one statement with its redirections.
+func ofStatement(stmt *syntax.Stmt) Stage {
+	var s Stage
+	switch cmd := stmt.Cmd.(type) {
+	case *syntax.CallExpr:
+		s = ofCall(cmd).Stage
+	case *syntax.Subshell:
+		s = ofList(cmd.Stmts)
+	case *syntax.Block:
+		s = ofList(cmd.Stmts)
+	case *syntax.BinaryCmd:
+		s = ofBinary(stmt, cmd)
+	default:
+		s = ofCompound(stmt)
+	}
+	if s.Scope == Each && (stmt.Negated || stmt.Background) {
+		return once(s.Name, "! and & change the exit code")
+	}
+	for _, r := range stmt.Redirs {
+		if s.Scope != Whole && (opensFile(r) || s.Scope == Each && r.Op == syntax.DplOut) {
+			return once(s.Name, "the command has the redirection "+r.Op.String())
+		}
+	}
+	return s
+}
+
+// ofBinary is the Stage of a | b, a && b or a || b as one.
+func ofBinary(stmt *syntax.Stmt, cmd *syntax.BinaryCmd) Stage {
+	switch {
+	case cmd.Op == syntax.AndStmt && prepares(cmd.X):
+		return ofStatement(cmd.Y)
+	case cmd.Op == syntax.OrStmt && isTrue(cmd.Y):
+		s := ofStatement(cmd.X)
+		if s.OK = nil; s.Scope == Each && s.stops {
+			return once(s.Name, "|| hides a failure of "+s.Name)
+		}
+		return s
+	case cmd.Op != syntax.Pipe:
+		return ofCompound(stmt)
+	}
+	stages := ofPipeline(append(piped(cmd.X), piped(cmd.Y)...))
+	all := stages[0]
+	for _, s := range stages[1:] {
+		switch {
+		case all.Scope == Whole:
+		case s.Scope == Whole:
+			all = once(all.Name, s.Why)
+		case all.stops:
+			all = once(all.Name, "| hides a failure within the pipeline")
+		case all.Scope == Unknown:
+			all.OK, all.spreads = s.OK, s.spreads
+		default:
+			all = join(all, s)
+		}
+	}
+	return all
+}
+
+func isTrue(s *syntax.Stmt) bool {
+	call, ok := s.Cmd.(*syntax.CallExpr)
+	return ok && len(s.Redirs) == 0 && listed("true :", ofCall(call).Name)
+}
+
+// ofCompound is the Stage of lists, loops and conditions. They are Unknown where they only run unknown programs, or
+// feed them by read, and keep no state. All others are Whole.
+func ofCompound(list ...*syntax.Stmt) Stage {
+	var s Stage
+	var loops, prints, state bool
+	for _, stmt := range list {
+		syntax.Walk(stmt, func(node syntax.Node) bool {
+			switch node := node.(type) {
+			case *syntax.WhileClause:
+				loops = true
+			case *syntax.ArithmExp, *syntax.ArithmCmd, *syntax.LetClause, *syntax.FuncDecl:
+				state = true
+			case *syntax.Redirect:
+				state = state || opensFile(node)
+			case *syntax.CallExpr:
+				switch c := ofCall(node); {
+				case len(node.Args) == 0:
+					state = true
+				case c.Scope == Unknown:
+					s = c.Stage
+				case listed("echo printf read", c.Name):
+					prints = prints || !loops
+				case !listed("test [ true : sleep cd continue", c.Name):
+					state = true
+				}
+			}
+			return true
+		})
+	}
+	if s.Why != "" && !state && !prints {
+		return s
+	}
+	if loops {
+		return once("sh", "a loop of the shell may keep state across lines")
+	}
+	return once("sh", "the commands of a list share one input")
+}
+
+// opensFile reports whether a redirection takes the input from elsewhere, or writes where runs would disturb each other.
+func opensFile(r *syntax.Redirect) bool {
+	switch {
+	case r.Op == syntax.DplOut:
+		return false
+	case r.Op == syntax.AppOut && r.N != nil && r.N.Value == "2":
+		return false
+	case r.Op == syntax.RdrOut || r.Op == syntax.AppOut:
+		return wordOf(r.Word).text != "/dev/null"
+	}
+	return true
+}
