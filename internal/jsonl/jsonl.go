@@ -1,0 +1,122 @@
+// Package jsonl reads JSON as programs print it and editors save it: with byte order marks, CRLF, blank lines, and documents over
+// several lines. It also says why a text is no JSON Lines, and what helps. It is pure.
+package jsonl
+
+import (
+	"bytes"
+	"encoding/json"
+	"strconv"
+	"unicode/utf16"
+	"unicode/utf8"
+)
+
+const (
+	mark = "\ufeff"
+	// space is the white space of JSON (RFC 8259 section 2).
+	space = " \t\r\n"
+	// endOfFile is the Ctrl-Z that the copy command of Windows appends to the files that it joins.
+	endOfFile = 0x1a
+)
+
+// skip returns a text from its first byte of data on.
+func skip(text []byte) []byte {
+	for len(text) > 0 {
+		switch c := text[0]; {
+		case c == ' ', c == '\t', c == '\r', c == '\n', c == endOfFile:
+			text = text[1:]
+		case c == mark[0] && bytes.HasPrefix(text, []byte(mark)):
+			text = text[len(mark):]
+		default:
+			return text
+		}
+	}
+	return nil
+}
+
+// Blank reports whether a text has only white space and byte order marks.
+func Blank(text []byte) bool { return len(skip(text)) == 0 }
+
+// Trim returns a text without the byte order marks before it and the white space around it.
+func Trim(text []byte) []byte { return bytes.TrimRight(skip(text), space) }
+
+// Values returns the JSON values of a text, as parts of it. A value may have several lines, but no two share a line: "3 14" is text.
+// Not ok: something else is in the text.
+func Values(text []byte) (values [][]byte, ok bool) {
+	if whole := Trim(text); json.Valid(whole) {
+		return [][]byte{whole}, true
+	}
+	for text = skip(text); len(text) > 0; text = skip(text) {
+		end, err := valueEnd(text)
+		if err != nil {
+			return nil, false
+		}
+		values = append(values, text[:end])
+		if text = bytes.TrimLeft(text[end:], " \t"); len(text) > 0 && text[0] != '\n' && text[0] != '\r' {
+			return nil, false
+		}
+	}
+	return values, true
+}
+
+// valueEnd returns the length of the JSON value that a text begins with.
+func valueEnd(text []byte) (int, error) {
+	d := json.NewDecoder(bytes.NewReader(text))
+	err := d.Decode(new(json.RawMessage))
+	return int(d.InputOffset()), err
+}
+
+// Opens reports whether a line can only be the start of a document, judging by its ends.
+func Opens(line []byte) bool {
+	line = Trim(line)
+	if len(line) == 0 || line[0] != '{' && line[0] != '[' {
+		return false
+	}
+	return line[len(line)-1] != line[0]+2 // the closing bracket, in ASCII
+}
+
+// InLine returns valid JSON as one line.
+func InLine(text []byte) []byte {
+	if bytes.IndexByte(text, '\n') < 0 && bytes.IndexByte(text, '\r') < 0 {
+		return text
+	}
+	var line bytes.Buffer
+	_ = json.Compact(&line, text) // it is valid
+	return line.Bytes()
+}
+
+// Strict returns JSON that package json takes as JSON that every parser takes (RFC 7493 section 2.1). Bytes that are not UTF-8 and
+// halves of surrogate pairs become U+FFFD. All else stays as it is written. It does not write to text.
+func Strict(text []byte) []byte {
+	if !utf8.Valid(text) {
+		text = bytes.ToValidUTF8(text, []byte("\ufffd"))
+	}
+	const size = len(`\ufffd`)
+	for i, copied := 0, false; i < len(text); {
+		n := bytes.IndexByte(text[i:], '\\')
+		if n < 0 {
+			break
+		}
+		i += n
+		switch first := unit(text[i:]); {
+		case !utf16.IsSurrogate(first):
+			i += 2
+		case utf16.DecodeRune(first, unit(text[i+size:])) != utf8.RuneError:
+			i += 2 * size
+		default:
+			if !copied {
+				text, copied = bytes.Clone(text), true
+			}
+			i += copy(text[i:], `\ufffd`)
+		}
+	}
+	return text
+}
+
+// unit returns the code unit of the \u escape that a text begins with; 0: it begins otherwise.
+func unit(text []byte) rune {
+	if len(text) < 6 || text[0] != '\\' || text[1] != 'u' {
+		return 0
+	}
+	n, _ := strconv.ParseUint(string(text[2:6]), 16, 16)
+	return rune(n)
+}

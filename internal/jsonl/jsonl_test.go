@@ -1,0 +1,73 @@
+package jsonl
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+)
+
+func TestValues(t *testing.T) {
+	for text, want := range map[string]string{
+		"":                                  "",
+		"\ufeff\r\n \t\n\x1a":               "",
+		"\ufeff1\r\n\r\n\ufeff\"a\" \r\n":   `1|"a"`,
+		"{\n \"a\": 1\n}\n[\n]\rnull\n\x1a": "{\n \"a\": 1\n}|[\n]|null",
+		"\"\ufeff\"":                        "\"\ufeff\"",
+		"3 14":                              "!",
+		"2024-01-02":                        "!",
+		"{}\n{":                             "!",
+		"{}\nwarning":                       "!",
+	} {
+		values, ok := Values([]byte(text))
+		got := string(bytes.Join(values, []byte("|")))
+		if !ok {
+			got += "!"
+		}
+		if got != want {
+			t.Errorf("%q has %q; want %q", text, got, want)
+		}
+	}
+}
+
+func TestStrict(t *testing.T) {
+	for text, want := range map[string]string{
+		`["\ud83d\uDE00\\ud83d\u00e9",1234567890123456789]`: `["\ud83d\uDE00\\ud83d\u00e9",1234567890123456789]`,
+		`"\ud83d"`:                   `"\ufffd"`,
+		`"\ude00\ud83d\ud83d\ude00"`: `"\ufffd\ufffd\ud83d\ude00"`,
+		"\"Jos\xe9\"":                "\"Jos\ufffd\"",
+	} {
+		in := []byte(text)
+		if got := Strict(in); string(got) != want || string(in) != text {
+			t.Errorf("%s becomes %s, and leaves %s; want %s", text, got, in, want)
+		}
+	}
+}
+
+func TestCauses(t *testing.T) {
+	for _, tc := range []struct {
+		why        func([]byte) string
+		text, want string // "" = no cause
+	}{
+		{Unfit, "\ufeff\r\n{\"a\":1}\r\r\n{}", ""},
+		{Unfit, "[1]\n[2]\n", ""},
+		{Unfit, "{\"a\":\n{}\n", ""},
+		{Unfit, "{\"a\":\n" + strings.Repeat("{}\n", HeadBytes), ""},
+		{Unfit, "[" + strings.Repeat("{},", HeadBytes), ""},
+		{Unfit, "{}\r{}\r", "CR alone"},
+		{Unfit, "\ufeff{\r\n \"a\": 1\r\n}", "jq -c ."},
+		{Unfit, "[" + strings.Repeat("{},\n", HeadBytes), "jq -c '.[]'"},
+		{Unfit, "\xff\xfe{\x00", "-f UTF-16 "},
+		{Unfit, "{\x00}\x00", "-f UTF-16LE"},
+		{Unfit, "\x00{\x00}", "-f UTF-16BE"},
+		{Hint, `{"a":1}`, ""},
+		{Hint, `{"a":`, ""},
+		{Hint, `[{"a":1}]`, ".[]"},
+		{Hint, "{}\ufeff{}", "share the line"},
+		{Hint, "\"\xe9\"", "iconv"},
+		{Hint, "\x00{\x00}", "UTF-16"},
+	} {
+		if got := tc.why([]byte(tc.text)); !strings.Contains(got, tc.want) || tc.want == "" && got != "" {
+			t.Errorf("%.40q: %q; want %q", tc.text, got, tc.want)
+		}
+	}
+}
