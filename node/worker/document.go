@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 
+	"weir/internal/jsonl"
 	"weir/node/spec"
 	"weir/stream"
 )
@@ -15,33 +16,110 @@ import (
 // handler handles one record.
 type handler func(context.Context, stream.Record, stream.Emitter) error
 
-// documents returns what handles the documents of a role as d says; nil: its records are any text. What is no document, or no answer,
-// is a Poison.
+// documents returns what handles the documents of a role as d says; nil: its records are any text. A record may have several
+// documents, or none. What is no document, or no answer, is a Poison.
 func documents(d *spec.Document, role string, handle handler) handler {
 	if d == nil {
 		return handle
 	}
 	return func(ctx context.Context, r stream.Record, em stream.Emitter) error {
-		object, err := objectOf(&r)
+		docs, err := documentsOf(&r, d, role)
 		if err != nil {
 			return stream.Poison(err)
 		}
+		one := func(doc document, r stream.Record, em stream.Emitter, sent []byte) error {
+			if d.Merge || !r.IsFile() || len(docs) > 1 {
+				r.Body = jsonl.InLine(doc.text)
+			}
+			if !d.Merge {
+				return handle(ctx, r, em)
+			}
+			a := &answers{Emitter: em, under: d.Under, role: role, sent: sent, doc: r.Out, fields: doc.object}
+			if err := handle(ctx, r, a); err != nil {
+				return err
+			}
+			return a.end(ctx)
+		}
+		if len(docs) == 1 {
+			return one(docs[0], r, em, r.Body)
+		}
+		noter, _ := em.(stream.Noter)
+		if _, awaited := noteRoom(noter); awaited && len(docs) > 1 {
+			return stream.Poison(fmt.Errorf("role %s gave %d documents as one record, which the merge would make one of: %s", r.From, len(docs), apartHint))
+		}
+		all := &several{Emitter: em}
+		for _, doc := range docs {
+			if err := one(doc, r, all, doc.text); err != nil {
+				return err
+			}
+			r.ID.Sum++ // an endpoint tells requests apart by their IDs
+		}
+		return all.end(ctx)
+	}
+}
+
+// apartHint says how the documents of one record become a record each.
+const apartHint = "put a step {jq: .} before the fork, which makes a record of each"
+
+// document is a JSON object in a record.
+type document struct {
+	object
+	text []byte
+}
+
+// documentsOf returns the documents of a record, if all have the fields that a role requires.
+func documentsOf(r *stream.Record, d *spec.Document, role string) ([]document, error) {
+	texts, err := objectsIn(r)
+	docs := make([]document, len(texts))
+	for i, text := range texts {
+		docs[i] = document{object{places: make(map[string]int)}, text}
+		docs[i].read(text)
 		for _, name := range d.Requires {
-			if _, has := object.places[name]; !has {
-				return stream.Poison(fmt.Errorf("the document has no %q, which role %s requires", name, role))
+			if _, has := docs[i].places[name]; !has {
+				return nil, fmt.Errorf("the document has no %q, which role %s requires", name, role)
 			}
 		}
-		if !d.Merge {
-			return handle(ctx, r, em)
-		}
-		a := &answers{Emitter: em, under: d.Under, role: role, sent: r.Body, fields: object}
-		r.Body = inLine(r.Body)
-		a.doc = r.Out
-		if err := handle(ctx, r, a); err != nil {
+	}
+	return docs, err
+}
+
+// several hands on what comes of the documents of one record. What the program wrote to stderr comes last, so that it does not change
+// the IDs of the answers. What comes of a file is one file, since several with one name would overwrite each other.
+type several struct {
+	stream.Emitter
+	file *stream.Out
+	errs []stream.Out
+}
+
+func (s *several) Emit(ctx context.Context, o stream.Out) error {
+	if o.Port != "" || o.Header[stream.HeaderRecord] != stream.RecordFile {
+		return s.Emitter.Emit(ctx, o)
+	}
+	if s.file == nil {
+		s.file = &stream.Out{Key: bytes.Clone(o.Key), Header: maps.Clone(o.Header)}
+	}
+	s.file.Body = append(append(s.file.Body, bytes.TrimSuffix(o.Body, newline)...), '\n')
+	return nil
+}
+
+func (s *several) EmitBatch(_ context.Context, os []stream.Out) error {
+	for _, o := range os {
+		o.Body, o.Key, o.Header = bytes.Clone(o.Body), bytes.Clone(o.Key), maps.Clone(o.Header)
+		s.errs = append(s.errs, o)
+	}
+	return nil
+}
+
+func (s *several) end(ctx context.Context) error {
+	if s.file != nil {
+		if err := s.Emitter.Emit(ctx, *s.file); err != nil {
 			return err
 		}
-		return a.end(ctx)
 	}
+	if len(s.errs) == 0 {
+		return nil
+	}
+	return s.Emitter.EmitBatch(ctx, s.errs)
 }
 
 // answers merges what a program makes of a document into it.
@@ -54,25 +132,36 @@ type answers struct {
 	some        bool // there was an answer
 }
 
-// Emit takes an answer. One that is empty is none.
+// Emit takes an output of the program. Each JSON value in it is an answer, and makes a document.
 func (a *answers) Emit(ctx context.Context, o stream.Out) error {
-	if len(bytes.TrimSpace(o.Body)) == 0 {
-		return nil
-	}
-	answer := stream.Record{From: a.role, Out: o}
+	in := objectsIn
 	if a.under != "" {
-		if !json.Valid(o.Body) {
-			return stream.Poison(noValue(&answer))
-		}
-		name, _ := json.Marshal(a.under) // a text can be encoded
-		answer.Body = fmt.Appendf(nil, "{%s:%s}", name, o.Body)
+		in = valuesIn
 	}
-	merged := object{slices.Clone(a.fields.members), maps.Clone(a.fields.places)}
-	if err := merged.read(&answer); err != nil {
+	texts, err := in(&stream.Record{From: a.role, Out: o})
+	if err != nil {
 		return stream.Poison(err)
 	}
-	o.Body = merged.text()
-	return a.handOn(ctx, o, merged)
+	var file []byte
+	for i, text := range texts {
+		if a.under != "" {
+			name, _ := json.Marshal(a.under) // a text can be encoded
+			text = fmt.Appendf(nil, "{%s:%s}", name, text)
+		}
+		merged := object{slices.Clone(a.fields.members), maps.Clone(a.fields.places)}
+		merged.read(text)
+		o.Body = merged.text()
+		if len(texts) > 1 && o.Header[stream.HeaderRecord] == stream.RecordFile { // it stays one file
+			if file = append(append(file, o.Body...), '\n'); i < len(texts)-1 {
+				continue
+			}
+			o.Body = file
+		}
+		if err := a.handOn(ctx, o, merged); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // handOn emits what the document has become. Within a branch, a note tells the merge what has changed.

@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"io"
 	"net/http"
+	"slices"
+	"sync"
 	"testing"
 
 	"weir/node/spec"
@@ -23,6 +25,10 @@ func TestDocuments(t *testing.T) {
 		{merge, `{"a":1}`, `12`, `!role count gave no JSON object: "12"`},
 		{merge, `{"a":1}`, `{"a":`, `!role count gave no JSON object: "{\"a\":"`},
 		{merge, `[1]`, `{}`, `!role before gave no JSON object: "[1]"`},
+		{merge, "\ufeff{\"a\":1}\r", "\ufeff{\"n\":2}\r", `{"a":1,"n":2}`},
+		{merge, "\ufeff \r", `{"n":2}`, ``},
+		{merge, `{"a":1}`, "\ufeff\r", `{"a":1}`},
+		{needs, "", `{"n":2}`, ``},
 		{under, `{"a":1}`, `[1.50]`, `{"a":1,"a \"key\"":[1.50]}`},
 		{under, `{"a":1}`, `1}{"b":2`, `!role count gave no JSON value: "1}{\"b\":2"`},
 		{needs, `{"a":null,"b.c":1}`, `{"d":2}`, `{"a":null,"b.c":1,"d":2}`},
@@ -49,6 +55,47 @@ func TestDocuments(t *testing.T) {
 			}
 			if got != tc.want || err != nil && !stream.IsPoison(err) {
 				t.Errorf("%+v of %s in mode %s, answered by %q:\ngot  %s\nwant %s", *tc.doc, tc.input, mode, tc.say, got, tc.want)
+			}
+		}
+	}
+}
+
+// Each JSON value that a program prints is an answer, and each one in a record is a document.
+func TestSeveralDocuments(t *testing.T) {
+	for _, tc := range []struct {
+		under, input, say string
+		file              bool
+		want              []string
+	}{
+		{"", `{"a":1}`, "{\"n\":1}\r\n\r\n{\n \"n\": 2\n}\n", false, []string{`{"a":1,"n":1}`, `{"a":1,"n":2}`}},
+		{"n", `{"a":1}`, "1\n1234567890123456789\n", false, []string{`{"a":1,"n":1}`, `{"a":1,"n":1234567890123456789}`}},
+		{"", "{\n\"a\":1\n}\n\ufeff{\"a\":2}", `{"n":1}`, false, []string{`{"a":1,"n":1}`, `{"a":2,"n":1}`}},
+		{"n", "{\"a\":1}\n{\"a\":2}\n", "1", true, []string{"{\"a\":1,\"n\":1}\n{\"a\":2,\"n\":1}\n"}},
+		{"n", `{"a":1}`, "1\n2", true, []string{"{\"a\":1,\"n\":1}\n{\"a\":1,\"n\":2}\n"}},
+	} {
+		framed, _ := json.Marshal(map[string]any{"done": true, "body": tc.say})
+		program, ctx := start(t, Config{Exec: []string{"printf", "%s", tc.say}})
+		frame, _ := startFrame(t, Config{Sh: `i=0; while read -r line; do printf '{"id":%d,%s\n' $((i+=1)) '` + string(framed[1:]) + "'; done"})
+		var ids sync.Map
+		endpoint, _ := startHTTP(t, HTTPConfig{URL: serve(t, func(w http.ResponseWriter, q *http.Request) {
+			if _, again := ids.LoadOrStore(q.Header.Get("Weir-Id"), true); again {
+				t.Errorf("two documents of %q have one ID", tc.input)
+			}
+			_, _ = io.WriteString(w, tc.say)
+		})})
+		for mode, handle := range map[string]handler{"each": program.handle, "frame": frame.one, "http": endpoint.handle} {
+			var em fakeEmitter
+			r := record(tc.input)
+			if tc.file {
+				r.Header = map[string]string{stream.HeaderRecord: stream.RecordFile}
+			}
+			err := documents(&spec.Document{Merge: true, Under: tc.under}, "count", handle)(ctx, r, &em)
+			var got []string
+			for _, o := range em.outs {
+				got = append(got, string(o.Body))
+			}
+			if err != nil || !slices.Equal(got, tc.want) {
+				t.Errorf("%q in mode %s, answered by %q: %v\ngot  %q\nwant %q", tc.input, mode, tc.say, err, got, tc.want)
 			}
 		}
 	}

@@ -9,9 +9,12 @@ import (
 	"io"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"weir/internal/endpoint"
+	"weir/internal/field"
+	"weir/internal/jsonl"
 	"weir/node/spec"
 	"weir/stream"
 )
@@ -58,12 +61,16 @@ type poster struct {
 	stream.Handler
 	cfg    HTTPConfig
 	client *endpoint.Client
+	json   bool // records are read as JSON, by the URL or by the endpoint
 }
 
 func newPoster(cfg HTTPConfig) (*poster, error) {
 	cfg.Timeout = cmp.Or(cfg.Timeout, DeadlineDefault)
 	cfg.RecordMax = cmp.Or(cfg.RecordMax, stream.RecordBytesMax)
-	h := &poster{cfg: cfg}
+	h := &poster{cfg: cfg, json: strings.Contains(cfg.URL, "{json:")}
+	for name, value := range cfg.Header {
+		h.json = h.json || strings.EqualFold(name, "Content-Type") && strings.Contains(value, "json")
+	}
 	var err error
 	h.client, err = endpoint.New(endpoint.Config{
 		URL: cfg.URL, Method: cfg.Method, Header: cfg.Header, Dead: cfg.Dead, Retry: cfg.Retry, Timeout: cfg.Timeout,
@@ -86,6 +93,12 @@ func (h *poster) Run(ctx context.Context) error {
 
 // handle posts a record. The answers to the parts of a block are one output, or several if they are too large.
 func (h *poster) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
+	if h.json && !r.IsFile() {
+		if jsonl.Blank(r.Body) {
+			return nil
+		}
+		r.Body = field.Trim(r.Body)
+	}
 	var text []byte
 	some := false
 	err := h.client.Deliver(ctx, &r, func(answer []byte) error {

@@ -3,10 +3,11 @@ package worker
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
+	"slices"
 
+	"weir/internal/jsonl"
 	"weir/stream"
 )
 
@@ -22,6 +23,9 @@ type MergeConfig struct {
 // Merge returns a handler of records with Parts. Parts that do not fit are a Poison that names the role they came from.
 func Merge(cfg MergeConfig) stream.Handler {
 	return stream.Each(func(ctx context.Context, r stream.Record, e stream.Emitter) error {
+		if cfg.ofJSON() && allBlank(r.Parts) {
+			return nil
+		}
 		noter, _ := e.(stream.Noter)
 		out, note, err := cfg.merge(r.Parts, noter)
 		switch {
@@ -32,6 +36,13 @@ func Merge(cfg MergeConfig) stream.Handler {
 		}
 		return e.Emit(ctx, out)
 	})
+}
+
+func (cfg MergeConfig) ofJSON() bool { return cfg.Object || cfg.Array }
+
+// allBlank reports whether parts are what branches have passed on of a blank line.
+func allBlank(parts []stream.Record) bool {
+	return !slices.ContainsFunc(parts, func(p stream.Record) bool { return !jsonl.Blank(p.Body) })
 }
 
 // merge returns what the parts become, and its note. It has all their headers, and the first key. noter may be nil.
@@ -48,7 +59,7 @@ func (cfg MergeConfig) merge(parts []stream.Record, noter stream.Noter) (out str
 	}
 	switch {
 	case cfg.Lines:
-		out.Body, err = byLine(parts, bodies)
+		out.Body, err = cfg.byLine(parts, bodies)
 	case cfg.Object:
 		out.Body, note, err = cfg.objects(parts, noter)
 	default:
@@ -76,21 +87,15 @@ func (cfg MergeConfig) texts(parts []stream.Record) ([]byte, error) {
 }
 
 func values(parts []stream.Record) ([]byte, error) {
-	out := []byte{'['}
-	for i, p := range parts {
-		if !json.Valid(p.Body) {
-			return nil, noValue(&p)
+	var all [][]byte
+	for i := range parts {
+		texts, _ := jsonl.Values(parts[i].Body)
+		if len(texts) == 0 {
+			return nil, noJSON(&parts[i], "value")
 		}
-		if i > 0 {
-			out = append(out, ',')
-		}
-		out = append(out, bytes.TrimSpace(p.Body)...)
+		all = append(all, texts...)
 	}
-	return inLine(append(out, ']')), nil
-}
-
-func noValue(r *stream.Record) error {
-	return fmt.Errorf("role %s gave no JSON value: %.80q", r.From, r.Body)
+	return jsonl.InLine(slices.Concat([]byte("["), bytes.Join(all, []byte(",")), []byte("]"))), nil
 }
 
 // objects merges what the branches have changed. noter has the notes of the parts, or is nil. The note is for a merge further on.
@@ -118,22 +123,19 @@ func noteRoom(noter stream.Noter) (bytes int, awaited bool) {
 	return noter.NoteRoom()
 }
 
-// inLine returns valid JSON without newlines: a record is a line.
-func inLine(text []byte) []byte {
-	if !bytes.ContainsRune(text, '\n') {
-		return text
-	}
-	var line bytes.Buffer
-	_ = json.Compact(&line, text) // it is valid
-	return line.Bytes()
-}
-
 // byLine merges the first lines of all parts, then the second ones, and so on.
-func byLine(parts []stream.Record, merge func([]stream.Record) ([]byte, error)) ([]byte, error) {
+func (cfg MergeConfig) byLine(parts []stream.Record, merge func([]stream.Record) ([]byte, error)) ([]byte, error) {
 	var out []byte
 	lines := make([][][]byte, len(parts))
 	for i, p := range parts {
-		lines[i] = bytes.Split(p.Body, []byte{'\n'})
+		lines[i] = bytes.Split(p.Body, newline)
+	}
+	if cfg.ofJSON() && slices.ContainsFunc(lines, func(l [][]byte) bool { return len(l) != len(lines[0]) }) {
+		for i := range lines { // some branches skip blank lines, and others pass them on
+			lines[i] = slices.DeleteFunc(lines[i], jsonl.Blank)
+		}
+	}
+	for i, p := range parts {
 		if len(lines[i]) != len(lines[0]) {
 			return nil, fmt.Errorf("role %s gave %d lines of a block and role %s %d: they must answer each line by one, or set records: line at the tap",
 				parts[0].From, len(lines[0]), p.From, len(lines[i]))
@@ -144,14 +146,14 @@ func byLine(parts []stream.Record, merge func([]stream.Record) ([]byte, error)) 
 		for i, p := range parts {
 			row[i] = stream.Record{From: p.From, Out: stream.Out{Body: lines[i][n]}}
 		}
+		if cfg.ofJSON() && allBlank(row) {
+			continue
+		}
 		body, err := merge(row)
 		if err != nil {
 			return nil, fmt.Errorf("line %d: %w", n+1, err)
 		}
-		if n > 0 {
-			out = append(out, '\n')
-		}
-		out = append(out, body...)
+		out = append(append(out, body...), '\n')
 	}
-	return out, nil
+	return bytes.TrimSuffix(out, newline), nil
 }

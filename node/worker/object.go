@@ -11,6 +11,7 @@ import (
 
 	"github.com/tidwall/gjson"
 
+	"weir/internal/jsonl"
 	"weir/stream"
 )
 
@@ -26,24 +27,54 @@ type object struct {
 	places  map[string]int // by key
 }
 
-// objectOf returns the JSON object that a record is.
+// valuesIn returns the JSON values of a record.
+func valuesIn(r *stream.Record) ([][]byte, error) {
+	texts, ok := jsonl.Values(r.Body)
+	if !ok {
+		return nil, noJSON(r, "value")
+	}
+	return texts, nil
+}
+
+// objectsIn is valuesIn where all values must be objects.
+func objectsIn(r *stream.Record) ([][]byte, error) {
+	texts, ok := jsonl.Values(r.Body)
+	if !ok || slices.ContainsFunc(texts, func(text []byte) bool { return text[0] != '{' }) {
+		return nil, noJSON(r, "object")
+	}
+	return texts, nil
+}
+
+func noJSON(r *stream.Record, what string) error {
+	return fmt.Errorf("role %s gave no JSON %s: %.80q%s", r.From, what, r.Body, jsonl.Hint(r.Body))
+}
+
+// objectOf returns the members of all JSON objects of a part. Objects that disagree are documents of their own, and an error.
 func objectOf(r *stream.Record) (object, error) {
 	o := object{places: make(map[string]int)}
-	err := o.read(r)
+	texts, err := objectsIn(r)
+	if err == nil && len(texts) == 0 {
+		err = noJSON(r, "object")
+	}
+	for _, text := range texts {
+		before := slices.Clone(o.members)
+		o.read(text)
+		for i, m := range before {
+			if plain(m.value) != plain(o.members[i].value) {
+				return o, fmt.Errorf("role %s gave %d documents as one record, with several values of %s: use merge: array, or %s",
+					r.From, len(texts), m.name, apartHint)
+			}
+		}
+	}
 	return o, err
 }
 
-// read puts in the members of the JSON object that a record is.
-func (o *object) read(r *stream.Record) error {
-	parsed := gjson.ParseBytes(r.Body)
-	if !json.Valid(r.Body) || !parsed.IsObject() {
-		return fmt.Errorf("role %s gave no JSON object: %.80q", r.From, r.Body)
-	}
-	parsed.ForEach(func(name, value gjson.Result) bool {
+// read puts in the members of a valid JSON object.
+func (o *object) read(text []byte) {
+	gjson.ParseBytes(text).ForEach(func(name, value gjson.Result) bool {
 		o.put(member{name.String(), name.Raw, value.Raw})
 		return true
 	})
-	return nil
 }
 
 func (o *object) put(m member) {
@@ -64,7 +95,7 @@ func (o *object) text() []byte {
 		}
 		out = append(append(append(out, m.name...), ':'), m.value...)
 	}
-	return inLine(append(out, '}'))
+	return jsonl.InLine(append(out, '}'))
 }
 
 // decode returns the value of valid JSON. Numbers stay as they are written, so none is rounded.
