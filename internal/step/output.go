@@ -43,7 +43,7 @@ func (w *worker) add(o *output, text []byte, lines int) {
 
 // pass adds the current line to an output as it is.
 func (w *worker) pass(o *output, line []byte) {
-	if len(o.text) == 0 && o.same == w.offset && !bytes.HasPrefix(w.record.Body[w.offset:], byteOrderMark) {
+	if len(o.text) == 0 && o.same == w.offset && w.exact {
 		o.same += len(line) + 1
 		w.add(o, o.text, 1)
 		return

@@ -50,9 +50,15 @@ var steps = map[string]struct {
 		Config{JQ: ".a"}, block("1", "\ufeff{\"a\":1}\r", "", " \t\r", "\ufeff", "x", "\ufeff{\"a\":2}", ""),
 		ports{"": {"1\n2"}}, []string{"x | line 5 of the input: no JSON…"},
 	},
-	"no output":      {Config{JQ: "empty"}, block("", "1", "2"), ports{"": nil}, nil},
-	"raw":            {Config{JQ: ".", Raw: true}, block("", `"a\nb"`, `""`, `[1]`, `""`), ports{"": {"a\nb\n\n[1]\n"}}, nil},
-	"one empty line": {Config{JQ: ".", Raw: true}, block("", `""`), ports{"": {""}}, nil},
+	"documents over several lines": {
+		Config{JQ: ".a + 1"}, block("1", "\ufeff{\r", ` "a": 1`, "}", "", "{", ` "a": "x"}`, `{"a":2}`),
+		ports{"": {"2\n3"}}, []string{`{"a":"x"} | line 5 of the input: …`},
+	},
+	"route and CRLF":      {Config{Routes: bySize[:1]}, block("", "{}", "{}\r", "\r", "{}\r"), ports{"big": nil, "": {"{}\n{}\n{}"}}, nil},
+	"route of a document": {Config{Routes: bySize[:1]}, block("", "{", ` "n": 1`, "}"), ports{"big": nil, "": {`{"n":1}`}}, nil},
+	"no output":           {Config{JQ: "empty"}, block("", "1", "2"), ports{"": nil}, nil},
+	"raw":                 {Config{JQ: ".", Raw: true}, block("", `"a\nb"`, `""`, `[1]`, `""`), ports{"": {"a\nb\n\n[1]\n"}}, nil},
+	"one empty line":      {Config{JQ: ".", Raw: true}, block("", `""`), ports{"": {""}}, nil},
 	"cut at the most": {
 		Config{JQ: ".", Raw: true, RecordMax: 5}, block("", "12", "34", `""`, "56789", `""`), ports{"": {"12\n34", "", "56789", ""}}, nil,
 	},

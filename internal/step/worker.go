@@ -6,13 +6,12 @@ import (
 	"fmt"
 	"strconv"
 
+	"weir/internal/field"
+	"weir/internal/jsonl"
 	"weir/stream"
 )
 
-var (
-	newline       = []byte{'\n'}
-	byteOrderMark = []byte("\ufeff")
-)
+var newline = []byte{'\n'}
 
 // excerptBytes is how much of a line a reason quotes where the line's number is not known.
 const excerptBytes = 40
@@ -42,6 +41,7 @@ type worker struct {
 	// Of the line.
 	index  int  // among the lines of the record, from 0
 	offset int  // of its first byte in the record
+	exact  bool // the kind gets the bytes that the record has
 	full   bool // an output has enough for a record
 }
 
@@ -92,14 +92,16 @@ func (w *worker) work(ctx context.Context, i int) (err error) {
 // lines gives each line of the record to the kind.
 func (w *worker) lines(ctx context.Context) error {
 	body := w.record.Body
+	if docs := w.documents(); docs != nil {
+		return w.eachDocument(ctx, docs)
+	}
 	for w.index, w.offset = 0, 0; w.offset < len(body); w.index++ {
 		line := body[w.offset:]
 		if end := bytes.IndexByte(line, '\n'); end >= 0 && !w.file {
 			line = line[:end]
 		}
-		if len(w.skip) > 0 && w.skip[0] == w.index {
-			w.skip = w.skip[1:]
-		} else if err := w.line(ctx, line); err != nil {
+		w.exact = true
+		if err := w.line(ctx, line); err != nil {
 			return err
 		}
 		w.offset += len(line) + 1
@@ -107,13 +109,47 @@ func (w *worker) lines(ctx context.Context) error {
 	return nil
 }
 
+// documents returns the documents of a record that begins with one of several lines, as a request or the output of a program may.
+// nil: the record is read line by line.
+func (w *worker) documents() [][]byte {
+	if w.cfg.Parse != nil || w.file {
+		return nil
+	}
+	first, _, more := bytes.Cut(jsonl.Trim(w.record.Body), newline)
+	if !more || !jsonl.Opens(first) {
+		return nil
+	}
+	docs, _ := jsonl.Values(w.record.Body)
+	return docs
+}
+
+// eachDocument gives each document to the kind as one line, which has the number of its first one.
+func (w *worker) eachDocument(ctx context.Context, docs [][]byte) error {
+	body := w.record.Body
+	w.index, w.offset = 0, 0
+	for _, doc := range docs {
+		start := cap(body) - cap(doc) // doc is a part of body
+		w.index += bytes.Count(body[w.offset:start], newline)
+		w.offset, w.exact = start, false
+		if err := w.line(ctx, jsonl.InLine(doc)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // line gives a line to the kind, and makes a dead letter of it if it fails. Any line may begin with a byte order mark, so that the
 // result does not depend on where a tap has cut its input.
 func (w *worker) line(ctx context.Context, line []byte) error {
-	text := bytes.TrimPrefix(line, byteOrderMark)
+	if len(w.skip) > 0 && w.skip[0] == w.index {
+		w.skip = w.skip[1:]
+		return nil
+	}
+	text := field.Trim(line)
 	if w.blank(text) {
 		return nil
 	}
+	w.exact = w.exact && len(text) == len(line)
 	err := w.kind.take(w.watchdog.next(), w, text)
 	if err != nil && w.watchdog.fired() && ctx.Err() == nil {
 		err = w.watchdog.again(func(ctx context.Context) error { return w.kind.take(ctx, w, text) })
@@ -121,6 +157,8 @@ func (w *worker) line(ctx context.Context, line []byte) error {
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return context.Cause(ctx)
+	case err != nil && w.cfg.Parse == nil:
+		return w.fail(ctx, line, fmt.Errorf("%w%s", err, jsonl.Hint(text)))
 	case err != nil:
 		return w.fail(ctx, line, err)
 	case w.full:
@@ -131,10 +169,8 @@ func (w *worker) line(ctx context.Context, line []byte) error {
 
 // blank reports whether a line is only white space. Tabs between empty fields are not.
 func (w *worker) blank(line []byte) bool {
-	for _, c := range line {
-		if c != ' ' && c != '\t' && c != '\r' && c != '\n' {
-			return false
-		}
+	if !jsonl.Blank(line) {
+		return false
 	}
 	p := w.cfg.Parse
 	return p == nil || p.Sep == "" || !bytes.Contains(line, []byte(p.Sep))
