@@ -2,7 +2,6 @@ package cli
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/jsonl"
 	"weir/node/api"
 )
 
@@ -92,7 +92,11 @@ the lines.`,
 
 // submit submits one job by the call or persist of a jobNode.
 func (cfg submitConfig) submit(ctx context.Context, by func(ctx context.Context, route string, body, out any) error) (job api.Job, err error) {
+	cfg.Doc = jsonl.Trim(cfg.Doc)
 	if err := cfg.Check(); err != nil {
+		if refused, _ := errors.AsType[*api.Error](err); refused != nil && refused.Exit == exitData {
+			refused.Text += jsonl.Hint(cfg.Doc)
+		}
 		return job, err
 	}
 	cfg.ID = cmp.Or(cfg.ID, api.NewJobID()) // so that it is one job, though it may be submitted again
@@ -179,8 +183,9 @@ func (cfg submitConfig) submitLines(cmd *cobra.Command) error {
 	defer cancel()
 	order := make(chan chan jobLine, jobsInFlight)
 	read := make(chan error, 1) // length 1: it is looked at last
+	var warning string          // set before read
 	go func() {                 // ended by the end of the file, or ctx and the next line
-		read <- cfg.startLines(ctx, files[0], order)
+		read <- cfg.startLines(ctx, files[0], order, func(text string) { warning = text })
 		close(order)
 	}()
 	out := cmd.OutOrStdout()
@@ -203,6 +208,9 @@ func (cfg submitConfig) submitLines(cmd *cobra.Command) error {
 	}
 	if err := <-read; err != nil {
 		return err
+	}
+	if warning != "" {
+		con.line(warning)
 	}
 	if failed > 0 {
 		return &exitError{exitFailed, fmt.Errorf("%d of %s failed", failed, plural(uint64(lines), "job"))}
@@ -231,16 +239,25 @@ func (cfg submitConfig) writeLine(out io.Writer, con *console, line jobLine) (ok
 }
 
 // startLines begins a job for each line of r, and sends on order where its outcome will be.
-func (cfg submitConfig) startLines(ctx context.Context, r *os.File, order chan<- chan jobLine) error {
+func (cfg submitConfig) startLines(ctx context.Context, r *os.File, order chan<- chan jobLine, warn func(string)) error {
 	node := &jobNode{addr: cfg.addr}
-	lines := bufio.NewScanner(r)
+	in := bufio.NewReaderSize(r, jsonl.HeadBytes)
+	name := strings.Replace(r.Name(), os.Stdin.Name(), "stdin", 1)
+	_, _ = in.Peek(1) // one read, since a pipe may wait for the first result; an error comes again
+	head, _ := in.Peek(in.Buffered())
+	if why := jsonl.Unfit(head); why != "" {
+		return &exitError{exitData, fmt.Errorf("%s %s", name, why)}
+	}
+	list, jobs := jsonl.IsList(head), 0
+	lines := bufio.NewScanner(in)
 	lines.Buffer(nil, jobLineMax)
 	number := 0
 	for lines.Scan() {
 		number++
-		if len(bytes.TrimSpace(lines.Bytes())) == 0 {
+		if jsonl.Blank(lines.Bytes()) {
 			continue
 		}
+		jobs++
 		line, done := jobLine{number: number}, make(chan jobLine, 1) // length 1: nobody may look any more
 		one := cfg
 		one.Doc = append(json.RawMessage(nil), lines.Bytes()...)
@@ -257,8 +274,14 @@ func (cfg submitConfig) startLines(ctx context.Context, r *os.File, order chan<-
 			done <- line
 		}()
 	}
-	if errors.Is(lines.Err(), bufio.ErrTooLong) {
+	const split = "jq -c '.[]' makes a line, and so a job, of each element"
+	switch tooLong := errors.Is(lines.Err(), bufio.ErrTooLong); {
+	case tooLong && list && jobs == 0:
+		return &exitError{exitData, fmt.Errorf("%s is a JSON array of more than %d bytes: %s", name, jobLineMax, split)}
+	case tooLong:
 		return &exitError{exitData, fmt.Errorf("line %d has more than %d bytes", number+1, jobLineMax)}
+	case list && jobs == 1:
+		warn(fmt.Sprintf("weir: warning: %s is one JSON array, and so one job: %s", name, split))
 	}
 	return lines.Err()
 }

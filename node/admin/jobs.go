@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/jsonl"
 	"weir/node/api"
 	"weir/node/names"
 	"weir/topology"
@@ -319,12 +320,12 @@ func jobOf(pipeline string, j *consensus.Job, whole bool) api.Job {
 		}
 	}
 	if whole {
-		out.Doc, out.Callback, out.Called = j.Doc, j.Callback, j.Called
+		out.Doc, out.Callback, out.Called = jsonl.Strict(j.Doc), j.Callback, j.Called
 		for _, s := range j.Steps {
 			out.Steps = append(out.Steps, api.JobStep(s))
 		}
 		if j.State == consensus.JobDone {
-			out.Result = resultOf(j.Results)
+			out.Result = jsonl.Strict(resultOf(j.Results))
 		}
 	}
 	return out

@@ -10,8 +10,10 @@ import (
 	"slices"
 	"sync"
 	"time"
+	"unicode/utf8"
 
 	"weir/consensus"
+	"weir/internal/jsonl"
 	"weir/node/api"
 )
 
@@ -46,8 +48,12 @@ func (a *Admin) Submit(ctx context.Context, j api.Submit) (api.Job, error) {
 
 // submit is Submit for a job whose ID is chosen. j.ID is still "" if the ID is a random one.
 func (a *Admin) submit(ctx context.Context, id string, j api.Submit) (api.Job, error) {
+	j.Doc = jsonl.Trim(j.Doc)
 	if err := j.Check(); err != nil {
 		return api.Job{}, err
+	}
+	if !utf8.Valid(j.Doc) {
+		return api.Job{}, api.Errorf(http.StatusUnprocessableEntity, 65, "the document is no JSON, since it is not UTF-8%s", jsonl.Hint(j.Doc))
 	}
 	p, _, err := jobsOf(a.cfg.Consensus.State(), j.Pipeline)
 	if err != nil {

@@ -96,3 +96,27 @@ func TestResultWithoutRoom(t *testing.T) {
 		}
 	})
 }
+
+// Each JSON value of a record is a result with an ID of its own.
+func TestResultsOfARecord(t *testing.T) {
+	for body, want := range map[string]string{
+		"\ufeff{\"n\":1}\r\n\r\n[\n2]\n1234567890123456789": "{\"n\":1}|[\n2]|1234567890123456789|",
+		"\r":          "",
+		"3 14":        `the result is no JSON: "3 14"`,
+		"\"Jos\xe9\"": "the result is no JSON, since it is not UTF-8: convert it to UTF-8, as with iconv -f WINDOWS-1252 -t UTF-8",
+	} {
+		log, got, ids := new(fullLog), "", map[uint64]bool{}
+		r := stream.Record{Out: stream.Out{Body: []byte(body), Header: map[string]string{headerNumber: "1"}}}
+		if err := new(Sink).In(log, "p").Write(t.Context(), []stream.Record{r}, stream.Seen{}); stream.IsPoison(err) {
+			got = err.Error()
+		}
+		for _, n := range log.news {
+			if n.Result != nil && !ids[n.Result.ID] {
+				got, ids[n.Result.ID] = got+string(n.Result.Body)+"|", true
+			}
+		}
+		if got != want {
+			t.Errorf("%q gives %q; want %q", body, got, want)
+		}
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/jsonl"
 	"weir/node/api"
 	"weir/node/peers"
 	"weir/topology"
@@ -118,7 +119,7 @@ func OutcomeOf(p topology.Pipeline, j *consensus.Job) Outcome {
 	for _, e := range p.Graph.Edges { // in the order of the steps
 		for _, r := range j.Results {
 			if r.Role == e.From {
-				out.Result = r.Body
+				out.Result = jsonl.Strict(r.Body)
 			}
 		}
 	}

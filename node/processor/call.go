@@ -18,6 +18,7 @@ import (
 	"weir/consensus"
 	"weir/internal/address"
 	"weir/internal/endpoint"
+	"weir/internal/jsonl"
 	"weir/node/job"
 	"weir/stream"
 	"weir/topology"
@@ -183,7 +184,7 @@ func (ps *Processors) post(ctx context.Context, p consensus.Processor, c *call, 
 	if len(answer) > dataBytesMax {
 		return nil, stream.Poison(fmt.Errorf("the answer has more than %d bytes: keep the data in a store, and give its place", dataBytesMax))
 	}
-	if err := json.Unmarshal(answer, &made); err != nil || made.Data == nil {
+	if err := json.Unmarshal(jsonl.Trim(answer), &made); err != nil || made.Data == nil {
 		return nil, fmt.Errorf(`the answer is not {"data": …}: %.100q`, secrets.Hide(string(answer)))
 	}
 	return compact(made.Data)

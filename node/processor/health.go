@@ -11,6 +11,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/address"
+	"weir/internal/jsonl"
 )
 
 const (
@@ -78,7 +79,7 @@ func (ps *Processors) ask(ctx context.Context, p consensus.Processor) {
 	f := ps.of(keyOf(p))
 	f.misses++
 	if err == nil {
-		f.misses, f.usage = 0, m.Usage
+		f.misses, f.usage = 0, jsonl.Strict(m.Usage)
 	}
 	away := f.misses >= missesMax
 	ps.mu.Unlock()

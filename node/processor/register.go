@@ -12,6 +12,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/address"
+	"weir/internal/jsonl"
 	"weir/internal/platform"
 	"weir/node/api"
 	"weir/node/peers"
@@ -77,7 +78,7 @@ func (ps *Processors) register(ctx context.Context, r *struct{ Body registration
 	})
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	ps.of(keyOf(p)).usage = m.Usage
+	ps.of(keyOf(p)).usage = jsonl.Strict(m.Usage)
 	return api.Reply(in, err)
 }
 
