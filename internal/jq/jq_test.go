@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os/exec"
 	"runtime"
+	"runtime/debug"
+	"slices"
 	"strings"
 	"testing"
 
@@ -83,13 +85,19 @@ var likeJQ = []struct {
 	{false, `.user | walk(if type == "object" then with_entries(.key |= "x" + .) else . end)`, `{"xname":"Ann","xid":7,"xcountry":"ES"}`},
 }
 
+// raced reports whether the race detector is on. Pools then drop items at random, so allocations cannot be counted.
+func raced() bool {
+	info, ok := debug.ReadBuildInfo()
+	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
+}
+
 func TestFilters(t *testing.T) {
 	for _, c := range likeJQ {
 		m := machine(t, c.filter)
 		if got := printed(run(t, m, request)); got != c.want {
 			t.Errorf("%s\ngot  %s\nwant %s", c.filter, got, c.want)
 		}
-		if !c.fast {
+		if !c.fast || raced() {
 			continue
 		}
 		line, ctx := []byte(request), t.Context()
@@ -101,9 +109,7 @@ func TestFilters(t *testing.T) {
 
 func TestInstalledJQPrintsTheSame(t *testing.T) {
 	tier.In(t, tier.E2E)
-	if _, err := exec.LookPath("jq"); err != nil {
-		t.Skip("jq is not installed")
-	}
+	tier.Need(t, "jq")
 	for _, c := range likeJQ {
 		cmd := exec.CommandContext(t.Context(), "jq", "-c", c.filter)
 		cmd.Stdin = strings.NewReader(request)
