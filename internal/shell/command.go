@@ -19,6 +19,8 @@ type Command struct {
 	Across bool
 	// Doubt says that it is Whole only because the table cannot tell.
 	Doubt bool
+	// Always says that no flag or script makes it Each.
+	Always bool
 
 	args   []string // The words behind the name.
 	script string   // The text of sh -c.
@@ -134,15 +136,21 @@ func ofWords(all []word) Command {
 		}
 	}
 	c.Why = "the table does not know " + c.Name
-	if judge := toolNamed(c.Name); judge != nil {
+	if judge := toolNamed(c.Name); judge != nil && installed(words[0].text) {
 		judge(&c)
 	} else if strings.Contains(c.Name, " ") && len(words) < len(all) { // This is env -S.
 		c.doubt("is split into words by env")
 	}
-	if c.Scope == Each && expands {
+	if (c.Scope == Each || c.squeezes) && expands {
 		c.doubt("has a word that the shell expands")
+		c.squeezes = false
 	}
 	return c
+}
+
+// installed reports whether a path names a tool of the system. A user's own ./sort may do anything.
+func installed(program string) bool {
+	return !strings.Contains(program, "/") || path.IsAbs(program) && strings.HasSuffix(path.Dir(program), "bin")
 }
 
 var shellFlagC = regexp.MustCompile(`^-[a-z]*c[a-z]*$`)

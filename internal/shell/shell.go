@@ -49,6 +49,9 @@ type Stage struct {
 
 	stops   bool // Bad input ends it, so no | may hide its exit code.
 	spreads bool // It prints JSON values over several lines.
+
+	squeezes   bool // It would be Each, but for an empty line that it may print at the start of a block.
+	dropsEmpty bool // It drops the empty lines, and does nothing else.
 }
 
 // Stages parses one command line. A plain pipeline a | b | c gives one Stage for each run of commands of one scope.
@@ -119,6 +122,7 @@ func joins(a, b Stage) bool {
 // join is the Stage of a | b.
 func join(a, b Stage) Stage {
 	b.Name, b.spreads = a.Name, a.spreads || b.spreads
+	b.squeezes, b.dropsEmpty = false, false
 	if !strings.Contains(a.Why, b.Why) {
 		a.Why += "; " + b.Why
 	}

@@ -14,6 +14,9 @@ func ofPipeline(parts []*syntax.Stmt) []Stage {
 	stages := make([]Stage, len(parts))
 	for i, part := range parts {
 		stages[i] = ofStatement(part)
+		if i > 0 && stages[i-1].squeezes && stages[i].Scope == Each && stages[i].dropsEmpty {
+			stages[i-1].Scope, stages[i-1].Why = Each, "tr treats each line alone once the empty lines are dropped"
+		}
 	}
 	Chain(stages)
 	return stages
@@ -73,6 +76,7 @@ func ofStatement(stmt *syntax.Stmt) Stage {
 		return once(s.Name, "! and & change the exit code")
 	}
 	for _, r := range stmt.Redirs {
+		s.squeezes = false
 		if s.Scope != Whole && (opensFile(r) || s.Scope == Each && r.Op == syntax.DplOut) {
 			return once(s.Name, "the command has the redirection "+r.Op.String())
 		}

@@ -10,7 +10,9 @@ import (
 
 // toolNamed returns the function that judges a tool, or nil for a program that the table does not know.
 func toolNamed(name string) func(*Command) {
-	name = strings.TrimRight(name, "0123456789.") // Interpreters have versions in their names.
+	if bare := strings.TrimRight(name, "0123456789."); listed("python pypy ruby perl php lua", bare) {
+		name = bare
+	}
 	if listed("ggrep gsed gtr gcut gsort guniq ghead gtail gwc gtac gcat gshuf gpaste", name) {
 		name = name[1:] // These are the GNU tools on macOS and BSD.
 	}
@@ -35,7 +37,7 @@ func toolNamed(name string) func(*Command) {
 		return interpreter
 	case "xargs":
 		return xargs
-	case "gzip", "pigz", "zstd", "xz", "bzip", "pbzip", "lbzip":
+	case "gzip", "pigz", "zstd", "xz", "bzip2", "pbzip2", "lbzip2":
 		return compressor
 	case "cat":
 		return flags{
@@ -61,25 +63,25 @@ func toolNamed(name string) func(*Command) {
 	}
 	for _, group := range wholeTools {
 		if listed(group.names, name) {
-			return func(c *Command) { group.verdict(c, group.phrase) }
+			return func(c *Command) { group.verdict(c, group.phrase); c.Always = true }
 		}
 	}
 	return nil
 }
 
-// wholeTools never treat each line alone, whatever their flags. The names lack the digits at their ends.
+// wholeTools never treat each line alone, whatever their flags.
 var wholeTools = []struct {
 	verdict       func(*Command, string)
 	phrase, names string
 }{
 	{(*Command).whole, "needs all lines", "sort tsort tac shuf wc column ptx sponge datamash"},
 	{(*Command).whole, "counts lines", "head tail nl pr split csplit"},
-	{(*Command).whole, "compares or joins lines", "uniq comm join paste fmt diff sdiff cmp patch"},
-	{(*Command).whole, "sums all bytes", "sum cksum md md5sum b2sum b3sum shasum sha1sum sha224sum sha256sum sha384sum sha512sum xxhsum"},
-	{(*Command).whole, "works on bytes, not lines", "base basenc od xxd hexdump hd dd strings uuencode uudecode openssl gpg tar cpio zip"},
-	{(*Command).whole, "reads one compressed stream", "gunzip zcat gzcat unpigz unzstd zstdcat unxz xzcat bunzip bzcat unlz lz4cat lzcat funzip"},
-	{(*Command).whole, "writes one compressed stream", "lz lzma lzip lzop brotli compress"},
-	{(*Command).doubt, "may keep state across lines", "col colrm colcrt ul look more less pv bc dc m ed dos2unix unix2dos recode " +
+	{(*Command).whole, "compares or joins lines", "uniq comm join paste fmt diff diff3 sdiff cmp patch"},
+	{(*Command).whole, "sums all bytes", "sum cksum md5 md5sum b2sum b3sum shasum sha1sum sha224sum sha256sum sha384sum sha512sum xxhsum"},
+	{(*Command).whole, "works on bytes, not lines", "base32 base64 basenc od xxd hexdump hd dd strings uuencode uudecode openssl gpg tar cpio zip"},
+	{(*Command).whole, "reads one compressed stream", "gunzip zcat gzcat unpigz unzstd zstdcat unxz xzcat bunzip2 bzcat unlz4 lz4cat lzcat funzip"},
+	{(*Command).whole, "writes one compressed stream", "lz4 lzma lzip lzop brotli compress"},
+	{(*Command).doubt, "may keep state across lines", "col colrm colcrt ul look more less pv bc dc m4 ed dos2unix unix2dos recode " +
 		"mlr yq xmllint csvcut csvgrep csvsort csvstat csvlook xsv qsv"},
 	{(*Command).apart, "does not filter lines", "echo printf seq yes true false : test [ read exit return break continue eval set cd " +
 		"export unset ulimit umask trap wait shift sleep date expr ls dir vdir find du df stat pwd printenv id whoami groups logname " +
@@ -123,7 +125,7 @@ func (c *Command) search(f flags) {
 	case len(g.operands) == 0:
 		c.apart("has no pattern")
 	default:
-		c.reads(g.operands[1:])
+		c.dropsEmpty = c.reads(g.operands[1:]) && (slices.Equal(c.args, []string{"."}) || slices.Equal(c.args, []string{"-v", "^$"}))
 	}
 }
 

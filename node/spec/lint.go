@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/shell"
 	"weir/topology"
 )
 
@@ -86,7 +87,7 @@ func (f *flow) lint() []Problem {
 		for _, text := range slices.Concat(f.lintWhole(name), f.lintFiles(name), f.lintGather(name), f.lintDocuments(name)) {
 			add(SeverityError, "%s", text)
 		}
-		for _, text := range slices.Concat(r.lint(f.onlyFiles(name)), f.lintInput(name)) {
+		for _, text := range slices.Concat(f.lintAcross(name), r.lint(), f.lintInput(name)) {
 			add(SeverityWarning, "%s", text)
 		}
 	}
@@ -121,29 +122,56 @@ func (f *flow) lintWhole(name string) (texts []string) {
 	return texts
 }
 
-// lint returns what may surprise about a role's program; files says that it gets whole files only.
-func (r Role) lint(files bool) []string {
-	var texts []string
-	stays := r.Mode == topology.KindLine || r.Mode == topology.KindFrame
-	needsAll := blockwise(r.Exec, r.Sh)
-	if files || r.Mode == topology.KindWhole {
-		needsAll = nil // it has them
+// lintAcross returns a warning for each program that does not treat each line alone, where it gets only some of the lines.
+func (f *flow) lintAcross(name string) (texts []string) {
+	r := f.Roles[name]
+	if r.Sink != nil {
+		if file := shell.Overwritten(r.Sink.Exec, r.Sink.Sh); file != "" {
+			return []string{fmt.Sprintf("overwrites %s for each batch of lines, so only the last batch stays: append, as >> and "+
+				"tee -a do, or write sink: {file: %s}", file, file)}
+		}
+		return nil
 	}
-	for _, name := range needsAll {
-		if stays {
-			texts = append(texts, fmt.Sprintf("runs %s, which in mode: %s must answer each line alone, and does not: %s", name, r.Mode, afterwards))
-		} else {
-			texts = append(texts, fmt.Sprintf("runs %s, which sees one block of lines at a time, not all of them: %s", name, afterwards))
+	if f.onlyFiles(name) || r.Mode == topology.KindWhole {
+		return nil
+	}
+	for _, c := range shell.Commands(r.Exec, r.Sh) {
+		text, why := "", " ("+c.Why+")"
+		if c.Always {
+			why = ""
+		}
+		switch {
+		case !c.Across:
+		case r.Mode == topology.KindLine || r.Mode == topology.KindFrame:
+			if !c.Doubt && (c.Always || r.Procs != 1 || r.Nodes > 1) { // One process that stays sees all lines.
+				text = fmt.Sprintf("runs %s, which in mode: %s must answer each line alone, and does not%s: %s", c.Name, r.Mode, why, afterwards)
+			}
+		case !c.Doubt:
+			text = fmt.Sprintf("runs %s, which sees one block of lines at a time, not all of them%s: %s", c.Name, why, afterwards)
+		case f.written[name].Mode == "" && f.blocksFrom(name) != "":
+			text = fmt.Sprintf("runs %s, which sees one block of lines at a time and may need all of them%s: %s, and mode: each "+
+				"says that blocks are meant", c.Name, why, afterwards)
+		}
+		if text != "" && !slices.Contains(texts, text) {
+			texts = append(texts, text)
 		}
 	}
-	if cut(r.Sh) {
+	return texts
+}
+
+// lint returns what else may surprise about a role's program.
+func (r Role) lint() []string {
+	var texts []string
+	stays := r.Mode == topology.KindLine || r.Mode == topology.KindFrame
+	if !strings.Contains(r.Sh, "\n") && shell.EndsInQuotes(r.Sh) {
 		texts = append(texts, "has an sh that ends within quotes: in YAML a # behind a space begins a comment, so write the text below sh: |")
 	}
 	if !stays {
 		return texts
 	}
-	dropping := named(commands(r.Exec, r.Sh), filters...)
-	if r.Mode == topology.KindLine && silentJQ(commands(r.Exec, r.Sh)) {
+	cs := shell.Commands(r.Exec, r.Sh)
+	dropping := named(cs, func(c shell.Command) bool { return len(c.OK) > 0 })
+	if r.Mode == topology.KindLine && silentJQ(cs) {
 		texts = append(texts, "runs jq, which answers nothing to a line that its filter fails on or leaves out: write try (FILTER) "+
 			"catch null, or use mode: each")
 	}

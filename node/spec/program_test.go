@@ -61,22 +61,6 @@ func TestDefaultOK(t *testing.T) {
 	}
 }
 
-func TestBlockwise(t *testing.T) {
-	for sh, want := range map[string][]string{
-		"sort | uniq -c | sort -n": {"sort", "uniq"},
-		"/usr/bin/wc -l":           {"wc"},
-		"cut -f1 | head -3":        {"head"},
-		"echo sort":                nil,
-		"tac && tail -n 1":         {"tac", "tail"},
-		"sort > sorted; cat":       {"sort"},
-		"grep $(sort x | head -1)": nil,
-	} {
-		if got := blockwise(nil, sh); !slices.Equal(got, want) {
-			t.Errorf("blockwise(%q) = %v, want %v", sh, got, want)
-		}
-	}
-}
-
 func TestNearest(t *testing.T) {
 	words := []string{"capacity", "exec", "mode", "nodes", "sh", "sink", "tap"}
 	for word, want := range map[string]string{
