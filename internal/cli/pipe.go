@@ -1,20 +1,19 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"os"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
-	"weir/node/api"
-	"weir/node/spec"
+	"weir/internal/filter"
 	"weir/topology"
 )
 
@@ -22,14 +21,21 @@ import (
 type pipeConfig struct {
 	Commands  []string
 	Procs     int // of each command at once
-	Ordered   bool
+	Unordered bool
+	Whole     []int // numbers of commands, from 1
+	Each      []int
+	Explain   bool
 	RecordMax byteSize
 	Memory    byteSize
 	LogLevel  slog.Level
 }
 
-// pipeName is the pipeline that `pipe` makes, and its one node.
+// pipeName is what the commands of `pipe` are told of their pipeline and their node.
 const pipeName = "pipe"
+
+// pipeGrace is how long `pipe` waits for its commands after an interrupt. They are killed after 2 s, but nothing ends a write to a
+// stdout that is not read.
+const pipeGrace = 3 * time.Second
 
 // recordMaxDefault is the most a line may hold, in bytes.
 const recordMaxDefault byteSize = 1 << 20
@@ -43,12 +49,17 @@ func newPipe() *cobra.Command {
 	}
 	cmd := &cobra.Command{
 		Use:   "pipe 'CMD' ['CMD' ...]",
-		Short: "Run stdin through programs to stdout, several processes of each at once",
-		Long: `pipe reads lines from stdin, runs them through each command in turn, and writes what the last one
-prints to stdout. Each command is run by sh -c for a block of lines, in several processes at once. So
-blocks may change places, but the lines of a block stay together. With --ordered no block does. A command
-must treat each line alone, as grep, sed, cut, tr and awk do and sort does not.`,
-		Example: `  weir pipe 'grep -v ^#' 'tr a-z A-Z' <hosts`,
+		Short: "Run stdin through commands to stdout as a shell does, but in parallel",
+		Long: `pipe prints what the shell prints for CMD | CMD | ..., and each CMD may be a pipeline itself.
+
+A command that treats each line alone, as grep, cut and most uses of sed, awk and jq do, runs on blocks
+of lines in several processes at once. One that needs the whole stream, as sort, uniq, head and wc do,
+runs once. A program that weir does not know runs in parallel: give --whole if it must see all lines.
+--explain shows which is which, and numbers the commands for --whole and --each.
+
+If a command fails, pipe exits with its code. A grep that finds nothing is no failure, except with -q.`,
+		Example: `  weir pipe 'grep -v ^#' 'tr a-z A-Z' <hosts
+  weir pipe 'jq -r .user | sort | uniq -c' <events.jsonl`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return errors.New("pipe takes at least one command")
@@ -61,8 +72,12 @@ must treat each line alone, as grep, sed, cut, tr and awk do and sort does not.`
 	}
 	flags := cmd.Flags()
 	flags.IntVarP(&cfg.Procs, "procs", "j", cfg.Procs, "run `NUMBER` processes of each command at once")
-	flags.BoolVar(&cfg.Ordered, "ordered", false, "write what comes of the lines in the order of stdin")
-	flags.Var(&cfg.RecordMax, "record-max", "how long a line may be")
+	ordered := flags.Bool("ordered", false, "keep the order of stdin, which is the default")
+	flags.BoolVar(&cfg.Unordered, "unordered", false, "let blocks of lines change places, except upstream of a command that runs once")
+	flags.IntSliceVar(&cfg.Whole, "whole", nil, "run command `N` once, over the whole stream; may be given several times")
+	flags.IntSliceVar(&cfg.Each, "each", nil, "run command `N` in parallel, on blocks of lines; may be given several times")
+	flags.BoolVar(&cfg.Explain, "explain", false, "show how each command would run, and run nothing")
+	flags.Var(&cfg.RecordMax, "record-max", "how long a line may be; from a longer one on, a command runs once")
 	flags.Var(&cfg.Memory, "memory", "how much may be in flight")
 	addLogLevel(cmd, &cfg.LogLevel)
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
@@ -70,52 +85,50 @@ must treat each line alone, as grep, sed, cut, tr and awk do and sort does not.`
 		if cfg.Procs < 1 || cfg.Procs > procsMax {
 			return &exitError{exitUsage, fmt.Errorf("-j %d: choose 1 to %d", cfg.Procs, procsMax)}
 		}
-		f, err := pipeFile(cfg)
-		if err != nil {
-			return &exitError{exitConfig, err}
+		if *ordered && cfg.Unordered {
+			return &exitError{exitUsage, errors.New("--ordered and --unordered: leave one of both out")}
 		}
-		log := slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: cfg.LogLevel})
-		return (&here{file: f, memory: cfg.Memory, log: log, show: func(api.Status) {}}).run(cmd)
+		if cfg.RecordMax > topology.RecordBytesCeiling {
+			return &exitError{exitConfig, fmt.Errorf("record-max is %d bytes, it can be up to %d", cfg.RecordMax, topology.RecordBytesCeiling)}
+		}
+		plan, err := planPipe(cfg)
+		if err != nil {
+			return &exitError{exitUsage, err}
+		}
+		if cfg.Explain {
+			return explainPipe(cmd.OutOrStdout(), cfg, plan)
+		}
+		return pipe(cmd, cfg, plan)
 	})
 	return cmd
 }
 
-// pipeFile is the pipeline file that the commands stand for.
-func pipeFile(cfg pipeConfig) (*spec.File, error) {
-	f := &spec.File{
-		Pipeline: topology.Pipeline{Name: pipeName, RecordMax: int(min(cfg.RecordMax, math.MaxInt))},
-		Roles:    map[string]spec.Role{"stdin": {Tap: &spec.Tap{Stdin: true}}},
+// pipe runs the segments from stdin to stdout.
+func pipe(cmd *cobra.Command, cfg pipeConfig, plan []segment) error {
+	log := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: cfg.LogLevel}))
+	var steps []filter.Step
+	if _, terminal := onScreen(os.Stdin).(screen); terminal && plan[0].whole() {
+		steps = append(steps, filter.Copy())
 	}
-	graph := topology.New().From("stdin")
-	for _, cmd := range cfg.Commands {
-		name := roleName(cmd, f.Roles)
-		f.Roles[name] = spec.Role{Sh: cmd, Procs: cfg.Procs}
-		graph.To(name)
-	}
-	f.Roles["stdout"] = spec.Role{Sink: &spec.Sink{Stdout: true}, Order: cfg.Ordered}
-	var err error
-	if f.Pipeline.Graph, err = graph.To("stdout").Graph(); err != nil {
-		return nil, err
-	}
-	if f.Dir, err = os.Getwd(); err != nil {
-		return nil, fmt.Errorf("find the current directory: %w", err)
-	}
-	return f, f.Resolve()
-}
-
-// roleName names a command's role for its program, as far as a role may be called that and no
-// other is.
-func roleName(cmd string, taken map[string]spec.Role) string {
-	first, _, _ := strings.Cut(strings.TrimSpace(cmd), " ")
-	base := filepath.Base(first)
-	if topology.CheckName(base) != nil || base == "stdout" {
-		base = "command"
-	}
-	name := base
-	for i := 2; ; i++ {
-		if _, ok := taken[name]; !ok {
-			return name
+	for _, seg := range plan {
+		step, err := seg.step(cfg, log)
+		if err != nil {
+			return err
 		}
-		name = fmt.Sprintf("%s-%d", base, i)
+		steps = append(steps, step)
 	}
+	ctx, stop := drainOnSignal(cmd.Context(), false, func() {})
+	defer stop()
+	ended := make(chan error, 1)                                              // length 1: nobody may wait any more
+	go func() { ended <- filter.Chain(ctx, os.Stdin, os.Stdout, steps...) }() // ended by ctx, or with this process
+	select {
+	case err := <-ended:
+		return err
+	case <-ctx.Done():
+	}
+	select {
+	case <-ended:
+	case <-time.After(pipeGrace):
+	}
+	return context.Cause(ctx)
 }

@@ -3,40 +3,13 @@ package cli
 import (
 	"context"
 	"errors"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"weir/node"
 	"weir/node/api"
-	"weir/node/spec"
 )
-
-func TestPipeFile(t *testing.T) {
-	f, err := pipeFile(pipeConfig{Commands: []string{"grep -v ^#", "tr a-z A-Z", " grep x ", "/bin/cat", "FOO=1 sed p", "stdin"}, Procs: 3, RecordMax: 1 << 22})
-	if err != nil {
-		t.Fatal(err)
-	}
-	want := "stdin grep tr grep-2 cat command stdin-2 stdout"
-	if got := strings.Join(f.Pipeline.Graph.Roles(), " "); got != want {
-		t.Errorf("roles %s, want %s", got, want)
-	}
-	grep := f.Roles["grep"]
-	if grep.Sh != "grep -v ^#" || grep.Procs != 3 || len(grep.OK) != 2 {
-		t.Errorf("role grep is %+v", grep)
-	}
-	if f.Roles["stdin"].Records != "block" || f.Pipeline.RecordMax != 1<<22 {
-		t.Errorf("records %q, record-max %d", f.Roles["stdin"].Records, f.Pipeline.RecordMax)
-	}
-	if ps := f.Lint(); len(ps) != 0 {
-		t.Errorf("lint: %v", ps)
-	}
-	f, err = pipeFile(pipeConfig{Commands: []string{"sort"}})
-	if ps := f.Lint(); err != nil || len(ps) != 1 || ps[0].Severity != spec.SeverityWarning {
-		t.Errorf("sort: %v, %v; want a warning", err, ps)
-	}
-}
 
 // endingNode is a node whose pipeline reaches a state after a while.
 type endingNode struct {

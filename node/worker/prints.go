@@ -45,14 +45,15 @@ func Prints(cfg Config) (func(ctx context.Context, stdout *os.File, rest func() 
 }
 
 // Reads returns a function that runs the program once, with stdin as its whole input, and returns when it has ended. stdin and
-// stdout are files of the caller. Errors are those of Prints; exit code 75 is a stream.Retry.
+// stdout are files of the caller. Errors are those of Prints; exit code 75 is a stream.Retry. Several goroutines may call it.
 func Reads(cfg Config) (func(ctx context.Context, stdin, stdout *os.File) error, error) {
 	p, err := newProgram(cfg)
 	if err != nil {
 		return nil, err
 	}
-	errs := new(tail)
 	return func(ctx context.Context, stdin, stdout *os.File) error {
+		errs := p.tails.Get().(*tail)
+		defer p.tails.Put(errs)
 		cmd := p.command(ctx)
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, stdout, errs
 		errs.begin(p.stderr, func([]byte) {})
@@ -70,4 +71,10 @@ func Reads(cfg Config) (func(ctx context.Context, stdin, stdout *os.File) error,
 		}
 		return nil
 	}, nil
+}
+
+// Feed writes body to the pipe from which a program reads, and wakes up less often for that than a plain Write does.
+func Feed(pipe *os.File, body []byte) error {
+	_, err := (&input{body: body, exact: true}).WriteTo(pipe)
+	return err
 }

@@ -1,0 +1,132 @@
+// Package filter runs commands as a shell pipeline does, to the byte. It runs those that treat each line alone in parallel.
+//
+//	stdin ──> Parallel ──pipe──> Once ──pipe──> Parallel ──> stdout      a Chain of Steps
+//
+//	Parallel:  tap ──blocks of lines──> commands, several at once ──pieces of output──> sink, in the order of the blocks
+//
+// A Parallel step is a weir pipeline on a node of its own in this process. A Chain has a goroutine for each step, and waits for them all.
+package filter
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"weir/node/pipes"
+	"weir/node/tap"
+	"weir/node/worker"
+	"weir/stream"
+)
+
+// Step is a part of a Chain.
+type Step struct {
+	// Run reads in and writes out, and closes neither.
+	Run func(ctx context.Context, in, out *os.File) error
+	// Pure says that the step does nothing but print. It is stopped as soon as the next step has ended. Any other step learns that
+	// from its next write, as in a shell.
+	Pure bool
+}
+
+// Chain runs the steps at once, joined by pipes, until all have ended. It returns the error of the first step that has one. An error
+// does not count if the next step had ended before, as head does, unless there was no program to run.
+func Chain(ctx context.Context, in, out *os.File, steps ...Step) error {
+	ins, outs := []*os.File{in}, []*os.File(nil)
+	for range steps[1:] {
+		r, w, err := os.Pipe()
+		if err != nil {
+			for _, f := range slices.Concat(ins[1:], outs) {
+				_ = f.Close() // it was not used
+			}
+			return stream.Retry(0, err)
+		}
+		ins, outs = append(ins, r), append(outs, w)
+	}
+	outs = append(outs, out)
+
+	var all sync.WaitGroup
+	errs, ended := make([]error, len(steps)), make([]atomic.Bool, len(steps)+1)
+	stopUpstream := func() {}
+	for i, step := range steps {
+		ctx, stop := context.WithCancel(ctx)
+		defer stop()
+		done := stopUpstream
+		if stopUpstream = func() {}; step.Pure {
+			stopUpstream = stop
+		}
+		all.Go(func() {
+			err := step.Run(ctx, ins[i], outs[i])
+			if _, missing := errors.AsType[*stream.ConfigError](err); missing || !ended[i+1].Load() {
+				errs[i] = err
+			}
+			ended[i].Store(true) // before the neighbours can notice
+			if done(); i > 0 {
+				_ = ins[i].Close() // it was only read
+			}
+			if i < len(steps)-1 {
+				_ = outs[i].Close() // a pipe has all that was written
+			}
+		})
+	}
+	all.Wait()
+	return cmp.Or(context.Cause(ctx), cmp.Or(errs...))
+}
+
+// Once returns a step that runs a command once, by sh -c. Its error is a *Failure if the command fails.
+func Once(cfg worker.Config) (Step, error) {
+	run, err := worker.Reads(cfg)
+	return Step{Run: func(ctx context.Context, in, out *os.File) error {
+		pipes.Grow(out)
+		err := run(ctx, in, out)
+		exit, ok := errors.AsType[*worker.ExitError](err)
+		if !ok {
+			return err
+		}
+		exit.Name = cfg.Role // not sh
+		if _, missing := errors.AsType[*stream.ConfigError](err); missing {
+			return err
+		}
+		if exit.Code < 0 {
+			return &Failure{Code: exitSignal + int(exit.Signal), Reason: exit.Error()}
+		}
+		return &Failure{Code: exit.Code, Reason: exit.Error()}
+	}}, err
+}
+
+// Copy returns a step that passes its input on. A command runs in a process group of its own, so it needs one to read a terminal.
+func Copy() Step {
+	return Step{Pure: true, Run: func(ctx context.Context, in, out *os.File) error {
+		return tap.NewCutter(in, tap.Config{}).Rest(ctx, out)
+	}}
+}
+
+// Exit codes that mean something to a shell, or by sysexits.h.
+const (
+	exitData     = 65
+	exitTempfail = 75
+	exitSignal   = 128 // and the number of the signal
+)
+
+// Failure says that a command has failed.
+type Failure struct {
+	Code   int // as a shell has it in $?
+	Reason string
+}
+
+func (f *Failure) Error() string { return f.Reason }
+
+// ExitCode is that of the command.
+func (f *Failure) ExitCode() int { return f.Code }
+
+// on adds which lines of its input the command had. The numbers in its own message count from the first of them.
+func (f *Failure) on(first, last int64) *Failure {
+	lines := fmt.Sprintf("lines %d to %d", first, last)
+	if first == last {
+		lines = fmt.Sprintf("line %d", first)
+	}
+	return &Failure{Code: f.Code, Reason: fmt.Sprintf("on %s: %s", lines, f.Reason)}
+}

@@ -1,0 +1,152 @@
+package filter
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+
+	"weir/stream"
+)
+
+// sink writes the output of one block after the other. That of the block whose turn it is passes through, and the others wait here. An
+// ordered role would not do: it gets nothing of a block before the commands have ended, so all their output would have to fit into memory.
+// The pieces of a block come in order, since they take one link.
+type sink struct {
+	*segment
+	out *os.File
+
+	turn    uint64             // the block whose output is written
+	begun   bool               // some of that is
+	waiting map[uint64]*output // by block
+	held    int64              // bytes of these in memory
+	broken  error
+}
+
+// output is what has come of a block before its turn.
+type output struct {
+	pieces [][]byte
+	file   *os.File // has what follows the pieces; nil: there is none
+	bytes  int64    // of both
+	ended  bool
+	failed *Failure
+}
+
+// Load has nothing: no record comes twice.
+func (*sink) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
+
+// Write takes pieces. Its first error ends the run.
+func (s *sink) Write(_ context.Context, rs []stream.Record, _ stream.Seen) error {
+	for i := 0; i < len(rs) && s.broken == nil; i++ {
+		if s.broken = s.take(&rs[i]); s.broken != nil {
+			s.end(s.broken)
+		}
+	}
+	return nil // else the node would report the error too
+}
+
+// take writes or keeps a piece, and then writes all whose turn has come.
+func (s *sink) take(r *stream.Record) error {
+	o := s.waiting[r.ID.Seq]
+	if o == nil {
+		o = new(output)
+		s.waiting[r.ID.Seq] = o
+	}
+	if exit, ended := r.Header[headerExit]; ended {
+		o.ended = true
+		if code, _ := strconv.Atoi(exit); code != 0 {
+			o.failed = &Failure{Code: code, Reason: r.Header[headerReason]}
+		}
+	}
+	if s.cfg.Unordered && !s.begun {
+		s.turn = r.ID.Seq
+	}
+	if r.ID.Seq != s.turn {
+		return s.keep(o, r.Body)
+	}
+	if _, err := s.out.Write(r.Body); err != nil {
+		return err
+	}
+	s.passed += int64(len(r.Body))
+	for s.begun = true; o.ended; s.begun = true {
+		if err := s.written(s.turn, o.failed); err != nil {
+			return err
+		}
+		delete(s.waiting, s.turn)
+		if o = s.advance(); o == nil {
+			return nil
+		}
+		if err := s.write(o); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// advance gives the turn to the next block, and returns what has come of it; nil: nothing has.
+func (s *sink) advance() *output {
+	s.turn, s.begun = s.turn+1, false
+	if s.cfg.Unordered {
+		for seq, o := range s.waiting {
+			if s.turn = seq; o.ended {
+				break
+			}
+		}
+	}
+	return s.waiting[s.turn]
+}
+
+// keep keeps a piece in memory, or in a file without a name if too much is there.
+func (s *sink) keep(o *output, piece []byte) (err error) {
+	o.bytes += int64(len(piece))
+	if o.file == nil && s.held+int64(len(piece)) <= s.cfg.Memory/2 || len(piece) == 0 {
+		o.pieces, s.held = append(o.pieces, bytes.Clone(piece)), s.held+int64(len(piece))
+		return nil
+	}
+	if o.file == nil {
+		if o.file, err = os.CreateTemp("", "weir-"); err == nil {
+			err = os.Remove(o.file.Name())
+		}
+	}
+	if err == nil {
+		_, err = o.file.Write(piece)
+	}
+	if err != nil {
+		return fmt.Errorf("keep output until its turn: %w: set TMPDIR, or raise --memory", err)
+	}
+	return nil
+}
+
+// write writes what was kept of a block.
+func (s *sink) write(o *output) error {
+	s.passed += o.bytes
+	for _, piece := range o.pieces {
+		s.held -= int64(len(piece))
+		if _, err := s.out.Write(piece); err != nil {
+			return err
+		}
+	}
+	if o.pieces = nil; o.file == nil {
+		return nil
+	}
+	_, err := o.file.Seek(0, io.SeekStart)
+	if err == nil {
+		_, err = io.Copy(s.out, o.file)
+	}
+	err, o.file = errors.Join(err, o.file.Close()), nil
+	return err
+}
+
+// Close drops what still waits.
+func (s *sink) Close() error {
+	for _, o := range s.waiting {
+		if o.file != nil {
+			_ = o.file.Close() // nobody needs it
+		}
+	}
+	clear(s.waiting)
+	return nil
+}

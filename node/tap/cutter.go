@@ -1,0 +1,74 @@
+package tap
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"os"
+
+	"weir/node/pipes"
+)
+
+// ErrNoLines says that the rest of a Cutter's input cannot be cut into lines.
+var ErrNoLines = errors.New("the input is binary, or has a line above record-max")
+
+// Cutter cuts a pipe or a file into blocks of whole lines, of the sizes that Stdin gives them. Unlike a tap it adds nothing and drops
+// nothing: the blocks, and then what Rest writes, are the input to the byte. One goroutine uses it.
+type Cutter struct {
+	// Binary has the Cutter go on in spite of zero bytes.
+	Binary bool
+
+	lines reader
+	src   *stdin
+	zero  bool // the input has a zero byte
+}
+
+// NewCutter returns a Cutter of f, which it never closes. Only RecordMax, Workers and BlockMax of cfg apply.
+func NewCutter(f *os.File, cfg Config) *Cutter {
+	pipes.Grow(f)
+	src := &stdin{r: f, file: f}
+	if cfg.Block = true; cfg.Workers > 0 {
+		src.planFor(cfg)
+	}
+	return &Cutter{lines: reader{src: src, rule: cfg.rule(cutRead)}, src: src}
+}
+
+// Next returns the next block, which is the caller's until the next call. Only the last block may lack its final newline. Next returns
+// io.EOF at the end, and ErrNoLines once it has read a zero byte or comes to a line above RecordMax.
+func (c *Cutter) Next(ctx context.Context) ([]byte, error) {
+	for r := &c.lines; ; {
+		pending := r.buf[r.head:]
+		switch n, ok := r.rule.next(pending, r.before, r.ended); {
+		case !ok || c.zero:
+			return nil, ErrNoLines
+		case n > 0:
+			r.head, r.before = r.head+n, r.before+int64(n)
+			c.src.take(pending[:n])
+			return pending[:n], nil
+		case r.ended:
+			return nil, io.EOF
+		}
+		if err := r.fill(ctx); err != nil {
+			return nil, err
+		}
+		c.zero = !c.Binary && bytes.IndexByte(r.buf[r.head+len(pending):], 0) >= 0
+	}
+}
+
+// Rest writes all input that no block has had to w. It waits for more only as long as ctx lasts.
+func (c *Cutter) Rest(ctx context.Context, w io.Writer) error {
+	buf := make([]byte, readMin)
+	for p := c.lines.buf[c.lines.head:]; ; {
+		if _, err := w.Write(p); err != nil {
+			return err
+		}
+		n, err := c.src.readOnce(ctx, buf)
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		p = buf[:n]
+	}
+}
