@@ -47,7 +47,7 @@ var steps = map[string]struct {
 }{
 	"jq": {Config{JQ: ".a[]"}, block("", `{"a":[1,"x"]}`, `{"a":[]}`, `{"a":[{}]}`), ports{"": {"1\n\"x\"\n{}"}}, nil},
 	"blank lines and marks": {
-		Config{JQ: ".a"}, block("1", "\ufeff{\"a\":1}\r", "", " \t\r", "\ufeff", "x", "\ufeff{\"a\":2}", ""),
+		Config{JQ: ".a"}, block("1", "\ufeff{\"a\":1}\r", "", " \t\r", "\ufeff", "x", "\ufeff\ufeff{\"a\":2}", ""),
 		ports{"": {"1\n2"}}, []string{"x | line 5 of the input: no JSON…"},
 	},
 	"documents over several lines": {

@@ -146,6 +146,9 @@ func (w *worker) line(ctx context.Context, line []byte) error {
 		return nil
 	}
 	text := field.Trim(line)
+	for size := len(line); len(text) < size; { // an empty file leaves its mark before that of the next one
+		size, text = len(text), field.Trim(text)
+	}
 	if w.blank(text) {
 		return nil
 	}
