@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/glob"
 	"weir/topology"
 )
 
@@ -95,10 +96,16 @@ func (f *flow) onlyFiles(role string) bool {
 	return f.filesFrom(role) != "" && f.tap(role, "text", func(tap string) bool { return f.Roles[tap].Records != "file" }) == ""
 }
 
-// oneDirectory reports whether all files that a pattern matches are in one directory.
-func oneDirectory(glob string) bool {
-	dir := strings.LastIndexByte(glob, '/')
-	return !strings.ContainsAny(glob[:max(dir, 0)], "*?[")
+// oneDirectory reports whether all files that the patterns match are in one directory.
+func oneDirectory(patterns []string) bool {
+	dirs := make(map[string]bool)
+	for _, word := range words(patterns) {
+		dir, plain := glob.Prefix(filepath.Dir(word))
+		if dirs[dir] = true; !plain {
+			return false
+		}
+	}
+	return len(dirs) <= 1
 }
 
 // sameNames returns the tap whose files a sink may give the same name, as they are in several directories; "" = none.
@@ -111,17 +118,18 @@ func (f *flow) sameNames(role string) string {
 	}
 	return f.tap(role, "directories", func(tap string) bool {
 		globs := f.Roles[tap].Tap.Glob
-		return len(globs) > 1 || slices.ContainsFunc(globs, func(glob string) bool { return !oneDirectory(glob) })
+		return len(globs) > 1 || !oneDirectory(globs)
 	})
 }
 
 // sinksMatched returns the sinks whose files one of the patterns matches, sorted.
 func (f *flow) sinksMatched(globs []string) (sinks []string) {
-	for _, glob := range globs {
-		literal := strings.TrimSuffix(glob[:strings.IndexAny(glob+"*", `*?[\`)], "/") // a/** matches a
+	for _, word := range words(globs) {
+		literal, _ := glob.Prefix(word)
+		literal = strings.TrimSuffix(literal, "/") // a/** matches a
 		i, _ := slices.BinarySearchFunc(f.sinks, literal, func(w written, path string) int { return strings.Compare(w.path, path) })
 		for ; i < len(f.sinks) && strings.HasPrefix(f.sinks[i].path, literal); i++ {
-			if matches(glob, f.sinks[i].path) {
+			if glob.Match(word, f.sinks[i].path) {
 				sinks = append(sinks, f.sinks[i].role)
 			}
 		}

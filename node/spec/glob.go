@@ -1,17 +1,14 @@
 package spec
 
 import (
-	"errors"
-	"fmt"
-	"path"
-	"slices"
-	"strings"
+	"os"
+	"path/filepath"
+
+	"weir/internal/glob"
 )
 
 // Literal is a pattern of a glob that matches only this path.
-func Literal(path string) string {
-	return strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`).Replace(path)
-}
+func Literal(path string) string { return glob.Quote(path) }
 
 // globs reads a pattern or a list of them.
 func (d *decoder) globs(n yamlNode) ([]string, error) {
@@ -24,7 +21,7 @@ func (d *decoder) globs(n yamlNode) ([]string, error) {
 	}
 	var globs []string
 	for _, v := range values {
-		g, err := d.path(v, "glob")
+		g, err := d.pattern(v)
 		if err != nil {
 			return nil, err
 		}
@@ -36,43 +33,38 @@ func (d *decoder) globs(n yamlNode) ([]string, error) {
 	return globs, nil
 }
 
-// CheckGlob returns what is wrong with the pattern of a glob, on any machine.
-func CheckGlob(pattern string) error {
-	if pattern == "" {
-		return errors.New("the pattern is empty")
+// pattern reads one pattern. The name of the file's directory is no pattern, nor is a variable's value that names a directory or a file.
+func (d *decoder) pattern(n yamlNode) (string, error) {
+	text, err := d.text(n, "glob")
+	if err != nil {
+		return "", err
 	}
-	for seg := range strings.SplitSeq(pattern, "/") {
-		if _, err := path.Match(seg, ""); err != nil {
-			return errors.New("a bracket is not closed, or a backslash is last")
+	pattern, err := d.expandBy(n, text, func(before, value, _ string) string {
+		if quoted := glob.Quote(value); quoted != value {
+			path, _ := glob.Prefix(before)
+			if _, err := os.Lstat(d.join(path + value)); err == nil {
+				return quoted
+			}
 		}
-		if seg != "**" && strings.Contains(seg, "**") {
-			return fmt.Errorf("%q: ** stands alone between slashes", seg)
-		}
+		return value
+	})
+	if err == nil && pattern == "" {
+		_, err = d.expanded(n, "glob") // it says that the value is empty
 	}
-	return nil
+	if err != nil || filepath.IsAbs(pattern) {
+		return pattern, err
+	}
+	return filepath.Join(glob.Quote(d.dir), pattern), nil
 }
 
-// matches reports whether the pattern of a glob matches a path: ** is any number of directories.
-func matches(glob, file string) bool {
-	pattern, parts := strings.Split(glob, "/"), strings.Split(file, "/")
-	i, n, star, from := 0, 0, -1, 0 // star is the last ** so far, which takes parts[from:n]
-	for n < len(parts) {
-		fits := false
-		if i < len(pattern) && pattern[i] != "**" {
-			fits, _ = path.Match(pattern[i], parts[n]) // a wrong pattern is refused before
-		}
-		switch {
-		case i < len(pattern) && pattern[i] == "**":
-			star, from = i, n
-			i++
-		case fits:
-			i, n = i+1, n+1
-		case star < 0:
-			return false
-		default:
-			from++
-			i, n = star+1, from
-		}
+// CheckGlob returns what is wrong with the pattern of a glob, on any machine.
+func CheckGlob(pattern string) error { return glob.Check(pattern) }
+
+// words returns the patterns with their braces expanded.
+func words(patterns []string) (all []string) {
+	for _, pattern := range patterns {
+		some, _ := glob.Words(pattern) // a wrong pattern is refused before
+		all = append(all, some...)
 	}
-	return !slices.ContainsFunc(pattern[i:], func(part string) bool { return part != "**" })
+	return all
 }

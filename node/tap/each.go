@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/glob"
 	"weir/stream"
 )
 
@@ -39,8 +40,8 @@ func (e *FileSizeError) ExitCode() int { return 65 }
 // and a zero byte behind the name: so the next file is the first one that sorts behind it.
 type eachFile struct {
 	tap   *filesTap
-	paths []string // that are left
-	pass  *pass    // its last tasks are those of paths; nil: there is no ledger
+	names []string // of the files that are left, as positions have them
+	pass  *pass    // its last tasks are those of names; nil: there is no ledger
 	place place
 	mark  []byte
 	body  []byte
@@ -51,21 +52,21 @@ func (r *eachFile) Next(ctx context.Context) (stream.Out, stream.Position, error
 	if ctx.Err() != nil {
 		return stream.Out{}, nil, context.Cause(ctx)
 	}
-	if len(r.paths) == 0 {
+	if len(r.names) == 0 {
 		return stream.Out{}, nil, io.EOF
 	}
-	path := r.paths[0]
+	name, path := r.names[0], pathOf(r.names[0])
 	written, err := r.read(path)
 	if r.pass != nil {
-		i := len(r.pass.todo) - len(r.paths)
-		if r.pass.gone(i, err) {
-			r.paths = r.paths[1:]
+		i := len(r.pass.todo) - len(r.names)
+		if r.pass.skips(i, err) {
+			r.names = r.names[1:]
 			return r.Next(ctx)
 		}
 		if err == nil {
 			r.pass.begins(i)
 			r.pass.ends(i, int64(len(r.body)), crc32.Checksum(r.body, castagnoli()))
-			r.place.inode = progress{left: len(r.paths) - 1}.pack()
+			r.place.inode = progress{left: len(r.names) - 1}.pack()
 		}
 	}
 	if err != nil {
@@ -78,13 +79,13 @@ func (r *eachFile) Next(ctx context.Context) (stream.Out, stream.Position, error
 	if origin := r.tap.cfg.Origin; origin != nil {
 		out.Header[headerHost] = origin.Host
 	}
-	r.paths = r.paths[1:]
+	r.names = r.names[1:]
 	r.place.head = head{}
 	if r.place.before == 0 {
 		r.place.head.end = 1 // so that locate refuses the first mark where any file has changed
 	}
 	r.place.before++ // files, not bytes: these may be empty
-	r.place.name = path + "\x00"
+	r.place.name = name + "\x00"
 	r.mark = r.place.append(r.mark[:0])
 	return out, r.mark, nil
 }
@@ -124,8 +125,7 @@ func (r *eachFile) read(path string) (written time.Time, err error) {
 // lead to the file, the deepest such directory counts.
 func (t *filesTap) below(path string) string {
 	below, deepest := ".", -1
-	for _, pattern := range t.patterns {
-		base := filepath.Dir(literal(pattern) + "x")
+	for _, base := range t.bases {
 		rest, err := filepath.Rel(base, filepath.Dir(path))
 		if err == nil && rest != ".." && !strings.HasPrefix(rest, "../") && len(base) > deepest {
 			below, deepest = rest, len(base)
@@ -134,16 +134,16 @@ func (t *filesTap) below(path string) string {
 	return below
 }
 
-// literal is the text of a pattern before its first wildcard.
-func literal(pattern string) string {
-	var text []byte
-	for i := 0; i < len(pattern) && strings.IndexByte("*?[", pattern[i]) < 0; i++ {
-		if pattern[i] == '\\' {
-			i++ // a pattern does not end so: spec.CheckGlob
+// baseOf returns the directory where the wildcards or braces of a pattern begin.
+func baseOf(pattern string) string {
+	words, _ := glob.Words(pattern) // it was checked
+	common, _ := glob.Prefix(words[0])
+	for _, word := range words[1:] {
+		for text, _ := glob.Prefix(word); !strings.HasPrefix(text, common); {
+			common = common[:len(common)-1]
 		}
-		text = append(text, pattern[i])
 	}
-	return string(text)
+	return filepath.Dir(common + "x")
 }
 
 // Done has nothing to do: a mark says all there is to know.

@@ -148,8 +148,12 @@ func TestBelow(t *testing.T) {
 		{"/in/x*/a.png", "/in/xy/a.png", "xy"},
 		{`/in\[1]/**`, "/in[1]/x/a", "x"},
 		{"/in/** /in/x/*", "/in/x/a", "."},
+		{"/in/{x,xy}/*", "/in/xy/a", "xy"},
 	} {
-		tap := &filesTap{patterns: strings.Fields(tc.patterns)}
+		tap := new(filesTap)
+		for pattern := range strings.FieldsSeq(tc.patterns) {
+			tap.bases = append(tap.bases, baseOf(pattern))
+		}
 		if got := tap.below(tc.path); got != tc.want {
 			t.Errorf("%s of %s is in %q, want %q", tc.path, tc.patterns, got, tc.want)
 		}

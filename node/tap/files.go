@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"weir/internal/glob"
 	"weir/stream"
 )
 
@@ -29,7 +30,7 @@ func File(path string, cfg Config) (stream.Tap, error) {
 		return &rangesTap{scope: scope{true, true}, cfg: cfg, path: path, each: rangeBytesMin}, nil
 	}
 	cfg.planned = true
-	return &filesTap{scope: scope{cfg.Shared, true}, cfg: cfg, partition: path, path: path}, nil
+	return &filesTap{scope: scope{cfg.Shared, true}, cfg: cfg, partition: glob.Text(path), path: path}, nil
 }
 
 // filesTap reads files one after the other as one partition. Each file ends with a whole line. A shared glob has several
@@ -40,6 +41,7 @@ type filesTap struct {
 	partition string
 	path      string   // the one file
 	patterns  []string // of several; nil: path
+	bases     []string // see baseOf
 
 	lister lister
 	idle   idle
@@ -63,8 +65,12 @@ func (t *filesTap) Partitions(context.Context) ([]string, error) {
 		return nil, err
 	}
 	var names []string
+	var unread [bucketsMax]bool
+	for path := range l.unread {
+		unread[t.bucketOf(keyOf(path))] = true
+	}
 	for i, files := range l.buckets {
-		if len(files) > 0 || t.cfg.Watch {
+		if len(files) > 0 || unread[i] || t.cfg.Watch {
 			names = append(names, fmt.Sprintf("%s#%d", t.partition, i))
 		}
 	}
@@ -84,20 +90,30 @@ func (t *filesTap) bucket(partition string) (_ uint64, ours bool) {
 	return n, cut && err == nil && n < bucketsMax
 }
 
-// files returns the files of a partition, sorted. See listing for exact. If they are needed, each pattern must match one.
-func (t *filesTap) files(partition string, exact, needed bool) ([]found, error) {
+// bucketOf returns the index of the partition of a path with this key.
+func (t *filesTap) bucketOf(key uint64) uint64 {
+	if !t.apart() {
+		return 0
+	}
+	return key % bucketsMax
+}
+
+// files returns the files of a partition, sorted by path, and their listing. See listing for exact. If they are needed, each pattern
+// must match one.
+func (t *filesTap) files(partition string, exact, needed bool) ([]found, *listing, error) {
 	bucket, ours := t.bucket(partition)
 	if !ours {
-		return nil, fmt.Errorf("open tap %s: it has no partition %s", t.partition, partition)
+		return nil, nil, fmt.Errorf("open tap %s: it has no partition %s", t.partition, partition)
 	}
 	l, err := t.listing(exact)
 	switch {
 	case err != nil:
-		return nil, err
+		return nil, nil, err
 	case needed && l.unmatched != nil && (!t.apart() || len(l.buckets[bucket]) == 0):
-		return nil, l.unmatched
+		return nil, nil, l.unmatched
 	}
-	return l.buckets[bucket], nil
+	t.noteListing(partition, bucket, l)
+	return l.buckets[bucket], l, nil
 }
 
 // Open lists the files and opens the first to read. From a mark it goes on only where what comes
@@ -108,7 +124,7 @@ func (t *filesTap) Open(_ context.Context, partition string, at stream.Position)
 	if err != nil {
 		return nil, err
 	}
-	return t.from(partition, from, len(at) == 0)
+	return t.from(partition, from, from.name, len(at) == 0)
 }
 
 // Again implements stream.Comparer. It cuts as the reader did whose first record ended at first.
@@ -117,7 +133,7 @@ func (t *filesTap) Again(ctx context.Context, partition string, first stream.Pos
 	if err != nil {
 		return nil, err
 	}
-	r, err := t.from(partition, place{how: was.how}, true) // before the check, so that an input which is replaced in between is found
+	r, err := t.from(partition, place{how: was.how}, was.name, true) // before the check, so that an input which is replaced in between is found
 	if err != nil {
 		return nil, err
 	}
@@ -129,18 +145,18 @@ func (t *filesTap) Again(ctx context.Context, partition string, first stream.Pos
 	return r, check.Close()
 }
 
-// from opens a partition at a place, or, if fresh, at its start.
-func (t *filesTap) from(partition string, from place, fresh bool) (stream.Reader, error) {
-	all, err := t.files(partition, true, fresh) // from a mark there may be none left
+// from opens a partition at a place, or, if fresh, at its start. See inOrder for at.
+func (t *filesTap) from(partition string, from place, at string, fresh bool) (stream.Reader, error) {
+	all, _, err := t.files(partition, true, fresh) // from a mark there may be none left
 	if err != nil {
 		return nil, err
 	}
-	src := &files{place: from}
+	src, all := &files{place: from}, inOrder(all, at)
 	for _, f := range all {
-		src.paths = append(src.paths, f.path)
+		src.paths, src.names = append(src.paths, f.path), append(src.names, f.name)
 	}
 	if t.patterns == nil {
-		src.paths = []string{t.path}
+		src.paths, src.names = []string{t.path}, []string{t.path}
 	}
 	if t.patterns != nil || t.cfg.Files {
 		if err := src.locate(all); err != nil {
@@ -148,7 +164,7 @@ func (t *filesTap) from(partition string, from place, fresh bool) (stream.Reader
 		}
 	}
 	if t.cfg.Files {
-		return &eachFile{tap: t, paths: src.paths[src.index:], place: src.place}, nil
+		return &eachFile{tap: t, names: src.names[src.index:], place: src.place}, nil
 	}
 	return t.text(src, src.place)
 }
@@ -176,8 +192,9 @@ func (t *filesTap) text(src *files, from place) (stream.Reader, error) {
 // files is the source of several files. What is read is ahead of what is taken.
 type files struct {
 	paths []string
-	many  bool // each place has the name of its file
-	apart bool // no record has text of two
+	names []string // of these in positions
+	many  bool     // each place has the name of its file
+	apart bool     // no record has text of two
 	table *crc32.Table
 	pass  *pass // has a task for each path; nil: there is no ledger
 
@@ -187,6 +204,8 @@ type files struct {
 	sum   uint32  // CRC-32C of them, with a pass
 	whole bool    // they end with a line
 	ends  []int64 // bytes of each file from paths[taken] to the one before paths[index]
+
+	skipped int // one more than the index of the last file that was skipped
 
 	taken int    // index of the file of place
 	place place  // behind all that was taken
@@ -203,7 +222,7 @@ func (s *files) begin(from place) error {
 	if s.pass != nil {
 		s.enter()
 	}
-	err := s.open(s.place)
+	err := s.open(s.place, from.offset > 0)
 	if errors.Is(err, fs.ErrNotExist) && from.offset > 0 {
 		return reset("%s is gone, and %d bytes of it were read before", s.paths[s.index], from.offset)
 	}
@@ -226,16 +245,18 @@ func (s *files) enter() {
 	at := s.start(s.taken)
 	s.place.offset, s.place.sum, s.all = at.offset, at.sum, at.all
 	if s.many {
-		s.place.name = s.paths[s.taken]
+		s.place.name = s.names[s.taken]
 	}
 }
 
-// open opens paths[index] at a place. A watched file that is gone has no text.
-func (s *files) open(at place) (err error) {
+// open opens paths[index] at a place. A file that the pass skips has no text. One that was begun is not skipped, unless it is
+// watched and gone: the records behind it would get the numbers of its own.
+func (s *files) open(at place, begun bool) (err error) {
 	s.had, s.sum = at.offset, s.start(s.index).all
 	s.in, err = openInput(s.paths[s.index])
 	if err != nil {
-		if s.pass != nil && s.pass.gone(s.index, err) {
+		if s.pass != nil && (begun && s.pass.gone(s.index, err) || !begun && s.pass.skips(s.index, err)) {
+			s.skipped = s.index + 1
 			return nil
 		}
 		return err
@@ -258,22 +279,22 @@ func (s *files) locate(all []found) error {
 		path, changed := f.path, f.changed
 		switch {
 		case changed <= from.listed:
-		case path < from.name:
+		case f.name < from.name:
 			return reset("%s came or was changed after the files behind it were begun", path)
-		case from.head.end > 0 && path != from.name: // nothing may be acked yet, and sinks have more of them than is known
+		case from.head.end > 0 && f.name != from.name: // nothing may be acked yet, and sinks have more of them than is known
 			return reset("%s came or was changed since the files were listed", path)
 		}
 		s.place.listed = max(s.place.listed, changed)
 	}
-	s.index = sort.SearchStrings(s.paths, from.name)
-	if s.index < len(s.paths) && s.paths[s.index] == from.name {
+	s.index = sort.SearchStrings(s.names, from.name)
+	if s.index < len(s.paths) && s.names[s.index] == from.name {
 		return nil
 	}
 	if from.offset > 0 {
-		return reset("%s is gone, and %d bytes of it were read before", from.name, from.offset)
+		return reset("%s is gone, and %d bytes of it were read before", from.file(), from.offset)
 	}
 	if s.index < len(s.paths) {
-		s.place.name = s.paths[s.index]
+		s.place.name = s.names[s.index]
 	}
 	return nil
 }
@@ -310,9 +331,12 @@ func (s *files) read(ctx context.Context, p []byte) (int, error) {
 
 // readFile reads of paths[index].
 func (s *files) readFile(ctx context.Context, p []byte) (int, error) {
+	if s.in == nil && s.skipped == s.index+1 {
+		return 0, io.EOF
+	}
 	if s.in == nil {
 		at := s.start(s.index)
-		if err := s.open(place{offset: at.offset, sum: at.sum}); err != nil || s.in == nil {
+		if err := s.open(place{offset: at.offset, sum: at.sum}, false); err != nil || s.in == nil {
 			return 0, cmp.Or(err, io.EOF)
 		}
 	}

@@ -139,14 +139,13 @@ func TestFileErrors(t *testing.T) {
 		{"mark of other cuts", file(short), (&place{how: 1, offset: 2}).append(nil), "open tap DIR/short: records are cut otherwise than before"},
 		{"damaged mark", file(short), stream.Position{markVersion, 16: 0, 17: 0x80}, "open tap DIR/short: mark 030000000000000000000000000000000080: cut short or damaged"},
 		{"long line", file(dir + "/long"), nil, "DIR/long: the line at byte 6 is longer than 1048576 bytes: raise record-max"},
-		{"no pattern", glob(), nil, "tap glob: there is no pattern"},
-		{"empty pattern", glob(dir, ""), nil, `tap glob "": the pattern is empty`},
-		{"open bracket", glob(dir + "/["), nil, `tap glob "DIR/[": a bracket is not closed, or a backslash is last`},
-		{"stars in a name", glob(dir + "/a**"), nil, `tap glob "DIR/a**": "a**": ** stands alone between slashes`},
-		{"no match", glob(dir+"/s*", dir+"/*.txt"), nil, `glob "DIR/*.txt" matches no file`},
-		{"only a directory", glob(dir + "/*.go"), nil, `glob "DIR/*.go" matches no file`},
-		{"below a file", glob(dir + "/short/*"), nil, `glob "DIR/short/*" matches no file`},
-		{"link to nothing", glob(dir + "/d*"), nil, "read the input: open DIR/dangling: no such file or directory"},
+		{"no pattern", globOf(), nil, "tap glob: there is no pattern"},
+		{"empty pattern", globOf(dir, ""), nil, `tap glob "": the pattern is empty`},
+		{"open bracket", globOf(dir + "/["), nil, `tap glob "DIR/[": a bracket is not closed, or a backslash is last`},
+		{"stars in a name", globOf(dir + "/a**"), nil, `tap glob "DIR/a**": "a**": ** stands alone between slashes`},
+		{"no match", globOf(dir+"/s*", dir+"/*.txt"), nil, `glob "DIR/*.txt" matches no file`},
+		{"only a directory", globOf(dir + "/*.go"), nil, `glob "DIR/*.go" matches no file`},
+		{"below a file", globOf(dir + "/short/*"), nil, `glob "DIR/short/*" matches no file`},
 	} {
 		for _, cfg := range []Config{{}, {Block: true}} {
 			t.Run(fmt.Sprintf("%s/block=%v", tc.name, cfg.Block), func(t *testing.T) {
@@ -174,7 +173,7 @@ func file(path string) func(Config) (stream.Tap, error) {
 	return func(c Config) (stream.Tap, error) { return File(path, c) }
 }
 
-func glob(patterns ...string) func(Config) (stream.Tap, error) {
+func globOf(patterns ...string) func(Config) (stream.Tap, error) {
 	return func(c Config) (stream.Tap, error) { return Glob(patterns, c) }
 }
 
@@ -403,23 +402,36 @@ func TestGlobUnreadableDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = open(t, tp, nil)
-	if want := fmt.Sprintf("glob %q: open %s/in: permission denied", dir+"/**", dir); text(err) != want {
-		t.Errorf("error %q, want %q", text(err), want)
+	n, got := tp.(*filesTap).Unreadable(dir + "/**")
+	if want := dir + "/in: the directory cannot be listed: permission denied"; err != nil || n != 1 || got != want {
+		t.Errorf("%d unreadable, %q, error %v; want %q", n, got, err, want)
 	}
 }
 
-// Several patterns are one list: sorted, each file once.
+// toRead returns the paths that a glob reads, in order.
+func toRead(patterns ...string) (paths []string, err error) {
+	t := must(Glob(patterns, Config{})).(*filesTap)
+	files, _, err := t.files(t.partition, true, true)
+	for _, f := range inOrder(files, "") {
+		paths = append(paths, f.path)
+	}
+	return paths, err
+}
+
+// Several patterns are read in their order, each file once.
 func TestGlobPatterns(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{"b", "a", "B", "sub/a", ".hidden", "a.b"} {
 		write(t, dir, name, "")
 	}
 	for _, tc := range []struct{ patterns, want string }{
-		{"b a", "a b"},
+		{"b a", "b a"},
+		{"{b,a}", "b a"},
+		{"a *", "a B a.b b"},
 		{"* a", "B a a.b b"},
 		{"**", "B a a.b b sub/a"},
 		{"**/a", "a sub/a"},
-		{"s*/* [ab]", "a b sub/a"},
+		{"s*/* [ab]", "sub/a a b"},
 		{"[^a]", "B b"},
 		{".h*", ".hidden"},
 		{"sub//a", "sub/a"},
@@ -429,8 +441,7 @@ func TestGlobPatterns(t *testing.T) {
 		for p := range strings.FieldsSeq(tc.patterns) {
 			patterns = append(patterns, dir+"/"+p)
 		}
-		got, unmatched, err := expand(patterns)
-		err = errors.Join(err, unmatched)
+		got, err := toRead(patterns...)
 		if err != nil {
 			t.Errorf("%s: %v", tc.patterns, err)
 		}
@@ -439,7 +450,7 @@ func TestGlobPatterns(t *testing.T) {
 		}
 	}
 	t.Chdir(dir)
-	if got, _, err := expand([]string{"*/a", "./b"}); err != nil || strings.Join(got, " ") != "./b sub/a" {
+	if got, err := toRead("*/a", "./b"); err != nil || strings.Join(got, " ") != "sub/a ./b" {
 		t.Errorf("relative: got %s, %v", got, err)
 	}
 }

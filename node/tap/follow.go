@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weir/internal/glob"
 	"weir/stream"
 )
 
@@ -58,11 +59,11 @@ type followTap struct {
 }
 
 func (t *followTap) Partitions(context.Context) ([]string, error) {
-	return []string{t.path}, nil
+	return []string{glob.Text(t.path)}, nil
 }
 
 func (t *followTap) has(partition string) error {
-	if partition != t.path {
+	if partition != glob.Text(t.path) {
 		return fmt.Errorf("open tap %s: it has no partition %s", t.path, partition)
 	}
 	return nil

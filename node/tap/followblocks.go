@@ -85,5 +85,6 @@ func (t followBlocks) Unread(context.Context, string, []byte) (bool, error) { re
 // Input implements stream.RereadTap. Watched has the node wait until the cluster keeps ledgers. Several keeps it from reading without a
 // leader, by a State that may not know that the generation was begun.
 func (t followBlocks) Input(partition string) stream.Input {
-	return stream.Input{Several: partition == t.path, Watched: partition == t.path}
+	ours := t.has(partition) == nil
+	return stream.Input{Several: ours, Watched: ours}
 }

@@ -1,28 +1,28 @@
 package tap
 
 import (
+	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io/fs"
-	"maps"
 	"os"
-	"path"
+	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 
-	"weir/node/spec"
+	"weir/internal/glob"
 	"weir/stream"
 )
 
-// Glob is a tap that reads every file that matches one of the patterns, sorted by path, each once. The files are one
-// partition, or up to 64 of a shared tap. It skips directories and the outputs of the pipeline. It also skips, with a
-// warning, what could block for ever: named pipes, sockets and devices that only a pattern names.
+// Glob is a tap that reads every file that matches one of the patterns, each once: in the order of the patterns, and the files of one
+// pattern sorted by path. The files are one partition, or up to 64 of a shared tap, which have no order. Patterns are those of a shell,
+// with `**` for any number of directories. The tap looks for the files when it is opened. It is an error if a pattern matches none,
+// unless they are watched.
 //
-// Patterns are those of a shell: `*`, `?` and `[a-z]` within a name, `**` for any number of directories, also none.
-// Names that begin with a dot match only a pattern that does, and `**` follows no symbolic links. The tap looks for
-// the files when it is opened; it is an error if there is none, unless they are watched.
+// It skips the outputs of the pipeline, and what could block for ever: named pipes and devices that only a wildcard names. A file that
+// cannot be opened is logged and left for a later run, and the status counts it.
 func Glob(patterns []string, cfg Config) (stream.Tap, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("tap glob: %w", err)
@@ -30,17 +30,21 @@ func Glob(patterns []string, cfg Config) (stream.Tap, error) {
 	if len(patterns) == 0 {
 		return nil, errors.New("tap glob: there is no pattern")
 	}
+	var bases []string
 	for _, p := range patterns {
-		if err := spec.CheckGlob(p); err != nil {
+		if err := glob.Check(p); err != nil {
 			return nil, fmt.Errorf("tap glob %q: %w", p, err)
 		}
+		bases = append(bases, baseOf(p))
 	}
 	name := strings.Join(patterns, " ")
 	if len(name) > nameBytesMax {
 		name = fmt.Sprintf("%s and %d more, %08x", patterns[0], len(patterns)-1, crc32.ChecksumIEEE([]byte(name)))
 	}
 	cfg.planned = true
-	return &filesTap{scope: scope{cfg.Shared, true}, cfg: cfg, partition: name, patterns: patterns, shelf: shelf{dir: cfg.LedgerDir}}, nil
+	return &filesTap{
+		scope: scope{cfg.Shared, true}, cfg: cfg, partition: glob.Text(name), patterns: patterns, bases: bases, shelf: shelf{dir: cfg.LedgerDir},
+	}, nil
 }
 
 // nameBytesMax is the longest list of patterns that names a partition, in bytes. The log has the name in each checkpoint.
@@ -49,128 +53,85 @@ const nameBytesMax = 1 << 10
 // errNoMatch is what is wrong with a pattern that names nothing.
 var errNoMatch = errors.New("matches no file")
 
-// filesMax is the most files a glob may name: a list of them is about 100 MB, and a pattern
-// that names more is a mistake, such as /**.
-const filesMax = 1 << 20
-
-// expand lists the files that match the patterns, sorted. unmatched says that a pattern matches none.
-func expand(patterns []string) (paths []string, unmatched, err error) {
-	all := matched{}
-	for _, p := range patterns {
-		dir, rest := "", p
-		if strings.HasPrefix(p, "/") {
-			dir, rest = "/", strings.TrimLeft(p, "/")
-		}
-		found := matched{}
-		if err := walk(dir, strings.Split(rest, "/"), found); err != nil {
-			return nil, nil, fmt.Errorf("glob %q: %w", p, err)
-		}
-		if len(found) == 0 && unmatched == nil {
-			unmatched = fmt.Errorf("glob %q %w", p, errNoMatch)
-		}
-		maps.Copy(all, found)
-	}
-	return slices.Sorted(maps.Keys(all)), unmatched, nil
+// match is a path that a pattern names.
+type match struct {
+	path  string
+	rank  uint64 // rises with the first pattern, and the first word of its braces, that names it
+	named bool   // without a wildcard
+	any   bool   // only by a pattern for all entries of a directory, which is not meant for those that are no files
 }
 
-// matched is the paths that a pattern names.
-type matched map[string]bool
-
-// walk adds to found the files below dir ("" is the working directory) that the segments name.
-func walk(dir string, segs []string, found matched) error {
-	seg, rest := segs[0], segs[1:]
-	switch {
-	case seg == "" && len(rest) > 0: // two slashes are one
-		return walk(dir, rest, found)
-	case seg == "**" && len(rest) > 0 && rest[0] == "**": // so are two of these, and each would walk the tree for each directory
-		return walk(dir, rest, found)
-	case seg == "**":
-		return walkAll(dir, rest, found)
-	case !strings.ContainsAny(seg, `*?[\`):
-		return step(join(dir, seg), rest, found)
-	}
-	entries, err := readDir(dir)
-	if err != nil {
-		return err
-	}
-	for _, e := range entries {
-		if hidden(e.Name()) && !hidden(seg) {
-			continue
-		}
-		if ok, _ := path.Match(seg, e.Name()); !ok { // the pattern was checked
-			continue
-		}
-		if err := step(join(dir, e.Name()), rest, found); err != nil {
-			return err
-		}
-	}
-	return nil
+// matches is what patterns name.
+type matches struct {
+	all       []match // sorted by path
+	unlisted  []*fs.PathError
+	absent    []string // braces name them without a wildcard
+	unmatched error    // a pattern names nothing
 }
 
-// walkAll is walk for `**` and then rest: in dir and in every directory below it.
-func walkAll(dir string, rest []string, found matched) error {
-	if len(rest) == 0 {
-		rest = []string{"*"}
-	}
-	if err := walk(dir, rest, found); err != nil {
-		return err
-	}
-	entries, err := readDir(dir)
-	if err != nil {
-		return err
-	}
-	for _, e := range entries {
-		if e.IsDir() && !hidden(e.Name()) {
-			if err := walkAll(join(dir, e.Name()), rest, found); err != nil {
-				return err
+// expand returns what the patterns name.
+func expand(patterns []string) (ms matches, _ error) {
+	index := make(map[string]int)
+	for i, p := range patterns {
+		words, err := glob.Find(p)
+		if err != nil {
+			return ms, fmt.Errorf("glob %q: %w", p, err)
+		}
+		some := false
+		for k, w := range words {
+			text, named := glob.Prefix(w.Text)
+			if named && len(w.Paths) == 0 && len(words) > 1 {
+				ms.absent = append(ms.absent, text)
 			}
+			last := filepath.Base(w.Text)
+			for _, path := range w.Paths {
+				m := match{path, uint64(i)<<32 | uint64(k), named, last == "*" || last == "**"}
+				if some = some || named || !isDir(path); index[path] == 0 {
+					ms.all = append(ms.all, m)
+					index[path] = len(ms.all)
+				} else if first := &ms.all[index[path]-1]; named {
+					first.named, first.any = true, false
+				}
+			}
+			ms.unlisted, some = append(ms.unlisted, w.Unlisted...), some || len(w.Unlisted) > 0
+		}
+		if !some && ms.unmatched == nil {
+			ms.unmatched = fmt.Errorf("glob %q %w", p, errNoMatch)
 		}
 	}
-	return nil
+	slices.SortFunc(ms.all, func(a, b match) int { return cmp.Compare(a.path, b.path) })
+	return ms, nil
 }
 
-// step goes on with rest below name; with none left, name is found, if it is a file.
-func step(name string, rest []string, found matched) error {
-	if len(rest) > 0 {
-		return walk(name, rest, found)
-	}
-	info, err := os.Lstat(name)
-	if missing(err) {
-		return nil
-	}
-	if err == nil && info.Mode()&fs.ModeSymlink != 0 {
-		info, err = os.Stat(name) // a link that leads nowhere is found too: reading it says so, as `cat` would
-	}
-	if err == nil && info.IsDir() {
-		return nil
-	}
-	if found[name] = true; len(found) > filesMax {
-		return fmt.Errorf("matches more than %d files", filesMax)
-	}
-	return nil
+func isDir(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.IsDir()
 }
 
-// readDir lists a directory; one that is not there, or is a file, has no entries.
-func readDir(dir string) ([]fs.DirEntry, error) {
-	if dir == "" {
-		dir = "."
+// A position names its file, and files are read in the order of these names. A name is the path, unless the patterns ask for another
+// order than that of the paths. Then it is a zero byte, the rank and the path.
+const rankBytes = 1 + 8
+
+func ranked(name string) bool { return len(name) > rankBytes && name[0] == 0 }
+
+// pathOf returns the path in the name of a position.
+func pathOf(name string) string {
+	if ranked(name) {
+		name = name[rankBytes:]
 	}
-	entries, err := os.ReadDir(dir)
-	if missing(err) {
-		return nil, nil
-	}
-	return entries, err
+	return strings.TrimSuffix(name, "\x00")
 }
 
-func missing(err error) bool {
-	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
-}
-
-func hidden(name string) bool { return strings.HasPrefix(name, ".") }
-
-func join(dir, name string) string {
-	if dir == "" || strings.HasSuffix(dir, "/") {
-		return dir + name
+// inOrder returns files, which are sorted by path, in the order of reading. A generation keeps the order of its position at, if it has
+// one: earlier releases read all files by path.
+func inOrder(files []found, at string) []found {
+	byRank := func(a, b found) int { return cmp.Compare(a.rank, b.rank) }
+	if !ranked(at) && (at != "" || slices.IsSortedFunc(files, byRank)) {
+		return files
 	}
-	return dir + "/" + name
+	files = slices.SortedStableFunc(slices.Values(files), byRank)
+	for i, f := range files {
+		files[i].name = string(binary.BigEndian.AppendUint64([]byte{0}, f.rank)) + f.path
+	}
+	return files
 }

@@ -2,10 +2,12 @@ package tap
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"io/fs"
 	"log/slog"
+	"maps"
 	"os"
 	"slices"
 	"sync"
@@ -28,6 +30,8 @@ const (
 // found is a file of a tap.
 type found struct {
 	path string
+	name string // in positions: see rankBytes
+	rank uint64 // see match
 	stamp
 	lineage // only in a pass, of the files that it may read
 	ino     uint64
@@ -41,6 +45,8 @@ type found struct {
 type listing struct {
 	buckets   [bucketsMax][]found // each sorted by path; a tap that is not shared has all in the first
 	unmatched error               // a pattern names no file
+	unread    map[string]error    // by path: why a file cannot be opened, or a directory cannot be listed
+	blind     bool                // a directory cannot be listed
 	number    uint64
 	stale     time.Time
 }
@@ -65,16 +71,18 @@ func (t *filesTap) listing(exact bool) (*listing, error) {
 	case last.number > before, !exact && time.Now().Before(last.stale):
 		return last, nil
 	}
-	l, began := &listing{number: t.lister.begun.Add(1)}, time.Now()
+	l, began := &listing{number: t.lister.begun.Add(1), unread: make(map[string]error)}, time.Now()
 	files, err := t.find(log, l)
 	if err != nil {
 		return nil, err
 	}
-	for _, f := range files {
-		b := 0
-		if t.apart() {
-			b = int(f.key % bucketsMax)
+	for _, path := range slices.Sorted(maps.Keys(l.unread)) {
+		if last.unread[path] == nil {
+			t.warnUnreadable(path, l.unread[path])
 		}
+	}
+	for _, f := range files {
+		b := t.bucketOf(f.key)
 		f.since = time.Now()
 		i, had := slices.BinarySearchFunc(last.buckets[b], f.path, func(f found, path string) int { return cmp.Compare(f.path, path) })
 		if had && last.buckets[b][i].stamp == f.stamp {
@@ -88,7 +96,7 @@ func (t *filesTap) listing(exact bool) (*listing, error) {
 	return l, nil
 }
 
-// find returns the files that are read, sorted. It notes in l if a pattern names none.
+// find returns the files that are read, sorted. It notes in l what cannot be read, and if a pattern names nothing.
 func (t *filesTap) find(log *slog.Logger, l *listing) (files []found, err error) {
 	if t.patterns == nil {
 		f, _, err := stat(t.path)
@@ -98,9 +106,16 @@ func (t *filesTap) find(log *slog.Logger, l *listing) (files []found, err error)
 		}
 		return []found{f}, nil
 	}
-	var paths []string
-	if paths, l.unmatched, err = expand(t.patterns); err != nil {
+	ms, err := expand(t.patterns)
+	if err != nil {
 		return nil, err
+	}
+	l.unmatched, l.blind = ms.unmatched, len(ms.unlisted) > 0
+	for _, e := range ms.unlisted {
+		l.unread[e.Path] = fmt.Errorf("the directory cannot be listed: %w", e.Err)
+	}
+	if len(ms.absent) > 0 && !t.cfg.Watch && l.unmatched == nil {
+		log.Warn("files that braces name are not there", "first", ms.absent[0], "files", len(ms.absent))
 	}
 	var own []os.FileInfo
 	for _, path := range t.cfg.Outputs {
@@ -108,30 +123,44 @@ func (t *filesTap) find(log *slog.Logger, l *listing) (files []found, err error)
 			own = append(own, info)
 		}
 	}
-	for _, path := range paths {
-		f, info, err := stat(path)
-		why := ""
-		switch {
-		case err != nil && t.cfg.Watch:
+	for _, m := range ms.all {
+		f, info, err := stat(m.path)
+		if err == nil && info.IsDir() && (m.any || t.cfg.Watch) || t.cfg.Watch && errors.Is(err, fs.ErrNotExist) && f.changed == 0 {
 			continue
-		case err != nil: // reading it says why
-		case slices.ContainsFunc(own, func(o os.FileInfo) bool { return os.SameFile(o, info) }):
-			why = "the pipeline writes it"
-		case !f.regular && t.cfg.Watch:
-			why = "it is no regular file"
-		case !f.regular && !slices.Contains(t.patterns, path):
-			why = "it is no regular file: name it without a pattern to have it read"
 		}
-		if why != "" {
-			log.Warn("a file that a pattern names is passed over", "file", path, "reason", why)
+		if err == nil {
+			if why := t.passedOver(m, info, own); why != "" {
+				log.Warn("a file that a pattern names is passed over", "file", m.path, "reason", why)
+				continue
+			}
+		}
+		if err = unreadable(f, info, err); err != nil {
+			l.unread[m.path] = err
 			continue
+		}
+		if !t.apart() {
+			f.rank = m.rank
 		}
 		files = append(files, f)
 	}
-	if len(files) == 0 && l.unmatched == nil {
+	if len(files)+len(l.unread) == 0 && l.unmatched == nil {
 		l.unmatched = fmt.Errorf("glob %q %w that is to be read", t.partition, errNoMatch)
 	}
 	return files, nil
+}
+
+// passedOver returns why a match is no input; "": it is meant as one. own are the outputs of the pipeline.
+func (t *filesTap) passedOver(m match, info os.FileInfo, own []os.FileInfo) string {
+	switch mode := info.Mode(); {
+	case slices.ContainsFunc(own, func(o os.FileInfo) bool { return os.SameFile(o, info) }):
+		return "the pipeline writes it"
+	case mode.IsRegular():
+	case t.cfg.Watch, mode&fs.ModeSocket != 0 && m.any:
+		return "it is no regular file"
+	case !m.named && mode&(fs.ModeDir|fs.ModeSocket) == 0:
+		return "it is no regular file: name it without a pattern to have it read"
+	}
+	return ""
 }
 
 func unwrapPath(err error) error {
@@ -144,7 +173,7 @@ func unwrapPath(err error) error {
 // stat looks at a file. Its time of change is when the file, or the link that leads to it, was made, written, renamed or put in place
 // there, by the clock of its file system, in ns since 1970.
 func stat(path string) (found, os.FileInfo, error) {
-	f := found{path: path, stamp: stamp{key: keyOf(path)}}
+	f := found{path: path, name: path, stamp: stamp{key: keyOf(path)}}
 	info, err := os.Lstat(path)
 	if err == nil && info.Mode()&fs.ModeSymlink != 0 {
 		f.changed = platform.Ctime(info)

@@ -80,6 +80,7 @@ func (p *pass) trace(ctx context.Context) error {
 	if open = m.renamed(open); !m.cfg.Files {
 		m.copied(ctx, open)
 	}
+	p.keepUnseen(m.loose)
 	return context.Cause(ctx)
 }
 

@@ -14,13 +14,14 @@ import (
 type pass struct {
 	tap       *filesTap
 	partition string
+	listing   *listing
 	began     []byte           // the ledger of the earlier generations
 	forgotten []found          // their entries were cut off it
 	old       map[uint64]entry // its entries
 	ledger    ledger           // has only files that are there
 	open      []found          // the ledger of the earlier generations does not cover them
 	before    []found          // an earlier reader of this generation has read them, and the ledger lacks that
-	todo      []task           // sorted by path
+	todo      []task           // sorted by name
 	listed    int64            // no file that was left for the next generation has changed at this time or before
 }
 
@@ -50,12 +51,14 @@ func (t *filesTap) survey(partition string, encoded []byte, exact bool, at strin
 	if err != nil {
 		return nil, nil, err
 	}
-	files, err := t.files(partition, exact, false)
+	files, l, err := t.files(partition, exact, false)
 	if err != nil {
 		return nil, nil, err
 	}
+	files = inOrder(files, at)
 	t.count(partition, func(in *stream.Input) { in.Files = len(files) })
-	p := &pass{tap: t, partition: partition, began: encoded, old: old.files, ledger: ledger{files: make(map[uint64]entry, len(files))}}
+	p := &pass{tap: t, partition: partition, listing: l, began: encoded, old: old.files}
+	p.ledger.files = make(map[uint64]entry, len(files))
 	if old.cut != nil {
 		if p.forgotten, err = old.cutOff(partition, files, at); err != nil {
 			return nil, nil, err
@@ -88,8 +91,8 @@ func (p *pass) prepare(ctx context.Context) error {
 
 // interrupted enters the file within which an earlier reader has ended. That file may have been rotated since.
 func (p *pass) interrupted(at place) {
-	key := keyOf(at.name)
-	e := entry{stamp{key, at.listed, 0}, at.offset, at.progress().all, lineage{p.old[key].inode, logSum(at.name)}}
+	key := keyOf(at.file())
+	e := entry{stamp{key, at.listed, 0}, at.offset, at.progress().all, lineage{p.old[key].inode, logSum(at.file())}}
 	if slices.ContainsFunc(p.open, func(f found) bool { return f.key == key && f.regular }) {
 		p.ledger.files[key] = e
 	}
@@ -105,13 +108,13 @@ func (p *pass) plan(ctx context.Context, open []found, from *place, anew bool) e
 		switch {
 		case from == nil:
 			take = p.tap.complete(f)
-		case f.path < from.name && !anew:
+		case f.name < from.name && !anew:
 			if f.changed <= from.listed {
 				p.before = append(p.before, f)
 				continue
 			}
 		default:
-			take = f.path == from.name || f.changed <= from.listed || from.progress().left < 0 && p.tap.complete(f)
+			take = f.name == from.name || f.changed <= from.listed || from.progress().left < 0 && p.tap.complete(f)
 		}
 		if !take {
 			waits = min(waits, f.changed)
@@ -159,9 +162,9 @@ func (p *pass) add(ctx context.Context, f found) error {
 func (p *pass) resume(ctx context.Context, from place) error {
 	was, left, within := from.progress(), 0, -1
 	for i, t := range p.todo {
-		if t.path == from.name {
+		if t.name == from.name {
 			within = i
-		} else if t.path > from.name {
+		} else if t.name > from.name {
 			left++
 		}
 	}
@@ -171,7 +174,7 @@ func (p *pass) resume(ctx context.Context, from place) error {
 	case from.offset == 0:
 		return nil
 	case within < 0:
-		return reset("%s is gone or was read to its end", from.name)
+		return reset("%s is gone or was read to its end", from.file())
 	}
 	t := &p.todo[within]
 	at := point{from.offset, from.sum, was.all}
@@ -196,6 +199,7 @@ func (p *pass) resume(ctx context.Context, from place) error {
 // begins notes that the reading of a file begins.
 func (p *pass) begins(i int) {
 	t := p.todo[i]
+	p.tap.noteUnreadable(p.partition, t.path, nil)
 	if t.replaced {
 		p.tap.cfg.log().Warn("a file has another content than the one that was read: it is read from its start", "file", t.path)
 	}
@@ -229,7 +233,7 @@ func (p *pass) ends(i int, size int64, sum uint32) {
 func (p *pass) Ledger(ctx context.Context, at stream.Position, done bool) ([]byte, error) {
 	acked, _ := parseMark(at) // without a position no file is before it
 	for _, t := range p.todo {
-		if t.read != nil && (done || t.path < acked.name) {
+		if t.read != nil && (done || t.name < acked.name) {
 			p.ledger.files[t.key] = *t.read
 		}
 	}

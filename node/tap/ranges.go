@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"weir/internal/glob"
 	"weir/stream"
 )
 
@@ -50,18 +51,18 @@ func spans(size, each int64) []span {
 // partition is the range's name.
 func (t *rangesTap) partition(s span) string {
 	if s == (span{0, -1}) {
-		return t.path
+		return glob.Text(t.path)
 	}
 	end := ""
 	if s.end >= 0 {
 		end = strconv.FormatInt(s.end, 10)
 	}
-	return fmt.Sprintf("%s[%d-%s)", t.path, s.first, end)
+	return fmt.Sprintf("%s[%d-%s)", glob.Text(t.path), s.first, end)
 }
 
 // span is the range of that name.
 func (t *rangesTap) span(partition string) (s span, ok bool) {
-	rest, ok := strings.CutPrefix(partition, t.path)
+	rest, ok := strings.CutPrefix(partition, glob.Text(t.path))
 	if rest == "" {
 		return span{0, -1}, ok
 	}

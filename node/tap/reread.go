@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 
 	"weir/internal/platform"
@@ -16,6 +15,7 @@ import (
 type tally struct {
 	mu     sync.Mutex
 	inputs map[string]stream.Input
+	faults map[string]map[string]error // by partition and path: why that cannot be read
 }
 
 func (t *tally) count(partition string, change func(*stream.Input)) (in stream.Input) {
@@ -101,9 +101,9 @@ func (t *filesTap) Ledger(ctx context.Context, partition string, ledger []byte, 
 	}
 	for _, f := range open {
 		switch {
-		case f.path < from.name && f.changed <= from.listed:
+		case f.name < from.name && f.changed <= from.listed:
 			p.before = append(p.before, f)
-		case f.path == from.name && from.offset > 0 && f.regular && !partly:
+		case f.name == from.name && from.offset > 0 && f.regular && !partly:
 			if p.ledger.files[f.key], err = t.cfg.entryAt(ctx, f, 0, from); err != nil {
 				return nil, err
 			}
@@ -136,8 +136,8 @@ func (t *filesTap) named(p place) place {
 	return p
 }
 
-// file is the name of the file in or behind which a place is.
-func (p *place) file() string { return strings.TrimSuffix(p.name, "\x00") }
+// file is the path of the file in or behind which a place is.
+func (p *place) file() string { return pathOf(p.name) }
 
 // Beyond implements stream.RereadTap.
 func (t *filesTap) Beyond(ledger []byte) stream.Tap { return beyond{t, ledger} }
@@ -171,7 +171,7 @@ func (t beyond) open(ctx context.Context, partition string, at stream.Position, 
 	}
 	if len(at) == 0 {
 		if (len(t.ledger) == 0 || t.apart()) && !t.cfg.Watch { // another node has seen files where this one may see none
-			_, err = t.files(partition, false, true)
+			_, _, err = t.files(partition, false, true)
 		}
 		if err = errors.Join(err, p.plan(ctx, open, nil, false)); err != nil {
 			return nil, err
@@ -194,7 +194,7 @@ func (t beyond) open(ctx context.Context, partition string, at stream.Position, 
 // again returns a reader of all of a pass. The error is a reset unless its files are those of the reader whose first record ended at first.
 func (t beyond) again(ctx context.Context, p *pass, first place) (stream.Reader, error) {
 	for _, f := range p.todo {
-		grows := f.path == first.name && first.head.end > 0 && (first.progress().left <= 0 || f.changed <= first.listed)
+		grows := f.name == first.name && first.head.end > 0 && (first.progress().left <= 0 || f.changed <= first.listed)
 		if f.changed > first.listed && !grows || !f.regular {
 			return nil, reset("%s came or was changed since the files were listed", f.path)
 		}
@@ -235,15 +235,15 @@ func hasHead(path string, first place) error {
 
 // read returns the reader of a pass from a place on.
 func (t beyond) read(p *pass, from place) (stream.Reader, error) {
-	paths := make([]string, len(p.todo))
+	paths, names := make([]string, len(p.todo)), make([]string, len(p.todo))
 	for i, task := range p.todo {
-		paths[i] = task.path
+		paths[i], names[i] = task.path, task.name
 	}
 	from.listed = p.listed
 	if t.cfg.Files {
-		return passReader{&eachFile{tap: t.filesTap, paths: paths, place: from, pass: p}, p}, nil
+		return passReader{&eachFile{tap: t.filesTap, names: names, place: from, pass: p}, p}, nil
 	}
-	r, err := t.text(&files{paths: paths, pass: p}, from)
+	r, err := t.text(&files{paths: paths, names: names, pass: p}, from)
 	if err != nil {
 		return nil, err
 	}

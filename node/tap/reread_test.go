@@ -119,7 +119,7 @@ func TestSecondRun(t *testing.T) {
 				changeFiles(t, dir, "write a a1/a2/a3/;write b b1/b2/b3/;write c c1/c2/c3")
 				made := file(dir + "/" + tc.path)
 				if tc.path == "*" {
-					made = glob(dir + "/*")
+					made = globOf(dir + "/*")
 				}
 				r := runs{t: t, make: func() (stream.Tap, error) { return made(cfg) }}
 				r.run(tc.acked, false)
@@ -192,7 +192,7 @@ func TestRunsReadEachLineOnce(t *testing.T) {
 					f, _, _ = stat(write(t, dir, name, text))
 				}
 			}
-			files, _, _ := expand([]string{dir + "/*"})
+			files, _ := toRead(dir + "/*")
 			for _, path := range files {
 				f, _, _ := stat(path)
 				newest = max(newest, f.changed)
@@ -213,7 +213,7 @@ func TestLedgerOfAnOldPosition(t *testing.T) {
 		changeFiles(t, dir, "write a a1/a2/;write b b1/")
 		made, change, records := file(dir+"/a"), "append a a3/", 2
 		if path == "*" {
-			made, change, records = glob(dir+"/*"), "write 0 new/", 3
+			made, change, records = globOf(dir+"/*"), "write 0 new/", 3
 		}
 		r := runs{t: t, make: func() (stream.Tap, error) { return made(Config{}) }}
 		tp, err := r.make()

@@ -109,7 +109,7 @@ func TestResume(t *testing.T) {
 			}
 			made := file(dir + "/" + tc.path)
 			if strings.Contains(tc.path, "[") {
-				made = glob(dir + "/" + tc.path)
+				made = globOf(dir + "/" + tc.path)
 			}
 			tp, err := made(Config{})
 			if err != nil {

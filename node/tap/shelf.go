@@ -117,7 +117,7 @@ func (l ledger) cutOff(partition string, files []found, at string) (lost []found
 		return known || !f.regular || f.changed > l.cut.changed
 	})
 	for _, before := range []string{at, ""} { // the ledger is from a stop of this generation, or from its start
-		lost = slices.DeleteFunc(slices.Clone(old), func(f found) bool { return l.unread > 0 && f.changed >= l.unread && f.path >= before })
+		lost = slices.DeleteFunc(slices.Clone(old), func(f found) bool { return l.unread > 0 && f.changed >= l.unread && f.name >= before })
 		var digest uint64
 		for _, f := range lost {
 			digest += f.hash()

@@ -19,12 +19,19 @@ func Size(t *spec.Tap) (sum int64) {
 	case t.Generate != nil:
 		return int64(t.Generate.Records) * int64(cmp.Or(t.Generate.Size, 128)+1) // as spec.Generate says
 	case len(t.Glob) > 0:
-		paths, _, _ = expand(t.Glob) // the tap says what is wrong
+		ms, _ := expand(t.Glob) // the tap says what is wrong
+		paths = nil
+		for _, m := range ms.all {
+			paths = append(paths, m.path)
+		}
 	case t.File == "" || t.Follow:
 		return 0
 	}
 	for _, path := range paths {
 		info, err := os.Stat(path)
+		if err == nil && info.IsDir() {
+			continue
+		}
 		if err != nil || !info.Mode().IsRegular() || slices.Contains([]string{".gz", ".zst"}, filepath.Ext(path)) {
 			return 0
 		}
