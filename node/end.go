@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"weir/node/api"
@@ -22,6 +23,28 @@ func (e *FailedError) Error() string { return e.Pipeline.Reason }
 
 // ExitCode is the exit code of a process that ran the pipeline.
 func (e *FailedError) ExitCode() int { return max(e.Pipeline.ExitCode, 1) }
+
+// ErrUnreadable says that a pipeline has finished without some of its files. A later run reads them when they can be opened.
+var ErrUnreadable = errors.New("all other input is done")
+
+// Unreadable returns an ErrUnreadable that names the cause, if the taps of a pipeline have left files out. Else it returns nil.
+func Unreadable(p api.Pipeline) error {
+	var first api.Tap
+	n := 0
+	for _, t := range p.Taps {
+		if n == 0 {
+			first = t
+		}
+		n += t.Files.Unreadable
+	}
+	switch n {
+	case 0:
+		return nil
+	case 1:
+		return fmt.Errorf("role %s cannot read %s; %w", first.Role, first.Unreadable, ErrUnreadable)
+	}
+	return fmt.Errorf("role %s cannot read %s; the log names %d more; %w", first.Role, first.Unreadable, n-1, ErrUnreadable)
+}
 
 // runnable is a Node, as far as RunToEnd needs one.
 type runnable interface {
@@ -58,7 +81,7 @@ func RunToEnd(ctx context.Context, n runnable, pipeline string, every time.Durat
 			case p.Name != pipeline:
 			case p.State == "finished":
 				cancel(nil)
-				return <-ran
+				return errors.Join(Unreadable(p), <-ran)
 			case p.State == "failed":
 				cancel(nil)
 				return errors.Join(&FailedError{Pipeline: p}, <-ran)

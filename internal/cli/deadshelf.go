@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"weir/internal/glob"
 	"weir/node/api"
 	"weir/node/dead"
 )
@@ -55,10 +56,8 @@ var errNoShelf = errors.New("no node has kept dead letters there")
 
 // openShelf opens the letters of the data dir, or of all that are in it.
 func openShelf(dir string) (*shelf, error) {
-	paths, err := filepath.Glob(filepath.Join(dir, "dead.db"))
-	more, _ := filepath.Glob(filepath.Join(dir, "*", "dead.db")) // the same pattern is good or bad
-	paths = append(paths, more...)
-	if err != nil || len(paths) == 0 {
+	paths := append(glob.In(dir, "dead.db"), glob.In(dir, "*/dead.db")...)
+	if len(paths) == 0 {
 		return nil, &exitError{exitUsage, fmt.Errorf("--data-dir %s: %w", dir, errNoShelf)}
 	}
 	s := new(shelf)

@@ -70,7 +70,7 @@ func (f *fleet) takeOver(run func() error) error {
 	err = run()
 	_, failed := errors.AsType[*node.FailedError](err)
 	switch {
-	case err == nil:
+	case err == nil, errors.Is(err, node.ErrUnreadable):
 		ours = unfinished{}
 	case (failed || exitCode(err) == exitConfig) && pipelineOf(f.last, f.spec.Pipeline.Name).RecordsIn == 0: // it has not begun
 		ours = left

@@ -17,6 +17,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/node"
 	"weir/node/api"
 	"weir/node/spec"
 	"weir/topology"
@@ -195,7 +196,11 @@ func (f *fleet) conclude(figs figures, runErr error) error {
 		writeSummary(f.con.w, figs, f.last, f.kill, f.cfg)
 		writeResults(f.con.w, f.spec, f.plan)
 	}
-	return cmp.Or(runErr, replayErr)
+	unread := node.Unreadable(pipelineOf(f.last, f.spec.Pipeline.Name))
+	if unread != nil && f.cfg.DataDir != "" {
+		unread = fmt.Errorf("%w, and the next run in %s reads what is mended", unread, f.cfg.DataDir)
+	}
+	return cmp.Or(runErr, replayErr, unread)
 }
 
 // loadSpec reads a pipeline file and lints it: problems go to w, an error among them ends it.

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"weir/internal/glob"
 	"weir/internal/platform"
 )
 
@@ -65,9 +66,9 @@ func PID(addr string) (int, error) {
 // was killed.
 func Sockets() ([]string, error) {
 	dir := Dir()
-	paths, err := filepath.Glob(filepath.Join(dir, "*.sock"))
-	if err != nil || len(paths) == 0 {
-		return nil, err
+	paths := glob.In(dir, "*.sock")
+	if len(paths) == 0 {
+		return nil, nil
 	}
 	if err := private(dir); err != nil {
 		return nil, err

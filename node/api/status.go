@@ -151,4 +151,6 @@ type Tap struct {
 	Acked     uint64 `json:"acked"`
 	Done      bool   `json:"done"`
 	Files     Files  `json:"files,omitzero"`
+
+	Unreadable string `json:"unreadable,omitempty"` // one of the files that cannot be opened, and why
 }

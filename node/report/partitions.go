@@ -35,7 +35,9 @@ func (v Survey) partitions(p consensus.Pipeline) []api.Tap {
 				sum.Read += t.Read
 				sum.Acked += t.Acked
 				there := max(sum.Files.Read()+sum.Files.Passed, t.Files.Read()+t.Files.Passed) // the nodes of a shared tap see the same
+				unreadable := max(sum.Files.Unreadable, t.Files.Unreadable)
 				sum.Files = sum.Files.Plus(t.Files)
+				sum.Files.Unreadable, sum.Unreadable = unreadable, max(sum.Unreadable, t.Unreadable)
 				sum.Files.Passed = max(0, there-sum.Files.Read())
 				sum.Done = sum.Done || t.Done
 				taps[k] = sum

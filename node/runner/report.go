@@ -28,6 +28,11 @@ func (rn *Runner) Report(r *report.Node) {
 	r.Roles = append(r.Roles, rn.injections.report()...)
 }
 
+// skipper is a tap that goes on without the files that it cannot open.
+type skipper interface {
+	Unreadable(partition string) (n int, first string)
+}
+
 func (rr *roleRun) report() report.Role {
 	out := report.Role{
 		Pipeline: rr.key.Pipeline, Role: rr.key.Role, Tap: rr.cfg.Tap != nil, DeadWaits: rr.DeadWaits(rr.key.Pipeline, rr.key.Role),
@@ -79,7 +84,11 @@ func (rr *roleRun) report() report.Role {
 		}
 		for _, p := range rr.partitions {
 			st := p.stats()
-			out.Taps = append(out.Taps, api.Tap{Partition: p.name, Read: st.Read, Acked: st.Acked, Done: p.done, Files: rr.files(p)})
+			t := api.Tap{Partition: p.name, Read: st.Read, Acked: st.Acked, Done: p.done, Files: rr.files(p)}
+			if tap, ok := rr.cfg.Tap.(skipper); ok {
+				t.Files.Unreadable, t.Unreadable = tap.Unreadable(p.here)
+			}
+			out.Taps = append(out.Taps, t)
 			out.Records += st.Read
 			out.Lines += st.Lines
 			out.Bytes += st.Bytes

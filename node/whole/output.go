@@ -8,9 +8,9 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"time"
 
+	"weir/internal/glob"
 	"weir/node/tap"
 	"weir/stream"
 )
@@ -86,8 +86,7 @@ func (out *output) Waits() (bytes int64, when, fault string) {
 	if r.dir == "" {
 		return 0, "", ""
 	}
-	inputs, _ := filepath.Glob(filepath.Join(r.dir, "input.*"))
-	for _, path := range inputs {
+	for _, path := range glob.In(r.dir, "input.*") {
 		if info, err := os.Stat(path); err == nil {
 			bytes += info.Size()
 		}
