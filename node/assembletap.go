@@ -85,7 +85,7 @@ func assembleTap(f *spec.File, name string, r spec.Role, opt AssembleOptions) (s
 	cfg := tap.Config{
 		Block: r.Records == "block", BlockBytes: r.Block, Files: r.Records == "file", CSV: r.Tap.CSV,
 		RecordMax: f.Pipeline.RecordMax, Shared: r.Shared, Watch: r.Tap.Watch, Attempts: r.Attempts, Log: opt.Log,
-		Numbered: f.Numbers(name),
+		Numbered: f.Numbers(name), Dialect: r.Tap.Dialect,
 	}
 	if opt.DataDir != "" {
 		cfg.LedgerDir = filepath.Join(opt.DataDir, "ledgers", f.Pipeline.Name, name)

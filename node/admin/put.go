@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
@@ -102,7 +103,12 @@ func (a *Admin) putTo(name string) (*runner.Injection, tap.Config, error) {
 			"pipeline %s has several put taps: choose %s/%s", name, name, strings.Join(taps, " or "+name+"/"))
 	}
 	r, _ := p.Role(taps[0])
-	cfg := tap.Config{Block: r.Records == "block", CSV: r.CSV, RecordMax: p.RecordMax}
+	cfg := tap.Config{Block: r.Records == "block", CSV: r.CSV, RecordMax: p.RecordMax, Log: a.cfg.Log}
+	if text := r.Settings["csv"]; text != "" {
+		if err := json.Unmarshal([]byte(text), &cfg.Dialect); err != nil {
+			return nil, cfg, api.Errorf(http.StatusConflict, 78, "role %s has settings of csv that this node cannot read: %v", r.Name, err)
+		}
+	}
 	if r.Origin {
 		cfg.Origin = new(tap.Origin)
 	}

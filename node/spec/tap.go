@@ -62,9 +62,10 @@ func (d *decoder) tap(n yamlNode) (*Tap, error) {
 		"sh":     func(_, v yamlNode) (err error) { t.Sh, err = d.text(v, "sh"); return err },
 		"follow": func(at, v yamlNode) error { t.Follow, followAt = true, at; return d.yes(v, "follow") },
 		"watch":  func(at, v yamlNode) error { t.Watch, watchAt = true, at; return d.yes(v, "watch") },
-		"csv": func(at, v yamlNode) error {
+		"csv": func(at, v yamlNode) (err error) {
 			t.CSV, csvAt = true, at
-			return d.yes(v, "csv")
+			t.Dialect, err = d.dialect(v)
+			return err
 		},
 		"jobs": func(_, v yamlNode) (err error) { t.Jobs, err = d.jobs(v); return err },
 		"put": func(_, v yamlNode) error {
@@ -194,7 +195,7 @@ func (d *decoder) generate(n yamlNode) (*Generate, error) {
 	return &g, err
 }
 
-// Tap is where records come from: exactly one field is set, but for Follow, Watch and CSV.
+// Tap is where records come from: exactly one field is set, but for Follow, Watch, CSV and Dialect.
 type Tap struct {
 	File     string    `json:",omitempty"` // path; .gz and .zst are unpacked
 	Follow   bool      `json:",omitempty"` // of File: its lines as they are written, for ever
@@ -209,4 +210,5 @@ type Tap struct {
 	Put      bool      `json:",omitempty"` // what `weir put` brings: no node serves the role
 	Jobs     *JobsTap  `json:",omitempty"` // what `weir submit` accepts; all nodes of the role see the same
 	CSV      bool      `json:",omitempty"` // of text: its lines are rows of CSV, which become JSON objects
+	Dialect  *Dialect  `json:",omitempty"` // of CSV; nil: it has no settings
 }

@@ -1,103 +1,190 @@
 package tap
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/csv"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
-	"unicode/utf8"
+	"strconv"
+	"strings"
+	"time"
 
+	"weir/internal/parse"
+	"weir/node/spec"
 	"weir/stream"
 )
 
-// rows is the stream.Reader of a tap of CSV (RFC 4180). The first row of each file has the names. Each other row becomes
-// a JSON object of strings, with its keys in that order.
+// rows is the stream.Reader of a tap of CSV. Each file has its own form, and each row of it becomes a JSON object.
 type rows struct {
 	reader
-	names [][]byte // as keys of JSON; nil: the next row has them
-	lead  int      // bytes up to the end of the names that wait for the first record: a file's first position is behind both
-	lines int      // of the file before the next row, from resumed on
-	body  []byte
+	cfg    Config
+	legacy bool           // the generation began with the reading of the first releases
+	said   map[string]int // how often each warning was given
 
-	resumed int64 // the byte of the file at which the reading began
+	path    string    // of the file; "": it is not begun
+	form    *form     // nil: it is not known yet
+	waits   time.Time // since when a live source has given too little to be sure of the form
+	lead    int       // bytes up to the first row that wait for the first record: a file's first position is behind both
+	line    int       // the number of the next row's line, less the lines before resumed
+	resumed int64     // bytes of the file whose lines are not counted
+	some    bool      // the file has had a row
 
-	text   bytes.Reader  // what is parsed
-	buffer *bufio.Reader // of text, as encoding/csv has one: a new one for each row would cost more than the parsing
+	size    int    // bytes of the rows of the record that is being made
+	body    []byte // their JSON
+	numbers []int  // their lines, if records are numbered
+	row     row
+	decoded []byte
 }
 
-// resume reads the names of a file that is read from offset on.
+// legacyReading is what the first releases hashed into a position. They read some rows differently, so they cut other blocks.
+const legacyReading = "csv"
+
+// reading returns what is hashed into the positions of a generation that has the hash how, or of a new one.
+func (c Config) reading(how uint32) string {
+	if _, old := c.rule(cutBlock).kept(how, legacyReading); old && c.Dialect == nil {
+		return legacyReading
+	}
+	return c.dialect().String()
+}
+
+// csvPlace returns the place that a position stands for; none is the start.
+func (c Config) csvPlace(at stream.Position) (place, error) {
+	was, _ := parseMark(at) // resume says what is wrong
+	return c.rule(cutBlock).resume(at, c.reading(was.how))
+}
+
+func (c Config) dialect() spec.Dialect { return *cmp.Or(c.Dialect, new(spec.Dialect)) }
+
+func (c Config) rows(src source, r rule, before int64) *rows {
+	f, ok := src.(*files)
+	return &rows{reader: *c.lines(src, r, before), cfg: c, legacy: ok && f.place.how == r.how(legacyReading), said: make(map[string]int)}
+}
+
+// resume reads the form of a file that is read from offset on.
 func (r *rows) resume(path string, offset int64) error {
-	in, err := openInput(path)
+	r.path = path
+	f, err := r.cfg.formAt(path, r.legacy)
 	if err != nil {
-		return err
+		return r.named(err)
 	}
-	defer in.close()
-	text, err := io.ReadAll(io.LimitReader(in, min(offset, int64(r.rule.recordMax)+1)))
-	if err == nil {
-		err = r.name(text)
+	if r.begin(f); offset <= int64(f.size) {
+		r.lead -= int(offset)
+		return nil
 	}
-	r.lead, r.lines, r.resumed = 0, 0, offset
-	return err
+	r.lead, r.line, r.resumed, r.some = 0, 1, offset, true
+	if r.number != nil {
+		return r.countLines()
+	}
+	return nil
+}
+
+// begin takes the form of a file, and says what is unusual in it.
+func (r *rows) begin(f *form) {
+	r.form, r.lead, r.line = f, f.size, f.line
+	if found := strings.Join(f.notes, "; "); found != "" {
+		r.warn(1, "detected the form of a CSV file", "form", found)
+	}
+	for _, doubt := range f.doubts {
+		r.warn(1, "a CSV file may be misread", "why", doubt)
+	}
+}
+
+// warningsMax is how often a reader gives a warning that is about one file or row, and how many different ones it gives.
+const warningsMax = 20
+
+// warn gives a warning so many times at most. One that is given once is given again with other args.
+func (r *rows) warn(times int, text string, args ...any) {
+	key := text
+	if times == 1 {
+		key += fmt.Sprint(args...)
+	}
+	if n := r.said[key]; n < times && (n > 0 || len(r.said) < warningsMax) {
+		r.said[key]++
+		if n == warningsMax-1 {
+			args = append(args, "further", "not logged")
+		}
+		r.cfg.log().Warn(text, append([]any{"file", r.path}, args...)...)
+	}
 }
 
 // Next returns the next row, or a block of them. Body and position are the caller's until the next call.
 func (r *rows) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	if src, ok := r.src.(*files); ok && src.index == len(src.paths) {
+		return stream.Out{}, nil, io.EOF
+	}
 	for {
-		text, ended := r.buf[r.head+r.lead:], r.ended || r.turn
-		if r.before == 0 && inUTF16(text) {
-			name, _ := r.src.at()
-			return stream.Out{}, nil, &EncodingError{name}
+		if r.path == "" {
+			r.path, _ = r.src.at()
 		}
-		rule, before := r.rule, r.before+int64(r.lead)
-		if r.names == nil {
-			rule.cut = cutLine
-		}
-		n, ok := rule.nextRows(text, before, ended)
 		var err error
-		switch {
-		case !ok:
-			err = r.tooLong(text)
-		case n > 0 && r.names == nil:
-			err = r.name(text[:n])
-		case n > 0:
-			if n, err = r.objects(text[:n], rule.target(before)); err != nil {
+		switch ended := r.ended || r.turn; {
+		case r.form == nil:
+			err = r.detect(ctx)
+		case r.head+r.lead+r.size > len(r.buf) && ended: // damage has cut off what was there
+			return stream.Out{}, nil, cmp.Or(r.damage, io.EOF)
+		default:
+			var whole bool
+			if whole, err = r.objects(r.buf[min(r.head+r.lead, len(r.buf)):], ended); err != nil {
 				break
 			}
-			out := stream.Out{Body: r.body}
-			if r.origin != nil {
-				path, at := r.src.at()
-				out.Header = r.origin.header(path, at+int64(r.lead))
-			}
-			if position := r.take(n); len(r.body) > 0 { // else there were empty lines
+			if !whole {
+				err = r.more(ctx)
+			} else if out, position := r.take(); len(out.Body) > 0 { // else there were empty rows
 				return out, position, nil
-			}
-		default:
-			if ended && r.lead > 0 {
-				r.take(0)
-			}
-			if r.ended {
-				return stream.Out{}, nil, cmp.Or(r.damage, io.EOF)
-			}
-			if r.turn {
-				err = r.nextFile()
-			}
-			if err == nil {
-				err = r.fill(ctx)
 			}
 		}
 		if err != nil {
-			return stream.Out{}, nil, cmp.Or(r.damage, err) // a row that the damage cuts short is not to blame
+			return stream.Out{}, nil, cmp.Or(r.damage, r.named(err)) // a row that the damage cuts short is not to blame
 		}
 	}
 }
 
-// nextFile forgets the names. If the next file is not read from its start, it reads its names.
-func (r *rows) nextFile() error {
-	r.turn, r.names, r.lines, r.resumed = false, nil, 0, 0
+// patience is how long a pipe or a program has to give enough rows for a sure form. Then those that are there tell it.
+const patience = time.Second
+
+// detect finds the form of a file, or reads more of it.
+func (r *rows) detect(ctx context.Context) error {
+	src, ok := r.src.(*files)
+	live := !ok || src.in != nil && !src.in.regular
+	f, err := r.cfg.formOf(r.buf[r.head:], r.ended || r.turn, live, r.legacy)
+	switch {
+	case err != nil:
+		return err
+	case f == nil:
+		return r.fill(ctx)
+	case r.waits.IsZero():
+		r.waits = time.Now()
+	}
+	if f.sure || time.Since(r.waits) >= patience {
+		r.begin(f)
+		return nil
+	}
+	brief, cancel := context.WithDeadline(ctx, r.waits.Add(patience))
+	defer cancel()
+	if err := r.fill(brief); ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	return nil
+}
+
+// more reads on, in the next file if this one has ended. If that is not read from its start, more reads its form.
+func (r *rows) more(ctx context.Context) error {
+	if !r.ended && !r.turn {
+		return r.fill(ctx)
+	}
+	if r.lead > 0 {
+		r.take()
+	}
+	if !r.some && r.damage == nil {
+		r.warn(warningsMax, "a CSV file has no rows of data", "names", len(r.form.columns), "remedy", "if its only row is data, set names")
+	}
+	if r.some = r.ended; r.ended {
+		return io.EOF
+	}
+	r.turn, r.path, r.form, r.waits, r.resumed = false, "", nil, time.Time{}, 0
 	if src, ok := r.src.(*files); ok {
 		if path, offset := src.at(); offset > 0 {
 			return r.resume(path, offset)
@@ -106,209 +193,252 @@ func (r *rows) nextFile() error {
 	return nil
 }
 
-// nextRows is next for CSV. Each quote there has a partner, and a newline between the two ends no row.
-func (r rule) nextRows(pending []byte, before int64, ended bool) (n int, ok bool) {
-	window, target := pending[:min(len(pending), r.recordMax+1)], r.target(before)
-	plain, _, _ := bytes.Cut(window[:min(len(window), target-1)], quote) // its newlines all end rows, and none ends the record
-	whole, quoted := bytes.LastIndexByte(plain, '\n')+1, false           // whole: bytes of the rows that end in window
-	for at := whole; ; {
-		i := bytes.IndexByte(window[at:], '\n')
-		if i < 0 {
-			break
+// take takes the record that is made, and what leads up to it.
+func (r *rows) take() (stream.Out, stream.Position) {
+	out := stream.Out{Body: r.body}
+	if path, at := r.src.at(); r.origin != nil {
+		out.Header = r.origin.header(path, at+int64(r.lead))
+	}
+	if len(r.numbers) > 0 {
+		r.stamp(&out)
+	}
+	text := r.buf[r.head:][:r.lead+r.size]
+	r.head, r.before, r.some = r.head+len(text), r.before+int64(len(text)), r.some || len(r.body) > 0
+	r.lead, r.size, r.body, r.numbers = 0, 0, r.body[:0], r.numbers[:0]
+	return out, r.src.take(text)
+}
+
+// gapBitsMax is how many bits may say which lines begin rows: 2 KiB in base64, of the 4 KiB that all headers have.
+const gapBitsMax = 2 << 10 * 6
+
+// stamp gives a record the header stream.HeaderAt. Where rows and lines differ, a bit 1 is a row, and a 0 moves on to the next line.
+func (r *rows) stamp(out *stream.Out) {
+	m, first, count := r.number, r.numbers[0], len(r.numbers)
+	m.text = strconv.AppendInt(m.text[:0], int64(first), 10)
+	if span := r.numbers[count-1] - first; span != count-1 {
+		if span+count > gapBitsMax || r.origin != nil {
+			return
 		}
-		quoted = quoted != (bytes.Count(window[at:at+i], quote)%2 == 1)
-		if at += i + 1; quoted {
-			continue
+		bits := make([]byte, (span+count+7)/8)
+		for i, line := range r.numbers {
+			at := line - first + i
+			bits[at/8] |= 1 << (at % 8)
 		}
-		if r.cut == cutRead && whole > 0 && at > target {
-			return whole, true
+		m.text = base64.RawStdEncoding.AppendEncode(append(m.text, '+'), bits)
+	}
+	if _, ok := r.src.(*files); ok && m.path != r.path {
+		m.path, m.name = r.path, m.named(r.path)
+	}
+	if out.Header == nil {
+		out.Header = m.header
+	}
+	m.text = append(m.text, m.name...)
+	out.Header[stream.HeaderAt] = string(m.text)
+}
+
+// objects adds the rows of text to the record, and reports whether that is whole. It is when its text or its JSON has enough bytes,
+// and before a row that is wrong or makes it too large.
+func (r *rows) objects(text []byte, ended bool) (whole bool, err error) {
+	limit, enough := r.rule.recordMax, r.rule.target(r.before+int64(r.lead))
+	window, full := text[:min(len(text), limit+1)], len(text) > limit
+	for len(r.body) < enough && r.size < enough {
+		had := len(r.body)
+		if had > 0 {
+			r.body = append(r.body, '\n')
 		}
-		if whole = at; at >= target {
-			return at, true
+		start, lines := len(r.body), 1
+		body, n := r.form.appendRow(r.body, window[r.size:])
+		if n > 0 {
+			r.body = body
+		} else if r.size < len(window) {
+			n, err = r.object(window[r.size:], ended && !full, full && r.size == 0)
+			lines = r.form.lines(window[r.size:][:n])
 		}
+		if err == nil && len(r.body) > max(limit, start) {
+			err = r.wrong("is longer than %d bytes as JSON: raise record-max", limit)
+		}
+		if err != nil || len(r.body) == start {
+			r.body = r.body[:had]
+		} else if r.number != nil {
+			r.numbers = append(r.numbers, r.line)
+		}
+		switch {
+		case err != nil && had == 0:
+			return false, err
+		case err != nil:
+			return true, nil // the next record begins with this row
+		case n == 0 && full && r.size == 0:
+			return false, r.wrong("%s", tooLong(limit))
+		case n == 0:
+			return r.size > 0 && (full || ended || r.rule.cut == cutRead), nil
+		}
+		r.size, r.line = r.size+n, r.line+lines
+	}
+	return true, nil
+}
+
+// trailMax is how many bytes of empty lines at the end of a file of one column are no rows.
+const trailMax = 1 << 10
+
+// object appends any row to body unless it is left out, and returns its bytes; 0: more text must tell. final says that there is no room for more.
+func (r *rows) object(text []byte, ended, final bool) (n int, err error) {
+	f := r.form
+	if n, err = f.split(&r.row, text, ended); err != nil {
+		return 0, r.wrong("%s", badQuotes(err, text[:n], r.cfg.dialect()))
+	}
+	fields := len(r.row.ends)
+	for fields > len(f.columns) && fields <= f.most && f.blank(r.row.field(fields-1)) {
+		fields--
 	}
 	switch {
-	case r.cut == cutRead && whole > 0, len(window) > r.recordMax:
-		return whole, whole > 0
-	case ended:
-		return len(pending), true
-	}
-	return 0, true
-}
-
-var quote = []byte{'"'}
-
-// take takes n bytes, and the names before them where these wait.
-func (r *rows) take(n int) stream.Position {
-	text := r.buf[r.head:][:r.lead+n]
-	r.lines += bytes.Count(text[r.lead:], newline)
-	r.head, r.before, r.lead = r.head+len(text), r.before+int64(len(text)), 0
-	return r.src.take(text)
-}
-
-// parse reads rows of a text, until the next call.
-func (r *rows) parse(text []byte) *csv.Reader {
-	r.text.Reset(text)
-	r.buffer.Reset(&r.text)
-	in := csv.NewReader(r.buffer)
-	in.ReuseRecord, in.FieldsPerRecord = true, len(r.names)
-	return in
-}
-
-// name reads the row with the names, which text begins with. Empty lines before it have none.
-func (r *rows) name(text []byte) error {
-	fields, err := r.parse(bytes.TrimPrefix(text, []byte("\xef\xbb\xbf"))).Read() // without a byte order mark
-	if err != nil && err != io.EOF {
-		return r.refused(err, 0)
-	}
-	seen := make(map[string]bool, len(fields))
-	for _, name := range fields {
-		if seen[name] {
-			return r.wrong(1, "has the name %q twice", name)
+	case n == 0, f.legacy && f.lineEnd(text, 0, ended) > 0:
+		return n, nil
+	case f.legacy:
+	case len(f.columns) == 1 && fields == 1: // an empty line is an empty cell, but not at the end of the file
+		if !final && len(text) < trailMax && (len(r.row.text) == 0 || text[0] == 0x1a) && f.blank(text) {
+			if !ended {
+				return 0, nil
+			}
+			return n, nil
 		}
-		seen[name] = true
-		if !utf8.ValidString(name) {
-			return r.wrong(1, notUTF8)
-		}
-		r.names = append(r.names, append(appendJSON(nil, name), ':'))
+	case fields == 1 && f.blank(r.row.text), len(f.columns) == 0:
+		return n, nil
+	case len(r.row.text) == 0:
+		r.warn(1, "a CSV file has rows without any value: they are left out")
+		return n, nil
+	case bytes.Equal(text[:n], f.header):
+		r.warn(1, "a CSV file repeats the row of its names: that is left out")
+		return n, nil
 	}
-	r.lead += len(text)
-	r.lines += bytes.Count(text, newline)
-	return nil
+	if fields < f.least || fields > len(f.columns) {
+		switch r.cfg.dialect().Ragged {
+		case "":
+			return 0, r.ragged()
+		case "skip":
+			err := r.countLines()
+			r.warn(warningsMax, "a row of CSV has another number of fields: it is left out", "line", r.line)
+			return n, err
+		}
+	}
+	return n, r.members(max(fields, len(f.columns)))
 }
 
-// objects makes body of the rows that text begins with, and returns how many bytes these have. The body ends when it has
-// enough bytes, and before a row that is wrong or makes it too large.
-func (r *rows) objects(text []byte, enough int) (n int, err error) {
-	r.body = r.body[:0]
-	for len(r.body) < enough && n < len(text) {
-		had := len(r.body)
-		if body, size := appendRow(r.body, r.names, text[n:]); size > 0 && len(body) <= r.rule.recordMax {
-			r.body, n = body, n+size
+// members appends so many fields of the row as a JSON object.
+func (r *rows) members(fields int) (err error) {
+	r.body = append(r.body, '{')
+	for i, start := 0, len(r.body); i < fields; i++ {
+		c := column{unnamed: true}
+		if i < len(r.form.columns) {
+			c = r.form.columns[i]
+		} else {
+			c.key = fmt.Appendf(nil, `"column_%d":`, i+1)
+		}
+		value, ok := r.form.decode(&r.decoded, r.row.field(i))
+		if !ok {
+			return r.wrong("%s", r.form.badEncoding(r.cfg.dialect()))
+		}
+		if c.unnamed && len(value) == 0 {
 			continue
 		}
-		size, err := r.oddRow(text[n:])
-		if err != nil {
-			if r.body = r.body[:had]; had > 0 {
-				break // the next record begins with this row
-			}
-			return 0, err
+		if len(r.body) > start {
+			r.body = append(r.body, ',')
 		}
-		n += size
-	}
-	return n, nil
-}
-
-// oddRow appends a row that appendRow leaves to encoding/csv, and returns how many bytes it has with the empty lines before it.
-// The line of an error is right if text begins the record.
-func (r *rows) oddRow(text []byte) (n int, err error) {
-	in := r.parse(text)
-	fields, err := in.Read()
-	if err == io.EOF {
-		return len(text), nil
-	}
-	if err != nil {
-		return 0, r.refused(err, len(fields))
-	}
-	line, _ := in.FieldPos(0)
-	return int(in.InputOffset()), r.object(fields, line)
-}
-
-// object appends a row to body.
-func (r *rows) object(fields []string, line int) error {
-	if len(r.body) > 0 {
-		r.body = append(r.body, '\n')
-	}
-	for i, field := range fields {
-		if !utf8.ValidString(field) {
-			return r.wrong(line, notUTF8)
+		if r.body = append(r.body, c.key...); !c.number {
+			r.body = appendJSON(r.body, value)
+		} else if err := r.appendNumber(value, c.name); err != nil {
+			return err
 		}
-		r.body = append(append(r.body, "{,"[min(i, 1)]), r.names[i]...)
-		r.body = appendJSON(r.body, field)
 	}
-	if r.body = append(r.body, '}'); len(r.body) > r.rule.recordMax {
-		return r.wrong(line, "is longer than %d bytes as JSON: raise record-max", r.rule.recordMax)
-	}
+	r.body = append(r.body, '}')
 	return nil
 }
 
-// appendJSON appends a text in UTF-8 as a string of JSON (RFC 8259 section 7).
-func appendJSON(b []byte, s string) []byte {
-	b = append(b, '"')
-	for i := range len(s) {
-		b = appendEscaped(b, s[i])
+// appendNumber appends a value of a column of numbers. Separators of thousands are refused, since 1.234 may be either.
+func (r *rows) appendNumber(value []byte, name string) error {
+	set, text := *r.cfg.Dialect, value
+	if set.Decimal == "," {
+		text = bytes.Replace(bytes.ReplaceAll(value, []byte("."), []byte("?")), []byte(","), []byte("."), 1)
 	}
-	return append(b, '"')
+	body, err := parse.AppendNumber(r.body, text, name)
+	if err == nil {
+		r.body = body
+		return nil
+	}
+	if _, err := parse.AppendNumber(nil, bytes.Replace(value, []byte(","), []byte("."), 1), name); err == nil && set.Decimal != "," {
+		set.Decimal = ","
+		return r.wrong("has %.40q in the column %s: if the comma is its decimal mark, write %s", value, name, set)
+	}
+	return r.wrong("has %.40q in the column %s, which is not a number: correct it, or take the column out of numbers", value, name)
 }
 
-// RowError says that a row of CSV is wrong. Reading again does not help (exit 65).
+// ragged is the error of a row with another number of fields than the file has columns.
+func (r *rows) ragged() error {
+	f, set := r.form, r.cfg.dialect()
+	cause := fmt.Sprintf("has %d instead of %d fields", len(r.row.ends), len(f.columns))
+	fill, skip, titled, single := set, set, set, set
+	fill.Ragged, skip.Ragged, titled.Skip, single.Sep = "fill", "skip", f.other, ";"
+	switch {
+	case f.other != nil && r.resumed == 0 && r.line <= *f.other+1 && len(f.columns) > 1:
+		return r.wrong("%s: if the names are in line %d, write %s; to read such rows, write %s", cause, *f.other+1, titled, fill)
+	case f.other != nil && r.resumed == 0 && r.line <= *f.other+1:
+		return r.wrong("%s: if the names are in line %d, write %s; if the file has one column, write %s", cause, *f.other+1, titled, single)
+	case len(f.columns) == 1 && f.sep == ',':
+		return r.wrong("%s: if the file has one column, write %s; if the names are in a later line, set skip", cause, single)
+	case len(r.row.ends) > len(f.columns):
+		return r.wrong("%s: put quotes around a field that has %q in it, or write %s to keep further fields", cause, f.sep, fill)
+	}
+	return r.wrong("%s: write %s to leave out such rows, as of a footer, or %s to leave the missing fields empty", cause, skip, fill)
+}
+
+// RowError says that a row of CSV is wrong, or its whole file. Reading again does not help (exit 65).
 type RowError struct {
 	File string
-	Line int // where the row begins, from 1
+	Line int // where the row begins, from 1; 0: the file is wrong
 	Why  string
 }
 
 func (e *RowError) Error() string {
+	if e.Line == 0 {
+		return e.File + " " + e.Why
+	}
 	return fmt.Sprintf("%s: the row at line %d %s", e.File, e.Line, e.Why)
 }
 
 // ExitCode is EX_DATAERR of sysexits.h.
 func (e *RowError) ExitCode() int { return 65 }
 
-const notUTF8 = "is not UTF-8: convert the file first, as with iconv -f WINDOWS-1252 -t UTF-8"
-
-// wrong is the error of the row that begins at a line of those not taken yet, from 1.
-func (r *rows) wrong(line int, why string, args ...any) error {
-	path, _ := r.src.at()
-	line += r.lines
-	if r.resumed > 0 {
-		before, err := linesBefore(path, r.resumed)
-		if err != nil {
-			return err
-		}
-		line += before
+// named gives a *RowError the name of the file.
+func (r *rows) named(err error) error {
+	if wrong, ok := errors.AsType[*RowError](err); ok {
+		wrong.File = r.path
 	}
-	return &RowError{path, line, fmt.Sprintf(why, args...)}
+	return err
 }
 
-// refused says why encoding/csv refuses a row, which has so many fields.
-func (r *rows) refused(err error, fields int) error {
-	at, ok := errors.AsType[*csv.ParseError](err)
-	switch {
-	case !ok:
+// wrong is the error of the next row.
+func (r *rows) wrong(why string, args ...any) error {
+	if err := r.countLines(); err != nil {
 		return err
-	case at.Err == csv.ErrFieldCount:
-		return r.wrong(at.StartLine, "has %d instead of %d fields", fields, len(r.names))
-	case at.Err == csv.ErrBareQuote:
-		return r.wrong(at.StartLine, "has a quote in a field that does not begin with one")
 	}
-	return r.wrong(at.StartLine, "has a field that begins with a quote and does not end with one")
+	return &RowError{Line: r.line, Why: fmt.Sprintf(why, args...)}
 }
 
-// tooLong is the error of a row that does not end within recordMax bytes.
-func (r *rows) tooLong(text []byte) error {
-	_, err := r.parse(text[:r.rule.recordMax]).Read()
-	if at, ok := errors.AsType[*csv.ParseError](err); ok && at.Err == csv.ErrBareQuote {
-		return r.refused(err, 0)
+// countLines makes line a number in the whole file.
+func (r *rows) countLines() error {
+	if r.resumed == 0 {
+		return nil
 	}
-	return r.wrong(1, "is longer than %d bytes: close its quotes, or raise record-max", r.rule.recordMax)
-}
-
-// linesBefore counts the lines of a file's text that end before offset.
-func linesBefore(path string, offset int64) (n int, err error) {
-	in, err := openInput(path)
+	in, err := openInput(r.path)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	defer in.close()
-	text, buf := io.LimitReader(in, offset), make([]byte, readMin)
-	for err == nil {
-		var had int
-		had, err = text.Read(buf)
-		n += bytes.Count(buf[:had], newline)
+	for buf := make([]byte, readMin); r.resumed > 0; r.resumed -= int64(len(buf)) {
+		buf = buf[:min(r.resumed, readMin)]
+		if _, err := io.ReadFull(in, buf); err != nil {
+			return fmt.Errorf("count the lines of %s: %w", r.path, err)
+		}
+		r.line += r.form.lines(buf)
 	}
-	if err == io.EOF {
-		err = nil
-	}
-	return n, err
+	return nil
 }

@@ -23,22 +23,24 @@ import (
 func init() { tier.SeedRapid() }
 
 func TestCSV(t *testing.T) {
+	const noQuotes = ": correct it, or write csv: {quotes: none} if quotes are ordinary characters in this file"
 	for _, tc := range []struct{ name, in, want, err string }{
 		{"rows", "a,b\n1,2\n3,\n", `{"a":"1","b":"2"} {"a":"3","b":""}`, ""},
 		{"CRLF, quotes and a newline in them", "b,a\r\n\"x, \"\"y\"\"\",\"1\n2\"\r\n", `{"b":"x, \"y\"","a":"1\n2"}`, ""},
 		{"no newline at the end", "a\n\"1\n\"", `{"a":"1\n"}`, ""},
-		{"a byte order mark and empty lines", "\ufeff\"a\"\n\n\n1\n\n", `{"a":"1"}`, ""},
+		{"a byte order mark and empty lines", "\ufeff\"a\"\n\n\n1\n\n", `{"a":""} {"a":""} {"a":"1"}`, ""},
 		{"characters that JSON escapes", "a\n\t\\é<\n", `{"a":"\u0009\\é<"}`, ""},
 		{"only names", "a,b\n", "", ""},
 		{"nothing", "", "", ""},
-		{"too few fields", "a,b\n1,2\n\"3\n\",4\n5\n", `{"a":"1","b":"2"} {"a":"3\n","b":"4"}`, "x.csv: the row at line 5 has 1 instead of 2 fields"},
-		{"a quote within a field", "a\n1\n5\" disk\n2\n", `{"a":"1"}`, "x.csv: the row at line 3 has a quote in a field that does not begin with one"},
-		{"text behind a quote", "a\n\"1\" \n", "", "x.csv: the row at line 2 has a field that begins with a quote and does not end with one"},
-		{"an open quote", "a\n1\n\"2\n3\n4", `{"a":"1"}`, "x.csv: the row at line 3 has a field that begins with a quote and does not end with one"},
+		{"too few fields", "a,b\n1,2\n\"3\n\",4\n5\n", `{"a":"1","b":"2"} {"a":"3\n","b":"4"}`, "x.csv: the row at line 5 has 1 instead of 2 fields: write csv: {ragged: skip} to leave out such rows, as of a footer, " +
+			"or csv: {ragged: fill} to leave the missing fields empty"},
+		{"a quote within a field", "a\n1\n5\" disk\n2\n", `{"a":"1"} {"a":"5\" disk"} {"a":"2"}`, ""},
+		{"text behind a quote", "a\n\"1\" x\n", "", "x.csv: the row at line 2 has text behind the closing quote of a field" + noQuotes},
+		{"an open quote", "a\n1\n\"2\n3\n4", `{"a":"1"}`, "x.csv: the row at line 3 has a field that begins with a quote and does not end with one" + noQuotes},
 		{"an open quote of many lines", "a\n1\n\"2" + strings.Repeat("\nx", 99), `{"a":"1"}`, "x.csv: the row at line 3 is longer than 60 bytes: close its quotes, or raise record-max"},
 		{"a long row", "a\n" + strings.Repeat("\t", 20), "", "x.csv: the row at line 2 is longer than 60 bytes as JSON: raise record-max"},
-		{"a name twice", "\na,a\n", "", `x.csv: the row at line 2 has the name "a" twice`},
-		{"another encoding", "a\n1\n\xe9\n", `{"a":"1"}`, "x.csv: the row at line 3 is not UTF-8: convert the file first, as with iconv -f WINDOWS-1252 -t UTF-8"},
+		{"a name twice", "\na,a,a_2,\n1,2,3,4\n", `{"a":"1","a_3":"2","a_2":"3","column_4":"4"}`, ""},
+		{"another encoding", "a\n1\n\xe9\n", `{"a":"1"}`, "x.csv: the row at line 3 is not UTF-8: name the encoding of the file, as in csv: {encoding: windows-1252}"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			path := write(t, t.TempDir(), "x.csv", tc.in)
@@ -64,18 +66,25 @@ func TestCSV(t *testing.T) {
 	}
 }
 
-// writeRows writes a file of three columns, in which many fields have quotes, commas and newlines, and returns its rows as JSON.
+// writeRows writes a file of three columns in any form, in which many fields have quotes, commas and newlines, and returns its rows as JSON.
 func writeRows(t *rapid.T, path string) (want []byte) {
-	field := rapid.StringMatching(`[a",\n]{0,3}`)
+	field := rapid.StringMatching(`[a",;\n😀Ċ]{0,3}`)
 	few := rapid.SliceOfN(field, 9, 9).Draw(t, "fields")
 	var in, out bytes.Buffer
 	w := csv.NewWriter(&in)
-	w.UseCRLF = rapid.Bool().Draw(t, "CRLF")
+	w.Comma = rapid.SampledFrom([]rune(",;\t|")).Draw(t, "sep")
+	eol := rapid.SampledFrom([]string{"\n", "\r\n", "\r"}).Draw(t, "line end")
+	writeRow := func(row []string) {
+		_ = w.Write(row) // a buffer takes all
+		w.Flush()
+		in.Truncate(in.Len() - 1)
+		in.WriteString(eol)
+	}
 	names := []string{"n", "x\ny", filepath.Base(path)}
-	_ = w.Write(names) // a buffer takes all
-	for i := range rapid.IntRange(0, 3000).Draw(t, "rows") {
+	writeRow(names)
+	for i := range rapid.IntRange(0, 1500).Draw(t, "rows") {
 		row := []string{fmt.Sprint(i), few[i%len(few)], strings.Repeat(few[i/7%len(few)], i%50)}
-		_ = w.Write(row)
+		writeRow(row)
 		for k, name := range names {
 			key, _ := json.Marshal(name)
 			value, _ := json.Marshal(row[k])
@@ -83,10 +92,12 @@ func writeRows(t *rapid.T, path string) (want []byte) {
 		}
 		out.WriteString("}\n")
 	}
-	w.Flush()
 	text := in.Bytes()
 	if rapid.Bool().Draw(t, "no newline at the end") {
 		text = bytes.TrimRight(text, "\r\n")
+	}
+	if order := rapid.IntRange(0, 3).Draw(t, "UTF-16"); order < 2 {
+		text = []byte(utf16Of("\ufeff"+string(text), order == 0))
 	}
 	if err := os.WriteFile(path, text, 0o644); err != nil {
 		t.Fatal(err)
@@ -137,7 +148,7 @@ func TestCSVIsWhole(t *testing.T) {
 
 // A tap that goes on within a file names the line of the file.
 func TestCSVLineAfterRestart(t *testing.T) {
-	path := write(t, t.TempDir(), "x.csv", "\n\"a\nb\"\n1\n\"2\n2\"\n3\n4\"\n")
+	path := write(t, t.TempDir(), "x.csv", "\n\"a\nb\"\n1\n\"2\n2\"\n3\n\"4\n")
 	tp, err := File(path, Config{CSV: true})
 	if err != nil {
 		t.Fatal(err)

@@ -5,41 +5,37 @@ import (
 	"unicode/utf8"
 )
 
-// This file is pure: it turns one row of CSV into JSON, in one pass and without allocation.
+// This file is pure: it turns an ordinary row of CSV into JSON, in one pass and without allocation.
 
-// appendRow appends the row that text begins with to a body, as a JSON object with these keys, and returns how many bytes the
-// row has. The result is what encoding/csv reads. It returns 0 for an empty line, a row without a newline, and a row that is wrong.
-func appendRow(body []byte, keys [][]byte, text []byte) (_ []byte, n int) {
-	if endsLine(text) {
-		return nil, 0
-	}
-	if len(body) > 0 {
-		body = append(body, '\n')
-	}
-	for i, key := range keys {
+// appendRow appends the row that text begins with as a JSON object, and returns how many bytes the row has. The result is that of
+// rows.object. It returns 0 for all but a right row of one whole line that has a value.
+func (f *form) appendRow(body, text []byte) (_ []byte, n int) {
+	had := len(body)
+	for i, key := range f.keys {
 		var end byte
 		body = append(append(body, "{,"[min(i, 1)]), key...)
-		if body, n, end = appendField(body, text, n); end == 0 || (end == '\n') != (i == len(keys)-1) {
+		if body, n, end = f.appendField(body, text, n); end == 0 || (end == '\n') != (i == len(f.keys)-1) {
 			return nil, 0
 		}
 	}
-	if !utf8.Valid(text[:n]) {
+	body = append(body, '}')
+	if n == 0 || len(body)-had == f.empty || !utf8.Valid(text[:n]) || len(f.keys) > 1 && bytes.Equal(text[:n], f.header) {
 		return nil, 0
 	}
-	return append(body, '}'), n
+	return body, n
 }
 
-// appendField appends the field at an offset of text as a JSON string. It returns the offset of the next field, and the comma
-// or newline before that; 0 if the field is wrong or has no end.
-func appendField(body, text []byte, at int) (_ []byte, next int, end byte) {
+// appendField appends the field at an offset of text as a JSON string. It returns the offset of the next field, and the separator
+// or newline before that; 0 if the field is not ordinary or has no end.
+func (f *form) appendField(body, text []byte, at int) (_ []byte, next int, end byte) {
 	quoted := at < len(text) && text[at] == '"'
 	if quoted {
 		at++
 	}
 	body = append(body, '"')
-	for {
+	for special := &f.special; ; {
 		from := at
-		for at < len(text) && !specialInRow[text[at]] {
+		for at < len(text) && !special[text[at]] {
 			at++
 		}
 		if at == len(text) {
@@ -51,15 +47,17 @@ func appendField(body, text []byte, at int) (_ []byte, next int, end byte) {
 			c, at = '\n', at+1
 		}
 		switch {
-		case !quoted && (c == ',' || c == '\n'):
+		case !quoted && (c == f.sep || c == '\n'):
 			return append(body, '"'), at, c
+		case c < ' ':
+			return nil, 0, 0
 		case c != '"':
 			body = appendEscaped(body, c)
 		case !quoted || at == len(text):
 			return nil, 0, 0
 		case text[at] == '"':
 			body, at = appendEscaped(body, c), at+1
-		case text[at] == ',' || endsLine(text[at:]):
+		case text[at] == f.sep || text[at] == '\n' || text[at] == '\r':
 			quoted = false
 		default:
 			return nil, 0, 0
@@ -67,17 +65,13 @@ func appendField(body, text []byte, at int) (_ []byte, next int, end byte) {
 	}
 }
 
-// specialInRow marks the bytes that mean something in CSV, or that JSON escapes.
-var specialInRow = func() (special [256]bool) {
-	for c := range special {
-		special[c] = c < ' ' || c == ',' || c == '"' || c == '\\'
+// appendJSON appends a text in UTF-8 as a string of JSON (RFC 8259 section 7).
+func appendJSON(b, text []byte) []byte {
+	b = append(b, '"')
+	for _, c := range text {
+		b = appendEscaped(b, c)
 	}
-	return special
-}()
-
-// endsLine reports whether text begins with the end of a line.
-func endsLine(text []byte) bool {
-	return bytes.HasPrefix(text, []byte("\n")) || bytes.HasPrefix(text, []byte("\r\n"))
+	return append(b, '"')
 }
 
 // appendEscaped appends a byte of a JSON string.

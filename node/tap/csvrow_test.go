@@ -3,26 +3,39 @@ package tap
 import (
 	"bufio"
 	"bytes"
+	"encoding/csv"
 	"io"
 	"strings"
 	"testing"
 )
 
-// Every text of up to six of these pieces gives the same row by appendRow and by encoding/csv. appendRow leaves out only what it says.
-func TestAppendRowAgreesWithEncodingCSV(t *testing.T) {
-	pieces := []string{"a", ",", `"`, "\n", "\r", "\\\x1fé", "\xc3"}
-	keys := [][]byte{[]byte(`"a":`), []byte(`"b":`)}
-	r := &rows{reader: reader{src: nameless{}, rule: rule{recordMax: 1000}}, buffer: bufio.NewReader(nil)}
+// Every text of up to six of these pieces gives the same row by the fast path and by the general one. The reading of the first
+// releases gives the same fields as encoding/csv wherever that accepts the row.
+func TestRowsAgree(t *testing.T) {
+	pieces := []string{"a", ",", `"`, "\n", "\r", "\\ é", "\xc3"}
+	var readers []*rows
+	for _, names := range []string{"x\n", "x,y\n"} {
+		f, _ := Config{}.formOf([]byte(names), true, false, false)
+		readers = append(readers, &rows{form: f, said: make(map[string]int)})
+	}
+	legacy, buffer := syntax{sep: ',', width: 1, legacy: true}, bufio.NewReader(nil)
+	var old row
 	var try func(text []byte, more int)
 	try = func(text []byte, more int) {
-		for columns := 1; columns <= len(keys); columns++ {
-			r.names, r.body = keys[:columns], r.body[:0]
-			want, err := r.oddRow(text)
-			if err != nil || len(r.body) == 0 || endsLine(text) || text[want-1] != '\n' {
-				want, r.body = 0, r.body[:0]
+		for _, r := range readers {
+			if body, n := r.form.appendRow(nil, text); n > 0 {
+				r.body = r.body[:0]
+				if want, err := r.object(text, false, false); n != want || err != nil || !bytes.Equal(body, r.body) {
+					t.Fatalf("%q: %d bytes make %s, want %d and %s, %v", text, n, body, want, r.body, err)
+				}
 			}
-			if body, n := appendRow(nil, r.names, text); n != want || !bytes.Equal(body, r.body) {
-				t.Fatalf("%q in %d columns: %d bytes make %s, want %d and %s", text, columns, n, body, want, r.body)
+		}
+		buffer.Reset(bytes.NewReader(text))
+		in := csv.NewReader(buffer)
+		if want, err := in.Read(); err == nil && legacy.lineEnd(text, 0, true) == 0 {
+			n, err := legacy.split(&old, text, true)
+			if err != nil || n != int(in.InputOffset()) || len(old.ends) != len(want) || string(old.text) != strings.Join(want, "") {
+				t.Fatalf("%q: %d bytes make %q, %v, want %q", text, n, old.text, err, want)
 			}
 		}
 		for i := 0; more > 0 && i < len(pieces); i++ {
@@ -31,11 +44,6 @@ func TestAppendRowAgreesWithEncodingCSV(t *testing.T) {
 	}
 	try(nil, 6)
 }
-
-// nameless is a source that is only asked where it is.
-type nameless struct{ source }
-
-func (nameless) at() (string, int64) { return "", 0 }
 
 func BenchmarkCSVBlocks(b *testing.B) {
 	row := "123456,/api/v1/items/137,500,229.56\n"

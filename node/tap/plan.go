@@ -72,7 +72,7 @@ func (r rule) kept(how uint32, more ...any) (_ rule, ok bool) {
 func (t *filesTap) ruleAt(src *files, from *place) (rule, error) {
 	var more []any
 	if t.cfg.CSV {
-		more = []any{"csv"}
+		more = []any{t.cfg.reading(from.how)}
 	}
 	r, _ := t.cfg.rule(cutBlock).kept(from.how, more...) // placeOf has checked that
 	if r.bodyMax() > r.recordMax && t.cfg.BlockMax == 0 {

@@ -27,7 +27,8 @@ func (p *point) add(table *crc32.Table, b []byte) {
 type prefix struct {
 	end  point
 	line point  // behind its last whole line, or row of CSV
-	next []byte // up to two bytes that follow
+	next []byte // up to two characters that follow
+	ends int    // how many bytes of next are the end of a line
 }
 
 // toEnd is a limit for readPrefix that no file reaches.
@@ -46,24 +47,38 @@ func (c Config) readPrefix(ctx context.Context, path string, first, limit int64)
 		defer func() { u.free() }()
 		text = u
 	}
-	table, buf, quoted := castagnoli(), make([]byte, min(readMin, max(limit-first, 0))), false
+	lines, rows := &syntax{width: 1, legacy: true}, false
+	if c.CSV {
+		if f, _ := c.formAt(path, false); f != nil { // else the reader of the rows says what is wrong
+			lines, rows = &f.syntax, true
+		}
+	}
+	table, buf := castagnoli(), make([]byte, min(readMin, max(limit-first, 0)))
+	var open []byte // of CSV: the text behind p.line
 	for err == nil && p.end.offset < limit {
 		if ctx.Err() != nil {
 			return p, context.Cause(ctx)
 		}
 		var n int
 		n, err = text.Read(buf[:min(int64(len(buf)), limit-p.end.offset)])
-		lines := bytes.LastIndexByte(buf[:n], '\n') + 1
-		if c.CSV {
-			lines, quoted = wholeRows(buf[:n], quoted)
+		whole := bytes.LastIndexByte(buf[:n], '\n') + 1
+		if rows {
+			open = append(open, buf[:n]...)
+			size := lines.wholeRows(open, c.recordMax())
+			p.line.add(table, open[:size])
+			open, whole = append(open[:0], open[size:]...), 0
 		}
-		if p.end.add(table, buf[:lines]); lines > 0 {
+		if p.end.add(table, buf[:whole]); whole > 0 {
 			p.line = p.end
 		}
-		p.end.add(table, buf[lines:n])
+		p.end.add(table, buf[whole:n])
+	}
+	if lines.cr && len(open) >= lines.width && lines.char(open, len(open)-lines.width) == '\r' {
+		p.line = p.end // no LF has to follow
 	}
 	if err == nil {
-		p.next, err = io.ReadAll(io.LimitReader(text, 2))
+		p.next, err = io.ReadAll(io.LimitReader(text, int64(2*lines.width)))
+		p.ends = max(0, lines.lineEnd(p.next, 0, lines.cr))
 	}
 	if err == io.EOF {
 		err = nil
@@ -71,16 +86,18 @@ func (c Config) readPrefix(ctx context.Context, path string, first, limit int64)
 	return p, err
 }
 
-// wholeRows returns how many bytes of text end with a row, and whether text ends within quotes. quoted says that it begins so.
-func wholeRows(text []byte, quoted bool) (n int, _ bool) {
-	at := 0
-	for line := range bytes.Lines(text) {
-		quoted = quoted != (bytes.Count(line, quote)%2 == 1)
-		if at += len(line); !quoted && bytes.HasSuffix(line, newline) {
-			n = at
+// wholeRows returns how many bytes of text are whole rows. What is longer than any row counts as whole.
+func (s *syntax) wholeRows(text []byte, rowMax int) (n int) {
+	var r row
+	for {
+		size, _ := s.split(&r, text[n:], false)
+		if size == 0 && len(text)-n > rowMax {
+			return len(text)
+		}
+		if n += size; size == 0 {
+			return n
 		}
 	}
-	return n, quoted
 }
 
 // is reports whether the prefix is what an entry has.
@@ -92,10 +109,8 @@ func (p prefix) behind() point {
 	at := p.end
 	switch {
 	case p.line == p.end || len(p.next) == 0:
-	case p.next[0] == '\n':
-		at.add(castagnoli(), newline)
-	case string(p.next) == "\r\n":
-		at.add(castagnoli(), p.next)
+	case p.ends > 0:
+		at.add(castagnoli(), p.next[:p.ends])
 	default:
 		return p.line
 	}

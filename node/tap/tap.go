@@ -14,7 +14,6 @@
 package tap
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"context"
@@ -23,6 +22,7 @@ import (
 	"io"
 	"log/slog"
 
+	"weir/node/spec"
 	"weir/stream"
 )
 
@@ -31,6 +31,9 @@ type Config struct {
 	// Block makes blocks of whole lines; false: a record for each line. A live tap (Follow, Program, Stdin) gives the lines that are
 	// there, and waits for no more.
 	Block bool
+
+	// Dialect has the settings of CSV; nil: none.
+	Dialect *spec.Dialect
 
 	BlockBytes int          // with Block: bytes of each; 0 = they grow with the input
 	CSV        bool         // the lines are rows of CSV, which become JSON objects
@@ -45,7 +48,7 @@ type Config struct {
 	Log        *slog.Logger // nil = discard
 
 	// Numbered gives each record of text the header stream.HeaderAt, and ends a block with its file. Records have no such header
-	// where their number is not known: rows of CSV, the later ranges of a shared file, and a block with lines of two files, which a
+	// where their number is not known: the later ranges of a shared file, and a block with lines of two files, which a
 	// run still cuts if it began without Numbered.
 	Numbered bool
 	// Workers is how many handlers or processes work on the blocks at once. Blocks of files and of stdin then soon have a size that
@@ -185,7 +188,7 @@ func (c Config) lines(src source, r rule, before int64) *reader {
 // cutter makes the reader of any source.
 func (c Config) cutter(src source, r rule, before int64) stream.Reader {
 	if c.CSV {
-		return &rows{reader: reader{src: src, rule: r, origin: c.Origin, before: before}, buffer: bufio.NewReader(nil)}
+		return c.rows(src, r, before)
 	}
 	return c.lines(src, r, before)
 }

@@ -1,0 +1,178 @@
+package spec
+
+// The key csv of a tap. Pure.
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/charmap"
+	"golang.org/x/text/encoding/htmlindex"
+)
+
+// Dialect is what a pipeline says of its CSV. A field with the zero value is detected for each file, or has the default.
+type Dialect struct {
+	Sep      string   `json:"sep,omitempty"`      // one character of ASCII
+	Skip     *int     `json:"skip,omitempty"`     // lines above the table
+	Encoding string   `json:"encoding,omitempty"` // of a file without a byte order mark; "" = UTF-8
+	Names    []string `json:"names,omitempty"`    // of the columns, where no row has them
+	Numbers  []string `json:"numbers,omitempty"`  // the columns that are numbers instead of strings
+	Decimal  string   `json:"decimal,omitempty"`  // the decimal mark of Numbers; "" = "."
+	Quotes   string   `json:"quotes,omitempty"`   // "backslash" or "none"; "" = a quote within quotes is doubled
+	Ragged   string   `json:"ragged,omitempty"`   // "fill" or "skip" rows with another number of fields; "" = refuse them
+}
+
+// skipMax is the most lines that may be above a table.
+const skipMax = 10_000
+
+// String returns the key as a pipeline file has it.
+func (c Dialect) String() string {
+	var parts []string
+	add := func(key string, values ...string) {
+		if len(values) == 0 || values[0] == "" {
+			return
+		}
+		text := ""
+		for _, v := range values {
+			if v == "\t" {
+				v = "tab"
+			} else if !plainWord.MatchString(v) {
+				v = "'" + strings.ReplaceAll(v, "'", "''") + "'"
+			}
+			text += ", " + v
+		}
+		if text = text[2:]; key == "names" || key == "numbers" {
+			text = "[" + text + "]"
+		}
+		parts = append(parts, key+": "+text)
+	}
+	add("sep", c.Sep)
+	if c.Skip != nil {
+		add("skip", fmt.Sprint(*c.Skip))
+	}
+	add("encoding", c.Encoding)
+	add("names", c.Names...)
+	add("numbers", c.Numbers...)
+	add("decimal", c.Decimal)
+	add("quotes", c.Quotes)
+	add("ragged", c.Ragged)
+	if parts == nil {
+		return "csv: true"
+	}
+	return "csv: {" + strings.Join(parts, ", ") + "}"
+}
+
+var plainWord = regexp.MustCompile(`^\w[\w-]*$`)
+
+// Charset returns the Encoding and its standard name; nil: it is not known. The names are those of the WHATWG Encoding Standard, and
+// two code pages of the Windows console.
+func (c Dialect) Charset() (encoding.Encoding, string) {
+	switch name := strings.ToLower(c.Encoding); name {
+	case "cp437":
+		return charmap.CodePage437, name
+	case "cp850":
+		return charmap.CodePage850, name
+	}
+	e, _ := htmlindex.Get(c.Encoding)
+	name, err := htmlindex.Name(e)
+	if err != nil || name == "iso-2022-jp" || name == "replacement" { // a byte of these may look like a comma
+		return nil, ""
+	}
+	return e, name
+}
+
+// dialect reads true, for which it returns nil, or a mapping.
+func (d *decoder) dialect(n yamlNode) (*Dialect, error) {
+	if _, ok := scalar(n); ok {
+		return nil, d.yes(n, "csv")
+	}
+	var c Dialect
+	word := func(to *string, key string, words ...string) func(_, v yamlNode) error {
+		return func(_, v yamlNode) (err error) { *to, err = d.word(v, key, words); return err }
+	}
+	err := d.mapping(n, "csv", keys{
+		"sep": func(_, v yamlNode) error {
+			if c.Sep, _ = scalar(v); c.Sep == "tab" || c.Sep == `\t` {
+				c.Sep = "\t"
+			}
+			if len(c.Sep) != 1 || strings.ContainsAny(c.Sep, "\"\r\n\x00") {
+				return d.fail(v, "sep must be tab, or one ASCII character in quotes, as in sep: ';'")
+			}
+			return nil
+		},
+		"skip": func(_, v yamlNode) error {
+			lines, err := d.number(v, "skip", 0, skipMax)
+			c.Skip = &lines
+			return err
+		},
+		"encoding": func(_, v yamlNode) (err error) {
+			c.Encoding, err = d.text(v, "encoding")
+			if e, _ := c.Charset(); err == nil && e == nil {
+				err = d.fail(v, "encoding is %q: write a name such as windows-1252, iso-8859-2, macintosh, cp850, shift_jis, gbk or utf-16le", c.Encoding)
+			}
+			return err
+		},
+		"names":   func(_, v yamlNode) (err error) { c.Names, err = d.names(v, "names"); return err },
+		"numbers": func(_, v yamlNode) (err error) { c.Numbers, err = d.names(v, "numbers"); return err },
+		"decimal": word(&c.Decimal, "decimal", ",", "."),
+		"quotes":  word(&c.Quotes, "quotes", "backslash", "none"),
+		"ragged":  word(&c.Ragged, "ragged", "fill", "skip"),
+	})
+	if err == nil && c.Decimal != "" && c.Numbers == nil {
+		err = d.fail(n, "csv has decimal, which goes with numbers: name the columns, as in numbers: [price]")
+	}
+	return &c, err
+}
+
+// withDialect adds the dialect of a put tap to the settings of its role, as JSON. Any node may read what is put, also one without the file.
+func (t *Tap) withDialect(settings map[string]string) map[string]string {
+	if t != nil && t.Put && t.Dialect != nil {
+		text, _ := json.Marshal(t.Dialect) // it can be encoded
+		settings["csv"] = string(text)
+	}
+	return settings
+}
+
+// comparison matches a field of the input that a filter compares with a number, on either side.
+var comparison = regexp.MustCompile(`(?:^|[\s(,|])\.(\w+)\s*(?:[<>]=?|[=!]=)\s*-?\d|(?:^|[\s(,|])-?\d[\d.]*\s*(?:[<>]=?|[=!]=)\s*\.(\w+)\s*(?:$|[)\s,])`)
+
+// comparedStrings returns a warning for each field of a CSV tap that a step directly downstream compares with a number, though it is a string.
+func (f *File) comparedStrings(name string) (texts []string) {
+	t := f.Roles[name].Tap
+	if t == nil || !t.CSV {
+		return nil
+	}
+	var c Dialect
+	if t.Dialect != nil {
+		c = *t.Dialect
+	}
+	steps := make(map[string]string) // by field
+	for _, e := range f.Pipeline.Graph.Edges {
+		s := f.Roles[e.To].Step
+		if e.From != name || s == nil {
+			continue
+		}
+		filters := s.JQ
+		for _, r := range s.Routes {
+			filters += "," + r.Filter
+		}
+		for _, at := range comparison.FindAllStringSubmatchIndex(filters, -1) {
+			field, before := filters[max(at[2], at[4]):max(at[3], at[5])], filters[:at[0]]
+			converted := strings.Contains(before, "tonumber") || strings.Contains(before, "fromjson") || strings.Contains(before, "length")
+			if !slices.Contains(c.Numbers, field) && !(converted && strings.Count(before, field) > 0) {
+				steps[field] = e.To
+			}
+		}
+	}
+	fields := slices.Sorted(maps.Keys(steps))
+	c.Numbers = slices.Concat(c.Numbers, fields)
+	for _, field := range fields {
+		texts = append(texts, fmt.Sprintf("reads %s as a string, and role %s compares it with a number: write %s", field, steps[field], c))
+	}
+	return texts
+}

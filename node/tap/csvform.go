@@ -1,0 +1,293 @@
+package tap
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"weir/node/spec"
+)
+
+// form is what the start of a file of CSV and the settings say of its rows.
+type form struct {
+	syntax
+	size    int // bytes before the first row of data
+	line    int // the number of the line there
+	columns []column
+	least   int // fields of a row: up to the last one with a name
+	most    int // fields of a row: those behind the columns are empty
+
+	header []byte   // the row of the names, as the file has it; nil: there is none
+	notes  []string // what is unusual
+	doubts []string // what may be misread, each with the setting that helps
+	other  *int     // the lines above another row that may have the names
+	rows   int      // of data, in the sample
+	sure   bool     // more rows would hardly tell anything else
+
+	keys    [][]byte // for appendRow; nil: it cannot read this file
+	special [256]bool
+	empty   int // bytes of the JSON of a row without values
+}
+
+type column struct {
+	name    string
+	key     []byte // of JSON, with its colon
+	unnamed bool   // it is left out where it is empty
+	number  bool
+}
+
+// sampleMin is how many bytes of a file tell its form, if they have a row of data.
+const sampleMin = 64 << 10
+
+// formOf returns the form of a file that begins with text; nil: more text must tell. For a file that is not live it does not depend on
+// how much of the file text has. The error is a *RowError without a file.
+func (c Config) formOf(text []byte, ended, live, legacy bool) (*form, error) {
+	set := c.dialect()
+	for size := sampleMin; ; size *= 2 {
+		short := len(text) <= size
+		if short && !ended && !live {
+			return nil, nil
+		}
+		f := &form{syntax: syntax{width: 1, quotes: set.Quotes, legacy: legacy}}
+		err := f.read(text[:min(len(text), size)], short && ended, set)
+		switch f.sure = f.sure || !short || ended; {
+		case err != nil || f.rows > 0 || short && ended || !short && size > c.recordMax() && f.columns != nil:
+			return f, err
+		case short:
+			return nil, nil
+		case size > c.recordMax():
+			return nil, &RowError{Line: 1, Why: tooLong(c.recordMax())}
+		}
+	}
+}
+
+// formAt returns the form of a file.
+func (c Config) formAt(path string, legacy bool) (*form, error) {
+	in, err := openInput(path)
+	if err != nil {
+		return nil, err
+	}
+	defer in.close()
+	var text bytes.Buffer
+	for {
+		_, end := io.CopyN(&text, in, int64(max(text.Len(), sampleMin+1))) // the reader of the rows meets an error again
+		if f, err := c.formOf(text.Bytes(), end != nil, false, legacy); f != nil || err != nil {
+			return f, err
+		}
+	}
+}
+
+// notCSV are files that get called CSV by mistake.
+var notCSV = []struct {
+	start *regexp.Regexp
+	why   string
+}{
+	{regexp.MustCompile(`^(504b0304|d0cf11e0)`), "a workbook or a ZIP archive, not CSV: save the sheet as CSV, or unpack the archive"},
+	{regexp.MustCompile(`^(1f8b|28b52ffd)`), "compressed data, not CSV: decompress it, or give the file a name that ends with .gz or .zst"},
+	{regexp.MustCompile(`^(fffe0000|0000feff)`), "UTF-32: convert it first, as with iconv -f UTF-32 -t UTF-8"},
+	{regexp.MustCompile(`^5041523115`), "Parquet, not CSV: export it as CSV"},
+}
+
+var (
+	jsonStart   = regexp.MustCompile(`^\s*(\[\s*)?\{\s*"[^"]*"\s*:|^\s*\[\s*\[`)
+	markupStart = regexp.MustCompile(`(?i)^\s*<(\?xml|!doctype|html|table)[\s>]`)
+	sepLine     = regexp.MustCompile(`^"?(?i:sep)=([\t -!#-~])"?[,;\t]*\r*(\n|\r|$)`)
+)
+
+// encoding finds the encoding, and returns the bytes of its mark. A mark counts more than the setting, since files of a glob may differ.
+func (f *form) encoding(text []byte, set spec.Dialect) (mark int, err error) {
+	for _, kind := range notCSV {
+		if kind.start.MatchString(fmt.Sprintf("%x", text[:min(len(text), 5)])) {
+			return 0, &RowError{Why: "is " + kind.why}
+		}
+	}
+	charset, name := set.Charset()
+	switch start := text[:min(len(text), 256)]; {
+	case bytes.HasPrefix(text, []byte("\ufeff")):
+		return 3, nil
+	case inUTF16(text):
+		f.width, f.low, f.legacy, f.notes = 2, int(0xff-text[0]), false, append(f.notes, "UTF-16")
+		return 2, nil
+	case name == "utf-16le":
+		f.width = 2
+	case name == "utf-16be":
+		f.width, f.low = 2, 1
+	case bytes.Count(bytes.TrimRight(start, "\x00"), []byte{0}) > max(1, len(start)/16) && !f.legacy:
+		set.Encoding = []string{"utf-16be", "utf-16le"}[bytes.IndexByte(start, 0)%2]
+		return 0, &RowError{Why: fmt.Sprintf("has NUL bytes: if it is UTF-16 without a byte order mark, write %s", set)}
+	case charset != nil && name != "utf-8":
+		if f.decoder = charset.NewDecoder(); utf8.Valid(text) && utf8.RuneCount(text) < len(text) {
+			f.doubts = append(f.doubts, "it looks like UTF-8, and is read as "+name+": leave encoding out if its letters arrive garbled")
+		}
+	}
+	return 0, nil
+}
+
+// read finds the form from the start of a file.
+func (f *form) read(text []byte, ended bool, set spec.Dialect) error {
+	at, err := f.encoding(text, set)
+	if err != nil {
+		return err
+	}
+	var start []byte // in ASCII
+	for i := at; i < min(len(text), 512); i += f.width {
+		start = append(start, f.char(text, i))
+	}
+	seps, titles := cmp.Or(set.Sep, ",;\t|"), set.Skip == nil && set.Names == nil
+	switch said := sepLine.FindSubmatch(start); {
+	case f.legacy:
+		seps, titles = ",", false
+	case said != nil:
+		seps, at = cmp.Or(set.Sep, string(said[1])), at+len(said[0])*f.width
+	case set.Sep == "" && titles && jsonStart.Match(start):
+		return &RowError{Why: "is JSON, not CSV: leave csv out of its tap"}
+	case set.Sep == "" && titles && markupStart.Match(start):
+		return &RowError{Why: "is HTML or XML, not CSV: export the table as CSV"}
+	}
+	if f.cr = !f.legacy && f.endsWithCR(text); f.cr {
+		f.notes = append(f.notes, "lines end with CR")
+	}
+	for line := f.lines(text[:at]); set.Skip != nil && line < *set.Skip && at < len(text); {
+		n := max(f.lineEnd(text, at, true), 0)
+		at, line = min(at+max(n, f.width), len(text)), line+min(n, 1)
+	}
+	all, i := f.guess(text, at, ended, seps, titles)
+	if f.size = at; len(all) > 0 {
+		err = f.table(text, all, i, set)
+	}
+	f.line = 1 + f.lines(text[:f.size])
+	return err
+}
+
+// table finds the columns from the first rows, of which row i is the first of the table.
+func (f *form) table(text []byte, all []sampled, i int, set spec.Dialect) error {
+	first, data, width := all[i], all[i:], usualWidth(all[i:])
+	names, above := set.Names, f.lines(text[:first.from])
+	if f.size = first.from; names == nil || slices.Equal(names, first.fields) {
+		var r row
+		var buf []byte
+		if _, err := f.split(&r, text[first.from:first.to], true); err != nil {
+			return &RowError{Line: above + 1, Why: badQuotes(err, text[first.from:first.to], set)}
+		}
+		if _, ok := f.decode(&buf, r.text); !ok {
+			return &RowError{Line: above + 1, Why: f.badEncoding(set)}
+		}
+		for k := 0; f.legacy && k < len(r.ends); k++ {
+			first.fields[k] = string(r.field(k))
+		}
+		names, data, f.size, f.header = first.fields, data[1:], first.to, bytes.Clone(text[first.from:first.to])
+	}
+	if k := slices.IndexFunc(all, func(r sampled) bool { return len(r.fields) == width }); k > i && !slices.ContainsFunc(all[k].fields, isValue) {
+		f.other = new(f.lines(text[:all[k].from]))
+	}
+	if f.sep != ',' && set.Sep == "" {
+		f.notes = append(f.notes, fmt.Sprintf("fields are separated by %q", f.sep))
+	}
+	if i > 0 {
+		f.notes = append(f.notes, fmt.Sprintf("the names are in line %d, and the lines above are left out (skip sets that)", above+1))
+	}
+	f.name(names, set)
+	f.rows, f.most = len(data), len(names)
+	if 2*agreement(data, width) > len(data) {
+		f.most = max(f.most, width)
+	}
+	f.sure = len(all) == sampleRows || first.filled > 1 && agreement(data, first.filled) == len(data)
+	f.doubt(first, data, set)
+	for _, name := range set.Numbers {
+		if !slices.ContainsFunc(f.columns, func(c column) bool { return c.name == name }) && len(data) > 0 {
+			return &RowError{Why: fmt.Sprintf("has no column %q, which numbers names: it has %.300s", name, strings.Join(names, ", "))}
+		}
+	}
+	return nil
+}
+
+// doubt notes what may be misread.
+func (f *form) doubt(first sampled, data []sampled, set spec.Dialect) {
+	if set.Names != nil {
+		return
+	}
+	if len(first.fields) == 1 && set.Sep == "" {
+		other := set
+		other.Sep = ","
+		if k := strings.IndexAny(first.fields[0], ";\t|:^~\x01\x1f "); k >= 0 {
+			other.Sep = first.fields[0][k : k+1]
+		}
+		f.doubts = append(f.doubts, fmt.Sprintf("it has one column: if it has more, name the separator, as in %s", other))
+	}
+	alike := set.Skip == nil && len(data) > 0 && slices.ContainsFunc(first.fields, isValue)
+	if alike && (data[0].spaced || slices.EqualFunc(first.fields, data[0].fields, func(a, b string) bool { return isValue(a) == isValue(b) })) {
+		for k := range first.fields {
+			set.Names = append(set.Names, fmt.Sprint("c", k+1))
+		}
+		f.doubts = append(f.doubts, fmt.Sprintf("its names look like values: if no row has names, write %s; if a later one has, set skip", set))
+	}
+}
+
+// name makes the columns. One without a name is called column_3 by its place, and the second of a name gets _2.
+func (f *form) name(names []string, set spec.Dialect) {
+	taken, counts, fast := make(map[string]bool), make(map[string]int), f.width == 1 && f.decoder == nil && !f.cr && f.quotes == ""
+	for _, name := range names {
+		taken[name] = true
+	}
+	var renamed []string
+	for i, name := range names {
+		c := column{name: name, unnamed: name == "" && !f.legacy}
+		if c.unnamed {
+			name = fmt.Sprint("column_", i+1)
+		} else {
+			f.least = i + 1
+		}
+		if counts[name]++; c.unnamed || counts[name] > 1 {
+			if c.name = name; !c.unnamed || taken[name] {
+				for counts[name] = max(counts[name], 2); taken[fmt.Sprint(name, "_", counts[name])]; {
+					counts[name]++
+				}
+				c.name = fmt.Sprint(name, "_", counts[name])
+			}
+			taken[c.name], renamed = true, append(renamed, c.name)
+		}
+		c.key, c.number = append(appendJSON(nil, []byte(c.name)), ':'), slices.Contains(set.Numbers, c.name)
+		f.columns, f.keys, f.empty = append(f.columns, c), append(f.keys, c.key), f.empty+len(c.key)+len(`,""`)
+		fast = fast && !c.unnamed && !c.number
+	}
+	if renamed != nil {
+		f.notes = append(f.notes, fmt.Sprintf("columns with an empty or repeated name are called %.200s", strings.Join(renamed, ", ")))
+	}
+	for c := range f.special {
+		f.special[c] = c < ' ' || c == int(f.sep) || c == '"' || c == '\\'
+	}
+	if f.empty++; !fast {
+		f.keys = nil
+	}
+}
+
+func tooLong(recordMax int) string {
+	return fmt.Sprintf("is longer than %d bytes: close its quotes, or raise record-max", recordMax)
+}
+
+// badQuotes says what is wrong with the quotes of a row, and what helps.
+func badQuotes(err error, text []byte, set spec.Dialect) string {
+	if bytes.Contains(text, []byte(`\"`)) && set.Quotes == "" {
+		set.Quotes = "backslash"
+		return fmt.Sprintf(`%v: if \" stands for a quote, write %s`, err, set)
+	}
+	set.Quotes = "none"
+	return fmt.Sprintf("%v: correct it, or write %s if quotes are ordinary characters in this file", err, set)
+}
+
+// badEncoding says that a row is not in the encoding of its file, and what helps.
+func (f *form) badEncoding(set spec.Dialect) string {
+	switch {
+	case f.width == 2:
+		return "has half a character of UTF-16: the file is damaged"
+	case f.decoder != nil:
+		return fmt.Sprintf("is not %s: set encoding to that of the file", set.Encoding)
+	}
+	set.Encoding = "windows-1252"
+	return fmt.Sprintf("is not UTF-8: name the encoding of the file, as in %s", set)
+}
