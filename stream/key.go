@@ -4,12 +4,13 @@ import (
 	"bytes"
 	"encoding/binary"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"sync"
 
-	"github.com/tidwall/gjson"
 	"github.com/zeebo/xxh3"
 
+	"weir/internal/field"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -25,14 +26,19 @@ type cutter struct {
 	parts []wire.Record // their bodies are parts of the record's or of buf
 	lines []uint8       // the slot of each line
 	buf   []byte
-	noKey uint64 // lines without a key, of the last record
+	path  field.Path // of the last key of JSON
+	key   []byte     // the last value of such a key
+
+	// Of the last record. Empty lines do not count.
+	seen, noKey uint64 // lines, and those without a key
+	sample      []byte // the last line without a key
 }
 
 var cutters = sync.Pool{New: func() any { return new(cutter) }}
 
 // cut returns the parts of a record, by slot. They are lent until the next call.
 func (c *cutter) cut(k *topology.Key, r *wire.Record) []wire.Record {
-	c.parts, c.noKey = append(c.parts[:0], *r), 0
+	c.parts, c.seen, c.noKey, c.sample = append(c.parts[:0], *r), 0, 0, nil
 	c.parts[0].Keyed, c.parts[0].Lane = true, 0
 	if k.Gathers() {
 		c.parts[0].Slot = gatherSlot(k, r)
@@ -121,32 +127,67 @@ func inLines(k *topology.Key, body []byte) bool {
 		return false
 	}
 	first, _, more := bytes.Cut(body, newline)
-	return more && (k.Kind != topology.KeyJSON || json.Valid(first) || !json.Valid(body))
+	return more && (k.Kind != topology.KeyJSON || json.Valid(field.Trim(first)) || !json.Valid(field.Trim(body)))
 }
 
 // slot returns the slot and the lane that the key of a line falls into.
 func (c *cutter) slot(k *topology.Key, r *wire.Record, line []byte) (slot, lane uint8) {
-	key := keyOf(k, r, line)
-	if len(key) == 0 {
-		c.noKey++
+	key := c.keyOf(k, r, line)
+	if len(key) > 0 {
+		c.seen++
+	} else if k.Kind == topology.KeyHeader || !field.Blank(line) {
+		c.seen, c.noKey, c.sample = c.seen+1, c.noKey+1, line
 	}
 	hash := xxh3.Hash(key) // all nodes and versions must agree on it
 	return uint8(hash), uint8(1 + hash>>8%wire.Lanes)
 }
 
-// keyOf returns the key of a line of a record; empty: it has none.
-func keyOf(k *topology.Key, r *wire.Record, line []byte) []byte {
+// keyOf returns the key of a line of a record; empty: it has none. It is lent until the next call.
+func (c *cutter) keyOf(k *topology.Key, r *wire.Record, line []byte) []byte {
 	switch k.Kind {
 	case topology.KeyField:
-		return fieldOf(line, k.Field, k.Sep)
+		return fieldOf(field.Trim(line), k.Field, k.Sep)
 	case topology.KeyJSON:
-		return []byte(gjson.GetBytes(line, k.Name).String())
+		if c.path.String() != k.Name {
+			c.path = field.Parse(k.Name)
+		}
+		c.key = field.AppendKey(c.key[:0], c.path.Find(line))
+		return c.key
 	case topology.KeyHeader:
-		return []byte(r.Header[k.Name])
+		return field.Trim([]byte(r.Header[k.Name]))
 	case topology.KeyRecord:
 		return idOf(r, r.Path)
 	}
-	return line
+	return field.Trim(line)
+}
+
+// count adds the lines of the last record, r, to the count of its edge.
+func (c *cutter) count(k *keyedEdge, r *wire.Record) {
+	k.found.Lines += c.seen
+	k.found.Missing += c.noKey
+	if c.noKey > 0 && k.found.WantsSample() {
+		k.found.Near = nearKey(k.key, r, c.sample)
+	}
+}
+
+// nearKey returns a key like k that a line without k has; "": there is none.
+func nearKey(k topology.Key, r *wire.Record, line []byte) string {
+	switch k.Kind {
+	case topology.KeyJSON:
+		k.Name = field.Near(k.Name, line)
+	case topology.KeyHeader:
+		k.Name = field.NearHeader(k.Name, r.Header)
+	case topology.KeyField:
+		for _, sep := range []string{"\t", ",", ";", "|"} {
+			if len(fieldOf(field.Trim(line), k.Field, sep)) > 0 {
+				return fmt.Sprintf("field:%d with the separator %q", k.Field, sep)
+			}
+		}
+	}
+	if k.Name == "" {
+		return ""
+	}
+	return k.String()
 }
 
 // gatherSlot returns the slot of a record before a role that gathers. All parts of a fork have one, or all records.
@@ -182,8 +223,8 @@ func fieldOf(line []byte, n int, sep string) []byte {
 		}
 		line = rest
 	}
-	field, _, _ := bytes.Cut(line, []byte(sep))
-	return field
+	line, _, _ = bytes.Cut(line, []byte(sep))
+	return line
 }
 
 func wordOf(line []byte, n int) []byte {

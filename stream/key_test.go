@@ -28,6 +28,12 @@ func TestKeyOf(t *testing.T) {
 		{"json:id", "", `{"id": 17}`, "17"},
 		{"json:id", "", `{"id": null}`, ""},
 		{"json:id", "", `no JSON`, ""},
+		{"json:id", "", "\ufeff{\"id\": 1.0}\r", "1"},
+		{"json:service.name", "", `{"service.name": "a"}`, "a"},
+		{`json:."@a b"`, "", `{"@a b": "a"}`, "a"},
+		{"field:1", "", "\ufeffone\r", "one"},
+		{"field:2", ",", "one,two\r", "two"},
+		{"line", "", "\ufeffone two\r", "one two"},
 		{"header:x", "", "one", "of x"},
 		{"header:y", "", "one", ""},
 		{"line", "", "one two", "one two"},
@@ -38,7 +44,7 @@ func TestKeyOf(t *testing.T) {
 		}
 		k.Sep = c.sep
 		r := wire.Record{Header: map[string]string{"x": "of x"}}
-		if got := string(keyOf(&k, &r, []byte(c.line))); got != c.want {
+		if got := string(new(cutter).keyOf(&k, &r, []byte(c.line))); got != c.want {
 			t.Errorf("key %v of %q is %q, not %q", k, c.line, got, c.want)
 		}
 	}
@@ -64,7 +70,7 @@ func TestParts(t *testing.T) {
 				t.Fatal("a part without a slot")
 			}
 			for line := range strings.SplitSeq(string(p.Body), "\n") {
-				key := string(keyOf(&k, &r, []byte(line)))
+				key := string(new(cutter).keyOf(&k, &r, []byte(line)))
 				if other, _ := (&cutter{}).slot(&k, &r, []byte(line)); other != p.Slot {
 					t.Fatalf("%q is in slot %d, its key has %d", line, p.Slot, other)
 				}
@@ -75,7 +81,7 @@ func TestParts(t *testing.T) {
 			t.Fatalf("%d parts have %d paths, %d of them last", len(parts), len(paths), lasts)
 		}
 		for _, line := range lines {
-			key := string(keyOf(&k, &r, []byte(line)))
+			key := string(new(cutter).keyOf(&k, &r, []byte(line)))
 			if len(byKey[key]) == 0 || byKey[key][0] != line {
 				t.Fatalf("of key %q comes %q, not %q", key, byKey[key], line)
 			}
@@ -96,6 +102,7 @@ func TestWholeRecords(t *testing.T) {
 	}{
 		{"header:x", "a\nb\nc", false},
 		{"json:id", "{\n\"id\": 1\n}", false},
+		{"json:id", "\ufeff{\r\n\"id\": 1\r\n}\r", false},
 		{"field:1", "a 1\na 2\na 3", false},
 		{"field:1", "a\nb\nc", true},
 	} {
@@ -128,6 +135,20 @@ func TestOddLineLeavesAlone(t *testing.T) {
 		parts := new(cutter).cut(&k, &block)
 		if !slices.ContainsFunc(parts, func(p wire.Record) bool { return p.Slot == want && string(p.Body) == c.line }) {
 			t.Errorf("%s: %q behind %q leaves in %d parts, none of them for its key", c.key, c.line, c.odd, len(parts))
+		}
+	}
+}
+
+func TestLinesWithoutKeyAreCounted(t *testing.T) {
+	for _, c := range []struct{ key, body, near string }{
+		{"json:id", "{\"id\":1}\n\r\n{}\n\n{\"ID\":1}", "json:.ID"},
+		{"field:2", "a b\n\na,b\nc,d", `field:2 with the separator ","`},
+	} {
+		k, _ := topology.ParseKey(c.key)
+		e, r, cut := keyedEdge{key: k}, wire.Record{Body: []byte(c.body)}, new(cutter)
+		cut.cut(&k, &r)
+		if cut.count(&e, &r); e.found.Lines != 3 || e.found.Missing != 2 || e.found.Near != c.near {
+			t.Errorf("%s: counted %+v, want 2 of 3 and %s", c.key, e.found, c.near)
 		}
 	}
 }

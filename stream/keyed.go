@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/field"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -33,10 +34,10 @@ type keyedEdge struct {
 	key    topology.Key
 	owners *topology.Owners
 	slots  [topology.Slots]outSlot
-	lines  []uint8 // the slots with a line, first come first served
-	held   int     // records in lines
-	bytes  int     // of these records
-	noKey  uint64  // lines without a key
+	lines  []uint8     // the slots with a line, first come first served
+	held   int         // records in lines
+	bytes  int         // of these records
+	found  field.Count // of lines with and without a key
 }
 
 // outSlot is the un-acked records of a slot.
@@ -179,7 +180,7 @@ func (o *Outlet) emitKeyed(ctx context.Context, e *outEdge, it *item) (bool, err
 			return false, err
 		}
 	}
-	e.keyed.noKey += c.noKey
+	c.count(e.keyed, &it.rec)
 	return true, nil
 }
 
@@ -215,7 +216,7 @@ func (o *Outlet) offerKeyed(e *outEdge, it *item) {
 	for i := range parts {
 		o.route(e, &parts[i], from, wire.RecordBytes(&parts[i]), true)
 	}
-	e.keyed.noKey += c.noKey
+	c.count(e.keyed, &it.rec)
 }
 
 // route puts a new record on the link to its slot's owner, or into the slot's line while the slot moves or only its owner has no link.

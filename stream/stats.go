@@ -28,6 +28,8 @@ type EdgeStats struct {
 	Carrying         []topology.NodeID // peers whose link has carried records, or has none to carry
 	Latency          [LatencyBuckets]uint64
 	NoKey            uint64 // lines without a key, on a keyed edge
+	KeyLines         uint64 // lines with or without a key
+	NearKey          string // a similar key that a line without a key has
 	WaitingSlots     int    // slots whose records wait for the node that owns them
 }
 
@@ -44,7 +46,8 @@ func (o *Outlet) Stats() []EdgeStats {
 			FirstRedelivered: e.firstRedelivered, Latency: e.latency.counts,
 		}
 		if e.keyed != nil {
-			st.NoKey, st.WaitingSlots = e.keyed.noKey, len(e.keyed.lines)
+			st.NoKey, st.KeyLines, st.NearKey = e.keyed.found.Missing, e.keyed.found.Lines, e.keyed.found.Near
+			st.WaitingSlots = len(e.keyed.lines)
 		}
 		if e.lossy != nil {
 			st.Lossy, st.Dropped = true, e.lossy.dropped

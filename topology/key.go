@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"weir/internal/field"
 )
 
 // Keyed edges. One node of the role behind such an edge gets all records of a key. A hash of the key gives the record one of
@@ -57,8 +59,11 @@ func ParseKey(text string) (Key, error) {
 		}
 		return Key{Kind: KeyField, Field: n}, nil
 	case KeyJSON:
-		if rest == "" || strings.ContainsAny(rest, `*?#|@!\{}[]()"'%<>=~ `) || slices.Contains(strings.Split(rest, "."), "") {
+		if rest == "" || strings.HasSuffix("."+rest, ".*") && !strings.HasSuffix(rest, `\.*`) { // a path has no wildcards
 			return Key{}, fmt.Errorf("the key %q has no path of a JSON member: write json:id, or json:user.id for one within another", text)
+		}
+		if field.Parse(rest).Odd() {
+			return Key{}, fmt.Errorf(`the key %q has an empty name, or a quote or bracket that is not closed: write json:a.b, or json:."a name"`, text)
 		}
 		return k, nil
 	case KeyHeader:

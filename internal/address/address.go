@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/tidwall/gjson"
+
+	"weir/internal/field"
 )
 
 const (
@@ -35,24 +37,40 @@ func marked(text string) (plain string, fields []string, err error) {
 		if plain += before; !found {
 			return plain, fields, nil
 		}
-		field, rest, closed := strings.Cut(after, "}")
+		name, rest, closed := cutField(after)
 		_, place, _ := strings.Cut(plain, "://")
 		switch {
-		case !closed || field == "" || strings.Contains(field, "{"):
+		case !closed || name == "":
 			return "", nil, errors.New("url has {json: without a field and its brace: write it as in /users/{json:id}")
 		case !strings.ContainsAny(place, "/?") || strings.Contains(place, "#"):
 			return "", nil, errors.New("url has {json:FIELD} outside its path and its query: a record cannot choose the host")
 		case len(fields) == fieldsMax:
 			return "", nil, fmt.Errorf("url has more than %d fields", fieldsMax)
 		}
-		plain, fields, text = plain+mark, append(fields, field), rest
+		plain, fields, text = plain+mark, append(fields, name), rest
 	}
+}
+
+// cutField cuts text at the brace that closes a field. A name in quotes may have braces.
+func cutField(text string) (name, rest string, closed bool) {
+	quoted := false
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case c == '\\':
+			i++
+		case c == '"':
+			quoted = !quoted
+		case !quoted && (c == '{' || c == '}'):
+			return text[:i], text[i+1:], c == '}'
+		}
+	}
+	return "", "", false
 }
 
 // Template is a URL that may have {json:FIELD} in its path and its query.
 type Template struct {
 	base   *url.URL // with marks
-	fields []string
+	fields []field.Path
 }
 
 // Parse reads a URL of http or https. No error repeats it.
@@ -65,7 +83,11 @@ func Parse(text string) (*Template, error) {
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.Contains(text, mark) {
 		return nil, errors.New("the URL cannot be read: write it as https://HOST/PATH")
 	}
-	return &Template{u, fields}, nil
+	t := &Template{base: u}
+	for _, name := range fields {
+		t.fields = append(t.fields, field.Parse(name))
+	}
+	return t, nil
 }
 
 // HasFields reports whether the URL depends on the record.
@@ -80,7 +102,7 @@ func (t *Template) Of(record []byte) (*url.URL, error) {
 	if !t.HasFields() {
 		return &u, nil
 	}
-	if !gjson.ValidBytes(record) {
+	if record = field.Trim(record); !gjson.ValidBytes(record) {
 		return nil, fmt.Errorf("the url needs the field %q, and the record is not JSON", t.fields[0])
 	}
 	f := filler{record: record, fields: t.fields}
@@ -89,12 +111,12 @@ func (t *Template) Of(record []byte) (*url.URL, error) {
 		if !strings.Contains(segment, mark) {
 			continue
 		}
-		field := f.fields[0]
+		path := f.fields[0]
 		switch segments[i] = f.fill(segment); segments[i] {
 		case ".", "..":
 			segments[i] = strings.ReplaceAll(segments[i], ".", "%2E")
 		case "": // that would be the URL of something else, such as of all users
-			f.fail(fmt.Errorf("the path of the url needs the field %q, which is empty", field))
+			f.fail(fmt.Errorf("the path of the url needs the field %q, which is empty", path))
 		}
 	}
 	u.RawPath, u.RawQuery = strings.Join(segments, "/"), f.fill(u.RawQuery)
@@ -108,8 +130,8 @@ func (t *Template) Of(record []byte) (*url.URL, error) {
 // filler puts the values of a record in the places of marks, one field after the other.
 type filler struct {
 	record []byte
-	fields []string // those that are left
-	err    error    // the first
+	fields []field.Path // those that are left
+	err    error        // the first
 }
 
 func (f *filler) fail(err error) {
@@ -121,14 +143,15 @@ func (f *filler) fail(err error) {
 func (f *filler) fill(text string) string {
 	parts := strings.Split(text, mark)
 	for i := range parts[1:] {
-		value := gjson.GetBytes(f.record, f.fields[0])
-		s := value.Raw // a number keeps its digits
-		switch value.Type {
-		case gjson.Null:
-			f.fail(fmt.Errorf("the url needs the field %q, which the record does not have", f.fields[0]))
-		case gjson.String:
-			s = value.Str
+		value := f.fields[0].Find(f.record)
+		if value == nil {
+			hint := ""
+			if near := field.Near(f.fields[0].String(), f.record); near != "" {
+				hint = ": did you mean {json:" + near + "}?"
+			}
+			f.fail(fmt.Errorf("the url needs the field %q, which the record does not have%s", f.fields[0], hint))
 		}
+		s := string(field.AppendText(nil, value)) // a number keeps its digits
 		parts[i] += escape(s[:min(len(s), bytesMax+1)])
 		f.fields = f.fields[1:]
 	}
@@ -141,5 +164,5 @@ func escape(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "+"
 // IsDocument reports whether a text of several lines is one JSON value, and so has one URL.
 func IsDocument(text []byte) bool {
 	first, _, _ := bytes.Cut(text, []byte{'\n'})
-	return !gjson.ValidBytes(first) && gjson.ValidBytes(text)
+	return !gjson.ValidBytes(field.Trim(first)) && gjson.ValidBytes(field.Trim(text))
 }

@@ -12,6 +12,8 @@ func TestOf(t *testing.T) {
 		{"http://h/é/{json:a.b}/x", `{"a":{"b":"c/d?e#f %"}}`, "http://h/%C3%A9/c%2Fd%3Fe%23f%20%25/x"},
 		{"http://h/{json:a}?q={json:b}&r=1", `{"a":"..","b":"x&y=+ .."}`, "http://h/%2E%2E?q=x%26y%3D%2B%20..&r=1"},
 		{"http://h/{json:a}{json:a}/{json:a}", `{"a":"."}`, "http://h/%2E%2E/%2E"},
+		{`http://h/{json:a.b}/{json:."c} #?"}`, "\ufeff" + `{"a.b":1,"c} #?":2,"a.b":3}` + "\r", "http://h/3/2"},
+		{"http://h/{json:id}", `{"ID":1}`, `the url needs the field "id", which the record does not have: did you mean {json:.ID}?`},
 		{"http://h?q={json:a}", `{"a":""}`, "http://h?q="},
 		{"http://h/{json:a}/{json:b}", `{"a":"` + mark + `{json:b}","b":true}`, "http://h/" + mark + "%7Bjson%3Ab%7D/true"},
 		{"http://h/u/{json:id}", `{"id":""}`, `the path of the url needs the field "id", which is empty`},

@@ -110,7 +110,9 @@ func (d *decoder) key(n yamlNode) (topology.Key, error) {
 			if !ok || text == "" || strings.Contains(text, "\n") {
 				return d.fail(v, "sep must be the text between two fields, as in ','")
 			}
-			key.Sep = text
+			if key.Sep = text; text == `\t` { // in single quotes, YAML has no escapes
+				key.Sep = "\t"
+			}
 			return nil
 		},
 	})
