@@ -16,8 +16,10 @@ import (
 	"hash/crc32"
 	"slices"
 	"strings"
+	"sync"
 	"unicode"
 
+	"weir/internal/field"
 	"weir/internal/jq"
 )
 
@@ -59,7 +61,8 @@ type column struct {
 	Field
 	prefix   string // what stands before its value in a row: {"name": or ,"name":
 	function function
-	filter   int // its index in the program; -1 for a plain count
+	filter   int    // its index in the program; -1 for a plain count
+	source   string // the text of that filter
 }
 
 // Aggregate is a compiled Spec. It is safe for concurrent use.
@@ -67,6 +70,9 @@ type Aggregate struct {
 	program  *jq.Program
 	by, into []column
 	shape    uint32 // seeds the checksum of a partial, so that one with other keys or functions is refused
+
+	mu    sync.Mutex
+	nulls []field.Count // of the lines that Combiners have flushed, by filter
 }
 
 // Compile checks a Spec. Its error is a *FieldError.
@@ -101,7 +107,7 @@ func Compile(s Spec) (*Aggregate, error) {
 			if strings.TrimSpace(f.Expr[from:to]) == "" {
 				return nil, &FieldError{f.Name, from, "a jq filter is missing, such as .bytes"}
 			}
-			c.filter = len(filters)
+			c.filter, c.source = len(filters), f.Expr[from:to]
 			filters, places = append(filters, f.Expr[from:to]), append(places, FieldError{Name: f.Name, Offset: from})
 		}
 		columns = append(columns, c)
@@ -113,13 +119,31 @@ func Compile(s Spec) (*Aggregate, error) {
 	} else if err != nil {
 		return nil, &FieldError{Text: err.Error()}
 	}
-	return &Aggregate{program, columns[:len(s.By)], columns[len(s.By):], crc32.ChecksumIEEE(shape)}, nil
+	return &Aggregate{
+		program: program, by: columns[:len(s.By)], into: columns[len(s.By):], shape: crc32.ChecksumIEEE(shape),
+		nulls: make([]field.Count, len(filters)),
+	}, nil
+}
+
+// Missing says in how many lines each field was null. It leaves out counts, whose purpose is to pass over nulls.
+func (a *Aggregate) Missing() (counts []field.Count) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for i, c := range slices.Concat(a.by, a.into) {
+		if i < len(a.by) || c.function != count {
+			n := a.nulls[c.filter]
+			n.What = fmt.Sprintf("the field %s (%s)", c.Name, strings.Join(strings.Fields(c.Expr), " "))
+			counts = append(counts, n)
+		}
+	}
+	return counts
 }
 
 // parseCall reads a field of Into. Its filter is f.Expr[from:to]; from is -1 if it has none.
 func parseCall(f Field) (fn function, from, to int, err error) {
 	expr := strings.TrimRightFunc(f.Expr, unicode.IsSpace)
 	name, _, called := strings.Cut(expr, "(")
+	end := len(name) + closing(expr[len(name):])
 	i := slices.Index(functionNames, strings.TrimSpace(name))
 	switch {
 	case i < 0:
@@ -128,8 +152,35 @@ func parseCall(f Field) (fn function, from, to int, err error) {
 		return count, -1, 0, nil
 	case !called:
 		return 0, 0, 0, &FieldError{f.Name, len(expr), fmt.Sprintf("%s needs a filter, such as %[1]s(.bytes)", functionNames[i])}
+	case end < len(expr)-1:
+		return 0, 0, 0, &FieldError{f.Name, len(expr) - len(strings.TrimSpace(expr[end+1:])), fmt.Sprintf(
+			"nothing may follow the parenthesis that closes %s(: compute within it, as in sum(.a + .b), or from several fields in a jq step downstream",
+			functionNames[i])}
 	case !strings.HasSuffix(expr, ")"):
 		return 0, 0, 0, &FieldError{f.Name, len(expr), fmt.Sprintf("the expression must end with the parenthesis that closes %s(", functionNames[i])}
 	}
 	return function(i), len(name) + 1, len(expr) - 1, nil
+}
+
+// closing returns the offset of the parenthesis that closes the one at the start of text, or the length of text. It also gives up at
+// a comment and at a filter within a string, which only jq can read.
+func closing(text string) int {
+	depth, quoted := 0, false
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case c == '#' && !quoted, strings.HasPrefix(text[i:], `\(`):
+			return len(text)
+		case c == '\\':
+			i++
+		case c == '"':
+			quoted = !quoted
+		case c == '(' && !quoted:
+			depth++
+		case c == ')' && !quoted:
+			if depth--; depth == 0 {
+				return i
+			}
+		}
+	}
+	return len(text)
 }

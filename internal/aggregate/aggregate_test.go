@@ -91,7 +91,8 @@ func TestBadSpecs(t *testing.T) {
 		{"", "a=avg(.x)", FieldError{"a", 0, "max or mean"}},
 		{"", "a=sum", FieldError{"a", 3, "such as sum(.bytes)"}},
 		{"", "a=sum()", FieldError{"a", 4, "filter is missing"}},
-		{"", "a=sum(.x) / 2", FieldError{"a", 11, "closes sum("}},
+		{"", "a=sum(.x) / 2", FieldError{"a", 8, "closes sum("}},
+		{"", "a=sum(.a)+sum(.b)", FieldError{"a", 7, "as in sum(.a + .b)"}},
 		{"k=.k", "n=count;a=mean(.x | ])", FieldError{"a", 10, "]"}},
 	} {
 		_, err := Compile(Spec{fields(c.by), fields(c.into)})
@@ -271,4 +272,23 @@ func (r refilled) Read(p []byte) (int, error) {
 		r.more()
 	}
 	return r.buffer.Read(p)
+}
+
+func TestNullsAreCounted(t *testing.T) {
+	a, err := Compile(Spec{By: []Field{{"s", ".service.name"}}, Into: []Field{{"n", "count(.x)"}, {"b", "sum(.b)"}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, line := range []string{`{"service.name":"a","b":1}`, `{"service.name":"a"}`} {
+		c := a.Combiner()
+		if err := c.Add(t.Context(), []byte(line)); err != nil {
+			t.Fatal(err)
+		}
+		c.Flush(nil)
+		c.Flush(nil)
+	}
+	got := a.Missing()
+	if len(got) != 2 || got[0].Missing != 2 || got[0].Near != `."service.name"` || got[1].Missing != 1 || got[1].Lines != 2 {
+		t.Errorf("counted %+v", got)
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"weir/internal/field"
 	"weir/internal/jq"
 )
 
@@ -27,6 +28,9 @@ type Combiner struct {
 	aggregate *Aggregate
 	machine   *jq.Machine
 	table     *table
+	line      []byte        // the current one
+	lines     uint64        // since the last Flush
+	nulls     []field.Count // of these lines, by filter
 
 	// What the current line adds is gathered first, so that a line that fails changes nothing.
 	keys, spare keyList
@@ -48,7 +52,7 @@ type update struct {
 
 // Combiner returns an empty Combiner.
 func (a *Aggregate) Combiner() *Combiner {
-	return &Combiner{aggregate: a, machine: a.program.Machine(lineBytesMax), table: newTable(a.into)}
+	return &Combiner{aggregate: a, machine: a.program.Machine(lineBytesMax), table: newTable(a.into), nulls: make([]field.Count, len(a.nulls))}
 }
 
 // Add adds a line of JSON. The line is in one group for each combination of the outputs of the filters of By, and so in
@@ -58,6 +62,8 @@ func (c *Combiner) Add(ctx context.Context, line []byte) error {
 	if err := c.machine.Load(line); err != nil {
 		return err
 	}
+	c.line = line
+	c.lines++
 	if err := c.gatherKeys(ctx); err != nil || len(c.keys.ends) == 0 {
 		return err
 	}
@@ -88,8 +94,26 @@ func (c *Combiner) Flush(dst []byte) []byte {
 	} else {
 		c.table.reset()
 	}
+	c.aggregate.mu.Lock()
+	defer c.aggregate.mu.Unlock()
+	for i := range c.nulls {
+		c.nulls[i].Lines = c.lines
+		c.aggregate.nulls[i].Add(c.nulls[i])
+		c.nulls[i].Missing = 0
+	}
+	c.line, c.lines = nil, 0
 	return dst
 }
+
+// noteNull counts the current line as one in which a column is null.
+func (c *Combiner) noteNull(of *column) {
+	n := &c.nulls[of.filter]
+	if n.Missing++; n.WantsSample() {
+		n.Near = field.Near(of.source, c.line)
+	}
+}
+
+func isNull(values []jq.Value) bool { return len(values) == 1 && values[0].Kind() == jq.Null }
 
 // addedBytesMax is about the most that the gathered line adds to the table.
 func (c *Combiner) addedBytesMax() int {
@@ -103,6 +127,9 @@ func (c *Combiner) gatherKeys(ctx context.Context) error {
 	}
 	for i := range c.aggregate.by {
 		values, err := c.machine.Run(ctx, c.aggregate.by[i].filter)
+		if isNull(values) {
+			c.noteNull(&c.aggregate.by[i])
+		}
 		if err == nil {
 			err = c.extendKeys(values, i > 0)
 		}
@@ -160,6 +187,9 @@ func (c *Combiner) gatherUpdates(ctx context.Context) error {
 		values, err := c.machine.Run(ctx, column.filter)
 		if err != nil {
 			return fmt.Errorf("%s: %w", column.Name, err)
+		}
+		if isNull(values) {
+			c.noteNull(column)
 		}
 		if (len(c.updates)+len(values))*len(c.keys.ends) > lineValuesMax {
 			return fmt.Errorf("%s: the line adds more than %d values to its groups", column.Name, lineValuesMax)

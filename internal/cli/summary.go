@@ -38,6 +38,7 @@ type figures struct {
 	AtLeast           bool             `json:"at_least,omitempty"` // the nodes could not be asked at the end: counts are of a moment before
 
 	Replayed *replayFigures `json:"replayed,omitempty"` // only with --replay-dead
+	Missing  []api.Missing  `json:"missing,omitempty"`
 }
 
 // kill is the orchestrator's: who led, in which term, and when it was killed. The zero value
@@ -78,7 +79,7 @@ func figuresOf(st api.Status, pipeline string, k kill) figures {
 	p := pipelineOf(st, pipeline)
 	f.RecordsIn, f.RecordsOut = p.RecordsIn, p.RecordsOut
 	f.LinesIn, f.LinesOut = p.LinesIn, p.LinesOut
-	f.Duplicates = p.Duplicates
+	f.Duplicates, f.Missing = p.Duplicates, p.Missing
 	for _, t := range p.Taps {
 		f.Files = f.Files.Plus(t.Files)
 	}
@@ -181,6 +182,25 @@ func writeSummary(w io.Writer, f figures, st api.Status, k kill, cfg upConfig) {
 		}
 	}
 	fmt.Fprint(w, b) // stderr is gone if it fails: there is nobody to tell
+}
+
+// warnMissing names the keys, columns and fields of aggregates that most lines lacked.
+func warnMissing(w io.Writer, missing []api.Missing) {
+	for _, m := range missing {
+		fmt.Fprintf(w, "weir: warning: %s\n", missingText(m))
+	}
+}
+
+func missingText(m api.Missing) string {
+	share := "all"
+	if m.Missing < m.Lines {
+		share = fmt.Sprintf("%d%%", m.Missing*100/m.Lines)
+	}
+	text := fmt.Sprintf("%s had no value in %s of %s", m.What, share, plural(m.Lines, "line"))
+	if m.Near != "" {
+		text += ": did you mean " + m.Near + "?"
+	}
+	return text
 }
 
 // filesRead says which files a run has read that is not the first in its data dir, and how many it has passed over.

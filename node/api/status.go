@@ -133,6 +133,15 @@ type Pipeline struct {
 	ErrLost          uint64        `json:"err_lost,omitempty"` // lines that programs wrote to stderr and that port err has not
 	Dead             []DeadLetters `json:"dead,omitempty"`
 	Taps             []Tap         `json:"taps"`
+	Missing          []Missing     `json:"missing,omitempty"`
+}
+
+// Missing is a key, a column or a field of an aggregate for which more than half of the lines had no value.
+type Missing struct {
+	What    string `json:"what"` // such as "the key json:id of a -> b"
+	Lines   uint64 `json:"lines"`
+	Missing uint64 `json:"missing"`        // of Lines; for a column, an estimate beyond the first 1000 lines
+	Near    string `json:"near,omitempty"` // a similar name that one of these lines has
 }
 
 // DeadLetters is how many dead letters of a role the nodes keep that answer.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/field"
 	"weir/node/api"
 	"weir/stream"
 	"weir/stream/mux"
@@ -73,6 +74,8 @@ type Role struct {
 	LossyLinks []string `json:"lossy_links,omitempty"` // as Links, for its lossy edges
 	ErrLost    uint64   `json:"err_lost,omitempty"`    // lines of stderr that port err lost
 
+	Fields []field.Count `json:"fields,omitempty"` // of its columns, or of its aggregate
+
 	Times       stream.Times `json:"times"`
 	Handled     uint64       `json:"handled,omitempty"`      // records that a handler had; those of taps and sinks are Records
 	Dead        uint64       `json:"dead,omitempty"`         // letters that it has made
@@ -95,6 +98,7 @@ type Edge struct {
 	Acked   uint64         `json:"acked"` // records
 	Nacked  uint64         `json:"nacked,omitempty"`
 	Latency map[int]uint64 `json:"latency,omitempty"` // records by bucket of stream's histogram
+	Keys    field.Count    `json:"keys,omitzero"`     // of the lines of a keyed edge
 }
 
 // NewEdge makes the report of an edge from its outlet's counts.
@@ -106,6 +110,7 @@ func NewEdge(pipeline string, st stream.EdgeStats) Edge {
 		SuspectRecords: int64(st.Suspects), RetryRecords: int64(st.Retries),
 		NoKeyLines: st.NoKey, WaitingSlots: st.WaitingSlots,
 	}}
+	e.Keys = field.Count{Lines: st.KeyLines, Missing: st.NoKey, Near: st.NearKey}
 	if !st.FirstRedelivered.IsZero() {
 		e.FirstRedeliveredMS = st.FirstRedelivered.UnixMilli()
 	}
@@ -131,6 +136,7 @@ func (e *Edge) add(o Edge, present bool) {
 	e.Acked += o.Acked
 	e.Nacked += o.Nacked
 	e.NoKeyLines += o.NoKeyLines
+	e.Keys.Add(o.Keys)
 	e.RecordsTotal += o.RecordsTotal
 	e.DeliveriesTotal += o.DeliveriesTotal
 	e.RedeliveredTotal += o.RedeliveredTotal
@@ -154,6 +160,7 @@ func (r Role) Plus(o Role) Role {
 	r.ErrLost += o.ErrLost
 	r.Handled += o.Handled
 	r.Dead += o.Dead
+	r.Fields = field.Sum(r.Fields, o.Fields)
 	r.Times = r.Times.Plus(o.Times)
 	r.Edges = slices.Clone(r.Edges)
 	for _, e := range o.Edges {
