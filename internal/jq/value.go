@@ -71,11 +71,14 @@ func boolean(b bool) Value {
 }
 
 // Kind returns the type of v.
-func (v Value) Kind() Kind {
-	if len(v.text) == 0 {
+func (v Value) Kind() Kind { return KindOf(v.text) }
+
+// KindOf returns the type of valid JSON without blanks before it. No text is null.
+func KindOf(text []byte) Kind {
+	if len(text) == 0 {
 		return Null
 	}
-	return kinds[v.text[0]]
+	return kinds[text[0]]
 }
 
 // Truthy reports whether v is neither null nor false.
@@ -93,11 +96,8 @@ func (v Value) AppendJSON(dst []byte) []byte {
 	return v.appendNormal(dst)
 }
 
-// AppendWritten appends v with the blanks and escapes that the document has.
-func (v Value) AppendWritten(dst []byte) []byte {
-	v.flags |= verbatim
-	return v.AppendJSON(dst)
-}
+// Written returns v with the blanks and escapes that the document has. The caller must not change it.
+func (v Value) Written() []byte { return v.text }
 
 // AppendText appends v as jq -r prints it: a string without quotes and escapes, all else as JSON.
 func (v Value) AppendText(dst []byte) []byte {

@@ -6,7 +6,7 @@ import "strings"
 type Column struct {
 	Name   string
 	Header string // the record's header of that name, NULL where it has none
-	JSON   string // the field of that name of the line, a JSON object; NULL where it has none. A dot leads into an inner object.
+	JSON   string // the field of that name of the line, a JSON object; NULL where it has none. It is a path: a.b, a.0 or ."a b".
 }
 
 // isLine reports whether the column has the line itself.

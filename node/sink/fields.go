@@ -8,8 +8,9 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
+	"unicode/utf8"
 
+	"weir/internal/field"
 	"weir/internal/jq"
 	"weir/stream"
 )
@@ -22,7 +23,7 @@ type value struct {
 
 // fields finds the values of rows. It scans a line once, and allocates nothing for it. One goroutine at a time uses it.
 type fields struct {
-	columns []field
+	columns []finder
 	machine *jq.Machine // nil: no column has a field of JSON
 	needs   string      // the first column that has one
 
@@ -30,31 +31,32 @@ type fields struct {
 	texts  []byte // of values
 }
 
-// field is a column, and how its value is found.
-type field struct {
+// finder is a column, and how its value is found.
+type finder struct {
 	Column
 	key    bool // of upsert
-	asJSON bool // a string keeps its quotes
+	asJSON bool // the column is of a JSON type: a string keeps its quotes
+	binary bool // the column takes any bytes: the line is stored as it is
 
-	// path is filters of the machine. A name may have dots itself, so for a.b.c they select "a.b.c", then "a", in that "b.c",
-	// then "b", and in that "c".
-	path []int
+	path   field.Path
+	filter int // of the machine, if the path is a name: the scan that validates the line has found the member then
 }
 
 func newFields(columns []Column, upsert []string) *fields {
 	f := &fields{values: make([]value, len(columns))}
 	var filters []string
 	for _, c := range columns {
-		column := field{Column: c, key: slices.Contains(upsert, c.Name)}
+		column := finder{Column: c, key: slices.Contains(upsert, c.Name), path: field.Parse(c.JSON), filter: len(filters)}
 		if c.JSON != "" && c.Header == "" {
-			for _, filter := range pathFilters(c.JSON) {
-				column.path, filters = append(column.path, len(filters)), append(filters, filter)
+			if column.path.IsName() {
+				name, _ := json.Marshal(c.JSON) // any text can be
+				filters = append(filters, ".["+string(name)+"]")
 			}
 			f.needs = cmp.Or(f.needs, c.Name)
 		}
 		f.columns = append(f.columns, column)
 	}
-	if len(filters) > 0 {
+	if f.needs != "" {
 		program, err := jq.Compile(filters...)
 		if err != nil {
 			panic(err) // all names are quoted
@@ -64,26 +66,37 @@ func newFields(columns []Column, upsert []string) *fields {
 	return f
 }
 
-// pathFilters are the filters of field.path.
-func pathFilters(path string) (filters []string) {
-	member := func(name string) string {
-		text, _ := json.Marshal(name) // any text can be
-		return "[" + string(text) + "]"
-	}
-	for object := "."; ; {
-		filters = append(filters, object+member(path))
-		name, rest, nested := strings.Cut(path, ".")
-		if !nested {
-			return filters
+// skips reports whether a row is an empty line where lines are JSON. Among lines of text, an empty one is a row like any other.
+func (f *fields) skips(r row) bool {
+	return field.Blank(r.body) && slices.ContainsFunc(f.columns, func(c finder) bool { return c.JSON != "" || c.asJSON && c.isLine() })
+}
+
+// skipping returns do with a transaction that neither checks nor inserts the rows that f skips.
+func (f *fields) skipping(do func(transaction) error) func(transaction) error {
+	return func(tx transaction) error {
+		check, insert := tx.check, tx.insert
+		tx.check = func(r *row) error {
+			if f.skips(*r) {
+				return nil
+			}
+			return check(r)
 		}
-		object, path = object+member(name), rest
-		filters = append(filters, object)
+		tx.insert = func(part []row) error {
+			if slices.ContainsFunc(part, f.skips) {
+				if part = slices.DeleteFunc(slices.Clone(part), f.skips); len(part) == 0 {
+					return nil
+				}
+			}
+			return insert(part)
+		}
+		return do(tx)
 	}
 }
 
 // of returns the values of a row, which are valid until the next call. A line that does not fit the columns is a stream.Poison.
 func (f *fields) of(ctx context.Context, r *row) (_ []value, err error) {
-	if err := f.load(r.body); err != nil {
+	line := field.Trim(r.body)
+	if err := f.load(line); err != nil {
 		return nil, stream.Poison(err)
 	}
 	if f.texts = f.texts[:0]; cap(f.texts) > bufferKeepMax {
@@ -93,7 +106,9 @@ func (f *fields) of(ctx context.Context, r *row) (_ []value, err error) {
 		c, v, from := &f.columns[i], value{kind: jq.String}, len(f.texts)
 		switch {
 		case c.isLine():
-			v.text = r.body
+			if v.text = line; len(line) < len(r.body) && (c.binary || !c.asJSON && !isTextLine(r)) {
+				v.text = r.body
+			}
 		case c.Header != "":
 			text, has := r.header[c.Header]
 			if f.texts = append(f.texts, text...); !has {
@@ -101,7 +116,7 @@ func (f *fields) of(ctx context.Context, r *row) (_ []value, err error) {
 			}
 			v.text = f.texts[from:]
 		default:
-			if v.kind, err = f.find(ctx, c); err != nil {
+			if v.kind, err = f.find(ctx, c, line); err != nil {
 				return nil, err
 			}
 			v.text = f.texts[from:]
@@ -113,6 +128,11 @@ func (f *fields) of(ctx context.Context, r *row) (_ []value, err error) {
 		f.values[i] = v
 	}
 	return f.values, nil
+}
+
+// isTextLine reports whether a row is a line of text, and neither a whole file nor a piece of binary data.
+func isTextLine(r *row) bool {
+	return r.header[stream.HeaderRecord] != stream.RecordFile && utf8.Valid(r.body) && bytes.IndexByte(r.body, 0) < 0
 }
 
 // load scans a line, if a column has a field of it.
@@ -131,23 +151,21 @@ func (f *fields) load(line []byte) error {
 }
 
 // find appends the text of a field to texts, unless the field is missing or null.
-func (f *fields) find(ctx context.Context, c *field) (jq.Kind, error) {
-	for i, filter := range c.path {
-		found, err := f.machine.Run(ctx, filter) // a path into an object has one output
-		if err != nil {
+func (f *fields) find(ctx context.Context, c *finder, line []byte) (jq.Kind, error) {
+	var written []byte
+	if c.path.IsName() {
+		found, err := f.machine.Run(ctx, c.filter) // a member of an object is one output
+		if err != nil || found[0].Kind() == jq.Null {
 			return jq.Null, err
 		}
-		switch kind, leads := found[0].Kind(), i%2 == 1; {
-		case leads && kind != jq.Object:
-			return jq.Null, nil
-		case leads || kind == jq.Null:
-		case c.asJSON || kind != jq.String:
-			f.texts = found[0].AppendWritten(f.texts)
-			return kind, nil
-		default:
-			f.texts = found[0].AppendText(f.texts)
-			return kind, nil
-		}
+		written = found[0].Written()
+	} else {
+		written = c.path.Find(line)
 	}
-	return jq.Null, nil
+	if c.asJSON {
+		f.texts = append(f.texts, written...)
+	} else {
+		f.texts = field.AppendText(f.texts, written)
+	}
+	return jq.KindOf(written), nil
 }

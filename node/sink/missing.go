@@ -5,64 +5,125 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"sync"
 
+	"weir/internal/field"
 	"weir/internal/jq"
 	"weir/stream"
 )
 
-// missingRows is after how many rows the log names the columns that have been NULL in all of them.
-const missingRows = 1000
+const (
+	// missingRows is after how many rows the log names the columns that have been NULL in all of them.
+	missingRows = 1000
+	// missingStride is how many rows one row stands for after these, since a look costs a second scan of its line. It is a prime, so
+	// that it meets all kinds of lines that take turns.
+	missingStride = 101
+)
 
 // WarnMissing returns s. The log names each column that is NULL in all of the first rows, since the name of its header or field may be
-// misspelt. No log: nil.
+// misspelt, and the node's status names those that are NULL in most rows. No log: nil.
 func WarnMissing(s stream.Sink, columns []Column, log *slog.Logger) stream.Sink {
-	return &missing{Sink: s, columns: slices.DeleteFunc(slices.Clone(columns), Column.isLine), log: cmp.Or(log, slog.New(slog.DiscardHandler))}
+	m := &missing{Sink: s, fields: newFields(columns, nil), log: cmp.Or(log, slog.New(slog.DiscardHandler))}
+	for i, c := range columns {
+		if !c.isLine() {
+			m.columns = append(m.columns, watched{Column: c, index: i, count: field.Count{What: "the column " + c.Name + " (" + c.from() + ")"}})
+		}
+	}
+	return m
 }
 
 type missing struct {
 	stream.Sink
-	columns []Column // that have been NULL so far; nil: they are named
+	fields  *fields
+	columns []watched
 	rows    int
 	log     *slog.Logger
+
+	mu     sync.Mutex
+	counts []field.Count // those of columns after the last Write
+}
+
+// watched is a column that may be NULL.
+type watched struct {
+	Column
+	index int  // among all columns
+	null  bool // in the last row that was looked at
+	count field.Count
 }
 
 func (m *missing) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
-	err := m.Sink.Write(ctx, rs, seen)
-	if err == nil && len(m.columns) > 0 {
-		_ = rows(rs, func(part []row) error { m.look(ctx, part); return nil })
+	if err := m.Sink.Write(ctx, rs, seen); err != nil || len(m.columns) == 0 {
+		return err
 	}
-	return err
+	_ = rows(rs, func(part []row) error { // it has no error of its own
+		for i := range part {
+			m.count(ctx, &part[i])
+		}
+		return nil
+	})
+	counts := make([]field.Count, len(m.columns))
+	for i, c := range m.columns {
+		counts[i] = c.count
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.counts = counts
+	return nil
 }
 
-func (m *missing) look(ctx context.Context, part []row) {
-	f := newFields(m.columns, nil)
-	for _, r := range part {
-		if len(m.columns) == 0 {
-			break
-		}
-		values, err := f.of(ctx, &r)
+// Missing says in how many rows each column was NULL.
+func (m *missing) Missing() []field.Count {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.Clone(m.counts)
+}
+
+func (m *missing) count(ctx context.Context, r *row) {
+	if m.fields.skips(*r) {
+		return
+	}
+	if m.rows < missingRows || m.rows%missingStride == 0 {
+		values, err := m.fields.of(ctx, r)
 		if err != nil {
-			continue // it was refused
+			return // it was refused
 		}
-		for i := len(values) - 1; i >= 0; i-- {
-			if values[i].kind != jq.Null {
-				m.columns = slices.Delete(m.columns, i, i+1)
+		for i := range m.columns {
+			c := &m.columns[i]
+			if c.null = values[c.index].kind == jq.Null; c.null && c.count.WantsSample() {
+				c.count.Near = c.near(r)
 			}
 		}
-		if len(m.columns) < len(values) {
-			f = newFields(m.columns, nil)
+	}
+	for i := range m.columns {
+		c := &m.columns[i]
+		if c.count.Lines++; c.null {
+			c.count.Missing++
 		}
-		if m.rows++; m.rows == missingRows {
-			m.warn()
-		}
+	}
+	if m.rows++; m.rows == missingRows {
+		m.warn()
 	}
 }
 
 func (m *missing) warn() {
 	for _, c := range m.columns {
-		m.log.Warn("a column is NULL in all lines so far: is the name right?", "column", c.Name, "is", c.from(), "lines", m.rows)
+		if c.count.Missing == c.count.Lines {
+			m.log.Warn("a column is NULL in all lines so far: is the name right?", "column", c.Name, "is", c.from(), "lines", m.rows)
+		}
 	}
-	m.columns = nil
+}
+
+// near is a header or field of the row that is spelt nearly like that of the column; "": there is none.
+func (c Column) near(r *row) string {
+	if c.Header != "" {
+		c.Header = field.NearHeader(c.Header, r.header)
+	} else {
+		c.JSON = field.Near(c.JSON, r.body)
+	}
+	if c.isLine() {
+		return ""
+	}
+	return c.from()
 }
 
 // from is what the column has, as a pipeline file says it.
@@ -74,7 +135,7 @@ func (c Column) from() string {
 }
 
 func (m *missing) Close() error {
-	if m.rows > 0 {
+	if m.rows > 0 && m.rows < missingRows {
 		m.warn()
 	}
 	return m.Sink.Close()
