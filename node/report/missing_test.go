@@ -1,0 +1,30 @@
+package report
+
+import (
+	"slices"
+	"testing"
+
+	"weir/internal/field"
+	"weir/node/api"
+	"weir/topology"
+)
+
+// The lines of all nodes count together, whatever one node has seen.
+func TestMissingOverAllNodes(t *testing.T) {
+	p := topology.Pipeline{Name: "p", Keys: []topology.EdgeKey{
+		{Edge: topology.Edge{From: "a", To: "b"}, Key: topology.Key{Kind: topology.KeyJSON, Name: "id"}},
+	}}
+	node := func(key, column field.Count) Node {
+		column.What = "the column c"
+		edge := Edge{Edge: api.Edge{From: "a", To: "b"}, Keys: key}
+		return Node{Roles: []Role{{Pipeline: "p", Role: "a", Edges: []Edge{edge}}, {Pipeline: "p", Role: "b", Fields: []field.Count{column}}}}
+	}
+	v := Survey{Last: map[topology.NodeID]Node{
+		"one": node(field.Count{Lines: 4}, field.Count{Lines: 5, Missing: 5}),
+		"two": node(field.Count{Lines: 6, Missing: 6, Near: "json:.ID"}, field.Count{Lines: 5}),
+	}}
+	want := []api.Missing{{What: "the key json:id of a -> b", Lines: 10, Missing: 6, Near: "json:.ID"}}
+	if got := v.missing(p); !slices.Equal(got, want) {
+		t.Errorf("%+v, want %+v", got, want)
+	}
+}
