@@ -4,6 +4,7 @@ package spec
 
 import (
 	"slices"
+	"strings"
 
 	"go.yaml.in/yaml/v4"
 )
@@ -26,6 +27,7 @@ type expansion struct {
 	*decoder
 	values, bytes int
 	alias         yamlNode // the outermost that is being written out
+	lines         [][]rune // of the source; nil until withColon needs them
 }
 
 func (e *expansion) copy(n yamlNode, depth int) (yamlNode, error) {
@@ -42,9 +44,13 @@ func (e *expansion) copy(n yamlNode, depth int) (yamlNode, error) {
 	if e.alias == nil {
 		e.noteLookalike(n)
 	}
+	e.readOtherwise = e.readOtherwise || scalarDiffers(n)
 	c := *n
 	c.Content = make([]yamlNode, len(n.Content))
 	for i, child := range n.Content {
+		if isList(n) {
+			child = e.withColon(child)
+		}
 		var err error
 		if c.Content[i], err = e.copy(child, depth+1); err != nil {
 			return nil, err
@@ -54,6 +60,26 @@ func (e *expansion) copy(n yamlNode, depth int) (yamlNode, error) {
 		return &c, e.merge(&c)
 	}
 	return &c, nil
+}
+
+// withColon returns an item of a list that ends in a colon as text, as in [cut, -d:, -f1]. To YAML it is a mapping of one key without
+// a value, which no list of the file can have.
+func (e *expansion) withColon(item yamlNode) yamlNode {
+	if !isMapping(item) || len(item.Content) != 2 || !isPlain(item.Content[1]) || item.Content[1].Value != "" {
+		return item
+	}
+	if e.lines == nil {
+		for line := range strings.SplitSeq(e.source, "\n") {
+			e.lines = append(e.lines, []rune(line))
+		}
+	}
+	text := []rune(item.Content[0].Value + ":")
+	line := e.lines[min(max(item.Line, 1), len(e.lines))-1]
+	from := min(max(item.Column, 1)-1, len(line))
+	if !slices.Equal(line[from:min(from+len(text), len(line))], text) {
+		return item // it has braces, quotes or a space too
+	}
+	return &yaml.Node{Kind: yaml.ScalarNode, Value: string(text), Line: item.Line, Column: item.Column}
 }
 
 // check counts a node against the limits, and refuses a tag that asks for more than the value.
@@ -76,7 +102,9 @@ func (e *expansion) check(n yamlNode, depth int) error {
 	return nil
 }
 
-func isMergeKey(key yamlNode) bool { return key.Value == "<<" && (isPlain(key) || key.Tag == "!!merge") }
+func isMergeKey(key yamlNode) bool {
+	return key.Value == "<<" && (isPlain(key) || key.Tag == "!!merge")
+}
 
 // merge puts the pairs that << names in its place. The mapping's own keys win, then those of the earlier mapping.
 func (e *expansion) merge(m yamlNode) error {

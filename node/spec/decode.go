@@ -25,6 +25,8 @@ type decoder struct {
 	rolesAt map[string]yamlNode // the name of each role
 	unset   []error             // variables that have no value, of the role that is read
 	odd     []Problem
+
+	readOtherwise bool // see sourceDiffers and scalarDiffers
 }
 
 // asWrittenMark stands for values that differ between machines: no file can contain it.
@@ -53,12 +55,16 @@ func Parse(name string, text []byte, set map[string]string) (*File, error) {
 	if d.source, err = d.decodeText(text); err != nil {
 		return nil, err
 	}
-	f, err := d.read((*decoder).document, set)
-	if err == nil {
+	strict, lenient := d, d
+	f, err := strict.read(strict.document, set)
+	if err == nil && !strict.readOtherwise {
 		return f, nil
 	}
-	f, lenientErr := d.read((*decoder).lenientDocument, set)
+	asBefore, lenientErr := lenient.read(lenient.lenientDocument, set)
 	if lenientErr == nil {
+		return asBefore, nil
+	}
+	if err == nil {
 		return f, nil
 	}
 	if _, syntax := errors.AsType[notYAML](err); syntax && !errors.Is(lenientErr, errNotLenient) {
@@ -67,15 +73,15 @@ func Parse(name string, text []byte, set map[string]string) (*File, error) {
 	return nil, d.blameLookalike(err)
 }
 
-// read reads the source with one of the two parsers. It works on a copy of the decoder.
-func (d decoder) read(parse func(*decoder) (yamlNode, error), set map[string]string) (*File, error) {
+// read reads the source with one of the two parsers.
+func (d *decoder) read(parse func() (yamlNode, error), set map[string]string) (*File, error) {
 	d.rolesAt = make(map[string]yamlNode)
 	unused := maps.Clone(set)
 	d.lookup = func(name string) (string, bool) {
 		delete(unused, name)
 		return variable(set, name)
 	}
-	doc, err := parse(&d)
+	doc, err := parse()
 	if err != nil {
 		return nil, err
 	}

@@ -79,9 +79,12 @@ func lookalike(line string) (at int, what string) {
 	return 0, ""
 }
 
+// lookalikesMax is how many lookalikes get a warning: finding the place of each takes a pass over the file.
+const lookalikesMax = 20
+
 // noteLookalike warns of a lookalike in a text without quotes.
 func (d *decoder) noteLookalike(n yamlNode) {
-	if !isPlain(n) && n.Style&(yaml.LiteralStyle|yaml.FoldedStyle) == 0 {
+	if len(d.odd) >= lookalikesMax || !isPlain(n) && n.Style&(yaml.LiteralStyle|yaml.FoldedStyle) == 0 {
 		return
 	}
 	for i, line := range strings.Split(n.Value, "\n") {

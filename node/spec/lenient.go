@@ -1,7 +1,7 @@
 package spec
 
 // Release 0.1.0 read files with goccy/go-yaml, which takes some texts that are not YAML. Such a file still has to work, so Parse
-// tries that parser on a file that it would refuse otherwise. Pure.
+// tries that parser on a file that it would refuse otherwise, and where the two differ in white space. Pure.
 
 import (
 	"errors"
@@ -41,6 +41,18 @@ func (d *decoder) lenientDocument() (yamlNode, error) {
 	return d.only(docs)
 }
 
+// sourceDiffers reports whether the lenient parser may read a text in another way. It ends no line at U+0085, U+2028 or U+2029, and
+// has its own way with a space at the end of the file or behind a backslash. Its reading holds there, since another text would give
+// a role another program hash than its unfinished run has.
+func sourceDiffers(source string) bool {
+	return strings.ContainsAny(source, "\u0085\u2028\u2029") || strings.HasSuffix(source, " ") || strings.Contains(source, "\\ \n")
+}
+
+// scalarDiffers is sourceDiffers for one scalar: that parser leaves out spaces at the end of a block, and some blank lines of a plain one.
+func scalarDiffers(n yamlNode) bool {
+	return n.Style&(yaml.LiteralStyle|yaml.FoldedStyle) != 0 && strings.HasSuffix(n.Value, " ") || isPlain(n) && strings.Contains(n.Value, "\n\n")
+}
+
 // converter makes yamlNodes of the nodes of the lenient parser.
 type converter struct {
 	anchors map[string]yamlNode
@@ -69,10 +81,10 @@ func (c *converter) node(from ast.Node) yamlNode {
 			n.Style = yaml.LiteralStyle
 		}
 	case *ast.StringNode:
-		if written := strings.TrimSpace(t.Origin); t.Type != token.StringType {
+		if written := strings.Trim(t.Origin, " \t\n"); t.Type != token.StringType {
 			n.Style = yaml.SingleQuotedStyle
-		} else if strings.ReplaceAll(written, "\t", "") == n.Value {
-			n.Value = written // this parser drops tabs
+		} else if strings.Contains(written, "\t") { // this parser drops tabs
+			n.Value = unfold(written)
 		}
 	case *ast.NullNode:
 		if t.Type == token.ImplicitNullType {
@@ -90,6 +102,23 @@ func (c *converter) node(from ast.Node) yamlNode {
 		c.failed = true
 	}
 	return n
+}
+
+// unfold returns the text of a plain scalar as it is written: a line end becomes a space, and a blank line a line end.
+func unfold(written string) string {
+	lines := strings.Split(written, "\n")
+	text := strings.TrimRight(lines[0], " \t")
+	for _, line := range lines[1:] {
+		switch line = strings.Trim(line, " \t"); {
+		case line == "":
+			text += "\n"
+		case strings.HasSuffix(text, "\n"):
+			text += line
+		default:
+			text += " " + line
+		}
+	}
+	return text
 }
 
 // tooDeep reports whether brackets or list dashes are nested more than nestingMax deep. Brackets in quotes count too.

@@ -62,6 +62,7 @@ func (d *decoder) role(name string, at, n yamlNode) (Role, error) {
 	maps.Copy(known, keys{
 		"exec":     note("exec", func(v yamlNode) (err error) { r.Exec, err = d.argv(v); return err }),
 		"sh":       note("sh", func(v yamlNode) (err error) { r.Sh, err = d.text(v, "sh"); return err }),
+		"env":      note("env", func(v yamlNode) (err error) { r.Env, err = d.env(v); return err }),
 		"http":     note("http", func(v yamlNode) (err error) { r.HTTP, err = d.endpoint(v); return err }),
 		"tap":      note("tap", func(v yamlNode) (err error) { r.Tap, err = d.tap(v); return err }),
 		"sink":     note("sink", func(v yamlNode) (err error) { r.Sink, err = d.sink(v); return err }),
@@ -93,7 +94,7 @@ func (d *decoder) role(name string, at, n yamlNode) (Role, error) {
 	if err := d.mapping(n, what, known, laterRoleKeys...); err != nil {
 		return r, err
 	}
-	return r, cmp.Or(d.fits(what, at, seen), d.fitsGather(what, r, seen), d.fitsDocument(what, r, seen), d.fitsKind(what, r, seen))
+	return r, cmp.Or(d.fits(what, at, seen), d.fitsGather(what, r, seen), d.fitsDocument(what, r, seen), d.fitsEnv(what, r, seen), d.fitsKind(what, r, seen))
 }
 
 // fitsKind checks the keys that go only with some taps, sinks or modes.
@@ -195,7 +196,9 @@ func (d *decoder) argv(n yamlNode) ([]string, error) {
 	var argv []string
 	for i, a := range args {
 		s, ok := scalar(a)
-		if !ok {
+		if isMapping(a) {
+			return nil, d.fail(a, "an argument of exec must be text, not a mapping: put one that has { or \": \" in quotes")
+		} else if !ok {
 			return nil, d.fail(a, "an argument of exec must be text, not %s", shape(a))
 		}
 		s, err := d.expand(a, s)

@@ -50,6 +50,8 @@ type Role struct {
 	Tap  *Tap
 	Sink *Sink
 
+	Env map[string]Secret `json:",omitempty"` // variables that its program gets, or that of its tap or sink
+
 	Document *Document // nil: records are any text
 
 	Merge *Merge
@@ -254,7 +256,8 @@ func (f *File) Program(role string) string {
 		Rate   float64       `json:",omitempty"`
 		Origin bool          `json:",omitempty"`
 		Step   *Step         `json:",omitempty"`
-	}{r.Exec, r.Sh, r.Document, r.HTTP, r.Tap, r.Sink, r.Merge, r.Mode, r.Every, r.Zone, r.OK, r.Rate, r.Origin, r.Step})
+		Env    []string      `json:",omitempty"`
+	}{r.Exec, r.Sh, r.Document, r.HTTP, r.Tap, r.Sink, r.Merge, r.Mode, r.Every, r.Zone, r.OK, r.Rate, r.Origin, r.Step, r.Environ()})
 	h := fnv.New64a()
 	_, _ = h.Write(text) // it takes all
 	return hex.EncodeToString(h.Sum(nil))

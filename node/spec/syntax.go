@@ -25,6 +25,7 @@ func (d *decoder) document() (yamlNode, error) {
 	if err != nil {
 		return nil, err
 	}
+	d.readOtherwise = sourceDiffers(d.source)
 	var docs []yamlNode
 	for {
 		var doc yaml.Node

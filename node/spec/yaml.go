@@ -64,6 +64,7 @@ type keys map[string]func(key, value yamlNode) error
 var belongs = map[string]string{
 	"order": "with a role, as in {sink: stdout, order: source}",
 	"every": "with a role, as in {aggregate: {into: {n: count}}, every: 1m}",
+	"env":   "with a role, as in {tap: {sh: date}, env: {TZ: UTC}}",
 	"lossy": "with an edge, as in edges: {a -> b: {lossy: newest}}",
 }
 

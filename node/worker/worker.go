@@ -51,6 +51,9 @@ type Config struct {
 	// "" is the node's own directory.
 	Dir string
 
+	// Env has variables, as NAME=VALUE, that the program gets beside those of the node, or in their place. Its PATH finds the program.
+	Env []string
+
 	Line  bool // keep the program: a line of its output for each of its input
 	Frame bool // keep the program: it reads and prints JSON Lines
 
@@ -185,7 +188,7 @@ func newProgram(cfg Config) (*program, error) {
 	}
 	p.name = filepath.Base(p.argv[0])
 	var err error
-	if p.path, err = lookUp(p.argv[0], cfg.Dir); err != nil {
+	if p.path, err = cfg.find(p.argv[0]); err != nil {
 		return nil, &stream.ConfigError{Err: err}
 	}
 	p.env = environ(cfg)
@@ -209,6 +212,20 @@ func newProgram(cfg Config) (*program, error) {
 	p.outputs.New = func() any { return new(output) }
 	p.tails.New = func() any { return new(tail) }
 	return p, nil
+}
+
+// find is lookUp with the PATH of Env, if that has one.
+func (c Config) find(name string) (string, error) {
+	i := slices.IndexFunc(c.Env, func(kv string) bool { return strings.HasPrefix(kv, "PATH=") })
+	if i < 0 || strings.Contains(name, "/") {
+		return lookUp(name, c.Dir)
+	}
+	for _, dir := range filepath.SplitList(strings.TrimPrefix(c.Env[i], "PATH=")) {
+		if path, err := lookUp(cmp.Or(dir, ".")+"/"+name, c.Dir); err == nil {
+			return path, nil
+		}
+	}
+	return "", fmt.Errorf("run %s: no program of that name on the PATH that env sets", name)
 }
 
 // lookUp finds the file to run. A name with a slash is relative to dir, any other is looked
@@ -256,7 +273,7 @@ func environ(cfg Config) []string {
 		"WEIR_NODE="+cfg.Node,
 		"PYTHONUNBUFFERED=1", // else python holds back what it prints before a crash
 	)
-	return env[:len(env):len(env)]
+	return slices.Clip(append(env, cfg.Env...)) // of two with one name, os/exec takes the later
 }
 
 // headerEnv adds a record's headers to an environment: header mtime is WEIR_HEADER_MTIME. A value with a zero byte, which
