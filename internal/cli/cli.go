@@ -115,7 +115,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 plan: something would change, 65 bad da
 	}{
 		{"First steps:", []*cobra.Command{newRun(), newUp(), newPipe(), newMapReduce(), newStart(), newStatus(), newApply(), newSim()}},
 		{"Pipelines:", []*cobra.Command{
-			newLint(), newPlan(), newGraph(), newPause(), newResume(), newRemove(), newPut(), newSubmit(), newJobs(), newDead(),
+			newLint(), newSchema(), newPlan(), newGraph(), newPause(), newResume(), newRemove(), newPut(), newSubmit(), newJobs(), newDead(),
 		}},
 		{"Looking:", []*cobra.Command{newWhy(), newTop(), newPeek(), newLogs(), newEvents()}},
 		{"Nodes:", []*cobra.Command{newCluster(), newDrain(), newToken()}},

@@ -42,6 +42,22 @@ It exits 0 where there are only warnings.`,
 	return cmd
 }
 
+func newSchema() *cobra.Command {
+	return &cobra.Command{
+		Use:   "schema",
+		Short: "Print the JSON Schema of pipeline files, for editors",
+		Long: `schema prints the JSON Schema of pipeline files. With it an editor completes keys, explains them and marks wrong ones.
+Save it beside the file, and begin the file with this line:
+
+  # yaml-language-server: $schema=weir.schema.json`,
+		Args: cobra.NoArgs,
+		RunE: verb(func(cmd *cobra.Command, _ []string) error {
+			_, err := cmd.OutOrStdout().Write(spec.Schema())
+			return err
+		}),
+	}
+}
+
 // lint reads a pipeline file and returns what is wrong with it; the file is nil where it cannot
 // be read, or lacks a variable.
 func lint(path string, set map[string]string) (*spec.File, []spec.Problem) {

@@ -1,0 +1,140 @@
+package spec
+
+import (
+	"bytes"
+	"encoding/json"
+	"flag"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/santhosh-tekuri/jsonschema/v6"
+	"go.yaml.in/yaml/v4"
+)
+
+func TestSchemaInDocs(t *testing.T) {
+	const path = "../../docs/weir.schema.json"
+	if flag.Lookup("update").Value.String() == "true" {
+		if err := os.WriteFile(path, Schema(), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if text, err := os.ReadFile(path); err != nil || !bytes.Equal(text, Schema()) {
+		t.Errorf("%s is not what weir schema prints (%v): run this test with -update", path, err)
+	}
+}
+
+// shown is what the tests need of a schema.
+type shown struct {
+	Description          string
+	Properties           map[string]shown
+	AnyOf                []shown
+	Enum                 []string
+	AdditionalProperties json.RawMessage
+}
+
+// The decoder's errors list the keys and the words that it knows at a place. The schema must have the same ones there.
+func TestSchemaHasTheKeysOfTheDecoder(t *testing.T) {
+	const unknown = "qqqqqqqqqqqqqqqq"
+	known := func(place, value, before, after string) []string {
+		text := strings.Replace(place, "@", value, 1)
+		if strings.HasPrefix(text, "{edges") { // they are read last
+			text = "{pipeline: p, graph: a -> b, roles: {a: {tap: stdin}}, " + text[1:]
+		}
+		_, err := Parse("f.yaml", []byte(text), nil)
+		if err == nil {
+			return nil
+		}
+		found := regexp.MustCompile(before + "(.*)" + after).FindStringSubmatch(err.Error())
+		if found == nil {
+			return nil
+		}
+		return slices.Sorted(slices.Values(strings.Split(strings.Replace(found[1], " or ", ", ", 1), ", ")))
+	}
+	var walk func(s shown, place string)
+	walk = func(s shown, place string) {
+		if words := known(place, unknown, " must be ", `, not "`); s.Enum != nil && !slices.Equal(words, slices.Sorted(slices.Values(s.Enum))) {
+			t.Errorf("at %s the decoder has the words %v, the schema %v", place, words, s.Enum)
+		}
+		for _, form := range s.AnyOf {
+			if form.Properties != nil {
+				s = form
+			}
+		}
+		var each shown
+		if json.Unmarshal(s.AdditionalProperties, &each) == nil {
+			name := "a"
+			if place == "{edges: @}" {
+				name = "a -> b"
+			}
+			walk(each, strings.Replace(place, "@", "{"+name+": @}", 1))
+			return
+		}
+		want := slices.Sorted(maps.Keys(s.Properties))
+		if got := known(place, "{"+unknown+": 1}", ": it can have ", "$"); !slices.Equal(got, want) {
+			t.Errorf("at %s the decoder has the keys %v, the schema %v", place, got, want)
+		}
+		for key, value := range s.Properties {
+			if value.Description == "" {
+				t.Errorf("%s at %s has no description", key, place)
+			}
+			walk(value, strings.Replace(place, "@", "{"+key+": @}", 1))
+		}
+	}
+	var file shown
+	if err := json.Unmarshal(Schema(), &file); err != nil {
+		t.Fatal(err)
+	}
+	walk(file, "@")
+}
+
+func TestSchemaAcceptsExamples(t *testing.T) {
+	doc, err := jsonschema.UnmarshalJSON(bytes.NewReader(Schema()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	compiler := jsonschema.NewCompiler()
+	if err := compiler.AddResource("weir.schema.json", doc); err != nil {
+		t.Fatal(err)
+	}
+	compiled := compiler.MustCompile("weir.schema.json")
+	validate := func(text string) error {
+		var file any
+		if err := yaml.Load([]byte(text), &file); err != nil {
+			return err
+		}
+		return compiled.Validate(file)
+	}
+	whole := regexp.MustCompile("(?ms)^(?:x-|pipeline: ).*?(?:^```|\\z)")
+	count := 0
+	for _, pattern := range []string{"examples/*/*.yaml", "docs/*.md", "README.md"} {
+		paths, _ := filepath.Glob("../../" + pattern)
+		for _, path := range paths {
+			text, err := os.ReadFile(path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, file := range whole.FindAllString(string(text), -1) {
+				file = strings.TrimSuffix(file, "```")
+				if _, err := Parse(path, []byte(file), nil); err != nil && filepath.Ext(path) == ".md" {
+					continue // it is a part of a file or of a script
+				}
+				if count++; validate(file) != nil {
+					t.Errorf("%s: %v", path, validate(file))
+				}
+			}
+		}
+	}
+	if count < 20 {
+		t.Errorf("only %d examples were found", count)
+	}
+	for _, role := range []string{"{exce: [cat]}", "{exec: cat}", "{sh: cat, mode: lines}", "{sh: cat, procs: 0}", "{sink: {sqlite: {file: a}}}"} {
+		if validate("{pipeline: p, graph: a -> b, roles: {a: "+role+"}}") == nil {
+			t.Errorf("the schema accepts %s", role)
+		}
+	}
+}
