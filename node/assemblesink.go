@@ -30,6 +30,7 @@ func assembleSink(f *spec.File, role string, r spec.Role, opt AssembleOptions) (
 		cs := columns(s.Postgres.Columns)
 		table, err := sink.OpenPostgres(string(s.Postgres.URL), sink.TableConfig{
 			Table: s.Postgres.Table, Columns: cs, Upsert: s.Postgres.Upsert, Role: f.Pipeline.Name + "/" + role, Log: opt.Log,
+			Endless: f.Endless(),
 		})
 		return sink.WarnMissing(table, cs, opt.Log), err
 	case s.HTTP != nil:
@@ -41,6 +42,7 @@ func assembleSink(f *spec.File, role string, r spec.Role, opt AssembleOptions) (
 		cs := columns(s.SQLite.Columns)
 		table := sink.OpenSQLite(strings.ReplaceAll(s.SQLite.File, "{node}", string(opt.Node)), sink.TableConfig{
 			Table: s.SQLite.Table, Columns: cs, Upsert: s.SQLite.Upsert, Role: f.Pipeline.Name + "/" + role, Log: opt.Log,
+			Endless: f.Endless(),
 		})
 		return sink.WarnMissing(table, cs, opt.Log), nil
 	case s.Redis != nil:

@@ -185,8 +185,8 @@ func testCopyTypes(t *testing.T, db *sql.DB, open func(table string, columns ...
 		{"timestamp(0)", `"" "2026-01-02T03:04:05.6"`, "COPY"},
 		{"int[]", `"{1,NULL}" null`, "COPY"},
 		{"interval", `"" 1`, "COPY"},
-		{"interval day", `1`, "INSERT"},
-		{"short", `"abc"`, "INSERT"},
+		{"interval day", `1`, "COPY"},
+		{"short", `"ab"`, "COPY"},
 		{"mood", `"up"`, "INSERT"},
 	} {
 		execSQL(t, db, `DROP TABLE IF EXISTS typed; CREATE TABLE typed (id bytea, line int, v `+tc.kind+`, raw text,

@@ -37,10 +37,10 @@ func (s *postgres) copyRows(ctx context.Context, tx pgx.Tx, part []row) (done bo
 		return true, err
 	}
 	pe, ok := errors.AsType[*pgconn.PgError](err)
-	if !ok || s.conn.IsClosed() {
+	if !ok || s.conn.IsClosed() || pe.Code == timedOut {
 		return false, err
 	}
-	if ofSQLState(pe.Code) == lasts {
+	if ofPostgres(pe) == lasts {
 		s.sql.copy = ""
 	}
 	_, err = tx.Exec(ctx, "ROLLBACK TO weir_copy; RELEASE weir_copy")

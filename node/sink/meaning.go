@@ -1,10 +1,13 @@
 package sink
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
-	"strings"
+	"regexp"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	sqlite3 "modernc.org/sqlite/lib"
 
 	"weir/stream"
@@ -14,20 +17,14 @@ import (
 type meaning int
 
 const (
-	unknown  meaning = iota // waited out for patienceMax, then the run stops: no record is given up for it
+	unknown  meaning = iota // its code does not tell
 	ofRecord                // the store does not take the record
 	passes                  // the store takes it later
 	lasts                   // somebody must change the store or the pipeline
 )
 
-// patienceMax is how long an error of unknown meaning is waited out: longer than a failover or a restart takes.
-const patienceMax = 5 * time.Minute
-
-// patience remembers since when a store has had errors of unknown meaning. The zero value has seen none.
-type patience struct{ since time.Time }
-
-// judge makes an error of that meaning one that a Write may return.
-func (p *patience) judge(m meaning, err error) error {
+// wrap makes an error of this meaning one that a table may return.
+func (m meaning) wrap(err error) error {
 	switch m {
 	case ofRecord:
 		return stream.Poison(err)
@@ -36,72 +33,124 @@ func (p *patience) judge(m meaning, err error) error {
 	case lasts:
 		return &stream.ConfigError{Err: err}
 	}
+	return doubt{err}
+}
+
+// doubt is an error of unknown meaning. No Write returns one.
+type doubt struct{ error }
+
+func isDoubt(err error) bool {
+	_, ok := errors.AsType[doubt](err)
+	return ok
+}
+
+// errDuplicate says that a row has the ID and the line of one that the table has.
+var errDuplicate = stream.Poison(errors.New("the table has the row already"))
+
+// isRefusal reports whether an error may be about the rows.
+func isRefusal(err error) bool { return stream.IsPoison(err) || isDoubt(err) }
+
+// isJudged reports whether an error has been given its meaning.
+func isJudged(err error) bool { return stream.ExitCode(err) != 0 || isDoubt(err) }
+
+const (
+	// patienceMax is how long an error of unknown meaning is waited out: longer than a failover or a restart takes.
+	patienceMax = 5 * time.Minute
+	// patienceFirst is the same for a store that has taken nothing yet. Little work is lost, and the user is likely to be there.
+	patienceFirst = 30 * time.Second
+)
+
+// patience remembers since when a store has had errors of unknown meaning. The zero value has seen none.
+type patience struct {
+	endless bool          // it is never over
+	limit   time.Duration // 0 = patienceFirst
+	since   time.Time
+}
+
+func (p *patience) succeeded() { p.limit, p.since = patienceMax, time.Time{} }
+
+// over notes an error of unknown meaning. It returns the error that stops the run, or nil if the sink is to wait.
+func (p *patience) over(err error) error {
 	if p.since.IsZero() {
 		p.since = time.Now()
 	}
-	if time.Since(p.since) < patienceMax {
-		return stream.Retry(0, err)
+	if limit := cmp.Or(p.limit, patienceFirst); !p.endless && time.Since(p.since) >= limit {
+		return &stream.ConfigError{Err: fmt.Errorf("%v (tried for %v)", err, limit)}
 	}
-	return &stream.ConfigError{Err: fmt.Errorf("%w, for %v now", err, patienceMax)}
+	return nil
 }
 
-// sqlStates are the classes of SQLSTATE, and those codes that mean something else than their class (PostgreSQL
-// manual, appendix A).
+// judge makes an error that is not about a row one that a Write may return.
+func (p *patience) judge(m meaning, err error) error {
+	if m != unknown {
+		return m.wrap(err)
+	}
+	return cmp.Or(p.over(err), stream.Retry(0, errors.New(err.Error())))
+}
+
+// sqlStates are the classes and codes of SQLSTATE that tell (PostgreSQL manual, appendix A).
 var sqlStates = map[string]meaning{
 	"08": passes,   // connection
-	"09": ofRecord, // triggered action
 	"0A": lasts,    // feature not supported
-	"0L": lasts,    // invalid grantor
-	"0P": lasts,    // invalid role
-	"20": ofRecord, // case not found
-	"21": ofRecord, // cardinality
 	"22": ofRecord, // data
 	"23": ofRecord, // integrity constraint
 	"25": passes,   // transaction state: a standby, or a transaction that took too long
 	"26": passes,   // a prepared statement that is on another connection
-	"27": ofRecord, // triggered data change
 	"28": lasts,    // who we are
-	"2F": ofRecord, // function
-	"38": ofRecord, // external function
-	"39": ofRecord, // external function
 	"3D": lasts,    // database
 	"3F": lasts,    // schema
 	"40": passes,   // rolled back: deadlock, serialization
 	"42": lasts,    // syntax or access
 	"44": ofRecord, // check option of a view
 	"53": passes,   // resources
-	"54": ofRecord, // limit of a row
-	"55": passes,   // object in use, or locked
-	"57": passes,   // an operator's: shutdown, cancel
+	"57": passes,   // an operator's: shutdown
 	"58": passes,   // the server's system
-	"72": passes,   // snapshot too old
-	"F0": passes,   // configuration file
-	"P0": ofRecord, // raised by a trigger
 
-	"40002": ofRecord, // constraint, found at the end of the transaction
-	"42P05": passes,   // a prepared statement of another: a pooler gave us its connection
-	"55P02": lasts,    // a setting that cannot be changed
-	"57P04": lasts,    // the database was dropped
+	"2200H":  unknown, // a sequence is used up
+	"42P05":  passes,  // a prepared statement of another: a pooler gave us its connection
+	"55P03":  passes,  // a lock
+	"57P04":  lasts,   // the database was dropped
+	timedOut: unknown,
 }
 
-// ofSQLState is the meaning of a code of Postgres.
-func ofSQLState(code string) meaning {
-	if m, ok := sqlStates[code]; ok {
-		return m
+// Codes of SQLSTATE.
+const (
+	notNull   = "23502"
+	notUnique = "23505"
+	timedOut  = "57014"
+)
+
+// inFunction matches the context of an error that comes from a user's function, such as a trigger.
+var inFunction = regexp.MustCompile(`(?m)^(PL/|SQL)`)
+
+// ofPostgres is the meaning of an error of Postgres.
+func ofPostgres(e *pgconn.PgError) meaning {
+	m, ok := sqlStates[e.Code]
+	if !ok {
+		m = sqlStates[e.Code[:min(2, len(e.Code))]]
 	}
-	return sqlStates[code[:min(2, len(code))]]
+	switch e.Routine {
+	case "exec_stmt_raise", "PLy_elog_impl", "PLy_output", // the user chose the code
+		"ExecWithCheckOptions", // a policy may refuse one row or all
+		"int84", "int82":       // a default, mostly a sequence, has outgrown its column
+		if e.Code != "44000" || e.Routine != "ExecWithCheckOptions" {
+			return unknown
+		}
+	}
+	if m != passes && inFunction.MatchString(e.Where) {
+		return unknown
+	}
+	return m
 }
 
-// sqliteCodes are the primary result codes (sqlite.org/rescode.html).
+// sqliteCodes are the primary result codes that tell (sqlite.org/rescode.html).
 var sqliteCodes = map[int]meaning{
 	sqlite3.SQLITE_ERROR:      lasts, // no such column, and the like
 	sqlite3.SQLITE_PERM:       lasts,
-	sqlite3.SQLITE_ABORT:      passes,
 	sqlite3.SQLITE_BUSY:       passes,
 	sqlite3.SQLITE_LOCKED:     passes,
 	sqlite3.SQLITE_NOMEM:      passes,
 	sqlite3.SQLITE_READONLY:   lasts,
-	sqlite3.SQLITE_INTERRUPT:  passes,
 	sqlite3.SQLITE_IOERR:      passes,
 	sqlite3.SQLITE_CORRUPT:    lasts,
 	sqlite3.SQLITE_FULL:       passes,
@@ -111,43 +160,5 @@ var sqliteCodes = map[int]meaning{
 	sqlite3.SQLITE_TOOBIG:     ofRecord,
 	sqlite3.SQLITE_CONSTRAINT: ofRecord,
 	sqlite3.SQLITE_MISMATCH:   ofRecord,
-	sqlite3.SQLITE_MISUSE:     lasts,
-	sqlite3.SQLITE_NOLFS:      lasts,
-	sqlite3.SQLITE_AUTH:       lasts,
-	sqlite3.SQLITE_RANGE:      lasts,
 	sqlite3.SQLITE_NOTADB:     lasts,
-}
-
-// redisKinds are the first words of errors of Redis.
-var redisKinds = map[string]meaning{
-	"ASK":         passes,
-	"BUSY":        passes,
-	"CLUSTERDOWN": passes,
-	"LOADING":     passes,
-	"MASTERDOWN":  passes,
-	"MISCONF":     passes, // it cannot write to its disk
-	"MOVED":       passes,
-	"NOREPLICAS":  passes,
-	"OOM":         passes,
-	"READONLY":    passes, // a replica
-	"TRYAGAIN":    passes,
-	"UNKILLABLE":  passes,
-	"CROSSSLOT":   lasts,
-	"DENIED":      lasts,
-	"NOAUTH":      lasts,
-	"NOPERM":      lasts,
-	"WRONGPASS":   lasts,
-	"WRONGTYPE":   lasts,
-}
-
-// ofRedis is the meaning of an error of Redis. One that has no kind of its own comes without the word ERR.
-func ofRedis(text string) meaning {
-	for begin, m := range map[string]meaning{"max number of clients": passes, "unknown command": lasts, "DB index": lasts,
-		"invalid DB index": lasts, "The user executing the script": lasts, "ACL failure in script": lasts} {
-		if strings.HasPrefix(text, begin) {
-			return m
-		}
-	}
-	kind, _, _ := strings.Cut(text, " ")
-	return redisKinds[kind]
 }

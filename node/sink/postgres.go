@@ -8,8 +8,8 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -34,8 +34,8 @@ const serverTimeout = 30 * time.Second
 // for itself. A record that comes twice, to any node, is there once.
 //
 // The sink waits for a server that is away, full or read-only. A row that the table refuses (no JSON, a NUL in text, a
-// constraint) is a stream.Poison; of a block only that line is. Any other error is a *stream.ConfigError. No error
-// shows the URL's password.
+// constraint) is a stream.Poison; of a block only that line is. So is a row that fails for another reason while others go in. If none
+// goes in, the error is a stream.Defer, and in the end a *stream.ConfigError. No error shows the URL's password.
 func Postgres(url, table string, columns ...Column) (stream.Sink, error) {
 	return OpenPostgres(url, TableConfig{Table: table, Columns: columns})
 }
@@ -53,23 +53,28 @@ func OpenPostgres(url string, of TableConfig) (stream.Sink, error) {
 	if cfg.RuntimeParams["application_name"] == "" {
 		cfg.RuntimeParams["application_name"] = "weir"
 	}
-	return &postgres{
+	s := &postgres{
 		cfg: cfg, shape: shapeOf(of), progress: progress{role: of.Role}, log: cmp.Or(of.Log, slog.New(slog.DiscardHandler)),
-		table: pgx.Identifier(strings.Split(of.Table, ".")).Sanitize(),
-		name:  fmt.Sprintf("postgres at %s, table %s", net.JoinHostPort(cfg.Host, strconv.Itoa(int(cfg.Port))), of.Table),
-	}, nil
+		written: of.Table, statementRows: rowsMax,
+		name: fmt.Sprintf("postgres at %s, table %s", net.JoinHostPort(cfg.Host, strconv.Itoa(int(cfg.Port))), of.Table),
+	}
+	s.trials = newTrials(s, &s.progress, of)
+	return s, nil
 }
 
 type postgres struct {
 	shape
-	cfg   *pgx.ConnConfig
-	table string // quoted
-	name  string // in errors
+	cfg     *pgx.ConnConfig
+	written string // the name of the table, as the user has written it
+	table   string // quoted, as it was found
+	name    string // in errors
 
 	log *slog.Logger
 
-	patience patience
+	trials   trials
 	progress progress
+
+	statementRows int // the most rows of a statement: fewer after one that took too long
 
 	conn  *pgx.Conn  // nil: none
 	begin string     // begins a transaction that is durable when it is committed
@@ -81,12 +86,12 @@ func (s *postgres) Load(ctx context.Context, source uint64) ([]byte, error) {
 	if !s.upserts() {
 		return nil, nil
 	}
-	return s.progress.load(ctx, s, source)
+	return s.trials.load(ctx, source)
 }
 
 // Write inserts the rows in one transaction.
 func (s *postgres) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
-	return writeTable(ctx, s, &s.progress, rs, seen)
+	return s.trials.write(ctx, rs, seen)
 }
 
 func (s *postgres) transact(ctx context.Context, apart bool, do func(transaction) error) error {
@@ -101,12 +106,12 @@ func (s *postgres) try(ctx context.Context, apart bool, do func(transaction) err
 	err := s.connect(try)
 	if err != nil {
 		err = s.judge(err)
-	} else if err = s.work(try, apart, do, clock); err != nil && stream.ExitCode(err) == 0 {
+	} else if err = s.work(try, apart, do, clock); err != nil && !isJudged(err) {
 		err = s.judge(err)
 	}
 	switch {
 	case err == nil:
-		s.patience = patience{}
+		s.statementRows = min(s.statementRows+s.statementRows/32+1, rowsMax)
 	case ctx.Err() != nil:
 		s.drop()
 		return context.Cause(ctx)
@@ -127,8 +132,10 @@ func (s *postgres) work(ctx context.Context, apart bool, do func(transaction) er
 		return do(transaction{
 			check: s.checker(ctx),
 			insert: func(part []row) error {
-				clock.Reset(serverTimeout)
-				return s.insertRows(ctx, tx, apart, part)
+				if apart {
+					return s.insertApart(ctx, tx, part, clock)
+				}
+				return s.insertRows(ctx, tx, part, clock)
 			},
 			query: func(sql string, args ...any) (value []byte, err error) {
 				if err = tx.QueryRow(ctx, sql, args...).Scan(&value); errors.Is(err, pgx.ErrNoRows) {
@@ -140,23 +147,53 @@ func (s *postgres) work(ctx context.Context, apart bool, do func(transaction) er
 	})
 }
 
-// insertRows inserts rows. With apart, a Poison takes back these rows alone.
-func (s *postgres) insertRows(ctx context.Context, tx pgx.Tx, apart bool, part []row) error {
-	err := s.insertAll(ctx, tx, part)
-	if !apart {
+// insertApart inserts rows, and takes back these rows alone if they are refused.
+func (s *postgres) insertApart(ctx context.Context, tx pgx.Tx, part []row, clock *time.Timer) error {
+	// The search makes statements smaller by itself, and one slow row must not slow down all later Writes.
+	defer func(rows int) {
+		if ctx.Err() == nil {
+			s.statementRows = rows
+		}
+	}(s.statementRows)
+	failed := s.insertRows(ctx, tx, part, clock)
+	if failed == nil {
+		_, err := tx.Exec(ctx, "RELEASE weir; SAVEPOINT weir")
 		return err
 	}
-	after := "RELEASE weir; SAVEPOINT weir"
-	if err != nil {
-		if err = s.judge(err); !stream.IsPoison(err) {
-			return err
-		}
-		after = "ROLLBACK TO weir"
-	}
-	if _, failed := tx.Exec(ctx, after); failed != nil {
+	pe, _ := errors.AsType[*pgconn.PgError](failed)
+	if failed = s.judge(failed); !isRefusal(failed) {
 		return failed
 	}
-	return err
+	if _, err := tx.Exec(ctx, "ROLLBACK TO weir"); err != nil {
+		return err
+	}
+	if pe == nil || len(part) > 1 {
+		return failed
+	}
+	switch duplicate, err := s.isDuplicate(ctx, pe); {
+	case err != nil:
+		return err
+	case duplicate:
+		return errDuplicate
+	case pe.Code == notUnique && ofPostgres(pe) == ofRecord:
+		return stream.Poison(errors.New(failed.Error()))
+	}
+	return failed
+}
+
+// insertRows inserts rows by statements that take no longer than they may.
+func (s *postgres) insertRows(ctx context.Context, tx pgx.Tx, all []row, clock *time.Timer) error {
+	for part := range slices.Chunk(all, s.statementRows) {
+		clock.Reset(serverTimeout)
+		err := s.insertAll(ctx, tx, part)
+		if pe, ok := errors.AsType[*pgconn.PgError](err); ok && pe.Code == timedOut || err != nil && ctx.Err() != nil {
+			s.statementRows = max(len(part)/2, 1)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // insertAll writes rows by COPY if it can, and else by an INSERT.
@@ -259,15 +296,21 @@ func (s *postgres) judge(err error) error {
 		s.drop()
 		return stream.Retry(0, fmt.Errorf("%s: %w", s.name, network(err)))
 	}
-	if pe.Code == "42P10" { // its own words are about the ON CONFLICT of ours
+	m := ofPostgres(pe)
+	switch {
+	case pe.Code == "42P10" && m == lasts: // its own words are about the ON CONFLICT of ours
 		pe.Message = "it has no unique key of " + s.keyInWords()
+	case pe.Code == "42501" && m == lasts && s.upserts() && s.sql.insert != "":
+		pe.Message += ": upsert needs SELECT, INSERT and UPDATE"
+	case pe.Code == notNull && pe.ColumnName != "" && !s.fills(pe.ColumnName):
+		m = unknown // no line has a say in that column
+	case pe.Code == notUnique && s.sql.plain:
+		m = unknown // the row may have come twice
 	}
-	err = fmt.Errorf("%s: %s (SQLSTATE %s)", s.name, pe.Message, pe.Code)
-	m := ofSQLState(pe.Code)
-	if m != ofRecord {
+	if m == passes || m == lasts {
 		s.drop() // it may have become a standby, or end
 	}
-	return s.patience.judge(m, err)
+	return m.wrap(fmt.Errorf("%s: %s (SQLSTATE %s)", s.name, pe.Message, pe.Code))
 }
 
 // network is the innermost cause of an error of the network, which needs no name of ours in it.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -18,6 +19,7 @@ type statements struct {
 	explain string // plans insert, and needs no arguments
 	copy    string // "": COPY might store something else than insert does, or is refused
 	kinds   []kind // of the columns
+	plain   bool   // insert does not skip a row that is there already
 }
 
 // statements looks at the table's columns. It makes the table where it is not there.
@@ -26,16 +28,17 @@ func (s *postgres) statements(ctx context.Context) (sql statements, err error) {
 	if err != nil {
 		return sql, err
 	}
+	sh := s.shape.spelt(kinds)
 	var values, arrays, nulls []string
 	array := func(of string) {
 		arrays, nulls = append(arrays, fmt.Sprintf("$%d::%s[]", len(arrays)+1, of)), append(nulls, "NULL::"+of+"[]")
 	}
 	if !s.upserts() {
-		values, sql.copy = []string{s.key()}, `COPY `+s.table+` (`+s.names()+`) FROM STDIN (ENCODING 'UTF8')`
+		values, sql.copy = []string{s.key()}, `COPY `+s.table+` (`+sh.names()+`) FROM STDIN (ENCODING 'UTF8')`
 		array("bytea")
 		array("int4")
 	}
-	for i, c := range s.columns {
+	for i, c := range sh.columns {
 		kind := kinds[c.Name]
 		if kind.name == "" {
 			return statements{}, &stream.ConfigError{Err: s.lacks(c)}
@@ -50,17 +53,40 @@ func (s *postgres) statements(ctx context.Context) (sql statements, err error) {
 			sql.copy = ""
 		}
 	}
-	sql.insert, sql.explain = s.insertText(values, arrays), "EXPLAIN "+s.insertText(values, nulls)
+	explain := "EXPLAIN " + s.insertText(sh, values, nulls)
+	clause, err := s.conflictClause(ctx, sh, explain)
+	if err != nil {
+		return statements{}, err
+	}
+	sql.insert, sql.explain, sql.plain = s.insertText(sh, values, arrays)+clause, explain+clause, clause == ""
 	return sql, nil
 }
 
-// insertText is the INSERT of values that are computed from arrays.
-func (s *postgres) insertText(values, arrays []string) string {
-	from := fmt.Sprintf(`%s FROM unnest(%s) WITH ORDINALITY AS rows (%s, "row number")`, strings.Join(values, ", "), strings.Join(arrays, ", "), s.names())
-	if s.upserts() { // one statement may update a row only once, so it takes the last line of each key
-		from = fmt.Sprintf(`DISTINCT ON (%[1]s) %[2]s FROM (SELECT "row number", %[3]s) AS typed ORDER BY %[1]s, "row number" DESC`, s.key(), s.names(), from)
+// spelt is the shape with the names that the table has. Postgres folds a name without quotes to lower case.
+func (s shape) spelt(kinds map[string]kind) shape {
+	spell := func(name string) string {
+		if lower := strings.ToLower(name); kinds[name].name == "" && kinds[lower].name != "" {
+			return lower
+		}
+		return name
 	}
-	return `INSERT INTO ` + s.table + ` (` + s.names() + `) SELECT ` + from + s.onConflict()
+	s.columns, s.upsert = slices.Clone(s.columns), slices.Clone(s.upsert)
+	for i := range s.columns {
+		s.columns[i].Name = spell(s.columns[i].Name)
+	}
+	for i := range s.upsert {
+		s.upsert[i] = spell(s.upsert[i])
+	}
+	return s
+}
+
+// insertText is the INSERT of values that are computed from arrays.
+func (s *postgres) insertText(sh shape, values, arrays []string) string {
+	from := fmt.Sprintf(`%s FROM unnest(%s) WITH ORDINALITY AS rows (%s, "row number")`, strings.Join(values, ", "), strings.Join(arrays, ", "), sh.names())
+	if s.upserts() { // one statement may update a row only once, so it takes the last line of each key
+		from = fmt.Sprintf(`DISTINCT ON (%[1]s) %[2]s FROM (SELECT "row number", %[3]s) AS typed ORDER BY %[1]s, "row number" DESC`, sh.key(), sh.names(), from)
+	}
+	return `INSERT INTO ` + s.table + ` (` + sh.names() + `) SELECT ` + from
 }
 
 // lacks is the error of a table without a column.
@@ -83,20 +109,27 @@ func (c Column) value(kind kind) (string, error) {
 	case kind.noEmpty:
 		text = "nullif(" + text + ", '')"
 	}
+	if kind.name == "interval" { // an INSERT reads 1 as a day for the type "interval day", where a cast reads a second
+		return fmt.Sprintf("interval_in(textout(%s), 0, %d)", text, kind.modifier), nil
+	}
 	return text + "::" + kind.name, nil
 }
 
 // kind is the type of a column in Postgres.
 type kind struct {
-	name    string // without a length: a cast to a type with one cuts the text, and an INSERT refuses it
-	noEmpty bool   // no number, date, time or boolean is an empty text
-	copies  bool   // COPY stores what an INSERT with a cast does
+	name     string // without a length, and of a domain its base type: a cast cuts a text that is too long, and an INSERT refuses it
+	modifier int32  // what is in the type's brackets, as Postgres encodes it
+	noEmpty  bool   // no number, date, time or boolean is an empty text
+	copies   bool   // COPY stores what an INSERT with a cast does
 }
 
 func (k kind) isJSON() bool { return k.name == "json" || k.name == "jsonb" }
 
 // kinds are the types of the table's columns by name. It makes the table where it is not there.
 func (s *postgres) kinds(ctx context.Context) (map[string]kind, error) {
+	if err := s.findTable(ctx); err != nil {
+		return nil, err
+	}
 	kinds, err := s.findKinds(ctx)
 	if pe, ok := errors.AsType[*pgconn.PgError](err); ok && pe.Code == "42P01" { // there is no such table
 		_, made := s.conn.Exec(ctx, s.create(s.table, "bytea", "TEXT"))
@@ -108,15 +141,44 @@ func (s *postgres) kinds(ctx context.Context) (map[string]kind, error) {
 	return kinds, err
 }
 
+// findTable spells the names of schema and table. Each is as it was written, unless only its lower case is there.
+func (s *postgres) findTable(ctx context.Context) error {
+	parts := strings.Split(s.written, ".")
+	for i, written := range parts {
+		lower, find := strings.ToLower(written), "to_regclass"
+		if lower == written {
+			continue
+		}
+		if i < len(parts)-1 {
+			find = "to_regnamespace"
+		}
+		var exact, folded bool
+		err := s.conn.QueryRow(ctx, "SELECT "+find+"($1) IS NOT NULL, "+find+"($2) IS NOT NULL",
+			pgx.Identifier(parts[:i+1]).Sanitize(), append(pgx.Identifier(slices.Clone(parts[:i])), lower).Sanitize()).Scan(&exact, &folded)
+		switch {
+		case err != nil:
+			return err
+		case exact && folded:
+			s.log.Warn("two names differ only in case: the sink uses the one that needs quotes", "sink", s.name, "uses", written, "other", lower)
+		case folded:
+			parts[i] = lower
+		}
+	}
+	s.table = pgx.Identifier(parts).Sanitize()
+	return nil
+}
+
 func (s *postgres) findKinds(ctx context.Context) (map[string]kind, error) {
-	// COPY ignores rules and casts that users have made, and refuses views and row security. It reads 1 as a day for the type
-	// "interval day", where a cast reads a second. It gives a column of text the ID in hex.
-	const find = `SELECT attname::text, format_type(atttypid, -1), typcategory IN ('B', 'D', 'N', 'T'),
+	// COPY ignores rules and casts that users have made, and refuses views and row security. It reads the elements of an array of
+	// intervals in another way. It gives a column of text the ID in hex.
+	const find = `WITH RECURSIVE columns (name, type, modifier) AS (
+			SELECT attname::text, atttypid, atttypmod FROM pg_attribute WHERE attrelid = $1::regclass AND attnum > 0 AND NOT attisdropped
+			UNION ALL SELECT name, typbasetype, greatest(modifier, typtypmod) FROM columns JOIN pg_type t ON t.oid = type WHERE typtype = 'd')
+		SELECT name, format_type(type, -1), modifier, typcategory IN ('B', 'D', 'N', 'T'),
 			relkind IN ('r', 'p') AND NOT relhasrules AND NOT relrowsecurity AND current_setting('bytea_output') = 'hex'
-			AND NOT ('interval'::regtype IN (atttypid, typbasetype, typelem) AND greatest(atttypmod, typtypmod) >= 0)
-			AND NOT EXISTS (SELECT FROM pg_cast c WHERE castsource = 'text'::regtype AND casttarget = atttypid AND castmethod = 'f' AND c.oid >= 16384)
-		FROM pg_attribute JOIN pg_type t ON t.oid = atttypid JOIN pg_class r ON r.oid = attrelid
-		WHERE attrelid = $1::regclass AND attnum > 0 AND NOT attisdropped`
+			AND NOT (typelem = 'interval'::regtype AND modifier >= 0)
+			AND NOT EXISTS (SELECT FROM pg_cast c WHERE castsource = 'text'::regtype AND casttarget = type AND castmethod = 'f' AND c.oid >= 16384)
+		FROM columns JOIN pg_type t ON t.oid = type AND typtype <> 'd' JOIN pg_class r ON r.oid = $1::regclass`
 	found, err := s.conn.Query(ctx, find, s.table)
 	if err != nil {
 		return nil, err
@@ -124,6 +186,6 @@ func (s *postgres) findKinds(ctx context.Context) (map[string]kind, error) {
 	kinds := make(map[string]kind)
 	var name string
 	var k kind
-	_, err = pgx.ForEachRow(found, []any{&name, &k.name, &k.noEmpty, &k.copies}, func() error { kinds[name] = k; return nil })
+	_, err = pgx.ForEachRow(found, []any{&name, &k.name, &k.modifier, &k.noEmpty, &k.copies}, func() error { kinds[name] = k; return nil })
 	return kinds, err
 }

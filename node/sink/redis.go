@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	_ "embed"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -17,12 +16,13 @@ import (
 
 	"github.com/redis/rueidis"
 
+	"weir/internal/redisconn"
 	"weir/stream"
 )
 
 // RedisConfig says which stream a sink appends to.
 type RedisConfig struct {
-	URL    string // redis://[USER:PASSWORD@]HOST[:PORT][/DB], or rediss://
+	URL    string // redis://[USER:PASSWORD@]HOST[:PORT][/DB], rediss:// or unix://
 	Stream string
 	MaxLen int          // entries that the stream keeps, about; 0 = all
 	Log    *slog.Logger // nil = discard
@@ -40,20 +40,18 @@ type RedisConfig struct {
 // The sink waits for a server that is away, loading, full or a replica. Any other error is a *stream.ConfigError. No
 // error shows the URL's password.
 func Redis(cfg RedisConfig) (stream.Sink, error) {
-	opt, err := rueidis.ParseURL(cfg.URL)
-	if err != nil || len(opt.InitAddress) != 1 { // the text may hold the password
-		return nil, &stream.ConfigError{Err: errors.New("redis: the URL cannot be read: write it as redis://USER:PASSWORD@HOST:PORT/DB")}
+	conn, err := redisconn.New(cfg.URL, redisTimeout)
+	if err != nil {
+		return nil, &stream.ConfigError{Err: err}
 	}
-	opt.ForceSingleClient, opt.DisableCache, opt.DisableRetry = true, true, true
-	opt.ConnWriteTimeout = redisTimeout
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	var writer [8]byte
 	_, _ = rand.Read(writer[:])
 	return &redis{
-		cfg: cfg, opt: opt, script: rueidis.NewLuaScript(appendOnce), writer: hex.EncodeToString(writer[:]),
-		name: fmt.Sprintf("redis at %s, stream %s", opt.InitAddress[0], cfg.Stream),
+		cfg: cfg, conn: conn, script: rueidis.NewLuaScript(appendOnce), writer: hex.EncodeToString(writer[:]),
+		name: fmt.Sprintf("redis at %s, stream %s", conn.Addr, cfg.Stream),
 	}, nil
 }
 
@@ -68,14 +66,14 @@ var appendOnce string
 
 type redis struct {
 	cfg    RedisConfig
-	opt    rueidis.ClientOption
+	conn   *redisconn.Conn
 	script *rueidis.Lua
 	writer string // names this sink
 	name   string // in errors
 
 	patience patience
 
-	client rueidis.Client // nil: there was no connection yet
+	client rueidis.Client // of conn, since the last take
 	taken  bool           // the stream is ours
 	count  uint64         // Writes that Redis has taken
 }
@@ -118,7 +116,7 @@ func (s *redis) Write(ctx context.Context, rs []stream.Record, seen stream.Seen)
 	switch writer, count, _ := strings.Cut(last, "/"); {
 	case last == s.token(s.count+1):
 		s.count++
-		s.patience = patience{}
+		s.patience.succeeded()
 		return nil
 	case last == "", writer == s.writer: // its own past
 		s.cfg.Log.Warn("redis lost what it had acknowledged: appendfsync always would keep it",
@@ -164,18 +162,17 @@ func (s *redis) take(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if s.client == nil {
-		c, err := rueidis.NewClient(s.opt) // bounded by the timeouts; later it connects again by itself
-		if err != nil {
-			return err
-		}
-		s.client = c
+	client, fresh, err := s.conn.Client()
+	if err != nil {
+		return err
+	}
+	if s.client = client; fresh {
 		s.checkDurable(ctx)
 	}
 	if s.taken {
 		return nil
 	}
-	err := s.client.Do(ctx, s.client.B().Set().Key(s.key("writer")).Value(s.token(s.count)).Build()).Error()
+	err = s.client.Do(ctx, s.client.B().Set().Key(s.key("writer")).Value(s.token(s.count)).Build()).Error()
 	s.taken = err == nil
 	return err
 }
@@ -200,27 +197,18 @@ func (s *redis) judge(ctx context.Context, err error) error {
 	}
 	text, _, _ := strings.Cut(re.Error(), " script: ") // where in ours
 	err = fmt.Errorf("%s: %s", s.name, text)
-	switch kind, _, _ := strings.Cut(text, " "); kind {
-	case "READONLY", "MASTERDOWN": // its address may lead to another server by now
-		s.drop()
-	case "MOVED": // by one node of a cluster
-		s.drop()
-		s.opt.ForceSingleClient = false
+	m := unknown // no error of Redis is about one entry, so there is nothing to search for
+	if passing, lasting := s.conn.Failed(re); passing {
+		m = passes
+	} else if lasting {
+		m = lasts
 	}
-	return s.patience.judge(ofRedis(text), err)
-}
-
-// drop ends the connection. The stream stays this sink's: a Write whose answer was lost is known again.
-func (s *redis) drop() {
-	if s.client != nil {
-		s.client.Close()
-	}
-	s.client = nil
+	return s.patience.judge(m, err)
 }
 
 // Close ends the connection. Redis has all that was acked.
 func (s *redis) Close() error {
-	s.drop()
+	s.conn.Close()
 	s.taken = false
 	return nil
 }

@@ -5,10 +5,8 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"slices"
 	"strings"
 
-	"weir/node/post"
 	"weir/stream"
 )
 
@@ -31,6 +29,21 @@ func appendID(b []byte, id stream.ID) []byte {
 		b = binary.BigEndian.AppendUint64(b, part)
 	}
 	return b
+}
+
+// parseID reads what appendID has written.
+func parseID(b []byte) stream.ID {
+	part := func(i int) uint64 { return binary.BigEndian.Uint64(b[8*i:]) }
+	return stream.ID{Source: part(0), Gen: part(1), Seq: part(2), Path: part(3), Sum: part(4)}
+}
+
+// lastRow is the last row of a record, with the number 0.
+func lastRow(r *stream.Record) row {
+	body := r.Body
+	if !r.IsFile() {
+		body = body[bytes.LastIndexByte(body, '\n')+1:]
+	}
+	return row{id: appendID(nil, r.ID), body: body, header: r.Header}
 }
 
 // Rows that are given to a store at once: at most so many, and no further one once there are so
@@ -80,9 +93,9 @@ func lookAgain(known bool, try func() error) error {
 	return err
 }
 
-// table is where a sink writes rows. Its errors are a stream.Poison, a stream.Retry or a *stream.ConfigError.
+// table is where a sink writes rows. Its errors are a doubt, a stream.Poison, a stream.Retry or a *stream.ConfigError.
 type table interface {
-	// transact commits what do inserts. With apart, an insert that is a Poison writes nothing and
+	// transact commits what do inserts. With apart, an insert that is a Poison or a doubt writes nothing and
 	// leaves the others as they are; else it ends the transaction, and is final only for a single row.
 	transact(ctx context.Context, apart bool, do func(transaction) error) error
 }
@@ -92,39 +105,6 @@ type transaction struct {
 	check  func(*row) error // is the Poison of a row that does not fit the columns, which needs no word from the store
 	insert func([]row) error
 	query  func(sql string, args ...any) ([]byte, error) // returns the one value that it selects; nil: none
-}
-
-// writeTable writes records as rows, all or none. Of a block that is refused alone all lines are written but those
-// to blame.
-func writeTable(ctx context.Context, t table, p *progress, rs []stream.Record, seen stream.Seen) error {
-	var refused refusal
-	err := t.transact(ctx, false, func(tx transaction) (err error) {
-		if refused, err = p.refusalOf(tx, rs); err != nil || len(refused) > 0 {
-			return err
-		}
-		if err := rows(rs, tx.insert); err != nil {
-			return err
-		}
-		return p.save(tx, seen)
-	})
-	if len(rs) == 1 && stream.IsPoison(err) && isBlock(&rs[0]) {
-		err = t.transact(ctx, true, func(tx transaction) (err error) {
-			if refused, err = sift(tx, rs); err != nil {
-				return err
-			}
-			if len(refused) == 0 { // the table has changed
-				return p.save(tx, seen)
-			}
-			return p.saveRefusal(tx, &rs[0], refused)
-		})
-	}
-	switch {
-	case err != nil || len(refused) == 0:
-		return err
-	case len(rs) > 1: // the caller finds the block by Writes of fewer records
-		return stream.Poison(errors.New("the table has refused lines of one of these records"))
-	}
-	return refused.poison(&rs[0])
 }
 
 // isBlock reports whether a record is several rows.
@@ -138,36 +118,14 @@ func (r refusal) add(line int32, why error) {
 	r[text] = append(r[text], line)
 }
 
-// sift inserts all lines of one block that the table takes, in a transaction that keeps inserts apart.
-func sift(tx transaction, block []stream.Record) (refused refusal, err error) {
-	refused = make(refusal)
-	err = rows(block, func(part []row) error {
-		part = slices.DeleteFunc(part, func(r row) bool {
-			err := tx.check(&r)
-			if stream.IsPoison(err) {
-				refused.add(r.line, err)
-			}
-			return stream.IsPoison(err)
-		})
-		if len(part) == 0 {
-			return nil
-		}
-		return new(post.Refused).Sift(make([][]byte, len(part)), 0, nil, func(lo, hi int) error {
-			err := tx.insert(part[lo:hi])
-			if hi-lo == 1 && stream.IsPoison(err) {
-				refused.add(part[lo].line, err)
-			}
-			return err
-		})
-	})
-	return refused, err
-}
-
 // poison is the error that makes a dead letter of each refused line.
 func (r refusal) poison(block *stream.Record) error {
 	reasons := make(map[int]error)
 	for text, lines := range r {
 		why := errors.New(text)
+		if !isBlock(block) {
+			return stream.Poison(why)
+		}
 		for _, line := range lines {
 			reasons[int(line)] = why
 		}

@@ -18,6 +18,10 @@ type TableConfig struct {
 	// for the key is a stream.Poison.
 	Upsert []string
 
+	// Endless has the sink wait for ever for a table that takes no row. Without it, the sink gives up after 5 minutes, or after 30 s
+	// if the table has never taken one.
+	Endless bool
+
 	Role string       // "pipeline/role": with Upsert, the sink keeps its progress under this name in the table weir_seen
 	Log  *slog.Logger // nil = discard
 }
@@ -35,6 +39,14 @@ func shapeOf(cfg TableConfig) shape {
 }
 
 func (s shape) upserts() bool { return len(s.upsert) > 0 }
+
+// fills reports whether an INSERT gives that column a value.
+func (s shape) fills(column string) bool {
+	if id, line := keys(s.columns); !s.upserts() && (strings.EqualFold(column, id) || strings.EqualFold(column, line)) {
+		return true
+	}
+	return slices.ContainsFunc(s.columns, func(c Column) bool { return strings.EqualFold(c.Name, column) })
+}
 
 // key is the columns of the unique key, as SQL lists them.
 func (s shape) key() string {

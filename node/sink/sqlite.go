@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"net/url"
 	"os"
+	"path/filepath"
+	"regexp"
 
 	"modernc.org/sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
@@ -23,17 +25,20 @@ import (
 // database; with journal_mode = wal others can read meanwhile.
 //
 // The sink waits for a full disk, and for a database that another process locks. A row that the table refuses (a
-// CHECK) is a stream.Poison; of a block only that line is. Any other error is a *stream.ConfigError.
+// CHECK) is a stream.Poison; of a block only that line is. So is a row that a trigger refuses while others go in. If none goes in,
+// the error is a stream.Defer, and in the end a *stream.ConfigError.
 func SQLite(path, table string, columns ...Column) stream.Sink {
 	return OpenSQLite(path, TableConfig{Table: table, Columns: columns})
 }
 
 // OpenSQLite is SQLite with all settings. It opens the file when the first record comes.
 func OpenSQLite(path string, of TableConfig) stream.Sink {
-	return &sqliteTable{
+	s := &sqliteTable{
 		path: path, shape: shapeOf(of), progress: progress{role: of.Role, kept: len(of.Upsert) > 0},
 		table: `"` + of.Table + `"`, name: fmt.Sprintf("sqlite %s, table %s", path, of.Table),
 	}
+	s.trials = newTrials(s, &s.progress, of)
+	return s
 }
 
 // busyMillis is how long SQLite itself waits for another that writes, in milliseconds: as long as
@@ -50,12 +55,12 @@ type sqliteTable struct {
 	table string // quoted
 	name  string // in errors
 
-	patience patience
+	trials   trials
 	progress progress
 
 	db   *sql.DB     // of one connection; nil: not open
 	file os.FileInfo // of the path when db was opened
-	wal  bool        // what is committed is in a second file at first
+	wal  string      // the path of the file that has what is committed at first; "": there is none
 }
 
 // Load returns what a sink with upsert has seen of the source. Others need not know, since the table refuses an ID that it has.
@@ -63,12 +68,12 @@ func (s *sqliteTable) Load(ctx context.Context, source uint64) ([]byte, error) {
 	if !s.upserts() {
 		return nil, nil
 	}
-	return s.progress.load(ctx, s, source)
+	return s.trials.load(ctx, source)
 }
 
 // Write inserts the rows in one transaction.
 func (s *sqliteTable) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
-	return writeTable(ctx, s, &s.progress, rs, seen)
+	return s.trials.write(ctx, rs, seen)
 }
 
 func (s *sqliteTable) transact(ctx context.Context, apart bool, do func(transaction) error) error {
@@ -88,11 +93,10 @@ func (s *sqliteTable) try(ctx context.Context, apart bool, do func(transaction) 
 	}
 	switch {
 	case err == nil:
-		s.patience = patience{}
 		return s.there()
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
-	case stream.ExitCode(err) != 0: // it was judged when it came
+	case isJudged(err):
 		return err
 	}
 	return s.judge(err)
@@ -102,8 +106,8 @@ func (s *sqliteTable) try(ctx context.Context, apart bool, do func(transaction) 
 // it yet: rows would go where nobody finds them.
 func (s *sqliteTable) there() error {
 	now, err := os.Stat(s.path)
-	if err == nil && s.wal {
-		_, err = os.Stat(s.path + "-wal")
+	if err == nil && s.wal != "" {
+		_, err = os.Stat(s.wal)
 	}
 	if err == nil && os.SameFile(now, s.file) {
 		return nil
@@ -135,9 +139,12 @@ func (s *sqliteTable) open(ctx context.Context) error {
 		_, err = db.ExecContext(ctx, createProgress("BLOB"))
 	}
 	var file os.FileInfo
-	var mode string
+	var mode, target string
 	if err == nil {
 		err = db.QueryRowContext(ctx, "PRAGMA journal_mode").Scan(&mode)
+	}
+	if err == nil { // SQLite follows symbolic links, and keeps its other files beside the target
+		target, err = filepath.EvalSymlinks(s.path)
 	}
 	if err == nil {
 		file, err = os.Stat(s.path)
@@ -146,7 +153,9 @@ func (s *sqliteTable) open(ctx context.Context) error {
 		_ = db.Close() // the error says more
 		return err
 	}
-	s.db, s.file, s.wal = db, file, mode == "wal"
+	if s.db, s.file, s.wal = db, file, ""; mode == "wal" {
+		s.wal = target + "-wal"
+	}
 	return nil
 }
 
@@ -173,9 +182,12 @@ func (s *sqliteTable) write(ctx context.Context, apart bool, do func(transaction
 	return tx.Commit()
 }
 
+// nullColumn finds the column in the error of a NOT NULL constraint.
+var nullColumn = regexp.MustCompile(`NOT NULL constraint failed: [^.]*\.(\w+)`)
+
 // judge says what is to be done about an error.
 func (s *sqliteTable) judge(err error) error {
-	if stream.IsPoison(err) {
+	if isRefusal(err) {
 		return err
 	}
 	se, ok := errors.AsType[*sqlite.Error](err)
@@ -192,6 +204,12 @@ func (s *sqliteTable) judge(err error) error {
 		err = fmt.Errorf("%w: the sink needs a table with its columns, %s BLOB, %s INTEGER, and a unique key of these two", err, id, line)
 	}
 	switch {
+	case se.Code() == sqlite3.SQLITE_CONSTRAINT_TRIGGER:
+		m = unknown
+	case se.Code() == sqlite3.SQLITE_CONSTRAINT_NOTNULL:
+		if column := nullColumn.FindStringSubmatch(se.Error()); column != nil && !s.fills(column[1]) {
+			m = unknown // no line has a say in that column
+		}
 	case code == sqlite3.SQLITE_CANTOPEN && s.db != nil: // it could once: there is no room for the journal, or no descriptor
 		m = passes
 	case code == sqlite3.SQLITE_FULL:
@@ -199,7 +217,7 @@ func (s *sqliteTable) judge(err error) error {
 	case m == lasts:
 		_ = s.Close() // the next try looks at the table anew
 	}
-	return s.patience.judge(m, err)
+	return m.wrap(err)
 }
 
 // Close closes the database. All that was acked is in the file.

@@ -4,11 +4,16 @@ import (
 	"bytes"
 	"context"
 	"database/sql"
+	"errors"
+	"fmt"
 	"math/bits"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"unicode/utf8"
+
+	"modernc.org/sqlite"
+	sqlite3 "modernc.org/sqlite/lib"
 
 	"weir/internal/jq"
 	"weir/stream"
@@ -58,9 +63,10 @@ type sqliteRows struct {
 	tx       *sql.Tx
 	apart    bool
 	prepared map[form]*sql.Stmt // they end with tx
+	inserted []row              // so far, with apart
 }
 
-// insert inserts rows. With apart, a Poison takes back these rows alone.
+// insert inserts rows. With apart, a refusal takes back these rows alone.
 func (w *sqliteRows) insert(ctx context.Context, part []row) error {
 	if !w.apart {
 		return w.insertAll(ctx, part)
@@ -68,17 +74,27 @@ func (w *sqliteRows) insert(ctx context.Context, part []row) error {
 	if _, err := w.tx.ExecContext(ctx, "SAVEPOINT weir"); err != nil {
 		return err
 	}
-	err, after := w.insertAll(ctx, part), "RELEASE weir"
-	if err != nil {
-		if err = w.judge(err); !stream.IsPoison(err) {
-			return err
-		}
-		after = "ROLLBACK TO weir; RELEASE weir"
+	failed := w.insertAll(ctx, part)
+	if failed == nil {
+		w.inserted = append(w.inserted, part...)
+		_, err := w.tx.ExecContext(ctx, "RELEASE weir")
+		return err
 	}
-	if _, failed := w.tx.ExecContext(ctx, after); failed != nil {
+	if failed = w.judge(failed); !isRefusal(failed) {
 		return failed
 	}
-	return err
+	if _, err := w.tx.ExecContext(ctx, "ROLLBACK TO weir; RELEASE weir"); err == nil {
+		return failed
+	}
+	// RAISE(ROLLBACK) and ON CONFLICT ROLLBACK end the whole transaction, so it is made again.
+	_, err := w.tx.ExecContext(ctx, "BEGIN IMMEDIATE")
+	if err == nil {
+		err = w.insertAll(ctx, w.inserted)
+	}
+	if err != nil {
+		return stream.Retry(0, fmt.Errorf("%s: %v", w.name, err))
+	}
+	return failed
 }
 
 // statement is an INSERT with its arguments, or the error of a row that would have been in it.
@@ -146,6 +162,9 @@ func (w *sqliteRows) execute(ctx context.Context, s statement) (err error) {
 		w.prepared[s.form] = prepared
 	}
 	_, err = prepared.ExecContext(ctx, s.args...)
+	if se, ok := errors.AsType[*sqlite.Error](err); ok && se.Code() == sqlite3.SQLITE_ERROR && !strings.Contains(se.Error(), "no such ") {
+		return doubt{fmt.Errorf("%s: %w", w.name, err)} // the statement is right, so a function has failed: malformed JSON, an overflow
+	}
 	return err
 }
 

@@ -13,6 +13,9 @@ type URL string
 
 func (u URL) String() string {
 	scheme, rest, ok := strings.Cut(string(u), "://")
+	if hasKeywords(string(u)) {
+		return keywordPassword.ReplaceAllString(string(u), "${1}***")
+	}
 	at := strings.LastIndexByte(rest[:authority(rest)], '@')
 	if !ok || at < 0 {
 		return string(u)
@@ -83,6 +86,16 @@ func (e *Endpoint) Headers() map[string]string {
 		plain[name] = string(value)
 	}
 	return plain
+}
+
+// Endless reports whether a tap of the pipeline never ends.
+func (f *File) Endless() bool {
+	for _, r := range f.Roles {
+		if r.Tap != nil && r.Tap.endless() {
+			return true
+		}
+	}
+	return false
 }
 
 // Limits of stores.

@@ -4,6 +4,7 @@ package spec
 
 import (
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -13,23 +14,34 @@ import (
 // url reads an address of one of the schemes. What is in it may be secret: no error repeats it.
 func (d *decoder) url(n yamlNode, schemes ...string) (URL, error) {
 	written, err := d.text(n, "url")
-	s := written
-	if err == nil {
+	s, postgres := written, schemes[0] == "postgres"
+	switch {
+	case err != nil:
+	case postgres && hasKeywords(written):
+		if found := keywordPassword.FindStringSubmatch(written); found != nil && !strings.Contains(found[2], "${") {
+			return "", d.fail(n, "url has a password that others could read: take it from a variable, as in password=${PASSWORD}")
+		}
+		s, err = d.expandBy(n, written, escapeKeyword)
+	default:
 		s, err = d.expandBy(n, written, new(escaper).escape)
 	}
-	if err != nil || strings.Contains(s, "${") || strings.Contains(s, asWrittenMark) {
-		return URL(s), err // a variable without a value
+	if err != nil || strings.Contains(s, "${") || strings.Contains(s, asWrittenMark) || postgres && hasKeywords(s) {
+		return URL(s), err // a variable without a value, or keywords, which the sink checks
 	}
 	if _, err := address.Fields(s); err != nil && strings.HasPrefix(schemes[0], "http") {
 		return "", d.fail(n, "%v", err)
 	}
 	u, err := url.Parse(s)
+	if postgres {
+		u, err = url.Parse(withOneHost(s))
+	}
+	socket := err == nil && schemes[0] == "redis" && (u.Scheme == "unix" || u.Scheme == "redis+unix") && u.Host == "" && u.Path != ""
 	switch {
 	case s == "":
 		return "", d.fail(n, "url has no value: %s is empty", written)
-	case err != nil, !strings.HasPrefix(schemes[0], "http") && strings.Contains(u.Path, "@"):
+	case err != nil, !socket && !strings.HasPrefix(schemes[0], "http") && strings.Contains(u.Path, "@"):
 		return "", d.fail(n, "url cannot be read: special characters of a password are written as %%XX")
-	case !slices.Contains(schemes, u.Scheme) || u.Host == "":
+	case !socket && (!slices.Contains(schemes, u.Scheme) || u.Host == ""):
 		return "", d.fail(n, "url must begin with %s:// and a host", strings.Join(schemes, ":// or "))
 	case u.Query().Has("password"):
 		return "", d.fail(n, "url has its password behind the question mark: write it before the host, as in %s://USER:PASSWORD@HOST", schemes[0])
@@ -39,6 +51,39 @@ func (d *decoder) url(n yamlNode, schemes ...string) (URL, error) {
 		s = scheme + "://" + u.User.String() + rest[strings.LastIndexByte(rest[:authority(rest)], '@'):]
 	}
 	return URL(s), nil
+}
+
+// withOneHost replaces what package url cannot read of a URL of Postgres: no host, the path of a socket, or several hosts.
+func withOneHost(s string) string {
+	scheme, rest, ok := strings.Cut(s, "://")
+	if !ok {
+		return s
+	}
+	end := authority(rest)
+	begin := strings.LastIndexByte(rest[:end], '@') + 1
+	if !postgresHosts.MatchString(rest[begin:end]) {
+		return s
+	}
+	return scheme + "://" + rest[:begin] + "host" + rest[end:]
+}
+
+// The forms of libpq (PostgreSQL manual, "Connection Strings").
+var (
+	postgresHosts   = regexp.MustCompile(`^((\[[^]]+\]|[^:,]*)(:\d*)?(,|$))+$`)
+	keywords        = regexp.MustCompile(`^\s*\w+\s*=`)
+	keywordPassword = regexp.MustCompile(`(?s)(password\s*=\s*)('(?:\\.|[^'\\])*'?|(?:\\.|\S)*)`)
+)
+
+// hasKeywords reports whether an address has the form host=db.example dbname=app.
+func hasKeywords(s string) bool { return keywords.MatchString(s) }
+
+// escapeKeyword returns the value of a variable as the value of a keyword needs it.
+func escapeKeyword(before, value, after string) string {
+	value = strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(value)
+	if strings.HasSuffix(strings.TrimRight(before, " "), "=") && (after == "" || after[0] == ' ') {
+		return "'" + value + "'"
+	}
+	return value
 }
 
 // authority is how many bytes of what follows the scheme are user, password and host.

@@ -17,6 +17,14 @@ func TestValuesInAddresses(t *testing.T) {
 		{"redis://u:p@${X}", "h:6379/1", "redis://u:p@h:6379/1"},
 		{"${X}", "postgres://u:top@cret@h/d", "postgres://u:top%40cret@h/d"},
 		{"${X}", "postgres://u:top@1.1.1.1/cret@h/d", ""},
+		{"postgres:///d?host=${X}", "/run/pg", "postgres:///d?host=%2Frun%2Fpg"},
+		{"postgres://u:${X}@%2Frun%2Fpg/d", "p", "postgres://u:p@%2Frun%2Fpg/d"},
+		{"postgres://${X}/d", "a:1,[::1]:2,b", "postgres://a:1,[::1]:2,b/d"},
+		{"postgres://${X}/d", "u:se/cret@h", ""},
+		{"host=h password=${X}", `a 'cret\`, `host=h password='a \'cret\\'`},
+		{"${X}", "host=h password=secret", "host=h password=secret"},
+		{"host=${X} password=secret", "h", ""},
+		{"redis+unix://:${X}@/run/r.sock", "p", "redis+unix://:p@/run/r.sock"},
 		{"http://${X}/in", "h:80", "http://h:80/in"},
 		{"http://h/a/${X}", "b c/d?e", "http://h/a/b%20c/d%3Fe"},
 		{"http://h/?a=${X}&c=d", "b&c=e f", "http://h/?a=b%26c%3De%20f&c=d"},
@@ -43,6 +51,9 @@ func TestValuesInAddresses(t *testing.T) {
 			got = string(s.Redis.URL)
 		default:
 			got = string(s.HTTP.URL)
+		}
+		if shown := spec.URL(got).String(); strings.Contains(shown, "cret") {
+			t.Errorf("%s is shown as %s", tc.url, shown)
 		}
 		if got != tc.want {
 			t.Errorf("%s with %q is %s, want %s", tc.url, tc.value, got, tc.want)

@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/redis/rueidis"
 
+	"weir/internal/redisconn"
 	"weir/stream"
 )
 
@@ -38,7 +38,7 @@ const (
 
 // RedisStream says which stream is read.
 type RedisStream struct {
-	URL    string // redis://[USER:PASSWORD@]HOST[:PORT][/DB], or rediss://
+	URL    string // redis://[USER:PASSWORD@]HOST[:PORT][/DB], rediss:// or unix://
 	Stream string
 	Field  string // that is the body; "" = the only one, or all as a JSON object
 }
@@ -54,15 +54,13 @@ func Redis(in RedisStream, cfg Config) (stream.Tap, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("tap redis: %w", err)
 	}
-	opt, err := rueidis.ParseURL(in.URL)
-	if err != nil || len(opt.InitAddress) != 1 { // the text may hold the password
-		return nil, &stream.ConfigError{Err: errors.New("redis: the URL cannot be read: write it as redis://USER:PASSWORD@HOST:PORT/DB")}
+	conn, err := redisconn.New(in.URL, redisTimeout)
+	if err != nil {
+		return nil, &stream.ConfigError{Err: err}
 	}
-	opt.ForceSingleClient, opt.DisableCache, opt.DisableRetry = true, true, true
-	opt.ConnWriteTimeout = redisTimeout
 	return &redisTap{
-		scope: scope{true, true}, cfg: cfg, in: in, opt: opt,
-		name: fmt.Sprintf("redis://%s/%d/%s", opt.InitAddress[0], opt.SelectDB, in.Stream),
+		scope: scope{true, true}, cfg: cfg, in: in, conn: *conn,
+		name: fmt.Sprintf("redis://%s/%d/%s", conn.Addr, conn.DB, in.Stream),
 	}, nil
 }
 
@@ -70,8 +68,8 @@ type redisTap struct {
 	scope
 	cfg  Config
 	in   RedisStream
-	opt  rueidis.ClientOption
-	name string // of the partition, and in errors
+	conn redisconn.Conn // never connected: each reader has a copy
+	name string         // of the partition, and in errors
 }
 
 func (t *redisTap) Partitions(context.Context) ([]string, error) { return []string{t.name}, nil }
@@ -81,7 +79,7 @@ func (t *redisTap) Open(_ context.Context, partition string, at stream.Position)
 	if partition != t.name {
 		return nil, fmt.Errorf("open tap %s: it has no partition %s", t.name, partition)
 	}
-	r := &entries{tap: t, at: entryMark{how: rule{recordMax: t.cfg.recordMax()}.how("redis", t.in.Field)}, count: entriesMax}
+	r := &entries{tap: t, conn: t.conn, at: entryMark{how: rule{recordMax: t.cfg.recordMax()}.how("redis", t.in.Field)}, count: entriesMax}
 	if len(at) > 0 {
 		m, err := parseEntryMark(at)
 		switch {
@@ -157,7 +155,8 @@ func before(a, b string) bool {
 // entries is the reader of a stream of Redis.
 type entries struct {
 	tap     *redisTap
-	client  rueidis.Client // nil: there was no connection yet
+	conn    redisconn.Conn
+	client  rueidis.Client // of conn, since the last read
 	at      entryMark      // of the last entry returned
 	first   string         // that the next one must be; "" = any
 	checked time.Time
@@ -194,19 +193,16 @@ func (r *entries) Next(ctx context.Context) (stream.Out, stream.Position, error)
 	r.mark = r.at.append(r.mark[:0])
 	out := stream.Out{Body: r.body}
 	if r.tap.cfg.Origin != nil {
-		out.Header = map[string]string{headerHost: r.tap.opt.InitAddress[0], headerPath: r.tap.in.Stream, headerLine: e.ID}
+		out.Header = map[string]string{headerHost: r.conn.Addr, headerPath: r.tap.in.Stream, headerLine: e.ID}
 	}
 	return out, r.mark, nil
 }
 
 // read asks for entries, and waits for some a while.
 func (r *entries) read(ctx context.Context) error {
-	if r.client == nil {
-		c, err := rueidis.NewClient(r.tap.opt) // bounded by the timeouts; later it connects again by itself
-		if err != nil {
-			return err
-		}
-		r.client = c
+	var err error
+	if r.client, _, err = r.conn.Client(); err != nil {
+		return err
 	}
 	if time.Since(r.checked) >= redisBlock {
 		if err := r.check(ctx); err != nil {
@@ -289,10 +285,11 @@ func (r *entries) wait(ctx context.Context, err error) error {
 		return err
 	}
 	if re, ok := rueidis.IsRedisErr(err); ok {
-		kind, _, _ := strings.Cut(re.Error(), " ")
-		// What passes by itself; "max" is the number of clients.
-		if !slices.Contains([]string{"LOADING", "MASTERDOWN", "BUSY", "CLUSTERDOWN", "TRYAGAIN", "UNBLOCKED", "max"}, kind) {
+		if passes, _ := r.conn.Failed(re); !passes {
 			return &stream.ConfigError{Err: fmt.Errorf("%s: %s", r.tap.name, re.Error())}
+		}
+		if _, moved := re.IsMoved(); moved && r.away == 0 { // the next read follows it
+			return rest(ctx, redisRetryMin)
 		}
 	}
 	if r.away == 0 {
@@ -359,8 +356,6 @@ func (r *entries) Done(stream.Position, error) {}
 
 // Close ends the connection.
 func (r *entries) Close() error {
-	if r.client != nil {
-		r.client.Close()
-	}
+	r.conn.Close()
 	return nil
 }

@@ -1,0 +1,89 @@
+package node_test
+
+import (
+	"net"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/internal/tier"
+	"weir/node/servertest"
+	"weir/node/sink"
+	"weir/node/tap"
+	"weir/stream"
+)
+
+// throughRedis writes a line by a sink, and reads it by a tap of the same URL.
+func throughRedis(t *testing.T, sinkURL, tapURL, name string) {
+	t.Helper()
+	s, err := sink.Redis(sink.RedisConfig{URL: sinkURL, Stream: name})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	for again := true; again; { // a cluster is up within a second or two; the test's own time ends it
+		if _, err = s.Load(t.Context(), 0); err == nil {
+			err = s.Write(t.Context(), []stream.Record{{Out: stream.Out{Body: []byte("hello")}}}, stream.Seen{})
+		}
+		if _, again = stream.RetryAfter(err); again {
+			time.Sleep(20 * time.Millisecond) // between two tries
+		}
+	}
+	if err != nil {
+		t.Fatalf("%s: %v", sinkURL, err)
+	}
+	in, err := tap.Redis(tap.RedisStream{URL: tapURL, Stream: name, Field: "body"}, tap.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	partitions, _ := in.Partitions(t.Context())
+	r, err := in.Open(t.Context(), partitions[0], nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	if out, _, err := r.Next(t.Context()); err != nil || string(out.Body) != "hello" {
+		t.Errorf("%s: %q, %v", tapURL, out.Body, err)
+	}
+}
+
+func redisDo(t *testing.T, s *servertest.Server, command string) {
+	t.Helper()
+	c := servertest.RedisClient(t, s.URL())
+	if err := c.Do(t.Context(), c.B().Arbitrary(strings.Fields(command)...).Build()).Error(); err != nil {
+		t.Fatal(command, ": ", err)
+	}
+}
+
+// The users have just the rights that docs/stores.md names.
+func TestRedisTapAndSinkAlike(t *testing.T) {
+	tier.In(t, tier.E2E)
+	t.Parallel()
+	users := func(s *servertest.Server, more string) {
+		redisDo(t, s, "ACL SETUSER out on >p@ss ~s* ~weir:seen:* +eval +evalsha +xadd +get +set +append "+more)
+		redisDo(t, s, "ACL SETUSER in on >p@ss ~s* +xread +xinfo|stream "+more)
+	}
+	through := func(url, name string) {
+		throughRedis(t, strings.Replace(url, "//", "//out:p%40ss@", 1), strings.Replace(url, "//", "//in:p%40ss@", 1), name)
+	}
+	socket := filepath.Join(t.TempDir(), "s")
+	one, old := servertest.Redis(t, "--unixsocket", socket), servertest.Redis(t, "--rename-command", "HELLO", "")
+	users(one, "")
+	users(old, "+select")
+	for i, url := range []string{one.URL() + "/", "unix://" + socket, "redis+unix://" + socket, old.URL(), old.URL() + "/3/"} {
+		through(url, "s"+strconv.Itoa(i))
+	}
+
+	// The URL names the node of a cluster that does not have the stream.
+	_, bus, _ := net.SplitHostPort(servertest.FreeAddr())
+	_, otherBus, _ := net.SplitHostPort(servertest.FreeAddr())
+	owner := servertest.Redis(t, "--cluster-enabled", "yes", "--cluster-port", bus)
+	other := servertest.Redis(t, "--cluster-enabled", "yes", "--cluster-port", otherBus)
+	redisDo(t, owner, "CLUSTER ADDSLOTSRANGE 0 16383")
+	redisDo(t, other, "CLUSTER MEET "+strings.Replace(owner.Addr, ":", " ", 1)+" "+bus)
+	users(owner, "+cluster|slots +cluster|shards")
+	users(other, "+cluster|slots +cluster|shards")
+	through(other.URL(), "s")
+}

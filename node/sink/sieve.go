@@ -1,0 +1,98 @@
+package sink
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"weir/stream"
+)
+
+// sieve inserts all rows that a table takes, in one transaction that keeps inserts apart.
+type sieve struct {
+	trials *trials
+	tx     transaction
+	// overtaken is the rows behind which another went in, in this or an earlier transaction. The first time, the store may have
+	// recovered between the two. The second time, the row is guilty.
+	overtaken map[rowID]bool
+
+	refused refusal
+	doubted []doubtedRow // since the last row that went in
+	taken   *row         // the last that went in
+	again   bool         // a row was overtaken for the first time
+}
+
+type doubtedRow struct {
+	row
+	err error
+	at  time.Time
+}
+
+// sift returns errUndo if a row is in doubt, or if a row of one of several records is refused.
+func (s *sieve) sift(rs []stream.Record, seen stream.Seen) error {
+	err := rows(rs, func(part []row) error { return s.insert(slices.DeleteFunc(part, s.setAside)) })
+	switch {
+	case err != nil:
+		return err
+	case s.again, len(s.doubted) > 0, len(s.refused) > 0 && len(rs) > 1:
+		return errUndo
+	case len(s.refused) == 0:
+		return s.trials.progress.save(s.tx, seen)
+	case !isBlock(&rs[0]):
+		return nil
+	}
+	return s.trials.progress.saveRefusal(s.tx, &rs[0], s.refused)
+}
+
+// setAside refuses a row that needs no try.
+func (s *sieve) setAside(r row) bool {
+	why := s.trials.guilty[parseID(r.id)][r.line]
+	if why == nil {
+		if why = s.tx.check(&r); !stream.IsPoison(why) {
+			return false
+		}
+	}
+	s.refused.add(r.line, why)
+	return true
+}
+
+// insert inserts rows, or the halves of rows that are refused.
+func (s *sieve) insert(part []row) error {
+	if len(part) == 0 {
+		return nil
+	}
+	switch err := s.tx.insert(part); {
+	case err == nil:
+		s.took(part[len(part)-1])
+	case !isRefusal(err):
+		return err
+	case len(part) > 1:
+		if err := s.insert(part[:len(part)/2]); err != nil {
+			return err
+		}
+		return s.insert(part[len(part)/2:])
+	case errors.Is(err, errDuplicate):
+	case isDoubt(err):
+		s.doubted = append(s.doubted, doubtedRow{part[0], err, time.Now()})
+		if len(s.doubted) >= streakMin+s.trials.streak || time.Since(s.doubted[0].at) > streakTime {
+			return errUndo
+		}
+	default:
+		s.refused.add(part[0].line, err)
+	}
+	return nil
+}
+
+// took notes a row that went in behind the doubted ones.
+func (s *sieve) took(r row) {
+	for _, d := range s.doubted {
+		id := idOf(&d.row)
+		if s.overtaken[id] {
+			s.trials.convict(id, d.err)
+			s.refused.add(d.line, d.err)
+		} else {
+			s.overtaken[id], s.again = true, true
+		}
+	}
+	s.taken, s.doubted = &r, nil
+}

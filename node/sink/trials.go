@@ -1,0 +1,252 @@
+package sink
+
+// Whose fault an error is, where its code does not tell. DESIGN.md has the reasons.
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+
+	"weir/stream"
+)
+
+const (
+	// streakMin is after how many doubted rows in a row the first search stops, so that a broken store is not asked about each
+	// row. Each further search goes about eight times as far, up to streakMax.
+	streakMin = 16
+	streakMax = 1 << 20
+	// streakTime ends a streak of rows that each wait for a timeout.
+	streakTime = 10 * time.Second
+	// searchesMax is the most searches of one Write: enough for the streak to grow to its most.
+	searchesMax = 20
+	// doubtsMax is of how many records or rows the trials are remembered. What is forgotten is tried again.
+	doubtsMax = 1 << 16
+	// stallPause is the least time between two tries of records that nothing has cleared or convicted.
+	stallPause = time.Second
+)
+
+// errSome has the caller find the record by Writes of fewer records.
+var errSome = stream.Poison(errors.New("the table has refused lines of one of these records"))
+
+// errUndo ends a transaction that was only a trial.
+var errUndo = stream.Poison(errors.New("the transaction was a trial"))
+
+// trials writes records to a table, and finds by experiment whether a doubt is about a row or about the store.
+type trials struct {
+	table    table
+	progress *progress
+	patience patience
+	log      *slog.Logger
+
+	witness  *row                          // went in last; it has an ID that no record has
+	commits  uint64                        // transactions that stored rows
+	suspects map[rowID]uint64              // rows that failed alone, and commits at that time
+	guilty   map[stream.ID]map[int32]error // lines that failed while others went in, until their record is written
+	streak   int                           // how far the next search goes beyond streakMin
+
+	stalled      map[stream.ID]bool // the records of the last Write that was deferred
+	stalledBy    error
+	stalledUntil time.Time
+}
+
+// newTrials returns the writer of a table.
+func newTrials(t table, p *progress, cfg TableConfig) trials {
+	return trials{table: t, progress: p, patience: patience{endless: cfg.Endless}, log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))}
+}
+
+type rowID struct {
+	record stream.ID
+	line   int32
+}
+
+func idOf(r *row) rowID { return rowID{parseID(r.id), r.line} }
+
+// load returns what the table has seen of the source.
+func (t *trials) load(ctx context.Context, source uint64) ([]byte, error) {
+	seen, err := t.progress.load(ctx, t.table, source)
+	if isDoubt(err) {
+		err = t.patience.judge(unknown, err)
+	}
+	return seen, err
+}
+
+// write writes records as rows, all or none. Of a block that is refused alone, all lines are written but those to blame.
+func (t *trials) write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
+	if time.Now().Before(t.stalledUntil) && !slices.ContainsFunc(rs, func(r stream.Record) bool { return !t.stalled[r.ID] }) {
+		return t.stalledBy // the caller tries parts of what has just failed
+	}
+	if len(rs) > 1 && len(t.guilty) > 0 && slices.ContainsFunc(rs, func(r stream.Record) bool { return t.guilty[r.ID] != nil }) {
+		return errSome
+	}
+	var refused refusal
+	err := t.table.transact(ctx, false, func(tx transaction) (err error) {
+		if refused, err = t.progress.refusalOf(tx, rs); err != nil || len(refused) > 0 {
+			return err
+		}
+		if err := rows(rs, tx.insert); err != nil {
+			return err
+		}
+		return t.progress.save(tx, seen)
+	})
+	switch {
+	case err == nil && len(refused) == 0 && len(rs) > 0:
+		t.stored(lastRow(&rs[len(rs)-1]))
+	case isDoubt(err), len(rs) == 1 && stream.IsPoison(err) && isBlock(&rs[0]):
+		refused, err = t.search(ctx, rs, seen, err)
+	}
+	if len(rs) == 1 && !stream.IsDeferred(err) {
+		delete(t.guilty, rs[0].ID)
+	}
+	switch {
+	case err != nil || len(refused) == 0:
+		return err
+	case len(rs) > 1:
+		return errSome
+	}
+	return refused.poison(&rs[0])
+}
+
+// stored notes a commit, and one of its rows.
+func (t *trials) stored(r row) {
+	if t.stalledBy != nil {
+		t.log.Info("sink goes on")
+	}
+	t.commits++
+	t.patience.succeeded()
+	t.streak, t.stalled, t.stalledBy = 0, nil, nil
+	if len(r.body) > gatherBytes {
+		return
+	}
+	t.witness = &row{id: bytes.Clone(r.id), line: r.line, body: bytes.Clone(r.body), header: maps.Clone(r.header)}
+	for i := range t.witness.id {
+		t.witness.id[i] ^= 0xff
+	}
+}
+
+// search sifts the records until each row is in or is to blame. It commits only then.
+func (t *trials) search(ctx context.Context, rs []stream.Record, seen stream.Seen, why error) (refusal, error) {
+	began, overtaken := time.Now(), make(map[rowID]bool)
+	for range searchesMax {
+		var s sieve
+		err := t.table.transact(ctx, true, func(tx transaction) error {
+			s = sieve{trials: t, tx: tx, refused: make(refusal), overtaken: overtaken}
+			return s.sift(rs, seen)
+		})
+		if isDoubt(err) { // it did not come from a row
+			return nil, t.stall(rs, err, began)
+		}
+		if !errors.Is(err, errUndo) {
+			if err == nil && s.taken != nil {
+				t.stored(*s.taken)
+			}
+			return s.refused, err
+		}
+		if len(s.doubted) > 0 {
+			why, t.streak = s.doubted[0].err, min(8*(t.streak+streakMin), streakMax)
+		}
+		convicted, err := t.try(ctx, s.doubted, s.taken)
+		switch {
+		case err != nil:
+			return nil, err
+		case convicted || s.again:
+		case len(rs) > 1 && (s.taken != nil || len(s.refused) > 0):
+			return nil, errSome
+		default:
+			return nil, t.stall(rs, why, began)
+		}
+	}
+	return nil, t.stall(rs, why, began)
+}
+
+// try inserts each doubted row alone, between two inserts of a row that went in before. It undoes all of them. A row is guilty if it
+// fails and both of those go in.
+func (t *trials) try(ctx context.Context, doubted []doubtedRow, control *row) (convicted bool, err error) {
+	if len(doubted) == 0 {
+		return false, nil
+	}
+	if control == nil {
+		control = t.witness
+	}
+	tried := []*row{control}
+	for i := range doubted {
+		tried = append(tried, &doubted[i].row)
+	}
+	results := make([]error, len(tried)+1)
+	for i, r := range append(tried, control) {
+		if results[i] = t.alone(ctx, r); results[i] != nil && !isRefusal(results[i]) {
+			return false, results[i]
+		}
+	}
+	before, after := results[0], results[len(tried)]
+	if t.suspects == nil || len(t.suspects) > doubtsMax {
+		t.suspects = make(map[rowID]uint64)
+	}
+	for i, r := range tried[1:] {
+		id, why := idOf(r), results[i+1]
+		commits, known := t.suspects[id]
+		switch {
+		case why == nil:
+			delete(t.suspects, id)
+		case before == nil && after == nil,
+			known && commits < t.commits && (after == nil || after.Error() != why.Error()): // a unique key may refuse the witness
+			t.convict(id, why)
+			convicted = true
+		default:
+			t.suspects[id] = t.commits
+		}
+	}
+	return convicted, nil
+}
+
+// alone inserts one row and undoes that. No row is a refusal.
+func (t *trials) alone(ctx context.Context, r *row) (err error) {
+	if r == nil {
+		return errUndo
+	}
+	undone := t.table.transact(ctx, true, func(tx transaction) error {
+		if err = tx.insert([]row{*r}); err != nil && !isRefusal(err) {
+			return err
+		}
+		return errUndo
+	})
+	if isDoubt(undone) {
+		return t.patience.judge(unknown, undone)
+	}
+	if !errors.Is(undone, errUndo) {
+		return undone
+	}
+	return err
+}
+
+func (t *trials) convict(id rowID, why error) {
+	if t.guilty == nil || len(t.guilty) > doubtsMax {
+		t.guilty = make(map[stream.ID]map[int32]error)
+	}
+	if t.guilty[id.record] == nil {
+		t.guilty[id.record] = make(map[int32]error)
+	}
+	t.guilty[id.record][id.line] = why
+	delete(t.suspects, id)
+}
+
+// stall defers records for which the store may be to blame. Other records may come meanwhile, and show that it is not.
+func (t *trials) stall(rs []stream.Record, why error, began time.Time) error {
+	err := errors.New(why.Error() + "; no other row goes in, so this makes no dead letter")
+	if stop := t.patience.over(err); stop != nil {
+		return stop
+	}
+	if t.stalledBy == nil {
+		t.log.Warn("sink waits", "err", err)
+	}
+	pause := max(stallPause, time.Since(began))
+	t.stalled, t.stalledBy, t.stalledUntil = make(map[stream.ID]bool, len(rs)), stream.Defer(pause, err), time.Now().Add(pause)
+	for i := range rs {
+		t.stalled[rs[i].ID] = true
+	}
+	return t.stalledBy
+}
