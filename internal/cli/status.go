@@ -185,6 +185,9 @@ func writePipelines(b *strings.Builder, ps []api.Pipeline) {
 			name := p.Name + "/" + d.Role
 			fmt.Fprintf(b, "%s: dead letters: %s: weir dead list %s\n", name, count(uint64(d.Letters)), name)
 		}
+		for _, m := range p.Missing {
+			fmt.Fprintf(b, "%s: %s\n", p.Name, missingText(m))
+		}
 		if len(p.Ending) > 0 {
 			fmt.Fprintf(b, "%s: ending, with what is in flight there: %s\n", p.Name, strings.Join(p.Ending, ", "))
 		}

@@ -196,6 +196,7 @@ func (f *fleet) conclude(figs figures, runErr error) error {
 		writeSummary(f.con.w, figs, f.last, f.kill, f.cfg)
 		writeResults(f.con.w, f.spec, f.plan)
 	}
+	warnMissing(f.con.w, figs.Missing)
 	unread := node.Unreadable(pipelineOf(f.last, f.spec.Pipeline.Name))
 	if unread != nil && f.cfg.DataDir != "" {
 		unread = fmt.Errorf("%w, and the next run in %s reads what is mended", unread, f.cfg.DataDir)

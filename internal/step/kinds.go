@@ -101,6 +101,7 @@ func (p parser) take(_ context.Context, w *worker, line []byte) error {
 // combiner is the first half of the step aggregate: it makes a partial result for each group that a record has lines of.
 type combiner struct {
 	*aggregate.Combiner
+	of    *aggregate.Aggregate
 	apart bool // each line has a partial result of its own
 }
 

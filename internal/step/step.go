@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"weir/internal/aggregate"
+	"weir/internal/field"
 	"weir/internal/jq"
 	"weir/internal/parse"
 	"weir/stream"
@@ -68,7 +69,16 @@ func New(cfg Config) (stream.Handler, error) {
 	}
 	s := &step{cfg: cfg}
 	s.workers.New = func() any { return newWorker(&s.cfg, newKind()) }
+	if c, ok := newKind().(*combiner); ok {
+		return combining{s, c.of}, nil
+	}
 	return s, nil
+}
+
+// combining is the step of an aggregate, which also counts the lines in which its fields are null.
+type combining struct {
+	*step
+	field.Counter
 }
 
 // compile returns what makes the kind of a step for each worker.
@@ -91,7 +101,7 @@ func compile(cfg Config) (func() kind, error) {
 		return func() kind { return parser{p} }, about("parse", err)
 	case cfg.Combine != nil:
 		a, err := aggregate.Compile(*cfg.Combine)
-		return func() kind { return &combiner{Combiner: a.Combiner()} }, about("aggregate", err)
+		return func() kind { return &combiner{Combiner: a.Combiner(), of: a} }, about("aggregate", err)
 	}
 	filters := make([]string, len(cfg.Routes))
 	for i, r := range cfg.Routes {

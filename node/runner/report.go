@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"weir/internal/field"
 	"weir/node/api"
 	"weir/node/report"
 	"weir/stream"
@@ -59,6 +60,11 @@ func (rr *roleRun) report() report.Role {
 	}
 	if h, ok := rr.cfg.Handler.(stream.StderrCounter); ok {
 		out.ErrLost = h.ErrLost()
+	}
+	for _, part := range []any{rr.cfg.Handler, rr.cfg.Sink} {
+		if c, ok := part.(field.Counter); ok {
+			out.Fields = c.Missing()
+		}
 	}
 	if rr.inlet != nil {
 		st := rr.inlet.Stats()
