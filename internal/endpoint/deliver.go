@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"weir/internal/address"
+	"weir/internal/field"
 	"weir/node/post"
 	"weir/stream"
 )
@@ -30,6 +31,9 @@ var newline = []byte{'\n'}
 // URL has fields, each line is a request. If the block has to come again, no part that is done with is posted again.
 func (c *Client) Deliver(ctx context.Context, r *stream.Record, keep func(answer []byte) error) error {
 	d := delivery{Client: c, r: r, keep: keep, last: r.Attempt >= c.cfg.Attempts}
+	if c.url.HasFields() && !r.IsFile() && field.Blank(r.Body) {
+		return nil
+	}
 	if r.IsFile() || !bytes.Contains(r.Body, newline) || c.url.HasFields() && address.IsDocument(r.Body) {
 		answer, err := d.post(ctx, r.Body, "")
 		if err != nil {
@@ -144,6 +148,9 @@ func (d *delivery) eachLine(ctx context.Context) error {
 	var refused post.Refused
 	var later error
 	for i := range d.lines {
+		if field.Blank(d.lines[i]) {
+			continue
+		}
 		err := refused.Sift(d.lines[i:i+1], i, nil, func(int, int) error {
 			answer, err := d.part(ctx, i, i+1)
 			if err != nil || later != nil {
