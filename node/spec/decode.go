@@ -180,7 +180,7 @@ func (d *decoder) file(doc yamlNode) (*File, error) {
 		}
 	}
 	for i, r := range p.Roles {
-		p.Roles[i].Settings = settings[r.Name]
+		p.Roles[i].Settings = f.Roles[r.Name].Tap.withDialect(settings[r.Name])
 	}
 	f.odd = d.odd
 	return f, nil

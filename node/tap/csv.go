@@ -428,7 +428,7 @@ func (r *rows) countLines() error {
 	if r.resumed == 0 {
 		return nil
 	}
-	in, err := openInput(r.path)
+	in, err := openAny(r.path)
 	if err != nil {
 		return err
 	}

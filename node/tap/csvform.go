@@ -68,7 +68,7 @@ func (c Config) formOf(text []byte, ended, live, legacy bool) (*form, error) {
 
 // formAt returns the form of a file.
 func (c Config) formAt(path string, legacy bool) (*form, error) {
-	in, err := openInput(path)
+	in, err := openAny(path)
 	if err != nil {
 		return nil, err
 	}

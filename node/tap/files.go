@@ -176,6 +176,7 @@ func (t *filesTap) text(src *files, from place) (stream.Reader, error) {
 		return nil, err
 	}
 	src.many, src.apart, src.table, src.whole = t.patterns != nil, t.cfg.CSV || r.cut == cutApart, castagnoli(), true
+	src.csv = t.cfg.CSV
 	if err := src.begin(from); err != nil {
 		return nil, err
 	}
@@ -195,6 +196,7 @@ type files struct {
 	names []string // of these in positions
 	many  bool     // each place has the name of its file
 	apart bool     // no record has text of two
+	csv   bool     // they may be in UTF-16
 	table *crc32.Table
 	pass  *pass // has a task for each path; nil: there is no ledger
 
@@ -253,7 +255,11 @@ func (s *files) enter() {
 // watched and gone: the records behind it would get the numbers of its own.
 func (s *files) open(at place, begun bool) (err error) {
 	s.had, s.sum = at.offset, s.start(s.index).all
-	s.in, err = openInput(s.paths[s.index])
+	open := openInput
+	if s.csv {
+		open = openAny
+	}
+	s.in, err = open(s.paths[s.index])
 	if err != nil {
 		if s.pass != nil && (begun && s.pass.gone(s.index, err) || !begun && s.pass.skips(s.index, err)) {
 			s.skipped = s.index + 1

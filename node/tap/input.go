@@ -20,8 +20,21 @@ type input struct {
 	failed  error       // what comes behind it
 }
 
-// openInput opens the file at path for reading from its start.
+// openInput opens a file of lines, which UTF-16 is not.
 func openInput(path string) (*input, error) {
+	in, err := openAny(path)
+	if err == nil && in.size > 0 {
+		var mark [2]byte
+		if _, _ = in.ReadAt(mark[:], 0); inUTF16(mark[:]) { // an error comes again
+			in.close()
+			return nil, &EncodingError{path}
+		}
+	}
+	return in, err
+}
+
+// openAny opens the file at path for reading from its start.
+func openAny(path string) (*input, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("read the input: %w", err)
@@ -40,11 +53,6 @@ func openInput(path string) (*input, error) {
 		}
 		if in.regular && in.packed == nil {
 			in.size = info.Size()
-			var mark [2]byte
-			if _, _ = in.ReadAt(mark[:], 0); inUTF16(mark[:]) { // an error comes again
-				in.close()
-				return nil, &EncodingError{path}
-			}
 		}
 	}
 	if err != nil {

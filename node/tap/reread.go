@@ -225,7 +225,7 @@ func (t beyond) again(ctx context.Context, p *pass, first place) (stream.Reader,
 
 // hasHead returns a reset unless a file begins as it did when its first record ended at first.
 func hasHead(path string, first place) error {
-	in, err := openInput(path)
+	in, err := openAny(path)
 	if err != nil {
 		return err
 	}
@@ -256,7 +256,7 @@ func (t *filesTap) placeOf(at stream.Position) (p place, err error) {
 	case t.cfg.Files:
 		p, err = rule{cut: cutFile}.resume(at) // record-max changes no record
 	case t.cfg.CSV:
-		p, err = t.cfg.rule(cutBlock).resume(at, "csv")
+		p, err = t.cfg.csvPlace(at)
 	default:
 		p, err = t.cfg.rule(cutBlock).resume(at)
 	}
