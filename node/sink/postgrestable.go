@@ -49,8 +49,7 @@ func (s *postgres) statements(ctx context.Context) (sql statements, err error) {
 		}
 		values, sql.kinds = append(values, value+" AS "+c.quoted()), append(sql.kinds, kind)
 		array("bytea")
-		s.fields.columns[i].asJSON, s.fields.columns[i].binary = kind.isJSON() && c.Header == "", kind.name == "bytea"
-		if !kind.copies {
+		if s.fields.columns[i].asJSON = kind.isJSON() && c.JSON != ""; !kind.copies {
 			sql.copy = ""
 		}
 	}

@@ -36,10 +36,11 @@ const (
 	bufferKeepMax = 4 * gatherBytes
 )
 
-// appendText appends a record as text: its body and a newline. A whole file that ends with a newline gets no second one.
+// appendText appends a record as text: its body and a newline. A whole file that ends with a newline gets no second one,
+// and a record with HeaderUnended gets none.
 func appendText(b []byte, r *stream.Record) []byte {
 	b = append(b, r.Body...)
-	if r.IsFile() && (len(r.Body) == 0 || bytes.HasSuffix(r.Body, newline)) {
+	if r.IsFile() && (len(r.Body) == 0 || bytes.HasSuffix(r.Body, newline)) || r.Header != nil && r.Header[HeaderUnended] != "" {
 		return b
 	}
 	return append(b, '\n')
