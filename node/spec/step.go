@@ -130,6 +130,9 @@ func (d *decoder) lineFormat(n yamlNode) (*LineFormat, error) {
 			if f.Sep, _ = scalar(v); f.Sep == "" {
 				return d.fail(v, "sep must be the text between two fields, as in ','")
 			}
+			if f.Sep == `\t` { // in single quotes, YAML has no escapes
+				f.Sep = "\t"
+			}
 			return nil
 		},
 	}
