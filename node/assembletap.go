@@ -87,6 +87,7 @@ func assembleTap(f *spec.File, name string, r spec.Role, opt AssembleOptions) (s
 		RecordMax: f.Pipeline.RecordMax, Shared: r.Shared, Watch: r.Tap.Watch, Attempts: r.Attempts, Log: opt.Log,
 		Numbered: f.Numbers(name), Dialect: r.Tap.Dialect,
 	}
+	cfg.JSON, cfg.SkipBlank = f.ReadsJSON(name), f.SkipsBlanks(name)
 	if opt.DataDir != "" {
 		cfg.LedgerDir = filepath.Join(opt.DataDir, "ledgers", f.Pipeline.Name, name)
 	}

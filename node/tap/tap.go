@@ -22,6 +22,7 @@ import (
 	"io"
 	"log/slog"
 
+	"weir/internal/jsonl"
 	"weir/node/spec"
 	"weir/stream"
 )
@@ -46,6 +47,11 @@ type Config struct {
 	Outputs    []string     // paths of files that the pipeline writes: no glob reads them
 	LedgerDir  string       // keeps the lists of the files that a glob has read, where the cluster lacks room; "" = memory does
 	Log        *slog.Logger // nil = discard
+
+	// JSON says that lines are read as JSON. A file in another form of JSON, such as an array over many lines, is then refused at its start.
+	JSON bool
+	// SkipBlank passes over records that have only blank lines. They keep their numbers, so the others keep their IDs.
+	SkipBlank bool
 
 	// Numbered gives each record of text the header stream.HeaderAt, and ends a block with its file. Records have no such header
 	// where their number is not known: the later ranges of a shared file, and a block with lines of two files, which a
@@ -168,6 +174,8 @@ type reader struct {
 	origin *Origin
 	number *numbering // nil: records have no numbers
 
+	json, skipBlank bool // as in Config
+
 	buf    []byte // [head:] is pending
 	head   int
 	before int64 // bytes of the partition before buf[head]
@@ -179,6 +187,7 @@ type reader struct {
 // lines makes the reader of a source that is no CSV.
 func (c Config) lines(src source, r rule, before int64) *reader {
 	made := &reader{src: src, rule: r, origin: c.Origin, before: before}
+	made.json, made.skipBlank = c.JSON, c.SkipBlank
 	if c.Numbered {
 		made.number = newNumbering()
 	}
@@ -201,6 +210,9 @@ func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 			name, _ := r.src.at()
 			return stream.Out{}, nil, &EncodingError{name}
 		}
+		if err := r.checkJSON(pending); err != nil {
+			return stream.Out{}, nil, err
+		}
 		n, ok := r.rule.next(pending, r.before, r.ended || r.turn)
 		switch {
 		case !ok:
@@ -218,6 +230,9 @@ func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 			}
 			r.head += n
 			r.before += int64(n)
+			if r.skipBlank && jsonl.Blank(out.Body) {
+				return stream.Out{}, r.src.take(pending[:n]), stream.ErrGone
+			}
 			return out, r.src.take(pending[:n]), nil
 		case r.ended:
 			return stream.Out{}, nil, cmp.Or(r.damage, io.EOF)
