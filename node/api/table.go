@@ -2,6 +2,8 @@ package api
 
 import (
 	"context"
+	"encoding/json"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"path"
@@ -12,6 +14,8 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 	"github.com/danielgtaylor/huma/v2/casing"
+
+	"weir/internal/jsonl"
 )
 
 // Table is what a node can be asked over HTTP, and the OpenAPI document of it. It is filled before it is served.
@@ -42,6 +46,8 @@ func NewTable(ctx context.Context, of Config) *Table {
 	cfg.Components.SecuritySchemes = map[string]*huma.SecurityScheme{
 		"token": {Type: "http", Scheme: "bearer", Description: "made by weir token create; the Unix socket needs none"},
 	}
+	format := huma.Format{Marshal: huma.DefaultJSONFormat.Marshal, Unmarshal: decodeBody}
+	cfg.Formats = map[string]huma.Format{"application/json": format, "json": format}
 	cfg.RejectUnknownQueryParameters = true
 	cfg.Transformers = []huma.Transformer{func(_ huma.Context, _ string, v any) (any, error) { return toProblem(v), nil }}
 	t := &Table{mux: http.NewServeMux(), guard: newGuard(of), deprecated: &deprecatedRoutes{}}
@@ -62,6 +68,14 @@ func NewTable(ctx context.Context, of Config) *Table {
 	AddText(t, "GET /livez", "Say that the process answers", func(context.Context, *struct{}) ([]byte, error) { return []byte("ok\n"), nil })
 	t.addStatus(ctx, of.Source)
 	return t
+}
+
+// decodeBody reads the body of a request, which may begin with a byte order mark.
+func decodeBody(body []byte, v any) error {
+	if err := json.Unmarshal(jsonl.Trim(body), v); err != nil {
+		return fmt.Errorf("%w%s", err, jsonl.Hint(body))
+	}
+	return nil
 }
 
 // schemaName names a type in the document. Types of other packages than this one begin with the name of theirs.
