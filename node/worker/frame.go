@@ -13,6 +13,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"weir/internal/jsonl"
 	"weir/stream"
 )
 
@@ -139,7 +140,10 @@ func (d *frameChild) read(ctx context.Context, r io.Reader) {
 		if !d.line(br) {
 			return
 		}
-		a, err := parseAnswer(d.out)
+		if jsonl.Blank(d.out) {
+			continue
+		}
+		a, err := parseAnswer(jsonl.Trim(d.out))
 		if err == nil {
 			err = d.take(ctx, a)
 		}

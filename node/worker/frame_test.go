@@ -155,7 +155,7 @@ func TestFrameErrors(t *testing.T) {
 		want   string // the fates; ~: of the second record the same as of the first
 	}{
 		{"not JSON", ok + "echo hello; sleep 600", false, no("invalid character 'h' looking for beginning of value", "hello")},
-		{"an empty line", ok + "echo; sleep 600", false, no("EOF", "")},
+		{"blank lines and a mark are skipped", ok + `printf '\r\n\357\273\277\nhello\n'; sleep 600`, false, no("invalid character 'h' looking for beginning of value", "hello")},
 		{"a greeting", "echo hello; sleep 600", true, no("invalid character 'h' looking for beginning of value", "hello") + "~"},
 		{"an echo", "cat", true, no(`unknown field "attempt"`, `{"id":1,"attempt":1,"body":"a"}`) + "~"},
 		{"an unknown id", ok + `echo '{"id":7,"done":true}'; sleep 600`, false, no("no record with id 7 waits for an answer", `{"id":7,"done":true}`)},
