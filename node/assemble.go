@@ -113,7 +113,7 @@ func assembleProgram(f *spec.File, name string, made *Role, opt AssembleOptions)
 	}
 	made.Procs, made.Capacity = procs, cmp.Or(r.Capacity, window)
 	made.Handler, err = worker.New(worker.Config{
-		Exec: r.Exec, Sh: r.Sh, Dir: f.Dir, Line: r.Mode == topology.KindLine, Frame: r.Mode == topology.KindFrame,
+		Exec: r.Exec, Sh: r.Sh, Dir: f.Dir, Env: r.Environ(), Line: r.Mode == topology.KindLine, Frame: r.Mode == topology.KindFrame,
 		Deadline: r.Deadline, Attempts: r.Attempts, Document: r.Document,
 		Procs: procs, OK: r.OK, RecordMax: f.Pipeline.RecordMax, BlockMax: largeBlocks(f, name, opt),
 		Pipeline: f.Pipeline.Name, Role: name, Node: string(opt.Node),
@@ -190,7 +190,8 @@ func assembleWhole(f *spec.File, name string, r spec.Role, opt AssembleOptions) 
 		err = addUp(&cfg, r.Step.Aggregate)
 	} else {
 		cfg.Run, err = worker.Reads(worker.Config{
-			Exec: r.Exec, Sh: r.Sh, Dir: f.Dir, OK: r.OK, Pipeline: f.Pipeline.Name, Role: name, Node: string(opt.Node), Log: opt.Log,
+			Exec: r.Exec, Sh: r.Sh, Dir: f.Dir, Env: r.Environ(), OK: r.OK,
+			Pipeline: f.Pipeline.Name, Role: name, Node: string(opt.Node), Log: opt.Log,
 		})
 	}
 	if err != nil {

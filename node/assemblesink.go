@@ -52,7 +52,7 @@ func assembleSink(f *spec.File, role string, r spec.Role, opt AssembleOptions) (
 		})
 	case len(s.Exec) > 0, s.Sh != "":
 		return worker.NewSink(worker.Config{
-			Exec: s.Exec, Sh: s.Sh, Dir: f.Dir, Deadline: r.Deadline,
+			Exec: s.Exec, Sh: s.Sh, Dir: f.Dir, Env: r.Environ(), Deadline: r.Deadline,
 			Pipeline: f.Pipeline.Name, Role: role, Node: string(opt.Node), Log: opt.Log,
 		})
 	}

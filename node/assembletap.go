@@ -116,7 +116,7 @@ func assembleTap(f *spec.File, name string, r spec.Role, opt AssembleOptions) (s
 		return tap.Redis(tap.RedisStream{URL: string(t.Redis.URL), Stream: t.Redis.Stream, Field: t.Redis.Field}, cfg)
 	case len(t.Exec) > 0 || t.Sh != "":
 		run, err := worker.Prints(worker.Config{
-			Exec: t.Exec, Sh: t.Sh, Dir: f.Dir, OK: spec.DefaultOK(t.Exec, t.Sh),
+			Exec: t.Exec, Sh: t.Sh, Dir: f.Dir, Env: r.Environ(), OK: spec.DefaultOK(t.Exec, t.Sh),
 			Pipeline: f.Pipeline.Name, Role: name, Node: string(opt.Node), Log: opt.Log,
 		})
 		if err != nil {
