@@ -57,7 +57,7 @@ func OpenDirectory(cfg DirectoryConfig) (stream.Sink, error) {
 		return nil, &DiskError{cfg.Path, fmt.Errorf("the directory cannot be made: %w", err)}
 	}
 	s := &directory{cfg: cfg, seed: maphash.MakeSeed(), ids: make(map[uint64]stream.ID)}
-	s.sweep()
+	sweep(cfg.Path)
 	return s, nil
 }
 
@@ -66,6 +66,8 @@ type directory struct {
 	cfg  DirectoryConfig
 	seed maphash.Seed
 	ids  map[uint64]stream.ID // which record has a name, by its hash; nil: there was a warning
+
+	mounts sync.Map // directories below that are on another file system, each with a func() that sweeps it once
 }
 
 // Write makes the files, and waits for the disk.
@@ -110,14 +112,29 @@ func (s *directory) Write(ctx context.Context, rs []stream.Record, _ stream.Seen
 	return nil
 }
 
-// write makes a file under another name, and gives it its own when it is on the disk.
+// write makes a file. It begins in the top directory, where one sweep finds all that is unfinished. No rename leads from there to another
+// file system, so a file on such a one begins in its own directory.
 func (s *directory) write(path string, body []byte) error {
-	if dir := filepath.Dir(path); dir != s.cfg.Path {
+	dir := filepath.Dir(path)
+	if dir != s.cfg.Path {
 		if err := os.MkdirAll(dir, 0o777); err != nil {
 			return notNamed(path, err)
 		}
 	}
-	f, err := os.OpenFile(filepath.Join(s.cfg.Path, unfinished+rand.Text()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
+	swept, apart := s.mounts.Load(dir)
+	if !apart {
+		if err := writeVia(s.cfg.Path, path, body); !errors.Is(err, syscall.EXDEV) {
+			return err
+		}
+		swept, _ = s.mounts.LoadOrStore(dir, sync.OnceFunc(func() { sweep(dir) }))
+	}
+	swept.(func())()
+	return writeVia(dir, path, body)
+}
+
+// writeVia makes a file under another name in dir, and gives it its own when it is on the disk.
+func writeVia(dir, path string, body []byte) error {
+	f, err := os.OpenFile(filepath.Join(dir, unfinished+rand.Text()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
 	if err != nil {
 		return DiskFailed(path, err)
 	}
@@ -172,13 +189,13 @@ func (s *directory) remember(name string, id stream.ID) {
 }
 
 // sweep removes what a sink that was killed has left unfinished: its record comes again, or came to another sink.
-func (s *directory) sweep() {
-	entries, _ := os.ReadDir(s.cfg.Path) // what is left is hidden, and harms nobody
+func sweep(dir string) {
+	entries, _ := os.ReadDir(dir) // what is left is hidden, and harms nobody
 	for _, e := range entries {
 		if !strings.HasPrefix(e.Name(), unfinished) {
 			continue
 		}
-		path := filepath.Join(s.cfg.Path, e.Name())
+		path := filepath.Join(dir, e.Name())
 		f, err := os.OpenFile(path, os.O_RDWR, 0)
 		if err != nil {
 			continue
@@ -192,7 +209,7 @@ func (s *directory) sweep() {
 
 // Close sweeps. All that was acked is on the disk.
 func (s *directory) Close() error {
-	s.sweep()
+	sweep(s.cfg.Path)
 	return nil
 }
 
