@@ -146,12 +146,12 @@ func (s *follower) read(ctx context.Context, p []byte) (int, error) {
 	for {
 		n, err := s.look(p)
 		var config *stream.ConfigError
-		var utf16 *EncodingError
 		switch {
 		case n > 0:
 			s.trouble = ""
 			return n, nil
-		case errors.Is(err, errTurn), errors.Is(err, errAgain), errors.Is(err, stream.ErrReset), errors.As(err, &config), errors.As(err, &utf16):
+		case errors.Is(err, errTurn), errors.Is(err, errAgain), errors.Is(err, stream.ErrReset), errors.As(err, &config),
+			stream.ExitCode(err) == 65:
 			return 0, err
 		case err != nil:
 			s.complain(err)
@@ -264,7 +264,7 @@ func (s *follower) openNext(last *input) (in *input, rotated bool, err error) {
 	path := s.path
 	var next *neighbour
 	if last != nil {
-		if next, err = after(s.path, last); err != nil {
+		if next, err = s.after(last); err != nil {
 			return nil, false, err
 		}
 		if next != nil {

@@ -152,6 +152,8 @@ func TestFollow(t *testing.T) {
 		{"an older one begins as the copy", "write log.2 a1/o2/;write log a1/", "append log a2/;copy log log.1;truncate log;append log b1/", "", "a1 a2 b1 |"},
 		{"copied and truncated while down", "write log a1/a2/", "", "append log a3/;copy log log.1;truncate log;append log b1/", "a1 a2 | a3 b1"},
 		{"rotated twice within a tick", "write log a1/", "", "rename log log.1;write log m1/;write log.2 m1/;write log b1/;sametime log.2 log;rename log log.3;write log c1/", "a1 | m1 b1 c1"},
+		{"rotated twice, with equal times", "write log a1/", "", "rename log log.2;write log.1 m1/;write log b1/;sametime log log.1;sametime log log.2", "a1 | m1 b1"},
+		{"rotated by date, with equal times", "write log-20260101 o1/;write log a1/", "", "rename log log-20260102;write log-20260103 m1/;write log b1/;sametime log log-20260103;sametime log log-20260102;sametime log log-20260101", "a1 | m1 b1"},
 		{"truncated", "write log a1/a2/", "truncate log;append log b1/", "append log b2/", "a1 a2 b1 | b2"},
 		{"truncated, and longer than it was", "write log a1/a2/", "truncate log;append log b1/b2/b3/b4/", "", "a1 a2 b1 b2 b3 b4 |"},
 		{"truncated in a line", "write log a1/a2", "truncate log;append log b1/", "", "a1 a2 b1 |"},

@@ -39,6 +39,10 @@ func openAny(path string) (*input, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the input: %w", err)
 	}
+	if err := refuseFormat(f); err != nil {
+		_ = f.Close() // nothing was written
+		return nil, err
+	}
 	info, err := f.Stat()
 	if err == nil && info.IsDir() {
 		err = fmt.Errorf("%s is a directory", f.Name())

@@ -89,37 +89,76 @@ func namedAlike(base, rotated, other string) bool {
 
 // after finds the file that was written after last and has been renamed since, as last has; nil: that is the one which has
 // the name now. Where last is by now tells how the rotation names files. A packed copy of last is last.
-func after(path string, last *input) (*neighbour, error) {
+func (s *follower) after(last *input) (*neighbour, error) {
 	info, err := last.Stat()
 	if err != nil {
 		return nil, err
 	}
-	files, err := neighbours(path)
+	files, err := neighbours(s.path)
 	if err != nil {
 		return nil, err
 	}
-	base := filepath.Base(path)
+	base := filepath.Base(s.path)
 	var plain, names []string // of all; of last
-	from := len(files)
-	for i, f := range files {
+	for _, f := range files {
 		if packing(f.path) == "" {
 			plain = append(plain, f.path)
 		}
 		if os.SameFile(f.info, info) || !f.info.ModTime().Before(info.ModTime()) && last.isPackedIn(f.path) {
 			names = append(names, f.name)
-			from = min(from, i)
 		}
 	}
+	files = slices.DeleteFunc(files, func(f neighbour) bool {
+		packs := packing(f.path) != "" && slices.Contains(plain, filepath.Join(filepath.Dir(f.path), f.name)) // it is being packed
+		return packs || f.name == base || !slices.ContainsFunc(names, func(name string) bool { return namedAlike(base, name, f.name) })
+	})
+	sure := inRotation(base, files)
+	from := slices.IndexFunc(files, func(f neighbour) bool { return slices.Contains(names, f.name) })
 	for i, f := range files {
-		switch {
-		case i <= from && !f.info.ModTime().After(info.ModTime()), slices.Contains(names, f.name), f.name == base:
-		case packing(f.path) != "" && slices.Contains(plain, filepath.Join(filepath.Dir(f.path), f.name)): // it is being packed
-		case slices.ContainsFunc(names, func(name string) bool { return namedAlike(base, name, f.name) }):
+		switch written := f.info.ModTime().Compare(info.ModTime()); {
+		case slices.Contains(names, f.name), written < 0:
+		case written > 0 || i > from:
 			return &f, nil
+		case !sure:
+			s.log.Warn("a rotated file has the modification time of the one that was read: by its number it is older, and is not read",
+				"file", f.path)
 		}
 	}
 	return nil, nil
 }
+
+// inRotation sorts the files of one rotation, the oldest first. Where modification times are equal, the numbers in the names decide.
+// Dates rise. Counters fall, as with logrotate, unless the times of the files show that they rise. sure is false where nothing shows it.
+func inRotation(base string, files []neighbour) (sure bool) {
+	byNumber := func(a, b neighbour) int {
+		return cmp.Or(cmp.Compare(len(a.name), len(b.name)), cmp.Compare(a.name, b.name))
+	}
+	byTime := func(a, b neighbour) int { return a.info.ModTime().Compare(b.info.ModTime()) }
+	byBirth := func(a, b neighbour) int {
+		if packing(a.path) != packing(b.path) { // a packed file is younger than its text
+			return 0
+		}
+		return cmp.Compare(platform.Birth(a.path), platform.Birth(b.path))
+	}
+	slices.SortFunc(files, byNumber)
+	rises := 0
+	if len(files) > 0 && len(files[0].name)-len(base) >= dateBytesMin {
+		rises = 1
+	}
+	for _, order := range []func(a, b neighbour) int{byTime, byBirth} {
+		for i := 1; i < len(files) && rises == 0; i++ {
+			rises = order(files[i], files[i-1])
+		}
+	}
+	if rises <= 0 {
+		slices.Reverse(files)
+	}
+	slices.SortStableFunc(files, byTime)
+	return rises != 0
+}
+
+// dateBytesMin is the least that a date adds to a name, as in -20260102. A counter adds less.
+const dateBytesMin = 9
 
 // isBeside reports whether the file is beside path, or has that name.
 func (in *input) isBeside(path string) (bool, error) {
@@ -191,6 +230,9 @@ func copyRank(base string, f neighbour, now os.FileInfo) int {
 // openAt opens a file at the place, if the text before that is the same; else it returns nil.
 func (s *follower) openAt(path string) (*input, error) {
 	in, err := openInput(path)
+	if _, other := errors.AsType[*formatError](err); other { // it has got the inode of the file that was read
+		return nil, nil
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"strings"
 
@@ -12,9 +13,9 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// windowMax is the most a .zst may have a reader remember, in bytes: what every reader should allow
-// (RFC 8878 section 3.1.1.1.2), and what `zstd -19` needs. Only --long and --ultra ask for more.
-const windowMax = 8 << 20
+// windowMax is the most a .zst may have a reader remember, in bytes: what zstd -d allows, and what --long and --ultra need unless they
+// are given more. A file takes only the window that it names.
+const windowMax = 128 << 20
 
 // unpacker reads the text of a packed file. What it holds of it is a window of at most windowMax
 // and a buffer, whatever the file unpacks to.
@@ -54,8 +55,16 @@ func Text(f *os.File) io.Reader {
 	if u := newUnpacker(f); u != nil {
 		return u
 	}
+	if err := refuseFormat(f); err != nil {
+		return refused{err}
+	}
 	return f
 }
+
+// refused is a reader that only fails.
+type refused struct{ err error }
+
+func (r refused) Read([]byte) (int, error) { return 0, r.err }
 
 // counting reads the file and counts.
 type counting struct{ u *unpacker }
@@ -84,6 +93,10 @@ func (u *unpacker) begin() error {
 	}
 	if _, err := u.packed.Peek(1); err == io.EOF {
 		return io.ErrUnexpectedEOF // a file of nothing holds something; no file does not
+	}
+	head, _ := u.packed.Peek(formatBytes) // an error comes again
+	if f := formatOf(head); f != nil && f.name != u.kind {
+		return &formatError{u.file.Name(), f}
 	}
 	if u.kind == "gzip" {
 		if magic, _ := u.packed.Peek(2); len(magic) == 2 && string(magic) != "\x1f\x8b" {
@@ -138,7 +151,12 @@ func (m *members) Read(p []byte) (int, error) {
 	}
 }
 
+// damaged returns the error of a read. Only where the data is wrong is that a DamagedError.
 func (u *unpacker) damaged(err error) error {
+	_, other := errors.AsType[*formatError](err)
+	if _, disk := errors.AsType[*fs.PathError](err); other || disk {
+		return err
+	}
 	return &DamagedError{File: u.file.Name(), Kind: u.kind, Offset: u.read - int64(u.packed.Buffered()), Err: err}
 }
 
@@ -155,9 +173,11 @@ func (e *DamagedError) Error() string {
 	switch {
 	case errors.Is(e.Err, io.ErrUnexpectedEOF):
 		return fmt.Sprintf("%s: the %s data ends in the middle, at byte %d: the file was cut short", e.File, e.Kind, e.Offset)
-	case errors.Is(e.Err, zstd.ErrWindowSizeExceeded):
-		return fmt.Sprintf("%s: the part at byte %d needs a window above %d MiB: pack it again, without --long "+
-			"and --ultra", e.File, e.Offset, windowMax>>20)
+	case errors.Is(e.Err, zstd.ErrWindowSizeExceeded), errors.Is(e.Err, zstd.ErrDecoderSizeExceeded): // the second is of a single segment
+		return fmt.Sprintf("%s: the frame at byte %d needs a window above %d MiB: compress it with --long=27 or less, "+
+			"or read it by tap: {sh: 'zstd -dc --long=31 PATH'}", e.File, e.Offset, windowMax>>20)
+	case errors.Is(e.Err, zstd.ErrUnknownDictionary):
+		return fmt.Sprintf("%s: the frame at byte %d needs a dictionary: read it by tap: {sh: 'zstd -dc -D DICTIONARY PATH'}", e.File, e.Offset)
 	}
 	return fmt.Sprintf("%s: this is no %s data, or damaged, at byte %d: %v", e.File, e.Kind, e.Offset, e.Err)
 }

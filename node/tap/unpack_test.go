@@ -127,17 +127,7 @@ func TestUnpackErrors(t *testing.T) {
 	lines := strings.Repeat("a line, and another\n", 1000)
 	gz, zst := pack(t, ".gz", lines), pack(t, ".zst", lines)
 	flip := func(s string, i int) string { return s[:i] + string(s[i]^1) + s[i+1:] }
-	var wide bytes.Buffer
-	w, err := zstd.NewWriter(&wide, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(16<<20))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := w.Write(make([]byte, 17<<20)); err != nil {
-		t.Fatal(err)
-	}
-	if err := w.Close(); err != nil {
-		t.Fatal(err)
-	}
+	const wide = " needs a window above 128 MiB: compress it with --long=27 or less, or read it by tap: {sh: 'zstd -dc --long=31 PATH'}"
 	fifo := filepath.Join(dir, "fifo.gz")
 	if err := syscall.Mkfifo(fifo, 0o600); err != nil {
 		t.Fatal(err)
@@ -161,7 +151,11 @@ func TestUnpackErrors(t *testing.T) {
 		{"flipped", "sum.gz", flip(gz, len(gz)-6), nil, fmt.Sprintf("FILE: this is no gzip data, or damaged, at byte %d: gzip: invalid checksum", len(gz))},
 		{"flipped", "sum.zst", flip(zst, len(zst)-2), nil, fmt.Sprintf("FILE: this is no zstd data, or damaged, at byte %d: CRC check failed", len(zst))},
 		{"behind zeros", "zeros.gz", gz + "\x00\x00" + gz, nil, fmt.Sprintf("FILE: this is no gzip data, or damaged, at byte %d: gzip: invalid header", len(gz)+3)},
-		{"wide", "wide.zst", wide.String(), nil, "FILE: the part at byte 6 needs a window above 8 MiB: pack it again, without --long and --ultra"},
+		{"a window of 128 MiB", "long.zst", "\x28\xb5\x2f\xfd\x00\x88\x01\x00\x00", nil, ""},
+		{"a window of 256 MiB", "wide.zst", "\x28\xb5\x2f\xfd\x00\x90\x01\x00\x00", nil, "FILE: the frame at byte 6" + wide},
+		{"a segment of 256 MiB", "wide.zst", "\x28\xb5\x2f\xfd\xa0\x00\x00\x00\x10\x01\x00\x00", nil, "FILE: the frame at byte 9" + wide},
+		{"a dictionary", "d.zst", "\x28\xb5\x2f\xfd\x01\x00\x07\x01\x00\x00", nil,
+			"FILE: the frame at byte 7 needs a dictionary: read it by tap: {sh: 'zstd -dc -D DICTIONARY PATH'}"},
 		{"short for the mark", "short.gz", gz, markAt(1 << 20), fmt.Sprintf("FILE has %d bytes, and 1048576 were read before: it is another file now", len(lines))},
 		{"bad before the mark", "bad.gz", gz[:len(gz)/2], markAt(int64(len(lines)) - 5), fmt.Sprintf("read the input: FILE: the gzip data ends in the middle, at byte %d: the file was cut short", len(gz)/2)},
 		{"a pipe", "fifo.gz", "", nil, "read the input: FILE is no regular file: have it unpacked before it comes here"},
@@ -194,7 +188,7 @@ func TestUnpackErrors(t *testing.T) {
 			t.Errorf("%s: exit code %d", tc.name, stream.ExitCode(err))
 		}
 		for _, b := range bodies {
-			if string(b)+"\n" != lines[:len(b)+1] && !strings.Contains(tc.file, "wide") {
+			if string(b)+"\n" != lines[:len(b)+1] {
 				t.Errorf("%s: a record %.40q", tc.name, b)
 			}
 		}

@@ -1,0 +1,44 @@
+package tap
+
+import (
+	"errors"
+	"io"
+	"os"
+	"strings"
+	"testing"
+
+	"weir/stream"
+)
+
+// No tap cuts compressed data into lines, and the error names the format and the remedy.
+func TestFormats(t *testing.T) {
+	dir := t.TempDir()
+	for _, tc := range []struct{ name, content, want string }{
+		{"a.xz", "\xfd7zXZ\x00\x00\x04", "has xz data, and weir decompresses only gzip and zstd: read it by tap: {sh: 'xz -dc PATH'}"},
+		{"a.bz2", "BZh91AY&SY\x01", "has bzip2 data"},
+		{"a.zip", "PK\x03\x04\x14", "has zip data"},
+		{"a", "\x04\x22\x4d\x18\x64", "has lz4 data"},
+		{"a.GZ", pack(t, ".gz", "a\n"), "has gzip data: end its name with .gz"},
+		{"zstd.gz", pack(t, ".zst", "a\n"), "has zstd data: end its name with .zst"},
+		{"text.xz", "BZh9 is text\n", ""},
+	} {
+		path := write(t, dir, tc.name, tc.content)
+		check := func(err error) {
+			if !strings.Contains(text(err), tc.want) || (err == nil) != (tc.want == "") || err != nil && stream.ExitCode(err) != 65 {
+				t.Errorf("%s: error %v, want %q", tc.name, err, tc.want)
+			}
+		}
+		for _, cfg := range []Config{{}, {Shared: true}, {CSV: true}} {
+			r, err := open(t, must(File(path, cfg)), nil)
+			if err == nil {
+				_, _, err = readAll(r)
+			}
+			if tc.want != "" || !cfg.CSV {
+				check(err)
+			}
+		}
+		f := must(os.Open(path))
+		_, err := io.ReadAll(Text(f))
+		check(errors.Join(err, f.Close()))
+	}
+}
