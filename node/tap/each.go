@@ -66,7 +66,7 @@ func (r *eachFile) Next(ctx context.Context) (stream.Out, stream.Position, error
 		if err == nil {
 			r.pass.begins(i)
 			r.pass.ends(i, int64(len(r.body)), crc32.Checksum(r.body, castagnoli()))
-			r.place.inode = progress{left: len(r.names) - 1}.pack()
+			r.place.inode = progress{left: len(r.names) - 1, closed: r.pass.listing.closed}.pack()
 		}
 	}
 	if err != nil {

@@ -379,7 +379,7 @@ func (s *files) take(p []byte) stream.Position {
 	}
 	mark := s.place
 	if s.pass != nil {
-		mark.inode = progress{s.all, len(s.paths) - 1 - s.taken}.pack()
+		mark.inode = progress{s.all, len(s.paths) - 1 - s.taken, s.pass.listing.closed}.pack()
 	}
 	if s.many && s.atEnd() {
 		mark.name, mark.offset, mark.sum = mark.name+"\x00", 0, sum{} // behind it, whatever becomes of it

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"maps"
+	"math"
 	"os"
 	"slices"
 	"sync"
@@ -46,7 +47,7 @@ type listing struct {
 	buckets   [bucketsMax][]found // each sorted by path; a tap that is not shared has all in the first
 	unmatched error               // a pattern names no file
 	unread    map[string]error    // by path: why a file cannot be opened, or a directory cannot be listed
-	blind     bool                // a directory cannot be listed
+	closed    uint8               // how many of these are due to a directory, up to 255: mending them changes no file
 	number    uint64
 	stale     time.Time
 }
@@ -110,9 +111,9 @@ func (t *filesTap) find(log *slog.Logger, l *listing) (files []found, err error)
 	if err != nil {
 		return nil, err
 	}
-	l.unmatched, l.blind = ms.unmatched, len(ms.unlisted) > 0
+	l.unmatched = ms.unmatched
 	for _, e := range ms.unlisted {
-		l.unread[e.Path] = fmt.Errorf("the directory cannot be listed: %w", e.Err)
+		l.leave(e.Path, fmt.Errorf("the directory cannot be listed: %w", e.Err), true)
 	}
 	if len(ms.absent) > 0 && !t.cfg.Watch && l.unmatched == nil {
 		log.Warn("files that braces name are not there", "first", ms.absent[0], "files", len(ms.absent))
@@ -134,8 +135,8 @@ func (t *filesTap) find(log *slog.Logger, l *listing) (files []found, err error)
 				continue
 			}
 		}
-		if err = unreadable(f, info, err); err != nil {
-			l.unread[m.path] = err
+		if why := unreadable(f, info, err); why != nil {
+			l.leave(m.path, why, errors.Is(err, fs.ErrPermission))
 			continue
 		}
 		if !t.apart() {
@@ -147,6 +148,14 @@ func (t *filesTap) find(log *slog.Logger, l *listing) (files []found, err error)
 		l.unmatched = fmt.Errorf("glob %q %w that is to be read", t.partition, errNoMatch)
 	}
 	return files, nil
+}
+
+// leave notes a path that cannot be read. closed says that the cause is a directory.
+func (l *listing) leave(path string, why error, closed bool) {
+	if closed && l.unread[path] == nil && l.closed < math.MaxUint8 {
+		l.closed++
+	}
+	l.unread[path] = why
 }
 
 // passedOver returns why a match is no input; "": it is meant as one. own are the outputs of the pipeline.

@@ -35,13 +35,30 @@ type task struct {
 
 // progress is what the position of a pass has in the place of an inode, where releases without a ledger do not look.
 type progress struct {
-	all  uint32 // CRC-32C of the file before the place
-	left int    // files of the pass behind this one; -1: the position is not of a pass
+	all    uint32 // CRC-32C of the file before the place
+	left   int    // files of the pass behind this one; -1: the position is not of a pass
+	closed uint8  // see listing
 }
 
-func (p progress) pack() uint64 { return uint64(p.all)<<32 | uint64(p.left+1) }
+// leftBits is how many bits hold progress.left: 16 million files.
+const leftBits = 24
 
-func (p *place) progress() progress { return progress{uint32(p.inode >> 32), int(uint32(p.inode)) - 1} }
+func (p progress) pack() uint64 {
+	return uint64(p.all)<<32 | uint64(p.closed)<<leftBits | uint64(p.left+1)
+}
+
+func (p *place) progress() progress {
+	return progress{uint32(p.inode >> 32), int(p.inode&(1<<leftBits-1)) - 1, uint8(p.inode >> leftBits)}
+}
+
+// trusted returns the place of an earlier reader as this pass may use it. If a directory has been opened since, its files seem as old as
+// those that were read. Then no file counts as read by its age, so some are read twice and none is lost.
+func (p *pass) trusted(at place) place {
+	if p.listing.closed < at.progress().closed {
+		at.listed = 0
+	}
+	return at
+}
 
 // survey returns a pass without tasks, and the files that the ledger does not cover. at names the file in or before which an earlier
 // reader of the generation was.

@@ -92,6 +92,7 @@ func (t *filesTap) Ledger(ctx context.Context, partition string, ledger []byte, 
 	if err != nil {
 		return nil, err
 	}
+	from = p.trusted(from)
 	partly := from.offset > 0 && from.progress().left >= 0
 	if partly {
 		p.interrupted(from)
@@ -178,7 +179,7 @@ func (t beyond) open(ctx context.Context, partition string, at stream.Position, 
 		}
 		return t.read(p, place{how: from.how})
 	}
-	named := t.named(from)
+	named := p.trusted(t.named(from))
 	if err := p.plan(ctx, open, &named, anew); err != nil {
 		return nil, err
 	}

@@ -110,7 +110,7 @@ func (p *pass) keepUnseen(loose map[uint64]entry) {
 		unread[keyOf(path)] = true
 	}
 	for key, e := range loose {
-		if _, has := p.ledger.files[key]; !has && (p.listing.blind || unread[key]) {
+		if _, has := p.ledger.files[key]; !has && (p.listing.closed > 0 || unread[key]) {
 			p.ledger.files[key] = e
 		}
 	}
