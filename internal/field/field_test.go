@@ -49,7 +49,9 @@ func TestFind(t *testing.T) {
 // Any text is read without a panic. In a valid object, a quoted name finds what encoding/json does.
 func FuzzFind(f *testing.F) {
 	for _, c := range finds {
-		f.Add(c.path, []byte(c.line))
+		for end := range len(c.line) + 1 {
+			f.Add(c.path[:min(end, len(c.path))], []byte(c.line[:end]))
+		}
 	}
 	f.Fuzz(func(t *testing.T, path string, line []byte) {
 		AppendKey(nil, Parse(path).Find(line))
