@@ -180,6 +180,10 @@ func (f *form) table(text []byte, all []sampled, i int, set spec.Dialect) error 
 		for k := 0; f.legacy && k < len(r.ends); k++ {
 			first.fields[k] = string(r.field(k))
 		}
+		f.padded = len(r.ends) > 1 && !f.legacy
+		for k := 1; k < len(r.ends); k++ {
+			f.padded = f.padded && f.char(r.field(k), 0) == ' '
+		}
 		names, data, f.size, f.header = first.fields, data[1:], first.to, bytes.Clone(text[first.from:first.to])
 	}
 	if k := slices.IndexFunc(all, func(r sampled) bool { return len(r.fields) == width }); k > i && !slices.ContainsFunc(all[k].fields, isValue) {
@@ -187,6 +191,9 @@ func (f *form) table(text []byte, all []sampled, i int, set spec.Dialect) error 
 	}
 	if f.sep != ',' && set.Sep == "" {
 		f.notes = append(f.notes, fmt.Sprintf("fields are separated by %q", f.sep))
+	}
+	if f.padded {
+		f.notes = append(f.notes, "blanks behind a separator are left out")
 	}
 	if i > 0 {
 		f.notes = append(f.notes, fmt.Sprintf("the names are in line %d, and the lines above are left out (skip sets that)", above+1))
@@ -230,7 +237,7 @@ func (f *form) doubt(first sampled, data []sampled, set spec.Dialect) {
 
 // name makes the columns. One without a name is called column_3 by its place, and the second of a name gets _2.
 func (f *form) name(names []string, set spec.Dialect) {
-	taken, counts, fast := make(map[string]bool), make(map[string]int), f.width == 1 && f.decoder == nil && !f.cr && f.quotes == ""
+	taken, counts, fast := make(map[string]bool), make(map[string]int), f.width == 1 && f.decoder == nil && !f.cr && !f.padded && f.quotes == ""
 	for _, name := range names {
 		taken[name] = true
 	}

@@ -41,6 +41,7 @@ var forms = []struct{ name, in, want, set string }{
 		`{"item":"a\nb","city":"Graz","count":"3"} {"item":"café","city":"Nîmes","count":"12"}`, ""},
 	{"CR CR LF", "item,city,count\r\r\nlamp,Graz,3\r\r\ncafé,Nîmes,12\r\r\n", stock, ""},
 	{"mixed line ends", "item,city,count\nlamp,Graz,3\r\ncafé,Nîmes,12\n", stock, ""},
+	{"a blank behind each comma", "item, city, count\nlamp, Graz, 3\ncafé, Nîmes, 12\n", stock, ""},
 	{"tabs", "item\tcity\tcount\nlamp\tGraz\t3\ncafé\tNîmes\t12\n", stock, ""},
 	{"sqlite3: bars", "item|city|count\nlamp|Graz|3\ncafé|Nîmes|12\n", stock, ""},
 	{"sep=;", "sep=;\r\nitem;city;count\r\nlamp;Graz;3\r\ncafé;Nîmes;12\r\n", stock, ""},

@@ -15,6 +15,7 @@ import (
 type syntax struct {
 	sep     byte
 	cr      bool                  // a CR alone ends a line too
+	padded  bool                  // blanks behind a separator are no part of a field
 	quotes  string                // as in spec.Dialect
 	width   int                   // bytes of a character of ASCII: 1, or 2 in UTF-16
 	low     int                   // which of them has its code
@@ -118,6 +119,9 @@ func (s *syntax) split(to *row, text []byte, ended bool) (n int, err error) {
 		open := at
 		for s.sep != ' ' && s.char(text, open) == ' ' {
 			open += s.width
+		}
+		if s.padded && len(to.ends) > 0 {
+			at = open
 		}
 		quoted := s.char(text, open) == '"' && s.quotes != "none"
 		if quoted {
