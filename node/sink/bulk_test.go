@@ -88,7 +88,7 @@ func testBulk(t *testing.T, db *sql.DB, ofID string, open func(table string, col
 	// Each refused line has its own reason, whether the table or the sink refuses it.
 	execSQL(t, db, `DELETE FROM bulk`)
 	lines := counted(rowsMax + 300)
-	lines[200], lines[201], lines[rowsMax+1] = "x", "", "[]"
+	lines[200], lines[201], lines[rowsMax+1] = "x", "{", "[]"
 	for range 2 {
 		err := s.Write(t.Context(), block(lines...), stream.Seen{})
 		failed, _ := errors.AsType[stream.FailedLines](err)

@@ -1,6 +1,8 @@
 package sink
 
 import (
+	"errors"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -34,5 +36,24 @@ func TestMissingIsEstimated(t *testing.T) {
 	got := s.(field.Counter).Missing()
 	if !got[0].Most() || got[1].Most() || got[1].Lines != 3*missingRows || got[1].Near != "json:.B" {
 		t.Errorf("counted %+v", got)
+	}
+}
+
+// An empty line among lines of JSON is neither a row nor a dead letter, also in a block that has one.
+func TestEmptyLinesMakeNoRows(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "x.db")
+	s := SQLite(path, "t", Column{Name: "n", JSON: "n"})
+	defer s.Close()
+	for _, lines := range [][]string{{""}, {"\ufeff", `{"n":1}`, "\r"}} {
+		if err := s.Write(t.Context(), block(lines...), stream.Seen{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	err := s.Write(t.Context(), block("", "x", `{"n":2}`), stream.Seen{})
+	if failed, _ := errors.AsType[stream.FailedLines](err); len(failed) != 1 || failed[0].Index != 1 {
+		t.Errorf("error %v, want one for the second line", err)
+	}
+	if got := selected(t, openSQL(t, "sqlite", path), `SELECT count(*) || ' rows, sum ' || sum(n) FROM t`); got != "2 rows, sum 3" {
+		t.Error(got)
 	}
 }

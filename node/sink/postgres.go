@@ -95,7 +95,7 @@ func (s *postgres) Write(ctx context.Context, rs []stream.Record, seen stream.Se
 }
 
 func (s *postgres) transact(ctx context.Context, apart bool, do func(transaction) error) error {
-	return lookAgain(s.conn != nil, func() error { return s.try(ctx, apart, do) })
+	return lookAgain(s.conn != nil, func() error { return s.try(ctx, apart, s.fields.skipping(do)) })
 }
 
 func (s *postgres) try(ctx context.Context, apart bool, do func(transaction) error) error {

@@ -49,7 +49,8 @@ func (s *postgres) statements(ctx context.Context) (sql statements, err error) {
 		}
 		values, sql.kinds = append(values, value+" AS "+c.quoted()), append(sql.kinds, kind)
 		array("bytea")
-		if s.fields.columns[i].asJSON = kind.isJSON() && c.JSON != ""; !kind.copies {
+		s.fields.columns[i].asJSON, s.fields.columns[i].binary = kind.isJSON() && c.Header == "", kind.name == "bytea"
+		if !kind.copies {
 			sql.copy = ""
 		}
 	}

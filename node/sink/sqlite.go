@@ -77,7 +77,7 @@ func (s *sqliteTable) Write(ctx context.Context, rs []stream.Record, seen stream
 }
 
 func (s *sqliteTable) transact(ctx context.Context, apart bool, do func(transaction) error) error {
-	return lookAgain(s.db != nil, func() error { return s.try(ctx, apart, do) })
+	return lookAgain(s.db != nil, func() error { return s.try(ctx, apart, s.fields.skipping(do)) })
 }
 
 func (s *sqliteTable) try(ctx context.Context, apart bool, do func(transaction) error) error {
