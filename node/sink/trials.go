@@ -236,7 +236,7 @@ func (t *trials) convict(id rowID, why error) {
 
 // stall defers records for which the store may be to blame. Other records may come meanwhile, and show that it is not.
 func (t *trials) stall(rs []stream.Record, why error, began time.Time) error {
-	err := errors.New(why.Error() + "; no other row goes in, so this makes no dead letter")
+	err := errors.New(why.Error() + "; no other row goes in, so the store may be at fault")
 	if stop := t.patience.over(err); stop != nil {
 		return stop
 	}
