@@ -126,7 +126,7 @@ func tapSchema() schema {
 		"glob":      oneOrListOf(textValue).says("The files that match a pattern. ** is any number of directories."),
 		"directory": textValue.says("All files of a directory."),
 		"watch":     trueValue.says("Keeps running, and reads each new file of the glob or the directory."),
-		"csv":       trueValue.says("Reads rows of CSV as JSON objects."),
+		"csv":       anyOf(trueValue, csvSchema()).says("Reads rows of CSV as JSON objects."),
 		"stdin":     trueValue.says("Reads standard input."),
 		"put":       trueValue.says("Takes what weir put brings."),
 		"exec":      listOf(textValue).says("A program and its arguments. The tap reads the lines that it prints."),
@@ -153,6 +153,19 @@ func tapSchema() schema {
 			"partial": trueValue.says("A result is enough, though a part of the job failed."),
 		}).says("Takes the jobs that weir submit brings."),
 	}))
+}
+
+func csvSchema() schema {
+	return objectOf(properties{
+		"sep":      textValue.says("The character between two fields, or tab (default: detected)."),
+		"skip":     numberFrom(0).says("How many lines are above the table."),
+		"encoding": textValue.says("The encoding of a file without a byte order mark, as in windows-1252 (default: UTF-8)."),
+		"names":    listOf(textValue).says("The names of the columns, where no row has them."),
+		"numbers":  listOf(textValue).says("The columns that are numbers instead of strings."),
+		"decimal":  wordOf(",", ".").says("The decimal mark of the columns in numbers (default: a point)."),
+		"quotes":   wordOf("backslash", "none").says("How a quote within quotes is written, or that quotes mean nothing (default: it is doubled)."),
+		"ragged":   wordOf("fill", "skip").says("What becomes of a row with another number of fields (default: it is refused)."),
+	})
 }
 
 func sinkSchema() schema {

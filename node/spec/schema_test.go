@@ -53,7 +53,7 @@ func TestSchemaHasTheKeysOfTheDecoder(t *testing.T) {
 		if found == nil {
 			return nil
 		}
-		return slices.Sorted(slices.Values(strings.Split(strings.Replace(found[1], " or ", ", ", 1), ", ")))
+		return slices.Sorted(slices.Values(regexp.MustCompile(" or |, \\b").Split(found[1], -1)))
 	}
 	var walk func(s shown, place string)
 	walk = func(s shown, place string) {
