@@ -1,9 +1,9 @@
 // Package glob finds files by the patterns of a shell:
 //
-//	*  ?  [a-z]  [!_]  [^_]  [[:digit:]]   within one name
-//	**                                     any number of directories, also none
-//	{a,b}  {01..12}                        one word for each alternative
-//	\*                                     the character itself
+//   - ?  [a-z]  [!_]  [^_]  [[:digit:]]   within one name
+//     **                                     any number of directories, also none
+//     {a,b}  {01..12}                        one word for each alternative
+//     \*                                     the character itself
 //
 // A name that begins with a dot matches only a pattern that does, and ** follows no symbolic links. Patterns and names are bytes, and
 // need not be UTF-8. The package never writes, and has no goroutines.

@@ -71,7 +71,8 @@ func TestQuote(t *testing.T) {
 
 func TestCheck(t *testing.T) {
 	for pattern, want := range map[string]string{
-		"": "empty", "a[": "not closed", `a\`: "backslash", "{a,b**}": "stands alone", "[[:number:]]": "no class [:number:]", "[[=a=]]": "no class",
+		"": "empty", "a[": "not closed", `a\`: "backslash", "{a,b**}": "stands alone", "[[:number:]]": "no class [:number:]",
+		"[[=a=]]":                   "no class",
 		strings.Repeat("{a,b}", 40): "more than 10000 words", "{1..999999999999}": "more than 10000 words", strings.Repeat("{", 99): "64 braces",
 	} {
 		if err := Check(pattern); err == nil || !strings.Contains(err.Error(), want) {
