@@ -53,7 +53,11 @@ func TestSchemaHasTheKeysOfTheDecoder(t *testing.T) {
 		if found == nil {
 			return nil
 		}
-		return slices.Sorted(slices.Values(regexp.MustCompile(" or |, \\b").Split(found[1], -1)))
+		most, last, several := strings.Cut(found[1], " or ")
+		if !several {
+			return []string{most}
+		}
+		return slices.Sorted(slices.Values(append(strings.Split(most, ", "), last)))
 	}
 	var walk func(s shown, place string)
 	walk = func(s shown, place string) {
