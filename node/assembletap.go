@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/glob"
 	"weir/node/job"
 	"weir/node/spec"
 	"weir/node/tap"
@@ -47,9 +48,11 @@ func outputs(r spec.Role) []string {
 	if !strings.Contains(path, "{node}") {
 		return []string{path}
 	}
-	quoted := strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`).Replace(path)
-	paths, _ := filepath.Glob(strings.ReplaceAll(quoted, "{node}", "*")) // it is well formed
-	return paths
+	parts := strings.Split(path, "{node}")
+	for i, part := range parts {
+		parts[i] = glob.Quote(part)
+	}
+	return glob.In("", strings.Join(parts, "*"))
 }
 
 // readsOutput refuses a tap of a file that the pipeline writes, under any name: the sink would empty the file under the tap. It looks
