@@ -34,6 +34,10 @@ type AssembleOptions struct {
 	// Memory is that of each node, in bytes, if all nodes of the pipeline are in this process and have these options; else 0. Taps then
 	// fit their blocks to the input and the machine.
 	Memory int64
+
+	// Together says that the caller's sinks keep the records of each source together, as that of weir mapreduce does. A role of mode
+	// whole then passes on its result to the byte, also if it has several nodes.
+	Together bool
 }
 
 // generatedSize is the default size of a generated line, in bytes.
@@ -153,11 +157,11 @@ func gatherOf(r spec.Role) *stream.Gather {
 	return nil
 }
 
-// exec makes a role of a command that the log has. Its files are gone when the role ends.
+// exec makes a role of a command that the log has. Only weir mapreduce puts one there. Its files are gone when the role ends.
 func (n *Node) exec(p topology.Pipeline, r topology.Role) (Role, error) {
 	made := spec.Role{Sh: r.Sh, Mode: r.Kind, Records: r.Records, OK: spec.DefaultOK(nil, r.Sh), Order: r.Gather == topology.GatherOrder}
 	f := &spec.File{Pipeline: p, Roles: map[string]spec.Role{r.Name: made}}
-	return Assemble(f, p.Name+"/"+r.Name, AssembleOptions{Node: n.self.ID, Log: n.log})
+	return Assemble(f, p.Name+"/"+r.Name, AssembleOptions{Node: n.self.ID, Log: n.log, Together: true})
 }
 
 // process makes a role of a pipeline of registered processors.
@@ -183,6 +187,7 @@ func assembleWhole(f *spec.File, name string, r spec.Role, opt AssembleOptions) 
 		Node: string(opt.Node), Every: r.Every, Zone: zone, Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff).OrDefault(), Log: opt.Log,
 		Tap: tap.Config{Block: r.Records == "block", RecordMax: f.Pipeline.RecordMax, Log: opt.Log},
 	}
+	cfg.Exact, cfg.Beside = toBytes(f, name, opt.Together)
 	if opt.DataDir != "" {
 		cfg.Dir = filepath.Join(opt.DataDir, "whole", f.Pipeline.Name, name)
 	}
@@ -198,6 +203,26 @@ func assembleWhole(f *spec.File, name string, r spec.Role, opt AssembleOptions) 
 		return nil, nil, err
 	}
 	return whole.New(cfg)
+}
+
+// toBytes returns Exact and Beside of a whole.Config: whether only files and stdout get the results of a role, each in one piece, and
+// whether they get several results.
+func toBytes(f *spec.File, name string, together bool) (exact, beside bool) {
+	x, r := f.Pipeline.Index(), f.Roles[name]
+	several := r.Nodes > 1
+	for _, e := range x.In(name) {
+		key, keyed := x.Key(e)
+		several = several || keyed && !key.Gathers()
+	}
+	for _, e := range x.Out(name) {
+		to, known := f.Roles[e.To]
+		writes := to.Sink != nil && (to.Sink.Stdout || to.Sink.File != "") || !known && together
+		key, keyed := x.Key(e)
+		if e.Port == "" && (!writes || to.Nodes > 1 || keyed && !key.Gathers() || x.LossyOf(e) != "" || len(x.In(e.To)) > 1) {
+			return false, false
+		}
+	}
+	return !r.IsTotal() && (together || !several), several || r.Every > 0
 }
 
 // linksMax is how many symbolic links are followed, as in the kernel (path_resolution(7)).

@@ -15,6 +15,7 @@ import (
 	"weir/node/api"
 	"weir/node/sink"
 	"weir/node/spec"
+	"weir/stream"
 	"weir/topology"
 )
 
@@ -29,6 +30,8 @@ type here struct {
 	log    slog.Handler
 	letter func(role, reason string, record []byte) // is told of each record that reaches the role lettersRole; nil: there is no such role
 	show   func(api.Status)                         // is told how it goes
+	input  stream.Tap                               // takes the place of the tap of the file; nil: nothing does
+	output stream.Sink                              // takes the place of a stdout sink, and keeps the records of each source together; nil: nothing does
 	hasty  bool                                     // an interrupt ends it at once, unless a cluster runs it
 	join   string                                   // host:port of a node of the cluster whose nodes run the commands; "": all runs here
 	secret []byte                                   // of that cluster
@@ -41,9 +44,6 @@ const lettersRole = "failures"
 func (h *here) run(cmd *cobra.Command) error {
 	ctx, stop := drainOnSignal(cmd.Context(), false, func() {})
 	defer stop()
-	for _, p := range h.file.Lint() {
-		fmt.Fprintf(cmd.ErrOrStderr(), "weir: %s\n", p)
-	}
 	if h.join != "" {
 		say := func() {
 			slog.New(h.log).Warn("interrupted: the cluster ends the commands; interrupt again to leave at once")
@@ -97,7 +97,7 @@ const memoryLeast = 1 << 20
 
 // node makes the node of that number, from 1. It serves the roles that have so many nodes.
 func (h *here) node(cfg node.Config, number int) (*node.Node, error) {
-	opt := node.AssembleOptions{Node: cfg.ID, DataDir: cfg.DataDir, Log: cfg.Log, Stdin: os.Stdin, Stdout: os.Stdout}
+	opt := node.AssembleOptions{Node: cfg.ID, DataDir: cfg.DataDir, Log: cfg.Log, Stdin: os.Stdin, Stdout: os.Stdout, Together: h.output != nil}
 	if h.join == "" {
 		opt.Memory = cfg.Memory
 	}
@@ -111,6 +111,12 @@ func (h *here) node(cfg node.Config, number int) (*node.Node, error) {
 		}
 		if name == lettersRole && h.letter != nil {
 			role.Sink = sink.DeadLetters(h.letter)
+		}
+		if r := h.file.Roles[name]; r.Tap != nil && h.input != nil {
+			role.Tap, role.Cut = h.input, nil
+		}
+		if r := h.file.Roles[name]; r.Sink != nil && r.Sink.Stdout && h.output != nil {
+			role.Sink = h.output
 		}
 		cfg.Roles = append(cfg.Roles, role)
 	}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -9,10 +10,13 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/filter"
+	"weir/internal/shell"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/spec"
@@ -41,6 +45,7 @@ type mapReduceConfig struct {
 	Maps          []string
 	Reduce        string
 	Key           string   // "": one reducer
+	Sep           string   // between the fields of Key; "": blanks
 	Files         []string // none: stdin
 	Workers       int      // processes of each map at once, and reducers where there is a key
 	Ordered       bool
@@ -54,6 +59,11 @@ type mapReduceConfig struct {
 	LogLevel      slog.Level
 }
 
+// direct reports whether stdin goes to one reducer, and nothing on the way needs lines.
+func (cfg mapReduceConfig) direct() bool {
+	return len(cfg.Files) == 0 && len(cfg.Maps) == 0 && cfg.Key == ""
+}
+
 func newMapReduce() *cobra.Command {
 	cfg := mapReduceConfig{
 		Workers: runtime.NumCPU(), RecordMax: recordMaxDefault, Memory: memoryDefault, LogLevel: slog.LevelWarn,
@@ -64,10 +74,11 @@ func newMapReduce() *cobra.Command {
 		Long: `mapreduce reads lines from the files, or from stdin, and runs them through each --map command in turn.
 Each of these is run by sh -c for a block of lines, in several processes at once, so it must treat each
 line alone. Then the --reduce command runs once. Its stdin is all that the last map printed, in any order,
-or with --ordered in the order of the input. What it prints goes to stdout.
+or with --ordered in the order of the input. What it prints goes to stdout, to the byte. Files are read
+in the order in which they are named.
 
 With --key there are as many reducers as workers, up to 8, and all lines of a key go to one of them. The key is
-field:2, json:user.id or line. What one reducer prints stays together.
+field:2, json:user.id or line. Fields are parted by blanks, or by --sep. What one reducer prints stays together.
 
 A line that a map fails on three times is left out. The end of stderr lists these lines with the reasons, and
 the exit code is 1.`,
@@ -77,6 +88,7 @@ the exit code is 1.`,
 	flags.StringArrayVar(&cfg.Maps, "map", nil, "run blocks of lines through `CMD`; may be given several times")
 	flags.StringVar(&cfg.Reduce, "reduce", "", "run `CMD` once over all that the maps print")
 	flags.StringVar(&cfg.Key, "key", "", "share the lines between several reducers by their `KEY`")
+	flags.StringVar(&cfg.Sep, "sep", "", "the separator of fields for --key field:N, a `TEXT` such as , or \\t (default: blanks)")
 	flags.BoolVar(&cfg.Ordered, "ordered", false, "give the reducer what comes of the lines in the order of the input")
 	flags.IntVarP(&cfg.Workers, "workers", "j", cfg.Workers, "run `NUMBER` processes of each map at once, and with --key as many reducers")
 	flags.BoolVar(&cfg.AllowFailures, "allow-failures", false, "exit with 0 though lines have failed")
@@ -91,6 +103,10 @@ the exit code is 1.`,
 			return &exitError{exitUsage, errors.New("mapreduce needs --reduce: without one, weir pipe does the same")}
 		case cfg.Ordered && cfg.Key != "":
 			return &exitError{exitUsage, errors.New("--ordered and --key: several reducers have no common order, so leave one of both out")}
+		case cfg.Sep != "" && !strings.HasPrefix(cfg.Key, "field:"):
+			return &exitError{exitUsage, errors.New("--sep parts the fields of a key: give --key field:N with it")}
+		case strings.Contains(cfg.Sep, "\n"):
+			return &exitError{exitUsage, errors.New("--sep must be the text between two fields of a line, such as , or \\t")}
 		case cfg.Workers < 1 || cfg.Workers > procsMax:
 			return &exitError{exitUsage, fmt.Errorf("-j %d: choose 1 to %d", cfg.Workers, procsMax)}
 		}
@@ -113,6 +129,9 @@ func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
 	h := &here{file: f, memory: cfg.Memory, log: slog.NewTextHandler(con, &slog.HandlerOptions{Level: cfg.LogLevel}), letter: failed.add}
 	h.join, h.secret, h.show = cfg.Join, cfg.secret, func(api.Status) {}
 	h.hasty = true // a part of the result is of no use
+	if cfg.direct() {
+		h.input = filter.Pieces(os.Stdin, cmp.Or(f.Pipeline.RecordMax, int(recordMaxDefault)))
+	}
 	if con.terminal {
 		var shown time.Time
 		total := tap.Size(f.Roles["input"].Tap)
@@ -126,8 +145,21 @@ func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
 			con.show(p.line(con.columns() - 1))
 		}
 	}
+	var missing []api.Missing
+	show, output := h.show, newTogether()
+	h.output, h.show = output, func(st api.Status) {
+		if p := pipelineOf(st, f.Pipeline.Name); p.State != "" { // a cluster forgets the pipeline at its end
+			missing = p.Missing
+		}
+		show(st)
+	}
+	warnMaps(cmd.ErrOrStderr(), cfg.Maps)
 	err := h.run(cmd)
 	con.show("")
+	if err == nil {
+		err = output.flush()
+	}
+	warnMissing(cmd.ErrOrStderr(), missing)
 	failed.write(cmd.ErrOrStderr())
 	if err == nil && failed.lines > 0 && !cfg.AllowFailures {
 		return &exitError{exitFailed, fmt.Errorf("%s failed, and the result lacks what would have come of them: --allow-failures takes that for success",
@@ -136,13 +168,35 @@ func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
 	return err
 }
 
+// warnMaps warns of each program of the maps that does not treat each line alone, or does not print lines.
+func warnMaps(w io.Writer, maps []string) {
+	for i, command := range maps {
+		for _, c := range shell.Commands(nil, command) {
+			if c.Across || c.Concat {
+				fmt.Fprintf(w, "weir: warning: --map %d runs %s on one block of lines at a time, but %s: move it to --reduce\n",
+					i+1, printable(c.Name), printable(mapFault(c)))
+			}
+		}
+	}
+}
+
+func mapFault(c shell.Command) string {
+	switch {
+	case c.Concat:
+		return "it does not print lines"
+	case c.Doubt:
+		return "it may need all lines (" + c.Why + ")"
+	}
+	return c.Why
+}
+
 // mapReduceFile is the pipeline file that the commands stand for.
 func mapReduceFile(cfg mapReduceConfig) (*spec.File, error) {
 	f := &spec.File{
 		Pipeline: topology.Pipeline{Name: mapReduceName, RecordMax: int(min(cfg.RecordMax, math.MaxInt))},
 		Roles: map[string]spec.Role{
 			"input":  {Tap: &spec.Tap{Stdin: true}},
-			"reduce": {Sh: cfg.Reduce, Mode: topology.KindWhole, Order: cfg.Ordered},
+			"reduce": {Sh: cfg.Reduce, Mode: topology.KindWhole, Order: cfg.Ordered || cfg.direct()},
 			"output": {Sink: &spec.Sink{Stdout: true}},
 		},
 	}
@@ -171,6 +225,9 @@ func mapReduceFile(cfg mapReduceConfig) (*spec.File, error) {
 		if err != nil {
 			return nil, fmt.Errorf("--key: %w", err)
 		}
+		if key.Sep = strings.ReplaceAll(cfg.Sep, `\t`, "\t"); cfg.Sep == "tab" {
+			key.Sep = "\t"
+		}
 		f.Pipeline.Keys = []topology.EdgeKey{{Edge: toReduce, Key: key}}
 		f.Roles["reduce"] = spec.Role{Sh: cfg.Reduce, Mode: topology.KindWhole, Nodes: min(cfg.Workers, reducersMax)}
 	}
@@ -190,7 +247,7 @@ func mapReduceFile(cfg mapReduceConfig) (*spec.File, error) {
 
 // readFiles is the tap of the files. Its blocks are as large as its workers can have them.
 func readFiles(cfg mapReduceConfig) (spec.Role, error) {
-	t, size, last, given := &spec.Tap{}, int64(0), "", make(map[string]bool)
+	t, size, given := &spec.Tap{}, int64(0), make(map[string]bool)
 	for _, name := range cfg.Files {
 		info, err := os.Stat(name)
 		if err != nil {
@@ -206,11 +263,7 @@ func readFiles(cfg mapReduceConfig) (spec.Role, error) {
 		if given[name] { // a glob reads it once
 			return spec.Role{}, fmt.Errorf("%s is given twice: a file is read only once", name)
 		}
-		if cfg.Ordered && name < last { // a glob sorts them
-			return spec.Role{}, fmt.Errorf("--ordered reads files in the order of their paths, so %s would come before %s: "+
-				"bring them by stdin instead, as in cat B A | weir mapreduce --ordered", name, last)
-		}
-		given[name], last, t.Glob = true, name, append(t.Glob, spec.Literal(name))
+		given[name], t.Glob = true, append(t.Glob, spec.Literal(name))
 	}
 	return spec.Role{Tap: t, Block: int(min(size/(blocksEach*int64(cfg.Workers)), blockMax))}, nil
 }

@@ -52,7 +52,7 @@ func Parallel(cfg Config) Step {
 		block := min(max(cfg.Memory/4/int64(cfg.Procs+1)*31/32, 1), tap.BlockBytesMax)
 		cutter := tap.NewCutter(in, tap.Config{RecordMax: cfg.RecordMax, Workers: cfg.Procs, BlockMax: int(block)})
 		cutter.Binary = cfg.Binary
-		s := &segment{cfg: cfg, cutter: cutter, freed: make(chan struct{}, 1), open: make(map[uint64]span)}
+		s := &segment{cfg: cfg, cutter: cutter, freed: make(chan struct{}, 1), blocks: make(map[uint64]span)}
 		var err error
 		if s.first, err = cutter.Next(ctx); err == nil {
 			err = s.run(ctx, out)
@@ -63,12 +63,13 @@ func Parallel(cfg Config) Step {
 			return err
 		}
 		cfg.Log.Info("the rest of the input cannot be cut into blocks: the commands run once over it")
-		return s.once(ctx, out)
+		return s.rest(ctx, out)
 	}}
 }
 
 // segment is one run of a Parallel step, and its tap.
 type segment struct {
+	once
 	cfg    Config
 	cutter *tap.Cutter
 	first  []byte        // the first block, until the tap has given it
@@ -78,9 +79,9 @@ type segment struct {
 	end    func(error)   // stops the node; the first call says what run returns
 	passed int64         // bytes that the sink has written of the block whose turn it is
 
-	mu    sync.Mutex
-	open  map[uint64]span // the blocks that the tap has given and the sink is not done with
-	bytes int64           // of those
+	mu     sync.Mutex
+	blocks map[uint64]span // the blocks that the tap has given and the sink is not done with
+	bytes  int64           // of those
 }
 
 // span says where a block is in the input.
@@ -98,13 +99,12 @@ func (s *segment) run(ctx context.Context, out *os.File) error {
 	p := topology.Pipeline{Name: name, Graph: graph, RecordMax: max(s.cfg.RecordMax, stream.RecordBytesMax), Roles: []topology.Role{
 		{Name: "input", Kind: topology.KindTap}, {Name: "run", Kind: topology.KindGo}, {Name: "write", Kind: topology.KindSink},
 	}}
-	sink := &sink{segment: s, out: out, waiting: make(map[uint64]*output)}
 	n, err := node.New(node.Config{
 		ID: name, Listen: "127.0.0.1:0", Voters: 1, Pipelines: []topology.Pipeline{p}, Memory: s.cfg.Memory, Log: s.cfg.Log,
 		Roles: []node.Role{
 			{Name: "input", Tap: s},
 			{Name: "run", Handler: &handler{segment: s}, Capacity: s.cfg.Procs, Procs: s.cfg.Procs},
-			{Name: "write", Sink: sink},
+			{Name: "write", Sink: &writer{segment: s, out: out, waiting: make(map[uint64]*output)}},
 		},
 	})
 	if err != nil {
@@ -112,10 +112,10 @@ func (s *segment) run(ctx context.Context, out *os.File) error {
 	}
 	running, kill := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer kill(nil)
-	var once sync.Once
+	var first sync.Once
 	var why error
 	s.end = func(err error) {
-		once.Do(func() { why = err })
+		first.Do(func() { why = err })
 		kill(node.ErrKilled) // nothing is left to drain
 	}
 	defer context.AfterFunc(ctx, func() { s.end(context.Cause(ctx)) })()
@@ -127,11 +127,11 @@ func (s *segment) run(ctx context.Context, out *os.File) error {
 	return why
 }
 
-// once runs the commands over the blocks that are still open, and the rest of the input.
-func (s *segment) once(ctx context.Context, out *os.File) error {
+// rest runs the commands over the blocks that are still open, and the rest of the input.
+func (s *segment) rest(ctx context.Context, out *os.File) error {
 	steps := slices.Concat([]Step{{Pure: true, Run: func(ctx context.Context, _, out *os.File) error {
-		for _, seq := range slices.Sorted(maps.Keys(s.open)) {
-			if _, err := out.Write(s.open[seq].body); err != nil {
+		for _, seq := range slices.Sorted(maps.Keys(s.blocks)) {
+			if _, err := out.Write(s.blocks[seq].body); err != nil {
 				return err
 			}
 		}
@@ -150,21 +150,15 @@ func (s *segment) once(ctx context.Context, out *os.File) error {
 // BlockMax is the most bytes of a block, its final newline included.
 func (s *segment) BlockMax() int { return max(tap.BlockBytesMax, s.cfg.RecordMax) + 1 }
 
-// Partitions names the one input.
-func (s *segment) Partitions(context.Context) ([]string, error) { return []string{"stdin"}, nil }
-
-// Open refuses to begin again.
+// Open returns the one reader.
 func (s *segment) Open(context.Context, string, stream.Position) (stream.Reader, error) {
-	if s.seq > 0 {
-		return nil, &stream.ConfigError{Err: errors.New("the tap has started again, but its input cannot be read again: run the commands once more")}
-	}
-	return s, nil
+	return s, s.open()
 }
 
 // Next returns the next block. While one block takes long, only so many later ones are begun, since their outputs have to wait.
 func (s *segment) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	block, err := s.first, error(nil)
-	if s.first = nil; block == nil {
+	if s.first, s.begun = nil, true; block == nil {
 		block, err = s.cutter.Next(ctx)
 	}
 	if err != nil {
@@ -184,7 +178,7 @@ func (s *segment) Next(ctx context.Context) (stream.Out, stream.Position, error)
 		at.body = bytes.Clone(block)
 	}
 	s.mu.Lock()
-	s.open[s.seq] = at
+	s.blocks[s.seq] = at
 	s.bytes += at.bytes
 	s.mu.Unlock()
 	s.seq, s.line = s.seq+1, s.line+lines
@@ -192,10 +186,10 @@ func (s *segment) Next(ctx context.Context) (stream.Out, stream.Position, error)
 }
 
 // await returns when at most so many blocks are open, and these fit into the memory.
-func (s *segment) await(ctx context.Context, blocks int) error {
+func (s *segment) await(ctx context.Context, most int) error {
 	for ctx.Err() == nil {
 		s.mu.Lock()
-		room := len(s.open) <= blocks && (s.bytes <= s.cfg.Memory/2 || len(s.open) <= s.cfg.Procs)
+		room := len(s.blocks) <= most && (s.bytes <= s.cfg.Memory/2 || len(s.blocks) <= s.cfg.Procs)
 		s.mu.Unlock()
 		if room {
 			return nil
@@ -212,23 +206,17 @@ func (s *segment) await(ctx context.Context, blocks int) error {
 func (s *segment) written(seq uint64, failure *Failure) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	at := s.open[seq]
+	at := s.blocks[seq]
 	if failure != nil && s.cfg.Spans {
 		return tap.ErrNoLines
 	} else if failure != nil {
 		return failure.on(at.firstLine, at.lastLine)
 	}
 	s.bytes, s.passed = s.bytes-at.bytes, 0
-	delete(s.open, seq)
+	delete(s.blocks, seq)
 	select {
 	case s.freed <- struct{}{}:
 	default:
 	}
 	return nil
 }
-
-// Done has nothing to do: a record is acked while its output may still wait for its turn.
-func (s *segment) Done(stream.Position, error) {}
-
-// Close leaves the input open.
-func (s *segment) Close() error { return nil }

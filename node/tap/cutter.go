@@ -56,19 +56,26 @@ func (c *Cutter) Next(ctx context.Context) ([]byte, error) {
 	}
 }
 
-// Rest writes all input that no block has had to w. It waits for more only as long as ctx lasts.
+// Read reads input that no block has had, at least a byte unless it returns an error. It waits only as long as ctx lasts.
+func (c *Cutter) Read(ctx context.Context, p []byte) (int, error) {
+	if n := copy(p, c.lines.buf[c.lines.head:]); n > 0 {
+		c.lines.head += n
+		return n, nil
+	}
+	return c.src.read(ctx, p)
+}
+
+// Rest writes all input that no block has had to w.
 func (c *Cutter) Rest(ctx context.Context, w io.Writer) error {
-	buf := make([]byte, readMin)
-	for p := c.lines.buf[c.lines.head:]; ; {
-		if _, err := w.Write(p); err != nil {
-			return err
+	for buf := make([]byte, readMin); ; {
+		n, err := c.Read(ctx, buf)
+		if err == nil {
+			_, err = w.Write(buf[:n])
 		}
-		n, err := c.src.readOnce(ctx, buf)
 		if errors.Is(err, io.EOF) {
 			return nil
 		} else if err != nil {
 			return err
 		}
-		p = buf[:n]
 	}
 }

@@ -161,12 +161,11 @@ func (r *reader) open(ctx context.Context, at stream.Position, cut tap.Config) (
 	if err != nil {
 		return damaged(path, err)
 	}
-	file, err := tap.File(path, cut)
-	if err == nil && known {
+	if known {
 		err = r.sum.check(same)
 	}
 	if err == nil {
-		r.file, err = file.Open(ctx, path, at)
+		r.file, err = r.role.openResult(ctx, path, at, cut)
 	}
 	if err != nil || !known {
 		_ = same.Close() // it was only read

@@ -49,6 +49,11 @@ type Config struct {
 	Tap      tap.Config
 	Log      *slog.Logger // nil = discard
 
+	// Exact says that only sinks which know sink.HeaderUnended take the results, in order. These then get them to the byte.
+	Exact bool
+	// Beside says that other results go to the same sinks. A result of text then ends with a newline, so that no lines are joined.
+	Beside bool
+
 	// Print takes the place of Run for a program within this process. Its stdout is no pipe, which would also stop the clock of
 	// testing/synctest.
 	Print func(ctx context.Context, stdin io.Reader, stdout io.Writer) error

@@ -12,10 +12,10 @@ import (
 	"weir/stream"
 )
 
-// sink writes the output of one block after the other. That of the block whose turn it is passes through, and the others wait here. An
+// writer is the sink. It writes the output of one block after the other. That of the block whose turn it is passes through, and the others wait here. An
 // ordered role would not do: it gets nothing of a block before the commands have ended, so all their output would have to fit into memory.
 // The pieces of a block come in order, since they take one link.
-type sink struct {
+type writer struct {
 	*segment
 	out *os.File
 
@@ -36,10 +36,10 @@ type output struct {
 }
 
 // Load has nothing: no record comes twice.
-func (*sink) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
+func (*writer) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
 
 // Write takes pieces. Its first error ends the run.
-func (s *sink) Write(_ context.Context, rs []stream.Record, _ stream.Seen) error {
+func (s *writer) Write(_ context.Context, rs []stream.Record, _ stream.Seen) error {
 	for i := 0; i < len(rs) && s.broken == nil; i++ {
 		if s.broken = s.take(&rs[i]); s.broken != nil {
 			s.end(s.broken)
@@ -49,7 +49,7 @@ func (s *sink) Write(_ context.Context, rs []stream.Record, _ stream.Seen) error
 }
 
 // take writes or keeps a piece, and then writes all whose turn has come.
-func (s *sink) take(r *stream.Record) error {
+func (s *writer) take(r *stream.Record) error {
 	o := s.waiting[r.ID.Seq]
 	if o == nil {
 		o = new(output)
@@ -87,7 +87,7 @@ func (s *sink) take(r *stream.Record) error {
 }
 
 // advance gives the turn to the next block, and returns what has come of it; nil: nothing has.
-func (s *sink) advance() *output {
+func (s *writer) advance() *output {
 	s.turn, s.begun = s.turn+1, false
 	if s.cfg.Unordered {
 		for seq, o := range s.waiting {
@@ -100,7 +100,7 @@ func (s *sink) advance() *output {
 }
 
 // keep keeps a piece in memory, or in a file without a name if too much is there.
-func (s *sink) keep(o *output, piece []byte) (err error) {
+func (s *writer) keep(o *output, piece []byte) (err error) {
 	o.bytes += int64(len(piece))
 	if o.file == nil && s.held+int64(len(piece)) <= s.cfg.Memory/2 || len(piece) == 0 {
 		o.pieces, s.held = append(o.pieces, bytes.Clone(piece)), s.held+int64(len(piece))
@@ -121,7 +121,7 @@ func (s *sink) keep(o *output, piece []byte) (err error) {
 }
 
 // write writes what was kept of a block.
-func (s *sink) write(o *output) error {
+func (s *writer) write(o *output) error {
 	s.passed += o.bytes
 	for _, piece := range o.pieces {
 		s.held -= int64(len(piece))
@@ -141,7 +141,7 @@ func (s *sink) write(o *output) error {
 }
 
 // Close drops what still waits.
-func (s *sink) Close() error {
+func (s *writer) Close() error {
 	for _, o := range s.waiting {
 		if o.file != nil {
 			_ = o.file.Close() // nobody needs it
