@@ -191,7 +191,7 @@ func TestCSVSays(t *testing.T) {
 		{"a,b\n", "true", "", "has no rows of data"},
 		{"", "true", "", "has no rows of data"},
 		{"a\n1\n", "true", `{"a":"1"}`, "it has one column"},
-		{"PK\x03\x04\x14\x00", "true", "", "x.csv is a workbook or a ZIP archive"},
+		{"PK\x03\x04\x14\x00", "true", "", "save the sheet as CSV"},
 		{`{"a":1,"b":2}` + "\n", "true", "", "x.csv is JSON, not CSV"},
 		{"[\n  {\n    \"a\": 1\n  }\n]\n", "true", "", "x.csv is JSON, not CSV"},
 		{"\xff\xfea\x00\n\x00\x00\xd8\n\x00", "true", "", "line 2 has half a character"},

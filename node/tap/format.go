@@ -72,8 +72,12 @@ func (e *formatError) Error() string {
 	if e.ext != "" {
 		return fmt.Sprintf("%s has %s data: end its name with %s, or read it by tap: {sh: '%s <PATH'}", e.file, e.name, e.ext, e.tool)
 	}
-	return fmt.Sprintf("%s has %s data, and weir decompresses only gzip and zstd: read it by tap: {sh: '%s PATH'}, or set records: file",
+	text := fmt.Sprintf("%s has %s data, and weir decompresses only gzip and zstd: read it by tap: {sh: '%s PATH'}, or set records: file",
 		e.file, e.name, e.tool)
+	if e.name == "zip" {
+		text += "; if it is a workbook, save the sheet as CSV"
+	}
+	return text
 }
 
 // ExitCode is EX_DATAERR of sysexits.h.
