@@ -22,7 +22,7 @@ import (
 // nothing here says which of the results treat each line alone.
 const shellForms = `
 «¦LC_ALL=C ¦env A=b ¦nice ¦command ¦timeout 600 »grep «¦¦-v ¦-i ¦-w ¦-o ¦-a ¦-F ¦-E ¦-x ¦-H »«a¦ab¦7¦'^$'¦.¦'[0-9]$'¦nowhere¦-e a -e 1»
-grep «-c¦-n¦-b¦-m 40¦-A1¦-B 2¦-C1¦-2¦-vc¦-on¦--max-count=3¦-l» «a¦77¦^b¦nowhere»
+grep «-c¦-n¦-b¦-m 40¦-A 1¦-B 2¦-C1¦-2¦-vc¦-on¦--max-count=3¦-l» «a¦77¦^b¦nowhere»
 sed «¦¦-n ¦-E »'«¦¦/a/¦/7/!¦\,b,¦3¦$¦2,90¦/ab/,/7/¦0~7»«s/a/X/«¦g¦2¦p¦I»¦d¦p¦y/ab/ba/¦s/ /\n/g¦s,[,/],;,g¦G¦{s/b*$//;p}¦a more¦i less¦c other»'
 sed «¦-n »'«=¦N;s/\n/ /¦$!N;P;D¦h;G¦x¦n;p¦/77/q¦/a/h;/b/G¦:a;s/aa/a/;ta¦/a/s//b/p¦/^$/d¦/b/b;s/^/+/p»'
 awk «¦¦-F, ¦-v x=2 ¦-v OFS=: »'«¦¦/a/ ¦NF > 2 ¦$1 > 50 ¦NR % 3 ¦/a/,/7/ ¦!s[$1]++ »{ «¦¦x = $1; ¦x = x + 1; ¦if (/b/) x = NF; ¦$2 = "z"; ¦x = $2; sub(/a/, "b", x); ¦x = split($0, a, "a"); »«print¦print x, $1¦print $NF¦printf "%s|%s\n", x, $2¦printf "%s ", $1¦print length($0) / 2¦print; x = NF» }'

@@ -64,7 +64,7 @@ gzip -9
 const wholeCommands = `
 sort | uniq -c | head -3
 grep -vc x
-grep -A1 x
+grep -A 1 x
 grep -2 x
 grep x file
 grep x --max-count=1
