@@ -40,6 +40,8 @@ type lookahead struct {
 const (
 	// pieceMark begins the position behind a piece, and its offset follows. No position of the file tap begins so.
 	pieceMark = "piece"
+	// exitData is the exit code of the error by which the file tap refuses what is no text, such as gzip data or UTF-16.
+	exitData = 65
 	// pieceBytes is the size of a piece, unless record-max is less.
 	pieceBytes = 512 << 10
 	// headBytes is how much of a result tells whether it is binary.
@@ -59,7 +61,7 @@ func (r *role) openResult(ctx context.Context, path string, at stream.Position, 
 	if !r.cfg.Exact && e.at < 0 {
 		return e.lines, err
 	}
-	if _, utf16 := errors.AsType[*tap.EncodingError](err); utf16 {
+	if stream.ExitCode(err) == exitData && len(at) == 0 {
 		e.lines, e.at = nil, max(e.at, 0)
 	} else if err != nil {
 		return nil, err

@@ -21,7 +21,7 @@ func TestExact(t *testing.T) {
 		beside        bool
 	}{
 		{result: ""}, {result: "a\nb\n"}, {result: "a\n\nb"}, {result: "a\n" + long + "\nb\n"}, {result: "a\n" + long}, {result: "\xff\xfea\x00\n\x00"},
-		{result: "a\nb", beside: true, added: "\n"}, {result: long, beside: true, added: "\n"}, {result: "\x00\nb", beside: true},
+		{result: "a\nb", beside: true, added: "\n"}, {result: long, beside: true, added: "\n"}, {result: "\x1f\x8b\x08\x00\nb", beside: true},
 	} {
 		for _, block := range []bool{false, true} {
 			h := begin(t, Config{
