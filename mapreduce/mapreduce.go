@@ -15,11 +15,11 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"runtime"
 	"slices"
 	"strings"
 	"time"
 
+	"weir/internal/platform"
 	"weir/node"
 	"weir/node/sink"
 	"weir/node/tap"
@@ -103,7 +103,7 @@ func (job Job) node(result func(header map[string]string, body []byte)) (*node.N
 	for i, do := range job.Maps {
 		role := fmt.Sprintf("map-%d", i+1)
 		graph.To(role)
-		workers := cmp.Or(job.Workers, runtime.NumCPU())
+		workers := cmp.Or(job.Workers, platform.CPUs())
 		roles = append(roles, node.Role{Name: role, Capacity: workers, HandlerLoops: workers, Handler: handler(do)})
 		kinds = append(kinds, topology.Role{Name: role, Kind: topology.KindGo})
 	}

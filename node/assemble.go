@@ -8,11 +8,11 @@ import (
 	"log/slog"
 	"maps"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"time"
 
+	"weir/internal/platform"
 	"weir/node/job"
 	"weir/node/spec"
 	"weir/node/tap"
@@ -107,7 +107,7 @@ func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 // assembleProgram gives a role the handler that runs its program.
 func assembleProgram(f *spec.File, name string, made *Role, opt AssembleOptions) (err error) {
 	r := f.Roles[name]
-	procs := cmp.Or(r.Procs, runtime.NumCPU())
+	procs := cmp.Or(r.Procs, platform.CPUs())
 	window := procs
 	if r.Mode != topology.KindEach {
 		window *= worker.WindowRecords

@@ -2,8 +2,8 @@ package node
 
 import (
 	"cmp"
-	"runtime"
 
+	"weir/internal/platform"
 	"weir/node/spec"
 	"weir/node/tap"
 	"weir/stream"
@@ -27,7 +27,7 @@ func planBlocks(f *spec.File, name string, opt AssembleOptions) (workers, blockM
 	paced := false
 	for after := range x.Downstream(func(role string) bool { return f.Roles[role].Kind().Reads() }, name) {
 		r := f.Roles[after]
-		each := cmp.Or(r.Procs, runtime.NumCPU())
+		each := cmp.Or(r.Procs, platform.CPUs())
 		if r.HTTP != nil {
 			each = cmp.Or(r.Capacity, stream.CapacityDefault)
 		}

@@ -9,13 +9,13 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"weir/internal/filter"
+	"weir/internal/platform"
 	"weir/internal/shell"
 	"weir/node"
 	"weir/node/api"
@@ -66,7 +66,7 @@ func (cfg mapReduceConfig) direct() bool {
 
 func newMapReduce() *cobra.Command {
 	cfg := mapReduceConfig{
-		Workers: runtime.NumCPU(), RecordMax: recordMaxDefault, Memory: memoryDefault, LogLevel: slog.LevelWarn,
+		Workers: platform.CPUs(), RecordMax: recordMaxDefault, Memory: memoryDefault, LogLevel: slog.LevelWarn,
 	}
 	cmd := &cobra.Command{
 		Use:   "mapreduce --map 'CMD' --reduce 'CMD' [FILE ...]",

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/filter"
+	"weir/internal/platform"
 	"weir/topology"
 )
 
@@ -45,7 +45,7 @@ const procsMax = 4096
 
 func newPipe() *cobra.Command {
 	cfg := pipeConfig{
-		Procs: runtime.NumCPU(), RecordMax: recordMaxDefault, Memory: memoryDefault, LogLevel: slog.LevelWarn,
+		Procs: platform.CPUs(), RecordMax: recordMaxDefault, Memory: memoryDefault, LogLevel: slog.LevelWarn,
 	}
 	cmd := &cobra.Command{
 		Use:   "pipe 'CMD' ['CMD' ...]",

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"runtime"
 	"slices"
 
+	"weir/internal/platform"
 	"weir/node/spec"
 	"weir/topology"
 )
@@ -70,7 +70,7 @@ func onOneNode(f *spec.File) {
 		case r.HTTP != nil:
 			r.Capacity = min(r.Nodes*cmp.Or(r.Capacity, capacityDefault), capacityMax)
 		case (len(r.Exec) > 0 || r.Sh != "") && (r.Mode == topology.KindEach || !keyed):
-			r.Procs = min(r.Nodes*cmp.Or(r.Procs, runtime.NumCPU()), procsMax)
+			r.Procs = min(r.Nodes*cmp.Or(r.Procs, platform.CPUs()), procsMax)
 			r.Capacity = min(r.Nodes*r.Capacity, capacityMax)
 		}
 		r.Nodes, r.Needs = 1, nil

@@ -2,16 +2,16 @@ package pipes
 
 import "weir/internal/platform"
 
-// leasesMax is how many leases all processes of a user have at once. Their pipes hold 24 MiB, of the 64 MiB after which Linux gives
-// each program of that user tiny pipes (pipe-user-pages-soft).
-const leasesMax = 12
+// slots is how many Leases all processes of a user have at once, and how many pipes Grow has enlarged for them. Together these hold
+// 24 MiB, of the 64 MiB after which Linux gives each program of that user tiny pipes (pipe-user-pages-soft).
+const slots = 8
 
-// Lease is the right to enlarge two pipes. A nil Lease enlarges none, which is only slower.
+// Lease is the right to enlarge the two pipes of a process. A nil Lease enlarges none, which is only slower.
 type Lease struct{ release func() }
 
-// Take returns a Lease, or nil if the user's processes have all. Release it when its pipes are closed.
+// Take returns a Lease, or nil if none is free. Release it when its process has ended.
 func Take() *Lease {
-	if release := platform.TakeSlot("weir-pipes", leasesMax); release != nil {
+	if release := platform.TakeSlot("weir-program-pipes", slots); release != nil {
 		return &Lease{release}
 	}
 	return nil

@@ -2,6 +2,8 @@
 package pipes
 
 import (
+	"os"
+	"runtime"
 	"syscall"
 
 	"weir/internal/platform"
@@ -12,10 +14,23 @@ import (
 // gets (/proc/sys/fs/pipe-max-size).
 const Size = 1 << 20
 
-// Grow makes the pipe f hold a large block. If the kernel refuses (pipe-user-pages-soft), the pipe is only slower.
-func Grow(f any) { GrowTo(f, Size) }
+// Grow makes a long-lived pipe hold a large block, unless the user has enough such pipes. Then the pipe is only slower.
+// Its slot is free again when f has been garbage collected.
+func Grow(f any) {
+	file, ok := f.(*os.File)
+	if !ok {
+		return
+	}
+	if info, err := file.Stat(); err != nil || info.Mode()&os.ModeNamedPipe == 0 {
+		return
+	}
+	if release := platform.TakeSlot("weir-stream-pipes", slots); release != nil {
+		runtime.AddCleanup(file, func(release func()) { release() }, release)
+		GrowTo(f, Size)
+	}
+}
 
-// GrowTo is Grow for another size, in bytes.
+// GrowTo makes the pipe f hold so many bytes, without regard to the user's other pipes.
 func GrowTo(f any, size int) {
 	control(f, func(fd uintptr) { platform.GrowPipe(fd, size) })
 }

@@ -65,11 +65,16 @@ func (c *child) run(ctx context.Context, first job) error {
 	defer c.timer.Stop()
 	first = c.add(first)
 
-	cmd.Stdin = writing(func(w io.Writer) { c.write(ctx, w, first) })
+	lease := pipes.Take()
+	defer lease.Release()
+	cmd.Stdin = writing(func(w io.Writer) {
+		lease.Grow(w, pipes.Size)
+		c.write(ctx, w, first)
+	})
 	cmd.Stdout = reading(func(r io.Reader) {
 		defer c.close() // it has to end now
 		defer close(c.ended)
-		pipes.Grow(r)
+		lease.Grow(r, pipes.Size)
 		c.d.read(ctx, r)
 	})
 	cmd.Stderr = c.errs
@@ -93,7 +98,6 @@ func (c *child) run(ctx context.Context, first job) error {
 // write writes job after job until ctx is done or the process has ended; the program's input ends
 // with it.
 func (c *child) write(ctx context.Context, w io.Writer, j job) {
-	pipes.Grow(w)
 	c.mu.Lock()
 	c.stdin = w
 	c.mu.Unlock()

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"weir/node/pipes"
 	"weir/stream"
 )
 
@@ -60,7 +61,9 @@ func (p *program) run(ctx context.Context, r *stream.Record, body []byte, deadli
 	defer p.tails.Put(errs)
 	errs.begin(p.stderr, said.add)
 
-	in := &input{body: body, exact: r.IsFile()}
+	out.lease = pipes.Take()
+	defer out.lease.Release()
+	in := &input{body: body, exact: r.IsFile(), lease: out.lease}
 	cmd := p.command(ctx)
 	cmd.Env = append(headerEnv(p.env, r.Header), "WEIR_ATTEMPT="+strconv.Itoa(r.Attempt))
 	cmd.alone = ofJob(*r)

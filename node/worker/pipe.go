@@ -17,6 +17,7 @@ var newline = []byte{'\n'}
 type input struct {
 	body  []byte
 	exact bool // the body is a file: no newline comes behind it
+	lease *pipes.Lease
 
 	n    atomic.Int64 // bytes written
 	pipe atomic.Value // of io.Writer: the pipe, once there is one
@@ -30,9 +31,9 @@ const pieceBytes = 256 << 10
 func (in *input) WriteTo(w io.Writer) (int64, error) {
 	large := len(in.body) > pipes.Size
 	if large {
-		pipes.GrowTo(w, usualBlock) // the deadline sees no progress in what the pipe holds at the end
+		in.lease.Grow(w, usualBlock) // the deadline sees no progress in what the pipe holds at the end
 	} else {
-		pipes.Grow(w)
+		in.lease.Grow(w, pipes.Size)
 	}
 	in.pipe.Store(w)
 	for rest := in.body; len(rest) > 0; {
@@ -98,11 +99,12 @@ func (f reading) Write([]byte) (int, error) { return 0, errors.ErrUnsupported }
 
 // output is what a program prints, read into one buffer that serves one process after another.
 type output struct {
-	buf  []byte
-	max  int    // bytes it may hold
-	over func() // ends the program, as it prints more
-	full bool   // it did print more
-	cut  error  // the pipe was closed on us before its end
+	lease *pipes.Lease // of the process that prints
+	buf   []byte
+	max   int    // bytes it may hold
+	over  func() // ends the program, as it prints more
+	full  bool   // it did print more
+	cut   error  // the pipe was closed on us before its end
 
 	n atomic.Int64 // bytes read, of this process
 }
@@ -129,7 +131,7 @@ const (
 // ReadFrom is what os/exec uses: it reads until the program, and all it left behind, has
 // closed its standard output.
 func (o *output) ReadFrom(r io.Reader) (int64, error) {
-	pipes.Grow(r)
+	o.lease.Grow(r, pipes.Size)
 	start := len(o.buf)
 	for {
 		if len(o.buf) > o.max {

@@ -30,7 +30,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -38,6 +37,7 @@ import (
 	"syscall"
 	"time"
 
+	"weir/internal/platform"
 	"weir/node/spec"
 	"weir/stream"
 )
@@ -206,7 +206,7 @@ func newProgram(cfg Config) (*program, error) {
 	p.stderr = &limiter{log: log.With("role", cfg.Role)}
 	procs := cfg.Procs
 	if procs == 0 {
-		procs = runtime.NumCPU()
+		procs = platform.CPUs()
 	}
 	p.slots = make(chan struct{}, procs)
 	p.outputs.New = func() any { return new(output) }
