@@ -30,6 +30,8 @@ internal/jq                      <-
 internal/shell                   <-
 internal/glob                    <-
 internal/field                   <-
+internal/jsonl                   <-
+internal/redisconn               <-
 internal/parse                   <-
 internal/aggregate               <- internal/jq
 internal/step                    <- stream, internal/jq, internal/parse, internal/aggregate
@@ -37,8 +39,8 @@ node/spec                        <- topology, internal/address, internal/jq, int
 node/post                        <- stream
 internal/endpoint                <- stream, node/post, internal/address
 node/pipes                       <- internal/platform
-node/worker, node/tap            <- stream, node/spec, node/post, node/pipes, internal/platform, internal/endpoint
-node/sink                        <- stream, node/spec, node/post, node/pipes, internal/platform, internal/endpoint, internal/jq
+node/worker, node/tap            <- stream, internal/parse, internal/redisconn, node/spec, node/post, node/pipes, internal/platform, internal/endpoint
+node/sink                        <- stream, internal/redisconn, node/spec, node/post, node/pipes, internal/platform, internal/endpoint, internal/jq
 node/bench                       <- stream
 node/store                       <-
 node/servertest                  <- internal/tier, internal/platform
@@ -60,18 +62,22 @@ node/processor                   <- topology, stream, consensus, node/api, node/
 node/letters                     <- topology, stream, consensus, node/api, node/dead, node/job, node/names, node/peers, node/runner
 node/admin                       <- topology, stream, gossip, consensus, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/processor, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/endpoint, internal/platform
 node                             <- all of the above
-mapreduce                        <- topology, stream, node, node/sink, node/tap
+internal/filter                  <- topology, stream, node, node/pipes, node/sink, node/tap, node/worker
+mapreduce                        <- internal/platform, topology, stream, node, node/sink, node/tap
 sim/draw                         <-
 sim/fault                        <- stream, node/sink, sim/draw
 sim/check                        <- topology
 sim/load                         <- topology, stream, node, node/dead, node/sink, node/whole, sim/draw, sim/fault, sim/check
 sim                              <- topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load
-internal/cli                     <- topology, node, node/*, sim, sim/check, internal/platform
+internal/cli                     <- topology, stream, internal/filter, node, node/*, sim, sim/check, internal/platform
 cmd/weir, cmd/node               <- internal/cli
 internal/compat                  <-
 examples/library                 <- topology, stream, node, node/tap, node/sink
 examples/users, bench            <-
 `
+
+// leaves are the rooms that every room may import. They only work on text, and import no other room.
+var leaves = []string{"internal/field", "internal/glob", "internal/jsonl", "internal/shell"}
 
 // modules says which rooms may import which module: "Each heavy one has one room, so replacing
 // it touches one package." A module that is not here needs a row and a reason.
@@ -91,7 +97,7 @@ golang.org/x/text               <- node/tap, node/spec
 github.com/spf13/cobra          <- internal/cli
 github.com/spf13/pflag          <- internal/cli
 github.com/jackc/pgx            <- node/sink
-github.com/redis/rueidis        <- node/sink, node/tap, node/servertest
+github.com/redis/rueidis        <- internal/redisconn, node/sink, node/tap, node/servertest
 modernc.org/sqlite              <- node/sink
 github.com/zeebo/xxh3 <- stream, stream/wire, node, node/runner, node/worker
 github.com/tidwall/gjson <- stream, internal/address, node/worker
@@ -107,6 +113,7 @@ github.com/getkin/kin-openapi   <- tests
 github.com/google/go-cmp        <- tests
 github.com/hashicorp/go-metrics <- tests
 github.com/rogpeppe/go-internal <- tests
+github.com/santhosh-tekuri      <- tests
 go.uber.org/goleak              <- tests
 pgregory.net/rapid              <- tests
 `
@@ -129,7 +136,7 @@ func TestRooms(t *testing.T) {
 		}
 		for _, imp := range f.imports {
 			if own, ok := strings.CutPrefix(imp, "weir/"); ok {
-				if own != f.room && !f.test && !slices.Contains(allowed, own) {
+				if own != f.room && !f.test && !slices.Contains(allowed, own) && !slices.Contains(leaves, own) {
 					t.Errorf("%s imports %s: %s may import only %q", f.path, own, f.room, allowed)
 				}
 				continue

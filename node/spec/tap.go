@@ -68,10 +68,7 @@ func (d *decoder) tap(n yamlNode) (*Tap, error) {
 			return err
 		},
 		"jobs": func(_, v yamlNode) (err error) { t.Jobs, err = d.jobs(v); return err },
-		"put": func(_, v yamlNode) error {
-			t.Put = true
-			return d.yes(v, "put")
-		},
+		"put":  func(_, v yamlNode) error { t.Put = true; return d.yes(v, "put") },
 	})
 	switch {
 	case err != nil:
