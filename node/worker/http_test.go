@@ -103,7 +103,7 @@ func TestHTTP(t *testing.T) {
 	id := strings.Repeat("000000000000000a", 5)
 	for in, want := range map[string]string{
 		"empty": "", "newline": `""`, "lines": `"a\nb\n"`, "created": `"new"`,
-		"":     `"POST /in?x=1 application/json \"\" ` + id + ` 2 me secret"`,
+		"":     "", // an empty line is no JSON, so it makes no request
 		"\xff": `"POST /in?x=1 application/json \"\\xff\" ` + id + ` 2 me secret"`,
 	} {
 		r := record(in)
