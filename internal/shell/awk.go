@@ -27,6 +27,7 @@ func awk(c *Command) {
 	if !c.reads(files) {
 		return
 	}
+	c.stops = true // as at a division by zero
 	p := awkProgram{c: c, tokens: awkTokens(g.operands[0]), fresh: [][]string{nil}}
 	for _, setting := range settings {
 		name, _, _ := strings.Cut(setting, "=")

@@ -155,6 +155,8 @@ gzip -d
 tee out
 base64
 sha256sum
+sqlite3 db
+xzgrep x
 `
 
 const unknownCommands = `
@@ -174,6 +176,7 @@ func TestStages(t *testing.T) {
 		"sort 2>/dev/null | cat | grep x":             `"sort 2>/dev/null" 2 [] | "cat | grep x" 1 [1]`,
 		"gzip | cut -b1":                              `"gzip" 2 [] | "cut -b1" 1 []`,
 		"cat | jq -c . | cat":                         `"cat" 1 [] | "jq -c ." 1 [] | "cat" 1 []`,
+		"awk 1/NF | cat":                              `"awk 1/NF" 1 [] | "cat" 1 []`,
 		"jq . | jq .a":                                `"jq ." 1 [] | "jq .a" 2 []`,
 	} {
 		stages, err := Stages(command)

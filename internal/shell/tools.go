@@ -21,7 +21,7 @@ func toolNamed(name string) func(*Command) {
 		return grep
 	case "rg":
 		return ripgrep
-	case "zgrep", "zegrep", "zfgrep":
+	case "zgrep", "zegrep", "zfgrep", "bzgrep", "xzgrep", "zstdgrep":
 		return func(c *Command) { c.OK = []int{1}; c.doubt("may read compressed input") }
 	case "sed":
 		return sed
@@ -82,7 +82,8 @@ var wholeTools = []struct {
 	{(*Command).whole, "reads one compressed stream", "gunzip zcat gzcat unpigz unzstd zstdcat unxz xzcat bunzip2 bzcat unlz4 lz4cat lzcat funzip"},
 	{(*Command).whole, "writes one compressed stream", "lz4 lzma lzip lzop brotli compress"},
 	{(*Command).doubt, "may keep state across lines", "col colrm colcrt ul look more less pv bc dc m4 ed dos2unix unix2dos recode " +
-		"mlr yq xmllint csvcut csvgrep csvsort csvstat csvlook xsv qsv"},
+		"mlr yq xmllint csvcut csvgrep csvsort csvstat csvlook csvjson csvformat csvjoin csvsql in2csv csvtk xsv qsv " +
+		"sqlite3 duckdb gron dasel xmlstarlet xsltproc pandoc groff nroff deroff"},
 	{(*Command).apart, "does not filter lines", "echo printf seq yes true false : test [ read exit return break continue eval set cd " +
 		"export unset ulimit umask trap wait shift sleep date expr ls dir vdir find du df stat pwd printenv id whoami groups logname " +
 		"who users uname arch hostname hostid nproc tty stty basename dirname realpath readlink pathchk dircolors mktemp mkdir " +
