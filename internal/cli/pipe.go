@@ -57,7 +57,8 @@ of lines in several processes at once. One that needs the whole stream, as sort,
 runs once. A program that weir does not know runs in parallel: give --whole if it must see all lines.
 --explain shows which is which, and numbers the commands for --whole and --each.
 
-If a command fails, pipe exits with its code. A grep that finds nothing is no failure, except with -q.`,
+If a command fails, pipe names its exit code and exits with 1.
+A grep that finds nothing is no failure, except with -q.`,
 		Example: `  weir pipe 'grep -v ^#' 'tr a-z A-Z' <hosts
   weir pipe 'jq -r .user | sort | uniq -c' <events.jsonl`,
 		Args: func(_ *cobra.Command, args []string) error {

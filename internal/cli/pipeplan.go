@@ -42,7 +42,9 @@ func planPipe(cfg pipeConfig) (plan []segment, err error) {
 	}
 	lines := false // the last stage prints whole lines for each block, so the next one can take these as its block
 	for _, st := range stages {
-		if !lines || st.Scope == shell.Whole {
+		// An unknown program may have side effects, so it gets no block that an upstream command has emptied. Nor may it or a
+		// compressor be among the commands that start again where a value of JSON spans blocks.
+		if !lines || st.Scope != shell.Each || st.Concat && plan[len(plan)-1].json() {
 			plan = append(plan, segment{})
 		}
 		last := &plan[len(plan)-1]
@@ -128,6 +130,9 @@ func (s segment) step(cfg pipeConfig, log *slog.Logger) (filter.Step, error) {
 		once, err := filter.Once(worker.Config{
 			Sh: st.Text, OK: st.OK, Pipeline: pipeName, Node: pipeName, Role: cmp.Or(st.Name, "command"), Log: log,
 		})
+		if st.Piped {
+			once = filter.Piped(once)
+		}
 		if err != nil || s.whole() {
 			return once, err
 		}

@@ -16,6 +16,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 
 	"weir/node/pipes"
 	"weir/node/tap"
@@ -93,8 +94,20 @@ func Once(cfg worker.Config) (Step, error) {
 		if exit.Code < 0 {
 			return &Failure{Code: exitSignal + int(exit.Signal), Reason: exit.Error()}
 		}
-		return &Failure{Code: exit.Code, Reason: exit.Error()}
+		return &Failure{Code: exit.Code, Reason: exit.Error(), silent: exit.Last == ""}
 	}}, err
+}
+
+// Piped returns a step of Once for which exit code 1 without a message is no failure. That is how diff and programs like grep give a
+// result, and a shell ignores it before a |.
+func Piped(once Step) Step {
+	return Step{Run: func(ctx context.Context, in, out *os.File) error {
+		err := once.Run(ctx, in, out)
+		if f, ok := errors.AsType[*Failure](err); ok && f.Code == exitFailed && f.silent {
+			return nil
+		}
+		return err
+	}}
 }
 
 // Copy returns a step that passes its input on. A command runs in a process group of its own, so it needs one to read a terminal.
@@ -106,21 +119,30 @@ func Copy() Step {
 
 // Exit codes that mean something to a shell, or by sysexits.h.
 const (
+	exitFailed   = 1
 	exitData     = 65
 	exitTempfail = 75
 	exitSignal   = 128 // and the number of the signal
+	exitNoReader = exitSignal + int(syscall.SIGPIPE)
 )
 
 // Failure says that a command has failed.
 type Failure struct {
 	Code   int // as a shell has it in $?
 	Reason string
+
+	silent bool // it wrote nothing to stderr
 }
 
 func (f *Failure) Error() string { return f.Reason }
 
-// ExitCode is that of the command.
-func (f *Failure) ExitCode() int { return f.Code }
+// ExitCode is that of weir. It is the command's only where both mean the same by it.
+func (f *Failure) ExitCode() int {
+	if f.Code == exitData || f.Code == exitNoReader {
+		return f.Code
+	}
+	return exitFailed
+}
 
 // on adds which lines of its input the command had. The numbers in its own message count from the first of them.
 func (f *Failure) on(first, last int64) *Failure {

@@ -62,6 +62,10 @@ func Parallel(cfg Config) Step {
 		if !errors.Is(err, tap.ErrNoLines) {
 			return err
 		}
+		if len(s.blocks) > 0 {
+			cfg.Log.Warn("a block has failed, perhaps since a value spans lines: the commands run once over the rest of the input, " +
+				"and only the errors that they repeat are real")
+		}
 		cfg.Log.Info("the rest of the input cannot be cut into blocks: the commands run once over it")
 		return s.rest(ctx, out)
 	}}
