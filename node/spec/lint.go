@@ -130,6 +130,12 @@ func (f *flow) lintAcross(name string) (texts []string) {
 			return []string{fmt.Sprintf("overwrites %s for each batch of lines, so only the last batch stays: append, as >> and "+
 				"tee -a do, or write sink: {file: %s}", file, file)}
 		}
+		for _, c := range shell.Commands(r.Sink.Exec, r.Sink.Sh) {
+			if c.Across && !c.Doubt && c.Name != "dd" { // It appends, or it would have overwritten.
+				return []string{fmt.Sprintf("runs %s for each batch of lines, not for all of them (%s): move it to a role of "+
+					"mode: whole upstream", c.Name, c.Why)}
+			}
+		}
 		return nil
 	}
 	if f.onlyFiles(name) || r.Mode == topology.KindWhole {
