@@ -76,8 +76,10 @@ func (d *decoder) tap(n yamlNode) (*Tap, error) {
 		err = d.fail(followAt, "tap has follow, which goes with file")
 	case t.Watch && len(t.Glob) == 0:
 		err = d.fail(watchAt, "tap has watch, which goes with glob and directory: for one file that grows there is follow")
-	case t.CSV && (t.Follow || t.Generate != nil || t.HTTP != nil || t.Redis != nil):
-		err = d.fail(csvAt, "tap has csv, which goes with file, glob, directory, stdin, exec, sh and put, and not with follow")
+	case t.CSV && t.Follow:
+		err = d.fail(csvAt, "tap has csv, which does not go with follow: read a file that grows by {sh: 'tail -n +1 -f PATH', csv: true}")
+	case t.CSV && (t.Generate != nil || t.HTTP != nil || t.Redis != nil):
+		err = d.fail(csvAt, "tap has csv, which goes with file, glob, directory, stdin, exec, sh and put")
 	}
 	return &t, err
 }

@@ -159,6 +159,9 @@ func (r *rows) detect(ctx context.Context) error {
 		r.waits = time.Now()
 	}
 	if f.sure || time.Since(r.waits) >= patience {
+		if f.unclear != "" && !f.legacy {
+			return &RowError{Why: f.unclear}
+		}
 		r.begin(f)
 		return nil
 	}

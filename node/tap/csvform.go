@@ -22,12 +22,13 @@ type form struct {
 	least   int // fields of a row: up to the last one with a name
 	most    int // fields of a row: those behind the columns are empty
 
-	header []byte   // the row of the names, as the file has it; nil: there is none
-	notes  []string // what is unusual
-	doubts []string // what may be misread, each with the setting that helps
-	other  *int     // the lines above another row that may have the names
-	rows   int      // of data, in the sample
-	sure   bool     // more rows would hardly tell anything else
+	header  []byte   // the row of the names, as the file has it; nil: there is none
+	notes   []string // what is unusual
+	doubts  []string // what may be misread, each with the setting that helps
+	unclear string   // why the file is refused until a setting says how to read it, as the rest of a sentence; "": it is not
+	other   *int     // the lines above another row that may have the names
+	rows    int      // of data, in the sample
+	sure    bool     // more rows would hardly tell anything else
 
 	keys    [][]byte // for appendRow; nil: it cannot read this file
 	special [256]bool
@@ -157,6 +158,9 @@ func (f *form) read(text []byte, ended bool, set spec.Dialect) error {
 		at, line = min(at+max(n, f.width), len(text)), line+min(n, 1)
 	}
 	all, i := f.guess(text, at, ended, seps, titles)
+	if i > 0 && len(seps) > 1 && (f.sep == ';' || f.sep == '|') {
+		all, i = f.titleOrColumn(text, at, ended, all, i, set)
+	}
 	if f.size = at; len(all) > 0 {
 		err = f.table(text, all, i, set)
 	}
@@ -204,35 +208,18 @@ func (f *form) table(text []byte, all []sampled, i int, set spec.Dialect) error 
 		f.most = max(f.most, width)
 	}
 	f.sure = len(all) == sampleRows || first.filled > 1 && agreement(data, first.filled) == len(data)
-	f.doubt(first, data, set)
+	next := above
+	if len(data) > 0 {
+		next = f.lines(text[:data[0].from])
+	}
+	f.doubt(first, data, above, next, set)
+	f.sure = f.sure && (f.unclear == "" || len(all) == sampleRows) // a preamble looks like a table without names
 	for _, name := range set.Numbers {
 		if !slices.ContainsFunc(f.columns, func(c column) bool { return c.name == name }) && len(data) > 0 {
 			return &RowError{Why: fmt.Sprintf("has no column %q, which numbers names: it has %.300s", name, strings.Join(names, ", "))}
 		}
 	}
 	return nil
-}
-
-// doubt notes what may be misread.
-func (f *form) doubt(first sampled, data []sampled, set spec.Dialect) {
-	if set.Names != nil {
-		return
-	}
-	if len(first.fields) == 1 && set.Sep == "" {
-		other := set
-		other.Sep = ","
-		if k := strings.IndexAny(first.fields[0], ";\t|:^~\x01\x1f "); k >= 0 {
-			other.Sep = first.fields[0][k : k+1]
-		}
-		f.doubts = append(f.doubts, fmt.Sprintf("it has one column: if it has more, name the separator, as in %s", other))
-	}
-	alike := set.Skip == nil && len(data) > 0 && slices.ContainsFunc(first.fields, isValue)
-	if alike && (data[0].spaced || slices.EqualFunc(first.fields, data[0].fields, func(a, b string) bool { return isValue(a) == isValue(b) })) {
-		for k := range first.fields {
-			set.Names = append(set.Names, fmt.Sprint("c", k+1))
-		}
-		f.doubts = append(f.doubts, fmt.Sprintf("its names look like values: if no row has names, write %s; if a later one has, set skip", set))
-	}
 }
 
 // name makes the columns. One without a name is called column_3 by its place, and the second of a name gets _2.

@@ -111,6 +111,17 @@ var forms = []struct{ name, in, want, set string }{
 	{"one column with an empty cell", "mail\na@b.c\n\nd@e.f\n\n", `{"mail":"a@b.c"} {"mail":""} {"mail":"d@e.f"}`, ""},
 	{"one column with decimal commas", "price\n1,5\n2,5\n", `{"price":"1,5"} {"price":"2,5"}`, "{sep: ';'}"},
 	{"one column of names", "name\nLee, Ann\nRoe, Bob\n", `{"name":"Lee, Ann"} {"name":"Roe, Bob"}`, "{sep: ';'}"},
+	{"one column of lists", "tags\nred|green|blue\nred|teal|pink\n", `{"tags":"red|green|blue"} {"tags":"red|teal|pink"}`, ""},
+	{"one column with some semicolons", "user agent\nA(X;Y)\nB(Z;W)\ncurl\nwget\n",
+		`{"user agent":"A(X;Y)"} {"user agent":"B(Z;W)"} {"user agent":"curl"} {"user agent":"wget"}`, ""},
+	{"one column with semicolons", "full name\nLee;Ann\nRoe;Bob\n", `{"full name":"Lee;Ann"} {"full name":"Roe;Bob"}`, "{sep: ','}"},
+	{"a title above semicolons and text", "Stock in March\nitem;city\nlamp;Graz\ndesk;Linz\n",
+		`{"item":"lamp","city":"Graz"} {"item":"desk","city":"Linz"}`, "{skip: 1}"},
+	{"a title above semicolons", "Stock\nitem;city;count\nlamp;Graz;3\ncafé;Nîmes;12\n", stock, ""},
+	{"pandas: a series", ",value\ntop,a\nfreq,3\n", `{"column_1":"top","value":"a"} {"column_1":"freq","value":"3"}`, ""},
+	{"pandas: numbers as names", "0,1\n5,7\n6,8\n", `{"0":"5","1":"7"} {"0":"6","1":"8"}`, ""},
+	{"months as names", "city,2024-01\nGraz,1\nLinz,3\n", `{"city":"Graz","2024-01":"1"} {"city":"Linz","2024-01":"3"}`, ""},
+	{"sizes as names", "city,10,20\nGraz,1,2\n", `{"city":"Graz","10":"1","20":"2"}`, "{skip: 0}"},
 	{"colons", "item:city:count\nlamp:Graz:3\ncafé:Nîmes:12\n", stock, "{sep: ':'}"},
 	{"no names", "lamp,Graz,3\ncafé,Nîmes,12\n",
 		`{"c1":"lamp","c2":"Graz","c3":"3"} {"c1":"café","c2":"Nîmes","c3":"12"}`, "{names: [c1, c2, c3]}"},
@@ -150,15 +161,15 @@ func readCSV(t *testing.T, tp stream.Tap, at stream.Position) (string, []stream.
 	return strings.ReplaceAll(strings.TrimSpace(string(joined(bodies))), "\n", " "), marks, err
 }
 
-// Each form is read right, or a message names the setting with which it is. That holds for files, for pipes and behind a position.
+// Each form is read right, or an error names the setting with which it is. That holds for files, for pipes and behind a position.
 func TestCSVForms(t *testing.T) {
 	for _, tc := range forms {
 		t.Run(tc.name, func(t *testing.T) {
 			path := write(t, t.TempDir(), "x.csv", tc.in)
-			cfg, log := csvConfig(t, "true")
+			cfg, _ := csvConfig(t, "true")
 			if tc.set != "" {
 				_, _, err := readCSV(t, must(File(path, cfg)), nil)
-				said, key := text(err)+log.String(), strings.Trim(strings.Fields(tc.set)[0], "{:")
+				said, key := text(err), strings.Trim(strings.Fields(tc.set)[0], "{:")
 				if !strings.Contains(said, "csv: "+tc.set) && !strings.Contains(said, "{encoding: windows-1252}") && !strings.Contains(said, "set "+key) {
 					t.Errorf("it says %q, without %s", said, tc.set)
 				}

@@ -95,14 +95,24 @@ func namesRow(all []sampled) int {
 	return 0
 }
 
+// aboveValues reports whether a field of the first row has a value below it.
+func aboveValues(all []sampled) bool {
+	for k := 0; len(all) > 1 && k < min(len(all[0].fields), len(all[1].fields)); k++ {
+		if all[0].fields[k] != "" && isValue(all[1].fields[k]) {
+			return true
+		}
+	}
+	return false
+}
+
 // belowTitles reports whether row i has names, and the rows above it are titles or comments.
 func belowTitles(all []sampled, i int) bool {
-	r, contrast := all[i], false // contrast: a name has a value below it
+	r, contrast := all[i], aboveValues(all[i:])
 	if r.wrong || slices.ContainsFunc(r.fields, isValue) {
 		return false
 	}
-	for k := 0; i+1 < len(all) && k < min(len(r.fields), len(all[i+1].fields)); k++ {
-		contrast = contrast || r.fields[k] != "" && isValue(all[i+1].fields[k])
+	if top := all[0]; !r.spaced && !all[1].spaced && len(top.fields) == len(r.fields) && top.fields[0] == "" && top.filled == len(r.fields)-1 {
+		return false // pandas and R give the column of the index no name
 	}
 	most, phrase := 0, false // of the rows above that are no comments: the most fields that one fills, and whether one has several words
 	for _, above := range all[:i] {

@@ -62,6 +62,19 @@ func refuseFormat(f *os.File) error {
 	return nil
 }
 
+// checkText refuses a partition that begins with what is no text in lines. It serves the inputs in which nobody can look ahead.
+func (r *reader) checkText(head []byte) error {
+	if inUTF16(head) {
+		name, _ := r.src.at()
+		return &EncodingError{name}
+	}
+	if format := formatOf(head); format != nil {
+		name, _ := r.src.at()
+		return shapeError{fmt.Errorf("%s has %s data, not lines: decompress it first, as with %s", name, format.name, format.tool)}
+	}
+	return nil
+}
+
 // formatError says that a file is in a format that the tap does not decompress, or not under this name (exit 65).
 type formatError struct {
 	file string

@@ -42,3 +42,10 @@ func TestFormats(t *testing.T) {
 		check(errors.Join(err, f.Close()))
 	}
 }
+
+func TestFormatOfAPipe(t *testing.T) {
+	_, _, err := readAll(must(open(t, must(Stdin(strings.NewReader(pack(t, ".gz", "a\n")), Config{})), nil)))
+	if text(err) != "stdin has gzip data, not lines: decompress it first, as with gzip -dc" || stream.ExitCode(err) != 65 {
+		t.Errorf("error %v", err)
+	}
+}

@@ -7,7 +7,7 @@ import (
 	"weir/internal/jsonl"
 )
 
-// shapeError says that an input is JSON in a form of which no line is a document. Reading again does not help (exit 65).
+// shapeError says that an input is in a form that cannot be cut into its records. Reading again does not help (exit 65).
 type shapeError struct{ error }
 
 // ExitCode is EX_DATAERR of sysexits.h.

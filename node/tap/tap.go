@@ -206,9 +206,10 @@ func (c Config) cutter(src source, r rule, before int64) stream.Reader {
 func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	for {
 		pending := r.buf[r.head:]
-		if r.before == 0 && inUTF16(pending) {
-			name, _ := r.src.at()
-			return stream.Out{}, nil, &EncodingError{name}
+		if r.before == 0 {
+			if err := r.checkText(pending); err != nil {
+				return stream.Out{}, nil, err
+			}
 		}
 		if err := r.checkJSON(pending); err != nil {
 			return stream.Out{}, nil, err
