@@ -21,7 +21,7 @@ import (
 // with `**` for any number of directories. The tap looks for the files when it is opened. It is an error if a pattern matches none,
 // unless they are watched.
 //
-// It skips the outputs of the pipeline, and what could block for ever: named pipes and devices that only a wildcard names. A file that
+// It skips the outputs of the pipeline, and the directories, named pipes, sockets and devices that only a wildcard names. A file that
 // cannot be opened is logged and left for a later run, and the status counts it.
 func Glob(patterns []string, cfg Config) (stream.Tap, error) {
 	if err := cfg.Validate(); err != nil {
@@ -37,7 +37,7 @@ func Glob(patterns []string, cfg Config) (stream.Tap, error) {
 		}
 		bases = append(bases, baseOf(p))
 	}
-	name := strings.Join(patterns, " ")
+	name := bareBraces.Replace(strings.Join(patterns, " "))
 	if len(name) > nameBytesMax {
 		name = fmt.Sprintf("%s and %d more, %08x", patterns[0], len(patterns)-1, crc32.ChecksumIEEE([]byte(name)))
 	}
@@ -46,6 +46,9 @@ func Glob(patterns []string, cfg Config) (stream.Tap, error) {
 		scope: scope{cfg.Shared, true}, cfg: cfg, partition: glob.Text(name), patterns: patterns, bases: bases, shelf: shelf{dir: cfg.LedgerDir},
 	}, nil
 }
+
+// bareBraces writes a pattern as the first releases named its partition: they had no need to escape a brace.
+var bareBraces = strings.NewReplacer(`\\`, `\\`, `\{`, `{`)
 
 // nameBytesMax is the longest list of patterns that names a partition, in bytes. The log has the name in each checkpoint.
 const nameBytesMax = 1 << 10

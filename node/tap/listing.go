@@ -164,9 +164,11 @@ func (t *filesTap) passedOver(m match, info os.FileInfo, own []os.FileInfo) stri
 	case slices.ContainsFunc(own, func(o os.FileInfo) bool { return os.SameFile(o, info) }):
 		return "the pipeline writes it"
 	case mode.IsRegular():
-	case t.cfg.Watch, mode&fs.ModeSocket != 0 && m.any:
+	case t.cfg.Watch, !m.named && mode&fs.ModeSocket != 0:
 		return "it is no regular file"
-	case !m.named && mode&(fs.ModeDir|fs.ModeSocket) == 0:
+	case !m.named && mode.IsDir():
+		return "it is a directory: add /* to read its files"
+	case !m.named:
 		return "it is no regular file: name it without a pattern to have it read"
 	}
 	return ""

@@ -29,8 +29,8 @@ func TestUnreadableFiles(t *testing.T) {
 			}
 		}
 		r.must(errors.Join(os.Symlink("target", dir+"/b.txt"), os.Symlink("c.txt", dir+"/c.txt"), os.Mkdir(dir+"/d.txt", 0o700)))
-		run("a e", 3)
-		run("", 3)
+		run("a e", 2) // the directory is no input
+		run("", 2)
 		write(t, dir, "target", "b")
 		r.must(errors.Join(os.Remove(dir+"/c.txt"), os.Remove(dir+"/d.txt")))
 		run("b", 0)
@@ -119,5 +119,13 @@ func TestPathsAreBytes(t *testing.T) {
 			}
 			r.must(must(tp.Open(t.Context(), name, nil)).Close())
 		}
+	}
+}
+
+// A run that an earlier release began is found by the name of its partition.
+func TestPartitionOfADirectoryWithBraces(t *testing.T) {
+	names, err := must(Glob([]string{`/in\{a,b}/x\\{c,d}`}, Config{})).Partitions(t.Context())
+	if got := strings.Join(names, " "); got != `/in{a,b}/x\\{c,d}` || err != nil {
+		t.Errorf("got %s, %v", got, err)
 	}
 }
