@@ -33,11 +33,15 @@ func (m meaning) wrap(err error) error {
 	case lasts:
 		return &stream.ConfigError{Err: err}
 	}
-	return doubt{err}
+	return doubt{error: err}
 }
 
 // doubt is an error of unknown meaning. No Write returns one.
-type doubt struct{ error }
+type doubt struct {
+	error
+	where string // the functions in which Postgres has met it
+	late  bool   // see table.late
+}
 
 func isDoubt(err error) bool {
 	_, ok := errors.AsType[doubt](err)

@@ -24,6 +24,12 @@ import (
 // HTTP endpoint gets.
 const serverTimeout = 30 * time.Second
 
+// timeouts selects the statements that make the server give up before serverTimeout, unless its own limits are shorter. Its error then
+// tells a lock, which is waited for, from a slow row. The numbers are milliseconds.
+const timeouts = `SELECT coalesce(string_agg('; SET LOCAL ' || name || ' = ' || most, ''), '')
+	FROM (VALUES ('lock_timeout', 20000), ('statement_timeout', 25000)) v (name, most)
+	WHERE extract(epoch FROM current_setting(name)::interval) * 1000 NOT BETWEEN 1 AND most`
+
 // Postgres is a sink that makes each line of a record a row of a table: id, the record's ID of 40 bytes; line, its
 // number in the record from 0; and body. It makes the table where there is none, at any time. A table of yours needs
 // these columns (body as text, varchar, json, jsonb or bytea), a unique index on (id, line), and defaults for all
@@ -252,11 +258,11 @@ func (s *postgres) connect(ctx context.Context) error {
 		return err
 	}
 	s.conn, s.sql = conn, statements{}
-	var durable string
-	if err := conn.QueryRow(ctx, `SELECT current_setting('synchronous_commit')`).Scan(&durable); err != nil {
+	var durable, limits string
+	if err := conn.QueryRow(ctx, `SELECT current_setting('synchronous_commit'), (`+timeouts+`)`).Scan(&durable, &limits); err != nil {
 		return err
 	}
-	if s.begin = "BEGIN"; durable == "off" {
+	if s.begin = "BEGIN" + limits; durable == "off" {
 		s.begin += "; SET LOCAL synchronous_commit = on"
 	}
 	if s.upserts() {
@@ -310,7 +316,10 @@ func (s *postgres) judge(err error) error {
 	if m == passes || m == lasts {
 		s.drop() // it may have become a standby, or end
 	}
-	return m.wrap(fmt.Errorf("%s: %s (SQLSTATE %s)", s.name, pe.Message, pe.Code))
+	if err = fmt.Errorf("%s: %s (SQLSTATE %s)", s.name, pe.Message, pe.Code); m == unknown {
+		return doubt{error: err, where: pe.Where}
+	}
+	return m.wrap(err)
 }
 
 // network is the innermost cause of an error of the network, which needs no name of ours in it.

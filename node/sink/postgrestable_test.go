@@ -78,10 +78,19 @@ func (db tables) testTrials(t *testing.T) {
 		{"a column that nobody fills", "ALTER TABLE t ADD n int NOT NULL", "a b", "", "", "a b"},
 		{"a policy", "ALTER TABLE t ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON t FOR INSERT WITH CHECK (body <> 'x')", "a x b", "a b", "x", ""},
 		{"a sequence", "ALTER TABLE t ADD n int GENERATED ALWAYS AS IDENTITY (MAXVALUE 2)", "a b|c d", "a b", "", "c d"},
+		{"the server times out first", raise("P0001")("current_setting('statement_timeout') <> '25s' OR current_setting('lock_timeout') <> '20s'"),
+			"a", "a", "", ""},
 		{"a deferred constraint", "ALTER TABLE t ADD UNIQUE (body) DEFERRABLE INITIALLY DEFERRED", "a b a c", "a b c", "a", ""},
 	}...)
+	all = append(all, afterTrials(raise("P0001"), func(when string) string {
+		return strings.NewReplacer("f()", "late()", "g BEFORE", "h AFTER").Replace(raise("P0001")(when))
+	})...)
 	for _, tc := range all {
-		tc.run(t, db.DB, func(prepare string) stream.Sink { return db.open(t, plainTable+prepare, TableConfig{Table: "t"}) })
+		table := plainTable
+		if tc.config().Upsert != nil {
+			table = "CREATE TABLE t (body text); GRANT ALL ON t TO loader;"
+		}
+		tc.run(t, db.DB, func(prepare string) stream.Sink { return db.open(t, table+prepare, tc.config()) })
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"strings"
 
+	"weir/internal/field"
 	"weir/stream"
 )
 
@@ -37,13 +38,21 @@ func parseID(b []byte) stream.ID {
 	return stream.ID{Source: part(0), Gen: part(1), Seq: part(2), Path: part(3), Sum: part(4)}
 }
 
-// lastRow is the last row of a record, with the number 0.
-func lastRow(r *stream.Record) row {
-	body := r.Body
-	if !r.IsFile() {
-		body = body[bytes.LastIndexByte(body, '\n')+1:]
+// lastRow is the last row of the records that is not blank, with the number 0; nil: there is none.
+func lastRow(rs []stream.Record) *row {
+	for i := len(rs) - 1; i >= 0; i-- {
+		for rest := rs[i].Body; len(rest) > 0; {
+			start := 0
+			if !rs[i].IsFile() {
+				start = bytes.LastIndexByte(rest, '\n') + 1
+			}
+			if !field.Blank(rest[start:]) {
+				return &row{id: appendID(nil, rs[i].ID), body: rest[start:], header: rs[i].Header}
+			}
+			rest = rest[:max(start-1, 0)]
+		}
 	}
-	return row{id: appendID(nil, r.ID), body: body, header: r.Header}
+	return nil
 }
 
 // Rows that are given to a store at once: at most so many, and no further one once there are so
@@ -98,6 +107,8 @@ type table interface {
 	// transact commits what do inserts. With apart, an insert that is a Poison or a doubt writes nothing and
 	// leaves the others as they are; else it ends the transaction, and is final only for a single row.
 	transact(ctx context.Context, apart bool, do func(transaction) error) error
+	// late reports whether an error may come from a trigger that a row with a repeated key does not reach.
+	late(tx transaction, why doubt) (bool, error)
 }
 
 // transaction is what can be done within one.

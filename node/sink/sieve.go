@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/field"
 	"weir/stream"
 )
 
@@ -63,7 +64,12 @@ func (s *sieve) insert(part []row) error {
 	}
 	switch err := s.tx.insert(part); {
 	case err == nil:
-		s.took(part[len(part)-1])
+		for _, r := range slices.Backward(part) {
+			if !field.Blank(r.body) { // a blank line may have made no row
+				s.took(r)
+				break
+			}
+		}
 	case !isRefusal(err):
 		return err
 	case len(part) > 1:

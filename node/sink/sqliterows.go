@@ -163,7 +163,7 @@ func (w *sqliteRows) execute(ctx context.Context, s statement) (err error) {
 	}
 	_, err = prepared.ExecContext(ctx, s.args...)
 	if se, ok := errors.AsType[*sqlite.Error](err); ok && se.Code() == sqlite3.SQLITE_ERROR && !strings.Contains(se.Error(), "no such ") {
-		return doubt{fmt.Errorf("%s: %w", w.name, err)} // the statement is right, so a function has failed: malformed JSON, an overflow
+		return doubt{error: fmt.Errorf("%s: %w", w.name, err)} // the statement is right, so a function has failed: malformed JSON, an overflow
 	}
 	return err
 }

@@ -39,6 +39,7 @@ var errUndo = stream.Poison(errors.New("the transaction was a trial"))
 // trials writes records to a table, and finds by experiment whether a doubt is about a row or about the store.
 type trials struct {
 	table    table
+	upserts  bool
 	progress *progress
 	patience patience
 	log      *slog.Logger
@@ -56,7 +57,10 @@ type trials struct {
 
 // newTrials returns the writer of a table.
 func newTrials(t table, p *progress, cfg TableConfig) trials {
-	return trials{table: t, progress: p, patience: patience{endless: cfg.Endless}, log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))}
+	return trials{
+		table: t, upserts: len(cfg.Upsert) > 0, progress: p, patience: patience{endless: cfg.Endless},
+		log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
+	}
 }
 
 type rowID struct {
@@ -94,8 +98,8 @@ func (t *trials) write(ctx context.Context, rs []stream.Record, seen stream.Seen
 		return t.progress.save(tx, seen)
 	})
 	switch {
-	case err == nil && len(refused) == 0 && len(rs) > 0:
-		t.stored(lastRow(&rs[len(rs)-1]))
+	case err == nil && len(refused) == 0:
+		t.stored(lastRow(rs))
 	case isDoubt(err), len(rs) == 1 && stream.IsPoison(err) && isBlock(&rs[0]):
 		refused, err = t.search(ctx, rs, seen, err)
 	}
@@ -111,8 +115,11 @@ func (t *trials) write(ctx context.Context, rs []stream.Record, seen stream.Seen
 	return refused.poison(&rs[0])
 }
 
-// stored notes a commit, and one of its rows.
-func (t *trials) stored(r row) {
+// stored notes a commit, and one of its rows. A commit of blank lines alone has none, and shows nothing.
+func (t *trials) stored(r *row) {
+	if r == nil {
+		return
+	}
 	if t.stalledBy != nil {
 		t.log.Info("sink goes on")
 	}
@@ -141,8 +148,8 @@ func (t *trials) search(ctx context.Context, rs []stream.Record, seen stream.See
 			return nil, t.stall(rs, err, began)
 		}
 		if !errors.Is(err, errUndo) {
-			if err == nil && s.taken != nil {
-				t.stored(*s.taken)
+			if err == nil {
+				t.stored(s.taken)
 			}
 			return s.refused, err
 		}
@@ -164,12 +171,13 @@ func (t *trials) search(ctx context.Context, rs []stream.Record, seen stream.See
 }
 
 // try inserts each doubted row alone, between two inserts of a row that went in before. It undoes all of them. A row is guilty if it
-// fails and both of those go in.
+// fails and both of those get past the place where it fails.
 func (t *trials) try(ctx context.Context, doubted []doubtedRow, control *row) (convicted bool, err error) {
 	if len(doubted) == 0 {
 		return false, nil
 	}
-	if control == nil {
+	repeated := control == nil && t.witness != nil
+	if repeated {
 		control = t.witness
 	}
 	tried := []*row{control}
@@ -189,11 +197,17 @@ func (t *trials) try(ctx context.Context, doubted []doubtedRow, control *row) (c
 	for i, r := range tried[1:] {
 		id, why := idOf(r), results[i+1]
 		commits, known := t.suspects[id]
+		passed := func(result error) bool {
+			if d, _ := errors.AsType[doubt](why); repeated && d.late {
+				return result == nil && !t.upserts // an update is no new row
+			}
+			return result == nil || repeated && stream.IsPoison(result) // a unique key may refuse the witness
+		}
 		switch {
 		case why == nil:
 			delete(t.suspects, id)
-		case before == nil && after == nil,
-			known && commits < t.commits && (after == nil || after.Error() != why.Error()): // a unique key may refuse the witness
+		case passed(before) && passed(after),
+			known && commits < t.commits && (after == nil || after.Error() != why.Error()):
 			t.convict(id, why)
 			convicted = true
 		default:
@@ -211,6 +225,12 @@ func (t *trials) alone(ctx context.Context, r *row) (err error) {
 	undone := t.table.transact(ctx, true, func(tx transaction) error {
 		if err = tx.insert([]row{*r}); err != nil && !isRefusal(err) {
 			return err
+		}
+		if d, ok := errors.AsType[doubt](err); ok {
+			if d.late, err = t.table.late(tx, d); err != nil {
+				return err
+			}
+			err = d
 		}
 		return errUndo
 	})

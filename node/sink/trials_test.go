@@ -89,6 +89,7 @@ func triggerTrials(name string, raise func(when string) string) []trial {
 	return []trial{
 		{name + " first, between and last", bad + unique, "x1 a x2 b x3", "a b", "x1 x2 x3", ""},
 		{name + " alone behind others", bad, "a|x", "a", "x", ""},
+		{name + " alone behind others, with a unique key", bad + unique, "a|x", "a", "x", ""},
 		{name + " alone before others", bad + unique, "x|a|!", "a", "x", ""},
 		{name + " many before one", bad, many + " a|!", "a", many, ""},
 		{name + " for all", raise("true"), "a b c|d", "", "", "a b c d"},
@@ -114,11 +115,53 @@ func TestSQLiteTrials(t *testing.T) {
 	for _, how := range []string{"ABORT", "ROLLBACK"} {
 		all = append(all, triggerTrials(how, func(when string) string { return trigger(when, "RAISE("+how+", 'no')") })...)
 	}
+	all = append(all, afterTrials(func(when string) string { return trigger(when, "RAISE(ABORT, 'no')") }, func(when string) string {
+		return "CREATE TRIGGER h AFTER INSERT ON t WHEN " + when + " BEGIN SELECT RAISE(ABORT, 'late'); END"
+	})...)
 	for _, tc := range all {
 		tc.run(t, db, func(prepare string) stream.Sink {
 			execSQL(t, db, "BEGIN; DROP TABLE IF EXISTS t; CREATE TABLE t (id, line, body, UNIQUE (id, line)); "+prepare+"; COMMIT")
-			return SQLite(path, "t")
+			return OpenSQLite(path, tc.config())
 		})
+	}
+}
+
+// afterTrials are the trials of a trigger that runs behind the check of the unique keys, which a repeated row does not reach.
+func afterTrials(before, after func(when string) string) []trial {
+	const unique, full = "; CREATE UNIQUE INDEX one ON t (body)", "(SELECT count(*) FROM t) > 1"
+	return []trial{
+		{"after, for one", after("new.body = 'x'"), "a|x", "a", "x", ""},
+		{"after, for all", after(full) + unique, "a|b c", "a", "", "b c"},
+		{"before, beside one after", before("new.body = 'x'") + "; " + after("false") + unique, "a|x", "a", "x", ""},
+		{"upsert: after, for all", after(full) + unique, "a|b c", "a", "", "b c"},
+		{"upsert: before, beside one after", before("new.body = 'x'") + "; " + after("false") + unique, "a|x", "a", "x", ""},
+	}
+}
+
+// config is that of the table t.
+func (tc trial) config() TableConfig {
+	if strings.HasPrefix(tc.name, "upsert") {
+		return TableConfig{Table: "t", Columns: []Column{{Name: "body"}}, Upsert: []string{"body"}}
+	}
+	return TableConfig{Table: "t"}
+}
+
+// An empty line makes no row, so it does not show that the table takes any.
+func TestEmptyLinesProveNothing(t *testing.T) {
+	for _, writes := range [][]string{{"{}\n", "{}"}, {"{}", "{}\n\n{}\n"}, {"{}", "", "{}"}} {
+		path := filepath.Join(t.TempDir(), "x.db")
+		sqliteExec(t, path, "CREATE TABLE t (id, line, a, UNIQUE (id, line)); "+
+			"CREATE TRIGGER g BEFORE INSERT ON t WHEN EXISTS (SELECT 1 FROM t) BEGIN SELECT RAISE(ABORT, 'full'); END")
+		s, f := SQLite(path, "t", Column{Name: "a", JSON: "a"}), new(fate)
+		for i, body := range writes {
+			rs := numbered(i, i+1)
+			rs[0].Body = []byte(body)
+			f.deliver(t, s, rs)
+		}
+		if len(f.dead) > 0 || len(f.deferred) == 0 {
+			t.Errorf("%q: dead %q, deferred %q", writes, f.dead, f.deferred)
+		}
+		_ = s.Close()
 	}
 }
 
