@@ -139,6 +139,16 @@ func TestOddLineLeavesAlone(t *testing.T) {
 	}
 }
 
+// Versions of weir differ in the keys of some lines. A role that gathers must not make one block of the parts of two cuts.
+func TestPartsOfTwoCutsDoNotFit(t *testing.T) {
+	r := wire.Record{Body: []byte("a x\nb x\nb y"), Trail: []byte{0}}
+	one := new(cutter).cut(&topology.Key{Kind: topology.KeyField, Field: 1}, &r)
+	other := new(cutter).cut(&topology.Key{Kind: topology.KeyField, Field: 2}, &r)
+	if len(one) != 2 || len(other) != 2 || slices.Equal(one[1].Trail, other[1].Trail) {
+		t.Errorf("the parts are %+v and %+v", one, other)
+	}
+}
+
 func TestLinesWithoutKeyAreCounted(t *testing.T) {
 	for _, c := range []struct{ key, body, near string }{
 		{"json:id", "{\"id\":1}\n\r\n{}\n\n{\"ID\":1}", "json:.ID"},
