@@ -40,8 +40,11 @@ func Blank(text []byte) bool { return len(skip(text)) == 0 }
 func Trim(text []byte) []byte { return bytes.TrimRight(skip(text), space) }
 
 // Values returns the JSON values of a text, as parts of it. A value may have several lines, but no two share a line: "3 14" is text.
-// Not ok: something else is in the text.
+// Not ok: something else is in the text, or it is not UTF-8.
 func Values(text []byte) (values [][]byte, ok bool) {
+	if !utf8.Valid(text) {
+		return nil, false
+	}
 	if whole := Trim(text); json.Valid(whole) {
 		return [][]byte{whole}, true
 	}

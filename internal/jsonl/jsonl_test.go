@@ -15,6 +15,7 @@ func TestValues(t *testing.T) {
 		"\"\ufeff\"":                        "\"\ufeff\"",
 		"3 14":                              "!",
 		"2024-01-02":                        "!",
+		"\"Jos\xe9\"":                       "!",
 		"{}\n{":                             "!",
 		"{}\nwarning":                       "!",
 	} {
