@@ -17,6 +17,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/jsonl"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/spec"
@@ -150,7 +151,7 @@ func (cfg *upConfig) check(f *spec.File, plan []plannedNode) error {
 		if !slices.ContainsFunc(f.Pipeline.Roles, func(r topology.Role) bool { return r.Jobs != nil }) {
 			return &exitError{exitUsage, fmt.Errorf("--submit: pipeline %s takes no jobs: no role of it has tap: jobs", f.Pipeline.Name)}
 		}
-		if err := (api.Submit{Doc: json.RawMessage(cfg.Submit)}).Check(); err != nil {
+		if err := (api.Submit{Doc: jsonl.Trim([]byte(cfg.Submit))}).Check(); err != nil {
 			return err
 		}
 	}
