@@ -176,7 +176,7 @@ func (t *filesTap) text(src *files, from place) (stream.Reader, error) {
 		return nil, err
 	}
 	src.many, src.apart, src.table, src.whole = t.patterns != nil, t.cfg.CSV || r.cut == cutApart, castagnoli(), true
-	src.csv = t.cfg.CSV
+	src.csv, src.raw = t.cfg.CSV, t.cfg.Raw
 	if err := src.begin(from); err != nil {
 		return nil, err
 	}
@@ -197,6 +197,7 @@ type files struct {
 	many  bool     // each place has the name of its file
 	apart bool     // no record has text of two
 	csv   bool     // they may be in UTF-16
+	raw   bool     // see Config.Raw
 	table *crc32.Table
 	pass  *pass // has a task for each path; nil: there is no ledger
 
@@ -258,6 +259,8 @@ func (s *files) open(at place, begun bool) (err error) {
 	open := openInput
 	if s.csv {
 		open = openAny
+	} else if s.raw {
+		open = openRaw
 	}
 	s.in, err = open(s.paths[s.index])
 	if err != nil {

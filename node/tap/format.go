@@ -68,7 +68,7 @@ func (r *reader) checkText(head []byte) error {
 		name, _ := r.src.at()
 		return &EncodingError{name}
 	}
-	if format := formatOf(head); format != nil {
+	if format := formatOf(head); format != nil && !r.raw {
 		name, _ := r.src.at()
 		return shapeError{fmt.Errorf("%s has %s data, not lines: decompress it first, as with %s", name, format.name, format.tool)}
 	}

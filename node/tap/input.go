@@ -21,27 +21,40 @@ type input struct {
 }
 
 // openInput opens a file of lines, which UTF-16 is not.
-func openInput(path string) (*input, error) {
-	in, err := openAny(path)
+func openInput(path string) (*input, error) { return refuseUTF16(openAny(path)) }
+
+// openRaw is openInput for Config.Raw.
+func openRaw(path string) (*input, error) { return refuseUTF16(openFile(path)) }
+
+func refuseUTF16(in *input, err error) (*input, error) {
 	if err == nil && in.size > 0 {
 		var mark [2]byte
 		if _, _ = in.ReadAt(mark[:], 0); inUTF16(mark[:]) { // an error comes again
 			in.close()
-			return nil, &EncodingError{path}
+			return nil, &EncodingError{in.Name()}
 		}
 	}
 	return in, err
 }
 
-// openAny opens the file at path for reading from its start.
+// openAny opens a file of text in any encoding.
 func openAny(path string) (*input, error) {
+	in, err := openFile(path)
+	if err != nil {
+		return nil, err
+	}
+	if err := refuseFormat(in.File); err != nil {
+		in.close()
+		return nil, err
+	}
+	return in, nil
+}
+
+// openFile opens the file at path for reading from its start.
+func openFile(path string) (*input, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, fmt.Errorf("read the input: %w", err)
-	}
-	if err := refuseFormat(f); err != nil {
-		_ = f.Close() // nothing was written
-		return nil, err
 	}
 	info, err := f.Stat()
 	if err == nil && info.IsDir() {

@@ -50,6 +50,8 @@ type Config struct {
 
 	// JSON says that lines are read as JSON. A file in another form of JSON, such as an array over many lines, is then refused at its start.
 	JSON bool
+	// Raw has File cut compressed data and archives at their newlines, where it would refuse them. It does not go with Shared.
+	Raw bool
 	// SkipBlank passes over records that have only blank lines. They keep their numbers, so the others keep their IDs.
 	SkipBlank bool
 
@@ -174,7 +176,7 @@ type reader struct {
 	origin *Origin
 	number *numbering // nil: records have no numbers
 
-	json, skipBlank bool // as in Config
+	json, raw, skipBlank bool // as in Config
 
 	buf    []byte // [head:] is pending
 	head   int
@@ -187,7 +189,7 @@ type reader struct {
 // lines makes the reader of a source that is no CSV.
 func (c Config) lines(src source, r rule, before int64) *reader {
 	made := &reader{src: src, rule: r, origin: c.Origin, before: before}
-	made.json, made.skipBlank = c.JSON, c.SkipBlank
+	made.json, made.raw, made.skipBlank = c.JSON, c.Raw, c.SkipBlank
 	if c.Numbered {
 		made.number = newNumbering()
 	}

@@ -40,8 +40,6 @@ type lookahead struct {
 const (
 	// pieceMark begins the position behind a piece, and its offset follows. No position of the file tap begins so.
 	pieceMark = "piece"
-	// exitData is the exit code of the error by which the file tap refuses what is no text, such as gzip data or UTF-16.
-	exitData = 65
 	// pieceBytes is the size of a piece, unless record-max is less.
 	pieceBytes = 512 << 10
 	// headBytes is how much of a result tells whether it is binary.
@@ -54,6 +52,7 @@ func (r *role) openResult(ctx context.Context, path string, at stream.Position, 
 	if offset, ok := bytes.CutPrefix(at, []byte(pieceMark)); ok && len(offset) == 8 {
 		e.at, at = int64(binary.BigEndian.Uint64(offset)), nil
 	}
+	cut.Raw = true
 	file, err := tap.File(path, cut)
 	if err == nil {
 		e.lines, err = file.Open(ctx, path, at)
@@ -61,7 +60,7 @@ func (r *role) openResult(ctx context.Context, path string, at stream.Position, 
 	if !r.cfg.Exact && e.at < 0 {
 		return e.lines, err
 	}
-	if stream.ExitCode(err) == exitData && len(at) == 0 {
+	if _, utf16 := errors.AsType[*tap.EncodingError](err); utf16 {
 		e.lines, e.at = nil, max(e.at, 0)
 	} else if err != nil {
 		return nil, err

@@ -18,14 +18,15 @@ func TestExact(t *testing.T) {
 	long := strings.Repeat("x", 50)
 	for _, tt := range []struct {
 		result, added string
-		beside        bool
+		beside, lines bool
 	}{
 		{result: ""}, {result: "a\nb\n"}, {result: "a\n\nb"}, {result: "a\n" + long + "\nb\n"}, {result: "a\n" + long}, {result: "\xff\xfea\x00\n\x00"},
 		{result: "a\nb", beside: true, added: "\n"}, {result: long, beside: true, added: "\n"}, {result: "\x1f\x8b\x08\x00\nb", beside: true},
+		{result: "\x1f\x8b\x08\x00\nb", lines: true, added: "\n"},
 	} {
 		for _, block := range []bool{false, true} {
 			h := begin(t, Config{
-				Node: "n", Exact: true, Beside: tt.beside, Tap: tap.Config{Block: block, RecordMax: 16},
+				Node: "n", Exact: !tt.lines, Beside: tt.beside, Tap: tap.Config{Block: block, RecordMax: 16},
 				Print: func(_ context.Context, _ io.Reader, w io.Writer) error {
 					_, err := io.WriteString(w, tt.result)
 					return err
