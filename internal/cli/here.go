@@ -11,11 +11,11 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
+	"weir/internal/filter"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/sink"
 	"weir/node/spec"
-	"weir/stream"
 	"weir/topology"
 )
 
@@ -30,8 +30,8 @@ type here struct {
 	log    slog.Handler
 	letter func(role, reason string, record []byte) // is told of each record that reaches the role lettersRole; nil: there is no such role
 	show   func(api.Status)                         // is told how it goes
-	input  stream.Tap                               // takes the place of the tap of the file; nil: nothing does
-	output stream.Sink                              // takes the place of a stdout sink, and keeps the records of each source together; nil: nothing does
+	input  *filter.Pieces                           // takes the place of the tap of the file; nil: nothing does
+	output *filter.Together                         // takes the place of a stdout sink; nil: nothing does
 	hasty  bool                                     // an interrupt ends it at once, unless a cluster runs it
 	join   string                                   // host:port of a node of the cluster whose nodes run the commands; "": all runs here
 	secret []byte                                   // of that cluster

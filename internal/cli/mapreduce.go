@@ -130,7 +130,7 @@ func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
 	h.join, h.secret, h.show = cfg.Join, cfg.secret, func(api.Status) {}
 	h.hasty = true // a part of the result is of no use
 	if cfg.direct() {
-		h.input = filter.Pieces(os.Stdin, cmp.Or(f.Pipeline.RecordMax, int(recordMaxDefault)))
+		h.input = filter.NewPieces(os.Stdin, cmp.Or(f.Pipeline.RecordMax, int(recordMaxDefault)))
 	}
 	if con.terminal {
 		var shown time.Time
@@ -146,7 +146,7 @@ func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
 		}
 	}
 	var missing []api.Missing
-	show, output := h.show, newTogether()
+	show, output := h.show, filter.NewTogether()
 	h.output, h.show = output, func(st api.Status) {
 		if p := pipelineOf(st, f.Pipeline.Name); p.State != "" { // a cluster forgets the pipeline at its end
 			missing = p.Missing
@@ -157,7 +157,7 @@ func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
 	err := h.run(cmd)
 	con.show("")
 	if err == nil {
-		err = output.flush()
+		err = output.Flush()
 	}
 	warnMissing(cmd.ErrOrStderr(), missing)
 	failed.write(cmd.ErrOrStderr())

@@ -69,7 +69,7 @@ sim/fault                        <- stream, node/sink, sim/draw
 sim/check                        <- topology
 sim/load                         <- topology, stream, node, node/dead, node/sink, node/whole, sim/draw, sim/fault, sim/check
 sim                              <- topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load
-internal/cli                     <- topology, stream, internal/filter, node, node/*, sim, sim/check, internal/platform
+internal/cli                     <- topology, internal/filter, node, node/*, sim, sim/check, internal/platform
 cmd/weir, cmd/node               <- internal/cli
 internal/compat                  <-
 examples/library                 <- topology, stream, node, node/tap, node/sink

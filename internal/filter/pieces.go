@@ -10,23 +10,24 @@ import (
 	"weir/stream"
 )
 
-// Pieces returns a tap that reads f once, in pieces of at most recordMax bytes that end anywhere. A role of mode whole that takes them
+// NewPieces returns a tap that reads f once, in pieces of at most recordMax bytes that end anywhere. A role of mode whole that takes them
 // in order gets f to the byte.
-func Pieces(f *os.File, recordMax int) stream.Tap {
-	return &pieces{cutter: tap.NewCutter(f, tap.Config{}), buf: make([]byte, min(recordMax, pieceBytes))}
+func NewPieces(f *os.File, recordMax int) *Pieces {
+	return &Pieces{cutter: tap.NewCutter(f, tap.Config{}), buf: make([]byte, min(recordMax, pieceBytes))}
 }
 
-type pieces struct {
+// Pieces is a tap of bytes.
+type Pieces struct {
 	once
 	cutter *tap.Cutter
 	buf    []byte
 }
 
-func (p *pieces) Open(context.Context, string, stream.Position) (stream.Reader, error) {
+func (p *Pieces) Open(context.Context, string, stream.Position) (stream.Reader, error) {
 	return p, p.open()
 }
 
-func (p *pieces) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+func (p *Pieces) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	n, err := p.cutter.Read(ctx, p.buf)
 	p.begun = true
 	return stream.Out{Body: p.buf[:n], Header: sink.Unended()}, nil, err

@@ -149,7 +149,7 @@ func TestSQLiteMisconfigured(t *testing.T) {
 	for _, tc := range []struct{ path, table, want string }{
 		{text, "t", "file is not a database (26)"},
 		{dir, "t", "unable to open database file (14)"},
-		{dir + "/no/x.db", "t", "unable to open database file (14)"},
+		{dir + "/no/x.db", "t", "the directory " + dir + "/no does not exist: make it first"},
 		{good, "nokey", "SQL logic error: ON CONFLICT clause does not match any PRIMARY KEY or UNIQUE constraint (1)" + needs},
 		{good, "nobody", "SQL logic error: table nobody has no column named body (1)" + needs},
 		{good, "v", "SQL logic error: cannot modify v because it is a view (1)" + needs},

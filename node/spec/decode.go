@@ -90,6 +90,10 @@ func (d *decoder) read(parse func() (yamlNode, error), set map[string]string) (*
 		return nil, err
 	}
 	if names := slices.Sorted(maps.Keys(unused)); len(names) > 0 {
+		inCommand := func(r Role) bool { return strings.Contains(r.Sh+strings.Join(r.Exec, " "), "${"+names[0]+"}") }
+		if slices.ContainsFunc(slices.Collect(maps.Values(f.Roles)), inCommand) {
+			return nil, d.fail(doc, "--set %s does not reach into a command: give the role env: {%[1]s: '${%[1]s}'}", names[0])
+		}
 		return nil, d.fail(doc, "--set %s: the file has no ${%s}", names[0], names[0])
 	}
 	f.set = maps.Clone(set)

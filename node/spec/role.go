@@ -268,6 +268,9 @@ func (d *decoder) path(n yamlNode, what string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	if strings.HasPrefix(s, "~/") {
+		d.odd = append(d.odd, Problem{Pos: d.offset(n, 1, 1), Severity: SeverityWarning, Text: "~ is the name of a directory here: for the home directory, write ${HOME}"})
+	}
 	return d.join(s), nil
 }
 

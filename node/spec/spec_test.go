@@ -464,3 +464,25 @@ edges:
 		t.Error(diff)
 	}
 }
+
+// Habits from the shell and from other tools get a remedy.
+func TestHabits(t *testing.T) {
+	const head = "pipeline: p\ngraph: in -> f -> out\nroles:\n  out: {sink: discard}\n  f: {sh: 'echo ${DAY}'}\n"
+	for _, c := range []struct {
+		text, want string
+		set        map[string]string
+	}{
+		{"  in: {tap: stdin}\n", "give the role env: {DAY: '${DAY}'}", map[string]string{"DAY": "1"}},
+		{"  in: {tap: stdin}\ndefaults: &d {procs: 1}\n", "call it x-defaults", nil},
+		{"  in: {tap: {file: ~/a}}\n", "write ${HOME}", nil},
+	} {
+		f, err := spec.Parse("f.yaml", []byte(head+c.text), c.set)
+		said := fmt.Sprint(err)
+		if err == nil {
+			said = fmt.Sprint(f.Lint())
+		}
+		if !strings.Contains(said, c.want) {
+			t.Errorf("%s: %s, want %q", c.text, said, c.want)
+		}
+	}
+}

@@ -88,6 +88,9 @@ func (d *decoder) mapping(n yamlNode, what string, known keys, later ...string) 
 		if near := Nearest(key, names); near != "" {
 			return d.fail(at, "%s has no key %q: did you mean %q?", what, key, near)
 		}
+		if known["graph"] != nil && value != nil && value.Anchor != "" {
+			return d.fail(at, "%s has no key %q: to hold shared settings, call it x-%[2]s", what, key)
+		}
 		return d.fail(at, "%s has no key %q: it can have %s", what, key, list(names))
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -356,11 +357,18 @@ func (r *rows) members(fields int) (err error) {
 	return nil
 }
 
+// thousands is a whole number as spreadsheets write it where they separate fields by semicolons.
+var thousands = regexp.MustCompile(`^-?[1-9]\d{0,2}\.\d{3}$`)
+
 // appendNumber appends a value of a column of numbers. Separators of thousands are refused, since 1.234 may be either.
 func (r *rows) appendNumber(value []byte, name string) error {
 	set, text := *r.cfg.Dialect, value
 	if set.Decimal == "," {
 		text = bytes.Replace(bytes.ReplaceAll(value, []byte("."), []byte("?")), []byte(","), []byte("."), 1)
+	}
+	if set.Decimal == "" && r.form.sep == ';' && thousands.Match(value) {
+		set.Decimal = "."
+		return r.wrong("has %q in the column %s, which may be thousands: if the point is its decimal mark, write %s", value, name, set)
 	}
 	body, err := parse.AppendNumber(r.body, text, name)
 	if err == nil {
@@ -371,7 +379,7 @@ func (r *rows) appendNumber(value []byte, name string) error {
 		set.Decimal = ","
 		return r.wrong("has %.40q in the column %s: if the comma is its decimal mark, write %s", value, name, set)
 	}
-	return r.wrong("has %.40q in the column %s, which is not a number: correct it, or take the column out of numbers", value, name)
+	return r.wrong("has %.40q in the column %s, which is not a number without units or separators of thousands: correct it, or take the column out of numbers", value, name)
 }
 
 // ragged is the error of a row with another number of fields than the file has columns.

@@ -210,6 +210,8 @@ func TestCSVSays(t *testing.T) {
 		{"a,b\n1,2\n", "{names: [x, y], skip: 1}", `{"x":"1","y":"2"}`, ""},
 		{"a,b\n1,2\nend\n", "{ragged: skip}", `{"a":"1","b":"2"}`, "line=3"},
 		{"a,b\n007,007\n,x\n", "{numbers: [a]}", `{"a":7,"b":"007"} {"a":null,"b":"x"}`, ""},
+		{"a;b\n1.234;x\n", "{numbers: [a]}", "", "write csv: {numbers: [a], decimal: '.'}"},
+		{"a;b\n1.234;x\n", "{numbers: [a], decimal: '.'}", `{"a":1.234,"b":"x"}`, "separated by"},
 		{"a;b\n1,5;x\n", "{numbers: [a]}", "", "write csv: {numbers: [a], decimal: ','}"},
 		{"a;b\n1,5;x\n1.234;y\n", "{numbers: [a], decimal: ','}", `{"a":1.5,"b":"x"}`, `line 3 has "1.234" in the column a, which is not a number`},
 		{"a,b\n1,2\n", "{numbers: [c]}", "", `has no column "c", which numbers names: it has a, b`},

@@ -54,7 +54,7 @@ func openAny(path string) (*input, error) {
 func openFile(path string) (*input, error) {
 	f, err := os.Open(path)
 	if err != nil {
-		return nil, fmt.Errorf("read the input: %w", err)
+		return nil, fmt.Errorf("read the input: %w%s", err, whyMissing(path, err))
 	}
 	info, err := f.Stat()
 	if err == nil && info.IsDir() {

@@ -4,10 +4,13 @@ package tap
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -114,4 +117,18 @@ func (p *pass) keepUnseen(loose map[uint64]entry) {
 			p.ledger.files[key] = e
 		}
 	}
+}
+
+// whyMissing explains the error of a file that a user may believe to be there.
+func whyMissing(path string, err error) string {
+	if !errors.Is(err, fs.ErrNotExist) {
+		return ""
+	}
+	if target, err := os.Readlink(path); err == nil {
+		return fmt.Sprintf(": it is a link to %s, which does not exist", target)
+	}
+	if strings.ContainsAny(filepath.Base(path), "*?") {
+		return ": for a pattern, write glob instead of file"
+	}
+	return ""
 }

@@ -1,4 +1,4 @@
-package cli
+package filter
 
 import (
 	"context"
@@ -10,21 +10,22 @@ import (
 	"weir/stream"
 )
 
-// together is the sink of several reducers. What the first one prints goes to stdout at once. What each other one prints waits in a file
-// without a name, until flush.
-type together struct {
+// Together is the sink of several reducers. What the first one prints goes to stdout at once. What each other one prints waits in a file
+// without a name, until Flush.
+type Together struct {
 	stream.Sink // of stdout
 
 	sinks map[[2]uint64]stream.Sink // by source and generation
 	files []*os.File
 }
 
-func newTogether() *together {
-	return &together{Sink: sink.Writer(os.Stdout, "stdout"), sinks: make(map[[2]uint64]stream.Sink)}
+// NewTogether makes one that writes to stdout.
+func NewTogether() *Together {
+	return &Together{Sink: sink.Writer(os.Stdout, "stdout"), sinks: make(map[[2]uint64]stream.Sink)}
 }
 
 // Write gives each run of records to the sink of its source.
-func (t *together) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
+func (t *Together) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
 	for len(rs) > 0 {
 		from := func(i int) [2]uint64 { return [2]uint64{rs[i].ID.Source, rs[i].ID.Gen} }
 		n := 1
@@ -43,7 +44,7 @@ func (t *together) Write(ctx context.Context, rs []stream.Record, seen stream.Se
 	return nil
 }
 
-func (t *together) sinkOf(source [2]uint64) (stream.Sink, error) {
+func (t *Together) sinkOf(source [2]uint64) (stream.Sink, error) {
 	if len(t.sinks) == 0 {
 		t.sinks[source] = t.Sink
 	}
@@ -60,8 +61,8 @@ func (t *together) sinkOf(source [2]uint64) (stream.Sink, error) {
 	return t.sinks[source], nil
 }
 
-// flush writes what waits. Call it when the node has ended.
-func (t *together) flush() (err error) {
+// Flush writes what waits. Call it when the node has ended.
+func (t *Together) Flush() (err error) {
 	for _, f := range t.files {
 		if err == nil {
 			_, err = f.Seek(0, io.SeekStart)
