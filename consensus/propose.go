@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"weir/internal/wait"
 	"weir/topology"
 )
 
@@ -89,7 +90,7 @@ func (c *Consensus) proposeAnywhere(ctx context.Context, cmd Command) error {
 
 // ProposeUntil proposes a command until done reports that the State shows its effect, or ctx is done.
 func (c *Consensus) ProposeUntil(ctx context.Context, cmd Command, done func(*State) bool) error {
-	for pause := untilMin; ; {
+	for pause := (wait.Backoff{Min: untilMin, Max: untilMax}); ; {
 		changed := c.Moved()
 		if done(c.State()) {
 			return nil
@@ -102,8 +103,7 @@ func (c *Consensus) ProposeUntil(ctx context.Context, cmd Command, done func(*St
 		}
 		select {
 		case <-changed:
-		case <-time.After(pause):
-			pause = min(2*pause, untilMax)
+		case <-time.After(pause.Next()):
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

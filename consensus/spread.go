@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"sync"
 
+	"weir/internal/wait"
+
 	"github.com/hashicorp/raft"
 )
 
@@ -17,10 +19,7 @@ func isJobs(b []byte) bool {
 
 // spreadSoon wakes spreadLoop.
 func (c *Consensus) spreadSoon() {
-	select {
-	case c.committed <- struct{}{}:
-	default:
-	}
+	wait.Raise(c.committed)
 }
 
 // spreadLoop tells the other voters at once that a command about jobs is committed, until ctx is done. Raft tells them only with the

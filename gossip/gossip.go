@@ -25,6 +25,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
+	"weir/internal/wait"
 	"weir/topology"
 )
 
@@ -225,10 +226,7 @@ func (g *Gossip) Announce(logID uint64, voter bool, roster []string) {
 	if same {
 		return
 	}
-	select {
-	case g.announced <- struct{}{}:
-	default:
-	}
+	wait.Raise(g.announced)
 }
 
 // rejoin tries the seeds that are not alive and some dead members, with settling also a living member. It reports whether this node

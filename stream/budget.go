@@ -4,6 +4,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"weir/internal/wait"
 )
 
 // MemoryDefault is how many bytes the windows of a node pin at most by default.
@@ -47,7 +49,7 @@ func (b *Budget) pin(bytes int64) {
 	defer b.mu.Unlock()
 	b.frees++
 	for _, ready := range b.waiters {
-		raise(ready)
+		wait.Raise(ready)
 	}
 	b.waiters = b.waiters[:0]
 }
@@ -66,7 +68,7 @@ func (b *Budget) awaitFreed(ready chan struct{}, size int64, freed uint64) {
 	defer b.mu.Unlock()
 	switch {
 	case b.frees != freed:
-		raise(ready)
+		wait.Raise(ready)
 	case b.held.Load()+size > b.max:
 		b.waiters = append(b.waiters, ready)
 	}

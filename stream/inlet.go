@@ -14,6 +14,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"weir/internal/wait"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -384,7 +385,7 @@ func (in *Inlet) takeFrom(bl *block, b *Batch, records, bytes int, now time.Time
 		in.queue = append(in.queue[:0], in.queue[1:]...)
 		r.ahead -= cap(bl.c.buf)
 		bl.release(in.cfg.Budget) // its buffer may be another's from here on
-		raise(r.room)
+		wait.Raise(r.room)
 	}
 	return more
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/internal/field"
+	"weir/internal/wait"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -105,7 +106,7 @@ func (o *Outlet) reclaim(e *outEdge) {
 			s.cancel(seq)
 		}
 		e.keyed.takeBack(back)
-		raise(s.wake) // it may be drained now
+		wait.Raise(s.wake) // it may be drained now
 	}
 }
 

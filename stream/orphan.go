@@ -3,6 +3,7 @@ package stream
 import (
 	"slices"
 
+	"weir/internal/wait"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -46,7 +47,7 @@ func (s *Sender) cancel(seq uint64) {
 	en, _ := s.remove(seq)
 	s.drop(en.c, 1, int(en.bytes))
 	s.cancelDue = true
-	raise(s.wake)
+	wait.Raise(s.wake)
 }
 
 // appendCancel appends a CANCEL of all link seqs that have left the window. So neither end has to remember the earlier frames.

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/wait"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -294,17 +295,9 @@ func (o *Outlet) wait(ctx context.Context, need int, freed uint64) error {
 // wake lets all waiting emitters look again.
 func (o *Outlet) wake() {
 	for _, ready := range o.waiters {
-		raise(ready)
+		wait.Raise(ready)
 	}
 	o.waiters = o.waiters[:0]
-}
-
-// raise sets a flag, a channel of length 1.
-func raise(flag chan struct{}) {
-	select {
-	case flag <- struct{}{}:
-	default:
-	}
 }
 
 // best returns the best link that can take a record of need bytes now: of e, or with split of all edges of e's port. An edge

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"weir/internal/wait"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -311,7 +312,7 @@ func (r *Receiver) grant() {
 	r.mu.Lock()
 	r.credit.Taken, r.credit.Limit = r.taken, r.limit
 	r.mu.Unlock()
-	raise(r.wake)
+	wait.Raise(r.wake)
 }
 
 // ack has the ack writer send that these records are acked.
@@ -320,7 +321,7 @@ func (r *Receiver) ack(lo, hi uint64) {
 	r.mu.Lock()
 	r.ackedSeqs.add(lo, hi)
 	r.mu.Unlock()
-	raise(r.wake)
+	wait.Raise(r.wake)
 }
 
 // fence does nothing: only sources are fenced.
@@ -331,7 +332,7 @@ func (r *Receiver) handled(lo, hi uint64) {
 	r.mu.Lock()
 	r.handledSeqs.add(lo, hi)
 	r.mu.Unlock()
-	raise(r.wake)
+	wait.Raise(r.wake)
 }
 
 // nack gives a record back to the sender.
@@ -339,7 +340,7 @@ func (r *Receiver) nack(n wire.Nack) {
 	r.mu.Lock()
 	r.nacks = append(r.nacks, n)
 	r.mu.Unlock()
-	raise(r.wake)
+	wait.Raise(r.wake)
 }
 
 // writeAcks writes all that there is to ack in one write. While that blocks, the acks of the next write gather.

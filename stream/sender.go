@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"weir/internal/wait"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -141,7 +142,7 @@ func (s *Sender) drain() {
 	s.o.mu.Lock()
 	defer s.o.mu.Unlock()
 	s.draining, s.quiet = true, 0
-	raise(s.wake)
+	wait.Raise(s.wake)
 }
 
 func (o *Outlet) edge(edge topology.Edge) *outEdge {
@@ -246,7 +247,7 @@ func (s *Sender) lowWaterRose(m wire.LowWater) {
 	if id := (genID{m.Source, m.Gen}); !slices.Contains(s.lowWaterDue, id) {
 		s.lowWaterDue = append(s.lowWaterDue, id)
 	}
-	raise(s.wake)
+	wait.Raise(s.wake)
 }
 
 // untaken is the records sent that no handler has taken yet.
@@ -403,7 +404,7 @@ func (s *Sender) acked(a *wire.Ack, trees []*tree) ([]*tree, error) {
 	}
 	o.adopt(s.e)
 	if s.suspects.clears(s.taken) || s.draining && s.win.records == s.win.parked {
-		raise(s.wake)
+		wait.Raise(s.wake)
 	}
 	o.wake()
 	o.mu.Unlock()

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/wait"
 	"weir/stream/wire"
 )
 
@@ -83,7 +84,7 @@ func (o *Outlet) lookIfDue(now time.Time) {
 func (s *Sender) look() {
 	s.quiet++
 	if s.cancelDue = s.cancelDue || s.cancelCut; s.cancelDue || s.draining {
-		raise(s.wake)
+		wait.Raise(s.wake)
 	}
 	followed := s.orphansUnderWay()
 	for seq := s.win.base; seq < s.win.next; seq++ {

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/wait"
 	"weir/stream/wire"
 )
 
@@ -280,7 +281,7 @@ func (h *SinkHandler) write(ctx context.Context, rs []Record, seen Seen) error {
 
 // Insist calls do until its error is no Retry about the store, or ctx is done. Stats says why it waits.
 func (h *SinkHandler) Insist(ctx context.Context, do func() error) error {
-	for pause, tries := sinkRetryMin, 0; ; pause, tries = min(2*pause, sinkRetryMax), tries+1 {
+	for pause, tries := (wait.Backoff{Min: sinkRetryMin, Max: sinkRetryMax}), 0; ; tries++ {
 		err := do()
 		after, ok := RetryAfter(err)
 		if !ok || IsDeferred(err) {
@@ -295,13 +296,9 @@ func (h *SinkHandler) Insist(ctx context.Context, do func() error) error {
 			h.cfg.Log.Warn("sink waits", "err", err)
 		}
 		h.waits(err.Error())
-		timer := time.NewTimer(max(pause, min(after, retryAfterMax)))
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
+		if err := wait.Sleep(ctx, max(pause.Next(), min(after, retryAfterMax))); err != nil {
 			h.waits("")
-			return context.Cause(ctx)
+			return err
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/wait"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -79,14 +80,14 @@ func (in *Inlet) lineUp(bl *block) {
 func (in *Inlet) countLine(w *waiting, sign int) {
 	if w.r != nil {
 		w.r.inLines += sign * w.bytes()
-		raise(w.r.room)
+		wait.Raise(w.r.room)
 		return
 	}
 	was := in.gather.full()
 	in.gather.ready += sign * w.bytes()
 	if was && !in.gather.full() {
 		for _, r := range in.links {
-			raise(r.room)
+			wait.Raise(r.room)
 		}
 	}
 }

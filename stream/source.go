@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"weir/internal/wait"
 	"weir/stream/wire"
 )
 
@@ -117,7 +118,7 @@ func NewSource(cfg SourceConfig) *Source {
 	s.roots.low, s.roots.next = cfg.Next, cfg.Next
 	s.roots.position = cfg.Position
 	if cfg.Next > 0 {
-		raise(s.moved) // the first mark says where it goes on
+		wait.Raise(s.moved) // the first mark says where it goes on
 	}
 	return s
 }
@@ -153,7 +154,7 @@ func (s *Source) Run(ctx, reading context.Context) error {
 var ErrFenced = errors.New("the partition is another's now")
 
 // fence ends Run with ErrFenced. It may be called by any goroutine and under any lock.
-func (s *Source) fence() { raise(s.fenced) }
+func (s *Source) fence() { wait.Raise(s.fenced) }
 
 // read numbers what the reader returns and emits it.
 func (s *Source) read(ctx, reading context.Context) error {
@@ -317,8 +318,8 @@ func (s *Source) ack(lo, hi uint64) {
 		lo += n
 	}
 	if rose {
-		raise(s.room)
-		raise(s.moved)
+		wait.Raise(s.room)
+		wait.Raise(s.moved)
 	}
 }
 

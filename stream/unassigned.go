@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/wait"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -41,7 +42,7 @@ func (o *Outlet) place(s *Sender, r *wire.Record, from parent, need int) {
 	if s.pending == nil {
 		s.pending = o.cfg.Budget.chunks.get(max(wire.BatchPrefix+need, wire.BatchBytes))
 		o.charge(s, int64(cap(s.pending.buf)))
-		raise(s.wake)
+		wait.Raise(s.wake)
 	}
 	bytes := s.pending.append(s.win.next, r)
 	en := s.win.at(s.win.add(from))
@@ -182,7 +183,7 @@ func (o *Outlet) disconnect(s *Sender, died bool) {
 		e.keyed.aim(e.senders)
 	}
 	for _, other := range e.senders {
-		raise(other.wake) // it may be drained now
+		wait.Raise(other.wake) // it may be drained now
 	}
 	o.adopt(e)
 	o.wake()

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/platform"
+	"weir/internal/wait"
 	"weir/node/api"
 )
 
@@ -99,10 +100,7 @@ func watchEnd(ctx context.Context, addr, name string) *ending {
 		}
 		// Its error is nothing to tell: what ails the node the call says.
 		_ = flow(ctx, addr, api.Path("GET /v1/nodes/%s/end", name), nil, func(json.RawMessage) error {
-			select {
-			case seen <- struct{}{}:
-			default: // it is up
-			}
+			wait.Raise(seen)
 			return nil
 		})
 	}()

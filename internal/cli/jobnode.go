@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/wait"
 	"weir/node/api"
 )
 
@@ -65,10 +66,8 @@ func (n *jobNode) persist(ctx context.Context, route string, body, out any) erro
 		default:
 			gone = at
 		}
-		select {
-		case <-time.After(jobAgain):
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := wait.Sleep(ctx, jobAgain); err != nil {
+			return err
 		}
 	}
 }

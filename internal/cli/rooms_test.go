@@ -31,6 +31,7 @@ internal/shell                   <-
 internal/glob                    <-
 internal/field                   <-
 internal/jsonl                   <-
+internal/wait                    <-
 internal/redisconn               <-
 internal/parse                   <-
 internal/aggregate               <- internal/jq
@@ -76,8 +77,8 @@ examples/library                 <- topology, stream, node, node/tap, node/sink
 examples/users, bench            <-
 `
 
-// leaves are the rooms that every room may import. They only work on text, and import no other room.
-var leaves = []string{"internal/field", "internal/glob", "internal/jsonl", "internal/shell"}
+// leaves are the rooms that every room may import. They import no other room.
+var leaves = []string{"internal/field", "internal/glob", "internal/jsonl", "internal/shell", "internal/wait"}
 
 // modules says which rooms may import which module: "Each heavy one has one room, so replacing
 // it touches one package." A module that is not here needs a row and a reason.

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/wait"
 	"weir/node"
 	"weir/node/tap"
 	"weir/stream"
@@ -218,9 +219,6 @@ func (s *segment) written(seq uint64, failure *Failure) error {
 	}
 	s.bytes, s.passed = s.bytes-at.bytes, 0
 	delete(s.blocks, seq)
-	select {
-	case s.freed <- struct{}{}:
-	default:
-	}
+	wait.Raise(s.freed)
 	return nil
 }

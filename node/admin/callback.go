@@ -17,6 +17,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/endpoint"
+	"weir/internal/wait"
 	"weir/node/processor"
 	"weir/topology"
 )
@@ -155,10 +156,7 @@ func (cs *callbacks) end(key attempt, job *consensus.Job, called string) {
 	if cs.hosts[name].jobs--; cs.hosts[name].jobs == 0 {
 		delete(cs.hosts, name)
 	}
-	select {
-	case cs.some <- struct{}{}:
-	default:
-	}
+	wait.Raise(cs.some)
 }
 
 func hostOf(url string) string {

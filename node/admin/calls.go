@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"errors"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -29,7 +28,7 @@ func (a *Admin) propose(ctx context.Context, c consensus.Command, shown func(*co
 		return api.ErrBusy
 	}
 	if refusal, ok := errors.AsType[consensus.Refusal](err); ok {
-		return api.Errorf(http.StatusConflict, 75, "%s", string(refusal))
+		return api.NotYet.Errorf("%s", string(refusal))
 	}
 	if errors.Is(err, consensus.ErrNoLeader) {
 		return a.leaderless()
@@ -63,11 +62,11 @@ func (a *Admin) leaderless() error {
 	}
 	switch {
 	case s.LogID == 0:
-		return api.Errorf(http.StatusServiceUnavailable, 75, noCluster)
+		return api.Unavailable.Errorf(noCluster)
 	case a.cfg.Consensus.Quorum() || there > len(s.Voters)/2:
-		return api.Errorf(http.StatusServiceUnavailable, 75, "there is no leader at this moment: try again")
+		return api.Unavailable.Errorf("there is no leader at this moment: try again")
 	}
-	return api.Errorf(http.StatusServiceUnavailable, 75, "there is no leader: NO QUORUM (%d/%d voters): the graph is frozen; "+
+	return api.Unavailable.Errorf("there is no leader: NO QUORUM (%d/%d voters): the graph is frozen; "+
 		"start the lost voters, or see weir cluster recover --help", there, len(s.Voters))
 }
 
@@ -81,7 +80,7 @@ func (a *Admin) Pause(ctx context.Context, target string, on bool) error {
 	name, role, _ := strings.Cut(target, "/")
 	pipeline, _ := s.Pipeline(name)
 	if r, _ := pipeline.Role(role); !on && pipeline.Paused && r.Kind == topology.KindTap {
-		return api.Errorf(http.StatusConflict, 1, "pipeline %s is paused as a whole, and its taps with it: weir resume %s", name, name)
+		return api.Conflict.Errorf("pipeline %s is paused as a whole, and its taps with it: weir resume %s", name, name)
 	}
 	return a.propose(ctx, consensus.Pause(name, role, on, s.Index), func(s *consensus.State) bool {
 		p, _ := s.Pipeline(name)
@@ -97,7 +96,7 @@ func (a *Admin) Pause(ctx context.Context, target string, on bool) error {
 func (a *Admin) Remove(ctx context.Context, r api.Remove) (api.Removed, error) {
 	s := a.cfg.Consensus.State()
 	if strings.Contains(r.Name, "/") {
-		return api.Removed{}, api.Errorf(http.StatusUnprocessableEntity, 2,
+		return api.Removed{}, api.Invalid.Errorf(
 			"%s is a role: only a whole pipeline can be removed; weir apply a file without the role", r.Name)
 	}
 	if err := names.Check(s, r.Name); err != nil {
@@ -105,7 +104,7 @@ func (a *Admin) Remove(ctx context.Context, r api.Remove) (api.Removed, error) {
 	}
 	p, _ := s.Pipeline(r.Name)
 	if paused := report.Paused(p); len(paused) > 0 && p.Failed == nil {
-		return api.Removed{}, api.Errorf(http.StatusConflict, 1,
+		return api.Removed{}, api.Conflict.Errorf(
 			"%s is paused: weir resume it first, so that what is in flight can end", strings.Join(paused, " and "))
 	}
 	out := api.Removed{Name: p.Name, Partitions: len(p.Claims), Files: len(p.Opened), Lose: p.Unfinished()}

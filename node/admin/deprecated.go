@@ -4,7 +4,6 @@ package admin
 
 import (
 	"context"
-	"net/http"
 	"net/url"
 	"strconv"
 
@@ -48,7 +47,7 @@ func revisionCall(f func(context.Context, api.Revision) (api.Plan, error)) api.C
 		r.Pipeline = in.Pipeline.Pipeline
 		for _, e := range in.Pipeline.Graph.Edges {
 			if e.By != "" && e.By != "any" {
-				return api.Plan{}, api.Errorf(http.StatusUnprocessableEntity, 78, "by of an edge must be any, not %.20q", e.By)
+				return api.Plan{}, api.BadConfig.Errorf("by of an edge must be any, not %.20q", e.By)
 			}
 			r.Pipeline.Graph.Edges = append(r.Pipeline.Graph.Edges, e.Edge)
 		}
@@ -76,7 +75,7 @@ func (a *Admin) peekFlow(ctx context.Context, q url.Values, _ api.Body, tell fun
 func (a *Admin) logsFlow(ctx context.Context, q url.Values, _ api.Body, tell func(any) error) error {
 	last, err := strconv.Atoi(q.Get("last"))
 	if err != nil || last < 0 {
-		return api.Errorf(http.StatusBadRequest, 2, "last must be a number of lines")
+		return api.BadRequest.Errorf("last must be a number of lines")
 	}
 	return a.logs(ctx, &logsOf{Role: q.Get("role"), Last: last, Follow: q.Get("follow") == "true"}, asList[api.LogLine](tell))
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -39,7 +38,7 @@ func (a *Admin) Drain(ctx context.Context, ask api.Drain) (d api.Drained, _ erro
 		return d, nil
 	}
 	if err := a.askToDrain(ctx, id); err != nil {
-		return d, api.Errorf(http.StatusBadGateway, 69, "node %s does not answer: %v", id, err)
+		return d, api.NoAnswer.Errorf("node %s does not answer: %v", id, err)
 	}
 	return d, nil
 }
@@ -76,7 +75,7 @@ func (a *Admin) checkLeave(ctx context.Context, s *consensus.State, id topology.
 	if len(stops) == 0 {
 		return nil
 	}
-	return api.Errorf(http.StatusConflict, 75, "NO QUORUM (%d/%d voters): without node %s %s; start the missing voters first, or add --force",
+	return api.NotYet.Errorf("NO QUORUM (%d/%d voters): without node %s %s; start the missing voters first, or add --force",
 		len(voters), len(s.Voters), id, strings.Join(stops, ", "))
 }
 

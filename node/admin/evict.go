@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"slices"
 
 	"weir/consensus"
@@ -47,11 +46,11 @@ func (a *Admin) Evict(ctx context.Context, ask api.Evict) (api.Evicted, error) {
 	defer cancel()
 	switch {
 	case s.GaveUp(id) && len(lost) == 0:
-		return e, api.Errorf(http.StatusConflict, 1, "node %s was evicted before", id)
+		return e, api.Conflict.Errorf("node %s was evicted before", id)
 	case id == "" || !slices.Contains(ids, id):
 		return e, names.NoNode(s, e.Node, ids...)
 	case id == a.cfg.Self.ID || a.isAlive(ctx, id):
-		return e, api.Errorf(http.StatusConflict, 1, "node %s is alive: weir drain %s has it finish what is in flight and leave", id, id)
+		return e, api.Conflict.Errorf("node %s is alive: weir drain %s has it finish what is in flight and leave", id, id)
 	}
 	for name, reason := range lost {
 		err := a.propose(ctx, consensus.Fail(name, reason, 1), func(s *consensus.State) bool {

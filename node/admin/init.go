@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"time"
 
 	"weir/consensus"
@@ -30,7 +29,7 @@ func (a *Admin) Init(ctx context.Context) (api.Cluster, error) {
 	made := api.Cluster{Node: string(a.cfg.Self.ID), Cluster: a.cfg.Cluster, Log: fmt.Sprintf("%016x", id)}
 	switch {
 	case errors.Is(err, consensus.ErrInitialised):
-		return made, api.Errorf(http.StatusConflict, 1, "cluster %s: %v", made.Cluster, err)
+		return made, api.Conflict.Errorf("cluster %s: %v", made.Cluster, err)
 	case err != nil:
 		return made, fmt.Errorf("init cluster %s: %w", made.Cluster, err)
 	}

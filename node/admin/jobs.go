@@ -43,7 +43,7 @@ func (a *Admin) changeJob(ctx context.Context, c consensus.Command, id string, s
 	case err != nil:
 		return api.Job{}, err
 	case job == nil || !shown(job):
-		return api.Job{}, api.Errorf(http.StatusServiceUnavailable, 75,
+		return api.Job{}, api.Unavailable.Errorf(
 			"the leader has the request, but this node does not know the outcome yet: see weir jobs show %s", id)
 	}
 	return jobOf(c.Name, job, true), nil
@@ -70,7 +70,7 @@ func (a *Admin) Wait(ctx context.Context, name string) (api.Job, error) {
 		case ctx.Err() != nil:
 			return jobOf(pipeline, open, true), context.Cause(ctx)
 		case p.Failed != nil:
-			return api.Job{}, api.Errorf(http.StatusConflict, 1,
+			return api.Job{}, api.Conflict.Errorf(
 				"job %s waits until pipeline %s is applied again: the pipeline has failed: %s", job.ID, pipeline, p.Failed.Reason)
 		}
 		select {
@@ -112,7 +112,7 @@ func (a *Admin) probeJob(ctx context.Context, name string) (pipeline string, job
 	case a.probes <- struct{}{}:
 		defer func() { <-a.probes }()
 	case <-time.After(probeWait):
-		return "", nil, api.Errorf(http.StatusServiceUnavailable, 75, "too many ask this node for jobs that it does not know: try again")
+		return "", nil, api.Unavailable.Errorf("too many ask this node for jobs that it does not know: try again")
 	}
 	of, id := splitJob(name)
 	switch refusal := a.propose(ctx, consensus.Probe(of, id), func(s *consensus.State) bool {
@@ -124,7 +124,7 @@ func (a *Admin) probeJob(ctx context.Context, name string) (pipeline string, job
 	case refusal != nil:
 		err = refusal
 	case job == nil && err == nil:
-		err = api.Errorf(http.StatusServiceUnavailable, 75, "this node lags, and does not have job %s yet: try again", name)
+		err = api.Unavailable.Errorf("this node lags, and does not have job %s yet: try again", name)
 	}
 	return pipeline, job, err
 }
@@ -230,7 +230,7 @@ func (a *Admin) Retry(ctx context.Context, name string) (api.Job, error) {
 		return api.Job{}, err
 	}
 	if job.State == consensus.JobAccepted {
-		return api.Job{}, api.Errorf(http.StatusConflict, 1, "job %s has not ended: weir jobs cancel %s first", job.ID, name)
+		return api.Job{}, api.Conflict.Errorf("job %s has not ended: weir jobs cancel %s first", job.ID, name)
 	}
 	again := func(now *consensus.Job) bool { return now.Number > job.Number }
 	return a.changeJob(ctx, consensus.Retry(pipeline, job.ID, job.Number, time.Now().UnixMilli()), job.ID, again)
@@ -255,11 +255,11 @@ func (a *Admin) Cancel(ctx context.Context, name string) (api.Job, error) {
 }
 
 func endedBefore(id, state string) error {
-	return api.Errorf(http.StatusConflict, 1, "job %s has ended before: %s", id, state)
+	return api.Conflict.Errorf("job %s has ended before: %s", id, state)
 }
 
 func noJob(name string) error {
-	return api.Errorf(http.StatusNotFound, 2, "there is no job %s, or it ended long ago: weir jobs lists those that are kept", name)
+	return api.NotFound.Errorf("there is no job %s, or it ended long ago: weir jobs lists those that are kept", name)
 }
 
 // jobsOf returns a pipeline that takes jobs, and their limits.
@@ -273,7 +273,7 @@ func jobsOf(s *consensus.State, name string) (p consensus.Pipeline, limits *topo
 			return p, r.Jobs, nil
 		}
 	}
-	return p, nil, api.Errorf(http.StatusConflict, 2, "pipeline %s takes no jobs: no role of it has tap: jobs", name)
+	return p, nil, api.Misplaced.Errorf("pipeline %s takes no jobs: no role of it has tap: jobs", name)
 }
 
 // findJob returns a job, or nil.
@@ -298,7 +298,7 @@ func pickJob(s *consensus.State, name string) (pipeline string, job *consensus.J
 		switch {
 		case found == nil || of != "" && p.Name != of:
 		case job != nil:
-			return "", nil, api.Errorf(http.StatusConflict, 2, "pipelines %s and %s both have a job %s: choose %[1]s/%[3]s or %[2]s/%[3]s",
+			return "", nil, api.Misplaced.Errorf("pipelines %s and %s both have a job %s: choose %[1]s/%[3]s or %[2]s/%[3]s",
 				pipeline, p.Name, id)
 		default:
 			pipeline, job = p.Name, found

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,10 +21,10 @@ import (
 // Plan says what a revision of a pipeline would change, and what nodes lack for it.
 func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	if err := r.Pipeline.Validate(); err != nil {
-		return api.Plan{}, api.Errorf(http.StatusUnprocessableEntity, 78, "%s", err.Error())
+		return api.Plan{}, api.BadConfig.Errorf("%s", err.Error())
 	}
 	if r.Pipeline.Home != "" || r.Pipeline.HasProcessors() {
-		return api.Plan{}, api.Errorf(http.StatusUnprocessableEntity, 78, "only POST /action makes pipelines with processors or a home")
+		return api.Plan{}, api.BadConfig.Errorf("only POST /action makes pipelines with processors or a home")
 	}
 	s := a.cfg.Consensus.State()
 	if s.LogID == 0 {
@@ -73,7 +72,7 @@ func (a *Admin) Apply(ctx context.Context, r api.Revision) (api.Plan, error) {
 	case err != nil:
 		return plan, err
 	case plan.Refused != "":
-		return plan, api.Errorf(http.StatusConflict, 1, "%s", plan.Refused)
+		return plan, api.Conflict.Errorf("%s", plan.Refused)
 	}
 	err = a.propose(ctx, consensus.Apply(r.Pipeline, r.Version), func(s *consensus.State) bool {
 		p, _ := s.Pipeline(r.Pipeline.Name)

@@ -26,7 +26,7 @@ func (a *Admin) Put(ctx context.Context, to *api.PutTo, tell func(...api.Put) er
 		return err
 	}
 	if r.CSV && to.Files > 1 {
-		return api.Errorf(http.StatusConflict, 2, "role %s reads CSV, whose first row has the names: put one file at a time", in.Tap)
+		return api.Misplaced.Errorf("role %s reads CSV, whose first row has the names: put one file at a time", in.Tap)
 	}
 	if r.Origin != nil {
 		r.Origin = &tap.Origin{Host: to.Host, Path: to.Path}
@@ -95,11 +95,11 @@ func (a *Admin) putTo(name string) (*runner.Injection, tap.Config, error) {
 	}
 	switch {
 	case len(taps) == 0 && role != "":
-		return nil, tap.Config{}, api.Errorf(http.StatusConflict, 2, "role %s takes nothing from weir put: only one with tap: put does", name)
+		return nil, tap.Config{}, api.Misplaced.Errorf("role %s takes nothing from weir put: only one with tap: put does", name)
 	case len(taps) == 0:
-		return nil, tap.Config{}, api.Errorf(http.StatusConflict, 2, "pipeline %s takes nothing from weir put: no role of it has tap: put", name)
+		return nil, tap.Config{}, api.Misplaced.Errorf("pipeline %s takes nothing from weir put: no role of it has tap: put", name)
 	case len(taps) > 1:
-		return nil, tap.Config{}, api.Errorf(http.StatusConflict, 2,
+		return nil, tap.Config{}, api.Misplaced.Errorf(
 			"pipeline %s has several put taps: choose %s/%s", name, name, strings.Join(taps, " or "+name+"/"))
 	}
 	r, _ := p.Role(taps[0])
@@ -178,7 +178,7 @@ func (pr *putReader) failed() error {
 	pr.mu.Lock()
 	defer pr.mu.Unlock()
 	if !pr.ended {
-		return api.Errorf(http.StatusServiceUnavailable, 75, "this node leaves: put the rest by another")
+		return api.Unavailable.Errorf("this node leaves: put the rest by another")
 	}
 	return pr.err
 }

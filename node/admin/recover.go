@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -29,12 +28,12 @@ const (
 func (a *Admin) Recover(ctx context.Context, ask api.Recover) (api.Recovery, error) {
 	s := a.cfg.Consensus.State()
 	if s.LogID == 0 {
-		return api.Recovery{}, api.Errorf(http.StatusConflict, 1, noCluster)
+		return api.Recovery{}, api.Conflict.Errorf(noCluster)
 	}
 	out := api.Recovery{Cluster: a.cfg.Cluster, Node: string(a.cfg.Self.ID)}
 	if ask.Cluster != "" {
 		if ask.Cluster != out.Cluster {
-			return out, api.Errorf(http.StatusConflict, 2, "this is cluster %s, not %s: nothing is changed", out.Cluster, ask.Cluster)
+			return out, api.Misplaced.Errorf("this is cluster %s, not %s: nothing is changed", out.Cluster, ask.Cluster)
 		}
 		if a.recovering.Swap(true) {
 			return out, recoveredBy(a.cfg.Self.ID)
@@ -69,18 +68,18 @@ func (a *Admin) Recover(ctx context.Context, ask api.Recover) (api.Recovery, err
 }
 
 func recoveredBy(id topology.NodeID) error {
-	return api.Errorf(http.StatusConflict, 75, "node %s recovers the cluster at this moment: see weir status", id)
+	return api.NotYet.Errorf("node %s recovers the cluster at this moment: see weir status", id)
 }
 
 // checkLost returns an error if the cluster has a quorum, or will have one by itself.
 func checkLost(s *consensus.State, v report.Survey) error {
 	for id := range v.Answered {
 		if v.Last[id].Quorum {
-			return api.Errorf(http.StatusConflict, 1, "the quorum is not lost: node %s has just heard of a leader", id)
+			return api.Conflict.Errorf("the quorum is not lost: node %s has just heard of a leader", id)
 		}
 	}
 	if voters := v.Voters(s); 2*len(voters) > len(s.Voters) {
-		return api.Errorf(http.StatusConflict, 1, "the quorum is not lost: %d of %d voters answer (%s), and elect a leader within seconds",
+		return api.Conflict.Errorf("the quorum is not lost: %d of %d voters answer (%s), and elect a leader within seconds",
 			len(voters), len(s.Voters), strings.Join(voters, ", "))
 	}
 	return nil
@@ -131,7 +130,7 @@ func (a *Admin) statesOf(ctx context.Context, s *consensus.State, v report.Surve
 			err = errors.New("it has none")
 		}
 		if err != nil {
-			return nil, api.Errorf(http.StatusBadGateway, 69, "node %s does not send its state: try again: %v", id, err)
+			return nil, api.NoAnswer.Errorf("node %s does not send its state: try again: %v", id, err)
 		}
 		states = append(states, state)
 	}

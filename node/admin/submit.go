@@ -53,7 +53,7 @@ func (a *Admin) submit(ctx context.Context, id string, j api.Submit) (api.Job, e
 		return api.Job{}, err
 	}
 	if !utf8.Valid(j.Doc) {
-		return api.Job{}, api.Errorf(http.StatusUnprocessableEntity, 65, "the document is no JSON, since it is not UTF-8%s", jsonl.Hint(j.Doc))
+		return api.Job{}, api.BadData.Errorf("the document is no JSON, since it is not UTF-8%s", jsonl.Hint(j.Doc))
 	}
 	p, _, err := jobsOf(a.cfg.Consensus.State(), j.Pipeline)
 	if err != nil {
@@ -148,7 +148,7 @@ func (a *Admin) submitAll(ctx context.Context, some []*submission) {
 	for i, one := range some {
 		switch {
 		case err != nil:
-			one.done <- api.Errorf(http.StatusConflict, 75, "%v", err)
+			one.done <- api.NotYet.Errorf("%v", err)
 		case errors.Is(refusals[i], consensus.ErrBusy) && !one.named: // else the log may have it, though this node does not know that yet
 			one.done <- api.ErrBusy
 		case errors.Is(refusals[i], consensus.ErrBusy):

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/subtle"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -34,10 +33,10 @@ func (a *Admin) TokenOf(secret string) (found api.Token, ok bool) {
 func (a *Admin) createToken(ctx context.Context, in *struct{ Body api.NewToken }) (*api.Answer[api.Token], error) {
 	asked := in.Body
 	if err := topology.CheckName(asked.Name); err != nil {
-		return nil, api.Errorf(http.StatusUnprocessableEntity, 2, "the name of the token: %v", err)
+		return nil, api.Invalid.Errorf("the name of the token: %v", err)
 	}
 	if _, taken := a.cfg.Consensus.State().Token(asked.Name); taken {
-		return nil, api.Errorf(http.StatusConflict, 2, "there is a token %s already: choose another name, or revoke that token", asked.Name)
+		return nil, api.Misplaced.Errorf("there is a token %s already: choose another name, or revoke that token", asked.Name)
 	}
 	if asked.Pipeline != "" {
 		if err := names.Pipeline(a.cfg.Consensus.State(), asked.Pipeline); err != nil {
@@ -70,7 +69,7 @@ type tokenName struct {
 func (a *Admin) revokeToken(ctx context.Context, in *tokenName) (*struct{}, error) {
 	t, known := a.cfg.Consensus.State().Token(in.Name)
 	if !known { // the error leaves the name out: the caller may have given a secret in its place
-		return nil, api.Errorf(http.StatusNotFound, 2, "no token has that name: weir token list shows the names")
+		return nil, api.NotFound.Errorf("no token has that name: weir token list shows the names")
 	}
 	return nil, a.propose(ctx, consensus.Revoke(t), func(s *consensus.State) bool { return !slices.ContainsFunc(s.Tokens, t.Same) })
 }

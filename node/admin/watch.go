@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/http"
 	"runtime"
 	"slices"
 	"strings"
 	"time"
 
+	"weir/internal/wait"
 	"weir/node/api"
 	"weir/node/host"
 	"weir/node/metrics"
@@ -53,10 +53,8 @@ func (a *Admin) answerSample(ctx context.Context, _ struct{}) (s why.Sample, err
 		}()
 	}
 	began, before := time.Now(), a.report()
-	select {
-	case <-time.After(why.Window):
-	case <-ctx.Done():
-		return s, context.Cause(ctx)
+	if err := wait.Sleep(ctx, why.Window); err != nil {
+		return s, err
 	}
 	took, after := time.Since(began), a.report()
 	select {
@@ -80,7 +78,7 @@ func (a *Admin) showNode(ctx context.Context, in *nodeName) (*api.Answer[api.Nod
 	defer cancel()
 	detail, err := peers.AskOne[api.NodeDetail](ctx, a.cfg.Peers, id, "node", struct{}{})
 	if err != nil {
-		return nil, api.Errorf(http.StatusBadGateway, 69, "node %s does not answer", in.Node)
+		return nil, api.NoAnswer.Errorf("node %s does not answer", in.Node)
 	}
 	return api.Reply(detail, nil)
 }
@@ -137,7 +135,7 @@ func (a *Admin) ready(_ context.Context, in *readiness) (text []byte, err error)
 		}
 	}
 	if len(failed) > 0 {
-		return nil, api.Errorf(http.StatusServiceUnavailable, 75, "node %s is not ready: %s", own.ID, strings.Join(failed, ", "))
+		return nil, api.Unavailable.Errorf("node %s is not ready: %s", own.ID, strings.Join(failed, ", "))
 	}
 	return append(text, "ok\n"...), nil
 }

@@ -76,7 +76,7 @@ func (g *routeGuard) serve(w http.ResponseWriter, r *http.Request, pipeline stri
 	t, _ := g.tokenOf(secret)
 	defer g.count(t.Name, -1)
 	if g.count(t.Name, 1) > tokenRequestsMax {
-		g.refuse(w, r, Errorf(http.StatusTooManyRequests, 75, "token %s has %d requests at work: try again", t.Name, tokenRequestsMax))
+		g.refuse(w, r, Busy.Errorf("token %s has %d requests at work: try again", t.Name, tokenRequestsMax))
 		return
 	}
 	ctx, cancel := context.WithCancelCause(r.Context())
@@ -103,12 +103,12 @@ func (g *routeGuard) serveAnonymous(w http.ResponseWriter, r *http.Request, next
 	defer g.anonymous.Add(-1)
 	switch {
 	case g.right != RightLook:
-		g.refuse(w, r, Errorf(http.StatusUnauthorized, exitDenied, "this needs a token: weir token create NAME --can %s makes one; "+
+		g.refuse(w, r, Unauthorized.Errorf("this needs a token: weir token create NAME --can %s makes one; "+
 			"send it as Authorization: Bearer TOKEN, or give it to weir as %s", g.right, TokenEnv))
 	case r.Method != http.MethodGet && r.Method != http.MethodHead, r.ContentLength != 0:
-		g.refuse(w, r, Errorf(http.StatusUnauthorized, exitDenied, "without a token this node answers only a GET without a body"))
+		g.refuse(w, r, Unauthorized.Errorf("without a token this node answers only a GET without a body"))
 	case atWork > anonymousMax:
-		g.refuse(w, r, Errorf(http.StatusTooManyRequests, 75, "%d others ask for this without a token: try again, or send one", anonymousMax))
+		g.refuse(w, r, Busy.Errorf("%d others ask for this without a token: try again, or send one", anonymousMax))
 	case g.pace.Wait(r.Context()) != nil:
 		Refuse(w, ErrLeft) // or the client has
 	default:
@@ -120,13 +120,13 @@ func (g *routeGuard) serveAnonymous(w http.ResponseWriter, r *http.Request, next
 func (g *routeGuard) check(secret, pipeline string) error {
 	switch t, known := g.tokenOf(secret); {
 	case !known:
-		return Errorf(http.StatusUnauthorized, exitDenied, "the token is wrong, or it was revoked: weir token create makes another")
+		return Unauthorized.Errorf("the token is wrong, or it was revoked: weir token create makes another")
 	case t.ExpiresMS != 0 && t.ExpiresMS <= time.Now().UnixMilli():
-		return Errorf(http.StatusUnauthorized, exitDenied, "token %s has expired: weir token create makes another", t.Name)
+		return Unauthorized.Errorf("token %s has expired: weir token create makes another", t.Name)
 	case !t.Can.Includes(g.right):
-		return Errorf(http.StatusForbidden, exitDenied, "token %s can %s, and this needs a token with --can %s", t.Name, t.Can, g.right)
+		return Forbidden.Errorf("token %s can %s, and this needs a token with --can %s", t.Name, t.Can, g.right)
 	case t.Pipeline != "" && t.Pipeline != pipeline && g.right != RightLook:
-		return Errorf(http.StatusForbidden, exitDenied, "token %s is only for requests that name pipeline %s, as in ?pipeline=%[2]s or %[2]s/ID",
+		return Forbidden.Errorf("token %s is only for requests that name pipeline %s, as in ?pipeline=%[2]s or %[2]s/ID",
 			t.Name, t.Pipeline)
 	}
 	return nil

@@ -15,7 +15,7 @@ import (
 const DocBytesMax = 64 << 10
 
 // ErrBusy is the refusal of a job for which its pipeline has no room. Nothing of the job is kept.
-var ErrBusy = Errorf(http.StatusTooManyRequests, 75, "the pipeline's buffer is busy, try again later")
+var ErrBusy = Busy.Errorf("the pipeline's buffer is busy, try again later")
 
 // Submit is a document that a pipeline shall work on.
 type Submit struct {
@@ -44,15 +44,15 @@ func (s Submit) Check() error {
 		return Errorf(http.StatusRequestEntityTooLarge, 65, "the document has %d bytes, at most %d are allowed: keep it in a file or a store, "+
 			"and submit its place", len(s.Doc), DocBytesMax)
 	case err != nil:
-		return Errorf(http.StatusUnprocessableEntity, 65, "the document is no JSON: %v", err)
+		return BadData.Errorf("the document is no JSON: %v", err)
 	case s.ID != "" && !jobID.MatchString(s.ID):
-		return Errorf(http.StatusUnprocessableEntity, 2, "a job cannot have the id %.80q: use up to 64 letters, digits, and _ . : @ + -", s.ID)
+		return Invalid.Errorf("a job cannot have the id %.80q: use up to 64 letters, digits, and _ . : @ + -", s.ID)
 	case s.Timeout != 0 && s.Timeout < time.Millisecond:
-		return Errorf(http.StatusUnprocessableEntity, 2, "a job cannot end within %s: choose a timeout from 1ms on", s.Timeout)
+		return Invalid.Errorf("a job cannot end within %s: choose a timeout from 1ms on", s.Timeout)
 	}
 	if u, err := url.Parse(s.Callback); s.Callback != "" &&
 		(err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || len(s.Callback) > callbackBytesMax) {
-		return Errorf(http.StatusUnprocessableEntity, 2, "the callback is no URL: write it as https://HOST/PATH, in at most %d bytes", callbackBytesMax)
+		return Invalid.Errorf("the callback is no URL: write it as https://HOST/PATH, in at most %d bytes", callbackBytesMax)
 	}
 	return nil
 }

@@ -32,6 +32,31 @@ type Error struct {
 	Text   string `json:"error"` // with the remedy
 }
 
+// Refusal is a kind of Error: an HTTP status, and the exit code that goes with it.
+type Refusal struct{ Status, Exit int }
+
+// The usual kinds of Error.
+var (
+	BadRequest   = Refusal{http.StatusBadRequest, 2}            // the request cannot be read
+	Invalid      = Refusal{http.StatusUnprocessableEntity, 2}   // the request can be read, but asks for what cannot be
+	BadData      = Refusal{http.StatusUnprocessableEntity, 65}  // a record or a document is wrong
+	BadConfig    = Refusal{http.StatusUnprocessableEntity, 78}  // a pipeline is wrong
+	NotFound     = Refusal{http.StatusNotFound, 2}              // a name is unknown
+	Misplaced    = Refusal{http.StatusConflict, 2}              // the request does not fit the cluster or the pipeline
+	Conflict     = Refusal{http.StatusConflict, 1}              // what was asked has failed, or contradicts the state
+	NotYet       = Refusal{http.StatusConflict, 75}             // the state does not allow it now
+	Busy         = Refusal{http.StatusTooManyRequests, 75}      // a queue is full
+	Unavailable  = Refusal{http.StatusServiceUnavailable, 75}   // nobody leads, or the node is not ready
+	NoAnswer     = Refusal{http.StatusBadGateway, 69}           // another node or a processor does not answer
+	Unauthorized = Refusal{http.StatusUnauthorized, exitDenied} // the token is missing or wrong
+	Forbidden    = Refusal{http.StatusForbidden, exitDenied}    // the caller lacks the right
+)
+
+// Errorf makes an Error of this kind.
+func (r Refusal) Errorf(format string, args ...any) error {
+	return Errorf(r.Status, r.Exit, format, args...)
+}
+
 // ErrLeft ends what a node was asked and has not done.
 var ErrLeft = Errorf(http.StatusServiceUnavailable, 69, "the node that was asked has left")
 

@@ -80,7 +80,7 @@ func statusWhenEnded(ctx context.Context, src Source) func(context.Context, *str
 		case ends <- struct{}{}:
 			defer func() { <-ends }()
 		default:
-			return Errorf(http.StatusServiceUnavailable, 75, "%d others wait for the end already", endsMax)
+			return Unavailable.Errorf("%d others wait for the end already", endsMax)
 		}
 		if err := tell(); err != nil { // the client may now end the node
 			return err

@@ -53,7 +53,7 @@ func NewTable(ctx context.Context, of Config) *Table {
 	t := &Table{mux: http.NewServeMux(), guard: newGuard(of), deprecated: &deprecatedRoutes{}}
 	t.api = humago.New(t.mux, cfg)
 	t.Plain("/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		Refuse(w, Errorf(http.StatusNotFound, 2, "there is no %.10s %.100s: GET /openapi.json lists what there is", r.Method, r.URL.Path))
+		Refuse(w, NotFound.Errorf("there is no %.10s %.100s: GET /openapi.json lists what there is", r.Method, r.URL.Path))
 	}))
 	document := sync.OnceValues(t.api.OpenAPI().MarshalJSON)
 	t.Plain("GET /openapi.json", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

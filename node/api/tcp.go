@@ -22,7 +22,7 @@ type TCP struct {
 
 // Check returns an error for settings that cannot work, or that would send tokens over a network in the clear.
 func (c TCP) Check() error {
-	usage := func(format string, args ...any) error { return Errorf(http.StatusBadRequest, 2, format, args...) }
+	usage := func(format string, args ...any) error { return BadRequest.Errorf(format, args...) }
 	if c.Addr == "" {
 		if c.Cert != "" || c.Key != "" || c.Insecure || len(c.Names) > 0 {
 			return usage("--http-cert, --http-key, --http-name and --http-insecure need --http HOST:PORT")
@@ -82,7 +82,7 @@ func (l namedListener) check(r *http.Request) error {
 			"host %.100q is no name of this node: ask for its address, or start the node with --http-name", host)
 	}
 	if origin := r.Header.Get("Origin"); origin != "" && !l.ownPage(r, origin) && !isScript(r) {
-		return Errorf(http.StatusForbidden, exitDenied,
+		return Forbidden.Errorf(
 			"a page of %.100q may not ask this node: open the node's own page, or give a proxy's HOST:PORT to --http-name", origin)
 	}
 	return nil

@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/wait"
 	"weir/stream"
 )
 
@@ -106,7 +107,7 @@ func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 	}
 	out := stream.Out{Body: r.body}
 	if r.every > 0 {
-		if err := sleep(ctx, time.Until(r.due)); err != nil {
+		if err := wait.Sleep(ctx, time.Until(r.due)); err != nil {
 			return stream.Out{}, nil, err
 		}
 		r.due = r.due.Add(r.every)
@@ -130,20 +131,6 @@ func (r *reader) turn(ctx context.Context) error {
 	select {
 	case r.every = <-r.begin:
 		r.busy, r.due = true, time.Now()
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	if d <= 0 {
-		return nil
-	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)

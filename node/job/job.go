@@ -18,6 +18,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/jsonl"
+	"weir/internal/wait"
 	"weir/stream"
 	"weir/topology"
 )
@@ -188,10 +189,7 @@ func (r *reader) Done(p stream.Position, _ error) {
 	r.mu.Lock()
 	r.ended = append(r.ended, binary.BigEndian.Uint64(p))
 	r.mu.Unlock()
-	select {
-	case r.some <- struct{}{}:
-	default:
-	}
+	wait.Raise(r.some)
 }
 
 // tellEnded brings the ends of jobs to the log, many in one command, until ctx is done.
@@ -265,10 +263,8 @@ func tell(ctx context.Context, log Log, pipeline string, news []consensus.News) 
 			news = news[len(some):]
 			continue
 		}
-		select {
-		case <-time.After(tellAgain):
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := wait.Sleep(ctx, tellAgain); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -162,12 +162,12 @@ func (ls *Letters) pick(ctx context.Context, p api.Pick) (keepers map[topology.N
 // find completes the ids of letters, and returns them by the node that keeps them.
 func (ls *Letters) find(ctx context.Context, p api.Pick) (map[topology.NodeID][]string, error) {
 	if len(p.IDs) == 0 || len(p.IDs) > lettersNamed {
-		return nil, api.Errorf(http.StatusBadRequest, 2, "name 1 to %d dead letters, not %d", lettersNamed, len(p.IDs))
+		return nil, api.BadRequest.Errorf("name 1 to %d dead letters, not %d", lettersNamed, len(p.IDs))
 	}
 	keepers := make(map[topology.NodeID][]string)
 	for _, prefix := range p.IDs {
 		if err := dead.CheckPrefix(prefix); err != nil {
-			return nil, api.Errorf(http.StatusBadRequest, 2, "%v", err)
+			return nil, api.BadRequest.Errorf("%v", err)
 		}
 		lists, silent := ls.askAll(ctx, dead.Filter{Name: p.Name, Prefix: prefix, Limit: candidatesShown})
 		at := make(map[string][]topology.NodeID)
@@ -184,10 +184,10 @@ func (ls *Letters) find(ctx context.Context, p api.Pick) (map[topology.NodeID][]
 			return nil, api.Errorf(http.StatusServiceUnavailable, 69,
 				"no node that answers keeps dead letter %s; %s did not answer", prefix, strings.Join(texts(silent), ", "))
 		case len(ids) == 0:
-			return nil, api.Errorf(http.StatusNotFound, 2, "there is no dead letter %s: it was replayed or dropped, or never was", prefix)
+			return nil, api.NotFound.Errorf("there is no dead letter %s: it was replayed or dropped, or never was", prefix)
 		case len(ids) > 1:
 			shown := strings.Join(ids[:min(len(ids), candidatesShown)], ", ")
-			return nil, api.Errorf(http.StatusConflict, 2, "%s begins several dead letters: %s", prefix, shown)
+			return nil, api.Misplaced.Errorf("%s begins several dead letters: %s", prefix, shown)
 		}
 		for _, node := range at[ids[0]] { // two nodes may keep the same letter
 			if !slices.Contains(keepers[node], ids[0]) {

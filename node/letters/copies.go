@@ -3,11 +3,11 @@ package letters
 import (
 	"context"
 	"errors"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
 
+	"weir/internal/wait"
 	"weir/node/api"
 	"weir/node/peers"
 	"weir/topology"
@@ -75,10 +75,7 @@ func (ls *Letters) note(ids ...string) {
 	ls.mu.Lock()
 	ls.changed = append(ls.changed, ids...)
 	ls.mu.Unlock()
-	select {
-	case ls.backlog.some <- struct{}{}:
-	default:
-	}
+	wait.Raise(ls.backlog.some)
 }
 
 // retire removes letters for good, here at once and then on the other nodes. It returns how many were here.
@@ -183,7 +180,7 @@ func (ls *Letters) compare(ctx context.Context, node topology.NodeID, ids []stri
 // answerCompare follows what another node has, and says what this one has of its letters then.
 func (ls *Letters) answerCompare(_ context.Context, theirs holdings) (ours holdings, err error) {
 	if len(theirs.Held)+len(theirs.Retired) > compareMax {
-		return ours, api.Errorf(http.StatusBadRequest, 2, "compare at most %d dead letters at once", compareMax)
+		return ours, api.BadRequest.Errorf("compare at most %d dead letters at once", compareMax)
 	}
 	if ours.Node = ls.Self; ls.Store == nil {
 		return ours, nil

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/wait"
 	"weir/node/dead"
 	"weir/node/peers"
 	"weir/node/runner"
@@ -94,7 +95,7 @@ func (ls *Letters) Write(ctx context.Context, l stream.Letter) error {
 		b.Letter.Port = ""
 	}
 	defer ls.stopWaiting(&l)
-	for pause := retryMin; ; pause = min(2*pause, retryMax) {
+	for pause := (wait.Backoff{Min: retryMin, Max: retryMax}); ; {
 		id, err := ls.keep(ctx, b)
 		if err == nil {
 			if ls.Kept != nil {
@@ -106,10 +107,8 @@ func (ls *Letters) Write(ctx context.Context, l stream.Letter) error {
 		if ctx.Err() == nil {
 			ls.noteWaiting(&l, err)
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := wait.Sleep(ctx, pause.Next()); err != nil {
+			return err
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/wait"
 	"weir/node/api"
 	"weir/node/dead"
 	"weir/node/job"
@@ -217,10 +218,7 @@ func (lr *letterReader) Done(m stream.Position, _ error) {
 	lr.r.mu.Lock()
 	lr.r.acked = append(lr.r.acked, lr.ids[at])
 	lr.r.mu.Unlock()
-	select {
-	case lr.r.wake <- struct{}{}:
-	default:
-	}
+	wait.Raise(lr.r.wake)
 }
 
 func (lr *letterReader) Close() error { return nil }

@@ -15,6 +15,7 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
+	"weir/internal/wait"
 	"weir/stream"
 	"weir/stream/mux"
 	"weir/topology"
@@ -156,7 +157,7 @@ func (s *Set) Beat(ctx context.Context, peers map[topology.NodeID]bool) {
 func (op *Opener) keep(ctx context.Context, o *stream.Outlet, l topology.Link, drain <-chan struct{}) {
 	op.opening(l, time.Now())
 	defer op.untroubled(l)
-	pause := retryMin
+	backoff := wait.Backoff{Min: retryMin, Max: retryMax}
 	for ctx.Err() == nil {
 		start := time.Now()
 		err := op.serve(ctx, o, l, drain)
@@ -169,8 +170,9 @@ func (op *Opener) keep(ctx context.Context, o *stream.Outlet, l topology.Link, d
 			return
 		}
 		if time.Since(start) > retryMax {
-			pause = retryMin
+			backoff.Reset()
 		}
+		pause := backoff.Next()
 		op.troubled(l, err, start, time.Now())
 		if errors.Is(err, stream.ErrSilent) {
 			op.cfg.Mux.Narrow(l.To, op.cfg.AddrOf(l.To))
@@ -178,7 +180,6 @@ func (op *Opener) keep(ctx context.Context, o *stream.Outlet, l topology.Link, d
 		op.cfg.Log.Info("link broken, trying again", "link", l.Edge, "peer", l.To, "after", pause, "err", err)
 		select {
 		case <-time.After(pause):
-			pause = min(2*pause, retryMax)
 		case <-drain:
 			op.cfg.Hooks.Sometimes("a broken link leaves the layout")
 			return // the outlet has taken back what was not acked
@@ -230,23 +231,20 @@ func (op *Opener) Beat(ctx context.Context, id topology.NodeID) {
 	if op.cfg.Hooks.Has(BugDeaf) {
 		<-ctx.Done()
 	}
-	pause := retryMin
+	backoff := wait.Backoff{Min: retryMin, Max: beatRetryMax}
 	for ctx.Err() == nil {
-		start := time.Now()
+		start, err := time.Now(), error(nil)
 		if _, ok := op.cfg.State().Node(id); ok {
-			err := op.cfg.Mux.Beat(ctx, id, op.cfg.AddrOf(id))
-			if time.Since(start) > retryMax {
-				pause = retryMin
-			}
-			if err != nil && pause == retryMin {
-				op.cfg.Hooks.Sometimes("a heartbeat finds a peer dead")
-				op.cfg.Log.Info("peer does not answer, its records go to other nodes", "peer", id, "err", err)
-			}
+			err = op.cfg.Mux.Beat(ctx, id, op.cfg.AddrOf(id))
 		}
-		select {
-		case <-time.After(pause):
-			pause = min(2*pause, beatRetryMax)
-		case <-ctx.Done():
+		if time.Since(start) > retryMax {
+			backoff.Reset()
 		}
+		pause := backoff.Next()
+		if err != nil && pause == retryMin {
+			op.cfg.Hooks.Sometimes("a heartbeat finds a peer dead")
+			op.cfg.Log.Info("peer does not answer, its records go to other nodes", "peer", id, "err", err)
+		}
+		_ = wait.Sleep(ctx, pause) // the loop looks at ctx
 	}
 }

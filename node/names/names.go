@@ -4,7 +4,6 @@ package names
 
 import (
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -44,13 +43,13 @@ func Check(s *consensus.State, name string) error {
 	case near != "":
 		text += ": did you mean " + near + "?"
 	}
-	return api.Errorf(http.StatusNotFound, 2, "%s", text)
+	return api.NotFound.Errorf("%s", text)
 }
 
 // Pipeline returns an error unless the State has a pipeline of that name.
 func Pipeline(s *consensus.State, name string) error {
 	if strings.Contains(name, "/") {
-		return api.Errorf(http.StatusUnprocessableEntity, 2, "%.100s is no name of a pipeline: weir status lists them", name)
+		return api.Invalid.Errorf("%.100s is no name of a pipeline: weir status lists them", name)
 	}
 	return Check(s, name)
 }
@@ -65,7 +64,7 @@ func Role(s *consensus.State, name string) (role string, err error) {
 			return name, nil
 		}
 	}
-	return "", api.Errorf(http.StatusNotFound, 2, "there is no role %s", name)
+	return "", api.NotFound.Errorf("there is no role %s", name)
 }
 
 // NoNode returns the error for an unknown node. It suggests names from the roster and from others.
@@ -88,7 +87,7 @@ func NoNode(s *consensus.State, name string, others ...topology.NodeID) error {
 	default:
 		text += "; these are: " + strings.Join(names, ", ")
 	}
-	return api.Errorf(http.StatusNotFound, 2, "%s", text)
+	return api.NotFound.Errorf("%s", text)
 }
 
 // At names an edge of a pipeline.
@@ -115,7 +114,7 @@ func Edge(s *consensus.State, from, to string) (At, error) {
 			all = append(all, p.Name+"/"+e.String())
 			if r, _ := p.Role(e.From); e.Source() == source && e.To == to {
 				if r.Put {
-					return At{}, api.Errorf(http.StatusConflict, 2,
+					return At{}, api.Misplaced.Errorf(
 						"role %s runs on no node, since it takes its records from weir put: peek at an edge after it", e.From)
 				}
 				found = append(found, At{p.Name, e})
@@ -126,13 +125,13 @@ func Edge(s *consensus.State, from, to string) (At, error) {
 	case len(found) == 1:
 		return found[0], nil
 	case len(found) > 1:
-		return At{}, api.Errorf(http.StatusConflict, 2, "several pipelines have an edge %s -> %s: say PIPELINE/%s", from, to, from)
+		return At{}, api.Misplaced.Errorf("several pipelines have an edge %s -> %s: say PIPELINE/%s", from, to, from)
 	case len(all) == 0:
-		return At{}, api.Errorf(http.StatusNotFound, 2, "there is no edge %s -> %s, nor any other", from, to)
+		return At{}, api.NotFound.Errorf("there is no edge %s -> %s, nor any other", from, to)
 	}
 	rest := ""
 	if len(all) > edgesShown {
 		all, rest = all[:edgesShown], ", …"
 	}
-	return At{}, api.Errorf(http.StatusNotFound, 2, "there is no edge %s -> %s; these are: %s%s", from, to, strings.Join(all, ", "), rest)
+	return At{}, api.NotFound.Errorf("there is no edge %s -> %s; these are: %s%s", from, to, strings.Join(all, ", "), rest)
 }

@@ -4,10 +4,10 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"net/http"
 	"sync"
 	"time"
 
+	"weir/internal/wait"
 	"weir/node/api"
 	"weir/topology"
 )
@@ -37,10 +37,7 @@ func (f *followed[T]) add(v T) {
 		f.missed++
 	}
 	f.mu.Unlock()
-	select {
-	case f.some <- struct{}{}:
-	default:
-	}
+	wait.Raise(f.some)
 }
 
 func (f *followed[T]) take() (told []T, missed uint64) {
@@ -59,7 +56,7 @@ func Follow[T any](ctx context.Context, ps *Peers, name string, in any, forever 
 	case ps.followers <- struct{}{}:
 		defer func() { <-ps.followers }()
 	default:
-		return api.Errorf(http.StatusTooManyRequests, exitBusy,
+		return api.Busy.Errorf(
 			"%d others follow logs or records through node %s: try again, or ask another node", followersMax, ps.cfg.Self)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"net/http"
 
 	"weir/node/api"
 	"weir/stream/mux"
@@ -36,7 +35,7 @@ func (ps *Peers) open(ctx context.Context, to topology.NodeID, name string) (net
 }
 
 func tooManyCalls(id topology.NodeID) error {
-	return api.Errorf(http.StatusServiceUnavailable, exitBusy, "node %s has too many calls at once: try again", id)
+	return api.Unavailable.Errorf("node %s has too many calls at once: try again", id)
 }
 
 // exitBusy is the exit code of a call that was refused for lack of room: EX_TEMPFAIL of sysexits.h.

@@ -74,7 +74,7 @@ func Once[In, Out any](f func(context.Context, In) (Out, error)) Answer {
 	return func(ctx context.Context, in json.RawMessage, tell func(any) error) error {
 		var v In
 		if err := json.Unmarshal(in, &v); err != nil {
-			return api.Errorf(http.StatusBadRequest, 2, "the call has the wrong arguments: %v", err)
+			return api.BadRequest.Errorf("the call has the wrong arguments: %v", err)
 		}
 		out, err := f(ctx, v)
 		if err != nil {

@@ -97,15 +97,15 @@ func (ps *Processors) act(ctx context.Context, r *actionRequest) (*actionAnswer,
 // check returns an error for what no processors can do.
 func (in action) check(known []consensus.Processor) error {
 	if len(in.Jobs) == 0 || len(in.Jobs) > stepsMax {
-		return api.Errorf(http.StatusUnprocessableEntity, 2, "jobs: name 1 to %d processors", stepsMax)
+		return api.Invalid.Errorf("jobs: name 1 to %d processors", stepsMax)
 	}
 	for _, name := range in.Jobs {
 		if !slices.ContainsFunc(known, func(p consensus.Processor) bool { return p.Name == name }) {
-			return api.Errorf(http.StatusNotFound, 2, "jobs: no processor %.64q has registered", name)
+			return api.NotFound.Errorf("jobs: no processor %.64q has registered", name)
 		}
 	}
 	if in.Timeout < 0 || in.Timeout > timeoutMax.Seconds() {
-		return api.Errorf(http.StatusUnprocessableEntity, 2, "timeout: it is a number of seconds, at most %.0f", timeoutMax.Seconds())
+		return api.Invalid.Errorf("timeout: it is a number of seconds, at most %.0f", timeoutMax.Seconds())
 	}
 	return nil
 }
@@ -141,7 +141,7 @@ func (ps *Processors) complete(ctx context.Context, r *struct{ Body item }) (*ap
 	defer cancel()
 	out, err := peers.AskOne[struct{}](ctx, ps.cfg.Peers, node, "processor/complete", r.Body)
 	if err != nil {
-		return nil, api.Errorf(http.StatusServiceUnavailable, 75, "node %s does not answer: try again", node)
+		return nil, api.Unavailable.Errorf("node %s does not answer: try again", node)
 	}
 	return api.Reply(out, nil)
 }

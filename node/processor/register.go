@@ -39,18 +39,18 @@ type registration struct {
 // check returns an error for what cannot be a processor.
 func (in registration) check() error {
 	if err := topology.CheckName(in.Name); err != nil {
-		return api.Errorf(http.StatusUnprocessableEntity, 2, "name: %v", err)
+		return api.Invalid.Errorf("name: %v", err)
 	}
 	if in.ID == "" || len(in.ID) > idBytesMax {
-		return api.Errorf(http.StatusUnprocessableEntity, 2, "id: give each processor of a name its own, of 1 to %d bytes", idBytesMax)
+		return api.Invalid.Errorf("id: give each processor of a name its own, of 1 to %d bytes", idBytesMax)
 	}
 	u, err := url.Parse(in.URL)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" ||
 		u.RawQuery != "" || u.Fragment != "" || len(in.URL) > urlBytesMax {
-		return api.Errorf(http.StatusUnprocessableEntity, 2, "url: write the address of the processor as http://HOST:PORT")
+		return api.Invalid.Errorf("url: write the address of the processor as http://HOST:PORT")
 	}
 	if u.User != nil {
-		return api.Errorf(http.StatusUnprocessableEntity, 2, "url: leave out the user and password, since every node keeps the URL in its log")
+		return api.Invalid.Errorf("url: leave out the user and password, since every node keeps the URL in its log")
 	}
 	return nil
 }
@@ -65,7 +65,7 @@ func (ps *Processors) register(ctx context.Context, r *struct{ Body registration
 	m, err := ps.metaOf(ctx, in.URL)
 	switch {
 	case err != nil:
-		return nil, api.Errorf(http.StatusBadGateway, 69, "processor %s does not answer: %v", in.Name, err)
+		return nil, api.NoAnswer.Errorf("processor %s does not answer: %v", in.Name, err)
 	case m.Name != in.Name || m.ID != in.ID:
 		return nil, api.Errorf(http.StatusConflict, 65, "%s/meta says that it is %.64q with the id %.64q, not %q with the id %q",
 			in.URL, m.Name, m.ID, in.Name, in.ID)
@@ -93,7 +93,7 @@ func (ps *Processors) unregister(ctx context.Context, in *processorName) (*struc
 		return !slices.ContainsFunc(s.Processors, func(p consensus.Processor) bool { return keyOf(p) == key{in.Name, in.ID} })
 	}
 	if gone(ps.cfg.Log.State()) {
-		return nil, api.Errorf(http.StatusNotFound, 2, "there is no processor %.64q with the id %.64q: GET /meta lists them", in.Name, in.ID)
+		return nil, api.NotFound.Errorf("there is no processor %.64q with the id %.64q: GET /meta lists them", in.Name, in.ID)
 	}
 	return nil, ps.propose(ctx, consensus.Unregister(in.Name, in.ID), gone)
 }

@@ -3,7 +3,6 @@ package processor
 import (
 	"context"
 	"errors"
-	"net/http"
 	"time"
 
 	"weir/consensus"
@@ -32,10 +31,10 @@ func (ps *Processors) Answers() map[string]peers.Answer {
 func (ps *Processors) propose(ctx context.Context, c consensus.Command, shows func(*consensus.State) bool) error {
 	err := ps.cfg.Log.Propose(ctx, c)
 	if refusal, ok := errors.AsType[consensus.Refusal](err); ok {
-		return api.Errorf(http.StatusConflict, 75, "%s", string(refusal))
+		return api.NotYet.Errorf("%s", string(refusal))
 	}
 	if err != nil {
-		return api.Errorf(http.StatusServiceUnavailable, 75, "%v", err)
+		return api.Unavailable.Errorf("%v", err)
 	}
 	for timeout := time.After(showWait); ; {
 		changed := ps.cfg.Log.Changed()

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/wait"
 )
 
 // checkpointsEvery is the least time between two proposals of checkpoints.
@@ -52,9 +53,9 @@ func (cs *checkpoints) add(x consensus.Checkpoint) {
 	cs.mu.Lock()
 	cs.newest[checkpointKey{x.Pipeline, x.Role, x.Partition}] = cs.mergedLocked(x)
 	cs.mu.Unlock()
-	raise(cs.some)
+	wait.Raise(cs.some)
 	if x.Done {
-		raise(cs.last)
+		wait.Raise(cs.last)
 	}
 }
 
@@ -83,15 +84,7 @@ func (cs *checkpoints) restore(batch []consensus.Checkpoint) {
 			cs.newest[key] = cs.mergedLocked(x)
 		}
 	}
-	raise(cs.some)
-}
-
-// raise sets a flag, which is a channel of length 1.
-func raise(flag chan struct{}) {
-	select {
-	case flag <- struct{}{}:
-	default:
-	}
+	wait.Raise(cs.some)
 }
 
 // run proposes checkpoints until ctx is done.

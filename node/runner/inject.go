@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -96,7 +95,7 @@ func (is *injections) reserve(in *Injection, stop context.CancelFunc) (end func(
 	is.mu.Lock()
 	defer is.mu.Unlock()
 	if is.ended {
-		return nil, api.Errorf(http.StatusServiceUnavailable, 75, "this node is about to leave: ask another")
+		return nil, api.Unavailable.Errorf("this node is about to leave: ask another")
 	}
 	role := cmp.Or(in.Tap, in.Role)
 	for i := range InjectionsMax {
@@ -115,7 +114,7 @@ func (is *injections) reserve(in *Injection, stop context.CancelFunc) (end func(
 			delete(is.running, in)
 		}, nil
 	}
-	return nil, api.Errorf(http.StatusTooManyRequests, 75,
+	return nil, api.Busy.Errorf(
 		"this node already brings records to %s/%s for %d others: try again, or ask another node", in.Pipeline, role, InjectionsMax)
 }
 
@@ -157,15 +156,15 @@ func (in *Injection) fits(p consensus.Pipeline, known bool) error {
 	r, has := p.Role(role)
 	switch {
 	case !known:
-		return api.Errorf(http.StatusNotFound, 2, "there is no pipeline %s", in.Pipeline)
+		return api.NotFound.Errorf("there is no pipeline %s", in.Pipeline)
 	case p.Failed != nil:
-		return api.Errorf(http.StatusConflict, 75, "pipeline %s failed: %s: mend that and apply it again first", in.Pipeline, p.Failed.Reason)
+		return api.NotYet.Errorf("pipeline %s failed: %s: mend that and apply it again first", in.Pipeline, p.Failed.Reason)
 	case p.Removed:
-		return api.Errorf(http.StatusConflict, 75, "pipeline %s is being removed", in.Pipeline)
+		return api.NotYet.Errorf("pipeline %s is being removed", in.Pipeline)
 	case !has, (r.Kind == topology.KindTap) != (in.Tap != ""), in.Tap != "" && !r.Put:
-		return api.Errorf(http.StatusNotFound, 2, "pipeline %s has no role %s any more that takes these records", in.Pipeline, role)
+		return api.NotFound.Errorf("pipeline %s has no role %s any more that takes these records", in.Pipeline, role)
 	case in.Tap == "" && p.MergeOf(role) != "":
-		return api.Errorf(http.StatusConflict, 2, "merge %s would get a part without the others, which are gone: bring the whole record by a tap again",
+		return api.Misplaced.Errorf("merge %s would get a part without the others, which are gone: bring the whole record by a tap again",
 			p.MergeOf(role))
 	}
 	return nil
@@ -258,7 +257,7 @@ func (is *injections) follow(ctx, following context.Context, in *Injection, set 
 			return err
 		}
 		if !in.revise(s, p) {
-			return api.Errorf(http.StatusServiceUnavailable, 75, "%v: bring them again", errStranded)
+			return api.Unavailable.Errorf("%v: bring them again", errStranded)
 		}
 		in.source.Pause(p.Paused || slices.Contains(p.PausedRoles, in.Tap))
 		set.Want(ctx, in.outlet, is.targets(s, p, in))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/wait"
 	"weir/stream"
 	"weir/stream/wire"
 )
@@ -118,15 +119,13 @@ func (t *tapRunner) first(ctx context.Context, c consensus.Claim, end stream.Pos
 	rr := t.rr
 	defer t.hold("")
 	c.Position = bytes.Clone(end)
-	for pause := retryMin; ; pause = min(2*pause, retryMax) {
+	for pause := (wait.Backoff{Min: retryMin, Max: retryMax}); ; {
 		err := rr.Consensus.Propose(ctx, consensus.Begin(rr.key.Pipeline, c))
 		if err == nil {
 			break
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := wait.Sleep(ctx, pause.Next()); err != nil {
+			return err
 		}
 		if _, ok := errors.AsType[consensus.Refusal](err); ok {
 			return errRenewed // follow looks at the claim again

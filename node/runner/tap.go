@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/wait"
 	"weir/stream"
 	"weir/topology"
 )
@@ -101,7 +102,7 @@ func (t *tapRunner) run(ctx context.Context) error {
 		lease = time.Tick(leaseLook)
 	}
 	var retry <-chan time.Time // ends the pause after a proposal
-	pause, stopped := retryMin, t.rr.reading.Done()
+	pause, stopped := wait.Backoff{Min: retryMin, Max: retryMax}, t.rr.reading.Done()
 	for {
 		changed := t.rr.Consensus.Changed()
 		t.follow(ctx)
@@ -115,10 +116,9 @@ func (t *tapRunner) run(ctx context.Context) error {
 			stopped = nil
 		case err := <-t.claimed:
 			if t.noteClaimed(err); err == nil {
-				pause = retryMin // enough for the State to show the claims
+				pause.Reset() // enough for the State to show the claims
 			}
-			retry = time.After(pause)
-			pause = min(2*pause, retryMax)
+			retry = time.After(pause.Next())
 		case run := <-t.ended:
 			if err := t.end(ctx, run); err != nil {
 				return err

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weir/internal/glob"
+	"weir/internal/wait"
 	"weir/stream"
 )
 
@@ -167,14 +168,7 @@ func (s *follower) read(ctx context.Context, p []byte) (int, error) {
 // rest waits for a time in which the input has nothing.
 func rest(ctx context.Context, d time.Duration) error {
 	defer stream.Starved(ctx)()
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return wait.Sleep(ctx, d)
 }
 
 // complain logs once why the tap waits.

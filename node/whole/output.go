@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/internal/glob"
+	"weir/internal/wait"
 	"weir/node/tap"
 	"weir/stream"
 )
@@ -34,7 +35,7 @@ func (out *output) Ending() func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.over = r.over || r.writes.Load() == writes
-		raise(r.wake)
+		wait.Raise(r.wake)
 	}
 }
 
@@ -58,7 +59,7 @@ func (out *output) Cut() {
 	r.shown.Lock()
 	defer r.shown.Unlock()
 	r.force = r.open && r.cfg.Every > 0
-	raise(r.wake)
+	wait.Raise(r.wake)
 }
 
 // Kept reports whether the input is in a directory that the next start of the node uses too.

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"weir/internal/wait"
 	"weir/node/pipes"
 	"weir/node/sink"
 	"weir/stream"
@@ -26,7 +27,7 @@ const (
 // run runs the program until it succeeds, or has failed too often.
 func (r *role) run(ctx context.Context, n int) error {
 	defer r.note(false, nil)
-	pause, failed := retryMin, 0
+	pause, failed := (wait.Backoff{Min: retryMin, Max: retryMax}), 0
 	for {
 		r.note(true, nil)
 		err := r.runOnce(ctx, n)
@@ -45,12 +46,10 @@ func (r *role) run(ctx context.Context, n int) error {
 		if failed == r.cfg.Attempts {
 			return fmt.Errorf("its program failed %d times: %w", failed, err)
 		}
-		r.cfg.Log.Warn("the program of a whole input has failed: it runs again", "after", max(pause, after), "err", err)
-		select {
-		case <-time.After(max(pause, after)):
-			pause = min(2*pause, retryMax)
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		after = max(after, pause.Next())
+		r.cfg.Log.Warn("the program of a whole input has failed: it runs again", "after", after, "err", err)
+		if err := wait.Sleep(ctx, after); err != nil {
+			return err
 		}
 	}
 }

@@ -32,6 +32,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/wait"
 	"weir/node/sink"
 	"weir/node/tap"
 	"weir/stream"
@@ -208,13 +209,6 @@ func (r *role) showLocked() {
 	r.force = r.force && r.open
 }
 
-func raise(flag chan struct{}) {
-	select {
-	case flag <- struct{}{}:
-	default:
-	}
-}
-
 func (r *role) setDir(dir string) {
 	r.shown.Lock()
 	defer r.shown.Unlock()
@@ -287,7 +281,7 @@ func (in *input) Write(ctx context.Context, rs []stream.Record, seen stream.Seen
 	r.showLocked()
 	if r.writes.Add(1); r.over {
 		r.over = false
-		raise(r.late)
+		wait.Raise(r.late)
 	}
 	r.feedLocked(ctx)
 	return nil
@@ -333,7 +327,7 @@ func (r *role) nextLocked() error {
 		r.number++
 		r.last, r.sum = time.Time{}, sum{}
 		r.showLocked()
-		raise(r.wake)
+		wait.Raise(r.wake)
 	}
 	return err
 }

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/wait"
 	"weir/node/pipes"
 	"weir/stream"
 )
@@ -153,7 +154,7 @@ func (c *child) remove(i int) {
 	c.sent[i].done.Done()
 	c.said.max = c.s.outputMax
 	c.sent = slices.Delete(c.sent, i, i+1)
-	raise(c.room)
+	wait.Raise(c.room)
 }
 
 // hear keeps a line of stderr for the oldest record of the process, or for its next one.
@@ -192,13 +193,6 @@ func (c *child) set(limit time.Duration) {
 
 // never is a time that no process lives to see.
 const never = time.Duration(1<<63 - 1)
-
-func raise(flag chan struct{}) {
-	select {
-	case flag <- struct{}{}:
-	default: // it is up
-	}
-}
 
 // close gives the process time to end by itself.
 func (c *child) close() {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/internal/platform"
+	"weir/internal/wait"
 	"weir/node/pipes"
 	"weir/node/spec"
 	"weir/stream"
@@ -201,7 +202,7 @@ func (d *lineChild) line(br *bufio.Reader, r io.Reader) bool {
 		case err == nil:
 			if !d.progress() || d.silentBehind(br, r) {
 				d.l.proven.Store(true)
-				raise(d.room)
+				wait.Raise(d.room)
 				return true
 			}
 			err := d.tooMany()
@@ -297,7 +298,7 @@ func (d *lineChild) late() error {
 		}
 		if !d.over && d.whole && !unread && d.silent >= d.l.patience() {
 			d.over = true
-			raise(d.room)
+			wait.Raise(d.room)
 		}
 	case (unread || !platform.Asleep(d.cmd.Process.Pid)) && time.Since(d.began) < d.l.deadline, d.unread && !unread: // or it may have read just now
 		d.unread = unread

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/wait"
 	"weir/node/pipes"
 	"weir/stream"
 )
@@ -156,7 +157,7 @@ func (s *resident) Run(ctx context.Context) error {
 
 // keep runs one process after the other, none while there is no record for it.
 func (s *resident) keep(ctx context.Context) {
-	backoff := backoffMin
+	backoff := wait.Backoff{Min: backoffMin, Max: backoffMax}
 	var unproven time.Time // the first process of a role that has not answered began
 	var next *job          // taken by the process before
 	for {
@@ -172,7 +173,7 @@ func (s *resident) keep(ctx context.Context) {
 		if unproven.IsZero() {
 			unproven = c.began
 		}
-		c.last = backoff > probeTime || time.Since(unproven) > time.Duration(s.attempts)*s.deadline
+		c.last = backoff.Peek() > probeTime || time.Since(unproven) > time.Duration(s.attempts)*s.deadline
 		err := c.run(ctx, *next)
 		next = c.next
 		var config *stream.ConfigError
@@ -182,7 +183,7 @@ func (s *resident) keep(ctx context.Context) {
 		}
 		useful := c.useful && s.proven.Load()
 		if time.Since(c.began) >= healthy || useful {
-			backoff = backoffMin
+			backoff.Reset()
 		}
 		if err == nil {
 			continue
@@ -191,10 +192,10 @@ func (s *resident) keep(ctx context.Context) {
 			s.log.Warn("program ended", "err", err)
 			continue
 		}
-		wait := backoff/2 + rand.N(backoff/2) // jitter: the processes of a role often end together
-		s.log.Warn("program ended", "err", err, "again_in", wait.Round(time.Millisecond))
-		backoff = min(2*backoff, backoffMax)
-		if !s.rest(ctx, wait, err) {
+		half := backoff.Next() / 2
+		pause := half + rand.N(half) // jitter: the processes of a role often end together
+		s.log.Warn("program ended", "err", err, "again_in", pause.Round(time.Millisecond))
+		if !s.rest(ctx, pause, err) {
 			next.nack(context.Cause(ctx))
 			return
 		}

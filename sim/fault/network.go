@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/wait"
 	"weir/sim/draw"
 )
 
@@ -120,7 +121,7 @@ func (n *Network) arrive(p *packet) {
 	to.in = append(to.in, p)
 	to.inBytes += len(p.b)
 	if !to.frozen {
-		raise(to.ready)
+		wait.Raise(to.ready)
 	}
 }
 
@@ -196,7 +197,7 @@ func (n *Network) push(p *packet) {
 	}
 	if p.due < n.next {
 		n.next = p.due
-		raise(n.wake)
+		wait.Raise(n.wake)
 	}
 }
 
@@ -233,12 +234,4 @@ func (n *Network) Listen(name string, addr netip.AddrPort) *Port {
 	}
 	n.ports[addr] = p
 	return p
-}
-
-// raise sets a flag, for a goroutine that waits for it now or later.
-func raise(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

@@ -6,6 +6,8 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"weir/internal/wait"
 )
 
 // Port is one node's socket.
@@ -111,7 +113,7 @@ func (p *Port) SetReadDeadline(t time.Time) error {
 	p.net.mu.Lock()
 	p.deadline = t
 	p.net.mu.Unlock()
-	raise(p.ready)
+	wait.Raise(p.ready)
 	return nil
 }
 
@@ -156,7 +158,7 @@ func (p *Port) Thaw() {
 		p.net.send(p, h.b, h.to)
 	}
 	p.held = nil
-	raise(p.ready)
+	wait.Raise(p.ready)
 }
 
 // hold keeps a packet of a frozen node until Thaw.

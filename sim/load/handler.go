@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"weir/internal/wait"
 	"weir/sim/check"
 	"weir/sim/draw"
 	"weir/stream"
@@ -45,7 +46,7 @@ func (h *handler) one(ctx context.Context, r stream.Record, e stream.Emitter) er
 	path += ">" + h.role.Name
 	fate := h.w.meet(h.id, h.role, &r, number, path)
 	chance := draw.Mix(draw.Mix(h.w.seed, number), draw.Hash(path))
-	if err := sleep(ctx, h.w.takes(h.role, number, chance)); err != nil {
+	if err := wait.Sleep(ctx, h.w.takes(h.role, number, chance)); err != nil {
 		return err
 	}
 	switch {

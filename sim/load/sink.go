@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 
+	"weir/internal/wait"
 	"weir/node/sink"
 	"weir/sim/check"
 	"weir/sim/draw"
@@ -50,7 +51,7 @@ func (s *checkedSink) Write(ctx context.Context, rs []stream.Record, seen stream
 
 // write writes the bodies without the points that fill them up.
 func (s *checkedSink) write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
-	if err := sleep(ctx, s.role.Takes); err != nil {
+	if err := wait.Sleep(ctx, s.role.Takes); err != nil {
 		return err
 	}
 	s.rs = append(s.rs[:0], rs...)

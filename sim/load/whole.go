@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/wait"
 	"weir/node/whole"
 	"weir/sim/fault"
 	"weir/stream"
@@ -61,7 +62,7 @@ func (w *Workload) sort(ctx context.Context, id topology.NodeID, r Role, stdin i
 		for _, one := range records[part*len(records)/printParts : (part+1)*len(records)/printParts] {
 			out = append(append(out, w.body(one.number, one.path)...), '\n')
 		}
-		if err := sleep(ctx, r.Takes/printParts); err != nil {
+		if err := wait.Sleep(ctx, r.Takes/printParts); err != nil {
 			return err
 		}
 		if _, err := stdout.Write(out); err != nil {

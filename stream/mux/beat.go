@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/wait"
 	"weir/topology"
 )
 
@@ -242,10 +243,7 @@ func (m *Mux) sometimes(branch string) {
 
 // flag raises a flag that may be up already.
 func flag(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
+	wait.Raise(c)
 }
 
 // echo answers heartbeats, and tells our own Beat of those whose asker has heard us since the last.
