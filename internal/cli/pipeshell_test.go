@@ -27,7 +27,8 @@ sed «¦¦-n ¦-E »'«¦¦/a/¦/7/!¦\,b,¦3¦$¦2,90¦/ab/,/7/¦0~7»«s/a/X/�
 sed «¦-n »'«=¦N;s/\n/ /¦$!N;P;D¦h;G¦x¦n;p¦/77/q¦/a/h;/b/G¦:a;s/aa/a/;ta¦/a/s//b/p¦/^$/d¦/b/b;s/^/+/p»'
 awk «¦¦-F, ¦-v x=2 ¦-v OFS=: »'«¦¦/a/ ¦NF > 2 ¦$1 > 50 ¦NR % 3 ¦/a/,/7/ ¦!s[$1]++ »{ «¦¦x = $1; ¦x = x + 1; ¦if (/b/) x = NF; ¦$2 = "z"; ¦x = $2; sub(/a/, "b", x); ¦x = split($0, a, "a"); »«print¦print x, $1¦print $NF¦printf "%s|%s\n", x, $2¦printf "%s ", $1¦print length($0) / 2¦print; x = NF» }'
 awk '«1¦NF¦END { print NR }¦BEGIN { print "top" } 1¦BEGIN { FS = "," } { print $2 }¦{ FS = ","; print $1 }¦{ getline; print }¦/77/ { exit } 1¦{ for (i = 1; i <= NF; i++) print $i }¦{ s = 0; for (i = 1; i <= NF; i++) s += length($i); print s }¦match($0, /a+/) { print RSTART, RLENGTH }¦/a/ { match($0, /b/) } { print RSTART }¦BEGIN { ORS = ";" } 1¦BEGIN { RS = "" } { print NF }»'
-tr «¦¦-s ¦-c ¦-cs »«a-z¦' '¦'\n'¦'[:space:]'¦'[:alpha:]'¦'a-z\n'¦'\000-\037'¦', '» «A-Z¦'\n'¦_¦'[\n*]'¦'\n_'»
+tr «¦¦-s ¦-c ¦-cs »«a-z¦' '¦'\n'¦'a-z\n'¦'\000-\037'¦', '» «A-Z¦'\n'¦_¦'[\n*]'¦'\n_'»
+tr «¦-s ¦-c ¦-cs »«'[:space:]'¦'[:alpha:]'» «'\n'¦_¦'[\n*]'»
 tr «-d¦-s¦-cd» «a¦'\r'¦'\n'¦' '¦'[:space:]'¦'[:digit:]\n'¦'[:punct:]'¦'a-z\012'»
 tr -«s ' '¦cs a-z» '\n' | «grep .¦sed '/^$/d'¦grep -v '^$'¦cat»
 cut «-c 2-9¦-b1,3¦-d ' ' -f «1¦2-¦1,3»«¦ -s¦ --complement»¦-d, -f2¦-f1¦-z -b 1-900»
