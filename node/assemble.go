@@ -30,6 +30,7 @@ type AssembleOptions struct {
 	Stdout  io.Writer       // of a stdout sink; nil = os.Stdout
 	Keep    bool            // a sink renames the file of an earlier run; false: the sink replaces the file
 	Log     *slog.Logger    // nil = discard
+	Funcs   funcFinder      // a Funcs: the code of roles with the key go; nil: such roles are refused
 
 	// Memory is that of each node, in bytes, if all nodes of the pipeline are in this process and have these options; else 0. Taps then
 	// fit their blocks to the input and the machine.
