@@ -134,15 +134,6 @@ func (o *Outlet) Close() {
 	o.pin(ofLinks - o.pinned)
 }
 
-// Pause stops the handler loops from taking records, or lets them go on. They finish what they have, and the links fill
-// until the senders wait.
-func (in *Inlet) Pause(on bool) {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.paused = on
-	in.more.Signal() // it wakes who handles
-}
-
 // Pause stops the reading, or lets it go on. Records that were read are still delivered.
 func (s *Source) Pause(on bool) { s.gate.shut(on) }
 

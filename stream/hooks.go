@@ -74,16 +74,6 @@ func (h *Hooks) Sometimes(branch string) {
 // Has reports whether a bug is planted.
 func (h *Hooks) Has(b Bug) bool { return h != nil && h.Bug == b }
 
-// hello is what the receiver of a link knows of it.
-func (r *Receiver) helloOf() Hello {
-	return Hello{
-		Link:       topology.Link{Pipeline: r.hello.Pipeline, Edge: r.key.edge, From: r.key.from},
-		Boot:       r.hello.Boot,
-		Generation: r.hello.Generation,
-		Epoch:      r.hello.Epoch,
-	}
-}
-
 // watch tells the hooks of a link that starts here; the caller has the outlet's mu.
 func (s *Sender) watch(kind EventKind, lo, hi uint64) {
 	if h := s.o.cfg.Hooks; h != nil {
@@ -113,31 +103,9 @@ func (o *Outlet) watchDropped(e *outEdge, n int) {
 	}
 }
 
-// watch tells the hooks how far a link is; the caller has mu.
-func (in *Inlet) watchLink(kind EventKind, r *Receiver) {
-	if h := in.cfg.Hooks; h != nil {
-		h.Watch(Event{Kind: kind, Hello: r.helloOf(), Lo: r.taken, Hi: r.limit})
-	}
-}
-
-// watchDone tells the hooks of records that are about to be acked.
-func (r *Receiver) watchDone(lo, hi uint64) {
-	if h := r.in.cfg.Hooks; h != nil {
-		h.Watch(Event{Kind: EventDone, Hello: r.helloOf(), Lo: lo, Hi: hi})
-	}
-}
-
 // watch tells the hooks of the source and its low-water mark.
 func (s *Source) watch(kind EventKind, low uint64) {
 	if h := s.cfg.Outlet.cfg.Hooks; h != nil {
 		h.Watch(Event{Kind: kind, Hello: Hello{Generation: s.cfg.Gen}, Lo: s.cfg.ID, Hi: low, Text: s.cfg.Partition})
-	}
-}
-
-// watch tells the hooks how much of a generation is remembered; the caller has mu.
-func (h *SinkHandler) watchSeen(l *generation, source uint64) {
-	if w := h.cfg.Hooks; w != nil {
-		most, past := l.size()
-		w.Watch(Event{Kind: EventSeen, Hello: Hello{Generation: l.gen}, Lo: source, Hi: past, Held: int64(most)})
 	}
 }

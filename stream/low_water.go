@@ -83,28 +83,6 @@ func (ms lowWaters) latest() (latest []wire.LowWater) {
 	return latest
 }
 
-// lowWater notes a low-water mark, and passes it on when it is new.
-func (in *Inlet) lowWater(m wire.LowWater) {
-	in.mu.Lock()
-	if g := in.gather; g != nil && g.Timeout > 0 && g.pushedOut(genID{m.Source, m.Gen}) {
-		g.forget() // m takes the place of a mark, and only that mark says that the forks of its generation are acked
-	}
-	fresh := in.lowWaters.note(m)
-	if fresh && in.gather != nil {
-		in.gather.lowWater(m)
-	}
-	in.mu.Unlock()
-	if !fresh {
-		return
-	}
-	if in.cfg.OnLowWater != nil {
-		in.cfg.OnLowWater(m)
-	}
-	if in.cfg.Outlet != nil {
-		in.cfg.Outlet.SendLowWater(m)
-	}
-}
-
 // SendLowWater passes a low-water mark on; each link gets the highest of each generation.
 func (o *Outlet) SendLowWater(m wire.LowWater) {
 	o.mu.Lock()

@@ -89,19 +89,6 @@ func (m *meter) now() Times {
 	return t
 }
 
-// measure tells the meter how much of the role is at work: handler loops or records, whichever leaves less room. The caller has mu.
-func (in *Inlet) measure(now time.Time) {
-	loops := in.loops - in.idle
-	part := float64(loops) / float64(in.most())
-	if !in.cfg.Serial {
-		part = max(part, float64(in.busy)/float64(in.cfg.Capacity))
-	}
-	in.meter.set(now, min(loops, in.meter.handlers), min(part, 1))
-}
-
-// Times returns how long the role's handlers have worked, waited and rested.
-func (in *Inlet) Times() Times { return in.meter.now() }
-
 // Times returns how long the sources of a tap have read, waited and rested.
 func (o *Outlet) Times() Times { return o.meter.now() }
 

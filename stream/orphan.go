@@ -16,13 +16,7 @@ import (
 // orphan reports whether nobody waits for the ack of an input.
 func (t *tree) orphan() bool { return t.slab.owner.orphan(t.seq) }
 
-func (g *group) orphan(uint64) bool  { return g.abandoned.Load() }
 func (s *Source) orphan(uint64) bool { return s.returned.Load() }
-
-func (r *Receiver) orphan(seq uint64) bool {
-	cancelled := r.cancelled.Load()
-	return cancelled != nil && cancelled.has(seq)
-}
 
 // orphansUnderWay returns the slots of a keyed edge that have orphans which are not handled yet. The orphans before these must stay: if the
 // link ends, the next node would get the later records of a key without the earlier ones. The caller has the outlet's mu.
@@ -64,63 +58,4 @@ func (s *Sender) appendCancel(frames []byte) []byte {
 	}
 	s.cancelDue, s.cancelCut = false, seq < s.win.next
 	return wire.Cancel{Seqs: left}.Append(frames)
-}
-
-// cancel notes all link seqs for whose acks the sender does not wait. The caller has the inlet's mu.
-func (r *Receiver) cancel(seqs ranges) {
-	r.cancelled.Store(&seqs)
-	if g := r.in.gather; g != nil {
-		g.dropOrphans()
-	}
-}
-
-// dropOrphans forgets the orphans that wait for their turn in an order, and the groups that have only orphans.
-func (g *gatherer) dropOrphans() {
-	for _, q := range g.sources {
-		for i := 0; q.held > 0 && i < len(q.ring); i++ {
-			if p := &q.ring[i]; p.t != nil && p.t.orphan() {
-				p.release()
-				*p = part{}
-				q.held--
-			}
-		}
-	}
-	for id, x := range g.groups {
-		switch {
-		case x.onlyOrphans():
-			x.abandoned.Store(true)
-			delete(g.groups, id) // a part that comes again begins a new group
-			if !x.given {
-				x.seal()
-				x.release()
-			}
-		case len(x.displaced) > 0:
-			x.restore()
-			g.handIfWhole(id, x)
-		}
-	}
-}
-
-func (p part) awaited() bool { return !p.t.orphan() }
-
-// onlyOrphans reports whether the group is not acked, and nobody waits for its ack.
-func (g *group) onlyOrphans() bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return !g.acked && // once it is, its trees serve other records
-		!slices.ContainsFunc(g.parts, part.awaited) && !slices.ContainsFunc(g.displaced, part.awaited) &&
-		!slices.ContainsFunc(g.late, func(t *tree) bool { return !t.orphan() })
-}
-
-// restore gives the displaced parts their places back, unless they are orphans. A late part of an earlier attempt may have pushed them out.
-func (g *group) restore() {
-	displaced := g.displaced
-	g.displaced = nil
-	for _, p := range displaced {
-		if p.t.orphan() {
-			p.release()
-		} else {
-			g.add(&p)
-		}
-	}
 }

@@ -3,8 +3,6 @@ package stream
 import (
 	"context"
 	"errors"
-	"io"
-	"sync/atomic"
 	"time"
 )
 
@@ -64,26 +62,4 @@ func (s *Sender) due() bool {
 	s.o.mu.Lock()
 	defer s.o.mu.Unlock()
 	return s.sent() > s.taken
-}
-
-// counted counts the bytes that are read.
-type counted struct {
-	io.Reader
-	n atomic.Uint64
-}
-
-func (c *counted) Read(p []byte) (int, error) {
-	n, err := c.Reader.Read(p)
-	c.n.Add(uint64(n))
-	return n, err
-}
-
-// busy reports whether bytes came since the receiver had read before, or records are here that no handler has.
-func (r *Receiver) busy(before uint64) bool {
-	if r.bytes.n.Load() != before {
-		return true
-	}
-	r.in.mu.Lock()
-	defer r.in.mu.Unlock()
-	return r.taken < r.next || r.inLines > 0 || r.in.gather.full()
 }

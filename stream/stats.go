@@ -1,7 +1,6 @@
 package stream
 
 import (
-	"cmp"
 	"time"
 
 	"weir/topology"
@@ -70,26 +69,4 @@ func (o *Outlet) LacksMemory() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.lacksMemory
-}
-
-// InletStats is what an inlet counts.
-type InletStats struct {
-	Handled     uint64 // records
-	Bytes       uint64 // that handlers got
-	Dead        uint64 // letters made
-	DeadWaiting int    // letters that have no place yet
-	Stuck       int    // handlers that made no progress for too long and have not returned
-	Hangs       bool   // Stuck is as many handlers as the role may have: it takes few records, or none
-	Waits       string // why records are tried again later; "" where none is
-	Rests       bool   // records wait for the rate
-}
-
-// Stats returns the counts.
-func (in *Inlet) Stats() InletStats {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	return InletStats{
-		Handled: in.handled, Dead: in.dead.Load(), DeadWaiting: len(in.letters), Stuck: in.stuck, Hangs: in.stuck >= in.most(),
-		Bytes: in.bytes, Waits: cmp.Or(in.waits.text(), in.slots.backsOff()), Rests: in.pace.rests && len(in.queue) > 0,
-	}
 }
