@@ -29,10 +29,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/platform"
+	"weir/node"
 )
 
 // Main runs the command line of this process and exits. Call it from the main goroutine.
-func Main() {
+func Main() { MainWith(nil) }
+
+// MainWith is Main for a program that has Go code for roles. The verbs run, up and start use it.
+func MainWith(funcs node.Funcs) {
 	// A child gets its Pdeathsig when the thread ends that started it, not the process (prctl(2)). The main goroutine starts all
 	// children. Locked here, it stays on the main thread, which lives as long as the process.
 	runtime.LockOSThread()
@@ -46,15 +50,15 @@ func Main() {
 	// With a handler for SIGPIPE, a write to a closed pipe returns an error. Without one the runtime would end the process
 	// (os/signal).
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
-	code := run(os.Args[1:], os.Stdout, os.Stderr)
+	code := run(funcs, os.Args[1:], os.Stdout, os.Stderr)
 	platform.KillFamilies()
 	os.Exit(code)
 }
 
 // run is Main with its surroundings as arguments; it returns the exit code.
-func run(args []string, stdout, stderr io.Writer) int {
+func run(funcs node.Funcs, args []string, stdout, stderr io.Writer) int {
 	stdout, stderr = onScreen(stdout), onScreen(stderr)
-	root := newRoot()
+	root := newWeir(funcs)
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
@@ -74,7 +78,8 @@ func run(args []string, stdout, stderr io.Writer) int {
 	return failure.Code
 }
 
-func newRoot() *cobra.Command {
+// newWeir returns the command with all its verbs.
+func newWeir(funcs node.Funcs) *cobra.Command {
 	var showVersion bool
 	root := &cobra.Command{
 		Use:   "weir",
@@ -113,7 +118,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 plan: something would change, 65 bad da
 		title string
 		verbs []*cobra.Command
 	}{
-		{"First steps:", []*cobra.Command{newRun(), newUp(), newPipe(), newMapReduce(), newStart(), newStatus(), newApply(), newSim()}},
+		{"First steps:", []*cobra.Command{newRun(funcs), newUp(), newPipe(), newMapReduce(), newStart(funcs), newStatus(), newApply(), newSim()}},
 		{"Pipelines:", []*cobra.Command{
 			newLint(), newSchema(), newPlan(), newGraph(), newPause(), newResume(), newRemove(), newPut(), newSubmit(), newJobs(), newDead(),
 		}},

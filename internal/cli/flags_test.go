@@ -39,7 +39,7 @@ func TestSetFromEnv(t *testing.T) {
 
 func TestWithoutFlags(t *testing.T) {
 	env := []string{"PATH=/bin", "WEIR_HTTP=x", "WEIR_SECRET=s", "WEIR_LOG_LEVEL=debug", "WEIR_ANYTHING=1", "WEIR_ROLE=r"}
-	got := withoutFlags(env, newStart().Flags())
+	got := withoutFlags(env, newStart(nil).Flags())
 	if diff := cmp.Diff([]string{"PATH=/bin", "WEIR_SECRET=s", "WEIR_ANYTHING=1"}, got); diff != "" {
 		t.Errorf("withoutFlags (-want +got):\n%s", diff)
 	}
@@ -119,7 +119,7 @@ func TestUsage(t *testing.T) {
 			for i := range args {
 				args[i] = strings.Trim(args[i], "'")
 			}
-			code := run(args, &stdout, &stderr)
+			code := run(nil, args, &stdout, &stderr)
 			if code != tt.code || !strings.Contains(stderr.String(), tt.want) {
 				t.Errorf("exit %d, stderr:\n%s\nwant %d, %q", code, &stderr, tt.code, tt.want)
 			}

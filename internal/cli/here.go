@@ -26,6 +26,7 @@ const endEvery = 20 * time.Millisecond
 // here is a pipeline that runs in this process.
 type here struct {
 	file   *spec.File
+	funcs  node.Funcs
 	memory byteSize // of all nodes
 	log    slog.Handler
 	letter func(role, reason string, record []byte) // is told of each record that reaches the role lettersRole; nil: there is no such role
@@ -98,6 +99,7 @@ const memoryLeast = 1 << 20
 // node makes the node of that number, from 1. It serves the roles that have so many nodes.
 func (h *here) node(cfg node.Config, number int) (*node.Node, error) {
 	opt := node.AssembleOptions{Node: cfg.ID, DataDir: cfg.DataDir, Log: cfg.Log, Stdin: os.Stdin, Stdout: os.Stdout, Together: h.output != nil}
+	opt.Funcs = h.funcs
 	if h.join == "" {
 		opt.Memory = cfg.Memory
 	}

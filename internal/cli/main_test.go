@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
+	"github.com/spf13/cobra"
 )
 
 // Environment variables that make the test binary something else. They do not begin with WEIR_,
@@ -147,3 +148,6 @@ func shortDir(t *testing.T) string {
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	return dir
 }
+
+// newRoot is the command as cmd/weir has it.
+func newRoot() *cobra.Command { return newWeir(nil) }

@@ -22,8 +22,8 @@ import (
 // runNode is the name of the one node of `run`. No node of `up` has it, since their names end in a number.
 const runNode = "run"
 
-func newRun() *cobra.Command {
-	cfg := upConfig{Memory: memoryDefault, LogLevel: slog.LevelWarn}
+func newRun(funcs node.Funcs) *cobra.Command {
+	cfg := upConfig{Funcs: funcs, Memory: memoryDefault, LogLevel: slog.LevelWarn}
 	cmd := &cobra.Command{
 		Use:   "run FILE",
 		Short: "Run a whole pipeline in this process",
@@ -142,7 +142,7 @@ func (s *solo) node(ctx context.Context, noted *os.File) (*node.Node, error) {
 			return nil, err
 		}
 	}
-	return (&here{file: s.spec}).node(cfg, 1)
+	return (&here{file: s.spec, funcs: s.cfg.Funcs}).node(cfg, 1)
 }
 
 // abandon tidies up before the process ends at once. Any goroutine may call it.

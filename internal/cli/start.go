@@ -56,13 +56,14 @@ type startConfig struct {
 	SecretFile string
 	Memory     byteSize
 	Voters     int
+	Funcs      node.Funcs
 	LogLevel   slog.Level
 	HelloFD    int // 0: nobody waits for a hello
 	SecretFD   int // 0: the secret comes from the environment or from SecretFile
 }
 
-func newStart() *cobra.Command {
-	cfg := startConfig{Memory: memoryDefault, LogLevel: slog.LevelInfo}
+func newStart(funcs node.Funcs) *cobra.Command {
+	cfg := startConfig{Funcs: funcs, Memory: memoryDefault, LogLevel: slog.LevelInfo}
 	cmd := &cobra.Command{
 		Use:   "start [--role ROLE]... [--file FILE] [--join HOST:PORT]... [-- PROGRAM ARG...]",
 		Short: "Run one node of a cluster of machines",
@@ -331,7 +332,8 @@ func newNode(
 		nc.Pipelines = []topology.Pipeline{f.Pipeline}
 	}
 	for _, name := range cfg.Roles {
-		opt := node.AssembleOptions{Node: nc.ID, DataDir: cfg.DataDir, Log: log, Stdin: os.Stdin, Stdout: os.Stdout, Keep: cfg.HelloFD == 0} // up replaces
+		opt := node.AssembleOptions{Node: nc.ID, DataDir: cfg.DataDir, Log: log, Stdin: os.Stdin, Stdout: os.Stdout, Funcs: cfg.Funcs}
+		opt.Keep = cfg.HelloFD == 0 // up replaces
 		role, err := cfg.role(f, name, opt)
 		if err != nil {
 			return nil, nil, err

@@ -38,6 +38,7 @@ type upConfig struct {
 	Submit    string // the document of the one job to do; "": the run ends with its taps
 
 	ReplayDead bool
+	Funcs      node.Funcs // of run; each node of up has its own
 
 	again bool // DataDir is that of an earlier run
 	files bool // each record is a whole file: there are no lines to count
@@ -118,7 +119,7 @@ func up(cfg upConfig, stdout, stderr io.Writer) error {
 	if fl.exe, err = os.Executable(); err != nil {
 		return fmt.Errorf("find the program to run nodes with: %w", err)
 	}
-	fl.env = withoutFlags(os.Environ(), newStart().Flags())
+	fl.env = withoutFlags(os.Environ(), newStart(nil).Flags())
 	if err := fl.makeSpare(); err != nil {
 		return err
 	}
