@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -31,7 +32,7 @@ func parseNodes(text string) (roster []topology.Node) {
 		}
 		roster = append(roster, n)
 	}
-	slices.SortFunc(roster, func(a, b topology.Node) int { return compareNode(a, b.ID) })
+	slices.SortFunc(roster, func(a, b topology.Node) int { return cmp.Compare(a.ID, b.ID) })
 	return roster
 }
 

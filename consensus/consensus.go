@@ -1,4 +1,4 @@
-// Package consensus keeps the State that all nodes agree on, and knows the leader.
+// Package consensus replicates the State of package state by raft, and knows the leader.
 //
 // A few nodes are voters and run raft. All others watch: they get the State from a node that has a newer one, then its
 // entries one by one. When that node dies, they watch another. Voters and watchers apply the same entries with the same
@@ -13,7 +13,7 @@
 // a voter can start raft on another node.
 //
 // Goroutines: Run has four. One owns the vote: it starts and stops raft, and proposes the first entry of a leader. One
-// watches a peer while raft does not replicate to this node. One tells the other voters of committed jobs. One compares the
+// watches a peer while raft does not replicate to this node. One tells the other voters of frequent commands. One compares the
 // State with the leader's. Raft's goroutines are joined by its Shutdown. Handlers run in the goroutine of their caller and
 // return when their ctx is done.
 package consensus
@@ -34,6 +34,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -42,6 +43,8 @@ type Stream byte
 
 // The streams.
 const (
+	// electionsKept is how many elections a node remembers to show.
+	electionsKept        = 64
 	StreamRaft    Stream = iota + 1 // HandleRaft
 	StreamWatch                     // HandleWatch
 	StreamPropose                   // HandlePropose
@@ -124,7 +127,7 @@ type Consensus struct {
 	told              uint64 // the same of Changed
 	healed            bool   // the State was replaced by the leader's, and is not saved yet
 	history           history
-	awaited           awaitedJobs
+	awaited           state.Awaited
 	changed           chan struct{} // closed and replaced when state changes in more than jobs
 	moved             chan struct{} // the same for all changes that watchers get
 	voter             *voter
@@ -162,7 +165,6 @@ func New(c Config) (*Consensus, error) {
 		committed:  make(chan struct{}, 1),
 		state:      state,
 		history:    history{before: state.Index},
-		awaited:    make(awaitedJobs),
 		notified:   state.Index,
 		told:       state.Index,
 		saved:      state.Index,
@@ -326,7 +328,7 @@ func (c *Consensus) checkVote(now time.Time) error {
 func (c *Consensus) lead(v *voter) error {
 	var logID [8]byte
 	rand.Read(logID[:])
-	first := leader(c.id, max(1, binary.BigEndian.Uint64(logID[:])))
+	first := state.Lead(c.id, max(1, binary.BigEndian.Uint64(logID[:])))
 	first.Rules = RulesNow
 	b, err := json.Marshal(first)
 	if err != nil {
@@ -423,7 +425,7 @@ func (c *Consensus) Age() time.Duration {
 
 // publish replaces the State by next if next is newer. e is the entry that led to next; without e, next is a whole State from
 // another node. seen are the elections that the sending node knows.
-func (c *Consensus) publish(next *State, e *entry, seen []Election) {
+func (c *Consensus) publish(next *State, e *state.Entry, seen []Election) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if next.Index > c.state.Index { // raft and a watch bring the same entries
@@ -431,23 +433,23 @@ func (c *Consensus) publish(next *State, e *entry, seen []Election) {
 	}
 }
 
-func (c *Consensus) publishLocked(next *State, e *entry, seen []Election) {
+func (c *Consensus) publishLocked(next *State, e *state.Entry, seen []Election) {
 	s := *next
 	s.Recent = recentOf(&s, c.state, seen, time.Now().UnixMilli())
 	c.state = &s
 	switch {
 	case e == nil:
 		c.history.restart(s.Index)
-	case e.checkpointsOnly:
+	case e.CheckpointsOnly:
 		return
 	default:
-		c.awaited.takeEnds(e)
+		c.awaited.Take(e)
 		c.history.add(e)
 	}
 	c.notified = s.Index
 	close(c.moved)
 	c.moved = make(chan struct{})
-	if e == nil || !e.jobsOnly {
+	if e == nil || !e.Frequent {
 		c.told = s.Index
 		close(c.changed)
 		c.changed = make(chan struct{})
@@ -464,7 +466,7 @@ func recentOf(s, old *State, seen []Election, nowMS int64) []Election {
 	if n := len(seen); n > 0 && seen[n-1].Term == s.Term && n >= len(old.Recent) {
 		return seen
 	}
-	recent := append(slices.Clone(old.Recent), Election{s.Term, s.Leader, nowMS})
+	recent := append(slices.Clone(old.Recent), Election{Term: s.Term, Leader: s.Leader, CommittedMS: nowMS})
 	return recent[max(0, len(recent)-electionsKept):]
 }
 

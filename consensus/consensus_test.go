@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -179,7 +180,7 @@ func TestCallOfAThawedNode(t *testing.T) {
 	bubble(t, func(t *testing.T, net *fabric) {
 		ms := net.cluster(4, 3)
 		leader, frozen := ms[0], ms[3]
-		if err := leader.Propose(leader.ctx, Create(pipelineOf(t, "tap -> sink", tapAndSink))); err != nil {
+		if err := leader.Propose(leader.ctx, Create(tapAndSink)); err != nil {
 			t.Fatal(err)
 		}
 		for _, m := range ms {
@@ -412,10 +413,10 @@ func TestEntryOfANewerProgramStopsTheNode(t *testing.T) {
 			before := ms[2].State().Index
 			ms[0].vote().raft.Apply([]byte(command), time.Second)
 			time.Sleep(time.Second)
-			if err := ms[0].stop(); !errors.Is(err, errCannotApply) {
-				t.Errorf("run after %s: %v, want %v", command, err, errCannotApply)
+			if err := ms[0].stop(); !errors.Is(err, state.ErrCannotApply) {
+				t.Errorf("run after %s: %v, want %v", command, err, state.ErrCannotApply)
 			}
-			if err := ms[1].stop(); err != nil && !errors.Is(err, errCannotApply) { // the leader may have told it of the commit
+			if err := ms[1].stop(); err != nil && !errors.Is(err, state.ErrCannotApply) { // the leader may have told it of the commit
 				t.Errorf("the other voter: %v", err)
 			}
 			net.mu.Lock()
@@ -428,11 +429,11 @@ func TestEntryOfANewerProgramStopsTheNode(t *testing.T) {
 			if err := ms[2].stop(); err != nil {
 				t.Error(err)
 			}
-			f := &watchFrame{LogID: ms[2].State().LogID, Entries: []*entry{{Index: before + 1, Command: []byte(command)}}}
-			if err := ms[2].applyFrame(f, time.Now()); !errors.Is(err, errCannotApply) {
-				t.Errorf("watched %s: %v, want %v", command, err, errCannotApply)
+			f := &watchFrame{LogID: ms[2].State().LogID, Entries: []*state.Entry{{Index: before + 1, Command: []byte(command)}}}
+			if err := ms[2].applyFrame(f, time.Now()); !errors.Is(err, state.ErrCannotApply) {
+				t.Errorf("watched %s: %v, want %v", command, err, state.ErrCannotApply)
 			}
-			if err := <-ms[2].fatal; !errors.Is(err, errCannotApply) {
+			if err := <-ms[2].fatal; !errors.Is(err, state.ErrCannotApply) {
 				t.Errorf("lost: %v", err)
 			}
 		})

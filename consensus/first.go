@@ -2,14 +2,10 @@ package consensus
 
 import (
 	"context"
-	"fmt"
-	"slices"
 
+	"weir/consensus/state"
 	"weir/topology"
 )
-
-// Rules 0 are those of release f705d50. The first release, e7801f5, has fewer commands and fields, and refuses fewer changes of a pipeline.
-// While one of its nodes is in the cluster, only such commands are proposed as both apply to the same epoch and pipeline versions.
 
 // screen returns the command to propose in place of cmd, or a Refusal.
 func (c *Consensus) screen(ctx context.Context, cmd Command) (Command, error) {
@@ -17,30 +13,5 @@ func (c *Consensus) screen(ctx context.Context, cmd Command) (Command, error) {
 	if s.Rules > 0 || c.firstRelease == nil {
 		return cmd, nil
 	}
-	switch cmd.Kind {
-	case kindAdmit, kindEvict, kindSettle, kindPause, kindFail, kindOpen, kindClaim, kindBegin, kindCheckpoints, kindReset:
-		return cmd, nil
-	}
-	old := c.firstRelease(ctx, s)
-	switch {
-	case len(old) == 0:
-		return cmd, nil
-	case cmd.Kind != kindCreate && cmd.Kind != kindApply || cmd.Pipeline == nil || !firstKnows(*cmd.Pipeline):
-		return cmd, Refusal(fmt.Sprintf("node %s runs a release that lacks this: upgrade all nodes first", old[0]))
-	case cmd.Kind == kindCreate:
-		return cmd, nil
-	}
-	next, err := s.Revise(*cmd.Pipeline)
-	if err != nil {
-		return cmd, Refusal(err.Error())
-	}
-	cmd.Pipeline = &next.Pipeline // with the cuts that its roles keep
-	return cmd, nil
-}
-
-// firstKnows reports whether the first release has all that a pipeline uses.
-func firstKnows(p topology.Pipeline) bool {
-	return len(p.Keys) == 0 && len(p.Lossy) == 0 && !slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
-		return r.Kind == topology.KindWhole || r.Gather != "" || r.Sh != "" || r.Processor != "" || r.Jobs != nil || r.Origin || r.CSV
-	})
+	return state.Screen(s, cmd, func() []topology.NodeID { return c.firstRelease(ctx, s) })
 }

@@ -13,7 +13,7 @@ func TestOnlyCommonCommandsBesideTheFirstRelease(t *testing.T) {
 		r.Name, r.Kind = "in", topology.KindTap
 		return topology.Pipeline{Name: "p", Roles: []topology.Role{r}}
 	}
-	s, _ := applied(t, Admit(testNode(1, "in")), Create(tap(topology.Role{Records: "line"})))
+	s := applied(t, Admit(testNode(1, "in")), Create(tap(topology.Role{Records: "line"})))
 	old := []topology.NodeID{"n1"}
 	c := &Consensus{state: s, firstRelease: func(context.Context, *State) []topology.NodeID { return old }}
 	const upgrade = "node n1 runs a release that lacks this"

@@ -9,9 +9,7 @@ import (
 )
 
 const (
-	// entryBytesMax is the greatest size of a command.
-	entryBytesMax = 1 << 20
-	// frameBytesMax is the greatest size of a message between nodes: appendMax entries of entryBytesMax in base64, or a State.
+	// frameBytesMax is the greatest size of a message between nodes: appendMax entries of state.EntryBytesMax in base64, or a State.
 	frameBytesMax = 16 << 20
 )
 

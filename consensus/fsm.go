@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 
+	"weir/consensus/state"
+
 	"github.com/hashicorp/raft"
 )
 
@@ -15,7 +17,7 @@ type fsm struct {
 	state    *State
 	reached  uint64 // the last entry from raft; a State from the leader may be ahead of it
 
-	publish func(*State, *entry, []Election) // as Consensus.publish
+	publish func(*State, *state.Entry, []Election) // as Consensus.publish
 	broken  func(error)
 }
 
@@ -23,14 +25,14 @@ var _ raft.ConfigurationStore = (*fsm)(nil)
 
 // Apply returns nil, or an error if the command is refused.
 func (f *fsm) Apply(l *raft.Log) any {
-	return f.apply(&entry{Index: l.Index, Term: l.Term, Command: l.Data})
+	return f.apply(&state.Entry{Index: l.Index, Term: l.Term, Command: l.Data})
 }
 
 // StoreConfiguration puts a change of voters into the State, so that watchers see it.
 func (f *fsm) StoreConfiguration(index uint64, c raft.Configuration) { f.apply(entryOf(index, c)) }
 
-func entryOf(index uint64, c raft.Configuration) *entry {
-	e := &entry{Index: index}
+func entryOf(index uint64, c raft.Configuration) *state.Entry {
+	e := &state.Entry{Index: index}
 	for _, s := range c.Servers {
 		if s.Suffrage == raft.Voter {
 			e.Servers = append(e.Servers, Server(s.ID))
@@ -39,12 +41,12 @@ func entryOf(index uint64, c raft.Configuration) *entry {
 	return e
 }
 
-func (f *fsm) apply(e *entry) any {
+func (f *fsm) apply(e *state.Entry) any {
 	defer f.applying.take()()
 	if f.reached = e.Index; e.Index <= f.state.Index {
 		return nil // the State from the leader has it
 	}
-	next, refused, err := f.state.apply(e)
+	next, refused, err := state.Next(f.state, e)
 	if err != nil {
 		f.broken(err)
 		return err
@@ -86,11 +88,11 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 func decodeSnapshot(r io.Reader) (*State, error) {
 	s := new(State)
 	switch err := json.NewDecoder(io.LimitReader(r, snapshotBytesMax)).Decode(s); {
-	case s.Version > stateVersion: // also if another field did not decode, since its type may have changed
-		return nil, fmt.Errorf("snapshot: %w: its version is %d", errCannotApply, s.Version)
+	case s.Version > state.VersionNow: // also if another field did not decode, since its type may have changed
+		return nil, fmt.Errorf("snapshot: %w: its version is %d", state.ErrCannotApply, s.Version)
 	case err != nil:
 		return nil, fmt.Errorf("decode snapshot: %w", err)
-	case s.Version < stateVersionFirst:
+	case s.Version < state.VersionFirst:
 		return nil, errors.New("decode snapshot: it has no version")
 	}
 	return s, nil

@@ -2,11 +2,10 @@ package consensus
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
-	"hash/fnv"
 	"time"
+
+	"weir/consensus/state"
 )
 
 // Each node compares its State with the leader's, and takes the leader's if they differ. DESIGN.md says how they can come to differ.
@@ -30,35 +29,6 @@ const (
 
 var errNotComparable = errors.New("it does not lead, has another index, or runs an older program")
 
-// Hash is the same on all nodes that have applied the same entries. It leaves out what changes all the time: the index, checkpoints
-// and jobs.
-func (s *State) Hash() string {
-	n := s.Agreed()
-	n.Index, n.Fences = 0, nil
-	for i := range n.Pipelines {
-		n.Pipelines[i].Jobs = nil
-	}
-	return hashOf(n)
-}
-
-// jobsHash is the hash of the jobs, which Hash leaves out.
-func (s *State) jobsHash() string {
-	var parts []any
-	for _, f := range s.Fences {
-		parts = append(parts, f)
-	}
-	for _, p := range s.Pipelines {
-		parts = append(parts, p.Jobs)
-	}
-	return hashOf(parts)
-}
-
-func hashOf(v any) string {
-	h := fnv.New64a()
-	_ = json.NewEncoder(h).Encode(v) // all of a State has come as JSON
-	return fmt.Sprintf("%016x", h.Sum64())
-}
-
 // leaderFrame answers a request for hashes or the State. It has only those hashes that hold at the index of the node that asks.
 func (c *Consensus) leaderFrame(r watchRequest) watchFrame {
 	leads := c.IsLeader()
@@ -71,7 +41,7 @@ func (c *Consensus) leaderFrame(r watchRequest) watchFrame {
 	case r.Ask == askState:
 		f.State, f.Recent = s, s.Recent
 	case r.Index >= notified:
-		f.Hash, f.JobsHash = s.Hash(), s.jobsHash()
+		f.Hash, f.JobsHash = s.Hash(), state.JobsHash(s)
 	case r.Index >= told:
 		f.Hash = s.Hash()
 	}
@@ -133,7 +103,7 @@ func (c *Consensus) compare(ctx context.Context, last *comparison) error {
 		return err
 	case f.Hash == "":
 		return errNotComparable
-	case f.Hash != hash || f.JobsHash != "" && f.JobsHash != s.jobsHash():
+	case f.Hash != hash || f.JobsHash != "" && f.JobsHash != state.JobsHash(s):
 		return c.heal(ctx, last)
 	case f.JobsHash == "":
 		s, moved = nil, 0 // the jobs are still to be compared

@@ -2,9 +2,11 @@ package consensus
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -29,7 +31,9 @@ func diverge(t *testing.T, m *member, change func(*State)) {
 }
 
 func sameAs(lead *member) func(*State) bool {
-	return func(s *State) bool { return s.Hash() == lead.State().Hash() && s.jobsHash() == lead.State().jobsHash() }
+	return func(s *State) bool {
+		return s.Hash() == lead.State().Hash() && state.JobsHash(s) == state.JobsHash(lead.State())
+	}
 }
 
 func mustPropose(t *testing.T, m *member, cmds ...Command) {
@@ -52,7 +56,7 @@ func TestDivergedNodesAreHealedForGood(t *testing.T) {
 		"epoch behind": func(s *State) { s.Epoch-- },
 		"epoch ahead":  func(s *State) { s.Epoch += 3 },
 		"no pipeline":  func(s *State) { s.Pipelines = nil },
-		"no jobs":      func(s *State) { s.editPipeline("p").Jobs = nil },
+		"no jobs":      func(s *State) { s.Pipelines = slices.Clone(s.Pipelines); s.Pipelines[0].Jobs = nil },
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *fabric) {
@@ -79,7 +83,7 @@ func TestDivergedNodesAreHealedForGood(t *testing.T) {
 					}
 				}
 				got := awaitLeader(t, 5*time.Second, again...).State() // made from a snapshot and the log
-				if got.Epoch != want.Epoch || got.jobsHash() != want.jobsHash() {
+				if got.Epoch != want.Epoch || state.JobsHash(got) != state.JobsHash(want) {
 					t.Errorf("the next leader has %+v, want %+v", got, want)
 				}
 			})
@@ -113,10 +117,10 @@ func TestHealingWhileEntriesCome(t *testing.T) {
 }
 
 func TestStateAheadOfTheLog(t *testing.T) {
-	f := &fsm{applying: make(turn, 1), state: &State{Index: 2, Epoch: 1}, publish: func(*State, *entry, []Election) {}}
+	f := &fsm{applying: make(turn, 1), state: &State{Index: 2, Epoch: 1}, publish: func(*State, *state.Entry, []Election) {}}
 	for index, epoch := range []uint64{1, 1, 2} {
 		command := fmt.Appendf(nil, `{"version":1,"kind":"admit","nodes":[{"id":"n%d"}]}`, index)
-		f.apply(&entry{Index: uint64(index + 1), Command: command})
+		f.apply(&state.Entry{Index: uint64(index + 1), Command: command})
 		if _, err := f.Snapshot(); f.state.Epoch != epoch || (err != nil) != (index == 0) {
 			t.Errorf("after entry %d: epoch %d, want %d; snapshot: %v", index+1, f.state.Epoch, epoch, err)
 		}

@@ -1,5 +1,7 @@
 package consensus
 
+import "weir/consensus/state"
+
 // Pure: the last entries, which a node keeps for its watchers.
 
 const (
@@ -12,26 +14,26 @@ const (
 
 type history struct {
 	before  uint64 // the index before the first entry
-	entries []*entry
+	entries []*state.Entry
 	bytes   int
 }
 
 // restart deletes all entries, after a whole State with that index.
 func (h *history) restart(index uint64) { *h = history{before: index} }
 
-func (h *history) add(e *entry) {
+func (h *history) add(e *state.Entry) {
 	h.entries = append(h.entries, e)
-	h.bytes += e.size()
+	h.bytes += e.Size()
 	for len(h.entries) > historyEntries || h.bytes > historyBytes {
 		h.before = h.entries[0].Index
-		h.bytes -= h.entries[0].size()
+		h.bytes -= h.entries[0].Size()
 		h.entries[0] = nil
 		h.entries = h.entries[1:]
 	}
 }
 
 // after returns the entries after index, or false if some of them are not kept. The caller must not change the slice.
-func (h *history) after(index uint64) ([]*entry, bool) {
+func (h *history) after(index uint64) ([]*state.Entry, bool) {
 	if index < h.before {
 		return nil, false
 	}
@@ -40,13 +42,4 @@ func (h *history) after(index uint64) ([]*entry, bool) {
 		i--
 	}
 	return h.entries[i:len(h.entries):len(h.entries)], true
-}
-
-// size returns the approximate size of an entry, in bytes.
-func (e *entry) size() int {
-	n := len(e.Command)
-	for _, m := range e.Checkpoints {
-		n += len(m.Partition) + len(m.Position)
-	}
-	return n
 }

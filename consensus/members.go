@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -265,7 +266,7 @@ func (c *Consensus) serveRaft(ctx context.Context, from topology.NodeID, in requ
 		return response{Err: fmt.Sprintf("node %s calls as server %s", from, in.sender())}
 	}
 	if err := in.check(); err != nil {
-		if errors.Is(err, errCannotApply) {
+		if errors.Is(err, state.ErrCannotApply) {
 			c.stop(err)
 		}
 		return response{Err: err.Error()}

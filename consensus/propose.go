@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"weir/consensus/state"
 	"weir/internal/wait"
 	"weir/topology"
 )
@@ -40,11 +41,6 @@ type outcome struct {
 	Refused   string `json:"refused,omitempty"`
 }
 
-// Refusal says why the leader's State refuses a command.
-type Refusal string
-
-func (r Refusal) Error() string { return string(r) }
-
 // Propose puts a command into the log, through the leader on any node. It returns nil after the leader has applied the command,
 // a Refusal if the State refuses it, and ErrNoLeader if there is no leader within 3 s or before ctx is done. After ErrNoLeader the
 // command may still be in the log. Every command may be proposed twice. Propose may return up to an election after ctx is done.
@@ -64,8 +60,8 @@ func (c *Consensus) proposeAnywhere(ctx context.Context, cmd Command) error {
 	if err != nil {
 		return fmt.Errorf("propose %s: %w", cmd.Kind, err)
 	}
-	if len(b) > entryBytesMax {
-		return fmt.Errorf("propose %s: it holds %d bytes, %d is the most", cmd.Kind, len(b), entryBytesMax)
+	if len(b) > state.EntryBytesMax {
+		return fmt.Errorf("propose %s: it holds %d bytes, %d is the most", cmd.Kind, len(b), state.EntryBytesMax)
 	}
 	ctx, cancel := context.WithTimeout(ctx, proposeWait)
 	defer cancel()
@@ -183,8 +179,8 @@ func (c *Consensus) proposeHere(b []byte) error {
 		if refused, _ := f.Response().(error); refused != nil {
 			return Refusal(refused.Error())
 		}
-		if isJobs(b) {
-			c.spreadSoon()
+		if isFrequent(b) {
+			wait.Raise(c.committed)
 		}
 		return nil
 	case errors.Is(err, raft.ErrNotLeader):
@@ -205,7 +201,7 @@ func (c *Consensus) HandlePropose(ctx context.Context, from topology.NodeID, con
 		return // it is closed
 	}
 	var p proposal
-	if err := readFrame(conn, 2*entryBytesMax, &p); err != nil {
+	if err := readFrame(conn, 2*state.EntryBytesMax, &p); err != nil {
 		c.log.Debug("proposal is not read", "peer", from, "err", err)
 		return
 	}
@@ -227,17 +223,11 @@ func (c *Consensus) proposeFor(ctx context.Context, b []byte) error {
 	if err := json.Unmarshal(b, &cmd); err != nil {
 		return fmt.Errorf("decode proposal: %w", err)
 	}
-	switch {
-	case len(b) > entryBytesMax:
-		return fmt.Errorf("the proposal holds %d bytes, %d is the most", len(b), entryBytesMax)
-	case cmd.Version != commandVersion:
-		return fmt.Errorf("the leader knows commands of version %d, not %d: run a newer program there", commandVersion, cmd.Version)
+	if len(b) > state.EntryBytesMax {
+		return fmt.Errorf("the proposal holds %d bytes, %d is the most", len(b), state.EntryBytesMax)
 	}
-	switch cmd.Kind {
-	case kindAdmit, kindEvict, kindGiveUp, kindCreate, kindApply, kindRemove, kindSettle, kindPause, kindFail, kindOpen,
-		kindClaim, kindBegin, kindCheckpoints, kindReset, kindSubmit, kindRetry, kindTell, kindRegister, kindGrant, kindRevoke:
-	default:
-		return fmt.Errorf("the leader takes no command %q from other nodes", cmd.Kind)
+	if err := state.CheckProposal(cmd); err != nil {
+		return err
 	}
 	if !c.IsLeader() {
 		return ErrNotLeader

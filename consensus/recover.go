@@ -1,19 +1,18 @@
 package consensus
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -21,10 +20,6 @@ import (
 // that is left. DESIGN.md says why the voters of the old log cannot undo this.
 
 const (
-	// indexGap is how many indexes the new log skips at least. Nodes that do not answer cannot have written so many entries.
-	// A random number below 2^32 is added, so that one of two recoveries at once is newer. After a million recoveries the index
-	// is still below 2^53, up to which JSON numbers are exact everywhere.
-	indexGap = 1 << 32
 	// otherLogEvery is how often a voter with a leader asks another node for a newer log. The cluster may have been recovered
 	// while the voter was away.
 	otherLogEvery = time.Second
@@ -59,7 +54,7 @@ func (c *Consensus) Newest() (*State, error) {
 		if l.Term < s.Term {
 			return s, nil // a later leader has overwritten the rest of this log
 		}
-		e := &entry{Index: l.Index, Term: l.Term, Command: l.Data}
+		e := &state.Entry{Index: l.Index, Term: l.Term, Command: l.Data}
 		switch l.Type {
 		case raft.LogCommand:
 		case raft.LogConfiguration:
@@ -67,7 +62,7 @@ func (c *Consensus) Newest() (*State, error) {
 		default:
 			continue
 		}
-		s, _, err = s.apply(e)
+		s, _, err = state.Next(s, e)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the log beyond the state: %w", err)
@@ -81,48 +76,20 @@ func (c *Consensus) Recover(ctx context.Context, states ...*State) error {
 	if c.Quorum() {
 		return ErrQuorum
 	}
-	state := firstState(states, newServer(c.id))
+	var random [4]byte
+	rand.Read(random[:])
+	first := state.Recovered(states, newServer(c.id), binary.BigEndian.Uint32(random[:]))
 	made := make(chan error, 1)
 	select {
-	case c.recoveries <- recovery{state, made}:
+	case c.recoveries <- recovery{first, made}:
 		if err := <-made; err != nil { // Run answers at once
 			return err
 		}
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	_, err := c.waitUntil(ctx, func(s *State) bool { return s.Index > state.Index && s.Term > state.Term })
+	_, err := c.waitUntil(ctx, func(s *State) bool { return s.Index > first.Index && s.Term > first.Term })
 	return err
-}
-
-// firstState returns the first State of a new log with one voter.
-func firstState(states []*State, server Server) *State {
-	newest := slices.MaxFunc(states, func(a, b *State) int { return cmp.Compare(a.Index, b.Index) })
-	n := *newest
-	for _, s := range states {
-		n = *n.withCheckpointsOf(s)
-	}
-	var random [4]byte
-	rand.Read(random[:])
-	n.Began = n.Index + indexGap + uint64(binary.BigEndian.Uint32(random[:]))
-	n.setServers(&entry{Index: n.Began, Servers: []Server{server}})
-	n.Index = n.Began
-	if n.Rules >= 1 { // an older program finds a job by the number of its record alone
-		n.restartJobs()
-	}
-	return &n
-}
-
-// withCheckpointsOf returns the State with those checkpoints of o that are higher.
-func (s *State) withCheckpointsOf(o *State) *State {
-	n := *s
-	for _, p := range o.Pipelines {
-		for _, m := range o.checkpointsOf(p.Name, p.Claims) {
-			m.Done = false // the State has it if it was committed; otherwise the tap finds the end again
-			n.checkpoint([]Checkpoint{m})
-		}
-	}
-	return &n
 }
 
 // recoverHere is the part of Recover that runs in Run's goroutine.

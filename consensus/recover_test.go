@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -136,21 +135,4 @@ func TestRecoverCountsAllEntries(t *testing.T) {
 			t.Errorf("the new log has %d pipelines of 3", len(s.Pipelines))
 		}
 	})
-}
-
-// The new State has the highest checkpoints, also if the newest State is that of a watcher, which has old ones.
-func TestFirstStateHasTheHighestCheckpoints(t *testing.T) {
-	claim := func(next uint64) *State {
-		c := Claim{Role: "in", Partition: "f", Number: 3, Gen: 9, Next: next, Position: []byte(strings.Repeat("x", int(next)))}
-		p := Pipeline{Pipeline: topology.Pipeline{Name: "p"}, Claims: []Claim{c}}
-		return &State{Index: 10 - next, LogID: 1, Term: 2, Pipelines: []Pipeline{p}}
-	}
-	old, newer := claim(5), claim(0)
-	s := firstState([]*State{newer, old}, "n1/a")
-	if c := s.Pipelines[0].Claims[0]; c.Next != 5 || string(c.Position) != "xxxxx" || s.Index != s.Began || s.Began < newer.Index+indexGap {
-		t.Errorf("the first State is %+v", s)
-	}
-	if c := newer.Pipelines[0].Claims[0]; c.Next != 0 {
-		t.Errorf("the State before it has changed: %+v", c)
-	}
 }

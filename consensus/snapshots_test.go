@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"weir/consensus/state"
+
 	"github.com/hashicorp/raft"
 )
 
@@ -90,7 +92,7 @@ func (f *follower) append(term, prevTerm, first, last, commit uint64) {
 
 // snapshotCall returns a snapshot whose last entry is of the leader's term. It lists no voters.
 func snapshotCall(term, index uint64) request {
-	state, _ := json.Marshal(&State{Version: stateVersion, Index: index, Term: term})
+	state, _ := json.Marshal(&State{Version: state.VersionNow, Index: index, Term: term})
 	return request{data: state, Snapshot: &raft.InstallSnapshotRequest{
 		RPCHeader: fromLeader, SnapshotVersion: raft.SnapshotVersionMax, Term: term, LastLogIndex: index, LastLogTerm: term,
 		Size: int64(len(state)), Configuration: raft.EncodeConfiguration(raft.Configuration{}),
@@ -190,12 +192,12 @@ func TestSnapshotOfANewerProgramStopsTheNode(t *testing.T) {
 			if out := f.call(in); out.Err == "" || f.snaps.index() != 0 {
 				f.t.Fatalf("%s: the answer is %+v, and the latest snapshot ends at %d", data, out, f.snaps.index())
 			}
-			return len(f.c.fatal) > 0 && errors.Is(<-f.c.fatal, errCannotApply)
+			return len(f.c.fatal) > 0 && errors.Is(<-f.c.fatal, state.ErrCannotApply)
 		}
 		if refused(`{}`) {
 			f.t.Error("a snapshot without a version stops the node")
 		}
-		if !refused(fmt.Sprintf(`{"version":%d,"roster":"of another type"}`, stateVersion+1)) {
+		if !refused(fmt.Sprintf(`{"version":%d,"roster":"of another type"}`, state.VersionNow+1)) {
 			f.t.Error("a snapshot of a newer program does not stop the node")
 		}
 	})
@@ -242,7 +244,7 @@ func TestKilledWhileASnapshotIsInstalled(t *testing.T) {
 			f.t.Skip("a log in memory does not outlive its process")
 		}
 		f.append(1, 0, 1, 90, 10)
-		state, _ := json.Marshal(&State{Version: stateVersion, Index: 100})
+		state, _ := json.Marshal(&State{Version: state.VersionNow, Index: 100})
 		meta := raft.SnapshotMeta{Version: raft.SnapshotVersionMax, ID: "2-100", Index: 100, Term: 2}
 		if err := f.c.store.setSnapshot(&savedSnapshot{meta, state}); err != nil {
 			f.t.Fatal(err)

@@ -5,25 +5,20 @@ import (
 	"encoding/json"
 	"sync"
 
-	"weir/internal/wait"
+	"weir/consensus/state"
 
 	"github.com/hashicorp/raft"
 )
 
-// isJobs reports whether an encoded command is about jobs.
-func isJobs(b []byte) bool {
-	var c struct{ Kind commandKind }
-	_ = json.Unmarshal(b, &c) // it was applied
-	return c.Kind == kindSubmit || c.Kind == kindRetry || c.Kind == kindTell
+// isFrequent is state.IsFrequent for an encoded command.
+func isFrequent(b []byte) bool {
+	var kind struct{ Kind state.Kind }
+	_ = json.Unmarshal(b, &kind) // it was applied
+	return state.IsFrequent(Command{Kind: kind.Kind})
 }
 
-// spreadSoon wakes spreadLoop.
-func (c *Consensus) spreadSoon() {
-	wait.Raise(c.committed)
-}
-
-// spreadLoop tells the other voters at once that a command about jobs is committed, until ctx is done. Raft tells them only with the
-// next entry, or after up to 100 ms, and somebody waits for each job.
+// spreadLoop tells the other voters at once that a frequent command is committed, until ctx is done. Raft tells them only with the
+// next entry, or after up to 100 ms, and somebody waits for each such command.
 func (c *Consensus) spreadLoop(ctx context.Context) {
 	for {
 		select {

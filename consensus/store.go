@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"weir/consensus/state"
+
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
 )
@@ -309,25 +311,25 @@ func (s *Store) checkLogAfter(index uint64) error {
 
 // state returns the newest State in the store, or an empty one.
 func (s *Store) state() (*State, error) {
-	state := &State{Version: stateVersionFirst}
+	saved := &State{Version: state.VersionFirst}
 	if s == nil {
-		return state, nil
+		return saved, nil
 	}
 	b, err := s.read(bucketNode, keyState)
 	if err == errNotFound {
-		return state, nil
+		return saved, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	if err := decode(b, state); err != nil {
+	if err := decode(b, saved); err != nil {
 		return nil, &StoreError{Path: s.path, Err: err}
 	}
-	if state.Version < stateVersionFirst || state.Version > stateVersion {
-		err := fmt.Errorf("its state has version %d, this program knows %d", state.Version, stateVersion)
+	if saved.Version < state.VersionFirst || saved.Version > state.VersionNow {
+		err := fmt.Errorf("its state has version %d, this program knows %d", saved.Version, state.VersionNow)
 		return nil, &StoreError{Path: s.path, Err: err, Newer: true}
 	}
-	return state, nil
+	return saved, nil
 }
 
 func (s *Store) setState(state *State) error {

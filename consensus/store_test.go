@@ -19,6 +19,7 @@ import (
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
 
+	"weir/consensus/state"
 	"weir/internal/tier"
 	"weir/topology"
 )
@@ -68,7 +69,7 @@ func fill(t testing.TB, s *Store) {
 	}
 	if err := errors.Join(
 		s.setServer("n1/abc"),
-		s.setState(&State{Version: stateVersion, Index: 7, LogID: 9, Roster: []topology.Node{testNode(1)}}),
+		s.setState(&State{Version: state.VersionNow, Index: 7, LogID: 9, Roster: []topology.Node{testNode(1)}}),
 		s.setSnapshot(&savedSnapshot{raft.SnapshotMeta{ID: "3-10", Index: 10, Term: 3}, []byte("{}")}),
 		s.StoreLogs(logs),
 		s.Set([]byte("LastVoteCand"), []byte("n2/def")),

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"weir/consensus/state"
+
 	"github.com/hashicorp/raft"
 )
 
@@ -63,7 +65,7 @@ func (c *Consensus) newVoter(ctx context.Context, k storage, bootstrap bool) (*v
 			return nil, fmt.Errorf("make a cluster of one: %w", err)
 		}
 	}
-	f := &fsm{applying: c.applying, state: &State{Version: stateVersionFirst}, publish: c.publish, broken: c.stop}
+	f := &fsm{applying: c.applying, state: &State{Version: state.VersionFirst}, publish: c.publish, broken: c.stop}
 	r, err := raft.NewRaft(conf, c.hooks.compact(conf, f), k.logs, c.hooks.stable(k.stable), k.snaps, trans)
 	if err != nil {
 		return nil, fmt.Errorf("start raft as %s: %w", k.id, err)

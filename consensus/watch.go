@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -57,15 +58,15 @@ func requestAfter(s *State) watchRequest {
 
 // watchFrame is what a watched node sends: a pulse with all new entries.
 type watchFrame struct {
-	Err     string     `json:"err,omitempty"`    // why the watch is refused
-	Server  Server     `json:"server,omitempty"` // as which the sender votes
-	LogID   uint64     `json:"log_id,omitempty"`
-	Index   uint64     `json:"index,omitempty"`  // of the sender's state
-	AgeMS   int64      `json:"age_ms,omitempty"` // since the sender's last contact with a leader; negative = never
-	Making  uint64     `json:"making,omitempty"` // the sender has no log and makes a cluster with this number
-	State   *State     `json:"state,omitempty"`  // if the sender no longer has all entries
-	Entries []*entry   `json:"entries,omitempty"`
-	Recent  []Election `json:"recent,omitempty"` // with State or Entries
+	Err     string         `json:"err,omitempty"`    // why the watch is refused
+	Server  Server         `json:"server,omitempty"` // as which the sender votes
+	LogID   uint64         `json:"log_id,omitempty"`
+	Index   uint64         `json:"index,omitempty"`  // of the sender's state
+	AgeMS   int64          `json:"age_ms,omitempty"` // since the sender's last contact with a leader; negative = never
+	Making  uint64         `json:"making,omitempty"` // the sender has no log and makes a cluster with this number
+	State   *State         `json:"state,omitempty"`  // if the sender no longer has all entries
+	Entries []*state.Entry `json:"entries,omitempty"`
+	Recent  []Election     `json:"recent,omitempty"` // with State or Entries
 
 	Hash     string `json:"hash,omitempty"` // after askHashes: of the leader's State
 	JobsHash string `json:"jobs_hash,omitempty"`
@@ -138,7 +139,7 @@ func (c *Consensus) frameAfter(r watchRequest, at uint64) watchFrame {
 		f.Making = c.making.Load()
 		return f
 	case r.Rules < s.Rules:
-		f.Entries = []*entry{s.stopEntry(r.Index)}
+		f.Entries = []*state.Entry{state.StopEntry(s, r.Index)}
 		return f
 	case at >= s.Index:
 		return f
@@ -323,15 +324,15 @@ func (c *Consensus) applyFrame(f *watchFrame, now time.Time) error {
 		return fmt.Errorf("it belongs to another cluster of the same secret: log %x, ours is %x", f.LogID, s.LogID)
 	}
 	if f.State != nil {
-		if f.State.Version > stateVersion {
-			err := fmt.Errorf("watched state: %w: its version is %d", errCannotApply, f.State.Version)
+		if f.State.Version > state.VersionNow {
+			err := fmt.Errorf("watched state: %w: its version is %d", state.ErrCannotApply, f.State.Version)
 			c.stop(err)
 			return err
 		}
 		c.hooks.sometimes("a watcher is sent a whole state")
 		next := f.State
 		if next.Began > s.Began {
-			next = next.withCheckpointsOf(s) // the recovery may have missed newer ones
+			next = state.WithCheckpointsOf(next, s) // the recovery may have missed newer ones
 		}
 		c.publish(next, nil, f.Recent)
 	}
@@ -340,7 +341,7 @@ func (c *Consensus) applyFrame(f *watchFrame, now time.Time) error {
 		if e == nil || e.Index <= s.Index {
 			continue
 		}
-		next, _, err := s.apply(e)
+		next, _, err := state.Next(s, e)
 		if err != nil {
 			c.stop(err)
 			return err

@@ -24,7 +24,8 @@ stream/wire                      <-
 stream/mux                       <- topology
 stream                           <- topology, stream/wire
 gossip                           <- topology
-consensus                        <- topology
+consensus/state                  <- topology
+consensus                        <- topology, consensus/state
 internal/address                 <-
 internal/jq                      <-
 internal/shell                   <-

@@ -20,7 +20,7 @@ type controlRules struct {
 // inLog is a term or an epoch of a log. After a recovery the old voters may go on with theirs until they hear of the new one.
 type inLog struct{ log, n uint64 }
 
-// logBits is how many bits of an index count within its log: a recovery skips at least 2^32 indexes (consensus/recover.go).
+// logBits is how many bits of an index count within its log: a recovery skips at least 2^32 indexes (consensus/state/recover.go).
 const logBits = 32
 
 // epochSeen is the links of one epoch, as the nodes report them.

@@ -1,0 +1,73 @@
+package consensus
+
+import "weir/consensus/state"
+
+// The types of the state machine, which package state documents.
+type (
+	Checkpoint = state.Checkpoint
+	Claim      = state.Claim
+	Command    = state.Command
+	Departure  = state.Departure
+	Election   = state.Election
+	Failure    = state.Failure
+	Job        = state.Job
+	JobFailure = state.JobFailure
+	JobFence   = state.JobFence
+	JobResult  = state.JobResult
+	JobState   = state.JobState
+	JobStep    = state.JobStep
+	Jobs       = state.Jobs
+	Leaving    = state.Leaving
+	News       = state.News
+	Opening    = state.Opening
+	Pipeline   = state.Pipeline
+	Processor  = state.Processor
+	Refusal    = state.Refusal
+	Server     = state.Server
+	State      = state.State
+	Token      = state.Token
+)
+
+// Its constants.
+const (
+	CheckpointsMax = state.CheckpointsMax
+	ErrBusy        = state.ErrBusy
+	JobAccepted    = state.JobAccepted
+	JobBytesMax    = state.JobBytesMax
+	JobCancelled   = state.JobCancelled
+	JobDone        = state.JobDone
+	JobFailed      = state.JobFailed
+	JobTimedOut    = state.JobTimedOut
+	LedgerBytesMax = state.LedgerBytesMax
+	NewsMax        = state.NewsMax
+	NoRoom         = state.NoRoom
+	RulesNow       = state.RulesNow
+)
+
+// Its commands and errors.
+var (
+	Admit       = state.Admit
+	Apply       = state.Apply
+	Begin       = state.Begin
+	Checkpoints = state.Checkpoints
+	Claims      = state.Claims
+	Continue    = state.Continue
+	Create      = state.Create
+	Evict       = state.Evict
+	Fail        = state.Fail
+	GiveUp      = state.GiveUp
+	Grant       = state.Grant
+	Open        = state.Open
+	Pause       = state.Pause
+	Probe       = state.Probe
+	Raise       = state.Raise
+	Register    = state.Register
+	Remove      = state.Remove
+	Reset       = state.Reset
+	Retry       = state.Retry
+	Revoke      = state.Revoke
+	Settle      = state.Settle
+	Submit      = state.Submit
+	Tell        = state.Tell
+	Unregister  = state.Unregister
+)

@@ -1,0 +1,36 @@
+package state
+
+import (
+	"encoding/json"
+	"fmt"
+	"hash/fnv"
+)
+
+// Hash is the same on all nodes that have applied the same entries. It leaves out what changes all the time: the index, checkpoints
+// and jobs.
+func (s *State) Hash() string {
+	n := s.Agreed()
+	n.Index, n.Fences = 0, nil
+	for i := range n.Pipelines {
+		n.Pipelines[i].Jobs = nil
+	}
+	return hashOf(n)
+}
+
+// JobsHash is the hash of the jobs, which Hash leaves out.
+func JobsHash(s *State) string {
+	var parts []any
+	for _, f := range s.Fences {
+		parts = append(parts, f)
+	}
+	for _, p := range s.Pipelines {
+		parts = append(parts, p.Jobs)
+	}
+	return hashOf(parts)
+}
+
+func hashOf(v any) string {
+	h := fnv.New64a()
+	_ = json.NewEncoder(h).Encode(v) // all of a State has come as JSON
+	return fmt.Sprintf("%016x", h.Sum64())
+}

@@ -1,0 +1,495 @@
+package state
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	"weir/topology"
+)
+
+// The pipelines of a State, and how they change while records flow.
+
+// Pipeline is a pipeline of the cluster.
+type Pipeline struct {
+	topology.Pipeline
+
+	// Created is the index of the entry that made it. A pipeline that is removed and made again has the same name and versions.
+	Created uint64 `json:"created,omitempty"`
+
+	Failed *Failure `json:"failed,omitempty"` // nil = it has not failed
+
+	Paused      bool     `json:"paused,omitempty"`       // all taps are paused
+	PausedRoles []string `json:"paused_roles,omitempty"` // sorted
+	PausedAt    uint64   `json:"paused_at,omitempty"`    // the last entry that paused or resumed anything here
+
+	// Leaving is the part of earlier versions that this one does not have. It stays until no record is in flight there.
+	Leaving Leaving `json:"leaving,omitzero"`
+
+	// Removed says that all roles are leaving. The cluster forgets the pipeline when none of its records is in flight.
+	Removed bool `json:"removed,omitempty"`
+
+	// Keepers are the nodes of the roles that keep an order, by role: one each.
+	Keepers map[string]topology.NodeID `json:"keepers,omitempty"`
+
+	// Opened and Claims begin empty again when a failed pipeline is applied again, unless it goes on (State.GoesOn).
+	Opened []Opening `json:"opened,omitempty"` // the files that its sinks have emptied
+	Claims []Claim   `json:"claims,omitempty"` // the partitions of its taps, sorted by role and partition
+
+	Jobs *Jobs `json:"jobs,omitempty"` // nil = there was none yet
+}
+
+// Leaving is the part of a graph that ends. Its taps stop reading. Its edges get no new records from roles that stay.
+type Leaving struct {
+	Edges []topology.Edge      `json:"edges,omitempty"`
+	Keys  []topology.EdgeKey   `json:"keys,omitempty"`  // of these edges
+	Lossy []topology.EdgeLossy `json:"lossy,omitempty"` // of these edges
+	Roles []topology.Role      `json:"roles,omitempty"` // sorted by name
+
+	// Closed are those of the edges that were closed before the last change. They stay so when the role before them leaves too.
+	Closed []topology.Edge `json:"closed,omitempty"`
+	// Trails are those that the edges had.
+	Trails []edgeTrail `json:"trails,omitempty"`
+}
+
+type edgeTrail struct {
+	topology.Edge
+	topology.Trail
+}
+
+// IsZero reports whether nothing is leaving.
+func (l Leaving) IsZero() bool { return len(l.Edges) == 0 && len(l.Roles) == 0 }
+
+// Failure is why a pipeline stopped for good.
+type Failure struct {
+	Reason   string `json:"reason"`
+	ExitCode int    `json:"exit_code"`
+}
+
+// Whole returns the pipeline together with the part that is leaving. Nodes serve both.
+func (p Pipeline) Whole() topology.Pipeline {
+	whole := p.Pipeline
+	if p.Leaving.IsZero() {
+		return whole
+	}
+	whole.Graph.Edges = slices.Concat(p.Graph.Edges, p.Leaving.Edges)
+	whole.Keys = slices.Concat(p.Keys, p.Leaving.Keys)
+	whole.Lossy = slices.Concat(p.Lossy, p.Leaving.Lossy)
+	whole.Roles = slices.Concat(p.Roles, p.Leaving.Roles)
+	slices.SortFunc(whole.Roles, func(a, b topology.Role) int { return cmp.Compare(a.Name, b.Name) })
+	return whole
+}
+
+// Ends reports whether the pipeline or a part of it is leaving.
+func (p Pipeline) Ends() bool { return p.Removed || !p.Leaving.IsZero() }
+
+// Leaves reports whether a role is leaving.
+func (p Pipeline) Leaves(role string) bool {
+	return p.Removed || slices.ContainsFunc(p.Leaving.Roles, func(r topology.Role) bool { return r.Name == role })
+}
+
+// Closed reports whether an edge gets no new records, because the edge began to leave while the role before it stayed.
+func (p Pipeline) Closed(e topology.Edge) bool {
+	return !p.Leaves(e.From) && slices.Contains(p.Leaving.Edges, e) || slices.Contains(p.Leaving.Closed, e)
+}
+
+// Upstream returns the roles from which records may come to a role, sorted.
+func (p Pipeline) Upstream(role string) []string {
+	return slices.Sorted(maps.Keys(p.Whole().Index().Upstream(nil, role)))
+}
+
+// Pauses reports whether a role is paused.
+func (p Pipeline) Pauses(r topology.Role) bool {
+	return p.Paused && r.Kind == topology.KindTap || slices.Contains(p.PausedRoles, r.Name)
+}
+
+// Pipeline returns a pipeline of the cluster.
+func (s *State) Pipeline(name string) (Pipeline, bool) {
+	i, ok := slices.BinarySearchFunc(s.Pipelines, name, comparePipeline)
+	if !ok {
+		return Pipeline{}, false
+	}
+	return s.Pipelines[i], true
+}
+
+// editPipeline returns a pipeline to change, or nil. It copies Pipelines, so that the previous State does not change.
+func (s *State) editPipeline(name string) *Pipeline {
+	i, ok := slices.BinarySearchFunc(s.Pipelines, name, comparePipeline)
+	if !ok {
+		return nil
+	}
+	s.Pipelines = slices.Clone(s.Pipelines)
+	return &s.Pipelines[i]
+}
+
+// Revise returns the pipeline as Apply would make it from p. If p changes nothing, the Version stays the same. Some changes
+// are refused while nodes serve the pipeline; the error says what to do instead.
+func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
+	old, known := s.Pipeline(p.Name)
+	if old.Removed {
+		return Pipeline{}, fmt.Errorf("pipeline %s is being removed: apply again when weir status no longer shows it", p.Name)
+	}
+	before := old.Whole()
+	live := s.anyServes(before)
+	roles, err := keepCuts(old, p, live, s.GoesOn(old))
+	if err != nil {
+		return Pipeline{}, err
+	}
+	for i := range roles {
+		if s.Rules < 1 { // an older program does not know the field
+			roles[i].Settings = nil
+		}
+	}
+	if p.Version, p.Roles = 1, roles; !known {
+		return Pipeline{Pipeline: p, Created: s.Index}, nil
+	}
+	if old.Failed == nil && samePipeline(old.Pipeline, p) {
+		return old, nil
+	}
+	p.Version = old.Version + 1
+	next := Pipeline{Pipeline: p, Created: old.Created, Paused: old.Paused, PausedAt: old.PausedAt, Keepers: old.Keepers, Jobs: old.Jobs}
+	if s.GoesOn(old) {
+		next.Opened, next.Claims = old.Opened, old.Claims
+	}
+	for _, role := range old.PausedRoles {
+		if _, stays := p.Role(role); stays {
+			next.PausedRoles = append(next.PausedRoles, role)
+		}
+	}
+	for _, role := range old.Unfinished() {
+		if r, _ := p.Role(role); r.Kind != topology.KindWhole {
+			return Pipeline{}, fmt.Errorf("pipeline %s: role %s cannot go before its program has run over all lines: "+
+				"wait until the role is done, or give the lines up with weir remove %s", p.Name, role, p.Name)
+		}
+	}
+	if !live {
+		next.Claims = claimsOf(p, next.Claims)
+		return next, nil // no record is in flight
+	}
+	if old.Failed != nil && s.Rules >= 1 {
+		before.RecordMax = p.RecordMax // no record is in flight, and it may be why the pipeline failed
+	}
+	if err := checkLive(before, p); err != nil {
+		return Pipeline{}, err
+	}
+	if err := checkGathered(old, p); err != nil {
+		return Pipeline{}, fmt.Errorf("pipeline %s: %w, or %s", p.Name, err, remedy)
+	}
+	for _, r := range p.Roles {
+		if r.Kind.Reads() && old.Leaves(r.Name) {
+			return Pipeline{}, fmt.Errorf("pipeline %s: role %s is still ending: apply again when weir status no longer shows it",
+				p.Name, r.Name)
+		}
+	}
+	next.Leaving = leaving(before, p)
+	next.Leaving.Trails = leavingTrails(old, p)
+	for _, e := range next.Leaving.Edges {
+		if old.Closed(e) {
+			next.Leaving.Closed = append(next.Leaving.Closed, e)
+		}
+	}
+	if err := next.Whole().Graph.Check(); err != nil {
+		return Pipeline{}, fmt.Errorf("pipeline %s: the new edges and those that end make a loop until nothing is in flight: "+
+			"apply a file without the new ones first (%w)", p.Name, err)
+	}
+	return next, nil
+}
+
+// checkGathered returns an error if a role that stays would work for other merges or orders than before. The records that the role
+// holds have their places there: an old merge would wait for them for ever, and a new one would get them without their other parts.
+func checkGathered(old Pipeline, p topology.Pipeline) error {
+	whole, before, after := old.Whole(), waitingFor(old.allTrails()), waitingFor(p.AllTrails())
+	for _, r := range p.Roles {
+		if _, known := whole.Role(r.Name); !known || r.Kind.Reads() { // a tap gives a record its place when it sends it
+			continue
+		}
+		was, is := before[r.Name], after[r.Name]
+		for _, g := range slices.Concat(was, is) {
+			switch {
+			case !slices.Contains(is, g):
+				return fmt.Errorf("role %[1]s may hold records that %[2]s waits for: give %[1]s another name", r.Name, g)
+			case !slices.Contains(was, g):
+				return fmt.Errorf("role %[1]s may hold records that %[2]s cannot merge or put in order: give %[1]s another name", r.Name, g)
+			}
+		}
+	}
+	return nil
+}
+
+// waitingFor lists, by role, the gathering roles that wait for its records, sorted.
+func waitingFor(trails map[topology.Edge]topology.Trail) map[string][]string {
+	roles := make(map[string][]string)
+	for e, t := range trails {
+		roles[e.From] = append(roles[e.From], strings.Fields(t.For)...)
+	}
+	for role, list := range roles {
+		slices.Sort(list)
+		roles[role] = slices.Compact(list)
+	}
+	return roles
+}
+
+// allTrails returns the trails of all edges. An edge that is leaving keeps its trail.
+func (p Pipeline) allTrails() map[topology.Edge]topology.Trail {
+	trails := p.AllTrails()
+	for _, t := range p.Leaving.Trails {
+		trails[t.Edge] = t.Trail
+	}
+	return trails
+}
+
+// leavingTrails returns the trails of the edges that p does not have.
+func leavingTrails(old Pipeline, p topology.Pipeline) (trails []edgeTrail) {
+	was, before, after := old.allTrails(), old.Whole().Index(), p.Index()
+	for _, role := range old.Whole().Graph.Roles() {
+		for _, e := range before.Out(role) {
+			if t, had := was[e]; had && !after.Has(e) {
+				trails = append(trails, edgeTrail{e, t})
+			}
+		}
+	}
+	return trails
+}
+
+// Unfinished returns the whole roles that have yet to give all results. What they were sent is acked, and lost if they go.
+func (p Pipeline) Unfinished() (roles []string) {
+	for _, c := range p.Claims {
+		r, _ := p.Role(c.Role)
+		if p.Failed == nil && !c.Done && r.Kind == topology.KindWhole && !slices.Contains(roles, r.Name) {
+			roles = append(roles, r.Name)
+		}
+	}
+	return roles
+}
+
+// anyServes reports whether any node serves a role of p.
+func (s *State) anyServes(p topology.Pipeline) bool {
+	return slices.ContainsFunc(s.Roster, func(n topology.Node) bool {
+		return slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return n.Serves(p.Name, r.Name) })
+	})
+}
+
+const remedy = "stop the nodes that serve the pipeline, apply, and start them again"
+
+// checkLive returns an error if nodes cannot change from old to p while they run.
+func checkLive(old, p topology.Pipeline) error {
+	if old.RecordMax != p.RecordMax {
+		return fmt.Errorf("pipeline %s: record-max cannot change while it runs: %s", p.Name, remedy)
+	}
+	for _, r := range p.Roles {
+		was, known := old.Role(r.Name)
+		if known && endKind(was.Kind) != endKind(r.Kind) {
+			return fmt.Errorf("pipeline %s: role %s cannot turn from %s to %s while it runs: give it another name, or %s",
+				p.Name, r.Name, was.Kind, r.Kind, remedy)
+		}
+		if known && was.Nodes != r.Nodes { // of a whole role: its keys would move, and leave their first lines behind
+			return fmt.Errorf("pipeline %s: role %s cannot have %d instead of %d nodes while it runs: %s",
+				p.Name, r.Name, r.Nodes, was.Nodes, remedy)
+		}
+		if known && was.Gather != r.Gather {
+			return fmt.Errorf("pipeline %s: role %s cannot begin or cease to merge, or to keep an order, while it runs: "+
+				"give it another name, or %s", p.Name, r.Name, remedy)
+		}
+	}
+	before, after := old.Index(), p.Index()
+	for _, e := range p.Graph.Edges {
+		if !before.Has(e) {
+			continue
+		}
+		was, _ := before.Key(e)
+		if key, _ := after.Key(e); key != was {
+			return fmt.Errorf("pipeline %s: the key of %s cannot change while it runs: %s", p.Name, e, remedy)
+		}
+		if after.LossyOf(e) != before.LossyOf(e) {
+			return fmt.Errorf("pipeline %s: whether %s is lossy cannot change while it runs: %s", p.Name, e, remedy)
+		}
+	}
+	return nil
+}
+
+// endKind returns k for a role that reads or ends records, else "".
+func endKind(k topology.Kind) topology.Kind {
+	if k.Reads() || k.Ends() {
+		return k
+	}
+	return ""
+}
+
+// leaving returns the roles and edges that old has and p does not have.
+func leaving(old, p topology.Pipeline) (l Leaving) {
+	before, after := old.Index(), p.Index()
+	for _, e := range old.Graph.Edges {
+		if after.Has(e) {
+			continue
+		}
+		l.Edges = append(l.Edges, e)
+		if key, ok := before.Key(e); ok {
+			l.Keys = append(l.Keys, topology.EdgeKey{Edge: e, Key: key})
+		}
+		if drops := before.LossyOf(e); drops != "" {
+			l.Lossy = append(l.Lossy, topology.EdgeLossy{Edge: e, Drops: drops})
+		}
+	}
+	for _, r := range old.Roles {
+		if _, stays := p.Role(r.Name); !stays {
+			l.Roles = append(l.Roles, r)
+		}
+	}
+	return l
+}
+
+// samePipeline reports whether only versions and the order of edges differ. The order of the branches to a role that gathers counts.
+func samePipeline(a, b topology.Pipeline) bool {
+	a.Graph.Edges, b.Graph.Edges = sortedEdges(a), sortedEdges(b)
+	a.Version, b.Version = 0, 0
+	a.Roles = slices.Clone(a.Roles)
+	for i, r := range a.Roles {
+		if other, _ := b.Role(r.Name); r.SameSettings(other) { // no settings are as good as unknown ones
+			a.Roles[i].Settings = other.Settings
+		}
+	}
+	return reflect.DeepEqual(a, b)
+}
+
+func sortedEdges(p topology.Pipeline) []topology.Edge {
+	trails := p.AllTrails()
+	to := func(e topology.Edge) string {
+		if trails[e].Way > 0 {
+			return ""
+		}
+		return e.To
+	}
+	return slices.SortedStableFunc(slices.Values(p.Graph.Edges), func(a, b topology.Edge) int {
+		return cmp.Or(cmp.Compare(a.From, b.From), cmp.Compare(a.Port, b.Port), cmp.Compare(to(a), to(b)))
+	})
+}
+
+func (s *State) create(p *topology.Pipeline) error {
+	if p == nil || p.Name == "" {
+		return errors.New("create pipeline: it has no name")
+	}
+	if _, known := s.Pipeline(p.Name); known {
+		return nil
+	}
+	return s.applyRevision(p, 0)
+}
+
+// applyRevision carries out Apply.
+func (s *State) applyRevision(p *topology.Pipeline, at uint64) error {
+	if p == nil || p.Name == "" {
+		return errors.New("apply pipeline: it has no name")
+	}
+	next, err := s.Revise(*p)
+	if err != nil {
+		return err
+	}
+	i, known := slices.BinarySearchFunc(s.Pipelines, p.Name, comparePipeline)
+	switch {
+	case known && s.Pipelines[i].Version == next.Version:
+		return nil // p changes nothing, perhaps because it is proposed twice
+	case known && s.Pipelines[i].Version != at:
+		return fmt.Errorf("pipeline %s was changed meanwhile: it is at version %d, not %d as planned; look at it again with weir plan",
+			p.Name, s.Pipelines[i].Version, at)
+	case !known && at != 0:
+		return fmt.Errorf("pipeline %s is not there any more: look at it again with weir plan", p.Name)
+	case !known:
+		if err := s.makeRoom(p); err != nil {
+			return err
+		}
+		i, _ = slices.BinarySearchFunc(s.Pipelines, p.Name, comparePipeline)
+	}
+	s.Pipelines = slices.Clone(s.Pipelines)
+	if known {
+		s.Pipelines[i] = next
+	} else {
+		s.Pipelines = slices.Insert(s.Pipelines, i, next)
+	}
+	s.Epoch++
+	return nil
+}
+
+// remove carries out Remove. If no record can be in flight, it deletes the pipeline at once.
+func (s *State) remove(name string, at uint64) error {
+	p := s.editPipeline(name)
+	switch {
+	case p == nil:
+		return fmt.Errorf("there is no pipeline %s", name)
+	case p.Version != at:
+		return fmt.Errorf("pipeline %s was changed meanwhile: it is at version %d, not %d; look at it again with weir status",
+			name, p.Version, at)
+	case p.Removed:
+		return nil
+	}
+	p.Removed = true
+	if p.Failed != nil || !s.anyServes(p.Whole()) {
+		s.deletePipeline(name)
+	}
+	s.Epoch++
+	return nil
+}
+
+func (s *State) settle(name string, at uint64) {
+	p := s.editPipeline(name)
+	if p == nil || p.Version != at || !p.Ends() {
+		return
+	}
+	if p.Removed {
+		s.deletePipeline(name)
+	} else {
+		p.Leaving = Leaving{}
+		p.Claims = claimsOf(p.Pipeline, p.Claims)
+	}
+	s.Epoch++
+}
+
+func (s *State) deletePipeline(name string) {
+	s.Pipelines = slices.DeleteFunc(slices.Clone(s.Pipelines), func(p Pipeline) bool { return p.Name == name })
+}
+
+// pause carries out Pause. at is 0 in a command of an older program.
+func (s *State) pause(name, role string, paused bool, at uint64) error {
+	old := s.editPipeline(name)
+	if old == nil {
+		return fmt.Errorf("there is no pipeline %s", name)
+	}
+	p := *old
+	if _, has := p.Role(role); role != "" && !has {
+		return fmt.Errorf("pipeline %s has no role %s", name, role)
+	}
+	switch {
+	case role == "":
+		if p.Paused = paused; !paused {
+			p.PausedRoles = nil
+		}
+	case !paused:
+		p.PausedRoles = slices.DeleteFunc(slices.Clone(p.PausedRoles), func(r string) bool { return r == role })
+	case !slices.Contains(p.PausedRoles, role):
+		p.PausedRoles = slices.Sorted(slices.Values(append(slices.Clone(p.PausedRoles), role)))
+	}
+	if at > 0 && at < old.PausedAt {
+		if p.Paused == old.Paused && slices.Equal(p.PausedRoles, old.PausedRoles) {
+			return nil // perhaps it is proposed twice
+		}
+		return fmt.Errorf("pipeline %s was paused or resumed meanwhile: look at it with weir status, then ask again", name)
+	}
+	p.PausedAt = s.Index
+	*old = p
+	return nil
+}
+
+func (s *State) fail(name string, f *Failure) error {
+	p := s.editPipeline(name)
+	if p == nil || f == nil {
+		return fmt.Errorf("fail pipeline %s: the cluster has none of that name", name)
+	}
+	if p.Failed == nil {
+		p.Failed = f
+	}
+	return nil
+}
+
+func comparePipeline(p Pipeline, name string) int { return strings.Compare(p.Name, name) }

@@ -1,0 +1,36 @@
+package state
+
+import (
+	"encoding/json"
+	"fmt"
+)
+
+// The version of the rules by which entries change the State.
+//
+// An entry must mean the same to every program that applies it, for ever. So a new kind of command, a new meaning of a command or a
+// new field of the State counts only from a certain State.Rules on, and is not proposed before. TestRecordedLogs has the old meanings.
+
+// RulesNow is the newest version of the rules that this program knows.
+const RulesNow = 1
+
+// Raise makes the cluster use a newer version of the rules. All nodes must know that version: an older program stops at this entry.
+func Raise(rules int) Command {
+	return Command{Version: commandVersion, Kind: kindRules, Rules: rules}
+}
+
+// raise carries out Raise. The version of the State rises with its rules, so an older program refuses it in a store or a snapshot.
+func (s *State) raise(rules int) error {
+	if rules > RulesNow {
+		return fmt.Errorf("entry %d: %w: it has rules of version %d", s.Index, ErrCannotApply, rules)
+	}
+	s.Rules = max(s.Rules, rules)
+	s.Version = VersionFirst + s.Rules
+	return nil
+}
+
+// StopEntry returns what a watcher gets whose program does not know the rules of s. The watcher ends, and says that it needs a newer
+// program. It would retry an error for ever, and store a State that it cannot open again.
+func StopEntry(s *State, watcherIndex uint64) *Entry {
+	command, _ := json.Marshal(Raise(s.Rules)) // it has only numbers and a text
+	return &Entry{Index: max(s.Index, watcherIndex+1), Term: s.Term, Command: command}
+}
