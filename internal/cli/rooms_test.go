@@ -104,7 +104,7 @@ modernc.org/sqlite              <- node/sink
 github.com/zeebo/xxh3 <- stream, stream/wire, node, node/runner, node/worker
 github.com/tidwall/gjson <- stream, internal/address, node/worker
 github.com/danielgtaylor/huma   <- node/api
-github.com/prometheus           <- node/metrics, node/host
+github.com/prometheus           <- node/metrics, node/host, internal/platform
 golang.org/x/net                <- stream/mux
 golang.org/x/time               <- node/api
 golang.org/x/sync               <- *

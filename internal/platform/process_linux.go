@@ -3,66 +3,54 @@
 package platform
 
 import (
-	"bytes"
 	"fmt"
 	"os"
-	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 )
 
 // Parents maps each living process of this machine to its parent.
 func Parents() map[int]int {
 	all := make(map[int]int)
-	stats, _ := filepath.Glob("/proc/[0-9]*/stat") // the pattern is well formed
-	for _, path := range stats {
-		text, err := os.ReadFile(path)
-		if err != nil {
-			continue // it has ended
-		}
-		pid, err := strconv.Atoi(filepath.Base(filepath.Dir(path)))
-		if err != nil {
-			continue
-		}
-		if parent, ok := parentOf(text); ok {
-			all[pid] = parent
+	processes, _ := procfs.AllProcs() // without /proc nothing is known
+	for _, p := range processes {
+		if stat, err := p.Stat(); err == nil && stat.State != "Z" { // a zombie has no children, and may be ours to wait for
+			all[stat.PID] = stat.PPID
 		}
 	}
 	return all
 }
 
-// parentOf reads the parent from a process' stat line, of which the name, in brackets, may
-// itself hold anything (proc(5)): 42 (sh) S 1 ...
-func parentOf(stat []byte) (pid int, ok bool) {
-	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
-	if len(fields) < 2 || string(fields[0]) == "Z" { // a dead one has no children, and may be ours to wait for
-		return 0, false
+// Children lists the processes that one thread of a process has started. The first thread has the number of its process.
+func Children(pid, thread int) (pids []int) {
+	list, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", pid, thread)) // the thread has ended
+	for field := range strings.FieldsSeq(string(list)) {
+		if child, err := strconv.Atoi(field); err == nil {
+			pids = append(pids, child)
+		}
 	}
-	pid, err := strconv.Atoi(string(fields[1]))
-	return pid, err == nil
+	return pids
 }
 
 // Asleep reports whether a process and its children wait for something; true also where nobody knows.
-func Asleep(pid int) bool {
-	if running(pid) {
-		return false
-	}
-	children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", pid, pid))
-	for _, child := range bytes.Fields(children) {
-		if pid, err := strconv.Atoi(string(child)); err == nil && running(pid) {
-			return false
-		}
-	}
-	return true
-}
+func Asleep(pid int) bool { return !running(pid) && !slices.ContainsFunc(Children(pid, pid), running) }
 
 // running reports whether a process works, or would if it had a core or its disk were faster (proc_pid_stat(5)).
 func running(pid int) bool {
-	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	_, state, ok := bytes.Cut(stat[bytes.LastIndexByte(stat, ')')+1:], []byte{' '})
-	return ok && (state[0] == 'R' || state[0] == 'D')
+	state := statOf(pid).State
+	return state == "R" || state == "D"
+}
+
+// statOf is the zero value for a process that has ended.
+func statOf(pid int) (stat procfs.ProcStat) {
+	if p, err := procfs.NewProc(pid); err == nil {
+		stat, _ = p.Stat()
+	}
+	return stat
 }
 
 // Watch begins to watch a process, which need not be a child. ended reports whether it has ended, and stop ends the watch.
@@ -78,15 +66,4 @@ func Watch(pid int) (ended func() bool, stop func(), err error) {
 }
 
 // ResidentBytes is the resident memory of this process; 0: unknown.
-func ResidentBytes() int64 {
-	b, err := os.ReadFile("/proc/self/statm")
-	if err != nil {
-		return 0
-	}
-	fields := strings.Fields(string(b))
-	if len(fields) < 2 {
-		return 0
-	}
-	pages, _ := strconv.ParseInt(fields[1], 10, 64)
-	return pages * int64(os.Getpagesize())
-}
+func ResidentBytes() int64 { return int64(statOf(os.Getpid()).RSS) * int64(os.Getpagesize()) }

@@ -2,20 +2,24 @@
 
 package platform
 
-import "testing"
+import (
+	"net"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+)
 
-func TestParentOf(t *testing.T) {
-	for stat, want := range map[string]int{
-		"42 (sh) S 1 42 42":          1,
-		"42 (a) S 9 (b) (x) R 7 1\n": 7,
-		"42 () S 3":                  3,
-		"42 (sh) Z 1 42":             0,
-		"42 (sh) S":                  0,
-		"42 (sh) S x":                0,
-		"":                           0,
-	} {
-		if got, ok := parentOf([]byte(stat)); got != want || ok != (want > 0) {
-			t.Errorf("parentOf(%q) = %d, %t; want %d", stat, got, ok, want)
-		}
+func TestThisProcessIsFound(t *testing.T) {
+	if parent := Parents()[os.Getpid()]; parent != os.Getppid() || ResidentBytes() == 0 {
+		t.Errorf("its parent is %d, want %d; it has %d bytes", parent, os.Getppid(), ResidentBytes())
+	}
+	conn, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if holder := PortHolder(conn.LocalAddr().(*net.UDPAddr).Port); !strings.Contains(holder, " pid "+strconv.Itoa(os.Getpid())+" ") {
+		t.Errorf("its port is held%s", holder)
 	}
 }

@@ -3,14 +3,13 @@
 package platform
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"net"
-	"os"
-	"path/filepath"
-	"strings"
+	"slices"
 	"syscall"
+
+	"github.com/prometheus/procfs"
 )
 
 // ReportErrors has a socket report unreachable addresses as errors (IP_RECVERR, ip(7)).
@@ -47,37 +46,23 @@ func PathBytes(addr string) int {
 
 // PortHolder names the process that has a UDP port, as " by pid 42 (name)"; "" if this user may not know.
 func PortHolder(port int) string {
-	for _, table := range []string{"/proc/net/udp", "/proc/net/udp6"} {
-		for _, inode := range socketsAt(table, port) {
-			fds, err := filepath.Glob("/proc/[0-9]*/fd/*")
-			if err != nil {
-				return ""
-			}
-			for _, fd := range fds {
-				if to, err := os.Readlink(fd); err != nil || to != "socket:["+inode+"]" {
-					continue
-				}
-				pid := strings.Split(fd, "/")[2]
-				name, _ := os.ReadFile("/proc/" + pid + "/comm")
-				return fmt.Sprintf(" by pid %s (%s)", pid, strings.TrimSpace(string(name)))
+	fs, err := procfs.NewDefaultFS()
+	if err != nil {
+		return ""
+	}
+	v4, _ := fs.NetUDP() // what cannot be read names nobody
+	v6, _ := fs.NetUDP6()
+	processes, _ := fs.AllProcs()
+	for _, socket := range append(v4, v6...) {
+		if socket.LocalPort != uint64(port) {
+			continue
+		}
+		for _, p := range processes {
+			if files, _ := p.FileDescriptorTargets(); slices.Contains(files, fmt.Sprintf("socket:[%d]", socket.Inode)) {
+				name, _ := p.Comm()
+				return fmt.Sprintf(" by pid %d (%s)", p.PID, name)
 			}
 		}
 	}
 	return ""
-}
-
-// socketsAt lists the inodes of the sockets on a local port. Of each line, field 2 is ADDRESS:PORT in hex and field 10 the
-// inode (proc(5)).
-func socketsAt(table string, port int) (inodes []string) {
-	f, err := os.Open(table)
-	if err != nil {
-		return nil
-	}
-	defer f.Close()
-	for lines := bufio.NewScanner(f); lines.Scan(); {
-		if fields := strings.Fields(lines.Text()); len(fields) > 9 && strings.HasSuffix(fields[1], fmt.Sprintf(":%04X", port)) {
-			inodes = append(inodes, fields[9])
-		}
-	}
-	return inodes
 }

@@ -3,15 +3,12 @@
 package host
 
 import (
-	"fmt"
 	"os"
-	"path/filepath"
-	"strconv"
-	"strings"
 
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
+	"weir/internal/platform"
 	"weir/node/api"
 )
 
@@ -85,17 +82,12 @@ func tree() (all []procfs.ProcStat) {
 }
 
 func children(p procfs.ProcStat) (pids []int) {
-	threads := []string{fmt.Sprintf("/proc/%d/task/%[1]d", p.PID)}
-	if p.NumThreads > 1 {
-		threads, _ = filepath.Glob(fmt.Sprintf("/proc/%d/task/*", p.PID))
+	if p.NumThreads == 1 {
+		return platform.Children(p.PID, p.PID)
 	}
+	threads, _ := procfs.AllThreads(p.PID) // the process has ended
 	for _, thread := range threads {
-		list, _ := os.ReadFile(thread + "/children") // the thread has ended
-		for field := range strings.FieldsSeq(string(list)) {
-			if child, err := strconv.Atoi(field); err == nil {
-				pids = append(pids, child)
-			}
-		}
+		pids = append(pids, platform.Children(p.PID, thread.PID)...)
 	}
 	return pids
 }
