@@ -60,7 +60,7 @@ func OpenPostgres(url string, of TableConfig) (stream.Sink, error) {
 		cfg.RuntimeParams["application_name"] = "weir"
 	}
 	s := &postgres{
-		cfg: cfg, shape: shapeOf(of), progress: progress{role: of.Role}, log: cmp.Or(of.Log, slog.New(slog.DiscardHandler)),
+		cfg: cfg, schema: shapeOf(of), progress: progress{role: of.Role}, log: cmp.Or(of.Log, slog.New(slog.DiscardHandler)),
 		written: of.Table, statementRows: rowsMax,
 		name: fmt.Sprintf("postgres at %s, table %s", net.JoinHostPort(cfg.Host, strconv.Itoa(int(cfg.Port))), of.Table),
 	}
@@ -69,7 +69,7 @@ func OpenPostgres(url string, of TableConfig) (stream.Sink, error) {
 }
 
 type postgres struct {
-	shape
+	schema
 	cfg     *pgx.ConnConfig
 	written string // the name of the table, as the user has written it
 	table   string // quoted, as it was found

@@ -40,12 +40,12 @@ func (s *postgres) indexes(ctx context.Context) ([]index, error) {
 	return pgx.CollectRows(found, pgx.RowToStructByPos[index])
 }
 
-// conflictClause returns the end of an INSERT into a table of that shape. It is the first of these that the server plans:
+// conflictClause returns the end of an INSERT into a table of that schema. It is the first of these that the server plans:
 //
 //   - ON CONFLICT with the key, which needs the right to SELECT it.
 //   - ON CONFLICT without a key, if no other index could refuse a row. Else it would drop rows without a word.
 //   - Nothing. Then a duplicate is an error, which isDuplicate knows.
-func (s *postgres) conflictClause(ctx context.Context, sh shape, explain string) (string, error) {
+func (s *postgres) conflictClause(ctx context.Context, sh schema, explain string) (string, error) {
 	indexes, err := s.indexes(ctx)
 	if err != nil {
 		return "", err
@@ -94,7 +94,7 @@ func (s *postgres) conflictClause(ctx context.Context, sh shape, explain string)
 }
 
 // warnOfDefaults warns of a key that may differ for a row that comes again.
-func (s *postgres) warnOfDefaults(sh shape, key []string) {
+func (s *postgres) warnOfDefaults(sh schema, key []string) {
 	for _, name := range key {
 		if !sh.fills(name) {
 			s.log.Warn("the unique key has a column that the sink does not fill: after a crash, rows may be there twice", "sink", s.name,

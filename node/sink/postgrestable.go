@@ -28,7 +28,7 @@ func (s *postgres) statements(ctx context.Context) (sql statements, err error) {
 	if err != nil {
 		return sql, err
 	}
-	sh := s.shape.spelt(kinds)
+	sh := s.schema.spelt(kinds)
 	var values, arrays, nulls []string
 	array := func(of string) {
 		arrays, nulls = append(arrays, fmt.Sprintf("$%d::%s[]", len(arrays)+1, of)), append(nulls, "NULL::"+of+"[]")
@@ -63,8 +63,8 @@ func (s *postgres) statements(ctx context.Context) (sql statements, err error) {
 	return sql, nil
 }
 
-// spelt is the shape with the names that the table has. Postgres folds a name without quotes to lower case.
-func (s shape) spelt(kinds map[string]kind) shape {
+// spelt is the schema with the names that the table has. Postgres folds a name without quotes to lower case.
+func (s schema) spelt(kinds map[string]kind) schema {
 	spell := func(name string) string {
 		if lower := strings.ToLower(name); kinds[name].name == "" && kinds[lower].name != "" {
 			return lower
@@ -82,7 +82,7 @@ func (s shape) spelt(kinds map[string]kind) shape {
 }
 
 // insertText is the INSERT of values that are computed from arrays.
-func (s *postgres) insertText(sh shape, values, arrays []string) string {
+func (s *postgres) insertText(sh schema, values, arrays []string) string {
 	from := fmt.Sprintf(`%s FROM unnest(%s) WITH ORDINALITY AS rows (%s, "row number")`, strings.Join(values, ", "), strings.Join(arrays, ", "), sh.names())
 	if s.upserts() { // one statement may update a row only once, so it takes the last line of each key
 		from = fmt.Sprintf(`DISTINCT ON (%[1]s) %[2]s FROM (SELECT "row number", %[3]s) AS typed ORDER BY %[1]s, "row number" DESC`, sh.key(), sh.names(), from)

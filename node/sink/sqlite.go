@@ -35,7 +35,7 @@ func SQLite(path, table string, columns ...Column) stream.Sink {
 // OpenSQLite is SQLite with all settings. It opens the file when the first record comes.
 func OpenSQLite(path string, of TableConfig) stream.Sink {
 	s := &sqliteTable{
-		path: path, shape: shapeOf(of), progress: progress{role: of.Role, kept: len(of.Upsert) > 0},
+		path: path, schema: shapeOf(of), progress: progress{role: of.Role, kept: len(of.Upsert) > 0},
 		table: `"` + of.Table + `"`, name: fmt.Sprintf("sqlite %s, table %s", path, of.Table),
 	}
 	s.trials = newTrials(s, &s.progress, of)
@@ -51,7 +51,7 @@ const busyMillis = 1000
 const cacheKiB = 12 << 10
 
 type sqliteTable struct {
-	shape
+	schema
 	path  string
 	table string // quoted
 	name  string // in errors

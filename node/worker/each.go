@@ -70,7 +70,7 @@ func (p *program) run(ctx context.Context, r *stream.Record, body []byte, deadli
 	cmd.Stdin = in
 	cmd.Stdout = out
 	cmd.Stderr = errs
-	out.begin(p.printMax(r), cmd.family.Kill)
+	out.begin(p.printMax(r), cmd.tree.Kill)
 
 	if err := p.start(cmd); err != nil {
 		return err

@@ -29,7 +29,7 @@ func Prints(cfg Config) (func(ctx context.Context, stdout *os.File, rest func() 
 		}
 		platform.AwaitExit(cmd.Process.Pid)
 		if rest() {
-			cmd.family.Kill()
+			cmd.tree.Kill()
 		}
 		_ = p.wait(ctx, cmd) // the state says it too
 		errs.end()

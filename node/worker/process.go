@@ -22,7 +22,7 @@ func ofJob(r stream.Record) bool { return r.Header[headerJob] != "" }
 // process is one run of a program.
 type process struct {
 	*exec.Cmd
-	family  platform.Family
+	tree    platform.ProcessTree
 	alone   bool // nothing that it starts may outlive it, even if it succeeds
 	started atomic.Bool
 }
@@ -34,13 +34,13 @@ func (p *program) command(ctx context.Context) *process {
 	cmd.Args = p.argv
 	cmd.Dir = p.dir
 	cmd.Env = p.env
-	cmd.Cancel = cmd.family.Terminate
+	cmd.Cancel = cmd.tree.Terminate
 	cmd.WaitDelay = p.grace
 	return cmd
 }
 
 func (p *program) start(cmd *process) error {
-	if err := cmd.family.Start(cmd.Cmd); err != nil {
+	if err := cmd.tree.Start(cmd.Cmd); err != nil {
 		return p.startError(err)
 	}
 	cmd.started.Store(true)
@@ -58,7 +58,7 @@ func (p *program) wait(ctx context.Context, cmd *process) error {
 	case ctx.Err() == nil && !cmd.alone && exit && code > 0 && p.ok[code]: // as often as grep finds nothing, so this must be cheap
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 	case ctx.Err() != nil || cmd.alone || err != nil:
-		cmd.family.Kill()
+		cmd.tree.Kill()
 	}
 	return err
 }

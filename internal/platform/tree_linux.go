@@ -23,7 +23,7 @@ const markedScript = `{
 
 // mark gives the program a second mark, for descendants that clear or overwrite their environment: its soft limit of file locks,
 // which the kernel passes on and does not enforce (getrlimit(2)). What the program has started before has only the first mark.
-func (f *Family) mark() {
+func (f *ProcessTree) mark() {
 	_ = unix.Prlimit(f.pid, unix.RLIMIT_LOCKS, &unix.Rlimit{Cur: token*1e9 + f.number, Max: unix.RLIM_INFINITY}, nil) // likewise
 }
 
@@ -33,16 +33,16 @@ var seesProcesses = sync.OnceValue(func() bool {
 	return self == strconv.Itoa(os.Getpid())
 })
 
-// A family is young if the kernel cannot have given out all numbers, at least 32,768, since it began. Then only those that were given
+// A tree is young if the kernel cannot have given out all numbers, at least 32,768, since it began. Then only those that were given
 // out since are looked at, unless a list of all processes is cheaper.
 const (
 	youngTime    = 250 * time.Millisecond
 	youngNumbers = 1024
 )
 
-// suspects lists the processes that may be of the family. It goes on with those that began while it looked: a daemon's parent may
+// suspects lists the processes that may be of the tree. It goes on with those that began while it looked: a daemon's parent may
 // have ended before its turn.
-func (f *Family) suspects() (all []suspect) {
+func (f *ProcessTree) suspects() (all []suspect) {
 	if !seesProcesses() {
 		return nil
 	}
@@ -98,8 +98,8 @@ func allPIDs() (pids []int) {
 	return pids
 }
 
-// suspect looks at a process; false: there is none, it is only a thread, or it cannot be of the family.
-func (f *Family) suspect(pid int) (p suspect, ok bool) {
+// suspect looks at a process; false: there is none, it is only a thread, or it cannot be of the tree.
+func (f *ProcessTree) suspect(pid int) (p suspect, ok bool) {
 	var limit unix.Rlimit
 	if unix.Prlimit(pid, unix.RLIMIT_LOCKS, nil, &limit) == unix.ESRCH {
 		return p, false
@@ -120,7 +120,7 @@ func (f *Family) suspect(pid int) (p suspect, ok bool) {
 		return p, true
 	}
 	if f.number != 0 && time.Duration(number(started))*clockTick < sinceBoot()-time.Since(f.began)-time.Second {
-		return p, false // it is older than the family
+		return p, false // it is older than the tree
 	}
 	environ, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
 	for entry := range bytes.SplitSeq(environ, []byte{0}) {

@@ -32,7 +32,7 @@ func TestOnlyOurMarkIsFound(t *testing.T) {
 		}
 		pids = append(pids, cat.Process.Pid)
 	}
-	if found := new(Family).members(); len(found) == 0 || slices.ContainsFunc(found, func(p suspect) bool { return p.pid != pids[0] }) {
+	if found := new(ProcessTree).members(); len(found) == 0 || slices.ContainsFunc(found, func(p suspect) bool { return p.pid != pids[0] }) {
 		t.Errorf("of %v the node finds %v, want the first", pids, found)
 	}
 	shell := exec.Command("sh", "-c", markedScript)

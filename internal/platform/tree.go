@@ -15,15 +15,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Family is a program and all its descendants, also those that have left its process group or lost their parent. They are known by a
-// mark that they inherit: a variable of the environment and, on Linux, a limit. A process without the mark belongs to the family if it
-// is in the program's group, or if its parent belongs to it. No family outlives this process.
+// ProcessTree is a program and all its descendants, also those that have left its process group or lost their parent. They are known by a
+// mark that they inherit: a variable of the environment and, on Linux, a limit. A process without the mark belongs to the tree if it
+// is in the program's group, or if its parent belongs to it. No tree outlives this process.
 //
 // The zero value is ready for Start, and is started once.
-type Family struct {
+type ProcessTree struct {
 	mu sync.Mutex
 
-	number uint64 // among the families of this process, from 1; 0 stands for all of them
+	number uint64 // among the trees of this process, from 1; 0 stands for all of them
 	pid    int    // of the program, and of its group; 0: there is none
 	began  time.Time
 }
@@ -31,24 +31,24 @@ type Family struct {
 // token tells the marks of this process from those of others. It has ten digits, and leaves room for nine more in 63 bits.
 var token = 1e9 + rand.Uint64N(8e9)
 
-// markName is the variable whose value is the number of a family. If a program runs weir, the programs of that one have both variables.
+// markName is the variable whose value is the number of a tree. If a program runs weir, the programs of that one have both variables.
 var markName = fmt.Sprintf("WEIR_FAMILY_%d", token)
 
-// numbersMax is where the numbers of families begin anew: nine digits.
+// numbersMax is where the numbers of trees begin anew: nine digits.
 const numbersMax = 1e9 - 1
 
-// families counts the calls of Family.Start.
-var families atomic.Uint64
+// trees counts the calls of ProcessTree.Start.
+var trees atomic.Uint64
 
-// roundsMax is how often the processes are looked through at most, while those of a family start others.
+// roundsMax is how often the processes are looked through at most, while those of a tree start others.
 const roundsMax = 16
 
 // Start starts cmd in a process group of its own. Wait for it with Wait.
-func (f *Family) Start(cmd *exec.Cmd) error {
+func (f *ProcessTree) Start(cmd *exec.Cmd) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	keepSweeper()
-	f.number, f.began = families.Add(1)%numbersMax+1, time.Now()
+	f.number, f.began = trees.Add(1)%numbersMax+1, time.Now()
 	if cmd.Env == nil {
 		cmd.Env = os.Environ()
 	}
@@ -62,8 +62,8 @@ func (f *Family) Start(cmd *exec.Cmd) error {
 	return nil
 }
 
-// Terminate sends SIGTERM to each process of the family, once. Its error is that of kill(2) for the program's group.
-func (f *Family) Terminate() error {
+// Terminate sends SIGTERM to each process of the tree, once. Its error is that of kill(2) for the program's group.
+func (f *ProcessTree) Terminate() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.pid == 0 { // kill(2) would take it for our own group
@@ -79,9 +79,9 @@ func (f *Family) Terminate() error {
 	return err
 }
 
-// Kill sends SIGKILL to each process of the family. Call it at the latest right after Wait. If the group is empty then, its number is
+// Kill sends SIGKILL to each process of the tree. Call it at the latest right after Wait. If the group is empty then, its number is
 // free, and stays so until the kernel has given out all others.
-func (f *Family) Kill() {
+func (f *ProcessTree) Kill() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	killed := make(map[int]bool)
@@ -100,21 +100,21 @@ func (f *Family) Kill() {
 	}
 }
 
-// KillFamilies kills what is left of all families. It is for a process that is about to exit: else they end a moment after it.
+// KillFamilies kills what is left of all trees. It is for a process that is about to exit: else they end a moment after it.
 func KillFamilies() {
-	if families.Load() > 0 {
-		new(Family).Kill()
+	if trees.Load() > 0 {
+		new(ProcessTree).Kill()
 	}
 }
 
-// suspect is a living process that may belong to a family.
+// suspect is a living process that may belong to a tree.
 type suspect struct {
 	pid, parent, group int
-	marked             bool // with the mark of that family
+	marked             bool // with the mark of that tree
 }
 
-// members lists the processes of the family. The caller has mu.
-func (f *Family) members() (found []suspect) {
+// members lists the processes of the tree. The caller has mu.
+func (f *ProcessTree) members() (found []suspect) {
 	children := make(map[int][]suspect)
 	for _, p := range f.suspects() {
 		if p.marked || f.pid != 0 && p.group == f.pid {
@@ -130,8 +130,8 @@ func (f *Family) members() (found []suspect) {
 	return found
 }
 
-// hasMark reports whether the value of markName is that of this family.
-func (f *Family) hasMark(value string) bool {
+// hasMark reports whether the value of markName is that of this tree.
+func (f *ProcessTree) hasMark(value string) bool {
 	return f.number == 0 || value == strconv.FormatUint(f.number, 10)
 }
 

@@ -26,22 +26,22 @@ type TableConfig struct {
 	Log  *slog.Logger // nil = discard
 }
 
-// shape is the columns of a table and its unique key.
-type shape struct {
+// schema is the columns of a table and its unique key.
+type schema struct {
 	columns []Column
 	upsert  []string // nil: the key is the ID of the record and the number of the line
 	fields  *fields
 }
 
-func shapeOf(cfg TableConfig) shape {
+func shapeOf(cfg TableConfig) schema {
 	columns := orBody(cfg.Columns)
-	return shape{columns, cfg.Upsert, newFields(columns, cfg.Upsert)}
+	return schema{columns, cfg.Upsert, newFields(columns, cfg.Upsert)}
 }
 
-func (s shape) upserts() bool { return len(s.upsert) > 0 }
+func (s schema) upserts() bool { return len(s.upsert) > 0 }
 
 // fills reports whether an INSERT gives that column a value.
-func (s shape) fills(column string) bool {
+func (s schema) fills(column string) bool {
 	if id, line := keys(s.columns); !s.upserts() && (strings.EqualFold(column, id) || strings.EqualFold(column, line)) {
 		return true
 	}
@@ -49,7 +49,7 @@ func (s shape) fills(column string) bool {
 }
 
 // key is the columns of the unique key, as SQL lists them.
-func (s shape) key() string {
+func (s schema) key() string {
 	if s.upserts() {
 		return `"` + strings.Join(s.upsert, `", "`) + `"`
 	}
@@ -58,12 +58,12 @@ func (s shape) key() string {
 }
 
 // keyInWords is key for a message.
-func (s shape) keyInWords() string {
+func (s schema) keyInWords() string {
 	return strings.NewReplacer(`"`, "", ", ", " and ").Replace(s.key())
 }
 
 // names is all columns that an INSERT fills, as SQL lists them.
-func (s shape) names() string {
+func (s schema) names() string {
 	var names []string
 	if !s.upserts() {
 		names = append(names, s.key())
@@ -75,7 +75,7 @@ func (s shape) names() string {
 }
 
 // create is the text that makes the table. ofID and ofJSON are the types of the record's ID and of fields.
-func (s shape) create(table, ofID, ofJSON string) string {
+func (s schema) create(table, ofID, ofJSON string) string {
 	var columns []string
 	if id, line := keys(s.columns); !s.upserts() {
 		columns = append(columns, id+" "+ofID+" NOT NULL", line+" INTEGER NOT NULL")
@@ -94,7 +94,7 @@ func (s shape) create(table, ofID, ofJSON string) string {
 }
 
 // onConflict ends an INSERT.
-func (s shape) onConflict() string {
+func (s schema) onConflict() string {
 	var sets []string
 	for _, c := range s.columns {
 		if s.upserts() && !slices.Contains(s.upsert, c.Name) {
@@ -108,7 +108,7 @@ func (s shape) onConflict() string {
 }
 
 // checker is the check of a transaction.
-func (s shape) checker(ctx context.Context) func(*row) error {
+func (s schema) checker(ctx context.Context) func(*row) error {
 	return func(r *row) error {
 		_, err := s.fields.of(ctx, r)
 		return err
