@@ -97,7 +97,7 @@ func (in *Inlet) starved() {
 			continue
 		}
 		r.spent = false
-		if !in.credit.starved(in.ahead()) {
+		if !in.credit.starved(in.pool.ahead()) {
 			return
 		}
 		in.cfg.Hooks.Sometimes("credit doubles")
@@ -106,21 +106,9 @@ func (in *Inlet) starved() {
 				continue // it keeps the one it has
 			}
 			r.limit = in.credit.grant(r.taken, r.limit)
-			in.watchLink(EventTaken, r)
+			r.watch(EventTaken)
 			r.grant()
 		}
 		return
 	}
-}
-
-// ahead is how many records the handlers work off in creditAhead; 0 until they have handled some, since refusals are no
-// work. For a sink it cannot be known, since that takes all there is at once.
-func (in *Inlet) ahead() uint64 {
-	switch {
-	case in.cfg.Serial:
-		return creditMax
-	case in.handled == 0:
-		return 0
-	}
-	return uint64(in.most()) * uint64(creditAhead) / uint64(max(in.service, 1))
 }

@@ -59,7 +59,7 @@ type vigil struct {
 // is settled, and the goroutine no longer counts as a handler loop.
 func (in *Inlet) watched(ctx context.Context, b *Batch) (err error, ok bool) {
 	if in.cfg.Deadline <= 0 {
-		return in.handle(ctx, b), true
+		return b.handle(ctx), true
 	}
 	handling, miss := context.WithCancelCause(ctx)
 	defer miss(nil)
@@ -68,7 +68,7 @@ func (in *Inlet) watched(ctx context.Context, b *Batch) (err error, ok bool) {
 	v.mu.Lock()
 	v.timer = time.AfterFunc(v.every, func() { v.look(ctx) }) // stopped when the handler returns, or finds that
 	v.mu.Unlock()
-	err = in.handle(handling, b)
+	err = b.handle(handling)
 	v.mu.Lock()
 	v.over = true
 	v.timer.Stop()
@@ -81,14 +81,14 @@ func (in *Inlet) watched(ctx context.Context, b *Batch) (err error, ok bool) {
 }
 
 // handle calls the handler; a panic is its error.
-func (in *Inlet) handle(ctx context.Context, b *Batch) (err error) {
+func (b *Batch) handle(ctx context.Context) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			in.cfg.Log.Error("handler panicked", "role", in.cfg.Role, "panic", p, "stack", string(debug.Stack()))
+			b.in.cfg.Log.Error("handler panicked", "role", b.in.cfg.Role, "panic", p, "stack", string(debug.Stack()))
 			err = fmt.Errorf("the handler panicked: %v", p)
 		}
 	}()
-	return in.cfg.Handler.Handle(ctx, b)
+	return b.in.cfg.Handler.Handle(ctx, b)
 }
 
 // look checks whether there was progress. It looks again later, or gives the handler up.
@@ -121,16 +121,13 @@ func (in *Inlet) giveUp(ctx context.Context, b *Batch) {
 	b.close(fmt.Errorf("no progress for %v", in.cfg.Deadline))
 	in.settle(ctx, b)
 	in.mu.Lock()
-	in.busy -= len(b.Records)
-	in.giveTurns(b)
-	in.loops--
-	in.measure(time.Now())
-	in.stuck++
-	stuck := in.stuck
+	in.pool.loops--
+	in.pool.stuck++
+	in.retire(b)
+	stuck := in.pool.stuck
 	in.more.Signal()
-	in.work.Signal()
 	in.mu.Unlock()
-	if stuck >= in.most() && ctx.Err() == nil {
+	if stuck >= in.pool.most() && ctx.Err() == nil {
 		in.cfg.Log.Error("as many handlers hang as the role has", "role", in.cfg.Role, "handlers", stuck)
 	}
 }
@@ -140,6 +137,6 @@ func (in *Inlet) returned(b *Batch) {
 	b.release()
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.stuck--
+	in.pool.stuck--
 	in.more.Signal()
 }

@@ -70,7 +70,7 @@ func (l FailedLine) name(at string) string {
 // After an error the record is nacked, and the handler should leave it. Where there is no place for dead letters, that stops the run with
 // l.Err and exit code 65.
 func (b *Batch) PoisonLine(ctx context.Context, i int, l FailedLine) error {
-	if !b.in.keepsLetters() {
+	if !b.in.letters.wanted() {
 		err := &keptError{&ConfigError{l.Err}}
 		b.Nack(i, err)
 		return err
@@ -123,9 +123,9 @@ func (b *Batch) awaitBundle(ctx context.Context) (err error) {
 	bundle := b.takeBundle()
 	b.sending++
 	b.mu.Unlock()
-	if err = b.in.admitLetter(ctx); err == nil {
-		err = b.in.postBundle(ctx, bundle)
-		<-b.in.letters
+	if err = b.in.letters.enter(ctx); err == nil {
+		err = b.in.letters.postBundle(ctx, bundle)
+		b.in.letters.leave()
 	}
 	b.mu.Lock()
 	b.sending--
@@ -135,7 +135,7 @@ func (b *Batch) awaitBundle(ctx context.Context) (err error) {
 		}
 	}
 	b.mu.Unlock()
-	b.in.releaseBundle(bundle)
+	b.in.letters.releaseBundle(bundle)
 	b.mu.Lock()
 	return err
 }
@@ -143,29 +143,29 @@ func (b *Batch) awaitBundle(ctx context.Context) (err error) {
 // flushBundle sends the last letters of a handler that has returned on their way. It waits only where too many letters wait.
 func (b *Batch) flushBundle(ctx context.Context) {
 	b.mu.Lock()
-	in, bundle := b.in, b.takeBundle()
+	d, bundle := &b.in.letters, b.takeBundle()
 	b.mu.Unlock()
-	if len(bundle) == 0 || in.admitLetter(ctx) != nil {
+	if len(bundle) == 0 || d.enter(ctx) != nil {
 		return // never acked: the end of their links gives the records back
 	}
-	in.group.Go(func() { // ended by ctx or a place
-		defer func() { <-in.letters }()
-		if in.postBundle(ctx, bundle) == nil {
-			in.releaseBundle(bundle)
+	d.running.Go(func() { // ended by ctx or a place
+		defer d.leave()
+		if d.postBundle(ctx, bundle) == nil {
+			d.releaseBundle(bundle)
 		}
 	})
 }
 
 // postBundle brings letters to their place: by the port dead in their order, and to a store all at once.
-func (in *Inlet) postBundle(ctx context.Context, bundle []lineLetter) error {
-	inOrder := in.cfg.Outlet != nil && in.cfg.Outlet.carries(PortDead)
+func (d *deadLetters) postBundle(ctx context.Context, bundle []lineLetter) error {
+	inOrder := d.cfg.Outlet != nil && d.cfg.Outlet.carries(PortDead)
 	errs := make([]error, len(bundle))
 	var group sync.WaitGroup
 	for k, l := range bundle {
 		if inOrder {
-			errs[k] = in.post(ctx, l.letter)
+			errs[k] = d.post(ctx, l.letter)
 		} else {
-			group.Go(func() { errs[k] = in.post(ctx, l.letter) }) // ended by ctx or a place
+			group.Go(func() { errs[k] = d.post(ctx, l.letter) }) // ended by ctx or a place
 		}
 	}
 	group.Wait()
@@ -173,8 +173,8 @@ func (in *Inlet) postBundle(ctx context.Context, bundle []lineLetter) error {
 }
 
 // releaseBundle counts letters as outputs of their records no longer.
-func (in *Inlet) releaseBundle(bundle []lineLetter) {
-	acks := ackBatch{slabs: &in.cfg.Budget.slabs}
+func (d *deadLetters) releaseBundle(bundle []lineLetter) {
+	acks := ackBatch{slabs: &d.cfg.Budget.slabs}
 	for _, l := range bundle {
 		acks.done(l.t)
 	}

@@ -36,9 +36,16 @@ func (f fences) pass(k linkKey, g linkGeneration, live func(linkKey) bool) (newe
 // passed caches the sources of a block whose claims are current, by the low bits of the source.
 type passed [8]struct{ source, claim uint64 }
 
+// claims fences off the records of a tap whose source another node reads by now. A claim that it has seen never falls. The inlet's mu
+// guards it.
+type claims struct {
+	cfg  *InletConfig
+	seen map[uint64]uint64 // the newest of each source
+}
+
 // current reports whether the claim of a block's next record is the newest known one of its source. It checks only records
-// that come directly from a tap. The caller has mu.
-func (in *Inlet) current(bl *block) bool {
+// that come directly from a tap.
+func (c *claims) current(bl *block) bool {
 	w := &bl.rec
 	if w.Path != bl.r.root && !(w.Keyed && w.Path|1 == partPath(bl.r.root, w.Slot, true)) {
 		return true // a hop before has let it pass
@@ -47,29 +54,29 @@ func (in *Inlet) current(bl *block) bool {
 	if last.source == w.Source && last.claim == w.Claim {
 		return true
 	}
-	seen, known := in.claims[w.Source]
+	seen, known := c.seen[w.Source]
 	newest := seen
-	if in.cfg.Claim != nil {
-		newest = max(newest, in.cfg.Claim(w.Source))
+	if c.cfg.Claim != nil {
+		newest = max(newest, c.cfg.Claim(w.Source))
 	}
 	if w.Claim < newest {
 		return false
 	}
-	if w.Claim > seen && (known || len(in.claims) < sourcesMax) {
-		in.claims[w.Source] = w.Claim
+	if w.Claim > seen && (known || len(c.seen) < sourcesMax) {
+		c.seen[w.Source] = w.Claim
 	}
 	last.source, last.claim = w.Source, w.Claim
-	if h := in.cfg.Hooks; h != nil {
+	if h := c.cfg.Hooks; h != nil {
 		h.Watch(Event{Kind: EventClaimed, Hello: bl.r.helloOf(), Lo: w.Source, Hi: w.Claim})
 	}
 	return true
 }
 
-// bar refuses a block's next record, since its source has a newer claim. The caller has mu.
-func (in *Inlet) bar(bl *block) {
-	in.cfg.Hooks.Sometimes("a record of an older claim is refused")
+// bar refuses a block's next record, since its source has a newer claim.
+func (c *claims) bar(bl *block) {
+	c.cfg.Hooks.Sometimes("a record of an older claim is refused")
 	t := bl.take()
 	bl.r.nack(wire.Nack{Seq: t.seq, Code: wire.CodeFenced, Reason: ErrFenced.Error()})
 	t.nacked = true
-	in.cfg.Budget.slabs.done(t)
+	c.cfg.Budget.slabs.done(t)
 }

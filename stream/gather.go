@@ -29,25 +29,39 @@ const (
 	cleanEvery = time.Second
 )
 
+// gatherOutput is where a gatherer puts the records that need wait for no other. gatherIntake is the one of an inlet.
+type gatherOutput interface {
+	// takes reports whether a record may go to a handler at once.
+	takes(r *wire.Record) bool
+	// handNow hands on a record that takes has allowed, with the block that has its body or the group that has its parts, if any.
+	handNow(r *wire.Record, t *tree, bl *block, parts *group)
+	// lineUp has a record wait for a handler.
+	lineUp(w waiting)
+	// wantTick asks for a call of tick in an eighth of the Timeout.
+	wantTick()
+}
+
 // gatherer has the records of an inlet that wait for others. They hold no credit, and no room in the windows of their senders, since what
-// they wait for may have to come by the same link. The inlet's mu guards it.
+// they wait for may have to come by the same link. A merge completes in merge.go, and an order advances in order.go.
+//
+// It has no goroutine and no clock. Its inputs are add, noteMark, tick and dropOrphans; its outputs go to out, and its acks to the
+// owners of the trees. The scripts in testdata/gather drive it so. In an inlet, the inlet's mu guards it.
 type gatherer struct {
 	Gather
-	in      *Inlet
+	out    gatherOutput
+	budget *Budget
+	hooks  *Hooks
+	marks  lowWaters
+
 	groups  map[groupID]*group
 	looked  int // how many groups there were when the acked ones were last forgotten
 	spare   []*group
-	cleaned time.Time          // when the acked ones were last forgotten, though there are few
-	sources map[genID]*readOut // with Order
-	last    *readOut           // that of the last record
-	ring    *readOut           // the last one that got a ring
-	places  int                // of all rings
-	ready   int                // bytes of records that wait for a handler only
-	timed   bool               // a timer for Timeout runs
-
-	batch          *Batch // is being filled with at most so many records and bytes; nil: none is
-	records, bytes int
-	part           part // the record that take is working on
+	cleaned time.Time         // when the acked ones were last forgotten, though there are few
+	sources map[genID]*cursor // with Order
+	last    *cursor           // that of the last record
+	ring    *cursor           // the last one that got a ring
+	places  int               // of all rings
+	part    part              // the record that add is working on
 }
 
 type groupID struct {
@@ -55,15 +69,15 @@ type groupID struct {
 	seq, fork uint64
 }
 
-func newGatherer(in *Inlet) *gatherer {
-	return &gatherer{Gather: *in.cfg.Gather, in: in, groups: make(map[groupID]*group), sources: make(map[genID]*readOut)}
+func newGatherer(cfg *InletConfig, marks lowWaters, out gatherOutput) *gatherer {
+	return &gatherer{
+		Gather: *cfg.Gather, out: out, budget: cfg.Budget, hooks: cfg.Hooks, marks: marks,
+		groups: make(map[groupID]*group), sources: make(map[genID]*cursor),
+	}
 }
 
-// full reports whether so much waits for a handler that links are read no further. What waits for other records does not count.
-func (g *gatherer) full() bool { return g != nil && g.ready >= sinkBytesMax }
-
-// take takes the peeked record of a block. It goes to a handler when the records are there for which it has to wait.
-func (g *gatherer) take(bl *block) {
+// add takes the peeked record of a block. It goes to a handler when the records are there for which it has to wait.
+func (g *gatherer) add(bl *block) {
 	bl.rec.Suspect, bl.rec.Lane = false, 0 // such a role has no quarantine and no lanes, whatever a peer says
 	if g.Order {
 		bl.rec.Keyed, bl.rec.Slot = true, 0 // the records of one slot are handled one at a time
@@ -97,7 +111,7 @@ func (g *gatherer) group(id groupID) *group {
 		x, g.spare = g.spare[n-1], g.spare[:n-1]
 		g.groups[id] = x
 	default:
-		x = &group{slabs: &g.in.cfg.Budget.slabs}
+		x = &group{slabs: &g.budget.slabs}
 		g.groups[id] = x
 	}
 	return x
@@ -107,7 +121,7 @@ func (g *gatherer) group(id groupID) *group {
 // the missing parts may still come. With a Timeout the others stay too: a part that comes again alone must not time out.
 func (g *gatherer) forget() {
 	for id, x := range g.groups {
-		over := id.seq < g.in.lowWaters.next(id.genID)
+		over := id.seq < g.marks.next(id.genID)
 		if over && !x.given {
 			x.close()
 		}
@@ -128,7 +142,7 @@ func (g *gatherer) forget() {
 
 // pushedOut reports whether other generations of a source have all places for marks. Each put is a generation. This one may be a new one.
 func (g *gatherer) pushedOut(id genID) bool {
-	return g.in.lowWaters.find(id) == nil && len(g.in.lowWaters[id.source]) == marksMax
+	return g.marks.find(id) == nil && len(g.marks[id.source]) == marksMax
 }
 
 // handIfWhole hands on a group that has all its parts. In an order, the group also waits for the roots before it.
@@ -144,71 +158,57 @@ func (g *gatherer) handIfWhole(id groupID, x *group) {
 	}
 }
 
-// hand puts a record into the line for a handler.
-func (g *gatherer) hand(w waiting) {
-	g.in.slots.all[w.rec.Slot].join(w)
-	g.in.countLine(&w, 1)
-	g.in.turn(w.rec.Slot)
-}
-
-// takes reports whether a record may go right into the batch that is being filled, since no other waits before it.
-func (g *gatherer) takes(r *wire.Record) bool {
-	b, sl := g.batch, &g.in.slots.all[r.Slot]
-	return b != nil && !b.lone && len(sl.line) == 0 && sl.busy == 0 && r.Attempt == 1 && !g.in.once() && trail(r.Trail).void() == 0 &&
-		len(b.Records) < g.records && b.bytes < g.bytes &&
-		(len(b.Records) == 0 || !g.in.cfg.Serial || r.Source == b.Records[0].ID.Source)
-}
-
 // give hands on a record with its own ack.
 func (g *gatherer) give(p *part) {
-	if g.takes(&p.rec) {
-		g.in.begin(&p.rec, g.batch)
-		g.batch.add(&p.rec, p.t)
-		g.batch.blocks = append(g.batch.blocks, p.bl)
+	if g.out.takes(&p.rec) {
+		g.out.handNow(&p.rec, p.t, p.bl, nil)
 		return
 	}
-	g.hand(waiting{rec: p.rec, t: p.t, bl: p.bl})
+	g.out.lineUp(waiting{rec: p.rec, t: p.t, bl: p.bl})
 }
 
-// lowWater forgets what waits of roots that are acked.
-func (g *gatherer) lowWater(m wire.LowWater) {
+// noteMark keeps a low-water mark, and reports whether it is news. It forgets what waits of roots that are acked.
+func (g *gatherer) noteMark(m wire.LowWater, now time.Time) bool {
+	if g.Timeout > 0 && g.pushedOut(genID{m.Source, m.Gen}) {
+		g.forget() // m takes the place of a mark, and only that mark says that the forks of its generation are acked
+	}
+	if !g.marks.note(m) {
+		return false
+	}
 	if g.Order {
 		g.skip(m)
 	}
-	if now := time.Now(); now.Sub(g.cleaned) >= cleanEvery {
+	if now.Sub(g.cleaned) >= cleanEvery {
 		g.cleaned = now
 		g.forget()
-		g.forgetReadOuts()
+		g.forgetCursors()
 	}
+	return true
 }
 
-// addWaiting takes a record out of the line. No handler gets a void.
-func (b *Batch) addWaiting(w *waiting) {
-	if w.bl != nil {
-		b.blocks = append(b.blocks, w.bl)
-	}
-	if trail(w.rec.Trail).void() != 0 {
-		b.voids = append(b.voids, void{w.rec, w.t})
-		return
-	}
-	b.add(&w.rec, w.t)
-	if w.g != nil {
-		b.addParts(w.g)
-	}
-}
-
-// addParts gives the last record the parts of a fork.
-func (b *Batch) addParts(x *group) {
-	i := len(b.Records) - 1
-	b.emitters[i].group = x
-	from := len(b.parts)
-	for k := range x.real {
-		p := &x.real[k]
-		b.parts = appendRecord(b.parts, &p.rec, p.t)
-		b.bytes += len(p.rec.Body)
-		if p.bl != nil {
-			b.blocks = append(b.blocks, p.bl)
+// dropOrphans forgets the orphans that wait for their turn in an order, and the groups that have only orphans.
+func (g *gatherer) dropOrphans() {
+	for _, q := range g.sources {
+		for i := 0; q.held > 0 && i < len(q.ring); i++ {
+			if p := &q.ring[i]; p.t != nil && p.t.orphan() {
+				p.release()
+				*p = part{}
+				q.held--
+			}
 		}
 	}
-	b.Records[i].Parts = b.parts[from:len(b.parts):len(b.parts)]
+	for id, x := range g.groups {
+		switch {
+		case x.onlyOrphans():
+			x.abandoned.Store(true)
+			delete(g.groups, id) // a part that comes again begins a new group
+			if !x.given {
+				x.seal()
+				x.release()
+			}
+		case len(x.displaced) > 0:
+			x.restore()
+			g.handIfWhole(id, x)
+		}
+	}
 }

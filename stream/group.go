@@ -270,3 +270,29 @@ func (t *tree) stop(n wire.Nack) {
 		part.stop(n)
 	}
 }
+
+func (g *group) orphan(uint64) bool { return g.abandoned.Load() }
+
+func (p part) awaited() bool { return !p.t.orphan() }
+
+// onlyOrphans reports whether the group is not acked, and nobody waits for its ack.
+func (g *group) onlyOrphans() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return !g.acked && // once it is, its trees serve other records
+		!slices.ContainsFunc(g.parts, part.awaited) && !slices.ContainsFunc(g.displaced, part.awaited) &&
+		!slices.ContainsFunc(g.late, func(t *tree) bool { return !t.orphan() })
+}
+
+// restore gives the displaced parts their places back, unless they are orphans. A late part of an earlier attempt may have pushed them out.
+func (g *group) restore() {
+	displaced := g.displaced
+	g.displaced = nil
+	for _, p := range displaced {
+		if p.t.orphan() {
+			p.release()
+		} else {
+			g.add(&p)
+		}
+	}
+}

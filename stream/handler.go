@@ -54,6 +54,7 @@ type Batch struct {
 
 	in       *Inlet
 	outlet   *Outlet // nil: a sink
+	intake   intake  // the one that filled it
 	lone     bool    // it has one record, which has failed before
 	suspects bool    // all its records are suspects, of one link
 	keyed    bool    // some came on a keyed edge
@@ -67,6 +68,8 @@ type Batch struct {
 	bytes    int      // of bodies
 	items    []item
 	began    time.Time // the handler got it
+
+	recordsMax, bytesMax int // it is filled up to these
 
 	steps atomic.Uint64 // calls of Progress
 

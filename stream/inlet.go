@@ -9,12 +9,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/zeebo/xxh3"
-
-	"weir/internal/wait"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -76,13 +72,14 @@ type InletConfig struct {
 	dropAcks bool // test hook: only credit is sent
 }
 
+// once reports whether a record has one attempt: then none may fail for another.
+func (c *InletConfig) once() bool { return c.Attempts == 1 && !c.Serial }
+
 // Inlet is all links to one role on one node, and the handler loops for their records.
 // Serve may be called concurrently.
 type Inlet struct {
 	cfg     InletConfig
-	meter   *meter
-	letters chan struct{} // a semaphore: its length is how many dead letters wait
-	dead    atomic.Uint64 // letters made
+	letters deadLetters
 	// incarnation tells this inlet from every other, whatever node it is on.
 	incarnation uint64
 
@@ -93,23 +90,17 @@ type Inlet struct {
 	queue     []*block  // at most one of each link
 	links     map[linkKey]*Receiver
 	fences    fences
-	claims    map[uint64]uint64 // the newest seen of each source
+	claims    claims
 	blames    blames
 	credit    credit
+	intake    intake
 	slots     slots
-	gather    *gatherer // nil: the role does not gather
-	busy      int       // records that handlers have
-	idle      int       // handler loops that have no records
-	loops     int       // handler loops, without those that are stuck
-	stuck     int       // handler loops whose handler made no progress for too long
-	overseen  bool      // Run looks at the queue by itself
-	paused    bool      // nothing is taken
-	pace      pace
+	gather    *gatherIntake // nil: the role does not gather
+	pool      pool
+	rate      limiter
+	overseen  bool // Run looks at the queue by itself
+	paused    bool // nothing is taken
 	closed    bool
-	handled   uint64        // records
-	bytes     uint64        // that handlers got
-	service   time.Duration // smoothed time of a handler per record
-	last      time.Duration // of the last batch
 	waits     waits
 	lowWaters lowWaters
 	group     sync.WaitGroup
@@ -139,24 +130,27 @@ func NewInlet(cfg InletConfig) *Inlet {
 		cfg:         cfg,
 		links:       make(map[linkKey]*Receiver),
 		fences:      make(fences),
-		claims:      make(map[uint64]uint64),
 		lowWaters:   make(lowWaters),
 		credit:      newCredit(cfg.Capacity),
-		letters:     make(chan struct{}, lettersMax),
+		intake:      plainIntake{},
 		incarnation: rand.Uint64()>>2 | 1<<62, // as long as any other in a frame
 	}
+	in.letters = deadLetters{cfg: &in.cfg, running: &in.group, waiting: make(chan struct{}, lettersMax)}
+	in.claims = claims{cfg: &in.cfg, seen: make(map[uint64]uint64)}
+	in.slots = slots{cfg: &in.cfg, links: in.links, after: in.after, wake: func() { in.work.Signal(); in.more.Signal() }}
+	in.rate = limiter{after: in.after, wake: in.more.Signal}
+	in.pool = pool{cfg: &in.cfg, meter: &meter{at: time.Now()}}
 	if cfg.Serial {
 		in.credit = newCredit(sinkRecordsMax)
 	}
 	if cfg.Gather != nil {
-		in.gather = newGatherer(in)
+		in.gather = newGatherIntake(in)
+		in.intake = in.gather
 	}
 	if cfg.Outlet != nil {
-		in.meter = cfg.Outlet.meter
-	} else {
-		in.meter = &meter{at: time.Now()}
+		in.pool.meter = cfg.Outlet.meter
 	}
-	in.meter.handlers = min(cmp.Or(cfg.Procs, in.most()), cfg.Capacity)
+	in.pool.meter.handlers = min(cmp.Or(cfg.Procs, in.pool.most()), cfg.Capacity)
 	in.work.L, in.more.L, in.cleared.L = &in.mu, &in.mu, &in.mu
 	return in
 }
@@ -179,215 +173,6 @@ func (in *Inlet) Run(ctx context.Context) error {
 	in.mu.Unlock()
 	in.group.Wait()
 	return context.Cause(ctx)
-}
-
-// most is how many handler loops there may be, besides as many that are stuck.
-func (in *Inlet) most() int {
-	if in.cfg.Serial {
-		return 1
-	}
-	return cmp.Or(in.cfg.HandlerLoops, in.cfg.Capacity)
-}
-
-// oversee looks at the queue once; the caller has mu. When the queue is worth another handler loop, or has waited for
-// patience because the loops take long, it wakes or starts one. Then it waits for the next occasion.
-func (in *Inlet) oversee(ctx context.Context) {
-	most := in.most()
-	since, some := in.waiting()
-	in.overseen = !in.paused && !in.pace.rests && some && (in.idle > 0 || in.loops < most && in.loops+in.stuck < 2*most)
-	if !in.overseen {
-		in.more.Wait()
-		return
-	}
-	wait := patience - time.Since(since)
-	if wait <= 0 || in.long() {
-		wait = patience
-		if in.idle > 0 {
-			in.work.Signal()
-		} else {
-			in.loops++
-			in.idle++
-			in.group.Add(1)
-			go in.handlerLoop(ctx) // ended by closed
-		}
-	}
-	timer := time.AfterFunc(wait, func() { in.mu.Lock(); in.more.Signal(); in.mu.Unlock() }) // without mu it could come before Wait
-	in.more.Wait()
-	timer.Stop()
-}
-
-// waiting reports whether there are records to take, and since when.
-func (in *Inlet) waiting() (since time.Time, some bool) {
-	switch {
-	case len(in.slots.ready) > 0:
-		return in.slots.since, true
-	case len(in.queue) > 0:
-		return in.queue[0].at, true
-	}
-	return since, false
-}
-
-// long reports whether the queue is worth another handler loop.
-func (in *Inlet) long() bool {
-	left := len(in.slots.ready)
-	for _, bl := range in.queue {
-		left += bl.left
-	}
-	return left > 0 && (in.loops == 0 || in.last == 0 || time.Duration(left)*in.service > handleTarget)
-}
-
-// handlerLoop takes records and gives them to the handler, over and over.
-func (in *Inlet) handlerLoop(ctx context.Context) {
-	stuck := false
-	defer func() {
-		if !stuck { // else it counts no more
-			in.group.Done()
-		}
-	}()
-	b := &Batch{in: in, outlet: in.cfg.Outlet}
-	for in.take(b) {
-		in.passVoids(ctx, b)
-		if b.Len() == 0 {
-			b.release()
-			continue // what came was broken, or of an older claim
-		}
-		for i := range b.Records {
-			r := &b.Records[i]
-			r.ID.Sum = xxh3.Hash(r.Body)
-		}
-		if err := in.refusal(b); err != nil { // then it has one record
-			in.finish(ctx, b, Poison(err), 0)
-			continue
-		}
-		if b.suspects && !in.awaitCleared(b) {
-			continue
-		}
-		b.began = time.Now()
-		err, ok := in.watched(ctx, b)
-		if stuck = !ok; stuck {
-			in.returned(b)
-			return
-		}
-		took := time.Since(b.began)
-		if err == nil || b.Len() == 1 && handledPartly(err) {
-			err = cmp.Or(b.flush(ctx), err) // its wait for credit is not the handler's work
-		}
-		in.finish(ctx, b, err, took)
-	}
-}
-
-// take waits for records and puts as many into b as one call of the handler gets; false when closed.
-func (in *Inlet) take(b *Batch) bool {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	for !in.closed {
-		_, some := in.waiting()
-		if !in.paused && !in.pace.rests && some && (in.busy < in.cfg.Capacity || in.cfg.Serial) {
-			break
-		}
-		if !in.paused && !in.pace.rests && !some && in.busy == 0 {
-			in.starved()
-		}
-		in.work.Wait()
-	}
-	if in.closed {
-		return false
-	}
-	b.reset()
-	now := time.Now()
-	records, bytes := in.portion()
-	if g := in.gather; g != nil { // the queue comes first, and may go right into the batch
-		g.batch, g.records, g.bytes = b, records, bytes
-	} else {
-		in.takeReady(b, records, bytes)
-	}
-	for len(in.queue) > 0 && len(b.Records) < records && b.bytes < bytes {
-		if !in.takeFrom(in.queue[0], b, records, bytes, now) {
-			break
-		}
-	}
-	if in.gather != nil {
-		in.gather.batch = nil
-		in.takeReady(b, records, bytes)
-	}
-	if len(b.Records) > 0 {
-		in.idle--
-		in.busy += len(b.Records)
-		in.bytes += uint64(b.bytes)
-		in.measure(now)
-		in.spend(b, now)
-	}
-	switch {
-	case !in.long():
-	case in.idle > 0:
-		in.work.Signal()
-	default:
-		in.more.Signal()
-	}
-	return true
-}
-
-// takeFrom moves records of a block into b. It reports false when the rest of the block belongs into another batch.
-func (in *Inlet) takeFrom(bl *block, b *Batch, records, bytes int, now time.Time) bool {
-	taken := uint64(0)
-	more := true
-	for bl.left > 0 && len(b.Records) < records && b.bytes < bytes {
-		if err := bl.peek(); err != nil {
-			bl.r.fail(err)
-			bl.left = 0
-			break
-		}
-		in.blames.recall(&bl.rec)
-		if in.aside(bl, b) {
-			taken++
-			continue
-		}
-		if bl.rec.Keyed && !in.mayTake(&bl.rec) {
-			if in.slots.all[bl.rec.Slot].by == b && in.cfg.HandlerLoops == 0 {
-				more = false // it is free soon: handlers without a fixed number of loops get short batches
-				break
-			}
-			in.lineUp(bl)
-			taken++
-			continue
-		}
-		lone := bl.rec.Attempt > 1 || in.once()
-		if len(b.Records) > 0 && (lone || b.lone || bl.rec.Suspect != b.suspects || b.suspects && len(b.blocks) > 0 ||
-			in.cfg.Serial && bl.rec.Source != b.Records[0].ID.Source) {
-			more = false
-			break
-		}
-		b.lone, b.suspects = lone, bl.rec.Suspect
-		if bl.rec.Keyed {
-			in.begin(&bl.rec, b)
-		}
-		b.add(&bl.rec, bl.take())
-		taken++
-	}
-	r := bl.r
-	if taken > 0 {
-		if in.cfg.Hooks.Has(BugLostCredit) {
-			in.credit.total = max(in.credit.total, 1) - 1
-		}
-		if in.gather != nil {
-			r.handled(r.taken, r.taken+taken) // its window is free for those that they wait for
-		}
-		r.limit = in.credit.take(r.taken, r.limit, taken)
-		r.taken += taken
-		in.watchLink(EventTaken, r)
-		r.grant()
-		b.blocks = append(b.blocks, bl)
-		bl.refs.Add(1)
-		in.credit.waited(now.Sub(bl.at), in.last, now)
-	}
-	if bl.left == 0 {
-		r.spent = r.spent || taken > 0 && bl.batch.Spent
-		in.queue = append(in.queue[:0], in.queue[1:]...)
-		r.ahead -= cap(bl.c.buf)
-		bl.release(in.cfg.Budget) // its buffer may be another's from here on
-		wait.Raise(r.room)
-	}
-	return more
 }
 
 // Serve accepts a link, unless a newer generation of it is there, and reads until ctx is done or the link ends. It closes
@@ -427,7 +212,7 @@ func (in *Inlet) open(r *Receiver) (older *Receiver, err error) {
 	}
 	in.links[r.key] = r
 	r.limit = in.credit.open()
-	in.watchLink(EventAccept, r)
+	r.watch(EventAccept)
 	return older, nil
 }
 
@@ -438,9 +223,9 @@ func (in *Inlet) forget(r *Receiver) {
 	}
 	r.gone = true
 	in.cleared.Broadcast()
-	in.watchLink(EventEnd, r)
+	r.watch(EventEnd)
 	in.credit.close(r.taken, r.limit)
-	in.leaveLines(r)
+	in.slots.drop(r)
 	r.cancel(ranges{{Hi: r.next}})
 	in.queue = slices.DeleteFunc(in.queue, func(bl *block) bool {
 		if bl.r == r {
@@ -470,7 +255,7 @@ func (in *Inlet) enqueue(bl *block) bool {
 	bl.r.ahead += cap(bl.c.buf)
 	bl.r.passed = passed{} // the State may know a newer claim by now
 	in.queue = append(in.queue, bl)
-	if in.idle > 0 {
+	if in.pool.idle > 0 {
 		in.work.Signal()
 	}
 	if !in.overseen {
@@ -484,7 +269,7 @@ func (in *Inlet) enqueue(bl *block) bool {
 func (in *Inlet) Fed(self topology.NodeID) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.paused && in.busy == 0 {
+	if in.paused && in.pool.busy == 0 {
 		return false
 	}
 	for key := range in.links {
@@ -493,4 +278,72 @@ func (in *Inlet) Fed(self topology.NodeID) bool {
 		}
 	}
 	return false
+}
+
+// Pause stops the handler loops from taking records, or lets them go on. They finish what they have, and the links fill
+// until the senders wait.
+func (in *Inlet) Pause(on bool) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.paused = on
+	in.more.Signal() // it wakes who handles
+}
+
+// lowWater notes a low-water mark, and passes it on when it is new.
+func (in *Inlet) lowWater(m wire.LowWater) {
+	in.mu.Lock()
+	var fresh bool
+	if in.gather != nil {
+		fresh = in.gather.noteMark(m, time.Now())
+	} else {
+		fresh = in.lowWaters.note(m)
+	}
+	in.mu.Unlock()
+	if !fresh {
+		return
+	}
+	if in.cfg.OnLowWater != nil {
+		in.cfg.OnLowWater(m)
+	}
+	if in.cfg.Outlet != nil {
+		in.cfg.Outlet.SendLowWater(m)
+	}
+}
+
+// Times returns how long the role's handlers have worked, waited and rested.
+func (in *Inlet) Times() Times { return in.pool.meter.now() }
+
+// InletStats is what an inlet counts.
+type InletStats struct {
+	Handled     uint64 // records
+	Bytes       uint64 // that handlers got
+	Dead        uint64 // letters made
+	DeadWaiting int    // letters that have no place yet
+	Stuck       int    // handlers that made no progress for too long and have not returned
+	Hangs       bool   // Stuck is as many handlers as the role may have: it takes few records, or none
+	Waits       string // why records are tried again later; "" where none is
+	Rests       bool   // records wait for the rate
+}
+
+// Stats returns the counts.
+func (in *Inlet) Stats() InletStats {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return InletStats{
+		Handled: in.pool.handled, Dead: in.letters.made.Load(), DeadWaiting: len(in.letters.waiting),
+		Stuck: in.pool.stuck, Hangs: in.pool.stuck >= in.pool.most(), Bytes: in.pool.bytes,
+		Waits: cmp.Or(in.waits.text(), in.slots.backsOff()), Rests: in.rate.rests && len(in.queue) > 0,
+	}
+}
+
+// afterFunc is time.AfterFunc for a function that needs the inlet's mu.
+type afterFunc func(time.Duration, func()) *time.Timer
+
+// after is the inlet's afterFunc. f must not block.
+func (in *Inlet) after(d time.Duration, f func()) *time.Timer {
+	return time.AfterFunc(d, func() {
+		in.mu.Lock()
+		defer in.mu.Unlock()
+		f()
+	})
 }

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"sync"
 	"sync/atomic"
 
 	"github.com/zeebo/xxh3"
@@ -54,27 +55,36 @@ type letter struct {
 	trail trail // of its record
 }
 
-// keepsLetters reports whether there is a place for dead letters at all.
-func (in *Inlet) keepsLetters() bool {
-	return in.cfg.Dead != nil || in.cfg.Outlet != nil && in.cfg.Outlet.carries(PortDead)
+// deadLetters brings the dead letters of an inlet to their place. At most lettersMax letters, or bundles of them, are on their way.
+// It is safe for concurrent use.
+type deadLetters struct {
+	cfg     *InletConfig
+	running *sync.WaitGroup // Inlet.Run waits for it
+	waiting chan struct{}   // a semaphore: its length is how many letters wait
+	made    atomic.Uint64
 }
 
-// deadLetter makes a dead letter of record i of a batch, which it copies, and brings it to its place. It waits only where
+// wanted reports whether there is a place for dead letters at all.
+func (d *deadLetters) wanted() bool {
+	return d.cfg.Dead != nil || d.cfg.Outlet != nil && d.cfg.Outlet.carries(PortDead)
+}
+
+// add makes a dead letter of record i of a batch, which it copies, and brings it to its place. It waits only where
 // too many letters wait.
-func (in *Inlet) deadLetter(ctx context.Context, b *Batch, i int, rec Record, err error) {
+func (d *deadLetters) add(ctx context.Context, b *Batch, i int, rec Record, err error) {
 	rec.Body, rec.Key, rec.Header = slices.Clone(rec.Body), slices.Clone(rec.Key), maps.Clone(rec.Header)
 	l := b.letter(i, rec, err)
 	if !handledPartly(err) { // else the outputs have the record's place
 		l.trail = slices.Clone(b.emitters[i].trail)
 	}
 	atomic.AddInt32(&l.t.left, 1)
-	if in.admitLetter(ctx) != nil {
+	if d.enter(ctx) != nil {
 		return // never acked: the end of its link gives it back
 	}
-	in.group.Go(func() { // ended by ctx or a place
-		defer func() { <-in.letters }()
-		if in.post(ctx, l) == nil {
-			in.cfg.Budget.slabs.done(l.t)
+	d.running.Go(func() { // ended by ctx or a place
+		defer d.leave()
+		if d.post(ctx, l) == nil {
+			d.cfg.Budget.slabs.done(l.t)
 		}
 	})
 }
@@ -92,47 +102,49 @@ func (b *Batch) letter(i int, rec Record, err error) *letter {
 	return l
 }
 
-// admitLetter waits until fewer than lettersMax letters wait, and counts one more.
-func (in *Inlet) admitLetter(ctx context.Context) error {
+// enter waits until fewer than lettersMax letters wait, and counts one more.
+func (d *deadLetters) enter(ctx context.Context) error {
 	select {
-	case in.letters <- struct{}{}:
+	case d.waiting <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
+func (d *deadLetters) leave() { <-d.waiting }
+
 // post brings a letter to its place. Where there is none, it stops the run.
-func (in *Inlet) post(ctx context.Context, l *letter) error {
-	err := in.deliver(ctx, l)
+func (d *deadLetters) post(ctx context.Context, l *letter) error {
+	err := d.deliver(ctx, l)
 	switch {
 	case err == nil:
-		in.dead.Add(1)
+		d.made.Add(1)
 	case ctx.Err() == nil:
-		l.t.stop(wire.Nack{Reason: fmt.Sprintf("role %s has no place for a dead letter: %v", in.cfg.Role, err)})
+		l.t.stop(wire.Nack{Reason: fmt.Sprintf("role %s has no place for a dead letter: %v", d.cfg.Role, err)})
 	}
 	return err
 }
 
-// unroutedLetters makes dead letters of what was made of record i for ports without an edge. They have IDs as other
+// addUnrouted makes dead letters of what was made of record i for ports without an edge. They have IDs as other
 // outputs of the record do.
-func (in *Inlet) unroutedLetters(ctx context.Context, b *Batch, i int) {
+func (d *deadLetters) addUnrouted(ctx context.Context, b *Batch, i int) {
 	for k, o := range b.emitters[i].unrouted {
 		rec := b.Records[i]
 		rec.ID.Path = childPath(rec.ID.Path, b.outlet.path, letterOrdinal-1-k, false)
 		rec.ID.Sum = xxh3.Hash(o.Body)
 		rec.Out = o
-		reason := cmp.Or(o.Header[HeaderReason], fmt.Sprintf("no edge starts at port %s of role %s", o.Port, in.cfg.Role))
-		in.deadLetter(ctx, b, i, rec, errors.New(reason))
+		reason := cmp.Or(o.Header[HeaderReason], fmt.Sprintf("no edge starts at port %s of role %s", o.Port, d.cfg.Role))
+		d.add(ctx, b, i, rec, errors.New(reason))
 	}
 }
 
 // deliver hands a letter on: by the port dead where an edge starts there, unless the letter is an output for another
 // port, else to Config.Dead. The parts of a fork together may be too large for an edge.
-func (in *Inlet) deliver(ctx context.Context, l *letter) error {
-	o := in.cfg.Outlet
+func (d *deadLetters) deliver(ctx context.Context, l *letter) error {
+	o := d.cfg.Outlet
 	if o == nil || l.Record.Port != "" {
-		return in.keepLetter(ctx, l)
+		return d.store(ctx, l)
 	}
 	id := &l.Record.ID
 	it := item{port: PortDead, parent: parent{t: l.t}, rec: wire.Record{
@@ -148,18 +160,18 @@ func (in *Inlet) deliver(ctx context.Context, l *letter) error {
 			return err
 		}
 	}
-	if err := in.keepLetter(ctx, l); err != nil || l.trail == nil {
+	if err := d.store(ctx, l); err != nil || l.trail == nil {
 		return err
 	}
 	it.at.none = true
 	return o.emit(ctx, []item{it})
 }
 
-func (in *Inlet) keepLetter(ctx context.Context, l *letter) error {
-	if in.cfg.Dead == nil {
+func (d *deadLetters) store(ctx context.Context, l *letter) error {
+	if d.cfg.Dead == nil {
 		return fmt.Errorf("port %s: %w", PortDead, ErrNoEdge)
 	}
-	return in.cfg.Dead(ctx, l.Letter)
+	return d.cfg.Dead(ctx, l.Letter)
 }
 
 // header returns the record's headers, with the reason for the letter. Where that is more than a record may have, it cuts the

@@ -3,10 +3,10 @@ package stream
 import (
 	"bytes"
 	"fmt"
+	"iter"
 	"math"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/zeebo/xxh3"
 
@@ -36,13 +36,13 @@ func (g *gatherer) merge(p *part) {
 		x = g.group(groupID{gen, p.rec.Seq, forkKey(fork, before, steps)})
 	} else { // no fork has sent it: it is merged alone
 		before, fork = p.rec.Trail, p.rec.Path
-		x = &group{slabs: &g.in.cfg.Budget.slabs}
+		x = &group{slabs: &g.budget.slabs}
 	}
 	if x.given {
 		g.again(x, p, before)
 		return
 	}
-	if p.rec.Seq < g.in.lowWaters.next(gen) { // its sender was cut off meanwhile
+	if p.rec.Seq < g.marks.next(gen) { // its sender was cut off meanwhile
 		x.add(p)
 		x.close()
 		return
@@ -55,16 +55,16 @@ func (g *gatherer) merge(p *part) {
 		if len(before) > 1 || before.outer() { // a role gathers beyond this fork
 			x.rec.Trail = before.become(0)
 		}
-		g.setTimer()
+		g.out.wantTick()
 	}
 	if trail(p.rec.Trail).void() == voidDone {
-		g.in.cfg.Hooks.Sometimes("a merge hears that a fork is done with")
+		g.hooks.Sometimes("a merge hears that a fork is done with")
 		x.close()
 		g.again(x, p, before)
 		return
 	}
 	x.add(p)
-	if most := int(min(g.in.cfg.Budget.max/gatherShare, math.MaxInt/2)); x.bytes > most {
+	if most := int(min(g.budget.max/gatherShare, math.MaxInt/2)); x.bytes > most {
 		x.refuse(fmt.Errorf("amplification: the parts of one record have more than %d bytes, a fourth of the memory: %s", most, lessAmplified))
 	}
 	if x.whole() {
@@ -80,7 +80,7 @@ func (g *gatherer) passDone(p *part, t trail, fork uint64) {
 		return
 	}
 	p.release()
-	g.in.cfg.Budget.slabs.done(p.t)
+	g.budget.slabs.done(p.t)
 }
 
 // forkKey tells forks apart that have one ID, but different bodies, or different places at a role that gathers further on. They are of
@@ -103,10 +103,10 @@ func (g *gatherer) again(x *group, p *part, before trail) {
 	if x.rec.Trail != nil && (trail(p.rec.Trail).void() == voidDone || x.free.Load()) {
 		r := x.rec
 		r.Trail = before.become(voidDone)
-		g.hand(waiting{rec: r, t: p.t})
+		g.out.lineUp(waiting{rec: r, t: p.t})
 		return
 	}
-	g.in.cfg.Hooks.Sometimes("a part comes to a merge twice")
+	g.hooks.Sometimes("a part comes to a merge twice")
 	x.addLate(p.t)
 }
 
@@ -127,13 +127,11 @@ func (g *gatherer) complete(x *group, missing []string) {
 	}
 	x.left.Store(1)
 	t := &x.slabs.get(1, x, 0).trees[0]
-	if x.refusal == nil && g.takes(&x.rec) {
-		g.in.begin(&x.rec, g.batch)
-		g.batch.add(&x.rec, t)
-		g.batch.addParts(x)
+	if x.refusal == nil && g.out.takes(&x.rec) {
+		g.out.handNow(&x.rec, t, nil, x)
 		return
 	}
-	g.hand(waiting{rec: x.rec, t: t, g: x})
+	g.out.lineUp(waiting{rec: x.rec, t: t, g: x})
 }
 
 // judge decides about a fork of which some branch gave nothing. It returns the void that goes on instead of a record. If it returns 0,
@@ -169,41 +167,20 @@ func (g *gatherer) judge(x *group, missing []string) (void byte) {
 	return 0
 }
 
-// setTimer sets the clock for Timeout, unless it runs.
-func (g *gatherer) setTimer() {
-	if g.timed || g.Timeout == 0 {
-		return
-	}
-	g.timed = true
-	tick := max(g.Timeout/timeoutTicks, time.Millisecond)
-	time.AfterFunc(tick, func() { // it does not wait for anything
-		in := g.in
-		in.mu.Lock()
-		defer in.mu.Unlock()
-		switch g.timed = false; {
-		case in.closed:
-		case in.paused || g.full() || len(in.queue) > 0 && time.Since(in.queue[0].at) > patience: // missing parts may be here, unread
-			g.setTimer()
-		default:
-			g.expire()
-		}
-	})
-}
-
-// expire counts a tick for each fork that waits, and hands on those that have waited for too long.
-func (g *gatherer) expire() {
+// tick counts a tick for each fork that waits, and hands on those that have waited for too long. links says which branches there are.
+func (g *gatherer) tick(links iter.Seq[linkKey]) {
 	g.forget()
 	for _, x := range g.groups {
 		if x.given {
 			continue
 		}
 		if x.ticks++; x.ticks <= timeoutTicks {
-			g.setTimer()
+			g.out.wantTick()
 			continue
 		}
-		g.in.cfg.Hooks.Sometimes("the parts of a fork wait no longer")
+		g.hooks.Sometimes("the parts of a fork wait no longer")
 		var missing []string
-		for key := range g.in.links {
+		for key := range links {
 			if !slices.ContainsFunc(x.parts, func(p part) bool { r, _ := p.t.link(); return r.key.edge.From == key.edge.From }) {
 				missing = append(missing, key.edge.From)
 			}

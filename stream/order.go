@@ -9,8 +9,8 @@ import (
 // ringMax is how many places the rings of an order have together. A record without a place is a group.
 const ringMax = 1 << 17
 
-// readOut is how far the records of a generation were handed on in order.
-type readOut struct {
+// cursor is how far the records of a generation were handed on in order.
+type cursor struct {
 	genID
 	next uint64 // the root that comes next
 	ring []part // the records that are all that came of their roots, by seq; without a tree: there is none
@@ -18,10 +18,10 @@ type readOut struct {
 }
 
 // root returns the ID of the group that has the records of a root.
-func (q *readOut) root(seq uint64) groupID { return groupID{genID: q.genID, seq: seq} }
+func (q *cursor) root(seq uint64) groupID { return groupID{genID: q.genID, seq: seq} }
 
 // at returns the place in the ring for a root; nil: it is too far ahead, or has had its turn.
-func (g *gatherer) at(q *readOut, seq uint64) *part {
+func (g *gatherer) at(q *cursor, seq uint64) *part {
 	if last := g.ring; last != q && q.ring == nil {
 		if last != nil && last.held == 0 {
 			q.ring, last.ring = last.ring, nil // short sources that follow each other share one ring
@@ -47,16 +47,15 @@ func (g *gatherer) at(q *readOut, seq uint64) *part {
 // direct puts a block's next record right into the batch, if all before it are there. It reports false if it did not.
 func (g *gatherer) direct(bl *block) bool {
 	r := &bl.rec
-	if !g.takes(r) {
+	if !g.out.takes(r) {
 		return false
 	}
-	q := g.readOut(r)
+	q := g.cursor(r)
 	if r.Seq != q.next || r.Trail == nil || !trail(r.Trail).steps().alone() || g.groups[q.root(r.Seq)] != nil ||
 		q.held > 0 && g.at(q, r.Seq).t != nil {
 		return false
 	}
-	g.in.begin(r, g.batch)
-	g.batch.add(r, bl.take())
+	g.out.handNow(r, bl.take(), nil, nil) // Inlet.takeFrom gives the batch the block
 	q.next++
 	g.advance(q)
 	return true
@@ -64,7 +63,7 @@ func (g *gatherer) direct(bl *block) bool {
 
 // queue hands a record on when all before it were.
 func (g *gatherer) queue(p *part) {
-	q := g.readOut(&p.rec)
+	q := g.cursor(&p.rec)
 	if p.rec.Trail == nil {
 		g.give(p) // nothing that comes now is before it
 		return
@@ -76,7 +75,7 @@ func (g *gatherer) queue(p *part) {
 		p.release()
 		x.addLate(p.t)
 		return
-	case x == nil && p.rec.Seq < q.next && (p.steps.alone() || p.rec.Seq < g.in.lowWaters.next(q.genID)):
+	case x == nil && p.rec.Seq < q.next && (p.steps.alone() || p.rec.Seq < g.marks.next(q.genID)):
 		g.give(p) // it came before: a sink drops it
 		return
 	}
@@ -100,20 +99,20 @@ func (g *gatherer) queue(p *part) {
 	g.handIfWhole(id, x)
 }
 
-// readOut returns how far the generation of a record is.
-func (g *gatherer) readOut(r *wire.Record) *readOut {
+// cursor returns how far the generation of a record is.
+func (g *gatherer) cursor(r *wire.Record) *cursor {
 	id := genID{r.Source, r.Gen}
 	if g.last == nil || g.last.genID != id {
 		if g.sources[id] == nil {
-			g.sources[id] = &readOut{genID: id, next: g.in.lowWaters.next(id)}
+			g.sources[id] = &cursor{genID: id, next: g.marks.next(id)}
 		}
 		g.last = g.sources[id]
 	}
 	return g.last
 }
 
-// forgetReadOuts takes the rings from the generations of which nothing is here. It forgets those that are pushed out.
-func (g *gatherer) forgetReadOuts() {
+// forgetCursors takes the rings from the generations of which nothing is here. It forgets those that are pushed out.
+func (g *gatherer) forgetCursors() {
 	if len(g.sources) <= 1 {
 		return
 	}
@@ -134,7 +133,7 @@ func (g *gatherer) forgetReadOuts() {
 }
 
 // advance hands on the roots that are whole, up to the first that is not.
-func (g *gatherer) advance(q *readOut) {
+func (g *gatherer) advance(q *cursor) {
 	for ; ; q.next++ {
 		if q.held > 0 {
 			if p := g.at(q, q.next); p.t != nil {
@@ -173,7 +172,7 @@ func (g *gatherer) giveRoot(id groupID, x *group) {
 			if len(trees) == 0 {
 				trees = x.slabs.get(min(n-i, slabMax), x, uint64(i)).trees[:min(n-i, slabMax)]
 			}
-			g.hand(waiting{rec: p.rec, t: &trees[0], bl: p.bl})
+			g.out.lineUp(waiting{rec: p.rec, t: &trees[0], bl: p.bl})
 			trees = trees[1:]
 		}
 	}

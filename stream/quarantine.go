@@ -293,22 +293,19 @@ func (in *Inlet) awaitCleared(b *Batch) bool {
 	}
 	in.cfg.Hooks.Sometimes("a link ends before its suspect is cleared")
 	b.release()
-	in.busy -= len(b.Records)
-	in.giveTurns(b)
-	in.idle++
-	in.measure(time.Now())
-	in.work.Signal()
+	in.pool.idle++
+	in.retire(b)
 	return false
 }
 
-// clear notes that a link's sender knows of all records below a link seq that they were taken.
-func (in *Inlet) clear(r *Receiver, below uint64) error {
-	in.mu.Lock()
-	defer in.mu.Unlock()
+// clear notes that the sender knows of all records below a link seq that they were taken.
+func (r *Receiver) clear(below uint64) error {
+	r.in.mu.Lock()
+	defer r.in.mu.Unlock()
 	if below > r.taken {
 		return fmt.Errorf("taken-ack of records below %d where %d were taken: %w", below, r.taken, wire.ErrBad)
 	}
 	r.cleared = max(r.cleared, below)
-	in.cleared.Broadcast()
+	r.in.cleared.Broadcast()
 	return nil
 }

@@ -19,10 +19,12 @@ type Rate struct {
 	Lines     bool // each line counts, else each record
 }
 
-// pace is a token bucket. It may go below zero: a block of lines is taken whole, and then the inlet rests until the tokens are
-// there.
-type pace struct {
+// limiter is a token bucket. It may go below zero: a block of lines is taken whole, and then the inlet rests until the tokens are
+// there. While it rests, its timer runs. The inlet's mu guards it.
+type limiter struct {
 	Rate
+	after  afterFunc
+	wake   func() // there is a token again
 	tokens float64
 	at     time.Time // of tokens
 	rests  bool      // there is no whole token
@@ -30,7 +32,7 @@ type pace struct {
 }
 
 // most is how many records may be taken at once.
-func (p *pace) most() int {
+func (p *limiter) most() int {
 	if p.PerSecond == 0 {
 		return batchRecordsMax
 	}
@@ -38,7 +40,7 @@ func (p *pace) most() int {
 }
 
 // fill brings the tokens to now. The first one is there from the start.
-func (p *pace) fill(now time.Time) {
+func (p *limiter) fill(now time.Time) {
 	if p.at.IsZero() {
 		p.tokens = 1
 	} else {
@@ -48,7 +50,7 @@ func (p *pace) fill(now time.Time) {
 }
 
 // wait is how long it takes until there is a whole token; 0: there is one.
-func (p *pace) wait() time.Duration {
+func (p *limiter) wait() time.Duration {
 	if p.PerSecond == 0 || p.tokens >= 1 {
 		return 0
 	}
@@ -59,32 +61,32 @@ func (p *pace) wait() time.Duration {
 func (in *Inlet) SetRate(r Rate) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.pace.Rate == r {
+	if in.rate.Rate == r {
 		return
 	}
-	in.pace.fill(time.Now())
-	in.pace.Rate = r
+	in.rate.fill(time.Now())
+	in.rate.Rate = r
 	if r.PerSecond > 0 { // what waits here need not last for long
 		in.credit.min = newCredit(min(in.cfg.Capacity, int(math.Ceil(min(r.PerSecond, creditMax))))).min
 		in.credit.total = in.credit.min
 	}
-	in.rest()
+	in.rate.rest()
 }
 
-// spend takes tokens for the records of a batch; the caller has mu.
-func (in *Inlet) spend(b *Batch, now time.Time) {
-	if in.pace.PerSecond == 0 {
+// spend takes tokens for the records of a batch.
+func (p *limiter) spend(b *Batch, now time.Time) {
+	if p.PerSecond == 0 {
 		return
 	}
-	in.pace.fill(now)
+	p.fill(now)
 	for i := range b.Records {
-		if in.pace.Lines {
-			in.pace.tokens -= float64(b.Records[i].lines())
+		if p.Lines {
+			p.tokens -= float64(b.Records[i].lines())
 		} else {
-			in.pace.tokens--
+			p.tokens--
 		}
 	}
-	in.rest()
+	p.rest()
 }
 
 // paceKey finds the inlet in the context of its handler.
@@ -97,46 +99,43 @@ func Pace(ctx context.Context, lines int) error {
 	if !ok {
 		return nil
 	}
-	if wait := in.reserve(lines); wait > 0 {
+	in.mu.Lock()
+	wait := in.rate.reserve(lines)
+	in.mu.Unlock()
+	if wait > 0 {
 		await(ctx.Done(), wait)
 	}
 	return context.Cause(ctx)
 }
 
 // reserve takes the tokens for a record of so many lines, and returns when the first of them is there.
-func (in *Inlet) reserve(lines int) time.Duration {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	if in.pace.PerSecond == 0 {
+func (p *limiter) reserve(lines int) time.Duration {
+	if p.PerSecond == 0 {
 		return 0
 	}
-	if !in.pace.Lines {
+	if !p.Lines {
 		lines = 1
 	}
-	in.pace.fill(time.Now())
-	wait := in.pace.wait()
-	in.pace.tokens -= float64(lines)
-	in.rest()
+	p.fill(time.Now())
+	wait := p.wait()
+	p.tokens -= float64(lines)
+	p.rest()
 	return wait
 }
 
-// rest stops the handler loops from taking records until there is a token; the caller has mu.
-func (in *Inlet) rest() {
-	wait := in.pace.wait()
-	in.pace.rests = wait > 0
+// rest stops the handler loops from taking records until there is a token.
+func (p *limiter) rest() {
+	wait := p.wait()
+	p.rests = wait > 0
 	switch {
 	case wait == 0:
-		in.more.Signal() // it wakes who handles
-	case in.pace.end == nil:
-		in.pace.end = time.AfterFunc(wait, in.rested)
+		p.wake()
+	case p.end == nil:
+		p.end = p.after(wait, func() {
+			p.fill(time.Now())
+			p.rest()
+		})
 	default:
-		in.pace.end.Reset(wait)
+		p.end.Reset(wait)
 	}
-}
-
-func (in *Inlet) rested() {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.pace.fill(time.Now())
-	in.rest()
 }

@@ -194,7 +194,7 @@ func (r *Receiver) control(t wire.Type, body []byte) error {
 		if err != nil {
 			return fmt.Errorf("taken-ack: %w", err)
 		}
-		return r.in.clear(r, c.Below)
+		return r.clear(c.Below)
 	case t == wire.TypeCancel:
 		c, err := wire.ParseCancel(body)
 		if err != nil {
@@ -214,7 +214,7 @@ func (r *Receiver) control(t wire.Type, body []byte) error {
 // awaitRoom waits until the next batch may be read. So at most one batch is read and not taken, and little more for a sink.
 // The rest stays with the sender.
 func (r *Receiver) awaitRoom(ctx context.Context) error {
-	for !r.in.mayRead(r) {
+	for !r.mayRead() {
 		select {
 		case <-r.room:
 		case <-ctx.Done():
@@ -224,18 +224,19 @@ func (r *Receiver) awaitRoom(ctx context.Context) error {
 	return nil
 }
 
-// mayRead reports whether a link may read its next batch: when all of the last one is taken. A sink reads on while little
+// mayRead reports whether the link may read its next batch: when all of the last one is taken. A sink reads on while little
 // waits, so that what comes during one Write is the next Write.
-func (in *Inlet) mayRead(r *Receiver) bool {
+func (r *Receiver) mayRead() bool {
+	in := r.in
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return (r.ahead == 0 || in.cfg.Serial && (r.ahead < sinkAheadBytes || in.fewBlocksWait())) && r.inLines < linkWaitsMax && !in.gather.full()
+	return (r.ahead == 0 || in.cfg.Serial && (r.ahead < sinkAheadBytes || fewBlocksWait(in.queue))) && r.inLines < linkWaitsMax && !in.slots.full()
 }
 
-// fewBlocksWait reports whether only large records wait, and less than one Write of them. The caller has mu.
-func (in *Inlet) fewBlocksWait() bool {
+// fewBlocksWait reports whether only large records wait, and less than one Write of them.
+func fewBlocksWait(queue []*block) bool {
 	bytes := 0
-	for _, bl := range in.queue {
+	for _, bl := range queue {
 		if bytes += cap(bl.c.buf); bytes >= sinkBytesMax || len(bl.c.buf) < bl.batch.Count*sinkBlockBytes {
 			return false
 		}
@@ -268,43 +269,6 @@ func (r *Receiver) readBatch(c *chunk) error {
 		return errors.New("the link was replaced")
 	}
 	return nil
-}
-
-// block is a batch that was read. Its records are parts of its chunk's buffer, which is freed when all of them are handled.
-type block struct {
-	r     *Receiver
-	c     *chunk
-	slab  *slab
-	batch wire.Batch
-	left  int // records not taken
-	at    time.Time
-	refs  atomic.Int32 // the queue, and each Batch that has records of it
-
-	rec    wire.Record // the next one, when peeked
-	peeked bool
-}
-
-// peek decodes the next record.
-func (bl *block) peek() error {
-	if bl.peeked {
-		return nil
-	}
-	bl.peeked = true
-	return bl.batch.Next(&bl.rec)
-}
-
-// take takes the peeked record and returns its tree.
-func (bl *block) take() *tree {
-	t := &bl.slab.trees[bl.batch.Count-bl.left]
-	bl.left--
-	bl.peeked = false
-	return t
-}
-
-func (bl *block) release(b *Budget) {
-	if bl.refs.Add(-1) == 0 {
-		b.chunks.put(bl.c)
-	}
 }
 
 // grant has the ack writer send the link's taken and limit; the caller has the inlet's mu.
@@ -387,4 +351,63 @@ func (r *Receiver) frames(b []byte, overdrawn bool) []byte {
 	}
 	r.nacks, r.handledSeqs, r.ackedSeqs = r.nacks[:0], r.handledSeqs[:0], r.ackedSeqs[:0]
 	return b
+}
+
+// busy reports whether bytes came since the receiver had read before, or records are here that no handler has.
+func (r *Receiver) busy(before uint64) bool {
+	if r.bytes.n.Load() != before {
+		return true
+	}
+	r.in.mu.Lock()
+	defer r.in.mu.Unlock()
+	return r.taken < r.next || r.inLines > 0 || r.in.slots.full()
+}
+
+func (r *Receiver) orphan(seq uint64) bool {
+	cancelled := r.cancelled.Load()
+	return cancelled != nil && cancelled.has(seq)
+}
+
+// cancel notes all link seqs for whose acks the sender does not wait. The caller has the inlet's mu.
+func (r *Receiver) cancel(seqs ranges) {
+	r.cancelled.Store(&seqs)
+	if g := r.in.gather; g != nil {
+		g.dropOrphans()
+	}
+}
+
+// helloOf returns what the receiver knows of its link.
+func (r *Receiver) helloOf() Hello {
+	return Hello{
+		Link:       topology.Link{Pipeline: r.hello.Pipeline, Edge: r.key.edge, From: r.key.from},
+		Boot:       r.hello.Boot,
+		Generation: r.hello.Generation,
+		Epoch:      r.hello.Epoch,
+	}
+}
+
+// watch tells the hooks how far the link is; the caller has the inlet's mu.
+func (r *Receiver) watch(kind EventKind) {
+	if h := r.in.cfg.Hooks; h != nil {
+		h.Watch(Event{Kind: kind, Hello: r.helloOf(), Lo: r.taken, Hi: r.limit})
+	}
+}
+
+// watchDone tells the hooks of records that are about to be acked.
+func (r *Receiver) watchDone(lo, hi uint64) {
+	if h := r.in.cfg.Hooks; h != nil {
+		h.Watch(Event{Kind: EventDone, Hello: r.helloOf(), Lo: lo, Hi: hi})
+	}
+}
+
+// counted counts the bytes that are read.
+type counted struct {
+	io.Reader
+	n atomic.Uint64
+}
+
+func (c *counted) Read(p []byte) (int, error) {
+	n, err := c.Reader.Read(p)
+	c.n.Add(uint64(n))
+	return n, err
 }

@@ -363,3 +363,11 @@ func (h *SinkHandler) Stats() SinkStats {
 	}
 	return st
 }
+
+// watchSeen tells the hooks how much of a generation is remembered; the caller has mu.
+func (h *SinkHandler) watchSeen(l *generation, source uint64) {
+	if w := h.cfg.Hooks; w != nil {
+		most, past := l.size()
+		w.Watch(Event{Kind: EventSeen, Hello: Hello{Generation: l.gen}, Lo: source, Hi: past, Held: int64(most)})
+	}
+}

@@ -20,12 +20,19 @@ const (
 	waitingBytes = 256
 )
 
-// slots is whose turn it is. The inlet's mu guards it.
+// slots is the intake for keyed edges: it knows whose turn it is. Handlers have at most one record of a lane, except at a sink, and a
+// slot is in ready once at most. The inlet's mu guards it.
 type slots struct {
-	all     [topology.Slots]inSlot
-	ready   []uint8   // the slots of which a record may be taken now, first come first served
-	since   time.Time // when ready was last empty
-	backoff edgePause // of records that are to be tried later
+	cfg   *InletConfig
+	links map[linkKey]*Receiver // the inlet's
+	after afterFunc
+	wake  func() // a slot is ready
+
+	all      [topology.Slots]inSlot
+	ready    []uint8   // the slots of which a record may be taken now, first come first served
+	since    time.Time // when ready was last empty
+	backoff  edgePause // of records that are to be tried later
+	gathered int       // bytes of the records in line that belong to no link
 }
 
 // waiting is a record that waits for its slot.
@@ -50,77 +57,102 @@ func (w *waiting) bytes() int {
 	return len(w.rec.Body) + len(w.rec.Key) + waitingBytes
 }
 
-// mayTake reports whether a record that just came may go to a handler.
-func (in *Inlet) mayTake(r *wire.Record) bool {
-	sl := &in.slots.all[r.Slot]
-	return (sl.busy|sl.lined)&lanesOf(r.Lane) == 0
+func (q *slots) fill(b *Batch, now time.Time) {
+	q.takeReady(b)
+	b.in.takeQueued(b, now)
 }
 
+func (q *slots) admit(bl *block, b *Batch) bool {
+	r := &bl.rec
+	switch sl := &q.all[r.Slot]; {
+	case !r.Keyed || trail(r.Trail).void() != 0:
+		return b.addNext(bl)
+	case (sl.busy|sl.lined)&lanesOf(r.Lane) == 0:
+		if !b.addNext(bl) {
+			return false
+		}
+		q.begin(r, b)
+	case sl.by == b && q.cfg.HandlerLoops == 0:
+		return false // it is free soon: handlers without a fixed number of loops get short batches
+	default:
+		q.cfg.Hooks.Sometimes("a record waits for another one of its slot")
+		q.lineUp(newWaiting(bl.r, *r, bl.take()))
+	}
+	return true
+}
+
+func (q *slots) took(*Receiver, uint64) {}
+
+// retry keeps a record of a keyed edge here. Records of other edges go back.
+func (q *slots) retry(b *Batch, i int, n wire.Nack) {
+	if b.emitters[i].keyed {
+		b.again = append(b.again, q.nextAttempt(b, i, n))
+	} else {
+		plainIntake{}.retry(b, i, n)
+	}
+}
+
+// lineUp puts a record at the end of its slot's line.
+func (q *slots) lineUp(w waiting) {
+	q.all[w.rec.Slot].join(w)
+	q.countLine(&w, 1)
+	q.turn(w.rec.Slot) // its lane may have no other record any more
+}
+
+// full reports whether so much that was gathered waits for a handler that links are read no further.
+func (q *slots) full() bool { return q.gathered >= sinkBytesMax }
+
 // begin notes that a batch has a record. A sink may have many of a lane, since it writes them in their order.
-func (in *Inlet) begin(r *wire.Record, b *Batch) {
-	if !in.cfg.Serial {
-		sl := &in.slots.all[r.Slot]
+func (q *slots) begin(r *wire.Record, b *Batch) {
+	if !q.cfg.Serial {
+		sl := &q.all[r.Slot]
 		sl.by, sl.busy = b, sl.busy|lanesOf(r.Lane)
 	}
 }
 
-// once reports whether a record has one attempt: then none may fail for another.
-func (in *Inlet) once() bool { return in.cfg.Attempts == 1 && !in.cfg.Serial }
-
-// lineUp has the peeked record of a block wait for its slot; the caller has mu.
-func (in *Inlet) lineUp(bl *block) {
-	in.cfg.Hooks.Sometimes("a record waits for another one of its slot")
-	w := newWaiting(bl.r, bl.rec, bl.take())
-	in.slots.all[w.rec.Slot].join(w)
-	in.countLine(&w, 1)
-	in.turn(w.rec.Slot) // its lane may have no other record any more
-}
-
 // countLine notes that a record joins a line, or leaves it with sign -1.
-func (in *Inlet) countLine(w *waiting, sign int) {
+func (q *slots) countLine(w *waiting, sign int) {
 	if w.r != nil {
 		w.r.inLines += sign * w.bytes()
 		wait.Raise(w.r.room)
 		return
 	}
-	was := in.gather.full()
-	in.gather.ready += sign * w.bytes()
-	if was && !in.gather.full() {
-		for _, r := range in.links {
+	was := q.full()
+	q.gathered += sign * w.bytes()
+	if was && !q.full() {
+		for _, r := range q.links {
 			wait.Raise(r.room)
 		}
 	}
 }
 
-// takeReady moves records of ready slots into b; the caller has mu.
-func (in *Inlet) takeReady(b *Batch, records, bytes int) {
-	q := &in.slots
-	for len(q.ready) > 0 && len(b.Records) < records && b.bytes < bytes && !b.lone {
+// takeReady moves records of ready slots into b.
+func (q *slots) takeReady(b *Batch) {
+	for len(q.ready) > 0 && b.hasRoom() && !b.lone {
 		slot := q.ready[0]
 		sl := &q.all[slot]
 		i, _ := sl.next()
 		w := sl.line[i]
-		lone := w.rec.Attempt > 1 || w.rec.Suspect || in.once() || w.g != nil && w.g.refusal != nil
-		if len(b.Records) > 0 && (lone || in.cfg.Serial && w.rec.Source != b.Records[0].ID.Source) {
+		lone := w.rec.Attempt > 1 || w.rec.Suspect || q.cfg.once() || w.g != nil && w.g.refusal != nil
+		if len(b.Records) > 0 && (lone || b.otherSource(&w.rec)) {
 			return
 		}
 		b.lone, b.suspects = lone, w.rec.Suspect
 		if b.addWaiting(&w); trail(w.rec.Trail).void() == 0 {
-			in.begin(&w.rec, b)
+			q.begin(&w.rec, b)
 		}
 		sl.leave(i)
-		in.countLine(&w, -1)
-		if in.cfg.Serial && len(sl.line) > 0 && sl.line[0].due.IsZero() {
+		q.countLine(&w, -1)
+		if q.cfg.Serial && len(sl.line) > 0 && sl.line[0].due.IsZero() {
 			continue
 		}
 		q.ready, sl.ready = slices.Delete(q.ready, 0, 1), false
-		in.turn(slot)
+		q.turn(slot)
 	}
 }
 
-// turn makes a slot ready if one of its records may be taken, or when that is due; the caller has mu.
-func (in *Inlet) turn(slot uint8) {
-	q := &in.slots
+// turn makes a slot ready if one of its records may be taken, or when that is due.
+func (q *slots) turn(slot uint8) {
 	sl := &q.all[slot]
 	if sl.ready {
 		return
@@ -128,11 +160,7 @@ func (in *Inlet) turn(slot uint8) {
 	i, due := sl.next()
 	if !due.IsZero() && !due.Equal(sl.alarm) {
 		sl.alarm = due
-		time.AfterFunc(time.Until(due), func() { // it does not wait for anything
-			in.mu.Lock()
-			defer in.mu.Unlock()
-			in.turn(slot)
-		})
+		q.after(time.Until(due), func() { q.turn(slot) })
 	}
 	if i < 0 {
 		return
@@ -141,50 +169,46 @@ func (in *Inlet) turn(slot uint8) {
 		q.since = time.Now()
 	}
 	q.ready, sl.ready = append(q.ready, slot), true
-	in.work.Signal()
-	in.more.Signal()
+	q.wake()
 }
 
 // unready takes a slot out of those that are ready, since its line has another first record.
-func (in *Inlet) unready(slot uint8) {
-	if sl := &in.slots.all[slot]; sl.ready {
+func (q *slots) unready(slot uint8) {
+	if sl := &q.all[slot]; sl.ready {
 		sl.ready = false
-		in.slots.ready = slices.DeleteFunc(in.slots.ready, func(other uint8) bool { return other == slot })
+		q.ready = slices.DeleteFunc(q.ready, func(other uint8) bool { return other == slot })
 	}
 }
 
-// giveTurns frees the slots of a batch that was settled; the caller has mu. Those of its records that are to be tried again are first in
+// release frees the slots of a batch that was settled. Those of its records that are to be tried again are first in
 // their lines, unless their link has ended: then the sender has them.
-func (in *Inlet) giveTurns(b *Batch) {
+func (q *slots) release(b *Batch) {
 	if !b.keyed {
 		return
 	}
 	for _, w := range slices.Backward(b.again) {
 		if w.r == nil || !w.r.gone {
-			sl := &in.slots.all[w.rec.Slot]
+			sl := &q.all[w.rec.Slot]
 			sl.line, sl.lined = slices.Insert(sl.line, 0, w), sl.lined|lanesOf(w.rec.Lane)
-			in.countLine(&w, 1)
-			in.unready(w.rec.Slot)
+			q.countLine(&w, 1)
+			q.unready(w.rec.Slot)
 		}
 	}
 	clear(b.again)
 	b.again = b.again[:0]
 	for _, e := range b.emitters[:len(b.Records)] {
 		if e.keyed {
-			sl := &in.slots.all[e.slot]
+			sl := &q.all[e.slot]
 			sl.by, sl.busy = nil, sl.busy&^lanesOf(e.lane)
-			in.turn(e.slot)
+			q.turn(e.slot)
 		}
 	}
 }
 
-// tryAgain keeps a refused record of a keyed edge for another attempt. It reports false for records of other edges: they go back.
-func (in *Inlet) tryAgain(b *Batch, i int, n wire.Nack) bool {
+// nextAttempt returns a refused record as it waits for its next attempt. It takes the inlet's mu.
+func (q *slots) nextAttempt(b *Batch, i int, n wire.Nack) waiting {
 	e, rec := b.emitters[i], &b.Records[i]
-	if !e.keyed {
-		return false
-	}
-	in.cfg.Hooks.Sometimes("a record of a keyed edge is tried again here")
+	q.cfg.Hooks.Sometimes("a record of a keyed edge is tried again here")
 	t := b.trees[i]
 	r, _ := t.link()
 	w := newWaiting(r, wire.Record{
@@ -192,21 +216,14 @@ func (in *Inlet) tryAgain(b *Batch, i int, n wire.Nack) bool {
 		Attempt: uint64(rec.Attempt), Keyed: true, Slot: e.slot, Lane: e.lane, Trail: e.trail, Key: rec.Key, Body: rec.Body, Header: rec.Header,
 	}, t)
 	if n.Code == wire.CodeRetry {
-		in.mu.Lock()
+		b.in.mu.Lock()
 		now := time.Now()
-		w.due = now.Add(max(pauseOf(n), in.slots.backoff.retry(now)))
-		in.mu.Unlock()
+		w.due = now.Add(max(pauseOf(n), q.backoff.retry(now)))
+		b.in.mu.Unlock()
 	} else if w.rec.Attempt++; n.After > 0 {
 		w.due = time.Now().Add(pauseOf(n))
 	}
-	if in.gather != nil {
-		w.r = nil // the records behind it stay too
-	}
-	if w.g = e.group; w.g != nil {
-		w.g.hold()
-	}
-	b.again = append(b.again, w)
-	return true
+	return w
 }
 
 // backsOff says that a record holds up its slot until its next attempt; "": none does.
@@ -220,16 +237,31 @@ func (q *slots) backsOff() string {
 	return ""
 }
 
-// leaveLines drops what waits of a link that ended; the caller has mu.
-func (in *Inlet) leaveLines(r *Receiver) {
+// drop drops what waits of a link that ended.
+func (q *slots) drop(r *Receiver) {
 	if r.inLines == 0 {
 		return
 	}
 	r.inLines = 0
-	for i := range in.slots.all {
+	for i := range q.all {
 		slot := uint8(i)
-		in.slots.all[i].drop(r)
-		in.unready(slot)
-		in.turn(slot)
+		q.all[i].drop(r)
+		q.unready(slot)
+		q.turn(slot)
+	}
+}
+
+// addWaiting takes a record out of the line. No handler gets a void.
+func (b *Batch) addWaiting(w *waiting) {
+	if w.bl != nil {
+		b.blocks = append(b.blocks, w.bl)
+	}
+	if trail(w.rec.Trail).void() != 0 {
+		b.voids = append(b.voids, void{w.rec, w.t})
+		return
+	}
+	b.add(&w.rec, w.t)
+	if w.g != nil {
+		b.addParts(w.g)
 	}
 }

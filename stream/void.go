@@ -6,22 +6,6 @@ import (
 	"weir/stream/wire"
 )
 
-// aside takes a block's next record if no handler gets it from there: its source has a newer claim, the role gathers, or it is a void. The
-// caller has mu.
-func (in *Inlet) aside(bl *block, b *Batch) bool {
-	switch {
-	case bl.rec.Claim != 0 && !in.current(bl):
-		in.bar(bl)
-	case in.gather != nil:
-		in.gather.take(bl)
-	case trail(bl.rec.Trail).void() != 0:
-		b.voids = append(b.voids, void{bl.rec, bl.take()})
-	default:
-		return false
-	}
-	return true
-}
-
 // void says that no record comes to a place. No handler gets it.
 type void struct {
 	rec wire.Record
@@ -59,16 +43,5 @@ func (in *Inlet) passVoids(ctx context.Context, b *Batch) {
 func (in *Inlet) addIdle(n int) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.idle += n
-}
-
-// refusal returns why the record of a batch is a dead letter that no handler gets; nil: it is none.
-func (in *Inlet) refusal(b *Batch) error {
-	switch {
-	case b.Records[0].Attempt > in.cfg.Attempts:
-		return errCondemned
-	case b.emitters[0].group != nil:
-		return b.emitters[0].group.refusal
-	}
-	return nil
+	in.pool.idle += n
 }

@@ -2,7 +2,6 @@ package stream
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,59 +21,15 @@ const laterSaid = time.Minute
 // errCondemned is the reason for the dead letter of a condemned record (quarantine.go).
 var errCondemned = errors.New("every node that worked on it alone died")
 
-// finish settles the batch that a handler had, and notes how long the handler took.
-func (in *Inlet) finish(ctx context.Context, b *Batch, err error, took time.Duration) {
-	b.close(err)
-	handled, later := in.settle(ctx, b)
-	b.release()
-	in.mu.Lock()
-	in.busy -= len(b.Records)
-	in.idle++
-	in.measure(time.Now())
-	in.learn(handled, took)
-	if handled > 0 {
-		in.slots.backoff.reset()
+// refusal returns why the record of a batch is a dead letter that no handler gets; nil: it is none.
+func (b *Batch) refusal() error {
+	switch {
+	case b.Records[0].Attempt > b.in.cfg.Attempts:
+		return errCondemned
+	case b.emitters[0].group != nil:
+		return b.emitters[0].group.refusal
 	}
-	in.giveTurns(b)
-	say := in.waits.note(later)
-	in.work.Signal()
-	in.mu.Unlock()
-	if say && !errors.Is(later, context.Canceled) { // else the role ends
-		in.cfg.Log.Warn("role tries again", "role", in.cfg.Role, "err", later)
-	}
-}
-
-// portion is how much one batch may have: as much as the handler does in handleTarget.
-func (in *Inlet) portion() (records, bytes int) {
-	records, bytes = cmp.Or(in.cfg.BatchRecords, sinkRecordsMax), cmp.Or(in.cfg.BatchBytes, sinkBytesMax)
-	if in.cfg.Serial {
-		return records, bytes
-	}
-	n, target := batchRecordsMax, handleTarget
-	if in.cfg.HandlerLoops > 0 {
-		target = burstTarget
-	}
-	if in.service > 0 {
-		n = int(target / in.service)
-	} else if in.last == 0 {
-		n = 1 // nothing is known yet
-	}
-	return min(max(n, 1), records, batchRecordsMax, in.cfg.Capacity-in.busy, in.pace.most()), bytes
-}
-
-// learn notes how long the handler takes for a record. Refused records do not count: a refusal may take no time, and then one
-// handler loop would get a large batch, while the others stand idle.
-func (in *Inlet) learn(handled int, took time.Duration) {
-	if handled == 0 {
-		return
-	}
-	in.handled += uint64(handled)
-	in.last = took
-	per := took / time.Duration(handled)
-	in.service += (per - in.service) / 4
-	if per > in.service { // slower than thought: believe it at once
-		in.service = per
-	}
+	return nil
 }
 
 // settle acks the records that were handled, and nacks the others or makes dead letters of them. It returns how many were
@@ -88,7 +43,7 @@ func (in *Inlet) settle(ctx context.Context, b *Batch) (handled int, later error
 			handled++
 		}
 		if reason == nil && b.emitters[i].unrouted != nil {
-			in.unroutedLetters(ctx, b, i)
+			in.letters.addUnrouted(ctx, b, i)
 		}
 		nacked := reason != nil && !in.refused(ctx, b, i, reason)
 		if nacked {
@@ -143,7 +98,7 @@ func (w *waits) text() string {
 // the record is acked when the letter is kept and all that was made of the record is acked.
 func (in *Inlet) refused(ctx context.Context, b *Batch, i int, err error) (letter bool) {
 	rec, t := &b.Records[i], b.trees[i]
-	r, seq := t.link()
+	_, seq := t.link()
 	n := wire.Nack{Seq: seq, Code: wire.CodeAttempt, Exit: uint64(ExitCode(err)), Reason: err.Error()}
 	var config *ConfigError
 	var retry *retryError
@@ -157,12 +112,12 @@ func (in *Inlet) refused(ctx context.Context, b *Batch, i int, err error) (lette
 		n.Code, n.After = wire.CodeRetry, uint64(max(retry.after, 0)/time.Millisecond)
 	case (retry != nil || !errors.As(err, &poison)) && rec.Attempt < in.cfg.Attempts:
 		n.After = uint64(in.cfg.Backoff.Pause(rec.Attempt) / time.Millisecond)
-	case in.keepsLetters():
+	case in.letters.wanted():
 		dead := rec.joined()
 		if poison != nil && poison.lines != nil {
 			dead = poison.lines.of(dead)
 		}
-		in.deadLetter(ctx, b, i, dead, err)
+		in.letters.add(ctx, b, i, dead, err)
 		return true
 	case poison != nil:
 		n.Code, n.Reason = wire.CodeStop, fmt.Sprintf("role %s cannot handle %s: %v", in.cfg.Role, describe(rec), err)
@@ -180,8 +135,8 @@ func (in *Inlet) refused(ctx context.Context, b *Batch, i int, err error) (lette
 	}
 	if n.Code == wire.CodeStop {
 		b.trees[i].stop(n)
-	} else if !in.tryAgain(b, i, n) {
-		r.nack(n)
+	} else {
+		b.intake.retry(b, i, n)
 	}
 	return false
 }

@@ -1,0 +1,95 @@
+package stream
+
+import (
+	"cmp"
+	"time"
+)
+
+// pool counts the handler loops of an inlet and their records, and learns how fast the handler is. From that follow the size of a
+// batch, and whether another loop is worth it. It starts no goroutine and reads no clock. The inlet's mu guards it.
+type pool struct {
+	cfg   *InletConfig
+	meter *meter
+
+	loops   int           // without those that are stuck
+	idle    int           // those of the loops that have no records
+	stuck   int           // loops whose handler made no progress for too long
+	busy    int           // records that handlers have
+	handled uint64        // records
+	bytes   uint64        // that handlers got
+	service time.Duration // smoothed time of a handler per record
+	last    time.Duration // of the last batch
+}
+
+// most is how many handler loops there may be, besides as many that are stuck.
+func (p *pool) most() int {
+	if p.cfg.Serial {
+		return 1
+	}
+	return cmp.Or(p.cfg.HandlerLoops, p.cfg.Capacity)
+}
+
+// spare reports whether a loop is idle, or another one may be started.
+func (p *pool) spare() bool {
+	return p.idle > 0 || p.loops < p.most() && p.loops+p.stuck < 2*p.most()
+}
+
+// worthLoop reports whether so many waiting records are worth another handler loop.
+func (p *pool) worthLoop(records int) bool {
+	return records > 0 && (p.loops == 0 || p.last == 0 || time.Duration(records)*p.service > handleTarget)
+}
+
+// portion is how much one batch may have: as much as the handler does in handleTarget, and the tokens of the rate allow.
+func (p *pool) portion(tokens int) (records, bytes int) {
+	records, bytes = cmp.Or(p.cfg.BatchRecords, sinkRecordsMax), cmp.Or(p.cfg.BatchBytes, sinkBytesMax)
+	if p.cfg.Serial {
+		return records, bytes
+	}
+	n, target := batchRecordsMax, handleTarget
+	if p.cfg.HandlerLoops > 0 {
+		target = burstTarget
+	}
+	if p.service > 0 {
+		n = int(target / p.service)
+	} else if p.last == 0 {
+		n = 1 // nothing is known yet
+	}
+	return min(max(n, 1), records, batchRecordsMax, p.cfg.Capacity-p.busy, tokens), bytes
+}
+
+// learn notes how long the handler takes for a record. Refused records do not count: a refusal may take no time, and then one
+// handler loop would get a large batch, while the others stand idle.
+func (p *pool) learn(handled int, took time.Duration) {
+	if handled == 0 {
+		return
+	}
+	p.handled += uint64(handled)
+	p.last = took
+	per := took / time.Duration(handled)
+	p.service += (per - p.service) / 4
+	if per > p.service { // slower than thought: believe it at once
+		p.service = per
+	}
+}
+
+// ahead is how many records the handlers work off in creditAhead; 0 until they have handled some, since refusals are no
+// work. For a sink it cannot be known, since that takes all there is at once.
+func (p *pool) ahead() uint64 {
+	switch {
+	case p.cfg.Serial:
+		return creditMax
+	case p.handled == 0:
+		return 0
+	}
+	return uint64(p.most()) * uint64(creditAhead) / uint64(max(p.service, 1))
+}
+
+// measure tells the meter how much of the role is at work: handler loops or records, whichever leaves less room.
+func (p *pool) measure(now time.Time) {
+	loops := p.loops - p.idle
+	part := float64(loops) / float64(p.most())
+	if !p.cfg.Serial {
+		part = max(part, float64(p.busy)/float64(p.cfg.Capacity))
+	}
+	p.meter.set(now, min(loops, p.meter.handlers), min(part, 1))
+}
