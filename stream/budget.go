@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"context"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -79,4 +80,41 @@ func (b *Budget) forget(ready chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.waiters = slices.DeleteFunc(b.waiters, func(c chan struct{}) bool { return c == ready })
+}
+
+// awaitShare waits until the outlet pins no more than its share, and no node ahead is overdrawn. A tap reads on only then: where roles
+// ahead gather, an edge takes records beyond the memory, since they may be those that others wait for.
+func (o *Outlet) awaitShare(ctx context.Context) error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	awaited := func(e *outEdge) bool { return e.inflight > 0 && e.lossy == nil }
+	for o.pinned > o.cfg.Share && slices.ContainsFunc(o.edges, awaited) || o.overdrawnAheadLocked() {
+		if err := o.wait(ctx, 0, o.cfg.Budget.freed()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// overdrawn reports whether this node, or one ahead, holds more than its memory of records that wait for others. The outlet may be nil.
+func (o *Outlet) overdrawn() bool {
+	if !o.gathered() {
+		return false
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	parks := func(e *outEdge) bool { return e.parked > 0 }
+	return o.cfg.Budget.Held() > o.cfg.Budget.max && slices.ContainsFunc(o.edges, parks) || o.overdrawnAheadLocked()
+}
+
+// overdrawnAheadLocked counts only links with records in flight. So a tap whose records are all acked always reads on.
+func (o *Outlet) overdrawnAheadLocked() bool {
+	for _, e := range o.edges {
+		for _, s := range e.senders {
+			if s.overdrawn && s.win.records > 0 && e.lossy == nil {
+				return true
+			}
+		}
+	}
+	return false
 }

@@ -25,10 +25,10 @@ func (o *Outlet) Revise(edges []topology.Edge, send topology.Send) bool {
 		}
 	}
 	for _, e := range o.edges {
-		e.closed = true
+		e.closed, e.direct = true, false
 	}
 	if len(o.lossy) > 0 {
-		o.lookLater(time.Now())
+		o.alarm.scanLater(time.Now())
 	}
 	var ms lowWaters
 	if len(o.edges) > 0 {
@@ -39,18 +39,16 @@ func (o *Outlet) Revise(edges []topology.Edge, send topology.Send) bool {
 	for _, edge := range edges {
 		e := o.edgeLocked(edge)
 		if e == nil {
-			e = &outEdge{edge: edge, lowWaters: make(lowWaters), quarantine: quarantine{hooks: o.cfg.Hooks}}
+			e = newOutEdge(o, edge)
 			for m := range ms.all {
 				e.lowWaters.note(m)
 			}
 			o.edges = append(o.edges, e)
 		}
-		e.closed, e.trail = false, o.routes[edge].Trail
-		e.setKey(o.routes[edge])
-		e.setLossy(o.routes[edge].Lossy)
+		e.open(o.routes[edge])
 		o.open = append(o.open, e)
 		if e.lossy != nil {
-			o.lossy = append(o.lossy, e)
+			o.lossy = append(o.lossy, e.lossy)
 		}
 		if !slices.Contains(ports, edge.Port) {
 			ports = append(ports, edge.Port)
@@ -58,25 +56,10 @@ func (o *Outlet) Revise(edges []topology.Edge, send topology.Send) bool {
 	}
 	o.send = send
 	o.ports.Store(&ports)
-	o.findWays()
+	o.ways.Store(waysOf(o.open))
 	o.wake()
 	return true
 }
-
-// follows reports whether an edge has the key of a route, and drops what the route drops.
-func (e *outEdge) follows(route topology.Route) bool {
-	var has topology.Route
-	if e.keyed != nil {
-		has.Key = e.keyed.key
-	}
-	if e.lossy != nil {
-		has.Lossy = e.lossy.drops
-	}
-	return has.Key == route.Key && has.Lossy == route.Lossy
-}
-
-// held is how many records of an edge are not acked.
-func (e *outEdge) held() int { return e.inflight + len(e.unassigned) + e.kept() }
 
 // Closing returns the edges that Revise has taken away, and that still have records which must not be lost.
 func (o *Outlet) Closing() (edges []topology.Edge) {
@@ -99,9 +82,8 @@ func (o *Outlet) Route(routes map[topology.Edge]topology.Route) {
 	for _, e := range o.edges {
 		if route := routes[e.edge]; route.Owners != nil && e.keyed != nil {
 			e.keyed.owners = route.Owners
-			e.keyed.aim(e.senders)
-			o.reclaim(e)
-			o.adopt(e)
+			e.keyed.reroute()
+			e.resume()
 		}
 	}
 	o.wake()
@@ -113,17 +95,15 @@ func (o *Outlet) Close() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.closed = true
-	if o.timer != nil {
-		o.timer.Stop()
-	}
+	o.alarm.stop()
 	ofLinks := int64(0)
 	for _, e := range o.edges {
-		if waited := len(e.unassigned) + e.kept(); e.lossy != nil {
-			o.lose(e, waited)
+		if waited := len(e.plain.unassigned) + e.kept(); e.lossy != nil {
+			e.lossy.lose(waited)
 		} else {
 			e.inflight += waited // as it was in the end
 		}
-		e.unassigned, e.nacked, e.retries, e.quarantine.waiting, e.quarantine.pending = nil, nil, nil, nil, nil
+		e.plain.unassigned, e.plain.nacked, e.plain.retries, e.quarantine.waiting, e.quarantine.pending = nil, nil, nil, nil, nil
 		if e.keyed != nil {
 			e.keyed.forget()
 		}

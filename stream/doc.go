@@ -2,7 +2,7 @@
 //
 // A role on a node has an [Inlet], which is all links that lead to the role, and an [Outlet], which is all links that
 // lead on. A link has two ends, a [Sender] and a [Receiver]. Between them is one stream of bytes with flow control,
-// which the caller opens. The package opens no connection and knows no cluster. Only a lossy edge drops records (lossy.go).
+// which the caller opens. The package opens no connection and knows no cluster. Only a lossy edge drops records (edge_lossy.go).
 //
 // One record goes this way:
 //
@@ -17,12 +17,15 @@
 //	        ⇒ … → Source.ack → Reader.Done
 //
 // A sender keeps a record until the node behind it has acked the record. When a link ends, [Outlet.Serve] returns, and
-// the link's un-acked records go to the other links of its edge: Outlet.disconnect → Outlet.adopt → Outlet.adoptOne. A
-// record that a handler refused goes to another node, at once or after a pause. A record that failed too often is a
-// dead letter. Where nobody keeps dead letters, the run stops.
+// the link's un-acked records go to the other links of its edge: Outlet.disconnect → plainEdge.senderEnded →
+// plainEdge.sendWaiting. A record that a handler refused goes to another node, at once or after a pause. A record that failed too
+// often is a dead letter. Where nobody keeps dead letters, the run stops.
 //
-// An edge may have a key: then each record goes to the node that owns its slot (keyed.go), which handles the records of a key in
-// their order (slots.go). A role may also gather: it gets the parts of a fork together, or all records in the order of their tap (gather.go).
+// Each edge has a kind (edge.go), which picks the link for a record: Outlet.emit → edgeKind.emitRecord → Sender.push. On a plain edge
+// any node may get any record (edge_plain.go).
+//
+// An edge may have a key: then each record goes to the node that owns its slot (edge_keyed.go), which handles the records of a key
+// in their order (slots.go). A role may also gather: it gets the parts of a fork together, or all records in the order of their tap (gather.go).
 //
 // A role may change while it works: [Outlet.Revise] gives it other edges, [Inlet.Pause] and [Source.Pause] stop what it
 // takes or reads.

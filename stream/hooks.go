@@ -97,9 +97,9 @@ func (s *Sender) watchSent(c *chunk) {
 }
 
 // watchDropped tells the hooks of records that a lossy edge has dropped; the caller has mu.
-func (o *Outlet) watchDropped(e *outEdge, n int) {
-	if !o.cfg.Hooks.Has(BugUncounted) || !e.lossy.full {
-		o.cfg.Hooks.Watch(Event{Kind: EventDropped, Hello: Hello{Link: topology.Link{Edge: e.edge}}, Hi: uint64(n)})
+func (l *lossyEdge) watchDropped(n int) {
+	if h := l.e.o.cfg.Hooks; !h.Has(BugUncounted) || !l.full {
+		h.Watch(Event{Kind: EventDropped, Hello: Hello{Link: topology.Link{Edge: l.e.edge}}, Hi: uint64(n)})
 	}
 }
 

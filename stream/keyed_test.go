@@ -352,7 +352,7 @@ func TestOwnerAway(t *testing.T) {
 		if held := s.budget.Held(); held > s.budget.max+wire.BatchBytes {
 			t.Errorf("%d bytes are held of %d", held, s.budget.max)
 		}
-		if st := s.tap.Stats()[0]; st.Inflight > linesRecordsMax || st.Inflight < 1000 {
+		if st := s.tap.Stats()[0]; st.Inflight > queuedRecordsMax || st.Inflight < 1000 {
 			t.Errorf("%d records wait", st.Inflight)
 		}
 		s.own("n1")

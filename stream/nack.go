@@ -2,7 +2,6 @@ package stream
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"weir/stream/wire"
@@ -80,15 +79,14 @@ func (s *Sender) giveBack(n wire.Nack) (stop bool) {
 	if !sl.handled {
 		s.e.quarantine.handled(s, sl.suspicion)
 	}
-	if n.Code == wire.CodeFenced || o.losesNacked(s.e, n.Code) {
+	if n.Code == wire.CodeFenced || s.e.lossy != nil && s.e.lossy.losesNacked(n.Code) {
 		s.drop(sl.c, 1, int(sl.bytes))
 		if s.e.lossy != nil {
-			o.lose(s.e, 1)
+			s.e.lossy.lose(1)
 		} else {
 			sl.t.slab.owner.fence()
 		}
-		o.adopt(s.e)
-		o.wake()
+		s.e.resume()
 		return false
 	}
 	u := o.copyOut(sl, n.Seq)
@@ -100,58 +98,15 @@ func (s *Sender) giveBack(n wire.Nack) (stop bool) {
 		o.failed = true
 	case wire.CodeRetry:
 		o.cfg.Hooks.Sometimes("a record is to be tried later")
-		o.keep(s.e, &u, max(pauseOf(n), s.e.backoff.retry(time.Now())))
+		s.e.plain.retryAfter(&u, max(pauseOf(n), s.e.backoff.retry(time.Now())))
 	default:
 		if u.rec.Attempt++; n.After > 0 {
-			o.keep(s.e, &u, pauseOf(n))
+			s.e.plain.retryAfter(&u, pauseOf(n))
 		}
 	}
 	if u.due.IsZero() {
-		s.e.nacked = append(s.e.nacked, u)
+		s.e.plain.nacked = append(s.e.plain.nacked, u)
 	}
-	o.adopt(s.e)
-	o.wake()
+	s.e.resume()
 	return stop
-}
-
-// keep has a record wait for the given time.
-func (o *Outlet) keep(e *outEdge, u *unassigned, after time.Duration) {
-	now := time.Now()
-	u.due = now.Add(after)
-	e.retries = append(e.retries, *u)
-	o.alarm(u.due, now)
-}
-
-// alarm sets the outlet's timer, unless it rings before, or due is zero.
-func (o *Outlet) alarm(due, now time.Time) {
-	switch {
-	case due.IsZero() || !o.rings.IsZero() && !due.Before(o.rings):
-		return
-	case o.timer == nil:
-		o.timer = time.AfterFunc(due.Sub(now), o.ring) // it does not wait for anything
-	default:
-		o.timer.Reset(due.Sub(now))
-	}
-	o.rings = due
-}
-
-// ring sends the records that are due, and sets the timer for the next.
-func (o *Outlet) ring() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	now := time.Now()
-	o.rings = time.Time{}
-	o.lookIfDue(now)
-	for _, e := range o.edges {
-		e.retries = slices.DeleteFunc(e.retries, func(u unassigned) bool {
-			if u.due.After(now) {
-				o.alarm(now.Add(max(u.due.Sub(now), ringEvery)), now)
-				return false
-			}
-			e.nacked = append(e.nacked, u)
-			return true
-		})
-		o.adopt(e)
-	}
-	o.wake()
 }

@@ -25,8 +25,8 @@ func (s *Sender) orphansUnderWay() (slots [topology.Slots]bool) {
 	if k == nil || k.key.Gathers() {
 		return slots
 	}
-	for _, slot := range k.lines {
-		slots[slot] = slices.ContainsFunc(k.slots[slot].line, func(u unassigned) bool { return u.t.orphan() })
+	for _, slot := range k.queued {
+		slots[slot] = slices.ContainsFunc(k.slots[slot].queue, func(u unassigned) bool { return u.t.orphan() })
 	}
 	for seq := s.win.base; seq < s.win.next; seq++ {
 		if en := s.win.at(seq); en.t != nil && !en.handled && en.t.orphan() {

@@ -54,47 +54,17 @@ type Outlet struct {
 	send    topology.Send
 	edges   []*outEdge      // with closed ones
 	open    []*outEdge      // in the order of the graph
-	lossy   []*outEdge      // the open ones that are lossy
-	fan     fan             // used again for each output
+	lossy   lossyEdges      // the open ones that are lossy
+	trailed trailedEdges    // sends where roles downstream gather
 	waiters []chan struct{} // emitters without credit
 	pinned  int64           // bytes, by all senders and unassigned records
-	timer   *time.Timer     // for records that are to be tried later; nil: none yet
-	rings   time.Time       // when timer fires; zero: it is not set
-	look    time.Time       // when lookIfDue is to look next; zero: it need not
+	alarm   alarm           // calls ring
 	known   lowWaters       // what receivers knew of sources
 	routes  map[topology.Edge]topology.Route
 	failed  bool // the run must stop: what was nacked stays here
 	closed  bool // un-acked records are forgotten
 
 	lacksMemory bool // at the last wait of an emitter
-}
-
-// outEdge is one edge that starts at the outlet's role. The outlet's mu guards it.
-type outEdge struct {
-	edge      topology.Edge
-	closed    bool // it gets no new records
-	trail     topology.Trail
-	senders   []*Sender
-	turn      int
-	backoff   edgePause
-	lowWaters lowWaters
-	peeks     []*Peek // who looks at it
-
-	// Records without a link:
-	unassigned []unassigned // these go before new records
-	nacked     []unassigned // each for another node than the one that nacked it
-	retries    []unassigned // not before they are due
-	quarantine quarantine
-	keyed      *keyedEdge // nil: any node may have any record
-	lossy      *lossyEdge // nil: it drops none
-
-	records, deliveries, redelivered uint64
-	acks, nacks                      uint64
-	firstRedelivered                 time.Time // when the first redelivered record was acked
-	latency                          histogram
-	inflight                         int // records in senders' windows
-	parked                           int // of these, those that may wait for others at a role that gathers
-	waiting                          int // emitters
 }
 
 // NewOutlet makes an outlet without links.
@@ -109,6 +79,7 @@ func NewOutlet(cfg OutletConfig) *Outlet {
 		cfg.Slack = func() time.Duration { return 0 }
 	}
 	o := &Outlet{cfg: cfg, known: make(lowWaters), path: rolePath(cfg.Pipeline, cfg.Role), meter: &meter{at: time.Now()}}
+	o.trailed.o, o.alarm.ring = o, o.ring
 	o.Revise(cfg.Edges, cfg.Send)
 	return o
 }
@@ -124,7 +95,7 @@ type item struct {
 // parent is what an output counts for.
 type parent struct {
 	t        *tree
-	siblings *siblings // nil: no role ahead gathers it with other outputs
+	ackGroup *ackGroup // nil: no role ahead gathers it with other outputs
 }
 
 // check refuses an output that no link could carry.
@@ -159,12 +130,12 @@ func (o *Outlet) emit(ctx context.Context, items []item) error {
 	for i := range items {
 		it := &items[i]
 		if !o.gathered() && !it.at.none {
-			if err := o.emitPlain(ctx, it); err != nil {
+			if err := o.emitDirect(ctx, it); err != nil {
 				return err
 			}
 		}
-		if o.gathered() { // perhaps by a change that came while emitPlain waited
-			if err := o.emitTrailed(ctx, it); err != nil {
+		if o.gathered() { // perhaps by a change that came while emitDirect waited
+			if err := o.trailed.emit(ctx, it); err != nil {
 				return err
 			}
 		}
@@ -172,20 +143,15 @@ func (o *Outlet) emit(ctx context.Context, items []item) error {
 	return nil
 }
 
-// emitPlain hands on an item by the edges that have no trails, one after the other.
-func (o *Outlet) emitPlain(ctx context.Context, it *item) (err error) {
-	need := wire.RecordBytes(&it.rec)
+// emitDirect hands on an item by the edges that have no trails, one after the other.
+func (o *Outlet) emitDirect(ctx context.Context, it *item) error {
 	sent := false
 	for k := 0; k < len(o.edges) && !(sent && o.split()); k++ { // there may be more after a wait
-		e, done := o.edges[k], false
-		switch {
-		case e.closed || e.lossy != nil || e.trail.Way > 0 || e.edge.Port != it.port:
+		e := o.edges[k]
+		if !e.direct || e.edge.Port != it.port {
 			continue
-		case e.keyed != nil:
-			done, err = o.emitKeyed(ctx, e, it)
-		default:
-			done, err = o.emitAny(ctx, e, it, need)
 		}
+		done, err := e.kind.emitRecord(ctx, it.rec, it.parent)
 		if err != nil {
 			return err
 		}
@@ -193,81 +159,46 @@ func (o *Outlet) emitPlain(ctx context.Context, it *item) (err error) {
 			k = -1
 		}
 	}
-	it.at.onlyWays = o.emitLossy(it, need) || sent
-	if !it.at.onlyWays && !o.gathered() { // its last edge was closed since it was checked
+	it.at.sentDirect = o.lossy.offer(it) || sent
+	if !it.at.sentDirect && !o.gathered() { // its last edge was closed since it was checked
 		return o.noEdge(it.port)
 	}
 	return nil
 }
-
-func (o *Outlet) split() bool { return o.send == topology.SendSplit }
 
 // offer hands on one item without waiting: all its edges take the item, or none.
 func (o *Outlet) offer(it *item) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.gathered() { // since the handler began
-		if busy, err := o.offerTrailed(it); busy == nil {
+		if busy, err := o.trailed.offer(it); busy == nil {
 			return err
 		}
 		return ErrBusy
 	}
 	need := wire.RecordBytes(&it.rec)
-	var links []*Sender
-	var keyed []*outEdge
+	takers := make([]*outEdge, 0, 8) // on the stack
 	for _, e := range o.edges {
-		if e.closed || e.edge.Port != it.port || e.lossy != nil {
+		if !e.direct || e.edge.Port != it.port {
 			continue
 		}
-		if e.keyed != nil {
-			if e.keyed.full(o, need) {
-				return ErrBusy
-			}
-			keyed = append(keyed, e)
-			continue
-		}
-		s := o.best(e, need)
-		if s == nil {
+		if !e.kind.reserveRoom(need, false) {
 			return ErrBusy
 		}
-		links = append(links, s)
-		if o.split() {
+		if takers = append(takers, e); o.split() {
 			break
 		}
 	}
-	if !o.emitLossy(it, need) && len(links)+len(keyed) == 0 {
+	if !o.lossy.offer(it) && len(takers) == 0 {
 		return o.noEdge(it.port)
 	}
-	for _, e := range keyed {
-		o.offerKeyed(e, it)
-	}
-	for _, s := range links { // the second edge may go beyond the memory that both looked at
-		o.push(s, it, need)
+	for _, e := range takers { // the second edge may go beyond the memory that both looked at
+		e.kind.offerRecord(it.rec, it.parent)
 	}
 	return nil
 }
 
-// emitAny puts an item on any link of an edge, when one can take it. It reports false if the edge is closed before.
-func (o *Outlet) emitAny(ctx context.Context, e *outEdge, it *item, need int) (bool, error) {
-	for !e.closed {
-		s, freed := o.best(e, need), uint64(0)
-		if s == nil {
-			freed = o.cfg.Budget.freed()
-			s = o.best(e, need) // memory may have come free in between
-		}
-		if s != nil {
-			o.push(s, it, need)
-			return true, nil
-		}
-		e.waiting++
-		err := o.wait(ctx, need, freed)
-		e.waiting--
-		if err != nil {
-			return false, err
-		}
-	}
-	return false, nil
-}
+func (o *Outlet) split() bool { return o.send == topology.SendSplit }
 
 // wait gives up mu until a record was acked or written, or a link opened, here. Where the node's memory is short, it also
 // returns when some memory was freed after freed was read.
@@ -300,120 +231,6 @@ func (o *Outlet) wake() {
 	o.waiters = o.waiters[:0]
 }
 
-// best returns the best link that can take a record of need bytes now: of e, or with split of all edges of e's port. An edge
-// whose unassigned records wait for a link takes no new ones.
-func (o *Outlet) best(e *outEdge, need int) *Sender {
-	var best *Sender
-	for _, other := range o.edges {
-		if other != e && (!o.split() || other.closed || other.edge.Port != e.edge.Port) ||
-			len(other.unassigned) > 0 || other.kept() > 0 && o.swamped(other, need) {
-			continue
-		}
-		if s := o.pick(other, need, excluded{}); s != nil && (best == nil || s.untaken() < best.untaken()) {
-			best = s
-		}
-	}
-	return best
-}
-
-// kept is how many records of an edge came back and wait.
-func (e *outEdge) kept() int {
-	n := len(e.nacked) + len(e.retries) + e.quarantine.held()
-	if e.keyed != nil {
-		n += e.keyed.held
-	}
-	return n
-}
-
-// swamped reports whether so many records of an edge came back that it gets no new ones. Those that came back are in no window,
-// but need a bound as well. New records would also slow down the suspects that an order waits for.
-func (o *Outlet) swamped(e *outEdge, need int) bool {
-	return e.kept() >= windowRecords || e.inflight == 0 && !o.room(pendingBytes(need)) || e.quarantine.holdsUpOrder()
-}
-
-// push puts an item on a link.
-func (o *Outlet) push(s *Sender, it *item, need int) {
-	s.e.note(&it.rec, it.t)
-	o.place(s, &it.rec, it.parent, need)
-}
-
-// note counts a new record of an edge as an output of t.
-func (e *outEdge) note(r *wire.Record, t *tree) {
-	atomic.AddInt32(&t.left, 1)
-	e.records++
-	for _, p := range e.peeks {
-		p.see(r)
-	}
-}
-
-// excluded says to which links a record may not go.
-type excluded struct {
-	node     topology.NodeID // this node, unless it is the only one
-	suspects bool            // those that have a suspect
-	isolated bool            // those that have an isolated one
-}
-
-// pick returns the link of e with the fewest records not yet taken, among those that can take a record of need bytes. Equal
-// links take turns.
-func (o *Outlet) pick(e *outEdge, need int, not excluded) *Sender {
-	var best *Sender
-	bestAt, others := 0, false
-	for k := range e.senders {
-		at := (e.turn + k) % len(e.senders)
-		s := e.senders[at]
-		others = others || s.peer != not.node && !s.draining
-		if s.peer == not.node || not.suspects && s.suspects.count > 0 || not.isolated && s.suspects.isolated ||
-			!o.ready(s, need) || best != nil && s.untaken() >= best.untaken() {
-			continue
-		}
-		best, bestAt = s, at
-	}
-	if best == nil && not.node != "" && !others {
-		o.cfg.Hooks.Sometimes("a nacked record goes back to the only node")
-		not.node = ""
-		return o.pick(e, need, not)
-	}
-	e.turn = bestAt + 1
-	return best
-}
-
-// ready reports whether s can take a record of need bytes now.
-func (o *Outlet) ready(s *Sender, need int) bool {
-	if s.draining || s.win.next >= s.limit || s.win.full() {
-		o.cfg.Hooks.Sometimes("a link has no credit")
-		return false
-	}
-	if c := s.pending; c != nil {
-		return len(c.buf)+need <= cap(c.buf)
-	}
-	if s.e.inflight == s.e.parked {
-		return true // an edge may always have one record in flight
-	}
-	size := pendingBytes(need)
-	if s.e.lossy != nil && !o.lossyFits(s.e, size) {
-		return false
-	}
-	if o.fits(s, size) {
-		return true
-	}
-	o.cfg.Hooks.Sometimes("a window has no room for another chunk")
-	if s.live*2 < s.pinned && s.pinned != s.packed {
-		o.cfg.Hooks.Sometimes("chunks are packed")
-		s.pack()
-	}
-	return o.fits(s, size)
-}
-
-// pendingBytes is what a new pending chunk pins, for a first record of need bytes.
-func pendingBytes(need int) int64 {
-	return int64(chunkBytes(max(wire.BatchPrefix+need, wire.BatchBytes)))
-}
-
-// fits reports whether s may pin size bytes more.
-func (o *Outlet) fits(s *Sender, size int64) bool {
-	return (s.pinned+size <= windowBytes || s.win.records == 0 || o.cfg.BlockMax > 0) && o.room(size)
-}
-
 // room reports whether the outlet may pin size bytes more.
 func (o *Outlet) room(size int64) bool {
 	return o.pinned+size <= o.cfg.Share && o.cfg.Budget.held.Load()+size <= o.cfg.Budget.max
@@ -424,7 +241,7 @@ func (o *Outlet) Writable() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, e := range o.edges {
-		if !e.closed && e.lossy == nil && (e.keyed == nil && o.best(e, 1) == nil || e.keyed != nil && e.keyed.full(o, 1)) {
+		if !e.closed && !e.kind.reserveRoom(1, false) {
 			return false
 		}
 	}
@@ -438,4 +255,10 @@ func ExitCode(err error) int {
 		return e.ExitCode()
 	}
 	return 0
+}
+
+// pin counts bytes that the outlet pins more, or less.
+func (o *Outlet) pin(bytes int64) {
+	o.pinned += bytes
+	o.cfg.Budget.pin(bytes)
 }

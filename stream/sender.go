@@ -235,11 +235,21 @@ func (o *Outlet) connect(s *Sender, attempts uint64) {
 		s.lowWaterRose(m)
 	}
 	if s.e.keyed != nil {
-		s.e.keyed.aim(s.e.senders)
-		o.reclaim(s.e)
+		s.e.keyed.reroute()
 	}
-	o.adopt(s.e)
-	o.wake()
+	s.e.resume()
+}
+
+// disconnect takes a link out, and leaves its un-acked records to the edge; died says that its peer may be dead.
+func (o *Outlet) disconnect(s *Sender, died bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	s.watch(EventClose, 0, 0)
+	e := s.e
+	e.senders = slices.DeleteFunc(e.senders, func(other *Sender) bool { return other == s })
+	e.quarantine.changed = time.Now()
+	e.kind.senderEnded(s, died)
+	e.resume()
 }
 
 // lowWaterRose has the writer send a low-water mark, or a later one of its generation.
@@ -317,8 +327,7 @@ func (s *Sender) takePending(frames []byte) (*chunk, []byte) {
 		c.writing, c.at = true, time.Now()
 		c.finish(s.win.next >= s.limit)
 		s.watchSent(c)
-		s.o.adopt(s.e) // there is room for a new chunk
-		s.o.wake()
+		s.e.resume() // there is room for a new chunk
 	}
 	return c, frames
 }
@@ -402,11 +411,10 @@ func (s *Sender) acked(a *wire.Ack, trees []*tree) ([]*tree, error) {
 		s.quiet = 0
 		s.e.acks += uint64(len(trees) - before)
 	}
-	o.adopt(s.e)
+	s.e.resume()
 	if s.suspects.clears(s.taken) || s.draining && s.win.records == s.win.parked {
 		wait.Raise(s.wake)
 	}
-	o.wake()
 	o.mu.Unlock()
 
 	done := ackBatch{slabs: &o.cfg.Budget.slabs}
@@ -433,7 +441,7 @@ func (s *Sender) noteHandled(r wire.Range, now time.Time) {
 			if sl.trailed {
 				s.win.parked++
 				s.e.parked++
-				s.o.lookLater(now)
+				s.o.alarm.scanLater(now)
 				if sl.keyed {
 					s.e.keyed.slots[sl.slot].inflight--
 				}
@@ -475,7 +483,7 @@ func (s *Sender) free(r wire.Range, now time.Time, trees []*tree) []*tree {
 			trees = append(trees, sl.t)
 		}
 		trees = append(trees, sl.t)
-		sl.siblings.ack()
+		sl.ackGroup.ack()
 	}
 	s.drop(c, records, bytes)
 	if fresh {

@@ -40,13 +40,13 @@ func (o *Outlet) Stats() []EdgeStats {
 	for _, e := range o.edges {
 		st := EdgeStats{
 			Edge: e.edge, Links: len(e.senders), Inflight: e.held(), Waiting: e.waiting,
-			Retries: len(e.retries), Suspects: e.quarantine.held() + e.quarantine.sent,
+			Retries: len(e.plain.retries), Suspects: e.quarantine.held() + e.quarantine.sent,
 			Records: e.records, Deliveries: e.deliveries, Redelivered: e.redelivered, Acked: e.acks, Nacked: e.nacks,
 			FirstRedelivered: e.firstRedelivered, Latency: e.latency.counts,
 		}
 		if e.keyed != nil {
 			st.NoKey, st.KeyLines, st.NearKey = e.keyed.found.Missing, e.keyed.found.Lines, e.keyed.found.Near
-			st.WaitingSlots = len(e.keyed.lines)
+			st.WaitingSlots = len(e.keyed.queued)
 		}
 		if e.lossy != nil {
 			st.Lossy, st.Dropped = true, e.lossy.dropped

@@ -11,19 +11,21 @@ const (
 	windowSpan = 16 * windowRecords
 )
 
-// entry is one un-acked record: the input that it came from and the chunk that keeps it.
+// entry is one un-acked record in the window of a link. It is in use exactly while t is not nil. Then it counts once in t.left, and
+// once in c.live. An entry that is trailed and handled is parked: it may wait for other records at a role that gathers, so it counts in
+// window.parked, and neither against windowRecords nor in the inflight of its slot.
 type entry struct {
 	parent
-	c         *chunk
+	c         *chunk // This chunk keeps the record's bytes.
 	bytes     uint32
-	handled   bool   // its latency was counted
-	again     bool   // it was sent before, on another link or to be nacked
-	trailed   bool   // roles ahead gather: once it is handled, it may wait for others, and has no room here
-	looks     uint16 // at it since another record of its group was acked
-	keyed     bool   // its edge has a key, which falls into slot and lane
+	handled   bool   // The receiver's handler has returned, and the latency is counted.
+	again     bool   // The record was sent before, and was nacked or its link ended.
+	trailed   bool   // The record has a trail.
+	scans     uint16 // So often Sender.scan has found that another record of its group is acked.
+	keyed     bool   // Its edge has a key. Only then are slot and lane set.
 	slot      uint8
 	lane      uint8
-	suspicion *suspicion
+	suspicion *suspicion // It is nil unless a node died that had the record.
 }
 
 // window is the un-acked records of a link, by link seq. It is pure, and panics on misuse. Its ring grows with the span in use,

@@ -1,0 +1,152 @@
+package stream
+
+import (
+	"weir/internal/wait"
+	"weir/stream/wire"
+)
+
+// How records enter and leave the window of a link, and the memory that they pin there. The caller has the outlet's mu, except for wrote.
+
+// ready reports whether s can take a record of need bytes now.
+func (s *Sender) ready(need int) bool {
+	if s.draining || s.win.next >= s.limit || s.win.full() {
+		s.o.cfg.Hooks.Sometimes("a link has no credit")
+		return false
+	}
+	if c := s.pending; c != nil {
+		return len(c.buf)+need <= cap(c.buf)
+	}
+	if s.e.inflight == s.e.parked {
+		return true // an edge may always have one record in flight
+	}
+	size := pendingBytes(need)
+	if !s.e.kind.mayPin(size) {
+		return false
+	}
+	if s.fits(size) {
+		return true
+	}
+	s.o.cfg.Hooks.Sometimes("a window has no room for another chunk")
+	if s.live*2 < s.pinned && s.pinned != s.packed {
+		s.o.cfg.Hooks.Sometimes("chunks are packed")
+		s.pack()
+	}
+	return s.fits(size)
+}
+
+// pendingBytes is what a new pending chunk pins, for a first record of need bytes.
+func pendingBytes(need int) int64 {
+	return int64(chunkBytes(max(wire.BatchPrefix+need, wire.BatchBytes)))
+}
+
+// fits reports whether s may pin size bytes more.
+func (s *Sender) fits(size int64) bool {
+	return (s.pinned+size <= windowBytes || s.win.records == 0 || s.o.cfg.BlockMax > 0) && s.o.room(size)
+}
+
+// push puts a new record on the link.
+func (s *Sender) push(r *wire.Record, from parent, need int) {
+	s.e.note(r, from.t)
+	s.o.place(s, r, from, need)
+}
+
+// place appends a record to the pending chunk of s.
+func (o *Outlet) place(s *Sender, r *wire.Record, from parent, need int) {
+	if s.pending == nil {
+		s.pending = o.cfg.Budget.chunks.get(max(wire.BatchPrefix+need, wire.BatchBytes))
+		s.charge(int64(cap(s.pending.buf)))
+		wait.Raise(s.wake)
+	}
+	bytes := s.pending.append(s.win.next, r)
+	en := s.win.at(s.win.add(from))
+	en.c, en.bytes, en.keyed, en.slot, en.trailed = s.pending, uint32(bytes), r.Keyed, r.Slot, r.Trail != nil
+	if r.Keyed {
+		en.lane = r.Lane
+		s.e.keyed.slots[r.Slot].sent(s)
+	}
+	s.live += int64(bytes)
+	s.e.inflight++
+	s.e.deliveries++
+}
+
+// charge counts bytes that s pins more, or less.
+func (s *Sender) charge(bytes int64) {
+	s.pinned += bytes
+	s.o.pin(bytes)
+}
+
+// remove takes a record out of the window; false when it is not there.
+func (s *Sender) remove(seq uint64) (entry, bool) {
+	en, ok := s.win.free(seq)
+	switch {
+	case en.trailed && en.handled:
+		s.win.parked--
+		s.e.parked--
+	case en.keyed:
+		s.e.keyed.slots[en.slot].inflight--
+	}
+	return en, ok
+}
+
+// wrote updates a chunk after its write: a small one moves to a small buffer, and one without un-acked records is freed.
+func (s *Sender) wrote(c *chunk) {
+	s.o.mu.Lock()
+	defer s.o.mu.Unlock()
+	c.writing = false
+	if c.live > 0 && len(c.buf)*4 <= cap(c.buf) {
+		small := s.o.cfg.Budget.chunks.get(len(c.buf))
+		s.charge(int64(cap(small.buf) - cap(c.buf)))
+		c.buf, small.buf = append(small.buf[:0], c.buf...), c.buf
+		s.o.cfg.Budget.chunks.put(small)
+		c.found = 0 // it looked at the other
+	}
+	s.freeUnused(c)
+	s.o.wake()
+}
+
+// freeUnused frees a chunk without un-acked records.
+func (s *Sender) freeUnused(c *chunk) {
+	if c.live == 0 && !c.writing && c != s.pending {
+		s.charge(-int64(cap(c.buf)))
+		s.o.cfg.Budget.chunks.put(c)
+	}
+}
+
+// drop counts records that left the window off their chunk.
+func (s *Sender) drop(c *chunk, records, bytes int) {
+	if records == 0 {
+		return
+	}
+	s.e.inflight -= records
+	s.live -= int64(bytes)
+	c.live -= records
+	c.liveBytes -= bytes
+	s.freeUnused(c)
+}
+
+// pack copies the un-acked records out of chunks of which they are less than a quarter. Otherwise one record that takes long
+// would pin a whole batch.
+func (s *Sender) pack() {
+	for seq := s.win.base; seq < s.win.next; seq++ {
+		c := s.win.at(seq).c
+		if c == nil || c.writing || c == s.pending || c.liveBytes*4 >= cap(c.buf) ||
+			chunkBytes(wire.BatchPrefix+c.liveBytes) >= cap(c.buf) {
+			continue
+		}
+		packed := s.o.cfg.Budget.chunks.get(wire.BatchPrefix + c.liveBytes)
+		packed.at = c.at
+		c.each(func(seq uint64, r *wire.Record) bool {
+			if seq < s.win.base || s.win.at(seq).c != c {
+				return true
+			}
+			sl := s.win.at(seq)
+			s.live -= int64(sl.bytes) // it may take more now, coded against another
+			sl.c, sl.bytes = packed, uint32(packed.append(seq, r))
+			s.live += int64(sl.bytes)
+			return true
+		})
+		s.charge(int64(cap(packed.buf) - cap(c.buf)))
+		s.o.cfg.Budget.chunks.put(c)
+	}
+	s.packed = s.pinned
+}
