@@ -3,14 +3,12 @@ package cli
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
-	"weir/internal/tier"
 	"weir/node/spec"
 )
 
@@ -46,34 +44,6 @@ func fenced(page, language string) (blocks []string) {
 		}
 	}
 	return blocks
-}
-
-// TestDocsShell runs the sh blocks of each page, one after the other, in a copy of the examples.
-func TestDocsShell(t *testing.T) {
-	tier.In(t, tier.E2E)
-	sideBySide(t)
-	for name, page := range pages(t) {
-		blocks := fenced(page, "sh")
-		if len(blocks) == 0 {
-			continue
-		}
-		t.Run(name, func(t *testing.T) {
-			needTools(t, strings.Join(blocks, ""))
-			sideBySide(t)
-			env, dir := append(os.Environ(), "XDG_RUNTIME_DIR="+shortDir(t)), t.TempDir()
-			if err := os.CopyFS(filepath.Join(dir, "examples"), os.DirFS(filepath.Join(root, "examples"))); err != nil {
-				t.Fatal(err)
-			}
-			for _, block := range blocks {
-				// timeout ends all processes of a block that hangs, and the trap those that a block which fails leaves behind.
-				cmd := exec.Command("timeout", "5m", "sh", "-eu", "-c", "trap 'kill ${!-} 2>/dev/null || true' EXIT\n"+block)
-				cmd.Dir, cmd.Env = dir, env
-				if out, err := cmd.CombinedOutput(); err != nil {
-					t.Errorf("%v\n%s\n%s", err, block, out)
-				}
-			}
-		})
-	}
 }
 
 var typed = regexp.MustCompile(`^\w*\$ (.*)`)
@@ -233,7 +203,7 @@ func TestDocsMessages(t *testing.T) {
 	}
 }
 
-// TestDocsPicture compares the picture of the README with what weir graph draws.
+// TestDocsPicture compares the picture of the cookbook with what weir graph draws.
 func TestDocsPicture(t *testing.T) {
 	f, err := spec.Load(filepath.Join(root, "examples", "stores", "weir.yaml"), nil)
 	if err != nil {

@@ -1,0 +1,163 @@
+package cli
+
+import (
+	"crypto/rand"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+
+	"weir/internal/tier"
+	"weir/node/servertest"
+)
+
+// A snippet is an sh block of a page. If the next block has the language "output", that is what the snippet must print to stdout.
+type snippet struct {
+	script string
+	output string // empty if the page shows none
+}
+
+func snippetsOf(text string) (snippets []snippet) {
+	previous := ""
+	for _, m := range fence.FindAllStringSubmatch(text, -1) {
+		if m[1] == "sh" {
+			snippets = append(snippets, snippet{script: m[2]})
+		} else if m[1] == "output" && previous == "sh" {
+			snippets[len(snippets)-1].output = m[2]
+		}
+		previous = m[1]
+	}
+	return snippets
+}
+
+// TestDocsShell runs the sh blocks of each page in a copy of the examples, and compares their output with the page's.
+// The README, the tutorial and each recipe of the cookbook are pasted into one bash each. Elsewhere each block has an sh of its own.
+func TestDocsShell(t *testing.T) {
+	tier.In(t, tier.E2E)
+	sideBySide(t)
+	for name, page := range pages(t) {
+		switch filepath.Base(name) {
+		case "README.md", "tutorial.md":
+			t.Run(name, func(t *testing.T) { pasteTogether(t, snippetsOf(page)) })
+		case "cookbook.md":
+			for _, recipe := range strings.Split(page, "\n## ") {
+				if title, _, _ := strings.Cut(recipe, "\n"); len(snippetsOf(recipe)) > 0 {
+					t.Run(name+"/"+title, func(t *testing.T) { pasteTogether(t, snippetsOf(recipe)) })
+				}
+			}
+		default:
+			if len(snippetsOf(page)) > 0 {
+				t.Run(name, func(t *testing.T) { pasteApart(t, snippetsOf(page)) })
+			}
+		}
+	}
+}
+
+// pasteApart runs each snippet in a new shell, all in one directory.
+func pasteApart(t *testing.T, snippets []snippet) {
+	r := newReader(t, snippets)
+	for _, s := range snippets {
+		r.paste(t, "sh", "kill ${!-}", []snippet{s})
+	}
+}
+
+// docPorts are the ports that the snippets of pasteTogether may use.
+var docPorts = regexp.MustCompile(`\b74[1-9][0-9]\b`)
+
+// pasteTogether runs all snippets in one shell, with free ports in place of theirs. They must end all processes that they start.
+func pasteTogether(t *testing.T, snippets []snippet) {
+	tier.Need(t, "bash")
+	r := newReader(t, snippets)
+	ports := make(map[string]string)
+	for i := range snippets {
+		snippets[i].script = docPorts.ReplaceAllStringFunc(snippets[i].script, func(port string) string {
+			if ports[port] == "" {
+				_, ports[port], _ = strings.Cut(servertest.FreeAddr(), ":")
+			}
+			return ports[port]
+		})
+	}
+	m := rand.Text()
+	awaitAtEnd(t, m)
+	r.env = append(r.env, markEnv+"="+m, "TMPDIR="+t.TempDir())
+	r.paste(t, "bash", `[ $? = 0 ] || kill -9 $(jobs -pr)`, snippets)
+}
+
+// A reader has what the pages assume: a directory with the examples, the tools, and a Postgres at $DATABASE_URL.
+type reader struct {
+	dir string
+	env []string
+}
+
+func newReader(t *testing.T, snippets []snippet) reader {
+	var all string
+	for _, s := range snippets {
+		all += s.script
+	}
+	needTools(t, all)
+	sideBySide(t)
+	r := reader{dir: t.TempDir(), env: append(os.Environ(), "XDG_RUNTIME_DIR="+shortDir(t))}
+	if err := os.CopyFS(filepath.Join(r.dir, "examples"), os.DirFS(filepath.Join(root, "examples"))); err != nil {
+		t.Fatal(err)
+	}
+	if strings.Contains(all, "$DATABASE_URL") {
+		tier.Need(t, "psql")
+		r.env = append(r.env, "DATABASE_URL="+servertest.Postgres(t).URL())
+	}
+	return r
+}
+
+// paste runs snippets in one shell. atExit ends the processes that a failed snippet leaves behind, and timeout those of one that hangs.
+func (r reader) paste(t *testing.T, shell, atExit string, snippets []snippet) {
+	t.Helper()
+	outputs := t.TempDir()
+	script := fmt.Sprintf("trap '%s 2>/dev/null || true' EXIT\n", atExit)
+	for i, s := range snippets {
+		script += fmt.Sprintf("{\n%s} >'%s/%d'\n", s.script, outputs, i)
+	}
+	cmd := exec.Command("timeout", "5m", shell, "-eu", "-c", script)
+	cmd.Dir, cmd.Env = r.dir, r.env
+	stderr, failure := cmd.CombinedOutput()
+	var last, lastOutput string
+	for i, s := range snippets {
+		got, err := os.ReadFile(filepath.Join(outputs, strconv.Itoa(i)))
+		if err != nil {
+			break // the snippet before has failed
+		}
+		last, lastOutput = s.script, string(got)
+		if s.output != "" && !shows(s.output, string(got)) {
+			t.Errorf("%s\nprints\n%s\nbut the page shows\n%s", s.script, got, s.output)
+		}
+	}
+	if failure != nil {
+		t.Errorf("%v\n%s\n%s%s", failure, last, lastOutput, stderr)
+	}
+}
+
+// shows reports whether a page's output fits the real one. There, "..." stands for any text within a line, and columns may differ in width.
+func shows(page, got string) bool {
+	pattern := strings.ReplaceAll(regexp.QuoteMeta(page), `\.\.\.`, `.*`)
+	pattern = regexp.MustCompile(` +`).ReplaceAllString(pattern, ` +`)
+	return regexp.MustCompile(`^` + pattern + `$`).MatchString(got)
+}
+
+func TestDocsOutputMatching(t *testing.T) {
+	for _, c := range []struct {
+		page, got string
+		want      bool
+	}{
+		{"a  ... [1]\n", "a b c [1]\n", true},
+		{"a ...\n", "a b\nc\n", false},
+		{"a\n", "b\na\n", false},
+		{"a.c\n", "abc\n", false},
+		{"a\n", "", false},
+	} {
+		if got := shows(c.page, c.got); got != c.want {
+			t.Errorf("shows(%q, %q) = %v", c.page, c.got, got)
+		}
+	}
+}
