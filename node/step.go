@@ -20,17 +20,27 @@ import (
 // The node's memory limits how many blocks are in flight.
 const stepRecords = 512
 
-// assembleStep gives a role the handler of a built-in step. An aggregate also gets the role that adds up its partial sums.
+// assembleStep gives a role the handler of a built-in step or of Go code. An aggregate also gets the role that adds up its partial sums.
 func assembleStep(f *spec.File, name string, made *Role, opt AssembleOptions) (err error) {
 	r := f.Roles[name]
 	cfg := step.Config{
 		Role: name, JQ: r.Step.JQ, Raw: r.Step.Raw, Parse: r.Step.Parse, Combine: r.Step.Aggregate,
 		Deadline: r.Deadline, RecordMax: f.Pipeline.RecordMax, OneToOne: r.Records == "line", Unnumbered: !f.Numbers(name),
+		Attempts: r.Attempts, Backoff: made.Backoff, Log: opt.Log,
+	}
+	if r.Step.Go != "" {
+		code, err := cmp.Or[funcFinder](opt.Funcs, Funcs(nil)).find(f, name)
+		lines, overLines := code.(Lines)
+		if !overLines {
+			made.Handler, made.HandlerLoops, made.Deadline = code, r.Procs, r.Deadline
+			return err
+		}
+		cfg.Func = lines
 	}
 	for _, route := range r.Step.Routes {
 		cfg.Routes = append(cfg.Routes, step.Route{Port: route.Port, Filter: route.Filter})
 	}
-	made.HandlerLoops = runtime.GOMAXPROCS(0)
+	made.HandlerLoops = cmp.Or(r.Procs, runtime.GOMAXPROCS(0))
 	made.Capacity = cmp.Or(r.Capacity, min(stepRecords*made.HandlerLoops, capacityMax))
 	if made.Handler, err = step.New(cfg); err != nil || f.Total(name) == "" {
 		return err

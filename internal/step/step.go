@@ -1,4 +1,5 @@
-// Package step has the handlers of the built-in steps: jq, route, parse, and the half of aggregate that combines lines.
+// Package step has the handlers of the built-in steps: jq, route, parse, and the half of aggregate that combines lines. A Go function
+// over lines is one more kind of step (function.go).
 //
 // A step works line by line within a record. A line that fails becomes a dead letter by itself, and the other lines go on. The outputs
 // follow from the record alone, so they have the same IDs at every attempt.
@@ -13,6 +14,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -34,7 +36,7 @@ const (
 // Route names the port for the lines of which a filter is true.
 type Route struct{ Port, Filter string }
 
-// Config says what a step does. Exactly one of JQ, Routes, Parse and Combine is set.
+// Config says what a step does. Exactly one of JQ, Routes, Parse, Combine and Func is set.
 type Config struct {
 	Role    string
 	JQ      string
@@ -42,8 +44,13 @@ type Config struct {
 	Routes  []Route // the first whose filter is true takes the line
 	Parse   *parse.Spec
 	Combine *aggregate.Spec
+	Func    Func
 
-	Deadline  time.Duration // for one line; 0 = DeadlineDefault. The role needs no Deadline of its own
+	Attempts int            // of Func, for a line that it wants to retry; 0 = stream.AttemptsDefault
+	Backoff  stream.Backoff // between these
+	Log      *slog.Logger   // gets the panics of Func; nil = discard
+
+	Deadline  time.Duration // for one line; 0 = DeadlineDefault, or none for Func. The role needs no Deadline of its own
 	RecordMax int           // bytes of an output; 0 = stream.RecordBytesMax
 
 	// OneToOne makes a record of each output line, for roles downstream that take a record for one document: HTTP roles and sinks, roles
@@ -61,7 +68,10 @@ type step struct {
 
 // New compiles a step. Its handler only computes, so the role needs one handler loop for each core.
 func New(cfg Config) (stream.Handler, error) {
-	cfg.Deadline = cmp.Or(cfg.Deadline, DeadlineDefault)
+	if cfg.Func == nil {
+		cfg.Deadline = cmp.Or(cfg.Deadline, DeadlineDefault)
+	}
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	cfg.RecordMax = cmp.Or(cfg.RecordMax, stream.RecordBytesMax)
 	newKind, err := compile(cfg)
 	if err != nil {
@@ -84,7 +94,7 @@ type combining struct {
 // compile returns what makes the kind of a step for each worker.
 func compile(cfg Config) (func() kind, error) {
 	kinds := 0
-	for _, set := range []bool{cfg.JQ != "", len(cfg.Routes) > 0, cfg.Parse != nil, cfg.Combine != nil} {
+	for _, set := range []bool{cfg.JQ != "", len(cfg.Routes) > 0, cfg.Parse != nil, cfg.Combine != nil, cfg.Func != nil} {
 		if set {
 			kinds++
 		}
@@ -93,6 +103,8 @@ func compile(cfg Config) (func() kind, error) {
 	switch {
 	case kinds != 1:
 		return nil, errors.New("a step needs exactly one of jq, route, parse and aggregate")
+	case cfg.Func != nil:
+		return func() kind { return newFunction(&cfg) }, nil
 	case cfg.JQ != "":
 		p, err := jq.Compile(cfg.JQ)
 		return func() kind { return filter{p.Machine(outputsMax), cfg.Raw} }, about("jq", err)

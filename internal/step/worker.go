@@ -59,8 +59,10 @@ func newWorker(cfg *Config, k kind) *worker {
 // handle works on a batch until ctx is done.
 func (w *worker) handle(ctx context.Context, b *stream.Batch) {
 	w.batch = b
-	w.watchdog.start(ctx)
-	defer w.watchdog.stop()
+	if w.cfg.Func == nil {
+		w.watchdog.start(ctx)
+		defer w.watchdog.stop()
+	}
 	for i := 0; i < len(b.Records) && ctx.Err() == nil; i++ {
 		if err := w.work(ctx, i); err != nil {
 			b.Nack(i, err)
@@ -95,7 +97,7 @@ func (w *worker) lines(ctx context.Context) error {
 	if docs := w.documents(); docs != nil {
 		return w.eachDocument(ctx, docs)
 	}
-	for w.index, w.offset = 0, 0; w.offset < len(body); w.index++ {
+	for w.index, w.offset = 0, 0; w.offset <= len(body); w.index++ {
 		line := body[w.offset:]
 		if end := bytes.IndexByte(line, '\n'); end >= 0 && !w.file {
 			line = line[:end]
@@ -112,7 +114,7 @@ func (w *worker) lines(ctx context.Context) error {
 // documents returns the documents of a record that begins with one of several lines, as a request or the output of a program may.
 // nil: the record is read line by line.
 func (w *worker) documents() [][]byte {
-	if w.cfg.Parse != nil || w.file {
+	if w.cfg.Parse != nil || w.file || w.cfg.Func != nil && w.place.first > 0 {
 		return nil
 	}
 	first, _, more := bytes.Cut(jsonl.Trim(w.record.Body), newline)
@@ -153,14 +155,10 @@ func (w *worker) line(ctx context.Context, line []byte) error {
 		return nil
 	}
 	w.exact = w.exact && len(text) == len(line)
-	err := w.kind.take(w.watchdog.next(), w, text)
-	if err != nil && w.watchdog.fired() && ctx.Err() == nil {
-		err = w.watchdog.again(func(ctx context.Context) error { return w.kind.take(ctx, w, text) })
-	}
-	switch {
+	switch err := w.take(ctx, text); {
 	case err != nil && ctx.Err() != nil:
 		return context.Cause(ctx)
-	case err != nil && w.cfg.Parse == nil:
+	case err != nil && w.cfg.Parse == nil && w.cfg.Func == nil:
 		return w.fail(ctx, line, fmt.Errorf("%w%s", err, jsonl.Hint(text)))
 	case err != nil:
 		return w.fail(ctx, line, err)
@@ -170,9 +168,21 @@ func (w *worker) line(ctx context.Context, line []byte) error {
 	return nil
 }
 
-// blank reports whether a line is only white space. Tabs between empty fields are not.
+// take has the kind work on a line. All kinds but a function do so under the watchdog.
+func (w *worker) take(ctx context.Context, line []byte) error {
+	if w.cfg.Func != nil {
+		return w.kind.take(ctx, w, line)
+	}
+	err := w.kind.take(w.watchdog.next(), w, line)
+	if err != nil && w.watchdog.fired() && ctx.Err() == nil {
+		err = w.watchdog.again(func(ctx context.Context) error { return w.kind.take(ctx, w, line) })
+	}
+	return err
+}
+
+// blank reports whether a line is only white space, and is to be skipped. Tabs between empty fields are not, and a function gets all lines.
 func (w *worker) blank(line []byte) bool {
-	if !jsonl.Blank(line) {
+	if w.cfg.Func != nil || !jsonl.Blank(line) {
 		return false
 	}
 	p := w.cfg.Parse

@@ -49,6 +49,8 @@ func (s *Step) misfit(role string, edges []topology.Edge) string {
 	for _, e := range edges {
 		switch used[e.Port] = true; {
 		case e.Port == "" || e.Port == topology.PortDead || slices.Contains(ports, e.Port):
+		case s.Go != "": // a handler may emit at any port, and need not use the plain one
+			used[""] = true
 		case len(ports) == 0:
 			return fmt.Sprintf("has no port %s: it has dead", e.Port)
 		default:

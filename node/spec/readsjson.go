@@ -37,7 +37,7 @@ func (f *File) SkipsBlanks(role string) bool {
 }
 
 func (r Role) readsJSON() bool {
-	return r.Document != nil || r.Step != nil && r.Step.Parse == nil || r.mergesJSON()
+	return r.Document != nil || r.Step != nil && r.Step.Parse == nil && r.Step.Go == "" || r.mergesJSON()
 }
 
 func (r Role) mergesJSON() bool {

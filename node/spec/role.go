@@ -142,13 +142,14 @@ const builtIn = "a built-in step"
 
 // goesWith lists the keys that only some doers can have.
 var goesWith = []struct{ keys, doers []string }{
-	{[]string{"procs", "ok", "mode"}, []string{"exec", "sh"}},
+	{[]string{"procs"}, []string{"exec", "sh", "go"}},
+	{[]string{"ok", "mode"}, []string{"exec", "sh"}},
 	{[]string{"every"}, []string{"exec", "sh", "aggregate"}},
 	{[]string{"order"}, []string{"exec", "sh", "http", "sink", builtIn}},
 	{[]string{"deadline"}, []string{"exec", "sh", "sink", builtIn}},
 	{[]string{"rate"}, []string{"exec", "sh", "http", builtIn}},
 	{[]string{"output", "under", "requires"}, []string{"exec", "sh", "http"}},
-	{[]string{"attempts", "backoff"}, []string{"exec", "sh", "http", "sink"}},
+	{[]string{"attempts", "backoff"}, []string{"exec", "sh", "http", "go", "sink"}},
 	{[]string{"origin", "shared", "takeover"}, []string{"tap"}},
 	{[]string{"send"}, []string{"exec", "sh", "http", "tap", "merge", builtIn}},
 	{[]string{"raw"}, []string{"jq"}},

@@ -71,6 +71,7 @@ func roleSchema() schema {
 		"sh":   textValue.says("A command for sh -c."),
 		"env":  mapOf(textValue).says("Environment variables for the role's program. A value may use ${NAME}."),
 		"http": endpointSchema().says("An endpoint that gets each record. Its answer goes on."),
+		"go":   textValue.says("The name of a Go function. Only a program that has it can serve the role."),
 
 		"jq":    textValue.says("A jq filter for each line. Put it in single quotes."),
 		"raw":   boolValue.says("Whether jq writes strings without quotes, as jq -r does."),

@@ -12,13 +12,14 @@ import (
 	"weir/topology"
 )
 
-// Step is a built-in step: exactly one of JQ, Routes, Parse and Aggregate is set.
+// Step is a built-in step: exactly one of JQ, Routes, Parse, Aggregate and Go is set.
 type Step struct {
 	JQ        string      `json:",omitempty"` // a filter, whose outputs go on
 	Raw       bool        `json:",omitempty"` // of JQ: strings go on as text, as with jq -r
 	Routes    []Route     `json:",omitempty"` // the first that matches a line names its port
 	Parse     *LineFormat `json:",omitempty"`
 	Aggregate *Aggregate  `json:",omitempty"`
+	Go        string      `json:",omitempty"` // the name of Go code that the node's program has: see node.Funcs
 }
 
 // Route is a port, and the filter of the lines that leave by it.
@@ -27,8 +28,16 @@ type Route struct{ Port, Filter string }
 // LineFormat says how a line of text becomes a JSON object.
 type LineFormat = parse.Spec
 
-// stepKinds are the keys that make a role a built-in step.
-var stepKinds = []string{"parse", "jq", "route", "aggregate"}
+// builtInKinds are the keys that make a role a built-in step. A role with one of stepKinds has a Step.
+var (
+	builtInKinds = []string{"parse", "jq", "route", "aggregate"}
+	stepKinds    = slices.Concat(builtInKinds, []string{"go"})
+)
+
+// GoRoles returns the names of the roles with the key go.
+func (f *File) GoRoles() []string {
+	return slices.DeleteFunc(f.Pipeline.Graph.Roles(), func(name string) bool { s := f.Roles[name].Step; return s == nil || s.Go == "" })
+}
 
 // stepKeys are the keys of built-in steps.
 func (d *decoder) stepKeys(r *Role, note func(string, func(yamlNode) error) func(key, v yamlNode) error) keys {
@@ -41,6 +50,7 @@ func (d *decoder) stepKeys(r *Role, note func(string, func(yamlNode) error) func
 		"route":     kind("route", func(v yamlNode) (err error) { s.Routes, err = d.routes(v); return err }),
 		"parse":     kind("parse", func(v yamlNode) (err error) { s.Parse, err = d.lineFormat(v); return err }),
 		"aggregate": kind("aggregate", func(v yamlNode) (err error) { s.Aggregate, err = d.aggregate(v); return err }),
+		"go":        kind("go", func(v yamlNode) (err error) { s.Go, err = d.text(v, "go"); return err }),
 		"raw": note("raw", func(v yamlNode) error {
 			word, err := d.word(v, "raw", []string{"true", "false"})
 			s.Raw = word == "true"
@@ -54,8 +64,8 @@ var notOfSteps = []struct {
 	keys, kinds []string
 	why         string
 }{
-	{[]string{"attempts", "backoff"}, stepKinds, "a line that a built-in step fails on is a dead letter at once"},
-	{[]string{"procs", "mode", "ok"}, stepKinds, "a built-in step runs no program, and uses every core"},
+	{[]string{"attempts", "backoff"}, builtInKinds, "a line that a built-in step fails on is a dead letter at once"},
+	{[]string{"procs", "mode", "ok"}, builtInKinds, "a built-in step runs no program, and uses every core"},
 	{[]string{"output", "under"}, []string{"jq"}, "a filter adds fields by itself, as in '. + {n: (.items | length)}'"},
 	{[]string{"order"}, []string{"aggregate"}, "the result of an aggregate does not depend on the order of its lines"},
 }
