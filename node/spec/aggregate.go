@@ -28,7 +28,7 @@ const totalSuffix = "-total"
 func (d *decoder) aggregate(n yamlNode) (*Aggregate, error) {
 	var a Aggregate
 	written := make(map[string]expression) // by name
-	fields := func(key, example string, to *[]AggregateField) func(_, v yamlNode) error {
+	fields := func(key, example string, to *[]AggregateField) reader {
 		return func(_, v yamlNode) error {
 			if !isMapping(v) {
 				return d.fail(v, "%s must give each field a name, as in %s, not %s", key, example, shape(v))

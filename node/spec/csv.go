@@ -92,9 +92,6 @@ func (d *decoder) dialect(n yamlNode) (*Dialect, error) {
 		return nil, d.yes(n, "csv")
 	}
 	var c Dialect
-	word := func(to *string, key string, words ...string) func(_, v yamlNode) error {
-		return func(_, v yamlNode) (err error) { *to, err = d.word(v, key, words); return err }
-	}
 	err := d.mapping(n, "csv", keys{
 		"sep": func(_, v yamlNode) error {
 			if c.Sep, _ = scalar(v); c.Sep == "tab" || c.Sep == `\t` {
@@ -117,11 +114,11 @@ func (d *decoder) dialect(n yamlNode) (*Dialect, error) {
 			}
 			return err
 		},
-		"names":   func(_, v yamlNode) (err error) { c.Names, err = d.names(v, "names"); return err },
-		"numbers": func(_, v yamlNode) (err error) { c.Numbers, err = d.names(v, "numbers"); return err },
-		"decimal": word(&c.Decimal, "decimal", ",", "."),
-		"quotes":  word(&c.Quotes, "quotes", "backslash", "none"),
-		"ragged":  word(&c.Ragged, "ragged", "fill", "skip"),
+		"names":   withKey(&c.Names, d.names),
+		"numbers": withKey(&c.Numbers, d.names),
+		"decimal": oneOf(d, &c.Decimal, ",", "."),
+		"quotes":  oneOf(d, &c.Quotes, "backslash", "none"),
+		"ragged":  oneOf(d, &c.Ragged, "fill", "skip"),
 	})
 	if err == nil && c.Decimal != "" && c.Numbers == nil {
 		err = d.fail(n, "csv has decimal, which goes with numbers: name the columns, as in numbers: [price]")

@@ -131,10 +131,7 @@ func (d *decoder) file(doc yamlNode) (*File, error) {
 	var edges yamlNode
 	settings := make(map[string]map[string]string) // by role
 	err := d.mapping(doc, "the file", keys{
-		"pipeline": func(_, v yamlNode) (err error) {
-			p.Name, err = d.pipeline(v)
-			return err
-		},
+		"pipeline": into(&p.Name, d.pipeline),
 		"graph": func(_, v yamlNode) (err error) {
 			d.graphAt = v
 			p.Graph, err = d.graph(v)
@@ -155,10 +152,7 @@ func (d *decoder) file(doc yamlNode) (*File, error) {
 			edges = v
 			return nil
 		},
-		"record-max": func(_, v yamlNode) (err error) {
-			p.RecordMax, err = d.size(v, "record-max", topology.RecordBytesCeiling)
-			return err
-		},
+		"record-max": upTo(&p.RecordMax, d.size, topology.RecordBytesCeiling),
 	})
 	switch {
 	case err != nil:

@@ -12,18 +12,18 @@ type Document struct {
 }
 
 // documentKeys are the keys of a role that gets documents.
-func (d *decoder) documentKeys(r *Role, note func(string, func(yamlNode) error) func(key, v yamlNode) error) keys {
+func (d *decoder) documentKeys(r *Role) keys {
 	var doc Document
 	return keys{
-		"output": note("output", func(v yamlNode) error {
+		"output": func(_, v yamlNode) error {
 			word, err := d.word(v, "output", []string{"replace", "merge"})
 			if doc.Merge = word == "merge"; doc.Merge {
 				r.Document = &doc
 			}
 			return err
-		}),
-		"under": note("under", func(v yamlNode) (err error) { doc.Under, err = d.text(v, "under"); return err }),
-		"requires": note("requires", func(v yamlNode) error {
+		},
+		"under": withKey(&doc.Under, d.text),
+		"requires": func(_, v yamlNode) error {
 			r.Document = &doc
 			names, err := d.values(v, "requires", "[url]")
 			for _, n := range names {
@@ -34,7 +34,7 @@ func (d *decoder) documentKeys(r *Role, note func(string, func(yamlNode) error) 
 				doc.Requires = append(doc.Requires, name)
 			}
 			return err
-		}),
+		},
 	}
 }
 

@@ -58,20 +58,13 @@ func (d *decoder) edge(name string, at, n yamlNode) (key topology.Key, lossy top
 	var by string
 	var keyAt yamlNode
 	err = d.mapping(n, "the edge "+name, keys{
-		"by": func(_, v yamlNode) error {
-			by, err = d.word(v, "by", []string{"any", "record", "key"})
-			return err
-		},
+		"by": oneOf(d, &by, "any", "record", "key"),
 		"key": func(at, v yamlNode) error {
 			keyAt = at
 			key, err = d.key(v)
 			return err
 		},
-		"lossy": func(_, v yamlNode) error {
-			word, err := d.word(v, "lossy", []string{string(topology.LossyNewest), string(topology.LossyOldest)})
-			lossy = topology.Lossy(word)
-			return err
-		},
+		"lossy": oneOf(d, &lossy, string(topology.LossyNewest), string(topology.LossyOldest)),
 	}, "compress")
 	switch {
 	case err != nil:
@@ -101,10 +94,7 @@ func (d *decoder) key(n yamlNode) (topology.Key, error) {
 	}
 	key := topology.Key{Kind: topology.KeyField}
 	err := d.mapping(n, "key", keys{
-		"field": func(_, v yamlNode) (err error) {
-			key.Field, err = d.number(v, "field", 1, topology.FieldMax)
-			return err
-		},
+		"field": d.count(&key.Field, topology.FieldMax),
 		"sep": func(_, v yamlNode) error {
 			text, ok := scalar(v)
 			if !ok || text == "" || strings.Contains(text, "\n") {

@@ -50,10 +50,7 @@ func (d *decoder) sink(n yamlNode) (*Sink, error) {
 			s.File, err = d.filePath(v, "sink: stdout")
 			return err
 		},
-		"directory": func(_, v yamlNode) (err error) {
-			s.Directory, err = d.path(v, "directory")
-			return err
-		},
+		"directory": withKey(&s.Directory, d.path),
 		"name": func(at, v yamlNode) (err error) {
 			nameAt = at
 			if s.Name, err = d.expanded(v, "name"); err == nil && !d.open(s.Name) {
@@ -68,24 +65,15 @@ func (d *decoder) sink(n yamlNode) (*Sink, error) {
 			s.Append, appendAt = word == "true", at
 			return err
 		},
-		"stdout": func(_, v yamlNode) error {
-			s.Stdout = true
-			return d.yes(v, "stdout")
-		},
-		"discard": func(_, v yamlNode) error {
-			s.Discard = true
-			return d.yes(v, "discard")
-		},
-		"result": func(_, v yamlNode) error {
-			s.Result = true
-			return d.yes(v, "result")
-		},
-		"postgres": func(_, v yamlNode) (err error) { s.Postgres, err = d.postgres(v); return err },
-		"sqlite":   func(_, v yamlNode) (err error) { s.SQLite, err = d.sqlite(v); return err },
-		"redis":    func(_, v yamlNode) (err error) { s.Redis, err = d.redisStream(v); return err },
-		"http":     func(_, v yamlNode) (err error) { s.HTTP, err = d.endpoint(v); return err },
-		"exec":     func(_, v yamlNode) (err error) { s.Exec, err = d.argv(v); return err },
-		"sh":       func(_, v yamlNode) (err error) { s.Sh, err = d.text(v, "sh"); return err },
+		"stdout":   d.flag(&s.Stdout),
+		"discard":  d.flag(&s.Discard),
+		"result":   d.flag(&s.Result),
+		"postgres": into(&s.Postgres, d.postgres),
+		"sqlite":   into(&s.SQLite, d.sqlite),
+		"redis":    into(&s.Redis, d.redisStream),
+		"http":     into(&s.HTTP, d.endpoint),
+		"exec":     into(&s.Exec, d.argv),
+		"sh":       withKey(&s.Sh, d.text),
 	}, "sink-grace")
 	switch {
 	case err != nil:

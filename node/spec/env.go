@@ -43,7 +43,7 @@ func (d *decoder) env(n yamlNode) (map[string]Secret, error) {
 
 // fitsEnv checks that a role with env runs a program.
 func (d *decoder) fitsEnv(what string, r Role, seen map[string]yamlNode) error {
-	runs := r.program() || r.Tap != nil && (len(r.Tap.Exec) > 0 || r.Tap.Sh != "") || r.Sink != nil && (len(r.Sink.Exec) > 0 || r.Sink.Sh != "")
+	runs := r.program() || r.Tap != nil && r.Tap.program() || r.Sink != nil && (len(r.Sink.Exec) > 0 || r.Sink.Sh != "")
 	if n := seen["env"]; n != nil && !runs {
 		return d.fail(n, "%s has env, which goes with exec or sh, also in a tap or a sink: it runs no program", what)
 	}

@@ -25,36 +25,25 @@ type Merge struct {
 const mergeParts = "parts"
 
 // gatherKeys are the keys of a role that merges or keeps an order.
-func (d *decoder) gatherKeys(r *Role, note func(string, func(yamlNode) error) func(key, v yamlNode) error) keys {
+func (d *decoder) gatherKeys(r *Role) keys {
 	m := &Merge{Sep: "\n"}
-	either := func(key, usual, other string, to *bool) func(key, v yamlNode) error {
-		return note(key, func(v yamlNode) error {
-			word, err := d.word(v, key, []string{usual, other})
-			*to = word == other
-			return err
-		})
-	}
 	return keys{
-		"order": note("order", func(v yamlNode) error {
-			r.Order = true
-			_, err := d.word(v, "order", []string{"source"})
-			return err
-		}),
-		"merge": note("merge", func(v yamlNode) (err error) {
+		"order": d.either(&r.Order, "source", "source"),
+		"merge": func(_, v yamlNode) (err error) {
 			r.Merge = m
 			m.As, err = d.word(v, "merge", []string{"object", "array", "text", mergeParts})
 			return err
-		}),
-		"conflict": either("conflict", "last", "fail", &m.Conflict),
-		"wait":     either("wait", "all", "any", &m.Any),
-		"sep": note("sep", func(v yamlNode) error {
+		},
+		"conflict": d.either(&m.Conflict, "fail", "last", "fail"),
+		"wait":     d.either(&m.Any, "any", "all", "any"),
+		"sep": func(_, v yamlNode) error {
 			text, ok := scalar(v)
 			if m.Sep = text; !ok {
 				return d.fail(v, "sep must be text, not %s", shape(v))
 			}
 			return nil
-		}),
-		"timeout": note("timeout", func(v yamlNode) (err error) { m.Timeout, err = d.duration(v, "timeout", waitMax); return err }),
+		},
+		"timeout": upTo(&m.Timeout, d.duration, waitMax),
 	}
 }
 

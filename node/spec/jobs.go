@@ -17,10 +17,10 @@ const (
 func (d *decoder) jobs(n yamlNode) (*JobsTap, error) {
 	j := JobsTap{Max: jobsMax, History: jobsHistory}
 	err := d.mapping(n, "jobs", keys{
-		"max":     func(_, v yamlNode) (err error) { j.Max, err = d.number(v, "max", 1, jobsMax); return err },
-		"history": func(_, v yamlNode) (err error) { j.History, err = d.number(v, "history", 1, jobsHistory); return err },
-		"timeout": func(_, v yamlNode) (err error) { j.Timeout, err = d.duration(v, "timeout", takeoverMax); return err },
-		"partial": func(_, v yamlNode) error { j.Partial = true; return d.yes(v, "partial") },
+		"max":     d.count(&j.Max, jobsMax),
+		"history": d.count(&j.History, jobsHistory),
+		"timeout": upTo(&j.Timeout, d.duration, takeoverMax),
+		"partial": d.flag(&j.Partial),
 		"bytes": func(_, v yamlNode) (err error) {
 			if j.Bytes, err = d.size(v, "bytes", jobsBytesMax); err == nil && j.Bytes < jobsBytesMin {
 				err = d.fail(v, "bytes must be at least %dKiB, so that the largest job fits", jobsBytesMin>>10)

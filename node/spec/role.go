@@ -43,56 +43,40 @@ func (d *decoder) role(name string, at, n yamlNode) (Role, error) {
 		return r, d.fail(at, "%v", err)
 	}
 	what := "role " + name
-	seen := make(map[string]yamlNode)
-	note := func(key string, read func(v yamlNode) error) func(key, v yamlNode) error {
-		return func(at, v yamlNode) error {
-			seen[key] = at
-			return read(v)
-		}
-	}
-	number := func(key string, to *int, most int) func(key, v yamlNode) error {
-		return note(key, func(v yamlNode) (err error) {
-			*to, err = d.number(v, key, 1, most)
-			return err
-		})
-	}
-	known := d.gatherKeys(&r, note)
-	maps.Copy(known, d.documentKeys(&r, note))
-	maps.Copy(known, d.stepKeys(&r, note))
+	known := d.gatherKeys(&r)
+	maps.Copy(known, d.documentKeys(&r))
+	maps.Copy(known, d.stepKeys(&r))
 	maps.Copy(known, keys{
-		"exec":     note("exec", func(v yamlNode) (err error) { r.Exec, err = d.argv(v); return err }),
-		"sh":       note("sh", func(v yamlNode) (err error) { r.Sh, err = d.text(v, "sh"); return err }),
-		"env":      note("env", func(v yamlNode) (err error) { r.Env, err = d.env(v); return err }),
-		"http":     note("http", func(v yamlNode) (err error) { r.HTTP, err = d.endpoint(v); return err }),
-		"tap":      note("tap", func(v yamlNode) (err error) { r.Tap, err = d.tap(v); return err }),
-		"sink":     note("sink", func(v yamlNode) (err error) { r.Sink, err = d.sink(v); return err }),
-		"nodes":    number("nodes", &r.Nodes, nodesMax),
-		"capacity": number("capacity", &r.Capacity, capacityMax),
-		"procs":    number("procs", &r.Procs, procsMax),
-		"attempts": number("attempts", &r.Attempts, attemptsMax),
-		"backoff":  note("backoff", func(v yamlNode) (err error) { r.Backoff, err = d.backoff(v); return err }),
-		"rate":     note("rate", func(v yamlNode) (err error) { r.Rate, err = d.rate(v); return err }),
-		"ok":       note("ok", func(v yamlNode) (err error) { r.OK, err = d.codes(v); return err }),
-		"mode":     note("mode", func(v yamlNode) (err error) { r.Mode, err = d.mode(v); return err }),
-		"every":    note("every", func(v yamlNode) (err error) { r.Every, err = d.duration(v, "every", everyMax); return err }),
-		"zone":     note("zone", func(v yamlNode) (err error) { r.Zone, err = d.zone(v); return err }),
-		"deadline": note("deadline", func(v yamlNode) (err error) { r.Deadline, err = d.duration(v, "deadline", deadlineMax); return err }),
-		"needs":    note("needs", func(v yamlNode) (err error) { r.Needs, err = d.tags(v); return err }),
-		"records": note("records", func(v yamlNode) (err error) {
-			r.Records, err = d.word(v, "records", []string{"line", "block", "file"})
-			return err
-		}),
-		"origin":   note("origin", func(v yamlNode) error { r.Origin = true; return d.yes(v, "origin") }),
-		"shared":   note("shared", func(v yamlNode) error { r.Shared = true; return d.yes(v, "shared") }),
-		"takeover": note("takeover", func(v yamlNode) (err error) { r.Takeover, err = d.takeover(v); return err }),
-		"send": note("send", func(v yamlNode) error {
-			s, err := d.word(v, "send", []string{string(topology.SendCopy), string(topology.SendSplit)})
-			r.Send = topology.Send(s)
-			return err
-		}),
+		"exec":     into(&r.Exec, d.argv),
+		"sh":       withKey(&r.Sh, d.text),
+		"env":      into(&r.Env, d.env),
+		"http":     into(&r.HTTP, d.endpoint),
+		"tap":      into(&r.Tap, d.tap),
+		"sink":     into(&r.Sink, d.sink),
+		"nodes":    d.count(&r.Nodes, nodesMax),
+		"capacity": d.count(&r.Capacity, capacityMax),
+		"procs":    d.count(&r.Procs, procsMax),
+		"attempts": d.count(&r.Attempts, attemptsMax),
+		"backoff":  into(&r.Backoff, d.backoff),
+		"rate":     into(&r.Rate, d.rate),
+		"ok":       into(&r.OK, d.codes),
+		"mode":     oneOf(d, &r.Mode, string(topology.KindEach), string(topology.KindLine), string(topology.KindFrame), string(topology.KindWhole)),
+		"every":    upTo(&r.Every, d.duration, everyMax),
+		"zone":     into(&r.Zone, d.zone),
+		"deadline": upTo(&r.Deadline, d.duration, deadlineMax),
+		"needs":    into(&r.Needs, d.tags),
+		"records":  oneOf(d, &r.Records, "line", "block", "file"),
+		"origin":   d.flag(&r.Origin),
+		"shared":   d.flag(&r.Shared),
+		"takeover": into(&r.Takeover, d.takeover),
+		"send":     oneOf(d, &r.Send, string(topology.SendCopy), string(topology.SendSplit)),
 	})
 	if err := d.mapping(n, what, known, laterRoleKeys...); err != nil {
 		return r, err
+	}
+	seen := make(map[string]yamlNode)
+	for key := range pairs(n) {
+		seen[key.Value] = key
 	}
 	return r, cmp.Or(d.fits(what, at, seen), d.fitsGather(what, r, seen), d.fitsDocument(what, r, seen), d.fitsEnv(what, r, seen), d.fitsKind(what, r, seen))
 }
@@ -112,12 +96,6 @@ func (d *decoder) fitsKind(what string, r Role, seen map[string]yamlNode) error 
 		return d.fail(n, "%s has deadline, which goes with exec or sh: its sink runs no program", what)
 	}
 	return d.fitsMode(what, r.Mode, seen)
-}
-
-// mode reads how a program is run.
-func (d *decoder) mode(n yamlNode) (topology.Kind, error) {
-	mode, err := d.word(n, "mode", []string{string(topology.KindEach), string(topology.KindLine), string(topology.KindFrame), string(topology.KindWhole)})
-	return topology.Kind(mode), err
 }
 
 // fitsMode checks that the keys of a program go with its mode.

@@ -40,22 +40,18 @@ func (f *File) GoRoles() []string {
 }
 
 // stepKeys are the keys of built-in steps.
-func (d *decoder) stepKeys(r *Role, note func(string, func(yamlNode) error) func(key, v yamlNode) error) keys {
+func (d *decoder) stepKeys(r *Role) keys {
 	var s Step
-	kind := func(key string, read func(yamlNode) error) func(key, v yamlNode) error {
-		return note(key, func(v yamlNode) error { r.Step = &s; return read(v) })
+	kind := func(read reader) reader {
+		return func(key, v yamlNode) error { r.Step = &s; return read(key, v) }
 	}
 	return keys{
-		"jq":        kind("jq", func(v yamlNode) (err error) { s.JQ, err = d.filter(v, "jq"); return err }),
-		"route":     kind("route", func(v yamlNode) (err error) { s.Routes, err = d.routes(v); return err }),
-		"parse":     kind("parse", func(v yamlNode) (err error) { s.Parse, err = d.lineFormat(v); return err }),
-		"aggregate": kind("aggregate", func(v yamlNode) (err error) { s.Aggregate, err = d.aggregate(v); return err }),
-		"go":        kind("go", func(v yamlNode) (err error) { s.Go, err = d.text(v, "go"); return err }),
-		"raw": note("raw", func(v yamlNode) error {
-			word, err := d.word(v, "raw", []string{"true", "false"})
-			s.Raw = word == "true"
-			return err
-		}),
+		"jq":        kind(withKey(&s.JQ, d.filter)),
+		"route":     kind(into(&s.Routes, d.routes)),
+		"parse":     kind(into(&s.Parse, d.lineFormat)),
+		"aggregate": kind(into(&s.Aggregate, d.aggregate)),
+		"go":        kind(withKey(&s.Go, d.text)),
+		"raw":       d.either(&s.Raw, "true", "true", "false"),
 	}
 }
 
@@ -134,8 +130,8 @@ func (d *decoder) lineFormat(n yamlNode) (*LineFormat, error) {
 			}
 			return err
 		},
-		"fields":  func(_, v yamlNode) (err error) { f.Fields, err = d.names(v, "fields"); return err },
-		"numbers": func(_, v yamlNode) (err error) { f.Numbers, err = d.names(v, "numbers"); return err },
+		"fields":  withKey(&f.Fields, d.names),
+		"numbers": withKey(&f.Numbers, d.names),
 		"sep": func(_, v yamlNode) error {
 			if f.Sep, _ = scalar(v); f.Sep == "" {
 				return d.fail(v, "sep must be the text between two fields, as in ','")

@@ -114,15 +114,12 @@ func (d *decoder) postgres(n yamlNode) (*PostgresTable, error) {
 	var t PostgresTable
 	var upsert yamlNode
 	err := d.mapping(n, "postgres", keys{
-		"url": func(_, v yamlNode) (err error) {
-			t.URL, err = d.url(v, "postgres", "postgresql")
-			return err
-		},
+		"url": d.address(&t.URL, "postgres", "postgresql"),
 		"table": func(_, v yamlNode) (err error) {
 			t.Table, err = d.table(v, 2)
 			return err
 		},
-		"columns": func(_, v yamlNode) (err error) { t.Columns, err = d.columns(v); return err },
+		"columns": into(&t.Columns, d.columns),
 		"upsert":  func(_, v yamlNode) error { upsert = v; return nil },
 	})
 	if err == nil && upsert != nil {
@@ -138,15 +135,12 @@ func (d *decoder) sqlite(n yamlNode) (*SQLiteTable, error) {
 	var t SQLiteTable
 	var upsert yamlNode
 	err := d.mapping(n, "sqlite", keys{
-		"file": func(_, v yamlNode) (err error) {
-			t.File, err = d.path(v, "file")
-			return err
-		},
+		"file": withKey(&t.File, d.path),
 		"table": func(_, v yamlNode) (err error) {
 			t.Table, err = d.table(v, 1)
 			return err
 		},
-		"columns": func(_, v yamlNode) (err error) { t.Columns, err = d.columns(v); return err },
+		"columns": into(&t.Columns, d.columns),
 		"upsert":  func(_, v yamlNode) error { upsert = v; return nil },
 	})
 	if err == nil && upsert != nil {
@@ -161,18 +155,9 @@ func (d *decoder) sqlite(n yamlNode) (*SQLiteTable, error) {
 func (d *decoder) redisStream(n yamlNode) (*RedisStream, error) {
 	var s RedisStream
 	err := d.mapping(n, "redis", keys{
-		"url": func(_, v yamlNode) (err error) {
-			s.URL, err = d.url(v, "redis", "rediss")
-			return err
-		},
-		"stream": func(_, v yamlNode) (err error) {
-			s.Stream, err = d.streamName(v)
-			return err
-		},
-		"maxlen": func(_, v yamlNode) (err error) {
-			s.MaxLen, err = d.number(v, "maxlen", 1, math.MaxInt)
-			return err
-		},
+		"url":    d.address(&s.URL, "redis", "rediss"),
+		"stream": into(&s.Stream, d.streamName),
+		"maxlen": d.count(&s.MaxLen, math.MaxInt),
 	})
 	if err == nil && (s.URL == "" || s.Stream == "") {
 		err = d.fail(n, "redis needs url and stream, as in {url: 'redis://127.0.0.1:6379', stream: lines}")
@@ -197,21 +182,12 @@ func (d *decoder) endpoint(n yamlNode) (*Endpoint, error) {
 		return &e, err
 	}
 	err = d.mapping(n, "http", keys{
-		"url": func(_, v yamlNode) (err error) {
-			e.URL, err = d.url(v, "http", "https")
-			return err
-		},
-		"header": func(_, v yamlNode) (err error) {
-			e.Header, err = d.header(v)
-			return err
-		},
-		"timeout": func(_, v yamlNode) (err error) {
-			e.Timeout, err = d.duration(v, "timeout", timeoutMax)
-			return err
-		},
-		"method": func(_, v yamlNode) (err error) { e.Method, err = d.method(v); return err },
-		"dead":   func(_, v yamlNode) (err error) { e.Dead, err = d.statuses(v, "dead", e.Retry); return err },
-		"retry":  func(_, v yamlNode) (err error) { e.Retry, err = d.statuses(v, "retry", e.Dead); return err },
+		"url":     d.address(&e.URL, "http", "https"),
+		"header":  into(&e.Header, d.header),
+		"timeout": upTo(&e.Timeout, d.duration, timeoutMax),
+		"method":  into(&e.Method, d.method),
+		"dead":    func(_, v yamlNode) (err error) { e.Dead, err = d.statuses(v, "dead", e.Retry); return err },
+		"retry":   func(_, v yamlNode) (err error) { e.Retry, err = d.statuses(v, "retry", e.Dead); return err },
 	})
 	if err == nil && e.URL == "" {
 		err = d.fail(n, "http needs url, as in {url: 'https://example.org/in'}")

@@ -33,42 +33,27 @@ func (d *decoder) tap(n yamlNode) (*Tap, error) {
 			t.File, err = d.filePath(v, "tap: stdin")
 			return err
 		},
-		"glob": func(_, v yamlNode) (err error) {
-			t.Glob, err = d.globs(v)
-			return err
-		},
+		"glob": into(&t.Glob, d.globs),
 		"directory": func(_, v yamlNode) error {
 			dir, err := d.path(v, "directory")
 			t.Glob = []string{Literal(dir) + "/*"}
 			return err
 		},
-		"stdin": func(_, v yamlNode) error {
-			t.Stdin = true
-			return d.yes(v, "stdin")
-		},
-		"generate": func(_, v yamlNode) (err error) {
-			t.Generate, err = d.generate(v)
-			return err
-		},
-		"http": func(_, v yamlNode) (err error) {
-			t.HTTP, err = d.httpTap(v)
-			return err
-		},
-		"redis": func(_, v yamlNode) (err error) {
-			t.Redis, err = d.redisTap(v)
-			return err
-		},
-		"exec":   func(_, v yamlNode) (err error) { t.Exec, err = d.argv(v); return err },
-		"sh":     func(_, v yamlNode) (err error) { t.Sh, err = d.text(v, "sh"); return err },
-		"follow": func(at, v yamlNode) error { t.Follow, followAt = true, at; return d.yes(v, "follow") },
-		"watch":  func(at, v yamlNode) error { t.Watch, watchAt = true, at; return d.yes(v, "watch") },
+		"stdin":    d.flag(&t.Stdin),
+		"generate": into(&t.Generate, d.generate),
+		"http":     into(&t.HTTP, d.httpTap),
+		"redis":    into(&t.Redis, d.redisTap),
+		"exec":     into(&t.Exec, d.argv),
+		"sh":       withKey(&t.Sh, d.text),
+		"follow":   func(at, v yamlNode) error { t.Follow, followAt = true, at; return d.yes(v, "follow") },
+		"watch":    func(at, v yamlNode) error { t.Watch, watchAt = true, at; return d.yes(v, "watch") },
 		"csv": func(at, v yamlNode) (err error) {
 			t.CSV, csvAt = true, at
 			t.Dialect, err = d.dialect(v)
 			return err
 		},
-		"jobs": func(_, v yamlNode) (err error) { t.Jobs, err = d.jobs(v); return err },
-		"put":  func(_, v yamlNode) error { t.Put = true; return d.yes(v, "put") },
+		"jobs": into(&t.Jobs, d.jobs),
+		"put":  d.flag(&t.Put),
 	})
 	switch {
 	case err != nil:
@@ -126,9 +111,9 @@ func (t *Tap) endless() bool {
 func (d *decoder) redisTap(n yamlNode) (*RedisTap, error) {
 	var r RedisTap
 	err := d.mapping(n, "redis", keys{
-		"url":    func(_, v yamlNode) (err error) { r.URL, err = d.url(v, "redis", "rediss"); return err },
-		"stream": func(_, v yamlNode) (err error) { r.Stream, err = d.streamName(v); return err },
-		"field":  func(_, v yamlNode) (err error) { r.Field, err = d.text(v, "field"); return err },
+		"url":    d.address(&r.URL, "redis", "rediss"),
+		"stream": into(&r.Stream, d.streamName),
+		"field":  withKey(&r.Field, d.text),
 	})
 	if err == nil && (r.URL == "" || r.Stream == "") {
 		err = d.fail(n, "redis needs url and stream, as in {url: 'redis://127.0.0.1:6379', stream: lines}")
@@ -178,18 +163,9 @@ func (d *decoder) httpTap(n yamlNode) (*HTTPTap, error) {
 func (d *decoder) generate(n yamlNode) (*Generate, error) {
 	var g Generate
 	err := d.mapping(n, "generate", keys{
-		"records": func(_, v yamlNode) (err error) {
-			g.Records, err = d.number(v, "records", 1, math.MaxInt)
-			return err
-		},
-		"size": func(_, v yamlNode) (err error) {
-			g.Size, err = d.size(v, "size", topology.RecordBytesCeiling)
-			return err
-		},
-		"rate": func(_, v yamlNode) (err error) {
-			g.Rate, err = d.number(v, "rate", 1, math.MaxInt)
-			return err
-		},
+		"records": d.count(&g.Records, math.MaxInt),
+		"size":    upTo(&g.Size, d.size, topology.RecordBytesCeiling),
+		"rate":    d.count(&g.Rate, math.MaxInt),
 	})
 	return &g, err
 }

@@ -57,9 +57,6 @@ func (d *decoder) notYet(n yamlNode, what string) error {
 
 func (d *decoder) pos(n yamlNode) Pos { return Pos{d.name, n.Line, n.Column} }
 
-// keys says what to do with the value of each key of a mapping.
-type keys map[string]func(key, value yamlNode) error
-
 // belongs says where the keys go that people write in other places.
 var belongs = map[string]string{
 	"order": "with a role, as in {sink: stdout, order: source}",
