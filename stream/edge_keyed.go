@@ -131,9 +131,7 @@ func (k *keyedEdge) route(r *wire.Record, from parent, need int, must bool) bool
 	}
 	o.cfg.Hooks.Sometimes("a record waits until its slot has moved")
 	e.note(r, from.t)
-	u := o.keepCopy(r, from)
-	u.fresh = true
-	k.hold(len(sl.queue), u)
+	k.hold(len(sl.queue), o.keepCopy(r, from))
 	return true
 }
 

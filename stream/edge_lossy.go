@@ -126,7 +126,6 @@ func (l *lossyEdge) hold(r *wire.Record, need int) {
 		return
 	}
 	u := l.e.o.keepCopy(r, parent{t: &l.t})
-	u.fresh = true
 	l.bytes += int64(cap(u.c.buf))
 	p.unassigned = append(p.unassigned, u)
 	l.full = len(p.unassigned) == lossyWaitMax

@@ -139,10 +139,10 @@ func (t *trailedEdges) addWay(way int, it *item) {
 	case !m.awaited && void != nil: // no role waits for a void here
 		t.copies = t.copies[:from]
 	case m.awaited || m.edge.Fork:
-		together := m.ackGroup()
+		together := m.ackGroup(it.at.family)
 		for i := range copies {
 			start := len(t.trails)
-			t.trails = m.appendTrail(t.trails, i)
+			t.trails = m.appendTrail(t.trails, it, i)
 			copies[i].trail, copies[i].void, copies[i].ackGroup = slices.Clip(t.trails[start:]), void, together
 		}
 	}

@@ -90,10 +90,8 @@ func (e *outEdge) sendDone(en *entry, seq uint64) {
 		void += voidAbove
 	}
 	r.Trail = trail(r.Trail).become(void)
-	from := parent{t: en.t}
 	e.note(&r, en.t)
-	u := e.o.keepCopy(&r, from)
-	u.fresh = true
+	u := e.o.keepCopy(&r, parent{t: en.t})
 	if e.keyed != nil {
 		e.keyed.hold(len(e.keyed.slots[r.Slot].queue), u)
 	} else {

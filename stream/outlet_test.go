@@ -215,3 +215,18 @@ func TestLongWayIsNoLimit(t *testing.T) {
 		r.stop()
 	})
 }
+
+// An item that escapes to the heap costs each Emit and Offer an allocation, whatever the kind of its edge.
+func TestItemsStayOnTheStack(t *testing.T) {
+	o := NewOutlet(OutletConfig{Edges: []topology.Edge{{From: "a", To: "b"}}, Budget: NewBudget(0)})
+	ctx := t.Context()
+	allocs := testing.AllocsPerRun(10, func() {
+		items := [1]item{{at: place{none: true}}}
+		if emitted, offered := o.emit(ctx, items[:]), o.offer(&items[0]); emitted != nil || offered != ErrBusy {
+			t.Errorf("without a link: emit %v, offer %v", emitted, offered)
+		}
+	})
+	if allocs > 0 {
+		t.Errorf("%v allocations", allocs)
+	}
+}

@@ -43,9 +43,9 @@ func (f *family) add(it *item) {
 	}
 }
 
-// trailMaker makes the trails of the copies that one output has on one way. Pure.
+// trailMaker makes the trails of the copies that one output has on one way. It keeps no pointer to the item, since that
+// would move every item to the heap. Pure.
 type trailMaker struct {
-	it       *item
 	edge     topology.Trail // It is the same for all edges of the way.
 	awaited  bool           // A role downstream waits for what becomes of the parent.
 	void     byte           // It is 0 if the copies are records.
@@ -55,7 +55,7 @@ type trailMaker struct {
 }
 
 func newTrailMaker(it *item, copies []edgeCopy, void bool, hooks *Hooks) trailMaker {
-	m := trailMaker{it: it, edge: copies[0].e.trail, copies: len(copies)}
+	m := trailMaker{edge: copies[0].e.trail, copies: len(copies)}
 	m.awaited = m.edge.For != "" && it.at.of != nil
 	if void {
 		if m.void = it.at.void; m.edge.Fork {
@@ -80,8 +80,8 @@ func newTrailMaker(it *item, copies []edgeCopy, void bool, hooks *Hooks) trailMa
 //	the number of the output, and its note if a role waits for the parent, and the output is no root
 //	the fork's ID, and the body's hash     if the copies are to be merged
 //	the branches' hash, the copy's number  if there are several copies
-func (m *trailMaker) appendTrail(t trail, i int) trail {
-	at, start := &m.it.at, len(t)
+func (m *trailMaker) appendTrail(t trail, it *item, i int) trail {
+	at, start := &it.at, len(t)
 	t = append(t, m.void)
 	if m.awaited {
 		t = append(t, at.of[1:]...)
@@ -94,7 +94,7 @@ func (m *trailMaker) appendTrail(t trail, i int) trail {
 		}
 	}
 	if m.edge.Fork {
-		t = t.fork(m.it.rec.Path).shape(m.body)
+		t = t.fork(it.rec.Path).shape(m.body)
 	}
 	if m.copies > 1 {
 		t = t.shape(m.branches^m.body).step(i, i == m.copies-1)
@@ -104,8 +104,8 @@ func (m *trailMaker) appendTrail(t trail, i int) trail {
 
 // ackGroup returns the group in which the copies are acked, or nil for a copy that is acked alone. All outputs of the parent on this way
 // share a group. The copies of a fork have one of their own within it.
-func (m *trailMaker) ackGroup() (group *ackGroup) {
-	if all := m.it.at.family; m.awaited && all != nil {
+func (m *trailMaker) ackGroup(all *family) (group *ackGroup) {
+	if m.awaited && all != nil {
 		if group = all.groups[m.edge.For]; group == nil {
 			group = &ackGroup{family: all}
 			all.groups[m.edge.For] = group

@@ -24,13 +24,15 @@ type unassigned struct {
 func (o *Outlet) copyOut(sl entry, seq uint64) unassigned {
 	var r wire.Record
 	sl.c.find(seq, &r)
-	return o.keepCopy(&r, sl.parent)
+	u := o.keepCopy(&r, sl.parent)
+	u.fresh = false
+	return u
 }
 
-// keepCopy makes an unassigned record with a chunk of the exact size: thousands of records may wait, and the smallest pooled
+// keepCopy makes a fresh unassigned record with a chunk of the exact size: thousands of records may wait, and the smallest pooled
 // chunk has 2 KiB.
 func (o *Outlet) keepCopy(r *wire.Record, from parent) unassigned {
-	u := unassigned{parent: from, c: newChunk(wire.BatchPrefix + wire.RecordBytes(r))}
+	u := unassigned{parent: from, fresh: true, c: newChunk(wire.BatchPrefix + wire.RecordBytes(r))}
 	u.c.append(0, r)
 	o.pin(int64(cap(u.c.buf)))
 	u.c.find(0, &u.rec)
