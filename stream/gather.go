@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"math"
 	"time"
 
 	"weir/stream/wire"
@@ -19,8 +20,6 @@ type Gather struct {
 }
 
 const (
-	// gatherShare is which part of a node's memory the records may have that came of one root or fork: a fourth.
-	gatherShare = 4
 	// groupsMin is the least number of groups at which a new group makes the gatherer forget the acked ones.
 	groupsMin = 1024
 	// mergedMax is how many groups a merge with a Timeout has at most before it forgets acked ones above the low-water mark: some 12 MiB.
@@ -28,6 +27,9 @@ const (
 	// cleanEvery is how often the acked ones are forgotten where there are fewer. They may keep the buffers of records that came twice.
 	cleanEvery = time.Second
 )
+
+// gatherBytesMax is how much the records of one root or fork may have: a fourth of the memory, and so little that no sum overflows.
+func gatherBytesMax(b *Budget) int { return int(min(b.max/4, math.MaxInt/2)) }
 
 // gatherOutput is where a gatherer puts the records that need wait for no other. gatherIntake is the one of an inlet.
 type gatherOutput interface {

@@ -11,7 +11,7 @@ import (
 	"weir/internal/wait"
 )
 
-// The handler loops of an inlet. Each takes a batch, gives it to the handler, and acks it: take → Handler.Handle → finish.
+// Each handler loop of an inlet takes a batch, gives it to the handler, and acks it: take → Handler.Handle → finish.
 
 // oversee looks at the queue once; the caller has mu. When the queue is worth another handler loop, or has waited for
 // patience because the loops take long, it wakes or starts one. Then it waits for the next occasion.
@@ -150,8 +150,8 @@ func (in *Inlet) takeQueued(b *Batch, now time.Time) {
 	}
 }
 
-// takeFrom gives records of a block to the intake, and grants their credit anew.
-// It reports false when the rest of the block belongs into another batch.
+// takeFrom gives records of a block to the intake, and grants their credit anew. It reports false when the rest of the block belongs
+// into another batch.
 func (in *Inlet) takeFrom(bl *block, b *Batch, now time.Time) bool {
 	taken := uint64(0)
 	more := true
@@ -218,4 +218,38 @@ func (in *Inlet) retire(b *Batch) {
 	in.slots.release(b)
 	in.pool.measure(time.Now())
 	in.work.Signal()
+}
+
+// passVoids hands on the voids of a batch, and acks them when they are acked there.
+func (in *Inlet) passVoids(ctx context.Context, b *Batch) {
+	if len(b.voids) == 0 {
+		return
+	}
+	in.addIdle(-1)
+	defer in.addIdle(1)
+	acks := ackBatch{slabs: &in.cfg.Budget.slabs}
+	defer acks.flush()
+	for i := range b.voids {
+		v := &b.voids[i]
+		if o := b.outlet; o.gathered() {
+			it := item{rec: v.rec, parent: parent{t: v.t}}
+			it.rec.Path = childPath(v.rec.Path, o.path, 0, true)
+			it.rec.Keyed, it.rec.Slot, it.rec.Lane, it.rec.Attempt = false, 0, 0, 1
+			it.at = place{of: v.rec.Trail, none: true, void: trail(v.rec.Trail).void(), last: true}
+			if err := o.emit(ctx, []item{it}); err != nil {
+				return // the role ends: the senders keep them
+			}
+		}
+		r, seq := v.t.link()
+		if !acks.done(v.t) {
+			r.handled(seq, seq+1)
+		}
+	}
+}
+
+// addIdle counts a handler loop that has nothing to do, or with -1 one that has.
+func (in *Inlet) addIdle(n int) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.pool.idle += n
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"iter"
-	"math"
 	"slices"
 	"strings"
 
@@ -64,7 +63,7 @@ func (g *gatherer) merge(p *part) {
 		return
 	}
 	x.add(p)
-	if most := int(min(g.budget.max/gatherShare, math.MaxInt/2)); x.bytes > most {
+	if most := gatherBytesMax(g.budget); x.bytes > most {
 		x.refuse(fmt.Errorf("amplification: the parts of one record have more than %d bytes, a fourth of the memory: %s", most, lessAmplified))
 	}
 	if x.whole() {

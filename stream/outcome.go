@@ -134,7 +134,7 @@ func (in *Inlet) refused(ctx context.Context, b *Batch, i int, err error) (lette
 		in.mu.Unlock()
 	}
 	if n.Code == wire.CodeStop {
-		b.trees[i].stop(n)
+		t.stop(n)
 	} else {
 		b.intake.retry(b, i, n)
 	}
