@@ -4,17 +4,17 @@
 package admin
 
 import (
+	"context"
 	"log/slog"
 	"maps"
-	"sync/atomic"
-
 	"time"
-
-	"golang.org/x/sync/singleflight"
 
 	"weir/consensus"
 	"weir/gossip"
 	"weir/node/api"
+	"weir/node/internal/jobs"
+	"weir/node/internal/proposal"
+	"weir/node/job"
 	"weir/node/letters"
 	"weir/node/peers"
 	"weir/node/report"
@@ -43,31 +43,98 @@ type Config struct {
 	Log       *slog.Logger
 }
 
-// Admin answers calls. Its methods may be called concurrently.
+// Admin answers calls. Its methods may be called concurrently. It changes pipelines and nodes itself, and passes all else to its parts.
 type Admin struct {
-	cfg         Config
-	sampling    singleflight.Group // of Why
-	history     report.History
-	events      *peers.Journal[api.Event]
-	recovering  atomic.Bool // Recover is at work
-	submissions submissions
-	probes      chan struct{} // a semaphore
+	cfg      Config
+	proposer proposal.Proposer
+	jobs     *jobs.Manager
+	monitor  *monitor
+	recovery *recovery
+	events   *eventLog
+	follower follower
+	tokens   tokens
 }
 
 // New makes the admin of a node.
 func New(cfg Config) *Admin {
+	proposer, m := proposal.New(cfg.Consensus, cfg.Gossip), &monitor{cfg: &cfg}
+	r := &recovery{cfg: &cfg, survey: m.survey}
+	m.recovering = &r.running
 	return &Admin{
-		cfg: cfg, events: peers.NewJournal[api.Event](eventsMax), submissions: submissions{turn: make(chan struct{}, 1)},
-		probes: make(chan struct{}, probesMax),
+		cfg: cfg, proposer: proposer, monitor: m, recovery: r, follower: follower{&cfg}, tokens: tokens{proposer},
+		jobs:   jobs.New(cfg.Self.ID, cfg.Consensus, cfg.Gossip, cfg.Peers, func() []job.Work { return cfg.Runner.Jobs.All() }),
+		events: &eventLog{cfg.Self, cfg.Consensus, peers.NewJournal[api.Event](eventsMax)},
 	}
 }
 
 // Answers are the calls of peers.
 func (a *Admin) Answers() map[string]peers.Answer {
 	answers := map[string]peers.Answer{
-		"status": a.answerStatus, "state": a.answerState, "drain": a.answerDrain, "end": a.answerEnd, "peek": a.answerPeek, "logs": a.answerLogs,
-		"jobs/work": peers.Once(a.answerWork), "sample": peers.Once(a.answerSample), "node": peers.Once(a.answerNode),
+		"status": a.monitor.answerStatus, "sample": peers.Once(a.monitor.answerSample), "node": peers.Once(a.monitor.answerNode),
+		"state": a.recovery.answerState, "drain": a.answerDrain, "end": answerEnd, "peek": a.follower.answerPeek, "logs": a.follower.answerLogs,
+		"jobs/work": peers.Once(a.jobs.AnswerWork),
 	}
 	maps.Copy(answers, a.cfg.Letters.Answers())
 	return answers
+}
+
+// Submit has a pipeline work on a document. When it returns, the voters have the job. The error is api.ErrBusy where the pipeline has no
+// room. After another error the log may have the job all the same: submit the job again with the same ID.
+func (a *Admin) Submit(ctx context.Context, j api.Submit) (api.Job, error) {
+	return a.jobs.Submit(ctx, j)
+}
+
+// Wait returns a job, named "ID" or "PIPELINE/ID", when it has ended. When ctx is done first, it returns the job as it is, and the cause.
+func (a *Admin) Wait(ctx context.Context, name string) (api.Job, error) {
+	return a.jobs.Wait(ctx, name)
+}
+
+// Retry has a pipeline work once more on a job that has ended, named "ID" or "PIPELINE/ID".
+func (a *Admin) Retry(ctx context.Context, name string) (api.Job, error) {
+	return a.jobs.Retry(ctx, name)
+}
+
+// Cancel ends a job, named "ID" or "PIPELINE/ID". What comes of the job later is dropped.
+func (a *Admin) Cancel(ctx context.Context, name string) (api.Job, error) {
+	return a.jobs.Cancel(ctx, name)
+}
+
+// CallBack posts jobs that have ended to the URLs that their submitters gave. It does so while this node leads, until ctx is done.
+// After a change of the leader a job may be posted twice.
+func (a *Admin) CallBack(ctx context.Context) error {
+	return jobs.NewCallbacks(a.cfg.Consensus, a.cfg.Log).Run(ctx)
+}
+
+// Status returns the status of the whole cluster. For a node that does not answer within a second it uses the last report.
+func (a *Admin) Status(ctx context.Context) (api.Status, error) { return a.monitor.status(ctx) }
+
+// Reports asks nodes for their reports at the same time, and returns those that came within a second.
+func (a *Admin) Reports(ctx context.Context, ids []topology.NodeID) map[topology.NodeID]report.Node {
+	return a.monitor.reports(ctx, ids)
+}
+
+// Why has all nodes watch themselves for half a second, and says what limits a pipeline; "" = each pipeline.
+func (a *Admin) Why(ctx context.Context, pipeline string) (api.Why, error) {
+	return a.monitor.why(ctx, pipeline)
+}
+
+// Recover starts a new log on this node after the majority of the voters is lost for good. Without the name of the cluster it only
+// lists the nodes that are left. It is refused while the voters can elect a leader.
+func (a *Admin) Recover(ctx context.Context, ask api.Recover) (api.Recovery, error) {
+	return a.recovery.run(ctx, ask)
+}
+
+// WatchEvents turns the changes since a State into events until ctx is done.
+func (a *Admin) WatchEvents(ctx context.Context, before *consensus.State) error {
+	return a.events.watch(ctx, before)
+}
+
+// TokenOf returns the token that has a secret, also an expired one. The time that it takes does not depend on the secret.
+func (a *Admin) TokenOf(secret string) (found api.Token, ok bool) { return a.tokens.find(secret) }
+
+// InputEnded reports whether a role has got all of its input.
+func (a *Admin) InputEnded(ctx context.Context, pipeline, role string) bool {
+	s := a.cfg.Consensus.State()
+	p, there := s.Pipeline(pipeline)
+	return there && a.monitor.survey(ctx, s).InputEnded(s, p, role)
 }

@@ -5,16 +5,21 @@ import (
 	"slices"
 
 	"weir/node/api"
+	"weir/node/internal/jobs"
 	"weir/topology"
 )
 
-// The four pages of JSON that carbontube's web server has, in its words: a phase or job type is a role, and a worker is a role on a node.
+// carbontube serves the four pages of JSON of carbontube's web server. There a phase or job type is a role, and a worker is a role on a node.
+type carbontube struct {
+	monitor *monitor
+	jobs    *jobs.Manager
+}
 
-func (a *Admin) carbontubeRoutes(t *api.Table) {
-	api.Add(t, api.RightLook, "GET /api/pipelines", "List the pipelines that take jobs, as carbontube does", a.tubePipelines)
-	api.Add(t, api.RightLook, "GET /api/queues", "Count what waits before each role, as carbontube does", a.tubeQueues)
-	api.Add(t, api.RightLook, "GET /api/workers/available", "List the roles of the living nodes, as carbontube does", a.tubeWorkers)
-	api.Add(t, api.RightLook, "GET /api/jobs", "List the newest jobs by state and role, as carbontube does", a.tubeJobs)
+func (c carbontube) routes(t *api.Table) {
+	api.Add(t, api.RightLook, "GET /api/pipelines", "List the pipelines that take jobs, as carbontube does", c.listPipelines)
+	api.Add(t, api.RightLook, "GET /api/queues", "Count what waits before each role, as carbontube does", c.listQueues)
+	api.Add(t, api.RightLook, "GET /api/workers/available", "List the roles of the living nodes, as carbontube does", c.listWorkers)
+	api.Add(t, api.RightLook, "GET /api/jobs", "List the newest jobs by state and role, as carbontube does", c.listJobs)
 }
 
 type tubePipeline struct {
@@ -22,10 +27,10 @@ type tubePipeline struct {
 	Phases []string `json:"phases"`
 }
 
-func (a *Admin) tubePipelines(context.Context, *struct{}) (*api.Answer[[]tubePipeline], error) {
+func (c carbontube) listPipelines(context.Context, *struct{}) (*api.Answer[[]tubePipeline], error) {
 	all := []tubePipeline{}
-	for _, p := range a.cfg.Consensus.State().Pipelines {
-		if slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Jobs != nil }) {
+	for _, p := range c.monitor.cfg.Consensus.State().Pipelines {
+		if jobs.TakenBy(p) {
 			phases := slices.DeleteFunc(p.Graph.Roles(), func(name string) bool { r, _ := p.Role(name); return !isPhase(r.Kind) })
 			all = append(all, tubePipeline{p.Name, phases})
 		}
@@ -42,8 +47,8 @@ type tubeQueue struct {
 	Enqueued int64  `json:"enqueued" doc:"records that were sent, and that no handler has taken"`
 }
 
-func (a *Admin) tubeQueues(ctx context.Context, _ *struct{}) (*api.Answer[[]tubeQueue], error) {
-	st, err := a.Status(ctx)
+func (c carbontube) listQueues(ctx context.Context, _ *struct{}) (*api.Answer[[]tubeQueue], error) {
+	st, err := c.monitor.status(ctx)
 	all := []tubeQueue{}
 	for _, e := range st.Edges {
 		all = append(all, tubeQueue{e.Pipeline, e.From, e.To, e.CreditUsed})
@@ -60,8 +65,8 @@ type tubeWorker struct {
 	Failed   uint64 `json:"failed_count"`
 }
 
-func (a *Admin) tubeWorkers(ctx context.Context, _ *struct{}) (*api.Answer[[]tubeWorker], error) {
-	s, reports, all := a.cfg.Consensus.State(), a.Reports(ctx, a.cfg.Peers.Roster()), []tubeWorker{}
+func (c carbontube) listWorkers(ctx context.Context, _ *struct{}) (*api.Answer[[]tubeWorker], error) {
+	s, reports, all := c.monitor.cfg.Consensus.State(), c.monitor.reports(ctx, c.monitor.cfg.Peers.Roster()), []tubeWorker{}
 	for _, node := range s.Roster {
 		for _, r := range reports[node.ID].Roles {
 			p, _ := s.Pipeline(r.Pipeline)
@@ -83,10 +88,10 @@ type tubeJobs struct {
 	Sink       []api.Job            `json:"sink" doc:"the jobs that have ended"`
 }
 
-func (a *Admin) tubeJobs(ctx context.Context, in *api.PickJobs) (*api.Answer[tubeJobs], error) {
+func (c carbontube) listJobs(ctx context.Context, in *api.PickJobs) (*api.Answer[tubeJobs], error) {
 	type byType = map[string][]api.Job
 	out := tubeJobs{byType{}, byType{}, byType{}, byType{}, []api.Job{}, []api.Job{}}
-	list, err := a.listJobs(ctx, *in)
+	list, err := c.jobs.List(ctx, *in)
 	for _, job := range list.Jobs {
 		state, kind := out.Failed, job.Pipeline
 		switch {

@@ -20,11 +20,21 @@ func (a *Admin) deprecatedRoutes(t *api.Table) {
 		"apply":        revisionCall(a.Apply),
 		"pause":        api.Typed(func(ctx context.Context, p api.Pause) (api.Pause, error) { return p, a.Pause(ctx, p.Name, true) }),
 		"resume":       api.Typed(func(ctx context.Context, p api.Pause) (api.Pause, error) { return p, a.Pause(ctx, p.Name, false) }),
-		"drain":        api.Typed(a.drainCall),
-		"dead/list":    api.Typed(a.cfg.Letters.List),
-		"dead/show":    api.Typed(a.cfg.Letters.Show),
-		"dead/drop":    api.Typed(a.cfg.Letters.Drop),
-	}, api.Flows{"dead/replay": a.replayFlow, "put": a.putFlow, "peek": a.peekFlow, "logs": a.logsFlow, "events": a.eventsFlow})
+		"drain": api.Typed(func(ctx context.Context, d api.Drained) (api.Drained, error) {
+			return a.Drain(ctx, api.Drain{Node: d.Node})
+		}),
+		"dead/list": api.Typed(a.cfg.Letters.List),
+		"dead/show": api.Typed(a.cfg.Letters.Show),
+		"dead/drop": api.Typed(a.cfg.Letters.Drop),
+	}, api.Flows{
+		"dead/replay": func(ctx context.Context, q url.Values, _ api.Body, tell func(any) error) error {
+			return a.cfg.Letters.Replay(ctx, api.Pick{IDs: q["id"], Name: q.Get("name")}, oneByOne[api.Replayed](tell))
+		},
+		"put": func(ctx context.Context, q url.Values, body api.Body, tell func(any) error) error {
+			return a.Put(ctx, &api.PutTo{Pipeline: q.Get("to"), Feed: body}, oneByOne[api.Put](tell))
+		},
+		"peek": a.follower.peekFlow, "logs": a.follower.logsFlow, "events": a.events.eventsFlow,
+	})
 }
 
 // revisionWithBy is a Revision whose edges may have the field by. Its one value, any, is how every edge without a key works.
@@ -55,33 +65,20 @@ func revisionCall(f func(context.Context, api.Revision) (api.Plan, error)) api.C
 	})
 }
 
-// drainCall takes the same fields as it answers.
-func (a *Admin) drainCall(ctx context.Context, d api.Drained) (api.Drained, error) {
-	return a.Drain(ctx, api.Drain{Node: d.Node})
+func (f follower) peekFlow(ctx context.Context, q url.Values, _ api.Body, tell func(any) error) error {
+	return f.peek(ctx, &edgeName{From: q.Get("from"), To: q.Get("to")}, asList[api.Peeked](tell))
 }
 
-func (a *Admin) replayFlow(ctx context.Context, q url.Values, _ api.Body, tell func(any) error) error {
-	return a.cfg.Letters.Replay(ctx, api.Pick{IDs: q["id"], Name: q.Get("name")}, oneByOne[api.Replayed](tell))
-}
-
-func (a *Admin) putFlow(ctx context.Context, q url.Values, body api.Body, tell func(any) error) error {
-	return a.Put(ctx, &api.PutTo{Pipeline: q.Get("to"), Feed: body}, oneByOne[api.Put](tell))
-}
-
-func (a *Admin) peekFlow(ctx context.Context, q url.Values, _ api.Body, tell func(any) error) error {
-	return a.peek(ctx, &edgeName{From: q.Get("from"), To: q.Get("to")}, asList[api.Peeked](tell))
-}
-
-func (a *Admin) logsFlow(ctx context.Context, q url.Values, _ api.Body, tell func(any) error) error {
+func (f follower) logsFlow(ctx context.Context, q url.Values, _ api.Body, tell func(any) error) error {
 	last, err := strconv.Atoi(q.Get("last"))
 	if err != nil || last < 0 {
 		return api.BadRequest.Errorf("last must be a number of lines")
 	}
-	return a.logs(ctx, &logsOf{Role: q.Get("role"), Last: last, Follow: q.Get("follow") == "true"}, asList[api.LogLine](tell))
+	return f.logs(ctx, &logsOf{Role: q.Get("role"), Last: last, Follow: q.Get("follow") == "true"}, asList[api.LogLine](tell))
 }
 
-func (a *Admin) eventsFlow(ctx context.Context, q url.Values, _ api.Body, tell func(any) error) error {
-	events, _, next, more := a.events.After(0)
+func (l *eventLog) eventsFlow(ctx context.Context, q url.Values, _ api.Body, tell func(any) error) error {
+	events, _, next, more := l.events.After(0)
 	for {
 		if err := asList[api.Event](tell)(events...); err != nil || q.Get("follow") != "true" {
 			return err
@@ -89,7 +86,7 @@ func (a *Admin) eventsFlow(ctx context.Context, q url.Values, _ api.Body, tell f
 		if err := peers.Await(ctx, more, tell); err != nil {
 			return err
 		}
-		events, _, next, more = a.events.After(next)
+		events, _, next, more = l.events.After(next)
 	}
 }
 

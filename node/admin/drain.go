@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"weir/consensus"
+	"weir/internal/wait"
 	"weir/node/api"
 	"weir/node/names"
 	"weir/node/peers"
@@ -54,7 +54,7 @@ func (a *Admin) nodeID(name string) topology.NodeID {
 // checkLeave refuses the leave of a node whose roles or vote are needed. It is called without a quorum: then nobody can give them to
 // another node.
 func (a *Admin) checkLeave(ctx context.Context, s *consensus.State, id topology.NodeID) error {
-	v := a.survey(ctx, s)
+	v := a.monitor.survey(ctx, s)
 	voters, answered := v.Voters(s), v.Answered
 	before := make(map[string][]string)
 	for _, p := range s.Pipelines {
@@ -107,21 +107,19 @@ func (a *Admin) askToDrain(ctx context.Context, peer topology.NodeID) error {
 }
 
 // answerDrain begins to drain, and answers with this node's report.
-func (a *Admin) answerDrain(ctx context.Context, in json.RawMessage, tell func(any) error) error {
+func (a *Admin) answerDrain(_ context.Context, _ json.RawMessage, tell func(any) error) error {
 	a.cfg.Log.Info("told to drain by a peer")
 	a.cfg.Leave()
-	return a.answerStatus(ctx, in, tell)
+	return tell(a.monitor.report())
 }
 
 // answerEnd tells each second that this node still runs. The stream ends with the node's network, which the node closes last.
-func (a *Admin) answerEnd(ctx context.Context, _ json.RawMessage, tell func(any) error) error {
+func answerEnd(ctx context.Context, _ json.RawMessage, tell func(any) error) error {
 	for {
 		if err := tell(struct{}{}); err != nil {
 			return err
 		}
-		select {
-		case <-time.After(peers.FollowEvery):
-		case <-ctx.Done():
+		if wait.Sleep(ctx, peers.FollowEvery) != nil {
 			return nil
 		}
 	}

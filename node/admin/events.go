@@ -11,6 +11,8 @@ import (
 
 	"weir/consensus"
 	"weir/node/api"
+	"weir/node/internal/jobs"
+	"weir/node/peers"
 	"weir/topology"
 )
 
@@ -23,21 +25,28 @@ const eventsPause = 10 * time.Second
 // jobEventsEvery is how often the jobs are compared for a client that asks for their events.
 const jobEventsEvery = 100 * time.Millisecond
 
-// WatchEvents turns the changes since a State into events until ctx is done.
-func (a *Admin) WatchEvents(ctx context.Context, before *consensus.State) error {
+// eventLog keeps the last changes of the cluster as events, in the order of the log, and sends them to clients.
+type eventLog struct {
+	self   topology.Node
+	log    *consensus.Consensus
+	events *peers.Journal[api.Event]
+}
+
+// watch adds the events of each new State until ctx is done.
+func (l *eventLog) watch(ctx context.Context, before *consensus.State) error {
 	current := false // the log knows this start of the node, so changes are new and not replayed: they get a time
 	for {
-		changed := a.cfg.Consensus.Changed()
-		now := a.cfg.Consensus.State()
-		self, _ := now.Node(a.cfg.Self.ID)
-		current = current || self.Boot == a.cfg.Self.Boot || a.cfg.Consensus.IsLeader()
+		changed := l.log.Changed()
+		now := l.log.State()
+		self, _ := now.Node(l.self.ID)
+		current = current || self.Boot == l.self.Boot || l.log.IsLeader()
 		events := eventsBetween(before, now)
 		for i := range events {
 			if current {
 				events[i].Time = time.Now()
 			}
 		}
-		a.events.Add(events...)
+		l.events.Add(events...)
 		before = now
 		select {
 		case <-changed:
@@ -170,33 +179,8 @@ func claimChanges(was, is consensus.Pipeline, add func(name, text string, args .
 	}
 }
 
-// jobEvents tells which jobs were accepted from one State to a later one, and which have ended. It is pure.
-func jobEvents(old, now *consensus.State) (es []api.Event) {
-	for _, p := range now.Pipelines {
-		was, _ := old.Pipeline(p.Name)
-		if p.Jobs == nil || p.Jobs == was.Jobs {
-			continue
-		}
-		add := func(job *consensus.Job, atMS int64, text string) {
-			es = append(es, api.Event{Index: now.Index, Time: time.UnixMilli(atMS), Kind: "job", Name: p.Name + "/" + job.ID, Text: text})
-		}
-		for _, job := range p.Jobs.All() {
-			fresh := was.Jobs == nil || job.Number > was.Jobs.Last
-			if fresh {
-				add(job, job.AcceptedMS, "accepted")
-			}
-			if job.State != consensus.JobAccepted && (fresh || was.Jobs.OpenAt(job.Number) != nil) {
-				add(job, job.EndedMS, fmt.Sprintf("%s after %d ms", job.State, job.EndedMS-job.AcceptedMS))
-			}
-		}
-	}
-	return es
-}
-
 func union(a, b []string) []string {
-	all := slices.Concat(a, b)
-	slices.Sort(all)
-	return slices.Compact(all)
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }
 
 func oneLine(g topology.Graph) string { return strings.ReplaceAll(g.String(), "\n", "; ") }
@@ -241,14 +225,14 @@ func (in *eventsAfter) heard(s *consensus.State) uint64 {
 	return 0
 }
 
-// sendEvents sends the events that this node keeps, and those that come.
-func (a *Admin) sendEvents(ctx context.Context, in *eventsAfter, send api.SendEvent[api.Event]) error {
-	events, _, next, more := a.events.After(0)
-	told, alive := a.cfg.Consensus.State(), time.Tick(eventsPause)
-	heard := sync.OnceValue(func() uint64 { return in.heard(a.cfg.Consensus.State()) }) // at the first event: the node has a log then
+// serve sends the events that this node keeps, and those that come.
+func (l *eventLog) serve(ctx context.Context, in *eventsAfter, send api.SendEvent[api.Event]) error {
+	events, _, next, more := l.events.After(0)
+	told, alive := l.log.State(), time.Tick(eventsPause)
+	heard := sync.OnceValue(func() uint64 { return in.heard(l.log.State()) }) // at the first event: the node has a log then
 	for {
 		for i, e := range events {
-			id := strconv.FormatUint(firstEventID(a.cfg.Consensus.State())+e.Index, 10)
+			id := strconv.FormatUint(firstEventID(l.log.State())+e.Index, 10)
 			if i+1 < len(events) && events[i+1].Index == e.Index {
 				id = "" // who reconnects between the events of one entry gets them all
 			}
@@ -265,8 +249,8 @@ func (a *Admin) sendEvents(ctx context.Context, in *eventsAfter, send api.SendEv
 		var look <-chan time.Time
 		if in.Jobs {
 			look = time.After(jobEventsEvery)
-			now := a.cfg.Consensus.State()
-			for _, e := range jobEvents(told, now) {
+			now := l.log.State()
+			for _, e := range jobs.Events(told, now) {
 				if err := send("", &e); err != nil {
 					return err
 				}
@@ -283,6 +267,6 @@ func (a *Admin) sendEvents(ctx context.Context, in *eventsAfter, send api.SendEv
 		case <-ctx.Done():
 			return nil
 		}
-		events, _, next, more = a.events.After(next)
+		events, _, next, more = l.events.After(next)
 	}
 }

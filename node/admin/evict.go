@@ -16,10 +16,7 @@ import (
 // if the node has input of a whole role: that input is acked, so nobody sends it again.
 func (a *Admin) Evict(ctx context.Context, ask api.Evict) (api.Evicted, error) {
 	s, id, e := a.cfg.Consensus.State(), topology.NodeID(ask.Node), api.Evicted{Node: ask.Node}
-	ids, boot := slices.Clone(s.Voters), uint64(0)
-	for _, node := range s.Roster {
-		ids = append(ids, node.ID)
-	}
+	ids, boot := allNodes(s), uint64(0)
 	for _, m := range a.cfg.Gossip.Members() {
 		ids = append(ids, m.ID)
 		if m.ID == id {
@@ -53,7 +50,7 @@ func (a *Admin) Evict(ctx context.Context, ask api.Evict) (api.Evicted, error) {
 		return e, api.Conflict.Errorf("node %s is alive: weir drain %s has it finish what is in flight and leave", id, id)
 	}
 	for name, reason := range lost {
-		err := a.propose(ctx, consensus.Fail(name, reason, 1), func(s *consensus.State) bool {
+		err := a.proposer.Propose(ctx, consensus.Fail(name, reason, 1), func(s *consensus.State) bool {
 			p, known := s.Pipeline(name)
 			return !known || p.Failed != nil
 		})
@@ -61,7 +58,7 @@ func (a *Admin) Evict(ctx context.Context, ask api.Evict) (api.Evicted, error) {
 			return e, err
 		}
 	}
-	return e, a.propose(ctx, consensus.GiveUp(id, boot), func(s *consensus.State) bool { return s.GaveUp(id) })
+	return e, a.proposer.Propose(ctx, consensus.GiveUp(id, boot), func(s *consensus.State) bool { return s.GaveUp(id) })
 }
 
 func (a *Admin) isAlive(ctx context.Context, id topology.NodeID) bool {

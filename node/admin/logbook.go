@@ -86,24 +86,24 @@ type logQuery struct {
 }
 
 // answerLogs tells the last lines of a role, and with Follow also new ones, until the caller has gone.
-func (a *Admin) answerLogs(ctx context.Context, in json.RawMessage, tell func(any) error) error {
+func (f follower) answerLogs(ctx context.Context, in json.RawMessage, tell func(any) error) error {
 	var q logQuery
 	if err := json.Unmarshal(in, &q); err != nil {
 		return err
 	}
-	if a.cfg.Logbook == nil {
+	if f.cfg.Logbook == nil {
 		return nil
 	}
 	pick := func(lines []api.LogLine) (picked []api.LogLine) {
 		for _, line := range lines {
 			if line.Role == q.Role {
-				line.Node = string(a.cfg.Self.ID)
+				line.Node = string(f.cfg.Self.ID)
 				picked = append(picked, line)
 			}
 		}
 		return picked
 	}
-	lines, _, next, more := a.cfg.Logbook.lines.After(0)
+	lines, _, next, more := f.cfg.Logbook.lines.After(0)
 	told := pick(lines)
 	told = told[max(0, len(told)-q.Last):]
 	for {
@@ -119,10 +119,10 @@ func (a *Admin) answerLogs(ctx context.Context, in json.RawMessage, tell func(an
 			return err
 		}
 		var missed uint64
-		lines, missed, next, more = a.cfg.Logbook.lines.After(next)
+		lines, missed, next, more = f.cfg.Logbook.lines.After(next)
 		told = pick(lines)
 		if missed > 0 {
-			told = append([]api.LogLine{{Node: string(a.cfg.Self.ID), Missed: int(missed)}}, told...)
+			told = append([]api.LogLine{{Node: string(f.cfg.Self.ID), Missed: int(missed)}}, told...)
 		}
 	}
 }
@@ -135,14 +135,14 @@ type logsOf struct {
 }
 
 // logs tells the log of a role from all nodes.
-func (a *Admin) logs(ctx context.Context, in *logsOf, tell func(...api.LogLine) error) (err error) {
+func (f follower) logs(ctx context.Context, in *logsOf, tell func(...api.LogLine) error) (err error) {
 	q := logQuery{Last: in.Last, Follow: in.Follow}
-	if q.Role, err = names.Role(a.cfg.Consensus.State(), in.Role); err != nil {
+	if q.Role, err = names.Role(f.cfg.Consensus.State(), in.Role); err != nil {
 		return err
 	}
-	return peers.Follow(ctx, a.cfg.Peers, "logs", q, q.Follow, func(told []api.LogLine, missed uint64) error {
+	return peers.Follow(ctx, f.cfg.Peers, "logs", q, q.Follow, func(told []api.LogLine, missed uint64) error {
 		if missed > 0 {
-			told = append(told, api.LogLine{Node: string(a.cfg.Self.ID), Missed: int(missed)})
+			told = append(told, api.LogLine{Node: string(f.cfg.Self.ID), Missed: int(missed)})
 		}
 		return tell(told...)
 	})

@@ -14,13 +14,17 @@ import (
 // peekEvery is how often a node tells the records of a peek. It tells at most 64 each time, so 1,280 a second.
 const peekEvery = 50 * time.Millisecond
 
+// follower streams the records of an edge and the log of a role from all nodes to a client. It drops and counts what a slow client misses,
+// so a client never slows a pipeline.
+type follower struct{ cfg *Config }
+
 // answerPeek tells the records that leave this node on an edge, until the caller has gone or the role ends.
-func (a *Admin) answerPeek(ctx context.Context, in json.RawMessage, tell func(any) error) error {
+func (f follower) answerPeek(ctx context.Context, in json.RawMessage, tell func(any) error) error {
 	var at names.At
 	if err := json.Unmarshal(in, &at); err != nil {
 		return err
 	}
-	p, running, err := a.cfg.Runner.Peek(at.Pipeline, at.Edge)
+	p, running, err := f.cfg.Runner.Peek(at.Pipeline, at.Edge)
 	if p == nil { // the role does not run here, or not yet: Follow asks again
 		return err
 	}
@@ -41,12 +45,12 @@ func (a *Admin) answerPeek(ctx context.Context, in json.RawMessage, tell func(an
 		told := make([]api.Peeked, 0, len(seen)+1)
 		for _, r := range seen {
 			told = append(told, api.Peeked{
-				Node: string(a.cfg.Self.ID), ID: fmt.Sprintf("%016x-%016x-%x-%016x", r.ID.Source, r.ID.Gen, r.ID.Seq, r.ID.Path),
+				Node: string(f.cfg.Self.ID), ID: fmt.Sprintf("%016x-%016x-%x-%016x", r.ID.Source, r.ID.Gen, r.ID.Seq, r.ID.Path),
 				Key: r.Key, Header: r.Header, Body: r.Body, Bytes: r.Bytes,
 			})
 		}
 		if missed > 0 {
-			told = append(told, api.Peeked{Node: string(a.cfg.Self.ID), Missed: missed})
+			told = append(told, api.Peeked{Node: string(f.cfg.Self.ID), Missed: missed})
 		}
 		if err := tell(told); err != nil {
 			return err
@@ -62,14 +66,14 @@ type edgeName struct {
 }
 
 // peek tells the records on an edge, from all nodes where it starts, until the caller has gone.
-func (a *Admin) peek(ctx context.Context, in *edgeName, tell func(...api.Peeked) error) error {
-	at, err := names.Edge(a.cfg.Consensus.State(), api.Place{Pipeline: in.Pipeline, Role: in.From}.Name(), in.To)
+func (f follower) peek(ctx context.Context, in *edgeName, tell func(...api.Peeked) error) error {
+	at, err := names.Edge(f.cfg.Consensus.State(), api.Place{Pipeline: in.Pipeline, Role: in.From}.Name(), in.To)
 	if err != nil {
 		return err
 	}
-	return peers.Follow(ctx, a.cfg.Peers, "peek", at, true, func(told []api.Peeked, missed uint64) error {
+	return peers.Follow(ctx, f.cfg.Peers, "peek", at, true, func(told []api.Peeked, missed uint64) error {
 		if missed > 0 {
-			told = append(told, api.Peeked{Node: string(a.cfg.Self.ID), Missed: missed})
+			told = append(told, api.Peeked{Node: string(f.cfg.Self.ID), Missed: missed})
 		}
 		return tell(told...)
 	})

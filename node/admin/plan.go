@@ -12,6 +12,7 @@ import (
 
 	"weir/consensus"
 	"weir/node/api"
+	"weir/node/internal/proposal"
 	"weir/node/report"
 	"weir/node/runner"
 	"weir/stream"
@@ -28,7 +29,7 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	}
 	s := a.cfg.Consensus.State()
 	if s.LogID == 0 {
-		return api.Plan{}, a.leaderless()
+		return api.Plan{}, proposal.Leaderless(a.cfg.Consensus, a.cfg.Gossip)
 	}
 	old, _ := s.Pipeline(r.Pipeline.Name)
 	plan := api.Plan{Pipeline: r.Pipeline.Name, Version: old.Version, Changes: changes(old, r.Pipeline), Lacks: []string{}}
@@ -38,7 +39,7 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 		return plan, nil
 	}
 	plan.Next, plan.Changes = next.Version, changes(old, next.Pipeline) // a tap may keep its records
-	plan.Lacks = append(plan.Lacks, lacks(s, r, a.survey(ctx, s).Last)...)
+	plan.Lacks = append(plan.Lacks, lacks(s, r, a.monitor.survey(ctx, s).Last)...)
 	return plan, ctx.Err()
 }
 
@@ -74,7 +75,7 @@ func (a *Admin) Apply(ctx context.Context, r api.Revision) (api.Plan, error) {
 	case plan.Refused != "":
 		return plan, api.Conflict.Errorf("%s", plan.Refused)
 	}
-	err = a.propose(ctx, consensus.Apply(r.Pipeline, r.Version), func(s *consensus.State) bool {
+	err = a.proposer.Propose(ctx, consensus.Apply(r.Pipeline, r.Version), func(s *consensus.State) bool {
 		p, _ := s.Pipeline(r.Pipeline.Name)
 		return p.Version >= plan.Next
 	})
@@ -91,7 +92,7 @@ const followWait, followEvery = 2 * time.Second, 50 * time.Millisecond
 func (a *Admin) lacksAfter(ctx context.Context, r api.Revision) []string {
 	s := a.cfg.Consensus.State()
 	for began := time.Now(); ; time.Sleep(followEvery) {
-		v := a.survey(ctx, s)
+		v := a.monitor.survey(ctx, s)
 		behind := slices.ContainsFunc(s.Roster, func(n topology.Node) bool { return v.Answered[n.ID] && v.Last[n.ID].Epoch < s.Epoch })
 		if !behind || ctx.Err() != nil || time.Since(began) > followWait {
 			return lacks(s, r, v.Last)
@@ -152,9 +153,7 @@ func settingChanges(was, r topology.Role) (list []string) {
 		}
 		return cmp.Or(r.Settings[key], "default")
 	}
-	keys := slices.AppendSeq(slices.Collect(maps.Keys(was.Settings)), maps.Keys(r.Settings))
-	slices.Sort(keys)
-	for _, key := range slices.Compact(keys) {
+	for _, key := range union(slices.Collect(maps.Keys(was.Settings)), slices.Collect(maps.Keys(r.Settings))) {
 		if from, to := value(was, key), value(r, key); from != to {
 			list = append(list, fmt.Sprintf("~ role %s: %s %s -> %s", r.Name, key, from, to))
 		}

@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"weir/consensus"
 	"weir/node/api"
+	"weir/node/internal/proposal"
 	"weir/node/peers"
 	"weir/node/report"
 	"weir/topology"
@@ -23,24 +25,30 @@ const (
 	stateWait = 5 * time.Second
 )
 
-// Recover starts a new log on this node after the majority of the voters is lost for good. Without the name of the cluster it only
-// lists the nodes that are left. It is refused while the voters can elect a leader.
-func (a *Admin) Recover(ctx context.Context, ask api.Recover) (api.Recovery, error) {
-	s := a.cfg.Consensus.State()
+// recovery starts a new log after the quorum is lost. A node runs one recovery at a time, and its report tells the others that it does.
+type recovery struct {
+	cfg     *Config
+	survey  func(context.Context, *consensus.State) report.Survey
+	running atomic.Bool
+}
+
+// run does the work of [Admin.Recover].
+func (r *recovery) run(ctx context.Context, ask api.Recover) (api.Recovery, error) {
+	s := r.cfg.Consensus.State()
 	if s.LogID == 0 {
-		return api.Recovery{}, api.Conflict.Errorf(noCluster)
+		return api.Recovery{}, api.Conflict.Errorf(proposal.NoCluster)
 	}
-	out := api.Recovery{Cluster: a.cfg.Cluster, Node: string(a.cfg.Self.ID)}
+	out := api.Recovery{Cluster: r.cfg.Cluster, Node: string(r.cfg.Self.ID)}
 	if ask.Cluster != "" {
 		if ask.Cluster != out.Cluster {
 			return out, api.Misplaced.Errorf("this is cluster %s, not %s: nothing is changed", out.Cluster, ask.Cluster)
 		}
-		if a.recovering.Swap(true) {
-			return out, recoveredBy(a.cfg.Self.ID)
+		if r.running.Swap(true) {
+			return out, recoveredBy(r.cfg.Self.ID)
 		}
-		defer a.recovering.Store(false)
+		defer r.running.Store(false)
 	}
-	v := a.survey(ctx, s)
+	v := r.survey(ctx, s)
 	if err := checkLost(s, v); err != nil {
 		return out, err
 	}
@@ -49,20 +57,20 @@ func (a *Admin) Recover(ctx context.Context, ask api.Recover) (api.Recovery, err
 		return out, nil
 	}
 	for id := range v.Answered {
-		if id != a.cfg.Self.ID && v.Last[id].Recovers { // if two begin at once, at least one sees the other
+		if id != r.cfg.Self.ID && v.Last[id].Recovers { // if two begin at once, at least one sees the other
 			return out, recoveredBy(id)
 		}
 	}
-	states, err := a.statesOf(ctx, s, v)
+	states, err := r.statesOf(ctx, s, v)
 	if err != nil {
 		return out, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, recoverWait)
 	defer cancel()
-	if err := a.cfg.Consensus.Recover(ctx, states...); err != nil {
+	if err := r.cfg.Consensus.Recover(ctx, states...); err != nil {
 		return out, fmt.Errorf("recover cluster %s: %w", out.Cluster, err)
 	}
-	a.cfg.Log.Warn("the cluster was recovered: a new log begins here", "cluster", out.Cluster, "voters", s.Voters, "answered", v.Voters(s))
+	r.cfg.Log.Warn("the cluster was recovered: a new log begins here", "cluster", out.Cluster, "voters", s.Voters, "answered", v.Voters(s))
 	out.Done = true
 	return out, nil
 }
@@ -87,13 +95,8 @@ func checkLost(s *consensus.State, v report.Survey) error {
 
 // leftOver lists all nodes and voters, with how old the log is on those that answer.
 func leftOver(s *consensus.State, v report.Survey) (nodes []api.Left) {
-	ids := slices.Clone(s.Voters)
-	for _, node := range s.Roster {
-		ids = append(ids, node.ID)
-	}
-	slices.Sort(ids)
 	voters := v.Voters(s)
-	for _, id := range slices.Compact(ids) {
+	for _, id := range slices.Sorted(slices.Values(allNodes(s))) {
 		node := api.Left{ID: string(id), Voter: s.Votes(id), Answers: v.Answered[id], AgeMS: -1}
 		if node.Answers {
 			node.VoteLost = node.Voter && !slices.Contains(voters, string(id))
@@ -107,12 +110,12 @@ func leftOver(s *consensus.State, v report.Survey) (nodes []api.Left) {
 }
 
 // statesOf gets the States for a recovery: those of the voters that answer, and the newest of any node.
-func (a *Admin) statesOf(ctx context.Context, s *consensus.State, v report.Survey) ([]*consensus.State, error) {
-	own, err := a.cfg.Consensus.Newest()
+func (r *recovery) statesOf(ctx context.Context, s *consensus.State, v report.Survey) ([]*consensus.State, error) {
+	own, err := r.cfg.Consensus.Newest()
 	if err != nil {
 		return nil, err
 	}
-	newest := a.cfg.Self.ID
+	newest := r.cfg.Self.ID
 	for id := range v.Answered {
 		if v.Last[id].Index > v.Last[newest].Index {
 			newest = id
@@ -120,11 +123,11 @@ func (a *Admin) statesOf(ctx context.Context, s *consensus.State, v report.Surve
 	}
 	states := []*consensus.State{own}
 	for id := range v.Answered {
-		if id == a.cfg.Self.ID || id != newest && !s.Votes(id) {
+		if id == r.cfg.Self.ID || id != newest && !s.Votes(id) {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(ctx, stateWait)
-		state, err := peers.AskOne[*consensus.State](ctx, a.cfg.Peers, id, "state", struct{}{})
+		state, err := peers.AskOne[*consensus.State](ctx, r.cfg.Peers, id, "state", struct{}{})
 		cancel()
 		if err == nil && state == nil {
 			err = errors.New("it has none")
@@ -138,8 +141,8 @@ func (a *Admin) statesOf(ctx context.Context, s *consensus.State, v report.Surve
 }
 
 // answerState sends the newest State of this node to a peer that recovers the cluster.
-func (a *Admin) answerState(_ context.Context, _ json.RawMessage, tell func(any) error) error {
-	s, err := a.cfg.Consensus.Newest()
+func (r *recovery) answerState(_ context.Context, _ json.RawMessage, tell func(any) error) error {
+	s, err := r.cfg.Consensus.Newest()
 	if err != nil {
 		return err
 	}

@@ -17,11 +17,11 @@ func (o of) name() string { return api.Place(o).Name() }
 // Routes adds what people and programs may ask of this node to the table.
 func (a *Admin) Routes(t *api.Table) {
 	a.lookRoutes(t)
-	a.jobRoutes(t)
+	a.jobs.Routes(t)
 	a.pipelineRoutes(t)
 	a.nodeRoutes(t)
-	a.tokenRoutes(t)
-	a.carbontubeRoutes(t)
+	a.tokens.routes(t)
+	carbontube{a.monitor, a.jobs}.routes(t)
 	a.cfg.Letters.Routes(t)
 	a.deprecatedRoutes(t)
 }
@@ -31,32 +31,15 @@ func (a *Admin) lookRoutes(t *api.Table) {
 	type only struct {
 		Pipeline string `query:"pipeline" doc:"only this pipeline"`
 	}
-	api.AddText(t, "GET /readyz", "Say whether the node does its work", a.ready)
-	api.AddText(t, "GET /metrics", "Show metrics for Prometheus", a.metrics)
+	api.AddText(t, "GET /readyz", "Say whether the node does its work", a.monitor.ready)
+	api.AddText(t, "GET /metrics", "Show metrics for Prometheus", a.monitor.metrics)
 	api.Add(t, api.RightLook, "GET /v1/why", "Say what limits each pipeline",
 		func(ctx context.Context, in *only) (*api.Answer[api.Why], error) {
 			return api.Reply(a.Why(ctx, in.Pipeline))
 		})
-	api.AddEvents(t, api.RightLook, "GET /v1/events", "Show what has changed in the cluster", a.sendEvents)
-	api.AddStream(t, api.RightRead, "GET /v1/peek", "Show records that go from one role to another", a.peek)
-	api.AddStream(t, api.RightRead, "GET /v1/logs", "Show what the nodes and programs of a role said", a.logs)
-}
-
-func (a *Admin) jobRoutes(t *api.Table) {
-	api.Add(t, api.RightSubmit, "POST /v1/pipelines/{pipeline}/jobs", "Submit a job", a.postJob)
-	api.Add(t, api.RightLook, "GET /v1/jobs", "List jobs", func(ctx context.Context, in *api.PickJobs) (*api.Answer[api.Jobs], error) {
-		return api.Reply(a.listJobs(ctx, *in))
-	})
-	api.Add(t, api.RightRead, "GET /v1/jobs/{job}", "Show a job", func(ctx context.Context, in *jobWait) (*api.Answer[api.Job], error) {
-		return api.Reply(a.waitFor(ctx, in.Name(), in.Wait))
-	})
-	api.Add(t, api.RightSubmit, "DELETE /v1/jobs/{job}", "Cancel a job", func(ctx context.Context, in *api.JobName) (*api.Answer[api.Job], error) {
-		return api.Reply(a.Cancel(ctx, in.Name()))
-	})
-	api.Add(t, api.RightSubmit, "POST /v1/jobs/{job}/retry", "Retry a job", func(ctx context.Context, in *api.JobName) (*api.Answer[api.Job], error) {
-		return api.Reply(a.Retry(ctx, in.Name()))
-	})
-	api.AddStream(t, api.RightSubmit, "POST /v1/pipelines/{pipeline}/records", "Put records into a pipeline", a.Put)
+	api.AddEvents(t, api.RightLook, "GET /v1/events", "Show what has changed in the cluster", a.events.serve)
+	api.AddStream(t, api.RightRead, "GET /v1/peek", "Show records that go from one role to another", a.follower.peek)
+	api.AddStream(t, api.RightRead, "GET /v1/logs", "Show what the nodes and programs of a role said", a.follower.logs)
 }
 
 func (a *Admin) pipelineRoutes(t *api.Table) {
@@ -64,6 +47,7 @@ func (a *Admin) pipelineRoutes(t *api.Table) {
 		Pipeline string `path:"pipeline"`
 		Body     api.Revision
 	}
+	api.AddStream(t, api.RightSubmit, "POST /v1/pipelines/{pipeline}/records", "Put records into a pipeline", a.Put)
 	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/plan", "Say what a revision of a pipeline would change",
 		func(ctx context.Context, in *revision) (*api.Answer[api.Plan], error) {
 			in.Body.Pipeline.Name = in.Pipeline
@@ -74,10 +58,7 @@ func (a *Admin) pipelineRoutes(t *api.Table) {
 			in.Body.Pipeline.Name = in.Pipeline
 			return api.Reply(a.Apply(ctx, in.Body))
 		})
-	api.Add(t, api.RightAdmin, "DELETE /v1/pipelines/{pipeline}", "Remove a pipeline",
-		func(ctx context.Context, in *api.Remove) (*api.Answer[api.Removed], error) {
-			return api.Reply(a.Remove(ctx, *in))
-		})
+	api.Add(t, api.RightAdmin, "DELETE /v1/pipelines/{pipeline}", "Remove a pipeline", handler(a.Remove))
 	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/pause", "Pause a pipeline or a role",
 		func(ctx context.Context, in *of) (*struct{}, error) { return nil, a.Pause(ctx, in.name(), true) })
 	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/resume", "Resume a pipeline or a role",
@@ -85,16 +66,10 @@ func (a *Admin) pipelineRoutes(t *api.Table) {
 }
 
 func (a *Admin) nodeRoutes(t *api.Table) {
-	api.Add(t, api.RightLook, "GET /v1/nodes/{node}", "Show a node with its machine and its processes", a.showNode)
+	api.Add(t, api.RightLook, "GET /v1/nodes/{node}", "Show a node with its machine and its processes", a.monitor.showNode)
 	api.AddStream(t, api.RightRead, "GET /v1/nodes/{node}/end", "Wait for the end of a node", a.awaitEnd)
-	api.Add(t, api.RightAdmin, "POST /v1/nodes/{node}/drain", "Have a node finish what is in flight and leave",
-		func(ctx context.Context, in *api.Drain) (*api.Answer[api.Drained], error) {
-			return api.Reply(a.Drain(ctx, *in))
-		})
-	api.Add(t, api.RightAdmin, "DELETE /v1/nodes/{node}", "Take a dead node out for good",
-		func(ctx context.Context, in *api.Evict) (*api.Answer[api.Evicted], error) {
-			return api.Reply(a.Evict(ctx, *in))
-		})
+	api.Add(t, api.RightAdmin, "POST /v1/nodes/{node}/drain", "Have a node finish what is in flight and leave", handler(a.Drain))
+	api.Add(t, api.RightAdmin, "DELETE /v1/nodes/{node}", "Take a dead node out for good", handler(a.Evict))
 	api.Add(t, api.RightAdmin, "POST /v1/cluster", "Make a cluster of nodes that wait for each other",
 		func(ctx context.Context, _ *struct{}) (*api.Answer[api.Cluster], error) {
 			return api.Reply(a.Init(ctx))
@@ -103,14 +78,10 @@ func (a *Admin) nodeRoutes(t *api.Table) {
 		func(ctx context.Context, _ *struct{}) (*api.Answer[api.Recovery], error) {
 			return api.Reply(a.Recover(ctx, api.Recover{}))
 		})
-	api.Add(t, api.RightAdmin, "POST /v1/cluster/recovery", "Begin the log of a cluster without a quorum anew",
-		func(ctx context.Context, in *api.Recover) (*api.Answer[api.Recovery], error) {
-			return api.Reply(a.Recover(ctx, *in))
-		})
+	api.Add(t, api.RightAdmin, "POST /v1/cluster/recovery", "Begin the log of a cluster without a quorum anew", handler(a.Recover))
 }
 
-func (a *Admin) tokenRoutes(t *api.Table) {
-	api.Add(t, api.RightAdmin, "POST /v1/tokens", "Create a token", a.createToken)
-	api.Add(t, api.RightAdmin, "GET /v1/tokens", "List tokens", a.listTokens)
-	api.Add(t, api.RightAdmin, "DELETE /v1/tokens/{name}", "Revoke a token", a.revokeToken)
+// handler makes the handler of a route from a method that takes the request and returns the body of the answer.
+func handler[In, Out any](f func(context.Context, In) (Out, error)) func(context.Context, *In) (*api.Answer[Out], error) {
+	return func(ctx context.Context, in *In) (*api.Answer[Out], error) { return api.Reply(f(ctx, *in)) }
 }

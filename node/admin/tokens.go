@@ -11,6 +11,7 @@ import (
 
 	"weir/consensus"
 	"weir/node/api"
+	"weir/node/internal/proposal"
 	"weir/node/names"
 	"weir/topology"
 )
@@ -18,10 +19,19 @@ import (
 // secretPrefix begins each secret, so that people and scanners know what they have found. 130 random bits follow.
 const secretPrefix = "weir_"
 
-// TokenOf returns the token that has a secret, also an expired one. The time that it takes does not depend on the secret.
-func (a *Admin) TokenOf(secret string) (found api.Token, ok bool) {
+// tokens creates, finds and revokes the tokens of the API. The log has only the hashes of their secrets.
+type tokens struct{ proposer proposal.Proposer }
+
+func (ts tokens) routes(t *api.Table) {
+	api.Add(t, api.RightAdmin, "POST /v1/tokens", "Create a token", ts.create)
+	api.Add(t, api.RightAdmin, "GET /v1/tokens", "List tokens", ts.list)
+	api.Add(t, api.RightAdmin, "DELETE /v1/tokens/{name}", "Revoke a token", ts.revoke)
+}
+
+// find compares a secret with all tokens, each in constant time.
+func (ts tokens) find(secret string) (found api.Token, ok bool) {
 	hash := sha256.Sum256([]byte(secret))
-	for _, t := range a.cfg.Consensus.State().Tokens {
+	for _, t := range ts.proposer.Log.State().Tokens {
 		if subtle.ConstantTimeCompare(t.Hash, hash[:]) == 1 {
 			found, ok = shownToken(t), true
 		}
@@ -29,17 +39,17 @@ func (a *Admin) TokenOf(secret string) (found api.Token, ok bool) {
 	return found, ok
 }
 
-// createToken makes a token. Only its answer has the secret.
-func (a *Admin) createToken(ctx context.Context, in *struct{ Body api.NewToken }) (*api.Answer[api.Token], error) {
+// create makes a token. Only its answer has the secret.
+func (ts tokens) create(ctx context.Context, in *struct{ Body api.NewToken }) (*api.Answer[api.Token], error) {
 	asked := in.Body
 	if err := topology.CheckName(asked.Name); err != nil {
 		return nil, api.Invalid.Errorf("the name of the token: %v", err)
 	}
-	if _, taken := a.cfg.Consensus.State().Token(asked.Name); taken {
+	if _, taken := ts.proposer.Log.State().Token(asked.Name); taken {
 		return nil, api.Misplaced.Errorf("there is a token %s already: choose another name, or revoke that token", asked.Name)
 	}
 	if asked.Pipeline != "" {
-		if err := names.Pipeline(a.cfg.Consensus.State(), asked.Pipeline); err != nil {
+		if err := names.Pipeline(ts.proposer.Log.State(), asked.Pipeline); err != nil {
 			return nil, err
 		}
 	}
@@ -51,12 +61,12 @@ func (a *Admin) createToken(ctx context.Context, in *struct{ Body api.NewToken }
 	}
 	made := shownToken(t)
 	made.Secret = secret
-	return api.Reply(made, a.propose(ctx, consensus.Grant(t), func(s *consensus.State) bool { return slices.ContainsFunc(s.Tokens, t.Same) }))
+	return api.Reply(made, ts.proposer.Propose(ctx, consensus.Grant(t), func(s *consensus.State) bool { return slices.ContainsFunc(s.Tokens, t.Same) }))
 }
 
-func (a *Admin) listTokens(context.Context, *struct{}) (*api.Answer[api.Tokens], error) {
+func (ts tokens) list(context.Context, *struct{}) (*api.Answer[api.Tokens], error) {
 	list := api.Tokens{Tokens: []api.Token{}}
-	for _, t := range a.cfg.Consensus.State().Tokens {
+	for _, t := range ts.proposer.Log.State().Tokens {
 		list.Tokens = append(list.Tokens, shownToken(t))
 	}
 	return api.Reply(list, nil)
@@ -66,12 +76,12 @@ type tokenName struct {
 	Name string `path:"name"`
 }
 
-func (a *Admin) revokeToken(ctx context.Context, in *tokenName) (*struct{}, error) {
-	t, known := a.cfg.Consensus.State().Token(in.Name)
+func (ts tokens) revoke(ctx context.Context, in *tokenName) (*struct{}, error) {
+	t, known := ts.proposer.Log.State().Token(in.Name)
 	if !known { // the error leaves the name out: the caller may have given a secret in its place
 		return nil, api.NotFound.Errorf("no token has that name: weir token list shows the names")
 	}
-	return nil, a.propose(ctx, consensus.Revoke(t), func(s *consensus.State) bool { return !slices.ContainsFunc(s.Tokens, t.Same) })
+	return nil, ts.proposer.Propose(ctx, consensus.Revoke(t), func(s *consensus.State) bool { return !slices.ContainsFunc(s.Tokens, t.Same) })
 }
 
 func shownToken(t consensus.Token) api.Token {

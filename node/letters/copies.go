@@ -59,10 +59,7 @@ func (ls *Letters) Run(ctx context.Context, changed func() <-chan struct{}) erro
 		case <-roster:
 		case <-again:
 		case <-ls.backlog.some:
-			select {
-			case <-time.After(comparePause):
-			case <-ctx.Done():
-			}
+			_ = wait.Sleep(ctx, comparePause) // the loop sees the end of ctx
 		case <-ctx.Done():
 		}
 	}

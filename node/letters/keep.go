@@ -34,42 +34,22 @@ type queued struct {
 // keep is one try to store a letter.
 func (ls *Letters) keep(ctx context.Context, b encoded) (id string, err error) {
 	q := &queued{encoded: b, done: make(chan struct{})}
-	ls.mu.Lock()
-	ls.queue = append(ls.queue, q)
-	ls.mu.Unlock()
-	for {
-		select {
-		case <-q.done:
-			return q.id, q.err
-		case ls.storing <- struct{}{}:
-			select {
-			case <-q.done: // its record must not wait for other letters
-			default:
-				ls.keepGroup(ctx, ls.nextGroup())
-			}
-			<-ls.storing
-		case <-ctx.Done():
-			ls.mu.Lock()
-			ls.queue = slices.DeleteFunc(ls.queue, func(other *queued) bool { return other == q })
-			ls.mu.Unlock()
-			return "", context.Cause(ctx)
-		}
+	ls.queue.Do(ctx, q, q.done, func(group []*queued) { ls.keepGroup(ctx, group) })
+	select {
+	case <-q.done:
+		return q.id, q.err
+	default:
+		return "", context.Cause(ctx)
 	}
 }
 
-// nextGroup takes the oldest letters out of the queue: at least one, if there is any.
-func (ls *Letters) nextGroup() []*queued {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	n := 0
-	for bytes := 0; n < min(len(ls.queue), groupLetters); n++ {
-		if bytes += len(ls.queue[n].Record); n > 0 && bytes > groupBytes {
-			break
-		}
+// nextGroup admits the oldest letters that fit into a group, and at least one.
+func nextGroup() func(*queued) bool {
+	count, bytes := 0, 0
+	return func(q *queued) bool {
+		count, bytes = count+1, bytes+len(q.Record)
+		return count == 1 || count <= groupLetters && bytes <= groupBytes
 	}
-	group := slices.Clone(ls.queue[:n])
-	ls.queue = slices.Delete(ls.queue, 0, n)
-	return group
 }
 
 // keepGroup stores letters, and tells each what has come of it.

@@ -32,8 +32,10 @@ func TestLettersShareWrites(t *testing.T) {
 		transaction := time.Since(began) // in virtual time each takes as long as the store waits for other callers
 
 		const letters = groupLetters + 10
-		ls.storing <- struct{}{}
 		var group sync.WaitGroup
+		free := make(chan struct{})
+		group.Go(func() { ls.queue.Do(t.Context(), &queued{}, free, func([]*queued) { <-free }) }) // holds the turn
+		synctest.Wait()
 		for seq := range uint64(letters) {
 			group.Go(func() {
 				if err := write(t.Context(), seq); err != nil {
@@ -47,7 +49,7 @@ func TestLettersShareWrites(t *testing.T) {
 			t.Error("a letter was kept while others had the turn")
 		}
 		began = time.Now()
-		<-ls.storing
+		close(free)
 		group.Wait()
 		if n, took := ls.Counts()["p/r"], time.Since(began); n != letters || took != 2*transaction || took == 0 {
 			t.Errorf("%d letters in %v, want %d in two transactions of %v", n, took, letters, transaction)

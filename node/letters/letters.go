@@ -16,6 +16,7 @@ import (
 	"weir/consensus"
 	"weir/internal/wait"
 	"weir/node/dead"
+	"weir/node/internal/batch"
 	"weir/node/peers"
 	"weir/node/runner"
 	"weir/stream"
@@ -50,10 +51,9 @@ type Letters struct {
 	// yielding has length 1. It is held while copies are dropped, and while a replay takes its letters: so no replay has a copy that
 	// yields. It is no mutex, since a drop waits for a timer, and virtual time stands while a goroutine waits for a mutex.
 	yielding chan struct{}
-	storing  chan struct{} // length 1: held while letters are stored
+	queue    *batch.Queue[*queued] // letters that wait to be stored
 
 	mu     sync.Mutex
-	queue  []*queued                 // letters that wait for the next turn to store
 	waits  map[*stream.Letter]string // why each waiting letter is not stored yet
 	warned time.Time                 // when the log last said so
 	keeper topology.NodeID           // the node that stored the last letter
@@ -67,7 +67,7 @@ type Letters struct {
 func New(cfg Config) *Letters {
 	return &Letters{
 		Config: cfg, backlog: backlog{some: make(chan struct{}, 1), turn: make(chan struct{}, 1)}, yielding: make(chan struct{}, 1),
-		storing: make(chan struct{}, 1), waits: make(map[*stream.Letter]string), locked: make(map[string]bool),
+		queue: batch.NewQueue(nextGroup), waits: make(map[*stream.Letter]string), locked: make(map[string]bool),
 		replaying: make(map[string]bool),
 	}
 }

@@ -70,7 +70,7 @@ func (ps *Processors) act(ctx context.Context, r *actionRequest) (*actionAnswer,
 	}
 	has := func(s *consensus.State) bool { _, has := s.Pipeline(p.Name); return has }
 	if !has(s) {
-		if err := ps.propose(ctx, consensus.Create(p), has); err != nil {
+		if err := cmp.Or(ps.proposer.Propose(ctx, consensus.Create(p), has), context.Cause(ctx)); err != nil {
 			return nil, err
 		}
 	}

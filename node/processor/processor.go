@@ -22,6 +22,7 @@ import (
 
 	"weir/consensus"
 	"weir/node/api"
+	"weir/node/internal/proposal"
 	"weir/node/peers"
 	"weir/topology"
 )
@@ -52,8 +53,9 @@ type Config struct {
 
 // Processors calls the processors of the cluster for a node. Its methods may be called concurrently.
 type Processors struct {
-	cfg    Config
-	client *http.Client
+	cfg      Config
+	client   *http.Client
+	proposer proposal.Proposer
 
 	mu      sync.Mutex
 	figures map[key]*figures // of the processors that this node has called or asked
@@ -77,6 +79,8 @@ type figures struct {
 }
 
 const (
+	// showWait is how long a request waits until this node sees the change that the leader made.
+	showWait = 5 * time.Second
 	// connectWait is how long a connection may take to open.
 	connectWait = time.Second
 	// idleMax is how many idle connections to a processor are kept.
@@ -90,6 +94,10 @@ func New(cfg Config) *Processors {
 	dialer := net.Dialer{Timeout: connectWait}
 	return &Processors{
 		cfg: cfg, figures: make(map[key]*figures), calls: make(map[string]*call),
+		proposer: proposal.Proposer{
+			Log: cfg.Log, Changed: func() <-chan struct{} { return cfg.Log.Changed() }, Wait: showWait,
+			Explain: func(err error) error { return api.Unavailable.Errorf("%v", err) },
+		},
 		client: &http.Client{
 			// With a dialer of its own it speaks HTTP/1.1 only, where a call that is given up takes its connection along. So it needs no pings.
 			Transport: &http.Transport{

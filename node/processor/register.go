@@ -71,7 +71,7 @@ func (ps *Processors) register(ctx context.Context, r *struct{ Body registration
 			in.URL, m.Name, m.ID, in.Name, in.ID)
 	}
 	p := consensus.Processor{Name: in.Name, ID: in.ID, URL: in.URL, Node: ps.cfg.Self, SinceMS: time.Now().UnixMilli()}
-	err = ps.propose(ctx, consensus.Register(p), func(s *consensus.State) bool {
+	err = ps.proposer.Propose(ctx, consensus.Register(p), func(s *consensus.State) bool {
 		return slices.ContainsFunc(s.Processors, func(other consensus.Processor) bool {
 			return other.Compare(p) == 0 && other.URL == p.URL && other.AwayMS == 0
 		})
@@ -95,7 +95,7 @@ func (ps *Processors) unregister(ctx context.Context, in *processorName) (*struc
 	if gone(ps.cfg.Log.State()) {
 		return nil, api.NotFound.Errorf("there is no processor %.64q with the id %.64q: GET /meta lists them", in.Name, in.ID)
 	}
-	return nil, ps.propose(ctx, consensus.Unregister(in.Name, in.ID), gone)
+	return nil, ps.proposer.Propose(ctx, consensus.Unregister(in.Name, in.ID), gone)
 }
 
 // shown is what GET /meta says of a processor.

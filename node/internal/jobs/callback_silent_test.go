@@ -1,4 +1,4 @@
-package admin
+package jobs
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 // A connection of HTTP/2 outlives a request that gets no answer. The later tries of a callback must not all go into it.
 func TestCallbackReplacesASilentConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		client, dials := newCallbacks(nil, nil).client, 0
+		client, dials := NewCallbacks(nil, nil).client, 0
 		transport, ok := client.Transport.(*http.Transport)
 		if !ok {
 			transport = http.DefaultTransport.(*http.Transport).Clone()

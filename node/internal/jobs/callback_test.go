@@ -1,4 +1,4 @@
-package admin
+package jobs
 
 import (
 	"context"
@@ -68,11 +68,11 @@ func TestCallbacksHaveTheirTries(t *testing.T) {
 			for i := range uint64(3 * hostCallbacksMax) {
 				l.jobs = append(l.jobs, &consensus.Job{Number: i + 1, Callback: fmt.Sprint("http://hook.invalid/", i+1)})
 			}
-			cs := newCallbacks(l, slog.New(slog.DiscardHandler))
+			cs := NewCallbacks(l, slog.New(slog.DiscardHandler))
 			cs.client.Transport = l
 			ctx, stop := context.WithCancel(t.Context())
 			var group sync.WaitGroup
-			group.Go(func() { _ = cs.run(ctx) }) // ended by stop
+			group.Go(func() { _ = cs.Run(ctx) }) // ended by stop
 			time.Sleep(time.Second)              // virtual
 			if l.mu.Lock(); len(l.posts) > 0 {
 				t.Error("a node posts that does not lead")

@@ -7,10 +7,11 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/wait"
 	"weir/stream"
 )
 
-// Work is a record of a job that a role has in hand.
+// Work is a record of a job that a role is working on.
 type Work struct {
 	Pipeline string    `json:"pipeline"`
 	Job      string    `json:"job"` // its ID
@@ -18,7 +19,7 @@ type Work struct {
 	Since    time.Time `json:"since"` // by the clock of the node
 }
 
-// Hands know what the roles of a node have in hand. The zero value has nothing. Its methods may be called concurrently.
+// Hands tracks the jobs that the roles of a node are working on. The zero value is ready for use. Its methods may be called concurrently.
 type Hands struct {
 	mu sync.Mutex
 
@@ -28,7 +29,7 @@ type Hands struct {
 // workMax is how many records All returns at most.
 const workMax = 1000
 
-// All returns what the roles have in hand, the oldest first.
+// All returns what the roles are working on, the oldest first.
 func (h *Hands) All() (all []Work) {
 	h.mu.Lock()
 	for _, some := range h.batches {
@@ -39,7 +40,7 @@ func (h *Hands) All() (all []Work) {
 	return all[:min(len(all), workMax)]
 }
 
-// set notes what a handler has in hand; nothing: it has returned.
+// set notes what a handler is working on; nil means that it has returned.
 func (h *Hands) set(b *stream.Batch, work []Work) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -53,14 +54,14 @@ func (h *Hands) set(b *stream.Batch, work []Work) {
 	h.batches[b] = work
 }
 
-// Handler returns a handler for a role of a pipeline with jobs. It calls next, and notes what next has in hand. If all jobs of a batch
+// Handler returns a handler for a role of a pipeline with jobs. It calls next, and notes what next is working on. If all jobs of a batch
 // end before next returns, the context of next ends. Records of ended jobs come to nothing.
 func (h *Hands) Handler(log Log, pipeline, role string, next stream.Handler) stream.Handler {
 	return &worker{h, log, pipeline, role, next}
 }
 
 type worker struct {
-	hands    *Hands
+	running  *Hands
 	log      Log
 	pipeline string
 	role     string
@@ -86,8 +87,8 @@ func (w *worker) Handle(ctx context.Context, b *stream.Batch) error {
 	if w.ended(numbers) {
 		return nil
 	}
-	w.hands.set(b, work)
-	defer w.hands.set(b, nil)
+	w.running.set(b, work)
+	defer w.running.set(b, nil)
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	look := time.AfterFunc(lookEvery, func() { w.stopEnded(ctx, numbers, stop) }) // ended by stop
@@ -97,17 +98,12 @@ func (w *worker) Handle(ctx context.Context, b *stream.Batch) error {
 
 // stopEnded calls stop when all jobs have ended, unless ctx is done before.
 func (w *worker) stopEnded(ctx context.Context, numbers []uint64, stop context.CancelCauseFunc) {
-	for look := time.NewTicker(lookEvery); ; {
-		if w.ended(numbers) {
-			stop(errEnded)
-		}
-		select {
-		case <-look.C:
-		case <-ctx.Done():
-			look.Stop()
+	for !w.ended(numbers) {
+		if wait.Sleep(ctx, lookEvery) != nil {
 			return
 		}
 	}
+	stop(errEnded)
 }
 
 // ended reports whether all jobs have ended. A number of 0 is no job.

@@ -1,4 +1,4 @@
-package admin
+package jobs
 
 import (
 	"bytes"
@@ -18,6 +18,7 @@ import (
 	"weir/consensus"
 	"weir/internal/endpoint"
 	"weir/internal/wait"
+	"weir/node/internal/proposal"
 	"weir/node/processor"
 	"weir/topology"
 )
@@ -38,13 +39,12 @@ const (
 
 // callbackLog is what callbacks need of the cluster's log.
 type callbackLog interface {
-	State() *consensus.State
+	proposal.Log
 	IsLeader() bool
-	Propose(context.Context, consensus.Command) error
 }
 
-// callbacks posts jobs. Each job has a goroutine until it has had its tries, so the limits of the State bound their number.
-type callbacks struct {
+// Callbacks posts jobs. Each job has a goroutine until it has had its tries, so the limits of the State bound their number.
+type Callbacks struct {
 	log    callbackLog
 	slog   *slog.Logger
 	client *http.Client
@@ -67,14 +67,9 @@ type callbackHost struct {
 	jobs   int
 }
 
-// CallBack posts jobs that have ended to the URLs that their submitters gave. It does so while this node leads, until ctx is done.
-// After a change of the leader a job may be posted twice.
-func (a *Admin) CallBack(ctx context.Context) error {
-	return newCallbacks(a.cfg.Consensus, a.cfg.Log).run(ctx)
-}
-
-func newCallbacks(log callbackLog, slog *slog.Logger) *callbacks {
-	return &callbacks{
+// NewCallbacks makes the Callbacks of a node.
+func NewCallbacks(log callbackLog, slog *slog.Logger) *Callbacks {
+	return &Callbacks{
 		log: log, slog: slog, places: make(chan struct{}, callbacksMax), some: make(chan struct{}, 1),
 		begun: make(map[attempt]string), hosts: make(map[string]*callbackHost),
 		client: &http.Client{
@@ -85,7 +80,8 @@ func newCallbacks(log callbackLog, slog *slog.Logger) *callbacks {
 	}
 }
 
-func (cs *callbacks) run(ctx context.Context) error {
+// Run posts ended jobs while this node leads, until ctx is done.
+func (cs *Callbacks) Run(ctx context.Context) error {
 	var posts sync.WaitGroup
 	defer cs.client.CloseIdleConnections()
 	defer posts.Wait()
@@ -125,7 +121,7 @@ func (cs *callbacks) run(ctx context.Context) error {
 }
 
 // tell brings outcomes to the log. The next look finds those that the log has not taken.
-func (cs *callbacks) tell(ctx context.Context, pipeline string, news []consensus.News) {
+func (cs *Callbacks) tell(ctx context.Context, pipeline string, news []consensus.News) {
 	for some := range slices.Chunk(news, consensus.NewsMax) {
 		if err := cs.log.Propose(ctx, consensus.Tell(pipeline, some...)); err != nil {
 			cs.slog.Debug("outcomes of callbacks not proposed, trying again", "pipeline", pipeline, "err", err)
@@ -135,7 +131,7 @@ func (cs *callbacks) tell(ctx context.Context, pipeline string, news []consensus
 }
 
 // begin notes that a job is being posted, and returns its host.
-func (cs *callbacks) begin(key attempt, job *consensus.Job) *callbackHost {
+func (cs *Callbacks) begin(key attempt, job *consensus.Job) *callbackHost {
 	name := hostOf(job.Callback)
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
@@ -148,7 +144,7 @@ func (cs *callbacks) begin(key attempt, job *consensus.Job) *callbackHost {
 }
 
 // end notes the outcome of a job.
-func (cs *callbacks) end(key attempt, job *consensus.Job, called string) {
+func (cs *Callbacks) end(key attempt, job *consensus.Job, called string) {
 	name := hostOf(job.Callback)
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
@@ -168,7 +164,7 @@ func hostOf(url string) string {
 }
 
 // try posts a job until the URL takes it, and returns the outcome; "": ctx is done, and the next leader begins anew.
-func (cs *callbacks) try(ctx context.Context, host *callbackHost, p topology.Pipeline, job *consensus.Job) string {
+func (cs *Callbacks) try(ctx context.Context, host *callbackHost, p topology.Pipeline, job *consensus.Job) string {
 	var end any = jobOf(p.Name, job, true)
 	if p.HasProcessors() {
 		end = processor.OutcomeOf(p, job)
@@ -188,15 +184,12 @@ func (cs *callbacks) try(ctx context.Context, host *callbackHost, p topology.Pip
 			cs.slog.Warn("a callback is given up", "pipeline", p.Name, "job", job.ID, "err", called)
 			return fmt.Sprintf("given up after %d tries: %s", try, called)
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-		}
+		_ = wait.Sleep(ctx, pause) // the next round sees the end of ctx
 	}
 }
 
 // postInTurn is post, as soon as the host and this node have a place.
-func (cs *callbacks) postInTurn(ctx context.Context, host *callbackHost, url string, body []byte) (answer string, taken bool) {
+func (cs *Callbacks) postInTurn(ctx context.Context, host *callbackHost, url string, body []byte) (answer string, taken bool) {
 	for _, places := range []chan struct{}{host.places, cs.places} {
 		select {
 		case places <- struct{}{}:

@@ -1,0 +1,99 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"time"
+
+	"weir/node/api"
+)
+
+const (
+	// jobWaitMax is how long a call may wait for the end of a job. Who wants to wait longer calls again.
+	jobWaitMax = 10 * time.Minute
+	// jobWaitGap is how long a node keeps the end of a job for a caller whose wait has run out, and who may call again.
+	jobWaitGap = 5 * time.Second
+)
+
+// Routes adds the routes for jobs to the table.
+func (m *Manager) Routes(t *api.Table) {
+	api.Add(t, api.RightSubmit, "POST /v1/pipelines/{pipeline}/jobs", "Submit a job", m.postJob)
+	api.Add(t, api.RightLook, "GET /v1/jobs", "List jobs", func(ctx context.Context, in *api.PickJobs) (*api.Answer[api.Jobs], error) {
+		return api.Reply(m.List(ctx, *in))
+	})
+	api.Add(t, api.RightRead, "GET /v1/jobs/{job}", "Show a job", func(ctx context.Context, in *jobWait) (*api.Answer[api.Job], error) {
+		return api.Reply(m.waitFor(ctx, in.Name(), in.Wait))
+	})
+	api.Add(t, api.RightSubmit, "DELETE /v1/jobs/{job}", "Cancel a job", func(ctx context.Context, in *api.JobName) (*api.Answer[api.Job], error) {
+		return api.Reply(m.Cancel(ctx, in.Name()))
+	})
+	api.Add(t, api.RightSubmit, "POST /v1/jobs/{job}/retry", "Retry a job", func(ctx context.Context, in *api.JobName) (*api.Answer[api.Job], error) {
+		return api.Reply(m.Retry(ctx, in.Name()))
+	})
+}
+
+// newJob is a document to be submitted.
+type newJob struct {
+	Pipeline string          `path:"pipeline"`
+	ID       string          `query:"id" doc:"the name of the job: what is submitted twice with one name is one job; the default is random"`
+	Timeout  api.Duration    `query:"timeout" doc:"how long the job may take, such as 90s; the pipeline has a default"`
+	Callback string          `query:"callback" doc:"a URL to which the job is posted when it has ended"`
+	Partial  bool            `query:"allow_partial" doc:"merges go on without a branch that failed, and the job is done with what is left"`
+	Wait     api.Duration    `query:"wait" doc:"how long the answer may wait for the end of the job, such as 30s; at most 10m"`
+	Body     json.RawMessage `doc:"the document: any JSON of up to 64 KiB"`
+}
+
+// newJobAnswer has status 202 where the job has not ended.
+type newJobAnswer struct {
+	Status   int
+	Location string `header:"Location" doc:"where the job is shown"`
+	Body     api.Job
+}
+
+func (m *Manager) postJob(ctx context.Context, in *newJob) (*newJobAnswer, error) {
+	id := cmp.Or(in.ID, api.NewJobID())
+	defer m.log.Await(in.Pipeline, id)()
+	job, err := m.submit(ctx, id, api.Submit{
+		Pipeline: in.Pipeline, ID: in.ID, Doc: in.Body, Timeout: in.Timeout.Duration, Callback: in.Callback, AllowPartial: in.Partial,
+	})
+	if err == nil && !job.Ended() && in.Wait.Duration > 0 {
+		job, err = m.waitFor(ctx, job.Pipeline+"/"+job.ID, in.Wait)
+	}
+	if err != nil {
+		return nil, err
+	}
+	out := &newJobAnswer{Status: http.StatusOK, Location: api.Path("/v1/jobs/%s?pipeline=%s", job.ID, job.Pipeline), Body: job}
+	if !job.Ended() {
+		out.Status = http.StatusAccepted
+	}
+	return out, nil
+}
+
+// jobWait names a job whose end may be waited for.
+type jobWait struct {
+	api.JobName
+	Wait api.Duration `query:"wait" doc:"how long the answer may wait for the end of the job, such as 30s; at most 10m"`
+}
+
+// waitFor is Wait, but for a job that has not ended after some time it returns the job as it is.
+func (m *Manager) waitFor(ctx context.Context, name string, wait api.Duration) (api.Job, error) {
+	waiting, cancel := context.WithTimeout(ctx, min(wait.Duration, jobWaitMax))
+	defer cancel()
+	release := m.log.Await(splitJob(name))
+	found, err := m.Wait(waiting, name)
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = nil
+		time.AfterFunc(jobWaitGap, release)
+	} else {
+		release()
+	}
+	if err != nil || wait.Duration > 0 { // who waits for the end has no use for more
+		return found, err
+	}
+	one := []api.Job{found}
+	m.addRunning(ctx, one)
+	return one[0], nil
+}

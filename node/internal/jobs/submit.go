@@ -1,0 +1,168 @@
+package jobs
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"time"
+	"unicode/utf8"
+
+	"weir/consensus"
+	"weir/internal/jsonl"
+	"weir/node/api"
+	"weir/node/internal/proposal"
+)
+
+const (
+	// submitMax is how many jobs one entry of the log has at most.
+	submitMax = 256
+	// submitBytes is how many bytes of documents and URLs an entry has, if it has several. With one more, in base64, it has less than 1 MiB.
+	submitBytes = 512 << 10
+)
+
+// submission is a job that somebody submits.
+type submission struct {
+	pipeline string
+	job      consensus.Job
+	named    bool          // its caller chose the ID, and may have submitted it before
+	done     chan struct{} // closed when err is set
+	err      error
+}
+
+// answer tells the callers what became of their jobs.
+func answer(err error, some ...*submission) {
+	for _, one := range some {
+		one.err = err
+		close(one.done)
+	}
+}
+
+// Submit accepts a job: it checks the document, and proposes it with the jobs of other callers. It returns when the log has the job.
+func (m *Manager) Submit(ctx context.Context, j api.Submit) (api.Job, error) {
+	return m.submit(ctx, cmp.Or(j.ID, api.NewJobID()), j)
+}
+
+// submit is Submit for a job whose ID is chosen. j.ID is still "" if the ID is a random one.
+func (m *Manager) submit(ctx context.Context, id string, j api.Submit) (api.Job, error) {
+	j.Doc = jsonl.Trim(j.Doc)
+	if err := j.Check(); err != nil {
+		return api.Job{}, err
+	}
+	if !utf8.Valid(j.Doc) {
+		return api.Job{}, api.BadData.Errorf("the document is no JSON, since it is not UTF-8%s", jsonl.Hint(j.Doc))
+	}
+	p, err := pipelineOf(m.log.State(), j.Pipeline)
+	if err != nil {
+		return api.Job{}, err
+	}
+	if log := m.log; log.Age() > 0 && !log.Quorum() { // the proposal would look for a leader for seconds
+		return api.Job{}, proposal.Leaderless(m.log, m.members)
+	}
+	var doc bytes.Buffer // in one line, as a program reads it
+	if err := json.Compact(&doc, j.Doc); err != nil {
+		return api.Job{}, err
+	}
+	if p.RecordMax > 0 && doc.Len() > p.RecordMax { // the tap could not read it, and the whole pipeline would fail
+		return api.Job{}, api.Errorf(http.StatusRequestEntityTooLarge, 65,
+			"the document has %d bytes, and pipeline %s has a record-max of %d", doc.Len(), p.Name, p.RecordMax)
+	}
+	one := &submission{pipeline: j.Pipeline, named: j.ID != "", done: make(chan struct{}), job: consensus.Job{
+		ID: id, Doc: doc.Bytes(), AcceptedMS: time.Now().UnixMilli(), TimeoutMS: j.Timeout.Milliseconds(),
+		Callback: j.Callback, AllowPartial: j.AllowPartial,
+	}}
+	defer m.log.Await(j.Pipeline, id)()
+	if !m.submissions.Do(ctx, one, one.done, func(some []*submission) { m.submitAll(context.WithoutCancel(ctx), some) }) {
+		return api.Job{}, context.Cause(ctx)
+	}
+	<-one.done // if ctx has ended, the job is on its way to the log, which answers within seconds
+	if one.err != nil {
+		return api.Job{}, one.err
+	}
+	if job := m.awaitedJob(m.log.State(), j.Pipeline, one.job.ID); job != nil {
+		return jobOf(j.Pipeline, job, true), nil
+	}
+	one.job.State, one.job.Attempt = consensus.JobAccepted, 1 // this node will show it
+	return jobOf(j.Pipeline, &one.job, true), nil
+}
+
+// nextEntry admits jobs of one pipeline that fit into one entry of the log. They are proposed together, since an entry costs more than a job.
+func nextEntry() func(*submission) bool {
+	pipeline, count, size := "", 0, 0
+	return func(one *submission) bool {
+		if pipeline = cmp.Or(pipeline, one.pipeline); one.pipeline != pipeline || count == submitMax || size >= submitBytes {
+			return false
+		}
+		count++
+		size += len(one.job.Doc) + len(`\u0026`)*len(one.job.Callback)
+		return true
+	}
+}
+
+// submitAll submits jobs of one pipeline, and tells each caller what became of its job.
+func (m *Manager) submitAll(ctx context.Context, some []*submission) {
+	if len(some) == 0 {
+		return
+	}
+	pipeline, jobs := some[0].pipeline, make([]consensus.Job, len(some))
+	for i, one := range some {
+		jobs[i] = one.job
+	}
+	refusals, err := m.log.State().Accepts(pipeline, jobs) // the log would say so too, and keep an entry for it
+	var fit, busy []*submission
+	for i, one := range some {
+		switch {
+		case err != nil:
+			answer(api.NotYet.Errorf("%v", err), one)
+		case errors.Is(refusals[i], consensus.ErrBusy) && !one.named: // else the log may have it, though this node does not know that yet
+			answer(api.ErrBusy, one)
+		case errors.Is(refusals[i], consensus.ErrBusy):
+			busy = append(busy, one)
+		case refusals[i] != nil:
+			answer(api.Errorf(http.StatusConflict, 65, "%v: choose another id", refusals[i]), one)
+		default:
+			fit = append(fit, one)
+		}
+	}
+	m.proposeJobs(ctx, fit)
+	m.refuseJobs(ctx, busy)
+}
+
+// proposeJobs proposes jobs of one pipeline together. If the log refuses them, another node was faster, and some may still fit.
+func (m *Manager) proposeJobs(ctx context.Context, some []*submission) {
+	if len(some) == 0 {
+		return
+	}
+	last := some[len(some)-1]
+	c := consensus.Submit(last.pipeline).Fenced(m.log.State())
+	for _, one := range some {
+		c.Jobs = append(c.Jobs, one.job)
+	}
+	err := m.proposer.Propose(ctx, c, func(s *consensus.State) bool { return m.awaitedJob(s, last.pipeline, last.job.ID) != nil })
+	if refused, _ := errors.AsType[*api.Error](err); len(some) > 1 && refused != nil && refused.Status != http.StatusServiceUnavailable {
+		m.submitAll(ctx, some[:len(some)/2])
+		m.submitAll(ctx, some[len(some)/2:])
+		return
+	}
+	answer(err, some...)
+}
+
+// refuseJobs refuses named jobs of one pipeline for which this node sees no room, unless the log has them from an earlier call.
+func (m *Manager) refuseJobs(ctx context.Context, some []*submission) {
+	if len(some) == 0 {
+		return
+	}
+	var ids []string
+	for _, one := range some {
+		ids = append(ids, one.job.ID)
+	}
+	probe := consensus.Probe(some[0].pipeline, ids...).Fenced(m.log.State())
+	err := m.proposer.Propose(ctx, probe, func(*consensus.State) bool { return true })
+	if err == nil {
+		m.proposeJobs(ctx, some)
+		return
+	}
+	answer(err, some...)
+}
