@@ -39,6 +39,7 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
+	"weir/internal/wait"
 	"weir/node/admin"
 	"weir/node/api"
 	"weir/node/letters"
@@ -384,8 +385,7 @@ func (n *Node) Abandon() {
 
 // announce tells gossip whether this node has a log and votes, and where the other nodes are.
 func (n *Node) announce(ctx context.Context) error {
-	for {
-		changed := n.consensus.Changed()
+	_ = wait.Until(ctx, n.consensus.Changed, func() bool { // the end of ctx is no error
 		s := n.consensus.State()
 		n.cfg.Hooks.state(s)
 		roster := make([]string, len(s.Roster))
@@ -393,12 +393,9 @@ func (n *Node) announce(ctx context.Context) error {
 			roster[i] = node.Addr
 		}
 		n.gossip.Announce(s.LogID, slices.Contains(s.Servers, n.consensus.Server()), roster) // a vote that it has lost does not count
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return nil
-		}
-	}
+		return false
+	})
+	return nil
 }
 
 // create proposes the pipelines of the config until the log has them.

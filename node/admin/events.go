@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/wait"
 	"weir/node/api"
 	"weir/node/internal/jobs"
 	"weir/node/peers"
@@ -34,9 +36,8 @@ type eventLog struct {
 
 // watch adds the events of each new State until ctx is done.
 func (l *eventLog) watch(ctx context.Context, before *consensus.State) error {
-	current := false // the log knows this start of the node, so changes are new and not replayed: they get a time
-	for {
-		changed := l.log.Changed()
+	current := false                                 // the log knows this start of the node, so changes are new and not replayed: they get a time
+	_ = wait.Until(ctx, l.log.Changed, func() bool { // the end of ctx is no error
 		now := l.log.State()
 		self, _ := now.Node(l.self.ID)
 		current = current || self.Boot == l.self.Boot || l.log.IsLeader()
@@ -48,12 +49,9 @@ func (l *eventLog) watch(ctx context.Context, before *consensus.State) error {
 		}
 		l.events.Add(events...)
 		before = now
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return nil
-		}
-	}
+		return false
+	})
+	return nil
 }
 
 // eventsBetween returns the changes from one State to a later one, without times. It is pure.
@@ -74,7 +72,7 @@ func eventsBetween(old, now *consensus.State) (es []api.Event) {
 		was, known := old.Node(is.ID)
 		switch {
 		case !known:
-			add("node", string(is.ID), "joined at %s with %s", is.Addr, rolesOf(is))
+			add("node", string(is.ID), "joined at %s with %s", is.Addr, cmp.Or(strings.Join(is.Roles, ", "), "no role"))
 		case was.Boot != is.Boot:
 			add("node", string(is.ID), "started again, at %s", is.Addr)
 		case was.Addr != is.Addr:
@@ -109,25 +107,24 @@ func eventsBetween(old, now *consensus.State) (es []api.Event) {
 		pipelineChanges(was, is, func(name, text string, args ...any) { add("pipeline", name, text, args...) })
 		claimChanges(was, is, func(name, text string, args ...any) { add("claim", name, text, args...) })
 	}
-	processorChanges(old, now, func(name, text string) { add("processor", name, "%s", text) })
+	for _, name := range availableOnlyIn(now, old) {
+		add("processor", name, "is available")
+	}
+	for _, name := range availableOnlyIn(old, now) {
+		add("processor", name, "is away")
+	}
 	return es
 }
 
-func processorChanges(old, now *consensus.State, add func(name, text string)) {
-	answers := func(s *consensus.State, p consensus.Processor) bool {
-		i, known := slices.BinarySearchFunc(s.Processors, p, consensus.Processor.Compare)
-		return known && s.Processors[i].AwayMS == 0
-	}
-	for _, p := range now.Processors {
-		if p.AwayMS == 0 && !answers(old, p) {
-			add(p.Name+"/"+p.ID, "is available")
+// availableOnlyIn names the processors that are available in s, but not in other.
+func availableOnlyIn(s, other *consensus.State) (names []string) {
+	for _, p := range s.Processors {
+		i, known := slices.BinarySearchFunc(other.Processors, p, consensus.Processor.Compare)
+		if p.AwayMS == 0 && (!known || other.Processors[i].AwayMS != 0) {
+			names = append(names, p.Name+"/"+p.ID)
 		}
 	}
-	for _, p := range old.Processors {
-		if p.AwayMS == 0 && !answers(now, p) {
-			add(p.Name+"/"+p.ID, "is away")
-		}
-	}
+	return names
 }
 
 func pipelineChanges(was, is consensus.Pipeline, add func(name, text string, args ...any)) {
@@ -184,13 +181,6 @@ func union(a, b []string) []string {
 }
 
 func oneLine(g topology.Graph) string { return strings.ReplaceAll(g.String(), "\n", "; ") }
-
-func rolesOf(n topology.Node) string {
-	if len(n.Roles) == 0 {
-		return "no role"
-	}
-	return strings.Join(n.Roles, ", ")
-}
 
 func join(ids []topology.NodeID) string {
 	var texts []string

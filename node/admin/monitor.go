@@ -1,11 +1,15 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"os"
+	"runtime"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -14,14 +18,25 @@ import (
 
 	"weir/consensus"
 	"weir/internal/platform"
+	"weir/internal/wait"
 	"weir/node/api"
+	"weir/node/host"
+	"weir/node/metrics"
+	"weir/node/names"
 	"weir/node/peers"
 	"weir/node/report"
+	"weir/node/why"
 	"weir/topology"
 )
 
-// reportTimeout is how long a node may take to send its report.
-const reportTimeout = time.Second
+const (
+	// reportTimeout is how long a node may take to send its report.
+	reportTimeout = time.Second
+	// sampleWait is how long a node may take to send its sample. So why answers within a second, also where a node is dead.
+	sampleWait = why.Window + 400*time.Millisecond
+	// cpuWait is how long a sample waits for the figures of the CPU after its window. A busy machine is slow to list many processes.
+	cpuWait = 150 * time.Millisecond
+)
 
 // monitor reports on this node, and collects the reports of the others. It changes nothing in the cluster.
 type monitor struct {
@@ -102,4 +117,117 @@ func allNodes(s *consensus.State) []topology.NodeID {
 		}
 	}
 	return ids
+}
+
+// why has all nodes watch themselves for half a second, and says what limits a pipeline; "" = each pipeline.
+func (m *monitor) why(ctx context.Context, pipeline string) (api.Why, error) {
+	if pipeline != "" {
+		if err := names.Pipeline(m.cfg.Consensus.State(), pipeline); err != nil {
+			return api.Why{}, err
+		}
+	}
+	// Callers share a round, so that many of them cost the other nodes no more than one.
+	samples, _, _ := m.sampling.Do("", func() (any, error) {
+		ids, wait := m.cfg.Peers.Roster(), sampleWait+m.cfg.Slack()
+		samples, _ := peers.AskAll[why.Sample](context.WithoutCancel(ctx), m.cfg.Peers, ids, "sample", struct{}{}, wait)
+		return samples, nil
+	})
+	return why.Explain(m.cfg.Consensus.State(), samples.(map[topology.NodeID]why.Sample), pipeline), ctx.Err()
+}
+
+// answerSample says what this node does in a window.
+func (m *monitor) answerSample(ctx context.Context, _ struct{}) (s why.Sample, err error) {
+	cpu := make(chan why.Sample, 1) // length 1: it may come too late
+	if !m.cfg.Simulated {
+		go func() { // ends by itself: the answer must not wait for it
+			used, spent := host.MeasureCPU(why.Window - cpuWait/2)
+			cpu <- why.Sample{CPU: used, CPUSpent: spent}
+		}()
+	}
+	began, before := time.Now(), m.report()
+	if err := wait.Sleep(ctx, why.Window); err != nil {
+		return s, err
+	}
+	took, after := time.Since(began), m.report()
+	select {
+	case s = <-cpu:
+	case <-time.After(cpuWait):
+	}
+	s.Before, s.After, s.Took, s.CPUs = before, after, took, runtime.NumCPU()
+	return s, nil
+}
+
+// showNode asks a node for the figures of its machine and its processes.
+func (m *monitor) showNode(ctx context.Context, in *nodeName) (*api.Answer[api.NodeDetail], error) {
+	if in.Node == "-" {
+		return api.Reply(m.answerNode(ctx, struct{}{}))
+	}
+	s, id := m.cfg.Consensus.State(), topology.NodeID(in.Node)
+	if _, known := s.Node(id); !known {
+		return nil, names.NoNode(s, in.Node)
+	}
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout+m.cfg.Slack())
+	defer cancel()
+	detail, err := peers.AskOne[api.NodeDetail](ctx, m.cfg.Peers, id, "node", struct{}{})
+	if err != nil {
+		return nil, api.NoAnswer.Errorf("node %s does not answer", in.Node)
+	}
+	return api.Reply(detail, nil)
+}
+
+func (m *monitor) answerNode(context.Context, struct{}) (api.NodeDetail, error) {
+	self := m.cfg.Self
+	own := report.Survey{Last: map[topology.NodeID]report.Node{self.ID: m.report()}}
+	detail := api.NodeDetail{
+		ID: string(self.ID), Addr: self.Addr, Host: host.Machine(cmp.Or(m.cfg.DataDir, ".")), Processes: host.Processes(),
+		Roles: own.Roles(m.cfg.Consensus.State()), Jobs: []api.NodeJob{},
+	}
+	for _, w := range m.cfg.Runner.Jobs.All() {
+		detail.Jobs = append(detail.Jobs, api.NodeJob{ID: w.Job, Pipeline: w.Pipeline, Role: w.Role, StartMS: w.Since.UnixMilli()})
+	}
+	return detail, nil
+}
+
+type scrape struct {
+	Nodes string `query:"nodes" enum:"self,all" default:"self" doc:"all: also the roles and edges of the other nodes"`
+}
+
+func (m *monitor) metrics(ctx context.Context, in *scrape) ([]byte, error) {
+	ids, log := []topology.NodeID{m.cfg.Self.ID}, m.cfg.Consensus
+	if in.Nodes == "all" {
+		ids = m.cfg.Peers.Roster()
+	}
+	return metrics.Scrape{
+		Version: m.cfg.Version, State: log.State(), Leads: log.IsLeader(), Quorum: log.Quorum(),
+		Members: m.cfg.Gossip.Members(), Reports: m.reports(ctx, ids),
+	}.Text()
+}
+
+type readiness struct {
+	Verbose bool `query:"verbose" doc:"name each check"`
+}
+
+// ready says whether the node does its work. It needs no leader: records flow without one.
+func (m *monitor) ready(_ context.Context, in *readiness) (text []byte, err error) {
+	s, own := m.cfg.Consensus.State(), m.report()
+	var failed []string
+	for _, check := range []struct {
+		name, failure string
+		holds         bool
+	}{
+		{"cluster", "it belongs to no cluster yet", s.LogID != 0},
+		{"admitted", "it is not in the roster", slices.Contains(m.cfg.Peers.Roster(), own.ID)},
+		{"roles", "it has not started its roles yet", own.Epoch > 0},
+		{"staying", "it drains", !own.Draining},
+	} {
+		if !check.holds {
+			failed = append(failed, check.failure)
+		} else if in.Verbose {
+			text = fmt.Appendf(text, "[+]%s ok\n", check.name)
+		}
+	}
+	if len(failed) > 0 {
+		return nil, api.Unavailable.Errorf("node %s is not ready: %s", own.ID, strings.Join(failed, ", "))
+	}
+	return append(text, "ok\n"...), nil
 }

@@ -236,10 +236,7 @@ func lacks(s *consensus.State, r api.Revision, all map[topology.NodeID]report.No
 				continue
 			}
 			programs, idle := all[n.ID].Programs, all[n.ID].Idle[p.Name+"/"+role.Name]
-			runs := programs[p.Name+"/"+role.Name]
-			if runs == "" {
-				runs = programs[role.Name]
-			}
+			runs := cmp.Or(programs[p.Name+"/"+role.Name], programs[role.Name])
 			switch want := r.Programs[role.Name]; {
 			case runs == runner.ProgramBehind:
 				list = append(list, fmt.Sprintf("%s: role %s runs with the settings of an earlier version: start the node again", n.ID, role.Name))

@@ -194,12 +194,10 @@ func (r *reader) Done(p stream.Position, _ error) {
 
 // tellEnded brings the ends of jobs to the log, many in one command, until ctx is done.
 func (r *reader) tellEnded(ctx context.Context) {
-	look := time.NewTicker(lookEvery)
-	defer look.Stop()
-	for {
+	for look := time.Tick(lookEvery); ; {
 		select {
 		case <-r.some:
-		case <-look.C:
+		case <-look:
 		case <-ctx.Done():
 			return
 		}

@@ -81,7 +81,7 @@ func Follow[T any](ctx context.Context, ps *Peers, name string, in any, forever 
 					}
 					return err
 				})
-				if refused, ok := errors.AsType[*api.Error](err); ok && refused.Exit == exitBusy {
+				if refused, ok := errors.AsType[*api.Error](err); ok && refused.Exit == api.Busy.Exit {
 					cancel(err) // the client would miss all that this node has to tell
 					return
 				} else if err != nil {

@@ -37,6 +37,3 @@ func (ps *Peers) open(ctx context.Context, to topology.NodeID, name string) (net
 func tooManyCalls(id topology.NodeID) error {
 	return api.Unavailable.Errorf("node %s has too many calls at once: try again", id)
 }
-
-// exitBusy is the exit code of a call that was refused for lack of room: EX_TEMPFAIL of sysexits.h.
-const exitBusy = 75

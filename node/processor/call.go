@@ -19,6 +19,7 @@ import (
 	"weir/internal/address"
 	"weir/internal/endpoint"
 	"weir/internal/jsonl"
+	"weir/internal/wait"
 	"weir/node/job"
 	"weir/stream"
 	"weir/topology"
@@ -115,30 +116,26 @@ func (ps *Processors) process(ctx context.Context, pipeline, name string, r *str
 
 // pick waits for a processor, and takes the one with the fewest calls.
 func (ps *Processors) pick(ctx context.Context, c *call, name string) (consensus.Processor, error) {
-	for {
-		changed := ps.cfg.Log.Changed()
-		there := slices.DeleteFunc(slices.Clone(ps.cfg.Log.State().Processors), func(p consensus.Processor) bool {
+	var there []consensus.Processor
+	if err := wait.Until(ctx, ps.cfg.Log.Changed, func() bool {
+		there = slices.DeleteFunc(slices.Clone(ps.cfg.Log.State().Processors), func(p consensus.Processor) bool {
 			return p.Name != name || p.AwayMS > 0
 		})
-		if len(there) > 0 {
-			ps.mu.Lock()
-			defer ps.mu.Unlock()
-			c.processor = slices.MinFunc(there, func(a, b consensus.Processor) int {
-				f, g := ps.of(keyOf(a)), ps.of(keyOf(b))
-				if time.Since(f.failed) < failedKept || time.Since(g.failed) < failedKept {
-					return f.failed.Compare(g.failed)
-				}
-				return cmp.Or(cmp.Compare(f.calls, g.calls), cmp.Compare(f.items, g.items))
-			})
-			ps.of(keyOf(c.processor)).calls++
-			return c.processor, nil
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return consensus.Processor{}, context.Cause(ctx)
-		}
+		return len(there) > 0
+	}); err != nil {
+		return consensus.Processor{}, err
 	}
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	c.processor = slices.MinFunc(there, func(a, b consensus.Processor) int {
+		f, g := ps.of(keyOf(a)), ps.of(keyOf(b))
+		if time.Since(f.failed) < failedKept || time.Since(g.failed) < failedKept {
+			return f.failed.Compare(g.failed)
+		}
+		return cmp.Or(cmp.Compare(f.calls, g.calls), cmp.Compare(f.items, g.items))
+	})
+	ps.of(keyOf(c.processor)).calls++
+	return c.processor, nil
 }
 
 // post posts an item to a processor, and returns the new data. If the processor answers 202, the data comes by POST /complete.

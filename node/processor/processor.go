@@ -115,17 +115,15 @@ func (ps *Processors) Run(ctx context.Context) error {
 	defer ps.client.CloseIdleConnections()
 	var group sync.WaitGroup
 	defer group.Wait()
-	ask, look := time.NewTicker(askEvery), time.NewTicker(lookEvery)
-	defer ask.Stop()
-	defer look.Stop()
+	ask, look := time.Tick(askEvery), time.Tick(lookEvery)
 	for {
 		changed := ps.cfg.Log.Changed()
 		s := ps.cfg.Log.State()
 		ps.look(s)
 		select {
 		case <-changed:
-		case <-look.C:
-		case <-ask.C:
+		case <-look:
+		case <-ask:
 			ps.forget(s)
 			for _, p := range s.Processors {
 				if p.Node == ps.cfg.Self && ps.mayAsk(p) {

@@ -63,6 +63,7 @@ type attempt struct {
 }
 
 type callbackHost struct {
+	name   string
 	places chan struct{} // a semaphore
 	jobs   int
 }
@@ -107,8 +108,8 @@ func (cs *Callbacks) Run(ctx context.Context) error {
 				case called != "":
 					news = append(news, consensus.News{Number: job.Number, Called: called})
 				case !begun && leads:
-					host, p := cs.begin(key, job), p.Pipeline                        // without its jobs, which a slow callback would keep in memory
-					posts.Go(func() { cs.end(key, job, cs.try(ctx, host, p, job)) }) // ended by ctx, or callbackTries
+					host, p := cs.begin(key, job), p.Pipeline                         // without its jobs, which a slow callback would keep in memory
+					posts.Go(func() { cs.end(key, host, cs.try(ctx, host, p, job)) }) // ended by ctx, or callbackTries
 				}
 				delete(outcomes, key)
 			}
@@ -132,11 +133,14 @@ func (cs *Callbacks) tell(ctx context.Context, pipeline string, news []consensus
 
 // begin notes that a job is being posted, and returns its host.
 func (cs *Callbacks) begin(key attempt, job *consensus.Job) *callbackHost {
-	name := hostOf(job.Callback)
+	name := "" // where the URL cannot be used, which post reports
+	if u, err := neturl.Parse(job.Callback); err == nil {
+		name = u.Host
+	}
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	if cs.hosts[name] == nil {
-		cs.hosts[name] = &callbackHost{places: make(chan struct{}, hostCallbacksMax)}
+		cs.hosts[name] = &callbackHost{name: name, places: make(chan struct{}, hostCallbacksMax)}
 	}
 	cs.begun[key] = ""
 	cs.hosts[name].jobs++
@@ -144,23 +148,14 @@ func (cs *Callbacks) begin(key attempt, job *consensus.Job) *callbackHost {
 }
 
 // end notes the outcome of a job.
-func (cs *Callbacks) end(key attempt, job *consensus.Job, called string) {
-	name := hostOf(job.Callback)
+func (cs *Callbacks) end(key attempt, host *callbackHost, called string) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	cs.begun[key] = called
-	if cs.hosts[name].jobs--; cs.hosts[name].jobs == 0 {
-		delete(cs.hosts, name)
+	if host.jobs--; host.jobs == 0 {
+		delete(cs.hosts, host.name)
 	}
 	wait.Raise(cs.some)
-}
-
-func hostOf(url string) string {
-	u, err := neturl.Parse(url)
-	if err != nil {
-		return "" // post says so
-	}
-	return u.Host
 }
 
 // try posts a job until the URL takes it, and returns the outcome; "": ctx is done, and the next leader begins anew.

@@ -103,9 +103,6 @@ func nextEntry() func(*submission) bool {
 
 // submitAll submits jobs of one pipeline, and tells each caller what became of its job.
 func (m *Manager) submitAll(ctx context.Context, some []*submission) {
-	if len(some) == 0 {
-		return
-	}
 	pipeline, jobs := some[0].pipeline, make([]consensus.Job, len(some))
 	for i, one := range some {
 		jobs[i] = one.job

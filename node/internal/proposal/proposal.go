@@ -9,6 +9,7 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
+	"weir/internal/wait"
 	"weir/node/api"
 )
 
@@ -41,13 +42,7 @@ func (p Proposer) Propose(ctx context.Context, c consensus.Command, shown func(*
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.Wait)
 	defer cancel()
-	for changed := p.Changed(); !shown(p.Log.State()); changed = p.Changed() {
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return nil
-		}
-	}
+	_ = wait.Until(ctx, p.Changed, func() bool { return shown(p.Log.State()) })
 	return nil
 }
 
