@@ -60,9 +60,12 @@ node/orchestrator                <- topology, gossip, consensus, node/report
 node/names                       <- topology, consensus, node/api, node/spec
 node/links                       <- topology, stream, stream/mux, gossip, consensus, internal/platform
 node/runner                      <- topology, stream, stream/mux, stream/wire, consensus, node/api, node/report, node/worker, node/links, node/job
-node/processor                   <- topology, stream, consensus, node/api, node/job, node/peers, internal/address, internal/endpoint, internal/platform
-node/letters                     <- topology, stream, consensus, node/api, node/dead, node/job, node/names, node/peers, node/runner
-node/admin                       <- topology, stream, gossip, consensus, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/processor, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/endpoint, internal/platform
+node/internal/batch              <-
+node/internal/proposal           <- gossip, consensus, node/api
+node/processor                   <- node/internal/proposal, topology, stream, consensus, node/api, node/job, node/peers, internal/address, internal/endpoint, internal/platform
+node/internal/jobs               <- topology, gossip, consensus, node/api, node/job, node/names, node/peers, node/processor, node/internal/batch, node/internal/proposal, internal/endpoint
+node/letters                     <- node/internal/batch, topology, stream, consensus, node/api, node/dead, node/job, node/names, node/peers, node/runner
+node/admin                       <- node/internal/jobs, node/internal/proposal, topology, stream, gossip, consensus, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/platform
 node                             <- all of the above
 internal/filter                  <- topology, stream, node, node/pipes, node/sink, node/tap, node/worker
 mapreduce                        <- internal/platform, topology, stream, node, node/sink, node/tap
