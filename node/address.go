@@ -45,7 +45,8 @@ func listen(addr string) (*net.UDPConn, error) {
 	conn, err := net.ListenUDP("udp", udp)
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		return nil, fmt.Errorf("UDP port %d is in use%s: choose another with --listen :PORT: %w", udp.Port, portHolder(udp.Port), syscall.EADDRINUSE)
+		holder := platform.PortHolder(udp.Port)
+		return nil, fmt.Errorf("UDP port %d is in use%s: choose another with --listen :PORT: %w", udp.Port, holder, syscall.EADDRINUSE)
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return nil, &usageError{fmt.Sprintf("--listen %s: this machine does not have that address", addr)}
 	case err != nil:
@@ -53,9 +54,6 @@ func listen(addr string) (*net.UDPConn, error) {
 	}
 	return conn, nil
 }
-
-// portHolder names the process that has a UDP port, as " by pid 42 (name)"; "" if this user may not know.
-func portHolder(port int) string { return platform.PortHolder(port) }
 
 // advertised is the address at which others reach this node: that of --advertise, else the one bound, else the one from which
 // this machine reaches the first seed, else that of the default route. An address that a seed cannot reach is refused.

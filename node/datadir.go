@@ -13,12 +13,12 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
 
 	"weir/consensus"
+	"weir/internal/wait"
 	"weir/node/dead"
 	"weir/stream/mux"
 	"weir/topology"
@@ -130,15 +130,14 @@ func (d *dataDir) take() error {
 		return d.disk("lock it", err)
 	}
 	d.lock = f
-	if err := errors.Join(f.Truncate(0), writeAt0(f, strconv.Itoa(os.Getpid())+"\n")); err != nil {
+	err = f.Truncate(0)
+	if err == nil {
+		_, err = fmt.Fprintln(f, os.Getpid())
+	}
+	if err != nil {
 		return errors.Join(d.disk("lock it", err), d.close())
 	}
 	return nil
-}
-
-func writeAt0(f *os.File, text string) error {
-	_, err := f.WriteAt([]byte(text), 0)
-	return err
 }
 
 // begin reads the node's identity, or makes one, counts the start and opens the stores.
@@ -311,17 +310,7 @@ func checksum(text string) string {
 // watch logs once that the directory was removed while the node runs. The process goes on with its open files, but the next
 // start will not find them.
 func (d *dataDir) watch(ctx context.Context, log *slog.Logger) {
-	if d.path == "" {
-		return
-	}
-	tick := time.NewTicker(dirLook)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
+	for d.path != "" && wait.Sleep(ctx, dirLook) == nil {
 		ours, err := d.lock.Stat()
 		there, gone := os.Stat(d.file("lock"))
 		if err == nil && (errors.Is(gone, fs.ErrNotExist) || gone == nil && !os.SameFile(ours, there)) {

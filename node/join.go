@@ -14,6 +14,7 @@ import (
 
 	"weir/gossip"
 	"weir/internal/platform"
+	"weir/internal/wait"
 	"weir/node/links"
 	"weir/stream/mux"
 	"weir/topology"
@@ -93,15 +94,7 @@ func (n *Node) refused(why string) bool {
 // sayLeaderless logs which voters are away until this node hears of a leader: first after leaderWait, then once a minute.
 func (n *Node) sayLeaderless(ctx context.Context) error {
 	var saidAt time.Time
-	for {
-		select {
-		case <-time.After(leaderWait):
-		case <-ctx.Done():
-			return nil
-		}
-		if n.consensus.Quorum() {
-			return nil
-		}
+	for wait.Sleep(ctx, leaderWait) == nil && !n.consensus.Quorum() {
 		if time.Since(saidAt) < saidEvery {
 			continue
 		}
@@ -115,11 +108,12 @@ func (n *Node) sayLeaderless(ctx context.Context) error {
 		n.log.Warn("waiting for a leader, whom a majority of the voters elects", "voters", voters, "away", away, "serves", "nothing yet")
 		saidAt = time.Now()
 	}
+	return nil
 }
 
 // joined reports whether this node belongs to a cluster. It waits that long for it.
-func (n *Node) joined(ctx context.Context, wait time.Duration) bool {
-	ctx, cancel := context.WithTimeout(ctx, wait)
+func (n *Node) joined(ctx context.Context, most time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, most)
 	defer cancel()
 	for {
 		changed := n.consensus.Changed()

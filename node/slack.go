@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync/atomic"
 	"time"
+
+	"weir/internal/wait"
 )
 
 // On a busy machine a process stands still for some tenths of a second now and then. Answers of its peers then come late, all
@@ -44,14 +46,8 @@ func (s *slack) extra() time.Duration {
 
 // run measures until ctx is done.
 func (s *slack) run(ctx context.Context) error {
-	for {
-		timer, set := time.NewTimer(slackLook), time.Now()
-		select {
-		case <-timer.C:
-			s.look(time.Since(set) - slackLook)
-		case <-ctx.Done():
-			timer.Stop()
-			return nil
-		}
+	for set := time.Now(); wait.Sleep(ctx, slackLook) == nil; set = time.Now() {
+		s.look(time.Since(set) - slackLook)
 	}
+	return nil
 }
