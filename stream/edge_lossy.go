@@ -66,7 +66,7 @@ func (l *lossyEdge) take(r *wire.Record) {
 	need := wire.RecordBytes(r)
 	l.e.note(r, &l.t)
 	if s := l.e.plain.best(need); s != nil {
-		l.e.o.place(s, r, parent{t: &l.t}, need)
+		s.place(r, parent{t: &l.t}, need)
 	} else {
 		l.hold(r, need)
 	}

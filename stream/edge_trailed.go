@@ -105,10 +105,10 @@ func (t *trailedEdges) copiesOf(it *item) []edgeCopy {
 	t.copies, t.trails = t.copies[:0], t.trails[:0]
 	ways := t.o.ways.Load().count
 	if at := &it.at; ways > 1 && !at.of.steps().alone() && at.void%voidAbove != voidDone {
-		if at.family == nil {
-			at.family = newFamily()
+		if at.outputs == nil {
+			at.outputs = newOutputSet()
 		}
-		at.family.of = append(at.family.of[:0], at.of...) // sendDoneByOtherWays may need it
+		at.outputs.of = append(at.outputs.of[:0], at.of...) // sendDoneByOtherWays may need it
 	}
 	for way := 1; way <= ways; way++ {
 		t.addWay(way, it)
@@ -139,7 +139,7 @@ func (t *trailedEdges) addWay(way int, it *item) {
 	case !m.awaited && void != nil: // no role waits for a void here
 		t.copies = t.copies[:from]
 	case m.awaited || m.edge.Fork:
-		together := m.ackGroup(it.at.family)
+		together := m.ackGroup(it.at.outputs)
 		for i := range copies {
 			start := len(t.trails)
 			t.trails = m.appendTrail(t.trails, it, i)
@@ -167,11 +167,11 @@ const elsewhere = "."
 
 // voidFor returns the body of the void that goes by a way instead of an item. It names the role that gave nothing.
 func (t *trailedEdges) voidFor(way int, it *item) []byte {
-	getsAnother := func(e *outEdge) bool { return e.trail.Way == way && slices.Contains(it.at.family.ports, e.edge.Port) }
+	getsAnother := func(e *outEdge) bool { return e.trail.Way == way && slices.Contains(it.at.outputs.ports, e.edge.Port) }
 	switch {
 	case it.at.none && it.rec.Body != nil:
 		return it.rec.Body
-	case it.at.family != nil && slices.ContainsFunc(t.o.open, getsAnother):
+	case it.at.outputs != nil && slices.ContainsFunc(t.o.open, getsAnother):
 		return []byte(elsewhere)
 	}
 	return []byte(t.o.cfg.Role)

@@ -313,9 +313,9 @@ func (e *emitter) placed(items []item) []item {
 			total++
 		}
 	}
-	var all *family
+	var all *outputSet
 	if total > 1 {
-		all = newFamily()
+		all = newOutputSet()
 	}
 	n, last := 0, lastOutput(e.kept)
 	for i := range e.kept {
@@ -326,7 +326,7 @@ func (e *emitter) placed(items []item) []item {
 			it = e.item(&e.kept[i], i-e.errs, i == last)
 		}
 		if counts(&e.kept[i]) {
-			it.at = place{of: e.trail, note: e.notes[i], void: voidNothing, n: n, last: n == total-1, family: all}
+			it.at = place{of: e.trail, note: e.notes[i], void: voidNothing, n: n, last: n == total-1, outputs: all}
 			if all != nil {
 				all.add(&it)
 			}

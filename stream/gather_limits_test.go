@@ -122,7 +122,7 @@ func (m *team) forge(r wire.Record) {
 	defer m.tap.mu.Unlock()
 	if e := m.tap.edges[0]; len(e.senders) > 0 { // the last record may have ended the link
 		r.Keyed = e.keyed != nil
-		m.tap.place(e.senders[0], &r, parent{t: &tree{left: 9, slab: &slab{owner: &group{}}}}, wire.RecordBytes(&r))
+		e.senders[0].place(&r, parent{t: &tree{left: 9, slab: &slab{owner: &group{}}}}, wire.RecordBytes(&r))
 	}
 }
 
@@ -175,7 +175,7 @@ func TestCancelledBatchIsFreed(t *testing.T) {
 	conn, _ := net.Pipe()
 	conn.Close()
 	s := &Sender{o: o, e: o.edges[0], conn: conn}
-	o.place(s, &wire.Record{Attempt: 1}, parent{t: new(tree)}, 0)
+	s.place(&wire.Record{Attempt: 1}, parent{t: new(tree)}, 0)
 	s.cancel(0)
 	err := s.write(t.Context())
 	if o.disconnect(s, false); err == nil || o.cfg.Budget.Held() != 0 {
@@ -250,7 +250,7 @@ func TestCancelOfManyRanges(t *testing.T) {
 	o.Revise([]topology.Edge{{From: "a", To: "b"}}, "")
 	s := &Sender{o: o, e: o.edges[0], win: window{parked: wire.RangesMax}}
 	for seq := range uint64(2*wire.RangesMax + 2) {
-		o.place(s, &wire.Record{Attempt: 1}, parent{t: new(tree)}, 0)
+		s.place(&wire.Record{Attempt: 1}, parent{t: new(tree)}, 0)
 		if seq%2 == 1 {
 			s.cancel(seq)
 		}

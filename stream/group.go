@@ -13,7 +13,7 @@ import (
 const detachedBytes = 256
 
 // group is the records that came of a fork, or of a root with several, at a role that gathers. They are acked together, when all that
-// was made of them is acked. So a sender that has the ack of one knows that the others are done with too (settled.go).
+// was made of them is acked. So a sender that has the ack of one knows that the others are done with too (group_done.go).
 type group struct {
 	parts     []part // in the order of their trails; the inlet's mu guards these until they are handed on
 	displaced []part // those whose places others have taken: they came twice, or are of another attempt

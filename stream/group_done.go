@@ -14,10 +14,10 @@ import (
 
 // ackGroup is those outputs of one input that roles downstream ack together. The outlet's mu guards it.
 type ackGroup struct {
-	acked  bool      // One of them is acked.
-	fork   bool      // They are the copies of one output, and a merge acks them together.
-	outer  *ackGroup // A fork is within this group of all outputs, which a role after the merge acks. It is nil for one output.
-	family *family   // Only the outermost group has it, and it may be nil there too.
+	acked   bool       // One of them is acked.
+	fork    bool       // They are the copies of one output, and a merge acks them together.
+	outer   *ackGroup  // A fork is within this group of all outputs, which a role after the merge acks. It is nil for one output.
+	outputs *outputSet // Only the outermost group has it, and it may be nil there too.
 }
 
 // ack notes that one record of the group is acked. s may be nil.
@@ -31,14 +31,14 @@ func (s *ackGroup) ack() {
 func (s *ackGroup) anyAcked() bool { return s != nil && (s.acked || s.outer.anyAcked()) }
 
 // ackedOnOtherWay returns the outputs of the group's input if they go several ways, and those of some way are acked. s may be nil.
-func (s *ackGroup) ackedOnOtherWay() *family {
+func (s *ackGroup) ackedOnOtherWay() *outputSet {
 	if s != nil && s.outer != nil {
 		s = s.outer
 	}
-	if s != nil && s.family != nil && s.family.of != nil {
-		for _, way := range s.family.groups {
+	if s != nil && s.outputs != nil && s.outputs.of != nil {
+		for _, way := range s.outputs.groups {
 			if way.acked {
-				return s.family
+				return s.outputs
 			}
 		}
 	}
@@ -104,7 +104,7 @@ const besideAfter = 8 * time.Second
 
 // sendDoneByOtherWays sends a void by each way that has acked outputs of a record's input. That input is not acked, since the record
 // waits. So the senders upstream cannot learn that these groups are done with, and what the record waits for may itself wait at one of them.
-func (t *trailedEdges) sendDoneByOtherWays(all *family, en *entry, seq uint64) {
+func (t *trailedEdges) sendDoneByOtherWays(all *outputSet, en *entry, seq uint64) {
 	now := time.Now()
 	if all.wait == 0 {
 		all.told, all.wait = now, besideAfter

@@ -4,6 +4,8 @@ import (
 	"context"
 	"math"
 	"time"
+
+	"weir/internal/wait"
 )
 
 // A role may have a rate, in records or lines a second. Its inlet takes nothing while its tokens are spent. Records that wait
@@ -100,11 +102,9 @@ func Pace(ctx context.Context, lines int) error {
 		return nil
 	}
 	in.mu.Lock()
-	wait := in.rate.reserve(lines)
+	pause := in.rate.reserve(lines)
 	in.mu.Unlock()
-	if wait > 0 {
-		await(ctx.Done(), wait)
-	}
+	_ = wait.Sleep(ctx, pause)
 	return context.Cause(ctx)
 }
 

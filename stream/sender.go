@@ -114,7 +114,7 @@ func (o *Outlet) Serve(ctx context.Context, conn net.Conn, h Hello, drain <-chan
 	g.Go(func() error { // ended by ctx or the deadline
 		err := s.write(ctx)
 		if ctx.Err() == nil && !errors.Is(err, ErrDrained) {
-			await(ctx.Done(), lastWord)
+			_ = wait.Sleep(ctx, lastWord)
 		}
 		return err
 	})
@@ -122,16 +122,6 @@ func (o *Outlet) Serve(ctx context.Context, conn net.Conn, h Hello, drain <-chan
 	<-ctx.Done()                                       // only now, so that the timeouts do not hide the first error
 	expire(conn)
 	return g.Wait()
-}
-
-// await waits for done, for so long at most.
-func await(done <-chan struct{}, most time.Duration) {
-	timer := time.NewTimer(most)
-	defer timer.Stop()
-	select {
-	case <-done:
-	case <-timer.C:
-	}
 }
 
 // expire makes all reads and writes on conn fail from now on. Nobody may close a stream while another goroutine writes it.

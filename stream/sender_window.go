@@ -47,13 +47,13 @@ func (s *Sender) fits(size int64) bool {
 // push puts a new record on the link.
 func (s *Sender) push(r *wire.Record, from parent, need int) {
 	s.e.note(r, from.t)
-	s.o.place(s, r, from, need)
+	s.place(r, from, need)
 }
 
 // place appends a record to the pending chunk of s.
-func (o *Outlet) place(s *Sender, r *wire.Record, from parent, need int) {
+func (s *Sender) place(r *wire.Record, from parent, need int) {
 	if s.pending == nil {
-		s.pending = o.cfg.Budget.chunks.get(max(wire.BatchPrefix+need, wire.BatchBytes))
+		s.pending = s.o.cfg.Budget.chunks.get(max(wire.BatchPrefix+need, wire.BatchBytes))
 		s.charge(int64(cap(s.pending.buf)))
 		wait.Raise(s.wake)
 	}

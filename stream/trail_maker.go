@@ -10,7 +10,7 @@ import (
 )
 
 // place says where an output comes among those of its parent. The zero value is that of an output which no role downstream waits for.
-// Of the outputs of one parent, exactly one is last. family is set where n is above 0 or last is false.
+// Of the outputs of one parent, exactly one is last. The field outputs is set where n is above 0 or last is false.
 type place struct {
 	of         trail // This is the trail of the parent, or nil if it has none.
 	note       trail // These are the steps of the output's note.
@@ -19,12 +19,12 @@ type place struct {
 	void       byte  // This void goes by the ways to which the output does not go.
 	n          int   // The outputs are numbered from 0.
 	last       bool
-	family     *family // It is nil where the parent has no other output, and its ways need not know of each other.
-	sentDirect bool    // The edges without trails have their copies already.
+	outputs    *outputSet // It is nil where the parent has no other output, and its ways need not know of each other.
+	sentDirect bool       // The edges without trails have their copies already.
 }
 
-// family is what the outputs of one parent have in common.
-type family struct {
+// outputSet is what the outputs of one parent have in common.
+type outputSet struct {
 	ports  []string             // The outputs leave at these ports.
 	digest uint64               // This is a hash of all outputs, in their order.
 	groups map[string]*ackGroup // The key is topology.Trail.For.
@@ -33,13 +33,13 @@ type family struct {
 	wait   time.Duration        // So long after told it sends them again.
 }
 
-func newFamily() *family { return &family{groups: make(map[string]*ackGroup)} }
+func newOutputSet() *outputSet { return &outputSet{groups: make(map[string]*ackGroup)} }
 
 // add notes the next output.
-func (f *family) add(it *item) {
-	f.digest = xxh3.HashSeed(it.rec.Body, xxh3.HashStringSeed(it.port, f.digest))
-	if !slices.Contains(f.ports, it.port) {
-		f.ports = append(f.ports, it.port)
+func (s *outputSet) add(it *item) {
+	s.digest = xxh3.HashSeed(it.rec.Body, xxh3.HashStringSeed(it.port, s.digest))
+	if !slices.Contains(s.ports, it.port) {
+		s.ports = append(s.ports, it.port)
 	}
 }
 
@@ -87,7 +87,7 @@ func (m *trailMaker) appendTrail(t trail, it *item, i int) trail {
 		t = append(t, at.of[1:]...)
 		t[start] |= at.of[0] & trailOuter
 		if at.n > 0 || !at.last {
-			t = t.shape(at.family.digest)
+			t = t.shape(at.outputs.digest)
 		}
 		if !at.root {
 			t = append(t.step(at.n, at.last), at.note...)
@@ -104,10 +104,10 @@ func (m *trailMaker) appendTrail(t trail, it *item, i int) trail {
 
 // ackGroup returns the group in which the copies are acked, or nil for a copy that is acked alone. All outputs of the parent on this way
 // share a group. The copies of a fork have one of their own within it.
-func (m *trailMaker) ackGroup(all *family) (group *ackGroup) {
+func (m *trailMaker) ackGroup(all *outputSet) (group *ackGroup) {
 	if m.awaited && all != nil {
 		if group = all.groups[m.edge.For]; group == nil {
-			group = &ackGroup{family: all}
+			group = &ackGroup{outputs: all}
 			all.groups[m.edge.For] = group
 		}
 	}
