@@ -59,7 +59,7 @@ func (o *Outlet) ring() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	now := time.Now()
-	if o.alarm.rang(now) && !o.closed { // once it is closed, nothing would free a void
+	if o.alarm.rang(now) && !o.closed { // once it is closed, nothing would free a tombstone
 		for _, e := range o.edges {
 			e.scan(now)
 		}

@@ -77,8 +77,8 @@ func (c *cutter) cut(k *topology.Key, r *wire.Record) []wire.Record {
 func (c *cutter) runs(r *wire.Record) {
 	c.parts = c.parts[:0]
 	from, rest := 0, r.Body
-	shape := xxh3.HashSeed(r.Body, xxh3.Hash(c.lines))             // another version may cut the body elsewhere
-	block := slices.Clip(slices.Clip(trail(r.Trail)).shape(shape)) // each step copies it
+	digest := xxh3.HashSeed(r.Body, xxh3.Hash(c.lines))              // another version may cut the body elsewhere
+	block := slices.Clip(slices.Clip(trail(r.Trail)).digest(digest)) // each step copies it
 	for i, slot := range c.lines {
 		line, behind, more := bytes.Cut(rest, newline)
 		to := len(r.Body) - len(rest) + len(line)

@@ -38,8 +38,8 @@ func (b *Batch) snapshot() (p progress, waiting bool) {
 	return p, b.sending > 0
 }
 
-// vigil watches over one call of a handler.
-type vigil struct {
+// watchdog watches over one call of a handler.
+type watchdog struct {
 	in    *Inlet
 	b     *Batch
 	miss  context.CancelCauseFunc // ends the handler's context
@@ -63,19 +63,19 @@ func (in *Inlet) watched(ctx context.Context, b *Batch) (err error, ok bool) {
 	}
 	handling, miss := context.WithCancelCause(ctx)
 	defer miss(nil)
-	v := &vigil{in: in, b: b, miss: miss, every: min(in.cfg.Deadline/8+1, deadlineLookMax), settled: make(chan struct{})}
-	v.last, _ = b.snapshot()
-	v.mu.Lock()
-	v.timer = time.AfterFunc(v.every, func() { v.look(ctx) }) // stopped when the handler returns, or finds that
-	v.mu.Unlock()
+	w := &watchdog{in: in, b: b, miss: miss, every: min(in.cfg.Deadline/8+1, deadlineLookMax), settled: make(chan struct{})}
+	w.last, _ = b.snapshot()
+	w.mu.Lock()
+	w.timer = time.AfterFunc(w.every, func() { w.look(ctx) }) // stopped when the handler returns, or finds that
+	w.mu.Unlock()
 	err = b.handle(handling)
-	v.mu.Lock()
-	v.over = true
-	v.timer.Stop()
-	dead := v.dead
-	v.mu.Unlock()
+	w.mu.Lock()
+	w.over = true
+	w.timer.Stop()
+	dead := w.dead
+	w.mu.Unlock()
 	if dead {
-		<-v.settled
+		<-w.settled
 	}
 	return err, !dead
 }
@@ -92,25 +92,25 @@ func (b *Batch) handle(ctx context.Context) (err error) {
 }
 
 // look checks whether there was progress. It looks again later, or gives the handler up.
-func (v *vigil) look(ctx context.Context) {
-	v.mu.Lock()
-	if v.over {
-		v.mu.Unlock()
+func (w *watchdog) look(ctx context.Context) {
+	w.mu.Lock()
+	if w.over {
+		w.mu.Unlock()
 		return
 	}
-	v.idle += v.every
-	if p, waiting := v.b.snapshot(); waiting || p != v.last {
-		v.last, v.idle = p, 0
+	w.idle += w.every
+	if p, waiting := w.b.snapshot(); waiting || p != w.last {
+		w.last, w.idle = p, 0
 	}
-	dead := v.idle >= v.in.cfg.Deadline
-	if v.dead = dead; !dead {
-		v.timer.Reset(v.every)
+	dead := w.idle >= w.in.cfg.Deadline
+	if w.dead = dead; !dead {
+		w.timer.Reset(w.every)
 	}
-	v.mu.Unlock()
+	w.mu.Unlock()
 	if dead {
-		v.miss(fmt.Errorf("no progress for %v", v.in.cfg.Deadline))
-		v.in.giveUp(ctx, v.b)
-		close(v.settled)
+		w.miss(fmt.Errorf("no progress for %v", w.in.cfg.Deadline))
+		w.in.giveUp(ctx, w.b)
+		close(w.settled)
 	}
 }
 

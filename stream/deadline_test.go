@@ -163,7 +163,7 @@ func TestProgressIsNoHang(t *testing.T) {
 // A look that comes late, as this process stood still, counts no more than one in time: the handler stood still too.
 func TestHandlerThatStoodStill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		v := &vigil{in: &Inlet{cfg: InletConfig{Deadline: time.Minute}}, b: new(Batch), every: time.Second, timer: time.NewTimer(time.Hour)}
+		v := &watchdog{in: &Inlet{cfg: InletConfig{Deadline: time.Minute}}, b: new(Batch), every: time.Second, timer: time.NewTimer(time.Hour)}
 		defer v.timer.Stop()
 		for range 59 {
 			time.Sleep(time.Hour)

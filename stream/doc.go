@@ -25,7 +25,8 @@
 // any node may get any record (edge_plain.go).
 //
 // An edge may have a key: then each record goes to the node that owns its slot (edge_keyed.go), which handles the records of a key
-// in their order (slots.go). A role may also gather: it gets the parts of a fork together, or all records in the order of their tap (gather.go).
+// in their order (slots.go). A role may also gather (gather.go): it gets the parts of a fork together (merge.go), or all records in
+// the order of their tap (order.go). An inlet has an intake for each of these cases (intake.go).
 //
 // A role may change while it works: [Outlet.Revise] gives it other edges, [Inlet.Pause] and [Source.Pause] stop what it
 // takes or reads.
@@ -42,7 +43,7 @@
 //
 // Locks: a goroutine that holds one may take those behind it in the same row, and no others:
 //
-//	vigil.mu → Batch.mu → Outlet.mu → Budget.mu
+//	watchdog.mu → Batch.mu → Outlet.mu → Budget.mu
 //	Inlet.mu → Receiver.mu → Source.mu
 //	Inlet.mu → group.mu
 //	Inlet.mu → meter.mu

@@ -9,7 +9,7 @@ import (
 
 // How a role sends where roles downstream gather. The outputs of a record leave together, when its handler has returned: only then is it
 // known how many there are, and an attempt that failed leaves none behind. A way is the edges that lead to the same gathering roles
-// (topology.Trail). Where a way gets no output, it gets a void instead. trail_maker.go makes the trail of each copy.
+// (topology.Trail). Where a way gets no output, it gets a tombstone instead. trail_maker.go makes the trail of each copy.
 
 // ways sums up the ways of an outlet's open edges. It never changes, so it is read without the lock.
 type ways struct {
@@ -43,23 +43,23 @@ type trailedEdges struct {
 
 // edgeCopy is an output on its way to one edge.
 type edgeCopy struct {
-	e        *outEdge
-	trail    trail
-	void     []byte // This is the body of a void, or nil if the copy is a record.
-	ackGroup *ackGroup
+	e         *outEdge
+	trail     trail
+	tombstone []byte // This is the body of a tombstone, or nil if the copy is a record.
+	ackGroup  *ackGroup
 }
 
 // record returns the record that a copy is.
 func (c *edgeCopy) record(it *item) wire.Record {
 	r := it.rec
 	r.Trail = c.trail
-	if c.void != nil {
-		r.Key, r.Header, r.At, r.Body = nil, nil, "", c.void
+	if c.tombstone != nil {
+		r.Key, r.Header, r.At, r.Body = nil, nil, "", c.tombstone
 	}
 	return r
 }
 
-// emit hands on an output, and the voids that go with it. It waits until all their edges can take them.
+// emit hands on an output, and the tombstones that go with it. It waits until all their edges can take them.
 func (t *trailedEdges) emit(ctx context.Context, it *item) error {
 	for {
 		freed := t.o.cfg.Budget.freed()
@@ -104,7 +104,7 @@ func offerCopies(copies []edgeCopy, it *item) (busy *outEdge) {
 func (t *trailedEdges) copiesOf(it *item) []edgeCopy {
 	t.copies, t.trails = t.copies[:0], t.trails[:0]
 	ways := t.o.ways.Load().count
-	if at := &it.at; ways > 1 && !at.of.steps().alone() && at.void%voidAbove != voidDone {
+	if at := &it.at; ways > 1 && !at.of.steps().alone() && at.tombstone%tombstoneAbove != tombstoneDone {
 		if at.outputs == nil {
 			at.outputs = newOutputSet()
 		}
@@ -119,31 +119,31 @@ func (t *trailedEdges) copiesOf(it *item) []edgeCopy {
 	return t.copies
 }
 
-// addWay adds the copies for one way, with their trails. They are records if the way has an edge at the item's port, and else voids.
+// addWay adds the copies for one way, with their trails. They are records if the way has an edge at the item's port, and else tombstones.
 func (t *trailedEdges) addWay(way int, it *item) {
 	from := len(t.copies)
 	if !it.at.none {
 		t.addEdges(way, &it.port)
 	}
-	var void []byte
+	var tombstone []byte
 	if len(t.copies) == from {
-		void = t.voidFor(way, it)
+		tombstone = t.tombstoneFor(way, it)
 		t.addEdges(way, nil)
 	}
 	copies := t.copies[from:]
 	if len(copies) == 0 {
 		return
 	}
-	m := newTrailMaker(it, copies, void != nil, t.o.cfg.Hooks)
+	m := newTrailMaker(it, copies, tombstone != nil, t.o.cfg.Hooks)
 	switch {
-	case !m.awaited && void != nil: // no role waits for a void here
+	case !m.awaited && tombstone != nil: // no role waits for a tombstone here
 		t.copies = t.copies[:from]
 	case m.awaited || m.edge.Fork:
 		together := m.ackGroup(it.at.outputs)
 		for i := range copies {
 			start := len(t.trails)
 			t.trails = m.appendTrail(t.trails, it, i)
-			copies[i].trail, copies[i].void, copies[i].ackGroup = slices.Clip(t.trails[start:]), void, together
+			copies[i].trail, copies[i].tombstone, copies[i].ackGroup = slices.Clip(t.trails[start:]), tombstone, together
 		}
 	}
 }
@@ -161,12 +161,12 @@ func (t *trailedEdges) addEdges(way int, port *string) {
 	}
 }
 
-// elsewhere is the body of a void that only fills a place: its output went another way, and other outputs of the parent go this one. No
-// role has this name.
+// elsewhere is the body of a tombstone that only fills a place: its output went another way, and other outputs of the parent go this
+// one. No role has this name.
 const elsewhere = "."
 
-// voidFor returns the body of the void that goes by a way instead of an item. It names the role that gave nothing.
-func (t *trailedEdges) voidFor(way int, it *item) []byte {
+// tombstoneFor returns the body of the tombstone that goes by a way instead of an item. It names the role that gave nothing.
+func (t *trailedEdges) tombstoneFor(way int, it *item) []byte {
 	getsAnother := func(e *outEdge) bool { return e.trail.Way == way && slices.Contains(it.at.outputs.ports, e.edge.Port) }
 	switch {
 	case it.at.none && it.rec.Body != nil:

@@ -300,7 +300,7 @@ func (e *emitter) keep(o *Out) error {
 	return nil
 }
 
-// placed appends the outputs of a record, with their places, or a void.
+// placed appends the outputs of a record, with their places, or a tombstone.
 func (e *emitter) placed(items []item) []item {
 	if e.has {
 		e.kept = append(e.kept, e.held)
@@ -326,7 +326,7 @@ func (e *emitter) placed(items []item) []item {
 			it = e.item(&e.kept[i], i-e.errs, i == last)
 		}
 		if counts(&e.kept[i]) {
-			it.at = place{of: e.trail, note: e.notes[i], void: voidNothing, n: n, last: n == total-1, outputs: all}
+			it.at = place{of: e.trail, note: e.notes[i], tombstone: tombstoneNothing, n: n, last: n == total-1, outputs: all}
 			if all != nil {
 				all.add(&it)
 			}
@@ -336,7 +336,7 @@ func (e *emitter) placed(items []item) []item {
 	}
 	if total == 0 && e.trail != nil && !e.b.outlet.cfg.Hooks.Has(BugNoVoid) {
 		it := e.item(&Out{}, 0, true)
-		it.at = place{of: e.trail, none: true, void: voidNothing, last: true}
+		it.at = place{of: e.trail, none: true, tombstone: tombstoneNothing, last: true}
 		items = append(items, it)
 	}
 	return items

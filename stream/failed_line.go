@@ -181,9 +181,10 @@ func (d *deadLetters) releaseBundle(bundle []lineLetter) {
 	acks.flush()
 }
 
-// blameVoid has the void of a block whose lines all failed say so, where it is the last of items. Then a merge makes no second letter.
-func (e *emitter) blameVoid(items []item) {
+// blameTombstone has the tombstone of a block whose lines all failed say so, where it is the last of items. Then a merge makes no
+// second letter.
+func (e *emitter) blameTombstone(items []item) {
 	if e.failed > 0 && !e.has && len(items) > 0 && uint64(e.failed) == e.b.Records[e.i].lines() {
-		items[len(items)-1].at.void = voidLetter
+		items[len(items)-1].at.tombstone = tombstoneLetter
 	}
 }

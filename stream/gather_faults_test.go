@@ -138,7 +138,7 @@ func TestSomeLinesArePoison(t *testing.T) {
 	})
 }
 
-// A dead letter leaves a void for an order, and goes to port dead too. Between these two, send: split does not choose.
+// A dead letter leaves a tombstone for an order, and goes to port dead too. Between these two, send: split does not choose.
 func TestLetterOfASplit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bad := &rows{}
@@ -278,7 +278,7 @@ func TestCopiesOfOneAttempt(t *testing.T) {
 	})
 }
 
-// One way stands still for a while. The voids by the other way must not wait for a role without a node, which no record needs.
+// One way stands still for a while. The tombstones by the other way must not wait for a role without a node, which no record needs.
 func TestIdleRoleBesideASlowWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, _ := newMarking(t, "tap -> g -> f -> b -> order -> sink; f.side -> a -> order; f -> x -> right",

@@ -76,7 +76,7 @@ func TestTwoSinks(t *testing.T) {
 						for id := range strings.FieldsSeq(test.restarts) {
 							m.kill(topology.NodeID(id))
 						}
-						time.Sleep(5 * time.Second) // virtual: the voids are sent meanwhile
+						time.Sleep(5 * time.Second) // virtual: the tombstones are sent meanwhile
 						for id := range strings.FieldsSeq(test.restarts) {
 							m.start(topology.NodeID(id))
 						}
@@ -253,7 +253,7 @@ func rolesOf(graph string, d *dice) (roles map[string]role, sinks map[string]*ro
 func noneToTwo(name string, side bool, d *dice) Handler {
 	return Each(func(ctx context.Context, r Record, e Emitter) error {
 		if d != nil && d.roll(6) == 0 {
-			time.Sleep(time.Duration(d.roll(6000)) * time.Millisecond) // virtual: voids may overtake the record
+			time.Sleep(time.Duration(d.roll(6000)) * time.Millisecond) // virtual: tombstones may overtake the record
 		}
 		mark := name[len(name)-1]
 		var outs []Out

@@ -50,7 +50,7 @@ func (g *gatherIntake) retry(b *Batch, i int, n wire.Nack) {
 // takes allows a record into the batch that is being filled if no other waits before it.
 func (g *gatherIntake) takes(r *wire.Record) bool {
 	b, sl := g.batch, &g.in.slots.all[r.Slot]
-	return b != nil && !b.lone && len(sl.line) == 0 && sl.busy == 0 && r.Attempt == 1 && !g.in.cfg.once() && trail(r.Trail).void() == 0 &&
+	return b != nil && !b.lone && len(sl.line) == 0 && sl.busy == 0 && r.Attempt == 1 && !g.in.cfg.once() && trail(r.Trail).tombstone() == 0 &&
 		b.hasRoom() && !b.otherSource(r)
 }
 

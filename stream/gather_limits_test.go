@@ -163,7 +163,7 @@ func FuzzForgedTrails(f *testing.F) {
 			for _, trail := range [][]byte{a, b, c} {
 				m.forge(wire.Record{Source: 1, Suspect: suspect, Attempt: uint64(attempt), Trail: trail})
 			}
-			time.Sleep(5 * time.Second) // virtual: the senders look, and send their voids
+			time.Sleep(5 * time.Second) // virtual: the senders look, and send their tombstones
 		})
 	})
 }

@@ -31,7 +31,7 @@ var updateScripts = flag.Bool("update", false, "rewrite the outputs in testdata/
 //	held                              list the records whose buffers are pinned
 //
 // The steps of a trail are "fork", "2/3" for the second of three outputs or copies, "hash=N" for the hash of these, and "nothing",
-// "letter" or "done" for a void.
+// "letter" or "done" for a tombstone.
 func TestGatherScripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/gather/*.txt")
 	if err != nil || len(files) == 0 {
@@ -82,9 +82,9 @@ func (s *gatherScript) wantTick() { s.ticks = s.g.Timeout > 0 }
 func (s *gatherScript) lineUp(w waiting) {
 	s.handed = append(s.handed, w)
 	what := string(w.rec.Body)
-	switch kind := trail(w.rec.Trail).void(); {
+	switch kind := trail(w.rec.Trail).tombstone(); {
 	case kind != 0:
-		what = "void " + scriptVoids[kind]
+		what = "tombstone " + scriptTombstones[kind]
 	case w.g != nil && w.g.refusal != nil:
 		what = "dead letter: " + w.g.refusal.Error()
 	case w.g != nil:
@@ -96,7 +96,7 @@ func (s *gatherScript) lineUp(w waiting) {
 	s.out = append(s.out, fmt.Sprintf("root %d: %s", w.rec.Seq, what))
 }
 
-var scriptVoids = []string{voidNothing: "nothing", voidLetter: "letter", voidDone: "done"}
+var scriptTombstones = []string{tombstoneNothing: "nothing", tombstoneLetter: "letter", tombstoneDone: "done"}
 
 // run runs the commands of a paragraph, and returns their output.
 func (s *gatherScript) run(commands string) string {
@@ -185,11 +185,11 @@ func (s *gatherScript) add(r *Receiver, root uint64, steps []string, body string
 		case counts:
 			t = t.step(int(s.number(n))-1, n == of)
 		case isHash:
-			t = t.shape(s.number(hash) << 40)
+			t = t.digest(s.number(hash) << 40)
 		case step == "fork":
-			t = t.fork(7).shape(0) // as if all forks had one body
-		case slices.Contains(scriptVoids, step):
-			t = t.become(byte(slices.Index(scriptVoids, step)))
+			t = t.fork(7).digest(0) // as if all forks had one body
+		case slices.Contains(scriptTombstones, step):
+			t = t.become(byte(slices.Index(scriptTombstones, step)))
 		default:
 			s.t.Fatalf("unknown step %q", step)
 		}

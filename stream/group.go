@@ -15,17 +15,17 @@ const detachedBytes = 256
 // group is the records that came of a fork, or of a root with several, at a role that gathers. They are acked together, when all that
 // was made of them is acked. So a sender that has the ack of one knows that the others are done with too (group_done.go).
 type group struct {
-	parts     []part // in the order of their trails; the inlet's mu guards these until they are handed on
-	displaced []part // those whose places others have taken: they came twice, or are of another attempt
-	gaps      int    // places between them, before or behind, where a part is missing
-	voids     int    // parts that are no records
-	bytes     int
-	over      bool // it needs no more parts: they were done with before
-	given     bool // it was handed on
-	early     bool // it was handed on before all parts came
+	parts      []part // in the order of their trails; the inlet's mu guards these until they are handed on
+	displaced  []part // those whose places others have taken: they came twice, or are of another attempt
+	gaps       int    // places between them, before or behind, where a part is missing
+	tombstones int    // parts that are no records
+	bytes      int
+	over       bool // it needs no more parts: they were done with before
+	given      bool // it was handed on
+	early      bool // it was handed on before all parts came
 
 	rec     wire.Record // of a fork: what its parts have in common
-	real    []part      // of a fork: those that are no voids
+	real    []part      // of a fork: those that are no tombstones
 	refusal error       // why a fork is a dead letter
 	ticks   int         // of the clock for Timeout, since its first part came
 
@@ -117,8 +117,8 @@ func (g *group) put(p *part, from, to int) {
 // count counts a part that comes, or with sign -1 goes.
 func (g *group) count(p *part, sign int) {
 	g.bytes += sign * (len(p.rec.Body) + waitingBytes)
-	if trail(p.rec.Trail).void() != 0 {
-		g.voids += sign
+	if trail(p.rec.Trail).tombstone() != 0 {
+		g.tombstones += sign
 	}
 }
 

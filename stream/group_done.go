@@ -45,8 +45,8 @@ func (s *ackGroup) ackedOnOtherWay() *outputSet {
 	return nil
 }
 
-// scan drops the orphans that wait for others, and sends a void behind each record whose group is acked. It sends the void at the second
-// scan, since most acks are on their way.
+// scan drops the orphans that wait for others, and sends a tombstone behind each record whose group is acked. It sends the tombstone
+// at the second scan, since most acks are on their way.
 func (s *Sender) scan() {
 	s.quiet++
 	if s.cancelDue = s.cancelDue || s.cancelCut; s.cancelDue || s.draining {
@@ -77,19 +77,19 @@ func (s *Sender) groupAcked(en *entry) bool {
 	return en.ackGroup.anyAcked() || several && s.e.trail.For != "" && root.partly.Load()
 }
 
-// sendDone has a void follow a record, which says that its group is acked.
+// sendDone has a tombstone follow a record, which says that its group is acked.
 func (e *outEdge) sendDone(en *entry, seq uint64) {
 	var r wire.Record
-	if en.c.find(seq, &r); trail(r.Trail).void()%voidAbove == voidDone {
-		return // or such voids would multiply while the role ahead is away
+	if en.c.find(seq, &r); trail(r.Trail).tombstone()%tombstoneAbove == tombstoneDone {
+		return // or such tombstones would multiply while the role ahead is away
 	}
 	e.o.cfg.Hooks.Sometimes("a sender says that a group is done with")
 	r.Key, r.Header, r.At, r.Body, r.Attempt, r.Suspect = nil, nil, "", nil, 1, false
-	void := byte(voidDone)
+	tombstone := byte(tombstoneDone)
 	if s := en.ackGroup; s != nil && s.fork && !s.acked { // only a role behind the merge is done
-		void += voidAbove
+		tombstone += tombstoneAbove
 	}
-	r.Trail = trail(r.Trail).become(void)
+	r.Trail = trail(r.Trail).become(tombstone)
 	e.note(&r, en.t)
 	u := e.o.keepCopy(&r, parent{t: en.t})
 	if e.keyed != nil {
@@ -102,7 +102,7 @@ func (e *outEdge) sendDone(en *entry, seq uint64) {
 // besideAfter is how long an input waits on one way before the others are told. Each further wait is twice as long.
 const besideAfter = 8 * time.Second
 
-// sendDoneByOtherWays sends a void by each way that has acked outputs of a record's input. That input is not acked, since the record
+// sendDoneByOtherWays sends a tombstone by each way that has acked outputs of a record's input. That input is not acked, since the record
 // waits. So the senders upstream cannot learn that these groups are done with, and what the record waits for may itself wait at one of them.
 func (t *trailedEdges) sendDoneByOtherWays(all *outputSet, en *entry, seq uint64) {
 	now := time.Now()
@@ -114,13 +114,13 @@ func (t *trailedEdges) sendDoneByOtherWays(all *outputSet, en *entry, seq uint64
 	}
 	var r wire.Record
 	en.c.find(seq, &r)
-	it := item{parent: parent{t: en.t}, at: place{of: all.of, none: true, void: voidDone, last: true}}
+	it := item{parent: parent{t: en.t}, at: place{of: all.of, none: true, tombstone: tombstoneDone, last: true}}
 	it.rec = wire.Record{Source: r.Source, Gen: r.Gen, Claim: r.Claim, Seq: r.Seq, Path: r.Path, Attempt: 1}
-	voids := slices.DeleteFunc(t.copiesOf(&it), func(c edgeCopy) bool {
+	tombstones := slices.DeleteFunc(t.copiesOf(&it), func(c edgeCopy) bool {
 		away := len(c.e.senders) == 0 && c.e.plain.best(0) == nil // with split, another edge may take it
 		return away || !all.groups[c.e.trail.For].anyAcked()
 	})
-	if offerCopies(voids, &it) == nil {
+	if offerCopies(tombstones, &it) == nil {
 		all.told, all.wait = now, 2*all.wait
 	}
 }

@@ -49,22 +49,22 @@ type Emitter interface {
 type Batch struct {
 	Records []Record
 
-	in       *Inlet
-	outlet   *Outlet // nil: a sink
-	intake   intake  // the one that filled it
-	lone     bool    // it has one record, which has failed before
-	suspects bool    // all its records are suspects, of one link
-	keyed    bool    // some came on a keyed edge
-	trailed  bool    // roles ahead gather: the outputs leave when the handler has returned
-	voids    []void  // they go by the handler
-	parts    []Record
-	again    []waiting
-	trees    []*tree
-	claims   []uint64
-	blocks   []*block // what the records are parts of
-	bytes    int      // of bodies
-	items    []item
-	began    time.Time // the handler got it
+	in         *Inlet
+	outlet     *Outlet     // nil: a sink
+	intake     intake      // the one that filled it
+	lone       bool        // it has one record, which has failed before
+	suspects   bool        // all its records are suspects, of one link
+	keyed      bool        // some came on a keyed edge
+	trailed    bool        // roles ahead gather: the outputs leave when the handler has returned
+	tombstones []tombstone // they go by the handler
+	parts      []Record
+	again      []waiting
+	trees      []*tree
+	claims     []uint64
+	blocks     []*block // what the records are parts of
+	bytes      int      // of bodies
+	items      []item
+	began      time.Time // the handler got it
 
 	recordsMax, bytesMax int // it is filled up to these
 
@@ -117,15 +117,15 @@ func (f each) Handle(ctx context.Context, b *Batch) error {
 	return nil
 }
 
-// void says that no record comes to a place. No handler gets it.
-type void struct {
+// tombstone says that no record comes to a place. No handler gets it.
+type tombstone struct {
 	rec wire.Record
 	t   *tree
 }
 
 func (b *Batch) reset() {
 	b.Records, b.trees, b.claims, b.blocks, b.bytes = b.Records[:0], b.trees[:0], b.claims[:0], b.blocks[:0], 0
-	b.lone, b.suspects, b.keyed, b.voids, b.parts = false, false, false, b.voids[:0], b.parts[:0]
+	b.lone, b.suspects, b.keyed, b.tombstones, b.parts = false, false, false, b.tombstones[:0], b.parts[:0]
 	b.trailed, b.bundle, b.bundled = b.outlet.gathered(), nil, 0
 }
 
@@ -182,7 +182,7 @@ func (b *Batch) flush(ctx context.Context) error {
 		case b.trailed:
 			before := len(b.items)
 			b.items = e.placed(b.items)
-			e.blameVoid(b.items[before:])
+			e.blameTombstone(b.items[before:])
 		case e.has:
 			b.items = append(b.items, e.item(&e.held, e.ordinal, true))
 		}

@@ -54,8 +54,8 @@ func (b *Batch) otherSource(r *wire.Record) bool {
 // alone, and suspects are only with suspects of their block.
 func (b *Batch) addNext(bl *block) bool {
 	r := &bl.rec
-	if trail(r.Trail).void() != 0 {
-		b.voids = append(b.voids, void{*r, bl.take()})
+	if trail(r.Trail).tombstone() != 0 {
+		b.tombstones = append(b.tombstones, tombstone{*r, bl.take()})
 		return true
 	}
 	lone := r.Attempt > 1 || b.in.cfg.once()

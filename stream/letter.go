@@ -152,7 +152,7 @@ func (d *deadLetters) deliver(ctx context.Context, l *letter) error {
 		Path:    childPath(id.Path, o.path, letterOrdinal, true),
 		Attempt: 1,
 	}}
-	it.at = place{of: l.trail, void: voidLetter, last: true}
+	it.at = place{of: l.trail, tombstone: tombstoneLetter, last: true}
 	if o.carries(PortDead) && len(l.Record.Body) <= o.cfg.RecordMax {
 		it := it
 		it.rec.Key, it.rec.Body, it.rec.Header = l.Record.Key, l.Record.Body, l.header()

@@ -72,7 +72,7 @@ func (in *Inlet) handlerLoop(ctx context.Context) {
 	}()
 	b := &Batch{in: in, outlet: in.cfg.Outlet}
 	for in.take(b) {
-		in.passVoids(ctx, b)
+		in.passTombstones(ctx, b)
 		if b.Len() == 0 {
 			b.release()
 			continue // what came was broken, or of an older claim
@@ -220,22 +220,22 @@ func (in *Inlet) retire(b *Batch) {
 	in.work.Signal()
 }
 
-// passVoids hands on the voids of a batch, and acks them when they are acked there.
-func (in *Inlet) passVoids(ctx context.Context, b *Batch) {
-	if len(b.voids) == 0 {
+// passTombstones hands on the tombstones of a batch, and acks them when they are acked there.
+func (in *Inlet) passTombstones(ctx context.Context, b *Batch) {
+	if len(b.tombstones) == 0 {
 		return
 	}
 	in.addIdle(-1)
 	defer in.addIdle(1)
 	acks := ackBatch{slabs: &in.cfg.Budget.slabs}
 	defer acks.flush()
-	for i := range b.voids {
-		v := &b.voids[i]
+	for i := range b.tombstones {
+		v := &b.tombstones[i]
 		if o := b.outlet; o.gathered() {
 			it := item{rec: v.rec, parent: parent{t: v.t}}
 			it.rec.Path = childPath(v.rec.Path, o.path, 0, true)
 			it.rec.Keyed, it.rec.Slot, it.rec.Lane, it.rec.Attempt = false, 0, 0, 1
-			it.at = place{of: v.rec.Trail, none: true, void: trail(v.rec.Trail).void(), last: true}
+			it.at = place{of: v.rec.Trail, none: true, tombstone: trail(v.rec.Trail).tombstone(), last: true}
 			if err := o.emit(ctx, []item{it}); err != nil {
 				return // the role ends: the senders keep them
 			}

@@ -25,8 +25,8 @@ const timeoutTicks = 8
 func (g *gatherer) merge(p *part) {
 	before, fork, steps, ok := trail(p.rec.Trail).cut()
 	p.steps = steps
-	if void := trail(p.rec.Trail).void(); ok && void > voidAbove && void%voidAbove == voidDone {
-		g.passDone(p, before.become(void-voidAbove), fork)
+	if tombstone := trail(p.rec.Trail).tombstone(); ok && tombstone > tombstoneAbove && tombstone%tombstoneAbove == tombstoneDone {
+		g.passDone(p, before.become(tombstone-tombstoneAbove), fork)
 		return
 	}
 	gen := genID{p.rec.Source, p.rec.Gen}
@@ -56,7 +56,7 @@ func (g *gatherer) merge(p *part) {
 		}
 		g.out.wantTick()
 	}
-	if trail(p.rec.Trail).void() == voidDone {
+	if trail(p.rec.Trail).tombstone() == tombstoneDone {
 		g.hooks.Sometimes("a merge hears that a fork is done with")
 		x.close()
 		g.again(x, p, before)
@@ -71,9 +71,10 @@ func (g *gatherer) merge(p *part) {
 	}
 }
 
-// passDone hands on a void which says that a role further on is done. The fork is merged nevertheless: other roles may wait for its row.
+// passDone hands on a tombstone which says that a role further on is done. The fork is merged nevertheless: other roles may wait for
+// its row.
 func (g *gatherer) passDone(p *part, t trail, fork uint64) {
-	if p.steps.first() { // such a void comes by each branch: one is enough
+	if p.steps.first() { // such a tombstone comes by each branch: one is enough
 		p.rec.Path, p.rec.Trail = fork, t
 		g.give(p)
 		return
@@ -99,9 +100,9 @@ func forkKey(fork uint64, before trail, since steps) uint64 {
 func (g *gatherer) again(x *group, p *part, before trail) {
 	p.release()
 	// Further on, what was made of the fork may wait for records that are acked. Or records that came again wait for what is acked here.
-	if x.rec.Trail != nil && (trail(p.rec.Trail).void() == voidDone || x.free.Load()) {
+	if x.rec.Trail != nil && (trail(p.rec.Trail).tombstone() == tombstoneDone || x.free.Load()) {
 		r := x.rec
-		r.Trail = before.become(voidDone)
+		r.Trail = before.become(tombstoneDone)
 		g.out.lineUp(waiting{rec: r, t: p.t})
 		return
 	}
@@ -113,15 +114,15 @@ func (g *gatherer) again(x *group, p *part, before trail) {
 func (g *gatherer) complete(x *group, missing []string) {
 	x.seal()
 	x.real = x.parts
-	if x.voids > 0 || len(missing) > 0 {
-		if void := g.judge(x, missing); void != 0 {
+	if x.tombstones > 0 || len(missing) > 0 {
+		if tombstone := g.judge(x, missing); tombstone != 0 {
 			x.release()
 			x.real, x.refusal = nil, nil
 			if x.rec.Trail == nil { // no role further on waits for it
 				x.done()
 				return
 			}
-			x.rec.Trail = trail(x.rec.Trail).become(void)
+			x.rec.Trail = trail(x.rec.Trail).become(tombstone)
 		}
 	}
 	x.left.Store(1)
@@ -133,30 +134,30 @@ func (g *gatherer) complete(x *group, missing []string) {
 	g.out.lineUp(waiting{rec: x.rec, t: t, g: x})
 }
 
-// judge decides about a fork of which some branch gave nothing. It returns the void that goes on instead of a record. If it returns 0,
+// judge decides about a fork of which some branch gave nothing. It returns the tombstone that goes on instead of a record. If it returns 0,
 // the real parts are merged, or refused.
-func (g *gatherer) judge(x *group, missing []string) (void byte) {
+func (g *gatherer) judge(x *group, missing []string) (tombstone byte) {
 	x.real = nil
 	for i := range x.parts {
 		p := &x.parts[i]
-		if kind := trail(p.rec.Trail).void(); kind == 0 {
+		if kind := trail(p.rec.Trail).tombstone(); kind == 0 {
 			x.real = append(x.real, *p)
 		} else {
-			void, missing = max(void, kind), append(missing, string(p.rec.Body))
+			tombstone, missing = max(tombstone, kind), append(missing, string(p.rec.Body))
 			p.release()
 		}
 	}
-	if void >= voidAbove { // the fork itself got no record
+	if tombstone >= tombstoneAbove { // the fork itself got no record
 		x.rec.Body = []byte(missing[len(missing)-1])
-		return void - voidAbove
+		return tombstone - tombstoneAbove
 	}
 	missing = slices.DeleteFunc(missing, func(role string) bool { return role == elsewhere })
 	switch {
 	case x.refusal != nil,
-		len(x.real) > 0 && (len(missing) == 0 || g.Any || void == voidLetter && x.real[0].rec.Header[HeaderPartial] != ""):
+		len(x.real) > 0 && (len(missing) == 0 || g.Any || tombstone == tombstoneLetter && x.real[0].rec.Header[HeaderPartial] != ""):
 		return 0
-	case g.Any, void == voidLetter: // there is nothing to merge, or the record has its dead letter already
-		return void
+	case g.Any, tombstone == tombstoneLetter: // there is nothing to merge, or the record has its dead letter already
+		return tombstone
 	}
 	slices.Sort(missing)
 	x.refusal = fmt.Errorf("nothing to merge came from %s", strings.Join(slices.Compact(missing), " and "))

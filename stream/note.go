@@ -17,25 +17,25 @@ type Noter interface {
 	Notes(part int) (notes [][]byte, direct bool)
 }
 
-// A note is in the trail, behind the step of its output, as steps that look like shapes. So nodes that know nothing of notes
+// A note is in the trail, behind the step of its output, as steps that look like digests. So nodes that know nothing of notes
 // pass them on, and records with different notes count as those of different attempts.
 const (
 	noteStepBytes = 7                          // of a note in one step
-	noteStepMark  = 1 << (8*noteStepBytes + 2) // the bit above these, which no shape has
+	noteStepMark  = 1 << (8*noteStepBytes + 2) // the bit above these, which no digest has
 	noteStepSize  = 9                          // bytes of such a step as a varint
 	// notesBytesMax is how many bytes of a trail its notes may take, of 2 KiB. The rest is more than 64 roles with 14 bytes each and
 	// 31 forks with 13 need.
 	notesBytesMax = 80 * noteStepSize
 )
 
-func isNote(step uint64) bool { return step >= noteStepMark && isShape(step) }
+func isNote(step uint64) bool { return step >= noteStepMark && isDigest(step) }
 
 // note appends a note.
 func (t trail) note(note []byte) trail {
 	for len(note) > 0 {
 		var b [8]byte
 		note = note[copy(b[8-noteStepBytes:], note):]
-		t = binary.AppendUvarint(t, noteStepMark|binary.BigEndian.Uint64(b[:])<<2|stepShape)
+		t = binary.AppendUvarint(t, noteStepMark|binary.BigEndian.Uint64(b[:])<<2|stepDigest)
 	}
 	return t
 }
@@ -70,7 +70,7 @@ func (t trail) notes() (notes [][]byte, direct bool) {
 			var b [8]byte
 			binary.BigEndian.PutUint64(b[:], step>>2)
 			notes[len(notes)-1] = append(notes[len(notes)-1], b[8-noteStepBytes:]...)
-		case !isShape(step) && notes == nil:
+		case !isDigest(step) && notes == nil:
 			hops++
 		}
 		within = isNote(step)

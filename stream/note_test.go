@@ -7,7 +7,9 @@ import (
 )
 
 // copyTrail is the trail of one of the two copies of a fork.
-func copyTrail(of trail, n int) trail { return of.become(0).fork(7).shape(1).shape(2).step(n, n == 1) }
+func copyTrail(of trail, n int) trail {
+	return of.become(0).fork(7).digest(1).digest(2).step(n, n == 1)
+}
 
 func TestNotesEndAtTheirMerge(t *testing.T) {
 	outer, inner := []byte("outer.."), bytes.Repeat([]byte{0xff, 1}, 7)
@@ -22,7 +24,7 @@ func TestNotesEndAtTheirMerge(t *testing.T) {
 		"from the fork":            {copyTrail(trail{0}, 1), nil, true},
 		"by a role without a note": {copyTrail(trail{0}, 1).step(0, true), nil, false},
 		"by a role with one":       {noted, [][]byte{outer}, true},
-		"by two":                   {noted.become(0).shape(^uint64(0)).step(1, true).note(inner), [][]byte{outer, inner}, true},
+		"by two":                   {noted.become(0).digest(^uint64(0)).step(1, true).note(inner), [][]byte{outer, inner}, true},
 		"within another fork":      {within.become(0).step(0, true).step(0, true).note(inner), [][]byte{inner}, false},
 		"behind its merge":         {before, [][]byte{outer}, true},
 	} {

@@ -79,7 +79,7 @@ func (g *gatherer) queue(p *part) {
 		g.give(p) // it came before: a sink drops it
 		return
 	}
-	done := trail(p.rec.Trail).void() == voidDone
+	done := trail(p.rec.Trail).tombstone() == tombstoneDone
 	if place := g.at(q, p.rec.Seq); place != nil && x == nil {
 		if place.t == nil && !done && p.steps.alone() {
 			*place = *p

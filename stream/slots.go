@@ -65,7 +65,7 @@ func (q *slots) fill(b *Batch, now time.Time) {
 func (q *slots) admit(bl *block, b *Batch) bool {
 	r := &bl.rec
 	switch sl := &q.all[r.Slot]; {
-	case !r.Keyed || trail(r.Trail).void() != 0:
+	case !r.Keyed || trail(r.Trail).tombstone() != 0:
 		return b.addNext(bl)
 	case (sl.busy|sl.lined)&lanesOf(r.Lane) == 0:
 		if !b.addNext(bl) {
@@ -138,7 +138,7 @@ func (q *slots) takeReady(b *Batch) {
 			return
 		}
 		b.lone, b.suspects = lone, w.rec.Suspect
-		if b.addWaiting(&w); trail(w.rec.Trail).void() == 0 {
+		if b.addWaiting(&w); trail(w.rec.Trail).tombstone() == 0 {
 			q.begin(&w.rec, b)
 		}
 		sl.leave(i)
@@ -251,13 +251,13 @@ func (q *slots) drop(r *Receiver) {
 	}
 }
 
-// addWaiting takes a record out of the line. No handler gets a void.
+// addWaiting takes a record out of the line. No handler gets a tombstone.
 func (b *Batch) addWaiting(w *waiting) {
 	if w.bl != nil {
 		b.blocks = append(b.blocks, w.bl)
 	}
-	if trail(w.rec.Trail).void() != 0 {
-		b.voids = append(b.voids, void{w.rec, w.t})
+	if trail(w.rec.Trail).tombstone() != 0 {
+		b.tombstones = append(b.tombstones, tombstone{w.rec, w.t})
 		return
 	}
 	b.add(&w.rec, w.t)

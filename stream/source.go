@@ -210,7 +210,7 @@ func (s *Source) read(ctx, reading context.Context) error {
 		it.rec.Seq, it.rec.Key, it.rec.Body, it.rec.Header = seq, out.Key, out.Body, out.Header
 		it.port, it.t, it.at = out.Port, &sl.trees[used], place{}
 		if gathered {
-			it.at = place{of: rootTrail, root: true, none: gone, void: voidNothing, last: true}
+			it.at = place{of: rootTrail, root: true, none: gone, tombstone: tombstoneNothing, last: true}
 		}
 		if gathered || !gone {
 			if err := s.cfg.Outlet.emit(ctx, items); err != nil {

@@ -6,25 +6,25 @@ import (
 
 // A trail says where a record comes among all that became of its root, for the gathering roles ahead. It is a byte of what the record
 // is, and a step for each hop: the number of the output among those of its parent, and whether it is the last one. Several outputs
-// have their shape before that step. Copies for several edges have two more steps: their shape, and the number of the copy. Where the
-// copies are to be merged, the ID of the fork and the shape of its body are before these.
+// have their digest before that step. Copies for several edges have two more steps: their digest, and the number of the copy. Where the
+// copies are to be merged, the ID of the fork and the digest of its body are before these.
 type trail []byte
 
-// What a record is that has a trail: 0, or a void, which says that no record comes here. No handler gets a void.
+// A record with a trail is ordinary (0) or a tombstone, which says that no record comes to this place. No handler gets a tombstone.
 const (
-	voidNothing = 1 // a role gave nothing for its record
-	voidLetter  = 2 // the record is a dead letter
-	voidDone    = 3 // the group of this place is acked
-	// voidAbove is added at each fork that a void passes, and taken off at its merge: no branch of that fork is to blame.
-	voidAbove = 4
+	tombstoneNothing = 1 // a role gave nothing for its record
+	tombstoneLetter  = 2 // the record is a dead letter
+	tombstoneDone    = 3 // the group of this place is acked
+	// tombstoneAbove is added at each fork that a tombstone passes, and taken off at its merge: no branch of that fork is to blame.
+	tombstoneAbove = 4
 	// trailOuter is a bit: a role gathers beyond all forks of the trail.
 	trailOuter = 1 << 7
 )
 
 const (
-	stepLast  = 1 << 1 // the number of a step is in the bits above
-	stepFork  = 1      // the ID of a fork follows, 8 bytes
-	stepShape = 3      // a hash is in the bits above
+	stepLast   = 1 << 1 // the number of a step is in the bits above
+	stepFork   = 1      // the ID of a fork follows, 8 bytes
+	stepDigest = 3      // a hash is in the bits above
 )
 
 // rootTrail is that of a root, which the roles ahead order.
@@ -44,16 +44,16 @@ func (t trail) fork(id uint64) trail {
 	return binary.BigEndian.AppendUint64(append(t, stepFork), id)
 }
 
-// shape appends 26 bits of a hash of what the next step counts: the outputs of a record, or the edges that get copies. So records of two
+// digest appends 26 bits of a hash of what the next step counts: the outputs of a record, or the edges that get copies. So records of two
 // attempts are never put together if the handler gave other outputs, or the graph has changed.
-func (t trail) shape(hash uint64) trail {
-	return binary.AppendUvarint(t, hash>>38<<2|stepShape)
+func (t trail) digest(hash uint64) trail {
+	return binary.AppendUvarint(t, hash>>38<<2|stepDigest)
 }
 
-func isShape(step uint64) bool { return step&stepShape == stepShape }
+func isDigest(step uint64) bool { return step&stepDigest == stepDigest }
 
-// void returns what the record is.
-func (t trail) void() byte {
+// tombstone returns what the record is.
+func (t trail) tombstone() byte {
 	if len(t) == 0 {
 		return 0
 	}
@@ -64,9 +64,9 @@ func (t trail) void() byte {
 func (t trail) outer() bool { return len(t) > 0 && t[0]&trailOuter != 0 }
 
 // become returns a copy of the trail for a record that is this, with room for some steps.
-func (t trail) become(void byte) trail {
+func (t trail) become(tombstone byte) trail {
 	c := append(make(trail, 0, len(t)+16), t...)
-	c[0] = c[0]&trailOuter | void
+	c[0] = c[0]&trailOuter | tombstone
 	return c
 }
 
@@ -111,7 +111,7 @@ func (s steps) next() (uint64, steps) {
 func (s steps) first() bool {
 	for len(s) > 0 {
 		var step uint64
-		if step, s = s.next(); step>>2 != 0 && !isShape(step) {
+		if step, s = s.next(); step>>2 != 0 && !isDigest(step) {
 			return false
 		}
 	}
@@ -157,7 +157,7 @@ func (a steps) compare(b steps) (before bool, how relation) {
 		switch {
 		case x == y:
 			continue
-		case isShape(x) || isShape(y):
+		case isDigest(x) || isDigest(y):
 			return false, clashes
 		case x>>2 == y>>2:
 			return y&stepLast == 0, clashes

@@ -15,8 +15,8 @@ type place struct {
 	of         trail // This is the trail of the parent, or nil if it has none.
 	note       trail // These are the steps of the output's note.
 	root       bool  // The output is a root, and has no parent.
-	none       bool  // There is no output, so only voids go.
-	void       byte  // This void goes by the ways to which the output does not go.
+	none       bool  // There is no output, so only tombstones go.
+	tombstone  byte  // This tombstone goes by the ways to which the output does not go.
 	n          int   // The outputs are numbered from 0.
 	last       bool
 	outputs    *outputSet // It is nil where the parent has no other output, and its ways need not know of each other.
@@ -29,7 +29,7 @@ type outputSet struct {
 	digest uint64               // This is a hash of all outputs, in their order.
 	groups map[string]*ackGroup // The key is topology.Trail.For.
 	of     trail                // This is the parent's trail where there are several ways and other records wait for it, and else nil.
-	told   time.Time            // This is when sendDoneByOtherWays last sent voids, or was first called.
+	told   time.Time            // This is when sendDoneByOtherWays last sent tombstones, or was first called.
 	wait   time.Duration        // So long after told it sends them again.
 }
 
@@ -46,20 +46,20 @@ func (s *outputSet) add(it *item) {
 // trailMaker makes the trails of the copies that one output has on one way. It keeps no pointer to the item, since that
 // would move every item to the heap. Pure.
 type trailMaker struct {
-	edge     topology.Trail // It is the same for all edges of the way.
-	awaited  bool           // A role downstream waits for what becomes of the parent.
-	void     byte           // It is 0 if the copies are records.
-	copies   int
-	body     uint64 // This hash keeps apart the copies of two attempts that gave different outputs.
-	branches uint64 // This hash of the roles that get copies keeps apart those of two versions of the graph.
+	edge      topology.Trail // It is the same for all edges of the way.
+	awaited   bool           // A role downstream waits for what becomes of the parent.
+	tombstone byte           // It is 0 if the copies are records.
+	copies    int
+	body      uint64 // This hash keeps apart the copies of two attempts that gave different outputs.
+	branches  uint64 // This hash of the roles that get copies keeps apart those of two versions of the graph.
 }
 
-func newTrailMaker(it *item, copies []edgeCopy, void bool, hooks *Hooks) trailMaker {
+func newTrailMaker(it *item, copies []edgeCopy, tombstone bool, hooks *Hooks) trailMaker {
 	m := trailMaker{edge: copies[0].e.trail, copies: len(copies)}
 	m.awaited = m.edge.For != "" && it.at.of != nil
-	if void {
-		if m.void = it.at.void; m.edge.Fork {
-			m.void += voidAbove
+	if tombstone {
+		if m.tombstone = it.at.tombstone; m.edge.Fork {
+			m.tombstone += tombstoneAbove
 		}
 	}
 	if len(copies) > 1 && !it.at.root { // a root is the same at each attempt
@@ -82,22 +82,22 @@ func newTrailMaker(it *item, copies []edgeCopy, void bool, hooks *Hooks) trailMa
 //	the branches' hash, the copy's number  if there are several copies
 func (m *trailMaker) appendTrail(t trail, it *item, i int) trail {
 	at, start := &it.at, len(t)
-	t = append(t, m.void)
+	t = append(t, m.tombstone)
 	if m.awaited {
 		t = append(t, at.of[1:]...)
 		t[start] |= at.of[0] & trailOuter
 		if at.n > 0 || !at.last {
-			t = t.shape(at.outputs.digest)
+			t = t.digest(at.outputs.digest)
 		}
 		if !at.root {
 			t = append(t.step(at.n, at.last), at.note...)
 		}
 	}
 	if m.edge.Fork {
-		t = t.fork(it.rec.Path).shape(m.body)
+		t = t.fork(it.rec.Path).digest(m.body)
 	}
 	if m.copies > 1 {
-		t = t.shape(m.branches^m.body).step(i, i == m.copies-1)
+		t = t.digest(m.branches^m.body).step(i, i == m.copies-1)
 	}
 	return t
 }

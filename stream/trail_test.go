@@ -9,7 +9,7 @@ import (
 	"weir/internal/tier"
 )
 
-// hop gives each of some records up to three outputs, or a void.
+// hop gives each of some records up to three outputs, or a tombstone.
 func hop(t *rapid.T, in []trail) (out []trail) {
 	for _, parent := range in {
 		n := rapid.IntRange(1, 3).Draw(t, "outputs")
