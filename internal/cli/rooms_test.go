@@ -77,7 +77,8 @@ sim                              <- topology, stream, node, node/api, node/links
 internal/cli                     <- topology, internal/filter, node, node/*, sim, sim/check, internal/platform
 cmd/weir, cmd/node               <- internal/cli
 internal/compat                  <-
-examples/library                 <- topology, stream, node, node/tap, node/sink
+.                                <- topology, stream, node, node/spec, internal/cli, internal/platform
+examples/library                 <-
 examples/users, bench            <-
 `
 
