@@ -64,7 +64,10 @@ func (k *keyedEdge) emitRecord(ctx context.Context, r wire.Record, from parent) 
 	if large {
 		k.e.o.mu.Lock()
 	}
-	if k.e.closed || k.e.keyed != k { // it may have changed while mu was given up
+	switch changed := k.e.keyed != k; { // while mu was given up
+	case changed && k.e.direct:
+		return k.e.kind.emitRecord(ctx, r, from)
+	case changed || k.e.closed: // if it is lossy or trailed now, Outlet.emit has yet to offer it the record
 		return false, nil
 	}
 	for i := range parts {

@@ -405,3 +405,32 @@ func TestKillerOfAKey(t *testing.T) {
 		s.r.stop()
 	})
 }
+
+// An emitter gives up the lock while it cuts a large record, so the edge may change meanwhile. If the edge is still open, it must get the
+// record: the outlet does not come back to it when another edge has taken its copy.
+func TestKeyChangesDuringCut(t *testing.T) {
+	edge := topology.Edge{From: "a", To: "b"}
+	keyedBy := func(kind topology.KeyKind) topology.Route {
+		return topology.Route{Key: topology.Key{Kind: kind}, Owners: new(topology.Owners)}
+	}
+	for name, route := range map[string]topology.Route{"another key": keyedBy(topology.KeyRecord), "no key": {}} {
+		o := NewOutlet(OutletConfig{Budget: NewBudget(0)})
+		revise := func(route topology.Route) {
+			o.Route(map[topology.Edge]topology.Route{edge: route})
+			o.Revise([]topology.Edge{edge}, topology.SendCopy)
+		}
+		revise(keyedBy(topology.KeyLine))
+		e := o.edge(edge)
+		before := e.kind
+		revise(route)
+		s := &Sender{o: o, e: e, peer: "n", limit: 1}
+		e.senders = append(e.senders, s)
+
+		o.mu.Lock()
+		sent, err := before.emitRecord(t.Context(), wire.Record{Attempt: 1, Body: make([]byte, 2*lockedCutMax)}, parent{t: new(tree)})
+		o.mu.Unlock()
+		if !sent || err != nil || e.held() != 1 {
+			t.Errorf("%s: sent %t, error %v, and the edge has %d records; want it to have the record", name, sent, err, e.held())
+		}
+	}
+}
