@@ -1,8 +1,6 @@
 package stream
 
-import (
-	"time"
-)
+import "time"
 
 // lookEvery is how often an outlet scans the records that wait at a role that gathers.
 const lookEvery = time.Second

@@ -21,8 +21,6 @@ type edgeKind interface {
 	reserveRoom(need int, together bool) bool
 	// offerRecord hands on the record that reserveRoom has just found room for. It never waits.
 	offerRecord(r wire.Record, from parent)
-	// mayPin reports whether the edge's own limit, if it has one, allows a link to pin size bytes more.
-	mayPin(size int64) bool
 	// sendWaiting gives waiting records to links. It is called after each ack, and whenever else a link may have more room.
 	sendWaiting()
 	// senderEnded disposes of the un-acked records of a link that has left the edge; died says that its peer may be dead.

@@ -118,8 +118,6 @@ func (k *keyedEdge) offerRecord(r wire.Record, from parent) {
 	c.count(k, &r)
 }
 
-func (k *keyedEdge) mayPin(int64) bool { return true }
-
 // route puts a new record on the link to its slot's owner, or into the slot's queue while the slot moves or only its owner has no link.
 // It reports false where the record must wait for credit, for room or for the first link. With must, the queue takes the record then.
 func (k *keyedEdge) route(r *wire.Record, from parent, need int, must bool) bool {

@@ -53,8 +53,6 @@ func (p *plainEdge) offerRecord(r wire.Record, from parent) {
 	p.reserved.push(&r, from, wire.RecordBytes(&r))
 }
 
-func (p *plainEdge) mayPin(int64) bool { return true }
-
 // best returns the best link that can take a record of need bytes now: of this edge, or with split of all edges of its port.
 // An edge whose unassigned records wait for a link takes no new ones.
 func (p *plainEdge) best(need int) *Sender {

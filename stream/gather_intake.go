@@ -35,9 +35,6 @@ func (g *gatherIntake) admit(bl *block, _ *Batch) bool {
 	return true
 }
 
-// took frees the sender's window for the records that these wait for.
-func (g *gatherIntake) took(r *Receiver, n uint64) { r.handled(r.taken, r.taken+n) }
-
 func (g *gatherIntake) retry(b *Batch, i int, n wire.Nack) {
 	w := g.in.slots.nextAttempt(b, i, n)
 	w.r = nil // it stays when its link ends, as the records behind it do

@@ -16,8 +16,6 @@ type intake interface {
 	fill(b *Batch, now time.Time)
 	// admit takes the peeked record of a block, into b or to wait. It reports false if it leaves the record for another batch.
 	admit(bl *block, b *Batch) bool
-	// took is told that the next n records of a link were taken, before the sender is.
-	took(r *Receiver, n uint64)
 	// retry gives record i of b, which the handler has refused, another attempt.
 	retry(b *Batch, i int, n wire.Nack)
 }
@@ -34,8 +32,6 @@ func (plainIntake) admit(bl *block, b *Batch) bool {
 	}
 	return b.addNext(bl)
 }
-
-func (plainIntake) took(*Receiver, uint64) {}
 
 func (plainIntake) retry(b *Batch, i int, n wire.Nack) {
 	r, _ := b.trees[i].link()

@@ -34,7 +34,7 @@ func (in *Inlet) oversee(ctx context.Context) {
 			go in.handlerLoop(ctx) // ended by closed
 		}
 	}
-	timer := time.AfterFunc(wait, func() { in.mu.Lock(); in.more.Signal(); in.mu.Unlock() }) // without mu it could come before Wait
+	timer := in.after(wait, in.more.Signal) // without mu it could come before Wait
 	in.more.Wait()
 	timer.Stop()
 }
@@ -174,7 +174,9 @@ func (in *Inlet) takeFrom(bl *block, b *Batch, now time.Time) bool {
 		if in.cfg.Hooks.Has(BugLostCredit) {
 			in.credit.total = max(in.credit.total, 1) - 1
 		}
-		in.intake.took(r, taken)
+		if in.gather != nil {
+			r.handled(r.taken, r.taken+taken) // this frees the sender's window for the records that these wait for
+		}
 		r.limit = in.credit.take(r.taken, r.limit, taken)
 		r.taken += taken
 		r.watch(EventTaken)

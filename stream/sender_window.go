@@ -20,7 +20,7 @@ func (s *Sender) ready(need int) bool {
 		return true // an edge may always have one record in flight
 	}
 	size := pendingBytes(need)
-	if !s.e.kind.mayPin(size) {
+	if s.e.lossy != nil && !s.e.lossy.mayPin(size) {
 		return false
 	}
 	if s.fits(size) {

@@ -81,8 +81,6 @@ func (q *slots) admit(bl *block, b *Batch) bool {
 	return true
 }
 
-func (q *slots) took(*Receiver, uint64) {}
-
 // retry keeps a record of a keyed edge here. Records of other edges go back.
 func (q *slots) retry(b *Batch, i int, n wire.Nack) {
 	if b.emitters[i].keyed {
