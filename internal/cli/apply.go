@@ -1,12 +1,11 @@
 package cli
 
 import (
-	"fmt"
-	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/exit"
 	"weir/node/api"
 	"weir/node/spec"
 )
@@ -31,24 +30,6 @@ file for its own programs, taps and sinks. At its end apply lists what nodes lac
 		var done api.Plan // stays empty where it was not done
 		err = call(cmd.Context(), addr, api.Path("PUT /v1/pipelines/%s", r.Pipeline.Name), r, &done)
 		return done, err
-	})
-}
-
-func newPlan() *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "plan FILE",
-		Short: "Say what apply would change and what nodes lack; exit 3 if anything",
-		Long: `plan says what apply would change. It also says what nodes lack that the file needs: roles that no node
-serves, and programs that differ from those of the file. It changes nothing. It exits 3 if it reports any
-such difference, 0 if the cluster runs what the file says, and 1 if apply would refuse.`,
-		Example: "  weir plan enrich.yaml",
-	}
-	return revising(cmd, func(cmd *cobra.Command, addr string, r api.Revision) (plan api.Plan, err error) {
-		err = call(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/plan", r.Pipeline.Name), r, &plan)
-		if err == nil && plan.Refused == "" && (plan.Version != plan.Next || len(plan.Changes)+len(plan.Lacks) > 0) {
-			err = &exitError{Code: exitWouldChange}
-		}
-		return plan, err
 	})
 }
 
@@ -83,7 +64,7 @@ func revising(cmd *cobra.Command, ask func(*cobra.Command, string, api.Revision)
 		case err != nil:
 			return err
 		case plan.Refused != "":
-			return &exitError{exitFailed, fmt.Errorf("%s", plan.Refused)}
+			return exit.Errorf(exit.Failed, "%s", plan.Refused)
 		}
 		return asked
 	})
@@ -97,25 +78,4 @@ func revision(f *spec.File) api.Revision {
 		r.Programs[name] = f.Program(name)
 	}
 	return r
-}
-
-// writePlan shows a plan to a person.
-func writePlan(w io.Writer, plan api.Plan) error {
-	b := new(strings.Builder)
-	switch {
-	case plan.Version == plan.Next:
-		fmt.Fprintf(b, "pipeline %s is as this file has it, version %d\n", plan.Pipeline, plan.Version)
-	case plan.Version == 0:
-		fmt.Fprintf(b, "pipeline %s is new\n", plan.Pipeline)
-	default:
-		fmt.Fprintf(b, "pipeline %s, version %d -> %d\n", plan.Pipeline, plan.Version, plan.Next)
-	}
-	for _, change := range plan.Changes {
-		fmt.Fprintf(b, "  %s\n", change)
-	}
-	for _, lack := range plan.Lacks {
-		fmt.Fprintln(b, lack)
-	}
-	_, err := io.WriteString(w, b.String())
-	return err
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
 	"io"
 	"net/url"
 	"path/filepath"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"weir/internal/exit"
 	"weir/node/api"
 )
 
@@ -50,11 +50,11 @@ func onlySocket(paths []string, err error) (addr string, _ error) {
 	case err != nil:
 		return "", err
 	case len(paths) == 0:
-		return "", &exitError{exitUnreachable, fmt.Errorf("no node of yours runs here: there is no socket in %s; name one "+
-			"with --addr", api.Dir())}
+		return "", exit.Errorf(exit.Unreachable, "no node of yours runs here: there is no socket in %s; name one "+
+			"with --addr", api.Dir())
 	case len(paths) > 1:
-		return "", &exitError{exitUsage, fmt.Errorf("several nodes of yours run here; choose one:\n  --addr unix:%s",
-			strings.Join(paths, "\n  --addr unix:"))}
+		return "", exit.Errorf(exit.Usage, "several nodes of yours run here; choose one:\n  --addr unix:%s",
+			strings.Join(paths, "\n  --addr unix:"))
 	}
 	return "unix:" + filepath.Clean(paths[0]), nil
 }

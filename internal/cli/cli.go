@@ -12,9 +12,8 @@
 //	weir sim                    break a simulated cluster, and check its promises
 //	weir bench                  how fast records go, beside raw QUIC and TLS
 //
-// `up` runs `start` of the same binary once for each node. Its main goroutine starts, watches and ends the processes (fleet.go). One
-// goroutine for each process reports its start and end (child.go), and one polls the status (fleet.go). All have ended when `up`
-// returns.
+// A file is named for its verb. The processes of `up` are internal/supervisor's, and those of `bench` are internal/benchmark's.
+// internal/terminal draws tables and progress, and internal/exit has the exit codes.
 package cli
 
 import (
@@ -28,7 +27,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/exit"
 	"weir/internal/platform"
+	"weir/internal/terminal"
 	"weir/node"
 )
 
@@ -42,7 +43,7 @@ func MainWith(funcs node.Funcs) {
 	runtime.LockOSThread()
 	if err := hideSecret(); err != nil {
 		fmt.Fprintf(os.Stderr, "weir: %v\n", err)
-		os.Exit(exitFailed)
+		os.Exit(exit.Failed)
 	}
 	if os.Getpid() == 1 {
 		os.Exit(runAsFirst(os.Stderr))
@@ -57,22 +58,22 @@ func MainWith(funcs node.Funcs) {
 
 // run is Main with its surroundings as arguments; it returns the exit code.
 func run(funcs node.Funcs, args []string, stdout, stderr io.Writer) int {
-	stdout, stderr = onScreen(stdout), onScreen(stderr)
+	stdout, stderr = terminal.OnScreen(stdout), terminal.OnScreen(stderr)
 	root := newWeir(funcs)
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	cmd, err := root.ExecuteC()
-	var failure *exitError
+	var failure *exit.Error
 	switch {
 	case err == nil:
-		return exitOK
+		return exit.OK
 	case !errors.As(err, &failure): // cobra's own: nothing has run
 		fmt.Fprintf(stderr, "weir: %v\nSee %q.\n", err, cmd.CommandPath()+" --help")
-		return exitUsage
+		return exit.Usage
 	case failure.Err != nil:
 		for _, err := range parts(failure.Err) {
-			fmt.Fprintf(stderr, "weir: %s\n", printable(err.Error()))
+			fmt.Fprintf(stderr, "weir: %s\n", terminal.Printable(err.Error()))
 		}
 	}
 	return failure.Code

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/exit"
 	"weir/node/api"
 )
 
@@ -35,7 +36,7 @@ and nodes of the running cluster.`,
 		case "fish":
 			return root.GenFishCompletion(w, true)
 		}
-		return &exitError{exitUsage, fmt.Errorf("completion for %s is not there: choose bash, zsh or fish", args[0])}
+		return exit.Errorf(exit.Usage, "completion for %s is not there: choose bash, zsh or fish", args[0])
 	})
 	return cmd
 }

@@ -16,6 +16,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"weir/internal/exit"
+	"weir/internal/terminal"
 	"weir/node/api"
 	"weir/node/dead"
 )
@@ -61,7 +63,7 @@ func newDeadList() *cobra.Command {
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		if limit < 1 || limit > deadLimitMax {
-			return &exitError{exitUsage, fmt.Errorf("--limit %d: choose 1 to %d", limit, deadLimitMax)}
+			return exit.Errorf(exit.Usage, "--limit %d: choose 1 to %d", limit, deadLimitMax)
 		}
 		pick := api.Pick{Name: strings.Join(args, ""), Limit: limit}
 		ls, err := askDead(cmd.Context(), addr, dir, "GET /v1/dead"+pickQuery(pick), pick, (*shelf).list)
@@ -129,7 +131,7 @@ replay them again. After weir up has ended, use weir up FILE --data-dir DIR --re
 	cmd.Flags().BoolVar(&all, "all", false, "all letters, or all of the pipeline or role that is named")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON at the end")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
-		con := newConsole(cmd.ErrOrStderr())
+		con := terminal.NewConsole(cmd.ErrOrStderr())
 		var far api.Replayed
 		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 		defer stop()
@@ -137,14 +139,14 @@ replay them again. After weir up has ended, use weir up FILE --data-dir DIR --re
 			if err := json.Unmarshal(b, &far); err != nil {
 				return err
 			}
-			con.show(fmt.Sprintf("%d of %d replayed", far.Letters, far.Of))
+			con.Show(fmt.Sprintf("%d of %d replayed", far.Letters, far.Of))
 			return nil
 		})
-		con.show("")
+		con.Show("")
 		if ctx.Err() != nil {
 			// What arrived since the last word of the node is not in far.
-			return &exitError{exitInterrupted, fmt.Errorf("interrupted: at least %d replayed; weir dead list shows those "+
-				"that are left", far.Letters)}
+			return exit.Errorf(exit.Interrupted, "interrupted: at least %d replayed; weir dead list shows those "+
+				"that are left", far.Letters)
 		}
 		return endReplay(cmd.OutOrStdout(), con, far, asJSON, err)
 	})
@@ -152,7 +154,7 @@ replay them again. After weir up has ended, use weir up FILE --data-dir DIR --re
 }
 
 // endReplay says how a replay ended.
-func endReplay(w io.Writer, con *console, far api.Replayed, asJSON bool, err error) error {
+func endReplay(w io.Writer, con *terminal.Console, far api.Replayed, asJSON bool, err error) error {
 	if asJSON {
 		if err := writeJSON(w, far, false); err != nil {
 			return err
@@ -163,20 +165,20 @@ func endReplay(w io.Writer, con *console, far api.Replayed, asJSON bool, err err
 		}
 	}
 	for _, note := range far.Notes {
-		con.line("weir: " + note)
+		con.Line("weir: " + note)
 	}
 	if len(far.Silent) > 0 {
-		con.line("weir: " + silentText(far.Silent) + ": what they keep is not replayed")
+		con.Line("weir: " + silentText(far.Silent) + ": what they keep is not replayed")
 	}
 	switch {
 	case err != nil:
 		return err
 	case far.Again > 0:
-		return &exitError{exitData, fmt.Errorf("%s came of that: weir dead list", letters(far.Again))}
+		return exit.Errorf(exit.Data, "%s came of that: weir dead list", letters(far.Again))
 	case far.Partial || len(far.Silent) > 0:
-		return &exitError{Code: exitUnreachable}
+		return exit.With(exit.Unreachable, nil)
 	case far.Letters < far.Of:
-		return &exitError{Code: exitFailed}
+		return exit.With(exit.Failed, nil)
 	}
 	return nil
 }
@@ -206,9 +208,9 @@ func newDeadDrop() *cobra.Command {
 		tellSilent(cmd.ErrOrStderr(), d.Silent, "what they keep is still there")
 		switch {
 		case d.Busy > 0:
-			return &exitError{exitBusy, fmt.Errorf("not dropped, because they are being replayed: %s", letters(d.Busy))}
+			return exit.Errorf(exit.Busy, "not dropped, because they are being replayed: %s", letters(d.Busy))
 		case len(d.Silent) > 0:
-			return &exitError{Code: exitUnreachable}
+			return exit.With(exit.Unreachable, nil)
 		}
 		return nil
 	})
@@ -271,12 +273,12 @@ func writeLetters(w io.Writer, ls api.Letters) error {
 	if len(ls.Letters) == 0 {
 		b.WriteString("no dead letters\n")
 	} else {
-		t := newTable("ID", "TIME", "ROLE", ">TRIES", ">BYTES", "KEPT BY", "REASON")
+		t := terminal.NewTable("ID", "TIME", "ROLE", ">TRIES", ">BYTES", "KEPT BY", "REASON")
 		for _, l := range ls.Letters {
-			t.add(shortID(l.ID, ls.Letters), when(l.TimeMS), l.Of(), strconv.Itoa(l.Attempts), count(uint64(l.Bytes)), l.Keeper,
+			t.Add(shortID(l.ID, ls.Letters), when(l.TimeMS), l.Of(), strconv.Itoa(l.Attempts), count(uint64(l.Bytes)), l.Keeper,
 				oneLine(l.Reason, reasonShown))
 		}
-		t.writeTo(b, "")
+		t.Render(b, "")
 	}
 	if ls.More > 0 {
 		fmt.Fprintf(b, "and %s more: --limit shows them\n", count(uint64(ls.More)))
@@ -304,7 +306,7 @@ func oneLine(text string, most int) string {
 	if len(line) > most {
 		line = append(line[:most-1], '…')
 	}
-	return printable(string(line))
+	return terminal.Printable(string(line))
 }
 
 // writeLetter shows one letter to a person.
@@ -340,7 +342,7 @@ func writeLetter(w io.Writer, l api.Letter) error {
 func indented(text string) string {
 	var b strings.Builder
 	for line := range strings.Lines(strings.TrimRight(text, "\n")) {
-		b.WriteString("  " + printable(strings.TrimRight(line, "\r\n")) + "\n")
+		b.WriteString("  " + terminal.Printable(strings.TrimRight(line, "\r\n")) + "\n")
 	}
 	return b.String()
 }

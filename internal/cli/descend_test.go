@@ -3,22 +3,11 @@ package cli
 import (
 	"bufio"
 	"os/exec"
-	"slices"
 	"testing"
 	"time"
-)
 
-func TestDescendants(t *testing.T) {
-	parent := map[int]int{2: 1, 3: 1, 4: 2, 5: 4, 6: 7, 7: 0}
-	got := descendants(1, parent)
-	slices.Sort(got)
-	if !slices.Equal(got, []int{2, 3, 4, 5}) {
-		t.Errorf("descendants = %v", got)
-	}
-	if got := descendants(5, parent); len(got) > 0 {
-		t.Errorf("descendants of a leaf = %v", got)
-	}
-}
+	"weir/internal/supervisor"
+)
 
 func TestKillTree(t *testing.T) {
 	m := mark(t)
@@ -33,7 +22,7 @@ func TestKillTree(t *testing.T) {
 	if _, err := bufio.NewReader(out).ReadString('\n'); err != nil {
 		t.Fatal(err)
 	}
-	killTree(cmd.Process.Pid)
+	supervisor.KillTree(cmd.Process.Pid)
 	if err := cmd.Wait(); err == nil {
 		t.Error("the first process was not killed")
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/platform"
+	"weir/internal/terminal"
 	"weir/internal/wait"
 	"weir/node/api"
 )
@@ -68,9 +69,9 @@ the same.`,
 		if err := call(cmd.Context(), at, api.Path("POST /v1/nodes/%s/drain?force=%s", cmp.Or(node, "-"), strconv.FormatBool(force)), nil, &d); err != nil {
 			return err
 		}
-		con := newConsole(cmd.ErrOrStderr())
+		con := terminal.NewConsole(cmd.ErrOrStderr())
 		for _, note := range d.Notes {
-			con.line("weir: warning: " + note)
+			con.Line("weir: warning: " + note)
 		}
 		return awaitLeft(cmd.Context(), con, at, d, end)
 	})
@@ -139,7 +140,7 @@ func (e *ending) there() bool {
 }
 
 // awaitLeft watches a node drain until it has left and its process has ended: another may start in its data dir then.
-func awaitLeft(ctx context.Context, con *console, addr string, d api.Drained, end *ending) error {
+func awaitLeft(ctx context.Context, con *terminal.Console, addr string, d api.Drained, end *ending) error {
 	tick := time.NewTicker(drainLook)
 	defer tick.Stop()
 	start := time.Now()
@@ -150,18 +151,18 @@ func awaitLeft(ctx context.Context, con *console, addr string, d api.Drained, en
 		left := err == nil && (i < 0 || st.Nodes[i].State == "left")
 		switch {
 		case d.Self && end.here(gone), left && !d.Self && end.there():
-			con.show("")
-			con.line(d.Node + " has left")
+			con.Show("")
+			con.Line(d.Node + " has left")
 			return nil
 		case err != nil && !d.Self:
 			return fmt.Errorf("%w; %s was told to drain, and may have left by now", err, d.Node)
 		case err != nil, left:
-			con.show(d.Node + " has left, and its process is about to end")
+			con.Show(d.Node + " has left, and its process is about to end")
 		case st.Nodes[i].State == "dead":
-			con.show("")
+			con.Show("")
 			return fmt.Errorf("node %s died while it drained: what it had in flight is sent again", d.Node)
 		default:
-			con.show(fmt.Sprintf("%s drains, %s held, %.0fs", d.Node, api.Size(st.Nodes[i].HeldBytes), time.Since(start).Seconds()))
+			con.Show(fmt.Sprintf("%s drains, %s held, %.0fs", d.Node, api.Size(st.Nodes[i].HeldBytes), time.Since(start).Seconds()))
 		}
 		select {
 		case <-tick.C:

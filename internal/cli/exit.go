@@ -8,41 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/exit"
 	"weir/node/api"
 	"weir/node/spec"
 )
-
-// The exit codes. Those from 65 to 78 are sysexits.h's, those above 128 the shell's.
-const (
-	exitOK          = 0
-	exitFailed      = 1
-	exitUsage       = 2
-	exitWouldChange = 3
-	exitData        = 65
-	exitUnreachable = 69
-	exitDisk        = 74
-	exitBusy        = 75
-	exitConfig      = 78
-	exitInterrupted = 130
-	exitReaderGone  = 141
-)
-
-// exitError is the exit code and the error of a verb that failed. Without an Err there is nothing to print.
-type exitError struct {
-	Code int
-	Err  error
-}
-
-func (e *exitError) Error() string {
-	if e.Err == nil {
-		return "exit"
-	}
-	return e.Err.Error()
-}
-func (e *exitError) Unwrap() error { return e.Err }
-
-// errInterrupted is the cause of a context that a signal ended.
-var errInterrupted = errors.New("interrupted")
 
 // verb makes a RunE of f whose errors carry an exit code. Errors without one are cobra's, about wrong flags.
 func verb(f func(cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
@@ -54,7 +23,7 @@ func verb(f func(cmd *cobra.Command, args []string) error) func(*cobra.Command, 
 // withCode gives err the exit code that its kind has.
 func withCode(err error) error {
 	var (
-		tagged      *exitError
+		tagged      *exit.Error
 		coded       interface{ ExitCode() int } // of a tap, a sink or a program
 		unreachable *api.UnreachableError
 		badFile     *spec.Error
@@ -66,24 +35,24 @@ func withCode(err error) error {
 		return nil
 	case errors.As(err, &tagged):
 		return tagged
-	case errors.As(err, &coded) && coded.ExitCode() == exitReaderGone:
-		return &exitError{Code: exitReaderGone}
+	case errors.As(err, &coded) && coded.ExitCode() == exit.ReaderGone:
+		return exit.With(exit.ReaderGone, nil)
 	case errors.As(err, &coded) && coded.ExitCode() > 0:
-		return &exitError{coded.ExitCode(), err}
+		return exit.With(coded.ExitCode(), err)
 	case errors.Is(err, syscall.EPIPE) && !errors.As(err, &unreachable): // stdout's reader has gone, as after `| head`
-		return &exitError{Code: exitReaderGone}
+		return exit.With(exit.ReaderGone, nil)
 	case errors.As(err, &path) && path.Op == "write": // stdout is full
-		return &exitError{exitDisk, err}
+		return exit.With(exit.Disk, err)
 	case errors.Is(err, syscall.EADDRINUSE):
-		return &exitError{exitBusy, err}
-	case errors.Is(err, errInterrupted), errors.Is(err, context.Canceled):
-		return &exitError{Code: exitInterrupted}
+		return exit.With(exit.Busy, err)
+	case errors.Is(err, exit.ErrInterrupted), errors.Is(err, context.Canceled):
+		return exit.With(exit.Interrupted, nil)
 	case errors.As(err, &unreachable):
-		return &exitError{exitUnreachable, err}
+		return exit.With(exit.Unreachable, err)
 	case errors.As(err, &badFile), errors.As(err, &notYet):
-		return &exitError{exitConfig, err}
+		return exit.With(exit.Config, err)
 	case errors.Is(err, api.ErrAddress):
-		return &exitError{exitUsage, err}
+		return exit.With(exit.Usage, err)
 	}
-	return &exitError{exitFailed, err}
+	return exit.With(exit.Failed, err)
 }

@@ -17,6 +17,8 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"weir/internal/exit"
+	"weir/internal/supervisor"
 	"weir/node/api"
 )
 
@@ -45,17 +47,17 @@ func fakeNode(args []string) int {
 	if err := flags.Parse(args); err != nil {
 		return 99
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT, parentGone)
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT, supervisor.ParentGone)
 	defer stop()
 	if err := os.WriteFile(filepath.Join(cfg.Dir, *id), []byte(strconv.Itoa(os.Getpid())), 0o600); err != nil {
 		return 99
 	}
-	out := os.NewFile(helloFD, "hello")
+	out := os.NewFile(supervisor.HelloFD, "hello")
 	does := cfg.Nodes[*id]
 	switch does {
 	case "refuse":
-		_ = sendHello(out, hello{Error: "run nosuch: no program of that name on PATH", Exit: exitConfig})
-		return exitConfig
+		_ = sendHello(out, supervisor.Hello{Error: "run nosuch: no program of that name on PATH", Exit: exit.Config})
+		return exit.Config
 	case "mute":
 		fmt.Fprintln(os.Stderr, "panic: a bug")
 		return 2
@@ -74,7 +76,7 @@ func fakeNode(args []string) int {
 			return 97
 		}
 	}
-	_ = sendHello(out, hello{Addr: addr})
+	_ = sendHello(out, supervisor.Hello{Addr: addr})
 	switch {
 	case does == "die":
 		fmt.Fprintf(os.Stderr, "weir: disk full: /x\n")
@@ -83,7 +85,7 @@ func fakeNode(args []string) int {
 		fmt.Fprintln(os.Stderr, "a log line")
 		return 0
 	case does == "chatter":
-		fmt.Fprintf(os.Stderr, "one\r\ntwo\n%s\nlast", strings.Repeat("x", 3*logLineMax))
+		fmt.Fprintf(os.Stderr, "one\r\ntwo\n%s\nlast", strings.Repeat("x", 12<<10))
 	}
 	if err := os.WriteFile(filepath.Join(cfg.Dir, *id+".acted"), nil, 0o600); err != nil {
 		return 99

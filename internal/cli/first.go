@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weir/internal/exit"
 	"weir/internal/platform"
 )
 
@@ -19,7 +20,7 @@ func runAsFirst(stderr io.Writer) int {
 	exe, err := os.Executable()
 	if err != nil {
 		fmt.Fprintf(stderr, "weir: find this program, to start it below process 1: %v\n", err)
-		return exitFailed
+		return exit.Failed
 	}
 	got := make(chan os.Signal, 4) // as many as are handed on: none waits for another
 	for _, s := range []os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM} {
@@ -36,7 +37,7 @@ func runAsFirst(stderr io.Writer) int {
 	child, err := syscall.ForkExec(exe, os.Args, &syscall.ProcAttr{Env: os.Environ(), Files: []uintptr{0, 1, 2}, Sys: sys})
 	if err != nil {
 		fmt.Fprintf(stderr, "weir: start %s below process 1: %v\n", exe, err)
-		return exitFailed
+		return exit.Failed
 	}
 	go func() { // ends with this process
 		for s := range got {
@@ -50,7 +51,7 @@ func runAsFirst(stderr io.Writer) int {
 		case err == syscall.EINTR || err == nil && pid != child:
 		case err != nil:
 			fmt.Fprintf(stderr, "weir: wait for process %d: %v\n", child, err)
-			return exitFailed
+			return exit.Failed
 		case status.Signaled():
 			return 128 + int(status.Signal())
 		default:

@@ -4,9 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"slices"
-	"strconv"
 	"strings"
 
 	"weir/node/api"
@@ -101,42 +99,6 @@ func (s settings) Set(text string) error {
 	}
 	s[name] = value
 	return nil
-}
-
-// byteSize is the value of a flag that counts bytes: 65536, 64KiB, 4MiB, 1GiB.
-type byteSize int64
-
-// units of byteSize, the largest first.
-var units = []struct {
-	name  string
-	bytes int64
-}{{"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}, {"", 1}}
-
-func (s byteSize) String() string {
-	for _, u := range units {
-		if int64(s)%u.bytes == 0 {
-			return strconv.FormatInt(int64(s)/u.bytes, 10) + u.name
-		}
-	}
-	panic("every size is a multiple of 1")
-}
-
-func (s byteSize) Type() string { return "SIZE" }
-
-func (s *byteSize) Set(text string) error {
-	for _, u := range units {
-		digits, ok := strings.CutSuffix(text, u.name)
-		if !ok {
-			continue
-		}
-		n, err := strconv.ParseInt(digits, 10, 64)
-		if err != nil || n < 1 || n > math.MaxInt64/u.bytes {
-			break
-		}
-		*s = byteSize(n * u.bytes)
-		return nil
-	}
-	return errors.New("want a size, as 64MiB or 65536")
 }
 
 // logLevel is the value of --log-level.

@@ -18,6 +18,9 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/exit"
+	"weir/internal/supervisor"
+	"weir/internal/terminal"
 	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/spec"
@@ -36,7 +39,7 @@ roles:
 `
 
 // newFakeFleet prepares a run whose nodes do as told.
-func newFakeFleet(t *testing.T, cfg upConfig, do fakes) (*fleet, *bytes.Buffer) {
+func newFakeFleet(t *testing.T, cfg runConfig, do fakes) (*fakeFleet, *bytes.Buffer) {
 	t.Helper()
 	runtime.LockOSThread() // as main: see child.start
 	t.Cleanup(runtime.UnlockOSThread)
@@ -66,10 +69,21 @@ func newFakeFleet(t *testing.T, cfg upConfig, do fakes) (*fleet, *bytes.Buffer) 
 		cfg.Voters = 3
 	}
 	stderr := new(bytes.Buffer)
-	return &fleet{
-		cfg: cfg, spec: f, exe: exe, env: os.Environ(), stdout: io.Discard, con: newConsole(stderr),
-		socket: filepath.Join(api.Dir(), "p.sock"), grace: stopGrace,
-	}, stderr
+	r := &localRun{cfg: cfg, spec: f, plan: supervisor.Plan(f, cfg.Voters), stdout: io.Discard, con: terminal.NewConsole(stderr)}
+	r.socket = filepath.Join(api.Dir(), "p.sock")
+	return &fakeFleet{Config: r.fleet(exe), local: r}, stderr
+}
+
+// fakeFleet is a run of up, and its outcome.
+type fakeFleet struct {
+	supervisor.Config
+	local *localRun
+	out   supervisor.Outcome
+}
+
+func (f *fakeFleet) run(signals <-chan os.Signal) error {
+	f.out = supervisor.Run(f.Config, signals)
+	return f.out.Err
 }
 
 func TestFleetEnds(t *testing.T) {
@@ -81,41 +95,41 @@ func TestFleetEnds(t *testing.T) {
 		err    string // a regular expression
 		stderr string // another
 	}{
-		{"finished", fakes{EndAt: 3}, exitOK, ``, `^$`},
+		{"finished", fakes{EndAt: 3}, exit.OK, ``, `^$`},
 		{"a pipeline that fails", fakes{EndAt: 2, Fail: &api.Pipeline{Reason: "grep: exit 2: bad", ExitCode: 65}},
 			65, `^grep: exit 2: bad$`, `^$`},
-		{"a failure without a code", fakes{EndAt: 2, Fail: &api.Pipeline{Reason: "why"}}, exitFailed, `^why$`, `^$`},
-		{"the reader has gone", fakes{EndAt: 2, Fail: &api.Pipeline{Reason: "broken pipe", ExitCode: exitReaderGone}},
-			exitReaderGone, `^exit$`, `^$`},
+		{"a failure without a code", fakes{EndAt: 2, Fail: &api.Pipeline{Reason: "why"}}, exit.Failed, `^why$`, `^$`},
+		{"the reader has gone", fakes{EndAt: 2, Fail: &api.Pipeline{Reason: "broken pipe", ExitCode: exit.ReaderGone}},
+			exit.ReaderGone, `^exit$`, `^$`},
 		{"a program that is not there", fakes{Nodes: map[string]string{"work-2": "refuse"}},
-			exitConfig, `^run nosuch: no program of that name on PATH$`, `^$`},
-		{"a first node that refuses", fakes{Nodes: map[string]string{"in-1": "refuse"}}, exitConfig, `^run nosuch`, `^$`},
+			exit.Config, `^run nosuch: no program of that name on PATH$`, `^$`},
+		{"a first node that refuses", fakes{Nodes: map[string]string{"in-1": "refuse"}}, exit.Config, `^run nosuch`, `^$`},
 		{"a first node without a hello", fakes{Nodes: map[string]string{"in-1": "mute"}},
 			2, `^role in has no node left: in-1 ended: exit status 2: panic: a bug$`, `in-1    \| panic: a bug\n`},
 		{"the only node of a role dies", fakes{Nodes: map[string]string{"out-1": "die"}},
 			74, `^node out-1: disk full: /x$`, `^$`},
 		{"the only node of a role is drained", fakes{Nodes: map[string]string{"out-1": "leave"}},
-			exitFailed, `^role out has no node left: out-1 was drained$`, `^out-1   \| a log line\n$`},
+			exit.Failed, `^role out has no node left: out-1 was drained$`, `^out-1   \| a log line\n$`},
 		{"one of two nodes dies", fakes{EndAt: 6, Nodes: map[string]string{"work-2": "die"}},
-			exitOK, ``, `(?m)^weir: node work-2 ended: exit status 74: disk full: /x; the run goes on without it$`},
+			exit.OK, ``, `(?m)^weir: node work-2 ended: exit status 74: disk full: /x; the run goes on without it$`},
 		{"a voter dies", fakes{EndAt: 6, Nodes: map[string]string{"voter-1": "die"}},
-			exitOK, ``, `(?m)^weir: node voter-1 ended: exit status 74: disk full: /x; the run goes on without it$`},
+			exit.OK, ``, `(?m)^weir: node voter-1 ended: exit status 74: disk full: /x; the run goes on without it$`},
 		{"both nodes of a role die", fakes{Nodes: map[string]string{"work-1": "die", "work-2": "die"}},
 			74, `^node work-[12]: disk full: /x$`, `the run goes on without it`},
 		{"a node that talks", fakes{EndAt: 6, Nodes: map[string]string{"work-1": "chatter"}},
-			exitOK, ``, `^work-1  \| one\nwork-1  \| two\nwork-1  \| x+\nwork-1  \| last\n$`},
+			exit.OK, ``, `^work-1  \| one\nwork-1  \| two\nwork-1  \| x+\nwork-1  \| last\n$`},
 		{"a node that will not end", fakes{EndAt: 2, Nodes: map[string]string{"work-1": "deaf"}},
-			exitOK, ``, `some nodes did not end in time and were killed`},
+			exit.OK, ``, `some nodes did not end in time and were killed`},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			f, stderr := newFakeFleet(t, upConfig{}, tt.do)
+			f, stderr := newFakeFleet(t, runConfig{}, tt.do)
 			if slices.Contains(slices.Collect(maps.Values(tt.do.Nodes)), "deaf") {
-				f.grace = 100 * time.Millisecond
+				f.Grace = 100 * time.Millisecond
 			}
 			err := withCode(f.run(nil))
-			code, text := exitOK, ""
-			var coded *exitError
+			code, text := exit.OK, ""
+			var coded *exit.Error
 			if errors.As(err, &coded) {
 				code, text = coded.Code, coded.Error()
 			}
@@ -125,8 +139,8 @@ func TestFleetEnds(t *testing.T) {
 			if !regexp.MustCompile(tt.stderr).Match(stderr.Bytes()) {
 				t.Errorf("stderr:\n%s\nwant %q", stderr, tt.stderr)
 			}
-			if f.live != 0 || len(f.children) > 5 {
-				t.Errorf("%d of %d children not waited for", f.live, len(f.children))
+			if f.out.Started > 5 {
+				t.Errorf("%d processes were started for 5 nodes", f.out.Started)
 			}
 		})
 	}
@@ -134,33 +148,16 @@ func TestFleetEnds(t *testing.T) {
 
 func TestFleetKillsTheOrchestrator(t *testing.T) {
 	tier.In(t, tier.E2E)
-	f, stderr := newFakeFleet(t, upConfig{KillAfter: time.Millisecond}, fakes{EndAt: 15})
+	f, stderr := newFakeFleet(t, runConfig{KillAfter: time.Millisecond}, fakes{EndAt: 15})
 	if err := f.run(nil); err != nil {
 		t.Fatalf("run: %v\n%s", err, stderr)
 	}
-	figs := f.figures()
-	if f.kill.Node != "work-1" || figs.LeaderGapMS == nil || *figs.LeaderGapMS < 0 || figs.LeaderChanges != 2 {
-		t.Errorf("killed %q, gap %v ms, %d changes; want work-1, some, 2\n%s", f.kill.Node, figs.LeaderGapMS, figs.LeaderChanges, stderr)
+	figs := f.local.figures(f.out)
+	if f.out.Kill.Node != "work-1" || figs.LeaderGapMS == nil || *figs.LeaderGapMS < 0 || figs.LeaderChanges != 2 {
+		t.Errorf("killed %q, gap %v ms, %d changes; want work-1, some, 2\n%s", f.out.Kill.Node, figs.LeaderGapMS, figs.LeaderChanges, stderr)
 	}
 	if figs.State != "finished" || figs.HeldBytesMax != 3<<20 || figs.Nodes != 5 {
 		t.Errorf("figures %+v", figs)
-	}
-}
-
-// TestFleetSparesTheTap checks that a leader whose loss ends the run is not killed.
-func TestFleetSparesTheTap(t *testing.T) {
-	f, _ := newFakeFleet(t, upConfig{}, fakes{})
-	f.plan = planNodes(f.spec, 3)
-	for _, n := range f.plan {
-		f.children = append(f.children, &child{plannedNode: n, cmd: &exec.Cmd{}})
-	}
-	f.cfg.KillAfter, f.killNow = 1, true
-	for _, leader := range []string{"", "in-1", "out-1", "nobody"} {
-		f.last = api.Status{Leader: leader}
-		f.killLeader(api.Pipeline{RecordsOut: 1})
-		if f.kill.Node != "" {
-			t.Errorf("killed %s", f.kill.Node)
-		}
 	}
 }
 
@@ -175,7 +172,7 @@ func TestFleetInterrupted(t *testing.T) {
 		{"twice: nobody is waited for", "deaf", 2},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			f, stderr := newFakeFleet(t, upConfig{}, fakes{Nodes: map[string]string{"in-1": tt.tap}})
+			f, stderr := newFakeFleet(t, runConfig{}, fakes{Nodes: map[string]string{"in-1": tt.tap}})
 			signals := make(chan os.Signal)
 			go func() { // ends when run has taken them; run ends only then
 				waitForFile(t, filepath.Join(fakesDir(t), "out-1")) // the last to start
@@ -184,8 +181,8 @@ func TestFleetInterrupted(t *testing.T) {
 				}
 			}()
 			err := f.run(signals)
-			figs := f.figures()
-			if !errors.Is(err, errInterrupted) || figs.State != "interrupted" {
+			figs := f.local.figures(f.out)
+			if !errors.Is(err, exit.ErrInterrupted) || figs.State != "interrupted" {
 				t.Errorf("run: %v", err)
 			}
 			if sure := tt.signals == 1; figs.AtLeast == sure {
@@ -217,7 +214,7 @@ func waitForFile(t *testing.T, path string) {
 // TestFleetDiesWithItsParent kills -9 a whole `weir up`: the kernel ends its nodes.
 func TestFleetDiesWithItsParent(t *testing.T) {
 	tier.In(t, tier.E2E)
-	newFakeFleet(t, upConfig{}, fakes{})
+	newFakeFleet(t, runConfig{}, fakes{})
 	m := os.Getenv(markEnv)
 	path := filepath.Join(t.TempDir(), "p.yaml")
 	if err := os.WriteFile(path, []byte(fakePipeline), 0o600); err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/exit"
 	"weir/node/api"
 	"weir/topology"
 )
@@ -95,9 +96,9 @@ func drawStatus(w io.Writer, format graphFormat, only string, st api.Status) err
 	case len(names) == 0:
 		return errors.New("the cluster has no pipeline yet: weir apply FILE makes one")
 	case len(st.Pipelines) == 0:
-		return &exitError{exitUsage, fmt.Errorf("the cluster has no pipeline %s: it has %s", only, strings.Join(names, ", "))}
+		return exit.Errorf(exit.Usage, "the cluster has no pipeline %s: it has %s", only, strings.Join(names, ", "))
 	case len(st.Pipelines) > 1 && format != "ascii":
-		return &exitError{exitUsage, fmt.Errorf("the cluster has several pipelines: choose one with --pipeline: %s", strings.Join(names, ", "))}
+		return exit.Errorf(exit.Usage, "the cluster has several pipelines: choose one with --pipeline: %s", strings.Join(names, ", "))
 	}
 	for i, p := range st.Pipelines {
 		g, err := topology.Parse(p.Graph)

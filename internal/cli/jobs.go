@@ -11,6 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/exit"
+	"weir/internal/terminal"
 	"weir/node/api"
 )
 
@@ -49,7 +51,7 @@ have. A job is named by its id, or as PIPELINE/ID.`,
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		if pick.State != "" && !slices.Contains(jobStates, pick.State) {
-			return &exitError{exitUsage, fmt.Errorf("--state %s: choose %s", pick.State, strings.Join(jobStates, ", "))}
+			return exit.Errorf(exit.Usage, "--state %s: choose %s", pick.State, strings.Join(jobStates, ", "))
 		}
 		pick.Pipeline = strings.Join(args, "")
 		var list api.Jobs
@@ -180,15 +182,15 @@ func writeJobs(cmd *cobra.Command, list api.Jobs) error {
 	if len(list.Jobs) == 0 {
 		b.WriteString("no jobs\n")
 	} else {
-		t := newTable("ID", "PIPELINE", "STATE", ">ATTEMPT", "SUBMITTED", ">TOOK", "REASON")
+		t := terminal.NewTable("ID", "PIPELINE", "STATE", ">ATTEMPT", "SUBMITTED", ">TOOK", "REASON")
 		for _, j := range list.Jobs {
 			took := ""
 			if j.Ended() {
 				took = micros((j.EndedMS - j.AcceptedMS) * 1000)
 			}
-			t.add(j.ID, j.Pipeline, jobState(j), strconv.Itoa(j.Attempt), when(j.AcceptedMS), took, oneLine(reasonOf(j), reasonShown))
+			t.Add(j.ID, j.Pipeline, jobState(j), strconv.Itoa(j.Attempt), when(j.AcceptedMS), took, oneLine(reasonOf(j), reasonShown))
 		}
-		t.writeTo(b, "")
+		t.Render(b, "")
 	}
 	if list.More > 0 {
 		fmt.Fprintf(b, "and %s more: --limit shows them\n", count(uint64(list.More)))
@@ -220,11 +222,11 @@ func jobText(j api.Job) string {
 	}
 	if len(j.Steps) > 0 {
 		b.WriteString("steps\n")
-		t := newTable("ROLE", "NODE", "STARTED", ">TOOK")
+		t := terminal.NewTable("ROLE", "NODE", "STARTED", ">TOOK")
 		for _, s := range j.Steps {
-			t.add(s.Role, s.Node, when(s.StartMS), strconv.FormatInt(s.TookMS, 10)+" ms")
+			t.Add(s.Role, s.Node, when(s.StartMS), strconv.FormatInt(s.TookMS, 10)+" ms")
 		}
-		t.writeTo(b, "  ")
+		t.Render(b, "  ")
 	}
 	if f := j.Failure; f != nil {
 		if f.Role != "" {

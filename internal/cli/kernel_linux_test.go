@@ -16,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/exit"
+	"weir/internal/platform"
 	"weir/internal/tier"
 	"weir/node/api"
 )
@@ -151,7 +153,7 @@ func TestFirstProcessReaps(t *testing.T) {
 	}
 	// Its SIGTERM reaches the node, which drains. unshare does not hand signals on.
 	var inner int
-	for pid, parent := range parents() {
+	for pid, parent := range platform.Parents() {
 		if parent == n.cmd.Process.Pid {
 			inner = pid
 		}
@@ -159,7 +161,7 @@ func TestFirstProcessReaps(t *testing.T) {
 	if err := syscall.Kill(inner, syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.cmd.Wait(); n.cmd.ProcessState.ExitCode() != exitOK {
+	if err := n.cmd.Wait(); n.cmd.ProcessState.ExitCode() != exit.OK {
 		t.Error(err)
 	}
 }

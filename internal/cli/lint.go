@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/exit"
 	"weir/node/spec"
 )
 
@@ -115,15 +116,15 @@ func parts(err error) []error {
 // tell says what is wrong, a line each; its error, with nothing more to say, is that the
 // pipeline cannot run.
 func tell(w io.Writer, problems []spec.Problem) error {
-	code := exitOK
+	code := exit.OK
 	for _, p := range problems {
 		if p.Severity == spec.SeverityError {
-			code = exitConfig
+			code = exit.Config
 		}
 		fmt.Fprintf(w, "weir: %s\n", p) // stderr is gone if it fails: the code says it
 	}
-	if code != exitOK {
-		return &exitError{Code: code}
+	if code != exit.OK {
+		return exit.With(code, nil)
 	}
 	return nil
 }
@@ -142,4 +143,22 @@ func writeProblemsJSON(w io.Writer, problems []spec.Problem) error {
 		list[i] = problem{p.Severity, p.Role, p.Text, p.File, p.Line, p.Col}
 	}
 	return json.NewEncoder(w).Encode(list)
+}
+
+// loadSpec reads a pipeline file and lints it: problems go to w, an error among them ends it.
+func loadSpec(path string, set map[string]string, w io.Writer) (*spec.File, error) {
+	f, problems := lint(path, set)
+	if err := tell(w, problems); err != nil {
+		return nil, err
+	}
+	return f, nil
+}
+
+// loadDraft is loadSpec for verbs that run nothing: variables need no values.
+func loadDraft(path string, w io.Writer) (*spec.File, error) {
+	f, err := spec.Load(path, nil)
+	if err != nil {
+		return nil, tell(w, problemsOf(path, err))
+	}
+	return f, tell(w, f.Lint())
 }

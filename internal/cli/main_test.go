@@ -18,6 +18,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/spf13/cobra"
+
+	"weir/internal/supervisor"
 )
 
 // Environment variables that make the test binary something else. They do not begin with WEIR_,
@@ -65,7 +67,7 @@ func killAtTimeout() {
 	if limit := flag.Lookup("test.timeout").Value.(flag.Getter).Get().(time.Duration); limit > 0 {
 		time.AfterFunc(limit-time.Second, func() {
 			syscall.ForkLock.Lock() // nothing new is started
-			killBelow(os.Getpid())
+			supervisor.KillBelow(os.Getpid())
 		})
 	}
 }

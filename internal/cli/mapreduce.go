@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -14,9 +13,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/exit"
 	"weir/internal/filter"
 	"weir/internal/platform"
 	"weir/internal/shell"
+	"weir/internal/size"
+	"weir/internal/terminal"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/spec"
@@ -54,8 +56,8 @@ type mapReduceConfig struct {
 	SecretFile    string
 	SecretFD      int    // 0: the secret comes from the environment or from SecretFile
 	secret        []byte // of that cluster
-	RecordMax     byteSize
-	Memory        byteSize
+	RecordMax     size.Bytes
+	Memory        size.Bytes
 	LogLevel      slog.Level
 }
 
@@ -100,22 +102,22 @@ the exit code is 1.`,
 		cfg.Files = args
 		switch {
 		case cfg.Reduce == "":
-			return &exitError{exitUsage, errors.New("mapreduce needs --reduce: without one, weir pipe does the same")}
+			return exit.Errorf(exit.Usage, "mapreduce needs --reduce: without one, weir pipe does the same")
 		case cfg.Ordered && cfg.Key != "":
-			return &exitError{exitUsage, errors.New("--ordered and --key: several reducers have no common order, so leave one of both out")}
+			return exit.Errorf(exit.Usage, "--ordered and --key: several reducers have no common order, so leave one of both out")
 		case cfg.Sep != "" && !strings.HasPrefix(cfg.Key, "field:"):
-			return &exitError{exitUsage, errors.New("--sep parts the fields of a key: give --key field:N with it")}
+			return exit.Errorf(exit.Usage, "--sep parts the fields of a key: give --key field:N with it")
 		case strings.Contains(cfg.Sep, "\n"):
-			return &exitError{exitUsage, errors.New("--sep must be the text between two fields of a line, such as , or \\t")}
+			return exit.Errorf(exit.Usage, "--sep must be the text between two fields of a line, such as , or \\t")
 		case cfg.Workers < 1 || cfg.Workers > procsMax:
-			return &exitError{exitUsage, fmt.Errorf("-j %d: choose 1 to %d", cfg.Workers, procsMax)}
+			return exit.Errorf(exit.Usage, "-j %d: choose 1 to %d", cfg.Workers, procsMax)
 		}
 		if err := cfg.findSecret(cmd.ErrOrStderr()); err != nil {
 			return err
 		}
 		f, err := mapReduceFile(cfg)
 		if err != nil {
-			return &exitError{exitConfig, err}
+			return exit.With(exit.Config, err)
 		}
 		return mapReduce(cmd, cfg, f)
 	})
@@ -124,7 +126,7 @@ the exit code is 1.`,
 
 // mapReduce runs the pipeline, with a line of progress on a terminal, and lists what has failed.
 func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
-	con, began := newConsole(cmd.ErrOrStderr()), time.Now()
+	con, began := terminal.NewConsole(cmd.ErrOrStderr()), time.Now()
 	var failed failures
 	h := &here{file: f, memory: cfg.Memory, log: slog.NewTextHandler(con, &slog.HandlerOptions{Level: cfg.LogLevel}), letter: failed.add}
 	h.join, h.secret, h.show = cfg.Join, cfg.secret, func(api.Status) {}
@@ -132,7 +134,7 @@ func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
 	if cfg.direct() {
 		h.input = filter.NewPieces(os.Stdin, cmp.Or(f.Pipeline.RecordMax, int(recordMaxDefault)))
 	}
-	if con.terminal {
+	if con.Live {
 		var shown time.Time
 		total := tap.Size(f.Roles["input"].Tap)
 		h.show = func(st api.Status) {
@@ -142,7 +144,7 @@ func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
 			shown = time.Now()
 			p := progress{Pipeline: pipelineOf(st, f.Pipeline.Name), Status: st, Nodes: len(st.Nodes), Took: time.Since(began), Total: total}
 			p.PerSecond = float64(p.LinesIn) / p.Took.Seconds()
-			con.show(p.line(con.columns() - 1))
+			con.Show(p.line(con.Columns() - 1))
 		}
 	}
 	var missing []api.Missing
@@ -155,15 +157,15 @@ func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
 	}
 	warnMaps(cmd.ErrOrStderr(), cfg.Maps)
 	err := h.run(cmd)
-	con.show("")
+	con.Show("")
 	if err == nil {
 		err = output.Flush()
 	}
 	warnMissing(cmd.ErrOrStderr(), missing)
 	failed.write(cmd.ErrOrStderr())
 	if err == nil && failed.lines > 0 && !cfg.AllowFailures {
-		return &exitError{exitFailed, fmt.Errorf("%s failed, and the result lacks what would have come of them: --allow-failures takes that for success",
-			plural(uint64(failed.lines), "record"))}
+		return exit.Errorf(exit.Failed, "%s failed, and the result lacks what would have come of them: --allow-failures takes that for success",
+			plural(uint64(failed.lines), "record"))
 	}
 	return err
 }
@@ -174,7 +176,7 @@ func warnMaps(w io.Writer, maps []string) {
 		for _, c := range shell.Commands(nil, command) {
 			if c.Across || c.Concat {
 				fmt.Fprintf(w, "weir: warning: --map %d runs %s on one block of lines at a time, but %s: move it to --reduce\n",
-					i+1, printable(c.Name), printable(mapFault(c)))
+					i+1, terminal.Printable(c.Name), terminal.Printable(mapFault(c)))
 			}
 		}
 	}
@@ -277,14 +279,14 @@ type failures struct {
 // add notes a dead letter.
 func (f *failures) add(role, reason string, record []byte) {
 	if f.lines++; len(f.first) < failuresMax {
-		f.first = append(f.first, fmt.Sprintf("%s: %s: %s", role, reason, cut(string(record), failureShown)))
+		f.first = append(f.first, fmt.Sprintf("%s: %s: %s", role, reason, terminal.Cut(string(record), failureShown)))
 	}
 }
 
 // write lists the failures.
 func (f *failures) write(w io.Writer) {
 	for _, text := range f.first {
-		fmt.Fprintln(w, printable(text))
+		fmt.Fprintln(w, terminal.Printable(text))
 	}
 	if more := f.lines - len(f.first); more > 0 {
 		fmt.Fprintf(w, "and %s more\n", count(uint64(more)))

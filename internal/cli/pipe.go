@@ -12,8 +12,11 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/exit"
 	"weir/internal/filter"
 	"weir/internal/platform"
+	"weir/internal/size"
+	"weir/internal/terminal"
 	"weir/topology"
 )
 
@@ -25,8 +28,8 @@ type pipeConfig struct {
 	Whole     []int // numbers of commands, from 1
 	Each      []int
 	Explain   bool
-	RecordMax byteSize
-	Memory    byteSize
+	RecordMax size.Bytes
+	Memory    size.Bytes
 	LogLevel  slog.Level
 }
 
@@ -38,7 +41,7 @@ const pipeName = "pipe"
 const pipeGrace = 3 * time.Second
 
 // recordMaxDefault is the most a line may hold, in bytes.
-const recordMaxDefault byteSize = 1 << 20
+const recordMaxDefault size.Bytes = 1 << 20
 
 // procsMax is the most processes of a command at once: as many as a file may ask for (spec).
 const procsMax = 4096
@@ -84,17 +87,17 @@ A grep that finds nothing is no failure, except with -q.`,
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		cfg.Commands = args
 		if cfg.Procs < 1 || cfg.Procs > procsMax {
-			return &exitError{exitUsage, fmt.Errorf("-j %d: choose 1 to %d", cfg.Procs, procsMax)}
+			return exit.Errorf(exit.Usage, "-j %d: choose 1 to %d", cfg.Procs, procsMax)
 		}
 		if *ordered && cfg.Unordered {
-			return &exitError{exitUsage, errors.New("--ordered and --unordered: leave one of both out")}
+			return exit.Errorf(exit.Usage, "--ordered and --unordered: leave one of both out")
 		}
 		if cfg.RecordMax > topology.RecordBytesCeiling {
-			return &exitError{exitConfig, fmt.Errorf("record-max is %d bytes, it can be up to %d", cfg.RecordMax, topology.RecordBytesCeiling)}
+			return exit.Errorf(exit.Config, "record-max is %d bytes, it can be up to %d", cfg.RecordMax, topology.RecordBytesCeiling)
 		}
 		plan, err := planPipe(cfg)
 		if err != nil {
-			return &exitError{exitUsage, err}
+			return exit.With(exit.Usage, err)
 		}
 		if cfg.Explain {
 			return explainPipe(cmd.OutOrStdout(), cfg, plan)
@@ -108,7 +111,7 @@ A grep that finds nothing is no failure, except with -q.`,
 func pipe(cmd *cobra.Command, cfg pipeConfig, plan []segment) error {
 	log := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: cfg.LogLevel}))
 	var steps []filter.Step
-	if _, terminal := onScreen(os.Stdin).(screen); terminal && plan[0].whole() {
+	if _, typed := terminal.OnScreen(os.Stdin).(terminal.Screen); typed && plan[0].whole() {
 		steps = append(steps, filter.Copy())
 	}
 	for _, seg := range plan {

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/exit"
 	"weir/internal/shell"
 	"weir/internal/tier"
 )
@@ -134,7 +135,7 @@ func pipeEqualsShell(t *testing.T, seed, number uint64) {
 	if cs := shell.Commands(nil, text); wantCode == 1 && cs[len(cs)-1].Name == "grep" {
 		wantCode = 0 // To find nothing is no failure of weir pipe.
 	} else if wantCode != 0 {
-		wantCode = exitFailed
+		wantCode = exit.Failed
 	}
 	if code != wantCode || !bytes.Equal(got, want) {
 		at := 0

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/exit"
 	"weir/internal/tier"
 	"weir/node/api"
 )
@@ -102,8 +103,8 @@ func TestSignalsLeaveNothing(t *testing.T) {
 				n.signal(t, signals[1])
 			}
 			_ = n.cmd.Wait() // its code is looked at next
-			if code := n.cmd.ProcessState.ExitCode(); code != exitInterrupted {
-				t.Errorf("exit code %d, want %d", code, exitInterrupted)
+			if code := n.cmd.ProcessState.ExitCode(); code != exit.Interrupted {
+				t.Errorf("exit code %d, want %d", code, exit.Interrupted)
 			}
 			if _, err := os.Lstat(n.socket); err == nil {
 				t.Error("it left its socket")
@@ -122,7 +123,7 @@ func TestNohup(t *testing.T) {
 	n.signal(t, syscall.SIGHUP)
 	n.awaitLines(t, len(n.awaitLines(t, 1))+50) // a second later
 	n.signal(t, syscall.SIGTERM)
-	if err := n.cmd.Wait(); n.cmd.ProcessState.ExitCode() != exitOK {
+	if err := n.cmd.Wait(); n.cmd.ProcessState.ExitCode() != exit.OK {
 		t.Error(err)
 	}
 }

@@ -17,6 +17,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/exit"
+	"weir/internal/terminal"
 	"weir/node/api"
 	"weir/node/tap"
 )
@@ -52,7 +54,7 @@ The first Ctrl-C ends the input and waits for what is in flight. The second one 
 		if err != nil {
 			return err
 		}
-		p := putRun{con: newConsole(cmd.ErrOrStderr())}
+		p := putRun{con: terminal.NewConsole(cmd.ErrOrStderr())}
 		err = p.run(cmd.Context(), addr, args[0], files)
 		return p.end(cmd.OutOrStdout(), asJSON, err)
 	})
@@ -76,7 +78,7 @@ func openAll(paths []string) (files []*os.File, err error) {
 			}
 		}
 		if err != nil {
-			return nil, &exitError{exitUsage, err}
+			return nil, exit.With(exit.Usage, err)
 		}
 		files = append(files, f)
 	}
@@ -85,7 +87,7 @@ func openAll(paths []string) (files []*os.File, err error) {
 
 // putRun is one put.
 type putRun struct {
-	con         *console
+	con         *terminal.Console
 	far         api.Put     // the last that the node said
 	interrupted atomic.Bool // the input was ended by Ctrl-C
 	read        error       // why not all of the input could be read
@@ -114,7 +116,7 @@ func (p *putRun) run(ctx context.Context, addr, name string, files []*os.File) e
 			select {
 			case <-signals:
 				if p.interrupted.Swap(true) {
-					cancel(errInterrupted)
+					cancel(exit.ErrInterrupted)
 				}
 				feed.Close()
 			case <-done:
@@ -126,15 +128,15 @@ func (p *putRun) run(ctx context.Context, addr, name string, files []*os.File) e
 	err := flow(ctx, addr, putRoute(name, files), body, func(b json.RawMessage) error {
 		if p.interrupted.Load() && !said {
 			said = true
-			p.con.line("weir: interrupted: waiting for what is under way; interrupt again to stop at once")
+			p.con.Line("weir: interrupted: waiting for what is under way; interrupt again to stop at once")
 		}
 		if err := json.Unmarshal(b, &p.far); err != nil {
 			return err
 		}
-		p.con.show(fmt.Sprintf("%s: %s read, %s arrived", p.far.Name, plural(p.far.ReadL, "line"), count(p.far.Lines)))
+		p.con.Show(fmt.Sprintf("%s: %s read, %s arrived", p.far.Name, plural(p.far.ReadL, "line"), count(p.far.Lines)))
 		return nil
 	})
-	p.con.show("")
+	p.con.Show("")
 	select {
 	case p.read = <-fed:
 		if errors.Is(p.read, io.ErrClosedPipe) { // we have closed it
@@ -174,15 +176,15 @@ func (p *putRun) end(w io.Writer, asJSON bool, err error) error {
 		return fmt.Errorf("%w: %s", p.read, arrived)
 	case far.Name == "": // nothing has begun
 		return err
-	case errors.Is(err, errInterrupted), err == nil && p.interrupted.Load():
-		return &exitError{exitInterrupted, fmt.Errorf("interrupted: %s", arrived)}
+	case errors.Is(err, exit.ErrInterrupted), err == nil && p.interrupted.Load():
+		return exit.Errorf(exit.Interrupted, "interrupted: %s", arrived)
 	case gone:
-		return &exitError{exitUnreachable, fmt.Errorf("%w: %s", err, arrived)}
+		return exit.Errorf(exit.Unreachable, "%w: %s", err, arrived)
 	case err != nil:
 		return fmt.Errorf("%w: %s", err, arrived)
 	case far.Letters > 0:
-		return &exitError{exitData, fmt.Errorf("%s put, of which came %s: weir dead list %s",
-			plural(far.Lines, "line"), plural(uint64(far.Letters), "dead letter"), strings.Split(far.Name, "/")[0])}
+		return exit.Errorf(exit.Data, "%s put, of which came %s: weir dead list %s",
+			plural(far.Lines, "line"), plural(uint64(far.Letters), "dead letter"), strings.Split(far.Name, "/")[0])
 	case asJSON:
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/terminal"
 	"weir/node/api"
 )
 
@@ -35,12 +36,12 @@ start. A node that is started with the pipeline's file makes the pipeline again.
 		if err := call(cmd.Context(), at, api.Path("DELETE /v1/pipelines/%s", args[0]), nil, &r); err != nil {
 			return err
 		}
-		con := newConsole(cmd.ErrOrStderr())
+		con := terminal.NewConsole(cmd.ErrOrStderr())
 		if r.Partitions > 0 {
-			con.line(fmt.Sprintf("weir: how far %s is read will be forgotten", plural(uint64(r.Partitions), "input")))
+			con.Line(fmt.Sprintf("weir: how far %s is read will be forgotten", plural(uint64(r.Partitions), "input")))
 		}
 		for _, role := range r.Lose {
-			con.line(fmt.Sprintf("weir: role %s loses the lines over which its program has yet to run", role))
+			con.Line(fmt.Sprintf("weir: role %s loses the lines over which its program has yet to run", role))
 		}
 		if err := awaitRemoved(cmd.Context(), con, at, r.Name); err != nil {
 			return err
@@ -56,10 +57,10 @@ start. A node that is started with the pipeline's file makes the pipeline again.
 }
 
 // awaitRemoved watches a pipeline end until the cluster has forgotten it.
-func awaitRemoved(ctx context.Context, con *console, addr, name string) error {
+func awaitRemoved(ctx context.Context, con *terminal.Console, addr, name string) error {
 	tick := time.NewTicker(drainLook)
 	defer tick.Stop()
-	defer con.show("")
+	defer con.Show("")
 	for start := time.Now(); ; {
 		st, err := api.Get(ctx, addr)
 		if err != nil {
@@ -69,7 +70,7 @@ func awaitRemoved(ctx context.Context, con *console, addr, name string) error {
 		if p.State == "" {
 			return nil
 		}
-		con.show(fmt.Sprintf("%s ends, %.0fs: %s", name, time.Since(start).Seconds(), p.Reason))
+		con.Show(fmt.Sprintf("%s ends, %.0fs: %s", name, time.Since(start).Seconds(), p.Reason))
 		select {
 		case <-tick.C:
 		case <-ctx.Done():

@@ -3,17 +3,18 @@ package cli
 import (
 	"cmp"
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/supervisor"
 	"weir/node"
 	"weir/node/admin"
 	"weir/node/api"
@@ -23,7 +24,7 @@ import (
 const runNode = "run"
 
 func newRun(funcs node.Funcs) *cobra.Command {
-	cfg := upConfig{Funcs: funcs, Memory: memoryDefault, LogLevel: slog.LevelWarn}
+	cfg := runConfig{Funcs: funcs, Memory: memoryDefault, LogLevel: slog.LevelWarn}
 	cmd := &cobra.Command{
 		Use:   "run FILE",
 		Short: "Run a whole pipeline in this process",
@@ -50,72 +51,6 @@ A pipeline with tap: jobs runs until Ctrl-C. With --submit it does one job, prin
 	return cmd
 }
 
-// solo is a run of `weir run`: a fleet without child processes, whose one node is in this process. The fleet judges each status as it
-// does for `up`, so both verbs go on after a failure, replay, submit and end in the same way.
-type solo struct {
-	*fleet
-	served  []plannedNode // the one node, once for each role
-	refused refusal       // of these roles
-	hasJob  bool          // the job of --submit is on its way
-}
-
-// errStopped ends the node when the fleet has stopped. The fleet has the reason.
-var errStopped = errors.New("the run has stopped")
-
-// runFile runs the pipeline of a file to its end.
-func runFile(ctx context.Context, cfg upConfig, stdout, stderr io.Writer) error {
-	began := time.Now()
-	f, err := loadOnce(cfg.File, cfg.Set, stderr)
-	if err != nil {
-		return err
-	}
-	onOneNode(f)
-	plan := []plannedNode{{ID: runNode}}
-	if err := cfg.check(f, plan); err != nil {
-		return err
-	}
-	noted, err := lockDir(cfg.DataDir)
-	if err != nil {
-		return err
-	}
-	defer noted.Close()
-	fl, err := newFleet(cfg, f, plan, stdout, stderr)
-	if err != nil {
-		return err
-	}
-	s := &solo{fleet: fl}
-	s.began, s.jobs = began, make(chan jobEnd)
-	s.finished = s.replay == nil // no second look is needed for the figures, which come from a last one
-	s.fitRoles()
-	ctx, stop := drainOnSignal(ctx, false, s.abandon)
-	defer stop()
-	return s.takeOver(func() error {
-		if n, err := s.node(ctx, noted); err != nil {
-			s.stop(err)
-		} else {
-			s.run(ctx, n)
-		}
-		figs := s.figures()
-		figs.Nodes = 1
-		return s.conclude(figs, s.err)
-	})
-}
-
-// fitRoles notes the roles, and keeps progress and summary out of the way of records that may reach the terminal.
-func (s *solo) fitRoles() {
-	for name, r := range s.spec.Roles {
-		s.served = append(s.served, plannedNode{runNode, name})
-		prints := r.Sink != nil && r.Sink.Stdout
-		s.cfg.quiet = s.cfg.quiet || prints
-		if prints && !isRegular(s.stdout) || r.Tap != nil && r.Tap.Stdin && isTerminal(onScreen(s.stdin)) {
-			s.con.terminal = false
-		}
-	}
-	if s.con.terminal && !s.cfg.again {
-		s.total = inputSize(s.spec)
-	}
-}
-
 // isRegular reports whether w is a regular file.
 func isRegular(w io.Writer) bool {
 	f, ok := w.(*os.File)
@@ -126,91 +61,123 @@ func isRegular(w io.Writer) bool {
 	return err == nil && fi.Mode().IsRegular()
 }
 
-// node makes the node with all its roles. noted is the file of lockDir; nil: there is no data dir.
-func (s *solo) node(ctx context.Context, noted *os.File) (*node.Node, error) {
-	book := admin.NewLogbook(slog.NewTextHandler(s.con, &slog.HandlerOptions{Level: s.cfg.LogLevel}))
-	cfg := alone(s.spec, runNode)
-	cfg.Secret, _ = hex.DecodeString(s.secret) // newFleet has encoded it
-	cfg.Memory, cfg.HTTP, cfg.Socket, cfg.Log, cfg.Logbook = int64(s.cfg.Memory), s.cfg.HTTP, s.socket, slog.New(book), book
-	if noted != nil {
-		cfg.DataDir, cfg.DeadLetters = filepath.Join(s.cfg.DataDir, runNode), true
-		cfg.Broken = func(err error) {
-			s.abandon()
-			exitBroken(s.con, err)
+// runFile runs the pipeline of a file to its end.
+func runFile(ctx context.Context, cfg runConfig, stdout, stderr io.Writer) error {
+	began := time.Now()
+	f, err := loadOnce(cfg.File, cfg.Set, stderr)
+	if err != nil {
+		return err
+	}
+	onOneNode(f)
+	return withRun(cfg, f, []supervisor.Node{{ID: runNode}}, stdout, stderr, func(r *localRun) error {
+		prints, typed := r.usesStdio() // progress and summary keep out of the way of records
+		r.cfg.quiet, r.con.Live = prints, r.con.Live && !typed && (!prints || isRegular(stdout))
+		r.meter.began = began
+		r.finished = r.replay == nil // no second look is needed for the figures, which come from a last one
+		ctx, stop := drainOnSignal(ctx, false, r.abandon)
+		defer stop()
+		n, err := r.node(ctx)
+		if err != nil {
+			return r.conclude(supervisor.Outcome{Err: err, Ended: time.Now(), Started: 1})
 		}
-		if err := s.revise(noted, func() error { return s.apply(ctx, cfg) }); err != nil {
-			return nil, err
+		return r.conclude(r.runNode(ctx, n))
+	})
+}
+
+// node makes the one node of `run`, with all roles.
+func (r *localRun) node(ctx context.Context) (*node.Node, error) {
+	book := admin.NewLogbook(slog.NewTextHandler(r.con, &slog.HandlerOptions{Level: r.cfg.LogLevel}))
+	cfg := alone(r.spec, runNode)
+	cfg.Secret, cfg.Memory, cfg.HTTP, cfg.Socket, cfg.Log, cfg.Logbook = r.secret, int64(r.cfg.Memory), r.cfg.HTTP, r.socket, slog.New(book), book
+	if r.cfg.DataDir != "" {
+		cfg.DataDir, cfg.DeadLetters = filepath.Join(r.cfg.DataDir, runNode), true
+		cfg.Broken = func(err error) {
+			r.abandon()
+			exitBroken(r.con, err)
 		}
 	}
-	return (&here{file: s.spec, funcs: s.cfg.Funcs}).node(cfg, 1)
+	if err := r.revise(func() error { return r.applyByNode(ctx, cfg) }); err != nil {
+		return nil, err
+	}
+	return (&here{file: r.spec, funcs: r.cfg.Funcs}).node(cfg, 1)
 }
 
 // abandon tidies up before the process ends at once. Any goroutine may call it.
-func (s *solo) abandon() {
-	_ = os.Remove(s.socket) // it may not be there yet
-	s.con.show("")
+func (r *localRun) abandon() {
+	_ = os.Remove(r.socket) // it may not be there yet
+	r.con.Show("")
 }
 
-// run runs the node until the fleet stops, or ctx is done and the node has drained.
-func (s *solo) run(ctx context.Context, n *node.Node) {
-	defer s.con.show("")
+// runNode runs the node until the run has ended, or ctx is done and the node has drained.
+func (r *localRun) runNode(ctx context.Context, n *node.Node) supervisor.Outcome {
+	defer r.con.Show("")
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	asks, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	defer s.wg.Wait()
 	defer cancel()
-	s.wg.Go(func() { // ends with the run
+	defer context.AfterFunc(ctx, func() {
+		r.con.Line("weir: interrupted: finishing what is in flight; interrupt again to stop at once")
+	})()
+	var served []supervisor.Node // the one node, once for each role
+	for role := range r.spec.Roles {
+		served = append(served, supervisor.Node{ID: runNode, Role: role})
+	}
+	var refused refusal
+	var job chan error // nil until the job of --submit is on its way
+	ended, err := runUntil(ctx, n, func(st api.Status) (done bool, err error) {
+		p := pipelineOf(st, r.spec.Pipeline.Name)
+		r.meter.heldMax = max(r.meter.heldMax, heldBytes(st))
+		if p.State == "finished" || p.State == "failed" || time.Since(r.meter.at) >= pollEvery { // as often as up looks
+			if done, err = r.look(supervisor.Snapshot{Status: st}); done || err != nil {
+				return done, err
+			}
+		}
+		if r.cfg.Submit != "" && job == nil && p.State == "running" && st.Quorum {
+			job = make(chan error, 1)
+			wg.Go(func() { job <- r.runJob(asks) }) // ended by asks
+		}
 		select {
-		case <-ctx.Done():
-			s.con.line("weir: interrupted: finishing what is in flight; interrupt again to stop at once")
-		case <-asks.Done():
+		case err := <-job:
+			return true, err
+		default:
+			return false, refused.check(r.spec, served, st, time.Now())
 		}
 	})
-	err := ownError(node.RunToEnd(ctx, n, "", endEvery, func(st api.Status) error { return s.look(asks, st) }))
+	out := supervisor.Outcome{Err: err, Ended: cmp.Or(ended, time.Now()), Started: 1}
 	st, _ := n.Status(asks) // it fails only if its context has ended
-	p := pipelineOf(st, s.spec.Pipeline.Name)
+	p := pipelineOf(st, r.spec.Pipeline.Name)
 	if p.State != "" {
-		s.last, s.exact = st, true
+		out.Last = &st
 	}
+	out.Exact = out.Last != nil || err == nil && r.cfg.Submit == "" && !ended.IsZero()
 	switch {
-	case s.stopping:
-		s.err = cmp.Or(s.err, err)
+	case !ended.IsZero():
 	case p.State == "failed" && p.RecordsIn > 0: // while it drained
-		s.stop(s.cfg.failure(p))
-	default:
-		s.stop(cmp.Or(err, fmt.Errorf("node %s was drained before pipeline %s had finished", runNode, p.Name)))
+		out.Err = r.cfg.failure(p)
+	case err == nil:
+		out.Err = fmt.Errorf("node %s was drained before pipeline %s had finished", runNode, p.Name)
 	}
+	return out
 }
 
-// ownError returns the first part of an error of node.RunToEnd that is not errStopped.
-func ownError(err error) error {
-	for _, err := range parts(err) {
-		if !errors.Is(err, errStopped) {
-			return err
+// errStopped has node.RunToEnd end the node.
+var errStopped = errors.New("the run has stopped")
+
+// runUntil runs a node until look returns true or an error, and returns when that was. The time is zero if the node ended first.
+func runUntil(ctx context.Context, n *node.Node, look func(api.Status) (bool, error)) (ended time.Time, err error) {
+	ran := node.RunToEnd(ctx, n, "", endEvery, func(st api.Status) error {
+		if done, why := look(st); ended.IsZero() && (done || why != nil) {
+			ended, err = time.Now(), why
+		}
+		if ended.IsZero() {
+			return nil
+		}
+		return errStopped
+	})
+	for _, part := range parts(ran) {
+		if !errors.Is(part, errStopped) {
+			err = cmp.Or(err, part)
 		}
 	}
-	return nil
-}
-
-// look takes in a status. The fleet gets one in each pollEvery, as from `up`, and each one that it may have to act on.
-func (s *solo) look(ctx context.Context, st api.Status) error {
-	p := pipelineOf(st, s.spec.Pipeline.Name)
-	s.heldMax = max(s.heldMax, heldBytes(st))
-	if p.State == "finished" || p.State == "failed" || time.Since(s.rateAt) >= pollEvery {
-		s.onAnswer(answer{status: st})
-	}
-	if err := s.refused.check(s.spec, s.served, st, time.Now()); err != nil {
-		s.stop(err)
-	}
-	if s.cfg.Submit != "" && !s.hasJob && p.State == "running" && st.Quorum {
-		s.hasJob = true
-		s.wg.Go(func() { s.runJob(ctx) })
-	}
-	select {
-	case end := <-s.jobs:
-		s.onJob(end)
-	default:
-	}
-	if s.stopping {
-		return errStopped
-	}
-	return nil
+	return ended, err
 }

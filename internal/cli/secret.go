@@ -12,6 +12,9 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"weir/internal/exit"
+	"weir/internal/supervisor"
 )
 
 const (
@@ -42,7 +45,7 @@ func hideSecret() error {
 	}
 	env := slices.DeleteFunc(os.Environ(), func(kv string) bool { return strings.HasPrefix(kv, secretEnv+"=") })
 	if len(os.Args) > 1 && slices.Contains([]string{"start", "mapreduce"}, os.Args[1]) { // no other verb takes it
-		r, err := secretPipe(secret)
+		r, err := supervisor.SecretPipe(secret)
 		if err != nil {
 			return err
 		}
@@ -57,21 +60,6 @@ func hideSecret() error {
 		err = syscall.Exec(exe, os.Args, env)
 	}
 	return fmt.Errorf("run this program anew, without %s in its environment: %w", secretEnv, err)
-}
-
-// secretPipe returns the end of a pipe from which a process can read the secret.
-func secretPipe(secret string) (*os.File, error) {
-	r, w, err := os.Pipe()
-	if err != nil {
-		return nil, fmt.Errorf("hide %s: %w", secretEnv, err)
-	}
-	defer w.Close()
-	// A pipe holds as much without a reader (pipe(7)); more is no secret, and is refused as that.
-	if _, err := io.WriteString(w, secret[:min(len(secret), secretFileMax)]); err != nil {
-		r.Close()
-		return nil, fmt.Errorf("hide %s: %w", secretEnv, err)
-	}
-	return r, nil
 }
 
 // givenSecret is the secret that this process was given: through descriptor fd, if that is not 0, or
@@ -95,7 +83,7 @@ func givenSecret(fd int) (string, error) {
 func findSecret(env, file string, stderr io.Writer) ([]byte, error) {
 	switch {
 	case env != "" && file != "":
-		return nil, &exitError{exitUsage, fmt.Errorf("the secret comes from %s or from --secret-file, not from both", secretEnv)}
+		return nil, exit.Errorf(exit.Usage, "the secret comes from %s or from --secret-file, not from both", secretEnv)
 	case env != "":
 		return parseSecret(secretEnv, env)
 	case file == "":
@@ -103,7 +91,7 @@ func findSecret(env, file string, stderr io.Writer) ([]byte, error) {
 	}
 	f, err := os.Open(file)
 	if err != nil {
-		return nil, &exitError{exitConfig, fmt.Errorf("secret file: %w", err)}
+		return nil, exit.Errorf(exit.Config, "secret file: %w", err)
 	}
 	defer f.Close()
 	if fi, err := f.Stat(); err == nil && fi.Mode().IsRegular() && fi.Mode().Perm()&0o077 != 0 {
@@ -112,7 +100,7 @@ func findSecret(env, file string, stderr io.Writer) ([]byte, error) {
 	}
 	text, err := io.ReadAll(io.LimitReader(f, secretFileMax))
 	if err != nil {
-		return nil, &exitError{exitConfig, fmt.Errorf("secret file: %w", err)}
+		return nil, exit.Errorf(exit.Config, "secret file: %w", err)
 	}
 	return parseSecret("secret file "+file, string(text))
 }
@@ -123,11 +111,11 @@ func parseSecret(from, text string) ([]byte, error) {
 	b, err := hex.DecodeString(text)
 	switch {
 	case len(text) != hex.EncodedLen(secretBytes):
-		return nil, &exitError{exitUsage, fmt.Errorf("%s has %d characters, a secret has %d: was it "+
-			"copied whole?", from, len(text), hex.EncodedLen(secretBytes))}
+		return nil, exit.Errorf(exit.Usage, "%s has %d characters, a secret has %d: was it "+
+			"copied whole?", from, len(text), hex.EncodedLen(secretBytes))
 	case err != nil:
-		return nil, &exitError{exitUsage, fmt.Errorf("%s has a character that is no hex digit: a secret is what weir cluster "+
-			"secret prints", from)}
+		return nil, exit.Errorf(exit.Usage, "%s has a character that is no hex digit: a secret is what weir cluster "+
+			"secret prints", from)
 	}
 	return b, nil
 }

@@ -13,6 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/exit"
+	"weir/internal/terminal"
 	"weir/node/spec"
 	"weir/sim"
 )
@@ -115,7 +117,7 @@ func simulate(cfg simConfig, stdout, stderr io.Writer) error {
 		// processor costs less than a second one gives (measured: 2.0 s, 3.1 s with two).
 		runtime.GOMAXPROCS(1)
 	}
-	r := &simReport{cfg: cfg, w: stdout, con: newConsole(stderr)}
+	r := &simReport{cfg: cfg, w: stdout, con: terminal.NewConsole(stderr)}
 	for seed := cfg.Seeds.first; ; seed++ {
 		s, err := simScenario(cfg, seed, shape)
 		if err != nil {
@@ -140,13 +142,13 @@ func simulate(cfg simConfig, stdout, stderr io.Writer) error {
 // simShape is the cluster of the pipeline file, if there is one.
 func simShape(cfg simConfig, stderr io.Writer) (sim.Shape, error) {
 	if cfg.Nodes < 0 {
-		return sim.Shape{}, &exitError{exitUsage, fmt.Errorf("--nodes %d: choose a number above 0", cfg.Nodes)}
+		return sim.Shape{}, exit.Errorf(exit.Usage, "--nodes %d: choose a number above 0", cfg.Nodes)
 	}
 	shape := sim.Shape{}
 	if cfg.File != "" {
 		f, err := spec.Load(cfg.File, nil)
 		if err != nil {
-			return shape, &exitError{exitConfig, err}
+			return shape, exit.With(exit.Config, err)
 		}
 		shape = sim.ShapeOf(f)
 	}
@@ -162,11 +164,11 @@ func simScenario(cfg simConfig, seed uint64, shape sim.Shape) (sim.Scenario, err
 	}
 	s, err := sim.ParseScenario(name, text, shape)
 	if err != nil {
-		code := exitConfig
+		code := exit.Config
 		if !strings.Contains(name, "/") && cfg.Nodes > 0 { // a built-in one is right, but not for so many
-			code = exitUsage
+			code = exit.Usage
 		}
-		return s, &exitError{code, err}
+		return s, exit.With(code, err)
 	}
 	return s, nil
 }
@@ -176,7 +178,7 @@ func simText(cfg simConfig, seed uint64, shape sim.Shape) (name, text string, er
 	if cfg.Chaos != "" {
 		text, err = sim.Chaos(sim.Level(cfg.Chaos), seed, cfg.Nodes)
 		if err != nil {
-			return "", "", &exitError{exitUsage, err}
+			return "", "", exit.With(exit.Usage, err)
 		}
 		return "chaos " + cfg.Chaos, sim.Fit(text, shape), nil
 	}
@@ -191,14 +193,14 @@ func simText(cfg simConfig, seed uint64, shape sim.Shape) (name, text string, er
 	f, openErr := os.Open(name)
 	switch {
 	case openErr != nil && strings.ContainsAny(name, "./"):
-		return "", "", &exitError{exitUsage, fmt.Errorf("read scenario: %w", openErr)}
+		return "", "", exit.Errorf(exit.Usage, "read scenario: %w", openErr)
 	case openErr != nil:
-		return "", "", &exitError{exitUsage, err}
+		return "", "", exit.With(exit.Usage, err)
 	}
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, simFileMax))
 	if err != nil {
-		return "", "", &exitError{exitUsage, fmt.Errorf("read scenario: %w", err)}
+		return "", "", exit.Errorf(exit.Usage, "read scenario: %w", err)
 	}
 	return name, string(b), nil
 }
@@ -242,15 +244,15 @@ func scenarioNames() (names []string) {
 // listScenarios lists what --scenario takes.
 func listScenarios(w io.Writer) error {
 	b := new(strings.Builder)
-	t := newTable("SCENARIO", "WHAT HAPPENS")
+	t := terminal.NewTable("SCENARIO", "WHAT HAPPENS")
 	for _, s := range sim.Builtins() {
 		if s.Lacks != "" {
-			t.add(s.Name, "not yet: "+s.Lacks)
+			t.Add(s.Name, "not yet: "+s.Lacks)
 			continue
 		}
-		t.add(s.Name, s.About)
+		t.Add(s.Name, s.About)
 	}
-	t.writeTo(b, "")
+	t.Render(b, "")
 	_, err := io.WriteString(w, b.String())
 	return err
 }

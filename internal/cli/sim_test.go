@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/terminal"
 	"weir/sim"
 	"weir/sim/check"
 )
@@ -12,7 +13,7 @@ import (
 func TestSimReportExplainsDuplicates(t *testing.T) {
 	for _, twice := range []uint64{0, 181} {
 		b := new(strings.Builder)
-		r := &simReport{cfg: simConfig{Seeds: seedRange{1, 1}}, w: b, con: newConsole(b)}
+		r := &simReport{cfg: simConfig{Seeds: seedRange{1, 1}}, w: b, con: terminal.NewConsole(b)}
 		r.count(sim.Scenario{}, &sim.Result{Seed: 1, Tally: check.Tally{Duplicates: twice}})
 		if err := r.finish(); err != nil {
 			t.Fatal(err)

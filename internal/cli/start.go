@@ -19,6 +19,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/exit"
+	"weir/internal/size"
+	"weir/internal/supervisor"
 	"weir/node"
 	"weir/node/admin"
 	"weir/node/api"
@@ -30,7 +33,7 @@ const (
 	votersDefault = 3 // survive the loss of one
 	votersMax     = 5 // more make elections slower and nothing safer
 
-	memoryDefault byteSize = 64 << 20 // per node
+	memoryDefault size.Bytes = 64 << 20 // per node
 
 	// capacityMax is the most records a node works on at once: as many as a file may ask for (spec).
 	capacityMax = 4096
@@ -54,7 +57,7 @@ type startConfig struct {
 	DataDir    string
 	Letters    bool // records that cannot be handled become dead letters
 	SecretFile string
-	Memory     byteSize
+	Memory     size.Bytes
 	Voters     int
 	Funcs      node.Funcs
 	LogLevel   slog.Level
@@ -93,7 +96,7 @@ At SIGTERM or Ctrl-C the node finishes what is in flight and leaves. At the seco
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		cfg.Program = args
 		if err := cfg.check(); err != nil {
-			return &exitError{exitUsage, err}
+			return exit.With(exit.Usage, err)
 		}
 		var running atomic.Pointer[node.Node]
 		ctx, stop := drainOnSignal(cmd.Context(), cfg.HelloFD != 0, func() { running.Load().Abandon() })
@@ -169,10 +172,6 @@ func (cfg *startConfig) check() error {
 	return nil
 }
 
-// parentGone is the signal that a node of up gets when up has died (child.start). It is not SIGHUP, which is
-// ignored below nohup.
-const parentGone = syscall.SIGUSR1
-
 // drainOnSignal returns a context that the first SIGINT or SIGTERM ends, with errInterrupted as its cause. The second one calls abandon
 // and ends the process and its programs at once. So do SIGHUP, SIGQUIT (which prints all goroutines) and, in a node of up, parentGone.
 // SIGHUP and SIGQUIT stay ignored if they were, as below nohup. A node of up ignores SIGINT: up sends it SIGTERM when it is time.
@@ -186,7 +185,7 @@ func drainOnSignal(ctx context.Context, ofUp bool, abandon func()) (context.Cont
 		}
 	}
 	if ofUp {
-		signal.Notify(got, parentGone)
+		signal.Notify(got, supervisor.ParentGone)
 	}
 	quit, done := make(chan struct{}), make(chan struct{})
 	go func() { // ends with the returned function
@@ -204,10 +203,10 @@ func drainOnSignal(ctx context.Context, ofUp bool, abandon func()) (context.Cont
 				}
 				if draining || s != syscall.SIGINT && s != syscall.SIGTERM {
 					abandon()
-					exitWithAll(exitInterrupted)
+					supervisor.ExitWithAll(exit.Interrupted)
 				}
 				draining = true
-				cancel(errInterrupted)
+				cancel(exit.ErrInterrupted)
 			case <-quit:
 				return
 			}
@@ -250,19 +249,19 @@ func start(ctx context.Context, cfg startConfig, stderr io.Writer, running *atom
 	n, _, err := newNode(cfg, stderr, book, running)
 	if err != nil {
 		err = withCode(err)
-		var coded *exitError
+		var coded *exit.Error
 		errors.As(err, &coded)
-		_ = sendHello(out, hello{Error: err.Error(), Exit: coded.Code}) // if up has gone nobody wants to know
-		return &exitError{Code: coded.Code}                             // it is said
+		_ = sendHello(out, supervisor.Hello{Error: err.Error(), Exit: coded.Code}) // if up has gone nobody wants to know
+		return exit.With(coded.Code, nil)                                          // it is said
 	}
-	if err := sendHello(out, hello{Addr: n.Addr()}); err != nil {
-		return &exitError{Code: exitInterrupted} // up died before drainOnSignal could see parentGone
+	if err := sendHello(out, supervisor.Hello{Addr: n.Addr()}); err != nil {
+		return exit.With(exit.Interrupted, nil) // up died before drainOnSignal could see parentGone
 	}
 	return n.Run(ctx)
 }
 
 // sendHello fails where the process that started this one has gone.
-func sendHello(w io.Writer, h hello) error { return json.NewEncoder(w).Encode(h) }
+func sendHello(w io.Writer, h supervisor.Hello) error { return json.NewEncoder(w).Encode(h) }
 
 // greet tells a person what was started, and how others join it. A secret that was made here is
 // told nowhere else.
@@ -380,7 +379,7 @@ func (cfg *startConfig) secret(belongs bool, stderr io.Writer) (secret, made []b
 		made = newSecret()
 		return made, made, nil
 	}
-	return nil, nil, &exitError{exitUsage, err}
+	return nil, nil, exit.With(exit.Usage, err)
 }
 
 // machine is the name of this machine for a node that has another name at each start; "": it has the same, or there is
@@ -408,8 +407,8 @@ func (cfg *startConfig) serves(f *spec.File, role string) string {
 // exitBroken ends the process when its data dir can no longer be written. It does not wait for calls that hang in the kernel, since
 // other nodes take this one for alive until the process is gone.
 func exitBroken(stderr io.Writer, err error) {
-	fmt.Fprintf(stderr, "%s%v\n", reasonPrefix, err)
-	exitWithAll(exitDisk)
+	fmt.Fprintf(stderr, "%s%v\n", supervisor.ReasonPrefix, err)
+	supervisor.ExitWithAll(exit.Disk)
 }
 
 // file says what the roles are: the one that was named, or one made of the program after --,
@@ -418,7 +417,7 @@ func (cfg *startConfig) file() (*spec.File, error) {
 	if cfg.File != "" {
 		f, err := spec.Load(cfg.File, cfg.Set)
 		if err != nil {
-			return nil, &exitError{exitConfig, err}
+			return nil, exit.With(exit.Config, err)
 		}
 		return f, nil
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/exit"
 	"weir/node/spec"
 	"weir/topology"
 )
@@ -117,7 +118,7 @@ func TestFindSecret(t *testing.T) {
 		{"no file", "", "/nosuch/secret", "secret file: open /nosuch/secret: no such file or directory", 78},
 	} {
 		got, err := findSecret(tt.env, tt.file, io.Discard)
-		var coded *exitError
+		var coded *exit.Error
 		switch {
 		case tt.code == 0:
 			if want, _ := hex.DecodeString(tt.want); err != nil || !bytes.Equal(got, want) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/terminal"
 	"weir/node/api"
 )
 
@@ -168,15 +169,15 @@ func writePipelines(b *strings.Builder, ps []api.Pipeline) {
 		b.WriteString("\nno pipeline yet\n")
 		return
 	}
-	t := newTable("PIPELINE", "STATE", ">LINES IN", ">LINES OUT", ">RECORDS IN", ">RECORDS OUT", ">DUPLICATES")
+	t := terminal.NewTable("PIPELINE", "STATE", ">LINES IN", ">LINES OUT", ">RECORDS IN", ">RECORDS OUT", ">DUPLICATES")
 	for _, p := range ps {
-		t.add(p.Name, p.State, count(p.LinesIn), count(p.LinesOut), count(p.RecordsIn), count(p.RecordsOut), count(p.Duplicates))
+		t.Add(p.Name, p.State, count(p.LinesIn), count(p.LinesOut), count(p.RecordsIn), count(p.RecordsOut), count(p.Duplicates))
 	}
 	b.WriteByte('\n')
-	t.writeTo(b, "")
+	t.Render(b, "")
 	for _, p := range ps {
 		if p.Reason != "" {
-			fmt.Fprintf(b, "%s %s: %s\n", p.Name, p.State, printable(p.Reason))
+			fmt.Fprintf(b, "%s %s: %s\n", p.Name, p.State, terminal.Printable(p.Reason))
 		}
 		if p.State == "failed" {
 			fmt.Fprintf(b, "%s: when that is mended, weir apply FILE starts it again; its taps read from the start\n", p.Name)
@@ -196,7 +197,7 @@ func writePipelines(b *strings.Builder, ps []api.Pipeline) {
 
 // writeTaps shows the partitions that the log keeps the places of.
 func writeTaps(b *strings.Builder, ps []api.Pipeline) {
-	t, rows := newTable("PARTITION", "READ BY", ">READ", ">ACKED", "STATE"), 0
+	t, rows := terminal.NewTable("PARTITION", "READ BY", ">READ", ">ACKED", "STATE"), 0
 	for _, p := range ps {
 		for _, tap := range p.Taps {
 			if tap.Claim == 0 {
@@ -209,13 +210,13 @@ func writeTaps(b *strings.Builder, ps []api.Pipeline) {
 			case tap.Node == "":
 				state = "waits"
 			}
-			t.add(p.Name+"/"+tap.Role+" "+tap.Partition, cmp.Or(tap.Node, "-"), count(tap.Read), count(tap.Acked), state)
+			t.Add(p.Name+"/"+tap.Role+" "+tap.Partition, cmp.Or(tap.Node, "-"), count(tap.Read), count(tap.Acked), state)
 			rows++
 		}
 	}
 	if rows > 0 {
 		b.WriteByte('\n')
-		t.writeTo(b, "")
+		t.Render(b, "")
 	}
 }
 
@@ -223,14 +224,14 @@ func writeEdges(b *strings.Builder, es []api.Edge) {
 	if len(es) == 0 {
 		return
 	}
-	t := newTable("EDGE", ">LINKS", ">RECORDS", ">REDELIVERED", ">IN FLIGHT", ">CREDIT", ">P99")
+	t := terminal.NewTable("EDGE", ">LINKS", ">RECORDS", ">REDELIVERED", ">IN FLIGHT", ">CREDIT", ">P99")
 	for _, e := range es {
-		t.add(fmt.Sprintf("%s/%s -> %s", e.Pipeline, e.From, e.To), strconv.Itoa(e.Links), count(e.RecordsTotal),
+		t.Add(fmt.Sprintf("%s/%s -> %s", e.Pipeline, e.From, e.To), strconv.Itoa(e.Links), count(e.RecordsTotal),
 			count(e.RedeliveredTotal), strconv.FormatInt(e.InflightRecords, 10),
 			fmt.Sprintf("%d/%d", e.CreditUsed, e.CreditLimit), micros(e.P99US))
 	}
 	b.WriteByte('\n')
-	t.writeTo(b, "")
+	t.Render(b, "")
 	for _, e := range es {
 		writeKey(b, e)
 		if e.DroppedTotal > 0 {
@@ -279,7 +280,7 @@ func writeNodes(b *strings.Builder, st api.Status) {
 	if hashed {
 		head = append(head, "HASH")
 	}
-	t := newTable(head...)
+	t := terminal.NewTable(head...)
 	for _, n := range ns {
 		vote := "-"
 		switch {
@@ -304,8 +305,8 @@ func writeNodes(b *strings.Builder, st api.Status) {
 		if hashed {
 			row = append(row, fmt.Sprintf("%.8s", cmp.Or(n.StateHash, "-")))
 		}
-		t.add(row...)
+		t.Add(row...)
 	}
 	b.WriteByte('\n')
-	t.writeTo(b, "")
+	t.Render(b, "")
 }

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/exit"
 	"weir/node/api"
 )
 
@@ -115,7 +116,7 @@ func TestWatch(t *testing.T) {
 			start := time.Now()
 			cfg := statusConfig{Watch: true, JSON: asJSON}
 			var errs strings.Builder
-			if err := (view{cfg.text, cfg.JSON}).watch(ctx, b, &errs); !errors.Is(err, errInterrupted) {
+			if err := (view{cfg.text, cfg.JSON}).watch(ctx, b, &errs); !errors.Is(err, exit.ErrInterrupted) {
 				t.Errorf("it ends with %v", err)
 			}
 			text := strings.Join(b.texts, "")

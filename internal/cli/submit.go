@@ -15,7 +15,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/exit"
 	"weir/internal/jsonl"
+	"weir/internal/terminal"
 	"weir/node/api"
 )
 
@@ -94,7 +96,7 @@ the lines.`,
 func (cfg submitConfig) submit(ctx context.Context, by func(ctx context.Context, route string, body, out any) error) (job api.Job, err error) {
 	cfg.Doc = jsonl.Trim(cfg.Doc)
 	if err := cfg.Check(); err != nil {
-		if refused, _ := errors.AsType[*api.Error](err); refused != nil && refused.Exit == exitData {
+		if refused, _ := errors.AsType[*api.Error](err); refused != nil && refused.Exit == exit.Data {
 			refused.Text += jsonl.Hint(cfg.Doc)
 		}
 		return job, err
@@ -116,15 +118,15 @@ func (cfg submitConfig) submit(ctx context.Context, by func(ctx context.Context,
 
 // writeEnd waits until a job has ended, and prints its result. The error says why the job has none.
 func writeEnd(cmd *cobra.Command, node *jobNode, job api.Job, asJSON bool) error {
-	con := newConsole(cmd.ErrOrStderr())
-	con.show(fmt.Sprintf("waiting for job %s, which goes on after Ctrl-C", job.ID))
+	con := terminal.NewConsole(cmd.ErrOrStderr())
+	con.Show(fmt.Sprintf("waiting for job %s, which goes on after Ctrl-C", job.ID))
 	job, err := node.await(cmd.Context(), job)
-	con.show("")
+	con.Show("")
 	if err != nil {
 		return err
 	}
 	if job.Partial {
-		con.line("weir: " + partialOf(job))
+		con.Line("weir: " + partialOf(job))
 	}
 	return cmp.Or(writeOutcome(cmd.OutOrStdout(), job, string(job.Result), asJSON), failureOf(job))
 }
@@ -189,13 +191,13 @@ func (cfg submitConfig) submitLines(cmd *cobra.Command) error {
 		close(order)
 	}()
 	out := cmd.OutOrStdout()
-	con := newConsole(cmd.ErrOrStderr())
-	con.terminal = con.terminal && !isTerminal(out) // there the lines of stdout show how it goes
-	defer con.show("")
+	con := terminal.NewConsole(cmd.ErrOrStderr())
+	con.Live = con.Live && !terminal.Interactive(out) // there the lines of stdout show how it goes
+	defer con.Show("")
 	lines, failed, shown := 0, 0, time.Time{}
 	for next := range order {
 		if now := time.Now(); now.Sub(shown) > jobAgain {
-			con.show(fmt.Sprintf("%s: %s so far", cfg.Pipeline, plural(uint64(lines), "job")))
+			con.Show(fmt.Sprintf("%s: %s so far", cfg.Pipeline, plural(uint64(lines), "job")))
 			shown = now
 		}
 		ok, err := cfg.writeLine(out, con, <-next)
@@ -210,20 +212,20 @@ func (cfg submitConfig) submitLines(cmd *cobra.Command) error {
 		return err
 	}
 	if warning != "" {
-		con.line(warning)
+		con.Line(warning)
 	}
 	if failed > 0 {
-		return &exitError{exitFailed, fmt.Errorf("%d of %s failed", failed, plural(uint64(lines), "job"))}
+		return exit.Errorf(exit.Failed, "%d of %s failed", failed, plural(uint64(lines), "job"))
 	}
 	return nil
 }
 
 // writeLine prints the outcome of a line, and reports whether the line did well. An error says that later lines cannot do well either.
-func (cfg submitConfig) writeLine(out io.Writer, con *console, line jobLine) (ok bool, err error) {
-	say := func(what any) { con.line(fmt.Sprintf("weir: line %d: %v", line.number, what)) }
+func (cfg submitConfig) writeLine(out io.Writer, con *terminal.Console, line jobLine) (ok bool, err error) {
+	say := func(what any) { con.Line(fmt.Sprintf("weir: line %d: %v", line.number, what)) }
 	refused, _ := errors.AsType[*api.Error](line.err)
 	switch job := line.job; {
-	case refused != nil && (refused.Exit == exitData || refused.Status == http.StatusNotFound && job.ID != ""):
+	case refused != nil && (refused.Exit == exit.Data || refused.Status == http.StatusNotFound && job.ID != ""):
 		say(line.err)
 		return false, nil
 	case line.err != nil:
@@ -246,7 +248,7 @@ func (cfg submitConfig) startLines(ctx context.Context, r *os.File, order chan<-
 	_, _ = in.Peek(1) // one read, since a pipe may wait for the first result; an error comes again
 	head, _ := in.Peek(in.Buffered())
 	if why := jsonl.Unfit(head); why != "" {
-		return &exitError{exitData, fmt.Errorf("%s %s", name, why)}
+		return exit.Errorf(exit.Data, "%s %s", name, why)
 	}
 	list, jobs := jsonl.IsList(head), 0
 	lines := bufio.NewScanner(in)
@@ -277,9 +279,9 @@ func (cfg submitConfig) startLines(ctx context.Context, r *os.File, order chan<-
 	const split = "jq -c '.[]' makes a line, and so a job, of each element"
 	switch tooLong := errors.Is(lines.Err(), bufio.ErrTooLong); {
 	case tooLong && list && jobs == 0:
-		return &exitError{exitData, fmt.Errorf("%s is a JSON array of more than %d bytes: %s", name, jobLineMax, split)}
+		return exit.Errorf(exit.Data, "%s is a JSON array of more than %d bytes: %s", name, jobLineMax, split)
 	case tooLong:
-		return &exitError{exitData, fmt.Errorf("line %d has more than %d bytes", number+1, jobLineMax)}
+		return exit.Errorf(exit.Data, "line %d has more than %d bytes", number+1, jobLineMax)
 	case list && jobs == 1:
 		warn(fmt.Sprintf("weir: warning: %s is one JSON array, and so one job: %s", name, split))
 	}

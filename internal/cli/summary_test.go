@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"weir/internal/supervisor"
 	"weir/node/api"
 )
 
@@ -67,7 +68,7 @@ func sampleStatus() api.Status {
 	}
 }
 
-var sampleKill = kill{Node: "names-1", Term: 2, At: time.UnixMilli(10_000)}
+var sampleKill = supervisor.Kill{Node: "names-1", Term: 2, At: time.UnixMilli(10_000)}
 
 func TestFiguresOf(t *testing.T) {
 	gap, first := int64(612), int64(1_050)
@@ -79,11 +80,11 @@ func TestFiguresOf(t *testing.T) {
 	if diff := cmp.Diff(want, figuresOf(sampleStatus(), "gosrc", sampleKill)); diff != "" {
 		t.Errorf("figures (-want +got):\n%s", diff)
 	}
-	calm := figuresOf(sampleStatus(), "gosrc", kill{})
+	calm := figuresOf(sampleStatus(), "gosrc", supervisor.Kill{})
 	if calm.LeaderGapMS != nil || calm.FirstRedeliveryMS != nil {
 		t.Errorf("nobody was killed, yet gap %v and first redelivery %v", calm.LeaderGapMS, calm.FirstRedeliveryMS)
 	}
-	none := figuresOf(api.Status{}, "gosrc", kill{Node: "a", Term: 1, At: time.UnixMilli(5)})
+	none := figuresOf(api.Status{}, "gosrc", supervisor.Kill{Node: "a", Term: 1, At: time.UnixMilli(5)})
 	if none.LeaderGapMS != nil || none.LeaderChanges != 0 || none.FirstRedeliveryMS != nil {
 		t.Errorf("figures of nothing: %+v", none)
 	}
@@ -103,12 +104,12 @@ func TestSummary(t *testing.T) {
 	b := new(strings.Builder)
 	f := figuresOf(sampleStatus(), "gosrc", sampleKill)
 	f.State, f.Seconds, f.Nodes, f.HeldBytesMax = "finished", 9.812, 9, 7_654_321
-	writeSummary(b, f, sampleStatus(), sampleKill, upConfig{DataDir: "d"})
+	writeSummary(b, f, sampleStatus(), sampleKill, runConfig{DataDir: "d"})
 	b.WriteString("\n---\n\n")
 	f = figures{Pipeline: "p", State: "interrupted", LinesIn: 1, LinesOut: 1, RecordsIn: 1, RecordsOut: 1, Nodes: 1, AtLeast: true}
-	writeSummary(b, f, api.Status{}, kill{}, upConfig{})
+	writeSummary(b, f, api.Status{}, supervisor.Kill{}, runConfig{})
 	b.WriteString("\n---\n\n")
-	writeSummary(b, figures{Pipeline: "p", State: "finished", Nodes: 1}, api.Status{}, kill{}, upConfig{DataDir: "d", again: true})
+	writeSummary(b, figures{Pipeline: "p", State: "finished", Nodes: 1}, api.Status{}, supervisor.Kill{}, runConfig{DataDir: "d", again: true})
 	golden(t, "summary.txt", b.String())
 }
 

@@ -9,6 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/exit"
+	"weir/internal/terminal"
 	"weir/node/api"
 )
 
@@ -51,12 +53,12 @@ func newTokenCreate() *cobra.Command {
 	flags.DurationVar(&ttl, "ttl", 0, "let the token expire after this `TIME`, as 720h (default never)")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		if flags.Changed("ttl") && ttl < time.Millisecond {
-			return &exitError{exitUsage, fmt.Errorf("--ttl %s: choose a time from 1ms on", ttl)}
+			return exit.Errorf(exit.Usage, "--ttl %s: choose a time from 1ms on", ttl)
 		}
 		for _, name := range can {
 			switch right := api.Right(name); {
 			case !slices.Contains(api.Rights, right):
-				return &exitError{exitUsage, fmt.Errorf("--can %s: choose read, submit or admin", name)}
+				return exit.Errorf(exit.Usage, "--can %s: choose read, submit or admin", name)
 			case right.Includes(asked.Can):
 				asked.Can = right
 			}
@@ -96,7 +98,7 @@ func tokensText(tokens []api.Token) string {
 	if len(tokens) == 0 {
 		return "no tokens\n"
 	}
-	b, t := new(strings.Builder), newTable("NAME", "CAN", "FOR", "CREATED", "EXPIRES")
+	b, t := new(strings.Builder), terminal.NewTable("NAME", "CAN", "FOR", "CREATED", "EXPIRES")
 	for _, token := range tokens {
 		expires := when(token.ExpiresMS)
 		if token.ExpiresMS == 0 {
@@ -104,9 +106,9 @@ func tokensText(tokens []api.Token) string {
 		} else if token.ExpiresMS <= time.Now().UnixMilli() {
 			expires = "expired"
 		}
-		t.add(token.Name, string(token.Can), cmp.Or(token.Pipeline, "-"), when(token.CreatedMS), expires)
+		t.Add(token.Name, string(token.Can), cmp.Or(token.Pipeline, "-"), when(token.CreatedMS), expires)
 	}
-	t.writeTo(b, "")
+	t.Render(b, "")
 	return b.String()
 }
 

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/exit"
 	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/servertest"
@@ -86,8 +87,8 @@ func TestUpInterruptedTwice(t *testing.T) {
 		}
 	}
 	_ = cmd.Wait() // its code is looked at next
-	if code := cmd.ProcessState.ExitCode(); code != exitInterrupted {
-		t.Errorf("exit code %d, want %d", code, exitInterrupted)
+	if code := cmd.ProcessState.ExitCode(); code != exit.Interrupted {
+		t.Errorf("exit code %d, want %d", code, exit.Interrupted)
 	}
 	if err := awaitNone(m, patience); err != nil { // they were killed, and end in their own time
 		t.Error(err)
@@ -132,8 +133,8 @@ roles:
 		t.Fatal(err)
 	}
 	_ = cmd.Wait() // its code is looked at next
-	if code := cmd.ProcessState.ExitCode(); code != exitInterrupted {
-		t.Errorf("exit code %d, want %d", code, exitInterrupted)
+	if code := cmd.ProcessState.ExitCode(); code != exit.Interrupted {
+		t.Errorf("exit code %d, want %d", code, exit.Interrupted)
 	}
 	if got, err := os.ReadFile(filepath.Join(dir, "out.txt")); string(got) != "a\nb\n" {
 		t.Errorf("written: %q, %v", got, err)

@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"time"
 
+	"weir/internal/exit"
+	"weir/internal/terminal"
 	"weir/node/api"
 )
 
@@ -42,7 +44,7 @@ func (v view) watch(ctx context.Context, w, errs io.Writer) error {
 	switch {
 	case v.json:
 		between = ""
-	case isTerminal(w):
+	case terminal.Interactive(w):
 		before, between = clearScreen, clearScreen
 	}
 	for ; ; before = between {
@@ -50,7 +52,7 @@ func (v view) watch(ctx context.Context, w, errs io.Writer) error {
 		refused, _ := errors.AsType[*api.Error](err)
 		switch {
 		case ctx.Err() != nil:
-			return errInterrupted
+			return exit.ErrInterrupted
 		case errors.Is(err, api.ErrAddress), refused != nil && refused.Status < http.StatusInternalServerError && !refused.Temporary():
 			return err
 		case err != nil && v.json:
@@ -58,17 +60,17 @@ func (v view) watch(ctx context.Context, w, errs io.Writer) error {
 		case err != nil:
 			text = fmt.Sprintf("%v; asking again\n", err)
 		}
-		if _, ok := w.(screen); ok {
-			text = printable(text)
+		if _, ok := w.(terminal.Screen); ok {
+			text = terminal.Printable(text)
 		}
 		// One write for each block: whoever reads a pipe gets it whole, and a terminal does not flicker.
-		if _, err := io.WriteString(bare(w), before+text); err != nil {
+		if _, err := io.WriteString(terminal.Bare(w), before+text); err != nil {
 			return err
 		}
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return errInterrupted
+			return exit.ErrInterrupted
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/terminal"
 	"weir/node/api"
 )
 
@@ -51,7 +52,7 @@ func limitsText(why api.Why) string {
 		b.WriteString("no pipeline yet\n")
 	}
 	for _, l := range why.Limits {
-		fmt.Fprintf(b, "%s: %s\n", l.Pipeline, printable(strings.TrimSpace(l.Text+" "+l.Advice)))
+		fmt.Fprintf(b, "%s: %s\n", l.Pipeline, terminal.Printable(strings.TrimSpace(l.Text+" "+l.Advice)))
 	}
 	if len(why.Silent) > 0 {
 		fmt.Fprintf(b, "not counted, since no answer came in time: %s\n", strings.Join(why.Silent, ", "))

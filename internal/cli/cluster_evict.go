@@ -1,0 +1,50 @@
+package cli
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"weir/internal/terminal"
+	"weir/node/api"
+)
+
+func newClusterEvict() *cobra.Command {
+	var addr string
+	cmd := &cobra.Command{
+		Use:   "evict NODE",
+		Short: "Take a dead node out for good",
+		Long: `evict says that a dead node will not come back. The cluster takes its vote at once, other nodes read on what they
+share with it, and status shows it no more. A node that lives is refused: drain it. If the node was only cut
+off, it ends when it reaches the cluster again. Started again, it joins like any other node.
+
+If the node holds lines of a role with mode: whole, they are lost, and its pipeline fails with that reason.`,
+		Example:           "  weir cluster evict facebook-2",
+		Args:              oneArg("a node"),
+		ValidArgsFunction: completeNames(deadNames),
+	}
+	addAddr(cmd.Flags(), &addr)
+	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+		var e api.Evicted
+		if err := call(cmd.Context(), addr, api.Path("DELETE /v1/nodes/%s", args[0]), nil, &e); err != nil {
+			return err
+		}
+		con := terminal.NewConsole(cmd.ErrOrStderr())
+		for _, note := range e.Notes {
+			con.Line("weir: warning: " + note)
+		}
+		_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s is evicted\n", e.Node)
+		return err
+	})
+	return cmd
+}
+
+// deadNames are the nodes that may be evicted.
+func deadNames(st api.Status) (names []string) {
+	for _, n := range st.Nodes {
+		if n.State == "dead" || n.State == "suspect" {
+			names = append(names, n.ID)
+		}
+	}
+	return names
+}

@@ -1,0 +1,92 @@
+package cli
+
+import (
+	"bufio"
+	"cmp"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"weir/internal/exit"
+	"weir/internal/terminal"
+	"weir/node/api"
+)
+
+func newClusterRecover() *cobra.Command {
+	var addr, id string
+	cmd := &cobra.Command{
+		Use:   "recover",
+		Short: "Begin the log anew when most voters are gone for good",
+		Long: `recover is for a cluster that shows NO QUORUM and whose lost voters will not come back. Records flow on there, but
+nothing can be changed, and no tap can start. Start the lost nodes again if you can: with a majority of the
+voters the cluster goes on by itself, and recover is refused.
+
+Type it on a voter that is left, best on one with a data dir, or on any node where no voter is left. It shows
+which nodes answer and how old their state is, and asks for the cluster's id. Then that node begins a new log
+with the newest state. Pipelines, places of taps and dead letters stay as they were. All other nodes follow the
+new log, also those that come back later. What only they knew is lost, such as a pipeline that was applied in the
+last moment.`,
+		Example: "  weir cluster recover\n  weir cluster recover --yes 8248fd41c0a80001",
+		Args:    cobra.NoArgs,
+	}
+	addAddr(cmd.Flags(), &addr)
+	cmd.Flags().StringVar(&id, "yes", "", "do not ask: `ID` is the cluster's id")
+	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error {
+		at, err := nodeAt(cmd.Context(), addr)
+		if err != nil {
+			return err
+		}
+		var left api.Recovery
+		if err := call(cmd.Context(), at, "GET /v1/cluster/recovery", nil, &left); err != nil {
+			return err
+		}
+		b := new(strings.Builder)
+		writeLeft(b, left)
+		if id == "" {
+			fmt.Fprintf(b, "\nThe log of cluster %s begins anew at node %s. Nodes that do not answer must be gone for good.\nType the "+
+				"cluster's id to go on: ",
+				left.Cluster, left.Node)
+		}
+		if _, err := io.WriteString(cmd.ErrOrStderr(), b.String()); err != nil {
+			return err
+		}
+		if id == "" {
+			line, err := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
+			if id = strings.TrimSpace(line); id == "" {
+				return exit.Errorf(exit.Usage, "no id was typed: nothing is changed; in scripts say --yes ID (%w)", cmp.Or(err, io.EOF))
+			}
+		}
+		if err := call(cmd.Context(), at, api.Path("POST /v1/cluster/recovery?cluster=%s", id), nil, &left); err != nil {
+			return err
+		}
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "cluster %s has a leader again, node %s: the others follow within "+
+			"seconds\n", left.Cluster, left.Node)
+		return err
+	})
+	return cmd
+}
+
+// writeLeft lists what is left of a cluster.
+func writeLeft(b *strings.Builder, r api.Recovery) {
+	t := terminal.NewTable("NODE", "VOTE", "ANSWERS", ">STATE")
+	for _, n := range r.Nodes {
+		vote, answers, age := "-", "no", "-"
+		switch {
+		case n.VoteLost:
+			vote = "lost"
+		case n.Voter:
+			vote = "votes"
+		}
+		switch {
+		case n.Answers && n.AgeMS < 0:
+			answers, age = "yes", "from before its start"
+		case n.Answers:
+			answers, age = "yes", (time.Duration(n.AgeMS)*time.Millisecond).Round(time.Second).String()+" old"
+		}
+		t.Add(n.ID, vote, answers, age)
+	}
+	t.Render(b, "")
+}

@@ -1,0 +1,46 @@
+package cli
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"weir/node/api"
+)
+
+func newEvents() *cobra.Command {
+	var addr string
+	var asJSON, on, jobs bool
+	cmd := &cobra.Command{
+		Use:   "events",
+		Short: "Show what has changed in the cluster",
+		Long: `events prints what has changed in the cluster: who joined, left or died, who leads and votes, what became of
+pipelines, and who reads which partition. A node remembers the last 1,024 events that it saw itself. What is
+older has a - instead of a time.`,
+		Example: "  weir events --follow",
+		Args:    cobra.NoArgs,
+	}
+	addAddr(cmd.Flags(), &addr)
+	cmd.Flags().BoolVarP(&on, "follow", "f", false, "go on with those that come, until Ctrl-C")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print a JSON object for each event")
+	cmd.Flags().BoolVar(&jobs, "jobs", false, "follow, and also tell of each job that is accepted or ends from now on")
+	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error {
+		route := fmt.Sprintf("GET /v1/events?follow=%t&jobs=%t", on || jobs, jobs)
+		return look(cmd.Context(), addr, route, func(e api.Event) error {
+			if asJSON {
+				return writeJSON(cmd.OutOrStdout(), e, false)
+			}
+			name := e.Kind
+			if e.Name != "" {
+				name += " " + e.Name
+			}
+			at := "-"
+			if !e.Time.IsZero() {
+				at = clock(e.Time)
+			}
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "%-12s %6d  %s %s\n", at, e.Index, name, e.Text)
+			return err
+		})
+	})
+	return cmd
+}

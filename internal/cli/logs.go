@@ -1,0 +1,124 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os/signal"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"weir/internal/exit"
+	"weir/internal/terminal"
+	"weir/node/api"
+)
+
+// Verbs that look: peek, logs and events. Each prints what a flow tells, value by value.
+
+func newLogs() *cobra.Command {
+	var addr string
+	var asJSON, on bool
+	last := 100
+	cmd := &cobra.Command{
+		Use:   "logs [PIPELINE/]ROLE",
+		Short: "Show what the nodes and programs of a role said",
+		Long: `logs prints the last lines that the nodes of a role logged about it, in the order of their time. What the
+role's programs wrote to stderr is among them. A node keeps its last 2,048 lines of all roles until it
+ends, whatever its --log-level.`,
+		Example:           "  weir logs facebook\n  weir logs enrich/facebook --follow",
+		Args:              oneArg("a role, alone or as PIPELINE/ROLE"),
+		ValidArgsFunction: completeNames(pausable),
+	}
+	addAddr(cmd.Flags(), &addr)
+	cmd.Flags().IntVarP(&last, "last", "n", last, "show the last `NUMBER` lines of each node")
+	cmd.Flags().BoolVarP(&on, "follow", "f", false, "go on with those that come, until Ctrl-C")
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print a JSON object for each line")
+	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+		route := api.Path("GET /v1/logs?role=%s&last=%s&follow=%s", args[0], strconv.Itoa(last), strconv.FormatBool(on))
+		if last < 0 {
+			return exit.Errorf(exit.Usage, "--last %d: choose 0 or more", last)
+		}
+		p := logPrinter{w: cmd.OutOrStdout(), json: asJSON}
+		if on {
+			return look(cmd.Context(), addr, route, p.print)
+		}
+		err := look(cmd.Context(), addr, route, p.keep)
+		return errors.Join(err, p.flush())
+	})
+	return cmd
+}
+
+// errEnough ends a look that has shown what was asked for.
+var errEnough = errors.New("enough")
+
+// splitRole splits [PIPELINE/]ROLE.
+func splitRole(name string) (pipeline, role string) {
+	if pipeline, role, named := strings.Cut(name, "/"); named {
+		return pipeline, role
+	}
+	return "", name
+}
+
+// look asks for a flow and hands on each value that comes, until the flow ends, Ctrl-C, or enough was shown. None of these is an
+// error.
+func look[T any](ctx context.Context, addr, route string, each func(T) error) error {
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
+	defer stop()
+	defer context.AfterFunc(ctx, stop)() // where the reader of stdout has stopped, the second ends us
+	err := flow(ctx, addr, route, nil, func(b json.RawMessage) error {
+		var v T
+		if err := json.Unmarshal(b, &v); err != nil {
+			return fmt.Errorf("the node runs another version of weir: %w", err)
+		}
+		return each(v)
+	})
+	if errors.Is(err, errEnough) || ctx.Err() != nil {
+		return nil
+	}
+	return err
+}
+
+// logPrinter prints lines of several nodes.
+type logPrinter struct {
+	w     io.Writer
+	json  bool
+	lines []api.LogLine
+}
+
+func (p *logPrinter) keep(l api.LogLine) error {
+	p.lines = append(p.lines, l)
+	return nil
+}
+
+// flush prints what was kept, the oldest first.
+func (p *logPrinter) flush() error {
+	slices.SortStableFunc(p.lines, func(a, b api.LogLine) int { return a.Time.Compare(b.Time) })
+	for _, l := range p.lines {
+		if err := p.print(l); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *logPrinter) print(l api.LogLine) error {
+	if p.json {
+		return writeJSON(p.w, l, false)
+	}
+	if l.Missed > 0 {
+		_, err := fmt.Fprintf(p.w, "%s of %s are missing here\n", plural(uint64(l.Missed), "line"), l.Node)
+		return err
+	}
+	_, err := fmt.Fprintf(p.w, "%s %s %-4s %s\n", clock(l.Time), l.Node, l.Level, terminal.Printable(strings.ReplaceAll(l.Text, "\n", " ")))
+	return err
+}
+
+// clock is a time of day, as logs of people have it.
+func clock(t time.Time) string { return t.Local().Format("15:04:05.000") }

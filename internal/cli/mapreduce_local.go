@@ -1,0 +1,128 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
+
+	"weir/internal/exit"
+	"weir/internal/filter"
+	"weir/internal/size"
+	"weir/node"
+	"weir/node/api"
+	"weir/node/sink"
+	"weir/node/spec"
+	"weir/topology"
+)
+
+// endEvery is how often a node in our own process is asked whether its pipeline has ended, in a run that has lasted a while. No
+// person notices less, and an answer costs microseconds.
+const endEvery = 20 * time.Millisecond
+
+// here is a pipeline that runs in this process.
+type here struct {
+	file   *spec.File
+	funcs  node.Funcs
+	memory size.Bytes // of all nodes
+	log    slog.Handler
+	letter func(role, reason string, record []byte) // is told of each record that reaches the role lettersRole; nil: there is no such role
+	show   func(api.Status)                         // is told how it goes
+	input  *filter.Pieces                           // takes the place of the tap of the file; nil: nothing does
+	output *filter.Together                         // takes the place of a stdout sink; nil: nothing does
+	hasty  bool                                     // an interrupt ends it at once, unless a cluster runs it
+	join   string                                   // host:port of a node of the cluster whose nodes run the commands; "": all runs here
+	secret []byte                                   // of that cluster
+}
+
+// lettersRole is a sink of a pipeline that runs here. It gets the records that the other roles could not handle.
+const lettersRole = "failures"
+
+// run runs the pipeline to its end. A role that has several nodes gets them all in this process. The first node serves every role.
+func (h *here) run(cmd *cobra.Command) error {
+	ctx, stop := drainOnSignal(cmd.Context(), false, func() {})
+	defer stop()
+	if h.join != "" {
+		say := func() {
+			slog.New(h.log).Warn("interrupted: the cluster ends the commands; interrupt again to leave at once")
+		}
+		defer context.AfterFunc(ctx, say)()
+		return h.runJoined(ctx)
+	}
+	if h.hasty {
+		killed, kill := context.WithCancelCause(context.WithoutCancel(ctx))
+		defer kill(nil)
+		defer context.AfterFunc(ctx, func() { kill(errors.Join(exit.ErrInterrupted, node.ErrKilled)) })()
+		ctx = killed
+	}
+	nodes := 1
+	for _, r := range h.file.Roles {
+		nodes = max(nodes, r.Nodes)
+	}
+	cfg := alone(h.file, h.file.Pipeline.Name)
+	cfg.Secret, cfg.Memory, cfg.Log = newSecret(), max(int64(h.memory)/int64(nodes), memoryLeast), slog.New(h.log)
+	first, err := h.node(cfg, 1)
+	if err != nil {
+		return err
+	}
+	cfg.Pipelines, cfg.Join = nil, []string{first.Addr()}
+	others, end := context.WithCancelCause(context.Background())
+	var g errgroup.Group
+	started := 1
+	err = node.RunToEnd(ctx, first, h.file.Pipeline.Name, endEvery, func(st api.Status) error {
+		h.show(st)
+		for ; pipelineOf(st, h.file.Pipeline.Name).State != "" && started < nodes; started++ { // not before there is a cluster to join
+			cfg.ID = topology.NodeID(fmt.Sprintf("%s-%d", h.file.Pipeline.Name, started+1))
+			n, err := h.node(cfg, started+1)
+			if err != nil {
+				return err
+			}
+			g.Go(func() error { return n.Run(others) }) // ended by end
+		}
+		return nil
+	})
+	end(node.ErrKilled) // nobody is left to whom they could say good-bye
+	return errors.Join(err, g.Wait())
+}
+
+// alone is the config of a node in this process that makes a cluster for the pipeline of a file, and is its only voter.
+func alone(f *spec.File, id string) node.Config {
+	return node.Config{ID: topology.NodeID(id), Pipelines: []topology.Pipeline{f.Pipeline}, Listen: "127.0.0.1:0", Voters: 1}
+}
+
+// memoryLeast is the least memory of a node, in bytes.
+const memoryLeast = 1 << 20
+
+// node makes the node of that number, from 1. It serves the roles that have so many nodes.
+func (h *here) node(cfg node.Config, number int) (*node.Node, error) {
+	opt := node.AssembleOptions{Node: cfg.ID, DataDir: cfg.DataDir, Log: cfg.Log, Stdin: os.Stdin, Stdout: os.Stdout, Together: h.output != nil}
+	opt.Funcs = h.funcs
+	if h.join == "" {
+		opt.Memory = cfg.Memory
+	}
+	for _, name := range h.file.Pipeline.Graph.Roles() {
+		if r := h.file.Roles[name]; r.Nodes < number || h.join != "" && r.Sh != "" || r.Tap != nil && r.Tap.Put {
+			continue
+		}
+		role, err := node.Assemble(h.file, h.file.Pipeline.Name+"/"+name, opt)
+		if err != nil {
+			return nil, err
+		}
+		if name == lettersRole && h.letter != nil {
+			role.Sink = sink.DeadLetters(h.letter)
+		}
+		if r := h.file.Roles[name]; r.Tap != nil && h.input != nil {
+			role.Tap, role.Cut = h.input, nil
+		}
+		if r := h.file.Roles[name]; r.Sink != nil && r.Sink.Stdout && h.output != nil {
+			role.Sink = h.output
+		}
+		cfg.Roles = append(cfg.Roles, role)
+	}
+	return node.New(cfg)
+}

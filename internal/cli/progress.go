@@ -1,0 +1,136 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"weir/internal/terminal"
+	"weir/node/api"
+	"weir/node/spec"
+	"weir/node/tap"
+)
+
+// progress is what a progress line tells.
+type progress struct {
+	api.Pipeline
+	Status    api.Status
+	Nodes     int // started
+	PerSecond float64
+	Took      time.Duration
+	Total     int64 // bytes that the taps have to read; 0 = not known
+}
+
+// line says how far a pipeline is, in at most width characters where that can be: what matters
+// less is left out first.
+func (p progress) line(width int) string {
+	took := fmt.Sprintf("%.0fs", p.Took.Seconds())
+	switch {
+	case p.RecordsIn == 0 && p.State == "running":
+		return fmt.Sprintf("%s  nothing read yet on %s  %s", p.Name, plural(uint64(p.Nodes), "node"), took)
+	case p.RecordsIn == 0: // a role without a node will soon have one
+		return fmt.Sprintf("%s  starting %s  %s", p.Name, plural(uint64(p.Nodes), "node"), took)
+	case p.State == "waiting":
+		return fmt.Sprintf("%s waits: %s", p.Name, p.Reason)
+	}
+	leader := p.Status.Leader
+	if leader == "" {
+		leader = "none"
+	}
+	parts := []string{
+		p.Name, plural(p.LinesIn, "line") + " in", count(p.LinesOut) + " out", took + p.left(),
+		count(uint64(p.PerSecond)) + "/s", "held " + api.Size(heldBytes(p.Status)), "leader " + leader,
+	}
+	line := strings.Join(parts, "  ")
+	for len(parts) > 1 && utf8.RuneCountInString(line) > width {
+		parts = parts[:len(parts)-1]
+		line = strings.Join(parts, "  ")
+	}
+	return line
+}
+
+// left is how much is read, and how long the rest takes at the pace so far; "" where that is not known.
+func (p progress) left() string {
+	if p.Total == 0 || p.BytesIn == 0 {
+		return ""
+	}
+	share := float64(p.BytesIn) / float64(p.Total)
+	if share >= 1 {
+		return "  all read"
+	}
+	return fmt.Sprintf("  %.0f %% read, %.0fs left", 100*share, p.Took.Seconds()*(1-share)/share)
+}
+
+func heldBytes(st api.Status) int64 {
+	var sum int64
+	for _, n := range st.Nodes {
+		sum += n.HeldBytes
+	}
+	return sum
+}
+
+// plural and count write figures as the nodes do.
+var plural, count = api.Plural[uint64], api.Count
+
+// micros writes microseconds in the unit a reader expects.
+func micros(us int64) string {
+	switch d := time.Duration(us) * time.Microsecond; {
+	case us <= 0:
+		return "-"
+	case d < time.Millisecond:
+		return fmt.Sprintf("%d µs", us)
+	case d < time.Second:
+		return fmt.Sprintf("%.1f ms", float64(us)/1e3)
+	default:
+		return fmt.Sprintf("%.2f s", d.Seconds())
+	}
+}
+
+// inputSize is how many bytes all taps have to read; 0 where one does not know.
+func inputSize(f *spec.File) (sum int64) {
+	for _, name := range f.Pipeline.Graph.Roles() {
+		if t := f.Roles[name].Tap; t != nil {
+			size := tap.Size(t)
+			if size == 0 {
+				return 0
+			}
+			sum += size
+		}
+	}
+	return sum
+}
+
+// rateWeight is how much of the shown rate comes from the last poll: about a second's worth.
+const rateWeight = 0.2
+
+// meter follows the statuses of a run, for its progress line and its summary.
+type meter struct {
+	progress
+	bars    bool         // a bar for each role goes below the line
+	recent  []api.Status // those of the last second, the oldest first
+	at      time.Time    // of the last status; zero: there was none
+	began   time.Time
+	heldMax int64 // the most that one node was seen to hold
+}
+
+// add takes in a status that has the pipeline p.
+func (m *meter) add(st api.Status, p api.Pipeline, now time.Time) {
+	if !m.at.IsZero() {
+		m.PerSecond += rateWeight * (float64(p.LinesIn-m.LinesIn)/now.Sub(m.at).Seconds() - m.PerSecond)
+	}
+	m.Status, m.Pipeline, m.at, m.Took = st, p, now, now.Sub(m.began)
+	m.recent = append(m.recent[max(0, len(m.recent)-int(time.Second/pollEvery)):], st)
+	for _, n := range st.Nodes {
+		m.heldMax = max(m.heldMax, n.HeldBytes)
+	}
+}
+
+// draw shows the progress on a console.
+func (m *meter) draw(con *terminal.Console) {
+	text := m.line(con.Columns() - 1)
+	if con.Live && m.bars && m.RecordsIn > 0 {
+		text += roleBars(m.recent[0], m.Status, m.Pipeline)
+	}
+	con.Show(text)
+}

@@ -1,0 +1,47 @@
+package cli
+
+import (
+	"testing"
+	"time"
+
+	"weir/internal/supervisor"
+	"weir/node/api"
+	"weir/node/spec"
+)
+
+// weir up ends only for a refusal of its own nodes, and only if the refusal lasts under a leader.
+func TestRefusal(t *testing.T) {
+	f, err := spec.Parse("t.yaml", []byte("pipeline: p\ngraph: a -> b\nroles: {a: {tap: {stdin: true}}, b: {sink: discard}}\n"), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	by := func(id string, quorum bool) api.Status {
+		return api.Status{Quorum: quorum, Nodes: []api.Node{{ID: id, NotRunning: map[string]string{"p/b": "it needs gpu"}}}}
+	}
+	refuses, runs := by("b-1", true), api.Status{Quorum: true}
+	other := api.Status{Quorum: true, Nodes: []api.Node{{ID: "a-1", NotRunning: map[string]string{"p/a": "it needs lines"}}}}
+	for _, tt := range []struct {
+		name string
+		seen []api.Status // half of refusalWait apart
+		want string
+	}{
+		{"it lasts", []api.Status{refuses, refuses, refuses}, "role b cannot run: it needs gpu"},
+		{"it is young", []api.Status{refuses, refuses}, ""},
+		{"it passes", []api.Status{refuses, runs, refuses}, ""},
+		{"another role", []api.Status{refuses, refuses, other}, ""},
+		{"without a leader", []api.Status{by("b-1", false), by("b-1", false), refuses}, ""},
+		{"a standby", []api.Status{by("spare", true), by("spare", true), by("spare", true)}, ""},
+	} {
+		var r refusal
+		got, now := "", time.Now()
+		for _, st := range tt.seen {
+			if err := r.check(f, supervisor.Plan(f, 1), st, now); err != nil {
+				got = err.Error()
+			}
+			now = now.Add(refusalWait / 2)
+		}
+		if got != tt.want {
+			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
+		}
+	}
+}

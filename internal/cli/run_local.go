@@ -1,0 +1,234 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"weir/internal/exit"
+	"weir/internal/jsonl"
+	"weir/internal/size"
+	"weir/internal/supervisor"
+	"weir/internal/terminal"
+	"weir/internal/wait"
+	"weir/node"
+	"weir/node/api"
+	"weir/node/spec"
+	"weir/topology"
+)
+
+// This file and the other run_*.go have what `run` and `up` share. Both verbs lock the data dir, judge each status, resume after a
+// failure, replay, submit and report in the same way. They differ only in where the nodes run.
+
+const (
+	pollEvery = supervisor.PollEvery
+	// gapWait is how long a finished run waits to learn of the leader after a kill: three times the longest election that we promise.
+	gapWait = 3 * time.Second
+)
+
+// runConfig is what `up` or `run` was asked to do.
+type runConfig struct {
+	File      string
+	Set       map[string]string
+	HTTP      api.TCP       // of the first node
+	DataDir   string        // "": nothing is kept
+	KillAfter time.Duration // 0: nobody is killed
+	Voters    int
+	Memory    size.Bytes // of each node
+	LogLevel  slog.Level
+	JSON      bool
+	Submit    string // the document of the one job to do; "": the run ends with its taps
+
+	ReplayDead bool
+	Funcs      node.Funcs // of run; each node of up has its own
+
+	again bool // DataDir is that of an earlier run
+	files bool // each record is a whole file: there are no lines to count
+	quiet bool // there is a summary only if it tells of dead letters
+}
+
+// addFlags adds the flags that `up` and `run` share.
+func (cfg *runConfig) addFlags(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	cfg.Set = addSet(flags)
+	addHTTP(flags, &cfg.HTTP)
+	flags.StringVar(&cfg.DataDir, "data-dir", "", "keep dead letters, and how far the taps are, in `DIR` (default nothing is kept)")
+	flags.Var(&cfg.Memory, "memory", "the most a node may hold of records")
+	flags.BoolVar(&cfg.JSON, "json", false, "print the figures of the run as one JSON object, the last line of stdout")
+	flags.StringVar(&cfg.Submit, "submit", "", "do the job of the document `JSON`, print its result, and end")
+	flags.BoolVar(&cfg.ReplayDead, "replay-dead", false, "also replay the dead letters that earlier runs have left in --data-dir")
+	addLogLevel(cmd, &cfg.LogLevel)
+}
+
+// check holds the flags against the pipeline, and the data dir against the nodes of the plan. It changes nothing.
+func (cfg *runConfig) check(f *spec.File, plan []supervisor.Node) error {
+	if cfg.Submit != "" {
+		if !slices.ContainsFunc(f.Pipeline.Roles, func(r topology.Role) bool { return r.Jobs != nil }) {
+			return exit.Errorf(exit.Usage, "--submit: pipeline %s takes no jobs: no role of it has tap: jobs", f.Pipeline.Name)
+		}
+		if err := (api.Submit{Doc: jsonl.Trim([]byte(cfg.Submit))}).Check(); err != nil {
+			return err
+		}
+	}
+	return cmp.Or(checkOwner(cfg.DataDir, plan), cfg.checkReplay())
+}
+
+// localRun is one run of a pipeline on this machine. One goroutine calls its methods, except runJob.
+type localRun struct {
+	cfg    runConfig
+	spec   *spec.File
+	plan   []supervisor.Node
+	secret []byte   // of the cluster
+	socket string   // of the first node's API
+	noted  *os.File // see lockDir
+	stdout io.Writer
+	con    *terminal.Console
+
+	meter    meter
+	replay   *replay // nil: there is none
+	refusal  refusal
+	resume   resume
+	finished bool // a status has said so
+	cut      bool // a second Ctrl-C killed the nodes
+}
+
+// withRun locks and prepares the data dir for the nodes of the plan, and calls do. What do leaves unfinished is noted for the next run.
+func withRun(cfg runConfig, f *spec.File, plan []supervisor.Node, stdout, stderr io.Writer, do func(*localRun) error) (err error) {
+	if err := cfg.check(f, plan); err != nil {
+		return err
+	}
+	cfg.files = readsFiles(f)
+	r := &localRun{cfg: cfg, spec: f, plan: plan, stdout: stdout, con: terminal.NewConsole(stderr)}
+	r.socket = filepath.Join(api.Dir(), fmt.Sprintf("%s-%d.sock", f.Pipeline.Name, os.Getpid()))
+	r.meter.Name, r.meter.Nodes, r.meter.bars = f.Pipeline.Name, len(plan), true
+	if r.noted, err = lockDir(cfg.DataDir); err != nil {
+		return err
+	}
+	defer r.noted.Close()
+	if r.replay, err = newReplay(cfg, f.Pipeline.Name, plan); err != nil {
+		return err
+	}
+	if r.secret, err = r.cfg.secret(stderr); err != nil {
+		return err
+	}
+	if r.con.Live && !r.cfg.again {
+		r.meter.Total = inputSize(f)
+	}
+	return r.takeOver(func() error { return do(r) })
+}
+
+// usesStdio reports whether a role writes records to stdout, and whether one reads them from a terminal.
+func (r *localRun) usesStdio() (prints, typed bool) {
+	for _, role := range r.spec.Roles {
+		prints = prints || role.Sink != nil && role.Sink.Stdout
+		typed = typed || role.Tap != nil && role.Tap.Stdin && terminal.Interactive(terminal.OnScreen(os.Stdin))
+	}
+	return prints, typed
+}
+
+// look takes in a status, and reports whether the pipeline has finished. An error ends the run too.
+func (r *localRun) look(s supervisor.Snapshot) (done bool, err error) {
+	p, now := pipelineOf(s.Status, r.spec.Pipeline.Name), time.Now()
+	if p.State == "" {
+		if !r.meter.at.IsZero() {
+			err = fmt.Errorf("pipeline %s was removed", p.Name)
+		}
+		return false, err
+	}
+	r.meter.add(s.Status, p, now)
+	r.meter.draw(r.con)
+	refused := r.refusal.check(r.spec, r.plan, s.Status, now)
+	switch _, known := leaderGap(s.Elections, s.Kill); {
+	case p.State == "failed":
+		return false, r.onFailed(p, s.Quorum)
+	case refused != nil:
+		return false, refused
+	case r.replay.busy(r.socket, s.Quorum && !s.Missing), p.State != "finished":
+	case s.Kill.Node != "" && !known && now.Sub(s.Kill.At) < gapWait:
+	default:
+		done, r.finished = r.finished, true // a sink may have counted before the tap did: look once more
+	}
+	return done, nil
+}
+
+// runJob submits the job of --submit once the cluster has the pipeline, waits for its end, and prints the result.
+func (r *localRun) runJob(ctx context.Context) error {
+	node, cfg := &jobNode{addr: "unix:" + r.socket}, submitConfig{}
+	cfg.Pipeline, cfg.Doc, cfg.ID = r.spec.Pipeline.Name, json.RawMessage(r.cfg.Submit), api.NewJobID()
+	job, err := cfg.submit(ctx, node.persist)
+	for isNotFound(err) && wait.Sleep(ctx, pollEvery) == nil {
+		job, err = cfg.submit(ctx, node.persist)
+	}
+	if err == nil {
+		job, err = node.await(ctx, job)
+	}
+	if err = cmp.Or(err, failureOf(job)); err != nil {
+		return err
+	}
+	r.con.Show("")
+	if job.Partial {
+		r.con.Line("weir: " + partialOf(job))
+	}
+	_, err = fmt.Fprintf(r.stdout, "%s\n", job.Result)
+	return err
+}
+
+func isNotFound(err error) bool {
+	refused, ok := errors.AsType[*api.Error](err)
+	return ok && refused.Status == http.StatusNotFound
+}
+
+// figures returns the figures of a run that has ended.
+func (r *localRun) figures(out supervisor.Outcome) figures {
+	if out.Last != nil {
+		r.meter.Status = *out.Last
+	}
+	figs := figuresOf(r.meter.Status, r.spec.Pipeline.Name, out.Kill)
+	figs.State = "finished"
+	switch {
+	case errors.Is(out.Err, exit.ErrInterrupted):
+		figs.State = "interrupted"
+	case out.Err != nil:
+		figs.State, figs.Reason = "failed", out.Err.Error()
+	}
+	figs.HeldBytesMax = r.meter.heldMax
+	figs.Seconds = out.Ended.Sub(r.meter.began).Round(time.Millisecond).Seconds()
+	figs.Nodes = min(out.Started, len(r.plan))
+	figs.AtLeast = !out.Exact
+	return figs
+}
+
+// conclude tells how a run went whose nodes have all ended, and returns the error of the verb.
+func (r *localRun) conclude(out supervisor.Outcome) error {
+	figs := r.figures(out)
+	r.cut = out.Cut
+	replayErr := r.replay.end(&figs, r.con)
+	switch {
+	case r.cfg.JSON:
+		if err := json.NewEncoder(r.stdout).Encode(figs); err != nil {
+			return fmt.Errorf("write the figures: %w", err)
+		}
+	case r.cfg.Submit != "", out.Err != nil && figs.LinesOut == 0: // the result or the error says it all
+	case r.cfg.quiet && figs.DeadLetters == 0 && figs.Replayed == nil:
+	default:
+		writeSummary(r.con.Out, figs, r.meter.Status, out.Kill, r.cfg)
+		writeResults(r.con.Out, r.spec, r.plan)
+	}
+	warnMissing(r.con.Out, figs.Missing)
+	unread := node.Unreadable(pipelineOf(r.meter.Status, r.spec.Pipeline.Name))
+	if unread != nil && r.cfg.DataDir != "" {
+		unread = fmt.Errorf("%w, and the next run in %s reads what is mended", unread, r.cfg.DataDir)
+	}
+	return cmp.Or(out.Err, replayErr, unread)
+}

@@ -1,0 +1,36 @@
+package terminal
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+)
+
+func TestConsole(t *testing.T) {
+	var b bytes.Buffer
+	c := &Console{Out: &b, Live: true}
+	c.Line("in-1   | hello")
+	c.Show("one")
+	c.Show(strings.Repeat("µ", 200))
+	c.Line("news")
+	c.Show("")
+	x := strings.Repeat("µ", 79)
+	const wipe = "\r\x1b[K"
+	want := "in-1   | hello\n" + "one" + wipe + x + wipe + "news\n" + x + wipe
+	if b.String() != want {
+		t.Errorf("terminal got\n%q\nwant\n%q", b.String(), want)
+	}
+	b.Reset()
+	c.Show("one\ntwo")
+	c.Show("")
+	if want := "one\ntwo" + wipe + "\x1b[A\x1b[K"; b.String() != want {
+		t.Errorf("two lines are shown and wiped by %q, want %q", b.String(), want)
+	}
+	b.Reset()
+	c = NewConsole(&b)
+	c.Show("progress")
+	c.Line("news")
+	if b.String() != "news\n" {
+		t.Errorf("no terminal, got %q", b.String())
+	}
+}
