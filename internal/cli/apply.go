@@ -13,13 +13,13 @@ import (
 func newApply() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "apply FILE",
-		Short: "Make the cluster's pipeline what a file says",
-		Long: `apply makes a pipeline of the cluster, or changes the one of that name while records flow. New edges open
-at once. Edges and roles that the file no longer has end when nothing is in flight there. If somebody else
-changed the pipeline meanwhile, apply does nothing and exits 75.
+		Short: "Create or update a pipeline from a file",
+		Long: `apply creates a pipeline in the cluster, or updates the one with that name while records flow. New edges open at
+once. Removed edges and roles close when they have no records in flight. If someone else changed the pipeline at the
+same time, apply changes nothing and exits 75.
 
-The graph and the settings of the roles, such as output and attempts, go to the cluster. Each node has the
-file for its own programs, taps and sinks. At its end apply lists what nodes lack.`,
+The cluster stores the graph and the settings of the roles, such as output and attempts. Programs, taps and sinks
+come from each node's own copy of the file. Finally, apply lists what the nodes are missing.`,
 		Example: "  weir plan enrich.yaml; weir apply enrich.yaml",
 	}
 	return revising(cmd, func(cmd *cobra.Command, addr string, r api.Revision) (plan api.Plan, err error) {

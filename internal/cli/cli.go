@@ -85,15 +85,14 @@ func newWeir(funcs node.Funcs) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "weir",
 		Short: "Move records through a graph of programs, on this machine or many",
-		Long: `weir moves records through a graph of roles spread over processes or machines,
-without a broker and without a fixed orchestrator. Any Unix filter is a worker.
+		Long: `weir moves records through a graph of roles that run in one process, or on many machines. It needs no broker, and
+the nodes elect their own orchestrator. Any Unix filter can be a role.
 
-Every flag can be set by the environment: --log-level is WEIR_LOG_LEVEL. An empty value, of a flag,
-an argument or a variable, is refused.
+Every flag can also be set in the environment: --log-level is WEIR_LOG_LEVEL. An empty flag, argument or variable is
+an error.
 
-Exit codes: 0 done, 1 failed, 2 usage, 3 plan: something would change, 65 bad data, 69 unreachable,
-74 disk, 75 busy, try again, 77 no token allows it, 78 bad pipeline file or setting,
-130 interrupted, 141 nobody reads stdout.`,
+Exit codes: 0 done, 1 failed, 2 usage, 3 plan found changes, 65 bad data, 69 unreachable, 74 disk error, 75 busy
+(retry later), 77 not allowed by the token, 78 bad pipeline file or setting, 130 interrupted, 141 stdout closed.`,
 		SilenceErrors:     true,
 		SilenceUsage:      true,
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true}, // ours is in the groups
@@ -123,9 +122,9 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 plan: something would change, 65 bad da
 		{"Pipelines:", []*cobra.Command{
 			newLint(), newSchema(), newPlan(), newGraph(), newPause(), newResume(), newRemove(), newPut(), newSubmit(), newJobs(), newDead(),
 		}},
-		{"Looking:", []*cobra.Command{newWhy(), newTop(), newPeek(), newLogs(), newEvents()}},
+		{"Monitoring:", []*cobra.Command{newWhy(), newTop(), newPeek(), newLogs(), newEvents()}},
 		{"Nodes:", []*cobra.Command{newCluster(), newDrain(), newToken()}},
-		{"Besides:", []*cobra.Command{newBench(), newBenchNode(), newCompletion(), newVersion()}},
+		{"Other:", []*cobra.Command{newBench(), newBenchNode(), newCompletion(), newVersion()}},
 	} {
 		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title})
 		for _, v := range g.verbs {
@@ -133,6 +132,6 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 plan: something would change, 65 bad da
 			root.AddCommand(v)
 		}
 	}
-	root.SetHelpCommandGroupID("Besides:")
+	root.SetHelpCommandGroupID("Other:")
 	return root
 }

@@ -11,9 +11,10 @@ import (
 
 func newCluster() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "cluster",
-		Short: "Make a cluster, or bring one back whose voters are gone",
-		Args:  cobra.NoArgs,
+		Use:     "cluster",
+		Short:   "Create a cluster, evict a dead node, or recover from a lost quorum",
+		Example: "  weir cluster secret",
+		Args:    cobra.NoArgs,
 	}
 	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error { return cmd.Help() })
 	cmd.AddCommand(newClusterSecret(), newClusterInit(), newClusterRecover(), newClusterEvict())
@@ -24,9 +25,10 @@ func newClusterSecret() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "secret",
 		Short: "Print a new secret for a cluster",
-		Long: `secret prints a new secret of 64 hex digits. All nodes that have it are one cluster: give it to
-each in the environment as WEIR_SECRET, or in a file with --secret-file.`,
-		Args: cobra.NoArgs,
+		Long: `secret prints a new secret of 64 hex digits. Nodes that share it form a cluster. Pass it to each node in
+WEIR_SECRET, or in a file with --secret-file.`,
+		Example: "  (umask 077; weir cluster secret > weir.secret)",
+		Args:    cobra.NoArgs,
 	}
 	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error {
 		_, err := fmt.Fprintln(cmd.OutOrStdout(), hex.EncodeToString(newSecret()))
@@ -40,11 +42,11 @@ func newClusterInit() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "init",
-		Short: "Make a cluster of nodes that wait for each other",
-		Long: `init makes a cluster of nodes that wait for each other: all were started with --join, and none belongs to a cluster
-yet. Type it once, on any of them. A node that was started without --join has made a cluster already. There, and on
-a node that belongs to a cluster, init is refused.`,
-		Args: cobra.NoArgs,
+		Short: "Create a cluster from nodes that were all started with --join",
+		Long: `If all nodes were started with --join, they wait for each other. Run init once, on any of them, to create the
+cluster. init is refused on a node that already belongs to a cluster, as one started without --join does.`,
+		Example: "  weir cluster init",
+		Args:    cobra.NoArgs,
 	}
 	cmd.Flags().StringVar(&addr, "addr", "", "ask the node at `ADDR`: unix:PATH (default your only node)")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the cluster as JSON")

@@ -13,12 +13,12 @@ func newClusterEvict() *cobra.Command {
 	var addr string
 	cmd := &cobra.Command{
 		Use:   "evict NODE",
-		Short: "Take a dead node out for good",
-		Long: `evict says that a dead node will not come back. The cluster takes its vote at once, other nodes read on what they
-share with it, and status shows it no more. A node that lives is refused: drain it. If the node was only cut
-off, it ends when it reaches the cluster again. Started again, it joins like any other node.
+		Short: "Remove a dead node from the cluster",
+		Long: `evict declares that a dead node will not return. The cluster replaces it as a voter at once, reassigns its shared
+partitions, and removes it from weir status. A live node is refused: use weir drain. A node that was only
+unreachable exits when it reconnects, and can then be started again like a new node.
 
-If the node holds lines of a role with mode: whole, they are lost, and its pipeline fails with that reason.`,
+If the node holds lines of a role with mode: whole, they are lost, and the pipeline fails with that reason.`,
 		Example:           "  weir cluster evict facebook-2",
 		Args:              oneArg("a node"),
 		ValidArgsFunction: completeNames(deadNames),

@@ -19,16 +19,16 @@ func newClusterRecover() *cobra.Command {
 	var addr, id string
 	cmd := &cobra.Command{
 		Use:   "recover",
-		Short: "Begin the log anew when most voters are gone for good",
-		Long: `recover is for a cluster that shows NO QUORUM and whose lost voters will not come back. Records flow on there, but
-nothing can be changed, and no tap can start. Start the lost nodes again if you can: with a majority of the
-voters the cluster goes on by itself, and recover is refused.
+		Short: "Restore a cluster that has lost most of its voters for good",
+		Long: `Use recover when the cluster shows NO QUORUM and the lost voters will not return. Without a quorum records still
+flow, but nothing can be changed and no tap can start. Restart the lost nodes if you can: with a majority of voters
+the cluster continues by itself, and recover is refused.
 
-Type it on a voter that is left, best on one with a data dir, or on any node where no voter is left. It shows
-which nodes answer and how old their state is, and asks for the cluster's id. Then that node begins a new log
-with the newest state. Pipelines, places of taps and dead letters stay as they were. All other nodes follow the
-new log, also those that come back later. What only they knew is lost, such as a pipeline that was applied in the
-last moment.`,
+Run it on a surviving voter, preferably one with a data directory, or on any node if no voter is left. It shows
+which nodes answer and how old their state is, and asks you to confirm with the cluster's id. The node then starts a
+new log from the newest state, which keeps pipelines, read positions and dead letters. All other nodes follow,
+including those that return later. Changes that only the lost nodes knew, such as a pipeline applied at the last
+moment, are lost.`,
 		Example: "  weir cluster recover\n  weir cluster recover --yes 8248fd41c0a80001",
 		Args:    cobra.NoArgs,
 	}

@@ -17,7 +17,7 @@ const completeWait = time.Second
 func newCompletion() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "completion bash|zsh|fish",
-		Short: "Print what makes a shell complete weir's verbs, flags and names",
+		Short: "Print a shell completion script",
 		Long: `completion prints a script for a shell. The shell then completes verbs, flags and files, and the pipelines, roles
 and nodes of the running cluster.`,
 		Example: `  source <(weir completion bash)                               # this shell

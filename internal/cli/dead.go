@@ -36,11 +36,12 @@ const (
 func newDead() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dead",
-		Short: "List, show, replay and drop the records that a role could not handle",
-		Long: `A record becomes a dead letter when its role failed on it three times, or its program exited with 65. A node with a
-data dir keeps the record with the reason, and all others go on. dead shows the letters of the whole cluster, through
-any node.`,
-		Args: cobra.NoArgs,
+		Short: "List, show, replay and drop dead letters",
+		Long: `A record becomes a dead letter when its role has failed on it three times, or its program exits 65. A node with a
+data directory stores the record with the reason, and the pipeline continues. These commands work on the dead
+letters of the whole cluster, through any node.`,
+		Example: "  weir dead list",
+		Args:    cobra.NoArgs,
 	}
 	cmd.AddCommand(newDeadList(), newDeadShow(), newDeadReplay(), newDeadDrop())
 	return cmd
@@ -84,9 +85,9 @@ func newDeadShow() *cobra.Command {
 	var asJSON, body bool
 	cmd := &cobra.Command{
 		Use:   "show ID",
-		Short: "Show one dead letter, or the record that it is",
-		Long: "show prints a dead letter: its reason, the end of stderr, and the record. With --body it prints the record " +
-			"alone, byte\nfor byte. The beginning of an id is enough where no other id begins so.",
+		Short: "Show one dead letter, or only its record",
+		Long: `show prints the reason, the end of stderr, and the record of a dead letter. With --body it prints only the record,
+byte for byte. Any unique prefix of an id will do.`,
 		Example: "  weir dead show 3f2a\n  weir dead show 3f2a --body | ./facebook.sh",
 		Args:    oneArg("the id of a dead letter"),
 	}
@@ -117,12 +118,12 @@ func newDeadReplay() *cobra.Command {
 	var all, asJSON bool
 	cmd := &cobra.Command{
 		Use:   "replay ID... | --all [PIPELINE[/ROLE]]",
-		Short: "Give dead letters to the roles that failed on them once more",
-		Long: `replay gives letters back to the roles that failed on them, and waits until all that comes of them has arrived. Then
-the letters are gone. A record that fails again is a new letter, and replay exits 65.
+		Short: "Retry dead letters at the roles that failed on them",
+		Long: `replay sends dead letters to the roles that failed on them, waits until their output has reached the sinks, and then
+deletes them. A record that fails again becomes a new dead letter, and replay exits 65.
 
-Ctrl-C, or the death of a node, leaves the letters that were in flight. Their records may then arrive twice when you
-replay them again. After weir up has ended, use weir up FILE --data-dir DIR --replay-dead.`,
+After Ctrl-C or the loss of a node, the letters that were in flight are kept, so replaying them again may deliver
+duplicates. If no node is running, add --replay-dead to the weir run or weir up that left them.`,
 		Example:           "  weir dead replay 3f2a 77c0\n  weir dead replay --all enrich/facebook",
 		ValidArgsFunction: completeNames(pausable),
 	}
@@ -188,7 +189,7 @@ func newDeadDrop() *cobra.Command {
 	var all bool
 	cmd := &cobra.Command{
 		Use:               "drop ID... | --all [PIPELINE[/ROLE]]",
-		Short:             "Forget dead letters for good",
+		Short:             "Delete dead letters",
 		Example:           "  weir dead drop 3f2a\n  weir dead drop --all enrich",
 		ValidArgsFunction: completeNames(pausable),
 	}
@@ -219,7 +220,7 @@ func newDeadDrop() *cobra.Command {
 
 // addShelf adds --data-dir to the flags of a verb that can do without a node.
 func addShelf(flags *pflag.FlagSet, dir *string) {
-	flags.StringVar(dir, "data-dir", "", "instead of a node, look at the data dir `DIR`, or those in it, whose nodes do not run")
+	flags.StringVar(dir, "data-dir", "", "read the data directory `DIR` of stopped nodes, instead of asking a node")
 }
 
 // picking is for verbs that take ids, or --all and perhaps a name.

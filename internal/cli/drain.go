@@ -26,17 +26,16 @@ func newDrain() *cobra.Command {
 	var force bool
 	cmd := &cobra.Command{
 		Use:   "drain [NODE]",
-		Short: "Have a node finish what is in flight and leave",
-		Long: `drain does to a node what SIGTERM does: its taps stop, it finishes what is in flight, leaves the cluster and ends.
-Without NODE it drains the node that is asked. Ctrl-C ends the waiting, not the drain. When drain has ended,
-another node may start with the same --data-dir.
+		Short: "Shut a node down gracefully",
+		Long: `drain has the same effect as SIGTERM: the node stops its taps, finishes the records in flight, leaves the cluster
+and exits. Without NODE it drains the node that it asks. Ctrl-C stops the waiting, not the drain. Once drain has
+returned, another node may start with the same --data-dir.
 
-The node gives a role up that finished no record for 30 s, or for the longest deadline in its file. It waits 8 s
-where a role behind has no node. What it gives up is sent or read again. Only records from stdin, http or a
-program cannot be read again: they are given up after 10 minutes, and are lost.
+The node abandons a role that has finished no record for 30 s, or for the longest deadline in its file. If a
+downstream role has no node, it waits 8 s. Abandoned records are redelivered or read again. Records from stdin, http
+or a program cannot be read again: they are abandoned after 10 minutes, and are lost.
 
-Without a quorum drain refuses a node that has a vote, or that is the last one of a role. --force drains it all
-the same.`,
+Without a quorum, drain refuses a voter and the last node of a role, unless you give --force.`,
 		Example:           "  weir drain facebook-2",
 		ValidArgsFunction: completeNames(nodeNames),
 		Args: func(_ *cobra.Command, args []string) error {
@@ -47,7 +46,7 @@ the same.`,
 		},
 	}
 	addAddr(cmd.Flags(), &addr)
-	cmd.Flags().BoolVar(&force, "force", false, "drain the node though data stops, or a vote goes, without a quorum")
+	cmd.Flags().BoolVar(&force, "force", false, "drain without a quorum, even if data stops flowing or a voter is lost")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		node := "" // the one that is asked
 		at, err := addr, error(nil)

@@ -14,16 +14,16 @@ func newEvents() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "events",
 		Short: "Show what has changed in the cluster",
-		Long: `events prints what has changed in the cluster: who joined, left or died, who leads and votes, what became of
-pipelines, and who reads which partition. A node remembers the last 1,024 events that it saw itself. What is
-older has a - instead of a time.`,
+		Long: `events prints changes in the cluster: nodes that joined, left or died, elections and voters, pipeline states, and
+partition assignments. A node remembers the last 1,024 events that it saw itself. Older events have a - instead of a
+time.`,
 		Example: "  weir events --follow",
 		Args:    cobra.NoArgs,
 	}
 	addAddr(cmd.Flags(), &addr)
-	cmd.Flags().BoolVarP(&on, "follow", "f", false, "go on with those that come, until Ctrl-C")
+	cmd.Flags().BoolVarP(&on, "follow", "f", false, "keep printing new ones until Ctrl-C")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print a JSON object for each event")
-	cmd.Flags().BoolVar(&jobs, "jobs", false, "follow, and also tell of each job that is accepted or ends from now on")
+	cmd.Flags().BoolVar(&jobs, "jobs", false, "follow, and also show each job that is accepted or ends")
 	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error {
 		route := fmt.Sprintf("GET /v1/events?follow=%t&jobs=%t", on || jobs, jobs)
 		return look(cmd.Context(), addr, route, func(e api.Event) error {

@@ -116,7 +116,7 @@ func (l logLevel) Set(text string) error {
 
 // addLogLevel adds --log-level to the flags of cmd.
 func addLogLevel(cmd *cobra.Command, level *slog.Level) {
-	cmd.Flags().Var(logLevel{level}, "log-level", "least `LEVEL` of the log on stderr: debug, info, warn or error")
+	cmd.Flags().Var(logLevel{level}, "log-level", "minimum `LEVEL` of the log on stderr: debug, info, warn or error")
 	completeFlag(cmd, "log-level", "debug", "info", "warn", "error")
 }
 

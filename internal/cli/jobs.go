@@ -38,8 +38,8 @@ func newJobsList(name, short string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   name + " [PIPELINE]",
 		Short: short,
-		Long: `jobs lists the jobs that were submitted, the newest first. The cluster keeps all that have not ended, and the last ones that
-have. A job is named by its id, or as PIPELINE/ID.`,
+		Long: `jobs lists submitted jobs, newest first. The cluster keeps all unfinished jobs and the most recent finished ones.
+Name a job by its id, or as PIPELINE/ID.`,
 		Example:           "  weir jobs pages --state failed\n  weir jobs retry h3xv5",
 		Args:              atMostOne,
 		ValidArgsFunction: completeNames(pipelineNames),
@@ -75,11 +75,11 @@ type jobVerb struct {
 }
 
 var jobVerbs = []jobVerb{
-	{"show", "Show whole jobs: document, result, or why there is none", "GET /v1/jobs/%s", nil, jobText},
+	{"show", "Show the document of jobs, and their result or failure", "GET /v1/jobs/%s", nil, jobText},
 	{"wait", "Wait until jobs have ended, and print their results", "GET /v1/jobs/%s", isOpen, nil},
-	{"retry", "Have jobs that have ended done once more, from the start", "POST /v1/jobs/%s/retry", api.Job.Ended,
+	{"retry", "Run ended jobs again from the start", "POST /v1/jobs/%s/retry", api.Job.Ended,
 		func(j api.Job) string { return fmt.Sprintf("%s begins attempt %d", j.ID, j.Attempt) }},
-	{"cancel", "End jobs, and drop what comes of them", "DELETE /v1/jobs/%s", isOpen,
+	{"cancel", "Cancel jobs, and discard their output", "DELETE /v1/jobs/%s", isOpen,
 		func(j api.Job) string { return j.ID + " is cancelled" }},
 }
 

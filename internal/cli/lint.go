@@ -19,9 +19,10 @@ func newLint() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "lint FILE",
-		Short: "Say what is wrong with a pipeline file; exit 78 if it cannot run",
-		Long: `lint says what is wrong with a pipeline file, with a line on stderr for each problem and its place. It runs nothing.
-It exits 0 where there are only warnings.`,
+		Short: "Check a pipeline file; exit 78 if it cannot run",
+		Long: `lint checks a pipeline file without running it, and prints each problem with its position on stderr. It exits 0 if
+there are only warnings.`,
+		Example:           "  weir lint enrich.yaml",
 		Args:              oneFile,
 		ValidArgsFunction: completeFile,
 	}
@@ -47,11 +48,12 @@ func newSchema() *cobra.Command {
 	return &cobra.Command{
 		Use:   "schema",
 		Short: "Print the JSON Schema of pipeline files, for editors",
-		Long: `schema prints the JSON Schema of pipeline files. With it an editor completes keys, explains them and marks wrong ones.
-Save it beside the file, and begin the file with this line:
+		Long: `schema prints the JSON Schema of pipeline files, with which an editor can complete, explain and validate keys. Save
+it next to the pipeline file, and begin that file with this line:
 
   # yaml-language-server: $schema=weir.schema.json`,
-		Args: cobra.NoArgs,
+		Example: "  weir schema > weir.schema.json",
+		Args:    cobra.NoArgs,
 		RunE: verb(func(cmd *cobra.Command, _ []string) error {
 			_, err := cmd.OutOrStdout().Write(spec.Schema())
 			return err

@@ -28,17 +28,17 @@ func newLogs() *cobra.Command {
 	last := 100
 	cmd := &cobra.Command{
 		Use:   "logs [PIPELINE/]ROLE",
-		Short: "Show what the nodes and programs of a role said",
-		Long: `logs prints the last lines that the nodes of a role logged about it, in the order of their time. What the
-role's programs wrote to stderr is among them. A node keeps its last 2,048 lines of all roles until it
-ends, whatever its --log-level.`,
+		Short: "Show the log of a role, including the stderr of its programs",
+		Long: `logs prints the most recent log lines of a role from all its nodes, in time order, including what the role's
+programs wrote to stderr. Each node keeps its last 2,048 lines in memory, for all roles together and regardless of
+--log-level.`,
 		Example:           "  weir logs facebook\n  weir logs enrich/facebook --follow",
 		Args:              oneArg("a role, alone or as PIPELINE/ROLE"),
 		ValidArgsFunction: completeNames(pausable),
 	}
 	addAddr(cmd.Flags(), &addr)
 	cmd.Flags().IntVarP(&last, "last", "n", last, "show the last `NUMBER` lines of each node")
-	cmd.Flags().BoolVarP(&on, "follow", "f", false, "go on with those that come, until Ctrl-C")
+	cmd.Flags().BoolVarP(&on, "follow", "f", false, "keep printing new ones until Ctrl-C")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print a JSON object for each line")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		route := api.Path("GET /v1/logs?role=%s&last=%s&follow=%s", args[0], strconv.Itoa(last), strconv.FormatBool(on))

@@ -72,31 +72,30 @@ func newMapReduce() *cobra.Command {
 	}
 	cmd := &cobra.Command{
 		Use:   "mapreduce --map 'CMD' --reduce 'CMD' [FILE ...]",
-		Short: "Run files through a command in parallel, and all that it prints through another",
-		Long: `mapreduce reads lines from the files, or from stdin, and runs them through each --map command in turn.
-Each of these is run by sh -c for a block of lines, in several processes at once, so it must treat each
-line alone. Then the --reduce command runs once. Its stdin is all that the last map printed, in any order,
-or with --ordered in the order of the input. What it prints goes to stdout, to the byte. Files are read
-in the order in which they are named.
+		Short: "Map lines through commands in parallel, then reduce them with another",
+		Long: `mapreduce reads lines from the files, in the order given, or from stdin, and passes them through each --map command
+in turn. A map command runs under sh -c, in parallel on blocks of lines, so it must treat each line independently.
+The --reduce command then runs once over the output of the last map, which arrives in any order unless you give
+--ordered. Its output goes to stdout unchanged.
 
-With --key there are as many reducers as workers, up to 8, and all lines of a key go to one of them. The key is
-field:2, json:user.id or line. Fields are parted by blanks, or by --sep. What one reducer prints stays together.
+With --key, lines are partitioned by key among as many reducers as workers, up to 8. The key is field:2,
+json:user.id or line. Fields are separated by blanks, or by --sep. The outputs of reducers are not interleaved.
 
-A line that a map fails on three times is left out. The end of stderr lists these lines with the reasons, and
+If a map fails on a line three times, the line is skipped. Skipped lines are listed on stderr with the reason, and
 the exit code is 1.`,
 		Example: `  weir mapreduce --map 'grep -oE "[[:alpha:]]+"' --reduce 'sort | uniq -c' *.txt`,
 	}
 	flags := cmd.Flags()
 	flags.StringArrayVar(&cfg.Maps, "map", nil, "run blocks of lines through `CMD`; may be given several times")
 	flags.StringVar(&cfg.Reduce, "reduce", "", "run `CMD` once over all that the maps print")
-	flags.StringVar(&cfg.Key, "key", "", "share the lines between several reducers by their `KEY`")
+	flags.StringVar(&cfg.Key, "key", "", "partition the lines among several reducers by `KEY`")
 	flags.StringVar(&cfg.Sep, "sep", "", "the separator of fields for --key field:N, a `TEXT` such as , or \\t (default: blanks)")
-	flags.BoolVar(&cfg.Ordered, "ordered", false, "give the reducer what comes of the lines in the order of the input")
+	flags.BoolVar(&cfg.Ordered, "ordered", false, "give the reducer the mapped lines in input order")
 	flags.IntVarP(&cfg.Workers, "workers", "j", cfg.Workers, "run `NUMBER` processes of each map at once, and with --key as many reducers")
-	flags.BoolVar(&cfg.AllowFailures, "allow-failures", false, "exit with 0 though lines have failed")
+	flags.BoolVar(&cfg.AllowFailures, "allow-failures", false, "exit 0 even if lines have failed")
 	cfg.addJoin(flags)
-	flags.Var(&cfg.RecordMax, "record-max", "how long a line may be")
-	flags.Var(&cfg.Memory, "memory", "how much may be in flight")
+	flags.Var(&cfg.RecordMax, "record-max", "the longest line")
+	flags.Var(&cfg.Memory, "memory", "the most memory for records in flight")
 	addLogLevel(cmd, &cfg.LogLevel)
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		cfg.Files = args

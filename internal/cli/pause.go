@@ -13,9 +13,9 @@ func newPause() *cobra.Command {
 	return pausing(&cobra.Command{
 		Use:   "pause PIPELINE[/ROLE]",
 		Short: "Pause a pipeline, or one of its roles",
-		Long: `pause PIPELINE stops the taps; what they read still flows to the sinks. pause PIPELINE/ROLE stops one role: it
-finishes the records that it has and takes no more. The roles before it wait when their windows are full, and
-at last the tap does. The cluster keeps the pause until weir resume, whichever nodes end.`,
+		Long: `pause PIPELINE stops the taps; records that were already read still flow to the sinks. pause PIPELINE/ROLE stops one
+role: it finishes its current records and takes no more, and backpressure then stops the upstream roles and the tap.
+The pause lasts until weir resume, even if nodes restart.`,
 		Example:           "  weir pause enrich\n  weir pause enrich/database",
 		ValidArgsFunction: completeNames(pausable),
 	}, "paused")

@@ -17,10 +17,10 @@ func newPeek() *cobra.Command {
 	var limit int
 	cmd := &cobra.Command{
 		Use:   "peek FROM TO",
-		Short: "Show records as they go from one role to another",
-		Long: `peek prints the records that go from the role FROM to the role TO, until Ctrl-C or --limit. It never
-holds up a record: each node shows 1,280 records a second at most, and 4 KiB of each. At its end peek says
-how many it did not show. It shows a record once, also if that is sent again.`,
+		Short: "Sample the records on an edge",
+		Long: `peek prints the records that flow from role FROM to role TO, until Ctrl-C or --limit. It never holds up a record:
+each node samples at most 1,280 records a second, and 4 KiB of each. At the end peek reports how many it skipped. A
+redelivered record is shown only once.`,
 		Example: "  weir peek parser facebook\n  weir peek enrich/parser facebook --limit 10 --json\n  weir peek classify.big gpu",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 2 {

@@ -53,15 +53,14 @@ func newPipe() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pipe 'CMD' ['CMD' ...]",
 		Short: "Run stdin through commands to stdout as a shell does, but in parallel",
-		Long: `pipe prints what the shell prints for CMD | CMD | ..., and each CMD may be a pipeline itself.
+		Long: `pipe prints what the shell would print for CMD | CMD | ... Each CMD may itself be a shell pipeline.
 
-A command that treats each line alone, as grep, cut and most uses of sed, awk and jq do, runs on blocks
-of lines in several processes at once. One that needs the whole stream, as sort, uniq, head and wc do,
-runs once. A program that weir does not know runs in parallel: give --whole if it must see all lines.
---explain shows which is which, and numbers the commands for --whole and --each.
+A command that treats each line independently, such as grep, cut and most uses of sed, awk and jq, runs in parallel
+on blocks of lines. A command that needs the whole stream, such as sort, uniq, head or wc, runs once. A program that
+weir does not know runs in parallel, so use --whole if it must see all lines. --explain shows how each command will
+run, and numbers the commands for --whole and --each.
 
-If a command fails, pipe names its exit code and exits with 1.
-A grep that finds nothing is no failure, except with -q.`,
+If a command fails, pipe reports its exit code and exits 1. A grep without a match is not a failure, except with -q.`,
 		Example: `  weir pipe 'grep -v ^#' 'tr a-z A-Z' <hosts
   weir pipe 'jq -r .user | sort | uniq -c' <events.jsonl`,
 		Args: func(_ *cobra.Command, args []string) error {
@@ -77,12 +76,12 @@ A grep that finds nothing is no failure, except with -q.`,
 	flags := cmd.Flags()
 	flags.IntVarP(&cfg.Procs, "procs", "j", cfg.Procs, "run `NUMBER` processes of each command at once")
 	ordered := flags.Bool("ordered", false, "keep the order of stdin, which is the default")
-	flags.BoolVar(&cfg.Unordered, "unordered", false, "let blocks of lines change places, except upstream of a command that runs once")
+	flags.BoolVar(&cfg.Unordered, "unordered", false, "allow blocks of lines to be reordered, except upstream of a command that runs once")
 	flags.IntSliceVar(&cfg.Whole, "whole", nil, "run command `N` once, over the whole stream; may be given several times")
 	flags.IntSliceVar(&cfg.Each, "each", nil, "run command `N` in parallel, on blocks of lines; may be given several times")
 	flags.BoolVar(&cfg.Explain, "explain", false, "show how each command would run, and run nothing")
-	flags.Var(&cfg.RecordMax, "record-max", "how long a line may be; from a longer one on, a command runs once")
-	flags.Var(&cfg.Memory, "memory", "how much may be in flight")
+	flags.Var(&cfg.RecordMax, "record-max", "the longest line; after a longer one, a command runs as a single process")
+	flags.Var(&cfg.Memory, "memory", "the most memory for records in flight")
 	addLogLevel(cmd, &cfg.LogLevel)
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		cfg.Commands = args

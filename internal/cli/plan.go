@@ -14,10 +14,10 @@ import (
 func newPlan() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "plan FILE",
-		Short: "Say what apply would change and what nodes lack; exit 3 if anything",
-		Long: `plan says what apply would change. It also says what nodes lack that the file needs: roles that no node
-serves, and programs that differ from those of the file. It changes nothing. It exits 3 if it reports any
-such difference, 0 if the cluster runs what the file says, and 1 if apply would refuse.`,
+		Short: "Show what apply would change; exit 3 if there is a difference",
+		Long: `plan shows what apply would change, and changes nothing. It also lists roles that no node serves, and programs that
+differ from those in the file. It exits 0 if the cluster matches the file, 3 if it differs, and 1 if apply would
+refuse the file.`,
 		Example: "  weir plan enrich.yaml",
 	}
 	return revising(cmd, func(cmd *cobra.Command, addr string, r api.Revision) (plan api.Plan, err error) {

@@ -28,16 +28,16 @@ func newPut() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "put PIPELINE[/ROLE] [FILE...]",
-		Short: "Bring lines into a pipeline, and wait until all have arrived",
-		Long: `put reads files, or stdin (also called -), and brings their lines into a pipeline that has a role with
-tap: put. It unpacks files named .gz and .zst. It reads as fast as the pipeline takes records, and waits
-while the pipeline is paused or a role has no node.
+		Short: "Send lines to a pipeline and wait until they are processed",
+		Long: `put sends the lines of files, or of stdin (also named -), to a pipeline that has a role with tap: put. It
+decompresses .gz and .zst files. It reads only as fast as the pipeline accepts records, and waits while the pipeline
+is paused or a role has no node.
 
-put exits 0 when all that came of every line has arrived. It exits 65 where some became dead letters, or
-a line is longer than record-max. Where it ends early, it says how many lines have arrived; others that
-were in flight may have arrived too.
+put exits 0 when the output of every line has reached the sinks. It exits 65 if some lines became dead letters, or a
+line is longer than record-max. If it ends early, it reports how many lines were acknowledged; lines in flight may
+have been delivered too.
 
-The first Ctrl-C ends the input and waits for what is in flight. The second one ends the waiting.`,
+The first Ctrl-C ends the input and waits for the records in flight. A second one stops the waiting.`,
 		Example:           "  tail -n 100 orders.jsonl | weir put enrich\n  weir put enrich/orders orders-*.jsonl",
 		ValidArgsFunction: completePut,
 		Args: func(_ *cobra.Command, args []string) error {

@@ -15,13 +15,13 @@ func newRemove() *cobra.Command {
 	var addr string
 	cmd := &cobra.Command{
 		Use:   "remove PIPELINE",
-		Short: "End a pipeline: finish what is in flight, then forget it",
-		Long: `remove stops the taps of a pipeline, waits until all that was read has arrived, and has the cluster forget the
-pipeline. Ctrl-C ends the waiting, not the removal. What the sinks wrote and the dead letters stay.
-A role of mode: whole whose input has not ended loses the lines over which its program has yet to run.
+		Short: "Drain a pipeline and remove it from the cluster",
+		Long: `remove stops the taps of a pipeline, waits for the records in flight, and deletes the pipeline from the cluster.
+Ctrl-C stops the waiting, not the removal. Output and dead letters are kept. A role with mode: whole whose input has
+not ended loses the lines that its program has not yet processed.
 
-The cluster also forgets how far the taps were: if you apply the pipeline again, it reads its input from the
-start. A node that is started with the pipeline's file makes the pipeline again.`,
+The read positions of the taps are deleted too, so the pipeline starts from the beginning if you apply it again.
+Starting a node with the pipeline's file creates the pipeline again.`,
 		Example:           "  weir remove enrich",
 		Args:              oneArg("a pipeline"),
 		ValidArgsFunction: completeNames(pipelineNames),

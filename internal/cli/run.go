@@ -28,17 +28,17 @@ func newRun(funcs node.Funcs) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run FILE",
 		Short: "Run a whole pipeline in this process",
-		Long: `run runs all roles of a pipeline in one process, on all cores, until all that its taps read is acked.
-The first Ctrl-C stops the taps and finishes what is in flight. The second one stops at once.
+		Long: `run runs all roles of a pipeline in one process, on all cores, until the input has ended and every record is
+acknowledged. The first Ctrl-C stops the taps and finishes the records in flight. A second one stops at once.
 
-A record that a role cannot handle stops the run. With --data-dir the record becomes a dead letter in
-that directory, and the run goes on. The next run in the same directory reads on where this one ended,
-also after a failure or kill -9. It reads new and replaced files and appended lines, and nothing else.
+A record that a role cannot process stops the run. With --data-dir the record becomes a dead letter instead, and the
+run continues. The next run with that directory resumes where this one ended, even after a failure or kill -9: it
+reads only new files, replaced files and appended lines.
 
-A summary goes to stderr, but not from a pipeline with sink: stdout, unless there are dead letters.
-FILE may be a pipe. Then its paths are relative to the current directory.
+A summary goes to stderr. A pipeline with sink: stdout prints one only if there are dead letters. FILE may be a
+pipe; its paths are then relative to the current directory.
 
-A pipeline with tap: jobs runs until Ctrl-C. With --submit it does one job, prints the result, and ends.`,
+A pipeline with tap: jobs runs until Ctrl-C. With --submit it runs one job, prints the result and exits.`,
 		Example:           "  weir run examples/gosrc/weir.yaml --set src=$(go env GOROOT)/src",
 		Args:              oneFile,
 		ValidArgsFunction: completeFile,

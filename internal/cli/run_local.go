@@ -63,10 +63,10 @@ func (cfg *runConfig) addFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	cfg.Set = addSet(flags)
 	addHTTP(flags, &cfg.HTTP)
-	flags.StringVar(&cfg.DataDir, "data-dir", "", "keep dead letters, and how far the taps are, in `DIR` (default nothing is kept)")
-	flags.Var(&cfg.Memory, "memory", "the most a node may hold of records")
+	flags.StringVar(&cfg.DataDir, "data-dir", "", "keep dead letters and read positions in `DIR` (default nothing is kept)")
+	flags.Var(&cfg.Memory, "memory", "the most memory that a node uses for records")
 	flags.BoolVar(&cfg.JSON, "json", false, "print the figures of the run as one JSON object, the last line of stdout")
-	flags.StringVar(&cfg.Submit, "submit", "", "do the job of the document `JSON`, print its result, and end")
+	flags.StringVar(&cfg.Submit, "submit", "", "run one job with the document `JSON`, print its result, and exit")
 	flags.BoolVar(&cfg.ReplayDead, "replay-dead", false, "also replay the dead letters that earlier runs have left in --data-dir")
 	addLogLevel(cmd, &cfg.LogLevel)
 }

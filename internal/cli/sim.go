@@ -54,28 +54,28 @@ func newSim() *cobra.Command {
 	var list bool
 	cmd := &cobra.Command{
 		Use:   "sim [FILE]",
-		Short: "Break a cluster on a simulated network, see whether the promises hold",
-		Long: `sim runs many real nodes in one process, on a simulated network and in virtual time. It breaks them, and then
-checks that no record was lost and that the other promises held. It exits 1 if a promise was broken.
+		Short: "Inject faults into a simulated cluster and check the guarantees",
+		Long: `sim runs real nodes in one process, on a simulated network and in virtual time. It injects faults, then checks that
+no record was lost and that the other guarantees held. It exits 1 if one was violated.
 
-With a pipeline FILE it runs that graph, with made-up work in place of its programs. A seed fixes the load, the
-faults and the fate of each packet, but not Go's scheduler. So a seed that fails is run again, and reported as
-"fails k of K". A scenario has a step a line, such as "at 20s kill leader for 5s": see --print.`,
+With FILE it runs that pipeline's graph, with synthetic work in place of the programs. The seed determines the load,
+the faults and the fate of each packet, but not Go's scheduler, so a failing seed is run again and reported as
+"fails k of K". A scenario has one step per line, such as "at 20s kill leader for 5s"; --print shows it.`,
 		Example: "  weir sim\n  weir sim --list\n  weir sim examples/gosrc/weir.yaml --chaos medium --seeds 1..20",
 		Args:    cobra.MaximumNArgs(1),
 
 		ValidArgsFunction: completeFile,
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&cfg.Scenario, "scenario", "", "what happens: a `NAME` of --list or a file (default "+sim.DefaultScenario+")")
-	flags.StringVar(&cfg.Chaos, "chaos", "", "draw what happens from the seed; `LEVEL` is low, medium or high")
-	flags.Uint64Var(&seed, "seed", 1, "the `NUMBER` that all draws follow from")
+	flags.StringVar(&cfg.Scenario, "scenario", "", "the faults to inject: a `NAME` from --list, or a file (default "+sim.DefaultScenario+")")
+	flags.StringVar(&cfg.Chaos, "chaos", "", "generate random faults from the seed; `LEVEL` is low, medium or high")
+	flags.Uint64Var(&seed, "seed", 1, "the `NUMBER` that seeds all random choices")
 	flags.Var(&cfg.Seeds, "seeds", "run all seeds of the range `A..B`")
 	flags.IntVar(&cfg.Nodes, "nodes", 0, "`NUMBER` of nodes (default the scenario's)")
-	flags.BoolVar(&list, "list", false, "list the scenarios that there are, and the faults that there are not yet")
+	flags.BoolVar(&list, "list", false, "list the scenarios, and the faults that are not supported")
 	flags.BoolVar(&cfg.Print, "print", false, "print the scenario's text and do not run it")
 	flags.BoolVar(&cfg.Check, "check", false, "run it twice and say where the runs first differ")
-	flags.BoolVar(&cfg.Realtime, "realtime", false, "do without virtual time")
+	flags.BoolVar(&cfg.Realtime, "realtime", false, "run in real time")
 	flags.BoolVar(&cfg.JSON, "json", false, "print the figures as one JSON object, the last line of stdout")
 	addLogLevel(cmd, &cfg.LogLevel)
 	completeFlag(cmd, "scenario", scenarioNames()...)

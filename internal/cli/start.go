@@ -70,18 +70,17 @@ func newStart(funcs node.Funcs) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "start [--role ROLE]... [--file FILE] [--join HOST:PORT]... [-- PROGRAM ARG...]",
 		Short: "Run one node of a cluster of machines",
-		Long: `start runs one node until it is told to stop. All nodes that have one secret are a cluster. --role says
-what the node does. --file says what a role is, or its program follows --. A node without a role may
-still elect the orchestrator.
+		Long: `start runs one node until it is stopped. Nodes that share a secret form a cluster. --role names the roles that the
+node serves; they are defined by --file, or by the program after --. A node without a role can still vote.
 
-A role behaves as the cluster's pipeline says: mode, output, attempts, rate and the like come from there.
-A node whose file has another mode, output, under or ok does not run the role, and weir status says so.
+Settings such as mode, output, attempts and rate come from the cluster's pipeline. If the node's file has a
+different mode, output, under or ok, the node does not run that role, and weir status reports it.
 
-Without --join the node makes a cluster of one. If it has no secret either, it makes one and prints the
-line to type elsewhere. With --join it waits until one of those nodes belongs to a cluster, and says what
-it waits for. The secret comes from the environment, as WEIR_SECRET, or from --secret-file.
+Without --join the node creates a new cluster. If it has no secret either, it generates one and prints the command
+for adding nodes. With --join it waits until one of the given nodes belongs to a cluster. The secret comes from
+WEIR_SECRET or --secret-file.
 
-At SIGTERM or Ctrl-C the node finishes what is in flight and leaves. At the second one it stops at once.`,
+On SIGTERM or Ctrl-C the node finishes the records in flight and leaves. A second signal stops it at once.`,
 		Example: `  weir start --role numbers --role out --file sums.yaml
   WEIR_SECRET=... weir start --join 10.0.0.1:7411 --role double -- awk '{ print 2 * $1 }'
   WEIR_SECRET=... weir start --join 10.0.0.1:7411`,
@@ -111,7 +110,7 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 	cfg.Set = addSet(flags)
 	flags.StringVar(&cfg.ID, "id", "", "`NAME` of the node (default that of the data dir, else made from the first role)")
 	flags.StringVar(&cfg.DataDir, "data-dir", "", "keep the node's name, key, log and dead letters in `DIR`, so that it is the "+
-		"same node when it starts again (default nothing is kept)")
+		"same node after a restart (default nothing is kept)")
 	flags.BoolVar(&cfg.Letters, "dead-letters", true, "")
 	_ = flags.MarkHidden("dead-letters") // up's own; it fails only for a flag that is not there
 	flags.StringVar(&cfg.File, "file", "", "pipeline `FILE` that says what the roles are; the cluster gets this pipeline if it "+
@@ -131,7 +130,7 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 	flags.StringVar(&cfg.Socket, "socket", "", "serve the API on the Unix socket `PATH` (default named after the node, where "+
 		"weir status looks)")
 	flags.StringVar(&cfg.SecretFile, "secret-file", "", "read the cluster's secret from `FILE`")
-	flags.Var(&cfg.Memory, "memory", "how much the node holds of records at most")
+	flags.Var(&cfg.Memory, "memory", "the most memory that the node uses for records")
 	flags.IntVar(&cfg.Voters, "voters", votersDefault, "`NUMBER` of nodes that elect the orchestrator, 1 to 5")
 	flags.IntVar(&cfg.HelloFD, "hello-fd", 0, "write address or error as one JSON line to this descriptor")
 	_ = flags.MarkHidden("hello-fd") // fails only for a flag that is not there

@@ -23,16 +23,16 @@ const statusHelp = `
   LINES, RECORDS IN   what the taps read since their nodes started; a record is a line or a block of lines
   LINES, RECORDS OUT  what the sinks wrote since their nodes started
   DUPLICATES          records that a sink got a second time, after a fault, and dropped
-  PARTITION, READ BY  a part of a tap's input whose place the cluster keeps, and the node that reads it
-  READ, ACKED         records of the partition since the nodes started: read, and done with end to end
+  PARTITION, READ BY  a part of a tap's input whose read position the cluster stores, and the node that reads it
+  READ, ACKED         records of the partition since the nodes started: read, and acknowledged end to end
   LINKS               pairs of nodes that the edge connects
   RECORDS             records handed to the edge
-  REDELIVERED         how many of these records were sent once more, to another node
+  REDELIVERED         how many of these records were sent again, to another node
   IN FLIGHT           records that were sent and are not acked yet
-  CREDIT              records that were sent and no handler took yet, of what the receivers allow
-  P99                 the time from sending a record to the end of its work there; 1 % take longer
+  CREDIT              records that wait at the receivers, and how many these allow (backpressure)
+  P99                 the time from sending a record until it is processed, at the 99th percentile
   STATE               alive, draining, suspect (does not answer), dead, left
-  VOTE                leads: the orchestrator; votes: elects it; lost: started again without its vote; -: neither
+  VOTE                leads: the orchestrator; votes: elects it; lost: restarted without its vote; -: neither
   HELD, OF            bytes of records that the node keeps until they are acked, and the most that it may keep
   RSS                 the memory of the node's process, without its programs`
 
@@ -48,10 +48,9 @@ func newStatus() *cobra.Command {
 	var cfg statusConfig
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show what a running cluster does",
-		Long: `status asks a node of this machine, by its Unix socket, what the whole cluster does.
-From elsewhere, --addr names the --http address of a node.
-` + statusHelp,
+		Short: "Show the pipelines, edges and nodes of a running cluster",
+		Long: `status shows the whole cluster. It asks a local node through its Unix socket. From another machine, give the --http
+address of a node as --addr.` + "\n" + statusHelp,
 		Example: "  weir status --watch\n  weir status nodes\n  weir status --json | jq .pipelines",
 		Args:    cobra.NoArgs,
 	}
@@ -63,10 +62,11 @@ From elsewhere, --addr names the --http address of a node.
 func newStatusNodes() *cobra.Command {
 	cfg := statusConfig{Nodes: true}
 	cmd := &cobra.Command{
-		Use:   "nodes",
-		Short: "Show only the nodes",
-		Long:  "nodes shows the last table of status.",
-		Args:  cobra.NoArgs,
+		Use:     "nodes",
+		Short:   "Show only the nodes",
+		Long:    `nodes shows only the table of nodes of weir status.`,
+		Example: "  weir status nodes --watch",
+		Args:    cobra.NoArgs,
 	}
 	cfg.addTo(cmd)
 	return cmd

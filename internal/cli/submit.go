@@ -42,13 +42,13 @@ func newSubmit() *cobra.Command {
 	var cfg submitConfig
 	cmd := &cobra.Command{
 		Use:   "submit PIPELINE JSON | submit PIPELINE -f FILE",
-		Short: "Have a pipeline work on a document, and get the result",
-		Long: `submit gives a JSON document to a pipeline with tap: jobs. The cluster then has the document as a job, and works on it whichever
-nodes die. submit prints the id of the job. With --wait it prints the result: one as it is, several as an array, none as null.
-It exits 1 where the job failed, and 75 where the pipeline has no room for the job.
+		Short: "Submit a JSON document as a job",
+		Long: `submit sends a JSON document to a pipeline with tap: jobs, and prints the id of the job. The cluster stores the job,
+so it survives the loss of nodes. With --wait, submit prints the result instead: a single value as it is, several as
+an array, none as null. It exits 1 if the job failed, and 75 if the pipeline is full.
 
-With -f each line of a file is a job. submit waits while the pipeline has no room, and prints ids or results in the order of
-the lines.`,
+With -f each line of the file is a job. submit then waits while the pipeline is full, and prints the ids or results
+in input order.`,
 		Example: `  weir submit pages '{"url": "https://example.org"}' --wait` + "\n" +
 			"  weir submit pages -f urls.jsonl --wait >results.jsonl",
 		ValidArgsFunction: completeNames(pipelineNames),
@@ -57,10 +57,10 @@ the lines.`,
 	addAddr(flags, &cfg.addr)
 	flags.BoolVar(&cfg.wait, "wait", false, "wait until the job has ended, and print its result")
 	flags.StringVarP(&cfg.file, "file", "f", "", "submit each line of `FILE`; - is stdin")
-	flags.StringVar(&cfg.ID, "id", "", "call the job `NAME`; what is submitted twice with one name is one job")
+	flags.StringVar(&cfg.ID, "id", "", "use `NAME` as the id of the job; submitting the same id twice creates one job")
 	flags.DurationVar(&cfg.Timeout, "timeout", 0, "end the job after this `TIME` (default that of the pipeline)")
-	flags.StringVar(&cfg.Callback, "callback", "", "have the job posted to this `URL` when it has ended")
-	flags.BoolVar(&cfg.AllowPartial, "allow-partial", false, "let merges go on without a branch that failed, and take what is left")
+	flags.StringVar(&cfg.Callback, "callback", "", "post the job to this `URL` when it has ended")
+	flags.BoolVar(&cfg.AllowPartial, "allow-partial", false, "let merges continue without a failed branch, for a partial result")
 	flags.BoolVar(&cfg.asJSON, "json", false, "print each job as a line of JSON, not its id or result")
 	cmd.Args = func(_ *cobra.Command, args []string) error {
 		switch {

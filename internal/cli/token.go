@@ -17,12 +17,13 @@ import (
 func newToken() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "token",
-		Short: "Create, list and revoke the tokens that open --http",
-		Long: `Everybody who reaches the --http address of a node sees names and figures there. All else needs a token, which every
-node of the cluster knows. A program sends it as "Authorization: Bearer TOKEN". weir itself takes it from WEIR_TOKEN.
-The Unix socket of a node needs no token.`,
-		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		Short: "Create, list and revoke tokens for the HTTP API",
+		Long: `Anyone who can reach the --http address of a node can see names and figures. Everything else needs a token, which is
+valid on every node of the cluster. Send it as "Authorization: Bearer TOKEN"; the weir command reads it from
+WEIR_TOKEN. The Unix socket of a node needs no token.`,
+		Example: "  weir token create dashboard --can read",
+		Args:    cobra.NoArgs,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(newTokenCreate(), newTokenList(), newTokenRevoke())
 	return cmd
@@ -116,7 +117,7 @@ func newTokenRevoke() *cobra.Command {
 	var addr string
 	cmd := &cobra.Command{
 		Use:               "revoke NAME",
-		Short:             "End a token, and the requests that use it",
+		Short:             "Revoke a token, and end the requests that use it",
 		Example:           "  weir token revoke shop",
 		Args:              oneArg("the name of a token"),
 		ValidArgsFunction: cobra.NoFileCompletions,

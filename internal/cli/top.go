@@ -25,13 +25,13 @@ func newTop() *cobra.Command {
 	var once, asJSON bool
 	cmd := &cobra.Command{
 		Use:   "top [PIPELINE]",
-		Short: "Show roles, edges and nodes live, with what limits at the top",
-		Long: `top shows each second what weir why says, and the figures behind it. q or Ctrl-C ends it.
+		Short: "Show the load of roles, edges and nodes, live",
+		Long: `top shows the output of weir why and the underlying figures, updated every second. Press q or Ctrl-C to quit.
 
-  BUSY     █  the share of their time that the handlers of a role work
-  BLOCKED  ▒  the share that they wait for the roles after them
-  IDLE     ·  the share that they have nothing to do
-  CPU         what a node and its programs use; 100 % is one core
+  BUSY     █  the share of time that a role spends working
+  BLOCKED  ▒  the share that it waits for downstream roles (backpressure)
+  IDLE     ·  the share that it waits for input
+  CPU         the usage of a node and its programs; 100 % is one core
 
 weir status --help explains the other columns.`,
 		Example:           "  weir top\n  weir top enrich --once --json | jq '.roles[0]'",

@@ -24,15 +24,12 @@ func newUp() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "up FILE",
 		Short: "Run a whole pipeline on this machine, one process per node",
-		Long: `up runs every node of a pipeline as a process of its own on this machine, until all that its taps
-read is acked. The first Ctrl-C stops the taps and finishes what is in flight. The second one stops
-at once.
+		Long: `up is like run, but starts each node of the pipeline as a separate process on this machine. Use it to see how a
+cluster behaves, for example when a node is killed. The first Ctrl-C stops the taps and finishes the records in
+flight. A second one stops at once.
 
-A record that a role cannot handle stops the run. With --data-dir the record becomes a dead letter in
-that directory, and the run goes on. The next run in the same directory reads on where this one ended,
-also after a failure. It reads new and replaced files and appended lines, and passes over all else.
-
-A pipeline with tap: jobs runs until Ctrl-C. With --submit it does one job, prints the result, and ends.`,
+Dead letters, resuming with --data-dir, and jobs work as in weir run. FILE cannot be a pipe, because every node
+reads it.`,
 		Example:           "  weir up examples/gosrc/weir.yaml --set src=$(go env GOROOT)/src",
 		Args:              oneFile,
 		ValidArgsFunction: completeFile,

@@ -16,9 +16,9 @@ func newWhy() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "why [PIPELINE]",
-		Short: "Say what limits a pipeline, and what to do about it",
-		Long: `why has all nodes watch themselves for half a second. Then it names the role or edge that sets the pace of each
-pipeline, the reason, and what helps. Where a pipeline keeps up with its input, it says so. weir top shows all figures.`,
+		Short: "Find the bottleneck of a pipeline, and suggest a remedy",
+		Long: `why samples all nodes for half a second. For each pipeline it names the role or edge that limits throughput, the
+cause, and a remedy, or says that the pipeline keeps up with its input. weir top shows the underlying figures.`,
 		Example:           "  weir why enrich\n  weir why --json | jq -r '.limits[].cause'",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: completeNames(pipelineNames),
