@@ -63,8 +63,8 @@ func (c Config) validate() error {
 	return api.TCP{Addr: c.HTTP}.Check()
 }
 
-// Figures are what `bench --json` prints: medians of the rounds.
-type Figures struct {
+// benchFigures are what `bench --json` prints: medians of the rounds.
+type benchFigures struct {
 	Hops               int     `json:"hops"`
 	Size               int     `json:"size"`
 	Seconds            float64 `json:"seconds"` // that records went, in all rounds
@@ -84,9 +84,9 @@ type rounds struct {
 }
 
 // figures are the medians.
-func (r rounds) figures(cfg Config) Figures {
+func (r rounds) figures(cfg Config) benchFigures {
 	rate := median(r.records)
-	return Figures{
+	return benchFigures{
 		Hops: cfg.Hops, Size: int(cfg.Size), Seconds: rounded(r.seconds, 1000),
 		RecordsPerSecond: rounded(rate, 1), BytesPerSecond: rounded(rate*float64(cfg.Size), 1),
 		CPUMicros:          rounded(median(r.cpu), 1000),
@@ -102,8 +102,8 @@ func median(xs []float64) float64 {
 // rounded is x as a multiple of 1/parts.
 func rounded(x, parts float64) float64 { return math.Round(x*parts) / parts }
 
-// Write prints the figures for a program or for people.
-func (f Figures) Write(w io.Writer, asJSON bool) error {
+// write prints the figures for a program or for people.
+func (f benchFigures) write(w io.Writer, asJSON bool) error {
 	if asJSON {
 		return json.NewEncoder(w).Encode(f)
 	}

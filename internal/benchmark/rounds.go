@@ -25,8 +25,17 @@ type process struct {
 	out   *json.Decoder
 }
 
-// Run measures, with a cluster of that secret. Call it on the main thread: the processes die with the thread that starts them.
-func Run(cfg Config, secret []byte, stderr io.Writer) (f Figures, err error) {
+// Run measures with a cluster of that secret, and prints the figures. Call it on the main thread: the processes die with the thread
+// that starts them.
+func Run(cfg Config, secret []byte, stdout, stderr io.Writer) error {
+	f, err := measure(cfg, secret, stderr)
+	if err != nil {
+		return err
+	}
+	return f.write(stdout, cfg.JSON)
+}
+
+func measure(cfg Config, secret []byte, stderr io.Writer) (f benchFigures, err error) {
 	if err := cfg.validate(); err != nil {
 		return f, err
 	}

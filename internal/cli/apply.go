@@ -35,27 +35,24 @@ come from each node's own copy of the file. Finally, apply lists what the nodes 
 
 // revising completes apply and plan: ask sends the file, and the command prints the plan that comes back.
 func revising(cmd *cobra.Command, ask func(*cobra.Command, string, api.Revision) (api.Plan, error)) *cobra.Command {
-	var addr string
-	var asJSON bool
 	cmd.Args, cmd.ValidArgsFunction = oneFile, completeFile
-	addAddr(cmd.Flags(), &addr)
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print the changes as JSON")
+	client := newClient(cmd, "print the changes as JSON")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		f, err := loadDraft(args[0], cmd.ErrOrStderr())
 		if err != nil {
 			return err
 		}
-		plan, asked := ask(cmd, addr, revision(f))
+		plan, asked := ask(cmd, client.addr, revision(f))
 		if asked != nil && strings.Contains(asked.Error(), "settings: unexpected property") { // the node runs a release that stores none
 			for i := range f.Pipeline.Roles {
 				f.Pipeline.Roles[i].Settings = nil
 			}
-			plan, asked = ask(cmd, addr, revision(f))
+			plan, asked = ask(cmd, client.addr, revision(f))
 		}
 		if plan.Pipeline == "" {
 			return asked
 		}
-		if asJSON {
+		if client.json {
 			err = writeJSON(cmd.OutOrStdout(), plan, true)
 		} else {
 			err = writePlan(cmd.OutOrStdout(), plan)

@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/url"
 	"path/filepath"
 	"strings"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"weir/internal/exit"
@@ -96,4 +98,31 @@ func query(params map[string]string) string {
 		}
 	}
 	return "?" + q.Encode()
+}
+
+// client is the flags of a verb that asks a node.
+type client struct {
+	cmd  *cobra.Command
+	addr string
+	json bool
+}
+
+// newClient adds --addr to a verb, and --json if that has a help text.
+func newClient(cmd *cobra.Command, jsonHelp string) *client {
+	c := &client{cmd: cmd}
+	addAddr(cmd.Flags(), &c.addr)
+	if jsonHelp != "" {
+		cmd.Flags().BoolVar(&c.json, "json", false, jsonHelp)
+	}
+	return c
+}
+
+func (c *client) call(route string, body, out any) error {
+	return call(c.cmd.Context(), c.addr, route, body, out)
+}
+
+// printf prints to the stdout of a verb.
+func printf(cmd *cobra.Command, format string, args ...any) error {
+	_, err := fmt.Fprintf(cmd.OutOrStdout(), format, args...)
+	return err
 }

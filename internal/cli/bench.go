@@ -33,11 +33,7 @@ CPU is that of all processes together while records went as fast as they could. 
 	flags.StringVar(&cfg.HTTP, "http", "", "serve the page and metrics on loopback `HOST:PORT`, to measure what watching costs")
 	flags.BoolVar(&cfg.JSON, "json", false, "print the figures as one JSON object")
 	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error {
-		f, err := benchmark.Run(cfg, newSecret(), cmd.ErrOrStderr())
-		if err != nil {
-			return err
-		}
-		return f.Write(cmd.OutOrStdout(), cfg.JSON)
+		return benchmark.Run(cfg, newSecret(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 	})
 	return cmd
 }

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"encoding/hex"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -31,8 +30,7 @@ WEIR_SECRET, or in a file with --secret-file.`,
 		Args:    cobra.NoArgs,
 	}
 	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error {
-		_, err := fmt.Fprintln(cmd.OutOrStdout(), hex.EncodeToString(newSecret()))
-		return err
+		return printf(cmd, "%s\n", hex.EncodeToString(newSecret()))
 	})
 	return cmd
 }
@@ -64,9 +62,8 @@ cluster. init is refused on a node that already belongs to a cluster, as one sta
 		if asJSON {
 			return writeJSON(cmd.OutOrStdout(), made, true)
 		}
-		_, err := fmt.Fprintf(cmd.OutOrStdout(), "node %s made cluster %s, log %s: the nodes that wait for it join now\n",
+		return printf(cmd, "node %s made cluster %s, log %s: the nodes that wait for it join now\n",
 			made.Node, made.Cluster, made.Log)
-		return err
 	})
 	return cmd
 }

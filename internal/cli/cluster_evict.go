@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"fmt"
-
 	"github.com/spf13/cobra"
 
 	"weir/internal/terminal"
@@ -10,7 +8,6 @@ import (
 )
 
 func newClusterEvict() *cobra.Command {
-	var addr string
 	cmd := &cobra.Command{
 		Use:   "evict NODE",
 		Short: "Remove a dead node from the cluster",
@@ -20,21 +17,20 @@ unreachable exits when it reconnects, and can then be started again like a new n
 
 If the node holds lines of a role with mode: whole, they are lost, and the pipeline fails with that reason.`,
 		Example:           "  weir cluster evict facebook-2",
-		Args:              oneArg("a node"),
+		Args:              takes(1, 1, "a node, not %d arguments"),
 		ValidArgsFunction: completeNames(deadNames),
 	}
-	addAddr(cmd.Flags(), &addr)
+	client := newClient(cmd, "")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		var e api.Evicted
-		if err := call(cmd.Context(), addr, api.Path("DELETE /v1/nodes/%s", args[0]), nil, &e); err != nil {
+		if err := client.call(api.Path("DELETE /v1/nodes/%s", args[0]), nil, &e); err != nil {
 			return err
 		}
 		con := terminal.NewConsole(cmd.ErrOrStderr())
 		for _, note := range e.Notes {
 			con.Line("weir: warning: " + note)
 		}
-		_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s is evicted\n", e.Node)
-		return err
+		return printf(cmd, "%s is evicted\n", e.Node)
 	})
 	return cmd
 }

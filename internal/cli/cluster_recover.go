@@ -16,7 +16,7 @@ import (
 )
 
 func newClusterRecover() *cobra.Command {
-	var addr, id string
+	var id string
 	cmd := &cobra.Command{
 		Use:   "recover",
 		Short: "Restore a cluster that has lost most of its voters for good",
@@ -32,10 +32,10 @@ moment, are lost.`,
 		Example: "  weir cluster recover\n  weir cluster recover --yes 8248fd41c0a80001",
 		Args:    cobra.NoArgs,
 	}
-	addAddr(cmd.Flags(), &addr)
+	client := newClient(cmd, "")
 	cmd.Flags().StringVar(&id, "yes", "", "do not ask: `ID` is the cluster's id")
 	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error {
-		at, err := nodeAt(cmd.Context(), addr)
+		at, err := nodeAt(cmd.Context(), client.addr)
 		if err != nil {
 			return err
 		}

@@ -24,7 +24,7 @@ and nodes of the running cluster.`,
   weir completion bash > ~/.local/share/bash-completion/completions/weir
   weir completion zsh > "${fpath[1]}/_weir"
   weir completion fish > ~/.config/fish/completions/weir.fish`,
-		Args:      oneArg("a shell"),
+		Args:      takes(1, 1, "a shell, not %d arguments"),
 		ValidArgs: []string{"bash", "zsh", "fish"},
 	}
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {

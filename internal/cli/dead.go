@@ -48,8 +48,7 @@ letters of the whole cluster, through any node.`,
 }
 
 func newDeadList() *cobra.Command {
-	var addr, dir string
-	var asJSON bool
+	var dir string
 	limit := deadLimit
 	cmd := &cobra.Command{
 		Use:               "list [PIPELINE[/ROLE]]",
@@ -58,20 +57,19 @@ func newDeadList() *cobra.Command {
 		Args:              atMostOne,
 		ValidArgsFunction: completeNames(pausable),
 	}
-	addAddr(cmd.Flags(), &addr)
+	client := newClient(cmd, "print JSON")
 	addShelf(cmd.Flags(), &dir)
 	cmd.Flags().IntVar(&limit, "limit", limit, "show at most `NUMBER`")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		if limit < 1 || limit > deadLimitMax {
 			return exit.Errorf(exit.Usage, "--limit %d: choose 1 to %d", limit, deadLimitMax)
 		}
 		pick := api.Pick{Name: strings.Join(args, ""), Limit: limit}
-		ls, err := askDead(cmd.Context(), addr, dir, "GET /v1/dead"+pickQuery(pick), pick, (*shelf).list)
+		ls, err := askDead(cmd.Context(), client.addr, dir, "GET /v1/dead"+pickQuery(pick), pick, (*shelf).list)
 		if err != nil {
 			return err
 		}
-		if asJSON {
+		if client.json {
 			return writeJSON(cmd.OutOrStdout(), ls, true)
 		}
 		tellSilent(cmd.ErrOrStderr(), ls.Silent, "what they keep is not in the list")
@@ -81,22 +79,21 @@ func newDeadList() *cobra.Command {
 }
 
 func newDeadShow() *cobra.Command {
-	var addr, dir string
-	var asJSON, body bool
+	var dir string
+	var body bool
 	cmd := &cobra.Command{
 		Use:   "show ID",
 		Short: "Show one dead letter, or only its record",
 		Long: `show prints the reason, the end of stderr, and the record of a dead letter. With --body it prints only the record,
 byte for byte. Any unique prefix of an id will do.`,
 		Example: "  weir dead show 3f2a\n  weir dead show 3f2a --body | ./facebook.sh",
-		Args:    oneArg("the id of a dead letter"),
+		Args:    takes(1, 1, "the id of a dead letter, not %d arguments"),
 	}
-	addAddr(cmd.Flags(), &addr)
+	client := newClient(cmd, "print JSON, with the body as base64")
 	addShelf(cmd.Flags(), &dir)
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON, with the body as base64")
 	cmd.Flags().BoolVar(&body, "body", false, "print the record and nothing else")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
-		l, err := askDead(cmd.Context(), addr, dir, api.Path("GET /v1/dead/%s", args[0]), api.Pick{IDs: args}, (*shelf).show)
+		l, err := askDead(cmd.Context(), client.addr, dir, api.Path("GET /v1/dead/%s", args[0]), api.Pick{IDs: args}, (*shelf).show)
 		if err != nil {
 			return err
 		}
@@ -104,7 +101,7 @@ byte for byte. Any unique prefix of an id will do.`,
 		case body:
 			_, err := w.Write(l.Body)
 			return err
-		case asJSON:
+		case client.json:
 			return writeJSON(w, l, true)
 		default:
 			return writeLetter(w, l)
@@ -114,8 +111,7 @@ byte for byte. Any unique prefix of an id will do.`,
 }
 
 func newDeadReplay() *cobra.Command {
-	var addr string
-	var all, asJSON bool
+	var all bool
 	cmd := &cobra.Command{
 		Use:   "replay ID... | --all [PIPELINE[/ROLE]]",
 		Short: "Retry dead letters at the roles that failed on them",
@@ -128,15 +124,14 @@ duplicates. If no node is running, add --replay-dead to the weir run or weir up 
 		ValidArgsFunction: completeNames(pausable),
 	}
 	cmd.Args = picking(&all)
-	addAddr(cmd.Flags(), &addr)
+	client := newClient(cmd, "print JSON at the end")
 	cmd.Flags().BoolVar(&all, "all", false, "all letters, or all of the pipeline or role that is named")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON at the end")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		con := terminal.NewConsole(cmd.ErrOrStderr())
 		var far api.Replayed
 		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 		defer stop()
-		err := flow(ctx, addr, "POST /v1/dead/replay"+pickQuery(picked(all, args)), nil, func(b json.RawMessage) error {
+		err := flow(ctx, client.addr, "POST /v1/dead/replay"+pickQuery(picked(all, args)), nil, func(b json.RawMessage) error {
 			if err := json.Unmarshal(b, &far); err != nil {
 				return err
 			}
@@ -149,7 +144,7 @@ duplicates. If no node is running, add --replay-dead to the weir run or weir up 
 			return exit.Errorf(exit.Interrupted, "interrupted: at least %d replayed; weir dead list shows those "+
 				"that are left", far.Letters)
 		}
-		return endReplay(cmd.OutOrStdout(), con, far, asJSON, err)
+		return endReplay(cmd.OutOrStdout(), con, far, client.json, err)
 	})
 	return cmd
 }
@@ -185,7 +180,7 @@ func endReplay(w io.Writer, con *terminal.Console, far api.Replayed, asJSON bool
 }
 
 func newDeadDrop() *cobra.Command {
-	var addr, dir string
+	var dir string
 	var all bool
 	cmd := &cobra.Command{
 		Use:               "drop ID... | --all [PIPELINE[/ROLE]]",
@@ -194,12 +189,12 @@ func newDeadDrop() *cobra.Command {
 		ValidArgsFunction: completeNames(pausable),
 	}
 	cmd.Args = picking(&all)
-	addAddr(cmd.Flags(), &addr)
+	client := newClient(cmd, "")
 	addShelf(cmd.Flags(), &dir)
 	cmd.Flags().BoolVar(&all, "all", false, "all letters, or all of the pipeline or role that is named")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		pick := picked(all, args)
-		d, err := askDead(cmd.Context(), addr, dir, "DELETE /v1/dead"+pickQuery(pick), pick, (*shelf).drop)
+		d, err := askDead(cmd.Context(), client.addr, dir, "DELETE /v1/dead"+pickQuery(pick), pick, (*shelf).drop)
 		if err != nil {
 			return err
 		}
@@ -242,14 +237,6 @@ func picked(all bool, args []string) api.Pick {
 		return api.Pick{Name: strings.Join(args, "")}
 	}
 	return api.Pick{IDs: args}
-}
-
-// atMostOne is for verbs that take a pipeline or role, or mean all.
-func atMostOne(cmd *cobra.Command, args []string) error {
-	if len(args) > 1 {
-		return fmt.Errorf("%s takes one pipeline, or a role of one as PIPELINE/ROLE, not %d", cmd.Name(), len(args))
-	}
-	return nil
 }
 
 // tellSilent says which nodes did not answer.

@@ -22,7 +22,6 @@ import (
 const drainLook = 300 * time.Millisecond
 
 func newDrain() *cobra.Command {
-	var addr string
 	var force bool
 	cmd := &cobra.Command{
 		Use:   "drain [NODE]",
@@ -38,28 +37,23 @@ or a program cannot be read again: they are abandoned after 10 minutes, and are 
 Without a quorum, drain refuses a voter and the last node of a role, unless you give --force.`,
 		Example:           "  weir drain facebook-2",
 		ValidArgsFunction: completeNames(nodeNames),
-		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) > 1 {
-				return fmt.Errorf("drain takes one node, not %d", len(args))
-			}
-			return nil
-		},
+		Args:              takes(0, 1, "one node, not %d"),
 	}
-	addAddr(cmd.Flags(), &addr)
+	client := newClient(cmd, "")
 	cmd.Flags().BoolVar(&force, "force", false, "drain without a quorum, even if data stops flowing or a voter is lost")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		node := "" // the one that is asked
-		at, err := addr, error(nil)
+		at, err := client.addr, error(nil)
 		if len(args) > 0 {
 			node = args[0]
-			at, err = nodeAt(cmd.Context(), addr)
-		} else if addr == "" { // not any: the one there is
+			at, err = nodeAt(cmd.Context(), client.addr)
+		} else if client.addr == "" { // not any: the one there is
 			at, err = onlySocket(api.Sockets())
 		}
 		if err != nil {
 			return err
 		}
-		if paths, err := api.Sockets(); err == nil && addr == "" && slices.Contains(paths, api.SocketOf(node)) {
+		if paths, err := api.Sockets(); err == nil && client.addr == "" && slices.Contains(paths, api.SocketOf(node)) {
 			at = "unix:" + api.SocketOf(node) // the end of its process can be seen
 		}
 		end := watchEnd(cmd.Context(), at, node)
@@ -140,8 +134,6 @@ func (e *ending) there() bool {
 
 // awaitLeft watches a node drain until it has left and its process has ended: another may start in its data dir then.
 func awaitLeft(ctx context.Context, con *terminal.Console, addr string, d api.Drained, end *ending) error {
-	tick := time.NewTicker(drainLook)
-	defer tick.Stop()
 	start := time.Now()
 	for {
 		st, err := api.Get(ctx, addr)
@@ -163,9 +155,7 @@ func awaitLeft(ctx context.Context, con *terminal.Console, addr string, d api.Dr
 		default:
 			con.Show(fmt.Sprintf("%s drains, %s held, %.0fs", d.Node, api.Size(st.Nodes[i].HeldBytes), time.Since(start).Seconds()))
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if wait.Sleep(ctx, drainLook) != nil {
 			return context.Cause(ctx)
 		}
 	}

@@ -9,8 +9,7 @@ import (
 )
 
 func newEvents() *cobra.Command {
-	var addr string
-	var asJSON, on, jobs bool
+	var on, jobs bool
 	cmd := &cobra.Command{
 		Use:   "events",
 		Short: "Show what has changed in the cluster",
@@ -20,14 +19,13 @@ time.`,
 		Example: "  weir events --follow",
 		Args:    cobra.NoArgs,
 	}
-	addAddr(cmd.Flags(), &addr)
+	client := newClient(cmd, "print a JSON object for each event")
 	cmd.Flags().BoolVarP(&on, "follow", "f", false, "keep printing new ones until Ctrl-C")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print a JSON object for each event")
 	cmd.Flags().BoolVar(&jobs, "jobs", false, "follow, and also show each job that is accepted or ends")
 	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error {
 		route := fmt.Sprintf("GET /v1/events?follow=%t&jobs=%t", on || jobs, jobs)
-		return look(cmd.Context(), addr, route, func(e api.Event) error {
-			if asJSON {
+		return look(cmd.Context(), client.addr, route, func(e api.Event) error {
+			if client.json {
 				return writeJSON(cmd.OutOrStdout(), e, false)
 			}
 			name := e.Kind
@@ -38,8 +36,7 @@ time.`,
 			if !e.Time.IsZero() {
 				at = clock(e.Time)
 			}
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "%-12s %6d  %s %s\n", at, e.Index, name, e.Text)
-			return err
+			return printf(cmd, "%-12s %6d  %s %s\n", at, e.Index, name, e.Text)
 		})
 	})
 	return cmd

@@ -56,7 +56,7 @@ func fakeNode(args []string) int {
 	does := cfg.Nodes[*id]
 	switch does {
 	case "refuse":
-		_ = sendHello(out, supervisor.Hello{Error: "run nosuch: no program of that name on PATH", Exit: exit.Config})
+		_ = supervisor.SendHello(out, "", exit.Error{Code: exit.Config, Err: errors.New("run nosuch: no program of that name on PATH")})
 		return exit.Config
 	case "mute":
 		fmt.Fprintln(os.Stderr, "panic: a bug")
@@ -76,7 +76,7 @@ func fakeNode(args []string) int {
 			return 97
 		}
 	}
-	_ = sendHello(out, supervisor.Hello{Addr: addr})
+	_ = supervisor.SendHello(out, addr, exit.Error{})
 	switch {
 	case does == "die":
 		fmt.Fprintf(os.Stderr, "weir: disk full: /x\n")

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strconv"
 	"strings"
 
 	"weir/node/api"
@@ -127,14 +128,6 @@ func addSet(flags *pflag.FlagSet) settings {
 	return set
 }
 
-// oneFile is for verbs that take a pipeline file and nothing else.
-func oneFile(cmd *cobra.Command, args []string) error {
-	if len(args) != 1 {
-		return fmt.Errorf("%s takes one pipeline file, not %d", cmd.Name(), len(args))
-	}
-	return nil
-}
-
 // addHTTP adds --http, and the flags that go with it.
 func addHTTP(flags *pflag.FlagSet, tcp *api.TCP) {
 	flags.StringVar(&tcp.Addr, "http", "", "serve the page, the API and metrics on `HOST:PORT`; changes there need a token")
@@ -158,3 +151,19 @@ func httpArgs(tcp api.TCP) (args []string) {
 	}
 	return args
 }
+
+// takes accepts least to most arguments. what ends the sentence "VERB takes", and a %d in it stands for the number that was given.
+func takes(least, most int, what string) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) < least || len(args) > most {
+			return fmt.Errorf("%s takes %s", cmd.Name(), strings.Replace(what, "%d", strconv.Itoa(len(args)), 1))
+		}
+		return nil
+	}
+}
+
+// The arguments that several verbs take.
+var (
+	oneFile   = takes(1, 1, "one pipeline file, not %d")
+	atMostOne = takes(0, 1, "one pipeline, or a role of one as PIPELINE/ROLE, not %d")
+)

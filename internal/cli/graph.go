@@ -17,7 +17,7 @@ import (
 )
 
 func newGraph() *cobra.Command {
-	var addr, pipeline string
+	var pipeline string
 	format := graphFormat("ascii")
 	cmd := &cobra.Command{
 		Use:   "graph [FILE]",
@@ -32,14 +32,9 @@ func newGraph() *cobra.Command {
   json     roles and edges`,
 		Example:           "  weir graph enrich.yaml\n  weir graph enrich.yaml --format svg > enrich.svg",
 		ValidArgsFunction: completeFile,
-		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) > 1 {
-				return fmt.Errorf("graph takes one pipeline file, not %d", len(args))
-			}
-			return nil
-		},
+		Args:              takes(0, 1, "one pipeline file, not %d"),
 	}
-	addAddr(cmd.Flags(), &addr)
+	client := newClient(cmd, "")
 	cmd.Flags().Var(&format, "format", "`FORMAT` of the drawing: "+strings.Join(graphFormats, ", "))
 	completeFlag(cmd, "format", graphFormats...)
 	cmd.Flags().StringVar(&pipeline, "pipeline", "", "draw only the pipeline `NAME` of the cluster")
@@ -56,7 +51,7 @@ func newGraph() *cobra.Command {
 			}
 			return drawGraph(cmd.OutOrStdout(), format, f.Pipeline.Name, graph, keys)
 		}
-		at, err := nodeAt(cmd.Context(), addr)
+		at, err := nodeAt(cmd.Context(), client.addr)
 		if err != nil {
 			return err
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -32,9 +33,7 @@ func newJobs() *cobra.Command {
 }
 
 func newJobsList(name, short string) *cobra.Command {
-	var addr string
 	var pick api.PickJobs
-	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   name + " [PIPELINE]",
 		Short: short,
@@ -44,22 +43,21 @@ Name a job by its id, or as PIPELINE/ID.`,
 		Args:              atMostOne,
 		ValidArgsFunction: completeNames(pipelineNames),
 	}
-	addAddr(cmd.Flags(), &addr)
+	client := newClient(cmd, "print JSON")
 	cmd.Flags().StringVar(&pick.State, "state", "", "only those in this `STATE`: "+strings.Join(jobStates, ", "))
 	completeFlag(cmd, "state", jobStates...)
 	cmd.Flags().IntVar(&pick.Limit, "limit", jobsShown, "show at most `NUMBER`")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		if pick.State != "" && !slices.Contains(jobStates, pick.State) {
 			return exit.Errorf(exit.Usage, "--state %s: choose %s", pick.State, strings.Join(jobStates, ", "))
 		}
 		pick.Pipeline = strings.Join(args, "")
 		var list api.Jobs
-		if err := call(cmd.Context(), addr, listJobs(pick), nil, &list); err != nil {
+		if err := client.call(listJobs(pick), nil, &list); err != nil {
 			return err
 		}
-		addReasons(cmd.Context(), addr, list.Jobs)
-		if asJSON {
+		addReasons(cmd.Context(), client.addr, list.Jobs)
+		if client.json {
 			return writeJSON(cmd.OutOrStdout(), list, true)
 		}
 		return writeJobs(cmd, list)
@@ -105,12 +103,7 @@ func (v jobVerb) command() *cobra.Command {
 		Use:     v.name + " ID...",
 		Short:   v.short,
 		Example: "  weir jobs " + v.name + " h3xv5",
-		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) == 0 {
-				return fmt.Errorf("%s takes ids of jobs: weir jobs lists them", v.name)
-			}
-			return nil
-		},
+		Args:    takes(1, math.MaxInt, "ids of jobs: weir jobs lists them"),
 		ValidArgsFunction: func(cmd *cobra.Command, args []string, _ string) (ids []string, _ cobra.ShellCompDirective) {
 			ctx, cancel := context.WithTimeout(cmd.Context(), completeWait)
 			defer cancel()
@@ -195,8 +188,7 @@ func writeJobs(cmd *cobra.Command, list api.Jobs) error {
 	if list.More > 0 {
 		fmt.Fprintf(b, "and %s more: --limit shows them\n", count(uint64(list.More)))
 	}
-	_, err := fmt.Fprint(cmd.OutOrStdout(), b)
-	return err
+	return printf(cmd, "%s", b)
 }
 
 // jobText shows one job to a person.

@@ -23,8 +23,7 @@ import (
 // Verbs that look: peek, logs and events. Each prints what a flow tells, value by value.
 
 func newLogs() *cobra.Command {
-	var addr string
-	var asJSON, on bool
+	var on bool
 	last := 100
 	cmd := &cobra.Command{
 		Use:   "logs [PIPELINE/]ROLE",
@@ -33,23 +32,22 @@ func newLogs() *cobra.Command {
 programs wrote to stderr. Each node keeps its last 2,048 lines in memory, for all roles together and regardless of
 --log-level.`,
 		Example:           "  weir logs facebook\n  weir logs enrich/facebook --follow",
-		Args:              oneArg("a role, alone or as PIPELINE/ROLE"),
+		Args:              takes(1, 1, "a role, alone or as PIPELINE/ROLE, not %d arguments"),
 		ValidArgsFunction: completeNames(pausable),
 	}
-	addAddr(cmd.Flags(), &addr)
+	client := newClient(cmd, "print a JSON object for each line")
 	cmd.Flags().IntVarP(&last, "last", "n", last, "show the last `NUMBER` lines of each node")
 	cmd.Flags().BoolVarP(&on, "follow", "f", false, "keep printing new ones until Ctrl-C")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print a JSON object for each line")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		route := api.Path("GET /v1/logs?role=%s&last=%s&follow=%s", args[0], strconv.Itoa(last), strconv.FormatBool(on))
 		if last < 0 {
 			return exit.Errorf(exit.Usage, "--last %d: choose 0 or more", last)
 		}
-		p := logPrinter{w: cmd.OutOrStdout(), json: asJSON}
+		p := logPrinter{w: cmd.OutOrStdout(), json: client.json}
 		if on {
-			return look(cmd.Context(), addr, route, p.print)
+			return look(cmd.Context(), client.addr, route, p.print)
 		}
-		err := look(cmd.Context(), addr, route, p.keep)
+		err := look(cmd.Context(), client.addr, route, p.keep)
 		return errors.Join(err, p.flush())
 	})
 	return cmd

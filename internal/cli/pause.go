@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -33,26 +32,14 @@ func newResume() *cobra.Command {
 
 // pausing completes pause and resume: both make the call of their name, and print done at the end.
 func pausing(cmd *cobra.Command, done string) *cobra.Command {
-	var addr string
-	cmd.Args = oneArg("a pipeline, or a role of one as PIPELINE/ROLE")
-	addAddr(cmd.Flags(), &addr)
+	cmd.Args = takes(1, 1, "a pipeline, or a role of one as PIPELINE/ROLE, not %d arguments")
+	client := newClient(cmd, "")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		pipeline, role, _ := strings.Cut(args[0], "/")
-		if err := call(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/%s?role=%s", pipeline, cmd.Name(), role), nil, nil); err != nil {
+		if err := client.call(api.Path("POST /v1/pipelines/%s/%s?role=%s", pipeline, cmd.Name(), role), nil, nil); err != nil {
 			return err
 		}
-		_, err := fmt.Fprintf(cmd.OutOrStdout(), "%s %s\n", args[0], done)
-		return err
+		return printf(cmd, "%s %s\n", args[0], done)
 	})
 	return cmd
-}
-
-// oneArg is for verbs that take one argument and nothing else.
-func oneArg(what string) cobra.PositionalArgs {
-	return func(cmd *cobra.Command, args []string) error {
-		if len(args) != 1 {
-			return fmt.Errorf("%s takes %s, not %d arguments", cmd.Name(), what, len(args))
-		}
-		return nil
-	}
 }

@@ -12,8 +12,6 @@ import (
 )
 
 func newPeek() *cobra.Command {
-	var addr string
-	var asJSON bool
 	var limit int
 	cmd := &cobra.Command{
 		Use:   "peek FROM TO",
@@ -21,18 +19,12 @@ func newPeek() *cobra.Command {
 		Long: `peek prints the records that flow from role FROM to role TO, until Ctrl-C or --limit. It never holds up a record:
 each node samples at most 1,280 records a second, and 4 KiB of each. At the end peek reports how many it skipped. A
 redelivered record is shown only once.`,
-		Example: "  weir peek parser facebook\n  weir peek enrich/parser facebook --limit 10 --json\n  weir peek classify.big gpu",
-		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) != 2 {
-				return fmt.Errorf("peek takes the two roles of an edge, as peek parser facebook, not %d arguments", len(args))
-			}
-			return nil
-		},
+		Example:           "  weir peek parser facebook\n  weir peek enrich/parser facebook --limit 10 --json\n  weir peek classify.big gpu",
+		Args:              takes(2, 2, "the two roles of an edge, as peek parser facebook, not %d arguments"),
 		ValidArgsFunction: completeEdge,
 	}
-	addAddr(cmd.Flags(), &addr)
+	client := newClient(cmd, "print a JSON object for each record, a line each, with the body as base64")
 	cmd.Flags().IntVar(&limit, "limit", 0, "stop after `NUMBER` lines (default: at Ctrl-C)")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print a JSON object for each record, a line each, with the body as base64")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		if limit < 0 {
 			return exit.Errorf(exit.Usage, "--limit %d: choose 1 or more", limit)
@@ -42,7 +34,7 @@ redelivered record is shown only once.`,
 		var shown, missed, cut uint64
 		lines := 0
 		out := cmd.OutOrStdout()
-		err := look(cmd.Context(), addr, "GET /v1/peek"+query(map[string]string{"pipeline": pipeline, "from": from, "to": to}), func(r api.Peeked) error {
+		err := look(cmd.Context(), client.addr, "GET /v1/peek"+query(map[string]string{"pipeline": pipeline, "from": from, "to": to}), func(r api.Peeked) error {
 			missed += r.Missed
 			if r.ID == "" {
 				return nil
@@ -50,7 +42,7 @@ redelivered record is shown only once.`,
 			if shown++; r.Bytes > len(r.Body) {
 				cut++
 			}
-			n, err := printPeeked(out, r, asJSON, limit-lines)
+			n, err := printPeeked(out, r, client.json, limit-lines)
 			if lines += n; err == nil && lines == limit {
 				return errEnough
 			}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -24,8 +25,6 @@ import (
 )
 
 func newPut() *cobra.Command {
-	var addr string
-	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "put PIPELINE[/ROLE] [FILE...]",
 		Short: "Send lines to a pipeline and wait until they are processed",
@@ -40,23 +39,17 @@ have been delivered too.
 The first Ctrl-C ends the input and waits for the records in flight. A second one stops the waiting.`,
 		Example:           "  tail -n 100 orders.jsonl | weir put enrich\n  weir put enrich/orders orders-*.jsonl",
 		ValidArgsFunction: completePut,
-		Args: func(_ *cobra.Command, args []string) error {
-			if len(args) == 0 {
-				return errors.New("put takes a pipeline, or the role of one that takes lines as PIPELINE/ROLE, and files")
-			}
-			return nil
-		},
+		Args:              takes(1, math.MaxInt, "a pipeline, or the role of one that takes lines as PIPELINE/ROLE, and files"),
 	}
-	addAddr(cmd.Flags(), &addr)
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON at the end")
+	client := newClient(cmd, "print JSON at the end")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		files, err := openAll(args[1:])
 		if err != nil {
 			return err
 		}
 		p := putRun{con: terminal.NewConsole(cmd.ErrOrStderr())}
-		err = p.run(cmd.Context(), addr, args[0], files)
-		return p.end(cmd.OutOrStdout(), asJSON, err)
+		err = p.run(cmd.Context(), client.addr, args[0], files)
+		return p.end(cmd.OutOrStdout(), client.json, err)
 	})
 	return cmd
 }

@@ -8,11 +8,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/terminal"
+	"weir/internal/wait"
 	"weir/node/api"
 )
 
 func newRemove() *cobra.Command {
-	var addr string
 	cmd := &cobra.Command{
 		Use:   "remove PIPELINE",
 		Short: "Drain a pipeline and remove it from the cluster",
@@ -23,12 +23,12 @@ not ended loses the lines that its program has not yet processed.
 The read positions of the taps are deleted too, so the pipeline starts from the beginning if you apply it again.
 Starting a node with the pipeline's file creates the pipeline again.`,
 		Example:           "  weir remove enrich",
-		Args:              oneArg("a pipeline"),
+		Args:              takes(1, 1, "a pipeline, not %d arguments"),
 		ValidArgsFunction: completeNames(pipelineNames),
 	}
-	addAddr(cmd.Flags(), &addr)
+	client := newClient(cmd, "")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
-		at, err := nodeAt(cmd.Context(), addr)
+		at, err := nodeAt(cmd.Context(), client.addr)
 		if err != nil {
 			return err
 		}
@@ -50,16 +50,13 @@ Starting a node with the pipeline's file creates the pipeline again.`,
 		if r.Letters > 0 {
 			text += fmt.Sprintf("; %s stay: weir dead list %s", plural(uint64(r.Letters), "dead letter"), r.Name)
 		}
-		_, err = fmt.Fprintln(cmd.OutOrStdout(), text)
-		return err
+		return printf(cmd, "%s\n", text)
 	})
 	return cmd
 }
 
 // awaitRemoved watches a pipeline end until the cluster has forgotten it.
 func awaitRemoved(ctx context.Context, con *terminal.Console, addr, name string) error {
-	tick := time.NewTicker(drainLook)
-	defer tick.Stop()
 	defer con.Show("")
 	for start := time.Now(); ; {
 		st, err := api.Get(ctx, addr)
@@ -71,9 +68,7 @@ func awaitRemoved(ctx context.Context, con *terminal.Console, addr, name string)
 			return nil
 		}
 		con.Show(fmt.Sprintf("%s ends, %.0fs: %s", name, time.Since(start).Seconds(), p.Reason))
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if wait.Sleep(ctx, drainLook) != nil {
 			return context.Cause(ctx)
 		}
 	}

@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -112,7 +111,6 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 	flags.StringVar(&cfg.DataDir, "data-dir", "", "keep the node's name, key, log and dead letters in `DIR`, so that it is the "+
 		"same node after a restart (default nothing is kept)")
 	flags.BoolVar(&cfg.Letters, "dead-letters", true, "")
-	_ = flags.MarkHidden("dead-letters") // up's own; it fails only for a flag that is not there
 	flags.StringVar(&cfg.File, "file", "", "pipeline `FILE` that says what the roles are; the cluster gets this pipeline if it "+
 		"has none of that name")
 	flags.StringArrayVar(&cfg.Roles, "role", nil, "serve `ROLE` of the pipeline of --file, or PIPELINE/ROLE; */ROLE is the role "+
@@ -133,10 +131,11 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 	flags.Var(&cfg.Memory, "memory", "the most memory that the node uses for records")
 	flags.IntVar(&cfg.Voters, "voters", votersDefault, "`NUMBER` of nodes that elect the orchestrator, 1 to 5")
 	flags.IntVar(&cfg.HelloFD, "hello-fd", 0, "write address or error as one JSON line to this descriptor")
-	_ = flags.MarkHidden("hello-fd") // fails only for a flag that is not there
 	flags.IntVar(&cfg.SecretFD, "secret-fd", 0, "read the cluster's secret from this descriptor")
-	_ = flags.MarkHidden("secret-fd") // fails only for a flag that is not there
 	addLogLevel(cmd, &cfg.LogLevel)
+	for _, name := range []string{"dead-letters", "hello-fd", "secret-fd"} { // these are for up
+		flags.Lookup(name).Hidden = true
+	}
 }
 
 // check looks at what does not go together.
@@ -247,20 +246,15 @@ func start(ctx context.Context, cfg startConfig, stderr io.Writer, running *atom
 	defer out.Close()
 	n, _, err := newNode(cfg, stderr, book, running)
 	if err != nil {
-		err = withCode(err)
-		var coded *exit.Error
-		errors.As(err, &coded)
-		_ = sendHello(out, supervisor.Hello{Error: err.Error(), Exit: coded.Code}) // if up has gone nobody wants to know
-		return exit.With(coded.Code, nil)                                          // it is said
+		coded, _ := errors.AsType[*exit.Error](withCode(err))
+		_ = supervisor.SendHello(out, "", *coded) // if up has gone nobody wants to know
+		return exit.With(coded.Code, nil)         // it is said
 	}
-	if err := sendHello(out, supervisor.Hello{Addr: n.Addr()}); err != nil {
+	if err := supervisor.SendHello(out, n.Addr(), exit.Error{}); err != nil {
 		return exit.With(exit.Interrupted, nil) // up died before drainOnSignal could see parentGone
 	}
 	return n.Run(ctx)
 }
-
-// sendHello fails where the process that started this one has gone.
-func sendHello(w io.Writer, h supervisor.Hello) error { return json.NewEncoder(w).Encode(h) }
 
 // greet tells a person what was started, and how others join it. A secret that was made here is
 // told nowhere else.

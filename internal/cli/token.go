@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -30,7 +29,6 @@ WEIR_TOKEN. The Unix socket of a node needs no token.`,
 }
 
 func newTokenCreate() *cobra.Command {
-	var addr string
 	var asked api.NewToken
 	var can []string
 	var ttl time.Duration
@@ -43,11 +41,11 @@ func newTokenCreate() *cobra.Command {
   submit  submit, retry and cancel jobs, put records, register processors
   admin   change pipelines, nodes and tokens`,
 		Example:           "  weir token create shop --can submit --for pages --ttl 720h",
-		Args:              oneArg("a name for the token"),
+		Args:              takes(1, 1, "a name for the token, not %d arguments"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	flags := cmd.Flags()
-	addAddr(flags, &addr)
+	client := newClient(cmd, "")
 	flags.StringSliceVar(&can, "can", []string{"read"}, "what the token allows: the `RIGHT` read, submit or admin, or a list with commas")
 	completeFlag(cmd, "can", "read", "submit", "admin")
 	flags.StringVar(&asked.Pipeline, "for", "", "allow only requests that name this `PIPELINE`")
@@ -66,31 +64,26 @@ func newTokenCreate() *cobra.Command {
 		}
 		asked.Name, asked.TTLMS = args[0], ttl.Milliseconds()
 		var made api.Token
-		if err := call(cmd.Context(), addr, "POST /v1/tokens", asked, &made); err != nil {
+		if err := client.call("POST /v1/tokens", asked, &made); err != nil {
 			return err
 		}
-		_, err := fmt.Fprintln(cmd.OutOrStdout(), made.Secret)
-		return err
+		return printf(cmd, "%s\n", made.Secret)
 	})
 	return cmd
 }
 
 func newTokenList() *cobra.Command {
-	var addr string
-	var asJSON bool
 	cmd := &cobra.Command{Use: "list", Short: "List the tokens, without their secrets", Example: "  weir token list", Args: cobra.NoArgs}
-	addAddr(cmd.Flags(), &addr)
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	client := newClient(cmd, "print JSON")
 	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error {
 		var list api.Tokens
-		if err := call(cmd.Context(), addr, "GET /v1/tokens", nil, &list); err != nil {
+		if err := client.call("GET /v1/tokens", nil, &list); err != nil {
 			return err
 		}
-		if asJSON {
+		if client.json {
 			return writeJSON(cmd.OutOrStdout(), list, true)
 		}
-		_, err := fmt.Fprint(cmd.OutOrStdout(), tokensText(list.Tokens))
-		return err
+		return printf(cmd, "%s", tokensText(list.Tokens))
 	})
 	return cmd
 }
@@ -114,21 +107,19 @@ func tokensText(tokens []api.Token) string {
 }
 
 func newTokenRevoke() *cobra.Command {
-	var addr string
 	cmd := &cobra.Command{
 		Use:               "revoke NAME",
 		Short:             "Revoke a token, and end the requests that use it",
 		Example:           "  weir token revoke shop",
-		Args:              oneArg("the name of a token"),
+		Args:              takes(1, 1, "the name of a token, not %d arguments"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
-	addAddr(cmd.Flags(), &addr)
+	client := newClient(cmd, "")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
-		if err := call(cmd.Context(), addr, api.Path("DELETE /v1/tokens/%s", args[0]), nil, nil); err != nil {
+		if err := client.call(api.Path("DELETE /v1/tokens/%s", args[0]), nil, nil); err != nil {
 			return err
 		}
-		_, err := fmt.Fprintf(cmd.OutOrStdout(), "token %s is revoked\n", args[0])
-		return err
+		return printf(cmd, "token %s is revoked\n", args[0])
 	})
 	return cmd
 }

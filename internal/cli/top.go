@@ -21,8 +21,7 @@ import (
 const barCells = 20
 
 func newTop() *cobra.Command {
-	var addr string
-	var once, asJSON bool
+	var once bool
 	cmd := &cobra.Command{
 		Use:   "top [PIPELINE]",
 		Short: "Show the load of roles, edges and nodes, live",
@@ -38,20 +37,19 @@ weir status --help explains the other columns.`,
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: completeNames(pipelineNames),
 	}
-	addAddr(cmd.Flags(), &addr)
+	client := newClient(cmd, "print JSON, a line each time")
 	cmd.Flags().BoolVar(&once, "once", false, "show it once, and end")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON, a line each time")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		w := cmd.OutOrStdout()
-		live := terminal.Interactive(w) && !once && !asJSON
-		v := view{json: asJSON, text: func(ctx context.Context) (string, error) {
-			why, err := askWhy(ctx, addr, args)
+		live := terminal.Interactive(w) && !once && !client.json
+		v := view{json: client.json, text: func(ctx context.Context) (string, error) {
+			why, err := askWhy(ctx, client.addr, args)
 			if err != nil {
 				return "", err
 			}
 			b := new(strings.Builder)
 			switch columns, rows := terminal.Size(w); {
-			case asJSON:
+			case client.json:
 				err = writeJSON(b, why, false)
 			case live:
 				b.WriteString(terminal.FirstLines(terminal.Wrap(limitsText(why), columns)+loadText(why), rows-1) + "q quits")

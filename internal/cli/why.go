@@ -12,8 +12,6 @@ import (
 )
 
 func newWhy() *cobra.Command {
-	var addr string
-	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "why [PIPELINE]",
 		Short: "Find the bottleneck of a pipeline, and suggest a remedy",
@@ -23,18 +21,16 @@ cause, and a remedy, or says that the pipeline keeps up with its input. weir top
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: completeNames(pipelineNames),
 	}
-	addAddr(cmd.Flags(), &addr)
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON, with the figures of all roles, edges and nodes")
+	client := newClient(cmd, "print JSON, with the figures of all roles, edges and nodes")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
-		why, err := askWhy(cmd.Context(), addr, args)
+		why, err := askWhy(cmd.Context(), client.addr, args)
 		if err != nil {
 			return err
 		}
-		if asJSON {
+		if client.json {
 			return writeJSON(cmd.OutOrStdout(), why, true)
 		}
-		_, err = fmt.Fprint(cmd.OutOrStdout(), limitsText(why))
-		return err
+		return printf(cmd, "%s", limitsText(why))
 	})
 	return cmd
 }

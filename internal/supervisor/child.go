@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"weir/internal/exit"
 	"weir/internal/platform"
 )
 
@@ -36,12 +37,21 @@ const (
 // ReasonPrefix begins the last line of a node that cannot go on, which is no log line.
 const ReasonPrefix = "weir: "
 
-// Hello is the one line that a child writes on HelloFD: its address once its socket is open, or
+// hello is the one line that a child writes on HelloFD: its address once its socket is open, or
 // why it has none.
-type Hello struct {
+type hello struct {
 	Addr  string `json:"addr,omitempty"`
 	Error string `json:"error,omitempty"`
 	Exit  int    `json:"exit,omitempty"`
+}
+
+// SendHello writes the hello of a node: its address, or else why it failed. It fails if the supervisor has gone.
+func SendHello(w io.Writer, addr string, failed exit.Error) error {
+	h := hello{Addr: addr, Exit: failed.Code}
+	if failed.Code != exit.OK {
+		h.Error = failed.Error()
+	}
+	return json.NewEncoder(w).Encode(h)
 }
 
 // child is the process of a node. Its fields belong to the fleet's loop.
@@ -76,7 +86,7 @@ func (all children) each(do func(*child)) {
 // report is a step in a child's life: its hello, then its end.
 type report struct {
 	child *child
-	hello *Hello // nil: the child has ended, with err
+	hello *hello // nil: the child has ended, with err
 	err   error
 }
 
@@ -129,12 +139,12 @@ func (c *child) start(secret string, lines chan<- logLine, out chan<- report) (w
 }
 
 // readHello reads a child's hello; a child that ends first has none.
-func readHello(r io.Reader) (*Hello, error) {
+func readHello(r io.Reader) (*hello, error) {
 	line, err := bufio.NewReader(io.LimitReader(r, helloBytesMax)).ReadBytes('\n')
 	if err != nil {
 		return nil, fmt.Errorf("read a child's hello: %w", err)
 	}
-	h := new(Hello)
+	h := new(hello)
 	if err := json.Unmarshal(line, h); err != nil {
 		return nil, fmt.Errorf("read a child's hello: %w", err)
 	}

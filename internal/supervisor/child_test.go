@@ -47,7 +47,7 @@ func TestLineWriter(t *testing.T) {
 
 func TestReadHello(t *testing.T) {
 	h, err := readHello(strings.NewReader(`{"addr":"127.0.0.1:7"}` + "\nmore"))
-	if err != nil || *h != (Hello{Addr: "127.0.0.1:7"}) {
+	if err != nil || *h != (hello{Addr: "127.0.0.1:7"}) {
 		t.Errorf("readHello = %+v, %v", h, err)
 	}
 	for _, text := range []string{"", "{", `{"addr":"a"}`, "[]\n", "null and more\n", strings.Repeat("x", helloBytesMax) + "\n"} {

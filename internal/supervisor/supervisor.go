@@ -173,7 +173,7 @@ func (f *fleet) start(n Node) {
 }
 
 // onHello starts the other nodes once the first has an address to join.
-func (f *fleet) onHello(ctx context.Context, c *child, h *Hello) {
+func (f *fleet) onHello(ctx context.Context, c *child, h *hello) {
 	if h.Error != "" {
 		f.stop(exit.With(h.Exit, errors.New(h.Error)))
 	}
