@@ -13,6 +13,8 @@ import (
 	"unicode/utf8"
 
 	"go.yaml.in/yaml/v4"
+
+	"weir/internal/size"
 )
 
 // yamlNode is a value of the file, with its position. It is a scalar, a list or a mapping: see expansion.
@@ -185,20 +187,14 @@ func (d *decoder) size(n yamlNode, what string, high int) (int, error) {
 	if !ok {
 		return 0, d.fail(n, "%s must be a size as 4MiB, not %s", what, shape(n))
 	}
-	digits, unit := s, 1
-	for suffix, bytes := range map[string]int{"KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30} {
-		if before, ok := strings.CutSuffix(s, suffix); ok {
-			digits, unit = strings.TrimSpace(before), bytes
-		}
-	}
-	i, err := strconv.ParseUint(digits, 10, 32)
-	if err != nil {
+	bytes, ok := size.Parse(s)
+	if !ok {
 		return 0, d.fail(n, "%s must be a size as 4MiB or 65536, not %q", what, s)
 	}
-	if i == 0 || i > uint64(high/unit) {
+	if bytes == 0 || bytes > size.Bytes(high) {
 		return 0, d.fail(n, "%s is %s, it can be 1 byte to %d MiB", what, s, high>>20)
 	}
-	return int(i) * unit, nil
+	return int(bytes), nil
 }
 
 // duration reads a time, as 500ms or 2m, from 1 ms to high.
