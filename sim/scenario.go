@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/size"
 	"weir/node/spec"
 	"weir/sim/load"
 	"weir/topology"
@@ -465,19 +466,8 @@ func share(word string) (float64, error) {
 
 // bytesOf reads a size, such as 1500 or 64KiB.
 func bytesOf(word string) (int, error) {
-	for _, u := range []struct {
-		name  string
-		bytes int
-	}{{"MiB", 1 << 20}, {"KiB", 1 << 10}, {"", 1}} {
-		digits, ok := strings.CutSuffix(word, u.name)
-		if !ok {
-			continue
-		}
-		n, err := strconv.Atoi(digits)
-		if err != nil || n < 1 || n > 1<<30/u.bytes {
-			break
-		}
-		return n * u.bytes, nil
+	if n, ok := size.Parse(word); ok && n > 0 && n <= 1<<30 {
+		return int(n), nil
 	}
 	return 0, fmt.Errorf("%q is not a size, such as 64KiB or 1500", word)
 }
