@@ -11,7 +11,7 @@ import (
 func TestSetFromEnv(t *testing.T) {
 	env := map[string]string{"WEIR_VOTERS": "5", "WEIR_LOG_LEVEL": "debug", "WEIR_SET": "a=b=c", "WEIR_MEMORY": "1GiB"}
 	lookup := func(name string) (string, bool) { v, ok := env[name]; return v, ok }
-	flags := newUp().Flags()
+	flags := newUp(nil).Flags()
 	if err := flags.Parse([]string{"--memory", "32KiB"}); err != nil {
 		t.Fatal(err)
 	}
@@ -31,7 +31,7 @@ func TestSetFromEnv(t *testing.T) {
 		"":     "WEIR_MEMORY is empty: give it a value, or unset it",
 	} {
 		env = map[string]string{"WEIR_MEMORY": value}
-		if err := setFromEnv(newUp().Flags(), lookup); err == nil || err.Error() != want {
+		if err := setFromEnv(newUp(nil).Flags(), lookup); err == nil || err.Error() != want {
 			t.Errorf("setFromEnv: %v, want %s", err, want)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/platform"
 	"weir/internal/supervisor"
 	"weir/node"
 	"weir/node/admin"
@@ -68,7 +69,7 @@ func runFile(ctx context.Context, cfg runConfig, stdout, stderr io.Writer) error
 	if err != nil {
 		return err
 	}
-	onOneNode(f)
+	f.OnOneNode(platform.CPUs())
 	return withRun(cfg, f, []supervisor.Node{{ID: runNode}}, stdout, stderr, func(r *localRun) error {
 		prints, typed := r.usesStdio() // progress and summary keep out of the way of records
 		r.cfg.quiet, r.con.Live = prints, r.con.Live && !typed && (!prints || isRegular(stdout))

@@ -51,7 +51,7 @@ type runConfig struct {
 	Submit    string // the document of the one job to do; "": the run ends with its taps
 
 	ReplayDead bool
-	Funcs      node.Funcs // of run; each node of up has its own
+	Funcs      node.Funcs
 
 	again bool // DataDir is that of an earlier run
 	files bool // each record is a whole file: there are no lines to count
@@ -81,7 +81,7 @@ func (cfg *runConfig) check(f *spec.File, plan []supervisor.Node) error {
 			return err
 		}
 	}
-	return cmp.Or(checkOwner(cfg.DataDir, plan), cfg.checkReplay())
+	return cmp.Or(cfg.Funcs.Check(f), checkOwner(cfg.DataDir, plan), cfg.checkReplay())
 }
 
 // localRun is one run of a pipeline on this machine. One goroutine calls its methods, except runJob.

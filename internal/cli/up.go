@@ -17,10 +17,11 @@ import (
 
 	"weir/internal/exit"
 	"weir/internal/supervisor"
+	"weir/node"
 )
 
-func newUp() *cobra.Command {
-	cfg := runConfig{Memory: memoryDefault, LogLevel: slog.LevelWarn}
+func newUp(funcs node.Funcs) *cobra.Command {
+	cfg := runConfig{Funcs: funcs, Memory: memoryDefault, LogLevel: slog.LevelWarn}
 	cmd := &cobra.Command{
 		Use:   "up FILE",
 		Short: "Run a whole pipeline on this machine, one process per node",
