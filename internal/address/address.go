@@ -3,6 +3,7 @@ package address
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"net/url"
@@ -116,13 +117,13 @@ func (t *Template) Of(record []byte) (*url.URL, error) {
 		case ".", "..":
 			segments[i] = strings.ReplaceAll(segments[i], ".", "%2E")
 		case "": // that would be the URL of something else, such as of all users
-			f.fail(fmt.Errorf("the path of the url needs the field %q, which is empty", path))
+			f.err = cmp.Or(f.err, fmt.Errorf("the path of the url needs the field %q, which is empty", path))
 		}
 	}
 	u.RawPath, u.RawQuery = strings.Join(segments, "/"), f.fill(u.RawQuery)
 	u.Path, _ = url.PathUnescape(u.RawPath) // all of it was escaped here or by net/url
 	if len(u.RawPath)+len(u.RawQuery) > bytesMax {
-		f.fail(fmt.Errorf("the fields of the record make a url of more than %d bytes", bytesMax))
+		f.err = cmp.Or(f.err, fmt.Errorf("the fields of the record make a url of more than %d bytes", bytesMax))
 	}
 	return &u, f.err
 }
@@ -134,12 +135,6 @@ type filler struct {
 	err    error        // the first
 }
 
-func (f *filler) fail(err error) {
-	if f.err == nil {
-		f.err = err
-	}
-}
-
 func (f *filler) fill(text string) string {
 	parts := strings.Split(text, mark)
 	for i := range parts[1:] {
@@ -149,7 +144,7 @@ func (f *filler) fill(text string) string {
 			if near := field.Near(f.fields[0].String(), f.record); near != "" {
 				hint = ": did you mean {json:" + near + "}?"
 			}
-			f.fail(fmt.Errorf("the url needs the field %q, which the record does not have%s", f.fields[0], hint))
+			f.err = cmp.Or(f.err, fmt.Errorf("the url needs the field %q, which the record does not have%s", f.fields[0], hint))
 		}
 		s := string(field.AppendText(nil, value)) // a number keeps its digits
 		parts[i] += escape(s[:min(len(s), bytesMax+1)])

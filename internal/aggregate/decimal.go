@@ -6,6 +6,7 @@ import (
 	"math"
 	"math/big"
 	"math/bits"
+	"slices"
 	"strconv"
 	"sync"
 )
@@ -128,18 +129,10 @@ func (d decimal) append(dst []byte) []byte {
 	if scale == 0 {
 		return dst
 	}
-	if zeros := scale + 1 - (len(dst) - start); zeros > 0 {
-		dst = append(dst, make([]byte, zeros)...)
-		copy(dst[start+zeros:], dst[start:])
-		for i := range zeros {
-			dst[start+i] = '0'
-		}
+	for len(dst)-start <= scale {
+		dst = slices.Insert(dst, start, '0')
 	}
-	point := len(dst) - scale
-	dst = append(dst, 0)
-	copy(dst[point+1:], dst[point:])
-	dst[point] = '.'
-	return dst
+	return slices.Insert(dst, len(dst)-scale, '.')
 }
 
 // smallAt returns the coefficient of d at a scale that is not below its own, if that fits.

@@ -50,7 +50,7 @@ func Find(pattern string) ([]Word, error) {
 	return words, nil
 }
 
-// In returns the paths below a directory that match a pattern of the program's own. The directory's name is no pattern.
+// In returns the sorted paths below a directory that match a pattern of the program's own. The directory's name is no pattern.
 func In(dir, pattern string) []string {
 	w, _ := find(join(Quote(dir), pattern), false)
 	return slices.DeleteFunc(w.Paths, func(path string) bool { _, err := os.Lstat(path); return err != nil })
@@ -93,8 +93,10 @@ func (w *walker) walk(dir string, segs []string) error {
 		return w.walkAll(dir, rest)
 	case w.asWritten && exists(join(dir, seg)):
 		return w.walk(join(dir, seg), rest)
+	case plain && len(rest) == 0 && !exists(join(dir, name)): // no listing has shown it
+		return nil
 	case plain:
-		return w.follow(join(dir, name), rest)
+		return w.walk(join(dir, name), rest)
 	}
 	pattern, err := compile(seg)
 	if err != nil {
@@ -109,14 +111,6 @@ func (w *walker) walk(dir string, segs []string) error {
 		}
 	}
 	return nil
-}
-
-// follow is walk for a path that no listing has shown.
-func (w *walker) follow(path string, rest []string) error {
-	if len(rest) == 0 && !exists(path) {
-		return nil
-	}
-	return w.walk(path, rest)
 }
 
 // walkAll is walk for ** and then rest: in dir and in every directory below it.

@@ -31,7 +31,7 @@ func (f logfmt) appendMembers(dst, line []byte) ([]byte, error) {
 		number := slices.IndexFunc(f.numbers, func(name string) bool { return name == string(p.key) })
 		switch {
 		case number >= 0:
-			if dst, err = appendNumber(dst, p.value, f.numbers[number]); err != nil {
+			if dst, err = AppendNumber(dst, p.value, f.numbers[number]); err != nil {
 				return nil, err
 			}
 		case p.bare:

@@ -105,7 +105,7 @@ func newMembers(names, numbers []string) ([]member, error) {
 func (m *member) append(dst, text []byte) ([]byte, error) {
 	dst = append(dst, m.prefix...)
 	if m.number {
-		return appendNumber(dst, text, m.name)
+		return AppendNumber(dst, text, m.name)
 	}
 	return appendString(dst, text), nil
 }

@@ -56,8 +56,8 @@ func appendString(dst, s []byte) []byte {
 	}
 }
 
-// appendNumber appends a decimal number in JSON's syntax, with all its digits. An empty text is null.
-func appendNumber(dst, text []byte, name string) ([]byte, error) {
+// AppendNumber appends a decimal number in JSON's syntax, with all its digits. An empty text is null. The error names the field.
+func AppendNumber(dst, text []byte, name string) ([]byte, error) {
 	s := bytes.Trim(text, " \t")
 	if len(s) == 0 {
 		return append(dst, "null"...), nil

@@ -187,11 +187,4 @@ func (c *Command) doubt(phrase string) {
 }
 
 // listed reports whether a list with spaces between its words has the word.
-func listed(list, word string) bool {
-	for w := range strings.FieldsSeq(list) {
-		if w == word {
-			return true
-		}
-	}
-	return false
-}
+func listed(list, word string) bool { return slices.Contains(strings.Fields(list), word) }
