@@ -83,9 +83,7 @@ func (m *monitor) report() report.Node {
 // cpu returns how many seconds of CPU time this process has used.
 func cpu() float64 {
 	var used syscall.Rusage
-	if syscall.Getrusage(syscall.RUSAGE_SELF, &used) != nil {
-		return 0
-	}
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &used) // fails for a wrong argument only
 	return time.Duration(used.Utime.Nano() + used.Stime.Nano()).Seconds()
 }
 

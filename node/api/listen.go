@@ -73,9 +73,7 @@ func Sockets() ([]string, error) {
 	if err := private(dir); err != nil {
 		return nil, err
 	}
-	paths = slices.DeleteFunc(paths, func(path string) bool { return !live(path) })
-	slices.Sort(paths)
-	return paths, nil
+	return slices.DeleteFunc(paths, func(path string) bool { return !live(path) }), nil
 }
 
 // live reports whether somebody listens on the socket at path. One that nobody does, and that is

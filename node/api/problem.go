@@ -1,8 +1,10 @@
 package api
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"strings"
 
@@ -113,11 +115,7 @@ func toProblem(v any) any {
 		if e.Status >= http.StatusInternalServerError {
 			exit = 1
 		}
-		text := strings.Join(texts, "; ")
-		if text == "" {
-			text = e.Detail
-		}
-		return (&Error{Status: e.Status, Exit: exit, Text: text}).problem()
+		return (&Error{Status: e.Status, Exit: exit, Text: cmp.Or(strings.Join(texts, "; "), e.Detail)}).problem()
 	}
 	return v
 }
@@ -134,9 +132,7 @@ func asError(err error) *Error {
 func Refuse(w http.ResponseWriter, err error) {
 	e := asError(err)
 	w.Header().Set("Content-Type", problemType)
-	for name, values := range e.GetHeaders() {
-		w.Header()[name] = values
-	}
+	maps.Copy(w.Header(), e.GetHeaders())
 	w.WriteHeader(e.Status)
 	_ = encode(w, e.problem()) // the client has gone: there is nobody to tell
 }

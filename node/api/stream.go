@@ -67,12 +67,10 @@ func AddStream[In, Out any](
 	huma.Register(t.api, op, func(_ context.Context, in *In) (*huma.StreamResponse, error) {
 		return &huma.StreamResponse{Body: func(ctx huma.Context) {
 			_, w := humago.Unwrap(ctx)
+			w.Header().Set("Content-Type", linesType) // Refuse replaces it
 			begun := false
 			tell := func(values ...Out) error {
-				if !begun {
-					w.Header().Set("Content-Type", linesType)
-					begun = true
-				}
+				begun = true
 				if len(values) == 0 {
 					if _, err := w.Write([]byte("\n")); err != nil {
 						return err
@@ -94,8 +92,6 @@ func AddStream[In, Out any](
 				_ = encode(w, asError(err).problem()) // the client has gone: there is nobody to tell
 			case err != nil:
 				Refuse(w, err)
-			case !begun:
-				w.Header().Set("Content-Type", linesType)
 			}
 		}}, nil
 	})

@@ -68,13 +68,9 @@ func (t *Tap) Run(ctx context.Context, d, every time.Duration) (records uint64, 
 	case <-ctx.Done():
 		return 0, 0, context.Cause(ctx)
 	}
-	look := time.NewTicker(time.Millisecond) // against seconds of d
-	defer look.Stop()
 	for t.acked.Load() < made {
-		select {
-		case <-look.C:
-		case <-ctx.Done():
-			return 0, 0, context.Cause(ctx)
+		if err := wait.Sleep(ctx, time.Millisecond); err != nil { // against seconds of d
+			return 0, 0, err
 		}
 	}
 	return made - before, time.Since(began), nil

@@ -106,15 +106,14 @@ func (r *replay) run(ctx context.Context, key runner.Key, ids []string) {
 	in.Reader = &letterReader{r: r, in: in, ids: ids, recordMax: p.RecordMax}
 	err := r.ls.Runner.Inject(ctx, in)
 	r.drop()
-	again := 0
-	if in.ID.Gen != 0 {
-		again = r.ls.Of(context.WithoutCancel(ctx), in.ID)
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.out.Again += again
 	if err != nil && ctx.Err() == nil {
-		r.noteLocked("%s/%s: %v", key.Pipeline, key.Role, err)
+		r.note("%s/%s: %v", key.Pipeline, key.Role, err)
+	}
+	if in.ID.Gen != 0 {
+		again := r.ls.Of(context.WithoutCancel(ctx), in.ID)
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.out.Again += again
 	}
 }
 
@@ -127,13 +126,12 @@ func (r *replay) drop() {
 	if len(ids) == 0 {
 		return
 	}
-	_, err := r.ls.retire(ids)
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if err != nil {
-		r.noteLocked("%d were replayed and are still there: %v", len(ids), err)
+	if _, err := r.ls.retire(ids); err != nil {
+		r.note("%d were replayed and are still there: %v", len(ids), err)
 		return
 	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	r.out.Letters += len(ids)
 }
 
@@ -148,10 +146,6 @@ func (r *replay) progress() api.Replayed {
 func (r *replay) note(format string, args ...any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.noteLocked(format, args...)
-}
-
-func (r *replay) noteLocked(format string, args ...any) {
 	if len(r.out.Notes) < notesMax {
 		r.out.Notes = append(r.out.Notes, fmt.Sprintf(format, args...))
 	}
@@ -205,12 +199,10 @@ func withID(h map[string]string, id string) map[string]string {
 	if _, has := h[headerDead]; !has && (len(h) >= headersMax || bytes > headerBytesMax) {
 		return h
 	}
-	h = maps.Clone(h)
-	if h == nil {
-		h = make(map[string]string)
-	}
-	h[headerDead] = id
-	return h
+	with := make(map[string]string, len(h)+1)
+	maps.Copy(with, h)
+	with[headerDead] = id
+	return with
 }
 
 func (lr *letterReader) Done(m stream.Position, _ error) {

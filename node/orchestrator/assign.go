@@ -28,24 +28,14 @@ func (o *Orchestrator) assign(ctx context.Context, members map[topology.NodeID]m
 	away := make(map[topology.NodeID]time.Time)
 	for _, p := range s.Pipelines {
 		for _, c := range p.Claims {
-			if !c.Shared || c.Holder == "" || alive(c.Holder) {
-				continue
+			if c.Shared && c.Holder != "" && !alive(c.Holder) {
+				away[c.Holder] = cmp.Or(o.away[c.Holder], now)
 			}
-			since, known := o.away[c.Holder]
-			if !known {
-				since = now
-			}
-			away[c.Holder] = since
 		}
 	}
 	o.away = away
 	for _, p := range s.Pipelines {
-		cs := toAssign(s, p, alive, func(id topology.NodeID) time.Duration {
-			if since, gone := away[id]; gone {
-				return now.Sub(since)
-			}
-			return 0
-		})
+		cs := toAssign(s, p, alive, func(id topology.NodeID) time.Duration { return now.Sub(cmp.Or(away[id], now)) })
 		for batch := range slices.Chunk(cs, consensus.CheckpointsMax) {
 			if err := o.cfg.Ledger.Propose(ctx, consensus.Claims(p.Name, batch...)); err != nil {
 				o.cfg.Log.Info("partitions not assigned, trying again", "pipeline", p.Name, "err", err)

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"weir/consensus"
+	"weir/internal/field"
 	"weir/node/api"
 	"weir/topology"
 )
@@ -21,13 +22,14 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 	ends, undone := make(map[string]bool), slices.ContainsFunc(out.Taps, func(t api.Tap) bool { return !t.Done })
 	waits := append(stranded(s, p), silent...)
 	behindLossy := p.LossyRoles()
-	var lossyWaits []string // they hold up no other role
+	dead := make(map[string]int) // letters, by role
+	var lossyWaits []string      // they hold up no other role
 	for _, id := range slices.Sorted(maps.Keys(v.Last)) {
 		_, admitted := s.Node(id)
 		works := admitted || v.Answered[id] && !v.Last[id].Draining // its report may be newer than s
 		for role, n := range v.Last[id].Dead {
 			if pipeline, name, _ := strings.Cut(role, "/"); pipeline == p.Name {
-				out.Dead = append(out.Dead, api.DeadLetters{Role: name, Letters: n})
+				dead[name] += n
 			}
 		}
 		for _, r := range v.Last[id].Roles {
@@ -62,7 +64,9 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 			}
 		}
 	}
-	out.Dead = sumDead(out.Dead)
+	for _, role := range slices.Sorted(maps.Keys(dead)) {
+		out.Dead = append(out.Dead, api.DeadLetters{Role: role, Letters: dead[role]})
+	}
 	needed, lossy := splitLossy(p.Pipeline)
 	switch why := cmp.Or(v.absent(s, needed), strings.Join(waits, "; ")); {
 	case p.Failed != nil:
@@ -114,19 +118,6 @@ func count(out *api.Pipeline, kind topology.Kind, r Role) {
 		out.Duplicates += r.Dups
 		out.Nondeterministic += r.Others
 	}
-}
-
-// sumDead adds up the dead letters of each role, and sorts by role.
-func sumDead(parts []api.DeadLetters) (sums []api.DeadLetters) {
-	slices.SortFunc(parts, func(a, b api.DeadLetters) int { return strings.Compare(a.Role, b.Role) })
-	for _, part := range parts {
-		if n := len(sums); n > 0 && sums[n-1].Role == part.Role {
-			sums[n-1].Letters += part.Letters
-		} else {
-			sums = append(sums, part)
-		}
-	}
-	return sums
 }
 
 // idlers says why roles that nodes serve run on none of them.
@@ -192,4 +183,40 @@ func (v Survey) atRate(p consensus.Pipeline) string {
 		return ""
 	}
 	return fmt.Sprintf("as fast as the rate of %s allows", strings.Join(slices.Sorted(maps.Keys(roles)), " and "))
+}
+
+// missing lists the keys, columns and fields of aggregates that most lines lacked, over all nodes.
+func (v Survey) missing(p topology.Pipeline) (most []api.Missing) {
+	var sums []field.Count
+	for _, id := range slices.Sorted(maps.Keys(v.Last)) {
+		for _, r := range v.Last[id].Roles {
+			if r.Pipeline == p.Name {
+				sums = field.Sum(sums, r.counts(p))
+			}
+		}
+	}
+	for _, c := range sums {
+		if c.Most() {
+			most = append(most, api.Missing{What: c.What, Lines: c.Lines, Missing: c.Missing, Near: c.Near})
+		}
+	}
+	slices.SortFunc(most, func(a, b api.Missing) int { return strings.Compare(a.What, b.What) })
+	return most
+}
+
+// counts returns the counts of the role's fields and of its edges' keys, under names that are unique in the pipeline.
+func (r Role) counts(p topology.Pipeline) (counts []field.Count) {
+	for _, c := range r.Fields {
+		c.What += " of role " + r.Role
+		counts = append(counts, c)
+	}
+	for _, e := range r.Edges {
+		for _, k := range p.Keys {
+			if e.From == k.Source() && e.To == k.To {
+				e.Keys.What = fmt.Sprintf("the key %s of %s", k.Key, k.Edge)
+				counts = append(counts, e.Keys)
+			}
+		}
+	}
+	return counts
 }

@@ -4,8 +4,6 @@ package runner
 //
 // Deprecated: It serves only the deprecated method of the same name in package node.
 func (rn *Runner) Writable(key Key) bool {
-	rn.mu.Lock()
-	r := rn.roles[key]
-	rn.mu.Unlock()
+	r := rn.get(key)
 	return r != nil && r.outlet != nil && r.outlet.Writable()
 }

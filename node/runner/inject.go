@@ -184,10 +184,7 @@ func (e *runStopped) ExitCode() int { return e.exit }
 // Inject reads records and brings them into a pipeline until the reader ends or the node leaves. It returns nil when all that were
 // read are acked. It waits while the pipeline is paused, or no node takes the records.
 func (rn *Runner) Inject(ctx context.Context, in *Injection) error {
-	return rn.injections.inject(ctx, in)
-}
-
-func (is *injections) inject(ctx context.Context, in *Injection) error {
+	is := rn.injections
 	work, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	reading, stopReading := context.WithCancel(work)

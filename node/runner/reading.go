@@ -158,9 +158,7 @@ func (t *tapRunner) known(ctx context.Context, c consensus.Claim, source uint64)
 		if t.linked() {
 			break
 		}
-		select {
-		case <-time.After(knownLook):
-		case <-ctx.Done():
+		if wait.Sleep(ctx, knownLook) != nil {
 			return m
 		}
 	}
@@ -173,13 +171,7 @@ func (t *tapRunner) linked() bool {
 	s := t.rr.Consensus.State()
 	p, _ := s.Pipeline(t.rr.key.Pipeline)
 	return !slices.ContainsFunc(t.rr.outlet.Stats(), func(e stream.EdgeStats) bool {
-		nodes := 0
-		for _, n := range s.Roster {
-			if p.Whole().ServedBy(n, e.Edge.To) {
-				nodes++
-			}
-		}
-		return e.Links < min(nodes, knownLinks)
+		return e.Links < min(servers(p.Whole(), e.Edge.To, s.Roster), knownLinks)
 	})
 }
 

@@ -123,10 +123,10 @@ func (is *injections) count(in *Injection) {
 	key := Key{in.Pipeline, in.Tap}
 	is.mu.Lock()
 	defer is.mu.Unlock()
-	before, known := is.past[key]
-	if known {
+	if before, known := is.past[key]; known {
 		r = before.Plus(r)
 	}
+	r.Over = true
 	is.past[key] = r
 }
 
@@ -137,10 +137,6 @@ func (is *injections) report() (rs []report.Role) {
 	running := slices.Collect(maps.Keys(is.running))
 	running = slices.DeleteFunc(running, func(in *Injection) bool { return in.Tap == "" || in.outlet == nil })
 	is.mu.Unlock()
-	for key, r := range all {
-		r.Over = true
-		all[key] = r
-	}
 	for _, in := range running {
 		key := Key{in.Pipeline, in.Tap}
 		r, known := all[key]

@@ -157,12 +157,7 @@ func (rr *roleRun) revise(s *consensus.State, p consensus.Pipeline, r topology.R
 		rr.routes = routes
 	}
 	if rr.outlet != nil && rr.version != p.Version {
-		var open []topology.Edge
-		for _, e := range p.Whole().Graph.Out(r.Name) {
-			if !p.Closed(e) {
-				open = append(open, e)
-			}
-		}
+		open := slices.DeleteFunc(p.Whole().Graph.Out(r.Name), p.Closed)
 		if !rr.outlet.Revise(open, r.Send) {
 			return false
 		}

@@ -388,12 +388,7 @@ func (rn *Runner) get(key Key) *roleRun {
 func (rn *Runner) all() []*roleRun {
 	rn.mu.Lock()
 	defer rn.mu.Unlock()
-	rs := make([]*roleRun, 0, len(rn.roles))
-	for _, rr := range rn.roles {
-		rs = append(rs, rr)
-	}
-	slices.SortFunc(rs, func(a, b *roleRun) int { return a.key.Compare(b.key) })
-	return rs
+	return slices.SortedFunc(maps.Values(rn.roles), func(a, b *roleRun) int { return a.key.Compare(b.key) })
 }
 
 // StopReading makes all taps stop for good, before the node leaves. Records that were read go on. It reports whether this call was the
@@ -401,7 +396,9 @@ func (rn *Runner) all() []*roleRun {
 func (rn *Runner) StopReading() bool {
 	first := !rn.leaving.Swap(true)
 	for _, rr := range rn.all() {
-		rr.stopTap()
+		if rr.windowed() == nil { // a role with a window to emit reads on
+			rr.stopReading()
+		}
 	}
 	rn.injections.stop()
 	return first
@@ -429,4 +426,29 @@ func (rn *Runner) Peek(pipeline string, edge topology.Edge) (*stream.Peek, conte
 		return nil, nil, nil
 	}
 	return p, rr.ctx, err
+}
+
+// shareRates sets the rate of each role that runs here to this node's share.
+func (rn *Runner) shareRates(s *consensus.State, p topology.Pipeline) {
+	for _, rr := range rn.all() {
+		if rr.key.Pipeline == p.Name && rr.cfg.Rate.PerSecond > 0 {
+			rr.inlet.SetRate(shareOf(rr.cfg.Rate, p, rr.key.Role, s.Roster))
+		}
+	}
+}
+
+// shareOf divides a rate by the number of nodes that serve the role.
+func shareOf(rate stream.Rate, p topology.Pipeline, role string, roster []topology.Node) stream.Rate {
+	rate.PerSecond /= float64(max(servers(p, role, roster), 1))
+	return rate
+}
+
+// servers counts the nodes that serve a role.
+func servers(p topology.Pipeline, role string, roster []topology.Node) (nodes int) {
+	for _, n := range roster {
+		if p.ServedBy(n, role) {
+			nodes++
+		}
+	}
+	return nodes
 }

@@ -20,13 +20,6 @@ func (rr *roleRun) windowed() stream.SpoolTap {
 	return nil
 }
 
-// stopTap stops the reading of a role whose node leaves, unless the role has a window to emit.
-func (rr *roleRun) stopTap() {
-	if rr.windowed() == nil {
-		rr.stopReading()
-	}
-}
-
 // computes reports whether the program of a role with a window to emit runs.
 func (rr *roleRun) computes() bool {
 	tap := rr.windowed()
