@@ -33,6 +33,9 @@ internal/glob                    <-
 internal/field                   <-
 internal/jsonl                   <-
 internal/wait                    <-
+internal/size                    <-
+internal/exit                    <-
+internal/terminal                <- internal/platform
 internal/redisconn               <-
 internal/parse                   <-
 internal/aggregate               <- internal/jq
@@ -74,7 +77,9 @@ sim/fault                        <- stream, node/sink, sim/draw
 sim/check                        <- topology
 sim/load                         <- topology, stream, node, node/dead, node/sink, node/whole, sim/draw, sim/fault, sim/check
 sim                              <- topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load
-internal/cli                     <- topology, internal/filter, node, node/*, sim, sim/check, internal/platform
+internal/supervisor              <- node, node/api, node/spec, internal/platform, internal/exit, internal/terminal
+internal/benchmark               <- topology, node, node/api, node/bench, internal/platform, internal/exit, internal/terminal
+internal/cli                     <- topology, internal/exit, internal/terminal, internal/supervisor, internal/benchmark, internal/filter, node, node/*, sim, sim/check, internal/platform
 cmd/weir, cmd/node               <- internal/cli
 internal/compat                  <-
 .                                <- topology, stream, node, node/spec, internal/cli, internal/platform
@@ -83,7 +88,7 @@ examples/users, bench            <-
 `
 
 // leaves are the rooms that every room may import. They import no other room.
-var leaves = []string{"internal/field", "internal/glob", "internal/jsonl", "internal/shell", "internal/wait"}
+var leaves = []string{"internal/field", "internal/glob", "internal/jsonl", "internal/shell", "internal/size", "internal/wait"}
 
 // modules says which rooms may import which module: "Each heavy one has one room, so replacing
 // it touches one package." A module that is not here needs a row and a reason.
