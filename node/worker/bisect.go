@@ -207,14 +207,9 @@ func (b *bisection) deadLine(text []byte, line int, why error) {
 	}
 	b.first = cmp.Or(b.first, why)
 	reason := why.Error()
-	if len(reason) > reasonMax {
-		reason = reason[:reasonMax]
-	}
-	header := maps.Clone(b.r.Header)
-	if header == nil {
-		header = make(map[string]string)
-	}
-	header[stream.HeaderLine], header[stream.HeaderReason] = strconv.Itoa(line), reason
+	header := make(map[string]string)
+	maps.Copy(header, b.r.Header)
+	header[stream.HeaderLine], header[stream.HeaderReason] = strconv.Itoa(line), reason[:min(len(reason), reasonMax)]
 	header[stream.HeaderRole], header[stream.HeaderAttempts] = b.p.role, strconv.Itoa(b.r.Attempt)
 	b.dead = append(b.dead, stream.Out{Body: slices.Clip(text), Key: b.r.Key, Header: header, Port: stream.PortDead})
 }

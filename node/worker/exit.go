@@ -72,11 +72,15 @@ func (p *program) outcome(ps *os.ProcessState, waitErr error, out *output, errs 
 		return fmt.Errorf("%s: exited, but %v later something it started still held its standard output: send that one's "+
 			"elsewhere", p.name, p.grace)
 	}
-	var exit *exec.ExitError
-	if waitErr != nil && !errors.As(waitErr, &exit) && !errors.Is(waitErr, exec.ErrWaitDelay) {
-		return fmt.Errorf("run %s: %w", p.name, waitErr) // reading or writing a pipe
+	return p.pipeError(waitErr)
+}
+
+// pipeError returns the error of a wait if that comes from reading or writing a pipe, and else nil.
+func (p *program) pipeError(err error) error {
+	if _, exit := errors.AsType[*exec.ExitError](err); err == nil || exit || errors.Is(err, exec.ErrWaitDelay) {
+		return nil
 	}
-	return nil
+	return fmt.Errorf("run %s: %w", p.name, err)
 }
 
 func (p *program) tooMuch() error {

@@ -136,10 +136,7 @@ func textsOrBytes(header map[string]string) (map[string]string, map[string][]byt
 
 func (d *frameChild) read(ctx context.Context, r io.Reader) {
 	br := bufio.NewReaderSize(r, outputMin)
-	for {
-		if !d.line(br) {
-			return
-		}
+	for d.line(br) {
 		if jsonl.Blank(d.out) {
 			continue
 		}

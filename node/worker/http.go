@@ -49,22 +49,6 @@ type HTTPConfig struct {
 // no byte for the timeout, an answer that breaks off or is too large. No error shows a header, or the URL's user,
 // password, path or query.
 func HTTP(cfg HTTPConfig) (stream.Handler, error) {
-	h, err := newPoster(cfg)
-	if err != nil {
-		return nil, err
-	}
-	return h, nil
-}
-
-// poster is a handler that posts. Its fields are constant.
-type poster struct {
-	stream.Handler
-	cfg    HTTPConfig
-	client *endpoint.Client
-	json   bool // records are read as JSON, by the URL or by the endpoint
-}
-
-func newPoster(cfg HTTPConfig) (*poster, error) {
 	cfg.Timeout = cmp.Or(cfg.Timeout, DeadlineDefault)
 	cfg.RecordMax = cmp.Or(cfg.RecordMax, stream.RecordBytesMax)
 	h := &poster{cfg: cfg, json: strings.Contains(cfg.URL, "{json:")}
@@ -82,6 +66,14 @@ func newPoster(cfg HTTPConfig) (*poster, error) {
 	}
 	h.Handler = stream.Each(documents(cfg.Document, cfg.Role, h.handle))
 	return h, nil
+}
+
+// poster is a handler that posts. Its fields are constant.
+type poster struct {
+	stream.Handler
+	cfg    HTTPConfig
+	client *endpoint.Client
+	json   bool // records are read as JSON, by the URL or by the endpoint
 }
 
 // Run closes the connections when ctx is done.

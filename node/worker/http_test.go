@@ -423,3 +423,10 @@ func TestHTTPConfigErrors(t *testing.T) {
 		t.Errorf("a certificate that nobody signed: %v", err)
 	}
 }
+
+// newPoster is HTTP for tests that look inside the handler.
+func newPoster(cfg HTTPConfig) (*poster, error) {
+	h, err := HTTP(cfg)
+	p, _ := h.(*poster)
+	return p, err
+}

@@ -327,3 +327,21 @@ func (d *lineChild) ended() error {
 	}
 	return nil
 }
+
+// restless is how long we wait after the last answer for a process to sleep. One that can run gets a core sooner, even
+// on a busy machine.
+const restless = 100 * time.Millisecond
+
+// sleeps waits until a process and its children sleep, since they have no more to print; false: they work on after limit. Without
+// it, a program that printed two lines for one would seem done while it works on its last line.
+func sleeps(pid int, limit time.Duration) bool {
+	pause := 10 * time.Microsecond
+	for began := time.Now(); !platform.Asleep(pid); pause *= 2 {
+		left := limit - time.Since(began)
+		if left <= 0 {
+			return false
+		}
+		time.Sleep(min(pause, left))
+	}
+	return true
+}

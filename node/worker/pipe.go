@@ -132,8 +132,7 @@ const (
 // closed its standard output.
 func (o *output) ReadFrom(r io.Reader) (int64, error) {
 	o.lease.Grow(r, pipes.Size)
-	start := len(o.buf)
-	for {
+	for start := len(o.buf); ; {
 		if len(o.buf) > o.max {
 			o.full = true
 			o.over()

@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
 
 	"weir/internal/platform"
@@ -19,28 +20,8 @@ func Prints(cfg Config) (func(ctx context.Context, stdout *os.File, rest func() 
 	if err != nil {
 		return nil, err
 	}
-	errs := new(tail)
 	return func(ctx context.Context, stdout *os.File, rest func() bool) error {
-		cmd := p.command(ctx)
-		cmd.Stdout, cmd.Stderr = stdout, errs
-		errs.begin(p.stderr, func([]byte) {})
-		if err := p.start(cmd); err != nil {
-			return err
-		}
-		platform.AwaitExit(cmd.Process.Pid)
-		if rest() {
-			cmd.tree.Kill()
-		}
-		_ = p.wait(ctx, cmd) // the state says it too
-		errs.end()
-		code := cmd.ProcessState.ExitCode()
-		switch {
-		case ctx.Err() != nil:
-			return fmt.Errorf("run %s: %w", p.name, context.Cause(ctx))
-		case code < 0 || !p.ok[code]:
-			return p.exitError(cmd.ProcessState, errs)
-		}
-		return nil
+		return p.once(ctx, nil, stdout, rest)
 	}, nil
 }
 
@@ -52,25 +33,35 @@ func Reads(cfg Config) (func(ctx context.Context, stdin, stdout *os.File) error,
 		return nil, err
 	}
 	return func(ctx context.Context, stdin, stdout *os.File) error {
-		errs := p.tails.Get().(*tail)
-		defer p.tails.Put(errs)
-		cmd := p.command(ctx)
-		cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, stdout, errs
-		errs.begin(p.stderr, func([]byte) {})
-		if err := p.start(cmd); err != nil {
-			return err
-		}
-		_ = p.wait(ctx, cmd) // the state says it too
-		errs.end()
-		code := cmd.ProcessState.ExitCode()
-		switch {
-		case ctx.Err() != nil:
-			return fmt.Errorf("run %s: %w", p.name, context.Cause(ctx))
-		case code < 0 || !p.ok[code]:
-			return p.exitError(cmd.ProcessState, errs)
-		}
-		return nil
+		return p.once(ctx, stdin, stdout, nil)
 	}, nil
+}
+
+// once runs one process to its end. stdin and rest may be nil; see Prints for rest.
+func (p *program) once(ctx context.Context, stdin io.Reader, stdout *os.File, rest func() bool) error {
+	errs := p.tails.Get().(*tail)
+	defer p.tails.Put(errs)
+	cmd := p.command(ctx)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, stdout, errs
+	errs.begin(p.stderr, func([]byte) {})
+	if err := p.start(cmd); err != nil {
+		return err
+	}
+	if rest != nil {
+		platform.AwaitExit(cmd.Process.Pid)
+		if rest() {
+			cmd.tree.Kill()
+		}
+	}
+	_ = p.wait(ctx, cmd) // the state says it too
+	errs.end()
+	switch code := cmd.ProcessState.ExitCode(); {
+	case ctx.Err() != nil:
+		return fmt.Errorf("run %s: %w", p.name, context.Cause(ctx))
+	case code < 0 || !p.ok[code]:
+		return p.exitError(cmd.ProcessState, errs)
+	}
+	return nil
 }
 
 // Feed writes body to the pipe from which a program reads, and wakes up less often for that than a plain Write does.

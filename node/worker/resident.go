@@ -203,17 +203,12 @@ func (s *resident) keep(ctx context.Context) {
 }
 
 // rest waits before a process that ended with err is started again; false: ctx is done.
-func (s *resident) rest(ctx context.Context, wait time.Duration, err error) bool {
+func (s *resident) rest(ctx context.Context, pause time.Duration, err error) bool {
 	why, _, _ := strings.Cut(err.Error(), "\n")
 	s.why.Store(&why)
 	s.resting.Add(1)
 	defer s.resting.Add(-1)
-	select {
-	case <-time.After(wait):
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return wait.Sleep(ctx, pause) == nil
 }
 
 // Waits says why a process of the role waits to be started again; "": none does.

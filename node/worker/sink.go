@@ -2,9 +2,7 @@ package worker
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os/exec"
 	"slices"
 	"strconv"
 
@@ -96,7 +94,6 @@ func (s *sink) run(ctx context.Context, r *stream.Record, in *input, job bool) e
 	stop()
 	s.printed.end()
 	s.errs.end()
-	var exit *exec.ExitError
 	switch code := cmd.ProcessState.ExitCode(); {
 	case ctx.Err() != nil:
 		return fmt.Errorf("run %s: %w", s.name, context.Cause(ctx))
@@ -104,10 +101,8 @@ func (s *sink) run(ctx context.Context, r *stream.Record, in *input, job bool) e
 		return stream.Poison(s.exitError(cmd.ProcessState, &s.errs))
 	case code != 0:
 		return s.exitError(cmd.ProcessState, &s.errs)
-	case err != nil && !errors.As(err, &exit) && !errors.Is(err, exec.ErrWaitDelay):
-		return fmt.Errorf("run %s: %w", s.name, err) // reading or writing a pipe
 	}
-	return nil
+	return s.pipeError(err)
 }
 
 // Close has nothing to close: between Writes no process runs.

@@ -140,7 +140,8 @@ func (t *tail) catchUp() {
 // read reads once, and tells of the lines.
 func (t *tail) read(from func([]byte) (int, error)) (int, error) {
 	if len(t.buf) == cap(t.buf) {
-		t.slide()
+		half := len(t.buf) / 2 // the older half is forgotten
+		t.buf, t.line = t.buf[:copy(t.buf, t.buf[half:])], max(0, t.line-half)
 	}
 	n, err := from(t.buf[len(t.buf):cap(t.buf)])
 	t.buf = t.buf[:len(t.buf)+n]
@@ -153,13 +154,6 @@ func (t *tail) read(from func([]byte) (int, error)) (int, error) {
 func (t *tail) Write(p []byte) (int, error) {
 	n, err := t.ReadFrom(bytes.NewReader(p))
 	return int(n), err
-}
-
-// slide makes room by forgetting the older half.
-func (t *tail) slide() {
-	half := len(t.buf) / 2
-	t.buf = t.buf[:copy(t.buf, t.buf[half:])]
-	t.line = max(0, t.line-half)
 }
 
 // tell logs a line and hands it on.

@@ -177,9 +177,9 @@ func newProgram(cfg Config) (*program, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("worker: %w", err)
 	}
-	p := &program{role: cfg.Role, argv: cfg.Exec, dir: cfg.Dir, grace: grace, outputMax: stream.RecordBytesMax + 1}
+	p := &program{role: cfg.Role, argv: cfg.Exec, dir: cfg.Dir, grace: grace, blockMax: cfg.BlockMax}
 	p.deadline, p.attempts = cmp.Or(cfg.Deadline, DeadlineEach), cmp.Or(cfg.Attempts, stream.AttemptsDefault)
-	p.blockMax = cfg.BlockMax
+	p.outputMax = cmp.Or(cfg.RecordMax, stream.RecordBytesMax) + 1
 	if cfg.Deadline == 0 && (cfg.Line || cfg.Frame) {
 		p.deadline = DeadlineDefault
 	}
@@ -196,19 +196,8 @@ func newProgram(cfg Config) (*program, error) {
 	for _, code := range cfg.OK {
 		p.ok[code] = true
 	}
-	if cfg.RecordMax > 0 {
-		p.outputMax = cfg.RecordMax + 1
-	}
-	log := cfg.Log
-	if log == nil {
-		log = slog.New(slog.DiscardHandler)
-	}
-	p.stderr = &limiter{log: log.With("role", cfg.Role)}
-	procs := cfg.Procs
-	if procs == 0 {
-		procs = platform.CPUs()
-	}
-	p.slots = make(chan struct{}, procs)
+	p.stderr = &limiter{log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)).With("role", cfg.Role)}
+	p.slots = make(chan struct{}, cmp.Or(cfg.Procs, platform.CPUs()))
 	p.outputs.New = func() any { return new(output) }
 	p.tails.New = func() any { return new(tail) }
 	return p, nil
@@ -261,12 +250,9 @@ func lookUp(name, dir string) (string, error) {
 
 // environ is the environment of every program: ours without the cluster's secret and the user's token.
 func environ(cfg Config) []string {
-	env := make([]string, 0, len(os.Environ())+5)
-	for _, kv := range os.Environ() {
-		if !strings.HasPrefix(kv, "WEIR_SECRET=") && !strings.HasPrefix(kv, "WEIR_TOKEN=") {
-			env = append(env, kv)
-		}
-	}
+	env := slices.DeleteFunc(os.Environ(), func(kv string) bool {
+		return strings.HasPrefix(kv, "WEIR_SECRET=") || strings.HasPrefix(kv, "WEIR_TOKEN=")
+	})
 	env = append(env,
 		"WEIR_PIPELINE="+cfg.Pipeline,
 		"WEIR_ROLE="+cfg.Role,
