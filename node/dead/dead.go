@@ -12,7 +12,6 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
-	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -85,15 +84,11 @@ func (l *Letter) id() uint64 {
 	return binary.BigEndian.Uint64(h[:])
 }
 
-func idOf(n uint64) string { return hex.EncodeToString(binary.BigEndian.AppendUint64(nil, n)) }
+func idOf(n uint64) string { return fmt.Sprintf("%016x", n) }
 
 // CheckPrefix says why text cannot begin an id.
 func CheckPrefix(text string) error {
-	ok := text != "" && len(text) <= idDigits
-	for _, c := range text {
-		ok = ok && strings.ContainsRune("0123456789abcdef", c)
-	}
-	if !ok {
+	if text == "" || len(text) > idDigits || strings.Trim(text, "0123456789abcdef") != "" {
 		return fmt.Errorf("%.40q cannot begin the id of a dead letter: it is 1 to %d of 0-9 and a-f", text, idDigits)
 	}
 	return nil
@@ -101,22 +96,17 @@ func CheckPrefix(text string) error {
 
 // limit cuts what a letter says to its bounds, to whole characters.
 func (l *Letter) limit() {
-	l.Reason = cutTail(l.Reason, reasonBytesMax)
+	if n := reasonBytesMax; n < len(l.Reason) {
+		for n > 0 && !utf8.RuneStart(l.Reason[n]) {
+			n--
+		}
+		l.Reason = l.Reason[:n]
+	}
 	if n := len(l.Stderr) - stderrBytesMax; n > 0 {
 		for ; n < len(l.Stderr) && !utf8.RuneStart(l.Stderr[n]); n++ {
 		}
 		l.Stderr = l.Stderr[n:]
 	}
-}
-
-func cutTail(s string, most int) string {
-	if len(s) <= most {
-		return s
-	}
-	for most > 0 && !utf8.RuneStart(s[most]) {
-		most--
-	}
-	return s[:most]
 }
 
 // Encode is the content as bytes: a line that holds key and headers, and the body behind it.
@@ -125,10 +115,7 @@ func (c Content) Encode() []byte {
 	for name, value := range c.Header {
 		head = append(head, []byte(name), []byte(value))
 	}
-	b, err := json.Marshal(head)
-	if err != nil {
-		panic(fmt.Sprintf("dead: encode bytes: %v", err)) // these can be encoded
-	}
+	b, _ := json.Marshal(head) // bytes can be encoded
 	return append(append(b, '\n'), c.Body...)
 }
 

@@ -75,10 +75,10 @@ func Open(path string, noSync bool) (s *Store, err error) {
 		}
 	}
 	db, err := bbolt.Open(path, 0o600, options)
-	switch {
+	switch _, ofSystem := errors.AsType[syscall.Errno](err); {
 	case errors.Is(err, bbolterrors.ErrTimeout):
 		return nil, ErrInUse
-	case err != nil && !ofSystem(err): // bbolt's own words for what it found
+	case err != nil && !ofSystem: // bbolt's own words for what it found
 		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
 	case err != nil:
 		return nil, err
@@ -92,12 +92,6 @@ func Open(path string, noSync bool) (s *Store, err error) {
 		return nil, errors.Join(err, db.Close())
 	}
 	return s, nil
-}
-
-// ofSystem reports whether an error is the system's, and not one about what a file holds.
-func ofSystem(err error) bool {
-	_, errno := errors.AsType[syscall.Errno](err)
-	return errno
 }
 
 // create makes a new file, whole or not at all.

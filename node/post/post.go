@@ -71,7 +71,7 @@ func Outcome(resp *http.Response, start []byte, now time.Time) error {
 	if text := strings.Join(strings.Fields(strings.ToValidUTF8(string(start), "?")), " "); text != "" {
 		err = fmt.Errorf("%w: %s", err, text)
 	}
-	after := retryAfter(resp.Header, now)
+	after := RetryAfter(resp, now)
 	switch status := resp.StatusCode; {
 	case status >= 200 && status < 300:
 		return nil
@@ -90,15 +90,10 @@ func Outcome(resp *http.Response, start []byte, now time.Time) error {
 // IsRefusal reports whether a status says that the endpoint does not know the path, or us. Some endpoints mean one record by it.
 func IsRefusal(status int) bool { return refusals[status] != "" }
 
-// RetryAfter is how long an answer asks to wait; 0: it does not.
+// RetryAfter is how long an answer asks to wait, in seconds or by a date (RFC 9110 section 10.2.3); 0: it does not. The date is
+// by the clock of the endpoint, which its answer shows where it has a Date.
 func RetryAfter(resp *http.Response, now time.Time) time.Duration {
-	return retryAfter(resp.Header, now)
-}
-
-// retryAfter reads seconds or a date (RFC 9110 section 10.2.3); 0: neither. The date is by the clock of the endpoint,
-// which its answer shows where it has a Date.
-func retryAfter(h http.Header, now time.Time) time.Duration {
-	text := h.Get("Retry-After")
+	text := resp.Header.Get("Retry-After")
 	if seconds, err := strconv.ParseUint(text, 10, 32); err == nil {
 		return time.Duration(seconds) * time.Second
 	}
@@ -106,8 +101,34 @@ func retryAfter(h http.Header, now time.Time) time.Duration {
 	if err != nil {
 		return 0
 	}
-	if sent, err := http.ParseTime(h.Get("Date")); err == nil {
+	if sent, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
 		now = sent
 	}
 	return max(until.Sub(now), 0)
+}
+
+// SetHeaders gives a request the headers of a record, each as Weir-Header-NAME. A value is percent-encoded, as a path in
+// a URL: HTTP has no others. A name that HTTP does not allow is left out.
+func SetHeaders(to http.Header, of map[string]string) {
+	for name, value := range of {
+		if name == "" || strings.ContainsFunc(name, func(c rune) bool {
+			return (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && !strings.ContainsRune("-_.", c)
+		}) {
+			continue
+		}
+		to.Set("Weir-Header-"+name, encoded(value))
+	}
+}
+
+// encoded writes what is no printable ASCII, spaces and percent signs as %XX.
+func encoded(s string) string {
+	var b strings.Builder
+	for _, c := range []byte(s) {
+		if c <= ' ' || c > '~' || c == '%' {
+			fmt.Fprintf(&b, "%%%02X", c)
+		} else {
+			b.WriteByte(c)
+		}
+	}
+	return b.String()
 }

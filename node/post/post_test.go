@@ -47,7 +47,7 @@ func TestRetryAfter(t *testing.T) {
 		{"Sun, 22 Nov 2026 07:00:00 GMT", "Sun, 22 Nov 2026 06:00:00 GMT", time.Hour},
 		{"Sun, 22 Nov 2026 09:00:00 GMT", "Sun, 22 Nov 2026 08:59:00 GMT", time.Minute},
 	} {
-		if got := retryAfter(http.Header{"Retry-After": {tc.text}, "Date": {tc.date}}, now); got != tc.want {
+		if got := RetryAfter(&http.Response{Header: http.Header{"Retry-After": {tc.text}, "Date": {tc.date}}}, now); got != tc.want {
 			t.Errorf("%q at %q: %v, want %v", tc.text, tc.date, got, tc.want)
 		}
 	}

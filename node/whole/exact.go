@@ -92,11 +92,11 @@ func (e *exact) look(path string, beside bool) (err error) {
 func (e *exact) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	if e.at < 0 {
 		out, at, err := e.nextLines(ctx)
-		if long, ok := errors.AsType[*tap.DataError](err); ok {
-			e.at = long.Offset
-		} else {
+		long, ok := errors.AsType[*tap.DataError](err)
+		if !ok {
 			return out, at, err
 		}
+		e.at = long.Offset
 	}
 	if e.at >= e.size {
 		return stream.Out{}, nil, io.EOF

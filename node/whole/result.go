@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"weir/internal/wait"
 	"weir/node/pipes"
 	"weir/node/sink"
 	"weir/stream"
@@ -130,10 +131,7 @@ func (res *result) write(ctx context.Context, p []byte) error {
 			return err
 		}
 		res.role.hindered(err)
-		select {
-		case <-time.After(diskLook):
-		case <-ctx.Done():
-		}
+		_ = wait.Sleep(ctx, diskLook) // ctx is looked at below
 		if res.role.hindered(nil); ctx.Err() != nil {
 			return context.Cause(ctx)
 		}

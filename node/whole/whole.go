@@ -115,18 +115,15 @@ func New(cfg Config) (stream.WholeTap, stream.Sink, error) {
 	if cfg.Attempts <= 0 {
 		cfg.Attempts = stream.AttemptsDefault
 	}
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
-	}
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	if cfg.Dir != "" {
 		if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 			return nil, nil, fmt.Errorf("keep the input of a role: %w", err)
 		}
 	}
 	cfg.Zone = cmp.Or(cfg.Zone, time.UTC)
-	r := &role{cfg: cfg, wake: make(chan struct{}, 1), late: make(chan struct{}, 1)}
+	r := &role{cfg: cfg, dir: cfg.Dir, wake: make(chan struct{}, 1), late: make(chan struct{}, 1)}
 	r.create = r.createResult
-	r.dir = cfg.Dir
 	return &output{r}, &input{r}, nil
 }
 
@@ -352,4 +349,37 @@ func (in *input) Close() error {
 		r.setDir("")
 	}
 	return err
+}
+
+// errFormat says that inputs were written for another program.
+var errFormat = errors.New("it holds partial sums of another aggregate: run with the earlier file and variables until its rows are out, " +
+	"or begin anew with another --data-dir")
+
+// checkFormat notes Config.Format beside the inputs. It fails if an input has records of another format.
+func (r *role) checkFormat() error {
+	if r.cfg.Format == "" || r.cfg.Dir == "" {
+		return nil
+	}
+	path := filepath.Join(r.dir, "format")
+	was, err := os.ReadFile(path)
+	switch {
+	case string(was) == r.cfg.Format:
+		return nil
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		return damaged(path, err)
+	}
+	for n := range r.number + 1 {
+		if input, err := os.Stat(r.input(n)); err == nil && input.Size() > 0 {
+			return &stream.ConfigError{Err: errFormat}
+		}
+	}
+	file, err := os.Create(path)
+	if err == nil {
+		_, err = file.WriteString(r.cfg.Format)
+		err = errors.Join(err, file.Sync(), file.Close(), syncDir(r.dir))
+	}
+	if err != nil {
+		return sink.DiskFailed(path, err)
+	}
+	return nil
 }
