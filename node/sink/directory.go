@@ -1,9 +1,9 @@
 package sink
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"hash/maphash"
@@ -46,15 +46,10 @@ func OpenDirectory(cfg DirectoryConfig) (stream.Sink, error) {
 	if err := spec.CheckFileName(cfg.Name); err != nil {
 		return nil, fmt.Errorf("name %q: %w", cfg.Name, err)
 	}
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
-	}
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	cfg.Path = filepath.Clean(cfg.Path) // Write compares it
 	if err := os.MkdirAll(cfg.Path, 0o777); err != nil {
-		if pe, ok := errors.AsType[*fs.PathError](err); ok {
-			err = pe.Err
-		}
-		return nil, &DiskError{cfg.Path, fmt.Errorf("the directory cannot be made: %w", err)}
+		return nil, &DiskError{cfg.Path, fmt.Errorf("the directory cannot be made: %w", newDiskError(cfg.Path, err).Err)}
 	}
 	s := &directory{cfg: cfg, seed: maphash.MakeSeed(), ids: make(map[uint64]stream.ID)}
 	sweep(cfg.Path)
@@ -220,7 +215,7 @@ func fileName(name string, r *stream.Record) (string, error) {
 		value, ok := word, true
 		switch word {
 		case "id":
-			value = hex.EncodeToString(appendID(nil, r.ID))
+			value = hexID(r.ID)
 		case "key":
 			value, ok = string(r.Key), r.Key != nil
 		case "stem":

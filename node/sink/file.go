@@ -2,6 +2,7 @@ package sink
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,9 +44,7 @@ type FileConfig struct {
 // A path that is no regular file (a pipe, a terminal, /dev/null) is written as by Writer: it is not emptied, locked,
 // packed or synced, and has no Begin. To open a named pipe waits for its reader.
 func OpenFile(cfg FileConfig) (stream.Sink, error) {
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
-	}
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	if cfg.Disk == nil {
 		cfg.Disk, cfg.boot = systemDisk{cfg.Hasty}, platform.BootID()
 		if info, err := os.Stat(cfg.Path); err == nil && !info.Mode().IsRegular() && !info.IsDir() {

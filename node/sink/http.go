@@ -3,7 +3,6 @@ package sink
 import (
 	"cmp"
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -173,7 +172,7 @@ func (s *poster) post(ctx context.Context, q *endpoint.Request) ([]byte, error) 
 	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.Timeout, fmt.Errorf("no answer for %v", s.cfg.Timeout))
 	defer cancel()
 	q.ContentType = "application/octet-stream"
-	q.Header = map[string]string{"Idempotency-Key": hex.EncodeToString(appendID(nil, q.Record.ID)) + q.Part}
+	q.Header = map[string]string{"Idempotency-Key": hexID(q.Record.ID) + q.Part}
 	resp, connected, err := s.client.Do(ctx, q)
 	switch {
 	case err == nil:

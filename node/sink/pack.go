@@ -54,23 +54,16 @@ func packingOf(path string) *packing {
 }
 
 func gzipPacking() *packing {
-	var w *gzip.Writer
-	var z *gzip.Reader
+	w, z := gzip.NewWriter(nil), new(gzip.Reader)
 	return &packing{
 		pack: func(dst, text []byte) []byte {
 			out := bytes.NewBuffer(dst) // it takes all
-			if w == nil {
-				w = gzip.NewWriter(out)
-			}
 			w.Reset(out)
 			_, _ = w.Write(text)
 			_ = w.Close()
 			return out.Bytes()
 		},
 		skip: func(r *bufio.Reader) error {
-			if z == nil {
-				z = new(gzip.Reader)
-			}
 			if err := z.Reset(r); err != nil {
 				return err
 			}
@@ -131,11 +124,12 @@ func pass(r *bufio.Reader, n int) error {
 // whole is how many of the length bytes of f are whole members or frames, before one that is not all there. All
 // are unpacked: of what was not acked, a power cut may leave the length and not the bytes.
 func (p *packing) whole(ctx context.Context, f io.ReaderAt, length int64) (int64, error) {
-	counted := &counter{r: io.NewSectionReader(f, 0, length)}
-	br := bufio.NewReaderSize(counted, tailBytes)
+	section := io.NewSectionReader(f, 0, length)
+	br := bufio.NewReaderSize(section, tailBytes)
 	for at := int64(0); ctx.Err() == nil; {
 		err := p.skip(br)
-		end := counted.n - int64(br.Buffered())
+		read, _ := section.Seek(0, io.SeekCurrent) // it only tells its offset
+		end := read - int64(br.Buffered())
 		switch {
 		case err == nil:
 			err = p.check(io.NewSectionReader(f, at, end-at))
@@ -150,18 +144,6 @@ func (p *packing) whole(ctx context.Context, f io.ReaderAt, length int64) (int64
 		at = end
 	}
 	return 0, context.Cause(ctx)
-}
-
-// counter counts what is read.
-type counter struct {
-	r io.Reader
-	n int64
-}
-
-func (c *counter) Read(p []byte) (int, error) {
-	n, err := c.r.Read(p)
-	c.n += int64(n)
-	return n, err
 }
 
 // DamagedError says that a sink cannot write on in a file, since the file does not hold what its name says.

@@ -89,9 +89,6 @@ type postgres struct {
 
 // Load returns what a sink with upsert has seen of the source. Others need not know, since the table refuses an ID that it has.
 func (s *postgres) Load(ctx context.Context, source uint64) ([]byte, error) {
-	if !s.upserts() {
-		return nil, nil
-	}
 	return s.trials.load(ctx, source)
 }
 

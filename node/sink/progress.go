@@ -1,7 +1,6 @@
 package sink
 
 import (
-	"context"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
@@ -27,14 +26,6 @@ func (p *progress) read(tx transaction, source uint64) ([]byte, error) {
 		return nil, nil
 	}
 	return tx.query(`SELECT seen FROM weir_seen WHERE sink = $1 AND source = $2`, p.role, hexSource(source))
-}
-
-func (p *progress) load(ctx context.Context, t table, source uint64) (seen []byte, err error) {
-	err = t.transact(ctx, false, func(tx transaction) (err error) {
-		seen, err = p.read(tx, source)
-		return err
-	})
-	return seen, err
 }
 
 func (p *progress) save(tx transaction, seen stream.Seen) (err error) {

@@ -46,25 +46,6 @@ func appendText(b []byte, r *stream.Record) []byte {
 	return append(b, '\n')
 }
 
-// gather writes records as text, as many at once as fit buf, and returns buf for the next time.
-func gather(buf []byte, rs []stream.Record, write func([]byte) error) ([]byte, error) {
-	buf = buf[:0]
-	for i := range rs {
-		buf = appendText(buf, &rs[i])
-		if len(buf) < gatherBytes && i < len(rs)-1 {
-			continue
-		}
-		if err := write(buf); err != nil {
-			return buf, err
-		}
-		buf = buf[:0]
-	}
-	if cap(buf) > bufferKeepMax {
-		return nil, nil
-	}
-	return buf, nil
-}
-
 // unseen is the part of a sink that does not remember what it has seen.
 type unseen struct{}
 
@@ -78,3 +59,35 @@ type discard struct{ unseen }
 func (discard) Write(context.Context, []stream.Record, stream.Seen) error { return nil }
 
 func (discard) Close() error { return nil }
+
+// HeaderUnended marks a record behind which a file and a Writer put no newline: the end of an output that has none, or a piece of one
+// that is not lines.
+const HeaderUnended = "weir-unended"
+
+// Unended returns the header of such a record.
+func Unended() map[string]string { return map[string]string{HeaderUnended: "1"} }
+
+// Func is a sink that calls do for each record. Header and body are lent. One goroutine calls do.
+func Func(do func(header map[string]string, body []byte)) stream.Sink { return function{do: do} }
+
+// DeadLetters is a sink for an edge that begins at the port dead. It calls do for each record, with the role that could not handle
+// the record and the reason. The body is lent. One goroutine calls do.
+func DeadLetters(do func(role, reason string, body []byte)) stream.Sink {
+	return Func(func(header map[string]string, body []byte) {
+		do(header[stream.HeaderRole], header[stream.HeaderReason], body)
+	})
+}
+
+type function struct {
+	unseen
+	do func(header map[string]string, body []byte)
+}
+
+func (f function) Write(_ context.Context, rs []stream.Record, _ stream.Seen) error {
+	for i := range rs {
+		f.do(rs[i].Header, rs[i].Body)
+	}
+	return nil
+}
+
+func (function) Close() error { return nil }

@@ -66,9 +66,6 @@ type sqliteTable struct {
 
 // Load returns what a sink with upsert has seen of the source. Others need not know, since the table refuses an ID that it has.
 func (s *sqliteTable) Load(ctx context.Context, source uint64) ([]byte, error) {
-	if !s.upserts() {
-		return nil, nil
-	}
 	return s.trials.load(ctx, source)
 }
 

@@ -71,8 +71,14 @@ type rowID struct {
 func idOf(r *row) rowID { return rowID{parseID(r.id), r.line} }
 
 // load returns what the table has seen of the source.
-func (t *trials) load(ctx context.Context, source uint64) ([]byte, error) {
-	seen, err := t.progress.load(ctx, t.table, source)
+func (t *trials) load(ctx context.Context, source uint64) (seen []byte, err error) {
+	if !t.upserts {
+		return nil, nil
+	}
+	err = t.table.transact(ctx, false, func(tx transaction) (err error) {
+		seen, err = t.progress.read(tx, source)
+		return err
+	})
 	if isDoubt(err) {
 		err = t.patience.judge(unknown, err)
 	}

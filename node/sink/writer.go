@@ -46,10 +46,15 @@ func (s *writer) Write(ctx context.Context, rs []stream.Record, _ stream.Seen) e
 		return context.Cause(ctx)
 	}
 	var err error
-	s.buf, err = gather(s.buf, rs, func(p []byte) error {
-		_, err := s.w.Write(p)
-		return err
-	})
+	for i := 0; i < len(rs) && err == nil; i++ { // as many records at once as fit the buffer
+		if s.buf = appendText(s.buf, &rs[i]); len(s.buf) >= gatherBytes || i == len(rs)-1 {
+			_, err = s.w.Write(s.buf)
+			s.buf = s.buf[:0]
+		}
+	}
+	if cap(s.buf) > bufferKeepMax {
+		s.buf = nil
+	}
 	switch {
 	case errors.Is(err, syscall.EPIPE), errors.Is(err, io.ErrClosedPipe):
 		s.broken = &ReaderGone{Name: s.name}
