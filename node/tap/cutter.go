@@ -6,8 +6,6 @@ import (
 	"errors"
 	"io"
 	"os"
-
-	"weir/node/pipes"
 )
 
 // ErrNoLines says that the rest of a Cutter's input cannot be cut into lines.
@@ -26,11 +24,8 @@ type Cutter struct {
 
 // NewCutter returns a Cutter of f, which it never closes. Only RecordMax, Workers and BlockMax of cfg apply.
 func NewCutter(f *os.File, cfg Config) *Cutter {
-	pipes.Grow(f)
-	src := &stdin{r: f, file: f}
-	if cfg.Block = true; cfg.Workers > 0 {
-		src.planFor(cfg)
-	}
+	cfg.Block = true
+	src := newStdin(f, cfg)
 	return &Cutter{lines: reader{src: src, rule: cfg.rule(cutRead)}, src: src}
 }
 

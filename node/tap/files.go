@@ -285,15 +285,14 @@ func (s *files) open(at place, begun bool) (err error) {
 func (s *files) locate(all []found) error {
 	from := s.place
 	for _, f := range all {
-		path, changed := f.path, f.changed
 		switch {
-		case changed <= from.listed:
+		case f.changed <= from.listed:
 		case f.name < from.name:
-			return reset("%s came or was changed after the files behind it were begun", path)
+			return reset("%s came or was changed after the files behind it were begun", f.path)
 		case from.head.end > 0 && f.name != from.name: // nothing may be acked yet, and sinks have more of them than is known
-			return reset("%s came or was changed since the files were listed", path)
+			return reset("%s came or was changed since the files were listed", f.path)
 		}
-		s.place.listed = max(s.place.listed, changed)
+		s.place.listed = max(s.place.listed, f.changed)
 	}
 	s.index = sort.SearchStrings(s.names, from.name)
 	if s.index < len(s.paths) && s.names[s.index] == from.name {

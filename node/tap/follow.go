@@ -146,13 +146,11 @@ var (
 func (s *follower) read(ctx context.Context, p []byte) (int, error) {
 	for {
 		n, err := s.look(p)
-		var config *stream.ConfigError
-		switch {
+		switch _, config := errors.AsType[*stream.ConfigError](err); {
 		case n > 0:
 			s.trouble = ""
 			return n, nil
-		case errors.Is(err, errTurn), errors.Is(err, errAgain), errors.Is(err, stream.ErrReset), errors.As(err, &config),
-			stream.ExitCode(err) == 65:
+		case errors.Is(err, errTurn), errors.Is(err, errAgain), errors.Is(err, stream.ErrReset), config, stream.ExitCode(err) == 65:
 			return 0, err
 		case err != nil:
 			s.complain(err)
@@ -200,11 +198,10 @@ func (s *follower) look(p []byte) (int, error) {
 				continue
 			}
 		}
-		var damaged *DamagedError
-		switch {
+		switch _, damaged := errors.AsType[*DamagedError](err); {
 		case n > 0:
 			return n, nil
-		case errors.As(err, &damaged):
+		case damaged:
 			s.log.Warn("a rotated file is damaged: what is behind that is lost", "err", err)
 			return 0, s.turn()
 		case err != nil && err != io.EOF:

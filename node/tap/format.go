@@ -3,9 +3,12 @@ package tap
 // Compressed data and archives must not be cut into lines.
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"slices"
+
+	"weir/internal/jsonl"
 )
 
 // format is a kind of data that is no text.
@@ -95,3 +98,27 @@ func (e *formatError) Error() string {
 
 // ExitCode is EX_DATAERR of sysexits.h.
 func (e *formatError) ExitCode() int { return 65 }
+
+// shapeError says that an input is in a form that cannot be cut into its records. Reading again does not help (exit 65).
+type shapeError struct{ error }
+
+// ExitCode is EX_DATAERR of sysexits.h.
+func (shapeError) ExitCode() int { return 65 }
+
+// checkJSON refuses a file that is no JSON Lines at its start, where each line would become a dead letter.
+func (r *reader) checkJSON(pending []byte) error {
+	if !r.json || len(pending) == 0 {
+		return nil
+	}
+	name, offset := r.src.at()
+	if offset != 0 {
+		return nil
+	}
+	if why := jsonl.Unfit(pending); why != "" {
+		return shapeError{fmt.Errorf("%s %s", name, why)}
+	}
+	if most := r.rule.recordMax; len(pending) > most && jsonl.IsList(pending) && bytes.IndexByte(pending[:most+1], '\n') < 0 {
+		return shapeError{fmt.Errorf("%s is a JSON array of more than %d bytes, not JSON Lines: convert it first, as with jq -c '.[]'", name, most)}
+	}
+	return nil
+}

@@ -1,6 +1,8 @@
 package tap
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -49,10 +51,7 @@ const (
 // Generate is a tap of numbered lines, `000000000001 xxx…`, from 1. It gives the same lines
 // from the same mark. Blocks are counted in lines: g.Records are lines even there.
 func Generate(g Generated, cfg Config) (stream.Tap, error) {
-	if err := g.Validate(); err != nil {
-		return nil, fmt.Errorf("tap generate: %w", err)
-	}
-	if err := cfg.Validate(); err != nil {
+	if err := cmp.Or(g.Validate(), cfg.Validate()); err != nil {
 		return nil, fmt.Errorf("tap generate: %w", err)
 	}
 	if g.Size > cfg.recordMax() {
@@ -102,10 +101,7 @@ const numberDigits = 12
 
 // template is a line of size bytes and its newline, its number to be written over.
 func template(size int) []byte {
-	line := make([]byte, max(size, numberDigits)+1)
-	for i := range line {
-		line[i] = 'x'
-	}
+	line := bytes.Repeat([]byte("x"), max(size, numberDigits)+1)
 	if size > numberDigits {
 		line[numberDigits] = ' '
 	}

@@ -2,6 +2,7 @@ package tap
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -65,12 +66,7 @@ func HTTP(in HTTPListen, cfg Config) (stream.Tap, error) {
 	if err != nil {
 		return nil, fmt.Errorf("tap http: listen %q: write it as 127.0.0.1:8080 or :8080", in.Listen)
 	}
-	if host == "" {
-		host = "127.0.0.1"
-	}
-	if in.Path == "" {
-		in.Path = "/"
-	}
+	host, in.Path = cmp.Or(host, "127.0.0.1"), cmp.Or(in.Path, "/")
 	if !strings.HasPrefix(in.Path, "/") || strings.ContainsAny(in.Path, "?# ") {
 		return nil, fmt.Errorf("tap http: path %q: write it as /in", in.Path)
 	}
@@ -185,14 +181,18 @@ func (r *requests) Done(m stream.Position, _ error) {
 	if len(m) != len(r.mark) {
 		return
 	}
-	n := binary.LittleEndian.Uint64(m)
-	r.mu.Lock()
-	q := r.waiting[n]
-	delete(r.waiting, n)
-	r.mu.Unlock()
-	if q != nil {
+	if q := r.forget(binary.LittleEndian.Uint64(m)); q != nil {
 		close(q.acked)
 	}
+}
+
+// forget takes a request out of those that wait, and returns it; nil: it was not there.
+func (r *requests) forget(number uint64) *request {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	q := r.waiting[number]
+	delete(r.waiting, number)
+	return q
 }
 
 // Close stops listening and answers what waits.
@@ -312,9 +312,7 @@ func (r *requests) handle(req *http.Request) (status int, text string) {
 	case <-req.Context().Done(): // its record goes on
 	case <-r.stopped:
 	}
-	r.mu.Lock()
-	delete(r.waiting, q.number)
-	r.mu.Unlock()
+	r.forget(q.number)
 	return http.StatusServiceUnavailable, "this node stops, and the record was taken: it may or may not be acked"
 }
 
@@ -369,13 +367,11 @@ func (r *requests) hand(q *request) (status int, text string) {
 	r.waiting[q.number] = q // before its ack can come
 	drains := r.drains
 	r.mu.Unlock()
-	timer := time.NewTimer(takeWait)
-	defer timer.Stop()
 	if !drains {
 		select {
 		case r.taken <- q:
 			return 0, ""
-		case <-timer.C:
+		case <-time.After(takeWait):
 			status, text = http.StatusTooManyRequests, "no record is taken now"
 		case <-r.stopped:
 			drains = true
@@ -384,9 +380,7 @@ func (r *requests) hand(q *request) (status int, text string) {
 	if drains {
 		status, text = http.StatusServiceUnavailable, "this node stops"
 	}
-	r.mu.Lock()
-	delete(r.waiting, q.number)
-	r.mu.Unlock()
+	r.forget(q.number)
 	return status, text
 }
 

@@ -1,11 +1,16 @@
 package tap
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
 	"os"
 
+	"golang.org/x/sys/unix"
+
+	"weir/internal/platform"
 	"weir/node/pipes"
 )
 
@@ -57,20 +62,17 @@ func openFile(path string) (*input, error) {
 		return nil, fmt.Errorf("read the input: %w%s", err, whyMissing(path, err))
 	}
 	info, err := f.Stat()
-	if err == nil && info.IsDir() {
+	in := &input{File: f, info: info, packed: newUnpacker(f), regular: err == nil && info.Mode().IsRegular()}
+	switch {
+	case err != nil:
+	case info.IsDir():
 		err = fmt.Errorf("%s is a directory", f.Name())
-	}
-	in := &input{File: f, info: info, packed: newUnpacker(f)}
-	if err == nil {
-		if in.regular = info.Mode().IsRegular(); !in.regular {
-			pipes.Grow(f) // a block has what the pipe holds
-		}
-		if in.packed != nil && !in.regular {
-			err = fmt.Errorf("%s is no regular file: have it unpacked before it comes here", f.Name())
-		}
-		if in.regular && in.packed == nil {
-			in.size = info.Size()
-		}
+	case !in.regular && in.packed != nil:
+		err = fmt.Errorf("%s is no regular file: have it unpacked before it comes here", f.Name())
+	case !in.regular:
+		pipes.Grow(f) // a block has what the pipe holds
+	case in.packed == nil:
+		in.size = info.Size()
 	}
 	if err != nil {
 		in.close()
@@ -203,4 +205,40 @@ func (in *input) close() {
 		in.packed.free()
 	}
 	_ = in.Close() // nothing was written
+}
+
+// waitReadable returns when f has something to read or has ended, or with ctx's cause. It
+// waits with poll(2) and not in read(2), which nothing interrupts for the pipes and terminals
+// that other programs give us: those block, and making them non-blocking would change them
+// for the others too. One thread of the system waits with it.
+func waitReadable(ctx context.Context, f *os.File) error {
+	conn, err := f.SyscallConn()
+	if err != nil {
+		return err
+	}
+	alarm, ring, free, err := platform.Alarm()
+	if err != nil {
+		return err
+	}
+	defer free()
+	woken := make(chan struct{})
+	stop := context.AfterFunc(ctx, func() {
+		defer close(woken)
+		ring()
+	})
+	var pollErr error
+	err = conn.Control(func(fd uintptr) {
+		for {
+			if pollErr = platform.AwaitReadable(fd, alarm); !errors.Is(pollErr, unix.EINTR) {
+				return
+			}
+		}
+	})
+	if !stop() {
+		<-woken // before alarm is closed and its number another file's
+	}
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return errors.Join(err, pollErr)
 }

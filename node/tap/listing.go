@@ -13,7 +13,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"weir/internal/platform"
@@ -195,7 +194,7 @@ func stat(path string) (found, os.FileInfo, error) {
 	}
 	f.changed, f.regular = max(f.changed, platform.Ctime(info)), info.Mode().IsRegular()
 	f.empty = f.regular && info.Size() == 0
-	f.ino = info.Sys().(*syscall.Stat_t).Ino
+	f.ino = inodeOf(info)
 	f.id = crc32.ChecksumIEEE(fmt.Append(nil, f.ino, info.Size(), info.ModTime().UnixNano())) | 1
 	return f, info, nil
 }

@@ -162,11 +162,10 @@ func (s *program) over(ctx context.Context, held bool) (err error) {
 	}
 	_ = s.out.Close() // it was read
 	s.out = nil
-	var config *stream.ConfigError
-	switch {
+	switch _, config := errors.AsType[*stream.ConfigError](err); {
 	case err == nil:
 		return io.EOF
-	case errors.As(err, &config):
+	case config:
 		return err
 	case time.Since(s.began) > programSoon:
 		s.pause, s.fails = 0, 0

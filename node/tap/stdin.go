@@ -47,16 +47,8 @@ func (t *stdinTap) Open(_ context.Context, partition string, at stream.Position)
 	if t.src != nil && t.src.had > 0 {
 		return nil, errors.New("the tap has started again, but standard input cannot be read again: run the pipeline once more")
 	}
-	src := &stdin{r: t.r}
-	t.src = src
-	if f, ok := t.r.(*os.File); ok {
-		pipes.Grow(f)
-		src.file = f
-		if t.cfg.Block && t.cfg.Workers > 0 {
-			src.planFor(t.cfg)
-		}
-	}
-	return t.cfg.cutter(src, t.cfg.rule(cutRead), 0), nil
+	t.src = newStdin(t.r, t.cfg)
+	return t.cfg.cutter(t.src, t.cfg.rule(cutRead), 0), nil
 }
 
 // stdin is the source of standard input.
@@ -77,8 +69,13 @@ const (
 	gatherFor = 20 * time.Millisecond
 )
 
-// planFor has blocks grow as those of a file do. Of a pipe only what has come so far tells the size.
-func (s *stdin) planFor(cfg Config) {
+// newStdin returns the source of r. With Workers, its blocks grow as those of a file do. Of a pipe only what has come so far tells the size.
+func newStdin(r io.Reader, cfg Config) *stdin {
+	pipes.Grow(r)
+	s := &stdin{r: r}
+	if s.file, _ = r.(*os.File); s.file == nil || !cfg.Block || cfg.Workers <= 0 {
+		return s
+	}
 	var size int64
 	if info, err := s.file.Stat(); err == nil && info.Mode().IsRegular() {
 		at, _ := s.file.Seek(0, io.SeekCurrent) // a regular file has a place
@@ -90,6 +87,7 @@ func (s *stdin) planFor(cfg Config) {
 		}
 		return max(cfg.plan(s.had), int(min(s.taken/readShare, int64(cfg.plan(math.MaxInt64)))))
 	}
+	return s
 }
 
 func (s *stdin) read(ctx context.Context, p []byte) (int, error) {

@@ -72,32 +72,21 @@ type Config struct {
 
 // Validate returns the first error, with the field's name.
 func (c Config) Validate() error {
-	if c.RecordMax < 0 {
+	switch {
+	case c.RecordMax < 0:
 		return fmt.Errorf("RecordMax: %d is negative", c.RecordMax)
-	}
-	if c.Workers < 0 {
+	case c.Workers < 0:
 		return fmt.Errorf("field Workers: %d is negative", c.Workers)
-	}
-	if c.BlockMax < 0 || c.BlockMax > BlockBytesMax {
+	case c.BlockMax < 0 || c.BlockMax > BlockBytesMax:
 		return fmt.Errorf("BlockMax: %d is not from 0 to %d", c.BlockMax, BlockBytesMax)
 	}
 	return nil
 }
 
 // recordMax is the most a body may hold, in bytes.
-func (c Config) recordMax() int {
-	if c.RecordMax == 0 {
-		return stream.RecordBytesMax
-	}
-	return c.RecordMax
-}
+func (c Config) recordMax() int { return cmp.Or(c.RecordMax, stream.RecordBytesMax) }
 
-func (c Config) log() *slog.Logger {
-	if c.Log == nil {
-		return slog.New(slog.DiscardHandler)
-	}
-	return c.Log
-}
+func (c Config) log() *slog.Logger { return cmp.Or(c.Log, slog.New(slog.DiscardHandler)) }
 
 // scope says who sees the partitions of a tap, and whether they can be read again. Taps embed it.
 type scope struct{ shared, replayable bool }
