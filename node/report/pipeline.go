@@ -17,21 +17,15 @@ import (
 func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []string) api.Pipeline {
 	out := api.Pipeline{
 		Name: p.Name, Version: p.Version, Graph: p.Graph.String(), Roles: p.Graph.Roles(), State: "running", Paused: Paused(p), Ending: ending(p),
-		Taps: v.partitions(p), Missing: v.missing(p.Pipeline),
+		Taps: v.partitions(p), Missing: v.missing(p.Pipeline), Dead: v.deadLetters(p.Name),
 	}
 	ends, undone := make(map[string]bool), slices.ContainsFunc(out.Taps, func(t api.Tap) bool { return !t.Done })
 	waits := append(stranded(s, p), silent...)
 	behindLossy := p.LossyRoles()
-	dead := make(map[string]int) // letters, by role
-	var lossyWaits []string      // they hold up no other role
+	var lossyWaits []string // they hold up no other role
 	for _, id := range slices.Sorted(maps.Keys(v.Last)) {
 		_, admitted := s.Node(id)
 		works := admitted || v.Answered[id] && !v.Last[id].Draining // its report may be newer than s
-		for role, n := range v.Last[id].Dead {
-			if pipeline, name, _ := strings.Cut(role, "/"); pipeline == p.Name {
-				dead[name] += n
-			}
-		}
 		for _, r := range v.Last[id].Roles {
 			if r.Pipeline != p.Name {
 				continue
@@ -63,9 +57,6 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 				undone = undone || works && !r.Begun
 			}
 		}
-	}
-	for _, role := range slices.Sorted(maps.Keys(dead)) {
-		out.Dead = append(out.Dead, api.DeadLetters{Role: role, Letters: dead[role]})
 	}
 	needed, lossy := splitLossy(p.Pipeline)
 	switch why := cmp.Or(v.absent(s, needed), strings.Join(waits, "; ")); {
@@ -219,4 +210,20 @@ func (r Role) counts(p topology.Pipeline) (counts []field.Count) {
 		}
 	}
 	return counts
+}
+
+// deadLetters counts the dead letters of a pipeline on all nodes, by role.
+func (v Survey) deadLetters(pipeline string) (all []api.DeadLetters) {
+	dead := make(map[string]int)
+	for _, last := range v.Last {
+		for role, n := range last.Dead {
+			if name, ok := strings.CutPrefix(role, pipeline+"/"); ok {
+				dead[name] += n
+			}
+		}
+	}
+	for _, role := range slices.Sorted(maps.Keys(dead)) {
+		all = append(all, api.DeadLetters{Role: role, Letters: dead[role]})
+	}
+	return all
 }
