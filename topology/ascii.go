@@ -67,13 +67,11 @@ func (a *ascii) roles(column []*cell) {
 	end := from + width + 1
 	for _, c := range column {
 		at := from
-		for i := range len(c.name) {
-			a.set(at, c.row, c.name[i])
-			at++
-		}
 		if c.name != "" {
-			a.set(at, c.row, ' ')
-			at++
+			for _, char := range []byte(c.name + " ") {
+				a.set(at, c.row, char)
+				at++
+			}
 		}
 		if len(c.next) > 0 {
 			a.across(at, end, c.row)

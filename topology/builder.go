@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -70,11 +71,8 @@ func (b *Builder) Graph() (Graph, error) {
 	return b.graph, nil
 }
 
-func (b *Builder) fail(err error) {
-	if b.err == nil {
-		b.err = err
-	}
-}
+// fail keeps the first error.
+func (b *Builder) fail(err error) { b.err = cmp.Or(b.err, err) }
 
 func (b *Builder) addEdge(from source, to string) error {
 	e := Edge{From: from.role, Port: from.port, To: to}

@@ -125,11 +125,7 @@ func nextTargets(es []Edge, from []string) (to []string, n int) {
 }
 
 // cycle returns the roles of a cycle, or nil. The first role is also the last.
-func (g Graph) cycle() []string {
-	out := make(map[string][]string)
-	for _, e := range g.Edges {
-		out[e.From] = append(out[e.From], e.To)
-	}
+func (g Graph) cycle(x *Index) []string {
 	done := make(map[string]bool)
 	var path []string // to the role that is visited
 	var visit func(string) []string
@@ -141,8 +137,8 @@ func (g Graph) cycle() []string {
 			return append(path[i:], role)
 		}
 		path = append(path, role)
-		for _, to := range out[role] {
-			if c := visit(to); c != nil {
+		for _, e := range x.Out(role) {
+			if c := visit(e.To); c != nil {
 				return c
 			}
 		}
@@ -159,11 +155,7 @@ func (g Graph) cycle() []string {
 }
 
 // longestPath returns the roles of a longest path. The graph must have no cycle.
-func (g Graph) longestPath() []string {
-	out := make(map[string][]string)
-	for _, e := range g.Edges {
-		out[e.From] = append(out[e.From], e.To)
-	}
+func (g Graph) longestPath(x *Index) []string {
 	memo := make(map[string][]string) // by role: a longest path that starts there, in reverse order
 	var from func(string) []string
 	from = func(role string) []string {
@@ -171,8 +163,8 @@ func (g Graph) longestPath() []string {
 			return p
 		}
 		var best []string
-		for _, to := range out[role] {
-			if p := from(to); len(p) > len(best) {
+		for _, e := range x.Out(role) {
+			if p := from(e.To); len(p) > len(best) {
 				best = p
 			}
 		}
@@ -197,10 +189,11 @@ func (g Graph) Check() error {
 	if n := len(g.Roles()); n > rolesMax {
 		return fmt.Errorf("the graph has %d roles, at most %d are allowed", n, rolesMax)
 	}
-	if c := g.cycle(); c != nil {
+	x := Pipeline{Graph: g}.Index()
+	if c := g.cycle(x); c != nil {
 		return &cycleError{c}
 	}
-	if p := g.longestPath(); len(p) > depthMax {
+	if p := g.longestPath(x); len(p) > depthMax {
 		return fmt.Errorf("the path from %s to %s is %d roles long, at most %d are allowed",
 			p[0], p[len(p)-1], len(p), depthMax)
 	}

@@ -8,13 +8,14 @@ type Index struct {
 	keys    map[Edge]Key
 	lossy   map[Edge]Lossy
 	gathers map[string]Gather
+	kinds   map[string]Kind
 }
 
 // Index indexes the pipeline, which need not be valid.
 func (p Pipeline) Index() *Index {
 	x := &Index{
 		in: make(map[string][]Edge), out: make(map[string][]Edge), edges: make(map[Edge]bool, len(p.Graph.Edges)),
-		keys: make(map[Edge]Key), lossy: make(map[Edge]Lossy), gathers: make(map[string]Gather),
+		keys: make(map[Edge]Key), lossy: make(map[Edge]Lossy), gathers: make(map[string]Gather), kinds: make(map[string]Kind),
 	}
 	for _, e := range p.Graph.Edges {
 		x.in[e.To], x.out[e.From], x.edges[e] = append(x.in[e.To], e), append(x.out[e.From], e), true
@@ -26,7 +27,7 @@ func (p Pipeline) Index() *Index {
 		x.lossy[l.Edge] = l.Drops
 	}
 	for _, r := range p.Roles {
-		x.gathers[r.Name] = r.Gather
+		x.gathers[r.Name], x.kinds[r.Name] = r.Gather, r.Kind
 	}
 	return x
 }

@@ -96,7 +96,7 @@ func (p *parser) graph() error {
 		return nil
 	}
 	at := p.at[len(p.at)-1]
-	if c := (*cycleError)(nil); errors.As(err, &c) {
+	if c, ok := errors.AsType[*cycleError](err); ok {
 		at = p.lastEdge(c.roles)
 	}
 	return at.fail(err)

@@ -87,11 +87,11 @@ func (p Pipeline) Validate() error {
 		}
 	}
 	p.checkRoles(&ps)
-	p.checkEdges(&ps)
 	x := p.Index()
+	p.checkEdges(&ps, x)
 	p.checkKeys(&ps, x)
 	p.checkLossy(&ps, x)
-	p.checkEnds(&ps)
+	p.checkEnds(&ps, x)
 	p.checkJobs(&ps)
 	if len(ps) == 0 {
 		p.checkGather(&ps, x)
@@ -154,11 +154,7 @@ func (p Pipeline) checkRoles(ps *Problems) {
 }
 
 // checkEdges checks each edge, that its roles exist, and that every role has an edge.
-func (p Pipeline) checkEdges(ps *Problems) {
-	declared := make(map[string]Kind)
-	for _, r := range p.Roles {
-		declared[r.Name] = r.Kind
-	}
+func (p Pipeline) checkEdges(ps *Problems, x *Index) {
 	used := make(map[string]bool)
 	seen := make(map[Edge]bool)
 	for _, e := range p.Graph.Edges {
@@ -169,12 +165,12 @@ func (p Pipeline) checkEdges(ps *Problems) {
 		if e.Port != "" {
 			if err := CheckName(e.Port); err != nil {
 				ps.add(e.From, "the port of %s: %v", e, err)
-			} else if has := portsOf(declared[e.From]); has != nil && !slices.Contains(has, e.Port) {
+			} else if has := portsOf(x.kinds[e.From]); has != nil && !slices.Contains(has, e.Port) {
 				ps.add(e.From, "role %s has no port %s: it has %s", e.From, e.Port, cmp.Or(strings.Join(has, " and "), "none"))
 			}
 		}
 		for _, r := range [2]string{e.From, e.To} {
-			if declared[r] == "" && !used[r] {
+			if x.kinds[r] == "" && !used[r] {
 				ps.add(r, "the graph names %s, which is no role of the pipeline", r)
 			}
 			used[r] = true
@@ -207,16 +203,12 @@ func portsOf(k Kind) []string {
 }
 
 // checkEnds checks that records begin at taps and end at sinks.
-func (p Pipeline) checkEnds(ps *Problems) {
+func (p Pipeline) checkEnds(ps *Problems, x *Index) {
 	var taps, sinks int
 	in, out := make(map[string]string), make(map[string]string)
-	kinds := make(map[string]Kind)
-	for _, r := range p.Roles {
-		kinds[r.Name] = r.Kind
-	}
 	for _, e := range p.Graph.Edges {
 		in[e.To] = e.From
-		if e.Port == "" || portsOf(kinds[e.From]) == nil { // dead and err do not replace the ordinary output
+		if e.Port == "" || portsOf(x.kinds[e.From]) == nil { // dead and err do not replace the ordinary output
 			out[e.From] = e.To
 		}
 	}

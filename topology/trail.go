@@ -103,10 +103,6 @@ func (p Pipeline) gatherers(x *Index) (gs []gatherer) {
 	if !p.gathers() {
 		return nil
 	}
-	kinds := make(map[string]Kind)
-	for _, r := range p.Roles {
-		kinds[r.Name] = r.Kind
-	}
 	column := columnsOf(p.Graph, x)
 	last := p.Graph.Roles() // each role comes after all that it leads to
 	slices.SortStableFunc(last, func(a, b string) int { return cmp.Compare(column[b], column[a]) })
@@ -119,7 +115,7 @@ func (p Pipeline) gatherers(x *Index) (gs []gatherer) {
 		back := func(role string) {
 			for _, e := range x.In(role) {
 				if _, seen := g.before[e.From]; !seen {
-					g.before[e.From] = kinds[e.From]
+					g.before[e.From] = x.kinds[e.From]
 					open++
 				}
 			}
@@ -133,7 +129,7 @@ func (p Pipeline) gatherers(x *Index) (gs []gatherer) {
 				g.fork = role
 				break
 			}
-			if !kinds[role].Reads() {
+			if !x.kinds[role].Reads() {
 				open--
 				back(role)
 			}
@@ -307,4 +303,30 @@ func (p Pipeline) checkSplits(ps *Problems, x *Index, gatherers []gatherer) {
 			}
 		}
 	}
+}
+
+// ForkOf returns the role whose copies a role merges; "" where it merges none.
+func (p Pipeline) ForkOf(role string) string {
+	for _, g := range p.gatherers(p.Index()) {
+		if g.Name == role {
+			return g.fork
+		}
+	}
+	return ""
+}
+
+// MergeOf returns the merge that a role is, or to which it brings a part of a record; "" = none.
+func (p Pipeline) MergeOf(role string) string {
+	for _, g := range p.gatherers(p.Index()) {
+		if g.Gather == GatherParts && (g.Name == role || g.between(role)) {
+			return g.Name
+		}
+	}
+	return ""
+}
+
+// between reports whether a role is between the fork, or the taps, and the role that gathers.
+func (g gatherer) between(role string) bool {
+	_, before := g.before[role]
+	return before && role != g.fork
 }
