@@ -35,9 +35,7 @@ func ChooseVoters(s *State, self topology.NodeID, alive, left, lost, silent map[
 	target = min(target, VotersMax)
 	staying := 0
 	for _, id := range s.Voters {
-		if !left[id] {
-			staying++
-		}
+		staying += toInt(!left[id])
 	}
 	living := 0
 	for _, n := range s.Roster {

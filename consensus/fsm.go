@@ -53,10 +53,7 @@ func (f *fsm) apply(e *state.Entry) any {
 	}
 	f.state = next
 	f.publish(next, e, nil)
-	if refused != nil {
-		return refused
-	}
-	return nil
+	return refused
 }
 
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {

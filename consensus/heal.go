@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"weir/consensus/state"
+	"weir/internal/wait"
 )
 
 // Each node compares its State with the leader's, and takes the leader's if they differ. DESIGN.md says how they can come to differ.
@@ -69,12 +70,7 @@ type comparison struct {
 // compareLoop keeps this node's State equal to the leader's, until ctx is done.
 func (c *Consensus) compareLoop(ctx context.Context) {
 	var last comparison
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(compareEvery + compareEach*time.Duration(len(c.State().Roster))):
-		}
+	for wait.Sleep(ctx, compareEvery+compareEach*time.Duration(len(c.State().Roster))) == nil {
 		if err := c.compare(ctx, &last); err != nil && ctx.Err() == nil {
 			c.log.Debug("state is not compared with the leader's, trying again", "err", err)
 		}

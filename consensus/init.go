@@ -9,6 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/wait"
+
 	"golang.org/x/sync/errgroup"
 )
 
@@ -67,9 +69,7 @@ func (c *Consensus) awaitTurn(ctx context.Context, addrs []string) error {
 			return err
 		}
 		announced = other < number
-		select {
-		case <-time.After(initAgain):
-		case <-ctx.Done():
+		if wait.Sleep(ctx, initAgain) != nil {
 			return fmt.Errorf("%w: another node makes it at this moment", ErrInitialised)
 		}
 	}

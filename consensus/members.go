@@ -10,6 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/wait"
+
 	"github.com/hashicorp/raft"
 
 	"weir/consensus/state"
@@ -125,8 +127,8 @@ func (c *Consensus) await(ctx context.Context, f raft.IndexFuture) (uint64, erro
 
 // awaitCaughtUp waits until a server has applied index. Raft would hand leadership to a voter with an empty log, and then
 // there would be no leader.
-func (c *Consensus) awaitCaughtUp(ctx context.Context, n topology.NodeID, id raft.ServerID, index uint64, wait time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, wait)
+func (c *Consensus) awaitCaughtUp(ctx context.Context, n topology.NodeID, id raft.ServerID, index uint64, limit time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for {
 		server, applied, err := c.askToStart(ctx, n)
@@ -136,10 +138,8 @@ func (c *Consensus) awaitCaughtUp(ctx context.Context, n topology.NodeID, id raf
 		case err == nil && applied >= index:
 			return nil
 		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("it does not catch up within %v: it has applied %d of %d (%v)", wait, applied, index, err)
-		case <-time.After(catchUpAgain):
+		if wait.Sleep(ctx, catchUpAgain) != nil {
+			return fmt.Errorf("it does not catch up within %v: it has applied %d of %d (%v)", limit, applied, index, err)
 		}
 	}
 }
@@ -197,10 +197,8 @@ func (c *Consensus) TransferLeadership(ctx context.Context, to topology.NodeID) 
 		if time.Now().After(until) {
 			return fmt.Errorf("transfer leadership to %s: it is not elected within %v", id, handOverWait)
 		}
-		select {
-		case <-ctx.Done():
+		if wait.Sleep(ctx, catchUpAgain) != nil {
 			return fmt.Errorf("transfer leadership to %s: %w", id, ctx.Err())
-		case <-time.After(catchUpAgain):
 		}
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -132,15 +133,9 @@ func (c *Consensus) proposeOnce(ctx context.Context, b []byte) error {
 }
 
 func leaderFirst(s *State) []Server {
-	var list []Server
-	for _, server := range s.Servers {
-		if server.Node() == s.Leader {
-			list = append([]Server{server}, list...)
-		} else {
-			list = append(list, server)
-		}
-	}
-	return list
+	return slices.SortedStableFunc(slices.Values(s.Servers), func(a, b Server) int {
+		return toInt(b.Node() == s.Leader) - toInt(a.Node() == s.Leader)
+	})
 }
 
 func (c *Consensus) proposeAt(ctx context.Context, s Server, b []byte) (outcome, error) {
@@ -240,4 +235,13 @@ func (c *Consensus) proposeFor(ctx context.Context, b []byte) error {
 		return err
 	}
 	return c.proposeHere(b)
+}
+
+// screen returns the command to propose in place of cmd, or a Refusal.
+func (c *Consensus) screen(ctx context.Context, cmd Command) (Command, error) {
+	s := c.State()
+	if s.Rules > 0 || c.firstRelease == nil {
+		return cmd, nil
+	}
+	return state.Screen(s, cmd, func() []topology.NodeID { return c.firstRelease(ctx, s) })
 }

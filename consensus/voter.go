@@ -3,7 +3,6 @@ package consensus
 import (
 	"context"
 	"fmt"
-	"io"
 	"log/slog"
 	"slices"
 	"strings"
@@ -336,8 +335,6 @@ func raftConfig(id raft.ServerID, log *slog.Logger) *raft.Config {
 
 // raftLog writes raft's log at level Debug. This package logs the important events itself.
 type raftLog struct{ log *slog.Logger }
-
-var _ io.Writer = raftLog{}
 
 func (l raftLog) Write(p []byte) (int, error) {
 	_, line, ok := strings.Cut(string(p), " raft: ") // a time and a level come before

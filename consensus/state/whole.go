@@ -90,7 +90,10 @@ func (p Pipeline) OwnersOf(name string, roster []topology.Node) *topology.Owners
 
 // Routes returns the routes of the edges that start at a role. An edge whose records any node may get in any order has none.
 func (p Pipeline) Routes(role string, roster []topology.Node) map[topology.Edge]topology.Route {
-	whole, trails := p.Whole(), p.trails(role)
+	whole, trails := p.Whole(), p.Trails(role)
+	for _, t := range p.Leaving.Trails { // an edge that is leaving keeps its trail
+		trails[t.Edge] = t.Trail
+	}
 	routes := make(map[topology.Edge]topology.Route)
 	for _, e := range whole.Graph.Out(role) {
 		route := topology.Route{Trail: trails[e], Lossy: whole.LossyOf(e)}
@@ -102,17 +105,6 @@ func (p Pipeline) Routes(role string, roster []topology.Node) map[topology.Edge]
 		}
 	}
 	return routes
-}
-
-// trails returns the trails of the edges that start at a role. An edge that is leaving keeps its trail.
-func (p Pipeline) trails(role string) map[topology.Edge]topology.Trail {
-	trails := p.Trails(role)
-	for _, t := range p.Leaving.Trails {
-		if t.From == role {
-			trails[t.Edge] = t.Trail
-		}
-	}
-	return trails
 }
 
 // Spare reports whether a link leads from or to a node that does not have its role. Of a whole role, another node may claim it first,
