@@ -15,6 +15,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"net/netip"
@@ -200,10 +201,7 @@ func (g *Gossip) HandleStream(c net.Conn) { g.transport.handleStream(c) }
 func (g *Gossip) Members() []Member {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	ms := make([]Member, 0, len(g.members))
-	for _, m := range g.members {
-		ms = append(ms, m)
-	}
+	ms := slices.AppendSeq(make([]Member, 0, len(g.members)), maps.Values(g.members))
 	slices.SortFunc(ms, func(a, b Member) int { return strings.Compare(string(a.ID), string(b.ID)) })
 	return ms
 }
@@ -223,10 +221,9 @@ func (g *Gossip) Announce(logID uint64, voter bool, roster []string) {
 	same := g.self.LogID == logID && g.self.Voter == voter
 	g.self.LogID, g.self.Voter, g.roster = logID, voter, roster
 	g.mu.Unlock()
-	if same {
-		return
+	if !same {
+		wait.Raise(g.announced)
 	}
-	wait.Raise(g.announced)
 }
 
 // rejoin tries the seeds that are not alive and some dead members, with settling also a living member. It reports whether this node
@@ -235,9 +232,6 @@ func (g *Gossip) rejoin(ctx context.Context, list *memberlist.Memberlist, settli
 	alive, targets := g.targets(g.lookUp(ctx))
 	if settling && len(alive) > 0 {
 		targets = append(targets, alive[rand.IntN(len(alive))])
-	}
-	if len(targets) == 0 {
-		return len(alive) == 0
 	}
 	var group sync.WaitGroup
 	for _, target := range targets {
@@ -315,9 +309,8 @@ func (g *Gossip) nextTry(alone, settling bool) time.Duration {
 		return joinEvery
 	case !alone && settling:
 		return settleEvery
-	default:
-		return rejoinEvery
 	}
+	return rejoinEvery
 }
 
 // leave first announces that this node will leave, then it leaves. Without the announcement memberlist's users cannot distinguish a leave

@@ -112,7 +112,7 @@ func (m *Mux) beatOn(ctx context.Context, s *stream) error {
 	defer tick.Stop()
 	p := pulse{last: time.Now()}
 	for {
-		flag(b.ask)
+		wait.Raise(b.ask)
 		select {
 		case <-tick.C:
 		case err := <-b.lost:
@@ -186,7 +186,7 @@ func (b *beater) exchange(ctx context.Context) error {
 		case <-b.ask:
 		case <-b.s.c.beaten:
 			beaten = true
-			flag(b.heard)
+			wait.Raise(b.heard)
 			continue
 		case err := <-broken:
 			return err
@@ -214,7 +214,7 @@ func (b *beater) hear(answered *atomic.Uint64) error {
 			return err
 		}
 		answered.Store(one.number())
-		flag(b.heard)
+		wait.Raise(b.heard)
 	}
 }
 
@@ -241,11 +241,6 @@ func (m *Mux) sometimes(branch string) {
 	}
 }
 
-// flag raises a flag that may be up already.
-func flag(c chan struct{}) {
-	wait.Raise(c)
-}
-
 // echo answers heartbeats, and tells our own Beat of those whose asker has heard us since the last.
 func echo(_ context.Context, _ Peer, c net.Conn) {
 	s, remote := c.(*stream)
@@ -259,7 +254,7 @@ func echo(_ context.Context, _ Peer, c net.Conn) {
 		}
 		if remote && one.answered() > last {
 			last = one.answered()
-			flag(s.c.beaten)
+			wait.Raise(s.c.beaten)
 		}
 	}
 }

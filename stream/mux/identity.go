@@ -2,6 +2,7 @@ package mux
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/ed25519"
 	"crypto/hkdf"
 	"crypto/rand"
@@ -43,19 +44,10 @@ type keys struct {
 
 func deriveKeys(secret []byte, id topology.NodeID) (keys, error) {
 	var k keys
-	derive := func(info string, n int) ([]byte, error) {
-		return hkdf.Key(sha256.New, secret, nil, info, n)
-	}
-	cluster, err := derive("weir cluster id", clusterBytes)
-	if err != nil {
-		return k, err
-	}
-	seed, err := derive("weir certificate authority", ed25519.SeedSize)
-	if err != nil {
-		return k, err
-	}
-	reset, err := derive("weir stateless reset "+string(id), len(k.reset))
-	if err != nil {
+	cluster, errCluster := hkdf.Key(sha256.New, secret, nil, "weir cluster id", clusterBytes)
+	seed, errSeed := hkdf.Key(sha256.New, secret, nil, "weir certificate authority", ed25519.SeedSize)
+	reset, errReset := hkdf.Key(sha256.New, secret, nil, "weir stateless reset "+string(id), len(k.reset))
+	if err := cmp.Or(errCluster, errSeed, errReset); err != nil {
 		return k, err
 	}
 	copy(k.cluster[:], cluster)

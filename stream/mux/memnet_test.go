@@ -5,6 +5,8 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"weir/internal/wait"
 )
 
 // memnet is a network in memory, for synctest bubbles: every packet takes latency, unless cut
@@ -114,7 +116,7 @@ func (p *memport) SetReadDeadline(t time.Time) error {
 	p.mu.Lock()
 	p.deadline = t
 	p.mu.Unlock()
-	flag(p.moved)
+	wait.Raise(p.moved)
 	return nil
 }
 

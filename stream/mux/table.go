@@ -2,6 +2,8 @@ package mux
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 
 	"weir/topology"
@@ -171,11 +173,7 @@ func (t *table) peers() []Peer {
 			byID[c.peer.ID] = c.peer
 		}
 	}
-	peers := make([]Peer, 0, len(byID))
-	for _, p := range byID {
-		peers = append(peers, p)
-	}
-	return peers
+	return slices.AppendSeq(make([]Peer, 0, len(byID)), maps.Values(byID))
 }
 
 // ofLinks returns the connections that carry links.
