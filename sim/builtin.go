@@ -88,13 +88,12 @@ func FindBuiltin(name string) (string, error) {
 	}
 	var names []string
 	for _, b := range Builtins() {
-		if b.Name == wanted && b.Lacks != "" {
+		switch {
+		case b.Name == wanted && b.Lacks != "":
 			return "", fmt.Errorf("scenario %s cannot run yet: %s", name, b.Lacks)
-		}
-		if b.Name == wanted {
+		case b.Name == wanted:
 			return b.Text, nil
-		}
-		if b.Lacks == "" {
+		case b.Lacks == "":
 			names = append(names, b.Name)
 		}
 	}

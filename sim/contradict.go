@@ -59,7 +59,7 @@ func (s *Scenario) contradiction() error {
 			left[st.act.role] += st.act.count
 		}
 		if err := s.setTwice(i); err != nil {
-			return s.errorAt(st, err)
+			return &ScenarioError{s.Name, st.line, err.Error()}
 		}
 		if !slices.Contains(removingVerbs, st.act.verb) && !slices.Contains(hinderingVerbs, st.act.verb) {
 			continue
@@ -70,7 +70,7 @@ func (s *Scenario) contradiction() error {
 					continue // a class or a role names only nodes that are there
 				}
 				if err := noteAbsence(st, name, away, left); err != nil {
-					return s.errorAt(st, err)
+					return &ScenarioError{s.Name, st.line, err.Error()}
 				}
 			}
 		}
@@ -117,8 +117,4 @@ func (s *Scenario) setTwice(i int) error {
 // overlap reports whether two lists of roles have one in common. An empty list means all roles.
 func overlap(a, b []string) bool {
 	return len(a) == 0 || len(b) == 0 || slices.ContainsFunc(a, func(role string) bool { return slices.Contains(b, role) })
-}
-
-func (s *Scenario) errorAt(st *step, err error) error {
-	return &ScenarioError{s.Name, st.line, err.Error()}
 }

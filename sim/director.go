@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sort"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -39,10 +40,7 @@ type appointment struct {
 
 // plan adds an appointment to the agenda.
 func (d *director) plan(at time.Duration, do func() error) {
-	i := len(d.agenda)
-	for i > 0 && d.agenda[i-1].at > at {
-		i--
-	}
+	i := sort.Search(len(d.agenda), func(i int) bool { return d.agenda[i].at > at })
 	d.agenda = slices.Insert(d.agenda, i, appointment{at, do})
 }
 
@@ -52,14 +50,12 @@ func (d *director) run(ctx context.Context) error {
 	for len(d.agenda) > 0 {
 		next := d.agenda[0]
 		if wait := next.at - d.net.Now(); wait > 0 {
-			timer := time.NewTimer(wait)
 			select {
-			case <-timer.C:
+			case <-time.After(wait):
 			case c := <-d.cluster.load.Crashes():
 				d.crashed(c)
 			case <-ctx.Done():
 			}
-			timer.Stop()
 			if ctx.Err() != nil {
 				return context.Cause(ctx)
 			}
@@ -363,4 +359,47 @@ func drawnText(st step, sides [][]*member) string {
 		return ""
 	}
 	return fmt.Sprintf(" (%s)", strings.Join(drawn, " | "))
+}
+
+// hinder slows nodes down, stops their work or their packets, or fills their disks.
+func (d *director) hinder(st step, members []*member) (undo func() error) {
+	lives := make([]*life, len(members))
+	for i, m := range members {
+		lives[i] = m.life
+		switch st.act.verb {
+		case verbFreeze:
+			d.cluster.freeze(m.life)
+			continue
+		case verbStall:
+			m.life.pace.Hold()
+		case verbSlow:
+			m.life.pace.Stretch(st.act.factor)
+		case verbBusy:
+			m.life.pace.Refuse(1)
+		case verbFull:
+			m.disk.Fill(1)
+		}
+		d.cluster.history.Add(check.Event{Kind: check.EventFaultBegin, Node: m.life.id, Text: st.text})
+	}
+	return func() error {
+		for i, l := range lives {
+			switch st.act.verb {
+			case verbFreeze:
+				if members[i].life == l { // it was not killed meanwhile
+					d.cluster.thaw(l)
+				}
+				continue
+			case verbStall:
+				l.pace.Release()
+			case verbSlow:
+				l.pace.Stretch(1 / st.act.factor)
+			case verbBusy:
+				l.pace.Refuse(-1)
+			case verbFull:
+				members[i].disk.Fill(-1)
+			}
+			d.cluster.history.Add(check.Event{Kind: check.EventFaultEnd, Node: l.id, Text: st.text})
+		}
+		return nil
+	}
 }

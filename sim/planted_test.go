@@ -49,7 +49,7 @@ var planted = []struct {
 	{"two parts have changed places", "I20", merging,
 		inMerges(func(ps []stream.Record) []stream.Record { return []stream.Record{ps[1], ps[0]} })},
 	{"a part counted twice", "I20", merging, inMerges(func(ps []stream.Record) []stream.Record { return append(ps, ps[0]) })},
-	{"a void forgotten", "I1", merging, inside(stream.BugNoVoid)},
+	{"a tombstone forgotten", "I1", merging, inside(stream.BugNoVoid)},
 	{"versions mixed in one fork", "I20", changing, inside(stream.BugNoShape)},
 	{"orphans kept", "I22", merging + "\nrole source live 1\nat 3s stall right for 2s\nat 4s restart source", inside(stream.BugOrphans)},
 	{"an order released over a gap", "I19", "role sink keeps order nodes 1",

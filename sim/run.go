@@ -104,7 +104,6 @@ func (r *run) virtual() {
 
 // run does the whole run. It is called in virtual time, unless the run is in real time.
 func (r *run) run() error {
-	ctx, cancel := context.WithCancel(context.Background())
 	s := &r.cfg.Scenario
 	net := fault.NewNetwork(r.cfg.Seed)
 	net.Impose(fault.Delay{Base: lanDelay, Jitter: lanJitter}, fault.Scope{})
@@ -117,7 +116,6 @@ func (r *run) run() error {
 	if s.Disks {
 		dir, err := os.MkdirTemp("", "weir-sim-")
 		if err != nil {
-			cancel()
 			return fmt.Errorf("make disks: %w", err)
 		}
 		defer os.RemoveAll(dir) // all nodes have ended
@@ -126,6 +124,7 @@ func (r *run) run() error {
 	d := &director{
 		scenario: s, cluster: c, net: net, timeline: &r.result.Timeline, requests: make(map[string]*request), omitted: make(map[string]bool),
 	}
+	ctx, cancel := context.WithCancel(context.Background())
 	var carrier sync.WaitGroup
 	carrier.Go(func() { _ = net.Run(ctx) }) // ended by cancel
 	d.prepare()
@@ -139,7 +138,8 @@ func (r *run) run() error {
 	r.conclude(d, history)
 	c.close()
 	err = errors.Join(err, c.kept())
-	r.judge(work, history)
+	expect := work.Expect()
+	r.result.Tally, r.result.Violations = check.Count(history, expect.Outcomes), check.Check(history, expect)
 	cancel()
 	carrier.Wait()
 	if !r.cfg.Realtime {
@@ -206,10 +206,4 @@ func (r *run) conclude(d *director, h *check.History) {
 		h.Add(e)
 	}
 	h.Add(check.Event{Kind: check.EventOver, N: 1})
-}
-
-// judge counts the records of the history, and checks it.
-func (r *run) judge(work *load.Workload, h *check.History) {
-	expect := work.Expect()
-	r.result.Tally, r.result.Violations = check.Count(h, expect.Outcomes), check.Check(h, expect)
 }

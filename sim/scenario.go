@@ -147,8 +147,7 @@ type Shape struct {
 func ParseScenario(name, text string, shape Shape) (Scenario, error) {
 	p := parser{s: Scenario{Name: name, Rate: rateDefault, Length: lengthDefault}, bare: -1, nodes: shape.Nodes}
 	err := p.parse(text, shape)
-	var at *ScenarioError
-	if err != nil && !errors.As(err, &at) {
+	if _, placed := errors.AsType[*ScenarioError](err); err != nil && !placed {
 		err = &ScenarioError{name, p.line, err.Error()}
 	}
 	return p.s, err
@@ -219,9 +218,8 @@ func (p *parser) statement(words []string, shape Shape) (err error) {
 	case "role":
 		err = p.role(words[1:], shape)
 	case "nodes":
-		if n := 0; shape.Nodes == 0 {
-			n, err = number(rest, 1, nodesMax)
-			p.nodes = n
+		if shape.Nodes == 0 {
+			p.nodes, err = number(rest, 1, nodesMax)
 		}
 	case "bare":
 		p.bare, err = number(rest, 0, nodesMax)
@@ -321,8 +319,7 @@ func (s *Scenario) checkGather() error {
 	if !slices.ContainsFunc(s.Roles, func(r load.Role) bool { return r.Gather != "" }) {
 		return nil
 	}
-	var ps topology.Problems
-	if errors.As(s.workload().Pipeline().Validate(), &ps) {
+	if ps, ok := errors.AsType[topology.Problems](s.workload().Pipeline().Validate()); ok {
 		return errors.New(ps[0].Text)
 	}
 	return nil
@@ -338,7 +335,7 @@ func (p *parser) roles(shape Shape) error {
 	for _, name := range p.s.Graph.Roles() {
 		r, ok := p.given[name]
 		if !ok {
-			r = roleIn(shape, name)
+			r = roleIn(shape.Roles, name)
 		}
 		delete(p.given, name)
 		if len(shape.Roles) == 0 {
@@ -364,9 +361,9 @@ func (p *parser) roles(shape Shape) error {
 	return nil
 }
 
-// roleIn returns a role of shape. If shape does not have it, only its name is set.
-func roleIn(shape Shape, name string) load.Role {
-	for _, r := range shape.Roles {
+// roleIn returns the role of that name. If there is none, only its name is set.
+func roleIn(roles []load.Role, name string) load.Role {
+	for _, r := range roles {
 		if r.Name == name {
 			return r
 		}
@@ -411,14 +408,9 @@ const bareName = "bare"
 
 // nodeNames lists the names of the nodes of a role, or of those without one.
 func (s *Scenario) nodeNames(role string) (names []string) {
-	n := 0
+	n := roleIn(s.Roles, role).Nodes
 	if role == bareName {
 		n = s.Bare
-	}
-	for _, r := range s.Roles {
-		if r.Name == role {
-			n = r.Nodes
-		}
 	}
 	for i := range n {
 		names = append(names, nodeName(role, i+1))

@@ -18,10 +18,10 @@ var roleWords = []string{
 
 // role reads "NAME [WORD VALUE]...".
 func (p *parser) role(words []string, shape Shape) (err error) {
-	if len(words) == 0 || len(words)%2 == 0 {
+	if len(words)%2 == 0 {
 		return fmt.Errorf("want: role NAME WORD VALUE..., with these words: %s", strings.Join(roleWords, ", "))
 	}
-	r := roleIn(shape, words[0])
+	r := roleIn(shape.Roles, words[0])
 	for i := 1; i < len(words) && err == nil; i += 2 {
 		err = setWord(&r, words[i], words[i+1])
 	}

@@ -112,15 +112,14 @@ func (p *parser) step(words []string) (err error) {
 			return fmt.Errorf("every %v: at least %v", every, everyLeast)
 		}
 		st.at, until = every, p.s.Length
-		for _, edge := range []struct {
-			word string
-			at   *time.Duration
-		}{{"from", &st.at}, {"until", &until}} {
-			if len(words) > 0 && words[0] == edge.word {
-				if *edge.at, words, err = timeAfter(words); err != nil {
-					return err
-				}
-			}
+		if len(words) > 0 && words[0] == "from" {
+			st.at, words, err = timeAfter(words)
+		}
+		if err == nil && len(words) > 0 && words[0] == "until" {
+			until, words, err = timeAfter(words)
+		}
+		if err != nil {
+			return err
 		}
 	}
 	if n := len(words); n > 2 && words[n-2] == "for" {
@@ -238,18 +237,13 @@ func (p *parser) add(a *action, words []string) (err error) {
 		return err
 	}
 	a.role = words[1]
-	if a.role == bareName {
-		return nil
+	if roles := append(p.s.Graph.Roles(), bareName); !slices.Contains(roles, a.role) {
+		return unknown("role", a.role, roles...)
 	}
-	for _, r := range p.s.Roles {
-		if r.Name == a.role {
-			if r.Kind == topology.KindTap {
-				return fmt.Errorf("add %s: a tap cannot have more nodes", a.role)
-			}
-			return nil
-		}
+	if roleIn(p.s.Roles, a.role).Kind == topology.KindTap {
+		return fmt.Errorf("add %s: a tap cannot have more nodes", a.role)
 	}
-	return unknown("role", a.role, append(p.s.Graph.Roles(), bareName)...)
+	return nil
 }
 
 // paused reads a role, or tap, worker or sink for all roles of a kind, or nothing for the whole pipeline.
@@ -363,10 +357,8 @@ func (p *parser) groups(words []string, sep string, least int) (groups [][]targe
 		}
 		groups[last] = append(groups[last], t)
 	}
-	for _, g := range groups {
-		if len(g) == 0 {
-			return nil, errors.New("the step or one of its sides names no node")
-		}
+	if slices.ContainsFunc(groups, func(g []target) bool { return len(g) == 0 }) {
+		return nil, errors.New("the step or one of its sides names no node")
 	}
 	if len(groups) < least {
 		return nil, fmt.Errorf("want %d sides with %s between them", least, sep)

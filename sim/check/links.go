@@ -76,13 +76,11 @@ func (r *linkRules) see(e *Event) {
 		role := r.role(e)
 		role.links--
 		role.unused -= l.granted - l.taken
-	case EventLinkOpen:
-		r.raise(e, l)
 	case EventLinkClose:
 		l.senderEnded = true
 	case EventSent:
 		r.sent(e, l)
-	case EventGranted:
+	case EventLinkOpen, EventGranted:
 		r.raise(e, l)
 	case EventFreed:
 		r.freed(e, l)
@@ -95,10 +93,7 @@ func (r *linkRules) see(e *Event) {
 
 // forget ends the links that a node had before it started again.
 func (r *linkRules) forget(id topology.NodeID) {
-	for i := range r.lives {
-		if i == 0 {
-			continue
-		}
+	for i := 1; i < len(r.lives); i++ { // 0 is no life
 		link := r.c.h.Life(LifeID(i)).Link
 		r.lives[i].senderEnded = r.lives[i].senderEnded || link.From == id
 		r.lives[i].receiverOver = r.lives[i].receiverOver || link.To == id

@@ -12,10 +12,8 @@ import (
 
 // RoleOf returns the role in a node's name.
 func RoleOf(name string) string {
-	for i := len(name) - 1; i > 0; i-- {
-		if name[i] == '-' {
-			return name[:i]
-		}
+	if i := strings.LastIndexByte(name, '-'); i > 0 {
+		return name[:i]
 	}
 	return name
 }

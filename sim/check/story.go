@@ -71,9 +71,7 @@ func (h *History) values(e *Event) []any {
 		return []any{h.lifeName(e.Life), e.N, e.M - 1}
 	case EventGranted, EventTaken:
 		return []any{h.lifeName(e.Life), e.N, e.M}
-	case EventDropped:
-		return []any{e.N, e.Text}
-	case EventSource:
+	case EventDropped, EventSource:
 		return []any{e.N, e.Text}
 	case EventLowWater:
 		return []any{e.Text, e.M}

@@ -30,7 +30,8 @@ type fate struct {
 // draw returns the packet's random number from [0, 1) for one decision.
 func (f *fate) draw(decision string) float64 { return draw.Unit(draw.Mix(f.key, draw.Hash(decision))) }
 
-// Fault is one thing that a network does to packets. The network calls apply under its lock, packet by packet.
+// Fault is one thing that a network does to packets. The network calls apply under its lock, packet by packet,
+// and never for a packet that an older fault has lost.
 type Fault interface {
 	apply(*fate)
 }

@@ -26,9 +26,7 @@ func NewPartition(groups [][]string) Fault {
 func (p partition) apply(f *fate) {
 	a, named := p.group[f.from]
 	b, too := p.group[f.to]
-	if named && too && a != b {
-		f.lost = true
-	}
+	f.lost = named && too && a != b
 }
 
 // Loss loses a share of all packets, independently of each other.
@@ -36,11 +34,7 @@ type Loss struct {
 	Share float64 // 0 to 1
 }
 
-func (l Loss) apply(f *fate) {
-	if f.draw("loss") < l.Share {
-		f.lost = true
-	}
-}
+func (l Loss) apply(f *fate) { f.lost = f.draw("loss") < l.Share }
 
 // burst loses packets in runs. A path is either good or bad, and a bad one loses all packets
 // (Gilbert, Capacity of a Burst-Noise Channel, 1960).
@@ -64,9 +58,7 @@ func (b *burst) apply(f *fate) {
 	if f.draw("burst") < turn {
 		b.bad[way] = !b.bad[way]
 	}
-	if b.bad[way] {
-		f.lost = true
-	}
+	f.lost = b.bad[way]
 }
 
 // Delay makes packets take time: at least Base, and up to Jitter more.
@@ -134,8 +126,4 @@ type MTU struct {
 	Bytes int // with IP and UDP headers
 }
 
-func (m MTU) apply(f *fate) {
-	if f.bytes > m.Bytes {
-		f.lost = true
-	}
-}
+func (m MTU) apply(f *fate) { f.lost = f.bytes > m.Bytes }

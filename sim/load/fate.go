@@ -1,6 +1,8 @@
 package load
 
 import (
+	"slices"
+
 	"weir/sim/check"
 	"weir/sim/draw"
 	"weir/topology"
@@ -13,7 +15,7 @@ const second = "+"
 
 // fate decides what happens to a record that came by path, at the last role of that path.
 func (w *Workload) fate(r Role, number uint64, path string) (f check.Fate) {
-	if r.Gather == topology.GatherParts && w.lacks(r, number, path, nil) == voidNothing {
+	if r.Gather == topology.GatherParts && w.lacks(r, number, path, nil) == tombstoneNothing {
 		return check.Fate{Poison: true, AtOnce: true}
 	}
 	chance := draw.Mix(draw.Mix(w.seed, number), draw.Hash(path))
@@ -43,4 +45,58 @@ func (w *Workload) dropper(number uint64) string {
 		return r.Name
 	}
 	return ""
+}
+
+// outcomes returns what must happen to the records of each tap.
+func (w *Workload) outcomes() map[string]check.Outcome {
+	made := make(map[string]check.Outcome)
+	for _, r := range w.pipeline.Roles {
+		if r.Kind == topology.KindTap {
+			made[r.Name] = w.outcome(r, r.Name)
+		}
+	}
+	return made
+}
+
+// letterOf returns the number of the dead letter of a record that came by path.
+func letterOf(path string) uint64 { return draw.Hash("dead " + path) }
+
+func (w *Workload) outcome(r topology.Role, path string) check.Outcome {
+	o := w.made(r, path)
+	role := w.roles[r.Name]
+	if role.Drops > 0 || r.Gather == topology.GatherParts {
+		o.Nothing = func(n uint64, letters []uint64) bool {
+			return w.fate(role, n, path).None || r.Gather == topology.GatherParts && w.lacks(role, n, path, letters) == tombstoneLetter
+		}
+	}
+	if role.Pairs > 0 {
+		o.Mixed = w.mixes
+		second := w.made(r, path+second)
+		o.Second = &second
+		o.Paired = func(n uint64) bool { return w.fate(role, n, path).Pair }
+	}
+	return o
+}
+
+// made returns what must happen to one record that a role makes or a sink writes.
+func (w *Workload) made(r topology.Role, path string) check.Outcome {
+	o := check.Outcome{Path: path, Letter: letterOf(path)}
+	if r.Kind == topology.KindSink || r.Kind == topology.KindWhole {
+		o.Leaf = draw.Hash(path)
+	}
+	var next []check.Outcome
+	for _, name := range w.next(r.Name, "") {
+		to, _ := w.pipeline.Role(name)
+		o := w.outcome(to, path+">"+name)
+		edge := topology.Edge{From: r.Name, To: name}
+		o.Lossy = w.pipeline.LossyOf(edge) != ""
+		o.Detour = w.forks[name] == "" && !slices.Contains(w.pipeline.Graph.Edges, edge) // what a merge makes has the ID of its fork
+		next = append(next, o)
+	}
+	if r.Send == topology.SendSplit {
+		o.One = next
+	} else {
+		o.All = next
+	}
+	return o
 }

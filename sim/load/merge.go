@@ -37,9 +37,9 @@ func (h *handler) checkParts(number uint64, fork string, parts []stream.Record) 
 	if parts == nil {
 		return
 	}
-	want, void := h.w.parts(h.role.Name, h.w.forks[h.role.Name], number, fork, nil)
+	want, why := h.w.parts(h.role.Name, h.w.forks[h.role.Name], number, fork, nil)
 	next := 0
-	right := h.role.Any || void == 0
+	right := h.role.Any || why == 0
 	for _, p := range h.w.required(number, fork, parts) {
 		n, path, err := h.w.parse(p.Body)
 		i := slices.Index(want[next:], path)
@@ -55,61 +55,58 @@ func (h *handler) checkParts(number uint64, fork string, parts []stream.Record) 
 	}
 }
 
-// void says why a branch gives a merge nothing. The highest counts.
-type void int
+// tombstone says why a branch gives a merge nothing. The highest counts.
+type tombstone int
 
 const (
-	voidNothing void = iota + 1 // a role dropped the record
-	voidLetter                  // it is a dead letter
+	tombstoneNothing tombstone = iota + 1 // a role dropped the record
+	tombstoneLetter                       // it is a dead letter
 )
 
 // lacks returns why a merge cannot merge the copies of record n, whose path ends with the merge. These are dead letters.
-func (w *Workload) lacks(merge Role, n uint64, path string, letters []uint64) void {
+func (w *Workload) lacks(merge Role, n uint64, path string, letters []uint64) tombstone {
 	parts, why := w.parts(merge.Name, w.forks[merge.Name], n, strings.TrimSuffix(path, ">"+merge.Name), letters)
 	if merge.Any && len(parts) > 0 {
 		return 0
 	}
 	if merge.Any && why > 0 {
-		return voidLetter // it makes no dead letter of its own
+		return tombstoneLetter // it makes no dead letter of its own
 	}
 	return why
 }
 
 // parts returns the paths of what comes to a merge of record n, which a role hands on by path.
-func (w *Workload) parts(merge, role string, n uint64, path string, letters []uint64) (parts []string, why void) {
-	add := func(to string) {
-		more, void := w.through(merge, w.roles[to], n, path+">"+to, letters)
-		parts, why = append(parts, more...), max(why, void)
-	}
+func (w *Workload) parts(merge, role string, n uint64, path string, letters []uint64) (parts []string, why tombstone) {
 	for _, to := range w.next(role, merge) {
 		switch {
 		case to == merge:
 			parts = append(parts, path)
 		case w.leads(to, merge):
-			add(to)
+			more, reason := w.through(merge, w.roles[to], n, path+">"+to, letters)
+			parts, why = append(parts, more...), max(why, reason)
 		}
 	}
 	return parts, why
 }
 
 // through returns the same for a record that a role gets. The path ends with that role.
-func (w *Workload) through(merge string, r Role, n uint64, path string, letters []uint64) (parts []string, why void) {
+func (w *Workload) through(merge string, r Role, n uint64, path string, letters []uint64) (parts []string, why tombstone) {
 	if r.Gather == topology.GatherParts {
-		if why = w.lacks(r, n, path, letters); why == voidLetter {
+		if why = w.lacks(r, n, path, letters); why == tombstoneLetter {
 			return nil, why
 		}
 	}
 	fate := w.fate(r, n, path)
 	switch {
 	case fate.Hopeless(), slices.Contains(letters, letterOf(path)):
-		return nil, voidLetter
+		return nil, tombstoneLetter
 	case fate.None:
-		return nil, voidNothing
+		return nil, tombstoneNothing
 	}
 	parts, why = w.parts(merge, r.Name, n, path, letters)
 	if fate.Pair {
-		more, void := w.parts(merge, r.Name, n, path+second, letters)
-		parts, why = append(parts, more...), max(why, void)
+		more, reason := w.parts(merge, r.Name, n, path+second, letters)
+		parts, why = append(parts, more...), max(why, reason)
 	}
 	return parts, why
 }

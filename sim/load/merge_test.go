@@ -44,21 +44,21 @@ func TestParts(t *testing.T) {
 		any, dropped bool
 		letter       string
 		parts        string
-		void         void
+		tombstone    tombstone
 	}{
 		{simple, "m", false, false, "", "source>a source>b", 0},
-		{simple, "m", false, true, "", "source>a", voidNothing},
-		{simple, "m", false, true, "source>a", "", voidLetter},
+		{simple, "m", false, true, "", "source>a", tombstoneNothing},
+		{simple, "m", false, true, "source>a", "", tombstoneLetter},
 		{nested, "n", false, false, "", "source>f>m source>c", 0},
-		{nested, "n", false, true, "", "source>c", voidLetter}, // of m
-		{nested, "n", false, false, "source>f>b", "source>c", voidLetter},
+		{nested, "n", false, true, "", "source>c", tombstoneLetter}, // of m
+		{nested, "n", false, false, "source>f>b", "source>c", tombstoneLetter},
 		{nested, "n", true, false, "source>f>b", "source>f>m source>c", 0},
-		{nested, "n", true, true, "source>f>a", "source>c", voidLetter},
+		{nested, "n", true, true, "source>f>a", "source>c", tombstoneLetter},
 	} {
 		w := merging(t, test.graph, test.any)
-		parts, void := w.parts(test.merge, "source", recordOf(w, test.dropped), "source", []uint64{letterOf(test.letter)})
-		if got := strings.Join(parts, " "); got != test.parts || void != test.void {
-			t.Errorf("%+v: %q, void %d", test, got, void)
+		parts, tombstone := w.parts(test.merge, "source", recordOf(w, test.dropped), "source", []uint64{letterOf(test.letter)})
+		if got := strings.Join(parts, " "); got != test.parts || tombstone != test.tombstone {
+			t.Errorf("%+v: %q, tombstone %d", test, got, tombstone)
 		}
 	}
 }

@@ -103,13 +103,11 @@ func (p *Pace) linger(ctx context.Context, start time.Time) error {
 		if more <= 0 {
 			return p.wait(ctx)
 		}
-		timer := time.NewTimer(more)
 		select {
-		case <-timer.C:
+		case <-time.After(more):
 		case <-moved:
 		case <-ctx.Done():
 		}
-		timer.Stop()
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}

@@ -74,23 +74,18 @@ func (t *tap) Partitions(context.Context) (names []string, err error) {
 
 func (t *tap) Open(_ context.Context, name string, at stream.Position) (stream.Reader, error) {
 	p, first, err := t.w.open(name, t.role.Live, at)
-	return t.reader(name, p, first, err)
-}
-
-// Again opens a partition at its start, if the position belongs to this input.
-func (t *tap) Again(_ context.Context, name string, at stream.Position) (stream.Reader, error) {
-	index, _ := readPosition(at)
-	p, first, err := t.w.open(name, t.role.Live, (&partition{index: index}).position(0))
-	return t.reader(name, p, first, err)
-}
-
-func (t *tap) reader(name string, p *partition, first uint64, err error) (stream.Reader, error) {
 	if err != nil {
 		return nil, err
 	}
 	r := &reader{tap: t, p: p, opens: p.opens, next: first}
 	t.w.history.Add(check.Event{Kind: check.EventOpened, Node: t.id, Text: name, Record: p.number(r.next), N: r.opens})
 	return r, nil
+}
+
+// Again opens a partition at its start, if the position belongs to this input.
+func (t *tap) Again(ctx context.Context, name string, at stream.Position) (stream.Reader, error) {
+	index, _ := readPosition(at)
+	return t.Open(ctx, name, (&partition{index: index}).position(0))
 }
 
 // open starts to read a partition.
@@ -158,18 +153,13 @@ func (w *Workload) hasLocked(at time.Time) bool {
 func (r *reader) await(ctx context.Context, stopped <-chan struct{}) (at time.Time, err error) {
 	at = r.w.dueAt(r.p, r.next, r.gap)
 	if wait := time.Until(at); wait > 0 {
-		timer := time.NewTimer(wait)
-		defer timer.Stop()
 		select {
-		case <-timer.C:
+		case <-time.After(wait):
 		case <-stopped:
 		case <-ctx.Done():
 		}
 	}
-	if ctx.Err() != nil {
-		return at, context.Cause(ctx)
-	}
-	return at, nil
+	return at, context.Cause(ctx)
 }
 
 // note notes that the next record was read, or that there is none, and returns the record's number.

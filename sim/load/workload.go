@@ -207,15 +207,13 @@ func (w *Workload) Settled() bool {
 	defer w.mu.Unlock()
 	begun := make(map[string]int)
 	for _, p := range w.partitions {
+		if !p.ended || uint64(len(p.again))+p.first < p.read {
+			return false
+		}
 		begun[check.TapOf(p.name)]++
 	}
 	for _, r := range w.roles {
 		if begun[r.Name] < r.wholeNodes() {
-			return false
-		}
-	}
-	for _, p := range w.partitions {
-		if !p.ended || uint64(len(p.again))+p.first < p.read {
 			return false
 		}
 	}
