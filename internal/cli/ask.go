@@ -89,6 +89,15 @@ func flow(ctx context.Context, addr, route string, body io.Reader, each func(jso
 	return api.Stream(ctx, addr, route, body, each)
 }
 
+// askStatus returns the status from the node that nodeAt finds for addr.
+func askStatus(ctx context.Context, addr string) (api.Status, error) {
+	addr, err := nodeAt(ctx, addr)
+	if err != nil {
+		return api.Status{}, err
+	}
+	return api.Get(ctx, addr)
+}
+
 // query writes the parameters of a route, without those that are "".
 func query(params map[string]string) string {
 	q := make(url.Values)

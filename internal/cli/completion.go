@@ -49,11 +49,7 @@ func completeNames(names func(api.Status) []string) cobra.CompletionFunc {
 		}
 		ctx, cancel := context.WithTimeout(cmd.Context(), completeWait)
 		defer cancel()
-		at, err := nodeAt(ctx, cmd.Flag("addr").Value.String())
-		if err != nil {
-			return nil, cobra.ShellCompDirectiveNoFileComp
-		}
-		st, err := api.Get(ctx, at)
+		st, err := askStatus(ctx, cmd.Flag("addr").Value.String())
 		if err != nil {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}

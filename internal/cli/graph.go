@@ -51,11 +51,7 @@ func newGraph() *cobra.Command {
 			}
 			return drawGraph(cmd.OutOrStdout(), format, f.Pipeline.Name, graph, keys)
 		}
-		at, err := nodeAt(cmd.Context(), client.addr)
-		if err != nil {
-			return err
-		}
-		st, err := api.Get(cmd.Context(), at)
+		st, err := askStatus(cmd.Context(), client.addr)
 		if err != nil {
 			return err
 		}
@@ -82,10 +78,7 @@ func (f *graphFormat) Set(text string) error {
 
 // drawStatus draws the pipelines of a cluster: any number for a terminal, otherwise one.
 func drawStatus(w io.Writer, format graphFormat, only string, st api.Status) error {
-	var names []string
-	for _, p := range st.Pipelines {
-		names = append(names, p.Name)
-	}
+	names := pipelineNames(st)
 	st.Pipelines = slices.DeleteFunc(st.Pipelines, func(p api.Pipeline) bool { return p.Name != cmp.Or(only, p.Name) })
 	switch {
 	case len(names) == 0:

@@ -118,17 +118,14 @@ func parts(err error) []error {
 // tell says what is wrong, a line each; its error, with nothing more to say, is that the
 // pipeline cannot run.
 func tell(w io.Writer, problems []spec.Problem) error {
-	code := exit.OK
+	var err error
 	for _, p := range problems {
 		if p.Severity == spec.SeverityError {
-			code = exit.Config
+			err = exit.With(exit.Config, nil)
 		}
 		fmt.Fprintf(w, "weir: %s\n", p) // stderr is gone if it fails: the code says it
 	}
-	if code != exit.OK {
-		return exit.With(code, nil)
-	}
-	return nil
+	return err
 }
 
 func writeProblemsJSON(w io.Writer, problems []spec.Problem) error {

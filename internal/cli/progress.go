@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -34,20 +35,15 @@ func (p progress) line(width int) string {
 	case p.State == "waiting":
 		return fmt.Sprintf("%s waits: %s", p.Name, p.Reason)
 	}
-	leader := p.Status.Leader
-	if leader == "" {
-		leader = "none"
-	}
+	leader := cmp.Or(p.Status.Leader, "none")
 	parts := []string{
 		p.Name, plural(p.LinesIn, "line") + " in", count(p.LinesOut) + " out", took + p.left(),
 		count(uint64(p.PerSecond)) + "/s", "held " + api.Size(heldBytes(p.Status)), "leader " + leader,
 	}
-	line := strings.Join(parts, "  ")
-	for len(parts) > 1 && utf8.RuneCountInString(line) > width {
+	for len(parts) > 1 && utf8.RuneCountInString(strings.Join(parts, "  ")) > width {
 		parts = parts[:len(parts)-1]
-		line = strings.Join(parts, "  ")
 	}
-	return line
+	return strings.Join(parts, "  ")
 }
 
 // left is how much is read, and how long the rest takes at the pace so far; "" where that is not known.

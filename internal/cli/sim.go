@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -87,9 +88,7 @@ the faults and the fate of each packet, but not Go's scheduler, so a failing see
 		if list {
 			return listScenarios(cmd.OutOrStdout())
 		}
-		if len(args) == 1 {
-			cfg.File = args[0]
-		}
+		cfg.File = strings.Join(args, "")
 		if flags.Changed("seed") {
 			cfg.Seeds = seedRange{seed, seed}
 		}
@@ -182,10 +181,7 @@ func simText(cfg simConfig, seed uint64, shape sim.Shape) (name, text string, er
 		}
 		return "chaos " + cfg.Chaos, sim.Fit(text, shape), nil
 	}
-	name = cfg.Scenario
-	if name == "" {
-		name = sim.DefaultScenario
-	}
+	name = cmp.Or(cfg.Scenario, sim.DefaultScenario)
 	text, err = sim.FindBuiltin(name)
 	if err == nil {
 		return name, sim.Fit(text, shape), nil

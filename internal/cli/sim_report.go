@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
@@ -192,9 +191,7 @@ func (r *simReport) finish() error {
 	speed := s.VirtualSeconds / max(s.RealSeconds, time.Millisecond.Seconds())
 	fmt.Fprintf(b, "%s: %d of %d seeds, %.1f s in %.1f s (%.0fx)\n", s.Verdict, judged, s.Seeds, s.VirtualSeconds, s.RealSeconds, speed)
 	if r.cfg.JSON {
-		enc := json.NewEncoder(b)
-		enc.SetEscapeHTML(false) // links are written with an arrow
-		if err := enc.Encode(s); err != nil {
+		if err := writeJSON(b, s, false); err != nil {
 			return fmt.Errorf("encode the figures: %w", err)
 		}
 	}

@@ -3,17 +3,21 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
+	"net/http"
 	"os/signal"
 	"slices"
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/exit"
 	"weir/internal/terminal"
 	"weir/node/api"
 )
@@ -91,11 +95,7 @@ func (cfg *statusConfig) addTo(cmd *cobra.Command) {
 
 // text asks a node and returns what to show.
 func (cfg *statusConfig) text(ctx context.Context) (string, error) {
-	at, err := nodeAt(ctx, cfg.Addr)
-	if err != nil {
-		return "", err
-	}
-	st, err := api.Get(ctx, at)
+	st, err := askStatus(ctx, cfg.Addr)
 	if err != nil {
 		return "", err
 	}
@@ -197,7 +197,7 @@ func writePipelines(b *strings.Builder, ps []api.Pipeline) {
 
 // writeTaps shows the partitions that the log keeps the places of.
 func writeTaps(b *strings.Builder, ps []api.Pipeline) {
-	t, rows := terminal.NewTable("PARTITION", "READ BY", ">READ", ">ACKED", "STATE"), 0
+	t := terminal.NewTable("PARTITION", "READ BY", ">READ", ">ACKED", "STATE")
 	for _, p := range ps {
 		for _, tap := range p.Taps {
 			if tap.Claim == 0 {
@@ -211,10 +211,9 @@ func writeTaps(b *strings.Builder, ps []api.Pipeline) {
 				state = "waits"
 			}
 			t.Add(p.Name+"/"+tap.Role+" "+tap.Partition, cmp.Or(tap.Node, "-"), count(tap.Read), count(tap.Acked), state)
-			rows++
 		}
 	}
-	if rows > 0 {
+	if !t.Empty() {
 		b.WriteByte('\n')
 		t.Render(b, "")
 	}
@@ -309,4 +308,66 @@ func writeNodes(b *strings.Builder, st api.Status) {
 	}
 	b.WriteByte('\n')
 	t.Render(b, "")
+}
+
+const (
+	// watchEvery is how often a view is shown.
+	watchEvery = time.Second
+	// clearScreen moves a terminal's cursor to its first place and wipes all behind it.
+	clearScreen = "\x1b[H\x1b[2J"
+)
+
+// view is something that is shown once, or each second.
+type view struct {
+	text func(context.Context) (string, error)
+	json bool
+}
+
+// show shows the view once.
+func (v view) show(ctx context.Context, w io.Writer) error {
+	text, err := v.text(ctx)
+	if err == nil {
+		_, err = io.WriteString(w, text)
+	}
+	return err
+}
+
+// watch shows the view again and again until ctx is done. A node that does not answer may
+// come back: what is wrong is shown in place of the view, or beside the JSON.
+func (v view) watch(ctx context.Context, w, errs io.Writer) error {
+	tick := time.NewTicker(watchEvery)
+	defer tick.Stop()
+	before, between := "", "\n"
+	switch {
+	case v.json:
+		between = ""
+	case terminal.Interactive(w):
+		before, between = clearScreen, clearScreen
+	}
+	for ; ; before = between {
+		text, err := v.text(ctx)
+		refused, _ := errors.AsType[*api.Error](err)
+		switch {
+		case ctx.Err() != nil:
+			return exit.ErrInterrupted
+		case errors.Is(err, api.ErrAddress), refused != nil && refused.Status < http.StatusInternalServerError && !refused.Temporary():
+			return err
+		case err != nil && v.json:
+			fmt.Fprintf(errs, "weir: %v; asking again\n", err)
+		case err != nil:
+			text = fmt.Sprintf("%v; asking again\n", err)
+		}
+		if _, ok := w.(terminal.Screen); ok {
+			text = terminal.Printable(text)
+		}
+		// One write for each block: whoever reads a pipe gets it whole, and a terminal does not flicker.
+		if _, err := io.WriteString(terminal.Bare(w), before+text); err != nil {
+			return err
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return exit.ErrInterrupted
+		}
+	}
 }

@@ -31,18 +31,15 @@ func (d *decoder) filePath(n yamlNode, word string) (string, error) {
 
 // sink reads "stdout", "discard" or a mapping.
 func (d *decoder) sink(n yamlNode) (*Sink, error) {
-	var s Sink
 	switch text, _ := scalar(n); text {
 	case "stdout":
-		s.Stdout = true
-		return &s, nil
+		return &Sink{Stdout: true}, nil
 	case "discard":
-		s.Discard = true
-		return &s, nil
+		return &Sink{Discard: true}, nil
 	case "result":
-		s.Result = true
-		return &s, nil
+		return &Sink{Result: true}, nil
 	}
+	var s Sink
 	kinds := []string{"file", "directory", "stdout", "discard", "result", "postgres", "sqlite", "redis", "http", "exec", "sh"}
 	var appendAt, nameAt yamlNode
 	err := d.one(n, "sink", kinds, keys{
