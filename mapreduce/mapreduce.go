@@ -103,8 +103,11 @@ func (job Job) node(result func(header map[string]string, body []byte)) (*node.N
 	for i, do := range job.Maps {
 		role := fmt.Sprintf("map-%d", i+1)
 		graph.To(role)
+		handler := stream.Each(func(ctx context.Context, r stream.Record, out stream.Emitter) error {
+			return do(ctx, r.Body, func(result []byte) error { return out.Emit(ctx, stream.Out{Body: result}) })
+		})
 		workers := cmp.Or(job.Workers, platform.CPUs())
-		roles = append(roles, node.Role{Name: role, Capacity: workers, HandlerLoops: workers, Handler: handler(do)})
+		roles = append(roles, node.Role{Name: role, Capacity: workers, HandlerLoops: workers, Handler: handler})
 		kinds = append(kinds, topology.Role{Name: role, Kind: topology.KindGo})
 	}
 	p := topology.Pipeline{Name: name}
@@ -123,10 +126,4 @@ func (job Job) node(result func(header map[string]string, body []byte)) (*node.N
 	slices.SortFunc(kinds, func(a, b topology.Role) int { return strings.Compare(a.Name, b.Name) })
 	p.Roles = kinds
 	return node.New(node.Config{ID: name, Listen: "127.0.0.1:0", Voters: 1, Roles: roles, Pipelines: []topology.Pipeline{p}})
-}
-
-func handler(do Map) stream.Handler {
-	return stream.Each(func(ctx context.Context, r stream.Record, out stream.Emitter) error {
-		return do(ctx, r.Body, func(result []byte) error { return out.Emit(ctx, stream.Out{Body: result}) })
-	})
 }

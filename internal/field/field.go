@@ -20,13 +20,7 @@ const bom = "\xef\xbb\xbf"
 
 // Trim returns line without a leading byte order mark and a trailing CR, neither of which is data.
 func Trim(line []byte) []byte {
-	if len(line) >= len(bom) && string(line[:len(bom)]) == bom {
-		line = line[len(bom):]
-	}
-	if n := len(line); n > 0 && line[n-1] == '\r' {
-		line = line[:n-1]
-	}
-	return line
+	return bytes.TrimSuffix(bytes.TrimPrefix(line, []byte(bom)), []byte("\r"))
 }
 
 // Blank reports whether a line has nothing but a byte order mark and white space.

@@ -43,10 +43,7 @@ func (h *handler) Handle(ctx context.Context, b *stream.Batch) error {
 // block runs the commands on a block. If they fail, the block is retried, unless that cannot help or some of its output is on its way.
 // After the last attempt its output goes downstream all the same, with the failure.
 func (h *handler) block(ctx context.Context, r stream.Record, em stream.Emitter) error {
-	buf, _ := h.buffers.Get().(*[]byte)
-	if buf == nil {
-		buf = new([]byte)
-	}
+	buf := h.buffers.Get().(*[]byte)
 	p := &printed{em: em, buf: (*buf)[:0], hold: max(holdMin, 2*len(r.Body))}
 	defer func() { *buf = p.buf; h.buffers.Put(buf) }()
 	feed := Step{Pure: true, Run: func(ctx context.Context, _, out *os.File) error {

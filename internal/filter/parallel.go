@@ -108,7 +108,7 @@ func (s *segment) run(ctx context.Context, out *os.File) error {
 		ID: name, Listen: "127.0.0.1:0", Voters: 1, Pipelines: []topology.Pipeline{p}, Memory: s.cfg.Memory, Log: s.cfg.Log,
 		Roles: []node.Role{
 			{Name: "input", Tap: s},
-			{Name: "run", Handler: &handler{segment: s}, Capacity: s.cfg.Procs, Procs: s.cfg.Procs},
+			{Name: "run", Handler: &handler{s, sync.Pool{New: func() any { return new([]byte) }}}, Capacity: s.cfg.Procs, Procs: s.cfg.Procs},
 			{Name: "write", Sink: &writer{segment: s, out: out, waiting: make(map[uint64]*output)}},
 		},
 	})

@@ -33,12 +33,11 @@ func (c *compiler) query(q *gojq.Query, at *place) *expr {
 	if e := c.native(q, at); e != nil {
 		return e
 	}
-	e := c.interpret(q)
-	if e == nil {
-		c.captive = true
-		return constant(Value{})
+	if e := c.interpret(q); e != nil {
+		return e
 	}
-	return e
+	c.captive = true
+	return constant(Value{})
 }
 
 func (c *compiler) interpret(q *gojq.Query) *expr {

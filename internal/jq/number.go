@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"math"
+	"slices"
 	"strconv"
 
 	"github.com/itchyny/gojq"
@@ -58,12 +59,7 @@ func parseLongNumber(text []byte) number {
 }
 
 func isInteger(text []byte) bool {
-	for _, c := range text {
-		if c == '.' || c > '9' {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(text, func(c byte) bool { return c == '.' || c > '9' })
 }
 
 func (n number) small() bool { return !n.huge && math.Abs(n.f) < exactMax }
@@ -247,12 +243,7 @@ func toNumber(m *Machine, v Value) Value {
 }
 
 func allDigits(text []byte) bool {
-	for _, c := range text {
-		if c-'0' > 9 {
-			return false
-		}
-	}
-	return len(text) > 0
+	return len(text) > 0 && !slices.ContainsFunc(text, func(c byte) bool { return c-'0' > 9 })
 }
 
 // position returns an index into n items, counted from the end if it is negative. It lies within -1 and n.

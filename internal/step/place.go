@@ -60,15 +60,6 @@ func (p *place) number(index int) uint64 {
 	return 0
 }
 
-// name returns how a reason names a line.
-func (p *place) name(number uint64) string {
-	name := "line " + strconv.FormatUint(number, 10)
-	if p.file == "" {
-		return name + " of the input"
-	}
-	return name + " of " + p.file
-}
-
 // header returns the header for lines with these numbers, which do not fall, of the same input; "": it would be too long, or a number is
 // not known.
 func (p *place) header(numbers []uint64) string {

@@ -2,6 +2,7 @@ package step
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -199,7 +200,7 @@ func (w *worker) fail(ctx context.Context, line []byte, why error) error {
 	case w.file && path != "":
 		l.Err = fmt.Errorf("file %s: %w", path, why)
 	case !w.file && number > 0:
-		l.Err = fmt.Errorf("%s: %w", w.place.name(number), why)
+		l.Err = fmt.Errorf("line %d of %s: %w", number, cmp.Or(w.place.file, "the input"), why)
 		text, at := strconv.FormatUint(number, 10), w.place.header([]uint64{number})
 		if w.hasRoom(2, len(stream.HeaderLine)+len(text)+len(stream.HeaderAt)+len(at)) {
 			l.Header = map[string]string{stream.HeaderLine: text, stream.HeaderAt: at} // a replay that fails again names the same line

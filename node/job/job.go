@@ -117,13 +117,11 @@ func (t *Tap) Open(_ context.Context, _ string, after stream.Position) (stream.R
 	if len(after) != 0 && len(after) != 8 {
 		return nil, stream.ErrReset
 	}
-	r := &reader{tap: t, last: t.jobs().Base()}
+	running, cancel := context.WithCancel(context.Background())
+	r := &reader{tap: t, last: t.jobs().Base(), cancel: cancel, some: make(chan struct{}, 1)}
 	if len(after) > 0 {
 		r.last = binary.BigEndian.Uint64(after)
 	}
-	r.some = make(chan struct{}, 1)
-	running, cancel := context.WithCancel(context.Background())
-	r.cancel = cancel
 	r.group.Go(func() { r.tellEnded(running) }) // ended by Close
 	return r, nil
 }
@@ -136,11 +134,10 @@ func (t *Tap) Again(ctx context.Context, partition string, _ stream.Position) (s
 
 // jobs returns the jobs of the pipeline.
 func (t *Tap) jobs() *consensus.Jobs {
-	p, _ := t.log.State().Pipeline(t.pipeline)
-	if p.Jobs == nil {
-		return new(consensus.Jobs)
+	if p, _ := t.log.State().Pipeline(t.pipeline); p.Jobs != nil {
+		return p.Jobs
 	}
-	return p.Jobs
+	return new(consensus.Jobs)
 }
 
 // reader reads the jobs.
@@ -254,7 +251,9 @@ func tell(ctx context.Context, log Log, pipeline string, news []consensus.News) 
 		err := log.Propose(ctx, consensus.Tell(pipeline, some...))
 		if errors.Is(err, consensus.ErrBusy) {
 			if full = cmp.Or(full, time.Now()); !awaitRoom(ctx, log, &full) && ctx.Err() == nil {
-				failAll(some)
+				for i, n := range some { // the log always takes failures
+					some[i] = consensus.News{Number: n.Number, Failure: &consensus.JobFailure{Reason: consensus.NoRoom}}
+				}
 			}
 		} else if _, refused := errors.AsType[consensus.Refusal](err); err == nil || refused {
 			full = time.Time{}
@@ -289,13 +288,6 @@ func awaitRoom(ctx context.Context, log Log, full *time.Time) bool {
 		}
 	}
 	return false
-}
-
-// failAll replaces results by failures, which the log always takes.
-func failAll(results []consensus.News) {
-	for i, n := range results {
-		results[i] = consensus.News{Number: n.Number, Failure: &consensus.JobFailure{Reason: consensus.NoRoom}}
-	}
 }
 
 // newsBytes is how many bytes of results a command has, if it has more than one. With another result it fits into an entry.
@@ -340,12 +332,11 @@ func (s *Sink) Write(ctx context.Context, rs []stream.Record, _ stream.Seen) err
 		case len(r.Body) > consensus.JobBytesMax:
 			return stream.Poison(fmt.Errorf("the result has %d bytes, at most %d are allowed: keep it in a file or a store, and give its place",
 				len(r.Body), consensus.JobBytesMax))
-		}
-		values, ok := jsonl.Values(r.Body)
-		switch {
 		case !utf8.Valid(r.Body):
 			return stream.Poison(errors.New("the result is no JSON, since it is not UTF-8" + jsonl.Hint(r.Body)))
-		case !ok:
+		}
+		values, ok := jsonl.Values(r.Body)
+		if !ok {
 			return stream.Poison(fmt.Errorf("the result is no JSON: %.80q%s", r.Body, jsonl.Hint(r.Body)))
 		}
 		steps, role := stepsOf(&r), ""

@@ -129,9 +129,8 @@ func Edge(s *consensus.State, from, to string) (At, error) {
 	case len(all) == 0:
 		return At{}, api.NotFound.Errorf("there is no edge %s -> %s, nor any other", from, to)
 	}
-	rest := ""
 	if len(all) > edgesShown {
-		all, rest = all[:edgesShown], ", …"
+		all = append(all[:edgesShown], "…")
 	}
-	return At{}, api.NotFound.Errorf("there is no edge %s -> %s; these are: %s%s", from, to, strings.Join(all, ", "), rest)
+	return At{}, api.NotFound.Errorf("there is no edge %s -> %s; these are: %s", from, to, strings.Join(all, ", "))
 }

@@ -17,7 +17,7 @@ type Ack struct {
 }
 
 // RangesMax is the most ranges an ACK may carry, Handled and Acked together.
-const RangesMax = rangesMax
+const RangesMax = 4096
 
 // Append appends the frame. Ranges ascend and do not touch.
 func (a *Ack) Append(b []byte) []byte {
@@ -60,7 +60,7 @@ func appendRanges(b []byte, rs []Range) []byte {
 
 func (d *decoder) ranges(rs []Range) []Range {
 	n := d.uvarint()
-	if n > rangesMax {
+	if n > RangesMax {
 		d.fail(ErrLarge)
 		return rs
 	}

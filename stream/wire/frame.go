@@ -61,7 +61,6 @@ const (
 	reasonBytesMax   = 8 << 10
 	positionMax      = 4 << 10
 	lowWaterBytesMax = 2*8 + 3*binary.MaxVarintLen64 + positionMax
-	rangesMax        = 4096
 )
 
 // Errors of decoding: the stream is broken or hostile, and the link ends.
@@ -203,7 +202,7 @@ type HelloErr struct {
 // Append appends the frame; a longer text is cut.
 func (h HelloErr) Append(b []byte) []byte {
 	return frame(b, TypeHelloErr, func(b []byte) []byte {
-		return appendString(binary.AppendUvarint(b, uint64(h.Code)), cut(h.Text, reasonBytesMax))
+		return appendString(binary.AppendUvarint(b, uint64(h.Code)), cut(h.Text))
 	})
 }
 
@@ -295,7 +294,7 @@ func (n Nack) Append(b []byte) []byte {
 		for _, v := range []uint64{n.Seq, uint64(n.Code), n.Exit, n.After} {
 			b = binary.AppendUvarint(b, v)
 		}
-		return appendString(b, cut(n.Reason, reasonBytesMax))
+		return appendString(b, cut(n.Reason))
 	})
 }
 
@@ -306,9 +305,4 @@ func ParseNack(body []byte) (Nack, error) {
 	return n, d.end()
 }
 
-func cut(s string, max int) string {
-	if len(s) > max {
-		return s[:max]
-	}
-	return s
-}
+func cut(reason string) string { return reason[:min(len(reason), reasonBytesMax)] }
