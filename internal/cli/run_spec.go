@@ -1,0 +1,60 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+
+	"weir/node/spec"
+)
+
+// pipedBytesMax is how much is read of a pipeline file that is a pipe, in bytes. It is more than spec.Parse accepts.
+const pipedBytesMax = 1 << 20
+
+// loadOnce is loadSpec for a file that may be a pipe. A pipe is in no directory, so the paths in it are relative to the current one.
+func loadOnce(path string, set map[string]string, w io.Writer) (*spec.File, error) {
+	if !isStream(path) {
+		return loadSpec(path, set, w)
+	}
+	const name = "(pipe)"
+	f, err := parsePipe(path, name, set)
+	if err == nil {
+		err = f.Unset()
+	}
+	if err != nil {
+		return nil, tell(w, problemsOf(name, err))
+	}
+	return f, tell(w, f.Lint())
+}
+
+// parsePipe reads the pipeline file at path, and calls it name.
+func parsePipe(path, name string, set map[string]string) (*spec.File, error) {
+	pipe, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer pipe.Close()
+	text, err := io.ReadAll(io.LimitReader(pipe, pipedBytesMax))
+	if err != nil {
+		return nil, err
+	}
+	f, err := spec.Parse(name, text, set)
+	if err != nil {
+		return nil, err
+	}
+	own, _ := pipe.Stat()
+	stdin, _ := os.Stdin.Stat() // without one, SameFile is false
+	for role, r := range f.Roles {
+		if r.Tap != nil && r.Tap.Stdin && os.SameFile(own, stdin) {
+			return nil, fmt.Errorf("role %s reads stdin, which has brought the pipeline file: give that as <(COMMAND), or write it to a file", role)
+		}
+	}
+	return f, nil
+}
+
+// isStream reports whether path names something that can be read only once, such as a pipe.
+func isStream(path string) bool {
+	fi, err := os.Stat(path)
+	return err == nil && (spec.OwnStream(path) || fi.Mode()&(fs.ModeNamedPipe|fs.ModeSocket) != 0)
+}
