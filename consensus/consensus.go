@@ -43,8 +43,6 @@ type Stream byte
 
 // The streams.
 const (
-	// electionsKept is how many elections a node remembers to show.
-	electionsKept        = 64
 	StreamRaft    Stream = iota + 1 // HandleRaft
 	StreamWatch                     // HandleWatch
 	StreamPropose                   // HandlePropose
@@ -483,3 +481,6 @@ func (c *Consensus) vote() *voter {
 	defer c.mu.Unlock()
 	return c.voter
 }
+
+// electionsKept is how many elections a node remembers to show.
+const electionsKept = 64
