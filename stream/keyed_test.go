@@ -434,3 +434,36 @@ func TestKeyChangesDuringCut(t *testing.T) {
 		}
 	}
 }
+
+// The ack of a dead letter is lost, and the record comes again. It stays a dead letter, although its handler would take it now.
+func TestLetterOfAKeyStaysOne(t *testing.T) {
+	for _, failure := range []error{errors.New("not now"), Poison(errors.New("not now"))} {
+		synctest.Test(t, func(t *testing.T) {
+			var mended atomic.Bool
+			g := graves{gate: make(chan struct{})}
+			s := newShards(t, nil, func(_ topology.NodeID, r Record) error {
+				if r.ID.Seq == 3 && !mended.Load() {
+					return failure
+				}
+				return nil
+			})
+			s.dead = g.Dead
+			n := s.start("n1")
+			s.own("n1")
+			_, done := s.r.source(s.tap, s.budget, &numbers{n: 10})
+			time.Sleep(time.Minute)
+			n.up.cut()
+			mended.Store(true)
+			close(g.gate)
+			synctest.Wait()
+			s.r.link(s.tap, "tap", "map", n.in, "n1")
+			if err := <-done; err != nil {
+				t.Fatal(err)
+			}
+			if s.out.count["record"] != 9 || slices.ContainsFunc(g.all(), func(l string) bool { return !strings.HasSuffix(l, ": not now") }) {
+				t.Errorf("the sink has %v, and the letters are %q; want all but record 3 in the sink", s.out.count, g.all())
+			}
+			s.r.stop()
+		})
+	}
+}

@@ -2,6 +2,7 @@ package stream
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,11 +26,28 @@ var errCondemned = errors.New("every node that worked on it alone died")
 func (b *Batch) refusal() error {
 	switch {
 	case b.Records[0].Attempt > b.in.cfg.Attempts:
-		return errCondemned
+		return cmp.Or(b.in.letterBefore(b.Records[0].ID), errCondemned)
 	case b.emitters[0].group != nil:
 		return b.emitters[0].group.refusal
+	case b.Records[0].Attempt > 1:
+		return b.in.letterBefore(b.Records[0].ID)
 	}
 	return nil
+}
+
+// letterBefore returns why a record of a keyed edge became a dead letter here, if it did. It comes again when its ack was lost. If
+// another attempt succeeded, its outputs would come after those of later records of its key.
+func (in *Inlet) letterBefore(id ID) error {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	id.Sum = 0
+	return in.blames[id].letter
+}
+
+func (in *Inlet) blame(id ID, last blame) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.blames.note(id, last)
 }
 
 // settle acks the records that were handled, and nacks the others or makes dead letters of them. It returns how many were
@@ -116,6 +134,8 @@ func (in *Inlet) refused(ctx context.Context, b *Batch, i int, err error) (lette
 		dead := rec.joined()
 		if poison != nil && poison.lines != nil {
 			dead = poison.lines.of(dead)
+		} else if e := b.emitters[i]; e.keyed && e.group == nil {
+			in.blame(rec.ID, blame{rec.Attempt, err})
 		}
 		in.letters.add(ctx, b, i, dead, err)
 		return true
@@ -129,9 +149,7 @@ func (in *Inlet) refused(ctx context.Context, b *Batch, i int, err error) (lette
 		n.Code, n.Reason = wire.CodeStop, fmt.Sprintf("role %s failed %d times on %s: %v", in.cfg.Role, in.cfg.Attempts, describe(rec), err)
 	}
 	if n.Code == wire.CodeAttempt {
-		in.mu.Lock()
-		in.blames.note(rec.ID, rec.Attempt)
-		in.mu.Unlock()
+		in.blame(rec.ID, blame{attempt: rec.Attempt})
 	}
 	if n.Code == wire.CodeStop {
 		t.stop(n)

@@ -12,11 +12,12 @@ func KeyOf(number, keys uint64) uint64 { return number & (1<<RecordBits - 1) % k
 // A record may come again at any time. What counts is when it was written first. What a live tap read
 // before its last start has no place among what it reads now. A role that keeps order does so within each generation.
 // A dead letter takes the turn of its record there. If the ack is lost, a later attempt may succeed, and comes late as a replay does.
+// On a keyed edge that is allowed only on another node, or after a restart: a node remembers the letters that it has made.
 type orderRules struct {
 	c       *check
 	written map[placeInOrder]bool
-	dead    map[uint64]bool // records of which there is a dead letter
-	late    map[uint64]bool // records that a replay has brought
+	dead    map[uint64]*Event // the first dead letter of a record
+	late    map[uint64]bool   // records that a replay has brought, or that another node got after their letter
 	newest  map[sequence]placeInOrder
 	begun   map[uint64]uint64 // by partition: the first record since the last start of a live tap
 }
@@ -35,7 +36,7 @@ type sequence struct {
 func newOrderRules(c *check) *orderRules {
 	return &orderRules{
 		c: c, written: make(map[placeInOrder]bool), newest: make(map[sequence]placeInOrder), begun: make(map[uint64]uint64),
-		dead: make(map[uint64]bool), late: make(map[uint64]bool),
+		dead: make(map[uint64]*Event), late: make(map[uint64]bool),
 	}
 }
 
@@ -43,10 +44,11 @@ func (r *orderRules) see(e *Event) {
 	if e.Kind == EventOpened && r.c.x.Live[TapOf(e.Text)] {
 		r.begun[e.Record>>RecordBits] = e.Record
 	}
-	if e.Kind == EventLetter {
-		r.dead[e.Record] = true
+	letter := r.dead[e.Record]
+	if e.Kind == EventLetter && letter == nil {
+		r.dead[e.Record] = e
 	}
-	if e.Kind == EventReplayed {
+	if e.Kind == EventReplayed || e.Kind == EventHandled && letter != nil && e.Text == letter.Text && e.Node != letter.Node {
 		r.late[e.Record] = true
 	}
 	ranks, ordered := r.c.x.Ordered[e.Text]
@@ -55,7 +57,7 @@ func (r *orderRules) see(e *Event) {
 		return
 	}
 	r.written[this] = true
-	if r.late[e.Record] || ordered && r.dead[e.Record] || !ordered && e.Record < r.begun[e.Record>>RecordBits] {
+	if r.late[e.Record] || ordered && letter != nil || !ordered && e.Record < r.begun[e.Record>>RecordBits] {
 		return
 	}
 	of, rule, what := sequence{partition: e.Record >> RecordBits}, "I17", "which has the same key"
