@@ -3,6 +3,7 @@ package spec
 // Aliases, merge keys and tags: what YAML has beyond scalars, lists and mappings. Pure.
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -85,11 +86,7 @@ func (e *expansion) withColon(item yamlNode) yamlNode {
 // check counts a node against the limits, and refuses a tag that asks for more than the value.
 func (e *expansion) check(n yamlNode, depth int) error {
 	e.values, e.bytes = e.values+1, e.bytes+len(n.Value)
-	at := n
-	if e.alias != nil {
-		at = e.alias
-	}
-	switch {
+	switch at := cmp.Or(e.alias, n); {
 	case depth > nestingMax && e.alias != nil:
 		return e.fail(at, "the alias *%s is part of its own anchor, or nests lists and mappings more than %d deep", at.Value, nestingMax)
 	case depth > nestingMax:

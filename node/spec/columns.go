@@ -46,25 +46,18 @@ func (d *decoder) upsert(n yamlNode, columns map[string]string) ([]string, error
 	if len(columns) == 0 {
 		return nil, d.fail(n, "upsert goes with columns, as in {columns: {id: json:id, name: json:name}, upsert: [id]}")
 	}
-	values := []yamlNode{n}
-	if _, one := scalar(n); !one {
-		var err error
-		if values, err = d.values(n, "upsert", "[id]"); err != nil {
-			return nil, err
-		}
+	if _, one := scalar(n); one {
+		n = asList(n)
 	}
-	var key []string
-	for _, v := range values {
+	named := make(map[string]bool)
+	return items(d, n, "upsert", "[id]", func(v yamlNode) (string, error) {
 		name, err := d.word(v, "a column of upsert", slices.Sorted(maps.Keys(columns)))
-		if err != nil {
-			return nil, err
+		if named[name] {
+			err = d.fail(v, "upsert names the column %s twice", name)
 		}
-		if slices.Contains(key, name) {
-			return nil, d.fail(v, "upsert names the column %s twice", name)
-		}
-		key = append(key, name)
-	}
-	return key, nil
+		named[name] = true
+		return name, err
+	})
 }
 
 // upserts reports whether the sink updates rows. The later line must win, so such a sink keeps the order of its input.

@@ -3,6 +3,7 @@ package spec
 // The key csv of a tap. Pure.
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -144,10 +145,7 @@ func (f *File) comparedStrings(name string) (texts []string) {
 	if t == nil || !t.CSV {
 		return nil
 	}
-	var c Dialect
-	if t.Dialect != nil {
-		c = *t.Dialect
-	}
+	c := *cmp.Or(t.Dialect, new(Dialect))
 	steps := make(map[string]string) // by field
 	for _, e := range f.Pipeline.Graph.Edges {
 		s := f.Roles[e.To].Step

@@ -3,6 +3,7 @@ package spec
 // Pure but for variables of the environment: the sections of the file.
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -131,7 +132,7 @@ func (d *decoder) file(doc yamlNode) (*File, error) {
 	var edges yamlNode
 	settings := make(map[string]map[string]string) // by role
 	err := d.mapping(doc, "the file", keys{
-		"pipeline": into(&p.Name, d.pipeline),
+		"pipeline": into(&p.Name, func(v yamlNode) (string, error) { return d.validName(v, "pipeline", "") }),
 		"graph": func(_, v yamlNode) (err error) {
 			d.graphAt = v
 			p.Graph, err = d.graph(v)
@@ -184,14 +185,14 @@ func (d *decoder) file(doc yamlNode) (*File, error) {
 	return f, nil
 }
 
-// pipeline reads the name of the pipeline.
-func (d *decoder) pipeline(n yamlNode) (string, error) {
-	s, err := d.text(n, "pipeline")
+// validName reads a text that topology accepts as a name. prefix begins the error of one that it refuses.
+func (d *decoder) validName(n yamlNode, what, prefix string) (string, error) {
+	s, err := d.text(n, what)
 	if err != nil {
 		return "", err
 	}
 	if err := topology.CheckName(s); err != nil {
-		return "", d.fail(n, "%v", err)
+		return "", d.fail(n, "%s%v", prefix, err)
 	}
 	return s, nil
 }
@@ -216,11 +217,7 @@ func (d *decoder) place(err error) error {
 	}
 	var errs []error
 	for _, p := range problems {
-		at := d.graphAt
-		if n, ok := d.rolesAt[p.Role]; ok {
-			at = n
-		}
-		errs = append(errs, d.fail(at, "%s", p.Text))
+		errs = append(errs, d.fail(cmp.Or(d.rolesAt[p.Role], d.graphAt), "%s", p.Text))
 	}
 	return errors.Join(errs...)
 }

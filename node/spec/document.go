@@ -23,16 +23,9 @@ func (d *decoder) documentKeys(r *Role) keys {
 			return err
 		},
 		"under": withKey(&doc.Under, d.text),
-		"requires": func(_, v yamlNode) error {
+		"requires": func(_, v yamlNode) (err error) {
 			r.Document = &doc
-			names, err := d.values(v, "requires", "[url]")
-			for _, n := range names {
-				name, err := d.text(n, "a field")
-				if err != nil {
-					return err
-				}
-				doc.Requires = append(doc.Requires, name)
-			}
+			doc.Requires, err = items(d, v, "requires", "[url]", func(n yamlNode) (string, error) { return d.text(n, "a field") })
 			return err
 		},
 	}

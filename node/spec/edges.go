@@ -56,27 +56,21 @@ func sortEdges(p *topology.Pipeline) {
 // edge reads which node gets a record of an edge, the zero key for any, and which record the edge drops.
 func (d *decoder) edge(name string, at, n yamlNode) (key topology.Key, lossy topology.Lossy, err error) {
 	var by string
-	var keyAt yamlNode
 	err = d.mapping(n, "the edge "+name, keys{
-		"by": oneOf(d, &by, "any", "record", "key"),
-		"key": func(at, v yamlNode) error {
-			keyAt = at
-			key, err = d.key(v)
-			return err
-		},
+		"by":    oneOf(d, &by, "any", "record", "key"),
+		"key":   into(&key, d.key),
 		"lossy": oneOf(d, &lossy, string(topology.LossyNewest), string(topology.LossyOldest)),
 	}, "compress")
-	switch {
+	switch keyAt := keysOf(n)["key"]; {
 	case err != nil:
-		return key, lossy, err
 	case by == "key" && keyAt == nil:
-		return key, lossy, d.fail(at, "the edge %s has by: key and no key: write {by: key, key: field:2}, for example", name)
+		err = d.fail(at, "the edge %s has by: key and no key: write {by: key, key: field:2}, for example", name)
 	case by != "key" && keyAt != nil:
-		return key, lossy, d.fail(keyAt, "the edge %s has a key, which goes with by: key", name)
+		err = d.fail(keyAt, "the edge %s has a key, which goes with by: key", name)
 	case by == "record":
 		key.Kind = topology.KeyRecord
 	}
-	return key, lossy, nil
+	return key, lossy, err
 }
 
 // key reads field:2 and the like, or {field: 2, sep: ','}.

@@ -21,12 +21,14 @@ func OwnStream(path string) bool {
 }
 
 // filePath reads the path of a tap or a sink. It refuses a stream of the process: word is what to write instead.
-func (d *decoder) filePath(n yamlNode, word string) (string, error) {
-	path, err := d.path(n, "file")
-	if err == nil && OwnStream(path) {
-		err = d.fail(n, "file is %s, which each process has its own of: write %s", path, word)
+func (d *decoder) filePath(to *string, word string) reader {
+	return func(_, v yamlNode) (err error) {
+		*to, err = d.path(v, "file")
+		if err == nil && OwnStream(*to) {
+			err = d.fail(v, "file is %s, which each process has its own of: write %s", *to, word)
+		}
+		return err
 	}
-	return path, err
 }
 
 // sink reads "stdout", "discard" or a mapping.
@@ -41,15 +43,10 @@ func (d *decoder) sink(n yamlNode) (*Sink, error) {
 	}
 	var s Sink
 	kinds := []string{"file", "directory", "stdout", "discard", "result", "postgres", "sqlite", "redis", "http", "exec", "sh"}
-	var appendAt, nameAt yamlNode
 	err := d.one(n, "sink", kinds, keys{
-		"file": func(_, v yamlNode) (err error) {
-			s.File, err = d.filePath(v, "sink: stdout")
-			return err
-		},
+		"file":      d.filePath(&s.File, "sink: stdout"),
 		"directory": withKey(&s.Directory, d.path),
-		"name": func(at, v yamlNode) (err error) {
-			nameAt = at
+		"name": func(_, v yamlNode) (err error) {
 			if s.Name, err = d.expanded(v, "name"); err == nil && !d.open(s.Name) {
 				if wrong := CheckFileName(s.Name); wrong != nil {
 					err = d.fail(v, "name is %q: %v", clip(s.Name), wrong)
@@ -57,11 +54,7 @@ func (d *decoder) sink(n yamlNode) (*Sink, error) {
 			}
 			return err
 		},
-		"append": func(at, v yamlNode) error {
-			word, err := d.word(v, "append", []string{"true", "false"})
-			s.Append, appendAt = word == "true", at
-			return err
-		},
+		"append":   d.either(&s.Append, "true", "true", "false"),
 		"stdout":   d.flag(&s.Stdout),
 		"discard":  d.flag(&s.Discard),
 		"result":   d.flag(&s.Result),
@@ -72,12 +65,12 @@ func (d *decoder) sink(n yamlNode) (*Sink, error) {
 		"exec":     into(&s.Exec, d.argv),
 		"sh":       withKey(&s.Sh, d.text),
 	}, "sink-grace")
-	switch {
+	switch seen := keysOf(n); {
 	case err != nil:
-	case appendAt != nil && s.File == "":
-		err = d.fail(appendAt, "sink has append, which goes with file")
-	case nameAt != nil && s.Directory == "":
-		err = d.fail(nameAt, "sink has name, which goes with directory")
+	case seen["append"] != nil && s.File == "":
+		err = d.fail(seen["append"], "sink has append, which goes with file")
+	case seen["name"] != nil && s.Directory == "":
+		err = d.fail(seen["name"], "sink has name, which goes with directory")
 	case s.Directory != "" && s.Name == "":
 		s.Name = fileNameDefault
 	}
@@ -95,13 +88,8 @@ func (d *decoder) one(n yamlNode, what string, kinds []string, known keys, later
 	if err := d.mapping(n, what, known, later...); err != nil {
 		return err
 	}
-	count := 0
-	for key := range pairs(n) {
-		if slices.Contains(kinds, key.Value) {
-			count++
-		}
-	}
-	if count != 1 {
+	seen := keysOf(n)
+	if given := slices.DeleteFunc(slices.Clone(kinds), func(kind string) bool { return seen[kind] == nil }); len(given) != 1 {
 		return d.fail(n, "%s must have exactly one of %s", what, list(kinds))
 	}
 	return nil

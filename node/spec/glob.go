@@ -12,25 +12,16 @@ func Literal(path string) string { return glob.Quote(path) }
 
 // globs reads a pattern or a list of them.
 func (d *decoder) globs(n yamlNode) ([]string, error) {
-	values := []yamlNode{n}
-	if isList(n) {
-		var err error
-		if values, err = d.values(n, "glob", "['logs/*.txt']"); err != nil {
-			return nil, err
-		}
-	}
-	var globs []string
-	for _, v := range values {
+	return items(d, asList(n), "glob", "['logs/*.txt']", func(v yamlNode) (string, error) {
 		g, err := d.pattern(v)
 		if err != nil {
-			return nil, err
+			return "", err
 		}
 		if err := CheckGlob(g); err != nil && !d.open(g) {
-			return nil, d.fail(v, "glob: %v", err)
+			return "", d.fail(v, "glob: %v", err)
 		}
-		globs = append(globs, g)
-	}
-	return globs, nil
+		return g, nil
+	})
 }
 
 // pattern reads one pattern. The name of the file's directory is no pattern, nor is a variable's value that names a directory or a file.

@@ -176,7 +176,12 @@ func (r Role) lint() []string {
 		return texts
 	}
 	cs := shell.Commands(r.Exec, r.Sh)
-	dropping := named(cs, func(c shell.Command) bool { return len(c.OK) > 0 })
+	var dropping []string
+	for _, c := range cs {
+		if len(c.OK) > 0 && !slices.Contains(dropping, c.Name) {
+			dropping = append(dropping, c.Name)
+		}
+	}
 	if r.Mode == topology.KindLine && silentJQ(cs) {
 		texts = append(texts, "runs jq, which answers nothing to a line that its filter fails on or leaves out: write try (FILTER) "+
 			"catch null, or use mode: each")

@@ -18,16 +18,6 @@ func DefaultOK(exec []string, sh string) []int {
 	return []int{0}
 }
 
-// named returns the names of the commands that match, each once.
-func named(cs []shell.Command, match func(shell.Command) bool) (names []string) {
-	for _, c := range cs {
-		if match(c) && !slices.Contains(names, c.Name) {
-			names = append(names, c.Name)
-		}
-	}
-	return names
-}
-
 // Unbuffered returns what to write so that a program of a command does not buffer its output, such as "sed -u";
 // "" where none is known to buffer.
 func Unbuffered(exec []string, sh string) string {

@@ -2,16 +2,17 @@ package spec
 
 // Which lines are read as JSON. Pure.
 
-import "weir/topology"
+import (
+	"slices"
+
+	"weir/topology"
+)
 
 // ReadsJSON reports whether a role directly downstream of a role takes each of its lines for a JSON document.
 func (f *File) ReadsJSON(role string) bool {
-	for _, e := range f.Pipeline.Index().Out(role) {
-		if e.Port != topology.PortDead && f.Roles[e.To].readsJSON() {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(f.Pipeline.Index().Out(role), func(e topology.Edge) bool {
+		return e.Port != topology.PortDead && f.Roles[e.To].readsJSON()
+	})
 }
 
 // SkipsBlanks reports whether a blank line of a role is data to nobody, and would be in the way of a merge of JSON: some branches

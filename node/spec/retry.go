@@ -50,21 +50,12 @@ func (d *decoder) method(n yamlNode) (string, error) {
 
 // statuses reads the list of key, dead or retry; others is what the other list has.
 func (d *decoder) statuses(n yamlNode, key string, others []int) ([]int, error) {
-	list, err := d.values(n, key, "[404, 409]")
-	if err != nil {
-		return nil, err
-	}
-	var all []int
-	for _, v := range list {
+	all, err := items(d, n, key, "[404, 409]", func(v yamlNode) (int, error) {
 		status, err := d.number(v, "a status of "+key, 300, 599)
-		if err != nil {
-			return nil, err
+		if err == nil && slices.Contains(others, status) {
+			err = d.fail(v, "%d is in dead and in retry: it can mean only one of them", status)
 		}
-		if slices.Contains(others, status) {
-			return nil, d.fail(v, "%d is in dead and in retry: it can mean only one of them", status)
-		}
-		all = append(all, status)
-	}
-	slices.Sort(all)
-	return slices.Compact(all), nil
+		return status, err
+	})
+	return distinct(all), err
 }

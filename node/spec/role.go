@@ -74,10 +74,7 @@ func (d *decoder) role(name string, at, n yamlNode) (Role, error) {
 	if err := d.mapping(n, what, known, laterRoleKeys...); err != nil {
 		return r, err
 	}
-	seen := make(map[string]yamlNode)
-	for key := range pairs(n) {
-		seen[key.Value] = key
-	}
+	seen := keysOf(n)
 	return r, cmp.Or(d.fits(what, at, seen), d.fitsGather(what, r, seen), d.fitsDocument(what, r, seen), d.fitsEnv(what, r, seen), d.fitsKind(what, r, seen))
 }
 
@@ -168,77 +165,41 @@ func (d *decoder) fits(what string, at yamlNode, seen map[string]yamlNode) error
 
 // argv reads a program and its arguments.
 func (d *decoder) argv(n yamlNode) ([]string, error) {
-	args, err := d.values(n, "exec", "[grep, -v, draft]")
-	if err != nil {
-		return nil, err
-	}
-	var argv []string
-	for i, a := range args {
+	return items(d, n, "exec", "[grep, -v, draft]", func(a yamlNode) (string, error) {
 		s, ok := scalar(a)
 		if isMapping(a) {
-			return nil, d.fail(a, "an argument of exec must be text, not a mapping: put one that has { or \": \" in quotes")
+			return "", d.fail(a, "an argument of exec must be text, not a mapping: put one that has { or \": \" in quotes")
 		} else if !ok {
-			return nil, d.fail(a, "an argument of exec must be text, not %s", shape(a))
+			return "", d.fail(a, "an argument of exec must be text, not %s", shape(a))
 		}
 		s, err := d.expand(a, s)
-		switch {
+		switch isProgram := a == n.Content[0]; {
 		case err != nil:
-			return nil, err
+			return "", err
 		case strings.ContainsRune(s, 0):
-			return nil, d.fail(a, "an argument of exec has a NUL character in it")
-		case i == 0 && s == "":
-			return nil, d.fail(a, "the program of exec is empty")
-		case i == 0 && strings.Contains(s, "/"):
+			return "", d.fail(a, "an argument of exec has a NUL character in it")
+		case isProgram && s == "":
+			return "", d.fail(a, "the program of exec is empty")
+		case isProgram && strings.Contains(s, "/"):
 			s = d.join(s)
 		}
-		argv = append(argv, s)
-	}
-	return argv, nil
+		return s, nil
+	})
 }
 
 // codes reads further exit codes that ack; 0 always does.
 func (d *decoder) codes(n yamlNode) ([]int, error) {
-	list, err := d.values(n, "ok", "[0, 1]")
-	if err != nil {
-		return nil, err
-	}
-	codes := []int{0}
-	for _, v := range list {
-		c, err := d.number(v, "an exit code", 0, 255)
-		if err != nil {
-			return nil, err
-		}
-		codes = append(codes, c)
-	}
-	slices.Sort(codes)
-	return slices.Compact(codes), nil
+	codes, err := items(d, n, "ok", "[0, 1]", func(v yamlNode) (int, error) { return d.number(v, "an exit code", 0, 255) })
+	return distinct(append(codes, 0)), err
 }
 
 // tags reads the tags that a node must have.
 func (d *decoder) tags(n yamlNode) ([]string, error) {
-	values := []yamlNode{n}
-	if isList(n) {
-		var err error
-		if values, err = d.values(n, "needs", "[gpu]"); err != nil {
-			return nil, err
-		}
+	if n = asList(n); len(n.Content) > topology.TagsMax {
+		return nil, d.fail(n, "needs has %d tags, it can have %d", len(n.Content), topology.TagsMax)
 	}
-	if len(values) > topology.TagsMax {
-		return nil, d.fail(n, "needs has %d tags, it can have %d", len(values), topology.TagsMax)
-	}
-	var tags []string
-	for _, v := range values {
-		tag, err := d.text(v, "a tag")
-		if err != nil {
-			return nil, err
-		}
-		if err := topology.CheckName(tag); err != nil {
-			return nil, d.fail(v, "a tag: %v", err)
-		}
-		tags = append(tags, tag)
-	}
-	slices.Sort(tags)
-	return slices.Compact(tags), nil
+	tags, err := items(d, n, "needs", "[gpu]", func(v yamlNode) (string, error) { return d.validName(v, "a tag", "a tag: ") })
+	return distinct(tags), err
 }
 
 // path reads a path: variables are replaced, and it is joined to the file's directory.

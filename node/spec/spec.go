@@ -130,14 +130,6 @@ type Sink struct {
 
 // Load reads the file at path as Parse does.
 func Load(path string, set map[string]string) (*File, error) {
-	text, err := read(path)
-	if err != nil {
-		return nil, err
-	}
-	return Parse(path, text, set)
-}
-
-func read(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -155,7 +147,7 @@ func read(path string) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read pipeline file: %w", err)
 	}
-	return text, nil
+	return Parse(path, text, set)
 }
 
 // Resolve fills in the defaults of each role, and Pipeline.Roles, and validates the pipeline. It makes two roles of each aggregate: see

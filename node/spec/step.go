@@ -159,12 +159,5 @@ func (d *decoder) lineFormat(n yamlNode) (*LineFormat, error) {
 
 // names reads a list of names of fields.
 func (d *decoder) names(n yamlNode, what string) ([]string, error) {
-	values, err := d.values(n, what, "[status, bytes]")
-	names := make([]string, len(values))
-	for i, v := range values {
-		if names[i], err = d.text(v, "a name of "+what); err != nil {
-			break
-		}
-	}
-	return names, err
+	return items(d, n, what, "[status, bytes]", func(v yamlNode) (string, error) { return d.text(v, "a name of "+what) })
 }

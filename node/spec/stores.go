@@ -114,11 +114,8 @@ func (d *decoder) postgres(n yamlNode) (*PostgresTable, error) {
 	var t PostgresTable
 	var upsert yamlNode
 	err := d.mapping(n, "postgres", keys{
-		"url": d.address(&t.URL, "postgres", "postgresql"),
-		"table": func(_, v yamlNode) (err error) {
-			t.Table, err = d.table(v, 2)
-			return err
-		},
+		"url":     d.address(&t.URL, "postgres", "postgresql"),
+		"table":   d.table(&t.Table, 2),
 		"columns": into(&t.Columns, d.columns),
 		"upsert":  func(_, v yamlNode) error { upsert = v; return nil },
 	})
@@ -135,11 +132,8 @@ func (d *decoder) sqlite(n yamlNode) (*SQLiteTable, error) {
 	var t SQLiteTable
 	var upsert yamlNode
 	err := d.mapping(n, "sqlite", keys{
-		"file": withKey(&t.File, d.path),
-		"table": func(_, v yamlNode) (err error) {
-			t.Table, err = d.table(v, 1)
-			return err
-		},
+		"file":    withKey(&t.File, d.path),
+		"table":   d.table(&t.Table, 1),
 		"columns": into(&t.Columns, d.columns),
 		"upsert":  func(_, v yamlNode) error { upsert = v; return nil },
 	})
@@ -237,16 +231,18 @@ func (d *decoder) expanded(n yamlNode, what string) (string, error) {
 }
 
 // table reads the name of a table, of at most so many parts.
-func (d *decoder) table(n yamlNode, parts int) (string, error) {
-	s, err := d.text(n, "table")
-	if err != nil {
-		return "", err
-	}
-	names := strings.Split(s, ".")
-	for _, name := range names {
-		if !isVariable(name) || len(name) > tableBytesMax || len(names) > parts {
-			return "", d.fail(n, "table is %q: letters a-z and A-Z, digits and _ are allowed, %d at most", clip(s), tableBytesMax)
+func (d *decoder) table(to *string, parts int) reader {
+	return into(to, func(n yamlNode) (string, error) {
+		s, err := d.text(n, "table")
+		if err != nil {
+			return "", err
 		}
-	}
-	return s, nil
+		names := strings.Split(s, ".")
+		for _, name := range names {
+			if !isVariable(name) || len(name) > tableBytesMax || len(names) > parts {
+				return "", d.fail(n, "table is %q: letters a-z and A-Z, digits and _ are allowed, %d at most", clip(s), tableBytesMax)
+			}
+		}
+		return s, nil
+	})
 }

@@ -14,25 +14,18 @@ import (
 
 // tap reads "stdin", "put" or a mapping.
 func (d *decoder) tap(n yamlNode) (*Tap, error) {
-	var t Tap
 	switch text, _ := scalar(n); text {
 	case "stdin":
-		t.Stdin = true
-		return &t, nil
+		return &Tap{Stdin: true}, nil
 	case "put":
-		t.Put = true
-		return &t, nil
+		return &Tap{Put: true}, nil
 	case "jobs":
-		t.Jobs = &JobsTap{Max: jobsMax, History: jobsHistory}
-		return &t, nil
+		return &Tap{Jobs: &JobsTap{Max: jobsMax, History: jobsHistory}}, nil
 	}
+	var t Tap
 	kinds := []string{"file", "glob", "directory", "stdin", "generate", "http", "redis", "exec", "sh", "put", "jobs"}
-	var followAt, watchAt, csvAt yamlNode
 	err := d.one(n, "tap", kinds, keys{
-		"file": func(_, v yamlNode) (err error) {
-			t.File, err = d.filePath(v, "tap: stdin")
-			return err
-		},
+		"file": d.filePath(&t.File, "tap: stdin"),
 		"glob": into(&t.Glob, d.globs),
 		"directory": func(_, v yamlNode) error {
 			dir, err := d.path(v, "directory")
@@ -45,26 +38,26 @@ func (d *decoder) tap(n yamlNode) (*Tap, error) {
 		"redis":    into(&t.Redis, d.redisTap),
 		"exec":     into(&t.Exec, d.argv),
 		"sh":       withKey(&t.Sh, d.text),
-		"follow":   func(at, v yamlNode) error { t.Follow, followAt = true, at; return d.yes(v, "follow") },
-		"watch":    func(at, v yamlNode) error { t.Watch, watchAt = true, at; return d.yes(v, "watch") },
-		"csv": func(at, v yamlNode) (err error) {
-			t.CSV, csvAt = true, at
+		"follow":   d.flag(&t.Follow),
+		"watch":    d.flag(&t.Watch),
+		"csv": func(_, v yamlNode) (err error) {
+			t.CSV = true
 			t.Dialect, err = d.dialect(v)
 			return err
 		},
 		"jobs": into(&t.Jobs, d.jobs),
 		"put":  d.flag(&t.Put),
 	})
-	switch {
+	switch seen := keysOf(n); {
 	case err != nil:
 	case t.Follow && t.File == "":
-		err = d.fail(followAt, "tap has follow, which goes with file")
+		err = d.fail(seen["follow"], "tap has follow, which goes with file")
 	case t.Watch && len(t.Glob) == 0:
-		err = d.fail(watchAt, "tap has watch, which goes with glob and directory: for one file that grows there is follow")
+		err = d.fail(seen["watch"], "tap has watch, which goes with glob and directory: for one file that grows there is follow")
 	case t.CSV && t.Follow:
-		err = d.fail(csvAt, "tap has csv, which does not go with follow: read a file that grows by {sh: 'tail -n +1 -f PATH', csv: true}")
+		err = d.fail(seen["csv"], "tap has csv, which does not go with follow: read a file that grows by {sh: 'tail -n +1 -f PATH', csv: true}")
 	case t.CSV && (t.Generate != nil || t.HTTP != nil || t.Redis != nil):
-		err = d.fail(csvAt, "tap has csv, which goes with file, glob, directory, stdin, exec, sh and put")
+		err = d.fail(seen["csv"], "tap has csv, which goes with file, glob, directory, stdin, exec, sh and put")
 	}
 	return &t, err
 }

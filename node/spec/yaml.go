@@ -3,6 +3,7 @@ package spec
 // YAML nodes to Go values, each error with its place. Pure.
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"maps"
@@ -41,6 +42,15 @@ func pairs(n yamlNode) iter.Seq2[yamlNode, yamlNode] {
 			}
 		}
 	}
+}
+
+// keysOf returns the keys of a mapping by their texts, so that an error can point at one.
+func keysOf(n yamlNode) map[string]yamlNode {
+	seen := make(map[string]yamlNode)
+	for key := range pairs(n) {
+		seen[key.Value] = key
+	}
+	return seen
 }
 
 // at makes an error of a place.
@@ -213,15 +223,34 @@ func (d *decoder) duration(n yamlNode, what string, high time.Duration) (time.Du
 	return t, nil
 }
 
-// values reads a list with at least one value.
-func (d *decoder) values(n yamlNode, what, example string) ([]yamlNode, error) {
+// items reads a list with at least one value, each by read.
+func items[T any](d *decoder, n yamlNode, what, example string, read func(yamlNode) (T, error)) (all []T, err error) {
 	if !isList(n) {
 		return nil, d.fail(n, "%s must be a list, as in %s, not %s", what, example, shape(n))
 	}
 	if len(n.Content) == 0 {
 		return nil, d.fail(n, "%s is empty", what)
 	}
-	return n.Content, nil
+	all = make([]T, len(n.Content))
+	for i, v := range n.Content {
+		if all[i], err = read(v); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}
+
+// asList returns a list as it is, and any other value as a list of one.
+func asList(n yamlNode) yamlNode {
+	if isList(n) {
+		return n
+	}
+	return &yaml.Node{Kind: yaml.SequenceNode, Content: []yamlNode{n}}
+}
+
+// distinct returns the values sorted, each once.
+func distinct[T cmp.Ordered](values []T) []T {
+	return slices.Compact(slices.Sorted(slices.Values(values)))
 }
 
 // shape names the kind of a node, for errors.
