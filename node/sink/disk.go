@@ -92,19 +92,11 @@ func (f systemFile) Size() (int64, error) {
 }
 
 func (f systemFile) Lock() error {
-	conn, err := f.SyscallConn()
-	if err != nil {
-		return fmt.Errorf("lock the output: %w", err)
-	}
-	var lockErr error
-	if err := conn.Control(func(fd uintptr) { lockErr = syscall.Flock(int(fd), syscall.LOCK_EX|syscall.LOCK_NB) }); err != nil {
-		return fmt.Errorf("lock the output: %w", err)
-	}
-	switch {
-	case errors.Is(lockErr, syscall.EWOULDBLOCK):
+	switch err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); {
+	case errors.Is(err, syscall.EWOULDBLOCK):
 		return &LockedError{Path: f.Name()}
-	case lockErr != nil:
-		return fmt.Errorf("lock %s: %w", f.Name(), lockErr)
+	case err != nil:
+		return fmt.Errorf("lock %s: %w", f.Name(), err)
 	}
 	return nil
 }

@@ -103,8 +103,11 @@ type file struct {
 	packed []byte
 }
 
-// open opens and locks the file.
+// open opens and locks the file, unless it is open.
 func (s *file) open() error {
+	if s.f != nil {
+		return nil
+	}
 	f, err := s.cfg.Disk.Open(s.cfg.Path)
 	if err != nil {
 		return newDiskError(s.cfg.Path, err)
@@ -133,10 +136,8 @@ func (s *file) Begin(ctx context.Context, fresh bool) error {
 			return err
 		}
 	}
-	if s.f == nil {
-		if err := s.open(); err != nil {
-			return err
-		}
+	if err := s.open(); err != nil {
+		return err
 	}
 	var size int64
 	var err error
@@ -212,10 +213,8 @@ func (s *file) begin(ctx context.Context) error {
 		_ = s.f.Close() // what was acked is on the disk
 		s.f = nil
 	}
-	if s.f == nil {
-		if err := s.open(); err != nil {
-			return s.failed(err)
-		}
+	if err := s.open(); err != nil {
+		return s.failed(err)
 	}
 	length, err := s.f.Size()
 	if err != nil {

@@ -77,7 +77,7 @@ type postgres struct {
 
 	log *slog.Logger
 
-	trials   trials
+	trials   // has Load and Write
 	progress progress
 
 	statementRows int // the most rows of a statement: fewer after one that took too long
@@ -85,16 +85,6 @@ type postgres struct {
 	conn  *pgx.Conn  // nil: none
 	begin string     // begins a transaction that is durable when it is committed
 	sql   statements // made for the table when conn was; the zero value: that was not to be
-}
-
-// Load returns what a sink with upsert has seen of the source. Others need not know, since the table refuses an ID that it has.
-func (s *postgres) Load(ctx context.Context, source uint64) ([]byte, error) {
-	return s.trials.load(ctx, source)
-}
-
-// Write inserts the rows in one transaction.
-func (s *postgres) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
-	return s.trials.write(ctx, rs, seen)
 }
 
 func (s *postgres) transact(ctx context.Context, apart bool, do func(transaction) error) error {

@@ -44,9 +44,7 @@ func Redis(cfg RedisConfig) (stream.Sink, error) {
 	if err != nil {
 		return nil, &stream.ConfigError{Err: err}
 	}
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
-	}
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	var writer [8]byte
 	_, _ = rand.Read(writer[:])
 	return &redis{

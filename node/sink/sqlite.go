@@ -56,22 +56,12 @@ type sqliteTable struct {
 	table string // quoted
 	name  string // in errors
 
-	trials   trials
+	trials   // has Load and Write
 	progress progress
 
 	db   *sql.DB     // of one connection; nil: not open
 	file os.FileInfo // of the path when db was opened
 	wal  string      // the path of the file that has what is committed at first; "": there is none
-}
-
-// Load returns what a sink with upsert has seen of the source. Others need not know, since the table refuses an ID that it has.
-func (s *sqliteTable) Load(ctx context.Context, source uint64) ([]byte, error) {
-	return s.trials.load(ctx, source)
-}
-
-// Write inserts the rows in one transaction.
-func (s *sqliteTable) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
-	return s.trials.write(ctx, rs, seen)
 }
 
 func (s *sqliteTable) transact(ctx context.Context, apart bool, do func(transaction) error) error {

@@ -39,7 +39,7 @@ var errUndo = stream.Poison(errors.New("the transaction was a trial"))
 // trials writes records to a table, and finds by experiment whether a doubt is about a row or about the store.
 type trials struct {
 	table    table
-	upserts  bool
+	updates  bool // the sink upserts
 	progress *progress
 	patience patience
 	log      *slog.Logger
@@ -58,7 +58,7 @@ type trials struct {
 // newTrials returns the writer of a table.
 func newTrials(t table, p *progress, cfg TableConfig) trials {
 	return trials{
-		table: t, upserts: len(cfg.Upsert) > 0, progress: p, patience: patience{endless: cfg.Endless},
+		table: t, updates: len(cfg.Upsert) > 0, progress: p, patience: patience{endless: cfg.Endless},
 		log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
 	}
 }
@@ -70,9 +70,9 @@ type rowID struct {
 
 func idOf(r *row) rowID { return rowID{parseID(r.id), r.line} }
 
-// load returns what the table has seen of the source.
-func (t *trials) load(ctx context.Context, source uint64) (seen []byte, err error) {
-	if !t.upserts {
+// Load returns what a sink with upsert has seen of the source. Others need not know, since the table refuses an ID that it has.
+func (t *trials) Load(ctx context.Context, source uint64) (seen []byte, err error) {
+	if !t.updates {
 		return nil, nil
 	}
 	err = t.table.transact(ctx, false, func(tx transaction) (err error) {
@@ -85,8 +85,8 @@ func (t *trials) load(ctx context.Context, source uint64) (seen []byte, err erro
 	return seen, err
 }
 
-// write writes records as rows, all or none. Of a block that is refused alone, all lines are written but those to blame.
-func (t *trials) write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
+// Write writes records as rows in one transaction. Of a block that is refused alone, all lines are written but those to blame.
+func (t *trials) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
 	if time.Now().Before(t.stalledUntil) && !slices.ContainsFunc(rs, func(r stream.Record) bool { return !t.stalled[r.ID] }) {
 		return t.stalledBy // the caller tries parts of what has just failed
 	}
@@ -205,7 +205,7 @@ func (t *trials) try(ctx context.Context, doubted []doubtedRow, control *row) (c
 		commits, known := t.suspects[id]
 		passed := func(result error) bool {
 			if d, _ := errors.AsType[doubt](why); repeated && d.late {
-				return result == nil && !t.upserts // an update is no new row
+				return result == nil && !t.updates // an update is no new row
 			}
 			return result == nil || repeated && stream.IsPoison(result) // a unique key may refuse the witness
 		}
