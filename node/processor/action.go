@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"weir/consensus"
@@ -133,7 +134,8 @@ func OutcomeOf(p topology.Pipeline, j *consensus.Job) Outcome {
 
 // complete hands what a processor has made to the node that called it. Nothing happens if nobody waits for it any more.
 func (ps *Processors) complete(ctx context.Context, r *struct{ Body item }) (*api.Answer[struct{}], error) {
-	node := nodeOf(r.Body.Token)
+	token := r.Body.Token // process makes it of its node, a dot and a random text
+	node := topology.NodeID(token[:max(strings.LastIndex(token, "."), 0)])
 	if _, there := ps.cfg.Log.State().Node(node); !there {
 		return api.Reply(struct{}{}, nil)
 	}

@@ -12,7 +12,6 @@ import (
 	"net"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"weir/consensus"
@@ -192,12 +191,6 @@ func compact(data json.RawMessage) ([]byte, error) {
 	var line bytes.Buffer
 	err := json.Compact(&line, data)
 	return line.Bytes(), err
-}
-
-// nodeOf returns the node that made a token.
-func nodeOf(token string) topology.NodeID {
-	i := strings.LastIndex(token, ".")
-	return topology.NodeID(token[:max(i, 0)])
 }
 
 // look ends the calls whose jobs have ended, and those whose processors are away.

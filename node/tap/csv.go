@@ -51,12 +51,6 @@ func (c Config) reading(how uint32) string {
 	return c.dialect().String()
 }
 
-// csvPlace returns the place that a position stands for; none is the start.
-func (c Config) csvPlace(at stream.Position) (place, error) {
-	was, _ := parseMark(at) // resume says what is wrong
-	return c.rule(cutBlock).resume(at, c.reading(was.how))
-}
-
 func (c Config) dialect() spec.Dialect { return *cmp.Or(c.Dialect, new(spec.Dialect)) }
 
 func (c Config) rows(src source, r rule, before int64) *rows {

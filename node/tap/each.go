@@ -98,14 +98,12 @@ func (r *eachFile) read(path string) (written time.Time, err error) {
 	}
 	defer f.Close() // it is only read
 	info, err := f.Stat()
-	if err == nil && !info.Mode().IsRegular() {
-		return written, &stream.ConfigError{Err: fmt.Errorf("%s is no regular file: records: file needs one", path)}
-	}
-	if err != nil {
+	switch most := r.tap.cfg.recordMax(); {
+	case err != nil:
 		return written, fmt.Errorf("read the input: %w", err)
-	}
-	most := r.tap.cfg.recordMax()
-	if info.Size() > int64(most) {
+	case !info.Mode().IsRegular():
+		return written, &stream.ConfigError{Err: fmt.Errorf("%s is no regular file: records: file needs one", path)}
+	case info.Size() > int64(most):
 		return written, &FileSizeError{path, info.Size(), most}
 	}
 	if size := int(info.Size()) + 1; cap(r.body) < size { // one more, to see the end

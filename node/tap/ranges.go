@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"io"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -92,13 +93,10 @@ func (t *rangesTap) Partitions(context.Context) ([]string, error) {
 
 // Keep returns those of known partitions that stand, whatever the file's size is by now.
 func (t *rangesTap) Keep(known []string) []string {
-	var keep []string
-	for _, name := range known {
-		if _, ok := t.span(name); ok {
-			keep = append(keep, name)
-		}
-	}
-	return keep
+	return slices.DeleteFunc(slices.Clone(known), func(name string) bool {
+		_, ours := t.span(name)
+		return !ours
+	})
 }
 
 func (t *rangesTap) Open(_ context.Context, partition string, at stream.Position) (stream.Reader, error) {

@@ -171,13 +171,13 @@ type entries struct {
 // Next returns the next entry.
 func (r *entries) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	for len(r.have) == 0 {
-		err := r.read(ctx)
-		if err == nil {
-			r.answers()
-			continue
-		}
-		if err := r.wait(ctx, err); err != nil {
-			return stream.Out{}, nil, err
+		if err := r.read(ctx); err != nil {
+			if err := r.wait(ctx, err); err != nil {
+				return stream.Out{}, nil, err
+			}
+		} else if r.away > 0 {
+			r.away = 0
+			r.tap.cfg.log().Info("redis is back", "stream", r.tap.name)
 		}
 	}
 	e := r.have[0]
@@ -210,10 +210,7 @@ func (r *entries) read(ctx context.Context) error {
 		}
 		r.checked = time.Now()
 	}
-	from := r.at.id
-	if from == "" {
-		from = "0-0"
-	}
+	from := cmp.Or(r.at.id, "0-0")
 	cmd := r.client.B().Xread().Count(r.count).Block(redisBlock.Milliseconds()).Streams().Key(r.tap.in.Stream).Id(from).Build()
 	fed := stream.Starved(ctx)
 	got, err := r.client.Do(ctx, cmd).AsXReadSlices()
@@ -266,14 +263,6 @@ func (r *entries) check(ctx context.Context) error {
 		r.at.read = gone
 	}
 	return nil
-}
-
-// answers notes that Redis is there.
-func (r *entries) answers() {
-	if r.away > 0 {
-		r.away = 0
-		r.tap.cfg.log().Info("redis is back", "stream", r.tap.name)
-	}
 }
 
 // wait waits for a server that is away, or returns why that would not help.
@@ -338,7 +327,7 @@ func (r *entries) take(e rueidis.XRangeSlice) error {
 	}
 	r.body = bytes.TrimSuffix(r.body, newline)
 	if most := r.tap.cfg.recordMax(); len(r.body) > most {
-		return &EntryError{r.tap.name, e.ID, fmt.Sprintf("it has %d bytes, more than %d: raise record-max", len(r.body), most)}
+		return refuse("it has %d bytes, more than %d: raise record-max", len(r.body), most)
 	}
 	return nil
 }

@@ -257,7 +257,8 @@ func (t *filesTap) placeOf(at stream.Position) (p place, err error) {
 	case t.cfg.Files:
 		p, err = rule{cut: cutFile}.resume(at) // record-max changes no record
 	case t.cfg.CSV:
-		p, err = t.cfg.csvPlace(at)
+		was, _ := parseMark(at) // resume says what is wrong
+		p, err = t.cfg.rule(cutBlock).resume(at, t.cfg.reading(was.how))
 	default:
 		p, err = t.cfg.rule(cutBlock).resume(at)
 	}
