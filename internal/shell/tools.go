@@ -91,7 +91,6 @@ var wholeTools = []struct {
 }
 
 func grep(c *Command) {
-	c.OK = []int{1}
 	c.search(flags{
 		plain: "-E -F -G -P -i -y -v -w -x -o -a -s -h -H -U --extended-regexp --fixed-strings --basic-regexp --perl-regexp " +
 			"--ignore-case --no-ignore-case --invert-match --word-regexp --line-regexp --only-matching --text --no-messages " +
@@ -102,7 +101,6 @@ func grep(c *Command) {
 }
 
 func ripgrep(c *Command) {
-	c.OK = []int{1}
 	c.search(flags{
 		plain: "-F -P -i -s -S -v -w -x -o -a -N -I --fixed-strings --pcre2 --ignore-case --case-sensitive --smart-case " +
 			"--invert-match --word-regexp --line-regexp --only-matching --text --no-line-number --no-filename --line-buffered --no-config",
@@ -116,6 +114,7 @@ const searchAcross = "-c -m -n -b -q -l -A -B -C --count --max-count --line-numb
 
 // search judges grep and rg, whose first operand is the pattern unless a flag gives one.
 func (c *Command) search(f flags) {
+	c.OK = []int{1}
 	g, ok := f.read(c)
 	switch {
 	case !ok:

@@ -83,13 +83,5 @@ func (f *fleet) drainOn() {
 
 // leadsTo reports whether records can get from one role to another.
 func (f *fleet) leadsTo(from, to string) bool {
-	reached := []string{from}
-	for i := 0; i < len(reached); i++ {
-		for _, e := range f.File.Pipeline.Graph.Out(reached[i]) {
-			if !slices.Contains(reached, e.To) {
-				reached = append(reached, e.To)
-			}
-		}
-	}
-	return slices.Contains(reached[1:], to)
+	return from != to && f.File.Pipeline.Index().Downstream(nil, from)[to]
 }
