@@ -18,7 +18,7 @@ unreachable exits when it reconnects, and can then be started again like a new n
 If the node holds lines of a role with mode: whole, they are lost, and the pipeline fails with that reason.`,
 		Example:           "  weir cluster evict facebook-2",
 		Args:              takes(1, 1, "a node, not %d arguments"),
-		ValidArgsFunction: completeNames(deadNames),
+		ValidArgsFunction: completeNames(nodesIn("dead", "suspect")),
 	}
 	client := newClient(cmd, "")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
@@ -33,14 +33,4 @@ If the node holds lines of a role with mode: whole, they are lost, and the pipel
 		return printf(cmd, "%s is evicted\n", e.Node)
 	})
 	return cmd
-}
-
-// deadNames are the nodes that may be evicted.
-func deadNames(st api.Status) (names []string) {
-	for _, n := range st.Nodes {
-		if n.State == "dead" || n.State == "suspect" {
-			names = append(names, n.ID)
-		}
-	}
-	return names
 }

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -72,14 +73,16 @@ func completeFile(_ *cobra.Command, args []string, _ string) ([]string, cobra.Sh
 	return []string{"yaml", "yml"}, cobra.ShellCompDirectiveFilterFileExt
 }
 
-// nodeNames are the nodes that may drain.
-func nodeNames(st api.Status) (names []string) {
-	for _, n := range st.Nodes {
-		if n.State == "alive" {
-			names = append(names, n.ID)
+// nodesIn returns a function that names the nodes in one of the states.
+func nodesIn(states ...string) func(api.Status) []string {
+	return func(st api.Status) (names []string) {
+		for _, n := range st.Nodes {
+			if slices.Contains(states, n.State) {
+				names = append(names, n.ID)
+			}
 		}
+		return names
 	}
-	return names
 }
 
 // pausable are the pipelines and their roles.

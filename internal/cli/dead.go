@@ -73,7 +73,7 @@ func newDeadList() *cobra.Command {
 			return writeJSON(cmd.OutOrStdout(), ls, true)
 		}
 		tellSilent(cmd.ErrOrStderr(), ls.Silent, "what they keep is not in the list")
-		return writeLetters(cmd.OutOrStdout(), ls)
+		return printf(cmd, "%s", lettersText(ls))
 	})
 	return cmd
 }
@@ -255,24 +255,28 @@ func silentText(nodes []string) string {
 
 func letters(n int) string { return plural(uint64(n), "dead letter") }
 
-// writeLetters shows a list to a person.
-func writeLetters(w io.Writer, ls api.Letters) error {
+// lettersText shows a list to a person.
+func lettersText(ls api.Letters) string {
+	t := terminal.NewTable("ID", "TIME", "ROLE", ">TRIES", ">BYTES", "KEPT BY", "REASON")
+	for _, l := range ls.Letters {
+		t.Add(shortID(l.ID, ls.Letters), when(l.TimeMS), l.Of(), strconv.Itoa(l.Attempts), count(uint64(l.Bytes)), l.Keeper,
+			oneLine(l.Reason, reasonShown))
+	}
+	return listText(t, "dead letters", ls.More)
+}
+
+// listText is a table of things, or a line that says that there are none. more is how many --limit has left out.
+func listText(t *terminal.Table, things string, more int) string {
 	b := new(strings.Builder)
-	if len(ls.Letters) == 0 {
-		b.WriteString("no dead letters\n")
+	if t.Empty() {
+		fmt.Fprintf(b, "no %s\n", things)
 	} else {
-		t := terminal.NewTable("ID", "TIME", "ROLE", ">TRIES", ">BYTES", "KEPT BY", "REASON")
-		for _, l := range ls.Letters {
-			t.Add(shortID(l.ID, ls.Letters), when(l.TimeMS), l.Of(), strconv.Itoa(l.Attempts), count(uint64(l.Bytes)), l.Keeper,
-				oneLine(l.Reason, reasonShown))
-		}
 		t.Render(b, "")
 	}
-	if ls.More > 0 {
-		fmt.Fprintf(b, "and %s more: --limit shows them\n", count(uint64(ls.More)))
+	if more > 0 {
+		fmt.Fprintf(b, "and %s more: --limit shows them\n", count(uint64(more)))
 	}
-	_, err := io.WriteString(w, b.String())
-	return err
+	return b.String()
 }
 
 // shortID is as much of an id as tells it from the others of the list.

@@ -63,12 +63,11 @@ func openShelf(dir string) (*shelf, error) {
 	s := new(shelf)
 	for _, path := range paths {
 		store, err := dead.Open(path, false)
-		if errors.Is(err, dead.ErrInUse) {
-			s.close()
-			return nil, exit.Errorf(exit.Busy, "--data-dir %s: its node runs: ask it, without --data-dir", filepath.Dir(path))
-		}
 		if err != nil {
 			s.close()
+			if errors.Is(err, dead.ErrInUse) {
+				return nil, exit.Errorf(exit.Busy, "--data-dir %s: its node runs: ask it, without --data-dir", filepath.Dir(path))
+			}
 			return nil, exit.Errorf(exit.Disk, "%s: %w", path, err)
 		}
 		s.nodes, s.stores = append(s.nodes, filepath.Base(filepath.Dir(path))), append(s.stores, store)

@@ -36,7 +36,7 @@ or a program cannot be read again: they are abandoned after 10 minutes, and are 
 
 Without a quorum, drain refuses a voter and the last node of a role, unless you give --force.`,
 		Example:           "  weir drain facebook-2",
-		ValidArgsFunction: completeNames(nodeNames),
+		ValidArgsFunction: completeNames(nodesIn("alive")),
 		Args:              takes(0, 1, "one node, not %d"),
 	}
 	client := newClient(cmd, "")

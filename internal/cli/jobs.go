@@ -60,7 +60,7 @@ Name a job by its id, or as PIPELINE/ID.`,
 		if client.json {
 			return writeJSON(cmd.OutOrStdout(), list, true)
 		}
-		return writeJobs(cmd, list)
+		return printf(cmd, "%s", jobsText(list))
 	})
 	return cmd
 }
@@ -97,8 +97,6 @@ func (v jobVerb) do(cmd *cobra.Command, addr, name string, asJSON bool) error {
 
 // command returns the command of the verb, which tells the errors of all jobs.
 func (v jobVerb) command() *cobra.Command {
-	var addr string
-	var asJSON bool
 	cmd := &cobra.Command{
 		Use:     v.name + " ID...",
 		Short:   v.short,
@@ -108,7 +106,7 @@ func (v jobVerb) command() *cobra.Command {
 			ctx, cancel := context.WithTimeout(cmd.Context(), completeWait)
 			defer cancel()
 			var list api.Jobs // none where no node answers
-			_ = call(ctx, addr, listJobs(api.PickJobs{Limit: jobsShown}), nil, &list)
+			_ = call(ctx, cmd.Flag("addr").Value.String(), listJobs(api.PickJobs{Limit: jobsShown}), nil, &list)
 			for _, job := range list.Jobs {
 				if !slices.Contains(args, job.ID) && (v.fits == nil || v.fits(job)) {
 					ids = append(ids, job.ID)
@@ -117,12 +115,11 @@ func (v jobVerb) command() *cobra.Command {
 			return ids, cobra.ShellCompDirectiveNoFileComp
 		},
 	}
-	addAddr(cmd.Flags(), &addr)
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print each job as a line of JSON")
+	client := newClient(cmd, "print each job as a line of JSON")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		var errs []error
 		for _, id := range args {
-			errs = append(errs, v.do(cmd, addr, id, asJSON))
+			errs = append(errs, v.do(cmd, client.addr, id, client.json))
 		}
 		return errors.Join(errs...)
 	})
@@ -169,26 +166,17 @@ func askJob(ctx context.Context, addr, route, name string) (job api.Job, err err
 	return job, err
 }
 
-// writeJobs shows a list to a person.
-func writeJobs(cmd *cobra.Command, list api.Jobs) error {
-	b := new(strings.Builder)
-	if len(list.Jobs) == 0 {
-		b.WriteString("no jobs\n")
-	} else {
-		t := terminal.NewTable("ID", "PIPELINE", "STATE", ">ATTEMPT", "SUBMITTED", ">TOOK", "REASON")
-		for _, j := range list.Jobs {
-			took := ""
-			if j.Ended() {
-				took = micros((j.EndedMS - j.AcceptedMS) * 1000)
-			}
-			t.Add(j.ID, j.Pipeline, jobState(j), strconv.Itoa(j.Attempt), when(j.AcceptedMS), took, oneLine(reasonOf(j), reasonShown))
+// jobsText shows a list to a person.
+func jobsText(list api.Jobs) string {
+	t := terminal.NewTable("ID", "PIPELINE", "STATE", ">ATTEMPT", "SUBMITTED", ">TOOK", "REASON")
+	for _, j := range list.Jobs {
+		took := ""
+		if j.Ended() {
+			took = micros((j.EndedMS - j.AcceptedMS) * 1000)
 		}
-		t.Render(b, "")
+		t.Add(j.ID, j.Pipeline, jobState(j), strconv.Itoa(j.Attempt), when(j.AcceptedMS), took, oneLine(reasonOf(j), reasonShown))
 	}
-	if list.More > 0 {
-		fmt.Fprintf(b, "and %s more: --limit shows them\n", count(uint64(list.More)))
-	}
-	return printf(cmd, "%s", b)
+	return listText(t, "jobs", list.More)
 }
 
 // jobText shows one job to a person.

@@ -43,12 +43,22 @@ programs wrote to stderr. Each node keeps its last 2,048 lines in memory, for al
 		if last < 0 {
 			return exit.Errorf(exit.Usage, "--last %d: choose 0 or more", last)
 		}
-		p := logPrinter{w: cmd.OutOrStdout(), json: client.json}
+		show := func(l api.LogLine) error { return writeLogLine(cmd.OutOrStdout(), l, client.json) }
 		if on {
-			return look(cmd.Context(), client.addr, route, p.print)
+			return look(cmd.Context(), client.addr, route, show)
 		}
-		err := look(cmd.Context(), client.addr, route, p.keep)
-		return errors.Join(err, p.flush())
+		var lines []api.LogLine // of several nodes, so not in order
+		err := look(cmd.Context(), client.addr, route, func(l api.LogLine) error {
+			lines = append(lines, l)
+			return nil
+		})
+		slices.SortStableFunc(lines, func(a, b api.LogLine) int { return a.Time.Compare(b.Time) })
+		for _, l := range lines {
+			if failed := show(l); failed != nil {
+				return errors.Join(err, failed)
+			}
+		}
+		return err
 	})
 	return cmd
 }
@@ -83,38 +93,16 @@ func look[T any](ctx context.Context, addr, route string, each func(T) error) er
 	return err
 }
 
-// logPrinter prints lines of several nodes.
-type logPrinter struct {
-	w     io.Writer
-	json  bool
-	lines []api.LogLine
-}
-
-func (p *logPrinter) keep(l api.LogLine) error {
-	p.lines = append(p.lines, l)
-	return nil
-}
-
-// flush prints what was kept, the oldest first.
-func (p *logPrinter) flush() error {
-	slices.SortStableFunc(p.lines, func(a, b api.LogLine) int { return a.Time.Compare(b.Time) })
-	for _, l := range p.lines {
-		if err := p.print(l); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (p *logPrinter) print(l api.LogLine) error {
-	if p.json {
-		return writeJSON(p.w, l, false)
+// writeLogLine prints a line of a log.
+func writeLogLine(w io.Writer, l api.LogLine, asJSON bool) error {
+	if asJSON {
+		return writeJSON(w, l, false)
 	}
 	if l.Missed > 0 {
-		_, err := fmt.Fprintf(p.w, "%s of %s are missing here\n", plural(uint64(l.Missed), "line"), l.Node)
+		_, err := fmt.Fprintf(w, "%s of %s are missing here\n", plural(uint64(l.Missed), "line"), l.Node)
 		return err
 	}
-	_, err := fmt.Fprintf(p.w, "%s %s %-4s %s\n", clock(l.Time), l.Node, l.Level, terminal.Printable(strings.ReplaceAll(l.Text, "\n", " ")))
+	_, err := fmt.Fprintf(w, "%s %s %-4s %s\n", clock(l.Time), l.Node, l.Level, terminal.Printable(strings.ReplaceAll(l.Text, "\n", " ")))
 	return err
 }
 

@@ -19,16 +19,13 @@ func loadOnce(path string, set map[string]string, w io.Writer) (*spec.File, erro
 	}
 	const name = "(pipe)"
 	f, err := parsePipe(path, name, set)
-	if err == nil {
-		err = f.Unset()
-	}
 	if err != nil {
 		return nil, tell(w, problemsOf(name, err))
 	}
 	return f, tell(w, f.Lint())
 }
 
-// parsePipe reads the pipeline file at path, and calls it name.
+// parsePipe reads the pipeline file at path, and calls it name. It refuses a variable without a value.
 func parsePipe(path, name string, set map[string]string) (*spec.File, error) {
 	pipe, err := os.Open(path)
 	if err != nil {
@@ -50,7 +47,7 @@ func parsePipe(path, name string, set map[string]string) (*spec.File, error) {
 			return nil, fmt.Errorf("role %s reads stdin, which has brought the pipeline file: give that as <(COMMAND), or write it to a file", role)
 		}
 	}
-	return f, nil
+	return f, f.Unset()
 }
 
 // isStream reports whether path names something that can be read only once, such as a pipe.

@@ -239,16 +239,13 @@ func scenarioNames() (names []string) {
 
 // listScenarios lists what --scenario takes.
 func listScenarios(w io.Writer) error {
-	b := new(strings.Builder)
 	t := terminal.NewTable("SCENARIO", "WHAT HAPPENS")
 	for _, s := range sim.Builtins() {
 		if s.Lacks != "" {
-			t.Add(s.Name, "not yet: "+s.Lacks)
-			continue
+			s.About = "not yet: " + s.Lacks
 		}
 		t.Add(s.Name, s.About)
 	}
-	t.Render(b, "")
-	_, err := io.WriteString(w, b.String())
+	_, err := io.WriteString(w, listText(t, "scenarios", 0))
 	return err
 }

@@ -111,7 +111,11 @@ func (r *simReport) count(s sim.Scenario, res *sim.Result) {
 // draw shows one run on its time axis.
 func (r *simReport) draw(s sim.Scenario, res *sim.Result) error {
 	fmt.Fprintf(r.w, "%s: %s\n%d nodes, seed %d\n\n", s.Name, s.About, res.Nodes, res.Seed)
-	if err := res.Timeline.Write(r.w, columnsOf(r.w)); err != nil {
+	columns := 100
+	if terminal.Interactive(r.w) {
+		columns = terminal.NewConsole(r.w).Columns()
+	}
+	if err := res.Timeline.Write(r.w, columns); err != nil {
 		return err
 	}
 	_, err := fmt.Fprintln(r.w)
@@ -221,12 +225,4 @@ func (r *simReport) twice(a, b *sim.Result) error {
 		return exit.With(exit.Failed, nil)
 	}
 	return nil
-}
-
-// columnsOf is the width of w if it is a terminal, 100 else.
-func columnsOf(w io.Writer) int {
-	if terminal.Interactive(w) {
-		return terminal.NewConsole(w).Columns()
-	}
-	return 100
 }

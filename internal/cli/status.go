@@ -164,6 +164,14 @@ func flowing(st api.Status) string {
 	return ""
 }
 
+// writeTable writes a table below a blank line, unless it has no rows.
+func writeTable(b *strings.Builder, t *terminal.Table) {
+	if !t.Empty() {
+		b.WriteByte('\n')
+		t.Render(b, "")
+	}
+}
+
 func writePipelines(b *strings.Builder, ps []api.Pipeline) {
 	if len(ps) == 0 {
 		b.WriteString("\nno pipeline yet\n")
@@ -173,8 +181,7 @@ func writePipelines(b *strings.Builder, ps []api.Pipeline) {
 	for _, p := range ps {
 		t.Add(p.Name, p.State, count(p.LinesIn), count(p.LinesOut), count(p.RecordsIn), count(p.RecordsOut), count(p.Duplicates))
 	}
-	b.WriteByte('\n')
-	t.Render(b, "")
+	writeTable(b, t)
 	for _, p := range ps {
 		if p.Reason != "" {
 			fmt.Fprintf(b, "%s %s: %s\n", p.Name, p.State, terminal.Printable(p.Reason))
@@ -213,24 +220,17 @@ func writeTaps(b *strings.Builder, ps []api.Pipeline) {
 			t.Add(p.Name+"/"+tap.Role+" "+tap.Partition, cmp.Or(tap.Node, "-"), count(tap.Read), count(tap.Acked), state)
 		}
 	}
-	if !t.Empty() {
-		b.WriteByte('\n')
-		t.Render(b, "")
-	}
+	writeTable(b, t)
 }
 
 func writeEdges(b *strings.Builder, es []api.Edge) {
-	if len(es) == 0 {
-		return
-	}
 	t := terminal.NewTable("EDGE", ">LINKS", ">RECORDS", ">REDELIVERED", ">IN FLIGHT", ">CREDIT", ">P99")
 	for _, e := range es {
 		t.Add(fmt.Sprintf("%s/%s -> %s", e.Pipeline, e.From, e.To), strconv.Itoa(e.Links), count(e.RecordsTotal),
 			count(e.RedeliveredTotal), strconv.FormatInt(e.InflightRecords, 10),
 			fmt.Sprintf("%d/%d", e.CreditUsed, e.CreditLimit), micros(e.P99US))
 	}
-	b.WriteByte('\n')
-	t.Render(b, "")
+	writeTable(b, t)
 	for _, e := range es {
 		writeKey(b, e)
 		if e.DroppedTotal > 0 {

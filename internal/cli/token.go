@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -89,10 +88,7 @@ func newTokenList() *cobra.Command {
 }
 
 func tokensText(tokens []api.Token) string {
-	if len(tokens) == 0 {
-		return "no tokens\n"
-	}
-	b, t := new(strings.Builder), terminal.NewTable("NAME", "CAN", "FOR", "CREATED", "EXPIRES")
+	t := terminal.NewTable("NAME", "CAN", "FOR", "CREATED", "EXPIRES")
 	for _, token := range tokens {
 		expires := when(token.ExpiresMS)
 		if token.ExpiresMS == 0 {
@@ -102,8 +98,7 @@ func tokensText(tokens []api.Token) string {
 		}
 		t.Add(token.Name, string(token.Can), cmp.Or(token.Pipeline, "-"), when(token.CreatedMS), expires)
 	}
-	t.Render(b, "")
-	return b.String()
+	return listText(t, "tokens", 0)
 }
 
 func newTokenRevoke() *cobra.Command {

@@ -101,12 +101,9 @@ func loadText(why api.Why) string {
 		nodes.Add(n.ID, api.Percent(n.CPU), api.Size(n.RSSBytes), api.Size(n.HeldBytes), api.Size(n.MemoryBytes))
 	}
 	b := new(strings.Builder)
-	for _, t := range []*terminal.Table{roles, edges, nodes} {
-		if !t.Empty() {
-			b.WriteByte('\n')
-			t.Render(b, "")
-		}
-	}
+	writeTable(b, roles)
+	writeTable(b, edges)
+	writeTable(b, nodes)
 	return b.String()
 }
 
