@@ -18,8 +18,11 @@ type Budget struct {
 	max  int64
 	held atomic.Int64
 
+	promised atomic.Int64 // of held, to the senders of far links
+
 	chunks chunks
 	slabs  slabs
+	codecs codecs
 
 	mu      sync.Mutex
 	frees   uint64          // how often bytes were given back

@@ -80,7 +80,8 @@ func (o *Outlet) Route(routes map[topology.Edge]topology.Route) {
 	defer o.mu.Unlock()
 	o.routes = routes
 	for _, e := range o.edges {
-		if route := routes[e.edge]; route.Owners != nil && e.keyed != nil {
+		route := routes[e.edge]
+		if e.compress = route.Compress; route.Owners != nil && e.keyed != nil {
 			e.keyed.owners = route.Owners
 			e.keyed.reroute()
 			e.resume()

@@ -4,9 +4,11 @@ import "time"
 
 // Limits of credit, in records.
 const (
-	// creditMax is the most a role on a node grants: 4096 records of 128 bytes keep a link full, and more measured no
+	// creditMax is the most a role on a node grants on a LAN: 4096 records of 128 bytes keep a link full, and more measured no
 	// faster.
 	creditMax = 4096
+	// creditFarMax is the same where a sender is far away.
+	creditFarMax = reachMax * creditMax
 	// creditQueueMax is how long a record may wait for a handler before the total is halved.
 	creditQueueMax = 10 * time.Millisecond
 	// creditAhead is the most that is granted, as the time that the handlers take for it. Other records had better go to
@@ -73,7 +75,7 @@ func (c *credit) grant(taken, limit uint64) uint64 {
 // starved doubles the total, up to most, since a handler found nothing while a sender had no credit left. It reports whether
 // there is more to grant.
 func (c *credit) starved(most uint64) bool {
-	if most = min(most, creditMax); c.total >= most {
+	if most = min(most, creditFarMax); c.total >= most {
 		return false
 	}
 	c.total = min(2*c.total, most)
@@ -97,7 +99,7 @@ func (in *Inlet) starved() {
 			continue
 		}
 		r.spent = false
-		if !in.credit.starved(in.pool.ahead()) {
+		if !in.credit.starved(min(in.pool.ahead(), uint64(creditMax*reach(roundTrip(r.conn))))) {
 			return
 		}
 		in.cfg.Hooks.Sometimes("credit doubles")

@@ -37,6 +37,7 @@ type outEdge struct {
 	closed    bool // It gets no new records, but still delivers those that it has.
 	direct    bool // It is open, and neither lossy nor trailed, so Outlet.emitDirect waits for it.
 	trail     topology.Trail
+	compress  topology.Compression
 	senders   []*Sender
 	backoff   edgePause
 	lowWaters lowWaters
@@ -50,6 +51,7 @@ type outEdge struct {
 
 	records, deliveries, redelivered uint64
 	acks, nacks                      uint64
+	batchBytes, wireBytes            uint64    // These count batches for other nodes, before and after compression.
 	firstRedelivered                 time.Time // This is when the first redelivered record was acked.
 	latency                          histogram
 	inflight                         int // This is the sum of window.records over the senders.
@@ -66,6 +68,7 @@ func newOutEdge(o *Outlet, edge topology.Edge) *outEdge {
 // open opens the edge, as the kind that its route asks for. An edge that stays as it was keeps its state.
 func (e *outEdge) open(route topology.Route) {
 	e.closed, e.trail, e.direct = false, route.Trail, route.Lossy == "" && route.Trail.Way == 0
+	e.compress = route.Compress
 	keyed, lossy := e.keyed, e.lossy
 	e.kind, e.keyed, e.lossy = &e.plain, nil, nil
 	switch {

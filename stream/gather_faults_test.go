@@ -45,8 +45,8 @@ func TestPendingChunkOfMovedRecords(t *testing.T) {
 		o.Route(owners("m2"))
 		o.disconnect(s1, true)
 		// m2 acks
-		c, _ := s2.takePending(nil)
-		s2.wrote(c)
+		c, _, _ := s2.takePending(nil)
+		s2.wrote(c, 0)
 		o.mu.Lock()
 		s2.taken = 1
 		s2.free(struct{ Lo, Hi uint64 }{0, 1}, time.Now(), nil)

@@ -174,7 +174,7 @@ func TestCancelledBatchIsFreed(t *testing.T) {
 	o.Revise([]topology.Edge{{From: "a", To: "b"}}, "")
 	conn, _ := net.Pipe()
 	conn.Close()
-	s := &Sender{o: o, e: o.edges[0], conn: conn}
+	s := &Sender{o: o, e: o.edges[0], conn: conn, out: &outflow{conn: conn}}
 	s.place(&wire.Record{Attempt: 1}, parent{t: new(tree)}, 0)
 	s.cancel(0)
 	err := s.write(t.Context())

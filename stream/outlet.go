@@ -49,6 +49,7 @@ type Outlet struct {
 
 	ports atomic.Pointer[[]string] // of open edges, for check
 	ways  atomic.Pointer[ways]
+	trip  atomic.Int64 // as measure found it
 
 	mu      sync.Mutex
 	send    topology.Send

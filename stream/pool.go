@@ -77,7 +77,7 @@ func (p *pool) learn(handled int, took time.Duration) {
 func (p *pool) ahead() uint64 {
 	switch {
 	case p.cfg.Serial:
-		return creditMax
+		return creditFarMax
 	case p.handled == 0:
 		return 0
 	}

@@ -58,7 +58,7 @@ func TestCredit(t *testing.T) {
 				c.close(links[i].taken, links[i].limit)
 				links = append(links[:i], links[i+1:]...)
 			case what == 1:
-				most := rapid.Uint64Range(0, 2*creditMax).Draw(t, "most")
+				most := rapid.Uint64Range(0, 2*creditFarMax).Draw(t, "most")
 				if before := c.total; c.starved(most) && c.total > most || c.total < before {
 					t.Fatalf("total %d after %d, at most %d asked for", c.total, before, most)
 				}
@@ -77,8 +77,8 @@ func TestCredit(t *testing.T) {
 			for _, l := range links {
 				unused += l.limit - l.taken
 			}
-			if unused != c.unused || unused > 2*creditMax+uint64(len(links)) || c.total > creditMax || c.total < c.min {
-				t.Fatalf("unused %d, counted %d, total %d of %d to %d", unused, c.unused, c.total, c.min, creditMax)
+			if unused != c.unused || unused > 2*creditFarMax+uint64(len(links)) || c.total > creditFarMax || c.total < c.min {
+				t.Fatalf("unused %d, counted %d, total %d of %d to %d", unused, c.unused, c.total, c.min, creditFarMax)
 			}
 		}
 	})

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"slices"
 	"sync"
@@ -45,7 +46,7 @@ func Accept(conn net.Conn) (*Incoming, error) {
 	if err := conn.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
 		return nil, err
 	}
-	bytes := &counted{Reader: conn}
+	bytes := &counted{Reader: conn, told: make(chan struct{}, 1)}
 	r := bufio.NewReaderSize(bytes, readBytes)
 	t, body, err := readFrame(r, nil, 0)
 	if err != nil {
@@ -58,9 +59,10 @@ func Accept(conn net.Conn) (*Incoming, error) {
 	if err != nil {
 		return nil, fmt.Errorf("hello: %w", err)
 	}
+	bytes.n.Store(uint64(r.Buffered())) // windows count from here
 	l := &Incoming{Hello: h, conn: conn, bytes: bytes, r: r}
-	if h.Min > wire.Version || h.Max < wire.Version {
-		text := fmt.Sprintf("this node speaks version %d of the link protocol, not %d to %d", wire.Version, h.Min, h.Max)
+	if h.Min > wire.VersionFar || h.Max < wire.Version {
+		text := fmt.Sprintf("this node speaks versions %d to %d of the link protocol, not %d to %d", wire.Version, wire.VersionFar, h.Min, h.Max)
 		return nil, errors.Join(&Refused{wire.CodeVersion, text}, l.Refuse(wire.CodeVersion, text))
 	}
 	return l, nil
@@ -92,6 +94,8 @@ type Receiver struct {
 	stop  context.CancelCauseFunc
 	first bool // as Incoming.FirstRelease
 
+	version uint64 // of the protocol
+
 	cancelled atomic.Pointer[ranges] // link seqs for whose acks the sender does not wait; nil: none
 
 	// in.mu guards these; link seqs.
@@ -115,14 +119,14 @@ type Receiver struct {
 func newReceiver(in *Inlet, l *Incoming, from topology.NodeID, stop context.CancelCauseFunc) *Receiver {
 	return &Receiver{
 		in: in, conn: l.conn, bytes: l.bytes, br: l.r, hello: l.Hello, key: linkKey{l.Edge(), from}, stop: stop,
-		root: rootPath(l.Pipeline, l.From), first: l.FirstRelease,
+		root: rootPath(l.Pipeline, l.From), first: l.FirstRelease, version: min(l.Max, wire.VersionFar),
 		room: make(chan struct{}, 1), wake: make(chan struct{}, 1),
 	}
 }
 
 func (r *Receiver) run(ctx context.Context) error {
 	r.in.mu.Lock()
-	ok := wire.HelloOK{Version: wire.Version, Limit: r.limit, Capacity: uint64(r.in.cfg.Capacity),
+	ok := wire.HelloOK{Version: r.version, Limit: r.limit, Capacity: uint64(r.in.cfg.Capacity),
 		Attempts: uint64(r.in.cfg.Attempts), Incarnation: r.in.incarnation, LowWater: r.in.lowWaters.latest()}
 	r.in.mu.Unlock()
 	if _, err := r.conn.Write(ok.Append(nil)); err != nil {
@@ -157,20 +161,26 @@ func (r *Receiver) read(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("read link: %w", err)
 		}
-		if t == wire.TypeBatch {
+		batch := t == wire.TypeBatch || t == wire.TypePart
+		if batch {
 			if err := r.awaitRoom(ctx); err != nil {
 				return err
 			}
 		}
-		c := b.chunks.get(wire.HeaderBytes + n)
-		c.buf = c.buf[:wire.HeaderBytes+n]
-		if _, err := io.ReadFull(r.br, c.buf); err != nil {
-			b.chunks.put(c)
-			return fmt.Errorf("read frame of %d bytes: %w", n, err)
-		}
-		if t == wire.TypeBatch {
-			err = r.readBatch(c)
+		var c *chunk
+		if t == wire.TypePart {
+			c, err = readParts(r.br, b, r.in.cfg.RecordMax)
 		} else {
+			c = b.chunks.get(wire.HeaderBytes + n)
+			c.buf = c.buf[:wire.HeaderBytes+n]
+			_, err = io.ReadFull(r.br, c.buf)
+		}
+		switch {
+		case err != nil:
+			err = fmt.Errorf("read frame of %d bytes: %w", n, err)
+		case batch:
+			err = r.readBatch(c)
+		default:
 			err = r.control(t, c.buf[wire.HeaderBytes:])
 			b.chunks.put(c)
 		}
@@ -307,24 +317,54 @@ func (r *Receiver) nack(n wire.Nack) {
 	wait.Raise(r.wake)
 }
 
-// writeAcks writes all that there is to ack in one write. While that blocks, the acks of the next write gather.
+// writeAcks writes all that there is to ack in one write. While that blocks, the acks of the next write gather. An idle link has no timer.
 func (r *Receiver) writeAcks(ctx context.Context) error {
 	var frames []byte
 	tick := time.NewTicker(wordEvery)
 	defer tick.Stop()
-	for read, overdrawn := uint64(0), false; ; {
+	flow := newInflow(r.in.cfg.Budget, time.Now())
+	defer flow.close()
+	_, remote := r.conn.(path)
+	far := r.version >= wire.VersionFar
+	for ticked, idle, overdrawn := uint64(0), false, false; ; {
+		if idle {
+			r.bytes.tell(ticked + 1)
+		} else if far && remote {
+			r.bytes.tell(flow.due())
+		} else {
+			r.bytes.tell(math.MaxUint64)
+		}
+		ack := true
 		select {
 		case <-r.wake:
+		case <-r.bytes.told:
+			ack = false
 		case <-tick.C: // an ACK without news says that this node lives, or that it has memory again
-			if !r.busy(read) && !overdrawn {
+			if idle = !r.busy(ticked) && !overdrawn && !flow.wide(); idle {
+				tick.Stop()
 				continue
 			}
-			read = r.bytes.n.Load()
+			ticked = r.bytes.n.Load()
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		overdrawn = r.in.cfg.Outlet.overdrawn()
-		frames = r.frames(frames[:0], overdrawn)
+		if idle {
+			idle = false
+			tick.Reset(wordEvery)
+		}
+		if frames = frames[:0]; ack {
+			overdrawn = r.in.cfg.Outlet.overdrawn()
+			frames = r.frames(frames, overdrawn)
+		}
+		if read := r.bytes.n.Load(); far && remote && (ack || read >= flow.due()) {
+			flow.follow(mark{time.Now(), read}, roundTrip(r.conn), r.stalled)
+			frames = flow.appendNews(frames, read, r.in.cfg.Outlet.ahead())
+		} else if far && !remote {
+			frames = flow.appendNews(frames, 0, r.in.cfg.Outlet.ahead())
+		}
+		if len(frames) == 0 {
+			continue
+		}
 		if _, err := r.conn.Write(frames); err != nil {
 			return fmt.Errorf("write acks: %w", err)
 		}
@@ -354,10 +394,10 @@ func (r *Receiver) frames(b []byte, overdrawn bool) []byte {
 }
 
 // busy reports whether bytes came since the receiver had read before, or records are here that no handler has.
-func (r *Receiver) busy(before uint64) bool {
-	if r.bytes.n.Load() != before {
-		return true
-	}
+func (r *Receiver) busy(before uint64) bool { return r.bytes.n.Load() != before || r.stalled() }
+
+// stalled reports whether records are here that no handler has.
+func (r *Receiver) stalled() bool {
 	r.in.mu.Lock()
 	defer r.in.mu.Unlock()
 	return r.taken < r.next || r.inLines > 0 || r.in.slots.full()
@@ -398,16 +438,4 @@ func (r *Receiver) watchDone(lo, hi uint64) {
 	if h := r.in.cfg.Hooks; h != nil {
 		h.Watch(Event{Kind: EventDone, Hello: r.helloOf(), Lo: lo, Hi: hi})
 	}
-}
-
-// counted counts the bytes that are read.
-type counted struct {
-	io.Reader
-	n atomic.Uint64
-}
-
-func (c *counted) Read(p []byte) (int, error) {
-	n, err := c.Reader.Read(p)
-	c.n.Add(uint64(n))
-	return n, err
 }

@@ -21,8 +21,8 @@ import (
 const (
 	// helloTimeout is how long either end of a link waits for the other's first frame.
 	helloTimeout = 5 * time.Second
-	// readBytes is the read buffer of a link's data direction. More than 64 KiB measured no faster.
-	readBytes = 64 << 10
+	// readBytes is the read buffer of a link's data direction. It is small, since what passes through it is copied twice.
+	readBytes = 4 << 10
 	// ackReadBytes is that of its ack direction, whose frames are small.
 	ackReadBytes = 4 << 10
 	// lastWord is how long a link that cannot be written waits for the peer's last acks, and for the end of the stream that
@@ -52,8 +52,10 @@ type Sender struct {
 	incarnation uint64 // of the peer's role: each of its starts has another
 	capacity    uint64 // the most records that the peer's handlers have at once
 	conn        net.Conn
+	out         *outflow
 	self        Hello         // what it said first
 	wake        chan struct{} // a flag: something to write, or draining
+	stirred     chan struct{} // a flag: listen has something to wait for again
 
 	since        time.Time // when the link was opened
 	win          window
@@ -65,8 +67,10 @@ type Sender struct {
 	pinned, live int64   // bytes of its chunks, and of the un-acked records in them
 	packed       int64   // what was pinned when packing was last tried
 	suspects     linkSuspects
+	distance     distance
 	quiet        int // looks at its records since the last one was acked, or the drain began
 	draining     bool
+	idle         bool // listen does not look until it is stirred
 	spoke        bool // an ACK has come
 	overdrawn    bool // as its last ACK says
 
@@ -100,7 +104,8 @@ func (o *Outlet) Serve(ctx context.Context, conn net.Conn, h Hello, drain <-chan
 	if !stop() || err != nil {
 		return errors.Join(context.Cause(ctx), err)
 	}
-	s := &Sender{o: o, e: e, peer: h.Link.To, conn: conn, self: h, wake: make(chan struct{}, 1),
+	s := &Sender{o: o, e: e, peer: h.Link.To, conn: conn, self: h, wake: make(chan struct{}, 1), stirred: make(chan struct{}, 1),
+		out:         newOutflow(conn, ok.Version, h.FirstRelease, &o.cfg.Budget.codecs),
 		incarnation: ok.Incarnation, capacity: ok.Capacity, limit: ok.Limit}
 	o.connect(s, max(ok.Attempts, 1))
 	running := ctx
@@ -157,7 +162,7 @@ func (o *Outlet) greet(conn net.Conn, r *bufio.Reader, h Hello) (ok wire.HelloOK
 		return ok, err
 	}
 	hello := wire.Hello{
-		Min: wire.Version, Max: wire.Version,
+		Min: wire.Version, Max: wire.VersionFar,
 		Pipeline: h.Link.Pipeline, From: h.Link.Edge.From, Port: h.Link.Edge.Port, To: h.Link.Edge.To,
 		Boot: h.Boot, Generation: h.Generation, Epoch: h.Epoch, RecordMax: uint64(o.cfg.RecordMax),
 	}
@@ -171,7 +176,7 @@ func (o *Outlet) greet(conn net.Conn, r *bufio.Reader, h Hello) (ok wire.HelloOK
 	switch t {
 	case wire.TypeHelloOK:
 		ok, err := wire.ParseHelloOK(body)
-		if err != nil || ok.Version != wire.Version || ok.Limit > creditAheadMax {
+		if err != nil || ok.Version < hello.Min || ok.Version > hello.Max || ok.Limit > creditAheadMax {
 			return ok, fmt.Errorf("hello-ok of version %d, limit %d: %w", ok.Version, ok.Limit, errors.Join(wire.ErrBad, err))
 		}
 		o.learn(ok.LowWater)
@@ -239,6 +244,7 @@ func (o *Outlet) disconnect(s *Sender, died bool) {
 	e.senders = slices.DeleteFunc(e.senders, func(other *Sender) bool { return other == s })
 	e.quarantine.changed = time.Now()
 	e.kind.senderEnded(s, died)
+	o.measure()
 	e.resume()
 }
 
@@ -258,19 +264,20 @@ func (s *Sender) write(ctx context.Context) error {
 	var frames []byte
 	for {
 		var c *chunk
-		c, frames = s.takePending(frames[:0])
+		var how topology.Compression
+		c, how, frames = s.takePending(frames[:0])
 		if len(frames) > 0 {
-			if _, err := s.conn.Write(frames); err != nil {
+			if err := s.out.write(ctx, frames); err != nil {
 				if c != nil {
-					s.wrote(c) // all its records may be cancelled
+					s.wrote(c, 0) // all its records may be cancelled
 				}
 				return fmt.Errorf("write control frames: %w", err)
 			}
 		}
 		if c != nil {
 			first, n := c.seqs[0], uint64(len(c.seqs))
-			err := s.writeBatch(c.buf)
-			s.wrote(c)
+			written, err := s.out.writeBatch(ctx, c.buf, how)
+			s.wrote(c, written)
 			if err != nil {
 				return fmt.Errorf("write batch: %w", err)
 			}
@@ -291,7 +298,7 @@ func (s *Sender) write(ctx context.Context) error {
 }
 
 // takePending takes the pending chunk for the writer, and appends the other frames that are due.
-func (s *Sender) takePending(frames []byte) (*chunk, []byte) {
+func (s *Sender) takePending(frames []byte) (*chunk, topology.Compression, []byte) {
 	s.o.mu.Lock()
 	defer s.o.mu.Unlock()
 	for _, id := range s.lowWaterDue {
@@ -317,9 +324,13 @@ func (s *Sender) takePending(frames []byte) (*chunk, []byte) {
 		c.writing, c.at = true, time.Now()
 		c.finish(s.win.next >= s.limit)
 		s.watchSent(c)
+		if s.idle {
+			s.idle = false
+			wait.Raise(s.stirred)
+		}
 		s.e.resume() // there is room for a new chunk
 	}
-	return c, frames
+	return c, s.e.compress, frames
 }
 
 // drained reports whether a link that drains has ended. It also ends if all its records wait at a role that gathers, while the
@@ -359,6 +370,13 @@ func (s *Sender) readAcks(r *bufio.Reader) error {
 			if trees, err = s.acked(&ack, trees[:0]); err != nil {
 				return err
 			}
+		case wire.TypeWindow:
+			w, err := wire.ParseWindow(body)
+			if err != nil {
+				return fmt.Errorf("window: %w", err)
+			}
+			s.out.allow(w)
+			s.measure(w)
 		case wire.TypeNack:
 			n, err := wire.ParseNack(body)
 			if err != nil {

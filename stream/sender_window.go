@@ -41,7 +41,11 @@ func pendingBytes(need int) int64 {
 
 // fits reports whether s may pin size bytes more.
 func (s *Sender) fits(size int64) bool {
-	return (s.pinned+size <= windowBytes || s.win.records == 0 || s.o.cfg.BlockMax > 0) && s.o.room(size)
+	if !s.o.room(size) {
+		s.lacksMemory()
+		return false
+	}
+	return s.pinned+size <= windowBytes*int64(reach(s.distance.trip)) || s.win.records == 0 || s.o.cfg.BlockMax > 0
 }
 
 // push puts a new record on the link.
@@ -88,11 +92,15 @@ func (s *Sender) remove(seq uint64) (entry, bool) {
 	return en, ok
 }
 
-// wrote updates a chunk after its write: a small one moves to a small buffer, and one without un-acked records is freed.
-func (s *Sender) wrote(c *chunk) {
+// wrote updates a chunk after its write: a small one moves to a small buffer, and one without un-acked records is freed. written is its
+// size on the wire.
+func (s *Sender) wrote(c *chunk, written int) {
 	s.o.mu.Lock()
 	defer s.o.mu.Unlock()
 	c.writing = false
+	if _, remote := s.conn.(path); remote && written > 0 {
+		s.e.batchBytes, s.e.wireBytes = s.e.batchBytes+uint64(len(c.buf)), s.e.wireBytes+uint64(written)
+	}
 	if c.live > 0 && len(c.buf)*4 <= cap(c.buf) {
 		small := s.o.cfg.Budget.chunks.get(len(c.buf))
 		s.charge(int64(cap(small.buf) - cap(c.buf)))

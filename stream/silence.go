@@ -44,10 +44,17 @@ func (s *Sender) listen(ctx context.Context, drain <-chan struct{}) error {
 	for quiet := (silence{last: time.Now()}); ; {
 		select {
 		case <-tick.C:
-			if quiet.look(time.Now(), s.due(), s.heard.Swap(false), s.o.cfg.Slack()) {
+			due := s.due()
+			if quiet.look(time.Now(), due, s.heard.Swap(false), s.o.cfg.Slack()) {
 				s.silent = true
 				return ErrSilent
 			}
+			if !due {
+				tick.Stop()
+			}
+		case <-s.stirred:
+			quiet.last = time.Now()
+			tick.Reset(wordEvery)
 		case <-drain:
 			s.drain()
 			drain = nil
@@ -57,9 +64,10 @@ func (s *Sender) listen(ctx context.Context, drain <-chan struct{}) error {
 	}
 }
 
-// due reports whether records were written that no handler has taken.
+// due reports whether records were written that no handler has taken. If not, the next batch stirs listen.
 func (s *Sender) due() bool {
 	s.o.mu.Lock()
 	defer s.o.mu.Unlock()
-	return s.sent() > s.taken
+	s.idle = s.sent() <= s.taken
+	return !s.idle
 }

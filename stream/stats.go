@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"time"
 
 	"weir/topology"
@@ -26,10 +27,13 @@ type EdgeStats struct {
 	Pinned           int64             // bytes
 	Carrying         []topology.NodeID // peers whose link has carried records, or has none to carry
 	Latency          [LatencyBuckets]uint64
-	NoKey            uint64 // lines without a key, on a keyed edge
-	KeyLines         uint64 // lines with or without a key
-	NearKey          string // a similar key that a line without a key has
-	WaitingSlots     int    // slots whose records wait for the node that owns them
+	NoKey            uint64   // lines without a key, on a keyed edge
+	KeyLines         uint64   // lines with or without a key
+	NearKey          string   // a similar key that a line without a key has
+	WaitingSlots     int      // slots whose records wait for the node that owns them
+	BatchBytes       uint64   // of the batches that were written to other nodes
+	WireBytes        uint64   // what compression left of these
+	Cramped          *Cramped // nil: memory limits no far link
 }
 
 // Stats returns the counts of each edge.
@@ -42,7 +46,7 @@ func (o *Outlet) Stats() []EdgeStats {
 			Edge: e.edge, Links: len(e.senders), Inflight: e.held(), Waiting: e.waiting,
 			Retries: len(e.plain.retries), Suspects: e.quarantine.held() + e.quarantine.sent,
 			Records: e.records, Deliveries: e.deliveries, Redelivered: e.redelivered, Acked: e.acks, Nacked: e.nacks,
-			FirstRedelivered: e.firstRedelivered, Latency: e.latency.counts,
+			FirstRedelivered: e.firstRedelivered, Latency: e.latency.counts, BatchBytes: e.batchBytes, WireBytes: e.wireBytes,
 		}
 		if e.keyed != nil {
 			st.NoKey, st.KeyLines, st.NearKey = e.keyed.found.Missing, e.keyed.found.Lines, e.keyed.found.Near
@@ -55,6 +59,7 @@ func (o *Outlet) Stats() []EdgeStats {
 			st.CreditUsed += s.untaken()
 			st.CreditLimit += s.untaken() + max(s.limit, s.win.next) - s.win.next
 			st.Pinned += s.pinned
+			st.Cramped = cmp.Or(st.Cramped, s.cramped())
 			if s.spoke || s.sent() == s.taken {
 				st.Carrying = append(st.Carrying, s.peer)
 			}

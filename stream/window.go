@@ -1,6 +1,6 @@
 package stream
 
-// Limits of a link's window.
+// Limits of a link's window on a LAN. distance.go raises them for far links.
 const (
 	// windowRecords is the most un-acked records of a link.
 	windowRecords = 4096
@@ -29,11 +29,12 @@ type entry struct {
 }
 
 // window is the un-acked records of a link, by link seq. It is pure, and panics on misuse. Its ring grows with the span in use,
-// up to windowSpan entries.
+// up to windowSpan entries and twice extra.
 type window struct {
 	base, next uint64 // un-acked records are within [base, next)
 	records    int
 	parked     int // of these, trailed and handled
+	extra      int // records beyond windowRecords that a far link may have
 	ring       []entry
 }
 
@@ -41,7 +42,7 @@ func (w *window) at(seq uint64) *entry { return &w.ring[seq&uint64(len(w.ring)-1
 
 // full reports whether no record may be added.
 func (w *window) full() bool {
-	return w.records-w.parked >= windowRecords || w.next-w.base >= windowSpan && w.parked == 0
+	return w.records-w.parked >= windowRecords+w.extra || w.next-w.base >= uint64(windowSpan+2*w.extra) && w.parked == 0
 }
 
 // add gives a record the next link seq. The caller fills in the rest of its entry.

@@ -154,6 +154,8 @@ type Route struct {
 	Owners *Owners // nil: the edge has no key
 	Trail  Trail
 	Lossy  Lossy
+
+	Compress Compression
 }
 
 // checkKeys checks that each key belongs to an edge, and that the role before it sends to all of its edges.

@@ -39,6 +39,9 @@ type roleSeen struct{ links, unused uint64 }
 // to the same amount again (stream/credit.go).
 const CreditMax = 4096
 
+// creditFarMax is the same where a sender is far away, as it is after a fault that delays packets (stream/distance.go).
+const creditFarMax = 32 * CreditMax
+
 // DeliveryMax is the longest time that a frame needs from one end to the other without faults.
 const DeliveryMax = time.Second
 
@@ -145,7 +148,7 @@ func (r *linkRules) taken(e *Event, l *lifeSeen) {
 	role.unused += e.M - e.N - (l.granted - l.taken)
 	l.taken, l.granted = e.N, e.M
 	least := min(2*uint64(r.c.x.Capacity[r.c.h.Life(e.Life).Link.Edge.To]), CreditMax)
-	switch most := 2*CreditMax + role.links; {
+	switch most := 2*creditFarMax + role.links; {
 	case e.N == 0, l.receiverOver: // the link has carried nothing yet, or is closed
 	case role.unused < least:
 		r.violated("I7", e, "the receiver of %s lets %d records be sent over all its links: it has place for %d", role.unused, least)

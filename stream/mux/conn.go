@@ -37,18 +37,21 @@ const indexMax = 8
 // more while the one that lost it drains.
 const connsMax = 2 * (indexMax + ctlIndexMax)
 
-// Windows of flow control, in bytes, and the streams that follow from them. They are fixed at the
+// Windows of flow control, in bytes, and the streams that follow from them. Their bounds are fixed at the
 // handshake, and the same for both classes, because a server must choose them before it knows the
 // ALPN.
 const (
 	// streamWindow lets one stream run at full speed on a LAN: 512 KiB measured 100 %, 256 KiB 93 %. It is also what
 	// a stalled stream pins at its receiver.
 	streamWindow = 512 << 10
+	// streamWindowMax is how far QUIC widens the window of a stream that is read faster than its round trip refills it. A link has a
+	// window of its own within this one, which the receiver takes from its memory (stream/inflow.go).
+	streamWindowMax = 32 << 20
 	// streamsMax is how many streams each side may open on one connection.
 	streamsMax = 64
 	// connWindow holds all streams of a side at their fullest, and leaves room for what comes back on those of the
 	// other side. So unread data never delays another stream.
-	connWindow = streamsMax*streamWindow + 256<<10
+	connWindow = 2 * streamsMax * streamWindowMax
 )
 
 // Times of a connection.
@@ -69,7 +72,7 @@ func quicConfig() *quic.Config {
 		MaxIdleTimeout:                 idleMax,
 		KeepAlivePeriod:                keepAlive,
 		InitialStreamReceiveWindow:     streamWindow,
-		MaxStreamReceiveWindow:         streamWindow,
+		MaxStreamReceiveWindow:         streamWindowMax,
 		InitialConnectionReceiveWindow: connWindow,
 		MaxConnectionReceiveWindow:     connWindow,
 		MaxIncomingStreams:             streamsMax + 1, // and the HELLO, which may end a little late

@@ -4,6 +4,7 @@ import (
 	"io"
 	"net"
 	"sync/atomic"
+	"time"
 
 	"github.com/quic-go/quic-go"
 )
@@ -84,6 +85,9 @@ func (s *stream) end() bool {
 	}
 	return true
 }
+
+// RoundTrip is the shortest round trip that the connection has measured.
+func (s *stream) RoundTrip() time.Duration { return s.c.q.ConnectionStats().MinRTT }
 
 func (s *stream) LocalAddr() net.Addr  { return s.c.q.LocalAddr() }
 func (s *stream) RemoteAddr() net.Addr { return s.c.q.RemoteAddr() }

@@ -36,7 +36,7 @@ const Lanes = 63
 const (
 	batchHeaderBytes = 13
 
-	batchSpent = 1 << 0 // the sender's credit ends with this batch; the other bits are for compression
+	batchSpent = 1 << 0 // the sender's credit ends with this batch
 
 	flagSource  = 1 << 0 // source, generation (8 bytes each) and claim
 	flagSeq     = 1 << 1 // a signed difference to what was expected

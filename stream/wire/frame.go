@@ -3,8 +3,8 @@
 //
 // A link is one bidirectional stream, opened by the sender of records:
 //
-//	sender   → HELLO, then any of BATCH, LOW-WATER, TAKEN-ACK, CANCEL
-//	receiver → HELLO-OK or HELLO-ERR, then any of ACK, NACK
+//	sender   → HELLO, then any of BATCH, PART, LOW-WATER, TAKEN-ACK, CANCEL
+//	receiver → HELLO-OK or HELLO-ERR, then any of ACK, NACK, WINDOW
 //
 // Every frame is a type byte, a length of four bytes (big endian) and as many bytes. Types
 // from 0x80 on may be skipped by a reader that does not know them; others may not.
@@ -17,8 +17,13 @@ import (
 	"fmt"
 )
 
-// Version is the protocol spoken; a HELLO offers a range of them.
-const Version = 1
+// The versions of the protocol. A HELLO offers a range of them, and its answer names the highest that both nodes speak.
+const (
+	// Version is the one that all nodes speak.
+	Version = 1
+	// VersionFar adds PART and WINDOW.
+	VersionFar = 2
+)
 
 // Type is a frame's first byte.
 type Type byte
@@ -33,6 +38,8 @@ const (
 	TypeAck      Type = 6
 	TypeNack     Type = 7
 	TypeTakenAck Type = 8
+	TypePart     Type = 9
+	TypeWindow   Type = 10
 
 	typeSkippable Type = 0x80
 	TypeCancel    Type = 0x81
@@ -44,7 +51,7 @@ func (t Type) Skippable() bool { return t >= typeSkippable }
 // Limits of frames, in bytes.
 const (
 	HeaderBytes = 5
-	// ControlBytesMax bounds every frame but BATCH. It is checked before allocation.
+	// ControlBytesMax bounds every frame but BATCH and PART. It is checked before allocation.
 	ControlBytesMax = 64 << 10
 	// RecordOverheadMax is the most a record takes on the wire besides its body: flags, ID,
 	// attempt, slot, lengths, a trail, a key and headers.
@@ -81,14 +88,22 @@ func PutHeader(b []byte, t Type, bodyBytes int) {
 func Header(b []byte, recordMax int) (t Type, bodyBytes int, err error) {
 	t = Type(b[0])
 	n := binary.BigEndian.Uint32(b[1:])
-	limit := uint32(ControlBytesMax)
-	if t == TypeBatch {
-		limit = uint32(max(BatchBytes, batchHeaderBytes+recordMax+RecordOverheadMax))
+	limit := ControlBytesMax
+	switch t {
+	case TypeBatch:
+		limit = batchBytesMax(recordMax)
+	case TypePart:
+		limit = PartFrameMax - HeaderBytes
 	}
-	if n > limit {
+	if n > uint32(limit) {
 		return 0, 0, fmt.Errorf("frame of type %d with %d bytes: %w", t, n, ErrLarge)
 	}
 	return t, int(n), nil
+}
+
+// batchBytesMax is the limit of a BATCH's body.
+func batchBytesMax(recordMax int) int {
+	return max(BatchBytes, batchHeaderBytes+recordMax+RecordOverheadMax)
 }
 
 // frame puts the header before a body that fill appends.
