@@ -3,12 +3,13 @@ package topology
 // Index answers questions about a pipeline at once. The methods of Pipeline and Graph go through all edges for each answer, so a loop
 // over roles or edges asks an Index. It does not see later changes of the pipeline. Callers must not change the slices that it returns.
 type Index struct {
-	in, out map[string][]Edge
-	edges   map[Edge]bool
-	keys    map[Edge]Key
-	lossy   map[Edge]Lossy
-	gathers map[string]Gather
-	kinds   map[string]Kind
+	in, out  map[string][]Edge
+	edges    map[Edge]bool
+	keys     map[Edge]Key
+	lossy    map[Edge]Lossy
+	compress map[Edge]Compression
+	gathers  map[string]Gather
+	kinds    map[string]Kind
 }
 
 // Index indexes the pipeline, which need not be valid.
@@ -16,6 +17,7 @@ func (p Pipeline) Index() *Index {
 	x := &Index{
 		in: make(map[string][]Edge), out: make(map[string][]Edge), edges: make(map[Edge]bool, len(p.Graph.Edges)),
 		keys: make(map[Edge]Key), lossy: make(map[Edge]Lossy), gathers: make(map[string]Gather), kinds: make(map[string]Kind),
+		compress: make(map[Edge]Compression),
 	}
 	for _, e := range p.Graph.Edges {
 		x.in[e.To], x.out[e.From], x.edges[e] = append(x.in[e.To], e), append(x.out[e.From], e), true
@@ -25,6 +27,9 @@ func (p Pipeline) Index() *Index {
 	}
 	for _, l := range p.Lossy {
 		x.lossy[l.Edge] = l.Drops
+	}
+	for _, c := range p.Compress {
+		x.compress[c.Edge] = c.With
 	}
 	for _, r := range p.Roles {
 		x.gathers[r.Name], x.kinds[r.Name] = r.Gather, r.Kind
@@ -43,6 +48,9 @@ func (x *Index) Has(e Edge) bool { return x.edges[e] }
 
 // LossyOf is Pipeline.LossyOf.
 func (x *Index) LossyOf(e Edge) Lossy { return x.lossy[e] }
+
+// CompressOf is Pipeline.CompressOf.
+func (x *Index) CompressOf(e Edge) Compression { return x.compress[e] }
 
 // Key is Pipeline.Key.
 func (x *Index) Key(e Edge) (Key, bool) {

@@ -91,6 +91,7 @@ func (p Pipeline) Validate() error {
 	p.checkEdges(&ps, x)
 	p.checkKeys(&ps, x)
 	p.checkLossy(&ps, x)
+	p.checkCompress(&ps, x)
 	p.checkEnds(&ps, x)
 	p.checkJobs(&ps)
 	if len(ps) == 0 {

@@ -167,6 +167,8 @@ type Pipeline struct {
 	Roles     []Role      `json:"roles"`                // sorted by name
 	RecordMax int         `json:"record_max,omitempty"` // bytes of a record's body; 0 = 1 MiB
 
+	Compress []EdgeCompress `json:"compress,omitempty"` // sorted by Edge.String
+
 	// Home is the node that serves all roles of a pipeline whose roles have Processors. "" = each node serves the roles that it names.
 	Home NodeID `json:"home,omitempty"`
 }

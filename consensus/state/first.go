@@ -16,6 +16,11 @@ func Screen(s *State, cmd Command, firstRelease func() []topology.NodeID) (Comma
 	case kindAdmit, kindEvict, kindSettle, kindPause, kindFail, kindOpen, kindClaim, kindBegin, kindCheckpoints, kindReset:
 		return cmd, nil
 	}
+	if cmd.Pipeline != nil {
+		if err := s.CheckRules(*cmd.Pipeline); err != nil {
+			return cmd, err
+		}
+	}
 	old := firstRelease()
 	switch {
 	case len(old) == 0:

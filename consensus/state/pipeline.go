@@ -43,27 +43,6 @@ type Pipeline struct {
 	Jobs *Jobs `json:"jobs,omitempty"` // nil = there was none yet
 }
 
-// Leaving is the part of a graph that ends. Its taps stop reading. Its edges get no new records from roles that stay.
-type Leaving struct {
-	Edges []topology.Edge      `json:"edges,omitempty"`
-	Keys  []topology.EdgeKey   `json:"keys,omitempty"`  // of these edges
-	Lossy []topology.EdgeLossy `json:"lossy,omitempty"` // of these edges
-	Roles []topology.Role      `json:"roles,omitempty"` // sorted by name
-
-	// Closed are those of the edges that were closed before the last change. They stay so when the role before them leaves too.
-	Closed []topology.Edge `json:"closed,omitempty"`
-	// Trails are those that the edges had.
-	Trails []edgeTrail `json:"trails,omitempty"`
-}
-
-type edgeTrail struct {
-	topology.Edge
-	topology.Trail
-}
-
-// IsZero reports whether nothing is leaving.
-func (l Leaving) IsZero() bool { return len(l.Edges) == 0 && len(l.Roles) == 0 }
-
 // Failure is why a pipeline stopped for good.
 type Failure struct {
 	Reason   string `json:"reason"`
@@ -79,6 +58,7 @@ func (p Pipeline) Whole() topology.Pipeline {
 	whole.Graph.Edges = slices.Concat(p.Graph.Edges, p.Leaving.Edges)
 	whole.Keys = slices.Concat(p.Keys, p.Leaving.Keys)
 	whole.Lossy = slices.Concat(p.Lossy, p.Leaving.Lossy)
+	whole.Compress = slices.Concat(p.Compress, p.Leaving.Compress)
 	whole.Roles = slices.Concat(p.Roles, p.Leaving.Roles)
 	slices.SortFunc(whole.Roles, func(a, b topology.Role) int { return cmp.Compare(a.Name, b.Name) })
 	return whole
@@ -139,8 +119,9 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	if err != nil {
 		return Pipeline{}, err
 	}
-	for i := range roles {
-		if s.Rules < 1 { // an older program does not know the field
+	if s.Rules < 1 { // an older program does not know these fields
+		p.Compress = nil
+		for i := range roles {
 			roles[i].Settings = nil
 		}
 	}
@@ -242,19 +223,6 @@ func (p Pipeline) allTrails() map[topology.Edge]topology.Trail {
 	return trails
 }
 
-// leavingTrails returns the trails of the edges that p does not have.
-func leavingTrails(old Pipeline, p topology.Pipeline) (trails []edgeTrail) {
-	was, before, after := old.allTrails(), old.Whole().Index(), p.Index()
-	for _, role := range old.Whole().Graph.Roles() {
-		for _, e := range before.Out(role) {
-			if t, had := was[e]; had && !after.Has(e) {
-				trails = append(trails, edgeTrail{e, t})
-			}
-		}
-	}
-	return trails
-}
-
 // Unfinished returns the whole roles that have yet to give all results. What they were sent is acked, and lost if they go.
 func (p Pipeline) Unfinished() (roles []string) {
 	for _, c := range p.Claims {
@@ -317,29 +285,6 @@ func endKind(k topology.Kind) topology.Kind {
 		return k
 	}
 	return ""
-}
-
-// leaving returns the roles and edges that old has and p does not have.
-func leaving(old, p topology.Pipeline) (l Leaving) {
-	before, after := old.Index(), p.Index()
-	for _, e := range old.Graph.Edges {
-		if after.Has(e) {
-			continue
-		}
-		l.Edges = append(l.Edges, e)
-		if key, ok := before.Key(e); ok {
-			l.Keys = append(l.Keys, topology.EdgeKey{Edge: e, Key: key})
-		}
-		if drops := before.LossyOf(e); drops != "" {
-			l.Lossy = append(l.Lossy, topology.EdgeLossy{Edge: e, Drops: drops})
-		}
-	}
-	for _, r := range old.Roles {
-		if _, stays := p.Role(r.Name); !stays {
-			l.Roles = append(l.Roles, r)
-		}
-	}
-	return l
 }
 
 // samePipeline reports whether only versions and the order of edges differ. The order of the branches to a role that gathers counts.

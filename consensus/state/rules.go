@@ -3,6 +3,8 @@ package state
 import (
 	"encoding/json"
 	"fmt"
+
+	"weir/topology"
 )
 
 // The version of the rules by which entries change the State.
@@ -25,6 +27,15 @@ func (s *State) raise(rules int) error {
 	}
 	s.Rules = max(s.Rules, rules)
 	s.Version = VersionFirst + s.Rules
+	return nil
+}
+
+// CheckRules returns a Refusal if the log would drop a part of p that must not be lost without a word: compress: off may protect secrets.
+func (s *State) CheckRules(p topology.Pipeline) error {
+	if s.Rules < 1 && len(p.Compress) > 0 {
+		return Refusal(fmt.Sprintf("pipeline %s: the edge %s has compress, which older releases lack: upgrade all nodes first",
+			p.Name, p.Compress[0].Edge))
+	}
 	return nil
 }
 

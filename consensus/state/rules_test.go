@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"errors"
 	"testing"
+
+	"weir/topology"
 )
 
 func TestRulesRiseByAnEntry(t *testing.T) {
@@ -19,5 +21,31 @@ func TestRulesRiseByAnEntry(t *testing.T) {
 	unknown, _ := json.Marshal(Raise(RulesNow + 1))
 	if _, _, err := Next(s, &Entry{Index: 99, Command: unknown}); !errors.Is(err, ErrCannotApply) {
 		t.Errorf("rules of a newer program: %v", err)
+	}
+}
+
+func TestCompressNeedsTheNewRules(t *testing.T) {
+	graph, _ := topology.Parse("a -> b, c")
+	p := topology.Pipeline{Name: "p", Graph: graph, Compress: []topology.EdgeCompress{{Edge: graph.Edges[1], With: topology.CompressOff}},
+		Roles: []topology.Role{{Name: "a", Kind: topology.KindTap}, {Name: "b", Kind: topology.KindSink}, {Name: "c", Kind: topology.KindSink}}}
+	s, _ := applied(t, Lead("n1", 7), Create(p))
+	if got := s.Pipelines[0].Compress; got != nil {
+		t.Errorf("under the old rules the State has %v, which older nodes drop", got)
+	}
+	if _, err := Screen(s, Apply(p, 1), func() []topology.NodeID { return nil }); err == nil {
+		t.Error("under the old rules compress is proposed")
+	}
+
+	s, _ = applied(t, Lead("n1", 7), Raise(RulesNow), Create(p))
+	s.Roster = []topology.Node{{ID: "n1", Roles: []string{"a"}}}
+	without := topology.Pipeline{Name: "p", Graph: topology.Graph{Edges: graph.Edges[:1]}, Roles: p.Roles[:2]}
+	next, err := s.Revise(without)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, p := range map[string]Pipeline{"stays": s.Pipelines[0], "leaves": next} {
+		if got := p.Routes("a", s.Roster)[graph.Edges[1]].Compress; got != topology.CompressOff {
+			t.Errorf("an edge that %s has compress %q", name, got)
+		}
 	}
 }

@@ -88,7 +88,7 @@ func (p Pipeline) OwnersOf(name string, roster []topology.Node) *topology.Owners
 	return p.Whole().OwnersOf(name, roster)
 }
 
-// Routes returns the routes of the edges that start at a role. An edge whose records any node may get in any order has none.
+// Routes returns the routes of the edges that start at a role. An edge with nothing but defaults has none.
 func (p Pipeline) Routes(role string, roster []topology.Node) map[topology.Edge]topology.Route {
 	whole, trails := p.Whole(), p.Trails(role)
 	for _, t := range p.Leaving.Trails { // an edge that is leaving keeps its trail
@@ -96,7 +96,7 @@ func (p Pipeline) Routes(role string, roster []topology.Node) map[topology.Edge]
 	}
 	routes := make(map[topology.Edge]topology.Route)
 	for _, e := range whole.Graph.Out(role) {
-		route := topology.Route{Trail: trails[e], Lossy: whole.LossyOf(e)}
+		route := topology.Route{Trail: trails[e], Lossy: whole.LossyOf(e), Compress: whole.CompressOf(e)}
 		if key, keyed := whole.Key(e); keyed {
 			route.Key, route.Owners = key, p.OwnersOf(e.To, roster)
 		}

@@ -49,6 +49,9 @@ func revising(cmd *cobra.Command, ask func(*cobra.Command, string, api.Revision)
 			}
 			plan, asked = ask(cmd, client.addr, revision(f))
 		}
+		if asked != nil && strings.Contains(asked.Error(), "compress: unexpected property") {
+			return exit.Errorf(exit.Failed, "the node runs a release that lacks compress: upgrade all nodes first")
+		}
 		if plan.Pipeline == "" {
 			return asked
 		}
@@ -76,3 +79,6 @@ func revision(f *spec.File) api.Revision {
 	}
 	return r
 }
+
+// stores reports whether the cluster's log can keep the file's edges. A data directory of an older release can a moment after its start.
+func stores(st api.Status, f *spec.File) bool { return st.Rules > 0 || len(f.Pipeline.Compress) == 0 }

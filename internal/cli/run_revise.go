@@ -75,7 +75,7 @@ func (r *localRun) applyByNode(ctx context.Context, cfg node.Config) error {
 		return err
 	}
 	_, err = runUntil(ctx, n, func(st api.Status) (bool, error) {
-		if !st.Quorum || st.Epoch == 0 || len(st.Nodes) != 1 || st.Nodes[0].Addr != n.Addr() || len(st.Nodes[0].Roles) > 0 {
+		if !st.Quorum || st.Epoch == 0 || !stores(st, r.spec) || len(st.Nodes) != 1 || st.Nodes[0].Addr != n.Addr() || len(st.Nodes[0].Roles) > 0 {
 			return false, nil // the roster has yet to show this start
 		}
 		p, rev := pipelineOf(st, r.spec.Pipeline.Name), revision(r.spec)
@@ -100,7 +100,7 @@ func (r *localRun) applyByFleet(c supervisor.Config, signals <-chan os.Signal) e
 		switch p := pipelineOf(s.Status, r.spec.Pipeline.Name); {
 		case time.Since(began) > goOnWait:
 			err = r.cfg.cannotGoOn("its nodes do not take the changed file")
-		case s.Quorum && s.Epoch > 0 && !slices.ContainsFunc(s.Nodes, serves):
+		case s.Quorum && s.Epoch > 0 && stores(s.Status, r.spec) && !slices.ContainsFunc(s.Nodes, serves):
 			if done, err = r.applyFile(p); done {
 				r.sayGoesOn(p)
 			}

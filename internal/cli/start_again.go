@@ -30,7 +30,7 @@ func (cfg *startConfig) goOn(ctx context.Context, n *node.Node, log *slog.Logger
 			st, err := n.Status(ctx)
 			p := pipelineOf(st, f.Pipeline.Name)
 			switch {
-			case err != nil || !st.Quorum:
+			case err != nil || !st.Quorum || len(st.Nodes) == 1 && !stores(st, f):
 			case p.State == "failed" && len(st.Nodes) == 1 && p.RecordsIn == 0 && p.GoesOn:
 				r := revision(f)
 				r.Version = p.Version

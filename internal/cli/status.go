@@ -35,6 +35,7 @@ const statusHelp = `
   IN FLIGHT           records that were sent and are not acked yet
   CREDIT              records that wait at the receivers, and how many these allow (backpressure)
   P99                 the time from sending a record until it is processed, at the 99th percentile
+  RATIO               bytes sent to other nodes before compression, divided by those after it
   STATE               alive, draining, suspect (does not answer), dead, left
   VOTE                leads: the orchestrator; votes: elects it; lost: restarted without its vote; -: neither
   HELD, OF            bytes of records that the node keeps until they are acked, and the most that it may keep
@@ -224,11 +225,21 @@ func writeTaps(b *strings.Builder, ps []api.Pipeline) {
 }
 
 func writeEdges(b *strings.Builder, es []api.Edge) {
-	t := terminal.NewTable("EDGE", ">LINKS", ">RECORDS", ">REDELIVERED", ">IN FLIGHT", ">CREDIT", ">P99")
+	columns := []string{"EDGE", ">LINKS", ">RECORDS", ">REDELIVERED", ">IN FLIGHT", ">CREDIT", ">P99"}
+	if slices.ContainsFunc(es, func(e api.Edge) bool { return e.CompressionRatio > 0 }) {
+		columns = append(columns, ">RATIO")
+	}
+	t := terminal.NewTable(columns...)
 	for _, e := range es {
-		t.Add(fmt.Sprintf("%s/%s -> %s", e.Pipeline, e.From, e.To), strconv.Itoa(e.Links), count(e.RecordsTotal),
-			count(e.RedeliveredTotal), strconv.FormatInt(e.InflightRecords, 10),
-			fmt.Sprintf("%d/%d", e.CreditUsed, e.CreditLimit), micros(e.P99US))
+		ratio := "-"
+		if e.CompressionRatio > 0 {
+			ratio = fmt.Sprintf("%.1f", e.CompressionRatio)
+		}
+		row := []string{
+			fmt.Sprintf("%s/%s -> %s", e.Pipeline, e.From, e.To), strconv.Itoa(e.Links), count(e.RecordsTotal), count(e.RedeliveredTotal),
+			strconv.FormatInt(e.InflightRecords, 10), fmt.Sprintf("%d/%d", e.CreditUsed, e.CreditLimit), micros(e.P99US), ratio,
+		}
+		t.Add(row[:len(columns)]...)
 	}
 	writeTable(b, t)
 	for _, e := range es {

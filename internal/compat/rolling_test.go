@@ -32,8 +32,11 @@ roles:
   out:  {sink: {file: out.txt}}
 `
 
+const rollingCompressed = rollingPipeline + "edges: {in -> work: {compress: zstd}, work -> out: {compress: s2}}\n"
+
 // TestRollingUpgrade upgrades three voters one after the other, as docs/operate.md says, while lines are written to the input.
-// Meanwhile an edge is removed and added again, and an old node seems dead for a while.
+// Meanwhile an edge is removed and added again, and an old node seems dead for a while. The lines come in bursts that are large
+// enough for compress: auto, so upgraded nodes may compress for each other and must not for old ones.
 func TestRollingUpgrade(t *testing.T) {
 	tier.In(t, tier.Soak)
 	for _, release := range releases {
@@ -48,7 +51,13 @@ func TestRollingUpgrade(t *testing.T) {
 			c.freeze(n2)
 			c.upgrade(n2)
 			c.apply(n3, rollingPipeline) // by the old program
+			c.refusesCompress(n1)
 			c.upgrade(n3)
+			c.await("the new rules", c.equal)
+			c.apply(n1, rollingCompressed)
+			c.await("compressed batches", func() bool {
+				return slices.ContainsFunc(c.ask(n1).Edges, func(e api.Edge) bool { return e.CompressionRatio > 1.1 })
+			})
 			lines := stop()
 			c.await("the last line, and equal states under the new rules", func() bool {
 				return strings.Contains(c.read("out.txt"), rollingLine(lines)) && c.agrees() && c.equal()
@@ -63,7 +72,7 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 }
 
-func rollingLine(i int) string { return "line " + strconv.Itoa(i) + "\n" }
+func rollingLine(i int) string { return "line " + strconv.Itoa(i) + strings.Repeat(" of text", 16) + "\n" }
 
 // programOf returns the program of a release.
 func programOf(t *testing.T, release string) string {
@@ -205,6 +214,15 @@ func (c *cluster) refuses(program string) {
 	}
 }
 
+// refusesCompress checks that an upgraded node does not store compress while an old one would drop it.
+func (c *cluster) refusesCompress(m *member) {
+	c.write("next.yaml", rollingCompressed)
+	out, err := exec.Command(m.program, "apply", c.path("next.yaml"), "--addr", "unix:"+c.socket(m)).CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "upgrade all nodes first") {
+		c.t.Errorf("apply of compress in a mixed cluster: %v: %s", err, out)
+	}
+}
+
 // load appends some 2,000 lines a second to the input. stop ends that, and returns their number.
 func (c *cluster) load() (stop func() int) {
 	f, err := os.OpenFile(c.path("in.txt"), os.O_WRONLY|os.O_APPEND, 0)
@@ -214,9 +232,9 @@ func (c *cluster) load() (stop func() int) {
 	lines := 0
 	writer.Go(func() {
 		defer f.Close()
-		for tick := time.Tick(10 * time.Millisecond); ctx.Err() == nil; <-tick {
+		for tick := time.Tick(250 * time.Millisecond); ctx.Err() == nil; <-tick {
 			var text []byte
-			for range 20 {
+			for range 500 {
 				lines++
 				text = append(text, rollingLine(lines)...)
 			}

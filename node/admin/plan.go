@@ -34,7 +34,7 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	old, _ := s.Pipeline(r.Pipeline.Name)
 	plan := api.Plan{Pipeline: r.Pipeline.Name, Version: old.Version, Changes: changes(old, r.Pipeline), Lacks: []string{}}
 	next, err := s.Revise(r.Pipeline)
-	if err = cmp.Or(err, keepsAggregates(old, r.Pipeline, s.Roster)); err != nil {
+	if err = cmp.Or(err, s.CheckRules(r.Pipeline), keepsAggregates(old, r.Pipeline, s.Roster)); err != nil {
 		plan.Next, plan.Refused = old.Version+1, err.Error()
 		return plan, nil
 	}
@@ -180,6 +180,9 @@ func edgeChanges(old *topology.Index, graph topology.Graph, p topology.Pipeline)
 			add("+ edge %s by %s", e, key)
 		default:
 			add("+ edge %s", e)
+		}
+		if from, to := old.CompressOf(e), next.CompressOf(e); from != to {
+			add("~ edge %s: compress %s -> %s", e, cmp.Or(from, topology.CompressAuto), cmp.Or(to, topology.CompressAuto))
 		}
 	}
 	for _, e := range graph.Edges {

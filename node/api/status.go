@@ -101,6 +101,12 @@ type Edge struct {
 	FirstRedeliveredMS int64 `json:"first_redelivered_ms,omitempty"`
 	P99US              int64 `json:"p99_us"` // from written to handled, microseconds
 
+	// These are only there where records have crossed a network.
+
+	BatchBytesTotal  uint64  `json:"batch_bytes_total,omitempty"` // sent to other nodes, before compression
+	WireBytesTotal   uint64  `json:"wire_bytes_total,omitempty"`  // the same after compression
+	CompressionRatio float64 `json:"compression_ratio,omitempty"` // the first divided by the second
+
 	// These are only there where the edge has a key.
 
 	Key          string         `json:"key,omitempty"`                // as a pipeline file has it

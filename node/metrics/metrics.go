@@ -70,6 +70,8 @@ var (
 	roleSeconds = describe("role_seconds_total", "Time of the handlers of a role.", "node", "pipeline", "role", "state")
 	inflight    = describe("edge_inflight_records", "Records that were sent and are not acked.", "node", "pipeline", "from", "to")
 	creditUsed  = describe("edge_credit_used_ratio", "The part of its credit that an edge has used.", "node", "pipeline", "from", "to")
+	batchBytes  = describe("edge_batch_bytes_total", "Bytes sent to other nodes, before compression.", "node", "pipeline", "from", "to")
+	wireBytes   = describe("edge_wire_bytes_total", "Bytes sent to other nodes, after compression.", "node", "pipeline", "from", "to")
 	latency     = describe("edge_latency_seconds", "Time from sending a record to the end of its handler.", "node", "pipeline", "from", "to")
 )
 
@@ -146,6 +148,10 @@ func (out samples) role(node string, r report.Role) {
 		out.gauge(inflight, float64(e.InflightRecords), labels...)
 		out.gauge(creditUsed, float64(e.CreditUsed)/float64(max(e.CreditLimit, 1)), labels...)
 		out.latency(e.Latency, labels)
+		if e.WireBytesTotal > 0 {
+			out.counter(batchBytes, float64(e.BatchBytesTotal), labels...)
+			out.counter(wireBytes, float64(e.WireBytesTotal), labels...)
+		}
 	}
 	for what, n := range counts {
 		out.counter(records, float64(n), node, r.Pipeline, r.Role, what)

@@ -5,6 +5,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -99,6 +100,14 @@ type Edge struct {
 	Nacked  uint64         `json:"nacked,omitempty"`
 	Latency map[int]uint64 `json:"latency,omitempty"` // records by bucket of stream's histogram
 	Keys    field.Count    `json:"keys,omitzero"`     // of the lines of a keyed edge
+	Cramped Cramped        `json:"cramped,omitzero"`
+}
+
+// Cramped is a far link that could carry more if a node had more memory. The zero value means that there is none.
+type Cramped struct {
+	Peer      topology.NodeID `json:"peer"`
+	RoundTrip time.Duration   `json:"round_trip"`        // from the sender to the sinks
+	AtPeer    bool            `json:"at_peer,omitempty"` // The receiver lacks the memory, not the sender.
 }
 
 // NewEdge makes the report of an edge from its outlet's counts.
@@ -108,8 +117,11 @@ func NewEdge(pipeline string, st stream.EdgeStats) Edge {
 		InflightRecords: int64(st.Inflight), CreditUsed: int64(st.CreditUsed), CreditLimit: int64(st.CreditLimit),
 		RecordsTotal: st.Records, DeliveriesTotal: st.Deliveries, RedeliveredTotal: st.Redelivered, Lossy: st.Lossy, DroppedTotal: st.Dropped,
 		SuspectRecords: int64(st.Suspects), RetryRecords: int64(st.Retries),
-		NoKeyLines: st.NoKey, WaitingSlots: st.WaitingSlots,
+		NoKeyLines: st.NoKey, WaitingSlots: st.WaitingSlots, BatchBytesTotal: st.BatchBytes, WireBytesTotal: st.WireBytes,
 	}}
+	if st.Cramped != nil {
+		e.Cramped = Cramped(*st.Cramped)
+	}
 	e.Keys = field.Count{Lines: st.KeyLines, Missing: st.NoKey, Near: st.NearKey}
 	if !st.FirstRedelivered.IsZero() {
 		e.FirstRedeliveredMS = st.FirstRedelivered.UnixMilli()
@@ -132,6 +144,7 @@ func (e *Edge) add(o Edge, present bool) {
 		e.SuspectRecords += o.SuspectRecords
 		e.RetryRecords += o.RetryRecords
 		e.WaitingSlots = max(e.WaitingSlots, o.WaitingSlots) // each sender has the same slots
+		e.Cramped = cmp.Or(e.Cramped, o.Cramped)
 	}
 	e.Acked += o.Acked
 	e.Nacked += o.Nacked
@@ -140,6 +153,8 @@ func (e *Edge) add(o Edge, present bool) {
 	e.RecordsTotal += o.RecordsTotal
 	e.DeliveriesTotal += o.DeliveriesTotal
 	e.RedeliveredTotal += o.RedeliveredTotal
+	e.BatchBytesTotal += o.BatchBytesTotal
+	e.WireBytesTotal += o.WireBytesTotal
 	e.Lossy = e.Lossy || o.Lossy
 	e.DroppedTotal += o.DroppedTotal
 	if first := o.FirstRedeliveredMS; first > 0 && (e.FirstRedeliveredMS == 0 || first < e.FirstRedeliveredMS) {

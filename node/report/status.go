@@ -155,6 +155,7 @@ func (v Survey) edges(s *consensus.State) []api.Edge {
 				}
 			}
 			sum.P99US = int64(stream.Quantile(&latency, 0.99))
+			sum.CompressionRatio = float64(sum.BatchBytesTotal) / float64(max(sum.WireBytesTotal, 1))
 			sums = append(sums, sum.Edge)
 		}
 	}

@@ -118,7 +118,7 @@ func (is *injections) count(in *Injection) {
 	r := in.report()
 	for i := range r.Edges {
 		r.Edges[i].Links, r.Edges[i].InflightRecords, r.Edges[i].CreditUsed, r.Edges[i].CreditLimit = 0, 0, 0, 0
-		r.Edges[i].SuspectRecords, r.Edges[i].RetryRecords, r.Edges[i].WaitingSlots = 0, 0, 0
+		r.Edges[i].SuspectRecords, r.Edges[i].RetryRecords, r.Edges[i].WaitingSlots, r.Edges[i].Cramped = 0, 0, 0, report.Cramped{}
 	}
 	key := Key{in.Pipeline, in.Tap}
 	is.mu.Lock()

@@ -129,6 +129,10 @@ func (f *File) split(name, total string) {
 	for i := range p.Lossy {
 		move(&p.Lossy[i].Edge)
 	}
+	for i := range p.Compress {
+		move(&p.Compress[i].Edge)
+	}
+	edgeSettings{compress: p.CompressInto(name)}.addTo(p, inner) // the partial sums have values of the input
 	if f.Roles[total].Nodes > 1 {
 		p.Keys = append(p.Keys, topology.EdgeKey{Edge: inner, Key: topology.Key{Kind: topology.KeyField, Field: 1, Sep: "\t"}})
 	}

@@ -33,3 +33,37 @@ edges:
 		t.Error(diff)
 	}
 }
+
+func TestCompress(t *testing.T) {
+	parse := func(edges string) topology.Pipeline {
+		t.Helper()
+		f, err := spec.Parse("t.yaml", []byte(`pipeline: p
+graph: a -> b -> c
+roles:
+  a: {tap: stdin}
+  b: {aggregate: {into: {n: count}}}
+  c: {sink: stdout}
+`+edges), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return f.Pipeline
+	}
+	if diff := cmp.Diff(parse(""), parse("edges: {a -> b -> c: {compress: auto}}")); diff != "" {
+		t.Errorf("auto is another pipeline than the default: %s", diff)
+	}
+	for _, off := range []string{"off", "'off'", "false"} {
+		p := parse("edges: {b -> c: {compress: zstd}, a -> b: {compress: " + off + "}}")
+		var got []topology.Compression
+		for _, e := range p.Graph.Edges { // the second one is within the aggregate
+			got = append(got, p.CompressOf(e))
+		}
+		if diff := cmp.Diff([]topology.Compression{"off", "off", "zstd"}, got); diff != "" {
+			t.Errorf("%s: %s", off, diff)
+		}
+	}
+	p := parse("edges: {a -> b: {by: record}, a -> b -> c: {compress: s2}}")
+	if _, keyed := p.Key(p.Graph.Edges[0]); !keyed || len(p.Compress) != 3 {
+		t.Errorf("two entries of one edge make the keys %v and the compressions %v", p.Keys, p.Compress)
+	}
+}

@@ -33,7 +33,7 @@ const (
 
 // laterRoleKeys are keys of a role that are planned, and refused as not there yet.
 var laterRoleKeys = []string{
-	"key", "compress", "sink-grace", "append", "header",
+	"key", "sink-grace", "append", "header",
 }
 
 // role reads the role name; at is the place of the name.

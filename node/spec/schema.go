@@ -218,5 +218,7 @@ func edgeSchema() schema {
 			"sep":   textValue.says("The text between two fields (default: blanks)."),
 		}, "field")).says("The key of a record: field:2, json:user.id, header:NAME or line."),
 		"lossy": wordOf("newest", "oldest").says("Which record the edge drops instead of applying backpressure."),
+		"compress": anyOf(wordOf(compressions...), schema{"const": false}). // to some editors off is false
+											says("How records are compressed between nodes (default: auto)."),
 	})
 }

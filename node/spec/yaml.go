@@ -75,6 +75,8 @@ var belongs = map[string]string{
 	"every": "with a role, as in {aggregate: {into: {n: count}}, every: 1m}",
 	"env":   "with a role, as in {tap: {sh: date}, env: {TZ: UTC}}",
 	"lossy": "with an edge, as in edges: {a -> b: {lossy: newest}}",
+
+	"compress": "with an edge, as in edges: {a -> b: {compress: zstd}}, and a file is compressed if its name ends in .gz or .zst",
 }
 
 // mapping reads n, which is what. Keys in later are known and refused.

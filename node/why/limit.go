@@ -51,7 +51,7 @@ func (p *pipeline) limit(status api.Pipeline) api.Limit {
 		rules []rule
 	}{
 		{p.roles, []rule{p.paused, p.holderGone, p.noNode}},
-		{pressed, []rule{p.overloaded}},
+		{pressed, []rule{crampedLink, p.overloaded}},
 		{p.where(func(r *role) bool { return r.pressed() || r.keeps() || r.Kind.Reads() }), []rule{hindered, losesPackets}},
 		{pressed, []rule{hotKey, waitsForBranch, lacksMemory, slowRecords, slowLink}},
 		{p.where(func(r *role) bool { return r.Kind.Reads() }), []rule{slowTap}},
@@ -303,6 +303,23 @@ func waitsForBranch(r *role) *api.Limit {
 	}
 	return late.limits(api.CauseBranch, "Give it a deadline, so that one slow record cannot hold up the others.",
 		"It still works on a few records, and the others wait for those at %s.", r.Name)
+}
+
+// crampedLink finds a far link to the role that a node's memory keeps from being full. Its ends have measured that, so it is surer than
+// what times and lost packets suggest.
+func crampedLink(r *role) *api.Limit {
+	for _, e := range r.in {
+		if link := e.cramped; link.Peer != "" {
+			lacks := e.crampedFrom
+			if link.AtPeer {
+				lacks = link.Peer
+			}
+			return e.limits(api.CauseMemory, fmt.Sprintf("Raise --memory of node %s.", lacks),
+				"On the link from %s to %s, a round trip to the sinks takes %s, and %s has too little memory to keep so long a path full.",
+				e.crampedFrom, link.Peer, short(link.RoundTrip), lacks)
+		}
+	}
+	return nil
 }
 
 // lacksMemory finds a node that would send more to the role, and may hold no more.

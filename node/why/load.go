@@ -55,6 +55,9 @@ type edge struct {
 	stayed            int64  // records that were in flight all through the window, at least
 	retries, suspects int64  // records, at the end of the window
 	waitingSlots      int    // whose records wait for their node
+
+	cramped     report.Cramped  // a link that lacks memory at the end of the window
+	crampedFrom topology.NodeID // its sender
 }
 
 // measure works out what a pipeline did.
@@ -120,6 +123,9 @@ func (e *edge) addSender(p part) {
 	e.stayed += max(before.InflightRecords-int64(after.Acked-before.Acked), 0)
 	e.retries += max(before.RetryRecords, after.RetryRecords)
 	e.suspects += after.SuspectRecords
+	if after.Cramped.Peer != "" {
+		e.cramped, e.crampedFrom = after.Cramped, p.id()
+	}
 }
 
 // ranked returns all roles: the one of that name, and then the busiest.

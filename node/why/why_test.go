@@ -3,6 +3,7 @@ package why
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"weir/consensus"
 	"weir/node/api"
@@ -64,6 +65,42 @@ func TestStanding(t *testing.T) {
 		got := Explain(s, map[topology.NodeID]Sample{"n": {Before: n, After: n, Took: Window}}, "").Limits[0]
 		if !strings.Contains(got.Text, c.want) || (got.Cause == api.CauseNone) != (name == "idle") {
 			t.Errorf("%s: %+v, want %q", name, got, c.want)
+		}
+	}
+}
+
+// TestCrampedLink has a tap wait for a far link, while the sink looks busy and the network loses packets.
+func TestCrampedLink(t *testing.T) {
+	graph, _ := topology.Parse("in -> out")
+	p := topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{{Name: "in", Kind: topology.KindTap}, {Name: "out", Kind: topology.KindSink}}}
+	s := &consensus.State{
+		Pipelines: []consensus.Pipeline{{Pipeline: p}},
+		Roster:    []topology.Node{{ID: "a", Roles: []string{"in"}}, {ID: "b", Roles: []string{"out"}}},
+	}
+	const trip = 50 * time.Millisecond
+	blocked, busy, idle := stream.Times{Handlers: 1, Blocked: Window}, stream.Times{Handlers: 1, Busy: Window}, stream.Times{Handlers: 1, Idle: Window}
+	for name, c := range map[string]struct {
+		cramped   *stream.Cramped
+		tap, sink stream.Times
+		cause     api.Cause
+		advice    string
+	}{
+		"sender":        {&stream.Cramped{Peer: "b", RoundTrip: trip}, blocked, idle, api.CauseMemory, "--memory of node a."},
+		"receiver":      {&stream.Cramped{Peer: "b", RoundTrip: trip, AtPeer: true}, blocked, busy, api.CauseMemory, "--memory of node b."},
+		"nothing waits": {&stream.Cramped{Peer: "b", RoundTrip: trip}, idle, idle, api.CauseNone, ""},
+		"slow sink":     {nil, blocked, busy, api.CauseSlowSink, ""},
+		"lost packets":  {nil, blocked, idle, api.CauseNetworkLoss, ""},
+	} {
+		edge := report.NewEdge("p", stream.EdgeStats{Edge: graph.Edges[0], Acked: 50, Cramped: c.cramped})
+		a := report.Node{ID: "a", Roles: []report.Role{{Pipeline: "p", Role: "in", Tap: true, Times: c.tap, Edges: []report.Edge{edge}}}}
+		if c.tap == blocked {
+			a.Paths = map[topology.NodeID]report.Path{"b": {Sent: 100, Lost: 10}}
+		}
+		b := report.Node{ID: "b", Roles: []report.Role{{Pipeline: "p", Role: "out", Begun: true, Times: c.sink}}}
+		got := Explain(s, map[topology.NodeID]Sample{"a": {After: a, Took: Window}, "b": {After: b, Took: Window}}, "").Limits[0]
+		named := strings.Contains(got.Text, "from a to b, a round trip to the sinks takes 50 ms")
+		if got.Cause != c.cause || !strings.Contains(got.Advice, c.advice) || named != (c.cause == api.CauseMemory) {
+			t.Errorf("%s: %+v", name, got)
 		}
 	}
 }

@@ -45,7 +45,8 @@ function Line({ pipeline, line }) {
   const level = used < 0.5 ? "low" : used < 0.9 ? "middle" : "full";
   return html`<div class="edge" style=${at({ left: line.x, top: line.y })}>
     <span class="hidden">${line.from} to ${line.to}:</span>
-    <span class="rate">${count(rate((st) => find(st)?.records_total))}/s</span>
+    <span class="rate">${count(rate((st) => find(st)?.records_total))}/s${edge.compression_ratio >= 1.05 &&
+      html` <span title="compression ratio"><span class="hidden">compressed </span>${edge.compression_ratio.toFixed(1)}:1</span>`}</span>
     <span class="hidden">, credit used ${percent(used)}</span>
     <span class="bar ${level}" title="${percent(used)} of the credit is used"><i style=${{ width: percent(used).replace(" ", "") }}></i></span>
     ${(edge.redelivered_total > 0 || edge.dropped_total > 0) && html`<span class="odd">
