@@ -142,11 +142,13 @@ func (in *Injection) routes(s *consensus.State, p consensus.Pipeline) map[topolo
 		return routes
 	}
 	whole := p.Whole()
+	route := topology.Route{Compress: whole.CompressInto(in.Role)}
 	for _, e := range whole.Graph.In(in.Role) {
 		if key, keyed := whole.Key(e); keyed {
-			routes[topology.Edge{Port: in.Port, To: in.Role}] = topology.Route{Key: key, Owners: p.OwnersOf(in.Role, s.Roster)}
+			route.Key, route.Owners = key, p.OwnersOf(in.Role, s.Roster)
 		}
 	}
+	routes[topology.Edge{Port: in.Port, To: in.Role}] = route
 	return routes
 }
 
