@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/node/api"
+	"weir/topology"
 
 	"weir/internal/exit"
 	"weir/internal/size"
@@ -21,7 +22,7 @@ import (
 // The defaults and limits of a Config.
 const (
 	SizeDefault   size.Bytes = 128 // the size that docs and notes measure with
-	sizeMax       size.Bytes = 1 << 20
+	sizeMax       size.Bytes = 16 << 20
 	HopsMax                  = 8
 	RoundsDefault            = 10
 	RoundsMax                = 100
@@ -43,11 +44,13 @@ const (
 
 // Config is what `bench` was asked to do.
 type Config struct {
-	Hops   int
-	Size   size.Bytes
-	Rounds int
-	JSON   bool
-	HTTP   string
+	Hops     int
+	Size     size.Bytes
+	Data     string // DataRandom or DataText; "" = DataRandom
+	Compress string // of all edges; "" = auto
+	Rounds   int
+	JSON     bool
+	HTTP     string
 }
 
 // validate refuses what cannot be measured.
@@ -57,6 +60,10 @@ func (c Config) validate() error {
 		return exit.Errorf(exit.Usage, "--hops %d: choose 1 to %d", c.Hops, HopsMax)
 	case c.Size > sizeMax:
 		return exit.Errorf(exit.Usage, "--size %s: a record holds at most %s", c.Size, sizeMax)
+	case !slices.Contains([]string{"", DataRandom, DataText}, c.Data):
+		return exit.Errorf(exit.Usage, "--data %s: choose random or text", c.Data)
+	case !slices.Contains([]topology.Compression{"", topology.CompressAuto, topology.CompressOff, topology.CompressS2, topology.CompressZstd}, topology.Compression(c.Compress)):
+		return exit.Errorf(exit.Usage, "--compress %s: choose auto, off, s2 or zstd", c.Compress)
 	case c.Rounds < 1 || c.Rounds > RoundsMax:
 		return exit.Errorf(exit.Usage, "--rounds %d: choose 1 to %d", c.Rounds, RoundsMax)
 	}

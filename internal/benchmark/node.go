@@ -1,11 +1,15 @@
 package benchmark
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"net"
+	"os"
+	"runtime/pprof"
 	"slices"
 	"strings"
 	"syscall"
@@ -28,7 +32,8 @@ const (
 	orderWait = 10 * time.Second
 )
 
-// seat is the first thing that a process of a bench reads: what it is.
+// seat is the first thing that a process of a bench reads: what it is. The command bench/links also starts such
+// processes, and has its own copy of seat, order and answer.
 type seat struct {
 	Index  int // 0: the tap; Hops: the sink; else a copying role
 	Hops   int
@@ -36,6 +41,12 @@ type seat struct {
 	Secret []byte
 	Join   string // "": it is the first
 	HTTP   string // of the first; "" = none
+
+	Data     string // the kind of data that records are cut from
+	Compress topology.Compression
+	Host     string // to listen on; "" = loopback
+	Bulk     int    // bytes of the records on a second edge from the first node to the last; 0 = there is none
+	Corpus   bool   // the process only writes the data to stdout
 }
 
 // role is the name of the seat's role.
@@ -56,6 +67,7 @@ const (
 	doLags    = "lags"    // of the sink
 	doQUIC    = "quic"    // pour to Addr
 	doTLS     = "tls"
+	doProfile = "profile" // write a CPU profile to File, or end it if File is ""
 )
 
 type order struct {
@@ -63,6 +75,8 @@ type order struct {
 	For   time.Duration
 	Every time.Duration // between records; 0 = none
 	Addr  string
+	File  string
+	Wait  time.Duration // how long it may take beyond For; 0 = orderWait
 }
 
 // answer is what an order gave, or, the first, where the process listens.
@@ -73,6 +87,8 @@ type answer struct {
 	TLS            string        `json:",omitempty"`
 	CPU            time.Duration `json:",omitempty"`
 	Records        uint64        `json:",omitempty"`
+	Bulk           uint64        `json:",omitempty"` // records on the second edge
+	BulkTook       time.Duration `json:",omitempty"`
 	Took           time.Duration `json:",omitempty"`
 	BytesPerSecond float64       `json:",omitempty"`
 	P50            time.Duration `json:",omitempty"`
@@ -86,6 +102,10 @@ func Serve(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	if err := in.Decode(&s); err != nil {
 		return exit.Errorf(exit.Usage, "bench-node is what bench starts: use weir bench")
 	}
+	if s.Corpus {
+		_, err := stdout.Write(corpus(s.Data, s.Size))
+		return err
+	}
 	if err := s.run(ctx, in, out); err != nil {
 		_ = out.Encode(answer{Error: err.Error()}) // the parent reports it, or has gone
 	}
@@ -95,12 +115,20 @@ func Serve(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 // worker is a process of a bench at work.
 type worker struct {
 	tap  *bench.Tap  // used at the first seat
+	bulk *bench.Tap  // likewise, if there is a second edge
 	sink *bench.Sink // used at the last
 }
 
 // run runs a node until the orders end.
 func (s seat) run(ctx context.Context, in *json.Decoder, out *json.Encoder) error {
-	b := worker{tap: bench.NewTap(s.Size), sink: new(bench.Sink)}
+	b := worker{sink: new(bench.Sink)}
+	if s.Index == 0 {
+		data := corpus(s.Data, max(s.Size, s.Bulk))
+		b.tap = bench.NewTapOf(data, s.Size)
+		if s.Bulk > 0 {
+			b.bulk = bench.NewTapOf(data, s.Bulk)
+		}
+	}
 	n, err := node.New(s.config(b))
 	if err != nil {
 		return err
@@ -140,8 +168,14 @@ func (s seat) config(b worker) node.Config {
 		me.Handler, me.Capacity = bench.Copy(), copyCapacity
 	}
 	c := node.Config{
-		ID: topology.NodeID(s.role()), Roles: []node.Role{me}, Secret: s.Secret, Listen: "127.0.0.1:0",
+		ID: topology.NodeID(s.role()), Roles: []node.Role{me}, Secret: s.Secret, Listen: net.JoinHostPort(cmp.Or(s.Host, "127.0.0.1"), "0"),
 		Pipelines: []topology.Pipeline{pipeline(s)}, Voters: 1, HTTP: api.TCP{Addr: s.HTTP},
+	}
+	switch {
+	case b.bulk != nil:
+		c.Roles = append(c.Roles, node.Role{Name: "bulktap", Tap: b.bulk})
+	case s.Bulk > 0 && s.Index == s.Hops:
+		c.Roles = append(c.Roles, node.Role{Name: "bulksink", Sink: new(bench.Sink)})
 	}
 	if s.Join != "" {
 		c.Join, c.Pipelines, c.HTTP = []string{s.Join}, nil, api.TCP{}
@@ -149,9 +183,12 @@ func (s seat) config(b worker) node.Config {
 	return c
 }
 
-// pipeline is tap -> copy1 -> ... -> sink.
+// pipeline is tap -> copy1 -> ... -> sink, and bulktap -> bulksink if there is a second edge.
 func pipeline(s seat) topology.Pipeline {
 	p := topology.Pipeline{Name: "bench", Version: 1}
+	if largest := max(s.Size, s.Bulk); largest > 1<<20 { // Smaller records are measured with the default limit.
+		p.RecordMax = largest
+	}
 	for i := range s.Hops + 1 {
 		s.Index = i
 		r := topology.Role{Name: s.role(), Kind: topology.KindGo}
@@ -166,20 +203,32 @@ func pipeline(s seat) topology.Pipeline {
 		}
 		p.Roles = append(p.Roles, r)
 	}
+	if s.Bulk > 0 {
+		p.Graph.Edges = append(p.Graph.Edges, topology.Edge{From: "bulktap", To: "bulksink"})
+		p.Roles = append(p.Roles, topology.Role{Name: "bulktap", Kind: topology.KindTap}, topology.Role{Name: "bulksink", Kind: topology.KindSink})
+	}
+	if s.Compress != "" && s.Compress != topology.CompressAuto {
+		for _, e := range p.Graph.Edges {
+			p.Compress = append(p.Compress, topology.EdgeCompress{Edge: e, With: s.Compress})
+		}
+		slices.SortFunc(p.Compress, func(a, b topology.EdgeCompress) int { return strings.Compare(a.Edge.String(), b.Edge.String()) })
+	}
 	slices.SortFunc(p.Roles, func(a, b topology.Role) int { return strings.Compare(a.Name, b.Name) })
 	return p
 }
 
 // do carries out an order.
 func (b worker) do(ctx context.Context, o order) (a answer) {
-	ctx, cancel := context.WithTimeoutCause(ctx, o.For+orderWait, errLate)
+	ctx, cancel := context.WithTimeoutCause(ctx, o.For+cmp.Or(o.Wait, orderWait), errLate)
 	defer cancel()
 	var err error
 	switch o.Do {
 	case doCPU:
 		a.CPU, err = cpuTime()
 	case doRecords:
-		a.Records, a.Took, err = b.tap.Run(ctx, o.For, o.Every)
+		a, err = b.records(ctx, o)
+	case doProfile:
+		err = profile(o.File)
 	case doLags:
 		if lags := b.sink.Lags(); len(lags) > 0 {
 			a.P50, a.P99 = lags[len(lags)/2], lags[len(lags)*99/100]
@@ -197,8 +246,35 @@ func (b worker) do(ctx context.Context, o order) (a answer) {
 	return a
 }
 
+// records runs the tap, and that of the second edge at full load beside it.
+func (b worker) records(ctx context.Context, o order) (a answer, err error) {
+	var g errgroup.Group
+	if b.bulk != nil {
+		g.Go(func() (err error) { // It ends with ctx at the latest.
+			a.Bulk, a.BulkTook, err = b.bulk.Run(ctx, o.For, 0)
+			return err
+		})
+	}
+	a.Records, a.Took, err = b.tap.Run(ctx, o.For, o.Every)
+	err = cmp.Or(err, g.Wait())
+	return a, err
+}
+
+// profile starts a CPU profile, or ends it if path is "". The file stays open until the process ends.
+func profile(path string) error {
+	if path == "" {
+		pprof.StopCPUProfile()
+		return nil
+	}
+	f, err := os.Create(path)
+	if err != nil {
+		return err
+	}
+	return pprof.StartCPUProfile(f)
+}
+
 // errLate says that an order took too long.
-var errLate = fmt.Errorf("not done after %s: another process of the bench has ended, or the machine is too busy", orderWait)
+var errLate = errors.New("not done in time: another process of the bench has ended, or the machine is too busy")
 
 // cpuTime is the processor time that this process has used.
 func cpuTime() (time.Duration, error) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/internal/platform"
+	"weir/topology"
 )
 
 // processes is the processes of a bench, tap first, sink last. Each is asked one thing at a time.
@@ -67,7 +68,7 @@ func startAll(cfg Config, secret []byte, stderr io.Writer) (team processes, hell
 	if err != nil {
 		return nil, hello, fmt.Errorf("find the program to run nodes with: %w", err)
 	}
-	seat := seat{Hops: cfg.Hops, Size: int(cfg.Size), Secret: secret, HTTP: cfg.HTTP}
+	seat := seat{Hops: cfg.Hops, Size: int(cfg.Size), Data: cfg.Data, Compress: topology.Compression(cfg.Compress), Secret: secret, HTTP: cfg.HTTP}
 	for ; seat.Index <= cfg.Hops; seat.Index++ {
 		m, err := start(exe, seat, stderr)
 		if err != nil {

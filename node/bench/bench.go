@@ -9,8 +9,8 @@ package bench
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/binary"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -20,8 +20,12 @@ import (
 	"weir/stream"
 )
 
-// lagsMax is how many latencies a sink keeps between two questions: 8 bytes each.
-const lagsMax = 1 << 20
+const (
+	// lagsMax is how many latencies a sink keeps between two questions: 8 bytes each.
+	lagsMax = 1 << 20
+	// randomBytesMin is the least that NewTap cuts records from. It is many times the largest batch, so no record repeats within one.
+	randomBytesMin = 8 << 20
+)
 
 // Copy hands on what it gets.
 func Copy() stream.Handler {
@@ -32,7 +36,8 @@ func Copy() stream.Handler {
 
 // Tap makes records of one size while Run runs. It has one partition and never ends by itself.
 type Tap struct {
-	body  []byte
+	data  []byte // records are cut from it
+	size  int
 	begin chan time.Duration // to the reader, a Run's every
 	quiet chan uint64        // from the reader: how many it has made in all, and makes no more
 	over  atomic.Bool        // the Run's time is up
@@ -42,11 +47,15 @@ type Tap struct {
 
 // NewTap makes a tap of records of size bytes that do not compress.
 func NewTap(size int) *Tap {
-	t := &Tap{body: make([]byte, size), begin: make(chan time.Duration), quiet: make(chan uint64)}
-	for i := range t.body {
-		t.body[i] = byte(rand.Uint32())
-	}
-	return t
+	data := make([]byte, max(randomBytesMin, size))
+	_, _ = rand.Read(data) // It never fails.
+	return NewTapOf(data, size)
+}
+
+// NewTapOf makes a tap that cuts records of size bytes from data, one after the other, and starts over at its end. The tap keeps data,
+// which must hold at least one record.
+func NewTapOf(data []byte, size int) *Tap {
+	return &Tap{data: data, size: size, begin: make(chan time.Duration), quiet: make(chan uint64)}
 }
 
 // Run makes records for about d, as fast as they are taken, or, if every is not 0, one each every,
@@ -88,6 +97,7 @@ func (t *Tap) Open(context.Context, string, stream.Position) (stream.Reader, err
 type reader struct {
 	*Tap
 	made  uint64
+	rest  []byte        // of data
 	busy  bool          // for a Run
 	every time.Duration // of that Run
 	due   time.Time     // of its next record, if every is not 0
@@ -101,7 +111,11 @@ func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 			return stream.Out{}, nil, err
 		}
 	}
-	out := stream.Out{Body: r.body}
+	if len(r.rest) < r.size {
+		r.rest = r.data
+	}
+	out := stream.Out{Body: r.rest[:r.size:r.size]}
+	r.rest = r.rest[r.size:]
 	if r.every > 0 {
 		if err := wait.Sleep(ctx, time.Until(r.due)); err != nil {
 			return stream.Out{}, nil, err

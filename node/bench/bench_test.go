@@ -79,6 +79,23 @@ func TestTapToSink(t *testing.T) {
 	}
 }
 
+// A tap that repeats one body would let compression make any figure.
+func TestRecordsDiffer(t *testing.T) {
+	for tap, want := range map[*Tap]int{NewTap(1 << 10): 1000, NewTapOf([]byte("aabbccd"), 2): 3} {
+		r, bodies := &reader{Tap: tap, busy: true}, make(map[string]bool)
+		for range 1000 {
+			out, _, err := r.Next(t.Context())
+			if err != nil || len(out.Body) != tap.size {
+				t.Fatalf("a body of %d bytes, %v", len(out.Body), err)
+			}
+			bodies[string(out.Body)] = true
+		}
+		if len(bodies) != want {
+			t.Errorf("%d different bodies, want %d", len(bodies), want)
+		}
+	}
+}
+
 func TestRaw(t *testing.T) {
 	raw, err := ListenRaw()
 	if err != nil {
