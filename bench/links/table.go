@@ -1,0 +1,83 @@
+//go:build linux
+
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+const tableHead = "| case | tool | records/s | MB/s (least to most) | CPU per record | latency: p50, p99 | weir auto / this | target |\n|---|---|---|---|---|---|---|---|\n"
+
+// result is what one run measured.
+type result struct {
+	bytes    float64 // of records that arrived, per second; those of the second edge if there is one
+	cpu      float64 // µs of all processes per record
+	lost     float64 // the percentage of the records that did not arrive
+	p50, p99 float64 // µs
+}
+
+// medians returns the median of each figure, and the upper one of two.
+func medians(rs []result) result {
+	of := func(figure func(result) float64) float64 { return sorted(rs, figure)[len(rs)/2] }
+	return result{
+		bytes: of(func(r result) float64 { return r.bytes }), cpu: of(func(r result) float64 { return r.cpu }),
+		lost: of(func(r result) float64 { return r.lost }),
+		p50:  of(func(r result) float64 { return r.p50 }), p99: of(func(r result) float64 { return r.p99 }),
+	}
+}
+
+func sorted(rs []result, figure func(result) float64) (xs []float64) {
+	for _, r := range rs {
+		xs = append(xs, figure(r))
+	}
+	slices.Sort(xs)
+	return xs
+}
+
+// rows returns a row of the table for each tool of the case. A tool without results has failed.
+func (c benchCase) rows(results map[tool][]result) string {
+	var b strings.Builder
+	for _, t := range c.tools {
+		if len(results[t]) == 0 {
+			fmt.Fprintf(&b, "| %s | %s | failed | | | | | |\n", c.name, t)
+			continue
+		}
+		m := medians(results[t])
+		var records, rate, cpu, latency, ratio, target string
+		if c.light {
+			latency = fmt.Sprintf("%.0f µs, %.0f µs", m.p50, m.p99)
+		} else {
+			records, cpu = fmt.Sprintf("%.0f", m.bytes/float64(c.size)), fmt.Sprintf("%.2f µs", m.cpu)
+		}
+		if m.lost > 0 {
+			records += fmt.Sprintf(" (%.2g %% lost)", m.lost)
+		}
+		if rates := sorted(results[t], func(r result) float64 { return r.bytes / 1e6 }); !c.light || c.bulk > 0 {
+			rate = fmt.Sprintf("%.1f (%.1f to %.1f)", m.bytes/1e6, rates[0], rates[len(rates)-1])
+		}
+		switch auto := results[weirAuto]; {
+		case t == weirAuto:
+			target = verdict(m.bytes/1e6, c.rate/1e6, " MB/s")
+		case len(auto) > 0 && c.light:
+			ratio = fmt.Sprintf("%.2f of its p50", medians(auto).p50/m.p50)
+		case len(auto) > 0:
+			share := medians(auto).bytes / m.bytes
+			ratio, target = fmt.Sprintf("%.2f", share), verdict(share, c.ratios[t], "")
+		}
+		fmt.Fprintf(&b, "| %s |\n", strings.Join([]string{c.name, string(t), records, rate, cpu, latency, ratio, target}, " | "))
+	}
+	return b.String()
+}
+
+// verdict says whether a figure reaches its target. A target of 0 is none.
+func verdict(figure, target float64, unit string) string {
+	switch {
+	case target == 0:
+		return ""
+	case figure < target:
+		return fmt.Sprintf("%g%s: missed", target, unit)
+	}
+	return fmt.Sprintf("%g%s: met", target, unit)
+}
