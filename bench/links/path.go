@@ -27,8 +27,8 @@ var (
 	slow     = path{bits: 100e6}
 )
 
-// queuePackets is the length of the queues of a path with delay. They must never be full.
-const queuePackets = 100_000
+// queuePackets is the length of the queues of a path with delay. They must never be full. Linux allows a device 32,767.
+const queuePackets = 32_000
 
 // devices are the network devices of the sender and of the receiver.
 var devices = [2]string{"near", "far"}
