@@ -1,7 +1,7 @@
 # What is typed often. Nothing here is needed to build: go install ./cmd/weir
 # docs/testing.md explains the tiers of tests.
 
-.PHONY: build test race lint e2e soak figures bench page-lib ci
+.PHONY: build test race lint e2e soak figures bench bench-links page-lib ci
 
 build:
 	go build -o weir ./cmd/weir
@@ -33,6 +33,15 @@ bench:
 	go build -o bench/bin/ ./cmd/weir
 	go build -C bench -o bin/ . tool
 	PATH="$(CURDIR)/bench/bin:$$PATH" $(if $(BENCH_POSTGRES),,$(if $(shell command -v pg_virtualenv),pg_virtualenv -t -o fsync=on env BENCH_POSTGRES=postgres://localhost/postgres)) bench $(BENCH)
+
+# weir's links beside NATS, gRPC and raw QUIC. BENCH has flags, such as -cases 16KiB. The paths other than loopback need root.
+bench-links: bench/bin/nats-server
+	go build -o bench/bin/ ./cmd/weir
+	go build -C bench -o bin/ ./links
+	PATH="$(CURDIR)/bench/bin:$$PATH" links $(BENCH)
+
+bench/bin/nats-server:
+	GOBIN="$(CURDIR)/bench/bin" go install github.com/nats-io/nats-server/v2@v2.15.3
 
 # The libraries of the page, fetched again from npm; node/page/lib.sh has their versions.
 page-lib:
