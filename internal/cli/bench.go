@@ -23,12 +23,14 @@ in a process of its own, on loopback UDP. It measures in rounds, and prints medi
 
 CPU is that of all processes together while records went as fast as they could. Compare several hops with
 --hops 1 of the same minute: a machine has only so many cores.`,
-		Example: "  weir bench\n  weir bench --hops 3 --size 1KiB --json",
+		Example: "  weir bench\n  weir bench --hops 3 --size 1KiB --json\n  weir bench --size 16KiB --data text --compress zstd",
 		Args:    cobra.NoArgs,
 	}
 	flags := cmd.Flags()
 	flags.IntVar(&cfg.Hops, "hops", 1, fmt.Sprintf("`NUMBER` of links that a record goes over, 1 to %d", benchmark.HopsMax))
-	flags.Var(&cfg.Size, "size", "bytes of a record's body, up to 1MiB")
+	flags.Var(&cfg.Size, "size", "bytes of a record's body, up to 16MiB")
+	flags.StringVar(&cfg.Data, "data", benchmark.DataRandom, "`KIND` of data in the records: random bytes, or text like that of logs")
+	flags.StringVar(&cfg.Compress, "compress", "auto", "`CODEC` of the links: auto, off, s2 or zstd")
 	flags.IntVar(&cfg.Rounds, "rounds", benchmark.RoundsDefault, fmt.Sprintf("`NUMBER` of rounds of 1.5 s each, 1 to %d", benchmark.RoundsMax))
 	flags.StringVar(&cfg.HTTP, "http", "", "serve the page and metrics on loopback `HOST:PORT`, to measure what watching costs")
 	flags.BoolVar(&cfg.JSON, "json", false, "print the figures as one JSON object")
