@@ -119,13 +119,8 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	if err != nil {
 		return Pipeline{}, err
 	}
-	if s.Rules < 1 { // an older program does not know these fields
-		p.Compress = nil
-		for i := range roles {
-			roles[i].Settings = nil
-		}
-	}
-	if p.Version, p.Roles = 1, roles; !known {
+	p.Version, p.Roles = 1, roles
+	if p = s.underRules(p); !known {
 		return Pipeline{Pipeline: p, Created: s.Index}, nil
 	}
 	if old.Failed == nil && samePipeline(old.Pipeline, p) {

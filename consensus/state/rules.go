@@ -3,6 +3,7 @@ package state
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	"weir/topology"
 )
@@ -28,6 +29,17 @@ func (s *State) raise(rules int) error {
 	s.Rules = max(s.Rules, rules)
 	s.Version = VersionFirst + s.Rules
 	return nil
+}
+
+// underRules returns p without the fields that a program of the State's rules does not know.
+func (s *State) underRules(p topology.Pipeline) topology.Pipeline {
+	if s.Rules < 1 {
+		p.Compress, p.Roles = nil, slices.Clone(p.Roles)
+		for i := range p.Roles {
+			p.Roles[i].Settings = nil
+		}
+	}
+	return p
 }
 
 // CheckRules returns a Refusal if the log would drop a part of p that must not be lost without a word: compress: off may protect secrets.
