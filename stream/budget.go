@@ -12,17 +12,21 @@ import (
 // MemoryDefault is how many bytes the windows of a node pin at most by default.
 const MemoryDefault = 64 << 20
 
-// Budget bounds the bytes that all windows of a node pin together, and keeps dropped buffers for the next use. A node has
-// one. It is safe for concurrent use.
+// parkedBytes is what a sender needs for each record that waits downstream, besides the record: its entry, in a ring that is half full.
+const parkedBytes = 128
+
+// Budget bounds the bytes that a node pins in its windows and in records that wait, and keeps dropped buffers for the next use. A node
+// has one. It is safe for concurrent use.
 type Budget struct {
 	max  int64
-	held atomic.Int64
+	held atomic.Int64 // with the bytes that are spilled
 
 	promised atomic.Int64 // of held, to the senders of far links
 
 	chunks chunks
 	slabs  slabs
 	codecs codecs
+	spill  spill
 
 	mu      sync.Mutex
 	frees   uint64          // how often bytes were given back
@@ -37,8 +41,8 @@ func NewBudget(bytes int64) *Budget {
 	return &Budget{max: bytes}
 }
 
-// Held is the bytes pinned now.
-func (b *Budget) Held() int64 { return b.held.Load() }
+// Held is the bytes pinned in memory now.
+func (b *Budget) Held() int64 { return max(b.held.Load()-b.spill.bytes.Load(), 0) }
 
 // Max is the bound.
 func (b *Budget) Max() int64 { return b.max }
@@ -78,6 +82,17 @@ func (b *Budget) awaitFreed(ready chan struct{}, size int64, freed uint64) {
 	}
 }
 
+// spent reports whether the budget is exceeded. If so, it raises ready when bytes are given back.
+func (b *Budget) spent(ready chan struct{}) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	spent := b.held.Load() > b.max
+	if spent && !slices.Contains(b.waiters, ready) {
+		b.waiters = append(b.waiters, ready)
+	}
+	return spent
+}
+
 // forget takes a flag back.
 func (b *Budget) forget(ready chan struct{}) {
 	b.mu.Lock()
@@ -106,8 +121,11 @@ func (o *Outlet) overdrawn() bool {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	parks := func(e *outEdge) bool { return e.parked > 0 }
-	return o.cfg.Budget.Held() > o.cfg.Budget.max && slices.ContainsFunc(o.edges, parks) || o.overdrawnAheadLocked()
+	parked := int64(0)
+	for _, e := range o.edges {
+		parked += int64(e.parked)
+	}
+	return parked > 0 && o.cfg.Budget.held.Load()+parked*parkedBytes > o.cfg.Budget.max || o.overdrawnAheadLocked()
 }
 
 // overdrawnAheadLocked counts only links with records in flight. So a tap whose records are all acked always reads on.

@@ -113,6 +113,7 @@ func (o *Outlet) Close() {
 		}
 	}
 	o.pin(ofLinks - o.pinned)
+	o.closeStash()
 }
 
 // Pause stops the reading, or lets it go on. Records that were read are still delivered.

@@ -17,7 +17,10 @@ type chunk struct {
 
 	live      int // records not acked
 	liveBytes int
+	trailed   bool // some of its records have a trail
 	writing   bool // the writer has it: neither freed nor packed
+
+	stashed *stashed // nil: it is in memory, and no inlet counts it
 
 	found  int // records that finder has read, 0: it is to begin
 	finder wire.Batch
@@ -59,6 +62,9 @@ func (p *chunks) get(n int) *chunk {
 func newChunk(n int) *chunk { return &chunk{buf: make([]byte, wire.BatchPrefix, n)} }
 
 func (p *chunks) put(c *chunk) {
+	if c.stashed.release(); c.stashed.onDisk() {
+		return
+	}
 	for i, size := range chunkSizes {
 		if cap(c.buf) == size {
 			*c = chunk{buf: c.buf[:wire.BatchPrefix], seqs: c.seqs[:0]}
@@ -101,11 +107,13 @@ func (c *chunk) find(seq uint64, r *wire.Record) {
 		}
 		c.found++
 	}
+	c.stashed.evict()
 }
 
 // each calls f for every record in order, until f returns false. The record's slices are
 // parts of the buffer.
 func (c *chunk) each(f func(seq uint64, r *wire.Record) bool) {
+	defer c.stashed.evict()
 	b := wire.Records(c.buf[wire.BatchPrefix:], len(c.seqs))
 	var r wire.Record
 	for _, seq := range c.seqs {

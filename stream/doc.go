@@ -43,7 +43,10 @@
 //
 // Locks: a goroutine that holds one may take those behind it in the same row, and no others:
 //
-//	watchdog.mu → Batch.mu → Outlet.mu → Budget.mu
+//	watchdog.mu → Batch.mu → Outlet.mu → stash.mu → Budget.mu
+//	watchdog.mu → Batch.mu → Outlet.mu → stash.mu → spill.mu
+//	Inlet.mu → stash.mu → Budget.mu
+//	Inlet.mu → stash.mu → spill.mu
 //	Inlet.mu → Receiver.mu → Source.mu
 //	Inlet.mu → group.mu
 //	Inlet.mu → meter.mu
@@ -51,6 +54,6 @@
 //	gate.mu
 //
 // An outlet's mu guards all of its senders, so that Emit takes one lock. An inlet's mu guards all of its receivers. No
-// lock is held during anything that blocks. Two callbacks run under locks: Claim of an [InletConfig], and the
+// lock is held during anything that waits for a peer or a handler. Two callbacks run under locks: Claim of an [InletConfig], and the
 // [Hooks] of the simulator.
 package stream

@@ -101,7 +101,7 @@ func (k *keyedEdge) reserveRoom(need int, together bool) bool {
 	if together {
 		return len(k.e.senders) > 0 && k.admits(need)
 	}
-	return !k.full(need)
+	return !k.full(need) || k.e.held() == 0 // an edge may always have one record in flight
 }
 
 // offerRecord hands on a record in parts. What the owners do not take now waits in queues.

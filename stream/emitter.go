@@ -293,6 +293,7 @@ func (e *emitter) keep(o *Out) error {
 		return e.nack // an output is lost, whatever the handler makes of the error
 	}
 	if e.has {
+		e.stashHeld()
 		e.kept = append(e.kept, e.held)
 		e.buf = nil // the kept output has it
 	}

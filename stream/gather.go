@@ -188,6 +188,13 @@ func (g *gatherer) noteMark(m wire.LowWater, now time.Time) bool {
 	return true
 }
 
+// dropAll forgets all records that wait for others, and acks none.
+func (g *gatherer) dropAll() {
+	clear(g.groups)
+	clear(g.sources)
+	g.last, g.ring, g.places = nil, nil, 0
+}
+
 // dropOrphans forgets the orphans that wait for their turn in an order, and the groups that have only orphans.
 func (g *gatherer) dropOrphans() {
 	for _, q := range g.sources {

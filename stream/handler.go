@@ -3,6 +3,7 @@ package stream
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -72,6 +73,7 @@ type Batch struct {
 
 	mu       sync.Mutex
 	sending  int        // calls that hand outputs on, or wait for credit
+	stashed  []*stashed // outputs that wait for the end of the handler
 	emitters []*emitter // at least as many as Records; reused with their buffers
 
 	bundle  []lineLetter // that have not left yet; mu guards these two as well
@@ -187,6 +189,9 @@ func (b *Batch) flush(ctx context.Context) error {
 			b.items = append(b.items, e.item(&e.held, e.ordinal, true))
 		}
 	}
+	if slices.ContainsFunc(b.stashed, (*stashed).onDisk) {
+		b.in.cfg.Budget.spill.evict() // placed has hashed them
+	}
 	letters := len(b.bundle) > 0
 	b.mu.Unlock()
 	if len(b.items) > 0 {
@@ -201,8 +206,9 @@ func (b *Batch) flush(ctx context.Context) error {
 }
 
 // close ends the batch's emitters, makes err the reason of all records that were not nacked alone, and drops large buffers. A
-// Poison for several records counts as a failure, since it is not known which record it is about.
-func (b *Batch) close(err error) {
+// Poison for several records counts as a failure, since it is not known which record it is about. It returns what the outputs cost
+// where roles ahead gather.
+func (b *Batch) close(err error) (made int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	var poison *poisonError
@@ -220,7 +226,19 @@ func (b *Batch) close(err error) {
 		if len(e.kept) > 1 {
 			e.kept = nil
 		}
+		if b.trailed {
+			made += int64(e.keptBytes)
+		}
 	}
+	for _, x := range b.stashed {
+		x.release()
+	}
+	if b.stashed = nil; len(b.items) > batchRecordsMax {
+		b.items = nil
+	} else if b.trailed {
+		clear(b.items) // they pin no outputs
+	}
+	return made
 }
 
 // HeaderAt is the header of a block whose lines follow each other in the input. It says where the first of them is: its number, from 1,

@@ -45,6 +45,7 @@ const (
 	EventLowWater           // source Lo is acked below Hi in generation Generation
 	EventDropped            // sender: a lossy edge dropped Hi records; of Link there is only Edge
 	EventSeen               // sink: of generation Generation of source Lo it remembers Held roots by one path, all below Hi
+	EventHeld               // records have begun to wait at an inlet, and the node holds Held bytes
 )
 
 // Bug is the name of a bug that the simulator can plant, to test its checks. These are the ones that it cannot plant from
@@ -94,6 +95,13 @@ func (s *Sender) watchSent(c *chunk) {
 		}
 	}
 	h.Watch(e)
+}
+
+// watchHeld tells the hooks how much the node holds. h may be nil.
+func (h *Hooks) watchHeld(b *Budget) {
+	if h != nil && h.Watch != nil {
+		h.Watch(Event{Kind: EventHeld, Held: b.Held()})
+	}
 }
 
 // watchDropped tells the hooks of records that a lossy edge has dropped; the caller has mu.

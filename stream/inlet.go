@@ -80,6 +80,7 @@ func (c *InletConfig) once() bool { return c.Attempts == 1 && !c.Serial }
 type Inlet struct {
 	cfg     InletConfig
 	letters deadLetters
+	stash   stash // blocks where the role gathers, and outputs that wait for their handlers
 	// incarnation tells this inlet from every other, whatever node it is on.
 	incarnation uint64
 
@@ -136,6 +137,7 @@ func NewInlet(cfg InletConfig) *Inlet {
 		incarnation: rand.Uint64()>>2 | 1<<62, // as long as any other in a frame
 	}
 	in.letters = deadLetters{cfg: &in.cfg, running: &in.group, waiting: make(chan struct{}, lettersMax)}
+	in.stash.budget, in.stash.hooks = cfg.Budget, cfg.Hooks
 	in.claims = claims{cfg: &in.cfg, seen: make(map[uint64]uint64)}
 	in.slots = slots{cfg: &in.cfg, links: in.links, after: in.after, wake: func() { in.work.Signal(); in.more.Signal() }}
 	in.rate = limiter{after: in.after, wake: in.more.Signal}
@@ -172,7 +174,18 @@ func (in *Inlet) Run(ctx context.Context) error {
 	}
 	in.mu.Unlock()
 	in.group.Wait()
+	in.dropStash()
 	return context.Cause(ctx)
+}
+
+// dropStash gives back the memory of what still waits in a closed inlet.
+func (in *Inlet) dropStash() {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.gather != nil {
+		in.gather.dropAll() // links may still end or bring marks, and must find no record whose buffer is gone
+	}
+	in.stash.close()
 }
 
 // Serve accepts a link, unless a newer generation of it is there, and reads until ctx is done or the link ends. It closes
@@ -246,9 +259,13 @@ func (in *Inlet) close(r *Receiver) {
 
 // enqueue gives a block to the handler loops; false when its link was forgotten.
 func (in *Inlet) enqueue(bl *block) bool {
+	if in.gather != nil {
+		in.stashBlock(bl)
+	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if bl.r.gone {
+		bl.release(in.cfg.Budget)
 		return false
 	}
 	bl.r.next += uint64(bl.left)

@@ -189,6 +189,7 @@ func (in *Inlet) takeFrom(bl *block, b *Batch, now time.Time) bool {
 		r.spent = r.spent || taken > 0 && bl.batch.Spent
 		in.queue = append(in.queue[:0], in.queue[1:]...)
 		r.ahead -= cap(bl.c.buf)
+		bl.c.stashed.evict()
 		bl.release(in.cfg.Budget) // its buffer may be another's from here on
 		wait.Raise(r.room)
 	}
@@ -197,12 +198,13 @@ func (in *Inlet) takeFrom(bl *block, b *Batch, now time.Time) bool {
 
 // finish settles the batch that a handler had, and notes how long the handler took.
 func (in *Inlet) finish(ctx context.Context, b *Batch, err error, took time.Duration) {
-	b.close(err)
+	made := b.close(err)
 	handled, later := in.settle(ctx, b)
 	b.release()
 	in.mu.Lock()
 	in.pool.idle++
 	in.pool.learn(handled, took)
+	in.pool.learnSize(handled, made)
 	if handled > 0 {
 		in.slots.backoff.reset()
 	}

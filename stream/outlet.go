@@ -46,6 +46,7 @@ type Outlet struct {
 	cfg   OutletConfig
 	path  uint64 // hash of the role, for the paths of its outputs
 	meter *meter // of the role
+	stash stash  // the chunks that are spilled
 
 	ports atomic.Pointer[[]string] // of open edges, for check
 	ways  atomic.Pointer[ways]
@@ -80,6 +81,7 @@ func NewOutlet(cfg OutletConfig) *Outlet {
 		cfg.Slack = func() time.Duration { return 0 }
 	}
 	o := &Outlet{cfg: cfg, known: make(lowWaters), path: rolePath(cfg.Pipeline, cfg.Role), meter: &meter{at: time.Now()}}
+	o.stash.budget, o.stash.hooks = cfg.Budget, cfg.Hooks
 	o.trailed.o, o.alarm.ring = o, o.ring
 	o.Revise(cfg.Edges, cfg.Send)
 	return o

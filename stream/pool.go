@@ -19,6 +19,7 @@ type pool struct {
 	bytes   uint64        // that handlers got
 	service time.Duration // smoothed time of a handler per record
 	last    time.Duration // of the last batch
+	made    int64         // smoothed bytes that the outputs of a record cost where roles ahead gather
 }
 
 // most is how many handler loops there may be, besides as many that are stuck.
@@ -72,8 +73,17 @@ func (p *pool) learn(handled int, took time.Duration) {
 	}
 }
 
+// learnSize notes what the outputs of so many records cost where roles ahead gather.
+func (p *pool) learnSize(handled int, bytes int64) {
+	if handled > 0 {
+		per := bytes / int64(handled)
+		p.made = max(per, p.made+(per-p.made)/4)
+	}
+}
+
 // ahead is how many records the handlers work off in creditAhead; 0 until they have handled some, since refusals are no
-// work. For a sink it cannot be known, since that takes all there is at once.
+// work. For a sink it cannot be known, since that takes all there is at once. Where roles ahead gather, it is also no more records than
+// the memory has room for the outputs of: what has credit still comes when the tap is stopped.
 func (p *pool) ahead() uint64 {
 	switch {
 	case p.cfg.Serial:
@@ -81,7 +91,11 @@ func (p *pool) ahead() uint64 {
 	case p.handled == 0:
 		return 0
 	}
-	return uint64(p.most()) * uint64(creditAhead) / uint64(max(p.service, 1))
+	n := uint64(p.most()) * uint64(creditAhead) / uint64(max(p.service, 1))
+	if p.made > 0 {
+		n = min(n, uint64(p.cfg.Budget.max/p.made))
+	}
+	return n
 }
 
 // measure tells the meter how much of the role is at work: handler loops or records, whichever leaves less room.

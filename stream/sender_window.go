@@ -64,6 +64,7 @@ func (s *Sender) place(r *wire.Record, from parent, need int) {
 	bytes := s.pending.append(s.win.next, r)
 	en := s.win.at(s.win.add(from))
 	en.c, en.bytes, en.keyed, en.slot, en.trailed = s.pending, uint32(bytes), r.Keyed, r.Slot, r.Trail != nil
+	s.pending.trailed = s.pending.trailed || en.trailed
 	if r.Keyed {
 		en.lane = r.Lane
 		s.e.keyed.slots[r.Slot].sent(s)
@@ -92,16 +93,23 @@ func (s *Sender) remove(seq uint64) (entry, bool) {
 	return en, ok
 }
 
-// wrote updates a chunk after its write: a small one moves to a small buffer, and one without un-acked records is freed. written is its
-// size on the wire.
+// wrote updates a chunk after its write: a small one moves to a small buffer, and one without un-acked records is freed. One that may wait
+// for other records spills if the node is beyond its budget. written is its size on the wire.
 func (s *Sender) wrote(c *chunk, written int) {
+	var mapped []byte
+	var spilled *stashed
+	if c.trailed {
+		mapped, spilled = s.o.stash.spill(c.buf, 0)
+	}
 	s.o.mu.Lock()
 	defer s.o.mu.Unlock()
 	c.writing = false
 	if _, remote := s.conn.(path); remote && written > 0 {
 		s.e.batchBytes, s.e.wireBytes = s.e.batchBytes+uint64(len(c.buf)), s.e.wireBytes+uint64(written)
 	}
-	if c.live > 0 && len(c.buf)*4 <= cap(c.buf) {
+	if spilled != nil {
+		s.charge(s.o.moveToDisk(c, mapped, spilled))
+	} else if c.live > 0 && len(c.buf)*4 <= cap(c.buf) {
 		small := s.o.cfg.Budget.chunks.get(len(c.buf))
 		s.charge(int64(cap(small.buf) - cap(c.buf)))
 		c.buf, small.buf = append(small.buf[:0], c.buf...), c.buf
@@ -137,7 +145,7 @@ func (s *Sender) drop(c *chunk, records, bytes int) {
 func (s *Sender) pack() {
 	for seq := s.win.base; seq < s.win.next; seq++ {
 		c := s.win.at(seq).c
-		if c == nil || c.writing || c == s.pending || c.liveBytes*4 >= cap(c.buf) ||
+		if c == nil || c.writing || c.stashed.onDisk() || c == s.pending || c.liveBytes*4 >= cap(c.buf) ||
 			chunkBytes(wire.BatchPrefix+c.liveBytes) >= cap(c.buf) {
 			continue
 		}

@@ -100,6 +100,11 @@ func (q *slots) lineUp(w waiting) {
 // full reports whether so much that was gathered waits for a handler that links are read no further.
 func (q *slots) full() bool { return q.gathered >= sinkBytesMax }
 
+// takesMore reports whether a link may be read further. Where the budget is spent, it may only if none of its records waits.
+func (q *slots) takesMore(r *Receiver) bool {
+	return !q.full() && (r.inLines == 0 || r.inLines < linkWaitsMax && !q.cfg.Budget.spent(r.room))
+}
+
 // begin notes that a batch has a record. A sink may have many of a lane, since it writes them in their order.
 func (q *slots) begin(r *wire.Record, b *Batch) {
 	if !q.cfg.Serial {
@@ -112,6 +117,8 @@ func (q *slots) begin(r *wire.Record, b *Batch) {
 func (q *slots) countLine(w *waiting, sign int) {
 	if w.r != nil {
 		w.r.inLines += sign * w.bytes()
+		q.cfg.Budget.pin(int64(sign * w.bytes()))
+		q.cfg.Hooks.watchHeld(q.cfg.Budget)
 		wait.Raise(w.r.room)
 		return
 	}
@@ -240,6 +247,7 @@ func (q *slots) drop(r *Receiver) {
 	if r.inLines == 0 {
 		return
 	}
+	q.cfg.Budget.pin(-int64(r.inLines))
 	r.inLines = 0
 	for i := range q.all {
 		slot := uint8(i)

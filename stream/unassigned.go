@@ -26,6 +26,11 @@ func (o *Outlet) copyOut(sl entry, seq uint64) unassigned {
 	sl.c.find(seq, &r)
 	u := o.keepCopy(&r, sl.parent)
 	u.fresh = false
+	if sl.trailed && sl.handled { // all that waits at a node may come back at once
+		mapped, spilled := o.stash.spill(u.c.buf, 0)
+		o.pin(o.moveToDisk(u.c, mapped, spilled))
+		u.c.find(0, &u.rec)
+	}
 	return u
 }
 
@@ -44,6 +49,7 @@ func (o *Outlet) keepCopy(r *wire.Record, from parent) unassigned {
 func (s *Sender) takeBack(died bool, keep func(unassigned)) {
 	if s.o.closed {
 		s.charge(-s.pinned)
+		s.o.closeStash()
 		return
 	}
 	ended := s.e.quarantine.ended(s, died)

@@ -56,6 +56,7 @@ var branches = []string{
 	"chunks are packed",
 	"credit doubles",
 	"heartbeats go on over another stream",
+	"records spill to disk",
 	"the log has forgotten a generation",
 	"the parts of a fork wait no longer",
 	"two nodes dial each other at once",

@@ -59,8 +59,7 @@ func HooksFor(h *check.History, id topology.NodeID) *node.Hooks {
 	}
 }
 
-// noteStream adds an event of a node's links and sources to the history. The size of its windows is added when it
-// reaches a new maximum.
+// noteStream adds an event of a node's links and sources to the history.
 func noteStream(h *check.History, id topology.NodeID, held *atomic.Int64, e *stream.Event) {
 	switch e.Kind {
 	case stream.EventSource:
@@ -75,6 +74,9 @@ func noteStream(h *check.History, id topology.NodeID, held *atomic.Int64, e *str
 	case stream.EventDropped:
 		h.Add(check.Event{Kind: check.EventDropped, Node: id, N: e.Hi, Text: e.Link.Edge.String()})
 		return
+	case stream.EventHeld:
+		noteHeld(h, id, held, e.Held)
+		return
 	case stream.EventSeen:
 		h.Add(check.Event{Kind: check.EventSeen, Node: id, Record: e.Lo, N: e.Generation, M: e.Hi, Roots: uint32(e.Held)})
 		return
@@ -85,9 +87,16 @@ func noteStream(h *check.History, id topology.NodeID, held *atomic.Int64, e *str
 	}
 	life := h.LifeID(check.Life{Link: l, Boot: e.Boot, Generation: e.Generation})
 	h.Add(check.Event{Kind: kinds[e.Kind], Node: id, Life: life, N: e.Lo, M: e.Hi, Again: uint32(e.Again)})
-	for most := held.Load(); e.Kind == stream.EventSent && e.Held > most; most = held.Load() {
-		if held.CompareAndSwap(most, e.Held) {
-			h.Add(check.Event{Kind: check.EventHeld, Node: id, N: uint64(e.Held)})
+	if e.Kind == stream.EventSent {
+		noteHeld(h, id, held, e.Held)
+	}
+}
+
+// noteHeld adds what a node holds to the history, if that is a new maximum.
+func noteHeld(h *check.History, id topology.NodeID, held *atomic.Int64, now int64) {
+	for most := held.Load(); now > most; most = held.Load() {
+		if held.CompareAndSwap(most, now) {
+			h.Add(check.Event{Kind: check.EventHeld, Node: id, N: uint64(now)})
 		}
 	}
 }
