@@ -53,6 +53,9 @@ const (
 	// chaosLarge: one of so many seeds has large records and little memory. A stalled sink then fills the windows
 	// within some seconds.
 	chaosLarge = 8
+	// chaosExpands: in one of so many seeds with little memory, work makes large records of small ones. They are few, so that the seed
+	// takes no longer than one with large records throughout.
+	chaosExpands = 2
 	// chaosKeys: in one of so many seeds all edges have a key.
 	chaosKeys = 4
 	// chaosWhole: one of so many seeds has a whole role. It has keys and disks too.
@@ -83,7 +86,7 @@ func Chaos(level Level, seed uint64, nodes int) (string, error) {
 	fmt.Fprintf(b, "length %v\n", chaosLength)
 	c := drawCluster(seed, cmp.Or(nodes, nodesDefault))
 	b.WriteString(c.text)
-	fmt.Fprintf(b, "role work takes %v capacity %d fails %.1f%%", millis(r, 20, 150), 24+r.IntN(41), r.Float64())
+	fmt.Fprintf(b, "role work takes %v capacity %d fails %.1f%%%s", millis(r, 20, 150), 24+r.IntN(41), r.Float64(), c.work)
 	if c.disks && h.badRecords > 0 {
 		for _, fate := range chaosFates {
 			fmt.Fprintf(b, " %s %.3f%%", fate.word, fate.percent*h.badRecords*r.Float64())
@@ -137,6 +140,7 @@ func Chaos(level Level, seed uint64, nodes int) (string, error) {
 type clusterDraw struct {
 	text  string // statements before those about roles
 	graph string // those about its graph and roles, if it merges or keeps an order
+	work  string // words about work
 	sink  string // words about sink
 	disks bool
 	whole bool // it has the whole role sort
@@ -159,6 +163,9 @@ func drawCluster(seed uint64, nodes int) (c clusterDraw) {
 			rate, size = rate/4, "16KiB"
 		}
 		c.text = fmt.Sprintf("size %s\nmemory 1MiB\n", size)
+		if one("expands", chaosExpands) {
+			rate, c.text, c.work = chaosRate/10, "memory 1MiB\n", " expands 40KiB"
+		}
 	}
 	c.text += fmt.Sprintf("rate %d\n", rate)
 	if whole {

@@ -54,6 +54,7 @@ var planted = []struct {
 	{"orphans kept", "I22", merging + "\nrole source live 1\nat 3s stall right for 2s\nat 4s restart source", inside(stream.BugOrphans)},
 	{"an order released over a gap", "I19", "role sink keeps order nodes 1",
 		inSinks(func(s fileSink) stream.Sink { return gappySink{s} })},
+	{"nothing spills", "I8", expanding, inside(stream.BugNoSpill)},
 	{"a sink without low-water marks", "I15", "", inside(stream.BugNoMarks)},
 	{"epoch for generation", "I1", "disks\nrole source live 1\nat 3s restart source", inside(runner.BugEpochGen)},
 	// All records are with handlers and no more come. Otherwise the sender would notice that its link carries nothing.
@@ -73,6 +74,9 @@ const lossyBranch = "graph source -> work -> sink; source -> some\nlossy newest 
 
 // merging has a merge of two branches, of which one drops records.
 const merging = "graph source -> left, right -> join -> sink\nrole left takes 5ms\nrole right takes 50ms drops 5%\nrole join merges all\ndisks"
+
+// expanding has a role that makes large records before an order, which waits for one of its nodes.
+const expanding = "memory 1MiB\nrate 50\nrole work nodes 2 expands 64KiB\nrole sink keeps order nodes 1\nat 2s stall work-1 for 3s"
 
 // changing has a merge whose first branch goes while it has records. Then the tap sends these again.
 const changing = "graph source -> extra, left, right -> join -> sink\nrole left takes 5ms\nrole right takes 200ms\nrole join merges all\ndisks\n" +

@@ -13,7 +13,7 @@ import (
 // roleWords are the words of a role statement. Each has a value.
 var roleWords = []string{
 	"nodes", "capacity", "takes", "fails", "tagged", "deadline", "poisons", "hangs", "kills", "pairs", "drops",
-	"partitions", "shared", "live", "takeover", "mode", "every", "merges", "keeps",
+	"partitions", "shared", "live", "takeover", "mode", "every", "merges", "keeps", "expands",
 }
 
 // role reads "NAME [WORD VALUE]...".
@@ -57,6 +57,10 @@ func setWord(r *load.Role, word, value string) (err error) {
 		r.Pairs, err = share(value)
 	case "drops":
 		r.Drops, err = share(value)
+	case "expands":
+		if r.Expands, err = bytesOf(value); err == nil && r.Expands > sizeMax {
+			err = fmt.Errorf("expands %s: at most %dKiB", value, sizeMax>>10)
+		}
 	case "merges":
 		if r.Gather, r.Any = topology.GatherParts, value == "any"; value != "all" && value != "any" {
 			err = unknown("value of merges", value, "all", "any")
@@ -113,6 +117,8 @@ func checkRole(r *load.Role, s *Scenario) error {
 		return fail("takeover needs shared partitions, such as shared 3")
 	case r.Kind == topology.KindSink && (r.Fails > 0 || r.Hangs > 0 || r.Kills > 0 || r.Deadline > 0 || r.Pairs+r.Drops > 0):
 		return fail("a sink cannot fail, hang, kill, drop records, make pairs or have a deadline: only poisons is allowed")
+	case r.Expands > 0 && r.Kind != topology.KindGo:
+		return fail("only a role that handles single records expands them")
 	case r.Hangs > 0 && r.Deadline == 0:
 		return fail("hangs needs a deadline, such as deadline 2s")
 	}

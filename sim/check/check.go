@@ -55,7 +55,7 @@ type Expect struct {
 	Ledgers  bool                                               // taps know what earlier runs have read
 	Fails    float64                                            // share of attempts that the workload lets fail
 	Attempts uint64                                             // the most of a record
-	Memory   uint64                                             // the most bytes in a node's windows
+	Memory   uint64                                             // the most bytes of records in a node's memory
 	Settle   time.Duration                                      // after the last fault and read all is acked within this time
 }
 

@@ -48,7 +48,7 @@ const (
 	EventClaimed  // the node takes records of source Record under claim N
 	EventLowWater // source Record is acked below M in generation N
 	EventSeen     // the node's sink remembers Roots roots of source Record in generation N, all below M
-	EventHeld     // the node's windows hold N bytes, more than ever before
+	EventHeld     // the node holds N bytes of records, more than ever before
 	EventLeft     // at the end of the run they still hold N bytes
 
 	// Control, from the nodes.

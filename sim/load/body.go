@@ -12,10 +12,11 @@ import (
 	"weir/topology"
 )
 
-// body returns the body of a record that came by path.
+// body returns the body of a record that came by path. The role that made it may expand it.
 func (w *Workload) body(number uint64, path string) []byte {
 	b := w.line(number, path)
-	return append(b, bytes.Repeat([]byte("."), max(w.size-len(b), 0))...)
+	maker := strings.TrimSuffix(path[strings.LastIndexByte(path, '>')+1:], second)
+	return append(b, bytes.Repeat([]byte("."), max(max(w.size, w.roles[maker].Expands)-len(b), 0))...)
 }
 
 // line returns the body without the points that fill it up. A sink writes this line.

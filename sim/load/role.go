@@ -20,6 +20,7 @@ type Role struct {
 	Gather   topology.Gather // which records it waits for; "" = none
 	Any      bool            // a merge takes also what there is where a branch gives nothing
 	Optional bool            // the scenario takes it out of the graph for a time
+	Expands  int             // its outputs have at least so many bytes
 	Every    time.Duration   // a whole role runs its program over each such period; 0 = once, over all
 
 	Partitions int           // of a tap, on each node; default: 1

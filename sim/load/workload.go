@@ -233,8 +233,8 @@ const (
 	evictMax = 10 * time.Second
 	// wholeMax is how long it takes until a whole role knows that all of its input is there.
 	wholeMax = 5 * time.Second
-	// edgeSlack is how far an edge may exceed the node's memory, in bytes: one batch.
-	edgeSlack = 1 << 20
+	// edgeSlack is how far an edge may exceed the node's memory, in bytes: a few batches, which are being written or wait for their slots.
+	edgeSlack = 512 << 10
 	// sinkCapacity is how many records a sink works on at once. It gets the largest credit.
 	sinkCapacity = check.CreditMax
 )
