@@ -114,6 +114,7 @@ func New(cfg Config) (*Node, error) {
 		n.self.Tags = append(slices.Clone(cfg.Tags), topology.TagExec)
 	}
 	n.log = cfg.Log.With("node", dir.ID)
+	n.budget.SpillTo(cfg.DataDir, n.log)
 	if err := n.wire(); err != nil {
 		return nil, errors.Join(err, cfg.Conn.Close(), dir.close())
 	}

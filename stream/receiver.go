@@ -240,7 +240,7 @@ func (r *Receiver) mayRead() bool {
 	in := r.in
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return (r.ahead == 0 || in.cfg.Serial && (r.ahead < sinkAheadBytes || fewBlocksWait(in.queue))) && r.inLines < linkWaitsMax && !in.slots.full()
+	return (r.ahead == 0 || in.cfg.Serial && (r.ahead < sinkAheadBytes || fewBlocksWait(in.queue))) && in.slots.takesMore(r)
 }
 
 // fewBlocksWait reports whether only large records wait, and less than one Write of them.
@@ -353,7 +353,7 @@ func (r *Receiver) writeAcks(ctx context.Context) error {
 			tick.Reset(wordEvery)
 		}
 		if frames = frames[:0]; ack {
-			overdrawn = r.in.cfg.Outlet.overdrawn()
+			overdrawn = r.in.overdrawn()
 			frames = r.frames(frames, overdrawn)
 		}
 		if read := r.bytes.n.Load(); far && remote && (ack || read >= flow.due()) {
