@@ -13,7 +13,7 @@
 // a voter can start raft on another node.
 //
 // Goroutines: Run has four. One owns the vote: it starts and stops raft, and proposes the first entry of a leader. One
-// watches a peer while raft does not replicate to this node. One tells the other voters of frequent commands. One compares the
+// watches a peer while raft does not replicate to this node. One tells the other voters of commits. One compares the
 // State with the leader's. Raft's goroutines are joined by its Shutdown. Handlers run in the goroutine of their caller and
 // return when their ctx is done.
 package consensus
@@ -101,6 +101,7 @@ type Consensus struct {
 	store     *Store // nil: none
 	log       *slog.Logger
 	hooks     *Hooks
+	began     time.Time
 	slack     func() time.Duration
 	others    func() []topology.NodeID // Config.Others, may be nil
 
@@ -121,9 +122,10 @@ type Consensus struct {
 
 	mu                sync.Mutex
 	state             *State
-	notified          uint64 // index of the last State that Moved told of
-	told              uint64 // the same of Changed
-	healed            bool   // the State was replaced by the leader's, and is not saved yet
+	advanced          time.Time // when state was last replaced
+	notified          uint64    // index of the last State that Moved told of
+	told              uint64    // the same of Changed
+	healed            bool      // the State was replaced by the leader's, and is not saved yet
 	history           history
 	awaited           state.Awaited
 	changed           chan struct{} // closed and replaced when state changes in more than jobs
@@ -161,6 +163,8 @@ func New(c Config) (*Consensus, error) {
 		recoveries: make(chan recovery),
 		fatal:      make(chan error, 1),
 		committed:  make(chan struct{}, 1),
+		began:      time.Now(),
+		advanced:   time.Now(),
 		state:      state,
 		history:    history{before: state.Index},
 		notified:   state.Index,
@@ -193,13 +197,12 @@ func (c *Consensus) voteLoop(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	tick := time.NewTicker(checkEvery)
-	defer tick.Stop()
 	for {
 		v := c.vote()
 		var elected <-chan bool
+		var stirred <-chan struct{}
 		if v != nil {
-			elected = v.raft.LeaderCh()
+			elected, stirred = v.raft.LeaderCh(), v.trans.stirred
 		}
 		select {
 		case <-ctx.Done():
@@ -219,7 +222,8 @@ func (c *Consensus) voteLoop(ctx context.Context) (err error) {
 				v.standAgain()
 			}
 		case <-c.Changed():
-		case <-tick.C:
+		case <-stirred:
+		case <-time.After(c.pause(checkEvery, c.resting())):
 		}
 		now := time.Now()
 		if err := errors.Join(c.save(now), c.checkVote(now)); err != nil {
@@ -297,7 +301,7 @@ func (c *Consensus) checkVote(now time.Time) error {
 	if v == nil {
 		return nil
 	}
-	if err := v.addSlack(c.slack()); err != nil {
+	if err := v.setTimeouts(c.slack(), c.resting()); err != nil {
 		return err
 	}
 	switch {
@@ -434,7 +438,7 @@ func (c *Consensus) publish(next *State, e *state.Entry, seen []Election) {
 func (c *Consensus) publishLocked(next *State, e *state.Entry, seen []Election) {
 	s := *next
 	s.Recent = recentOf(&s, c.state, seen, time.Now().UnixMilli())
-	c.state = &s
+	c.state, c.advanced = &s, time.Now()
 	switch {
 	case e == nil:
 		c.history.restart(s.Index)

@@ -61,7 +61,7 @@ func TestElectionWithTwoListsOfVoters(t *testing.T) {
 		if _, err := lead.promote(lead.ctx, lead.vote(), id, 0); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(100 * time.Millisecond)
+		time.Sleep(2 * commitEvery)
 		if old.State().Votes(added.node.ID) || !added.State().Votes(added.node.ID) {
 			t.Fatalf("voters %v and %v, want the older list and the newer", old.State().Voters, added.State().Voters)
 		}

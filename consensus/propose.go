@@ -174,7 +174,7 @@ func (c *Consensus) proposeHere(b []byte) error {
 		if refused, _ := f.Response().(error); refused != nil {
 			return Refusal(refused.Error())
 		}
-		if isFrequent(b) {
+		if isAwaited(b) {
 			wait.Raise(c.committed)
 		}
 		return nil

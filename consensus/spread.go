@@ -10,15 +10,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// isFrequent is state.IsFrequent for an encoded command.
-func isFrequent(b []byte) bool {
+// isAwaited reports whether somebody may wait until an encoded command shows on another node. Nobody does for checkpoints.
+func isAwaited(b []byte) bool {
 	var kind struct{ Kind state.Kind }
 	_ = json.Unmarshal(b, &kind) // it was applied
-	return state.IsFrequent(Command{Kind: kind.Kind})
+	return kind.Kind != state.Checkpoints().Kind
 }
 
-// spreadLoop tells the other voters at once that a frequent command is committed, until ctx is done. Raft tells them only with the
-// next entry, or after up to 100 ms, and somebody waits for each such command.
+// spreadLoop tells the other voters at once that an awaited command is committed, until ctx is done. Raft tells them only with the
+// next entry, or after up to twice commitEvery.
 func (c *Consensus) spreadLoop(ctx context.Context) {
 	for {
 		select {

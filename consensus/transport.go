@@ -69,6 +69,8 @@ type transport struct {
 
 	trial trial
 
+	stirred chan struct{} // a flag: a rest has ended
+
 	calls chan raft.RPC
 	done  <-chan struct{} // closed by Close
 	close context.CancelFunc
@@ -77,6 +79,7 @@ type transport struct {
 	withTimeout func(time.Duration) (context.Context, context.CancelFunc)
 
 	mu        sync.Mutex
+	restless  time.Time // until when this voter does not rest
 	heartbeat func(raft.RPC)
 	answers   map[raft.ServerID]lastAnswer
 	idle      map[raft.ServerID][]net.Conn
@@ -99,7 +102,7 @@ var (
 func newTransport(ctx context.Context, n Net, id raft.ServerID, slack func() time.Duration) *transport {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // a leader that stops still hands leadership over
 	return &transport{
-		net: n, id: id, slack: slack,
+		net: n, id: id, slack: slack, stirred: make(chan struct{}, 1),
 		calls: make(chan raft.RPC), done: ctx.Done(), close: cancel,
 		withTimeout: func(wait time.Duration) (context.Context, context.CancelFunc) {
 			return context.WithTimeout(ctx, wait)
@@ -147,10 +150,14 @@ func (t *transport) AppendEntries(
 	wait := callWait + t.slack()
 	if len(in.Entries) > 0 {
 		wait = appendWait
+		t.stir(restAfter) // the call waits for the voter's disk, and heartbeats do not
 	}
 	r, err := response{}, errNoVote
 	if wait = t.trial.limit(id, in, wait, t.slack()); wait > 0 {
 		r, err = t.call(id, wait, request{Append: in}, nil)
+	}
+	if err != nil {
+		t.stir(restAfter) // raft makes long pauses between such calls, but not between heartbeats
 	}
 	if err != nil && t.trial.standsIn(id, in) {
 		r.Append, err = &raft.AppendEntriesResponse{Term: in.Term, Success: true}, nil
@@ -265,6 +272,9 @@ func (t *transport) stream(id raft.ServerID, wait time.Duration) (net.Conn, erro
 // keep notes an answer, and keeps the stream for the next call.
 func (t *transport) keep(id raft.ServerID, c net.Conn, a lastAnswer) {
 	t.mu.Lock()
+	if last, ok := t.answers[id]; ok && a.at.Sub(last.at) > restGapMax {
+		t.stirLocked(restShy)
+	}
 	t.answers[id] = a
 	if !t.closed && len(t.idle[id]) < idleStreams {
 		t.idle[id] = append(t.idle[id], c)

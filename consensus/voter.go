@@ -88,11 +88,14 @@ func (v *voter) standNow() {
 	}
 }
 
-// addSlack makes raft's timeouts longer by slack. Those of a leader stay, because its heartbeats would become less frequent.
-func (v *voter) addSlack(slack time.Duration) error {
+// setTimeouts makes raft's timeouts longer by slack. On a leader they only say how often it sends heartbeats, so there they are longer
+// only at rest.
+func (v *voter) setTimeouts(slack time.Duration, resting bool) error {
 	timeout := electionTimeout
 	if !v.elected() {
 		timeout += slack.Truncate(slackStep)
+	} else if resting {
+		timeout = restTimeout
 	}
 	if timeout == v.timeout {
 		return nil
@@ -101,6 +104,9 @@ func (v *voter) addSlack(slack time.Duration) error {
 	conf.HeartbeatTimeout, conf.ElectionTimeout = timeout, timeout
 	if err := v.raft.ReloadConfig(conf); err != nil {
 		return fmt.Errorf("set raft's timeouts to %v: %w", timeout, err)
+	}
+	if v.timeout == restTimeout && v.elected() {
+		v.raft.VerifyLeader() // it ends the long pauses between heartbeats; nobody needs its result
 	}
 	v.timeout = timeout
 	return nil
@@ -324,6 +330,7 @@ func raftConfig(id raft.ServerID, log *slog.Logger) *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = id
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = electionTimeout, electionTimeout, electionTimeout
+	c.CommitTimeout = commitEvery
 	c.MaxAppendEntries = appendMax
 	c.SnapshotThreshold, c.TrailingLogs = snapshotEvery, snapshotTrail
 	c.SnapshotInterval = 2 * time.Second // how often raft counts the entries: jobs add hundreds a second

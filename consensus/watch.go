@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// pulseEvery is how often a watched node sends a frame, also without news.
+	// pulseEvery is how often a watched node sends a frame, also without news, unless it rests.
 	pulseEvery = 200 * time.Millisecond
 	// pulseWait is how long a watcher waits for a frame before it tries another node: four pulses.
 	pulseWait = 800 * time.Millisecond
@@ -51,11 +51,12 @@ type watchRequest struct {
 	Index   uint64 `json:"index"`
 	Rules   int    `json:"rules,omitempty"` // RulesNow of the watcher's program
 	Ask     string `json:"ask,omitempty"`   // askHashes or askState: the leader answers with one frame
+	Rests   bool   `json:"rests,omitempty"` // the watcher knows watchFrame.Rests
 }
 
 // requestAfter returns the request of a node that has the State s.
 func requestAfter(s *State) watchRequest {
-	return watchRequest{Version: watchVersion, LogID: s.LogID, Index: s.Index, Rules: RulesNow}
+	return watchRequest{Version: watchVersion, LogID: s.LogID, Index: s.Index, Rules: RulesNow, Rests: true}
 }
 
 // watchFrame is what a watched node sends: a pulse with all new entries.
@@ -69,6 +70,7 @@ type watchFrame struct {
 	State   *State         `json:"state,omitempty"`  // if the sender no longer has all entries
 	Entries []*state.Entry `json:"entries,omitempty"`
 	Recent  []Election     `json:"recent,omitempty"` // with State or Entries
+	Rests   bool           `json:"rests,omitempty"`  // the next pulse may take restEvery
 
 	Hash     string `json:"hash,omitempty"` // after askHashes: of the leader's State
 	JobsHash string `json:"jobs_hash,omitempty"`
@@ -103,6 +105,7 @@ func (c *Consensus) serveWatch(ctx context.Context, conn net.Conn) error {
 	for at := r.Index; ; {
 		changed := c.Moved()
 		f := c.frameAfter(r, at)
+		f.Rests = r.Rests && c.HasVote() && c.still() // along a chain of watchers the pauses would add up to quorumAge
 		if err := conn.SetWriteDeadline(time.Now().Add(watchWriteWait)); err != nil {
 			return err
 		}
@@ -117,7 +120,7 @@ func (c *Consensus) serveWatch(ctx context.Context, conn net.Conn) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-changed:
-		case <-time.After(pulseEvery):
+		case <-time.After(c.pause(pulseEvery, f.Rests)):
 		}
 	}
 }
@@ -196,8 +199,13 @@ func (c *Consensus) watchLoop(ctx context.Context) {
 	var last peer
 	var checked time.Time
 	for ctx.Err() == nil {
-		pause, replicating := watchAgain, c.replicating()
-		if !replicating || time.Since(checked) > otherLogEvery {
+		replicating, every := c.replicating(), otherLogEvery
+		resting := replicating && c.still()
+		if resting {
+			every = otherLogResting
+		}
+		pause := watchAgain
+		if !replicating || time.Since(checked) > every {
 			if s := c.State(); len(queue) == 0 || s.Index != asOf && !replicating {
 				queue, asOf = c.peers(s, last), s.Index
 			}
@@ -211,7 +219,7 @@ func (c *Consensus) watchLoop(ctx context.Context) {
 				}
 			}
 		}
-		_ = wait.Sleep(ctx, pause) // the loop looks at ctx
+		_ = wait.Sleep(ctx, c.pause(pause, resting)) // the loop looks at ctx
 	}
 }
 
@@ -294,8 +302,8 @@ func (c *Consensus) watch(ctx context.Context, p peer) error {
 	if err := writeFrame(conn, requestAfter(c.State())); err != nil {
 		return fmt.Errorf("ask: %w", err)
 	}
-	for !c.replicating() {
-		if err := conn.SetReadDeadline(time.Now().Add(pulseWait + c.slack())); err != nil {
+	for patience := pulseWait; !c.replicating(); {
+		if err := conn.SetReadDeadline(time.Now().Add(patience + c.slack())); err != nil {
 			return err
 		}
 		var f watchFrame
@@ -304,6 +312,9 @@ func (c *Consensus) watch(ctx context.Context, p peer) error {
 		}
 		if err := c.applyFrame(&f, time.Now()); err != nil {
 			return err
+		}
+		if patience = pulseWait; f.Rests {
+			patience += restEvery - pulseEvery
 		}
 	}
 	return nil
