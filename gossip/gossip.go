@@ -49,6 +49,10 @@ const (
 	// rejoinEvery is the time between tries to reach lost members and seeds. memberlist does not do this by itself after a
 	// partition. With 5 s the halves are one again after 1 s with 10 nodes, after 60 s with 200.
 	rejoinEvery = 5 * time.Second
+	// stirredFor is how long after a change of the members a node asks another one for all of them in each of these tries. That repairs
+	// a lost broadcast. exchangeEvery is how often it does so otherwise; above 32 members memberlist makes this time longer.
+	stirredFor    = 3 * rejoinEvery
+	exchangeEvery = 30 * time.Second
 	// rejoinAtOnce is how many lost members are tried in one round.
 	rejoinAtOnce = 3
 	// leaveWait is the longest each of the two steps of a leave takes.
@@ -128,6 +132,7 @@ type Gossip struct {
 	roster  []string // addresses of the nodes in the log's roster
 	leaving bool
 	members map[topology.NodeID]Member
+	since   time.Time     // of the last change
 	changed chan struct{} // closed and replaced at each change
 }
 
@@ -173,7 +178,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 	}
 	settling := settleRounds
 	for ctx.Err() == nil {
-		alone := g.rejoin(ctx, list, settling > 0)
+		alone := g.rejoin(ctx, list, settling > 0 || g.stirred())
 		if !alone && settling > 0 {
 			settling--
 		}
@@ -361,7 +366,15 @@ func (g *Gossip) prune(now time.Time) {
 	}
 }
 
+// stirred reports whether the members have changed lately.
+func (g *Gossip) stirred() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return time.Since(g.since) < stirredFor
+}
+
 func (g *Gossip) notifyLocked() {
+	g.since = time.Now()
 	close(g.changed)
 	g.changed = make(chan struct{})
 }
@@ -376,8 +389,7 @@ func (g *Gossip) listConfig() *memberlist.Config {
 	c.ProbeInterval, c.ProbeTimeout = 500*time.Millisecond, 300*time.Millisecond
 	c.SuspicionMult, c.SuspicionMaxTimeoutMult = 3, 3
 	c.GossipInterval = 100 * time.Millisecond
-	// A lost broadcast is repaired by the next push/pull. Above 32 members memberlist makes this time longer.
-	c.PushPullInterval = 5 * time.Second
+	c.PushPullInterval = exchangeEvery
 	c.TCPTimeout = streamWait
 	c.DeadNodeReclaimTime = 5 * time.Second // a dead node may come back under its name at another address
 	c.UDPBufferSize = packetBytesMax - sealBytes
