@@ -34,6 +34,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -66,6 +67,7 @@ type Node struct {
 	log    *slog.Logger
 	budget *stream.Budget
 	slack  slack
+	rest   rest
 
 	mux       *mux.Mux
 	gossip    *gossip.Gossip
@@ -192,7 +194,8 @@ func (n *Node) wire() error {
 		Exec: exec, Process: n.process,
 		Self: n.self, Owner: n.cfg.owner(n.self.ID), Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extra,
 		Links: links.New(links.Config{
-			Self: n.self, Mux: n.mux, AddrOf: n.addrOf, State: n.consensus.State, Members: n.gossip.Members, Hooks: n.cfg.Hooks.ofStream(), Log: n.log,
+			Resting: n.rest.until,
+			Self:    n.self, Mux: n.mux, AddrOf: n.addrOf, State: n.consensus.State, Members: n.gossip.Members, Hooks: n.cfg.Hooks.ofStream(), Log: n.log,
 			FirstRelease: n.runsFirst,
 		}),
 		Dead: dead, DeadWaits: func(pipeline, role string) string { return n.letters.WaitsOf(pipeline, role) },
@@ -263,7 +266,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	defer stopNetwork()
 	net, carrier := errgroup.WithContext(carrier)
 	net.Go(func() error { return ended("mux", n.mux.Run(carrier)) })
-	net.Go(func() error { return n.slack.run(carrier) })
+	net.Go(func() error { return n.slack.run(carrier, n.rests) })
 	if err := n.findDuplicate(carrier); err != nil { // before this node votes or speaks in the other's place
 		for _, l := range listeners {
 			l.Close()
@@ -311,6 +314,9 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	stopNetwork()
 	return errors.Join(err, net.Wait())
 }
+
+// rests looks whether this node rests.
+func (n *Node) rests() bool { return n.rest.look(time.Now(), n.budget.Held() > 0) }
 
 // startRooms starts all that runs until work is done, except the API. first is the State that the node has started with.
 func (n *Node) startRooms(work context.Context, rooms *errgroup.Group, first *consensus.State) {

@@ -12,8 +12,9 @@ import (
 // the more where the peers share the machine. So a node measures how late its own timers fire, and waits that much longer
 // before it takes a peer for dead.
 const (
-	// slackLook is how often a node measures.
-	slackLook = 100 * time.Millisecond
+	// slackLook is how often a node measures, and slackLookResting the same while it rests and its timers are on time.
+	slackLook        = 100 * time.Millisecond
+	slackLookResting = 250 * time.Millisecond
 	// slackUsual is how late a timer may fire on a machine that is not busy, such as one where several nodes start at once.
 	slackUsual = 100 * time.Millisecond
 	// slackLateMax is the most that one late timer counts: a process that was stopped for an hour is not busy.
@@ -44,10 +45,13 @@ func (s *slack) extra() time.Duration {
 	return slackFactor * max(0, time.Duration(s.late.Load())-slackUsual)
 }
 
-// run measures until ctx is done.
-func (s *slack) run(ctx context.Context) error {
-	for set := time.Now(); wait.Sleep(ctx, slackLook) == nil; set = time.Now() {
-		s.look(time.Since(set) - slackLook)
+// run measures until ctx is done. It asks each time whether the node rests.
+func (s *slack) run(ctx context.Context, rests func() bool) error {
+	for set, pause := time.Now(), slackLook; wait.Sleep(ctx, pause) == nil; set = time.Now() {
+		s.look(time.Since(set) - pause)
+		if pause = slackLook; rests() && time.Duration(s.late.Load()) < slackUsual/2 {
+			pause = slackLookResting
+		}
 	}
 	return nil
 }

@@ -39,6 +39,9 @@ type Config struct {
 	Hooks   *stream.Hooks // nil: none
 	Log     *slog.Logger
 
+	// Resting is that of mux.Mux.BeatUnless. nil: the node never rests
+	Resting func() <-chan struct{}
+
 	// FirstRelease reports whether a node runs release e7801f5, which codes records in another way. nil: none does
 	FirstRelease func(context.Context, topology.NodeID) (bool, error)
 }
@@ -235,7 +238,7 @@ func (op *Opener) Beat(ctx context.Context, id topology.NodeID) {
 	for ctx.Err() == nil {
 		start, err := time.Now(), error(nil)
 		if _, ok := op.cfg.State().Node(id); ok {
-			err = op.cfg.Mux.Beat(ctx, id, op.cfg.AddrOf(id))
+			err = op.cfg.Mux.BeatUnless(ctx, id, op.cfg.AddrOf(id), op.cfg.Resting)
 		}
 		if time.Since(start) > retryMax {
 			backoff.Reset()

@@ -109,14 +109,16 @@ type member struct {
 func (o *Orchestrator) Run(ctx context.Context) error {
 	tick := time.Tick(lookEvery)
 	for {
-		changed := o.cfg.Ledger.Changed()
+		changed, look := o.cfg.Ledger.Changed(), tick
 		if !o.leading.IsZero() {
 			changed = nil // a change only tells that this node begins to lead
+		} else if !o.cfg.Ledger.IsLeader() {
+			look = nil
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick:
+		case <-look:
 		case <-changed:
 		}
 		if o.cfg.Ledger.IsLeader() {

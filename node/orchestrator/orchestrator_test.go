@@ -14,6 +14,7 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
+	"weir/internal/wait"
 	"weir/topology"
 )
 
@@ -23,6 +24,7 @@ type bench struct {
 	state   consensus.State
 	members []gossip.Member
 	leads   bool
+	elected chan struct{} // a flag
 	answers map[topology.NodeID]bool
 	lost    topology.NodeID // the voter that lost its vote
 	said    []string        // what the orchestrator did
@@ -45,8 +47,8 @@ func (b *bench) State() *consensus.State {
 	return &s
 }
 
-// Changed never tells of a change: the orchestrator looks at each tick anyway.
-func (b *bench) Changed() <-chan struct{} { return nil }
+// Changed tells only of a new leader: one that leads looks at each tick anyway.
+func (b *bench) Changed() <-chan struct{} { return b.elected }
 
 func (b *bench) IsLeader() bool {
 	b.mu.Lock()
@@ -138,6 +140,7 @@ func (b *bench) lead(yes bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.leads = yes
+	wait.Raise(b.elected)
 }
 
 // answer sets whether a node answers probes.
@@ -170,7 +173,7 @@ func gone(m gossip.Member, s gossip.State) gossip.Member {
 // onBench runs an orchestrator of node a in virtual time.
 func onBench(t *testing.T, f func(t *testing.T, b *bench)) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &bench{leads: true, answers: make(map[topology.NodeID]bool)}
+		b := &bench{leads: true, elected: make(chan struct{}, 1), answers: make(map[topology.NodeID]bool)}
 		b.state.LogID, b.state.Voters = 7, []topology.NodeID{"a"}
 		o := New(Config{Self: "a", Members: b, Ledger: b, Electorate: b, Log: slog.New(slog.DiscardHandler)})
 		ctx, cancel := context.WithCancel(t.Context())

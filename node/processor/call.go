@@ -83,6 +83,7 @@ func (ps *Processors) process(ctx context.Context, pipeline, name string, r *str
 	ps.mu.Lock()
 	ps.calls[token] = c
 	ps.mu.Unlock()
+	wait.Raise(ps.called)
 	defer func() {
 		ps.mu.Lock()
 		defer ps.mu.Unlock()
@@ -193,8 +194,8 @@ func compact(data json.RawMessage) ([]byte, error) {
 	return line.Bytes(), err
 }
 
-// look ends the calls whose jobs have ended, and those whose processors are away.
-func (ps *Processors) look(s *consensus.State) {
+// look ends the calls whose jobs have ended, and those whose processors are away. It reports whether there are calls.
+func (ps *Processors) look(s *consensus.State) bool {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	for _, c := range ps.calls {
@@ -209,4 +210,5 @@ func (ps *Processors) look(s *consensus.State) {
 			c.cancel(errAway)
 		}
 	}
+	return len(ps.calls) > 0
 }

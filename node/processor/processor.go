@@ -56,6 +56,7 @@ type Processors struct {
 	cfg      Config
 	client   *http.Client
 	proposer proposal.Proposer
+	called   chan struct{} // a flag: a call has begun
 
 	mu      sync.Mutex
 	figures map[key]*figures // of the processors that this node has called or asked
@@ -93,7 +94,8 @@ const (
 func New(cfg Config) *Processors {
 	dialer := net.Dialer{Timeout: connectWait}
 	return &Processors{
-		cfg: cfg, figures: make(map[key]*figures), calls: make(map[string]*call),
+		called: make(chan struct{}, 1),
+		cfg:    cfg, figures: make(map[key]*figures), calls: make(map[string]*call),
 		proposer: proposal.Proposer{
 			Log: cfg.Log, Changed: func() <-chan struct{} { return cfg.Log.Changed() }, Wait: showWait,
 			Explain: func(err error) error { return api.Unavailable.Errorf("%v", err) },
@@ -115,13 +117,19 @@ func (ps *Processors) Run(ctx context.Context) error {
 	defer ps.client.CloseIdleConnections()
 	var group sync.WaitGroup
 	defer group.Wait()
-	ask, look := time.Tick(askEvery), time.Tick(lookEvery)
+	ask, tick := time.Tick(askEvery), time.Tick(lookEvery)
 	for {
 		changed := ps.cfg.Log.Changed()
 		s := ps.cfg.Log.State()
-		ps.look(s)
+		look, called := tick, ps.called
+		if ps.look(s) {
+			called = nil
+		} else {
+			look = nil
+		}
 		select {
 		case <-changed:
+		case <-called:
 		case <-look:
 		case <-ask:
 			ps.forget(s)

@@ -69,6 +69,16 @@ func (p *pulse) look(now time.Time, heard bool, slack time.Duration) bool {
 // at once when the node said that it stops, or has started anew. Before, it closes our connections to that start of the
 // node, so that streams that wait for it fail now and not after the idle timeout. It returns nil when ctx is done.
 func (m *Mux) Beat(ctx context.Context, id topology.NodeID, addr string) error {
+	return m.BeatUnless(ctx, id, addr, nil)
+}
+
+// BeatUnless is Beat, but sends no heartbeats while this node rests. resting returns nil if it does not, and otherwise a channel that
+// is closed when the rest ends. A peer that has died meanwhile is noticed a second after that, or when its connection times out. The
+// peer's own heartbeats are answered all the time.
+func (m *Mux) BeatUnless(ctx context.Context, id topology.NodeID, addr string, resting func() <-chan struct{}) error {
+	if resting == nil {
+		resting = func() <-chan struct{} { return nil }
+	}
 	if id == m.cfg.ID {
 		<-ctx.Done()
 		return nil
@@ -85,7 +95,7 @@ func (m *Mux) Beat(ctx context.Context, id topology.NodeID, addr string) error {
 		return fmt.Errorf("beat %s: %w: %w", subject(id, addr), ErrDead, err)
 	}
 	boot := s.c.peer.Boot
-	err = m.beatOn(ctx, s)
+	err = m.beatOn(ctx, s, resting)
 	if err == nil || errors.Is(err, ErrClosed) {
 		return err
 	}
@@ -101,8 +111,10 @@ func (m *Mux) closeDead(id topology.NodeID, boot uint64) {
 }
 
 // beatOn looks at the pulse of the peer of s until it is dead or ctx is done.
-func (m *Mux) beatOn(ctx context.Context, s *stream) error {
-	b := beater{m: m, s: s, ask: make(chan struct{}, 1), heard: make(chan struct{}, 1), lost: make(chan error, 1)}
+func (m *Mux) beatOn(ctx context.Context, s *stream, resting func() <-chan struct{}) error {
+	b := beater{
+		m: m, s: s, ask: make(chan struct{}, 1), heard: make(chan struct{}, 1), broke: make(chan struct{}, 1), lost: make(chan error, 1),
+	}
 	inner, cancel := context.WithCancel(ctx)
 	var joined sync.WaitGroup
 	joined.Go(func() { b.run(inner) }) // ends with inner
@@ -122,15 +134,32 @@ func (m *Mux) beatOn(ctx context.Context, s *stream) error {
 		case <-ctx.Done():
 			return nil
 		}
-		heard := false
-		select {
-		case <-b.heard:
-			heard = true
-		default:
-		}
+		heard := lower(b.heard)
 		if p.look(time.Now(), heard, m.cfg.Slack()) {
 			return fmt.Errorf("%w: %d heartbeats without an answer", ErrDead, p.misses)
 		}
+		if over := resting(); over != nil && heard {
+			tick.Stop()
+			select {
+			case <-over:
+			case <-b.broke:
+			case <-m.done:
+			case <-ctx.Done():
+			}
+			lower(b.heard) // that may be long ago
+			p.last = time.Now()
+			tick.Reset(beatEvery)
+		}
+	}
+}
+
+// lower clears a flag, and reports whether it was set.
+func lower(flag <-chan struct{}) bool {
+	select {
+	case <-flag:
+		return true
+	default:
+		return false
 	}
 }
 
@@ -140,6 +169,7 @@ type beater struct {
 	m          *Mux
 	s          *stream
 	ask, heard chan struct{} // flags
+	broke      chan struct{} // a flag: the stream broke, which ends a rest
 	lost       chan error    // the peer is dead; at most one
 }
 
@@ -150,6 +180,7 @@ func (b *beater) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
+		wait.Raise(b.broke)
 		if left(err) {
 			b.lost <- fmt.Errorf("%w: it stopped", ErrDead)
 			return

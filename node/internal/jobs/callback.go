@@ -41,6 +41,7 @@ const (
 type callbackLog interface {
 	proposal.Log
 	IsLeader() bool
+	Moved() <-chan struct{}
 }
 
 // Callbacks posts jobs. Each job has a goroutine until it has had its tries, so the limits of the State bound their number.
@@ -87,6 +88,12 @@ func (cs *Callbacks) Run(ctx context.Context) error {
 	defer cs.client.CloseIdleConnections()
 	defer posts.Wait()
 	for look := time.Tick(callbackLook); ; {
+		if moved := cs.log.Moved(); !cs.due() {
+			select {
+			case <-moved:
+			case <-ctx.Done():
+			}
+		}
 		select {
 		case <-look:
 		case <-cs.some:
@@ -119,6 +126,18 @@ func (cs *Callbacks) Run(ctx context.Context) error {
 		maps.DeleteFunc(cs.begun, func(key attempt, _ string) bool { return outcomes[key] != "" }) // the State awaits them no more
 		cs.mu.Unlock()
 	}
+}
+
+// due reports whether a job awaits its callback, or one has begun here.
+func (cs *Callbacks) due() bool {
+	for _, p := range cs.log.State().Pipelines {
+		for range p.Jobs.Uncalled() {
+			return true
+		}
+	}
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	return len(cs.begun) > 0
 }
 
 // tell brings outcomes to the log. The next look finds those that the log has not taken.

@@ -30,6 +30,8 @@ type endedJobs struct {
 
 func (l *endedJobs) IsLeader() bool { return l.leads.Load() }
 
+func (l *endedJobs) Moved() <-chan struct{} { return nil }
+
 func (l *endedJobs) State() *consensus.State {
 	l.mu.Lock()
 	defer l.mu.Unlock()
