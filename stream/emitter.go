@@ -318,6 +318,7 @@ func (e *emitter) placed(items []item) []item {
 	if total > 1 {
 		all = newOutputSet()
 	}
+	items = slices.Grow(items, len(e.kept))
 	n, last := 0, lastOutput(e.kept)
 	for i := range e.kept {
 		var it item

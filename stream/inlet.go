@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/stream/wire"
@@ -80,7 +81,8 @@ func (c *InletConfig) once() bool { return c.Attempts == 1 && !c.Serial }
 type Inlet struct {
 	cfg     InletConfig
 	letters deadLetters
-	stash   stash // blocks where the role gathers, and outputs that wait for their handlers
+	stash   stash       // blocks where the role gathers, and outputs that wait for their handlers
+	crowded atomic.Bool // the outlet was overdrawn at the last ack
 	// incarnation tells this inlet from every other, whatever node it is on.
 	incarnation uint64
 

@@ -40,7 +40,7 @@ func (in *Inlet) oversee(ctx context.Context) {
 }
 
 // halted reports whether the inlet takes nothing for now.
-func (in *Inlet) halted() bool { return in.paused || in.rate.rests }
+func (in *Inlet) halted() bool { return in.paused || in.rate.rests || in.holdsBack() }
 
 // waiting reports whether there are records to take, and since when.
 func (in *Inlet) waiting() (since time.Time, some bool) {

@@ -147,7 +147,19 @@ func (in *Inlet) stashBlock(bl *block) {
 // overdrawn reports whether more waits for other records than the memory has room for: here, at the role's outlet, or further downstream.
 // A sink that reads ahead is not overdrawn by that.
 func (in *Inlet) overdrawn() bool {
-	return in.stash.blocks.Load() > max(in.cfg.Budget.max, 2*sinkBytesMax) || in.cfg.Outlet.overdrawn()
+	ahead := in.cfg.Outlet.overdrawn()
+	if in.crowded.Swap(ahead) && !ahead {
+		in.mu.Lock()
+		defer in.mu.Unlock()
+		in.more.Signal() // it wakes who handles
+	}
+	return ahead || in.stash.blocks.Load() > max(in.cfg.Budget.max, 2*sinkBytesMax)
+}
+
+// holdsBack reports whether a role that expands takes no more records until its handlers have returned, since its outputs would only
+// wait. That cannot deadlock: with idle handlers it takes the next batch. The caller has mu.
+func (in *Inlet) holdsBack() bool {
+	return in.pool.busy > 0 && in.pool.made > in.cfg.Budget.max/int64(2*in.cfg.Capacity) && in.crowded.Load()
 }
 
 // moveToDisk has a chunk of an outlet use the copy that stash.spill made, and returns how many bytes more it pins. The caller has mu.
