@@ -85,6 +85,7 @@ internal/compat                  <-
 .                                <- topology, stream, node, node/spec, internal/cli, internal/platform
 examples/library                 <-
 examples/users, bench            <-
+bench/links                      <-
 `
 
 // leaves are the rooms that every room may import. They import no other room.
@@ -97,8 +98,8 @@ github.com/hashicorp/memberlist <- gossip
 github.com/hashicorp/raft       <- consensus
 github.com/hashicorp/go-hclog   <- consensus
 go.etcd.io/bbolt                <- consensus, node/dead
-github.com/quic-go/quic-go      <- stream/mux, node/bench
-github.com/klauspost/compress   <- stream/wire, node/tap, node/sink
+github.com/quic-go/quic-go      <- stream/mux, node/bench, bench/links
+github.com/klauspost/compress   <- stream, node/tap, node/sink, bench/links
 github.com/goccy/go-yaml        <- node/spec
 go.yaml.in/yaml                 <- node/spec
 github.com/itchyny/gojq         <- internal/jq
@@ -118,6 +119,8 @@ golang.org/x/net                <- stream/mux
 golang.org/x/time               <- node/api
 golang.org/x/sync               <- *
 golang.org/x/sys                <- *
+github.com/nats-io              <- bench/links
+google.golang.org/grpc          <- bench/links
 github.com/anishathalye         <- tests
 github.com/chromedp             <- tests
 github.com/getkin/kin-openapi   <- tests
