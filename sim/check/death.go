@@ -17,23 +17,34 @@ const (
 	youngMax = 3 * time.Second
 )
 
-// deathRules checks that links to a dead or frozen node end soon, so that its records go to other nodes.
+// deathRules checks that links to a dead or frozen node end soon, so that their records go to other nodes. A node without records
+// sends no heartbeats, so for an empty link the time begins with its next record.
 type deathRules struct {
 	c      *check
 	open   map[topology.NodeID]map[LifeID]time.Duration // by receiver: when each link was opened
 	down   map[topology.NodeID]bool                     // dead or frozen
-	deaths []death                                      // to be checked, in order, for older links
-	young  []death                                      // the same for links that were young at the death
+	fell   map[topology.NodeID]time.Duration            // when each last died or froze
+	loads  map[LifeID]*load
+	deaths []death // to be checked, in order, for older links
+	young  []death // the same for links that were young at the death
 }
 
 type death struct {
 	node topology.NodeID
 	at   time.Duration
+	life LifeID // the only link to check; 0: all
+}
+
+// load is the records on a link that are not acked.
+type load struct {
+	seqs  map[uint64]bool
+	since time.Duration // when the link was last empty
 }
 
 func newDeathRules(c *check) *deathRules {
 	return &deathRules{
 		c: c, open: make(map[topology.NodeID]map[LifeID]time.Duration), down: make(map[topology.NodeID]bool),
+		fell: make(map[topology.NodeID]time.Duration), loads: make(map[LifeID]*load),
 	}
 }
 
@@ -42,9 +53,10 @@ func (r *deathRules) see(e *Event) {
 	switch e.Kind {
 	case EventKilled, EventFrozen:
 		r.down[e.Node] = true
-		r.deaths = append(r.deaths, death{e.Node, e.At})
-		r.young = append(r.young, death{e.Node, e.At})
+		r.fell[e.Node] = e.At
+		r.expect(death{node: e.Node, at: e.At})
 	case EventThawed: // its links go on
+		delete(r.fell, e.Node)
 		delete(r.down, e.Node)
 		its := func(d death) bool { return d.node == e.Node }
 		r.deaths, r.young = slices.DeleteFunc(r.deaths, its), slices.DeleteFunc(r.young, its)
@@ -58,9 +70,49 @@ func (r *deathRules) see(e *Event) {
 		if r.open[to] == nil {
 			r.open[to] = make(map[LifeID]time.Duration)
 		}
-		r.open[to][e.Life] = e.At
+		r.open[to][e.Life], r.loads[e.Life] = e.At, &load{seqs: make(map[uint64]bool)}
+	case EventSent:
+		if e.Again > 0 {
+			r.unload(e.Node)
+		}
+		r.sent(e)
+	case EventDropped:
+		r.unload(e.Node)
+	case EventFreed:
+		if l := r.loads[e.Life]; l != nil {
+			maps.DeleteFunc(l.seqs, func(seq uint64, _ bool) bool { return e.N <= seq && seq < e.M })
+		}
 	case EventLinkClose:
 		delete(r.open[r.c.h.Life(e.Life).Link.To], e.Life)
+		delete(r.loads, e.Life)
+	}
+}
+
+func (r *deathRules) expect(d death) { r.deaths, r.young = append(r.deaths, d), append(r.young, d) }
+
+// unload forgets the records on the links of a node that sends some again or drops them. No event says which link they have left.
+func (r *deathRules) unload(from topology.NodeID) {
+	for id, l := range r.loads {
+		if r.c.h.Life(id).Link.From == from {
+			clear(l.seqs)
+		}
+	}
+}
+
+// sent notes records on a link. If the link was empty and has outlived its receiver, its time begins.
+func (r *deathRules) sent(e *Event) {
+	l, to := r.loads[e.Life], r.c.h.Life(e.Life).Link.To
+	if l == nil {
+		return
+	}
+	if len(l.seqs) == 0 {
+		l.since = e.At
+		if fell, ok := r.fell[to]; ok && r.open[to][e.Life] <= fell {
+			r.expect(death{to, e.At, e.Life})
+		}
+	}
+	for seq := e.N; seq < e.M; seq++ {
+		l.seqs[seq] = true
 	}
 }
 
@@ -80,7 +132,10 @@ func (r *deathRules) judgeAll(now time.Duration) {
 func (r *deathRules) judge(d death, after time.Duration, such func(age time.Duration) bool) {
 	for id, opened := range r.open[d.node] {
 		from := r.c.h.Life(id).Link.From
-		if r.down[from] || !such(d.at-opened) {
+		if r.down[from] || !such(d.at-opened) || d.life != 0 && d.life != id {
+			continue
+		}
+		if l := r.loads[id]; len(l.seqs) == 0 || l.since > d.at {
 			continue
 		}
 		r.c.violated("F3", d.at+after, subject{lives: []LifeID{id}, from: d.at},
