@@ -47,7 +47,7 @@ func TestNameWithSeveralAddresses(t *testing.T) {
 		if took := time.Since(began); took > 3*addressPause {
 			t.Errorf("it took %s", took)
 		}
-		time.Sleep(30 * time.Second) // the connection outlives the dial, and what was tried beside it
+		time.Sleep(unusedMax - time.Second) // the connection outlives the dial, and what was tried beside it
 		s, err := n2.Open(within(t, time.Minute), "n1", "", KindGossip)
 		if err != nil {
 			t.Fatal(err)

@@ -57,7 +57,7 @@ const (
 // Times of a connection.
 const (
 	idleMax      = 10 * time.Second // heartbeats notice earlier; this ends connections without heartbeats
-	keepAlive    = 3 * time.Second  // three may be lost within idleMax
+	keepAlive    = idleMax / 2      // the most that quic-go takes; it repeats one that is lost
 	handshakeMax = 3 * time.Second  // some round trips on a bad path
 )
 
@@ -128,6 +128,7 @@ type conn struct {
 	serial  uint64 // of the dial
 	dialled string // the address as the caller wrote it; "" if the peer dialled
 
+	used   chan struct{} // a flag: its last stream has ended
 	beaten chan struct{} // a flag: the peer beats us and hears our answers
 	opened atomic.Int32  // streams opened here and not closed
 	active atomic.Int32  // streams of both sides not closed here
@@ -202,12 +203,36 @@ func (c *conn) drain(ctx context.Context) {
 	c.close(codeRetired, "another connection took its place")
 }
 
+// unusedMax is how long a connection without streams keeps its place. Its keep-alives cost about as much in this time as a new
+// handshake. Without this limit each node would in time have a connection with every other.
+const unusedMax = 20 * time.Second
+
+// retireUnused drains a connection that had no stream for unusedMax. The peer does so at the same time, so it opens no stream on a
+// connection that is about to close.
+func (m *Mux) retireUnused(ctx context.Context, c *conn) {
+	for unused := time.NewTimer(unusedMax); ; {
+		select {
+		case <-c.used:
+			unused.Reset(unusedMax)
+		case <-unused.C:
+			if c.active.Load() == 0 {
+				m.table.unseat(c)
+				c.drain(ctx)
+				return
+			}
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
 // serve accepts the streams of a connection until it is closed or ctx is done, and closes it.
 func (m *Mux) serve(ctx context.Context, c *conn) {
 	log := m.cfg.Log.With("peer", c.peer.ID, "addr", c.peer.Addr, "class", c.place.class.alpn(), "index", c.place.index)
 	log.Debug("connection up", "boot", c.peer.Boot, "epoch", c.peer.Epoch, "dialled", c.ours)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer m.table.remove(c)
+	m.group.Go(func() { m.retireUnused(ctx, c) }) // ended by cancel
 	for {
 		q, err := c.q.AcceptStream(ctx)
 		if err != nil {

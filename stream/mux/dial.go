@@ -274,6 +274,7 @@ func newConn(q *quic.Conn, theirs hello, cl class, serial uint64, dialled string
 		serial:  serial,
 		dialled: dialled,
 		beaten:  make(chan struct{}, 1),
+		used:    make(chan struct{}, 1),
 	}
 }
 

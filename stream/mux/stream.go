@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/quic-go/quic-go"
+
+	"weir/internal/wait"
 )
 
 // stream is a QUIC stream as a net.Conn. Its deadlines are quic.Stream's.
@@ -79,7 +81,9 @@ func (s *stream) end() bool {
 	if s.closed.Swap(true) {
 		return false
 	}
-	s.c.active.Add(-1)
+	if s.c.active.Add(-1) == 0 {
+		wait.Raise(s.c.used)
+	}
 	if s.ours {
 		s.c.opened.Add(-1)
 	}

@@ -147,6 +147,15 @@ func (t *table) remove(c *conn) {
 	}
 }
 
+// unseat takes a connection's place from it, so that new streams use another.
+func (t *table) unseat(c *conn) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.live[c.place] == c {
+		delete(t.live, c.place)
+	}
+}
+
 // of returns every connection to a node's start, 0: to any start, drained ones too.
 func (t *table) of(id topology.NodeID, boot uint64) []*conn {
 	t.mu.Lock()
