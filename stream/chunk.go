@@ -27,9 +27,11 @@ type chunk struct {
 }
 
 // chunkSizes are the capacities of pooled buffers, in bytes: steps of four up to a full batch,
-// a full block of text (512 KiB to the end of its line), and the blocks of up to 4 MiB that programs get. Larger ones are made to size.
+// a full block of text (512 KiB to the end of its line), the blocks of up to 4 MiB that programs get, and records of up to
+// 16 MiB. Larger ones are made to size.
 var chunkSizes = [...]int{
 	2 << 10, 8 << 10, 32 << 10, wire.BatchBytes, 640 << 10, 784 << 10, 1040 << 10, 1552 << 10, 2064 << 10, 3088 << 10, 4112 << 10,
+	5136 << 10, 6160 << 10, 8208 << 10, 10256 << 10, 12304 << 10, 14352 << 10, 16400 << 10,
 }
 
 // chunks keeps dropped chunks by size.
