@@ -83,6 +83,9 @@ type Role struct {
 	// Sh is a command for sh -c. Each node with TagExec serves the role by it. "" = only nodes that name the role serve it.
 	Sh string `json:"sh,omitempty"`
 
+	// Spec is the role as its file has it. Each node with TagExec serves the role by it. "" = only nodes that name the role serve it.
+	Spec string `json:"spec,omitempty"`
+
 	// Processor names the registered processors that do the work of the role. "" = nodes do it.
 	Processor string `json:"processor,omitempty"`
 
@@ -171,6 +174,12 @@ type Pipeline struct {
 
 	// Home is the node that serves all roles of a pipeline whose roles have Processors. "" = each node serves the roles that it names.
 	Home NodeID `json:"home,omitempty"`
+
+	// Bundle is the hash of the files that roles with a Spec run among. "" = they need none.
+	Bundle string `json:"bundle,omitempty"`
+
+	// Owner is the node of the command that runs the pipeline. The cluster removes the pipeline when that node is gone. "" = it stays.
+	Owner NodeID `json:"owner,omitempty"`
 }
 
 // Link is a pair of nodes that an edge connects.
