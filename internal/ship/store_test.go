@@ -1,0 +1,321 @@
+package ship
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"weir/internal/tier"
+	"weir/topology"
+)
+
+func TestAFileIsSentOnceToAMachine(t *testing.T) {
+	c, shared := newCluster(t), Config{Dir: t.TempDir()}
+	caller := c.add("caller", Config{})
+	for run, script := range []string{"#!1", "#!1", "#!2"} {
+		files := tree{"model": model("m"), "copy": model("m"), "run": script}
+		for i := range wantsMax + 2 {
+			files[fmt.Sprint("lib/", i)] = fmt.Sprint(i)
+		}
+		b := files.pack(t)
+		withdraw := caller.Offer(b)
+		var group sync.WaitGroup
+		for i := range 2 {
+			s := c.add(topology.NodeID(fmt.Sprint(run, "-", i)), shared)
+			group.Go(func() { fetch(t, s, b, files) })
+		}
+		group.Wait()
+		withdraw()
+		c.wantSent(1)
+	}
+	if _, err := os.Stat(caller.cfg.Dir); err == nil {
+		t.Error("a node that only offers has made a cache")
+	}
+}
+
+func TestAnotherSourceGoesOnWhereOneDied(t *testing.T) {
+	c, files := newCluster(t), tree{"model": model("m")}
+	b := files.pack(t)
+	c.add("caller", Config{}).Offer(b)
+	second := c.add("second", Config{})
+	fetch(t, second, b, files)
+	c.remove("second")
+	c.sent.Store(0)
+	dying := c.add("third", Config{})
+	var once sync.Once
+	c.onWrite = func(sent int64) (err error) {
+		if sent > modelBytes/2 {
+			once.Do(func() {
+				c.remove("caller")
+				c.add("second", second.cfg)
+				err = io.ErrClosedPipe
+			})
+		}
+		return err
+	}
+	fetch(t, dying, b, files)
+	c.wantSent(1)
+}
+
+func TestNoSource(t *testing.T) {
+	s := newCluster(t).add("a", Config{})
+	if _, err := s.Keep(t.Context(), hashOf(nil)); err == nil || errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "no node") {
+		t.Errorf("got %v", err)
+	}
+	s.cfg.Patience = time.Hour
+	ctx, cancel := context.WithCancel(t.Context())
+	s.cfg.Peers = func() []topology.NodeID { cancel(); return nil }
+	if _, err := s.Keep(ctx, hashOf(nil)); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestAChangedFileIsRefused(t *testing.T) {
+	write := func(at int64) func(string) error {
+		return func(name string) error {
+			f, err := os.OpenFile(name, os.O_WRONLY, 0)
+			if err == nil {
+				_, err = f.WriteAt([]byte("x"), at)
+			}
+			return errors.Join(err, f.Close(), os.Chtimes(name, time.Time{}, time.Unix(1, 0)))
+		}
+	}
+	for name, change := range map[string]func(string) error{
+		"start": write(0), "end": write(modelBytes - 1), "append": write(modelBytes), "remove": os.Remove,
+		"truncate": func(name string) error { return os.Truncate(name, 1) },
+		"pipe":     func(name string) error { return errors.Join(os.Remove(name), syscall.Mkfifo(name, 0o600)) },
+	} {
+		for _, after := range []int64{0, modelBytes / 2} {
+			t.Run(fmt.Sprint(name, after), func(t *testing.T) {
+				c, b := newCluster(t), tree{"model": model("m")}.pack(t)
+				c.add("caller", Config{}).Offer(b)
+				once := sync.OnceValue(func() error { return change(filepath.Join(b.dir, "model")) })
+				c.onWrite = func(sent int64) error {
+					if sent < after {
+						return nil
+					}
+					return once()
+				}
+				s := c.add("a", Config{})
+				_, _, err := s.Fetch(t.Context(), b.Hash)
+				wantRefusal(t, err, `"model": it changed`)
+				wantRefusal(t, b.Err(), `"model": it changed`)
+				if !t.Failed() {
+					<-b.Failed()
+				}
+			})
+		}
+	}
+}
+
+func TestAnEditThatHarmsNobodyIsAllowed(t *testing.T) {
+	c, files := newCluster(t), tree{"run": "#!1"}
+	b := files.pack(t)
+	c.add("caller", Config{}).Offer(b)
+	must(t, os.Chtimes(filepath.Join(b.dir, "run"), time.Time{}, time.Unix(1, 0)))
+	fetch(t, c.add("a", Config{}), b, files)
+	must(t, os.WriteFile(filepath.Join(b.dir, "run"), []byte("#!22"), 0o755))
+	for _, id := range []topology.NodeID{"b", "c", "d"} {
+		fetch(t, c.add(id, Config{}), b, files)
+	}
+	must(t, b.Err())
+}
+
+func TestDamageIsRepaired(t *testing.T) {
+	c, files := newCluster(t), tree{"a": "1", "b": "2", "c": "3"}
+	b := files.pack(t)
+	caller, s := c.add("caller", Config{}), c.add("a", Config{})
+	withdraw := caller.Offer(b)
+	fetch(t, s, b, files)
+	damage := func(text string) {
+		must(t, os.WriteFile(cache(s.cfg.Dir).file(hashOf([]byte(text))), []byte("x"), 0o600))
+	}
+	damage("1")
+	damage("2")
+	damage(string(b.manifest.text))
+	fetch(t, s, b, files)
+
+	withdraw()
+	damage("3")
+	if _, err := c.add("b", Config{}).Keep(t.Context(), b.Hash); err == nil {
+		t.Error("a damaged file was accepted from a peer")
+	}
+	if has := s.Has(b.Files()); len(has) != 2 {
+		t.Errorf("the source still has %d files, want the 2 sound ones", len(has))
+	}
+}
+
+func TestProgramsCannotSpoilTheCache(t *testing.T) {
+	tier.NotRoot(t)
+	c, files := newCluster(t), tree{"model": model("m"), "run": "#!/bin/sh\necho x >>model; : >../beside"}
+	b := files.pack(t)
+	s := c.add("a", Config{})
+	withdraw := s.Offer(b)
+	dir, release, err := s.Fetch(t.Context(), b.Hash)
+	must(t, err)
+	withdraw()
+	run := exec.Command("./run")
+	run.Dir = dir
+	must(t, run.Run())
+	must(t, os.MkdirAll(filepath.Join(dir, "d", "e"), 0o700))
+	must(t, os.Chmod(filepath.Join(dir, "d"), 0))
+	fetch(t, s, b, files)
+	release()
+	tree{}.check(t, cache(s.cfg.Dir).work(""))
+	if info, _ := os.Stat(s.cfg.Dir); info.Mode().Perm() != 0o700 {
+		t.Errorf("the cache has mode %v", info.Mode())
+	}
+}
+
+func TestDefaultDirectory(t *testing.T) {
+	home, temp := t.TempDir(), t.TempDir()
+	t.Setenv("XDG_CACHE_HOME", "")
+	t.Setenv("TMPDIR", temp)
+	for value, want := range map[string]string{home: home, "": temp, os.DevNull: temp} {
+		t.Setenv("HOME", value)
+		if c, err := New(Config{}).cache(true); err != nil || !strings.HasPrefix(string(c), want) {
+			t.Errorf("HOME=%s: got %s, %v", value, c, err)
+		}
+	}
+	if os.Chown(home, os.Geteuid()+1, -1) == nil { // only root can
+		if _, err := New(Config{Dir: home}).cache(true); err == nil {
+			t.Error("the directory of another user was accepted")
+		}
+	}
+}
+
+func TestEviction(t *testing.T) {
+	c := newCluster(t)
+	s := c.add("a", Config{BytesMax: 3*modelBytes + modelBytes/2})
+	bundles := make(map[rune]*Bundle)
+	for _, name := range "abcde" {
+		bundles[name] = tree{"model": model(string(name))}.pack(t)
+		s.Offer(bundles[name])
+	}
+	keep := func(name rune, want string) func() {
+		t.Helper()
+		release, err := s.Keep(t.Context(), bundles[name].Hash)
+		must(t, err)
+		got := ""
+		for _, name := range "abcde" {
+			got += strings.Repeat(string(name), len(s.Has(bundles[name].Files())))
+		}
+		if got != want {
+			t.Errorf("after %c the cache has %s, want %s", name, got, want)
+		}
+		return release
+	}
+	defer keep('a', "a")()
+	keep('b', "ab")()
+	keep('c', "abc")()
+	keep('b', "abc")()
+	defer keep('d', "abd")()
+	defer keep('e', "ade")()
+	if _, err := s.Keep(t.Context(), bundles['b'].Hash); err == nil || errors.Is(err, ErrRefused) {
+		t.Errorf("with all files in use: got %v, want an error that may pass", err)
+	}
+	large := tree{"model": strings.Repeat(model("l"), 4)}.pack(t)
+	s.Offer(large)
+	_, err := s.Keep(t.Context(), large.Hash)
+	wantRefusal(t, err, "take 5MiB, but the node caches at most 3584KiB")
+}
+
+func TestAFullDisk(t *testing.T) {
+	s, files := newCluster(t).add("a", Config{}), tree{"model": model("b")}
+	old, b := tree{"model": model("a")}.pack(t), files.pack(t)
+	s.Offer(old)
+	s.Offer(b)
+	fetch(t, s, old, tree{"model": model("a")})
+	s.freeBytes = func(string) int64 { return 0 }
+	if _, _, err := s.Fetch(t.Context(), b.Hash); !errors.Is(err, syscall.ENOSPC) || len(s.Has(old.Files())) != 1 {
+		t.Errorf("got %v, want a full disk and no eviction in vain", err)
+	}
+	s.freeBytes = func(string) int64 { return modelBytes + modelBytes/2 }
+	fetch(t, s, b, files)
+	if len(s.Has(old.Files())) != 0 {
+		t.Error("no room was made on the disk")
+	}
+}
+
+func TestTake(t *testing.T) {
+	c, files := newCluster(t), tree{"model": model("m"), "run": "#!", "empty": ""}
+	b, s := files.pack(t), c.add("a", Config{})
+	var whole, rest bytes.Buffer
+	if n, err := b.WriteTo(&whole); err != nil || n != int64(whole.Len()) {
+		t.Fatalf("wrote %d of %d bytes: %v", n, whole.Len(), err)
+	}
+	if _, _, err := s.Take(t.Context(), bytes.NewReader(whole.Bytes()[:modelBytes/2])); err == nil || !strings.Contains(err.Error(), "too early") {
+		t.Errorf("half a bundle: got %v", err)
+	}
+	_, _, err := s.Take(t.Context(), bytes.NewReader(bytes.Replace(whole.Bytes(), []byte("mmmm"), []byte("mmmx"), 1)))
+	wantRefusal(t, err, "changed")
+	take := func(r io.Reader) {
+		hash, release, err := s.Take(t.Context(), r)
+		if must(t, err); hash != b.Hash {
+			t.Errorf("took %s, want %s", hash, b.Hash)
+		}
+		release()
+	}
+	take(bytes.NewReader(whole.Bytes()))
+	take(&whole)
+	if n, err := b.WriteWithout(&rest, s.Has(b.Files())); err != nil || n > 1000 {
+		t.Errorf("wrote %d bytes to a node that has all files: %v", n, err)
+	}
+	take(&rest)
+	fetch(t, c.add("b", Config{}), b, files)
+
+	must(t, os.Truncate(filepath.Join(b.dir, "model"), 1))
+	_, err = b.WriteTo(io.Discard)
+	wantRefusal(t, err, `"model": it changed`)
+}
+
+// TestKill kills a process that has a working copy of one bundle and half of another.
+func TestKill(t *testing.T) {
+	c, files := newCluster(t), tree{"model": model("m")}
+	caller := c.add("caller", Config{})
+	b := files.pack(t)
+	caller.Offer(b)
+	if dir := os.Getenv("WEIR_TEST_CACHE"); dir != "" {
+		s, first := c.add("a", Config{Dir: dir}), tree{"a": "1"}.pack(t)
+		caller.Offer(first)
+		_, release, err := s.Fetch(t.Context(), first.Hash)
+		must(t, err)
+		defer release()
+		c.onWrite = func(sent int64) error {
+			if sent > modelBytes/2 {
+				fmt.Println("half")
+				_, _ = io.Copy(io.Discard, os.Stdin)
+			}
+			return nil
+		}
+		fetch(t, s, b, files)
+		return
+	}
+	s := c.add("a", Config{})
+	child := exec.Command(os.Args[0], "-test.run=^TestKill$")
+	child.Env = append(os.Environ(), "WEIR_TEST_CACHE="+s.cfg.Dir, "TMPDIR="+t.TempDir())
+	_, _ = child.StdinPipe()
+	out, _ := child.StdoutPipe()
+	must(t, child.Start())
+	line, _ := bufio.NewReader(out).ReadString('\n')
+	must(t, child.Process.Kill())
+	if _ = child.Wait(); line != "half\n" {
+		t.Fatalf("the child says %q", line)
+	}
+	fetch(t, s, b, files)
+	if sent := c.sent.Load(); sent > modelBytes*3/4 {
+		t.Errorf("%d bytes were sent, want the second half only", sent)
+	}
+	tree{}.check(t, cache(s.cfg.Dir).work(""))
+}
