@@ -12,6 +12,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // cache is the absolute name of a cache's directory. DESIGN.md shows what it holds.
@@ -55,8 +57,8 @@ func openCache(dir string, create bool) (cache, error) {
 		}
 	}
 	c := cache(dir)
-	if !create {
-		return c, nil
+	if !create { // a directory that cannot be written is not the one in use
+		return c, unix.Access(dir, unix.W_OK)
 	}
 	for _, err := range []error{os.Chmod(dir, 0o700), os.MkdirAll(c.file(""), 0o700), os.MkdirAll(c.work(""), 0o700)} {
 		if err != nil {
