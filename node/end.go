@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"weir/consensus"
 	"weir/node/api"
 )
 
@@ -88,4 +89,23 @@ func RunToEnd(ctx context.Context, n runnable, pipeline string, every time.Durat
 			}
 		}
 	}
+}
+
+// Dismiss removes a pipeline that only this node's caller has a use for. With abort, all nodes first stop its programs and drop what is
+// in flight. Dismiss returns when the log has that, which may be before the cluster has forgotten the pipeline.
+func (n *Node) Dismiss(ctx context.Context, pipeline string, abort bool) error {
+	p, there := n.consensus.State().Pipeline(pipeline)
+	until := func(c consensus.Command, holds func(consensus.Pipeline) bool) error {
+		return n.consensus.ProposeUntil(ctx, c, func(s *consensus.State) bool {
+			now, there := s.Pipeline(pipeline)
+			return !there || holds(now)
+		})
+	}
+	if there && abort {
+		fail := consensus.Fail(pipeline, "the command that ran it has ended", 1)
+		if err := until(fail, func(p consensus.Pipeline) bool { return p.Failed != nil }); err != nil {
+			return err
+		}
+	}
+	return until(consensus.Remove(pipeline, p.Version), func(p consensus.Pipeline) bool { return p.Removed })
 }

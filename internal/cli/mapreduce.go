@@ -19,7 +19,6 @@ import (
 	"weir/internal/shell"
 	"weir/internal/size"
 	"weir/internal/terminal"
-	"weir/node"
 	"weir/node/api"
 	"weir/node/spec"
 	"weir/node/tap"
@@ -44,6 +43,7 @@ const (
 
 // mapReduceConfig is what `mapreduce` was asked to do.
 type mapReduceConfig struct {
+	joinConfig
 	Maps          []string
 	Reduce        string
 	Key           string   // "": one reducer
@@ -52,10 +52,6 @@ type mapReduceConfig struct {
 	Workers       int      // processes of each map at once, and reducers where there is a key
 	Ordered       bool
 	AllowFailures bool
-	Join          string // host:port of a node of a cluster that runs the commands; "": this process does
-	SecretFile    string
-	SecretFD      int    // 0: the secret comes from the environment or from SecretFile
-	secret        []byte // of that cluster
 	RecordMax     size.Bytes
 	Memory        size.Bytes
 	LogLevel      slog.Level
@@ -111,9 +107,6 @@ the exit code is 1.`,
 		case cfg.Workers < 1 || cfg.Workers > procsMax:
 			return exit.Errorf(exit.Usage, "-j %d: choose 1 to %d", cfg.Workers, procsMax)
 		}
-		if err := cfg.findSecret(cmd.ErrOrStderr()); err != nil {
-			return err
-		}
 		f, err := mapReduceFile(cfg)
 		if err != nil {
 			return exit.With(exit.Config, err)
@@ -128,8 +121,7 @@ func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
 	con, began := terminal.NewConsole(cmd.ErrOrStderr()), time.Now()
 	var failed failures
 	h := &here{file: f, memory: cfg.Memory, log: slog.NewTextHandler(con, &slog.HandlerOptions{Level: cfg.LogLevel}), letter: failed.add}
-	h.join, h.secret, h.show = cfg.Join, cfg.secret, func(api.Status) {}
-	h.hasty = true // a part of the result is of no use
+	h.show = func(api.Status) {}
 	if cfg.direct() {
 		h.input = filter.NewPieces(os.Stdin, cmp.Or(f.Pipeline.RecordMax, int(recordMaxDefault)))
 	}
@@ -155,7 +147,12 @@ func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
 		show(st)
 	}
 	warnMaps(cmd.ErrOrStderr(), cfg.Maps)
-	err := h.run(cmd)
+	ctx, stop := drainOnSignal(cmd.Context(), false, func() {})
+	defer stop()
+	err := cfg.onCluster(ctx, con, func(c *cluster) error {
+		h.cluster = c
+		return h.run(ctx)
+	})
 	con.Show("")
 	if err == nil {
 		err = output.Flush()
@@ -232,14 +229,14 @@ func mapReduceFile(cfg mapReduceConfig) (*spec.File, error) {
 		f.Pipeline.Keys = []topology.EdgeKey{{Edge: toReduce, Key: key}}
 		f.Roles["reduce"] = spec.Role{Sh: cfg.Reduce, Mode: topology.KindWhole, Nodes: min(cfg.Workers, reducersMax)}
 	}
-	if cfg.Join != "" {
-		f.Pipeline.Name = string(node.NewID(mapReduceName)) // the cluster may run several
+	if cfg.elsewhere() != "" {
+		f.Pipeline.Name = runName(mapReduceName)
 	}
 	if err := f.Resolve(); err != nil {
 		return nil, err
 	}
 	for i, r := range f.Pipeline.Roles {
-		if cfg.Join != "" {
+		if cfg.elsewhere() != "" {
 			f.Pipeline.Roles[i].Sh = f.Roles[r.Name].Sh
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"os"
 	"time"
 
-	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
 	"weir/internal/exit"
@@ -27,39 +26,30 @@ const endEvery = 20 * time.Millisecond
 
 // here is a pipeline that runs in this process.
 type here struct {
-	file   *spec.File
-	funcs  node.Funcs
-	memory size.Bytes // of all nodes
-	log    slog.Handler
-	letter func(role, reason string, record []byte) // is told of each record that reaches the role lettersRole; nil: there is no such role
-	show   func(api.Status)                         // is told how it goes
-	input  *filter.Pieces                           // takes the place of the tap of the file; nil: nothing does
-	output *filter.Together                         // takes the place of a stdout sink; nil: nothing does
-	hasty  bool                                     // an interrupt ends it at once, unless a cluster runs it
-	join   string                                   // host:port of a node of the cluster whose nodes run the commands; "": all runs here
-	secret []byte                                   // of that cluster
+	file    *spec.File
+	funcs   node.Funcs
+	memory  size.Bytes // of all nodes
+	log     slog.Handler
+	letter  func(role, reason string, record []byte) // is told of each record that reaches the role lettersRole; nil: there is no such role
+	show    func(api.Status)                         // is told how it goes
+	input   *filter.Pieces                           // takes the place of the tap of the file; nil: nothing does
+	output  *filter.Together                         // takes the place of a stdout sink; nil: nothing does
+	cluster *cluster                                 // its nodes serve the roles that travel; nil: all runs here
 }
 
 // lettersRole is a sink of a pipeline that runs here. It gets the records that the other roles could not handle.
 const lettersRole = "failures"
 
 // run runs the pipeline to its end. A role that has several nodes gets them all in this process. The first node serves every role.
-func (h *here) run(cmd *cobra.Command) error {
-	ctx, stop := drainOnSignal(cmd.Context(), false, func() {})
-	defer stop()
-	if h.join != "" {
-		say := func() {
-			slog.New(h.log).Warn("interrupted: the cluster ends the commands; interrupt again to leave at once")
-		}
-		defer context.AfterFunc(ctx, say)()
+// The end of ctx ends it at once, since a part of the result is of no use.
+func (h *here) run(ctx context.Context) error {
+	if h.cluster != nil {
 		return h.runJoined(ctx)
 	}
-	if h.hasty {
-		killed, kill := context.WithCancelCause(context.WithoutCancel(ctx))
-		defer kill(nil)
-		defer context.AfterFunc(ctx, func() { kill(errors.Join(exit.ErrInterrupted, node.ErrKilled)) })()
-		ctx = killed
-	}
+	killed, kill := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer kill(nil)
+	defer context.AfterFunc(ctx, func() { kill(errors.Join(exit.ErrInterrupted, node.ErrKilled)) })()
+	ctx = killed
 	nodes := 1
 	for _, r := range h.file.Roles {
 		nodes = max(nodes, r.Nodes)
@@ -98,20 +88,30 @@ func alone(f *spec.File, id string) node.Config {
 // memoryLeast is the least memory of a node, in bytes.
 const memoryLeast = 1 << 20
 
-// node makes the node of that number, from 1. It serves the roles that have so many nodes.
+// node makes the node of that number, from 1.
 func (h *here) node(cfg node.Config, number int) (*node.Node, error) {
+	cfg, err := h.withRoles(cfg, number)
+	if err != nil {
+		return nil, err
+	}
+	return node.New(cfg)
+}
+
+// withRoles gives the node of that number the roles that have so many nodes, and do not travel.
+func (h *here) withRoles(cfg node.Config, number int) (node.Config, error) {
 	opt := node.AssembleOptions{Node: cfg.ID, DataDir: cfg.DataDir, Log: cfg.Log, Stdin: os.Stdin, Stdout: os.Stdout, Together: h.output != nil}
 	opt.Funcs = h.funcs
-	if h.join == "" {
+	if h.cluster == nil {
 		opt.Memory = cfg.Memory
 	}
 	for _, name := range h.file.Pipeline.Graph.Roles() {
-		if r := h.file.Roles[name]; r.Nodes < number || h.join != "" && r.Sh != "" || r.Tap != nil && r.Tap.Put {
+		logged, _ := h.file.Pipeline.Role(name)
+		if r := h.file.Roles[name]; r.Nodes < number || travels(logged) || r.Tap != nil && r.Tap.Put {
 			continue
 		}
 		role, err := node.Assemble(h.file, h.file.Pipeline.Name+"/"+name, opt)
 		if err != nil {
-			return nil, err
+			return cfg, err
 		}
 		if name == lettersRole && h.letter != nil {
 			role.Sink = sink.DeadLetters(h.letter)
@@ -124,5 +124,5 @@ func (h *here) node(cfg node.Config, number int) (*node.Node, error) {
 		}
 		cfg.Roles = append(cfg.Roles, role)
 	}
-	return node.New(cfg)
+	return cfg, nil
 }

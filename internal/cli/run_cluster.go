@@ -1,0 +1,160 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"weir/internal/exit"
+	"weir/internal/wait"
+	"weir/node"
+	"weir/node/api"
+	"weir/topology"
+)
+
+const (
+	// admitEvery is how often a node that joins is asked whether it is admitted. That costs no traffic.
+	admitEvery = 5 * time.Millisecond
+	// surveyEvery is the longest pause between two statuses of a small cluster, and surveyEach what each node adds to it.
+	surveyEvery, surveyEach = 50 * time.Millisecond, 2 * time.Millisecond
+	// removeWait is how long the end of a run tries to remove its pipeline. After that the cluster does, since the owner is gone.
+	removeWait = 10 * time.Second
+	// runNameMax is the most bytes of a pipeline's name that go into the name of a run. The random part needs the rest.
+	runNameMax = 32
+)
+
+// runName returns a name for one run of a pipeline, and for its node. A cluster may have several runs of one pipeline.
+func runName(pipeline string) string {
+	return string(node.NewID(pipeline[:min(len(pipeline), runNameMax)]))
+}
+
+// clusterRun is one run of a pipeline on a cluster. Nodes with --allow-exec serve its roles that have a Spec or a command. A node in
+// this process serves the others, and owns the pipeline.
+type clusterRun struct {
+	pipeline topology.Pipeline // has a name from runName
+	config   node.Config       // of the node here: its roles, memory, log and listeners
+	hasty    bool              // a part of the result is of no use, so an interrupt does not wait for the records in flight
+
+	// fit may change or refuse the pipeline before it is applied; nil: it stays as it is.
+	fit func(*topology.Pipeline, api.Status) error
+	// look gets each status that has the pipeline. Its error ends the run. It may be nil.
+	look func(api.Status) error
+
+	node    *node.Node
+	applied bool // the log may have the pipeline
+	hitch   hitch
+}
+
+// run runs the pipeline until it has finished or failed, or ctx is done. The cause io.EOF says that all results are there. run removes
+// the pipeline, and returns with nothing running.
+func (c *cluster) run(ctx context.Context, r *clusterRun) (err error) {
+	if r.node, err = c.node(r.pipeline.Name, r.config); err != nil {
+		return err
+	}
+	r.hitch.say = c.say
+	running, stop := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer stop(nil)
+	alive, ended := context.WithCancel(context.WithoutCancel(ctx))
+	defer ended()
+	ran := make(chan error, 1)                          // length 1: Run may end before we look
+	go func() { ran <- r.node.Run(running); ended() }() // ended by stop
+	if err = r.begin(ctx, alive); err == nil {
+		err = r.follow(ctx, alive)
+	}
+	if alive.Err() != nil {
+		return cmp.Or(<-ran, fmt.Errorf("node %s was drained before its pipeline had finished", r.pipeline.Name))
+	}
+	if !r.remove(alive, err == nil || errors.Is(err, io.EOF)) {
+		stop(node.ErrKilled) // it would wait for nodes that do not answer
+	}
+	stop(nil)
+	return cmp.Or(err, <-ran)
+}
+
+// begin waits until the node is admitted, and applies the pipeline. alive ends with the node.
+func (r *clusterRun) begin(ctx, alive context.Context) error {
+	self := r.node.ID()
+	for began := time.Now(); ; {
+		v := r.node.View()
+		if slices.Contains(v.Roster, self) { // such a roster has all nodes that came before this one
+			break
+		}
+		if v.Leader != "" && !v.Quorum && time.Since(began) > joinWait {
+			return exit.Errorf(exit.Unreachable, "the cluster has no leader: weir status on one of its nodes names the voters that are away")
+		}
+		if err := cmp.Or(wait.Sleep(ctx, admitEvery), alive.Err()); err != nil {
+			return err
+		}
+	}
+	st, err := r.node.Status(alive)
+	if err == nil {
+		err = checkServed(r.pipeline, st)
+	}
+	if err == nil && r.fit != nil {
+		err = r.fit(&r.pipeline, st)
+	}
+	if err != nil {
+		return err
+	}
+	if st.Rules > 0 { // older nodes know no owner
+		r.pipeline.Owner = self
+	}
+	r.applied = true
+	_, err = r.node.Apply(alive, api.Revision{Pipeline: r.pipeline})
+	return err
+}
+
+// follow watches the pipeline to its end.
+func (r *clusterRun) follow(ctx, alive context.Context) error {
+	var stopped error // why the taps were stopped
+	for began, done := time.Now(), ctx.Done(); ; {
+		st, err := r.node.Status(alive)
+		if err != nil {
+			return err
+		}
+		p := pipelineOf(st, r.pipeline.Name)
+		if p.State == "" {
+			return cmp.Or(stopped, fmt.Errorf("pipeline %s was removed", p.Name))
+		}
+		if r.look != nil {
+			err = r.look(st)
+		}
+		switch {
+		case err != nil:
+			return err
+		case p.State == "finished":
+			return stopped
+		case p.State == "failed":
+			return &node.FailedError{Pipeline: p}
+		case stopped != nil && checkServed(r.pipeline, st) != nil: // what is in flight cannot be finished
+			return stopped
+		}
+		if err := r.hitch.check(r.pipeline, st, time.Now()); err != nil {
+			return err
+		}
+		select {
+		case <-time.After(min(time.Since(began)/8, surveyEvery) + time.Duration(len(st.Nodes))*surveyEach):
+		case <-done:
+			if stopped, done = context.Cause(ctx), nil; r.hasty || !st.Quorum {
+				return stopped
+			}
+			if _, err := r.node.Remove(alive, api.Remove{Name: p.Name}); err != nil {
+				return stopped
+			}
+		}
+	}
+}
+
+// remove takes the pipeline out of the cluster, and first stops its programs unless they are done. It reports whether that has worked.
+func (r *clusterRun) remove(ctx context.Context, done bool) bool {
+	if quorum := r.node.View().Quorum; !quorum || !r.applied {
+		return quorum
+	}
+	ctx, cancel := context.WithTimeout(ctx, removeWait)
+	defer cancel()
+	return r.node.Dismiss(ctx, r.pipeline.Name, !done) == nil
+}

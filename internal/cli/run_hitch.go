@@ -1,0 +1,106 @@
+package cli
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"weir/internal/exit"
+	"weir/node/api"
+	"weir/topology"
+)
+
+// This file is pure: it judges by a status whether the nodes of a cluster can do the work of a run.
+
+// hitchWait is how long a run must be held up before that is told, or ends it. Roles start, and links open, in far less.
+const hitchWait = 2 * time.Second
+
+// travels reports whether the nodes with --allow-exec serve a role.
+func travels(r topology.Role) bool { return r.Spec != "" || r.Sh != "" }
+
+// serving returns the living nodes that may serve a role that travels. A node that is late with one answer counts while there is a leader,
+// who evicts the dead.
+func serving(r topology.Role, st api.Status) []api.Node {
+	return slices.DeleteFunc(slices.Clone(st.Nodes), func(n api.Node) bool {
+		lives := n.State == "alive" || n.State == "suspect" && st.Quorum
+		return !lives || !slices.Contains(n.Tags, topology.TagExec) || r.Lacks(topology.Node{Tags: n.Tags}) != ""
+	})
+}
+
+// checkServed refuses a cluster that has no node for one of the roles.
+func checkServed(p topology.Pipeline, st api.Status) error {
+	for _, r := range p.Roles {
+		switch {
+		case !travels(r) || len(serving(r, st)) > 0:
+		case len(serving(topology.Role{}, st)) == 0:
+			return exit.Errorf(exit.Failed, "no node of the cluster runs commands of others: start some with weir start --allow-exec")
+		default:
+			return exit.Errorf(exit.Failed, "role %s needs %s, and no node with --allow-exec has that: start one with --allow-exec --tag %s",
+				r.Name, strings.Join(r.Needs, " and "), strings.Join(r.Needs, " --tag "))
+		}
+	}
+	return nil
+}
+
+// hitch follows what holds a run up.
+type hitch struct {
+	say func(sentence string)
+
+	what  string // "": nothing does
+	since time.Time
+	told  bool // the user has heard of a wait, and not yet of its end
+	said  string
+}
+
+// check takes in a status. It tells the user what a run has been waiting for, and returns an error if no wait can help.
+func (h *hitch) check(p topology.Pipeline, st api.Status, now time.Time) error {
+	refused := refusedByAll(p, st)
+	what := cmp.Or(refused, waitsFor(p, st))
+	if what != h.what {
+		h.what, h.since = what, now
+	}
+	switch {
+	case what == "" && h.told:
+		h.told, h.said = false, ""
+		h.say("the run continues")
+	case what == "" || now.Sub(h.since) < hitchWait:
+	case refused != "":
+		return exit.Errorf(exit.Config, "%s", refused)
+	case what != h.said:
+		h.told, h.said = true, what
+		h.say("waiting: " + what)
+	}
+	return nil
+}
+
+// refusedByAll names a role that none of its nodes can start, with the reason of the first; "": there is none.
+func refusedByAll(p topology.Pipeline, st api.Status) string {
+	for _, r := range p.Roles {
+		nodes, key := serving(r, st), p.Name+"/"+r.Name
+		if !travels(r) {
+			nodes = slices.DeleteFunc(slices.Clone(st.Nodes), func(n api.Node) bool { return n.ID != p.Name })
+		}
+		if len(nodes) > 0 && !slices.ContainsFunc(nodes, func(n api.Node) bool { return n.NotRunning[key] == "" }) {
+			return "no node can start role " + r.Name + ": on " + nodes[0].ID + ": " + strings.TrimPrefix(nodes[0].NotRunning[key], "role "+r.Name+": ")
+		}
+	}
+	return ""
+}
+
+// waitsFor says what a pipeline waits for; "": it does not wait.
+func waitsFor(p topology.Pipeline, st api.Status) string {
+	for _, r := range p.Roles {
+		switch {
+		case !travels(r) || len(serving(r, st)) > 0:
+		case st.Quorum:
+			return "all nodes of role " + r.Name + " are gone: start one with weir start --allow-exec, or interrupt this run"
+		default:
+			return "all nodes of role " + r.Name + " are gone, and the cluster has no leader: start its voters again, or interrupt this run"
+		}
+	}
+	if now := pipelineOf(st, p.Name); now.State == "waiting" {
+		return now.Reason
+	}
+	return ""
+}
