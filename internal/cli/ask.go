@@ -46,14 +46,13 @@ func nodeAt(ctx context.Context, addr string) (string, error) {
 	return cmp.Or(addr, "unix:"+paths[0]), nil
 }
 
-// onlySocket picks the node to ask among the sockets of this user.
+// onlySocket picks the node to ask among the sockets of this user. Without any, it picks the node of the service.
 func onlySocket(paths []string, err error) (addr string, _ error) {
 	switch {
 	case err != nil:
 		return "", err
 	case len(paths) == 0:
-		return "", exit.Errorf(exit.Unreachable, "no node of yours runs here: there is no socket in %s; name one "+
-			"with --addr", api.Dir())
+		return serviceNode()
 	case len(paths) > 1:
 		return "", exit.Errorf(exit.Usage, "several nodes of yours run here; choose one:\n  --addr unix:%s",
 			strings.Join(paths, "\n  --addr unix:"))

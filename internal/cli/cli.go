@@ -20,6 +20,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"os"
 	"os/signal"
 	"runtime"
@@ -58,8 +59,12 @@ func MainWith(funcs node.Funcs) {
 
 // run is Main with its surroundings as arguments; it returns the exit code.
 func run(funcs node.Funcs, args []string, stdout, stderr io.Writer) int {
-	stdout, stderr = terminal.OnScreen(stdout), terminal.OnScreen(stderr)
 	root := newWeir(funcs)
+	stdout, stderr = terminal.OnScreen(stdout), stderrFor(root, args, terminal.OnScreen(stderr))
+	if formatOf(stderr) == formatJSON { // libraries write to the standard logger
+		defer log.SetOutput(log.Writer())
+		log.SetOutput(stderr)
+	}
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
@@ -69,11 +74,11 @@ func run(funcs node.Funcs, args []string, stdout, stderr io.Writer) int {
 	case err == nil:
 		return exit.OK
 	case !errors.As(err, &failure): // cobra's own: nothing has run
-		fmt.Fprintf(stderr, "weir: %v\nSee %q.\n", err, cmd.CommandPath()+" --help")
+		sayFailure(stderr, exit.Usage, fmt.Sprintf("%v\nSee %q.", err, cmd.CommandPath()+" --help"))
 		return exit.Usage
 	case failure.Err != nil:
 		for _, err := range parts(failure.Err) {
-			fmt.Fprintf(stderr, "weir: %s\n", terminal.Printable(err.Error()))
+			sayFailure(stderr, failure.Code, terminal.Printable(err.Error()))
 		}
 	}
 	return failure.Code
@@ -124,7 +129,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 plan found changes, 65 bad data, 69 unr
 		}},
 		{"Monitoring:", []*cobra.Command{newWhy(), newTop(), newPeek(), newLogs(), newEvents()}},
 		{"Nodes:", []*cobra.Command{newCluster(), newDrain(), newToken()}},
-		{"Other:", []*cobra.Command{newBench(), newBenchNode(), newCompletion(), newVersion()}},
+		{"Other:", []*cobra.Command{newBench(), newBenchNode(), newCompletion(), newManual(), newVersion()}},
 	} {
 		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title})
 		for _, v := range g.verbs {

@@ -115,10 +115,11 @@ func (l logLevel) Set(text string) error {
 	return nil
 }
 
-// addLogLevel adds --log-level to the flags of cmd.
+// addLogLevel adds --log-level and --log-format to the flags of cmd.
 func addLogLevel(cmd *cobra.Command, level *slog.Level) {
 	cmd.Flags().Var(logLevel{level}, "log-level", "minimum `LEVEL` of the log on stderr: debug, info, warn or error")
 	completeFlag(cmd, "log-level", "debug", "info", "warn", "error")
+	addLogFormat(cmd)
 }
 
 // addSet adds --set to flags and returns its value.

@@ -123,7 +123,7 @@ func simulate(cfg simConfig, stdout, stderr io.Writer) error {
 			return err
 		}
 		run := func() *sim.Result {
-			log := slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: cfg.LogLevel}))
+			log := slog.New(logHandler(stderr, cfg.LogLevel))
 			return sim.Run(sim.Config{Scenario: s, Seed: seed, Realtime: cfg.Realtime, Log: log})
 		}
 		if cfg.Check {

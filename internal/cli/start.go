@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"log/slog"
 	"os"
 	"os/signal"
@@ -19,6 +20,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/exit"
+	"weir/internal/platform"
 	"weir/internal/size"
 	"weir/internal/supervisor"
 	"weir/node"
@@ -62,6 +64,8 @@ type startConfig struct {
 	LogLevel   slog.Level
 	HelloFD    int // 0: nobody waits for a hello
 	SecretFD   int // 0: the secret comes from the environment or from SecretFile
+
+	manager platform.Manager // "": no service manager waits for this node
 }
 
 func newStart(funcs node.Funcs) *cobra.Command {
@@ -79,7 +83,8 @@ Without --join the node creates a new cluster. If it has no secret either, it ge
 for adding nodes. With --join it waits until one of the given nodes belongs to a cluster. The secret comes from
 WEIR_SECRET or --secret-file.
 
-On SIGTERM or Ctrl-C the node finishes the records in flight and leaves. A second signal stops it at once.`,
+On SIGTERM or Ctrl-C the node finishes the records in flight and leaves. A second signal stops it at once. Under
+systemd with Type=notify, the node reports that it is ready as soon as its API answers, even without a quorum.`,
 		Example: `  weir start --role numbers --role out --file sums.yaml
   WEIR_SECRET=... weir start --join 10.0.0.1:7411 --role double -- awk '{ print 2 * $1 }'
   WEIR_SECRET=... weir start --join 10.0.0.1:7411`,
@@ -92,7 +97,7 @@ On SIGTERM or Ctrl-C the node finishes the records in flight and leaves. A secon
 	}
 	cfg.addFlags(cmd)
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
-		cfg.Program = args
+		cfg.Program, cfg.manager = args, platform.TakeManager()
 		if err := cfg.check(); err != nil {
 			return exit.With(exit.Usage, err)
 		}
@@ -113,11 +118,11 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 	flags.BoolVar(&cfg.Letters, "dead-letters", true, "")
 	flags.StringVar(&cfg.File, "file", "", "pipeline `FILE` that says what the roles are; the cluster gets this pipeline if it "+
 		"has none of that name")
-	flags.StringArrayVar(&cfg.Roles, "role", nil, "serve `ROLE` of the pipeline of --file, or PIPELINE/ROLE; */ROLE is the role "+
-		"of that name of every pipeline, and so is ROLE with its program after --; may be repeated with --file")
+	flags.StringSliceVar(&cfg.Roles, "role", nil, "serve `ROLE` of the pipeline of --file, or PIPELINE/ROLE; */ROLE is the role "+
+		"of that name of every pipeline, and so is ROLE with its program after --; with --file it may be repeated, or a list with commas")
 	flags.IntVar(&cfg.Capacity, "capacity", 0, "how many `RECORDS` each role works on at once, and how many processes a program "+
 		"after -- has (default as the file says, else one a CPU)")
-	flags.StringArrayVar(&cfg.Tags, "tag", nil, "this node has `TAG`, which a role may need; may be repeated")
+	flags.StringSliceVar(&cfg.Tags, "tag", nil, "this node has `TAG`, which a role may need; may be repeated, or a list with commas")
 	flags.BoolVar(&cfg.AllowExec, "allow-exec", false, "run the commands of weir mapreduce --join: any command, from anybody who knows "+
 		"the cluster's secret")
 	flags.StringSliceVar(&cfg.Join, "join", nil, "join the cluster of the node at `HOST:PORT`; may be repeated, or a list with commas")
@@ -197,7 +202,7 @@ func drainOnSignal(ctx context.Context, ofUp bool, abandon func()) (context.Cont
 						continue
 					}
 				case syscall.SIGQUIT:
-					_ = pprof.Lookup("goroutine").WriteTo(os.Stderr, 2) // 2: as a panic shows them
+					_ = pprof.Lookup("goroutine").WriteTo(log.Writer(), 2) // 2: as a panic shows them
 				}
 				if draining || s != syscall.SIGINT && s != syscall.SIGTERM {
 					abandon()
@@ -222,7 +227,7 @@ func drainOnSignal(ctx context.Context, ofUp bool, abandon func()) (context.Cont
 // or why it has none, from one line on the hello descriptor, a person from some on stderr. The node is put into
 // running before it runs.
 func start(ctx context.Context, cfg startConfig, stderr io.Writer, running *atomic.Pointer[node.Node]) error {
-	book := admin.NewLogbook(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: cfg.LogLevel}))
+	book := admin.NewLogbook(logHandler(stderr, cfg.LogLevel))
 	log := slog.New(book)
 	if cfg.HelloFD == 0 {
 		kept, _ := node.KeptID(cfg.DataDir) // newNode reports the error
@@ -234,6 +239,7 @@ func start(ctx context.Context, cfg startConfig, stderr io.Writer, running *atom
 			defer cfg.goOn(ctx, n, log)()
 		}
 		greet(stderr, n, cfg, secret)
+		defer cfg.tellManager(ctx, n, log)()
 		say := sync.OnceFunc(func() { log.Info("draining: a second signal stops at once") })
 		defer context.AfterFunc(ctx, say)()
 		if err = n.Run(ctx); ctx.Err() != nil {
@@ -400,7 +406,7 @@ func (cfg *startConfig) serves(f *spec.File, role string) string {
 // exitBroken ends the process when its data dir can no longer be written. It does not wait for calls that hang in the kernel, since
 // other nodes take this one for alive until the process is gone.
 func exitBroken(stderr io.Writer, err error) {
-	fmt.Fprintf(stderr, "%s%v\n", supervisor.ReasonPrefix, err)
+	sayFailure(stderr, exit.Disk, err.Error())
 	supervisor.ExitWithAll(exit.Disk)
 }
 

@@ -37,6 +37,9 @@ const (
 // ReasonPrefix begins the last line of a node that cannot go on, which is no log line.
 const ReasonPrefix = "weir: "
 
+// JSONPrefix begins each log line under --log-format json.
+const JSONPrefix = `{"time":`
+
 // hello is the one line that a child writes on HelloFD: its address once its socket is open, or
 // why it has none.
 type hello struct {

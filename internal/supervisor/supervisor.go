@@ -275,8 +275,12 @@ func (f *fleet) onLine(c *child, text string) {
 	f.log(c, text)
 }
 
-// log shows a line behind the name of its node.
+// log shows a line behind the name of its node. A JSON object has that name as a field, and stays as it is.
 func (f *fleet) log(c *child, text string) {
+	if strings.HasPrefix(text, JSONPrefix) {
+		f.Console.Line(text)
+		return
+	}
 	widest := slices.MaxFunc(f.Nodes, func(a, b Node) int { return len(a.ID) - len(b.ID) })
 	f.Console.Line(fmt.Sprintf("%-*s | %s", len(widest.ID), c.ID, text))
 }

@@ -1,0 +1,42 @@
+package cli
+
+import (
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// Every command has a page with all its flags, and none depends on the number of CPUs.
+func TestManual(t *testing.T) {
+	dir := t.TempDir()
+	if code := run(nil, []string{"manual", dir}, io.Discard, t.Output()); code != 0 {
+		t.Fatalf("exit code %d", code)
+	}
+	for todo := []*cobra.Command{newRoot()}; len(todo) > 0; todo = todo[1:] {
+		cmd := todo[0]
+		todo = append(todo, cmd.Commands()...)
+		page, err := os.ReadFile(filepath.Join(dir, pageName(cmd)+".1"))
+		if (err != nil) != cmd.Hidden {
+			t.Errorf("%s: hidden: %v, its page: %v", cmd.CommandPath(), cmd.Hidden, err)
+		}
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			if !cmd.Hidden && !f.Hidden && !strings.Contains(string(page), roff("--"+f.Name)) {
+				t.Errorf("the page of %s lacks --%s", cmd.CommandPath(), f.Name)
+			}
+		})
+		if cmd.Name() == "pipe" && !strings.Contains(string(page), "(default one per CPU)") {
+			t.Errorf("the page of pipe has this machine's number of CPUs:\n%s", page)
+		}
+	}
+}
+
+func TestRoff(t *testing.T) {
+	if got, want := roff("./a -b '\\n'\n.c"), "\\&./a \\-b \\(aq\\en\\(aq\n\\&.c"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -1,0 +1,142 @@
+package cli
+
+import (
+	"crypto/rand"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"weir/internal/exit"
+	"weir/internal/tier"
+)
+
+// Every setting that the service's environment file suggests reaches weir start, beside the flags of the unit.
+func TestServiceSettings(t *testing.T) {
+	env := map[string]string{}
+	for _, line := range linesIn(t, "packaging/weir.env") {
+		if m := regexp.MustCompile(`^#?(\w+)=(.*)`).FindStringSubmatch(line); m != nil {
+			env[m[1]] = m[2]
+		}
+	}
+	unit := strings.Join(linesIn(t, "packaging/weir.service"), "\n")
+	line := regexp.MustCompile(`(?m)^ExecStart=/usr/bin/weir start (.*)`).FindStringSubmatch(unit)[1]
+	args := strings.Fields(os.Expand(line, func(name string) string { defer delete(env, name); return env[name] }))
+
+	var cfg startConfig
+	cmd := new(cobra.Command)
+	cfg.addFlags(cmd)
+	if err := cmd.ParseFlags(args); err != nil {
+		t.Fatal(err)
+	}
+	err := setFromEnv(cmd.Flags(), func(name string) (string, bool) { value, ok := env[name]; delete(env, name); return value, ok })
+	if err != nil || len(env) > 0 {
+		t.Errorf("%v; these settings reach no flag: %v", err, env)
+	}
+	if err := cfg.check(); err != nil {
+		t.Error(err)
+	}
+	if len(cfg.Roles) != 2 || len(cfg.Tags) != 2 || len(cfg.Join) != 3 || len(cfg.Set) != 2 || cfg.Socket != serviceSocket {
+		t.Errorf("the lists are not split, or the socket is not where the commands look: %+v", cfg)
+	}
+	if want := fmt.Sprintf("\nRestartPreventExitStatus=%d %d\n", exit.Usage, exit.Config); !strings.Contains(unit, want) {
+		t.Errorf("the unit lacks %q", want)
+	}
+}
+
+// manager is the socket of a service manager.
+type manager struct{ net.PacketConn }
+
+// newManager listens at a path or an abstract name, and tells later processes of it.
+func newManager(t *testing.T, addr string) manager {
+	t.Helper()
+	conn, err := net.ListenPacket("unixgram", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { conn.Close() })
+	t.Setenv("NOTIFY_SOCKET", addr)
+	return manager{conn}
+}
+
+// await returns the messages up to the first that has the text.
+func (m manager) await(t *testing.T, text string) (all string) {
+	t.Helper()
+	_ = m.SetReadDeadline(time.Now().Add(patience))
+	for b := make([]byte, 4096); !strings.Contains(all, text); {
+		n, _, err := m.ReadFrom(b)
+		if err != nil {
+			t.Fatalf("no %s after %q: %v", text, all, err)
+		}
+		all += string(b[:n]) + "\n"
+	}
+	return all
+}
+
+// A node tells the manager of its start and its stop, hides the manager from its programs, and logs only JSON.
+func TestService(t *testing.T) {
+	tier.In(t, tier.E2E)
+	m := newManager(t, filepath.Join(shortDir(t), "notify"))
+	t.Setenv("WEIR_LOG_FORMAT", "json")
+	t.Setenv("WEIR_LOG_LEVEL", "debug")
+	n := startNode(t, `echo "manager:$NOTIFY_SOCKET:" >&2; cat`)
+	m.await(t, "READY=1")
+	waitForText(t, n.stderr, "manager:")
+	n.signal(t, syscall.SIGTERM)
+	m.await(t, "STOPPING=1")
+	if err := n.cmd.Wait(); err != nil {
+		t.Error(err)
+	}
+	log, _ := os.ReadFile(n.stderr)
+	objects := objectsOf(t, string(log))
+	for _, want := range []string{"node n at 127.0.0.1:", "manager::", "draining"} {
+		if !slices.ContainsFunc(objects, func(o map[string]any) bool { return strings.Contains(fmt.Sprint(o), want) }) {
+			t.Errorf("no object has %q:\n%s", want, log)
+		}
+	}
+}
+
+// A node without a cluster is ready, so that weir cluster init can follow. One that cannot have its socket never is.
+func TestServiceWithoutCluster(t *testing.T) {
+	tier.In(t, tier.E2E)
+	addr := filepath.Join(runtimeDir(t), "notify")
+	if runtime.GOOS == "linux" {
+		addr = "@" + rand.Text()
+	}
+	m := newManager(t, addr)
+	silent, err := net.ListenPacket("udp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	t.Setenv(secretEnv, strings.Repeat("0", 64))
+	args := []string{"start", "--id", "n", "--listen", "127.0.0.1:0", "--join", silent.LocalAddr().String()}
+	first := exec.Command("weir", args...)
+	if err := first.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = first.Process.Kill(); _ = first.Wait() }()
+	m.await(t, "READY=1\nSTATUS=waiting for a cluster")
+	if code := run(nil, []string{"cluster", "init"}, io.Discard, t.Output()); code != exit.OK {
+		t.Fatalf("weir cluster init exits %d", code)
+	}
+	m.await(t, "STATUS=in a cluster of 1 node")
+
+	if out, err := exec.Command("weir", args...).CombinedOutput(); exit.OfProcess(err) != exit.Busy {
+		t.Fatalf("a second node at the socket: %v\n%s", err, out)
+	}
+	if said := m.await(t, "STOPPING=1"); strings.Contains(said, "READY") {
+		t.Errorf("a node that did not start said %q", said)
+	}
+}
