@@ -1,10 +1,14 @@
 # What is typed often. Nothing here is needed to build: go install ./cmd/weir
 # docs/testing.md explains the tiers of tests.
 
-.PHONY: build test race lint e2e soak figures bench bench-links page-lib ci
+.PHONY: build dist test race lint e2e soak figures bench bench-links page-lib ci
 
 build:
 	go build -o weir ./cmd/weir
+
+# Archives, Debian packages and checksums in dist/, for Linux and macOS on amd64 and arm64. TARGETS selects, such as TARGETS=linux/amd64.
+dist:
+	go run -C packaging . $(TARGETS)
 
 test:
 	go test ./...

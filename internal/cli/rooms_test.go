@@ -86,6 +86,7 @@ internal/compat                  <-
 examples/library                 <-
 examples/users, bench            <-
 bench/links                      <-
+packaging                        <-
 `
 
 // leaves are the rooms that every room may import. They import no other room.
@@ -119,6 +120,7 @@ golang.org/x/net                <- stream/mux
 golang.org/x/time               <- node/api
 golang.org/x/sync               <- *
 golang.org/x/sys                <- *
+github.com/goreleaser/nfpm      <- packaging
 github.com/nats-io              <- bench/links
 google.golang.org/grpc          <- bench/links
 github.com/anishathalye         <- tests
