@@ -39,6 +39,8 @@ type AssembleOptions struct {
 	// Together says that the caller's sinks keep the records of each source together, as that of weir mapreduce does. A role of mode
 	// whole then passes on its result to the byte, also if it has several nodes.
 	Together bool
+
+	wholeRun *whole.Run // runs the program of a whole role; nil: that of the file
 }
 
 // generatedSize is the default size of a generated line, in bytes.
@@ -158,7 +160,7 @@ func gatherOf(r spec.Role) *stream.Gather {
 	return nil
 }
 
-// exec makes a role of a command that the log has. Only weir mapreduce puts one there. Its files are gone when the role ends.
+// exec makes a role of a command that the log has. Only weir mapreduce of an earlier release puts one there. Its files are gone when the role ends.
 func (n *Node) exec(p topology.Pipeline, r topology.Role) (Role, error) {
 	made := spec.Role{Sh: r.Sh, Mode: r.Kind, Records: r.Records, OK: spec.DefaultOK(nil, r.Sh), Order: r.Gather == topology.GatherOrder}
 	f := &spec.File{Pipeline: p, Roles: map[string]spec.Role{r.Name: made}}
@@ -192,18 +194,27 @@ func assembleWhole(f *spec.File, name string, r spec.Role, opt AssembleOptions) 
 	if opt.DataDir != "" {
 		cfg.Dir = filepath.Join(opt.DataDir, "whole", f.Pipeline.Name, name)
 	}
-	if r.IsTotal() {
+	switch {
+	case r.IsTotal():
 		err = addUp(&cfg, r.Step.Aggregate)
-	} else {
-		cfg.Run, err = worker.Reads(worker.Config{
-			Exec: r.Exec, Sh: r.Sh, Dir: f.Dir, Env: r.Environ(), OK: r.OK,
-			Pipeline: f.Pipeline.Name, Role: name, Node: string(opt.Node), Log: opt.Log,
-		})
+	case opt.wholeRun != nil:
+		cfg.Run = *opt.wholeRun
+	default:
+		cfg.Run, err = wholeRun(f, name, opt)
 	}
 	if err != nil {
 		return nil, nil, err
 	}
 	return whole.New(cfg)
+}
+
+// wholeRun returns what runs the program of a whole role once.
+func wholeRun(f *spec.File, name string, opt AssembleOptions) (whole.Run, error) {
+	r := f.Roles[name]
+	return worker.Reads(worker.Config{
+		Exec: r.Exec, Sh: r.Sh, Dir: f.Dir, Env: r.Environ(), OK: r.OK,
+		Pipeline: f.Pipeline.Name, Role: name, Node: string(opt.Node), Log: opt.Log,
+	})
 }
 
 // toBytes returns Exact and Beside of a whole.Config: whether only files and stdout get the results of a role, each in one piece, and

@@ -75,6 +75,7 @@ type Node struct {
 	peers     *peers.Peers
 	runner    *runner.Runner
 	letters   *letters.Letters
+	shipping  *shipping
 
 	processors *processor.Processors
 	*admin.Admin
@@ -186,13 +187,10 @@ func (n *Node) wire() error {
 		dead = func(ctx context.Context, l stream.Letter) error { return n.letters.Write(ctx, l) }
 	}
 	n.peers = peers.New(peers.Config{Self: n.self.ID, Mux: n.mux, AddrOf: n.addrOf, State: n.consensus.State, Log: n.log})
-	var exec func(topology.Pipeline, topology.Role) (Role, error)
-	if n.cfg.AllowExec {
-		exec = n.exec
-	}
-	n.runner = runner.New(runner.Config{
-		Exec: exec, Process: n.process,
-		Self: n.self, Owner: n.cfg.owner(n.self.ID), Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extra,
+	n.shipping = newShipping(n)
+	n.runner = runner.New(n.withCommands(runner.Config{
+		Process: n.process,
+		Self:    n.self, Owner: n.cfg.owner(n.self.ID), Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extra,
 		Links: links.New(links.Config{
 			Resting: n.rest.until,
 			Self:    n.self, Mux: n.mux, AddrOf: n.addrOf, State: n.consensus.State, Members: n.gossip.Members, Hooks: n.cfg.Hooks.ofStream(), Log: n.log,
@@ -201,7 +199,7 @@ func (n *Node) wire() error {
 		Dead: dead, DeadWaits: func(pipeline, role string) string { return n.letters.WaitsOf(pipeline, role) },
 		InputEnded: func(ctx context.Context, pipeline, role string) bool { return n.Admin.InputEnded(ctx, pipeline, role) },
 		Layout:     n.cfg.Hooks.layout, Hooks: n.cfg.Hooks.ofStream(), Log: n.log,
-	})
+	}))
 	n.letters = letters.New(letters.Config{
 		Self: n.self.ID, Store: n.dir.letters, State: n.consensus.State, Peers: n.peers, Runner: n.runner, Kept: n.cfg.Hooks.letter, Log: n.log,
 	})
@@ -220,6 +218,14 @@ func (n *Node) wire() error {
 	return nil
 }
 
+// withCommands lets a runner run what others send, if this node allows that. Nothing else leads to such a program.
+func (n *Node) withCommands(cfg runner.Config) runner.Config {
+	if n.cfg.AllowExec {
+		cfg.Exec, cfg.Receive = n.exec, n.shipping.receive
+	}
+	return cfg
+}
+
 // handle gives each kind of packet and stream to its room.
 func (n *Node) handle() {
 	n.mux.HandlePacket(n.gossip.HandlePacket)
@@ -229,6 +235,8 @@ func (n *Node) handle() {
 	n.mux.Handle(mux.KindPropose, onlyID(n.consensus.HandlePropose))
 	answers := n.Answers()
 	maps.Copy(answers, n.processors.Answers())
+	answers["ship/variables"] = peers.Once(n.shipping.answerVariables)
+	n.mux.Handle(mux.KindShip, func(ctx context.Context, _ mux.Peer, c net.Conn) { n.shipping.store.Handle(ctx, c) })
 	n.mux.Handle(mux.KindCall, n.peers.Handle(answers))
 	n.mux.Handle(mux.KindLink, n.runner.HandleLink)
 }

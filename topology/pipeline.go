@@ -14,7 +14,7 @@ const RecordBytesCeiling = 64 << 20
 // TagsMax is how many tags a node may have and a role may need. A node gossips its tags and roles in at most 512 bytes.
 const TagsMax = 16
 
-// TagExec is the tag of nodes that run the commands of roles with Sh. No other node may have it.
+// TagExec is the tag of nodes that run the commands of roles with Sh or Spec. No other node may have it.
 const TagExec = "allow-exec"
 
 // shBytesMax is the longest Role.Sh, in bytes. The log of each node has the command.
@@ -64,8 +64,19 @@ func (p Pipeline) ServedBy(n Node, role string) bool {
 		return n.ID == p.Home
 	}
 	r, _ := p.Role(role)
-	return (n.Serves(p.Name, role) || r.Sh != "" && slices.Contains(n.Tags, TagExec)) && r.Lacks(n) == ""
+	// A node that has a role of the same name takes no part in a command's run. The nodes of a whole role are those that have claimed it.
+	named := n.Serves(p.Name, role) && (p.Owner == "" || n.ID == p.Owner || r.Kind == KindWhole)
+	sent := (r.Sh != "" || r.Spec != "") && slices.Contains(n.Tags, TagExec)
+	return (named || sent) && r.Lacks(n) == "" && !slices.Contains(p.Unfit, Unfit{role, n.ID})
 }
+
+// Ships reports whether a role of the pipeline has a Spec.
+func (p Pipeline) Ships() bool {
+	return slices.ContainsFunc(p.Roles, func(r Role) bool { return r.Spec != "" })
+}
+
+// BundleOf returns the hash of the files that a role with a Spec runs among; "" = none.
+func (p Pipeline) BundleOf(r Role) string { return cmp.Or(r.Bundle, p.Bundle) }
 
 // Validate returns nil or all Problems of the pipeline.
 func (p Pipeline) Validate() error {
@@ -134,6 +145,8 @@ func (p Pipeline) checkRoles(ps *Problems) {
 		switch {
 		case len(r.Sh) > shBytesMax:
 			ps.add(r.Name, "the command of role %s has %d bytes, at most %d are allowed", r.Name, len(r.Sh), shBytesMax)
+		case r.Spec != "" && (r.Kind == KindTap || r.Kind == KindSink):
+			ps.add(r.Name, "role %s is a %s and cannot be shipped", r.Name, r.Kind)
 		case r.Sh != "" && r.Kind != KindEach && r.Kind != KindWhole:
 			ps.add(r.Name, "role %s is a %s and has a command", r.Name, r.Kind)
 		}

@@ -84,7 +84,11 @@ type Role struct {
 	Sh string `json:"sh,omitempty"`
 
 	// Spec is the role as its file has it. Each node with TagExec serves the role by it. "" = only nodes that name the role serve it.
+	// It may hold a credential that the file has as text, so nothing shows it.
 	Spec string `json:"spec,omitempty"`
+
+	// Bundle is the Pipeline.Bundle that a role with a Spec had when a new version left the role out. "" = that of the pipeline.
+	Bundle string `json:"bundle,omitempty"`
 
 	// Processor names the registered processors that do the work of the role. "" = nodes do it.
 	Processor string `json:"processor,omitempty"`
@@ -180,6 +184,15 @@ type Pipeline struct {
 
 	// Owner is the node of the command that runs the pipeline. The cluster removes the pipeline when that node is gone. "" = it stays.
 	Owner NodeID `json:"owner,omitempty"`
+
+	// Unfit lists the nodes that cannot start a role with a Spec. They do not serve it. Only the cluster sets it.
+	Unfit []Unfit `json:"unfit,omitempty"`
+}
+
+// Unfit is a node that cannot start a role.
+type Unfit struct {
+	Role string `json:"role"`
+	Node NodeID `json:"node"`
 }
 
 // Link is a pair of nodes that an edge connects.

@@ -110,6 +110,9 @@ func (s *State) editPipeline(name string) *Pipeline {
 // are refused while nodes serve the pipeline; the error says what to do instead.
 func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	old, known := s.Pipeline(p.Name)
+	if err := s.mayShip(old, p); err != nil {
+		return Pipeline{}, err
+	}
 	if old.Removed {
 		return Pipeline{}, fmt.Errorf("pipeline %s is being removed: apply again when weir status no longer shows it", p.Name)
 	}
@@ -119,7 +122,7 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	if err != nil {
 		return Pipeline{}, err
 	}
-	p.Version, p.Roles = 1, roles
+	p.Version, p.Roles, p.Unfit = 1, roles, stillUnfit(old.Unfit, p)
 	if p = s.underRules(p); !known {
 		return Pipeline{Pipeline: p, Created: s.Index}, nil
 	}
@@ -162,6 +165,11 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 		}
 	}
 	next.Leaving = leaving(before, p)
+	for i, r := range next.Leaving.Roles {
+		if r.Spec != "" { // the new bundle may lack its program
+			next.Leaving.Roles[i].Bundle = before.BundleOf(r)
+		}
+	}
 	next.Leaving.Trails = leavingTrails(old, p)
 	for _, e := range next.Leaving.Edges {
 		if old.Closed(e) {
@@ -229,8 +237,12 @@ func (p Pipeline) Unfinished() (roles []string) {
 	return roles
 }
 
-// anyServes reports whether any node serves a role of p.
+// anyServes reports whether any node serves a role of p. The records of a pipeline with an owner end with that node.
 func (s *State) anyServes(p topology.Pipeline) bool {
+	if p.Owner != "" {
+		_, there := s.Node(p.Owner)
+		return there
+	}
 	return slices.ContainsFunc(s.Roster, func(n topology.Node) bool {
 		return slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return n.Serves(p.Name, r.Name) })
 	})

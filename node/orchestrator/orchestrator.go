@@ -1,5 +1,6 @@
 // Package orchestrator makes the decisions of the leader. It keeps the roster in step with gossip, chooses voters, assigns shared
-// partitions (assign.go), and ends roles and edges that a new version of a pipeline lacks (settle.go).
+// partitions (assign.go), ends roles and edges that a new version of a pipeline lacks (settle.go), and removes the pipelines of callers
+// that are gone (owner.go).
 //
 // Run starts a goroutine for each node that it probes, and waits for all of them.
 package orchestrator
@@ -84,6 +85,7 @@ type Orchestrator struct {
 	answered map[topology.NodeID]time.Time // when a node answered that gossip calls dead
 	refused  map[topology.NodeID]time.Time // when a node could not be made a voter
 	away     map[topology.NodeID]time.Time // since when the holder of a shared partition has not answered
+	troubled map[trouble]time.Time         // since when
 	settled  time.Time                     // when members or roster last changed
 	waiting  time.Time                     // when the wait for them to settle began
 	epoch    uint64                        // in the round before
@@ -137,6 +139,7 @@ func (o *Orchestrator) look(ctx context.Context, now time.Time) {
 		o.seen, o.settled = nil, time.Time{} // no wait: the last leader has waited
 		o.answered = make(map[topology.NodeID]time.Time)
 		o.refused = make(map[topology.NodeID]time.Time)
+		o.troubled = nil
 		o.away = nil // each takeover is waited for in full: this leader does not know when a holder stopped reading
 	}
 	s := o.cfg.Ledger.State()
@@ -158,6 +161,7 @@ func (o *Orchestrator) look(ctx context.Context, now time.Time) {
 	}
 	o.raise(ctx, members)
 	o.assign(ctx, members, now)
+	o.watchOwners(ctx, members, now)
 	o.settle(ctx)
 	if o.calm(now) {
 		o.vote(ctx, members, now)
@@ -259,7 +263,7 @@ func (o *Orchestrator) presence(s *consensus.State, members map[topology.NodeID]
 		case m.state == gossip.StateLeft || s.HasLeft(id, m.node.Boot):
 			left[id] = true
 		case m.state == gossip.StateAlive || now.Sub(o.answered[id]) < probeAgain:
-			alive[id] = s.Votes(id) || now.Sub(o.refused[id]) >= probeAgain
+			alive[id] = s.Votes(id) || now.Sub(o.refused[id]) >= probeAgain && !owns(s, id)
 		}
 	}
 	for _, id := range s.Voters {

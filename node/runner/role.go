@@ -43,6 +43,8 @@ type Role struct {
 	Handler  stream.Handler
 	Tap      stream.Tap
 	Sink     stream.Sink
+	// Digests returns hashes of the files that its program is made of, by name, for plan; nil: it has none. Any goroutine may call it.
+	Digests func() map[string]string
 	// With are roles that each node of this role serves too, such as the one that adds up the partial sums of an aggregate.
 	With []Role
 	// Adopt returns the role as it runs in a pipeline, with that pipeline's settings; nil: it runs as it is. One goroutine calls it.
@@ -71,6 +73,7 @@ type roleRun struct {
 	*common
 	key    Key
 	cfg    Role
+	parcel *parcel        // what cfg was made from; nil: the role has no Spec
 	outlet *stream.Outlet // nil: a sink
 	inlet  *stream.Inlet  // nil: a tap
 	sink   *stream.SinkHandler

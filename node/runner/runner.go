@@ -37,6 +37,9 @@ type Config struct {
 	InputEnded func(ctx context.Context, pipeline, role string) bool
 	// Exec makes a role that the log has the command of. nil: this node runs no such commands.
 	Exec func(topology.Pipeline, topology.Role) (Role, error)
+	// Receive gets what a role with a Spec needs, which may take long. The files stay until release is called. nil: this node runs no
+	// such roles.
+	Receive func(context.Context, topology.Pipeline, topology.Role) (maker Maker, release func(), err error)
 	// Process makes a role of a pipeline whose Home is this node.
 	Process func(topology.Pipeline, topology.Role) (Role, error)
 	Hooks   *stream.Hooks // nil: none
@@ -63,7 +66,8 @@ type Runner struct {
 
 	epoch   atomic.Uint64 // of the last State that roles and links agree with
 	leaving atomic.Bool
-	retire  chan Key // tells Run to drain the links that start at the role
+	retire  chan Key      // tells Run to drain the links that start at the role
+	arrived chan struct{} // a flag: a parcel has news
 
 	mu      sync.Mutex
 	roles   map[Key]*roleRun // ended ones too, for their counts
@@ -72,9 +76,10 @@ type Runner struct {
 	adopted map[Key]adoption // of the roles with Adopt
 
 	// only Run uses these
-	began  uint64 // of the last State
-	layout topology.Layout
-	links  *links.Set
+	began   uint64 // of the last State
+	layout  topology.Layout
+	links   *links.Set
+	parcels map[Key]*parcel
 }
 
 // Key names a role of a pipeline.
@@ -91,7 +96,7 @@ func New(cfg Config) *Runner {
 	return &Runner{
 		common: c, injections: newInjections(c), links: cfg.Links.NewSet(),
 		retire: make(chan Key), roles: make(map[Key]*roleRun), changed: make(chan struct{}), idle: make(map[Key]string),
-		adopted: make(map[Key]adoption),
+		adopted: make(map[Key]adoption), arrived: make(chan struct{}, 1), parcels: make(map[Key]*parcel),
 	}
 }
 
@@ -107,6 +112,7 @@ func (rn *Runner) Run(ctx context.Context) error {
 		rn.follow(ctx, rn.Consensus.State())
 		select {
 		case <-changed:
+		case <-rn.arrived:
 		case key := <-rn.retire:
 			rn.endLinks(key)
 		case <-ctx.Done():
@@ -149,6 +155,7 @@ func (rn *Runner) follow(ctx context.Context, s *consensus.State) {
 		rn.end(whole)
 	}
 	rn.forget(s)
+	rn.cancelParcels(s)
 	if _, in := s.Node(rn.Self.ID); !in {
 		return // a node that leaves keeps its links until they are drained
 	}
@@ -190,7 +197,7 @@ func (rn *Runner) openLink(l topology.Link) bool {
 // start runs a role if this node serves it. If the role runs already, start applies the new version of its pipeline.
 func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pipeline, r topology.Role) {
 	key := Key{p.Name, r.Name}
-	before := rn.get(key)
+	before, pc := rn.get(key), rn.order(ctx, p, r)
 	refused := p.MayServe(r, rn.Self.ID)
 	if before != nil && before.ctx.Err() == nil {
 		if refused != nil { // other nodes claimed it first
@@ -198,16 +205,21 @@ func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pip
 		}
 		why := errStranded
 		if before.revise(s, p, r) {
-			if refused != nil || rn.leaving.Load() || !rn.outdated(before, p, r) {
+			if why = rn.superseded(before, pc, p, r); why == nil && pc == nil && !rn.leaving.Load() && rn.outdated(before, p, r) {
+				why = errSettings
+			}
+			if refused != nil || why == nil {
 				return
 			}
-			why = errSettings
 		}
 		rn.Log.Warn("role starts again, as after a death", "pipeline", p.Name, "role", r.Name, "why", why)
 		before.cancel(why)
 	}
 	maker := rn.maker(p, r)
 	if maker == nil || ctx.Err() != nil {
+		rn.mu.Lock()
+		defer rn.mu.Unlock()
+		delete(rn.idle, key)
 		return
 	}
 	var cfg Role
@@ -219,26 +231,20 @@ func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pip
 		err = cmp.Or(rn.fits(key, r, cfg), cfg.cutAs(r))
 	}
 	if err != nil {
-		rn.mu.Lock()
-		logged := rn.idle[key]
-		rn.idle[key] = err.Error()
-		rn.mu.Unlock()
-		if logged != err.Error() {
-			level := slog.LevelError
-			if refused != nil { // it runs on other nodes
-				level = slog.LevelInfo
-			}
-			rn.Log.Log(ctx, level, "role does not run", "pipeline", p.Name, "role", r.Name, "err", err)
-		}
+		rn.noteIdle(ctx, key, err, refused != nil || errors.Is(err, errArriving))
 		return
 	}
 	rn.endLinks(key) // those of an earlier run have ended with it, though the layout may still have them
 	cfg = rn.withJobs(p, cfg)
 	rr, all := newRoleRun(ctx, rn.common, s, p, r, cfg), rn.all()
+	if rr.parcel = pc; pc != nil {
+		pc.users.Add(1)
+	}
 	rn.mu.Lock()
 	delete(rn.idle, key)
+	delete(rn.adopted, key)
 	rn.roles[key] = rr
-	if rn.adopter(p, r) != nil {
+	if pc == nil && rn.adopter(p, r) != nil {
 		rn.adopted[key] = adoption{r, r}
 	}
 	close(rn.changed)
@@ -248,6 +254,7 @@ func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pip
 		rr.stopReading()
 	}
 	rn.group.Go(func() { // ended by ctx, a failure of the pipeline, or a version without the role
+		defer pc.drop()
 		for _, other := range all {
 			if other.key == key || cfg.Handler == nil && other.cfg.Name == cfg.Name {
 				<-other.ended // it uses the same tap or sink
@@ -256,6 +263,21 @@ func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pip
 		rr.run()
 	})
 	rn.Log.Info("role runs", "pipeline", p.Name, "role", r.Name)
+}
+
+// noteIdle notes why a role does not run, and logs it once. harmless says that nobody need act.
+func (rn *Runner) noteIdle(ctx context.Context, key Key, why error, harmless bool) {
+	rn.mu.Lock()
+	logged := rn.idle[key]
+	rn.idle[key] = why.Error()
+	rn.mu.Unlock()
+	level := slog.LevelError
+	if harmless {
+		level = slog.LevelInfo
+	}
+	if logged != why.Error() {
+		rn.Log.Log(ctx, level, "role does not run", "pipeline", key.Pipeline, "role", key.Role, "err", why)
+	}
 }
 
 // errStranded says why records can never be delivered. Only the nodes that the roster has for a pipeline have a say in when an edge ends.
@@ -273,6 +295,10 @@ func (rn *Runner) maker(p consensus.Pipeline, r topology.Role) func(topology.Pip
 	case p.Home == rn.Self.ID:
 		return rn.Process
 	case p.Home != "":
+		return nil
+	case rn.receives(p, r):
+		return rn.parcels[Key{p.Name, r.Name}].make
+	case p.Owner != "" && p.Owner != rn.Self.ID && r.Sh == "": // its own role has only the name in common
 		return nil
 	case i >= 0 && rn.Roles[i].Adopt != nil:
 		return rn.Roles[i].Adopt

@@ -25,6 +25,7 @@ type decoder struct {
 	graphAt yamlNode            // the value of the key graph, nil until seen
 	rolesAt map[string]yamlNode // the name of each role
 	unset   []error             // variables that have no value, of the role that is read
+	used    []string            // the names of all its variables
 	odd     []Problem
 
 	readOtherwise bool // see sourceDiffers and scalarDiffers
@@ -126,7 +127,7 @@ func variable(set map[string]string, name string) (string, bool) {
 
 func (d *decoder) file(doc yamlNode) (*File, error) {
 	f := &File{Roles: make(map[string]Role), Dir: d.dir, places: make(map[string]Pos), written: make(map[string]Role),
-		unset: make(map[string][]error)}
+		unset: make(map[string][]error), sections: make(map[string]section)}
 	asWritten := d.marking()
 	p := &f.Pipeline
 	var edges yamlNode
@@ -141,9 +142,10 @@ func (d *decoder) file(doc yamlNode) (*File, error) {
 		"roles": func(_, v yamlNode) error {
 			return d.each(v, "roles", func(name string, at, v yamlNode) (err error) {
 				d.rolesAt[name], f.places[name], d.unset = at, d.pos(at), nil
+				d.used = nil
 				if f.Roles[name], err = d.role(name, at, v); err == nil {
 					f.written[name], _ = asWritten.role(name, at, v) // a mark that fails a check is no fault of the file
-					settings[name] = settingsOf(v)
+					settings[name], f.sections[name] = settingsOf(v), section{v, distinct(d.used)}
 				}
 				f.unset[name] = d.unset
 				return err
@@ -153,6 +155,7 @@ func (d *decoder) file(doc yamlNode) (*File, error) {
 			edges = v
 			return nil
 		},
+		"files":      into(&f.Files, d.files),
 		"record-max": upTo(&p.RecordMax, d.size, topology.RecordBytesCeiling),
 	})
 	switch {

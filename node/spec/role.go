@@ -50,6 +50,7 @@ func (d *decoder) role(name string, at, n yamlNode) (Role, error) {
 		"exec":     into(&r.Exec, d.argv),
 		"sh":       withKey(&r.Sh, d.text),
 		"env":      into(&r.Env, d.env),
+		"files":    into(&r.Files, d.files),
 		"http":     into(&r.HTTP, d.endpoint),
 		"tap":      into(&r.Tap, d.tap),
 		"sink":     into(&r.Sink, d.sink),
@@ -118,7 +119,7 @@ const builtIn = "a built-in step"
 // goesWith lists the keys that only some doers can have.
 var goesWith = []struct{ keys, doers []string }{
 	{[]string{"procs"}, []string{"exec", "sh", "go"}},
-	{[]string{"ok", "mode"}, []string{"exec", "sh"}},
+	{[]string{"ok", "mode", "files"}, []string{"exec", "sh"}},
 	{[]string{"every"}, []string{"exec", "sh", "aggregate"}},
 	{[]string{"order"}, []string{"exec", "sh", "http", "sink", builtIn}},
 	{[]string{"deadline"}, []string{"exec", "sh", "sink", builtIn}},
@@ -245,6 +246,7 @@ func (d *decoder) expandBy(n yamlNode, s string, put func(before, value, after s
 			return "", d.fail(n, "${ begins a variable, as in ${NAME}: write $${ for the characters themselves")
 		}
 		out.WriteString(before)
+		d.used = append(d.used, name)
 		value, ok := d.lookup(name)
 		if ok {
 			value = put(out.String(), value, rest)

@@ -19,6 +19,7 @@ func Schema() []byte {
 		"pipeline":   textValue.says("The name of the pipeline: letters, digits, - and _."),
 		"graph":      textValue.says("Where records flow, as in a -> b, c -> d. Several chains are parted by ; or by lines."),
 		"record-max": textValue.says("The most that a line or a whole file may hold, as in 4MiB (default: 1MiB)."),
+		"files":      oneOrListOf(textValue).says("Files that travel to other nodes with the programs, as in [model.bin, 'lib/**']."),
 		"roles":      mapOf(roleSchema()).says("What each role of the graph does."),
 		"edges":      mapOf(edgeSchema()).says("How records pass an edge, which is named as in a -> b."),
 	}, "pipeline", "graph", "roles")
@@ -72,6 +73,8 @@ func roleSchema() schema {
 		"env":  mapOf(textValue).says("Environment variables for the role's program. A value may use ${NAME}."),
 		"http": endpointSchema().says("An endpoint that gets each record. Its answer goes on."),
 		"go":   textValue.says("The name of a Go function. Only a program that has it can serve the role."),
+
+		"files": oneOrListOf(textValue).says("Files that travel to other nodes with the role's program."),
 
 		"jq":    textValue.says("A jq filter for each line. Put it in single quotes."),
 		"raw":   boolValue.says("Whether jq writes strings without quotes, as jq -r does."),

@@ -17,7 +17,7 @@ import (
 
 // notSettings are the keys of a role that topology.Role.Settings does not have. Every other key is a setting, also a new one.
 var notSettings = []string{
-	"exec", "sh", "http", "tap", "sink", "env", // they may hold secrets, and paths of one machine
+	"exec", "sh", "http", "tap", "sink", "env", "files", // they may hold secrets, and paths of one machine
 	"nodes", "capacity", "procs", // each machine has its own
 	"mode", "order", "needs", "records", "send", "origin", "shared", "takeover", // topology.Role has a field for each
 }
@@ -182,6 +182,7 @@ func readSettings(d *decoder, own Role, theirs topology.Role) (Role, error) {
 // with returns set, with all that r has for the keys that are no settings.
 func (r Role) with(set Role) Role {
 	set.Exec, set.Sh, set.HTTP, set.Tap, set.Sink, set.Env = r.Exec, r.Sh, r.HTTP, r.Tap, r.Sink, r.Env
+	set.Files = r.Files
 	set.Nodes, set.Capacity, set.Procs, set.Needs, set.Send = r.Nodes, r.Capacity, r.Procs, r.Needs, r.Send
 	set.Records, set.AnyRecords, set.Block, set.Origin, set.Shared, set.Takeover = r.Records, r.AnyRecords, r.Block, r.Origin, r.Shared, r.Takeover
 	return set

@@ -1,7 +1,7 @@
 // Package spec reads the pipeline file: YAML to a topology.Pipeline and to what each role does.
 //
-// It never runs, opens or resolves anything the file names; Load reads the one file and variables
-// of the environment. It starts no goroutine and keeps no state.
+// It never runs or opens anything the file names. Load reads the one file and variables of the environment, and Needs lists
+// files. It starts no goroutine and keeps no state.
 //
 //	enrich.yaml ── Load ──> File ── Pipeline ──> the cluster's log
 //	                           └── Roles ──> taps, workers and sinks of this node
@@ -34,6 +34,10 @@ type File struct {
 	Roles    map[string]Role
 	Dir      string // absolute: where programs run, and what relative paths in the file were joined to
 
+	Files []string // patterns, relative to Dir, of files that all programs need: see Needs
+
+	sections map[string]section // by role; nil for a File made in Go
+
 	places  map[string]Pos  // of the names of the roles; nil for a File made in Go
 	written map[string]Role // before variables and Dir were put in; nil for a File made in Go
 	unset   map[string][]error
@@ -51,6 +55,8 @@ type Role struct {
 	Sink *Sink
 
 	Env map[string]Secret `json:",omitempty"` // variables that its program gets, or that of its tap or sink
+
+	Files []string `json:",omitempty"` // patterns, relative to Dir, of files that its program needs
 
 	Document *Document // nil: records are any text
 

@@ -1,0 +1,188 @@
+package spec
+
+// Roles that travel in the log to the nodes with --allow-exec. Pure but for variables of the environment.
+//
+//	File ── Ship ──> topology.Role.Spec ── the log ──> Shipped ──> File, on another machine
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"weir/topology"
+)
+
+// shipped is a topology.Role.Spec. It has the names of variables and never their values, since the log is stored.
+type shipped struct {
+	Role Role   // without the fields that Text or the next three have
+	Text string `json:",omitempty"` // the keys of shippedAsText, as the file has them
+
+	// A File made in Go has no text. Its commands are any bytes.
+	Exec [][]byte `json:",omitempty"`
+	Sh   []byte   `json:",omitempty"`
+	Env  []string `json:",omitempty"` // variables that the program gets under their own names
+
+	Variables []string `json:",omitempty"` // the names that Text and Env have, sorted
+	Writers   []string `json:",omitempty"` // the sinks directly downstream that write one file or stdout
+}
+
+// shippedAsText are the keys whose values may have variables and paths.
+var shippedAsText = slices.Concat([]string{"exec", "sh", "http", "env", "raw"}, builtInKinds)
+
+// Ship makes f a pipeline for the nodes with --allow-exec. It sets topology.Role.Spec for each program, built-in step, endpoint and merge.
+// It returns the patterns, relative to Dir, of the files that these roles need: see Needs.
+func (f *File) Ship() (patterns []string, err error) {
+	x := f.Pipeline.Index()
+	for i, role := range f.Pipeline.Roles {
+		if !f.travels(role.Name) {
+			continue
+		}
+		s := f.shipped(role.Name)
+		for _, e := range x.Out(role.Name) {
+			if to := f.Roles[e.To]; role.Kind == topology.KindWhole && to.Sink != nil && (to.Sink.Stdout || to.Sink.File != "") && to.Nodes < 2 {
+				s.Writers = append(s.Writers, e.To)
+			}
+		}
+		slices.Sort(s.Writers)
+		text, err := json.Marshal(s)
+		if err != nil {
+			return nil, fmt.Errorf("role %s: %w", role.Name, err)
+		}
+		f.Pipeline.Roles[i].Spec = string(text)
+		patterns = append(patterns, f.Needs(role.Name)...)
+	}
+	return distinct(patterns), f.Pipeline.Validate()
+}
+
+// travels reports whether other nodes can make a role from its Spec.
+func (f *File) travels(name string) bool {
+	r := f.Roles[name]
+	return r.Tap == nil && r.Sink == nil && (r.Step == nil || r.Step.Go == "") && (r.HTTP == nil || f.sections != nil)
+}
+
+func (f *File) shipped(name string) shipped {
+	r := f.Roles[name]
+	s := shipped{Role: r, Variables: slices.Sorted(maps.Keys(f.Variables(name)))}
+	s.Role.Exec, s.Role.Sh, s.Role.HTTP, s.Role.Env, s.Role.Files = nil, "", nil, nil, nil
+	if f.sections == nil {
+		s.Sh, s.Env = []byte(r.Sh), s.Variables
+		for _, arg := range r.Exec {
+			s.Exec = append(s.Exec, []byte(arg))
+		}
+		return s
+	}
+	s.Role.Step, s.Variables = nil, f.sections[f.writtenName(name)].variables
+	var lines []string
+	for key, value := range pairs(f.sections[f.writtenName(name)].node) {
+		if slices.Contains(shippedAsText, key.Value) {
+			lines = append(lines, key.Value+": "+flowText(key.Value, value)+"\n")
+		}
+	}
+	s.Text = strings.Join(distinct(lines), "")
+	return s
+}
+
+// section is what a file has written for a role.
+type section struct {
+	node      yamlNode
+	variables []string // the names that it uses, sorted
+}
+
+// Variables returns the values that this process has for the variables of a role. They may be secret.
+func (f *File) Variables(role string) map[string]string {
+	values := make(map[string]string)
+	if f.sections == nil {
+		for name, value := range f.Roles[role].Env {
+			values[name] = string(value)
+		}
+	}
+	for _, name := range f.sections[f.writtenName(role)].variables {
+		if value, ok := variable(f.set, name); ok {
+			values[name] = value
+		}
+	}
+	return values
+}
+
+// Shipped returns a File by which a role with a Spec can be assembled. Its programs run in dir. Of the other roles it has only the kind
+// and what else the role depends on. If the role has variables, Shipped calls values for them once.
+func Shipped(p topology.Pipeline, name, dir string, values func(names []string) (map[string]string, error)) (*File, error) {
+	role, _ := p.Role(name)
+	var s shipped
+	if err := json.Unmarshal([]byte(role.Spec), &s); err != nil {
+		return nil, fmt.Errorf("this node cannot read the role: %w", err)
+	}
+	var set map[string]string
+	if len(s.Variables) > 0 {
+		var err error
+		if set, err = values(s.Variables); err != nil {
+			return nil, err
+		}
+	}
+	own, err := s.role(name, dir, set)
+	if err != nil {
+		return nil, err
+	}
+	if own.Kind() != role.Kind || own.Tap != nil || own.Sink != nil {
+		return nil, fmt.Errorf("the pipeline has it as a %s, and ships another kind of role", role.Kind)
+	}
+	f := &File{Pipeline: p, Dir: dir, Roles: make(map[string]Role, len(p.Roles))}
+	for _, other := range p.Roles {
+		f.Roles[other.Name] = outline(other, slices.Contains(s.Writers, other.Name))
+	}
+	own.Records, own.AnyRecords = role.Records, role.AnyRecords // the log may keep those that the pipeline began with
+	f.Roles[name] = own
+	return f, nil
+}
+
+// role returns the role with the values of its variables.
+func (s shipped) role(name, dir string, set map[string]string) (Role, error) {
+	for _, variable := range s.Variables {
+		if _, ok := set[variable]; !ok {
+			return Role{}, fmt.Errorf("the variable %s is not set: start this node with it in its environment", variable)
+		}
+	}
+	r := s.Role
+	r.Sh, r.Env = string(s.Sh), make(map[string]Secret)
+	for _, arg := range s.Exec {
+		r.Exec = append(r.Exec, string(arg))
+	}
+	for _, variable := range s.Env {
+		r.Env[variable] = Secret(set[variable])
+	}
+	if s.Text == "" {
+		return r, nil
+	}
+	d := &decoder{dir: dir, source: s.Text, lookup: func(name string) (string, bool) { value, ok := set[name]; return value, ok }}
+	var read Role
+	doc, err := d.document()
+	if err == nil {
+		read, err = d.role(name, doc, doc)
+	}
+	if bad, ok := errors.AsType[*Error](err); ok {
+		err = errors.New(bad.Text) // its place is in no file
+	}
+	r.Exec, r.Sh, r.HTTP, r.Step, r.Env = read.Exec, read.Sh, read.HTTP, read.Step, read.Env
+	return r, err
+}
+
+// outline returns as much of a role as the roles around it depend on.
+func outline(role topology.Role, writes bool) Role {
+	r := Role{Records: role.Records, Nodes: role.Nodes}
+	r.Deadline, _ = time.ParseDuration(role.Settings["deadline"]) // 0 without one
+	switch role.Kind {
+	case topology.KindTap:
+		r.Tap = new(Tap)
+	case topology.KindSink:
+		r.Sink = &Sink{Stdout: writes, Discard: !writes}
+	case topology.KindGo:
+		r.Step = new(Step)
+	default:
+		r.Mode = role.Kind
+	}
+	return r
+}
