@@ -112,7 +112,7 @@ func CheckProposal(c Command) error {
 		return fmt.Errorf("the leader knows commands of version %d, not %d: run a newer program there", commandVersion, c.Version)
 	}
 	switch c.Kind {
-	case kindAdmit, kindEvict, kindGiveUp, kindCreate, kindApply, kindRemove, kindSettle, kindPause, kindFail, kindOpen,
+	case kindAdmit, kindEvict, kindGiveUp, kindUnfit, kindCreate, kindApply, kindRemove, kindSettle, kindPause, kindFail, kindOpen,
 		kindClaim, kindBegin, kindCheckpoints, kindReset, kindSubmit, kindRetry, kindTell, kindRegister, kindGrant, kindRevoke:
 		return nil
 	}

@@ -195,6 +195,8 @@ func (s *State) carryOut(e *Entry, c Command) (refused, err error) {
 		s.settle(c.Name, c.At)
 	case kindPause:
 		refused = s.pause(c.Name, c.Role, c.Paused, c.At)
+	case kindUnfit:
+		s.setUnfit(c)
 	case kindFail:
 		refused = s.fail(c.Name, c.Failure)
 	case kindOpen:
