@@ -4,17 +4,21 @@ import (
 	"encoding/binary"
 
 	"github.com/zeebo/xxh3"
+
+	"weir/topology"
 )
 
 func hashString(s string) uint64 { return xxh3.HashString(s) }
 
 // SourceID is the ID of the source that reads a partition of a tap.
 func SourceID(pipeline, role, partition string) uint64 {
-	return hashString(pipeline + "\x00" + role + "\x00" + partition)
+	return hashString(topology.FirstPass(pipeline) + "\x00" + role + "\x00" + partition)
 }
 
 // rolePath is the hash of a role, for the paths of its outputs.
-func rolePath(pipeline, role string) uint64 { return hashString(pipeline + "/" + role) }
+func rolePath(pipeline, role string) uint64 {
+	return hashString(topology.FirstPass(pipeline) + "/" + role)
+}
 
 // rootPath is the path of what the tap role reads: a root is its parent's only output.
 func rootPath(pipeline, role string) uint64 { return rolePath(pipeline, role) | 1 }
