@@ -81,7 +81,7 @@ func (p Pipeline) BundleOf(r Role) string { return cmp.Or(r.Bundle, p.Bundle) }
 // Validate returns nil or all Problems of the pipeline.
 func (p Pipeline) Validate() error {
 	var ps Problems
-	if err := CheckName(p.Name); err != nil {
+	if err := p.checkName(); err != nil {
 		ps.add("", "the pipeline's name: %v", err)
 	}
 	if p.RecordMax < 0 || p.RecordMax > RecordBytesCeiling {

@@ -35,7 +35,7 @@ func (n Node) Equal(o Node) bool {
 
 // Serves reports whether Roles has a role of a pipeline. Pipeline.ServedBy also checks the tags.
 func (n Node) Serves(pipeline, role string) bool {
-	return slices.Contains(n.Roles, role) || slices.Contains(n.Roles, pipeline+"/"+role)
+	return slices.Contains(n.Roles, role) || slices.Contains(n.Roles, FirstPass(pipeline)+"/"+role)
 }
 
 // Kind is what a role does.

@@ -45,6 +45,9 @@ type Role struct {
 	Sink     stream.Sink
 	// Digests returns hashes of the files that its program is made of, by name, for plan; nil: it has none. Any goroutine may call it.
 	Digests func() map[string]string
+	// Generation is the first generation of each partition of a Tap; 0 = a random one. With it, a further pass of a pipeline
+	// (topology.PassName) gives the same input the same IDs. It must be random itself, and the Tap must be replayable.
+	Generation uint64
 	// With are roles that each node of this role serves too, such as the one that adds up the partial sums of an aggregate.
 	With []Role
 	// Adopt returns the role as it runs in a pipeline, with that pipeline's settings; nil: it runs as it is. One goroutine calls it.

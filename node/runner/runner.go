@@ -312,7 +312,7 @@ func (rn *Runner) maker(p consensus.Pipeline, r topology.Role) func(topology.Pip
 
 // configured returns the place of a role in Roles, or -1.
 func (rn *Runner) configured(p consensus.Pipeline, r topology.Role) int {
-	full := p.Name + "/" + r.Name
+	full := topology.FirstPass(p.Name) + "/" + r.Name
 	return slices.IndexFunc(rn.Roles, func(c Role) bool { return c.Name == r.Name || c.Name == full })
 }
 

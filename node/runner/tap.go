@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -311,7 +312,8 @@ func (t *tapRunner) claim(p consensus.Pipeline, part *partition) (c consensus.Cl
 	if c, known = p.Claim(t.rr.key.Role, part.name); known {
 		return c, true
 	}
-	return consensus.Claim{Role: t.rr.key.Role, Partition: part.name, Shared: t.shared, Gen: t.rr.generation(p), All: t.keeper != nil}, false
+	gen := cmp.Or(t.rr.cfg.Generation, t.rr.generation(p))
+	return consensus.Claim{Role: t.rr.key.Role, Partition: part.name, Shared: t.shared, Gen: gen, All: t.keeper != nil}, false
 }
 
 // lapsed reports whether another node may have the shared partitions by now.
