@@ -54,6 +54,33 @@ func newSeal(secret []byte) (seal, error) {
 	return seal{aead}, nil
 }
 
+// seals are those of the secrets that a node accepts, the oldest first. Packets are sent under the oldest, which all nodes have.
+type seals []seal
+
+func (ss seals) open(b []byte) (plain []byte, err error) {
+	for _, s := range ss {
+		if plain, err = s.open(b); !errors.Is(err, errSealed) {
+			break
+		}
+	}
+	return plain, err
+}
+
+// SetSecrets replaces the secrets whose packets are accepted, the oldest first.
+func (g *Gossip) SetSecrets(secrets [][]byte) (err error) {
+	if len(secrets) == 0 {
+		return errors.New("gossip: there is no secret")
+	}
+	ss := make(seals, len(secrets))
+	for i, secret := range secrets {
+		if ss[i], err = newSeal(secret); err != nil {
+			return err
+		}
+	}
+	g.transport.seals.Store(&ss)
+	return nil
+}
+
 // close returns b encrypted, in new memory.
 func (s seal) close(b []byte) []byte {
 	out := make([]byte, 1, len(b)+sealBytes)

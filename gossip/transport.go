@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -29,7 +30,7 @@ var errStreamLong = fmt.Errorf("the stream has more than %d bytes", streamBytesM
 // transport connects memberlist with Net.
 type transport struct {
 	net     Net
-	seal    seal
+	seals   atomic.Pointer[seals]
 	self    netip.AddrPort
 	packets chan *memberlist.Packet
 	streams chan net.Conn
@@ -47,14 +48,16 @@ type transport struct {
 var _ memberlist.NodeAwareTransport = (*transport)(nil)
 
 func newTransport(n Net, s seal, self netip.AddrPort) *transport {
-	return &transport{
-		net: n, seal: s, self: self,
+	t := &transport{
+		net: n, self: self,
 		packets: make(chan *memberlist.Packet, packetsWaiting),
 		streams: make(chan net.Conn),
 		turns:   make(chan struct{}, streamsAtOnce),
 		done:    make(chan struct{}),
 		open:    make(map[*stream]struct{}),
 	}
+	t.seals.Store(&seals{s})
+	return t
 }
 
 // dialing ends all dials when ctx is done.
@@ -83,7 +86,7 @@ func (t *transport) closeStreams() {
 }
 
 func (t *transport) handlePacket(b []byte, from net.Addr) {
-	plain, err := t.seal.open(b)
+	plain, err := t.seals.Load().open(b)
 	if err != nil {
 		return // not logged, because anybody can send packets
 	}
@@ -143,7 +146,7 @@ func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, e
 }
 
 func (t *transport) WriteTo(b []byte, addr string) (time.Time, error) {
-	if err := t.net.Send(t.seal.close(b), addr); err != nil {
+	if err := t.net.Send((*t.seals.Load())[0].close(b), addr); err != nil {
 		return time.Time{}, fmt.Errorf("send gossip to %s: %w", addr, err)
 	}
 	return time.Now(), nil

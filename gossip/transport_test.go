@@ -91,7 +91,7 @@ func TestStreamsAreBounded(t *testing.T) {
 
 func TestPacketsBeyondTheQueueAreLost(t *testing.T) {
 	tr := testTransport(t)
-	p := tr.seal.close([]byte{0})
+	p := testSeal(t, 1).close([]byte{0})
 	for range packetsWaiting + 10 {
 		tr.handlePacket(p, nil)
 	}

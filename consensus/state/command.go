@@ -27,7 +27,8 @@ type Command struct {
 	Jobs        []Job              `json:"jobs,omitempty"` // submit; retry: one
 	News        []News             `json:"news,omitempty"` // tell
 	Processor   *Processor         `json:"processor,omitempty"`
-	Token       *Token             `json:"token,omitempty"`  // grant, revoke
+	Token       *Token             `json:"token,omitempty"` // grant, revoke
+	Rotation    *Rotation          `json:"rotation,omitempty"`
 	LogID       uint64             `json:"log_id,omitempty"` // leader: the LogID of a new log
 	Rules       int                `json:"rules,omitempty"`  // rules; leader: those of a new log
 }
@@ -56,6 +57,7 @@ const (
 	kindRegister    Kind = "register"
 	kindGrant       Kind = "grant"
 	kindRevoke      Kind = "revoke"
+	kindRotate      Kind = "rotate"
 	kindRules       Kind = "rules"
 )
 
@@ -113,7 +115,7 @@ func CheckProposal(c Command) error {
 	}
 	switch c.Kind {
 	case kindAdmit, kindEvict, kindGiveUp, kindUnfit, kindCreate, kindApply, kindRemove, kindSettle, kindPause, kindFail, kindOpen,
-		kindClaim, kindBegin, kindCheckpoints, kindReset, kindSubmit, kindRetry, kindTell, kindRegister, kindGrant, kindRevoke:
+		kindClaim, kindBegin, kindCheckpoints, kindReset, kindSubmit, kindRetry, kindTell, kindRegister, kindGrant, kindRevoke, kindRotate:
 		return nil
 	}
 	return fmt.Errorf("the leader takes no command %q from other nodes", c.Kind)

@@ -53,6 +53,9 @@ type State struct {
 	// Tokens open the HTTP API over TCP. The oldest is first.
 	Tokens []Token `json:"tokens,omitempty"`
 
+	// Rotation is the last change of the secret.
+	Rotation Rotation `json:"rotation,omitzero"`
+
 	// Fences are the last jobs that were refused, oldest first.
 	Fences []JobFence `json:"fences,omitempty"`
 
@@ -222,6 +225,8 @@ func (s *State) carryOut(e *Entry, c Command) (refused, err error) {
 		refused = s.register(c.Processor)
 	case kindGrant:
 		refused = s.grant(c.Token)
+	case kindRotate:
+		refused = s.rotate(c.Rotation)
 	case kindRevoke:
 		s.revoke(c.Token)
 	default:

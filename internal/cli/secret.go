@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weir/internal/exit"
+	"weir/internal/secretfile"
 	"weir/internal/supervisor"
 )
 
@@ -98,24 +99,23 @@ func findSecret(env, file string, stderr io.Writer) ([]byte, error) {
 		fmt.Fprintf(stderr, "weir: warning: secret file %s is open to others (mode %04o), who may join the cluster with it: "+
 			"chmod 600 it\n", file, fi.Mode().Perm())
 	}
-	text, err := io.ReadAll(io.LimitReader(f, secretFileMax))
+	text, err := secretfile.Read(f)
 	if err != nil {
 		return nil, exit.Errorf(exit.Config, "secret file: %w", err)
 	}
-	return parseSecret("secret file "+file, string(text))
+	return parseSecret("secret file "+file, text)
 }
 
-// parseSecret decodes a secret that comes from somewhere. The text never is in the error.
+// parseSecret decodes a secret that comes from somewhere. The text never is in the error. Of the two secrets that a node's file has
+// during a rotation, it returns the old one.
 func parseSecret(from, text string) ([]byte, error) {
+	if secrets := secretfile.Parse(text); secrets != nil {
+		return secrets[0], nil
+	}
 	text = strings.TrimSpace(text)
-	b, err := hex.DecodeString(text)
-	switch {
-	case len(text) != hex.EncodedLen(secretBytes):
+	if len(text) != hex.EncodedLen(secretBytes) {
 		return nil, exit.Errorf(exit.Usage, "%s has %d characters, a secret has %d: was it "+
 			"copied whole?", from, len(text), hex.EncodedLen(secretBytes))
-	case err != nil:
-		return nil, exit.Errorf(exit.Usage, "%s has a character that is no hex digit: a secret is what weir cluster "+
-			"secret prints", from)
 	}
-	return b, nil
+	return nil, exit.Errorf(exit.Usage, "%s has a character that is no hex digit: a secret is what weir cluster secret prints", from)
 }

@@ -126,7 +126,10 @@ type conn struct {
 	peer    Peer
 	ours    bool   // dialled by us
 	serial  uint64 // of the dial
+	logID   uint64 // of the peer
 	dialled string // the address as the caller wrote it; "" if the peer dialled
+
+	secret atomic.Pointer[[clusterBytes]byte] // the name of the last secret that the peer has proved
 
 	used   chan struct{} // a flag: its last stream has ended
 	beaten chan struct{} // a flag: the peer beats us and hears our answers
@@ -256,6 +259,10 @@ func (m *Mux) serveStream(ctx context.Context, s *stream) {
 		return
 	}
 	k := Kind(first[0])
+	if k == kindProof {
+		m.prove(s)
+		return
+	}
 	h := m.handlers[k]
 	if h == nil || k.class() != s.c.place.class {
 		m.cfg.Log.Debug("stream refused", "peer", s.c.peer.ID, "kind", byte(k), "class", s.c.place.class.alpn())

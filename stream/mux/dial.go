@@ -10,6 +10,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
+	"weir/internal/wait"
 	"weir/topology"
 )
 
@@ -109,13 +110,18 @@ func (m *Mux) dial(ctx context.Context, to target) (*conn, error) {
 
 // shakeHands makes a QUIC connection with an address.
 func (m *Mux) shakeHands(ctx context.Context, to target, addr *net.UDPAddr) (*quic.Conn, error) {
-	conf := m.client.Clone()
-	conf.NextProtos = []string{to.class.alpn()}
+	t := m.trust.Load()
+	conf := t.client.Clone()
+	conf.NextProtos = append([]string{to.class.alpn()}, conf.NextProtos...)
 	ctx, cancel := context.WithTimeout(ctx, handshakeMax+m.cfg.Slack())
 	defer cancel()
 	q, err := m.tr.Dial(ctx, addr, conf, m.quicConfigFor(addr))
 	if err == nil {
 		return q, nil
+	}
+	if t.retiredBy(err) && t == m.trust.Load() {
+		wait.Raise(m.lockedOut)
+		return nil, ErrOldSecret
 	}
 	if err = dialError(err); errors.Is(err, ErrOtherCluster) {
 		err = fmt.Errorf("%w, cluster %s here", err, m.ClusterID())
@@ -151,6 +157,10 @@ func (m *Mux) greet(ctx context.Context, q *quic.Conn, to target) (*conn, error)
 	case certified == m.cfg.ID && m.ours(cert):
 		return nil, errSelf
 	}
+	cluster, err := m.trust.Load().signer(q.ConnectionState().TLS)
+	if err != nil {
+		return nil, err
+	}
 	s, err := q.OpenStream()
 	if err != nil {
 		return nil, dialError(err)
@@ -158,7 +168,7 @@ func (m *Mux) greet(ctx context.Context, q *quic.Conn, to target) (*conn, error)
 	_ = s.SetDeadline(time.Now().Add(helloMax + m.cfg.Slack()))
 	stop := context.AfterFunc(ctx, func() { _ = s.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
-	ours := m.hello(to.index, m.serial.Add(1))
+	ours := m.hello(cluster, to.index, m.serial.Add(1))
 	if _, err := s.Write(ours.append([]byte{byte(KindHello)})); err != nil {
 		return nil, dialError(err)
 	}
@@ -243,7 +253,11 @@ func (m *Mux) answer(ctx context.Context, q *quic.Conn) error {
 	if err != nil {
 		return err
 	}
-	ours := m.hello(theirs.index, theirs.serial)
+	cluster, err := m.trust.Load().signer(state)
+	if err != nil {
+		return err
+	}
+	ours := m.hello(cluster, theirs.index, theirs.serial)
 	if err := match(ours, theirs, certified); err != nil {
 		return err
 	}
@@ -266,7 +280,8 @@ func (m *Mux) answer(ctx context.Context, q *quic.Conn) error {
 
 // newConn is a connection as the peer's HELLO describes it; dialled is "" if the peer dialled.
 func newConn(q *quic.Conn, theirs hello, cl class, serial uint64, dialled string) *conn {
-	return &conn{
+	c := &conn{
+		logID:   theirs.logID,
 		q:       q,
 		place:   place{theirs.id, cl, theirs.index},
 		peer:    Peer{ID: theirs.id, Boot: theirs.boot, Addr: q.RemoteAddr().String(), Epoch: theirs.epoch},
@@ -276,6 +291,8 @@ func newConn(q *quic.Conn, theirs hello, cl class, serial uint64, dialled string
 		beaten:  make(chan struct{}, 1),
 		used:    make(chan struct{}, 1),
 	}
+	c.secret.Store(&theirs.cluster)
+	return c
 }
 
 // register gives a connection its place and serves it; the one that lost is closed or drained.
@@ -283,6 +300,10 @@ func (m *Mux) register(ctx context.Context, c *conn) error {
 	closing, draining, err := m.table.add(c)
 	if err != nil {
 		return err
+	}
+	if m.trust.Load().named(*c.secret.Load()) == nil { // it was dropped during the HELLO, and Challenge may have looked before the add
+		m.table.remove(c)
+		return ErrOtherCluster
 	}
 	for _, earlier := range closing {
 		m.sometimes("a later start of a peer connects")

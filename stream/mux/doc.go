@@ -16,6 +16,8 @@
 // answer (hello.go). Every later stream begins with one byte, its Kind. Connections are kept in
 // a table by node id, class and index (table.go) and used in both directions.
 //
+// The secret may change while connections are open: trust.go has the new connections, and proof.go the open ones.
+//
 // Unread data must never delay a heartbeat: QUIC's flow control window of a connection is shared
 // by its streams, so control and data have connections of their own, and the window of each
 // holds all the streams it may carry at their fullest. Nor may calls use up the streams of the

@@ -18,7 +18,9 @@ import (
 // Errors of connecting.
 var (
 	ErrOtherCluster = errors.New("the peer belongs to another cluster (other secret): give both the same secret")
-	ErrOtherLog     = errors.New("the peer has the same secret but another log, since its cluster was initialised apart: " +
+	ErrOldSecret    = errors.New("weir cluster rotate has changed the cluster's secret, and this node has the old one: " +
+		"start it again with the new secret in its --secret-file or WEIR_SECRET, and keep its data dir if it has one")
+	ErrOtherLog = errors.New("the peer has the same secret but another log, since its cluster was initialised apart: " +
 		"keep one of the two, and start the nodes of the other anew, with --join and without their data dirs")
 	ErrVersion  = errors.New("the peer speaks no protocol version that we speak: upgrade the older one")
 	ErrNotWeir  = errors.New("what answers there is no weir node: is the address right?")

@@ -369,8 +369,7 @@ func TestDialIsNotAcceptance(t *testing.T) {
 			t.Fatal(err)
 		}
 		n3 := start(t, wire.listen("10.0.0.4:1"), "n3", func(m *Mux) {
-			m.client.Certificates = m.client.Certificates[:0:0]
-			m.client.Certificates = append(m.client.Certificates, foreign)
+			m.trust.Load().client.Certificates[0] = foreign
 		})
 		if _, err := n3.Open(within(t, time.Minute), "n2", n2.addr, KindLink); !errors.Is(err, ErrOtherCluster) {
 			t.Errorf("a certificate of another cluster: %v", err)

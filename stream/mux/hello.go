@@ -107,12 +107,12 @@ func parseHello(b []byte) (hello, error) {
 	return h, nil
 }
 
-// hello is what we say of ourselves.
-func (m *Mux) hello(index uint32, serial uint64) hello {
+// hello is what we say of ourselves, on a connection under the secret of that cluster.
+func (m *Mux) hello(cluster [clusterBytes]byte, index uint32, serial uint64) hello {
 	return hello{
 		versionMin: versionMin,
 		versionMax: versionMax,
-		cluster:    m.keys.cluster,
+		cluster:    cluster,
 		logID:      m.cfg.LogID(),
 		boot:       m.cfg.Boot,
 		epoch:      m.cfg.Epoch(),

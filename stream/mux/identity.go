@@ -1,7 +1,6 @@
 package mux
 
 import (
-	"bytes"
 	"cmp"
 	"crypto/ed25519"
 	"crypto/hkdf"
@@ -37,22 +36,33 @@ type keys struct {
 	node    ed25519.PrivateKey // nil: mint makes one
 	cluster [clusterBytes]byte
 	ca      ed25519.PrivateKey
+	proof   []byte // see conn.proof
+	mark    []byte // see RetiredMark
 	// reset follows from the node id too. It is the same after a restart, so that a peer hears of the restart at once;
 	// without it, after 12 s.
 	reset quic.StatelessResetKey
+
+	serial    *big.Int          // of the node's certificate; nil: mint draws one
+	retired   []string          // the marks that the certificate shows
+	authority *x509.Certificate // set by mint
 }
+
+// name is that of the cluster under this secret.
+func (k *keys) name() string { return hex.EncodeToString(k.cluster[:]) }
 
 func deriveKeys(secret []byte, id topology.NodeID) (keys, error) {
 	var k keys
 	cluster, errCluster := hkdf.Key(sha256.New, secret, nil, "weir cluster id", clusterBytes)
 	seed, errSeed := hkdf.Key(sha256.New, secret, nil, "weir certificate authority", ed25519.SeedSize)
 	reset, errReset := hkdf.Key(sha256.New, secret, nil, "weir stateless reset "+string(id), len(k.reset))
-	if err := cmp.Or(errCluster, errSeed, errReset); err != nil {
+	proof, errProof := hkdf.Key(sha256.New, secret, nil, "weir proof", sha256.Size)
+	mark, errMark := hkdf.Key(sha256.New, secret, nil, "weir retired secret", clusterBytes)
+	if err := cmp.Or(errCluster, errSeed, errReset, errProof, errMark); err != nil {
 		return k, err
 	}
 	copy(k.cluster[:], cluster)
 	copy(k.reset[:], reset)
-	k.ca = ed25519.NewKeyFromSeed(seed)
+	k.ca, k.proof, k.mark = ed25519.NewKeyFromSeed(seed), proof, mark
 	return k, nil
 }
 
@@ -93,7 +103,7 @@ func (k *keys) mint(id topology.NodeID) (tls.Certificate, *x509.CertPool, error)
 	from, to := validity()
 	authority := &x509.Certificate{
 		SerialNumber:          big.NewInt(1),
-		Subject:               pkix.Name{CommonName: issuer + hex.EncodeToString(k.cluster[:])},
+		Subject:               pkix.Name{CommonName: issuer + k.name()},
 		NotBefore:             from,
 		NotAfter:              to,
 		KeyUsage:              x509.KeyUsageCertSign,
@@ -107,19 +117,21 @@ func (k *keys) mint(id topology.NodeID) (tls.Certificate, *x509.CertPool, error)
 	if authority, err = x509.ParseCertificate(der); err != nil {
 		return tls.Certificate{}, nil, err
 	}
+	k.authority = authority
 	private := k.node
 	if private == nil {
 		if _, private, err = ed25519.GenerateKey(rand.Reader); err != nil {
 			return tls.Certificate{}, nil, err
 		}
 	}
-	leaf := &x509.Certificate{ // its serial number is drawn at random
-		Subject:     pkix.Name{CommonName: string(id)},
-		DNSNames:    []string{serverName},
-		NotBefore:   from,
-		NotAfter:    to,
-		KeyUsage:    x509.KeyUsageDigitalSignature,
-		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
+	leaf := &x509.Certificate{
+		SerialNumber: k.serial,
+		Subject:      pkix.Name{CommonName: string(id), OrganizationalUnit: k.retired},
+		DNSNames:     []string{serverName},
+		NotBefore:    from,
+		NotAfter:     to,
+		KeyUsage:     x509.KeyUsageDigitalSignature,
+		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
 	if der, err = x509.CreateCertificate(rand.Reader, leaf, authority, private.Public(), k.ca); err != nil {
 		return tls.Certificate{}, nil, err
@@ -158,8 +170,8 @@ func whose(state tls.ConnectionState) (topology.NodeID, *x509.Certificate, error
 	return topology.NodeID(leaf.Subject.CommonName), leaf, nil
 }
 
-// ours reports whether a certificate is our own: then the peer is ourselves. Each start mints
-// another, so a node that has our id and key, from a copy of our data dir, is none of us.
+// ours reports whether a certificate is our own: then the peer is ourselves. Each start draws
+// another serial number, so a node that has our id and key, from a copy of our data dir, is none of us.
 func (m *Mux) ours(c *x509.Certificate) bool {
-	return bytes.Equal(c.Raw, m.client.Certificates[0].Certificate[0])
+	return c.SerialNumber.Cmp(m.certSerial) == 0
 }

@@ -3,11 +3,12 @@ package mux
 import (
 	"context"
 	"crypto/ed25519"
+	"crypto/rand"
 	"crypto/tls"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/big"
 	"net"
 	"slices"
 	"strings"
@@ -30,8 +31,9 @@ const (
 	KindRaft    Kind = 2
 	KindWatch   Kind = 3
 	KindPropose Kind = 4
-	KindBeat    Kind = 5 // mux's own: heartbeats
-	KindCall    Kind = 6 // questions of one node to another
+	KindBeat    Kind = 5  // mux's own: heartbeats
+	KindCall    Kind = 6  // questions of one node to another
+	kindProof   Kind = 15 // mux's own, on a connection of any class: see Challenge
 	KindLink    Kind = 16
 )
 
@@ -62,10 +64,13 @@ type Config struct {
 	ID     topology.NodeID // 1 to 64 bytes
 	Boot   uint64          // counts the node's starts, from 1
 	// Key is the node's own, the same over its restarts; nil: made for this one.
-	Key   ed25519.PrivateKey
-	LogID func() uint64 // 0, or nil: none yet, which matches every other
-	Epoch func() uint64 // nil: 0
-	Log   *slog.Logger  // nil: discard
+	Key ed25519.PrivateKey
+	// ResetSecret is what the key of stateless resets derives from, which cannot change while the Mux runs. It should be the same over
+	// the node's restarts; nil: Secret.
+	ResetSecret []byte
+	LogID       func() uint64 // 0, or nil: none yet, which matches every other
+	Epoch       func() uint64 // nil: 0
+	Log         *slog.Logger  // nil: discard
 	// Slack is how much longer than usual to wait for a peer, since this process runs late; nil: 0.
 	Slack func() time.Duration
 	// Reached is told of rare branches taken: the simulator's; nil: nobody.
@@ -94,11 +99,10 @@ type handler func(ctx context.Context, p Peer, c net.Conn)
 // wait for Run to begin.
 type Mux struct {
 	// constant after New
-	cfg    Config
-	keys   keys
-	client *tls.Config // NextProtos is set for each dial
-	server *tls.Config
-	tr     *quic.Transport
+	cfg        Config
+	certSerial *big.Int      // of this start's certificates
+	lockedOut  chan struct{} // a flag
+	tr         *quic.Transport
 
 	// constant once Run is called
 	handlers map[Kind]handler
@@ -111,6 +115,7 @@ type Mux struct {
 	group  sync.WaitGroup             // only Run and goroutines in it add to it
 	serial atomic.Uint64              // of our dials, see hello.serial
 
+	trust      atomic.Pointer[trust]
 	narrow     atomic.Bool // full packets were lost on loopback, too
 	crowd      crowd       // of strangers
 	complaints complaints
@@ -135,35 +140,37 @@ func New(cfg Config) (*Mux, error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	keys, err := deriveKeys(cfg.Secret, cfg.ID)
+	if cfg.ResetSecret == nil {
+		cfg.ResetSecret = cfg.Secret
+	}
+	keys, err := deriveKeys(cfg.ResetSecret, cfg.ID)
 	if err != nil {
 		return nil, fmt.Errorf("mux: derive keys: %w", err)
 	}
 	if err := checkClock(time.Now()); err != nil {
 		return nil, fmt.Errorf("mux: %w", err)
 	}
-	keys.node = cfg.Key
-	cert, pool, err := keys.mint(cfg.ID)
-	if err != nil {
-		return nil, fmt.Errorf("mux: mint certificate of %s: %w", cfg.ID, err)
-	}
+	var serial [16]byte
+	_, _ = rand.Read(serial[:]) // never fails (crypto/rand)
 	m := &Mux{
-		cfg:      cfg,
-		keys:     keys,
-		client:   clientTLS(cert, pool),
-		server:   serverTLS(cert, pool),
-		handlers: make(map[Kind]handler),
-		packets:  func([]byte, net.Addr) {},
-		table:    newTable(cfg.ID),
-		ring:     make(chan packet, ringPackets),
-		work:     make(chan func(context.Context)),
-		done:     make(chan struct{}),
+		cfg:        cfg,
+		certSerial: new(big.Int).SetBytes(serial[:]),
+		lockedOut:  make(chan struct{}, 1),
+		handlers:   make(map[Kind]handler),
+		packets:    func([]byte, net.Addr) {},
+		table:      newTable(cfg.ID),
+		ring:       make(chan packet, ringPackets),
+		work:       make(chan func(context.Context)),
+		done:       make(chan struct{}),
+	}
+	if err := m.SetSecrets([][]byte{cfg.Secret}, nil); err != nil {
+		return nil, err
 	}
 	m.handlers[KindBeat] = echo
 	silenceQUIC()
 	m.tr = &quic.Transport{
 		Conn:                coalesce(cfg.Conn, m.arrived),
-		StatelessResetKey:   &m.keys.reset,
+		StatelessResetKey:   &keys.reset,
 		VerifySourceAddress: m.crowd.mustVerify,
 		ConnContext:         m.countHandshake,
 		Tracer:              dropCounter{&m.dropped},
@@ -174,7 +181,7 @@ func New(cfg Config) (*Mux, error) {
 // Handle sets the handler of a kind of stream. Each stream has a goroutine, which Run joins. ctx ends with the connection,
 // and c is closed when h returns. Call Handle before Run.
 func (m *Mux) Handle(k Kind, h func(ctx context.Context, p Peer, c net.Conn)) {
-	if _, taken := m.handlers[k]; taken || k == KindHello {
+	if _, taken := m.handlers[k]; taken || k == KindHello || k == kindProof {
 		panic(fmt.Sprintf("mux: kind %d has a handler", k))
 	}
 	m.handlers[k] = h
@@ -190,7 +197,9 @@ func (m *Mux) Run(ctx context.Context) error {
 	defer cancel(nil)
 	conf := quicConfig()
 	conf.GetConfigForClient = func(c *quic.ClientInfo) (*quic.Config, error) { return m.quicConfigFor(c.RemoteAddr), nil }
-	ln, err := m.tr.Listen(m.server, conf)
+	server := m.trust.Load().servers[0].Clone()
+	server.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) { return m.trust.Load().serverFor(hello), nil }
+	ln, err := m.tr.Listen(server, conf)
 	if err != nil {
 		close(m.done)
 		return errors.Join(fmt.Errorf("listen on %s: %w", m.cfg.Conn.LocalAddr(), err), m.cfg.Conn.Close())
@@ -260,6 +269,15 @@ func (m *Mux) Resolve(ctx context.Context, addr string) (Peer, error) {
 	return c.peer, nil
 }
 
+// LogAt dials an address and returns the LogID that the node there had when it connected; 0: it had none.
+func (m *Mux) LogAt(ctx context.Context, addr string) (uint64, error) {
+	c, err := m.connect(ctx, target{addr: addr, class: classCtl})
+	if err != nil {
+		return 0, fmt.Errorf("ask %s for its log: %w", addr, err)
+	}
+	return c.logID, nil
+}
+
 // Peers lists the nodes with a live connection, by id.
 func (m *Mux) Peers() []Peer {
 	peers := m.table.peers()
@@ -284,13 +302,13 @@ func (m *Mux) Paths() map[topology.NodeID]Path {
 	return paths
 }
 
-// ClusterID names the cluster: 16 hex digits that follow from its secret.
-func (m *Mux) ClusterID() string { return hex.EncodeToString(m.keys.cluster[:]) }
+// ClusterID names the cluster: 16 hex digits that follow from its secret, during a rotation from the old one.
+func (m *Mux) ClusterID() string { return m.trust.Load().keys[0].name() }
 
 // ClusterID names the cluster of a secret.
 func ClusterID(secret []byte) (string, error) {
 	k, err := deriveKeys(secret, "")
-	return hex.EncodeToString(k.cluster[:]), err
+	return k.name(), err
 }
 
 // self is what a peer would see of us.

@@ -185,6 +185,13 @@ func (t *table) peers() []Peer {
 	return slices.AppendSeq(make([]Peer, 0, len(byID)), maps.Values(byID))
 }
 
+// every returns all connections, drained ones too.
+func (t *table) every() []*conn {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Collect(maps.Keys(t.all))
+}
+
 // ofLinks returns the connections that carry links.
 func (t *table) ofLinks() (conns []*conn) {
 	t.mu.Lock()
