@@ -42,6 +42,7 @@ type Config struct {
 	DataDir   string              // keeps what a restart needs; no other node may use it; "" = nothing is kept
 	Machine   string              // without DataDir: a later node with the same Machine goes on where the taps of this one were; "" = ID
 	Memory    int64               // bytes of records held; 0 = 64 MiB
+	ShipCache int64               // bytes of shipped files that the node caches; 0 = 10 GiB
 	Voters    int                 // target number of raft voters, 1 to 5; 0 = 3
 	Conn      net.PacketConn      // instead of Listen: the simulator's
 	Hooks     *Hooks              // the simulator's; nil = none
@@ -106,6 +107,8 @@ func (c Config) validate() error {
 		return fmt.Errorf("config: Secret has %d bytes, want %d", len(c.Secret), secretBytes)
 	case c.Memory != 0 && c.Memory < memoryMin:
 		return &usageError{fmt.Sprintf("memory of %d bytes: a node needs %d at least", c.Memory, memoryMin)}
+	case c.ShipCache < 0:
+		return fmt.Errorf("config: ShipCache is %d, want 0 or more", c.ShipCache)
 	case c.Voters < 0 || c.Voters > 5:
 		return fmt.Errorf("config: Voters is %d, want 1 to 5", c.Voters)
 	}

@@ -97,7 +97,7 @@ type workDir struct {
 }
 
 func newShipping(n *Node) *shipping {
-	cfg := ship.Config{Log: n.log, Patience: time.Millisecond}
+	cfg := ship.Config{BytesMax: n.cfg.ShipCache, Log: n.log, Patience: time.Millisecond}
 	if n.cfg.DataDir != "" {
 		cfg.Dir, _ = filepath.Abs(filepath.Join(n.cfg.DataDir, "ship")) // the data dir was found
 	}

@@ -21,6 +21,7 @@ import (
 
 	"weir/internal/exit"
 	"weir/internal/platform"
+	"weir/internal/ship"
 	"weir/internal/size"
 	"weir/internal/supervisor"
 	"weir/node"
@@ -59,6 +60,7 @@ type startConfig struct {
 	Letters    bool // records that cannot be handled become dead letters
 	SecretFile string
 	Memory     size.Bytes
+	ShipCache  size.Bytes
 	Voters     int
 	Funcs      node.Funcs
 	LogLevel   slog.Level
@@ -69,7 +71,7 @@ type startConfig struct {
 }
 
 func newStart(funcs node.Funcs) *cobra.Command {
-	cfg := startConfig{Funcs: funcs, Memory: memoryDefault, LogLevel: slog.LevelInfo}
+	cfg := startConfig{Funcs: funcs, Memory: memoryDefault, ShipCache: ship.CacheBytes, LogLevel: slog.LevelInfo}
 	cmd := &cobra.Command{
 		Use:   "start [--role ROLE]... [--file FILE] [--join HOST:PORT]... [-- PROGRAM ARG...]",
 		Short: "Run one node of a cluster of machines",
@@ -134,6 +136,7 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 		"weir status looks)")
 	flags.StringVar(&cfg.SecretFile, "secret-file", "", "read the cluster's secret from `FILE`")
 	flags.Var(&cfg.Memory, "memory", "the most memory that the node uses for records")
+	flags.Var(&cfg.ShipCache, "ship-cache", "the most disk space that the node uses to cache shipped files")
 	flags.IntVar(&cfg.Voters, "voters", votersDefault, "`NUMBER` of nodes that elect the orchestrator, 1 to 5")
 	flags.IntVar(&cfg.HelloFD, "hello-fd", 0, "write address or error as one JSON line to this descriptor")
 	flags.IntVar(&cfg.SecretFD, "secret-fd", 0, "read the cluster's secret from this descriptor")
@@ -295,6 +298,7 @@ func newNode(
 		Tags:      cfg.Tags,
 		AllowExec: cfg.AllowExec,
 		Memory:    int64(cfg.Memory),
+		ShipCache: int64(cfg.ShipCache),
 		Join:      cfg.Join,
 		Listen:    cfg.Listen,
 		Advertise: cfg.Advertise,
