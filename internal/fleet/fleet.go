@@ -22,7 +22,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -54,7 +53,7 @@ type Config struct {
 	Memory      int64    // of each node, as in node.Config
 	DeadLetters bool     // likewise
 	LogLevel    slog.Level
-	Log         io.Writer // gets the log of the hosts' nodes, a line at a time, from any goroutine
+	Log         func(line string) // gets the log of the hosts' nodes, from any goroutine
 
 	// Warn is told in one sentence of each host that does not work while another does, from any goroutine.
 	Warn func(sentence string)
@@ -78,11 +77,11 @@ type Fleet struct {
 	stopHub func() error
 
 	mu      sync.Mutex
-	coming  int      // hosts on their way
-	working int      // hosts whose nodes are in the cluster
-	worked  bool     // there has been one
-	untold  []string // why hosts have failed, until Warn or Err tells it
-	err     error    // of Err
+	coming  int               // hosts on their way
+	working []topology.NodeID // the nodes that are in the cluster
+	worked  bool              // there has been one
+	untold  []string          // why hosts have failed, until Warn or Err tells it
+	err     error             // of Err
 }
 
 // errOver is the cause with which Close ends the hosts.
@@ -132,18 +131,18 @@ func Start(ctx context.Context, cfg Config) (*Fleet, error) {
 // Addr is the address at which nodes of this machine join the cluster.
 func (f *Fleet) Addr() string { return f.addr.String() }
 
-// Count returns how many hosts have a node in the cluster, and how many more may get one.
-func (f *Fleet) Count() (working, coming int) {
+// Nodes returns the nodes that the hosts have in the cluster. more says that further hosts are on their way, and worth a wait.
+func (f *Fleet) Nodes() (ids []topology.NodeID, more bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.working, f.coming
+	return slices.Clone(f.working), f.coming > 0 && time.Since(f.began) < lateWait
 }
 
 // Err is nil until no host is left. Then it names the hosts that Warn has not.
 func (f *Fleet) Err() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.err == nil && f.working+f.coming == 0 {
+	if f.err == nil && len(f.working)+f.coming == 0 {
 		head := "no host of --on works"
 		if f.worked {
 			head = "no host of --on is left"
@@ -196,7 +195,7 @@ func (f *Fleet) reach(ctx context.Context, host netip.AddrPort) error {
 func (f *Fleet) admitted(h *host) {
 	f.mu.Lock()
 	f.settle()
-	f.working++
+	f.working = append(f.working, h.id)
 	h.admitted, f.worked = true, true
 	untold := f.untold
 	f.untold = nil
@@ -221,17 +220,17 @@ func (f *Fleet) left(life context.Context, h *host, why error) {
 	}
 	f.mu.Lock()
 	if h.admitted {
-		f.working--
+		f.working = slices.DeleteFunc(f.working, func(id topology.NodeID) bool { return id == h.id })
 		f.untold = append(f.untold, fmt.Sprintf("host %s is lost: %v", h.name, why))
 	} else {
 		f.settle()
 		f.untold = append(f.untold, fmt.Sprintf("host %s is left out: %v", h.name, why))
 	}
 	var tell []string
-	if f.working > 0 {
+	if len(f.working) > 0 {
 		tell, f.untold = f.untold, nil
 	}
-	none := f.working+f.coming == 0
+	none := len(f.working)+f.coming == 0
 	f.mu.Unlock()
 	f.warn(tell)
 	if none {

@@ -84,7 +84,7 @@ func (tr *trial) write(name, text string) {
 func (tr *trial) start(hosts ...string) (*Fleet, error) {
 	tr.warns = nil
 	return Start(tr.t.Context(), Config{
-		Hosts: hosts, Secret: make([]byte, 32), Log: io.Discard,
+		Hosts: hosts, Secret: make([]byte, 32), Log: func(string) {},
 		Warn: func(s string) { tr.mu.Lock(); defer tr.mu.Unlock(); tr.warns = append(tr.warns, s) },
 	})
 }
@@ -93,7 +93,10 @@ func (tr *trial) start(hosts ...string) (*Fleet, error) {
 func (tr *trial) await(f *Fleet, working, coming int) {
 	tr.t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) { // between two looks
-		if w, c := f.Count(); w == working && c == coming {
+		f.mu.Lock()
+		w, c := len(f.working), f.coming
+		f.mu.Unlock()
+		if w == working && c == coming {
 			return
 		} else if time.Now().After(deadline) {
 			tr.t.Fatalf("%d hosts work and %d are coming, want %d and %d", w, c, working, coming)

@@ -40,7 +40,7 @@ var errQuiet = errors.New("no message")
 type session struct {
 	stdin    io.WriteCloser
 	messages chan message
-	log      io.Writer
+	log      func(line string)
 	cancel   func()
 	began    atomic.Bool   // the host has sent a message
 	ended    chan struct{} // closed when ssh has ended, and the fields below are final
@@ -51,7 +51,7 @@ type session struct {
 }
 
 // login starts ssh. It ends with ctx, with close, and with this process.
-func login(ctx context.Context, host string, log io.Writer) (*session, error) {
+func login(ctx context.Context, host string, log func(string)) (*session, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	s := &session{messages: make(chan message, messagesMax), log: log, cancel: cancel, ended: make(chan struct{})}
 	// ssh stays in the terminal's process group, where it can ask for a password. It ignores Ctrl-C, after which a run still needs its
@@ -120,7 +120,7 @@ func (s *session) stdout(line string) {
 	s.began.Store(true)
 	switch kind, text, _ := strings.Cut(line, " "); kind {
 	case kindLog:
-		_, _ = io.WriteString(s.log, text+"\n") // nobody reads it
+		s.log(text)
 	case kindFail:
 		s.failure = text
 	default:
