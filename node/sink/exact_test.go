@@ -209,10 +209,20 @@ type upstream struct {
 	acked   []bool
 	low     uint64 // of the acked
 	logged  uint64 // the mark that a restart of the tap goes on from: an older one
+
+	open func(d *tornDisk, boot string) (stream.Sink, error)
+	idle func(d *tornDisk) // what happens between two batches
 }
 
 func newUpstream(rnd *rand.Rand) *upstream {
-	u := &upstream{rnd: rnd}
+	u := &upstream{rnd: rnd, idle: func(*tornDisk) {}}
+	u.open = func(d *tornDisk, boot string) (stream.Sink, error) {
+		s, err := OpenFile(FileConfig{Path: "dir/out", Disk: d, boot: boot})
+		if err == nil {
+			s.(*file).journal.min = 100
+		}
+		return s, err
+	}
 	for i := range 20 + rnd.IntN(20) {
 		body := fmt.Sprintf("line %d %s", i, strings.Repeat("x", rnd.IntN(40)))
 		u.records = append(u.records, stream.Record{
@@ -247,13 +257,17 @@ func (u *upstream) ack(rs []stream.Record) {
 
 // live is one life of a sink's process: it ends when all is acked, or the disk dies.
 func (u *upstream) live(t *testing.T, d *tornDisk, boot string, fresh bool) {
-	s, err := OpenFile(FileConfig{Path: "dir/out", Disk: d, boot: boot})
+	s, err := u.open(d, boot)
 	if err != nil {
 		return
 	}
-	s.(*file).journal.min = 100
+	defer func() {
+		if err := s.Close(); err != nil && !d.dead() && !errors.Is(err, syscall.ENOSPC) {
+			t.Error(err)
+		}
+	}()
 	for {
-		err = s.(*file).Begin(t.Context(), fresh)
+		err = s.(stream.FileSink).Begin(t.Context(), fresh)
 		if _, full := stream.RetryAfter(err); !full {
 			break
 		}
@@ -271,14 +285,12 @@ func (u *upstream) live(t *testing.T, d *tornDisk, boot string, fresh bool) {
 			return
 		}
 		u.ack(rs)
+		u.idle(d)
 		if u.rnd.IntN(3) == 0 {
 			for source := range uint64(2) {
 				h.ForgetBelow(wire.LowWater{Source: 1 + source, Gen: 7, Next: u.low})
 			}
 		}
-	}
-	if err := s.Close(); err != nil && !d.dead() {
-		t.Fatal(err)
 	}
 }
 
@@ -301,9 +313,16 @@ func (u *upstream) handle(t *testing.T, h *stream.SinkHandler, d *tornDisk, rs [
 
 // exact runs one case and returns how many operations the first life had.
 func exact(t *testing.T, seed uint64, killAt int, powerCut bool) (ops int) {
-	rnd := rand.New(rand.NewPCG(seed, 1))
-	u := newUpstream(rnd)
-	d := &tornDisk{rnd: rand.New(rand.NewPCG(seed, uint64(killAt))), names: map[string]*tornInode{}, killAt: killAt}
+	u := newUpstream(rand.New(rand.NewPCG(seed, 1)))
+	d, ops := u.lives(t, seed, killAt, powerCut)
+	u.check(t, d.names["dir/out"].data, fmt.Sprintf("seed %d, killed at %d, power cut %v", seed, killAt, powerCut))
+	return ops
+}
+
+// lives starts the sink again until all is acked. It returns the disk, and how many operations the first life had.
+func (u *upstream) lives(t *testing.T, seed uint64, killAt int, powerCut bool) (d *tornDisk, ops int) {
+	rnd := u.rnd
+	d = &tornDisk{rnd: rand.New(rand.NewPCG(seed, uint64(killAt))), names: map[string]*tornInode{}, killAt: killAt}
 	if seed%3 == 0 {
 		d.fullAt = 5 + rnd.IntN(60)
 		d.roomAt = d.fullAt + rnd.IntN(12)
@@ -328,21 +347,22 @@ func exact(t *testing.T, seed uint64, killAt int, powerCut bool) (ops int) {
 	if powerCut {
 		d.cut()
 	}
-	u.check(t, d.names["dir/out"], fmt.Sprintf("seed %d, killed at %d, power cut %v", seed, killAt, powerCut))
-	return ops
+	return d, ops
 }
 
-func (u *upstream) check(t *testing.T, f *tornInode, name string) {
+func (u *upstream) check(t *testing.T, text []byte, name string) {
 	t.Helper()
 	times := map[string]int{}
-	for line := range strings.Lines(string(f.data)) {
+	for line := range strings.Lines(string(text)) {
 		times[line]++
 	}
 	for _, r := range u.records {
-		if n := times[string(r.Body)+"\n"]; n != 1 {
-			t.Fatalf("%s: %q is there %d times\n%s", name, r.Body, n, f.data)
+		for line := range strings.Lines(string(r.Body) + "\n") {
+			if n := times[line]; n != 1 {
+				t.Fatalf("%s: %q is there %d times\n%s", name, line, n, text)
+			}
+			delete(times, line)
 		}
-		delete(times, string(r.Body)+"\n")
 	}
 	if len(times) > 0 {
 		t.Fatalf("%s: also there: %q", name, slices.Collect(maps.Keys(times)))

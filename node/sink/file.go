@@ -12,7 +12,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 	"syscall"
 
 	"weir/internal/platform"
@@ -24,6 +23,7 @@ type FileConfig struct {
 	Path   string
 	Append bool         // a fresh run writes behind what is there, as `>>` does
 	Keep   bool         // a fresh run renames what another run wrote there: to PATH.1, or the next number that is free
+	Header string       // the first line of the file; "" = none
 	Hasty  bool         // the file is of no use after a power cut, so nothing waits for the disk
 	Disk   Disk         // nil = the system's
 	Log    *slog.Logger // nil = discard
@@ -52,10 +52,10 @@ func OpenFile(cfg FileConfig) (stream.Sink, error) {
 			if err != nil {
 				return nil, newDiskError(cfg.Path, err)
 			}
-			return &writer{w: f, name: cfg.Path, closer: f}, nil
+			return &writer{w: f, name: cfg.Path, closer: f, buf: cfg.header()}, nil
 		}
 	}
-	s := &file{cfg: cfg, packing: packingOf(cfg.Path)}
+	s := newFile(cfg)
 	if err := s.open(); err != nil {
 		return nil, err
 	}
@@ -99,8 +99,17 @@ type file struct {
 	begun  bool  // size is known
 	broken error // a Write could not be taken back
 	size   int64 // bytes, all durable
+	blank  int64 // bytes of a file without text
 	buf    []byte
 	packed []byte
+}
+
+func newFile(cfg FileConfig) *file {
+	s := &file{cfg: cfg, packing: packingOf(cfg.Path)}
+	if s.packing != nil && cfg.Header != "" {
+		s.blank = int64(len(s.packing.pack(nil, nil)))
+	}
+	return s
 }
 
 // open opens and locks the file, unless it is open.
@@ -366,13 +375,8 @@ func (s *file) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) 
 		return err
 	}
 	p := s.text(rs)
-	e := entry{
-		kind: entryPart, end: s.size + int64(len(p)), bytes: int64(len(p)), sum: crc32.Checksum(p, castagnoli()),
-		source: seen.Source, body: seen.Bytes,
-	}
-	if seen.Whole {
-		e.kind = entryWhole
-	}
+	e := entryOf(seen, s.size, int64(len(p)))
+	e.sum = crc32.Checksum(p, castagnoli())
 	if err := s.write(p, &e); err != nil {
 		// None of it is acked, so none of it may stay if nothing follows; what was seen of it least.
 		if undo := errors.Join(s.f.Truncate(s.size), s.journal.drop()); undo != nil {
@@ -413,29 +417,6 @@ func (s *file) write(p []byte, e *entry) error {
 	synced := make(chan error, 1)
 	go func() { synced <- s.journal.f.Sync() }() // waited for below: at once they cost one
 	return errors.Join(s.f.Sync(), <-synced)
-}
-
-// textKeepMax is the largest buffer that is kept for the next Write, in bytes: twice what a Write of blocks usually has.
-const textKeepMax = 8 << 20
-
-// text is the records as the file has them.
-func (s *file) text(rs []stream.Record) []byte {
-	if max(cap(s.buf), cap(s.packed)) > textKeepMax {
-		s.buf, s.packed = nil, nil
-	}
-	bytes := 0
-	for i := range rs {
-		bytes += len(rs[i].Body) + 1
-	}
-	s.buf = slices.Grow(s.buf[:0], bytes)
-	for i := range rs {
-		s.buf = appendText(s.buf, &rs[i])
-	}
-	if s.packing == nil {
-		return s.buf
-	}
-	s.packed = s.packing.pack(s.packed[:0], s.buf)
-	return s.packed
 }
 
 // Next has what is written from now on go to another file. The sink still knows there what it has seen. It goes on in the file whose

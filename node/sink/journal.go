@@ -13,6 +13,8 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
+
+	"weir/stream"
 )
 
 // journal is the hidden file beside a sink's file. It says how far the sink's file is whole, and what was seen of each source. It
@@ -24,7 +26,8 @@ import (
 //	salt (4), bytes that follow from kind on (4), CRC-32C of where the entry is (8) and of all of it (4),
 //	kind (1), end (8), bytes (8), their CRC-32C (4), source (8), what was seen
 //
-// big endian. The first one of a file has the boot of the machine instead; the salt is the file's own.
+// big endian. The first one of a file has the boot of the machine instead, and then a zero byte and the note, if there is one. The salt
+// is the file's own.
 //
 // An entry is written when the one before it is durable. So an entry that is not whole was torn if it is the last, and is damaged if
 // a whole one follows. As soon as the last entry is durable, an entry without a body follows it, until the next one takes its
@@ -32,11 +35,13 @@ import (
 type journal struct {
 	disk Disk
 	path string
-	min  int64 // journalMin
+	min  int64  // journalMin
+	note []byte // which file of a series it is about; rewrite stores it
 
 	f       File                   // nil: there is none
 	salt    uint32                 // of its entries
 	damaged bool                   // an entry was passed over
+	settled bool                   // the last walk ended at an entryAfter
 	size    int64                  // bytes of entries
 	live    map[uint64]*sourceKept // by source
 	next    int64                  // bytes at which it is rewritten
@@ -55,6 +60,15 @@ type entry struct {
 	sum    uint32
 	source uint64
 	body   []byte
+}
+
+// entryOf returns the entry of a Write that adds bytes to a file of that size.
+func entryOf(seen stream.Seen, size, bytes int64) entry {
+	e := entry{kind: entryPart, end: size + bytes, bytes: bytes, source: seen.Source, body: seen.Bytes}
+	if seen.Whole {
+		e.kind = entryWhole
+	}
+	return e
 }
 
 type entryKind byte
@@ -104,11 +118,12 @@ func (j *journal) replay() (boot string, last *entry, known int64, err error) {
 	if err != nil {
 		return "", nil, 0, err
 	}
-	j.size, j.live = 0, make(map[uint64]*sourceKept)
+	j.size, j.live, j.note = 0, make(map[uint64]*sourceKept), nil
 	lastAt := int64(0)
 	err = j.walk(length, func(at int64, e *entry) error {
 		if e.kind == entryBegin {
-			boot = string(e.body)
+			text, note, _ := bytes.Cut(e.body, []byte{0})
+			boot, j.note = string(text), bytes.Clone(note)
 		}
 		if last == nil {
 			last = new(entry)
@@ -153,7 +168,8 @@ func (j *journal) walk(length int64, f func(at int64, e *entry) error) error {
 			r.Reset(io.NewSectionReader(j.f, at, length-at))
 			continue
 		}
-		if e := parseEntry(buf[entryHead:]); e.kind != entryAfter {
+		e := parseEntry(buf[entryHead:])
+		if j.settled = e.kind == entryAfter; !j.settled {
 			if err := f(at, &e); err != nil {
 				return err
 			}
@@ -276,7 +292,7 @@ func (j *journal) rewrite(boot string, at int64) error {
 	if err != nil {
 		return err
 	}
-	fresh := &journal{disk: j.disk, path: j.path, min: j.min, f: f, salt: rand.Uint32(), live: make(map[uint64]*sourceKept)}
+	fresh := &journal{disk: j.disk, path: j.path, min: j.min, note: j.note, f: f, salt: rand.Uint32(), live: make(map[uint64]*sourceKept)}
 	if err := j.copy(fresh, boot, at); err != nil {
 		return errors.Join(err, f.Close(), j.disk.Remove(path))
 	}
@@ -298,6 +314,9 @@ func (j *journal) copy(fresh *journal, boot string, end int64) error {
 		return err
 	}
 	begin := entry{kind: entryBegin, end: end, body: []byte(boot)}
+	if len(j.note) > 0 {
+		begin.body = append(append(begin.body, 0), j.note...)
+	}
 	if err := fresh.put(&begin); err != nil {
 		return err
 	}

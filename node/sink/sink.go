@@ -8,7 +8,7 @@
 // Each sink says what its ack means. A store that is away, full or busy is a stream.Retry. A record that the store refuses is a
 // stream.Poison. Any other error is a *stream.ConfigError of one sentence.
 //
-// A file named .gz or .zst is packed, each part by itself.
+// A file named .gz or .zst is packed, each part by itself. A series is files that follow each other by size or time.
 //
 // A record may come twice. A file has it once, also after kill -9 or a power cut, since a second file beside it (journal.go)
 // keeps what it has seen; both are durable before Write returns. A table has the record's ID as its key. A stream of Redis has
@@ -16,7 +16,7 @@
 // the record again under the same key.
 //
 // The package never retries, and starts a goroutine only for a Write, which waits for it; the drivers
-// of servers have their own, which end with Close.
+// of servers have their own, which end with Close. So does the timer of a series.
 package sink
 
 import (

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"weir/internal/platform"
+	"weir/internal/series"
 )
 
 const (
@@ -123,7 +124,11 @@ func (t *filesTap) find(log *slog.Logger, l *listing) (files []found, err error)
 			own = append(own, info)
 		}
 	}
+	rotated := series.Matcher(t.cfg.Series...)
 	for _, m := range ms.all {
+		if rotated(m.path) { // There may be thousands, and more at each look, so the log names none.
+			continue
+		}
 		f, info, err := stat(m.path)
 		if err == nil && info.IsDir() && (m.any || t.cfg.Watch) || t.cfg.Watch && errors.Is(err, fs.ErrNotExist) && f.changed == 0 {
 			continue

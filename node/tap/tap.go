@@ -45,6 +45,7 @@ type Config struct {
 	Attempts   int          // how often in a row a program may fail soon after its start; 0 = stream.AttemptsDefault
 	Origin     *Origin      // headers that say where records come from; nil: none
 	Outputs    []string     // paths of files that the pipeline writes: no glob reads them
+	Series     []string     // the same for the names of sinks that rotate, with their placeholders
 	LedgerDir  string       // keeps the lists of the files that a glob has read, where the cluster lacks room; "" = memory does
 	Log        *slog.Logger // nil = discard
 

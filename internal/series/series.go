@@ -1,0 +1,117 @@
+// Package series names the outputs of a sink that rotates, and says when each one ends. It knows nothing of where they are stored.
+//
+//	out/{date}/part-{n}.jsonl.gz  ->  out/2026-03-01/part-00000001.jsonl.gz, out/2026-03-01/part-00000002.jsonl.gz, …
+package series
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// The placeholders. All other text in braces stays as it is.
+const (
+	date   = "{date}"
+	number = "{n}"
+)
+
+const (
+	day = 24 * time.Hour
+	// digits is the width of {n}, by which names sort: enough for one output a second for three years.
+	digits = 8
+)
+
+// Series is the name of a sink's outputs, and when it begins the next one.
+type Series struct {
+	Name  string        // with placeholders
+	Size  int64         // the most bytes of an output; 0 = no limit
+	Every time.Duration // the period of an output; 0 = a day if Name has {date}, else none
+}
+
+// Rotates reports whether the name stands for several outputs.
+func (s Series) Rotates() bool { return s.Numbered() || strings.Contains(s.Name, date) }
+
+// Numbered reports whether each output gets a new name. Otherwise those of one day have the same.
+func (s Series) Numbered() bool { return strings.Contains(s.Name, number) }
+
+// Check returns an error if two outputs could get one name.
+func (s Series) Check() error {
+	if s.Numbered() || s.Size == 0 && (s.Every == 0 || s.Rotates() && s.Every%day == 0) {
+		return nil
+	}
+	return errors.New("rotate needs {n} in the name to tell the files apart, as in 'out-{n}.jsonl'")
+}
+
+// Path returns the name of output n, which begins at a time.
+func (s Series) Path(begins time.Time, n int64) string {
+	return s.fill(begins.UTC().Format(time.DateOnly), fmt.Sprintf("%0*d", digits, n))
+}
+
+// Shown returns the name with a * for each placeholder.
+func (s Series) Shown() string { return s.fill("*", "*") }
+
+func (s Series) fill(ofDate, ofNumber string) string {
+	return strings.NewReplacer(date, ofDate, number, ofNumber).Replace(s.Name)
+}
+
+// End returns when an output ends that begins at a time; zero: never. Periods follow the clock, so one of 1h ends at the full hour.
+func (s Series) End(begins time.Time) (end time.Time) {
+	if s.Every > 0 {
+		end = begins.Truncate(s.Every).Add(s.Every)
+	}
+	midnight := begins.Truncate(day).Add(day)
+	if strings.Contains(s.Name, date) && s.Every <= day && (end.IsZero() || end.After(midnight)) {
+		return midnight
+	}
+	return end
+}
+
+// Split returns the directory that all outputs are below, and the series relative to it.
+func (s Series) Split() (dir string, below Series) {
+	first := strings.Index(s.fill("\x00", "\x00"), "\x00")
+	at := strings.LastIndex(s.Name[:max(first, 0)], "/") + 1
+	dir, s.Name = filepath.Clean(s.Name[:at]), s.Name[at:]
+	return dir, s
+}
+
+// Last returns the highest number in those of the paths that belong to the series; 0: there is none.
+func (s Series) Last(paths []string) (last int64) {
+	pattern := s.pattern()
+	for _, path := range paths {
+		if m := pattern.FindStringSubmatch(path); len(m) > 1 {
+			n, _ := strconv.ParseInt(m[1], 10, 64) // The pattern limits its digits.
+			last = max(last, n)
+		}
+	}
+	return last
+}
+
+// pattern matches the names of all outputs, on any node.
+func (s Series) pattern() *regexp.Regexp {
+	quote := regexp.QuoteMeta
+	text := strings.NewReplacer(quote(date), `\d{4}-\d\d-\d\d`, quote(number), fmt.Sprintf(`(\d{%d,18})`, digits), quote("{node}"), `[^/]+`)
+	return regexp.MustCompile("^" + text.Replace(quote(string([]rune(s.Name)))) + "$") // As runes, it is UTF-8.
+}
+
+// Matcher returns a function that reports whether a path is that of an output of one of the series with these names.
+func Matcher(names ...string) func(path string) bool {
+	var patterns []*regexp.Regexp
+	for _, name := range names {
+		patterns = append(patterns, Series{Name: absolute(name)}.pattern())
+	}
+	return func(path string) bool {
+		return slices.ContainsFunc(patterns, func(p *regexp.Regexp) bool { return p.MatchString(absolute(path)) })
+	}
+}
+
+func absolute(path string) string {
+	if abs, err := filepath.Abs(path); err == nil {
+		return abs
+	}
+	return path
+}
