@@ -18,7 +18,10 @@ func assembleSink(f *spec.File, role string, r spec.Role, opt AssembleOptions) (
 	switch s := r.Sink; {
 	case s.File != "":
 		path := strings.ReplaceAll(s.File, "{node}", string(opt.Node))
-		return sink.OpenFile(sink.FileConfig{Path: path, Append: s.Append, Keep: opt.Keep, Log: opt.Log})
+		if s.Series().Rotates() {
+			return sink.OpenSeries(sink.SeriesConfig{Path: path, Size: s.Rotate.Size, Every: s.Rotate.Every, Header: s.Header, Log: opt.Log})
+		}
+		return sink.OpenFile(sink.FileConfig{Path: path, Append: s.Append, Keep: opt.Keep, Header: s.Header, Log: opt.Log})
 	case s.Directory != "":
 		dir := strings.ReplaceAll(s.Directory, "{node}", string(opt.Node))
 		return sink.OpenDirectory(sink.DirectoryConfig{Path: dir, Name: s.Name, Log: opt.Log})

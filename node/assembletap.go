@@ -101,6 +101,9 @@ func assembleTap(f *spec.File, name string, r spec.Role, opt AssembleOptions) (s
 	}
 	for _, other := range f.Roles {
 		cfg.Outputs = append(cfg.Outputs, outputs(other)...)
+		if other.Sink != nil && other.Sink.Series().Rotates() {
+			cfg.Series = append(cfg.Series, other.Sink.File)
+		}
 	}
 	switch t := r.Tap; {
 	case t.Put:

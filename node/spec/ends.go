@@ -55,6 +55,8 @@ func (d *decoder) sink(n yamlNode) (*Sink, error) {
 			return err
 		},
 		"append":   d.either(&s.Append, "true", "true", "false"),
+		"header":   into(&s.Header, d.headerLine),
+		"rotate":   into(&s.Rotate, d.rotate),
 		"stdout":   d.flag(&s.Stdout),
 		"discard":  d.flag(&s.Discard),
 		"result":   d.flag(&s.Result),
@@ -67,12 +69,13 @@ func (d *decoder) sink(n yamlNode) (*Sink, error) {
 	}, "sink-grace")
 	switch seen := keysOf(n); {
 	case err != nil:
-	case seen["append"] != nil && s.File == "":
-		err = d.fail(seen["append"], "sink has append, which goes with file")
 	case seen["name"] != nil && s.Directory == "":
 		err = d.fail(seen["name"], "sink has name, which goes with directory")
 	case s.Directory != "" && s.Name == "":
 		s.Name = fileNameDefault
+	}
+	if err == nil {
+		err = d.checkFileKeys(n, &s)
 	}
 	return &s, err
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"weir/internal/glob"
 	"weir/topology"
@@ -141,7 +142,7 @@ func (f *flow) sinksMatched(globs []string) (sinks []string) {
 // writes is the path of a file that the sink writes, or of one like it; "" = none.
 func (s *Sink) writes() string {
 	if s.Directory == "" {
-		return s.File
+		return s.Series().Path(time.Time{}, 1)
 	}
 	path := s.Directory + "/"
 	add := func(text string) { path += text }

@@ -114,10 +114,12 @@ type Generate struct {
 	Rate    int `json:",omitempty"` // records a second; 0 = as fast as they are taken
 }
 
-// Sink is where records end: exactly one field is set, but for Append and Name.
+// Sink is where records end: exactly one field is set, but for Append, Header, Rotate and Name.
 type Sink struct {
 	File   string `json:",omitempty"` // path; {node} in it stands for the node's ID; .gz and .zst are packed
 	Append bool   `json:",omitempty"` // of File: what it held before a run stays
+	Header string `json:",omitempty"` // of File: the first line of each file
+	Rotate Rotate `json:",omitzero"`  // of File, which has {date} or {n} then
 
 	Directory string `json:",omitempty"` // path: each record is a file there; {node} in it stands for the node's ID
 	Name      string `json:",omitempty"` // of Directory: how the files are called, see CheckFileName
