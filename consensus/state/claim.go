@@ -43,6 +43,9 @@ type Claim struct {
 	// Ledger says what the earlier generations have read, and may have a part of this one: all of it, if Done. Only the tap reads it.
 	Ledger []byte `json:"ledger,omitempty"`
 
+	// Heir is set by a restore, for a partition that only one node saw: first to Vacant, then to the owner that reads it on.
+	Heir string `json:"heir,omitempty"`
+
 	// All is only for the command Claims, which then has all partitions of the role. If the role already has another
 	// partition, the claim is skipped.
 	All bool `json:"all,omitempty"`
@@ -135,7 +138,7 @@ func (s *State) claim(name string, cs []Claim) error {
 			if held.Holder != "" {
 				held.Before = held.Number
 			}
-			held.Number, held.Holder, held.Boot = s.Index, c.Holder, c.Boot
+			held.Number, held.Holder, held.Boot, held.Heir = s.Index, c.Holder, c.Boot, c.Heir
 		case c.Number != 0:
 			continue // the pipeline has failed and was applied again
 		case c.All && slices.ContainsFunc(p.Claims, func(o Claim) bool { return o.Role == c.Role && !hasPartition(cs, o) }):
