@@ -39,9 +39,9 @@ import (
 const (
 	// hostsMax is how many hosts a fleet may have. Each costs a process and three descriptors here.
 	hostsMax = 256
-	// lateWait is how long after its start a fleet waits for slow hosts, even if the work is done. So a short run leaves the program in
-	// every cache, and does not name a host only because another was faster.
-	lateWait = 4 * time.Second
+	// lateWait is how long after its first host a fleet waits for slow ones, even if the work is done. So a short run leaves the program
+	// in every cache, and does not name a host only because another was faster.
+	lateWait = 3 * time.Second
 	// hubID is the name of the hub. No host's node has it, since their names never end in an underscore.
 	hubID = "hub_"
 )
@@ -63,8 +63,7 @@ type Config struct {
 type Fleet struct {
 	cfg     Config
 	program *program
-	conn    *net.UDPConn // the hub's
-	began   time.Time
+	conn    *net.UDPConn            // the hub's
 	end     context.CancelCauseFunc // ends the hosts
 	hosts   sync.WaitGroup
 	first   sync.Once     // makes the hub
@@ -77,6 +76,7 @@ type Fleet struct {
 	stopHub func() error
 
 	mu      sync.Mutex
+	late    time.Time         // until when slow hosts are waited for
 	coming  int               // hosts on their way
 	working []topology.NodeID // the nodes that are in the cluster
 	worked  bool              // there has been one
@@ -97,7 +97,7 @@ func Start(ctx context.Context, cfg Config) (*Fleet, error) {
 		return nil, exit.Errorf(exit.Unreachable, "--on needs the program ssh, which is not on the PATH")
 	}
 	f := &Fleet{
-		cfg: cfg, began: time.Now(), coming: len(cfg.Hosts),
+		cfg: cfg, late: time.Now().Add(lateWait), coming: len(cfg.Hosts),
 		reached: make(chan struct{}), gone: make(chan struct{}), settled: make(chan struct{}),
 	}
 	var err error
@@ -135,7 +135,7 @@ func (f *Fleet) Addr() string { return f.addr.String() }
 func (f *Fleet) Nodes() (ids []topology.NodeID, more bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.Clone(f.working), f.coming > 0 && time.Since(f.began) < lateWait
+	return slices.Clone(f.working), f.coming > 0 && time.Now().Before(f.late)
 }
 
 // Err is nil until no host is left. Then it names the hosts that Warn has not.
@@ -156,10 +156,13 @@ func (f *Fleet) Err() error {
 // Close ends the nodes, their programs, and the hub. Unless ctx is done, it first gives slow hosts some time, and names those that
 // are still not ready. Call it once.
 func (f *Fleet) Close(ctx context.Context) error {
+	f.mu.Lock()
+	late := f.late
+	f.mu.Unlock()
 	select {
 	case <-f.settled:
 	case <-ctx.Done():
-	case <-time.After(time.Until(f.began.Add(lateWait))):
+	case <-time.After(time.Until(late)):
 	}
 	if ctx.Err() != nil {
 		f.end(context.Cause(ctx))
@@ -196,6 +199,9 @@ func (f *Fleet) admitted(h *host) {
 	f.mu.Lock()
 	f.settle()
 	f.working = append(f.working, h.id)
+	if !f.worked {
+		f.late = time.Now().Add(lateWait)
+	}
 	h.admitted, f.worked = true, true
 	untold := f.untold
 	f.untold = nil

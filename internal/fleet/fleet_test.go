@@ -150,7 +150,7 @@ func TestHosts(t *testing.T) {
 		t.Fatal(err)
 	}
 	tr.await(f, 1, 1)
-	f.began = time.Time{} // Close need not wait for the silent host
+	f.late = time.Time{} // Close need not wait for the silent host
 	if err := f.Close(t.Context()); err != nil {
 		t.Error(err)
 	}
