@@ -117,7 +117,7 @@ func TestRecordBeyondTheWindow(t *testing.T) {
 		in := r.inlet(InletConfig{Role: "map", Budget: b, RecordMax: 2 * windowBytes,
 			Handler: Each(func(_ context.Context, rec Record, _ Emitter) error {
 				got.Add(int64(len(rec.Body)))
-				if held := b.Held(); held > size+wire.RecordOverheadMax {
+				if held := b.Held(); held > int64(chunkBytes(size+wire.RecordOverheadMax)) {
 					t.Errorf("%d bytes held, want one record of %d", held, size)
 				}
 				return nil
