@@ -53,6 +53,11 @@ type Config struct {
 	// while no node has one. false: such a record fails its pipeline.
 	DeadLetters bool
 
+	// SecretFile is the file that Secret was read from. A rotation writes the new secret to it if it is writable, and to DataDir.
+	SecretFile string
+	// FixedSecret makes the cluster refuse a rotation: whoever starts this node and its peers keeps the secret.
+	FixedSecret bool
+
 	// Broken is told, from any goroutine, that DataDir can no longer be written. It should end the process at once, since a
 	// call to a disk that hangs never returns. nil: Run ends with the error, if it can.
 	Broken func(error)

@@ -18,9 +18,10 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/secretfile"
 	"weir/internal/wait"
 	"weir/node/dead"
-	"weir/stream/mux"
+	"weir/node/internal/rotation"
 	"weir/topology"
 )
 
@@ -39,12 +40,15 @@ const (
 //	node.json  is the identity of the node, written at each start before the socket opens
 //	log        is what the node must not forget of the log (consensus.Store)
 //	dead.db    is the dead letters that the node keeps
+//
+// After a rotation it also has the cluster's secret (rotation.Store).
 type dataDir struct {
 	path    string
 	noSync  bool
 	lock    *os.File         // nil without a path
 	store   *consensus.Store // nil without a path
 	letters *dead.Store      // likewise
+	secrets *rotation.Store
 	identity
 }
 
@@ -53,7 +57,7 @@ type identity struct {
 	Version int             `json:"version"`
 	ID      topology.NodeID `json:"id"`
 	Seed    []byte          `json:"seed"`    // of the node's key, ed25519
-	Cluster string          `json:"cluster"` // the name of the node's cluster
+	Cluster string          `json:"cluster"` // the name of the node's cluster at its first start
 	Boot    uint64          `json:"boot"`    // counts the node's starts
 }
 
@@ -83,13 +87,10 @@ func KeptID(dir string) (topology.NodeID, error) {
 // openDataDir locks the directory for this process and counts the node's start. Its errors are *DirError where the directory
 // is at fault.
 func openDataDir(cfg Config) (*dataDir, error) {
-	cluster, err := mux.ClusterID(cfg.Secret)
-	if err != nil {
-		return nil, err
-	}
+	cluster := ClusterOf(cfg.Secret)
 	d := &dataDir{path: cfg.DataDir, noSync: cfg.Hooks.noSync()}
 	if d.path == "" {
-		return d, d.become(cfg, cluster)
+		return d, cmp.Or(d.become(cfg, cluster), d.openSecrets(cfg))
 	}
 	if err := d.take(); err != nil {
 		return nil, err
@@ -146,8 +147,9 @@ func (d *dataDir) begin(cfg Config, cluster string) error {
 	switch {
 	case err != nil:
 		return err
+	case known && cfg.ID != "" && cfg.ID != d.ID:
+		err = &DirError{d.path, fmt.Errorf("it belongs to node %s, not to %s: leave out the name, or choose another directory", d.ID, cfg.ID), 78}
 	case known:
-		err = d.belongs(cfg.ID, cluster)
 	case d.has("log"):
 		err = &DirError{d.path, fmt.Errorf("node.json, which says whose log this is, is missing: put it back, or %s", d.remedy()), 74}
 	default:
@@ -157,6 +159,9 @@ func (d *dataDir) begin(cfg Config, cluster string) error {
 		}
 	}
 	if err != nil {
+		return err
+	}
+	if err := d.openSecrets(cfg); err != nil {
 		return err
 	}
 	if d.Boot > 0 && !d.has("log") {
@@ -190,14 +195,13 @@ func (d *dataDir) openLetters() (err error) {
 	return nil
 }
 
-// belongs refuses the directory of another node or another cluster.
-func (d *dataDir) belongs(id topology.NodeID, cluster string) error {
-	switch {
-	case d.Cluster != cluster:
-		return &DirError{d.path, fmt.Errorf("it belongs to cluster %s, and the secret is that of cluster %s: "+
-			"start with the other secret, or choose another directory", d.Cluster, cluster), 78}
-	case id != "" && id != d.ID:
-		return &DirError{d.path, fmt.Errorf("it belongs to node %s, not to %s: leave out the name, or choose another directory", d.ID, id), 78}
+// openSecrets finds the secrets that the node has kept. Node.checkSecret refuses the directory of another cluster.
+func (d *dataDir) openSecrets(cfg Config) (err error) {
+	d.secrets, err = rotation.OpenStore(rotation.StoreConfig{
+		Given: cfg.Secret, File: cfg.SecretFile, Dir: d.path, First: d.Cluster, NoSync: d.noSync,
+	})
+	if err != nil {
+		return &DirError{d.path, err, 74}
 	}
 	return nil
 }
@@ -281,25 +285,7 @@ func (d *dataDir) replace() error {
 	if err != nil {
 		return err
 	}
-	f, err := os.OpenFile(d.file("node.json.new"), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.WriteString(string(b) + "\n" + checksum(string(b)))
-	if err == nil && !d.noSync {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(f.Name(), d.file("node.json")); err != nil || d.noSync {
-		return err
-	}
-	dir, err := os.Open(d.path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return secretfile.Replace(d.file("node.json"), []byte(string(b)+"\n"+checksum(string(b))), !d.noSync)
 }
 
 // checksum is the second line of node.json.

@@ -166,7 +166,9 @@ func TestDataDirRefused(t *testing.T) {
 // refused checks that a data dir is refused with an exit code, and with one line that begins with want. DIR stands for its path.
 func refused(t *testing.T, cfg Config, code int, want string) {
 	t.Helper()
-	_, err := openDataDir(cfg)
+	cfg.Listen = "127.0.0.1:0"
+	cfg.Roles = nil
+	_, err := New(cfg)
 	want = strings.ReplaceAll(want, "DIR", cfg.DataDir)
 	var coded interface{ ExitCode() int }
 	if !errors.As(err, &coded) || coded.ExitCode() != code || !strings.HasPrefix(err.Error(), want) || strings.Contains(err.Error(), "\n") {

@@ -43,6 +43,7 @@ import (
 	"weir/internal/wait"
 	"weir/node/admin"
 	"weir/node/api"
+	"weir/node/internal/rotation"
 	"weir/node/letters"
 	"weir/node/links"
 	"weir/node/orchestrator"
@@ -77,6 +78,7 @@ type Node struct {
 	letters   *letters.Letters
 	shipping  *shipping
 
+	rotator    *rotation.Rotator
 	processors *processor.Processors
 	*admin.Admin
 	orchestrator *orchestrator.Orchestrator
@@ -121,6 +123,7 @@ func New(cfg Config) (*Node, error) {
 	if err := n.wire(); err != nil {
 		return nil, errors.Join(err, cfg.Conn.Close(), dir.close())
 	}
+	n.handle()
 	return n, nil
 }
 
@@ -160,7 +163,7 @@ func (n *Node) wire() error {
 		Conn: n.conn, Secret: n.cfg.Secret, ID: n.self.ID, Boot: n.self.Boot, Key: n.dir.key(), Log: n.log,
 		LogID: func() uint64 { return n.consensus.State().LogID },
 		Epoch: func() uint64 { return n.consensus.State().Epoch }, Reached: n.cfg.Hooks.ofMux(),
-		Slack: n.slack.extra,
+		Slack: n.slack.extra, ResetSecret: n.dir.resetSecret(),
 	})
 	if err != nil {
 		return err
@@ -205,7 +208,7 @@ func (n *Node) wire() error {
 	})
 	_, onSocket := n.conn.(*net.UDPConn)
 	n.Admin = admin.New(admin.Config{
-		Self: n.self, Cluster: n.mux.ClusterID(), Consensus: n.consensus, Gossip: n.gossip, Peers: n.peers, Runner: n.runner, Letters: n.letters,
+		Self: n.self, ClusterNow: n.mux.ClusterID, Consensus: n.consensus, Gossip: n.gossip, Peers: n.peers, Runner: n.runner, Letters: n.letters,
 		Budget: n.budget, Logbook: n.cfg.Logbook, Leave: n.beginLeave, Log: n.log,
 		Version: Version, DataDir: n.cfg.DataDir, Simulated: !onSocket, Paths: n.mux.Paths, Slack: n.slack.extra,
 	})
@@ -214,8 +217,7 @@ func (n *Node) wire() error {
 		Self: n.self.ID, Voters: n.cfg.Voters, Members: n.gossip, Ledger: n.consensus, Electorate: n.consensus,
 		Reports: n.Reports, Slack: n.slack.extra, Log: n.log,
 	})
-	n.handle()
-	return nil
+	return n.wireRotator()
 }
 
 // withCommands lets a runner run what others send, if this node allows that. Nothing else leads to such a program.
@@ -235,6 +237,7 @@ func (n *Node) handle() {
 	n.mux.Handle(mux.KindPropose, onlyID(n.consensus.HandlePropose))
 	answers := n.Answers()
 	maps.Copy(answers, n.processors.Answers())
+	maps.Copy(answers, n.rotator.Answers())
 	answers["ship/variables"] = peers.Once(n.shipping.answerVariables)
 	n.mux.Handle(mux.KindShip, func(ctx context.Context, _ mux.Peer, c net.Conn) { n.shipping.store.Handle(ctx, c) })
 	n.mux.Handle(mux.KindCall, n.peers.Handle(answers))
@@ -244,7 +247,7 @@ func (n *Node) handle() {
 // Addr is the address of the node's UDP port, as the node tells it to others.
 func (n *Node) Addr() string { return n.self.Addr }
 
-// Cluster is the name of the cluster: 16 hex digits that follow from its secret.
+// Cluster is the name of the cluster: 16 hex digits that follow from its secret, and change with it.
 func (n *Node) Cluster() string { return n.mux.ClusterID() }
 
 // ID is the node's name.
@@ -275,7 +278,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	net, carrier := errgroup.WithContext(carrier)
 	net.Go(func() error { return ended("mux", n.mux.Run(carrier)) })
 	net.Go(func() error { return n.slack.run(carrier, n.rests) })
-	if err := n.findDuplicate(carrier); err != nil { // before this node votes or speaks in the other's place
+	if err := cmp.Or(n.checkSecret(carrier), n.findDuplicate(carrier)); err != nil { // before this node votes or speaks in the other's place
 		for _, l := range listeners {
 			l.Close()
 		}
@@ -333,6 +336,8 @@ func (n *Node) startRooms(work context.Context, rooms *errgroup.Group, first *co
 	rooms.Go(func() error { return ended("announce", n.announce(work)) })
 	rooms.Go(func() error { return ended("join", n.sayWaiting(work)) })
 	rooms.Go(func() error { return n.awaitDuplicate(work) })
+	rooms.Go(func() error { return n.awaitLockOut(work) })
+	rooms.Go(func() error { n.rotator.Run(work); return nil })
 	rooms.Go(func() error { n.dir.watch(work, n.log); return nil })
 	rooms.Go(func() error { return ended("runner", n.runner.Run(work)) })
 	rooms.Go(func() error { return ended("events", n.WatchEvents(work, first)) })
@@ -355,6 +360,7 @@ func (n *Node) table(ctx context.Context) *api.Table {
 	t := api.NewTable(ctx, api.Config{Version: Version, Source: n, TokenOf: n.TokenOf, Log: n.log})
 	n.Routes(t)
 	n.processors.Routes(t)
+	n.rotator.Routes(t)
 	for _, pattern := range []string{"GET /{$}", "GET /page/"} {
 		t.Plain(pattern, page.Handler(n.graph))
 	}

@@ -89,6 +89,7 @@ func runFile(ctx context.Context, cfg runConfig, stdout, stderr io.Writer) error
 func (r *localRun) node(ctx context.Context) (*node.Node, error) {
 	book := admin.NewLogbook(slog.NewTextHandler(r.con, &slog.HandlerOptions{Level: r.cfg.LogLevel}))
 	cfg := alone(r.spec, runNode)
+	cfg.FixedSecret = true
 	cfg.Secret, cfg.Memory, cfg.HTTP, cfg.Socket, cfg.Log, cfg.Logbook = r.secret, int64(r.cfg.Memory), r.cfg.HTTP, r.socket, slog.New(book), book
 	if r.cfg.DataDir != "" {
 		cfg.DataDir, cfg.DeadLetters = filepath.Join(r.cfg.DataDir, runNode), true

@@ -307,6 +307,8 @@ func newNode(
 		DataDir:   cfg.DataDir,
 		Voters:    cfg.Voters,
 
+		SecretFile:  cfg.SecretFile,
+		FixedSecret: cfg.HelloFD != 0,
 		DeadLetters: cfg.Letters,
 		Log:         log,
 		Logbook:     book,

@@ -41,6 +41,16 @@ type Config struct {
 	Paths     func() map[topology.NodeID]report.Path
 	Slack     func() time.Duration // how much longer than usual to wait for peers
 	Log       *slog.Logger
+
+	ClusterNow func() string // returns the name, which changes with the secret; nil = it is Cluster
+}
+
+// cluster returns the name of the cluster.
+func (c *Config) cluster() string {
+	if c.ClusterNow == nil {
+		return c.Cluster
+	}
+	return c.ClusterNow()
 }
 
 // Admin answers calls. Its methods may be called concurrently. It changes pipelines and nodes itself, and passes all else to its parts.

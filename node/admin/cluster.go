@@ -30,7 +30,7 @@ func (a *Admin) Init(ctx context.Context) (api.Cluster, error) {
 		}
 	}
 	id, err := a.cfg.Consensus.Init(ctx, others...)
-	made := api.Cluster{Node: string(a.cfg.Self.ID), Cluster: a.cfg.Cluster, Log: fmt.Sprintf("%016x", id)}
+	made := api.Cluster{Node: string(a.cfg.Self.ID), Cluster: a.cfg.cluster(), Log: fmt.Sprintf("%016x", id)}
 	switch {
 	case errors.Is(err, consensus.ErrInitialised):
 		return made, api.Conflict.Errorf("cluster %s: %v", made.Cluster, err)

@@ -62,6 +62,9 @@ func eventsBetween(old, now *consensus.State) (es []api.Event) {
 	if now.Began != old.Began {
 		add("log", "", "was recovered with the vote of %s", join(now.Voters))
 	}
+	if r := now.Rotation; r.Step != old.Rotation.Step {
+		add("secret", "", "changes from that of cluster %s to that of cluster %s: %s", r.From, r.To, r.Phase)
+	}
 	if now.Term > old.Term {
 		add("leader", string(now.Leader), "leads in term %d", now.Term)
 	}

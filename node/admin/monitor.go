@@ -92,7 +92,7 @@ func (m *monitor) status(ctx context.Context) (api.Status, error) {
 	s := m.cfg.Consensus.State()
 	survey := m.survey(ctx, s)
 	st := survey.Status(s, m.cfg.Self.ID, m.cfg.Gossip.Members(), m.cfg.Consensus.Quorum())
-	st.Cluster, st.Rules = m.cfg.Cluster, s.Rules
+	st.Cluster, st.Rules = m.cfg.cluster(), s.Rules
 	for i, n := range st.Nodes {
 		if id := topology.NodeID(n.ID); survey.Answered[id] {
 			st.Nodes[i].StateHash = survey.Last[id].Hash

@@ -38,7 +38,7 @@ func (r *recovery) run(ctx context.Context, ask api.Recover) (api.Recovery, erro
 	if s.LogID == 0 {
 		return api.Recovery{}, api.Conflict.Errorf(proposal.NoCluster)
 	}
-	out := api.Recovery{Cluster: r.cfg.Cluster, Node: string(r.cfg.Self.ID)}
+	out := api.Recovery{Cluster: r.cfg.cluster(), Node: string(r.cfg.Self.ID)}
 	if ask.Cluster != "" {
 		if ask.Cluster != out.Cluster {
 			return out, api.Misplaced.Errorf("this is cluster %s, not %s: nothing is changed", out.Cluster, ask.Cluster)

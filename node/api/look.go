@@ -29,7 +29,7 @@ type LogLine struct {
 type Event struct {
 	Index uint64    `json:"index"`         // of the entry of the log
 	Time  time.Time `json:"time,omitzero"` // when the node that tells of it saw it; zero: before it was in the cluster
-	Kind  string    `json:"kind"`          // node, leader, voters, log, pipeline, claim, processor or job
+	Kind  string    `json:"kind"`          // node, leader, voters, log, secret, pipeline, claim, processor or job
 	Name  string    `json:"name"`          // of the node, pipeline, pipeline/role or pipeline/job
 	Text  string    `json:"text"`
 }

@@ -63,6 +63,13 @@ func New(cfg Config) (*Rotator, error) {
 	return r, r.use()
 }
 
+// Adopt makes a foreign secret that of the data dir.
+func (r *Rotator) Adopt() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.cfg.Store.keep(r.cfg.Store.Secrets)
+}
+
 // Answers are the calls of peers.
 func (r *Rotator) Answers() map[string]peers.Answer {
 	return map[string]peers.Answer{callConfirm: peers.Once(r.confirm)}

@@ -35,6 +35,7 @@ type Store struct {
 	cfg StoreConfig
 	stored
 	foreign bool
+	last    string
 }
 
 // stored is the contents of storeName.
@@ -49,7 +50,9 @@ func OpenStore(cfg StoreConfig) (*Store, error) {
 	if err := s.read(); err != nil {
 		return nil, err
 	}
-	s.foreign = !s.had(cfg.Given)
+	if s.foreign, s.last = !s.had(cfg.Given), cfg.First; len(s.Secrets) > 0 {
+		s.last = nameOf(s.Secrets[0])
+	}
 	if s.foreign || len(s.Secrets) == 0 {
 		s.Secrets = [][]byte{cfg.Given}
 	}
@@ -79,8 +82,8 @@ func (s *Store) read() error {
 // Foreign reports whether the data dir has never had the given secret. That is a wrong one, or the node has missed a rotation.
 func (s *Store) Foreign() bool { return s.foreign }
 
-// Adopt makes a foreign secret that of the data dir.
-func (s *Store) Adopt() error { return s.keep(s.Secrets) }
+// Last returns the name that the cluster had when the node last ran.
+func (s *Store) Last() string { return s.last }
 
 func (s *Store) had(secret []byte) bool {
 	name := nameOf(secret)
