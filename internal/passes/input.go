@@ -1,0 +1,149 @@
+package passes
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+
+	"weir/internal/glob"
+	"weir/node"
+	"weir/node/spec"
+	"weir/stream"
+	"weir/topology"
+)
+
+// stdinName stands for standard input among the files.
+const stdinName = "stdin"
+
+// input is the files of a run's taps, as they were at its start.
+type input struct {
+	file  *spec.File
+	files map[string]os.FileInfo // by path
+
+	stdin     *os.File
+	stdinRole string // "": no tap reads stdin
+	stdinAt   int64  // where the run has begun to read it
+}
+
+// lookAt notes the input of f. It returns an error if that cannot be read again.
+func lookAt(f *spec.File, stdin *os.File) (_ *input, err error) {
+	in := &input{file: f, stdin: stdin}
+	for _, role := range f.Pipeline.Roles {
+		switch t := f.Roles[role.Name].Tap; {
+		case t == nil, t.File != "" && !t.Follow, len(t.Glob) > 0 && !t.Watch, t.Generate != nil && t.Generate.Records > 0:
+		case t.Stdin:
+			in.stdinRole = role.Name
+			in.stdinAt, _ = stdin.Seek(0, io.SeekCurrent) // list refuses what has no place
+		default:
+			return nil, fmt.Errorf("tap %s is live, so its records cannot be read again", role.Name)
+		}
+	}
+	in.files, err = in.list()
+	return in, err
+}
+
+// list returns the files as they are now. It leaves out those that the pipeline writes, as a tap does.
+func (in *input) list() (map[string]os.FileInfo, error) {
+	files := make(map[string]os.FileInfo)
+	if in.stdinRole != "" {
+		info, err := in.stdin.Stat()
+		if err != nil || !info.Mode().IsRegular() {
+			return nil, fmt.Errorf("%s is not a file, so it cannot be read again", stdinName)
+		}
+		files[stdinName] = info
+	}
+	var written []os.FileInfo
+	for _, r := range in.file.Roles {
+		if r.Sink == nil {
+			continue
+		}
+		if info, err := os.Stat(r.Sink.File); err == nil {
+			written = append(written, info)
+		}
+	}
+	for _, path := range in.paths() {
+		switch info, err := os.Stat(path); {
+		case err != nil, info.IsDir(): // its tap says what is wrong
+		case slices.ContainsFunc(written, func(w os.FileInfo) bool { return os.SameFile(w, info) }):
+		case !info.Mode().IsRegular():
+			return nil, fmt.Errorf("%s is not a file, so it cannot be read again", path)
+		default:
+			files[path] = info
+		}
+	}
+	return files, nil
+}
+
+// paths returns what the taps name.
+func (in *input) paths() (paths []string) {
+	for _, r := range in.file.Roles {
+		if r.Tap == nil {
+			continue
+		}
+		if r.Tap.File != "" {
+			paths = append(paths, r.Tap.File)
+		}
+		for _, pattern := range r.Tap.Glob {
+			words, _ := glob.Find(pattern) // its tap says what is wrong
+			for _, w := range words {
+				paths = append(paths, w.Paths...)
+			}
+		}
+	}
+	return paths
+}
+
+// unchanged returns an error that names a file which has changed, come or gone since the start.
+func (in *input) unchanged() error {
+	now, err := in.list()
+	if err != nil {
+		return err
+	}
+	for _, path := range slices.Concat(slices.Sorted(maps.Keys(in.files)), slices.Sorted(maps.Keys(now))) {
+		was, is := in.files[path], now[path]
+		if was == nil || is == nil || !os.SameFile(was, is) || was.Size() != is.Size() || !was.ModTime().Equal(is.ModTime()) {
+			return fmt.Errorf("%s has changed since the run began, so the same input cannot be read again", path)
+		}
+	}
+	return nil
+}
+
+// rewind returns the Adopt of the role that reads stdin. Each further pass gets a new tap, since a tap reads stdin only once. Its blocks
+// may end elsewhere, so its records have IDs of their own and all that comes of them is held.
+func (in *input) rewind(role node.Role) func(topology.Pipeline, topology.Role) (node.Role, error) {
+	pass := in.file.Pipeline.Name
+	first, renews := role.Tap.(interface{ Anew(*os.File) stream.Tap })
+	return func(p topology.Pipeline, _ topology.Role) (node.Role, error) {
+		switch {
+		case p.Name == pass:
+		case !renews:
+			return role, fmt.Errorf("this tap cannot read %s again", stdinName)
+		default:
+			role.Tap, role.Cut, pass = &rewound{Tap: first.Anew(in.stdin), in: in}, nil, p.Name
+		}
+		return role, nil
+	}
+}
+
+// rewound is a tap of stdin that begins where the first pass began.
+type rewound struct {
+	stream.Tap
+	in     *input
+	opened bool
+}
+
+func (*rewound) Replayable() bool { return false }
+
+// Open is called when the tap of the pass before has ended.
+func (t *rewound) Open(ctx context.Context, partition string, after stream.Position) (stream.Reader, error) {
+	if !t.opened {
+		if _, err := t.in.stdin.Seek(t.in.stdinAt, io.SeekStart); err != nil {
+			return nil, fmt.Errorf("read %s again: %w", stdinName, err)
+		}
+	}
+	t.opened = true
+	return t.Tap.Open(ctx, partition, after)
+}
