@@ -246,7 +246,7 @@ func (sh *shipping) variables(ctx context.Context, p topology.Pipeline, role str
 // answerVariables gives values as bytes, since JSON would change those that are not UTF-8.
 func (sh *shipping) answerVariables(_ context.Context, of api.Place) (map[string][]byte, error) {
 	values := make(map[string][]byte)
-	if f, offered := sh.offers.Load(of.Pipeline); offered {
+	if f, offered := sh.offers.Load(topology.FirstPass(of.Pipeline)); offered {
 		for name, value := range f.(*spec.File).Variables(of.Role) {
 			values[name] = []byte(value)
 		}

@@ -2,9 +2,7 @@ package cli
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
-	"slices"
 
 	"weir/internal/exit"
 	"weir/node"
@@ -19,21 +17,10 @@ func (h *here) runJoined(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return h.cluster.run(ctx, &clusterRun{pipeline: h.file.Pipeline, config: cfg, hasty: true, fit: enoughReducers, look: func(st api.Status) error {
+	return h.cluster.run(ctx, &clusterRun{pipeline: h.file.Pipeline, file: h.file, config: cfg, hasty: true, fit: enoughReducers, look: func(st api.Status) error {
 		h.show(st)
-		return reducerLost(st, pipelineOf(st, name))
+		return nil
 	}})
-}
-
-// reducerLost returns an error if a node has died that had lines for the reduce command. No other node has them.
-func reducerLost(st api.Status, p api.Pipeline) error {
-	for _, tap := range p.Taps {
-		dead := func(n api.Node) bool { return n.ID == tap.Node && (n.State == "dead" || n.State == "left") }
-		if tap.Role == "reduce" && !tap.Done && slices.ContainsFunc(st.Nodes, dead) {
-			return fmt.Errorf("node %s is gone, and the input of the reduce command with it: run this again", tap.Node)
-		}
-	}
-	return nil
 }
 
 // enoughReducers refuses a cluster that has fewer nodes than there are reducers.

@@ -112,7 +112,9 @@ type meter struct {
 
 // add takes in a status that has the pipeline p.
 func (m *meter) add(st api.Status, p api.Pipeline, now time.Time) {
-	if !m.at.IsZero() {
+	if p.LinesIn < m.LinesIn { // a further pass has begun
+		m.recent = nil
+	} else if !m.at.IsZero() {
 		m.PerSecond += rateWeight * (float64(p.LinesIn-m.LinesIn)/now.Sub(m.at).Seconds() - m.PerSecond)
 	}
 	m.Status, m.Pipeline, m.at, m.Took = st, p, now, now.Sub(m.began)

@@ -10,9 +10,11 @@ import (
 	"time"
 
 	"weir/internal/exit"
+	"weir/internal/passes"
 	"weir/internal/wait"
 	"weir/node"
 	"weir/node/api"
+	"weir/node/spec"
 	"weir/topology"
 )
 
@@ -37,6 +39,7 @@ func runName(pipeline string) string {
 type clusterRun struct {
 	pipeline topology.Pipeline // has a name from runName
 	config   node.Config       // of the node here: its roles, memory, log and listeners
+	file     *spec.File        // of the pipeline; nil: it has no whole role
 	hasty    bool              // a part of the result is of no use, so an interrupt does not wait for the records in flight
 
 	// fit may change or refuse the pipeline before it is applied; nil: it stays as it is.
@@ -45,13 +48,14 @@ type clusterRun struct {
 	look func(api.Status) error
 
 	node    *node.Node
-	applied bool // the log may have the pipeline
+	passes  *passes.Run // nil: the pipeline has no whole role
+	applied bool        // the log may have the pipeline
 	hitch   hitch
 }
 
-// run runs the pipeline until it has finished or failed, or ctx is done. The cause io.EOF says that all results are there. run removes
+// runOnNode runs the pipeline until it has finished or failed, or ctx is done. The cause io.EOF says that all results are there. It removes
 // the pipeline, and returns with nothing running.
-func (c *cluster) run(ctx context.Context, r *clusterRun) (err error) {
+func (c *cluster) runOnNode(ctx context.Context, r *clusterRun) (err error) {
 	if r.node, err = c.node(r.pipeline.Name, r.config); err != nil {
 		return err
 	}
@@ -63,7 +67,7 @@ func (c *cluster) run(ctx context.Context, r *clusterRun) (err error) {
 	ran := make(chan error, 1)                          // length 1: Run may end before we look
 	go func() { ran <- r.node.Run(running); ended() }() // ended by stop
 	if err = r.begin(ctx, alive); err == nil {
-		err = r.follow(ctx, alive)
+		err = r.followPasses(ctx, alive)
 	}
 	if alive.Err() != nil {
 		return cmp.Or(<-ran, fmt.Errorf("node %s was drained before its pipeline had finished", r.pipeline.Name))
@@ -120,8 +124,11 @@ func (r *clusterRun) follow(ctx, alive context.Context) error {
 		if p.State == "" {
 			return cmp.Or(stopped, fmt.Errorf("pipeline %s was removed", p.Name))
 		}
+		if lost := r.passes.Check(r.pipeline, st); lost != nil {
+			return cmp.Or(stopped, lost)
+		}
 		if r.look != nil {
-			err = r.look(st)
+			err = r.look(asFirstPass(st, p.Name))
 		}
 		switch {
 		case err != nil:
