@@ -16,6 +16,7 @@ func Adopting(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 	if err != nil {
 		return Role{}, err
 	}
+	own.Digests = digests(f, strings.TrimPrefix(role, f.Pipeline.Name+"/"))
 	log := opt.Log
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
@@ -44,6 +45,15 @@ func Adopting(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 		return reassemble(adopted, r.Name, own, opt)
 	}
 	return made, nil
+}
+
+// digests returns the Digests of a role. A program that stays has read its files when it began. Any other reads them for each run.
+func digests(f *spec.File, name string) func() map[string]string {
+	if mode := f.Roles[name].Mode; mode == topology.KindLine || mode == topology.KindFrame {
+		began := f.Digests(name)
+		return func() map[string]string { return began }
+	}
+	return func() map[string]string { return f.Digests(name) }
 }
 
 // reassemble makes the role own anew from a file with other settings. A sink of files stays, since it holds their locks.

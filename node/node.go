@@ -239,6 +239,7 @@ func (n *Node) handle() {
 	maps.Copy(answers, n.processors.Answers())
 	maps.Copy(answers, n.rotator.Answers())
 	answers["ship/variables"] = peers.Once(n.shipping.answerVariables)
+	answers["ship/keep"] = peers.Once(n.shipping.answerKeep)
 	n.mux.Handle(mux.KindShip, func(ctx context.Context, _ mux.Peer, c net.Conn) { n.shipping.store.Handle(ctx, c) })
 	n.mux.Handle(mux.KindCall, n.peers.Handle(answers))
 	n.mux.Handle(mux.KindLink, n.runner.HandleLink)
@@ -343,6 +344,7 @@ func (n *Node) startRooms(work context.Context, rooms *errgroup.Group, first *co
 	rooms.Go(func() error { return ended("events", n.WatchEvents(work, first)) })
 	rooms.Go(func() error { return ended("callbacks", n.CallBack(work)) })
 	rooms.Go(func() error { return ended("letters", n.letters.Run(work, n.consensus.Changed)) })
+	rooms.Go(func() error { return ended("files", n.shipping.keep(work)) })
 	rooms.Go(func() error { return ended("create", n.create(work)) })
 	rooms.Go(func() error { return ended("processors", n.processors.Run(work)) })
 }
@@ -361,6 +363,7 @@ func (n *Node) table(ctx context.Context) *api.Table {
 	n.Routes(t)
 	n.processors.Routes(t)
 	n.rotator.Routes(t)
+	n.shipping.routes(t)
 	for _, pattern := range []string{"GET /{$}", "GET /page/"} {
 		t.Plain(pattern, page.Handler(n.graph))
 	}

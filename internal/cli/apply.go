@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/exit"
+	"weir/internal/ship"
 	"weir/node/api"
 	"weir/node/spec"
 )
@@ -19,12 +20,24 @@ once. Removed edges and roles close when they have no records in flight. If some
 same time, apply changes nothing and exits 75.
 
 The cluster stores the graph and the settings of the roles, such as output and attempts. Programs, taps and sinks
-come from each node's own copy of the file. Finally, apply lists what the nodes are missing.`,
+come from each node's own copy of the file. Finally, apply lists what the nodes are missing.
+
+With --ship, every node with --allow-exec serves the programs, built-in steps, endpoints and merges, and needs no
+copy of the file. Programs that the file names by a relative path, and what its key files lists, are uploaded and
+travel to those nodes. Apply again to roll out a changed script; no record is lost.`,
 		Example: "  weir plan enrich.yaml; weir apply enrich.yaml",
 	}
-	return revising(cmd, func(cmd *cobra.Command, addr string, r api.Revision) (plan api.Plan, err error) {
-		if err = call(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/plan", r.Pipeline.Name), r, &plan); err != nil || plan.Refused != "" || plan.Version == plan.Next {
+	return revising(cmd, func(cmd *cobra.Command, addr string, r api.Revision, files *ship.Bundle) (plan api.Plan, err error) {
+		if err = call(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/plan", r.Pipeline.Name), r, &plan); err != nil || plan.Refused != "" {
 			return plan, err
+		}
+		if files != nil { // also if nothing changes: the nodes may have lost them
+			if err := upload(cmd, addr, r.Pipeline.Name, files); err != nil {
+				return api.Plan{}, err
+			}
+		}
+		if plan.Version == plan.Next {
+			return plan, nil
 		}
 		r.Version = plan.Version
 		var done api.Plan // stays empty where it was not done
@@ -34,23 +47,39 @@ come from each node's own copy of the file. Finally, apply lists what the nodes 
 }
 
 // revising completes apply and plan: ask sends the file, and the command prints the plan that comes back.
-func revising(cmd *cobra.Command, ask func(*cobra.Command, string, api.Revision) (api.Plan, error)) *cobra.Command {
+func revising(cmd *cobra.Command, ask func(*cobra.Command, string, api.Revision, *ship.Bundle) (api.Plan, error)) *cobra.Command {
 	cmd.Args, cmd.ValidArgsFunction = oneFile, completeFile
 	client := newClient(cmd, "print the changes as JSON")
+	ships := cmd.Flags().Bool("ship", false, "the programs and their files travel to the nodes with --allow-exec")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		f, err := loadDraft(args[0], cmd.ErrOrStderr())
 		if err != nil {
 			return err
 		}
-		plan, asked := ask(cmd, client.addr, revision(f))
-		if asked != nil && strings.Contains(asked.Error(), "settings: unexpected property") { // the node runs a release that stores none
-			for i := range f.Pipeline.Roles {
-				f.Pipeline.Roles[i].Settings = nil
+		var files *ship.Bundle
+		if *ships {
+			if files, err = packFiles(f); err != nil {
+				return err
 			}
-			plan, asked = ask(cmd, client.addr, revision(f))
+		}
+		r := revision(f)
+		for name := range f.Roles {
+			for file, digest := range f.Digests(name) {
+				r.Programs[name+"/"+file] = digest
+			}
+		}
+		plan, asked := ask(cmd, client.addr, r, files)
+		if asked != nil && strings.Contains(asked.Error(), "settings: unexpected property") { // the node runs a release that stores none
+			for i := range r.Pipeline.Roles {
+				r.Pipeline.Roles[i].Settings = nil
+			}
+			plan, asked = ask(cmd, client.addr, r, files)
 		}
 		if asked != nil && strings.Contains(asked.Error(), "compress: unexpected property") {
 			return exit.Errorf(exit.Failed, "the node runs a release that lacks compress: upgrade all nodes first")
+		}
+		if asked != nil && *ships && strings.Contains(asked.Error(), ": unexpected property") {
+			return exit.Errorf(exit.Failed, "the node runs a release that lacks --ship: upgrade all nodes first")
 		}
 		if plan.Pipeline == "" {
 			return asked

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/exit"
+	"weir/internal/ship"
 	"weir/node/api"
 )
 
@@ -16,11 +17,11 @@ func newPlan() *cobra.Command {
 		Use:   "plan FILE",
 		Short: "Show what apply would change; exit 3 if there is a difference",
 		Long: `plan shows what apply would change, and changes nothing. It also lists roles that no node serves, and programs that
-differ from those in the file. It exits 0 if the cluster matches the file, 3 if it differs, and 1 if apply would
-refuse the file.`,
+differ from those in the file or beside it. It exits 0 if the cluster matches the file, 3 if it differs, and 1 if
+apply would refuse the file. Give it --ship if you give that to apply.`,
 		Example: "  weir plan enrich.yaml",
 	}
-	return revising(cmd, func(cmd *cobra.Command, addr string, r api.Revision) (plan api.Plan, err error) {
+	return revising(cmd, func(cmd *cobra.Command, addr string, r api.Revision, _ *ship.Bundle) (plan api.Plan, err error) {
 		err = call(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/plan", r.Pipeline.Name), r, &plan)
 		if err == nil && plan.Refused == "" && (plan.Version != plan.Next || len(plan.Changes)+len(plan.Lacks) > 0) {
 			err = exit.With(exit.WouldChange, nil)

@@ -39,7 +39,7 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 		return plan, nil
 	}
 	plan.Next, plan.Changes = next.Version, changes(old, next.Pipeline) // a tap may keep its records
-	plan.Lacks = append(plan.Lacks, lacks(s, r, a.monitor.survey(ctx, s).Last)...)
+	plan.Lacks = append(plan.Lacks, a.lacks(ctx, s, r, a.monitor.survey(ctx, s))...)
 	return plan, ctx.Err()
 }
 
@@ -47,7 +47,7 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 func keepsAggregates(old consensus.Pipeline, p topology.Pipeline, roster []topology.Node) error {
 	for _, r := range p.Roles {
 		was, _ := old.Role(r.Name)
-		served := slices.ContainsFunc(roster, func(n topology.Node) bool { return n.Serves(p.Name, r.Name) })
+		served := slices.ContainsFunc(roster, func(n topology.Node) bool { return n.Serves(p.Name, r.Name) || receives(n, was) })
 		if before := was.Settings["aggregate"]; before != "" && before != r.Settings["aggregate"] && served && old.Failed == nil {
 			return fmt.Errorf("pipeline %s: the aggregate of role %s cannot change while it runs: stop its nodes, apply, and start them again",
 				p.Name, r.Name)
@@ -79,7 +79,8 @@ func (a *Admin) Apply(ctx context.Context, r api.Revision) (api.Plan, error) {
 		p, _ := s.Pipeline(r.Pipeline.Name)
 		return p.Version >= plan.Next
 	})
-	if err == nil && plan.Version > 0 && slices.ContainsFunc(plan.Changes, func(c string) bool { return strings.HasPrefix(c, "~ role") }) {
+	ofRole := func(change string) bool { return strings.HasPrefix(change, "~ role") }
+	if err == nil && (plan.Version > 0 && slices.ContainsFunc(plan.Changes, ofRole) || r.Pipeline.Ships() && r.Pipeline.Owner == "") {
 		plan.Lacks = append([]string{}, a.lacksAfter(ctx, r)...)
 	}
 	return plan, err
@@ -93,9 +94,12 @@ func (a *Admin) lacksAfter(ctx context.Context, r api.Revision) []string {
 	s := a.cfg.Consensus.State()
 	for began := time.Now(); ; time.Sleep(followEvery) {
 		v := a.monitor.survey(ctx, s)
-		behind := slices.ContainsFunc(s.Roster, func(n topology.Node) bool { return v.Answered[n.ID] && v.Last[n.ID].Epoch < s.Epoch })
+		behind := slices.ContainsFunc(s.Roster, func(n topology.Node) bool {
+			last := v.Last[n.ID]
+			return v.Answered[n.ID] && (last.Epoch < s.Epoch || slices.Contains(slices.Collect(maps.Values(last.Idle)), report.Arriving))
+		})
 		if !behind || ctx.Err() != nil || time.Since(began) > followWait {
-			return lacks(s, r, v.Last)
+			return a.lacks(ctx, s, r, v)
 		}
 	}
 }
@@ -128,6 +132,9 @@ func changes(old consensus.Pipeline, p topology.Pipeline) []string {
 			}
 		}
 		list = append(list, settingChanges(was, r)...)
+		if change := shippedChange(was, r); change != "" {
+			add("~ role %s: %s", r.Name, change)
+		}
 	}
 	list = append(list, edgeChanges(old.Index(), old.Graph, p)...)
 	for _, r := range old.Roles {
@@ -138,6 +145,9 @@ func changes(old consensus.Pipeline, p topology.Pipeline) []string {
 	list = append(list, reordered(old.Pipeline, p)...)
 	if old.Version > 0 && old.RecordMax != p.RecordMax {
 		add("~ record-max: %d -> %d bytes", cmp.Or(old.RecordMax, stream.RecordBytesMax), cmp.Or(p.RecordMax, stream.RecordBytesMax))
+	}
+	if old.Version > 0 && old.Bundle != p.Bundle {
+		add("~ shipped files: %s -> %s", shortHash(old.Bundle), shortHash(p.Bundle))
 	}
 	if old.Failed != nil {
 		add("~ it failed, and starts again: %s", old.Failed.Reason)
@@ -224,13 +234,19 @@ func takeover(t time.Duration) string {
 }
 
 // lacks lists what nodes lack for the revision.
-func lacks(s *consensus.State, r api.Revision, all map[topology.NodeID]report.Node) (list []string) {
-	p := r.Pipeline
+func (a *Admin) lacks(ctx context.Context, s *consensus.State, r api.Revision, v report.Survey) (list []string) {
+	p, all := r.Pipeline, v.Last
 	stored, _ := s.Pipeline(p.Name)
 	for _, role := range p.Roles {
 		was, _ := stored.Role(role.Name)
 		same := was.SameSettings(role)
 		for _, n := range s.Roster {
+			if receives(n, role) {
+				if why := cannotStart(stored, p, role, n.ID, all[n.ID]); why != "" {
+					list = append(list, fmt.Sprintf("%s: role %s does not run: %s", n.ID, role.Name, why))
+				}
+				continue
+			}
 			if !n.Serves(p.Name, role.Name) {
 				continue
 			}
@@ -250,6 +266,7 @@ func lacks(s *consensus.State, r api.Revision, all map[topology.NodeID]report.No
 			}
 		}
 	}
+	list = append(list, a.otherFiles(ctx, s, r, v.Answered)...)
 	for _, role := range report.Unserved(s, p) {
 		list = append(list, fmt.Sprintf("no node serves %s yet", role))
 	}

@@ -72,7 +72,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 	case why != "":
 		out.State, out.Reason = "waiting", why
 	default:
-		out.Reason = cmp.Or(v.absent(s, lossy), strings.Join(lossyWaits, "; "), v.atRate(p), v.gathering(p))
+		out.Reason = cmp.Or(v.absent(s, lossy), strings.Join(lossyWaits, "; "), v.unfit(s, p), v.atRate(p), v.gathering(p))
 	}
 	return out
 }
@@ -88,6 +88,7 @@ func splitLossy(p topology.Pipeline) (needed, lossy topology.Pipeline) {
 
 // absent says which roles run on no node, and why; "": all run.
 func (v Survey) absent(s *consensus.State, p topology.Pipeline) string {
+	p.Unfit = nil // such nodes say themselves why they do not run a role
 	if lacking := Unserved(s, p); len(lacking) > 0 {
 		return "no node serves " + strings.Join(lacking, ", ")
 	}

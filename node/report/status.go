@@ -186,6 +186,8 @@ func Unserved(s *consensus.State, p topology.Pipeline) (roles []string) {
 		case slices.ContainsFunc(s.Roster, func(n topology.Node) bool { return p.ServedBy(n, r.Name) }):
 		case named:
 			roles = append(roles, fmt.Sprintf("role %s with --tag %s", r.Name, strings.Join(r.Needs, " --tag ")))
+		case r.Spec != "":
+			roles = append(roles, fmt.Sprintf("role %s with %s", r.Name, strings.Join(append([]string{"--allow-exec"}, r.Needs...), " --tag ")))
 		default:
 			roles = append(roles, "role "+r.Name)
 		}

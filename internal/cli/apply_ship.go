@@ -1,0 +1,74 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"weir/internal/exit"
+	"weir/internal/ship"
+	"weir/node/api"
+	"weir/node/spec"
+)
+
+// hashesAsked is how many files one request asks about. Their hashes take a quarter of what a request may hold.
+const hashesAsked = 4096
+
+// packFiles makes f a pipeline for the nodes with --allow-exec. The bundle is nil if its roles need no files.
+func packFiles(f *spec.File) (*ship.Bundle, error) {
+	patterns, err := f.Ship()
+	if err != nil || len(patterns) == 0 {
+		return nil, err
+	}
+	b, err := ship.Pack(f.Dir, patterns)
+	if err != nil {
+		return nil, exit.With(exit.Config, err)
+	}
+	f.Pipeline.Bundle = b.Hash
+	return b, nil
+}
+
+// upload sends the node at addr those files of a bundle that it lacks. It returns when other nodes have them too.
+func upload(cmd *cobra.Command, addr, pipeline string, b *ship.Bundle) error {
+	var known []string
+	for hashes := range slices.Chunk(b.Files(), hashesAsked) {
+		var has api.FileHashes
+		if err := call(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/files/known", pipeline), api.FileHashes{Hashes: hashes}, &has); err != nil {
+			return err
+		}
+		known = append(known, has.Hashes...)
+	}
+	kept, err := sendFiles(cmd.Context(), addr, pipeline, b, known)
+	switch {
+	case b.Err() != nil:
+		return exit.With(exit.Config, b.Err())
+	case err != nil:
+		return err
+	case kept.Bundle != b.Hash:
+		return exit.Errorf(exit.Unreachable, "the node has not confirmed the files: apply again")
+	}
+	for _, fault := range kept.Faults {
+		fmt.Fprintf(cmd.ErrOrStderr(), "weir: %s\n", fault)
+	}
+	return nil
+}
+
+func sendFiles(ctx context.Context, addr, pipeline string, b *ship.Bundle, known []string) (kept api.Uploaded, err error) {
+	body, w := io.Pipe()
+	written := make(chan struct{})
+	go func() { // ended by the Close of body
+		defer close(written)
+		_, err := b.WriteWithout(w, known)
+		w.CloseWithError(err)
+	}()
+	err = flow(ctx, addr, api.Path("POST /v1/pipelines/%s/files", pipeline), body, func(value json.RawMessage) error {
+		return json.Unmarshal(value, &kept)
+	})
+	body.Close()
+	<-written
+	return kept, err
+}
