@@ -48,12 +48,11 @@ const (
 
 // Config says which machines to use.
 type Config struct {
-	Hosts       []string // as ssh takes them
-	Secret      []byte   // of the new cluster, 32 bytes
-	Memory      int64    // of each node, as in node.Config
-	DeadLetters bool     // likewise
-	LogLevel    slog.Level
-	Log         func(line string) // gets the log of the hosts' nodes, from any goroutine
+	Hosts    []string // as ssh takes them
+	Secret   []byte   // of the new cluster, 32 bytes
+	Memory   int64    // of each node, as in node.Config
+	LogLevel slog.Level
+	Log      func(line string) // gets the log of the hosts' nodes, from any goroutine
 
 	// Warn is told in one sentence of each host that does not work while another does, from any goroutine.
 	Warn func(sentence string)

@@ -56,7 +56,7 @@ func (h *host) run(ctx context.Context) (err error) {
 	cfg := h.fleet.cfg
 	s := setup{
 		ID: h.id, Secret: cfg.Secret, Addr: heard.To, Hub: h.fleet.addr, Via: heard.From,
-		Memory: cfg.Memory, DeadLetters: cfg.DeadLetters, LogLevel: cfg.LogLevel,
+		Memory: cfg.Memory, LogLevel: cfg.LogLevel,
 	}
 	if heard.To.Addr().IsLoopback() { // the host is this machine, which other hosts know by the hub's address
 		s.Addr, s.Via = netip.AddrPortFrom(s.Hub.Addr(), hello.Port), s.Hub

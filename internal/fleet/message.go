@@ -55,12 +55,11 @@ type heardMessage struct{ From, To netip.AddrPort }
 
 // setup is the first line that the program reads on a host.
 type setup struct {
-	ID          topology.NodeID
-	Secret      []byte
-	Addr        netip.AddrPort // of this node, for the others
-	Hub         netip.AddrPort // as the cluster knows it
-	Via         netip.AddrPort // as this host sees it
-	Memory      int64
-	DeadLetters bool
-	LogLevel    slog.Level
+	ID       topology.NodeID
+	Secret   []byte
+	Addr     netip.AddrPort // of this node, for the others
+	Hub      netip.AddrPort // as the cluster knows it
+	Via      netip.AddrPort // as this host sees it
+	Memory   int64
+	LogLevel slog.Level
 }

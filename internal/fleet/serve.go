@@ -51,7 +51,7 @@ func serve(ctx context.Context, stdin io.Reader, stdout io.Writer, silence time.
 		return context.Cause(ctx)
 	}
 	n, err := node.New(node.Config{
-		ID: s.ID, Secret: s.Secret, AllowExec: true, Voters: 1, Memory: s.Memory, DeadLetters: s.DeadLetters,
+		ID: s.ID, Secret: s.Secret, AllowExec: true, Voters: 1, Memory: s.Memory,
 		Conn: routed(conn, s.Hub, s.Via), Advertise: s.Addr.String(), Join: []string{s.Hub.String()},
 		JoinWait: 2 * absentMax, // the caller gives up first; until then the node does not log that it waits
 		Log:      slog.New(slog.NewTextHandler(&lines{each: func(line string) { tell(stdout, kindLog, line) }}, &slog.HandlerOptions{Level: s.LogLevel})),
