@@ -11,12 +11,13 @@ import (
 func newCluster() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "cluster",
-		Short:   "Create a cluster, change its secret, evict a dead node, or recover from a lost quorum",
+		Short:   "Create, back up or recover a cluster, change its secret, or evict a dead node",
 		Example: "  weir cluster secret",
 		Args:    cobra.NoArgs,
 	}
 	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error { return cmd.Help() })
-	cmd.AddCommand(newClusterSecret(), newClusterRotate(), newClusterInit(), newClusterRecover(), newClusterEvict())
+	cmd.AddCommand(newClusterSecret(), newClusterRotate(), newClusterInit(), newClusterRecover(), newClusterEvict(),
+		newClusterBackup(), newClusterRestore())
 	return cmd
 }
 

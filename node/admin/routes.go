@@ -20,6 +20,7 @@ func (a *Admin) Routes(t *api.Table) {
 	a.jobs.Routes(t)
 	a.pipelineRoutes(t)
 	a.nodeRoutes(t)
+	a.backupRoutes(t)
 	a.tokens.routes(t)
 	carbontube{a.monitor, a.jobs}.routes(t)
 	a.cfg.Letters.Routes(t)

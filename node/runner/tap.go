@@ -204,6 +204,7 @@ func (t *tapRunner) follow(ctx context.Context) {
 	var want []consensus.Claim
 	rr.mu.Lock()
 	t.adoptLocked(p)
+	t.inheritLocked(p)
 	for _, part := range rr.partitions {
 		c, known := t.claim(p, part)
 		t.reviewLocked(s, p, part, c, known)
@@ -243,7 +244,9 @@ func (t *tapRunner) stepLocked(ctx context.Context, s *consensus.State, part *pa
 	ours := known && c.Holder == rr.Self.ID && c.Boot == rr.Self.Boot
 	done := known && c.Done && !t.whole && !part.forgotten // a whole role finds out by itself whether it has more
 	mine := c
-	mine.Holder, mine.Boot = rr.Self.ID, rr.Self.Boot
+	if mine.Holder, mine.Boot = rr.Self.ID, rr.Self.Boot; c.Heir != "" {
+		mine.Heir = rr.Owner
+	}
 	switch run := part.run; {
 	case run != nil:
 		if t.logged && c.Number != run.claim.Number {
