@@ -108,7 +108,7 @@ If a command fails, pipe reports its exit code and exits 1. A grep without a mat
 
 // pipe runs the segments from stdin to stdout.
 func pipe(cmd *cobra.Command, cfg pipeConfig, plan []segment) error {
-	log := slog.New(slog.NewTextHandler(cmd.ErrOrStderr(), &slog.HandlerOptions{Level: cfg.LogLevel}))
+	log := slog.New(logHandler(cmd.ErrOrStderr(), cfg.LogLevel))
 	var steps []filter.Step
 	if _, typed := terminal.OnScreen(os.Stdin).(terminal.Screen); typed && plan[0].whole() {
 		steps = append(steps, filter.Copy())

@@ -87,7 +87,7 @@ func runFile(ctx context.Context, cfg runConfig, stdout, stderr io.Writer) error
 
 // node makes the one node of `run`, with all roles.
 func (r *localRun) node(ctx context.Context) (*node.Node, error) {
-	book := admin.NewLogbook(slog.NewTextHandler(r.con, &slog.HandlerOptions{Level: r.cfg.LogLevel}))
+	book := admin.NewLogbook(logHandler(r.con, r.cfg.LogLevel))
 	cfg := alone(r.spec, runNode)
 	cfg.FixedSecret = true
 	cfg.Secret, cfg.Memory, cfg.HTTP, cfg.Socket, cfg.Log, cfg.Logbook = r.secret, int64(r.cfg.Memory), r.cfg.HTTP, r.socket, slog.New(book), book
