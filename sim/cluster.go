@@ -37,7 +37,8 @@ type cluster struct {
 	load     *load.Workload
 	history  *check.History
 	log      *slog.Logger
-	secret   []byte
+	secret   []byte                      // that a new node gets
+	wanted   []byte                      // the secret of the last step rotate; nil = there was none
 	plant    func(*member, *node.Config) // as Config has it
 	pipeline topology.Pipeline
 	disks    string // the folder of the nodes' data dirs; "" = there are none
@@ -53,6 +54,7 @@ type cluster struct {
 type member struct {
 	name, role string // role: "" = none
 	addr       netip.AddrPort
+	secret     []byte // that its node is started with
 	boots      int
 	moves      int   // to other addresses
 	life       *life // nil = no node is there
@@ -77,14 +79,14 @@ type life struct {
 	ended   chan struct{}
 	freezes int         // the steps that freeze it now
 	cut     atomic.Bool // it was killed while it drained
+
+	lockedOut atomic.Bool // it has ended, and needs the new secret
 }
 
 func newCluster(s *Scenario, cfg Config, net *fault.Network, work *load.Workload, h *check.History) *cluster {
 	seed := cfg.Seed
 	c := &cluster{seed: seed, net: net, load: work, history: h, log: cfg.Log, plant: cfg.plant, pipeline: work.Pipeline()}
-	for i := range uint64(4) { // 32 bytes
-		c.secret = binary.LittleEndian.AppendUint64(c.secret, draw.Mix(seed, i))
-	}
+	c.secret = secretOf(seed)
 	for _, r := range s.Roles {
 		for _, name := range s.nodeNames(r.Name) {
 			c.place(name, r.Name)
@@ -98,6 +100,13 @@ func newCluster(s *Scenario, cfg Config, net *fault.Network, work *load.Workload
 		c.bootstrap = last
 	}
 	return c
+}
+
+func secretOf(seed uint64) (secret []byte) {
+	for i := range uint64(4) { // 32 bytes
+		secret = binary.LittleEndian.AppendUint64(secret, draw.Mix(seed, i))
+	}
+	return secret
 }
 
 // place adds a member.
@@ -127,8 +136,11 @@ func (c *cluster) start(m *member) error {
 	if m.boots > 1 && c.disks == "" {
 		id = topology.NodeID(fmt.Sprintf("%s.%d", m.name, m.boots))
 	}
+	if m.secret == nil || c.disks == "" {
+		m.secret = c.secret
+	}
 	cfg := node.Config{
-		ID: id, Secret: c.secret, Log: c.log, Pipelines: []topology.Pipeline{c.pipeline},
+		ID: id, Secret: m.secret, Log: c.log, Pipelines: []topology.Pipeline{c.pipeline},
 		Memory: c.load.Memory(), DeadLetters: true, Tags: c.load.Tags(m.role, m.name),
 		Conn: c.net.Listen(m.name, m.addr), Hooks: c.load.Hooks(id),
 	}
@@ -165,7 +177,9 @@ func (c *cluster) start(m *member) error {
 	c.history.Add(check.Event{Kind: check.EventStarted, Node: id, N: uint64(m.boots)})
 	m.lives.Go(func() { // ended by stop; joined by close
 		defer close(l.ended)
-		if err := n.Run(ctx); err != nil && ctx.Err() == nil {
+		if err := n.Run(ctx); lockedOut(err) {
+			l.lockedOut.Store(true)
+		} else if err != nil && ctx.Err() == nil {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			c.errs = append(c.errs, fmt.Errorf("node %s ended by itself: %w", id, err))

@@ -133,6 +133,8 @@ func (d *director) carryOut(i int, st step) error {
 		undo = d.pause(st)
 	case verbRecover:
 		undo = d.recover(st, first[0])
+	case verbRotate:
+		d.rotate(i, st)
 	case verbReplay:
 		d.replay(i)
 	default:

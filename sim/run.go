@@ -134,7 +134,7 @@ func (r *run) run() error {
 	}
 	d.plan(s.Length, func() error { work.Stop(); return r.settle(d, work) })
 	err := d.run(ctx)
-	err = errors.Join(err, c.stored())
+	err = errors.Join(err, c.unrotated(), c.stored())
 	r.conclude(d, history)
 	c.close()
 	err = errors.Join(err, c.kept())
@@ -177,7 +177,7 @@ func (r *run) sample(d *director, work *load.Workload) {
 // idle, so that the checks can compare their ends.
 func (r *run) settle(d *director, work *load.Workload) error {
 	at := d.net.Now()
-	if d.unacked == 0 || !work.Settled() || d.replays.Load() > 0 || d.ending || len(d.cluster.holding()) > 0 {
+	if d.unacked == 0 || !work.Settled() || d.replays.Load() > 0 || d.ending || d.cluster.unrotated() != nil || len(d.cluster.holding()) > 0 {
 		d.unacked = at
 	}
 	last := max(d.healed, d.scenario.Length, at-time.Since(work.LastRead())) // taps may still read what they missed

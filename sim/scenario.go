@@ -52,6 +52,7 @@ import (
 //	at 50s omit extra for 5s                          the graph changes, and is without this role of a branch
 //	at 30s recover random follower behind 5s for 15s  it is cut off for 5 s; then the other voters are lost, and it begins a new log
 //	at 20s rerun                                      the input ends, the pipeline finishes, and runs again over a longer input
+//	at 20s rotate kill leader for 5s                  the secret changes; the leader dies at a moment of it that the seed draws
 //	at 50s replay                                     all dead letters go to their roles again, which can handle them now
 //	at 55s crash random sink for 3s                   a power cut: its disk loses what was not synced
 //	at 50s replace source                             its next start finds another input

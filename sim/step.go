@@ -27,6 +27,7 @@ const (
 	verbOmit      = "omit"      // omit ROLE: as weir apply does with a file that lacks this role of a branch
 	verbRecover   = "recover"   // recover NODE [behind 5s]: all other voters are lost, and weir cluster recover is typed there
 	verbReplay    = "replay"    // replay: as weir dead replay --all does, after the cause was mended
+	verbRotate    = "rotate"    // rotate [kill NODES]: as weir cluster rotate does; the nodes die at some moment of it
 	verbRerun     = "rerun"     // rerun: the input ends; when the pipeline has finished, all nodes start again, and find more
 	verbStall     = "stall"     // stall NODES: their handlers and sinks take records and do not finish them
 	verbSlow      = "slow"      // slow NODES 10x: their handlers and sinks take ten times as long
@@ -48,15 +49,16 @@ var (
 	removingVerbs  = []string{verbKill, verbDrain, verbRestart, verbCrash, verbMove}
 	hinderingVerbs = []string{verbFreeze, verbStall, verbSlow, verbBusy, verbFull}
 	networkVerbs   = []string{verbLoss, verbDuplicate, verbReorder, verbDelay, verbBandwidth, verbMTU}
-	otherVerbs     = []string{verbPause, verbOmit, verbRerun, verbRecover, verbReplay, verbReplace, verbAdd, verbPartition, verbCut}
+	otherVerbs     = []string{verbPause, verbOmit, verbRerun, verbRecover, verbReplay, verbRotate, verbReplace, verbAdd, verbPartition, verbCut}
 	verbs          = slices.Concat(removingVerbs, hinderingVerbs, otherVerbs, networkVerbs)
 )
 
 // action is what a step does. Its verb says which fields count.
 type action struct {
-	verb   string
-	groups [][]target // partition and cut: the sides
-	both   bool       // cut and on: in both directions
+	verb    string
+	groups  [][]target // partition and cut: the sides
+	victims [][]target // rotate
+	both    bool       // cut and on: in both directions
 
 	share         float64
 	burst         float64 // packets that are lost together; 0 = each packet is lost by itself
@@ -140,7 +142,7 @@ func (p *parser) step(words []string) (err error) {
 	if st.act.verb == verbRecover && st.lasts > 0 && st.act.delay >= st.lasts {
 		return fmt.Errorf("the step is over before the voters are lost: it must last longer than %v", st.act.delay)
 	}
-	if (st.act.verb == verbRerun || st.act.verb == verbReplay) && st.lasts > 0 {
+	if (st.act.verb == verbRerun || st.act.verb == verbReplay || st.act.verb == verbRotate && st.act.victims == nil) && st.lasts > 0 {
 		return fmt.Errorf("%s lasts as long as it takes: leave out \"for\"", st.act.verb)
 	}
 	st.text = strings.Join(words, " ")
@@ -208,6 +210,8 @@ func (p *parser) action(verb string, words []string) (a action, err error) {
 		a.roles, err = p.paused(words)
 	case verbRecover:
 		err = p.recovery(&a, words)
+	case verbRotate:
+		err = p.rotation(&a, words)
 	case verbRerun:
 		err = p.checkRerun(words)
 	case verbReplay:

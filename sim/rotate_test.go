@@ -1,0 +1,36 @@
+package sim
+
+import (
+	"strings"
+	"testing"
+
+	"weir/internal/tier"
+)
+
+// Run ends with an error unless every living node has finished the rotation.
+func TestRotate(t *testing.T) {
+	tier.In(t, tier.E2E)
+	const small = "nodes 6\nrole work nodes 2\nrate 50\nlength 12s\n"
+	for name, text := range map[string]string{
+		"no link breaks":            small + "at 3s rotate\nat 6s rotate",
+		"a node misses it":          small + "disks\nat 3s kill work-1 for 8s\nat 3.1s rotate",
+		"all restart in the middle": small + "disks\nat 3s rotate kill all for 1s",
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := Run(Config{Scenario: parsed(t, name, text, Shape{}), Seed: 1})
+			allAcked(t, r)
+			if name == "no link breaks" && r.LeaderChanges+r.Tally.Twice > 0 {
+				t.Errorf("%+v", r.Tally)
+			}
+		})
+	}
+}
+
+func TestRotationThatCannotFinish(t *testing.T) {
+	tier.In(t, tier.E2E)
+	r := Run(Config{Scenario: parsed(t, "stuck", "nodes 3\nrole work nodes 1\nrate 5\nlength 5s\nat 3s kill voter\nat 3s add 1 bare\nat 4s rotate", Shape{}), Seed: 1})
+	if r.Err == nil || !strings.Contains(r.Err.Error(), "the rotation has not finished") {
+		t.Errorf("got %v", r.Err)
+	}
+}
