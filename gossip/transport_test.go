@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"net"
@@ -97,5 +98,27 @@ func TestPacketsBeyondTheQueueAreLost(t *testing.T) {
 	}
 	if got := len(tr.packets); got != packetsWaiting {
 		t.Errorf("%d packets wait, want %d", got, packetsWaiting)
+	}
+}
+
+func TestPacketsOfBothSecretsThenOfTheNewOne(t *testing.T) {
+	g := &Gossip{transport: testTransport(t)}
+	old, next := bytes.Repeat([]byte{1}, secretBytes), bytes.Repeat([]byte{2}, secretBytes)
+	for _, tt := range []struct {
+		secrets [][]byte
+		taken   []byte
+	}{{[][]byte{old}, []byte{1}}, {[][]byte{old, next}, []byte{1, 2}}, {[][]byte{next}, []byte{2}}} {
+		if err := g.SetSecrets(tt.secrets); err != nil {
+			t.Fatal(err)
+		}
+		var taken []byte
+		for _, secret := range []byte{1, 2, 3} {
+			if g.HandlePacket(testSeal(t, secret).close([]byte{secret}), nil); len(g.transport.packets) > 0 {
+				taken = append(taken, (<-g.transport.packets).Buf...)
+			}
+		}
+		if !bytes.Equal(taken, tt.taken) {
+			t.Errorf("packets of the secrets %v are taken, want %v", taken, tt.taken)
+		}
 	}
 }

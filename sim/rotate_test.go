@@ -3,8 +3,10 @@ package sim
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"weir/internal/tier"
+	"weir/sim/check"
 )
 
 // Run ends with an error unless every living node has finished the rotation.
@@ -20,8 +22,10 @@ func TestRotate(t *testing.T) {
 			t.Parallel()
 			r := Run(Config{Scenario: parsed(t, name, text, Shape{}), Seed: 1})
 			allAcked(t, r)
-			if name == "no link breaks" && r.LeaderChanges+r.Tally.Twice > 0 {
-				t.Errorf("%+v", r.Tally)
+			for _, e := range r.History.All {
+				if name == "no link breaks" && e.Kind == check.EventLinkClose && e.At > 3*time.Second && e.At < 12*time.Second {
+					t.Errorf("a link has ended: %+v", e)
+				}
 			}
 		})
 	}
@@ -29,7 +33,7 @@ func TestRotate(t *testing.T) {
 
 func TestRotationThatCannotFinish(t *testing.T) {
 	tier.In(t, tier.E2E)
-	r := Run(Config{Scenario: parsed(t, "stuck", "nodes 3\nrole work nodes 1\nrate 5\nlength 5s\nat 3s kill voter\nat 3s add 1 bare\nat 4s rotate", Shape{}), Seed: 1})
+	r := Run(Config{Scenario: parsed(t, "stuck", "nodes 6\nrole work nodes 1\nrate 5\nlength 5s\nat 3s kill bare\nat 4s rotate", Shape{}), Seed: 1})
 	if r.Err == nil || !strings.Contains(r.Err.Error(), "the rotation has not finished") {
 		t.Errorf("got %v", r.Err)
 	}

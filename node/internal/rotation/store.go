@@ -98,6 +98,11 @@ func (s *Store) keep(secrets [][]byte) error {
 			next.Names = append(next.Names, name)
 		}
 	}
+	replaced := s.newest()
+	if len(s.Secrets) == 2 && len(secrets) == 2 && bytes.Equal(secrets[0], s.Secrets[0]) && !bytes.Equal(replaced, secrets[1]) {
+		// The cluster has never used it. It may do so later, while this node is down.
+		next.Names = slices.DeleteFunc(next.Names, func(name string) bool { return name == nameOf(replaced) })
+	}
 	next.Names = next.Names[max(0, len(next.Names)-namesKept):]
 	if err := s.write(next); err != nil {
 		return fmt.Errorf("store the secret in the data dir: %w", err)
