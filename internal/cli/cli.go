@@ -129,7 +129,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 plan found changes, 65 bad data, 69 unr
 		}},
 		{"Monitoring:", []*cobra.Command{newWhy(), newTop(), newPeek(), newLogs(), newEvents()}},
 		{"Nodes:", []*cobra.Command{newCluster(), newDrain(), newToken()}},
-		{"Other:", []*cobra.Command{newBench(), newBenchNode(), newCompletion(), newManual(), newVersion()}},
+		{"Other:", []*cobra.Command{newBench(), newBenchNode(), newOnNode(), newCompletion(), newManual(), newVersion()}},
 	} {
 		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title})
 		for _, v := range g.verbs {

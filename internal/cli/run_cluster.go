@@ -49,7 +49,8 @@ type clusterRun struct {
 
 	node    *node.Node
 	passes  *passes.Run // nil: the pipeline has no whole role
-	applied bool        // the log may have the pipeline
+	cluster *cluster
+	applied bool // the log may have the pipeline
 	hitch   hitch
 }
 
@@ -64,6 +65,7 @@ func (c *cluster) runOnNode(ctx context.Context, r *clusterRun) (err error) {
 	defer stop(nil)
 	alive, ended := context.WithCancel(context.WithoutCancel(ctx))
 	defer ended()
+	r.cluster, r.hitch.ownHosts = c, c.hosts != nil
 	ran := make(chan error, 1)                          // length 1: Run may end before we look
 	go func() { ran <- r.node.Run(running); ended() }() // ended by stop
 	if err = r.begin(ctx, alive); err == nil {
@@ -72,7 +74,7 @@ func (c *cluster) runOnNode(ctx context.Context, r *clusterRun) (err error) {
 	if alive.Err() != nil {
 		return cmp.Or(<-ran, fmt.Errorf("node %s was drained before its pipeline had finished", r.pipeline.Name))
 	}
-	if !r.remove(alive, err == nil || errors.Is(err, io.EOF)) {
+	if r.hostsLost() != nil || !r.remove(alive, err == nil || errors.Is(err, io.EOF)) {
 		stop(node.ErrKilled) // it would wait for nodes that do not answer
 	}
 	stop(nil)
@@ -93,6 +95,9 @@ func (r *clusterRun) begin(ctx, alive context.Context) error {
 		if err := cmp.Or(wait.Sleep(ctx, admitEvery), alive.Err()); err != nil {
 			return err
 		}
+	}
+	if err := r.awaitHosts(ctx); err != nil {
+		return err
 	}
 	st, err := r.node.Status(alive)
 	if err == nil {
@@ -137,6 +142,8 @@ func (r *clusterRun) follow(ctx, alive context.Context) error {
 			return stopped
 		case p.State == "failed":
 			return &node.FailedError{Pipeline: p}
+		case r.hostsLost() != nil:
+			return cmp.Or(context.Cause(ctx), r.hostsLost())
 		case stopped != nil && checkServed(r.pipeline, st) != nil: // what is in flight cannot be finished
 			return stopped
 		}

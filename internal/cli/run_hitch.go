@@ -45,7 +45,8 @@ func checkServed(p topology.Pipeline, st api.Status) error {
 
 // hitch follows what holds a run up.
 type hitch struct {
-	say func(sentence string)
+	say      func(sentence string)
+	ownHosts bool // the nodes are those of --on, which itself tells of those that are gone
 
 	what  string // "": nothing does
 	since time.Time
@@ -57,6 +58,9 @@ type hitch struct {
 func (h *hitch) check(p topology.Pipeline, st api.Status, now time.Time) error {
 	refused := refusedByAll(p, st)
 	what := cmp.Or(refused, waitsFor(p, st))
+	if h.ownHosts && checkServed(p, st) != nil {
+		return nil
+	}
 	if what != h.what {
 		h.what, h.since = what, now
 	}

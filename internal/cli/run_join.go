@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"weir/internal/exit"
+	"weir/internal/fleet"
 	"weir/internal/terminal"
 	"weir/node"
 	"weir/topology"
@@ -22,6 +23,7 @@ const joinWait = 10 * time.Second
 
 // joinConfig holds the flags that name the machines.
 type joinConfig struct {
+	onConfig
 	Join       string // host:port of nodes of a cluster, separated by commas
 	SecretFile string
 	SecretFD   int      // 0: the secret comes from the environment or from SecretFile
@@ -30,6 +32,7 @@ type joinConfig struct {
 
 // addJoin adds the flags.
 func (cfg *joinConfig) addJoin(flags *pflag.FlagSet) {
+	cfg.addOn(flags)
 	flags.StringVar(&cfg.Join, "join", "", "run the work on those nodes of the cluster of `HOST:PORT` that were started with --allow-exec")
 	flags.StringVar(&cfg.SecretFile, "secret-file", "", "read the secret of that cluster from `FILE`")
 	flags.IntVar(&cfg.SecretFD, "secret-fd", 0, "read the cluster's secret from this descriptor")
@@ -46,6 +49,9 @@ func (cfg joinConfig) elsewhere() string {
 	if cfg.Join != "" {
 		return "--join"
 	}
+	if len(cfg.On) > 0 {
+		return "--on"
+	}
 	return ""
 }
 
@@ -53,17 +59,21 @@ func (cfg joinConfig) elsewhere() string {
 type cluster struct {
 	seeds  []string
 	secret []byte
+	hosts  *fleet.Fleet          // of --on; nil: the cluster is not ours
 	say    func(sentence string) // tells the user something that does not end the run
 }
 
 // onCluster calls do with the cluster that the flags name, or with nil if they name none.
-func (cfg joinConfig) onCluster(_ context.Context, stderr io.Writer, do func(*cluster) error) error {
+func (cfg joinConfig) onCluster(ctx context.Context, stderr io.Writer, do func(*cluster) error) error {
 	given, err := givenSecret(cfg.SecretFD) // also without a cluster, so that no program finds it
 	if err != nil {
 		return err
 	}
 	if cfg.elsewhere() == "" {
 		return do(nil)
+	}
+	if len(cfg.On) > 0 {
+		return cfg.onHosts(ctx, stderr, do)
 	}
 	secret, err := findSecret(given, cfg.SecretFile, stderr)
 	if err != nil {

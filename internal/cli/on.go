@@ -1,0 +1,109 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"slices"
+	"syscall"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"weir/internal/exit"
+	"weir/internal/fleet"
+	"weir/internal/size"
+	"weir/internal/supervisor"
+	"weir/internal/terminal"
+	"weir/internal/wait"
+	"weir/topology"
+)
+
+// onConfig holds the flag --on.
+type onConfig struct {
+	On    []string       // hosts, as ssh takes them
+	flags *pflag.FlagSet // of the verb; some of them hold for the hosts' nodes too
+}
+
+func (cfg *onConfig) addOn(flags *pflag.FlagSet) {
+	cfg.flags = flags
+	flags.StringSliceVar(&cfg.On, "on", nil, "run the work on these `HOSTS`, separated by commas; they need nothing but ssh")
+}
+
+// onHosts starts nodes on the hosts, calls do with their cluster, and ends them.
+func (cfg joinConfig) onHosts(ctx context.Context, stderr io.Writer, do func(*cluster) error) error {
+	if cfg.Join != "" {
+		return exit.Errorf(exit.Usage, "--on makes a cluster, and --join uses one that runs: leave one of both out")
+	}
+	line := func(text string) { fmt.Fprintln(stderr, terminal.Printable(text)) }
+	c := &cluster{secret: newSecret(), say: func(sentence string) { line("weir: " + sentence) }}
+	var err error
+	c.hosts, err = fleet.Start(ctx, fleet.Config{
+		Hosts: cfg.On, Secret: c.secret, Warn: c.say, Log: line,
+		Memory:   int64(*cfg.flags.Lookup("memory").Value.(*size.Bytes)),
+		LogLevel: *cfg.flags.Lookup("log-level").Value.(logLevel).Level,
+	})
+	if err != nil {
+		return err
+	}
+	c.seeds = []string{c.hosts.Addr()}
+	err = do(c)
+	return cmp.Or(err, c.hosts.Close(ctx))
+}
+
+// awaitHosts waits until the first host of --on is in the cluster, and fits the pipeline to the hosts. They stand for machines with every
+// tag, as this one does in a local run. A role that reads its whole input cannot take in nodes later, so it waits a while for all that
+// it asks for, and then does with fewer.
+func (r *clusterRun) awaitHosts(ctx context.Context) error {
+	if r.cluster.hosts == nil {
+		return nil
+	}
+	want := 1
+	for _, role := range r.pipeline.Roles {
+		if travels(role) && role.Kind == topology.KindWhole {
+			want = max(want, role.Nodes)
+		}
+	}
+	for {
+		ids, more := r.cluster.hosts.Nodes()
+		roster := r.node.View().Roster
+		known := !slices.ContainsFunc(ids, func(id topology.NodeID) bool { return !slices.Contains(roster, id) })
+		if known && (len(ids) >= want || len(ids) > 0 && !more) {
+			r.pipeline.Roles = slices.Clone(r.pipeline.Roles)
+			for i, role := range r.pipeline.Roles {
+				r.pipeline.Roles[i].Needs, r.pipeline.Roles[i].Nodes = nil, min(role.Nodes, len(ids))
+			}
+			return nil
+		}
+		if err := cmp.Or(wait.Sleep(ctx, admitEvery), r.cluster.hosts.Err()); err != nil {
+			return err
+		}
+	}
+}
+
+// hostsLost returns an error if the run has hosts of --on, and none is left.
+func (r *clusterRun) hostsLost() error {
+	if r.cluster.hosts == nil {
+		return nil
+	}
+	return r.cluster.hosts.Err()
+}
+
+// newOnNode is what --on starts on each host.
+func newOnNode() *cobra.Command {
+	return &cobra.Command{Use: fleet.Verb + " [hash]", Hidden: true, RunE: verb(func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 {
+			hash, err := fleet.Hash()
+			fmt.Fprintln(cmd.OutOrStdout(), hash)
+			return err
+		}
+		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGHUP)
+		defer stop()
+		_ = fleet.Serve(ctx, os.Stdin, os.Stdout) // the caller has been told
+		supervisor.ExitWithAll(exit.OK)
+		return nil
+	})}
+}
