@@ -238,6 +238,9 @@ func (r *rows) stamp(out *stream.Out) {
 // and before a row that is wrong or makes it too large.
 func (r *rows) objects(text []byte, ended bool) (whole bool, err error) {
 	limit, enough := r.rule.recordMax, r.rule.target(r.before+int64(r.lead))
+	if r.spread != nil {
+		enough = min(enough, r.spread.target(r.before+int64(r.lead), 0))
+	}
 	window, full := text[:min(len(text), limit+1)], len(text) > limit
 	for len(r.body) < enough && r.size < enough {
 		had := len(r.body)

@@ -22,11 +22,11 @@ type Cutter struct {
 	zero  bool // the input has a zero byte
 }
 
-// NewCutter returns a Cutter of f, which it never closes. Only RecordMax, Workers and BlockMax of cfg apply.
+// NewCutter returns a Cutter of f, which it never closes. Only RecordMax, Workers, BlockMax and Spread of cfg apply.
 func NewCutter(f *os.File, cfg Config) *Cutter {
 	cfg.Block = true
 	src := newStdin(f, cfg)
-	return &Cutter{lines: reader{src: src, rule: cfg.rule(cutRead)}, src: src}
+	return &Cutter{lines: reader{src: src, rule: cfg.rule(cutRead), spread: cfg.Spread}, src: src}
 }
 
 // Next returns the next block, which is the caller's until the next call. Only the last block may lack its final newline. Next returns
@@ -34,7 +34,7 @@ func NewCutter(f *os.File, cfg Config) *Cutter {
 func (c *Cutter) Next(ctx context.Context) ([]byte, error) {
 	for r := &c.lines; ; {
 		pending := r.buf[r.head:]
-		switch n, ok := r.rule.next(pending, r.before, r.ended); {
+		switch n, ok := r.next(pending, r.ended); {
 		case !ok || c.zero:
 			return nil, ErrNoLines
 		case n > 0:

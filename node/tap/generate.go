@@ -93,7 +93,7 @@ func (t *generateTap) Open(_ context.Context, partition string, at stream.Positi
 		place: from,
 		pace:  pace{rate: t.g.Rate, began: time.Now()},
 	}
-	return &reader{src: src, rule: r, before: from.before}, nil
+	return &reader{src: src, rule: r, spread: t.cfg.Spread, before: from.before}, nil
 }
 
 // numberDigits is how many digits a line's number has; it begins anew after them.

@@ -79,11 +79,7 @@ func newStdin(r io.Reader, cfg Config) *stdin {
 	if s.file, _ = r.(*os.File); s.file == nil || !cfg.Block || cfg.Workers <= 0 {
 		return s
 	}
-	var size int64
-	if info, err := s.file.Stat(); err == nil && info.Mode().IsRegular() {
-		at, _ := s.file.Seek(0, io.SeekCurrent) // a regular file has a place
-		size = info.Size() - at
-	}
+	size := Unread(s.file)
 	s.plan = func() int {
 		if size > 0 {
 			return cfg.plan(size)
@@ -91,6 +87,16 @@ func newStdin(r io.Reader, cfg Config) *stdin {
 		return max(cfg.plan(s.had), int(min(s.taken/readShare, int64(cfg.plan(math.MaxInt64)))))
 	}
 	return s
+}
+
+// Unread is how many bytes f has behind its place; 0 unless it is a regular file.
+func Unread(f *os.File) int64 {
+	info, err := f.Stat()
+	if err != nil || !info.Mode().IsRegular() {
+		return 0
+	}
+	at, _ := f.Seek(0, io.SeekCurrent) // a regular file has a place
+	return info.Size() - at
 }
 
 func (s *stdin) read(ctx context.Context, p []byte) (int, error) {

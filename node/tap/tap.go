@@ -67,6 +67,8 @@ type Config struct {
 	// if all that read the tap take blocks above RecordMax, as programs of mode each do. RecordMax then limits lines. It has no effect on
 	// CSV, or with a RecordMax below the default.
 	BlockMax int
+	// Spread, with Block, makes blocks smaller where the workers of a cluster need that; nil: nothing does.
+	Spread *Spread
 
 	planned bool // the tap keeps a planned size of blocks in its positions
 }
@@ -163,6 +165,7 @@ type source interface {
 type reader struct {
 	src    source
 	rule   rule
+	spread *Spread // nil: only the rule says where a record ends
 	origin *Origin
 	number *numbering // nil: records have no numbers
 
@@ -178,7 +181,7 @@ type reader struct {
 
 // lines makes the reader of a source that is no CSV.
 func (c Config) lines(src source, r rule, before int64) *reader {
-	made := &reader{src: src, rule: r, origin: c.Origin, before: before}
+	made := &reader{src: src, rule: r, spread: c.Spread, origin: c.Origin, before: before}
 	made.json, made.raw, made.skipBlank = c.JSON, c.Raw, c.SkipBlank
 	if c.Numbered {
 		made.number = newNumbering()
@@ -206,7 +209,7 @@ func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 		if err := r.checkJSON(pending); err != nil {
 			return stream.Out{}, nil, err
 		}
-		n, ok := r.rule.next(pending, r.before, r.ended || r.turn)
+		n, ok := r.next(pending, r.ended || r.turn)
 		switch {
 		case !ok:
 			name, offset := r.src.at()
