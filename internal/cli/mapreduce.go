@@ -55,6 +55,8 @@ type mapReduceConfig struct {
 	RecordMax     size.Bytes
 	Memory        size.Bytes
 	LogLevel      slog.Level
+
+	procs int // of each map on each node; 0: one for each of its CPUs
 }
 
 // direct reports whether stdin goes to one reducer, and nothing on the way needs lines.
@@ -90,6 +92,7 @@ the exit code is 1.`,
 	flags.IntVarP(&cfg.Workers, "workers", "j", cfg.Workers, "run `NUMBER` processes of each map at once, and with --key as many reducers")
 	flags.BoolVar(&cfg.AllowFailures, "allow-failures", false, "exit 0 even if lines have failed")
 	cfg.addJoin(flags)
+	cfg.addShip(flags)
 	flags.Var(&cfg.RecordMax, "record-max", "the longest line")
 	flags.Var(&cfg.Memory, "memory", "the most memory for records in flight")
 	addLogLevel(cmd, &cfg.LogLevel)
@@ -106,6 +109,9 @@ the exit code is 1.`,
 			return exit.Errorf(exit.Usage, "--sep must be the text between two fields of a line, such as , or \\t")
 		case cfg.Workers < 1 || cfg.Workers > procsMax:
 			return exit.Errorf(exit.Usage, "-j %d: choose 1 to %d", cfg.Workers, procsMax)
+		}
+		if cfg.elsewhere() == "" || flags.Changed("workers") {
+			cfg.procs = cfg.Workers
 		}
 		f, err := mapReduceFile(cfg)
 		if err != nil {
@@ -211,7 +217,7 @@ func mapReduceFile(cfg mapReduceConfig) (*spec.File, error) {
 	var edges []topology.Edge
 	for i, command := range cfg.Maps {
 		name := fmt.Sprintf("map-%d", i+1)
-		f.Roles[name] = spec.Role{Sh: command, Procs: cfg.Workers}
+		f.Roles[name] = spec.Role{Sh: command, Procs: cfg.procs}
 		f.Roles[lettersRole] = spec.Role{Sink: &spec.Sink{Discard: true}}
 		edges = append(edges, topology.Edge{From: last, To: name}, topology.Edge{From: name, Port: topology.PortDead, To: lettersRole})
 		last = name
@@ -230,15 +236,10 @@ func mapReduceFile(cfg mapReduceConfig) (*spec.File, error) {
 		f.Roles["reduce"] = spec.Role{Sh: cfg.Reduce, Mode: topology.KindWhole, Nodes: min(cfg.Workers, reducersMax)}
 	}
 	if cfg.elsewhere() != "" {
-		f.Pipeline.Name = runName(mapReduceName)
+		f.Pipeline.Name, f.Files = runName(mapReduceName), cfg.Ship
 	}
 	if err := f.Resolve(); err != nil {
 		return nil, err
-	}
-	for i, r := range f.Pipeline.Roles {
-		if cfg.elsewhere() != "" {
-			f.Pipeline.Roles[i].Sh = f.Roles[r.Name].Sh
-		}
 	}
 	return f, nil
 }

@@ -12,19 +12,25 @@ import (
 
 // runJoined runs the pipeline on a cluster. Nodes with --allow-exec run its commands, and a node in this process all other roles.
 func (h *here) runJoined(ctx context.Context) error {
-	name := h.file.Pipeline.Name
-	cfg, err := h.withRoles(node.Config{ID: topology.NodeID(name), Memory: int64(h.memory), Log: slog.New(h.log)}, 1)
+	r, err := h.clusterRun(node.Config{Memory: int64(h.memory), Log: slog.New(h.log)})
 	if err != nil {
 		return err
 	}
-	return h.cluster.run(ctx, &clusterRun{pipeline: h.file.Pipeline, file: h.file, config: cfg, hasty: true, fit: enoughReducers, look: func(st api.Status) error {
+	r.hasty, r.fit = true, h.fit
+	r.look = func(st api.Status) error {
 		h.show(st)
 		return nil
-	}})
+	}
+	return h.cluster.run(ctx, r)
 }
 
-// enoughReducers refuses a cluster that has fewer nodes than there are reducers.
-func enoughReducers(p *topology.Pipeline, st api.Status) error {
+// fit refuses a cluster that has fewer nodes than there are reducers. Nodes of older releases get bare commands, if these need no files.
+func (h *here) fit(p *topology.Pipeline, st api.Status) error {
+	for i, r := range p.Roles {
+		if st.Rules == 0 && p.Bundle == "" {
+			p.Roles[i].Spec, p.Roles[i].Sh = "", h.file.Roles[r.Name].Sh
+		}
+	}
 	reduce, _ := p.Role("reduce")
 	if have := len(serving(reduce, st)); have < reduce.Nodes {
 		return exit.Errorf(exit.Failed, "%s of the cluster may run commands, and -j %d with --key needs as many reducers: choose a lower -j",

@@ -17,6 +17,7 @@ import (
 	"weir/node/api"
 	"weir/node/sink"
 	"weir/node/spec"
+	"weir/node/tap"
 	"weir/topology"
 )
 
@@ -35,6 +36,7 @@ type here struct {
 	input   *filter.Pieces                           // takes the place of the tap of the file; nil: nothing does
 	output  *filter.Together                         // takes the place of a stdout sink; nil: nothing does
 	cluster *cluster                                 // its nodes serve the roles that travel; nil: all runs here
+	spreads []*tap.Spread                            // of the taps that were made for a cluster
 }
 
 // lettersRole is a sink of a pipeline that runs here. It gets the records that the other roles could not handle.
@@ -80,6 +82,17 @@ func (h *here) run(ctx context.Context) error {
 	return errors.Join(err, g.Wait())
 }
 
+// clusterRun packs the file for the cluster, and gives the node of cfg the roles that stay here.
+func (h *here) clusterRun(cfg node.Config) (*clusterRun, error) {
+	shipment, err := node.Pack(h.file)
+	if err != nil {
+		return nil, err
+	}
+	cfg.ID = topology.NodeID(h.file.Pipeline.Name)
+	cfg, err = h.withRoles(cfg, 1)
+	return &clusterRun{pipeline: h.file.Pipeline, file: h.file, shipment: shipment, spreads: h.spreads, config: cfg}, err
+}
+
 // alone is the config of a node in this process that makes a cluster for the pipeline of a file, and is its only voter.
 func alone(f *spec.File, id string) node.Config {
 	return node.Config{ID: topology.NodeID(id), Pipelines: []topology.Pipeline{f.Pipeline}, Listen: "127.0.0.1:0", Voters: 1}
@@ -108,6 +121,13 @@ func (h *here) withRoles(cfg node.Config, number int) (node.Config, error) {
 		logged, _ := h.file.Pipeline.Role(name)
 		if r := h.file.Roles[name]; r.Nodes < number || travels(logged) || r.Tap != nil && r.Tap.Put {
 			continue
+		}
+		if t := h.file.Roles[name].Tap; h.cluster != nil && t != nil {
+			size := tap.Size(t)
+			if t.Stdin {
+				size = tap.Unread(os.Stdin)
+			}
+			h.spreads = append(h.spreads, tap.NewSpread(size))
 		}
 		role, err := node.Assemble(h.file, h.file.Pipeline.Name+"/"+name, opt)
 		if err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"slices"
@@ -12,8 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/chain"
 	"weir/internal/exit"
-	"weir/internal/filter"
 	"weir/internal/platform"
 	"weir/internal/size"
 	"weir/internal/terminal"
@@ -22,6 +23,7 @@ import (
 
 // pipeConfig is what `pipe` was asked to do.
 type pipeConfig struct {
+	joinConfig
 	Commands  []string
 	Procs     int // of each command at once
 	Unordered bool
@@ -31,6 +33,8 @@ type pipeConfig struct {
 	RecordMax size.Bytes
 	Memory    size.Bytes
 	LogLevel  slog.Level
+
+	nodeProcs int // Procs on each node of a cluster; 0: one for each of its CPUs
 }
 
 // pipeName is what the commands of `pipe` are told of their pipeline and their node.
@@ -60,7 +64,10 @@ on blocks of lines. A command that needs the whole stream, such as sort, uniq, h
 weir does not know runs in parallel, so use --whole if it must see all lines. --explain shows how each command will
 run, and numbers the commands for --whole and --each.
 
-If a command fails, pipe reports its exit code and exits 1. A grep without a match is not a failure, except with -q.`,
+If a command fails, pipe reports its exit code and exits 1. A grep without a match is not a failure, except with -q.
+
+With --join, the parallel commands run on the nodes of a cluster, with -j processes on each. The files that they name
+by relative paths are sent along. Commands that run once stay on this machine.`,
 		Example: `  weir pipe 'grep -v ^#' 'tr a-z A-Z' <hosts
   weir pipe 'jq -r .user | sort | uniq -c' <events.jsonl`,
 		Args: func(_ *cobra.Command, args []string) error {
@@ -82,6 +89,8 @@ If a command fails, pipe reports its exit code and exits 1. A grep without a mat
 	flags.BoolVar(&cfg.Explain, "explain", false, "show how each command would run, and run nothing")
 	flags.Var(&cfg.RecordMax, "record-max", "the longest line; after a longer one, a command runs as a single process")
 	flags.Var(&cfg.Memory, "memory", "the most memory for records in flight")
+	cfg.addJoin(flags)
+	cfg.addShip(flags)
 	addLogLevel(cmd, &cfg.LogLevel)
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		cfg.Commands = args
@@ -101,29 +110,32 @@ If a command fails, pipe reports its exit code and exits 1. A grep without a mat
 		if cfg.Explain {
 			return explainPipe(cmd.OutOrStdout(), cfg, plan)
 		}
-		return pipe(cmd, cfg, plan)
+		if flags.Changed("procs") {
+			cfg.nodeProcs = cfg.Procs
+		}
+		ctx, stop := drainOnSignal(cmd.Context(), false, func() {})
+		defer stop()
+		return cfg.onCluster(ctx, cmd.ErrOrStderr(), func(c *cluster) error { return pipe(ctx, cmd.ErrOrStderr(), cfg, c, plan) })
 	})
 	return cmd
 }
 
-// pipe runs the segments from stdin to stdout.
-func pipe(cmd *cobra.Command, cfg pipeConfig, plan []segment) error {
-	log := slog.New(logHandler(cmd.ErrOrStderr(), cfg.LogLevel))
-	var steps []filter.Step
+// pipe runs the segments from stdin to stdout. The cluster, which may be nil, runs the parallel ones.
+func pipe(ctx context.Context, stderr io.Writer, cfg pipeConfig, c *cluster, plan []segment) error {
+	log := slog.New(logHandler(stderr, cfg.LogLevel))
+	var steps []chain.Step
 	if _, typed := terminal.OnScreen(os.Stdin).(terminal.Screen); typed && plan[0].whole() {
-		steps = append(steps, filter.Copy())
+		steps = append(steps, chain.Copy())
 	}
 	for _, seg := range plan {
-		step, err := seg.step(cfg, log)
+		step, err := seg.step(cfg, c, log)
 		if err != nil {
 			return err
 		}
 		steps = append(steps, step)
 	}
-	ctx, stop := drainOnSignal(cmd.Context(), false, func() {})
-	defer stop()
-	ended := make(chan error, 1)                                              // length 1: nobody may wait any more
-	go func() { ended <- filter.Chain(ctx, os.Stdin, os.Stdout, steps...) }() // ended by ctx, or with this process
+	ended := make(chan error, 1)                                           // length 1: nobody may wait any more
+	go func() { ended <- chain.Run(ctx, os.Stdin, os.Stdout, steps...) }() // ended by ctx, or with this process
 	select {
 	case err := <-ended:
 		return err

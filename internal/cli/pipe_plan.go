@@ -10,9 +10,11 @@ import (
 	"strings"
 	"text/tabwriter"
 
+	"weir/internal/chain"
 	"weir/internal/filter"
 	"weir/internal/shell"
 	"weir/internal/terminal"
+	"weir/node"
 	"weir/node/worker"
 )
 
@@ -121,23 +123,26 @@ func explainPipe(w io.Writer, cfg pipeConfig, plan []segment) error {
 	return table.Flush()
 }
 
-// step returns what runs the segment.
-func (s segment) step(cfg pipeConfig, log *slog.Logger) (filter.Step, error) {
+// step returns what runs the segment. The cluster may be nil.
+func (s segment) step(cfg pipeConfig, c *cluster, log *slog.Logger) (chain.Step, error) {
 	each := filter.Config{
 		Procs: cfg.Procs, Unordered: s.unordered, Binary: s.stages[0].Concat, Pure: true,
 		RecordMax: int(cfg.RecordMax), Memory: max(int64(cfg.Memory), memoryLeast), Log: log, Spans: s.json(),
 	}
+	work := chain.Work{Spans: each.Spans, Procs: cfg.nodeProcs}
 	for _, st := range s.stages {
-		once, err := filter.Once(worker.Config{
-			Sh: st.Text, OK: st.OK, Pipeline: pipeName, Node: pipeName, Role: cmp.Or(st.Name, "command"), Log: log,
-		})
-		if st.Piped {
-			once = filter.Piped(once)
-		}
-		if err != nil || s.whole() {
-			return once, err
-		}
-		each.Commands, each.Pure = append(each.Commands, once), each.Pure && st.Scope == shell.Each
+		work.Commands = append(work.Commands, chain.Command{Text: st.Text, Name: st.Name, OK: st.OK, Piped: st.Piped})
+		each.Pure = each.Pure && st.Scope == shell.Each
 	}
-	return filter.Parallel(each), nil
+	var err error
+	if each.Commands, err = work.Steps(worker.Config{Pipeline: pipeName, Node: pipeName, Log: log}); err != nil {
+		return chain.Step{}, err
+	}
+	if s.whole() {
+		return each.Commands[0], nil
+	}
+	if c != nil {
+		each.Cluster, err = c.pipe(work, cfg.Ship, node.Config{Memory: each.Memory, Log: log})
+	}
+	return filter.Parallel(each), err
 }

@@ -39,14 +39,25 @@ reads only new files, replaced files and appended lines.
 A summary goes to stderr. A pipeline with sink: stdout prints one only if there are dead letters. FILE may be a
 pipe; its paths are then relative to the current directory.
 
-A pipeline with tap: jobs runs until Ctrl-C. With --submit it runs one job, prints the result and exits.`,
+A pipeline with tap: jobs runs until Ctrl-C. With --submit it runs one job, prints the result and exits.
+
+With --join, only taps, sinks and Go roles run here. All other roles run on the nodes of a cluster that were started
+with --allow-exec, and their programs and files are sent there. Such a run keeps no --data-dir.`,
 		Example:           "  weir run examples/gosrc/weir.yaml --set src=$(go env GOROOT)/src",
 		Args:              oneFile,
 		ValidArgsFunction: completeFile,
 	}
+	var machines joinConfig
 	cfg.addFlags(cmd)
+	machines.addJoin(cmd.Flags())
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		cfg.File = args[0]
+		if machines.elsewhere() != "" {
+			return runElsewhere(cmd.Context(), cfg, machines, cmd.OutOrStdout(), cmd.ErrOrStderr())
+		}
+		if _, err := givenSecret(machines.SecretFD); err != nil { // no program shall find it
+			return err
+		}
 		return runFile(cmd.Context(), cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
 	})
 	return cmd
@@ -71,9 +82,7 @@ func runFile(ctx context.Context, cfg runConfig, stdout, stderr io.Writer) error
 	}
 	f.OnOneNode(platform.CPUs())
 	return withRun(cfg, f, []supervisor.Node{{ID: runNode}}, stdout, stderr, func(r *localRun) error {
-		prints, typed := r.usesStdio() // progress and summary keep out of the way of records
-		r.cfg.quiet, r.con.Live = prints, r.con.Live && !typed && (!prints || isRegular(stdout))
-		r.meter.began = began
+		r.begin(began)
 		r.finished = r.replay == nil // no second look is needed for the figures, which come from a last one
 		ctx, stop := drainOnSignal(ctx, false, r.abandon)
 		defer stop()
@@ -83,6 +92,18 @@ func runFile(ctx context.Context, cfg runConfig, stdout, stderr io.Writer) error
 		}
 		return r.conclude(r.runNode(ctx, n))
 	})
+}
+
+// begin starts the clock of `run`, and keeps progress and summary out of the way of records.
+func (r *localRun) begin(at time.Time) {
+	prints, typed := r.usesStdio()
+	r.cfg.quiet, r.con.Live = prints, r.con.Live && !typed && (!prints || isRegular(r.stdout))
+	r.meter.began = at
+}
+
+// sayInterrupted tells the user what an interrupt does.
+func (r *localRun) sayInterrupted() {
+	r.con.Line("weir: interrupted: finishing what is in flight; interrupt again to stop at once")
 }
 
 // node makes the one node of `run`, with all roles.
@@ -117,9 +138,7 @@ func (r *localRun) runNode(ctx context.Context, n *node.Node) supervisor.Outcome
 	defer wg.Wait()
 	asks, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
-	defer context.AfterFunc(ctx, func() {
-		r.con.Line("weir: interrupted: finishing what is in flight; interrupt again to stop at once")
-	})()
+	defer context.AfterFunc(ctx, r.sayInterrupted)()
 	var served []supervisor.Node // the one node, once for each role
 	for role := range r.spec.Roles {
 		served = append(served, supervisor.Node{ID: runNode, Role: role})

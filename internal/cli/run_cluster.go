@@ -11,10 +11,12 @@ import (
 
 	"weir/internal/exit"
 	"weir/internal/passes"
+	"weir/internal/platform"
 	"weir/internal/wait"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/spec"
+	"weir/node/tap"
 	"weir/topology"
 )
 
@@ -29,6 +31,9 @@ const (
 	runNameMax = 32
 )
 
+// errOldCluster refuses a run whose roles or files must travel.
+var errOldCluster = errors.New("the cluster has nodes of a release that takes no programs from others: upgrade all nodes first")
+
 // runName returns a name for one run of a pipeline, and for its node. A cluster may have several runs of one pipeline.
 func runName(pipeline string) string {
 	return string(node.NewID(pipeline[:min(len(pipeline), runNameMax)]))
@@ -38,6 +43,8 @@ func runName(pipeline string) string {
 // this process serves the others, and owns the pipeline.
 type clusterRun struct {
 	pipeline topology.Pipeline // has a name from runName
+	shipment *node.Shipment    // what its roles need on the other nodes
+	spreads  []*tap.Spread     // of its taps
 	config   node.Config       // of the node here: its roles, memory, log and listeners
 	file     *spec.File        // of the pipeline; nil: it has no whole role
 	hasty    bool              // a part of the result is of no use, so an interrupt does not wait for the records in flight
@@ -60,6 +67,7 @@ func (c *cluster) runOnNode(ctx context.Context, r *clusterRun) (err error) {
 	if r.node, err = c.node(r.pipeline.Name, r.config); err != nil {
 		return err
 	}
+	defer r.node.Offer(r.shipment)()
 	r.hitch.say = c.say
 	running, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(nil)
@@ -109,9 +117,12 @@ func (r *clusterRun) begin(ctx, alive context.Context) error {
 	if err != nil {
 		return err
 	}
-	if st.Rules > 0 { // older nodes know no owner
+	if st.Rules > 0 {
 		r.pipeline.Owner = self
+	} else if r.pipeline.Ships() {
+		return errOldCluster
 	}
+	r.spread(st)
 	r.applied = true
 	_, err = r.node.Apply(alive, api.Revision{Pipeline: r.pipeline})
 	return err
@@ -132,10 +143,12 @@ func (r *clusterRun) follow(ctx, alive context.Context) error {
 		if lost := r.passes.Check(r.pipeline, st); lost != nil {
 			return cmp.Or(stopped, lost)
 		}
-		if r.look != nil {
+		if r.spread(st); r.look != nil {
 			err = r.look(asFirstPass(st, p.Name))
 		}
 		switch {
+		case r.shipment.Err() != nil:
+			return exit.With(exit.Config, r.shipment.Err())
 		case err != nil:
 			return err
 		case p.State == "finished":
@@ -160,6 +173,29 @@ func (r *clusterRun) follow(ctx, alive context.Context) error {
 				return stopped
 			}
 		}
+	}
+}
+
+// spread tells the taps how many processes the role has that has most. A node counts before it has started the role.
+func (r *clusterRun) spread(st api.Status) {
+	workers := 0
+	for _, role := range r.pipeline.Roles {
+		if !travels(role) || role.Kind == topology.KindWhole {
+			continue
+		}
+		nodes, started, handlers := len(serving(role, st)), 0, 0
+		for _, on := range st.Roles {
+			if on.Pipeline == r.pipeline.Name && on.Role == role.Name && on.Handlers > 0 {
+				started, handlers = started+1, handlers+on.Handlers
+			}
+		}
+		if started == 0 {
+			started, handlers = 1, platform.CPUs()
+		}
+		workers = max(workers, nodes*handlers/started)
+	}
+	for _, s := range r.spreads {
+		s.SetWorkers(workers)
 	}
 }
 

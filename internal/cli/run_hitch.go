@@ -8,13 +8,15 @@ import (
 
 	"weir/internal/exit"
 	"weir/node/api"
+	"weir/node/report"
 	"weir/topology"
 )
 
 // This file is pure: it judges by a status whether the nodes of a cluster can do the work of a run.
 
-// hitchWait is how long a run must be held up before that is told, or ends it. Roles start, and links open, in far less.
-const hitchWait = 2 * time.Second
+// hitchWait is how long a run must be held up before that is told, or ends it. Roles start in far less, and more nodes may be
+// about to join.
+const hitchWait = 3 * time.Second
 
 // travels reports whether the nodes with --allow-exec serve a role.
 func travels(r topology.Role) bool { return r.Spec != "" || r.Sh != "" }
@@ -85,7 +87,7 @@ func refusedByAll(p topology.Pipeline, st api.Status) string {
 		if !travels(r) {
 			nodes = slices.DeleteFunc(slices.Clone(st.Nodes), func(n api.Node) bool { return n.ID != p.Name })
 		}
-		if len(nodes) > 0 && !slices.ContainsFunc(nodes, func(n api.Node) bool { return n.NotRunning[key] == "" }) {
+		if len(nodes) > 0 && !slices.ContainsFunc(nodes, func(n api.Node) bool { return n.NotRunning[key] == "" || n.NotRunning[key] == report.Arriving }) {
 			return "no node can start role " + r.Name + ": on " + nodes[0].ID + ": " + strings.TrimPrefix(nodes[0].NotRunning[key], "role "+r.Name+": ")
 		}
 	}

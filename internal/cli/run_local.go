@@ -204,7 +204,7 @@ func (r *localRun) figures(out supervisor.Outcome) figures {
 	}
 	figs.HeldBytesMax = r.meter.heldMax
 	figs.Seconds = out.Ended.Sub(r.meter.began).Round(time.Millisecond).Seconds()
-	figs.Nodes = min(out.Started, len(r.plan))
+	figs.Nodes = min(out.Started, max(len(r.plan), r.meter.Nodes))
 	figs.AtLeast = !out.Exact
 	return figs
 }

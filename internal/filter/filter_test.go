@@ -13,11 +13,13 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"weir/internal/chain"
 )
 
 // command is a step that prints what f makes of its whole input, and then fails as f does.
-func command(f func(in []byte) ([]byte, error)) Step {
-	return Step{Run: func(_ context.Context, in, out *os.File) error {
+func command(f func(in []byte) ([]byte, error)) chain.Step {
+	return chain.Step{Run: func(_ context.Context, in, out *os.File) error {
 		text, err := io.ReadAll(in)
 		if err != nil {
 			return err
@@ -40,9 +42,9 @@ func through(t *testing.T, cfg Config, input string, f func([]byte) ([]byte, err
 		t.Fatal(err)
 	}
 	defer in.Close()
-	cfg.Commands, cfg.Procs, cfg.RecordMax, cfg.Memory, cfg.Log = []Step{command(f)}, 3, 1<<10, 1<<20, slog.New(slog.DiscardHandler)
+	cfg.Commands, cfg.Procs, cfg.RecordMax, cfg.Memory, cfg.Log = []chain.Step{command(f)}, 3, 1<<10, 1<<20, slog.New(slog.DiscardHandler)
 	var got []byte
-	err = Chain(t.Context(), in, nil, Parallel(cfg), Step{Run: func(_ context.Context, in, _ *os.File) (err error) {
+	err = chain.Run(t.Context(), in, nil, Parallel(cfg), chain.Step{Run: func(_ context.Context, in, _ *os.File) (err error) {
 		got, err = io.ReadAll(in)
 		return err
 	}})
@@ -115,11 +117,11 @@ func TestUnorderedKeepsLinesWhole(t *testing.T) {
 func TestFailureEndsTheOutputThere(t *testing.T) {
 	got, err := through(t, Config{}, numbers(1, 3000), func(in []byte) ([]byte, error) {
 		if before, _, bad := bytes.Cut(in, []byte("2000\n")); bad {
-			return before, &Failure{Code: exitData, Reason: "bad"}
+			return before, &chain.Failure{Code: 65, Reason: "bad"}
 		}
 		return in, nil
 	})
-	if f, ok := errors.AsType[*Failure](err); !ok || f.Code != exitData || !strings.HasPrefix(f.Reason, "on lines ") || got != numbers(1, 1999) {
+	if f, ok := errors.AsType[*chain.Failure](err); !ok || f.Code != 65 || !strings.HasPrefix(f.Reason, "on lines ") || got != numbers(1, 1999) {
 		t.Errorf("%d lines, %v", strings.Count(got, "\n"), err)
 	}
 }
@@ -128,11 +130,11 @@ func TestFailureEndsTheOutputThere(t *testing.T) {
 func TestValueThatSpansBlocks(t *testing.T) {
 	input := numbers(1, 500) + "large\n[\n" + numbers(1, 3000) + "]\n" + numbers(1, 500)
 	grow := func(in []byte) []byte {
-		return bytes.Replace(in, []byte("large"), bytes.Repeat([]byte("xyz"), holdMin), 1)
+		return bytes.Replace(in, []byte("large"), bytes.Repeat([]byte("xyz"), (1<<20)), 1)
 	}
 	got, err := through(t, Config{Spans: true}, input, func(in []byte) ([]byte, error) {
 		if bytes.Count(in, []byte("[")) != bytes.Count(in, []byte("]")) {
-			return grow(in), &Failure{Code: 2}
+			return grow(in), &chain.Failure{Code: 2}
 		}
 		return grow(in), nil
 	})
@@ -142,9 +144,9 @@ func TestValueThatSpansBlocks(t *testing.T) {
 }
 
 func TestEarlyEndStopsUpstream(t *testing.T) {
-	waits := Step{Pure: true, Run: func(ctx context.Context, _, _ *os.File) error { <-ctx.Done(); return ctx.Err() }}
-	head := Step{Run: func(context.Context, *os.File, *os.File) error { return nil }}
-	if err := Chain(t.Context(), nil, nil, waits, waits, head); err != nil {
+	waits := chain.Step{Pure: true, Run: func(ctx context.Context, _, _ *os.File) error { <-ctx.Done(); return ctx.Err() }}
+	head := chain.Step{Run: func(context.Context, *os.File, *os.File) error { return nil }}
+	if err := chain.Run(t.Context(), nil, nil, waits, waits, head); err != nil {
 		t.Error(err)
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"os"
 
+	"weir/internal/chain"
+
 	"weir/node/sink"
 	"weir/node/tap"
 	"weir/stream"
@@ -13,7 +15,7 @@ import (
 // NewPieces returns a tap that reads f once, in pieces of at most recordMax bytes that end anywhere. A role of mode whole that takes them
 // in order gets f to the byte.
 func NewPieces(f *os.File, recordMax int) *Pieces {
-	return &Pieces{cutter: tap.NewCutter(f, tap.Config{}), buf: make([]byte, min(recordMax, pieceBytes))}
+	return &Pieces{cutter: tap.NewCutter(f, tap.Config{}), buf: make([]byte, min(recordMax, chain.PieceBytes))}
 }
 
 // Pieces is a tap of bytes.

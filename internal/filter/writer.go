@@ -2,19 +2,21 @@ package filter
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"strconv"
+
+	"weir/internal/chain"
 
 	"weir/stream"
 )
 
 // writer is the sink. It writes the output of one block after the other. That of the block whose turn it is passes through, and the others wait here. An
 // ordered role would not do: it gets nothing of a block before the commands have ended, so all their output would have to fit into memory.
-// The pieces of a block come in order, since they take one link.
+// The pieces of a block come in order, since those of an attempt take one link.
 type writer struct {
 	*segment
 	out *os.File
@@ -31,11 +33,12 @@ type output struct {
 	pieces [][]byte
 	file   *os.File // has what follows the pieces; nil: there is none
 	bytes  int64    // of both
+	next   int      // the number of the next piece
 	ended  bool
-	failed *Failure
+	failed *chain.Failure
 }
 
-// Load has nothing: no record comes twice.
+// Load has nothing: no earlier run has written anything.
 func (*writer) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
 
 // Write takes pieces. Its first error ends the run.
@@ -50,17 +53,21 @@ func (s *writer) Write(_ context.Context, rs []stream.Record, _ stream.Seen) err
 
 // take writes or keeps a piece, and then writes all whose turn has come.
 func (s *writer) take(r *stream.Record) error {
+	at, open := s.spanOf(r.ID.Seq)
 	o := s.waiting[r.ID.Seq]
+	if !open || o != nil && o.ended {
+		return nil // a node has died before the ack of the block, and another one has run it again
+	}
 	if o == nil {
 		o = new(output)
 		s.waiting[r.ID.Seq] = o
 	}
-	if exit, ended := r.Header[headerExit]; ended {
-		o.ended = true
-		if code, _ := strconv.Atoi(exit); code != 0 {
-			o.failed = &Failure{Code: code, Reason: r.Header[headerReason]}
-		}
+	var number int
+	if number, o.ended, o.failed = chain.PieceOf(r); number != o.next { // the node has dropped it if it is the same again
+		again := &chain.Failure{Code: 1, Reason: "a node was lost in the middle of their output, and the commands printed something else on the next node"}
+		return cmp.Or(o.failed, again).On(at.firstLine, at.lastLine)
 	}
+	o.next++
 	if s.cfg.Unordered && !s.begun {
 		s.turn = r.ID.Seq
 	}

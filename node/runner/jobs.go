@@ -59,8 +59,11 @@ func takesJobs(p consensus.Pipeline) bool {
 	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Jobs != nil })
 }
 
-// deadOf returns what keeps the dead letters of a pipeline.
+// deadOf returns what keeps the dead letters of a pipeline. Nothing does for the run of a command, which nobody could replay them to.
 func (c *common) deadOf(p consensus.Pipeline) func(context.Context, stream.Letter) error {
+	if p.Owner != "" {
+		return nil
+	}
 	if takesJobs(p) {
 		return job.Failed(c.Consensus, string(c.Self.ID), c.Dead)
 	}

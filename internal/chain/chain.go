@@ -1,11 +1,6 @@
-// Package filter runs commands as a shell pipeline does, to the byte. It runs those that treat each line alone in parallel.
-//
-//	stdin ──> Parallel ──pipe──> Once ──pipe──> Parallel ──> stdout      a Chain of Steps
-//
-//	Parallel:  tap ──blocks of lines──> commands, several at once ──pieces of output──> sink, in the order of the blocks
-//
-// A Parallel step is a weir pipeline on a node of its own in this process. A Chain has a goroutine for each step, and waits for them all.
-package filter
+// Package chain runs commands that pipes join, as a shell does. A Handler runs such a chain on each block of `weir pipe`, in that process
+// or on the nodes of a cluster. Run has a goroutine for each step, and waits for them all.
+package chain
 
 import (
 	"cmp"
@@ -24,7 +19,7 @@ import (
 	"weir/stream"
 )
 
-// Step is a part of a Chain.
+// Step is a part of a chain.
 type Step struct {
 	// Run reads in and writes out, and closes neither.
 	Run func(ctx context.Context, in, out *os.File) error
@@ -33,9 +28,9 @@ type Step struct {
 	Pure bool
 }
 
-// Chain runs the steps at once, joined by pipes, until all have ended. It returns the error of the first step that has one. An error
+// Run runs the steps at once, joined by pipes, until all have ended. It returns the error of the first step that has one. An error
 // does not count if the next step had ended before, as head does, unless there was no program to run.
-func Chain(ctx context.Context, in, out *os.File, steps ...Step) error {
+func Run(ctx context.Context, in, out *os.File, steps ...Step) error {
 	ins, outs := []*os.File{in}, []*os.File(nil)
 	for range steps[1:] {
 		r, w, err := os.Pipe()
@@ -77,8 +72,8 @@ func Chain(ctx context.Context, in, out *os.File, steps ...Step) error {
 	return cmp.Or(context.Cause(ctx), cmp.Or(errs...))
 }
 
-// Once returns a step that runs a command once, by sh -c. Its error is a *Failure if the command fails.
-func Once(cfg worker.Config) (Step, error) {
+// once returns a step that runs a command once, by sh -c. Its error is a *Failure if the command fails.
+func once(cfg worker.Config) (Step, error) {
 	run, err := worker.Reads(cfg)
 	return Step{Run: func(ctx context.Context, in, out *os.File) error {
 		pipes.Grow(out)
@@ -98,11 +93,11 @@ func Once(cfg worker.Config) (Step, error) {
 	}}, err
 }
 
-// Piped returns a step of Once for which exit code 1 without a message is no failure. That is how diff and programs like grep give a
+// piped returns a step of once for which exit code 1 without a message is no failure. That is how diff and programs like grep give a
 // result, and a shell ignores it before a |.
-func Piped(once Step) Step {
+func piped(step Step) Step {
 	return Step{Run: func(ctx context.Context, in, out *os.File) error {
-		err := once.Run(ctx, in, out)
+		err := step.Run(ctx, in, out)
 		if f, ok := errors.AsType[*Failure](err); ok && f.Code == exitFailed && f.silent {
 			return nil
 		}
@@ -144,8 +139,8 @@ func (f *Failure) ExitCode() int {
 	return exitFailed
 }
 
-// on adds which lines of its input the command had. The numbers in its own message count from the first of them.
-func (f *Failure) on(first, last int64) *Failure {
+// On adds which lines of its input the command had. The numbers in its own message count from the first of them.
+func (f *Failure) On(first, last int64) *Failure {
 	lines := fmt.Sprintf("lines %d to %d", first, last)
 	if first == last {
 		lines = fmt.Sprintf("line %d", first)

@@ -1,0 +1,152 @@
+package chain
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"weir/node/tap"
+	"weir/node/worker"
+	"weir/stream"
+)
+
+// The headers of a piece of a block's output. Only the last piece has an exit code and a reason.
+const (
+	headerPiece  = "piece"  // its number, from 0
+	headerExit   = "exit"   // the exit code of the commands
+	headerReason = "reason" // why they failed
+)
+
+const (
+	// PieceBytes is the size of each piece of a block's output but the last, which is smaller. A piece ends anywhere, also within a line.
+	// So another attempt that prints the same makes the same pieces, and the sink drops those that it has.
+	PieceBytes = 512 << 10
+	// holdMin is how much output is held back at least, in bytes, so that a block can be retried. Of a large block it is twice its size.
+	holdMin = 1 << 20
+	// reasonMax is the most bytes of headerReason: the headers of a record have 4 KiB together.
+	reasonMax = 3 << 10
+)
+
+// Handler runs commands on blocks, and emits what they print in pieces.
+type Handler struct {
+	Commands  []Step      // follow each other on each block
+	Spans     bool        // a value may span blocks, so a failure is not retried, and its output is dropped
+	RecordMax int         // bytes of a line
+	End       func(error) // is told of an error that ends the run; nil: the node judges each error
+
+	buffers sync.Pool // of *[]byte
+}
+
+// BlockMax is the most bytes of a block, its final newline included.
+func BlockMax(recordMax int) int { return max(tap.BlockBytesMax, recordMax) + 1 }
+
+// BlockMax is that of the blocks that the handler takes.
+func (h *Handler) BlockMax() int { return BlockMax(h.RecordMax) }
+
+// PieceOf returns the number of a piece, whether it is the last of its block, and how the commands failed then; nil: they did not.
+func PieceOf(r *stream.Record) (number int, last bool, failed *Failure) {
+	number, _ = strconv.Atoi(r.Header[headerPiece])
+	exit, last := r.Header[headerExit]
+	if code, _ := strconv.Atoi(exit); code != 0 {
+		failed = &Failure{Code: code, Reason: r.Header[headerReason]}
+	}
+	return number, last, failed
+}
+
+// Handle runs them on one block after the other.
+func (h *Handler) Handle(ctx context.Context, b *stream.Batch) error {
+	return stream.Each(h.block).Handle(ctx, b)
+}
+
+// block runs the commands on a block. If they fail, the block is retried, unless that cannot help or some of its output is on its way.
+// After the last attempt its output goes downstream all the same, with the failure.
+func (h *Handler) block(ctx context.Context, r stream.Record, em stream.Emitter) error {
+	buf, _ := h.buffers.Get().(*[]byte)
+	if buf == nil {
+		buf = new([]byte)
+	}
+	p := &printed{em: em, buf: (*buf)[:0], hold: max(holdMin, 2*len(r.Body))}
+	defer func() { *buf = p.buf; h.buffers.Put(buf) }()
+	feed := Step{Pure: true, Run: func(ctx context.Context, _, out *os.File) error {
+		defer GiveUp(ctx, out)()
+		return worker.Feed(out, r.Body)
+	}}
+	err := Run(ctx, nil, nil, slices.Concat([]Step{feed}, h.Commands, []Step{{Run: p.collect}})...)
+	header := map[string]string{headerExit: "0"}
+	switch f, failed := errors.AsType[*Failure](err); {
+	case err == nil:
+	case !failed:
+		if _, retry := stream.RetryAfter(err); h.End != nil && (!retry || p.sent > 0) {
+			h.End(err)
+		}
+		return err
+	case h.Spans:
+		header[headerExit], p.buf = strconv.Itoa(f.Code), p.buf[:0]
+	case p.sent == 0 && f.Code == exitTempfail:
+		return stream.Retry(0, err)
+	case p.sent == 0 && f.Code != exitData && r.Attempt < stream.AttemptsDefault:
+		return errors.New(f.Reason) // without its exit code, which the node would take for its own
+	default:
+		header[headerExit], header[headerReason] = strconv.Itoa(f.Code), f.Reason[:min(len(f.Reason), reasonMax)]
+	}
+	if err := p.emitFull(ctx); err != nil {
+		return err
+	}
+	return p.emit(ctx, p.buf, header)
+}
+
+// GiveUp ends reads and writes of our end of a pipe with ctx. A process that a command left behind may hold the other end.
+func GiveUp(ctx context.Context, pipe *os.File) (stop func() bool) {
+	return context.AfterFunc(ctx, func() { _ = pipe.SetDeadline(time.Unix(1, 0)) }) // it may be closed by now
+}
+
+// printed is the output of one attempt.
+type printed struct {
+	em   stream.Emitter
+	buf  []byte // was not emitted yet
+	hold int    // bytes
+	sent int    // pieces that were emitted
+}
+
+// collect reads a pipe to its end. It emits only what is too much to hold.
+func (p *printed) collect(ctx context.Context, in, _ *os.File) error {
+	defer GiveUp(ctx, in)()
+	for {
+		p.buf = slices.Grow(p.buf, PieceBytes/8)
+		n, err := in.Read(p.buf[len(p.buf):cap(p.buf)])
+		if p.buf = p.buf[:len(p.buf)+n]; err == nil && len(p.buf) >= p.hold {
+			err = p.emitFull(ctx)
+		}
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+}
+
+// emitFull sends the full pieces of what is held downstream.
+func (p *printed) emitFull(ctx context.Context) error {
+	rest := p.buf
+	for ; len(rest) >= PieceBytes; rest = rest[PieceBytes:] {
+		if err := p.emit(ctx, rest[:PieceBytes], map[string]string{}); err != nil {
+			return err
+		}
+	}
+	if len(rest) < len(p.buf) {
+		p.buf = append(p.buf[:0], rest...)
+	}
+	return nil
+}
+
+// emit sends the next piece downstream.
+func (p *printed) emit(ctx context.Context, piece []byte, header map[string]string) error {
+	header[headerPiece] = strconv.Itoa(p.sent)
+	p.sent++
+	return p.em.Emit(ctx, stream.Out{Body: piece, Header: header})
+}

@@ -1,0 +1,67 @@
+package chain
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"weir/node/worker"
+)
+
+// Command is a command of a shell pipeline.
+type Command struct {
+	Text  string `json:"text"` // for sh -c
+	Name  string `json:"name,omitempty"`
+	OK    []int  `json:"ok,omitempty"`    // exit codes that are no failure, besides 0
+	Piped bool   `json:"piped,omitempty"` // a | follows it
+}
+
+// Step returns the step that runs the command once. cfg says where it runs, and has its log.
+func (c Command) Step(cfg worker.Config) (Step, error) {
+	cfg.Sh, cfg.OK, cfg.Role = c.Text, c.OK, cmp.Or(c.Name, "command")
+	step, err := once(cfg)
+	if c.Piped {
+		step = piped(step)
+	}
+	return step, err
+}
+
+// Work is what the nodes of a cluster do with each block of `weir pipe`.
+type Work struct {
+	Commands []Command `json:"commands"`
+	Spans    bool      `json:"spans,omitempty"` // as of a Handler
+	Procs    int       `json:"procs,omitempty"` // blocks at once on each node; 0: one for each CPU
+}
+
+// workPrefix begins the text of a Work. No role of a pipeline file begins so.
+const workPrefix = "#pipe "
+
+// Spec returns the text that the log of the cluster has, as the Spec of a role.
+func (w Work) Spec() string {
+	text, _ := json.Marshal(w) // texts and numbers can be encoded
+	return workPrefix + string(text)
+}
+
+// IsWork reports whether the Spec of a role is that of a Work.
+func IsWork(spec string) bool { return strings.HasPrefix(spec, workPrefix) }
+
+// ParseWork reads what Work.Spec has returned.
+func ParseWork(spec string) (w Work, err error) {
+	if err := json.Unmarshal([]byte(strings.TrimPrefix(spec, workPrefix)), &w); err != nil {
+		return w, fmt.Errorf("read the commands of weir pipe: %w", err)
+	}
+	return w, nil
+}
+
+// Steps returns a step for each command.
+func (w Work) Steps(cfg worker.Config) (steps []Step, err error) {
+	for _, c := range w.Commands {
+		step, err := c.Step(cfg)
+		if err != nil {
+			return nil, err
+		}
+		steps = append(steps, step)
+	}
+	return steps, nil
+}
