@@ -40,6 +40,9 @@ type AssembleOptions struct {
 	// whole then passes on its result to the byte, also if it has several nodes.
 	Together bool
 
+	// Spread fits the blocks of a tap to the workers of a cluster, in a run that is never resumed; nil: nothing does.
+	Spread *tap.Spread
+
 	wholeRun *whole.Run // runs the program of a whole role; nil: that of the file
 }
 

@@ -95,6 +95,9 @@ func assembleTap(f *spec.File, name string, r spec.Role, opt AssembleOptions) (s
 		cfg.LedgerDir = filepath.Join(opt.DataDir, "ledgers", f.Pipeline.Name, name)
 	}
 	cfg.Workers, cfg.BlockMax = planBlocks(f, name, opt)
+	if cfg.Block {
+		cfg.Spread = opt.Spread
+	}
 	if r.Origin {
 		host, _ := os.Hostname() // Linux always has one
 		cfg.Origin = &tap.Origin{Host: host}

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/chain"
 	"weir/internal/ship"
 	"weir/node/api"
 	"weir/node/peers"
@@ -111,6 +112,9 @@ func newShipping(n *Node) *shipping {
 
 // receive is runner.Config.Receive.
 func (sh *shipping) receive(ctx context.Context, p topology.Pipeline, r topology.Role) (runner.Maker, func(), error) {
+	if chain.IsWork(r.Spec) {
+		return sh.receivePipe(ctx, p, r)
+	}
 	f, release, err := sh.unpack(ctx, p, r)
 	if err != nil {
 		return nil, nil, err

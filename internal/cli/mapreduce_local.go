@@ -127,7 +127,8 @@ func (h *here) withRoles(cfg node.Config, number int) (node.Config, error) {
 			if t.Stdin {
 				size = tap.Unread(os.Stdin)
 			}
-			h.spreads = append(h.spreads, tap.NewSpread(size))
+			opt.Spread = tap.NewSpread(size)
+			h.spreads = append(h.spreads, opt.Spread)
 		}
 		role, err := node.Assemble(h.file, h.file.Pipeline.Name+"/"+name, opt)
 		if err != nil {

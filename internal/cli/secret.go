@@ -45,7 +45,7 @@ func hideSecret() error {
 		return nil
 	}
 	env := slices.DeleteFunc(os.Environ(), func(kv string) bool { return strings.HasPrefix(kv, secretEnv+"=") })
-	if len(os.Args) > 1 && slices.Contains([]string{"start", "mapreduce"}, os.Args[1]) { // no other verb takes it
+	if len(os.Args) > 1 && slices.Contains([]string{"start", "run", "pipe", "mapreduce"}, os.Args[1]) { // no other verb takes it
 		r, err := supervisor.SecretPipe(secret)
 		if err != nil {
 			return err
