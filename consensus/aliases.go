@@ -42,6 +42,7 @@ const (
 	NewsMax        = state.NewsMax
 	NoRoom         = state.NoRoom
 	RulesNow       = state.RulesNow
+	Vacant         = state.Vacant
 )
 
 // Its commands and errors.

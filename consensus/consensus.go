@@ -14,8 +14,8 @@
 //
 // Goroutines: Run has four. One owns the vote: it starts and stops raft, and proposes the first entry of a leader. One
 // watches a peer while raft does not replicate to this node. One tells the other voters of commits. One compares the
-// State with the leader's. Raft's goroutines are joined by its Shutdown. Handlers run in the goroutine of their caller and
-// return when their ctx is done.
+// State with the leader's. A fifth ends when a staged backup is restored. Raft's goroutines are joined by its Shutdown.
+// Handlers run in the goroutine of their caller and return when their ctx is done.
 package consensus
 
 import (
@@ -99,6 +99,7 @@ type Consensus struct {
 	seeds     []string
 	net       Net
 	store     *Store // nil: none
+	staged    *State // a backup that waits beside the store; nil: none
 	log       *slog.Logger
 	hooks     *Hooks
 	began     time.Time
@@ -114,6 +115,7 @@ type Consensus struct {
 	fatal      chan error           // length 1: why the node must stop
 	committed  chan struct{}        // a flag: spreadLoop has work
 	making     atomic.Uint64        // the number that Init announces while it makes a cluster, else 0
+	restoring  atomic.Bool          // Restore runs
 
 	// Only voteLoop uses these. They describe the last State that was saved.
 	saved    uint64 // its index
@@ -154,8 +156,12 @@ func New(c Config) (*Consensus, error) {
 	if err != nil {
 		return nil, err
 	}
+	staged, err := c.Store.staged()
+	if err != nil {
+		return nil, err
+	}
 	return &Consensus{
-		id: c.ID, bootstrap: c.Bootstrap, seeds: c.Seeds, net: c.Net, store: c.Store,
+		id: c.ID, bootstrap: c.Bootstrap, seeds: c.Seeds, net: c.Net, store: c.Store, staged: staged,
 		log: c.Log, hooks: c.Hooks, slack: c.Slack, others: c.Others, firstRelease: c.FirstRelease,
 		applying:   make(turn, 1),
 		starts:     make(chan chan<- response),
@@ -184,6 +190,7 @@ func (c *Consensus) Run(ctx context.Context) error {
 	group.Go(func() error { c.spreadLoop(ctx); return nil })
 	group.Go(func() error { c.compareLoop(ctx); return nil })
 	group.Go(func() error { return c.voteLoop(ctx) })
+	group.Go(func() error { return c.restoreStaged(ctx) })
 	return group.Wait()
 }
 
@@ -191,7 +198,7 @@ func (c *Consensus) Run(ctx context.Context) error {
 func (c *Consensus) voteLoop(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, c.stopRaft()) }()
 	id, err := c.store.server()
-	if err == nil && (id != "" || c.bootstrap && c.State().LogID == 0) {
+	if err == nil && (id != "" || c.bootstrap && c.State().LogID == 0 && c.staged == nil) {
 		err = c.startVoter(ctx, c.bootstrap)
 	}
 	if err != nil {

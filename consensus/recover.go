@@ -76,6 +76,11 @@ func (c *Consensus) Recover(ctx context.Context, states ...*State) error {
 	if c.Quorum() {
 		return ErrQuorum
 	}
+	return c.beginLog(ctx, states...)
+}
+
+// beginLog is Recover, whether there is a quorum or not.
+func (c *Consensus) beginLog(ctx context.Context, states ...*State) error {
 	var random [4]byte
 	rand.Read(random[:])
 	first := state.Recovered(states, newServer(c.id), binary.BigEndian.Uint32(random[:]))

@@ -23,13 +23,7 @@ const initWait = 5 * time.Second
 func (a *Admin) Init(ctx context.Context) (api.Cluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, initWait)
 	defer cancel()
-	var others []string
-	for _, m := range a.cfg.Gossip.Members() {
-		if m.State == gossip.StateAlive && m.ID != a.cfg.Self.ID {
-			others = append(others, m.Addr)
-		}
-	}
-	id, err := a.cfg.Consensus.Init(ctx, others...)
+	id, err := a.cfg.Consensus.Init(ctx, a.otherAddrs()...)
 	made := api.Cluster{Node: string(a.cfg.Self.ID), Cluster: a.cfg.cluster(), Log: fmt.Sprintf("%016x", id)}
 	switch {
 	case errors.Is(err, consensus.ErrInitialised):
@@ -39,6 +33,16 @@ func (a *Admin) Init(ctx context.Context) (api.Cluster, error) {
 	}
 	a.cfg.Log.Info("cluster made", "cluster", made.Cluster, "log", made.Log)
 	return made, nil
+}
+
+// otherAddrs returns the addresses of the other nodes that live.
+func (a *Admin) otherAddrs() (others []string) {
+	for _, m := range a.cfg.Gossip.Members() {
+		if m.State == gossip.StateAlive && m.ID != a.cfg.Self.ID {
+			others = append(others, m.Addr)
+		}
+	}
+	return others
 }
 
 // Evict removes a dead node from the cluster for good. The answer names the partitions that only that node can read. A pipeline fails

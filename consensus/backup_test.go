@@ -1,0 +1,62 @@
+package consensus
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"weir/topology"
+)
+
+// A backup from a watcher has the checkpoints that only voters get. Any node of an empty cluster can restore it, and all others follow.
+func TestRestore(t *testing.T) {
+	var backup []byte
+	bubble(t, func(t *testing.T, net *fabric) {
+		ms := net.cluster(4, 3)
+		propose := func(c Command) {
+			if err := ms[0].Propose(ms[0].ctx, c); err != nil {
+				t.Fatal(err)
+			}
+		}
+		propose(Create(topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "in", Kind: topology.KindTap}}}))
+		propose(Create(topology.Pipeline{Name: "owned", Owner: "n1"}))
+		propose(Claims("p", Claim{Role: "in", Partition: "n1:f", Holder: "n1", Boot: 1, Gen: 7}))
+		p, _ := ms[0].State().Pipeline("p")
+		propose(Checkpoints(Checkpoint{Pipeline: "p", Role: "in", Partition: "n1:f", Claim: p.Claims[0].Number, Gen: 7, Next: 9, Position: []byte("x")}))
+		await(t, ms[3], time.Second, "with the pipelines", func(s *State) bool { return len(s.Pipelines) == 2 })
+		var stale bool
+		var err error
+		if backup, stale, err = ms[3].Backup(ms[3].ctx); stale || err != nil {
+			t.Fatal(stale, err)
+		}
+		net.crash(ms[:3]...)
+		if _, stale, err := ms[3].Backup(ms[3].ctx); !stale || err != nil {
+			t.Errorf("without a leader: stale %v, %v", stale, err)
+		}
+	})
+	for at := range 4 {
+		t.Run(fmt.Sprint("at node ", at), func(t *testing.T) {
+			bubble(t, func(t *testing.T, net *fabric) {
+				ms := net.cluster(4, 3)
+				time.Sleep(10 * time.Second) // The cluster rests.
+				s, _, err := ReadBackup(backup)
+				if err == nil {
+					err = ms[at].Restore(ms[at].ctx, s)
+				}
+				if err != nil {
+					t.Fatal(err)
+				}
+				for _, m := range ms {
+					await(t, m, 30*time.Second, "restored", func(s *State) bool { return len(s.Pipelines) == 1 })
+					if c := m.State().Pipelines[0].Claims[0]; c.Next != 9 || c.Gen == 7 || c.Holder != "" || c.Heir != Vacant {
+						t.Errorf("%s has %+v", m.node.ID, c)
+					}
+					if err := m.Restore(m.ctx, s); !errors.Is(err, ErrNotEmpty) {
+						t.Errorf("a second restore at %s: %v", m.node.ID, err)
+					}
+				}
+			})
+		})
+	}
+}

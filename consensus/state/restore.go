@@ -1,0 +1,86 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"weir/topology"
+)
+
+// What a backup has of a State, and how a cluster of other nodes goes on from it.
+
+// Vacant is the Heir of a restored claim that no node has taken yet. No node can have this name.
+const Vacant = "*"
+
+// Lasting returns the part of the State that outlives its nodes. A pipeline that is ending, or ends with its owner, is no part of it.
+func (s *State) Lasting() *State {
+	n := &State{Version: s.Version, Rules: s.Rules, Index: s.Index, Epoch: s.Epoch, Term: s.Term, Processors: s.Processors, Tokens: s.Tokens}
+	n.Pipelines = slices.DeleteFunc(slices.Clone(s.Pipelines), func(p Pipeline) bool { return p.Removed || p.Owner != "" })
+	return n
+}
+
+// Empty reports whether nobody has put anything into the State.
+func (s *State) Empty() bool { return len(s.Pipelines)+len(s.Tokens)+len(s.Processors) == 0 }
+
+// Restored returns the State from which Recovered begins a log for a backup, and what the user must know of it. Each partition keeps its
+// position, in another generation: a sink may have later records of the old one, and would drop other records that have their numbers.
+func Restored(backup *State, random uint64) (s *State, notes []string) {
+	s = backup.Lasting()
+	s.Version, s.Rules = VersionNow, RulesNow
+	for i := range s.Pipelines {
+		p := &s.Pipelines[i]
+		note := func(format string, args ...any) {
+			notes = append(notes, "pipeline "+p.Name+": "+fmt.Sprintf(format, args...))
+		}
+		p.Leaving, p.Keepers, p.Claims = Leaving{}, nil, claimsOf(p.Pipeline, p.Claims)
+		if p.Bundle != "" {
+			note("its shipped files are not in the backup: run weir apply --ship again")
+		}
+		if role := p.spooling(); role != "" {
+			note("the lines that role %s held are not in the backup, so the pipeline starts over", role)
+			p.Opened = nil
+			p.Claims = slices.DeleteFunc(p.Claims, func(c Claim) bool { r, _ := p.Role(c.Role); return r.Jobs == nil })
+		}
+		for _, r := range p.Roles {
+			if owners := p.releaseClaims(r, random); len(owners) > 1 {
+				note("nodes %s each read their own input of role %s: a node of another name reads it from the start",
+					strings.Join(owners, ", "), r.Name)
+			}
+		}
+	}
+	return s, notes
+}
+
+// spooling returns a whole role that may hold lines whose results it has not given; "" = none.
+func (p Pipeline) spooling() string {
+	whole := slices.IndexFunc(p.Claims, func(c Claim) bool { r, _ := p.Role(c.Role); return r.Kind == topology.KindWhole })
+	if whole < 0 || !slices.ContainsFunc(p.Claims, func(c Claim) bool { return !c.Done }) {
+		return ""
+	}
+	return p.Claims[whole].Role
+}
+
+// releaseClaims takes the partitions of a tap from their holders. It returns the owners of those that are not shared. If there is only
+// one, any node may inherit them. With more, nobody knows which new node has whose input.
+func (p *Pipeline) releaseClaims(r topology.Role, random uint64) (owners []string) {
+	if r.Kind == topology.KindWhole {
+		return nil
+	}
+	for _, c := range p.Claims {
+		if owner, _, _ := strings.Cut(c.Partition, ":"); c.Role == r.Name && !c.Shared && !slices.Contains(owners, owner) {
+			owners = append(owners, owner)
+		}
+	}
+	for i := range p.Claims {
+		c := &p.Claims[i]
+		if c.Role != r.Name {
+			continue
+		}
+		if c.Holder, c.Boot, c.Before, c.Heir = "", 0, 0, ""; !c.Shared && len(owners) == 1 {
+			c.Heir = Vacant
+		}
+		c.Gen += random
+	}
+	return owners
+}

@@ -1,0 +1,124 @@
+package cli
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"io"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"weir/internal/exit"
+	"weir/internal/terminal"
+	"weir/internal/wholefile"
+	"weir/node/admin"
+	"weir/node/api"
+)
+
+func newClusterBackup() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "backup FILE",
+		Short: "Save the cluster's state in a file",
+		Long: `backup saves a consistent copy of the cluster's state: pipelines, the positions of taps, jobs, tokens and registered
+processors. Run it on any node, also while records flow. Over TCP it needs a token with the right admin. FILE is
+replaced atomically and has mode 0600; - writes to stdout. It has a format version and a checksum.
+
+A backup does not have the secret, dead letters, the spools of mode: whole and of aggregates, the files of sinks,
+shipped files, pipeline files or the input of taps.`,
+		Example: "  weir cluster backup weir.backup\n  weir cluster backup - | gzip >weir.backup.gz",
+		Args:    takes(1, 1, "a file, not %d arguments"),
+	}
+	client := newClient(cmd, "")
+	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+		var b api.Backup
+		if err := client.call("GET /v1/cluster/backup", nil, &b); err != nil {
+			return err
+		}
+		if b.Stale {
+			terminal.NewConsole(cmd.ErrOrStderr()).Line("weir: warning: no leader answers, so the backup has this node's state, which may be old")
+		}
+		text, _ := json.Marshal(b) // It has only texts and numbers.
+		text = append(text, '\n')
+		if args[0] == "-" {
+			_, err := cmd.OutOrStdout().Write(text)
+			return err
+		}
+		if err := wholefile.Write(args[0], text); err != nil {
+			return exit.Errorf(exit.Disk, "%w", err)
+		}
+		if info, err := os.Stat(args[0]); err != nil || !info.Mode().IsRegular() {
+			return nil // It may be stdout under another name.
+		}
+		return printf(cmd, "the state of cluster %s is in %s\n", b.Cluster, args[0])
+	})
+	return cmd
+}
+
+func newClusterRestore() *cobra.Command {
+	var dir string
+	cmd := &cobra.Command{
+		Use:   "restore FILE",
+		Short: "Create a cluster from a backup",
+		Long: `restore brings back the state that weir cluster backup has saved, after all nodes are lost. - reads stdin. Start the
+new nodes with empty data directories and with --join, and run restore on one of them in place of weir cluster init.
+A running cluster without pipelines and tokens can be restored too. With --data-dir, restore needs no running node:
+run it as the node's user, and the node that starts in DIR creates the cluster.
+
+Taps continue from the backup's positions, and unfinished jobs start again. No record that a tap can read again is
+lost, but those that the old cluster delivered after the backup arrive twice. The secret and the names of the nodes
+may be new. restore names the pipelines that need more, such as shipped files.
+
+A damaged file is refused, and so is a cluster or a directory that has state. Nothing is changed then.`,
+		Example: "  weir cluster restore weir.backup\n  weir cluster restore weir.backup --data-dir /var/lib/weir",
+		Args:    takes(1, 1, "a file, not %d arguments"),
+	}
+	client := newClient(cmd, "")
+	cmd.Flags().StringVar(&dir, "data-dir", "", "restore into `DIR`, the data directory of a node that has not started yet")
+	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+		if dir != "" && cmd.Flags().Changed("addr") {
+			return exit.Errorf(exit.Usage, "--addr names a node that runs, and --data-dir one that does not: give one of them")
+		}
+		b, err := readBackup(cmd.InOrStdin(), args[0])
+		if err != nil {
+			return err
+		}
+		var r api.Restored
+		next := "the other nodes follow within seconds"
+		if dir != "" {
+			r, err = admin.RestoreDir(dir, b)
+			next = "start a node with --data-dir " + dir
+		} else {
+			text, _ := json.Marshal(b) // It has only texts and numbers.
+			err = flow(cmd.Context(), client.addr, "POST /v1/cluster/restore", bytes.NewReader(text),
+				func(answer json.RawMessage) error { return json.Unmarshal(answer, &r) })
+		}
+		if err != nil {
+			return err
+		}
+		con := terminal.NewConsole(cmd.ErrOrStderr())
+		for _, note := range r.Notes {
+			con.Line("weir: warning: " + note)
+		}
+		return printf(cmd, "restored the backup of %s (pipelines: %d, tokens: %d): %s\n",
+			time.UnixMilli(b.TakenMS).UTC().Format(time.RFC3339), r.Pipelines, r.Tokens, next)
+	})
+	return cmd
+}
+
+func readBackup(stdin io.Reader, path string) (api.Backup, error) {
+	if path == "-" {
+		return api.ReadBackup(stdin, "stdin")
+	}
+	var b api.Backup
+	f, err := os.Open(path)
+	if err == nil {
+		defer f.Close()
+		b, err = api.ReadBackup(f, path)
+	}
+	if _, unread := errors.AsType[*os.PathError](err); unread {
+		err = exit.Errorf(exit.Usage, "%w", err)
+	}
+	return b, err
+}
