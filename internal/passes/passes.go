@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"weir/node"
 	"weir/node/api"
@@ -24,8 +25,12 @@ import (
 	"weir/topology"
 )
 
-// passesMax is how often a pipeline runs at most. A program that kills its nodes must not take a whole cluster with it.
-const passesMax = 5
+const (
+	// passesMax is how often a pipeline runs at most. A program that kills its nodes must not take a large cluster with it.
+	passesMax = 10
+	// goneFor is how long a node must be away to count as lost. On a busy machine one is taken for dead, and comes back with its input.
+	goneFor = 3 * time.Second
+)
 
 // Run is the passes of one run. One goroutine calls its methods, except Stop.
 type Run struct {
@@ -35,6 +40,7 @@ type Run struct {
 	gen   uint64 // of what the taps read in every pass
 	pass  int    // the number of the present one, from 1
 	sinks []*keeper
+	since time.Time // from when each status has shown a loss; zero: the last one has not
 
 	stopped chan struct{}
 	stop    func()
@@ -110,6 +116,21 @@ func (r *Run) Check(p topology.Pipeline, st api.Status) error {
 		return nil
 	}
 	now := st.Pipelines[i]
+	lost := r.lossOf(p, now, st)
+	switch {
+	case lost == nil || now.State == "failed" || now.State == "finished":
+	case r.since.IsZero():
+		r.since = time.Now()
+		return nil
+	case time.Since(r.since) < goneFor:
+		return nil
+	}
+	r.since = time.Time{}
+	return lost
+}
+
+// lossOf is Check for one status, in which p is now.
+func (r *Run) lossOf(p topology.Pipeline, now api.Pipeline, st api.Status) error {
 	for _, role := range p.Roles {
 		if role.Kind != topology.KindWhole {
 			continue
