@@ -14,19 +14,18 @@ import (
 
 // codec compresses and expands the parts of batches. A link has one only while it writes or reads a batch.
 type codec struct {
-	buf     []byte // for one PART frame
-	encoder *zstd.Encoder
-	decoder *zstd.Decoder
+	buf []byte // for one PART frame
+	of  *codecs
 }
 
-// codecs keeps a node's codecs between their uses.
-type codecs struct{ pool sync.Pool }
+// codecs keeps a node's codecs between their uses. The large state of zstd is lent for one part, so a link that waits holds none.
+type codecs struct{ pool, encoders, decoders sync.Pool }
 
 func (p *codecs) get() *codec {
 	if c, _ := p.pool.Get().(*codec); c != nil {
 		return c
 	}
-	return &codec{buf: make([]byte, wire.PartFrameMax)}
+	return &codec{buf: make([]byte, wire.PartFrameMax), of: p}
 }
 
 func (p *codecs) put(c *codec) { p.pool.Put(c) }
@@ -37,11 +36,13 @@ func (c *codec) compress(with wire.Codec, piece []byte, batchBytes int) []byte {
 	if with == wire.CodecS2 {
 		frame = c.buf[:wire.PartPrefix+len(s2.Encode(c.buf[wire.PartPrefix:], piece))]
 	} else {
-		if c.encoder == nil { // QUIC authenticates each byte, so a checksum adds nothing
-			c.encoder, _ = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
+		encoder, _ := c.of.encoders.Get().(*zstd.Encoder)
+		if encoder == nil { // QUIC authenticates each byte, so a checksum adds nothing
+			encoder, _ = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
 				zstd.WithWindowSize(wire.PartBytes), zstd.WithEncoderCRC(false), zstd.WithAllLitEntropyCompression(true)) // the options are valid
 		}
-		frame = c.encoder.EncodeAll(piece, c.buf[:wire.PartPrefix])
+		frame = encoder.EncodeAll(piece, c.buf[:wire.PartPrefix])
+		c.of.encoders.Put(encoder)
 	}
 	wire.FinishPart(frame, with, batchBytes)
 	return frame
@@ -56,12 +57,14 @@ func (c *codec) expand(piece []byte, p wire.Part) error {
 			_, err = s2.Decode(piece, p.Data)
 		}
 	} else {
-		if c.decoder == nil {
-			c.decoder, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecodeAllCapLimit(true),
+		decoder, _ := c.of.decoders.Get().(*zstd.Decoder)
+		if decoder == nil {
+			decoder, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecodeAllCapLimit(true),
 				zstd.WithDecoderMaxMemory(wire.PartBytes)) // the options are valid
 		}
 		var out []byte
-		out, err = c.decoder.DecodeAll(p.Data, piece[:0:len(piece)])
+		out, err = decoder.DecodeAll(p.Data, piece[:0:len(piece)])
+		c.of.decoders.Put(decoder)
 		n = len(out)
 		copy(piece, out) // in case that the decoder has moved them
 	}
