@@ -174,6 +174,22 @@ func TestCompression(t *testing.T) {
 	}
 }
 
+// The last part of a batch may have any size.
+func TestLastPart(t *testing.T) {
+	b, text := NewBudget(0), newSamples(0, 0, true).data
+	for _, with := range []wire.Codec{wire.CodecS2, wire.CodecZstd} {
+		for _, last := range []int{1, 2, 15, 255, 256, 1024, 1025, 64 << 10, wire.PartBytes - 1, wire.PartBytes} {
+			c, body := b.codecs.get(), text[:wire.PartBytes+last]
+			frames := bytes.Clone(c.compress(with, body[:wire.PartBytes], len(body)))
+			frames = append(frames, c.compress(with, body[wire.PartBytes:], len(body))...)
+			got, err := readParts(bufio.NewReader(bytes.NewReader(frames)), b, RecordBytesMax)
+			if err != nil || !bytes.Equal(got.buf[wire.HeaderBytes:], body) {
+				t.Errorf("codec %d, a last part of %d bytes: other bytes came, or %v", with, last, err)
+			}
+		}
+	}
+}
+
 // A batch that lies about its size is refused, and nothing of that size is allocated.
 func TestCompressedSizes(t *testing.T) {
 	part := func(with wire.Codec, has, claims int) []byte {
@@ -225,13 +241,21 @@ func TestDistance(t *testing.T) {
 	}
 }
 
+// takesTime is a handler whose calls take a moment. On the clock of a bubble others take none, and so get one record at a time.
+type takesTime struct{ Handler }
+
+func (h takesTime) Handle(ctx context.Context, b *Batch) error {
+	time.Sleep(time.Microsecond)
+	return h.Handler.Handle(ctx, b)
+}
+
 // A tap's window follows a far link downstream of its own, near one.
 func TestDistanceDownstream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, b, s := newRig(t), NewBudget(0), newSamples(200_000, 100, false)
 		tap, mid := r.outlet("tap", b, "", "map"), r.outlet("map", b, "", "sink")
 		r.link(tap, "tap", "map", r.inlet(InletConfig{Role: "map", Outlet: mid, Budget: b, Capacity: 2048,
-			Handler: Each(func(ctx context.Context, r Record, e Emitter) error { return e.Emit(ctx, r.Out) })}), "n1")
+			Handler: takesTime{pass}}), "n1")
 		r.far(50*time.Millisecond, 5)
 		r.link(mid, "map", "sink", r.inlet(InletConfig{Role: "sink", Handler: s, Serial: true}), "n2")
 		began := time.Now()
