@@ -44,6 +44,9 @@ func NewBudget(bytes int64) *Budget {
 // Held is the bytes pinned in memory now.
 func (b *Budget) Held() int64 { return max(b.held.Load()-b.spill.bytes.Load(), 0) }
 
+// Empty reports whether nothing is pinned, in memory or on disk.
+func (b *Budget) Empty() bool { return b.held.Load() == 0 }
+
 // Max is the bound.
 func (b *Budget) Max() int64 { return b.max }
 

@@ -215,7 +215,9 @@ func (o *Outlet) disconnect(s *Sender, died bool) {
 	e := s.e
 	e.senders = slices.DeleteFunc(e.senders, func(other *Sender) bool { return other == s })
 	e.quarantine.changed = time.Now()
-	e.kind.senderEnded(s, died)
+	if e.kind.senderEnded(s, died); o.closed {
+		o.closeStash()
+	}
 	o.measure()
 	e.resume()
 }
