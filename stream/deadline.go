@@ -137,6 +137,8 @@ func (in *Inlet) returned(b *Batch) {
 	b.release()
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.pool.stuck--
+	if in.pool.stuck--; in.pool.stuck == 0 {
+		in.stash.freeDisk()
+	}
 	in.more.Signal()
 }

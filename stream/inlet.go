@@ -187,7 +187,9 @@ func (in *Inlet) dropStash() {
 	if in.gather != nil {
 		in.gather.dropAll() // links may still end or bring marks, and must find no record whose buffer is gone
 	}
-	in.stash.close()
+	if in.stash.close(); in.pool.stuck == 0 { // a handler that is stuck may still read its records
+		in.stash.freeDisk()
+	}
 }
 
 // Serve accepts a link, unless a newer generation of it is there, and reads until ctx is done or the link ends. It closes

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"weir/topology"
 )
 
 // expanded is a sink that expects what swell makes, in order.
@@ -105,5 +107,77 @@ func TestSpillFails(t *testing.T) {
 	runSwelling(t, filepath.Join(t.TempDir(), "missing"), slog.New(slog.NewTextHandler(&log, nil)), func(*team) {})
 	if strings.Count(log.String(), "cannot spill to disk") != 1 {
 		t.Errorf("the log has %q", &log)
+	}
+}
+
+// spilling returns a budget on which everything spills.
+func spilling(t *testing.T) *Budget {
+	b := NewBudget(1)
+	b.SpillTo(t.TempDir(), nil)
+	return b
+}
+
+// A handler that has missed its deadline keeps its records as they were, also when its role ends and others spill.
+func TestSpillOutlivesAStuckHandler(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		goOn, calls := make(chan struct{}), new(atomic.Int32)
+		stuck := Each(func(_ context.Context, r Record, _ Emitter) error {
+			before := bytes.Clone(r.Body)
+			calls.Add(1)
+			if <-goOn; !bytes.Equal(r.Body, before) {
+				t.Errorf("the record %q has become %q", before, r.Body)
+			}
+			return nil
+		})
+		m, _ := newMarking(t, "tap -> a -> sink", map[string]role{"a": {handler: stuck, gather: &Gather{Order: true}, deadline: time.Second}})
+		m.startAll()
+		m.kill("a1")
+		m.budget = spilling(t) // of this node alone
+		m.start("a1")
+		m.read(1, &numbers{n: 1})
+		time.Sleep(1500 * time.Millisecond) // virtual
+		m.kill("a1")
+		synctest.Wait()
+		m.budget.spill.write(make([]byte, 1<<10))
+		close(goOn)
+		synctest.Wait()
+		if g := m.budget.spill.current; calls.Load() == 0 || g.buffers != 1 { // the write above
+			t.Errorf("after %d calls, %d buffers are on disk", calls.Load(), g.buffers)
+		}
+		m.r.stop()
+	})
+}
+
+// What a closed outlet has spilled is given back when its last link ends, also if that is a lossy one.
+func TestSpillEndsWithALossyLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, b := newRig(t), spilling(t)
+		o := r.outlet("tap", b, "", "sink")
+		o.Route(map[topology.Edge]topology.Route{{From: "tap", To: "sink"}: {Lossy: topology.LossyNewest}})
+		o.Revise([]topology.Edge{{From: "tap", To: "sink"}}, "")
+		l := r.link(o, "tap", "sink", r.inlet(InletConfig{Role: "sink", Handler: pass}), "n1")
+		synctest.Wait()
+		if _, x := o.stash.keep(make([]byte, 100), nil); !x.onDisk() || o.edges[0].lossy == nil {
+			t.Error("nothing has spilled, or the edge is not lossy")
+		}
+		o.Close()
+		l.cut()
+		<-l.drained
+		if n := b.spill.bytes.Load(); n != 0 {
+			t.Errorf("%d bytes are still spilled", n)
+		}
+		r.stop()
+	})
+}
+
+// A node whose records are all on disk must not rest.
+func TestSpilledIsNotEmpty(t *testing.T) {
+	b := spilling(t)
+	_, x := (&stash{budget: b}).keep(make([]byte, 100), nil)
+	if b.Held() != 0 || b.Empty() {
+		t.Errorf("with a spilled buffer, %d bytes are held; empty: %v", b.Held(), b.Empty())
+	}
+	if x.release(); !b.Empty() {
+		t.Error("the budget is not empty after the release")
 	}
 }

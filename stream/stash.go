@@ -27,6 +27,7 @@ type stash struct {
 	mu     sync.Mutex
 	all    map[*stashed]struct{}
 	closed bool
+	left   []*segment // one for each spilled buffer that close has found, until freeDisk
 }
 
 // stashed is one buffer of a stash. Its methods accept nil.
@@ -70,10 +71,13 @@ func (s *stash) add(x *stashed) bool {
 	return true
 }
 
-// keep counts buf in the budget. If that has no room for it, keep also returns a copy on disk, which takes the place of buf.
-func (s *stash) keep(buf []byte) (mapped []byte, x *stashed) {
+// keep counts buf in the budget. If that has no room for it, keep also returns a copy on disk, which takes the place of buf. look, which
+// may be nil, gets the copy before close can free it.
+func (s *stash) keep(buf []byte, look func(mapped []byte)) (mapped []byte, x *stashed) {
 	if mapped, x = s.spill(buf, cap(buf)); x != nil {
-		x.pinned = x.spilled
+		if x.pinned = x.spilled; look != nil {
+			look(mapped)
+		}
 	} else {
 		x = &stashed{stash: s, pinned: int64(cap(buf))}
 	}
@@ -84,14 +88,26 @@ func (s *stash) keep(buf []byte) (mapped []byte, x *stashed) {
 	return mapped, x
 }
 
-// close gives back all buffers.
+// close takes all buffers out of the budget. The spilled ones can be read until freeDisk.
 func (s *stash) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for x := range s.all {
-		x.free()
+		if x.uncount(); x.onDisk() {
+			s.left = append(s.left, x.segment)
+		}
 	}
 	s.all, s.closed = nil, true
+}
+
+// freeDisk gives back the space of the buffers that close has found.
+func (s *stash) freeDisk() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, g := range s.left {
+		s.budget.spill.free(g)
+	}
+	s.left = nil
 }
 
 // release gives the buffer back, unless close has.
@@ -104,17 +120,15 @@ func (x *stashed) release() {
 	if !x.stash.closed {
 		delete(x.stash.all, x)
 		x.stash.blocks.Add(-x.cost)
-		x.free()
+		if x.uncount(); x.onDisk() {
+			x.stash.budget.spill.free(x.segment)
+		}
 	}
 }
 
-func (x *stashed) free() {
-	b := x.stash.budget
-	b.pin(-x.pinned)
-	if x.segment != nil {
-		b.spill.bytes.Add(-x.spilled)
-		b.spill.free(x.segment)
-	}
+func (x *stashed) uncount() {
+	x.stash.budget.pin(-x.pinned)
+	x.stash.budget.spill.bytes.Add(-x.spilled)
 }
 
 // onDisk reports whether the buffer is spilled.
@@ -129,11 +143,13 @@ func (x *stashed) evict() {
 
 // stashBlock counts a block that a role which gathers has read, before any of its records is decoded. The caller does not have mu.
 func (in *Inlet) stashBlock(bl *block) {
-	mapped, x := in.stash.keep(bl.c.buf)
+	var batch wire.Batch
+	mapped, x := in.stash.keep(bl.c.buf, func(mapped []byte) {
+		batch, _ = wire.ParseBatch(mapped[wire.HeaderBytes:]) // the receiver has parsed the same bytes
+	})
 	if mapped != nil {
 		in.cfg.Budget.chunks.put(bl.c)
-		bl.c = &chunk{buf: mapped}
-		bl.batch, _ = wire.ParseBatch(mapped[wire.HeaderBytes:]) // the receiver has parsed the same bytes
+		bl.c, bl.batch = &chunk{buf: mapped}, batch
 		if bl.r.first {
 			bl.batch.FromFirstRelease()
 		}
@@ -181,6 +197,7 @@ func (o *Outlet) closeStash() {
 		}
 	}
 	o.stash.close()
+	o.stash.freeDisk()
 }
 
 // stashHeld counts the held output, which is to wait for the end of its handler. The caller has the batch's mu.
@@ -188,7 +205,7 @@ func (e *emitter) stashHeld() {
 	if len(e.buf) < keptStashMin {
 		return
 	}
-	mapped, x := e.b.in.stash.keep(e.buf)
+	mapped, x := e.b.in.stash.keep(e.buf, nil)
 	e.b.stashed = append(e.b.stashed, x)
 	if n := len(e.held.Body); mapped != nil {
 		if e.held.Body = mapped[:n:n]; e.held.Key != nil {

@@ -49,7 +49,6 @@ func (o *Outlet) keepCopy(r *wire.Record, from parent) unassigned {
 func (s *Sender) takeBack(died bool, keep func(unassigned)) {
 	if s.o.closed {
 		s.charge(-s.pinned)
-		s.o.closeStash()
 		return
 	}
 	ended := s.e.quarantine.ended(s, died)
