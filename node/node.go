@@ -328,7 +328,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 }
 
 // rests looks whether this node rests.
-func (n *Node) rests() bool { return n.rest.look(time.Now(), n.budget.Held() > 0) }
+func (n *Node) rests() bool { return n.rest.look(time.Now(), !n.budget.Empty()) }
 
 // startRooms starts all that runs until work is done, except the API. first is the State that the node has started with.
 func (n *Node) startRooms(work context.Context, rooms *errgroup.Group, first *consensus.State) {
