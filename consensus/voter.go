@@ -180,6 +180,7 @@ func (c *Consensus) voteStorage() (storage, error) {
 // raft waits for its calls to dead peers.
 func (v *voter) close() error {
 	if v.raft.State() == raft.Leader {
+		_ = v.setTimeouts(0, false)         // raft waits this long for the other voter's election
 		v.raft.LeadershipTransfer().Error() // after an error the others elect a leader
 	}
 	v.trans.Close()
