@@ -246,6 +246,8 @@ func (c *contract) askNodes() {
 	// These five are for a cluster that is not well. The scripts of the command line have them succeed.
 	c.ask("POST /v1/cluster/restore", "{}", 422, "is not a file of weir cluster backup")
 	c.ask("POST /v1/cluster", "", 409, "detail")
+	c.ask("GET /v1/cluster/rotation", "", 200, "phase")
+	c.ask("POST /v1/cluster/rotation", `{"secret":"x"}`, 422, "detail")
 	c.ask("GET /v1/cluster/recovery", "", 409, "detail")
 	c.ask("POST /v1/cluster/recovery?cluster=x", "", 409, "detail")
 	c.ask("DELETE /v1/nodes/n2", "", 409, "detail")
