@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"unicode"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -95,5 +96,13 @@ func manualFlag(f *pflag.Flag) string {
 // roff escapes text, so that the page shows the characters that a shell needs, and no line is taken for a request.
 func roff(text string) string {
 	text = strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "^", `\(ha`, "~", `\(ti`, "\n.", "\n\\&.").Replace("\n" + text)
-	return text[1:]
+	var b strings.Builder
+	for _, r := range text[1:] {
+		if r > unicode.MaxASCII { // troff reads Latin-1
+			fmt.Fprintf(&b, `\[u%04X]`, r)
+		} else {
+			b.WriteRune(r)
+		}
+	}
+	return b.String()
 }

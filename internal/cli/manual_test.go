@@ -36,7 +36,7 @@ func TestManual(t *testing.T) {
 }
 
 func TestRoff(t *testing.T) {
-	if got, want := roff("./a -b '\\n'\n.c"), "\\&./a \\-b \\(aq\\en\\(aq\n\\&.c"; got != want {
+	if got, want := roff("./a -b '\\n'\n.c█"), "\\&./a \\-b \\(aq\\en\\(aq\n\\&.c\\[u2588]"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
