@@ -25,11 +25,11 @@ const (
 // ErrReadOnly says that a file is not meant to be written by this process.
 var ErrReadOnly = errors.New("the secret file is read-only")
 
-// Parse returns the one or two secrets of a text, or nil if the text is anything else.
+// Parse returns the one or two different secrets of a text, or nil if the text is anything else.
 func Parse(text string) (secrets [][]byte) {
 	for word := range strings.FieldsSeq(text) {
 		secret, err := hex.DecodeString(word)
-		if err != nil || len(secret) != Bytes || len(secrets) == 2 {
+		if err != nil || len(secret) != Bytes || len(secrets) == 2 || len(secrets) == 1 && bytes.Equal(secret, secrets[0]) {
 			return nil
 		}
 		secrets = append(secrets, secret)

@@ -52,6 +52,7 @@ type Rotator struct {
 
 	mu      sync.Mutex // also guards cfg.Store
 	retired []string   // as the mux has them
+	trouble string     // why the last change of the secrets was not stored; "" = it was
 }
 
 // New makes the Rotator of a node, and gives the secrets of the Store to its mux and gossip.
@@ -77,15 +78,11 @@ func (r *Rotator) Answers() map[string]peers.Answer {
 
 // Run follows the log until ctx is done, and leads a rotation while this node leads.
 func (r *Rotator) Run(ctx context.Context) {
-	for said := ""; ctx.Err() == nil; {
+	for ctx.Err() == nil {
 		changed := r.cfg.Log.Changed()
 		var again <-chan time.Time
 		if now := r.cfg.Log.State().Rotation; now.Step > 0 {
 			_, err := r.follow(nil)
-			if err != nil && err.Error() != said {
-				said = err.Error()
-				r.cfg.Slog.Error("the old secret is not dropped, trying again", "err", err)
-			}
 			r.cfg.Mux.Challenge(ctx)
 			r.push(ctx, now)
 			if now.UnderWay() || err != nil {
@@ -142,8 +139,13 @@ func (r *Rotator) follow(offered []byte) (_ [][]byte, err error) {
 	switch {
 	case !slices.EqualFunc(secrets, store.Secrets, bytes.Equal):
 		if err := store.keep(secrets); err != nil {
+			if r.trouble != err.Error() {
+				r.trouble = err.Error()
+				r.cfg.Slog.Error("the rotation waits for this node, trying again", "err", err)
+			}
 			return store.Secrets, err
 		}
+		r.trouble = ""
 		r.cfg.Slog.Info("secrets changed", "phase", now.Phase, "from", now.From, "to", now.To)
 	case slices.Equal(r.retired, now.Retired):
 		return secrets, nil

@@ -30,17 +30,14 @@ type confirmation struct {
 // confirm answers callConfirm.
 func (r *Rotator) confirm(_ context.Context, in offer) (confirmation, error) {
 	c := confirmation{Step: r.cfg.Log.State().Rotation.Step, Fixed: r.cfg.Fixed}
-	secrets, err := r.follow(in.Secret)
-	if err != nil {
-		c.Trouble = err.Error()
-	}
+	secrets, _ := r.follow(in.Secret) // the error is in trouble, also for those who offer nothing
 	for _, secret := range secrets {
 		c.Names = append(c.Names, nameOf(secret))
 	}
 	c.Unproved = r.cfg.Mux.Unproved()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	c.Volatile = !r.cfg.Store.lasts()
+	c.Volatile, c.Trouble = !r.cfg.Store.lasts(), r.trouble
 	return c, nil
 }
 
