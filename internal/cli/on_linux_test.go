@@ -1,0 +1,241 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"weir/internal/exit"
+	"weir/internal/fleet"
+	"weir/internal/tier"
+)
+
+// onFiles is how many files go through onScript where their number matters, and onFew where it does not.
+const onFiles, onFew = 200, 12
+
+// onScript prints its input in capitals. While there is a file hold, it leaves a daemon and the name of its host, and waits.
+const onScript = `#!/usr/bin/python3 -IS
+import os, sys, time
+lab, host = os.path.split(os.environ["HOME"])
+if os.path.exists(lab + "/hold"):
+    os.system("setsid sleep 1000 </dev/null >/dev/null 2>&1 &")
+    open(lab + "/marks/" + host, "w").close()
+while os.path.exists(lab + "/hold"):
+    time.sleep(0.02)
+sys.stdout.write((open(sys.argv[1]) if sys.argv[1:] else sys.stdin).read().upper())
+`
+
+const onPipeline = `
+pipeline: capitals
+graph: in -> work -> out
+roles:
+  in:   {tap: {glob: 'in/*'}, records: file}
+  work: {exec: [./capitals.py]}
+  out:  {sink: {directory: out, name: '{stem}.out'}}
+`
+
+// newOnLab is a lab whose caller has the script, the pipeline and a few files.
+func newOnLab(t *testing.T, weir string) *sshLab {
+	l := newSSHLab(t, weir)
+	l.write("capitals.py", onScript)
+	l.write("weir.yaml", onPipeline)
+	l.input(onFew)
+	return l
+}
+
+// input writes so many files.
+func (l *sshLab) input(files int) {
+	for i := range files {
+		l.write(fmt.Sprint("in/", i), fmt.Sprintln("file", i))
+	}
+}
+
+// checkFiles checks that a directory has the result of each file, and nothing else.
+func (l *sshLab) checkFiles(dir string, files int) {
+	l.t.Helper()
+	if all, _ := filepath.Glob(l.path("caller", dir, "[^.]*.*")); len(all) != files {
+		l.t.Errorf("%d results, want %d", len(all), files)
+	}
+	for i := range files {
+		if got, err := os.ReadFile(l.path("caller", dir, fmt.Sprint(i, ".out"))); string(got) != fmt.Sprintln("FILE", i) {
+			l.t.Fatalf("result %d is %q: %v", i, got, err)
+		}
+	}
+}
+
+// hold starts the pipeline, and returns when a host is in the middle of a file. That host is the second result.
+func (l *sshLab) hold(hosts string) (cmd *exec.Cmd, busy string, stderr *strings.Builder) {
+	l.t.Helper()
+	l.sh(`cd "$LAB"; rm -rf caller/out marks/*; touch hold`)
+	cmd, stderr = l.call("exec weir run weir.yaml --on "+hosts), new(strings.Builder)
+	cmd.Stderr = stderr
+	if err := cmd.Start(); err != nil {
+		l.t.Fatal(err)
+	}
+	var marks []os.DirEntry
+	if !eventually(func() bool { marks, _ = os.ReadDir(l.path("marks")); return len(marks) > 0 }) {
+		_ = cmd.Process.Kill()
+		l.t.Fatalf("no host runs the script: %v\n%s", cmd.Wait(), stderr)
+	}
+	return cmd, marks[0].Name(), stderr
+}
+
+// killNode kills the node of a host.
+func (l *sshLab) killNode(host string) {
+	l.t.Helper()
+	for pid, line := range l.processes(host) {
+		if strings.HasSuffix(line, "/weir "+fleet.Verb+" ") && syscall.Kill(pid, syscall.SIGKILL) == nil {
+			return
+		}
+	}
+	l.t.Fatalf("host %s has no node: %v", host, l.processes(host))
+}
+
+// ends checks how a command ends, and that no process is left.
+func (l *sshLab) ends(cmd *exec.Cmd, stderr fmt.Stringer, code int, sentences ...string) {
+	l.t.Helper()
+	defer time.AfterFunc(patience, func() { _ = cmd.Process.Kill() }).Stop()
+	if _ = cmd.Wait(); cmd.ProcessState.ExitCode() != code {
+		l.t.Errorf("%v, want exit code %d:\n%s", cmd.ProcessState, code, stderr)
+	}
+	for _, s := range sentences {
+		if strings.Count(stderr.String(), s) != 1 {
+			l.t.Errorf("stderr does not have %q once:\n%s", s, stderr)
+		}
+	}
+	l.awaitIdle("caller", "a", "b", "c")
+}
+
+// prints runs a command to its end.
+func (l *sshLab) prints(command, want string, sentences ...string) {
+	l.t.Helper()
+	l.sh(`rm -f "$LAB/hold"`)
+	var stdout, stderr strings.Builder
+	cmd := l.call(command)
+	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	if err := cmd.Start(); err != nil {
+		l.t.Fatal(err)
+	}
+	if l.ends(cmd, &stderr, exit.OK, sentences...); stdout.String() != want {
+		l.t.Errorf("it prints %q, want %q", &stdout, want)
+	}
+}
+
+// onCases each get machines of their own.
+var onCases = map[string]func(l *sshLab){
+	"a node is killed": func(l *sshLab) {
+		l.input(onFiles)
+		cmd, busy, stderr := l.hold("a,b,c")
+		l.killNode(busy)
+		l.awaitIdle(busy)
+		l.sh(`rm "$LAB/hold"`)
+		l.ends(cmd, stderr, exit.OK, "host "+busy+" is lost")
+		l.checkFiles("out", onFiles)
+	},
+	"the run is ended": func(l *sshLab) {
+		cmd, _, stderr := l.hold("a,b")
+		_ = cmd.Process.Kill()
+		l.ends(cmd, stderr, -1)
+
+		cmd, _, stderr = l.hold("a")
+		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGINT)
+		l.sh(`rm "$LAB/hold"`)
+		if l.ends(cmd, stderr, exit.Interrupted); strings.Contains(stderr.String(), "is lost") {
+			l.t.Errorf("Ctrl-C has ended the node before the run:\n%s", stderr)
+		}
+
+		cmd, _, stderr = l.hold("a")
+		l.killNode("a")
+		l.ends(cmd, stderr, exit.Unreachable, "no host of --on is left: host a is lost")
+	},
+	"hosts do not work": func(l *sshLab) {
+		l.sh(`ip netns exec $NET-c nft 'add table inet t; add chain inet t in { type filter hook input priority 0; }; add rule inet t in meta l4proto udp drop'`)
+		l.prints(`seq 3 | weir pipe --each 1 --on user@a,down,c 'sed "s/$/ ${HOME##*/}/"'`, "1 a\n2 a\n3 a\n", "host down ", "Connection refused", "host c ")
+		l.prints(`seq 100 | weir mapreduce --on a -j 2 --key line --reduce 'wc -l; echo ${HOME##*/}'`, "100\na\n")
+	},
+	"the caller has an address for each host": func(l *sshLab) {
+		l.sh(`ip -n $NET-caller addr add 10.77.0.10/24 dev switch
+			ip -n $NET-caller route add 10.77.0.2 dev switch src 10.77.0.10
+			ip -n $NET-a route add prohibit 10.77.0.10
+			ip -n $NET-b route add prohibit 10.77.0.9`)
+		cmd, busy, stderr := l.hold("a,behind") // behind is b, through the jump host a
+		l.killNode(busy)
+		l.sh(`rm "$LAB/hold"`)
+		l.ends(cmd, stderr, exit.OK)
+		l.checkFiles("out", onFew)
+	},
+}
+
+// TestOn runs the verbs with --on through a real ssh and sshd.
+func TestOn(t *testing.T) {
+	tier.In(t, tier.E2E)
+	sideBySide(t)
+	weir, err := exec.LookPath("weir")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, try := range onCases {
+		t.Run(name, func(t *testing.T) {
+			sideBySide(t)
+			try(newOnLab(t, weir))
+		})
+	}
+}
+
+// A host that is cut off ends its node by itself, and the caller notices.
+func TestOnCutOff(t *testing.T) {
+	tier.In(t, tier.Soak)
+	l := newOnLab(t, built(t))
+	cmd, _, stderr := l.hold("a")
+	l.sh(`ip -n $NET-caller link set to-a down`)
+	onlySSHD := func() bool {
+		for _, line := range l.processes("a") {
+			if !strings.HasPrefix(line, "sshd") {
+				return false
+			}
+		}
+		return true
+	}
+	if !eventually(onlySSHD) {
+		t.Errorf("processes are left: %v", l.processes("a"))
+	}
+	l.sh(`ip -n $NET-caller link set to-a up`)
+	l.ends(cmd, stderr, exit.Unreachable, "no host of --on is left: host a is lost")
+}
+
+// TestOnFigures measures the first result, with the copy of the program and without, and the whole run beside GNU parallel.
+func TestOnFigures(t *testing.T) {
+	tier.In(t, tier.Figures)
+	tier.Need(t, "parallel", "rsync")
+	l := newOnLab(t, built(t))
+	l.input(onFiles)
+	var took []time.Duration
+	for _, caches := range []string{"empty", "filled"} {
+		l.sh(`rm -rf "$LAB/caller/out"`)
+		cmd, stderr, began := l.call("exec weir run weir.yaml --on a,b,c"), new(strings.Builder), time.Now()
+		cmd.Stderr = stderr
+		if err := cmd.Start(); err != nil {
+			t.Fatal(err)
+		}
+		eventually(func() bool { out, _ := filepath.Glob(l.path("caller", "out", "[^.]*.out")); return len(out) > 0 })
+		tier.AtMost(t, "the first result of --on, with "+caches+" caches", time.Since(began).Round(time.Millisecond), 3*time.Second)
+		l.ends(cmd, stderr, exit.OK)
+		took = append(took, time.Since(began).Round(time.Millisecond))
+		l.checkFiles("out", onFiles)
+	}
+	// With -M, parallel uses one connection for each host, which is its fastest way.
+	l.sh(`chown 64123 "$LAB/caller/in"`)
+	began := time.Now()
+	if out, err := l.call(`parallel --will-cite -M -S a,b,c --basefile capitals.py --trc {}.out './capitals.py {} >{}.out' ::: in/*`).CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	parallel := time.Since(began).Round(time.Millisecond)
+	l.checkFiles("in", onFiles)
+	tier.AtMost(t, "200 files by --on, with empty caches, beside parallel -M -S --trc", took[0], parallel)
+	tier.AtMost(t, "the same with filled caches", took[1], parallel)
+}
