@@ -80,6 +80,10 @@ func run(funcs node.Funcs, args []string, stdout, stderr io.Writer) int {
 		for _, err := range parts(failure.Err) {
 			sayFailure(stderr, failure.Code, terminal.Printable(err.Error()))
 		}
+	default: // the verb has said why, but a collector still needs an error with the code
+		if j, ok := stderr.(*jsonLog); ok && !j.ofUp {
+			sayFailure(j, failure.Code, cmd.CommandPath()+" has failed")
+		}
 	}
 	return failure.Code
 }

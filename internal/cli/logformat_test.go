@@ -75,8 +75,8 @@ func TestJSONLogOfErrors(t *testing.T) {
 		t.Setenv("WEIR_LOG_FORMAT", tt.env)
 		var stderr bytes.Buffer
 		code := run(nil, strings.Fields(tt.args), io.Discard, &stderr)
-		if got := objectsOf(t, stderr.String()); code != tt.code || len(got) != 1 || got[0]["exit"] != float64(code) {
-			t.Errorf("%s: exit code %d, want %d in one object:\n%s", tt.args, code, tt.code, &stderr)
+		if got := objectsOf(t, stderr.String()); code != tt.code || len(got) == 0 || got[len(got)-1]["exit"] != float64(code) {
+			t.Errorf("%s: exit code %d, want %d in the last object:\n%s", tt.args, code, tt.code, &stderr)
 		}
 	}
 	for _, args := range []string{"start --nosuch --log-format text", "status --nosuch"} {
@@ -103,7 +103,7 @@ func TestJSONLogOfRuns(t *testing.T) {
 		}
 	}
 	for _, args := range [][]string{
-		{"run", "p.yaml"}, {"up", "p.yaml", "--voters", "1"}, {"pipe", "--each", program}, {"mapreduce", "--map", program, "in"},
+		{"run", "p.yaml"}, {"up", "p.yaml", "--voters", "1"}, {"pipe", "--each", "1", program}, {"mapreduce", "--map", program, "--reduce", "cat", "in"},
 	} {
 		var stderr bytes.Buffer
 		cmd := exec.Command("weir", append(args, "--log-format", "json", "--log-level", "debug")...)
