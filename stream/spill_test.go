@@ -138,7 +138,7 @@ func TestSpillOutlivesAStuckHandler(t *testing.T) {
 		time.Sleep(1500 * time.Millisecond) // virtual
 		m.kill("a1")
 		synctest.Wait()
-		m.budget.spill.write(make([]byte, 1<<10))
+		m.budget.spill.write(bytes.Repeat([]byte("x"), 1<<10))
 		close(goOn)
 		synctest.Wait()
 		if g := m.budget.spill.current; calls.Load() == 0 || g.buffers != 1 { // the write above
