@@ -137,7 +137,7 @@ func TestSpillOutlivesAStuckHandler(t *testing.T) {
 		m.read(1, &numbers{n: 1})
 		time.Sleep(1500 * time.Millisecond) // virtual
 		m.kill("a1")
-		synctest.Wait()
+		time.Sleep(2 * time.Second) // virtual: the role ends when its second attempt has missed the deadline too
 		m.budget.spill.write(bytes.Repeat([]byte("x"), 1<<10))
 		close(goOn)
 		synctest.Wait()
