@@ -165,11 +165,7 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 		}
 	}
 	next.Leaving = leaving(before, p)
-	for i, r := range next.Leaving.Roles {
-		if r.Spec != "" { // the new bundle may lack its program
-			next.Leaving.Roles[i].Bundle = before.BundleOf(r)
-		}
-	}
+	keepBundles(next.Leaving.Roles, before)
 	next.Leaving.Trails = leavingTrails(old, p)
 	for _, e := range next.Leaving.Edges {
 		if old.Closed(e) {
@@ -181,6 +177,15 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 			"apply a file without the new ones first (%w)", p.Name, err)
 	}
 	return next, nil
+}
+
+// keepBundles lets shipped roles that are leaving go on with their old files, since the new bundle may lack their programs.
+func keepBundles(leaving []topology.Role, before topology.Pipeline) {
+	for i, r := range leaving {
+		if r.Spec != "" {
+			leaving[i].Bundle = before.BundleOf(r)
+		}
+	}
 }
 
 // checkGathered returns an error if a role that stays would work for other merges or orders than before. The records that the role

@@ -34,6 +34,9 @@ internal/field                   <-
 internal/jsonl                   <-
 internal/wait                    <-
 internal/size                    <-
+internal/series                  <-
+internal/secretfile              <-
+internal/wholefile               <-
 internal/exit                    <-
 internal/terminal                <- internal/platform
 internal/redisconn               <-
@@ -47,6 +50,8 @@ node/pipes                       <- internal/platform
 node/worker, node/tap            <- stream, internal/parse, internal/redisconn, node/spec, node/post, node/pipes, internal/platform, internal/endpoint
 node/sink                        <- stream, internal/redisconn, node/spec, node/post, node/pipes, internal/platform, internal/endpoint, internal/jq
 node/bench                       <- stream
+internal/chain                   <- stream, node/pipes, node/tap, node/worker
+internal/ship                    <- topology, stream/mux, internal/platform
 node/store                       <-
 node/servertest                  <- internal/tier, internal/platform
 node/whole                       <- stream, node/sink, node/tap, node/pipes
@@ -65,12 +70,15 @@ node/links                       <- topology, stream, stream/mux, gossip, consen
 node/runner                      <- topology, stream, stream/mux, stream/wire, consensus, node/api, node/report, node/worker, node/links, node/job
 node/internal/batch              <-
 node/internal/proposal           <- gossip, consensus, node/api
+node/internal/rotation           <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, node/internal/proposal
 node/processor                   <- node/internal/proposal, topology, stream, consensus, node/api, node/job, node/peers, internal/address, internal/endpoint, internal/platform
 node/internal/jobs               <- topology, gossip, consensus, node/api, node/job, node/names, node/peers, node/processor, node/internal/batch, node/internal/proposal, internal/endpoint
 node/letters                     <- node/internal/batch, topology, stream, consensus, node/api, node/dead, node/job, node/names, node/peers, node/runner
 node/admin                       <- node/internal/jobs, node/internal/proposal, topology, stream, gossip, consensus, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/platform
 node                             <- all of the above
-internal/filter                  <- topology, stream, node, node/pipes, node/sink, node/tap, node/worker
+internal/passes                  <- topology, stream, node, node/api, node/sink, node/spec
+internal/fleet                   <- topology, node, internal/exit, internal/platform
+internal/filter                  <- topology, stream, node, internal/chain, node/pipes, node/sink, node/tap, node/worker
 mapreduce                        <- internal/platform, topology, stream, node, node/sink, node/tap
 sim/draw                         <-
 sim/fault                        <- stream, node/sink, sim/draw
@@ -79,7 +87,7 @@ sim/load                         <- topology, stream, node, node/dead, node/sink
 sim                              <- topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load
 internal/supervisor              <- node, node/api, node/spec, internal/platform, internal/exit, internal/terminal
 internal/benchmark               <- topology, node, node/api, node/bench, internal/platform, internal/exit, internal/terminal
-internal/cli                     <- topology, internal/exit, internal/terminal, internal/supervisor, internal/benchmark, internal/filter, node, node/*, sim, sim/check, internal/platform
+internal/cli                     <- topology, internal/exit, internal/terminal, internal/supervisor, internal/benchmark, internal/filter, internal/chain, internal/fleet, internal/passes, internal/ship, node, node/*, sim, sim/check, internal/platform
 cmd/weir, cmd/node               <- internal/cli
 internal/compat                  <-
 .                                <- topology, stream, node, node/spec, internal/cli, internal/platform
@@ -90,7 +98,10 @@ packaging                        <-
 `
 
 // leaves are the rooms that every room may import. They import no other room.
-var leaves = []string{"internal/field", "internal/glob", "internal/jsonl", "internal/shell", "internal/size", "internal/wait"}
+var leaves = []string{
+	"internal/field", "internal/glob", "internal/jsonl", "internal/secretfile", "internal/series", "internal/shell", "internal/size",
+	"internal/wait", "internal/wholefile",
+}
 
 // modules says which rooms may import which module: "Each heavy one has one room, so replacing
 // it touches one package." A module that is not here needs a row and a reason.
