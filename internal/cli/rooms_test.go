@@ -123,7 +123,7 @@ github.com/spf13/pflag          <- internal/cli
 github.com/jackc/pgx            <- node/sink
 github.com/redis/rueidis        <- internal/redisconn, node/sink, node/tap, node/servertest
 modernc.org/sqlite              <- node/sink
-github.com/zeebo/xxh3 <- stream, stream/wire, node, node/runner, node/worker
+github.com/zeebo/xxh3 <- stream, stream/wire, node, node/runner, node/worker, internal/fleet
 github.com/tidwall/gjson <- stream, internal/address, node/worker
 github.com/danielgtaylor/huma   <- node/api
 github.com/prometheus           <- node/metrics, node/host, internal/platform

@@ -87,7 +87,7 @@ func TestLacks(t *testing.T) {
 		"n1: role b needs gpu, which the node has not: start it with --tag gpu",
 		"no node serves role c yet",
 	}
-	if diff := cmp.Diff(want, lacks(s, r, all)); diff != "" {
+	if diff := cmp.Diff(want, new(Admin).lacks(t.Context(), s, r, report.Survey{Last: all})); diff != "" {
 		t.Errorf("lacks (-want +got):\n%s", diff)
 	}
 }

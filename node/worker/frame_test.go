@@ -318,7 +318,9 @@ func TestResidentWaitsForCredit(t *testing.T) {
 // All that a process held when it died is blamed; next time each is alone, and one is at fault.
 func TestFrameSuspects(t *testing.T) {
 	t.Parallel()
-	s, ctx := startFrame(t, Config{Sh: each(`case $line in *bad*) exit 3;; esac; echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`)})
+	// On the first attempt it reads one more record before it dies, so that it is sure to hold two.
+	s, ctx := startFrame(t, Config{Sh: each(`case $line in *'"attempt":2'*bad*) exit 3;; *bad*) read -r line; exit 3;; esac
+		echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`)})
 	rs := batchOf("a", "bad", "b", "c")
 	b := newFakeBatch(len(rs))
 	if err := s.handle(ctx, rs, b); err != nil {
