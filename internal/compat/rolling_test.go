@@ -72,7 +72,9 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 }
 
-func rollingLine(i int) string { return "line " + strconv.Itoa(i) + strings.Repeat(" of text", 16) + "\n" }
+func rollingLine(i int) string {
+	return "line " + strconv.Itoa(i) + strings.Repeat(" of text", 16) + "\n"
+}
 
 // programOf returns the program of a release.
 func programOf(t *testing.T, release string) string {

@@ -64,9 +64,9 @@ func TestNeeds(t *testing.T) {
 		}
 	}
 	for role, want := range map[string][]string{
-		`exec: [./a]`:                                   {"a"},
-		`exec: [./missing]`:                             {"missing"},
-		`exec: [../a]`:                                  {"../a"},
+		`exec: [./a]`:       {"a"},
+		`exec: [./missing]`: {"missing"},
+		`exec: [../a]`:      {"../a"},
 		`exec: [python3, my tool.py, --table=t.tsv]`:    {"my tool.py", "t.tsv"},
 		`sh: './a | python3 b.py'`:                      {"a", "b.py"},
 		`sh: 'jq -ff.jq --arg t "$(cat <t.tsv)"'`:       {"f.jq", "t.tsv"},
