@@ -76,7 +76,7 @@ type roleRun struct {
 	*common
 	key    Key
 	cfg    Role
-	parcel *parcel        // what cfg was made from; nil: the role has no Spec
+	parcel *parcel        // what its newest handler was made from, if it has a Spec; only Runner.Run uses it
 	outlet *stream.Outlet // nil: a sink
 	inlet  *stream.Inlet  // nil: a tap
 	sink   *stream.SinkHandler

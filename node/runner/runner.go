@@ -235,10 +235,10 @@ func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pip
 		return
 	}
 	rn.endLinks(key) // those of an earlier run have ended with it, though the layout may still have them
-	cfg = rn.withJobs(p, cfg)
+	cfg, replaced := pc.relayed(rn.withJobs(p, cfg))
 	rr, all := newRoleRun(ctx, rn.common, s, p, r, cfg), rn.all()
-	if rr.parcel = pc; pc != nil {
-		pc.users.Add(1)
+	if pc != nil && (cfg.Handler != nil || p.Owner != "") { // a whole role of a pipeline that stays takes its files for each run
+		rr.hold(pc, replaced)
 	}
 	rn.mu.Lock()
 	delete(rn.idle, key)
@@ -254,7 +254,6 @@ func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pip
 		rr.stopReading()
 	}
 	rn.group.Go(func() { // ended by ctx, a failure of the pipeline, or a version without the role
-		defer pc.drop()
 		for _, other := range all {
 			if other.key == key || cfg.Handler == nil && other.cfg.Name == cfg.Name {
 				<-other.ended // it uses the same tap or sink

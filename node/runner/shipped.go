@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -41,7 +42,7 @@ type parcel struct {
 	edition
 	cancel context.CancelFunc // the runner no longer wants it
 	got    atomic.Pointer[received]
-	users  atomic.Int32 // the runner, and each run of the role; the last one releases the files
+	users  atomic.Int32 // the runner, and each handler made from it; the last one releases the files
 }
 
 // received is what Config.Receive has returned.
@@ -51,9 +52,9 @@ type received struct {
 	err     error
 }
 
-// drop gives up one use. The parcel may be nil.
+// drop gives up one use.
 func (pc *parcel) drop() {
-	if pc != nil && pc.users.Add(-1) == 0 && pc.got.Load() != nil && pc.got.Load().err == nil {
+	if pc.users.Add(-1) == 0 && pc.got.Load() != nil && pc.got.Load().err == nil {
 		pc.got.Load().release()
 	}
 }
@@ -68,6 +69,15 @@ func (pc *parcel) make(p topology.Pipeline, r topology.Role) (Role, error) {
 	default:
 		return got.maker(p, r)
 	}
+}
+
+// relayed gives a role of the parcel a relay as its handler, and returns the result of relay.pass. The parcel may be nil.
+func (pc *parcel) relayed(cfg Role) (_ Role, replaced <-chan struct{}) {
+	if pc != nil && cfg.Handler != nil {
+		r := new(relay)
+		cfg.Handler, replaced = r, r.pass(cfg.Handler)
+	}
+	return cfg, replaced
 }
 
 // receives reports whether this node serves a role by its Spec. That comes before a role of the same name in its own file.
@@ -123,19 +133,55 @@ func (c *common) tellFit(ctx context.Context, key Key, fit bool) {
 	})
 }
 
-// superseded returns why a role that runs must give way to the parcel pc, which may be nil. Upstream roles then send again what it had
-// not acked. It goes on while the new files are on their way. A whole role stays, since it has acked its input: it takes the newest program
-// for each run by itself.
+// superseded returns why a role that runs must start again for the parcel pc, which may be nil. Upstream roles then send again what it had
+// not acked. It goes on while the new files are on their way, and mostly after that too: see roll. A whole role stays, since it has acked
+// its input: it takes the newest program for each run by itself.
 func (rn *Runner) superseded(rr *roleRun, pc *parcel, p consensus.Pipeline, r topology.Role) error {
 	switch {
 	case rr.parcel == pc, rr.cfg.Handler == nil, rn.leaving.Load():
 		return nil
 	case pc == nil && rn.configured(p, r) < 0:
 		return fmt.Errorf("version %d of pipeline %s does not ship it to this node", p.Version, p.Name)
-	case pc == nil, pc.got.Load() != nil:
+	case pc == nil, pc.got.Load() != nil && !rr.roll(pc, p, r):
 		return errShipped
 	}
 	return nil
+}
+
+// roll gives the further records of a role to the handler of a parcel, and reports whether that was possible. It is not if the inlet
+// would be another. Nor is a program that keeps ending left to finish its records, since the new one may be its mend.
+func (rr *roleRun) roll(pc *parcel, p consensus.Pipeline, r topology.Role) bool {
+	to, relays := rr.cfg.Handler.(*relay)
+	if !relays || to.Waits() != "" {
+		return false
+	}
+	cfg, err := pc.make(p.Whole(), r)
+	if err != nil || !sameInlet(rr.cfg, cfg) {
+		return false
+	}
+	rr.hold(pc, to.pass(cfg.Handler))
+	rr.Log.Info("role goes on with the new program", "pipeline", p.Name, "role", r.Name)
+	return true
+}
+
+// sameInlet reports whether two roles with handlers take their records in the same way.
+func sameInlet(a, b Role) bool {
+	return b.Handler != nil && a.Capacity == b.Capacity && a.HandlerLoops == b.HandlerLoops && a.Procs == b.Procs &&
+		a.Attempts == b.Attempts && a.Backoff == b.Backoff && a.Deadline == b.Deadline && a.Rate == b.Rate &&
+		blockMax(a.Handler) == blockMax(b.Handler) && reflect.DeepEqual(a.Gather, b.Gather)
+}
+
+// hold keeps the files of a parcel until the role ends, or replaced is closed.
+func (rr *roleRun) hold(pc *parcel, replaced <-chan struct{}) {
+	rr.parcel = pc
+	pc.users.Add(1)
+	rr.group.Go(func() { // ended with the role
+		defer pc.drop()
+		select {
+		case <-replaced:
+		case <-rr.ended:
+		}
+	})
 }
 
 // cancelParcels gives up the parcels of roles that are gone, or whose pipelines have failed.
