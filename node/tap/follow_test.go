@@ -347,3 +347,37 @@ func TestFollowErrors(t *testing.T) {
 		}
 	}
 }
+
+// The followed file has another inode and the same beginning. A file beside it begins so too, and counts only if a rotation has named it.
+func TestFollowBesideTheSameText(t *testing.T) {
+	const copied, rotated = "new", "beside a new"
+	for name, want := range map[string]string{
+		"app.out": copied, "app.log.bak": copied, "app.out.log": copied, "app.out.gz": copied,
+		"app.log.1": rotated, "app-2026-01-02.log": rotated, "app.log.gz": rotated, "app.log.old.gz": rotated,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			dir := t.TempDir()
+			path := write(t, dir, "app.log", "a\n")
+			read := func(at stream.Position) *following {
+				f := follow(t, path, at)
+				time.Sleep(3 * followLinger)
+				f.cancel()
+				<-f.done
+				return f
+			}
+			at := read(nil).at
+			if err := os.Rename(path, filepath.Join(t.TempDir(), "old")); err != nil { // So no new file gets its inode.
+				t.Fatal(err)
+			}
+			text := "a\nbeside\n"
+			if packing(name) != "" {
+				text = pack(t, ".gz", text)
+			}
+			write(t, dir, name, text)
+			write(t, dir, "app.log", "a\nnew\n")
+			if got := strings.Join(read(at).bodies, " "); got != want {
+				t.Errorf("beside %s it reads %q, want %q", name, got, want)
+			}
+		})
+	}
+}

@@ -216,15 +216,19 @@ func (s *follower) find() (*input, error) {
 	return nil, err // where nothing has the name, its directory may be missing as well, as before it is mounted
 }
 
-// copyRank orders files that may have the same text: numbered ones first, the one that has the name now last.
+// copyRank orders files that may have the same text: those that are named as by a rotation, then the one that has the name now,
+// and then the others. So app.out or app.log.bak is not read in place of an app.log that was copied from another machine.
 func copyRank(base string, f neighbour, now os.FileInfo) int {
+	numbered := len(f.name)-len(numbers.ReplaceAllString(f.name, "")) > len(base)-len(numbers.ReplaceAllString(base, ""))
 	switch {
 	case now != nil && os.SameFile(f.info, now):
 		return 2
 	case namedAlike(base, base+".1", f.name):
 		return 0
+	case numbered && namedAlike(base, f.name, f.name), packing(f.path) != "" && strings.HasPrefix(f.name, base):
+		return 1
 	}
-	return 1
+	return 3
 }
 
 // openAt opens a file at the place, if the text before that is the same; else it returns nil.
