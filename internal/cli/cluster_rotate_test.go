@@ -24,11 +24,12 @@ roles:
   out:  {sink: {file: out.txt}}
 `
 
-// TestRotate changes the secret while a tap offers more than 20,000 records a second. A node that cannot store the new secret holds the
-// rotation in its middle, where the command and the leader are killed.
+// TestRotate changes the secret while records flow, in the tier figures at more than 20,000 a second. A node that cannot store the new
+// secret holds the rotation in its middle, where the command and the leader are killed.
 func TestRotate(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Figures)
-	h := newHand(t, fmt.Sprintf(rotated, counter(25_000)), "v1", "v2", "v3", "in=in", "w=work", "out=out", "away")
+	rate := tier.Size(500, 25_000)
+	h := newHand(t, fmt.Sprintf(rotated, counter(rate)), "v1", "v2", "v3", "in=in", "w=work", "out=out", "away")
 	old, worker, away := h.secret, h.place("w"), h.place("away")
 	h.writeFile("shared", old+"\n")
 	for _, n := range h.nodes[:6] {
@@ -43,7 +44,7 @@ func TestRotate(t *testing.T) {
 	before := h.until("all nodes", func(st api.Status) bool { return spareVoters(st) && len(st.Nodes) == 7 && len(st.Pipelines) == 1 })
 	h.kill(away)
 	h.flowing()
-	began, obstacle := time.Now(), h.path("w/secrets.json.new")
+	began, written, obstacle := time.Now(), h.written(), h.path("w/secrets.json.new")
 	if err := os.Mkdir(obstacle, 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -67,9 +68,10 @@ func TestRotate(t *testing.T) {
 	if out, err := h.rotate("--new-secret-file", "new", "--timeout", "5m").CombinedOutput(); err != nil {
 		h.giveUp(fmt.Sprintf("the second command: %v: %s", err, out))
 	}
-	after := h.until("another name", func(st api.Status) bool { return st.Cluster != before.Cluster })
-	t.Logf("figure: %.0f records/s during the rotation",
-		float64(after.Pipelines[0].LinesOut-before.Pipelines[0].LinesOut)/time.Since(began).Seconds())
+	if tier.Running == tier.Figures {
+		tier.AtLeast(t, "records/s during the rotation", int(float64(h.written()-written)/time.Since(began).Seconds()), 20_000)
+	}
+	h.until("another name", func(st api.Status) bool { return st.Cluster != before.Cluster })
 	h.flowing()
 	h.finish(endCounter(t, h.dir))
 
@@ -97,6 +99,15 @@ func (h *hand) rotate(args ...string) *exec.Cmd {
 	cmd := exec.Command("weir", append([]string{"cluster", "rotate", "--addr", "unix:" + h.place("in").socket()}, args...)...)
 	cmd.Dir = h.dir
 	return cmd
+}
+
+// written counts the lines that the sink has so far.
+func (h *hand) written() int {
+	text, err := os.ReadFile(h.path("out.txt"))
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	return bytes.Count(text, []byte("\n"))
 }
 
 func allAlive(st api.Status) bool {
