@@ -34,7 +34,7 @@ shipped files, pipeline files or the input of taps.`,
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		var b api.Backup
 		if err := client.call("GET /v1/cluster/backup", nil, &b); err != nil {
-			return err
+			return lacking(err, "make a backup")
 		}
 		if b.Stale {
 			terminal.NewConsole(cmd.ErrOrStderr()).Line("weir: warning: no leader answers, so the backup has this node's state, which may be old")
@@ -64,14 +64,14 @@ func newClusterRestore() *cobra.Command {
 		Long: `restore brings back the state that weir cluster backup has saved, after all nodes are lost. - reads stdin. Start the
 new nodes with empty data directories and with --join, and run restore on one of them in place of weir cluster init.
 A running cluster without pipelines and tokens can be restored too. With --data-dir, restore needs no running node:
-run it as the node's user, and the node that starts in DIR creates the cluster.
+run it as the node's user, and weir start in DIR creates the cluster.
 
 Taps continue from the backup's positions, and unfinished jobs start again. No record that a tap can read again is
 lost, but those that the old cluster delivered after the backup arrive twice. The secret and the names of the nodes
 may be new. restore names the pipelines that need more, such as shipped files.
 
 A damaged file is refused, and so is a cluster or a directory that has state. Nothing is changed then.`,
-		Example: "  weir cluster restore weir.backup\n  weir cluster restore weir.backup --data-dir /var/lib/weir",
+		Example: "  weir cluster restore weir.backup\n  weir cluster restore weir.backup --data-dir /var/lib/weir/data",
 		Args:    takes(1, 1, "a file, not %d arguments"),
 	}
 	client := newClient(cmd, "")
@@ -88,14 +88,14 @@ A damaged file is refused, and so is a cluster or a directory that has state. No
 		next := "the other nodes follow within seconds"
 		if dir != "" {
 			r, err = admin.RestoreDir(dir, b)
-			next = "start a node with --data-dir " + dir
+			next = "run weir start with --data-dir " + dir
 		} else {
 			text, _ := json.Marshal(b) // It has only texts and numbers.
 			err = flow(cmd.Context(), client.addr, "POST /v1/cluster/restore", bytes.NewReader(text),
 				func(answer json.RawMessage) error { return json.Unmarshal(answer, &r) })
 		}
 		if err != nil {
-			return err
+			return lacking(err, "restore a backup")
 		}
 		con := terminal.NewConsole(cmd.ErrOrStderr())
 		for _, note := range r.Notes {

@@ -79,10 +79,8 @@ func newClusterRotate() *cobra.Command {
 		if r.at, err = nodeAt(cmd.Context(), r.addr); err != nil {
 			return err
 		}
-		if err := api.Do(cmd.Context(), r.at, "GET /v1/cluster/rotation", nil, &now); statusOf(err) == http.StatusNotFound {
-			return exit.Errorf(exit.Failed, "the node runs an older release, which cannot change the secret: upgrade all nodes first")
-		} else if err != nil {
-			return err
+		if err := api.Do(cmd.Context(), r.at, "GET /v1/cluster/rotation", nil, &now); err != nil {
+			return lacking(err, "change the secret")
 		}
 		if *status {
 			return r.show(now)
@@ -98,6 +96,14 @@ func statusOf(err error) int {
 		return refused.Status
 	}
 	return 0
+}
+
+// lacking explains the error of a node that does not know a route. Any other error stays as it is.
+func lacking(err error, action string) error {
+	if statusOf(err) == http.StatusNotFound {
+		return exit.Errorf(exit.Failed, "the node runs an older release, which cannot %s: upgrade all nodes first", action)
+	}
+	return err
 }
 
 // inTheClear reports whether an address is plain HTTP to another machine.
