@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -18,7 +17,7 @@ import (
 )
 
 // The files of pipelines that stay. A client uploads them to one node, which has others keep a copy before the pipeline is applied.
-// Keeping is not unpacking: a node without AllowExec has only contents in its cache, by their hashes.
+// A node without AllowExec fetches nothing. It keeps and serves what was uploaded to it, and never unpacks that.
 
 const (
 	// uploadKept is how long files are safe from eviction while no pipeline names them: until the apply that follows.
@@ -62,38 +61,35 @@ func (sh *shipping) upload(ctx context.Context, in *api.Upload, tell func(...api
 	}
 }
 
-// spread has all other nodes with AllowExec keep a bundle. If none does, the voters keep it for those that will come.
+// spread has all other nodes with AllowExec keep a bundle.
 func (sh *shipping) spread(ctx context.Context, hash string) api.Uploaded {
-	s, out := sh.consensus.State(), api.Uploaded{Bundle: hash, Nodes: []string{string(sh.self.ID)}}
+	out := api.Uploaded{Bundle: hash, Nodes: []string{string(sh.self.ID)}}
 	var mu sync.Mutex
-	ask := func(chosen func(topology.Node) bool) {
-		var group sync.WaitGroup
-		for _, n := range s.Roster {
-			if n.ID == sh.self.ID || !chosen(n) {
-				continue
-			}
-			group.Go(func() { // ended by ctx, or by the patience of the other's store
-				_, err := peers.AskOne[struct{}](ctx, sh.peers, n.ID, "ship/keep", hash)
-				mu.Lock()
-				defer mu.Unlock()
-				if err != nil {
-					out.Faults = append(out.Faults, fmt.Sprintf("%s did not get the files: %v", n.ID, err))
-				} else {
-					out.Nodes = append(out.Nodes, string(n.ID))
-				}
-			})
+	var group sync.WaitGroup
+	for _, n := range sh.consensus.State().Roster {
+		if n.ID == sh.self.ID || !slices.Contains(n.Tags, topology.TagExec) {
+			continue
 		}
-		group.Wait()
+		group.Go(func() { // ended by ctx, or by the patience of the other's store
+			_, err := peers.AskOne[struct{}](ctx, sh.peers, n.ID, "ship/keep", hash)
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
+				out.Faults = append(out.Faults, fmt.Sprintf("%s did not get the files: %v", n.ID, err))
+			} else {
+				out.Nodes = append(out.Nodes, string(n.ID))
+			}
+		})
 	}
-	runs := func(n topology.Node) bool { return slices.Contains(n.Tags, topology.TagExec) }
-	if ask(runs); len(out.Nodes) == 1 {
-		ask(func(n topology.Node) bool { return !runs(n) && s.Votes(n.ID) })
-	}
-	slices.SortFunc(out.Faults, strings.Compare)
+	group.Wait()
+	slices.Sort(out.Faults)
 	return out
 }
 
 func (sh *shipping) answerKeep(ctx context.Context, hash string) (struct{}, error) {
+	if !sh.cfg.AllowExec {
+		return struct{}{}, errors.New("it runs without --allow-exec")
+	}
 	release, err := sh.store.Keep(ctx, hash)
 	if err == nil {
 		time.AfterFunc(uploadKept, release)
@@ -142,6 +138,9 @@ func (sh *shipping) hold(ctx context.Context, hash string) {
 		store = sh.store
 	}
 	for pause := (wait.Backoff{Min: keepRetryMin, Max: keepRetryMax}); ctx.Err() == nil; _ = wait.Sleep(ctx, pause.Next()) {
+		if !sh.cfg.AllowExec && len(store.Has([]string{hash})) == 0 { // Keep would make a cache
+			continue
+		}
 		if release, err := store.Keep(ctx, hash); err == nil {
 			<-ctx.Done()
 			release()
