@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -35,6 +36,7 @@ travel to those nodes. Apply again to roll out a changed script; no record is lo
 			if err := upload(cmd, addr, r.Pipeline.Name, files); err != nil {
 				return api.Plan{}, err
 			}
+			plan.Lacks = slices.DeleteFunc(plan.Lacks, files.MissedIn) // upload has named the nodes that still lack them
 		}
 		if plan.Version == plan.Next {
 			return plan, nil

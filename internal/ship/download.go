@@ -11,6 +11,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -92,6 +93,11 @@ func (d *download) fill(ctx context.Context) error {
 		}
 	}
 	return d.c.putManifest(ctx, d.lease.m, false)
+}
+
+// MissedIn reports whether a text has the sentence of a node that could get the bundle from no other.
+func (b *Bundle) MissedIn(text string) bool {
+	return strings.Contains(text, fmt.Sprintf("the shipped files %.12s: ", b.Hash))
 }
 
 func (d *download) lacks() int64 {

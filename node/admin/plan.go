@@ -99,7 +99,7 @@ func (a *Admin) lacksAfter(ctx context.Context, r api.Revision) []string {
 			return v.Answered[n.ID] && (last.Epoch < s.Epoch || slices.Contains(slices.Collect(maps.Values(last.Idle)), report.Arriving))
 		})
 		if !behind || ctx.Err() != nil || time.Since(began) > followWait {
-			return a.lacks(ctx, s, r, v)
+			return a.lacks(ctx, a.cfg.Consensus.State(), r, v) // it has the claims that the reports speak of
 		}
 	}
 }
