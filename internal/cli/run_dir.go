@@ -28,7 +28,7 @@ func checkOwner(dir string, plan []supervisor.Node) error {
 	entries, _ := os.ReadDir(dir) // making the secret tells what is wrong with the directory
 	for _, e := range entries {
 		switch {
-		case e.Name() == "node.json":
+		case e.Name() == "node.json", e.Name() == "log.restore": // weir cluster restore leaves the second one
 			owner = "start"
 		case !hasNode(e.Name()), isRun == (e.Name() == runNode):
 		case isRun:
