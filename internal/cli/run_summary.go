@@ -218,7 +218,10 @@ func writeResults(w io.Writer, f *spec.File, plan []supervisor.Node) {
 		if s == nil {
 			continue
 		}
-		path := cmp.Or(s.Series().Shown(), s.Directory)
+		path := cmp.Or(s.File, s.Directory)
+		if s.Series().Rotates() {
+			path = s.Series().Shown()
+		}
 		if s.SQLite != nil {
 			path = s.SQLite.File
 		}

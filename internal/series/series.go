@@ -33,15 +33,18 @@ type Series struct {
 	Every time.Duration // the period of an output; 0 = a day if Name has {date}, else none
 }
 
-// Rotates reports whether the name stands for several outputs.
-func (s Series) Rotates() bool { return s.Numbered() || strings.Contains(s.Name, date) }
+// Rotates reports whether the series has a limit. Without one, a pipeline file means the name as it is, as in earlier releases.
+func (s Series) Rotates() bool { return s.Size > 0 || s.Every > 0 }
+
+// HasPlaceholder reports whether the name has {date} or {n}.
+func (s Series) HasPlaceholder() bool { return s.Numbered() || strings.Contains(s.Name, date) }
 
 // Numbered reports whether each output gets a new name. Otherwise those of one day have the same.
 func (s Series) Numbered() bool { return strings.Contains(s.Name, number) }
 
 // Check returns an error if two outputs could get one name.
 func (s Series) Check() error {
-	if s.Numbered() || s.Size == 0 && (s.Every == 0 || s.Rotates() && s.Every%day == 0) {
+	if s.Numbered() || s.Size == 0 && (s.Every == 0 || s.HasPlaceholder() && s.Every%day == 0) {
 		return nil
 	}
 	return errors.New("rotate needs {n} in the name to tell the files apart, as in 'out-{n}.jsonl'")

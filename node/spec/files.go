@@ -141,8 +141,11 @@ func (f *flow) sinksMatched(globs []string) (sinks []string) {
 
 // writes is the path of a file that the sink writes, or of one like it; "" = none.
 func (s *Sink) writes() string {
-	if s.Directory == "" {
+	if s.Series().Rotates() {
 		return s.Series().Path(time.Time{}, 1)
+	}
+	if s.Directory == "" {
+		return s.File
 	}
 	path := s.Directory + "/"
 	add := func(text string) { path += text }

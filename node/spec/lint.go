@@ -232,6 +232,9 @@ func (f *flow) lintInput(name string) (texts []string) {
 		"program that answers each line by one")
 	blame(r.posts(), "posted", func(from string, t Role) bool { return t.Records == "block" && f.written[from].Records == "" },
 		"posts blocks of many lines, as role %s cuts them: set records: line there for a request a line, or records: block if that is meant")
+	if r.Sink != nil && r.Sink.Series().HasPlaceholder() && !r.Sink.Series().Rotates() {
+		say("has {date} or {n} in the name of its file, which are plain text without rotate: add rotate, as in rotate: {every: 24h}")
+	}
 	if r.Sink != nil && r.Sink.Directory != "" {
 		if tap := f.sameNames(name); tap != "" {
 			say("names files without their directory, and role %s reads several: files of one name replace each other, so add {dir}", tap)

@@ -182,7 +182,7 @@ func sinkSchema() schema {
 		}, where, "table")
 	}
 	return anyOf(wordOf("stdout", "discard", "result"), objectOf(properties{
-		"file":      textValue.says("A file to write. {node} is the node, {date} the day and {n} a running number; .gz and .zst are compressed."),
+		"file":      textValue.says("A file to write. {node} is the node, and with rotate {date} is the day and {n} a number; .gz and .zst are compressed."),
 		"header":    textValue.says("The first line of each file, such as the column names of a CSV."),
 		"rotate":    rotateSchema().says("When the sink begins its next file. The name needs {n} to tell the files apart."),
 		"append":    boolValue.says("Whether the sink writes behind what the file holds."),
