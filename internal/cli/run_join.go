@@ -89,5 +89,6 @@ func (cfg joinConfig) onCluster(ctx context.Context, stderr io.Writer, do func(*
 // node makes a node of the cluster in this process. `pipe` makes one for each of its parallel parts.
 func (c *cluster) node(id string, cfg node.Config) (*node.Node, error) {
 	cfg.ID, cfg.Join, cfg.JoinWait, cfg.Secret, cfg.Listen = topology.NodeID(id), c.seeds, joinWait, c.secret, ":0"
+	cfg.Tags = []string{topology.TagCaller}
 	return node.New(cfg)
 }

@@ -100,7 +100,9 @@ func (o *Orchestrator) unstartable(ctx context.Context, s *consensus.State, p co
 	return ""
 }
 
-// owns reports whether a node is that of a command. It gets no vote, since it will soon be gone.
+// owns reports whether a node is that of a command, which it is also before and after its pipeline. It gets no vote, since it will soon be
+// gone.
 func owns(s *consensus.State, id topology.NodeID) bool {
-	return slices.ContainsFunc(s.Pipelines, func(p consensus.Pipeline) bool { return p.Owner == id })
+	n, _ := s.Node(id)
+	return slices.Contains(n.Tags, topology.TagCaller) || slices.ContainsFunc(s.Pipelines, func(p consensus.Pipeline) bool { return p.Owner == id })
 }
