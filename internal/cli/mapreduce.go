@@ -126,7 +126,7 @@ the exit code is 1.`,
 func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
 	con, began := terminal.NewConsole(cmd.ErrOrStderr()), time.Now()
 	var failed failures
-	h := &here{file: f, memory: cfg.Memory, log: logHandler(con, cfg.LogLevel), letter: failed.add}
+	h := &here{file: f, memory: cfg.Memory, log: logHandler(con, cfg.LogLevel), letter: failed.add, allReducers: cfg.procs > 0}
 	h.show = func(api.Status) {}
 	if cfg.direct() {
 		h.input = filter.NewPieces(os.Stdin, cmp.Or(f.Pipeline.RecordMax, int(recordMaxDefault)))

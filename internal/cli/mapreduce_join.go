@@ -24,12 +24,16 @@ func (h *here) runJoined(ctx context.Context) error {
 	return h.cluster.run(ctx, r)
 }
 
-// fit refuses a cluster that has fewer nodes than there are reducers. Nodes of older releases get bare commands, if these need no files.
+// fit refuses a cluster that has fewer nodes than -j asks for reducers. Without -j it takes as many as there are.
+// Nodes of older releases get bare commands, if these need no files.
 func (h *here) fit(p *topology.Pipeline, st api.Status) error {
 	for i, r := range p.Roles {
 		if st.Rules == 0 && p.Bundle == "" {
 			p.Roles[i].Spec, p.Roles[i].Sh = "", h.file.Roles[r.Name].Sh
 		}
+	}
+	if !h.allReducers {
+		return fitWhole(p, st)
 	}
 	reduce, _ := p.Role("reduce")
 	if have := len(serving(reduce, st)); have < reduce.Nodes {

@@ -37,6 +37,8 @@ type here struct {
 	output  *filter.Together                         // takes the place of a stdout sink; nil: nothing does
 	cluster *cluster                                 // its nodes serve the roles that travel; nil: all runs here
 	spreads []*tap.Spread                            // of the taps that were made for a cluster
+
+	allReducers bool // the user has chosen their number, so a cluster must have a node for each
 }
 
 // lettersRole is a sink of a pipeline that runs here. It gets the records that the other roles could not handle.
