@@ -131,14 +131,17 @@ func (r *clusterRun) begin(ctx, alive context.Context) error {
 // follow watches the pipeline to its end.
 func (r *clusterRun) follow(ctx, alive context.Context) error {
 	var stopped error // why the taps were stopped
+	warned := warnings{run: r, had: make(map[topology.NodeID]int)}
+	defer warned.fetch(alive, true)
 	for began, done := time.Now(), ctx.Done(); ; {
 		st, err := r.node.Status(alive)
 		if err != nil {
 			return err
 		}
+		warned.see(alive, st)
 		p := pipelineOf(st, r.pipeline.Name)
 		if p.State == "" {
-			return cmp.Or(stopped, fmt.Errorf("pipeline %s was removed", p.Name))
+			return cmp.Or(stopped, fmt.Errorf("pipeline %s was removed, by hand or since this command was suspended or cut off: run this again", p.Name))
 		}
 		if lost := r.passes.Check(r.pipeline, st); lost != nil {
 			return cmp.Or(stopped, lost)
