@@ -30,22 +30,23 @@ type EventKind uint8
 
 // The kinds of events.
 const (
-	_             EventKind = iota
-	EventOpen               // sender: the link may send below Hi
-	EventClose              // sender: its un-acked records go elsewhere
-	EventSent               // sender: link seqs [Lo, Hi) are on their way; the node's windows hold Held bytes
-	EventGrant              // sender: all below Lo were taken, those below Hi may be sent
-	EventFreed              // sender: link seqs [Lo, Hi) are kept no longer
-	EventAccept             // receiver: this generation is read from now on; it may send below Hi
-	EventEnd                // receiver: this generation is read no more
-	EventTaken              // receiver: all below Lo were taken for handlers, those below Hi may be sent
-	EventDone               // receiver: link seqs [Lo, Hi) are acked
-	EventSource             // source Lo begins generation Generation of its partition Text
-	EventClaimed            // receiver: records of source Lo with claim Hi are taken right from its tap
-	EventLowWater           // source Lo is acked below Hi in generation Generation
-	EventDropped            // sender: a lossy edge dropped Hi records; of Link there is only Edge
-	EventSeen               // sink: of generation Generation of source Lo it remembers Held roots by one path, all below Hi
-	EventHeld               // records have begun to wait at an inlet, and the node holds Held bytes
+	_              EventKind = iota
+	EventOpen                // sender: the link may send below Hi
+	EventClose               // sender: its un-acked records go elsewhere
+	EventSent                // sender: link seqs [Lo, Hi) are on their way; the node's windows hold Held bytes
+	EventGrant               // sender: all below Lo were taken, those below Hi may be sent
+	EventFreed               // sender: link seqs [Lo, Hi) are kept no longer
+	EventAccept              // receiver: this generation is read from now on; it may send below Hi
+	EventEnd                 // receiver: this generation is read no more
+	EventTaken               // receiver: all below Lo were taken for handlers, those below Hi may be sent
+	EventDone                // receiver: link seqs [Lo, Hi) are acked
+	EventSource              // source Lo begins generation Generation of its partition Text
+	EventClaimed             // receiver: records of source Lo with claim Hi are taken right from its tap
+	EventLowWater            // source Lo is acked below Hi in generation Generation
+	EventDropped             // sender: a lossy edge dropped Hi records; of Link there is only Edge
+	EventSeen                // sink: of generation Generation of source Lo it remembers Held roots by one path, all below Hi
+	EventHeld                // records have begun to wait at an inlet, and the node holds Held bytes
+	EventWithdrawn           // sender: link seqs [Lo, Hi) leave the link without an ack, since they are nacked or cancelled
 )
 
 // Bug is the name of a bug that the simulator can plant, to test its checks. These are the ones that it cannot plant from

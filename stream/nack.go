@@ -74,6 +74,7 @@ func (s *Sender) giveBack(n wire.Nack) (stop bool) {
 	if !ok {
 		return false
 	}
+	s.watch(EventWithdrawn, n.Seq, n.Seq+1)
 	o.cfg.Hooks.Sometimes("a record is nacked")
 	s.e.nacks++
 	if !sl.handled {

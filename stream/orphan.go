@@ -40,6 +40,7 @@ func (s *Sender) orphansUnderWay() (slots [topology.Slots]bool) {
 func (s *Sender) cancel(seq uint64) {
 	en, _ := s.remove(seq)
 	s.drop(en.c, 1, int(en.bytes))
+	s.watch(EventWithdrawn, seq, seq+1)
 	s.cancelDue = true
 	wait.Raise(s.wake)
 }

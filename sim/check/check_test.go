@@ -203,6 +203,7 @@ func TestRules(t *testing.T) {
 		{"the link to a dead receiver ends", []any{open, 5 * time.Second, node(EventKilled, sinkNode), time.Second, linkEvent(EventLinkClose, one, 0, 0), after}, nil},
 		{"the link to a dead receiver stays", []any{open, linkEvent(EventSent, one, 0, 1), 5 * time.Second, node(EventKilled, sinkNode), after}, []string{"F3"}},
 		{"an empty link to a dead receiver stays", []any{open, 5 * time.Second, node(EventKilled, sinkNode), after}, nil},
+		{"it stays, and its record was withdrawn", []any{open, linkEvent(EventSent, one, 0, 1), linkEvent(EventWithdrawn, one, 0, 1), 5 * time.Second, node(EventKilled, sinkNode), after}, nil},
 		{"it stays with a later record", []any{open, 5 * time.Second, node(EventKilled, sinkNode), after, linkEvent(EventSent, one, 0, 1), after}, []string{"F3"}},
 		{"the link to a frozen receiver ends too late", []any{open, linkEvent(EventSent, one, 0, 1), 5 * time.Second, node(EventFrozen, sinkNode), 4 * time.Second, linkEvent(EventLinkClose, one, 0, 0)}, []string{"F3"}},
 		{"the receiver is frozen for a short time", []any{open, 5 * time.Second, node(EventFrozen, sinkNode), 2 * time.Second, node(EventThawed, sinkNode), after}, nil},

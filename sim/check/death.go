@@ -72,13 +72,8 @@ func (r *deathRules) see(e *Event) {
 		}
 		r.open[to][e.Life], r.loads[e.Life] = e.At, &load{seqs: make(map[uint64]bool)}
 	case EventSent:
-		if e.Again > 0 {
-			r.unload(e.Node)
-		}
 		r.sent(e)
-	case EventDropped:
-		r.unload(e.Node)
-	case EventFreed:
+	case EventFreed, EventWithdrawn:
 		if l := r.loads[e.Life]; l != nil {
 			maps.DeleteFunc(l.seqs, func(seq uint64, _ bool) bool { return e.N <= seq && seq < e.M })
 		}
@@ -89,15 +84,6 @@ func (r *deathRules) see(e *Event) {
 }
 
 func (r *deathRules) expect(d death) { r.deaths, r.young = append(r.deaths, d), append(r.young, d) }
-
-// unload forgets the records on the links of a node that sends some again or drops them. No event says which link they have left.
-func (r *deathRules) unload(from topology.NodeID) {
-	for id, l := range r.loads {
-		if r.c.h.Life(id).Link.From == from {
-			clear(l.seqs)
-		}
-	}
-}
 
 // sent notes records on a link. If the link was empty and has outlived its receiver, its time begins.
 func (r *deathRules) sent(e *Event) {

@@ -76,6 +76,8 @@ const (
 	EventReplayEnded // call N has ended; Text = why it is not complete
 	EventReplayed    // role Text got Record by a replay; Leaf is that of its letter, M = a hash of its new ID
 	EventKept        // after the end of the run the node keeps Record as a dead letter of role Text
+
+	EventWithdrawn // the sender takes link seqs [N, M) from the link without an ack
 )
 
 // Event is one thing that happened at one place.

@@ -37,6 +37,7 @@ var verbsOf = map[EventKind]string{
 	EventLinkOpen: "opens %s, limit %d", EventLinkClose: "ends %s: its un-acked records go to other links",
 	EventSent: "sends on %s link seqs %d to %d, %d of them again", EventGranted: "learns on %s: taken %d, limit %d",
 	EventFreed:      "has acks on %s for link seqs %d to %d",
+	EventWithdrawn:  "withdraws from %s link seqs %d to %d",
 	EventLinkAccept: "accepts %s, limit %d", EventLinkEnd: "ends %s", EventTaken: "takes on %s all below %d, limit %d",
 	EventDropped: "drops %d records of the lossy edge %s",
 	EventDone:    "acks on %s link seqs %d to %d",
@@ -67,7 +68,7 @@ func (h *History) values(e *Event) []any {
 		return []any{h.lifeName(e.Life)}
 	case EventSent:
 		return []any{h.lifeName(e.Life), e.N, e.M - 1, e.Again}
-	case EventFreed, EventDone:
+	case EventFreed, EventDone, EventWithdrawn:
 		return []any{h.lifeName(e.Life), e.N, e.M - 1}
 	case EventGranted, EventTaken:
 		return []any{h.lifeName(e.Life), e.N, e.M}

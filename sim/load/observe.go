@@ -14,7 +14,7 @@ var kinds = [...]check.EventKind{
 	stream.EventOpen: check.EventLinkOpen, stream.EventClose: check.EventLinkClose,
 	stream.EventSent: check.EventSent, stream.EventGrant: check.EventGranted, stream.EventFreed: check.EventFreed,
 	stream.EventAccept: check.EventLinkAccept, stream.EventEnd: check.EventLinkEnd,
-	stream.EventTaken: check.EventTaken, stream.EventDone: check.EventDone,
+	stream.EventTaken: check.EventTaken, stream.EventDone: check.EventDone, stream.EventWithdrawn: check.EventWithdrawn,
 }
 
 // Hooks returns the hooks of a node, which add what it does to the history.
