@@ -239,6 +239,7 @@ func (n *Node) handle() {
 	maps.Copy(answers, n.processors.Answers())
 	maps.Copy(answers, n.rotator.Answers())
 	answers["ship/variables"] = peers.Once(n.shipping.answerVariables)
+	answers["ship/warnings"] = n.shipping.warnings.answer(n.self.ID)
 	answers["ship/keep"] = peers.Once(n.shipping.answerKeep)
 	n.mux.Handle(mux.KindShip, func(ctx context.Context, _ mux.Peer, c net.Conn) { n.shipping.store.Handle(ctx, c) })
 	n.mux.Handle(mux.KindCall, n.peers.Handle(answers))

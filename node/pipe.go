@@ -2,7 +2,6 @@ package node
 
 import (
 	"cmp"
-
 	"context"
 
 	"weir/internal/chain"
@@ -27,12 +26,12 @@ func (sh *shipping) receivePipe(ctx context.Context, p topology.Pipeline, r topo
 }
 
 // pipeRole makes that role. Its commands run in dir.
-func (n *Node) pipeRole(p topology.Pipeline, r topology.Role, dir string) (Role, error) {
+func (sh *shipping) pipeRole(p topology.Pipeline, r topology.Role, dir string) (Role, error) {
 	work, err := chain.ParseWork(r.Spec)
 	if err != nil {
 		return Role{}, err
 	}
-	steps, err := work.Steps(worker.Config{Dir: dir, Pipeline: p.Name, Node: string(n.self.ID), Log: n.log})
+	steps, err := work.Steps(worker.Config{Dir: dir, Pipeline: p.Name, Node: string(sh.self.ID), Log: sh.warnings.logOf(sh.Node, p)})
 	procs := min(cmp.Or(max(work.Procs, 0), platform.CPUs()), capacityMax)
 	return Role{
 		Name: p.Name + "/" + r.Name, Capacity: procs, Procs: procs,

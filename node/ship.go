@@ -83,6 +83,8 @@ type shipping struct {
 	cached *ship.Store // the same cache, without peers
 	offers sync.Map    // *spec.File by the name of its pipeline
 
+	warnings warnings
+
 	mu   sync.Mutex
 	dirs map[workKey]*workDir
 }
@@ -120,7 +122,7 @@ func (sh *shipping) receive(ctx context.Context, p topology.Pipeline, r topology
 		return nil, nil, err
 	}
 	// Only weir's own commands make files in Go, which have no settings. Their sinks keep the records of each source together.
-	opt := AssembleOptions{Node: sh.self.ID, Log: sh.log, Together: r.Settings == nil}
+	opt := AssembleOptions{Node: sh.self.ID, Log: sh.warnings.logOf(sh.Node, p), Together: r.Settings == nil}
 	if p.Owner == "" { // a command's run leaves no input behind, and its programs never change
 		newest := sh.newest(p, r)
 		opt.DataDir, opt.wholeRun = sh.cfg.DataDir, &newest

@@ -63,7 +63,8 @@ func (v Survey) nodes(s *consensus.State, self topology.NodeID, all []gossip.Mem
 	ids := make(map[topology.NodeID]topology.Node)
 	for _, m := range all {
 		members[m.ID] = m
-		if m.State != gossip.StateDead || !s.GaveUp(m.ID) {
+		ended := m.State == gossip.StateLeft && slices.Contains(m.Tags, topology.TagCaller) // each run would leave a row
+		if !ended && (m.State != gossip.StateDead || !s.GaveUp(m.ID)) {
 			ids[m.ID] = topology.Node{ID: m.ID, Addr: m.Addr, Roles: m.Roles, Tags: m.Tags}
 		}
 	}
