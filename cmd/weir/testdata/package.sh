@@ -34,7 +34,7 @@ mkdir prefix
 tar -xzf dist/*.tar.gz -C prefix --strip-components 1
 version=$(dpkg-deb -f dist/*.deb Version)
 [[ $(prefix/bin/weir version) == "weir $version, "* ]]
-for page in prefix/share/man/man1/*.1; do test -z "$(groff -man -ww -z "$page" 2>&1)"; done
+for page in prefix/share/man/man1/*.1; do test -z "$(groff -man -Tutf8 -ww -z "$page" 2>&1)"; done
 
 echo "== the package"
 # Images for containers tell dpkg to leave out the documents.
