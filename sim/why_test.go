@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"math/rand/v2"
 	"regexp"
 	"testing"
 	"time"
@@ -21,10 +22,16 @@ type endless struct {
 	takes time.Duration
 	body  []byte
 	read  uint64
+	noise *rand.ChaCha8 // nil: the body stays as it is
 }
 
 func endlessTap(takes time.Duration, bytes int) node.Role {
 	return node.Role{Name: "tap", Tap: &endless{takes: takes, body: make([]byte, bytes)}}
+}
+
+// noisyTap is an endlessTap whose records do not compress.
+func noisyTap(takes time.Duration, bytes int) node.Role {
+	return node.Role{Name: "tap", Tap: &endless{takes: takes, body: make([]byte, bytes), noise: rand.NewChaCha8([32]byte{})}}
 }
 
 func (e *endless) Partitions(context.Context) ([]string, error) { return []string{"x"}, nil }
@@ -36,6 +43,9 @@ func (e *endless) Close() error                { return nil }
 
 func (e *endless) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	e.read++
+	if e.noise != nil {
+		_, _ = e.noise.Read(e.body) // it never fails
+	}
 	return stream.Out{Body: e.body}, binary.BigEndian.AppendUint64(nil, e.read), pause(ctx, e.takes)
 }
 
@@ -59,7 +69,10 @@ func TestWhy(t *testing.T) {
 	const line, fork, ms = "tap -> a -> sink", "tap -> a, b -> join -> sink", time.Millisecond
 	merger := node.Role{Name: "join", Handler: join, Gather: new(stream.Gather)}
 	between := fault.Scope{From: []string{"tap"}, To: []string{"a"}, Both: true}
-	far := func(l *lab) { l.net.Impose(fault.Delay{Base: 100 * ms}, between) }
+	far := func(l *lab) {
+		l.net.Impose(fault.Delay{Base: 100 * ms}, between)
+		l.net.Impose(fault.NewBandwidth(3e6, 8<<20), between)
+	}
 	// Without it, a burst of packets comes at one virtual moment. A receiver that is scheduled late loses some, and that is another cause.
 	paced := func(l *lab) { l.net.Impose(fault.NewBandwidth(100e6, 8<<20), between) }
 	for _, c := range []struct {
@@ -90,8 +103,8 @@ func TestWhy(t *testing.T) {
 			}, after: paced},
 		{name: "network loss", cause: api.CauseNetworkLoss, graph: line, roles: []node.Role{endlessTap(ms, 8<<10), taking("a", ms, 0)},
 			after: func(l *lab) { l.net.Impose(fault.Loss{Share: 0.1}, between) }, says: `^the edge tap -> a .* loses \d+ % of the packets of tap`},
-		{name: "long way", cause: api.CauseLink, graph: line, roles: []node.Role{endlessTap(ms, 8<<10), taking("a", ms, 0)},
-			after: far, says: `^the edge tap -> a .* a round trip takes 200 ms`},
+		{name: "long and narrow way", cause: api.CauseLink, graph: line, roles: []node.Role{noisyTap(ms, 8<<10), taking("a", ms, 0)},
+			after: far, says: `^the edge tap -> a .* a round trip takes \d+ ms`},
 		{name: "quarantine", cause: api.CauseQuarantine, graph: line, roles: []node.Role{endlessTap(0, 10), taking("a", time.Second, 0)},
 			after: func(l *lab) { l.kill("a"); l.start("a2", taking("a", time.Second, 0)) }, says: `^a limits it .* A node died with \d+ records`},
 		{name: "slow branch", cause: api.CauseSlowProgram, graph: fork,
