@@ -23,8 +23,9 @@ import (
 const (
 	// admitEvery is how often a node that joins is asked whether it is admitted. That costs no traffic.
 	admitEvery = 5 * time.Millisecond
-	// surveyEvery is the longest pause between two statuses of a small cluster, and surveyEach what each node adds to it.
-	surveyEvery, surveyEach = 50 * time.Millisecond, 2 * time.Millisecond
+	// surveyEach is what each node adds to the pause between two statuses, at the start of a run and at most. An answer costs a node
+	// about a millisecond.
+	surveyEach, surveyEachMax = 2 * time.Millisecond, 20 * time.Millisecond
 	// removeWait is how long the end of a run tries to remove its pipeline. After that the cluster does, since the owner is gone.
 	removeWait = 10 * time.Second
 	// runNameMax is the most bytes of a pipeline's name that go into the name of a run. The random part needs the rest.
@@ -98,7 +99,7 @@ func (r *clusterRun) begin(ctx, alive context.Context) error {
 			break
 		}
 		if v.Leader != "" && !v.Quorum && time.Since(began) > joinWait {
-			return exit.Errorf(exit.Unreachable, "the cluster has no leader: weir status on one of its nodes names the voters that are away")
+			return exit.Errorf(exit.Busy, "there is no leader: weir status on a node of the cluster names the voters that are away")
 		}
 		if err := cmp.Or(wait.Sleep(ctx, admitEvery), alive.Err()); err != nil {
 			return err
@@ -167,7 +168,7 @@ func (r *clusterRun) follow(ctx, alive context.Context) error {
 			return err
 		}
 		select {
-		case <-time.After(min(time.Since(began)/8, surveyEvery) + time.Duration(len(st.Nodes))*surveyEach):
+		case <-time.After(surveyPause(time.Since(began), len(st.Nodes))):
 		case <-done:
 			if stopped, done = context.Cause(ctx), nil; r.hasty || !st.Quorum {
 				return stopped
@@ -177,6 +178,11 @@ func (r *clusterRun) follow(ctx, alive context.Context) error {
 			}
 		}
 	}
+}
+
+// surveyPause is the pause between two statuses. It delays the end of a run by a small part of its length.
+func surveyPause(ran time.Duration, nodes int) time.Duration {
+	return min(ran/8+time.Duration(nodes)*surveyEach, time.Duration(nodes)*surveyEachMax)
 }
 
 // spread tells the taps how many processes the role has that has most. A node counts before it has started the role.

@@ -29,14 +29,16 @@ roles:
   out:  {sink: stdout}
 `
 
-// TestFigureSpread measures how much faster a slow step is on many nodes than on one. Each node has one process, and 20 s of work. The
-// time of one node is not measured: it is taken as the 20 ms of each line and no more, so the real factor is higher.
+// TestFigureSpread measures how much faster a slow step is on many nodes than on one. Each node has one process, and 20 s of work. So
+// one node has a part of the input, and the factor is that of the lines a second.
 func TestFigureSpread(t *testing.T) {
 	tier.In(t, tier.Figures)
 	tier.Need(t, "bash")
-	const linesEach, perLine = 1000, 20 * time.Millisecond
+	const linesEach = 1000
 	weir := built(t)
-	for nodes, target := range map[int]float64{3: 2.7, 30: 25} {
+	alone := make(map[string]time.Duration) // by verb
+	for _, nodes := range []int{1, 3, 30} {
+		target := map[int]float64{3: 2.7, 30: 25}[nodes]
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
 			dir, seed := t.TempDir(), servertest.FreeAddr()
 			input := strings.Repeat("a line\n", nodes*linesEach)
@@ -53,8 +55,11 @@ func TestFigureSpread(t *testing.T) {
 				if out, err := cmd.Output(); err != nil || string(out) != input {
 					t.Fatalf("%s printed %d bytes of %d: %v", args[0], len(out), len(input), err)
 				}
-				alone := time.Duration(nodes*linesEach) * perLine
-				tier.AtLeast(t, "times as fast as one node, "+args[0], alone.Seconds()/time.Since(began).Seconds(), target)
+				if took := time.Since(began); nodes == 1 {
+					alone[args[0]] = took
+				} else {
+					tier.AtLeast(t, "times as fast as one node, "+args[0], float64(nodes)*alone[args[0]].Seconds()/took.Seconds(), target)
+				}
 			}
 		})
 	}
