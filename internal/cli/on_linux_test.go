@@ -229,7 +229,8 @@ func TestOnFigures(t *testing.T) {
 		l.checkFiles("out", onFiles)
 	}
 	// With -M, parallel uses one connection for each host, which is its fastest way.
-	l.sh(`chown 64123 "$LAB/caller/in"`)
+	// It removes an empty directory on a host while it sends the next file there, so each gets a file that stays.
+	l.sh(`cd "$LAB"; for m in a b c; do mkdir $m/in; touch $m/in/stays; done; chown 64123 */in`)
 	began := time.Now()
 	if out, err := l.call(`parallel --will-cite -M -S a,b,c --basefile capitals.py --trc {}.out './capitals.py {} >{}.out' ::: in/*`).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
