@@ -53,6 +53,10 @@ func assembleSink(f *spec.File, role string, r spec.Role, opt AssembleOptions) (
 			URL: string(s.Redis.URL), Stream: strings.ReplaceAll(s.Redis.Stream, "{node}", string(opt.Node)),
 			MaxLen: s.Redis.MaxLen, Log: opt.Log,
 		})
+	case s.S3 != nil:
+		return assembleS3Sink(f, role, opt)
+	case s.Kafka != nil:
+		return assembleKafkaSink(f, role, opt)
 	case len(s.Exec) > 0, s.Sh != "":
 		return worker.NewSink(worker.Config{
 			Exec: s.Exec, Sh: s.Sh, Dir: f.Dir, Env: r.Environ(), Deadline: r.Deadline,

@@ -123,6 +123,12 @@ func assembleTap(f *spec.File, name string, r spec.Role, opt AssembleOptions) (s
 		return tap.HTTP(tap.HTTPListen{Listen: t.HTTP.Listen, Path: t.HTTP.Path}, cfg)
 	case t.Redis != nil:
 		return tap.Redis(tap.RedisStream{URL: string(t.Redis.URL), Stream: t.Redis.Stream, Field: t.Redis.Field}, cfg)
+	case t.S3 != nil:
+		return assembleS3Tap(f, name, cfg, opt)
+	case t.Kafka != nil:
+		return assembleKafkaTap(f, name, cfg, opt)
+	case t.Postgres != nil:
+		return assemblePostgresTap(f, name, cfg, opt)
 	case len(t.Exec) > 0 || t.Sh != "":
 		run, err := worker.Prints(worker.Config{
 			Exec: t.Exec, Sh: t.Sh, Dir: f.Dir, Env: r.Environ(), OK: spec.DefaultOK(t.Exec, t.Sh),

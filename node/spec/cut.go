@@ -63,7 +63,7 @@ func (r Role) posts() bool { return r.HTTP != nil || r.Sink != nil && r.Sink.HTT
 
 // takesBlocks reports whether the sink, which may be nil, stores a block as it stores its lines.
 func (s *Sink) takesBlocks() bool {
-	return s != nil && (s.File != "" || s.Stdout || s.Discard || s.table())
+	return s != nil && (s.File != "" || s.Stdout || s.Discard || s.S3 != nil || s.table())
 }
 
 // table reports whether the sink, which may be nil, makes a row of each line.

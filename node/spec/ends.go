@@ -42,7 +42,7 @@ func (d *decoder) sink(n yamlNode) (*Sink, error) {
 		return &Sink{Result: true}, nil
 	}
 	var s Sink
-	kinds := []string{"file", "directory", "stdout", "discard", "result", "postgres", "sqlite", "redis", "http", "exec", "sh"}
+	kinds := []string{"file", "directory", "stdout", "discard", "result", "postgres", "sqlite", "redis", "s3", "kafka", "http", "exec", "sh"}
 	err := d.one(n, "sink", kinds, keys{
 		"file":      d.filePath(&s.File, "sink: stdout"),
 		"directory": withKey(&s.Directory, d.path),
@@ -63,6 +63,8 @@ func (d *decoder) sink(n yamlNode) (*Sink, error) {
 		"postgres": into(&s.Postgres, d.postgres),
 		"sqlite":   into(&s.SQLite, d.sqlite),
 		"redis":    into(&s.Redis, d.redisStream),
+		"s3":       into(&s.S3, d.s3Sink),
+		"kafka":    into(&s.Kafka, d.kafkaSink),
 		"http":     into(&s.HTTP, d.endpoint),
 		"exec":     into(&s.Exec, d.argv),
 		"sh":       withKey(&s.Sh, d.text),

@@ -129,7 +129,7 @@ func tapSchema() schema {
 		"follow":    trueValue.says("Reads the lines of the file as they are written, through rotation."),
 		"glob":      oneOrListOf(textValue).says("The files that match a pattern. ** is any number of directories."),
 		"directory": textValue.says("All files of a directory."),
-		"watch":     trueValue.says("Keeps running, and reads each new file of the glob or the directory."),
+		"watch":     trueValue.says("Keeps running, and reads each new file of the glob or the directory, or each new object."),
 		"csv":       anyOf(trueValue, csvSchema()).says("Reads rows of CSV as JSON objects."),
 		"stdin":     trueValue.says("Reads standard input."),
 		"put":       trueValue.says("Takes what weir put brings."),
@@ -144,6 +144,9 @@ func tapSchema() schema {
 			"stream": textValue.says("The name of the stream."),
 			"field":  textValue.says("The field of an entry that is the record."),
 		}, "url", "stream").says("Reads the entries of a Redis stream."),
+		"s3":       s3TapSchema(),
+		"kafka":    kafkaTapSchema(),
+		"postgres": postgresTapSchema(),
 		"generate": objectOf(properties{
 			"records": numberFrom(0).says("How many lines (default: without end)."),
 			"size":    textValue.says("The size of a line, as in 1KiB (default: 128)."),
@@ -195,6 +198,8 @@ func sinkSchema() schema {
 		"sh":        textValue.says("A command for sh -c. It runs for each batch of lines."),
 		"http":      endpointSchema().says("An endpoint that gets each record."),
 		"postgres":  table("url", "The database, as in postgres://USER:${PASSWORD}@HOST/DB.").says("Makes each line a row in Postgres."),
+		"s3":        s3SinkSchema(),
+		"kafka":     kafkaSinkSchema(),
 		"sqlite":    table("file", "The file of the database.").says("Makes each line a row in SQLite."),
 		"redis": objectOf(properties{
 			"url":    textValue.says("The server, as in redis://HOST:6379/0."),

@@ -132,6 +132,8 @@ type Sink struct {
 	SQLite   *SQLiteTable   `json:",omitempty"`
 	Redis    *RedisStream   `json:",omitempty"`
 	HTTP     *Endpoint      `json:",omitempty"`
+	S3       *S3Sink        `json:",omitempty"`
+	Kafka    *KafkaSink     `json:",omitempty"`
 	Exec     []string       `json:",omitempty"` // a program that is run for each batch, as a role's
 	Sh       string         `json:",omitempty"`
 }
@@ -169,7 +171,7 @@ func (f *File) Resolve() error {
 		r.Nodes = max(r.Nodes, 1)
 		r.setMode()
 		r.Order = r.Order || r.Sink.upserts()
-		r.Shared = r.Shared || r.Tap != nil && (r.Tap.Redis != nil || r.Tap.Jobs != nil)
+		r.Shared = r.Shared || r.Tap.remote()
 		f.Roles[name] = r
 	}
 	fl := f.flow()

@@ -23,7 +23,7 @@ func (d *decoder) tap(n yamlNode) (*Tap, error) {
 		return &Tap{Jobs: &JobsTap{Max: jobsMax, History: jobsHistory}}, nil
 	}
 	var t Tap
-	kinds := []string{"file", "glob", "directory", "stdin", "generate", "http", "redis", "exec", "sh", "put", "jobs"}
+	kinds := []string{"file", "glob", "directory", "stdin", "generate", "http", "redis", "s3", "kafka", "postgres", "exec", "sh", "put", "jobs"}
 	err := d.one(n, "tap", kinds, keys{
 		"file": d.filePath(&t.File, "tap: stdin"),
 		"glob": into(&t.Glob, d.globs),
@@ -36,6 +36,9 @@ func (d *decoder) tap(n yamlNode) (*Tap, error) {
 		"generate": into(&t.Generate, d.generate),
 		"http":     into(&t.HTTP, d.httpTap),
 		"redis":    into(&t.Redis, d.redisTap),
+		"s3":       into(&t.S3, d.s3Tap),
+		"kafka":    into(&t.Kafka, d.kafkaTap),
+		"postgres": into(&t.Postgres, d.postgresTap),
 		"exec":     into(&t.Exec, d.argv),
 		"sh":       withKey(&t.Sh, d.text),
 		"follow":   d.flag(&t.Follow),
@@ -52,12 +55,12 @@ func (d *decoder) tap(n yamlNode) (*Tap, error) {
 	case err != nil:
 	case t.Follow && t.File == "":
 		err = d.fail(seen["follow"], "tap has follow, which goes with file")
-	case t.Watch && len(t.Glob) == 0:
-		err = d.fail(seen["watch"], "tap has watch, which goes with glob and directory: for one file that grows there is follow")
+	case t.Watch && len(t.Glob) == 0 && t.S3 == nil:
+		err = d.fail(seen["watch"], "tap has watch, which goes with glob, directory and s3: for one file that grows there is follow")
 	case t.CSV && t.Follow:
 		err = d.fail(seen["csv"], "tap has csv, which does not go with follow: read a file that grows by {sh: 'tail -n +1 -f PATH', csv: true}")
-	case t.CSV && (t.Generate != nil || t.HTTP != nil || t.Redis != nil):
-		err = d.fail(seen["csv"], "tap has csv, which goes with file, glob, directory, stdin, exec, sh and put")
+	case t.CSV && (t.Generate != nil || t.HTTP != nil || t.Redis != nil || t.Kafka != nil || t.Postgres != nil):
+		err = d.fail(seen["csv"], "tap has csv, which goes with file, glob, directory, s3, stdin, exec, sh and put")
 	}
 	return &t, err
 }
@@ -87,18 +90,24 @@ func (d *decoder) fitsTap(what string, r Role, seen map[string]yamlNode) error {
 		return d.fail(seen["records"], "%s has records: file, and its tap has csv: true, which makes a record of each row: leave one out", what)
 	case seen["records"] != nil && (r.Tap.HTTP != nil || r.Tap.Redis != nil || r.Tap.Jobs != nil):
 		return d.fail(seen["records"], "%s has records, which goes with taps of text: each request or entry is a record", what)
-	case seen["takeover"] != nil && !r.Shared && r.Tap.Redis == nil && r.Tap.Jobs == nil:
+	case seen["takeover"] != nil && !r.Shared && !r.Tap.remote():
 		return d.fail(seen["takeover"], "%s has takeover, which goes with shared: true: what only one node can read waits for that node", what)
 	}
 	return nil
 }
 
 // sharable reports whether the nodes of a role may see the same of it.
-func (t *Tap) sharable() bool { return t.File != "" || len(t.Glob) > 0 }
+func (t *Tap) sharable() bool { return t.File != "" || len(t.Glob) > 0 || t.S3 != nil }
+
+// remote reports whether the tap, which may be nil, reads from a server or the cluster, so that all nodes of its role see the same.
+func (t *Tap) remote() bool {
+	return t != nil && (t.Redis != nil || t.Jobs != nil || t.S3 != nil || t.Kafka != nil || t.Postgres != nil)
+}
 
 // endless reports whether the tap never ends by itself.
 func (t *Tap) endless() bool {
-	return t.Follow || t.Watch || t.Put || t.Jobs != nil || t.HTTP != nil || t.Redis != nil || t.Generate != nil && t.Generate.Records == 0
+	return t.Follow || t.Watch || t.Put || t.Jobs != nil || t.HTTP != nil || t.Redis != nil || t.Generate != nil && t.Generate.Records == 0 ||
+		t.Kafka.endless() || t.Postgres.endless()
 }
 
 func (d *decoder) redisTap(n yamlNode) (*RedisTap, error) {
@@ -165,18 +174,21 @@ func (d *decoder) generate(n yamlNode) (*Generate, error) {
 
 // Tap is where records come from: exactly one field is set, but for Follow, Watch, CSV and Dialect.
 type Tap struct {
-	File     string    `json:",omitempty"` // path; .gz and .zst are unpacked
-	Follow   bool      `json:",omitempty"` // of File: its lines as they are written, for ever
-	Glob     []string  `json:",omitempty"` // patterns of paths; ** is any number of directories
-	Watch    bool      `json:",omitempty"` // of Glob: each file that comes, for ever
-	Stdin    bool      `json:",omitempty"`
-	Generate *Generate `json:",omitempty"`
-	HTTP     *HTTPTap  `json:",omitempty"`
-	Redis    *RedisTap `json:",omitempty"` // all nodes of the role see the same
-	Exec     []string  `json:",omitempty"` // a program and its arguments, as of a role
-	Sh       string    `json:",omitempty"` // the text of sh -c
-	Put      bool      `json:",omitempty"` // what `weir put` brings: no node serves the role
-	Jobs     *JobsTap  `json:",omitempty"` // what `weir submit` accepts; all nodes of the role see the same
-	CSV      bool      `json:",omitempty"` // of text: its lines are rows of CSV, which become JSON objects
-	Dialect  *Dialect  `json:",omitempty"` // of CSV; nil: it has no settings
+	File     string       `json:",omitempty"` // path; .gz and .zst are unpacked
+	Follow   bool         `json:",omitempty"` // of File: its lines as they are written, for ever
+	Glob     []string     `json:",omitempty"` // patterns of paths; ** is any number of directories
+	Watch    bool         `json:",omitempty"` // of Glob: each file that comes, for ever
+	Stdin    bool         `json:",omitempty"`
+	Generate *Generate    `json:",omitempty"`
+	HTTP     *HTTPTap     `json:",omitempty"`
+	Redis    *RedisTap    `json:",omitempty"` // all nodes of the role see the same
+	S3       *S3Tap       `json:",omitempty"` // likewise
+	Kafka    *KafkaTap    `json:",omitempty"` // likewise
+	Postgres *PostgresTap `json:",omitempty"` // likewise
+	Exec     []string     `json:",omitempty"` // a program and its arguments, as of a role
+	Sh       string       `json:",omitempty"` // the text of sh -c
+	Put      bool         `json:",omitempty"` // what `weir put` brings: no node serves the role
+	Jobs     *JobsTap     `json:",omitempty"` // what `weir submit` accepts; all nodes of the role see the same
+	CSV      bool         `json:",omitempty"` // of text: its lines are rows of CSV, which become JSON objects
+	Dialect  *Dialect     `json:",omitempty"` // of CSV; nil: it has no settings
 }
