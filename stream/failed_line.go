@@ -45,6 +45,14 @@ func (ls FailedLines) Error() string {
 	return fmt.Sprintf("line %d of it: %v", ls[0].Index+1, ls[0].Err)
 }
 
+// bytes is the size of the lines with their newlines.
+func (ls FailedLines) bytes() (n int) {
+	for _, l := range ls {
+		n += len(l.Body) + 1
+	}
+	return n
+}
+
 // poisonLines makes dead letters of the lines of record i that a sink has refused.
 func (b *Batch) poisonLines(ctx context.Context, i int, ls FailedLines) {
 	for _, l := range ls {

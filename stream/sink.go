@@ -74,6 +74,7 @@ type SinkHandler struct {
 	pages   pages            // of all sources
 	late    bool             // records may come when their roots are acked
 	stats   SinkStats
+	bytes   uint64 // written
 }
 
 // NewSinkHandler wraps a sink.
@@ -174,12 +175,12 @@ func (h *SinkHandler) settle(ctx context.Context, b *Batch, at []int) {
 			h.settle(ctx, b, fresh[len(fresh)/2:])
 		case len(lines) > 0 && IsPoison(err) && len(fresh) == 1:
 			h.undo(seen.Source) // if the block comes again, its letters may not be kept yet
-			h.wrote(uint64(max(int(b.Records[fresh[0]].lines())-len(lines), 0)))
+			h.wrote(&b.Records[fresh[0]], uint64(len(lines)), lines.bytes())
 			b.poisonLines(ctx, fresh[0], lines)
 		default:
 			h.undo(seen.Source)
 			if poison, ok := errors.AsType[*poisonError](err); ok && poison.lines != nil {
-				h.wrote(Lines(b.Records[fresh[0]].Body) - Lines(poison.lines.body))
+				h.wrote(&b.Records[fresh[0]], Lines(poison.lines.body), len(poison.lines.body)+1)
 			}
 			if b.keyed && h.failed == nil && !IsPoison(err) {
 				h.failed = Retry(0, err) // the later records were not tried
@@ -240,9 +241,10 @@ func (h *SinkHandler) records(b *Batch, at []int) []Record {
 
 // written notes that records are durable, and counts them.
 func (h *SinkHandler) written(b *Batch, at []int) {
-	lines := uint64(0)
+	lines, bytes := uint64(0), 0
 	for _, i := range at {
 		lines += b.Records[i].lines()
+		bytes += len(b.Records[i].Body) + 1
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -254,14 +256,17 @@ func (h *SinkHandler) written(b *Batch, at []int) {
 	h.stats.Nondeterministic += uint64(others)
 	h.stats.Records += uint64(len(at))
 	h.stats.Lines += lines
+	h.bytes += uint64(bytes)
 	h.watchSeen(s.last, b.Records[0].ID.Source)
 }
 
-// wrote counts the lines that the sink has taken of a record with poisoned lines.
-func (h *SinkHandler) wrote(lines uint64) {
+// wrote counts what the sink has taken of a record, of which so many lines and bytes are poisoned.
+func (h *SinkHandler) wrote(r *Record, lines uint64, bytes int) {
+	all := r.lines()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.stats.Lines += lines
+	h.stats.Lines += all - min(lines, all)
+	h.bytes += uint64(max(len(r.Body)+1-bytes, 0))
 }
 
 // undo forgets what was pending of a source.
@@ -362,6 +367,13 @@ func (h *SinkHandler) Stats() SinkStats {
 		st.Held += s.held()
 	}
 	return st
+}
+
+// BytesWritten returns the size of the records that the sink has written. Like a source, it counts a newline for each.
+func (h *SinkHandler) BytesWritten() uint64 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.bytes
 }
 
 // watchSeen tells the hooks how much of a generation is remembered; the caller has mu.

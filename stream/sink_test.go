@@ -109,6 +109,9 @@ func TestSinkWritesOnce(t *testing.T) {
 	if st != (SinkStats{Records: 9, Lines: 9, Duplicates: 8, Nondeterministic: 1, Held: 3}) {
 		t.Errorf("before the start: %+v", st)
 	}
+	if got := h.BytesWritten(); got != uint64(len("b of 8\n")) {
+		t.Errorf("after the start, %d bytes are written", got)
+	}
 	if st := h.Stats(); st.Records != 1 || st.Duplicates != 5 {
 		t.Errorf("after it: %+v", st)
 	}
@@ -188,6 +191,9 @@ func TestSinkCountsTheLinesThatAreThere(t *testing.T) {
 	}
 	if got := h.Stats().Lines; got != 3 {
 		t.Errorf("%d lines are counted, want the 3 that the sink took", got)
+	}
+	if got := h.BytesWritten(); got != uint64(len("a\nc\ne\n")) {
+		t.Errorf("%d bytes are counted for these lines", got)
 	}
 }
 

@@ -130,6 +130,7 @@ type Pipeline struct {
 	LinesIn    uint64   `json:"lines_in"`
 	LinesOut   uint64   `json:"lines_out"`
 	BytesIn    uint64   `json:"bytes_in"`
+	BytesOut   uint64   `json:"bytes_out"` // of the records that sinks have written, before any compression
 	RecordsIn  uint64   `json:"records_in"`
 	RecordsOut uint64   `json:"records_out"`
 	Duplicates uint64   `json:"duplicates"` // records that a sink had, and dropped

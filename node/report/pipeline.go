@@ -107,6 +107,7 @@ func count(out *api.Pipeline, kind topology.Kind, r Role) {
 	case kind == topology.KindSink:
 		out.RecordsOut += r.Records
 		out.LinesOut += r.Lines
+		out.BytesOut += r.Written
 		out.Duplicates += r.Dups
 		out.Nondeterministic += r.Others
 	}

@@ -62,6 +62,7 @@ type Role struct {
 	Records     uint64    `json:"records,omitempty"`
 	Lines       uint64    `json:"lines,omitempty"`
 	Bytes       uint64    `json:"bytes,omitempty"`    // that it has read or got
+	Written     uint64    `json:"written,omitempty"`  // bytes that a sink has written
 	Dups        uint64    `json:"dups,omitempty"`     // duplicates that a sink dropped
 	Others      uint64    `json:"others,omitempty"`   // records that came again with another content, and were written
 	Waits       string    `json:"waits,omitempty"`    // why the role is trying something again
@@ -170,6 +171,7 @@ func (r Role) Plus(o Role) Role {
 	r.Records += o.Records
 	r.Lines += o.Lines
 	r.Bytes += o.Bytes
+	r.Written += o.Written
 	r.Dups += o.Dups
 	r.Others += o.Others
 	r.ErrLost += o.ErrLost

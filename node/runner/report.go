@@ -49,6 +49,7 @@ func (rr *roleRun) report() report.Role {
 	if rr.sink != nil {
 		st := rr.sink.Stats()
 		out.Records, out.Lines, out.Dups, out.Others, out.Waits = st.Records, st.Lines, st.Duplicates, st.Nondeterministic, st.Waits
+		out.Written = rr.sink.BytesWritten()
 		select {
 		case <-rr.begun:
 			out.Begun = true
