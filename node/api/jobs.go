@@ -129,13 +129,16 @@ func (j JobName) Name() string { return strings.TrimPrefix(j.Pipeline+"/"+j.ID, 
 type PickJobs struct {
 	Pipeline string `query:"pipeline" doc:"only jobs of this pipeline"`
 	State    string `query:"state" enum:"accepted,running,done,failed,timed out,cancelled" doc:"only jobs in this state"`
+	ID       string `query:"id" maxLength:"256" doc:"only jobs whose id contains this text, in any case; with a slash, PIPELINE/ID is searched"`
 	Limit    int    `query:"limit" default:"100" minimum:"1" maximum:"1000" doc:"how many jobs at most"`
 }
 
-// Jobs is a list, the newest first.
+// Jobs is a list, the newest first. A job with the very id that was searched for comes before all others.
 type Jobs struct {
 	Jobs []Job `json:"jobs"`
 	More int   `json:"more"` // that the limit left out
+
+	Counts map[string]int `json:"counts,omitempty" doc:"how many jobs are in each state, of all that pipeline and id select; state and limit have no effect"`
 }
 
 // Duration is a time.Duration that is written as 90s or 1h30m.

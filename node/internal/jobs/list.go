@@ -7,7 +7,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"weir/consensus"
@@ -40,16 +42,42 @@ func (m *Manager) List(ctx context.Context, p api.PickJobs) (api.Jobs, error) {
 			continue
 		}
 		for _, job := range pipeline.Jobs.All() {
-			found = append(found, jobOf(pipeline.Name, job, false))
+			if matches(pipeline.Name, job.ID, p.ID) {
+				found = append(found, jobOf(pipeline.Name, job, false))
+			}
 		}
 	}
 	m.addRunning(ctx, found)
+	return listOf(found, p), nil
+}
+
+// matches reports whether the id of a job contains a text, in any case. A text with a slash is looked for in PIPELINE/ID.
+func matches(pipeline, id, text string) bool {
+	if strings.Contains(text, "/") {
+		id = pipeline + "/" + id
+	}
+	return text == "" || strings.Contains(strings.ToLower(id), strings.ToLower(text))
+}
+
+// listOf counts jobs by state, and then applies the state and the limit of p. It reuses found.
+func listOf(found []api.Job, p api.PickJobs) api.Jobs {
+	counts := make(map[string]int)
+	for _, job := range found {
+		counts[job.State]++
+	}
 	if p.State != "" {
 		found = slices.DeleteFunc(found, func(job api.Job) bool { return job.State != p.State })
 	}
-	slices.SortStableFunc(found, func(a, b api.Job) int { return cmp.Compare(b.AcceptedMS, a.AcceptedMS) })
+	id := p.ID[strings.LastIndex(p.ID, "/")+1:]
+	rank := func(job *api.Job) int64 {
+		if job.ID == id {
+			return math.MaxInt64 // job-1 must not hide behind job-10 to job-1999
+		}
+		return job.AcceptedMS
+	}
+	slices.SortStableFunc(found, func(a, b api.Job) int { return cmp.Compare(rank(&b), rank(&a)) })
 	n := min(len(found), max(p.Limit, 1), jobsMax)
-	return api.Jobs{Jobs: found[:n], More: len(found) - n}, nil
+	return api.Jobs{Jobs: found[:n], More: len(found) - n, Counts: counts}
 }
 
 // addRunning asks all nodes which of the jobs their roles work on, and marks those as running.
