@@ -1,4 +1,4 @@
-// Package servertest runs servers of others for tests: a Redis and a Postgres of their own, on
+// Package servertest runs servers of others for tests: Redis, Postgres, MinIO and two mocks of Kafka, on
 // loopback, in a directory under the temporary one. Only tests import it. A server ends with its
 // test, or with the test's process. The waits are polled: these servers tell nobody.
 package servertest
@@ -6,6 +6,7 @@ package servertest
 import (
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -37,6 +38,8 @@ type Server struct {
 
 	t     T
 	argv  []string
+	env   []string // nil: the test's own
+	stdin io.Reader
 	cred  *syscall.Credential // nil: the test's own
 	ready func() bool
 	cmd   *exec.Cmd // nil: not running
@@ -168,7 +171,7 @@ func (s *Server) giveTo(t T, name string) {
 
 func (s *Server) command(argv ...string) *exec.Cmd {
 	cmd := exec.Command(argv[0], argv[1:]...)
-	cmd.Dir = s.Dir
+	cmd.Dir, cmd.Env, cmd.Stdin = s.Dir, s.env, s.stdin
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: s.cred}
 	return cmd
 }

@@ -1,0 +1,74 @@
+package servertest
+
+import (
+	"context"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+)
+
+// The credentials and the region of a MinIO.
+const (
+	MinIOKey    = "weir-access-key"
+	MinIOSecret = "s3cret-of-minio"
+	MinIORegion = "us-east-1"
+)
+
+// MinIO starts a MinIO with these buckets. It has no console, and does not look for updates.
+func MinIO(t T, buckets ...string) *Server {
+	t.Helper()
+	path, err := exec.LookPath("minio")
+	if err != nil {
+		missing(t, "minio")
+	}
+	s := newServer(t)
+	s.argv = []string{path, "server", "--quiet", "--address", s.Addr, "--certs-dir", filepath.Join(s.Dir, "certs"), filepath.Join(s.Dir, "data")}
+	s.env = []string{"HOME=" + s.Dir, "MINIO_BROWSER=off", "MINIO_UPDATE=off", "MINIO_ROOT_USER=" + MinIOKey, "MINIO_ROOT_PASSWORD=" + MinIOSecret,
+		"MINIO_CI_CD=on"} // It reserves no memory in advance, and accepts the disk of the root file system.
+	client := &http.Client{Timeout: time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+	s.ready = func() bool {
+		res, err := client.Get("http://" + s.Addr + "/minio/health/cluster")
+		if err != nil {
+			return false
+		}
+		_ = res.Body.Close()
+		return res.StatusCode == http.StatusOK
+	}
+	s.Start()
+	for _, name := range buckets {
+		s.Bucket(name)
+	}
+	return s
+}
+
+// Env has the variables, as NAME=value, that lead a client of S3 to this MinIO and to no other host.
+func (s *Server) Env() []string {
+	return []string{
+		"AWS_ENDPOINT_URL=http://" + s.Addr, "AWS_ENDPOINT_URL_S3=http://" + s.Addr, "AWS_REGION=" + MinIORegion,
+		"AWS_ACCESS_KEY_ID=" + MinIOKey, "AWS_SECRET_ACCESS_KEY=" + MinIOSecret, "AWS_SESSION_TOKEN=", "AWS_PROFILE=",
+		"AWS_CONFIG_FILE=" + os.DevNull, "AWS_SHARED_CREDENTIALS_FILE=" + os.DevNull, "AWS_EC2_METADATA_DISABLED=true",
+	}
+}
+
+// S3 returns a client of a MinIO, by which a test fills and reads it.
+func (s *Server) S3() *minio.Client {
+	s.t.Helper()
+	c, err := minio.New(s.Addr, &minio.Options{Creds: credentials.NewStaticV4(MinIOKey, MinIOSecret, ""), Region: MinIORegion})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return c
+}
+
+// Bucket makes a bucket in a MinIO.
+func (s *Server) Bucket(name string) {
+	s.t.Helper()
+	if err := s.S3().MakeBucket(context.Background(), name, minio.MakeBucketOptions{}); err != nil {
+		s.t.Fatal(err)
+	}
+}
