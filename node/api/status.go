@@ -141,6 +141,10 @@ type Pipeline struct {
 	Dead             []DeadLetters `json:"dead,omitempty"`
 	Taps             []Tap         `json:"taps"`
 	Missing          []Missing     `json:"missing,omitempty"`
+
+	Lag      []Lag     `json:"lag,omitempty" doc:"the sum over its taps, one for each unit; absent if no tap knows its lag"`
+	RoleLags []RoleLag `json:"role_lags,omitempty" doc:"one for each tap that measures its lag"`
+	Behind   bool      `json:"behind,omitempty" doc:"a tap is far behind its input, whatever the state is"`
 }
 
 // Missing is a key, a column or a field of an aggregate for which more than half of the lines had no value.
@@ -169,6 +173,9 @@ type Tap struct {
 	Files     Files  `json:"files,omitzero"`
 
 	Unreadable string `json:"unreadable,omitempty"` // one of the files that cannot be opened, and why
+
+	Lag      Lag    `json:"lag,omitzero" doc:"absent if it is not known"`
+	LagError string `json:"lag_error,omitempty" doc:"why the lag cannot be measured now"`
 }
 
 // Files counts the files of a tap, since its nodes started.

@@ -55,6 +55,7 @@ type RoleLoad struct {
 	Blocked   float64 `json:"blocked"`
 	Idle      float64 `json:"idle"`
 	PerSecond float64 `json:"records_per_s"`
+	Lag       Lag     `json:"lag,omitzero" doc:"of a tap that knows it"`
 }
 
 // EdgeLoad is an edge with all of its links.

@@ -1,0 +1,94 @@
+package api
+
+import (
+	"fmt"
+	"strings"
+	"time"
+)
+
+// Lag is the input of a tap that is not acked yet. The zero value means that it is not known, which is not a lag of 0.
+type Lag struct {
+	Unit   string `json:"unit" doc:"bytes, offsets, entries or rows"`
+	Behind int64  `json:"behind" doc:"input that is not acked yet"`
+	Total  int64  `json:"total,omitempty" doc:"the whole input, the acked part included; absent if it has no end"`
+	Files  int64  `json:"files,omitempty" doc:"files or objects that are not acked to their end"`
+
+	AckedPerSecond  float64 `json:"acked_per_s,omitempty" doc:"how fast input was acked in the last seconds"`
+	GrowthPerSecond float64 `json:"growth_per_s,omitempty" doc:"how fast the lag grows; negative while it shrinks, absent until it was measured twice"`
+	CatchUpSeconds  float64 `json:"catch_up_seconds,omitempty" doc:"when the lag will be gone at this pace; absent if never, or not known"`
+	Far             bool    `json:"far,omitempty" doc:"the lag is more than the tap gets acked in 10 seconds"`
+
+	AgeSeconds float64 `json:"age_seconds" doc:"how long ago it was measured; of a sum, the oldest part"`
+	Old        bool    `json:"old,omitempty" doc:"the tap's server or its node does not answer, so this is the last lag that is known"`
+	Partial    bool    `json:"partial,omitempty" doc:"of a sum: the lag of some partitions is not known, so the true one may be larger"`
+}
+
+// Known reports whether the lag was measured.
+func (l Lag) Known() bool { return l.Unit != "" }
+
+// Amount writes the lag in its unit: "3.2 MiB in 12 files", "1 entry". It is "-" if the lag is not known.
+func (l Lag) Amount() string {
+	if !l.Known() {
+		return "-"
+	}
+	text := l.inUnit(l.Behind)
+	if l.Files > 1 {
+		text += " in " + Plural(l.Files, "file")
+	}
+	if l.Partial {
+		text = "at least " + text
+	}
+	if l.Old {
+		text += " (old)"
+	}
+	return text
+}
+
+// Text says how far behind a tap is and how that changes: "3.2 MiB behind, and catches up in 40s".
+func (l Lag) Text() string {
+	old := l.Old
+	l.Old = false
+	switch text := l.Amount() + " behind"; {
+	case old:
+		return text + " when it was last measured"
+	case l.GrowthPerSecond >= 0.5:
+		return fmt.Sprintf("%s, and falls further behind by %s a second", text, l.inUnit(int64(l.GrowthPerSecond+0.5)))
+	case l.CatchUpSeconds > 0:
+		return text + ", and catches up in " + Seconds(l.CatchUpSeconds)
+	default:
+		return text
+	}
+}
+
+func (l Lag) inUnit(n int64) string {
+	switch {
+	case l.Unit == "bytes":
+		return Size(n)
+	case n != 1:
+		return Count(uint64(n)) + " " + l.Unit
+	case l.Unit == "entries":
+		return "1 entry"
+	}
+	return "1 " + strings.TrimSuffix(l.Unit, "s")
+}
+
+// Seconds writes an estimate of a time: "40s", "3m20s", "5h10m".
+func Seconds(s float64) string {
+	const year = 365 * 24 * 3600
+	if s > year {
+		return "more than a year"
+	}
+	d := max(time.Duration(s*float64(time.Second)).Round(time.Second), time.Second)
+	if d < time.Hour {
+		return d.String()
+	}
+	return strings.TrimSuffix(d.Round(time.Minute).String(), "0s")
+}
+
+// RoleLag is the lag of a tap, summed over its partitions.
+type RoleLag struct {
+	Role  string `json:"role"`
+	Lag   Lag    `json:"lag,omitzero" doc:"absent if the lag of no partition is known"`
+	Error string `json:"error,omitempty" doc:"why the lag of a partition cannot be measured now"`
+	Text  string `json:"text" doc:"all of this as a sentence"`
+}
