@@ -50,7 +50,7 @@ func (l Lag) Text() string {
 	l.Old = false
 	switch text := l.Amount() + " behind"; {
 	case old:
-		return text + " when it was last measured"
+		return text + ", as last measured"
 	case l.GrowthPerSecond >= 0.5:
 		return fmt.Sprintf("%s, and falls further behind by %s a second", text, l.inUnit(int64(l.GrowthPerSecond+0.5)))
 	case l.CatchUpSeconds > 0:

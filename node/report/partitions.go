@@ -40,6 +40,7 @@ func (v Survey) partitions(p consensus.Pipeline) []api.Tap {
 				sum.Files.Unreadable, sum.Unreadable = unreadable, max(sum.Unreadable, t.Unreadable)
 				sum.Files.Passed = max(0, there-sum.Files.Read())
 				sum.Done = sum.Done || t.Done
+				takeLag(&sum, t, string(id), v.Answered[id])
 				taps[k] = sum
 			}
 		}

@@ -74,6 +74,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 	default:
 		out.Reason = cmp.Or(v.absent(s, lossy), strings.Join(lossyWaits, "; "), v.unfit(s, p), v.atRate(p), v.gathering(p))
 	}
+	addLags(&out)
 	return out
 }
 

@@ -8,7 +8,7 @@ import (
 	"weir/stream/wire"
 )
 
-// partition is a partition of a tap on this node. The role's mu guards all fields but the names and lowWater.
+// partition is a partition of a tap on this node. The role's mu guards all fields but the names, lowWater and lag.
 type partition struct {
 	name string // in the log; it begins with the owner's name if the tap is not shared
 	here string // in the tap
@@ -27,6 +27,8 @@ type partition struct {
 	forgotten bool            // the log went back to before the generation of last
 
 	lowWater wire.LowWater // the newest of any source here, which the log may lack; only the goroutine that reads uses it
+
+	lag lagGauge
 }
 
 // stats returns the counts of this node under all claims.

@@ -95,6 +95,7 @@ func (rr *roleRun) report() report.Role {
 			if tap, ok := rr.cfg.Tap.(skipper); ok {
 				t.Files.Unreadable, t.Unreadable = tap.Unreadable(p.here)
 			}
+			t.Lag, t.LagError = p.lag.lag(st, p.done)
 			out.Taps = append(out.Taps, t)
 			out.Records += st.Read
 			out.Lines += st.Lines

@@ -1,0 +1,139 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"weir/consensus"
+	"weir/internal/wait"
+	"weir/stream"
+)
+
+// The lag of a tap is measured in rounds, and only when somebody asks for it. Reports have the result of the last round.
+
+const (
+	// lagTimeout is how long a round may take.
+	lagTimeout = 5 * time.Second
+	// lagShare is how many times longer the rest after a round is than the round, so that measuring takes a tenth of the time at most.
+	// lagRestMax bounds that rest.
+	lagShare   = 10
+	lagRestMax = 10 * time.Second
+	// lagCallsMax is how many partitions of a tap are measured at once.
+	lagCallsMax = 8
+)
+
+// lagMeter runs the rounds of one tap. A nil meter is that of a role without a lag.
+type lagMeter struct {
+	asked chan struct{} // a flag: a round is to begin
+
+	mu    sync.Mutex
+	began time.Time     // of the last round
+	rest  time.Duration // from began until the next round may begin
+	ended chan struct{} // closed when the round that is under way has ended; nil: none is
+}
+
+func newLagMeter(tap stream.Tap) *lagMeter {
+	if _, ok := tap.(stream.LagTap); !ok {
+		return nil
+	}
+	return &lagMeter{asked: make(chan struct{}, 1)}
+}
+
+// run calls round each time that one is asked for, until ctx ends.
+func (m *lagMeter) run(ctx context.Context, round func(context.Context) error) {
+	for m != nil {
+		select {
+		case <-m.asked:
+		case <-ctx.Done():
+			return
+		}
+		began := time.Now()
+		limited, cancel := context.WithTimeout(ctx, lagTimeout)
+		err := round(limited)
+		cancel()
+		m.mu.Lock()
+		if m.rest = min(lagShare*time.Since(began), lagRestMax); err != nil {
+			m.rest = 0 // the server may be back soon
+		}
+		close(m.ended)
+		m.ended = nil
+		m.mu.Unlock()
+	}
+}
+
+// ask begins a round, unless the last one is younger than fresh. It returns a channel that is closed at the end of a round that is
+// younger than patience; nil: there is none to wait for.
+func (m *lagMeter) ask(fresh, patience time.Duration) <-chan struct{} {
+	if m == nil {
+		return nil
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	switch age := time.Since(m.began); {
+	case m.ended == nil && age >= max(fresh, m.rest):
+		m.began, m.ended = time.Now(), make(chan struct{})
+		wait.Raise(m.asked)
+	case age >= patience:
+		return nil
+	}
+	return m.ended
+}
+
+// measureLags is a round: it measures the partitions that are this node's to measure, and returns the first error.
+func (t *tapRunner) measureLags(ctx context.Context) error {
+	rr, s := t.rr, t.rr.Consensus.State()
+	p, _ := s.Pipeline(rr.key.Pipeline)
+	calls := make(map[*partition]consensus.Claim)
+	rr.mu.Lock()
+	for _, part := range rr.partitions {
+		c, _ := p.Claim(rr.key.Role, part.name)
+		if c.Done = c.Done || part.done; t.measures(s, p, c) {
+			calls[part] = c
+		} else {
+			part.lag.forget()
+		}
+	}
+	rr.mu.Unlock()
+	var group errgroup.Group
+	group.SetLimit(lagCallsMax)
+	for part, c := range calls {
+		tap := rr.cfg.Tap
+		if t.rereads != nil {
+			tap = t.rereads.Beyond(c.Ledger)
+		}
+		lags, ok := tap.(stream.LagTap)
+		if !ok {
+			continue
+		}
+		group.Go(func() error { // ended by ctx
+			return part.lag.measure(c, func(at stream.Position) (stream.Lag, error) {
+				lag, err := lags.Lag(ctx, part.here, at)
+				if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+					err = fmt.Errorf("no answer within %s", lagTimeout)
+				}
+				return lag, err
+			})
+		})
+	}
+	return group.Wait()
+}
+
+// measures reports whether this node measures a partition. That is the holder. For a shared partition that waits for one, it is the
+// first node of the role, so that sums over the nodes count the partition once.
+func (t *tapRunner) measures(s *consensus.State, p consensus.Pipeline, c consensus.Claim) bool {
+	if !t.shared || admitted(s, c.Holder) {
+		return !t.shared || c.Holder == t.rr.Self.ID
+	}
+	whole := p.Whole()
+	for _, n := range s.Roster {
+		if whole.ServedBy(n, t.rr.key.Role) {
+			return n.ID == t.rr.Self.ID
+		}
+	}
+	return false
+}
