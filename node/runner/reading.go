@@ -57,6 +57,7 @@ func (t *tapRunner) read(run *sourceRun) error {
 	if t.logged {
 		cfg.OnLowWater = func(m wire.LowWater) {
 			run.part.lowWater, run.acked = m, m
+			run.part.lag.note(m)
 			rr.checkpoints.add(checkpointOf(rr.key, c, m.Next, m.Position))
 		}
 	}
@@ -85,6 +86,7 @@ func (t *tapRunner) read(run *sourceRun) error {
 		rr.Hooks.Sometimes("a partition is read on")
 		rr.Log.Info("a partition is read on", "role", rr.key.Role, "partition", run.part.name, "next", cfg.Next)
 	}
+	run.part.lag.note(run.acked)
 	s := stream.NewSource(cfg)
 	rr.mu.Lock()
 	s.Pause(rr.paused || rr.lapsed)

@@ -80,6 +80,7 @@ type roleRun struct {
 	outlet *stream.Outlet // nil: a sink
 	inlet  *stream.Inlet  // nil: a tap
 	sink   *stream.SinkHandler
+	lag    *lagMeter // nil: it has no tap that knows its lag
 
 	ctx    context.Context // of the role and its links
 	cancel context.CancelCauseFunc
@@ -119,6 +120,7 @@ func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.
 		cfg.Patience = max(cfg.Patience, DrainLost) + cfg.Pauses
 	}
 	rr := &roleRun{common: c, key: Key{p.Name, r.Name}, cfg: cfg, created: p.Created, ended: make(chan struct{}), begun: make(chan struct{})}
+	rr.lag = newLagMeter(cfg.Tap)
 	rr.ctx, rr.cancel = context.WithCancelCause(ctx)
 	rr.reading, rr.stopReading = context.WithCancel(rr.ctx)
 	if cfg.Sink == nil || cfg.Tap != nil {

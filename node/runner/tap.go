@@ -98,6 +98,7 @@ func (t *tapRunner) run(ctx context.Context) error {
 	if err := t.list(ctx); err != nil {
 		return err
 	}
+	t.group.Go(func() { t.rr.lag.run(ctx, t.measureLags) }) // ended by ctx
 	var lease <-chan time.Time
 	if t.shared {
 		lease = time.Tick(leaseLook)
