@@ -20,7 +20,8 @@ type progress struct {
 	Nodes     int // started
 	PerSecond float64
 	Took      time.Duration
-	Total     int64 // bytes that the taps have to read; 0 = not known
+	Total     int64   // bytes that the taps have to read; 0 = not known
+	Input     api.Lag // of all taps; where it is known, it takes the place of Total
 }
 
 // line says how far a pipeline is, in at most width characters where that can be: what matters
@@ -46,9 +47,20 @@ func (p progress) line(width int) string {
 	return strings.Join(parts, "  ")
 }
 
-// left is how much is read, and how long the rest takes at the pace so far; "" where that is not known.
+// left is how much is done or read, and how long the rest takes; "" where that is not known. Of input without an end, it is a large lag.
 func (p progress) left() string {
-	if p.Total == 0 || p.BytesIn == 0 {
+	switch in := p.Input; {
+	case in.Total > 0 && in.Behind > 0:
+		done := fmt.Sprintf("  %d %% done", int(100*float64(max(in.Total-in.Behind, 0))/float64(in.Total)))
+		if in.CatchUpSeconds > 0 {
+			done += ", " + api.Seconds(in.CatchUpSeconds) + " left"
+		}
+		return done
+	case in.Total > 0:
+		return "  all read"
+	case in.Far:
+		return "  " + in.Amount() + " behind"
+	case p.Total == 0 || p.BytesIn == 0:
 		return ""
 	}
 	share := float64(p.BytesIn) / float64(p.Total)
@@ -97,6 +109,20 @@ func inputSize(f *spec.File) (sum int64) {
 	return sum
 }
 
+// inputLag returns the lag of all input of a pipeline, if that is one figure. It has a total only if every tap has one.
+func inputLag(p api.Pipeline) (in api.Lag) {
+	if len(p.Lag) != 1 {
+		return in
+	}
+	in = p.Lag[0]
+	for _, t := range p.Taps {
+		if !t.Lag.Known() && t.Read > 0 && !t.Done {
+			in.Total = 0
+		}
+	}
+	return in
+}
+
 // rateWeight is how much of the shown rate comes from the last poll: about a second's worth.
 const rateWeight = 0.2
 
@@ -118,6 +144,7 @@ func (m *meter) add(st api.Status, p api.Pipeline, now time.Time) {
 		m.PerSecond += rateWeight * (float64(p.LinesIn-m.LinesIn)/now.Sub(m.at).Seconds() - m.PerSecond)
 	}
 	m.Status, m.Pipeline, m.at, m.Took = st, p, now, now.Sub(m.began)
+	m.Input = inputLag(p)
 	m.recent = append(m.recent[max(0, len(m.recent)-int(time.Second/pollEvery)):], st)
 	for _, n := range st.Nodes {
 		m.heldMax = max(m.heldMax, n.HeldBytes)

@@ -27,6 +27,7 @@ const statusHelp = `
   LINES, RECORDS IN   what the taps read since their nodes started; a record is a line or a block of lines
   LINES, RECORDS OUT  what the sinks wrote since their nodes started
   DUPLICATES          records that a sink got a second time, after a fault, and dropped
+  LAG                 input that is not acked yet; -: not known; a pipeline is behind if that is more than 10 seconds of work
   PARTITION, READ BY  a part of a tap's input whose read position the cluster stores, and the node that reads it
   READ, ACKED         records of the partition since the nodes started: read, and acknowledged end to end
   LINKS               pairs of nodes that the edge connects
@@ -178,9 +179,17 @@ func writePipelines(b *strings.Builder, ps []api.Pipeline) {
 		b.WriteString("\nno pipeline yet\n")
 		return
 	}
-	t := terminal.NewTable("PIPELINE", "STATE", ">LINES IN", ">LINES OUT", ">RECORDS IN", ">RECORDS OUT", ">DUPLICATES")
+	columns := withLag(ps, "PIPELINE", "STATE", ">LINES IN", ">LINES OUT", ">RECORDS IN", ">RECORDS OUT", ">DUPLICATES")
+	t := terminal.NewTable(columns...)
 	for _, p := range ps {
-		t.Add(p.Name, p.State, count(p.LinesIn), count(p.LinesOut), count(p.RecordsIn), count(p.RecordsOut), count(p.Duplicates))
+		state := p.State
+		if p.Behind && state == "running" {
+			state += " (behind)"
+		}
+		row := []string{
+			p.Name, state, count(p.LinesIn), count(p.LinesOut), count(p.RecordsIn), count(p.RecordsOut), count(p.Duplicates), lagText(p.Lag),
+		}
+		t.Add(row[:len(columns)]...)
 	}
 	writeTable(b, t)
 	for _, p := range ps {
@@ -189,6 +198,11 @@ func writePipelines(b *strings.Builder, ps []api.Pipeline) {
 		}
 		if p.State == "failed" {
 			fmt.Fprintf(b, "%s: when that is mended, weir apply FILE starts it again; its taps read from the start\n", p.Name)
+		}
+		for _, r := range p.RoleLags {
+			if r.Lag.Far || r.Error != "" {
+				fmt.Fprintf(b, "%s: %s\n", p.Name, terminal.Printable(r.Text))
+			}
 		}
 		for _, d := range p.Dead {
 			name := p.Name + "/" + d.Role
@@ -203,9 +217,27 @@ func writePipelines(b *strings.Builder, ps []api.Pipeline) {
 	}
 }
 
+// withLag returns the columns of a table, and one for the lag if a tap measures it.
+func withLag(ps []api.Pipeline, columns ...string) []string {
+	if slices.ContainsFunc(ps, func(p api.Pipeline) bool { return len(p.RoleLags) > 0 }) {
+		return append(columns, ">LAG")
+	}
+	return columns
+}
+
+// lagText writes lags of several units.
+func lagText(lags []api.Lag) string {
+	var amounts []string
+	for _, l := range lags {
+		amounts = append(amounts, l.Amount())
+	}
+	return cmp.Or(strings.Join(amounts, ", "), "-")
+}
+
 // writeTaps shows the partitions that the log keeps the places of.
 func writeTaps(b *strings.Builder, ps []api.Pipeline) {
-	t := terminal.NewTable("PARTITION", "READ BY", ">READ", ">ACKED", "STATE")
+	columns := withLag(ps, "PARTITION", "READ BY", ">READ", ">ACKED", "STATE")
+	t := terminal.NewTable(columns...)
 	for _, p := range ps {
 		for _, tap := range p.Taps {
 			if tap.Claim == 0 {
@@ -218,7 +250,8 @@ func writeTaps(b *strings.Builder, ps []api.Pipeline) {
 			case tap.Node == "":
 				state = "waits"
 			}
-			t.Add(p.Name+"/"+tap.Role+" "+tap.Partition, cmp.Or(tap.Node, "-"), count(tap.Read), count(tap.Acked), state)
+			row := []string{p.Name + "/" + tap.Role + " " + tap.Partition, cmp.Or(tap.Node, "-"), count(tap.Read), count(tap.Acked), state}
+			t.Add(append(row, tap.Lag.Amount())[:len(columns)]...)
 		}
 	}
 	writeTable(b, t)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"os/signal"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -30,6 +31,7 @@ func newTop() *cobra.Command {
   BUSY     █  the share of time that a role spends working
   BLOCKED  ▒  the share that it waits for downstream roles (backpressure)
   IDLE     ·  the share that it waits for input
+  LAG         the input of a tap that is not acked yet
   CPU         the usage of a node and its programs; 100 % is one core
 
 weir status --help explains the other columns.`,
@@ -82,14 +84,24 @@ func loadText(why api.Why) string {
 		}
 		return pipeline + "/" + part
 	}
-	roles := terminal.NewTable("ROLE", ">NODES", ">RECORDS/S", ">BUSY", ">BLOCKED", ">IDLE", "")
+	columns := []string{"ROLE", ">NODES", ">RECORDS/S", ">BUSY", ">BLOCKED", ">IDLE", ""}
+	if slices.ContainsFunc(why.Roles, func(r api.RoleLoad) bool { return r.Lag.Known() }) {
+		columns = append(columns, ">LAG")
+	}
+	roles := terminal.NewTable(columns...)
 	for _, r := range why.Roles {
 		if r.Nodes == 0 {
 			roles.Add(named(r.Pipeline, r.Role), "0", "-", "-", "-", "-")
 			continue
 		}
-		roles.Add(named(r.Pipeline, r.Role), strconv.Itoa(r.Nodes), count(uint64(math.Round(r.PerSecond))),
-			api.Percent(r.Busy), api.Percent(r.Blocked), api.Percent(r.Idle), bar(r.Busy, r.Blocked))
+		row := []string{
+			named(r.Pipeline, r.Role), strconv.Itoa(r.Nodes), count(uint64(math.Round(r.PerSecond))),
+			api.Percent(r.Busy), api.Percent(r.Blocked), api.Percent(r.Idle), bar(r.Busy, r.Blocked),
+		}
+		if r.Lag.Known() {
+			row = append(row, r.Lag.Amount())
+		}
+		roles.Add(row...)
 	}
 	edges := terminal.NewTable("EDGE", ">RECORDS/S", ">IN FLIGHT", ">CREDIT", ">REDELIVERED", ">DROPPED")
 	for _, e := range why.Edges {

@@ -36,6 +36,10 @@ const (
 	sampleWait = why.Window + 400*time.Millisecond
 	// cpuWait is how long a sample waits for the figures of the CPU after its window. A busy machine is slow to list many processes.
 	cpuWait = 150 * time.Millisecond
+	// lagEvery is how often taps measure their lags while somebody watches. A report waits up to lagWait for them, so that the first
+	// question gets an answer too.
+	lagEvery = time.Second
+	lagWait  = 200 * time.Millisecond
 )
 
 // monitor reports on this node, and collects the reports of the others. It changes nothing in the cluster.
@@ -46,14 +50,34 @@ type monitor struct {
 	recovering *atomic.Bool       // this node recovers the cluster
 }
 
-func (m *monitor) answerStatus(_ context.Context, _ json.RawMessage, tell func(any) error) error {
-	return tell(m.report())
+// question asks a node for its report. Earlier releases do not read it.
+type question struct {
+	Lag bool `json:"lag,omitempty"` // somebody watches, so taps are to measure their lags
+}
+
+func (m *monitor) answerStatus(_ context.Context, in json.RawMessage, tell func(any) error) error {
+	var q question
+	_ = json.Unmarshal(in, &q) // any question gets a report
+	return tell(m.answer(q))
+}
+
+// answer makes the report of this node for a question.
+func (m *monitor) answer(q question) report.Node {
+	if q.Lag {
+		m.cfg.Runner.MeasureLag(lagEvery, lagWait)
+	}
+	return m.report()
 }
 
 // reports asks nodes for their reports at the same time, and returns those that came within reportTimeout.
 func (m *monitor) reports(ctx context.Context, ids []topology.NodeID) map[topology.NodeID]report.Node {
-	own, others := m.report(), slices.DeleteFunc(slices.Clone(ids), func(id topology.NodeID) bool { return id == m.cfg.Self.ID })
-	all, _ := peers.AskAll[report.Node](ctx, m.cfg.Peers, others, "status", struct{}{}, reportTimeout)
+	return m.ask(ctx, ids, question{})
+}
+
+// ask is reports with a question.
+func (m *monitor) ask(ctx context.Context, ids []topology.NodeID, q question) map[topology.NodeID]report.Node {
+	own, others := m.answer(q), slices.DeleteFunc(slices.Clone(ids), func(id topology.NodeID) bool { return id == m.cfg.Self.ID })
+	all, _ := peers.AskAll[report.Node](ctx, m.cfg.Peers, others, "status", q, reportTimeout)
 	maps.DeleteFunc(all, func(id topology.NodeID, r report.Node) bool { return r.ID != id }) // another node has its address now
 	for id, r := range all {
 		if r.Boot == 0 { // release e7801f5 reports neither its boot nor its vote
@@ -90,7 +114,7 @@ func cpu() float64 {
 // status sums up a survey of all nodes.
 func (m *monitor) status(ctx context.Context) (api.Status, error) {
 	s := m.cfg.Consensus.State()
-	survey := m.survey(ctx, s)
+	survey := m.history.Keep(s, m.ask(ctx, allNodes(s), question{Lag: true}))
 	st := survey.Status(s, m.cfg.Self.ID, m.cfg.Gossip.Members(), m.cfg.Consensus.Quorum())
 	st.Cluster, st.Rules = m.cfg.cluster(), s.Rules
 	for i, n := range st.Nodes {
@@ -142,10 +166,12 @@ func (m *monitor) answerSample(ctx context.Context, _ struct{}) (s why.Sample, e
 			cpu <- why.Sample{CPU: used, CPUSpent: spent}
 		}()
 	}
+	m.cfg.Runner.MeasureLag(lagEvery, 0)
 	began, before := time.Now(), m.report()
 	if err := wait.Sleep(ctx, why.Window); err != nil {
 		return s, err
 	}
+	m.cfg.Runner.MeasureLag(why.Window, lagWait/2) // two lags tell whether a tap falls behind
 	took, after := time.Since(began), m.report()
 	select {
 	case s = <-cpu:
@@ -197,7 +223,7 @@ func (m *monitor) metrics(ctx context.Context, in *scrape) ([]byte, error) {
 	}
 	return metrics.Scrape{
 		Version: m.cfg.Version, State: log.State(), Leads: log.IsLeader(), Quorum: log.Quorum(),
-		Members: m.cfg.Gossip.Members(), Reports: m.reports(ctx, ids),
+		Members: m.cfg.Gossip.Members(), Reports: m.ask(ctx, ids, question{Lag: true}),
 	}.Text()
 }
 

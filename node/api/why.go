@@ -43,6 +43,7 @@ const (
 	CauseNetworkLoss Cause = "network-loss"
 	CauseLink        Cause = "link"
 	CauseCPU         Cause = "cpu"
+	CauseBehind      Cause = "behind"
 )
 
 // RoleLoad is a role on all of its nodes. Busy, Blocked and Idle are shares of its handlers' time, and sum up to 1.

@@ -75,6 +75,15 @@ var (
 	latency     = describe("edge_latency_seconds", "Time from sending a record to the end of its handler.", "node", "pipeline", "from", "to")
 )
 
+// The metrics of a tap, summed over the partitions that a node measures.
+var (
+	lag       = describe("tap_lag", "Input that is not acked yet; absent while it cannot be measured.", "node", "pipeline", "role", "unit")
+	input     = describe("tap_input", "All input, the acked part included, if it has an end.", "node", "pipeline", "role", "unit")
+	lagFiles  = describe("tap_lag_files", "Files or objects that are not acked to their end.", "node", "pipeline", "role")
+	lagAge    = describe("tap_lag_age_seconds", "Time since the lag was measured.", "node", "pipeline", "role")
+	farBehind = describe("tap_behind", "1 if the tap is far behind its input.", "node", "pipeline", "role")
+)
+
 // Describe is part of prometheus.Collector. It describes nothing, since each registry is used once.
 func (Scrape) Describe(chan<- *prometheus.Desc) {}
 
@@ -134,6 +143,7 @@ func (out samples) node(n report.Node) {
 	}
 	for _, r := range roles {
 		out.role(id, r)
+		out.lag(id, r)
 	}
 }
 
@@ -160,6 +170,26 @@ func (out samples) role(node string, r report.Role) {
 	out.counter(roleSeconds, r.Times.Busy.Seconds(), node, r.Pipeline, r.Role, "busy")
 	out.counter(roleSeconds, r.Times.Blocked.Seconds(), node, r.Pipeline, r.Role, "blocked")
 	out.counter(roleSeconds, r.Times.Idle.Seconds(), node, r.Pipeline, r.Role, "idle")
+}
+
+// lag writes the lag of a tap. If one of its partitions cannot be measured, only the age of the last lag is known.
+func (out samples) lag(node string, r report.Role) {
+	sum, failed := r.Lag()
+	if !sum.Known() {
+		return
+	}
+	out.gauge(lagAge, sum.AgeSeconds, node, r.Pipeline, r.Role)
+	if failed {
+		return
+	}
+	out.gauge(lag, float64(sum.Behind), node, r.Pipeline, r.Role, sum.Unit)
+	out.flag(farBehind, sum.Far, node, r.Pipeline, r.Role)
+	if sum.Total > 0 {
+		out.gauge(input, float64(sum.Total), node, r.Pipeline, r.Role, sum.Unit)
+	}
+	if sum.Unit == string(stream.LagBytes) {
+		out.gauge(lagFiles, float64(sum.Files), node, r.Pipeline, r.Role)
+	}
 }
 
 // latency turns the histogram of an edge into one with a bucket for each power of 4 from 64 µs to 67 s. These are bounds of the edge's own

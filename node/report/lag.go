@@ -8,6 +8,9 @@ import (
 	"weir/node/api"
 )
 
+// Measuring is the error of a lag whose tap has been asked, and has not answered yet.
+const Measuring = "no answer yet"
+
 // Estimate returns a lag with the time to catch up. Input with an end is caught up with at the pace of the acks, and other input at the
 // pace at which the lag shrinks. An old lag has no trend.
 func Estimate(l api.Lag) api.Lag {
@@ -24,8 +27,17 @@ func Estimate(l api.Lag) api.Lag {
 	return l
 }
 
-// SumLags adds up the lags of partitions, for each unit. A partition that is neither measured nor done makes the sums partial.
-func SumLags(taps []api.Tap) (sums []api.Lag) {
+// Lag sums up the partitions that the role's node measures. failed says that one has no lag, or that its tap has answered with an error.
+func (r Role) Lag() (sum api.Lag, failed bool) {
+	own := slices.DeleteFunc(slices.Clone(r.Taps), func(t api.Tap) bool { return !t.Lag.Known() && t.LagError == "" })
+	if sums := sumLags(own); len(sums) > 0 {
+		sum = sums[0] // a tap has one unit
+	}
+	return sum, sum.Partial || slices.ContainsFunc(own, func(t api.Tap) bool { return t.LagError != "" && t.LagError != Measuring })
+}
+
+// sumLags adds up the lags of partitions, for each unit. A partition that is neither measured nor done makes the sums partial.
+func sumLags(taps []api.Tap) (sums []api.Lag) {
 	partial, uncounted := false, false
 	for _, t := range taps {
 		l := t.Lag
@@ -88,7 +100,7 @@ func addLags(p *api.Pipeline) {
 	var measured []api.Tap
 	for _, role := range p.Roles {
 		r := api.RoleLag{Role: role}
-		if sums := SumLags(byRole[role]); len(sums) > 0 {
+		if sums := sumLags(byRole[role]); len(sums) > 0 {
 			r.Lag = sums[0]
 		}
 		for _, t := range byRole[role] {
@@ -96,9 +108,9 @@ func addLags(p *api.Pipeline) {
 		}
 		switch {
 		case r.Lag.Known():
-			r.Text = role + " is " + r.Lag.Text()
+			r.Text = "the tap " + role + " is " + r.Lag.Text()
 		case r.Error != "":
-			r.Text = "the lag of " + role + " is not known"
+			r.Text = "the lag of the tap " + role + " is not known"
 		default:
 			continue
 		}
@@ -107,5 +119,5 @@ func addLags(p *api.Pipeline) {
 		}
 		p.RoleLags, p.Behind, measured = append(p.RoleLags, r), p.Behind || r.Lag.Far, append(measured, byRole[role]...)
 	}
-	p.Lag = SumLags(measured)
+	p.Lag = sumLags(measured)
 }

@@ -27,11 +27,34 @@ const (
 	lagCallsMax = 8
 )
 
+// MeasureLag has the taps measure their lags for the next reports, unless these are younger than fresh. It waits for them no longer than
+// patience, and not at all for a tap that has been measuring for so long.
+func (rn *Runner) MeasureLag(fresh, patience time.Duration) {
+	var rounds []<-chan struct{}
+	for _, rr := range rn.all() {
+		if ended := rr.lag.ask(fresh, patience); ended != nil {
+			rounds = append(rounds, ended)
+		}
+	}
+	if len(rounds) == 0 {
+		return
+	}
+	late := time.After(patience)
+	for _, ended := range rounds {
+		select {
+		case <-ended:
+		case <-late:
+			return
+		}
+	}
+}
+
 // lagMeter runs the rounds of one tap. A nil meter is that of a role without a lag.
 type lagMeter struct {
 	asked chan struct{} // a flag: a round is to begin
 
 	mu    sync.Mutex
+	runs  bool          // the tap has its partitions, and run waits to be asked
 	began time.Time     // of the last round
 	rest  time.Duration // from began until the next round may begin
 	ended chan struct{} // closed when the round that is under way has ended; nil: none is
@@ -46,7 +69,13 @@ func newLagMeter(tap stream.Tap) *lagMeter {
 
 // run calls round each time that one is asked for, until ctx ends.
 func (m *lagMeter) run(ctx context.Context, round func(context.Context) error) {
-	for m != nil {
+	if m == nil {
+		return
+	}
+	m.mu.Lock()
+	m.runs = true
+	m.mu.Unlock()
+	for {
 		select {
 		case <-m.asked:
 		case <-ctx.Done():
@@ -75,6 +104,7 @@ func (m *lagMeter) ask(fresh, patience time.Duration) <-chan struct{} {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch age := time.Since(m.began); {
+	case !m.runs:
 	case m.ended == nil && age >= max(fresh, m.rest):
 		m.began, m.ended = time.Now(), make(chan struct{})
 		wait.Raise(m.asked)

@@ -143,7 +143,7 @@ func (g *lagGauge) lag(st stream.SourceStats, done bool) (_ api.Lag, why string)
 	case g.err != nil:
 		why = fmt.Sprintf("%.300s", g.err.Error())
 	case !g.began.IsZero() && (time.Since(g.began) > lagOld || age > lagRestMax+lagOld):
-		why = "no answer yet"
+		why = report.Measuring
 	}
 	if r.Unit == "" {
 		return api.Lag{}, why

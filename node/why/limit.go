@@ -64,7 +64,7 @@ func (p *pipeline) limit(status api.Pipeline) api.Limit {
 			}
 		}
 	}
-	return *cmp.Or(p.stands(status), &api.Limit{Cause: api.CauseNone, Text: p.keepsUp()})
+	return *cmp.Or(p.stands(status), p.lags(status), &api.Limit{Cause: api.CauseNone, Text: p.keepsUp()})
 }
 
 // stands finds a pipeline that does not keep up, though no rule knows the cause: its status says that it waits, or records lie on an

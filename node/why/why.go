@@ -56,13 +56,15 @@ func Explain(s *consensus.State, samples map[topology.NodeID]Sample, only string
 		}
 		load := measure(p, samples)
 		load.roster, load.silent, load.processors = s.Roster, silent, s.Processors
-		limit := load.limit(survey.Pipeline(s, p, nil))
+		status := survey.Pipeline(s, p, nil)
+		limit := withLags(load.limit(status), status)
 		limit.Pipeline = p.Name
 		out.Limits = append(out.Limits, limit)
 		for _, r := range load.ranked(limit.Role) {
+			tap, _ := find(status.RoleLags, func(l api.RoleLag) bool { return l.Role == r.Name })
 			out.Roles = append(out.Roles, api.RoleLoad{
 				Pipeline: p.Name, Role: r.Name, Nodes: len(r.parts), Handlers: r.Handlers,
-				Busy: r.busy(), Blocked: r.blocked(), Idle: max(1-r.busy()-r.blocked(), 0), PerSecond: r.perSecond,
+				Busy: r.busy(), Blocked: r.blocked(), Idle: max(1-r.busy()-r.blocked(), 0), PerSecond: r.perSecond, Lag: tap.Lag,
 			})
 			for _, e := range r.in {
 				out.Edges = append(out.Edges, e.EdgeLoad)

@@ -29,8 +29,12 @@ func (e *edge) limits(cause api.Cause, advice, reason string, args ...any) *api.
 
 // keepsUp says that nothing limits the pipeline, and which records do not arrive all the same.
 func (p *pipeline) keepsUp() string {
-	var read float64
-	var but string
+	read, but := p.intake()
+	return fmt.Sprintf("nothing limits it: it keeps up with its input (%s).%s", rate(read), but)
+}
+
+// intake returns how many records a second the taps read, and sentences about those that do not arrive.
+func (p *pipeline) intake() (read float64, but string) {
 	for _, r := range p.all {
 		if r.Kind == topology.KindTap {
 			read += r.perSecond
@@ -42,7 +46,7 @@ func (p *pipeline) keepsUp() string {
 			but += fmt.Sprintf(" But the lossy edge %s -> %s drops records.", e.From, e.To)
 		}
 	}
-	return fmt.Sprintf("nothing limits it: it keeps up with its input (%s).%s", rate(read), but)
+	return read, but
 }
 
 // pace says how long a handler of the role takes for a record.
