@@ -1,0 +1,72 @@
+package postgres
+
+// A position in a table. Pure.
+
+import (
+	"encoding/binary"
+	"strings"
+)
+
+// keyBytesMax is the most that the values of a key may have together. A position has three keys, and 4 KiB at most.
+const keyBytesMax = 1300
+
+// key is the values of some columns as the server prints them. Each ends with a zero byte, which no text of Postgres has.
+type key string
+
+func keyOf(values []string) key { return key(strings.Join(values, "\x00") + "\x00") }
+
+func (k key) values() []string { return strings.Split(strings.TrimSuffix(string(k), "\x00"), "\x00") }
+
+// bound is where a round ends. The zero value is before all rows.
+type bound struct {
+	key key   // the greatest that the table had; with layout.ties only its first column
+	xid int64 // no transaction from this one on had ended by then
+}
+
+// mark says which rows have been read: all up to from, and those up to to whose key is not greater than after.
+type mark struct {
+	how      uint32 // a hash of the key's columns
+	files    int64  // a hash of the table's files
+	from, to bound  // to is zero between two rounds
+	after    key    // "": no row of the round
+}
+
+const markVersion = 't'
+
+func (m mark) append(b []byte) []byte {
+	b = append(b, markVersion)
+	for _, n := range [...]int64{int64(m.how), m.files, m.from.xid, m.to.xid} {
+		b = binary.AppendUvarint(b, uint64(n))
+	}
+	for _, k := range [...]key{m.from.key, m.to.key, m.after} {
+		b = append(binary.AppendUvarint(b, uint64(len(k))), k...)
+	}
+	return b
+}
+
+// parseMark reads a position. The zero mark stands for one that is empty, cut short or of another kind.
+func parseMark(b []byte) (m mark) {
+	if len(b) == 0 || b[0] != markVersion {
+		return mark{}
+	}
+	b = b[1:]
+	whole := true
+	number := func() uint64 {
+		n, size := binary.Uvarint(b)
+		b, whole = b[max(size, 0):], whole && size > 0
+		return n
+	}
+	text := func() (k key) {
+		n := number()
+		if whole = whole && n <= uint64(len(b)); whole {
+			k, b = key(b[:n]), b[n:]
+		}
+		return k
+	}
+	m.how, m.files, m.from.xid, m.to.xid = uint32(number()), int64(number()), int64(number()), int64(number())
+	m.from.key, m.to.key, m.after = text(), text(), text()
+	if !whole {
+		return mark{}
+	}
+	return m
+}

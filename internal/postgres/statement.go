@@ -1,0 +1,75 @@
+package postgres
+
+// The statements that read a table. Pure.
+
+import (
+	"fmt"
+	"strings"
+)
+
+// statement gathers conditions on the rows r of a table. Values from the table are parameters.
+type statement struct {
+	*layout
+	xid        int64 // the first transaction that the snapshot does not know to have ended
+	conditions []string
+	args       [][]byte
+}
+
+// from is the statement after its select list.
+func (s *statement) from() string {
+	return " FROM " + s.table + " r WHERE " + strings.Join(append(s.conditions, "true"), " AND ")
+}
+
+func (s *statement) where(format string, args ...any) *statement {
+	s.conditions = append(s.conditions, fmt.Sprintf(format, args...))
+	return s
+}
+
+// compare is a comparison of the key's first columns with some values.
+func (s *statement) compare(operator string, k key) string {
+	var params []string
+	for i, value := range k.values() {
+		s.args = append(s.args, []byte(value))
+		params = append(params, fmt.Sprintf("$%d::%s", len(s.args), s.key[i].kind))
+	}
+	return fmt.Sprintf("(%s) %s (%s)", names(s.key[:len(params)], qualified), operator, strings.Join(params, ", "))
+}
+
+// since is true of the rows that were written by the transaction xid or a later one. A row has only the low 32 bits of that number.
+func (s *statement) since(xid int64) string {
+	switch count := s.xid - xid; {
+	case count == 0:
+		return "false"
+	case count < 0: // it is another server, so any row may be new
+		return "true"
+	default:
+		return fmt.Sprintf("(r.xmin::text::int8 - %d) & 4294967295 < %d", xid, count)
+	}
+}
+
+// beyond keeps the rows after a bound, and of those only the ones after a key, unless that is empty.
+func (s *statement) beyond(b bound, after key) *statement {
+	switch { // With two lower limits, the server might begin to scan the index at the wrong one.
+	case after != "":
+		s.where("%s", s.compare(">", after))
+	case b.key != "" && s.ties:
+		s.where("%s", s.compare(">=", b.key))
+	case b.key != "":
+		s.where("%s", s.compare(">", b.key))
+	}
+	if b.key != "" && s.ties {
+		s.where("(%s OR %s)", s.compare(">", b.key), s.since(b.xid))
+	}
+	return s
+}
+
+// within keeps the rows up to a bound.
+func (s *statement) within(b bound) *statement {
+	if s.where("%s", s.compare("<=", b.key)); s.ties && s.xid != b.xid {
+		s.where("(%s OR NOT %s)", s.compare("<", b.key), s.since(b.xid))
+	}
+	return s
+}
+
+// rest keeps the rows that the round of a mark has yet to read.
+func (s *statement) rest(m mark) *statement { return s.beyond(m.from, m.after).within(m.to) }
