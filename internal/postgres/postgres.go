@@ -48,6 +48,7 @@ func New(cfg Config) (stream.Tap, error) {
 	cfg.RecordMax, cfg.Log = cmp.Or(cfg.RecordMax, stream.RecordBytesMax), cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	addr := net.JoinHostPort(conn.Host, strconv.Itoa(int(conn.Port)))
 	src := &source{Config: cfg, conn: &conn.Config, database: fmt.Sprintf("postgres://%s/%s", addr, cmp.Or(conn.Database, conn.User))}
+	src.slow = slowAfter
 	if cfg.Query != "" {
 		src.name = "postgres at " + addr + ", query"
 		return &queryTap{source: src}, nil

@@ -63,7 +63,7 @@ func (r *tableReader) beginRound(ctx context.Context) error {
 			r.mark.to = top
 			return nil
 		}
-		if took := time.Since(r.began); took > slowAfter {
+		if took := time.Since(r.began); took > r.slow {
 			r.hold(fmt.Sprintf("%s: new rows have waited %v for %s to end, since it may still commit earlier rows",
 				r.name, took.Round(time.Second), open[0].words))
 			if !warned {

@@ -178,6 +178,8 @@ func rest(ctx context.Context, d time.Duration) error {
 
 // status is why a tap waits. Its methods may be called concurrently.
 type status struct {
+	slow time.Duration // slowAfter, but in tests
+
 	mu     sync.Mutex
 	failed string    // the error of the last try
 	held   string    // the transactions of others
@@ -192,7 +194,7 @@ func (s *status) Waits() string {
 	switch took := time.Since(s.asked); {
 	case s.failed != "":
 		return s.failed
-	case !s.asked.IsZero() && took > slowAfter:
+	case !s.asked.IsZero() && took > s.slow:
 		return fmt.Sprintf("%s: the server has not finished its answer for %v", s.server, took.Round(time.Second))
 	}
 	return s.held

@@ -1,0 +1,258 @@
+package postgres
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"weir/internal/tier"
+	"weir/node/servertest"
+	"weir/stream"
+)
+
+// TestServer runs all tests that need a Postgres on one. They run in turn, since the transaction of one would hold back another's tap.
+func TestServer(t *testing.T) {
+	tier.In(t, tier.E2E)
+	server := servertest.Postgres(t)
+	connect(t, server).exec(`ALTER SYSTEM SET synchronous_commit = off`, `SELECT pg_reload_conf()`, `CREATE USER reader PASSWORD 'hidden'`,
+		`ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO reader`,
+		`ALTER USER reader SET TimeZone = 'Asia/Kolkata'`, `ALTER USER reader SET DateStyle = 'German'`, `ALTER USER reader SET extra_float_digits = -3`)
+	for _, test := range []struct {
+		name string
+		run  func(*database)
+	}{
+		{"values", testValues}, {"refusals", testRefusals}, {"query", testQuery}, {"cursors", testCursors}, {"equal values", testEqualValues},
+		{"late commits", testLateCommits}, {"second runs", testSecondRuns}, {"lag", testLag}, {"outages", testOutages},
+	} {
+		t.Run(test.name, func(t *testing.T) { test.run(connect(t, server)) })
+	}
+}
+
+// database is a connection of the owner. Taps connect as a user who may only read.
+type database struct {
+	*testing.T
+	server *servertest.Server
+	conn   *pgx.Conn
+	log    bytes.Buffer
+}
+
+func connect(t *testing.T, server *servertest.Server) *database {
+	conn, err := pgx.Connect(t.Context(), server.URL())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close(context.Background()) })
+	return &database{T: t, server: server, conn: conn}
+}
+
+func (d *database) check(err error) {
+	d.Helper()
+	if err != nil {
+		d.Fatal(err)
+	}
+}
+
+func (d *database) exec(statements ...string) {
+	d.Helper()
+	for _, sql := range statements {
+		_, err := d.conn.Exec(d.Context(), sql)
+		d.check(err)
+	}
+}
+
+func (d *database) texts(sql string) []string {
+	d.Helper()
+	rows, _ := d.conn.Query(d.Context(), sql) // CollectRows has the error
+	all, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	d.check(err)
+	return all
+}
+
+func (d *database) tap(cfg Config) stream.Tap {
+	if cfg.URL == "" {
+		cfg.URL = "postgres://reader:hidden@" + d.server.Addr + "/postgres"
+	}
+	cfg.Log, cfg.Dir = slog.New(slog.NewTextHandler(&d.log, nil)), d.TempDir()
+	tap, err := New(cfg)
+	d.check(err)
+	if table, ok := tap.(tableTap); ok {
+		table.slow = 50 * time.Millisecond
+	}
+	return tap
+}
+
+// open opens a tap after a position, as a node does.
+func (d *database) open(tap stream.Tap, at stream.Position) stream.Reader {
+	d.Helper()
+	r, err := tap.Open(d.Context(), "", at)
+	if table, ok := tap.(stream.RereadTap); ok && len(at) > 0 {
+		if !errors.Is(err, stream.ErrReset) {
+			d.Fatalf("a table goes on in its generation: %v", err)
+		}
+		ledger, _ := table.Ledger(d.Context(), "", nil, at)
+		r, err = table.Beyond(ledger).Open(d.Context(), "", nil)
+	}
+	d.check(err)
+	d.Cleanup(func() { _ = r.Close() })
+	return r
+}
+
+// take reads n records, or all if n is negative. It returns their lines and the last position.
+func (d *database) take(r stream.Reader, n int) (lines []string, at stream.Position, err error) {
+	ctx, cancel := context.WithTimeout(d.Context(), time.Minute)
+	defer cancel()
+	for ; n != 0; n-- {
+		out, position, err := r.Next(ctx)
+		if errors.Is(err, io.EOF) {
+			break
+		} else if err != nil {
+			return lines, at, err
+		}
+		lines, at = append(lines, strings.Split(string(out.Body), "\n")...), append(at[:0], position...)
+	}
+	return lines, at, nil
+}
+
+// read is take on a reader of its own.
+func (d *database) read(cfg Config, from stream.Position, n int) ([]string, stream.Position) {
+	d.Helper()
+	r := d.open(d.tap(cfg), from)
+	defer r.Close()
+	lines, at, err := d.take(r, n)
+	d.check(err)
+	return lines, at
+}
+
+// expect compares the member n of some lines.
+func (d *database) expect(lines []string, want ...string) {
+	d.Helper()
+	if got := d.members(lines); !slices.Equal(got, want) {
+		d.Fatalf("got %d rows %.20v, want %d rows %.20v", len(got), got[:min(len(got), 20)], len(want), want[:min(len(want), 20)])
+	}
+}
+
+func (d *database) members(lines []string) (all []string) {
+	for _, line := range lines {
+		var row struct{ N json.Number }
+		d.check(json.Unmarshal([]byte(line), &row))
+		all = append(all, row.N.String())
+	}
+	return all
+}
+
+// whileWaiting reads n records. It calls mend when the tap's status has some words, which must be before the last record.
+func (d *database) whileWaiting(tap stream.Tap, r stream.Reader, n int, words string, mend func()) (lines []string) {
+	d.Helper()
+	done := make(chan error, 1)
+	go func() { // ended by the test's context
+		var err error
+		lines, _, err = d.take(r, n)
+		done <- err
+	}()
+	for !strings.Contains(tap.(interface{ Waits() string }).Waits(), words) {
+		select {
+		case err := <-done:
+			d.Fatalf("the tap did not wait for %q: %v, %v", words, lines, err)
+		case <-time.After(5 * time.Millisecond):
+		}
+	}
+	mend()
+	d.check(<-done)
+	return lines
+}
+
+func testValues(d *database) {
+	d.exec(`CREATE TYPE mood AS ENUM ('sad', 'glad'); CREATE TYPE pair AS (a int, j json); CREATE DOMAIN price AS numeric;
+		CREATE TABLE "Odd ""name""; --" (id int PRIMARY KEY, "a ""b""" text, n numeric, f float8, b bool, at timestamptz, local timestamp, day date,
+			j json, jb jsonb, raw bytea, list int[], m mood, p pair, cost price, span interval, u uuid, c char(3));
+		INSERT INTO "Odd ""name""; --" VALUES
+			(1, E'"\\ \n\r\t\b\f\x01\x0b é🙂', 12345678901234567890.123456789000, 0.1::float8 + 0.2, true, '2026-03-01 12:00:00.25+02', '2026-03-01 12:00',
+				'2026-03-01', E'{"a":\r\n [1, "\\n"]}', '{"b": 1e30}', '\x00ff', '{{1,2},{3,NULL}}', 'glad', ROW(1, E'[\n]'), 1.50, '1 day 2s', gen_random_uuid(), 'a'),
+			(2, '', 'NaN', '-Infinity', false, '0044-03-15 12:00 BC', 'infinity', '0044-03-15 BC', 'null', '""', '', '{}', NULL, NULL, -0.1, NULL, NULL, ''),
+			(3, NULL, 0, 1e300, NULL, '-infinity', '0044-03-15 12:00 BC', NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL)`, `SET TimeZone = 'UTC'`)
+	want := d.texts(`SELECT translate(to_json(t)::text, E'\r\n', '  ') FROM "Odd ""name""; --" t ORDER BY id`)
+	for _, cfg := range []Config{{Table: `Odd "name"; --`}, {Query: `SELECT * FROM "Odd ""name""; --" ORDER BY id; `, Block: true}} {
+		if got, _ := d.read(cfg, nil, -1); !slices.Equal(got, want) {
+			d.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+		}
+	}
+}
+
+func testRefusals(d *database) {
+	d.exec(`CREATE TABLE bad (n int PRIMARY KEY, maybe int, body text, j json); CREATE TABLE keyless (n int); CREATE TABLE private (n int PRIMARY KEY);
+		REVOKE ALL ON private FROM reader; GRANT DELETE ON keyless TO reader; INSERT INTO bad VALUES (1, 1, ''), (2, NULL, repeat('x', 2000))`)
+	for _, c := range []struct {
+		cfg        Config
+		rows, code int
+		words      string
+	}{
+		{Config{URL: "postgres://reader:hiddenwrong@" + d.server.Addr + "/postgres", Table: "bad"}, 0, 78, "password authentication failed"},
+		{Config{Table: "missing"}, 0, 78, `relation "missing" does not exist`},
+		{Config{Table: "private"}, 0, 78, "permission denied"},
+		{Config{Table: "keyless"}, 0, 78, "no primary key"},
+		{Config{Table: "bad", Cursor: []string{"n; DROP"}}, 0, 78, "no column n; DROP"},
+		{Config{Table: "bad", Cursor: []string{"j"}}, 0, 65, "NULL in the cursor column j"},
+		{Config{Table: "Public.BAD", Cursor: []string{"N", "maybe"}}, 0, 65, "NULL in the cursor column maybe"},
+		{Config{Table: "bad", Cursor: []string{"body"}}, 0, 65, "too long for a cursor"},
+		{Config{Table: "bad", RecordMax: 1000, Block: true}, 1, 65, `the row with n = ["2"] has 2039 bytes`},
+		{Config{Query: "TABLE bad", RecordMax: 1000}, 1, 65, "row 2 has 2039 bytes"},
+		{Config{Query: "SELECT 1 / (2 - n) FROM bad"}, 0, 65, "division by zero"},
+		{Config{Query: "DELETE FROM keyless RETURNING n"}, 0, 78, "read-only"},
+		{Config{Query: "COMMIT; DELETE FROM keyless"}, 0, 78, "multiple commands"},
+		{Config{Query: "SELECT n, n FROM bad"}, 0, 78, "two columns named n"},
+		{Config{Query: "SELECT $1::int"}, 0, 78, "parameter"},
+	} {
+		lines, _, err := d.take(d.open(d.tap(c.cfg), nil), -1)
+		if len(lines) != c.rows || stream.ExitCode(err) != c.code || !strings.Contains(err.Error(), c.words) || strings.Contains(err.Error(), "hidden") {
+			d.Errorf("%s%s: %d rows, exit code %d, %v; want %d, %d, %s", c.cfg.Table, c.cfg.Query, len(lines), stream.ExitCode(err), err, c.rows, c.code, c.words)
+		}
+	}
+}
+
+func testQuery(d *database) {
+	d.exec(`CREATE TABLE q AS SELECT n, 'x' AS fill FROM generate_series(1, 1000) n`)
+	cfg := Config{Query: "SELECT n, repeat(fill, 9000) FROM q ORDER BY n", Block: true} // three chunks
+	tap := d.tap(cfg)
+	first, at, err := d.take(d.open(tap, nil), 40)
+	d.check(err)
+	if open := d.texts(`SELECT state FROM pg_stat_activity WHERE usename = 'reader' AND xact_start IS NOT NULL`); len(open) > 0 {
+		d.Errorf("a transaction waits for the pipeline: %v", open)
+	}
+	if lag, _ := tap.(stream.LagTap).Lag(d.Context(), "", at); lag.Total != 1000 || lag.Behind != int64(1000-len(first)) {
+		d.Errorf("the lag after %d rows is %+v", len(first), lag)
+	}
+	others, _ := d.read(cfg, at, -1)
+	d.expect(append(first, others...), d.texts(`SELECT n::text FROM q ORDER BY q.n`)...)
+
+	d.exec(`UPDATE q SET fill = 'y' WHERE n = 999`)
+	again, err := tap.(stream.Comparer).Again(d.Context(), "", at)
+	d.check(err)
+	defer again.Close()
+	for _, r := range []stream.Reader{d.open(tap, at), again} {
+		if lines, _, err := d.take(r, -1); len(lines) > 0 || stream.ExitCode(err) != 65 {
+			d.Errorf("a result that has changed gives %d rows and %v", len(lines), err)
+		}
+	}
+}
+
+func TestMark(t *testing.T) {
+	m := mark{how: 1 << 31, files: 7, from: bound{keyOf([]string{""}), 1 << 40}, to: bound{keyOf([]string{"é"}), 9}, after: keyOf([]string{"a", ""})}
+	b := m.append(nil)
+	if got := parseMark(b); got != m || !slices.Equal(got.after.values(), []string{"a", ""}) {
+		t.Errorf("got %+v, want %+v", got, m)
+	}
+	for n := range b { // the cluster cuts a ledger for which it has no room
+		if got := parseMark(b[:n]); got != (mark{}) {
+			t.Errorf("the first %d bytes give %+v", n, got)
+		}
+	}
+}
