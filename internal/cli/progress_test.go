@@ -15,6 +15,9 @@ func TestProgressLine(t *testing.T) {
 	stuck.RecordsIn, idle.State, headless.Status = 1, "running", api.Status{}
 	sized := runs
 	sized.Total, sized.BytesIn = 1000, 250
+	acked, endless := sized, runs
+	acked.Input = api.Lag{Unit: "bytes", Behind: 801, Total: 1000, CatchUpSeconds: 90}
+	endless.Input = api.Lag{Unit: "entries", Behind: 5000, Far: true}
 	begins := progress{Pipeline: api.Pipeline{Name: "p"}, Nodes: 1}
 	for _, tt := range []struct {
 		p     progress
@@ -23,6 +26,8 @@ func TestProgressLine(t *testing.T) {
 	}{
 		{runs, 90, "gosrc  2,853,112 lines in  223,980 out  4s  310,400/s  held 8.3 MiB  leader names-2"},
 		{sized, 90, "gosrc  2,853,112 lines in  223,980 out  4s  25 % read, 13s left  310,400/s  held 8.3 MiB"},
+		{acked, 70, "gosrc  2,853,112 lines in  223,980 out  4s  19 % done, 1m30s left"},
+		{endless, 70, "gosrc  2,853,112 lines in  223,980 out  4s  5,000 entries behind"},
 		{runs, 79, "gosrc  2,853,112 lines in  223,980 out  4s  310,400/s  held 8.3 MiB"},
 		{runs, 45, "gosrc  2,853,112 lines in  223,980 out  4s"},
 		{runs, 10, "gosrc"},

@@ -1,0 +1,49 @@
+package report
+
+import (
+	"testing"
+
+	"weir/consensus"
+	"weir/node/api"
+	"weir/topology"
+)
+
+// Node a reads partition 0 of a shared tap, and b partition 1.
+func TestLagOfPipeline(t *testing.T) {
+	graph, _ := topology.Parse("in -> out")
+	own := api.Lag{Unit: "rows", Behind: 300, Total: 1000, AckedPerSecond: 10, Far: true}
+	for name, c := range map[string]struct {
+		other        api.Tap // as b reports it
+		dead, paused bool
+		want         string
+		total        int64
+	}{
+		"both":        {other: api.Tap{Lag: own}, want: "600 rows behind, and catches up in 30s", total: 2000},
+		"paused":      {other: api.Tap{Lag: own}, paused: true, want: "600 rows behind", total: 2000},
+		"done":        {other: api.Tap{Lag: own, Done: true}, want: "300 rows behind, and catches up in 30s", total: 2000},
+		"old release": {want: "at least 300 rows behind"},
+		"frozen":      {other: api.Tap{LagError: "no answer"}, want: "at least 300 rows behind: no answer"},
+		"dead":        {other: api.Tap{Lag: own}, dead: true, want: "600 rows behind, as last measured: node b does not answer", total: 2000},
+	} {
+		p := consensus.Pipeline{
+			Pipeline: topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{
+				{Name: "in", Kind: topology.KindTap}, {Name: "out", Kind: topology.KindSink},
+			}},
+			Claims: []consensus.Claim{{Role: "in", Partition: "0", Holder: "a"}, {Role: "in", Partition: "1", Holder: "b"}}, Paused: c.paused,
+		}
+		s := &consensus.State{Roster: []topology.Node{{ID: "a", Roles: []string{"in", "out"}}, {ID: "b", Roles: []string{"in"}}}}
+		reads := func(taps ...api.Tap) Node {
+			return Node{Roles: []Role{{Pipeline: "p", Role: "in", Tap: true, Taps: taps}}}
+		}
+		c.other.Partition = "1"
+		got := Survey{
+			Last: map[topology.NodeID]Node{
+				"a": reads(api.Tap{Partition: "0", Lag: own}, api.Tap{Partition: "1"}), "b": reads(api.Tap{Partition: "0"}, c.other),
+			},
+			Answered: map[topology.NodeID]bool{"a": true, "b": !c.dead},
+		}.Pipeline(s, p, nil)
+		if len(got.RoleLags) != 1 || got.RoleLags[0].Text != "the tap in is "+c.want || !got.Behind || got.Lag[0].Total != c.total {
+			t.Errorf("%s: %+v, behind %v; want %s of %d", name, got.RoleLags, got.Behind, c.want, c.total)
+		}
+	}
+}

@@ -1,0 +1,50 @@
+package why
+
+import (
+	"strings"
+	"testing"
+
+	"weir/consensus"
+	"weir/node/api"
+	"weir/node/report"
+	"weir/stream"
+	"weir/topology"
+)
+
+// A pipeline is not said to keep up while its tap is far behind, or cannot tell.
+func TestLagInVerdict(t *testing.T) {
+	graph, _ := topology.Parse("in -> out")
+	far := api.Lag{Unit: "entries", Behind: 900, Far: true, GrowthPerSecond: -10}
+	for name, c := range map[string]struct {
+		tap          api.Tap
+		slow, paused bool
+		cause        api.Cause
+		ends         string
+	}{
+		"keeps up": {tap: api.Tap{Lag: api.Lag{Unit: "entries", Behind: 2, GrowthPerSecond: 1}}, cause: api.CauseNone, ends: "(0 records/s)."},
+		"far":      {tap: api.Tap{Lag: far}, cause: api.CauseBehind, ends: "The tap in is 900 entries behind, and catches up in 1m30s."},
+		"slow":     {tap: api.Tap{Lag: far}, slow: true, cause: api.CauseSlowSink, ends: "and catches up in 1m30s."},
+		"falls behind": {
+			tap: api.Tap{Lag: api.Lag{Unit: "entries", Behind: 9, GrowthPerSecond: 1}}, slow: true, cause: api.CauseSlowSink,
+			ends: "falls further behind by 1 entry a second.",
+		},
+		"paused": {tap: api.Tap{Lag: api.Lag{Unit: "bytes", Behind: 9}}, paused: true, cause: api.CausePaused, ends: "The tap in is 9 B behind."},
+		"frozen": {tap: api.Tap{LagError: "no answer"}, cause: api.CauseUnknown, ends: "The lag of the tap in is not known: no answer."},
+	} {
+		p := topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{{Name: "in", Kind: topology.KindTap}, {Name: "out", Kind: topology.KindSink}}}
+		s := &consensus.State{
+			Pipelines: []consensus.Pipeline{{Pipeline: p, Paused: c.paused}}, Roster: []topology.Node{{ID: "n", Roles: []string{"in", "out"}}},
+		}
+		in, out := stream.Times{Handlers: 1, Idle: Window}, stream.Times{Handlers: 1, Idle: Window}
+		if c.slow {
+			in, out = stream.Times{Handlers: 1, Blocked: Window}, stream.Times{Handlers: 1, Busy: Window}
+		}
+		n := report.Node{ID: "n", Roles: []report.Role{
+			{Pipeline: "p", Role: "in", Tap: true, Times: in, Taps: []api.Tap{c.tap}}, {Pipeline: "p", Role: "out", Begun: true, Times: out},
+		}}
+		got := Explain(s, map[topology.NodeID]Sample{"n": {After: n, Took: Window}}, "").Limits[0]
+		if got.Cause != c.cause || !strings.HasSuffix(got.Text, c.ends) {
+			t.Errorf("%s: %+v, want %s and %q", name, got, c.cause, c.ends)
+		}
+	}
+}
