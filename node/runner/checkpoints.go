@@ -29,7 +29,7 @@ type checkpoints struct {
 	flush chan chan struct{} // run proposes all of newest, and then closes the channel that it got
 
 	mu     sync.Mutex
-	newest map[checkpointKey]consensus.Checkpoint // not yet in the log; at most partitionsMax of each role
+	newest map[checkpointKey]consensus.Checkpoint // not yet in the log; one for each partition at most
 	taken  map[checkpointKey]consensus.Checkpoint // the last ones that the log took
 }
 

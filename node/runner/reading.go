@@ -59,6 +59,9 @@ func (t *tapRunner) read(run *sourceRun) error {
 			run.part.lowWater, run.acked = m, m
 			run.part.lag.note(m)
 			rr.checkpoints.add(checkpointOf(rr.key, c, m.Next, m.Position))
+			if r, ok := cfg.Reader.(stream.AckedReader); ok {
+				r.Acked(m.Position)
+			}
 		}
 	}
 	tap, err := t.tapFor(run, from.Position != nil)
@@ -108,6 +111,9 @@ func (t *tapRunner) open(run *sourceRun, tap stream.Tap, cfg *stream.SourceConfi
 	if c := run.claim; t.logged && cfg.Next == 0 {
 		cfg.OnFirst = func(ctx context.Context, first stream.Position) error { return t.first(ctx, c, first) }
 	}
+	if t.growing != nil && cfg.Position == nil {
+		t.showOthers()
+	}
 	cfg.Reader, err = tap.Open(run.ctx, run.part.here, cfg.Position)
 	return err
 }
@@ -138,6 +144,9 @@ func (t *tapRunner) first(ctx context.Context, c consensus.Claim, end stream.Pos
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
 	now, _ := p.Claim(c.Role, c.Partition)
 	if now.Number == c.Number && now.Gen == c.Gen && now.Next == 0 && len(now.Position) > 0 && !bytes.Equal(now.Position, end) {
+		if t.growing != nil {
+			return errRenewed // its first position is where it begins, and the earlier one holds
+		}
 		return fmt.Errorf("%w: it began with another record", stream.ErrReset) // an earlier reading noted another input
 	}
 	return nil
@@ -198,7 +207,7 @@ func (t *tapRunner) renew(run *sourceRun, gen uint64, why error) error {
 			"role", rr.key.Role, "partition", run.part.name, "read", run.acked.Next, "err", why)
 		return t.next(run, gen, nil)
 	}
-	if _, routine := why.(interface{ Routine() bool }); routine {
+	if errors.As(why, new(interface{ Routine() bool })) {
 		rr.Log.Info("a partition is read on, as a new generation", "role", rr.key.Role, "partition", run.part.name, "err", why)
 	} else {
 		rr.Log.Warn("the input has changed while it was read: what was not acked is read anew, and may come twice",

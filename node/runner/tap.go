@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -20,7 +19,7 @@ const (
 	// retryMin and retryMax are the pauses between two proposals.
 	retryMin = 100 * time.Millisecond
 	retryMax = 5 * time.Second
-	// partitionsMax is the most partitions of a tap on one node.
+	// partitionsMax is the most partitions of a tap on one node, unless it is a stream.GrowingTap.
 	partitionsMax = 64
 	// leaseFor is how long a node reads a shared partition after it last heard of a leader. The shortest takeover is longer, by more than
 	// clocks drift. leaseLook is how often the node checks that.
@@ -57,8 +56,9 @@ type tapRunner struct {
 	keeper stream.PartitionKeeper // nil: the tap has the same partitions at each start
 	kept   bool                   // the partitions are those of the log
 
-	rereads stream.RereadTap // nil: what is done stays so
-	whole   bool             // the tap is that of a whole role
+	rereads stream.RereadTap  // nil: what is done stays so
+	growing stream.GrowingTap // nil: the tap is asked for its partitions once
+	whole   bool              // the tap is that of a whole role
 
 	group   sync.WaitGroup
 	ended   chan *sourceRun
@@ -73,6 +73,7 @@ func newTapRunner(rr *roleRun) *tapRunner {
 	t.keeper, _ = rr.cfg.Tap.(stream.PartitionKeeper)
 	t.logged = replayable(rr.cfg.Tap)
 	t.rereads, _ = rr.cfg.Tap.(stream.RereadTap)
+	t.growing, _ = rr.cfg.Tap.(stream.GrowingTap)
 	_, t.whole = rr.cfg.Tap.(stream.WholeTap)
 	return t
 }
@@ -99,6 +100,10 @@ func (t *tapRunner) run(ctx context.Context) error {
 		return err
 	}
 	t.group.Go(func() { t.rr.lag.run(ctx, t.measureLags) }) // ended by ctx
+	crowded := make(chan error, 1)
+	if t.growing != nil && t.growing.Grows() {
+		t.group.Go(func() { crowded <- t.relist(ctx) }) // ended by ctx; the tick of the lease has follow see new partitions
+	}
 	var lease <-chan time.Time
 	if t.shared {
 		lease = time.Tick(leaseLook)
@@ -121,6 +126,11 @@ func (t *tapRunner) run(ctx context.Context) error {
 				pause.Reset() // enough for the State to show the claims
 			}
 			retry = time.After(pause.Next())
+		case err := <-crowded:
+			if err != nil {
+				t.rr.failed(ctx, err)
+				return err
+			}
 		case run := <-t.ended:
 			if err := t.end(ctx, run); err != nil {
 				return err
@@ -134,14 +144,12 @@ func (t *tapRunner) run(ctx context.Context) error {
 // list asks the tap for its partitions.
 func (t *tapRunner) list(ctx context.Context) error {
 	names, err := t.rr.cfg.Tap.Partitions(ctx)
-	if p, _ := t.rr.Consensus.State().Pipeline(t.rr.key.Pipeline); err != nil && t.rereads != nil && len(p.Partitions(t.rr.key.Role)) > 0 {
+	p, _ := t.rr.Consensus.State().Pipeline(t.rr.key.Pipeline)
+	if err != nil && t.rereads != nil && t.growing == nil && len(p.Partitions(t.rr.key.Role)) > 0 {
 		t.rr.Log.Warn("input that an earlier run has begun is not there", "role", t.rr.key.Role, "err", err)
 		names, err = append(names, t.others(p, names)...), nil
 	}
-	if err == nil && len(names) > partitionsMax {
-		err = fmt.Errorf("the tap has %d partitions, at most %d are read", len(names), partitionsMax)
-	}
-	if err != nil {
+	if err = cmp.Or(err, t.checkCount(names)); err != nil {
 		t.rr.failed(ctx, err)
 		return err
 	}
@@ -156,13 +164,7 @@ func (t *tapRunner) list(ctx context.Context) error {
 // A shared glob also has those partitions of the log whose files are gone or have come since it was listed.
 func (t *tapRunner) adoptLocked(p consensus.Pipeline) {
 	if t.shared && t.rereads != nil && t.keeper == nil {
-		var names []string
-		for _, part := range t.rr.partitions {
-			names = append(names, part.name)
-		}
-		for _, name := range t.others(p, names) {
-			t.rr.partitions = append(t.rr.partitions, &partition{name: name, here: name})
-		}
+		t.addLocked(t.others(p, nil))
 	}
 	if t.keeper == nil || t.kept {
 		return
