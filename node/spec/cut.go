@@ -32,7 +32,7 @@ func (f *flow) records(role string) (records string, either bool) {
 	case r.cutsOutput() && f.feedsMerge[role] && f.blocksFrom(role) != "":
 		return "block", false // the merge goes by the numbers of the lines
 	case f.needsLines(role), r.cutsOutput() && f.begin(role, "keyed", keyed) != "",
-		t != nil && (t.Follow || t.Jobs != nil || t.HTTP != nil || t.Redis != nil || r.Origin):
+		t != nil && (t.Follow || t.Jobs != nil || t.HTTP != nil || t.Redis != nil || t.Kafka != nil || r.Origin):
 		return "line", false
 	case r.program():
 		return "block", true
@@ -63,7 +63,7 @@ func (r Role) posts() bool { return r.HTTP != nil || r.Sink != nil && r.Sink.HTT
 
 // takesBlocks reports whether the sink, which may be nil, stores a block as it stores its lines.
 func (s *Sink) takesBlocks() bool {
-	return s != nil && (s.File != "" || s.Stdout || s.Discard || s.S3 != nil || s.table())
+	return s != nil && (s.File != "" || s.Stdout || s.Discard || s.S3 != nil || s.Kafka != nil || s.table())
 }
 
 // table reports whether the sink, which may be nil, makes a row of each line.

@@ -1,0 +1,56 @@
+package kafka
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"weir/stream"
+)
+
+// mark is a position: a place in a partition. A ledger is a mark too.
+type mark struct {
+	last   bool   // the generation ends here, and the next one begins at this place
+	width  uint16 // how many partitions the topic had when the tap first saw it
+	id     uint64 // of the topic; 0: the brokers do not say
+	offset int64  // of the next record; offsetStart: the first that the partition has
+}
+
+const (
+	// markVersion begins each mark, and no position of another tap.
+	markVersion = 'K'
+	markBytes   = 20
+)
+
+func (m *mark) append(b []byte) []byte {
+	last := byte(0)
+	if m.last {
+		last = 1
+	}
+	b = binary.BigEndian.AppendUint16(append(b, markVersion, last), m.width)
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, m.id), uint64(m.offset))
+}
+
+func parseMark(b []byte) (m mark, ok bool) {
+	if len(b) != markBytes || b[0] != markVersion {
+		return m, false
+	}
+	return mark{b[1] == 1, binary.BigEndian.Uint16(b[2:]), binary.BigEndian.Uint64(b[4:]), int64(binary.BigEndian.Uint64(b[12:]))}, true
+}
+
+// of reports whether the mark may be a place in the topic that has the name now.
+func (m *mark) of(topic *metadata) bool { return m.id == 0 || topic.id() == 0 || m.id == topic.id() }
+
+// leftError is the reset after the last mark of a generation.
+type leftError struct{ offset int64 }
+
+func (e leftError) Error() string {
+	if e.offset == offsetStart {
+		return "the partition is read from its start"
+	}
+	return fmt.Sprintf("the partition goes on at offset %d", e.offset)
+}
+
+func (leftError) Unwrap() error { return stream.ErrReset }
+
+// Routine says that no record comes twice. The reader has warned of what was wrong.
+func (leftError) Routine() bool { return true }
