@@ -4,6 +4,7 @@ import (
 	"net"
 	"time"
 
+	"weir/internal/wait"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -48,7 +49,7 @@ type distance struct {
 // lacksMemory notes that the link cannot pin more. That limits it only where records do not wait for a slow role anyway.
 func (s *Sender) lacksMemory() {
 	d := &s.distance
-	if d.trip > 0 && s.win.records > 0 && time.Since(s.win.at(s.win.base).c.at) < 2*(d.trip+nearTrip) {
+	if d.trip > 0 && !s.buffered() && s.win.records > 0 && time.Since(s.win.at(s.win.base).c.at) < 2*(d.trip+nearTrip) {
 		d.cramped = time.Now()
 	}
 }
@@ -66,6 +67,10 @@ func (s *Sender) measure(w wire.Window) {
 	s.win.extra = max(0, min(windowRecords*reach(trip), int(o.cfg.Share/recordCost))-windowRecords)
 	o.measure()
 	s.e.resume()
+	if s.buffered() {
+		wait.Raise(s.wake)
+		wait.Raise(s.stirred)
+	}
 }
 
 // measure finds the longest round trip to a sink, of the links whose acks somebody waits for. The caller has mu.
@@ -99,7 +104,7 @@ type Cramped struct {
 // cramped returns nil unless memory limits the link. The caller has the outlet's mu.
 func (s *Sender) cramped() *Cramped {
 	if d := s.distance; d.short || time.Since(d.cramped) < crampedFor {
-		return &Cramped{s.peer, d.trip, d.short}
+		return &Cramped{s.peer, d.trip % bufferedTrip, d.short}
 	}
 	return nil
 }

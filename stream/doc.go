@@ -50,10 +50,11 @@
 //	Inlet.mu → Receiver.mu → Source.mu
 //	Inlet.mu → group.mu
 //	Inlet.mu → meter.mu
-//	SinkHandler.mu
+//	buffer.mu → SinkHandler.mu, Budget.mu, and what an ack takes
 //	gate.mu
 //
 // An outlet's mu guards all of its senders, so that Emit takes one lock. An inlet's mu guards all of its receivers. No
-// lock is held during anything that waits for a peer or a handler. Two callbacks run under locks: Claim of an [InletConfig], and the
+// lock is held during anything that waits for a peer or a handler, but a buffer's mu while its sink waits for the store.
+// Two callbacks run under locks: Claim of an [InletConfig], and the
 // [Hooks] of the simulator.
 package stream

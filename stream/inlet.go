@@ -53,6 +53,8 @@ type InletConfig struct {
 	Gather *Gather
 	// OnLowWater is told of each newer low-water mark; it must not block.
 	OnLowWater func(wire.LowWater)
+	// OnFlush is set for a sink that buffers. It is told that a role upstream waits for the acks of what is handled; it must not block.
+	OnFlush func()
 	// Attempts is how often a record may fail before it is a dead letter; 0 = AttemptsDefault.
 	Attempts int
 	Backoff  Backoff // between two attempts; zero = none
@@ -107,6 +109,8 @@ type Inlet struct {
 	waits     waits
 	lowWaters lowWaters
 	group     sync.WaitGroup
+
+	flushLater bool // a FLUSH waits until the handlers have nothing to do
 }
 
 // linkKey is what generations of a link share.

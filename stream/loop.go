@@ -209,8 +209,11 @@ func (in *Inlet) finish(ctx context.Context, b *Batch, err error, took time.Dura
 		in.slots.backoff.reset()
 	}
 	in.retire(b)
-	say := in.waits.note(later)
+	say, flush := in.waits.note(later), in.flushLater
 	in.mu.Unlock()
+	if flush {
+		in.flush()
+	}
 	if say && !errors.Is(later, context.Canceled) { // else the role ends
 		in.cfg.Log.Warn("role tries again", "role", in.cfg.Role, "err", later)
 	}

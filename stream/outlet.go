@@ -28,6 +28,8 @@ type OutletConfig struct {
 	// BlockMax is the most bytes of a tap's blocks, where these may be above RecordMax. Then only Share bounds the bytes of a window,
 	// since each worker needs a block.
 	BlockMax int
+	// Awaited says that a client waits for the ack of each record of a tap. So no sink that buffers holds them back.
+	Awaited bool
 	// Fail is called once, with the reason why the run must stop: a record failed too often, or a role can never work. It
 	// must not block.
 	Fail func(reason string, exitCode int)
@@ -63,6 +65,7 @@ type Outlet struct {
 	alarm   alarm           // calls ring
 	known   lowWaters       // what receivers knew of sources
 	routes  map[topology.Edge]topology.Route
+	demand  demand
 	failed  bool // the run must stop: what was nacked stays here
 	closed  bool // un-acked records are forgotten
 
@@ -209,6 +212,9 @@ func (o *Outlet) wait(ctx context.Context, need int, freed uint64) error {
 	ready := make(chan struct{}, 1) // a flag
 	o.waiters = append(o.waiters, ready)
 	o.lacksMemory = !o.room(pendingBytes(need))
+	if o.ahead() >= bufferedTrip {
+		o.stall(need)
+	}
 	o.cfg.Budget.awaitFreed(ready, pendingBytes(need), freed)
 	o.mu.Unlock()
 	defer o.mu.Lock()

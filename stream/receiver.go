@@ -215,6 +215,8 @@ func (r *Receiver) control(t wire.Type, body []byte) error {
 		if !r.gone {
 			r.cancel(c.Seqs)
 		}
+	case t == wire.TypeFlush:
+		r.in.flush()
 	case !t.Skippable():
 		return fmt.Errorf("frame of type %d on the data direction: %w", t, wire.ErrBad)
 	}
@@ -358,9 +360,9 @@ func (r *Receiver) writeAcks(ctx context.Context) error {
 		}
 		if read := r.bytes.n.Load(); far && remote && (ack || read >= flow.due()) {
 			flow.follow(mark{time.Now(), read}, roundTrip(r.conn), r.stalled)
-			frames = flow.appendNews(frames, read, r.in.cfg.Outlet.ahead())
+			frames = flow.appendNews(frames, read, r.in.ahead())
 		} else if far && !remote {
-			frames = flow.appendNews(frames, 0, r.in.cfg.Outlet.ahead())
+			frames = flow.appendNews(frames, 0, r.in.ahead())
 		}
 		if len(frames) == 0 {
 			continue

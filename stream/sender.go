@@ -68,6 +68,7 @@ type Sender struct {
 	packed       int64   // what was pinned when packing was last tried
 	suspects     linkSuspects
 	distance     distance
+	flushes      flushes
 	quiet        int // looks at its records since the last one was acked, or the drain began
 	draining     bool
 	idle         bool // listen does not look until it is stirred
@@ -288,6 +289,9 @@ func (s *Sender) takePending(frames []byte) (*chunk, topology.Compression, []byt
 		s.suspects.cleared = s.taken
 		frames = wire.TakenAck{Below: s.taken}.Append(frames)
 	}
+	if s.buffered() && s.flushDue() {
+		frames = wire.AppendFlush(frames)
+	}
 	c := s.pending
 	if s.suspects.holdsUp() {
 		c = nil
@@ -394,7 +398,7 @@ func (s *Sender) acked(a *wire.Ack, trees []*tree) ([]*tree, error) {
 		s.e.acks += uint64(len(trees) - before)
 	}
 	s.e.resume()
-	if s.suspects.clears(s.taken) || s.draining && s.win.records == s.win.parked {
+	if s.suspects.clears(s.taken) || s.draining && s.win.records == s.win.parked || s.buffered() {
 		wait.Raise(s.wake)
 	}
 	o.mu.Unlock()

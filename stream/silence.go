@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"weir/internal/wait"
 )
 
 // A link may carry nothing though its peer lives: on a path that loses full packets and lets small ones through, for example.
@@ -44,12 +46,12 @@ func (s *Sender) listen(ctx context.Context, drain <-chan struct{}) error {
 	for quiet := (silence{last: time.Now()}); ; {
 		select {
 		case <-tick.C:
-			due := s.due()
+			due, busy := s.due()
 			if quiet.look(time.Now(), due, s.heard.Swap(false), s.o.cfg.Slack()) {
 				s.silent = true
 				return ErrSilent
 			}
-			if !due {
+			if !busy {
 				tick.Stop()
 			}
 		case <-s.stirred:
@@ -64,10 +66,16 @@ func (s *Sender) listen(ctx context.Context, drain <-chan struct{}) error {
 	}
 }
 
-// due reports whether records were written that no handler has taken. If not, the next batch stirs listen.
-func (s *Sender) due() bool {
+// due reports whether records were written that no handler has taken. The link is busy then, and while a sink buffers its records: whoever
+// waits for these repeats the FLUSH now. If it is not busy, the next batch stirs listen.
+func (s *Sender) due() (due, busy bool) {
 	s.o.mu.Lock()
 	defer s.o.mu.Unlock()
-	s.idle = s.sent() <= s.taken
-	return !s.idle
+	due, buffered := s.sent() > s.taken, s.buffered() && s.win.records > 0
+	if buffered {
+		s.o.wake()
+		wait.Raise(s.wake)
+	}
+	s.idle = !due && !buffered
+	return due, !s.idle
 }

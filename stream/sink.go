@@ -12,7 +12,7 @@ import (
 	"weir/stream/wire"
 )
 
-// Sink is where records end. One goroutine at a time calls its methods. A Sink may also implement [FileSink].
+// Sink is where records end. One goroutine at a time calls its methods. A Sink may also implement [FileSink] and [BufferedSink].
 type Sink interface {
 	// Load returns the Bytes of all that Write was given for the source since the last Whole one, one after the
 	// other; nil: nothing.
@@ -56,11 +56,12 @@ type SinkHandlerConfig struct {
 	Hooks *Hooks       // nil but in the simulator
 }
 
-// SinkHandler gives the records of an inlet (Serial, OnLowWater = ForgetBelow) to a sink, each once. It drops records that the
+// SinkHandler gives the records of an inlet (Serial, OnLowWater = ForgetBelow, and OnFlush) to a sink, each once. It drops records that the
 // sink has had (seen.go), also before the sink's last start if the sink keeps what it has seen. While a Write is tried again,
 // all later ones wait.
 type SinkHandler struct {
-	cfg SinkHandlerConfig
+	cfg    SinkHandlerConfig
+	buffer *buffer // nil: the sink is no BufferedSink
 
 	// Handle's alone.
 	at     []int    // indices of a batch's records
@@ -75,6 +76,7 @@ type SinkHandler struct {
 	late    bool             // records may come when their roots are acked
 	stats   SinkStats
 	bytes   uint64 // written
+	stored  totals // of what is written, where the sink buffers
 }
 
 // NewSinkHandler wraps a sink.
@@ -82,12 +84,23 @@ func NewSinkHandler(cfg SinkHandlerConfig) *SinkHandler {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	return &SinkHandler{cfg: cfg, sources: make(map[uint64]*seen)}
+	h := &SinkHandler{cfg: cfg, sources: make(map[uint64]*seen)}
+	if sink, ok := cfg.Sink.(BufferedSink); ok {
+		h.buffer = &buffer{sink: sink, changed: make(chan struct{}, 1)}
+	}
+	return h
 }
 
 // Handle writes the new records of a batch, which all have one source. A record that the sink refuses is nacked alone. An error
 // of Handle is not about the records.
 func (h *SinkHandler) Handle(ctx context.Context, b *Batch) error {
+	if h.buffer != nil {
+		return h.handleBuffered(ctx, b)
+	}
+	return h.handle(ctx, b)
+}
+
+func (h *SinkHandler) handle(ctx context.Context, b *Batch) error {
 	source := b.Records[0].ID.Source
 	if err := h.load(ctx, source); err != nil {
 		return err
@@ -281,7 +294,11 @@ func (h *SinkHandler) write(ctx context.Context, rs []Record, seen Seen) error {
 	if len(rs) == 0 {
 		return nil
 	}
-	return h.Insist(ctx, func() error { return h.cfg.Sink.Write(ctx, rs, seen) })
+	err := h.Insist(ctx, func() error { return h.cfg.Sink.Write(ctx, rs, seen) })
+	if h.buffer != nil && err == nil {
+		h.buffer.writes++
+	}
+	return err
 }
 
 // Insist calls do until its error is no Retry about the store, or ctx is done. Stats says why it waits.
@@ -363,6 +380,9 @@ func (h *SinkHandler) Stats() SinkStats {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	st := h.stats
+	if h.buffer != nil {
+		st.Records, st.Lines = h.stored.records, h.stored.lines
+	}
 	for _, s := range h.sources {
 		st.Held += s.held()
 	}
@@ -373,6 +393,9 @@ func (h *SinkHandler) Stats() SinkStats {
 func (h *SinkHandler) BytesWritten() uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if h.buffer != nil {
+		return h.stored.bytes
+	}
 	return h.bytes
 }
 

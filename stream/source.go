@@ -128,6 +128,8 @@ func NewSource(cfg SourceConfig) *Source {
 func (s *Source) Run(ctx, reading context.Context) error {
 	defer s.returned.Store(true)
 	s.watch(EventSource, s.cfg.Next)
+	s.cfg.Outlet.count(demand{running: 1})
+	defer s.cfg.Outlet.count(demand{running: -1})
 	g, ctx := errgroup.WithContext(ctx)
 	reading, stop := context.WithCancel(context.WithValue(reading, meterKey{}, s.cfg.Outlet.meter))
 	defer stop()
@@ -138,7 +140,7 @@ func (s *Source) Run(ctx, reading context.Context) error {
 		if err := s.read(ctx, reading); err != nil {
 			return err
 		}
-		if err := s.waitBelow(ctx, 0); err != nil {
+		if err := s.waitBelow(ctx, 0, demand{ended: 1}); err != nil {
 			return err
 		}
 		s.mu.Lock()
@@ -178,7 +180,7 @@ func (s *Source) read(ctx, reading context.Context) error {
 		gone := errors.Is(err, ErrGone)
 		if err != nil && !gone {
 			if s.finishesBefore(err) {
-				return cmp.Or(s.waitBelow(ctx, 0), err)
+				return cmp.Or(s.waitBelow(ctx, 0, demand{blocked: 1}), err)
 			}
 			return err
 		}
@@ -194,7 +196,7 @@ func (s *Source) read(ctx, reading context.Context) error {
 		positions = append(positions, position...)
 		seq, span := s.number(positions[len(positions)-len(position):], &out)
 		if span >= sourceSpan {
-			if err := s.waitBelow(ctx, sourceSpan-1); err != nil {
+			if err := s.waitBelow(ctx, sourceSpan-1, demand{blocked: 1}); err != nil {
 				return err
 			}
 		}
@@ -280,8 +282,10 @@ func (s *Source) number(position Position, out *Out) (seq, span uint64) {
 // Lines is the number of lines of a body: blocks have no final newline.
 func Lines(body []byte) uint64 { return uint64(bytes.Count(body, []byte{'\n'})) + 1 }
 
-// waitBelow waits until at most n records from the low-water mark on are there.
-func (s *Source) waitBelow(ctx context.Context, n uint64) error {
+// waitBelow waits until at most n records from the low-water mark on are there. Meanwhile the outlet counts the source as why says.
+func (s *Source) waitBelow(ctx context.Context, n uint64, why demand) error {
+	s.cfg.Outlet.count(why)
+	defer s.cfg.Outlet.count(demand{ended: -why.ended, blocked: -why.blocked})
 	s.cfg.Outlet.meter.wait(1)
 	defer s.cfg.Outlet.meter.wait(-1)
 	for {

@@ -114,6 +114,12 @@ func blockMax(tapOrHandler any) int {
 	return 0
 }
 
+// awaited reports whether a client waits for the ack of each record of a tap, which may be nil.
+func awaited(tap stream.Tap) bool {
+	t, ok := tap.(interface{ Awaited() bool })
+	return ok && t.Awaited()
+}
+
 // newRoleRun makes a role. It ends with ctx, with a failure of its pipeline, or with a version that lacks it.
 func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.Pipeline, r topology.Role, cfg Role) *roleRun {
 	if cfg.Tap != nil && !replayable(cfg.Tap) {
@@ -128,7 +134,7 @@ func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.
 			Slack:    c.Slack,
 			Pipeline: p.Name, Role: r.Name, Budget: c.Budget,
 			Share: rr.share(), RecordMax: p.RecordMax, BlockMax: blockMax(cfg.Tap), Hooks: c.Hooks, Stamp: c.stamp(p, r.Name),
-			Fail: func(reason string, exit int) { rr.fail(reason, exit) },
+			Awaited: awaited(cfg.Tap) || r.Jobs != nil, Fail: func(reason string, exit int) { rr.fail(reason, exit) },
 		})
 	}
 	if cfg.Tap != nil && cfg.Sink == nil {
@@ -144,7 +150,7 @@ func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.
 	if cfg.Sink != nil {
 		in.Outlet = nil
 		rr.sink = stream.NewSinkHandler(stream.SinkHandlerConfig{Sink: cfg.Sink, Log: c.Log.With("role", r.Name), Hooks: in.Hooks})
-		in.Handler, in.Serial, in.OnLowWater = rr.sink, true, rr.sink.ForgetBelow
+		in.Handler, in.Serial, in.OnLowWater, in.OnFlush = rr.sink, true, rr.sink.ForgetBelow, rr.sink.OnFlush()
 		in.Deadline = 0 // a sink may wait for its store for ever
 	}
 	in.BatchRecords, in.BatchBytes = batchOf(p, cfg)
@@ -299,6 +305,9 @@ func (rr *roleRun) serve() error {
 	defer g.Wait()
 	if h, ok := rr.cfg.Handler.(stream.HandlerRunner); ok {
 		g.Go(func() { _ = h.Run(rr.ctx) }) // ended by rr.ctx, whose cause is its error
+	}
+	if rr.sink != nil {
+		g.Go(func() { rr.failed(rr.ctx, rr.sink.Run(rr.ctx)) }) // ended by rr.ctx
 	}
 	return rr.inlet.Run(rr.ctx)
 }

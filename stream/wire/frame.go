@@ -3,7 +3,7 @@
 //
 // A link is one bidirectional stream, opened by the sender of records:
 //
-//	sender   → HELLO, then any of BATCH, PART, LOW-WATER, TAKEN-ACK, CANCEL
+//	sender   → HELLO, then any of BATCH, PART, LOW-WATER, TAKEN-ACK, CANCEL, FLUSH
 //	receiver → HELLO-OK or HELLO-ERR, then any of ACK, NACK, WINDOW
 //
 // Every frame is a type byte, a length of four bytes (big endian) and as many bytes. Types
@@ -43,6 +43,7 @@ const (
 
 	typeSkippable Type = 0x80
 	TypeCancel    Type = 0x81
+	TypeFlush     Type = 0x82
 )
 
 // Skippable reports whether a reader that does not know the type may go on.
@@ -293,6 +294,9 @@ func ParseCancel(body []byte) (Cancel, error) {
 	c := Cancel{Seqs: d.ranges(nil)}
 	return c, d.end()
 }
+
+// AppendFlush appends a FLUSH, which has no body. It says that the sender waits for the acks of the records that are handled.
+func AppendFlush(b []byte) []byte { return append(b, byte(TypeFlush), 0, 0, 0, 0) }
 
 // Nack gives one record back.
 type Nack struct {
