@@ -84,14 +84,34 @@ func (s Series) Split() (dir string, below Series) {
 
 // Last returns the highest number in those of the paths that belong to the series; 0: there is none.
 func (s Series) Last(paths []string) (last int64) {
-	pattern := s.pattern()
+	numberOf := s.Numbers()
 	for _, path := range paths {
-		if m := pattern.FindStringSubmatch(path); len(m) > 1 {
-			n, _ := strconv.ParseInt(m[1], 10, 64) // The pattern limits its digits.
-			last = max(last, n)
-		}
+		last = max(last, numberOf(path))
 	}
 	return last
+}
+
+// Numbers returns a function that gives the number in a path; 0: the path does not belong to the series.
+func (s Series) Numbers() func(path string) int64 {
+	pattern := s.pattern()
+	return func(path string) (n int64) {
+		if m := pattern.FindStringSubmatch(path); len(m) > 1 {
+			n, _ = strconv.ParseInt(m[1], 10, 64) // The pattern limits its digits.
+		}
+		return n
+	}
+}
+
+// Prefix returns the text with which all names begin.
+func (s Series) Prefix() string {
+	prefix, _, _ := strings.Cut(s.fill("\x00", "\x00"), "\x00")
+	return prefix
+}
+
+// BeforeNumber returns the text before the number, in the names of the outputs that begin at a time.
+func (s Series) BeforeNumber(begins time.Time) string {
+	s.Name, _, _ = strings.Cut(s.Name, number)
+	return s.Path(begins, 0)
 }
 
 // pattern matches the names of all outputs, on any node.

@@ -51,16 +51,15 @@ func OpenDirectory(cfg DirectoryConfig) (stream.Sink, error) {
 	if err := os.MkdirAll(cfg.Path, 0o777); err != nil {
 		return nil, &DiskError{cfg.Path, fmt.Errorf("the directory cannot be made: %w", newDiskError(cfg.Path, err).Err)}
 	}
-	s := &directory{cfg: cfg, seed: maphash.MakeSeed(), ids: make(map[uint64]stream.ID)}
+	s := &directory{cfg: cfg, names: newNames(cfg.Log)}
 	sweep(cfg.Path)
 	return s, nil
 }
 
 type directory struct {
 	unseen
-	cfg  DirectoryConfig
-	seed maphash.Seed
-	ids  map[uint64]stream.ID // which record has a name, by its hash; nil: there was a warning
+	cfg   DirectoryConfig
+	names names
 
 	mounts sync.Map // directories below that are on another file system, each with a func() that sweeps it once
 }
@@ -74,7 +73,7 @@ func (s *directory) Write(ctx context.Context, rs []stream.Record, _ stream.Seen
 			return stream.Poison(err)
 		}
 		files[filepath.Join(s.cfg.Path, name)] = rs[i].Body
-		s.remember(name, rs[i].ID)
+		s.names.remember(s.cfg.Path, name, rs[i].ID)
 	}
 	var mu sync.Mutex
 	dirs := map[string]bool{s.cfg.Path: true}
@@ -165,8 +164,19 @@ func notNamed(path string, err error) error {
 	return DiskFailed(path, err)
 }
 
+// names notices when a sink gives two records one name.
+type names struct {
+	log  *slog.Logger
+	seed maphash.Seed
+	ids  map[uint64]stream.ID // which record has a name, by its hash; nil: there was a warning
+}
+
+func newNames(log *slog.Logger) names {
+	return names{log, maphash.MakeSeed(), make(map[uint64]stream.ID)}
+}
+
 // remember warns once where another record had the name before: the file is only one of the two.
-func (s *directory) remember(name string, id stream.ID) {
+func (s *names) remember(dir, name string, id stream.ID) {
 	if s.ids == nil {
 		return
 	}
@@ -175,8 +185,8 @@ func (s *directory) remember(name string, id stream.ID) {
 	other, has := s.ids[hash]
 	switch {
 	case has && other != id:
-		s.cfg.Log.Warn("records have the same name, and the last one that is written stays: name the files in another way",
-			"directory", s.cfg.Path, "file", name)
+		s.log.Warn("records have the same name, and the last one that is written stays: name the files in another way",
+			"directory", dir, "file", name)
 		s.ids = nil
 	case len(s.ids) < namesMax:
 		s.ids[hash] = id

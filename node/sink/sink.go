@@ -1,5 +1,5 @@
 // Package sink holds the places where records end: a file, standard output, a table of Postgres or
-// SQLite, a stream of Redis, an HTTP endpoint, nothing; one file each. (A program as a sink is of
+// SQLite, a stream of Redis, objects in S3, an HTTP endpoint, nothing; one file each. (A program as a sink is of
 // package worker.) A record of text is written as its body and a newline, or line by line.
 //
 //	[]Record ──Write──> body \n body \n … ──> fsync ──> nil: the records are acked

@@ -71,7 +71,7 @@ func (f *flow) lintFiles(role string) (texts []string) {
 		say("has mode: line, and gets whole files from role %s: use mode: each", files)
 	}
 	whole := f.follows[topology.KindWhole][role]
-	if r.Sink == nil || r.Sink.Directory == "" || files != "" && !whole || f.follows[topology.KindFrame][role] { // frame can set headers
+	if r.Sink.recordName() == "" || files != "" && !whole || f.follows[topology.KindFrame][role] { // frame can set headers
 		return texts
 	}
 	remedy := "set records: file at the tap, or use {id}"
@@ -79,12 +79,23 @@ func (f *flow) lintFiles(role string) (texts []string) {
 		remedy = "what mode: whole makes is none, so use {id}"
 	}
 	for _, word := range []string{"{name}", "{stem}", "{dir}"} {
-		if strings.Contains(r.Sink.Name, word) {
+		if strings.Contains(r.Sink.recordName(), word) {
 			say("names files by %s, which only records of whole files have: %s", word, remedy)
 			break
 		}
 	}
 	return texts
+}
+
+// recordName is the template by which the sink, which may be nil, names a file or an object for each record; "" = it does not.
+func (s *Sink) recordName() string {
+	switch {
+	case s == nil:
+		return ""
+	case s.S3 != nil && !s.S3.numbered():
+		return s.S3.Address
+	}
+	return s.Name
 }
 
 // filesFrom returns the first tap from which a role gets whole files; "" = none.
@@ -111,7 +122,7 @@ func oneDirectory(patterns []string) bool {
 
 // sameNames returns the tap whose files a sink may give the same name, as they are in several directories; "" = none.
 func (f *flow) sameNames(role string) string {
-	name := f.Roles[role].Sink.Name
+	name := f.Roles[role].Sink.recordName()
 	for _, word := range []string{"{dir}", "{id}", "{key}", "{header:"} {
 		if strings.Contains(name, word) {
 			return ""

@@ -24,6 +24,9 @@ type Rotate struct {
 
 // Series returns how the files of the sink follow each other.
 func (s *Sink) Series() series.Series {
+	if s.S3 != nil {
+		return series.Series{} // It has no files.
+	}
 	return series.Series{Name: s.File, Size: s.Rotate.Size, Every: s.Rotate.Every}
 }
 
@@ -45,8 +48,8 @@ func (d *decoder) rotate(n yamlNode) (r Rotate, err error) {
 
 func rotateSchema() schema {
 	s := objectOf(properties{
-		"size":  textValue.says("The most that a file holds on the disk, as in 100MiB."),
-		"every": textValue.says("The period of a file, by the clock in UTC, as in 1h."),
+		"size":  textValue.says("The most that a file or an object holds, after compression, as in 100MiB."),
+		"every": textValue.says("The period of a file or an object, by the clock in UTC, as in 1h."),
 	})
 	s["minProperties"] = 1
 	return s
@@ -65,9 +68,16 @@ func (d *decoder) headerLine(n yamlNode) (string, error) {
 func (d *decoder) checkFileKeys(n yamlNode, s *Sink) error {
 	seen := keysOf(n)
 	for _, key := range []string{"append", "header", "rotate"} {
-		if seen[key] != nil && s.File == "" {
-			return d.fail(seen[key], "sink has %s, which goes with file", key)
+		switch {
+		case seen[key] == nil || s.File != "":
+		case key == "append":
+			return d.fail(seen[key], "sink has append, which goes with file")
+		case s.S3 == nil:
+			return d.fail(seen[key], "sink has %s, which goes with file or s3", key)
 		}
+	}
+	if s.S3 != nil {
+		return d.checkObjectKeys(n, s)
 	}
 	if err := s.Series().Check(); err != nil && !d.open(s.File) {
 		return d.fail(seen["rotate"], "%v", err)
