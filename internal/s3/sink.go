@@ -1,8 +1,6 @@
 package s3
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"crypto/md5"
 	"encoding/base64"
@@ -10,21 +8,16 @@ import (
 	"fmt"
 	"io/fs"
 	"mime"
+	"net"
 	"net/http"
 	"path"
+	"slices"
 	"time"
 
 	"github.com/minio/minio-go/v7"
 
+	"weir/internal/address"
 	"weir/stream"
-)
-
-// The limits of S3, in bytes.
-const (
-	// ObjectBytesMax is the most that one PUT takes.
-	ObjectBytesMax = 5 << 30
-	// KeyBytesMax is the longest key.
-	KeyBytesMax = 1024
 )
 
 const (
@@ -43,7 +36,7 @@ var (
 )
 
 // Bucket makes the requests of a sink, each once and within a time limit. Its errors are a stream.Retry or a *stream.ConfigError, unless
-// a method names others. Any goroutine may use it.
+// its context has ended or a method names others. Any goroutine may use it.
 type Bucket struct {
 	Client *Client
 	Name   string
@@ -52,7 +45,7 @@ type Bucket struct {
 // Upload is an object to be stored.
 type Upload struct {
 	Key     string
-	Body    []byte
+	Body    [][]byte          // in pieces, so that it grows without being copied
 	Meta    map[string]string // The names are in the canonical form of HTTP headers.
 	Replace bool              // Without it, an object that has the key stays, and the error is ErrTaken.
 }
@@ -60,25 +53,30 @@ type Upload struct {
 // Put stores an object. After a Retry the store may have it nevertheless.
 func (b Bucket) Put(ctx context.Context, u Upload) error {
 	at := Address{Bucket: b.Name, Key: u.Key}
-	switch {
-	case len(u.Key) > KeyBytesMax:
-		return refusal{fmt.Sprintf("the key of %.80s… has %d bytes, and S3 takes at most %d", at, len(u.Key), KeyBytesMax), ErrUnfit}
-	case int64(len(u.Body)) > ObjectBytesMax:
-		return refusal{fmt.Sprintf("%s would have %d bytes, and S3 takes at most 5 GiB in one request", at, len(u.Body)), ErrUnfit}
+	sum, size := md5.New(), int64(0)
+	for _, piece := range u.Body {
+		sum.Write(piece)
+		size += int64(len(piece))
 	}
-	sum := md5.Sum(u.Body)
+	switch {
+	case len(u.Key) > address.S3KeyMax:
+		return refusal{fmt.Sprintf("the key of %.80s… has %d bytes, and S3 takes at most %d", at, len(u.Key), address.S3KeyMax), ErrUnfit}
+	case size > address.S3PutMax:
+		return refusal{fmt.Sprintf("%s would have %d bytes, and S3 takes at most 5 GiB in one request", at, size), ErrUnfit}
+	}
 	ctx, limit := newSinkTimer(ctx, uploadWait)
 	defer limit.stop()
 	opts := minio.PutObjectOptions{UserMetadata: u.Meta, ContentType: mime.TypeByExtension(path.Ext(u.Key)), Progress: limit, DisableContentSha256: true}
 	if !u.Replace {
 		opts.SetMatchETagExcept("*")
 	}
-	_, err := b.Client.Core.PutObject(ctx, b.Name, u.Key, bytes.NewReader(u.Body), int64(len(u.Body)), base64.StdEncoding.EncodeToString(sum[:]), "", opts)
+	body := net.Buffers(slices.Clone(u.Body))
+	_, err := b.Client.Core.PutObject(ctx, b.Name, u.Key, &body, size, base64.StdEncoding.EncodeToString(sum.Sum(nil)), "", opts)
 	switch answer, _ := errors.AsType[minio.ErrorResponse](err); {
 	case answer.StatusCode == http.StatusPreconditionFailed:
 		return ErrTaken
 	case answer.Code == "EntityTooLarge", answer.StatusCode == http.StatusRequestEntityTooLarge:
-		return refusal{fmt.Sprintf("%s would have %d bytes, which is above the store's limit", at, len(u.Body)), ErrUnfit}
+		return refusal{fmt.Sprintf("%s would have %d bytes, which is above the store's limit", at, size), ErrUnfit}
 	case answer.Code == "KeyTooLongError", answer.Code == "XMinioInvalidObjectName", answer.Code == "XMinioInvalidResourceName",
 		answer.Code == "XMinioObjectExistsAsDirectory", answer.Code == "XMinioParentIsObject":
 		return refusal{fmt.Sprintf("no object can be called %s (%s)", at, answer.Code), ErrUnfit}
@@ -125,11 +123,18 @@ func (b Bucket) judge(ctx context.Context, err error, key string) error {
 	if err == nil {
 		return nil
 	}
-	if err = b.Client.Explain(cmp.Or(context.Cause(ctx), err), Address{Bucket: b.Name, Key: key}); Lasts(err) {
+	if cause := context.Cause(ctx); errors.Is(cause, errTimedOut) {
+		err = cause
+	} else if cause != nil {
+		return cause
+	}
+	if err = b.Client.Explain(err, Address{Bucket: b.Name, Key: key}); Lasts(err) {
 		return err
 	}
 	return stream.Retry(0, err)
 }
+
+var errTimedOut = errors.New("the request timed out")
 
 // sinkTimer ends a request that makes no progress.
 type sinkTimer struct {
@@ -140,7 +145,7 @@ type sinkTimer struct {
 
 func newSinkTimer(ctx context.Context, wait time.Duration) (context.Context, *sinkTimer) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	return ctx, &sinkTimer{time.AfterFunc(wait, func() { cancel(fmt.Errorf("nothing came for %v", wait)) }), wait, cancel}
+	return ctx, &sinkTimer{time.AfterFunc(wait, func() { cancel(fmt.Errorf("%w after %v", errTimedOut, wait)) }), wait, cancel}
 }
 
 func (t *sinkTimer) extend() { t.timer.Reset(t.wait) }

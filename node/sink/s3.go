@@ -87,7 +87,7 @@ func (s *namedObjects) Write(ctx context.Context, rs []stream.Record, _ stream.S
 			break
 		}
 		body = packOnce(s.packing, key, body)
-		g.Go(func() error { return s.bucket.Put(ctx, s3.Upload{Key: key, Body: body, Replace: true}) })
+		g.Go(func() error { return s.bucket.Put(ctx, s3.Upload{Key: key, Body: [][]byte{body}, Replace: true}) })
 	}
 	err := g.Wait()
 	if errors.Is(err, s3.ErrUnfit) {

@@ -37,7 +37,7 @@ type objectSeries struct {
 
 	text   []byte // is in no object yet
 	taken  int64  // the place after text
-	open   []byte // the body of the object that has room
+	open   object // has room for more
 	closed []*object
 	writes []objectWrite // that are not wholly stored
 	begins time.Time     // when the first of these came
@@ -46,12 +46,18 @@ type objectSeries struct {
 	last   int64 // the highest number that is known to be taken
 }
 
-// object is a complete object that is not known to be stored.
+// object is one that is not known to be stored.
 type object struct {
-	body  []byte
+	body  [][]byte
+	size  int64
 	end   int64 // the place after its text
 	token string
 	key   string // The store may have it under this key; "": it has it under none.
+}
+
+// add appends a copy of a piece.
+func (o *object) add(piece []byte) {
+	o.body, o.size = append(o.body, slices.Clone(piece)), o.size+int64(len(piece))
 }
 
 // objectWrite is where a Write ends, and what the sink has seen by then.
@@ -113,7 +119,7 @@ func (s *objectSeries) Write(_ context.Context, rs []stream.Record, seen stream.
 		if r := &rs[i]; r.IsFile() {
 			s.closeAll()
 			s.taken++ // An empty file has a place too.
-			s.open = append(s.open, packOnce(s.cutter.packing, s.names.Name, r.Body)...)
+			s.open.add(packOnce(s.cutter.packing, s.names.Name, r.Body))
 			s.closeOpen()
 		} else {
 			before := len(s.text)
@@ -123,7 +129,7 @@ func (s *objectSeries) Write(_ context.Context, rs []stream.Record, seen stream.
 	}
 	seen.Bytes = slices.Clone(seen.Bytes)
 	s.writes = append(s.writes, objectWrite{s.taken, seen})
-	if len(s.text) >= gatherBytes || int64(len(s.text)) > s.cutter.room(s.names.Size-int64(len(s.open))) {
+	if len(s.text) >= gatherBytes || int64(len(s.text)) > s.cutter.room(s.names.Size-s.open.size) {
 		s.pack() // Less text would compress badly.
 	}
 	return nil
@@ -134,8 +140,8 @@ func (s *objectSeries) pack() {
 	all := s.text
 	for len(s.text) > 0 {
 		var part []byte
-		part, s.text = s.cutter.fill(s.text, s.names.Size-int64(len(s.open)), len(s.open) == 0)
-		if s.open = append(s.open, part...); len(s.text) > 0 {
+		part, s.text = s.cutter.fill(s.text, s.names.Size-s.open.size, s.open.size == 0)
+		if s.open.add(part); len(s.text) > 0 {
 			s.closeOpen()
 		}
 	}
@@ -145,13 +151,13 @@ func (s *objectSeries) pack() {
 }
 
 func (s *objectSeries) closeOpen() {
-	s.closed = append(s.closed, &object{body: s.open, end: s.taken - int64(len(s.text)), token: rand.Text()})
-	s.open = nil
+	s.open.end, s.open.token = s.taken-int64(len(s.text)), rand.Text()
+	s.closed, s.open = append(s.closed, new(s.open)), object{}
 }
 
 // closeAll puts all that was written into closed objects.
 func (s *objectSeries) closeAll() {
-	if s.pack(); len(s.open) > 0 {
+	if s.pack(); s.open.size > 0 {
 		s.closeOpen()
 	}
 }
@@ -162,9 +168,9 @@ func (s *objectSeries) Buffered() (bytes int, due time.Time) {
 		return 0, time.Time{}
 	}
 	for _, o := range s.closed {
-		bytes += len(o.body)
+		bytes += int(o.size)
 	}
-	return bytes + len(s.open) + len(s.text), s.names.End(s.begins)
+	return bytes + int(s.open.size) + len(s.text), s.names.End(s.begins)
 }
 
 // Flush stores the closed objects in their order. With all, it closes the open one first.
@@ -182,7 +188,7 @@ func (s *objectSeries) Flush(ctx context.Context, all bool) (left int, err error
 		}
 		s.closed, s.writes = slices.Delete(s.closed, 0, 1), slices.Delete(s.writes, 0, n)
 	}
-	if len(s.open)+len(s.text) == 0 { // Writes without text are in no object.
+	if s.open.size == 0 && len(s.text) == 0 { // Writes without text are in no object.
 		s.writes = nil
 	}
 	return len(s.writes), nil
@@ -234,7 +240,7 @@ func (s *objectSeries) catchUp(ctx context.Context) error {
 
 // Close drops what is not stored: it is not acked either.
 func (s *objectSeries) Close() error {
-	s.text, s.open, s.closed, s.writes, s.listed = nil, nil, nil, nil, false
+	s.text, s.open, s.closed, s.writes, s.listed = nil, object{}, nil, nil, false
 	s.bucket.Client.Close()
 	return nil
 }

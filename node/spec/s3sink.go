@@ -11,12 +11,6 @@ import (
 	"weir/internal/series"
 )
 
-// The limits of S3, in bytes: of one PUT, and of a key.
-const (
-	objectSizeMax = 5 << 30
-	objectKeyMax  = 1024
-)
-
 // S3Sink has the settings of the key s3.
 type S3Sink struct {
 	// Address is s3://BUCKET/KEY. The key has {n}, or the placeholders of CheckFileName, and may have {date} and {node}.
@@ -57,8 +51,8 @@ func (d *decoder) s3Sink(n yamlNode) (*S3Sink, error) {
 func checkObjectKey(key string) error {
 	numbered := series.Series{Name: key}.Numbered()
 	plain := strings.NewReplacer("{date}", "2026-03-01", "{node}", "n", "{n}", "00000001").Replace(key)
-	if len(plain) > objectKeyMax {
-		return fmt.Errorf("the key has %d bytes, and S3 takes at most %d", len(plain), objectKeyMax)
+	if len(plain) > address.S3KeyMax {
+		return fmt.Errorf("the key has %d bytes, and S3 takes at most %d", len(plain), address.S3KeyMax)
 	}
 	for part := range strings.SplitSeq(plain, "/") {
 		if part == "" || part == "." || part == ".." {
@@ -88,7 +82,7 @@ func (d *decoder) checkObjectKeys(n yamlNode, s *Sink) error {
 			return d.fail(seen[key], "sink has %s, which needs {n} in the address: without it each record is an object", key)
 		}
 	}
-	if s.Rotate.Size > objectSizeMax {
+	if s.Rotate.Size > address.S3PutMax {
 		return d.fail(seen["rotate"], "the size in rotate is above 5GiB, the most that S3 takes in one request")
 	}
 	return nil
