@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"regexp"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 	sqlite3 "modernc.org/sqlite/lib"
 
+	pg "weir/internal/postgres"
 	"weir/stream"
 )
 
@@ -92,59 +92,16 @@ func (p *patience) judge(m meaning, err error) error {
 	return cmp.Or(p.over(err), stream.Retry(0, errors.New(err.Error())))
 }
 
-// sqlStates are the classes and codes of SQLSTATE that tell (PostgreSQL manual, appendix A).
-var sqlStates = map[string]meaning{
-	"08": passes,   // connection
-	"0A": lasts,    // feature not supported
-	"22": ofRecord, // data
-	"23": ofRecord, // integrity constraint
-	"25": passes,   // transaction state: a standby, or a transaction that took too long
-	"26": passes,   // a prepared statement that is on another connection
-	"28": lasts,    // who we are
-	"3D": lasts,    // database
-	"3F": lasts,    // schema
-	"40": passes,   // rolled back: deadlock, serialization
-	"42": lasts,    // syntax or access
-	"44": ofRecord, // check option of a view
-	"53": passes,   // resources
-	"57": passes,   // an operator's: shutdown
-	"58": passes,   // the server's system
-
-	"2200H":  unknown, // a sequence is used up
-	"42P05":  passes,  // a prepared statement of another: a pooler gave us its connection
-	"55P03":  passes,  // a lock
-	"57P04":  lasts,   // the database was dropped
-	timedOut: unknown,
-}
-
 // Codes of SQLSTATE.
 const (
 	notNull   = "23502"
 	notUnique = "23505"
-	timedOut  = "57014"
+	timedOut  = pg.TimedOut
 )
-
-// inFunction matches the context of an error that comes from a user's function, such as a trigger.
-var inFunction = regexp.MustCompile(`(?m)^(PL/|SQL)`)
 
 // ofPostgres is the meaning of an error of Postgres.
 func ofPostgres(e *pgconn.PgError) meaning {
-	m, ok := sqlStates[e.Code]
-	if !ok {
-		m = sqlStates[e.Code[:min(2, len(e.Code))]]
-	}
-	switch e.Routine {
-	case "exec_stmt_raise", "PLy_elog_impl", "PLy_output", // the user chose the code
-		"ExecWithCheckOptions", // a policy may refuse one row or all
-		"int84", "int82":       // a default, mostly a sequence, has outgrown its column
-		if e.Code != "44000" || e.Routine != "ExecWithCheckOptions" {
-			return unknown
-		}
-	}
-	if m != passes && inFunction.MatchString(e.Where) {
-		return unknown
-	}
-	return m
+	return [...]meaning{pg.Unknown: unknown, pg.OfData: ofRecord, pg.Passes: passes, pg.Lasts: lasts}[pg.MeaningOf(e)]
 }
 
 // sqliteCodes are the primary result codes that tell (sqlite.org/rescode.html).

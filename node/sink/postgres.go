@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"weir/internal/jq"
+	pg "weir/internal/postgres"
 	"weir/stream"
 )
 
@@ -48,16 +49,9 @@ func Postgres(url, table string, columns ...Column) (stream.Sink, error) {
 
 // OpenPostgres is Postgres with all settings. It connects when the first record comes.
 func OpenPostgres(url string, of TableConfig) (stream.Sink, error) {
-	cfg, err := pgx.ParseConfig(url)
-	if err != nil { // its text may hold what it could not read
-		return nil, &stream.ConfigError{Err: errors.New("postgres: the URL cannot be read: write it as " +
-			"postgres://USER:PASSWORD@HOST:PORT/DATABASE")}
-	}
-	if cfg.DefaultQueryExecMode == pgx.QueryExecModeCacheStatement { // the default; a pooler may give each transaction another connection
-		cfg.DefaultQueryExecMode = pgx.QueryExecModeExec
-	}
-	if cfg.RuntimeParams["application_name"] == "" {
-		cfg.RuntimeParams["application_name"] = "weir"
+	cfg, err := pg.ParseURL(url, "weir")
+	if err != nil {
+		return nil, err
 	}
 	s := &postgres{
 		cfg: cfg, schema: shapeOf(of), progress: progress{role: of.Role}, log: cmp.Or(of.Log, slog.New(slog.DiscardHandler)),
