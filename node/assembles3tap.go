@@ -1,13 +1,21 @@
 package node
 
 import (
-	"errors"
+	"cmp"
+	"log/slog"
 
+	"weir/internal/s3"
 	"weir/node/spec"
 	"weir/node/tap"
 	"weir/stream"
 )
 
 func assembleS3Tap(f *spec.File, role string, cfg tap.Config, opt AssembleOptions) (stream.Tap, error) {
-	return nil, errors.ErrUnsupported
+	client, err := s3.Connect()
+	if err != nil {
+		return nil, err
+	}
+	r := f.Roles[role]
+	cfg.Shared = r.Nodes > 1 || opt.Memory == 0 && opt.Spread == nil // else no other node reads, so the objects keep their order
+	return tap.Objects(s3.NewStore(client, cmp.Or(opt.Log, slog.New(slog.DiscardHandler))), r.Tap.S3.Patterns, nil, cfg)
 }

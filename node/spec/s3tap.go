@@ -1,8 +1,36 @@
 package spec
 
+import (
+	"strings"
+
+	"weir/internal/address"
+)
+
 // S3Tap has the settings of the key s3.
-type S3Tap struct{}
+type S3Tap struct {
+	Patterns []string // s3://BUCKET/ and the pattern of a glob
+}
 
-func (d *decoder) s3Tap(n yamlNode) (*S3Tap, error) { return nil, d.notYet(n, "s3") }
+// s3Tap reads a pattern or a list of them. One that ends with its bucket or a slash names all objects below.
+func (d *decoder) s3Tap(n yamlNode) (*S3Tap, error) {
+	patterns, err := items(d, asList(n), "s3", "['s3://bucket/logs/*.gz']", func(v yamlNode) (string, error) {
+		pattern, err := d.expanded(v, "s3")
+		if err != nil || d.open(pattern) {
+			return pattern, err
+		}
+		at, err := address.ParseS3(pattern)
+		if at.Key == "" || strings.HasSuffix(at.Key, "/") {
+			at.Key += "**"
+		}
+		if err == nil {
+			err = CheckGlob(at.Key)
+		}
+		if err != nil {
+			return "", d.fail(v, "s3: %v", err)
+		}
+		return at.String(), nil
+	})
+	return &S3Tap{patterns}, err
+}
 
-func s3TapSchema() schema { return textValue }
+func s3TapSchema() schema { return oneOrListOf(textValue) }

@@ -436,7 +436,7 @@ func (r *rows) countLines() error {
 	if r.resumed == 0 {
 		return nil
 	}
-	in, err := openAny(r.path)
+	in, err := openAny(r.cfg.view, r.path)
 	if err != nil {
 		return err
 	}

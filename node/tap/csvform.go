@@ -69,7 +69,7 @@ func (c Config) formOf(text []byte, ended, live, legacy bool) (*form, error) {
 
 // formAt returns the form of a file.
 func (c Config) formAt(path string, legacy bool) (*form, error) {
-	in, err := openAny(path)
+	in, err := openAny(c.view, path)
 	if err != nil {
 		return nil, err
 	}

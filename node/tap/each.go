@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"os"
 	"path/filepath"
 	"strings"
 	"time"
@@ -45,6 +44,7 @@ type eachFile struct {
 	place place
 	mark  []byte
 	body  []byte
+	view  *view // see Config
 }
 
 // Next returns the next file. Body and mark are the caller's until the next call.
@@ -56,6 +56,9 @@ func (r *eachFile) Next(ctx context.Context) (stream.Out, stream.Position, error
 		return stream.Out{}, nil, io.EOF
 	}
 	name, path := r.names[0], pathOf(r.names[0])
+	if r.view != nil {
+		r.view.expect(r.pass.todo[len(r.pass.todo)-len(r.names)+1:])
+	}
 	written, err := r.read(path)
 	if r.pass != nil {
 		i := len(r.pass.todo) - len(r.names)
@@ -86,13 +89,16 @@ func (r *eachFile) Next(ctx context.Context) (stream.Out, stream.Position, error
 	}
 	r.place.before++ // files, not bytes: these may be empty
 	r.place.name = name + "\x00"
+	if r.view != nil {
+		r.place.digests = r.pass.digestsAt(r.place.name)
+	}
 	r.mark = r.place.append(r.mark[:0])
 	return out, r.mark, nil
 }
 
 // read has body be all of a file, and returns when the file was written.
 func (r *eachFile) read(path string) (written time.Time, err error) {
-	f, err := os.Open(path)
+	f, err := openIn(r.view, path)
 	if err != nil {
 		return written, fmt.Errorf("read the input: %w", err)
 	}

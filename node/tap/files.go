@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"io"
 	"io/fs"
+	"os"
 	"sort"
 	"strconv"
 	"strings"
@@ -42,6 +43,7 @@ type filesTap struct {
 	path      string   // the one file
 	patterns  []string // of several; nil: path
 	bases     []string // see baseOf
+	objects   *objects // nil: the files are on a disk
 
 	lister lister
 	idle   idle
@@ -53,7 +55,7 @@ type filesTap struct {
 const bucketsMax = 64
 
 // apart reports whether the files are in several partitions.
-func (t *filesTap) apart() bool { return t.patterns != nil && t.shared }
+func (t *filesTap) apart() bool { return t.patterns != nil && t.cfg.Shared }
 
 // Partitions of a shared glob are those that have a file now, or all if it is watched.
 func (t *filesTap) Partitions(context.Context) ([]string, error) {
@@ -180,7 +182,9 @@ func (t *filesTap) text(src *files, from place) (stream.Reader, error) {
 	if err := src.begin(from); err != nil {
 		return nil, err
 	}
-	made := t.cfg.cutter(src, r, from.before)
+	cfg := t.cfg
+	cfg.view = src.view
+	made := cfg.cutter(src, r, from.before)
 	if table, ok := made.(*rows); ok && src.place.offset > 0 && src.index < len(src.paths) {
 		if err := table.resume(src.paths[src.index], src.place.offset); err != nil {
 			src.close()
@@ -200,6 +204,7 @@ type files struct {
 	raw   bool     // see Config.Raw
 	table *crc32.Table
 	pass  *pass // has a task for each path; nil: there is no ledger
+	view  *view // see Config
 
 	index int     // of the file that is read
 	in    *input  // paths[index]; nil: it is to be opened, or there is none left
@@ -262,7 +267,10 @@ func (s *files) open(at place, begun bool) (err error) {
 	} else if s.raw {
 		open = openRaw
 	}
-	s.in, err = open(s.paths[s.index])
+	if s.view != nil {
+		s.view.expect(s.pass.todo[s.index+1:])
+	}
+	s.in, err = open(s.view, s.paths[s.index])
 	if err != nil {
 		if s.pass != nil && (begun && s.pass.gone(s.index, err) || !begun && s.pass.skips(s.index, err)) {
 			s.skipped = s.index + 1
@@ -349,7 +357,7 @@ func (s *files) readFile(ctx context.Context, p []byte) (int, error) {
 		}
 	}
 	if !s.in.regular {
-		if err := waitReadable(ctx, s.in.File); err != nil {
+		if err := waitReadable(ctx, s.in.opened.(*os.File)); err != nil {
 			return 0, fmt.Errorf("read %s: %w", s.in.Name(), err)
 		}
 	}
@@ -386,6 +394,9 @@ func (s *files) take(p []byte) stream.Position {
 	if s.many && s.atEnd() {
 		mark.name, mark.offset, mark.sum = mark.name+"\x00", 0, sum{} // behind it, whatever becomes of it
 	}
+	if s.view != nil {
+		mark.digests = s.pass.digestsAt(mark.name)
+	}
 	s.mark = mark.append(s.mark[:0])
 	return s.mark
 }
@@ -410,7 +421,11 @@ func (s *files) at() (string, int64) {
 	for len(s.ends) > 0 && s.place.offset == s.ends[0] {
 		s.next()
 	}
-	return s.paths[min(s.taken, len(s.paths)-1)], s.place.offset
+	path := s.paths[min(s.taken, len(s.paths)-1)]
+	if s.view != nil {
+		return s.view.locate(path, s.place.offset)
+	}
+	return path, s.place.offset
 }
 
 func (s *files) close() error {

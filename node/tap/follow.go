@@ -269,7 +269,7 @@ func (s *follower) openNext(last *input) (in *input, rotated bool, err error) {
 	if err != nil {
 		return nil, false, err
 	}
-	if in, err = openInput(path); err != nil {
+	if in, err = openInput(nil, path); err != nil {
 		return nil, false, err
 	}
 	if next != nil && !os.SameFile(in.info, next.info) {
@@ -445,7 +445,7 @@ func (s *follower) rewind() error {
 	in := s.in
 	var err error
 	if in.packed != nil {
-		in, err = openInput(in.Name())
+		in, err = openInput(nil, in.Name())
 	} else if _, err = in.Seek(0, io.SeekStart); err == nil {
 		s.in = nil // use closes what is there
 	}

@@ -222,7 +222,7 @@ func TestFollowDeadHandle(t *testing.T) {
 				f := followWith(t, dir+"/log", nil, func(r stream.Reader) { src = r.(*reader).src.(*follower) })
 				time.Sleep(followLinger)
 				synctest.Wait()
-				_ = src.in.File.Close()
+				_ = src.in.opened.Close()
 				rotate(t, dir, tc.script)
 				time.Sleep(3 * followLinger)
 				f.cancel()

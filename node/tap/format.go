@@ -5,7 +5,6 @@ package tap
 import (
 	"bytes"
 	"fmt"
-	"os"
 	"slices"
 
 	"weir/internal/jsonl"
@@ -53,7 +52,7 @@ func formatOf(head []byte) *format {
 }
 
 // refuseFormat returns a formatError if a file that is named like text is none. A pipe passes, since nobody can look ahead in it.
-func refuseFormat(f *os.File) error {
+func refuseFormat(f opened) error {
 	if packing(f.Name()) != "" {
 		return nil // its unpacker looks
 	}

@@ -14,9 +14,25 @@ import (
 	"weir/node/pipes"
 )
 
+// opened is an open file of the disk, or an object.
+type opened interface {
+	io.ReadSeekCloser
+	io.ReaderAt
+	Name() string
+	Stat() (os.FileInfo, error)
+}
+
+// openIn opens a file of a view, or of the disk if there is none.
+func openIn(v *view, path string) (opened, error) {
+	if v != nil {
+		return v.open(path)
+	}
+	return os.Open(path)
+}
+
 // input is a file that is read: its text, where it is packed.
 type input struct {
-	*os.File
+	opened
 	info    os.FileInfo // when it was opened
 	packed  *unpacker   // nil: it is text
 	regular bool        // it is no pipe, terminal or device: reading it does not wait for others
@@ -26,10 +42,10 @@ type input struct {
 }
 
 // openInput opens a file of lines, which UTF-16 is not.
-func openInput(path string) (*input, error) { return refuseUTF16(openAny(path)) }
+func openInput(v *view, path string) (*input, error) { return refuseUTF16(openAny(v, path)) }
 
 // openRaw is openInput for Config.Raw.
-func openRaw(path string) (*input, error) { return refuseUTF16(openFile(path)) }
+func openRaw(v *view, path string) (*input, error) { return refuseUTF16(openFile(v, path)) }
 
 func refuseUTF16(in *input, err error) (*input, error) {
 	if err == nil && in.size > 0 {
@@ -43,12 +59,12 @@ func refuseUTF16(in *input, err error) (*input, error) {
 }
 
 // openAny opens a file of text in any encoding.
-func openAny(path string) (*input, error) {
-	in, err := openFile(path)
+func openAny(v *view, path string) (*input, error) {
+	in, err := openFile(v, path)
 	if err != nil {
 		return nil, err
 	}
-	if err := refuseFormat(in.File); err != nil {
+	if err := refuseFormat(in.opened); err != nil {
 		in.close()
 		return nil, err
 	}
@@ -56,13 +72,15 @@ func openAny(path string) (*input, error) {
 }
 
 // openFile opens the file at path for reading from its start.
-func openFile(path string) (*input, error) {
-	f, err := os.Open(path)
-	if err != nil {
+func openFile(v *view, path string) (*input, error) {
+	f, err := openIn(v, path)
+	if err != nil && v != nil {
+		return nil, err
+	} else if err != nil {
 		return nil, fmt.Errorf("read the input: %w%s", err, whyMissing(path, err))
 	}
 	info, err := f.Stat()
-	in := &input{File: f, info: info, packed: newUnpacker(f), regular: err == nil && info.Mode().IsRegular()}
+	in := &input{opened: f, info: info, packed: newUnpacker(f), regular: err == nil && info.Mode().IsRegular()}
 	switch {
 	case err != nil:
 	case info.IsDir():
@@ -70,7 +88,7 @@ func openFile(path string) (*input, error) {
 	case !in.regular && in.packed != nil:
 		err = fmt.Errorf("%s is no regular file: have it unpacked before it comes here", f.Name())
 	case !in.regular:
-		pipes.Grow(f) // a block has what the pipe holds
+		pipes.Grow(f.(*os.File)) // a block has what the pipe holds
 	case in.packed == nil:
 		in.size = info.Size()
 	}
@@ -191,13 +209,13 @@ func (in *input) Read(p []byte) (int, error) {
 	if in.packed != nil {
 		return in.packed.Read(p)
 	}
-	return in.File.Read(p)
+	return in.opened.Read(p)
 }
 
 // Seek goes to a place in a file that is not packed.
 func (in *input) Seek(offset int64, whence int) (int64, error) {
 	in.ahead, in.failed = nil, nil
-	return in.File.Seek(offset, whence)
+	return in.opened.Seek(offset, whence)
 }
 
 func (in *input) close() {

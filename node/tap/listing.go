@@ -40,6 +40,7 @@ type found struct {
 	empty   bool
 	since   time.Time // when a listing first had this stamp
 	quiet   bool      // that was watchQuiet ago
+	part    *part     // nil: it is on a disk
 }
 
 // listing is the files of a tap at one time.
@@ -67,6 +68,8 @@ func (t *filesTap) listing(exact bool) (*listing, error) {
 	defer t.lister.mu.Unlock()
 	last, log := t.lister.last, slog.New(slog.DiscardHandler)
 	switch {
+	case t.objects != nil: // objectsTap makes the listings
+		return cmp.Or(last, new(listing)), nil
 	case last == nil:
 		last, log = new(listing), t.cfg.log() // what is passed over is said once
 	case last.number > before, !exact && time.Now().Before(last.stale):

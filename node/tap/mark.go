@@ -20,6 +20,8 @@ type place struct {
 	listed int64  // when the newest of several files had changed as they were listed, or a followed one when it was opened; ns since 1970
 	inode  uint64 // of a file that is followed
 	name   string // of one of several files
+
+	digests digests // of a pass over objects
 }
 
 // add moves the place behind b, of its file.
@@ -35,8 +37,15 @@ func (p *place) add(table *crc32.Table, b []byte) {
 // markVersion begins each mark. A mark that begins otherwise is not ours.
 const markVersion = 3
 
+// markDigests and the digests come before a mark that has any.
+const markDigests = 4
+
 // append writes the place as a mark behind b.
 func (p *place) append(b []byte) []byte {
+	if p.digests != (digests{}) {
+		b = binary.LittleEndian.AppendUint32(append(b, markDigests), p.digests.read)
+		b = binary.LittleEndian.AppendUint32(b, p.digests.left)
+	}
 	b = append(b, markVersion)
 	b = binary.LittleEndian.AppendUint32(b, p.how)
 	b = binary.LittleEndian.AppendUint32(b, p.sum.last)
@@ -53,6 +62,10 @@ func (p *place) append(b []byte) []byte {
 // parseMark reads what place.append wrote.
 func parseMark(m stream.Position) (place, error) {
 	const fixed = 1 + 4*4
+	var d digests
+	if len(m) > 1+2*4 && m[0] == markDigests {
+		d, m = digests{binary.LittleEndian.Uint32(m[1:]), binary.LittleEndian.Uint32(m[5:])}, m[9:]
+	}
 	if len(m) < fixed || m[0] != markVersion {
 		return place{}, fmt.Errorf("mark %x: of another tap or version", []byte(m))
 	}
@@ -60,6 +73,8 @@ func parseMark(m stream.Position) (place, error) {
 		how:  binary.LittleEndian.Uint32(m[1:]),
 		sum:  sum{binary.LittleEndian.Uint32(m[5:]), binary.LittleEndian.Uint32(m[9:])},
 		head: head{sum: binary.LittleEndian.Uint32(m[13:])},
+
+		digests: d,
 	}
 	rest := []byte(m[fixed:])
 	var v [5]uint64

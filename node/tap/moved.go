@@ -202,7 +202,7 @@ func (m *moves) lost(ctx context.Context, key uint64) bool {
 
 // starts returns the starts of a file's text that have these sizes, which ascend. It stops at an error, which reading the file reports.
 func starts(ctx context.Context, path string, log uint32, sizes []int64) (texts []logText) {
-	in, err := openAny(path)
+	in, err := openAny(nil, path)
 	if err != nil {
 		return nil
 	}

@@ -19,6 +19,7 @@ type numbering struct {
 	dir    string            // the working directory and a slash: names are relative to it
 	header map[string]string // lent to one record after the other
 	text   []byte
+	view   *view // see Config
 
 	path   string // of the last record's file
 	name   string // the same for people, after a blank
@@ -36,9 +37,9 @@ type ofFile interface {
 	file(n int) (path string, info os.FileInfo, ok bool)
 }
 
-func newNumbering() *numbering {
+func newNumbering(v *view) *numbering {
 	dir, _ := os.Getwd() // without one, names are absolute
-	return &numbering{dir: cmp.Or(dir, ".") + "/", header: make(map[string]string, 1)}
+	return &numbering{view: v, dir: cmp.Or(dir, ".") + "/", header: make(map[string]string, 1)}
 }
 
 // stamp numbers the record that is made of the next n bytes of a source. Its error is the end of ctx.
@@ -52,7 +53,7 @@ func (m *numbering) stamp(ctx context.Context, src source, out *stream.Out, n in
 		}
 	}
 	if offset == 0 || offset != m.offset || path != m.path {
-		line := lineAt(ctx, path, info, offset)
+		line := lineAt(ctx, m.view, path, info, offset)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
@@ -82,14 +83,14 @@ func (m *numbering) named(path string) string {
 }
 
 // lineAt returns the number of the line that begins at an offset in the text of a file; 0: the file does not tell.
-func lineAt(ctx context.Context, path string, was os.FileInfo, offset int64) int64 {
+func lineAt(ctx context.Context, v *view, path string, was os.FileInfo, offset int64) int64 {
 	if offset == 0 {
 		return 1
 	}
-	if now, err := statRegular(path); err != nil || was != nil && !os.SameFile(was, now) {
+	if now, err := statRegular(path); v == nil && (err != nil || was != nil && !os.SameFile(was, now)) {
 		return 0
 	}
-	in, err := openInput(path)
+	in, err := openInput(v, path)
 	if err != nil {
 		return 0
 	}
@@ -105,9 +106,10 @@ func lineAt(ctx context.Context, path string, was os.FileInfo, offset int64) int
 	return line
 }
 
+// file refuses the later ranges of an object, where at has another offset than the place.
 func (s *files) file(n int) (string, os.FileInfo, bool) {
 	path, offset := s.at()
-	return path, nil, len(s.ends) == 0 || offset+int64(n) <= s.ends[0]
+	return path, nil, offset == s.place.offset && (len(s.ends) == 0 || offset+int64(n) <= s.ends[0])
 }
 
 // file refuses the later ranges: each would have to count all that is before it.

@@ -13,6 +13,7 @@ import (
 // pass is one generation of a partition of files. It reads what the ledger of the earlier ones lacks.
 type pass struct {
 	tap       *filesTap
+	cfg       Config // the tap's, with the view
 	partition string
 	listing   *listing
 	began     []byte           // the ledger of the earlier generations
@@ -23,6 +24,10 @@ type pass struct {
 	before    []found          // an earlier reader of this generation has read them, and the ledger lacks that
 	todo      []task           // sorted by name
 	listed    int64            // no file that was left for the next generation has changed at this time or before
+
+	digests  digests // of the last position in objects
+	digested int     // tasks that are before it
+	same     []found // behind it: they have another stamp, but the text that was read
 }
 
 // task is a file that a pass reads.
@@ -52,9 +57,9 @@ func (p *place) progress() progress {
 }
 
 // trusted returns the place of an earlier reader as this pass may use it. If a directory has been opened since, its files seem as old as
-// those that were read. Then no file counts as read by its age, so some are read twice and none is lost.
+// those that were read, and so may a new object. Then no file counts as read by its age, so some are read twice and none is lost.
 func (p *pass) trusted(at place) place {
-	if p.listing.closed < at.progress().closed {
+	if p.listing.closed < at.progress().closed || p.cfg.view != nil && !p.confirms(at) {
 		at.listed = 0
 	}
 	return at
@@ -72,9 +77,10 @@ func (t *filesTap) survey(partition string, encoded []byte, exact bool, at strin
 	if err != nil {
 		return nil, nil, err
 	}
-	files = inOrder(files, at)
+	cfg := t.cfg
+	cfg.view, files = t.viewOf(files), inOrder(files, at)
 	t.count(partition, func(in *stream.Input) { in.Files = len(files) })
-	p := &pass{tap: t, partition: partition, listing: l, began: encoded, old: old.files}
+	p := &pass{tap: t, cfg: cfg, partition: partition, listing: l, began: encoded, old: old.files}
 	p.ledger.files = make(map[uint64]entry, len(files))
 	if old.cut != nil {
 		if p.forgotten, err = old.cutOff(partition, files, at); err != nil {
@@ -86,6 +92,10 @@ func (t *filesTap) survey(partition string, encoded []byte, exact bool, at strin
 	}
 	for _, f := range files {
 		if e, known := old.files[f.key]; known {
+			if f.part != nil && e.id == f.id { // the same content may have been uploaded again
+				e.stamp = f.stamp
+				old.files[f.key] = e
+			}
 			p.ledger.files[f.key] = e
 		}
 		if !f.regular || !old.covers(f.stamp) {
@@ -97,6 +107,10 @@ func (t *filesTap) survey(partition string, encoded []byte, exact bool, at strin
 
 // prepare gives each file that was read before its entry. Unlike survey, it reads files.
 func (p *pass) prepare(ctx context.Context) error {
+	if p.cfg.view != nil { // no object is renamed, and survey has given those that were forgotten their entries
+		p.cfg.view.ctx = ctx
+		return nil
+	}
 	for _, f := range p.forgotten {
 		f.lineage = lineageOf(f)
 		if err := p.enter(ctx, f); err != nil {
@@ -145,6 +159,12 @@ func (p *pass) plan(ctx context.Context, open []found, from *place, anew bool) e
 	if p.listed = max(0, min(p.listed, waits-1)); from != nil {
 		p.listed = max(p.listed, from.listed)
 	}
+	if p.cfg.view != nil {
+		p.digests.read = digestOf(p.before...)
+		for _, t := range p.todo {
+			p.digests.left += digestOf(t.found)
+		}
+	}
 	return nil
 }
 
@@ -155,14 +175,14 @@ func (p *pass) add(ctx context.Context, f found) error {
 		p.todo = append(p.todo, task{found: f})
 		return nil
 	}
-	cfg := p.tap.cfg
+	cfg := p.cfg
 	had, err := cfg.readPrefix(ctx, f.path, 0, e.size)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
 		return err
 	case had.is(e) && len(had.next) == 0:
-		p.ledger.files[f.key] = f.entry(e.size, e.sum)
+		p.ledger.files[f.key], p.same = f.entry(e.size, e.sum), append(p.same, f)
 	case had.is(e) && !cfg.Files:
 		if had.behind().offset < e.size {
 			cfg.log().Warn("the last line of a file had no newline, and is longer now: it is read again", "file", f.path)
@@ -186,7 +206,7 @@ func (p *pass) resume(ctx context.Context, from place) error {
 		}
 	}
 	switch {
-	case was.left >= 0 && was.left != left:
+	case was.left >= 0 && was.left != left, from.digests.left != p.digests.left:
 		return reset("files behind %s were changed or removed since they were listed", from.file())
 	case from.offset == 0:
 		return nil
@@ -199,7 +219,7 @@ func (p *pass) resume(ctx context.Context, from place) error {
 		if was.left > 0 {
 			return reset("%s was changed since the files were listed", t.path)
 		}
-		had, err := p.tap.cfg.readPrefix(ctx, t.path, 0, from.offset)
+		had, err := p.cfg.readPrefix(ctx, t.path, 0, from.offset)
 		if err != nil {
 			return err
 		}
@@ -255,7 +275,7 @@ func (p *pass) Ledger(ctx context.Context, at stream.Position, done bool) ([]byt
 		}
 	}
 	for _, f := range p.before {
-		if !done {
+		if !done && f.part == nil {
 			break
 		}
 		if err := p.enter(ctx, f); err != nil {
@@ -294,7 +314,11 @@ func (p *pass) enter(ctx context.Context, f found) error {
 	if !f.regular {
 		return nil
 	}
-	all, err := p.tap.cfg.readPrefix(ctx, f.path, 0, toEnd)
+	if f.part != nil { // only a download would tell its checksum, so another version is read from its start
+		p.ledger.files[f.key] = f.entry(0, 0)
+		return nil
+	}
+	all, err := p.cfg.readPrefix(ctx, f.path, 0, toEnd)
 	if now, _, gone := stat(f.path); gone != nil || now.stamp != f.stamp {
 		return nil
 	}

@@ -7,7 +7,6 @@ import (
 	"hash/crc32"
 	"io"
 	"math"
-	"os"
 )
 
 // point is a byte of a file's text, with the checksums of what is before it.
@@ -37,12 +36,15 @@ const toEnd = math.MaxInt64
 // readPrefix reads the text of a file from first to limit, or to its end.
 func (c Config) readPrefix(ctx context.Context, path string, first, limit int64) (prefix, error) {
 	p := prefix{end: point{offset: first}, line: point{offset: first}}
-	f, err := os.Open(path)
+	f, err := openIn(c.view, path)
 	if err != nil {
 		return p, fmt.Errorf("read the input: %w", err)
 	}
 	defer f.Close() // it is only read
 	var text io.Reader = io.NewSectionReader(f, first, toEnd-first)
+	if c.view != nil {
+		text = f // a range is a file of its own there, so first is 0
+	}
 	if u := newUnpacker(f); u != nil && !c.Files {
 		defer func() { u.free() }()
 		text = u

@@ -54,7 +54,7 @@ func (t *rangesTap) source(partition string) (src *ranged, f found, err error) {
 	}
 	f, _, _ = stat(t.path) // openInput says what is wrong
 	src = &ranged{span: s, table: castagnoli()}
-	if src.in, err = openInput(t.path); err != nil {
+	if src.in, err = openInput(nil, t.path); err != nil {
 		return nil, f, err
 	}
 	if src.start, err = src.firstLine(); err != nil {

@@ -40,7 +40,7 @@ func (t *filesTap) Input(partition string) stream.Input {
 
 // complete reports whether a file may be read. A watched one must have been quiet, and nobody may have it open for writing.
 func (t *filesTap) complete(f found) bool {
-	return !t.cfg.Watch || f.quiet && !platform.BeingWritten(f.path)
+	return !t.cfg.Watch || f.part != nil || f.quiet && !platform.BeingWritten(f.path)
 }
 
 // Unread implements stream.RereadTap. It reads no file.
@@ -200,7 +200,7 @@ func (t beyond) again(ctx context.Context, p *pass, first place) (stream.Reader,
 			return nil, reset("%s came or was changed since the files were listed", f.path)
 		}
 		if grows {
-			if err := hasHead(f.path, first); err != nil {
+			if err := hasHead(p.cfg.view, f.path, first); err != nil {
 				return nil, err
 			}
 		}
@@ -221,12 +221,15 @@ func (t beyond) again(ctx context.Context, p *pass, first place) (stream.Reader,
 	if now = t.named(now); now.before != first.before || first.inode != 0 && now.inode != first.inode || now.file() != first.file() {
 		return nil, reset("the files begin with another record than before")
 	}
+	if now.digests != first.digests {
+		return nil, reset("objects came, went or were replaced since they were listed")
+	}
 	return t.read(p, place{how: first.how})
 }
 
 // hasHead returns a reset unless a file begins as it did when its first record ended at first.
-func hasHead(path string, first place) error {
-	in, err := openAny(path)
+func hasHead(v *view, path string, first place) error {
+	in, err := openAny(v, path)
 	if err != nil {
 		return err
 	}
@@ -235,18 +238,26 @@ func hasHead(path string, first place) error {
 }
 
 // read returns the reader of a pass from a place on.
-func (t beyond) read(p *pass, from place) (stream.Reader, error) {
+func (t beyond) read(p *pass, from place) (r stream.Reader, err error) {
 	paths, names := make([]string, len(p.todo)), make([]string, len(p.todo))
 	for i, task := range p.todo {
 		paths[i], names[i] = task.path, task.name
 	}
 	from.listed = p.listed
+	view := p.cfg.view
 	if t.cfg.Files {
-		return passReader{&eachFile{tap: t.filesTap, names: names, place: from, pass: p}, p}, nil
+		r = &eachFile{tap: t.filesTap, names: names, place: from, pass: p, view: view}
+	} else {
+		r, err = t.text(&files{paths: paths, names: names, pass: p, view: view}, from)
 	}
-	r, err := t.text(&files{paths: paths, names: names, pass: p}, from)
-	if err != nil {
+	switch {
+	case err != nil && view != nil:
+		view.close()
 		return nil, err
+	case err != nil:
+		return nil, err
+	case view != nil:
+		return objectReader{passReader{r, p}}, nil
 	}
 	return passReader{r, p}, nil
 }

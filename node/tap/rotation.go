@@ -171,7 +171,7 @@ func (in *input) isPackedIn(path string) bool {
 	if in.packed != nil || packing(path) == "" {
 		return false
 	}
-	other, err := openInput(path)
+	other, err := openInput(nil, path)
 	if err != nil {
 		return false
 	}
@@ -233,7 +233,7 @@ func copyRank(base string, f neighbour, now os.FileInfo) int {
 
 // openAt opens a file at the place, if the text before that is the same; else it returns nil.
 func (s *follower) openAt(path string) (*input, error) {
-	in, err := openInput(path)
+	in, err := openInput(nil, path)
 	if _, other := errors.AsType[*formatError](err); other { // it has got the inode of the file that was read
 		return nil, nil
 	}

@@ -9,8 +9,8 @@
 // entries of a stream of Redis are a record each.
 //
 // DESIGN.md says what a position holds, and which changes of the input it notices. The package never writes, and
-// reads one buffer ahead at most. Goroutines: one waits for a program's process, an HTTP tap has those of its server, a
-// Redis tap those of its client. Close of the reader ends them all.
+// reads one buffer ahead at most, or the heads of some objects. Goroutines: one opens each of these, one waits for a program's process,
+// an HTTP tap has those of its server, a Redis tap those of its client. Close of the reader ends them all.
 package tap
 
 import (
@@ -70,7 +70,8 @@ type Config struct {
 	// Spread, with Block, makes blocks smaller where the workers of a cluster need that; nil: nothing does.
 	Spread *Spread
 
-	planned bool // the tap keeps a planned size of blocks in its positions
+	planned bool  // the tap keeps a planned size of blocks in its positions
+	view    *view // has the files of a pass; nil: the disk has them
 }
 
 // Validate returns the first error, with the field's name.
@@ -184,7 +185,7 @@ func (c Config) lines(src source, r rule, before int64) *reader {
 	made := &reader{src: src, rule: r, spread: c.Spread, origin: c.Origin, before: before}
 	made.json, made.raw, made.skipBlank = c.JSON, c.Raw, c.SkipBlank
 	if c.Numbered {
-		made.number = newNumbering()
+		made.number = newNumbering(c.view)
 	}
 	return made
 }

@@ -20,7 +20,7 @@ const windowMax = 128 << 20
 // unpacker reads the text of a packed file. What it holds of it is a window of at most windowMax
 // and a buffer, whatever the file unpacks to.
 type unpacker struct {
-	file   *os.File
+	file   opened
 	kind   string // gzip or zstd
 	packed *bufio.Reader
 	read   int64     // bytes of file
@@ -40,7 +40,7 @@ func packing(name string) string {
 }
 
 // newUnpacker returns nil for a file that is not packed.
-func newUnpacker(f *os.File) *unpacker {
+func newUnpacker(f opened) *unpacker {
 	kind := packing(f.Name())
 	if kind == "" {
 		return nil

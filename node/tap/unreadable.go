@@ -97,7 +97,8 @@ func (p *pass) skips(i int, err error) bool {
 	if !ok || failed.Op != "open" || p.tap.patterns == nil {
 		return false
 	}
-	if !slices.Contains([]error{syscall.ENOENT, syscall.ENOTDIR, syscall.EACCES, syscall.EPERM, syscall.ELOOP, syscall.ENXIO}, failed.Err) {
+	ofFile := []error{fs.ErrNotExist, fs.ErrPermission, syscall.ENOTDIR, syscall.ELOOP, syscall.ENXIO}
+	if !slices.ContainsFunc(ofFile, func(e error) bool { return errors.Is(failed.Err, e) }) {
 		return false // the fault is the machine's, as with too many open files
 	}
 	p.tap.warnUnreadable(p.todo[i].path, failed.Err)
