@@ -3,73 +3,47 @@ package postgres
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"sync"
-	"time"
 
 	"weir/stream"
 )
 
-const (
-	// countMax is the most rows that the server counts for the lag. Above it, its planner estimates them.
-	countMax = 10_000
-	// gaugeShare keeps the measuring to a 20th of the time, since a count without an index reads the whole table.
-	gaugeShare = 20
-)
+// countMax is the most rows that the server counts for the lag. Above it, its planner estimates them.
+const countMax = 10_000
 
-// gauge measures the lag of a table while a reader is open, on a connection of its own.
+// gauge measures the lag of a table on a connection of its own, which it keeps while a reader is open.
 type gauge struct {
-	mu    sync.Mutex // is held while the server is asked, for as long as the caller's deadline allows
-	view  *view      // nil: no reader is open
-	start mark       // of that reader
-	last  stream.Lag
-	err   error
-	until time.Time // last and err are the answer until then
+	mu   sync.Mutex // is held while the server is asked, for as long as the caller's deadline allows
+	view *view
+	keep bool
 }
 
-func (g *gauge) open(src *source, start mark) {
+// reading says whether a reader is open.
+func (g *gauge) reading(open bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.view, g.start, g.until = newView(src), start, time.Time{}
+	g.keep = open
+	g.view.close()
 }
 
-func (g *gauge) close() {
+func (g *gauge) measure(ctx context.Context, m mark) (stream.Lag, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.view != nil {
-		g.view.close()
-		g.view = nil
+	v, lag := g.view, stream.Lag{Unit: stream.LagRows}
+	if !g.keep {
+		defer v.close()
 	}
-}
-
-func (g *gauge) measure(ctx context.Context, acked stream.Position) (stream.Lag, error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	v, m := g.view, g.start
-	if v == nil {
-		return stream.Lag{}, errors.New("the table is not being read")
-	}
-	if time.Now().Before(g.until) {
-		return g.last, g.err
-	}
-	if len(acked) > 0 {
-		m = parseMark(acked)
-	}
-	g.last = stream.Lag{Unit: stream.LagRows}
-	g.err = v.transact(ctx, func(ctx context.Context) (err error) {
-		if _, err := v.look(ctx, &m); err != nil {
-			return err
+	err := v.transact(ctx, func(ctx context.Context) (err error) {
+		if _, err = v.look(ctx, &m); err == nil {
+			lag.Behind, err = v.behind(ctx, m)
 		}
-		began := time.Now()
-		g.last.Behind, err = v.behind(ctx, m)
-		g.until = time.Now().Add(gaugeShare * time.Since(began))
 		return err
 	})
-	if g.err != nil {
-		g.err = v.named(v.judge(g.err))
+	if err != nil {
+		return lag, v.named(v.judge(err))
 	}
-	return g.last, g.err
+	return lag, nil
 }
 
 // behind returns how many rows come after a mark.

@@ -54,7 +54,7 @@ func New(cfg Config) (stream.Tap, error) {
 		return &queryTap{source: src}, nil
 	}
 	src.name = "postgres at " + addr + ", table " + cfg.Table
-	return tableTap{source: src, gauge: new(gauge)}, nil
+	return tableTap{source: src, gauge: &gauge{view: newView(src)}}, nil
 }
 
 // source is what both kinds of taps have.

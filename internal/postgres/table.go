@@ -38,7 +38,7 @@ func (t tableTap) Open(_ context.Context, _ string, at stream.Position) (stream.
 	}
 	r := &tableReader{view: newView(t.source), cutter: cutter{spool: spool{dir: t.Dir}}, gauge: t.gauge, pageRows: pageRowsFirst}
 	r.mark = parseMark(t.ledger)
-	t.gauge.open(t.source, r.mark)
+	t.gauge.reading(true)
 	return r, nil
 }
 
@@ -91,7 +91,10 @@ func (t tableTap) Input(partition string) stream.Input {
 
 // Lag implements stream.LagTap.
 func (t tableTap) Lag(ctx context.Context, _ string, acked stream.Position) (stream.Lag, error) {
-	return t.gauge.measure(ctx, acked)
+	if len(acked) == 0 {
+		acked = t.ledger
+	}
+	return t.gauge.measure(ctx, parseMark(acked))
 }
 
 // tableReader reads in rounds. Each takes the rows up to the greatest cursor value that the table had at its start, page by page.
@@ -148,7 +151,7 @@ func (r *tableReader) Done(stream.Position, error) {}
 
 // Close ends the connections.
 func (r *tableReader) Close() error {
-	r.gauge.close()
+	r.gauge.reading(false)
 	r.close()
 	r.clear()
 	return nil

@@ -115,9 +115,7 @@ func testSecondRuns(d *database) {
 func testLag(d *database) {
 	d.exec(`CREATE TABLE behind (n int PRIMARY KEY); INSERT INTO behind SELECT generate_series(1, 500)`)
 	lag := func(at stream.Position) int64 {
-		tap := d.tap(Config{Table: "behind"})
-		d.open(tap, nil)
-		lag, err := tap.(stream.LagTap).Lag(d.Context(), "", at)
+		lag, err := d.tap(Config{Table: "behind"}).(stream.LagTap).Lag(d.Context(), "", at)
 		d.check(err)
 		return lag.Behind
 	}
