@@ -75,6 +75,9 @@ func (rr *roleRun) report() report.Role {
 		}
 		out.Waits, out.RateLimited = cmp.Or(out.Waits, st.Waits), st.Rests
 	}
+	if tap, ok := rr.cfg.Tap.(interface{ Waits() string }); ok { // a tap that waits for its server
+		out.Waits = cmp.Or(out.Waits, tap.Waits())
+	}
 	if tap, ok := rr.cfg.Tap.(stream.WholeTap); ok {
 		var fault string
 		out.Gathered, out.Gathers, fault = tap.Waits()
