@@ -4,8 +4,8 @@ import "context"
 
 // LagTap may be implemented by a Tap that knows how far behind it is. Any goroutine may call Lag, with a deadline, and for several
 // partitions at once. While somebody watches, it is called about once a second for each partition that the node reads or that waits for
-// a node. Now and then it is also called with a position that was acked some seconds ago, which tells the pace. Of a [RereadTap], the
-// tap that Beyond returns is asked.
+// a node, and five times a second if it answers at once. Now and then it is also called with a position that was acked some seconds ago,
+// which tells the pace. Of a [RereadTap], the tap that Beyond returns is asked.
 type LagTap interface {
 	// Lag measures the input of a partition after the position up to which all is acked; nil: nothing is. An error says that it
 	// cannot be known now, and the zero Lag that this input has none.

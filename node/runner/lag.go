@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,10 +20,13 @@ import (
 const (
 	// lagTimeout is how long a round may take.
 	lagTimeout = 5 * time.Second
-	// lagShare is how many times longer the rest after a round is than the round, so that measuring takes a tenth of the time at most.
-	// lagRestMax bounds that rest.
+	// lagShare is how many times its own length passes before the next round, so that measuring takes a tenth of the time at most.
+	// lagRestMax bounds that time.
 	lagShare   = 10
 	lagRestMax = 10 * time.Second
+	// A round that takes less than lagQuick is worth repeating after lagRestMin, so that the progress of a short run moves.
+	lagQuick   = 2 * time.Millisecond
+	lagRestMin = 200 * time.Millisecond
 	// lagCallsMax is how many partitions of a tap are measured at once.
 	lagCallsMax = 8
 )
@@ -56,7 +60,7 @@ type lagMeter struct {
 	mu    sync.Mutex
 	runs  bool          // the tap has its partitions, and run waits to be asked
 	began time.Time     // of the last round
-	rest  time.Duration // from began until the next round may begin
+	took  time.Duration // the shorter of the last two rounds, since a server that was frozen once is not slow
 	ended chan struct{} // closed when the round that is under way has ended; nil: none is
 }
 
@@ -75,7 +79,7 @@ func (m *lagMeter) run(ctx context.Context, round func(context.Context) error) {
 	m.mu.Lock()
 	m.runs = true
 	m.mu.Unlock()
-	for {
+	for before := time.Duration(0); ; {
 		select {
 		case <-m.asked:
 		case <-ctx.Done():
@@ -85,10 +89,12 @@ func (m *lagMeter) run(ctx context.Context, round func(context.Context) error) {
 		limited, cancel := context.WithTimeout(ctx, lagTimeout)
 		err := round(limited)
 		cancel()
-		m.mu.Lock()
-		if m.rest = min(lagShare*time.Since(began), lagRestMax); err != nil {
-			m.rest = 0 // the server may be back soon
+		took := time.Since(began)
+		if err != nil {
+			took = lagQuick // the server may be back soon
 		}
+		m.mu.Lock()
+		m.took, before = min(took, cmp.Or(before, took)), took
 		close(m.ended)
 		m.ended = nil
 		m.mu.Unlock()
@@ -103,9 +109,12 @@ func (m *lagMeter) ask(fresh, patience time.Duration) <-chan struct{} {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if m.took < lagQuick {
+		fresh = min(fresh, lagRestMin)
+	}
 	switch age := time.Since(m.began); {
 	case !m.runs:
-	case m.ended == nil && age >= max(fresh, m.rest):
+	case m.ended == nil && age >= max(fresh, min(lagShare*m.took, lagRestMax)):
 		m.began, m.ended = time.Now(), make(chan struct{})
 		wait.Raise(m.asked)
 	case age >= patience:
