@@ -10,6 +10,7 @@ import { Nodes } from "./nodes.js";
 import { Role } from "./role.js";
 import { keep, Time } from "./time.js";
 import { Token } from "./token.js";
+import { Totals } from "./totals.js";
 
 const whyEveryMS = 3000; // each node watches itself for the answer
 
@@ -28,7 +29,7 @@ function Page() {
       ${silent.value && html`<p class="banner" role="alert"><b>This node does not answer.</b> The page asks again each second. (${silent.value})</p>`}
       ${st && !st.quorum && html`<p class="banner" role="alert"><b>No quorum:</b> ${st.voters_there.length} of ${st.voters.length} voters are there.
         Data flows on, but nothing can be changed until a majority is back.</p>`}
-      ${st && html`<${Pipelines} /><${Time} /><div class="columns"><${Nodes} /><${Events} /></div><${Jobs} />`}
+      ${st && html`<${Pipelines} /><${Jobs} /><${Time} /><div class="columns"><${Nodes} /><${Events} /></div>`}
     </main>`;
 }
 
@@ -36,7 +37,8 @@ function Pipelines() {
   const limits = useAnswer("v1/why", whyEveryMS)?.limits ?? [];
   const { pipelines } = status.value;
   if (!pipelines.length) return html`<p>There is no pipeline yet: <code>weir apply FILE</code> makes one.</p>`;
-  return pipelines.map((p) => html`<${Pipeline} key=${p.name} pipeline=${p} limits=${limits.filter((l) => l.pipeline === p.name && l.cause !== "none")} />`);
+  return html`${pipelines.length > 1 && html`<section aria-label="All pipelines"><h2>All pipelines</h2><${Totals} pipelines=${pipelines} /></section>`}
+    ${pipelines.map((p) => html`<${Pipeline} key=${p.name} pipeline=${p} limits=${limits.filter((l) => l.pipeline === p.name && l.cause !== "none")} />`)}`;
 }
 
 function Pipeline({ pipeline: p, limits }) {
@@ -51,6 +53,7 @@ function Pipeline({ pipeline: p, limits }) {
       <${Act} route="v1/pipelines/${encodeURIComponent(p.name)}/${paused ? "resume" : "pause"}">${paused ? "Resume" : "Pause"}<//>
       <span class="legend"><span class="key">busy</span> <span class="key blocked">blocked</span></span>
     </header>
+    <${Totals} pipelines=${[p]} />
     ${p.reason && !limits.length && html`<p class="reason">${p.reason}</p>`}
     ${limits.map((l) => html`<p class="why">${l.text} <span class="quiet">${l.advice}</span></p>`)}
     <${Graph} pipeline=${p} />

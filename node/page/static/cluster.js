@@ -99,10 +99,14 @@ export function useAnswer(route, pauseMS = everyMS) {
   const [answer, setAnswer] = useState();
   useEffect(() => {
     if (!route) return undefined;
-    const look = () => ask(route).then(setAnswer, () => {}); // the next look may do better
+    let wanted = true; // a late answer must not replace that of the next route
+    const look = () => ask(route).then((got) => wanted && setAnswer(got), () => {}); // the next look may do better
     look();
     const timer = setInterval(look, pauseMS);
-    return () => clearInterval(timer);
+    return () => {
+      wanted = false;
+      clearInterval(timer);
+    };
   }, [route]);
   return answer;
 }

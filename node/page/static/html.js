@@ -14,13 +14,33 @@ export function count(n) {
   return `${(n / size).toFixed(n / size < 10 ? 1 : 0)} ${unit}`;
 }
 
+// exact writes a number with all its digits.
+export const exact = (n) => n.toLocaleString("en-US");
+
 export function bytes(n) {
-  return n === 0 ? "0" : n < 1 << 20 ? `${Math.ceil(n / 1024)} KiB` : n < 1 << 30 ? `${Math.round(n / (1 << 20))} MiB` : `${(n / (1 << 30)).toFixed(1)} GiB`;
+  const power = Math.min(4, Math.floor(Math.log2(Math.max(n, 1)) / 10));
+  const size = n / 1024 ** power;
+  return `${Number(size.toFixed(power && size < 100 ? 1 : 0))} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
 }
+
+export function duration(seconds) {
+  if (seconds < 1) return `${Math.round(1000 * seconds)} ms`;
+  const [size, unit] = seconds < 120 ? [1, "s"] : seconds < 7200 ? [60, "min"] : seconds < 172800 ? [3600, "h"] : [86400, "days"];
+  return `${count(seconds / size)} ${unit}`;
+}
+
+// sum adds up a field of a list. A field that is left out is 0.
+export const sum = (list, name) => list.reduce((all, item) => all + (item[name] ?? 0), 0);
 
 export const percent = (share) => `${Math.round(100 * share)} %`;
 
-export const plural = (n, word) => `${n} ${word}${n === 1 ? "" : "s"}`;
+export const plural = (n, word) => `${exact(n)} ${word}${n === 1 ? "" : "s"}`;
 
 // clock writes a time of day from Unix milliseconds.
 export const clock = (ms) => new Date(ms).toLocaleTimeString("en-GB");
+
+// when is clock, with the date unless that is today.
+export function when(ms) {
+  const day = (time) => new Date(time).toLocaleDateString("sv"); // Swedish dates are those of ISO 8601
+  return day(ms) === day(Date.now()) ? clock(ms) : `${day(ms)} ${clock(ms)}`;
+}

@@ -1,42 +1,68 @@
-// The newest jobs, and one of them with its steps.
-import { useState } from "./lib/hooks.js";
+// The jobs: how many are in each state, the newest or those that are searched for, and one of them with its steps.
+import { useRef, useState } from "./lib/hooks.js";
 import { Act } from "./act.js";
 import { useAnswer } from "./cluster.js";
-import { clock, html } from "./html.js";
+import { duration, exact, html, plural, when } from "./html.js";
 import { token } from "./token.js";
 
-const jobsMax = 20;
+const jobsMin = 10;
+const jobsMax = 1000; // the node lists no more
 const states = ["accepted", "running", "done", "failed", "timed out", "cancelled"];
 
+// Jobs leaves counting and searching to the node, which has all jobs.
 export function Jobs() {
   const [state, setState] = useState("");
-  const [chosen, choose] = useState("");
-  const list = useAnswer(`v1/jobs?limit=${jobsMax}${state && `&state=${encodeURIComponent(state)}`}`);
-  if (!list?.jobs?.length && !state) return null;
-  return html`<section aria-label="Jobs">
-    <h2>Jobs <select aria-label="State" onChange=${(event) => setState(event.target.value)}>
-      <option value="">all</option>${states.map((s) => html`<option>${s}</option>`)}
-    </select></h2>
-    <div class="scroll" tabindex="0" role="region" aria-label="Table of jobs"><table>
-      <thead><tr><th>Job</th><th>Pipeline</th><th>State</th><th>Accepted</th><th class="figure">Took</th><th>Failed in</th><td></td></tr></thead>
-      <tbody>${list?.jobs.map((job) => {
-        const route = `v1/jobs/${encodeURIComponent(job.id)}`, query = `?pipeline=${encodeURIComponent(job.pipeline)}`;
-        const key = `${job.pipeline}/${job.id}`;
-        return html`<tr key=${key}>
-          <td><button class="link" aria-expanded=${chosen === key} onClick=${() => choose(chosen === key ? "" : key)}>${job.id}</button></td>
-          <td>${job.pipeline}</td>
-          <td><span class="state ${job.state.replace(" ", "-")}">${job.state}</span></td>
-          <td>${clock(job.accepted_ms)}</td>
-          <td class="figure">${job.ended_ms ? `${job.ended_ms - job.accepted_ms} ms` : ""}</td>
-          <td class="wide">${job.failure?.role}</td>
-          <td class="act">${!job.ended_ms
-            ? html`<${Act} route=${route + query} method="DELETE" label="Cancel ${job.id}">Cancel<//>`
-            : job.state !== "done" && html`<${Act} route=${`${route}/retry${query}`} label="Retry ${job.id}">Retry<//>`}</td>
-        </tr>
-        ${chosen === key && html`<tr><td colspan="7"><${Job} route=${route + query} /></td></tr>`}`;
-      })}</tbody>
-    </table></div>
+  const [id, setID] = useState("");
+  const [limit, setLimit] = useState(jobsMin);
+  const list = useAnswer(`v1/jobs?${new URLSearchParams(Object.entries({ state, id, limit }).filter(([, value]) => value))}`);
+  const shown = useRef(false); // it stays, so that the search field does not vanish while somebody types
+  shown.current ||= list?.jobs.length > 0;
+  if (!shown.current) return null;
+  const counts = list.counts ?? {};
+  const all = Object.values(counts).reduce((a, b) => a + b, 0);
+  return html`<section aria-label="Jobs" class="jobs">
+    <header>
+      <h2>Jobs</h2>
+      <div role="group" aria-label="State">
+        <button aria-pressed=${!state} onClick=${() => setState("")}>all <b>${exact(all)}</b></button>
+        ${states.map((s) => html`<button aria-pressed=${state === s} onClick=${() => setState(s)}>
+          ${counts[s] ? html`<${State} state=${s} />` : html`<span class="quiet">${s}</span>`} <b>${exact(counts[s] ?? 0)}</b></button>`)}
+      </div>
+      <input type="search" aria-label="Search jobs by id" placeholder="Search by id" maxlength="256" spellcheck=${false} autocapitalize="off"
+        onInput=${(event) => setID(event.target.value.trim())} />
+    </header>
+    ${list.jobs.length > 0 && html`<${Table} jobs=${list.jobs} />`}
+    <p class="quiet">
+      ${list.jobs.length ? `${exact(list.jobs.length)} of ${plural(list.jobs.length + list.more, "job")} ` : "No job matches. "}
+      ${list.more > 0 && limit < jobsMax && html`<button onClick=${() => setLimit(10 * limit)}>Show more</button> `}
+      ${limit > jobsMin && html`<button onClick=${() => setLimit(jobsMin)}>Show fewer</button>`}
+    </p>
   </section>`;
+}
+
+const State = ({ state }) => html`<span class="state ${state.replace(" ", "-")}">${state}</span>`;
+
+function Table({ jobs }) {
+  const [chosen, choose] = useState("");
+  return html`<div class="scroll" tabindex="0" role="region" aria-label="Table of jobs"><table>
+    <thead><tr><th>Job</th><th>State</th><th>Pipeline</th><th>Accepted</th><th class="figure">Took</th><th>Role</th><td></td></tr></thead>
+    <tbody>${jobs.flatMap((job) => {
+      const route = `v1/jobs/${encodeURIComponent(job.id)}`, query = `?pipeline=${encodeURIComponent(job.pipeline)}`;
+      const key = `${job.pipeline}/${job.id}`;
+      const row = html`<tr key=${key}>
+        <td><button class="link" aria-expanded=${chosen === key} onClick=${() => choose(chosen === key ? "" : key)}>${job.id}</button></td>
+        <td><${State} state=${job.state} />${job.partial && " (partial)"}</td>
+        <td>${job.pipeline}</td>
+        <td>${when(job.accepted_ms)}</td>
+        <td class="figure">${job.ended_ms ? duration((job.ended_ms - job.accepted_ms) / 1000) : ""}</td>
+        <td class="wide">${job.failure?.role ?? [...new Set(job.running?.map((s) => s.role))].join(", ")}</td>
+        <td class="act">${!job.ended_ms
+          ? html`<${Act} route=${route + query} method="DELETE" label="Cancel ${job.id}">Cancel<//>`
+          : job.state !== "done" && html`<${Act} route=${`${route}/retry${query}`} label="Retry ${job.id}">Retry<//>`}</td>
+      </tr>`;
+      return chosen === key ? [row, html`<tr key="${key} steps"><td colspan="7"><${Job} route=${route + query} /></td></tr>`] : row;
+    })}</tbody>
+  </table></div>`;
 }
 
 // Job shows the steps of a job, and what it was about.

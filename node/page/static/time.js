@@ -4,7 +4,7 @@ import { effect, signal } from "./lib/signals.js";
 import uPlot from "./lib/uplot.js";
 import { rate, status } from "./cluster.js";
 import { events } from "./events.js";
-import { bytes, clock, count, html } from "./html.js";
+import { bytes, clock, count, html, sum } from "./html.js";
 
 const samplesMax = 600; // ten minutes
 const spanSeconds = 60; // the least that the axis shows
@@ -16,10 +16,10 @@ const samples = signal([[], [], [], []]); // Unix seconds, records/s of taps and
 export function keep() {
   effect(() => {
     if (!status.value) return;
-    const sum = (name) => rate((st) => st.pipelines.reduce((all, p) => all + p[name], 0));
-    const held = status.value.nodes.filter((n) => n.state !== "dead" && n.state !== "left").reduce((all, n) => all + n.held_bytes, 0);
+    const flow = (name) => rate((st) => sum(st.pipelines, name));
+    const held = sum(status.value.nodes.filter((n) => n.state !== "dead" && n.state !== "left"), "held_bytes");
     const first = samples.peek()[0].length === 0; // a rate needs two answers
-    const now = [Date.now() / 1000, ...["records_in", "records_out"].map((name) => (first ? null : sum(name))), held];
+    const now = [Date.now() / 1000, ...["records_in", "records_out"].map((name) => (first ? null : flow(name))), held];
     samples.value = samples.peek().map((column, i) => [...column, now[i]].slice(-samplesMax));
   });
 }

@@ -1,0 +1,28 @@
+// What some pipelines have done since their nodes started.
+import { status } from "./cluster.js";
+import { bytes, exact, html, plural, sum } from "./html.js";
+
+export function Totals({ pipelines }) {
+  const edges = status.value.edges.filter((e) => pipelines.some((p) => p.name === e.pipeline));
+  const letters = pipelines.flatMap((p) => p.dead ?? []);
+  const [dead, dropped] = [sum(letters, "letters"), sum(edges, "dropped_total")];
+  return html`<dl class="totals">
+    <${Moved} name="Read" pipelines=${pipelines} end="in" />
+    <${Moved} name="Written" pipelines=${pipelines} end="out" />
+    <${Total} name="In flight" figure=${plural(sum(edges, "inflight_records"), "record")} note="on all edges" />
+    <${Total} name="Dead letters" figure=${exact(dead)} bad=${dead > 0} note=${dead > 0 && `in ${[...new Set(letters.map((l) => l.role))].join(", ")}`} />
+    <${Total} name="Redelivered" figure=${exact(sum(edges, "redelivered_total"))} note="${plural(sum(pipelines, "duplicates"), "duplicate")} dropped" />
+    ${dropped > 0 && html`<${Total} name="Dropped" figure=${exact(dropped)} bad note="by lossy edges" />`}
+  </dl>`;
+}
+
+// Moved shows what taps have read, or sinks have written. Where records are blocks, their lines come first.
+function Moved({ name, pipelines, end }) {
+  const [records, lines, size] = ["records", "lines", "bytes"].map((what) => sum(pipelines, `${what}_${end}`));
+  if (lines === records) return html`<${Total} name=${name} figure=${plural(records, "record")} note=${bytes(size)} />`;
+  return html`<${Total} name=${name} figure=${plural(lines, "line")} note="${bytes(size)} in ${plural(records, "record")}" />`;
+}
+
+function Total({ name, figure, note, bad }) {
+  return html`<div><dt>${name}</dt><dd><b class=${bad ? "bad" : ""}>${figure}</b> ${note}</dd></div>`;
+}
