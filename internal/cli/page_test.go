@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -129,6 +130,8 @@ func TestPageActs(t *testing.T) {
 	page.shows("pre", `"bad"`)
 	page.click(".link", "large")
 	page.shows("pre", `{"row":1234567890123456789}`)
+	findJobs(c, page)
+	page.shows(".totals .bad", "2") // the dead letters of both attempts
 	page.click(".role", "clock")
 	page.click("summary", "Records to out")
 	page.shows("pre", "xxxxxxx")
@@ -151,17 +154,66 @@ func TestPageActs(t *testing.T) {
 	page.shows(".said", "--force")
 }
 
-// The page draws the graph of a running cluster, can be read by everybody, and shows that the leader was killed.
+// findJobs submits more jobs than the page lists, and finds the older ones by their state and by their id.
+func findJobs(c *contract, page browser) {
+	c.t.Helper()
+	for n := range 12 {
+		c.ask(fmt.Sprintf("POST /v1/pipelines/p/jobs?id=new-%d&wait=1m", n), "1", 200, "done")
+	}
+	texts := func(selector, want string) {
+		c.t.Helper()
+		page.until(fmt.Sprintf(`[...document.querySelectorAll(%q)].map((e) => e.innerText).join() === %q`, selector, want))
+	}
+	search := func(id string) {
+		page.text(fmt.Sprintf(`{ const e = document.querySelector(".jobs input"); e.value = %q; e.dispatchEvent(new Event("input")); "" }`, id))
+	}
+	const counts = "all 15,accepted 0,running 0,done 13,failed 1,timed out 0,cancelled 1"
+	texts("[aria-pressed]", counts)
+	page.shows(".jobs", "10 of 15 jobs")
+	search(" LARG")
+	texts(".link", "large")
+	search("<b>&state=done")
+	page.shows(".jobs", "No job matches")
+	search("")
+	page.click("[aria-pressed]", "cancelled")
+	texts(".link", "slow")
+	texts("[aria-pressed]", counts)
+	page.click("[aria-pressed]", "all")
+	page.click("button", "Show more")
+	page.shows(".jobs", "15 of 15 jobs")
+}
+
+// farBehind has a tap that needs minutes for its file.
+const farBehind = `
+pipeline: four
+graph: in -> work -> out
+roles:
+  in:   {tap: {file: %q}, records: line}
+  work: {exec: [cat], mode: line, nodes: 4, rate: 400/s}
+  out:  {sink: {file: out.txt}}
+`
+
+// The page draws the graph of a running cluster with its totals and its lag, can be read by everybody, and shows that the leader was killed.
 func TestPage(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Figures)
 	sideBySide(t)
-	r, _ := upWhile(t, fmt.Sprintf(fourWorkers, generator(1_000_000, 200)))
+	input := filepath.Join(t.TempDir(), "<img src=x>.txt")
+	if err := os.WriteFile(input, []byte(strings.Repeat("fifteen letters\n", 1<<18)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	r, _ := upWhile(t, fmt.Sprintf(farBehind, input))
 	st := r.until("a leader other than the first node", func(st api.Status) bool {
 		return allServed(st) && st.Leader != "" && st.Leader != "in-1" && len(st.Voters) == 3
 	})
 	page := open(t, r.addr)
 	page.until(`[...document.querySelectorAll(".role b")].map((b) => b.innerText).join() === "in,work,out"`)
 	page.until(`[...document.querySelectorAll(".rate")].filter((e) => parseInt(e.innerText) > 100).length === 2`)
+	page.until(`/^Read\s+[1-9][\d,]* records\s+[\d.]+ [KM]iB\s+Written\s+[1-9][\d,]* records\s+[\d.]+ KiB/.test(document.querySelector(".totals").innerText)`)
+	page.shows("header .behind", "running, far behind")
+	page.shows(".lags .far", "MiB behind")
+	page.shows(".lags .far", "% of 4 MiB")
+	page.click(".role", "in")
+	page.shows("[aria-label=Partitions]", "<img src=x>.txt")
 
 	page.accessible()
 

@@ -6,6 +6,7 @@ import { Events, hear } from "./events.js";
 import { chosen, Graph } from "./graph.js";
 import { count, html, plural } from "./html.js";
 import { Jobs } from "./jobs.js";
+import { Lags } from "./lag.js";
 import { Nodes } from "./nodes.js";
 import { Role } from "./role.js";
 import { keep, Time } from "./time.js";
@@ -48,12 +49,13 @@ function Pipeline({ pipeline: p, limits }) {
   return html`<section aria-label="Pipeline ${p.name}">
     <header>
       <h2>${p.name}</h2>
-      <span class="state ${p.state}">${p.state}</span>
+      <span class="state ${p.state} ${p.behind && p.state === "running" ? "behind" : ""}">${p.state}${p.behind && ", far behind"}</span>
       <span>${total("records_in")}/s in, ${total("records_out")}/s out</span>
       <${Act} route="v1/pipelines/${encodeURIComponent(p.name)}/${paused ? "resume" : "pause"}">${paused ? "Resume" : "Pause"}<//>
       <span class="legend"><span class="key">busy</span> <span class="key blocked">blocked</span></span>
     </header>
     <${Totals} pipelines=${[p]} />
+    <${Lags} pipeline=${p} />
     ${p.reason && !limits.length && html`<p class="reason">${p.reason}</p>`}
     ${limits.map((l) => html`<p class="why">${l.text} <span class="quiet">${l.advice}</span></p>`)}
     <${Graph} pipeline=${p} />

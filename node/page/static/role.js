@@ -4,6 +4,7 @@ import { Act } from "./act.js";
 import { listen, rate, shares, status, useAnswer } from "./cluster.js";
 import { chosen, nodesOf, Shares } from "./graph.js";
 import { clock, count, html } from "./html.js";
+import { Partitions } from "./lag.js";
 import { token } from "./token.js";
 
 const lettersMax = 20;
@@ -21,6 +22,7 @@ export function Role({ pipeline, role }) {
       <button onClick=${() => { chosen.value = ""; }}>Close</button>
     </header>
     <${Nodes} pipeline=${pipeline.name} role=${role} />
+    <${Partitions} pipeline=${pipeline} role=${role} />
     ${token.value
       ? html`<${Letters} key=${`letters ${name}`} query=${query} />
         <${Lines} key=${`logs ${name}`} title="Log" route=${`v1/logs?role=${encodeURIComponent(name)}&last=${linesMax}&follow=true`} write=${logLine} />

@@ -10,7 +10,7 @@ export function Totals({ pipelines }) {
     <${Moved} name="Read" pipelines=${pipelines} end="in" />
     <${Moved} name="Written" pipelines=${pipelines} end="out" />
     <${Total} name="In flight" figure=${plural(sum(edges, "inflight_records"), "record")} note="on all edges" />
-    <${Total} name="Dead letters" figure=${exact(dead)} bad=${dead > 0} note=${dead > 0 && `in ${[...new Set(letters.map((l) => l.role))].join(", ")}`} />
+    <${Total} name="Dead letters" figure=${exact(dead)} bad=${dead > 0} note=${dead ? `of ${[...new Set(letters.map((l) => l.role))].join(", ")}` : "stored"} />
     <${Total} name="Redelivered" figure=${exact(sum(edges, "redelivered_total"))} note="${plural(sum(pipelines, "duplicates"), "duplicate")} dropped" />
     ${dropped > 0 && html`<${Total} name="Dropped" figure=${exact(dropped)} bad note="by lossy edges" />`}
   </dl>`;
