@@ -56,6 +56,7 @@ type Source struct {
 	mu    sync.Mutex
 	roots roots
 	acked uint64
+	gaps  uint64 // numbers that stand for no record
 	lines uint64
 	bytes uint64
 	ended bool          // by the reader
@@ -194,7 +195,7 @@ func (s *Source) read(ctx, reading context.Context) error {
 			positions = make([]byte, 0, 16<<10)
 		}
 		positions = append(positions, position...)
-		seq, span := s.number(positions[len(positions)-len(position):], &out)
+		seq, span := s.number(positions[len(positions)-len(position):], &out, gone && errors.Is(err, ErrGap))
 		if span >= sourceSpan {
 			if err := s.waitBelow(ctx, sourceSpan-1, demand{blocked: 1}); err != nil {
 				return err
@@ -238,9 +239,9 @@ func (s *Source) readNext(ctx, reading context.Context, out *Out) (position Posi
 		return nil, errStopped
 	}
 	*out, position, err = s.cfg.Reader.Next(reading)
-	gone := errors.Is(err, ErrGone)
-	if gone {
-		err = nil
+	var gone error
+	if errors.Is(err, ErrGone) {
+		gone, err = err, nil
 	}
 	if err == nil && !s.first && s.cfg.OnFirst != nil && len(position) <= positionBytesMax {
 		s.first = true
@@ -255,8 +256,8 @@ func (s *Source) readNext(ctx, reading context.Context, out *Out) (position Posi
 	if err == nil && ctx.Err() != nil {
 		err = context.Cause(ctx) // what was read is not numbered, and comes again
 	}
-	if err == nil && gone {
-		err = ErrGone
+	if err == nil {
+		err = gone
 	}
 	return position, err
 }
@@ -269,12 +270,16 @@ func (s *Source) abandon(sl *slab, used int) {
 }
 
 // number gives a record its seq; span is how many there are from the low-water mark to it.
-func (s *Source) number(position Position, out *Out) (seq, span uint64) {
+func (s *Source) number(position Position, out *Out, gap bool) (seq, span uint64) {
 	lines := out.lines()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.lines += lines
-	s.bytes += uint64(len(out.Body)) + 1
+	if gap {
+		s.gaps++
+	} else {
+		s.lines += lines
+		s.bytes += uint64(len(out.Body)) + 1
+	}
 	seq = s.roots.push(position)
 	return seq, s.roots.next - s.roots.low
 }
@@ -377,5 +382,5 @@ type SourceStats struct {
 func (s *Source) Stats() SourceStats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return SourceStats{s.cfg.Partition, s.roots.next - s.cfg.Next, s.acked, s.lines, s.bytes, s.done}
+	return SourceStats{s.cfg.Partition, s.roots.next - s.cfg.Next - s.gaps, s.acked - min(s.gaps, s.acked), s.lines, s.bytes, s.done}
 }

@@ -75,15 +75,17 @@ func (d *decoder) takeover(n yamlNode) (time.Duration, error) {
 
 // fitsTap checks that the keys of a tap's role go with its kind.
 func (d *decoder) fitsTap(what string, r Role, seen map[string]yamlNode) error {
-	if n := seen["origin"]; n != nil && !r.Tap.sharable() && r.Tap.HTTP == nil && r.Tap.Redis == nil && !r.Tap.Put {
-		return d.fail(n, "%s has origin, which goes with taps of files, http, redis and put: no other knows where a line comes from", what)
+	if n := seen["origin"]; n != nil && !r.Tap.sharable() && r.Tap.HTTP == nil && r.Tap.Redis == nil && r.Tap.Kafka == nil && !r.Tap.Put {
+		return d.fail(n, "%s has origin, which goes with taps of files, http, redis, kafka and put: no other knows where a line comes from", what)
 	}
 	switch n := seen["shared"]; {
 	case n != nil && !r.Tap.sharable():
 		return d.fail(n, "%s has shared, which goes with file or glob: what else can be read on several nodes is shared anyway", what)
 	case seen["attempts"] != nil && r.Tap.Sh == "" && len(r.Tap.Exec) == 0:
 		return d.fail(seen["attempts"], "%s has attempts, which goes with a tap of exec or sh: no other tap is started again", what)
-	case r.Records == "file" && (!r.Tap.sharable() || r.Tap.Follow):
+	case r.Records == "block" && r.Tap.Kafka != nil:
+		return d.fail(seen["records"], "%s has records: block, which does not go with kafka: each Kafka record has its own key and headers", what)
+	case r.Records == "file" && (!r.Tap.sharable() && r.Tap.Kafka == nil || r.Tap.Follow):
 		return d.fail(seen["records"], "%s has records: file, which goes with file, glob or directory, and not with follow: "+
 			"no other tap has whole files", what)
 	case r.Records == "file" && r.Tap.CSV:
