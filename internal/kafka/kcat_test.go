@@ -1,0 +1,52 @@
+package kafka
+
+import (
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+
+	"weir/internal/tier"
+	"weir/node/servertest"
+	"weir/topology"
+)
+
+// kcat writes what the tap reads, with each codec, and reads what the sink writes. Both put a key into the same partition.
+func TestWithKcat(t *testing.T) {
+	tier.In(t, tier.E2E)
+	tier.Need(t, "kcat")
+	t.Parallel()
+	servertest.EachKafka(t, func(t *testing.T, brokers []string) {
+		theirs, ours := servertest.KafkaTopic(t, brokers), servertest.KafkaTopic(t, brokers)
+		kcat := func(stdin string, args ...string) []string {
+			cmd := exec.CommandContext(patient(t), "kcat", append([]string{"-q", "-b", strings.Join(brokers, ",")}, args...)...)
+			cmd.Stdin = strings.NewReader(stdin)
+			return slices.Sorted(strings.Lines(string(must(cmd.Output()))))
+		}
+		var lines []string
+		for _, codec := range []string{"none", "gzip", "snappy", "lz4", "zstd"} {
+			text := ""
+			for i := range 40 {
+				lines = append(lines, fmt.Sprintf(`{"id":%d,"codec":%q}`, i*1000, codec))
+				text += fmt.Sprintf("%d\t%s\n", i*1000, lines[len(lines)-1])
+			}
+			kcat(text, "-P", "-t", theirs, "-K\t", "-H", "h=v", "-z", codec, "-X", "partitioner=murmur2")
+		}
+		tap := must(NewTap(TapConfig{Topic: Topic{Brokers: brokers, Name: theirs}, Group: theirs, UntilEnd: true}))
+		var read []string
+		for i, partition := range must(tap.Partitions(patient(t))) {
+			got := pass(t, tap, partition, nil)
+			for _, r := range got.records {
+				read = append(read, fmt.Sprintf("%d %s %s %s\n", i, r.Key, r.Body, r.Header["h"]))
+			}
+			equal(t, "lag", must(tap.Lag(patient(t), partition, got.positions[0])).Behind, int64(len(got.records)))
+			equal(t, "what the group has not had", pass(t, tap, partition, nil).String(), "_")
+		}
+		slices.Sort(read)
+		equal(t, "records", len(read), len(lines))
+		sink := newSink(t, Topic{Brokers: brokers, Name: ours}, &topology.Key{Kind: topology.KeyJSON, Name: "id"})
+		check(t, write(t, sink, recordsOf(strings.Join(lines, "\n"))))
+		equal(t, "what kcat reads", kcat("", "-C", "-e", "-t", ours, "-f", "%p %k %s v\n"), read)
+	})
+}
