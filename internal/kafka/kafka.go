@@ -97,6 +97,9 @@ func newDialer(t Topic) (*dialer, error) {
 	versions := kversion.Stable()
 	versions.SetMaxKeyVersion(int16(kmsg.OffsetCommit), 8)
 	versions.SetMaxKeyVersion(int16(kmsg.OffsetFetch), 7)
+	// Later versions of these add nothing that is needed here, and the mock cluster of librdkafka 2.0 garbles its answers to them.
+	versions.SetMaxKeyVersion(int16(kmsg.ApiVersions), 2)
+	versions.SetMaxKeyVersion(int16(kmsg.ListOffsets), 3)
 	d := &dialer{topic: t.Name, name: fmt.Sprintf("kafka at %s, topic %s", strings.Join(t.Brokers, ","), t.Name), login: t.SASL != nil}
 	d.options = []kgo.Opt{
 		kgo.SeedBrokers(t.Brokers...), kgo.ClientID("weir"), kgo.MaxVersions(versions), kgo.DisableClientMetrics(),
