@@ -49,6 +49,8 @@ type filesTap struct {
 	idle   idle
 	shelf  shelf
 	tally
+
+	unpacked unpacked
 }
 
 // bucketsMax is how many partitions the files of a shared glob are divided into, by their names.
@@ -178,7 +180,7 @@ func (t *filesTap) text(src *files, from place) (stream.Reader, error) {
 		return nil, err
 	}
 	src.many, src.apart, src.table, src.whole = t.patterns != nil, t.cfg.CSV || r.cut == cutApart, castagnoli(), true
-	src.csv, src.raw = t.cfg.CSV, t.cfg.Raw
+	src.csv, src.raw, src.unpacked = t.cfg.CSV, t.cfg.Raw, &t.unpacked
 	if err := src.begin(from); err != nil {
 		return nil, err
 	}
@@ -205,6 +207,8 @@ type files struct {
 	table *crc32.Table
 	pass  *pass // has a task for each path; nil: there is no ledger
 	view  *view // see Config
+
+	unpacked *unpacked // of the tap, for its lag
 
 	index int     // of the file that is read
 	in    *input  // paths[index]; nil: it is to be opened, or there is none left
@@ -282,6 +286,7 @@ func (s *files) open(at place, begun bool) (err error) {
 		_ = s.close()
 		return err
 	}
+	s.unpacked.note(s.paths[s.index], s.in, s.had)
 	if s.pass != nil {
 		s.pass.begins(s.index)
 	}
@@ -365,6 +370,7 @@ func (s *files) readFile(ctx context.Context, p []byte) (int, error) {
 	if s.had += int64(n); n > 0 {
 		s.whole = p[n-1] == '\n'
 	}
+	s.unpacked.note(s.paths[s.index], s.in, s.had)
 	if s.pass != nil {
 		if s.sum = crc32.Update(s.sum, s.table, p[:n]); n == 0 && err == io.EOF {
 			s.pass.ends(s.index, s.had, s.sum)

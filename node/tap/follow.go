@@ -57,6 +57,8 @@ type followTap struct {
 	scope
 	cfg  Config
 	path string
+
+	began atomic.Pointer[place] // the start of the file with which the reading began, for the lag before the first ack
 }
 
 func (t *followTap) Partitions(context.Context) ([]string, error) {
@@ -79,7 +81,7 @@ func (t *followTap) Open(_ context.Context, partition string, at stream.Position
 	if err != nil {
 		return nil, fmt.Errorf("open tap %s: %w", partition, err)
 	}
-	src := &follower{path: t.path, table: castagnoli(), log: t.cfg.log(), place: from}
+	src := &follower{path: t.path, table: castagnoli(), log: t.cfg.log(), place: from, began: &t.began}
 	if len(at) > 0 {
 		src.lost, src.begins = true, true
 		if err := src.search(); err != nil && !errors.Is(err, errAgain) {
@@ -116,6 +118,7 @@ type follower struct {
 	path  string
 	table *crc32.Table
 	log   *slog.Logger
+	began *atomic.Pointer[place] // of the tap
 
 	in      *input    // nil: the next is to be opened
 	had     int64     // bytes of it read
@@ -297,6 +300,9 @@ func (s *follower) use(in *input) {
 		s.place.head = in.begin(s.table, 0)
 	}
 	s.place.inode, s.place.listed = inodeOf(in.info), in.info.ModTime().UnixNano()
+	if s.place.before == 0 {
+		s.began.Store(&place{inode: s.place.inode, listed: s.place.listed})
+	}
 }
 
 // atEnd decides what follows the present end of the file: more of it (nil), or what the error says.

@@ -42,7 +42,7 @@ func (t followBlocks) Open(_ context.Context, partition string, at stream.Positi
 		return nil, recutError{}
 	}
 	r := t.cfg.rule(cutRead)
-	src := &follower{path: t.path, table: castagnoli(), log: t.cfg.log()}
+	src := &follower{path: t.path, table: castagnoli(), log: t.cfg.log(), began: &t.began}
 	if len(t.ledger) > 0 {
 		if from, err := parseMark(t.ledger[1:]); err == nil { // else all is read again
 			src.place, src.lost, src.again = from, true, t.ledger[0] == ledgerWithin

@@ -36,6 +36,7 @@ type found struct {
 	stamp
 	lineage // only in a pass, of the files that it may read
 	ino     uint64
+	size    int64 // bytes, as it is stored
 	regular bool
 	empty   bool
 	since   time.Time // when a listing first had this stamp
@@ -202,7 +203,7 @@ func stat(path string) (found, os.FileInfo, error) {
 	}
 	f.changed, f.regular = max(f.changed, platform.Ctime(info)), info.Mode().IsRegular()
 	f.empty = f.regular && info.Size() == 0
-	f.ino = inodeOf(info)
+	f.ino, f.size = inodeOf(info), info.Size()
 	f.id = crc32.ChecksumIEEE(fmt.Append(nil, f.ino, info.Size(), info.ModTime().UnixNano())) | 1
 	return f, info, nil
 }

@@ -6,7 +6,7 @@ import (
 	"weir/stream"
 )
 
-// Lag implements stream.LagTap. It counts the bytes that the store has, so a compressed object counts in full until all of it is acked.
+// Lag implements stream.LagTap. It lists the objects where that is needed, and counts them as the files of a glob.
 func (t objectsTap) Lag(ctx context.Context, partition string, acked stream.Position) (stream.Lag, error) {
 	if err := t.objects.store.Away(); err != nil {
 		return stream.Lag{}, err
@@ -16,27 +16,5 @@ func (t objectsTap) Lag(ctx context.Context, partition string, acked stream.Posi
 			return stream.Lag{}, err
 		}
 	}
-	at, _ := parseMark(acked) // without a position no object is before it
-	_, open, err := t.survey(partition, t.ledger, false, at.name)
-	if err != nil {
-		return stream.Lag{}, err
-	}
-	lag := stream.Lag{Unit: stream.LagBytes}
-	for _, f := range open {
-		size := f.part.end - f.part.first
-		if !t.cfg.Watch {
-			lag.Total += size
-		}
-		switch {
-		case f.name < at.name && f.changed <= at.listed:
-			continue
-		case f.name == at.name && packing(f.path) == "":
-			size -= at.offset
-		}
-		if size > 0 {
-			lag.Behind += size
-			lag.Files++
-		}
-	}
-	return lag, nil
+	return t.beyond.Lag(ctx, partition, acked)
 }

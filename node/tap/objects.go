@@ -270,7 +270,7 @@ func (t objectsTap) add(l *listing, m matched) {
 		b := t.bucketOf(keyOf(m.Path) + uint64(i))
 		l.buckets[b] = append(l.buckets[b], found{
 			path: path, name: path, rank: m.rank, stamp: stamp{keyOf(path), max(1, m.Written.UnixNano()), id},
-			regular: true, empty: m.Size == 0, part: part,
+			regular: true, empty: m.Size == 0, size: part.end - part.first, part: part,
 		})
 	}
 }
