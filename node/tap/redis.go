@@ -12,6 +12,7 @@ import (
 	"net"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 	"unicode/utf8"
 
@@ -70,6 +71,14 @@ type redisTap struct {
 	in   RedisStream
 	conn redisconn.Conn // never connected: each reader has a copy
 	name string         // of the partition, and in errors
+
+	waits atomic.Value // a string: why the reader retries
+}
+
+// Waits says why the tap waits for its server; "": it does not.
+func (t *redisTap) Waits() string {
+	why, _ := t.waits.Load().(string)
+	return why
 }
 
 func (t *redisTap) Partitions(context.Context) ([]string, error) { return []string{t.name}, nil }
@@ -177,6 +186,7 @@ func (r *entries) Next(ctx context.Context) (stream.Out, stream.Position, error)
 			}
 		} else if r.away > 0 {
 			r.away = 0
+			r.tap.waits.Store("")
 			r.tap.cfg.log().Info("redis is back", "stream", r.tap.name)
 		}
 	}
@@ -287,6 +297,8 @@ func (r *entries) wait(ctx context.Context, err error) error {
 			err = fmt.Errorf("nobody answers: %w", err)
 		}
 		r.tap.cfg.log().Warn("redis is away: it is waited for", "stream", r.tap.name, "err", err)
+	} else { // A connection that breaks once is no reason to worry.
+		r.tap.waits.Store(fmt.Sprintf("%s: %v", r.tap.name, err))
 	}
 	r.away = min(max(2*r.away, redisRetryMin), redisRetryMax)
 	r.checked = time.Time{} // it may be another when it is back
@@ -345,6 +357,7 @@ func (r *entries) Done(stream.Position, error) {}
 
 // Close ends the connection.
 func (r *entries) Close() error {
+	r.tap.waits.Store("")
 	r.conn.Close()
 	return nil
 }
