@@ -18,3 +18,11 @@ func (t objectsTap) Lag(ctx context.Context, partition string, acked stream.Posi
 	}
 	return t.beyond.Lag(ctx, partition, acked)
 }
+
+// Waits says why the tap waits for its store; "": it does not.
+func (t objectsTap) Waits() string {
+	if err := t.objects.store.Away(); err != nil {
+		return err.Error()
+	}
+	return ""
+}
