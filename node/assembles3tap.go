@@ -17,5 +17,6 @@ func assembleS3Tap(f *spec.File, role string, cfg tap.Config, opt AssembleOption
 	}
 	r := f.Roles[role]
 	cfg.Shared = r.Nodes > 1 || opt.Memory == 0 && opt.Spread == nil // else no other node reads, so the objects keep their order
-	return tap.Objects(s3.NewStore(client, cmp.Or(opt.Log, slog.New(slog.DiscardHandler))), r.Tap.S3.Patterns, nil, cfg)
+	cfg.Series = f.S3Series()
+	return tap.Objects(s3.NewStore(client, cmp.Or(opt.Log, slog.New(slog.DiscardHandler))), r.Tap.S3.Patterns, cfg)
 }

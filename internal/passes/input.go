@@ -4,13 +4,17 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"maps"
 	"os"
 	"slices"
+	"time"
 
 	"weir/internal/glob"
+	"weir/internal/s3"
 	"weir/node"
 	"weir/node/spec"
+	"weir/node/tap"
 	"weir/stream"
 	"weir/topology"
 )
@@ -18,10 +22,14 @@ import (
 // stdinName stands for standard input among the files.
 const stdinName = "stdin"
 
+// listMax is how long the objects of a run may take to list. Nothing else is done meanwhile.
+const listMax = 15 * time.Second
+
 // input is the files of a run's taps, as they were at its start.
 type input struct {
-	file  *spec.File
-	files map[string]os.FileInfo // by path
+	file    *spec.File
+	files   map[string]os.FileInfo // by path
+	objects map[string]string      // their versions, by address
 
 	stdin     *os.File
 	stdinRole string // "": no tap reads stdin
@@ -34,6 +42,7 @@ func lookAt(f *spec.File, stdin *os.File) (_ *input, err error) {
 	for _, role := range f.Pipeline.Roles {
 		switch t := f.Roles[role.Name].Tap; {
 		case t == nil, t.File != "" && !t.Follow, len(t.Glob) > 0 && !t.Watch, t.Generate != nil && t.Generate.Records > 0:
+		case t.S3 != nil && !t.Watch:
 		case t.Stdin:
 			in.stdinRole = role.Name
 			in.stdinAt, _ = stdin.Seek(0, io.SeekCurrent) // list refuses what has no place
@@ -41,7 +50,9 @@ func lookAt(f *spec.File, stdin *os.File) (_ *input, err error) {
 			return nil, fmt.Errorf("tap %s is live, so its records cannot be read again", role.Name)
 		}
 	}
-	in.files, err = in.list()
+	if in.files, err = in.list(); err == nil {
+		in.objects, err = in.versions()
+	}
 	return in, err
 }
 
@@ -77,6 +88,28 @@ func (in *input) list() (map[string]os.FileInfo, error) {
 	return files, nil
 }
 
+// versions returns the objects as they are now.
+func (in *input) versions() (map[string]string, error) {
+	var patterns []string
+	for _, r := range in.file.Roles {
+		if r.Tap != nil && r.Tap.S3 != nil {
+			patterns = append(patterns, r.Tap.S3.Patterns...)
+		}
+	}
+	if len(patterns) == 0 {
+		return nil, nil
+	}
+	client, err := s3.Connect()
+	if err != nil {
+		return nil, err
+	}
+	defer client.Close()
+	late := fmt.Errorf("%s was not listed within %v, so it cannot be read again", patterns[0], listMax)
+	ctx, cancel := context.WithTimeoutCause(context.Background(), listMax, late)
+	defer cancel()
+	return tap.Versions(ctx, s3.NewStore(client, slog.New(slog.DiscardHandler)), patterns, tap.Config{Series: in.file.S3Series()})
+}
+
 // paths returns what the taps name.
 func (in *input) paths() (paths []string) {
 	for _, r := range in.file.Roles {
@@ -105,6 +138,15 @@ func (in *input) unchanged() error {
 	for _, path := range slices.Concat(slices.Sorted(maps.Keys(in.files)), slices.Sorted(maps.Keys(now))) {
 		was, is := in.files[path], now[path]
 		if was == nil || is == nil || !os.SameFile(was, is) || was.Size() != is.Size() || !was.ModTime().Equal(is.ModTime()) {
+			return fmt.Errorf("%s has changed since the run began, so the same input cannot be read again", path)
+		}
+	}
+	objects, err := in.versions()
+	if err != nil {
+		return err
+	}
+	for _, path := range slices.Concat(slices.Sorted(maps.Keys(in.objects)), slices.Sorted(maps.Keys(objects))) {
+		if in.objects[path] != objects[path] {
 			return fmt.Errorf("%s has changed since the run began, so the same input cannot be read again", path)
 		}
 	}

@@ -33,4 +33,22 @@ func (d *decoder) s3Tap(n yamlNode) (*S3Tap, error) {
 	return &S3Tap{patterns}, err
 }
 
+// S3Series returns the addresses of the sinks that write numbered objects, which no tap of the pipeline reads.
+func (f *File) S3Series() (addresses []string) {
+	for _, r := range f.Roles {
+		if r.Sink != nil && r.Sink.S3 != nil && r.Sink.S3.numbered() {
+			addresses = append(addresses, r.Sink.S3.Address)
+		}
+	}
+	return addresses
+}
+
 func s3TapSchema() schema { return oneOrListOf(textValue) }
+
+// patterns returns those of a glob or of objects.
+func (t *Tap) patterns() []string {
+	if t.S3 != nil {
+		return t.S3.Patterns
+	}
+	return t.Glob
+}

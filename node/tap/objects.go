@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"weir/internal/glob"
+	"weir/internal/series"
 	"weir/stream"
 )
 
@@ -62,24 +63,38 @@ const (
 
 // Objects is Glob for the objects of a store, which all nodes see. If cfg.Shared, they are up to 64 partitions, and a large object that
 // is neither compressed nor CSV is read in ranges. Else they are one partition, in the order of a glob. A watched object is read as soon
-// as it is listed, since it is complete by then. cfg.Series and cfg.Outputs do not apply: the tap skips the paths that output reports.
-func Objects(store Store, patterns []string, output func(path string) bool, cfg Config) (stream.Tap, error) {
+// as it is listed, since it is complete by then.
+func Objects(store Store, patterns []string, cfg Config) (stream.Tap, error) {
 	made, err := Glob(patterns, cfg)
 	if err != nil {
 		return nil, err
 	}
 	t := made.(*filesTap)
-	t.shared, t.objects = true, &objects{store: store, output: output, each: rangeBytesMin, turn: make(chan struct{}, 1)}
+	t.shared, t.objects = true, &objects{store: store, output: series.Matcher(cfg.Series...), each: rangeBytesMin, turn: make(chan struct{}, 1)}
 	return objectsTap{beyond{filesTap: t}}, nil
+}
+
+// Versions returns the version of each object that Objects would read now, by path.
+func Versions(ctx context.Context, store Store, patterns []string, cfg Config) (map[string]string, error) {
+	t, err := Objects(store, patterns, cfg)
+	if err != nil {
+		return nil, err
+	}
+	all, err := t.(objectsTap).match(ctx, new(listing), false)
+	versions := make(map[string]string, len(all))
+	for path, m := range all {
+		versions[path] = m.Version
+	}
+	return versions, err
 }
 
 // objects is what a tap of files has if these are in a store.
 type objects struct {
 	store  Store
-	output func(path string) bool
-	each   int64         // bytes of a range
-	turn   chan struct{} // its one place is taken while objects are listed
-	denied sync.Map      // by path, denial
+	output func(path string) bool // the pipeline writes it
+	each   int64                  // bytes of a range
+	turn   chan struct{}          // its one place is taken while objects are listed
+	denied sync.Map               // by path, denial
 }
 
 // denial says that an object could not be opened.
@@ -223,7 +238,7 @@ func (s *objects) find(ctx context.Context, word string) (named []Object, err er
 	var asWritten []Object
 	err = s.store.List(ctx, prefix, deep, func(o Object) bool {
 		switch {
-		case strings.HasSuffix(o.Path, "/"), s.output != nil && s.output(o.Path): // the first marks a directory
+		case strings.HasSuffix(o.Path, "/"), s.output(o.Path): // the first marks a directory
 		case matches(o.Path):
 			named = append(named, o)
 		case o.Path == word:

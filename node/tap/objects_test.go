@@ -77,7 +77,7 @@ func (s *shop) tap(cfg Config, patterns ...string) objectsTap {
 	for i := range patterns {
 		patterns[i] = "s3://b/" + patterns[i]
 	}
-	return must(Objects(s, patterns, nil, cfg)).(objectsTap)
+	return must(Objects(s, patterns, cfg)).(objectsTap)
 }
 
 // haul is what a reader gave until its first error.
@@ -128,7 +128,10 @@ func TestObjectsMatchAsFilesDo(t *testing.T) {
 		tap := s.tap(Config{}, strings.Fields(patterns)...)
 		haulOf(t, tap, tap.partition, nil).want(t, want)
 	}
-	tap := s.tap(Config{}, "d/*", "d")
+	s.put("d/part-00000001", "output")
+	tap := s.tap(Config{Series: []string{"s3://b/d/part-{n}"}}, "d/*")
+	haulOf(t, tap, tap.partition, nil).want(t, "d/a d/b")
+	tap = s.tap(Config{}, "d/*", "d")
 	if err := haulOf(t, tap, tap.partition, nil).err; stream.ExitCode(err) != 78 || err.Error() != "s3://b/d matches no object" {
 		t.Errorf("a pattern without a match: %v", err)
 	}
