@@ -14,7 +14,6 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"weir/internal/wait"
-	"weir/node/tap"
 )
 
 const (
@@ -29,6 +28,24 @@ const (
 	// checkAfter is how long the last request may have lasted before one more checks that the object is still the same.
 	checkAfter = time.Second
 )
+
+// Object is what a listing says of one version of an object.
+type Object struct {
+	Path    string // with the scheme and the bucket
+	Size    int64  // bytes
+	Written time.Time
+	Version string // differs for another content
+}
+
+// Download reads one version of an object. One goroutine at a time uses it.
+type Download interface {
+	// Read is that of an io.Reader. Its error is ErrReplaced if the store has another version by now.
+	Read(ctx context.Context, p []byte) (int, error)
+	Close()
+}
+
+// ErrReplaced says that an object has another version than the one that was listed.
+var ErrReplaced = errors.New("the object was replaced while it was read")
 
 // Store is the tap.Store of a client. Its paths are addresses.
 type Store struct {
@@ -58,7 +75,7 @@ func (s *Store) retry(ctx context.Context, at Address, try func() error) error {
 	pause := wait.Backoff{Min: pauseMin, Max: pauseMax}
 	for tries := 1; ; tries++ {
 		err := try()
-		if err == nil || errors.Is(err, tap.ErrReplaced) {
+		if err == nil || errors.Is(err, ErrReplaced) {
 			return err
 		}
 		if ctx.Err() != nil {
@@ -104,7 +121,7 @@ func (w *watchdog) end(err error) error {
 }
 
 // List implements tap.Store. A listing that breaks goes on behind its last key.
-func (s *Store) List(ctx context.Context, prefix string, deep bool, each func(tap.Object) bool) error {
+func (s *Store) List(ctx context.Context, prefix string, deep bool, each func(Object) bool) error {
 	at, err := Parse(prefix)
 	if err != nil {
 		return err
@@ -128,7 +145,7 @@ func (s *Store) List(ctx context.Context, prefix string, deep bool, each func(ta
 }
 
 // Stat implements tap.Store.
-func (s *Store) Stat(ctx context.Context, path string) (o tap.Object, err error) {
+func (s *Store) Stat(ctx context.Context, path string) (o Object, err error) {
 	at, err := Parse(path)
 	if err != nil {
 		return o, err
@@ -142,12 +159,12 @@ func (s *Store) Stat(ctx context.Context, path string) (o tap.Object, err error)
 	return o, err
 }
 
-func objectOf(at Address, info minio.ObjectInfo) tap.Object {
-	return tap.Object{Path: at.String(), Size: info.Size, Written: info.LastModified, Version: info.ETag}
+func objectOf(at Address, info minio.ObjectInfo) Object {
+	return Object{Path: at.String(), Size: info.Size, Written: info.LastModified, Version: info.ETag}
 }
 
 // Open implements tap.Store.
-func (s *Store) Open(o tap.Object, offset int64) tap.Download {
+func (s *Store) Open(o Object, offset int64) Download {
 	at, _ := Parse(o.Path) // the store has made it
 	return &download{store: s, object: o, at: at, offset: offset}
 }
@@ -155,7 +172,7 @@ func (s *Store) Open(o tap.Object, offset int64) tap.Download {
 // download reads an object in requests of requestBytes. One that breaks is made again from the first byte that is missing.
 type download struct {
 	store  *Store
-	object tap.Object
+	object Object
 	at     Address
 	offset int64
 
@@ -183,7 +200,7 @@ func (d *download) check(ctx context.Context) error {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case err == nil && d.other(now.Version): // an object may go once all of it is here
-			return tap.ErrReplaced
+			return ErrReplaced
 		}
 	}
 	d.asked = time.Time{}
@@ -230,13 +247,13 @@ func (d *download) request() error {
 	body, info, header, err := d.store.client.GetObject(d.dog.ctx, d.at.Bucket, d.at.Key, opt)
 	switch status := minio.ToErrorResponse(err).StatusCode; {
 	case status == http.StatusPreconditionFailed, status == http.StatusRequestedRangeNotSatisfiable:
-		return tap.ErrReplaced
+		return ErrReplaced
 	case err != nil:
 		return err
 	}
 	switch d.body = body; {
 	case d.other(info.ETag): // the store ignores If-Match
-		return tap.ErrReplaced
+		return ErrReplaced
 	case header.Get("Content-Range") == "": // it sends all of the object
 		d.end = d.object.Size
 		_, err = io.CopyN(io.Discard, body, d.offset)

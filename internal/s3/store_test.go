@@ -15,8 +15,6 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"weir/node/tap"
 )
 
 // mockStore returns a store whose settings lead only to a handler.
@@ -44,7 +42,7 @@ func mockStore(t *testing.T, h http.HandlerFunc, variables ...string) *Store {
 	return NewStore(c, slog.New(slog.DiscardHandler))
 }
 
-func downloadAll(ctx context.Context, d tap.Download) (text string, err error) {
+func downloadAll(ctx context.Context, d Download) (text string, err error) {
 	defer d.Close()
 	for buf := make([]byte, 3); err == nil; {
 		var n int
@@ -80,8 +78,8 @@ func TestDownloadResumes(t *testing.T) {
 			}
 		})
 		s.silence = 200 * time.Millisecond
-		got, err := downloadAll(t.Context(), s.Open(tap.Object{Path: "s3://bucket/a", Size: 10, Version: "v1"}, 0))
-		if last == "v1" && (got != text || err != io.EOF) || last == "v2" && err != tap.ErrReplaced || s.Away() != nil {
+		got, err := downloadAll(t.Context(), s.Open(Object{Path: "s3://bucket/a", Size: 10, Version: "v1"}, 0))
+		if last == "v1" && (got != text || err != io.EOF) || last == "v2" && err != ErrReplaced || s.Away() != nil {
 			t.Errorf("%s: read %q, error %v, away %v", last, got, err, s.Away())
 		}
 	}
@@ -103,7 +101,7 @@ func TestListingResumes(t *testing.T) {
 	})
 	s.silence = 200 * time.Millisecond
 	var got []string
-	err := s.List(t.Context(), "s3://bucket/", false, func(o tap.Object) bool { got = append(got, o.Path); return true })
+	err := s.List(t.Context(), "s3://bucket/", false, func(o Object) bool { got = append(got, o.Path); return true })
 	if want := []string{"s3://bucket/a +%", "s3://bucket/b"}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("listed %q, error %v; want %q", got, err, want)
 	}
@@ -165,7 +163,7 @@ func TestCredentials(t *testing.T) {
 			}
 		}, variables...)
 		var got string
-		err := s.List(t.Context(), "s3://bucket/", true, func(o tap.Object) bool { got = o.Path; return true })
+		err := s.List(t.Context(), "s3://bucket/", true, func(o Object) bool { got = o.Path; return true })
 		if err != nil || got != "s3://bucket/"+want {
 			t.Errorf("signed as %s, error %v; want %s", got, err, want)
 		}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"weir/internal/glob"
+	"weir/internal/s3"
 	"weir/internal/series"
 	"weir/stream"
 )
@@ -23,32 +24,14 @@ import (
 type Store interface {
 	// List calls each for the objects whose paths begin with prefix, in the order of the paths, until it returns false. Unless deep, it
 	// leaves out those with a slash behind the prefix.
-	List(ctx context.Context, prefix string, deep bool, each func(Object) bool) error
+	List(ctx context.Context, prefix string, deep bool, each func(s3.Object) bool) error
 	// Stat returns one object. It may be allowed where List is not.
-	Stat(ctx context.Context, path string) (Object, error)
+	Stat(ctx context.Context, path string) (s3.Object, error)
 	// Open returns the bytes of an object from an offset on. It sends nothing.
-	Open(o Object, offset int64) Download
+	Open(o s3.Object, offset int64) s3.Download
 	// Away returns why a request is being retried; nil: none is.
 	Away() error
 }
-
-// Object is one version of a file in a Store.
-type Object struct {
-	Path    string // with the scheme and the bucket
-	Size    int64  // bytes
-	Written time.Time
-	Version string // differs for another content
-}
-
-// Download reads one version of an object. One goroutine at a time uses it.
-type Download interface {
-	// Read is that of an io.Reader. Its error is ErrReplaced if the store has another version by now.
-	Read(ctx context.Context, p []byte) (int, error)
-	Close()
-}
-
-// ErrReplaced says that an object has another version than the one that was listed.
-var ErrReplaced = errors.New("the object was replaced while it was read")
 
 const (
 	// objectsMax is the most objects that a tap lists, as for the files of a glob: their list takes some 300 MB.
@@ -193,7 +176,7 @@ func (t objectsTap) list(ctx context.Context, exact bool) error {
 
 // matched is an object that a pattern names.
 type matched struct {
-	Object
+	s3.Object
 	rank uint64 // see match
 }
 
@@ -232,17 +215,17 @@ func (t objectsTap) match(ctx context.Context, l *listing, warn bool) (map[strin
 }
 
 // find returns the objects that a word names, and at most one above objectsMax. If it names none, a key that is itself called a[1] matches.
-func (s *objects) find(ctx context.Context, word string) (named []Object, err error) {
+func (s *objects) find(ctx context.Context, word string) (named []s3.Object, err error) {
 	prefix, plain := glob.Prefix(word)
 	matches, deep := glob.Keys(word)
-	var asWritten []Object
-	err = s.store.List(ctx, prefix, deep, func(o Object) bool {
+	var asWritten []s3.Object
+	err = s.store.List(ctx, prefix, deep, func(o s3.Object) bool {
 		switch {
 		case strings.HasSuffix(o.Path, "/"), s.output(o.Path): // the first marks a directory
 		case matches(o.Path):
 			named = append(named, o)
 		case o.Path == word:
-			asWritten = []Object{o}
+			asWritten = []s3.Object{o}
 		}
 		return !plain && len(named) <= objectsMax // the key that equals the prefix comes first
 	})
@@ -251,7 +234,7 @@ func (s *objects) find(ctx context.Context, word string) (named []Object, err er
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil, nil
 		}
-		return []Object{o}, err
+		return []s3.Object{o}, err
 	}
 	if len(named) == 0 {
 		named = asWritten
@@ -295,6 +278,6 @@ const rangePath = "the range at byte "
 
 // part is an object, or a range of one, that is read as a file.
 type part struct {
-	Object
+	s3.Object
 	span
 }

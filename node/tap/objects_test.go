@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/s3"
 	"weir/stream"
 )
 
@@ -31,11 +32,11 @@ func (s *shop) put(key, text string) {
 	s.texts[key] = text
 }
 
-func (s *shop) List(_ context.Context, prefix string, deep bool, each func(Object) bool) error {
+func (s *shop) List(_ context.Context, prefix string, deep bool, each func(s3.Object) bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, key := range slices.Sorted(maps.Keys(s.texts)) {
-		o := Object{"s3://b/" + key, int64(len(s.texts[key])), time.Unix(1e9, 0), s.texts[key]}
+		o := s3.Object{Path: "s3://b/" + key, Size: int64(len(s.texts[key])), Written: time.Unix(1e9, 0), Version: s.texts[key]}
 		if rest, ok := strings.CutPrefix(o.Path, prefix); ok && (deep || !strings.Contains(rest, "/")) && !each(o) {
 			break
 		}
@@ -43,10 +44,10 @@ func (s *shop) List(_ context.Context, prefix string, deep bool, each func(Objec
 	return nil
 }
 
-func (s *shop) Stat(context.Context, string) (Object, error) { return Object{}, fs.ErrNotExist }
-func (s *shop) Away() error                                  { return nil }
+func (s *shop) Stat(context.Context, string) (s3.Object, error) { return s3.Object{}, fs.ErrNotExist }
+func (s *shop) Away() error                                     { return nil }
 
-func (s *shop) Open(o Object, offset int64) Download {
+func (s *shop) Open(o s3.Object, offset int64) s3.Download {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.opened++
@@ -55,7 +56,7 @@ func (s *shop) Open(o Object, offset int64) Download {
 
 type purchase struct {
 	shop   *shop
-	object Object
+	object s3.Object
 	text   io.Reader
 }
 
@@ -66,7 +67,7 @@ func (p *purchase) Read(_ context.Context, b []byte) (int, error) {
 	case key == p.shop.denied:
 		return 0, fs.ErrPermission
 	case p.shop.texts[key] != p.object.Version:
-		return 0, ErrReplaced
+		return 0, s3.ErrReplaced
 	}
 	return p.text.Read(b)
 }

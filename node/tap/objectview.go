@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/s3"
 	"weir/stream"
 )
 
@@ -160,8 +161,8 @@ type objectFile struct {
 	offset int64  // of the next Read, from start
 	ended  bool   // the last line of the range was read
 
-	body Download // nil: there is none
-	at   int64    // where in the object body is
+	body s3.Download // nil: there is none
+	at   int64       // where in the object body is
 }
 
 func (o *objectFile) download(ctx context.Context, p []byte, at int64) (int, error) {
@@ -178,9 +179,9 @@ func (o *objectFile) download(ctx context.Context, p []byte, at int64) (int, err
 func (o *objectFile) fault(op string, err error) error {
 	ranged := o.first > 0 || o.end < o.part.Size
 	switch {
-	case errors.Is(err, ErrReplaced) && ranged && !o.view.watch: // other partitions may be done with the old version
+	case errors.Is(err, s3.ErrReplaced) && ranged && !o.view.watch: // other partitions may be done with the old version
 		err = errors.New("it was replaced while its ranges were read, so the output may mix both versions: run again to read the new one")
-	case errors.Is(err, ErrReplaced):
+	case errors.Is(err, s3.ErrReplaced):
 		err = reset("it was replaced since it was listed")
 	case errors.Is(err, fs.ErrNotExist) && op == "read" && o.view.watch:
 		err = reset("it was removed, and its rest is lost")
