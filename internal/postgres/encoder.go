@@ -1,6 +1,6 @@
 package postgres
 
-// Rows as lines of JSON. The result is that of to_json, which takes the server more than twice as long as plain text does.
+// Rows as lines of JSON. The result is that of to_json, but common types are converted here, which spares the server.
 
 import (
 	"bytes"

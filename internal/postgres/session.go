@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -115,6 +116,9 @@ func (s *session) judge(err error) error {
 	if !ok {
 		if op, ok := errors.AsType[*net.OpError](err); ok {
 			return op.Err
+		}
+		if _, ok := errors.AsType[*pgconn.ConnectError](err); ok { // it has a line for each try
+			return errors.New(strings.Join(strings.Fields(err.Error()), " "))
 		}
 		return err
 	}
