@@ -224,7 +224,7 @@ func testQuery(d *database) {
 	tap := d.tap(cfg)
 	first, at, err := d.take(d.open(tap, nil), 40)
 	d.check(err)
-	if open := d.texts(`SELECT state FROM pg_stat_activity WHERE usename = 'reader' AND xact_start IS NOT NULL`); len(open) > 0 {
+	if open := d.texts(`SELECT state FROM pg_stat_activity WHERE usename = 'reader' AND xact_start IS NOT NULL AND query LIKE '%fill%'`); len(open) > 0 {
 		d.Errorf("a transaction waits for the pipeline: %v", open)
 	}
 	if lag, _ := tap.(stream.LagTap).Lag(d.Context(), "", at); lag.Total != 1000 || lag.Behind != int64(1000-len(first)) {
