@@ -61,6 +61,9 @@ func (s *Sender) measure(w wire.Window) {
 		return
 	}
 	o := s.o
+	if in := o.inlet.Load(); in != nil && trip >= bufferedTrip {
+		defer in.tellAhead() // when mu is given up
+	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	s.distance.trip, s.distance.short = trip, w.Short

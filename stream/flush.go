@@ -118,6 +118,15 @@ func (in *Inlet) flush() {
 	}
 }
 
+// tellAhead has all links send a WINDOW if their distance has changed. Their next ACK might only come after a FLUSH.
+func (in *Inlet) tellAhead() {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	for _, r := range in.links {
+		wait.Raise(r.wake)
+	}
+}
+
 // ahead is the longest round trip from the role to a sink.
 func (in *Inlet) ahead() time.Duration {
 	if in.cfg.OnFlush != nil {

@@ -237,7 +237,11 @@ func rolesOf(graph string, d *dice) (roles map[string]role, sinks map[string]*ro
 		switch kind, _, _ := strings.Cut(name, "-"); kind {
 		case "sink", "ordered":
 			sinks[name] = &rows{}
-			roles[name] = writes(sinks[name], map[string]*Gather{"ordered": {Order: true}}[kind])
+			var s Sink = sinks[name]
+			if d != nil && d.buffered {
+				s = &holding{Sink: s, every: never}
+			}
+			roles[name] = writes(s, map[string]*Gather{"ordered": {Order: true}}[kind])
 		case "merge":
 			roles[name] = role{handler: join, gather: &Gather{Any: name[len(name)-1]%2 == 0}}
 		case "order":

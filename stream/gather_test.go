@@ -163,6 +163,8 @@ func (m *team) start(id topology.NodeID) {
 		Dead: m.dead.Dead, Deadline: r.deadline, Log: slog.New(slog.DiscardHandler), Hooks: m.hooks}
 	if r.sink != nil {
 		cfg.Handler, cfg.Serial, cfg.OnLowWater = r.sink, true, r.sink.ForgetBelow
+		cfg.OnFlush = r.sink.OnFlush()
+		m.r.group.Go(func() { _ = r.sink.Run(ctx) })
 	} else {
 		w.out = m.outlet(name)
 		cfg.Outlet = w.out
@@ -276,7 +278,8 @@ var join = Each(func(ctx context.Context, r Record, e Emitter) error {
 type dice struct {
 	mu sync.Mutex
 	*rand.Rand
-	fickle bool // handlers give their outputs in any order
+	fickle   bool // handlers give their outputs in any order
+	buffered bool // sinks buffer
 }
 
 func (d *dice) roll(n int) int {

@@ -160,6 +160,9 @@ func NewInlet(cfg InletConfig) *Inlet {
 	}
 	in.pool.meter.handlers = min(cmp.Or(cfg.Procs, in.pool.most()), cfg.Capacity)
 	in.work.L, in.more.L, in.cleared.L = &in.mu, &in.mu, &in.mu
+	if cfg.Outlet != nil {
+		cfg.Outlet.inlet.Store(in)
+	}
 	return in
 }
 

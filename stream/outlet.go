@@ -52,7 +52,8 @@ type Outlet struct {
 
 	ports atomic.Pointer[[]string] // of open edges, for check
 	ways  atomic.Pointer[ways]
-	trip  atomic.Int64 // as measure found it
+	trip  atomic.Int64          // as measure found it
+	inlet atomic.Pointer[Inlet] // of the same role; nil at a tap
 
 	mu      sync.Mutex
 	send    topology.Send

@@ -1,0 +1,180 @@
+package stream
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/internal/tier"
+	"weir/topology"
+)
+
+// holding is a BufferedSink that notes how many records each Flush has stored.
+type holding struct {
+	Sink
+	every time.Duration
+	fails error
+
+	due                    time.Time
+	writes, records, bytes int
+	objects                []int
+}
+
+func (s *holding) Write(ctx context.Context, rs []Record, seen Seen) error {
+	if s.writes++; s.writes == 1 {
+		s.due = time.Now().Add(s.every)
+	}
+	for _, r := range rs {
+		s.records, s.bytes = s.records+1, s.bytes+len(r.Body)
+	}
+	return s.Sink.Write(ctx, rs, seen)
+}
+
+func (s *holding) Buffered() (int, time.Time) { return s.bytes, s.due }
+
+func (s *holding) Flush(_ context.Context, all bool) (int, error) {
+	if !all || s.writes == 0 {
+		return s.writes, nil
+	}
+	if s.fails != nil {
+		return s.writes, s.fails
+	}
+	s.objects = append(s.objects, s.records)
+	s.writes, s.records, s.bytes, s.due = 0, 0, 0, time.Time{}
+	return 0, nil
+}
+
+// never is a period that no test waits for.
+const never = 1000 * time.Hour
+
+// slowNumbers is numbers with a pause before each.
+type slowNumbers struct {
+	numbers
+	pause time.Duration
+}
+
+func (r *slowNumbers) Next(ctx context.Context) (Out, Position, error) {
+	time.Sleep(r.pause)
+	return r.numbers.Next(ctx)
+}
+
+func TestBufferedSink(t *testing.T) {
+	slow := Each(func(ctx context.Context, r Record, e Emitter) error {
+		time.Sleep(time.Second)
+		return e.Emit(ctx, Out{Body: r.Body})
+	})
+	for _, test := range []struct {
+		what, graph  string
+		reader       Reader
+		n            int
+		memory       int64
+		every        time.Duration
+		awaited      bool
+		fewest, most int // objects
+	}{
+		{what: "the end of the input", graph: "tap -> a -> sink", n: 3 * windowRecords, fewest: 1, most: 1},
+		{what: "Keyed", graph: "tap -> a -> sink", n: 3 * windowRecords, fewest: 1, most: 1},
+		{what: "a slow role", graph: "tap -> slow -> sink", n: 40, fewest: 1, most: 1},
+		{what: "a slow branch", graph: "tap -> sink, slow; slow -> other", n: 40, fewest: 1, most: 1},
+		{what: "a slow order", graph: "tap -> a -> order -> sink", n: 40, fewest: 1, most: 1},
+		{what: "little memory", graph: "tap -> sink", n: 30_000, memory: 512 << 10, fewest: 2, most: 30},
+		{what: "little memory at a merge", graph: "tap -> a, b -> merge -> sink", n: 4000, memory: 512 << 10, fewest: 2, most: 100},
+		{what: "a trickle", graph: "tap -> a -> sink", n: 40, reader: &slowNumbers{numbers{n: 40}, 7 * time.Second}, every: time.Minute, fewest: 5, most: 5},
+		{what: "clients that wait", graph: "tap -> a -> sink", n: 5, reader: &slowNumbers{numbers{n: 5}, time.Second}, awaited: true, fewest: 5, most: 5},
+	} {
+		t.Run(test.what, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := &holding{Sink: nothing{}, every: test.every}
+				if s.every == 0 {
+					s.every = never
+				}
+				m := newTeam(t, test.graph, map[string]role{
+					"a": {handler: pass}, "b": {handler: pass}, "slow": {handler: slow, capacity: 1}, "merge": {handler: join, gather: &Gather{}},
+					"order": {handler: slow, gather: &Gather{Order: true}}, "sink": writes(s, nil), "other": writes(nothing{}, nil),
+				})
+				m.budget = NewBudget(test.memory)
+				m.tap = m.outlet("tap")
+				m.tap.cfg.Share, m.tap.cfg.Awaited = m.budget.max/2, test.awaited
+				m.startAll()
+				if test.reader == nil {
+					test.reader = &numbers{n: test.n}
+				}
+				m.finish(m.read(1, test.reader))
+				stored := 0
+				for _, n := range s.objects {
+					stored += n
+				}
+				if stored != test.n || len(s.objects) < test.fewest || len(s.objects) > test.most {
+					t.Errorf("objects of %v records, want %d records in %d to %d objects", s.objects, test.n, test.fewest, test.most)
+				}
+			})
+		})
+	}
+}
+
+// Nothing is acked or counted before it is stored, and a link that drains has it stored.
+func TestBufferedSinkDrains(t *testing.T) {
+	for _, fails := range []error{nil, &ConfigError{errors.New("no bucket")}} {
+		synctest.Test(t, func(t *testing.T) {
+			r, b := newRig(t), NewBudget(0)
+			defer r.stop()
+			h := NewSinkHandler(SinkHandlerConfig{Sink: &holding{Sink: nothing{}, every: never, fails: fails}})
+			ended := make(chan error, 1)
+			r.group.Go(func() { ended <- h.Run(r.ctx) })
+			tap := r.outlet("tap", b, topology.Send(""), "sink")
+			link := r.link(tap, "tap", "sink", r.inlet(InletConfig{Role: "sink", Handler: h, Serial: true, OnFlush: h.OnFlush()}), "n1")
+			source, _ := r.source(tap, b, &stays{numbers{n: 10}})
+			time.Sleep(time.Minute) // virtual
+			if acked, written := source.Stats().Acked, h.Stats().Records; acked+written > 0 {
+				t.Fatalf("%d records are acked and %d counted before they are stored", acked, written)
+			}
+			close(link.drain)
+			time.Sleep(time.Second)
+			want := uint64(10)
+			if fails != nil {
+				if want = 0; len(ended) == 0 || !errors.Is(<-ended, fails) {
+					t.Error("Run has not returned the error of Flush")
+				}
+			}
+			if acked, written := source.Stats().Acked, h.Stats().Records; acked != want || written != want {
+				t.Errorf("%d records are acked and %d counted, want %d", acked, written, want)
+			}
+		})
+	}
+}
+
+// stays is numbers that do not end.
+type stays struct{ numbers }
+
+func (r *stays) Next(ctx context.Context) (Out, Position, error) {
+	if r.at == r.n {
+		<-ctx.Done()
+		return Out{}, nil, ctx.Err()
+	}
+	return r.numbers.Next(ctx)
+}
+
+// In any graph, and whichever nodes die, a run ends without waiting for the period of its sinks.
+func TestBufferedSinksInAnyGraph(t *testing.T) {
+	tier.In(t, tier.E2E, tier.Soak)
+	for seed := range seeds(*graphs) {
+		t.Run(fmt.Sprint([]string{"Keyed", "", ""}[seed%3], seed), func(t *testing.T) {
+			d := &dice{Rand: rand.New(rand.NewPCG(seed, 2)), buffered: true}
+			graph := drawGraph(d)
+			t.Log(graph)
+			var calm, wild map[string]*rows
+			synctest.Test(t, func(t *testing.T) { calm = runGraph(t, graph, nil) })
+			synctest.Test(t, func(t *testing.T) { wild = runGraph(t, graph, d) })
+			for name, got := range wild {
+				if want := calm[name].all; !slices.Equal(got.all, want) {
+					t.Errorf("%s has\n%q, want\n%q", name, got.all, want)
+				}
+			}
+		})
+	}
+}
