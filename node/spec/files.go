@@ -70,6 +70,9 @@ func (f *flow) lintFiles(role string) (texts []string) {
 	if files != "" && r.Mode == topology.KindLine {
 		say("has mode: line, and gets whole files from role %s: use mode: each", files)
 	}
+	for _, sink := range f.objectSinksMatched(r.Tap) {
+		say("would read the objects that role %s writes: write them below another prefix, or narrow the pattern", sink)
+	}
 	whole := f.follows[topology.KindWhole][role]
 	if r.Sink.recordName() == "" || files != "" && !whole || f.follows[topology.KindFrame][role] { // frame can set headers
 		return texts
@@ -130,6 +133,9 @@ func (f *flow) sameNames(role string) string {
 	}
 	return f.tap(role, "directories", func(tap string) bool {
 		globs := f.Roles[tap].Tap.Glob
+		if s3 := f.Roles[tap].Tap.S3; s3 != nil {
+			globs = s3.Patterns
+		}
 		return len(globs) > 1 || !oneDirectory(globs)
 	})
 }

@@ -1,13 +1,19 @@
 package spec
 
-// A sink that stores objects in S3. Pure but for variables of the environment.
+// A sink that stores objects in S3. Pure but for variables of the environment, and the date.
 
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"path"
+	"regexp"
+	"slices"
 	"strings"
+	"time"
 
 	"weir/internal/address"
+	"weir/internal/glob"
 	"weir/internal/series"
 )
 
@@ -86,6 +92,33 @@ func (d *decoder) checkObjectKeys(n yamlNode, s *Sink) error {
 		return d.fail(seen["rotate"], "the size in rotate is above 5GiB, the most that S3 takes in one request")
 	}
 	return nil
+}
+
+// wildcards matches what stands for several texts in a pattern, or in the key of a sink.
+var wildcards = regexp.MustCompile(`\*+|\?|\{[^}]*\}`)
+
+// objectSinksMatched returns the sinks whose objects a tap would read, sorted. The tap may be nil.
+func (f *flow) objectSinksMatched(t *Tap) (sinks []string) {
+	if t == nil || t.S3 == nil {
+		return nil
+	}
+	patterns := words(t.S3.Patterns)
+	for _, role := range slices.Sorted(maps.Keys(f.Roles)) {
+		if s := f.Roles[role].Sink; s != nil && s.S3 != nil && slices.ContainsFunc(patterns, s.S3.matches) {
+			sinks = append(sinks, role)
+		}
+	}
+	return sinks
+}
+
+// matches reports whether a pattern matches an object that the sink might write today, also of an object that the pattern has read.
+func (s *S3Sink) matches(pattern string) bool {
+	name := wildcards.ReplaceAllString(path.Base(pattern), "x")
+	like := series.Series{Name: s.Address}.Path(time.Now(), 1)
+	return slices.ContainsFunc([]string{"", "x/"}, func(dir string) bool {
+		named := strings.NewReplacer("{dir}/", dir, "{name}", name, "{stem}", strings.TrimSuffix(name, path.Ext(name))).Replace(like)
+		return glob.Match(pattern, wildcards.ReplaceAllString(named, "x"))
+	})
 }
 
 func s3SinkSchema() schema {
