@@ -11,7 +11,7 @@ func assembleKafkaTap(f *spec.File, role string, cfg tap.Config, opt AssembleOpt
 	k := f.Roles[role].Tap.Kafka
 	t, err := kafka.NewTap(kafka.TapConfig{
 		Topic: kafkaTopic(k.KafkaTopic), Group: k.Group, Latest: k.Latest, UntilEnd: k.UntilEnd, Trim: k.Trim,
-		Files: cfg.Files, Origin: cfg.Origin != nil, SkipBlank: cfg.SkipBlank && !cfg.Files, RecordMax: cfg.RecordMax, Log: opt.Log,
+		Blocks: cfg.Block, Files: cfg.Files, Origin: cfg.Origin != nil, SkipBlank: cfg.SkipBlank && !cfg.Files, RecordMax: cfg.RecordMax, Log: opt.Log,
 	})
 	if err != nil {
 		return nil, err

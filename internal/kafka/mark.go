@@ -10,6 +10,7 @@ import (
 // mark is a position: a place in a partition. A ledger is a mark too.
 type mark struct {
 	last   bool   // the generation ends here, and the next one begins at this place
+	cut    uint8  // see Tap.cut
 	width  uint16 // how many partitions the topic had when the tap first saw it
 	id     uint64 // of the topic; 0: the brokers do not say
 	offset int64  // of the next record; offsetStart: the first that the partition has
@@ -22,11 +23,11 @@ const (
 )
 
 func (m *mark) append(b []byte) []byte {
-	last := byte(0)
+	flags := m.cut << 1
 	if m.last {
-		last = 1
+		flags |= 1
 	}
-	b = binary.BigEndian.AppendUint16(append(b, markVersion, last), m.width)
+	b = binary.BigEndian.AppendUint16(append(b, markVersion, flags), m.width)
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, m.id), uint64(m.offset))
 }
 
@@ -34,7 +35,7 @@ func parseMark(b []byte) (m mark, ok bool) {
 	if len(b) != markBytes || b[0] != markVersion {
 		return m, false
 	}
-	return mark{b[1] == 1, binary.BigEndian.Uint16(b[2:]), binary.BigEndian.Uint64(b[4:]), int64(binary.BigEndian.Uint64(b[12:]))}, true
+	return mark{b[1]&1 == 1, b[1] >> 1, binary.BigEndian.Uint16(b[2:]), binary.BigEndian.Uint64(b[4:]), int64(binary.BigEndian.Uint64(b[12:]))}, true
 }
 
 // of reports whether the mark may be a place in the topic that has the name now.

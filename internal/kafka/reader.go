@@ -28,17 +28,18 @@ const (
 )
 
 // reader reads a partition. Its first number stands for the place where it begins, and each further one for an offset, with or without a
-// record. So a record has the same number in each reading, whatever was removed before it.
+// record. So a record has the same number in each reading, whatever was removed before it. Blocks are numbered otherwise: see blocks.go.
 type reader struct {
 	tap       *Tap
 	session   *session
 	partition int32
 
-	at     mark      // after the last number
-	placed bool      // at is known
-	pinned bool      // the first number was given
-	end    int64     // no record from this offset on is read
-	topic  *metadata // nil until the reader has begun
+	at      mark      // after the last number
+	placed  bool      // at is known
+	pinned  bool      // the first number was given
+	resumed bool      // an earlier reader began the generation
+	end     int64     // no record from this offset on is read
+	topic   *metadata // nil until the reader has begun
 
 	want    *want // in flight; nil: none
 	batches batches
@@ -46,6 +47,7 @@ type reader struct {
 	through int64         // the offset up to which records has all
 
 	position []byte
+	body     []byte // of a block
 	header   map[string]string
 	warned   bool // of a record that was trimmed
 
@@ -70,13 +72,17 @@ func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 			err = r.begin(ctx)
 		case r.at.offset >= r.end:
 			return stream.Out{}, nil, io.EOF
-		case min(next, r.end)-r.at.offset > gapMax:
+		case r.at.cut > 0 && r.through > r.at.offset && r.batches.size > 0:
+			return r.block()
+		case min(next, r.end)-r.at.offset > gapMax, r.at.cut > 0 && next > r.at.offset:
 			r.at.offset, r.at.last = min(next, r.end), true
 		case next > r.at.offset:
 			r.at.offset++
 			return r.gap()
 		case len(r.records) > 0:
 			return r.take()
+		case len(r.batches.rest) > 0 && r.at.cut > 0 && r.resumed && !intact(r.batches.rest, r.at.offset):
+			r.at.last = true
 		case len(r.batches.rest) > 0:
 			err = r.decode()
 		default:
@@ -159,7 +165,7 @@ func (r *reader) begin(ctx context.Context) error {
 
 // place finds the offset at which a generation begins.
 func (r *reader) place(ctx context.Context, topic *metadata) (err error) {
-	at := mark{width: r.at.width, id: topic.id()}
+	at := mark{cut: r.at.cut, width: r.at.width, id: topic.id()}
 	if r.placed {
 		at.offset, err = r.session.offset(ctx, r.partition, offsetStart)
 	} else {

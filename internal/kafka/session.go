@@ -134,7 +134,7 @@ func (s *session) offset(ctx context.Context, partition int32, place int64) (int
 // settings are, since all its records came after the tap began.
 func (s *session) beginning(ctx context.Context, partition int32, topic *metadata) (at mark, err error) {
 	width := s.tap.narrow(len(topic.leaders))
-	at = mark{width: uint16(width), id: topic.id()}
+	at = mark{cut: s.tap.cut(), width: uint16(width), id: topic.id()}
 	if at.offset, err = s.committed(ctx, partition); err != nil || at.offset >= 0 {
 		return at, err
 	}

@@ -26,6 +26,7 @@ type TapConfig struct {
 	Latest    bool   // a partition without either begins at its end; false: at its start
 	UntilEnd  bool   // a partition ends where it ended when it was opened; false: it never does
 	Trim      bool   // a key or headers above the limits of a record are left out; false: they are an error
+	Blocks    bool   // a record has many values as lines, and no key or headers; Files and Origin do not go with it
 	Files     bool   // each value is a whole file; false: it is text
 	Origin    bool   // records have the headers host, path and line
 	SkipBlank bool   // blank values and tombstones are passed over
@@ -146,13 +147,13 @@ func (t beyond) Open(_ context.Context, partition string, after stream.Position)
 	}
 	r := &reader{tap: t.Tap, partition: n, end: endless, left: make(chan struct{}, 1)}
 	r.at, r.pinned = parseMark(after)
-	switch r.placed = r.pinned; {
+	switch r.placed, r.resumed = r.pinned, r.pinned; {
 	case len(after) == 0:
 		r.at, r.placed = parseMark(t.ledger)
-		r.at.last = false
+		r.at.last, r.at.cut = false, t.cut()
 	case !r.pinned:
 		return nil, fmt.Errorf("%s: the position is that of another tap: %w", t.name, stream.ErrReset)
-	case r.at.last:
+	case r.at.last, r.at.cut != t.cut():
 		return nil, leftError{r.at.offset}
 	}
 	if r.session, err = t.acquire(); err != nil {

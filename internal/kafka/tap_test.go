@@ -104,6 +104,41 @@ func TestRecordsKeepTheirNumbers(t *testing.T) {
 	f.log.has(t, `"retention has removed records before they were read" topic=t partition=0 offsets=3 from=1 goes_on_at=4`)
 }
 
+func TestBlocks(t *testing.T) {
+	t.Parallel()
+	f := newFake(t, 1, map[string]string{"cleanup.policy": "compact"})
+	c := f.client(kgo.ManualFlushing())
+	f.put(0, "x=0")
+	for _, batch := range []string{"abcdef", "ah"} {
+		for _, key := range batch {
+			c.Produce(patient(t), kgo.KeyStringRecord(string(key), string(key)), nil)
+		}
+		eventually(t, "the client knows the partition", func() bool {
+			c.ForceMetadataRefresh()
+			leader, _, _ := c.PartitionLeader("t", 0)
+			return leader >= 0
+		})
+		check(t, c.Flush(patient(t)))
+	}
+	f.put(0, "z=z")
+	tap := f.tap(TapConfig{UntilEnd: true, Blocks: true, RecordMax: 8})
+	all := pass(t, tap, "t/0", nil)
+	equal(t, "lines", fmt.Sprint(strings.Fields(all.String())), "[_ 0 a b c d e f a h z]")
+	equal(t, "several lines in a record", len(all.records) < 10, true)
+	for i, at := range all.positions {
+		equal(t, "from a position", fmt.Sprintf("%q", pass(t, tap, "t/0", at).numbers), fmt.Sprintf("%q", all.numbers[i+1:]))
+	}
+	_, err := f.tap(TapConfig{}).Open(t.Context(), "t/0", all.last())
+	equal(t, "another cut resets", errors.Is(err, stream.ErrReset), true)
+
+	f.Compact()
+	r := must(tap.Open(t.Context(), "t/0", all.positions[1]))
+	defer r.Close()
+	end := next(t, r, -1)
+	equal(t, "after compaction", fmt.Sprint(end, errors.Is(end.err, stream.ErrReset)), "_ true")
+	equal(t, "the next generation", fmt.Sprint(strings.Fields(pass(t, tap.Beyond(end.last()), "t/0", nil).String())), "[_ b c d e f a h z]")
+}
+
 func TestLongGapEndsTheGeneration(t *testing.T) {
 	t.Parallel()
 	f := newFake(t, 1, nil)

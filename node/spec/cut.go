@@ -32,7 +32,7 @@ func (f *flow) records(role string) (records string, either bool) {
 	case r.cutsOutput() && f.feedsMerge[role] && f.blocksFrom(role) != "":
 		return "block", false // the merge goes by the numbers of the lines
 	case f.needsLines(role), r.cutsOutput() && f.begin(role, "keyed", keyed) != "",
-		t != nil && (t.Follow || t.Jobs != nil || t.HTTP != nil || t.Redis != nil || t.Kafka != nil || r.Origin):
+		t != nil && (t.Follow || t.Jobs != nil || t.HTTP != nil || t.Redis != nil || t.Kafka != nil && f.showsHeaders(role) || r.Origin):
 		return "line", false
 	case r.program():
 		return "block", true
@@ -42,6 +42,19 @@ func (f *flow) records(role string) (records string, either bool) {
 		return "line", r.Step == nil && !slices.ContainsFunc(edges, func(e topology.Edge) bool { return f.Roles[e.To].posts() })
 	}
 	return "block", true
+}
+
+// showsHeaders reports whether anything downstream of a role may use the keys or headers of its records.
+func (f *flow) showsHeaders(role string) bool {
+	roles := f.index.Downstream(nil, role)
+	for name := range roles {
+		r := f.Roles[name]
+		text := r.Sink != nil && (r.Sink.File != "" || r.Sink.Stdout || r.Sink.Discard || r.Sink.S3 != nil)
+		if !text && (r.Step == nil || r.Step.Go != "") {
+			return true
+		}
+	}
+	return slices.ContainsFunc(f.Pipeline.Keys, func(k topology.EdgeKey) bool { return roles[k.To] && k.Key.Kind == topology.KeyHeader })
 }
 
 // carriesBlocks reports whether the records of an edge may be blocks of lines.

@@ -1,0 +1,57 @@
+package kafka
+
+// Blocks. A block has the values of one batch, or of a part of it, as lines. Batches do not change unless records are removed, so another
+// reader cuts the same blocks as long as it finds every offset. If it does not, it begins a new generation.
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"math/bits"
+
+	"weir/stream"
+)
+
+// blockBytes is the most of a block with several values.
+const blockBytes = 128 << 10
+
+// cut is the rule by which a tap makes records, for its marks: 0 for a record of each value, else the most bytes of a block as a power of two.
+func (t *Tap) cut() uint8 {
+	if !t.cfg.Blocks {
+		return 0
+	}
+	return uint8(max(bits.Len(uint(min(t.cfg.RecordMax, blockBytes)))-1, 1))
+}
+
+// block returns the next values of the batch, or a gap for a batch without any.
+func (r *reader) block() (stream.Out, stream.Position, error) {
+	n := 0
+	for r.body = r.body[:0]; n < len(r.records) && r.records[n].Offset < r.end; n++ {
+		value := bytes.TrimSuffix(r.records[n].Value, []byte{'\n'})
+		if n > 0 && len(r.body)+len(value) > 1<<r.at.cut {
+			break
+		}
+		if most := r.tap.cfg.RecordMax; len(value) > most {
+			r.at.offset = r.records[n].Offset
+			return stream.Out{}, nil, r.unreadable(fmt.Errorf("the value has %d bytes, more than %d: raise record-max", len(value), most))
+		}
+		r.body = append(append(r.body, value...), '\n')
+	}
+	if r.records, r.at.offset = r.records[n:], r.through; len(r.records) > 0 {
+		r.at.offset = r.records[0].Offset
+	}
+	if r.position = r.at.append(r.position[:0]); n == 0 {
+		return stream.Out{}, r.position, stream.ErrGap
+	}
+	return stream.Out{Body: r.body[:len(r.body)-1]}, r.position, nil
+}
+
+// intact reports whether the batch at the start of b has every offset from one on.
+func intact(b []byte, from int64) bool {
+	size, next := firstBatch(b)
+	if size < batchHead || b[magicAt] < 2 {
+		return false
+	}
+	first := int64(binary.BigEndian.Uint64(b))
+	return first <= from && int64(binary.BigEndian.Uint32(b[batchHead-4:])) == next-first
+}
