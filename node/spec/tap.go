@@ -83,8 +83,8 @@ func (d *decoder) fitsTap(what string, r Role, seen map[string]yamlNode) error {
 		return d.fail(n, "%s has shared, which goes with file or glob: what else can be read on several nodes is shared anyway", what)
 	case seen["attempts"] != nil && r.Tap.Sh == "" && len(r.Tap.Exec) == 0:
 		return d.fail(seen["attempts"], "%s has attempts, which goes with a tap of exec or sh: no other tap is started again", what)
-	case r.Records == "block" && r.Tap.Kafka != nil:
-		return d.fail(seen["records"], "%s has records: block, which does not go with kafka: each Kafka record has its own key and headers", what)
+	case r.Records == "block" && r.Tap.Kafka != nil && r.Origin:
+		return d.fail(seen["records"], "%s has records: block and origin, and a block of kafka has no headers: leave one out", what)
 	case r.Records == "file" && (!r.Tap.sharable() && r.Tap.Kafka == nil || r.Tap.Follow):
 		return d.fail(seen["records"], "%s has records: file, which goes with file, glob or directory, and not with follow: "+
 			"no other tap has whole files", what)
