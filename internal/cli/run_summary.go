@@ -225,6 +225,9 @@ func writeResults(w io.Writer, f *spec.File, plan []supervisor.Node) {
 		if s.SQLite != nil {
 			path = s.SQLite.File
 		}
+		if s.S3 != nil {
+			path = s.S3.Address
+		}
 		if path == "" {
 			continue
 		}

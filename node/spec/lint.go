@@ -235,7 +235,7 @@ func (f *flow) lintInput(name string) (texts []string) {
 	if r.Sink != nil && r.Sink.Series().HasPlaceholder() && !r.Sink.Series().Rotates() {
 		say("has {date} or {n} in the name of its file, which are plain text without rotate: add rotate, as in rotate: {every: 24h}")
 	}
-	if r.Sink != nil && r.Sink.Directory != "" {
+	if r.Sink.recordName() != "" {
 		if tap := f.sameNames(name); tap != "" {
 			say("names files without their directory, and role %s reads several: files of one name replace each other, so add {dir}", tap)
 		}

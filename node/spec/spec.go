@@ -118,8 +118,8 @@ type Generate struct {
 type Sink struct {
 	File   string `json:",omitempty"` // path; {node} in it stands for the node's ID; .gz and .zst are packed
 	Append bool   `json:",omitempty"` // of File: what it held before a run stays
-	Header string `json:",omitempty"` // of File: the first line of each file
-	Rotate Rotate `json:",omitzero"`  // of File, which has {date} or {n} then
+	Header string `json:",omitempty"` // of File or S3: the first line of each file or object
+	Rotate Rotate `json:",omitzero"`  // of File or S3, which has {date} or {n} then
 
 	Directory string `json:",omitempty"` // path: each record is a file there; {node} in it stands for the node's ID
 	Name      string `json:",omitempty"` // of Directory: how the files are called, see CheckFileName
