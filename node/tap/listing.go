@@ -52,6 +52,7 @@ type listing struct {
 	closed    uint8               // how many of these are due to a directory, up to 255: mending them changes no file
 	number    uint64
 	stale     time.Time
+	took      time.Duration // only of a store
 }
 
 // lister makes one listing at a time for all partitions of a tap.

@@ -38,6 +38,8 @@ const (
 	objectsMax = 1 << 20
 	// storeListEvery is listEvery for a store, which bills each request.
 	storeListEvery = 2 * time.Second
+	// storeListEveryMax bounds the pause after slow listings, which may have waited for the store for hours.
+	storeListEveryMax = 5 * time.Minute
 	// firstListMax is how long Partitions waits for a listing.
 	firstListMax = 3 * time.Second
 	// deniedFor is how long listings leave out an object that could not be opened.
@@ -167,7 +169,8 @@ func (t objectsTap) list(ctx context.Context, exact bool) error {
 	for _, files := range l.buckets {
 		slices.SortFunc(files, func(a, b found) int { return cmp.Compare(a.path, b.path) })
 	}
-	l.stale = time.Now().Add(max(storeListEvery, listShare*time.Since(began)))
+	l.took = time.Since(began) // It includes retries, so one slow listing may only mean that the store was away.
+	l.stale = time.Now().Add(max(storeListEvery, min(listShare*min(l.took, last.took), storeListEveryMax)))
 	t.lister.mu.Lock()
 	defer t.lister.mu.Unlock()
 	t.lister.last = l
