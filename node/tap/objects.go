@@ -145,6 +145,18 @@ func (t objectsTap) Ledger(ctx context.Context, partition string, ledger []byte,
 	return t.beyond.Ledger(ctx, partition, ledger, at)
 }
 
+// Lag implements stream.LagTap. Its error tells the status why the tap waits.
+func (t objectsTap) Lag(ctx context.Context, partition string, acked stream.Position) (stream.Lag, error) {
+	err := t.objects.store.Away()
+	if last, _ := t.listing(false); err == nil && (t.cfg.Watch || last.number == 0) {
+		err = t.list(ctx, false)
+	}
+	if err != nil {
+		return stream.Lag{}, err
+	}
+	return t.beyond.Lag(ctx, partition, acked)
+}
+
 // list makes sure that the last listing was begun after the call. If not exact, a recent one will do.
 func (t objectsTap) list(ctx context.Context, exact bool) error {
 	before := t.lister.begun.Load()

@@ -102,7 +102,7 @@ func (t *filesTap) ruleAt(src *files, from *place) (rule, error) {
 func (s *files) unread(enough int64) (size int64) {
 	for i := 0; i < len(s.paths) && size < enough; i++ {
 		if s.view != nil {
-			size += max(0, partInfo{s.pass.todo[i].part}.Size()-s.start(i).offset)
+			size += max(0, s.pass.todo[i].size-s.start(i).offset)
 		} else if info, err := os.Stat(s.paths[i]); err == nil { // else reading says what is wrong
 			size += max(0, info.Size()-s.start(i).offset)
 		}
