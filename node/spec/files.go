@@ -132,7 +132,7 @@ func (f *flow) sameNames(role string) string {
 		}
 	}
 	return f.tap(role, "directories", func(tap string) bool {
-		globs := f.Roles[tap].Tap.Glob
+		globs := f.Roles[tap].Tap.patterns()
 		if s3 := f.Roles[tap].Tap.S3; s3 != nil {
 			globs = s3.Patterns
 		}

@@ -244,7 +244,7 @@ func (f *flow) lintInput(name string) (texts []string) {
 		return texts
 	}
 	texts = append(texts, f.comparedStrings(name)...)
-	for _, path := range append(slices.Clone(r.Tap.Glob), r.Tap.File) {
+	for _, path := range append(slices.Clone(r.Tap.patterns()), r.Tap.File) {
 		if !r.Tap.CSV && r.Records != "file" && strings.HasSuffix(strings.TrimSuffix(strings.TrimSuffix(path, ".gz"), ".zst"), ".csv") {
 			say("cuts a CSV by lines, its header and fields of several lines too: write csv: true beside the path")
 			break
