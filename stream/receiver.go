@@ -205,6 +205,8 @@ func (r *Receiver) control(t wire.Type, body []byte) error {
 			return fmt.Errorf("taken-ack: %w", err)
 		}
 		return r.clear(c.Below)
+	case t == wire.TypeFlush:
+		r.in.flush()
 	case t == wire.TypeCancel:
 		c, err := wire.ParseCancel(body)
 		if err != nil {
@@ -215,8 +217,6 @@ func (r *Receiver) control(t wire.Type, body []byte) error {
 		if !r.gone {
 			r.cancel(c.Seqs)
 		}
-	case t == wire.TypeFlush:
-		r.in.flush()
 	case !t.Skippable():
 		return fmt.Errorf("frame of type %d on the data direction: %w", t, wire.ErrBad)
 	}
