@@ -29,6 +29,7 @@ type hand struct {
 	dir      string
 	sockets  string // the directory of the nodes' sockets: its path is short
 	secret   string
+	env      []string // of the nodes, besides the test's own
 	nodes    []*started
 	patience time.Duration // of until
 }
@@ -99,7 +100,7 @@ func (n *started) start() {
 	}
 	defer log.Close() // the process has its own
 	n.cmd.Dir, n.cmd.Stderr = h.dir, log
-	n.cmd.Env = append(os.Environ(), secretEnv+"="+h.secret)
+	n.cmd.Env = slices.Concat(os.Environ(), h.env, []string{secretEnv + "=" + h.secret})
 	if err := n.cmd.Start(); err != nil {
 		h.t.Fatal(err)
 	}

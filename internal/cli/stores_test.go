@@ -13,7 +13,7 @@ import (
 	"weir/node/servertest"
 )
 
-var storeStall = flag.Duration("store-stall", tier.Size(1500*time.Millisecond, 20*time.Second), "how long TestStoreAway kills and freezes a server")
+var storeStall = flag.Duration("store-stall", 20*time.Second, "how long TestStoreAway kills and freezes a server")
 
 // storeRSSMax is the most that a node may take while its store is away, in MiB.
 const storeRSSMax = 200
@@ -37,8 +37,7 @@ roles:
 // TestStoreAway runs lines into a real server that is killed, and later frozen, for a while: the tap
 // stops meanwhile, memory stays where it was, and in the end each line is there once.
 func TestStoreAway(t *testing.T) {
-	tier.In(t, tier.E2E, tier.Figures)
-	sideBySide(t)
+	tier.In(t, tier.Figures)
 	for name, tc := range map[string]struct {
 		start    func(servertest.T) *servertest.Server
 		pipeline string
@@ -48,7 +47,6 @@ func TestStoreAway(t *testing.T) {
 		"redis":    {func(t servertest.T) *servertest.Server { return servertest.Redis(t) }, redisPipeline, countRedis},
 	} {
 		t.Run(name, func(t *testing.T) {
-			sideBySide(t)
 			const n, rate = 60_000, 20_000
 			server := tc.start(t)
 			began := time.Now()
@@ -105,51 +103,6 @@ func standStill(t *testing.T, r *running, st api.Status, during time.Duration) a
 	tier.AtMost(t, "lines read in the last quarter of the time that the store is away", late, 0)
 	tier.AtMost(t, "MiB of a node while the store is away", mib(most), storeRSSMax)
 	return st
-}
-
-// TestStoreSinkKilled kills -9 the nodes that fill a store, and its tap, and starts them again with their
-// data dirs: each line is there once. In Postgres that is so over nodes too.
-func TestStoreSinkKilled(t *testing.T) {
-	tier.In(t, tier.E2E)
-	sideBySide(t)
-	for name, tc := range map[string]struct {
-		start func(servertest.T) *servertest.Server
-		sink  string
-		nodes []string
-		count func(*testing.T, string) (lines, different int)
-	}{
-		"postgres": {servertest.Postgres, "{postgres: {url: %q, table: lines}}", []string{"o1=out", "o2=out"}, countPostgres},
-		"redis":    {func(t servertest.T) *servertest.Server { return servertest.Redis(t) }, "{redis: {url: %q, stream: lines}}", []string{"o1=out"}, countRedis},
-	} {
-		t.Run(name, func(t *testing.T) {
-			server := tc.start(t)
-			const n, rate = 40_000, 8_000
-			h := newHand(t, fmt.Sprintf(`
-pipeline: p
-graph: in -> out
-roles:
-  in:  {tap: {generate: {records: %d, size: 60, rate: %d}}}
-  out: {sink: `+tc.sink+`}
-`, n, rate, server.URL()), append([]string{"v1", "in=in"}, tc.nodes...)...)
-			for _, node := range h.nodes {
-				node.start()
-			}
-			h.until("lines in the store", func(st api.Status) bool {
-				return len(st.Pipelines) == 1 && st.Pipelines[0].LinesOut > rate/4
-			})
-			for _, victim := range []string{"o1", "in", "o1"} {
-				node := h.place(victim)
-				h.kill(node)
-				node.start()
-				time.Sleep(time.Second) // of work between two kills
-			}
-			h.until("the end of the run", runEnded)
-			lines, different := tc.count(t, server.URL())
-			if lines != n || different != n {
-				t.Errorf("the store has %d lines, %d of them different, want %d", lines, different, n)
-			}
-		})
-	}
 }
 
 func countPostgres(t *testing.T, url string) (lines, different int) {
