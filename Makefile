@@ -3,6 +3,9 @@
 
 .PHONY: build dist test race lint e2e soak figures bench bench-links page-lib ci
 
+# Where .ci/run installs MinIO.
+export PATH := $(PATH):$(or $(XDG_CACHE_HOME),$(HOME)/.cache)/weir/minio/bin
+
 build:
 	go build -o weir ./cmd/weir
 
@@ -32,11 +35,12 @@ figures: SHELL := bash
 figures:
 	set -o pipefail; .ci/tier figures -v -parallel 1 -timeout 3h | tee figures.log | grep -E --line-buffered 'figure: |^ *--- FAIL|^(ok|FAIL|panic)'
 
-# weir beside other tools; docs/figures.md says which. BENCH has flags, such as -jobs filter. pg_virtualenv is Debian's private Postgres.
+# weir beside other tools; docs/figures.md says which. BENCH has flags, such as -jobs filter. pg_virtualenv is Debian's private Postgres,
+# and withservers starts a MinIO and a kfake.
 bench:
-	go build -o bench/bin/ ./cmd/weir
+	go build -o bench/bin/ ./cmd/weir ./node/servertest/withservers ./node/servertest/s3cat
 	go build -C bench -o bin/ . tool
-	PATH="$(CURDIR)/bench/bin:$$PATH" $(if $(BENCH_POSTGRES),,$(if $(shell command -v pg_virtualenv),pg_virtualenv -t -o fsync=on env BENCH_POSTGRES=postgres://localhost/postgres)) bench $(BENCH)
+	PATH="$(CURDIR)/bench/bin:$$PATH" $(if $(BENCH_POSTGRES),,$(if $(shell command -v pg_virtualenv),pg_virtualenv -t -o fsync=on env BENCH_POSTGRES=postgres://localhost/postgres)) withservers bench $(BENCH)
 
 # weir's links beside NATS, gRPC and raw QUIC. BENCH has flags, such as -cases 16KiB. The paths other than loopback need root.
 bench-links: bench/bin/nats-server

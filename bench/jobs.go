@@ -5,6 +5,7 @@ type job struct {
 	name   string
 	env    string            // a variable that it needs; "": none
 	files  map[string]string // that its commands read
+	setup  string            // runs once, and is not measured
 	before string            // runs before each tool, and is not measured
 	after  string            // likewise behind it. Then the file out has the result
 	json   bool              // the result is JSON lines
@@ -44,6 +45,19 @@ logger: {level: error}
 	// hits is the table of the CSV, with the key by which weir drops duplicates. \copy fills that by the defaults.
 	hits = `psql -q "$BENCH_POSTGRES" -c 'drop table if exists weir_bench' -c "create table weir_bench (
 		id text default '0123456789abcdef0123456789abcdef', line bigserial, n bigint, url text, status int, ms numeric, primary key (id, line))" -c checkpoint`
+
+	// rows makes the table that a Postgres tap reads.
+	rows = `psql -q "$BENCH_POSTGRES" -c 'drop table if exists weir_bench_rows' \
+		-c 'create table weir_bench_rows (n bigint primary key, url text, status int, ms numeric)' \
+		-c '\copy weir_bench_rows from in.csv csv header' -c 'vacuum analyze weir_bench_rows' -c checkpoint`
+
+	// rowsAsJSON converts what a plain \copy has written, so that it can be compared with weir's result.
+	rowsAsJSON = `[ ! -e out.tsv ] || awk '{ printf "{\"n\":%s,\"url\":\"%s\",\"status\":%s,\"ms\":%s}\n", $1, $2, $3, $4 }' out.tsv >out`
+)
+
+var (
+	weirPrints = tool{"weir run", "weir", "weir run weir.yaml >out", 0}
+	copyRows   = tool{`psql, \copy`, "psql", `psql -q "$BENCH_POSTGRES" -c '\copy weir_bench_rows to out.tsv'`, 2}
 )
 
 var jobs = []job{{
@@ -114,6 +128,38 @@ var jobs = []job{{
 	before: hits,
 	after:  `psql -q "$BENCH_POSTGRES" -c '\copy weir_bench (n, url, status, ms) to out' -c 'drop table weir_bench'`,
 	tools:  []tool{weirRun, {`psql, \copy`, "psql", `psql -q "$BENCH_POSTGRES" -c '\copy weir_bench (n, url, status, ms) from in.csv csv header'`, 2}},
+}, {
+	name: "read S3", env: "BENCH_BUCKET",
+	files: pipeline("in -> out", `
+  in:  {tap: {s3: 's3://${BENCH_BUCKET}/in.jsonl'}}
+  out: {sink: stdout}`),
+	setup: `s3cat -put in.jsonl "$BENCH_BUCKET" in.jsonl`,
+	tools: []tool{weirPrints, {"minio-go", "s3cat", `s3cat "$BENCH_BUCKET" in.jsonl >out`, 1.43}},
+}, {
+	name: "read Kafka", env: "BENCH_BROKER",
+	files: pipeline("in -> out", `
+  in:  {tap: {kafka: {brokers: ['${BENCH_BROKER}'], topic: bench, until: end}}}
+  out: {sink: stdout}`),
+	setup: `kcat -P -b "$BENCH_BROKER" -t bench -l in.jsonl`,
+	tools: []tool{
+		weirPrints,
+		// With its default queue, librdkafka pauses for a second whenever it has fetched 100,000 records ahead.
+		{"kcat", "kcat", `kcat -C -q -b "$BENCH_BROKER" -t bench -o beginning -c $N -X queued.min.messages=10000000 -X queued.max.messages.kbytes=2097151 >out`, 1.43},
+	},
+}, {
+	name: "read Postgres by a query", env: "BENCH_POSTGRES", json: true,
+	files: pipeline("in -> out", `
+  in:  {tap: {postgres: {url: '${BENCH_POSTGRES}', query: 'select * from weir_bench_rows'}}}
+  out: {sink: stdout}`),
+	setup: rows, after: rowsAsJSON,
+	tools: []tool{weirPrints, copyRows},
+}, {
+	name: "read Postgres by a cursor", env: "BENCH_POSTGRES", json: true,
+	files: pipeline("in -> out", `
+  in:  {tap: {postgres: {url: '${BENCH_POSTGRES}', table: weir_bench_rows, cursor: [n]}}}
+  out: {sink: stdout}`),
+	setup: rows, after: rowsAsJSON,
+	tools: []tool{weirPrints, copyRows},
 }, {
 	name: "a followed log through cut",
 	files: pipeline("in -> url -> out", `

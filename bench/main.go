@@ -80,6 +80,12 @@ func (j job) run(dir string, runs int) error {
 			return err
 		}
 	}
+	if len(j.tools) == 0 {
+		return nil
+	}
+	if _, err := shell(dir, j.setup); err != nil {
+		return err
+	}
 	costs := make([][]cost, len(j.tools))
 	var want digest
 	for run := range runs {

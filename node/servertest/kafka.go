@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"testing"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -68,13 +67,19 @@ func KafkaMock(t T) *Server {
 	return s
 }
 
+// Subtests is a T that has subtests, as *testing.T does.
+type Subtests[S any] interface {
+	T
+	Run(name string, test func(S)) bool
+}
+
 // EachKafka runs a test against kfake, against librdkafka's mock cluster, and against the real brokers that WEIR_TEST_KAFKA
 // lists with commas, if it is set. The subtests are named kfake, librdkafka and real.
-func EachKafka(t *testing.T, test func(t *testing.T, brokers []string)) {
-	t.Run("kfake", func(t *testing.T) { test(t, []string{KafkaFake(t).Addr}) })
-	t.Run("librdkafka", func(t *testing.T) { test(t, []string{KafkaMock(t).Addr}) })
+func EachKafka[S Subtests[S]](t S, test func(t S, brokers []string)) {
+	t.Run("kfake", func(t S) { test(t, []string{KafkaFake(t).Addr}) })
+	t.Run("librdkafka", func(t S) { test(t, []string{KafkaMock(t).Addr}) })
 	if brokers := RealKafka(); brokers != nil {
-		t.Run("real", func(t *testing.T) { test(t, brokers) })
+		t.Run("real", func(t S) { test(t, brokers) })
 	}
 }
 

@@ -1,5 +1,5 @@
 // Package servertest runs servers of others for tests: Redis, Postgres, MinIO and two mocks of Kafka, on
-// loopback, in a directory under the temporary one. Only tests import it. A server ends with its
+// loopback, in a directory under the temporary one. Only tests and benchmarks import it. A server ends with its
 // test, or with the test's process. The waits are polled: these servers tell nobody.
 package servertest
 
@@ -36,13 +36,14 @@ type Server struct {
 	Addr string // host:port
 	Dir  string // its data, and what it logs
 
-	t     T
-	argv  []string
-	env   []string // nil: the test's own
-	stdin io.Reader
-	cred  *syscall.Credential // nil: the test's own
-	ready func() bool
-	cmd   *exec.Cmd // nil: not running
+	t      T
+	argv   []string
+	env    []string // nil: the test's own
+	stdin  io.Reader
+	cred   *syscall.Credential // nil: the test's own
+	ready  func() bool
+	cmd    *exec.Cmd // nil: not running
+	frozen bool
 }
 
 // readyWithin is how long a server may take until it answers: Postgres after a kill -9 waits for
@@ -225,6 +226,9 @@ func (s *Server) Kill() {
 	if s.cmd == nil {
 		return
 	}
+	if s.frozen {
+		s.signal(syscall.SIGKILL) // Frozen children would never notice that their parent has died.
+	}
 	_ = s.cmd.Process.Kill()
 	_ = platform.Wait(s.cmd)
 	s.cmd = nil
@@ -240,6 +244,7 @@ func (s *Server) signal(sig syscall.Signal) {
 	s.t.Helper()
 	pid := s.cmd.Process.Pid
 	pids := []int{pid}
+	s.frozen = sig == syscall.SIGSTOP
 	for child, parent := range platform.Parents() {
 		if parent == pid {
 			pids = append(pids, child)
