@@ -87,7 +87,8 @@ func pasteTogether(t *testing.T, snippets []snippet) {
 	r.paste(t, "bash", `[ $? = 0 ] || kill -9 $(jobs -pr)`, snippets)
 }
 
-// A reader has what the pages assume: a directory with the examples, the tools, and a Postgres at $DATABASE_URL.
+// A reader has what the pages assume: a directory with the examples, the tools, a Postgres at $DATABASE_URL,
+// a bucket $BUCKET, and a broker $BROKER with the topics orders and large-orders.
 type reader struct {
 	dir string
 	env []string
@@ -107,6 +108,16 @@ func newReader(t *testing.T, snippets []snippet) reader {
 	if strings.Contains(all, "$DATABASE_URL") {
 		tier.Need(t, "psql")
 		r.env = append(r.env, "DATABASE_URL="+servertest.Postgres(t).URL())
+	}
+	if strings.Contains(all, "${BUCKET}") {
+		r.env = append(append(r.env, servertest.MinIO(t, "docs").Env()...), "BUCKET=docs")
+	}
+	if strings.Contains(all, "$BROKER") {
+		tier.Need(t, "kcat")
+		broker := servertest.KafkaFake(t).Addr
+		servertest.KafkaTopicNamed(t, []string{broker}, "orders")
+		servertest.KafkaTopicNamed(t, []string{broker}, "large-orders")
+		r.env = append(r.env, "BROKER="+broker)
 	}
 	return r
 }
