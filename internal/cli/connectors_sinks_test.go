@@ -42,7 +42,7 @@ roles:
 
 // A sinkCase is a sink, with what docs/guarantees.md says of its duplicates.
 type sinkCase struct {
-	nodes   int
+	nodes   int     // Only 1 without a server: a second node would take the records that are to stay in flight.
 	repeats []upset // These faults may repeat lines. Any other repeats none.
 	// open starts the server. It returns the sink, and how to read all that it has stored.
 	open func(*rig) (sink string, read func() []arrival)
@@ -56,7 +56,7 @@ var (
 var sinkCases = map[string]sinkCase{
 	"file":             {1, nil, fileSink},
 	"directory":        {1, nil, directorySink},
-	"sqlite":           {2, nil, sqliteSink},
+	"sqlite":           {1, nil, sqliteSink},
 	"postgres":         {2, nil, postgresSink},
 	"redis":            {1, nil, redisSink},
 	"http":             {1, anyUpset, httpSink},
@@ -162,7 +162,7 @@ func (s *sinkRig) hit(m upset) {
 	s.await("records in flight", func(st api.Status) bool {
 		waiting := slices.ContainsFunc(st.Edges, func(e api.Edge) bool { return e.To == "out" && e.InflightRecords > 0 })
 		if !waiting && s.server == nil {
-			s.add() // The role's other node may have taken them all.
+			s.add() // Lines keep coming until the status shows some on their way to the frozen node.
 		}
 		return waiting
 	})
