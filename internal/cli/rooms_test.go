@@ -40,6 +40,9 @@ internal/wholefile               <-
 internal/exit                    <-
 internal/terminal                <- internal/platform
 internal/redisconn               <-
+internal/s3                      <- stream, internal/address
+internal/kafka                   <- topology, stream, stream/wire
+internal/postgres                <- stream, internal/exit
 internal/parse                   <-
 internal/aggregate               <- internal/jq
 internal/step                    <- stream, internal/jq, internal/parse, internal/aggregate
@@ -47,13 +50,16 @@ node/spec                        <- topology, internal/address, internal/jq, int
 node/post                        <- stream
 internal/endpoint                <- stream, node/post, internal/address
 node/pipes                       <- internal/platform
-node/worker, node/tap            <- stream, internal/parse, internal/redisconn, node/spec, node/post, node/pipes, internal/platform, internal/endpoint
-node/sink                        <- stream, internal/redisconn, node/spec, node/post, node/pipes, internal/platform, internal/endpoint, internal/jq
+node/worker, node/tap            <- stream, internal/s3, internal/parse, internal/redisconn, node/spec, node/post, node/pipes, internal/platform, internal/endpoint
+node/sink                        <- stream, internal/s3, internal/postgres, internal/redisconn, node/spec, node/post, node/pipes, internal/platform, internal/endpoint, internal/jq
 node/bench                       <- stream
 internal/chain                   <- stream, node/pipes, node/tap, node/worker
 internal/ship                    <- topology, stream/mux, internal/platform
 node/store                       <-
 node/servertest                  <- internal/tier, internal/platform
+node/servertest/kfake            <-
+node/servertest/s3cat            <-
+node/servertest/withservers      <- node/servertest
 node/whole                       <- stream, node/sink, node/tap, node/pipes
 node/dead                        <-
 node/job                         <- topology, stream, consensus
@@ -76,7 +82,7 @@ node/internal/jobs               <- topology, gossip, consensus, node/api, node/
 node/letters                     <- node/internal/batch, topology, stream, consensus, node/api, node/dead, node/job, node/names, node/peers, node/runner
 node/admin                       <- node/internal/jobs, node/internal/proposal, topology, stream, gossip, consensus, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/platform
 node                             <- all of the above
-internal/passes                  <- topology, stream, node, node/api, node/sink, node/spec
+internal/passes                  <- topology, stream, node, node/api, node/sink, node/spec, node/tap, internal/s3
 internal/fleet                   <- topology, node, internal/exit, internal/platform
 internal/filter                  <- topology, stream, node, internal/chain, node/pipes, node/sink, node/tap, node/worker
 mapreduce                        <- internal/platform, topology, stream, node, node/sink, node/tap
@@ -120,10 +126,13 @@ github.com/bmatcuk/doublestar   <- internal/glob
 golang.org/x/text               <- node/tap, node/spec
 github.com/spf13/cobra          <- internal/cli
 github.com/spf13/pflag          <- internal/cli
-github.com/jackc/pgx            <- node/sink
+github.com/minio/minio-go       <- internal/s3, node/servertest, node/servertest/s3cat
+gopkg.in/ini.v1                 <- internal/s3
+github.com/twmb/franz-go        <- internal/kafka, node/servertest, node/servertest/kfake
+github.com/jackc/pgx            <- node/sink, internal/postgres
 github.com/redis/rueidis        <- internal/redisconn, node/sink, node/tap, node/servertest
 modernc.org/sqlite              <- node/sink
-github.com/zeebo/xxh3 <- stream, stream/wire, node, node/runner, node/worker, internal/fleet
+github.com/zeebo/xxh3 <- stream, stream/wire, node, node/runner, node/worker, node/sink, internal/fleet
 github.com/tidwall/gjson <- stream, internal/address, node/worker
 github.com/danielgtaylor/huma   <- node/api
 github.com/prometheus           <- node/metrics, node/host, internal/platform

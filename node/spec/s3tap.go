@@ -43,7 +43,9 @@ func (f *File) S3Series() (addresses []string) {
 	return addresses
 }
 
-func s3TapSchema() schema { return oneOrListOf(textValue) }
+func s3TapSchema() schema {
+	return oneOrListOf(textValue).says("The objects that match a pattern, as in s3://bucket/logs/*.gz.")
+}
 
 // patterns returns those of a glob or of objects.
 func (t *Tap) patterns() []string {
