@@ -79,3 +79,22 @@ func (v Survey) gathering(p consensus.Pipeline) string {
 	}
 	return strings.Join(whole, "; ")
 }
+
+// buffering names the sinks whose records wait for their object to be closed; "" means none.
+func (v Survey) buffering(p consensus.Pipeline) string {
+	var sinks []string
+	for _, role := range p.Roles {
+		records := uint64(0)
+		for _, node := range v.Last {
+			for _, r := range node.Roles {
+				if r.Pipeline == p.Name && r.Role == role.Name && !r.Past {
+					records += r.Buffered
+				}
+			}
+		}
+		if records > 0 {
+			sinks = append(sinks, fmt.Sprintf("role %s has %s in an open object, and acks when that is closed", role.Name, api.Plural(records, "record")))
+		}
+	}
+	return strings.Join(sinks, "; ")
+}

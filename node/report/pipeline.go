@@ -72,7 +72,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 	case why != "":
 		out.State, out.Reason = "waiting", why
 	default:
-		out.Reason = cmp.Or(v.absent(s, lossy), strings.Join(lossyWaits, "; "), v.unfit(s, p), v.atRate(p), v.gathering(p))
+		out.Reason = cmp.Or(v.absent(s, lossy), strings.Join(lossyWaits, "; "), v.unfit(s, p), v.atRate(p), v.gathering(p), v.buffering(p))
 	}
 	addLags(&out)
 	return out

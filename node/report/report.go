@@ -63,6 +63,7 @@ type Role struct {
 	Lines       uint64    `json:"lines,omitempty"`
 	Bytes       uint64    `json:"bytes,omitempty"`    // that it has read or got
 	Written     uint64    `json:"written,omitempty"`  // bytes that a sink has written
+	Buffered    uint64    `json:"buffered,omitempty"` // records that a sink keeps until their object is closed
 	Dups        uint64    `json:"dups,omitempty"`     // duplicates that a sink dropped
 	Others      uint64    `json:"others,omitempty"`   // records that came again with another content, and were written
 	Waits       string    `json:"waits,omitempty"`    // why the role is trying something again

@@ -48,3 +48,32 @@ func TestLagInVerdict(t *testing.T) {
 		}
 	}
 }
+
+// Records that wait in the open object of a sink do not stand, at the sink or upstream of it.
+func TestOpenObjectIsNoLimit(t *testing.T) {
+	graph, _ := topology.Parse("in -> work -> out")
+	p := consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{
+		{Name: "in", Kind: topology.KindTap}, {Name: "work", Kind: topology.KindEach}, {Name: "out", Kind: topology.KindSink},
+	}}}
+	s := &consensus.State{Pipelines: []consensus.Pipeline{p}, Roster: []topology.Node{{ID: "n", Roles: graph.Roles()}}}
+	edge := func(from, to string) []report.Edge {
+		return []report.Edge{{Edge: api.Edge{From: from, To: to, InflightRecords: 250}}}
+	}
+	node := func(buffered uint64, times stream.Times) report.Node {
+		return report.Node{ID: "n", Roles: []report.Role{
+			{Pipeline: "p", Role: "in", Tap: true, Times: times, Edges: edge("in", "work")},
+			{Pipeline: "p", Role: "work", Times: times, Edges: edge("work", "out")},
+			{Pipeline: "p", Role: "out", Begun: true, Times: times, Buffered: buffered},
+		}}
+	}
+	for _, buffered := range []uint64{0, 250} {
+		after := node(buffered, stream.Times{Handlers: 1, Busy: Window / 100, Idle: Window})
+		limit := Explain(s, map[topology.NodeID]Sample{"n": {Before: node(buffered, stream.Times{}), After: after, Took: Window}}, "").Limits[0]
+		status := report.Survey{Last: map[topology.NodeID]report.Node{"n": after}}.Pipeline(s, p, nil)
+		const says = "out has 250 records in an open object"
+		open := buffered > 0
+		if (limit.Cause == api.CauseNone) != open || strings.Contains(limit.Text, says) != open || strings.Contains(status.Reason, says) != open {
+			t.Errorf("%d buffered: why says %+v, and status %q", buffered, limit, status.Reason)
+		}
+	}
+}

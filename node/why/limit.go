@@ -78,11 +78,21 @@ func (p *pipeline) stands(status api.Pipeline) *api.Limit {
 		if e, ok := find(r.out, func(e *edge) bool { return e.waitingSlots > 0 }); ok {
 			return e.limits(api.CauseUnknown, advice, "The records of some keys wait for their node.")
 		}
-		if e, ok := find(r.out, func(e *edge) bool { return e.acked == 0 && (e.stayed > 0 || r.records == 0 && r.blocked() >= heldUp) }); ok {
+		still := func(e *edge) bool {
+			return e.acked == 0 && (e.stayed > 0 && !p.buffersFor(e.to) || r.records == 0 && r.blocked() >= heldUp)
+		}
+		if e, ok := find(r.out, still); ok {
 			return e.limits(api.CauseUnknown, advice, "It stands: records wait, and none was acked in %s.", short(Window))
 		}
 	}
 	return nil
+}
+
+// buffersFor reports whether the acks of a role wait for an open object, its own or that of a sink downstream.
+func (p *pipeline) buffersFor(r *role) bool {
+	return slices.ContainsFunc(p.roles, func(sink *role) bool {
+		return sink.buffered() > 0 && (sink == r || slices.Contains(sink.upstream(), r))
+	})
 }
 
 // holderGone finds a whole role that waits for one of its nodes, which no other can replace.

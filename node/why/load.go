@@ -195,7 +195,15 @@ func (r *role) holds() int64 {
 	return r.excess(func(e *edge) int64 { return e.InflightRecords })
 }
 
-// excess is how much larger a figure is on the edges to the role than on those from it.
+// buffered is how many records a sink has handled, and keeps until their object is closed.
+func (r *role) buffered() (records int64) {
+	for _, p := range r.parts {
+		records += int64(p.after.Buffered)
+	}
+	return records
+}
+
+// excess is how much larger a figure is on the edges to the role than on those from it. Records in an open object have left the role.
 func (r *role) excess(figure func(*edge) int64) int64 {
 	var in, out int64
 	for _, e := range r.in {
@@ -204,7 +212,7 @@ func (r *role) excess(figure func(*edge) int64) int64 {
 	for _, e := range r.out {
 		out = max(out, figure(e))
 	}
-	return in - out
+	return in - out - r.buffered()
 }
 
 // upstream returns the roles that lead to the role, the nearest first.

@@ -39,6 +39,9 @@ func (p *pipeline) intake() (read float64, but string) {
 		if r.Kind == topology.KindTap {
 			read += r.perSecond
 		}
+		if n := r.buffered(); n > 0 {
+			but += fmt.Sprintf(" %s has %s in an open object, and acks when that is closed.", r.Name, api.Plural(n, "record"))
+		}
 		if slices.ContainsFunc(r.parts, func(p part) bool { return p.after.Dead > p.before.Dead }) {
 			but += fmt.Sprintf(" But %s gives records up as dead letters.", r.Name)
 		}
