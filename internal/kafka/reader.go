@@ -64,6 +64,7 @@ func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 		var err error
 		switch {
 		case r.at.last:
+			r.letGo()
 			return stream.Out{}, nil, r.awaitAcks(ctx)
 		case !r.pinned && r.placed && r.at.offset >= 0:
 			r.pinned = true
@@ -71,6 +72,7 @@ func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 		case r.topic == nil:
 			err = r.begin(ctx)
 		case r.at.offset >= r.end:
+			r.letGo()
 			return stream.Out{}, nil, io.EOF
 		case r.at.cut > 0 && r.through > r.at.offset && r.batches.size > 0:
 			return r.block()
@@ -327,12 +329,18 @@ func (r *reader) Ledger(ctx context.Context, at stream.Position, _ bool) ([]byte
 	return r.tap.Ledger(ctx, "", nil, at)
 }
 
-// Close commits what is acked.
-func (r *reader) Close() error {
+// letGo frees all that was fetched. A reader that has ended must not keep the others from fetching: its acks may wait for their records.
+func (r *reader) letGo() {
 	if r.want != nil {
 		r.session.drop(r.want)
 	}
 	r.session.free(r.batches.size)
+	r.want, r.batches, r.records, r.body = nil, batches{}, nil, nil
+}
+
+// Close commits what is acked.
+func (r *reader) Close() error {
+	r.letGo()
 	r.session.leave(r.partition)
 	r.tap.release()
 	return nil

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"hash/crc32"
 	"strings"
 	"sync"
@@ -219,6 +220,22 @@ func TestOversize(t *testing.T) {
 	equal(t, "key", pass(t, tap, "t/1", nil).records[0].Key, nil)
 	equal(t, "headers", pass(t, tap, "t/2", nil).records[0], stream.Out{Body: []byte("h"), Key: []byte("k"), Header: map[string]string{"h": "v"}})
 	f.log.has(t, "too large are left out")
+}
+
+// A reader stays open until its records are acked, and a sink that buffers may wait with that for the other partitions.
+func TestEndedReadersHoldNothing(t *testing.T) {
+	t.Parallel()
+	f := newFake(t, 1, nil, kfake.NumBrokers(1))
+	f.put(0, "a b")
+	for _, blocks := range []bool{false, true} {
+		r := must(f.tap(TapConfig{UntilEnd: true, Blocks: blocks}).Open(t.Context(), "t/0", nil))
+		got, s := next(t, r, -1), r.(*reader).session
+		s.mu.Lock()
+		held := s.held
+		s.mu.Unlock()
+		check(t, r.Close())
+		equal(t, "numbers, end, and bytes held before and after Close", []any{got, got.err, held, s.held}, []any{"_ a b", io.EOF, 0, 0})
+	}
 }
 
 // Readers that are not read from stop the fetching, and all go on when they are.
