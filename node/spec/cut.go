@@ -49,8 +49,7 @@ func (f *flow) showsHeaders(role string) bool {
 	roles := f.index.Downstream(nil, role)
 	for name := range roles {
 		r := f.Roles[name]
-		text := r.Sink != nil && (r.Sink.File != "" || r.Sink.Stdout || r.Sink.Discard || r.Sink.S3 != nil)
-		if !text && (r.Step == nil || r.Step.Go != "") {
+		if !r.Sink.text() && (r.Step == nil || r.Step.Go != "") {
 			return true
 		}
 	}
@@ -76,7 +75,12 @@ func (r Role) posts() bool { return r.HTTP != nil || r.Sink != nil && r.Sink.HTT
 
 // takesBlocks reports whether the sink, which may be nil, stores a block as it stores its lines.
 func (s *Sink) takesBlocks() bool {
-	return s != nil && (s.File != "" || s.Stdout || s.Discard || s.S3 != nil || s.Kafka != nil || s.table())
+	return s.text() || s.table() || s != nil && s.Kafka != nil
+}
+
+// text reports whether the sink, which may be nil, writes only the lines of its records, one after another.
+func (s *Sink) text() bool {
+	return s != nil && (s.File != "" || s.Stdout || s.Discard || s.S3 != nil && s.S3.numbered())
 }
 
 // table reports whether the sink, which may be nil, makes a row of each line.

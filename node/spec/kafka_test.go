@@ -1,0 +1,80 @@
+package spec_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	"weir/node/spec"
+)
+
+func TestKafkaKeys(t *testing.T) {
+	const at = "brokers: h, topic: t, "
+	for _, c := range []struct{ tap, want string }{
+		{"brokers: ['a:1, b', '[::1]:2'], topic: t", `"Brokers":["a:1","b:9092","[::1]:2"],"Topic":"t"} endless`},
+		{at + "group: g, from: latest, until: end, oversize: trim", `"Group":"g","Latest":true,"UntilEnd":true,"Trim":true} ends`},
+		{at + "from: earliest, oversize: fail, tls: false", `"Topic":"t"} endless`},
+		{at + "tls: true", `"TLS":{}`},
+		{at + "sasl: {mechanism: SCRAM-SHA-256, user: hunter1, password: hunter2}", `"Mechanism":"scram-sha-256"`},
+		{"topic: t", "needs brokers and topic"},
+		{"brokers: h", "needs brokers and topic"},
+		{"brokers: 'kafka://me:hunter2@h:9092', topic: t", "must be HOST:PORT"},
+		{"brokers: 'h:0', topic: t", "must be HOST:PORT"},
+		{"brokers: 'h,', topic: t", "must be HOST:PORT"},
+		{"brokers: '" + strings.Repeat("h,", 64) + "h', topic: t", "it can have 64"},
+		{"brokers: h, topic: a/b", "Kafka allows letters"},
+		{at + "group: " + strings.Repeat("g", 256), "it can have 255"},
+		{at + "from: now", "earliest"},
+		{at + "tls: {cert: c.pem}", "both cert and key"},
+		{at + "sasl: 'me:hunter2'", "needs mechanism, user and password"},
+		{at + "sasl: {mechanism: plain, password: hunter2}", "needs mechanism, user and password"},
+		{at + "sasl: {mechanism: gssapi, user: me, password: hunter2}", "it can be plain"},
+	} {
+		text := "pipeline: p\ngraph: in -> out\nroles:\n  in: {tap: {kafka: {" + c.tap + "}}}\n  out: {sink: stdout}\n"
+		f, err := spec.Parse("weir.yaml", []byte(text), nil)
+		got := fmt.Sprint(err)
+		if err == nil {
+			tap, err := json.Marshal(f.Roles["in"].Tap.Kafka)
+			if err != nil {
+				t.Fatal(err)
+			}
+			got = string(tap) + map[bool]string{true: " endless", false: " ends"}[f.Endless()]
+		}
+		if !strings.Contains(got, c.want) || strings.Contains(got, "hunter") {
+			t.Errorf("%s: got %s, want %s and no credential", c.tap, got, c.want)
+		}
+	}
+}
+
+// A block of Kafka has no keys or headers, so the tap cuts blocks only where nothing can use these.
+func TestKafkaBlocks(t *testing.T) {
+	const tap, topic = "tap: {kafka: {brokers: h, topic: t}}", "{sink: {kafka: {brokers: h, topic: u}}}"
+	const step, file = "{jq: .a}", "{sink: {file: out}}"
+	for _, c := range []struct{ in, mid, out, want string }{
+		{tap, "", file, "block"},
+		{tap, step, file, "block"},
+		{tap, "", "{sink: {s3: 's3://bkt/{n}.gz'}}", "block"},
+		{tap, "", "{sink: {s3: 's3://bkt/{key}'}}", "line"},
+		{tap, step, "{sink: {s3: 's3://bkt/{header:user}'}}", "line"},
+		{tap, step, "{sink: {directory: out, name: '{key}'}}", "line"},
+		{tap, step, topic, "line"},
+		{tap, "{sh: cat, mode: each}", file, "line"},
+		{tap + ", origin: true", "", file, "line"},
+		{tap + ", records: line", "", file, "line"},
+		{tap + ", records: block", "", topic, "block"},
+		{"tap: {file: in}", "", topic, "block"},
+		{"tap: {file: in}", "", "{sink: {s3: 's3://bkt/{id}'}}", "line"},
+	} {
+		graph, mid := "in -> out", ""
+		if c.mid != "" {
+			graph, mid = "in -> mid -> out", "  mid: "+c.mid+"\n"
+		}
+		text := fmt.Sprintf("pipeline: p\ngraph: %s\nroles:\n  in: {%s}\n%s  out: %s\n", graph, c.in, mid, c.out)
+		if f, err := spec.Parse("weir.yaml", []byte(text), nil); err != nil {
+			t.Errorf("%v: %v", c, err)
+		} else if got := f.Roles["in"].Records; got != c.want {
+			t.Errorf("%v: got %s", c, got)
+		}
+	}
+}
