@@ -81,6 +81,9 @@ func (f *flow) lintFiles(role string) (texts []string) {
 	if whole {
 		remedy = "what mode: whole makes is none, so use {id}"
 	}
+	if r.Sink.S3 != nil {
+		remedy = "end the address with a name such as part-{n}.gz for objects of many lines, or set records: file at the tap"
+	}
 	for _, word := range []string{"{name}", "{stem}", "{dir}"} {
 		if strings.Contains(r.Sink.recordName(), word) {
 			say("names files by %s, which only records of whole files have: %s", word, remedy)

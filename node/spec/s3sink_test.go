@@ -20,7 +20,7 @@ func TestS3Sink(t *testing.T) {
 		{lines, "'s3://bkt/{n}', rotate: {size: 6GiB}", "above 5GiB"},
 		{lines, "'s3://bkt/{n}', append: true", "append, which goes with file"},
 		{lines, "'s3://bkt/{id}', header: h", "needs {n} in the address"},
-		{lines, "'s3://bkt/out/'", "only records of whole files have"},
+		{lines, "'s3://bkt/out/'", "whole files have: end the address with a name such as part-{n}.gz"},
 		{files, "'s3://bkt/out/'", ""},
 		{files, "'s3://bkt/in/{stem}.jpg'", ""},
 		{files, "'s3://other/in/'", ""},
