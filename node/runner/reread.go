@@ -18,7 +18,7 @@ import (
 const watchEvery = 250 * time.Millisecond
 
 // oldRules is why a tap does not read what is new, for status.
-const oldRules = "it reads new and changed files when all nodes run this release"
+const oldRules = "it reads new input when all nodes run this release"
 
 // input describes the files of a partition; zero: the tap has none.
 func (t *tapRunner) input(part *partition) stream.Input {
