@@ -12,6 +12,7 @@ func assembleKafkaTap(f *spec.File, role string, cfg tap.Config, opt AssembleOpt
 	t, err := kafka.NewTap(kafka.TapConfig{
 		Topic: kafkaTopic(k.KafkaTopic), Group: k.Group, Latest: k.Latest, UntilEnd: k.UntilEnd, Trim: k.Trim,
 		Blocks: cfg.Block, Files: cfg.Files, Origin: cfg.Origin != nil, SkipBlank: cfg.SkipBlank && !cfg.Files, RecordMax: cfg.RecordMax, Log: opt.Log,
+		NoCommit: opt.DataDir == "" && f.FeedsWhole(role),
 	})
 	if err != nil {
 		return nil, err

@@ -58,7 +58,7 @@ func (s *session) committed(ctx context.Context, partition int32) (int64, error)
 
 // acked notes what is to be committed.
 func (s *session) acked(partition int32, at mark) {
-	if s.tap.cfg.Group == "" || at.offset < 0 {
+	if s.tap.cfg.Group == "" || s.tap.cfg.NoCommit || at.offset < 0 {
 		return
 	}
 	s.mu.Lock()

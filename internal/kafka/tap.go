@@ -23,6 +23,7 @@ import (
 type TapConfig struct {
 	Topic
 	Group     string // gets the acked offsets, and says where a partition without a position begins; "" = none
+	NoCommit  bool   // the group gets no offsets, since an ack does not make a record safe
 	Latest    bool   // a partition without either begins at its end; false: at its start
 	UntilEnd  bool   // a partition ends where it ended when it was opened; false: it never does
 	Trim      bool   // a key or headers above the limits of a record are left out; false: they are an error
@@ -60,6 +61,10 @@ func NewTap(cfg TapConfig) (*Tap, error) {
 		return nil, err
 	}
 	cfg.Log, cfg.RecordMax = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), cmp.Or(cfg.RecordMax, stream.RecordBytesMax)
+	if cfg.NoCommit && cfg.Group != "" {
+		cfg.Log.Warn("offsets are not committed to the group: a role downstream keeps its input only as long as the run", "group", cfg.Group,
+			"topic", cfg.Name, "remedy", "use --data-dir")
+	}
 	return &Tap{dialer: d, cfg: cfg, ends: make(map[int32]int64), troubles: make(map[int32]string)}, nil
 }
 

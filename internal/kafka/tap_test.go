@@ -5,8 +5,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"hash/crc32"
+	"io"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -220,6 +220,18 @@ func TestOversize(t *testing.T) {
 	equal(t, "key", pass(t, tap, "t/1", nil).records[0].Key, nil)
 	equal(t, "headers", pass(t, tap, "t/2", nil).records[0], stream.Out{Body: []byte("h"), Key: []byte("k"), Header: map[string]string{"h": "v"}})
 	f.log.has(t, "too large are left out")
+}
+
+func TestNoCommit(t *testing.T) {
+	t.Parallel()
+	f := newFake(t, 1, nil, kfake.NumBrokers(1))
+	f.put(0, "a")
+	pass(t, f.tap(TapConfig{Group: "g", UntilEnd: true}), "t/0", nil)
+	f.put(0, "b")
+	for range 2 {
+		equal(t, "a pass from the group's offset", pass(t, f.tap(TapConfig{Group: "g", NoCommit: true, UntilEnd: true}), "t/0", nil).String(), "_ b")
+	}
+	f.log.has(t, "--data-dir")
 }
 
 // A reader stays open until its records are acked, and a sink that buffers may wait with that for the other partitions.

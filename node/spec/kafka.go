@@ -59,6 +59,16 @@ var saslMechanisms = []string{"plain", "scram-sha-256", "scram-sha-512"}
 
 func (t *KafkaTap) endless() bool { return t != nil && !t.UntilEnd }
 
+// FeedsWhole reports whether a role of mode whole or an aggregate is downstream of a role. These ack their input before they have a result.
+func (f *File) FeedsWhole(role string) bool {
+	for name := range f.Pipeline.Index().Downstream(nil, role) {
+		if f.Roles[name].Mode == topology.KindWhole {
+			return true
+		}
+	}
+	return false
+}
+
 func (d *decoder) kafkaTap(n yamlNode) (*KafkaTap, error) {
 	var t KafkaTap
 	return &t, d.kafka(n, &t.KafkaTopic, keys{

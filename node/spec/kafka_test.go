@@ -78,3 +78,15 @@ func TestKafkaBlocks(t *testing.T) {
 		}
 	}
 }
+
+func TestFeedsWhole(t *testing.T) {
+	for last, want := range map[string]bool{"{jq: .b}": false, "{sh: sort, mode: whole}": true, "{aggregate: {into: {n: count}}}": true} {
+		text := "pipeline: p\ngraph: in -> mid -> last -> out\nroles:\n  in: {tap: {kafka: {brokers: h, topic: t}}}\n  mid: {jq: .a}\n  last: " +
+			last + "\n  out: {sink: stdout}\n"
+		if f, err := spec.Parse("weir.yaml", []byte(text), nil); err != nil {
+			t.Errorf("%s: %v", last, err)
+		} else if f.FeedsWhole("in") != want {
+			t.Errorf("%s: FeedsWhole is %v", last, !want)
+		}
+	}
+}
