@@ -32,6 +32,9 @@ type demand struct {
 // buffered reports whether the link leads to a sink that buffers.
 func (s *Sender) buffered() bool { return s.distance.trip >= bufferedTrip }
 
+// FeedsBuffer reports whether the acks of the outlet's records wait for a [BufferedSink].
+func (o *Outlet) FeedsBuffer() bool { return o.ahead() >= bufferedTrip }
+
 // ask has a FLUSH sent when the records that the link has now are handled, unless one for earlier records is still due.
 func (s *Sender) ask() {
 	if s.flushes.asked <= s.win.base {

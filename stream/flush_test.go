@@ -133,6 +133,9 @@ func TestBufferedSinkDrains(t *testing.T) {
 			if acked, written := source.Stats().Acked, h.Stats().Records; acked+written > 0 {
 				t.Fatalf("%d records are acked and %d counted before they are stored", acked, written)
 			}
+			if n := h.RecordsBuffered(); n != 10 || !tap.FeedsBuffer() {
+				t.Errorf("the sink has %d records buffered, and the tap knows of it: %v", n, tap.FeedsBuffer())
+			}
 			close(link.drain)
 			time.Sleep(time.Second)
 			want := uint64(10)

@@ -77,6 +77,7 @@ type SinkHandler struct {
 	stats   SinkStats
 	bytes   uint64 // written
 	stored  totals // of what is written, where the sink buffers
+	storing bool   // all that the sink buffers is being stored
 }
 
 // NewSinkHandler wraps a sink.

@@ -134,6 +134,10 @@ func (h *SinkHandler) flushDue(ctx context.Context) error {
 func (h *SinkHandler) flush(ctx context.Context, all bool) error {
 	u, left := h.buffer, 0
 	u.pin()
+	if all {
+		h.setStoring(true)
+		defer h.setStoring(false)
+	}
 	u.err = h.Insist(ctx, func() (err error) {
 		left, err = u.sink.Flush(ctx, all)
 		return err
@@ -154,6 +158,22 @@ func (h *SinkHandler) flush(ctx context.Context, all bool) error {
 	}
 	u.held = slices.Delete(u.held, 0, n)
 	return nil
+}
+
+func (h *SinkHandler) setStoring(storing bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.storing = storing
+}
+
+// RecordsBuffered returns how many records a [BufferedSink] keeps until they are due. It is 0 while they wait for the store instead.
+func (h *SinkHandler) RecordsBuffered() uint64 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.buffer == nil || h.storing || h.stats.Waits != "" {
+		return 0
+	}
+	return h.stats.Records - h.stored.records
 }
 
 // pin charges the node's memory with what the sink has now.

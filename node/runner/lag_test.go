@@ -115,3 +115,19 @@ func TestLagRounds(t *testing.T) {
 		}
 	})
 }
+
+// The records in the open object of a sink are no backlog, unless much more is unread.
+func TestLagInFlight(t *testing.T) {
+	for read, want := range map[uint64]bool{0: false, 100: false, 490: true} {
+		q := &queue{entries: 500}
+		q.note(wire.LowWater{Gen: 1})
+		q.look()
+		if got := q.inFlight(stream.SourceStats{Read: read, Lines: read}); got != want {
+			t.Errorf("%d of 500 entries are read: in flight is %v", read, got)
+		}
+		q.note(wire.LowWater{Gen: 1, Next: read})
+		if got := q.inFlight(stream.SourceStats{Read: read, Acked: read, Lines: read}); got != want {
+			t.Errorf("%d of 500 entries are acked since the measurement: in flight is %v", read, got)
+		}
+	}
+}

@@ -159,3 +159,18 @@ func (g *lagGauge) lag(st stream.SourceStats, done bool) (_ api.Lag, why string)
 		Far: r.Behind >= least && float64(r.Behind) > r.pace*farTime.Seconds(), AgeSeconds: age.Seconds(), Old: why != "",
 	}), why
 }
+
+// inFlight reports whether the records in flight account for the last lag of an input without an end, as they do while a sink fills an
+// object. Their size is an estimate from the mean of all records, so the lag may be twice as large.
+func (g *lagGauge) inFlight(st stream.SourceStats) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	r, records, read := g.last, st.Read-min(st.Acked, st.Read), max(st.Lines, st.Read)
+	if g.acked.Gen == r.acked.Gen && g.acked.Next > r.acked.Next { // These were acked after the measurement.
+		records += g.acked.Next - r.acked.Next
+	}
+	if r.Unit == stream.LagBytes {
+		read = st.Bytes
+	}
+	return r.Total == 0 && float64(r.Behind) <= 2*float64(records)*float64(read)/float64(max(st.Read, 1))
+}

@@ -49,7 +49,7 @@ func (rr *roleRun) report() report.Role {
 	if rr.sink != nil {
 		st := rr.sink.Stats()
 		out.Records, out.Lines, out.Dups, out.Others, out.Waits = st.Records, st.Lines, st.Duplicates, st.Nondeterministic, st.Waits
-		out.Written = rr.sink.BytesWritten()
+		out.Written, out.Buffered = rr.sink.BytesWritten(), rr.sink.RecordsBuffered()
 		select {
 		case <-rr.begun:
 			out.Begun = true
@@ -99,6 +99,9 @@ func (rr *roleRun) report() report.Role {
 				t.Files.Unreadable, t.Unreadable = tap.Unreadable(p.here)
 			}
 			t.Lag, t.LagError = p.lag.lag(st, p.done)
+			if t.Lag.Far && rr.outlet.FeedsBuffer() && p.lag.inFlight(st) {
+				t.Lag.Far = false
+			}
 			out.Taps = append(out.Taps, t)
 			out.Records += st.Read
 			out.Lines += st.Lines
