@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"flag"
@@ -162,7 +163,7 @@ func (r *rig) checkShown() {
 	n := r.nodes[0]
 	client := http.Client{Timeout: r.patience, Transport: &http.Transport{
 		DisableKeepAlives: true,
-		Dial:              func(string, string) (net.Conn, error) { return net.Dial("unix", n.socket()) },
+		DialContext:       func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", n.socket()) },
 	}}
 	for _, path := range []string{"/v1/status", "/v1/events?follow=false", "/v1/why", "/v1/nodes/" + n.name, "/v1/dead", "/v1/jobs", "/metrics", "/readyz?verbose=true"} {
 		res, err := client.Get("http://localhost" + path)
