@@ -61,10 +61,11 @@ func connect() (*Client, error) {
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || strings.Trim(u.Path, "/") != "" {
 		return nil, errors.New("AWS_ENDPOINT_URL must be http://HOST:PORT or https://HOST, without a user or a path")
 	}
-	if c.transport, err = minio.DefaultTransport(true); err != nil {
+	// The secure transport would parse all of SSL_CERT_FILE now, and twice. crypto/x509 reads that file when it is needed.
+	if c.transport, err = minio.DefaultTransport(false); err != nil {
 		return nil, err
 	}
-	c.transport.MaxIdleConnsPerHost = idleMax
+	c.transport.MaxIdleConnsPerHost, c.transport.TLSClientConfig = idleMax, &tls.Config{MinVersion: tls.VersionTLS12}
 	if path := p.setting("ca_bundle", "AWS_CA_BUNDLE"); path != "" {
 		pem, err := os.ReadFile(path)
 		c.transport.TLSClientConfig.RootCAs = x509.NewCertPool()
