@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/internal/glob"
@@ -46,16 +47,16 @@ const (
 	deniedFor = time.Minute
 )
 
-// Objects is Glob for the objects of a store, which all nodes see. If cfg.Shared, they are up to 64 partitions, and a large object that
-// is neither compressed nor CSV is read in ranges. Else they are one partition, in the order of a glob. A watched object is read as soon
-// as it is listed, since it is complete by then.
+// Objects is Glob for the objects of a store. If cfg.Shared, they are up to 64 partitions, and a large object that is neither compressed
+// nor CSV is read in ranges. Else they are one partition of this node, in the order of a glob. A watched object is read as soon as it is
+// listed, since it is complete by then.
 func Objects(store Store, patterns []string, cfg Config) (stream.Tap, error) {
 	made, err := Glob(patterns, cfg)
 	if err != nil {
 		return nil, err
 	}
 	t := made.(*filesTap)
-	t.shared, t.objects = true, &objects{store: store, output: series.Matcher(cfg.Series...), each: rangeBytesMin, turn: make(chan struct{}, 1)}
+	t.objects = &objects{store: store, output: series.Matcher(cfg.Series...), each: rangeBytesMin, turn: make(chan struct{}, 1)}
 	return objectsTap{beyond{filesTap: t}}, nil
 }
 
@@ -80,6 +81,8 @@ type objects struct {
 	each   int64                  // bytes of a range
 	turn   chan struct{}          // its one place is taken while objects are listed
 	denied sync.Map               // by path, denial
+
+	pinned atomic.Pointer[map[string]matched] // see pin; nil: the run has no listing yet
 }
 
 // denial says that an object could not be opened.
@@ -97,6 +100,7 @@ func (t objectsTap) Partitions(ctx context.Context) (names []string, err error) 
 	if t.apart() {
 		short, cancel := context.WithTimeout(ctx, firstListMax)
 		defer cancel()
+		t.objects.pinned.Store(nil) // a run begins
 		err = t.list(short, true)
 	}
 	if err == nil {
@@ -175,6 +179,9 @@ func (t objectsTap) list(ctx context.Context, exact bool) error {
 	if err != nil {
 		return err
 	}
+	if t.apart() && !t.cfg.Watch {
+		t.pin(l, all)
+	}
 	for _, path := range slices.Sorted(maps.Keys(all)) {
 		t.add(l, all[path])
 	}
@@ -187,6 +194,34 @@ func (t objectsTap) list(ctx context.Context, exact bool) error {
 	defer t.lister.mu.Unlock()
 	t.lister.last = l
 	return nil
+}
+
+// pin gives the objects with several ranges the versions that the first listing of the run had. Each partition lists when it opens, so it
+// would otherwise read its range of a new version, and no request would fail.
+func (t objectsTap) pin(l *listing, all map[string]matched) {
+	ranged := make(map[string]matched)
+	for path, m := range all {
+		if m.Size > t.rangeBytes(m) {
+			ranged[path] = m
+		}
+	}
+	t.objects.pinned.CompareAndSwap(nil, &ranged)
+	first := *cmp.Or(t.objects.pinned.Load(), &ranged)
+	for path := range ranged {
+		if _, had := first[path]; !had { // the partitions of its other ranges may be done
+			delete(all, path)
+			l.leave(path, errors.New("it was written after the run began: run again to read it"), false)
+		}
+	}
+	maps.Copy(all, first)
+}
+
+// rangeBytes returns the size of the ranges in which an object is read.
+func (t objectsTap) rangeBytes(m matched) int64 {
+	if t.apart() && !t.cfg.CSV && !t.cfg.Files && packing(m.Path) == "" {
+		return t.objects.each
+	}
+	return max(m.Size, 1)
 }
 
 // matched is an object that a pattern names.
@@ -266,12 +301,9 @@ func (t objectsTap) add(l *listing, m matched) {
 		}
 		t.objects.denied.Delete(m.Path)
 	}
-	each := max(m.Size, 1)
+	each := t.rangeBytes(m)
 	if t.apart() {
 		m.rank = 0
-		if !t.cfg.CSV && !t.cfg.Files && packing(m.Path) == "" {
-			each = t.objects.each
-		}
 	}
 	id := crc32.ChecksumIEEE(fmt.Append(nil, m.Version, " ", m.Size)) | 1
 	for i := int64(0); i == 0 || i*each < m.Size; i++ {

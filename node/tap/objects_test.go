@@ -261,3 +261,37 @@ func TestObjectsLag(t *testing.T) {
 		}
 	}
 }
+
+// Partitions open at different times, as after a takeover. The later ones must not read another version unnoticed.
+func TestRangesHaveOneVersion(t *testing.T) {
+	for _, text := range []string{"3\n4\n", "3\n"} {
+		s := &shop{texts: map[string]string{"a": "1\n2\n"}}
+		tap := s.tap(Config{Shared: true}, "*")
+		tap.objects.each = 2
+		partition := func(key string, i uint64) string {
+			return fmt.Sprint(tap.partition, "#", tap.bucketOf(keyOf("s3://b/"+key)+i))
+		}
+		must(tap.Partitions(t.Context()))
+		haulOf(t, tap, partition("a", 0), nil).want(t, "1")
+		s.put("a", text)
+		if h := haulOf(t, tap, partition("a", 1), nil); !strings.Contains(fmt.Sprint(h.err), "replaced while its ranges were read") {
+			t.Errorf("the second range has %q, and the error %v", h.bodies, h.err)
+		}
+		s.put("late", "5\n6\n")
+		h := haulOf(t, tap, partition("late", 0), nil)
+		if n, _ := tap.Unreadable(partition("late", 0)); n != 1 || len(h.bodies) > 0 {
+			t.Errorf("%d objects are left for the next run, and %q was read", n, h.bodies)
+		}
+		must(tap.Partitions(t.Context()))
+		haulOf(t, tap, partition("a", 0), nil).want(t, "3")
+	}
+}
+
+// A shared partition would wait for the leader to assign it.
+func TestObjectsOfOneNodeAreNotShared(t *testing.T) {
+	for _, shared := range []bool{false, true} {
+		if got := new(shop).tap(Config{Shared: shared}, "*").Shared(); got != shared {
+			t.Errorf("Shared is %v, want %v", got, shared)
+		}
+	}
+}
