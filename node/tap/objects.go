@@ -116,6 +116,9 @@ func (t objectsTap) Partitions(ctx context.Context) (names []string, err error) 
 }
 
 func (t objectsTap) Open(ctx context.Context, partition string, at stream.Position) (stream.Reader, error) {
+	if len(at) == 0 && len(t.ledger) > 0 { // another node may have begun a later run, long after this one listed
+		t.objects.pinned.Store(nil)
+	}
 	if err := t.list(ctx, true); err != nil {
 		return nil, err
 	}

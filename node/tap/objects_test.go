@@ -272,7 +272,7 @@ func TestRangesHaveOneVersion(t *testing.T) {
 			return fmt.Sprint(tap.partition, "#", tap.bucketOf(keyOf("s3://b/"+key)+i))
 		}
 		must(tap.Partitions(t.Context()))
-		haulOf(t, tap, partition("a", 0), nil).want(t, "1")
+		first := haulOf(t, tap, partition("a", 0), nil).want(t, "1")
 		s.put("a", text)
 		if h := haulOf(t, tap, partition("a", 1), nil); !strings.Contains(fmt.Sprint(h.err), "replaced while its ranges were read") {
 			t.Errorf("the second range has %q, and the error %v", h.bodies, h.err)
@@ -282,8 +282,7 @@ func TestRangesHaveOneVersion(t *testing.T) {
 		if n, _ := tap.Unreadable(partition("late", 0)); n != 1 || len(h.bodies) > 0 {
 			t.Errorf("%d objects are left for the next run, and %q was read", n, h.bodies)
 		}
-		must(tap.Partitions(t.Context()))
-		haulOf(t, tap, partition("a", 0), nil).want(t, "3")
+		haulOf(t, tap.Beyond(first.ledger), partition("a", 0), nil).want(t, "3") // a later run
 	}
 }
 
