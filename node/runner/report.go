@@ -84,31 +84,36 @@ func (rr *roleRun) report() report.Role {
 		out.Waits = cmp.Or(out.Waits, fault)
 	}
 	if out.Tap {
-		out.Times = out.Times.Plus(rr.outlet.Times())
-		out.Done, out.Over = rr.done(), rr.over()
-		rr.mu.Lock()
-		defer rr.mu.Unlock()
-		out.Waits = cmp.Or(out.Waits, rr.refused, rr.held)
-		if rr.lapsed && !rr.paused {
-			out.Waits = cmp.Or(out.Waits, "no leader is heard, and another node may read its shared partitions by now")
-		}
-		for _, p := range rr.partitions {
-			st := p.stats()
-			t := api.Tap{Partition: p.name, Read: st.Read, Acked: st.Acked, Done: p.done, Files: rr.files(p)}
-			if tap, ok := rr.cfg.Tap.(skipper); ok {
-				t.Files.Unreadable, t.Unreadable = tap.Unreadable(p.here)
-			}
-			t.Lag, t.LagError = p.lag.lag(st, p.done)
-			if t.Lag.Far && rr.outlet.FeedsBuffer() && p.lag.inFlight(st) {
-				t.Lag.Far = false
-			}
-			out.Taps = append(out.Taps, t)
-			out.Records += st.Read
-			out.Lines += st.Lines
-			out.Bytes += st.Bytes
-		}
+		rr.reportTap(&out)
 	}
 	return out
+}
+
+// reportTap adds what the role has read to its report.
+func (rr *roleRun) reportTap(out *report.Role) {
+	out.Times = out.Times.Plus(rr.outlet.Times())
+	out.Done, out.Over = rr.done(), rr.over()
+	rr.mu.Lock()
+	defer rr.mu.Unlock()
+	out.Waits = cmp.Or(out.Waits, rr.refused, rr.held)
+	if rr.lapsed && !rr.paused {
+		out.Waits = cmp.Or(out.Waits, "no leader is heard, and another node may read its shared partitions by now")
+	}
+	for _, p := range rr.partitions {
+		st := p.stats()
+		t := api.Tap{Partition: p.name, Read: st.Read, Acked: st.Acked, Done: p.done, Files: rr.files(p)}
+		if tap, ok := rr.cfg.Tap.(skipper); ok {
+			t.Files.Unreadable, t.Unreadable = tap.Unreadable(p.here)
+		}
+		t.Lag, t.LagError = p.lag.lag(st, p.done)
+		if t.Lag.Far && rr.outlet.FeedsBuffer() && p.lag.inFlight(st) {
+			t.Lag.Far = false
+		}
+		out.Taps = append(out.Taps, t)
+		out.Records += st.Read
+		out.Lines += st.Lines
+		out.Bytes += st.Bytes
+	}
 }
 
 // show adds an injection to the reports.
