@@ -152,7 +152,15 @@ func (t objectsTap) Ledger(ctx context.Context, partition string, ledger []byte,
 	return t.beyond.Ledger(ctx, partition, ledger, at)
 }
 
-// Lag implements stream.LagTap. Its error tells the status why the tap waits.
+// Waits says why the tap waits for its store; "": it does not.
+func (t objectsTap) Waits() string {
+	if err := t.objects.store.Away(); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
+// Lag implements stream.LagTap. It does not wait for a store that is away.
 func (t objectsTap) Lag(ctx context.Context, partition string, acked stream.Position) (stream.Lag, error) {
 	err := t.objects.store.Away()
 	if last, _ := t.listing(false); err == nil && (t.cfg.Watch || last.number == 0) {
