@@ -101,7 +101,7 @@ func TestWhy(t *testing.T) {
 			before: func(l *lab) {
 				l.memory, l.first.Keys = 2<<20, []topology.EdgeKey{{Edge: l.first.Graph.Edges[0], Key: topology.Key{Kind: topology.KeyRecord}}}
 			}, after: paced},
-		{name: "network loss", cause: api.CauseNetworkLoss, graph: line, roles: []node.Role{endlessTap(ms, 8<<10), taking("a", ms, 0)},
+		{name: "network loss", cause: api.CauseNetworkLoss, graph: line, roles: []node.Role{noisyTap(ms, 8<<10), taking("a", ms, 0)},
 			after: func(l *lab) { l.net.Impose(fault.Loss{Share: 0.1}, between) }, says: `^the edge tap -> a .* loses \d+ % of the packets of tap`},
 		{name: "long and narrow way", cause: api.CauseLink, graph: line, roles: []node.Role{noisyTap(ms, 8<<10), taking("a", ms, 0)},
 			after: far, says: `^the edge tap -> a .* a round trip takes \d+ ms`},

@@ -36,12 +36,12 @@ type slab struct {
 	live  atomic.Int32 // trees not yet finished
 }
 
-// slabClasses bounds how many trees share a slab, as a power of two: a batch may have as many
-// records as the credit, 4096 at most.
-const slabClasses = 13
+// slabClasses bounds how many trees share a slab, as a power of two. A batch may have as many records as its link has credit, which
+// grows with the distance, so the classes cover any count.
+const slabClasses = 33
 
-// slabMax is the most trees that share a slab.
-const slabMax = 1 << (slabClasses - 1)
+// slabMax is the most trees that an ordered role puts into one slab.
+const slabMax = 4096
 
 // slabs keeps slabs by the logarithm of their size.
 type slabs [slabClasses]sync.Pool

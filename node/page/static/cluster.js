@@ -19,7 +19,8 @@ async function send(route, method, signal) {
   let why = `${answer.status} ${answer.statusText}`;
   try {
     why = (await answer.json()).detail ?? why;
-  } catch {
+  } catch (err) {
+    if (signal?.aborted) throw err; // The reason was not read, and the next request brings it.
     // Somebody between this page and the node has answered.
   }
   if (answer.status === 401) refused(sent, why);
