@@ -256,10 +256,13 @@ func (c *contract) askNodes() {
 
 	for route, op := range c.operations { // without a token nothing can be changed
 		if !strings.HasPrefix(route, "GET ") || op.Security != nil {
-			resp := c.send(regexp.MustCompile(`\{\w+\}`).ReplaceAllString(route, "p"), "", "")
-			why, _ := io.ReadAll(resp.Body)
-			tired := bytes.Contains(why, []byte("is refused, as too many others were")) // there are more routes than refusals in a burst
-			if resp.Body.Close(); resp.StatusCode != http.StatusUnauthorized && !tired {
+			var resp *http.Response
+			c.until(route+" says why it refuses", func(api.Status) bool { // there are more routes than refusals in a burst
+				resp = c.send(regexp.MustCompile(`\{\w+\}`).ReplaceAllString(route, "p"), "", "")
+				resp.Body.Close()
+				return resp.StatusCode != http.StatusTooManyRequests
+			})
+			if resp.StatusCode != http.StatusUnauthorized {
 				c.t.Errorf("%s without a token: %s", route, resp.Status)
 			}
 		}
