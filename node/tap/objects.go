@@ -339,3 +339,6 @@ type part struct {
 	s3.Object
 	span
 }
+
+// ranged reports whether the object has other parts.
+func (p *part) ranged() bool { return p.first > 0 || p.end < p.Size }

@@ -63,10 +63,13 @@ type purchase struct {
 func (p *purchase) Read(_ context.Context, b []byte) (int, error) {
 	p.shop.mu.Lock()
 	defer p.shop.mu.Unlock()
-	switch key := strings.TrimPrefix(p.object.Path, "s3://b/"); {
+	key := strings.TrimPrefix(p.object.Path, "s3://b/")
+	switch text, has := p.shop.texts[key]; {
+	case !has:
+		return 0, fs.ErrNotExist
 	case key == p.shop.denied:
 		return 0, fs.ErrPermission
-	case p.shop.texts[key] != p.object.Version:
+	case text != p.object.Version:
 		return 0, s3.ErrReplaced
 	}
 	return p.text.Read(b)
@@ -283,6 +286,32 @@ func TestRangesHaveOneVersion(t *testing.T) {
 			t.Errorf("%d objects are left for the next run, and %q was read", n, h.bodies)
 		}
 		haulOf(t, tap.Beyond(first.ledger), partition("a", 0), nil).want(t, "3") // a later run
+	}
+}
+
+// A node that starts lists the new version, and reads again only the partitions that are done by then.
+func TestRangeIsNotDoneWithAnOldVersion(t *testing.T) {
+	for change, fails := range map[string]bool{"none": false, "replaced": true, "deleted": false} {
+		s := &shop{texts: map[string]string{"a": "1\n2\n"}}
+		tap := s.tap(Config{Shared: true}, "*")
+		tap.objects.each = 2
+		r := must(tap.Open(t.Context(), fmt.Sprint(tap.partition, "#", tap.bucketOf(keyOf("s3://b/a"))), nil))
+		for err := error(nil); err != io.EOF; {
+			if _, _, err = r.Next(t.Context()); err != nil && err != io.EOF {
+				t.Fatal(err)
+			}
+		}
+		_ = r.Close()
+		switch change {
+		case "replaced":
+			s.put("a", "3\n4\n")
+		case "deleted":
+			delete(s.texts, "a")
+		}
+		_, err := r.(stream.LedgerReader).Ledger(t.Context(), nil, true)
+		if fails != (err != nil) || fails && !strings.Contains(err.Error(), "s3://b/a: it was replaced while its ranges were read") {
+			t.Errorf("change %s: the error is %v", change, err)
+		}
 	}
 }
 

@@ -131,6 +131,19 @@ func (v *view) load(ctx context.Context, p *part) (*objectFile, error) {
 	return o, nil
 }
 
+// unreplaced returns an error if a part is a range of an object that has another version now.
+func (v *view) unreplaced(ctx context.Context, p *part) error {
+	if !p.ranged() {
+		return nil
+	}
+	o := &objectFile{view: v, part: p}
+	defer o.Close()
+	if _, err := o.download(ctx, make([]byte, 1), p.Size-1); errors.Is(err, s3.ErrReplaced) {
+		return o.fault("read", err)
+	}
+	return context.Cause(ctx) // an object that is gone or denied has no new version that anybody reads
+}
+
 // close ends what expect has begun.
 func (v *view) close() {
 	for _, f := range v.early {
@@ -177,9 +190,8 @@ func (o *objectFile) download(ctx context.Context, p []byte, at int64) (int, err
 
 // fault returns the error of the store as that of a file, so that nobody takes it for damaged data.
 func (o *objectFile) fault(op string, err error) error {
-	ranged := o.first > 0 || o.end < o.part.Size
 	switch {
-	case errors.Is(err, s3.ErrReplaced) && ranged && !o.view.watch: // other partitions may be done with the old version
+	case errors.Is(err, s3.ErrReplaced) && o.ranged() && !o.view.watch: // other partitions may be done with the old version
 		err = errors.New("it was replaced while its ranges were read, so the output may mix both versions: run again to read the new one")
 	case errors.Is(err, s3.ErrReplaced):
 		err = reset("it was replaced since it was listed")
@@ -265,6 +277,19 @@ func (r objectReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 func (r objectReader) Close() error {
 	r.cfg.view.close()
 	return r.Reader.Close()
+}
+
+// Ledger fails at the end of a pass if an object of which it read a range has been replaced. A node that has started since then reads
+// the new version of the other ranges, but leaves a partition that is not done to its reader.
+func (r objectReader) Ledger(ctx context.Context, at stream.Position, done bool) ([]byte, error) {
+	if done && !r.cfg.Watch {
+		for _, f := range r.open {
+			if err := r.cfg.view.unreplaced(ctx, f.part); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return r.pass.Ledger(ctx, at, done)
 }
 
 // digests are sums of the hashes of stamps. The position of a pass over objects has them, since an object that came after the listing may
