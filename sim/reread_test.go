@@ -80,6 +80,14 @@ func (f *folder) check() api.Status {
 	return f.until("s1", "the status", func(st api.Status) bool { return finished(st) != f.cfg.Watch })
 }
 
+// filesOf returns the files of all partitions.
+func filesOf(st api.Status) (files api.Files) {
+	for _, part := range st.Pipelines[0].Taps {
+		files = files.Plus(part.Files)
+	}
+	return files
+}
+
 // Each start of the nodes reads what has come since the last one, also where other nodes get the partitions of a shared glob.
 func TestEachStartReadsWhatIsNew(t *testing.T) {
 	for _, taps := range [][]string{{"t1"}, {"t1", "t2"}} {
@@ -90,10 +98,7 @@ func TestEachStartReadsWhatIsNew(t *testing.T) {
 				for _, id := range taps {
 					f.startTap(id)
 				}
-				var files api.Files
-				for _, part := range f.check().Pipelines[0].Taps {
-					files = files.Plus(part.Files)
-				}
+				files := filesOf(f.check())
 				if there, _ := os.ReadDir(f.in); files.Read() != len(day) || files.Passed != len(there)-len(day) {
 					t.Errorf("%d of %d files have changed, and status counts %+v", len(day), len(there), files)
 				}
@@ -188,5 +193,24 @@ func TestRecoveredLogLacksAGeneration(t *testing.T) {
 		lift()
 		f.add("c")
 		f.check()
+	})
+}
+
+// The leader moves partitions to a node that joins, which then opens the files that the first node had opened.
+func TestFileOfAMovedPartitionCountsOnce(t *testing.T) {
+	inFolder(t, tap.Config{Shared: true}, func(f *folder) {
+		names := strings.Fields("a b c d e f g h i j k l")
+		f.add(names...)
+		f.start("n1")
+		f.startTap("t1") // without a sink nothing is acked
+		f.until("n1", "open files", func(st api.Status) bool { return len(st.Pipelines) > 0 && filesOf(st).New > 0 })
+		f.startTap("t2")
+		f.until("n1", "a partition on t2", func(st api.Status) bool {
+			return slices.ContainsFunc(st.Pipelines[0].Taps, func(part api.Tap) bool { return part.Node == "t2" })
+		})
+		f.startSink()
+		if got, want := filesOf(f.check()), (api.Files{New: len(names)}); got != want {
+			t.Errorf("status counts %+v, want %+v", got, want)
+		}
 	})
 }

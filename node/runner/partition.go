@@ -26,6 +26,8 @@ type partition struct {
 	began     uint64          // of the last State
 	forgotten bool            // the log went back to before the generation of last
 
+	counts fileCounts
+
 	lowWater wire.LowWater // the newest of any source here, which the log may lack; only the goroutine that reads uses it
 
 	lag lagGauge
@@ -57,6 +59,7 @@ type sourceRun struct {
 	acked  wire.LowWater // how far the generation is acked
 	ledger []byte        // for the log; empty: it has the newest
 	done   bool          // the partition is read to its end, and acked
+	open   stream.Input  // see countingReader
 	err    error         // why the source ended
 }
 

@@ -96,6 +96,9 @@ func (t *tapRunner) read(run *sourceRun) error {
 	run.source = s
 	rr.mu.Unlock()
 	err = errors.Join(s.Run(run.ctx, rr.reading), cfg.Reader.Close())
+	if r, ok := cfg.Reader.(countingReader); ok {
+		run.open = r.Counted(run.acked.Position)
+	}
 	if err = t.conclude(run, cfg.Reader, from.Position != nil, err); errors.Is(err, stream.ErrReset) && t.logged {
 		return t.renew(run, t.generation(), err)
 	}
@@ -250,6 +253,7 @@ func (t *tapRunner) end(ctx context.Context, run *sourceRun) error {
 	done := run.err == nil && run.done
 	part.past = part.stats()
 	part.run = nil
+	part.counts.last, part.counts.open = run.claim, run.open
 	lost := context.Cause(run.ctx) == errNotOurs || errors.Is(run.err, stream.ErrFenced) || errors.Is(run.err, errUnconfirmed)
 	switch {
 	case lost:

@@ -101,7 +101,10 @@ func (rr *roleRun) reportTap(out *report.Role) {
 	}
 	for _, p := range rr.partitions {
 		st := p.stats()
-		t := api.Tap{Partition: p.name, Read: st.Read, Acked: st.Acked, Done: p.done, Files: rr.files(p)}
+		t := api.Tap{Partition: p.name, Read: st.Read, Acked: st.Acked, Done: p.done}
+		if tap, ok := rr.cfg.Tap.(stream.RereadTap); ok {
+			t.Files = p.counts.files(tap.Input(p.here))
+		}
 		if tap, ok := rr.cfg.Tap.(skipper); ok {
 			t.Files.Unreadable, t.Unreadable = tap.Unreadable(p.here)
 		}

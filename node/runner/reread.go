@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/node/api"
 	"weir/stream"
 	"weir/stream/wire"
 )
@@ -28,16 +27,6 @@ func (t *tapRunner) input(part *partition) stream.Input {
 	return t.rereads.Input(part.here)
 }
 
-// files counts the files of a partition for status.
-func (rr *roleRun) files(part *partition) (files api.Files) {
-	if tap, ok := rr.cfg.Tap.(stream.RereadTap); ok {
-		in := tap.Input(part.here)
-		files = api.Files{New: in.New, Resumed: in.Resumed, Replaced: in.Replaced}
-		files.Passed = max(0, in.Files-files.Read())
-	}
-	return files
-}
-
 // current reports whether a State is from this start of the node. One that was saved may be far behind the log.
 func (t *tapRunner) current(s *consensus.State) bool {
 	self, _ := s.Node(t.rr.Self.ID)
@@ -49,6 +38,7 @@ func (t *tapRunner) reviewLocked(s *consensus.State, p consensus.Pipeline, part 
 	if !t.logged {
 		return
 	}
+	part.counts.review(c)
 	if s.Began != part.began { // the log may have gone back
 		part.began, part.done = s.Began, false
 		role, _ := p.Role(t.rr.key.Role) // jobs are in the log, so what it has forgotten of them is never read again

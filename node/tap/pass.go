@@ -35,6 +35,7 @@ type task struct {
 	found
 	from     point
 	replaced bool
+	begun    bool
 	read     *entry // nil until its end was read
 }
 
@@ -240,16 +241,30 @@ func (p *pass) begins(i int) {
 	if t.replaced {
 		p.tap.cfg.log().Warn("a file has another content than the one that was read: it is read from its start", "file", t.path)
 	}
-	p.tap.count(p.partition, func(in *stream.Input) {
-		switch {
-		case t.replaced:
-			in.Replaced++
-		case t.from.offset > 0:
-			in.Resumed++
-		default:
-			in.New++
+	p.todo[i].begun = true
+	p.tap.count(p.partition, t.count)
+}
+
+func (t task) count(in *stream.Input) {
+	switch {
+	case t.replaced:
+		in.Replaced++
+	case t.from.offset > 0:
+		in.Resumed++
+	default:
+		in.New++
+	}
+}
+
+// Counted returns the files that this reader has counted, and that one which resumes at a position counts again.
+func (p *pass) Counted(at stream.Position) (in stream.Input) {
+	acked, _ := parseMark(at) // without a position no file is before it
+	for _, t := range p.todo {
+		if t.begun && t.name >= acked.name {
+			t.count(&in)
 		}
-	})
+	}
+	return in
 }
 
 // gone reports whether the error of opening a file says that a watched one was removed since it was listed.

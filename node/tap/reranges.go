@@ -98,7 +98,7 @@ func (t rangesBeyond) Open(ctx context.Context, partition string, at stream.Posi
 	}
 	t.count(partition, kind)
 	src.place.listed = f.changed
-	return rangeReader{t.cfg.lines(src, r, from.before), src, f.stamp, t.ledger}, nil
+	return rangeReader{t.cfg.lines(src, r, from.before), src, f.stamp, t.ledger, kind}, nil
 }
 
 // skip moves a fresh source behind what the ledger has, or checks all text before the place of another if the file was changed. It
@@ -139,6 +139,15 @@ type rangeReader struct {
 	src    *ranged
 	stamp  stamp
 	before []byte // the ledger
+	count  func(*stream.Input)
+}
+
+// Counted is as for a pass. Only the first range counts.
+func (r rangeReader) Counted(stream.Position) (in stream.Input) {
+	if r.src.first == 0 {
+		r.count(&in)
+	}
+	return in
 }
 
 // Ledger implements stream.LedgerReader.
