@@ -2,6 +2,7 @@ package s3
 
 import (
 	"context"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -129,6 +130,35 @@ func TestRefusals(t *testing.T) {
 		})
 		if err := s.List(t.Context(), "s3://bucket/logs/", true, nil); !Lasts(err) || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: %v, want %q", tc.code, err, tc.want)
+		}
+	}
+}
+
+func TestStoreWithTLS(t *testing.T) {
+	answer := func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, "<ListBucketResult><Contents><Key>a</Key></Contents></ListBucketResult>")
+	}
+	secure, plain := httptest.NewUnstartedServer(http.HandlerFunc(answer)), httptest.NewServer(http.HandlerFunc(answer))
+	secure.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
+	secure.StartTLS()
+	defer secure.Close()
+	defer plain.Close()
+	bundle := filepath.Join(t.TempDir(), "ca.pem")
+	if err := os.WriteFile(bundle, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: secure.Certificate().Raw}), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for want, variables := range map[string][]string{
+		"s3://bucket/a":                       {"AWS_ENDPOINT_URL=" + secure.URL, "AWS_CA_BUNDLE=" + bundle},
+		"name its authority in AWS_CA_BUNDLE": {"AWS_ENDPOINT_URL=" + secure.URL},
+		"does not speak TLS":                  {"AWS_ENDPOINT_URL=https://" + plain.Listener.Addr().String()},
+	} {
+		var got string
+		err := mockStore(t, nil, variables...).List(t.Context(), "s3://bucket/", true, func(o Object) bool { got = o.Path; return true })
+		if Lasts(err) {
+			got = err.Error()
+		}
+		if !strings.Contains(got, want) {
+			t.Errorf("got %q and the error %v, want %q", got, err, want)
 		}
 	}
 }
