@@ -205,12 +205,18 @@ func (t *tapRunner) renew(run *sourceRun, gen uint64, why error) error {
 		ledger = run.ledger
 	}
 	rr.Hooks.Sometimes("a partition begins again")
+	routine := t.rereads != nil && errors.As(why, new(interface{ Routine() bool }))
+	if routine { // from its start, the partition would come to the same place again
+		if err := t.awaitLedgers(run); err != nil {
+			return err
+		}
+	}
 	if t.rereads == nil || !rr.Consensus.State().KeepsLedgers() {
 		rr.Log.Warn("a partition is read from its start, as a new generation: its input is not the one that was read before",
 			"role", rr.key.Role, "partition", run.part.name, "read", run.acked.Next, "err", why)
 		return t.next(run, gen, nil)
 	}
-	if errors.As(why, new(interface{ Routine() bool })) {
+	if routine {
 		rr.Log.Info("a partition is read on, as a new generation", "role", rr.key.Role, "partition", run.part.name, "err", why)
 	} else {
 		rr.Log.Warn("the input has changed while it was read: what was not acked is read anew, and may come twice",
