@@ -74,6 +74,7 @@ type transport struct {
 	calls chan raft.RPC
 	done  <-chan struct{} // closed by Close
 	close context.CancelFunc
+	beats sync.WaitGroup // the heartbeats that raft handles
 
 	// withTimeout returns the context for opening a stream, because raft passes none. Close ends it.
 	withTimeout func(time.Duration) (context.Context, context.CancelFunc)
@@ -124,6 +125,7 @@ func (t *transport) Close() error {
 	for c := range open {
 		c.Close()
 	}
+	t.beats.Wait()
 	return nil
 }
 
@@ -330,12 +332,7 @@ func (t *transport) serve(in request) response {
 	default:
 		return response{Err: "unknown call: run a newer program"}
 	}
-	t.mu.Lock()
-	heartbeat := t.heartbeat
-	t.mu.Unlock()
-	if isBeat && heartbeat != nil {
-		heartbeat(call)
-	} else {
+	if !isBeat || !t.beat(call) {
 		select {
 		case t.calls <- call:
 		case <-t.done:
@@ -348,6 +345,22 @@ func (t *transport) serve(in request) response {
 	case <-t.done:
 		return response{Err: errClosed.Error()}
 	}
+}
+
+// beat has raft handle a heartbeat on this goroutine, and reports whether it did. Raft's Shutdown does not wait for that, and raft panics
+// if the store is closed meanwhile. So Close waits.
+func (t *transport) beat(call raft.RPC) bool {
+	t.mu.Lock()
+	heartbeat := t.heartbeat
+	if heartbeat == nil || t.closed {
+		t.mu.Unlock()
+		return false
+	}
+	t.beats.Add(1)
+	t.mu.Unlock()
+	defer t.beats.Done()
+	heartbeat(call)
+	return true
 }
 
 // check returns an error for a request that would make raft panic.

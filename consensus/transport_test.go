@@ -122,3 +122,23 @@ func (p *pipes) Open(context.Context, topology.NodeID, string, Stream) (net.Conn
 	p.served <- theirs
 	return ours, nil
 }
+
+// Raft handles a heartbeat on the caller's goroutine, and panics if it cannot store its term. So the store must stay open for it.
+func TestCloseWaitsForHeartbeats(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tr := newTransport(t.Context(), new(pipes), "n1/a", func() time.Duration { return 0 })
+		beats, stored, closed := 0, make(chan struct{}), make(chan error, 1)
+		tr.SetHeartbeatHandler(func(raft.RPC) { beats++; <-stored })
+		beat := request{To: "n1/a", Append: &raft.AppendEntriesRequest{Term: 3}}
+		go tr.serve(beat) // ended by Close
+		synctest.Wait()
+		go func() { closed <- tr.Close() }()
+		if synctest.Wait(); len(closed) > 0 {
+			t.Error("Close has returned while raft handles a heartbeat")
+		}
+		close(stored)
+		if <-closed; tr.serve(beat).Err != errClosed.Error() || beats != 1 {
+			t.Errorf("raft got %d heartbeats, want only the one before Close", beats)
+		}
+	})
+}
