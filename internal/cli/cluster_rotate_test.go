@@ -60,7 +60,7 @@ func TestRotate(t *testing.T) {
 	if first.Wait() == nil {
 		t.Error("the command did not wait for the end")
 	}
-	leader := h.place(h.until("a leader", spareVoters).Leader)
+	leader := h.place(h.until("a leader", votes(3)).Leader) // away does not answer
 	h.kill(leader)
 	if err := os.Remove(obstacle); err != nil {
 		t.Fatal(err)
