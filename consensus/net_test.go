@@ -124,13 +124,15 @@ func (f *fabric) stopAll() {
 	f.mu.Lock()
 	members := f.members
 	f.mu.Unlock()
+	var stops sync.WaitGroup // not f.group: a member that runs may add to that, which must not meet its Wait
 	for _, m := range members {
-		f.group.Go(func() {
+		stops.Go(func() {
 			if err := m.stop(); err != nil {
 				f.t.Errorf("run %s: %v", m.node.ID, err)
 			}
 		})
 	}
+	stops.Wait()
 	f.group.Wait()
 }
 
