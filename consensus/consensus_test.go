@@ -46,7 +46,7 @@ func await(t *testing.T, m *member, limit time.Duration, what string, ok func(*S
 
 func awaitLeader(t *testing.T, limit time.Duration, ms ...*member) *member {
 	t.Helper()
-	for deadline := time.Now().Add(limit); ; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(limit); ; time.Sleep(time.Millisecond) { // between two looks, in virtual time
 		for _, m := range ms {
 			if m.IsLeader() {
 				return m
@@ -126,7 +126,7 @@ func TestEveryNodeHasTheSameStateAndMayPropose(t *testing.T) {
 		if err := ms[9].Propose(ms[9].ctx, Fail("none", "", 1)); !isRefusal(err, "the cluster has none of that name") {
 			t.Errorf("refused at the leader: %v", err)
 		}
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // virtual: the last entry reaches all nodes
 		want := ms[0].State()
 		if len(want.Pipelines) != 10 || len(want.Roster) != 10 || want.Epoch != 11 {
 			t.Errorf("%d pipelines, %d nodes, epoch %d, want 10, 10, 11", len(want.Pipelines), len(want.Roster), want.Epoch)
@@ -151,8 +151,7 @@ func TestNewLeaderCommitsWithinASecondOfAKill(t *testing.T) {
 	for range kills {
 		bubble(t, func(t *testing.T, net *fabric) {
 			ms := net.cluster(5, 3)
-			// Wait until every voter has the last list of voters.
-			time.Sleep(time.Second)
+			time.Sleep(time.Second) // virtual: every voter gets the last list of voters
 			old := awaitLeader(t, time.Second, ms...)
 			term := old.State().Term
 			killed := time.Now()
@@ -272,7 +271,7 @@ func TestOneWayCutRaisesNoTerm(t *testing.T) {
 		deaf := ms[(i+1)%3]
 		term := old.State().Term
 		net.sever(old, deaf, true)
-		time.Sleep(6 * time.Second)
+		time.Sleep(6 * time.Second) // virtual: many election timeouts
 		if got := old.vote().raft.CurrentTerm(); got != term || !old.IsLeader() {
 			t.Errorf("term %d, leads %v; want term %d and the same leader", got, old.IsLeader(), term)
 		}
@@ -325,12 +324,12 @@ func TestVoteRemovedWhileCutOff(t *testing.T) {
 		ms := net.cluster(4, 3)
 		lead, m := ms[0], ms[2]
 		net.isolate(m, true)
-		time.Sleep(2 * time.Second)
+		time.Sleep(2 * time.Second) // virtual: its calls time out
 		if err := lead.RemoveVoter(lead.ctx, m.node.ID, lead.State().ConfigIndex); err != nil {
 			t.Fatal(err)
 		}
 		term := lead.State().Term
-		time.Sleep(5 * time.Second)
+		time.Sleep(5 * time.Second) // virtual: nothing may reach it meanwhile
 		if m.vote() == nil || m.Quorum() {
 			t.Error("an isolated voter knows what it cannot know")
 		}
@@ -362,7 +361,7 @@ func TestNoQuorum(t *testing.T) {
 		ms := net.cluster(5, 3)
 		net.kill(ms[0])
 		net.kill(ms[1])
-		time.Sleep(quorumAge + 2*time.Second)
+		time.Sleep(quorumAge + 2*time.Second) // virtual: the last word of a leader grows old
 		for _, m := range ms[2:] {
 			if ok, age := m.Quorum(), m.Age(); ok || age < quorumAge {
 				t.Errorf("%s: quorum %v, age %v; want none", m.node.ID, ok, age)

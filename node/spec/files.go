@@ -136,9 +136,6 @@ func (f *flow) sameNames(role string) string {
 	}
 	return f.tap(role, "directories", func(tap string) bool {
 		globs := f.Roles[tap].Tap.patterns()
-		if s3 := f.Roles[tap].Tap.S3; s3 != nil {
-			globs = s3.Patterns
-		}
 		return len(globs) > 1 || !oneDirectory(globs)
 	})
 }
