@@ -45,6 +45,19 @@ func running(pid int) bool {
 	return state == "R" || state == "D"
 }
 
+// Halted reports whether each of the processes has stopped or ended, with all its threads.
+func Halted(pids []int) bool {
+	for _, pid := range pids {
+		threads, _ := procfs.AllThreads(pid) // it has ended
+		for _, thread := range threads {
+			if stat, err := thread.Stat(); err == nil && !strings.Contains("TtZX", stat.State) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
 // statOf is the zero value for a process that has ended.
 func statOf(pid int) (stat procfs.ProcStat) {
 	if p, err := procfs.NewProc(pid); err == nil {

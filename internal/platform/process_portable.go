@@ -16,6 +16,7 @@ import (
 type Process struct {
 	PID, Parent            int
 	Running                bool // it works, or would if it had a core or its disk were faster
+	Stopped                bool // by a signal or a debugger
 	RSSBytes, VirtualBytes int64
 	CPU, Age               time.Duration
 	Name                   string
@@ -48,6 +49,7 @@ func parseProcess(line string) (p Process, ok bool) {
 		return Process{}, false
 	}
 	p.Running = strings.Contains("RDU", state[:1]) // macOS says U for Linux's D
+	p.Stopped = strings.Contains("Tt", state[:1])
 	p.RSSBytes, p.VirtualBytes = p.RSSBytes<<10, p.VirtualBytes<<10
 	p.CPU, p.Age, p.Name = parseTime(cpu), parseTime(age), strings.Join(strings.Fields(line)[7:], " ")
 	return p, true
@@ -77,6 +79,11 @@ func Parents() map[int]int {
 // Asleep reports whether a process and its children wait for something; true also where nobody knows.
 func Asleep(pid int) bool {
 	return !slices.ContainsFunc(Processes(), func(p Process) bool { return p.Running && (p.PID == pid || p.Parent == pid) })
+}
+
+// Halted reports whether each of the processes has stopped or ended.
+func Halted(pids []int) bool {
+	return !slices.ContainsFunc(Processes(), func(p Process) bool { return !p.Stopped && slices.Contains(pids, p.PID) })
 }
 
 // Watch begins to watch a process, which need not be a child. ended reports whether it has ended, and stop ends the watch.

@@ -50,15 +50,17 @@ func TestPlanNodes(t *testing.T) {
 	}
 }
 
-func TestDescendants(t *testing.T) {
-	parent := map[int]int{2: 1, 3: 1, 4: 2, 5: 4, 6: 7, 7: 0}
-	got := descendants(1, parent)
-	slices.Sort(got)
-	if !slices.Equal(got, []int{2, 3, 4, 5}) {
-		t.Errorf("descendants = %v", got)
-	}
-	if got := descendants(5, parent); len(got) > 0 {
-		t.Errorf("descendants of a leaf = %v", got)
+func TestNextGeneration(t *testing.T) {
+	parents := map[int]int{2: 1, 3: 1, 4: 2, 5: 4, 6: 7, 7: 0}
+	known := make(map[int]bool)
+	for _, want := range [][]int{{2, 3}, {4}, {5}, nil} {
+		got := nextGeneration(1, known, parents)
+		if slices.Sort(got); !slices.Equal(got, want) {
+			t.Fatalf("after %v come %v, want %v", known, got, want)
+		}
+		for _, pid := range got {
+			known[pid] = true
+		}
 	}
 }
 
