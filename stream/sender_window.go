@@ -99,7 +99,7 @@ func (s *Sender) wrote(c *chunk, written int) {
 	var mapped []byte
 	var spilled *stashed
 	if c.trailed {
-		mapped, spilled = s.o.stash.spill(c.buf, 0)
+		mapped, spilled = s.o.stash.spill(c.buf)
 	}
 	s.o.mu.Lock()
 	defer s.o.mu.Unlock()

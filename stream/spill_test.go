@@ -181,3 +181,26 @@ func TestSpilledIsNotEmpty(t *testing.T) {
 		t.Error("the budget is not empty after the release")
 	}
 }
+
+// Handlers that wait for the lock of a stash do not all take the room that is left.
+func TestRoomIsTakenOnce(t *testing.T) {
+	const handlers, size = 16, 4 << 10
+	s := &stash{budget: NewBudget(2 * size)}
+	s.budget.SpillTo(t.TempDir(), nil)
+	var begun, done sync.WaitGroup
+	begun.Add(handlers)
+	s.mu.Lock()
+	for range handlers {
+		done.Go(func() {
+			buf := make([]byte, size)
+			begun.Done()
+			s.keep(buf, nil)
+		})
+	}
+	begun.Wait()
+	s.mu.Unlock()
+	done.Wait()
+	if held, spilled := s.budget.Held(), s.budget.spill.bytes.Load(); held != 2*size || spilled != (handlers-2)*size {
+		t.Errorf("%d bytes are in memory and %d on disk", held, spilled)
+	}
+}

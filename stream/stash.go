@@ -39,11 +39,21 @@ type stashed struct {
 	segment *segment // nil: it is in memory
 }
 
-// spill returns a copy of buf on disk if the node would be beyond its budget with more bytes. Otherwise both results are nil.
-func (s *stash) spill(buf []byte, more int) ([]byte, *stashed) {
-	if s.budget.Held()+int64(more) <= s.budget.max || s.hooks.Has(BugNoSpill) {
+// fits reports whether the node is within its budget with more bytes.
+func (s *stash) fits(more int64) bool {
+	return s.budget.Held()+more <= s.budget.max || s.hooks.Has(BugNoSpill)
+}
+
+// spill returns a copy of buf, which is counted already, on disk if the node is beyond its budget. Otherwise both results are nil.
+func (s *stash) spill(buf []byte) ([]byte, *stashed) {
+	if s.fits(0) {
 		return nil, nil
 	}
+	return s.write(buf)
+}
+
+// write returns a copy of buf on disk. Both results are nil if the disk does not take it.
+func (s *stash) write(buf []byte) ([]byte, *stashed) {
 	mapped, g := s.budget.spill.write(buf)
 	if g == nil {
 		return nil, nil
@@ -56,6 +66,17 @@ func (s *stash) spill(buf []byte, more int) ([]byte, *stashed) {
 func (s *stash) add(x *stashed) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return s.addLocked(x)
+}
+
+// addIfRoom is add for a buffer that must fit. It looks under the lock, or all handlers that wait for the lock would take the same room.
+func (s *stash) addIfRoom(x *stashed) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.fits(x.pinned) && s.addLocked(x)
+}
+
+func (s *stash) addLocked(x *stashed) bool {
 	if s.closed {
 		if x.segment != nil {
 			s.budget.spill.free(x.segment)
@@ -74,15 +95,17 @@ func (s *stash) add(x *stashed) bool {
 // keep counts buf in the budget. If that has no room for it, keep also returns a copy on disk, which takes the place of buf. look, which
 // may be nil, gets the copy before close can free it.
 func (s *stash) keep(buf []byte, look func(mapped []byte)) (mapped []byte, x *stashed) {
-	if mapped, x = s.spill(buf, cap(buf)); x != nil {
-		if x.pinned = x.spilled; look != nil {
-			look(mapped)
+	if x = (&stashed{stash: s, pinned: int64(cap(buf))}); !s.addIfRoom(x) {
+		var onDisk *stashed
+		if mapped, onDisk = s.write(buf); onDisk != nil {
+			x = onDisk
+			if x.pinned = x.spilled; look != nil {
+				look(mapped)
+			}
 		}
-	} else {
-		x = &stashed{stash: s, pinned: int64(cap(buf))}
-	}
-	if !s.add(x) {
-		return nil, nil
+		if !s.add(x) {
+			return nil, nil
+		}
 	}
 	s.hooks.watchHeld(s.budget)
 	return mapped, x

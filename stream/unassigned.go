@@ -27,7 +27,7 @@ func (o *Outlet) copyOut(sl entry, seq uint64) unassigned {
 	u := o.keepCopy(&r, sl.parent)
 	u.fresh = false
 	if sl.trailed && sl.handled { // all that waits at a node may come back at once
-		mapped, spilled := o.stash.spill(u.c.buf, 0)
+		mapped, spilled := o.stash.spill(u.c.buf)
 		o.pin(o.moveToDisk(u.c, mapped, spilled))
 		u.c.find(0, &u.rec)
 	}
