@@ -259,7 +259,7 @@ func (t *tapRunner) end(ctx context.Context, run *sourceRun) error {
 	done := run.err == nil && run.done
 	part.past = part.stats()
 	part.run = nil
-	part.counts.last, part.counts.open = run.claim, run.open
+	part.counts.last, part.counts.done, part.counts.open = run.claim, done, run.open
 	lost := context.Cause(run.ctx) == errNotOurs || errors.Is(run.err, stream.ErrFenced) || errors.Is(run.err, errUnconfirmed)
 	switch {
 	case lost:

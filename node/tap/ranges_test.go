@@ -169,3 +169,20 @@ func TestRangeHead(t *testing.T) {
 		}
 	}
 }
+
+// The runner takes back what a reader has counted when its partition moves, so each reader counts the file exactly once.
+func TestReaderOfARangeCountsOnce(t *testing.T) {
+	tp := &rangesTap{cfg: Config{Shared: true}, path: write(t, t.TempDir(), "f", "1\n2\n3\n4\n"), each: 4}
+	part := must(tp.Partitions(t.Context()))[0]
+	first := must(tp.Beyond(nil).Open(t.Context(), part, nil))
+	defer first.Close()
+	_, marks, _ := readAll(first)
+	again := must(tp.Beyond(nil).(stream.Comparer).Again(t.Context(), part, marks[0]))
+	defer again.Close()
+	if bodies, _, err := readAll(again); len(bodies) != 2 || err != nil {
+		t.Errorf("the second reader has %q, and the error %v", bodies, err)
+	}
+	if got, want := tp.Input(part), (stream.Input{Files: 1, New: 2}); got != want {
+		t.Errorf("two readers count %+v, want %+v", got, want)
+	}
+}

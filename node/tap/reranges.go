@@ -74,6 +74,29 @@ type rangesBeyond struct {
 }
 
 func (t rangesBeyond) Open(ctx context.Context, partition string, at stream.Position) (stream.Reader, error) {
+	r, err := t.open(ctx, partition, at)
+	if err != nil {
+		return nil, err
+	}
+	t.count(partition, r.count)
+	return r, nil
+}
+
+// Again implements stream.Comparer. The reader that only checks the first record does not count the file.
+func (t rangesBeyond) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
+	r, err := t.Open(ctx, partition, nil) // before the check, so that an input which is replaced in between is found
+	if err != nil {
+		return nil, err
+	}
+	check, err := t.open(ctx, partition, first)
+	if err != nil {
+		_ = r.Close() // nothing was read
+		return nil, err
+	}
+	return r, check.Close()
+}
+
+func (t rangesBeyond) open(ctx context.Context, partition string, at stream.Position) (*rangeReader, error) {
 	l, err := parseLedger(t.ledger)
 	if err != nil {
 		return nil, err
@@ -96,15 +119,14 @@ func (t rangesBeyond) Open(ctx context.Context, partition string, at stream.Posi
 		_ = src.close()
 		return nil, err
 	}
-	t.count(partition, kind)
 	src.place.listed = f.changed
-	return rangeReader{t.cfg.lines(src, r, from.before), src, f.stamp, t.ledger, kind}, nil
+	return &rangeReader{t.cfg.lines(src, r, from.before), src, f.stamp, t.ledger, kind}, nil
 }
 
 // skip moves a fresh source behind what the ledger has, or checks all text before the place of another if the file was changed. It
 // returns how the file counts.
 func (t rangesBeyond) skip(ctx context.Context, src *ranged, f found, l ledger, fresh bool) (func(*stream.Input), error) {
-	resumed := func(in *stream.Input) { in.Resumed = 1 }
+	resumed := func(in *stream.Input) { in.Resumed++ }
 	if was := src.place.progress(); !fresh {
 		if src.all = was.all; was.left >= 0 && f.changed <= src.place.listed {
 			return resumed, nil
@@ -117,12 +139,12 @@ func (t rangesBeyond) skip(ctx context.Context, src *ranged, f found, l ledger, 
 	}
 	e, known := l.files[f.key]
 	if !known {
-		return func(in *stream.Input) { in.New = 1 }, nil
+		return func(in *stream.Input) { in.New++ }, nil
 	}
 	had, err := t.cfg.readPrefix(ctx, t.path, src.start, e.size)
 	if err != nil || !had.is(e) {
 		t.cfg.log().Warn("a file has another content than the one that was read: it is read from its start", "file", t.path, "from", src.first)
-		return func(in *stream.Input) { in.Replaced = 1 }, err
+		return func(in *stream.Input) { in.Replaced++ }, err
 	}
 	if at := had.behind(); at.offset > src.start {
 		src.place.offset, src.place.sum, src.all = at.offset, at.sum, at.all
