@@ -95,7 +95,7 @@ func deadSocket(ts *testscript.TestScript, _ bool, args []string) {
 func port(ts *testscript.TestScript, _ bool, args []string) {
 	addr := servertest.FreeAddr()
 	if len(args) > 1 {
-		l, err := net.Listen("tcp", "127.0.0.1:0") // a child of another script may still have the socket that FreeAddr tried
+		l, err := net.Listen("tcp", "127.0.0.1:0")
 		ts.Check(err)
 		ts.Defer(func() { l.Close() })
 		addr = l.Addr().String()

@@ -13,6 +13,7 @@ import (
 	"os/exec"
 	"os/user"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"sync"
@@ -122,6 +123,10 @@ var given sync.Map // ports that FreeAddr returned
 // FreeAddr returns an address of loopback on which nobody listens, by TCP or UDP. Its port is below those that a
 // kernel gives to whoever asks for any, so that no other test is given it before this one uses it.
 func FreeAddr() string {
+	if runtime.GOOS == "linux" { // elsewhere package net takes this lock itself
+		syscall.ForkLock.RLock() // a child that is forked meanwhile would keep the port until its exec
+		defer syscall.ForkLock.RUnlock()
+	}
 	for {
 		port := 10000 + rand.IntN(20000)
 		addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
