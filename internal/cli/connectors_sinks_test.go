@@ -119,8 +119,9 @@ func (s *sinkRig) add() {
 // drain waits until the tap has read the whole file, and all its records are acked.
 func (s *sinkRig) drain() {
 	s.t.Helper()
-	s.await("all lines in the store", func(st api.Status) bool {
-		return allAnswered(st) && len(st.Nodes) == len(s.nodes) && recordsInFlight(st) == 0 && distinctLines(s.read()) >= s.lines
+	s.await("all lines in the store", func(api.Status) bool { return distinctLines(s.read()) >= s.lines })
+	s.await("their acks", func(st api.Status) bool { // An earlier status may be from before the tap read them.
+		return allAnswered(st) && len(st.Nodes) == len(s.nodes) && recordsInFlight(st) == 0
 	})
 }
 

@@ -122,10 +122,12 @@ func (r *rig) hitTap(m upset, quota int, endless bool) {
 		r.place("in").start()
 	case serverKilled:
 		r.server.Kill()
-		r.openGate(quota)
 		if endless { // Another may have read all its input ahead.
+			r.openGate(2 * quota) // A gate in a new process counts lines twice that come again, so quota may not let all pass.
 			r.awaitReason("in")
+			r.openGate(quota)
 		} else {
+			r.openGate(quota)
 			r.stayFrozen()
 		}
 		r.server.Start()
@@ -160,7 +162,7 @@ func (r *rig) holdGate(quota int) {
 	r.openGate(quota)
 	r.await(fmt.Sprint("the gate to hold line ", quota), func(st api.Status) bool {
 		_, err := os.Lstat(r.path(fmt.Sprint("held-", quota)))
-		return err == nil && allAnswered(st) && recordsInFlight(st) > 0
+		return err == nil && allAnswered(st) && allAlive(st) && recordsInFlight(st) > 0
 	})
 }
 

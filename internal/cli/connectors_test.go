@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -124,8 +125,9 @@ func recordsInFlight(st api.Status) (n int64) {
 // awaitReason waits until the status says why a role waits, and checks that no message has a credential meanwhile.
 func (r *rig) awaitReason(role string) {
 	r.t.Helper()
+	retries := regexp.MustCompile(`role ` + role + ` on \S+ tries again: `)
 	st := r.await("the status to say why "+role+" waits", func(st api.Status) bool {
-		return slices.Contains(strings.FieldsFunc(st.Pipelines[0].Reason, func(c rune) bool { return strings.ContainsRune(" :,/", c) }), role)
+		return retries.MatchString(st.Pipelines[0].Reason)
 	})
 	r.t.Logf("%s: %s", st.Pipelines[0].State, st.Pipelines[0].Reason)
 	r.checkShown()
