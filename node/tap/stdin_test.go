@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weir/node/pipes"
 	"weir/stream"
 )
 
@@ -84,8 +85,15 @@ func TestStdinTakesWhatIsThere(t *testing.T) {
 	in, w := pipe(t)
 	r := openStdin(t, in, Config{Block: true})
 	line := strings.Repeat("x", 1023) + "\n"
-	for range 600 { // more than an ordinary pipe holds
-		if _, err := io.WriteString(w, line); err != nil {
+	pipes.GrowTo(w, pipes.Size) // the tap does not, if other processes of this user have all slots
+	fd := int(w.Fd())
+	if err := syscall.SetNonblock(fd, true); err != nil {
+		t.Fatal(err)
+	}
+	for lines := range 600 { // more than an ordinary pipe holds
+		if _, err := syscall.Write(fd, []byte(line)); err == syscall.EAGAIN {
+			t.Skipf("a pipe holds only %d KiB here", lines)
+		} else if err != nil {
 			t.Fatal(err)
 		}
 	}
