@@ -32,6 +32,7 @@ const (
 // Its QUIC is quic-go with its own defaults (nil Config) on a *net.UDPConn, one connection, one
 // bidirectional stream; its TLS is crypto/tls over one TCP connection.
 type Raw struct {
+	udp  *quic.Transport // its own: that of quic.ListenAddr stays open for a time after the listener's close
 	quic *quic.Listener
 	tls  net.Listener
 }
@@ -42,15 +43,20 @@ func ListenRaw() (*Raw, error) {
 	if err != nil {
 		return nil, err
 	}
-	q, err := quic.ListenAddr("127.0.0.1:0", conf, nil)
+	socket, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		return nil, fmt.Errorf("listen for a raw QUIC stream: %w", err)
 	}
+	udp := &quic.Transport{Conn: socket}
+	q, err := udp.Listen(conf, nil)
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("listen for a raw QUIC stream: %w", err), socket.Close())
+	}
 	t, err := tls.Listen("tcp", "127.0.0.1:0", conf)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("listen for a raw TLS stream: %w", err), q.Close())
+		return nil, errors.Join(fmt.Errorf("listen for a raw TLS stream: %w", err), udp.Close(), socket.Close())
 	}
-	return &Raw{q, t}, nil
+	return &Raw{udp, q, t}, nil
 }
 
 // QUIC is the address for PourQUIC.
@@ -90,7 +96,7 @@ func (r *Raw) Run(ctx context.Context) error {
 	})
 	g.Go(func() error { // ended by ctx
 		<-ctx.Done()
-		return errors.Join(r.quic.Close(), r.tls.Close())
+		return errors.Join(r.udp.Close(), r.udp.Conn.Close(), r.tls.Close())
 	})
 	return g.Wait()
 }
