@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weir/internal/tier"
 	"weir/node/pipes"
 	"weir/stream"
 )
@@ -90,9 +91,9 @@ func TestStdinTakesWhatIsThere(t *testing.T) {
 	if err := syscall.SetNonblock(fd, true); err != nil {
 		t.Fatal(err)
 	}
-	for lines := range 600 { // more than an ordinary pipe holds
+	for range 600 { // more than an ordinary pipe holds
 		if _, err := syscall.Write(fd, []byte(line)); err == syscall.EAGAIN {
-			t.Skipf("a pipe holds only %d KiB here", lines)
+			tier.Missing(t, "a kernel that lets a pipe grow")
 		} else if err != nil {
 			t.Fatal(err)
 		}
