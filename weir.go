@@ -17,8 +17,8 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/base/platform"
 	"weir/internal/cli"
-	"weir/internal/platform"
 	"weir/node"
 	"weir/node/spec"
 	"weir/stream"

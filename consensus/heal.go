@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weir/consensus/state"
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 )
 
 // Each node compares its State with the leader's, and takes the leader's if they differ. DESIGN.md says how they can come to differ.

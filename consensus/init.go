@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 
 	"golang.org/x/sync/errgroup"
 )

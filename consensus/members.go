@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 
 	"github.com/hashicorp/raft"
 

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"weir/consensus/state"
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/topology"
 )
 

@@ -3,7 +3,7 @@ package consensus
 import (
 	"time"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 )
 
 // A cluster whose log stands still rests: its nodes send each other less, and wake up less often. DESIGN.md has the reasons.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"weir/consensus/state"
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/topology"
 )
 

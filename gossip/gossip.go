@@ -26,7 +26,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/topology"
 )
 

@@ -19,7 +19,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/platform"
+	"weir/internal/base/platform"
 	"weir/node"
 	"weir/node/sink"
 	"weir/node/tap"

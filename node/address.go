@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"weir/internal/platform"
+	"weir/internal/base/platform"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/platform"
+	"weir/internal/base/platform"
 )
 
 func TestAdvertised(t *testing.T) {

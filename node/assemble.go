@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/platform"
+	"weir/internal/base/platform"
 	"weir/node/job"
 	"weir/node/spec"
 	"weir/node/tap"

@@ -1,7 +1,7 @@
 package node
 
 import (
-	"weir/internal/kafka"
+	"weir/internal/connector/kafka"
 	"weir/node/spec"
 	"weir/node/tap"
 	"weir/stream"

@@ -1,7 +1,7 @@
 package node
 
 import (
-	"weir/internal/postgres"
+	"weir/internal/connector/postgres"
 	"weir/node/spec"
 	"weir/node/tap"
 	"weir/stream"

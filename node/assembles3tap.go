@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"log/slog"
 
-	"weir/internal/s3"
+	"weir/internal/connector/s3"
 	"weir/node/spec"
 	"weir/node/tap"
 	"weir/stream"

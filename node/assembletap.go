@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/glob"
+	"weir/internal/base/glob"
 	"weir/node/job"
 	"weir/node/spec"
 	"weir/node/tap"

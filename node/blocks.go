@@ -3,7 +3,7 @@ package node
 import (
 	"cmp"
 
-	"weir/internal/platform"
+	"weir/internal/base/platform"
 	"weir/node/spec"
 	"weir/node/tap"
 	"weir/stream"

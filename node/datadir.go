@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/secretfile"
-	"weir/internal/wait"
+	"weir/internal/base/secretfile"
+	"weir/internal/base/wait"
 	"weir/node/dead"
 	"weir/node/internal/rotation"
 	"weir/topology"

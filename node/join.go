@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"weir/gossip"
-	"weir/internal/platform"
-	"weir/internal/wait"
+	"weir/internal/base/platform"
+	"weir/internal/base/wait"
 	"weir/node/links"
 	"weir/stream/mux"
 	"weir/topology"

@@ -40,7 +40,7 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/node/admin"
 	"weir/node/api"
 	"weir/node/internal/rotation"

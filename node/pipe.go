@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 
-	"weir/internal/chain"
-	"weir/internal/platform"
+	"weir/internal/base/platform"
+	"weir/internal/run/chain"
 	"weir/node/runner"
 	"weir/node/worker"
 	"weir/topology"

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/ship"
-	"weir/internal/wait"
+	"weir/internal/base/wait"
+	"weir/internal/run/ship"
 	"weir/node/api"
 	"weir/node/peers"
 	"weir/topology"

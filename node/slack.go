@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 )
 
 // On a busy machine a process stands still for some tenths of a second now and then. Answers of its peers then come late, all

@@ -9,8 +9,8 @@ import (
 	"io/fs"
 	"runtime"
 
-	"weir/internal/aggregate"
 	"weir/internal/step"
+	"weir/internal/step/aggregate"
 	"weir/node/sink"
 	"weir/node/spec"
 	"weir/node/whole"

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/size"
+	"weir/internal/base/size"
 	"weir/node/spec"
 	"weir/sim/load"
 	"weir/topology"

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 )
 
 // MemoryDefault is how many bytes the windows of a node pin at most by default.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"weir/internal/field"
+	"weir/internal/base/field"
 	"weir/stream/wire"
 	"weir/topology"
 )

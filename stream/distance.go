@@ -4,7 +4,7 @@ import (
 	"net"
 	"time"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/stream/wire"
 	"weir/topology"
 )

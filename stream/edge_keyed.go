@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/field"
-	"weir/internal/wait"
+	"weir/internal/base/field"
+	"weir/internal/base/wait"
 	"weir/stream/wire"
 	"weir/topology"
 )

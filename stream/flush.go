@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 )
 
 // How a sink that buffers (sink_buffered.go) learns that somebody waits for its acks. A sender sends FLUSH when it cannot go on without

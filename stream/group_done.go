@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/stream/wire"
 )
 

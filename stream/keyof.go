@@ -1,7 +1,7 @@
 package stream
 
 import (
-	"weir/internal/field"
+	"weir/internal/base/field"
 	"weir/topology"
 )
 

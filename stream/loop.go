@@ -8,7 +8,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 )
 
 // Each handler loop of an inlet takes a batch, gives it to the handler, and acks it: take → Handler.Handle → finish.

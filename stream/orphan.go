@@ -3,7 +3,7 @@ package stream
 import (
 	"slices"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/stream/wire"
 	"weir/topology"
 )

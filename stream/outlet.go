@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/stream/wire"
 	"weir/topology"
 )

@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 )
 
 // A role may have a rate, in records or lines a second. Its inlet takes nothing while its tokens are spent. Records that wait

@@ -1,7 +1,7 @@
 package stream
 
 import (
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/stream/wire"
 )
 

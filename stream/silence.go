@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 )
 
 // A link may carry nothing though its peer lives: on a path that loses full packets and lets small ones through, for example.

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 )
 
 // BufferedSink may be implemented by a Sink that stores many Writes together, as in one object. Its Write only keeps the records in

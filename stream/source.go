@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/stream/wire"
 )
 

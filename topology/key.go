@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/internal/field"
+	"weir/internal/base/field"
 )
 
 // Keyed edges. One node of the role behind such an edge gets all records of a key. A hash of the key gives the record one of

@@ -17,7 +17,7 @@ import (
 // childVerb is the argument that makes weir, or this program, read a seat and then orders from stdin.
 const childVerb = "bench-node"
 
-// seat tells a process what it is. With order and answer, it follows the types of weir's internal/benchmark.
+// seat tells a process what it is. With order and answer, it follows the types of weir's internal/cli/benchmark.
 type seat struct {
 	Index, Hops int // Index 0 sends, and 1 receives
 	Size, Bulk  int

@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/exit"
-	"weir/internal/ship"
+	"weir/internal/base/exit"
+	"weir/internal/run/ship"
 	"weir/node/api"
 	"weir/node/spec"
 )

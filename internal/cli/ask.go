@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"weir/internal/exit"
+	"weir/internal/base/exit"
 	"weir/node/api"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/benchmark"
+	"weir/internal/cli/benchmark"
 )
 
 func newBench() *cobra.Command {

@@ -12,8 +12,8 @@
 //	weir sim                    break a simulated cluster, and check its promises
 //	weir bench                  how fast records go, beside raw QUIC and TLS
 //
-// A file is named for its verb. The processes of `up` are internal/supervisor's, and those of `bench` are internal/benchmark's.
-// internal/terminal draws tables and progress, and internal/exit has the exit codes.
+// A file is named for its verb. The processes of `up` are internal/run/supervisor's, and those of `bench` are internal/cli/benchmark's.
+// internal/base/terminal draws tables and progress, and internal/base/exit has the exit codes.
 package cli
 
 import (
@@ -28,9 +28,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/exit"
-	"weir/internal/platform"
-	"weir/internal/terminal"
+	"weir/internal/base/exit"
+	"weir/internal/base/platform"
+	"weir/internal/base/terminal"
 	"weir/node"
 )
 

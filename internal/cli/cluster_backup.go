@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/exit"
-	"weir/internal/terminal"
-	"weir/internal/wholefile"
+	"weir/internal/base/exit"
+	"weir/internal/base/terminal"
+	"weir/internal/base/wholefile"
 	"weir/node/admin"
 	"weir/node/api"
 )

@@ -3,7 +3,7 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
-	"weir/internal/terminal"
+	"weir/internal/base/terminal"
 	"weir/node/api"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/exit"
-	"weir/internal/terminal"
+	"weir/internal/base/exit"
+	"weir/internal/base/terminal"
 	"weir/node/api"
 )
 

@@ -15,9 +15,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/exit"
-	"weir/internal/secretfile"
-	"weir/internal/wait"
+	"weir/internal/base/exit"
+	"weir/internal/base/secretfile"
+	"weir/internal/base/wait"
 	"weir/node"
 	"weir/node/api"
 )

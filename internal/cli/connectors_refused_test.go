@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/exit"
+	"weir/internal/base/exit"
 	"weir/internal/tier"
 	"weir/node/api"
 )

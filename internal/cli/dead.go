@@ -16,8 +16,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"weir/internal/exit"
-	"weir/internal/terminal"
+	"weir/internal/base/exit"
+	"weir/internal/base/terminal"
 	"weir/node/api"
 	"weir/node/dead"
 )

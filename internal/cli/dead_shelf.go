@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/internal/exit"
-	"weir/internal/glob"
+	"weir/internal/base/exit"
+	"weir/internal/base/glob"
 	"weir/node/api"
 	"weir/node/dead"
 )

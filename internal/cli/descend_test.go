@@ -5,7 +5,7 @@ import (
 	"os/exec"
 	"testing"
 
-	"weir/internal/supervisor"
+	"weir/internal/run/supervisor"
 	"weir/internal/tier"
 )
 

@@ -12,9 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/platform"
-	"weir/internal/terminal"
-	"weir/internal/wait"
+	"weir/internal/base/platform"
+	"weir/internal/base/terminal"
+	"weir/internal/base/wait"
 	"weir/node/api"
 )
 

@@ -17,8 +17,8 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"weir/internal/exit"
-	"weir/internal/supervisor"
+	"weir/internal/base/exit"
+	"weir/internal/run/supervisor"
 	"weir/node/api"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weir/internal/exit"
-	"weir/internal/platform"
+	"weir/internal/base/exit"
+	"weir/internal/base/platform"
 )
 
 // runAsFirst is the main function of process 1 of a container. It runs this program once more as its child, passes signals on, and

@@ -18,9 +18,9 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/exit"
-	"weir/internal/supervisor"
-	"weir/internal/terminal"
+	"weir/internal/base/exit"
+	"weir/internal/base/terminal"
+	"weir/internal/run/supervisor"
 	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/spec"

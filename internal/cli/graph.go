@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/exit"
+	"weir/internal/base/exit"
 	"weir/node/api"
 	"weir/topology"
 )

@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/exit"
-	"weir/internal/platform"
+	"weir/internal/base/exit"
+	"weir/internal/base/platform"
 	"weir/internal/tier"
 	"weir/node/api"
 )

@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"weir/internal/supervisor"
-	"weir/internal/terminal"
+	"weir/internal/base/terminal"
+	"weir/internal/run/supervisor"
 )
 
 // logFormat is the value of --log-format.

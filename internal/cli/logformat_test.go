@@ -16,7 +16,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"weir/internal/terminal"
+	"weir/internal/base/terminal"
 	"weir/internal/tier"
 )
 

@@ -19,7 +19,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/spf13/cobra"
 
-	"weir/internal/supervisor"
+	"weir/internal/run/supervisor"
 )
 
 // Environment variables that make the test binary something else. They do not begin with WEIR_,

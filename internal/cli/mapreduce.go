@@ -13,12 +13,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/exit"
-	"weir/internal/filter"
-	"weir/internal/platform"
-	"weir/internal/shell"
-	"weir/internal/size"
-	"weir/internal/terminal"
+	"weir/internal/base/exit"
+	"weir/internal/base/platform"
+	"weir/internal/base/shell"
+	"weir/internal/base/size"
+	"weir/internal/base/terminal"
+	"weir/internal/run/pipe"
 	"weir/node/api"
 	"weir/node/spec"
 	"weir/node/tap"
@@ -129,7 +129,7 @@ func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
 	h := &here{file: f, memory: cfg.Memory, log: logHandler(con, cfg.LogLevel), letter: failed.add, allReducers: cfg.procs > 0}
 	h.show = func(api.Status) {}
 	if cfg.direct() {
-		h.input = filter.NewPieces(os.Stdin, cmp.Or(f.Pipeline.RecordMax, int(recordMaxDefault)))
+		h.input = pipe.NewPieces(os.Stdin, cmp.Or(f.Pipeline.RecordMax, int(recordMaxDefault)))
 	}
 	if con.Live {
 		var shown time.Time
@@ -145,7 +145,7 @@ func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
 		}
 	}
 	var missing []api.Missing
-	show, output := h.show, filter.NewTogether()
+	show, output := h.show, pipe.NewTogether()
 	h.output, h.show = output, func(st api.Status) {
 		if p := pipelineOf(st, f.Pipeline.Name); p.State != "" { // a cluster forgets the pipeline at its end
 			missing = p.Missing

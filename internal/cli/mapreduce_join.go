@@ -4,7 +4,7 @@ import (
 	"context"
 	"log/slog"
 
-	"weir/internal/exit"
+	"weir/internal/base/exit"
 	"weir/node"
 	"weir/node/api"
 	"weir/topology"

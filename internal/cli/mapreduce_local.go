@@ -10,9 +10,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"weir/internal/exit"
-	"weir/internal/filter"
-	"weir/internal/size"
+	"weir/internal/base/exit"
+	"weir/internal/base/size"
+	"weir/internal/run/pipe"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/sink"
@@ -33,8 +33,8 @@ type here struct {
 	log     slog.Handler
 	letter  func(role, reason string, record []byte) // is told of each record that reaches the role lettersRole; nil: there is no such role
 	show    func(api.Status)                         // is told how it goes
-	input   *filter.Pieces                           // takes the place of the tap of the file; nil: nothing does
-	output  *filter.Together                         // takes the place of a stdout sink; nil: nothing does
+	input   *pipe.Pieces                             // takes the place of the tap of the file; nil: nothing does
+	output  *pipe.Together                           // takes the place of a stdout sink; nil: nothing does
 	cluster *cluster                                 // its nodes serve the roles that travel; nil: all runs here
 	spreads []*tap.Spread                            // of the taps that were made for a cluster
 

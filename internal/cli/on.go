@@ -13,12 +13,12 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"weir/internal/exit"
-	"weir/internal/fleet"
-	"weir/internal/size"
-	"weir/internal/supervisor"
-	"weir/internal/terminal"
-	"weir/internal/wait"
+	"weir/internal/base/exit"
+	"weir/internal/base/size"
+	"weir/internal/base/terminal"
+	"weir/internal/base/wait"
+	"weir/internal/run/ssh"
+	"weir/internal/run/supervisor"
 	"weir/topology"
 )
 
@@ -41,7 +41,7 @@ func (cfg joinConfig) onHosts(ctx context.Context, stderr io.Writer, do func(*cl
 	line := func(text string) { fmt.Fprintln(stderr, terminal.Printable(text)) }
 	c := &cluster{secret: newSecret(), say: func(sentence string) { line("weir: " + sentence) }}
 	var err error
-	c.hosts, err = fleet.Start(ctx, fleet.Config{
+	c.hosts, err = ssh.Start(ctx, ssh.Config{
 		Hosts: cfg.On, Secret: c.secret, Warn: c.say, Log: line,
 		Memory:   int64(*cfg.flags.Lookup("memory").Value.(*size.Bytes)),
 		LogLevel: *cfg.flags.Lookup("log-level").Value.(logLevel).Level,
@@ -94,15 +94,15 @@ func (r *clusterRun) hostsLost() error {
 
 // newOnNode is what --on starts on each host.
 func newOnNode() *cobra.Command {
-	return &cobra.Command{Use: fleet.Verb + " [hash]", Hidden: true, RunE: verb(func(cmd *cobra.Command, args []string) error {
+	return &cobra.Command{Use: ssh.Verb + " [hash]", Hidden: true, RunE: verb(func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
-			hash, err := fleet.Hash()
+			hash, err := ssh.Hash()
 			fmt.Fprintln(cmd.OutOrStdout(), hash)
 			return err
 		}
 		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGHUP)
 		defer stop()
-		_ = fleet.Serve(ctx, os.Stdin, os.Stdout) // the caller has been told
+		_ = ssh.Serve(ctx, os.Stdin, os.Stdout) // the caller has been told
 		supervisor.ExitWithAll(exit.OK)
 		return nil
 	})}

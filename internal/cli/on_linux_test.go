@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/exit"
-	"weir/internal/fleet"
+	"weir/internal/base/exit"
+	"weir/internal/run/ssh"
 	"weir/internal/tier"
 )
 
@@ -89,7 +89,7 @@ func (l *sshLab) hold(hosts string) (cmd *exec.Cmd, busy string, stderr *strings
 func (l *sshLab) killNode(host string) {
 	l.t.Helper()
 	for pid, line := range l.processes(host) {
-		if strings.HasSuffix(line, "/weir "+fleet.Verb+" ") && syscall.Kill(pid, syscall.SIGKILL) == nil {
+		if strings.HasSuffix(line, "/weir "+ssh.Verb+" ") && syscall.Kill(pid, syscall.SIGKILL) == nil {
 			return
 		}
 	}

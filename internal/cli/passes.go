@@ -9,14 +9,14 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/passes"
-	"weir/internal/wait"
+	"weir/internal/base/wait"
+	"weir/internal/run/passes"
 	"weir/node"
 	"weir/node/api"
 	"weir/topology"
 )
 
-// This file starts a run on a cluster again when a node of a whole role is lost. internal/passes decides, and keeps the sinks.
+// This file starts a run on a cluster again when a node of a whole role is lost. internal/run/passes decides, and keeps the sinks.
 
 // passWait is how long the change to a further pass waits for a leader: the lost node may have led.
 const passWait = 30 * time.Second

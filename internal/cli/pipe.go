@@ -13,11 +13,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/chain"
-	"weir/internal/exit"
-	"weir/internal/platform"
-	"weir/internal/size"
-	"weir/internal/terminal"
+	"weir/internal/base/exit"
+	"weir/internal/base/platform"
+	"weir/internal/base/size"
+	"weir/internal/base/terminal"
+	"weir/internal/run/chain"
 	"weir/topology"
 )
 
@@ -115,13 +115,13 @@ by relative paths are sent along. Commands that run once stay on this machine.`,
 		}
 		ctx, stop := drainOnSignal(cmd.Context(), false, func() {})
 		defer stop()
-		return cfg.onCluster(ctx, cmd.ErrOrStderr(), func(c *cluster) error { return pipe(ctx, cmd.ErrOrStderr(), cfg, c, plan) })
+		return cfg.onCluster(ctx, cmd.ErrOrStderr(), func(c *cluster) error { return runPipe(ctx, cmd.ErrOrStderr(), cfg, c, plan) })
 	})
 	return cmd
 }
 
-// pipe runs the segments from stdin to stdout. The cluster, which may be nil, runs the parallel ones.
-func pipe(ctx context.Context, stderr io.Writer, cfg pipeConfig, c *cluster, plan []segment) error {
+// runPipe runs the segments from stdin to stdout. The cluster, which may be nil, runs the parallel ones.
+func runPipe(ctx context.Context, stderr io.Writer, cfg pipeConfig, c *cluster, plan []segment) error {
 	log := slog.New(logHandler(stderr, cfg.LogLevel))
 	var steps []chain.Step
 	if _, typed := terminal.OnScreen(os.Stdin).(terminal.Screen); typed && plan[0].whole() {

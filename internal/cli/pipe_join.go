@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/chain"
-	"weir/internal/filter"
+	"weir/internal/run/chain"
+	"weir/internal/run/pipe"
 	"weir/node"
 	"weir/node/spec"
 	"weir/node/tap"
@@ -17,17 +17,17 @@ import (
 )
 
 // pipe returns what runs a parallel part of `pipe` on the cluster. It packs the files that the commands name, and those of the patterns.
-func (c *cluster) pipe(work chain.Work, patterns []string, cfg node.Config) (filter.Cluster, error) {
+func (c *cluster) pipe(work chain.Work, patterns []string, cfg node.Config) (pipe.Cluster, error) {
 	var texts []string
 	for _, command := range work.Commands {
 		texts = append(texts, command.Text)
 	}
-	graph, err := topology.New().From("input").To(filter.RoleRun).To("output").Graph()
+	graph, err := topology.New().From("input").To(pipe.RoleRun).To("output").Graph()
 	if err != nil {
 		return nil, err
 	}
 	f := &spec.File{Pipeline: topology.Pipeline{Name: runName(pipeName), Graph: graph}, Files: patterns, Roles: map[string]spec.Role{
-		"input": {Tap: &spec.Tap{Stdin: true}}, filter.RoleRun: {Sh: strings.Join(texts, "\n")}, "output": {Sink: &spec.Sink{Stdout: true}},
+		"input": {Tap: &spec.Tap{Stdin: true}}, pipe.RoleRun: {Sh: strings.Join(texts, "\n")}, "output": {Sink: &spec.Sink{Stdout: true}},
 	}}
 	if f.Dir, err = os.Getwd(); err != nil {
 		return nil, fmt.Errorf("find the current directory: %w", err)
@@ -38,13 +38,13 @@ func (c *cluster) pipe(work chain.Work, patterns []string, cfg node.Config) (fil
 	shipment, err := node.Pack(f)
 	return func(ctx context.Context, p topology.Pipeline, here []node.Role, spread *tap.Spread) error {
 		p.Name, p.Bundle, cfg.Roles = f.Pipeline.Name, f.Pipeline.Bundle, here
-		p.Roles[slices.IndexFunc(p.Roles, func(r topology.Role) bool { return r.Name == filter.RoleRun })].Spec = work.Spec()
+		p.Roles[slices.IndexFunc(p.Roles, func(r topology.Role) bool { return r.Name == pipe.RoleRun })].Spec = work.Spec()
 		for i, r := range here {
 			here[i].Name = p.Name + "/" + r.Name // else it would serve each pipeline that has a role of that name
 		}
 		err := c.run(ctx, &clusterRun{pipeline: p, shipment: shipment, config: cfg, spreads: []*tap.Spread{spread}, hasty: true})
 		if failed, ok := errors.AsType[*node.FailedError](err); ok { // the user knows of no role
-			failed.Pipeline.Reason = strings.TrimPrefix(failed.Pipeline.Reason, "role "+filter.RoleRun+": ")
+			failed.Pipeline.Reason = strings.TrimPrefix(failed.Pipeline.Reason, "role "+pipe.RoleRun+": ")
 		}
 		return err
 	}, err

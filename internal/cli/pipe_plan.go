@@ -10,10 +10,10 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"weir/internal/chain"
-	"weir/internal/filter"
-	"weir/internal/shell"
-	"weir/internal/terminal"
+	"weir/internal/base/shell"
+	"weir/internal/base/terminal"
+	"weir/internal/run/chain"
+	"weir/internal/run/pipe"
 	"weir/node"
 	"weir/node/worker"
 )
@@ -125,7 +125,7 @@ func explainPipe(w io.Writer, cfg pipeConfig, plan []segment) error {
 
 // step returns what runs the segment. The cluster may be nil.
 func (s segment) step(cfg pipeConfig, c *cluster, log *slog.Logger) (chain.Step, error) {
-	each := filter.Config{
+	each := pipe.Config{
 		Procs: cfg.Procs, Unordered: s.unordered, Binary: s.stages[0].Concat, Pure: true,
 		RecordMax: int(cfg.RecordMax), Memory: max(int64(cfg.Memory), memoryLeast), Log: log, Spans: s.json(),
 	}
@@ -144,5 +144,5 @@ func (s segment) step(cfg pipeConfig, c *cluster, log *slog.Logger) (chain.Step,
 	if c != nil {
 		each.Cluster, err = c.pipe(work, cfg.Ship, node.Config{Memory: each.Memory, Log: log})
 	}
-	return filter.Parallel(each), err
+	return pipe.Parallel(each), err
 }

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/exit"
+	"weir/internal/base/exit"
 	"weir/node"
 	"weir/node/api"
 )

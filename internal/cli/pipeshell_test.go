@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/exit"
-	"weir/internal/shell"
+	"weir/internal/base/exit"
+	"weir/internal/base/shell"
 	"weir/internal/tier"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/exit"
+	"weir/internal/base/exit"
 	"weir/internal/tier"
 	"weir/node/api"
 )

@@ -7,7 +7,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"weir/internal/terminal"
+	"weir/internal/base/terminal"
 	"weir/node/api"
 	"weir/node/spec"
 	"weir/node/tap"

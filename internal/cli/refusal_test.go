@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/supervisor"
+	"weir/internal/run/supervisor"
 	"weir/node/api"
 	"weir/node/spec"
 )

@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/terminal"
-	"weir/internal/wait"
+	"weir/internal/base/terminal"
+	"weir/internal/base/wait"
 	"weir/node/api"
 )
 

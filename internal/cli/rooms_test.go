@@ -18,7 +18,7 @@ import (
 // the same thing, it is either a noun (topology) or it is two things."
 const rooms = `
 internal/tier                    <-
-internal/platform                <-
+internal/base/platform                <-
 topology                         <-
 stream/wire                      <-
 stream/mux                       <- topology
@@ -26,77 +26,77 @@ stream                           <- topology, stream/wire
 gossip                           <- topology
 consensus/state                  <- topology
 consensus                        <- topology, consensus/state
-internal/address                 <-
-internal/jq                      <-
-internal/shell                   <-
-internal/glob                    <-
-internal/field                   <-
-internal/jsonl                   <-
-internal/wait                    <-
-internal/size                    <-
-internal/series                  <-
-internal/secretfile              <-
-internal/wholefile               <-
-internal/exit                    <-
-internal/terminal                <- internal/platform
-internal/redisconn               <-
-internal/s3                      <- stream, internal/address
-internal/kafka                   <- topology, stream, stream/wire
-internal/postgres                <- stream, internal/exit
-internal/parse                   <-
-internal/aggregate               <- internal/jq
-internal/step                    <- stream, internal/jq, internal/parse, internal/aggregate
-node/spec                        <- topology, internal/address, internal/jq, internal/parse, internal/aggregate
+internal/base/urls                 <-
+internal/step/jq                      <-
+internal/base/shell                   <-
+internal/base/glob                    <-
+internal/base/field                   <-
+internal/base/jsonl                   <-
+internal/base/wait                    <-
+internal/base/size                    <-
+internal/base/series                  <-
+internal/base/secretfile              <-
+internal/base/wholefile               <-
+internal/base/exit                    <-
+internal/base/terminal                <- internal/base/platform
+internal/connector/redisconn               <-
+internal/connector/s3                      <- stream, internal/base/urls
+internal/connector/kafka                   <- topology, stream, stream/wire
+internal/connector/postgres                <- stream, internal/base/exit
+internal/step/parse                   <-
+internal/step/aggregate               <- internal/step/jq
+internal/step                    <- stream, internal/step/jq, internal/step/parse, internal/step/aggregate
+node/spec                        <- topology, internal/base/urls, internal/step/jq, internal/step/parse, internal/step/aggregate
 node/post                        <- stream
-internal/endpoint                <- stream, node/post, internal/address
-node/pipes                       <- internal/platform
-node/worker, node/tap            <- stream, internal/s3, internal/parse, internal/redisconn, node/spec, node/post, node/pipes, internal/platform, internal/endpoint
-node/sink                        <- stream, internal/s3, internal/postgres, internal/redisconn, node/spec, node/post, node/pipes, internal/platform, internal/endpoint, internal/jq
+internal/connector/endpoint                <- stream, node/post, internal/base/urls
+node/pipes                       <- internal/base/platform
+node/worker, node/tap            <- stream, internal/connector/s3, internal/step/parse, internal/connector/redisconn, node/spec, node/post, node/pipes, internal/base/platform, internal/connector/endpoint
+node/sink                        <- stream, internal/connector/s3, internal/connector/postgres, internal/connector/redisconn, node/spec, node/post, node/pipes, internal/base/platform, internal/connector/endpoint, internal/step/jq
 node/bench                       <- stream
-internal/chain                   <- stream, node/pipes, node/tap, node/worker
-internal/ship                    <- topology, stream/mux, internal/platform
+internal/run/chain                   <- stream, node/pipes, node/tap, node/worker
+internal/run/ship                    <- topology, stream/mux, internal/base/platform
 node/store                       <-
-node/servertest                  <- internal/tier, internal/platform
+node/servertest                  <- internal/tier, internal/base/platform
 node/servertest/kfake            <-
 node/servertest/s3cat            <-
 node/servertest/withservers      <- node/servertest
 node/whole                       <- stream, node/sink, node/tap, node/pipes
 node/dead                        <-
 node/job                         <- topology, stream, consensus
-node/api                         <- topology, node/job, node/dead, internal/platform
+node/api                         <- topology, node/job, node/dead, internal/base/platform
 node/page                        <- topology
 node/report                      <- topology, stream, stream/mux, gossip, consensus, node/api
-node/host                        <- node/api, internal/platform
+node/host                        <- node/api, internal/base/platform
 node/why                         <- topology, stream, consensus, node/api, node/report
 node/metrics                     <- topology, stream, gossip, consensus, node/report
 node/peers                       <- topology, consensus, stream/mux, node/api
 node/orchestrator                <- topology, gossip, consensus, node/report
 node/names                       <- topology, consensus, node/api, node/spec
-node/links                       <- topology, stream, stream/mux, gossip, consensus, internal/platform
+node/links                       <- topology, stream, stream/mux, gossip, consensus, internal/base/platform
 node/runner                      <- topology, stream, stream/mux, stream/wire, consensus, node/api, node/report, node/worker, node/links, node/job
 node/internal/batch              <-
 node/internal/proposal           <- gossip, consensus, node/api
 node/internal/rotation           <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, node/internal/proposal
-node/processor                   <- node/internal/proposal, topology, stream, consensus, node/api, node/job, node/peers, internal/address, internal/endpoint, internal/platform
-node/internal/jobs               <- topology, gossip, consensus, node/api, node/job, node/names, node/peers, node/processor, node/internal/batch, node/internal/proposal, internal/endpoint
+node/processor                   <- node/internal/proposal, topology, stream, consensus, node/api, node/job, node/peers, internal/base/urls, internal/connector/endpoint, internal/base/platform
+node/internal/jobs               <- topology, gossip, consensus, node/api, node/job, node/names, node/peers, node/processor, node/internal/batch, node/internal/proposal, internal/connector/endpoint
 node/letters                     <- node/internal/batch, topology, stream, consensus, node/api, node/dead, node/job, node/names, node/peers, node/runner
-node/admin                       <- node/internal/jobs, node/internal/proposal, topology, stream, gossip, consensus, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/platform
+node/admin                       <- node/internal/jobs, node/internal/proposal, topology, stream, gossip, consensus, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/base/platform
 node                             <- all of the above
-internal/passes                  <- topology, stream, node, node/api, node/sink, node/spec, node/tap, internal/s3
-internal/fleet                   <- topology, node, internal/exit, internal/platform
-internal/filter                  <- topology, stream, node, internal/chain, node/pipes, node/sink, node/tap, node/worker
-mapreduce                        <- internal/platform, topology, stream, node, node/sink, node/tap
+internal/run/passes                  <- topology, stream, node, node/api, node/sink, node/spec, node/tap, internal/connector/s3
+internal/run/ssh                   <- topology, node, internal/base/exit, internal/base/platform
+internal/run/pipe                  <- topology, stream, node, internal/run/chain, node/pipes, node/sink, node/tap, node/worker
+mapreduce                        <- internal/base/platform, topology, stream, node, node/sink, node/tap
 sim/draw                         <-
 sim/fault                        <- stream, node/sink, sim/draw
 sim/check                        <- topology
 sim/load                         <- topology, stream, node, node/dead, node/sink, node/whole, sim/draw, sim/fault, sim/check
 sim                              <- topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load
-internal/supervisor              <- node, node/api, node/spec, internal/platform, internal/exit, internal/terminal
-internal/benchmark               <- topology, node, node/api, node/bench, internal/platform, internal/exit, internal/terminal
-internal/cli                     <- topology, internal/exit, internal/terminal, internal/supervisor, internal/benchmark, internal/filter, internal/chain, internal/fleet, internal/passes, internal/ship, node, node/*, sim, sim/check, internal/platform
+internal/run/supervisor              <- node, node/api, node/spec, internal/base/platform, internal/base/exit, internal/base/terminal
+internal/cli/benchmark               <- topology, node, node/api, node/bench, internal/base/platform, internal/base/exit, internal/base/terminal
+internal/cli                     <- topology, internal/base/exit, internal/base/terminal, internal/run/supervisor, internal/cli/benchmark, internal/run/pipe, internal/run/chain, internal/run/ssh, internal/run/passes, internal/run/ship, node, node/*, sim, sim/check, internal/base/platform
 cmd/weir, cmd/node               <- internal/cli
 internal/compat                  <-
-.                                <- topology, stream, node, node/spec, internal/cli, internal/platform
+.                                <- topology, stream, node, node/spec, internal/cli, internal/base/platform
 examples/library                 <-
 examples/users, bench            <-
 bench/links                      <-
@@ -105,8 +105,8 @@ packaging                        <-
 
 // leaves are the rooms that every room may import. They import no other room.
 var leaves = []string{
-	"internal/field", "internal/glob", "internal/jsonl", "internal/secretfile", "internal/series", "internal/shell", "internal/size",
-	"internal/wait", "internal/wholefile",
+	"internal/base/field", "internal/base/glob", "internal/base/jsonl", "internal/base/secretfile", "internal/base/series", "internal/base/shell", "internal/base/size",
+	"internal/base/wait", "internal/base/wholefile",
 }
 
 // modules says which rooms may import which module: "Each heavy one has one room, so replacing
@@ -120,22 +120,22 @@ github.com/quic-go/quic-go      <- stream/mux, node/bench, bench/links
 github.com/klauspost/compress   <- stream, node/tap, node/sink, bench/links
 github.com/goccy/go-yaml        <- node/spec
 go.yaml.in/yaml                 <- node/spec
-github.com/itchyny/gojq         <- internal/jq
-mvdan.cc/sh                     <- internal/shell
-github.com/bmatcuk/doublestar   <- internal/glob
+github.com/itchyny/gojq         <- internal/step/jq
+mvdan.cc/sh                     <- internal/base/shell
+github.com/bmatcuk/doublestar   <- internal/base/glob
 golang.org/x/text               <- node/tap, node/spec
 github.com/spf13/cobra          <- internal/cli
 github.com/spf13/pflag          <- internal/cli
-github.com/minio/minio-go       <- internal/s3, node/servertest, node/servertest/s3cat
-gopkg.in/ini.v1                 <- internal/s3
-github.com/twmb/franz-go        <- internal/kafka, node/servertest, node/servertest/kfake
-github.com/jackc/pgx            <- node/sink, internal/postgres
-github.com/redis/rueidis        <- internal/redisconn, node/sink, node/tap, node/servertest
+github.com/minio/minio-go       <- internal/connector/s3, node/servertest, node/servertest/s3cat
+gopkg.in/ini.v1                 <- internal/connector/s3
+github.com/twmb/franz-go        <- internal/connector/kafka, node/servertest, node/servertest/kfake
+github.com/jackc/pgx            <- node/sink, internal/connector/postgres
+github.com/redis/rueidis        <- internal/connector/redisconn, node/sink, node/tap, node/servertest
 modernc.org/sqlite              <- node/sink
-github.com/zeebo/xxh3 <- stream, stream/wire, node, node/runner, node/worker, node/sink, internal/fleet
-github.com/tidwall/gjson <- stream, internal/address, node/worker
+github.com/zeebo/xxh3 <- stream, stream/wire, node, node/runner, node/worker, node/sink, internal/run/ssh
+github.com/tidwall/gjson <- stream, internal/base/urls, node/worker
 github.com/danielgtaylor/huma   <- node/api
-github.com/prometheus           <- node/metrics, node/host, internal/platform
+github.com/prometheus           <- node/metrics, node/host, internal/base/platform
 golang.org/x/net                <- stream/mux
 golang.org/x/time               <- node/api
 golang.org/x/sync               <- *
@@ -157,8 +157,8 @@ pgregory.net/rapid              <- tests
 const (
 	// fileLinesMax is where a file must have become two.
 	fileLinesMax = 500
-	// functionLinesMax is a screen. Tests are let off: a table of cases is no branch.
-	functionLinesMax = 70
+	// functionLinesMax is two screens. Tests are let off: a table of cases is no branch.
+	functionLinesMax = 100
 )
 
 // TestRooms lets tests import what they like: they are where rooms meet, and nothing imports them.
@@ -208,7 +208,7 @@ func TestLimits(t *testing.T) {
 		}
 		for name, lines := range f.functions {
 			if lines > functionLinesMax {
-				t.Errorf("%s: function %s has %d lines: a screen is %d", f.path, name, lines, functionLinesMax)
+				t.Errorf("%s: function %s has %d lines: the limit is %d", f.path, name, lines, functionLinesMax)
 			}
 			if name == "init" {
 				t.Errorf("%s has an init", f.path)

@@ -14,8 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/platform"
-	"weir/internal/supervisor"
+	"weir/internal/base/platform"
+	"weir/internal/run/supervisor"
 	"weir/node"
 	"weir/node/admin"
 	"weir/node/api"

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"weir/internal/exit"
+	"weir/internal/base/exit"
 	"weir/node"
 	"weir/node/api"
 )

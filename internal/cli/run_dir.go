@@ -8,8 +8,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"weir/internal/exit"
-	"weir/internal/supervisor"
+	"weir/internal/base/exit"
+	"weir/internal/run/supervisor"
 )
 
 // The data dir of `run` and of `up` holds the file "secret", and a directory for each node.

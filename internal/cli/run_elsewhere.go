@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/exit"
-	"weir/internal/supervisor"
+	"weir/internal/base/exit"
+	"weir/internal/run/supervisor"
 	"weir/node"
 	"weir/node/admin"
 	"weir/node/api"

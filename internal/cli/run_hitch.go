@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/exit"
+	"weir/internal/base/exit"
 	"weir/node/api"
 	"weir/node/report"
 	"weir/topology"

@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"weir/internal/exit"
-	"weir/internal/fleet"
-	"weir/internal/terminal"
+	"weir/internal/base/exit"
+	"weir/internal/base/terminal"
+	"weir/internal/run/ssh"
 	"weir/node"
 	"weir/topology"
 )
@@ -59,7 +59,7 @@ func (cfg joinConfig) elsewhere() string {
 type cluster struct {
 	seeds  []string
 	secret []byte
-	hosts  *fleet.Fleet          // of --on; nil: the cluster is not ours
+	hosts  *ssh.Fleet            // of --on; nil: the cluster is not ours
 	say    func(sentence string) // tells the user something that does not end the run
 }
 

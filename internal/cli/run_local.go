@@ -16,12 +16,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/exit"
-	"weir/internal/jsonl"
-	"weir/internal/size"
-	"weir/internal/supervisor"
-	"weir/internal/terminal"
-	"weir/internal/wait"
+	"weir/internal/base/exit"
+	"weir/internal/base/jsonl"
+	"weir/internal/base/size"
+	"weir/internal/base/terminal"
+	"weir/internal/base/wait"
+	"weir/internal/run/supervisor"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/spec"

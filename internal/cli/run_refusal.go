@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/exit"
-	"weir/internal/supervisor"
+	"weir/internal/base/exit"
+	"weir/internal/run/supervisor"
 	"weir/node/api"
 	"weir/node/spec"
 )

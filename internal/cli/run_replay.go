@@ -11,9 +11,9 @@ import (
 	"strconv"
 	"time"
 
-	"weir/internal/exit"
-	"weir/internal/supervisor"
-	"weir/internal/terminal"
+	"weir/internal/base/exit"
+	"weir/internal/base/terminal"
+	"weir/internal/run/supervisor"
 	"weir/node/api"
 	"weir/node/dead"
 )

@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"weir/internal/exit"
-	"weir/internal/supervisor"
+	"weir/internal/base/exit"
+	"weir/internal/run/supervisor"
 	"weir/node"
 	"weir/node/api"
 )

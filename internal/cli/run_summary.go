@@ -8,8 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"weir/internal/supervisor"
-	"weir/internal/terminal"
+	"weir/internal/base/terminal"
+	"weir/internal/run/supervisor"
 	"weir/node/api"
 	"weir/node/spec"
 )

@@ -9,7 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"weir/internal/exit"
+	"weir/internal/base/exit"
 	"weir/node"
 	"weir/node/spec"
 )

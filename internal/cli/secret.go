@@ -13,9 +13,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weir/internal/exit"
-	"weir/internal/secretfile"
-	"weir/internal/supervisor"
+	"weir/internal/base/exit"
+	"weir/internal/base/secretfile"
+	"weir/internal/run/supervisor"
 )
 
 const (

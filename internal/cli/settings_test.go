@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/ship"
+	"weir/internal/run/ship"
 	"weir/node/api"
 )
 

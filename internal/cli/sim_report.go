@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/exit"
-	"weir/internal/terminal"
+	"weir/internal/base/exit"
+	"weir/internal/base/terminal"
 	"weir/sim"
 	"weir/sim/check"
 )

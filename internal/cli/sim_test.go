@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/terminal"
+	"weir/internal/base/terminal"
 	"weir/sim"
 	"weir/sim/check"
 )

@@ -19,11 +19,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/exit"
-	"weir/internal/platform"
-	"weir/internal/ship"
-	"weir/internal/size"
-	"weir/internal/supervisor"
+	"weir/internal/base/exit"
+	"weir/internal/base/platform"
+	"weir/internal/base/size"
+	"weir/internal/run/ship"
+	"weir/internal/run/supervisor"
 	"weir/node"
 	"weir/node/admin"
 	"weir/node/api"

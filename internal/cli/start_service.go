@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/exit"
-	"weir/internal/wait"
+	"weir/internal/base/exit"
+	"weir/internal/base/wait"
 	"weir/node"
 	"weir/node/api"
 )

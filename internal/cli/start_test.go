@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/exit"
+	"weir/internal/base/exit"
 	"weir/node/spec"
 	"weir/topology"
 )

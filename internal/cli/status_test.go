@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/exit"
+	"weir/internal/base/exit"
 	"weir/node/api"
 )
 

@@ -15,9 +15,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/exit"
-	"weir/internal/jsonl"
-	"weir/internal/terminal"
+	"weir/internal/base/exit"
+	"weir/internal/base/jsonl"
+	"weir/internal/base/terminal"
 	"weir/node/api"
 )
 

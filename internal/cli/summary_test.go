@@ -11,7 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"weir/internal/supervisor"
+	"weir/internal/run/supervisor"
 	"weir/node/api"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/exit"
-	"weir/internal/supervisor"
+	"weir/internal/base/exit"
+	"weir/internal/run/supervisor"
 	"weir/node"
 )
 

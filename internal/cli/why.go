@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/terminal"
+	"weir/internal/base/terminal"
 	"weir/node/api"
 )
 

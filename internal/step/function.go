@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"runtime/debug"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/stream"
 )
 

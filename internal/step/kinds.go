@@ -5,9 +5,9 @@ import (
 	"context"
 	"fmt"
 
-	"weir/internal/aggregate"
-	"weir/internal/jq"
-	"weir/internal/parse"
+	"weir/internal/step/aggregate"
+	"weir/internal/step/jq"
+	"weir/internal/step/parse"
 )
 
 // kind is what a step does with a line. It belongs to one worker.

@@ -18,10 +18,10 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/aggregate"
-	"weir/internal/field"
-	"weir/internal/jq"
-	"weir/internal/parse"
+	"weir/internal/base/field"
+	"weir/internal/step/aggregate"
+	"weir/internal/step/jq"
+	"weir/internal/step/parse"
 	"weir/stream"
 )
 

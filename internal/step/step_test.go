@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/aggregate"
-	"weir/internal/parse"
+	"weir/internal/step/aggregate"
+	"weir/internal/step/parse"
 	"weir/stream"
 )
 

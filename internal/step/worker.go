@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"strconv"
 
-	"weir/internal/field"
-	"weir/internal/jsonl"
+	"weir/internal/base/field"
+	"weir/internal/base/jsonl"
 	"weir/stream"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
-	"weir/internal/glob"
-	"weir/internal/wholefile"
+	"weir/internal/base/glob"
+	"weir/internal/base/wholefile"
 	"weir/node/api"
 	"weir/node/internal/proposal"
 )

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"weir/consensus"
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/node/api"
 	"weir/node/names"
 	"weir/node/peers"

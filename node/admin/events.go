@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/node/api"
 	"weir/node/internal/jobs"
 	"weir/node/peers"

@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"weir/consensus"
-	"weir/internal/platform"
-	"weir/internal/wait"
+	"weir/internal/base/platform"
+	"weir/internal/base/wait"
 	"weir/node/api"
 	"weir/node/host"
 	"weir/node/metrics"

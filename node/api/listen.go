@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"time"
 
-	"weir/internal/glob"
-	"weir/internal/platform"
+	"weir/internal/base/glob"
+	"weir/internal/base/platform"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 	"github.com/danielgtaylor/huma/v2/casing"
 
-	"weir/internal/jsonl"
+	"weir/internal/base/jsonl"
 )
 
 // Table is what a node can be asked over HTTP, and the OpenAPI document of it. It is filled before it is served.

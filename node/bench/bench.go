@@ -16,7 +16,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/stream"
 )
 

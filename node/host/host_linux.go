@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
-	"weir/internal/platform"
+	"weir/internal/base/platform"
 	"weir/node/api"
 )
 

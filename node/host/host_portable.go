@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"weir/internal/platform"
+	"weir/internal/base/platform"
 	"weir/node/api"
 )
 

@@ -17,8 +17,8 @@ import (
 	"unicode/utf8"
 
 	"weir/consensus"
-	"weir/internal/jsonl"
-	"weir/internal/wait"
+	"weir/internal/base/jsonl"
+	"weir/internal/base/wait"
 	"weir/stream"
 	"weir/topology"
 )

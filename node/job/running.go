@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/stream"
 )
 

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/node/dead"
 	"weir/node/internal/batch"
 	"weir/node/peers"

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/node/api"
 	"weir/node/dead"
 	"weir/node/job"

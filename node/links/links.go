@@ -15,7 +15,7 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/stream"
 	"weir/stream/mux"
 	"weir/topology"

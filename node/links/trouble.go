@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/gossip"
-	"weir/internal/platform"
+	"weir/internal/base/platform"
 	"weir/stream"
 	"weir/stream/mux"
 	"weir/topology"

@@ -14,7 +14,7 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/topology"
 )
 

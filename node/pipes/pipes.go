@@ -6,7 +6,7 @@ import (
 	"runtime"
 	"syscall"
 
-	"weir/internal/platform"
+	"weir/internal/base/platform"
 )
 
 // Size is what a pipe is asked to hold, in bytes: the largest block that a tap cuts, so that neither side waits for the other

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/jsonl"
+	"weir/internal/base/jsonl"
 	"weir/node/api"
 	"weir/node/peers"
 	"weir/topology"

@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/address"
-	"weir/internal/endpoint"
-	"weir/internal/jsonl"
-	"weir/internal/wait"
+	"weir/internal/base/jsonl"
+	"weir/internal/base/urls"
+	"weir/internal/base/wait"
+	"weir/internal/connector/endpoint"
 	"weir/node/job"
 	"weir/stream"
 	"weir/topology"
@@ -107,7 +107,7 @@ func (ps *Processors) process(ctx context.Context, pipeline, name string, r *str
 	}
 	if err != nil {
 		f.failed = time.Now()
-		return nil, fmt.Errorf("processor %s at %s: %w", p.ID, address.Shown(p.URL), err)
+		return nil, fmt.Errorf("processor %s at %s: %w", p.ID, urls.Shown(p.URL), err)
 	}
 	f.items++
 	f.took += time.Since(began)
@@ -149,7 +149,7 @@ func (ps *Processors) post(ctx context.Context, p consensus.Processor, c *call, 
 		return nil, errURL
 	}
 	req.Header.Set("Content-Type", "application/json")
-	secrets := address.SecretsOf(p.URL)
+	secrets := urls.SecretsOf(p.URL)
 	resp, err := ps.client.Do(req)
 	if dial, ok := errors.AsType[*net.OpError](err); ok && dial.Op == "dial" {
 		return nil, stream.Retry(again, dial) // the record has not been there

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/address"
-	"weir/internal/jsonl"
+	"weir/internal/base/jsonl"
+	"weir/internal/base/urls"
 )
 
 const (
@@ -40,7 +40,7 @@ func (ps *Processors) metaOf(ctx context.Context, url string) (m meta, err error
 	}
 	resp, err := ps.client.Do(req)
 	if err != nil {
-		return m, address.SecretsOf(url).HideIn(err)
+		return m, urls.SecretsOf(url).HideIn(err)
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {

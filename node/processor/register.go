@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/address"
-	"weir/internal/jsonl"
-	"weir/internal/platform"
+	"weir/internal/base/jsonl"
+	"weir/internal/base/platform"
+	"weir/internal/base/urls"
 	"weir/node/api"
 	"weir/node/peers"
 	"weir/topology"
@@ -129,7 +129,7 @@ func (ps *Processors) meta(ctx context.Context, _ *struct{}) (*api.Answer[manage
 	nodes, _ := peers.AskAll[[]figure](ctx, ps.cfg.Peers, ps.cfg.Peers.Roster(), "processor/figures", struct{}{}, figuresWait)
 	list := []shown{}
 	for _, p := range ps.cfg.Log.State().Processors {
-		one := shown{Name: p.Name, ID: p.ID, URL: address.Shown(p.URL), Available: p.AwayMS == 0, Connected: time.UnixMilli(p.SinceMS).UTC()}
+		one := shown{Name: p.Name, ID: p.ID, URL: urls.Shown(p.URL), Available: p.AwayMS == 0, Connected: time.UnixMilli(p.SinceMS).UTC()}
 		var took time.Duration
 		for node, all := range nodes {
 			for _, f := range all {

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"weir/internal/field"
+	"weir/internal/base/field"
 	"weir/node/api"
 	"weir/topology"
 )

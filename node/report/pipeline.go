@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"weir/consensus"
-	"weir/internal/field"
+	"weir/internal/base/field"
 	"weir/node/api"
 	"weir/topology"
 )

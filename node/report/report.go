@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/field"
+	"weir/internal/base/field"
 	"weir/node/api"
 	"weir/stream"
 	"weir/stream/mux"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 )
 
 // checkpointsEvery is the least time between two proposals of checkpoints.

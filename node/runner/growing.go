@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/stream"
 )
 

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/consensus"
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/stream"
 )
 

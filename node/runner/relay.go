@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"weir/internal/field"
+	"weir/internal/base/field"
 	"weir/stream"
 )
 

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"weir/internal/field"
+	"weir/internal/base/field"
 	"weir/node/api"
 	"weir/node/report"
 	"weir/stream"

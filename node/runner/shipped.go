@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/node/report"
 	"weir/topology"
 )

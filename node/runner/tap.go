@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/stream"
 	"weir/topology"
 )

@@ -20,7 +20,7 @@ import (
 	"syscall"
 	"time"
 
-	"weir/internal/platform"
+	"weir/internal/base/platform"
 )
 
 // T is what a server needs of a *testing.T.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/jq"
+	"weir/internal/step/jq"
 	"weir/internal/tier"
 	"weir/node/servertest"
 	"weir/stream"

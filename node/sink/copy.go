@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"weir/internal/jq"
+	"weir/internal/step/jq"
 )
 
 // copyRowsMin is the fewest rows that go by COPY. For fewer, its three round trips cost more than it saves.

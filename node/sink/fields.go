@@ -10,8 +10,8 @@ import (
 	"slices"
 	"unicode/utf8"
 
-	"weir/internal/field"
-	"weir/internal/jq"
+	"weir/internal/base/field"
+	"weir/internal/step/jq"
 	"weir/stream"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/field"
+	"weir/internal/base/field"
 	"weir/stream"
 )
 

@@ -14,7 +14,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"weir/internal/platform"
+	"weir/internal/base/platform"
 	"weir/stream"
 )
 

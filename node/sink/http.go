@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"weir/internal/endpoint"
+	"weir/internal/connector/endpoint"
 	"weir/stream"
 )
 

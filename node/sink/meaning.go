@@ -9,7 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	sqlite3 "modernc.org/sqlite/lib"
 
-	pg "weir/internal/postgres"
+	pg "weir/internal/connector/postgres"
 	"weir/stream"
 )
 

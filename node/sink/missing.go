@@ -7,8 +7,8 @@ import (
 	"slices"
 	"sync"
 
-	"weir/internal/field"
-	"weir/internal/jq"
+	"weir/internal/base/field"
+	"weir/internal/step/jq"
 	"weir/stream"
 )
 

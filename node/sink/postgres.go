@@ -15,8 +15,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"weir/internal/jq"
-	pg "weir/internal/postgres"
+	pg "weir/internal/connector/postgres"
+	"weir/internal/step/jq"
 	"weir/stream"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"github.com/redis/rueidis"
 
-	"weir/internal/redisconn"
+	"weir/internal/connector/redisconn"
 	"weir/stream"
 )
 

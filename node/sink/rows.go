@@ -7,7 +7,7 @@ import (
 	"errors"
 	"strings"
 
-	"weir/internal/field"
+	"weir/internal/base/field"
 	"weir/stream"
 )
 

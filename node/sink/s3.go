@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"weir/internal/s3"
-	"weir/internal/series"
+	"weir/internal/base/series"
+	"weir/internal/connector/s3"
 	"weir/node/spec"
 	"weir/stream"
 )

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/s3"
-	"weir/internal/series"
+	"weir/internal/base/series"
+	"weir/internal/connector/s3"
 	"weir/stream"
 )
 

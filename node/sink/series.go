@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/platform"
-	"weir/internal/series"
+	"weir/internal/base/platform"
+	"weir/internal/base/series"
 	"weir/stream"
 )
 

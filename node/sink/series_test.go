@@ -18,7 +18,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"weir/internal/series"
+	"weir/internal/base/series"
 	"weir/internal/tier"
 	"weir/stream"
 )

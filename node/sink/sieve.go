@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/field"
+	"weir/internal/base/field"
 	"weir/stream"
 )
 

@@ -15,7 +15,7 @@ import (
 	"modernc.org/sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
 
-	"weir/internal/jq"
+	"weir/internal/step/jq"
 	"weir/stream"
 )
 

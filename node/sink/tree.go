@@ -7,8 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"weir/internal/glob"
-	"weir/internal/series"
+	"weir/internal/base/glob"
+	"weir/internal/base/series"
 )
 
 // tree is a Disk with directories, as a series needs it.

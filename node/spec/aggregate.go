@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/aggregate"
+	"weir/internal/step/aggregate"
 	"weir/topology"
 )
 

@@ -4,7 +4,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"weir/internal/glob"
+	"weir/internal/base/glob"
 )
 
 // Literal is a pattern of a glob that matches only this path.

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/shell"
+	"weir/internal/base/shell"
 	"weir/topology"
 )
 

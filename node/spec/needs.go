@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/glob"
-	"weir/internal/shell"
+	"weir/internal/base/glob"
+	"weir/internal/base/shell"
 )
 
 // files reads the key files.

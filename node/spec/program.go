@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/shell"
+	"weir/internal/base/shell"
 )
 
 // DefaultOK returns the exit codes that ack by default: 0, and also 1 where the last program exits 1 when it

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/address"
-	"weir/internal/glob"
-	"weir/internal/series"
+	"weir/internal/base/glob"
+	"weir/internal/base/series"
+	"weir/internal/base/urls"
 )
 
 // S3Sink has the settings of the key s3.
@@ -40,7 +40,7 @@ func (d *decoder) s3Sink(n yamlNode) (*S3Sink, error) {
 	if err != nil || d.open(text) {
 		return &S3Sink{text}, err
 	}
-	at, err := address.ParseS3(text)
+	at, err := urls.ParseS3(text)
 	if err == nil && (at.Key == "" || strings.HasSuffix(at.Key, "/")) && !strings.Contains(at.Key, "{n}") {
 		at.Key += fileNameDefault
 	}
@@ -57,8 +57,8 @@ func (d *decoder) s3Sink(n yamlNode) (*S3Sink, error) {
 func checkObjectKey(key string) error {
 	numbered := series.Series{Name: key}.Numbered()
 	plain := strings.NewReplacer("{date}", "2026-03-01", "{node}", "n", "{n}", "00000001").Replace(key)
-	if len(plain) > address.S3KeyMax {
-		return fmt.Errorf("the key has %d bytes, and S3 takes at most %d", len(plain), address.S3KeyMax)
+	if len(plain) > urls.S3KeyMax {
+		return fmt.Errorf("the key has %d bytes, and S3 takes at most %d", len(plain), urls.S3KeyMax)
 	}
 	for part := range strings.SplitSeq(plain, "/") {
 		if part == "" || part == "." || part == ".." {
@@ -88,7 +88,7 @@ func (d *decoder) checkObjectKeys(n yamlNode, s *Sink) error {
 			return d.fail(seen[key], "sink has %s, which needs {n} in the address: without it each record is an object", key)
 		}
 	}
-	if s.Rotate.Size > address.S3PutMax {
+	if s.Rotate.Size > urls.S3PutMax {
 		return d.fail(seen["rotate"], "the size in rotate is above 5GiB, the most that S3 takes in one request")
 	}
 	return nil

@@ -3,7 +3,7 @@ package spec
 import (
 	"strings"
 
-	"weir/internal/address"
+	"weir/internal/base/urls"
 )
 
 // S3Tap has the settings of the key s3.
@@ -18,7 +18,7 @@ func (d *decoder) s3Tap(n yamlNode) (*S3Tap, error) {
 		if err != nil || d.open(pattern) {
 			return pattern, err
 		}
-		at, err := address.ParseS3(pattern)
+		at, err := urls.ParseS3(pattern)
 		if at.Key == "" || strings.HasSuffix(at.Key, "/") {
 			at.Key += "**"
 		}

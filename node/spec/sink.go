@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/series"
+	"weir/internal/base/series"
 )
 
 // The limits of rotate: more than a file system holds in one file, and a leap year.

@@ -7,8 +7,8 @@ import (
 	"regexp"
 	"slices"
 
-	"weir/internal/jq"
-	"weir/internal/parse"
+	"weir/internal/step/jq"
+	"weir/internal/step/parse"
 	"weir/topology"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/jq"
+	"weir/internal/step/jq"
 	"weir/node/spec"
 	"weir/topology"
 )

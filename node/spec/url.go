@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/address"
+	"weir/internal/base/urls"
 )
 
 // url reads an address of one of the schemes. What is in it may be secret: no error repeats it.
@@ -28,7 +28,7 @@ func (d *decoder) url(n yamlNode, schemes ...string) (URL, error) {
 	if err != nil || strings.Contains(s, "${") || strings.Contains(s, asWrittenMark) || postgres && hasKeywords(s) {
 		return URL(s), err // a variable without a value, or keywords, which the sink checks
 	}
-	if _, err := address.Fields(s); err != nil && strings.HasPrefix(schemes[0], "http") {
+	if _, err := urls.Fields(s); err != nil && strings.HasPrefix(schemes[0], "http") {
 		return "", d.fail(n, "%v", err)
 	}
 	u, err := url.Parse(s)

@@ -15,7 +15,7 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"weir/internal/size"
+	"weir/internal/base/size"
 )
 
 // yamlNode is a value of the file, with its position. It is a scalar, a list or a mapping: see expansion.

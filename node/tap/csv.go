@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/parse"
+	"weir/internal/step/parse"
 	"weir/node/spec"
 	"weir/stream"
 )

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/glob"
+	"weir/internal/base/glob"
 	"weir/stream"
 )
 

@@ -13,7 +13,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/internal/glob"
+	"weir/internal/base/glob"
 	"weir/stream"
 )
 

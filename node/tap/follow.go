@@ -16,8 +16,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weir/internal/glob"
-	"weir/internal/wait"
+	"weir/internal/base/glob"
+	"weir/internal/base/wait"
 	"weir/stream"
 )
 

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"weir/internal/jsonl"
+	"weir/internal/base/jsonl"
 )
 
 // format is a kind of data that is no text.

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/glob"
+	"weir/internal/base/glob"
 	"weir/stream"
 )
 

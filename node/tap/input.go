@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weir/internal/platform"
+	"weir/internal/base/platform"
 	"weir/node/pipes"
 )
 

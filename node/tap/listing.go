@@ -15,8 +15,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/platform"
-	"weir/internal/series"
+	"weir/internal/base/platform"
+	"weir/internal/base/series"
 )
 
 const (

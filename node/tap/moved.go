@@ -13,7 +13,7 @@ import (
 	"regexp"
 	"slices"
 
-	"weir/internal/platform"
+	"weir/internal/base/platform"
 )
 
 // lineage is what a file keeps when a log is rotated.

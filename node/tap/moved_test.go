@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/platform"
+	"weir/internal/base/platform"
 	"weir/stream"
 )
 

@@ -14,9 +14,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/glob"
-	"weir/internal/s3"
-	"weir/internal/series"
+	"weir/internal/base/glob"
+	"weir/internal/base/series"
+	"weir/internal/connector/s3"
 	"weir/stream"
 )
 

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/s3"
+	"weir/internal/connector/s3"
 	"weir/stream"
 )
 

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/s3"
+	"weir/internal/connector/s3"
 	"weir/stream"
 )
 

@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/internal/glob"
+	"weir/internal/base/glob"
 	"weir/stream"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"weir/internal/platform"
+	"weir/internal/base/platform"
 	"weir/stream"
 )
 

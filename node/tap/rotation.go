@@ -12,7 +12,7 @@ import (
 	"strings"
 	"syscall"
 
-	"weir/internal/platform"
+	"weir/internal/base/platform"
 	"weir/stream"
 )
 

@@ -22,7 +22,7 @@ import (
 	"io"
 	"log/slog"
 
-	"weir/internal/jsonl"
+	"weir/internal/base/jsonl"
 	"weir/node/spec"
 	"weir/stream"
 )

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weir/internal/glob"
+	"weir/internal/base/glob"
 )
 
 // unreadable returns why a file cannot be opened, or nil. Its arguments are the results of stat.

@@ -10,8 +10,8 @@ import (
 	"os"
 	"time"
 
-	"weir/internal/glob"
-	"weir/internal/wait"
+	"weir/internal/base/glob"
+	"weir/internal/base/wait"
 	"weir/node/tap"
 	"weir/stream"
 )

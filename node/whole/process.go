@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/node/pipes"
 	"weir/node/sink"
 	"weir/stream"

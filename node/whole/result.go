@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/node/pipes"
 	"weir/node/sink"
 	"weir/stream"

@@ -32,7 +32,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/node/sink"
 	"weir/node/tap"
 	"weir/stream"

@@ -8,7 +8,7 @@ import (
 	"maps"
 	"slices"
 
-	"weir/internal/jsonl"
+	"weir/internal/base/jsonl"
 	"weir/node/spec"
 	"weir/stream"
 )

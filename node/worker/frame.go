@@ -13,7 +13,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"weir/internal/jsonl"
+	"weir/internal/base/jsonl"
 	"weir/stream"
 )
 

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/endpoint"
-	"weir/internal/field"
-	"weir/internal/jsonl"
+	"weir/internal/base/field"
+	"weir/internal/base/jsonl"
+	"weir/internal/connector/endpoint"
 	"weir/node/spec"
 	"weir/stream"
 )

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/platform"
-	"weir/internal/wait"
+	"weir/internal/base/platform"
+	"weir/internal/base/wait"
 	"weir/node/pipes"
 	"weir/node/spec"
 	"weir/stream"

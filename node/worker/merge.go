@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"weir/internal/jsonl"
+	"weir/internal/base/jsonl"
 	"weir/stream"
 )
 

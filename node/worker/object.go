@@ -11,7 +11,7 @@ import (
 
 	"github.com/tidwall/gjson"
 
-	"weir/internal/jsonl"
+	"weir/internal/base/jsonl"
 	"weir/stream"
 )
 

@@ -6,7 +6,7 @@ import (
 	"io"
 	"os"
 
-	"weir/internal/platform"
+	"weir/internal/base/platform"
 )
 
 // Prints returns a function that runs the program once, without input. The program prints to stdout, a file that the caller

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"weir/internal/platform"
+	"weir/internal/base/platform"
 	"weir/stream"
 )
 

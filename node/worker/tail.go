@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weir/internal/platform"
+	"weir/internal/base/platform"
 	"weir/stream"
 )
 

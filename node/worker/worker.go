@@ -37,7 +37,7 @@ import (
 	"syscall"
 	"time"
 
-	"weir/internal/platform"
+	"weir/internal/base/platform"
 	"weir/node/spec"
 	"weir/stream"
 )

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/sim/draw"
 )
 

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/sim/check"
 	"weir/sim/draw"
 	"weir/stream"

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/node/sink"
 	"weir/sim/check"
 	"weir/sim/draw"

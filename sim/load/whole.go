@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/node/whole"
 	"weir/sim/fault"
 	"weir/stream"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/topology"
 )
 

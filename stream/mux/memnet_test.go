@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 )
 
 // memnet is a network in memory, for synctest bubbles: every packet takes latency, unless cut

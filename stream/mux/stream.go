@@ -8,7 +8,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 )
 
 // stream is a QUIC stream as a net.Conn. Its deadlines are quic.Stream's.

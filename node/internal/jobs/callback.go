@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/endpoint"
-	"weir/internal/wait"
+	"weir/internal/base/wait"
+	"weir/internal/connector/endpoint"
 	"weir/node/internal/proposal"
 	"weir/node/processor"
 	"weir/topology"

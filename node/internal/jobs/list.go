@@ -14,7 +14,7 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
-	"weir/internal/jsonl"
+	"weir/internal/base/jsonl"
 	"weir/node/api"
 	"weir/node/job"
 	"weir/node/peers"

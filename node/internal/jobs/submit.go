@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 
 	"weir/consensus"
-	"weir/internal/jsonl"
+	"weir/internal/base/jsonl"
 	"weir/node/api"
 	"weir/node/internal/proposal"
 )

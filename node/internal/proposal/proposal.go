@@ -9,7 +9,7 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
-	"weir/internal/wait"
+	"weir/internal/base/wait"
 	"weir/node/api"
 )
 

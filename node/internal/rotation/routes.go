@@ -9,7 +9,7 @@ import (
 	"weir/consensus"
 	"weir/consensus/state"
 	"weir/gossip"
-	"weir/internal/secretfile"
+	"weir/internal/base/secretfile"
 	"weir/node/api"
 	"weir/node/internal/proposal"
 	"weir/stream/mux"

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"weir/internal/secretfile"
+	"weir/internal/base/secretfile"
 	"weir/stream/mux"
 )
 

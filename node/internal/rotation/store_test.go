@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"weir/internal/secretfile"
+	"weir/internal/base/secretfile"
 )
 
 // A node that restarts with its unchanged command line has the secrets that it had.

@@ -1,0 +1,221 @@
+package endpoint
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"weir/internal/base/field"
+	"weir/internal/base/urls"
+	"weir/node/post"
+	"weir/stream"
+)
+
+const (
+	// failsMax is how many parts of a block may fail before the first one passes. Then the endpoint takes nothing now.
+	failsMax = 32
+	// memoBytesMax is how much a client remembers of unfinished blocks, in bytes. Forgetting costs requests.
+	memoBytesMax = 32 << 20
+	// resultBytes is what a remembered result costs besides its answer.
+	resultBytes = 512
+)
+
+var newline = []byte{'\n'}
+
+// Deliver gives a record to the endpoint, and its answers to keep, in their order. keep must not change them.
+//
+// A block that is refused is posted in halves, down to the lines that are refused alone: these are a stream.PoisonLines. Where the
+// URL has fields, each line is a request. If the block has to come again, no part that is done with is posted again.
+func (c *Client) Deliver(ctx context.Context, r *stream.Record, keep func(answer []byte) error) error {
+	d := delivery{Client: c, r: r, keep: keep, last: r.Attempt >= c.cfg.Attempts}
+	if c.url.HasFields() && !r.IsFile() && field.Blank(r.Body) {
+		return nil
+	}
+	if r.IsFile() || !bytes.Contains(r.Body, newline) || c.url.HasFields() && urls.IsDocument(r.Body) {
+		answer, err := d.post(ctx, r.Body, "")
+		if err != nil {
+			return err
+		}
+		return keep(answer)
+	}
+	d.lines, d.done = bytes.Split(r.Body, newline), c.memo.take(r.ID)
+	var err error
+	if c.url.HasFields() {
+		err = d.eachLine(ctx)
+	} else {
+		err = d.block(ctx)
+	}
+	if err != nil && !stream.IsPoison(err) {
+		c.memo.put(r.ID, d.done)
+	}
+	return err
+}
+
+// delivery is one try at a record.
+type delivery struct {
+	*Client
+	r     *stream.Record
+	keep  func([]byte) error
+	last  bool // attempt
+	lines [][]byte
+	done  *results
+	made  int // requests
+
+	guilty *guilty // the first part that is to blame for what may be the endpoint's fault; so are its halves then, at once
+}
+
+// post makes one request. The first is paid for by the record, the others wait for the rate.
+func (d *delivery) post(ctx context.Context, body []byte, part string) ([]byte, error) {
+	u, err := d.url.Of(body)
+	if err != nil {
+		return nil, stream.Poison(err)
+	}
+	if d.made++; d.made > 1 {
+		if err := stream.Pace(ctx, 1); err != nil {
+			return nil, err
+		}
+	}
+	t := d.judge.Begin(d.r.ID, part)
+	again := t.again || d.r.Attempt > 1 && d.made == 1
+	answer, err := d.cfg.Post(ctx, &Request{Record: d.r, Part: part, body: body, url: u, again: again})
+	_, doubtful := err.(*Doubtful)
+	switch {
+	case err != nil && ctx.Err() != nil:
+		err = context.Cause(ctx)
+	case doubtful && d.guilty != nil:
+		err = stream.Poison(&guilty{errors.New(err.Error()), d.guilty.sure})
+	case err != nil && stream.ExitCode(err) == 0 && d.last && d.lines != nil:
+		err = stream.Poison(&guilty{err, true})
+	default:
+		err = d.judge.Verdict(t, d.last, err)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", d.name, err)
+	}
+	return answer, nil
+}
+
+// part posts the lines from lo to below hi, unless that was done before.
+func (d *delivery) part(ctx context.Context, lo, hi int) ([]byte, error) {
+	part := fmt.Sprintf("-%d-%d", lo, hi-1)
+	if hi-lo == len(d.lines) {
+		part = ""
+	}
+	res, known := d.done.of[part]
+	if !known {
+		res.answer, res.err = d.post(ctx, bytes.Join(d.lines[lo:hi], newline), part)
+		d.done.note(part, res)
+	}
+	return res.answer, res.err
+}
+
+// block posts a block whole, or in parts as large as the endpoint takes them.
+func (d *delivery) block(ctx context.Context) error {
+	var refused post.Refused
+	var why error // of d.guilty
+	fails, passed := 0, false
+	err := refused.Sift(d.lines, 0, nil, func(lo, hi int) error {
+		answer, err := d.part(ctx, lo, hi)
+		if err == nil {
+			passed = true
+			return d.keep(answer)
+		}
+		if g, ok := errors.AsType[*guilty](err); ok {
+			d.guilty, why = cmp.Or(d.guilty, g), cmp.Or(why, err)
+			if fails++; fails > failsMax && !passed {
+				return errTakesNothing
+			}
+		}
+		return err
+	})
+	switch nothing := errors.Is(err, errTakesNothing); {
+	case (nothing || err == nil) && !passed && d.guilty != nil && !d.guilty.sure && len(d.lines) > fewMax:
+		d.done = newResults() // so many lines are refused as all would be
+		return stream.Defer(refusedAlone, errors.New(why.Error()))
+	case nothing:
+		return why
+	}
+	return cmp.Or(err, refused.Err())
+}
+
+var errTakesNothing = errors.New("each part of the block fails")
+
+// eachLine makes a request of each line. One that has to come again holds up no other.
+func (d *delivery) eachLine(ctx context.Context) error {
+	var refused post.Refused
+	var later error
+	for i := range d.lines {
+		if field.Blank(d.lines[i]) {
+			continue
+		}
+		err := refused.Sift(d.lines[i:i+1], i, nil, func(int, int) error {
+			answer, err := d.part(ctx, i, i+1)
+			if err != nil || later != nil {
+				return err
+			}
+			return d.keep(answer)
+		})
+		if err != nil && (d.cfg.Ordered || ctx.Err() != nil || stream.ExitCode(err) != 0 && !stream.IsDeferred(err)) {
+			return err
+		}
+		later = cmp.Or(later, err)
+	}
+	return cmp.Or(later, refused.Err())
+}
+
+// result is how a request has ended.
+type result struct {
+	answer []byte
+	err    error
+}
+
+// results are the parts of a block that are done with.
+type results struct {
+	of    map[string]result
+	bytes int
+}
+
+func newResults() *results { return &results{of: make(map[string]result)} }
+
+func (rs *results) note(part string, r result) {
+	if size := len(r.answer) + resultBytes; (r.err == nil || stream.IsPoison(r.err)) && rs.bytes+size <= memoBytesMax {
+		rs.of[part] = r
+		rs.bytes += size
+	}
+}
+
+// memo keeps the results of blocks that have to come again.
+type memo struct {
+	mu    sync.Mutex
+	of    map[stream.ID]*results
+	bytes int
+}
+
+// take takes the results of a block out; they may be empty.
+func (m *memo) take(id stream.ID) *results {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	rs := m.of[id]
+	if rs == nil {
+		return newResults()
+	}
+	delete(m.of, id)
+	m.bytes -= rs.bytes
+	return rs
+}
+
+func (m *memo) put(id stream.ID, rs *results) {
+	if rs.bytes == 0 {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.of == nil || m.bytes+rs.bytes > memoBytesMax { // some of these were finished on other nodes
+		m.of, m.bytes = make(map[stream.ID]*results), 0
+	}
+	m.of[id] = rs
+	m.bytes += rs.bytes
+}

@@ -1,0 +1,260 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"weir/internal/base/wait"
+	"weir/stream"
+)
+
+// TapConfig says which topic a tap reads, and how. Topic is needed.
+type TapConfig struct {
+	Topic
+	Group     string // gets the acked offsets, and says where a partition without a position begins; "" = none
+	NoCommit  bool   // the group gets no offsets, since an ack does not make a record safe
+	Latest    bool   // a partition without either begins at its end; false: at its start
+	UntilEnd  bool   // a partition ends where it ended when it was opened; false: it never does
+	Trim      bool   // a key or headers above the limits of a record are left out; false: they are an error
+	Blocks    bool   // a record has many values as lines, and no key or headers; Files and Origin do not go with it
+	Files     bool   // each value is a whole file; false: it is text
+	Origin    bool   // records have the headers host, path and line
+	SkipBlank bool   // blank values and tombstones are passed over
+
+	RecordMax int          // bytes of a value; 0 = stream.RecordBytesMax
+	Log       *slog.Logger // nil = discard
+}
+
+// Tap reads the committed records of a topic. Each partition of the topic is one of the tap, named TOPIC/NUMBER. The tap waits for brokers
+// that are away; brokers that refuse it are a *stream.ConfigError. Its methods may be called concurrently.
+type Tap struct {
+	*dialer
+	cfg TapConfig
+
+	mu       sync.Mutex
+	session  *session // nil: nobody uses one
+	users    int
+	width    int              // the fewest partitions that the topic is known to have had; 0: not known yet
+	ends     map[int32]int64  // of the partitions that were opened, with UntilEnd
+	troubles map[int32]string // why partitions wait; listing stands for Partitions
+	bounds   *bounds          // the last that Lag has asked for
+}
+
+// listing is the number under which Partitions waits.
+const listing = -1
+
+// NewTap makes a tap, which does not connect yet.
+func NewTap(cfg TapConfig) (*Tap, error) {
+	d, err := newDialer(cfg.Topic)
+	if err != nil {
+		return nil, err
+	}
+	cfg.Log, cfg.RecordMax = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), cmp.Or(cfg.RecordMax, stream.RecordBytesMax)
+	if cfg.NoCommit && cfg.Group != "" {
+		cfg.Log.Warn("offsets are not committed to the group: a role downstream keeps its input only as long as the run", "group", cfg.Group,
+			"topic", cfg.Name, "remedy", "use --data-dir")
+	}
+	return &Tap{dialer: d, cfg: cfg, ends: make(map[int32]int64), troubles: make(map[int32]string)}, nil
+}
+
+// Shared implements stream.SharedTap.
+func (t *Tap) Shared() bool { return true }
+
+// Partitions waits until the brokers say which partitions the topic has.
+func (t *Tap) Partitions(ctx context.Context) (names []string, err error) {
+	var m *metadata
+	err = t.insist(ctx, listing, func() (err error) {
+		t.mu.Lock()
+		reads := t.session != nil && t.width > 0
+		t.mu.Unlock()
+		if !reads {
+			m, err = t.probe(ctx)
+			return err
+		}
+		return t.with(func(s *session) (err error) { m, err = s.metadata(ctx, time.Now()); return err })
+	})
+	if err != nil {
+		return nil, err
+	}
+	t.narrow(len(m.leaders))
+	for i := range m.leaders {
+		names = append(names, t.topic+"/"+strconv.Itoa(i))
+	}
+	return names, nil
+}
+
+// Grows implements stream.GrowingTap.
+func (t *Tap) Grows() bool { return !t.cfg.UntilEnd }
+
+// Beside implements stream.GrowingTap.
+func (t *Tap) Beside(at stream.Position) {
+	if m, ok := parseMark(at); ok && m.width > 0 {
+		t.narrow(int(m.width))
+	}
+}
+
+// narrow notes that the topic has had so many partitions, and returns the fewest that it has had.
+func (t *Tap) narrow(width int) int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.width = min(cmp.Or(t.width, width), width)
+	return t.width
+}
+
+// number returns the number of a partition.
+func (t *Tap) number(partition string) (int32, error) {
+	digits, ours := strings.CutPrefix(partition, t.topic+"/")
+	n, err := strconv.ParseUint(digits, 10, 31)
+	if !ours || err != nil {
+		return 0, fmt.Errorf("%s: it has no partition %s", t.name, partition)
+	}
+	return int32(n), nil
+}
+
+// Open does not wait for the brokers: the reader does.
+func (t *Tap) Open(ctx context.Context, partition string, after stream.Position) (stream.Reader, error) {
+	return beyond{t, nil}.Open(ctx, partition, after)
+}
+
+// Again implements stream.Comparer. The first position of a generation is the place where it begins, so the reader begins there again.
+func (t *Tap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
+	r, err := t.Open(ctx, partition, first)
+	if err == nil {
+		r.(*reader).pinned = false
+	}
+	return r, err
+}
+
+// Beyond implements stream.RereadTap.
+func (t *Tap) Beyond(ledger []byte) stream.Tap { return beyond{t, ledger} }
+
+// beyond is a tap whose partitions begin at the mark in a ledger.
+type beyond struct {
+	*Tap
+	ledger []byte
+}
+
+func (t beyond) Open(_ context.Context, partition string, after stream.Position) (stream.Reader, error) {
+	n, err := t.number(partition)
+	if err != nil {
+		return nil, err
+	}
+	r := &reader{tap: t.Tap, partition: n, end: endless, left: make(chan struct{}, 1)}
+	r.at, r.pinned = parseMark(after)
+	switch r.placed, r.resumed = r.pinned, r.pinned; {
+	case len(after) == 0:
+		r.at, r.placed = parseMark(t.ledger)
+		r.at.last, r.at.cut = false, t.cut()
+	case !r.pinned:
+		return nil, fmt.Errorf("%s: the position is that of another tap: %w", t.name, stream.ErrReset)
+	case r.at.last, r.at.cut != t.cut():
+		return nil, leftError{r.at.offset}
+	}
+	if r.session, err = t.acquire(); err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+// Ledger implements stream.RereadTap.
+func (t *Tap) Ledger(_ context.Context, _ string, ledger []byte, at stream.Position) ([]byte, error) {
+	if _, ok := parseMark(at); ok {
+		return slices.Clone(at), nil
+	}
+	return ledger, nil
+}
+
+// Unread implements stream.RereadTap. Without UntilEnd it is the reader that waits for records.
+func (t *Tap) Unread(ctx context.Context, partition string, ledger []byte) (unread bool, err error) {
+	at, ok := parseMark(ledger)
+	n, err := t.number(partition)
+	if err != nil || !ok || !t.cfg.UntilEnd {
+		return true, err
+	}
+	err = t.with(func(s *session) error {
+		return t.insist(ctx, n, func() error {
+			m, err := s.metadata(ctx, time.Now())
+			if err != nil || int(n) >= len(m.leaders) {
+				return err
+			}
+			end, err := s.offset(ctx, n, offsetEnd)
+			unread = end != at.offset || !at.of(m)
+			return err
+		})
+	})
+	return unread, err
+}
+
+// Input implements stream.RereadTap. A partition has no files, but it must not look like one of another tap.
+func (t *Tap) Input(partition string) stream.Input {
+	_, err := t.number(partition)
+	return stream.Input{Watched: err == nil && !t.cfg.UntilEnd, Several: err == nil && t.cfg.UntilEnd}
+}
+
+// Waits says why the tap waits for the brokers; "": it does not.
+func (t *Tap) Waits() string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.troubles) == 0 {
+		return ""
+	}
+	return t.troubles[slices.Min(slices.Collect(maps.Keys(t.troubles)))]
+}
+
+// insist calls do until it succeeds, the brokers refuse it, or ctx is done. From the second failure on, Waits says why: a single one is
+// the normal way to learn of a new leader.
+func (t *Tap) insist(ctx context.Context, partition int32, do func() error) error {
+	for pause, fails := (wait.Backoff{Min: retryMin, Max: retryMax}), 1; ; fails++ {
+		began := time.Now()
+		err := do()
+		switch {
+		case err == nil:
+			return nil
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case partition != listing && t.cfg.UntilEnd && (hungUp(err) || errors.Is(err, kerr.UnknownTopicOrPartition)):
+			if _, refusal := t.probe(ctx); isRefusal(refusal) { // one pass does not wait for a topic that is gone
+				err = refusal
+			}
+		}
+		if err = t.judge(err); isRefusal(err) {
+			return err
+		}
+		if fails == 1 {
+			defer t.trouble(partition, nil)
+		}
+		if fails > 1 || time.Since(began) > time.Second {
+			t.trouble(partition, err)
+		}
+		if err := wait.Sleep(ctx, pause.Next()); err != nil {
+			return err
+		}
+	}
+}
+
+// trouble notes why a partition waits; nil: it does not. The log gets one line for all partitions.
+func (t *Tap) trouble(partition int32, why error) {
+	t.mu.Lock()
+	before := len(t.troubles)
+	if delete(t.troubles, partition); why != nil {
+		t.troubles[partition] = why.Error()
+	}
+	now := len(t.troubles)
+	t.mu.Unlock()
+	if before == 0 && now > 0 {
+		t.cfg.Log.Warn("tap waits", "err", why)
+	} else if before > 0 && now == 0 {
+		t.cfg.Log.Info("tap no longer waits", "topic", t.topic)
+	}
+}

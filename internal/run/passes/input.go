@@ -1,0 +1,191 @@
+package passes
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"os"
+	"slices"
+	"time"
+
+	"weir/internal/base/glob"
+	"weir/internal/connector/s3"
+	"weir/node"
+	"weir/node/spec"
+	"weir/node/tap"
+	"weir/stream"
+	"weir/topology"
+)
+
+// stdinName stands for standard input among the files.
+const stdinName = "stdin"
+
+// listMax is how long the objects of a run may take to list. Nothing else is done meanwhile.
+const listMax = 15 * time.Second
+
+// input is the files of a run's taps, as they were at its start.
+type input struct {
+	file    *spec.File
+	files   map[string]os.FileInfo // by path
+	objects map[string]string      // their versions, by address
+
+	stdin     *os.File
+	stdinRole string // "": no tap reads stdin
+	stdinAt   int64  // where the run has begun to read it
+}
+
+// lookAt notes the input of f. It returns an error if that cannot be read again.
+func lookAt(f *spec.File, stdin *os.File) (_ *input, err error) {
+	in := &input{file: f, stdin: stdin}
+	for _, role := range f.Pipeline.Roles {
+		switch t := f.Roles[role.Name].Tap; {
+		case t == nil, t.File != "" && !t.Follow, len(t.Glob) > 0 && !t.Watch, t.Generate != nil && t.Generate.Records > 0:
+		case t.S3 != nil && !t.Watch:
+		case t.Stdin:
+			in.stdinRole = role.Name
+			in.stdinAt, _ = stdin.Seek(0, io.SeekCurrent) // list refuses what has no place
+		default:
+			return nil, fmt.Errorf("tap %s is live, so its records cannot be read again", role.Name)
+		}
+	}
+	if in.files, err = in.list(); err == nil {
+		in.objects, err = in.versions()
+	}
+	return in, err
+}
+
+// list returns the files as they are now. It leaves out those that the pipeline writes, as a tap does.
+func (in *input) list() (map[string]os.FileInfo, error) {
+	files := make(map[string]os.FileInfo)
+	if in.stdinRole != "" {
+		info, err := in.stdin.Stat()
+		if err != nil || !info.Mode().IsRegular() {
+			return nil, fmt.Errorf("%s is not a file, so it cannot be read again", stdinName)
+		}
+		files[stdinName] = info
+	}
+	var written []os.FileInfo
+	for _, r := range in.file.Roles {
+		if r.Sink == nil {
+			continue
+		}
+		if info, err := os.Stat(r.Sink.File); err == nil {
+			written = append(written, info)
+		}
+	}
+	for _, path := range in.paths() {
+		switch info, err := os.Stat(path); {
+		case err != nil, info.IsDir(): // its tap says what is wrong
+		case slices.ContainsFunc(written, func(w os.FileInfo) bool { return os.SameFile(w, info) }):
+		case !info.Mode().IsRegular():
+			return nil, fmt.Errorf("%s is not a file, so it cannot be read again", path)
+		default:
+			files[path] = info
+		}
+	}
+	return files, nil
+}
+
+// versions returns the objects as they are now.
+func (in *input) versions() (map[string]string, error) {
+	var patterns []string
+	for _, r := range in.file.Roles {
+		if r.Tap != nil && r.Tap.S3 != nil {
+			patterns = append(patterns, r.Tap.S3.Patterns...)
+		}
+	}
+	if len(patterns) == 0 {
+		return nil, nil
+	}
+	client, err := s3.Connect()
+	if err != nil {
+		return nil, err
+	}
+	defer client.Close()
+	late := fmt.Errorf("%s was not listed within %v, so it cannot be read again", patterns[0], listMax)
+	ctx, cancel := context.WithTimeoutCause(context.Background(), listMax, late)
+	defer cancel()
+	return tap.Versions(ctx, s3.NewStore(client, slog.New(slog.DiscardHandler)), patterns, tap.Config{Series: in.file.S3Series()})
+}
+
+// paths returns what the taps name.
+func (in *input) paths() (paths []string) {
+	for _, r := range in.file.Roles {
+		if r.Tap == nil {
+			continue
+		}
+		if r.Tap.File != "" {
+			paths = append(paths, r.Tap.File)
+		}
+		for _, pattern := range r.Tap.Glob {
+			words, _ := glob.Find(pattern) // its tap says what is wrong
+			for _, w := range words {
+				paths = append(paths, w.Paths...)
+			}
+		}
+	}
+	return paths
+}
+
+// unchanged returns an error that names a file which has changed, come or gone since the start.
+func (in *input) unchanged() error {
+	now, err := in.list()
+	if err != nil {
+		return err
+	}
+	for _, path := range slices.Concat(slices.Sorted(maps.Keys(in.files)), slices.Sorted(maps.Keys(now))) {
+		was, is := in.files[path], now[path]
+		if was == nil || is == nil || !os.SameFile(was, is) || was.Size() != is.Size() || !was.ModTime().Equal(is.ModTime()) {
+			return fmt.Errorf("%s has changed since the run began, so the same input cannot be read again", path)
+		}
+	}
+	objects, err := in.versions()
+	if err != nil {
+		return err
+	}
+	for _, path := range slices.Concat(slices.Sorted(maps.Keys(in.objects)), slices.Sorted(maps.Keys(objects))) {
+		if in.objects[path] != objects[path] {
+			return fmt.Errorf("%s has changed since the run began, so the same input cannot be read again", path)
+		}
+	}
+	return nil
+}
+
+// rewind returns the Adopt of the role that reads stdin. Each further pass gets a new tap, since a tap reads stdin only once. Its blocks
+// may end elsewhere, so its records have IDs of their own and all that comes of them is held.
+func (in *input) rewind(role node.Role) func(topology.Pipeline, topology.Role) (node.Role, error) {
+	pass := in.file.Pipeline.Name
+	first, renews := role.Tap.(interface{ Anew(*os.File) stream.Tap })
+	return func(p topology.Pipeline, _ topology.Role) (node.Role, error) {
+		switch {
+		case p.Name == pass:
+		case !renews:
+			return role, fmt.Errorf("this tap cannot read %s again", stdinName)
+		default:
+			role.Tap, role.Cut, pass = &rewound{Tap: first.Anew(in.stdin), in: in}, nil, p.Name
+		}
+		return role, nil
+	}
+}
+
+// rewound is a tap of stdin that begins where the first pass began.
+type rewound struct {
+	stream.Tap
+	in     *input
+	opened bool
+}
+
+func (*rewound) Replayable() bool { return false }
+
+// Open is called when the tap of the pass before has ended.
+func (t *rewound) Open(ctx context.Context, partition string, after stream.Position) (stream.Reader, error) {
+	if !t.opened {
+		if _, err := t.in.stdin.Seek(t.in.stdinAt, io.SeekStart); err != nil {
+			return nil, fmt.Errorf("read %s again: %w", stdinName, err)
+		}
+	}
+	t.opened = true
+	return t.Tap.Open(ctx, partition, after)
+}

@@ -1,0 +1,260 @@
+package pipe
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"maps"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"weir/internal/run/chain"
+
+	"weir/internal/base/wait"
+	"weir/node"
+	"weir/node/tap"
+	"weir/stream"
+	"weir/topology"
+)
+
+// Config says how a Parallel step runs. All fields but the booleans and Cluster are needed.
+type Config struct {
+	Commands  []chain.Step // follow each other on each block; all but the last print whole lines
+	Procs     int          // blocks at once
+	Unordered bool         // the outputs of blocks may change places
+	Binary    bool         // the commands take blocks of binary input too
+	Pure      bool         // as of a Step
+	RecordMax int          // bytes of a line that goes into a block
+	Memory    int64        // bytes of records in flight; half as much output may wait for its turn before it goes to a file
+	Log       *slog.Logger
+
+	// Spans says that a value may span lines, as one of JSON does, and that the commands fail on a block that ends within one. From a
+	// block that fails on they run once. They must print the same each time, and Unordered must not be set.
+	Spans bool
+
+	// Cluster runs the blocks on other nodes, and Commands run here only over input that cannot be shared out. nil: all runs here.
+	Cluster Cluster
+}
+
+// Cluster runs a pipeline until it fails or ctx is done. Its node in this process has the roles here, and other nodes serve RoleRun. It
+// keeps spread informed of their number of processes.
+type Cluster func(ctx context.Context, p topology.Pipeline, here []node.Role, spread *tap.Spread) error
+
+// RoleRun is the role that runs the commands.
+const RoleRun = "run"
+
+const (
+	// name is that of the pipeline and of its node.
+	name = "pipe"
+	// endEvery is how often the node is asked whether its pipeline has failed. The sink itself says when all is done.
+	endEvery = 100 * time.Millisecond
+	// blocksMax is how many blocks may be between tap and sink, however small they are.
+	blocksMax = 4096
+)
+
+// Parallel returns a step that runs the commands on blocks of lines. Input that is empty, binary or has a line above RecordMax cannot be
+// shared out. Then the commands run once, over all that is left of it.
+func Parallel(cfg Config) chain.Step {
+	return chain.Step{Pure: cfg.Pure, Run: func(ctx context.Context, in, out *os.File) error {
+		// The tap's share of the memory is a fourth. It holds a block for each process, and one more.
+		block := min(max(cfg.Memory/4/int64(cfg.Procs+1)*31/32, 1), tap.BlockBytesMax)
+		cut := tap.Config{RecordMax: cfg.RecordMax, Workers: cfg.Procs, BlockMax: int(block)}
+		if cfg.Cluster != nil {
+			cut.Workers, cut.Spread = 0, tap.NewSpread(tap.Unread(in))
+		}
+		cutter := tap.NewCutter(in, cut)
+		cutter.Binary = cfg.Binary
+		s := &segment{cfg: cfg, cutter: cutter, spread: cut.Spread, freed: make(chan struct{}, 1), blocks: make(map[uint64]span)}
+		var err error
+		if s.first, err = cutter.Next(ctx); err == nil {
+			err = s.run(ctx, out)
+		} else if errors.Is(err, io.EOF) {
+			err = tap.ErrNoLines // many a command prints something for nothing, as gzip does
+		}
+		if !errors.Is(err, tap.ErrNoLines) {
+			return err
+		}
+		if len(s.blocks) > 0 {
+			cfg.Log.Warn("a block has failed, perhaps since a value spans lines: the commands run once over the rest of the input, " +
+				"and only the errors that they repeat are real")
+		}
+		cfg.Log.Info("the rest of the input cannot be cut into blocks: the commands run once over it")
+		return s.rest(ctx, out)
+	}}
+}
+
+// segment is one run of a Parallel step, and its tap.
+type segment struct {
+	once
+	cfg    Config
+	cutter *tap.Cutter
+	spread *tap.Spread   // nil: there is no cluster
+	first  []byte        // the first block, until the tap has given it
+	line   int64         // how many lines the tap has given
+	seq    uint64        // of the next block
+	freed  chan struct{} // a flag: the sink is done with a block
+	end    func(error)   // stops the node; the first call says what run returns
+	passed int64         // bytes that the sink has written of the block whose turn it is
+
+	mu     sync.Mutex
+	blocks map[uint64]span // the blocks that the tap has given and the sink is not done with
+	bytes  int64           // of those
+}
+
+// span says where a block is in the input.
+type span struct {
+	bytes, firstLine, lastLine int64
+	body                       []byte // only with Config.Spans
+}
+
+// run runs the pipeline until all blocks are written to out. It returns tap.ErrNoLines if input is left.
+func (s *segment) run(ctx context.Context, out *os.File) error {
+	graph, err := topology.New().From("input").To(RoleRun).To("write").Graph()
+	if err != nil {
+		return err
+	}
+	p := topology.Pipeline{Name: name, Graph: graph, RecordMax: max(s.cfg.RecordMax, stream.RecordBytesMax), Roles: []topology.Role{
+		{Name: "input", Kind: topology.KindTap}, {Name: RoleRun, Kind: topology.KindGo}, {Name: "write", Kind: topology.KindSink},
+	}}
+	ends := []node.Role{{Name: "input", Tap: s}, {Name: "write", Sink: &writer{segment: s, out: out, waiting: make(map[uint64]*output)}}}
+	running, stop := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer stop(nil)
+	var first sync.Once
+	var why error
+	s.end = func(err error) {
+		first.Do(func() { why = err })
+		if s.cfg.Cluster == nil {
+			err = node.ErrKilled // nothing is left to drain
+		}
+		stop(err)
+	}
+	defer context.AfterFunc(ctx, func() { s.end(context.Cause(ctx)) })()
+	defer chain.GiveUp(ctx, out)()
+	if s.cfg.Cluster == nil {
+		err = s.runHere(running, p, ends)
+	} else {
+		err = s.cfg.Cluster(running, p, ends, s.spread)
+	}
+	s.end(cmp.Or(err, io.ErrUnexpectedEOF))
+	if errors.Is(why, io.EOF) {
+		return nil
+	}
+	return why
+}
+
+// runHere runs the pipeline on one node, which also runs the commands.
+func (s *segment) runHere(ctx context.Context, p topology.Pipeline, ends []node.Role) error {
+	handler := &chain.Handler{Commands: s.cfg.Commands, Spans: s.cfg.Spans, RecordMax: s.cfg.RecordMax, End: s.end}
+	n, err := node.New(node.Config{
+		ID: name, Listen: "127.0.0.1:0", Voters: 1, Pipelines: []topology.Pipeline{p}, Memory: s.cfg.Memory, Log: s.cfg.Log,
+		Roles: append(ends, node.Role{Name: RoleRun, Handler: handler, Capacity: s.cfg.Procs, Procs: s.cfg.Procs}),
+	})
+	if err != nil {
+		return err
+	}
+	return node.RunToEnd(ctx, n, name, endEvery, nil)
+}
+
+// rest runs the commands over the blocks that are still open, and the rest of the input.
+func (s *segment) rest(ctx context.Context, out *os.File) error {
+	steps := slices.Concat([]chain.Step{{Pure: true, Run: func(ctx context.Context, _, out *os.File) error {
+		for _, seq := range slices.Sorted(maps.Keys(s.blocks)) {
+			if _, err := out.Write(s.blocks[seq].body); err != nil {
+				return err
+			}
+		}
+		return s.cutter.Rest(ctx, out)
+	}}}, s.cfg.Commands)
+	if s.passed > 0 {
+		steps = append(steps, chain.Step{Pure: true, Run: func(_ context.Context, in, out *os.File) error {
+			_, _ = io.CopyN(io.Discard, in, s.passed) // an error comes again, and an end too
+			_, err := io.Copy(out, in)
+			return err
+		}})
+	}
+	return chain.Run(ctx, nil, out, steps...)
+}
+
+// BlockMax is the most bytes of a block, its final newline included.
+func (s *segment) BlockMax() int { return chain.BlockMax(s.cfg.RecordMax) }
+
+// Open returns the one reader.
+func (s *segment) Open(context.Context, string, stream.Position) (stream.Reader, error) {
+	return s, s.open()
+}
+
+// Next returns the next block. While one block takes long, only so many later ones are begun, since their outputs have to wait.
+func (s *segment) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	block, err := s.first, error(nil)
+	if s.first, s.begun = nil, true; block == nil {
+		block, err = s.cutter.Next(ctx)
+	}
+	if err != nil {
+		if s.await(ctx, 0) == nil {
+			s.end(err)
+		}
+		return stream.Out{}, nil, io.EOF
+	}
+	lines, most := int64(bytes.Count(block, []byte{'\n'})), blocksMax
+	if block[len(block)-1] != '\n' {
+		if lines++; s.cfg.Unordered {
+			most = 1 // its output must be the last, or another line would be joined to it
+		}
+	}
+	at := span{bytes: int64(len(block)), firstLine: s.line + 1, lastLine: s.line + lines}
+	if s.cfg.Spans {
+		at.body = bytes.Clone(block)
+	}
+	s.mu.Lock()
+	s.blocks[s.seq] = at
+	s.bytes += at.bytes
+	s.mu.Unlock()
+	s.seq, s.line = s.seq+1, s.line+lines
+	return stream.Out{Body: block}, nil, s.await(ctx, most)
+}
+
+// await returns when at most so many blocks are open, and these fit into the memory.
+func (s *segment) await(ctx context.Context, most int) error {
+	for ctx.Err() == nil {
+		s.mu.Lock()
+		room := len(s.blocks) <= most && (s.bytes <= s.cfg.Memory/2 || len(s.blocks) <= s.cfg.Procs)
+		s.mu.Unlock()
+		if room {
+			return nil
+		}
+		select {
+		case <-s.freed:
+		case <-ctx.Done():
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// spanOf returns where a block is in the input, unless the sink is done with it.
+func (s *segment) spanOf(seq uint64) (at span, open bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	at, open = s.blocks[seq]
+	return at, open
+}
+
+// written notes that the sink is done with a block. If the commands failed on it, the run ends there, as it would in a shell.
+func (s *segment) written(seq uint64, failure *chain.Failure) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	at := s.blocks[seq]
+	if failure != nil && s.cfg.Spans {
+		return tap.ErrNoLines
+	} else if failure != nil {
+		return failure.On(at.firstLine, at.lastLine)
+	}
+	s.bytes, s.passed = s.bytes-at.bytes, 0
+	delete(s.blocks, seq)
+	wait.Raise(s.freed)
+	return nil
+}

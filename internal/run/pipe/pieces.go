@@ -1,0 +1,61 @@
+package pipe
+
+import (
+	"context"
+	"errors"
+	"os"
+
+	"weir/internal/run/chain"
+
+	"weir/node/sink"
+	"weir/node/tap"
+	"weir/stream"
+)
+
+// NewPieces returns a tap that reads f once, in pieces of at most recordMax bytes that end anywhere. A role of mode whole that takes them
+// in order gets f to the byte.
+func NewPieces(f *os.File, recordMax int) *Pieces {
+	return &Pieces{cutter: tap.NewCutter(f, tap.Config{}), buf: make([]byte, min(recordMax, chain.PieceBytes))}
+}
+
+// Pieces is a tap of bytes.
+type Pieces struct {
+	once
+	cutter *tap.Cutter
+	buf    []byte
+}
+
+// Anew returns a tap with the same settings that has read nothing yet, for a caller that can rewind f.
+func (p *Pieces) Anew(f *os.File) stream.Tap { return NewPieces(f, len(p.buf)) }
+
+func (p *Pieces) Open(context.Context, string, stream.Position) (stream.Reader, error) {
+	return p, p.open()
+}
+
+func (p *Pieces) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	n, err := p.cutter.Read(ctx, p.buf)
+	p.begun = true
+	return stream.Out{Body: p.buf[:n], Header: sink.Unended()}, nil, err
+}
+
+// once is what the taps have in common that read their input once.
+type once struct {
+	begun bool // some of the input may be read
+}
+
+// Partitions names the one input.
+func (*once) Partitions(context.Context) ([]string, error) { return []string{"stdin"}, nil }
+
+// open refuses to begin again.
+func (o *once) open() error {
+	if o.begun {
+		return &stream.ConfigError{Err: errors.New("the tap has started again, but its input cannot be read again: run the commands once more")}
+	}
+	return nil
+}
+
+// Done has nothing to do, since nothing is read again.
+func (*once) Done(stream.Position, error) {}
+
+// Close leaves the input open.
+func (*once) Close() error { return nil }

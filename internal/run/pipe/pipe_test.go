@@ -1,0 +1,152 @@
+package pipe
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"weir/internal/run/chain"
+)
+
+// command is a step that prints what f makes of its whole input, and then fails as f does.
+func command(f func(in []byte) ([]byte, error)) chain.Step {
+	return chain.Step{Run: func(_ context.Context, in, out *os.File) error {
+		text, err := io.ReadAll(in)
+		if err != nil {
+			return err
+		}
+		text, failed := f(text)
+		_, err = out.Write(text)
+		return errors.Join(failed, err)
+	}}
+}
+
+// through returns what a Parallel step with one command prints for an input.
+func through(t *testing.T, cfg Config, input string, f func([]byte) ([]byte, error)) (string, error) {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "in")
+	if err := os.WriteFile(path, []byte(input), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	in, err := os.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer in.Close()
+	cfg.Commands, cfg.Procs, cfg.RecordMax, cfg.Memory, cfg.Log = []chain.Step{command(f)}, 3, 1<<10, 1<<20, slog.New(slog.DiscardHandler)
+	var got []byte
+	err = chain.Run(t.Context(), in, nil, Parallel(cfg), chain.Step{Run: func(_ context.Context, in, _ *os.File) (err error) {
+		got, err = io.ReadAll(in)
+		return err
+	}})
+	return string(got), err
+}
+
+func numbers(from, to int) string {
+	var b strings.Builder
+	for i := from; i <= to; i++ {
+		fmt.Fprintln(&b, i)
+	}
+	return b.String()
+}
+
+func TestToTheByte(t *testing.T) {
+	lines := numbers(1, 3000)
+	for name, tt := range map[string]struct {
+		input string
+		once  bool
+	}{
+		"lines":            {input: lines},
+		"no final newline": {input: lines + "last"},
+		"empty lines":      {input: strings.Repeat("\n", 1000)},
+		"a long line":      {input: lines + strings.Repeat("x", 5000) + "\n" + lines},
+		"empty":            {once: true},
+		"binary":           {input: "\xff\xfea\x00\n\x00" + lines, once: true},
+	} {
+		var runs atomic.Int32
+		got, err := through(t, Config{}, tt.input, func(in []byte) ([]byte, error) { runs.Add(1); return in, nil })
+		if err != nil || got != tt.input {
+			t.Errorf("%s: %d bytes of %d, %v", name, len(got), len(tt.input), err)
+		}
+		if n := runs.Load(); n == 0 || (n == 1) != tt.once {
+			t.Errorf("%s: the command ran %d times", name, n)
+		}
+	}
+}
+
+// The first block ends last, so the output of the others waits, more of it than the memory holds.
+func TestLargeOutputWaitsForItsTurn(t *testing.T) {
+	input, others := numbers(1, 100), make(chan struct{}, 100) // length 100: no block waits to say that it has begun
+	grow := func(in []byte) (out []byte) {
+		for line := range bytes.Lines(in) {
+			out = append(out, bytes.Repeat(line[:len(line)-1], 20_000)...)
+		}
+		return out
+	}
+	got, err := through(t, Config{}, input, func(in []byte) ([]byte, error) {
+		if bytes.HasPrefix(in, []byte("1\n")) {
+			<-others
+		} else {
+			others <- struct{}{}
+		}
+		return grow(in), nil
+	})
+	if want := string(grow([]byte(input))); err != nil || got != want {
+		t.Errorf("%d bytes, want %d in order; %v", len(got), len(want), err)
+	}
+}
+
+func TestUnorderedKeepsLinesWhole(t *testing.T) {
+	input := numbers(1, 3000) + "last"
+	got, err := through(t, Config{Unordered: true}, input, func(in []byte) ([]byte, error) { return in, nil })
+	sorted := func(text string) []string { return slices.Sorted(strings.Lines(text)) }
+	if err != nil || !slices.Equal(sorted(got), sorted(input)) {
+		t.Errorf("other lines, or %v", err)
+	}
+}
+
+func TestFailureEndsTheOutputThere(t *testing.T) {
+	got, err := through(t, Config{}, numbers(1, 3000), func(in []byte) ([]byte, error) {
+		if before, _, bad := bytes.Cut(in, []byte("2000\n")); bad {
+			return before, &chain.Failure{Code: 65, Reason: "bad"}
+		}
+		return in, nil
+	})
+	if f, ok := errors.AsType[*chain.Failure](err); !ok || f.Code != 65 || !strings.HasPrefix(f.Reason, "on lines ") || got != numbers(1, 1999) {
+		t.Errorf("%d lines, %v", strings.Count(got, "\n"), err)
+	}
+}
+
+// A value in brackets spans blocks. The output of the block that fails on it is so large that some has left before.
+func TestValueThatSpansBlocks(t *testing.T) {
+	input := numbers(1, 500) + "large\n[\n" + numbers(1, 3000) + "]\n" + numbers(1, 500)
+	grow := func(in []byte) []byte {
+		return bytes.Replace(in, []byte("large"), bytes.Repeat([]byte("xyz"), (1<<20)), 1)
+	}
+	got, err := through(t, Config{Spans: true}, input, func(in []byte) ([]byte, error) {
+		if bytes.Count(in, []byte("[")) != bytes.Count(in, []byte("]")) {
+			return grow(in), &chain.Failure{Code: 2}
+		}
+		return grow(in), nil
+	})
+	if want := string(grow([]byte(input))); err != nil || got != want {
+		t.Errorf("%d bytes, want %d; %v", len(got), len(want), err)
+	}
+}
+
+func TestEarlyEndStopsUpstream(t *testing.T) {
+	waits := chain.Step{Pure: true, Run: func(ctx context.Context, _, _ *os.File) error { <-ctx.Done(); return ctx.Err() }}
+	head := chain.Step{Run: func(context.Context, *os.File, *os.File) error { return nil }}
+	if err := chain.Run(t.Context(), nil, nil, waits, waits, head); err != nil {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,76 @@
+package pipe
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+
+	"weir/node/sink"
+	"weir/stream"
+)
+
+// Together is the sink of several reducers. What the first one prints goes to stdout at once. What each other one prints waits in a file
+// without a name, until Flush.
+type Together struct {
+	stream.Sink // of stdout
+
+	sinks map[[2]uint64]stream.Sink // by source and generation
+	files []*os.File
+}
+
+// NewTogether makes one that writes to stdout.
+func NewTogether() *Together {
+	return &Together{Sink: sink.Writer(os.Stdout, "stdout"), sinks: make(map[[2]uint64]stream.Sink)}
+}
+
+// Write gives each run of records to the sink of its source.
+func (t *Together) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
+	for len(rs) > 0 {
+		from := func(i int) [2]uint64 { return [2]uint64{rs[i].ID.Source, rs[i].ID.Gen} }
+		n := 1
+		for n < len(rs) && from(n) == from(0) {
+			n++
+		}
+		to, err := t.sinkOf(from(0))
+		if err == nil {
+			err = to.Write(ctx, rs[:n], seen)
+		}
+		if err != nil {
+			return err
+		}
+		rs = rs[n:]
+	}
+	return nil
+}
+
+func (t *Together) sinkOf(source [2]uint64) (stream.Sink, error) {
+	if len(t.sinks) == 0 {
+		t.sinks[source] = t.Sink
+	}
+	if t.sinks[source] == nil {
+		f, err := os.CreateTemp("", "weir-")
+		if err == nil {
+			t.files, err = append(t.files, f), os.Remove(f.Name())
+		}
+		if err != nil {
+			return nil, sink.DiskFailed(os.TempDir(), err)
+		}
+		t.sinks[source] = sink.Writer(f, f.Name())
+	}
+	return t.sinks[source], nil
+}
+
+// Flush writes what waits. Call it when the node has ended.
+func (t *Together) Flush() (err error) {
+	for _, f := range t.files {
+		if err == nil {
+			_, err = f.Seek(0, io.SeekStart)
+		}
+		if err == nil {
+			_, err = io.Copy(os.Stdout, f)
+		}
+		err = errors.Join(err, f.Close())
+	}
+	return err
+}

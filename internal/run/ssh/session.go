@@ -1,0 +1,185 @@
+package ssh
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"weir/internal/base/platform"
+)
+
+const (
+	// logoutWait is how long ssh may take to end after its stdin has: the node's endWait, and a slow network.
+	logoutWait = endWait + 2*time.Second
+	// lineMax is where a line from a host is cut, in bytes.
+	lineMax = 16 << 10
+	// messagesMax is how many messages of a host wait. It sends three in all.
+	messagesMax = 4
+)
+
+// sshOptions keep out what the user has configured for interactive logins, as scp does, and limit the wait for a host that is silent.
+var sshOptions = []string{
+	"-T", "-o", "RemoteCommand=none", "-o", "ClearAllForwardings=yes", "-o", "ConnectTimeout=10", "-o", "ServerAliveInterval=5",
+}
+
+// errQuiet says that a host has sent no message in time.
+var errQuiet = errors.New("no message")
+
+// session is one ssh process, which runs sh on a host.
+type session struct {
+	stdin    io.WriteCloser
+	messages chan message
+	log      func(line string)
+	cancel   func()
+	began    atomic.Bool   // the host has sent a message
+	ended    chan struct{} // closed when ssh has ended, and the fields below are final
+
+	failure string // what the host gave as the reason of its end
+	said    string // the most telling line of stderr
+	err     error  // of Wait
+}
+
+// login starts ssh. It ends with ctx, with close, and with this process.
+func login(ctx context.Context, host string, log func(string)) (*session, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	s := &session{messages: make(chan message, messagesMax), log: log, cancel: cancel, ended: make(chan struct{})}
+	// ssh stays in the terminal's process group, where it can ask for a password. It ignores Ctrl-C, after which a run still needs its
+	// nodes. The remote command is one word, which every login shell understands.
+	args := slices.Concat([]string{"-c", `trap '' INT; exec ssh "$@"`, "ssh"}, sshOptions, []string{"--", host, "sh"})
+	cmd := exec.CommandContext(ctx, "/bin/sh", args...)
+	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &lines{each: s.stdout}, &lines{each: s.stderr}, logoutWait
+	cmd.Cancel = func() error {
+		if !s.began.Load() { // it may still connect, and not read
+			_ = cmd.Process.Signal(syscall.SIGTERM) // it has ended
+		}
+		return s.stdin.Close()
+	}
+	var err error
+	if s.stdin, err = cmd.StdinPipe(); err == nil {
+		err = platform.Start(cmd, syscall.SIGTERM)
+	}
+	if err != nil {
+		cancel()
+		return nil, fmt.Errorf("start ssh: %w", err)
+	}
+	go func() { // ended by cancel
+		defer close(s.ended)
+		s.err = platform.Wait(cmd)
+	}()
+	return s, nil
+}
+
+// next returns the host's next message. Its error is errQuiet after that time, or says why the session has ended.
+func (s *session) next(ctx context.Context, most time.Duration) (message, error) {
+	select {
+	case m := <-s.messages:
+		return m, nil
+	case <-time.After(most):
+		return message{}, errQuiet
+	case <-ctx.Done():
+		return message{}, context.Cause(ctx)
+	case <-s.ended:
+	}
+	why := s.said
+	switch began := s.began.Load(); {
+	case s.failure != "":
+		why = s.failure
+	case began && why == "":
+		why = "its node has died"
+	case began:
+		why = "its session has ended: " + why
+	case why == "":
+		why = fmt.Sprintf("ssh has ended without a word (%v)", cmp.Or(s.err, io.EOF))
+	}
+	return message{}, errors.New(strings.TrimRight(why, ". "))
+}
+
+// close ends the session, and waits for ssh.
+func (s *session) close() {
+	s.cancel()
+	<-s.ended
+}
+
+// stdout takes a line from the host. What has no marker is of the login shell.
+func (s *session) stdout(line string) {
+	_, line, ours := strings.Cut(line, marker)
+	if !ours {
+		return
+	}
+	s.began.Store(true)
+	switch kind, text, _ := strings.Cut(line, " "); kind {
+	case kindLog:
+		s.log(text)
+	case kindFail:
+		s.failure = text
+	default:
+		select {
+		case s.messages <- message{kind, text}:
+		default: // the host is not following the protocol
+		}
+	}
+}
+
+// stderr takes a line of ssh, of the login shell or of a node that crashes. Before the login the last line has the reason, since a
+// banner comes first. After it the first line has.
+func (s *session) stderr(line string) {
+	line = strings.TrimSpace(line)
+	if _, _, ours := strings.Cut(line, marker); ours { // install.sh has begun: what came before was no reason
+		s.said = ""
+		return
+	}
+	sequel := slices.ContainsFunc(sequels, func(prefix string) bool { return strings.HasPrefix(line, prefix) })
+	if line != "" && (s.said == "" || !sequel && !s.began.Load()) {
+		s.said = line
+	}
+}
+
+// sequels are what ssh says after the reason why a jump host or a proxy has failed.
+var sequels = []string{"kex_exchange_identification:", "Connection closed by UNKNOWN", "stdio forwarding failed"}
+
+// lines is a writer that hands on each line, without its newline and cut at lineMax.
+type lines struct {
+	each func(string)
+	open []byte
+}
+
+func (l *lines) Write(b []byte) (int, error) {
+	for part := range bytes.Lines(b) {
+		text, whole := bytes.CutSuffix(part, []byte{'\n'})
+		if l.open = append(l.open, text[:min(len(text), lineMax-len(l.open))]...); whole {
+			l.each(string(l.open))
+			l.open = l.open[:0]
+		}
+	}
+	return len(b), nil
+}
+
+// addrsOf returns the addresses of the name that ssh's configuration has for a host. It makes no connection.
+func addrsOf(ctx context.Context, host string) (addrs []netip.Addr) {
+	var name string
+	cmd := exec.CommandContext(ctx, "ssh", "-G", "--", host)
+	cmd.Stdout = &lines{each: func(line string) {
+		if value, ok := strings.CutPrefix(line, "hostname "); ok {
+			name = value
+		}
+	}}
+	if platform.Start(cmd, syscall.SIGTERM) != nil || platform.Wait(cmd) != nil || name == "" {
+		return nil
+	}
+	addrs, _ = net.DefaultResolver.LookupNetIP(ctx, "ip", name) // only a jump host may know the name
+	for i := range addrs {
+		addrs[i] = addrs[i].Unmap()
+	}
+	return addrs
+}

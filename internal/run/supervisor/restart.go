@@ -1,0 +1,56 @@
+package supervisor
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"weir/internal/base/exit"
+)
+
+// No other node can take the place of a node of an aggregate: it alone has the partial sums of its keys. So where a role has several,
+// up gives each a directory, and starts one again that is killed.
+
+// restartsMax is how often up starts one node again. A node that the system kills for its memory would be killed for ever.
+const restartsMax = 10
+
+// keepsSums reports whether a role is an aggregate of several nodes.
+func (f *fleet) keepsSums(role string) bool {
+	return f.File.Total(role) != "" && f.File.Roles[role].Nodes > 1
+}
+
+// dirArgs are the flags that say what a node keeps, and where. Without a data dir, partial sums go to a temporary one.
+func (f *fleet) dirArgs(n Node) []string {
+	if f.DataDir != "" {
+		return []string{"--data-dir", filepath.Join(f.DataDir, n.ID)}
+	}
+	args := []string{"--dead-letters=false"} // there is no place for one
+	if !f.keepsSums(n.Role) || f.stopping() {
+		return args
+	}
+	if f.spare == "" {
+		var err error
+		if f.spare, err = os.MkdirTemp("", "weir-up-"); err != nil {
+			f.stop(exit.Errorf(exit.Disk, "make a directory for partial sums: %w", err))
+		}
+	}
+	return append(args, "--data-dir", filepath.Join(f.spare, n.ID))
+}
+
+// restart starts the node of a child again that has ended as how says. If it has ended by itself, or too often, the run fails.
+func (f *fleet) restart(c *child, how, why string) {
+	starts := 0
+	for _, o := range f.children {
+		if o.ID == c.ID {
+			starts++
+		}
+	}
+	status, _ := c.cmd.ProcessState.Sys().(syscall.WaitStatus)
+	if !status.Signaled() || starts > restartsMax || f.drain.begun {
+		f.stop(fmt.Errorf("node %s has partial sums of role %s, and %s", c.ID, c.Role, why))
+		return
+	}
+	f.Console.Line(fmt.Sprintf("weir: node %s %s; it starts again with its partial sums", c.ID, how))
+	f.start(c.Node)
+}

@@ -1,0 +1,298 @@
+// Package supervisor runs the nodes of `weir up`: it starts a `weir start` for each, watches the processes, and ends them. It does
+// not judge the pipeline: the caller does that in Config.Look.
+//
+// The goroutine that calls Run owns all state. One goroutine for each process reports its hello and end, one polls the status, one
+// runs Config.Task, and one fetches the last status after Ctrl-C. All have ended when Run returns.
+package supervisor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"weir/internal/base/exit"
+	"weir/internal/base/terminal"
+	"weir/node/api"
+	"weir/node/spec"
+)
+
+// PollEvery is how often the status is asked for: often enough for a display to look alive, and to find who leads now.
+const PollEvery = 150 * time.Millisecond
+
+// stopGrace is how long a node may take to end after SIGTERM, unless Config.Grace says otherwise.
+const stopGrace = 5 * time.Second
+
+// Config describes a run.
+type Config struct {
+	File      *spec.File
+	Nodes     []Node   // from Plan; the others join the first
+	NoRoles   bool     // the nodes run without their roles, and the end of any one ends the run
+	Exe       string   // the program that the nodes run
+	Env       []string // of the nodes
+	Args      []string // flags of `weir start` for every node
+	FirstArgs []string // more flags for the first node
+	Secret    string   // of the cluster, in hex
+	Socket    string   // of the first node's API
+	DataDir   string   // holds a directory for each node; "": nothing is kept
+	Stdout    io.Writer
+	Console   *terminal.Console
+	Grace     time.Duration // from SIGTERM to SIGKILL; 0: five seconds
+	KillAfter time.Duration // from the first record at a sink to the kill of the orchestrator; 0: no kill
+
+	// Look is given each status. The run ends when it returns true or an error.
+	Look func(Snapshot) (done bool, err error)
+	// Task runs in a goroutine once all nodes are started, and its end ends the run. It may be nil.
+	Task func(context.Context) error
+}
+
+// Snapshot is a status of the cluster, with what only the supervisor knows.
+type Snapshot struct {
+	api.Status
+	Kill    Kill
+	Missing bool // a running process is not yet alive in the status, which may still show a node of an earlier run
+}
+
+// Outcome is how a run has ended.
+type Outcome struct {
+	Err     error // nil: it has finished
+	Ended   time.Time
+	Started int // processes
+	Kill    Kill
+	Last    *api.Status // what the first node said at its end, after Ctrl-C; nil: nothing
+	Exact   bool        // the last status counts all that was read and written
+	Cut     bool        // a second Ctrl-C killed the nodes
+}
+
+// fleet is the loop of one run. Once killAll is set, the run is stopping: no process is started, and out.Err no longer changes.
+type fleet struct {
+	Config
+	children children
+	join     string // the first node's address
+	spare    string // see dirArgs
+	killer   killer
+	drain    drain
+	out      Outcome
+	killAll  <-chan time.Time
+
+	lines   chan logLine
+	reports chan report
+	calls   chan func()    // what other goroutines have the loop do
+	wg      sync.WaitGroup // of the goroutines that send on these
+}
+
+// Run starts the nodes, and returns when Look, Task, a signal or the loss of a role has ended the run. No process outlives it. Call
+// it on the main thread: see child.start.
+func Run(cfg Config, signals <-chan os.Signal) Outcome {
+	f := &fleet{Config: cfg, killer: killer{after: cfg.KillAfter}, lines: make(chan logLine), reports: make(chan report), calls: make(chan func())}
+	ctx, cancel := context.WithCancel(context.Background())
+	defer f.wg.Wait()
+	defer cancel()
+	f.start(f.Nodes[0])
+	for len(f.children.running(nil)) > 0 {
+		select {
+		case l := <-f.lines:
+			f.onLine(l.child, l.text)
+		case r := <-f.reports:
+			if r.hello != nil {
+				f.onHello(ctx, r.child, r.hello)
+			} else {
+				f.onEnd(r.child, r.err)
+			}
+		case call := <-f.calls:
+			call()
+		case <-f.killer.due:
+			f.killer.ripe = true
+		case <-signals:
+			f.onSignal(ctx)
+		case <-f.killAll:
+			f.Console.Line("weir: some nodes did not end in time and were killed")
+			f.children.each((*child).kill)
+		}
+	}
+	f.stop(nil) // all nodes may have ended without a reason to stop
+	f.Console.Show("")
+	_ = os.RemoveAll(f.spare) // "" is nothing
+	_ = os.Remove(f.Socket)   // only a killed node leaves it behind
+	f.out.Started = len(f.children)
+	return f.out
+}
+
+// inLoop has the loop call do, unless the run ends first.
+func (f *fleet) inLoop(ctx context.Context, do func()) {
+	select {
+	case f.calls <- do:
+	case <-ctx.Done():
+	}
+}
+
+// start starts the process of a node. If it cannot, the run stops.
+func (f *fleet) start(n Node) {
+	if f.NoRoles {
+		n.Role = ""
+	}
+	args := slices.Concat([]string{"weir", "start", "--id", n.ID, "--listen", "127.0.0.1:0",
+		"--hello-fd", strconv.Itoa(HelloFD), "--secret-fd", strconv.Itoa(secretFD)}, f.Args, f.dirArgs(n))
+	if f.stopping() {
+		return
+	}
+	if n.Role != "" {
+		args = append(args, "--role", n.Role)
+	}
+	role := f.File.Roles[n.Role]
+	for _, tag := range role.Needs { // this machine stands for all
+		args = append(args, "--tag", tag)
+	}
+	if f.join != "" {
+		args = append(args, "--join", f.join)
+	} else {
+		args = append(append(args, "--socket", f.Socket), f.FirstArgs...)
+	}
+	c := &child{Node: n, cmd: &exec.Cmd{Path: f.Exe, Args: args, Env: f.Env}}
+	if role.Tap != nil && role.Tap.Stdin {
+		c.cmd.Stdin = os.Stdin
+	}
+	if role.Sink != nil && role.Sink.Stdout {
+		c.cmd.Stdout = terminal.Bare(f.Stdout)
+	}
+	watch, err := c.start(f.Secret, f.lines, f.reports)
+	if err != nil {
+		f.stop(err)
+		return
+	}
+	f.children = append(f.children, c)
+	f.wg.Go(watch)
+}
+
+// onHello starts the other nodes once the first has an address to join.
+func (f *fleet) onHello(ctx context.Context, c *child, h *hello) {
+	if h.Error != "" {
+		f.stop(exit.With(h.Exit, errors.New(h.Error)))
+	}
+	if c != f.children[0] || f.stopping() {
+		return
+	}
+	f.join = h.Addr
+	for _, n := range f.Nodes[1:] {
+		f.start(n)
+	}
+	f.wg.Go(func() { // ended by ctx
+		for tick := time.Tick(PollEvery); ctx.Err() == nil; {
+			if st, err := api.Get(ctx, "unix:"+f.Socket); err == nil { // else the node is not up yet
+				f.inLoop(ctx, func() { f.onStatus(st) })
+			}
+			select {
+			case <-tick:
+			case <-ctx.Done():
+			}
+		}
+	})
+	if f.Task != nil {
+		f.wg.Go(func() { // ended by ctx
+			err := f.Task(ctx)
+			f.inLoop(ctx, func() { f.stop(err) })
+		})
+	}
+}
+
+// onStatus kills the orchestrator if that is due, and has the caller judge the status.
+func (f *fleet) onStatus(st api.Status) {
+	if f.stopping() {
+		return // these are the figures of nodes that are about to end
+	}
+	p, _ := f.pipeline(st)
+	if c := f.killer.victim(f.children, st.Leader, p.RecordsOut > 0); c != nil {
+		c.killed, f.killer, f.out.Kill = true, killer{}, Kill{Node: c.ID, Term: st.Term, At: time.Now()}
+		c.kill()
+		f.Console.Line(fmt.Sprintf("weir: killed %s, which leads (process %d)", c.ID, c.cmd.Process.Pid))
+	}
+	missing := f.children.running(func(c *child) bool {
+		return !slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.ID == c.ID && n.PID == c.cmd.Process.Pid && n.State == "alive" })
+	})
+	if done, err := f.Look(Snapshot{st, f.out.Kill, len(missing) > 0}); done || err != nil {
+		f.out.Exact = f.out.Exact || err == nil
+		f.stop(err)
+	}
+}
+
+// pipeline finds the pipeline of the run in a status.
+func (f *fleet) pipeline(st api.Status) (api.Pipeline, bool) {
+	if i := slices.IndexFunc(st.Pipelines, func(p api.Pipeline) bool { return p.Name == f.File.Pipeline.Name }); i >= 0 {
+		return st.Pipelines[i], true
+	}
+	return api.Pipeline{}, false
+}
+
+// onEnd judges the end of a process: a role may lose nodes as long as it has one.
+func (f *fleet) onEnd(c *child, err error) {
+	c.gone = true
+	how, code := "was drained", exit.OfProcess(err) // by weir drain or a signal: no node ends well by itself
+	if err != nil {
+		how = "ended: " + err.Error()
+	}
+	why := how
+	if c.reason != "" {
+		why += ": " + c.reason
+	}
+	switch last := c.Role != "" && len(f.children.serving(c.Role)) == 0; {
+	case f.stopping():
+		if c.reason != "" {
+			f.log(c, c.reason)
+		}
+	case f.drain.begun && (f.isTap(c) || slices.Contains(f.drain.emitting, c)):
+		f.drainOn()
+	case code == exit.ReaderGone:
+		f.stop(exit.With(code, nil))
+	case f.keepsSums(c.Role):
+		f.restart(c, how, why)
+	case f.NoRoles, last && c.reason != "":
+		f.stop(exit.Errorf(code, "node %s: %s", c.ID, cmp.Or(c.reason, how)))
+	case last:
+		if err != nil && c.said != "" {
+			how += ": " + c.said
+		}
+		f.stop(exit.Errorf(code, "role %s has no node left: %s %s", c.Role, c.ID, how))
+	case !c.killed:
+		f.Console.Line(fmt.Sprintf("weir: node %s %s; the run goes on without it", c.ID, why))
+	}
+}
+
+// onLine shows a line of a node's log; the reason of its end is kept for the node's end.
+func (f *fleet) onLine(c *child, text string) {
+	if reason, ok := strings.CutPrefix(text, ReasonPrefix); ok {
+		c.reason = reason
+		return
+	}
+	c.said = text
+	f.log(c, text)
+}
+
+// log shows a line behind the name of its node. A JSON object has that name as a field, and stays as it is.
+func (f *fleet) log(c *child, text string) {
+	if strings.HasPrefix(text, JSONPrefix) {
+		f.Console.Line(text)
+		return
+	}
+	widest := slices.MaxFunc(f.Nodes, func(a, b Node) int { return len(a.ID) - len(b.ID) })
+	f.Console.Line(fmt.Sprintf("%-*s | %s", len(widest.ID), c.ID, text))
+}
+
+func (f *fleet) isTap(c *child) bool { return f.File.Roles[c.Role].Tap != nil }
+
+func (f *fleet) stopping() bool { return f.killAll != nil }
+
+// stop ends all nodes. The first reason stays.
+func (f *fleet) stop(err error) {
+	if !f.stopping() {
+		f.out.Err, f.out.Ended, f.killAll = err, time.Now(), time.After(cmp.Or(f.Grace, stopGrace))
+		f.children.each((*child).terminate)
+	}
+}
