@@ -16,7 +16,7 @@ import (
 
 	"github.com/redis/rueidis"
 
-	"weir/internal/connector/redisconn"
+	redisconn "weir/internal/connector/redis"
 	"weir/stream"
 )
 

@@ -18,7 +18,7 @@ import (
 
 	"github.com/redis/rueidis"
 
-	"weir/internal/connector/redisconn"
+	"weir/internal/connector/redis"
 	"weir/stream"
 )
 
@@ -55,7 +55,7 @@ func Redis(in RedisStream, cfg Config) (stream.Tap, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("tap redis: %w", err)
 	}
-	conn, err := redisconn.New(in.URL, redisTimeout)
+	conn, err := redis.New(in.URL, redisTimeout)
 	if err != nil {
 		return nil, &stream.ConfigError{Err: err}
 	}
@@ -69,7 +69,7 @@ type redisTap struct {
 	scope
 	cfg  Config
 	in   RedisStream
-	conn redisconn.Conn // never connected: each reader has a copy
+	conn redis.Conn // never connected: each reader has a copy
 	name string         // of the partition, and in errors
 
 	waits atomic.Value // a string: why the reader retries
@@ -164,7 +164,7 @@ func before(a, b string) bool {
 // entries is the reader of a stream of Redis.
 type entries struct {
 	tap     *redisTap
-	conn    redisconn.Conn
+	conn    redis.Conn
 	client  rueidis.Client // of conn, since the last read
 	at      entryMark      // of the last entry returned
 	first   string         // that the next one must be; "" = any

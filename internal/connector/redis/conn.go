@@ -1,6 +1,6 @@
-// Package redisconn reads the URL of a Redis and connects to it, for the tap and the sink alike. It never retries a command. The
+// Package redis reads the URL of a Redis and connects to it, for the tap and the sink alike. It never retries a command. The
 // goroutines of the client end with Close.
-package redisconn
+package redis
 
 import (
 	"errors"
