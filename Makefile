@@ -1,5 +1,5 @@
 # What is typed often. Nothing here is needed to build: go install ./cmd/weir
-# docs/testing.md explains the tiers of tests.
+# docs/tasks/testing.md explains the tiers of tests.
 
 .PHONY: build dist test race lint e2e soak figures bench bench-links page-lib ci
 

@@ -1,7 +1,7 @@
 // Package weir runs pipelines whose roles are functions of a Go program.
 //
 // [Pipeline.Run] runs a pipeline to its end in this process. [Pipeline.Join] serves its roles as a node of a cluster. [Main] makes the
-// program the whole weir command, with the functions added. docs/library.md has an example of each.
+// program the whole weir command, with the functions added. docs/tasks/library.md has an example of each.
 package weir
 
 import (

@@ -23,7 +23,7 @@ const (
 // documents are the files of the repository that go to docDir. The examples are those that need no Go. Their patterns are narrow, so
 // that they leave out what a run of an example has written.
 var documents = []string{
-	"README.md", "CHANGELOG.md", "LICENSE", "docs/*.md", "docs/*.json", "docs/*.png", "docs/*.svg",
+	"README.md", "CHANGELOG.md", "LICENSE", "docs/*.md", "docs/*/*.md", "docs/*/*/*.md", "docs/*.json", "docs/*/*.png", "docs/*/*.svg",
 	"examples/csv/weir.yaml", "examples/csv/orders.csv", "examples/csv/schema.sql",
 	"examples/frame/weir.yaml", "examples/frame/*.mjs", "examples/frame/*.py", "examples/frame/*.sh",
 	"examples/monitoring/*.yaml", "examples/monitoring/*.json",

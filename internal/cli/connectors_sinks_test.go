@@ -40,7 +40,7 @@ roles:
   drop:  {sink: discard}
 `
 
-// A sinkCase is a sink, with what docs/guarantees.md says of its duplicates.
+// A sinkCase is a sink, with what docs/explanation/guarantees.md says of its duplicates.
 type sinkCase struct {
 	nodes   int     // Only 1 without a server: a second node would take the records that are to stay in flight.
 	repeats []upset // These faults may repeat lines. Any other repeats none.

@@ -69,7 +69,7 @@ var tapCases = map[string]tapCase{
 }
 
 // TestTapsUnderFaults kills the node of each tap that can go back, and kills and freezes its server. The file sink at the end must
-// have each line once, so the tap has lost none, and has given each the same ID every time. The exceptions are those of docs/guarantees.md.
+// have each line once, so the tap has lost none, and has given each the same ID every time. The exceptions are those of docs/explanation/guarantees.md.
 func TestTapsUnderFaults(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Soak)
 	sideBySide(t)

@@ -276,10 +276,10 @@ func (c *contract) askNodes() {
 	c.check(last, 200, `"pipelines"`)
 }
 
-// compareDocs compares the end of docs/api.md with the routes of the document. -update writes them there.
+// compareDocs compares the end of docs/reference/api.md with the routes of the document. -update writes them there.
 func (c *contract) compareDocs() {
 	const head = "| route | does | token | parameters |\n|---|---|---|---|\n"
-	path := filepath.Join(root, "docs", "api.md")
+	path := filepath.Join(root, "docs", "reference", "api.md")
 	page, err := os.ReadFile(path)
 	if err != nil {
 		c.t.Fatal(err)
@@ -308,7 +308,7 @@ func (c *contract) compareDocs() {
 	if *update {
 		err = os.WriteFile(path, []byte(want), 0o600)
 	} else if want != string(page) {
-		c.t.Error("docs/api.md has other routes than the document: go test -tags e2e ./internal/cli -run TestContract -update")
+		c.t.Error("docs/reference/api.md has other routes than the document: go test -tags e2e ./internal/cli -run TestContract -update")
 	}
 	if err != nil {
 		c.t.Fatal(err)

@@ -18,7 +18,13 @@ var root = filepath.Join("..", "..")
 // pages are the README and all of docs, by path from root.
 func pages(t *testing.T) map[string]string {
 	t.Helper()
-	paths, err := filepath.Glob(filepath.Join(root, "docs", "*.md"))
+	var paths []string
+	err := filepath.WalkDir(filepath.Join(root, "docs"), func(path string, _ os.DirEntry, err error) error {
+		if filepath.Ext(path) == ".md" {
+			paths = append(paths, path)
+		}
+		return err
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,7 +102,7 @@ func parses(line string) error {
 	return cmd.ValidateArgs(cmd.Flags().Args())
 }
 
-// TestDocsYAML lints each pipeline file, and each key of a role that a table of docs/file.md begins with.
+// TestDocsYAML lints each pipeline file, and each key of a role that a table of docs/reference/pipeline.md begins with.
 func TestDocsYAML(t *testing.T) {
 	all := pages(t)
 	for name, page := range all {
@@ -104,13 +110,13 @@ func TestDocsYAML(t *testing.T) {
 			lintText(t, name, block)
 		}
 	}
-	_, roles, _ := strings.Cut(all[filepath.Join("docs", "file.md")], "## The keys of every role")
+	_, roles, _ := strings.Cut(all[filepath.Join("docs", "reference", "pipeline.md")], "## The keys of every role")
 	keys := regexp.MustCompile("(?m)^\\| `([a-z]+): (.*?)` \\|").FindAllStringSubmatch(roles, -1)
 	if len(keys) < 45 {
 		t.Errorf("only %d keys were found", len(keys))
 	}
 	for _, m := range keys {
-		lintText(t, "docs/file.md", keyFile(m[1], strings.ReplaceAll(m[1]+": "+m[2], `\|`, "|")))
+		lintText(t, "docs/reference/pipeline.md", keyFile(m[1], strings.ReplaceAll(m[1]+": "+m[2], `\|`, "|")))
 	}
 }
 
@@ -177,7 +183,7 @@ func TestDocsLinks(t *testing.T) {
 	}
 }
 
-// TestDocsMessages looks for the messages that docs/operate.md explains in the code. What changes in one is ... or in capitals.
+// TestDocsMessages looks for the messages that docs/tasks/operate.md explains in the code. What changes in one is ... or in capitals.
 func TestDocsMessages(t *testing.T) {
 	var code strings.Builder
 	for _, s := range sources(t) {
@@ -189,7 +195,7 @@ func TestDocsMessages(t *testing.T) {
 			code.Write(text)
 		}
 	}
-	_, tables, _ := strings.Cut(pages(t)[filepath.Join("docs", "operate.md")], "## What a message means")
+	_, tables, _ := strings.Cut(pages(t)[filepath.Join("docs", "tasks", "operate.md")], "## What a message means")
 	messages := regexp.MustCompile("(?m)^\\| `(.*?)`").FindAllStringSubmatch(tables, -1)
 	for _, m := range messages {
 		for _, part := range regexp.MustCompile(`\.\.\.|\b[A-Z]+\b( ->)?`).Split(m[1], -1) {
@@ -209,11 +215,11 @@ func TestDocsPicture(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := os.ReadFile(filepath.Join(root, "docs", "stores.svg"))
+	got, err := os.ReadFile(filepath.Join(root, "docs", "learn", "stores.svg"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if want := f.Pipeline.Graph.SVG(f.Pipeline.Name); string(got) != want {
-		t.Errorf("draw it again: weir graph examples/stores/weir.yaml --format svg >docs/stores.svg")
+		t.Errorf("draw it again: weir graph examples/stores/weir.yaml --format svg >docs/learn/stores.svg")
 	}
 }

@@ -59,7 +59,7 @@ func TestMetrics(t *testing.T) {
 	}
 
 	selector, lines := regexp.MustCompile(`\b((?:weir|process|go)_[a-z_]+)(\{.*?\})?`), strings.Split(text, "\n")
-	for _, path := range []string{"examples/monitoring/dashboard.json", "examples/monitoring/alerts.yaml", "docs/watch.md"} {
+	for _, path := range []string{"examples/monitoring/dashboard.json", "examples/monitoring/alerts.yaml", "docs/tasks/watch.md"} {
 		file, err := os.ReadFile(filepath.Join(root, path))
 		used := selector.FindAllStringSubmatch(strings.ReplaceAll(string(file), `\"`, `"`), -1)
 		if err != nil || len(used) < 5 {

@@ -16,7 +16,7 @@ var (
 	// numbers, such as A17, belong to lists that are not in the repository. In quotes, in an indented list or in an escape such as
 	// %A9 they are values, and no citations.
 	numbers = regexp.MustCompile("(?:^|[^\"`%\\w\t])([AF][0-9]{1,2})\\b")
-	// dialect is names for which docs/words.md or the field has a better word, which stands behind the arrow.
+	// dialect is names for which docs/reference/words.md or the field has a better word, which stands behind the arrow.
 	dialect = map[string]string{
 		"accused": "pending", "acquit": "clear", "burial": "dead letter", "custody": "quarantine", "forgive": "relax",
 		"founder": "bootstrap", "hurry": "force", "stray": "unrouted", "unvote": "removeVoter", "unless said": "default:",

@@ -34,7 +34,7 @@ roles:
 
 const rollingCompressed = rollingPipeline + "edges: {in -> work: {compress: zstd}, work -> out: {compress: s2}}\n"
 
-// TestRollingUpgrade upgrades three voters one after the other, as docs/operate.md says, while lines are written to the input.
+// TestRollingUpgrade upgrades three voters one after the other, as docs/tasks/operate.md says, while lines are written to the input.
 // Meanwhile an edge is removed and added again, and an old node seems dead for a while. The lines come in bursts that are large
 // enough for compress: auto, so upgraded nodes may compress for each other and must not for old ones.
 func TestRollingUpgrade(t *testing.T) {

@@ -21,7 +21,7 @@ type Limit struct {
 // Cause is a kind of Limit.
 type Cause string
 
-// The causes. docs/watch.md explains them.
+// The causes. docs/tasks/watch.md explains them.
 const (
 	CauseNone        Cause = "none"
 	CauseUnknown     Cause = "unknown"

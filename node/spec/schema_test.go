@@ -115,7 +115,7 @@ func TestSchemaAcceptsExamples(t *testing.T) {
 	}
 	whole := regexp.MustCompile("(?ms)^(?:x-|pipeline: ).*?(?:^```|\\z)")
 	count := 0
-	for _, pattern := range []string{"examples/*/*.yaml", "docs/*.md", "README.md"} {
+	for _, pattern := range []string{"examples/*/*.yaml", "docs/*.md", "docs/*/*.md", "docs/*/*/*.md", "README.md"} {
 		paths, _ := filepath.Glob("../../" + pattern)
 		for _, path := range paths {
 			text, err := os.ReadFile(path)

@@ -36,7 +36,7 @@ func each(sh string) string {
 	return `while read -r line; do id=${line#*:}; id=${id%%,*}; ` + sh + `; done`
 }
 
-// The helpers that docs/programs.md names do what it says.
+// The helpers that docs/reference/programs.md names do what it says.
 func TestFrameExamples(t *testing.T) {
 	tier.In(t, tier.E2E)
 	for _, tc := range []struct {
