@@ -1,71 +1,100 @@
-// Package sink holds the places where records end: a file, standard output, a table of Postgres or
-// SQLite, a stream of Redis, objects in S3, an HTTP endpoint, nothing; one file each. (A program as a sink is of
-// package worker.) A record of text is written as its body and a newline, or line by line.
+// Package sink opens the places where records end, for Go programs. The implementations are below internal/connector.
 //
-//	[]Record ──Write──> body \n body \n … ──> fsync ──> nil: the records are acked
-//	         ──Write──> rows (id, line, body) ──> commit ──> nil
-//
-// Each sink says what its ack means. A store that is away, full or busy is a stream.Retry. A record that the store refuses is a
-// stream.Poison. Any other error is a *stream.ConfigError of one sentence.
-//
-// A file named .gz or .zst is packed, each part by itself. A series is files that follow each other by size or time.
-//
-// A record may come twice. A file has it once, also after kill -9 or a power cut, since a second file beside it (journal.go)
-// keeps what it has seen; both are durable before Write returns. A table has the record's ID as its key. A stream of Redis has
-// what it has seen beside it. A pipe, a terminal and standard output know nothing of earlier processes, and an HTTP endpoint gets
-// the record again under the same key.
-//
-// The package never retries, and starts a goroutine only for a Write, which waits for it; the drivers
-// of servers have their own, which end with Close. So does the timer of a series.
+// A store that is away, full or busy is a stream.Retry. A record that the store refuses is a stream.Poison. Any other error is a
+// *stream.ConfigError of one sentence. No sink retries by itself.
 package sink
 
 import (
-	"bytes"
 	"context"
+	"io"
+	"log/slog"
 
+	"weir/internal/connector/file/write"
+	"weir/internal/connector/http"
+	"weir/internal/connector/postgres"
+	"weir/internal/connector/redis"
+	"weir/internal/connector/s3"
+	"weir/internal/connector/sqlite"
+	"weir/internal/connector/store"
+	"weir/internal/connector/table"
 	"weir/stream"
 )
 
-// Sizes of a sink's buffer, in bytes.
-const (
-	// gatherBytes is what is gathered for one write(2): two of a tap's largest blocks, so
-	// that the cost of the call does not show.
-	gatherBytes = 1 << 20
-	// bufferKeepMax is the largest buffer that is kept for the next Write: ordinary records
-	// grow it to this.
-	bufferKeepMax = 4 * gatherBytes
+// The settings of the sinks.
+type (
+	FileConfig      = write.FileConfig
+	SeriesConfig    = write.SeriesConfig
+	DirectoryConfig = write.DirectoryConfig
+	TableConfig     = table.Config
+	Column          = table.Column
+	RedisConfig     = redis.SinkConfig
+	S3Config        = s3.SinkConfig
+	HTTPConfig      = http.SinkConfig
 )
 
-// appendText appends a record as text: its body and a newline. A whole file that ends with a newline gets no second one,
-// and a record with HeaderUnended gets none.
-func appendText(b []byte, r *stream.Record) []byte {
-	b = append(b, r.Body...)
-	if r.IsFile() && (len(r.Body) == 0 || bytes.HasSuffix(r.Body, newline)) || r.Header != nil && r.Header[HeaderUnended] != "" {
-		return b
-	}
-	return append(b, '\n')
-}
+// The file system of a file sink, and its errors.
+type (
+	Disk         = write.Disk         // a simulator may bring its own
+	File         = write.File         // an open file of a Disk
+	DiskError    = write.DiskError    // the output cannot be written
+	LockedError  = write.LockedError  // another run has the output
+	DamagedError = write.DamagedError // a compressed output cannot be continued
+	ReaderGone   = write.ReaderGone   // the reader of a pipe has ended
+)
 
-// unseen is the part of a sink that does not remember what it has seen.
-type unseen struct{}
-
-func (unseen) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
-
-// Discard is a sink that forgets each record.
-func Discard() stream.Sink { return discard{} }
-
-type discard struct{ unseen }
-
-func (discard) Write(context.Context, []stream.Record, stream.Seen) error { return nil }
-
-func (discard) Close() error { return nil }
-
-// HeaderUnended marks a record behind which a file and a Writer put no newline: the end of an output that has none, or a piece of one
-// that is not lines.
-const HeaderUnended = "weir-unended"
+// HeaderUnended marks a record after which a file and a Writer put no newline.
+const HeaderUnended = write.HeaderUnended
 
 // Unended returns the header of such a record.
-func Unended() map[string]string { return map[string]string{HeaderUnended: "1"} }
+func Unended() map[string]string { return write.Unended() }
+
+// OpenFile opens or creates a file, and locks it until Close. A record that comes twice is written once.
+func OpenFile(cfg FileConfig) (stream.Sink, error) { return write.OpenFile(cfg) }
+
+// OpenSeries is OpenFile for files that rotate by size or time.
+func OpenSeries(cfg SeriesConfig) (stream.Sink, error) { return write.OpenSeries(cfg) }
+
+// OpenDirectory returns a sink that writes each record to a file of its own.
+func OpenDirectory(cfg DirectoryConfig) (stream.Sink, error) { return write.OpenDirectory(cfg) }
+
+// Writer returns a sink that writes to w, which errors call name. Close leaves w open.
+func Writer(w io.Writer, name string) stream.Sink { return write.Writer(w, name) }
+
+// Discard returns a sink that forgets each record.
+func Discard() stream.Sink { return write.Discard() }
+
+// DiskFailed returns the error of a Write to path: a stream.Retry if the disk is full, or else a *DiskError that stops the run.
+func DiskFailed(path string, err error) error { return write.DiskFailed(path, err) }
+
+// Postgres returns a sink that makes each line a row of a table, and acks it when it is committed.
+func Postgres(url, table string, columns ...Column) (stream.Sink, error) {
+	return OpenPostgres(url, TableConfig{Table: table, Columns: columns})
+}
+
+// OpenPostgres is Postgres with all settings. It connects when the first record comes.
+func OpenPostgres(url string, of TableConfig) (stream.Sink, error) { return postgres.NewSink(url, of) }
+
+// SQLite is like Postgres, for the database in the file at path.
+func SQLite(path, table string, columns ...Column) stream.Sink {
+	return OpenSQLite(path, TableConfig{Table: table, Columns: columns})
+}
+
+// OpenSQLite is SQLite with all settings. It opens the file when the first record comes.
+func OpenSQLite(path string, of TableConfig) stream.Sink { return sqlite.NewSink(path, of) }
+
+// WarnMissing wraps s, and warns about columns that are NULL in most rows. The log may be nil.
+func WarnMissing(s stream.Sink, columns []Column, log *slog.Logger) stream.Sink {
+	return table.WarnMissing(s, columns, log)
+}
+
+// Redis returns a sink that appends each line to a stream of Redis, once.
+func Redis(cfg RedisConfig) (stream.Sink, error) { return redis.NewSink(cfg) }
+
+// S3 returns a sink that stores objects with the settings of the AWS_* variables and files.
+func S3(cfg S3Config) (stream.Sink, error) { return s3.NewSink(cfg) }
+
+// HTTP returns a sink that posts each record. A record that comes twice is posted twice, with the same Idempotency-Key.
+func HTTP(cfg HTTPConfig) (stream.Sink, error) { return http.NewSink(cfg) }
 
 // Func is a sink that calls do for each record. Header and body are lent. One goroutine calls do.
 func Func(do func(header map[string]string, body []byte)) stream.Sink { return function{do: do} }
@@ -79,7 +108,7 @@ func DeadLetters(do func(role, reason string, body []byte)) stream.Sink {
 }
 
 type function struct {
-	unseen
+	store.Unseen
 	do func(header map[string]string, body []byte)
 }
 

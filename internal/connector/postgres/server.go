@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"weir/internal/connector/store"
 	"weir/stream"
 )
 
@@ -29,50 +30,39 @@ func ParseURL(url, application string) (*pgx.ConnConfig, error) {
 	return cfg, nil
 }
 
-// Meaning is what an error of the server says about a statement.
-type Meaning int
-
-// The meanings of errors.
-const (
-	Unknown Meaning = iota // its code does not tell
-	OfData                 // a row is at fault
-	Passes                 // the statement may succeed later
-	Lasts                  // somebody must change the database or the pipeline
-)
-
 // TimedOut is the SQLSTATE of a statement that was cancelled.
 const TimedOut = "57014"
 
 // sqlStates are the classes and codes of SQLSTATE that tell (PostgreSQL manual, appendix A).
-var sqlStates = map[string]Meaning{
-	"08": Passes, // connection
-	"0A": Lasts,  // feature not supported
-	"22": OfData, // data
-	"23": OfData, // integrity constraint
-	"25": Passes, // transaction state: a standby, or a transaction that took too long
-	"26": Passes, // a prepared statement that is on another connection
-	"28": Lasts,  // who we are
-	"3D": Lasts,  // database
-	"3F": Lasts,  // schema
-	"40": Passes, // rolled back: deadlock, serialization
-	"42": Lasts,  // syntax or access
-	"44": OfData, // check option of a view
-	"53": Passes, // resources
-	"57": Passes, // an operator's: shutdown
-	"58": Passes, // the server's system
+var sqlStates = map[string]store.Meaning{
+	"08": store.Passes,   // connection
+	"0A": store.Lasts,    // feature not supported
+	"22": store.OfRecord, // data
+	"23": store.OfRecord, // integrity constraint
+	"25": store.Passes,   // transaction state: a standby, or a transaction that took too long
+	"26": store.Passes,   // a prepared statement that is on another connection
+	"28": store.Lasts,    // who we are
+	"3D": store.Lasts,    // database
+	"3F": store.Lasts,    // schema
+	"40": store.Passes,   // rolled back: deadlock, serialization
+	"42": store.Lasts,    // syntax or access
+	"44": store.OfRecord, // check option of a view
+	"53": store.Passes,   // resources
+	"57": store.Passes,   // an operator's: shutdown
+	"58": store.Passes,   // the server's system
 
-	"2200H":  Unknown, // a sequence is used up
-	"42P05":  Passes,  // a prepared statement of another: a pooler gave us its connection
-	"55P03":  Passes,  // a lock
-	"57P04":  Lasts,   // the database was dropped
-	TimedOut: Unknown,
+	"2200H":  store.Unknown, // a sequence is used up
+	"42P05":  store.Passes,  // a prepared statement of another: a pooler gave us its connection
+	"55P03":  store.Passes,  // a lock
+	"57P04":  store.Lasts,   // the database was dropped
+	TimedOut: store.Unknown,
 }
 
 // inFunction matches the context of an error that comes from a user's function, such as a trigger.
 var inFunction = regexp.MustCompile(`(?m)^(PL/|SQL)`)
 
 // MeaningOf is the meaning of an error of Postgres.
-func MeaningOf(e *pgconn.PgError) Meaning {
+func MeaningOf(e *pgconn.PgError) store.Meaning {
 	m, ok := sqlStates[e.Code]
 	if !ok {
 		m = sqlStates[e.Code[:min(2, len(e.Code))]]
@@ -82,11 +72,11 @@ func MeaningOf(e *pgconn.PgError) Meaning {
 		"ExecWithCheckOptions", // a policy may refuse one row or all
 		"int84", "int82":       // a default, mostly a sequence, has outgrown its column
 		if e.Code != "44000" || e.Routine != "ExecWithCheckOptions" {
-			return Unknown
+			return store.Unknown
 		}
 	}
-	if m != Passes && inFunction.MatchString(e.Where) {
-		return Unknown
+	if m != store.Passes && inFunction.MatchString(e.Where) {
+		return store.Unknown
 	}
 	return m
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"weir/internal/base/wait"
+	"weir/internal/connector/store"
 	"weir/stream"
 )
 
@@ -124,9 +125,9 @@ func (s *session) judge(err error) error {
 	}
 	err = fmt.Errorf("%s (SQLSTATE %s)", pe.Message, pe.Code)
 	switch m := MeaningOf(pe); {
-	case m == Passes && pe.Code != readOnly, pe.Code == TimedOut && s.Query == "": // a table is then read in smaller pages
+	case m == store.Passes && pe.Code != readOnly, pe.Code == TimedOut && s.Query == "": // a table is then read in smaller pages
 		return err
-	case m == OfData:
+	case m == store.OfRecord:
 		return dataError{err}
 	}
 	return &stream.ConfigError{Err: err}

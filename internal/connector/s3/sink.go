@@ -1,162 +1,109 @@
 package s3
 
 import (
+	"cmp"
 	"context"
-	"crypto/md5"
-	"encoding/base64"
 	"errors"
 	"fmt"
-	"io/fs"
-	"mime"
-	"net"
-	"net/http"
-	"path"
-	"slices"
+	"log/slog"
+	"strings"
 	"time"
+	"unicode/utf8"
 
-	"github.com/minio/minio-go/v7"
+	"golang.org/x/sync/errgroup"
 
-	"weir/internal/base/urls"
+	"weir/internal/base/series"
+	"weir/internal/connector/file/write"
+	"weir/internal/connector/store"
 	"weir/stream"
 )
 
-const (
-	// answerWait is how long a sink waits for the answer to a small request, and for each page of a listing.
-	answerWait = 10 * time.Second
-	// uploadWait is how long an upload may stand still. That includes the time in which the socket's buffer empties.
-	uploadWait = 30 * time.Second
-)
-
-// Errors of Bucket.Put.
-var (
-	// ErrTaken says that the key has an object already.
-	ErrTaken = errors.New("the key is taken")
-	// ErrUnfit is wrapped by the sentence about an object whose size or key the store does not take.
-	ErrUnfit = errors.New("the store does not take the object")
-)
-
-// Bucket makes the requests of a sink, each once and within a time limit. Its errors are a stream.Retry or a *stream.ConfigError, unless
-// its context has ended or a method names others. Any goroutine may use it.
-type Bucket struct {
-	Client *Client
-	Name   string
+// SinkConfig says where a sink stores objects. Address is needed.
+type SinkConfig struct {
+	// Address is s3://BUCKET/KEY. With {n} in the key, objects follow each other as the files of a series do. Otherwise each record is
+	// an object, and the key has the placeholders of write.CheckFileName. Both may have {date}.
+	Address string
+	Size    int64         // the most bytes of an object of a series, unless it has only one line; 0 = 128 MiB
+	Every   time.Duration // the period of such an object; 0 = a minute
+	Header  string        // its first line; "" = none
+	Role    string        // tells this sink from others that write to the same address
+	Log     *slog.Logger  // nil = discard
 }
 
-// Upload is an object to be stored.
-type Upload struct {
-	Key     string
-	Body    [][]byte          // in pieces, so that it grows without being copied
-	Meta    map[string]string // The names are in the canonical form of HTTP headers.
-	Replace bool              // Without it, an object that has the key stays, and the error is ErrTaken.
-}
+// objectsAtOnce is how many objects of single records are uploaded at once: each takes a round trip, whatever its size.
+const objectsAtOnce = 16
 
-// Put stores an object. After a Retry the store may have it nevertheless.
-func (b Bucket) Put(ctx context.Context, u Upload) error {
-	at := Address{Bucket: b.Name, Key: u.Key}
-	sum, size := md5.New(), int64(0)
-	for _, piece := range u.Body {
-		sum.Write(piece)
-		size += int64(len(piece))
+// NewSink returns a sink that stores objects with the settings of the AWS_* variables and files. It sends nothing before the first record.
+// Several sinks may write to one address.
+func NewSink(cfg SinkConfig) (stream.Sink, error) {
+	at, err := Parse(cfg.Address)
+	if err != nil {
+		return nil, &stream.ConfigError{Err: err}
 	}
-	switch {
-	case len(u.Key) > urls.S3KeyMax:
-		return refusal{fmt.Sprintf("the key of %.80s… has %d bytes, and S3 takes at most %d", at, len(u.Key), urls.S3KeyMax), ErrUnfit}
-	case size > urls.S3PutMax:
-		return refusal{fmt.Sprintf("%s would have %d bytes, and S3 takes at most 5 GiB in one request", at, size), ErrUnfit}
-	}
-	ctx, limit := newSinkTimer(ctx, uploadWait)
-	defer limit.stop()
-	opts := minio.PutObjectOptions{UserMetadata: u.Meta, ContentType: mime.TypeByExtension(path.Ext(u.Key)), Progress: limit, DisableContentSha256: true}
-	if !u.Replace {
-		opts.SetMatchETagExcept("*")
-	}
-	body := net.Buffers(slices.Clone(u.Body))
-	_, err := b.Client.Core.PutObject(ctx, b.Name, u.Key, &body, size, base64.StdEncoding.EncodeToString(sum.Sum(nil)), "", opts)
-	switch answer, _ := errors.AsType[minio.ErrorResponse](err); {
-	case answer.StatusCode == http.StatusPreconditionFailed:
-		return ErrTaken
-	case answer.Code == "EntityTooLarge", answer.StatusCode == http.StatusRequestEntityTooLarge:
-		return refusal{fmt.Sprintf("%s would have %d bytes, which is above the store's limit", at, size), ErrUnfit}
-	case answer.Code == "KeyTooLongError", answer.Code == "XMinioInvalidObjectName", answer.Code == "XMinioInvalidResourceName",
-		answer.Code == "XMinioObjectExistsAsDirectory", answer.Code == "XMinioParentIsObject":
-		return refusal{fmt.Sprintf("no object can be called %s (%s)", at, answer.Code), ErrUnfit}
-	case answer.Code == "BadDigest":
-		return stream.Retry(0, fmt.Errorf("%s was damaged on its way to the store", at))
-	}
-	return b.judge(ctx, err, u.Key)
-}
-
-// Meta returns the metadata of an object; nil: there is no such object. It asks by GET, since the answer to a HEAD has no reason for an error.
-func (b Bucket) Meta(ctx context.Context, key string) (map[string]string, error) {
-	ctx, limit := newSinkTimer(ctx, answerWait)
-	defer limit.stop()
-	body, info, _, err := b.Client.Core.GetObject(ctx, b.Name, key, minio.GetObjectOptions{})
-	if err = b.judge(ctx, err, key); errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	} else if err != nil {
+	client, err := Connect()
+	if err != nil {
 		return nil, err
 	}
-	_ = body.Close() // Nothing of it is needed.
-	if info.UserMetadata == nil {
-		return map[string]string{}, nil
+	bucket := Bucket{Client: client, Name: at.Bucket}
+	if (series.Series{Name: at.Key}).Numbered() {
+		return newObjectSeries(bucket, at.Key, cfg), nil
 	}
-	return info.UserMetadata, nil
+	s := &namedObjects{bucket: bucket, format: write.FormatOf(at.Key, ""), names: write.NewNames(cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)))}
+	s.prefix, s.name = SplitObjectKey(at.Key)
+	return s, nil
 }
 
-// Keys calls more for the keys with a prefix that come after a key, in ascending order, until it returns false.
-func (b Bucket) Keys(ctx context.Context, prefix, after string, more func(key string) bool) error {
-	ctx, limit := newSinkTimer(ctx, answerWait)
-	defer limit.stop()
-	for o := range b.Client.ListObjectsIter(ctx, b.Name, minio.ListObjectsOptions{Prefix: prefix, StartAfter: after, Recursive: true}) {
-		if o.Err != nil {
-			return b.judge(ctx, o.Err, prefix)
+// namedObjects stores each record as an object, which replaces the one that had the key. So a record that comes twice is the same object.
+type namedObjects struct {
+	store.Unseen
+	bucket       Bucket
+	prefix, name string // of a key; no record can lead out of the prefix
+	format       write.Format
+	names        write.Names
+}
+
+// Write stores the objects.
+func (s *namedObjects) Write(ctx context.Context, rs []stream.Record, _ stream.Seen) error {
+	today := time.Now()
+	prefix, template := series.Series{Name: s.prefix}.Path(today, 0), series.Series{Name: s.name}.Path(today, 0)
+	bodies := make(map[string][]byte, len(rs)) // Of several records with one key, only the last one is written.
+	for i := range rs {
+		name, err := write.FileName(template, &rs[i])
+		if err == nil && !utf8.ValidString(name) {
+			err = fmt.Errorf("its object cannot be called %q, which is not UTF-8", name)
 		}
-		if limit.extend(); !more(o.Key) {
-			return nil
+		if err != nil {
+			return stream.Poison(err)
 		}
+		bodies[prefix+name] = rs[i].Body
+		s.names.Remember("s3://"+s.bucket.Name+"/"+prefix, name, rs[i].ID)
 	}
-	return b.judge(ctx, ctx.Err(), prefix) // The listing ends without an error when its context does.
-}
-
-// judge gives the error of a request its meaning for a sink.
-func (b Bucket) judge(ctx context.Context, err error, key string) error {
-	if err == nil {
-		return nil
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(objectsAtOnce)
+	for key, body := range bodies {
+		if ctx.Err() != nil {
+			g.Go(func() error { return context.Cause(ctx) })
+			break
+		}
+		body = s.format.Whole(body)
+		g.Go(func() error { return s.bucket.Put(ctx, Upload{Key: key, Body: [][]byte{body}, Replace: true}) })
 	}
-	if cause := context.Cause(ctx); errors.Is(cause, errTimedOut) {
-		err = cause
-	} else if cause != nil {
-		return cause
+	err := g.Wait()
+	if errors.Is(err, ErrUnfit) {
+		return stream.Poison(err)
 	}
-	if err = b.Client.Explain(err, Address{Bucket: b.Name, Key: key}); Lasts(err) {
-		return err
-	}
-	return stream.Retry(0, err)
+	return err
 }
 
-var errTimedOut = errors.New("the request timed out")
-
-// sinkTimer ends a request that makes no progress.
-type sinkTimer struct {
-	timer  *time.Timer
-	wait   time.Duration
-	cancel context.CancelCauseFunc
+func (s *namedObjects) Close() error {
+	s.bucket.Client.Close()
+	return nil
 }
 
-func newSinkTimer(ctx context.Context, wait time.Duration) (context.Context, *sinkTimer) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	return ctx, &sinkTimer{time.AfterFunc(wait, func() { cancel(fmt.Errorf("%w after %v", errTimedOut, wait)) }), wait, cancel}
-}
-
-func (t *sinkTimer) extend() { t.timer.Reset(t.wait) }
-
-// Read is how the client reports the bytes that it has sent.
-func (t *sinkTimer) Read(p []byte) (int, error) {
-	t.extend()
-	return len(p), nil
-}
-
-func (t *sinkTimer) stop() {
-	t.timer.Stop()
-	t.cancel(nil)
+// SplitObjectKey returns the directories at the start of a key that no record names, and the rest.
+func SplitObjectKey(key string) (prefix, name string) {
+	masked := strings.NewReplacer("{date}", "------", "{node}", "------").Replace(key)
+	before, _, _ := strings.Cut(masked, "{")
+	at := strings.LastIndex(before, "/") + 1
+	return key[:at], key[at:]
 }

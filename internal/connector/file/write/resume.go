@@ -1,0 +1,100 @@
+package write
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+)
+
+// resume is where a run goes on to write: behind the last bytes that the journal knows to be whole,
+// or behind what others have written there since. An entry whose bytes are not there as they were
+// written does not count, so its records may come again: none is taken for one that is there.
+func (s *file) resume(ctx context.Context) (int64, error) {
+	length, err := s.f.Size()
+	if err != nil {
+		return 0, err
+	}
+	boot, last, known, err := s.journal.replay()
+	if err != nil {
+		return 0, err
+	}
+	damaged := s.damaged()
+	if last == nil { // there is none
+		if length > 0 && !damaged {
+			s.cfg.Log.Warn("what the output holds is not known: what comes again is there twice", "file", s.cfg.Path, "gone", s.journal.path)
+		}
+		return s.end(ctx, false)
+	}
+	counts, err := s.holds(last, length)
+	if err != nil {
+		return 0, err
+	}
+	if counts {
+		known = last.end
+		s.journal.keep(last)
+	}
+	if damaged { // it may have said more of the file, which was acked
+		return s.end(ctx, true)
+	}
+	// Without a power cut all that we wrote is there in order, and what is more is of others.
+	cut := s.cfg.boot == "" || s.cfg.boot != boot
+	switch {
+	case length < known:
+		s.changed(length, known)
+		return s.end(ctx, true)
+	case length == known:
+	case !cut && (counts || length >= last.end):
+		s.changed(length, known)
+		return s.end(ctx, true)
+	default:
+		s.cfg.Log.Warn("cut off what was not acked: it comes again", "file", s.cfg.Path, "bytes", length-known)
+	}
+	return known, nil
+}
+
+// holds reports whether what an entry is about is in the file's length bytes.
+func (s *file) holds(e *entry, length int64) (bool, error) {
+	if e.bytes == 0 {
+		return true, nil // that was looked at before it was written
+	}
+	if length < e.end {
+		return false, nil
+	}
+	h := crc32.New(castagnoli())
+	_, err := io.Copy(h, bufio.NewReaderSize(io.NewSectionReader(s.f, e.end-e.bytes, e.bytes), tailBytes))
+	return h.Sum32() == e.sum, err
+}
+
+// Intact returns an error unless the file and its journal are as a sink has left them, at whatever moment it died. Begin goes on with a
+// file that others have changed, as suits an output. Who reads the file as an input asks Intact before Begin.
+func (s *file) Intact() error {
+	length, err := s.f.Size()
+	if err != nil {
+		return err
+	}
+	boot, last, known, err := s.journal.replay()
+	if err != nil {
+		return err
+	}
+	if last == nil || s.journal.damaged {
+		return errors.New("the list of its records is damaged")
+	}
+	counts, err := s.holds(last, length)
+	if err != nil {
+		return err
+	}
+	if counts {
+		known = last.end
+	}
+	sameBoot := s.cfg.boot != "" && s.cfg.boot == boot // else a power cut may have left a write without its entry
+	if length < known || length > known && sameBoot && (counts || length >= last.end) {
+		return fmt.Errorf("it is not the %d bytes that were written", last.end)
+	}
+	return nil
+}
+
+// Written returns the text of the last Write. It is valid until the next one.
+func (s *file) Written() []byte { return s.buf }

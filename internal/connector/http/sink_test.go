@@ -1,0 +1,384 @@
+package http
+
+import (
+	"encoding/hex"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"weir/internal/connector/store"
+	"weir/internal/connector/store/storetest"
+	"weir/node/servertest"
+	"weir/stream"
+)
+
+// posts is an endpoint that keeps what it took.
+type posts struct {
+	mu    sync.Mutex
+	taken map[string]string // key -> body
+	again int               // posted with a key that was taken
+	asked int
+	now   int // under way
+	most  int
+	// answer decides about a request; nil: it is taken.
+	answer func(w http.ResponseWriter, body string) (taken bool)
+}
+
+func (p *posts) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	p.mu.Lock()
+	p.asked++
+	p.now++
+	p.most = max(p.most, p.now)
+	answer := p.answer
+	p.mu.Unlock()
+	defer func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.now--
+	}()
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		return
+	}
+	if answer != nil && !answer(w, string(body)) {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	key := r.Header.Get("Idempotency-Key")
+	if _, ok := p.taken[key]; ok {
+		p.again++
+	}
+	p.taken[key] = string(body)
+}
+
+func (p *posts) set(answer func(w http.ResponseWriter, body string) bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.answer = answer
+}
+
+func (p *posts) lines(*testing.T) []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	var all []string
+	for _, body := range p.taken {
+		all = append(all, strings.Split(body, "\n")...)
+	}
+	slices.Sort(all)
+	return all
+}
+
+func sinkServer(t *testing.T, h http.Handler) *httptest.Server {
+	t.Helper()
+	s := httptest.NewUnstartedServer(h)
+	s.Config.ErrorLog = nil
+	s.Start()
+	t.Cleanup(s.Close)
+	return s
+}
+
+func openSink(t *testing.T, cfg SinkConfig) stream.Sink {
+	t.Helper()
+	s, err := NewSink(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = s.Close() })
+	return s
+}
+
+func TestSink(t *testing.T) {
+	p := &posts{taken: make(map[string]string)}
+	p.answer = func(w http.ResponseWriter, body string) bool {
+		if body == "bad" {
+			http.Error(w, "no\nthank  you", http.StatusUnprocessableEntity)
+			return false
+		}
+		return true
+	}
+	server := sinkServer(t, p)
+	storetest.Run(t, storetest.Store{
+		Open:  func(*testing.T) stream.Sink { return openSink(t, SinkConfig{URL: server.URL}) },
+		Lines: p.lines,
+		Bad:   "bad",
+		Alone: true,
+	})
+	if p.again != 80 { // those that the suite wrote again by another sink
+		t.Errorf("%d records were posted again, want 80", p.again)
+	}
+}
+
+func TestSinkAtOnce(t *testing.T) {
+	p := &posts{taken: make(map[string]string)}
+	full := make(chan struct{})
+	p.answer = func(http.ResponseWriter, string) bool {
+		p.mu.Lock()
+		if p.now == sinkPostsMax && p.asked == sinkPostsMax {
+			close(full)
+		}
+		p.mu.Unlock()
+		select {
+		case <-full:
+		case <-time.After(time.Minute):
+			t.Error("fewer requests than may be under way at once")
+		}
+		return true
+	}
+	server := sinkServer(t, p)
+	if err := openSink(t, SinkConfig{URL: server.URL}).Write(t.Context(), storetest.Numbered(0, 5*sinkPostsMax), stream.Seen{}); err != nil {
+		t.Fatal(err)
+	}
+	if p.most != sinkPostsMax {
+		t.Errorf("%d requests at once, want %d", p.most, sinkPostsMax)
+	}
+}
+
+// Each answer has its meaning, and none hangs or fills the sink.
+func TestSinkAnswers(t *testing.T) {
+	long := strings.Repeat("x", 4*answerBytesMax)
+	raw := func(text string) func(w http.ResponseWriter, _ string) bool {
+		return func(w http.ResponseWriter, _ string) bool {
+			c, _, err := w.(http.Hijacker).Hijack()
+			if err == nil {
+				_, _ = io.WriteString(c, text)
+				_ = c.Close()
+			}
+			return false
+		}
+	}
+	status := func(code int, header ...string) func(w http.ResponseWriter, _ string) bool {
+		return func(w http.ResponseWriter, _ string) bool {
+			for i := 0; i < len(header); i += 2 {
+				w.Header().Set(header[i], header[i+1])
+			}
+			http.Error(w, "why", code)
+			return false
+		}
+	}
+	const taken = 0
+	for name, tc := range map[string]struct {
+		answer func(w http.ResponseWriter, body string) bool
+		exit   int
+		text   string // after the address
+	}{
+		"no content":           {func(w http.ResponseWriter, _ string) bool { w.WriteHeader(204); return false }, taken, ""},
+		"a long answer":        {func(w http.ResponseWriter, _ string) bool { _, _ = io.WriteString(w, long); return false }, taken, ""},
+		"shorter than it says": {raw("HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\nabc"), taken, ""},
+		"longer than it says":  {raw("HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\nabcdef"), taken, ""},
+		"without an end": {func(w http.ResponseWriter, _ string) bool {
+			w.WriteHeader(200)
+			w.(http.Flusher).Flush()
+			time.Sleep(2 * drainWithin)
+			return false
+		}, taken, ""},
+		"429":                  {status(429, "Retry-After", "7"), 75, "429 Too Many Requests: why"},
+		"503":                  {status(503), 75, "503 Service Unavailable: why"},
+		"408":                  {status(408), 75, "408 Request Timeout: why"},
+		"400":                  {status(400), 65, "400 Bad Request: why"},
+		"404":                  {status(404), 75, "404 Not Found (is the url right?): why"},
+		"401":                  {status(401), 75, "401 Unauthorized (are its credentials right?): why"},
+		"422":                  {status(422), 65, "422 Unprocessable Entity: why"},
+		"a redirect":           {status(302, "Location", "/elsewhere?token=c4nary"), 78, "302 Found: a redirect is not followed: name the address that it leads to"},
+		"a hang":               {func(http.ResponseWriter, string) bool { time.Sleep(3 * time.Second); return false }, 75, "no answer for 300ms"},
+		"a connection cut":     {raw(""), 75, "the connection was closed without an answer"},
+		"no HTTP":              {raw("SSH-2.0-x\r\n\r\n"), 75, `net/http: HTTP/1.x transport connection broken: malformed HTTP response "SSH-2.0-x"`},
+		"a negative length":    {raw("HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n"), 75, `net/http: HTTP/1.x transport connection broken: bad Content-Length "-1"`},
+		"a header of megabyte": {raw("HTTP/1.1 200 OK\r\nX: " + long + "\r\n\r\n"), 75, "net/http: HTTP/1.x transport connection broken: net/http: server response headers exceeded 65536 bytes; aborted"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p := &posts{taken: make(map[string]string), answer: tc.answer}
+			server := sinkServer(t, p)
+			timeout := store.Timeout
+			if name == "a hang" {
+				timeout = 300 * time.Millisecond
+			}
+			url := strings.Replace(server.URL, "http://", "http://u:c4nary@", 1)
+			err := openSink(t, SinkConfig{URL: url + "/in?key=c4nary", Timeout: timeout}).Write(t.Context(), storetest.Numbered(0, 1), stream.Seen{})
+			if stream.ExitCode(err) != tc.exit {
+				t.Fatalf("error %v (%d), want %d", err, stream.ExitCode(err), tc.exit)
+			}
+			if want := "post " + server.URL + ": " + tc.text; err != nil && err.Error() != want {
+				t.Errorf("error %v, want %s", err, want)
+			}
+		})
+	}
+}
+
+// Of many records those that were taken are not posted again, whatever becomes of the others.
+func TestSinkPart(t *testing.T) {
+	p := &posts{taken: make(map[string]string)}
+	server := sinkServer(t, p)
+	s := openSink(t, SinkConfig{URL: server.URL})
+	p.set(func(w http.ResponseWriter, body string) bool {
+		if body >= "record 000050" {
+			w.WriteHeader(503)
+			return false
+		}
+		return true
+	})
+	if err := s.Write(t.Context(), storetest.Numbered(0, 1000), stream.Seen{}); stream.ExitCode(err) != 75 {
+		t.Fatalf("error %v, want a Retry", err)
+	}
+	if p.asked > 50+sinkPostsMax {
+		t.Errorf("asked %d times of an endpoint that stands after 50", p.asked)
+	}
+	p.set(func(w http.ResponseWriter, body string) bool {
+		if body == "record 000500" {
+			w.WriteHeader(400)
+			return false
+		}
+		return true
+	})
+	if err := s.Write(t.Context(), storetest.Numbered(0, 1000), stream.Seen{}); stream.ExitCode(err) != 65 {
+		t.Fatalf("error %v, want a Poison", err)
+	}
+	for _, half := range [][2]int{{0, 500}, {500, 501}, {501, 1000}} {
+		if err := s.Write(t.Context(), storetest.Numbered(half[0], half[1]), stream.Seen{}); (err != nil) != (half[0] == 500) {
+			t.Fatal(err)
+		}
+	}
+	if p.again != 0 || len(p.taken) != 999 {
+		t.Errorf("%d records taken, %d posted again", len(p.taken), p.again)
+	}
+	if n := len(s.(*sink).known); n != 0 {
+		t.Errorf("%d are still remembered", n)
+	}
+}
+
+func TestSinkRequest(t *testing.T) {
+	var got *http.Request
+	server := sinkServer(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { got = r }))
+	s := openSink(t, SinkConfig{URL: strings.Replace(server.URL, "//", "//u:p@", 1) + "/a?b=c", Header: map[string]string{"Content-Type": "text/plain", "X-Y": "z"}})
+	rs := storetest.Numbered(3, 4)
+	rs[0].Body = []byte("a\nb")
+	if err := s.Write(t.Context(), rs, stream.Seen{}); err != nil {
+		t.Fatal(err)
+	}
+	user, password, _ := got.BasicAuth()
+	line := fmt.Sprintln(got.Method, got.URL, got.ContentLength, user, password, got.Header.Get("Content-Type"), got.Header.Get("X-Y"), got.Header.Get("Idempotency-Key"))
+	if want := "POST /a?b=c 3 u p text/plain z " + hex.EncodeToString(store.AppendID(nil, rs[0].ID)) + "\n"; line != want {
+		t.Errorf("the request was %s, want %s", line, want)
+	}
+}
+
+func TestSinkNobodyThere(t *testing.T) {
+	nobody := servertest.FreeAddr()
+	tls := httptest.NewUnstartedServer(http.NotFoundHandler())
+	tls.Config.ErrorLog = nil
+	tls.StartTLS()
+	defer tls.Close()
+	for url, want := range map[string]string{
+		"http://" + nobody: "connect: connection refused",
+		tls.URL:            "tls: failed to verify certificate: x509: certificate signed by unknown authority",
+	} {
+		err := openSink(t, SinkConfig{URL: url}).Write(t.Context(), storetest.Numbered(0, 1), stream.Seen{})
+		if err == nil || err.Error() != "post "+url+": "+want {
+			t.Errorf("error %v, want %s", err, want)
+		}
+	}
+	if _, err := NewSink(SinkConfig{URL: "http://u:c4nary@ho st"}); stream.ExitCode(err) != 78 || strings.Contains(err.Error(), "c4nary") {
+		t.Errorf("error %v", err)
+	}
+}
+
+// Of a block that is refused, all lines arrive that the endpoint takes alone, and a part is posted once.
+func TestSinkBlock(t *testing.T) {
+	lines := make([]string, 300)
+	for i := range lines {
+		lines[i] = fmt.Sprintf("line %03d", i)
+	}
+	for name, tc := range map[string]struct {
+		status func(body string) int
+		letter int // lines
+	}{
+		"too large":   {func(body string) int { return map[bool]int{true: 413, false: 200}[len(body) > 100] }, 0},
+		"every tenth": {func(body string) int { return map[bool]int{true: 400, false: 200}[tenth(body)] }, 30},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p := &posts{taken: make(map[string]string)}
+			p.answer = func(w http.ResponseWriter, body string) bool {
+				w.WriteHeader(tc.status(body))
+				return tc.status(body) == 200
+			}
+			s := openSink(t, SinkConfig{URL: sinkServer(t, p).URL})
+			rs := storetest.Numbered(0, 1)
+			rs[0].Body = []byte(strings.Join(lines, "\n"))
+			err := s.Write(t.Context(), rs, stream.Seen{})
+			if got := p.lines(t); len(got) != len(lines)-tc.letter || p.again != 0 {
+				t.Errorf("%d lines arrived, %d parts again", len(got), p.again)
+			}
+			if stream.IsPoison(err) != (tc.letter > 0) || !stream.IsPoison(err) && err != nil {
+				t.Errorf("error %v", err)
+			}
+		})
+	}
+}
+
+// tenth reports whether one of the lines ends in 7.
+func tenth(body string) bool { return strings.Contains(body+"\n", "7\n") }
+
+// A record that may be at fault waits alone, and the search for it posts nothing.
+func TestSinkFault(t *testing.T) {
+	for _, status := range []int{404, 500} {
+		p := &posts{taken: make(map[string]string)}
+		p.answer = func(w http.ResponseWriter, body string) bool {
+			if body == "record 000000" {
+				w.WriteHeader(status)
+			}
+			return body != "record 000000"
+		}
+		s := openSink(t, SinkConfig{URL: sinkServer(t, p).URL, Attempts: 3})
+		for _, span := range [][2]int{{0, 100}, {0, 50}, {0, 1}, {1, 50}, {50, 100}} {
+			err := s.Write(t.Context(), storetest.Numbered(span[0], span[1]), stream.Seen{})
+			if span[0] == 0 && !stream.IsDeferred(err) || span[0] > 0 && err != nil {
+				t.Errorf("%d, records %v: %v", status, span, err)
+			}
+		}
+		if p.asked != 100 {
+			t.Errorf("%d: %d requests for 100 records", status, p.asked)
+		}
+	}
+}
+
+// With an order no record overtakes another one: neither a slow one, nor one that has to be posted again.
+func TestSinkKeepsOrder(t *testing.T) {
+	var mu sync.Mutex
+	var got []byte
+	failed := false
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		if body[0] == 'a' {
+			time.Sleep(20 * time.Millisecond) // time for others to overtake it
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		if body[0] == 'c' && !failed {
+			failed = true
+			w.WriteHeader(http.StatusInternalServerError)
+			return
+		}
+		got = append(got, body[0])
+	}))
+	s, err := NewSink(SinkConfig{URL: server.URL, Ordered: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	var rs []stream.Record
+	for i, letter := range []byte("abcdef") {
+		rs = append(rs, stream.Record{ID: stream.ID{Seq: uint64(i)}, Out: stream.Out{Body: []byte{letter}}})
+	}
+	first, second := s.Write(t.Context(), rs, stream.Seen{}), s.Write(t.Context(), rs, stream.Seen{})
+	if server.Close(); first == nil || second != nil || string(got) != "abcdef" {
+		t.Errorf("the endpoint took %s; the errors are %v and %v", got, first, second)
+	}
+}

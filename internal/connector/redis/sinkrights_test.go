@@ -1,0 +1,35 @@
+package redis
+
+import (
+	"net/url"
+	"slices"
+	"testing"
+
+	"weir/internal/connector/store/storetest"
+	"weir/internal/tier"
+	"weir/node/servertest"
+	"weir/stream"
+)
+
+// Redis keeps what a script wrote before it failed. Whichever right is missing, a Write adds all of its entries or none.
+func TestSinkWithoutARight(t *testing.T) {
+	tier.In(t, tier.E2E)
+	t.Parallel()
+	server := servertest.Redis(t)
+	c := servertest.RedisClient(t, server.URL())
+	for command, want := range map[string][]string{"xtrim": storetest.Bodies(0, 2), "append": nil, "xadd": nil, "set": nil} {
+		if err := c.Do(t.Context(), c.B().AclSetuser().Username(command).Rule("on", ">secret", "~*", "+@all", "-"+command).Build()).Error(); err != nil {
+			t.Fatal(err)
+		}
+		u, err := url.Parse(server.URL())
+		if err != nil {
+			t.Fatal(err)
+		}
+		u.User = url.UserPassword(command, "secret")
+		s := openSink(t, SinkConfig{URL: u.String(), Stream: command, MaxLen: 1000})
+		err = s.Write(t.Context(), storetest.Numbered(0, 2), stream.Seen{Source: 7, Bytes: []byte("x")})
+		if got := sinkEntries(t, c, command); !slices.Equal(got, want) || (want == nil) != (stream.ExitCode(err) == 78) {
+			t.Errorf("without %s: the stream has %q, want %q; the error is %v", command, got, want, err)
+		}
+	}
+}

@@ -1,0 +1,172 @@
+package table
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"math"
+	"slices"
+	"unicode/utf8"
+
+	"weir/internal/base/field"
+	"weir/internal/step/jq"
+	"weir/stream"
+)
+
+// Value is what a row has in one column. The line itself and a header are a jq.String, though they may be any bytes.
+type Value struct {
+	Kind jq.Kind
+	Text []byte // a string without its quotes, anything else as JSON
+}
+
+// fields finds the values of rows. It scans a line once, and allocates nothing for it. One goroutine at a time uses it.
+type fields struct {
+	columns []finder
+	machine *jq.Machine // nil: no column has a field of JSON
+	needs   string      // the first column that has one
+
+	values []Value
+	texts  []byte // of values
+}
+
+// finder is a column, and how its value is found.
+type finder struct {
+	Column
+	key    bool // of upsert
+	asJSON bool // the column is of a JSON type: a string keeps its quotes
+	binary bool // the column takes any bytes: the line is stored as it is
+
+	path   field.Path
+	filter int // of the machine, if the path is a name: the scan that validates the line has found the member then
+}
+
+func newFields(columns []Column, upsert []string) *fields {
+	f := &fields{values: make([]Value, len(columns))}
+	var filters []string
+	for _, c := range columns {
+		column := finder{Column: c, key: slices.Contains(upsert, c.Name), path: field.Parse(c.JSON), filter: len(filters)}
+		if c.JSON != "" && c.Header == "" {
+			if column.path.IsName() {
+				name, _ := json.Marshal(c.JSON) // any text can be
+				filters = append(filters, ".["+string(name)+"]")
+			}
+			f.needs = cmp.Or(f.needs, c.Name)
+		}
+		f.columns = append(f.columns, column)
+	}
+	if f.needs != "" {
+		program, err := jq.Compile(filters...)
+		if err != nil {
+			panic(err) // all names are quoted
+		}
+		f.machine = program.Machine(math.MaxInt32) // a field is no longer than its record
+	}
+	return f
+}
+
+// skips reports whether a row is an empty line where lines are JSON. Among lines of text, an empty one is a row like any other.
+func (f *fields) skips(r Row) bool {
+	return field.Blank(r.Body) && slices.ContainsFunc(f.columns, func(c finder) bool { return c.JSON != "" || c.asJSON && c.IsLine() })
+}
+
+// skipping returns do with a transaction that neither checks nor inserts the rows that f skips.
+func (f *fields) skipping(ctx context.Context, do func(Transaction) error) func(Transaction) error {
+	return func(tx Transaction) error {
+		insert := tx.Insert
+		tx.check = func(r *Row) error {
+			if f.skips(*r) {
+				return nil
+			}
+			_, err := f.of(ctx, r)
+			return err
+		}
+		tx.Insert = func(part []Row) error {
+			if slices.ContainsFunc(part, f.skips) {
+				if part = slices.DeleteFunc(slices.Clone(part), f.skips); len(part) == 0 {
+					return nil
+				}
+			}
+			return insert(part)
+		}
+		return do(tx)
+	}
+}
+
+// of returns the values of a row, which are valid until the next call. A line that does not fit the columns is a stream.Poison.
+func (f *fields) of(ctx context.Context, r *Row) (_ []Value, err error) {
+	line := field.Trim(r.Body)
+	if err := f.load(line); err != nil {
+		return nil, stream.Poison(err)
+	}
+	if f.texts = f.texts[:0]; cap(f.texts) > 4*rowBytesFull {
+		f.texts = nil
+	}
+	for i := range f.columns {
+		c, v, from := &f.columns[i], Value{Kind: jq.String}, len(f.texts)
+		switch {
+		case c.IsLine():
+			if v.Text = line; len(line) < len(r.Body) && (c.binary || !c.asJSON && !isTextLine(r)) {
+				v.Text = r.Body
+			}
+		case c.Header != "":
+			text, has := r.header[c.Header]
+			if f.texts = append(f.texts, text...); !has {
+				v.Kind = jq.Null
+			}
+			v.Text = f.texts[from:]
+		default:
+			if v.Kind, err = f.find(ctx, c, line); err != nil {
+				return nil, err
+			}
+			v.Text = f.texts[from:]
+		}
+		// NULL equals nothing in a unique key, so each load would add such a row again.
+		if c.key && (len(v.Text) == 0 || c.asJSON && string(v.Text) == `""`) {
+			return nil, stream.Poison(fmt.Errorf("column %s is the key of upsert, and the line has no value for it", c.Name))
+		}
+		f.values[i] = v
+	}
+	return f.values, nil
+}
+
+// isTextLine reports whether a row is a line of text, and neither a whole file nor a piece of binary data.
+func isTextLine(r *Row) bool {
+	return r.header[stream.HeaderRecord] != stream.RecordFile && utf8.Valid(r.Body) && bytes.IndexByte(r.Body, 0) < 0
+}
+
+// load scans a line, if a column has a field of it.
+func (f *fields) load(line []byte) error {
+	const none = "column %s needs a JSON object, and the line is none"
+	if f.machine == nil {
+		return nil
+	}
+	if !bytes.HasPrefix(bytes.TrimLeft(line, " \t\r\n"), []byte("{")) {
+		return fmt.Errorf(none, f.needs)
+	}
+	if err := f.machine.Load(line); err != nil {
+		return fmt.Errorf(none+" (%w)", f.needs, err)
+	}
+	return nil
+}
+
+// find appends the text of a field to texts, unless the field is missing or null.
+func (f *fields) find(ctx context.Context, c *finder, line []byte) (jq.Kind, error) {
+	var written []byte
+	if c.path.IsName() {
+		found, err := f.machine.Run(ctx, c.filter) // a member of an object is one output
+		if err != nil || found[0].Kind() == jq.Null {
+			return jq.Null, err
+		}
+		written = found[0].Written()
+	} else {
+		written = c.path.Find(line)
+	}
+	if c.asJSON {
+		f.texts = append(f.texts, written...)
+	} else {
+		f.texts = field.AppendText(f.texts, written)
+	}
+	return jq.KindOf(written), nil
+}
