@@ -57,7 +57,7 @@ func redisDo(t *testing.T, s *servertest.Server, command string) {
 	}
 }
 
-// The users have just the rights that docs/reference/stores.md names.
+// The users have just the rights that docs/reference/connectors/redis.md names.
 func TestRedisTapAndSinkAlike(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()

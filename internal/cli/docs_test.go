@@ -112,7 +112,7 @@ func TestDocsYAML(t *testing.T) {
 	}
 	_, roles, _ := strings.Cut(all[filepath.Join("docs", "reference", "pipeline.md")], "## The keys of every role")
 	keys := regexp.MustCompile("(?m)^\\| `([a-z]+): (.*?)` \\|").FindAllStringSubmatch(roles, -1)
-	if len(keys) < 45 {
+	if len(keys) < 35 {
 		t.Errorf("only %d keys were found", len(keys))
 	}
 	for _, m := range keys {
@@ -122,15 +122,9 @@ func TestDocsYAML(t *testing.T) {
 
 // keyFile is a pipeline file in which a role has a key, with what the key needs beside it.
 func keyFile(key, text string) string {
-	tap, program, sink := "tap: stdin", "sh: cat", "sink: discard"
+	tap := "tap: stdin"
+	program := "sh: cat"
 	switch key {
-	case "tap":
-		tap = text
-	case "sink":
-		sink = text
-		if strings.Contains(text, "directory") {
-			tap = "tap: {file: in.txt}, records: file"
-		}
 	case "exec", "sh", "http", "merge":
 		program = text
 	case "wait", "timeout":
@@ -146,7 +140,7 @@ func keyFile(key, text string) string {
 	if strings.Contains(program, "merge") {
 		graph, branches = "in -> a, b -> work -> out", "  a: {sh: cat}\n  b: {sh: cat}\n"
 	}
-	return fmt.Sprintf("pipeline: p\ngraph: %s\nroles:\n%s  in: {%s}\n  work: {%s}\n  out: {%s}\n", graph, branches, tap, program, sink)
+	return fmt.Sprintf("pipeline: p\ngraph: %s\nroles:\n%s  in: {%s}\n  work: {%s}\n  out: {sink: discard}\n", graph, branches, tap, program)
 }
 
 func lintText(t *testing.T, name, text string) {
@@ -159,6 +153,25 @@ func lintText(t *testing.T, name, text string) {
 	for _, p := range f.Lint() {
 		if p.Severity == spec.SeverityError {
 			t.Errorf("%s\n%s", p, text)
+		}
+	}
+}
+
+// TestDocsConnectors checks that the page of each connector has the same sections, and that the README links to it.
+func TestDocsConnectors(t *testing.T) {
+	all := pages(t)
+	want := []string{"## Example", "## Keys", "## Guarantees", "## Limits"}
+	entries, err := os.ReadDir(filepath.Join(root, "docs", "reference", "connectors"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, entry := range entries {
+		name := filepath.Join("docs", "reference", "connectors", entry.Name())
+		if got := regexp.MustCompile(`(?m)^## .*`).FindAllString(all[name], -1); !slices.Equal(got, want) {
+			t.Errorf("%s has the sections %q, want %q", name, got, want)
+		}
+		if !strings.Contains(all["README.md"], "("+name+")") {
+			t.Errorf("the README does not link to %s", name)
 		}
 	}
 }
