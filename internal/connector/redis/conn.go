@@ -1,5 +1,5 @@
-// Package redis reads the URL of a Redis and connects to it, for the tap and the sink alike. It never retries a command. The
-// goroutines of the client end with Close.
+// Package redis is the connector for Redis: a tap that reads a stream, a sink, and the connection that both use. The connection never
+// retries a command. The goroutines of its client end with Close.
 package redis
 
 import (

@@ -14,6 +14,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"weir/internal/base/wait"
+	"weir/internal/connector/file/read"
 )
 
 const (
@@ -29,25 +30,7 @@ const (
 	checkAfter = time.Second
 )
 
-// Object is what a listing says of one version of an object.
-type Object struct {
-	Path    string // with the scheme and the bucket
-	Size    int64  // bytes
-	Written time.Time
-	Version string // differs for another content
-}
-
-// Download reads one version of an object. One goroutine at a time uses it.
-type Download interface {
-	// Read is that of an io.Reader. Its error is ErrReplaced if the store has another version by now.
-	Read(ctx context.Context, p []byte) (int, error)
-	Close()
-}
-
-// ErrReplaced says that an object has another version than the one that was listed.
-var ErrReplaced = errors.New("the object was replaced while it was read")
-
-// Store is the tap.Store of a client. Its paths are addresses.
+// Store is the read.Store of a client. Its paths are addresses.
 type Store struct {
 	client  *Client
 	log     *slog.Logger
@@ -62,7 +45,7 @@ func NewStore(c *Client, log *slog.Logger) *Store {
 	return &Store{client: c, log: log, silence: silenceMax}
 }
 
-// Away implements tap.Store.
+// Away implements read.Store.
 func (s *Store) Away() error {
 	if why := s.why.Load(); why != nil && s.waiting.Load() > 0 {
 		return *why
@@ -75,7 +58,7 @@ func (s *Store) retry(ctx context.Context, at Address, try func() error) error {
 	pause := wait.Backoff{Min: pauseMin, Max: pauseMax}
 	for tries := 1; ; tries++ {
 		err := try()
-		if err == nil || errors.Is(err, ErrReplaced) {
+		if err == nil || errors.Is(err, read.ErrReplaced) {
 			return err
 		}
 		if ctx.Err() != nil {
@@ -120,8 +103,8 @@ func (w *watchdog) end(err error) error {
 	return err
 }
 
-// List implements tap.Store. A listing that breaks goes on behind its last key.
-func (s *Store) List(ctx context.Context, prefix string, deep bool, each func(Object) bool) error {
+// List implements read.Store. A listing that breaks goes on behind its last key.
+func (s *Store) List(ctx context.Context, prefix string, deep bool, each func(read.Object) bool) error {
 	at, err := Parse(prefix)
 	if err != nil {
 		return err
@@ -144,8 +127,8 @@ func (s *Store) List(ctx context.Context, prefix string, deep bool, each func(Ob
 	})
 }
 
-// Stat implements tap.Store.
-func (s *Store) Stat(ctx context.Context, path string) (o Object, err error) {
+// Stat implements read.Store.
+func (s *Store) Stat(ctx context.Context, path string) (o read.Object, err error) {
 	at, err := Parse(path)
 	if err != nil {
 		return o, err
@@ -159,12 +142,12 @@ func (s *Store) Stat(ctx context.Context, path string) (o Object, err error) {
 	return o, err
 }
 
-func objectOf(at Address, info minio.ObjectInfo) Object {
-	return Object{Path: at.String(), Size: info.Size, Written: info.LastModified, Version: info.ETag}
+func objectOf(at Address, info minio.ObjectInfo) read.Object {
+	return read.Object{Path: at.String(), Size: info.Size, Written: info.LastModified, Version: info.ETag}
 }
 
-// Open implements tap.Store.
-func (s *Store) Open(o Object, offset int64) Download {
+// Open implements read.Store.
+func (s *Store) Open(o read.Object, offset int64) read.Download {
 	at, _ := Parse(o.Path) // the store has made it
 	return &download{store: s, object: o, at: at, offset: offset}
 }
@@ -172,7 +155,7 @@ func (s *Store) Open(o Object, offset int64) Download {
 // download reads an object in requests of requestBytes. One that breaks is made again from the first byte that is missing.
 type download struct {
 	store  *Store
-	object Object
+	object read.Object
 	at     Address
 	offset int64
 
@@ -200,7 +183,7 @@ func (d *download) check(ctx context.Context) error {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case err == nil && d.other(now.Version): // an object may go once all of it is here
-			return ErrReplaced
+			return read.ErrReplaced
 		}
 	}
 	d.asked = time.Time{}
@@ -247,13 +230,13 @@ func (d *download) request() error {
 	body, info, header, err := d.store.client.GetObject(d.dog.ctx, d.at.Bucket, d.at.Key, opt)
 	switch status := minio.ToErrorResponse(err).StatusCode; {
 	case status == http.StatusPreconditionFailed, status == http.StatusRequestedRangeNotSatisfiable:
-		return ErrReplaced
+		return read.ErrReplaced
 	case err != nil:
 		return err
 	}
 	switch d.body = body; {
 	case d.other(info.ETag): // the store ignores If-Match
-		return ErrReplaced
+		return read.ErrReplaced
 	case header.Get("Content-Range") == "": // it sends all of the object
 		d.end = d.object.Size
 		_, err = io.CopyN(io.Discard, body, d.offset)

@@ -16,6 +16,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"weir/internal/connector/file/read"
 )
 
 // mockStore returns a store whose settings lead only to a handler.
@@ -43,7 +45,7 @@ func mockStore(t *testing.T, h http.HandlerFunc, variables ...string) *Store {
 	return NewStore(c, slog.New(slog.DiscardHandler))
 }
 
-func downloadAll(ctx context.Context, d Download) (text string, err error) {
+func downloadAll(ctx context.Context, d read.Download) (text string, err error) {
 	defer d.Close()
 	for buf := make([]byte, 3); err == nil; {
 		var n int
@@ -79,8 +81,8 @@ func TestDownloadResumes(t *testing.T) {
 			}
 		})
 		s.silence = 200 * time.Millisecond
-		got, err := downloadAll(t.Context(), s.Open(Object{Path: "s3://bucket/a", Size: 10, Version: "v1"}, 0))
-		if last == "v1" && (got != text || err != io.EOF) || last == "v2" && err != ErrReplaced || s.Away() != nil {
+		got, err := downloadAll(t.Context(), s.Open(read.Object{Path: "s3://bucket/a", Size: 10, Version: "v1"}, 0))
+		if last == "v1" && (got != text || err != io.EOF) || last == "v2" && err != read.ErrReplaced || s.Away() != nil {
 			t.Errorf("%s: read %q, error %v, away %v", last, got, err, s.Away())
 		}
 	}
@@ -102,7 +104,7 @@ func TestListingResumes(t *testing.T) {
 	})
 	s.silence = 200 * time.Millisecond
 	var got []string
-	err := s.List(t.Context(), "s3://bucket/", false, func(o Object) bool { got = append(got, o.Path); return true })
+	err := s.List(t.Context(), "s3://bucket/", false, func(o read.Object) bool { got = append(got, o.Path); return true })
 	if want := []string{"s3://bucket/a +%", "s3://bucket/b"}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("listed %q, error %v; want %q", got, err, want)
 	}
@@ -153,7 +155,7 @@ func TestStoreWithTLS(t *testing.T) {
 		"does not speak TLS":                  {"AWS_ENDPOINT_URL=https://" + plain.Listener.Addr().String()},
 	} {
 		var got string
-		err := mockStore(t, nil, variables...).List(t.Context(), "s3://bucket/", true, func(o Object) bool { got = o.Path; return true })
+		err := mockStore(t, nil, variables...).List(t.Context(), "s3://bucket/", true, func(o read.Object) bool { got = o.Path; return true })
 		if Lasts(err) {
 			got = err.Error()
 		}
@@ -193,7 +195,7 @@ func TestCredentials(t *testing.T) {
 			}
 		}, variables...)
 		var got string
-		err := s.List(t.Context(), "s3://bucket/", true, func(o Object) bool { got = o.Path; return true })
+		err := s.List(t.Context(), "s3://bucket/", true, func(o read.Object) bool { got = o.Path; return true })
 		if err != nil || got != "s3://bucket/"+want {
 			t.Errorf("signed as %s, error %v; want %s", got, err, want)
 		}

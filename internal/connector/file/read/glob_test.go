@@ -1,0 +1,76 @@
+package read
+
+import (
+	"bytes"
+	"errors"
+	"log/slog"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+
+	"weir/internal/connector/taptest"
+	"weir/internal/connector/text"
+	"weir/stream"
+)
+
+// A pattern does not name what could wait for ever, nor what the pipeline writes, by whatever name: it is passed over, and said.
+func TestGlobPassesOver(t *testing.T) {
+	dir := t.TempDir()
+	taptest.Write(t, dir, "a", "1")
+	taptest.Write(t, dir, "out/b", "2")
+	if err := errors.Join(syscall.Mkfifo(dir+"/fifo", 0o600), os.Symlink(dir+"/out/b", dir+"/link"), os.Link(dir+"/out/b", dir+"/hard")); err != nil {
+		t.Fatal(err)
+	}
+	for _, shared := range []bool{false, true} {
+		var log bytes.Buffer
+		cfg := text.Config{Outputs: []string{dir + "/out/b", dir + "/none"}, Shared: shared, Log: slog.New(slog.NewTextHandler(&log, nil))}
+		tp, err := Glob([]string{dir + "/**"}, cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r, err := taptest.Open(t, tp, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		bodies, _, err := taptest.ReadAll(r)
+		if got := string(taptest.Joined(bodies)); err != nil || got != "1\n" {
+			t.Errorf("got %q, %v", got, err)
+		}
+		for _, name := range []string{"/fifo", "/link", "/hard", "/out/b"} {
+			if !strings.Contains(log.String(), dir+name) {
+				t.Errorf("%s is not named: %s", name, log.String())
+			}
+		}
+	}
+}
+
+// UTF-16 with a mark is refused, since its lines cannot be cut.
+func TestUTF16(t *testing.T) {
+	for _, content := range []string{"\xff\xfea\x00\n\x00", "\xfe\xff\x00a\x00\n"} {
+		dir := t.TempDir()
+		file := taptest.Write(t, dir, "b", content)
+		taptest.Write(t, dir, "a", "text\n")
+		packed := taptest.Write(t, dir, "c/x.gz", taptest.Pack(t, ".gz", content))
+		for _, mk := range []func(text.Config) (stream.Tap, error){
+			func(c text.Config) (stream.Tap, error) { return File(file, c) },
+			func(c text.Config) (stream.Tap, error) { return File(packed, c) },
+			func(c text.Config) (stream.Tap, error) { return Follow(file, c) },
+			func(c text.Config) (stream.Tap, error) { return Glob([]string{dir + "/*"}, c) },
+			func(c text.Config) (stream.Tap, error) { return text.Stdin(strings.NewReader(content), c) },
+		} {
+			tp, err := mk(text.Config{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			r, err := taptest.Open(t, tp, nil)
+			if err == nil {
+				_, _, err = taptest.ReadAll(r)
+			}
+			var utf16 *text.EncodingError
+			if !errors.As(err, &utf16) {
+				t.Errorf("error %v", err)
+			}
+		}
+	}
+}

@@ -1,0 +1,98 @@
+package read
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+
+	"weir/internal/connector/text"
+	"weir/stream"
+)
+
+// Lag implements stream.LagTap.
+func (t *followTap) Lag(ctx context.Context, _ string, acked stream.Position) (stream.Lag, error) {
+	from, err := parseMark(acked)
+	if began := t.began.Load(); err != nil && began != nil {
+		from = *began
+	}
+	return t.lagAfter(ctx, from, false)
+}
+
+// Lag implements stream.LagTap. Until something of a generation is acked, its ledger has the position.
+func (t followBlocks) Lag(ctx context.Context, partition string, acked stream.Position) (stream.Lag, error) {
+	if len(acked) > 0 || len(t.ledger) == 0 {
+		return t.followTap.Lag(ctx, partition, acked)
+	}
+	from, _ := parseMark(t.ledger[1:]) // else all is read again
+	return t.lagAfter(ctx, from, t.ledger[0] == ledgerWithin)
+}
+
+// lagAfter finds the files after a place as a reader would: the file of the place, those that were rotated after it, and the one that
+// has the name. With whole, the text before the place counts too.
+func (t *followTap) lagAfter(ctx context.Context, from place, whole bool) (lag stream.Lag, err error) {
+	if _, err := os.Stat(filepath.Dir(t.path)); err != nil { // it may not be mounted
+		return lag, err
+	}
+	s := &follower{path: t.path, table: castagnoli(), log: slog.New(slog.DiscardHandler), place: from}
+	in, err := s.locate()
+	offset := from.offset
+	if in == nil && (err == nil || errors.Is(err, fs.ErrNotExist)) {
+		in, _, err = s.openNext(nil)
+		offset = 0
+	} else if whole {
+		offset = 0
+	}
+	for lag.Unit = stream.LagBytes; err == nil; offset = 0 {
+		now, _ := os.Stat(t.path) // nil while nothing has the name
+		live := now != nil && os.SameFile(now, in.info)
+		if left := in.bytesAfter(offset, live); left > 0 {
+			lag.Behind, lag.Files = lag.Behind+left, lag.Files+1
+		}
+		last := in
+		if err = context.Cause(ctx); err == nil && !live {
+			in, _, err = s.openNext(last)
+		}
+		if last.Close(); live {
+			break
+		}
+	}
+	if errors.Is(err, fs.ErrNotExist) { // the tap waits for the next file
+		err = nil
+	}
+	return lag, err
+}
+
+// locate is find, which lists no directory while the file of the place has its name. Without a place, there is no such file.
+func (s *follower) locate() (*input, error) {
+	if s.place.inode == 0 {
+		return nil, nil
+	}
+	if info, err := statRegular(s.path); err == nil && inodeOf(info) == s.place.inode {
+		if in, err := s.openAt(s.path); in != nil || err != nil {
+			return in, err
+		}
+	}
+	return s.find()
+}
+
+// bytesAfter returns how many bytes of the file come after an offset in its text, at which it stands. Of a live file, a last line that
+// lacks its newline does not count: it is no record yet.
+func (in *input) bytesAfter(offset int64, live bool) int64 {
+	size := in.info.Size()
+	switch {
+	case in.packed != nil && offset > 0 && len(in.look(1)) == 0:
+		return 0
+	case in.packed != nil && offset > 0:
+		return max(size-in.packed.Taken(), 1)
+	case !live || size <= offset:
+		return max(size-offset, 0)
+	}
+	start := max(offset, size-text.ReadMin)
+	tail := make([]byte, size-start)
+	n, _ := in.ReadAt(tail, start) // less, if it was truncated meanwhile
+	return start - offset + int64(bytes.LastIndexByte(tail[:n], '\n')+1)
+}

@@ -1,0 +1,161 @@
+package read
+
+import (
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+
+	"weir/internal/connector/text"
+	"weir/stream"
+)
+
+// This file is pure: places in files, and what is kept of the text before one.
+
+// place is where in a partition a record ends: what a mark says.
+type place struct {
+	how    uint32 // how records are cut: cut otherwise, the same bytes are other records
+	before int64  // bytes of the partition before it
+	offset int64  // in its file's text, bytes
+	sum    sum    // of that text before it
+	head   head   // of the text, in the first mark alone
+	listed int64  // when the newest of several files had changed as they were listed, or a followed one when it was opened; ns since 1970
+	inode  uint64 // of a file that is followed
+	name   string // of one of several files
+
+	digests digests // of a pass over objects
+}
+
+// add moves the place behind b, of its file.
+func (p *place) add(table *crc32.Table, b []byte) {
+	if p.before > 0 {
+		p.head = head{}
+	}
+	p.sum.add(table, b, p.offset)
+	p.offset += int64(len(b))
+	p.before += int64(len(b))
+}
+
+// markVersion begins each mark. A mark that begins otherwise is not ours.
+const markVersion = 3
+
+// markDigests and the digests come before a mark that has any.
+const markDigests = 4
+
+// append writes the place as a mark behind b.
+func (p *place) append(b []byte) []byte {
+	if p.digests != (digests{}) {
+		b = binary.LittleEndian.AppendUint32(append(b, markDigests), p.digests.read)
+		b = binary.LittleEndian.AppendUint32(b, p.digests.left)
+	}
+	b = append(b, markVersion)
+	b = binary.LittleEndian.AppendUint32(b, p.how)
+	b = binary.LittleEndian.AppendUint32(b, p.sum.last)
+	b = binary.LittleEndian.AppendUint32(b, p.sum.now)
+	b = binary.LittleEndian.AppendUint32(b, p.head.sum)
+	b = binary.AppendUvarint(b, uint64(p.before))
+	b = binary.AppendUvarint(b, uint64(p.offset))
+	b = binary.AppendUvarint(b, uint64(p.listed))
+	b = binary.AppendUvarint(b, uint64(p.head.end))
+	b = binary.AppendUvarint(b, p.inode)
+	return append(b, p.name...)
+}
+
+// parseMark reads what place.append wrote.
+func parseMark(m stream.Position) (place, error) {
+	const fixed = 1 + 4*4
+	var d digests
+	if len(m) > 1+2*4 && m[0] == markDigests {
+		d, m = digests{binary.LittleEndian.Uint32(m[1:]), binary.LittleEndian.Uint32(m[5:])}, m[9:]
+	}
+	if len(m) < fixed || m[0] != markVersion {
+		return place{}, fmt.Errorf("mark %x: of another tap or version", []byte(m))
+	}
+	p := place{
+		how:  binary.LittleEndian.Uint32(m[1:]),
+		sum:  sum{binary.LittleEndian.Uint32(m[5:]), binary.LittleEndian.Uint32(m[9:])},
+		head: head{sum: binary.LittleEndian.Uint32(m[13:])},
+
+		digests: d,
+	}
+	rest := []byte(m[fixed:])
+	var v [5]uint64
+	for i := range v {
+		n := 0
+		if v[i], n = binary.Uvarint(rest); n <= 0 || i < 4 && v[i] > 1<<62 {
+			return place{}, fmt.Errorf("mark %x: cut short or damaged", []byte(m))
+		}
+		rest = rest[n:]
+	}
+	p.before, p.offset, p.listed, p.head.end, p.inode, p.name = int64(v[0]), int64(v[1]), int64(v[2]), int64(v[3]), v[4], string(rest)
+	return p, nil
+}
+
+// resume is where to go on from a mark; none is the start.
+func resume(r text.Rule, at stream.Position, more ...any) (place, error) {
+	how := r.How(more...)
+	if len(at) == 0 {
+		return place{how: how}, nil
+	}
+	p, err := parseMark(at)
+	if err != nil {
+		return p, text.Reset("%v", err)
+	}
+	if _, ok := r.Kept(p.how, more...); !ok {
+		return p, text.Reset("records are cut otherwise than before")
+	}
+	return p, nil
+}
+
+// sumWindow is how much of a file one checksum is of, in bytes. A mark has that of the last whole
+// window before it and that of what came since: 4 to 8 KiB, or all there is.
+const sumWindow = 4 << 10
+
+// sum is CRC-32C of the text before a place. A record adds its last 8 KiB at most.
+type sum struct {
+	last uint32 // of the last whole window
+	now  uint32 // since then
+}
+
+// add counts p in, which begins at offset.
+func (s *sum) add(table *crc32.Table, p []byte, offset int64) {
+	if from := sumFrom(offset+int64(len(p)), offset); from > offset { // no earlier window is kept
+		*s, p, offset = sum{}, p[from-offset:], from
+	}
+	for len(p) > 0 {
+		n := min(len(p), sumWindow-int(offset%sumWindow))
+		s.now = crc32.Update(s.now, table, p[:n])
+		if offset += int64(n); offset%sumWindow == 0 {
+			s.last, s.now = s.now, 0
+		}
+		p = p[n:]
+	}
+}
+
+// headMax is the most that a head is of, in bytes: what a first read asks for.
+const headMax = text.ReadMin
+
+// head is what a text began with when reading it began.
+type head struct {
+	end int64  // where it ends; 0: there is none
+	sum uint32 // CRC-32C
+}
+
+// sumFrom is where the text begins that the sum of a place at offset is of, in a file that is read
+// from first.
+func sumFrom(offset, first int64) int64 {
+	return max(first, offset-offset%sumWindow-sumWindow)
+}
+
+// castagnoli is the table that the processor has instructions for.
+func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
+
+// AppendCount appends a mark that only counts the bytes of a partition. It serves a tap whose text cannot change, such as the generator.
+func AppendCount(b []byte, how uint32, count int64) []byte {
+	return (&place{how: how, before: count}).append(b)
+}
+
+// ParseCount returns the count of such a mark, or 0 if there is none. The error is a stream.ErrReset unless it was made with r.How(more...).
+func ParseCount(r text.Rule, at stream.Position, more ...any) (int64, error) {
+	p, err := resume(r, at, more...)
+	return p.before, err
+}

@@ -1,0 +1,63 @@
+package read
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"io"
+	"os"
+
+	"weir/internal/connector/text"
+)
+
+// lineAt returns the number of the line that begins at an offset in the text of a file; 0: the file does not tell.
+func lineAt(ctx context.Context, v *view, path string, was os.FileInfo, offset int64) int64 {
+	if now, err := statRegular(path); v == nil && (err != nil || was != nil && !os.SameFile(was, now)) {
+		return 0
+	}
+	in, err := openInput(v, path)
+	if err != nil {
+		return 0
+	}
+	defer in.Close()
+	line, buf := int64(1), make([]byte, min(offset, text.BlockMax))
+	for ; offset > 0; offset -= int64(len(buf)) {
+		buf = buf[:min(offset, int64(len(buf)))]
+		if _, err := io.ReadFull(in, buf); err != nil || ctx.Err() != nil {
+			return 0
+		}
+		line += int64(bytes.Count(buf, []byte("\n")))
+	}
+	return line
+}
+
+// File refuses the later ranges of an object, where At has another offset than the place.
+func (s *files) File(n int) (string, bool) {
+	path, offset := s.At()
+	return path, offset == s.place.offset && (len(s.ends) == 0 || offset+int64(n) <= s.ends[0])
+}
+
+func (s *files) Line(ctx context.Context, offset int64) int64 {
+	path, _ := s.At()
+	return lineAt(ctx, s.view, path, nil, offset)
+}
+
+// File refuses the later ranges: each would have to count all that is before it.
+func (s *ranged) File(int) (string, bool) { return s.in.Name(), s.first == 0 }
+
+func (s *ranged) Line(ctx context.Context, offset int64) int64 {
+	return lineAt(ctx, nil, s.in.Name(), s.in.info, offset)
+}
+
+// File returns the name that the file had when it was opened.
+func (s *follower) File(int) (string, bool) {
+	if in := cmp.Or(s.in, s.last); in != nil {
+		return in.Name(), true
+	}
+	return "", false
+}
+
+func (s *follower) Line(ctx context.Context, offset int64) int64 {
+	in := cmp.Or(s.in, s.last)
+	return lineAt(ctx, nil, in.Name(), in.info, offset)
+}

@@ -1,0 +1,76 @@
+package read
+
+import (
+	"errors"
+	"io"
+	"strings"
+	"testing"
+
+	"weir/internal/connector/taptest"
+	"weir/internal/connector/text"
+	"weir/stream"
+)
+
+// origins are the headers of the next n records, each as "path:line", and the mark behind the last; all have the host.
+func origins(t *testing.T, r stream.Reader, n int) (got []string, at stream.Position) {
+	t.Helper()
+	for range n {
+		o, m, err := r.Next(t.Context())
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if o.Header[text.HeaderHost] != "h" || len(o.Header) != 3 {
+			t.Errorf("%q has the headers %v", o.Body, o.Header)
+		}
+		got, at = append(got, o.Header[text.HeaderPath]+":"+o.Header[text.HeaderLine]), append(at[:0], m...)
+	}
+	return got, at
+}
+
+func TestOriginOfFiles(t *testing.T) {
+	dir := t.TempDir()
+	a, b := taptest.Write(t, dir, "a.txt", "one\ntwo\n\nfour\n"), taptest.Write(t, dir, "b.txt", "five\nsix\n")
+	packed := taptest.Write(t, dir, "c.gz", taptest.Pack(t, ".gz", "seven\neight\n"))
+	cfg := text.Config{Origin: &text.Origin{Host: "h"}}
+	blocks := cfg
+	blocks.Block = true
+	for name, tt := range map[string]struct {
+		tap  func() (stream.Tap, error)
+		want string // names, and where the records begin
+	}{
+		"file":   {func() (stream.Tap, error) { return File(a, cfg) }, "a.txt:0 a.txt:4 a.txt:8 a.txt:9"},
+		"packed": {func() (stream.Tap, error) { return File(packed, cfg) }, "c.gz:0 c.gz:6"},
+		"block":  {func() (stream.Tap, error) { return File(a, blocks) }, "a.txt:0"},
+		"glob":   {func() (stream.Tap, error) { return Glob([]string{dir + "/*.txt"}, cfg) }, "a.txt:0 a.txt:4 a.txt:8 a.txt:9 b.txt:0 b.txt:5"},
+		"shared": {func() (stream.Tap, error) { c := cfg; c.Shared = true; return File(b, c) }, "b.txt:0 b.txt:5"},
+		"follow": {func() (stream.Tap, error) { return Follow(b, cfg) }, "b.txt:0 b.txt:5"},
+		"put": {func() (stream.Tap, error) {
+			return text.Stdin(strings.NewReader("x\ny"), text.Config{Origin: &text.Origin{Host: "h", Path: dir + "/p"}})
+		}, "p:0 p:2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			tp, err := tt.tap()
+			if err != nil {
+				t.Fatal(err)
+			}
+			want := strings.Fields(tt.want)
+			r, err := taptest.Open(t, tp, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			first, at := origins(t, r, 1)
+			if s, ok := tp.(stream.ReplayableTap); ok && s.Replayable() { // the same from a mark
+				if r, err = taptest.Open(t, tp, at); err != nil {
+					t.Fatal(err)
+				}
+			}
+			rest, _ := origins(t, r, len(want)-1)
+			if got := strings.ReplaceAll(strings.Join(append(first, rest...), " "), dir+"/", ""); got != tt.want {
+				t.Errorf("the records are of %s, want %s", got, tt.want)
+			}
+		})
+	}
+}

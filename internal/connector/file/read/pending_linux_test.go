@@ -1,0 +1,62 @@
+package read
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"weir/internal/connector/taptest"
+	"weir/internal/connector/text"
+	"weir/stream"
+)
+
+// A block does not keep the lines of a named pipe waiting for more, and no reader goes on in its generation.
+func TestBlocksOfANamedPipe(t *testing.T) {
+	dir := t.TempDir()
+	path := filepath.Join(dir, "fifo")
+	if err := syscall.Mkfifo(path, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	w := taptest.Must(os.OpenFile(path, os.O_RDWR, 0))
+	defer w.Close()
+	tp := taptest.Must(File(path, text.Config{Block: true, Workers: 2}))
+	r := taptest.Must(taptest.Open(t, tp, nil))
+	_, _ = w.WriteString("a\nb\nc")
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second) // only a failure takes that long
+	defer cancel()
+	out, at, err := r.Next(ctx)
+	if err != nil || string(out.Body) != "a\nb" {
+		t.Fatalf("%q, %v", out.Body, err)
+	}
+	if err := os.Rename(taptest.Write(t, dir, "file", "a\nb\nc\n"), path); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := taptest.Open(t, tp, at); !errors.Is(err, stream.ErrReset) {
+		t.Errorf("a file with the same text is cut otherwise: %v, want a reset", err)
+	}
+}
+
+// Blocks bring all that single lines bring before the input turns out to be damaged.
+func TestBlocksBeforeDamage(t *testing.T) {
+	dir := t.TempDir()
+	var rows strings.Builder
+	for i := range 3000 {
+		rows.WriteString(strings.Repeat("x", i%7) + ",\"two\nlines\"\n")
+	}
+	packed := taptest.Pack(t, "f.gz", "a,b\n"+rows.String())
+	for cut := 1; cut < 60; cut += 7 {
+		path := taptest.Write(t, dir, "f.gz", packed[:len(packed)-cut])
+		for _, csv := range []bool{false, true} {
+			want, _, _ := taptest.ReadAll(taptest.Must(taptest.Open(t, taptest.Must(File(path, text.Config{CSV: csv})), nil)))
+			got, _, err := taptest.ReadAll(taptest.Must(taptest.Open(t, taptest.Must(File(path, text.Config{CSV: csv, Block: true})), nil)))
+			if _, damaged := errors.AsType[*text.DamagedError](err); !damaged || len(want) == 0 || string(taptest.Joined(got)) != string(taptest.Joined(want)) {
+				t.Fatalf("%d bytes short, CSV %t: %d bytes and %v, want %d", cut, csv, len(taptest.Joined(got)), err, len(taptest.Joined(want)))
+			}
+		}
+	}
+}

@@ -1,0 +1,94 @@
+package read
+
+import (
+	"os"
+
+	"weir/internal/connector/text"
+)
+
+// BlockMax is the most bytes of a block, where that may be above the limit of records; else 0.
+func (t *filesTap) BlockMax() int { return text.Largest(t.cfg) }
+
+// rule returns how the tap cuts before a generation has planned the size of its blocks.
+func (t *filesTap) rule() text.Rule {
+	r := text.NewRule(t.cfg, text.CutBlock)
+	if r.Cut == text.CutBlock {
+		r.Cut = text.CutPlanned
+	}
+	return r
+}
+
+// ruleAt returns the rule by which files are cut from a place on. If the generation has none yet, it chooses one and notes it in the place.
+func (t *filesTap) ruleAt(src *files, from *place) (text.Rule, error) {
+	var more []any
+	if t.cfg.CSV {
+		more = []any{t.reading(from.how)}
+	}
+	r, _ := t.rule().Kept(from.how, more...) // placeOf has checked that
+	if r.BodyMax() > r.RecordMax && t.cfg.BlockMax == 0 {
+		return r, text.Reset("its blocks were larger than the roles downstream take now")
+	}
+	if r.Cut != text.CutPlanned || r.Block > 0 {
+		return r, nil
+	}
+	if t.cfg.Workers > 0 {
+		r.Block = text.Plan(t.cfg, src.unread)
+	}
+	switch info, err := statRegular(t.path); {
+	case info != nil && err != nil: // a named pipe: its writer may rest, and nothing of it is read again
+		r.Cut, r.Block = text.CutRead, 0
+	case t.cfg.Numbered && t.patterns != nil && !t.cfg.CSV:
+		r.Cut = text.CutApart
+	case r.Block <= text.BlockMin:
+		r.Cut, r.Block = text.CutBlock, 0 // the same cuts, under the name that each release knows
+	}
+	from.how = r.How(more...)
+	return r, nil
+}
+
+// unread is how many bytes the files have on disk behind where their reading begins. It stops counting at enough.
+func (s *files) unread(enough int64) (size int64) {
+	for i := 0; i < len(s.paths) && size < enough; i++ {
+		if s.view != nil {
+			size += max(0, s.pass.todo[i].size-s.start(i).offset)
+		} else if info, err := os.Stat(s.paths[i]); err == nil { // else reading says what is wrong
+			size += max(0, info.Size()-s.start(i).offset)
+		}
+	}
+	return size
+}
+
+// Size returns the bytes of the files that patterns match, or, without patterns, of the file at path. It returns 0 if that is not known,
+// as for compressed files.
+func Size(path string, patterns []string) (sum int64) {
+	paths := []string{path}
+	if len(patterns) > 0 {
+		ms, _ := expand(patterns) // the tap says what is wrong
+		paths = nil
+		for _, m := range ms.all {
+			paths = append(paths, m.path)
+		}
+	}
+	for _, path := range paths {
+		info, err := os.Stat(path)
+		if err == nil && info.IsDir() {
+			continue
+		}
+		if err != nil || !info.Mode().IsRegular() || text.Packing(path) != "" {
+			return 0
+		}
+		sum += info.Size()
+	}
+	return sum
+}
+
+// legacyReading is what the first releases hashed into a position. They read some rows differently, so they cut other blocks.
+const legacyReading = "csv"
+
+// reading returns what is hashed into the positions of a generation that has the hash how, or of a new one.
+func (t *filesTap) reading(how uint32) string {
+	if _, old := t.rule().Kept(how, legacyReading); old && t.cfg.Dialect == nil {
+		return legacyReading
+	}
+	return text.Dialect(t.cfg).String()
+}

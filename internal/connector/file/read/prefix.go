@@ -1,0 +1,119 @@
+package read
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"math"
+
+	"weir/internal/connector/csv"
+	"weir/internal/connector/text"
+)
+
+// point is a byte of a file's text, with the checksums of what is before it.
+type point struct {
+	offset int64
+	sum    sum    // of the last windows, as a position has it
+	all    uint32 // CRC-32C of all
+}
+
+func (p *point) add(table *crc32.Table, b []byte) {
+	p.sum.add(table, b, p.offset)
+	p.all = crc32.Update(p.all, table, b)
+	p.offset += int64(len(b))
+}
+
+// prefix is the start of a file's text.
+type prefix struct {
+	end  point
+	line point  // behind its last whole line, or row of CSV
+	next []byte // up to two characters that follow
+	ends int    // how many bytes of next are the end of a line
+}
+
+// toEnd is a limit for readPrefix that no file reaches.
+const toEnd = math.MaxInt64
+
+// readPrefix reads the text of a file from first to limit, or to its end.
+func readPrefix(ctx context.Context, c text.Config, v *view, path string, first, limit int64) (prefix, error) {
+	p := prefix{end: point{offset: first}, line: point{offset: first}}
+	f, err := openIn(v, path)
+	if err != nil {
+		return p, fmt.Errorf("read the input: %w", err)
+	}
+	defer f.Close() // it is only read
+	var content io.Reader = io.NewSectionReader(f, first, toEnd-first)
+	if v != nil {
+		content = f // a range is a file of its own there, so first is 0
+	}
+	if u := text.NewUnpacker(f); u != nil && !c.Files {
+		defer func() { u.Free() }()
+		content = u
+	}
+	lines, rows := csv.PlainLines(), false
+	if c.CSV {
+		if f := formAt(c, v, path); f != nil { // else the reader of the rows says what is wrong
+			lines, rows = f, true
+		}
+	}
+	table, buf := castagnoli(), make([]byte, min(text.ReadMin, max(limit-first, 0)))
+	var open []byte // of CSV: the text behind p.line
+	for err == nil && p.end.offset < limit {
+		if ctx.Err() != nil {
+			return p, context.Cause(ctx)
+		}
+		var n int
+		n, err = content.Read(buf[:min(int64(len(buf)), limit-p.end.offset)])
+		whole := bytes.LastIndexByte(buf[:n], '\n') + 1
+		if rows {
+			open = append(open, buf[:n]...)
+			size := lines.WholeRows(open, text.RecordMax(c))
+			p.line.add(table, open[:size])
+			open, whole = append(open[:0], open[size:]...), 0
+		}
+		if p.end.add(table, buf[:whole]); whole > 0 {
+			p.line = p.end
+		}
+		p.end.add(table, buf[whole:n])
+	}
+	if lines.EndsInCR(open) {
+		p.line = p.end // no LF has to follow
+	}
+	if err == nil {
+		p.next, p.ends, err = lines.NextLineEnd(content)
+	}
+	if err == io.EOF {
+		err = nil
+	}
+	return p, err
+}
+
+// is reports whether the prefix is what an entry has.
+func (p prefix) is(e entry) bool { return p.end.offset == e.size && p.end.all == e.sum }
+
+// behind returns where the text begins that is new. If the last line had no newline and has one now, that is behind it. If the line
+// has become longer, it is another line, and is read from its start.
+func (p prefix) behind() point {
+	at := p.end
+	switch {
+	case p.line == p.end || len(p.next) == 0:
+	case p.ends > 0:
+		at.add(castagnoli(), p.next[:p.ends])
+	default:
+		return p.line
+	}
+	return at
+}
+
+// formAt returns the form of a file of CSV, or nil if it cannot be read.
+func formAt(c text.Config, v *view, path string) *csv.Form {
+	in, err := openAny(v, path)
+	if err != nil {
+		return nil
+	}
+	defer in.Close()
+	f, _ := csv.ReadForm(in, text.Dialect(c), text.RecordMax(c), false)
+	return f
+}

@@ -1,0 +1,281 @@
+package read
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/klauspost/compress/gzip"
+	"github.com/klauspost/compress/zstd"
+
+	"weir/internal/connector/taptest"
+	"weir/internal/connector/text"
+	"weir/internal/tier"
+	"weir/stream"
+)
+
+// A packed file gives what its text does, with the same records and marks, from any mark on.
+func TestUnpack(t *testing.T) {
+	var b strings.Builder
+	for i := range 5000 {
+		fmt.Fprintf(&b, "line %d %s\n", i, strings.Repeat("x", i%70))
+	}
+	long := b.String()
+	parts := []string{long[:1], long[1:70_001], "", long[70_001:], "no newline"}
+	const skippable = "\x5a\x2a\x4d\x18\x03\x00\x00\x00abc"
+	for _, block := range []bool{false, true} {
+		var want [][]byte
+		var marks []stream.Position
+		for _, ext := range []string{"", ".gz", ".zst"} {
+			dir := t.TempDir()
+			first := taptest.Pack(t, "a"+ext, parts...)
+			if ext == ".zst" {
+				first = skippable + first + skippable
+			}
+			if ext == ".gz" {
+				first += strings.Repeat("\x00", 512) // as from a tape
+			}
+			taptest.Write(t, dir, "a"+ext, first)
+			taptest.Write(t, dir, "b"+ext, taptest.Pack(t, "b"+ext, ""))
+			taptest.Write(t, dir, "c", "of text\n")
+			taptest.Write(t, dir, "d"+ext, taptest.Pack(t, "d"+ext, "the end"))
+			tp, err := Glob([]string{dir + "/*"}, text.Config{Block: block})
+			if err != nil {
+				t.Fatal(err)
+			}
+			r, err := taptest.Open(t, tp, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			bodies, ms, err := taptest.ReadAll(r)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if ext == "" {
+				want, marks = bodies, ms
+				if got := string(taptest.Joined(bodies)); got != strings.Join(parts, "")+"\nof text\nthe end\n" {
+					t.Fatalf("%d bytes of text", len(got))
+				}
+				continue
+			}
+			if !bytes.Equal(taptest.Joined(bodies), taptest.Joined(want)) || len(ms) != len(marks) {
+				t.Fatalf("%s, block=%v: %d records, the text has %d", ext, block, len(bodies), len(want))
+			}
+			for i := 0; i < len(ms); i += 1 + len(ms)/20 {
+				if !sameText(t, ms[i], marks[i]) {
+					t.Fatalf("%s: mark %d is %x, of the text %x", ext, i, ms[i], marks[i])
+				}
+				r, err := taptest.Open(t, tp, ms[i])
+				if err != nil {
+					t.Fatal(err)
+				}
+				rest, _, err := taptest.ReadAll(r)
+				if err != nil || !bytes.Equal(taptest.Joined(rest), taptest.Joined(want[i+1:])) {
+					t.Fatalf("%s: from mark %d on, %d records, error %v; want %d", ext, i, len(rest), err, len(want)-i-1)
+				}
+			}
+		}
+	}
+}
+
+// sameText reports whether two marks have the same text before them, cut by the same rule.
+func sameText(t *testing.T, a, b stream.Position) bool {
+	p, err := parseMark(a)
+	q, err2 := parseMark(b)
+	if err != nil || err2 != nil {
+		t.Fatal(err, err2)
+	}
+	return p.how == q.how && p.before == q.before
+}
+
+func TestUnpackErrors(t *testing.T) {
+	dir := t.TempDir()
+	lines := strings.Repeat("a line, and another\n", 1000)
+	gz, zst := taptest.Pack(t, ".gz", lines), taptest.Pack(t, ".zst", lines)
+	flip := func(s string, i int) string { return s[:i] + string(s[i]^1) + s[i+1:] }
+	const wide = " needs a window above 128 MiB: compress it with --long=27 or less, or read it by tap: {sh: 'zstd -dc --long=31 PATH'}"
+	fifo := filepath.Join(dir, "fifo.gz")
+	if err := syscall.Mkfifo(fifo, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, tc := range []struct {
+		name, file, content string
+		at                  stream.Position
+		err                 string // FILE stands for the path
+	}{
+		{"empty", "empty.gz", "", nil, "FILE: the gzip data ends in the middle, at byte 0: the file was cut short"},
+		{"empty", "empty.zst", "", nil, "FILE: the zstd data ends in the middle, at byte 0: the file was cut short"},
+		{"in the head", "head.gz", gz[:5], nil, "FILE: the gzip data ends in the middle, at byte 5: the file was cut short"},
+		{"in the head", "head.zst", zst[:3], nil, "FILE: the zstd data ends in the middle, at byte 3: the file was cut short"},
+		{"in the middle", "mid.gz", gz[:len(gz)/2], nil, fmt.Sprintf("FILE: the gzip data ends in the middle, at byte %d: the file was cut short", len(gz)/2)},
+		{"in the middle", "mid.zst", zst[:len(zst)/2], nil, fmt.Sprintf("FILE: the zstd data ends in the middle, at byte %d: the file was cut short", len(zst)/2)},
+		{"in the second", "second.gz", gz + gz[:len(gz)-1], nil, fmt.Sprintf("FILE: the gzip data ends in the middle, at byte %d: the file was cut short", 2*len(gz)-1)},
+		{"in the second", "second.zst", zst + zst[:len(zst)-1], nil, fmt.Sprintf("FILE: the zstd data ends in the middle, at byte %d: the file was cut short", 2*len(zst)-1)},
+		{"text", "text.gz", lines, nil, "FILE: this is no gzip data, or damaged, at byte 0: gzip: invalid header"},
+		{"a short text", "short.gz", "abc", nil, "FILE: this is no gzip data, or damaged, at byte 0: gzip: invalid header"},
+		{"text", "text.zst", lines, nil, "FILE: this is no zstd data, or damaged, at byte 4: invalid input: magic number mismatch"},
+		{"flipped", "sum.gz", flip(gz, len(gz)-6), nil, fmt.Sprintf("FILE: this is no gzip data, or damaged, at byte %d: gzip: invalid checksum", len(gz))},
+		{"flipped", "sum.zst", flip(zst, len(zst)-2), nil, fmt.Sprintf("FILE: this is no zstd data, or damaged, at byte %d: CRC check failed", len(zst))},
+		{"behind zeros", "zeros.gz", gz + "\x00\x00" + gz, nil, fmt.Sprintf("FILE: this is no gzip data, or damaged, at byte %d: gzip: invalid header", len(gz)+3)},
+		{"a window of 128 MiB", "long.zst", "\x28\xb5\x2f\xfd\x00\x88\x01\x00\x00", nil, ""},
+		{"a window of 256 MiB", "wide.zst", "\x28\xb5\x2f\xfd\x00\x90\x01\x00\x00", nil, "FILE: the frame at byte 6" + wide},
+		{"a segment of 256 MiB", "wide.zst", "\x28\xb5\x2f\xfd\xa0\x00\x00\x00\x10\x01\x00\x00", nil, "FILE: the frame at byte 9" + wide},
+		{"a dictionary", "d.zst", "\x28\xb5\x2f\xfd\x01\x00\x07\x01\x00\x00", nil,
+			"FILE: the frame at byte 7 needs a dictionary: read it by tap: {sh: 'zstd -dc -D DICTIONARY PATH'}"},
+		{"short for the mark", "short.gz", gz, markAt(1 << 20), fmt.Sprintf("FILE has %d bytes, and 1048576 were read before: it is another file now", len(lines))},
+		{"bad before the mark", "bad.gz", gz[:len(gz)/2], markAt(int64(len(lines)) - 5), fmt.Sprintf("read the input: FILE: the gzip data ends in the middle, at byte %d: the file was cut short", len(gz)/2)},
+		{"a pipe", "fifo.gz", "", nil, "read the input: FILE is no regular file: have it unpacked before it comes here"},
+	} {
+		path := filepath.Join(dir, tc.file)
+		if path == fifo {
+			// Opening it waits for a writer.
+			f, err := os.OpenFile(fifo, os.O_RDWR, 0)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer f.Close()
+		} else {
+			taptest.Write(t, dir, tc.file, tc.content)
+		}
+		tp, err := File(path, text.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var bodies [][]byte
+		r, err := taptest.Open(t, tp, tc.at)
+		if err == nil {
+			bodies, _, err = taptest.ReadAll(r)
+		}
+		if want := strings.ReplaceAll(tc.err, "FILE", path); taptest.Message(err) != want {
+			t.Errorf("%s: error %q, want %q", tc.name, taptest.Message(err), want)
+		}
+		var damaged *text.DamagedError
+		if errors.As(err, &damaged) && stream.ExitCode(err) != 65 {
+			t.Errorf("%s: exit code %d", tc.name, stream.ExitCode(err))
+		}
+		for _, b := range bodies {
+			if string(b)+"\n" != lines[:len(b)+1] {
+				t.Errorf("%s: a record %.40q", tc.name, b)
+			}
+		}
+	}
+}
+
+// What a file unpacks to is bounded by a record, and what is remembered by a window.
+func TestUnpackBombs(t *testing.T) {
+	tier.In(t, tier.E2E)
+	dir := t.TempDir()
+	const size = 128 << 20
+	for _, ext := range []string{".gz", ".zst"} {
+		for _, tc := range []struct{ name, line, err string }{
+			{"a line", "\x00", "PATH: the line at byte 0 is longer than 1048576 bytes: raise record-max"},
+			{"lines", "\n", ""},
+		} {
+			path := taptest.Write(t, dir, "bomb"+ext, taptest.Pack(t, ext, strings.Repeat(tc.line, size)))
+			tp, err := File(path, text.Config{Block: true})
+			if err != nil {
+				t.Fatal(err)
+			}
+			runtime.GC()
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			r, err := taptest.Open(t, tp, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			n := 0
+			for err == nil {
+				var o stream.Out
+				if o, _, err = r.Next(t.Context()); err == nil {
+					n += len(o.Body) + 1
+				}
+			}
+			runtime.ReadMemStats(&after)
+			if errors.Is(err, io.EOF) && n == size {
+				err = nil
+			}
+			if want := strings.ReplaceAll(tc.err, "PATH", path); taptest.Message(err) != want {
+				t.Errorf("%s of %s: error %q after %d bytes, want %q", tc.name, ext, taptest.Message(err), n, want)
+			}
+			if grown := after.TotalAlloc - before.TotalAlloc; grown > 64<<20 {
+				t.Errorf("%s of %s: %d MiB were allocated", tc.name, ext, grown>>20)
+			}
+		}
+	}
+}
+
+// Whatever a file holds, it is read or refused.
+func FuzzUnpack(f *testing.F) {
+	for _, ext := range []string{".gz", ".zst"} {
+		var out bytes.Buffer
+		if ext == ".gz" {
+			w := gzip.NewWriter(&out)
+			_, _ = w.Write([]byte("a\nb\n"))
+			_ = w.Close()
+		} else {
+			w, err := zstd.NewWriter(&out, zstd.WithEncoderConcurrency(1))
+			if err != nil {
+				f.Fatal(err)
+			}
+			_, _ = w.Write([]byte("a\nb\n"))
+			_ = w.Close()
+		}
+		f.Add(out.Bytes(), ext == ".zst")
+	}
+	dir := f.TempDir()
+	f.Fuzz(func(t *testing.T, content []byte, isZstd bool) {
+		path := filepath.Join(dir, "f.gz")
+		if isZstd {
+			path = filepath.Join(dir, "f.zst")
+		}
+		if err := os.WriteFile(path, content, 0o644); err != nil {
+			t.Fatal(err)
+		}
+		tp, err := File(path, text.Config{RecordMax: 1000})
+		if err != nil {
+			t.Fatal(err)
+		}
+		r, err := taptest.Open(t, tp, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, _, err = taptest.ReadAll(r); err != nil && stream.ExitCode(err) != 65 {
+			t.Errorf("error %v", err)
+		}
+	})
+}
+
+// The first mark of a packed file knows its head, however the text is packed.
+func TestPackedHead(t *testing.T) {
+	for _, name := range []string{"a.gz", "a.zst"} {
+		dir := t.TempDir()
+		tp, err := File(taptest.Write(t, dir, name, taptest.Pack(t, name, "id\n1\n2\n")), text.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		at := taptest.AfterRecords(t, tp, 1)
+		for content, want := range map[string]string{"id\n1|\n2\n": "1 2", "id\n1\n2\n|3\n": "1 2 3", "id\n1\n3\n": "reset", "id\n1\n": "reset"} {
+			taptest.Write(t, dir, name, taptest.Pack(t, name, strings.Split(content, "|")...))
+			got := "reset"
+			if r, err := taptest.Open(t, tp, at); err == nil {
+				bodies, _, err := taptest.ReadAll(r)
+				if err != nil {
+					t.Error(err)
+				}
+				got = strings.Join(strings.Fields(string(taptest.Joined(bodies))), " ")
+			} else if !errors.Is(err, stream.ErrReset) {
+				t.Error(err)
+			}
+			if got != want {
+				t.Errorf("%s of %q: %s, want %s", name, content, got, want)
+			}
+		}
+	}
+}

@@ -1,0 +1,76 @@
+package text
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"os"
+)
+
+// ErrNoLines says that the rest of a Cutter's input cannot be cut into lines.
+var ErrNoLines = errors.New("the input is binary, or has a line above record-max")
+
+// Cutter cuts a pipe or a file into blocks of whole lines, of the sizes that Stdin gives them. Unlike a tap it adds nothing and drops
+// nothing: the blocks, and then what Rest writes, are the input to the byte. One goroutine uses it.
+type Cutter struct {
+	// Binary has the Cutter go on in spite of zero bytes.
+	Binary bool
+
+	lines Reader
+	src   *stdin
+	zero  bool // the input has a zero byte
+}
+
+// NewCutter returns a Cutter of f, which it never closes. Only RecordMax, Workers, BlockMax and Spread of cfg apply.
+func NewCutter(f *os.File, cfg Config) *Cutter {
+	cfg.Block = true
+	src := newStdin(f, cfg)
+	return &Cutter{lines: Reader{src: src, rule: NewRule(cfg, CutRead), spread: cfg.Spread}, src: src}
+}
+
+// Next returns the next block, which is the caller's until the next call. Only the last block may lack its final newline. Next returns
+// io.EOF at the end, and ErrNoLines once it has read a zero byte or comes to a line above RecordMax.
+func (c *Cutter) Next(ctx context.Context) ([]byte, error) {
+	for r := &c.lines; ; {
+		pending := r.buf[r.head:]
+		switch n, ok := r.next(pending, r.ended); {
+		case !ok || c.zero:
+			return nil, ErrNoLines
+		case n > 0:
+			r.head, r.before = r.head+n, r.before+int64(n)
+			c.src.Take(pending[:n])
+			return pending[:n], nil
+		case r.ended:
+			return nil, io.EOF
+		}
+		if err := r.fill(ctx); err != nil {
+			return nil, err
+		}
+		c.zero = !c.Binary && bytes.IndexByte(r.buf[r.head+len(pending):], 0) >= 0
+	}
+}
+
+// Read reads input that no block has had, at least a byte unless it returns an error. It waits only as long as ctx lasts.
+func (c *Cutter) Read(ctx context.Context, p []byte) (int, error) {
+	if n := copy(p, c.lines.buf[c.lines.head:]); n > 0 {
+		c.lines.head += n
+		return n, nil
+	}
+	return c.src.Read(ctx, p)
+}
+
+// Rest writes all input that no block has had to w.
+func (c *Cutter) Rest(ctx context.Context, w io.Writer) error {
+	for buf := make([]byte, ReadMin); ; {
+		n, err := c.Read(ctx, buf)
+		if err == nil {
+			_, err = w.Write(buf[:n])
+		}
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,123 @@
+package text
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"weir/internal/base/jsonl"
+)
+
+// Compressed data and archives must not be cut into lines.
+
+// format is a kind of data that is no text.
+type format struct {
+	name  string
+	magic []string // it begins with one of these; ? is any byte
+	tool  string   // prints the text in it
+	ext   string   // a tap decompresses a file that is named so; "": none
+}
+
+// formatBytes is how many bytes tell a format.
+const formatBytes = 10
+
+var formats = []format{
+	{"gzip", []string{"\x1f\x8b\x08"}, "gzip -dc", ".gz"},
+	{"zstd", []string{"\x28\xb5\x2f\xfd"}, "zstd -dc", ".zst"},
+	{"xz", []string{"\xfd\x37zXZ\x00"}, "xz -dc", ""},
+	{"lzma", []string{"]\x00\x00??\xff\xff\xff\xff"}, "xz -dc", ""},
+	{"bzip2", []string{"BZh?1AY&SY", "BZh?\x17rE8P\x90"}, "bzip2 -dc", ""},
+	{"zip", []string{"PK\x03\x04", "PK\x05\x06", "PK\x07\x08"}, "unzip -p", ""},
+	{"lz4", []string{"\x04\x22M\x18", "\x02\x21L\x18"}, "lz4 -dc", ""},
+	{"lzip", []string{"LZIP\x01"}, "lzip -dc", ""},
+	{"7z", []string{"\x37z\xbc\xaf\x27\x1c"}, "7z x -so", ""},
+	{"compress", []string{"\x1f\x9d\x90"}, "gzip -dc", ""},
+}
+
+// formatOf returns the format of data that begins with head; nil: it is none of them.
+func formatOf(head []byte) *format {
+	begins := func(magic string) bool {
+		n := 0
+		for n < min(len(magic), len(head)) && (magic[n] == '?' || magic[n] == head[n]) {
+			n++
+		}
+		return n == len(magic)
+	}
+	for i := range formats {
+		if slices.ContainsFunc(formats[i].magic, begins) {
+			return &formats[i]
+		}
+	}
+	return nil
+}
+
+// RefuseFormat returns a FormatError if a file that is named like text is none. A pipe passes, since nobody can look ahead in it.
+func RefuseFormat(f Opened) error {
+	if Packing(f.Name()) != "" {
+		return nil // its unpacker looks
+	}
+	var head [formatBytes]byte
+	n, _ := f.ReadAt(head[:], 0) // an error comes again
+	if format := formatOf(head[:n]); format != nil {
+		return &FormatError{f.Name(), format}
+	}
+	return nil
+}
+
+// checkText refuses a partition that begins with what is no text in lines. It serves the inputs in which nobody can look ahead.
+func (r *Reader) checkText(head []byte) error {
+	if InUTF16(head) {
+		name, _ := r.src.At()
+		return &EncodingError{name}
+	}
+	if format := formatOf(head); format != nil && !r.raw {
+		name, _ := r.src.At()
+		return shapeError{fmt.Errorf("%s has %s data, not lines: decompress it first, as with %s", name, format.name, format.tool)}
+	}
+	return nil
+}
+
+// FormatError says that a file is in a format that the tap does not decompress, or not under this name (exit 65).
+type FormatError struct {
+	file string
+	*format
+}
+
+func (e *FormatError) Error() string {
+	if e.ext != "" {
+		return fmt.Sprintf("%s has %s data: end its name with %s, or read it by tap: {sh: '%s <PATH'}", e.file, e.name, e.ext, e.tool)
+	}
+	text := fmt.Sprintf("%s has %s data, and weir decompresses only gzip and zstd: read it by tap: {sh: '%s PATH'}, or set records: file",
+		e.file, e.name, e.tool)
+	if e.name == "zip" {
+		text += "; if it is a workbook, save the sheet as CSV"
+	}
+	return text
+}
+
+// ExitCode is EX_DATAERR of sysexits.h.
+func (e *FormatError) ExitCode() int { return 65 }
+
+// shapeError says that an input is in a form that cannot be cut into its records. Reading again does not help (exit 65).
+type shapeError struct{ error }
+
+// ExitCode is EX_DATAERR of sysexits.h.
+func (shapeError) ExitCode() int { return 65 }
+
+// checkJSON refuses a file that is no JSON Lines at its start, where each line would become a dead letter.
+func (r *Reader) checkJSON(pending []byte) error {
+	if !r.json || len(pending) == 0 {
+		return nil
+	}
+	name, offset := r.src.At()
+	if offset != 0 {
+		return nil
+	}
+	if why := jsonl.Unfit(pending); why != "" {
+		return shapeError{fmt.Errorf("%s %s", name, why)}
+	}
+	if most := r.rule.RecordMax; len(pending) > most && jsonl.IsList(pending) && bytes.IndexByte(pending[:most+1], '\n') < 0 {
+		return shapeError{fmt.Errorf("%s is a JSON array of more than %d bytes, not JSON Lines: convert it first, as with jq -c '.[]'", name, most)}
+	}
+	return nil
+}

@@ -1,0 +1,54 @@
+package text_test
+
+import (
+	"errors"
+	"io"
+	"os"
+	"strings"
+	"testing"
+
+	"weir/internal/connector/file/read"
+	"weir/internal/connector/taptest"
+	"weir/internal/connector/text"
+	"weir/stream"
+)
+
+// No tap cuts compressed data into lines, and the error names the format and the remedy.
+func TestFormats(t *testing.T) {
+	dir := t.TempDir()
+	for _, tc := range []struct{ name, content, want string }{
+		{"a.xz", "\xfd7zXZ\x00\x00\x04", "has xz data, and weir decompresses only gzip and zstd: read it by tap: {sh: 'xz -dc PATH'}"},
+		{"a.bz2", "BZh91AY&SY\x01", "has bzip2 data"},
+		{"a.zip", "PK\x03\x04\x14", "has zip data"},
+		{"a", "\x04\x22\x4d\x18\x64", "has lz4 data"},
+		{"a.GZ", taptest.Pack(t, ".gz", "a\n"), "has gzip data: end its name with .gz"},
+		{"zstd.gz", taptest.Pack(t, ".zst", "a\n"), "has zstd data: end its name with .zst"},
+		{"text.xz", "BZh9 is text\n", ""},
+	} {
+		path := taptest.Write(t, dir, tc.name, tc.content)
+		check := func(err error) {
+			if !strings.Contains(taptest.Message(err), tc.want) || (err == nil) != (tc.want == "") || err != nil && stream.ExitCode(err) != 65 {
+				t.Errorf("%s: error %v, want %q", tc.name, err, tc.want)
+			}
+		}
+		for _, cfg := range []text.Config{{}, {Shared: true}, {CSV: true}} {
+			r, err := taptest.Open(t, taptest.Must(read.File(path, cfg)), nil)
+			if err == nil {
+				_, _, err = taptest.ReadAll(r)
+			}
+			if tc.want != "" || !cfg.CSV {
+				check(err)
+			}
+		}
+		f := taptest.Must(os.Open(path))
+		_, err := io.ReadAll(text.Unpacked(f))
+		check(errors.Join(err, f.Close()))
+	}
+}
+
+func TestFormatOfAPipe(t *testing.T) {
+	_, _, err := taptest.ReadAll(taptest.Must(taptest.Open(t, taptest.Must(text.Stdin(strings.NewReader(taptest.Pack(t, ".gz", "a\n")), text.Config{})), nil)))
+	if taptest.Message(err) != "stdin has gzip data, not lines: decompress it first, as with gzip -dc" || stream.ExitCode(err) != 65 {
+		t.Errorf("error %v", err)
+	}
+}

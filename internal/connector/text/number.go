@@ -1,0 +1,103 @@
+package text
+
+import (
+	"cmp"
+	"context"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"weir/stream"
+)
+
+// numbering gives records the header stream.HeaderAt. Positions have no number of a line. So where reading begins within a file, the
+// lines before that place are counted once.
+type numbering struct {
+	dir    string            // the working directory and a slash: names are relative to it
+	header map[string]string // lent to one record after the other
+	text   []byte
+
+	path   string // of the last record's file
+	name   string // the same for people, after a blank
+	offset int64  // behind that record
+	line   int64  // the number of the line there; 0: it is not known
+}
+
+// pathBytesMax is the longest path in the header, in bytes: all headers of a record have 4 KiB together.
+const pathBytesMax = 1 << 10
+
+// NumberedSource is a source whose text is in files.
+type NumberedSource interface {
+	// File returns the path of the file that has the next n bytes. It reports false if they are in several files, or have no number.
+	File(n int) (path string, ok bool)
+	// Line returns the number of the line at an offset of that file, or 0 if the file does not tell.
+	Line(ctx context.Context, offset int64) int64
+}
+
+func newNumbering() *numbering {
+	dir, _ := os.Getwd() // without one, names are absolute
+	return &numbering{dir: cmp.Or(dir, ".") + "/", header: make(map[string]string, 1)}
+}
+
+// stamp numbers the record that is made of the next n bytes of a source. Its error is the end of ctx.
+func (m *numbering) stamp(ctx context.Context, src Source, out *stream.Out, n int) error {
+	_, offset := src.At()
+	var path string
+	f, ok := src.(NumberedSource)
+	if ok {
+		if path, ok = f.File(n); !ok {
+			return nil
+		}
+	}
+	if offset == 0 || offset != m.offset || path != m.path {
+		var line int64
+		if offset == 0 {
+			line = 1
+		} else if f != nil {
+			line = f.Line(ctx, offset)
+		}
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		m.path, m.name, m.line = path, m.named(path), line
+	}
+	if m.offset = offset + int64(n); m.line == 0 {
+		return nil
+	}
+	if out.Header == nil {
+		out.Header = m.header
+	}
+	m.text = append(strconv.AppendInt(m.text[:0], m.line, 10), m.name...)
+	out.Header[stream.HeaderAt] = string(m.text)
+	m.line += int64(stream.Lines(out.Body))
+	return nil
+}
+
+// named returns what follows the number in the header.
+func (m *numbering) named(path string) string {
+	if path == "" {
+		return ""
+	}
+	if path = strings.TrimPrefix(path, m.dir); len(path) > pathBytesMax {
+		path = filepath.Base(path)
+	}
+	return " " + path
+}
+
+// Origin gives records headers that say where they come from.
+type Origin struct {
+	Host string // of taps of text: the machine that has it
+	Path string // of taps of text, instead of the name of the source; "" = that name
+}
+
+const (
+	HeaderHost = "host" // the machine that has the text, the client of a request, or the server of a stream
+	HeaderPath = "path" // of the file or the request, or the stream's name
+	HeaderLine = "line" // where in it the record begins: the byte, from 0, or the entry's ID
+)
+
+// header makes the headers of a record of text.
+func (o *Origin) header(path string, offset int64) map[string]string {
+	return map[string]string{HeaderHost: o.Host, HeaderPath: cmp.Or(o.Path, path), HeaderLine: strconv.FormatInt(offset, 10)}
+}

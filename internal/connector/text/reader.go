@@ -1,0 +1,169 @@
+package text
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	"weir/internal/base/jsonl"
+	"weir/internal/base/wait"
+	"weir/stream"
+)
+
+var newline = []byte{'\n'}
+
+// Source is a stream of bytes that a reader cuts.
+type Source interface {
+	// Read reads some bytes into p, at least one unless it returns an error; io.EOF ends it, ErrTurn
+	// only the file, ErrAgain only what is pending.
+	Read(ctx context.Context, p []byte) (int, error)
+	// Take is told the bytes of the next record and returns the mark behind them, which is the
+	// source's until the next call.
+	Take(p []byte) stream.Position
+	// At names the byte behind all that was taken: its file, as a person calls it, and where in it.
+	At() (name string, offset int64)
+	Close() error
+}
+
+// Reader is the stream.Reader of all taps of text. Its buffer holds what is read and not yet
+// returned, and, until the next call, what was returned last.
+type Reader struct {
+	src    Source
+	rule   Rule
+	spread *Spread // nil: only the rule says where a record ends
+	origin *Origin
+	number *numbering // nil: records have no numbers
+
+	json, raw, skipBlank bool // as in Config
+
+	buf    []byte // [head:] is pending
+	head   int
+	before int64 // bytes of the partition before buf[head]
+	ended  bool  // the source has
+	damage error // why it has ended early; nil: it has not
+	turn   bool  // what is pending is the rest of a file, and another follows
+}
+
+// NewReader makes the reader of a source that is no CSV.
+func NewReader(c Config, src Source, r Rule, before int64) *Reader {
+	made := &Reader{src: src, rule: r, spread: c.Spread, origin: c.Origin, before: before}
+	made.json, made.raw, made.skipBlank = c.JSON, c.Raw, c.SkipBlank
+	if c.Numbered {
+		made.number = newNumbering()
+	}
+	return made
+}
+
+// NewLiveReader returns the reader of a source that cannot be read again. It cuts lines or CSV, and no line waits for others.
+func NewLiveReader(c Config, src Source) stream.Reader {
+	if c.CSV {
+		return NewRows(c, src, NewRule(c, CutRead), 0, false)
+	}
+	return NewReader(c, src, NewRule(c, CutRead), 0)
+}
+
+// Source returns what r reads.
+func (r *Reader) Source() Source { return r.src }
+
+// Next returns the next record. Body and mark are the caller's until the next call.
+func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	for {
+		pending := r.buf[r.head:]
+		if r.before == 0 {
+			if err := r.checkText(pending); err != nil {
+				return stream.Out{}, nil, err
+			}
+		}
+		if err := r.checkJSON(pending); err != nil {
+			return stream.Out{}, nil, err
+		}
+		n, ok := r.next(pending, r.ended || r.turn)
+		switch {
+		case !ok:
+			name, offset := r.src.At()
+			return stream.Out{}, nil, &DataError{File: name, Offset: offset, RecordMax: r.rule.RecordMax}
+		case n > 0:
+			out := stream.Out{Body: bytes.TrimSuffix(pending[:n], newline)}
+			if r.origin != nil {
+				out.Header = r.origin.header(r.src.At())
+			}
+			if r.number != nil {
+				if err := r.number.stamp(ctx, r.src, &out, n); err != nil {
+					return stream.Out{}, nil, err
+				}
+			}
+			r.head += n
+			r.before += int64(n)
+			if r.skipBlank && jsonl.Blank(out.Body) {
+				return stream.Out{}, r.src.Take(pending[:n]), stream.ErrGone
+			}
+			return out, r.src.Take(pending[:n]), nil
+		case r.ended:
+			return stream.Out{}, nil, cmp.Or(r.damage, io.EOF)
+		}
+		r.turn = false
+		if err := r.fill(ctx); err != nil {
+			return stream.Out{}, nil, err
+		}
+	}
+}
+
+// ReadMin is the least room that a read is offered, in bytes: what a pipe holds (pipe(7)).
+const ReadMin = 64 << 10
+
+// fill reads once.
+func (r *Reader) fill(ctx context.Context) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	pending := r.buf[r.head:]
+	if in, ok := r.src.(*stdin); ok && in.plan != nil {
+		r.rule.Block = in.plan()
+	}
+	room := r.rule.room(len(pending), r.before)
+	if cap(pending)-len(pending) < room {
+		to := r.buf[:0]
+		if cap(to) < len(pending)+room {
+			to = make([]byte, 0, len(pending)+room)
+		}
+		r.buf, r.head = append(to, pending...), 0
+	}
+	end := len(r.buf)
+	n, err := r.src.Read(ctx, r.buf[end:end+room])
+	r.buf = r.buf[:end+n]
+	switch {
+	case errors.Is(err, io.EOF):
+		r.ended = true
+	case errors.Is(err, ErrTurn):
+		r.turn = true
+	case errors.Is(err, ErrAgain):
+		r.buf = r.buf[:r.head]
+	case stream.ExitCode(err) == 65: // the whole lines before go out, though they fill no block
+		r.buf = r.buf[:r.head+bytes.LastIndexByte(r.buf[r.head:], '\n')+1]
+		r.ended, r.damage = true, err
+	default:
+		return err
+	}
+	return nil
+}
+
+// Done has nothing to do: a mark says all there is to know.
+func (r *Reader) Done(stream.Position, error) {}
+
+// Close ends the reading.
+func (r *Reader) Close() error { return r.src.Close() }
+
+// A Source returns these errors to steer its Reader. They are no failures.
+var (
+	ErrTurn  = errors.New("a file has ended, and another begins")
+	ErrAgain = errors.New("what was read and not taken comes again")
+)
+
+// Rest waits for a time in which the input has nothing.
+func Rest(ctx context.Context, d time.Duration) error {
+	defer stream.Starved(ctx)()
+	return wait.Sleep(ctx, d)
+}

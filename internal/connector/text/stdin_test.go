@@ -1,0 +1,215 @@
+package text
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/iotest"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"weir/internal/connector/taptest"
+	"weir/internal/tier"
+	"weir/node/pipes"
+	"weir/stream"
+)
+
+func openStdin(t *testing.T, in io.Reader, cfg Config) stream.Reader {
+	t.Helper()
+	tp, err := Stdin(in, cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, err := taptest.Open(t, tp, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+// A block is what one read returned, to the last newline; the rest begins the next.
+func TestStdinBlocks(t *testing.T) {
+	in, w := taptest.Pipe(t)
+	r := openStdin(t, in, Config{Block: true})
+	for _, step := range []struct{ write, want string }{
+		{"one\n", "one"},
+		{"two\nthree\nfo", "two\nthree"},
+		{"ur\n\nfi", "four\n"},
+		{"ve", ""},
+		{" and more\n", "five and more"},
+		{"last", ""},
+	} {
+		if _, err := io.WriteString(w, step.write); err != nil {
+			t.Fatal(err)
+		}
+		if step.want == "" {
+			continue
+		}
+		o, _, err := r.Next(t.Context())
+		if err != nil || string(o.Body) != step.want {
+			t.Errorf("after %q: got %q, %v; want %q", step.write, o.Body, err, step.want)
+		}
+	}
+	_ = w.Close()
+	o, m, err := r.Next(t.Context())
+	if err != nil || string(o.Body) != "last" || m != nil {
+		t.Errorf("at the end: %q, mark %x, %v", o.Body, m, err)
+	}
+	if _, _, err := r.Next(t.Context()); err != io.EOF {
+		t.Errorf("after the end: %v", err)
+	}
+}
+
+// What is there is taken together, though it was written in pieces, but no more than a part of what came before: so a short list
+// gives work to all processes.
+func TestStdinTakesWhatIsThere(t *testing.T) {
+	in, w := taptest.Pipe(t)
+	r := openStdin(t, in, Config{Block: true})
+	line := strings.Repeat("x", 1023) + "\n"
+	pipes.GrowTo(w, pipes.Size) // the tap does not, if other processes of this user have all slots
+	fd := int(w.Fd())
+	if err := syscall.SetNonblock(fd, true); err != nil {
+		t.Fatal(err)
+	}
+	for range 600 { // more than an ordinary pipe holds
+		if _, err := syscall.Write(fd, []byte(line)); err == syscall.EAGAIN {
+			tier.Missing(t, "a kernel that lets a pipe grow")
+		} else if err != nil {
+			t.Fatal(err)
+		}
+	}
+	_ = w.Close()
+	bodies, _, err := taptest.ReadAll(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	before := 0
+	for _, b := range bodies {
+		if size := len(b) + 1; size > max(len(line), before/readShare) {
+			t.Errorf("a block of %d bytes after %d", size, before)
+		}
+		before += len(b) + 1
+	}
+	if before != 600<<10 || len(bodies) > 60 {
+		t.Errorf("%d bytes in %d blocks", before, len(bodies))
+	}
+}
+
+func TestStdinLines(t *testing.T) {
+	in, w := taptest.Pipe(t)
+	r := openStdin(t, in, Config{})
+	_, _ = io.WriteString(w, "a\n\nb")
+	_ = w.Close()
+	bodies, _, err := taptest.ReadAll(r)
+	if got := fmt.Sprintf("%q", bodies); err != nil || got != `["a" "" "b"]` {
+		t.Errorf("got %s, %v", got, err)
+	}
+}
+
+// Whatever standard input is, Next ends with its context, and what comes later is not lost.
+func TestStdinIsInterrupted(t *testing.T) {
+	socket := func(t *testing.T) (r, w *os.File) {
+		fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		syscall.CloseOnExec(fds[0])
+		syscall.CloseOnExec(fds[1])
+		r, w = os.NewFile(uintptr(fds[0]), "r"), os.NewFile(uintptr(fds[1]), "w")
+		t.Cleanup(func() { _, _ = r.Close(), w.Close() })
+		return r, w
+	}
+	polled := func(t *testing.T) (r, w *os.File) {
+		r, w, err := os.Pipe() // non-blocking, by the runtime
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _, _ = r.Close(), w.Close() })
+		return r, w
+	}
+	for _, tc := range []struct {
+		name string
+		open func(*testing.T) (r, w *os.File)
+	}{{"pipe", taptest.Pipe}, {"socket", socket}, {"non-blocking pipe", polled}} {
+		t.Run(tc.name, func(t *testing.T) {
+			in, w := tc.open(t)
+			r := openStdin(t, in, Config{Block: true})
+			why := errors.New("why")
+			for range 3 {
+				ctx, cancel := context.WithTimeoutCause(t.Context(), 10*time.Millisecond, why)
+				if _, _, err := r.Next(ctx); !errors.Is(err, why) {
+					t.Errorf("error %v, want %v", err, why)
+				}
+				cancel()
+			}
+			_, _ = io.WriteString(w, "later\n")
+			o, _, err := r.Next(t.Context())
+			if err != nil || string(o.Body) != "later" {
+				t.Errorf("then %q, %v", o.Body, err)
+			}
+		})
+	}
+}
+
+func TestStdinKinds(t *testing.T) {
+	null, err := os.Open(os.DevNull)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer null.Close()
+	regular, err := os.Open(taptest.Write(t, t.TempDir(), "f", "from a file\n"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer regular.Close()
+	for _, tc := range []struct {
+		name string
+		in   io.Reader
+		want string
+	}{
+		{"/dev/null", null, `[]`},
+		{"a file", regular, `["from a file"]`},
+		{"memory", bytes.NewBufferString("a\nb"), `["a" "b"]`},
+	} {
+		bodies, _, err := taptest.ReadAll(openStdin(t, tc.in, Config{}))
+		if got := fmt.Sprintf("%q", bodies); err != nil || got != tc.want {
+			t.Errorf("%s: got %s, %v; want %s", tc.name, got, err, tc.want)
+		}
+	}
+}
+
+func TestStdinHasNoMarks(t *testing.T) {
+	tp, err := Stdin(strings.NewReader("a\n"), Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = taptest.Open(t, tp, stream.Position{1})
+	if want := "open tap stdin: standard input cannot be read again from a mark"; taptest.Message(err) != want {
+		t.Errorf("error %q, want %q", taptest.Message(err), want)
+	}
+}
+
+// Half a line is read when the tap starts again. The other half must not pass for a line.
+func TestStdinIsOpenedOnce(t *testing.T) {
+	tp, err := Stdin(io.MultiReader(strings.NewReader("12"), iotest.ErrReader(errors.New("interrupted")), strings.NewReader("34\n")), Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, err := taptest.Open(t, tp, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if out, _, err := r.Next(t.Context()); err == nil {
+		t.Fatalf("half a line is a record: %q", out.Body)
+	}
+	if _, err := taptest.Open(t, tp, nil); !strings.Contains(taptest.Message(err), "cannot be read again") {
+		t.Errorf("the second start has the error %q", taptest.Message(err))
+	}
+}
