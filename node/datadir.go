@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/base/secretfile"
 	"weir/internal/base/wait"
+	"weir/internal/base/wholefile"
 	"weir/node/dead"
 	"weir/node/internal/rotation"
 	"weir/topology"
@@ -285,7 +285,7 @@ func (d *dataDir) replace() error {
 	if err != nil {
 		return err
 	}
-	return secretfile.Replace(d.file("node.json"), []byte(string(b)+"\n"+checksum(string(b))), !d.noSync)
+	return wholefile.Replace(d.file("node.json"), []byte(string(b)+"\n"+checksum(string(b))), !d.noSync)
 }
 
 // checksum is the second line of node.json.

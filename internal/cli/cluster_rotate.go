@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 	"weir/internal/base/exit"
 	"weir/internal/base/secretfile"
 	"weir/internal/base/wait"
+	"weir/internal/base/wholefile"
 	"weir/node"
 	"weir/node/api"
 )
@@ -162,7 +164,7 @@ func (r *rotator) secret() ([]byte, error) {
 		if err := writeSecret(r.file); err != nil {
 			return nil, exit.Errorf(exit.Disk, "--new-secret-file: %w", err)
 		}
-		if err := secretfile.SyncDir(r.file); err != nil {
+		if err := wholefile.SyncDir(filepath.Dir(r.file)); err != nil {
 			return nil, exit.Errorf(exit.Disk, "--new-secret-file: %w", err)
 		}
 	}

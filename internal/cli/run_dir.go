@@ -2,13 +2,12 @@ package cli
 
 import (
 	"encoding/hex"
-	"errors"
 	"io"
-	"io/fs"
 	"os"
 	"path/filepath"
 
 	"weir/internal/base/exit"
+	"weir/internal/base/wholefile"
 	"weir/internal/run/supervisor"
 )
 
@@ -63,17 +62,5 @@ func writeSecret(path string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	f, err := os.CreateTemp(filepath.Dir(path), "secret.*")
-	if err != nil {
-		return err
-	}
-	defer os.Remove(f.Name())
-	_, err = f.WriteString(hex.EncodeToString(newSecret()) + "\n")
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	if err = os.Link(f.Name(), path); err == nil || errors.Is(err, fs.ErrExist) {
-		return nil
-	}
-	return os.Rename(f.Name(), path) // the file system has no hard links
+	return wholefile.Create(path, []byte(hex.EncodeToString(newSecret())+"\n"))
 }

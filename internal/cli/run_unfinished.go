@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 
 	"weir/internal/base/exit"
+	"weir/internal/base/wholefile"
 	"weir/node"
 	"weir/node/spec"
 )
@@ -87,14 +88,7 @@ func (r *localRun) takeOver(run func() error) error {
 // save replaces the file at path.
 func (u unfinished) save(path string) error {
 	text, _ := json.Marshal(u) // texts can be encoded
-	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err == nil {
-		_, err = f.Write(text)
-		if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
-			err = os.Rename(f.Name(), path)
-		}
-	}
-	if err != nil {
+	if err := wholefile.Replace(path, text, true); err != nil {
 		return exit.Errorf(exit.Disk, "--data-dir: %w", err)
 	}
 	return nil

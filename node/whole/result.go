@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/internal/base/wholefile"
 	"weir/node/pipes"
 	"weir/node/sink"
 	"weir/stream"
@@ -151,10 +152,7 @@ func (res *result) keep() error {
 		err = res.file.Sync()
 	}
 	if err = errors.Join(err, res.file.Close()); err == nil {
-		err = os.Rename(res.path+".new", res.path)
-	}
-	if err == nil && durable {
-		err = syncDir(r.dir)
+		err = wholefile.Rename(res.path+".new", res.path, durable)
 	}
 	if err != nil {
 		_ = os.Remove(res.path) // its input must not go
@@ -166,12 +164,4 @@ func (res *result) keep() error {
 // drop removes what was not kept.
 func (res *result) drop() {
 	_, _ = res.file.Close(), os.Remove(res.path+".new") // after keep both are done
-}
-
-func syncDir(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
 }

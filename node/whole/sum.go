@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"weir/internal/base/wholefile"
 	"weir/node/sink"
 	"weir/stream"
 )
@@ -99,10 +100,7 @@ func overwrite(path string, b []byte, durable bool) error {
 	if err != nil {
 		return sink.DiskFailed(path, err)
 	}
-	if _, err = f.Write(b); err == nil && durable {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err != nil {
+	if err := wholefile.Fill(f, b, durable); err != nil {
 		return sink.DiskFailed(path, err)
 	}
 	return nil

@@ -33,6 +33,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/internal/base/wholefile"
 	"weir/node/sink"
 	"weir/node/tap"
 	"weir/stream"
@@ -376,7 +377,7 @@ func (r *role) checkFormat() error {
 	file, err := os.Create(path)
 	if err == nil {
 		_, err = file.WriteString(r.cfg.Format)
-		err = errors.Join(err, file.Sync(), file.Close(), syncDir(r.dir))
+		err = errors.Join(err, file.Sync(), file.Close(), wholefile.SyncDir(r.dir))
 	}
 	if err != nil {
 		return sink.DiskFailed(path, err)

@@ -10,7 +10,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"strings"
 	"syscall"
 )
@@ -90,32 +89,4 @@ func Rewrite(path string, secrets [][]byte) error {
 		return fmt.Errorf("secret file: %w", err)
 	}
 	return nil
-}
-
-// Replace writes a file that only its owner may read. The old file stays until the new one is whole, and with sync on the disk.
-func Replace(path string, text []byte, sync bool) error {
-	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(text)
-	if err == nil && sync {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(f.Name(), path); err != nil || !sync {
-		return err
-	}
-	return SyncDir(path)
-}
-
-// SyncDir puts the name of a file on the disk.
-func SyncDir(path string) error {
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
 }

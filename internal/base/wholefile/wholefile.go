@@ -32,14 +32,62 @@ func write(path string, data []byte) error {
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(data)
-	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
-		err = os.Rename(f.Name(), path)
+	defer os.Remove(f.Name())
+	if err := Fill(f, data, true); err != nil {
+		return err
 	}
+	return Rename(f.Name(), path, true)
+}
+
+// Replace replaces a file that only this process writes. It writes path.new first, so crashes leave at most one stray file. Without sync,
+// the file survives a crash of the process but not a power cut.
+func Replace(path string, data []byte, sync bool) error {
+	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
+		return err
 	}
-	dir, err := os.Open(filepath.Dir(path))
+	if err := Fill(f, data, sync); err != nil {
+		return err
+	}
+	return Rename(f.Name(), path, sync)
+}
+
+// Create makes a file unless it exists. If several processes race, the first file stays. The caller may follow it with SyncDir.
+func Create(path string, data []byte) error {
+	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(f.Name())
+	if err := Fill(f, data, true); err != nil {
+		return err
+	}
+	if err := os.Link(f.Name(), path); err == nil || errors.Is(err, os.ErrExist) {
+		return nil
+	}
+	return os.Rename(f.Name(), path) // The file system has no hard links.
+}
+
+// Fill writes the last data of f, syncs it if asked, and closes it, also after an error.
+func Fill(f *os.File, data []byte, sync bool) error {
+	_, err := f.Write(data)
+	if err == nil && sync {
+		err = f.Sync()
+	}
+	return errors.Join(err, f.Close())
+}
+
+// Rename gives a finished file its name. With sync, the name is on the disk when it returns.
+func Rename(from, to string, sync bool) error {
+	if err := os.Rename(from, to); err != nil || !sync {
+		return err
+	}
+	return SyncDir(filepath.Dir(to))
+}
+
+// SyncDir puts the names in a directory on the disk.
+func SyncDir(path string) error {
+	dir, err := os.Open(path)
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"weir/internal/base/secretfile"
+	"weir/internal/base/wholefile"
 	"weir/stream/mux"
 )
 
@@ -122,7 +123,7 @@ func (s *Store) write(next stored) error {
 		return nil
 	}
 	b, _ := json.Marshal(next) // it has only bytes and texts
-	return secretfile.Replace(filepath.Join(s.cfg.Dir, storeName), b, !s.cfg.NoSync)
+	return wholefile.Replace(filepath.Join(s.cfg.Dir, storeName), b, !s.cfg.NoSync)
 }
 
 // lasts reports whether the node will have its newest secret after a restart.
