@@ -52,7 +52,7 @@ func (t *queryTap) Partitions(context.Context) ([]string, error) {
 
 // Open implements stream.Tap. The query runs in the first Next.
 func (t *queryTap) Open(_ context.Context, _ string, at stream.Position) (_ stream.Reader, err error) {
-	r := &queryReader{tap: t, cutter: cutter{spool: spool{dir: t.Dir}}}
+	r := &queryReader{tap: t, cutter: newCutter(t.Dir)}
 	if len(at) > 0 {
 		if r.mark, err = parseQueryMark(at); err != nil {
 			return nil, t.named(err)

@@ -146,8 +146,8 @@ func (r *tableReader) page(ctx context.Context) error {
 	if r.l.indexed < len(r.l.key) {
 		target = pageBytesSorted
 	}
-	r.pageRows = max(1, min(4*limit, target/(r.spool.bytes/(r.spool.rows+1)+1)))
-	r.lastPage, r.cutter.key = r.spool.rows < limit, append(r.cutter.key[:0], r.mark.after...)
+	r.pageRows = max(1, min(4*limit, target/(r.rowSpool.bytes/(r.rowSpool.rows+1)+1)))
+	r.lastPage, r.cutter.key = r.rowSpool.rows < limit, append(r.cutter.key[:0], r.mark.after...)
 	return r.seal()
 }
 

@@ -5,10 +5,10 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 
 	"weir/internal/base/exit"
+	"weir/internal/base/spool"
 )
 
 const (
@@ -20,20 +20,20 @@ const (
 	blockShare = 16
 )
 
-// spool holds the rows of one result, each with a key. It is filled, sealed, and then read once. What exceeds a chunk goes to a file
+// rowSpool holds the rows of one result, each with a key. It is filled, sealed, and then read once. What exceeds a chunk goes to a file
 // without a name.
-type spool struct {
-	dir   string
+type rowSpool struct {
 	rows  int64 // that were added
 	bytes int64 // of their lines
 
 	chunk  []byte // for each row two lengths of 4 bytes, the key and the line
 	head   int    // where the next row begins in chunk
-	file   *os.File
-	chunks []int // the sizes of those that are in the file, and yet to be read
+	file   spool.File
+	sealed io.Reader // It reads the file after seal.
+	chunks []int     // the sizes of those that are in the file, and yet to be read
 }
 
-func (s *spool) add(key, line []byte) error {
+func (s *rowSpool) add(key, line []byte) error {
 	if len(s.chunk) >= chunkBytes {
 		if err := s.spill(); err != nil {
 			return err
@@ -46,40 +46,33 @@ func (s *spool) add(key, line []byte) error {
 	return nil
 }
 
-func (s *spool) spill() (err error) {
-	if s.file == nil {
-		if s.file, err = os.CreateTemp(s.dir, ".weir-rows-"); err != nil {
-			return onDisk(err)
-		}
-		if err := os.Remove(s.file.Name()); err != nil {
-			return onDisk(err)
-		}
+func (s *rowSpool) spill() error {
+	if _, err := s.file.Write(s.chunk); err != nil {
+		return onDisk(err)
 	}
-	_, err = s.file.Write(s.chunk)
-	s.chunks, s.chunk = append(s.chunks, len(s.chunk)), s.chunk[:0]
-	return onDisk(err)
+	s.chunks = append(s.chunks, len(s.chunk))
+	s.chunk = s.chunk[:0]
+	return nil
 }
 
 // seal ends the filling.
-func (s *spool) seal() error {
-	if s.file == nil {
+func (s *rowSpool) seal() error {
+	if s.file.Size() == 0 {
 		return nil
 	}
-	if err := s.spill(); err != nil {
-		return err
-	}
-	_, err := s.file.Seek(0, io.SeekStart)
-	return onDisk(err)
+	err := s.spill()
+	s.sealed = s.file.Reader()
+	return err
 }
 
-func (s *spool) empty() bool { return s.head == len(s.chunk) && len(s.chunks) == 0 }
+func (s *rowSpool) empty() bool { return s.head == len(s.chunk) && len(s.chunks) == 0 }
 
 // peek returns the next row of a spool that is not empty. It is valid until the next call.
-func (s *spool) peek() (key, line []byte, err error) {
+func (s *rowSpool) peek() (key, line []byte, err error) {
 	if s.head == len(s.chunk) {
 		s.chunk, s.head = slices.Grow(s.chunk[:0], s.chunks[0])[:s.chunks[0]], 0
 		s.chunks = s.chunks[1:]
-		if _, err := io.ReadFull(s.file, s.chunk); err != nil {
+		if _, err := io.ReadFull(s.sealed, s.chunk); err != nil {
 			return nil, nil, onDisk(err)
 		}
 	}
@@ -89,14 +82,12 @@ func (s *spool) peek() (key, line []byte, err error) {
 }
 
 // drop passes the row that peek has returned.
-func (s *spool) drop(key, line []byte) { s.head += 8 + len(key) + len(line) }
+func (s *rowSpool) drop(key, line []byte) { s.head += 8 + len(key) + len(line) }
 
 // clear empties the spool, and frees its file.
-func (s *spool) clear() {
-	if s.file != nil {
-		_ = s.file.Close() // nobody needs its content
-	}
-	*s = spool{dir: s.dir, chunk: s.chunk[:0]}
+func (s *rowSpool) clear() {
+	s.file.Reset()
+	*s = rowSpool{file: s.file, chunk: s.chunk[:0]}
 }
 
 // diskError says that the rows cannot be kept.
@@ -105,20 +96,20 @@ type diskError struct{ error }
 func (diskError) ExitCode() int { return exit.Disk }
 
 func onDisk(err error) error {
-	if err == nil {
-		return nil
-	}
 	return diskError{fmt.Errorf("keep the rows in a temporary file: %w", err)}
 }
 
 // cutter makes records of the rows of a spool. The same rows give the same records.
 type cutter struct {
-	spool
+	rowSpool
 	taken  int64  // rows in all records so far
 	before int64  // bytes in them
 	key    []byte // of the last of these rows that has one
 	body   []byte
 }
+
+// newCutter makes a cutter that spills to dir.
+func newCutter(dir string) cutter { return cutter{rowSpool: rowSpool{file: spool.File{Dir: dir}}} }
 
 // cut returns the next record of a spool that is not empty. which names a row that is too large, by its key.
 func (c *cutter) cut(cfg *Config, which func(key []byte) string) ([]byte, error) {

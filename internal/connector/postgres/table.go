@@ -36,7 +36,7 @@ func (t tableTap) Open(_ context.Context, _ string, at stream.Position) (stream.
 	if len(at) > 0 {
 		return nil, rereadError{}
 	}
-	r := &tableReader{view: newView(t.source), cutter: cutter{spool: spool{dir: t.Dir}}, gauge: t.gauge, pageRows: pageRowsFirst}
+	r := &tableReader{view: newView(t.source), cutter: newCutter(t.Dir), gauge: t.gauge, pageRows: pageRowsFirst}
 	r.mark = parseMark(t.ledger)
 	t.gauge.reading(true)
 	return r, nil

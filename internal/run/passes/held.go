@@ -4,12 +4,12 @@ import (
 	"bufio"
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 	"os"
 	"slices"
 
+	"weir/internal/base/spool"
 	"weir/node/sink"
 	"weir/stream"
 )
@@ -25,22 +25,15 @@ type held struct {
 // and value. Numbers and the lengths before the texts are varints.
 type heldFile struct {
 	source uint64
-	file   *os.File
-	bytes  int64 // a write that has failed may have left more
+	spool.File
 }
 
 // add keeps records of one source: all, or none.
 func (h *held) add(rs []stream.Record) error {
 	i := slices.IndexFunc(h.files, func(f *heldFile) bool { return f.source == rs[0].ID.Source })
 	if i < 0 {
-		file, err := os.CreateTemp("", "weir-")
-		if err != nil {
-			return sink.DiskFailed(os.TempDir(), err)
-		}
-		if err := os.Remove(file.Name()); err != nil {
-			return sink.DiskFailed(os.TempDir(), errors.Join(err, file.Close()))
-		}
-		i, h.files = len(h.files), append(h.files, &heldFile{source: rs[0].ID.Source, file: file})
+		i = len(h.files)
+		h.files = append(h.files, &heldFile{source: rs[0].ID.Source})
 	}
 	b := h.buf[:0]
 	for k := range rs {
@@ -50,11 +43,9 @@ func (h *held) add(rs []stream.Record) error {
 		}
 	}
 	h.buf = b
-	f := h.files[i]
-	if _, err := f.file.WriteAt(b, f.bytes); err != nil {
+	if _, err := h.files[i].Write(b); err != nil {
 		return sink.DiskFailed(os.TempDir(), err)
 	}
-	f.bytes += int64(len(b))
 	return nil
 }
 
@@ -65,7 +56,7 @@ func appendText[T string | []byte](b []byte, text T) []byte {
 // drop forgets all records.
 func (h *held) drop() {
 	for _, f := range h.files {
-		_ = f.file.Close() // nobody needs what it has
+		f.Reset()
 	}
 	h.files = nil
 }
@@ -77,7 +68,7 @@ func (*held) Replayable() bool { return false }
 func (h *held) Open(context.Context, string, stream.Position) (stream.Reader, error) {
 	var parts []io.Reader
 	for _, f := range h.files {
-		parts = append(parts, io.NewSectionReader(f.file, 0, f.bytes))
+		parts = append(parts, f.Reader())
 	}
 	return &heldReader{from: bufio.NewReaderSize(io.MultiReader(parts...), 64<<10)}, nil
 }

@@ -2,10 +2,9 @@ package pipe
 
 import (
 	"context"
-	"errors"
-	"io"
 	"os"
 
+	"weir/internal/base/spool"
 	"weir/node/sink"
 	"weir/stream"
 )
@@ -16,7 +15,7 @@ type Together struct {
 	stream.Sink // of stdout
 
 	sinks map[[2]uint64]stream.Sink // by source and generation
-	files []*os.File
+	files []*spool.File
 }
 
 // NewTogether makes one that writes to stdout.
@@ -49,14 +48,12 @@ func (t *Together) sinkOf(source [2]uint64) (stream.Sink, error) {
 		t.sinks[source] = t.Sink
 	}
 	if t.sinks[source] == nil {
-		f, err := os.CreateTemp("", "weir-")
-		if err == nil {
-			t.files, err = append(t.files, f), os.Remove(f.Name())
-		}
-		if err != nil {
+		f := new(spool.File)
+		if _, err := f.Write(nil); err != nil { // This creates the file. A failure inside the sink could not be retried.
 			return nil, sink.DiskFailed(os.TempDir(), err)
 		}
-		t.sinks[source] = sink.Writer(f, f.Name())
+		t.files = append(t.files, f)
+		t.sinks[source] = sink.Writer(f, os.TempDir())
 	}
 	return t.sinks[source], nil
 }
@@ -65,12 +62,9 @@ func (t *Together) sinkOf(source [2]uint64) (stream.Sink, error) {
 func (t *Together) Flush() (err error) {
 	for _, f := range t.files {
 		if err == nil {
-			_, err = f.Seek(0, io.SeekStart)
+			err = f.Drain(os.Stdout)
 		}
-		if err == nil {
-			_, err = io.Copy(os.Stdout, f)
-		}
-		err = errors.Join(err, f.Close())
+		f.Reset()
 	}
 	return err
 }

@@ -4,13 +4,12 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"os"
 
 	"weir/internal/run/chain"
 
+	"weir/internal/base/spool"
 	"weir/stream"
 )
 
@@ -31,9 +30,9 @@ type writer struct {
 // output is what has come of a block before its turn.
 type output struct {
 	pieces [][]byte
-	file   *os.File // has what follows the pieces; nil: there is none
-	bytes  int64    // of both
-	next   int      // the number of the next piece
+	file   spool.File // has what follows the pieces
+	bytes  int64      // of both
+	next   int        // the number of the next piece
 	ended  bool
 	failed *chain.Failure
 }
@@ -107,21 +106,13 @@ func (s *writer) advance() *output {
 }
 
 // keep keeps a piece in memory, or in a file without a name if too much is there.
-func (s *writer) keep(o *output, piece []byte) (err error) {
+func (s *writer) keep(o *output, piece []byte) error {
 	o.bytes += int64(len(piece))
-	if o.file == nil && s.held+int64(len(piece)) <= s.cfg.Memory/2 || len(piece) == 0 {
+	if o.file.Size() == 0 && s.held+int64(len(piece)) <= s.cfg.Memory/2 || len(piece) == 0 {
 		o.pieces, s.held = append(o.pieces, bytes.Clone(piece)), s.held+int64(len(piece))
 		return nil
 	}
-	if o.file == nil {
-		if o.file, err = os.CreateTemp("", "weir-"); err == nil {
-			err = os.Remove(o.file.Name())
-		}
-	}
-	if err == nil {
-		_, err = o.file.Write(piece)
-	}
-	if err != nil {
+	if _, err := o.file.Write(piece); err != nil {
 		return fmt.Errorf("keep output until its turn: %w: set TMPDIR, or raise --memory", err)
 	}
 	return nil
@@ -136,23 +127,14 @@ func (s *writer) write(o *output) error {
 			return err
 		}
 	}
-	if o.pieces = nil; o.file == nil {
-		return nil
-	}
-	_, err := o.file.Seek(0, io.SeekStart)
-	if err == nil {
-		_, err = io.Copy(s.out, o.file)
-	}
-	err, o.file = errors.Join(err, o.file.Close()), nil
-	return err
+	o.pieces = nil
+	return o.file.Drain(s.out)
 }
 
 // Close drops what still waits.
 func (s *writer) Close() error {
 	for _, o := range s.waiting {
-		if o.file != nil {
-			_ = o.file.Close() // nobody needs it
-		}
+		o.file.Reset()
 	}
 	clear(s.waiting)
 	return nil
