@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"weir/internal/base/exit"
 	"weir/internal/connector/endpoint"
 	"weir/internal/connector/store"
 	"weir/stream"
@@ -86,13 +87,13 @@ type sink struct {
 	known  map[stream.ID]sinkOutcome // of the records of Writes that failed
 }
 
-// sinkOutcome is what became of a record in a Write of so many.
+// sinkOutcome is the result of a record, and the number of records in its Write.
 type sinkOutcome struct {
 	err   error // nil: it was taken
 	among int
 }
 
-// Write posts the records. Where some fail, none is posted again by the Writes of fewer records that find them.
+// Write posts the records. If some fail, the caller finds them by smaller Writes, which reuse the results and post nothing again.
 func (s *sink) Write(ctx context.Context, rs []stream.Record, _ stream.Seen) error {
 	if len(s.known) > knownMax {
 		clear(s.known)
@@ -120,13 +121,15 @@ func (s *sink) postAll(ctx context.Context, rs []stream.Record) []error {
 	results := make([]error, len(rs))
 	var standing atomic.Bool // no further request is any use now
 	var g errgroup.Group     // each request ends by its timeout
-	if g.SetLimit(sinkPostsMax); s.cfg.Ordered {
+	g.SetLimit(sinkPostsMax)
+	if s.cfg.Ordered {
 		g.SetLimit(1)
 	}
 	for i := range rs {
 		// A record that has to wait is posted again by any Write that is no part of the search for it.
 		if was, known := s.known[rs[i].ID]; known && (!stream.IsDeferred(was.err) || len(rs) < was.among) {
-			if results[i] = was.err; was.err != nil && s.cfg.Ordered {
+			results[i] = was.err
+			if was.err != nil && s.cfg.Ordered {
 				_ = g.Wait() // the records before it are posted
 				standing.Store(true)
 			}
@@ -150,12 +153,9 @@ func (s *sink) postAll(ctx context.Context, rs []stream.Record) []error {
 
 var errNotTried = errors.New("not tried, as others failed")
 
-// Exit codes of the errors that a Write may return.
-const exitPoison, exitRetry, exitConfig = 65, 75, 78
-
-// worst is the error that says what to do about all: nothing helps, all wait, one is to blame or has to wait.
+// worst returns the most serious error. The order is: wrong configuration, retry, poison, deferral.
 func worst(results []error) error {
-	for _, code := range [...]int{exitConfig, exitRetry, exitPoison} {
+	for _, code := range [...]int{exit.Config, exit.Busy, exit.Data} {
 		for _, err := range results {
 			if stream.ExitCode(err) == code && !stream.IsDeferred(err) {
 				return err
@@ -177,7 +177,7 @@ func (s *sink) post(ctx context.Context, q *endpoint.Request) ([]byte, error) {
 	resp, connected, err := s.client.Do(ctx, q)
 	switch {
 	case err == nil:
-	case stream.ExitCode(err) == exitConfig:
+	case stream.ExitCode(err) == exit.Config:
 		return nil, err
 	case !connected:
 		return nil, stream.Retry(0, store.NetworkCause(err))

@@ -65,7 +65,7 @@ type sink struct {
 
 	conn  *pgx.Conn  // nil: none
 	begin string     // begins a transaction that is durable when it is committed
-	sql   statements // made for the table when conn was; the zero value: that was not to be
+	sql   statements // prepared for the table after connecting; zero if that has failed
 }
 
 func (s *sink) IsOpen() bool { return s.conn != nil }
@@ -94,7 +94,7 @@ func (s *sink) Transact(ctx context.Context, apart bool, do func(table.Transacti
 	return err
 }
 
-// work does one transaction. What it inserts sets the clock back.
+// work runs one transaction. Each insert restarts the timeout.
 func (s *sink) work(ctx context.Context, apart bool, do func(table.Transaction) error, clock *time.Timer) error {
 	begin := s.begin
 	if apart {
@@ -183,7 +183,9 @@ func (s *sink) insertAll(ctx context.Context, tx pgx.Tx, part []table.Row) error
 
 // arrays are the arguments of the INSERT: one for each column, with the values of all rows.
 func (s *sink) arrays(ctx context.Context, part []table.Row) ([]any, error) {
-	ids, lines, columns := make([][]byte, len(part)), make([]int32, len(part)), make([][][]byte, len(s.Columns))
+	ids := make([][]byte, len(part))
+	lines := make([]int32, len(part))
+	columns := make([][][]byte, len(s.Columns))
 	for i := range columns {
 		columns[i] = make([][]byte, len(part))
 	}
@@ -227,7 +229,8 @@ func (s *sink) connect(ctx context.Context) error {
 	if err := conn.QueryRow(ctx, `SELECT current_setting('synchronous_commit'), (`+timeouts+`)`).Scan(&durable, &limits); err != nil {
 		return err
 	}
-	if s.begin = "BEGIN" + limits; durable == "off" {
+	s.begin = "BEGIN" + limits
+	if durable == "off" {
 		s.begin += "; SET LOCAL synchronous_commit = on"
 	}
 	if s.Upserts() {
@@ -265,13 +268,13 @@ func (s *sink) judge(err error) error {
 		s.drop()
 		return &stream.ConfigError{Err: fmt.Errorf("%s: %w", s.name, config.Err)}
 	}
-	if !ok { // the connection, or there was none
+	if !ok { // The connection has failed, or could not be made.
 		s.drop()
 		return stream.Retry(0, fmt.Errorf("%s: %w", s.name, store.NetworkCause(err)))
 	}
 	m := MeaningOf(pe)
 	switch {
-	case pe.Code == "42P10" && m == store.Lasts: // its own words are about the ON CONFLICT of ours
+	case pe.Code == "42P10" && m == store.Lasts: // The server's message is about our ON CONFLICT clause, which the user never sees.
 		pe.Message = "it has no unique key of " + s.KeyInWords()
 	case pe.Code == "42501" && m == store.Lasts && s.Upserts() && s.sql.insert != "":
 		pe.Message += ": upsert needs SELECT, INSERT and UPDATE"
@@ -296,7 +299,7 @@ func (s *sink) drop() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), closeWithin) // Close has no context, and Write's may be over
 	defer cancel()
-	_ = s.conn.Close(ctx) // what was committed is
+	_ = s.conn.Close(ctx) // An error here cannot undo a commit.
 	s.conn = nil
 }
 

@@ -66,7 +66,8 @@ func (c *copyText) Read(p []byte) (int, error) {
 	if c.read == len(c.encoded) {
 		c.encoded, c.read = c.encoded[:0], 0
 		for ; len(c.rows) > 0 && len(c.encoded) < len(p)/2; c.rows = c.rows[1:] { // half, so that the last row mostly fits too
-			if c.encoded, c.err = c.encode(c.encoded, &c.rows[0]); c.err != nil {
+			c.encoded, c.err = c.encode(c.encoded, &c.rows[0])
+			if c.err != nil {
 				return 0, errors.New("a line does not fit the columns") // the server logs this
 			}
 		}
@@ -92,7 +93,8 @@ func appendCopyRow(b []byte, r *table.Row, values []table.Value, kinds []kind) [
 	b = hex.AppendEncode(append(b, `\\x`...), r.ID)
 	b = strconv.AppendInt(append(b, '\t'), int64(r.Line), 10)
 	for i, v := range values {
-		switch b = append(b, '\t'); {
+		b = append(b, '\t')
+		switch {
 		case v.Kind == jq.Null, len(v.Text) == 0 && kinds[i].noEmpty:
 			b = append(b, `\N`...)
 		case kinds[i].name == "bytea":
@@ -111,7 +113,8 @@ func appendCopyEscaped(b, text []byte) []byte {
 	from := 0
 	for i, c := range text {
 		if letter := copyEscapes[c]; letter != 0 {
-			b, from = append(append(b, text[from:i]...), '\\', letter), i+1
+			b = append(append(b, text[from:i]...), '\\', letter)
+			from = i + 1
 		}
 	}
 	return append(b, text[from:]...)

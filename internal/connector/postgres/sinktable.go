@@ -32,10 +32,12 @@ func (s *sink) statements(ctx context.Context) (sql statements, err error) {
 	sh := spelt(s.Schema, kinds)
 	var values, arrays, nulls []string
 	array := func(of string) {
-		arrays, nulls = append(arrays, fmt.Sprintf("$%d::%s[]", len(arrays)+1, of)), append(nulls, "NULL::"+of+"[]")
+		arrays = append(arrays, fmt.Sprintf("$%d::%s[]", len(arrays)+1, of))
+		nulls = append(nulls, "NULL::"+of+"[]")
 	}
 	if !s.Upserts() {
-		values, sql.copy = []string{s.Key()}, `COPY `+s.table+` (`+sh.Names()+`) FROM STDIN (ENCODING 'UTF8')`
+		values = []string{s.Key()}
+		sql.copy = `COPY ` + s.table + ` (` + sh.Names() + `) FROM STDIN (ENCODING 'UTF8')`
 		array("bytea")
 		array("int4")
 	}
@@ -48,7 +50,8 @@ func (s *sink) statements(ctx context.Context) (sql statements, err error) {
 		if err != nil {
 			return statements{}, &stream.ConfigError{Err: err}
 		}
-		values, sql.kinds = append(values, value+" AS "+c.Quoted()), append(sql.kinds, kind)
+		values = append(values, value+" AS "+c.Quoted())
+		sql.kinds = append(sql.kinds, kind)
 		array("bytea")
 		s.SetType(i, kind.isJSON() && c.Header == "", kind.name == "bytea")
 		if !kind.copies {
@@ -60,7 +63,9 @@ func (s *sink) statements(ctx context.Context) (sql statements, err error) {
 	if err != nil {
 		return statements{}, err
 	}
-	sql.insert, sql.explain, sql.plain = s.insertText(sh, values, arrays)+clause, explain+clause, clause == ""
+	sql.insert = s.insertText(sh, values, arrays) + clause
+	sql.explain = explain + clause
+	sql.plain = clause == ""
 	return sql, nil
 }
 
@@ -72,7 +77,8 @@ func spelt(s table.Schema, kinds map[string]kind) table.Schema {
 		}
 		return name
 	}
-	s.Columns, s.Upsert = slices.Clone(s.Columns), slices.Clone(s.Upsert)
+	s.Columns = slices.Clone(s.Columns)
+	s.Upsert = slices.Clone(s.Upsert)
 	for i := range s.Columns {
 		s.Columns[i].Name = spell(s.Columns[i].Name)
 	}
@@ -136,7 +142,7 @@ func (s *sink) kinds(ctx context.Context) (map[string]kind, error) {
 	if pe, ok := errors.AsType[*pgconn.PgError](err); ok && pe.Code == "42P01" { // there is no such table
 		_, made := s.conn.Exec(ctx, s.Create(s.table, "bytea", "TEXT"))
 		kinds, err = s.findKinds(ctx)
-		if err != nil && made != nil { // where it is there now, another node was as fast, whatever the error says
+		if err != nil && made != nil { // If the table exists now, another node has created it, and our error does not matter.
 			return nil, made
 		}
 	}

@@ -116,7 +116,7 @@ func (s *sink) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) 
 		s.count++
 		s.patience.Succeeded()
 		return nil
-	case last == "", writer == s.writer: // its own past
+	case last == "", writer == s.writer: // Redis has an earlier state of this sink.
 		s.cfg.Log.Warn("redis lost what it had acknowledged: appendfsync always would keep it",
 			"stream", s.cfg.Stream, "writes", s.count, "kept", count)
 		s.taken = false
@@ -152,8 +152,7 @@ func (s *sink) key(what string) string {
 	return "weir:seen:" + stream + ":" + what
 }
 
-// take connects where there was no connection yet, and makes the stream this sink's: what an older
-// one has on its way is refused from here on.
+// take connects if necessary, and claims the stream. From then on, Redis refuses the Writes that an earlier sink has in flight.
 func (s *sink) take(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -162,7 +161,8 @@ func (s *sink) take(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if s.client = client; fresh {
+	s.client = client
+	if fresh {
 		s.checkDurable(ctx)
 	}
 	if s.taken {
@@ -191,7 +191,7 @@ func (s *sink) judge(ctx context.Context, err error) error {
 	if !ok {
 		return stream.Retry(0, fmt.Errorf("%s: %w", s.name, store.NetworkCause(err)))
 	}
-	text, _, _ := strings.Cut(re.Error(), " script: ") // where in ours
+	text, _, _ := strings.Cut(re.Error(), " script: ") // The rest is a position in our script.
 	err = fmt.Errorf("%s: %s", s.name, text)
 	m := store.Unknown // no error of Redis is about one entry, so there is nothing to search for
 	if passing, lasting := s.conn.Failed(re); passing {

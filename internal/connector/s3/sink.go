@@ -1,7 +1,6 @@
 package s3
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,7 +47,7 @@ func NewSink(cfg SinkConfig) (stream.Sink, error) {
 	if (series.Series{Name: at.Key}).Numbered() {
 		return newObjectSeries(bucket, at.Key, cfg), nil
 	}
-	s := &namedObjects{bucket: bucket, format: write.FormatOf(at.Key, ""), names: write.NewNames(cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)))}
+	s := &namedObjects{bucket: bucket, format: write.FormatOf(at.Key, ""), names: write.NewNames(cfg.Log)}
 	s.prefix, s.name = SplitObjectKey(at.Key)
 	return s, nil
 }

@@ -57,7 +57,8 @@ type sinkObject struct {
 
 // add appends a copy of a piece.
 func (o *sinkObject) add(piece []byte) {
-	o.body, o.size = append(o.body, slices.Clone(piece)), o.size+int64(len(piece))
+	o.body = append(o.body, slices.Clone(piece))
+	o.size = o.size + int64(len(piece))
 }
 
 // objectWrite is where a Write ends, and what the sink has seen by then.
@@ -141,23 +142,28 @@ func (s *objectSeries) pack() {
 	for len(s.text) > 0 {
 		var part []byte
 		part, s.text = s.format.Fill(s.text, s.names.Size-s.open.size, s.open.size == 0)
-		if s.open.add(part); len(s.text) > 0 {
+		s.open.add(part)
+		if len(s.text) > 0 {
 			s.closeOpen()
 		}
 	}
-	if s.text = nil; cap(all) <= write.BufferKeepMax {
+	s.text = nil
+	if cap(all) <= write.BufferKeepMax {
 		s.text = all[:0]
 	}
 }
 
 func (s *objectSeries) closeOpen() {
-	s.open.end, s.open.token = s.taken-int64(len(s.text)), rand.Text()
-	s.closed, s.open = append(s.closed, new(s.open)), sinkObject{}
+	s.open.end = s.taken - int64(len(s.text))
+	s.open.token = rand.Text()
+	s.closed = append(s.closed, new(s.open))
+	s.open = sinkObject{}
 }
 
 // closeAll puts all that was written into closed objects.
 func (s *objectSeries) closeAll() {
-	if s.pack(); s.open.size > 0 {
+	s.pack()
+	if s.open.size > 0 {
 		s.closeOpen()
 	}
 }
@@ -186,7 +192,8 @@ func (s *objectSeries) Flush(ctx context.Context, all bool) (left int, err error
 		if err := s.store(ctx, o, s.seen.code(s.writes[:n])); err != nil {
 			return len(s.writes), err
 		}
-		s.closed, s.writes = slices.Delete(s.closed, 0, 1), slices.Delete(s.writes, 0, n)
+		s.closed = slices.Delete(s.closed, 0, 1)
+		s.writes = slices.Delete(s.writes, 0, n)
 	}
 	if s.open.size == 0 && len(s.text) == 0 { // Writes without text are in no object.
 		s.writes = nil
@@ -240,7 +247,11 @@ func (s *objectSeries) catchUp(ctx context.Context) error {
 
 // Close drops what is not stored: it is not acked either.
 func (s *objectSeries) Close() error {
-	s.text, s.open, s.closed, s.writes, s.listed = nil, sinkObject{}, nil, nil, false
+	s.text = nil
+	s.open = sinkObject{}
+	s.closed = nil
+	s.writes = nil
+	s.listed = false
 	s.bucket.Client.Close()
 	return nil
 }

@@ -56,7 +56,7 @@ type sink struct {
 
 	db   *sql.DB     // of one connection; nil: not open
 	file os.FileInfo // of the path when db was opened
-	wal  string      // the path of the file that has what is committed at first; "": there is none
+	wal  string      // the path of the write-ahead log; empty if there is none
 }
 
 func (s *sink) IsOpen() bool { return s.db != nil }
@@ -83,8 +83,7 @@ func (s *sink) Transact(ctx context.Context, apart bool, do func(table.Transacti
 	return s.judge(err)
 }
 
-// there is a stream.Retry where others have moved or removed the file, or the one with what is committed and not in
-// it yet: rows would go where nobody finds them.
+// there returns a stream.Retry if the database or its write-ahead log was moved or removed, since new rows would be lost.
 func (s *sink) there() error {
 	now, err := os.Stat(s.path)
 	if err == nil && s.wal != "" {
@@ -97,7 +96,7 @@ func (s *sink) there() error {
 	return stream.Retry(0, fmt.Errorf("%s: the file was moved or removed while the sink had it open: it is made anew", s.name))
 }
 
-// open opens the database where it is not, and readies the table.
+// open opens the database unless it is open, and readies the table.
 func (s *sink) open(ctx context.Context) error {
 	if s.db != nil {
 		return nil
@@ -137,7 +136,10 @@ func (s *sink) open(ctx context.Context) error {
 		_ = db.Close() // the error says more
 		return err
 	}
-	if s.db, s.file, s.wal = db, file, ""; mode == "wal" {
+	s.db = db
+	s.file = file
+	s.wal = ""
+	if mode == "wal" {
 		s.wal = target + "-wal"
 	}
 	return nil
@@ -159,7 +161,7 @@ func (s *sink) write(ctx context.Context, apart bool, do func(table.Transaction)
 		},
 	})
 	if err != nil {
-		_ = tx.Rollback() // or SQLite has already
+		_ = tx.Rollback() // SQLite may have rolled back already.
 		return err
 	}
 	return tx.Commit()
@@ -178,7 +180,7 @@ func (s *sink) judge(err error) error {
 	if !ok {
 		return stream.Retry(0, err)
 	}
-	code := se.Code() & 0xff // the rest says how
+	code := se.Code() & 0xff // The higher bits are the extended code.
 	m := meanings[code]
 	if code == sqlite3.SQLITE_ERROR && s.Upserts() {
 		err = fmt.Errorf("%w: upsert needs a table with its columns, and a unique key of %s", err, s.KeyInWords())
@@ -193,7 +195,7 @@ func (s *sink) judge(err error) error {
 		if column := nullColumn.FindStringSubmatch(se.Error()); column != nil && !s.Fills(column[1]) {
 			m = store.Unknown // no line has a say in that column
 		}
-	case code == sqlite3.SQLITE_CANTOPEN && s.db != nil: // it could once: there is no room for the journal, or no descriptor
+	case code == sqlite3.SQLITE_CANTOPEN && s.db != nil: // It has opened before, so disk space or descriptors have run out.
 		m = store.Passes
 	case code == sqlite3.SQLITE_FULL:
 		err = fmt.Errorf("%w: make room there, and the sink goes on", err)

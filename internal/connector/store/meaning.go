@@ -20,7 +20,7 @@ const (
 	Lasts                   // somebody must change the store or the pipeline
 )
 
-// Wrap makes an error of this meaning one that a table may return.
+// Wrap marks an error with this meaning.
 func (m Meaning) Wrap(err error) error {
 	switch m {
 	case OfRecord:
@@ -82,7 +82,7 @@ func (p *Patience) Over(err error) error {
 	return nil
 }
 
-// Judge makes an error that is not about a row one that a Write may return.
+// Judge returns what a Write reports for an error that is not about a row. An unknown error is retried until the patience is over.
 func (p *Patience) Judge(m Meaning, err error) error {
 	if m != Unknown {
 		return m.Wrap(err)

@@ -19,7 +19,7 @@ import (
 // HTTP endpoint gets.
 const Timeout = 30 * time.Second
 
-// NetworkCause is the innermost cause of an error of the network, which needs no name of ours in it.
+// NetworkCause returns the cause of a network error, without the operation and the address.
 func NetworkCause(err error) error {
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) {
 		return errors.New("no answer in time")

@@ -15,6 +15,9 @@ import (
 	"weir/stream"
 )
 
+// textsKeepMax is the largest buffer that is kept for the next row, in bytes. A rare huge line must not hold its memory.
+const textsKeepMax = 4 << 20
+
 // Value is what a row has in one column. The line itself and a header are a jq.String, though they may be any bytes.
 type Value struct {
 	Kind jq.Kind
@@ -71,7 +74,7 @@ func (f *fields) skips(r Row) bool {
 	return field.Blank(r.Body) && slices.ContainsFunc(f.columns, func(c finder) bool { return c.JSON != "" || c.asJSON && c.IsLine() })
 }
 
-// skipping returns do with a transaction that neither checks nor inserts the rows that f skips.
+// skipping wraps do. It gives the transaction its check, and has it ignore the rows that f skips.
 func (f *fields) skipping(ctx context.Context, do func(Transaction) error) func(Transaction) error {
 	return func(tx Transaction) error {
 		insert := tx.Insert
@@ -100,24 +103,30 @@ func (f *fields) of(ctx context.Context, r *Row) (_ []Value, err error) {
 	if err := f.load(line); err != nil {
 		return nil, stream.Poison(err)
 	}
-	if f.texts = f.texts[:0]; cap(f.texts) > 4*rowBytesFull {
+	f.texts = f.texts[:0]
+	if cap(f.texts) > textsKeepMax {
 		f.texts = nil
 	}
 	for i := range f.columns {
-		c, v, from := &f.columns[i], Value{Kind: jq.String}, len(f.texts)
+		c := &f.columns[i]
+		v := Value{Kind: jq.String}
+		from := len(f.texts)
 		switch {
 		case c.IsLine():
-			if v.Text = line; len(line) < len(r.Body) && (c.binary || !c.asJSON && !isTextLine(r)) {
+			v.Text = line
+			if len(line) < len(r.Body) && (c.binary || !c.asJSON && !isTextLine(r)) {
 				v.Text = r.Body
 			}
 		case c.Header != "":
 			text, has := r.header[c.Header]
-			if f.texts = append(f.texts, text...); !has {
+			f.texts = append(f.texts, text...)
+			if !has {
 				v.Kind = jq.Null
 			}
 			v.Text = f.texts[from:]
 		default:
-			if v.Kind, err = f.find(ctx, c, line); err != nil {
+			v.Kind, err = f.find(ctx, c, line)
+			if err != nil {
 				return nil, err
 			}
 			v.Text = f.texts[from:]

@@ -20,8 +20,8 @@ const (
 	missingStride = 101
 )
 
-// WarnMissing returns s. The log names each column that is NULL in all of the first rows, since the name of its header or field may be
-// misspelt, and the node's status names those that are NULL in most rows. No log: nil.
+// WarnMissing wraps s, and warns about columns whose header or field may be misspelt. The log, which may be nil, names those that are
+// NULL in all of the first rows. The node's status names those that are NULL in most rows.
 func WarnMissing(s stream.Sink, columns []Column, log *slog.Logger) stream.Sink {
 	m := &missing{Sink: s, fields: newFields(columns, nil), log: cmp.Or(log, slog.New(slog.DiscardHandler))}
 	for i, c := range columns {
@@ -89,18 +89,21 @@ func (m *missing) count(ctx context.Context, r *Row) {
 		}
 		for i := range m.columns {
 			c := &m.columns[i]
-			if c.null = values[c.index].Kind == jq.Null; c.null && c.count.WantsSample() {
+			c.null = values[c.index].Kind == jq.Null
+			if c.null && c.count.WantsSample() {
 				c.count.Near = c.near(r)
 			}
 		}
 	}
 	for i := range m.columns {
 		c := &m.columns[i]
-		if c.count.Lines++; c.null {
+		c.count.Lines++
+		if c.null {
 			c.count.Missing++
 		}
 	}
-	if m.rows++; m.rows == missingRows {
+	m.rows++
+	if m.rows == missingRows {
 		m.warn()
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/base/exit"
 	"weir/internal/connector/postgres"
 	"weir/internal/connector/store/storetest"
 	"weir/internal/tier"
@@ -157,7 +158,7 @@ func (db tables) testNames(t *testing.T) {
 	} {
 		err := db.open(t, prepare+grant, cfg).Write(t.Context(), block(counted(2)...), stream.Seen{Bytes: []byte("x")})
 		if filled == "" {
-			if stream.ExitCode(err) != exitConfig || !strings.Contains(err.Error(), "NOT DEFERRABLE") {
+			if stream.ExitCode(err) != exit.Config || !strings.Contains(err.Error(), "NOT DEFERRABLE") {
 				t.Errorf("%s: %v", prepare, err)
 			}
 		} else if got := selected(t, db.DB, "SELECT count(*) + (SELECT count(*) FROM weir_seen) FROM "+filled); err != nil || got != "3" {

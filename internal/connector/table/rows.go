@@ -53,9 +53,10 @@ func rows(rs []stream.Record, write func([]Row) error) error {
 		id := store.AppendID(make([]byte, 0, store.IDBytes), rs[i].ID)
 		line := int32(0) // a record has 64 MiB at most
 		for rest, more := rs[i].Body, true; more; line++ {
-			var body []byte
-			if body, rest, more = bytes.Cut(rest, newline); rs[i].IsFile() {
-				body, more = rs[i].Body, false
+			body := rest
+			more = false
+			if !rs[i].IsFile() {
+				body, rest, more = bytes.Cut(rest, newline)
 			}
 			batch = append(batch, Row{id, line, body, rs[i].Header})
 			if size += len(body); len(batch) < RowsMax && size < rowBytesFull {
@@ -88,7 +89,7 @@ type Database interface {
 
 // Transaction is what can be done within one.
 type Transaction struct {
-	check  func(*Row) error // is the Poison of a row that does not fit the columns, which needs no word from the store
+	check  func(*Row) error // returns a Poison if a row does not fit the columns; the Writer sets it
 	Insert func([]Row) error
 	Query  func(sql string, args ...any) ([]byte, error) // returns the one value that it selects; nil: none
 }

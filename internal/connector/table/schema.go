@@ -141,5 +141,5 @@ func (s Schema) IDColumns() (id, line string) {
 	return "id", "line"
 }
 
-// Quoted is the column's name as SQL has it. It has no quotes.
+// Quoted returns the column's name as an SQL identifier. The name itself must contain no quotes.
 func (c Column) Quoted() string { return `"` + c.Name + `"` }

@@ -9,13 +9,12 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/base/exit"
 	"weir/internal/connector/store/storetest"
 	"weir/internal/connector/table"
 	"weir/node/sink"
 	"weir/stream"
 )
-
-const exitRetry, exitConfig = 75, 78
 
 // fate is what has become of the lines of some records.
 type fate struct{ dead, deferred []string }
@@ -165,7 +164,7 @@ func TestEmptyLinesProveNothing(t *testing.T) {
 func TestPatience(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "x.db")
 	execSQL(t, openSQL(t, "sqlite", path), "CREATE TABLE t (id, line, body, UNIQUE (id, line)); CREATE TRIGGER g BEFORE INSERT ON t BEGIN SELECT RAISE(ABORT, 'closed'); END")
-	for endless, want := range map[bool]int{false: exitConfig, true: exitRetry} {
+	for endless, want := range map[bool]int{false: exit.Config, true: exit.Busy} {
 		s := sink.OpenSQLite(path, sink.TableConfig{Table: "t", Endless: endless})
 		table.SpendPatience(s)
 		if err := s.Write(t.Context(), storetest.Numbered(0, 2), stream.Seen{}); stream.ExitCode(err) != want || !strings.Contains(err.Error(), "closed") {

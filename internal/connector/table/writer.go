@@ -147,7 +147,9 @@ func (t *Writer) stored(r *Row) {
 	}
 	t.commits++
 	t.patience.Succeeded()
-	t.streak, t.stalled, t.stalledBy = 0, nil, nil
+	t.streak = 0
+	t.stalled = nil
+	t.stalledBy = nil
 	if len(r.Body) > rowBytesFull {
 		return
 	}
@@ -176,7 +178,8 @@ func (t *Writer) search(ctx context.Context, rs []stream.Record, seen stream.See
 			return s.refused, err
 		}
 		if len(s.doubted) > 0 {
-			why, t.streak = s.doubted[0].err, min(8*(t.streak+streakMin), streakMax)
+			why = s.doubted[0].err
+			t.streak = min(8*(t.streak+streakMin), streakMax)
 		}
 		convicted, err := t.try(ctx, s.doubted, s.taken)
 		switch {
@@ -208,7 +211,8 @@ func (t *Writer) try(ctx context.Context, doubted []doubtedRow, control *Row) (c
 	}
 	results := make([]error, len(tried)+1)
 	for i, r := range append(tried, control) {
-		if results[i] = t.alone(ctx, r); results[i] != nil && !store.IsRefusal(results[i]) {
+		results[i] = t.alone(ctx, r)
+		if results[i] != nil && !store.IsRefusal(results[i]) {
 			return false, results[i]
 		}
 	}
@@ -239,7 +243,7 @@ func (t *Writer) try(ctx context.Context, doubted []doubtedRow, control *Row) (c
 	return convicted, nil
 }
 
-// alone inserts one row and undoes that. No row is a refusal.
+// alone inserts one row and rolls back. A nil row counts as refused.
 func (t *Writer) alone(ctx context.Context, r *Row) (err error) {
 	if r == nil {
 		return errUndo
@@ -249,7 +253,8 @@ func (t *Writer) alone(ctx context.Context, r *Row) (err error) {
 			return err
 		}
 		if d, ok := errors.AsType[store.Doubt](err); ok {
-			if d.Late, err = t.db.Late(tx, d); err != nil {
+			d.Late, err = t.db.Late(tx, d)
+			if err != nil {
 				return err
 			}
 			err = d
@@ -286,7 +291,9 @@ func (t *Writer) stall(rs []stream.Record, why error, began time.Time) error {
 		t.log.Warn("sink waits", "err", err)
 	}
 	pause := max(stallPause, time.Since(began))
-	t.stalled, t.stalledBy, t.stalledUntil = make(map[stream.ID]bool, len(rs)), stream.Defer(pause, err), time.Now().Add(pause)
+	t.stalled = make(map[stream.ID]bool, len(rs))
+	t.stalledBy = stream.Defer(pause, err)
+	t.stalledUntil = time.Now().Add(pause)
 	for i := range rs {
 		t.stalled[rs[i].ID] = true
 	}

@@ -1,7 +1,6 @@
 package write
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -45,14 +44,12 @@ func OpenDirectory(cfg DirectoryConfig) (stream.Sink, error) {
 	if err := CheckFileName(cfg.Name); err != nil {
 		return nil, fmt.Errorf("name %q: %w", cfg.Name, err)
 	}
-	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
-	cfg.Path = filepath.Clean(cfg.Path) // Write compares it
+	cfg.Path = filepath.Clean(cfg.Path) // Write compares paths with it.
 	if err := os.MkdirAll(cfg.Path, 0o777); err != nil {
 		return nil, &DiskError{cfg.Path, fmt.Errorf("the directory cannot be made: %w", newDiskError(cfg.Path, err).Err)}
 	}
-	s := &directory{cfg: cfg, names: NewNames(cfg.Log)}
 	sweep(cfg.Path)
-	return s, nil
+	return &directory{cfg: cfg, names: NewNames(cfg.Log)}, nil
 }
 
 type directory struct {
@@ -74,24 +71,18 @@ func (s *directory) Write(ctx context.Context, rs []stream.Record, _ stream.Seen
 		files[filepath.Join(s.cfg.Path, name)] = rs[i].Body
 		s.names.Remember(s.cfg.Path, name, rs[i].ID)
 	}
-	var mu sync.Mutex
 	dirs := map[string]bool{s.cfg.Path: true}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(filesAtOnce)
 	for path, body := range files {
+		for dir := filepath.Dir(path); !dirs[dir]; dir = filepath.Dir(dir) { // A new directory needs its parent synced too.
+			dirs[dir] = true
+		}
 		g.Go(func() error {
 			if ctx.Err() != nil {
 				return context.Cause(ctx)
 			}
-			if err := s.write(path, body); err != nil {
-				return err
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			for dir := filepath.Dir(path); !dirs[dir]; dir = filepath.Dir(dir) { // the name of a new one is in that above
-				dirs[dir] = true
-			}
-			return nil
+			return s.write(path, body)
 		})
 	}
 	if err := g.Wait(); err != nil {
@@ -131,14 +122,14 @@ func writeVia(dir, path string, body []byte) error {
 	if err != nil {
 		return DiskFailed(path, err)
 	}
-	defer f.Close()                  // after Sync it has nothing to say
-	_ = (systemFile{File: f}).Lock() // a sweep of another sink spares it then; where it came first, there is nothing to rename
+	defer f.Close()                  // Sync has reported any error.
+	_ = (systemFile{File: f}).Lock() // Other sinks do not sweep a locked file. If a sweep came first, the rename fails.
 	_, err = f.Write(body)
 	if err == nil {
 		err = f.Sync()
 	}
 	if err != nil {
-		_ = os.Remove(f.Name()) // else a sweep does it
+		_ = os.Remove(f.Name()) // If this fails, a sweep removes it.
 		return DiskFailed(path, err)
 	}
 	if err = os.Rename(f.Name(), path); err != nil {

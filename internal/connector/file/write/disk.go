@@ -42,7 +42,7 @@ func (e *LockedError) Error() string { return e.Path + " is locked by another ru
 // ExitCode is EX_TEMPFAIL of sysexits.h: later it is free.
 func (e *LockedError) ExitCode() int { return 75 }
 
-// systemDisk is the file system of this machine. hasty: nothing waits until it is durable.
+// systemDisk is the file system of this machine. If it is hasty, it skips every sync.
 type systemDisk struct{ hasty bool }
 
 func (d systemDisk) Open(path string) (File, error) {

@@ -44,9 +44,9 @@ type FileConfig struct {
 // A path that is no regular file (a pipe, a terminal, /dev/null) is written as by Writer: it is not emptied, locked,
 // packed or synced, and has no Begin. To open a named pipe waits for its reader.
 func OpenFile(cfg FileConfig) (stream.Sink, error) {
-	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	if cfg.Disk == nil {
-		cfg.Disk, cfg.boot = systemDisk{cfg.Hasty}, platform.BootID()
+		cfg.Disk = systemDisk{cfg.Hasty}
+		cfg.boot = platform.BootID()
 		if info, err := os.Stat(cfg.Path); err == nil && !info.Mode().IsRegular() && !info.IsDir() {
 			f, err := os.OpenFile(cfg.Path, os.O_WRONLY|syscall.O_NOCTTY, 0)
 			if err != nil {
@@ -60,7 +60,7 @@ func OpenFile(cfg FileConfig) (stream.Sink, error) {
 		return nil, err
 	}
 	beside := cfg.Path
-	if _, ok := cfg.Disk.(systemDisk); ok { // of a link, as /dev/stdout, the file has it
+	if _, ok := cfg.Disk.(systemDisk); ok { // For a link such as /dev/stdout, the journal is beside the target.
 		if real, err := filepath.EvalSymlinks(cfg.Path); err == nil {
 			beside = real
 		}
@@ -105,6 +105,7 @@ type file struct {
 }
 
 func newFile(cfg FileConfig) *file {
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	s := &file{cfg: cfg, Format: FormatOf(cfg.Path, cfg.Header)}
 	if s.packing != nil && cfg.Header != "" {
 		s.blank = int64(len(s.packing.pack(nil, nil)))
@@ -164,7 +165,8 @@ func (s *file) Begin(ctx context.Context, fresh bool) error {
 	if fresh {
 		s.journal.live = nil
 	}
-	if s.size, err = s.ready(size); err != nil {
+	s.size, err = s.ready(size)
+	if err != nil {
 		return s.failed(err)
 	}
 	s.begun, s.broken = true, nil
@@ -211,9 +213,8 @@ func (s *file) keep() error {
 	return &stream.ConfigError{Err: fmt.Errorf("%s is of another run, and so are %[1]s.1 to %[1]s.%d: move them away", s.cfg.Path, keptMax)}
 }
 
-// begin readies the file for a Write, where nobody called Begin or others did something to it since
-// the last one. Where it was moved or removed its name is made again, and the text goes behind what
-// there is: else it would be where nobody finds it, behind a hole, or over theirs.
+// begin readies the file for a Write, if nobody has called Begin or others have changed the file. It creates a moved or removed file
+// again, and continues at the current end. Otherwise new text would be lost, follow a hole, or overwrite that of others.
 func (s *file) begin(ctx context.Context) error {
 	if !s.begun {
 		return s.Begin(ctx, true)
@@ -253,8 +254,8 @@ func (s *file) changed(length, written int64) {
 	s.cfg.Log.Warn(what, "file", s.cfg.Path, "bytes", length, "written", written)
 }
 
-// ready makes the first size bytes of the file all of it, and durable, with a journal that says so.
-// It returns how many they are then: no bytes at all would not be a packed file.
+// ready truncates the file to size, syncs it, and rewrites the journal to match. It returns the new size, which is larger for an empty
+// compressed file: that needs one empty frame to be valid.
 func (s *file) ready(size int64) (int64, error) {
 	if err := s.f.Truncate(size); err != nil {
 		return 0, err
@@ -269,10 +270,10 @@ func (s *file) ready(size int64) (int64, error) {
 	if err := s.f.Sync(); err != nil {
 		return 0, err
 	}
-	return size, s.journal.rewrite(s.cfg.boot, size) // and the name: it is in the same directory
+	return size, s.journal.rewrite(s.cfg.boot, size) // This syncs the directory, and so the file's name too.
 }
 
-// end is where the text of others ends, with an end of their last line.
+// end returns the offset after the last whole line or frame. With theirs, it keeps an unfinished last line by adding a newline.
 func (s *file) end(ctx context.Context, theirs bool) (int64, error) {
 	length, err := s.f.Size()
 	if err != nil {
@@ -314,11 +315,11 @@ func DiskFailed(path string, err error) error {
 		disk.Err = fmt.Errorf("%w: make room there, and the sink goes on", disk.Err)
 		return stream.Retry(0, disk)
 	}
-	disk.Err = &stream.ConfigError{Err: disk.Err} // inside: the exit code stays the disk's
+	disk.Err = &stream.ConfigError{Err: disk.Err} // It is wrapped, so that the exit code stays that of the DiskError.
 	return disk
 }
 
-// wholeLines is how many of the length bytes of f are lines with their ends.
+// wholeLines returns the offset after the last newline in the first length bytes of f.
 func wholeLines(f io.ReaderAt, length int64) (int64, error) {
 	buf := make([]byte, tailBytes)
 	for end := length; end > 0; {
@@ -339,7 +340,7 @@ func wholeLines(f io.ReaderAt, length int64) (int64, error) {
 // that was cut short has seldom more without one.
 const tailBytes = 64 << 10
 
-// Load returns what was seen of a source before this run went on.
+// Load returns what the sink had seen of a source before this run resumed.
 func (s *file) Load(_ context.Context, source uint64) ([]byte, error) {
 	if !s.begun {
 		return nil, nil
@@ -378,7 +379,7 @@ func (s *file) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) 
 	e := entryOf(seen, s.size, int64(len(p)))
 	e.sum = crc32.Checksum(p, castagnoli())
 	if err := s.write(p, &e); err != nil {
-		// None of it is acked, so none of it may stay if nothing follows; what was seen of it least.
+		// Nothing of this Write is acked, so neither its text nor its journal entry may stay.
 		if undo := errors.Join(s.f.Truncate(s.size), s.journal.drop()); undo != nil {
 			s.broken = s.failed(fmt.Errorf("%v; what was written of it stays: %w", err, undo))
 			return s.broken
@@ -387,14 +388,14 @@ func (s *file) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) 
 	}
 	s.size = e.end
 	s.journal.keep(&e)
-	_ = s.journal.synced() // without it the entry is as durable
+	_ = s.journal.synced() // The entry is durable even if this mark is not written.
 	if s.journal.large() {
 		s.rewrite()
 	}
 	return nil
 }
 
-// rewrite makes the journal smaller. Where there is no room for another it grows on.
+// rewrite compacts the journal. If the disk has no room for the copy, the journal keeps growing.
 func (s *file) rewrite() {
 	err := s.journal.rewrite(s.cfg.boot, s.size)
 	if err == nil {
@@ -406,7 +407,7 @@ func (s *file) rewrite() {
 	}
 }
 
-// write writes an entry, then what it is about, and makes both durable.
+// write writes a journal entry, then the text that it describes, and syncs both.
 func (s *file) write(p []byte, e *entry) error {
 	if err := s.journal.put(e); err != nil {
 		return err
@@ -415,11 +416,11 @@ func (s *file) write(p []byte, e *entry) error {
 		return err
 	}
 	synced := make(chan error, 1)
-	go func() { synced <- s.journal.f.Sync() }() // waited for below: at once they cost one
+	go func() { synced <- s.journal.f.Sync() }() // Two syncs in parallel take the time of one. The next line waits.
 	return errors.Join(s.f.Sync(), <-synced)
 }
 
-// Next has what is written from now on go to another file. The sink still knows there what it has seen. It goes on in the file whose
+// Next switches to another file, and keeps what the sink has seen. After a crash, the sink continues in the file whose
 // journal is the newest: until the new one has its name, that is the old one. The caller removes the old file and its journal.
 func (s *file) Next(path string) error {
 	if s.broken != nil {
@@ -437,7 +438,9 @@ func (s *file) Next(path string) error {
 		return errors.Join(s.failed(err), next.f.Close())
 	}
 	_ = s.f.Close() // all of it is on the disk
-	s.f, s.cfg.Path, s.size = next.f, path, 0
+	s.f = next.f
+	s.cfg.Path = path
+	s.size = 0
 	return nil
 }
 

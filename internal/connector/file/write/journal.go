@@ -48,7 +48,7 @@ type journal struct {
 	buf     []byte
 }
 
-// sourceKept is what a journal has of a source: from the entry at from on, which has all.
+// sourceKept locates the entries of a source that still count: the offsets of the first and the last, and their total size.
 type sourceKept struct{ from, to, bytes int64 }
 
 // entry says that the first end bytes of the sink's file are whole; the last bytes of these, whose
@@ -75,8 +75,8 @@ type entryKind byte
 
 const (
 	entryBegin entryKind = iota // body is the boot
-	entryPart                   // body comes behind what was seen
-	entryWhole                  // body takes its place
+	entryPart                   // body is appended to what was seen
+	entryWhole                  // body replaces what was seen
 	entryAfter                  // all before it is durable
 )
 
@@ -111,19 +111,22 @@ func (j *journal) replay() (boot string, last *entry, known int64, err error) {
 	if err := j.close(); err != nil {
 		return "", nil, 0, err
 	}
-	if j.f, err = j.disk.Open(j.path); err != nil {
+	j.f, err = j.disk.Open(j.path)
+	if err != nil {
 		return "", nil, 0, err
 	}
 	length, err := j.f.Size()
 	if err != nil {
 		return "", nil, 0, err
 	}
-	j.size, j.live, j.note = 0, make(map[uint64]*sourceKept), nil
-	lastAt := int64(0)
+	j.size = 0
+	j.live = make(map[uint64]*sourceKept)
+	j.note = nil
 	err = j.walk(length, func(at int64, e *entry) error {
 		if e.kind == entryBegin {
 			text, note, _ := bytes.Cut(e.body, []byte{0})
-			boot, j.note = string(text), bytes.Clone(note)
+			boot = string(text)
+			j.note = bytes.Clone(note)
 		}
 		if last == nil {
 			last = new(entry)
@@ -131,15 +134,14 @@ func (j *journal) replay() (boot string, last *entry, known int64, err error) {
 			j.keep(last)
 			known = last.end
 		}
-		*last, lastAt, j.size = *e, at, at
+		*last, j.size = *e, at
 		return nil
 	})
-	j.size = lastAt
 	return boot, last, known, err
 }
 
-// walk calls f with each entry in the first length bytes that is whole, or to an error of f. What f is given is
-// lent. An entry that is damaged is passed over, and j.damaged says so.
+// walk calls f with each whole entry in the first length bytes, until f fails. The entry is valid only during the call. A damaged
+// entry is skipped, and sets j.damaged.
 func (j *journal) walk(length int64, f func(at int64, e *entry) error) error {
 	r := bufio.NewReaderSize(io.NewSectionReader(j.f, 0, length), tailBytes)
 	var buf []byte
@@ -169,7 +171,8 @@ func (j *journal) walk(length int64, f func(at int64, e *entry) error) error {
 			continue
 		}
 		e := parseEntry(buf[entryHead:])
-		if j.settled = e.kind == entryAfter; !j.settled {
+		j.settled = e.kind == entryAfter
+		if !j.settled {
 			if err := f(at, &e); err != nil {
 				return err
 			}
@@ -221,7 +224,7 @@ func parseEntry(b []byte) entry {
 	}
 }
 
-// code makes an entry the bytes that are at the end of the journal.
+// code encodes an entry for the end of the journal.
 func (j *journal) code(e *entry) []byte {
 	b := append(j.buf[:0], make([]byte, entryHead)...)
 	b = append(b, byte(e.kind))
@@ -236,7 +239,7 @@ func (j *journal) code(e *entry) []byte {
 	return b
 }
 
-// keep counts an entry as there, behind the others.
+// keep accepts the entry that was put last, and moves the end of the journal past it.
 func (j *journal) keep(e *entry) {
 	at := j.size
 	j.size += entryHead + entryFixed + int64(len(e.body))
@@ -265,10 +268,10 @@ func (j *journal) put(e *entry) (err error) {
 	return err
 }
 
-// synced says behind all entries that they are durable.
+// synced appends the mark which says that all entries are durable.
 func (j *journal) synced() error { return j.put(&entry{kind: entryAfter}) }
 
-// drop takes the entry that was put back.
+// drop removes the entry that was put last.
 func (j *journal) drop() error { return j.f.Truncate(j.size) }
 
 // large reports whether most of the journal is of no use any more.
@@ -280,12 +283,12 @@ func (j *journal) large() bool {
 	for _, k := range j.live {
 		live += k.bytes
 	}
-	j.next = j.size + j.size/4 // until when it need not be counted again
+	j.next = j.size + j.size/4 // The next count is due at this size.
 	return j.size > 2*live || len(j.live) > 2*journalSources
 }
 
-// rewrite makes the journal anew, of what is of use in it, and durable: the first end bytes of the
-// sink's file are whole. Where it cannot, the old one stays as it was.
+// rewrite replaces the journal by a durable copy of its live entries, which says that the sink's file is whole up to the offset at.
+// If it fails, the old journal stays as it was.
 func (j *journal) rewrite(boot string, at int64) error {
 	path := j.path + ".new"
 	f, err := j.disk.Open(path)
@@ -299,7 +302,7 @@ func (j *journal) rewrite(boot string, at int64) error {
 	if err := j.disk.Rename(path, j.path); err != nil {
 		return errors.Join(err, f.Close())
 	}
-	_ = j.close() // its name is another's
+	_ = j.close() // The new journal has replaced it.
 	*j = *fresh
 	if err := j.disk.SyncDir(filepath.Dir(j.path)); err != nil {
 		// A power cut may bring the old one back: nothing may be acked any more.
@@ -310,7 +313,7 @@ func (j *journal) rewrite(boot string, at int64) error {
 
 // copy writes what is of use to a new journal and makes it durable.
 func (j *journal) copy(fresh *journal, boot string, end int64) error {
-	if err := fresh.f.Truncate(0); err != nil { // one was left half made
+	if err := fresh.f.Truncate(0); err != nil { // A crash may have left a partial copy.
 		return err
 	}
 	begin := entry{kind: entryBegin, end: end, body: []byte(boot)}
@@ -327,7 +330,9 @@ func (j *journal) copy(fresh *journal, boot string, end int64) error {
 			if k := j.live[e.source]; e.kind == entryBegin || k == nil || at < k.from {
 				return nil
 			}
-			e.end, e.bytes, e.sum = end, 0, 0
+			e.end = end
+			e.bytes = 0
+			e.sum = 0
 			if err := fresh.put(e); err != nil {
 				return err
 			}
@@ -338,13 +343,13 @@ func (j *journal) copy(fresh *journal, boot string, end int64) error {
 			return err
 		}
 	}
-	if err := fresh.synced(); err != nil { // it has no name before it is
+	if err := fresh.synced(); err != nil { // The mark may precede the sync, since the rename follows both.
 		return err
 	}
 	return fresh.f.Sync()
 }
 
-// forget leaves out the sources that nothing was written of for longest, where there are too many.
+// forget drops the least recently written sources, if there are too many.
 func (j *journal) forget() {
 	if len(j.live) <= journalSources {
 		return

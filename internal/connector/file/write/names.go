@@ -1,6 +1,7 @@
 package write
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/maphash"
@@ -69,7 +70,8 @@ func FileName(name string, r *stream.Record) (string, error) {
 		case "id":
 			value = store.HexID(r.ID)
 		case "key":
-			value, ok = string(r.Key), r.Key != nil
+			value = string(r.Key)
+			ok = r.Key != nil
 		case "stem":
 			value, ok = r.Header["name"]
 			if ext := filepath.Ext(value); ext != value {
@@ -103,12 +105,12 @@ func FileName(name string, r *stream.Record) (string, error) {
 type Names struct {
 	log  *slog.Logger
 	seed maphash.Seed
-	ids  map[uint64]stream.ID // which record has a name, by its hash; nil: there was a warning
+	ids  map[uint64]stream.ID // the record that has each hashed name; nil after the warning
 }
 
-// NewNames returns Names that warn in log.
+// NewNames returns Names that warn in log, which may be nil.
 func NewNames(log *slog.Logger) Names {
-	return Names{log, maphash.MakeSeed(), make(map[uint64]stream.ID)}
+	return Names{cmp.Or(log, slog.New(slog.DiscardHandler)), maphash.MakeSeed(), make(map[uint64]stream.ID)}
 }
 
 // Remember warns once where another record had the name before: the file is only one of the two.

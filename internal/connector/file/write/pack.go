@@ -60,7 +60,7 @@ func gzipPacking() *packing {
 	return &packing{
 		magic: "\x1f\x8b\x08", // RFC 1952, section 2.3.1
 		pack: func(dst, text []byte) []byte {
-			out := bytes.NewBuffer(dst) // it takes all
+			out := bytes.NewBuffer(dst) // Writes to a buffer cannot fail.
 			w.Reset(out)
 			_, _ = w.Write(text)
 			_ = w.Close()
@@ -97,7 +97,9 @@ func skipFrame(r *bufio.Reader) error {
 		if _, err := io.ReadFull(r, b[:]); err != nil {
 			return io.ErrUnexpectedEOF
 		}
-		last, kind, size := b[0]&1 != 0, b[0]>>1&3, int(b[0])>>3|int(b[1])<<5|int(b[2])<<13
+		last := b[0]&1 != 0
+		kind := b[0] >> 1 & 3
+		size := int(b[0])>>3 | int(b[1])<<5 | int(b[2])<<13
 		switch kind {
 		case 1: // one byte, repeated
 			size = 1

@@ -9,9 +9,8 @@ import (
 	"io"
 )
 
-// resume is where a run goes on to write: behind the last bytes that the journal knows to be whole,
-// or behind what others have written there since. An entry whose bytes are not there as they were
-// written does not count, so its records may come again: none is taken for one that is there.
+// resume returns the offset at which a run continues: after the last bytes that the journal knows to be whole, or after what others have
+// appended since. An entry whose bytes are missing or changed does not count, so its records are not dropped as duplicates.
 func (s *file) resume(ctx context.Context) (int64, error) {
 	length, err := s.f.Size()
 	if err != nil {
@@ -36,7 +35,7 @@ func (s *file) resume(ctx context.Context) (int64, error) {
 		known = last.end
 		s.journal.keep(last)
 	}
-	if damaged { // it may have said more of the file, which was acked
+	if damaged { // The damaged entries may have described text that was acked.
 		return s.end(ctx, true)
 	}
 	// Without a power cut all that we wrote is there in order, and what is more is of others.
@@ -55,10 +54,10 @@ func (s *file) resume(ctx context.Context) (int64, error) {
 	return known, nil
 }
 
-// holds reports whether what an entry is about is in the file's length bytes.
+// holds reports whether the file, which has that length, contains the bytes that an entry describes.
 func (s *file) holds(e *entry, length int64) (bool, error) {
 	if e.bytes == 0 {
-		return true, nil // that was looked at before it was written
+		return true, nil // The file was checked before such an entry was written.
 	}
 	if length < e.end {
 		return false, nil

@@ -40,14 +40,13 @@ func OpenSeries(cfg SeriesConfig) (stream.Sink, error) {
 		return nil, &stream.ConfigError{Err: err}
 	}
 	if cfg.disk == nil {
-		cfg.disk, cfg.boot = systemDisk{}, platform.BootID()
+		cfg.disk = systemDisk{}
+		cfg.boot = platform.BootID()
 	}
 	s := &fileSeries{path: cfg.Path, disk: cfg.disk, limit: cmp.Or(cfg.Size, math.MaxInt64)}
 	s.dir, s.names = all.Split()
 	s.hidden = filepath.Join(s.dir, "."+strings.ReplaceAll(s.names.Name, "/", "%"))
-	s.part = newFile(FileConfig{
-		Path: cfg.Path, Header: cfg.Header, Disk: cfg.disk, Log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), boot: cfg.boot,
-	})
+	s.part = newFile(FileConfig{Path: cfg.Path, Header: cfg.Header, Disk: cfg.disk, Log: cfg.Log, boot: cfg.boot})
 	s.part.journal = &journal{disk: cfg.disk, path: s.hidden + ".seen", min: journalMin}
 	if err := s.take(); err != nil {
 		return nil, err
@@ -134,7 +133,7 @@ func (s *fileSeries) begin(ctx context.Context, fresh bool) error {
 	return nil
 }
 
-// Load returns what was seen of a source before this run went on.
+// Load returns what the sink had seen of a source before this run resumed.
 func (s *fileSeries) Load(ctx context.Context, source uint64) ([]byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -209,7 +208,8 @@ func (s *fileSeries) closeAt(ends time.Time) {
 	if s.timer != nil {
 		s.timer.Stop()
 	}
-	if s.ends = ends; !ends.IsZero() {
+	s.ends = ends
+	if !ends.IsZero() {
 		s.timer = time.AfterFunc(time.Until(ends), s.closeIfDue)
 	}
 }
@@ -232,7 +232,7 @@ func (s *fileSeries) openPart(name string) error {
 	return s.part.open()
 }
 
-// cutPart makes the first size bytes of the open file all of it, and durable.
+// cutPart truncates the open file to size, and syncs it.
 func (s *fileSeries) cutPart(size int64) error {
 	return errors.Join(s.part.f.Truncate(size), s.part.f.Sync())
 }

@@ -41,7 +41,8 @@ func (s *fileSeries) span(ctx context.Context, text []byte, seen stream.Seen, no
 	for err == nil && len(text) > 0 {
 		var p []byte
 		p, text = part.Fill(text, s.limit, true)
-		size, err = int64(len(p)), s.stage(&at, p, now)
+		size = int64(len(p))
+		err = s.stage(&at, p, now)
 	}
 	if err == nil {
 		err = s.commit(&e, at, size)
@@ -54,7 +55,8 @@ func (s *fileSeries) span(ctx context.Context, text []byte, seen stream.Seen, no
 		return nil
 	}
 	s.release()
-	part.size, s.ends = size, s.names.End(now)
+	part.size = size
+	s.ends = s.names.End(now)
 	return s.publish()
 }
 
@@ -74,7 +76,8 @@ func (s *fileSeries) stage(at *place, p []byte, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	at.Staged, at.Pending = at.Staged+1, append(at.Pending, at.Open)
+	at.Staged = at.Staged + 1
+	at.Pending = append(at.Pending, at.Open)
 	_, err = f.WriteAt(p, 0)
 	return errors.Join(err, f.Truncate(int64(len(p))), f.Sync(), f.Close())
 }
@@ -94,7 +97,8 @@ func (s *fileSeries) commit(e *entry, at place, size int64) error {
 	j.keep(e)
 	err := s.note(at, size)
 	if err != nil {
-		if j.size, j.live[e.source] = length, before; before == nil {
+		j.size, j.live[e.source] = length, before
+		if before == nil {
 			delete(j.live, e.source)
 		}
 	}
@@ -180,7 +184,8 @@ func (s *fileSeries) mend(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if s.at = (place{}); len(j.note) > 0 {
+	s.at = (place{})
+	if len(j.note) > 0 {
 		if err := json.Unmarshal(j.note, &s.at); err != nil {
 			return fmt.Errorf("%s was written by another version of weir: %w", j.path, err)
 		}
@@ -190,7 +195,8 @@ func (s *fileSeries) mend(ctx context.Context) error {
 	}
 	s.at.Pending = nil
 	if s.at.Open == "" || !s.disk.Has(filepath.Join(s.dir, s.at.Open)) {
-		if s.part.damaged(); last != nil && (last.bytes == 0 || j.settled) {
+		s.part.damaged()
+		if last != nil && (last.bytes == 0 || j.settled) {
 			j.keep(last)
 		}
 		return nil

@@ -36,7 +36,7 @@ type writer struct {
 	name   string
 	closer io.Closer // w, where it is ours to close; or nil
 	buf    []byte
-	broken error // of the first write that failed: what was taken of it nobody knows
+	broken error // the first failure; it is final, since w may have taken a part of that write
 }
 
 func (s *writer) Write(ctx context.Context, rs []stream.Record, _ stream.Seen) error {
@@ -48,7 +48,8 @@ func (s *writer) Write(ctx context.Context, rs []stream.Record, _ stream.Seen) e
 	}
 	var err error
 	for i := 0; i < len(rs) && err == nil; i++ { // as many records at once as fit the buffer
-		if s.buf = AppendText(s.buf, &rs[i]); len(s.buf) >= GatherBytes || i == len(rs)-1 {
+		s.buf = AppendText(s.buf, &rs[i])
+		if len(s.buf) >= GatherBytes || i == len(rs)-1 {
 			_, err = s.w.Write(s.buf)
 			s.buf = s.buf[:0]
 		}
@@ -61,7 +62,7 @@ func (s *writer) Write(ctx context.Context, rs []stream.Record, _ stream.Seen) e
 		s.broken = &ReaderGone{Name: s.name}
 	case err != nil:
 		disk := newDiskError(s.name, err)
-		disk.Err = &stream.ConfigError{Err: disk.Err} // inside: the exit code stays the disk's
+		disk.Err = &stream.ConfigError{Err: disk.Err} // It is wrapped, so that the exit code stays that of the DiskError.
 		s.broken = disk
 	}
 	return s.broken
