@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"weir/internal/base/bisect"
 	"weir/stream"
 )
 
@@ -26,25 +27,19 @@ type Refused struct {
 // from 0; why says that all lines together were refused already, nil: they were not tried. One refused line among n
 // costs 2 log2 n tries, and no number of them costs more than 2n.
 func (r *Refused) Sift(lines [][]byte, first int, why error, try func(lo, hi int) error) error {
-	return r.sift(lines, 0, len(lines), first, why, try)
-}
-
-func (r *Refused) sift(lines [][]byte, lo, hi, first int, err error, try func(lo, hi int) error) error {
-	if err == nil {
-		err = try(lo, hi)
-	}
-	if !stream.IsPoison(err) {
-		return err
-	}
-	if hi-lo == 1 {
-		r.add(lines[lo], first+lo+1, err)
-		return nil
-	}
-	mid := (lo + hi) / 2
-	if err := r.sift(lines, lo, mid, first, nil, try); err != nil {
-		return err
-	}
-	return r.sift(lines, mid, hi, first, nil, try)
+	return bisect.Search(0, len(lines), func(lo, hi int) (bool, error) {
+		err := why
+		if err == nil || hi-lo < len(lines) {
+			err = try(lo, hi)
+		}
+		if !stream.IsPoison(err) {
+			return false, err
+		}
+		if hi-lo == 1 {
+			r.add(lines[lo], first+lo+1, err)
+		}
+		return true, nil
+	})
 }
 
 func (r *Refused) add(line []byte, number int, why error) {

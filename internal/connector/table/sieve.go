@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/base/bisect"
 	"weir/internal/base/field"
 	"weir/internal/connector/store"
 	"weir/stream"
@@ -32,7 +33,10 @@ type doubtedRow struct {
 
 // sift returns errUndo if a row is in doubt, or if a row of one of several records is refused.
 func (s *sieve) sift(rs []stream.Record, seen stream.Seen) error {
-	err := rows(rs, func(part []Row) error { return s.insert(slices.DeleteFunc(part, s.setAside)) })
+	err := rows(rs, func(part []Row) error {
+		part = slices.DeleteFunc(part, s.setAside)
+		return bisect.Search(0, len(part), func(lo, hi int) (bool, error) { return s.insert(part[lo:hi]) })
+	})
 	switch {
 	case err != nil:
 		return err
@@ -58,10 +62,10 @@ func (s *sieve) setAside(r Row) bool {
 	return true
 }
 
-// insert inserts rows, or the halves of rows that are refused.
-func (s *sieve) insert(part []Row) error {
+// insert inserts rows, and asks for a split if several are refused together.
+func (s *sieve) insert(part []Row) (split bool, err error) {
 	if len(part) == 0 {
-		return nil
+		return false, nil
 	}
 	switch err := s.tx.Insert(part); {
 	case err == nil:
@@ -72,22 +76,19 @@ func (s *sieve) insert(part []Row) error {
 			}
 		}
 	case !store.IsRefusal(err):
-		return err
+		return false, err
 	case len(part) > 1:
-		if err := s.insert(part[:len(part)/2]); err != nil {
-			return err
-		}
-		return s.insert(part[len(part)/2:])
+		return true, nil
 	case errors.Is(err, ErrDuplicate):
 	case store.IsDoubt(err):
 		s.doubted = append(s.doubted, doubtedRow{part[0], err, time.Now()})
 		if len(s.doubted) >= streakMin+s.writer.streak || time.Since(s.doubted[0].at) > streakTime {
-			return errUndo
+			return false, errUndo
 		}
 	default:
 		s.refused.add(part[0].Line, err)
 	}
-	return nil
+	return false, nil
 }
 
 // took notes a row that went in behind the doubted ones.

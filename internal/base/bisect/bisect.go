@@ -1,0 +1,16 @@
+// Package bisect finds the items that make a batch fail.
+package bisect
+
+// Search calls try for the items from lo to below hi. If try asks for a split, Search does the same for each half, in order, down to single
+// items. An error ends the search. One bad item among n costs 2 log2 n tries, and no search costs more than 2n.
+func Search(lo, hi int, try func(lo, hi int) (split bool, err error)) error {
+	split, err := try(lo, hi)
+	if err != nil || !split || hi-lo <= 1 {
+		return err
+	}
+	mid := (lo + hi) / 2
+	if err := Search(lo, mid, try); err != nil {
+		return err
+	}
+	return Search(mid, hi, try)
+}
