@@ -58,7 +58,7 @@ type sinkObject struct {
 // add appends a copy of a piece.
 func (o *sinkObject) add(piece []byte) {
 	o.body = append(o.body, slices.Clone(piece))
-	o.size = o.size + int64(len(piece))
+	o.size += int64(len(piece))
 }
 
 // objectWrite is where a Write ends, and what the sink has seen by then.

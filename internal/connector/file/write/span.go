@@ -76,7 +76,7 @@ func (s *fileSeries) stage(at *place, p []byte, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	at.Staged = at.Staged + 1
+	at.Staged++
 	at.Pending = append(at.Pending, at.Open)
 	_, err = f.WriteAt(p, 0)
 	return errors.Join(err, f.Truncate(int64(len(p))), f.Sync(), f.Close())
@@ -184,7 +184,7 @@ func (s *fileSeries) mend(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.at = (place{})
+	s.at = place{}
 	if len(j.note) > 0 {
 		if err := json.Unmarshal(j.note, &s.at); err != nil {
 			return fmt.Errorf("%s was written by another version of weir: %w", j.path, err)
