@@ -8,7 +8,8 @@ import (
 // Position is a place in a partition, at most 4 KiB. Only its tap reads it.
 type Position []byte
 
-// Tap is where records come from. It may also implement [SharedTap], [ReplayableTap], [PartitionKeeper] and [Comparer].
+// Tap is where records come from. It may also implement [SharedTap], [ReplayableTap], [PartitionKeeper], [Comparer], [GrowingTap],
+// [RereadTap], [LagTap], [WholeTap] and [SpoolTap]. The type Abilities in internal/connector lists all that a node asks of a tap.
 type Tap interface {
 	// Partitions names the parts that are read apart from each other. Names are stable.
 	Partitions(context.Context) ([]string, error)

@@ -130,7 +130,7 @@ func (rn *Runner) drainLinks(ctx context.Context, roles []*roleRun) {
 
 // handsOver reports whether other nodes can read on what these taps read, and serve all roles of this node.
 func (rn *Runner) handsOver(s *consensus.State, reads []*roleRun) bool {
-	return !slices.ContainsFunc(reads, func(rr *roleRun) bool { return !shared(rr.cfg.Tap) }) &&
+	return !slices.ContainsFunc(reads, func(rr *roleRun) bool { return !rr.can.Shared }) &&
 		!slices.ContainsFunc(rn.all(), func(rr *roleRun) bool {
 			p, _ := s.Pipeline(rr.key.Pipeline)
 			return rr.ctx.Err() == nil && !Served(s, p.Whole(), rr.key.Role, rn.Self.ID)
@@ -187,8 +187,7 @@ func (rn *Runner) givesUp(s *consensus.State, rr *roleRun, p *progress) bool {
 	before := p.givenUp
 	p.givenUp = idle > rr.patience() || time.Since(p.unstuck) > DrainQuiet
 	if p.givenUp && !before && rr.busy() {
-		lost := rr.cfg.Tap != nil && !replayable(rr.cfg.Tap)
-		rn.Log.Warn("given up with records in flight", "role", rr.key.Pipeline+"/"+rr.key.Role, "lost", lost)
+		rn.Log.Warn("given up with records in flight", "role", rr.key.Pipeline+"/"+rr.key.Role, "lost", rr.can.ReadsOnce)
 	}
 	return p.givenUp
 }
@@ -196,7 +195,7 @@ func (rn *Runner) givesUp(s *consensus.State, rr *roleRun, p *progress) bool {
 // patience returns how long a node that leaves waits while the role finishes no record.
 func (rr *roleRun) patience() time.Duration {
 	least := DrainIdle
-	if rr.cfg.Tap != nil && !replayable(rr.cfg.Tap) || rr.computes() {
+	if rr.can.ReadsOnce || rr.computes() {
 		least = DrainLost
 	}
 	return max(least, rr.cfg.Deadline, rr.cfg.Patience)
@@ -207,7 +206,7 @@ func (rr *roleRun) patience() time.Duration {
 //
 // This node may have left the roster and still have its links. Edges of port dead do not count, since few records take them.
 func (rn *Runner) stuck(s *consensus.State, rr *roleRun) bool {
-	if rr.inlet == nil && !replayable(rr.cfg.Tap) {
+	if rr.inlet == nil && rr.can.ReadsOnce {
 		return false
 	}
 	p, _ := s.Pipeline(rr.key.Pipeline)

@@ -6,12 +6,6 @@ import (
 	"weir/stream"
 )
 
-// countingReader may be implemented by the reader of a stream.RereadTap.
-type countingReader interface {
-	// Counted is called after Close. It returns the files that the reader has counted, and that one which resumes at a position counts again.
-	Counted(at stream.Position) stream.Input
-}
-
 // fileCounts corrects what a tap counts of a partition's files. Status adds up all nodes, so a file that is open when its partition
 // moves would count twice.
 type fileCounts struct {

@@ -15,7 +15,7 @@ const relistEvery = 2 * time.Second
 // checkCount refuses a tap with more partitions than are read.
 func (t *tapRunner) checkCount(names []string) error {
 	switch {
-	case t.growing == nil && len(names) > partitionsMax:
+	case t.rr.can.Growing == nil && len(names) > partitionsMax:
 		return fmt.Errorf("the tap has %d partitions, at most %d are read", len(names), partitionsMax)
 	case len(names) > stream.GrowingPartitionsMax:
 		return &stream.ConfigError{Err: fmt.Errorf("the tap has %d partitions, at most %d are read", len(names), stream.GrowingPartitionsMax)}
@@ -65,8 +65,8 @@ func (t *tapRunner) addLocked(names []string) (added int) {
 func (t *tapRunner) showOthers() {
 	p, _ := t.rr.Consensus.State().Pipeline(t.rr.key.Pipeline)
 	for _, c := range p.Claims {
-		if c.Role == t.rr.key.Role && len(c.Position) > 0 && (t.rereads == nil || t.rereads.Input(c.Partition) != stream.Input{}) {
-			t.growing.Beside(c.Position)
+		if c.Role == t.rr.key.Role && len(c.Position) > 0 && (t.rr.can.Rereads == nil || t.rr.can.Rereads.Input(c.Partition) != stream.Input{}) {
+			t.rr.can.Growing.Beside(c.Position)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/base/wait"
+	"weir/internal/connector"
 	"weir/stream"
 )
 
@@ -62,13 +63,6 @@ type lagMeter struct {
 	began time.Time     // of the last round
 	took  time.Duration // the shorter of the last two rounds, since a server that was frozen once is not slow
 	ended chan struct{} // closed when the round that is under way has ended; nil: none is
-}
-
-func newLagMeter(tap stream.Tap) *lagMeter {
-	if _, ok := tap.(stream.LagTap); !ok {
-		return nil
-	}
-	return &lagMeter{asked: make(chan struct{}, 1)}
 }
 
 // run calls round each time that one is asked for, until ctx ends.
@@ -141,12 +135,11 @@ func (t *tapRunner) measureLags(ctx context.Context) error {
 	var group errgroup.Group
 	group.SetLimit(lagCallsMax)
 	for part, c := range calls {
-		tap := rr.cfg.Tap
-		if t.rereads != nil {
-			tap = t.rereads.Beyond(c.Ledger)
+		lags := rr.can.Lags
+		if rr.can.Rereads != nil {
+			lags = connector.AbilitiesOf(rr.can.Rereads.Beyond(c.Ledger)).Lags
 		}
-		lags, ok := tap.(stream.LagTap)
-		if !ok {
+		if lags == nil {
 			continue
 		}
 		group.Go(func() error { // ended by ctx
@@ -165,8 +158,8 @@ func (t *tapRunner) measureLags(ctx context.Context) error {
 // measures reports whether this node measures a partition. That is the holder. For a shared partition that waits for one, it is the
 // first node of the role, so that sums over the nodes count the partition once.
 func (t *tapRunner) measures(s *consensus.State, p consensus.Pipeline, c consensus.Claim) bool {
-	if !t.shared || admitted(s, c.Holder) {
-		return !t.shared || c.Holder == t.rr.Self.ID
+	if !t.rr.can.Shared || admitted(s, c.Holder) {
+		return !t.rr.can.Shared || c.Holder == t.rr.Self.ID
 	}
 	whole := p.Whole()
 	for _, n := range s.Roster {

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"weir/consensus"
+	"weir/internal/connector"
 	"weir/stream"
 	"weir/stream/wire"
 )
@@ -59,14 +60,14 @@ type sourceRun struct {
 	acked  wire.LowWater // how far the generation is acked
 	ledger []byte        // for the log; empty: it has the newest
 	done   bool          // the partition is read to its end, and acked
-	open   stream.Input  // see countingReader
+	open   stream.Input  // see connector.FileCounter
 	err    error         // why the source ended
 }
 
 // reopen opens a partition at its start. It returns an error if the first record does not end at first, as it did before: then the
 // input is another one.
 func reopen(ctx context.Context, tap stream.Tap, name string, first stream.Position) (stream.Reader, error) {
-	if t, ok := tap.(stream.Comparer); ok {
+	if t := connector.AbilitiesOf(tap).Comparer; t != nil {
 		return t.Again(ctx, name, first)
 	}
 	r, err := tap.Open(ctx, name, nil) // before the check, so that an input which is replaced in between is found

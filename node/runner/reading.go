@@ -11,6 +11,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/base/wait"
+	"weir/internal/connector"
 	"weir/stream"
 	"weir/stream/wire"
 )
@@ -40,7 +41,7 @@ func (t *tapRunner) begin(ctx context.Context, run *sourceRun, work func(*source
 // read reads a partition from the newest low water on.
 func (t *tapRunner) read(run *sourceRun) error {
 	rr, c := t.rr, run.claim
-	if tap, ok := rr.cfg.Tap.(stream.WholeTap); ok {
+	if tap := rr.can.Whole; tap != nil {
 		if err := t.attend(run, tap); err != nil {
 			return err
 		}
@@ -54,13 +55,14 @@ func (t *tapRunner) read(run *sourceRun) error {
 		ID: id, Gen: c.Gen, Partition: run.part.here, Outlet: rr.outlet, Budget: rr.Budget,
 		Claim: c.Number, Next: from.Next, Position: from.Position,
 	}
-	if t.logged {
+	var reader connector.ReaderAbilities // It is set when the partition is open.
+	if !rr.can.ReadsOnce {
 		cfg.OnLowWater = func(m wire.LowWater) {
 			run.part.lowWater, run.acked = m, m
 			run.part.lag.note(m)
 			rr.checkpoints.add(checkpointOf(rr.key, c, m.Next, m.Position))
-			if r, ok := cfg.Reader.(stream.AckedReader); ok {
-				r.Acked(m.Position)
+			if reader.Acks != nil {
+				reader.Acks.Acked(m.Position)
 			}
 		}
 	}
@@ -68,7 +70,7 @@ func (t *tapRunner) read(run *sourceRun) error {
 	if err = cmp.Or(context.Cause(run.ctx), err); err != nil {
 		return err // if the claim was lost meanwhile, another node may have the partition open
 	}
-	if err = t.open(run, tap, &cfg); errors.Is(err, stream.ErrReset) && (cfg.Position != nil || t.rereads != nil) {
+	if err = t.open(run, tap, &cfg); errors.Is(err, stream.ErrReset) && (cfg.Position != nil || rr.can.Rereads != nil) {
 		if gen := t.generation(); gen != c.Gen {
 			return t.renew(run, gen, err)
 		}
@@ -90,16 +92,17 @@ func (t *tapRunner) read(run *sourceRun) error {
 		rr.Log.Info("a partition is read on", "role", rr.key.Role, "partition", run.part.name, "next", cfg.Next)
 	}
 	run.part.lag.note(run.acked)
+	reader = connector.ReaderAbilitiesOf(cfg.Reader)
 	s := stream.NewSource(cfg)
 	rr.mu.Lock()
 	s.Pause(rr.paused || rr.lapsed)
 	run.source = s
 	rr.mu.Unlock()
 	err = errors.Join(s.Run(run.ctx, rr.reading), cfg.Reader.Close())
-	if r, ok := cfg.Reader.(countingReader); ok {
-		run.open = r.Counted(run.acked.Position)
+	if reader.Files != nil {
+		run.open = reader.Files.Counted(run.acked.Position)
 	}
-	if err = t.conclude(run, cfg.Reader, from.Position != nil, err); errors.Is(err, stream.ErrReset) && t.logged {
+	if err = t.conclude(run, reader.Ledger, from.Position != nil, err); errors.Is(err, stream.ErrReset) && !rr.can.ReadsOnce {
 		return t.renew(run, t.generation(), err)
 	}
 	return err
@@ -111,10 +114,10 @@ func (t *tapRunner) open(run *sourceRun, tap stream.Tap, cfg *stream.SourceConfi
 		cfg.Reader, err = reopen(run.ctx, tap, run.part.here, cfg.Position)
 		return err
 	}
-	if c := run.claim; t.logged && cfg.Next == 0 {
+	if c := run.claim; !t.rr.can.ReadsOnce && cfg.Next == 0 {
 		cfg.OnFirst = func(ctx context.Context, first stream.Position) error { return t.first(ctx, c, first) }
 	}
-	if t.growing != nil && cfg.Position == nil {
+	if t.rr.can.Growing != nil && cfg.Position == nil {
 		t.showOthers()
 	}
 	cfg.Reader, err = tap.Open(run.ctx, run.part.here, cfg.Position)
@@ -147,7 +150,7 @@ func (t *tapRunner) first(ctx context.Context, c consensus.Claim, end stream.Pos
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
 	now, _ := p.Claim(c.Role, c.Partition)
 	if now.Number == c.Number && now.Gen == c.Gen && now.Next == 0 && len(now.Position) > 0 && !bytes.Equal(now.Position, end) {
-		if t.growing != nil {
+		if rr.can.Growing != nil {
 			return errRenewed // its first position is where it begins, and the earlier one holds
 		}
 		return fmt.Errorf("%w: it began with another record", stream.ErrReset) // an earlier reading noted another input
@@ -205,13 +208,13 @@ func (t *tapRunner) renew(run *sourceRun, gen uint64, why error) error {
 		ledger = run.ledger
 	}
 	rr.Hooks.Sometimes("a partition begins again")
-	routine := t.rereads != nil && errors.As(why, new(interface{ Routine() bool }))
+	routine := rr.can.Rereads != nil && connector.IsRoutine(why)
 	if routine { // from its start, the partition would come to the same place again
 		if err := t.awaitLedgers(run); err != nil {
 			return err
 		}
 	}
-	if t.rereads == nil || !rr.Consensus.State().KeepsLedgers() {
+	if rr.can.Rereads == nil || !rr.Consensus.State().KeepsLedgers() {
 		rr.Log.Warn("a partition is read from its start, as a new generation: its input is not the one that was read before",
 			"role", rr.key.Role, "partition", run.part.name, "read", run.acked.Next, "err", why)
 		return t.next(run, gen, nil)
@@ -222,7 +225,7 @@ func (t *tapRunner) renew(run *sourceRun, gen uint64, why error) error {
 		rr.Log.Warn("the input has changed while it was read: what was not acked is read anew, and may come twice",
 			"role", rr.key.Role, "partition", run.part.name, "read", run.acked.Next, "err", why)
 	}
-	ledger, err := t.rereads.Ledger(run.ctx, run.part.here, ledger, run.acked.Position)
+	ledger, err := rr.can.Rereads.Ledger(run.ctx, run.part.here, ledger, run.acked.Position)
 	if err != nil {
 		return err
 	}
@@ -270,7 +273,7 @@ func (t *tapRunner) end(ctx context.Context, run *sourceRun) error {
 	renewed := errors.Is(run.err, errRenewed) || context.Cause(run.ctx) == errRenewed
 	failed := run.err != nil && !lost && !renewed && !(rr.reading.Err() != nil && errors.Is(run.err, context.Canceled))
 	rr.broken = rr.broken || failed
-	if t.logged && !lost && (done || len(run.ledger) > 0) {
+	if !rr.can.ReadsOnce && !lost && (done || len(run.ledger) > 0) {
 		m := checkpointOf(rr.key, run.claim, run.acked.Next, run.acked.Position)
 		m.Done, m.Ledger = done, run.ledger
 		rr.checkpoints.add(m) // under mu: who sees that the reading is over may save the checkpoints, and stop the node

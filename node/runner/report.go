@@ -29,11 +29,6 @@ func (rn *Runner) Report(r *report.Node) {
 	r.Roles = append(r.Roles, rn.injections.report()...)
 }
 
-// skipper is a tap that goes on without the files that it cannot open.
-type skipper interface {
-	Unreadable(partition string) (n int, first string)
-}
-
 func (rr *roleRun) report() report.Role {
 	out := report.Role{
 		Pipeline: rr.key.Pipeline, Role: rr.key.Role, Tap: rr.cfg.Tap != nil, DeadWaits: rr.DeadWaits(rr.key.Pipeline, rr.key.Role),
@@ -75,10 +70,10 @@ func (rr *roleRun) report() report.Role {
 		}
 		out.Waits, out.RateLimited = cmp.Or(out.Waits, st.Waits), st.Rests
 	}
-	if tap, ok := rr.cfg.Tap.(interface{ Waits() string }); ok { // a tap that waits for its server
-		out.Waits = cmp.Or(out.Waits, tap.Waits())
+	if rr.can.Waits != nil {
+		out.Waits = cmp.Or(out.Waits, rr.can.Waits())
 	}
-	if tap, ok := rr.cfg.Tap.(stream.WholeTap); ok {
+	if tap := rr.can.Whole; tap != nil {
 		var fault string
 		out.Gathered, out.Gathers, fault = tap.Waits()
 		out.Waits = cmp.Or(out.Waits, fault)
@@ -102,11 +97,11 @@ func (rr *roleRun) reportTap(out *report.Role) {
 	for _, p := range rr.partitions {
 		st := p.stats()
 		t := api.Tap{Partition: p.name, Read: st.Read, Acked: st.Acked, Done: p.done}
-		if tap, ok := rr.cfg.Tap.(stream.RereadTap); ok {
+		if tap := rr.can.Rereads; tap != nil {
 			t.Files = p.counts.files(tap.Input(p.here))
 		}
-		if tap, ok := rr.cfg.Tap.(skipper); ok {
-			t.Files.Unreadable, t.Unreadable = tap.Unreadable(p.here)
+		if rr.can.Unreadable != nil {
+			t.Files.Unreadable, t.Unreadable = rr.can.Unreadable(p.here)
 		}
 		t.Lag, t.LagError = p.lag.lag(st, p.done)
 		if t.Lag.Far && rr.outlet.FeedsBuffer() && p.lag.inFlight(st) {

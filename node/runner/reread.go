@@ -21,21 +21,15 @@ const oldRules = "it reads new input when all nodes run this release"
 
 // input describes the files of a partition; zero: the tap has none.
 func (t *tapRunner) input(part *partition) stream.Input {
-	if t.rereads == nil {
+	if t.rr.can.Rereads == nil {
 		return stream.Input{}
 	}
-	return t.rereads.Input(part.here)
-}
-
-// current reports whether a State is from this start of the node. One that was saved may be far behind the log.
-func (t *tapRunner) current(s *consensus.State) bool {
-	self, _ := s.Node(t.rr.Self.ID)
-	return self.Boot == t.rr.Self.Boot
+	return t.rr.can.Rereads.Input(part.here)
 }
 
 // reviewLocked takes back what this node knows of a partition where the State says otherwise.
 func (t *tapRunner) reviewLocked(s *consensus.State, p consensus.Pipeline, part *partition, c consensus.Claim, known bool) {
-	if !t.logged {
+	if t.rr.can.ReadsOnce {
 		return
 	}
 	part.counts.review(c)
@@ -47,10 +41,10 @@ func (t *tapRunner) reviewLocked(s *consensus.State, p consensus.Pipeline, part 
 			part.run.cancel(errRenewed)
 		}
 	}
-	if known && !c.Done && t.current(s) {
+	if known && !c.Done && current(s, t.rr.Self) {
 		part.looked = true // the reading that is under way finds what is there
 	}
-	if part.done && (t.rr.more() || t.whole && part.upstream != upstream(p, t.rr.key.Role) || t.rereads != nil && c.Gen != part.doneGen) {
+	if part.done && (t.rr.more() || t.rr.can.Whole != nil && part.upstream != upstream(p, t.rr.key.Role) || t.rr.can.Rereads != nil && c.Gen != part.doneGen) {
 		part.done = false
 	}
 }
@@ -70,12 +64,12 @@ func upstream(p consensus.Pipeline, role string) (sum uint64) {
 func (t *tapRunner) lookAgain(run *sourceRun) (err error) {
 	c, ledger := run.claim, run.claim.Ledger
 	if len(ledger) == 0 && c.Next > 0 { // a release without ledgers has read it
-		if ledger, err = t.rereads.Ledger(run.ctx, run.part.here, nil, c.Position); err != nil {
+		if ledger, err = t.rr.can.Rereads.Ledger(run.ctx, run.part.here, nil, c.Position); err != nil {
 			return err
 		}
 	}
 	err = t.finish(run, ledger, true)
-	if run.done && !t.shared && t.input(run.part).Files == 0 {
+	if run.done && !t.rr.can.Shared && t.input(run.part).Files == 0 {
 		t.rr.Log.Warn("the input of an earlier run is gone, and there is no other", "role", t.rr.key.Role, "input", run.part.here)
 	}
 	return err
@@ -89,7 +83,7 @@ func (t *tapRunner) finish(run *sourceRun, ledger []byte, look bool) (err error)
 	}
 	more := t.input(run.part).Watched
 	if look && !more {
-		more, err = t.rereads.Unread(run.ctx, run.part.here, ledger)
+		more, err = t.rr.can.Rereads.Unread(run.ctx, run.part.here, ledger)
 	}
 	if err != nil || !more {
 		run.done = err == nil
@@ -117,29 +111,28 @@ func (t *tapRunner) awaitLedgers(run *sourceRun) error {
 // tapFor returns the tap that reads a claim's generation. Of a watched partition it waits until there is something to read.
 func (t *tapRunner) tapFor(run *sourceRun, begun bool) (stream.Tap, error) {
 	watched := t.input(run.part).Watched
-	if !watched && (t.rereads == nil || !t.rr.Consensus.State().KeepsLedgers()) {
+	if !watched && (t.rr.can.Rereads == nil || !t.rr.Consensus.State().KeepsLedgers()) {
 		return t.rr.cfg.Tap, nil
 	}
 	err := t.awaitLedgers(run)
 	for unread := begun || !watched; err == nil && !unread; {
-		if unread, err = t.rereads.Unread(run.ctx, run.part.here, run.claim.Ledger); err == nil && !unread {
+		if unread, err = t.rr.can.Rereads.Unread(run.ctx, run.part.here, run.claim.Ledger); err == nil && !unread {
 			err = t.pause(run.ctx, watchEvery)
 		}
 	}
-	return t.rereads.Beyond(run.claim.Ledger), err
+	return t.rr.can.Rereads.Beyond(run.claim.Ledger), err
 }
 
 // conclude notes what a source has read that has ended with err. resumed says that another reader began its generation, so that files
 // may have come since.
-func (t *tapRunner) conclude(run *sourceRun, r stream.Reader, resumed bool, err error) error {
+func (t *tapRunner) conclude(run *sourceRun, files stream.LedgerReader, resumed bool, err error) error {
 	done := err == nil && run.source.Stats().Done
-	files, ok := r.(stream.LedgerReader)
-	if !ok || run.ctx.Err() != nil {
-		if done && resumed && t.rereads != nil {
+	if files == nil || run.ctx.Err() != nil {
+		if done && resumed && t.rr.can.Rereads != nil {
 			run.claim.Next, run.claim.Position = run.acked.Next, run.acked.Position
 			return t.lookAgain(run)
 		}
-		run.done = done && !ok
+		run.done = done && files == nil
 		return err
 	}
 	ledger, failed := files.Ledger(run.ctx, run.acked.Position, done)

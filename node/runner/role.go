@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/consensus"
+	"weir/internal/connector"
 	"weir/stream"
 	"weir/topology"
 )
@@ -59,7 +60,7 @@ type Role struct {
 // cutAs has a tap cut its input as the log says, whatever the file of this node says. A merge relies on the lines of the log, and
 // positions on either cut.
 func (c *Role) cutAs(r topology.Role) (err error) {
-	if c.Cut != nil && (r.Records == "line" || r.Records == "block" && replayable(c.Tap)) {
+	if c.Cut != nil && (r.Records == "line" || r.Records == "block" && !connector.AbilitiesOf(c.Tap).ReadsOnce) {
 		c.Tap, c.Sink, err = c.Cut(r.Records)
 	}
 	return err
@@ -76,9 +77,10 @@ type roleRun struct {
 	*common
 	key    Key
 	cfg    Role
-	parcel *parcel        // what its newest handler was made from, if it has a Spec; only Runner.Run uses it
-	outlet *stream.Outlet // nil: a sink
-	inlet  *stream.Inlet  // nil: a tap
+	can    connector.Abilities // of cfg.Tap
+	parcel *parcel             // what its newest handler was made from, if it has a Spec; only Runner.Run uses it
+	outlet *stream.Outlet      // nil: a sink
+	inlet  *stream.Inlet       // nil: a tap
 	sink   *stream.SinkHandler
 	lag    *lagMeter // nil: it has no tap that knows its lag
 
@@ -106,35 +108,32 @@ type roleRun struct {
 	held       string // why the first record of a partition is held back; "": it is not
 }
 
-// blockMax is the most bytes of a block that a tap cuts, or a handler takes, whatever record-max is; 0: record-max holds.
-func blockMax(tapOrHandler any) int {
-	if of, ok := tapOrHandler.(interface{ BlockMax() int }); ok {
+// blockMax is the most bytes of a block that a handler takes, whatever record-max is; 0: record-max holds.
+func blockMax(h stream.Handler) int {
+	if of, ok := h.(interface{ BlockMax() int }); ok {
 		return of.BlockMax()
 	}
 	return 0
 }
 
-// awaited reports whether a client waits for the ack of each record of a tap, which may be nil.
-func awaited(tap stream.Tap) bool {
-	t, ok := tap.(interface{ Awaited() bool })
-	return ok && t.Awaited()
-}
-
 // newRoleRun makes a role. It ends with ctx, with a failure of its pipeline, or with a version that lacks it.
 func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.Pipeline, r topology.Role, cfg Role) *roleRun {
-	if cfg.Tap != nil && !replayable(cfg.Tap) {
+	can := connector.AbilitiesOf(cfg.Tap)
+	if can.ReadsOnce {
 		cfg.Patience = max(cfg.Patience, DrainLost) + cfg.Pauses
 	}
-	rr := &roleRun{common: c, key: Key{p.Name, r.Name}, cfg: cfg, created: p.Created, ended: make(chan struct{}), begun: make(chan struct{})}
-	rr.lag = newLagMeter(cfg.Tap)
+	rr := &roleRun{common: c, key: Key{p.Name, r.Name}, cfg: cfg, can: can, created: p.Created, ended: make(chan struct{}), begun: make(chan struct{})}
+	if can.Lags != nil {
+		rr.lag = &lagMeter{asked: make(chan struct{}, 1)}
+	}
 	rr.ctx, rr.cancel = context.WithCancelCause(ctx)
 	rr.reading, rr.stopReading = context.WithCancel(rr.ctx)
 	if cfg.Sink == nil || cfg.Tap != nil {
 		rr.outlet = stream.NewOutlet(stream.OutletConfig{
 			Slack:    c.Slack,
 			Pipeline: p.Name, Role: r.Name, Budget: c.Budget,
-			Share: rr.share(), RecordMax: p.RecordMax, BlockMax: blockMax(cfg.Tap), Hooks: c.Hooks, Stamp: c.stamp(p, r.Name),
-			Awaited: awaited(cfg.Tap) || r.Jobs != nil, Fail: func(reason string, exit int) { rr.fail(reason, exit) },
+			Share: rr.share(), RecordMax: p.RecordMax, BlockMax: can.BlockMax, Hooks: c.Hooks, Stamp: c.stamp(p, r.Name),
+			Awaited: can.Awaited || r.Jobs != nil, Fail: func(reason string, exit int) { rr.fail(reason, exit) },
 		})
 	}
 	if cfg.Tap != nil && cfg.Sink == nil {
@@ -221,7 +220,7 @@ func (rr *roleRun) share() int64 {
 	if p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline); rr.Exec != nil || p.Home != "" {
 		parts += execRoles
 	}
-	if blockMax(rr.cfg.Tap) > 0 {
+	if rr.can.BlockMax > 0 {
 		parts++ // its blocks fill all of the share, and their receivers have copies
 	}
 	return rr.Budget.Max() / int64(parts)
@@ -357,7 +356,7 @@ func (rr *roleRun) busy() bool {
 		return true
 	}
 	// A source may wait for a link with one record. If the tap can read that record again, the node may leave without it.
-	waits := replayable(rr.cfg.Tap) && slices.ContainsFunc(edges, cutOff)
+	waits := !rr.can.ReadsOnce && slices.ContainsFunc(edges, cutOff)
 	rr.mu.Lock()
 	defer rr.mu.Unlock()
 	return slices.ContainsFunc(rr.partitions, func(p *partition) bool {

@@ -50,15 +50,8 @@ var (
 // A node that restarts while nobody leads reads on under its old claim, unless another node may have the partition. A glob
 // waits for a leader: the node may have saved an old position, and the files that were read since may be gone.
 type tapRunner struct {
-	rr     *roleRun
-	shared bool                   // all nodes of the role see the same partitions
-	logged bool                   // claims and checkpoints are in the log
-	keeper stream.PartitionKeeper // nil: the tap has the same partitions at each start
-	kept   bool                   // the partitions are those of the log
-
-	rereads stream.RereadTap  // nil: what is done stays so
-	growing stream.GrowingTap // nil: the tap is asked for its partitions once
-	whole   bool              // the tap is that of a whole role
+	rr   *roleRun
+	kept bool // the partitions are those of the log
 
 	group   sync.WaitGroup
 	ended   chan *sourceRun
@@ -68,26 +61,7 @@ type tapRunner struct {
 }
 
 func newTapRunner(rr *roleRun) *tapRunner {
-	t := &tapRunner{rr: rr, ended: make(chan *sourceRun), claimed: make(chan error)}
-	t.shared = shared(rr.cfg.Tap)
-	t.keeper, _ = rr.cfg.Tap.(stream.PartitionKeeper)
-	t.logged = replayable(rr.cfg.Tap)
-	t.rereads, _ = rr.cfg.Tap.(stream.RereadTap)
-	t.growing, _ = rr.cfg.Tap.(stream.GrowingTap)
-	_, t.whole = rr.cfg.Tap.(stream.WholeTap)
-	return t
-}
-
-// shared reports whether all nodes see the same partitions of the tap.
-func shared(tap stream.Tap) bool {
-	t, ok := tap.(stream.SharedTap)
-	return ok && t.Shared()
-}
-
-// replayable reports whether a tap can read again what it has read.
-func replayable(tap stream.Tap) bool {
-	t, ok := tap.(stream.ReplayableTap)
-	return !ok || t.Replayable()
+	return &tapRunner{rr: rr, ended: make(chan *sourceRun), claimed: make(chan error)}
 }
 
 // run reads until ctx ends or a partition cannot be read.
@@ -101,12 +75,16 @@ func (t *tapRunner) run(ctx context.Context) error {
 	}
 	t.group.Go(func() { t.rr.lag.run(ctx, t.measureLags) }) // ended by ctx
 	crowded := make(chan error, 1)
-	if t.growing != nil && t.growing.Grows() {
+	if t.rr.can.Growing != nil && t.rr.can.Growing.Grows() {
 		t.group.Go(func() { crowded <- t.relist(ctx) }) // ended by ctx; the tick of the lease has follow see new partitions
 	}
 	var lease <-chan time.Time
-	if t.shared {
+	if t.rr.can.Shared {
 		lease = time.Tick(leaseLook)
+	}
+	var late <-chan struct{} // It receives when a whole role has got records after its end.
+	if t.rr.can.Spool != nil {
+		late = t.rr.can.Spool.Late()
 	}
 	var retry <-chan time.Time // ends the pause after a proposal
 	pause, stopped := wait.Backoff{Min: retryMin, Max: retryMax}, t.rr.reading.Done()
@@ -118,7 +96,7 @@ func (t *tapRunner) run(ctx context.Context) error {
 		case <-retry:
 			t.asking = false
 		case <-lease:
-		case <-t.late():
+		case <-late:
 		case <-stopped:
 			stopped = nil
 		case err := <-t.claimed:
@@ -145,7 +123,7 @@ func (t *tapRunner) run(ctx context.Context) error {
 func (t *tapRunner) list(ctx context.Context) error {
 	names, err := t.rr.cfg.Tap.Partitions(ctx)
 	p, _ := t.rr.Consensus.State().Pipeline(t.rr.key.Pipeline)
-	if err != nil && t.rereads != nil && t.growing == nil && len(p.Partitions(t.rr.key.Role)) > 0 {
+	if err != nil && t.rr.can.Rereads != nil && t.rr.can.Growing == nil && len(p.Partitions(t.rr.key.Role)) > 0 {
 		t.rr.Log.Warn("input that an earlier run has begun is not there", "role", t.rr.key.Role, "err", err)
 		names, err = append(names, t.others(p, names)...), nil
 	}
@@ -163,13 +141,13 @@ func (t *tapRunner) list(ctx context.Context) error {
 // adoptLocked gives a PartitionKeeper the partitions that the log has, since its own may differ at each start. Until then it reads none.
 // A shared glob also has those partitions of the log whose files are gone or have come since it was listed.
 func (t *tapRunner) adoptLocked(p consensus.Pipeline) {
-	if t.shared && t.rereads != nil && t.keeper == nil {
+	if t.rr.can.Shared && t.rr.can.Rereads != nil && t.rr.can.Keeper == nil {
 		t.addLocked(t.others(p, nil))
 	}
-	if t.keeper == nil || t.kept {
+	if t.rr.can.Keeper == nil || t.kept {
 		return
 	}
-	if names := t.keeper.Keep(p.Partitions(t.rr.key.Role)); len(names) > 0 {
+	if names := t.rr.can.Keeper.Keep(p.Partitions(t.rr.key.Role)); len(names) > 0 {
 		t.setLocked(names)
 		t.kept = true
 	}
@@ -178,7 +156,7 @@ func (t *tapRunner) adoptLocked(p consensus.Pipeline) {
 // others returns the partitions of this tap that the log has beside names.
 func (t *tapRunner) others(p consensus.Pipeline, names []string) []string {
 	return slices.DeleteFunc(p.Partitions(t.rr.key.Role), func(name string) bool {
-		return slices.Contains(names, name) || t.rereads.Input(name) == stream.Input{}
+		return slices.Contains(names, name) || t.rr.can.Rereads.Input(name) == stream.Input{}
 	})
 }
 
@@ -190,7 +168,7 @@ func (t *tapRunner) setLocked(names []string) {
 		if t.rr.cfg.Sink != nil { // no other node has what this one was given
 			own = string(t.rr.Self.ID) + ":"
 		}
-		if !t.shared && !strings.HasPrefix(here, own) {
+		if !t.rr.can.Shared && !strings.HasPrefix(here, own) {
 			p.name = own + here
 		}
 		t.rr.partitions = append(t.rr.partitions, p)
@@ -211,7 +189,11 @@ func (t *tapRunner) follow(ctx context.Context) {
 	for _, part := range rr.partitions {
 		c, known := t.claim(p, part)
 		t.reviewLocked(s, p, part, c, known)
-		if c, wanted := t.stepLocked(ctx, s, part, c, known, alone); wanted {
+		now := situation{
+			self: rr.Self, state: s, can: rr.can, part: part, input: t.input(part),
+			claim: c, known: known, alone: alone, stopped: rr.reading.Err() != nil,
+		}
+		if c, wanted := t.stepLocked(ctx, now); wanted {
 			want = append(want, c)
 		}
 	}
@@ -239,56 +221,41 @@ func (t *tapRunner) follow(ctx context.Context) {
 	})
 }
 
-// stepLocked starts or ends the reading of a partition, as its claim asks. It returns a claim to propose, if one is wanted.
-func (t *tapRunner) stepLocked(ctx context.Context, s *consensus.State, part *partition, c consensus.Claim, known, alone bool) (
-	_ consensus.Claim, wanted bool,
-) {
-	rr := t.rr
-	ours := known && c.Holder == rr.Self.ID && c.Boot == rr.Self.Boot
-	done := known && c.Done && !t.whole && !part.forgotten // a whole role finds out by itself whether it has more
-	mine := c
-	if mine.Holder, mine.Boot = rr.Self.ID, rr.Self.Boot; c.Heir != "" {
-		mine.Heir = rr.Owner
-	}
-	switch run := part.run; {
-	case run != nil:
-		if t.logged && c.Number != run.claim.Number {
-			run.cancel(errNotOurs)
-		}
-	case part.done, rr.reading.Err() != nil:
-	case done && (t.rereads == nil || part.looked && !t.input(part).Watched):
-		part.done, part.doneGen = true, c.Gen
-	case done && !t.current(s):
-	case done && len(c.Ledger) == 0 && (part.stale == 0 || part.stale == c.Number): // a new claim brings its position to all nodes
-		part.stale = c.Number
-		return mine, true
-	case done:
+// stepLocked does what decide says. It returns a claim to propose, if one is wanted.
+func (t *tapRunner) stepLocked(ctx context.Context, now situation) (_ consensus.Claim, wanted bool) {
+	c, part := now.claim, now.part
+	switch decide(now) {
+	case doStop:
+		part.run.cancel(errNotOurs)
+	case doFinish:
+		part.done = true
+		part.doneGen = c.Gen
+	case doLookAgain:
 		part.run = t.begin(ctx, &sourceRun{part: part, claim: c}, t.lookAgain)
-	case ours && c.Number > part.lost && part.forgotten:
+	case doRestore:
 		last := part.last
 		part.run = t.begin(ctx, &sourceRun{part: part, claim: c}, func(run *sourceRun) error { return t.restore(run, last) })
-	case ours && c.Number > part.lost, !t.logged:
-		part.run, part.last = t.begin(ctx, &sourceRun{part: part, claim: c}, t.read), c
-	case alone && known && c.Holder == rr.Self.ID && c.Number > part.lost && !t.input(part).Several:
-		rr.Hooks.Sometimes("a partition is read on without a leader")
-		c.Before = c.Number // so that known asks the nodes downstream: this State may be old
+	case doRead:
+		part.run = t.begin(ctx, &sourceRun{part: part, claim: c}, t.read)
+		part.last = c
+	case doReadAlone:
+		t.rr.Hooks.Sometimes("a partition is read on without a leader")
+		c.Before = c.Number // This State may be old, so known must ask the nodes downstream.
 		part.run = t.begin(ctx, &sourceRun{part: part, claim: c, alone: true}, t.read)
-	case ours && c.Number < s.Began: // the log went back to a claim that this node had lost
-		return mine, true
-	case known && (ours || t.shared):
-	case t.shared:
-		c.Holder, c.Boot = "", 0
+	case doRefresh:
+		part.stale = c.Number
+		fallthrough
+	case doClaim:
+		c.Holder = now.self.ID
+		c.Boot = now.self.Boot
+		if c.Heir != "" {
+			c.Heir = t.rr.Owner
+		}
 		return c, true
-	case part.lost > 0 && admitted(s, c.Holder) && (c.Holder != rr.Self.ID || c.Boot > rr.Self.Boot): // a later start of the node reads it
-	default:
-		return mine, true
+	case doAnnounce:
+		return c, true
 	}
 	return c, false
-}
-
-func admitted(s *consensus.State, id topology.NodeID) bool {
-	_, ok := s.Node(id)
-	return ok
 }
 
 // noteClaimed tells status and the log why a proposal of claims failed. follow tries again.
@@ -319,13 +286,13 @@ func (t *tapRunner) claim(p consensus.Pipeline, part *partition) (c consensus.Cl
 		return c, true
 	}
 	gen := cmp.Or(t.rr.cfg.Generation, t.rr.generation(p))
-	return consensus.Claim{Role: t.rr.key.Role, Partition: part.name, Shared: t.shared, Gen: gen, All: t.keeper != nil}, false
+	return consensus.Claim{Role: t.rr.key.Role, Partition: part.name, Shared: t.rr.can.Shared, Gen: gen, All: t.rr.can.Keeper != nil}, false
 }
 
 // lapsed reports whether another node may have the shared partitions by now.
 func (t *tapRunner) lapsed(s *consensus.State, p consensus.Pipeline) bool {
 	r, _ := p.Whole().Role(t.rr.key.Role)
-	if !t.shared || r.Takeover == topology.TakeoverNever {
+	if !t.rr.can.Shared || r.Takeover == topology.TakeoverNever {
 		return false
 	}
 	age := t.rr.Consensus.Age()

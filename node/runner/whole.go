@@ -39,7 +39,7 @@ func (t *tapRunner) attend(run *sourceRun, tap stream.WholeTap) error {
 				t.undo(run)
 			}
 			end := tap.End
-			if spool, ok := tap.(stream.SpoolTap); ok {
+			if spool := t.rr.can.Spool; spool != nil {
 				end = spool.Ending()
 			}
 			if ended = t.inputEnded(run); ended {
@@ -90,8 +90,8 @@ const noteFixed = 3 * 8
 
 // note keeps a low water beside the files of a whole role.
 func (t *tapRunner) note(m wire.LowWater) error {
-	tap, ok := t.rr.cfg.Tap.(stream.SpoolTap)
-	if !ok {
+	tap := t.rr.can.Spool
+	if tap == nil {
 		return nil
 	}
 	b, _ := binary.Append(nil, binary.BigEndian, []uint64{t.rr.Consensus.State().Began, m.Gen, m.Next}) // their size is fixed
@@ -100,8 +100,8 @@ func (t *tapRunner) note(m wire.LowWater) error {
 
 // noted returns the low water that note has kept, and State.Began of that time; zero: there is none.
 func (t *tapRunner) noted() (m wire.LowWater, began uint64) {
-	tap, ok := t.rr.cfg.Tap.(stream.SpoolTap)
-	if !ok {
+	tap := t.rr.can.Spool
+	if tap == nil {
 		return m, 0
 	}
 	b := tap.Noted()
@@ -129,12 +129,4 @@ func (t *tapRunner) undo(run *sourceRun) {
 	if c, _ := p.Claim(run.claim.Role, run.claim.Partition); c.Done && rr.more() {
 		_ = rr.Consensus.Propose(run.ctx, consensus.Reset(p.Name, run.claim, run.claim.Gen)) // the caller tries again
 	}
-}
-
-// late returns a channel that receives when a whole role has got records after its end; nil: the tap is of none.
-func (t *tapRunner) late() <-chan struct{} {
-	if tap, ok := t.rr.cfg.Tap.(stream.SpoolTap); ok {
-		return tap.Late()
-	}
-	return nil
 }

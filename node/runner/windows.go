@@ -14,7 +14,7 @@ import (
 
 // windowed returns the tap of a whole role with periods that still reads; nil: the role is none.
 func (rr *roleRun) windowed() stream.SpoolTap {
-	if tap, ok := rr.cfg.Tap.(stream.SpoolTap); ok && tap.Periodic() && rr.reading.Err() == nil {
+	if tap := rr.can.Spool; tap != nil && tap.Periodic() && rr.reading.Err() == nil {
 		return tap
 	}
 	return nil
@@ -108,8 +108,8 @@ func (rn *Runner) failLost(ctx context.Context) {
 // its pipeline also fails if a tap before it is still there after LeaveTimeout.
 func (rn *Runner) failEmptied(ctx context.Context) {
 	for _, rr := range rn.all() {
-		tap, ok := rr.cfg.Tap.(stream.SpoolTap)
-		if !ok || !tap.Periodic() || !rr.unkept() {
+		tap := rr.can.Spool
+		if tap == nil || !tap.Periodic() || !rr.unkept() {
 			continue
 		}
 		if open, cut := rr.holds(tap); open || cut {
@@ -137,18 +137,18 @@ func (rr *roleRun) tapped() bool {
 
 // unkept reports whether this is a whole role that is at work, and whose files end with the node.
 func (rr *roleRun) unkept() bool {
-	tap, ok := rr.cfg.Tap.(stream.WholeTap)
+	tap := rr.can.Whole
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
 	claimed := slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool {
 		return c.Role == rr.key.Role && c.Holder == rr.Self.ID && (!c.Done || rr.more())
 	})
-	return ok && !tap.Kept() && claimed && !rr.done() && rr.ctx.Err() == nil
+	return tap != nil && !tap.Kept() && claimed && !rr.done() && rr.ctx.Err() == nil
 }
 
 // more reports whether a whole role has lines that it has not passed on.
 func (rr *roleRun) more() bool {
-	tap, ok := rr.cfg.Tap.(stream.SpoolTap)
-	if !ok {
+	tap := rr.can.Spool
+	if tap == nil {
 		return false
 	}
 	open, cut := tap.Holds()

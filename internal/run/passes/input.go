@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/internal/base/glob"
+	"weir/internal/connector"
 	"weir/internal/connector/s3"
 	"weir/node"
 	"weir/node/spec"
@@ -157,14 +158,16 @@ func (in *input) unchanged() error {
 // may end elsewhere, so its records have IDs of their own and all that comes of them is held.
 func (in *input) rewind(role node.Role) func(topology.Pipeline, topology.Role) (node.Role, error) {
 	pass := in.file.Pipeline.Name
-	first, renews := role.Tap.(interface{ Anew(*os.File) stream.Tap })
+	anew := connector.AbilitiesOf(role.Tap).Anew
 	return func(p topology.Pipeline, _ topology.Role) (node.Role, error) {
 		switch {
 		case p.Name == pass:
-		case !renews:
+		case anew == nil:
 			return role, fmt.Errorf("this tap cannot read %s again", stdinName)
 		default:
-			role.Tap, role.Cut, pass = &rewound{Tap: first.Anew(in.stdin), in: in}, nil, p.Name
+			role.Tap = &rewound{Tap: anew(in.stdin), in: in}
+			role.Cut = nil
+			pass = p.Name
 		}
 		return role, nil
 	}

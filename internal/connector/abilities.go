@@ -1,0 +1,100 @@
+package connector
+
+import (
+	"errors"
+	"os"
+
+	"weir/stream"
+)
+
+// Abilities is what an open tap can do beyond [stream.Tap]. A tap gets an ability by having the method of the field's name, or the
+// methods of the field's interface. Every ability is optional, and its field is zero if the tap lacks it. A tap with none reads a fixed
+// set of its node's own partitions, and can read them again from any position.
+type Abilities struct {
+	// Shared says that all nodes of the role see the same partitions, so the leader assigns each to one of them.
+	Shared bool
+	// ReadsOnce says that the tap cannot read a record again: it is a [stream.ReplayableTap] that answers false. It makes no claims,
+	// and the log keeps no positions for it.
+	ReadsOnce bool
+	// Awaited says that a client waits for the ack of each record, so a sink that buffers stores it at once.
+	Awaited bool
+	// BlockMax is the most bytes of a block that the tap cuts, if that may exceed record-max.
+	BlockMax int
+
+	Keeper   stream.PartitionKeeper // Its partitions may differ at each start, so those of the log take their place.
+	Growing  stream.GrowingTap      // It may get more partitions while it is read.
+	Comparer stream.Comparer        // It can tell that an input was replaced, without being opened twice.
+	Rereads  stream.RereadTap       // A finished partition may get more input.
+	Lags     stream.LagTap          // It knows how far behind it is.
+	Whole    stream.WholeTap        // It reads the results of a whole role.
+	Spool    stream.SpoolTap        // It does so, and also takes input after its end.
+
+	// Waits returns why the tap waits for its server, or "" if it does not.
+	Waits func() string
+	// Unreadable returns how many files of a partition the tap has skipped because it cannot open them, and describes the first.
+	Unreadable func(partition string) (n int, first string)
+	// Anew returns a tap with the same settings that has read nothing yet, for a caller that can rewind stdin.
+	Anew func(stdin *os.File) stream.Tap
+}
+
+// AbilitiesOf returns the abilities of a tap. A nil tap has none.
+func AbilitiesOf(tap stream.Tap) Abilities {
+	var can Abilities
+	if t, ok := tap.(stream.SharedTap); ok {
+		can.Shared = t.Shared()
+	}
+	if t, ok := tap.(stream.ReplayableTap); ok {
+		can.ReadsOnce = !t.Replayable()
+	}
+	if t, ok := tap.(interface{ Awaited() bool }); ok {
+		can.Awaited = t.Awaited()
+	}
+	if t, ok := tap.(interface{ BlockMax() int }); ok {
+		can.BlockMax = t.BlockMax()
+	}
+	can.Keeper, _ = tap.(stream.PartitionKeeper)
+	can.Growing, _ = tap.(stream.GrowingTap)
+	can.Comparer, _ = tap.(stream.Comparer)
+	can.Rereads, _ = tap.(stream.RereadTap)
+	can.Lags, _ = tap.(stream.LagTap)
+	can.Whole, _ = tap.(stream.WholeTap)
+	can.Spool, _ = tap.(stream.SpoolTap)
+	if t, ok := tap.(interface{ Waits() string }); ok {
+		can.Waits = t.Waits
+	}
+	if t, ok := tap.(interface{ Unreadable(string) (int, string) }); ok {
+		can.Unreadable = t.Unreadable
+	}
+	if t, ok := tap.(interface{ Anew(*os.File) stream.Tap }); ok {
+		can.Anew = t.Anew
+	}
+	return can
+}
+
+// ReaderAbilities is what a reader can do beyond [stream.Reader]. A field is nil if the reader lacks its methods.
+type ReaderAbilities struct {
+	Acks   stream.AckedReader  // It is told up to which position all records are acked.
+	Ledger stream.LedgerReader // It knows what it has read, which the next generation leaves out.
+	Files  FileCounter         // It counts files for status.
+}
+
+// FileCounter may be implemented by the reader of a [stream.RereadTap].
+type FileCounter interface {
+	// Counted is called after Close. It returns the files that the reader has counted, and that one which resumes at a position counts again.
+	Counted(at stream.Position) stream.Input
+}
+
+// ReaderAbilitiesOf returns the abilities of a reader.
+func ReaderAbilitiesOf(r stream.Reader) ReaderAbilities {
+	var can ReaderAbilities
+	can.Acks, _ = r.(stream.AckedReader)
+	can.Ledger, _ = r.(stream.LedgerReader)
+	can.Files, _ = r.(FileCounter)
+	return can
+}
+
+// IsRoutine reports whether a [stream.ErrReset] is part of a tap's normal work, and no sign of a changed input. The error of a
+// [stream.RereadTap] says so by having the method Routine.
+func IsRoutine(err error) bool {
+	return errors.As(err, new(interface{ Routine() bool }))
+}
