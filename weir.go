@@ -15,22 +15,18 @@ import (
 	"log/slog"
 	"os"
 	"slices"
-	"time"
 
 	"weir/internal/base/platform"
 	"weir/internal/cli"
+	"weir/internal/run/local"
 	"weir/node"
 	"weir/node/spec"
 	"weir/stream"
 	"weir/topology"
 )
 
-const (
-	// endEvery is how often Run looks whether a long run has ended.
-	endEvery = 20 * time.Millisecond
-	// runMemory is how many bytes of records Run holds at most, as weir run does by default.
-	runMemory = 64 << 20
-)
+// runMemory is how many bytes of records Run holds at most, as weir run does by default.
+const runMemory = 64 << 20
 
 type (
 	// Funcs has the Go code of roles by name: a [Lines], or a [stream.Handler] for full control.
@@ -74,12 +70,12 @@ func (p Pipeline) Run(ctx context.Context) error {
 		return err
 	}
 	f.OnOneNode(platform.CPUs())
-	cfg := Config{ID: "run", Listen: "127.0.0.1:0", Voters: 1, Memory: runMemory}
+	cfg := local.Config(f.Pipeline, Config{ID: "run", Memory: runMemory})
 	n, err := p.node(f, cfg, f.Pipeline.Graph.Roles(), true)
 	if err != nil {
 		return err
 	}
-	return node.RunToEnd(ctx, n, f.Pipeline.Name, endEvery, nil)
+	return node.RunToEnd(ctx, n, f.Pipeline.Name, local.EndEvery, nil)
 }
 
 // Join runs the node that [Pipeline.Node] makes. When ctx is done, the node finishes what is in flight and leaves the cluster.
@@ -111,13 +107,13 @@ func (p Pipeline) Node(cfg Config, roles ...string) (*node.Node, error) {
 		return nil, err
 	}
 	cfg.ID, cfg.DeadLetters = cmp.Or(cfg.ID, kept, node.NewID(f.Pipeline.Name)), true
+	cfg.Pipelines = append(slices.Clone(cfg.Pipelines), f.Pipeline)
 	return p.node(f, cfg, roles, false)
 }
 
 // node assembles the roles and makes their node. alone says that no other node will come.
 func (p Pipeline) node(f *spec.File, cfg Config, roles []string, alone bool) (n *node.Node, err error) {
 	cfg.Log = cmp.Or(cfg.Log, p.log())
-	cfg.Pipelines = append(slices.Clone(cfg.Pipelines), f.Pipeline)
 	opt := node.AssembleOptions{Node: cfg.ID, DataDir: cfg.DataDir, Stdin: p.Stdin, Stdout: p.Stdout, Keep: !alone, Log: cfg.Log, Funcs: p.Funcs}
 	assemble := node.Adopting
 	if alone {

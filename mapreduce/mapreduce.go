@@ -17,9 +17,9 @@ import (
 	"iter"
 	"slices"
 	"strings"
-	"time"
 
 	"weir/internal/base/platform"
+	"weir/internal/run/local"
 	"weir/node"
 	"weir/node/sink"
 	"weir/node/tap"
@@ -29,9 +29,6 @@ import (
 
 // name is the pipeline's.
 const name = "mapreduce"
-
-// endEvery is how often the node is asked whether its pipeline has ended.
-const endEvery = 10 * time.Millisecond
 
 // Map makes results of a line, or of a result of the Map before it: it calls emit for each, and returns the error of emit. The line
 // is lent, and emit copies. A result may be empty. If Map fails, it gets the line again, three times in all.
@@ -84,7 +81,7 @@ func Run(ctx context.Context, job Job) error {
 		}
 		reduced <- err
 	}()
-	if err = cmp.Or(node.RunToEnd(ctx, n, name, endEvery, nil), context.Cause(ctx)); err != nil {
+	if err = cmp.Or(node.RunToEnd(ctx, n, name, local.EndEvery, nil), context.Cause(ctx)); err != nil {
 		cancel(err) // what was reduced is not all
 	}
 	close(results)
@@ -125,5 +122,5 @@ func (job Job) node(result func(header map[string]string, body []byte)) (*node.N
 	}
 	slices.SortFunc(kinds, func(a, b topology.Role) int { return strings.Compare(a.Name, b.Name) })
 	p.Roles = kinds
-	return node.New(node.Config{ID: name, Listen: "127.0.0.1:0", Voters: 1, Roles: roles, Pipelines: []topology.Pipeline{p}})
+	return node.New(local.Config(p, node.Config{Roles: roles}))
 }

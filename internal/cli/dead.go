@@ -58,7 +58,7 @@ func newDeadList() *cobra.Command {
 		ValidArgsFunction: completeNames(pausable),
 	}
 	client := newClient(cmd, "print JSON")
-	addShelf(cmd.Flags(), &dir)
+	addDataDirFlag(cmd.Flags(), &dir)
 	cmd.Flags().IntVar(&limit, "limit", limit, "show at most `NUMBER`")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		if limit < 1 || limit > deadLimitMax {
@@ -90,7 +90,7 @@ byte for byte. Any unique prefix of an id will do.`,
 		Args:    takes(1, 1, "the id of a dead letter, not %d arguments"),
 	}
 	client := newClient(cmd, "print JSON, with the body as base64")
-	addShelf(cmd.Flags(), &dir)
+	addDataDirFlag(cmd.Flags(), &dir)
 	cmd.Flags().BoolVar(&body, "body", false, "print the record and nothing else")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		l, err := askDead(cmd.Context(), client.addr, dir, api.Path("GET /v1/dead/%s", args[0]), api.Pick{IDs: args}, (*shelf).show)
@@ -128,52 +128,52 @@ duplicates. If no node is running, add --replay-dead to the weir run or weir up 
 	cmd.Flags().BoolVar(&all, "all", false, "all letters, or all of the pipeline or role that is named")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		con := terminal.NewConsole(cmd.ErrOrStderr())
-		var far api.Replayed
+		var progress api.Replayed
 		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 		defer stop()
 		err := flow(ctx, client.addr, "POST /v1/dead/replay"+pickQuery(picked(all, args)), nil, func(b json.RawMessage) error {
-			if err := json.Unmarshal(b, &far); err != nil {
+			if err := json.Unmarshal(b, &progress); err != nil {
 				return err
 			}
-			con.Show(fmt.Sprintf("%d of %d replayed", far.Letters, far.Of))
+			con.Show(fmt.Sprintf("%d of %d replayed", progress.Letters, progress.Of))
 			return nil
 		})
 		con.Show("")
 		if ctx.Err() != nil {
-			// What arrived since the last word of the node is not in far.
+			// What arrived since the last word of the node is not in progress.
 			return exit.Errorf(exit.Interrupted, "interrupted: at least %d replayed; weir dead list shows those "+
-				"that are left", far.Letters)
+				"that are left", progress.Letters)
 		}
-		return endReplay(cmd.OutOrStdout(), con, far, client.json, err)
+		return endReplay(cmd.OutOrStdout(), con, progress, client.json, err)
 	})
 	return cmd
 }
 
 // endReplay says how a replay ended.
-func endReplay(w io.Writer, con *terminal.Console, far api.Replayed, asJSON bool, err error) error {
+func endReplay(w io.Writer, con *terminal.Console, progress api.Replayed, asJSON bool, err error) error {
 	if asJSON {
-		if err := writeJSON(w, far, false); err != nil {
+		if err := writeJSON(w, progress, false); err != nil {
 			return err
 		}
-	} else if err == nil || far.Of > 0 {
-		if _, err := fmt.Fprintf(w, "%d of %s replayed\n", far.Letters, letters(far.Of)); err != nil {
+	} else if err == nil || progress.Of > 0 {
+		if _, err := fmt.Fprintf(w, "%d of %s replayed\n", progress.Letters, letters(progress.Of)); err != nil {
 			return err
 		}
 	}
-	for _, note := range far.Notes {
+	for _, note := range progress.Notes {
 		con.Line("weir: " + note)
 	}
-	if len(far.Silent) > 0 {
-		con.Line("weir: " + silentText(far.Silent) + ": what they keep is not replayed")
+	if len(progress.Silent) > 0 {
+		con.Line("weir: " + silentText(progress.Silent) + ": what they keep is not replayed")
 	}
 	switch {
 	case err != nil:
 		return err
-	case far.Again > 0:
-		return exit.Errorf(exit.Data, "%s came of that: weir dead list", letters(far.Again))
-	case far.Partial || len(far.Silent) > 0:
+	case progress.Again > 0:
+		return exit.Errorf(exit.Data, "%s came of that: weir dead list", letters(progress.Again))
+	case progress.Partial || len(progress.Silent) > 0:
 		return exit.With(exit.Unreachable, nil)
-	case far.Letters < far.Of:
+	case progress.Letters < progress.Of:
 		return exit.With(exit.Failed, nil)
 	}
 	return nil
@@ -190,7 +190,7 @@ func newDeadDrop() *cobra.Command {
 	}
 	cmd.Args = picking(&all)
 	client := newClient(cmd, "")
-	addShelf(cmd.Flags(), &dir)
+	addDataDirFlag(cmd.Flags(), &dir)
 	cmd.Flags().BoolVar(&all, "all", false, "all letters, or all of the pipeline or role that is named")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		pick := picked(all, args)
@@ -213,8 +213,8 @@ func newDeadDrop() *cobra.Command {
 	return cmd
 }
 
-// addShelf adds --data-dir to the flags of a verb that can do without a node.
-func addShelf(flags *pflag.FlagSet, dir *string) {
+// addDataDirFlag adds --data-dir to the flags of a verb that can do without a node.
+func addDataDirFlag(flags *pflag.FlagSet, dir *string) {
 	flags.StringVar(dir, "data-dir", "", "read the data directory `DIR` of stopped nodes, instead of asking a node")
 }
 

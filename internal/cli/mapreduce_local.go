@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"weir/internal/base/exit"
 	"weir/internal/base/size"
+	"weir/internal/run/local"
 	"weir/internal/run/pipe"
 	"weir/node"
 	"weir/node/api"
@@ -20,10 +20,6 @@ import (
 	"weir/node/tap"
 	"weir/topology"
 )
-
-// endEvery is how often a node in our own process is asked whether its pipeline has ended, in a run that has lasted a while. No
-// person notices less, and an answer costs microseconds.
-const endEvery = 20 * time.Millisecond
 
 // here is a pipeline that runs in this process.
 type here struct {
@@ -58,8 +54,8 @@ func (h *here) run(ctx context.Context) error {
 	for _, r := range h.file.Roles {
 		nodes = max(nodes, r.Nodes)
 	}
-	cfg := alone(h.file, h.file.Pipeline.Name)
-	cfg.Secret, cfg.Memory, cfg.Log = newSecret(), max(int64(h.memory)/int64(nodes), memoryLeast), slog.New(h.log)
+	memory := max(int64(h.memory)/int64(nodes), memoryLeast)
+	cfg := local.Config(h.file.Pipeline, node.Config{Secret: newSecret(), Memory: memory, Log: slog.New(h.log)})
 	first, err := h.node(cfg, 1)
 	if err != nil {
 		return err
@@ -68,7 +64,7 @@ func (h *here) run(ctx context.Context) error {
 	others, end := context.WithCancelCause(context.Background())
 	var g errgroup.Group
 	started := 1
-	err = node.RunToEnd(ctx, first, h.file.Pipeline.Name, endEvery, func(st api.Status) error {
+	err = node.RunToEnd(ctx, first, h.file.Pipeline.Name, local.EndEvery, func(st api.Status) error {
 		h.show(st)
 		for ; pipelineOf(st, h.file.Pipeline.Name).State != "" && started < nodes; started++ { // not before there is a cluster to join
 			cfg.ID = topology.NodeID(fmt.Sprintf("%s-%d", h.file.Pipeline.Name, started+1))
@@ -93,11 +89,6 @@ func (h *here) clusterRun(cfg node.Config) (*clusterRun, error) {
 	cfg.ID = topology.NodeID(h.file.Pipeline.Name)
 	cfg, err = h.withRoles(cfg, 1)
 	return &clusterRun{pipeline: h.file.Pipeline, file: h.file, shipment: shipment, spreads: h.spreads, config: cfg}, err
-}
-
-// alone is the config of a node in this process that makes a cluster for the pipeline of a file, and is its only voter.
-func alone(f *spec.File, id string) node.Config {
-	return node.Config{ID: topology.NodeID(id), Pipelines: []topology.Pipeline{f.Pipeline}, Listen: "127.0.0.1:0", Voters: 1}
 }
 
 // memoryLeast is the least memory of a node, in bytes.

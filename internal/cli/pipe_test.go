@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/internal/base/exit"
+	"weir/internal/run/local"
 	"weir/node"
 	"weir/node/api"
 )
@@ -79,7 +80,7 @@ func TestRunToEnd(t *testing.T) {
 				if tt.interrupt > 0 {
 					time.AfterFunc(tt.interrupt, func() { cancel(exit.ErrInterrupted) })
 				}
-				err := withCode(node.RunToEnd(ctx, n, pipeName, endEvery, nil))
+				err := withCode(node.RunToEnd(ctx, n, pipeName, local.EndEvery, nil))
 				code, text := exit.OK, ""
 				var coded *exit.Error
 				if errors.As(err, &coded) {

@@ -81,7 +81,7 @@ func openAll(paths []string) (files []*os.File, err error) {
 // putRun is one put.
 type putRun struct {
 	con         *terminal.Console
-	far         api.Put     // the last that the node said
+	progress    api.Put     // the last that the node said
 	interrupted atomic.Bool // the input was ended by Ctrl-C
 	read        error       // why not all of the input could be read
 }
@@ -123,10 +123,10 @@ func (p *putRun) run(ctx context.Context, addr, name string, files []*os.File) e
 			said = true
 			p.con.Line("weir: interrupted: waiting for what is under way; interrupt again to stop at once")
 		}
-		if err := json.Unmarshal(b, &p.far); err != nil {
+		if err := json.Unmarshal(b, &p.progress); err != nil {
 			return err
 		}
-		p.con.Show(fmt.Sprintf("%s: %s read, %s arrived", p.far.Name, plural(p.far.ReadL, "line"), count(p.far.Lines)))
+		p.con.Show(fmt.Sprintf("%s: %s read, %s arrived", p.progress.Name, plural(p.progress.ReadL, "line"), count(p.progress.Lines)))
 		return nil
 	})
 	p.con.Show("")
@@ -156,18 +156,18 @@ func putRoute(name string, files []*os.File) string {
 
 // end says how a put ended.
 func (p *putRun) end(w io.Writer, asJSON bool, err error) error {
-	far := p.far
-	if asJSON && far.Name != "" {
-		if err := writeJSON(w, far, false); err != nil {
+	progress := p.progress
+	if asJSON && progress.Name != "" {
+		if err := writeJSON(w, progress, false); err != nil {
 			return err
 		}
 	}
-	arrived := fmt.Sprintf("%s of %s that were read had arrived", count(far.Lines), plural(far.ReadL, "line"))
+	arrived := fmt.Sprintf("%s of %s that were read had arrived", count(progress.Lines), plural(progress.ReadL, "line"))
 	_, gone := errors.AsType[*api.UnreachableError](err)
 	switch {
 	case p.read != nil:
 		return fmt.Errorf("%w: %s", p.read, arrived)
-	case far.Name == "": // nothing has begun
+	case progress.Name == "": // nothing has begun
 		return err
 	case errors.Is(err, exit.ErrInterrupted), err == nil && p.interrupted.Load():
 		return exit.Errorf(exit.Interrupted, "interrupted: %s", arrived)
@@ -175,13 +175,13 @@ func (p *putRun) end(w io.Writer, asJSON bool, err error) error {
 		return exit.Errorf(exit.Unreachable, "%w: %s", err, arrived)
 	case err != nil:
 		return fmt.Errorf("%w: %s", err, arrived)
-	case far.Letters > 0:
+	case progress.Letters > 0:
 		return exit.Errorf(exit.Data, "%s put, of which came %s: weir dead list %s",
-			plural(far.Lines, "line"), plural(uint64(far.Letters), "dead letter"), strings.Split(far.Name, "/")[0])
+			plural(progress.Lines, "line"), plural(uint64(progress.Letters), "dead letter"), strings.Split(progress.Name, "/")[0])
 	case asJSON:
 		return nil
 	}
-	_, err = fmt.Fprintf(w, "%s: %s arrived\n", far.Name, plural(far.Lines, "line"))
+	_, err = fmt.Fprintf(w, "%s: %s arrived\n", progress.Name, plural(progress.Lines, "line"))
 	return err
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/platform"
+	"weir/internal/run/local"
 	"weir/internal/run/supervisor"
 	"weir/node"
 	"weir/node/admin"
@@ -109,9 +110,10 @@ func (r *localRun) sayInterrupted() {
 // node makes the one node of `run`, with all roles.
 func (r *localRun) node(ctx context.Context) (*node.Node, error) {
 	book := admin.NewLogbook(logHandler(r.con, r.cfg.LogLevel))
-	cfg := alone(r.spec, runNode)
-	cfg.FixedSecret = true
-	cfg.Secret, cfg.Memory, cfg.HTTP, cfg.Socket, cfg.Log, cfg.Logbook = r.secret, int64(r.cfg.Memory), r.cfg.HTTP, r.socket, slog.New(book), book
+	cfg := local.Config(r.spec.Pipeline, node.Config{
+		ID: runNode, Secret: r.secret, FixedSecret: true, Memory: int64(r.cfg.Memory),
+		HTTP: r.cfg.HTTP, Socket: r.socket, Log: slog.New(book), Logbook: book,
+	})
 	if r.cfg.DataDir != "" {
 		cfg.DataDir, cfg.DeadLetters = filepath.Join(r.cfg.DataDir, runNode), true
 		cfg.Broken = func(err error) {
@@ -186,7 +188,7 @@ var errStopped = errors.New("the run has stopped")
 
 // runUntil runs a node until look returns true or an error, and returns when that was. The time is zero if the node ended first.
 func runUntil(ctx context.Context, n *node.Node, look func(api.Status) (bool, error)) (ended time.Time, err error) {
-	ran := node.RunToEnd(ctx, n, "", endEvery, func(st api.Status) error {
+	ran := node.RunToEnd(ctx, n, "", local.EndEvery, func(st api.Status) error {
 		if done, why := look(st); ended.IsZero() && (done || why != nil) {
 			ended, err = time.Now(), why
 		}

@@ -25,9 +25,9 @@ type replay struct {
 	before        map[string]int // has the ids of the letters to replay
 	beforeMS      int64          // all of them are older, and no letter of this run is
 
-	done chan struct{} // nil: the replay has not begun; closed when far and err are final
-	far  api.Replayed
-	err  error
+	done     chan struct{} // nil: the replay has not begun; closed when progress and err are final
+	progress api.Replayed
+	err      error
 }
 
 // replayFigures is what came of the letters, as the data dir shows it after the run.
@@ -123,7 +123,7 @@ func (r *replay) busy(socket string, ready bool) bool {
 		route := "POST /v1/dead/replay" + query(map[string]string{"pipeline": r.pipeline, "before_ms": strconv.FormatInt(r.beforeMS, 10)})
 		go func() { // ended by the last letter, or the end of the first node
 			defer close(r.done)
-			r.err = api.Stream(context.Background(), "unix:"+socket, route, nil, func(b json.RawMessage) error { return json.Unmarshal(b, &r.far) })
+			r.err = api.Stream(context.Background(), "unix:"+socket, route, nil, func(b json.RawMessage) error { return json.Unmarshal(b, &r.progress) })
 		}()
 	}
 	select {
@@ -156,16 +156,16 @@ func (r *replay) end(figs *figures, con *terminal.Console) error {
 	if err != nil {
 		return err
 	}
-	figs.Replayed = &replayFigures{Letters: len(r.before) - left, Again: r.far.Again, Of: len(r.before)}
-	for _, note := range r.far.Notes {
+	figs.Replayed = &replayFigures{Letters: len(r.before) - left, Again: r.progress.Again, Of: len(r.before)}
+	for _, note := range r.progress.Notes {
 		con.Line("weir: " + note)
 	}
 	list := "weir dead list --data-dir " + r.dir
 	switch {
 	case r.err != nil:
 		return fmt.Errorf("replay the dead letters: %w", r.err)
-	case r.far.Again > 0:
-		return exit.Errorf(exit.Data, "%s came of the replay: %s", letters(r.far.Again), list)
+	case r.progress.Again > 0:
+		return exit.Errorf(exit.Data, "%s came of the replay: %s", letters(r.progress.Again), list)
 	case left > 0:
 		return exit.Errorf(exit.Failed, "%s could not be replayed: %s", letters(left), list)
 	}

@@ -3,16 +3,13 @@ package passes
 import (
 	"context"
 	"fmt"
-	"time"
 
+	"weir/internal/run/local"
 	"weir/node"
 	"weir/node/spec"
 	"weir/stream"
 	"weir/topology"
 )
-
-// endEvery is how often a delivery is asked whether it has ended.
-const endEvery = 20 * time.Millisecond
 
 // Deliver gives each sink what is held for it. Call it when the last pass has finished and its node has ended. Each sink gets a pipeline on
 // a node of its own in this process, so it retries and fails as in any run. cfg has the secret, memory and log of such a node.
@@ -51,13 +48,8 @@ func (k *keeper) deliver(ctx context.Context, cfg node.Config) error {
 	}
 	to := k.role
 	to.Sink, to.Gather = opened{to.Sink}, &stream.Gather{Order: true}
-	cfg.ID, cfg.Listen, cfg.Voters = topology.NodeID(f.Pipeline.Name), "127.0.0.1:0", 1
-	cfg.Pipelines, cfg.Roles = []topology.Pipeline{f.Pipeline}, []node.Role{{Name: tap, Tap: &k.held, Patience: to.Patience, Pauses: to.Pauses}, to}
-	n, err := node.New(cfg)
-	if err != nil {
-		return err
-	}
-	return node.RunToEnd(ctx, n, f.Pipeline.Name, endEvery, nil)
+	cfg.Roles = []node.Role{{Name: tap, Tap: &k.held, Patience: to.Patience, Pauses: to.Pauses}, to}
+	return local.Run(ctx, f.Pipeline, cfg)
 }
 
 // opened is a sink that has begun, and that Run.Close closes.

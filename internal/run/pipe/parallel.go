@@ -11,11 +11,10 @@ import (
 	"os"
 	"slices"
 	"sync"
-	"time"
-
-	"weir/internal/run/chain"
 
 	"weir/internal/base/wait"
+	"weir/internal/run/chain"
+	"weir/internal/run/local"
 	"weir/node"
 	"weir/node/tap"
 	"weir/stream"
@@ -51,8 +50,6 @@ const RoleRun = "run"
 const (
 	// name is that of the pipeline and of its node.
 	name = "pipe"
-	// endEvery is how often the node is asked whether its pipeline has failed. The sink itself says when all is done.
-	endEvery = 100 * time.Millisecond
 	// blocksMax is how many blocks may be between tap and sink, however small they are.
 	blocksMax = 4096
 )
@@ -150,14 +147,8 @@ func (s *segment) run(ctx context.Context, out *os.File) error {
 // runHere runs the pipeline on one node, which also runs the commands.
 func (s *segment) runHere(ctx context.Context, p topology.Pipeline, ends []node.Role) error {
 	handler := &chain.Handler{Commands: s.cfg.Commands, Spans: s.cfg.Spans, RecordMax: s.cfg.RecordMax, End: s.end}
-	n, err := node.New(node.Config{
-		ID: name, Listen: "127.0.0.1:0", Voters: 1, Pipelines: []topology.Pipeline{p}, Memory: s.cfg.Memory, Log: s.cfg.Log,
-		Roles: append(ends, node.Role{Name: RoleRun, Handler: handler, Capacity: s.cfg.Procs, Procs: s.cfg.Procs}),
-	})
-	if err != nil {
-		return err
-	}
-	return node.RunToEnd(ctx, n, name, endEvery, nil)
+	roles := append(ends, node.Role{Name: RoleRun, Handler: handler, Capacity: s.cfg.Procs, Procs: s.cfg.Procs})
+	return local.Run(ctx, p, node.Config{Roles: roles, Memory: s.cfg.Memory, Log: s.cfg.Log})
 }
 
 // rest runs the commands over the blocks that are still open, and the rest of the input.
