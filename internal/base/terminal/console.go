@@ -1,6 +1,7 @@
 package terminal
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"strings"
@@ -69,5 +70,31 @@ func (c *Console) wipe() {
 func (c *Console) draw() {
 	if c.progress != "" {
 		fmt.Fprint(c.Out, c.progress)
+	}
+}
+
+// Lines is a writer that splits a log into lines. One goroutine uses it.
+type Lines struct {
+	BytesMax int          // The rest of a longer line is dropped.
+	Each     func(string) // It gets each line without its newline.
+	open     []byte
+}
+
+func (l *Lines) Write(b []byte) (int, error) {
+	for part := range bytes.Lines(b) {
+		text, whole := bytes.CutSuffix(part, []byte{'\n'})
+		l.open = append(l.open, text[:min(len(text), l.BytesMax-len(l.open))]...)
+		if whole {
+			l.Each(string(l.open))
+			l.open = l.open[:0]
+		}
+	}
+	return len(b), nil
+}
+
+// Close hands on a last line that has no newline.
+func (l *Lines) Close() {
+	if len(l.open) > 0 {
+		l.Each(string(l.open))
 	}
 }

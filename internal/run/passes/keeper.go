@@ -82,7 +82,7 @@ func (s passSink) Load(ctx context.Context, source uint64) ([]byte, error) {
 // Write hands records on, or holds them. They are of one generation, since a tap begins the next when all records are acked.
 func (s passSink) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) (err error) {
 	switch {
-	case !s.run.again(&rs[0]):
+	case rs[0].ID.Gen != s.run.gen: // A further pass would bring them with other IDs.
 		err = s.hold(rs)
 	case s.letters != nil:
 		return s.writeLetters(ctx, rs, seen)

@@ -21,7 +21,6 @@ import (
 	"weir/node"
 	"weir/node/api"
 	"weir/node/spec"
-	"weir/stream"
 	"weir/topology"
 )
 
@@ -219,6 +218,3 @@ func (r *Run) Close() (err error) {
 	}
 	return err
 }
-
-// again reports whether a further pass brings a record with the same ID.
-func (r *Run) again(rec *stream.Record) bool { return rec.ID.Gen == r.gen }

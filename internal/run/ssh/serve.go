@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/base/terminal"
 	"weir/node"
 )
 
@@ -50,11 +51,12 @@ func serve(ctx context.Context, stdin io.Reader, stdout io.Writer, silence time.
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+	log := &terminal.Lines{BytesMax: lineMax, Each: func(line string) { tell(stdout, kindLog, line) }}
 	n, err := node.New(node.Config{
 		ID: s.ID, Secret: s.Secret, AllowExec: true, Voters: 1, Memory: s.Memory,
 		Conn: routed(conn, s.Hub, s.Via), Advertise: s.Addr.String(), Join: []string{s.Hub.String()},
 		JoinWait: 2 * absentMax, // the caller gives up first; until then the node does not log that it waits
-		Log:      slog.New(slog.NewTextHandler(&lines{each: func(line string) { tell(stdout, kindLog, line) }}, &slog.HandlerOptions{Level: s.LogLevel})),
+		Log:      slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: s.LogLevel})),
 	})
 	if err != nil {
 		return err

@@ -1,7 +1,6 @@
 package ssh
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -17,6 +16,7 @@ import (
 	"time"
 
 	"weir/internal/base/platform"
+	"weir/internal/base/terminal"
 )
 
 const (
@@ -58,7 +58,9 @@ func login(ctx context.Context, host string, log func(string)) (*session, error)
 	// nodes. The remote command is one word, which every login shell understands.
 	args := slices.Concat([]string{"-c", `trap '' INT; exec ssh "$@"`, "ssh"}, sshOptions, []string{"--", host, "sh"})
 	cmd := exec.CommandContext(ctx, "/bin/sh", args...)
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &lines{each: s.stdout}, &lines{each: s.stderr}, logoutWait
+	cmd.Stdout = &terminal.Lines{BytesMax: lineMax, Each: s.stdout}
+	cmd.Stderr = &terminal.Lines{BytesMax: lineMax, Each: s.stderr}
+	cmd.WaitDelay = logoutWait
 	cmd.Cancel = func() error {
 		if !s.began.Load() { // it may still connect, and not read
 			_ = cmd.Process.Signal(syscall.SIGTERM) // it has ended
@@ -148,28 +150,11 @@ func (s *session) stderr(line string) {
 // sequels are what ssh says after the reason why a jump host or a proxy has failed.
 var sequels = []string{"kex_exchange_identification:", "Connection closed by UNKNOWN", "stdio forwarding failed"}
 
-// lines is a writer that hands on each line, without its newline and cut at lineMax.
-type lines struct {
-	each func(string)
-	open []byte
-}
-
-func (l *lines) Write(b []byte) (int, error) {
-	for part := range bytes.Lines(b) {
-		text, whole := bytes.CutSuffix(part, []byte{'\n'})
-		if l.open = append(l.open, text[:min(len(text), lineMax-len(l.open))]...); whole {
-			l.each(string(l.open))
-			l.open = l.open[:0]
-		}
-	}
-	return len(b), nil
-}
-
 // addrsOf returns the addresses of the name that ssh's configuration has for a host. It makes no connection.
 func addrsOf(ctx context.Context, host string) (addrs []netip.Addr) {
 	var name string
 	cmd := exec.CommandContext(ctx, "ssh", "-G", "--", host)
-	cmd.Stdout = &lines{each: func(line string) {
+	cmd.Stdout = &terminal.Lines{BytesMax: lineMax, Each: func(line string) {
 		if value, ok := strings.CutPrefix(line, "hostname "); ok {
 			name = value
 		}

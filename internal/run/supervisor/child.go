@@ -2,7 +2,6 @@ package supervisor
 
 import (
 	"bufio"
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -15,6 +14,7 @@ import (
 
 	"weir/internal/base/exit"
 	"weir/internal/base/platform"
+	"weir/internal/base/terminal"
 )
 
 const (
@@ -93,16 +93,10 @@ type report struct {
 	err   error
 }
 
-// logLine is a line that a child wrote to stderr, without its end.
-type logLine struct {
-	child *child
-	text  string
-}
-
 // start starts the child's process. It returns a function to call in a goroutine: this reports the child's hello and end on out, and
 // returns when the process has ended. The child's log goes to lines. The process dies with the thread that calls start, so call
 // start on the main thread.
-func (c *child) start(secret string, lines chan<- logLine, out chan<- report) (watch func(), err error) {
+func (c *child) start(secret string, lines func(string), out chan<- report) (watch func(), err error) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("start node %s: %w", c.ID, err)
@@ -114,7 +108,7 @@ func (c *child) start(secret string, lines chan<- logLine, out chan<- report) (w
 		return nil, fmt.Errorf("start node %s: %w", c.ID, err)
 	}
 	defer s.Close() // likewise
-	log := &lineWriter{child: c, out: lines}
+	log := logWriter(lines)
 	c.cmd.Stderr = log
 	c.cmd.ExtraFiles = []*os.File{w, s}
 	c.cmd.WaitDelay = outputWait
@@ -135,7 +129,7 @@ func (c *child) start(secret string, lines chan<- logLine, out chan<- report) (w
 			out <- report{child: c, hello: h}
 		}
 		err = platform.Wait(c.cmd)
-		log.flush()
+		log.Close()
 		// The loop that reads out ends only when it has seen every child's end.
 		out <- report{child: c, err: err}
 	}, nil
@@ -168,38 +162,9 @@ func (c *child) kill() {
 	}
 }
 
-// lineWriter cuts what a child writes into lines and hands them to the fleet's loop. exec.Cmd
-// calls it from one goroutine.
-type lineWriter struct {
-	child *child
-	out   chan<- logLine
-	part  []byte // of a line whose end is still to come
-}
-
-func (w *lineWriter) Write(b []byte) (int, error) {
-	n := len(b)
-	for {
-		line, rest, whole := bytes.Cut(b, []byte{'\n'})
-		w.part = append(w.part, line[:min(len(line), logLineMax-len(w.part))]...)
-		if !whole {
-			return n, nil
-		}
-		w.send()
-		b = rest
-	}
-}
-
-// flush hands on a last line that has no end.
-func (w *lineWriter) flush() {
-	if len(w.part) > 0 {
-		w.send()
-	}
-}
-
-func (w *lineWriter) send() {
-	// The loop that reads out ends only when the child's output has.
-	w.out <- logLine{w.child, strings.TrimRight(string(w.part), "\r")}
-	w.part = w.part[:0]
+// logWriter returns a writer that calls each with the lines of a child's log.
+func logWriter(each func(string)) *terminal.Lines {
+	return &terminal.Lines{BytesMax: logLineMax, Each: func(line string) { each(strings.TrimRight(line, "\r")) }}
 }
 
 // ParentGone is the signal that a node of up gets when up has died (child.start). It is not SIGHUP, which is

@@ -25,19 +25,14 @@ func TestLineWriter(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			out := make(chan logLine, 10) // holds all that a case writes
-			w := &lineWriter{out: out}
+			var got []string
+			w := logWriter(func(line string) { got = append(got, line) })
 			for _, s := range tt.writes {
 				if n, err := w.Write([]byte(s)); n != len(s) || err != nil {
 					t.Fatalf("Write(%d bytes) = %d, %v", len(s), n, err)
 				}
 			}
-			w.flush()
-			close(out)
-			var got []string
-			for l := range out {
-				got = append(got, l.text)
-			}
+			w.Close()
 			if diff := cmp.Diff(tt.want, got); diff != "" {
 				t.Errorf("lines (-want +got):\n%s", diff)
 			}

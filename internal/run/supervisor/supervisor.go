@@ -83,7 +83,6 @@ type fleet struct {
 	out      Outcome
 	killAll  <-chan time.Time
 
-	lines   chan logLine
 	reports chan report
 	calls   chan func()    // what other goroutines have the loop do
 	wg      sync.WaitGroup // of the goroutines that send on these
@@ -92,15 +91,13 @@ type fleet struct {
 // Run starts the nodes, and returns when Look, Task, a signal or the loss of a role has ended the run. No process outlives it. Call
 // it on the main thread: see child.start.
 func Run(cfg Config, signals <-chan os.Signal) Outcome {
-	f := &fleet{Config: cfg, killer: killer{after: cfg.KillAfter}, lines: make(chan logLine), reports: make(chan report), calls: make(chan func())}
+	f := &fleet{Config: cfg, killer: killer{after: cfg.KillAfter}, reports: make(chan report), calls: make(chan func())}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer f.wg.Wait()
 	defer cancel()
 	f.start(f.Nodes[0])
 	for len(f.children.running(nil)) > 0 {
 		select {
-		case l := <-f.lines:
-			f.onLine(l.child, l.text)
 		case r := <-f.reports:
 			if r.hello != nil {
 				f.onHello(ctx, r.child, r.hello)
@@ -163,7 +160,8 @@ func (f *fleet) start(n Node) {
 	if role.Sink != nil && role.Sink.Stdout {
 		c.cmd.Stdout = terminal.Bare(f.Stdout)
 	}
-	watch, err := c.start(f.Secret, f.lines, f.reports)
+	log := func(text string) { f.calls <- func() { f.onLine(c, text) } } // The loop ends only after the child's output has.
+	watch, err := c.start(f.Secret, log, f.reports)
 	if err != nil {
 		f.stop(err)
 		return
