@@ -115,17 +115,7 @@ func (n *Node) sayLeaderless(ctx context.Context) error {
 func (n *Node) joined(ctx context.Context, most time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, most)
 	defer cancel()
-	for {
-		changed := n.consensus.Changed()
-		if n.consensus.State().LogID != 0 {
-			return true
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return false
-		}
-	}
+	return wait.Until(ctx, n.consensus.Changed, func() bool { return n.consensus.State().LogID != 0 }) == nil
 }
 
 // askSeeds asks all seeds at once. It returns each reason once, with the seeds that gave it.

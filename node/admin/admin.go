@@ -120,7 +120,7 @@ func (a *Admin) Status(ctx context.Context) (api.Status, error) { return a.monit
 
 // Reports asks nodes for their reports at the same time, and returns those that came within a second.
 func (a *Admin) Reports(ctx context.Context, ids []topology.NodeID) map[topology.NodeID]report.Node {
-	return a.monitor.reports(ctx, ids)
+	return a.monitor.ask(ctx, ids, question{})
 }
 
 // Why has all nodes watch themselves for half a second, and says what limits a pipeline; "" = each pipeline.

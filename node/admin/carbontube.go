@@ -66,7 +66,7 @@ type tubeWorker struct {
 }
 
 func (c carbontube) listWorkers(ctx context.Context, _ *struct{}) (*api.Answer[[]tubeWorker], error) {
-	s, reports, all := c.monitor.cfg.Consensus.State(), c.monitor.reports(ctx, c.monitor.cfg.Peers.Roster()), []tubeWorker{}
+	s, reports, all := c.monitor.cfg.Consensus.State(), c.monitor.ask(ctx, c.monitor.cfg.Peers.Roster(), question{}), []tubeWorker{}
 	for _, node := range s.Roster {
 		for _, r := range reports[node.ID].Roles {
 			p, _ := s.Pipeline(r.Pipeline)

@@ -69,12 +69,7 @@ func (m *monitor) answer(q question) report.Node {
 	return m.report()
 }
 
-// reports asks nodes for their reports at the same time, and returns those that came within reportTimeout.
-func (m *monitor) reports(ctx context.Context, ids []topology.NodeID) map[topology.NodeID]report.Node {
-	return m.ask(ctx, ids, question{})
-}
-
-// ask is reports with a question.
+// ask asks nodes for their reports at the same time, and returns those that came within reportTimeout.
 func (m *monitor) ask(ctx context.Context, ids []topology.NodeID, q question) map[topology.NodeID]report.Node {
 	own, others := m.answer(q), slices.DeleteFunc(slices.Clone(ids), func(id topology.NodeID) bool { return id == m.cfg.Self.ID })
 	all, _ := peers.AskAll[report.Node](ctx, m.cfg.Peers, others, "status", q, reportTimeout)
@@ -127,7 +122,7 @@ func (m *monitor) status(ctx context.Context) (api.Status, error) {
 
 // survey asks all nodes of the roster and all voters for their reports.
 func (m *monitor) survey(ctx context.Context, s *consensus.State) report.Survey {
-	return m.history.Keep(s, m.reports(ctx, allNodes(s)))
+	return m.history.Keep(s, m.ask(ctx, allNodes(s), question{}))
 }
 
 // allNodes returns the voters and the nodes of the roster, each once.

@@ -237,10 +237,7 @@ func (rn *Runner) Inject(ctx context.Context, in *Injection) error {
 	set.Wait()
 	outlet.Close()
 	if stopped, ok := errors.AsType[*runStopped](err); ok {
-		_ = is.Consensus.ProposeUntil(ctx, consensus.Fail(in.Pipeline, stopped.reason, stopped.exit), func(s *consensus.State) bool {
-			p, ok := s.Pipeline(in.Pipeline)
-			return !ok || p.Failed != nil
-		})
+		is.proposeFailure(ctx, in.Pipeline, stopped.reason, stopped.exit)
 	}
 	return err
 }

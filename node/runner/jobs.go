@@ -11,7 +11,7 @@ import (
 	"weir/topology"
 )
 
-// jobTap is a job.Tap, or a tap that wraps one.
+// jobTap is a job.Tap, or a tap that wraps one. It stands for the tap that In makes, so it has no place in connector.Abilities.
 type jobTap interface {
 	In(log job.Log, pipeline string) stream.Tap
 }

@@ -133,7 +133,7 @@ func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.
 			Slack:    c.Slack,
 			Pipeline: p.Name, Role: r.Name, Budget: c.Budget,
 			Share: rr.share(), RecordMax: p.RecordMax, BlockMax: can.BlockMax, Hooks: c.Hooks, Stamp: c.stamp(p, r.Name),
-			Awaited: can.Awaited || r.Jobs != nil, Fail: func(reason string, exit int) { rr.fail(reason, exit) },
+			Awaited: can.Awaited || r.Jobs != nil, Fail: rr.fail,
 		})
 	}
 	if cfg.Tap != nil && cfg.Sink == nil {
@@ -337,11 +337,14 @@ func (rr *roleRun) failed(ctx context.Context, err error) {
 // fail tells the log that the pipeline failed. Then all nodes stop it.
 func (rr *roleRun) fail(reason string, exit int) {
 	rr.Log.Info("pipeline failed", "pipeline", rr.key.Pipeline, "reason", reason)
-	rr.group.Go(func() { // ended by rr.ctx
-		_ = rr.Consensus.ProposeUntil(rr.ctx, consensus.Fail(rr.key.Pipeline, reason, exit), func(s *consensus.State) bool {
-			p, ok := s.Pipeline(rr.key.Pipeline)
-			return ok && p.Failed != nil
-		})
+	rr.group.Go(func() { rr.proposeFailure(rr.ctx, rr.key.Pipeline, reason, exit) }) // ended by rr.ctx
+}
+
+// proposeFailure returns when the log says that a pipeline has failed or is gone, or ctx is done.
+func (c *common) proposeFailure(ctx context.Context, pipeline, reason string, exit int) {
+	_ = c.Consensus.ProposeUntil(ctx, consensus.Fail(pipeline, reason, exit), func(s *consensus.State) bool {
+		p, known := s.Pipeline(pipeline)
+		return !known || p.Failed != nil
 	})
 }
 

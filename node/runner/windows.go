@@ -161,8 +161,5 @@ func (rr *roleRun) failLeft(ctx context.Context, how string) {
 	defer cancel()
 	reason := fmt.Sprintf("role %s: node %s has left %s: start the run again, with --data-dir if nodes may leave", rr.key.Role, rr.Self.ID, how)
 	rr.Log.Warn("a pipeline fails, since this node leaves", "pipeline", rr.key.Pipeline, "reason", reason)
-	_ = rr.Consensus.ProposeUntil(ctx, consensus.Fail(rr.key.Pipeline, reason, 1), func(s *consensus.State) bool {
-		p, known := s.Pipeline(rr.key.Pipeline)
-		return !known || p.Failed != nil
-	})
+	rr.proposeFailure(ctx, rr.key.Pipeline, reason, 1)
 }
