@@ -86,12 +86,7 @@ func revising(cmd *cobra.Command, ask func(*cobra.Command, string, api.Revision,
 		if plan.Pipeline == "" {
 			return asked
 		}
-		if client.json {
-			err = writeJSON(cmd.OutOrStdout(), plan, true)
-		} else {
-			err = writePlan(cmd.OutOrStdout(), plan)
-		}
-		switch {
+		switch err := client.print(plan, planText(plan)); {
 		case err != nil:
 			return err
 		case plan.Refused != "":

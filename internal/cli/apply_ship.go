@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"slices"
@@ -65,9 +64,7 @@ func sendFiles(ctx context.Context, addr, pipeline string, b *ship.Bundle, known
 		_, err := b.WriteWithout(w, known)
 		w.CloseWithError(err)
 	}()
-	err = flow(ctx, addr, api.Path("POST /v1/pipelines/%s/files", pipeline), body, func(value json.RawMessage) error {
-		return json.Unmarshal(value, &kept)
-	})
+	kept, err = lastOf[api.Uploaded](ctx, addr, api.Path("POST /v1/pipelines/%s/files", pipeline), body)
 	body.Close()
 	<-written
 	return kept, err

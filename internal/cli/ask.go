@@ -79,13 +79,28 @@ func call(ctx context.Context, addr, route string, body, out any) error {
 	return api.Do(ctx, addr, route, body, out)
 }
 
-// flow is call for what takes long (api.Stream).
-func flow(ctx context.Context, addr, route string, body io.Reader, each func(json.RawMessage) error) error {
+// flow is call for what takes long (api.Stream). It hands on each value of the answer.
+func flow[T any](ctx context.Context, addr, route string, body io.Reader, each func(T) error) error {
 	addr, err := nodeAt(ctx, addr)
 	if err != nil {
 		return err
 	}
-	return api.Stream(ctx, addr, route, body, each)
+	return api.Stream(ctx, addr, route, body, func(b json.RawMessage) error {
+		var v T
+		if err := json.Unmarshal(b, &v); err != nil {
+			return fmt.Errorf("the node runs another version of weir: %w", err)
+		}
+		return each(v)
+	})
+}
+
+// lastOf is flow for a caller that needs only the last value.
+func lastOf[T any](ctx context.Context, addr, route string, body io.Reader) (last T, err error) {
+	err = flow(ctx, addr, route, body, func(v T) error {
+		last = v
+		return nil
+	})
+	return last, err
 }
 
 // askStatus returns the status from the node that nodeAt finds for addr.
@@ -127,6 +142,21 @@ func newClient(cmd *cobra.Command, jsonHelp string) *client {
 
 func (c *client) call(route string, body, out any) error {
 	return call(c.cmd.Context(), c.addr, route, body, out)
+}
+
+// print prints an answer as JSON if --json says so, and otherwise its text.
+func (c *client) print(answer any, text string) error {
+	if c.json {
+		return writeJSON(c.cmd.OutOrStdout(), answer, true)
+	}
+	return printf(c.cmd, "%s", text)
+}
+
+// printWarnings prints each note as a warning.
+func printWarnings(cmd *cobra.Command, notes ...string) {
+	for _, note := range notes {
+		fmt.Fprintln(cmd.ErrOrStderr(), "weir: warning: "+note)
+	}
 }
 
 // printf prints to the stdout of a verb.

@@ -61,7 +61,7 @@ func MainWith(funcs node.Funcs) {
 func run(funcs node.Funcs, args []string, stdout, stderr io.Writer) int {
 	root := newWeir(funcs)
 	stdout, stderr = terminal.OnScreen(stdout), stderrFor(root, args, terminal.OnScreen(stderr))
-	if formatOf(stderr) == formatJSON { // libraries write to the standard logger
+	if logsJSON(stderr) { // libraries write to the standard logger
 		defer log.SetOutput(log.Writer())
 		log.SetOutput(stderr)
 	}

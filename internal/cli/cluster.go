@@ -2,6 +2,7 @@ package cli
 
 import (
 	"encoding/hex"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -37,8 +38,6 @@ WEIR_SECRET, or in a file with --secret-file.`,
 }
 
 func newClusterInit() *cobra.Command {
-	var addr string
-	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "init",
 		Short: "Create a cluster from nodes that were all started with --join",
@@ -47,24 +46,21 @@ cluster. init is refused on a node that already belongs to a cluster, as one sta
 		Example: "  weir cluster init",
 		Args:    cobra.NoArgs,
 	}
-	cmd.Flags().StringVar(&addr, "addr", "", "ask the node at `ADDR`: unix:PATH (default your only node)")
-	cmd.Flags().BoolVar(&asJSON, "json", false, "print the cluster as JSON")
+	client := newClient(cmd, "print the cluster as JSON")
+	cmd.Flag("addr").Usage = "ask the node at `ADDR`: unix:PATH (default your only node)"
 	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error {
-		if addr == "" {
+		if client.addr == "" {
 			var err error
-			if addr, err = onlySocket(api.Sockets()); err != nil {
+			if client.addr, err = onlySocket(api.Sockets()); err != nil {
 				return err
 			}
 		}
 		var made api.Cluster
-		if err := call(cmd.Context(), addr, "POST /v1/cluster", nil, &made); err != nil {
+		if err := client.call("POST /v1/cluster", nil, &made); err != nil {
 			return err
 		}
-		if asJSON {
-			return writeJSON(cmd.OutOrStdout(), made, true)
-		}
-		return printf(cmd, "node %s made cluster %s, log %s: the nodes that wait for it join now\n",
-			made.Node, made.Cluster, made.Log)
+		return client.print(made, fmt.Sprintf("node %s made cluster %s, log %s: the nodes that wait for it join now\n",
+			made.Node, made.Cluster, made.Log))
 	})
 	return cmd
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/exit"
-	"weir/internal/base/terminal"
 	"weir/internal/base/wholefile"
 	"weir/node/admin"
 	"weir/node/api"
@@ -37,7 +36,7 @@ shipped files, pipeline files or the input of taps.`,
 			return lacking(err, "make a backup")
 		}
 		if b.Stale {
-			terminal.NewConsole(cmd.ErrOrStderr()).Line("weir: warning: no leader answers, so the backup has this node's state, which may be old")
+			printWarnings(cmd, "no leader answers, so the backup has this node's state, which may be old")
 		}
 		text, _ := json.Marshal(b) // It has only texts and numbers.
 		text = append(text, '\n')
@@ -91,16 +90,12 @@ A damaged file is refused, and so is a cluster or a directory that has state. No
 			next = "run weir start with --data-dir " + dir
 		} else {
 			text, _ := json.Marshal(b) // It has only texts and numbers.
-			err = flow(cmd.Context(), client.addr, "POST /v1/cluster/restore", bytes.NewReader(text),
-				func(answer json.RawMessage) error { return json.Unmarshal(answer, &r) })
+			r, err = lastOf[api.Restored](cmd.Context(), client.addr, "POST /v1/cluster/restore", bytes.NewReader(text))
 		}
 		if err != nil {
 			return lacking(err, "restore a backup")
 		}
-		con := terminal.NewConsole(cmd.ErrOrStderr())
-		for _, note := range r.Notes {
-			con.Line("weir: warning: " + note)
-		}
+		printWarnings(cmd, r.Notes...)
 		return printf(cmd, "restored the backup of %s (pipelines: %d, tokens: %d): %s\n",
 			time.UnixMilli(b.TakenMS).UTC().Format(time.RFC3339), r.Pipelines, r.Tokens, next)
 	})

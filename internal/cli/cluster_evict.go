@@ -3,7 +3,6 @@ package cli
 import (
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/terminal"
 	"weir/node/api"
 )
 
@@ -26,10 +25,7 @@ If the node holds lines of a role with mode: whole, they are lost, and the pipel
 		if err := client.call(api.Path("DELETE /v1/nodes/%s", args[0]), nil, &e); err != nil {
 			return err
 		}
-		con := terminal.NewConsole(cmd.ErrOrStderr())
-		for _, note := range e.Notes {
-			con.Line("weir: warning: " + note)
-		}
+		printWarnings(cmd, e.Notes...)
 		return printf(cmd, "%s is evicted\n", e.Node)
 	})
 	return cmd

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
@@ -14,7 +13,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
@@ -48,7 +46,6 @@ letters of the whole cluster, through any node.`,
 }
 
 func newDeadList() *cobra.Command {
-	var dir string
 	limit := deadLimit
 	cmd := &cobra.Command{
 		Use:               "list [PIPELINE[/ROLE]]",
@@ -58,14 +55,14 @@ func newDeadList() *cobra.Command {
 		ValidArgsFunction: completeNames(pausable),
 	}
 	client := newClient(cmd, "print JSON")
-	addDataDirFlag(cmd.Flags(), &dir)
+	dir := addDataDirFlag(cmd)
 	cmd.Flags().IntVar(&limit, "limit", limit, "show at most `NUMBER`")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		if limit < 1 || limit > deadLimitMax {
 			return exit.Errorf(exit.Usage, "--limit %d: choose 1 to %d", limit, deadLimitMax)
 		}
 		pick := api.Pick{Name: strings.Join(args, ""), Limit: limit}
-		ls, err := askDead(cmd.Context(), client.addr, dir, "GET /v1/dead"+pickQuery(pick), pick, (*shelf).list)
+		ls, err := askDead(client, *dir, "GET /v1/dead"+pickQuery(pick), pick, (*shelf).list)
 		if err != nil {
 			return err
 		}
@@ -79,7 +76,6 @@ func newDeadList() *cobra.Command {
 }
 
 func newDeadShow() *cobra.Command {
-	var dir string
 	var body bool
 	cmd := &cobra.Command{
 		Use:   "show ID",
@@ -90,28 +86,22 @@ byte for byte. Any unique prefix of an id will do.`,
 		Args:    takes(1, 1, "the id of a dead letter, not %d arguments"),
 	}
 	client := newClient(cmd, "print JSON, with the body as base64")
-	addDataDirFlag(cmd.Flags(), &dir)
+	dir := addDataDirFlag(cmd)
 	cmd.Flags().BoolVar(&body, "body", false, "print the record and nothing else")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
-		l, err := askDead(cmd.Context(), client.addr, dir, api.Path("GET /v1/dead/%s", args[0]), api.Pick{IDs: args}, (*shelf).show)
+		l, err := askDead(client, *dir, api.Path("GET /v1/dead/%s", args[0]), api.Pick{IDs: args}, (*shelf).show)
 		if err != nil {
 			return err
 		}
-		switch w := cmd.OutOrStdout(); {
-		case body:
-			_, err := w.Write(l.Body)
-			return err
-		case client.json:
-			return writeJSON(w, l, true)
-		default:
-			return writeLetter(w, l)
+		if body {
+			return printf(cmd, "%s", l.Body)
 		}
+		return client.print(l, letterText(l))
 	})
 	return cmd
 }
 
 func newDeadReplay() *cobra.Command {
-	var all bool
 	cmd := &cobra.Command{
 		Use:   "replay ID... | --all [PIPELINE[/ROLE]]",
 		Short: "Retry dead letters at the roles that failed on them",
@@ -123,18 +113,15 @@ duplicates. If no node is running, add --replay-dead to the weir run or weir up 
 		Example:           "  weir dead replay 3f2a 77c0\n  weir dead replay --all enrich/facebook",
 		ValidArgsFunction: completeNames(pausable),
 	}
-	cmd.Args = picking(&all)
+	all := addAllFlag(cmd)
 	client := newClient(cmd, "print JSON at the end")
-	cmd.Flags().BoolVar(&all, "all", false, "all letters, or all of the pipeline or role that is named")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		con := terminal.NewConsole(cmd.ErrOrStderr())
 		var progress api.Replayed
 		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 		defer stop()
-		err := flow(ctx, client.addr, "POST /v1/dead/replay"+pickQuery(picked(all, args)), nil, func(b json.RawMessage) error {
-			if err := json.Unmarshal(b, &progress); err != nil {
-				return err
-			}
+		err := flow(ctx, client.addr, "POST /v1/dead/replay"+pickQuery(picked(*all, args)), nil, func(now api.Replayed) error {
+			progress = now
 			con.Show(fmt.Sprintf("%d of %d replayed", progress.Letters, progress.Of))
 			return nil
 		})
@@ -180,21 +167,18 @@ func endReplay(w io.Writer, con *terminal.Console, progress api.Replayed, asJSON
 }
 
 func newDeadDrop() *cobra.Command {
-	var dir string
-	var all bool
 	cmd := &cobra.Command{
 		Use:               "drop ID... | --all [PIPELINE[/ROLE]]",
 		Short:             "Delete dead letters",
 		Example:           "  weir dead drop 3f2a\n  weir dead drop --all enrich",
 		ValidArgsFunction: completeNames(pausable),
 	}
-	cmd.Args = picking(&all)
+	all := addAllFlag(cmd)
 	client := newClient(cmd, "")
-	addDataDirFlag(cmd.Flags(), &dir)
-	cmd.Flags().BoolVar(&all, "all", false, "all letters, or all of the pipeline or role that is named")
+	dir := addDataDirFlag(cmd)
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
-		pick := picked(all, args)
-		d, err := askDead(cmd.Context(), client.addr, dir, "DELETE /v1/dead"+pickQuery(pick), pick, (*shelf).drop)
+		pick := picked(*all, args)
+		d, err := askDead(client, *dir, "DELETE /v1/dead"+pickQuery(pick), pick, (*shelf).drop)
 		if err != nil {
 			return err
 		}
@@ -214,13 +198,14 @@ func newDeadDrop() *cobra.Command {
 }
 
 // addDataDirFlag adds --data-dir to the flags of a verb that can do without a node.
-func addDataDirFlag(flags *pflag.FlagSet, dir *string) {
-	flags.StringVar(dir, "data-dir", "", "read the data directory `DIR` of stopped nodes, instead of asking a node")
+func addDataDirFlag(cmd *cobra.Command) *string {
+	return cmd.Flags().String("data-dir", "", "read the data directory `DIR` of stopped nodes, instead of asking a node")
 }
 
-// picking is for verbs that take ids, or --all and perhaps a name.
-func picking(all *bool) cobra.PositionalArgs {
-	return func(cmd *cobra.Command, args []string) error {
+// addAllFlag lets a verb take ids, or --all and perhaps a name.
+func addAllFlag(cmd *cobra.Command) *bool {
+	all := cmd.Flags().Bool("all", false, "all letters, or all of the pipeline or role that is named")
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case *all:
 			return atMostOne(cmd, args)
@@ -229,6 +214,7 @@ func picking(all *bool) cobra.PositionalArgs {
 		}
 		return nil
 	}
+	return all
 }
 
 // picked is what the arguments of such a verb name.
@@ -301,8 +287,8 @@ func oneLine(text string, most int) string {
 	return terminal.Printable(string(line))
 }
 
-// writeLetter shows one letter to a person.
-func writeLetter(w io.Writer, l api.Letter) error {
+// letterText shows one letter to a person.
+func letterText(l api.Letter) string {
 	b := new(strings.Builder)
 	row := func(name, value string) { fmt.Fprintf(b, "%-9s %s\n", name, value) }
 	row("id", l.ID)
@@ -326,8 +312,7 @@ func writeLetter(w io.Writer, l api.Letter) error {
 	if l.Stderr != "" {
 		fmt.Fprintf(b, "stderr\n%s", indented(l.Stderr))
 	}
-	_, err := io.WriteString(w, b.String())
-	return err
+	return b.String()
 }
 
 // indented is text with each line behind two spaces, what cannot be printed replaced.

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"maps"
 	"path/filepath"
@@ -37,12 +36,10 @@ func pickQuery(p api.Pick) string {
 	return q
 }
 
-// askDead asks for a route, at the node at addr or, where dir is given, on what is in it.
-func askDead[Out any](
-	ctx context.Context, addr, dir, route string, p api.Pick, on func(*shelf, api.Pick) (Out, error),
-) (out Out, err error) {
+// askDead asks for a route, at the client's node or, where dir is given, on what is in it.
+func askDead[Out any](c *client, dir, route string, p api.Pick, on func(*shelf, api.Pick) (Out, error)) (out Out, err error) {
 	if dir == "" {
-		return out, call(ctx, addr, route, nil, &out)
+		return out, c.call(route, nil, &out)
 	}
 	s, err := openShelf(dir)
 	if err != nil {

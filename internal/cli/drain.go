@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -56,92 +57,64 @@ Without a quorum, drain refuses a voter and the last node of a role, unless you 
 		if paths, err := api.Sockets(); err == nil && client.addr == "" && slices.Contains(paths, api.SocketOf(node)) {
 			at = "unix:" + api.SocketOf(node) // the end of its process can be seen
 		}
-		end := watchEnd(cmd.Context(), at, node)
-		defer end.close()
+		var exited func() bool
+		if pid, err := api.PID(at); err == nil {
+			if ended, unwatch, err := platform.Watch(pid); err == nil {
+				defer unwatch()
+				exited = ended
+			}
+		}
+		watching, stop := watchEnd(cmd.Context(), at, node)
+		defer stop()
 		var d api.Drained
 		if err := call(cmd.Context(), at, api.Path("POST /v1/nodes/%s/drain?force=%s", cmp.Or(node, "-"), strconv.FormatBool(force)), nil, &d); err != nil {
 			return err
 		}
-		con := terminal.NewConsole(cmd.ErrOrStderr())
-		for _, note := range d.Notes {
-			con.Line("weir: warning: " + note)
-		}
-		return awaitLeft(cmd.Context(), con, at, d, end)
+		printWarnings(cmd, d.Notes...)
+		return awaitLeft(cmd.Context(), watching, terminal.NewConsole(cmd.ErrOrStderr()), at, d, exited)
 	})
 	return cmd
 }
 
-// ending tells whether a node has ended.
-type ending struct {
-	ended   func() bool // of the process of the node that is asked; nil where it is not ours to see
-	unwatch func()
-	over    chan struct{} // closed when the node that is asked no longer sees the one that is named
-	cancel  context.CancelFunc
-}
-
-// watchEnd begins to watch a node, or where name is "" the one at addr. It returns when it sees it, or cannot.
-func watchEnd(ctx context.Context, addr, name string) *ending {
-	ctx, cancel := context.WithCancel(ctx)
-	e := &ending{over: make(chan struct{}), cancel: cancel}
-	if pid, err := api.PID(addr); err == nil {
-		e.ended, e.unwatch, _ = platform.Watch(pid) // else they are nil
-	}
+// watchEnd has the node at addr watch the node of that name, until stop is called. It returns when that has begun, or cannot. The
+// context ends when the node is no longer seen.
+func watchEnd(ctx context.Context, addr, name string) (watching context.Context, stop func()) {
+	watching, cancel := context.WithCancel(ctx)
 	seen := make(chan struct{}, 1) // a flag
-	go func() {                    // ended by close
-		defer close(e.over)
+	var group sync.WaitGroup
+	group.Go(func() { // ended by stop
+		defer wait.Raise(seen)
+		defer cancel()
 		if name == "" {
 			return
 		}
-		// Its error is nothing to tell: what ails the node the call says.
-		_ = flow(ctx, addr, api.Path("GET /v1/nodes/%s/end", name), nil, func(json.RawMessage) error {
+		// The call that drains the node reports any error.
+		_ = flow(watching, addr, api.Path("GET /v1/nodes/%s/end", name), nil, func(json.RawMessage) error {
 			wait.Raise(seen)
 			return nil
 		})
-	}()
-	select {
-	case <-seen:
-	case <-e.over:
-	}
-	return e
-}
-
-func (e *ending) close() {
-	e.cancel()
-	<-e.over
-	if e.unwatch != nil {
-		e.unwatch()
-	}
-}
-
-// here reports whether the process of the asked node has ended. gone says that the node does not answer: of a process in another
-// container nothing else can be known.
-func (e *ending) here(gone bool) bool {
-	if e.ended == nil {
-		return gone
-	}
-	return e.ended()
-}
-
-// there reports whether the node that is named has ended.
-func (e *ending) there() bool {
-	select {
-	case <-e.over:
-		return true
-	default:
-		return false
+	})
+	<-seen
+	return watching, func() {
+		cancel()
+		group.Wait()
 	}
 }
 
 // awaitLeft watches a node drain until it has left and its process has ended: another may start in its data dir then.
-func awaitLeft(ctx context.Context, con *terminal.Console, addr string, d api.Drained, end *ending) error {
+// exited is about the process of the node at addr. It is nil for one in another container, which has ended when it does not answer.
+func awaitLeft(ctx, watching context.Context, con *terminal.Console, addr string, d api.Drained, exited func() bool) error {
 	start := time.Now()
 	for {
 		st, err := api.Get(ctx, addr)
 		_, gone := errors.AsType[*api.UnreachableError](err)
+		if exited != nil {
+			gone = exited()
+		}
 		i := slices.IndexFunc(st.Nodes, func(n api.Node) bool { return n.ID == d.Node })
 		left := err == nil && (i < 0 || st.Nodes[i].State == "left")
 		switch {
-		case d.Self && end.here(gone), left && !d.Self && end.there():
+		case d.Self && gone, left && !d.Self && watching.Err() != nil:
 			con.Show("")
 			con.Line(d.Node + " has left")
 			return nil

@@ -8,10 +8,10 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/node/api"
-
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"weir/node/api"
 )
 
 // setFromEnv gives each flag that the command line left out the value of its environment
@@ -115,11 +115,40 @@ func (l logLevel) Set(text string) error {
 	return nil
 }
 
+// formatFlag is the value of a flag that takes one of some formats.
+type formatFlag struct {
+	chosen  string
+	formats []string
+}
+
+// addFormatFlag adds such a flag and returns its value. The first format is the default.
+func addFormatFlag(cmd *cobra.Command, name, usage string, formats ...string) *string {
+	f := &formatFlag{formats[0], formats}
+	cmd.Flags().Var(f, name, usage)
+	completeFlag(cmd, name, formats...)
+	return &f.chosen
+}
+
+func (f *formatFlag) String() string { return f.chosen }
+func (f *formatFlag) Type() string   { return "FORMAT" }
+
+func (f *formatFlag) Set(text string) error {
+	switch {
+	case slices.Contains(f.formats, text):
+		f.chosen = text
+		return nil
+	case len(f.formats) == 2:
+		return errors.New("choose " + strings.Join(f.formats, " or "))
+	}
+	return errors.New("choose " + strings.Join(f.formats, ", "))
+}
+
 // addLogLevel adds --log-level and --log-format to the flags of cmd.
 func addLogLevel(cmd *cobra.Command, level *slog.Level) {
 	cmd.Flags().Var(logLevel{level}, "log-level", "minimum `LEVEL` of the log on stderr: debug, info, warn or error")
 	completeFlag(cmd, "log-level", "debug", "info", "warn", "error")
-	addLogFormat(cmd)
+	// No verb reads the format: stderrFor has acted on it before the verb runs.
+	addFormatFlag(cmd, "log-format", "`FORMAT` of stderr: text, or json for one object per line", "text", "json")
 }
 
 // addSet adds --set to flags and returns its value.

@@ -18,7 +18,6 @@ import (
 
 func newGraph() *cobra.Command {
 	var pipeline string
-	format := graphFormat("ascii")
 	cmd := &cobra.Command{
 		Use:   "graph [FILE]",
 		Short: "Draw the graph of a pipeline file, or of a running cluster",
@@ -35,8 +34,7 @@ func newGraph() *cobra.Command {
 		Args:              takes(0, 1, "one pipeline file, not %d"),
 	}
 	client := newClient(cmd, "")
-	cmd.Flags().Var(&format, "format", "`FORMAT` of the drawing: "+strings.Join(graphFormats, ", "))
-	completeFlag(cmd, "format", graphFormats...)
+	format := addFormatFlag(cmd, "format", "`FORMAT` of the drawing: "+strings.Join(graphFormats, ", "), graphFormats...)
 	cmd.Flags().StringVar(&pipeline, "pipeline", "", "draw only the pipeline `NAME` of the cluster")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		if len(args) == 1 {
@@ -49,35 +47,21 @@ func newGraph() *cobra.Command {
 			for _, k := range keyed {
 				keys[k.Edge.String()] = k.Key.String()
 			}
-			return drawGraph(cmd.OutOrStdout(), format, f.Pipeline.Name, graph, keys)
+			return drawGraph(cmd.OutOrStdout(), *format, f.Pipeline.Name, graph, keys)
 		}
 		st, err := askStatus(cmd.Context(), client.addr)
 		if err != nil {
 			return err
 		}
-		return drawStatus(cmd.OutOrStdout(), format, pipeline, st)
+		return drawStatus(cmd.OutOrStdout(), *format, pipeline, st)
 	})
 	return cmd
 }
 
 var graphFormats = []string{"ascii", "dot", "mermaid", "svg", "json"}
 
-// graphFormat is the value of --format.
-type graphFormat string
-
-func (f *graphFormat) String() string { return string(*f) }
-func (f *graphFormat) Type() string   { return "FORMAT" }
-
-func (f *graphFormat) Set(text string) error {
-	if !slices.Contains(graphFormats, text) {
-		return errors.New("choose " + strings.Join(graphFormats, ", "))
-	}
-	*f = graphFormat(text)
-	return nil
-}
-
 // drawStatus draws the pipelines of a cluster: any number for a terminal, otherwise one.
-func drawStatus(w io.Writer, format graphFormat, only string, st api.Status) error {
+func drawStatus(w io.Writer, format, only string, st api.Status) error {
 	names := pipelineNames(st)
 	st.Pipelines = slices.DeleteFunc(st.Pipelines, func(p api.Pipeline) bool { return p.Name != cmp.Or(only, p.Name) })
 	switch {
@@ -116,7 +100,7 @@ func drawStatus(w io.Writer, format graphFormat, only string, st api.Status) err
 }
 
 // drawGraph draws one graph.
-func drawGraph(w io.Writer, format graphFormat, name string, g topology.Graph, keys topology.Keys) error {
+func drawGraph(w io.Writer, format, name string, g topology.Graph, keys topology.Keys) error {
 	var text string
 	switch format {
 	case "ascii":

@@ -57,10 +57,7 @@ Name a job by its id, or as PIPELINE/ID.`,
 			return err
 		}
 		addReasons(cmd.Context(), client.addr, list.Jobs)
-		if client.json {
-			return writeJSON(cmd.OutOrStdout(), list, true)
-		}
-		return printf(cmd, "%s", jobsText(list))
+		return client.print(list, jobsText(list))
 	})
 	return cmd
 }
@@ -158,10 +155,7 @@ func jobState(j api.Job) string {
 
 // askJob asks for what a route does with a job, named ID or PIPELINE/ID. It returns the job.
 func askJob(ctx context.Context, addr, route, name string) (job api.Job, err error) {
-	pipeline, id, named := strings.Cut(name, "/")
-	if !named {
-		pipeline, id = "", name
-	}
+	pipeline, id := splitName(name)
 	err = call(ctx, addr, api.Path(route, id)+query(map[string]string{"pipeline": pipeline}), nil, &job)
 	return job, err
 }

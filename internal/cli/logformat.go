@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -19,32 +18,6 @@ import (
 	"weir/internal/run/supervisor"
 )
 
-// logFormat is the value of --log-format.
-type logFormat string
-
-const (
-	formatText logFormat = "text"
-	formatJSON logFormat = "json"
-)
-
-func (f *logFormat) String() string { return string(*f) }
-func (f *logFormat) Type() string   { return "FORMAT" }
-
-func (f *logFormat) Set(text string) error {
-	if text != string(formatText) && text != string(formatJSON) {
-		return errors.New("choose text or json")
-	}
-	*f = logFormat(text)
-	return nil
-}
-
-// addLogFormat adds --log-format to the flags of cmd. No verb reads it: stderrFor has acted on it before the verb runs.
-func addLogFormat(cmd *cobra.Command) {
-	format := formatText
-	cmd.Flags().Var(&format, "log-format", "`FORMAT` of stderr: text, or json for one object per line")
-	completeFlag(cmd, "log-format", string(formatText), string(formatJSON))
-}
-
 // stderrFor returns stderr in the format that a command line asks for. It looks before cobra parses the line, so that an error in
 // another flag has that format too.
 func stderrFor(root *cobra.Command, args []string, stderr io.Writer) io.Writer {
@@ -58,7 +31,7 @@ func stderrFor(root *cobra.Command, args []string, stderr io.Writer) io.Writer {
 	format := flags.String("log-format", os.Getenv("WEIR_LOG_FORMAT"), "")
 	ofUp := flags.String("hello-fd", "", "")
 	_ = flags.Parse(args) // cobra reports what is wrong
-	if logFormat(*format) != formatJSON {
+	if *format != "json" {
 		return stderr
 	}
 	return &jsonLog{out: terminal.Bare(stderr), ofUp: *ofUp != ""}
@@ -101,20 +74,18 @@ func (j *jsonLog) say(level slog.Level, message string, args ...any) {
 	slog.New(slog.NewJSONHandler(j.out, nil)).Log(context.Background(), level, message, args...)
 }
 
-// formatOf returns the format of stderr, or of a console on it.
-func formatOf(stderr io.Writer) logFormat {
+// logsJSON reports whether stderr, or a console on it, has the format json.
+func logsJSON(stderr io.Writer) bool {
 	if con, ok := stderr.(*terminal.Console); ok {
 		stderr = con.Out
 	}
-	if _, ok := stderr.(*jsonLog); ok {
-		return formatJSON
-	}
-	return formatText
+	_, ok := stderr.(*jsonLog)
+	return ok
 }
 
 // logHandler returns the handler of a log on stderr, or on a console on it.
 func logHandler(stderr io.Writer, level slog.Level) slog.Handler {
-	if formatOf(stderr) == formatJSON {
+	if logsJSON(stderr) {
 		return slog.NewJSONHandler(stderr, &slog.HandlerOptions{Level: level, ReplaceAttr: asInText})
 	}
 	return slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: level})

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -66,8 +65,8 @@ programs wrote to stderr. Each node keeps its last 2,048 lines in memory, for al
 // errEnough ends a look that has shown what was asked for.
 var errEnough = errors.New("enough")
 
-// splitRole splits [PIPELINE/]ROLE.
-func splitRole(name string) (pipeline, role string) {
+// splitName splits [PIPELINE/]NAME, which names a role or a job.
+func splitName(name string) (pipeline, role string) {
 	if pipeline, role, named := strings.Cut(name, "/"); named {
 		return pipeline, role
 	}
@@ -80,13 +79,7 @@ func look[T any](ctx context.Context, addr, route string, each func(T) error) er
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	defer context.AfterFunc(ctx, stop)() // where the reader of stdout has stopped, the second ends us
-	err := flow(ctx, addr, route, nil, func(b json.RawMessage) error {
-		var v T
-		if err := json.Unmarshal(b, &v); err != nil {
-			return fmt.Errorf("the node runs another version of weir: %w", err)
-		}
-		return each(v)
-	})
+	err := flow(ctx, addr, route, nil, each)
 	if errors.Is(err, errEnough) || ctx.Err() != nil {
 		return nil
 	}

@@ -127,30 +127,26 @@ func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
 	con, began := terminal.NewConsole(cmd.ErrOrStderr()), time.Now()
 	var failed failures
 	h := &here{file: f, memory: cfg.Memory, log: logHandler(con, cfg.LogLevel), letter: failed.add, allReducers: cfg.procs > 0}
-	h.show = func(api.Status) {}
+	h.output = pipe.NewTogether()
 	if cfg.direct() {
 		h.input = pipe.NewPieces(os.Stdin, cmp.Or(f.Pipeline.RecordMax, int(recordMaxDefault)))
 	}
+	var total int64
 	if con.Live {
-		var shown time.Time
-		total := tap.Size(f.Roles["input"].Tap)
-		h.show = func(st api.Status) {
-			if time.Since(shown) < pollEvery {
-				return
-			}
+		total = tap.Size(f.Roles["input"].Tap)
+	}
+	var shown time.Time
+	var missing []api.Missing
+	h.show = func(st api.Status) {
+		p := progress{Pipeline: pipelineOf(st, f.Pipeline.Name), Status: st, Nodes: len(st.Nodes), Took: time.Since(began), Total: total}
+		if p.State != "" { // A cluster forgets the pipeline at its end.
+			missing = p.Missing
+		}
+		if con.Live && time.Since(shown) >= pollEvery {
 			shown = time.Now()
-			p := progress{Pipeline: pipelineOf(st, f.Pipeline.Name), Status: st, Nodes: len(st.Nodes), Took: time.Since(began), Total: total}
 			p.PerSecond = float64(p.LinesIn) / p.Took.Seconds()
 			con.Show(p.line(con.Columns() - 1))
 		}
-	}
-	var missing []api.Missing
-	show, output := h.show, pipe.NewTogether()
-	h.output, h.show = output, func(st api.Status) {
-		if p := pipelineOf(st, f.Pipeline.Name); p.State != "" { // a cluster forgets the pipeline at its end
-			missing = p.Missing
-		}
-		show(st)
 	}
 	warnMaps(cmd.ErrOrStderr(), cfg.Maps)
 	ctx, stop := drainOnSignal(cmd.Context(), false, func() {})
@@ -161,7 +157,7 @@ func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
 	})
 	con.Show("")
 	if err == nil {
-		err = output.Flush()
+		err = h.output.Flush()
 	}
 	warnMissing(cmd.ErrOrStderr(), missing)
 	failed.write(cmd.ErrOrStderr())

@@ -17,10 +17,7 @@ func (h *here) runJoined(ctx context.Context) error {
 		return err
 	}
 	r.hasty, r.fit = true, h.fit
-	r.look = func(st api.Status) error {
-		h.show(st)
-		return nil
-	}
+	r.look = h.show
 	return h.cluster.run(ctx, r)
 }
 

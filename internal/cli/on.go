@@ -11,7 +11,6 @@ import (
 	"syscall"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"weir/internal/base/exit"
 	"weir/internal/base/size"
@@ -21,17 +20,6 @@ import (
 	"weir/internal/run/supervisor"
 	"weir/topology"
 )
-
-// onConfig holds the flag --on.
-type onConfig struct {
-	On    []string       // hosts, as ssh takes them
-	flags *pflag.FlagSet // of the verb; some of them hold for the hosts' nodes too
-}
-
-func (cfg *onConfig) addOn(flags *pflag.FlagSet) {
-	cfg.flags = flags
-	flags.StringSliceVar(&cfg.On, "on", nil, "run the work on these `HOSTS`, separated by commas; they need nothing but ssh")
-}
 
 // onHosts starts nodes on the hosts, calls do with their cluster, and ends them.
 func (cfg joinConfig) onHosts(ctx context.Context, stderr io.Writer, do func(*cluster) error) error {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"time"
 
 	"weir/internal/base/wait"
@@ -70,25 +69,21 @@ func (r *clusterRun) replace(ctx context.Context, next topology.Pipeline) error 
 	}
 }
 
-// asFirstPass returns a status in which a pass has the name of the first one, which is the only name that the verbs know.
-func asFirstPass(st api.Status, pass string) api.Status {
-	first := topology.FirstPass(pass)
-	if first == pass {
-		return st
-	}
-	st.Pipelines = renamed(st.Pipelines, pass, first, func(p *api.Pipeline) *string { return &p.Name })
-	st.Edges = renamed(st.Edges, pass, first, func(e *api.Edge) *string { return &e.Pipeline })
-	st.Roles = renamed(st.Roles, pass, first, func(r *api.Role) *string { return &r.Pipeline })
+// onlyPipeline returns what a status says of one pipeline, under another name. The verbs do not know the name of a run or a pass.
+func onlyPipeline(st api.Status, name, as string) api.Status {
+	st.Pipelines = renamed(st.Pipelines, name, as, func(p *api.Pipeline) *string { return &p.Name })
+	st.Edges = renamed(st.Edges, name, as, func(e *api.Edge) *string { return &e.Pipeline })
+	st.Roles = renamed(st.Roles, name, as, func(r *api.Role) *string { return &r.Pipeline })
 	return st
 }
 
-// renamed returns a copy of a list in which the name to takes the place of from. What had that name before is left out.
-func renamed[T any](list []T, from, to string, name func(*T) *string) []T {
-	list = slices.DeleteFunc(slices.Clone(list), func(x T) bool { return *name(&x) == to })
-	for i := range list {
-		if n := name(&list[i]); *n == from {
+// renamed returns copies of the entries that have the name from, with the name to.
+func renamed[T any](list []T, from, to string, name func(*T) *string) (kept []T) {
+	for _, x := range list {
+		if n := name(&x); *n == from {
 			*n = to
+			kept = append(kept, x)
 		}
 	}
-	return list
+	return kept
 }

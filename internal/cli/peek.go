@@ -29,8 +29,8 @@ redelivered record is shown only once.`,
 		if limit < 0 {
 			return exit.Errorf(exit.Usage, "--limit %d: choose 1 or more", limit)
 		}
-		pipeline, from := splitRole(args[0])
-		_, to := splitRole(args[1])
+		pipeline, from := splitName(args[0])
+		_, to := splitName(args[1])
 		var shown, missed, cut uint64
 		lines := 0
 		out := cmd.OutOrStdout()

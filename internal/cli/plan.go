@@ -2,7 +2,6 @@ package cli
 
 import (
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -30,8 +29,8 @@ apply would refuse the file. Give it --ship if you give that to apply.`,
 	})
 }
 
-// writePlan shows a plan to a person.
-func writePlan(w io.Writer, plan api.Plan) error {
+// planText shows a plan to a person.
+func planText(plan api.Plan) string {
 	b := new(strings.Builder)
 	switch {
 	case plan.Version == plan.Next:
@@ -47,6 +46,5 @@ func writePlan(w io.Writer, plan api.Plan) error {
 	for _, lack := range plan.Lacks {
 		fmt.Fprintln(b, lack)
 	}
-	_, err := io.WriteString(w, b.String())
-	return err
+	return b.String()
 }

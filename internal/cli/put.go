@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -118,14 +117,12 @@ func (p *putRun) run(ctx context.Context, addr, name string, files []*os.File) e
 		}
 	})
 	said := false
-	err := flow(ctx, addr, putRoute(name, files), body, func(b json.RawMessage) error {
+	err := flow(ctx, addr, putRoute(name, files), body, func(now api.Put) error {
 		if p.interrupted.Load() && !said {
 			said = true
 			p.con.Line("weir: interrupted: waiting for what is under way; interrupt again to stop at once")
 		}
-		if err := json.Unmarshal(b, &p.progress); err != nil {
-			return err
-		}
+		p.progress = now
 		p.con.Show(fmt.Sprintf("%s: %s read, %s arrived", p.progress.Name, plural(p.progress.ReadL, "line"), count(p.progress.Lines)))
 		return nil
 	})

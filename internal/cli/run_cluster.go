@@ -52,8 +52,8 @@ type clusterRun struct {
 
 	// fit may change or refuse the pipeline before it is applied; nil: it stays as it is.
 	fit func(*topology.Pipeline, api.Status) error
-	// look gets each status that has the pipeline. Its error ends the run. It may be nil.
-	look func(api.Status) error
+	// look gets each status that has the pipeline. It may be nil.
+	look func(api.Status)
 
 	node    *node.Node
 	passes  *passes.Run // nil: the pipeline has no whole role
@@ -147,14 +147,13 @@ func (r *clusterRun) follow(ctx, alive context.Context) error {
 		if lost := r.passes.Check(r.pipeline, st); lost != nil {
 			return cmp.Or(stopped, lost)
 		}
-		if r.spread(st); r.look != nil {
-			err = r.look(asFirstPass(st, p.Name))
+		r.spread(st)
+		if r.look != nil {
+			r.look(onlyPipeline(st, p.Name, topology.FirstPass(p.Name)))
 		}
 		switch {
 		case r.shipment.Err() != nil:
 			return exit.With(exit.Config, r.shipment.Err())
-		case err != nil:
-			return err
 		case p.State == "finished":
 			return stopped
 		case p.State == "failed":

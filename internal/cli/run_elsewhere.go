@@ -66,7 +66,7 @@ func (r *localRun) runOn(ctx context.Context, c *cluster) supervisor.Outcome {
 	var out supervisor.Outcome
 	r.plan[0].ID = run.pipeline.Name
 	run.fit = fitWhole
-	run.look = func(st api.Status) error {
+	run.look = func(st api.Status) {
 		st = r.ownStatus(st, run.pipeline.Name)
 		p, now := pipelineOf(st, r.spec.Pipeline.Name), time.Now()
 		out.Last, out.Exact = &st, p.State == "finished"
@@ -75,7 +75,6 @@ func (r *localRun) runOn(ctx context.Context, c *cluster) supervisor.Outcome {
 			r.meter.add(st, p, now)
 			r.meter.draw(r.con)
 		}
-		return nil
 	}
 	out.Err = c.run(ctx, run)
 	out.Ended, out.Started = time.Now(), r.meter.Nodes
@@ -106,22 +105,7 @@ func fitWhole(p *topology.Pipeline, st api.Status) error {
 // ownStatus returns what a status of the cluster says of this run, under the name that the file has. It leaves out other pipelines,
 // nodes that take no part, and elections before the run.
 func (r *localRun) ownStatus(st api.Status, run string) api.Status {
-	own := st
-	p := pipelineOf(st, run)
-	p.Name = r.spec.Pipeline.Name
-	own.Pipelines, own.Edges, own.Roles = []api.Pipeline{p}, nil, nil
-	for _, e := range st.Edges {
-		if e.Pipeline == run {
-			e.Pipeline = p.Name
-			own.Edges = append(own.Edges, e)
-		}
-	}
-	for _, role := range st.Roles {
-		if role.Pipeline == run {
-			role.Pipeline = p.Name
-			own.Roles = append(own.Roles, role)
-		}
-	}
+	own := onlyPipeline(st, run, r.spec.Pipeline.Name)
 	own.Nodes = slices.DeleteFunc(slices.Clone(st.Nodes), func(n api.Node) bool {
 		return !slices.ContainsFunc(own.Roles, func(role api.Role) bool { return role.Node == n.ID })
 	})

@@ -23,8 +23,9 @@ const joinWait = 10 * time.Second
 
 // joinConfig holds the flags that name the machines.
 type joinConfig struct {
-	onConfig
-	Join       string // host:port of nodes of a cluster, separated by commas
+	flags      *pflag.FlagSet // of the verb; some of them hold for the hosts' nodes too
+	On         []string       // hosts, as ssh takes them
+	Join       string         // host:port of nodes of a cluster, separated by commas
 	SecretFile string
 	SecretFD   int      // 0: the secret comes from the environment or from SecretFile
 	Ship       []string // patterns of files that travel beside the programs
@@ -32,7 +33,8 @@ type joinConfig struct {
 
 // addJoin adds the flags.
 func (cfg *joinConfig) addJoin(flags *pflag.FlagSet) {
-	cfg.addOn(flags)
+	cfg.flags = flags
+	flags.StringSliceVar(&cfg.On, "on", nil, "run the work on these `HOSTS`, separated by commas; they need nothing but ssh")
 	flags.StringVar(&cfg.Join, "join", "", "run the work on those nodes of the cluster of `HOST:PORT` that were started with --allow-exec")
 	flags.StringVar(&cfg.SecretFile, "secret-file", "", "read the secret of that cluster from `FILE`")
 	flags.IntVar(&cfg.SecretFD, "secret-fd", 0, "read the cluster's secret from this descriptor")

@@ -167,7 +167,7 @@ func (r *localRun) runJob(ctx context.Context) error {
 	node, cfg := &jobNode{addr: "unix:" + r.socket}, submitConfig{}
 	cfg.Pipeline, cfg.Doc, cfg.ID = r.spec.Pipeline.Name, json.RawMessage(r.cfg.Submit), api.NewJobID()
 	job, err := cfg.submit(ctx, node.persist)
-	for isNotFound(err) && wait.Sleep(ctx, pollEvery) == nil {
+	for statusOf(err) == http.StatusNotFound && wait.Sleep(ctx, pollEvery) == nil {
 		job, err = cfg.submit(ctx, node.persist)
 	}
 	if err == nil {
@@ -182,11 +182,6 @@ func (r *localRun) runJob(ctx context.Context) error {
 	}
 	_, err = fmt.Fprintf(r.stdout, "%s\n", job.Result)
 	return err
-}
-
-func isNotFound(err error) bool {
-	refused, ok := errors.AsType[*api.Error](err)
-	return ok && refused.Status == http.StatusNotFound
 }
 
 // figures returns the figures of a run that has ended.

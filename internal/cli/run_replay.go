@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -123,7 +122,7 @@ func (r *replay) busy(socket string, ready bool) bool {
 		route := "POST /v1/dead/replay" + query(map[string]string{"pipeline": r.pipeline, "before_ms": strconv.FormatInt(r.beforeMS, 10)})
 		go func() { // ended by the last letter, or the end of the first node
 			defer close(r.done)
-			r.err = api.Stream(context.Background(), "unix:"+socket, route, nil, func(b json.RawMessage) error { return json.Unmarshal(b, &r.progress) })
+			r.progress, r.err = lastOf[api.Replayed](context.Background(), "unix:"+socket, route, nil)
 		}()
 	}
 	select {

@@ -99,7 +99,7 @@ the faults and the fate of each packet, but not Go's scheduler, so a failing see
 
 // simulate runs the seeds one after the other.
 func simulate(cfg simConfig, stdout, stderr io.Writer) error {
-	shape, err := simShape(cfg, stderr)
+	shape, err := simShape(cfg)
 	if err != nil {
 		return err
 	}
@@ -139,7 +139,7 @@ func simulate(cfg simConfig, stdout, stderr io.Writer) error {
 }
 
 // simShape is the cluster of the pipeline file, if there is one.
-func simShape(cfg simConfig, stderr io.Writer) (sim.Shape, error) {
+func simShape(cfg simConfig) (sim.Shape, error) {
 	if cfg.Nodes < 0 {
 		return sim.Shape{}, exit.Errorf(exit.Usage, "--nodes %d: choose a number above 0", cfg.Nodes)
 	}

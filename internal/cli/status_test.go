@@ -82,9 +82,7 @@ func TestPlanText(t *testing.T) {
 		{Pipeline: "enrich", Version: 3, Next: 4, Changes: []string{"~ role a: send default -> split", "- edge a -> b"}},
 		{Pipeline: "enrich", Version: 4, Next: 4, Lacks: []string{"n3: role a runs another program than this file: start the node again with it"}},
 	} {
-		if err := writePlan(b, plan); err != nil {
-			t.Fatal(err)
-		}
+		b.WriteString(planText(plan))
 		b.WriteString("\n")
 	}
 	golden(t, "plan.txt", b.String())

@@ -79,10 +79,7 @@ func newTokenList() *cobra.Command {
 		if err := client.call("GET /v1/tokens", nil, &list); err != nil {
 			return err
 		}
-		if client.json {
-			return writeJSON(cmd.OutOrStdout(), list, true)
-		}
-		return printf(cmd, "%s", tokensText(list.Tokens))
+		return client.print(list, tokensText(list.Tokens))
 	})
 	return cmd
 }

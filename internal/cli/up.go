@@ -89,8 +89,8 @@ func (r *localRun) fleet(exe string) supervisor.Config {
 		KillAfter: r.cfg.KillAfter, Look: r.look,
 		Args: []string{"--file", r.cfg.File, "--memory", r.cfg.Memory.String(), "--voters", strconv.Itoa(r.cfg.Voters), "--log-level", r.cfg.LogLevel.String()},
 	}
-	if formatOf(r.con) == formatJSON {
-		c.Args = append(c.Args, "--log-format", string(formatJSON))
+	if logsJSON(r.con) {
+		c.Args = append(c.Args, "--log-format", "json")
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.cfg.Set)) {
 		c.Args = append(c.Args, "--set", name+"="+r.cfg.Set[name])

@@ -27,10 +27,7 @@ cause, and a remedy, or says that the pipeline keeps up with its input. weir top
 		if err != nil {
 			return err
 		}
-		if client.json {
-			return writeJSON(cmd.OutOrStdout(), why, true)
-		}
-		return printf(cmd, "%s", limitsText(why))
+		return client.print(why, limitsText(why))
 	})
 	return cmd
 }
