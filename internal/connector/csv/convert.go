@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"unicode/utf8"
 
 	"weir/internal/step/parse"
 )
@@ -118,8 +119,12 @@ func (f *Form) appendNumber(body, value []byte, name string) ([]byte, error) {
 func (f *Form) ragged(line int) error {
 	set := f.set
 	cause := fmt.Sprintf("has %d instead of %d fields", len(f.row.ends), len(f.columns))
-	fill, skip, titled, single := set, set, set, set
-	fill.Ragged, skip.Ragged, titled.Skip, single.Sep = "fill", "skip", f.other, ";"
+	fill, skip := set, set
+	fill.Ragged = "fill"
+	skip.Ragged = "skip"
+	titled, single := set, set
+	titled.Skip = f.other
+	single.Sep = ";"
 	switch {
 	case f.other != nil && line > 0 && line <= *f.other+1 && len(f.columns) > 1:
 		return fmt.Errorf("%s: if the names are in line %d, write %s; to read such rows, write %s", cause, *f.other+1, titled, fill)
@@ -149,3 +154,83 @@ func (e *RowError) Error() string {
 
 // ExitCode is EX_DATAERR of sysexits.h.
 func (e *RowError) ExitCode() int { return 65 }
+
+// AppendPlain appends the row that text begins with as a JSON object, and returns how many bytes the row has. The result is that of
+// Append. It returns 0 for all but a right row of one whole line that has a value. It makes one pass, and does not allocate.
+func (f *Form) AppendPlain(body, text []byte) (_ []byte, n int) {
+	had := len(body)
+	for i, key := range f.keys {
+		var end byte
+		body = append(append(body, "{,"[min(i, 1)]), key...)
+		if body, n, end = f.appendField(body, text, n); end == 0 || (end == '\n') != (i == len(f.keys)-1) {
+			return nil, 0
+		}
+	}
+	body = append(body, '}')
+	if n == 0 || len(body)-had == f.empty || !utf8.Valid(text[:n]) || len(f.keys) > 1 && bytes.Equal(text[:n], f.header) {
+		return nil, 0
+	}
+	return body, n
+}
+
+// appendField appends the field at an offset of text as a JSON string. It returns the offset of the next field, and the separator
+// or newline before that; 0 if the field is not ordinary or has no end.
+func (f *Form) appendField(body, text []byte, at int) (_ []byte, next int, end byte) {
+	quoted := at < len(text) && text[at] == '"'
+	if quoted {
+		at++
+	}
+	body = append(body, '"')
+	for special := &f.special; ; {
+		from := at
+		for at < len(text) && !special[text[at]] {
+			at++
+		}
+		if at == len(text) {
+			return nil, 0, 0
+		}
+		body = append(body, text[from:at]...)
+		c := text[at]
+		if at++; c == '\r' && at < len(text) && text[at] == '\n' {
+			c, at = '\n', at+1
+		}
+		switch {
+		case !quoted && (c == f.sep || c == '\n'):
+			return append(body, '"'), at, c
+		case c < ' ':
+			return nil, 0, 0
+		case c != '"':
+			body = appendEscaped(body, c)
+		case !quoted || at == len(text):
+			return nil, 0, 0
+		case text[at] == '"':
+			body, at = appendEscaped(body, c), at+1
+		case text[at] == f.sep || text[at] == '\n' || text[at] == '\r':
+			quoted = false
+		default:
+			return nil, 0, 0
+		}
+	}
+}
+
+// appendJSON appends a text in UTF-8 as a string of JSON (RFC 8259 section 7).
+func appendJSON(b, text []byte) []byte {
+	b = append(b, '"')
+	for _, c := range text {
+		b = appendEscaped(b, c)
+	}
+	return append(b, '"')
+}
+
+// appendEscaped appends a byte of a JSON string.
+func appendEscaped(b []byte, c byte) []byte {
+	switch {
+	case c == '"' || c == '\\':
+		return append(b, '\\', c)
+	case c == '\n':
+		return append(b, `\n`...)
+	case c < ' ':
+		return append(b, '\\', 'u', '0', '0', '0'+c>>4, "0123456789abcdef"[c&15])
+	}
+	return append(b, c)
+}

@@ -48,7 +48,8 @@ func (f *Form) doubt(first sampled, data []sampled, above, next int, set Dialect
 		return
 	}
 	kept, other := set, set
-	switch kept.Skip = &above; {
+	kept.Skip = &above
+	switch {
 	case data[0].spaced && !slices.ContainsFunc(data[0].fields, isValue):
 		other.Skip = &next
 		f.Unclear = fmt.Sprintf("may begin with a title: if the names are in line %d, write %s", next+1, other)

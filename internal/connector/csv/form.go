@@ -57,7 +57,8 @@ func Detect(text []byte, set Dialect, recordMax int, ended, live, legacy bool) (
 		}
 		f := &Form{set: set, syntax: syntax{width: 1, quotes: set.Quotes, legacy: legacy}}
 		err := f.read(text[:min(len(text), size)], short && ended, set)
-		switch f.Sure = f.Sure || !short || ended; {
+		f.Sure = f.Sure || !short || ended
+		switch {
 		case err != nil || f.rows > 0 || short && ended || !short && size > recordMax && f.columns != nil:
 			return f, err
 		case short:
@@ -111,7 +112,10 @@ func (f *Form) encoding(text []byte, set Dialect) (mark int, err error) {
 	case bytes.HasPrefix(text, []byte("\ufeff")):
 		return 3, nil
 	case bytes.HasPrefix(text, []byte("\xff\xfe")), bytes.HasPrefix(text, []byte("\xfe\xff")):
-		f.width, f.low, f.legacy, f.Notes = 2, int(0xff-text[0]), false, append(f.Notes, "UTF-16")
+		f.width = 2
+		f.low = int(0xff - text[0])
+		f.legacy = false
+		f.Notes = append(f.Notes, "UTF-16")
 		return 2, nil
 	case name == "utf-16le":
 		f.width = 2
@@ -121,7 +125,8 @@ func (f *Form) encoding(text []byte, set Dialect) (mark int, err error) {
 		set.Encoding = []string{"utf-16be", "utf-16le"}[bytes.IndexByte(start, 0)%2]
 		return 0, &RowError{Why: fmt.Sprintf("has NUL bytes: if it is UTF-16 without a byte order mark, write %s", set)}
 	case charset != nil && name != "utf-8":
-		if f.decoder = charset.NewDecoder(); utf8.Valid(text) && utf8.RuneCount(text) < len(text) {
+		f.decoder = charset.NewDecoder()
+		if utf8.Valid(text) && utf8.RuneCount(text) < len(text) {
 			f.Doubts = append(f.Doubts, "it looks like UTF-8, and is read as "+name+": leave encoding out if its letters arrive garbled")
 		}
 	}
@@ -149,7 +154,8 @@ func (f *Form) read(text []byte, ended bool, set Dialect) error {
 	case set.Sep == "" && titles && markupStart.Match(start):
 		return &RowError{Why: "is HTML or XML, not CSV: export the table as CSV"}
 	}
-	if f.cr = !f.legacy && f.endsWithCR(text); f.cr {
+	f.cr = !f.legacy && f.endsWithCR(text)
+	if f.cr {
 		f.Notes = append(f.Notes, "lines end with CR")
 	}
 	for line := f.Lines(text[:at]); set.Skip != nil && line < *set.Skip && at < len(text); {
@@ -160,7 +166,8 @@ func (f *Form) read(text []byte, ended bool, set Dialect) error {
 	if i > 0 && len(seps) > 1 && (f.sep == ';' || f.sep == '|') {
 		all, i = f.titleOrColumn(text, at, ended, all, i, set)
 	}
-	if f.Size = at; len(all) > 0 {
+	f.Size = at
+	if len(all) > 0 {
 		err = f.table(text, all, i, set)
 	}
 	if f.legacy { // the first releases refused no file
@@ -172,9 +179,12 @@ func (f *Form) read(text []byte, ended bool, set Dialect) error {
 
 // table finds the columns from the first rows, of which row i is the first of the table.
 func (f *Form) table(text []byte, all []sampled, i int, set Dialect) error {
-	first, data, width := all[i], all[i:], usualWidth(all[i:])
+	first := all[i]
+	data := all[i:]
+	width := usualWidth(all[i:])
 	names, above := set.Names, f.Lines(text[:first.from])
-	if f.Size = first.from; names == nil || slices.Equal(names, first.fields) {
+	f.Size = first.from
+	if names == nil || slices.Equal(names, first.fields) {
 		var r row
 		var buf []byte
 		if _, err := f.split(&r, text[first.from:first.to], true); err != nil {
@@ -190,7 +200,10 @@ func (f *Form) table(text []byte, all []sampled, i int, set Dialect) error {
 		for k := 1; k < len(r.ends); k++ {
 			f.padded = f.padded && f.char(r.field(k), 0) == ' '
 		}
-		names, data, f.Size, f.header = first.fields, data[1:], first.to, bytes.Clone(text[first.from:first.to])
+		names = first.fields
+		data = data[1:]
+		f.Size = first.to
+		f.header = bytes.Clone(text[first.from:first.to])
 	}
 	if k := slices.IndexFunc(all, func(r sampled) bool { return len(r.fields) == width }); k > i && !slices.ContainsFunc(all[k].fields, isValue) {
 		f.other = new(f.Lines(text[:all[k].from]))
@@ -226,7 +239,9 @@ func (f *Form) table(text []byte, all []sampled, i int, set Dialect) error {
 
 // name makes the columns. One without a name is called column_3 by its place, and the second of a name gets _2.
 func (f *Form) name(names []string, set Dialect) {
-	taken, counts, fast := make(map[string]bool), make(map[string]int), f.width == 1 && f.decoder == nil && !f.cr && !f.padded && f.quotes == ""
+	taken := make(map[string]bool)
+	counts := make(map[string]int)
+	fast := f.width == 1 && f.decoder == nil && !f.cr && !f.padded && f.quotes == ""
 	for _, name := range names {
 		taken[name] = true
 	}
@@ -238,8 +253,10 @@ func (f *Form) name(names []string, set Dialect) {
 		} else {
 			f.least = i + 1
 		}
-		if counts[name]++; c.unnamed || counts[name] > 1 {
-			if c.name = name; !c.unnamed || taken[name] {
+		counts[name]++
+		if c.unnamed || counts[name] > 1 {
+			c.name = name
+			if !c.unnamed || taken[name] {
 				for counts[name] = max(counts[name], 2); taken[fmt.Sprint(name, "_", counts[name])]; {
 					counts[name]++
 				}
@@ -248,7 +265,9 @@ func (f *Form) name(names []string, set Dialect) {
 			taken[c.name], renamed = true, append(renamed, c.name)
 		}
 		c.key, c.number = append(appendJSON(nil, []byte(c.name)), ':'), slices.Contains(set.Numbers, c.name)
-		f.columns, f.keys, f.empty = append(f.columns, c), append(f.keys, c.key), f.empty+len(c.key)+len(`,""`)
+		f.columns = append(f.columns, c)
+		f.keys = append(f.keys, c.key)
+		f.empty += len(c.key) + len(`,""`)
 		fast = fast && !c.unnamed && !c.number
 	}
 	if renamed != nil {
@@ -257,7 +276,8 @@ func (f *Form) name(names []string, set Dialect) {
 	for c := range f.special {
 		f.special[c] = c < ' ' || c == int(f.sep) || c == '"' || c == '\\'
 	}
-	if f.empty++; !fast {
+	f.empty++
+	if !fast {
 		f.keys = nil
 	}
 }

@@ -17,7 +17,7 @@ type sampled struct {
 	fields   []string // without blanks around them
 	filled   int      // how many are not empty
 	spaced   bool     // an empty row is above it
-	wrong    bool     // its quotes are
+	wrong    bool     // its quotes are wrong
 }
 
 // sample returns the first rows of a text from an offset on, but for the empty ones.
@@ -32,7 +32,8 @@ func (s *syntax) sample(text []byte, at int, ended bool) (all []sampled) {
 		one := sampled{from: at, to: at + n, spaced: spaced, wrong: err != nil}
 		for i := range r.ends {
 			field, _ := s.decode(&buf, r.field(i)) // a row that is read says what is wrong
-			if one.fields = append(one.fields, strings.Trim(string(field), padding+"\u00a0\ufeff")); one.fields[i] != "" {
+			one.fields = append(one.fields, strings.Trim(string(field), padding+"\u00a0\ufeff"))
+			if one.fields[i] != "" {
 				one.filled++
 			}
 		}
@@ -46,7 +47,8 @@ func (s *syntax) sample(text []byte, at int, ended bool) (all []sampled) {
 
 // endsWithCR reports whether the lines of a text end with a CR alone. An editor may have added a last LF.
 func (s *syntax) endsWithCR(text []byte) bool {
-	cr, lf, quoted := 0, 0, false
+	var cr, lf int
+	quoted := false
 	for at := 0; at < len(text); at += s.width {
 		switch c := s.char(text, at); {
 		case c == '"':
@@ -166,7 +168,10 @@ func (s *syntax) guess(text []byte, at int, ended bool, seps string, titles bool
 			}
 		}
 		if slices.Compare(score, top) > 0 {
-			best, names, top, chosen = all, i, score, sep
+			best = all
+			names = i
+			top = score
+			chosen = sep
 		}
 	}
 	s.sep = chosen

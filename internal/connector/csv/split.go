@@ -132,7 +132,9 @@ func (s *syntax) split(to *row, text []byte, ended bool) (n int, err error) {
 				return 0, nil
 			}
 		}
-		from, end, c := at, 0, byte(0)
+		from := at
+		end := 0
+		c := byte(0)
 		for ; ; at += s.width {
 			if c = s.char(text, at); c == '\r' || c == '\n' {
 				end = s.lineEnd(text, at, ended)
@@ -158,7 +160,8 @@ func (s *syntax) split(to *row, text []byte, ended bool) (n int, err error) {
 		} else if !s.blank(rest) {
 			err = errBehindQuote
 		}
-		if to.ends = append(to.ends, len(to.text)); c != s.sep {
+		to.ends = append(to.ends, len(to.text))
+		if c != s.sep {
 			return at + end, err
 		}
 	}

@@ -51,7 +51,7 @@ const (
 	blockTime = 100 * time.Millisecond
 )
 
-// NewTap is a tap of numbered lines, `000000000001 xxx…`, from 1. It gives the same lines
+// NewTap returns a tap of numbered lines, `000000000001 xxx…`, from 1. It gives the same lines
 // from the same mark. Blocks are counted in lines: g.Records are lines even there.
 func NewTap(g Lines, cfg text.Config) (stream.Tap, error) {
 	if err := cmp.Or(g.Validate(), cfg.Validate()); err != nil {
@@ -90,7 +90,6 @@ func (t *generateTap) Open(_ context.Context, partition string, at stream.Positi
 	}
 	src := &generator{
 		g:     t.g,
-		label: partition,
 		line:  line,
 		made:  from / int64(len(line)),
 		how:   r.How(t.g.Size),
@@ -116,7 +115,6 @@ func template(size int) []byte {
 // generator is the source of the lines.
 type generator struct {
 	g     Lines
-	label string
 	line  []byte // the present one
 	rest  []byte // what of it was not read yet
 	made  int64  // lines
@@ -182,7 +180,7 @@ func (s *generator) Take(p []byte) stream.Position {
 	return s.mark
 }
 
-func (s *generator) At() (string, int64) { return s.label, s.taken }
+func (s *generator) At() (string, int64) { return "generate", s.taken }
 
 func (s *generator) Close() error { return nil }
 

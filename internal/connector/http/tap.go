@@ -22,12 +22,13 @@ import (
 
 	"github.com/klauspost/compress/flate"
 	"github.com/klauspost/compress/gzip"
+	"golang.org/x/net/netutil"
 
 	"weir/internal/connector/text"
 	"weir/stream"
 )
 
-// Limits of what others may ask.
+// These limits protect the tap from its clients.
 const (
 	// requestsMax is the most requests that wait for their acks: as many as a link keeps records.
 	requestsMax = 4096
@@ -52,7 +53,7 @@ type Listen struct {
 	Path   string // "" = /
 }
 
-// NewTap is a tap that makes a record of the body of each POST, less a final newline. It unpacks gzip. It answers
+// NewTap returns a tap that makes a record of the body of each POST, less a final newline. It unpacks gzip. It answers
 //
 //	200  the record is acked: all that came of it is durable at its sinks, or a dead letter
 //	429  nobody took it within 50 ms, or too many wait: try again after Retry-After seconds
@@ -103,7 +104,7 @@ func (t *httpTap) Open(ctx context.Context, partition string, at stream.Position
 	return t.serve(ln), nil
 }
 
-// busyError says that something is another's now (exit 75).
+// busyError says that another process has the port (exit 75).
 type busyError struct{ error }
 
 func (e *busyError) ExitCode() int { return 75 }
@@ -119,7 +120,7 @@ func (t *httpTap) serve(ln net.Listener) *tapReader {
 		ReadHeaderTimeout: headerWait, IdleTimeout: idleWait, MaxHeaderBytes: headerBytesMax,
 		ErrorLog: slog.NewLogLogger(text.Logger(t.cfg).Handler(), slog.LevelDebug),
 	}
-	r.serving.Go(func() { _ = r.server.Serve(&boundedListener{ln, make(chan struct{}, connsMax)}) }) // ended by Close
+	r.serving.Go(func() { _ = r.server.Serve(netutil.LimitListener(ln, connsMax)) }) // ended by Close
 	return r
 }
 
@@ -131,7 +132,7 @@ func (t *httpTap) hosts(ln net.Listener) []string {
 	if !ok || !at.IP.IsLoopback() {
 		return nil
 	}
-	name, _, _ := net.SplitHostPort(t.listen) // it is well formed (HTTP)
+	name, _, _ := net.SplitHostPort(t.listen) // NewTap has checked it
 	return []string{"localhost", strings.ToLower(name)}
 }
 
@@ -155,7 +156,7 @@ type tapReader struct {
 	bytes   int                    // of bodies that are being read
 }
 
-// tapRequest is one that waits for the ack of its record.
+// tapRequest is a request that waits for the ack of its record.
 type tapRequest struct {
 	number uint64
 	body   []byte
@@ -163,7 +164,7 @@ type tapRequest struct {
 	acked  chan struct{} // closed by Done
 }
 
-// Next returns the next request; it is in the hands of its handler until then.
+// Next takes the next request over from its handler.
 func (r *tapReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	defer stream.Starved(ctx)()
 	select {
@@ -204,7 +205,7 @@ func (r *tapReader) Close() error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second) // for the answers to leave
 	defer cancel()
 	if r.server.Shutdown(ctx) != nil {
-		_ = r.server.Close() // of those who do not read them
+		_ = r.server.Close() // drop the clients that do not read theirs
 	}
 	r.serving.Wait()
 	return nil
@@ -281,7 +282,8 @@ type gzipped struct {
 
 func (g *gzipped) Read(p []byte) (n int, err error) {
 	if g.text == nil {
-		if g.text, err = gzip.NewReader(g.packed); err != nil {
+		g.text, err = gzip.NewReader(g.packed)
+		if err != nil {
 			return 0, err
 		}
 	}
@@ -289,7 +291,7 @@ func (g *gzipped) Read(p []byte) (n int, err error) {
 }
 
 // handle reads the body, hands it over and waits for its ack.
-func (r *tapReader) handle(req *http.Request) (status int, content string) {
+func (r *tapReader) handle(req *http.Request) (status int, why string) {
 	q := &tapRequest{acked: make(chan struct{})}
 	if r.origin {
 		client, _, _ := net.SplitHostPort(req.RemoteAddr)
@@ -299,15 +301,15 @@ func (r *tapReader) handle(req *http.Request) (status int, content string) {
 	if strings.HasSuffix(encoding(req), "gzip") {
 		body = &gzipped{packed: body}
 	}
-	size, status, content := r.read(body, &q.body)
+	size, status, why := r.read(body, &q.body)
 	if status == 0 {
-		status, content = r.hand(q)
+		status, why = r.hand(q)
 	}
 	r.mu.Lock()
 	r.bytes -= size
 	r.mu.Unlock()
 	if status != 0 {
-		return status, content
+		return status, why
 	}
 	select {
 	case <-q.acked:
@@ -319,8 +321,8 @@ func (r *tapReader) handle(req *http.Request) (status int, content string) {
 	return http.StatusServiceUnavailable, "this node stops, and the record was taken: it may or may not be acked"
 }
 
-// read reads a body into to, as long as there is room for what all hold; size is what to give back.
-func (r *tapReader) read(body io.Reader, to *[]byte) (size, status int, content string) {
+// read reads a body into to, within the memory that all bodies share. The caller must release size bytes of that.
+func (r *tapReader) read(body io.Reader, to *[]byte) (size, status int, why string) {
 	buf := make([]byte, 0, text.BlockMin)
 	for {
 		if !r.reserve(cap(buf) - size) {
@@ -351,7 +353,7 @@ func (r *tapReader) read(body io.Reader, to *[]byte) (size, status int, content 
 	}
 }
 
-// reserve takes n bytes of what all bodies may hold; one alone may always be read.
+// reserve takes n bytes of the memory that all bodies share. A single body always gets them.
 func (r *tapReader) reserve(n int) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -385,32 +387,6 @@ func (r *tapReader) hand(q *tapRequest) (status int, text string) {
 	}
 	r.forget(q.number)
 	return status, text
-}
-
-// boundedListener accepts while fewer connections are open than slots has room for.
-type boundedListener struct {
-	net.Listener
-	slots chan struct{}
-}
-
-func (l *boundedListener) Accept() (net.Conn, error) {
-	l.slots <- struct{}{} // freed by who closes one, which the server does in the end
-	c, err := l.Listener.Accept()
-	if err != nil {
-		<-l.slots
-		return nil, err
-	}
-	return &boundedConn{Conn: c, free: sync.OnceFunc(func() { <-l.slots })}, nil
-}
-
-type boundedConn struct {
-	net.Conn
-	free func()
-}
-
-func (c *boundedConn) Close() error {
-	defer c.free()
-	return c.Conn.Close()
 }
 
 // Awaited says that a client waits for the ack of each record, so a sink that buffers stores it at once.

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// restartMin and restartMax are how long a program that failed is left alone.
+	// restartMin and restartMax bound the pause before a program that failed is restarted.
 	restartMin = time.Second
 	restartMax = 30 * time.Second
 	// programSoon is how long a program must have run for its failure not to count as an attempt.
@@ -26,7 +26,7 @@ const (
 	programRest = 2 * time.Second
 )
 
-// NewTap is a tap of the lines that a program prints. One goroutine calls run, which runs the program once. If run
+// NewTap returns a tap of the lines that a program prints. One goroutine calls run, which runs the program once. If run
 // returns nil or a *stream.ConfigError, the tap has ended. After any other error the program starts again, after 1 s
 // to 30 s, and what it prints then are new records. If it fails within 30 s of its start cfg.Attempts times in a row, the tap fails.
 //
@@ -74,7 +74,7 @@ type program struct {
 
 	out    *os.File      // what the process prints; nil: none was started
 	exited chan struct{} // closed when the process has ended, and others may still print
-	held   chan bool     // of length 1: the output was read, and somebody holds it or not
+	held   chan bool     // of length 1: tells, once the output is read, whether a child still holds it open
 	result chan error    // of length 1: why the process ended
 	began  time.Time
 	pause  time.Duration // the last one before a start
@@ -132,8 +132,12 @@ func (s *program) start(ctx context.Context) error {
 	}
 	pipes.Grow(r)
 	s.out, s.began = r, time.Now()
-	exited, held, result := make(chan struct{}), make(chan bool, 1), make(chan error, 1)
-	s.exited, s.held, s.result = exited, held, result
+	exited := make(chan struct{})
+	held := make(chan bool, 1)
+	result := make(chan error, 1)
+	s.exited = exited
+	s.held = held
+	s.result = result
 	go func() { // ended by the process's end, or by close
 		err := s.tap.run(s.ctx, w, func() bool {
 			_ = w.Close()
@@ -152,7 +156,7 @@ func (s *program) start(ctx context.Context) error {
 	return nil
 }
 
-// over decides what follows a process whose output was read: another, or what the error says.
+// over waits for a process whose output is read. It returns text.ErrTurn if the program is to be restarted.
 func (s *program) over(ctx context.Context, held bool) (err error) {
 	select {
 	case s.held <- held:
@@ -160,7 +164,7 @@ func (s *program) over(ctx context.Context, held bool) (err error) {
 	}
 	select {
 	case err = <-s.result:
-	case <-ctx.Done(): // the process goes on without its output
+	case <-ctx.Done(): // the process continues without its output
 		return context.Cause(ctx)
 	}
 	_ = s.out.Close() // it was read

@@ -32,7 +32,7 @@ const (
 	tapBlock = time.Second
 	// tapTimeout is how long Redis may take beyond that before the connection is taken for dead.
 	tapTimeout = 5 * time.Second
-	// tapRetryMin and tapRetryMax are how long a server that is away is left alone.
+	// tapRetryMin and tapRetryMax bound the pause before a retry.
 	tapRetryMin = 100 * time.Millisecond
 	tapRetryMax = 2 * time.Second
 )
@@ -44,7 +44,7 @@ type Stream struct {
 	Field  string // that is the body; "" = the only one, or all as a JSON object
 }
 
-// NewTap is a tap of the entries of a stream, for ever. Each entry is a record. Its body is one field, less a final
+// NewTap returns a tap of the entries of a stream, for ever. Each entry is a record. Its body is one field, less a final
 // newline, or all fields as a JSON object. The tap uses no consumer group: its position is an entry's ID, so the same
 // entries are the same records after a restart, on any node of the role.
 //
@@ -167,12 +167,12 @@ type entries struct {
 	conn    Conn
 	client  rueidis.Client // of conn, since the last read
 	at      entryMark      // of the last entry returned
-	first   string         // that the next one must be; "" = any
+	first   string         // the ID that the next entry must have; "" = any
 	checked time.Time
-	away    time.Duration // how long the server was left alone last; 0: it answers
+	away    time.Duration // the last pause before a retry; 0: the server answers
 
 	have  []rueidis.XRangeSlice // read and not returned yet
-	count int64                 // to ask for
+	count int64                 // how many entries the next read asks for
 	body  []byte
 	mark  []byte
 }
@@ -211,7 +211,8 @@ func (r *entries) Next(ctx context.Context) (stream.Out, stream.Position, error)
 // read asks for entries, and waits for some a while.
 func (r *entries) read(ctx context.Context) error {
 	var err error
-	if r.client, _, err = r.conn.Client(); err != nil {
+	r.client, _, err = r.conn.Client()
+	if err != nil {
 		return err
 	}
 	if time.Since(r.checked) >= tapBlock {

@@ -14,7 +14,7 @@ var ErrNoLines = errors.New("the input is binary, or has a line above record-max
 // Cutter cuts a pipe or a file into blocks of whole lines, of the sizes that Stdin gives them. Unlike a tap it adds nothing and drops
 // nothing: the blocks, and then what Rest writes, are the input to the byte. One goroutine uses it.
 type Cutter struct {
-	// Binary has the Cutter go on in spite of zero bytes.
+	// Binary has the Cutter continue in spite of zero bytes.
 	Binary bool
 
 	lines Reader

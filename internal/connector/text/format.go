@@ -57,7 +57,7 @@ func RefuseFormat(f Opened) error {
 		return nil // its unpacker looks
 	}
 	var head [formatBytes]byte
-	n, _ := f.ReadAt(head[:], 0) // an error comes again
+	n, _ := f.ReadAt(head[:], 0) // the next read repeats an error
 	if format := formatOf(head[:n]); format != nil {
 		return &FormatError{f.Name(), format}
 	}

@@ -60,18 +60,27 @@ func (m *numbering) stamp(ctx context.Context, src Source, out *stream.Out, n in
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		m.path, m.name, m.line = path, m.named(path), line
+		m.path = path
+		m.name = m.named(path)
+		m.line = line
 	}
-	if m.offset = offset + int64(n); m.line == 0 {
+	m.offset = offset + int64(n)
+	if m.line == 0 {
 		return nil
 	}
+	m.text = strconv.AppendInt(m.text[:0], m.line, 10)
+	m.set(out)
+	m.line += int64(stream.Lines(out.Body))
+	return nil
+}
+
+// set gives a record its header: the number in m.text, and the name of the file.
+func (m *numbering) set(out *stream.Out) {
 	if out.Header == nil {
 		out.Header = m.header
 	}
-	m.text = append(strconv.AppendInt(m.text[:0], m.line, 10), m.name...)
+	m.text = append(m.text, m.name...)
 	out.Header[stream.HeaderAt] = string(m.text)
-	m.line += int64(stream.Lines(out.Body))
-	return nil
 }
 
 // named returns what follows the number in the header.
@@ -91,6 +100,7 @@ type Origin struct {
 	Path string // of taps of text, instead of the name of the source; "" = that name
 }
 
+// These headers say where a record comes from.
 const (
 	HeaderHost = "host" // the machine that has the text, the client of a request, or the server of a stream
 	HeaderPath = "path" // of the file or the request, or the stream's name

@@ -25,7 +25,8 @@ func (c Config) blockMax() int {
 	return max(c.BlockMax, BlockMax)
 }
 
-// Largest is not c.BlockMax: a generation may have planned its blocks on another machine.
+// Largest returns the most bytes of a block if that may exceed the limit of records, or else 0. It is not c.BlockMax, since
+// a generation may have planned its blocks on another machine.
 func Largest(c Config) int {
 	if c.BlockMax == 0 {
 		return 0
@@ -40,7 +41,7 @@ func (c Config) plan(size int64) int {
 	return n >> low << low
 }
 
-// Kept returns the rule that has the hash how, if a tap with the rule r may go on with it. A rule of CutPlanned without a size stands
+// Kept returns the rule that has the hash how, if a tap with the rule r may continue with it. A rule of CutPlanned without a size stands
 // for all that a generation of files may have begun with, that of earlier releases among them.
 func (r Rule) Kept(how uint32, more ...any) (_ Rule, ok bool) {
 	if r.How(more...) == how {

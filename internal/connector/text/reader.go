@@ -23,7 +23,7 @@ type Source interface {
 	// Take is told the bytes of the next record and returns the mark behind them, which is the
 	// source's until the next call.
 	Take(p []byte) stream.Position
-	// At names the byte behind all that was taken: its file, as a person calls it, and where in it.
+	// At names the byte after the last record: its file, as a person calls it, and where in it.
 	At() (name string, offset int64)
 	Close() error
 }
@@ -42,15 +42,14 @@ type Reader struct {
 	buf    []byte // [head:] is pending
 	head   int
 	before int64 // bytes of the partition before buf[head]
-	ended  bool  // the source has
+	ended  bool  // the source has no more bytes
 	damage error // why it has ended early; nil: it has not
 	turn   bool  // what is pending is the rest of a file, and another follows
 }
 
 // NewReader makes the reader of a source that is no CSV.
 func NewReader(c Config, src Source, r Rule, before int64) *Reader {
-	made := &Reader{src: src, rule: r, spread: c.Spread, origin: c.Origin, before: before}
-	made.json, made.raw, made.skipBlank = c.JSON, c.Raw, c.SkipBlank
+	made := &Reader{src: src, rule: r, spread: c.Spread, origin: c.Origin, before: before, json: c.JSON, raw: c.Raw, skipBlank: c.SkipBlank}
 	if c.Numbered {
 		made.number = newNumbering()
 	}

@@ -23,6 +23,15 @@ type Rows struct {
 	legacy bool           // the generation began with the reading of the first releases
 	said   map[string]int // how often each warning was given
 
+	csvFile
+
+	size    int    // bytes of the rows of the record that is being made
+	body    []byte // their JSON
+	numbers []int  // their lines, if records are numbered
+}
+
+// csvFile is what Rows knows of the file that it is reading.
+type csvFile struct {
 	path    string    // of the file; "": it is not begun
 	form    *csv.Form // nil: it is not known yet
 	waits   time.Time // since when a live source has given too little to be sure of the form
@@ -30,10 +39,6 @@ type Rows struct {
 	line    int       // the number of the next row's line, less the lines before resumed
 	resumed int64     // bytes of the file whose lines are not counted
 	some    bool      // the file has had a row
-
-	size    int    // bytes of the rows of the record that is being made
-	body    []byte // their JSON
-	numbers []int  // their lines, if records are numbered
 }
 
 // Dialect returns the settings of CSV, which are empty if c has none.
@@ -67,11 +72,12 @@ func (r *Rows) Resume(path string, offset int64) error {
 	if err != nil {
 		return r.named(err)
 	}
-	if r.begin(f); offset <= int64(f.Size) {
+	r.begin(f)
+	if offset <= int64(f.Size) {
 		r.lead -= int(offset)
 		return nil
 	}
-	r.lead, r.line, r.resumed, r.some = 0, 1, offset, true
+	r.csvFile = csvFile{path: path, form: f, line: 1, resumed: offset, some: true}
 	if r.number != nil {
 		return r.countLines()
 	}
@@ -80,7 +86,9 @@ func (r *Rows) Resume(path string, offset int64) error {
 
 // begin takes the form of a file, and says what is unusual in it.
 func (r *Rows) begin(f *csv.Form) {
-	r.form, r.lead, r.line = f, f.Size, f.Line
+	r.form = f
+	r.lead = f.Size
+	r.line = f.Line
 	if found := strings.Join(f.Notes, "; "); found != "" {
 		r.warn(1, "detected the form of a CSV file", "form", found)
 	}
@@ -169,7 +177,7 @@ func (r *Rows) detect(ctx context.Context) error {
 	return nil
 }
 
-// more reads on, in the next file if this one has ended. If that is not read from its start, more reads its form.
+// more continues to read, in the next file if this one has ended. If that is not read from its start, more reads its form.
 func (r *Rows) more(ctx context.Context) error {
 	if !r.ended && !r.turn {
 		return r.fill(ctx)
@@ -180,10 +188,12 @@ func (r *Rows) more(ctx context.Context) error {
 	if !r.some && r.damage == nil {
 		r.warn(warningsMax, "a CSV file has no rows of data", "names", r.form.Columns(), "remedy", "if its only row is data, set names")
 	}
-	if r.some = r.ended; r.ended {
+	if r.ended {
+		r.some = true // a further call does not warn again
 		return io.EOF
 	}
-	r.turn, r.path, r.form, r.waits, r.resumed = false, "", nil, time.Time{}, 0
+	r.turn = false
+	r.csvFile = csvFile{}
 	if r.files != nil {
 		if path, offset := r.src.At(); offset > 0 {
 			return r.Resume(path, offset)
@@ -202,8 +212,13 @@ func (r *Rows) take() (stream.Out, stream.Position) {
 		r.stamp(&out)
 	}
 	text := r.buf[r.head:][:r.lead+r.size]
-	r.head, r.before, r.some = r.head+len(text), r.before+int64(len(text)), r.some || len(r.body) > 0
-	r.lead, r.size, r.body, r.numbers = 0, 0, r.body[:0], r.numbers[:0]
+	r.head += len(text)
+	r.before += int64(len(text))
+	r.some = r.some || len(r.body) > 0
+	r.lead = 0
+	r.size = 0
+	r.body = r.body[:0]
+	r.numbers = r.numbers[:0]
 	return out, r.src.Take(text)
 }
 
@@ -212,7 +227,9 @@ const gapBitsMax = 2 << 10 * 6
 
 // stamp gives a record the header stream.HeaderAt. Where rows and lines differ, a bit 1 is a row, and a 0 moves on to the next line.
 func (r *Rows) stamp(out *stream.Out) {
-	m, first, count := r.number, r.numbers[0], len(r.numbers)
+	m := r.number
+	first := r.numbers[0]
+	count := len(r.numbers)
 	m.text = strconv.AppendInt(m.text[:0], int64(first), 10)
 	if span := r.numbers[count-1] - first; span != count-1 {
 		if span+count > gapBitsMax || r.origin != nil {
@@ -228,11 +245,7 @@ func (r *Rows) stamp(out *stream.Out) {
 	if r.files != nil && m.path != r.path {
 		m.path, m.name = r.path, m.named(r.path)
 	}
-	if out.Header == nil {
-		out.Header = m.header
-	}
-	m.text = append(m.text, m.name...)
-	out.Header[stream.HeaderAt] = string(m.text)
+	m.set(out)
 }
 
 // objects adds the rows of text to the record, and reports whether that is whole. It is when its text or its JSON has enough bytes,

@@ -79,7 +79,8 @@ const (
 func newStdin(r io.Reader, cfg Config) *stdin {
 	pipes.Grow(r)
 	s := &stdin{r: r}
-	if s.file, _ = r.(*os.File); s.file == nil || !cfg.Block || cfg.Workers <= 0 {
+	s.file, _ = r.(*os.File)
+	if s.file == nil || !cfg.Block || cfg.Workers <= 0 {
 		return s
 	}
 	size := Unread(s.file)
@@ -111,7 +112,7 @@ func (s *stdin) Read(ctx context.Context, p []byte) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, gatherFor)
 	defer cancel()
 	for more := n; more > 0 && n < len(p); n += more {
-		more, _ = s.readOnce(ctx, p[n:]) // an error comes again, and an end too
+		more, _ = s.readOnce(ctx, p[n:]) // the next read repeats an error or EOF
 	}
 	return n, nil
 }
@@ -126,9 +127,10 @@ func (s *stdin) readOnce(ctx context.Context, p []byte) (int, error) {
 		}
 	}
 	n, err := s.r.Read(p[:min(len(p), ReadMax)])
-	if s.err = err; n > 0 {
+	s.err = err
+	if n > 0 {
 		s.had += int64(n)
-		return n, nil // an error comes again, and an end too
+		return n, nil // the next read repeats an error or EOF
 	}
 	return 0, err
 }

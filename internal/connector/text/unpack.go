@@ -17,7 +17,7 @@ import (
 // are given more. A file takes only the window that it names.
 const windowMax = 128 << 20
 
-// Unpacker reads the text of a packed file. What it holds of it is a window of at most windowMax
+// Unpacker reads the text of a compressed file. What it holds of it is a window of at most windowMax
 // and a buffer, whatever the file unpacks to.
 type Unpacker struct {
 	file   Opened
@@ -25,7 +25,7 @@ type Unpacker struct {
 	packed *bufio.Reader
 	read   int64     // bytes of file
 	text   io.Reader // nil until the first Read
-	Free   func()    // of text
+	Free   func()    // releases the decoder
 }
 
 // Packing is how a file is packed, going by its name; "": not at all.
@@ -92,15 +92,15 @@ func (u *Unpacker) begin() error {
 		return nil
 	}
 	if _, err := u.packed.Peek(1); err == io.EOF {
-		return io.ErrUnexpectedEOF // a file of nothing holds something; no file does not
+		return io.ErrUnexpectedEOF // even an empty text has a header when it is compressed
 	}
-	head, _ := u.packed.Peek(formatBytes) // an error comes again
+	head, _ := u.packed.Peek(formatBytes) // the next read repeats an error
 	if f := formatOf(head); f != nil && f.name != u.kind {
 		return &FormatError{u.file.Name(), f}
 	}
 	if u.kind == "gzip" {
 		if magic, _ := u.packed.Peek(2); len(magic) == 2 && string(magic) != "\x1f\x8b" {
-			return gzip.ErrHeader // which a file shorter than a head would not be told
+			return gzip.ErrHeader // else a file shorter than a header would count as cut short
 		}
 		z, err := gzip.NewReader(u.packed)
 		if err == nil {
@@ -157,10 +157,10 @@ func (u *Unpacker) damaged(err error) error {
 	if _, disk := errors.AsType[*fs.PathError](err); other || disk {
 		return err
 	}
-	return &DamagedError{File: u.file.Name(), Kind: u.kind, Offset: u.read - int64(u.packed.Buffered()), Err: err}
+	return &DamagedError{File: u.file.Name(), Kind: u.kind, Offset: u.Taken(), Err: err}
 }
 
-// DamagedError says that a packed file cannot be unpacked any further; all whole lines before were
+// DamagedError says that a compressed file cannot be unpacked any further; all whole lines before were
 // read. Reading again does not help (exit 65).
 type DamagedError struct {
 	File   string

@@ -97,7 +97,7 @@ func (r *eachFile) Next(ctx context.Context) (stream.Out, stream.Position, error
 	return out, r.mark, nil
 }
 
-// read has body be all of a file, and returns when the file was written.
+// read reads a whole file into body, and returns when the file was written.
 func (r *eachFile) read(path string) (written time.Time, err error) {
 	f, err := openIn(r.view, path)
 	if err != nil {
@@ -117,7 +117,8 @@ func (r *eachFile) read(path string) (written time.Time, err error) {
 		r.body = make([]byte, size)
 	}
 	n, err := io.ReadFull(f, r.body[:cap(r.body)])
-	switch r.body = r.body[:n]; {
+	r.body = r.body[:n]
+	switch {
 	case err == nil:
 		return written, fmt.Errorf("read the input: %s grows while it is read", path)
 	case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.EOF):

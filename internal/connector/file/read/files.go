@@ -124,8 +124,8 @@ func (t *filesTap) files(partition string, exact, needed bool) ([]found, *listin
 	return l.buckets[bucket], l, nil
 }
 
-// Open lists the files and opens the first to read. From a mark it goes on only where what comes
-// before is what was read before; else the error is stream.ErrReset, with the reason. DESIGN.md says
+// Open lists the files and opens the first to read. From a mark it continues only where what comes
+// before is what was read before; else the error is stream.ErrReset, with the reason. ../DESIGN.md says
 // what may come and go.
 func (t *filesTap) Open(_ context.Context, partition string, at stream.Position) (stream.Reader, error) {
 	from, err := t.placeOf(at)
@@ -183,8 +183,9 @@ func (t *filesTap) text(src *files, from place) (stream.Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	src.many, src.apart, src.table, src.whole = t.patterns != nil, t.cfg.CSV || r.Cut == text.CutApart, castagnoli(), true
-	src.csv, src.raw, src.unpacked = t.cfg.CSV, t.cfg.Raw, &t.unpacked
+	src.tap = t
+	src.apart = t.cfg.CSV || r.Cut == text.CutApart
+	src.whole = true
 	if err := src.begin(from); err != nil {
 		return nil, err
 	}
@@ -204,16 +205,11 @@ func (t *filesTap) text(src *files, from place) (stream.Reader, error) {
 // files is the source of several files. What is read is ahead of what is taken.
 type files struct {
 	paths []string
-	names []string // of these in positions
-	many  bool     // each place has the name of its file
-	apart bool     // no record has text of two
-	csv   bool     // they may be in UTF-16
-	raw   bool     // see Config.Raw
-	table *crc32.Table
+	names []string // how positions name the paths
+	tap   *filesTap
+	apart bool  // no record spans two files
 	pass  *pass // has a task for each path; nil: there is no ledger
 	view  *view // has the objects; nil: the files are on a disk
-
-	unpacked *unpacked // of the tap, for its lag
 
 	index int     // of the file that is read
 	in    *input  // paths[index]; nil: it is to be opened, or there is none left
@@ -225,7 +221,7 @@ type files struct {
 	skipped int // one more than the index of the last file that was skipped
 
 	taken int    // index of the file of place
-	place place  // behind all that was taken
+	place place  // after the last record
 	all   uint32 // CRC-32C of its file before it, with a pass
 	mark  []byte
 }
@@ -244,7 +240,7 @@ func (s *files) begin(from place) error {
 		return text.Reset("%s is gone, and %d bytes of it were read before", s.paths[s.index], from.offset)
 	}
 	if err == nil && s.in != nil && s.place.before == 0 && s.place.offset == 0 {
-		s.place.head = s.in.begin(s.table, 0)
+		s.place.head = s.in.begin(0)
 	}
 	return err
 }
@@ -260,8 +256,10 @@ func (s *files) start(i int) point {
 // enter moves the place to where the reading of paths[taken] begins.
 func (s *files) enter() {
 	at := s.start(s.taken)
-	s.place.offset, s.place.sum, s.all = at.offset, at.sum, at.all
-	if s.many {
+	s.place.offset = at.offset
+	s.place.sum = at.sum
+	s.all = at.all
+	if s.tap.patterns != nil {
 		s.place.name = s.names[s.taken]
 	}
 }
@@ -271,9 +269,9 @@ func (s *files) enter() {
 func (s *files) open(at place, begun bool) (err error) {
 	s.had, s.sum = at.offset, s.start(s.index).all
 	open := openInput
-	if s.csv {
+	if s.tap.cfg.CSV { // it may be in UTF-16
 		open = openAny
-	} else if s.raw {
+	} else if s.tap.cfg.Raw {
 		open = openRaw
 	}
 	if s.view != nil {
@@ -287,11 +285,11 @@ func (s *files) open(at place, begun bool) (err error) {
 		}
 		return err
 	}
-	if err := s.in.resume(s.table, at, 0); err != nil {
+	if err := s.in.resume(at, 0); err != nil {
 		_ = s.Close()
 		return err
 	}
-	s.unpacked.note(s.paths[s.index], s.in, s.had)
+	s.tap.unpacked.note(s.paths[s.index], s.in, s.had)
 	if s.pass != nil {
 		s.pass.begins(s.index)
 	}
@@ -325,12 +323,12 @@ func (s *files) locate(all []found) error {
 	return nil
 }
 
-// Read reads of the present file, or of the next that has something.
+// Read reads from the present file, or from the next one that is not empty.
 func (s *files) Read(ctx context.Context, p []byte) (int, error) {
 	for s.index < len(s.paths) {
 		n, err := s.readFile(ctx, p)
 		if n > 0 {
-			return n, nil // an error comes again, and an end too
+			return n, nil // the next read repeats an error or EOF
 		}
 		if err != nil && err != io.EOF {
 			return 0, err
@@ -355,7 +353,7 @@ func (s *files) Read(ctx context.Context, p []byte) (int, error) {
 	return 0, io.EOF
 }
 
-// readFile reads of paths[index].
+// readFile reads from paths[index].
 func (s *files) readFile(ctx context.Context, p []byte) (int, error) {
 	if s.in == nil && s.skipped == s.index+1 {
 		return 0, io.EOF
@@ -372,12 +370,14 @@ func (s *files) readFile(ctx context.Context, p []byte) (int, error) {
 		}
 	}
 	n, err := s.in.Read(p)
-	if s.had += int64(n); n > 0 {
+	s.had += int64(n)
+	if n > 0 {
 		s.whole = p[n-1] == '\n'
 	}
-	s.unpacked.note(s.paths[s.index], s.in, s.had)
+	s.tap.unpacked.note(s.paths[s.index], s.in, s.had)
 	if s.pass != nil {
-		if s.sum = crc32.Update(s.sum, s.table, p[:n]); n == 0 && err == io.EOF {
+		s.sum = crc32.Update(s.sum, castagnoli(), p[:n])
+		if n == 0 && err == io.EOF {
 			s.pass.ends(s.index, s.had, s.sum)
 		}
 	}
@@ -390,8 +390,9 @@ func (s *files) Take(p []byte) stream.Position {
 		if len(s.ends) > 0 {
 			n = min(n, s.ends[0]-s.place.offset)
 		}
-		if s.place.add(s.table, p[:n]); s.pass != nil {
-			s.all = crc32.Update(s.all, s.table, p[:n])
+		s.place.add(p[:n])
+		if s.pass != nil {
+			s.all = crc32.Update(s.all, castagnoli(), p[:n])
 		}
 		if p = p[n:]; len(p) == 0 {
 			break
@@ -402,8 +403,10 @@ func (s *files) Take(p []byte) stream.Position {
 	if s.pass != nil {
 		mark.inode = progress{s.all, len(s.paths) - 1 - s.taken, s.pass.listing.closed}.pack()
 	}
-	if s.many && s.atEnd() {
-		mark.name, mark.offset, mark.sum = mark.name+"\x00", 0, sum{} // behind it, whatever becomes of it
+	if s.tap.patterns != nil && s.atEnd() {
+		mark.name += "\x00" // behind it, whatever becomes of it
+		mark.offset = 0
+		mark.sum = sum{}
 	}
 	if s.view != nil {
 		mark.digests = s.pass.digestsAt(mark.name)
@@ -412,7 +415,7 @@ func (s *files) Take(p []byte) stream.Position {
 	return s.mark
 }
 
-// next has the place begin with the next file.
+// next moves the place to the start of the next file.
 func (s *files) next() {
 	s.ends = s.ends[1:]
 	s.taken++

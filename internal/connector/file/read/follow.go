@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"io/fs"
 	"log/slog"
@@ -31,13 +30,13 @@ const (
 
 // Follow is a tap that reads the lines of a file as they are written, for ever and through rotation, like `tail -n +1
 // -F`. It waits for a file that is not there or cannot be read. It reads a renamed file to its end before the file
-// that takes its place. If a file is copied and truncated, it goes on in the copy. Renamed files and copies may be
+// that takes its place. If a file is copied and truncated, it continues in the copy. Renamed files and copies may be
 // packed.
 //
-// From a position it goes on where it was, also in a rotated file, and reads what was rotated meanwhile. If that file
-// is gone, the error is stream.ErrReset. DESIGN.md says how it knows the files.
+// From a position it continues where it was, also in a rotated file, and reads what was rotated meanwhile. If that file
+// is gone, the error is stream.ErrReset. ../DESIGN.md says how it knows the files.
 //
-// With cfg.Block a record has all lines that are there. Such a tap is a stream.RereadTap that goes on in a new generation at each
+// With cfg.Block a record has all lines that are there. Such a tap is a stream.RereadTap that continues in a new generation at each
 // start. So lines that were not acked at a crash may reach the sinks twice.
 func Follow(path string, cfg text.Config) (stream.Tap, error) {
 	if err := cfg.Validate(); err != nil {
@@ -81,7 +80,7 @@ func (t *followTap) Open(_ context.Context, partition string, at stream.Position
 	if err != nil {
 		return nil, fmt.Errorf("open tap %s: %w", partition, err)
 	}
-	src := &follower{path: t.path, table: castagnoli(), log: text.Logger(t.cfg), place: from, began: &t.began}
+	src := &follower{path: t.path, log: text.Logger(t.cfg), place: from, began: &t.began}
 	if len(at) > 0 {
 		src.lost, src.begins = true, true
 		if err := src.search(); err != nil && !errors.Is(err, text.ErrAgain) {
@@ -114,7 +113,6 @@ func (t *followTap) Again(ctx context.Context, partition string, first stream.Po
 // follower is the source of a file that grows.
 type follower struct {
 	path  string
-	table *crc32.Table
 	log   *slog.Logger
 	began *atomic.Pointer[place] // of the tap
 
@@ -128,15 +126,15 @@ type follower struct {
 	last    *input    // the file before, until the next is read; nil: that is the one at path
 
 	lost    bool   // the file of the place is to be found again
-	begins  bool   // for the first time: where it is gone, all begins anew
-	again   bool   // and is to be read from its start then
-	trouble string // what was last said of why it waits; "": nothing since it read
+	begins  bool   // this is the first search, so a missing file is a reset
+	again   bool   // once it is found, the file is read from its start
+	trouble string // the reason to wait that was logged last; "": none since the last read
 
-	place place // behind all that was taken
+	place place // after the last record
 	mark  []byte
 }
 
-// Read reads on, and waits where there is nothing, or an error that may pass: none of them ends the tap.
+// Read waits until there is new text. It retries after errors that may pass.
 func (s *follower) Read(ctx context.Context, p []byte) (int, error) {
 	for {
 		n, err := s.look(p)
@@ -165,7 +163,7 @@ func (s *follower) complain(err error) {
 	}
 }
 
-// look reads what there is; nothing and no error: no more for now.
+// look reads without waiting. It returns 0 and nil if there is nothing new.
 func (s *follower) look(p []byte) (int, error) {
 	if s.lost {
 		return 0, s.search()
@@ -204,14 +202,15 @@ func (s *follower) look(p []byte) (int, error) {
 func (s *follower) pass(p []byte) int {
 	text := bytes.TrimLeft(p, "\x00")
 	to := s.had - int64(len(text))
-	if s.blank = len(text) == 0; s.blank && s.in.packed == nil && len(s.in.ahead) == 0 {
+	s.blank = len(text) == 0
+	if s.blank && s.in.packed == nil && len(s.in.ahead) == 0 {
 		if data, err := s.in.Seek(s.had, unix.SEEK_DATA); err == nil { // else it is read
 			s.had, to = data, data
 		}
 	}
 	from := sumFrom(to, 0)
 	s.place.offset, s.place.sum = to, sum{}
-	s.place.sum.add(s.table, make([]byte, to-from), from)
+	s.place.sum.add(make([]byte, to-from), from)
 	return copy(p, text)
 }
 
@@ -279,10 +278,14 @@ func statRegular(path string) (os.FileInfo, error) {
 // use makes in, which stands at the place's offset, the file that is read.
 func (s *follower) use(in *input) {
 	_ = s.Close()
-	s.in, s.had, s.ended, s.lost, s.begins = in, s.place.offset, false, false, false
+	s.in = in
+	s.had = s.place.offset
+	s.ended = false
+	s.lost = false
+	s.begins = false
 	s.blank = s.had == 0
 	if s.place.before == 0 {
-		s.place.head = in.begin(s.table, 0)
+		s.place.head = in.begin(0)
 	}
 	s.place.inode, s.place.listed = inodeOf(in.info), in.info.ModTime().UnixNano()
 	if s.place.before == 0 {
@@ -354,7 +357,7 @@ func (s *follower) check() error {
 		return nil
 	}
 	s.wrote = info.ModTime()
-	if err := s.in.resume(s.table, s.place, 0); errors.Is(err, stream.ErrReset) {
+	if err := s.in.resume(s.place, 0); errors.Is(err, stream.ErrReset) {
 		return s.truncated()
 	} else if err != nil {
 		return s.lose(err)
@@ -378,7 +381,7 @@ func (s *follower) lose(err error) error {
 	return err
 }
 
-// truncated goes on in the copy that was made of the file before, where there is one.
+// truncated continues in the copy that was made of the file before, where there is one.
 func (s *follower) truncated() error {
 	if s.place.offset == 0 {
 		return s.gone()
@@ -387,14 +390,15 @@ func (s *follower) truncated() error {
 	return s.search()
 }
 
-// search goes on where the file of the place is by now. An error that is not of this package means that nobody can tell yet.
+// search continues where the file of the place is by now. An error that is not of this package means that nobody can tell yet.
 func (s *follower) search() error {
 	in, err := s.find()
 	switch {
 	case err != nil:
 		return err
 	case in != nil:
-		if s.use(in); s.again {
+		s.use(in)
+		if s.again {
 			err = s.rewind()
 		}
 		return cmp.Or(err, text.ErrAgain)
@@ -404,7 +408,7 @@ func (s *follower) search() error {
 	return s.gone()
 }
 
-// gone begins with the file that has the name.
+// gone gives up the lost file, and continues with the one that has its name now.
 func (s *follower) gone() error {
 	s.log.Warn("a file that is followed was truncated or removed, and no copy is beside it: what was written since the last look is lost",
 		"file", s.path, "read", s.had)
@@ -414,7 +418,7 @@ func (s *follower) gone() error {
 }
 
 func (s *follower) Take(p []byte) stream.Position {
-	s.place.add(s.table, p)
+	s.place.add(p)
 	s.mark = s.place.append(s.mark[:0])
 	return s.mark
 }
@@ -427,7 +431,9 @@ func (s *follower) Close() error {
 			in.Close()
 		}
 	}
-	s.in, s.next, s.last = nil, nil, nil
+	s.in = nil
+	s.next = nil
+	s.last = nil
 	return nil
 }
 
@@ -443,7 +449,9 @@ func (s *follower) rewind() error {
 	if err != nil {
 		return s.lose(err)
 	}
-	s.place.before, s.place.offset, s.place.sum = 0, 0, sum{}
+	s.place.before = 0
+	s.place.offset = 0
+	s.place.sum = sum{}
 	s.again = false
 	s.use(in)
 	return nil

@@ -44,10 +44,12 @@ func (t followBlocks) Open(_ context.Context, partition string, at stream.Positi
 		return nil, recutError{}
 	}
 	r := text.NewRule(t.cfg, text.CutRead)
-	src := &follower{path: t.path, table: castagnoli(), log: text.Logger(t.cfg), began: &t.began}
+	src := &follower{path: t.path, log: text.Logger(t.cfg), began: &t.began}
 	if len(t.ledger) > 0 {
 		if from, err := parseMark(t.ledger[1:]); err == nil { // else all is read again
-			src.place, src.lost, src.again = from, true, t.ledger[0] == ledgerWithin
+			src.place = from
+			src.lost = true
+			src.again = t.ledger[0] == ledgerWithin
 		}
 	}
 	src.place.how = r.How("follow")

@@ -18,7 +18,7 @@ func openIn(v *view, path string) (text.Opened, error) {
 	return os.Open(path)
 }
 
-// input is a file that is read: its text, where it is packed.
+// input is an open file. If it is compressed, reading it gives the decompressed text.
 type input struct {
 	text.Opened
 	info    os.FileInfo    // when it was opened
@@ -26,10 +26,10 @@ type input struct {
 	regular bool           // it is no pipe, terminal or device: reading it does not wait for others
 	size    int64          // of text, when it was opened; 0: not known
 	ahead   []byte         // text that was read to look at it, and comes next
-	failed  error          // what comes behind it
+	failed  error          // the error that follows ahead
 }
 
-// openInput opens a file of lines, which UTF-16 is not.
+// openInput opens a file of lines. It refuses UTF-16.
 func openInput(v *view, path string) (*input, error) { return refuseUTF16(openAny(v, path)) }
 
 // openRaw is openInput for Config.Raw.
@@ -38,7 +38,7 @@ func openRaw(v *view, path string) (*input, error) { return refuseUTF16(openFile
 func refuseUTF16(in *input, err error) (*input, error) {
 	if err == nil && in.size > 0 {
 		var mark [2]byte
-		if _, _ = in.ReadAt(mark[:], 0); text.InUTF16(mark[:]) { // an error comes again
+		if _, _ = in.ReadAt(mark[:], 0); text.InUTF16(mark[:]) { // the next read repeats an error
 			in.Close()
 			return nil, &text.EncodingError{in.Name()}
 		}
@@ -87,8 +87,8 @@ func openFile(v *view, path string) (*input, error) {
 	return in, nil
 }
 
-// begin is the head of the text, which begins here, at first.
-func (in *input) begin(table *crc32.Table, first int64) head {
+// begin returns the head of the text. The file must stand at first, where the text begins.
+func (in *input) begin(first int64) head {
 	if !in.regular {
 		return head{}
 	}
@@ -96,7 +96,7 @@ func (in *input) begin(table *crc32.Table, first int64) head {
 	if len(in.ahead) == 0 {
 		return head{}
 	}
-	return head{first + int64(len(in.ahead)), crc32.Checksum(in.ahead, table)}
+	return head{first + int64(len(in.ahead)), crc32.Checksum(in.ahead, castagnoli())}
 }
 
 // look reads n bytes, or less where there are no more.
@@ -111,7 +111,7 @@ func (in *input) look(n int64) []byte {
 
 // resume goes to the place at, of a text that is read from first, and compares what is before it, and
 // its head. The error is a reset where that is another text.
-func (in *input) resume(table *crc32.Table, at place, first int64) error {
+func (in *input) resume(at place, first int64) error {
 	if at.offset == 0 {
 		return nil
 	}
@@ -119,7 +119,7 @@ func (in *input) resume(table *crc32.Table, at place, first int64) error {
 		return text.Reset("%s is no regular file: what was read of it cannot be read again", in.Name())
 	}
 	if at.head.end > at.offset {
-		return in.resumeInHead(table, at, first)
+		return in.resumeInHead(at, first)
 	}
 	from := sumFrom(at.offset, first)
 	var has int64
@@ -142,14 +142,15 @@ func (in *input) resume(table *crc32.Table, at place, first int64) error {
 		return fmt.Errorf("read the input: %w", err)
 	}
 	var s sum
-	if s.add(table, content, from); s != at.sum {
+	s.add(content, from)
+	if s != at.sum {
 		return in.another(at)
 	}
 	return nil
 }
 
 // resumeInHead is resume for a place in the head, so that what is before it is a part of what is compared.
-func (in *input) resumeInHead(table *crc32.Table, at place, first int64) error {
+func (in *input) resumeInHead(at place, first int64) error {
 	n := at.head.end - first
 	if n > headMax || at.offset < first {
 		return in.another(at)
@@ -163,7 +164,7 @@ func (in *input) resumeInHead(table *crc32.Table, at place, first int64) error {
 	if in.failed != nil {
 		return fmt.Errorf("read the input: %w", in.failed)
 	}
-	if int64(len(text)) < n || crc32.Checksum(text, table) != at.head.sum {
+	if int64(len(text)) < n || crc32.Checksum(text, castagnoli()) != at.head.sum {
 		return in.another(at)
 	}
 	in.ahead = text[at.offset-first:]

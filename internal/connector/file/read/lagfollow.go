@@ -37,7 +37,7 @@ func (t *followTap) lagAfter(ctx context.Context, from place, whole bool) (lag s
 	if _, err := os.Stat(filepath.Dir(t.path)); err != nil { // it may not be mounted
 		return lag, err
 	}
-	s := &follower{path: t.path, table: castagnoli(), log: slog.New(slog.DiscardHandler), place: from}
+	s := &follower{path: t.path, log: slog.New(slog.DiscardHandler), place: from}
 	in, err := s.locate()
 	offset := from.offset
 	if in == nil && (err == nil || errors.Is(err, fs.ErrNotExist)) {
@@ -56,7 +56,8 @@ func (t *followTap) lagAfter(ctx context.Context, from place, whole bool) (lag s
 		if err = context.Cause(ctx); err == nil && !live {
 			in, _, err = s.openNext(last)
 		}
-		if last.Close(); live {
+		last.Close()
+		if live {
 			break
 		}
 	}

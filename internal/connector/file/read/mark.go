@@ -13,7 +13,7 @@ import (
 
 // place is where in a partition a record ends: what a mark says.
 type place struct {
-	how    uint32 // how records are cut: cut otherwise, the same bytes are other records
+	how    uint32 // the hash of the rule: another rule makes other records of the same bytes
 	before int64  // bytes of the partition before it
 	offset int64  // in its file's text, bytes
 	sum    sum    // of that text before it
@@ -25,12 +25,12 @@ type place struct {
 	digests digests // of a pass over objects
 }
 
-// add moves the place behind b, of its file.
-func (p *place) add(table *crc32.Table, b []byte) {
+// add moves the place past b, the next bytes of its file.
+func (p *place) add(b []byte) {
 	if p.before > 0 {
 		p.head = head{}
 	}
-	p.sum.add(table, b, p.offset)
+	p.sum.add(b, p.offset)
 	p.offset += int64(len(b))
 	p.before += int64(len(b))
 }
@@ -81,16 +81,22 @@ func parseMark(m stream.Position) (place, error) {
 	var v [5]uint64
 	for i := range v {
 		n := 0
-		if v[i], n = binary.Uvarint(rest); n <= 0 || i < 4 && v[i] > 1<<62 {
+		v[i], n = binary.Uvarint(rest)
+		if n <= 0 || i < 4 && v[i] > 1<<62 {
 			return place{}, fmt.Errorf("mark %x: cut short or damaged", []byte(m))
 		}
 		rest = rest[n:]
 	}
-	p.before, p.offset, p.listed, p.head.end, p.inode, p.name = int64(v[0]), int64(v[1]), int64(v[2]), int64(v[3]), v[4], string(rest)
+	p.before = int64(v[0])
+	p.offset = int64(v[1])
+	p.listed = int64(v[2])
+	p.head.end = int64(v[3])
+	p.inode = v[4]
+	p.name = string(rest)
 	return p, nil
 }
 
-// resume is where to go on from a mark; none is the start.
+// resume returns the place at which reading continues from a mark. An empty mark is the start.
 func resume(r text.Rule, at stream.Position, more ...any) (place, error) {
 	how := r.How(more...)
 	if len(at) == 0 {
@@ -117,13 +123,15 @@ type sum struct {
 }
 
 // add counts p in, which begins at offset.
-func (s *sum) add(table *crc32.Table, p []byte, offset int64) {
+func (s *sum) add(p []byte, offset int64) {
 	if from := sumFrom(offset+int64(len(p)), offset); from > offset { // no earlier window is kept
-		*s, p, offset = sum{}, p[from-offset:], from
+		*s = sum{}
+		p = p[from-offset:]
+		offset = from
 	}
 	for len(p) > 0 {
 		n := min(len(p), sumWindow-int(offset%sumWindow))
-		s.now = crc32.Update(s.now, table, p[:n])
+		s.now = crc32.Update(s.now, castagnoli(), p[:n])
 		if offset += int64(n); offset%sumWindow == 0 {
 			s.last, s.now = s.now, 0
 		}
@@ -131,7 +139,7 @@ func (s *sum) add(table *crc32.Table, p []byte, offset int64) {
 	}
 }
 
-// headMax is the most that a head is of, in bytes: what a first read asks for.
+// headMax is the most bytes that a head covers: what a first read asks for.
 const headMax = text.ReadMin
 
 // head is what a text began with when reading it began.

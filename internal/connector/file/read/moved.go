@@ -15,7 +15,7 @@ import (
 	"weir/internal/connector/text"
 )
 
-// How a file that was renamed, copied away or packed finds the entry of what was read of it. DESIGN.md has the rules.
+// How a file that was renamed, copied away or packed finds the entry of what was read of it. ../DESIGN.md has the rules.
 
 // lineage is what a file keeps when a log is rotated.
 type lineage struct {
@@ -91,7 +91,9 @@ func (m *moves) give(key uint64, f found) {
 	if delete(m.loose, key); m.files[key] == e {
 		delete(m.files, key)
 	}
-	e.key, e.id, e.lineage = f.key, 0, f.lineage
+	e.key = f.key
+	e.id = 0
+	e.lineage = f.lineage
 	m.files[f.key] = e
 }
 
@@ -182,7 +184,8 @@ func (m *moves) longest(ctx context.Context, f found, starts []logText, keys map
 		}
 		for len(keys[t]) > 0 {
 			key := keys[t][0]
-			if keys[t] = keys[t][1:]; m.lost(ctx, key) {
+			keys[t] = keys[t][1:]
+			if m.lost(ctx, key) {
 				m.give(key, f)
 				return true
 			}
@@ -209,14 +212,14 @@ func starts(ctx context.Context, path string, log uint32, sizes []int64) (texts 
 	}
 	defer in.Close()
 	var at point
-	table, buf := castagnoli(), make([]byte, min(text.ReadMin, sizes[len(sizes)-1]))
+	buf := make([]byte, min(text.ReadMin, sizes[len(sizes)-1]))
 	for _, size := range sizes {
 		for at.offset < size {
 			n, err := io.ReadFull(in, buf[:min(int64(len(buf)), size-at.offset)])
 			if err != nil || ctx.Err() != nil {
 				return texts
 			}
-			at.add(table, buf[:n])
+			at.add(buf[:n])
 		}
 		texts = append(texts, logText{log, size, at.all})
 	}

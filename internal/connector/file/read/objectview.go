@@ -123,7 +123,8 @@ func (v *view) load(ctx context.Context, p *part) (*objectFile, error) {
 			n, o.start = copy(buf, buf[skip:n]), o.start+int64(skip)
 		}
 		o.head = buf[:len(o.head)+n]
-		if o.ended = err == io.EOF; o.start >= p.end { // no line begins in the range
+		o.ended = err == io.EOF
+		if o.start >= p.end { // no line begins in the range
 			o.head, o.ended = nil, true
 		}
 	}
@@ -288,7 +289,7 @@ func (r objectReader) Close() error {
 // Ledger fails at the end of a pass if an object of which it read a range has been replaced. A node that has started since then reads
 // the new version of the other ranges, but leaves a partition that is not done to its reader.
 func (r objectReader) Ledger(ctx context.Context, at stream.Position, done bool) ([]byte, error) {
-	if done && !r.cfg.Watch {
+	if done && !r.tap.cfg.Watch {
 		for _, f := range r.open {
 			if err := r.view.unreplaced(ctx, f.part); err != nil {
 				return nil, err
@@ -319,7 +320,8 @@ func (p *pass) digestsAt(name string) digests {
 	}
 	for ; p.digested < len(p.todo) && p.todo[p.digested].name < name; p.digested++ {
 		t := p.todo[p.digested]
-		if p.digests.left -= digestOf(t.found); t.read != nil {
+		p.digests.left -= digestOf(t.found)
+		if t.read != nil {
 			p.digests.read += digestOf(t.found)
 		}
 	}

@@ -14,7 +14,6 @@ import (
 // pass is one generation of a partition of files. It reads what the ledger of the earlier ones lacks.
 type pass struct {
 	tap       *filesTap
-	cfg       text.Config
 	view      *view // has the objects; nil: the files are on a disk
 	partition string
 	listing   *listing
@@ -83,10 +82,11 @@ func (t *filesTap) survey(partition string, encoded []byte, exact bool, at strin
 	view := t.viewOf(files)
 	files = inOrder(files, at)
 	t.count(partition, func(in *stream.Input) { in.Files = len(files) })
-	p := &pass{tap: t, cfg: t.cfg, view: view, partition: partition, listing: l, began: encoded, old: old.files}
+	p := &pass{tap: t, view: view, partition: partition, listing: l, began: encoded, old: old.files}
 	p.ledger.files = make(map[uint64]entry, len(files))
 	if old.cut != nil {
-		if p.forgotten, err = old.cutOff(partition, files, at); err != nil {
+		p.forgotten, err = old.cutOff(partition, files, at)
+		if err != nil {
 			return nil, nil, err
 		}
 		for _, f := range p.forgotten {
@@ -159,7 +159,8 @@ func (p *pass) plan(ctx context.Context, open []found, from *place, anew bool) e
 			return err
 		}
 	}
-	if p.listed = max(0, min(p.listed, waits-1)); from != nil {
+	p.listed = max(0, min(p.listed, waits-1))
+	if from != nil {
 		p.listed = max(p.listed, from.listed)
 	}
 	if p.view != nil {
@@ -178,17 +179,16 @@ func (p *pass) add(ctx context.Context, f found) error {
 		p.todo = append(p.todo, task{found: f})
 		return nil
 	}
-	cfg := p.cfg
-	had, err := readPrefix(ctx, cfg, p.view, f.path, 0, e.size)
+	had, err := readPrefix(ctx, p.tap.cfg, p.view, f.path, 0, e.size)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
 		return err
 	case had.is(e) && len(had.next) == 0:
 		p.ledger.files[f.key], p.same = f.entry(e.size, e.sum), append(p.same, f)
-	case had.is(e) && !cfg.Files:
+	case had.is(e) && !p.tap.cfg.Files:
 		if had.behind().offset < e.size {
-			text.Logger(cfg).Warn("the last line of a file had no newline, and is longer now: it is read again", "file", f.path)
+			text.Logger(p.tap.cfg).Warn("the last line of a file had no newline, and is longer now: it is read again", "file", f.path)
 		}
 		p.todo = append(p.todo, task{found: f, from: had.behind()})
 	default:
@@ -197,10 +197,12 @@ func (p *pass) add(ctx context.Context, f found) error {
 	return nil
 }
 
-// resume has the pass go on at a place. The error is a reset if the records behind it may be other ones than before: sinks would take
+// resume has the pass continue at a place. The error is a reset if the records behind it may be other ones than before: sinks would take
 // them for those that they have.
 func (p *pass) resume(ctx context.Context, from place) error {
-	was, left, within := from.progress(), 0, -1
+	was := from.progress()
+	left := 0
+	within := -1
 	for i, t := range p.todo {
 		if t.name == from.name {
 			within = i
@@ -222,11 +224,12 @@ func (p *pass) resume(ctx context.Context, from place) error {
 		if was.left > 0 {
 			return text.Reset("%s was changed since the files were listed", t.path)
 		}
-		had, err := readPrefix(ctx, p.cfg, p.view, t.path, 0, from.offset)
+		had, err := readPrefix(ctx, p.tap.cfg, p.view, t.path, 0, from.offset)
 		if err != nil {
 			return err
 		}
-		if at.all = had.end.all; had.behind().offset != from.offset || was.left == 0 && was.all != at.all {
+		at.all = had.end.all
+		if had.behind().offset != from.offset || was.left == 0 && was.all != at.all {
 			return text.Reset("%s is another file than the one of which %d bytes were read before", t.path, from.offset)
 		}
 	}
@@ -335,7 +338,7 @@ func (p *pass) enter(ctx context.Context, f found) error {
 		p.ledger.files[f.key] = f.entry(0, 0)
 		return nil
 	}
-	all, err := readPrefix(ctx, p.cfg, p.view, f.path, 0, toEnd)
+	all, err := readPrefix(ctx, p.tap.cfg, p.view, f.path, 0, toEnd)
 	if now, _, gone := stat(f.path); gone != nil || now.stamp != f.stamp {
 		return nil
 	}

@@ -19,9 +19,9 @@ type point struct {
 	all    uint32 // CRC-32C of all
 }
 
-func (p *point) add(table *crc32.Table, b []byte) {
-	p.sum.add(table, b, p.offset)
-	p.all = crc32.Update(p.all, table, b)
+func (p *point) add(b []byte) {
+	p.sum.add(b, p.offset)
+	p.all = crc32.Update(p.all, castagnoli(), b)
 	p.offset += int64(len(b))
 }
 
@@ -58,7 +58,7 @@ func readPrefix(ctx context.Context, c text.Config, v *view, path string, first,
 			lines, rows = f, true
 		}
 	}
-	table, buf := castagnoli(), make([]byte, min(text.ReadMin, max(limit-first, 0)))
+	buf := make([]byte, min(text.ReadMin, max(limit-first, 0)))
 	var open []byte // of CSV: the text behind p.line
 	for err == nil && p.end.offset < limit {
 		if ctx.Err() != nil {
@@ -70,13 +70,14 @@ func readPrefix(ctx context.Context, c text.Config, v *view, path string, first,
 		if rows {
 			open = append(open, buf[:n]...)
 			size := lines.WholeRows(open, text.RecordMax(c))
-			p.line.add(table, open[:size])
+			p.line.add(open[:size])
 			open, whole = append(open[:0], open[size:]...), 0
 		}
-		if p.end.add(table, buf[:whole]); whole > 0 {
+		p.end.add(buf[:whole])
+		if whole > 0 {
 			p.line = p.end
 		}
-		p.end.add(table, buf[whole:n])
+		p.end.add(buf[whole:n])
 	}
 	if lines.EndsInCR(open) {
 		p.line = p.end // no LF has to follow
@@ -100,7 +101,7 @@ func (p prefix) behind() point {
 	switch {
 	case p.line == p.end || len(p.next) == 0:
 	case p.ends > 0:
-		at.add(castagnoli(), p.next[:p.ends])
+		at.add(p.next[:p.ends])
 	default:
 		return p.line
 	}

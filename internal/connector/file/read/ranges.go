@@ -122,12 +122,11 @@ func (t *rangesTap) Open(_ context.Context, partition string, at stream.Position
 type ranged struct {
 	span
 	in    *input
-	table *crc32.Table
 	start int64 // of its first line
 	had   int64 // where in the file reading is
 	ended bool  // the line that begins last was read
 
-	place place // behind all that was taken
+	place place // after the last record
 	mark  []byte
 
 	passes bool   // there is a ledger
@@ -140,10 +139,10 @@ func (s *ranged) begin(fresh bool) (err error) {
 	if fresh {
 		s.place.offset = start
 		if _, err = s.in.Seek(start, io.SeekStart); err == nil {
-			s.place.head = s.in.begin(s.table, start)
+			s.place.head = s.in.begin(start)
 		}
 	} else {
-		err = s.in.resume(s.table, s.place, start)
+		err = s.in.resume(s.place, start)
 	}
 	s.had = s.place.offset
 	s.ended = s.end >= 0 && s.had >= s.end
@@ -188,14 +187,15 @@ func (s *ranged) Read(_ context.Context, p []byte) (int, error) {
 	}
 	s.had += int64(n)
 	if n > 0 {
-		return n, nil // an error comes again, and an end too
+		return n, nil // the next read repeats an error or EOF
 	}
 	return 0, err
 }
 
 func (s *ranged) Take(p []byte) stream.Position {
-	if s.place.add(s.table, p); s.passes {
-		s.all = crc32.Update(s.all, s.table, p)
+	s.place.add(p)
+	if s.passes {
+		s.all = crc32.Update(s.all, castagnoli(), p)
 		s.place.inode = progress{all: s.all}.pack()
 	}
 	s.mark = s.place.append(s.mark[:0])

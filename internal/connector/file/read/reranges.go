@@ -54,11 +54,13 @@ func (t *rangesTap) source(partition string) (src *ranged, f found, err error) {
 		return nil, f, fmt.Errorf("open tap %s: it has no partition %s", t.path, partition)
 	}
 	f, _, _ = stat(t.path) // openInput says what is wrong
-	src = &ranged{span: s, table: castagnoli()}
-	if src.in, err = openInput(nil, t.path); err != nil {
+	src = &ranged{span: s}
+	src.in, err = openInput(nil, t.path)
+	if err != nil {
 		return nil, f, err
 	}
-	if src.start, err = src.firstLine(); err != nil {
+	src.start, err = src.firstLine()
+	if err != nil {
 		_ = src.Close()
 		return nil, f, fmt.Errorf("read the input: %w", err)
 	}
@@ -129,11 +131,13 @@ func (t rangesBeyond) open(ctx context.Context, partition string, at stream.Posi
 func (t rangesBeyond) skip(ctx context.Context, src *ranged, f found, l ledger, fresh bool) (func(*stream.Input), error) {
 	resumed := func(in *stream.Input) { in.Resumed++ }
 	if was := src.place.progress(); !fresh {
-		if src.all = was.all; was.left >= 0 && f.changed <= src.place.listed {
+		src.all = was.all
+		if was.left >= 0 && f.changed <= src.place.listed {
 			return resumed, nil
 		}
 		had, err := readPrefix(ctx, t.cfg, nil, t.path, src.start, src.place.offset)
-		if src.all = had.end.all; err == nil && (had.behind().offset != src.place.offset || was.left >= 0 && was.all != src.all) {
+		src.all = had.end.all
+		if err == nil && (had.behind().offset != src.place.offset || was.left >= 0 && was.all != src.all) {
 			err = src.in.another(src.place)
 		}
 		return resumed, err
@@ -148,7 +152,9 @@ func (t rangesBeyond) skip(ctx context.Context, src *ranged, f found, l ledger, 
 		return func(in *stream.Input) { in.Replaced++ }, err
 	}
 	if at := had.behind(); at.offset > src.start {
-		src.place.offset, src.place.sum, src.all = at.offset, at.sum, at.all
+		src.place.offset = at.offset
+		src.place.sum = at.sum
+		src.all = at.all
 	}
 	if len(had.next) == 0 {
 		return func(*stream.Input) {}, nil

@@ -106,7 +106,8 @@ func (t *filesTap) Ledger(ctx context.Context, partition string, ledger []byte, 
 		case f.name < from.name && f.changed <= from.listed:
 			p.before = append(p.before, f)
 		case f.name == from.name && from.offset > 0 && f.regular && !partly:
-			if p.ledger.files[f.key], err = entryAt(ctx, t.cfg, f, 0, from); err != nil {
+			p.ledger.files[f.key], err = entryAt(ctx, t.cfg, f, 0, from)
+			if err != nil {
 				return nil, err
 			}
 		}
@@ -123,7 +124,8 @@ func entryAt(ctx context.Context, c text.Config, f found, first int64, at place)
 	}
 	had, err := readPrefix(ctx, c, nil, f.path, first, at.offset)
 	if had.end.offset == at.offset && had.end.sum == at.sum {
-		if e.sum = had.end.all; len(had.next) == 0 {
+		e.sum = had.end.all
+		if len(had.next) == 0 {
 			e.id = f.id
 		}
 	}
@@ -235,7 +237,7 @@ func hasHead(v *view, path string, first place) error {
 		return err
 	}
 	defer in.Close()
-	return in.resume(castagnoli(), first, 0)
+	return in.resume(first, 0)
 }
 
 // read returns the reader of a pass from a place on.

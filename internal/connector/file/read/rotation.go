@@ -136,7 +136,7 @@ func inRotation(base string, files []neighbour) (sure bool) {
 	}
 	byTime := func(a, b neighbour) int { return a.info.ModTime().Compare(b.info.ModTime()) }
 	byBirth := func(a, b neighbour) int {
-		if text.Packing(a.path) != text.Packing(b.path) { // a packed file is younger than its text
+		if text.Packing(a.path) != text.Packing(b.path) { // a compressed file is younger than its text
 			return 0
 		}
 		return cmp.Compare(platform.Birth(a.path), platform.Birth(b.path))
@@ -241,7 +241,7 @@ func (s *follower) openAt(path string) (*input, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err = in.resume(s.table, s.place, 0); err == nil {
+	if err = in.resume(s.place, 0); err == nil {
 		return in, nil
 	}
 	in.Close()

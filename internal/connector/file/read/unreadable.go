@@ -89,7 +89,7 @@ func (t *filesTap) noteListing(partition string, bucket uint64, l *listing) {
 	}
 }
 
-// skips reports whether the pass goes on without a file that was listed, and cannot be opened now.
+// skips reports whether the pass continues without a file that was listed, and cannot be opened now.
 func (p *pass) skips(i int, err error) bool {
 	if p.gone(i, err) {
 		return true
