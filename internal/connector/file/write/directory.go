@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"weir/internal/base/wholefile"
 	"weir/internal/connector/store"
 	"weir/stream"
 )
@@ -89,7 +90,7 @@ func (s *directory) Write(ctx context.Context, rs []stream.Record, _ stream.Seen
 		return err
 	}
 	for dir := range dirs {
-		if err := (systemDisk{}).SyncDir(dir); err != nil {
+		if err := wholefile.SyncDir(dir); err != nil {
 			return DiskFailed(dir, err)
 		}
 	}

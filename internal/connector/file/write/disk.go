@@ -6,6 +6,8 @@ import (
 	"io"
 	"os"
 	"syscall"
+
+	"weir/internal/base/wholefile"
 )
 
 // Disk is the file system as the sink of a file uses it: the system's, unless a simulator brings
@@ -60,15 +62,7 @@ func (d systemDisk) SyncDir(dir string) error {
 	if d.hasty {
 		return nil
 	}
-	f, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	defer f.Close()                                                     // it was only read
-	if err := f.Sync(); err != nil && !errors.Is(err, syscall.EINVAL) { // EINVAL: a file system that cannot
-		return err
-	}
-	return nil
+	return wholefile.SyncDir(dir)
 }
 
 type systemFile struct {
