@@ -9,9 +9,10 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
-	"slices"
 	"syscall"
 	"time"
+
+	"weir/internal/base/harness"
 )
 
 // cost is what a command and its children took. A server's work is only in wall.
@@ -40,18 +41,10 @@ func shell(dir, command string) (cost, error) {
 
 // median has the median of each figure.
 func median(costs []cost) cost {
-	of := func(figure func(cost) int64) int64 {
-		var all []int64
-		for _, c := range costs {
-			all = append(all, figure(c))
-		}
-		slices.Sort(all)
-		return all[len(all)/2]
-	}
 	return cost{
-		wall: time.Duration(of(func(c cost) int64 { return int64(c.wall) })),
-		cpu:  time.Duration(of(func(c cost) int64 { return int64(c.cpu) })),
-		rss:  of(func(c cost) int64 { return c.rss }),
+		wall: harness.Median(costs, func(c cost) time.Duration { return c.wall }),
+		cpu:  harness.Median(costs, func(c cost) time.Duration { return c.cpu }),
+		rss:  harness.Median(costs, func(c cost) int64 { return c.rss }),
 	}
 }
 

@@ -23,6 +23,8 @@ import (
 
 	"github.com/klauspost/compress/s2"
 	"github.com/klauspost/compress/zstd"
+
+	"weir/internal/base/harness"
 )
 
 // The files in the scratch directory, and the name in the certificate.
@@ -37,8 +39,8 @@ const chunkBytes = 128 << 10
 
 // corpus asks weir for the bytes that it cuts records of a size from, and writes them to the file that the other tools cut theirs from.
 func (b bench) corpus(ctx context.Context, data string, size int) ([]byte, error) {
-	question, _ := json.Marshal(seat{Corpus: true, Data: data, Size: size}) // A seat can be encoded.
-	cmd := exec.CommandContext(ctx, b.weir, childVerb)
+	question, _ := json.Marshal(harness.Seat{Corpus: true, Data: data, Size: size}) // A seat can be encoded.
+	cmd := exec.CommandContext(ctx, b.weir, harness.Verb)
 	cmd.Stdin, cmd.Stderr = bytes.NewReader(question), os.Stderr
 	corpus, err := cmd.Output()
 	if err != nil {

@@ -4,7 +4,7 @@
 // delay, loss or a low rate. docs/figures.md has the method and the figures.
 //
 // weir's two nodes are processes of `weir bench-node`. The ends of the other tools are processes of this program, which take the same
-// orders. So this module does not import weir, and measures the program as it is built for users.
+// orders. So it links none of weir's nodes, and measures the program as it is built for users.
 package main
 
 import (
@@ -20,6 +20,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"weir/internal/base/harness"
 )
 
 // bench is one run of the command.
@@ -41,7 +43,7 @@ func main() {
 }
 
 func run() (err error) {
-	if len(os.Args) == 2 && os.Args[1] == childVerb {
+	if len(os.Args) == 2 && os.Args[1] == harness.Verb {
 		return serve(os.Stdin, os.Stdout)
 	}
 	var b bench

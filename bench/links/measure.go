@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"weir/internal/base/harness"
 )
 
 const (
@@ -31,7 +33,7 @@ type team struct {
 
 // measure starts the processes of a tool, warms them up, and measures one run. No process of another tool runs meanwhile.
 func (b bench) measure(ctx context.Context, c benchCase, t tool, at ends, run int) (r result, err error) {
-	o := order{Do: doRecords, For: b.length, Wait: drainMax}
+	o := harness.Order{Do: harness.DoRecords, For: b.length, Wait: drainMax}
 	if c.path != loopback {
 		o.For *= pathFactor
 	}
@@ -46,7 +48,8 @@ func (b bench) measure(ctx context.Context, c benchCase, t tool, at ends, run in
 	defer cancel()
 	m := &team{tool: t}
 	defer m.stop()
-	if err := m.start(ctx, b, seat{Hops: 1, Size: size, Bulk: c.bulk, Data: c.data, Tool: t, Dir: b.dir, Light: c.light}, at); err != nil {
+	s := seat{Seat: harness.Seat{Hops: 1, Size: size, Bulk: c.bulk, Data: c.data}, Tool: t, Dir: b.dir, Light: c.light}
+	if err := m.start(ctx, b, s, at); err != nil {
 		return r, err
 	}
 	if err := m.warm(o); err != nil {
@@ -62,7 +65,7 @@ func (b bench) measure(ctx context.Context, c benchCase, t tool, at ends, run in
 	before, beforeErr := m.cpu()
 	sent, got, err := m.records(o)
 	after, afterErr := m.cpu()
-	lags, lagsErr := m.receiver.ask(order{Do: doLags})
+	lags, lagsErr := m.receiver.ask(harness.Order{Do: harness.DoLags})
 	if err := errors.Join(beforeErr, err, afterErr, lagsErr); err != nil {
 		return r, err
 	}
@@ -71,16 +74,14 @@ func (b bench) measure(ctx context.Context, c benchCase, t tool, at ends, run in
 	}
 	bytes := float64(got.Records) * float64(size)
 	r = result{
-		bytes: bytes / got.Took.Seconds(), cpu: micros(after-before) / bytes * float64(c.size),
-		lost: 100 * (1 - float64(got.Records)/float64(sent)), p50: micros(lags.P50), p99: micros(lags.P99),
+		bytes: bytes / got.Took.Seconds(), cpu: harness.Micros(after-before) / bytes * float64(c.size),
+		lost: 100 * (1 - float64(got.Records)/float64(sent)), p50: harness.Micros(lags.P50), p99: harness.Micros(lags.P99),
 	}
 	if c.bulk > 0 {
 		r.bytes = float64(got.Bulk) * float64(c.bulk) / got.BulkTook.Seconds()
 	}
 	return r, nil
 }
-
-func micros(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
 
 // start starts the processes. weir's sink joins its tap, and the senders of other tools dial the receiver or the broker.
 func (m *team) start(ctx context.Context, b bench, s seat, at ends) error {
@@ -103,7 +104,7 @@ func (m *team) start(ctx context.Context, b bench, s seat, at ends) error {
 	}
 	var both [2]*process
 	for _, i := range indexes {
-		if both[i], err = start(ctx, at.namespaces[i], program, childVerb); err != nil {
+		if both[i], err = start(ctx, at.namespaces[i], program, harness.Verb); err != nil {
 			return err
 		}
 		m.all = append(m.all, both[i])
@@ -121,30 +122,30 @@ func (m *team) start(ctx context.Context, b bench, s seat, at ends) error {
 }
 
 // warm waits until records arrive, and then sends for half of a run, so that windows and heaps have grown.
-func (m *team) warm(o order) error {
+func (m *team) warm(o harness.Order) error {
 	o.For /= 2
-	for _, o := range []order{{Do: doRecords, For: 20 * time.Millisecond, Every: lightEvery, Wait: o.Wait}, o} {
+	for _, o := range []harness.Order{{Do: harness.DoRecords, For: 20 * time.Millisecond, Every: lightEvery, Wait: o.Wait}, o} {
 		if _, _, err := m.records(o); err != nil {
 			return err
 		}
 	}
-	_, err := m.receiver.ask(order{Do: doLags})
+	_, err := m.receiver.ask(harness.Order{Do: harness.DoLags})
 	return err
 }
 
 // records carries out an order to send. It returns how many records were sent, how many arrived, and how long it took until the last did.
-func (m *team) records(o order) (sent uint64, got answer, err error) {
+func (m *team) records(o harness.Order) (sent uint64, got harness.Answer, err error) {
 	got, err = m.sender.ask(o)
 	if err != nil || m.tool.isWeir() { // weir's tap counts only what the sink has acked.
 		return got.Records, got, err
 	}
-	rest, err := m.receiver.ask(order{Do: doArrived, Records: got.Records})
-	return got.Records, answer{Records: rest.Records, Took: got.Took + rest.Took}, err
+	rest, err := m.receiver.ask(harness.Order{Do: harness.DoArrived, Records: got.Records})
+	return got.Records, harness.Answer{Records: rest.Records, Took: got.Took + rest.Took}, err
 }
 
 func (m *team) profile(sender, receiver string) error {
-	_, senderErr := m.sender.ask(order{Do: doProfile, File: sender})
-	_, receiverErr := m.receiver.ask(order{Do: doProfile, File: receiver})
+	_, senderErr := m.sender.ask(harness.Order{Do: harness.DoProfile, File: sender})
+	_, receiverErr := m.receiver.ask(harness.Order{Do: harness.DoProfile, File: receiver})
 	return errors.Join(senderErr, receiverErr)
 }
 

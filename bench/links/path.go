@@ -11,6 +11,8 @@ import (
 	"os/exec"
 	"strings"
 	"time"
+
+	"weir/internal/base/harness"
 )
 
 // path is the network between the sender and the receiver. It has either a delay or a rate.
@@ -81,7 +83,7 @@ func (e *ends) startRelay(ctx context.Context, p path) error {
 	if err := errors.Join(err, commands(near+" link delete near")); err != nil {
 		return err
 	}
-	r, err := start(ctx, e.namespaces[0], self, childVerb)
+	r, err := start(ctx, e.namespaces[0], self, harness.Verb)
 	if err != nil {
 		return err
 	}

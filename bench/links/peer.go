@@ -14,6 +14,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"weir/internal/base/harness"
 )
 
 // quietMax is how long a receiver waits for one more record before it takes the rest for lost.
@@ -49,8 +51,8 @@ func serve(stdin io.Reader, stdout io.Writer) error {
 		return err
 	}
 	addr, err := p.open()
-	for a := (answer{Addr: addr}); err == nil; {
-		var o order
+	for a := (harness.Answer{Addr: addr}); err == nil; {
+		var o harness.Order
 		if out.Encode(a) != nil || in.Decode(&o) != nil {
 			return nil // The parent is done.
 		}
@@ -86,18 +88,16 @@ func (p *peer) open() (addr string, err error) {
 	return "", err
 }
 
-func (p *peer) do(o order) (a answer, err error) {
+func (p *peer) do(o harness.Order) (a harness.Answer, err error) {
 	switch o.Do {
-	case doRecords:
+	case harness.DoRecords:
 		return p.records(o)
-	case doArrived:
+	case harness.DoArrived:
 		return p.await(o.Records, quietMax), nil
-	case doLags:
+	case harness.DoLags:
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if slices.Sort(p.lags); len(p.lags) > 0 {
-			a.P50, a.P99 = p.lags[len(p.lags)/2], p.lags[len(p.lags)*99/100]
-		}
+		a = harness.Lags(p.lags)
 		p.lags = nil
 		return a, nil
 	}
@@ -105,7 +105,7 @@ func (p *peer) do(o order) (a answer, err error) {
 }
 
 // records cuts records from the corpus as weir's tap does, and sends at least one.
-func (p *peer) records(o order) (a answer, err error) {
+func (p *peer) records(o harness.Order) (a harness.Answer, err error) {
 	var over atomic.Bool
 	began := time.Now()
 	time.AfterFunc(o.For, func() { over.Store(true) })
@@ -147,7 +147,7 @@ func (p *peer) take(body []byte) uint64 {
 }
 
 // await waits until want records have arrived since the last call, or none has for quiet. The quiet time does not count.
-func (p *peer) await(want uint64, quiet time.Duration) answer {
+func (p *peer) await(want uint64, quiet time.Duration) harness.Answer {
 	began := time.Now()
 	last, seen := began, p.arrived.Load()
 	for seen-p.told < want && time.Since(last) < quiet {
@@ -156,7 +156,7 @@ func (p *peer) await(want uint64, quiet time.Duration) answer {
 			last, seen = time.Now(), n
 		}
 	}
-	a := answer{Records: seen - p.told, Took: last.Sub(began)}
+	a := harness.Answer{Records: seen - p.told, Took: last.Sub(began)}
 	p.told = seen
 	return a
 }

@@ -5,63 +5,30 @@ package main
 import (
 	"bytes"
 	"context"
-	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"strconv"
 	"syscall"
 	"time"
+
+	"weir/internal/base/harness"
 )
 
-// childVerb is the argument that makes weir, or this program, read a seat and then orders from stdin.
-const childVerb = "bench-node"
-
-// seat tells a process what it is. With order and answer, it follows the types of weir's internal/cli/benchmark.
+// seat adds the fields that only this program reads.
 type seat struct {
-	Index, Hops int // Index 0 sends, and 1 receives
-	Size, Bulk  int
-	Data        string
-	Compress    string
-	Secret      []byte
-	Host, Join  string // where to listen, and the address of the process that was started first
-	Corpus      bool
-
-	// Only this program reads the rest.
+	harness.Seat
 	Tool  tool
 	Dir   string
 	Light bool // records start with the time at which they were sent
 	Relay *relay
 }
 
-// The orders. A process answers each.
-const (
-	doRecords = "records" // send for a time, and wait for the acks
-	doLags    = "lags"    // tell the latencies since the last such order
-	doProfile = "profile" // of weir: start a CPU profile, or end it if File is ""
-	doArrived = "arrived" // of the other tools: wait for Records, and tell how many came and when the last did
-)
-
-type order struct {
-	Do               string
-	For, Every, Wait time.Duration
-	File             string
-	Records          uint64
-}
-
-// answer is what an order gave. The first answer of a process says where it listens.
-type answer struct {
-	Error, Addr    string
-	Records, Bulk  uint64
-	Took, BulkTook time.Duration
-	P50, P99       time.Duration
-}
-
 // process is a child of this program.
 type process struct {
+	harness.Child
 	cmd    *exec.Cmd
-	in     *json.Encoder
-	out    *json.Decoder
 	stderr bytes.Buffer
 }
 
@@ -72,29 +39,20 @@ func start(ctx context.Context, namespace string, args ...string) (*process, err
 	}
 	p := &process{cmd: exec.CommandContext(ctx, args[0], args[1:]...)}
 	p.cmd.Stderr, p.cmd.SysProcAttr = &p.stderr, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	stdin, err := p.cmd.StdinPipe()
-	if err != nil {
+	if err := p.Attach(p.cmd); err != nil {
 		return nil, err
 	}
-	stdout, err := p.cmd.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
-	p.in, p.out = json.NewEncoder(stdin), json.NewDecoder(stdout)
 	return p, p.cmd.Start()
 }
 
 // ask sends a seat or an order, and waits for the answer.
-func (p *process) ask(question any) (a answer, err error) {
-	_ = p.in.Encode(question) // If the process has ended, its answer does not come.
-	if err := p.out.Decode(&a); err != nil {
+func (p *process) ask(question any) (a harness.Answer, err error) {
+	a, err = p.Ask(question)
+	if errors.Is(err, harness.ErrEnded) {
 		p.stop()
-		return a, fmt.Errorf("a process ended early, or was not done in time: %s", bytes.TrimSpace(p.stderr.Bytes()))
+		err = fmt.Errorf("%w, or was not done in time: %s", err, bytes.TrimSpace(p.stderr.Bytes()))
 	}
-	if a.Error != "" {
-		return a, fmt.Errorf("%s", a.Error)
-	}
-	return a, nil
+	return a, err
 }
 
 // stop kills the process and waits for it.

@@ -4,8 +4,9 @@ package main
 
 import (
 	"fmt"
-	"slices"
 	"strings"
+
+	"weir/internal/base/harness"
 )
 
 const tableHead = "| case | tool | records/s | MB/s (least to most) | CPU per record | latency: p50, p99 | weir auto / this | target |\n|---|---|---|---|---|---|---|---|\n"
@@ -20,20 +21,12 @@ type result struct {
 
 // medians returns the median of each figure, and the upper one of two.
 func medians(rs []result) result {
-	of := func(figure func(result) float64) float64 { return sorted(rs, figure)[len(rs)/2] }
+	of := func(figure func(result) float64) float64 { return harness.Median(rs, figure) }
 	return result{
 		bytes: of(func(r result) float64 { return r.bytes }), cpu: of(func(r result) float64 { return r.cpu }),
 		lost: of(func(r result) float64 { return r.lost }),
 		p50:  of(func(r result) float64 { return r.p50 }), p99: of(func(r result) float64 { return r.p99 }),
 	}
-}
-
-func sorted(rs []result, figure func(result) float64) (xs []float64) {
-	for _, r := range rs {
-		xs = append(xs, figure(r))
-	}
-	slices.Sort(xs)
-	return xs
 }
 
 // rows returns a row of the table for each tool of the case. A tool without results has failed.
@@ -54,7 +47,7 @@ func (c benchCase) rows(results map[tool][]result) string {
 		if m.lost > 0 {
 			records += fmt.Sprintf(" (%.2g %% lost)", m.lost)
 		}
-		if rates := sorted(results[t], func(r result) float64 { return r.bytes / 1e6 }); !c.light || c.bulk > 0 {
+		if rates := harness.Sorted(results[t], func(r result) float64 { return r.bytes / 1e6 }); !c.light || c.bulk > 0 {
 			rate = fmt.Sprintf("%.1f (%.1f to %.1f)", m.bytes/1e6, rates[0], rates[len(rates)-1])
 		}
 		switch auto := results[weirAuto]; {

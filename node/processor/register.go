@@ -7,7 +7,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"weir/consensus"
@@ -146,9 +145,7 @@ func (ps *Processors) meta(ctx context.Context, _ *struct{}) (*api.Answer[manage
 		one.AverageMS = float64(took.Microseconds()) / 1000 / float64(max(one.Items, 1))
 		list = append(list, one)
 	}
-	var self syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &self) // fails for a wrong argument only
-	used := usage{time.Duration(self.Utime.Nano() + self.Stime.Nano()).Seconds(), platform.PeakResidentBytes()}
+	used := usage{platform.CPUTime().Seconds(), platform.PeakResidentBytes()}
 	return api.Reply(manager{"weir", ps.cfg.Self, used, list}, nil)
 }
 

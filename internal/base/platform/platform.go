@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"sync"
 	"syscall"
+	"time"
 )
 
 // starting is read-locked while Start starts a process.
@@ -34,8 +35,15 @@ func Wait(cmd *exec.Cmd) error {
 func StopStarting() { starting.Lock() }
 
 // PeakResidentBytes is the most memory that this process has had resident.
-func PeakResidentBytes() int64 {
-	var used syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &used) // fails for a wrong argument only
-	return int64(used.Maxrss) * maxrssBytes
+func PeakResidentBytes() int64 { return int64(usage().Maxrss) * maxrssBytes }
+
+// CPUTime is the user and system time that this process has used.
+func CPUTime() time.Duration {
+	used := usage()
+	return time.Duration(used.Utime.Nano() + used.Stime.Nano())
+}
+
+func usage() (used syscall.Rusage) {
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &used) // It fails only for a wrong argument.
+	return used
 }

@@ -15,6 +15,7 @@ import (
 	"weir/topology"
 
 	"weir/internal/base/exit"
+	"weir/internal/base/harness"
 	"weir/internal/base/size"
 	"weir/internal/base/terminal"
 )
@@ -101,10 +102,7 @@ func (r rounds) figures(cfg Config) benchFigures {
 	}
 }
 
-// median of at least one; the upper one of two.
-func median(xs []float64) float64 {
-	return slices.Sorted(slices.Values(xs))[len(xs)/2]
-}
+func median(xs []float64) float64 { return harness.Median(xs, func(x float64) float64 { return x }) }
 
 // rounded is x as a multiple of 1/parts.
 func rounded(x, parts float64) float64 { return math.Round(x*parts) / parts }

@@ -12,12 +12,13 @@ import (
 	"runtime/pprof"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"weir/internal/base/exit"
+	"weir/internal/base/harness"
+	"weir/internal/base/platform"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/bench"
@@ -32,22 +33,8 @@ const (
 	orderWait = 10 * time.Second
 )
 
-// seat is the first thing that a process of a bench reads: what it is. The command bench/links also starts such
-// processes, and has its own copy of seat, order and answer.
-type seat struct {
-	Index  int // 0: the tap; Hops: the sink; else a copying role
-	Hops   int
-	Size   int
-	Secret []byte
-	Join   string // "": it is the first
-	HTTP   string // of the first; "" = none
-
-	Data     string // the kind of data that records are cut from
-	Compress topology.Compression
-	Host     string // to listen on; "" = loopback
-	Bulk     int    // bytes of the records on a second edge from the first node to the last; 0 = there is none
-	Corpus   bool   // the process only writes the data to stdout
-}
+// seat is what a process of a benchmark is.
+type seat harness.Seat
 
 // role is the name of the seat's role.
 func (s seat) role() string {
@@ -58,41 +45,6 @@ func (s seat) role() string {
 		return "sink"
 	}
 	return fmt.Sprintf("copy%d", s.Index)
-}
-
-// The orders, read one after the other until stdin ends; each is answered.
-const (
-	doCPU     = "cpu"
-	doRecords = "records" // of the tap
-	doLags    = "lags"    // of the sink
-	doQUIC    = "quic"    // pour to Addr
-	doTLS     = "tls"
-	doProfile = "profile" // write a CPU profile to File, or end it if File is ""
-)
-
-type order struct {
-	Do    string
-	For   time.Duration
-	Every time.Duration // between records; 0 = none
-	Addr  string
-	File  string
-	Wait  time.Duration // how long it may take beyond For; 0 = orderWait
-}
-
-// answer is what an order gave, or, the first, where the process listens.
-type answer struct {
-	Error          string        `json:",omitempty"`
-	Addr           string        `json:",omitempty"`
-	QUIC           string        `json:",omitempty"`
-	TLS            string        `json:",omitempty"`
-	CPU            time.Duration `json:",omitempty"`
-	Records        uint64        `json:",omitempty"`
-	Bulk           uint64        `json:",omitempty"` // records on the second edge
-	BulkTook       time.Duration `json:",omitempty"`
-	Took           time.Duration `json:",omitempty"`
-	BytesPerSecond float64       `json:",omitempty"`
-	P50            time.Duration `json:",omitempty"`
-	P99            time.Duration `json:",omitempty"`
 }
 
 // Serve is one process of a benchmark. It reads its seat and then orders from stdin, and answers on stdout.
@@ -107,7 +59,7 @@ func Serve(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 		return err
 	}
 	if err := s.run(ctx, in, out); err != nil {
-		_ = out.Encode(answer{Error: err.Error()}) // the parent reports it, or has gone
+		_ = out.Encode(harness.Answer{Error: err.Error()}) // the parent reports it, or has gone
 	}
 	return nil
 }
@@ -142,9 +94,9 @@ func (s seat) run(ctx context.Context, in *json.Decoder, out *json.Encoder) erro
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return n.Run(ctx) })
 	g.Go(func() error { return raw.Run(ctx) })
-	err = out.Encode(answer{Addr: n.Addr(), QUIC: raw.QUIC(), TLS: raw.TLS()})
+	err = out.Encode(harness.Answer{Addr: n.Addr(), QUIC: raw.QUIC(), TLS: raw.TLS()})
 	for err == nil {
-		var o order
+		var o harness.Order
 		if err = in.Decode(&o); err == nil {
 			err = out.Encode(b.do(ctx, o))
 		}
@@ -207,9 +159,9 @@ func pipeline(s seat) topology.Pipeline {
 		p.Graph.Edges = append(p.Graph.Edges, topology.Edge{From: "bulktap", To: "bulksink"})
 		p.Roles = append(p.Roles, topology.Role{Name: "bulktap", Kind: topology.KindTap}, topology.Role{Name: "bulksink", Kind: topology.KindSink})
 	}
-	if s.Compress != "" && s.Compress != topology.CompressAuto {
+	if with := topology.Compression(s.Compress); with != "" && with != topology.CompressAuto {
 		for _, e := range p.Graph.Edges {
-			p.Compress = append(p.Compress, topology.EdgeCompress{Edge: e, With: s.Compress})
+			p.Compress = append(p.Compress, topology.EdgeCompress{Edge: e, With: with})
 		}
 		slices.SortFunc(p.Compress, func(a, b topology.EdgeCompress) int { return strings.Compare(a.Edge.String(), b.Edge.String()) })
 	}
@@ -218,24 +170,22 @@ func pipeline(s seat) topology.Pipeline {
 }
 
 // do carries out an order.
-func (b worker) do(ctx context.Context, o order) (a answer) {
+func (b worker) do(ctx context.Context, o harness.Order) (a harness.Answer) {
 	ctx, cancel := context.WithTimeoutCause(ctx, o.For+cmp.Or(o.Wait, orderWait), errLate)
 	defer cancel()
 	var err error
 	switch o.Do {
-	case doCPU:
-		a.CPU, err = cpuTime()
-	case doRecords:
+	case harness.DoCPU:
+		a.CPU = platform.CPUTime()
+	case harness.DoRecords:
 		a, err = b.records(ctx, o)
-	case doProfile:
+	case harness.DoProfile:
 		err = profile(o.File)
-	case doLags:
-		if lags := b.sink.Lags(); len(lags) > 0 {
-			a.P50, a.P99 = lags[len(lags)/2], lags[len(lags)*99/100]
-		}
-	case doQUIC:
+	case harness.DoLags:
+		a = harness.Lags(b.sink.Lags())
+	case harness.DoQUIC:
 		a.BytesPerSecond, err = bench.PourQUIC(ctx, o.Addr, o.For)
-	case doTLS:
+	case harness.DoTLS:
 		a.BytesPerSecond, err = bench.PourTLS(ctx, o.Addr, o.For)
 	default:
 		err = fmt.Errorf("unknown order %q", o.Do)
@@ -247,7 +197,7 @@ func (b worker) do(ctx context.Context, o order) (a answer) {
 }
 
 // records runs the tap, and that of the second edge at full load beside it.
-func (b worker) records(ctx context.Context, o order) (a answer, err error) {
+func (b worker) records(ctx context.Context, o harness.Order) (a harness.Answer, err error) {
 	var g errgroup.Group
 	if b.bulk != nil {
 		g.Go(func() (err error) { // It ends with ctx at the latest.
@@ -275,12 +225,3 @@ func profile(path string) error {
 
 // errLate says that an order took too long.
 var errLate = errors.New("not done in time: another process of the bench has ended, or the machine is too busy")
-
-// cpuTime is the processor time that this process has used.
-func cpuTime() (time.Duration, error) {
-	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		return 0, fmt.Errorf("ask for the processor time used: %w", err)
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano()), nil
-}

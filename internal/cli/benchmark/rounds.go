@@ -1,7 +1,6 @@
 package benchmark
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -10,8 +9,8 @@ import (
 	"syscall"
 	"time"
 
+	"weir/internal/base/harness"
 	"weir/internal/base/platform"
-	"weir/topology"
 )
 
 // processes is the processes of a bench, tap first, sink last. Each is asked one thing at a time.
@@ -19,11 +18,9 @@ type processes []*process
 
 // process is one process: `weir bench-node`.
 type process struct {
-	role  string
-	cmd   *exec.Cmd
-	stdin io.Closer
-	in    *json.Encoder
-	out   *json.Decoder
+	role string
+	cmd  *exec.Cmd
+	harness.Child
 }
 
 // Run measures with a cluster of that secret, and prints the figures. Call it on the main thread: the processes die with the thread
@@ -45,7 +42,7 @@ func measure(cfg Config, secret []byte, stderr io.Writer) (f benchFigures, err e
 	if err != nil {
 		return f, err
 	}
-	if _, err := team.tap().ask(order{Do: doRecords, For: warmTime}); err != nil {
+	if _, err := team.tap().ask(harness.Order{Do: harness.DoRecords, For: warmTime}); err != nil {
 		return f, err
 	}
 	var all rounds
@@ -54,28 +51,29 @@ func measure(cfg Config, secret []byte, stderr io.Writer) (f benchFigures, err e
 			return f, err
 		}
 	}
-	light, err := team.sink().ask(order{Do: doLags})
+	light, err := team.sink().ask(harness.Order{Do: harness.DoLags})
 	f = all.figures(cfg)
-	f.P50Micros, f.P99Micros = rounded(micro(light.P50), 1), rounded(micro(light.P99), 1)
+	f.P50Micros, f.P99Micros = rounded(harness.Micros(light.P50), 1), rounded(harness.Micros(light.P99), 1)
 	return f, err
 }
 
-func micro(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
-
 // startAll starts the processes; hello is the sink's, with the addresses of the raw streams.
-func startAll(cfg Config, secret []byte, stderr io.Writer) (team processes, hello answer, err error) {
+func startAll(cfg Config, secret []byte, stderr io.Writer) (team processes, hello harness.Answer, err error) {
 	exe, err := os.Executable()
 	if err != nil {
 		return nil, hello, fmt.Errorf("find the program to run nodes with: %w", err)
 	}
-	seat := seat{Hops: cfg.Hops, Size: int(cfg.Size), Data: cfg.Data, Compress: topology.Compression(cfg.Compress), Secret: secret, HTTP: cfg.HTTP}
+	seat := seat{Hops: cfg.Hops, Size: int(cfg.Size), Data: cfg.Data, Compress: cfg.Compress, Secret: secret, HTTP: cfg.HTTP}
 	for ; seat.Index <= cfg.Hops; seat.Index++ {
-		m, err := start(exe, seat, stderr)
+		m := &process{role: seat.role(), cmd: &exec.Cmd{Path: exe, Args: []string{"weir", harness.Verb}, Stderr: stderr}}
+		if err = m.Attach(m.cmd); err == nil {
+			err = platform.Start(m.cmd, syscall.SIGKILL)
+		}
 		if err != nil {
-			return team, hello, err
+			return team, hello, fmt.Errorf("start the process of %s: %w", m.role, err)
 		}
 		team = append(team, m)
-		if hello, err = m.answer(); err != nil {
+		if hello, err = m.ask(seat); err != nil {
 			return team, hello, err
 		}
 		if seat.Join == "" {
@@ -85,24 +83,6 @@ func startAll(cfg Config, secret []byte, stderr io.Writer) (team processes, hell
 	return team, hello, nil
 }
 
-func start(exe string, seat seat, stderr io.Writer) (*process, error) {
-	m := &process{role: seat.role(), cmd: &exec.Cmd{Path: exe, Args: []string{"weir", "bench-node"}, Stderr: stderr}}
-	stdin, err := m.cmd.StdinPipe()
-	if err != nil {
-		return nil, fmt.Errorf("start the process of %s: %w", m.role, err)
-	}
-	stdout, err := m.cmd.StdoutPipe()
-	if err != nil {
-		return nil, fmt.Errorf("start the process of %s: %w", m.role, err)
-	}
-	if err := platform.Start(m.cmd, syscall.SIGKILL); err != nil {
-		return nil, fmt.Errorf("start the process of %s: %w", m.role, err)
-	}
-	m.stdin, m.in, m.out = stdin, json.NewEncoder(stdin), json.NewDecoder(stdout)
-	_ = m.in.Encode(seat) // if it has ended, its answer does not come
-	return m, nil
-}
-
 func (t processes) tap() *process  { return t[0] }
 func (t processes) sink() *process { return t[len(t)-1] }
 
@@ -110,7 +90,7 @@ func (t processes) sink() *process { return t[len(t)-1] }
 func (t processes) stop() error {
 	var errs []error
 	for _, m := range t {
-		m.stdin.Close()
+		m.Stdin.Close()
 	}
 	for _, m := range t {
 		if err := platform.Wait(m.cmd); err != nil {
@@ -121,8 +101,8 @@ func (t processes) stop() error {
 }
 
 // round measures each thing once.
-func (t processes) round(all *rounds, raw answer) error {
-	quic, err := t.tap().ask(order{Do: doQUIC, Addr: raw.QUIC, For: quicTime})
+func (t processes) round(all *rounds, raw harness.Answer) error {
+	quic, err := t.tap().ask(harness.Order{Do: harness.DoQUIC, Addr: raw.QUIC, For: quicTime})
 	if err != nil {
 		return err
 	}
@@ -130,7 +110,7 @@ func (t processes) round(all *rounds, raw answer) error {
 	if err != nil {
 		return err
 	}
-	records, err := t.tap().ask(order{Do: doRecords, For: recordsTime})
+	records, err := t.tap().ask(harness.Order{Do: harness.DoRecords, For: recordsTime})
 	if err != nil {
 		return err
 	}
@@ -141,18 +121,18 @@ func (t processes) round(all *rounds, raw answer) error {
 	if records.Records == 0 {
 		return fmt.Errorf("no record went in %s: the machine is too busy to measure", recordsTime)
 	}
-	tls, err := t.tap().ask(order{Do: doTLS, Addr: raw.TLS, For: tlsTime})
+	tls, err := t.tap().ask(harness.Order{Do: harness.DoTLS, Addr: raw.TLS, For: tlsTime})
 	if err != nil {
 		return err
 	}
 	light := max(lightEvery, lightPart*records.Took/time.Duration(records.Records))
-	if _, err := t.tap().ask(order{Do: doRecords, For: lightTime, Every: light}); err != nil {
+	if _, err := t.tap().ask(harness.Order{Do: harness.DoRecords, For: lightTime, Every: light}); err != nil {
 		return err
 	}
 	all.quic = append(all.quic, quic.BytesPerSecond)
 	all.tls = append(all.tls, tls.BytesPerSecond)
 	all.records = append(all.records, float64(records.Records)/records.Took.Seconds())
-	all.cpu = append(all.cpu, micro(after-before)/float64(records.Records))
+	all.cpu = append(all.cpu, harness.Micros(after-before)/float64(records.Records))
 	all.seconds += records.Took.Seconds()
 	return nil
 }
@@ -160,7 +140,7 @@ func (t processes) round(all *rounds, raw answer) error {
 // cpu is the processor time that all processes have used.
 func (t processes) cpu() (sum time.Duration, err error) {
 	for _, m := range t {
-		a, err := m.ask(order{Do: doCPU})
+		a, err := m.ask(harness.Order{Do: harness.DoCPU})
 		if err != nil {
 			return 0, err
 		}
@@ -169,18 +149,13 @@ func (t processes) cpu() (sum time.Duration, err error) {
 	return sum, nil
 }
 
-// ask gives an order and waits for what comes of it.
-func (m *process) ask(o order) (answer, error) {
-	_ = m.in.Encode(o) // if it has ended, its answer does not come
-	return m.answer()
-}
-
-func (m *process) answer() (a answer, err error) {
-	if err := m.out.Decode(&a); err != nil {
-		return a, fmt.Errorf("the process of %s ended early", m.role)
+// ask is Ask with the role in its errors.
+func (m *process) ask(question any) (harness.Answer, error) {
+	a, err := m.Ask(question)
+	if errors.Is(err, harness.ErrEnded) {
+		err = fmt.Errorf("the process of %s ended early", m.role)
+	} else if err != nil {
+		err = fmt.Errorf("%s: %w", m.role, err)
 	}
-	if a.Error != "" {
-		return a, fmt.Errorf("%s: %s", m.role, a.Error)
-	}
-	return a, nil
+	return a, err
 }
