@@ -40,15 +40,9 @@ var notYet = []Builtin{
 // comes first, the others by name.
 func Builtins() []Builtin {
 	all := slices.Clone(notYet)
-	files, err := builtinFiles.ReadDir("scenarios")
-	if err != nil {
-		panic(fmt.Sprintf("sim: list scenarios: %v", err)) // they are part of the program
-	}
+	files, _ := builtinFiles.ReadDir("scenarios") // Reading embedded files cannot fail.
 	for _, f := range files {
-		text, err := builtinFiles.ReadFile("scenarios/" + f.Name())
-		if err != nil {
-			panic(fmt.Sprintf("sim: read scenario: %v", err))
-		}
+		text, _ := builtinFiles.ReadFile("scenarios/" + f.Name())
 		b := Builtin{Name: strings.TrimSuffix(f.Name(), ".txt"), Text: string(text)}
 		for line := range strings.Lines(b.Text) {
 			if about, ok := strings.CutPrefix(line, "about "); ok {

@@ -129,5 +129,3 @@ func (r *attemptRules) blames(letter *Event, f Fate) uint64 {
 	}
 	return uint64(failed + late + max(lost-1, 0))
 }
-
-func (r *attemptRules) end(time.Duration) {}

@@ -97,10 +97,10 @@ const (
 )
 
 // rule checks a run. It gets all events in order.
-type rule interface {
-	see(e *Event)
-	end(at time.Duration)
-}
+type rule interface{ see(e *Event) }
+
+// endRule is a rule that also checks the end of a run.
+type endRule interface{ end(at time.Duration) }
 
 // Check returns the violations in a history.
 func Check(h *History, x Expect) []Violation {
@@ -122,7 +122,9 @@ func Check(h *History, x Expect) []Violation {
 		}
 	}
 	for _, r := range rules {
-		r.end(end)
+		if r, ok := r.(endRule); ok {
+			r.end(end)
+		}
 	}
 	slices.SortStableFunc(c.found, func(a, b Violation) int { return cmp.Compare(a.At, b.At) })
 	for i := range c.found {
@@ -195,8 +197,6 @@ func (q *quiet) see(e *Event) {
 	}
 	q.last = e.At
 }
-
-func (q *quiet) end(time.Duration) {}
 
 // disturbed reports whether a fault goes on.
 func (q *quiet) disturbed() bool { return q.on > 0 || len(q.frozen) > 0 || len(q.paused) > 0 }

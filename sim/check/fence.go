@@ -2,7 +2,6 @@ package check
 
 import (
 	"maps"
-	"time"
 
 	"weir/topology"
 )
@@ -82,5 +81,3 @@ func later(a, b Life) bool {
 func (r *fenceRules) violated(e *Event, other LifeID, format string) {
 	r.c.violated("I5", e.At, subject{lives: []LifeID{e.Life, other}, kinds: lifeEvents}, format, r.c.h.lifeName(e.Life))
 }
-
-func (r *fenceRules) end(time.Duration) {}

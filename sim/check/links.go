@@ -2,6 +2,7 @@ package check
 
 import (
 	"maps"
+	"math/big"
 	"time"
 
 	"weir/topology"
@@ -19,9 +20,9 @@ type linkRules struct {
 type lifeSeen struct {
 	sent, limit               uint64 // sender: the next link seq, and the first that it may not send
 	accepted                  bool
-	taken, granted            uint64 // receiver
-	done                      bitset // receiver: acked
-	early                     *Event // receiver: an ack of a record that it is just taking, as a merge acks a part that came before
+	taken, granted            uint64  // receiver
+	done                      big.Int // receiver: a bit for each acked link seq
+	early                     *Event  // receiver: an ack of a record that it is just taking, as a merge acks a part that came before
 	senderEnded, receiverOver bool
 	since, last               time.Duration // when it was accepted, and its last event
 }
@@ -162,7 +163,7 @@ func (r *linkRules) done(e *Event, l *lifeSeen) {
 		l.early = e
 	}
 	for seq := e.N; seq < e.M; seq++ {
-		l.done.set(seq)
+		l.done.SetBit(&l.done, int(seq), 1)
 	}
 }
 
@@ -176,7 +177,7 @@ func (r *linkRules) judgeEarly(l *lifeSeen, now time.Duration) {
 
 func (r *linkRules) freed(e *Event, l *lifeSeen) {
 	for seq := e.N; seq < e.M; seq++ {
-		if !l.done.has(seq) {
+		if l.done.Bit(int(seq)) == 0 {
 			r.violated("I6", e, "the sender of %s let link seq %d go, which the receiver has not acked (of those up to %d)", seq, e.M-1)
 			return
 		}

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"math/big"
 	"time"
 
 	"weir/topology"
@@ -22,8 +23,8 @@ type opener struct {
 // openingSeen is one opening of a partition: its records from the first on.
 type openingSeen struct {
 	first uint64
-	acked bitset
-	low   uint64 // all below are acked
+	acked big.Int // a bit for each record
+	low   uint64  // all below are acked
 }
 
 // sourceKey is a source on one node. Two nodes may read a shared partition for a short time.
@@ -52,7 +53,9 @@ func (r *markRules) see(e *Event) {
 		r.openers[opener{e.Node, e.Text}] = &openingSeen{first: e.Record}
 	case EventAcked:
 		if o := r.openers[opener{e.Node, e.Text}]; o != nil && e.Record >= o.first { // an older opening may still get acks
-			for o.acked.set(e.Record - o.first); o.acked.has(o.low); o.low++ {
+			o.acked.SetBit(&o.acked, int(e.Record-o.first), 1)
+			for o.acked.Bit(int(o.low)) == 1 {
+				o.low++
 			}
 		}
 	case EventSource:

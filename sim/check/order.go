@@ -1,9 +1,6 @@
 package check
 
-import (
-	"cmp"
-	"time"
-)
+import "cmp"
 
 // KeyOf returns the key of a record, where records have so many.
 func KeyOf(number, keys uint64) uint64 { return number & (1<<RecordBits - 1) % keys }
@@ -76,8 +73,6 @@ func (r *orderRules) see(e *Event) {
 	r.newest[of] = this
 }
 
-func (r *orderRules) end(time.Duration) {}
-
 // ownerRules checks that one node of a whole role gets all records of a key.
 // Otherwise a program that counts keys would print two counts of one key.
 type ownerRules struct {
@@ -106,5 +101,3 @@ func (r *ownerRules) see(e *Event) {
 			e.Node, recordName(e.Record), key.key, owner)
 	}
 }
-
-func (r *ownerRules) end(time.Duration) {}

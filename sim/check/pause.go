@@ -53,5 +53,3 @@ func (r *pauseRules) calm(now time.Duration) bool {
 	q := r.quiet
 	return q.on == 0 && len(q.frozen) == 0 && now-q.last >= DeliveryMax
 }
-
-func (r *pauseRules) end(time.Duration) {}

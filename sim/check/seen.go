@@ -1,9 +1,6 @@
 package check
 
-import (
-	"sort"
-	"time"
-)
+import "sort"
 
 // seenPage is how many records a sink forgets at once (stream/seen.go).
 const seenPage = 64
@@ -82,5 +79,3 @@ func (rd *reading) low(root uint64) uint64 {
 	n := sort.Search(len(rd.marks), func(i int) bool { return rd.marks[i].next > root })
 	return rd.marks[max(n-2, 0)].low
 }
-
-func (r *seenRules) end(time.Duration) {}

@@ -2,6 +2,7 @@ package fault
 
 import (
 	"cmp"
+	"container/heap"
 	"context"
 	"math"
 	"net"
@@ -38,7 +39,7 @@ type Network struct {
 	ports  map[netip.AddrPort]*Port
 	paths  map[pair]*path
 	faults []*faultInForce
-	queue  []*packet // a heap by due, to, from, k
+	queue  packetHeap
 	next   time.Duration
 	spare  []*packet // delivered, to be used again
 	sent   uint64    // packets
@@ -101,8 +102,7 @@ func (n *Network) deliver() time.Duration {
 	defer n.mu.Unlock()
 	now := n.Now()
 	for len(n.queue) > 0 && n.queue[0].due <= now {
-		p := n.pop()
-		n.arrive(p)
+		n.arrive(heap.Pop(&n.queue).(*packet))
 	}
 	n.next = math.MaxInt64
 	if len(n.queue) > 0 {
@@ -186,39 +186,25 @@ func (p *packet) before(q *packet) bool {
 }
 
 func (n *Network) push(p *packet) {
-	n.queue = append(n.queue, p)
-	for i := len(n.queue) - 1; i > 0; {
-		up := (i - 1) / 2
-		if !n.queue[i].before(n.queue[up]) {
-			break
-		}
-		n.queue[i], n.queue[up] = n.queue[up], n.queue[i]
-		i = up
-	}
+	heap.Push(&n.queue, p)
 	if p.due < n.next {
 		n.next = p.due
 		wait.Raise(n.wake)
 	}
 }
 
-func (n *Network) pop() *packet {
-	q := n.queue
-	top, last := q[0], len(q)-1
-	q[0], q[last] = q[last], nil
-	q = q[:last]
-	for i := 0; 2*i+1 < len(q); {
-		down := 2*i + 1
-		if down+1 < len(q) && q[down+1].before(q[down]) {
-			down++
-		}
-		if !q[down].before(q[i]) {
-			break
-		}
-		q[i], q[down] = q[down], q[i]
-		i = down
-	}
-	n.queue = q
-	return top
+// packetHeap is a heap.Interface whose first packet is due next.
+type packetHeap []*packet
+
+func (h packetHeap) Len() int           { return len(h) }
+func (h packetHeap) Less(i, j int) bool { return h[i].before(h[j]) }
+func (h packetHeap) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
+func (h *packetHeap) Push(p any)        { *h = append(*h, p.(*packet)) }
+
+func (h *packetHeap) Pop() any {
+	last := (*h)[len(*h)-1]
+	*h = (*h)[:len(*h)-1]
+	return last
 }
 
 // Listen binds addr for the node of that name. An older port with the same address is dead from then on.

@@ -64,31 +64,26 @@ func noteStream(h *check.History, id topology.NodeID, held *atomic.Int64, e *str
 	switch e.Kind {
 	case stream.EventSource:
 		h.Add(check.Event{Kind: check.EventSource, Node: id, Record: e.Lo, N: e.Generation, M: e.Hi, Text: e.Text})
-		return
 	case stream.EventClaimed:
 		h.Add(check.Event{Kind: check.EventClaimed, Node: id, Record: e.Lo, N: e.Hi})
-		return
 	case stream.EventLowWater:
 		h.Add(check.Event{Kind: check.EventLowWater, Node: id, Record: e.Lo, N: e.Generation, M: e.Hi, Text: e.Text})
-		return
 	case stream.EventDropped:
 		h.Add(check.Event{Kind: check.EventDropped, Node: id, N: e.Hi, Text: e.Link.Edge.String()})
-		return
 	case stream.EventHeld:
 		noteHeld(h, id, held, e.Held)
-		return
 	case stream.EventSeen:
 		h.Add(check.Event{Kind: check.EventSeen, Node: id, Record: e.Lo, N: e.Generation, M: e.Hi, Roots: uint32(e.Held)})
-		return
-	}
-	l := e.Link
-	if l.To == "" {
-		l.To = id
-	}
-	life := h.LifeID(check.Life{Link: l, Boot: e.Boot, Generation: e.Generation})
-	h.Add(check.Event{Kind: kinds[e.Kind], Node: id, Life: life, N: e.Lo, M: e.Hi, Again: uint32(e.Again)})
-	if e.Kind == stream.EventSent {
-		noteHeld(h, id, held, e.Held)
+	default:
+		l := e.Link
+		if l.To == "" {
+			l.To = id
+		}
+		life := h.LifeID(check.Life{Link: l, Boot: e.Boot, Generation: e.Generation})
+		h.Add(check.Event{Kind: kinds[e.Kind], Node: id, Life: life, N: e.Lo, M: e.Hi, Again: uint32(e.Again)})
+		if e.Kind == stream.EventSent {
+			noteHeld(h, id, held, e.Held)
+		}
 	}
 }
 
