@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
+
+	"weir/internal/base/wait"
 )
 
 const (
@@ -84,14 +86,9 @@ func (g *routeGuard) serve(w http.ResponseWriter, r *http.Request, pipeline stri
 	defer rechecks.Wait()
 	defer cancel(nil)
 	rechecks.Go(func() { // ended by cancel
-		for tick := time.Tick(recheckEvery); ; {
-			select {
-			case <-tick:
-				if err := g.check(secret, pipeline); err != nil {
-					cancel(err)
-				}
-			case <-ctx.Done():
-				return
+		for wait.Sleep(ctx, recheckEvery) == nil {
+			if err := g.check(secret, pipeline); err != nil {
+				cancel(err)
 			}
 		}
 	})

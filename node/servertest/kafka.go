@@ -42,15 +42,10 @@ var mockAddr = regexp.MustCompile(`replaced with (127\.0\.0\.1:\d+)\n`)
 // its address. It makes every topic that a client asks for, and keeps only the last 5 MiB of a partition.
 func KafkaMock(t T) *Server {
 	t.Helper()
-	path, err := exec.LookPath("kcat")
-	if err != nil {
-		missing(t, "kcat")
-	}
+	path := installed(t, "kcat")
 	s := newServer(t)
 	r, w, err := os.Pipe() // The cluster lives while kcat waits for input.
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { _, _ = r.Close(), w.Close() })
 	s.stdin = r
 	s.argv = []string{path, "-P", "-t", "idle", "-b", s.Addr, "-X", "test.mock.num.brokers=1"}
@@ -98,9 +93,7 @@ func KafkaClient(t T, brokers []string, options ...kgo.Opt) *kgo.Client {
 	versions.SetMaxKeyVersion(kmsg.ApiVersions.Int16(), 2) // The mock cluster of librdkafka 2.0 garbles its refusal of later versions.
 	versions.SetMaxKeyVersion(kmsg.ListOffsets.Int16(), 3) // It also garbles later answers for several partitions.
 	c, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(brokers...), kgo.MaxVersions(versions)}, options...)...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(c.Close)
 	return c
 }
@@ -120,9 +113,7 @@ func KafkaTopicNamed(t T, brokers []string, name string, options ...kgo.Opt) {
 	defer cancel()
 	c := KafkaClient(t, brokers, options...)
 	versions, err := kmsg.NewPtrApiVersionsRequest().RequestWith(ctx, c)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	create := kmsg.NewPtrCreateTopicsRequest()
 	create.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: KafkaPartitions, ReplicationFactor: -1}}
 	for _, key := range versions.ApiKeys {

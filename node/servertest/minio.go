@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"time"
 
@@ -22,10 +21,7 @@ const (
 // MinIO starts a MinIO with these buckets. It has no console, and does not look for updates.
 func MinIO(t T, buckets ...string) *Server {
 	t.Helper()
-	path, err := exec.LookPath("minio")
-	if err != nil {
-		missing(t, "minio")
-	}
+	path := installed(t, "minio")
 	s := newServer(t)
 	s.argv = []string{path, "server", "--quiet", "--address", s.Addr, "--certs-dir", filepath.Join(s.Dir, "certs"), filepath.Join(s.Dir, "data")}
 	s.env = []string{"HOME=" + s.Dir, "MINIO_BROWSER=off", "MINIO_UPDATE=off", "MINIO_ROOT_USER=" + MinIOKey, "MINIO_ROOT_PASSWORD=" + MinIOSecret,
@@ -59,16 +55,12 @@ func (s *Server) Env() []string {
 func (s *Server) S3() *minio.Client {
 	s.t.Helper()
 	c, err := minio.New(s.Addr, &minio.Options{Creds: credentials.NewStaticV4(MinIOKey, MinIOSecret, ""), Region: MinIORegion})
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	must(s.t, err)
 	return c
 }
 
 // Bucket makes a bucket in a MinIO.
 func (s *Server) Bucket(name string) {
 	s.t.Helper()
-	if err := s.S3().MakeBucket(context.Background(), name, minio.MakeBucketOptions{}); err != nil {
-		s.t.Fatal(err)
-	}
+	must(s.t, s.S3().MakeBucket(context.Background(), name, minio.MakeBucketOptions{}))
 }

@@ -6,14 +6,10 @@ import "github.com/redis/rueidis"
 func RedisClient(t T, url string) rueidis.Client {
 	t.Helper()
 	opt, err := rueidis.ParseURL(url)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	opt.ForceSingleClient, opt.DisableCache = true, true
 	c, err := rueidis.NewClient(opt)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(c.Close)
 	return c
 }

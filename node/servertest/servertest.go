@@ -60,13 +60,27 @@ func missing(t T, server string) {
 	t.Skip(server + " is not installed")
 }
 
+// installed returns the path of a server's program.
+func installed(t T, program string) string {
+	t.Helper()
+	path, err := exec.LookPath(program)
+	if err != nil {
+		missing(t, program)
+	}
+	return path
+}
+
+func must(t T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
 // Redis starts a redis-server that writes each command to its disk before it answers.
 func Redis(t T, args ...string) *Server {
 	t.Helper()
-	path, err := exec.LookPath("redis-server")
-	if err != nil {
-		missing(t, "redis-server")
-	}
+	path := installed(t, "redis-server")
 	s := newServer(t)
 	_, port, _ := net.SplitHostPort(s.Addr)
 	s.argv = append([]string{path, "--port", port, "--bind", "127.0.0.1", "--dir", s.Dir,
@@ -92,9 +106,7 @@ func Postgres(t T) *Server {
 		s.giveTo(t, "postgres")
 	}
 	password, data := filepath.Join(s.Dir, "password"), filepath.Join(s.Dir, "data")
-	if err := os.WriteFile(password, []byte(PostgresPassword), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.WriteFile(password, []byte(PostgresPassword), 0o644))
 	cmd := s.command(filepath.Join(bin, "initdb"), "-D", data, "-U", "weir", "-A", "scram-sha-256",
 		"--pwfile", password, "-E", "UTF8", "--locale", "C", "--no-sync")
 	if out, err := cmd.CombinedOutput(); err != nil {
@@ -149,9 +161,7 @@ func FreeAddr() string {
 func newServer(t T) *Server {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "weir-server-")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	s := &Server{t: t, Dir: dir, Addr: FreeAddr()}
 	t.Cleanup(func() {
 		s.Kill()
@@ -164,15 +174,11 @@ func newServer(t T) *Server {
 func (s *Server) giveTo(t T, name string) {
 	t.Helper()
 	u, err := user.Lookup(name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	uid, _ := strconv.ParseUint(u.Uid, 10, 32) // on Unix these are numbers
 	gid, _ := strconv.ParseUint(u.Gid, 10, 32)
 	s.cred = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
-	if err := os.Chown(s.Dir, int(uid), int(gid)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Chown(s.Dir, int(uid), int(gid)))
 }
 
 func (s *Server) command(argv ...string) *exec.Cmd {
@@ -188,16 +194,12 @@ func (s *Server) Start() {
 	log := filepath.Join(s.Dir, "log")
 	for end := time.Now().Add(readyWithin); time.Now().Before(end); {
 		out, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
-		if err != nil {
-			s.t.Fatal(err)
-		}
+		must(s.t, err)
 		s.cmd = s.command(s.argv...)
 		s.cmd.Stdout, s.cmd.Stderr = out, out
 		err = platform.Start(s.cmd, syscall.SIGKILL)
 		_ = out.Close() // the server has it
-		if err != nil {
-			s.t.Fatal(err)
-		}
+		must(s.t, err)
 		for time.Now().Before(end) && s.alive() {
 			if s.ready() {
 				return

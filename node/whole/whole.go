@@ -374,12 +374,7 @@ func (r *role) checkFormat() error {
 			return &stream.ConfigError{Err: errFormat}
 		}
 	}
-	file, err := os.Create(path)
-	if err == nil {
-		_, err = file.WriteString(r.cfg.Format)
-		err = errors.Join(err, file.Sync(), file.Close(), wholefile.SyncDir(r.dir))
-	}
-	if err != nil {
+	if err := wholefile.Replace(path, []byte(r.cfg.Format), true); err != nil {
 		return sink.DiskFailed(path, err)
 	}
 	return nil

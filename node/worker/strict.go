@@ -6,12 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
-	"unicode/utf16"
+
+	"weir/internal/base/jsonl"
 )
 
 // strict finds what encoding/json would change silently in a JSON object: half of a surrogate pair, which becomes U+FFFD, a
-// key that is there twice, and a key that differs from ours in upper and lower case. The text must be one valid object.
+// key that is there twice, and a key that differs from ours in upper and lower case. The text must be one valid object
+// in UTF-8.
 func strict(text []byte) error {
 	keys := [2]map[string]bool{{}, {}} // of the object itself, and of the one within it (header)
 	depth, isKey := 0, false
@@ -32,8 +33,8 @@ func strict(text []byte) error {
 			n := stringEnd(text[i:])
 			s := text[i : i+n]
 			i += n - 1
-			if err := halves(s); err != nil {
-				return err
+			if !bytes.Equal(jsonl.Strict(s), s) {
+				return errors.New("it has half of a surrogate pair, which is no UTF-8: such bytes go into body64")
 			}
 			if !isKey {
 				continue
@@ -65,32 +66,4 @@ func stringEnd(text []byte) int {
 			return i + 1
 		}
 	}
-}
-
-// halves refuses half of a surrogate pair: JSON can write it, UTF-8 cannot.
-func halves(s []byte) error {
-	for i := bytes.IndexByte(s, '\\'); i >= 0 && i < len(s); i++ {
-		if s[i] != '\\' {
-			continue
-		}
-		if i++; s[i] != 'u' {
-			continue
-		}
-		first := unit(s[i+1:])
-		i += 4
-		if !utf16.IsSurrogate(first) {
-			continue
-		}
-		if !bytes.HasPrefix(s[i+1:], []byte(`\u`)) || utf16.DecodeRune(first, unit(s[i+3:])) == '\uFFFD' {
-			return errors.New("it has half of a surrogate pair, which is no UTF-8: such bytes go into body64")
-		}
-		i += 6
-	}
-	return nil
-}
-
-// unit is the UTF-16 code unit that four hex digits are.
-func unit(hex []byte) rune {
-	n, _ := strconv.ParseUint(string(hex[:4]), 16, 16)
-	return rune(n)
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 )
 
@@ -59,7 +60,10 @@ func (f *ProcessTree) suspects() (all []suspect) {
 				pids = append(pids, pid)
 			}
 		case round < 2:
-			pids = allPIDs()
+			procs, _ := procfs.AllProcs() // Without /proc nothing is known.
+			for _, p := range procs {
+				pids = append(pids, p.PID)
+			}
 		}
 		if len(pids) == 0 {
 			break
@@ -81,21 +85,6 @@ func lastPID() int {
 	text, _ := os.ReadFile("/proc/sys/kernel/ns_last_pid")
 	pid, _ := strconv.Atoi(string(bytes.TrimSpace(text)))
 	return pid
-}
-
-func allPIDs() (pids []int) {
-	dir, err := os.Open("/proc")
-	if err != nil {
-		return nil
-	}
-	defer dir.Close()
-	names, _ := dir.Readdirnames(0) // as many as could be read
-	for _, name := range names {
-		if pid, err := strconv.Atoi(name); err == nil {
-			pids = append(pids, pid)
-		}
-	}
-	return pids
 }
 
 // suspect looks at a process; false: there is none, it is only a thread, or it cannot be of the tree.

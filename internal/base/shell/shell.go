@@ -87,17 +87,6 @@ func Stages(command string) ([]Stage, error) {
 	return stages, nil
 }
 
-// OfArgs is the Stage of a program that runs without a shell.
-func OfArgs(argv []string) Stage {
-	s := ofWords(literals(argv)).Stage
-	quoted := make([]string, len(argv))
-	for i, arg := range argv {
-		quoted[i] = "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
-	}
-	s.Text = strings.Join(quoted, " ")
-	return s
-}
-
 // Chain makes Whole, in place, those stages of a pipeline that are Each only when they stand alone. Stages does so
 // within one text. Call Chain for a pipeline that is made of several.
 func Chain(stages []Stage) {

@@ -194,9 +194,6 @@ func TestStages(t *testing.T) {
 	if _, err := Stages("grep 'x"); err == nil || !EndsInQuotes("grep 'x") || EndsInQuotes("grep x |") {
 		t.Errorf("an open quote is not told from other text: %v", err)
 	}
-	if s := OfArgs([]string{"grep", "it's *"}); s.Scope != Each || s.Text != `'grep' 'it'\''s *'` {
-		t.Errorf("OfArgs: %+v", s)
-	}
 }
 
 func TestAcross(t *testing.T) {

@@ -2,6 +2,7 @@ package ship
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -60,12 +61,7 @@ func openCache(dir string, create bool) (cache, error) {
 	if !create { // a directory that cannot be written is not the one in use
 		return c, unix.Access(dir, unix.W_OK)
 	}
-	for _, err := range []error{os.Chmod(dir, 0o700), os.MkdirAll(c.file(""), 0o700), os.MkdirAll(c.work(""), 0o700)} {
-		if err != nil {
-			return "", err
-		}
-	}
-	return c, nil
+	return c, cmp.Or(os.Chmod(dir, 0o700), os.MkdirAll(c.file(""), 0o700), os.MkdirAll(c.work(""), 0o700))
 }
 
 func (c cache) file(name string) string { return filepath.Join(string(c), "files", name) }
