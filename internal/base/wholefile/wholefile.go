@@ -36,7 +36,13 @@ func write(path string, data []byte) error {
 	if err := Fill(f, data, true); err != nil {
 		return err
 	}
-	return Rename(f.Name(), path, true)
+	if err := os.Rename(f.Name(), path); err != nil {
+		return err
+	}
+	if err := SyncDir(filepath.Dir(path)); !errors.Is(err, syscall.EINVAL) { // Some file systems cannot sync a directory.
+		return err
+	}
+	return nil
 }
 
 // Replace replaces a file that only this process writes. It writes path.new first, so crashes leave at most one stray file. Without sync,
@@ -91,9 +97,5 @@ func SyncDir(path string) error {
 	if err != nil {
 		return err
 	}
-	defer dir.Close()
-	if err := dir.Sync(); !errors.Is(err, syscall.EINVAL) { // Some file systems cannot sync a directory.
-		return err
-	}
-	return nil
+	return errors.Join(dir.Sync(), dir.Close())
 }
