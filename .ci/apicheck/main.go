@@ -1,0 +1,103 @@
+// Apicheck compares the exported Go API of the working directory with that of releases. It is run by .ci/api:
+//
+//	apicheck EXCEPTIONS NUMBER=COMMIT...
+//
+// A type may move to any package and take any name, as long as an alias keeps its released name. apidiff would call that a change.
+// Only declarations are type-checked, and no release is compiled.
+package main
+
+import (
+	"archive/zip"
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+)
+
+func main() {
+	if err := run(os.Args[1:]); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+}
+
+func run(args []string) error {
+	if len(args) < 2 {
+		return errors.New("usage: apicheck EXCEPTIONS NUMBER=COMMIT [NUMBER=COMMIT...]")
+	}
+	exceptions, err := readExceptions(args[0])
+	if err != nil {
+		return err
+	}
+	var numbers []string
+	var releases []fs.FS
+	for _, arg := range args[1:] {
+		number, commit, _ := strings.Cut(arg, "=")
+		files, err := checkout(commit)
+		if err != nil {
+			return err
+		}
+		numbers = append(numbers, number)
+		releases = append(releases, files)
+	}
+	now, old, err := load(os.DirFS("."), releases...)
+	if err != nil {
+		return err
+	}
+	var problems []string
+	for i, number := range numbers {
+		for _, c := range compare(old[i], now) {
+			line := number + " " + c.what
+			if !exceptions[line] {
+				problems = append(problems, line+c.detail)
+			}
+			delete(exceptions, line)
+		}
+	}
+	if len(problems) > 0 {
+		problems = append(problems, "These changes break programs written against a release. Deprecate and forward instead.")
+	}
+	for _, line := range slices.Sorted(maps.Keys(exceptions)) {
+		problems = append(problems, fmt.Sprintf("%s: remove %q, which is no longer true", args[0], line))
+	}
+	if len(problems) > 0 {
+		return errors.New(strings.Join(problems, "\n"))
+	}
+	return nil
+}
+
+// readExceptions returns the lines of a file that are neither empty nor comments.
+func readExceptions(path string) (map[string]bool, error) {
+	text, err := os.ReadFile(path)
+	lines := map[string]bool{}
+	for line := range strings.SplitSeq(string(text), "\n") {
+		if line != "" && !strings.HasPrefix(line, "#") {
+			lines[line] = true
+		}
+	}
+	return lines, err
+}
+
+// checkout returns the sources of a commit.
+func checkout(commit string) (fs.FS, error) {
+	packed, err := output("git", "archive", "--format=zip", "-0", commit, "*.go", "*go.mod", ":!*_test.go")
+	if err != nil {
+		return nil, err
+	}
+	return zip.NewReader(bytes.NewReader(packed), int64(len(packed)))
+}
+
+func output(program string, args ...string) ([]byte, error) {
+	cmd := exec.Command(program, args...)
+	cmd.Stderr = os.Stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("%s %s: %w", program, args[0], err)
+	}
+	return out, nil
+}
