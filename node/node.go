@@ -435,4 +435,4 @@ func (n *Node) create(ctx context.Context) error {
 }
 
 // Version is the program's own, as gossip tells it.
-const Version = "0.1.0"
+const Version = "0.4.0"

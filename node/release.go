@@ -13,8 +13,9 @@ import (
 	"weir/topology"
 )
 
-// The first release, e7801f5, has the same protocol versions as the second, but codes records in another way and knows fewer commands.
-// Only its report tells it from the second: that has no boot number.
+// The first release, 0.1.0, has the same protocol versions as 0.2.0, but codes records in another way and knows fewer commands.
+// Only its report tells it from 0.2.0: the report has no boot number. The version in gossip does not help, since all releases
+// before 0.4.0 call themselves 0.1.0.
 
 const (
 	// releaseWait is how long a node may take to send its report.
