@@ -60,7 +60,7 @@ address of a node as --addr.` + "\n" + statusHelp,
 		Example: "  weir status --watch\n  weir status nodes\n  weir status --json | jq .pipelines",
 		Args:    cobra.NoArgs,
 	}
-	cmd.AddCommand(newStatusNodes())
+	cmd.AddCommand(newStatusNodes(), newStatusLeader())
 	cfg.addTo(cmd)
 	return cmd
 }

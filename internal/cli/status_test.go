@@ -54,6 +54,30 @@ func TestStatusByHand(t *testing.T) {
 	golden(t, "status-hand.txt", b.String())
 }
 
+func TestStatusLeader(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		change  func(*api.Status)
+		id, pid string // Both are empty if no node leads.
+	}{
+		{"a leader", func(*api.Status) {}, "n1\n", "10\n"},
+		{"before the first election", func(st *api.Status) { st.Leader = "" }, "", ""},
+		{"no quorum", func(st *api.Status) { st.Quorum = false }, "", ""},
+		{"the leader has just died", func(st *api.Status) { st.VotersThere = []string{"db-1"} }, "", ""},
+		{"the leader is not in the roster", func(st *api.Status) { st.Nodes = st.Nodes[:1] }, "", ""},
+	} {
+		st := handStatus()
+		c.change(&st)
+		for pid, want := range map[bool]string{false: c.id, true: c.pid} {
+			b := new(strings.Builder)
+			failure, failed := errors.AsType[*exit.Error](writeLeader(b, st, pid))
+			if b.String() != want || failed != (want == "") || failed && failure.Code != exit.Busy {
+				t.Errorf("%s, --pid=%t: printed %q with the error %v, want %q", c.name, pid, b, failure, want)
+			}
+		}
+	}
+}
+
 // Other programs read the JSON of a status: a key may be added, none may go or change its type.
 func TestStatusKeys(t *testing.T) {
 	b := new(strings.Builder)
