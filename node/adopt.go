@@ -5,6 +5,7 @@ import (
 	"maps"
 	"strings"
 
+	"weir/internal/connector/kinds"
 	"weir/node/spec"
 	"weir/topology"
 )
@@ -59,7 +60,7 @@ func digests(f *spec.File, name string) func() map[string]string {
 // reassemble makes the role own anew from a file with other settings. A sink of files stays, since it holds their locks.
 func reassemble(f *spec.File, name string, own Role, opt AssembleOptions) (Role, error) {
 	r := f.Roles[name]
-	locks := r.Sink != nil && (r.Sink.File != "" || r.Sink.Directory != "")
+	locks := kinds.OfSink(r.Sink).Locks
 	if locks {
 		without := *f
 		r.Sink, without.Roles = &spec.Sink{Discard: true}, maps.Clone(f.Roles)

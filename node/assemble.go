@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weir/internal/base/platform"
+	"weir/internal/connector/kinds"
 	"weir/node/job"
 	"weir/node/spec"
 	"weir/node/tap"
@@ -46,9 +47,6 @@ type AssembleOptions struct {
 	wholeRun *whole.Run // runs the program of a whole role; nil: that of the file
 }
 
-// generatedSize is the default size of a generated line, in bytes.
-const generatedSize = 128
-
 // Assemble makes a role of f, named "role" or "pipeline/role". Its error is a *stream.ConfigError where a program cannot be run.
 // When Assemble returns, the file of a sink is open, locked and unchanged. The node that runs the role closes it.
 // The Role of an aggregate has its total in With.
@@ -76,10 +74,6 @@ func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 	}
 	var err error
 	switch {
-	case r.Tap != nil && leadsToStream(r.Tap.File):
-		err = &stream.ConfigError{Err: fmt.Errorf("%s leads to a stream, which each process has its own of: write tap: stdin", r.Tap.File)}
-	case r.Sink != nil && leadsToStream(r.Sink.File):
-		err = &stream.ConfigError{Err: fmt.Errorf("%s leads to a stream, which each process has its own of: write sink: stdout", r.Sink.File)}
 	case r.Tap != nil:
 		made.Tap, err = assembleTap(f, name, r, opt)
 	case r.Sink != nil:
@@ -231,7 +225,7 @@ func toBytes(f *spec.File, name string, together bool) (exact, beside bool) {
 	}
 	for _, e := range x.Out(name) {
 		to, known := f.Roles[e.To]
-		writes := to.Sink != nil && (to.Sink.Stdout || to.Sink.File != "") || !known && together
+		writes := kinds.OfSink(to.Sink).Bytes() || !known && together
 		key, keyed := x.Key(e)
 		if e.Port == "" && (!writes || to.Nodes > 1 || keyed && !key.Gathers() || x.LossyOf(e) != "" || len(x.In(e.To)) > 1) {
 			return false, false
@@ -239,6 +233,3 @@ func toBytes(f *spec.File, name string, together bool) (exact, beside bool) {
 	}
 	return !r.IsTotal() && (together || !several), several || r.Every > 0
 }
-
-// linksMax is how many symbolic links are followed, as in the kernel (path_resolution(7)).
-const linksMax = 40

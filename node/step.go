@@ -24,7 +24,7 @@ const stepRecords = 512
 func assembleStep(f *spec.File, name string, made *Role, opt AssembleOptions) (err error) {
 	r := f.Roles[name]
 	cfg := step.Config{
-		Role: name, JQ: r.Step.JQ, Raw: r.Step.Raw, Parse: r.Step.Parse, Combine: r.Step.Aggregate,
+		Role: name, Settings: *r.Step,
 		Deadline: r.Deadline, RecordMax: f.Pipeline.RecordMax, OneToOne: r.Records == "line", Unnumbered: !f.Numbers(name),
 		Attempts: r.Attempts, Backoff: made.Backoff, Log: opt.Log,
 	}
@@ -36,9 +36,6 @@ func assembleStep(f *spec.File, name string, made *Role, opt AssembleOptions) (e
 			return err
 		}
 		cfg.Func = lines
-	}
-	for _, route := range r.Step.Routes {
-		cfg.Routes = append(cfg.Routes, step.Route{Port: route.Port, Filter: route.Filter})
 	}
 	made.HandlerLoops = cmp.Or(r.Procs, runtime.GOMAXPROCS(0))
 	made.Capacity = cmp.Or(r.Capacity, min(stepRecords*made.HandlerLoops, capacityMax))

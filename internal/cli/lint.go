@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/exit"
+	"weir/internal/connector/kinds"
 	"weir/node/spec"
 )
 
@@ -82,8 +83,8 @@ func absent(f *spec.File) (problems []spec.Problem) {
 		switch {
 		case len(r.Exec) > 0 && strings.Contains(r.Exec[0], "/"):
 			path = r.Exec[0]
-		case r.Tap != nil && !r.Tap.Follow:
-			path = r.Tap.File
+		case !kinds.OfTap(r.Tap).Follows:
+			path = kinds.OfTap(r.Tap).File
 		}
 		if _, err := os.Stat(path); path != "" && errors.Is(err, fs.ErrNotExist) {
 			problems = append(problems, spec.Problem{Pos: f.Place(name), Severity: spec.SeverityWarning, Role: name,

@@ -11,6 +11,7 @@ import (
 
 	"weir/internal/base/exit"
 	"weir/internal/base/size"
+	"weir/internal/connector/kinds"
 	"weir/internal/run/local"
 	"weir/internal/run/pipe"
 	"weir/node"
@@ -112,12 +113,12 @@ func (h *here) withRoles(cfg node.Config, number int) (node.Config, error) {
 	}
 	for _, name := range h.file.Pipeline.Graph.Roles() {
 		logged, _ := h.file.Pipeline.Role(name)
-		if r := h.file.Roles[name]; r.Nodes < number || travels(logged) || r.Tap != nil && r.Tap.Put {
+		if r := h.file.Roles[name]; r.Nodes < number || travels(logged) || kinds.OfTap(r.Tap).Unserved {
 			continue
 		}
 		if t := h.file.Roles[name].Tap; h.cluster != nil && t != nil {
 			size := tap.Size(t)
-			if t.Stdin {
+			if kinds.OfTap(t).Stdin {
 				size = tap.Unread(os.Stdin)
 			}
 			opt.Spread = tap.NewSpread(size)
@@ -133,7 +134,7 @@ func (h *here) withRoles(cfg node.Config, number int) (node.Config, error) {
 		if r := h.file.Roles[name]; r.Tap != nil && h.input != nil {
 			role.Tap, role.Cut = h.input, nil
 		}
-		if r := h.file.Roles[name]; r.Sink != nil && r.Sink.Stdout && h.output != nil {
+		if r := h.file.Roles[name]; kinds.OfSink(r.Sink).Stdout && h.output != nil {
 			role.Sink = h.output
 		}
 		cfg.Roles = append(cfg.Roles, role)

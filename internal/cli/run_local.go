@@ -21,6 +21,7 @@ import (
 	"weir/internal/base/size"
 	"weir/internal/base/terminal"
 	"weir/internal/base/wait"
+	"weir/internal/connector/kinds"
 	"weir/internal/run/supervisor"
 	"weir/node"
 	"weir/node/api"
@@ -131,8 +132,8 @@ func withRun(cfg runConfig, f *spec.File, plan []supervisor.Node, stdout, stderr
 // usesStdio reports whether a role writes records to stdout, and whether one reads them from a terminal.
 func (r *localRun) usesStdio() (prints, typed bool) {
 	for _, role := range r.spec.Roles {
-		prints = prints || role.Sink != nil && role.Sink.Stdout
-		typed = typed || role.Tap != nil && role.Tap.Stdin && terminal.Interactive(terminal.OnScreen(os.Stdin))
+		prints = prints || kinds.OfSink(role.Sink).Stdout
+		typed = typed || kinds.OfTap(role.Tap).Stdin && terminal.Interactive(terminal.OnScreen(os.Stdin))
 	}
 	return prints, typed
 }

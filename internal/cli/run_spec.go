@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 
+	"weir/internal/connector/kinds"
 	"weir/node/spec"
 )
 
@@ -43,7 +44,7 @@ func parsePipe(path, name string, set map[string]string) (*spec.File, error) {
 	own, _ := pipe.Stat()
 	stdin, _ := os.Stdin.Stat() // without one, SameFile is false
 	for role, r := range f.Roles {
-		if r.Tap != nil && r.Tap.Stdin && os.SameFile(own, stdin) {
+		if kinds.OfTap(r.Tap).Stdin && os.SameFile(own, stdin) {
 			return nil, fmt.Errorf("role %s reads stdin, which has brought the pipeline file: give that as <(COMMAND), or write it to a file", role)
 		}
 	}

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -9,6 +8,7 @@ import (
 	"strings"
 
 	"weir/internal/base/terminal"
+	"weir/internal/connector/kinds"
 	"weir/internal/run/supervisor"
 	"weir/node/api"
 	"weir/node/spec"
@@ -214,20 +214,7 @@ func filesRead(f figures) string {
 // writeResults says where the sinks have written, as far as that is a file.
 func writeResults(w io.Writer, f *spec.File, plan []supervisor.Node) {
 	for _, name := range f.Pipeline.Graph.Roles() {
-		s := f.Roles[name].Sink
-		if s == nil {
-			continue
-		}
-		path := cmp.Or(s.File, s.Directory)
-		if s.Series().Rotates() {
-			path = s.Series().Shown()
-		}
-		if s.SQLite != nil {
-			path = s.SQLite.File
-		}
-		if s.S3 != nil {
-			path = s.S3.Address
-		}
+		path := kinds.OfSink(f.Roles[name].Sink).Shown
 		if path == "" {
 			continue
 		}

@@ -7,12 +7,23 @@ import (
 	"fmt"
 	"runtime/debug"
 
+	"weir/internal/base/keys"
 	"weir/internal/base/wait"
 	"weir/stream"
 )
 
 // Func is a Go function over lines: see node.Lines.
 type Func = func(ctx context.Context, line []byte, emit func(out []byte)) error
+
+var goKind = Kind{
+	Name: "go",
+	Keys: func(s *Settings) keys.Set {
+		return keys.Set{"go": keys.Text.Into(&s.Go, "The name of a Go function. Only a program that has it can serve the role.")}
+	},
+	UserCode: true,
+	isSet:    func(s *Settings) bool { return s.Go != "" },
+	compile:  func(cfg *Config) (func() taker, error) { return func() taker { return newFunction(cfg) }, nil },
+}
 
 // function is the step go. The watchdog leaves it alone: that begins a slow line anew, and a function may have side effects.
 type function struct {
@@ -25,7 +36,7 @@ type function struct {
 	refused error  // why an output cannot go on
 }
 
-func newFunction(cfg *Config) kind {
+func newFunction(cfg *Config) taker {
 	f := &function{cfg: cfg}
 	f.emit = f.collect
 	return f
@@ -71,7 +82,7 @@ func (f *function) call(ctx context.Context, line []byte) (err error) {
 // collect keeps an output until the call has succeeded. One newline at its end is not a further line.
 func (f *function) collect(out []byte) {
 	out = bytes.TrimSuffix(out, newline)
-	switch most := max(f.cfg.RecordMax, lineOutputsMin); {
+	switch most := f.cfg.outputsMax(); {
 	case len(out) > f.cfg.RecordMax && longestLine(out) > f.cfg.RecordMax:
 		f.refused = tooLong(longestLine(out), f.cfg.RecordMax)
 	case len(f.text)+len(out) > most:

@@ -4,7 +4,7 @@
 // A step works line by line within a record. A line that fails becomes a dead letter by itself, and the other lines go on. The outputs
 // follow from the record alone, so they have the same IDs at every attempt.
 //
-//	record → lines (worker.go) → filter, router, parser or combiner (kinds.go) → a block for each port (output.go)
+//	record → lines (worker.go) → the taker of its kind (kinds.go) → a block for each port (output.go)
 //
 // The package starts no goroutine. Each call of Handle has one timer, which ends endless filters (watchdog.go).
 package step
@@ -15,13 +15,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
 	"weir/internal/base/field"
-	"weir/internal/step/aggregate"
-	"weir/internal/step/jq"
-	"weir/internal/step/parse"
 	"weir/stream"
 )
 
@@ -33,18 +31,11 @@ const (
 	lineOutputsMin = 16 << 20
 )
 
-// Route names the port for the lines of which a filter is true.
-type Route struct{ Port, Filter string }
-
-// Config says what a step does. Exactly one of JQ, Routes, Parse, Combine and Func is set.
+// Config says what a step does.
 type Config struct {
-	Role    string
-	JQ      string
-	Raw     bool    // of JQ: strings are printed as by jq -r
-	Routes  []Route // the first whose filter is true takes the line
-	Parse   *parse.Spec
-	Combine *aggregate.Spec
-	Func    Func
+	Settings
+	Role string
+	Func Func // the code that Settings.Go names
 
 	Attempts int            // of Func, for a line that it wants to retry; 0 = stream.AttemptsDefault
 	Backoff  stream.Backoff // between these
@@ -60,6 +51,9 @@ type Config struct {
 	Unnumbered bool
 }
 
+// outputsMax is how many bytes the outputs of one line may have together.
+func (c *Config) outputsMax() int { return max(c.RecordMax, lineOutputsMin) }
+
 // step is a stream.Handler. Only its pool changes.
 type step struct {
 	cfg     Config
@@ -73,13 +67,17 @@ func New(cfg Config) (stream.Handler, error) {
 	}
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	cfg.RecordMax = cmp.Or(cfg.RecordMax, stream.RecordBytesMax)
-	newKind, err := compile(cfg)
+	set := slices.DeleteFunc(slices.Clone(Kinds), func(k Kind) bool { return !k.isSet(&cfg.Settings) })
+	if len(set) != 1 {
+		return nil, errors.New("a step needs exactly one kind, such as jq or parse")
+	}
+	newTaker, err := set[0].compile(&cfg)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%s: %w", set[0].Name, err)
 	}
 	s := &step{cfg: cfg}
-	s.workers.New = func() any { return newWorker(&s.cfg, newKind()) }
-	if c, ok := newKind().(*combiner); ok {
+	s.workers.New = func() any { return newWorker(&s.cfg, newTaker()) }
+	if c, ok := newTaker().(*combiner); ok {
 		return combining{s, c.of}, nil
 	}
 	return s, nil
@@ -89,46 +87,6 @@ func New(cfg Config) (stream.Handler, error) {
 type combining struct {
 	*step
 	field.Counter
-}
-
-// compile returns what makes the kind of a step for each worker.
-func compile(cfg Config) (func() kind, error) {
-	kinds := 0
-	for _, set := range []bool{cfg.JQ != "", len(cfg.Routes) > 0, cfg.Parse != nil, cfg.Combine != nil, cfg.Func != nil} {
-		if set {
-			kinds++
-		}
-	}
-	outputsMax := max(cfg.RecordMax, lineOutputsMin)
-	switch {
-	case kinds != 1:
-		return nil, errors.New("a step needs exactly one of jq, route, parse and aggregate")
-	case cfg.Func != nil:
-		return func() kind { return newFunction(&cfg) }, nil
-	case cfg.JQ != "":
-		p, err := jq.Compile(cfg.JQ)
-		return func() kind { return filter{p.Machine(outputsMax), cfg.Raw} }, about("jq", err)
-	case cfg.Parse != nil:
-		p, err := parse.Compile(*cfg.Parse)
-		return func() kind { return parser{p} }, about("parse", err)
-	case cfg.Combine != nil:
-		a, err := aggregate.Compile(*cfg.Combine)
-		return func() kind { return &combiner{Combiner: a.Combiner(), of: a} }, about("aggregate", err)
-	}
-	filters := make([]string, len(cfg.Routes))
-	for i, r := range cfg.Routes {
-		filters[i] = r.Filter
-	}
-	p, err := jq.Compile(filters...)
-	return func() kind { return router{p.Machine(outputsMax), cfg.Routes} }, about("route", err)
-}
-
-// about says which key an error is about; nil stays nil.
-func about(key string, err error) error {
-	if err == nil {
-		return nil
-	}
-	return fmt.Errorf("%s: %w", key, err)
 }
 
 // Handle works on the records one after the other. Several goroutines may call it.

@@ -45,57 +45,57 @@ var steps = map[string]struct {
 	out  ports
 	dead []string
 }{
-	"jq": {Config{JQ: ".a[]"}, block("", `{"a":[1,"x"]}`, `{"a":[]}`, `{"a":[{}]}`), ports{"": {"1\n\"x\"\n{}"}}, nil},
+	"jq": {Config{Settings: Settings{JQ: ".a[]"}}, block("", `{"a":[1,"x"]}`, `{"a":[]}`, `{"a":[{}]}`), ports{"": {"1\n\"x\"\n{}"}}, nil},
 	"blank lines and marks": {
-		Config{JQ: ".a"}, block("1", "\ufeff{\"a\":1}\r", "", " \t\r", "\ufeff", "x", "\ufeff\ufeff{\"a\":2}", ""),
+		Config{Settings: Settings{JQ: ".a"}}, block("1", "\ufeff{\"a\":1}\r", "", " \t\r", "\ufeff", "x", "\ufeff\ufeff{\"a\":2}", ""),
 		ports{"": {"1\n2"}}, []string{"x | line 5 of the input: no JSON…"},
 	},
 	"documents over several lines": {
-		Config{JQ: ".a + 1"}, block("1", "\ufeff{\r", ` "a": 1`, "}", "", "{", ` "a": "x"}`, `{"a":2}`),
+		Config{Settings: Settings{JQ: ".a + 1"}}, block("1", "\ufeff{\r", ` "a": 1`, "}", "", "{", ` "a": "x"}`, `{"a":2}`),
 		ports{"": {"2\n3"}}, []string{`{"a":"x"} | line 5 of the input: …`},
 	},
-	"route and CRLF":      {Config{Routes: bySize[:1]}, block("", "{}", "{}\r", "\r", "{}\r"), ports{"big": nil, "": {"{}\n{}\n{}"}}, nil},
-	"route of a document": {Config{Routes: bySize[:1]}, block("", "{", ` "n": 1`, "}"), ports{"big": nil, "": {`{"n":1}`}}, nil},
-	"no output":           {Config{JQ: "empty"}, block("", "1", "2"), ports{"": nil}, nil},
-	"raw":                 {Config{JQ: ".", Raw: true}, block("", `"a\nb"`, `""`, `[1]`, `""`), ports{"": {"a\nb\n\n[1]\n"}}, nil},
-	"one empty line":      {Config{JQ: ".", Raw: true}, block("", `""`), ports{"": {""}}, nil},
+	"route and CRLF":      {Config{Settings: Settings{Routes: bySize[:1]}}, block("", "{}", "{}\r", "\r", "{}\r"), ports{"big": nil, "": {"{}\n{}\n{}"}}, nil},
+	"route of a document": {Config{Settings: Settings{Routes: bySize[:1]}}, block("", "{", ` "n": 1`, "}"), ports{"big": nil, "": {`{"n":1}`}}, nil},
+	"no output":           {Config{Settings: Settings{JQ: "empty"}}, block("", "1", "2"), ports{"": nil}, nil},
+	"raw":                 {Config{Settings: Settings{JQ: ".", Raw: true}}, block("", `"a\nb"`, `""`, `[1]`, `""`), ports{"": {"a\nb\n\n[1]\n"}}, nil},
+	"one empty line":      {Config{Settings: Settings{JQ: ".", Raw: true}}, block("", `""`), ports{"": {""}}, nil},
 	"cut at the most": {
-		Config{JQ: ".", Raw: true, RecordMax: 5}, block("", "12", "34", `""`, "56789", `""`), ports{"": {"12\n34", "", "56789", ""}}, nil,
+		Config{Settings: Settings{JQ: ".", Raw: true}, RecordMax: 5}, block("", "12", "34", `""`, "56789", `""`), ports{"": {"12\n34", "", "56789", ""}}, nil,
 	},
 	"one to one": {
-		Config{JQ: ".[]", Raw: true, OneToOne: true, RecordMax: 3}, block("", `[1,"",2]`, `[3,""]`), ports{"": {"1", "", "2", "3", ""}}, nil,
+		Config{Settings: Settings{JQ: ".[]", Raw: true}, OneToOne: true, RecordMax: 3}, block("", `[1,"",2]`, `[3,""]`), ports{"": {"1", "", "2", "3", ""}}, nil,
 	},
 	"a line that fails leaves no output": {
-		Config{JQ: ".[] | . + 1"}, block("7 in.jsonl", "[1]", `[2,"x"]`, "[3]"),
+		Config{Settings: Settings{JQ: ".[] | . + 1"}}, block("7 in.jsonl", "[1]", `[2,"x"]`, "[3]"),
 		ports{"": {"2\n4"}}, []string{`[2,"x"] | line 8 of in.jsonl: …`},
 	},
 	"too long": {
-		Config{JQ: ".[]", RecordMax: 4}, block("1", "[1,12345]", "[1234]"),
+		Config{Settings: Settings{JQ: ".[]"}, RecordMax: 4}, block("1", "[1,12345]", "[1234]"),
 		ports{"": {"1234"}}, []string{"[1,12345] | line 1 of the input: its output has 5 bytes, and a record at most 4: raise record-max"},
 	},
 	"no number": {
-		Config{JQ: "."}, block("", "x", "1", "x"+strings.Repeat("ä", 30)), ports{"": {"1"}},
+		Config{Settings: Settings{JQ: "."}}, block("", "x", "1", "x"+strings.Repeat("ä", 30)), ports{"": {"1"}},
 		[]string{
 			`x | the line "x": no JSON…`,
 			"x" + strings.Repeat("ä", 30) + ` | the line that begins "x` + strings.Repeat("ä", 19) + `": no JSON…`,
 		},
 	},
 	"route": {
-		Config{Routes: bySize}, block("1", `{"n": 10}`, `{"n": 11.0}`, `{"n":0}`, "{", `{ "n":1}`, "[]", `{"n":12}`),
+		Config{Settings: Settings{Routes: bySize}}, block("1", `{"n": 10}`, `{"n": 11.0}`, `{"n":0}`, "{", `{ "n":1}`, "[]", `{"n":12}`),
 		ports{"big": {"{\"n\": 10}\n{\"n\": 11.0}\n{\"n\":12}"}, "some": {`{ "n":1}`}, "": {`{"n":0}`}},
 		[]string{"[] | line 6 of the input: route big: …", "{ | line 4 of the input: no JSON…"},
 	},
-	"route of all":     {Config{Routes: bySize[:1]}, block("", `{"n":0}`, `{"n":1}`), ports{"big": nil, "": {"{\"n\":0}\n{\"n\":1}"}}, nil},
-	"route and a mark": {Config{Routes: bySize[:1]}, block("", "\ufeff{}", "{}"), ports{"big": nil, "": {"{}\n{}"}}, nil},
+	"route of all":     {Config{Settings: Settings{Routes: bySize[:1]}}, block("", `{"n":0}`, `{"n":1}`), ports{"big": nil, "": {"{\"n\":0}\n{\"n\":1}"}}, nil},
+	"route and a mark": {Config{Settings: Settings{Routes: bySize[:1]}}, block("", "\ufeff{}", "{}"), ports{"big": nil, "": {"{}\n{}"}}, nil},
 	"parse": {
-		Config{Parse: &parse.Spec{Fields: []string{"a", "b"}, Sep: "\t"}}, block("1 t.tsv", "x\ty", "", "\t", "z"),
+		Config{Settings: Settings{Parse: &parse.Spec{Fields: []string{"a", "b"}, Sep: "\t"}}}, block("1 t.tsv", "x\ty", "", "\t", "z"),
 		ports{"": {"{\"a\":\"x\",\"b\":\"y\"}\n{\"a\":\"\",\"b\":\"\"}"}}, []string{"z | line 4 of t.tsv: …"},
 	},
-	"a file":          {Config{JQ: ".a[]"}, file("f", "{\"a\": [\n1,\n2]}\n"), ports{"": {"1\n2"}}, nil},
-	"a file, routed":  {Config{Routes: bySize[:1], OneToOne: true}, file("f", "{\n}\n"), ports{"big": nil, "": {"{\n}\n"}}, nil},
-	"a file, no JSON": {Config{JQ: "."}, file("f", "{\n"), ports{"": nil}, []string{"{\n | file f: no JSON…"}},
+	"a file":          {Config{Settings: Settings{JQ: ".a[]"}}, file("f", "{\"a\": [\n1,\n2]}\n"), ports{"": {"1\n2"}}, nil},
+	"a file, routed":  {Config{Settings: Settings{Routes: bySize[:1]}, OneToOne: true}, file("f", "{\n}\n"), ports{"big": nil, "": {"{\n}\n"}}, nil},
+	"a file, no JSON": {Config{Settings: Settings{JQ: "."}}, file("f", "{\n"), ports{"": nil}, []string{"{\n | file f: no JSON…"}},
 	"a file is not cut": {
-		Config{JQ: ".[]", RecordMax: 4}, file("f", "[12,34]"), ports{"": nil}, []string{"[12,34] | file f: its output has 5 bytes…"},
+		Config{Settings: Settings{JQ: ".[]"}, RecordMax: 4}, file("f", "[12,34]"), ports{"": nil}, []string{"[12,34] | file f: its output has 5 bytes…"},
 	},
 }
 
@@ -116,11 +116,11 @@ func TestSteps(t *testing.T) {
 
 func TestConfigErrors(t *testing.T) {
 	for want, cfg := range map[string]Config{
-		"a step needs": {JQ: ".", Routes: bySize},
-		"jq: ":         {JQ: ".a |"},
-		"route: ":      {Routes: []Route{{"p", "("}}},
-		"parse: ":      {Parse: &parse.Spec{Regex: "a"}},
-		"aggregate: ":  {Combine: &aggregate.Spec{Into: []aggregate.Field{{Name: "n", Expr: "median(.a)"}}}},
+		"a step needs": {Settings: Settings{JQ: ".", Routes: bySize}},
+		"jq: ":         {Settings: Settings{JQ: ".a |"}},
+		"route: ":      {Settings: Settings{Routes: []Route{{"p", "("}}}},
+		"parse: ":      {Settings: Settings{Parse: &parse.Spec{Regex: "a"}}},
+		"aggregate: ":  {Settings: Settings{Aggregate: &aggregate.Spec{Into: []aggregate.Field{{Name: "n", Expr: "median(.a)"}}}}},
 	} {
 		if _, err := New(cfg); err == nil || !strings.HasPrefix(err.Error(), want) {
 			t.Errorf("error %v, want %s…", err, want)
@@ -133,7 +133,7 @@ func TestHeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		in := stream.Out{Body: []byte("1"), Key: []byte("k"), Header: map[string]string{"host": "h", stream.HeaderAt: "1"}}
-		r.run(r.step(Config{JQ: "."}, r.sinks("")), in, block("2", "2"), file("f", "3"))
+		r.run(r.step(Config{Settings: Settings{JQ: "."}}, r.sinks("")), in, block("2", "2"), file("f", "3"))
 		var got []string
 		for _, rec := range r.got[""] {
 			got = append(got, fmt.Sprint(string(rec.Key), rec.Header))
@@ -148,7 +148,7 @@ func TestCombine(t *testing.T) {
 		r := newRig(t)
 		long := `{"k":"` + strings.Repeat("l", 60) + `","n":1}`
 		lines := []string{`{"k":"a","n":1}`, `{"k":"a","n":"x"}`, `{"k":"b","n":5}`, `{"k":"a","n":2}`}
-		r.run(r.step(Config{Combine: counted, RecordMax: 60}, r.sinks("")), block("1", lines...), block("5", append(lines, long)...))
+		r.run(r.step(Config{Settings: Settings{Aggregate: counted}, RecordMax: 60}, r.sinks("")), block("1", lines...), block("5", append(lines, long)...))
 		same(t, "letters", r.dead(), []string{
 			lines[1] + " | line 2 of…", lines[1] + " | line 6 of…", long + " | line 9 of the input: its output has…",
 		})
@@ -167,7 +167,7 @@ func TestALineOfManyGroupsBesideOneThatIsTooLong(t *testing.T) {
 		r := newRig(t)
 		spec := &aggregate.Spec{By: []aggregate.Field{{Name: "k", Expr: ".[]"}}}
 		long := `["` + strings.Repeat("l", 30) + `"]`
-		r.run(r.step(Config{Combine: spec, RecordMax: 30}, r.sinks("")), block("1", "[1,2,3,4]", long, "[5]"))
+		r.run(r.step(Config{Settings: Settings{Aggregate: spec}, RecordMax: 30}, r.sinks("")), block("1", "[1,2,3,4]", long, "[5]"))
 		same(t, "letters", r.dead(), []string{long + " | line 2 of the input: its output has…"})
 		if got := strings.Count(strings.Join(r.bodies(""), "\n"), "\t"); got != 5 {
 			t.Errorf("%d partial results, want 5", got)
@@ -188,9 +188,9 @@ func TestNumbersAfterSteps(t *testing.T) {
 				want = append(want, slices.Repeat([]string{letter}, n%4)...)
 			}
 		}
-		last := r.step(Config{Role: "last", JQ: "error"}, r.sinks(""))
-		route := r.step(Config{Role: "route", Routes: []Route{{"p", ". % 5 > 0"}}}, map[string]*stream.Inlet{"p": last, "": r.sinks("")[""]})
-		first := r.step(Config{Role: "first", JQ: "select(. % 3 > 0) | . as $n | range(. % 4) | $n", RecordMax: 50}, plain(route))
+		last := r.step(Config{Role: "last", Settings: Settings{JQ: "error"}}, r.sinks(""))
+		route := r.step(Config{Role: "route", Settings: Settings{Routes: []Route{{"p", ". % 5 > 0"}}}}, map[string]*stream.Inlet{"p": last, "": r.sinks("")[""]})
+		first := r.step(Config{Role: "first", Settings: Settings{JQ: "select(. % 3 > 0) | . as $n | range(. % 4) | $n"}, RecordMax: 50}, plain(route))
 		r.run(first, block("100 my file", lines...))
 		same(t, "letters", r.dead(), want)
 		for _, l := range r.letters {
@@ -210,12 +210,12 @@ func TestNoWrongNumbers(t *testing.T) {
 	}{"program": {true, block("1", "1", "1")}, "sparse": {false, sparse}, "malformed": {false, block("1+! f", "1", "1")}} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newRig(t)
-			next := plain(r.step(Config{Role: "last", JQ: "error"}, r.sinks("")))
+			next := plain(r.step(Config{Role: "last", Settings: Settings{JQ: "error"}}, r.sinks("")))
 			if tt.program {
 				echo := stream.Each(func(ctx context.Context, rec stream.Record, e stream.Emitter) error { return e.Emit(ctx, rec.Out) })
 				r.run(r.inlet(stream.InletConfig{Handler: echo, Outlet: r.outlet("echo", next)}), tt.in)
 			} else {
-				r.run(r.step(Config{JQ: "."}, next), tt.in)
+				r.run(r.step(Config{Settings: Settings{JQ: "."}}, next), tt.in)
 			}
 			same(t, name, r.dead(), []string{`1 | the line "1": …`, `1 | the line "1": …`})
 		})
@@ -226,7 +226,7 @@ func TestWithoutAPlaceForLetters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
 		r.keep = nil
-		short := r.step(Config{Role: "short", JQ: `if . == 2 then error("two") end`}, r.sinks(""))
+		short := r.step(Config{Role: "short", Settings: Settings{JQ: `if . == 2 then error("two") end`}}, r.sinks(""))
 		reason := r.feed(short, 1, block("1233 in.jsonl", "1", "2", "x"))
 		if !strings.HasPrefix(reason, "role short: line 1234 of in.jsonl: ") || !strings.HasSuffix(reason, "two (exit 65)") {
 			t.Errorf("the run stops with %q", reason)
@@ -238,7 +238,7 @@ func TestWithoutAPlaceForLetters(t *testing.T) {
 func TestEndlessFilter(t *testing.T) {
 	const endless = `if . == 0 then last(repeat(1)) end`
 	r := newRig(t)
-	r.run(r.step(Config{JQ: endless, Deadline: 200 * time.Millisecond}, r.sinks("")), block("1", "1", "0", "2"), block("4", "3"))
+	r.run(r.step(Config{Settings: Settings{JQ: endless}, Deadline: 200 * time.Millisecond}, r.sinks("")), block("1", "1", "0", "2"), block("4", "3"))
 	same(t, "outputs", r.bodies(""), []string{"1\n2", "3"})
 	same(t, "letters", r.dead(), []string{"0 | line 2 of the input: the filter has not ended after 200ms: raise deadline if it is only slow"})
 }
@@ -278,8 +278,8 @@ func BenchmarkStep(b *testing.B) {
 	const doc = `{"k":"/index.html","n":200,"user":{"id":12345,"country":"DE"},"agent":"Mozilla/5.0 (X11; Linux x86_64) Firefox/128.0"}`
 	const log = `10.0.0.1 - - [10/Oct/2025:13:55:36 +0000] "GET /index.html HTTP/1.1" 200 2326 "-" "Mozilla/5.0 (X11; Linux x86_64)"`
 	for _, cfg := range []Config{
-		{Role: "jq", JQ: "{k, n}"}, {Role: "route", Routes: []Route{{"", ".n > 0"}}},
-		{Role: "parse", Parse: &parse.Spec{Format: "combined"}}, {Role: "combine", Combine: counted},
+		{Role: "jq", Settings: Settings{JQ: "{k, n}"}}, {Role: "route", Settings: Settings{Routes: []Route{{"", ".n > 0"}}}},
+		{Role: "parse", Settings: Settings{Parse: &parse.Spec{Format: "combined"}}}, {Role: "combine", Settings: Settings{Aggregate: counted}},
 	} {
 		for _, lines := range []int{1, 4000} {
 			b.Run(fmt.Sprint(cfg.Role, "/", lines), func(b *testing.B) {

@@ -20,8 +20,8 @@ const excerptBytes = 40
 // worker has what one call of Handle needs. It keeps its machine and its buffers from call to call.
 type worker struct {
 	cfg      *Config
-	kind     kind
-	combiner *combiner // the kind, if it is one
+	taker    taker
+	combiner *combiner // the taker, if it is one
 	watchdog watchdog
 	outputs  []output          // one for each route, and the plain one
 	plain    *output           // the last of outputs
@@ -42,12 +42,12 @@ type worker struct {
 	// Of the line.
 	index  int  // among the lines of the record, from 0
 	offset int  // of its first byte in the record
-	exact  bool // the kind gets the bytes that the record has
+	exact  bool // the taker gets the bytes that the record has
 	full   bool // an output has enough for a record
 }
 
-func newWorker(cfg *Config, k kind) *worker {
-	w := &worker{cfg: cfg, kind: k, outputs: make([]output, len(cfg.Routes)+1), header: make(map[string]string)}
+func newWorker(cfg *Config, k taker) *worker {
+	w := &worker{cfg: cfg, taker: k, outputs: make([]output, len(cfg.Routes)+1), header: make(map[string]string)}
 	w.combiner, _ = k.(*combiner)
 	for i, r := range cfg.Routes {
 		w.outputs[i].port = r.Port
@@ -92,7 +92,7 @@ func (w *worker) work(ctx context.Context, i int) (err error) {
 	return err
 }
 
-// lines gives each line of the record to the kind.
+// lines gives each line of the record to the taker.
 func (w *worker) lines(ctx context.Context) error {
 	body := w.record.Body
 	if docs := w.documents(); docs != nil {
@@ -126,7 +126,7 @@ func (w *worker) documents() [][]byte {
 	return docs
 }
 
-// eachDocument gives each document to the kind as one line, which has the number of its first one.
+// eachDocument gives each document to the taker as one line, which has the number of its first one.
 func (w *worker) eachDocument(ctx context.Context, docs [][]byte) error {
 	body := w.record.Body
 	w.index, w.offset = 0, 0
@@ -141,7 +141,7 @@ func (w *worker) eachDocument(ctx context.Context, docs [][]byte) error {
 	return nil
 }
 
-// line gives a line to the kind, and makes a dead letter of it if it fails. Any line may begin with a byte order mark, so that the
+// line gives a line to the taker, and makes a dead letter of it if it fails. Any line may begin with a byte order mark, so that the
 // result does not depend on where a tap has cut its input.
 func (w *worker) line(ctx context.Context, line []byte) error {
 	if len(w.skip) > 0 && w.skip[0] == w.index {
@@ -159,7 +159,7 @@ func (w *worker) line(ctx context.Context, line []byte) error {
 	switch err := w.take(ctx, text); {
 	case err != nil && ctx.Err() != nil:
 		return context.Cause(ctx)
-	case err != nil && w.cfg.Parse == nil && w.cfg.Func == nil:
+	case err != nil && KindOf(&w.cfg.Settings).ReadsJSON:
 		return w.fail(ctx, line, fmt.Errorf("%w%s", err, jsonl.Hint(text)))
 	case err != nil:
 		return w.fail(ctx, line, err)
@@ -169,14 +169,14 @@ func (w *worker) line(ctx context.Context, line []byte) error {
 	return nil
 }
 
-// take has the kind work on a line. All kinds but a function do so under the watchdog.
+// take has the taker work on a line. All kinds but a function do so under the watchdog.
 func (w *worker) take(ctx context.Context, line []byte) error {
 	if w.cfg.Func != nil {
-		return w.kind.take(ctx, w, line)
+		return w.taker.take(ctx, w, line)
 	}
-	err := w.kind.take(w.watchdog.next(), w, line)
+	err := w.taker.take(w.watchdog.next(), w, line)
 	if err != nil && w.watchdog.fired() && ctx.Err() == nil {
-		err = w.watchdog.again(func(ctx context.Context) error { return w.kind.take(ctx, w, line) })
+		err = w.watchdog.again(func(ctx context.Context) error { return w.taker.take(ctx, w, line) })
 	}
 	return err
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/step"
 	"weir/node/api"
 	"weir/node/internal/proposal"
 	"weir/node/report"
@@ -58,10 +59,8 @@ func keepsAggregates(old consensus.Pipeline, p topology.Pipeline, roster []topol
 
 // kindOf names the kind of a role. A built-in step has that of a role in Go, and a setting that says what it does.
 func kindOf(r topology.Role) string {
-	for _, step := range []string{"parse", "jq", "route", "aggregate"} {
-		if r.Settings[step] != "" {
-			return step
-		}
+	if k := step.Logged(r); k.Name != "" && !k.UserCode {
+		return k.Name
 	}
 	return string(r.Kind)
 }

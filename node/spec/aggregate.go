@@ -5,56 +5,16 @@ package spec
 //	lines ──> NAME: partial sums of each record ──by group──> NAME-total: mode whole, adds them up ──> rows
 
 import (
-	"errors"
 	"maps"
 	"regexp"
 	"slices"
 	"strings"
 
-	"weir/internal/step/aggregate"
 	"weir/topology"
 )
 
-// Aggregate says how lines are grouped, and what is computed of each group.
-type Aggregate = aggregate.Spec
-
-// AggregateField is a member of the rows of an Aggregate.
-type AggregateField = aggregate.Field
-
 // totalSuffix ends the name of the role that adds up the partial sums of an aggregate.
 const totalSuffix = "-total"
-
-// aggregate reads by and into, each in the order of the file, and compiles them.
-func (d *decoder) aggregate(n yamlNode) (*Aggregate, error) {
-	var a Aggregate
-	written := make(map[string]expression) // by name
-	fields := func(key, example string, to *[]AggregateField) reader {
-		return func(_, v yamlNode) error {
-			if !isMapping(v) {
-				return d.fail(v, "%s must give each field a name, as in %s, not %s", key, example, shape(v))
-			}
-			return d.each(v, key, func(name string, at, v yamlNode) error {
-				if _, twice := written[name]; twice {
-					return d.fail(at, "%s is in by and in into, and a row can have it only once: rename one", name)
-				}
-				e, err := d.expression(v, key+" "+name)
-				written[name], *to = e, append(*to, AggregateField{Name: name, Expr: e.text})
-				return err
-			})
-		}
-	}
-	err := d.mapping(n, "aggregate", keys{"by": fields("by", "{url: .url}", &a.By), "into": fields("into", "{hits: count}", &a.Into)})
-	if err != nil || !d.checks() {
-		return &a, err
-	}
-	_, err = aggregate.Compile(a)
-	if bad, ok := errors.AsType[*aggregate.FieldError](err); ok && written[bad.Name].node != nil {
-		return nil, d.mistake(written[bad.Name], bad.Offset, bad.Text)
-	} else if err != nil {
-		return nil, d.fail(n, "aggregate: %v", err)
-	}
-	return &a, nil
-}
 
 // aggregates reports whether the role is either half of an aggregate.
 func (r Role) aggregates() bool { return r.Step != nil && r.Step.Aggregate != nil }

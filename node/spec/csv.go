@@ -1,5 +1,7 @@
 package spec
 
+// This file has what the key csv of a tap means to the rest of the pipeline. It is pure.
+
 import (
 	"cmp"
 	"encoding/json"
@@ -8,62 +10,12 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-
-	"weir/internal/connector/csv"
 )
 
-// The key csv of a tap. Pure.
-
-// Dialect is what a pipeline says of its CSV. A field with the zero value is detected for each file, or has the default.
-type Dialect = csv.Dialect
-
-// skipMax is the most lines that may be above a table.
-const skipMax = 10_000
-
-// dialect reads true, for which it returns nil, or a mapping.
-func (d *decoder) dialect(n yamlNode) (*Dialect, error) {
-	if _, ok := scalar(n); ok {
-		return nil, d.yes(n, "csv")
-	}
-	var c Dialect
-	err := d.mapping(n, "csv", keys{
-		"sep": func(_, v yamlNode) error {
-			if c.Sep, _ = scalar(v); c.Sep == "tab" || c.Sep == `\t` {
-				c.Sep = "\t"
-			}
-			if len(c.Sep) != 1 || strings.ContainsAny(c.Sep, "\"\r\n\x00") {
-				return d.fail(v, "sep must be tab, or one ASCII character in quotes, as in sep: ';'")
-			}
-			return nil
-		},
-		"skip": func(_, v yamlNode) error {
-			lines, err := d.number(v, "skip", 0, skipMax)
-			c.Skip = &lines
-			return err
-		},
-		"encoding": func(_, v yamlNode) (err error) {
-			c.Encoding, err = d.text(v, "encoding")
-			if e, _ := c.Charset(); err == nil && e == nil {
-				err = d.fail(v, "encoding is %q: write a name such as windows-1252, iso-8859-2, macintosh, cp850, shift_jis, gbk or utf-16le", c.Encoding)
-			}
-			return err
-		},
-		"names":   withKey(&c.Names, d.names),
-		"numbers": withKey(&c.Numbers, d.names),
-		"decimal": oneOf(d, &c.Decimal, ",", "."),
-		"quotes":  oneOf(d, &c.Quotes, "backslash", "none"),
-		"ragged":  oneOf(d, &c.Ragged, "fill", "skip"),
-	})
-	if err == nil && c.Decimal != "" && c.Numbers == nil {
-		err = d.fail(n, "csv has decimal, which goes with numbers: name the columns, as in numbers: [price]")
-	}
-	return &c, err
-}
-
 // withDialect adds the dialect of a put tap to the settings of its role, as JSON. Any node may read what is put, also one without the file.
-func (t *Tap) withDialect(settings map[string]string) map[string]string {
-	if t != nil && t.Put && t.Dialect != nil {
-		text, _ := json.Marshal(t.Dialect) // it can be encoded
+func (r Role) withDialect(settings map[string]string) map[string]string {
+	if r.tap().Unserved && r.Tap.Dialect != nil {
+		text, _ := json.Marshal(r.Tap.Dialect) // it can be encoded
 		settings["csv"] = string(text)
 	}
 	return settings

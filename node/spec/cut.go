@@ -5,6 +5,7 @@ package spec
 import (
 	"slices"
 
+	"weir/internal/connector"
 	"weir/topology"
 )
 
@@ -28,11 +29,11 @@ func (r Role) cutsOutput() bool { return r.Step != nil && r.Step.Aggregate == ni
 func (f *flow) records(role string) (records string, either bool) {
 	r := f.Roles[role]
 	keyed := func(tap string) bool { return f.cutBeforeGather[tap] != nil }
-	switch t := r.Tap; {
+	switch t := r.tap(); {
 	case r.cutsOutput() && f.feedsMerge[role] && f.blocksFrom(role) != "":
 		return "block", false // the merge goes by the numbers of the lines
 	case f.needsLines(role), r.cutsOutput() && f.begin(role, "keyed", keyed) != "",
-		t != nil && (t.Follow || t.Jobs != nil || t.HTTP != nil || t.Redis != nil || t.Kafka != nil && f.showsHeaders(role) || r.Origin):
+		t.Follows, t.Messages, t.Headers && f.showsHeaders(role), r.Tap != nil && r.Origin:
 		return "line", false
 	case r.program():
 		return "block", true
@@ -49,7 +50,7 @@ func (f *flow) showsHeaders(role string) bool {
 	roles := f.index.Downstream(nil, role)
 	for name := range roles {
 		r := f.Roles[name]
-		if !r.Sink.text() && (r.Step == nil || r.Step.Go != "") {
+		if r.sink().Stores != connector.StoresText && (r.Step == nil || r.step().UserCode) {
 			return true
 		}
 	}
@@ -66,33 +67,12 @@ func (f *flow) carriesBlocks(e topology.Edge) bool {
 	case f.index.LossyOf(e) != "": // it would drop whole blocks
 		return false
 	default:
-		return to.Step != nil || to.Sink.takesBlocks() && !f.Roles[e.From].Tap.trickles()
+		return to.Step != nil || to.sink().Stores != connector.StoresRecords && !f.Roles[e.From].tap().Trickles
 	}
 }
 
 // posts reports whether the role makes an HTTP request of each record, also of a block.
-func (r Role) posts() bool { return r.HTTP != nil || r.Sink != nil && r.Sink.HTTP != nil }
-
-// takesBlocks reports whether the sink, which may be nil, stores a block as it stores its lines.
-func (s *Sink) takesBlocks() bool {
-	return s.text() || s.table() || s != nil && s.Kafka != nil
-}
-
-// text reports whether the sink, which may be nil, writes only the lines of its records, one after another.
-func (s *Sink) text() bool {
-	return s != nil && (s.File != "" || s.Stdout || s.Discard || s.S3 != nil && s.S3.numbered())
-}
-
-// table reports whether the sink, which may be nil, makes a row of each line.
-func (s *Sink) table() bool { return s != nil && (s.Postgres != nil || s.SQLite != nil) }
-
-// trickles reports whether the tap, which may be nil, gives lines as they come about. A sink gets these one by one.
-func (t *Tap) trickles() bool {
-	return t != nil && (t.Put || t.program() || t.Generate != nil && t.Generate.Rate > 0)
-}
-
-// program reports whether the tap reads what a program prints.
-func (t *Tap) program() bool { return len(t.Exec) > 0 || t.Sh != "" }
+func (r Role) posts() bool { return r.HTTP != nil || r.sink().Posts }
 
 // Numbers reports whether the records of a tap or a step are to say where in the input they begin. A built-in step that follows names
 // a line that fails by that, and so does a table without an order that gets the blocks of a tap. They do not if a step could be misled: by a
@@ -104,7 +84,7 @@ func (f *File) Numbers(role string) (numbers bool) {
 		switch to := f.Roles[e.To]; {
 		case to.Kind().Ends():
 			from := f.Roles[role]
-			numbers = numbers || to.Sink.table() && !to.Order && from.Tap != nil && from.Records == "block"
+			numbers = numbers || to.sink().Stores == connector.StoresRows && !to.Order && from.Tap != nil && from.Records == "block"
 		case to.Step != nil && key.OfLines() && f.Roles[role].Records == "block":
 			return false
 		case to.Step != nil:

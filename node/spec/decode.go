@@ -3,113 +3,78 @@ package spec
 // Pure but for variables of the environment: the sections of the file.
 
 import (
+	"bytes"
 	"cmp"
+	"encoding/json"
 	"errors"
-	"fmt"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
+	"weir/internal/base/keys"
 	"weir/topology"
 )
 
-// decoder reads one file.
+// decoder reads the sections of one file.
 type decoder struct {
-	name   string // of the file, in errors
-	dir    string
-	source string // text of the file, with LF line ends
-	lookup func(name string) (value string, ok bool)
+	*keys.Decoder
+	f *File
 
-	graphAt yamlNode            // the value of the key graph, nil until seen
-	rolesAt map[string]yamlNode // the name of each role
-	unset   []error             // variables that have no value, of the role that is read
-	used    []string            // the names of all its variables
-	odd     []Problem
-
-	readOtherwise bool // see sourceDiffers and scalarDiffers
-}
-
-// asWrittenMark stands for values that differ between machines: no file can contain it.
-const asWrittenMark = "\x01"
-
-// marking returns a copy of d that puts marks in place of the file's directory and of the values of variables.
-func (d *decoder) marking() *decoder {
-	m := *d
-	m.dir, m.lookup = asWrittenMark, func(name string) (string, bool) { return asWrittenMark + name, true }
-	return &m
-}
-
-// open reports whether a text has a mark or a variable without a value in it. Such a text cannot be checked yet.
-func (d *decoder) open(text string) bool {
-	return d.dir == asWrittenMark && strings.Contains(text, asWrittenMark) || len(d.unset) > 0 && strings.Contains(text, "${")
+	edges    keys.Node                    // the section edges, which is read last
+	settings map[string]map[string]string // by role
 }
 
 // Parse reads text as the pipeline file called name, in whose directory relative paths begin. The
 // values of ${NAME} come from set, then from the environment: see Unset.
 func Parse(name string, text []byte, set map[string]string) (*File, error) {
-	dir, err := filepath.Abs(filepath.Dir(name))
-	if err != nil {
-		return nil, fmt.Errorf("find the directory of %s: %w", name, err)
-	}
-	d := decoder{name: name, dir: dir}
-	if d.source, err = d.decodeText(text); err != nil {
-		return nil, err
-	}
-	strict, lenient := d, d
-	f, err := strict.read(strict.document, set)
-	if err == nil && !strict.readOtherwise {
-		return f, nil
-	}
-	asBefore, lenientErr := lenient.read(lenient.lenientDocument, set)
-	if lenientErr == nil {
-		return asBefore, nil
-	}
-	if err == nil {
-		return f, nil
-	}
-	if _, syntax := errors.AsType[notYAML](err); syntax && !errors.Is(lenientErr, errNotLenient) {
-		err = lenientErr // the syntax would do, so the fault is another
-	}
-	return nil, d.blameLookalike(err)
+	return keys.Parse(name, text, func(d *keys.Decoder, doc keys.Node) (*File, error) { return readFile(d, doc, set) })
 }
 
-// read reads the source with one of the two parsers.
-func (d *decoder) read(parse func() (yamlNode, error), set map[string]string) (*File, error) {
-	d.rolesAt = make(map[string]yamlNode)
+// Schema returns the JSON Schema of pipeline files, for editors. A file that it accepts may still be wrong: Parse has the last word.
+func Schema() []byte {
+	file := (&decoder{f: new(File)}).keys().Schema("pipeline", "graph", "roles")
+	file["$schema"] = "http://json-schema.org/draft-07/schema#"
+	file["title"] = "weir pipeline"
+	file["patternProperties"] = map[string]keys.Schema{"^x-": {"description": "Shared settings, for aliases to refer to. weir ignores this key."}}
+	var out bytes.Buffer
+	encoder := json.NewEncoder(&out)
+	encoder.SetEscapeHTML(false)
+	encoder.SetIndent("", " ")
+	_ = encoder.Encode(file) // A schema can be encoded.
+	return out.Bytes()
+}
+
+// readFile reads a document, and refuses a variable in set that it does not use.
+func readFile(d *keys.Decoder, doc keys.Node, set map[string]string) (*File, error) {
 	unused := maps.Clone(set)
-	d.lookup = func(name string) (string, bool) {
+	d.Lookup = func(name string) (string, bool) {
 		delete(unused, name)
 		return variable(set, name)
 	}
-	doc, err := parse()
-	if err != nil {
-		return nil, err
-	}
-	f, err := d.file(withoutShared(doc))
+	f, err := (&decoder{Decoder: d}).file(withoutShared(doc))
 	if err != nil {
 		return nil, err
 	}
 	if names := slices.Sorted(maps.Keys(unused)); len(names) > 0 {
 		inCommand := func(r Role) bool { return strings.Contains(r.Sh+strings.Join(r.Exec, " "), "${"+names[0]+"}") }
 		if slices.ContainsFunc(slices.Collect(maps.Values(f.Roles)), inCommand) {
-			return nil, d.fail(doc, "--set %s does not reach into a command: give the role env: {%[1]s: '${%[1]s}'}", names[0])
+			return nil, d.Fail(doc, "--set %s does not reach into a command: give the role env: {%[1]s: '${%[1]s}'}", names[0])
 		}
-		return nil, d.fail(doc, "--set %s: the file has no ${%s}", names[0], names[0])
+		return nil, d.Fail(doc, "--set %s: the file has no ${%s}", names[0], names[0])
 	}
 	f.set = maps.Clone(set)
 	return f, nil
 }
 
 // withoutShared returns the document without the keys that begin with x-. They hold what aliases refer to.
-func withoutShared(doc yamlNode) yamlNode {
-	if !isMapping(doc) {
+func withoutShared(doc keys.Node) keys.Node {
+	if !keys.IsMapping(doc) {
 		return doc
 	}
 	rest := *doc
 	rest.Content = nil
-	for key, value := range pairs(doc) {
+	for key, value := range keys.Pairs(doc) {
 		if !strings.HasPrefix(key.Value, "x-") {
 			rest.Content = append(rest.Content, key, value)
 		}
@@ -125,102 +90,113 @@ func variable(set map[string]string, name string) (string, bool) {
 	return os.LookupEnv(name)
 }
 
-func (d *decoder) file(doc yamlNode) (*File, error) {
-	f := &File{Roles: make(map[string]Role), Dir: d.dir, places: make(map[string]Pos), written: make(map[string]Role),
-		unset: make(map[string][]error), sections: make(map[string]section)}
-	asWritten := d.marking()
-	p := &f.Pipeline
-	var edges yamlNode
-	settings := make(map[string]map[string]string) // by role
-	err := d.mapping(doc, "the file", keys{
-		"pipeline": into(&p.Name, func(v yamlNode) (string, error) { return d.validName(v, "pipeline", "") }),
-		"graph": func(_, v yamlNode) (err error) {
-			d.graphAt = v
-			p.Graph, err = d.graph(v)
+// keys declares the sections.
+func (d *decoder) keys() keys.Set {
+	p := &d.f.Pipeline
+	name := keys.Reading(keys.TextSchema, func(d *keys.Decoder, n keys.Node, key string) (string, error) { return validName(d, n, key, "") })
+	return keys.Set{
+		"pipeline":   name.Into(&p.Name, "The name of the pipeline: letters, digits, - and _."),
+		"graph":      keys.Reading(keys.TextSchema, readGraph).Into(&p.Graph, "Where records flow, as in a -> b, c -> d. Several chains are parted by ; or by lines."),
+		"record-max": keys.Size(topology.RecordBytesCeiling).Into(&p.RecordMax, "The most that a line or a whole file may hold, as in 4MiB (default: 1MiB)."),
+		"files":      keys.Reading(keys.OneOrMore, readFiles).Into(&d.f.Files, "Files that travel to other nodes with the programs, as in [model.bin, 'lib/**']."),
+		"roles":      {Schema: keys.MapOf(new(Role).keys().Schema()), Read: d.roles, Doc: "What each role of the graph does."},
+		"edges":      keys.Later(keys.MapOf(new(edgeSettings).keys().Schema())).Into(&d.edges, "How records pass an edge, which is named as in a -> b."),
+	}
+}
+
+// roles reads each role twice: with the values of its variables, and as it is written, for its program hash.
+func (d *decoder) roles(_ *keys.Decoder, n keys.Node, key string) error {
+	asWritten := d.Marking()
+	return d.Each(n, key, func(name string, at, v keys.Node) error {
+		d.Unset = nil
+		d.Used = nil
+		r, err := readRole(d.Decoder, name, at, v)
+		if err != nil {
 			return err
-		},
-		"roles": func(_, v yamlNode) error {
-			return d.each(v, "roles", func(name string, at, v yamlNode) (err error) {
-				d.rolesAt[name], f.places[name], d.unset = at, d.pos(at), nil
-				d.used = nil
-				if f.Roles[name], err = d.role(name, at, v); err == nil {
-					f.written[name], _ = asWritten.role(name, at, v) // a mark that fails a check is no fault of the file
-					settings[name], f.sections[name] = settingsOf(v), section{v, distinct(d.used)}
-				}
-				f.unset[name] = d.unset
-				return err
-			})
-		},
-		"edges": func(_, v yamlNode) error {
-			edges = v
-			return nil
-		},
-		"files":      into(&f.Files, d.files),
-		"record-max": upTo(&p.RecordMax, d.size, topology.RecordBytesCeiling),
+		}
+		d.f.Roles[name] = r
+		d.f.places[name] = d.Pos(at)
+		d.f.unset[name] = d.Unset
+		d.f.sections[name] = section{v, keys.Distinct(d.Used)}
+		d.f.written[name], _ = readRole(asWritten, name, at, v) // A mark that fails a check is no fault of the file.
+		d.settings[name] = settingsOf(v)
+		return nil
 	})
+}
+
+func (d *decoder) file(doc keys.Node) (*File, error) {
+	f := &File{Roles: make(map[string]Role), Dir: d.Dir, places: make(map[string]Pos), written: make(map[string]Role),
+		unset: make(map[string][]error), sections: make(map[string]section)}
+	d.f = f
+	d.settings = make(map[string]map[string]string)
+	p := &f.Pipeline
+	err := d.Mapping(doc, "the file", d.keys())
 	switch {
 	case err != nil:
 		return nil, err
 	case p.Name == "":
-		return nil, d.fail(doc, "the key pipeline is missing: it names the pipeline")
-	case d.graphAt == nil:
-		return nil, d.fail(doc, "the key graph is missing: it says what flows where, as in a -> b")
+		return nil, d.Fail(doc, "the key pipeline is missing: it names the pipeline")
+	case keys.ValueOf(doc, "graph") == nil:
+		return nil, d.Fail(doc, "the key graph is missing: it says what flows where, as in a -> b")
 	case len(f.Roles) == 0:
-		return nil, d.fail(doc, "the key roles is missing: it says what each role of the graph does")
+		return nil, d.Fail(doc, "the key roles is missing: it says what each role of the graph does")
 	}
-	if edges != nil {
-		if err := d.edges(edges, p); err != nil {
+	if d.edges != nil {
+		if err := readEdges(d.Decoder, d.edges, p); err != nil {
 			return nil, err
 		}
 	}
 	if err := f.Resolve(); err != nil {
-		return nil, d.place(err)
+		return nil, d.place(doc, err)
 	}
 	for name := range f.Roles {
 		if total := f.Total(name); total != "" {
-			settings[name], settings[total] = splitSettings(settings[name])
+			d.settings[name], d.settings[total] = splitSettings(d.settings[name])
 		}
 	}
 	for i, r := range p.Roles {
-		p.Roles[i].Settings = f.Roles[r.Name].Tap.withDialect(settings[r.Name])
+		p.Roles[i].Settings = f.Roles[r.Name].withDialect(d.settings[r.Name])
 	}
-	f.odd = d.odd
+	for _, w := range d.Warnings {
+		f.odd = append(f.odd, Problem{Pos: w.Pos, Severity: SeverityWarning, Text: w.Text})
+	}
 	return f, nil
 }
 
 // validName reads a text that topology accepts as a name. prefix begins the error of one that it refuses.
-func (d *decoder) validName(n yamlNode, what, prefix string) (string, error) {
-	s, err := d.text(n, what)
+func validName(d *keys.Decoder, n keys.Node, what, prefix string) (string, error) {
+	s, err := d.Text(n, what)
 	if err != nil {
 		return "", err
 	}
 	if err := topology.CheckName(s); err != nil {
-		return "", d.fail(n, "%s%v", prefix, err)
+		return "", d.Fail(n, "%s%v", prefix, err)
 	}
 	return s, nil
 }
 
-func (d *decoder) graph(n yamlNode) (topology.Graph, error) {
-	s, err := d.text(n, "graph")
+func readGraph(d *keys.Decoder, n keys.Node, _ string) (topology.Graph, error) {
+	s, err := d.Text(n, "graph")
 	if err != nil {
 		return topology.Graph{}, err
 	}
 	g, err := topology.Parse(s)
 	if p := (*topology.ParseError)(nil); errors.As(err, &p) {
-		return topology.Graph{}, &Error{d.offset(n, p.Line, p.Col), clip(p.Err.Error())}
+		return topology.Graph{}, &Error{Pos: d.Offset(n, p.Line, p.Col), Text: keys.Clip(p.Err.Error())}
 	}
 	return g, err
 }
 
 // place gives each problem of the pipeline its place in the file.
-func (d *decoder) place(err error) error {
+func (d *decoder) place(doc keys.Node, err error) error {
 	var problems topology.Problems
 	if !errors.As(err, &problems) {
 		return err
 	}
 	var errs []error
+	roles := keys.Of(keys.ValueOf(doc, "roles"))
 	for _, p := range problems {
-		errs = append(errs, d.fail(cmp.Or(d.rolesAt[p.Role], d.graphAt), "%s", p.Text))
+		errs = append(errs, d.Fail(cmp.Or(roles[p.Role], keys.ValueOf(doc, "graph")), "%s", p.Text))
 	}
 	return errors.Join(errs...)
 }

@@ -28,10 +28,8 @@ func (f *File) Digests(role string) map[string]string {
 		add(pattern, slices.DeleteFunc(f.matches(pattern), func(name string) bool { return strings.Contains(name, "__pycache__/") }))
 	}
 	named := r.Exec[:min(len(r.Exec), 2)] // the second may be the script of an interpreter
-	if r.Tap != nil {
-		named = r.Tap.Exec[:min(len(r.Tap.Exec), 1)]
-	} else if r.Sink != nil {
-		named = r.Sink.Exec[:min(len(r.Sink.Exec), 1)]
+	if argv := slices.Concat(r.tap().Program.Exec, r.sink().Program.Exec); len(argv) > 0 {
+		named = argv[:1]
 	}
 	for i, path := range named {
 		ofSystem := slices.ContainsFunc(systemDirs, func(dir string) bool { return strings.HasPrefix(path, dir) })

@@ -1,44 +1,33 @@
 package spec
 
 import (
+	"weir/internal/base/keys"
 	"weir/topology"
 )
 
-// Document says what a role does with records that are JSON objects.
-type Document struct {
-	Merge    bool     `json:",omitempty"` // an answer goes into the object; false: it takes the object's place
-	Under    string   `json:",omitempty"` // of Merge: the field that an answer becomes; "" = an answer is an object, whose fields are added
-	Requires []string `json:",omitempty"` // fields without which the program does not get the object
-}
-
-// documentKeys are the keys of a role that gets documents.
-func (d *decoder) documentKeys(r *Role) keys {
+// documentKeys declares the keys of a role that gets documents.
+func (r *Role) documentKeys() keys.Set {
 	var doc Document
-	return keys{
-		"output": func(_, v yamlNode) error {
-			word, err := d.word(v, "output", []string{"replace", "merge"})
-			if doc.Merge = word == "merge"; doc.Merge {
-				r.Document = &doc
-			}
-			return err
-		},
-		"under": withKey(&doc.Under, d.text),
-		"requires": func(_, v yamlNode) (err error) {
+	use := func() {
+		if doc.Merge || doc.Requires != nil {
 			r.Document = &doc
-			doc.Requires, err = items(d, v, "requires", "[url]", func(n yamlNode) (string, error) { return d.text(n, "a field") })
-			return err
-		},
+		}
+	}
+	return keys.Set{
+		"output":   keys.Is("merge", "replace", "merge").Into(&doc.Merge, "Whether an answer replaces the document or goes into it (default: replace).").Then(use),
+		"under":    keys.Text.Into(&doc.Under, "The field that an answer becomes, with output: merge."),
+		"requires": keys.Names.Into(&doc.Requires, "The fields without which a document is a dead letter.").Then(use),
 	}
 }
 
 // fitsDocument checks the keys of a role that gets documents.
-func (d *decoder) fitsDocument(what string, r Role, seen map[string]yamlNode) error {
+func fitsDocument(d *keys.Decoder, what string, r Role, seen map[string]keys.Node) error {
 	if n := seen["under"]; n != nil && (r.Document == nil || !r.Document.Merge) {
-		return d.fail(n, "%s has under, which goes with output: merge", what)
+		return d.Fail(n, "%s has under, which goes with output: merge", what)
 	}
 	for _, key := range []string{"output", "requires"} {
 		if n := seen[key]; n != nil && r.Document != nil && (r.Mode == topology.KindWhole || r.Merge != nil) {
-			return d.fail(n, "%s has %s, which goes with a program that gets one document at a time", what, key)
+			return d.Fail(n, "%s has %s, which goes with a program that gets one document at a time", what, key)
 		}
 	}
 	return nil

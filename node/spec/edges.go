@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/base/keys"
+	"weir/internal/connector"
 	"weir/topology"
 )
 
@@ -16,32 +18,45 @@ type edgeSettings struct {
 	key      topology.Key // the zero key: any node may get a record
 	lossy    topology.Lossy
 	compress topology.Compression // "" = the entry does not say
-	routes   bool                 // it has by or lossy
+	by       string
 }
 
-// edges reads the section edges, whose keys are edges of the graph.
-func (d *decoder) edges(n yamlNode, p *topology.Pipeline) error {
+var compressions = keys.OneOf(topology.CompressAuto, topology.CompressOff, topology.CompressS2, topology.CompressZstd)
+
+func (s *edgeSettings) keys() keys.Set {
+	compression := keys.Reading(keys.AnyOf(compressions.Schema, keys.Schema{"const": false}), readCompression)
+	return keys.Set{
+		"by":       keys.OneOf("any", "record", "key").Into(&s.by, "Which node downstream gets a record (default: any)."),
+		"key":      connector.RecordKey(&s.key),
+		"lossy":    keys.OneOf(topology.LossyNewest, topology.LossyOldest).Into(&s.lossy, "Which record the edge drops instead of applying backpressure."),
+		"compress": compression.Into(&s.compress, "How records are compressed between nodes (default: auto)."),
+	}
+}
+
+// readEdges reads the section edges, whose keys are edges of the graph.
+func readEdges(d *keys.Decoder, n keys.Node, p *topology.Pipeline) error {
 	graph, before := p.Index(), make(map[topology.Edge]edgeSettings)
-	err := d.each(n, "edges", func(name string, at, v yamlNode) error {
+	err := d.Each(n, "edges", func(name string, at, v keys.Node) error {
 		named, err := topology.Parse(name)
 		if p := (*topology.ParseError)(nil); errors.As(err, &p) {
-			return d.fail(at, "%q is no edge: %v", name, p.Err)
+			return d.Fail(at, "%q is no edge: %v", name, p.Err)
 		}
-		s, err := d.edge(name, at, v)
+		s, err := readEdge(d, name, at, v)
 		if err != nil {
 			return err
 		}
+		routes := s.by != "" || s.lossy != ""
 		for _, e := range named.Edges {
 			had := before[e]
 			switch {
 			case !graph.Has(e):
-				return d.fail(at, "the graph has no edge %s", e)
-			case s.routes && had.key != topology.Key{}:
-				return d.fail(at, "the edge %s has a key already", e)
-			case s.routes && had.lossy != "":
-				return d.fail(at, "the edge %s is lossy already", e)
+				return d.Fail(at, "the graph has no edge %s", e)
+			case routes && had.key != topology.Key{}:
+				return d.Fail(at, "the edge %s has a key already", e)
+			case routes && had.lossy != "":
+				return d.Fail(at, "the edge %s is lossy already", e)
 			case s.compress != "" && had.compress != "":
-				return d.fail(at, "the edge %s has compress already", e)
+				return d.Fail(at, "the edge %s has compress already", e)
 			}
 			before[e] = edgeSettings{key: cmp.Or(had.key, s.key), lossy: cmp.Or(had.lossy, s.lossy), compress: cmp.Or(had.compress, s.compress)}
 			s.addTo(p, e)
@@ -72,71 +87,25 @@ func sortEdges(p *topology.Pipeline) {
 	slices.SortFunc(p.Compress, func(a, b topology.EdgeCompress) int { return cmp.Compare(a.Edge.String(), b.Edge.String()) })
 }
 
-// edge reads one entry.
-func (d *decoder) edge(name string, at, n yamlNode) (s edgeSettings, err error) {
-	var by string
-	err = d.mapping(n, "the edge "+name, keys{
-		"by":       oneOf(d, &by, "any", "record", "key"),
-		"key":      into(&s.key, d.key),
-		"lossy":    oneOf(d, &s.lossy, string(topology.LossyNewest), string(topology.LossyOldest)),
-		"compress": into(&s.compress, d.compression),
-	})
-	switch keyAt := keysOf(n)["key"]; {
+// readEdge reads one entry.
+func readEdge(d *keys.Decoder, name string, at, n keys.Node) (s edgeSettings, err error) {
+	err = d.Mapping(n, "the edge "+name, s.keys())
+	switch keyAt := keys.Of(n)["key"]; {
 	case err != nil:
-	case by == "key" && keyAt == nil:
-		err = d.fail(at, "the edge %s has by: key and no key: write {by: key, key: field:2}, for example", name)
-	case by != "key" && keyAt != nil:
-		err = d.fail(keyAt, "the edge %s has a key, which goes with by: key", name)
-	case by == "record":
+	case s.by == "key" && keyAt == nil:
+		err = d.Fail(at, "the edge %s has by: key and no key: write {by: key, key: field:2}, for example", name)
+	case s.by != "key" && keyAt != nil:
+		err = d.Fail(keyAt, "the edge %s has a key, which goes with by: key", name)
+	case s.by == "record":
 		s.key.Kind = topology.KeyRecord
 	}
-	s.routes = by != "" || s.lossy != ""
 	return s, err
 }
 
-// compressions are the values of compress.
-var compressions = []string{
-	string(topology.CompressAuto), string(topology.CompressOff), string(topology.CompressS2), string(topology.CompressZstd),
-}
-
-// compression reads the value of compress. A tool that follows YAML 1.1 reads off as false, and writes it back so.
-func (d *decoder) compression(n yamlNode) (topology.Compression, error) {
-	if text, _ := scalar(n); strings.EqualFold(text, "false") {
+// readCompression reads the value of compress. A tool that follows YAML 1.1 reads off as false, and writes it back so.
+func readCompression(d *keys.Decoder, n keys.Node, _ string) (topology.Compression, error) {
+	if text, _ := keys.Scalar(n); strings.EqualFold(text, "false") {
 		return topology.CompressOff, nil
 	}
-	word, err := d.word(n, "compress", compressions)
-	return topology.Compression(word), err
-}
-
-// key reads field:2 and the like, or {field: 2, sep: ','}.
-func (d *decoder) key(n yamlNode) (topology.Key, error) {
-	if !isMapping(n) {
-		text, err := d.text(n, "key")
-		if err != nil {
-			return topology.Key{}, err
-		}
-		key, err := topology.ParseKey(text)
-		if err != nil {
-			return key, d.fail(n, "%v", err)
-		}
-		return key, nil
-	}
-	key := topology.Key{Kind: topology.KeyField}
-	err := d.mapping(n, "key", keys{
-		"field": d.count(&key.Field, topology.FieldMax),
-		"sep": func(_, v yamlNode) error {
-			text, ok := scalar(v)
-			if !ok || text == "" || strings.Contains(text, "\n") {
-				return d.fail(v, "sep must be the text between two fields, as in ','")
-			}
-			if key.Sep = text; text == `\t` { // in single quotes, YAML has no escapes
-				key.Sep = "\t"
-			}
-			return nil
-		},
-	})
-	if err == nil && key.Field == 0 {
-		err = d.fail(n, "key has no field: write {field: 2, sep: ','}")
-	}
-	return key, err
+	return compressions.Read(d, n, "compress")
 }

@@ -1,107 +1,77 @@
 package spec
 
-// Sinks, and what taps and sinks have in common. Pure but for variables of the environment.
+// This file has what follows from the traits of taps and sinks. It is pure.
 
 import (
-	"path/filepath"
 	"slices"
-	"strings"
+
+	"weir/internal/base/keys"
+	"weir/internal/connector"
+	"weir/internal/connector/kinds"
+	"weir/topology"
 )
 
-// OwnStream reports whether a path, such as /dev/stdin, is another stream in each process that opens it. A node that
-// `weir up` started has /dev/null there, and not what the author of the file meant.
-func OwnStream(path string) bool {
-	path = filepath.Clean(path)
-	if slices.Contains([]string{"/dev/stdin", "/dev/stdout", "/dev/stderr"}, path) {
-		return true
-	}
-	return slices.ContainsFunc([]string{"/dev/fd/", "/proc/self/fd/", "/proc/thread-self/fd/"}, func(dir string) bool {
-		return strings.HasPrefix(path, dir)
-	})
-}
+// tap returns the traits of the role's tap. Any other role has none.
+func (r Role) tap() connector.TapTraits { return kinds.OfTap(r.Tap) }
 
-// filePath reads the path of a tap or a sink. It refuses a stream of the process: word is what to write instead.
-func (d *decoder) filePath(to *string, word string) reader {
-	return func(_, v yamlNode) (err error) {
-		*to, err = d.path(v, "file")
-		if err == nil && OwnStream(*to) {
-			err = d.fail(v, "file is %s, which each process has its own of: write %s", *to, word)
-		}
-		return err
-	}
-}
+// sink returns the traits of the role's sink. Any other role has none.
+func (r Role) sink() connector.SinkTraits { return kinds.OfSink(r.Sink) }
 
-// sink reads "stdout", "discard" or a mapping.
-func (d *decoder) sink(n yamlNode) (*Sink, error) {
-	switch text, _ := scalar(n); text {
-	case "stdout":
-		return &Sink{Stdout: true}, nil
-	case "discard":
-		return &Sink{Discard: true}, nil
-	case "result":
-		return &Sink{Result: true}, nil
-	}
-	var s Sink
-	kinds := []string{"file", "directory", "stdout", "discard", "result", "postgres", "sqlite", "redis", "s3", "kafka", "http", "exec", "sh"}
-	err := d.one(n, "sink", kinds, keys{
-		"file":      d.filePath(&s.File, "sink: stdout"),
-		"directory": withKey(&s.Directory, d.path),
-		"name": func(_, v yamlNode) (err error) {
-			if s.Name, err = d.expanded(v, "name"); err == nil && !d.open(s.Name) {
-				if wrong := CheckFileName(s.Name); wrong != nil {
-					err = d.fail(v, "name is %q: %v", clip(s.Name), wrong)
-				}
-			}
-			return err
-		},
-		"append":   d.either(&s.Append, "true", "true", "false"),
-		"header":   into(&s.Header, d.headerLine),
-		"rotate":   into(&s.Rotate, d.rotate),
-		"stdout":   d.flag(&s.Stdout),
-		"discard":  d.flag(&s.Discard),
-		"result":   d.flag(&s.Result),
-		"postgres": into(&s.Postgres, d.postgres),
-		"sqlite":   into(&s.SQLite, d.sqlite),
-		"redis":    into(&s.Redis, d.redisStream),
-		"s3":       into(&s.S3, d.s3Sink),
-		"kafka":    into(&s.Kafka, d.kafkaSink),
-		"http":     into(&s.HTTP, d.endpoint),
-		"exec":     into(&s.Exec, d.argv),
-		"sh":       withKey(&s.Sh, d.text),
-	}, "sink-grace")
-	switch seen := keysOf(n); {
-	case err != nil:
-	case seen["name"] != nil && s.Directory == "":
-		err = d.fail(seen["name"], "sink has name, which goes with directory")
-	case s.Directory != "" && s.Name == "":
-		s.Name = fileNameDefault
-	}
-	if err == nil {
-		err = d.checkFileKeys(n, &s)
-	}
-	return &s, err
-}
+// patterns returns those of the files or objects that the role reads.
+func (r Role) patterns() []string { return slices.Concat(r.tap().Globs, r.tap().Objects) }
 
-// one reads the mapping n that has exactly one of kinds.
-func (d *decoder) one(n yamlNode, what string, kinds []string, known keys, later ...string) error {
-	if s, ok := scalar(n); ok {
-		if slices.Contains(later, s) {
-			return d.notYet(n, s)
-		}
-		return d.fail(n, "%s must say which, as in {%s: PATH}, not %q", what, kinds[0], s)
-	}
-	if err := d.mapping(n, what, known, later...); err != nil {
-		return err
-	}
-	seen := keysOf(n)
-	if given := slices.DeleteFunc(slices.Clone(kinds), func(kind string) bool { return seen[kind] == nil }); len(given) != 1 {
-		return d.fail(n, "%s must have exactly one of %s", what, list(kinds))
+// fitsTap checks that the keys of a tap's role go with its traits.
+func fitsTap(d *keys.Decoder, what string, r Role, seen map[string]keys.Node) error {
+	switch t := r.tap(); {
+	case r.Origin && !t.Origin:
+		return d.Fail(seen["origin"], "%s has origin, which goes with %s: no other tap knows where a line comes from",
+			what, kinds.TapsThat(func(t connector.TapTraits) bool { return t.Origin }))
+	case r.Shared && !t.Sharable:
+		return d.Fail(seen["shared"], "%s has shared, which goes with %s: what else can be read on several nodes is shared anyway",
+			what, kinds.TapsThat(func(t connector.TapTraits) bool { return t.Sharable }))
+	case seen["attempts"] != nil && !t.Program.IsSet():
+		return d.Fail(seen["attempts"], "%s has attempts, which goes with a tap of exec or sh: no other tap is started again", what)
+	case r.Records == "block" && t.Headers && r.Origin:
+		return d.Fail(seen["records"], "%s has records: block and origin, and a block of its tap has no headers: leave one out", what)
+	case r.Records == "file" && !t.WholeFiles:
+		return d.Fail(seen["records"], "%s has records: file, which goes with %s, and not with follow: no other tap has whole files",
+			what, kinds.TapsThat(func(t connector.TapTraits) bool { return t.WholeFiles }))
+	case r.Records == "file" && r.Tap.CSV:
+		return d.Fail(seen["records"], "%s has records: file, and its tap has csv: true, which makes a record of each row: leave one out", what)
+	case seen["records"] != nil && t.Messages:
+		return d.Fail(seen["records"], "%s has records, which goes with taps of text: each request or entry is a record", what)
+	case seen["takeover"] != nil && !r.Shared && !t.Remote:
+		return d.Fail(seen["takeover"], "%s has takeover, which goes with shared: true: what only one node can read waits for that node", what)
 	}
 	return nil
 }
 
-// yes reads true, the only value of keys such as shared.
-func (d *decoder) yes(n yamlNode, what string) error {
-	_, err := d.word(n, what, []string{"true"})
-	return err
+// Endless reports whether a tap of the pipeline never ends.
+func (f *File) Endless() bool {
+	for _, r := range f.Roles {
+		if r.tap().Endless {
+			return true
+		}
+	}
+	return false
+}
+
+// FeedsWhole reports whether a role of mode whole or an aggregate is downstream of a role. These ack their input before they have a result.
+func (f *File) FeedsWhole(role string) bool {
+	for name := range f.Pipeline.Index().Downstream(nil, role) {
+		if f.Roles[name].Mode == topology.KindWhole {
+			return true
+		}
+	}
+	return false
+}
+
+// S3Series returns the addresses of the sinks that write numbered objects, which no tap of the pipeline reads.
+func (f *File) S3Series() (addresses []string) {
+	for _, r := range f.Roles {
+		if s := r.sink(); s.Objects != "" && s.Rotates {
+			addresses = append(addresses, s.Objects)
+		}
+	}
+	return addresses
 }

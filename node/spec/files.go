@@ -3,65 +3,19 @@ package spec
 // Records that are whole files, and how a sink names the files of a directory. Pure.
 
 import (
-	"errors"
 	"fmt"
+	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"weir/internal/base/glob"
+	"weir/internal/base/keys"
+	"weir/internal/base/series"
 	"weir/topology"
 )
-
-// fileNameDefault keeps the names of the files that a tap reads, and the directories that they are in.
-const fileNameDefault = "{dir}/{name}"
-
-// fileWords are what may stand in braces in the name of a file, beside header:NAME.
-var fileWords = []string{"name", "stem", "dir", "id", "key"}
-
-// CheckFileName returns what is wrong with the name of the files of a sink.
-func CheckFileName(name string) error {
-	if name == "" {
-		return errors.New("it is empty")
-	}
-	like := "" // a name that may come of it
-	err := FillFileName(name, func(word string) error {
-		like += "x"
-		header, isHeader := strings.CutPrefix(word, "header:")
-		switch {
-		case isHeader && header != "", slices.Contains(fileWords, word):
-			return nil
-		case Nearest(word, fileWords) != "":
-			return fmt.Errorf("there is no {%s}: did you mean {%s}?", word, Nearest(word, fileWords))
-		}
-		return fmt.Errorf("there is no {%s}: it can be {%s} or {header:NAME}", word, strings.Join(fileWords, "}, {"))
-	}, func(text string) { like += text })
-	if err == nil && !filepath.IsLocal(like) {
-		err = errors.New("it leads out of the directory")
-	}
-	return err
-}
-
-// FillFileName goes through the name of a file from left to right. It calls word for what stands in braces, until that
-// returns an error, and text for what stands between.
-func FillFileName(name string, word func(string) error, text func(string)) error {
-	for {
-		before, after, more := strings.Cut(name, "{")
-		text(before)
-		if !more {
-			return nil
-		}
-		inside, rest, closed := strings.Cut(after, "}")
-		if !closed {
-			return errors.New("a { has no }")
-		}
-		if err := word(inside); err != nil {
-			return err
-		}
-		name = rest
-	}
-}
 
 // lintFiles returns what cannot work with records that are whole files, and with the names of a sink's files.
 func (f *flow) lintFiles(role string) (texts []string) {
@@ -70,38 +24,27 @@ func (f *flow) lintFiles(role string) (texts []string) {
 	if files != "" && r.Mode == topology.KindLine {
 		say("has mode: line, and gets whole files from role %s: use mode: each", files)
 	}
-	for _, sink := range f.objectSinksMatched(r.Tap) {
+	for _, sink := range f.objectSinksMatched(r.tap().Objects) {
 		say("would read the objects that role %s writes: write them below another prefix, or narrow the pattern", sink)
 	}
 	whole := f.follows[topology.KindWhole][role]
-	if r.Sink.recordName() == "" || files != "" && !whole || f.follows[topology.KindFrame][role] { // frame can set headers
+	if r.sink().RecordName == "" || files != "" && !whole || f.follows[topology.KindFrame][role] { // frame can set headers
 		return texts
 	}
 	remedy := "set records: file at the tap, or use {id}"
 	if whole {
 		remedy = "what mode: whole makes is none, so use {id}"
 	}
-	if r.Sink.S3 != nil {
+	if r.sink().Objects != "" {
 		remedy = "end the address with a name such as part-{n}.gz for objects of many lines, or set records: file at the tap"
 	}
 	for _, word := range []string{"{name}", "{stem}", "{dir}"} {
-		if strings.Contains(r.Sink.recordName(), word) {
+		if strings.Contains(r.sink().RecordName, word) {
 			say("names files by %s, which only records of whole files have: %s", word, remedy)
 			break
 		}
 	}
 	return texts
-}
-
-// recordName is the template by which the sink, which may be nil, names a file or an object for each record; "" = it does not.
-func (s *Sink) recordName() string {
-	switch {
-	case s == nil:
-		return ""
-	case s.S3 != nil && !s.S3.numbered():
-		return s.S3.Address
-	}
-	return s.Name
 }
 
 // filesFrom returns the first tap from which a role gets whole files; "" = none.
@@ -128,14 +71,14 @@ func oneDirectory(patterns []string) bool {
 
 // sameNames returns the tap whose files a sink may give the same name, as they are in several directories; "" = none.
 func (f *flow) sameNames(role string) string {
-	name := f.Roles[role].Sink.recordName()
+	name := f.Roles[role].sink().RecordName
 	for _, word := range []string{"{dir}", "{id}", "{key}", "{header:"} {
 		if strings.Contains(name, word) {
 			return ""
 		}
 	}
 	return f.tap(role, "directories", func(tap string) bool {
-		globs := f.Roles[tap].Tap.patterns()
+		globs := f.Roles[tap].patterns()
 		return len(globs) > 1 || !oneDirectory(globs)
 	})
 }
@@ -156,17 +99,36 @@ func (f *flow) sinksMatched(globs []string) (sinks []string) {
 	return slices.Compact(sinks)
 }
 
-// writes is the path of a file that the sink writes, or of one like it; "" = none.
-func (s *Sink) writes() string {
-	if s.Series().Rotates() {
-		return s.Series().Path(time.Time{}, 1)
+// words returns the patterns with their braces expanded.
+func words(patterns []string) (all []string) {
+	for _, pattern := range patterns {
+		some, _ := glob.Words(pattern) // a wrong pattern is refused before
+		all = append(all, some...)
 	}
-	if s.Directory == "" {
-		return s.File
+	return all
+}
+
+// wildcards matches what stands for several texts in a pattern, or in the key of a sink.
+var wildcards = regexp.MustCompile(`\*+|\?|\{[^}]*\}`)
+
+// objectSinksMatched returns the sinks whose objects one of the patterns matches, sorted.
+func (f *flow) objectSinksMatched(patterns []string) (sinks []string) {
+	for _, pattern := range words(patterns) {
+		for role, r := range f.Roles {
+			if address := r.sink().Objects; address != "" && matchesObjects(pattern, address) {
+				sinks = append(sinks, role)
+			}
+		}
 	}
-	path := s.Directory + "/"
-	add := func(text string) { path += text }
-	word := func(string) error { add("x"); return nil }
-	_ = FillFileName(strings.TrimPrefix(s.Name, "{dir}/"), word, add) // it was checked
-	return path
+	return keys.Distinct(sinks)
+}
+
+// matchesObjects reports whether a pattern matches an object that a sink might write today, also of an object that the pattern has read.
+func matchesObjects(pattern, address string) bool {
+	name := wildcards.ReplaceAllString(path.Base(pattern), "x")
+	like := series.Series{Name: address}.Path(time.Now(), 1)
+	return slices.ContainsFunc([]string{"", "x/"}, func(dir string) bool {
+		named := strings.NewReplacer("{dir}/", dir, "{name}", name, "{stem}", strings.TrimSuffix(name, path.Ext(name))).Replace(like)
+		return glob.Match(pattern, wildcards.ReplaceAllString(named, "x"))
+	})
 }

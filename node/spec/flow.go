@@ -39,8 +39,8 @@ func (f *File) flow() *flow {
 	for _, name := range slices.Sorted(maps.Keys(f.Roles)) {
 		r := f.Roles[name]
 		modes[r.Mode] = append(modes[r.Mode], name)
-		if r.Sink != nil && r.Sink.writes() != "" {
-			fl.sinks = append(fl.sinks, written{r.Sink.writes(), name})
+		if path := r.sink().Sample; path != "" {
+			fl.sinks = append(fl.sinks, written{path, name})
 		}
 		if r.Merge != nil || r.Document != nil {
 			merging = append(merging, name)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"weir/internal/base/keys"
 	"weir/topology"
 )
 
@@ -24,48 +25,45 @@ type Merge struct {
 // mergeParts is the Merge.As of a program.
 const mergeParts = "parts"
 
-// gatherKeys are the keys of a role that merges or keeps an order.
-func (d *decoder) gatherKeys(r *Role) keys {
+// gatherKeys declares the keys of a role that merges or keeps an order.
+func (r *Role) gatherKeys() keys.Set {
 	m := &Merge{Sep: "\n"}
-	return keys{
-		"order": d.either(&r.Order, "source", "source"),
-		"merge": func(_, v yamlNode) (err error) {
-			r.Merge = m
-			m.As, err = d.word(v, "merge", []string{"object", "array", "text", mergeParts})
-			return err
-		},
-		"conflict": d.either(&m.Conflict, "fail", "last", "fail"),
-		"wait":     d.either(&m.Any, "any", "all", "any"),
-		"sep": func(_, v yamlNode) error {
-			text, ok := scalar(v)
-			if m.Sep = text; !ok {
-				return d.fail(v, "sep must be text, not %s", shape(v))
-			}
-			return nil
-		},
-		"timeout": upTo(&m.Timeout, d.duration, waitMax),
+	forms := keys.OneOf("object", "array", "text", mergeParts)
+	anyText := keys.Reading(keys.TextSchema, func(d *keys.Decoder, n keys.Node, key string) (string, error) {
+		if text, ok := keys.Scalar(n); ok {
+			return text, nil
+		}
+		return d.Text(n, key) // It says what is wrong.
+	})
+	return keys.Set{
+		"order":    keys.Is("source", "source").Into(&r.Order, "The role gets records in the order in which the tap read them."),
+		"merge":    forms.Into(&m.As, "How the parts of a record from several branches become one.").Then(func() { r.Merge = m }),
+		"conflict": keys.Is("fail", "last", "fail").Into(&m.Conflict, "What a merge does where two branches change one field (default: last)."),
+		"wait":     keys.Is("any", "all", "any").Into(&m.Any, "Whether a merge needs a part from every branch (default: all)."),
+		"sep":      anyText.Into(&m.Sep, "The text between the parts of merge: text (default: a newline)."),
+		"timeout":  keys.Duration(waitMax).Into(&m.Timeout, "How long a merge waits for a branch after the first one, as in 30s."),
 	}
 }
 
 // fitsGather checks the keys of roles that merge or keep an order.
-func (d *decoder) fitsGather(what string, r Role, seen map[string]yamlNode) error {
+func fitsGather(d *keys.Decoder, what string, r Role, seen map[string]keys.Node) error {
 	for _, key := range []string{"conflict", "wait", "sep", "timeout"} {
 		if n := seen[key]; n != nil && r.Merge == nil {
-			return d.fail(n, "%s has %s, which goes with merge", what, key)
+			return d.Fail(n, "%s has %s, which goes with merge", what, key)
 		}
 	}
 	switch m := r.Merge; {
 	case m == nil:
 	case r.Order && r.program():
-		return d.fail(seen["order"], "%s has merge and order: let a role behind it keep the order", what)
+		return d.Fail(seen["order"], "%s has merge and order: let a role behind it keep the order", what)
 	case m.As == mergeParts && r.Mode != topology.KindFrame:
-		return d.fail(seen["merge"], "%s has merge: parts, which goes with a program of mode: frame", what)
+		return d.Fail(seen["merge"], "%s has merge: parts, which goes with a program of mode: frame", what)
 	case m.As != mergeParts && r.program():
-		return d.fail(seen["merge"], "%s has merge: %s and a program: let a role merge, and lead to one with the program", what, m.As)
+		return d.Fail(seen["merge"], "%s has merge: %s and a program: let a role merge, and lead to one with the program", what, m.As)
 	case seen["conflict"] != nil && m.As != "object":
-		return d.fail(seen["conflict"], "%s has conflict, which goes with merge: object", what)
+		return d.Fail(seen["conflict"], "%s has conflict, which goes with merge: object", what)
 	case seen["sep"] != nil && m.As != "text":
-		return d.fail(seen["sep"], "%s has sep, which goes with merge: text", what)
+		return d.Fail(seen["sep"], "%s has sep, which goes with merge: text", what)
 	}
 	return nil
 }
@@ -76,7 +74,7 @@ func (f *flow) lintGather(name string) (texts []string) {
 	if e := f.cutBeforeGather[name]; e != nil && r.Records == "block" {
 		texts = append(texts, fmt.Sprintf("cuts blocks, which the key of %s takes apart before a merge or an order: set records: line", e))
 	}
-	if r.Sink.upserts() && r.Nodes > 1 {
+	if r.sink().Upserts && r.Nodes > 1 {
 		texts = append(texts, fmt.Sprintf("has upsert and %d nodes, but the later line can win only where one node writes in order: set nodes: 1", r.Nodes))
 	} else if r.Order && r.Nodes > 1 {
 		texts = append(texts, fmt.Sprintf("has order: source and %d nodes, and each would have a part of the order: set nodes: 1", r.Nodes))

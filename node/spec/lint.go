@@ -5,7 +5,6 @@ package spec
 import (
 	"fmt"
 	"maps"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -53,36 +52,31 @@ func (f *flow) lint() []Problem {
 		add := func(s Severity, format string, args ...any) {
 			ps = append(ps, Problem{f.places[name], s, f.writtenName(name), f.asWritten("role " + name + " " + fmt.Sprintf(format, args...))})
 		}
+		t, s := r.tap(), r.sink()
 		switch {
-		case r.Tap != nil:
-			switch {
-			case r.Nodes > 1 && r.Tap.Put:
-				add(SeverityError, "is a tap that weir put feeds: no node serves it, so leave nodes out")
-			case r.Nodes > 1 && r.Tap.sharable() && !r.Shared:
-				add(SeverityError, "is a tap with %d nodes, and each would read everything: set nodes: 1, or shared: true", r.Nodes)
-			case r.Nodes > 1 && r.Tap.HTTP != nil:
-				add(SeverityError, "is a tap with %d nodes that would listen on one port: set nodes: 1", r.Nodes)
-			case r.Nodes > 1 && !r.Shared:
-				add(SeverityError, "is a tap with %d nodes, and each would read everything: set nodes: 1", r.Nodes)
-			}
-			if r.Tap.Stdin && stdin != "" {
+		case r.Nodes < 2:
+		case t.Unserved:
+			add(SeverityError, "is a tap that weir put feeds: no node serves it, so leave nodes out")
+		case t.Sharable && !r.Shared:
+			add(SeverityError, "is a tap with %d nodes, and each would read everything: set nodes: 1, or shared: true", r.Nodes)
+		case t.Listens:
+			add(SeverityError, "is a tap with %d nodes that would listen on one port: set nodes: 1", r.Nodes)
+		case r.Tap != nil && !r.Shared:
+			add(SeverityError, "is a tap with %d nodes, and each would read everything: set nodes: 1", r.Nodes)
+		case s.Clash != "":
+			add(SeverityError, "has %d nodes that would write %s, or set nodes: 1", r.Nodes, s.Clash)
+		}
+		if t.Stdin {
+			if stdin != "" {
 				add(SeverityError, "reads stdin, and so does role %s: only one can", stdin)
 			}
-			if r.Tap.Stdin {
-				stdin = name
-			}
-		case r.Sink != nil && r.Sink.File != "":
-			if r.Nodes > 1 && !strings.Contains(r.Sink.File, "{node}") {
-				add(SeverityError, "has %d nodes that would write one file: name it %s, or set nodes: 1", r.Nodes, perNode(r.Sink.File))
-			}
-			if other := writers[r.Sink.File]; other != "" {
+			stdin = name
+		}
+		if s.File != "" {
+			if other := writers[s.File]; other != "" {
 				add(SeverityError, "writes the file of role %s: give each its own", other)
 			}
-			writers[r.Sink.File] = name
-		case r.Sink != nil && r.Sink.Redis != nil:
-			if r.Nodes > 1 && !strings.Contains(r.Sink.Redis.Stream, "{node}") {
-				add(SeverityError, "has %d nodes that would write one stream: name it %s-{node}, or set nodes: 1", r.Nodes, r.Sink.Redis.Stream)
-			}
+			writers[s.File] = name
 		}
 		for _, text := range slices.Concat(f.lintWhole(name), f.lintFiles(name), f.lintGather(name), f.lintDocuments(name)) {
 			add(SeverityError, "%s", text)
@@ -92,7 +86,7 @@ func (f *flow) lint() []Problem {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(f.Roles)) {
-		if t := f.Roles[name].Tap; t != nil && t.File != "" && writers[t.File] != "" {
+		if t := f.Roles[name].tap(); writers[t.File] != "" {
 			ps = append(ps, Problem{f.places[name], SeverityError, name,
 				fmt.Sprintf("role %s reads the file that role %s writes: give each its own", name, writers[t.File])})
 		}
@@ -116,7 +110,7 @@ func (f *flow) lintWhole(name string) (texts []string) {
 				"set nodes: 1, or give the edge %s a key", r.Nodes, e))
 		}
 	}
-	if from := f.tap(name, "endless", func(tap string) bool { return f.Roles[tap].Tap.endless() }); from != "" && r.Every == 0 {
+	if from := f.tap(name, "endless", func(tap string) bool { return f.Roles[tap].tap().Endless }); from != "" && r.Every == 0 {
 		texts = append(texts, fmt.Sprintf("%s when all lines are there, and role %s never ends: set every: 1m, for example", waits, from))
 	}
 	return texts
@@ -125,12 +119,12 @@ func (f *flow) lintWhole(name string) (texts []string) {
 // lintAcross returns a warning for each program that does not treat each line alone, where it gets only some of the lines.
 func (f *flow) lintAcross(name string) (texts []string) {
 	r := f.Roles[name]
-	if r.Sink != nil {
-		if file := shell.Overwritten(r.Sink.Exec, r.Sink.Sh); file != "" {
+	if p := r.sink().Program; p.IsSet() {
+		if file := shell.Overwritten(p.Exec, p.Sh); file != "" {
 			return []string{fmt.Sprintf("overwrites %s for each batch of lines, so only the last batch stays: append, as >> and "+
 				"tee -a do, or write sink: {file: %s}", file, file)}
 		}
-		for _, c := range shell.Commands(r.Sink.Exec, r.Sink.Sh) {
+		for _, c := range shell.Commands(p.Exec, p.Sh) {
 			if c.Across && !c.Doubt && c.Name != "dd" { // It appends, or it would have overwritten.
 				return []string{fmt.Sprintf("runs %s for each batch of lines, not for all of them (%s): move it to a role of "+
 					"mode: whole upstream", c.Name, c.Why)}
@@ -182,7 +176,7 @@ func (r Role) lint() []string {
 			dropping = append(dropping, c.Name)
 		}
 	}
-	if r.Mode == topology.KindLine && silentJQ(cs) {
+	if r.Mode == topology.KindLine && shell.SilentJQ(cs) {
 		texts = append(texts, "runs jq, which answers nothing to a line that its filter fails on or leaves out: write try (FILTER) "+
 			"catch null, or use mode: each")
 	}
@@ -216,26 +210,26 @@ func (f *flow) lintInput(name string) (texts []string) {
 		}
 	}
 	blame(r.Mode == topology.KindEach, "followed", func(from string, t Role) bool {
-		return t.Tap.Follow && t.Records == "line" && !f.needsLines(from)
+		return t.tap().Follows && t.Records == "line" && !f.needsLines(from)
 	}, "starts its program anew for each line that role %s follows, some 200 a second: set records: block there, which may "+
 		"repeat lines after a fault, or use mode: line, with a program that answers each line by one")
 	for _, e := range f.index.In(name) {
 		t := f.Roles[e.From]
-		if t.Tap != nil && (t.Tap.Stdin || t.Tap.program()) && t.Records == "line" && t.AnyRecords && r.Mode == topology.KindEach && r.Rate == 0 {
+		if (t.tap().Stdin || t.tap().Program.IsSet()) && t.Records == "line" && t.AnyRecords && r.Mode == topology.KindEach && r.Rate == 0 {
 			say("starts its program anew for each line of role %s, some 200 a second: set records: block there, if all roles that "+
 				"read it take many lines at once", e.From)
 		}
 	}
 	blame(r.Mode == topology.KindEach, "merged", func(from string, t Role) bool {
-		return t.Records == "line" && f.written[from].Records == "" && t.Tap.Jobs == nil && f.feedsMerge[from]
+		return t.Records == "line" && f.written[from].Records == "" && t.tap().Jobs == nil && f.feedsMerge[from]
 	}, "starts its program anew for each line, some 200 a second, as what role %s reads is merged: mode: line does 20,000, with a "+
 		"program that answers each line by one")
 	blame(r.posts(), "posted", func(from string, t Role) bool { return t.Records == "block" && f.written[from].Records == "" },
 		"posts blocks of many lines, as role %s cuts them: set records: line there for a request a line, or records: block if that is meant")
-	if r.Sink != nil && r.Sink.Series().HasPlaceholder() && !r.Sink.Series().Rotates() {
-		say("has {date} or {n} in the name of its file, which are plain text without rotate: add rotate, as in rotate: {every: 24h}")
+	if warning := r.sink().Warning; warning != "" {
+		texts = append(texts, warning)
 	}
-	if r.Sink.recordName() != "" {
+	if r.sink().RecordName != "" {
 		if tap := f.sameNames(name); tap != "" {
 			say("names files without their directory, and role %s reads several: files of one name replace each other, so add {dir}", tap)
 		}
@@ -244,13 +238,13 @@ func (f *flow) lintInput(name string) (texts []string) {
 		return texts
 	}
 	texts = append(texts, f.comparedStrings(name)...)
-	for _, path := range append(slices.Clone(r.Tap.patterns()), r.Tap.File) {
+	for _, path := range append(r.patterns(), r.tap().File) {
 		if !r.Tap.CSV && r.Records != "file" && strings.HasSuffix(strings.TrimSuffix(strings.TrimSuffix(path, ".gz"), ".zst"), ".csv") {
 			say("cuts a CSV by lines, its header and fields of several lines too: write csv: true beside the path")
 			break
 		}
 	}
-	for _, sink := range f.sinksMatched(r.Tap.Glob) {
+	for _, sink := range f.sinksMatched(r.tap().Globs) {
 		say("has a glob that matches the file of role %s, so that a run reads the result of the last one: write that to another directory", sink)
 	}
 	return texts
@@ -258,10 +252,3 @@ func (f *flow) lintInput(name string) (texts []string) {
 
 // Place is where the file names a role; the zero value where there is no text.
 func (f *File) Place(role string) Pos { return f.places[role] }
-
-// perNode is the path's last part with {node} before its extension.
-func perNode(path string) string {
-	base := filepath.Base(path)
-	ext := filepath.Ext(base)
-	return strings.TrimSuffix(base, ext) + "-{node}" + ext
-}

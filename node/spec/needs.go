@@ -11,23 +11,24 @@ import (
 	"strings"
 
 	"weir/internal/base/glob"
+	"weir/internal/base/keys"
 	"weir/internal/base/shell"
 )
 
-// files reads the key files.
-func (d *decoder) files(n yamlNode) ([]string, error) {
-	return items(d, asList(n), "files", "[model.bin, 'lib/**']", func(v yamlNode) (string, error) {
-		pattern, err := d.text(v, "a name of files")
+// readFiles reads the key files.
+func readFiles(d *keys.Decoder, n keys.Node, _ string) ([]string, error) {
+	return keys.Items(d, keys.AsList(n), "files", "[model.bin, 'lib/**']", func(v keys.Node) (string, error) {
+		pattern, err := d.Text(v, "a name of files")
 		switch {
 		case err != nil:
 			return "", err
 		case strings.Contains(pattern, "${"):
-			return "", d.fail(v, "files takes no variable: write the name as it is in the directory of the pipeline file")
+			return "", d.Fail(v, "files takes no variable: write the name as it is in the directory of the pipeline file")
 		case !filepath.IsLocal(pattern) || slices.Contains(strings.Split(pattern, "/"), ".."):
-			return "", d.fail(v, "files has %s, which is not within the directory of the pipeline file: write a relative name without ..", clip(pattern))
+			return "", d.Fail(v, "files has %s, which is not within the directory of the pipeline file: write a relative name without ..", keys.Clip(pattern))
 		}
 		if err := glob.Check(pattern); err != nil {
-			return "", d.fail(v, "files: %v", err)
+			return "", d.Fail(v, "files: %v", err)
 		}
 		return pattern, nil
 	})
@@ -40,7 +41,7 @@ func (f *File) Needs(role string) (patterns []string) {
 	if !r.program() {
 		return nil
 	}
-	for _, pattern := range distinct(slices.Concat(f.Files, r.Files, f.named(role))) {
+	for _, pattern := range keys.Distinct(slices.Concat(f.Files, r.Files, f.named(role))) {
 		names := f.matches(pattern)
 		if !slices.ContainsFunc(names, f.isData) {
 			patterns = append(patterns, pattern)
@@ -50,7 +51,7 @@ func (f *File) Needs(role string) (patterns []string) {
 			patterns = append(patterns, glob.Quote(name))
 		}
 	}
-	return distinct(patterns)
+	return keys.Distinct(patterns)
 }
 
 var (
@@ -81,7 +82,7 @@ func (f *File) named(role string) (patterns []string) {
 	for _, value := range r.Env {
 		words = append(words, string(value))
 	}
-	for _, word := range distinct(words) {
+	for _, word := range keys.Distinct(words) {
 		if len(word) > 2 && word[0] == '-' { // as in -fprog.awk
 			word = word[2:]
 		}
@@ -113,13 +114,11 @@ func (f *File) relativeProgram(role string) string {
 	}
 	program := r.Exec[0]
 	if s, parsed := f.sections[role]; parsed { // Exec has it joined to Dir
-		d := &decoder{lookup: func(name string) (string, bool) { return variable(f.set, name) }}
-		for key, value := range pairs(s.node) {
-			if key.Value == "exec" {
-				program, _ = d.expand(value, value.Content[0].Value) // it was read before
-			}
+		d := &keys.Decoder{Lookup: func(name string) (string, bool) { return variable(f.set, name) }}
+		if argv := keys.ValueOf(s.node, "exec"); argv != nil {
+			program, _ = d.Expand(argv, argv.Content[0].Value) // It was read before.
 		}
-		if len(d.unset) > 0 {
+		if len(d.Unset) > 0 {
 			return ""
 		}
 	}
@@ -142,7 +141,7 @@ func (f *File) matches(pattern string) (names []string) {
 			})
 		}
 	}
-	return distinct(names)
+	return keys.Distinct(names)
 }
 
 // isData reports whether a tap reads a file, or a sink writes it.
@@ -150,11 +149,11 @@ func (f *File) isData(name string) bool {
 	path := filepath.Join(f.Dir, name)
 	matches := func(word string) bool { return glob.Match(word, path) }
 	for _, r := range f.Roles {
-		switch t, s := r.Tap, r.Sink; {
-		case t != nil && (t.File == path || slices.ContainsFunc(words(t.Glob), matches)),
-			s != nil && s.File != "" && matches(anyFor(s.File)),
-			s != nil && s.SQLite != nil && matches(anyFor(s.SQLite.File)+"*"), // with its journal
-			s != nil && s.Directory != "" && s.Directory != f.Dir && matches(anyFor(s.Directory)+"/**"):
+		switch t, s := r.tap(), r.sink(); {
+		case t.File == path, slices.ContainsFunc(words(t.Globs), matches),
+			s.File != "" && matches(anyFor(s.File)),
+			s.Database != "" && matches(anyFor(s.Database)+"*"), // with its journal
+			s.Directory != "" && s.Directory != f.Dir && matches(anyFor(s.Directory)+"/**"):
 			return true
 		}
 	}

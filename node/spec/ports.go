@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/step"
 	"weir/topology"
 )
 
@@ -19,7 +20,7 @@ func (f *flow) checkPorts() (ps topology.Problems) {
 		if r.Step == nil || r.IsTotal() || len(edges)+len(f.index.In(name)) == 0 {
 			continue
 		}
-		if text := cmp.Or(r.Step.misfit(name, edges), f.losesJobs(name)); text != "" {
+		if text := cmp.Or(misfit(r.Step, name, edges), f.losesJobs(name)); text != "" {
 			ps = append(ps, topology.Problem{Role: name, Text: "role " + name + " " + text})
 		}
 	}
@@ -32,7 +33,7 @@ func (f *flow) losesJobs(role string) string {
 		return ""
 	}
 	for after := range f.index.Downstream(nil, role) {
-		if s := f.Roles[after].Sink; s != nil && s.Result {
+		if f.Roles[after].sink().Results {
 			return "is an aggregate, whose rows belong to no job, and leads to sink: result: use a jq filter within the job's document"
 		}
 	}
@@ -40,7 +41,7 @@ func (f *flow) losesJobs(role string) string {
 }
 
 // misfit returns the first thing that is wrong with the edges that start at a step; "" = nothing is.
-func (s *Step) misfit(role string, edges []topology.Edge) string {
+func misfit(s *Step, role string, edges []topology.Edge) string {
 	var ports []string
 	for _, route := range s.Routes {
 		ports = append(ports, route.Port)
@@ -49,7 +50,7 @@ func (s *Step) misfit(role string, edges []topology.Edge) string {
 	for _, e := range edges {
 		switch used[e.Port] = true; {
 		case e.Port == "" || e.Port == topology.PortDead || slices.Contains(ports, e.Port):
-		case s.Go != "": // a handler may emit at any port, and need not use the plain one
+		case step.KindOf(s).UserCode: // a handler may emit at any port, and need not use the plain one
 			used[""] = true
 		case len(ports) == 0:
 			return fmt.Sprintf("has no port %s: it has dead", e.Port)

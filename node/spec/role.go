@@ -4,12 +4,14 @@ package spec
 
 import (
 	"cmp"
-	"maps"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
+	"weir/internal/base/keys"
+	"weir/internal/connector/http"
+	"weir/internal/connector/kinds"
+	"weir/internal/connector/program"
 	"weir/topology"
 )
 
@@ -36,76 +38,82 @@ var laterRoleKeys = []string{
 	"key", "sink-grace", "append", "header",
 }
 
-// role reads the role name; at is the place of the name.
-func (d *decoder) role(name string, at, n yamlNode) (Role, error) {
+// keys declares the keys of a role.
+func (r *Role) keys() keys.Set {
+	text := keys.TextSchema
+	modes := keys.OneOf(topology.KindEach, topology.KindLine, topology.KindFrame, topology.KindWhole)
+	return keys.Set{
+		"tap":   kinds.TapType().Into(&r.Tap, "Where records come from."),
+		"sink":  kinds.SinkType().Into(&r.Sink, "Where records end."),
+		"exec":  program.ArgvType.Into(&r.Exec, "A program and its arguments, run without a shell."),
+		"sh":    keys.Text.Into(&r.Sh, "A command for sh -c."),
+		"env":   keys.Reading(keys.MapOf(text), readEnv).Into(&r.Env, "Environment variables for the role's program. A value may use ${NAME}."),
+		"files": keys.Reading(keys.OneOrMore, readFiles).Into(&r.Files, "Files that travel to other nodes with the role's program."),
+		"http":  http.EndpointType.Into(&r.HTTP, "An endpoint that gets each record. Its answer goes on."),
+
+		"mode":     modes.Into(&r.Mode, "How the program runs: for each record, staying for lines or frames, or once over all."),
+		"every":    keys.Duration(everyMax).Into(&r.Every, "The period of mode: whole or of an aggregate, as in 1m."),
+		"zone":     keys.Reading(text, readZone).Into(&r.Zone, "The time zone by whose clock the periods of every begin (default: UTC)."),
+		"procs":    keys.Count(procsMax).Into(&r.Procs, "How many processes a node runs at once (default: one for each CPU)."),
+		"ok":       keys.Reading(keys.ListOf(keys.NumberFrom(0)), readCodes).Into(&r.OK, "The exit codes that ack a record. 0 always does."),
+		"deadline": keys.Duration(deadlineMax).Into(&r.Deadline, "How long a program may show no sign of progress, as in 1m."),
+		"rate":     keys.Reading(text, readRate).Into(&r.Rate, "The most that all nodes of the role take together, as in 200/s, 10/m or 1000/h."),
+
+		"nodes":    keys.Count(nodesMax).Into(&r.Nodes, "How many nodes weir up starts for the role (default: 1)."),
+		"needs":    keys.Reading(keys.OneOrMore, readTags).Into(&r.Needs, "The tags that a node must have to serve the role."),
+		"capacity": keys.Count(capacityMax).Into(&r.Capacity, "How many records a node works on at once."),
+		"attempts": keys.Count(attemptsMax).Into(&r.Attempts, "How often a record may fail before it is a dead letter (default: 3)."),
+		"backoff":  keys.Reading(text, readBackoff).Into(&r.Backoff, "The first pause between two attempts and the longest, as in 1s..10m."),
+		"send":     keys.OneOf(topology.SendCopy, topology.SendSplit).Into(&r.Send, "Whether a record goes to all roles downstream or to one of them (default: copy)."),
+
+		"records":  keys.OneOf("line", "block", "file").Into(&r.Records, "What one record is: a line, many lines or a whole file."),
+		"origin":   keys.Flag.Into(&r.Origin, "Each record of the tap has headers that say where it comes from."),
+		"shared":   keys.Flag.Into(&r.Shared, "All nodes of the tap see the same files, and divide them."),
+		"takeover": keys.Reading(text, readTakeover).Into(&r.Takeover, "How long the nodes of a shared tap wait for one that does not answer (default: 10s), or never."),
+	}.With(r.stepKeys()).With(r.gatherKeys()).With(r.documentKeys())
+}
+
+// readRole reads the role name; at is the place of the name.
+func readRole(d *keys.Decoder, name string, at, n keys.Node) (Role, error) {
 	var r Role
 	if err := topology.CheckName(name); err != nil {
-		return r, d.fail(at, "%v", err)
+		return r, d.Fail(at, "%v", err)
 	}
 	what := "role " + name
-	known := d.gatherKeys(&r)
-	maps.Copy(known, d.documentKeys(&r))
-	maps.Copy(known, d.stepKeys(&r))
-	maps.Copy(known, keys{
-		"exec":     into(&r.Exec, d.argv),
-		"sh":       withKey(&r.Sh, d.text),
-		"env":      into(&r.Env, d.env),
-		"files":    into(&r.Files, d.files),
-		"http":     into(&r.HTTP, d.endpoint),
-		"tap":      into(&r.Tap, d.tap),
-		"sink":     into(&r.Sink, d.sink),
-		"nodes":    d.count(&r.Nodes, nodesMax),
-		"capacity": d.count(&r.Capacity, capacityMax),
-		"procs":    d.count(&r.Procs, procsMax),
-		"attempts": d.count(&r.Attempts, attemptsMax),
-		"backoff":  into(&r.Backoff, d.backoff),
-		"rate":     into(&r.Rate, d.rate),
-		"ok":       into(&r.OK, d.codes),
-		"mode":     oneOf(d, &r.Mode, string(topology.KindEach), string(topology.KindLine), string(topology.KindFrame), string(topology.KindWhole)),
-		"every":    upTo(&r.Every, d.duration, everyMax),
-		"zone":     into(&r.Zone, d.zone),
-		"deadline": upTo(&r.Deadline, d.duration, deadlineMax),
-		"needs":    into(&r.Needs, d.tags),
-		"records":  oneOf(d, &r.Records, "line", "block", "file"),
-		"origin":   d.flag(&r.Origin),
-		"shared":   d.flag(&r.Shared),
-		"takeover": into(&r.Takeover, d.takeover),
-		"send":     oneOf(d, &r.Send, string(topology.SendCopy), string(topology.SendSplit)),
-	})
-	if err := d.mapping(n, what, known, laterRoleKeys...); err != nil {
+	if err := d.Mapping(n, what, r.keys(), laterRoleKeys...); err != nil {
 		return r, err
 	}
-	seen := keysOf(n)
-	return r, cmp.Or(d.fits(what, at, seen), d.fitsGather(what, r, seen), d.fitsDocument(what, r, seen), d.fitsEnv(what, r, seen), d.fitsKind(what, r, seen))
+	seen := keys.Of(n)
+	return r, cmp.Or(fits(d, what, at, seen), fitsGather(d, what, r, seen), fitsDocument(d, what, r, seen), fitsEnv(d, what, r, seen), fitsKind(d, what, r, seen))
 }
 
 // fitsKind checks the keys that go only with some taps, sinks or modes.
-func (d *decoder) fitsKind(what string, r Role, seen map[string]yamlNode) error {
+func fitsKind(d *keys.Decoder, what string, r Role, seen map[string]keys.Node) error {
 	if r.Tap != nil {
-		return d.fitsTap(what, r, seen)
+		return fitsTap(d, what, r, seen)
 	}
 	if r.aggregates() {
 		r.Mode = topology.KindWhole // as its total
 	}
 	if n := seen["records"]; n != nil && (r.Mode != topology.KindWhole && r.Step == nil || r.Records == "file") {
-		return d.fail(n, "%s has records, which goes with tap, or as line or block with mode: whole or a built-in step", what)
+		return d.Fail(n, "%s has records, which goes with tap, or as line or block with mode: whole or a built-in step", what)
 	}
-	if n := seen["deadline"]; n != nil && r.Sink != nil && len(r.Sink.Exec) == 0 && r.Sink.Sh == "" {
-		return d.fail(n, "%s has deadline, which goes with exec or sh: its sink runs no program", what)
+	if n := seen["deadline"]; n != nil && r.Sink != nil && !r.sink().Program.IsSet() {
+		return d.Fail(n, "%s has deadline, which goes with exec or sh: its sink runs no program", what)
 	}
-	return d.fitsMode(what, r.Mode, seen)
+	return fitsMode(d, what, r.Mode, seen)
 }
 
 // fitsMode checks that the keys of a program go with its mode.
-func (d *decoder) fitsMode(what string, mode topology.Kind, seen map[string]yamlNode) error {
+func fitsMode(d *keys.Decoder, what string, mode topology.Kind, seen map[string]keys.Node) error {
 	if (mode == topology.KindLine || mode == topology.KindFrame) && seen["ok"] != nil {
-		return d.fail(seen["ok"], "%s has ok, which goes with mode: each: a program of mode: %s stays, and acks by its answers", what, mode)
+		return d.Fail(seen["ok"], "%s has ok, which goes with mode: each: a program of mode: %s stays, and acks by its answers", what, mode)
 	}
 	if seen["zone"] != nil && seen["every"] == nil {
-		return d.fail(seen["zone"], "%s has zone, which goes with every", what)
+		return d.Fail(seen["zone"], "%s has zone, which goes with every", what)
 	}
 	if seen["every"] != nil && mode != topology.KindWhole {
-		return d.fail(seen["every"], "%s has every, which goes with mode: whole", what)
+		return d.Fail(seen["every"], "%s has every, which goes with mode: whole", what)
 	}
 	return nil
 }
@@ -128,11 +136,10 @@ var goesWith = []struct{ keys, doers []string }{
 	{[]string{"attempts", "backoff"}, []string{"exec", "sh", "http", "go", "sink"}},
 	{[]string{"origin", "shared", "takeover"}, []string{"tap"}},
 	{[]string{"send"}, []string{"exec", "sh", "http", "tap", "merge", builtIn}},
-	{[]string{"raw"}, []string{"jq"}},
 }
 
 // fits checks that the keys of a role go together.
-func (d *decoder) fits(what string, at yamlNode, seen map[string]yamlNode) error {
+func fits(d *keys.Decoder, what string, at keys.Node, seen map[string]keys.Node) error {
 	var does []string
 	runs := seen["exec"] != nil || seen["sh"] != nil
 	for _, k := range doers {
@@ -142,13 +149,13 @@ func (d *decoder) fits(what string, at yamlNode, seen map[string]yamlNode) error
 	}
 	switch len(does) {
 	case 0:
-		return d.fail(at, "%s does nothing: it needs one of %s", what, list(doers))
+		return d.Fail(at, "%s does nothing: it needs one of %s", what, keys.Or(doers))
 	case 1:
 	default:
-		return d.fail(seen[does[1]], "%s has %s: it can have only one of %s", what, strings.Join(does, " and "), list(doers))
+		return d.Fail(seen[does[1]], "%s has %s: it can have only one of %s", what, strings.Join(does, " and "), keys.Or(doers))
 	}
 	doer := does[0]
-	if err := d.fitsStep(what, doer, seen); err != nil {
+	if err := fitsStep(d, what, doer, seen); err != nil {
 		return err
 	}
 	for _, only := range goesWith {
@@ -157,114 +164,9 @@ func (d *decoder) fits(what string, at yamlNode, seen map[string]yamlNode) error
 		}
 		for _, key := range only.keys {
 			if n := seen[key]; n != nil && (key != "attempts" || doer != "tap") { // see fitsTap
-				return d.fail(n, "%s has %s, which goes with %s, not with %s", what, key, list(only.doers), doer)
+				return d.Fail(n, "%s has %s, which goes with %s, not with %s", what, key, keys.Or(only.doers), doer)
 			}
 		}
 	}
 	return nil
-}
-
-// argv reads a program and its arguments.
-func (d *decoder) argv(n yamlNode) ([]string, error) {
-	return items(d, n, "exec", "[grep, -v, draft]", func(a yamlNode) (string, error) {
-		s, ok := scalar(a)
-		if isMapping(a) {
-			return "", d.fail(a, "an argument of exec must be text, not a mapping: put one that has { or \": \" in quotes")
-		} else if !ok {
-			return "", d.fail(a, "an argument of exec must be text, not %s", shape(a))
-		}
-		s, err := d.expand(a, s)
-		switch isProgram := a == n.Content[0]; {
-		case err != nil:
-			return "", err
-		case strings.ContainsRune(s, 0):
-			return "", d.fail(a, "an argument of exec has a NUL character in it")
-		case isProgram && s == "":
-			return "", d.fail(a, "the program of exec is empty")
-		case isProgram && strings.Contains(s, "/"):
-			s = d.join(s)
-		}
-		return s, nil
-	})
-}
-
-// codes reads further exit codes that ack; 0 always does.
-func (d *decoder) codes(n yamlNode) ([]int, error) {
-	codes, err := items(d, n, "ok", "[0, 1]", func(v yamlNode) (int, error) { return d.number(v, "an exit code", 0, 255) })
-	return distinct(append(codes, 0)), err
-}
-
-// tags reads the tags that a node must have.
-func (d *decoder) tags(n yamlNode) ([]string, error) {
-	if n = asList(n); len(n.Content) > topology.TagsMax {
-		return nil, d.fail(n, "needs has %d tags, it can have %d", len(n.Content), topology.TagsMax)
-	}
-	tags, err := items(d, n, "needs", "[gpu]", func(v yamlNode) (string, error) { return d.validName(v, "a tag", "a tag: ") })
-	return distinct(tags), err
-}
-
-// path reads a path: variables are replaced, and it is joined to the file's directory.
-func (d *decoder) path(n yamlNode, what string) (string, error) {
-	s, err := d.expanded(n, what)
-	if err != nil {
-		return "", err
-	}
-	if strings.HasPrefix(s, "~/") {
-		d.odd = append(d.odd, Problem{Pos: d.offset(n, 1, 1), Severity: SeverityWarning, Text: "~ is the name of a directory here: for the home directory, write ${HOME}"})
-	}
-	return d.join(s), nil
-}
-
-func (d *decoder) join(path string) string {
-	if filepath.IsAbs(path) {
-		return path
-	}
-	return filepath.Join(d.dir, path)
-}
-
-// expand replaces ${NAME}; $${ stands for ${. A variable without a value stays as written, and d.unset says so.
-func (d *decoder) expand(n yamlNode, s string) (string, error) {
-	return d.expandBy(n, s, func(_, value, _ string) string { return value })
-}
-
-// expandBy is expand with a function that writes each value: put gets the value and the text before and after it.
-func (d *decoder) expandBy(n yamlNode, s string, put func(before, value, after string) string) (string, error) {
-	var out strings.Builder
-	for {
-		before, after, ok := strings.Cut(s, "${")
-		if !ok {
-			out.WriteString(s)
-			return out.String(), nil
-		}
-		if literal, ok := strings.CutSuffix(before, "$"); ok {
-			out.WriteString(literal + "${")
-			s = after
-			continue
-		}
-		name, rest, closed := strings.Cut(after, "}")
-		if !closed || !isVariable(name) {
-			return "", d.fail(n, "${ begins a variable, as in ${NAME}: write $${ for the characters themselves")
-		}
-		out.WriteString(before)
-		d.used = append(d.used, name)
-		value, ok := d.lookup(name)
-		if ok {
-			value = put(out.String(), value, rest)
-		} else {
-			value = "${" + name + "}"
-			d.unset = append(d.unset, d.fail(n, "the variable %s is not set: use --set %s=VALUE or the environment", name, name))
-		}
-		out.WriteString(value)
-		s = rest
-	}
-}
-
-// isVariable reports whether s is a name that the environment can have.
-func isVariable(s string) bool {
-	for i, c := range s {
-		if c != '_' && (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (i == 0 || c < '0' || c > '9') {
-			return false
-		}
-	}
-	return s != ""
 }

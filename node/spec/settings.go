@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 
+	"weir/internal/base/keys"
+	"weir/internal/step"
 	"weir/topology"
 )
 
@@ -23,9 +25,9 @@ var notSettings = []string{
 }
 
 // settingsOf returns the settings of a role that was read without an error. They are as written, so no value of a variable is in them.
-func settingsOf(role yamlNode) map[string]string {
+func settingsOf(role keys.Node) map[string]string {
 	settings := make(map[string]string)
-	for key, value := range pairs(role) {
+	for key, value := range keys.Pairs(role) {
 		if !slices.Contains(notSettings, key.Value) {
 			settings[key.Value] = flowText(key.Value, value)
 		}
@@ -40,16 +42,16 @@ var plain = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_./]*$`)
 var ordered = []string{"route", "by", "into"}
 
 // flowText writes the value of a key as one line of YAML.
-func flowText(key string, n yamlNode) string {
+func flowText(key string, n keys.Node) string {
 	var parts []string
 	switch {
-	case isList(n):
+	case keys.IsList(n):
 		for _, v := range n.Content {
 			parts = append(parts, flowText(key, v))
 		}
 		return "[" + strings.Join(parts, ", ") + "]"
-	case isMapping(n):
-		for k, v := range pairs(n) {
+	case keys.IsMapping(n):
+		for k, v := range keys.Pairs(n) {
 			parts = append(parts, flowText("", k)+": "+flowText(k.Value, v))
 		}
 		if !slices.Contains(ordered, key) {
@@ -57,7 +59,7 @@ func flowText(key string, n yamlNode) string {
 		}
 		return "{" + strings.Join(parts, ", ") + "}"
 	}
-	text, _ := scalar(n)
+	text, _ := keys.Scalar(n)
 	if plain.MatchString(text) && !strings.EqualFold(text, "null") {
 		return text
 	}
@@ -68,7 +70,7 @@ func flowText(key string, n yamlNode) string {
 func Command(pipeline, role string, argv []string, procs int) *File {
 	written := slices.Clone(argv)
 	if strings.Contains(argv[0], "/") {
-		written[0] = (&decoder{dir: asWrittenMark}).join(argv[0])
+		written[0] = (&keys.Decoder{Dir: keys.Mark}).Join(argv[0])
 	}
 	return &File{
 		Pipeline: topology.Pipeline{Name: pipeline, RecordMax: topology.RecordBytesCeiling},
@@ -100,20 +102,20 @@ func (f *File) Adopt(p topology.Pipeline, name string) (*File, error) {
 	if theirs.Settings == nil && theirs.Kind == topology.KindWhole {
 		return nil, errors.New("the cluster does not know when its program is to run: start this node with --file, or weir apply that file")
 	}
-	set, err := readSettings(&decoder{lookup: func(name string) (string, bool) { return variable(f.set, name) }}, own, theirs)
+	set, err := readSettings(&keys.Decoder{Lookup: func(name string) (string, bool) { return variable(f.set, name) }}, own, theirs)
 	if err != nil {
 		return nil, fmt.Errorf("this node cannot do what the pipeline says (%w): start it with the pipeline's file and the cluster's weir", err)
 	}
 	adopted := own.with(set)
 	adopted.setMode()
-	adopted.Order = adopted.Order || adopted.Sink.upserts()
+	adopted.Order = adopted.Order || adopted.sink().Upserts
 	if key := own.answersDiffer(adopted); inFile && key != "" {
 		return nil, fmt.Errorf("its file has another %s than the cluster's pipeline: start it with the pipeline's file, or weir apply this one", key)
 	}
 	next := *f
 	next.Roles, next.written = maps.Clone(f.Roles), maps.Clone(f.written)
 	if written, ok := f.written[name]; ok {
-		asWritten, _ := readSettings(new(decoder).marking(), own, theirs) // it was read above
+		asWritten, _ := readSettings(new(keys.Decoder).Marking(), own, theirs) // it was read above
 		next.written[name] = written.with(asWritten)
 	}
 	if !inFile {
@@ -129,15 +131,12 @@ func (f *File) Adopt(p topology.Pipeline, name string) (*File, error) {
 
 // stepsDiffer returns an error if a node with the role mine cannot take the place of the cluster's step, or has a step in place of another role.
 func stepsDiffer(mine, theirs topology.Role) error {
-	kind := func(r topology.Role) int {
-		return slices.IndexFunc(stepKinds, func(key string) bool { return r.Settings[key] != "" })
-	}
-	switch own, other := kind(mine), kind(theirs); {
-	case own < 0 && other >= 0:
-		return fmt.Errorf("the cluster's role is the built-in step %s: start this node with the pipeline's file", stepKinds[other])
-	case own >= 0 && other < 0:
+	switch own, other := step.Logged(mine).Name, step.Logged(theirs).Name; {
+	case own == "" && other != "":
+		return fmt.Errorf("the cluster's role is the built-in step %s: start this node with the pipeline's file", other)
+	case own != "" && other == "":
 		return fmt.Errorf("its file has the built-in step %s, and the cluster's pipeline has none: start it with the pipeline's file, "+
-			"or weir apply this one", stepKinds[own])
+			"or weir apply this one", own)
 	case mine.Settings["aggregate"] != theirs.Settings["aggregate"]:
 		return errors.New("its file has another aggregate than the cluster's pipeline: start it with the pipeline's file")
 	}
@@ -145,7 +144,7 @@ func stepsDiffer(mine, theirs topology.Role) error {
 }
 
 // readSettings reads the settings of the cluster's role as those of a role like own. They pass all checks that a file passes.
-func readSettings(d *decoder, own Role, theirs topology.Role) (Role, error) {
+func readSettings(d *keys.Decoder, own Role, theirs topology.Role) (Role, error) {
 	var text strings.Builder
 	switch {
 	case own.Tap != nil:
@@ -164,12 +163,12 @@ func readSettings(d *decoder, own Role, theirs topology.Role) (Role, error) {
 		fmt.Fprintf(&text, "%q: %s\n", key, theirs.Settings[key])
 	}
 	var r Role
-	d.source = text.String()
-	doc, err := d.document()
+	d.Source = text.String()
+	doc, err := d.Document()
 	if err == nil {
-		r, err = d.role(theirs.Name, doc, doc)
+		r, err = readRole(d, theirs.Name, doc, doc)
 	}
-	if bad, ok := errors.AsType[*Error](cmp.Or(err, errors.Join(d.unset...))); ok {
+	if bad, ok := errors.AsType[*Error](cmp.Or(err, errors.Join(d.Unset...))); ok {
 		err = errors.New(bad.Text) // its place is in no file
 	}
 	if own.IsTotal() && r.aggregates() {

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/base/keys"
 	"weir/topology"
 )
 
@@ -31,7 +32,7 @@ type shipped struct {
 }
 
 // shippedAsText are the keys whose values may have variables and paths.
-var shippedAsText = slices.Concat([]string{"exec", "sh", "http", "env", "raw"}, builtInKinds)
+var shippedAsText = slices.Concat([]string{"exec", "sh", "http", "env"}, builtInKeys)
 
 // Ship makes f a pipeline for the nodes with --allow-exec. It sets topology.Role.Spec for each program, built-in step, endpoint and merge.
 // It returns the patterns, relative to Dir, of the files that these roles need: see Needs.
@@ -43,7 +44,7 @@ func (f *File) Ship() (patterns []string, err error) {
 		}
 		s := f.shipped(role.Name)
 		for _, e := range x.Out(role.Name) {
-			if to := f.Roles[e.To]; role.Kind == topology.KindWhole && to.Sink != nil && (to.Sink.Stdout || to.Sink.File != "") && to.Nodes < 2 {
+			if to := f.Roles[e.To]; role.Kind == topology.KindWhole && to.sink().Bytes() && to.Nodes < 2 {
 				s.Writers = append(s.Writers, e.To)
 			}
 		}
@@ -55,13 +56,13 @@ func (f *File) Ship() (patterns []string, err error) {
 		f.Pipeline.Roles[i].Spec = string(text)
 		patterns = append(patterns, f.Needs(role.Name)...)
 	}
-	return distinct(patterns), f.Pipeline.Validate()
+	return keys.Distinct(patterns), f.Pipeline.Validate()
 }
 
 // travels reports whether other nodes can make a role from its Spec.
 func (f *File) travels(name string) bool {
 	r := f.Roles[name]
-	return r.Tap == nil && r.Sink == nil && (r.Step == nil || r.Step.Go == "") && (r.HTTP == nil || f.sections != nil)
+	return r.Tap == nil && r.Sink == nil && !r.step().UserCode && (r.HTTP == nil || f.sections != nil)
 }
 
 func (f *File) shipped(name string) shipped {
@@ -77,18 +78,18 @@ func (f *File) shipped(name string) shipped {
 	}
 	s.Role.Step, s.Variables = nil, f.sections[f.writtenName(name)].variables
 	var lines []string
-	for key, value := range pairs(f.sections[f.writtenName(name)].node) {
+	for key, value := range keys.Pairs(f.sections[f.writtenName(name)].node) {
 		if slices.Contains(shippedAsText, key.Value) {
 			lines = append(lines, key.Value+": "+flowText(key.Value, value)+"\n")
 		}
 	}
-	s.Text = strings.Join(distinct(lines), "")
+	s.Text = strings.Join(keys.Distinct(lines), "")
 	return s
 }
 
 // section is what a file has written for a role.
 type section struct {
-	node      yamlNode
+	node      keys.Node
 	variables []string // the names that it uses, sorted
 }
 
@@ -157,11 +158,11 @@ func (s shipped) role(name, dir string, set map[string]string) (Role, error) {
 	if s.Text == "" {
 		return r, nil
 	}
-	d := &decoder{dir: dir, source: s.Text, lookup: func(name string) (string, bool) { value, ok := set[name]; return value, ok }}
+	d := &keys.Decoder{Dir: dir, Source: s.Text, Lookup: func(name string) (string, bool) { value, ok := set[name]; return value, ok }}
 	var read Role
-	doc, err := d.document()
+	doc, err := d.Document()
 	if err == nil {
-		read, err = d.role(name, doc, doc)
+		read, err = readRole(d, name, doc, doc)
 	}
 	if bad, ok := errors.AsType[*Error](err); ok {
 		err = errors.New(bad.Text) // its place is in no file

@@ -22,11 +22,9 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/base/keys"
 	"weir/topology"
 )
-
-// fileBytesMax is the most a pipeline file may hold, in bytes: 1000 roles of 256 bytes.
-const fileBytesMax = 256 << 10
 
 // File is a pipeline file that was read, with all defaults filled in.
 type File struct {
@@ -85,75 +83,22 @@ type Role struct {
 	AnyRecords bool // Resolve has chosen Records, and the other of line and block would do too
 }
 
-// JobsTap limits the jobs of a pipeline.
-type JobsTap struct {
-	Max     int           // that have not ended
-	History int           // that have ended and are kept
-	Timeout time.Duration `json:",omitempty"` // of each; 0 = none
-	Bytes   int           `json:",omitempty"` // of the open jobs; 0 = as many as the cluster holds
-	Partial bool          `json:",omitempty"` // a result is enough, though a part of the job failed
-}
-
-// HTTPTap says where requests come from.
-type HTTPTap struct {
-	Listen string // host:port
-	Path   string `json:",omitempty"`
-}
-
-// RedisTap is a stream whose entries are read.
-type RedisTap struct {
-	URL    URL
-	Stream string
-	Field  string `json:",omitempty"` // that is the body; "" = the only one, or all
-}
-
-// Generate says what made-up records look like.
-type Generate struct {
-	Records int `json:",omitempty"` // how many; 0 = without end
-	Size    int `json:",omitempty"` // bytes of a line, without its end; 0 = 128
-	Rate    int `json:",omitempty"` // records a second; 0 = as fast as they are taken
-}
-
-// Sink is where records end: exactly one field is set, but for Append, Header, Rotate and Name.
-type Sink struct {
-	File   string `json:",omitempty"` // path; {node} in it stands for the node's ID; .gz and .zst are packed
-	Append bool   `json:",omitempty"` // of File: what it held before a run stays
-	Header string `json:",omitempty"` // of File or S3: the first line of each file or object
-	Rotate Rotate `json:",omitzero"`  // of File or S3, which has {date} or {n} then
-
-	Directory string `json:",omitempty"` // path: each record is a file there; {node} in it stands for the node's ID
-	Name      string `json:",omitempty"` // of Directory: how the files are called, see CheckFileName
-
-	Stdout  bool `json:",omitempty"`
-	Discard bool `json:",omitempty"`
-	Result  bool `json:",omitempty"` // the results of jobs
-
-	Postgres *PostgresTable `json:",omitempty"`
-	SQLite   *SQLiteTable   `json:",omitempty"`
-	Redis    *RedisStream   `json:",omitempty"`
-	HTTP     *Endpoint      `json:",omitempty"`
-	S3       *S3Sink        `json:",omitempty"`
-	Kafka    *KafkaSink     `json:",omitempty"`
-	Exec     []string       `json:",omitempty"` // a program that is run for each batch, as a role's
-	Sh       string         `json:",omitempty"`
-}
-
 // Load reads the file at path as Parse does.
 func Load(path string, set map[string]string) (*File, error) {
 	f, err := os.Open(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, &Error{Pos{File: path}, "there is no such file"}
+		return nil, &Error{Pos: Pos{File: path}, Text: "there is no such file"}
 	case errors.Is(err, fs.ErrPermission):
-		return nil, &Error{Pos{File: path}, "the file may not be read by this user"}
+		return nil, &Error{Pos: Pos{File: path}, Text: "the file may not be read by this user"}
 	case err != nil:
 		return nil, fmt.Errorf("open pipeline file: %w", err)
 	}
 	defer f.Close()
 	if info, err := f.Stat(); err == nil && info.IsDir() {
-		return nil, &Error{Pos{File: path}, "this is a directory: name the pipeline file in it"}
+		return nil, &Error{Pos: Pos{File: path}, Text: "this is a directory: name the pipeline file in it"}
 	}
-	text, err := io.ReadAll(io.LimitReader(f, fileBytesMax+1))
+	text, err := io.ReadAll(io.LimitReader(f, keys.FileBytesMax+1))
 	if err != nil {
 		return nil, fmt.Errorf("read pipeline file: %w", err)
 	}
@@ -170,8 +115,8 @@ func (f *File) Resolve() error {
 	for name, r := range f.Roles {
 		r.Nodes = max(r.Nodes, 1)
 		r.setMode()
-		r.Order = r.Order || r.Sink.upserts()
-		r.Shared = r.Shared || r.Tap.remote()
+		r.Order = r.Order || r.sink().Upserts
+		r.Shared = r.Shared || r.tap().Remote
 		f.Roles[name] = r
 	}
 	fl := f.flow()
@@ -181,11 +126,12 @@ func (f *File) Resolve() error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(f.Roles)) {
 		r := f.Roles[name]
+		t := r.tap()
 		f.Pipeline.Roles = append(f.Pipeline.Roles, topology.Role{
 			Name: name, Kind: r.Kind(), Nodes: r.wholeNodes(), Records: r.Records, AnyRecords: r.AnyRecords,
 			Send: r.Send, Needs: r.Needs, Gather: r.gathers(),
-			Shared: r.Shared, Takeover: r.Takeover, Put: r.Tap != nil && r.Tap.Put,
-			Jobs: r.jobs(), Origin: r.Origin && r.Tap != nil && r.Tap.Put, CSV: r.Tap != nil && r.Tap.Put && r.Tap.CSV,
+			Shared: r.Shared, Takeover: r.Takeover, Put: t.Unserved,
+			Jobs: t.Jobs, Origin: r.Origin && t.Unserved, CSV: t.Unserved && r.Tap.CSV,
 		})
 	}
 	return fl.validate()

@@ -4,7 +4,6 @@
 package tap
 
 import (
-	"cmp"
 	"context"
 	"io"
 	"os"
@@ -13,6 +12,7 @@ import (
 	"weir/internal/connector/file/read"
 	"weir/internal/connector/generate"
 	"weir/internal/connector/http"
+	"weir/internal/connector/kinds"
 	"weir/internal/connector/program"
 	"weir/internal/connector/redis"
 	"weir/internal/connector/text"
@@ -101,11 +101,8 @@ func Unread(f *os.File) int64 { return text.Unread(f) }
 
 // Size returns how many bytes a tap has to read. It returns 0 if the tap has no end, or if that is not known, as for compressed files and CSV.
 func Size(t *spec.Tap) int64 {
-	switch {
-	case t.CSV, t.Watch, t.Follow && len(t.Glob) == 0:
-		return 0
-	case t.Generate != nil:
-		return int64(t.Generate.Records) * int64(cmp.Or(t.Generate.Size, 128)+1) // as spec.Generate says
+	if traits := kinds.OfTap(t); traits.Size != nil && !traits.Endless && !t.CSV {
+		return traits.Size()
 	}
-	return read.Size(t.File, t.Glob)
+	return 0
 }

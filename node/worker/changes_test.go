@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"weir/node/spec"
 	"weir/stream"
 )
 
@@ -55,7 +54,7 @@ func adds(answers ...string) way {
 			say := func(ctx context.Context, _ stream.Record, em stream.Emitter) error {
 				return em.Emit(ctx, stream.Out{Body: []byte(answer)})
 			}
-			if err := documents(&spec.Document{Merge: true}, "role", say)(context.Background(), record(d.body), &noter{of: d}); err != nil {
+			if err := documents(&Document{Merge: true}, "role", say)(context.Background(), record(d.body), &noter{of: d}); err != nil {
 				return err
 			}
 		}

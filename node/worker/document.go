@@ -9,16 +9,22 @@ import (
 	"slices"
 
 	"weir/internal/base/jsonl"
-	"weir/node/spec"
 	"weir/stream"
 )
+
+// Document says what a role does with records that are JSON objects.
+type Document struct {
+	Merge    bool     `json:",omitempty"` // an answer goes into the object; false: it takes the object's place
+	Under    string   `json:",omitempty"` // of Merge: the field that an answer becomes; "" = an answer is an object, whose fields are added
+	Requires []string `json:",omitempty"` // fields without which the program does not get the object
+}
 
 // handler handles one record.
 type handler func(context.Context, stream.Record, stream.Emitter) error
 
 // documents returns what handles the documents of a role as d says; nil: its records are any text. A record may have several
 // documents, or none. What is no document, or no answer, is a Poison.
-func documents(d *spec.Document, role string, handle handler) handler {
+func documents(d *Document, role string, handle handler) handler {
 	if d == nil {
 		return handle
 	}
@@ -68,7 +74,7 @@ type document struct {
 }
 
 // documentsOf returns the documents of a record, if all have the fields that a role requires.
-func documentsOf(r *stream.Record, d *spec.Document, role string) ([]document, error) {
+func documentsOf(r *stream.Record, d *Document, role string) ([]document, error) {
 	texts, err := objectsIn(r)
 	docs := make([]document, len(texts))
 	for i, text := range texts {

@@ -8,15 +8,14 @@ import (
 	"sync"
 	"testing"
 
-	"weir/node/spec"
 	"weir/stream"
 )
 
 func TestDocuments(t *testing.T) {
-	merge, under := &spec.Document{Merge: true}, &spec.Document{Merge: true, Under: `a "key"`}
-	needs := &spec.Document{Merge: true, Requires: []string{"a", "b.c"}}
+	merge, under := &Document{Merge: true}, &Document{Merge: true, Under: `a "key"`}
+	needs := &Document{Merge: true, Requires: []string{"a", "b.c"}}
 	for _, tc := range []struct {
-		doc        *spec.Document
+		doc        *Document
 		input, say string // what the program answers; "" = nothing
 		want       string
 	}{
@@ -33,8 +32,8 @@ func TestDocuments(t *testing.T) {
 		{under, `{"a":1}`, `1}{"b":2`, `!role count gave no JSON value: "1}{\"b\":2"`},
 		{needs, `{"a":null,"b.c":1}`, `{"d":2}`, `{"a":null,"b.c":1,"d":2}`},
 		{needs, `{"a":1,"b":{"c":1}}`, `{}`, `!the document has no "b.c", which role count requires`},
-		{&spec.Document{Requires: []string{"a"}}, `{"a":1}`, `text`, `text`},
-		{&spec.Document{Requires: []string{"a"}}, `{}`, `text`, `!the document has no "a", which role count requires`},
+		{&Document{Requires: []string{"a"}}, `{"a":1}`, `text`, `text`},
+		{&Document{Requires: []string{"a"}}, `{}`, `text`, `!the document has no "a", which role count requires`},
 	} {
 		framed, _ := json.Marshal(map[string]any{"id": 1, "done": true, "body": tc.say})
 		program, ctx := start(t, Config{Exec: []string{"printf", "%s", tc.say}})
@@ -89,7 +88,7 @@ func TestSeveralDocuments(t *testing.T) {
 			if tc.file {
 				r.Header = map[string]string{stream.HeaderRecord: stream.RecordFile}
 			}
-			err := documents(&spec.Document{Merge: true, Under: tc.under}, "count", handle)(ctx, r, &em)
+			err := documents(&Document{Merge: true, Under: tc.under}, "count", handle)(ctx, r, &em)
 			var got []string
 			for _, o := range em.outs {
 				got = append(got, string(o.Body))

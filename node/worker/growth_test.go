@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"weir/internal/tier"
-	"weir/node/spec"
 	"weir/stream"
 )
 
@@ -72,7 +71,7 @@ func TestGrowth(t *testing.T) {
 			return func() { _, _, err := MergeConfig{Object: true, Lines: true}.merge(parts, nil); must(err) }
 		},
 		"outputs of a document": func(n int) func() {
-			return handles(documents(&spec.Document{Merge: true}, "role", func(ctx context.Context, _ stream.Record, em stream.Emitter) error {
+			return handles(documents(&Document{Merge: true}, "role", func(ctx context.Context, _ stream.Record, em stream.Emitter) error {
 				for i := range n {
 					must(em.Emit(ctx, stream.Out{Body: fmt.Appendf(nil, `{"i":%d}`, i)}))
 				}

@@ -15,7 +15,6 @@ import (
 	"weir/internal/base/field"
 	"weir/internal/base/jsonl"
 	"weir/internal/connector/endpoint"
-	"weir/node/spec"
 	"weir/stream"
 )
 
@@ -30,8 +29,8 @@ type HTTPConfig struct {
 
 	Dead, Retry []int // statuses that make a dead letter, and that ask for later, whatever they mean otherwise
 
-	Role     string         // for errors about documents
-	Document *spec.Document // nil: records are any text
+	Role     string    // for errors about documents
+	Document *Document // nil: records are any text
 
 	Attempts  int // what may be the endpoint's fault is the record's at its last attempt; 0 = stream.AttemptsDefault
 	Capacity  int // requests at once, each on a connection that is used again; 0 = stream.CapacityDefault

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"weir/internal/base/platform"
+	"weir/internal/base/shell"
 	"weir/internal/base/wait"
 	"weir/node/pipes"
-	"weir/node/spec"
 	"weir/stream"
 )
 
@@ -41,7 +41,7 @@ type line struct {
 }
 
 func newLine(p *program, cfg Config) *line {
-	l := &line{resident: newResident(p), probe: probeTime, restless: restless, fix: spec.Unbuffered(cfg.Exec, cfg.Sh)}
+	l := &line{resident: newResident(p), probe: probeTime, restless: restless, fix: shell.Unbuffered(cfg.Exec, cfg.Sh)}
 	l.alone = true
 	l.doubt.Store(int64(doubtMin))
 	if cfg.Deadline > 0 {

@@ -38,7 +38,6 @@ import (
 	"time"
 
 	"weir/internal/base/platform"
-	"weir/node/spec"
 	"weir/stream"
 )
 
@@ -72,7 +71,7 @@ type Config struct {
 	// print twice as much as a large block has, which goes on in several records.
 	BlockMax int
 
-	Document *spec.Document // nil: records are any text
+	Document *Document // nil: records are any text
 
 	Pipeline, Role, Node string // told to the program and to the log
 

@@ -63,26 +63,6 @@ func steers(name string) bool {
 	return false
 }
 
-// Topic says where a topic is, and how to connect.
-type Topic struct {
-	Brokers []string // HOST:PORT
-	Name    string
-	TLS     *TLS  // nil: none
-	SASL    *SASL // nil: none
-}
-
-// TLS has the paths of PEM files.
-type TLS struct {
-	CA        string // "" = the system's authorities
-	Cert, Key string // of the client; "" = none
-}
-
-// SASL is a login.
-type SASL struct {
-	Mechanism      string // plain, scram-sha-256 or scram-sha-512
-	User, Password string
-}
-
 // dialer makes the clients of a topic.
 type dialer struct {
 	topic   string
@@ -92,7 +72,7 @@ type dialer struct {
 }
 
 // newDialer reads the files of TLS. Its error is a *stream.ConfigError.
-func newDialer(t Topic) (*dialer, error) {
+func newDialer(t KafkaTopic) (*dialer, error) {
 	// Later versions of these requests name a topic by an ID, which the client may remember of a topic that was deleted.
 	versions := kversion.Stable()
 	versions.SetMaxKeyVersion(int16(kmsg.OffsetCommit), 8)
@@ -100,7 +80,7 @@ func newDialer(t Topic) (*dialer, error) {
 	// Later versions of these add nothing that is needed here, and the mock cluster of librdkafka 2.0 garbles its answers to them.
 	versions.SetMaxKeyVersion(int16(kmsg.ApiVersions), 2)
 	versions.SetMaxKeyVersion(int16(kmsg.ListOffsets), 3)
-	d := &dialer{topic: t.Name, name: fmt.Sprintf("kafka at %s, topic %s", strings.Join(t.Brokers, ","), t.Name), login: t.SASL != nil}
+	d := &dialer{topic: t.Topic, name: fmt.Sprintf("kafka at %s, topic %s", strings.Join(t.Brokers, ","), t.Topic), login: t.SASL != nil}
 	d.options = []kgo.Opt{
 		kgo.SeedBrokers(t.Brokers...), kgo.ClientID("weir"), kgo.MaxVersions(versions), kgo.DisableClientMetrics(),
 		kgo.DialTimeout(askTimeout), kgo.MetadataMinAge(250 * time.Millisecond), kgo.MetadataMaxAge(30 * time.Second),
@@ -117,11 +97,11 @@ func newDialer(t Topic) (*dialer, error) {
 	switch s := t.SASL; {
 	case s == nil:
 	case s.Mechanism == "plain":
-		d.options = append(d.options, kgo.SASL(plain.Auth{User: s.User, Pass: s.Password}.AsMechanism()))
+		d.options = append(d.options, kgo.SASL(plain.Auth{User: string(s.User), Pass: string(s.Password)}.AsMechanism()))
 	case s.Mechanism == "scram-sha-256":
-		d.options = append(d.options, kgo.SASL(scram.Auth{User: s.User, Pass: s.Password}.AsSha256Mechanism()))
+		d.options = append(d.options, kgo.SASL(scram.Auth{User: string(s.User), Pass: string(s.Password)}.AsSha256Mechanism()))
 	case s.Mechanism == "scram-sha-512":
-		d.options = append(d.options, kgo.SASL(scram.Auth{User: s.User, Pass: s.Password}.AsSha512Mechanism()))
+		d.options = append(d.options, kgo.SASL(scram.Auth{User: string(s.User), Pass: string(s.Password)}.AsSha512Mechanism()))
 	default:
 		return nil, d.refused(fmt.Errorf("%q is no mechanism of SASL", s.Mechanism))
 	}

@@ -73,7 +73,7 @@ func newFake(t testing.TB, partitions int32, configs map[string]string, options 
 	return f
 }
 
-func (f *fake) topic() Topic { return Topic{Brokers: f.ListenAddrs(), Name: "t"} }
+func (f *fake) topic() KafkaTopic { return KafkaTopic{Brokers: f.ListenAddrs(), Topic: "t"} }
 
 func (f *fake) client(options ...kgo.Opt) *kgo.Client {
 	c := must(kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(f.ListenAddrs()...), kgo.DefaultProduceTopic("t"),
@@ -95,7 +95,7 @@ func (f *fake) put(partition int32, words string) {
 }
 
 func (f *fake) tap(cfg TapConfig) *Tap {
-	cfg.Topic, cfg.Log = f.topic(), slog.New(slog.NewTextHandler(&f.log, nil))
+	cfg.KafkaTopic, cfg.Log = f.topic(), slog.New(slog.NewTextHandler(&f.log, nil))
 	return must(NewTap(cfg))
 }
 

@@ -33,7 +33,7 @@ func TestWithKcat(t *testing.T) {
 			}
 			kcat(text, "-P", "-t", theirs, "-K\t", "-H", "h=v", "-z", codec, "-X", "partitioner=murmur2")
 		}
-		tap := must(NewTap(TapConfig{Topic: Topic{Brokers: brokers, Name: theirs}, Group: theirs, UntilEnd: true}))
+		tap := must(NewTap(TapConfig{TapSettings: TapSettings{KafkaTopic: KafkaTopic{Brokers: brokers, Topic: theirs}, Group: theirs, UntilEnd: true}}))
 		var read []string
 		for i, partition := range must(tap.Partitions(patient(t))) {
 			got := pass(t, tap, partition, nil)
@@ -45,7 +45,7 @@ func TestWithKcat(t *testing.T) {
 		}
 		slices.Sort(read)
 		equal(t, "records", len(read), len(lines))
-		sink := newSink(t, Topic{Brokers: brokers, Name: ours}, &topology.Key{Kind: topology.KeyJSON, Name: "id"})
+		sink := newSink(t, KafkaTopic{Brokers: brokers, Topic: ours}, &topology.Key{Kind: topology.KeyJSON, Name: "id"})
 		check(t, write(t, sink, recordsOf(strings.Join(lines, "\n"))))
 		equal(t, "what kcat reads", kcat("", "-C", "-e", "-t", ours, "-f", "%p %k %s v\n"), read)
 	})

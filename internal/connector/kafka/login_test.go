@@ -20,9 +20,9 @@ import (
 )
 
 // carries checks that a sink writes to a topic, and that a tap reads that.
-func carries(t *testing.T, topic Topic) {
+func carries(t *testing.T, topic KafkaTopic) {
 	check(t, write(t, newSink(t, topic, nil), recordsOf("a")))
-	equal(t, "record", pass(t, must(NewTap(TapConfig{Topic: topic, UntilEnd: true})), "t/0", nil).numbers[1], "a")
+	equal(t, "record", pass(t, must(NewTap(TapConfig{TapSettings: TapSettings{KafkaTopic: topic, UntilEnd: true}})), "t/0", nil).numbers[1], "a")
 }
 
 func TestSASL(t *testing.T) {
@@ -70,6 +70,6 @@ func TestTLS(t *testing.T) {
 	topic.TLS = &TLS{CA: ca}
 	refused(t, topic, "check cert and key of tls")
 	topic.TLS = &TLS{CA: key}
-	_, err := NewTap(TapConfig{Topic: topic})
+	_, err := NewTap(TapConfig{TapSettings: TapSettings{KafkaTopic: topic}})
 	failsWith(t, err, 78, "has no certificate")
 }

@@ -9,18 +9,10 @@ import (
 	"time"
 
 	"weir/stream"
-	"weir/topology"
 )
 
 // stallAfter is how long a Write waits for the brokers before it tells status why. Its records stay in flight.
 const stallAfter = 3 * time.Second
-
-// SinkConfig says which topic a sink writes. Topic is needed.
-type SinkConfig struct {
-	Topic
-	Key *topology.Key // what of a line is its key; nil, and where a line lacks it: the key of the record
-	Log *slog.Logger  // nil = discard
-}
 
 // Sink makes a Kafka record of each line, or of a whole file. Write returns when all in-sync replicas have them. The sink keeps nothing of
 // what it has seen, so a record that comes again after its restart is written again, with the same HeaderID.
@@ -47,13 +39,13 @@ type flight struct {
 }
 
 // NewSink makes a sink, which does not connect yet.
-func NewSink(cfg SinkConfig) (*Sink, error) {
-	d, err := newDialer(cfg.Topic)
+func NewSink(cfg SinkSettings, log *slog.Logger) (*Sink, error) {
+	d, err := newDialer(cfg.KafkaTopic)
 	if err != nil {
 		return nil, err
 	}
 	s := &Sink{producer: producer{dialer: d, round: roundBytes}, written: make(map[stream.ID]stream.FailedLines)}
-	s.encoder.log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	s.encoder.log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	if cfg.Key != nil {
 		s.encoder.key, s.encoder.keyName = stream.KeyFinder(*cfg.Key), cfg.Key.String()
 	}

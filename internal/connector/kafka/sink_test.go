@@ -18,8 +18,8 @@ import (
 	"weir/topology"
 )
 
-func newSink(t *testing.T, topic Topic, key *topology.Key) *Sink {
-	s := must(NewSink(SinkConfig{Topic: topic, Key: key}))
+func newSink(t *testing.T, topic KafkaTopic, key *topology.Key) *Sink {
+	s := must(NewSink(SinkSettings{topic, key}, nil))
 	t.Cleanup(func() { s.Close() })
 	return s
 }
@@ -53,9 +53,9 @@ func TestValuesSurviveACopy(t *testing.T) {
 		{Key: []byte{0, 255}, Value: []byte("\x00\n\xff\n\n"), Headers: []kgo.RecordHeader{{Key: "a", Value: []byte{255}}, {Key: "b", Value: []byte{}}}},
 	}
 	check(t, from.client().ProduceSync(patient(t), want...).FirstErr())
-	read := pass(t, from.tap(TapConfig{UntilEnd: true}), "t/0", nil)
+	read := pass(t, from.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), "t/0", nil)
 	equal(t, "bodies", read.numbers[3:5], []string{"two\nlines", "ended"})
-	files := pass(t, from.tap(TapConfig{UntilEnd: true, Files: true}), "t/0", nil)
+	files := pass(t, from.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}, Files: true}), "t/0", nil)
 	equal(t, "a file", fmt.Sprint(files.numbers[4], files.records[3].IsFile()), "ended\ntrue")
 	var rs []stream.Record
 	for i, out := range append(read.records, files.records...) {
@@ -84,7 +84,7 @@ func TestRefusedLinesAreDeadAndOthersWrittenOnce(t *testing.T) {
 	equal(t, "the line", fmt.Sprint(len(lines), lines[0].Index, string(lines[0].Body) == large), "1 1 true")
 	failsWith(t, write(t, s, rs[2:3]), 65, "a record of 6000 bytes is above the broker's limit")
 	check(t, write(t, s, rs[3:]))
-	got := pass(t, f.tap(TapConfig{UntilEnd: true}), "t/0", nil)
+	got := pass(t, f.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), "t/0", nil)
 	equal(t, "the topic", got.String(), "_ a b c d")
 	equal(t, "the ID of a line", got.records[2].Header[HeaderID][80:], "-3")
 
@@ -93,7 +93,7 @@ func TestRefusedLinesAreDeadAndOthersWrittenOnce(t *testing.T) {
 		many = append(many, large[i*50:][:50])
 	}
 	check(t, write(t, s, recordsOf(many...)))
-	equal(t, "small records", pass(t, f.tap(TapConfig{UntilEnd: true}), "t/0", got.last()).numbers, many)
+	equal(t, "small records", pass(t, f.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), "t/0", got.last()).numbers, many)
 }
 
 func TestOrderThroughRetries(t *testing.T) {
@@ -122,7 +122,7 @@ func TestOrderThroughRetries(t *testing.T) {
 		lines = append(lines, fmt.Sprintf("k %01000d", i))
 	}
 	check(t, write(t, newSink(t, f.topic(), &topology.Key{Kind: topology.KeyField, Field: 1}), recordsOf(strings.Join(lines, "\n"))))
-	got := pass(t, f.tap(TapConfig{UntilEnd: true}), "t/0", nil)
+	got := pass(t, f.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), "t/0", nil)
 	equal(t, "lines", got.numbers[1:], lines)
 	equal(t, "key", string(got.records[0].Key), "k")
 }
@@ -142,7 +142,7 @@ func TestStalledWrite(t *testing.T) {
 	failsWith(t, s.Write(patient(t), rs, stream.Seen{}), 75, "topic t: ")
 	close(thaw)
 	check(t, write(t, s, rs))
-	equal(t, "the topic", pass(t, f.tap(TapConfig{UntilEnd: true}), "t/0", nil).String(), "_ a b")
+	equal(t, "the topic", pass(t, f.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), "t/0", nil).String(), "_ a b")
 }
 
 func TestSinkAfterTopicCreatedAgain(t *testing.T) {
@@ -153,21 +153,24 @@ func TestSinkAfterTopicCreatedAgain(t *testing.T) {
 	check(t, write(t, s, recordsOf("a")))
 	check(t, errors.Join(f.DeleteTopic("t"), f.CreateTopic("t", 1, nil)))
 	check(t, write(t, s, recordsOf("b", "c")))
-	equal(t, "the topic", pass(t, f.tap(TapConfig{UntilEnd: true}), "t/0", nil).String(), "_ b c")
+	equal(t, "the topic", pass(t, f.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), "t/0", nil).String(), "_ b c")
 }
 
 func TestMissingTopicIsNotCreated(t *testing.T) {
 	t.Parallel()
 	f := newFake(t, 1, nil, kfake.AllowAutoTopicCreation())
-	topic := Topic{Brokers: f.ListenAddrs(), Name: "typo"}
+	topic := KafkaTopic{Brokers: f.ListenAddrs(), Topic: "typo"}
 	refused(t, topic, "topic typo: the topic does not exist")
 	equal(t, "the topic is there", f.TopicInfo("typo") != nil, false)
 }
 
 // refused checks that both a tap and a sink stop with one sentence.
-func refused(t *testing.T, topic Topic, words string) {
+func refused(t *testing.T, topic KafkaTopic, words string) {
 	listed := make(chan error)
-	go func() { _, err := must(NewTap(TapConfig{Topic: topic})).Partitions(patient(t)); listed <- err }()
+	go func() {
+		_, err := must(NewTap(TapConfig{TapSettings: TapSettings{KafkaTopic: topic}})).Partitions(patient(t))
+		listed <- err
+	}()
 	failsWith(t, write(t, newSink(t, topic, nil), recordsOf("a")), 78, words)
 	failsWith(t, <-listed, 78, words)
 }

@@ -21,16 +21,12 @@ import (
 
 // TapConfig says which topic a tap reads, and how. Topic is needed.
 type TapConfig struct {
-	Topic
-	Group     string // gets the acked offsets, and says where a partition without a position begins; "" = none
-	NoCommit  bool   // the group gets no offsets, since an ack does not make a record safe
-	Latest    bool   // a partition without either begins at its end; false: at its start
-	UntilEnd  bool   // a partition ends where it ended when it was opened; false: it never does
-	Trim      bool   // a key or headers above the limits of a record are left out; false: they are an error
-	Blocks    bool   // a record has many values as lines, and no key or headers; Files and Origin do not go with it
-	Files     bool   // each value is a whole file; false: it is text
-	Origin    bool   // records have the headers host, path and line
-	SkipBlank bool   // blank values and tombstones are passed over
+	TapSettings
+	NoCommit  bool // the group gets no offsets, since an ack does not make a record safe
+	Blocks    bool // a record has many values as lines, and no key or headers; Files and Origin do not go with it
+	Files     bool // each value is a whole file; false: it is text
+	Origin    bool // records have the headers host, path and line
+	SkipBlank bool // blank values and tombstones are passed over
 
 	RecordMax int          // bytes of a value; 0 = stream.RecordBytesMax
 	Log       *slog.Logger // nil = discard
@@ -56,14 +52,14 @@ const listing = -1
 
 // NewTap makes a tap, which does not connect yet.
 func NewTap(cfg TapConfig) (*Tap, error) {
-	d, err := newDialer(cfg.Topic)
+	d, err := newDialer(cfg.KafkaTopic)
 	if err != nil {
 		return nil, err
 	}
 	cfg.Log, cfg.RecordMax = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)), cmp.Or(cfg.RecordMax, stream.RecordBytesMax)
 	if cfg.NoCommit && cfg.Group != "" {
 		cfg.Log.Warn("offsets are not committed to the group: a role downstream keeps its input only as long as the run", "group", cfg.Group,
-			"topic", cfg.Name, "remedy", "use --data-dir")
+			"topic", cfg.Topic, "remedy", "use --data-dir")
 	}
 	return &Tap{dialer: d, cfg: cfg, ends: make(map[int32]int64), troubles: make(map[int32]string)}, nil
 }

@@ -25,7 +25,7 @@ func TestPositionsAndTheGroup(t *testing.T) {
 	t.Parallel()
 	f := newFake(t, 2, nil)
 	f.put(1, "a b c")
-	tap := f.tap(TapConfig{Group: "g", UntilEnd: true})
+	tap := f.tap(TapConfig{TapSettings: TapSettings{Group: "g", UntilEnd: true}})
 	equal(t, "partitions", must(tap.Partitions(patient(t))), []string{"t/0", "t/1"})
 	equal(t, "lag", must(tap.Lag(patient(t), "t/1", nil)), stream.Lag{Unit: stream.LagOffsets, Behind: 3, Total: 3})
 	equal(t, "an empty partition", pass(t, tap, "t/0", nil).String(), "_")
@@ -36,7 +36,7 @@ func TestPositionsAndTheGroup(t *testing.T) {
 	check(t, errors.Join(err, r.Close()))
 	equal(t, "committed at Close", f.groupOffset(1), 1)
 	equal(t, "lag", must(tap.Lag(patient(t), "t/1", first.last())).Behind, 2)
-	equal(t, "a run without a position", pass(t, f.tap(TapConfig{Group: "g", UntilEnd: true, Latest: true}), "t/1", nil).String(), "_ b c")
+	equal(t, "a run without a position", pass(t, f.tap(TapConfig{TapSettings: TapSettings{Group: "g", UntilEnd: true, Latest: true}}), "t/1", nil).String(), "_ b c")
 	equal(t, "committed", f.groupOffset(1), 3)
 
 	rest := pass(t, tap, "t/1", first.last())
@@ -51,7 +51,7 @@ func TestLatestIsPinned(t *testing.T) {
 	t.Parallel()
 	f := newFake(t, 1, nil)
 	f.put(0, "old")
-	pin := pass(t, f.tap(TapConfig{Latest: true, UntilEnd: true}), "t/0", nil)
+	pin := pass(t, f.tap(TapConfig{TapSettings: TapSettings{Latest: true, UntilEnd: true}}), "t/0", nil)
 	equal(t, "first run", pin.String(), "_")
 
 	f.put(0, "new")
@@ -60,7 +60,7 @@ func TestLatestIsPinned(t *testing.T) {
 	must(grow.RequestWith(patient(t), f.client()))
 	f.put(1, "added")
 
-	tap := f.tap(TapConfig{Latest: true, UntilEnd: true})
+	tap := f.tap(TapConfig{TapSettings: TapSettings{Latest: true, UntilEnd: true}})
 	equal(t, "partitions", len(must(tap.Partitions(patient(t)))), 2)
 	r := must(tap.Again(t.Context(), "t/0", pin.last()))
 	defer r.Close()
@@ -81,7 +81,7 @@ func TestOnlyCommittedRecords(t *testing.T) {
 		}
 	}
 	f.put(0, "later")
-	tap := f.tap(TapConfig{Group: "g", UntilEnd: true})
+	tap := f.tap(TapConfig{TapSettings: TapSettings{Group: "g", UntilEnd: true}})
 	all := pass(t, tap, "t/0", nil)
 	equal(t, "numbers", all.String(), "_ _ _ yes _ _ _ _ _ again _")
 	equal(t, "committed, with the last marker", f.groupOffset(0), 10)
@@ -94,7 +94,7 @@ func TestRecordsKeepTheirNumbers(t *testing.T) {
 	t.Parallel()
 	f := newFake(t, 1, map[string]string{"cleanup.policy": "compact"})
 	f.put(0, "a=1 b=2 a=3 b=4 c=5")
-	tap := f.tap(TapConfig{UntilEnd: true})
+	tap := f.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}})
 	before := pass(t, tap, "t/0", nil)
 	equal(t, "at first", before.String(), "_ 1 2 3 4 5")
 	f.put(0, "d=6")
@@ -122,7 +122,7 @@ func TestBlocks(t *testing.T) {
 		check(t, c.Flush(patient(t)))
 	}
 	f.put(0, "z=z")
-	tap := f.tap(TapConfig{UntilEnd: true, Blocks: true, RecordMax: 8})
+	tap := f.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}, Blocks: true, RecordMax: 8})
 	all := pass(t, tap, "t/0", nil)
 	equal(t, "lines", fmt.Sprint(strings.Fields(all.String())), "[_ 0 a b c d e f a h z]")
 	equal(t, "several lines in a record", len(all.records) < 10, true)
@@ -181,7 +181,7 @@ func TestTopicCreatedAgain(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := newFake(t, 2, nil, kfake.MaxVersions(tt.versions))
-			tap := f.tap(TapConfig{Latest: true})
+			tap := f.tap(TapConfig{TapSettings: TapSettings{Latest: true}})
 			r := must(tap.Open(t.Context(), "t/0", nil))
 			defer r.Close()
 			next(t, r, 1)
@@ -190,7 +190,7 @@ func TestTopicCreatedAgain(t *testing.T) {
 			check(t, errors.Join(f.DeleteTopic("t"), f.CreateTopic("t", 1, nil)))
 			f.put(0, tt.words)
 
-			once := f.tap(TapConfig{Latest: true, UntilEnd: true})
+			once := f.tap(TapConfig{TapSettings: TapSettings{Latest: true, UntilEnd: true}})
 			restarted := must(once.Open(t.Context(), "t/0", old.last()))
 			defer restarted.Close()
 			for _, r := range []stream.Reader{r, restarted} {
@@ -216,7 +216,7 @@ func TestOversize(t *testing.T) {
 		failsWith(t, next(t, r, -1).err, 65, words)
 		r.Close()
 	}
-	tap := f.tap(TapConfig{UntilEnd: true, Trim: true})
+	tap := f.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true, Trim: true}})
 	equal(t, "key", pass(t, tap, "t/1", nil).records[0].Key, nil)
 	equal(t, "headers", pass(t, tap, "t/2", nil).records[0], stream.Out{Body: []byte("h"), Key: []byte("k"), Header: map[string]string{"h": "v"}})
 	f.log.has(t, "too large are left out")
@@ -226,10 +226,10 @@ func TestNoCommit(t *testing.T) {
 	t.Parallel()
 	f := newFake(t, 1, nil, kfake.NumBrokers(1))
 	f.put(0, "a")
-	pass(t, f.tap(TapConfig{Group: "g", UntilEnd: true}), "t/0", nil)
+	pass(t, f.tap(TapConfig{TapSettings: TapSettings{Group: "g", UntilEnd: true}}), "t/0", nil)
 	f.put(0, "b")
 	for range 2 {
-		equal(t, "a pass from the group's offset", pass(t, f.tap(TapConfig{Group: "g", NoCommit: true, UntilEnd: true}), "t/0", nil).String(), "_ b")
+		equal(t, "a pass from the group's offset", pass(t, f.tap(TapConfig{TapSettings: TapSettings{Group: "g", UntilEnd: true}, NoCommit: true}), "t/0", nil).String(), "_ b")
 	}
 	f.log.has(t, "--data-dir")
 }
@@ -240,7 +240,7 @@ func TestEndedReadersHoldNothing(t *testing.T) {
 	f := newFake(t, 1, nil, kfake.NumBrokers(1))
 	f.put(0, "a b")
 	for _, blocks := range []bool{false, true} {
-		r := must(f.tap(TapConfig{UntilEnd: true, Blocks: blocks}).Open(t.Context(), "t/0", nil))
+		r := must(f.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}, Blocks: blocks}).Open(t.Context(), "t/0", nil))
 		got, s := next(t, r, -1), r.(*reader).session
 		s.mu.Lock()
 		held := s.held
@@ -259,7 +259,7 @@ func TestFetchingIsBounded(t *testing.T) {
 	for i := range partitions * each {
 		check(t, c.ProduceSync(patient(t), &kgo.Record{Partition: int32(i % partitions), Value: value}).FirstErr())
 	}
-	tap, gate := f.tap(TapConfig{UntilEnd: true}), make(chan struct{})
+	tap, gate := f.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), make(chan struct{})
 	s := must(tap.acquire())
 	defer tap.release()
 	var readers sync.WaitGroup
@@ -326,7 +326,7 @@ func BenchmarkRead(b *testing.B) {
 	check(b, c.Flush(b.Context()))
 	b.SetBytes(records * size)
 	b.ReportAllocs()
-	for tap := f.tap(TapConfig{UntilEnd: true}); b.Loop(); {
+	for tap := f.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}); b.Loop(); {
 		r := must(tap.Open(b.Context(), "t/0", nil))
 		for err := error(nil); err == nil || err == stream.ErrGap; {
 			_, _, err = r.Next(b.Context())

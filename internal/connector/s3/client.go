@@ -34,7 +34,7 @@ func Parse(text string) (Address, error) { return urls.ParseS3(text) }
 type Client struct {
 	minio.Core
 	region    string // "": the store is asked for that of each bucket
-	keys      *keys
+	keys      *keyring
 	transport *http.Transport
 }
 
@@ -52,7 +52,7 @@ func connect() (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{region: p.setting("region", "AWS_REGION", "AWS_DEFAULT_REGION"), keys: &keys{profile: p}}
+	c := &Client{region: p.setting("region", "AWS_REGION", "AWS_DEFAULT_REGION"), keys: &keyring{profile: p}}
 	amazon := "https://s3.amazonaws.com"
 	if strings.HasPrefix(c.region, "cn-") {
 		amazon = "https://s3." + c.region + ".amazonaws.com.cn"

@@ -1,207 +1,172 @@
 package s3
 
 import (
-	"cmp"
+	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"net/http"
-	"os"
-	"path/filepath"
+	"log/slog"
 	"strings"
-	"sync"
-	"time"
 
-	"github.com/minio/minio-go/v7/pkg/credentials"
-	"gopkg.in/ini.v1"
-
+	"weir/internal/base/glob"
+	"weir/internal/base/keys"
+	"weir/internal/base/series"
 	"weir/internal/base/urls"
+	"weir/internal/connector"
+	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/write"
+	"weir/internal/connector/text"
 	"weir/stream"
 )
 
-const (
-	// keysKept is how long keys without an end are used before they are looked up again, since a file may get new ones. Other keys are
-	// renewed that long before their end.
-	keysKept = 5 * time.Minute
-	// metadataTimeout is how long the metadata service of EC2 may take, which most machines lack. The AWS CLI waits as long.
-	metadataTimeout = time.Second
-	// roleTimeout is how long a service that the environment names may take to give keys.
-	roleTimeout = 10 * time.Second
-)
-
-// profile has the settings of a profile in the files config and credentials.
-type profile struct {
-	name     string
-	settings map[string]string
+// TapSettings has the settings of the key s3.
+type TapSettings struct {
+	Patterns []string // s3://BUCKET/ and the pattern of a glob
 }
 
-func readProfile() (profile, error) {
-	p := profile{cmp.Or(os.Getenv("AWS_PROFILE"), "default"), make(map[string]string)}
-	home, _ := os.UserHomeDir() // without one there are no such files
-	found := false
-	for _, file := range [][2]string{{"AWS_CONFIG_FILE", "config"}, {"AWS_SHARED_CREDENTIALS_FILE", "credentials"}} {
-		path := cmp.Or(os.Getenv(file[0]), filepath.Join(cmp.Or(home, "/"), ".aws", file[1]))
-		text, err := os.ReadFile(path)
-		if errors.Is(err, fs.ErrNotExist) || err != nil && os.Getenv("AWS_ACCESS_KEY_ID") != "" {
-			continue
-		} else if err != nil {
-			return p, err
+// TapKind reads objects as the tap glob reads files.
+var TapKind = connector.Tap[*TapSettings]{
+	Name:    "s3",
+	Doc:     "The objects that match a pattern, as in s3://bucket/logs/*.gz.",
+	Type:    keys.Reading(keys.OneOrMore, readPatterns),
+	Options: []string{"watch", "csv"},
+	Traits: func(s *TapSettings, o connector.TapOptions) connector.TapTraits {
+		return connector.TapTraits{
+			Endless: o.Watch, Resumes: true, Rereadable: !o.Watch, StableIDs: true,
+			Sharable: true, Remote: true, Origin: true, WholeFiles: true,
+			Objects: s.Patterns, Versions: s.versions,
 		}
-		all, err := ini.Load(text)
-		if err != nil { // its text has the line, which may have a key
-			return p, fmt.Errorf("%s has a line that is neither [PROFILE] nor NAME = VALUE", path)
+	},
+	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
+		client, err := Connect()
+		if err != nil {
+			return nil, err
 		}
-		for _, name := range []string{p.name, "profile " + p.name} {
-			if section, err := all.GetSection(name); err == nil {
-				found = true
-				for _, key := range section.Keys() {
-					p.settings[key.Name()] = key.Value()
-				}
-			}
-		}
-	}
-	if !found && p.name != "default" {
-		return p, fmt.Errorf("AWS_PROFILE is %s, and neither the file config nor the file credentials has that profile", p.name)
-	}
-	return p, nil
+		cfg := env.Text
+		cfg.Shared = !env.Alone // One reader keeps the objects in order.
+		cfg.Series = env.OwnObjects
+		return read.Objects(NewStore(client, env.Log), s.Patterns, cfg)
+	},
 }
 
-// setting returns the first of the variables that is set, or else the profile's setting.
-func (p profile) setting(key string, variables ...string) string {
-	for _, name := range variables {
-		if value := os.Getenv(name); value != "" {
-			return value
-		}
-	}
-	return p.settings[key]
-}
-
-// origin is where keys come from.
-type origin int
-
-const (
-	fromNowhere origin = iota
-	fromVariables
-	fromProfile
-	fromRole
-)
-
-// keys is a credentials.Provider. The library's chain would hide why a source fails, and ask all sources again for each request.
-type keys struct {
-	profile profile
-
-	mu    sync.Mutex
-	value credentials.Value
-	from  origin
-	until time.Time
-}
-
-// Retrieve implements credentials.Provider.
-func (k *keys) Retrieve() (credentials.Value, error) { return k.RetrieveWithCredContext(nil) }
-
-// RetrieveWithCredContext implements credentials.Provider.
-func (k *keys) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
-	_, before := k.last()
-	value, from, err := k.find(cc, before)
+func (s *TapSettings) versions(ctx context.Context, own []string) (map[string]string, error) {
+	client, err := Connect()
 	if err != nil {
-		return value, err
+		return nil, err
 	}
-	until := time.Now().Add(keysKept)
-	if !value.Expiration.IsZero() {
-		until = value.Expiration.Add(-min(keysKept, time.Until(value.Expiration)/2))
-	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.value, k.from, k.until = value, from, until
-	return value, nil
+	defer client.Close()
+	return read.Versions(ctx, NewStore(client, slog.New(slog.DiscardHandler)), s.Patterns, text.Config{Series: own})
 }
 
-// find asks the variables, the profile, and then the role of the pod, the container or the machine. Without any, requests are anonymous.
-func (k *keys) find(cc *credentials.CredContext, before origin) (v credentials.Value, _ origin, err error) {
-	wrong := func(format string, args ...any) error { return &stream.ConfigError{Err: fmt.Errorf(format, args...)} }
-	has := func(key string) bool { return k.profile.settings[key] != "" }
-	switch v, _ = new(credentials.EnvAWS).Retrieve(); { // it has no errors
-	case v.AccessKeyID != "" && v.SecretAccessKey != "":
-		return v, fromVariables, nil
-	case v.AccessKeyID != "" || v.SecretAccessKey != "":
-		return v, before, wrong("only one of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY is set: set both")
-	case has("role_arn"):
-		return v, before, wrong("profile %s has role_arn, which weir does not read: use a profile with "+
-			"credential_process = aws configure export-credentials --profile %[1]s", k.profile.name)
-	case has("aws_access_key_id"), has("credential_process"), has("sso_role_name"):
-		if v, err = (&credentials.FileAWSCredentials{Profile: k.profile.name}).RetrieveWithCredContext(cc); err != nil && before == fromNowhere {
-			err = wrong("profile %s gives no credentials: %w", k.profile.name, err)
+// readPatterns reads a pattern or a list of them. One that ends with its bucket or a slash names all objects below.
+func readPatterns(d *keys.Decoder, n keys.Node, _ string) (*TapSettings, error) {
+	patterns, err := keys.Items(d, keys.AsList(n), "s3", "['s3://bucket/logs/*.gz']", func(v keys.Node) (string, error) {
+		pattern, err := d.Expanded(v, "s3")
+		if err != nil || d.Unresolved(pattern) {
+			return pattern, err
 		}
-		return v, fromProfile, err
+		at, err := urls.ParseS3(pattern)
+		if at.Key == "" || strings.HasSuffix(at.Key, "/") {
+			at.Key += "**"
+		}
+		if err == nil {
+			err = glob.Check(at.Key)
+		}
+		if err != nil {
+			return "", d.Fail(v, "s3: %v", err)
+		}
+		return at.String(), nil
+	})
+	return &TapSettings{patterns}, err
+}
+
+// SinkSettings has the settings of the key s3.
+type SinkSettings struct {
+	// Address is s3://BUCKET/KEY. The key has {n}, or the placeholders of write.CheckFileName, and may have {date} and {node}.
+	Address string
+}
+
+// numbered reports whether the sink puts many lines into each object. Otherwise each record is an object.
+func (s *SinkSettings) numbered() bool { return series.Series{Name: s.Address}.Numbered() }
+
+// SinkKind stores objects.
+var SinkKind = connector.Sink[*SinkSettings]{
+	Name:    "s3",
+	Doc:     "Objects in S3, as in 's3://bucket/out/{date}/part-{n}.gz'. With {name} or {id} instead of {n}, each record is an object.",
+	Type:    keys.Reading(keys.TextSchema, readAddress),
+	Options: []string{"header", "rotate"},
+	Check:   checkOptions,
+	Traits: func(s *SinkSettings, _ connector.SinkOptions) connector.SinkTraits {
+		if !s.numbered() {
+			return connector.SinkTraits{Repeats: connector.RepeatsNever, Objects: s.Address, RecordName: s.Address, Shown: s.Address}
+		}
+		return connector.SinkTraits{
+			Repeats: connector.RepeatsAfterCrash, Stores: connector.StoresText, HoldsAcks: true,
+			Objects: s.Address, Rotates: true, Shown: s.Address,
+		}
+	},
+	Open: func(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
+		return NewSink(SinkConfig{
+			Address: env.OnNode(s.Address), Size: env.Rotate.Size, Every: env.Rotate.Every, Header: env.Header, Role: env.FullRole(), Log: env.Log,
+		})
+	},
+}
+
+// readAddress reads an address. One that names a directory keeps the names of the files, as a directory sink does.
+func readAddress(d *keys.Decoder, n keys.Node, _ string) (*SinkSettings, error) {
+	text, err := d.Expanded(n, "s3")
+	if err != nil || d.Unresolved(text) {
+		return &SinkSettings{text}, err
 	}
-	role := &credentials.IAM{Client: &http.Client{Timeout: roleTimeout}}
-	named := cmp.Or(os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE"), os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"),
-		os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI")) != ""
-	nobody := credentials.Value{SignerType: credentials.SignatureAnonymous}
-	switch {
-	case os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "":
-		role.Endpoint = os.Getenv("AWS_ENDPOINT_URL_STS")
-	case named:
-	case strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true"):
-		return nobody, fromNowhere, nil
-	default: // no proxy leads to the metadata service
-		role.Endpoint = os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT")
-		role.Client = &http.Client{Timeout: metadataTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
+	at, err := urls.ParseS3(text)
+	if err == nil && (at.Key == "" || strings.HasSuffix(at.Key, "/")) && !strings.Contains(at.Key, "{n}") {
+		at.Key += connector.NameDefault
 	}
-	switch v, err = role.RetrieveWithCredContext(cc); {
-	case err == nil:
-		return v, fromRole, nil
-	case named || before == fromRole:
-		return v, before, fmt.Errorf("get the credentials of the role: %w", err)
+	if err == nil {
+		err = checkObjectKey(at.Key)
 	}
-	return nobody, fromNowhere, nil
-}
-
-// IsExpired implements credentials.Provider.
-func (k *keys) IsExpired() bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return !time.Now().Before(k.until)
-}
-
-// renew has the next request look the keys up again. It reports whether they may be new then.
-func (k *keys) renew() bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.until = time.Time{}
-	return k.from != fromVariables
-}
-
-func (k *keys) last() (credentials.Value, origin) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.value, k.from
-}
-
-func (k *keys) anonymous() bool {
-	_, from := k.last()
-	return from == fromNowhere
-}
-
-// source says where a user finds the key that may be in a variable.
-func (k *keys) source(variable string) string {
-	switch _, from := k.last(); from {
-	case fromProfile:
-		return strings.ToLower(variable) + " in profile " + k.profile.name
-	case fromRole:
-		return "the role of this machine"
+	if err != nil {
+		return nil, d.Fail(n, "s3: %v", err)
 	}
-	return variable
+	return &SinkSettings{at.String()}, nil
 }
 
-// hide returns a text without the secret key and the token.
-func (k *keys) hide(text string) string {
-	v, _ := k.last()
-	var secrets urls.Secrets
-	for _, secret := range []string{v.SessionToken, v.SecretAccessKey} {
-		if len(secret) >= 8 { // no store takes a shorter key, and such words are in any text
-			secrets = append(secrets, secret)
+// checkObjectKey returns what is wrong with the key of a sink's objects.
+func checkObjectKey(key string) error {
+	numbered := series.Series{Name: key}.Numbered()
+	plain := strings.NewReplacer("{date}", "2026-03-01", "{node}", "n", "{n}", "00000001").Replace(key)
+	if len(plain) > urls.S3KeyMax {
+		return fmt.Errorf("the key has %d bytes, and S3 takes at most %d", len(plain), urls.S3KeyMax)
+	}
+	for part := range strings.SplitSeq(plain, "/") {
+		if part == "" || part == "." || part == ".." {
+			return errors.New("the key has a part that is empty, . or .., which not all stores take")
 		}
 	}
-	return secrets.Hide(text)
+	if !strings.Contains(plain, "{") {
+		if numbered {
+			return nil
+		}
+		return errors.New("an object cannot be appended to, so the key needs {n} to tell the objects apart, as in 's3://bucket/out/part-{n}.gz'")
+	}
+	if err := write.CheckFileName(plain); err != nil {
+		return fmt.Errorf("%w; the key can also have {date}, {node} and {n}", err)
+	}
+	if numbered {
+		return errors.New("the key has {n}, which numbers objects of many records, and a placeholder of a single record: leave one out")
+	}
+	return nil
+}
+
+// checkOptions refuses the keys of a sink that its objects cannot follow.
+func checkOptions(d *keys.Decoder, n keys.Node, s *SinkSettings, o *connector.SinkOptions) error {
+	seen := keys.Of(n)
+	for _, key := range []string{"header", "rotate"} {
+		if seen[key] != nil && !s.numbered() && !d.Unresolved(s.Address) {
+			return d.Fail(seen[key], "sink has %s, which needs {n} in the address: without it each record is an object", key)
+		}
+	}
+	if o.Rotate.Size > urls.S3PutMax {
+		return d.Fail(seen["rotate"], "the size in rotate is above 5GiB, the most that S3 takes in one request")
+	}
+	return nil
 }

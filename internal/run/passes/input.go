@@ -4,18 +4,17 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"log/slog"
 	"maps"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"weir/internal/base/glob"
 	"weir/internal/connector"
-	"weir/internal/connector/s3"
+	"weir/internal/connector/kinds"
 	"weir/node"
 	"weir/node/spec"
-	"weir/node/tap"
 	"weir/stream"
 	"weir/topology"
 )
@@ -41,12 +40,13 @@ type input struct {
 func lookAt(f *spec.File, stdin *os.File) (_ *input, err error) {
 	in := &input{file: f, stdin: stdin}
 	for _, role := range f.Pipeline.Roles {
-		switch t := f.Roles[role.Name].Tap; {
-		case t == nil, t.File != "" && !t.Follow, len(t.Glob) > 0 && !t.Watch, t.Generate != nil && t.Generate.Records > 0:
-		case t.S3 != nil && !t.Watch:
+		switch t := kinds.OfTap(f.Roles[role.Name].Tap); {
+		case role.Kind != topology.KindTap, t.Rereadable:
 		case t.Stdin:
 			in.stdinRole = role.Name
 			in.stdinAt, _ = stdin.Seek(0, io.SeekCurrent) // list refuses what has no place
+		case t.Resumes && !t.Endless:
+			return nil, fmt.Errorf("the input of tap %s may have changed unnoticed, so its records cannot be read again", role.Name)
 		default:
 			return nil, fmt.Errorf("tap %s is live, so its records cannot be read again", role.Name)
 		}
@@ -69,10 +69,7 @@ func (in *input) list() (map[string]os.FileInfo, error) {
 	}
 	var written []os.FileInfo
 	for _, r := range in.file.Roles {
-		if r.Sink == nil {
-			continue
-		}
-		if info, err := os.Stat(r.Sink.File); err == nil {
+		if info, err := os.Stat(kinds.OfSink(r.Sink).File); err == nil {
 			written = append(written, info)
 		}
 	}
@@ -91,36 +88,32 @@ func (in *input) list() (map[string]os.FileInfo, error) {
 
 // versions returns the objects as they are now.
 func (in *input) versions() (map[string]string, error) {
-	var patterns []string
+	all := make(map[string]string)
 	for _, r := range in.file.Roles {
-		if r.Tap != nil && r.Tap.S3 != nil {
-			patterns = append(patterns, r.Tap.S3.Patterns...)
+		t := kinds.OfTap(r.Tap)
+		if t.Versions == nil {
+			continue
 		}
+		late := fmt.Errorf("%s was not listed within %v, so it cannot be read again", strings.Join(t.Objects, ", "), listMax)
+		ctx, cancel := context.WithTimeoutCause(context.Background(), listMax, late)
+		versions, err := t.Versions(ctx, in.file.S3Series())
+		cancel()
+		if err != nil {
+			return nil, err
+		}
+		maps.Copy(all, versions)
 	}
-	if len(patterns) == 0 {
-		return nil, nil
-	}
-	client, err := s3.Connect()
-	if err != nil {
-		return nil, err
-	}
-	defer client.Close()
-	late := fmt.Errorf("%s was not listed within %v, so it cannot be read again", patterns[0], listMax)
-	ctx, cancel := context.WithTimeoutCause(context.Background(), listMax, late)
-	defer cancel()
-	return tap.Versions(ctx, s3.NewStore(client, slog.New(slog.DiscardHandler)), patterns, tap.Config{Series: in.file.S3Series()})
+	return all, nil
 }
 
 // paths returns what the taps name.
 func (in *input) paths() (paths []string) {
 	for _, r := range in.file.Roles {
-		if r.Tap == nil {
-			continue
+		t := kinds.OfTap(r.Tap)
+		if t.File != "" {
+			paths = append(paths, t.File)
 		}
-		if r.Tap.File != "" {
-			paths = append(paths, r.Tap.File)
-		}
-		for _, pattern := range r.Tap.Glob {
+		for _, pattern := range t.Globs {
 			words, _ := glob.Find(pattern) // its tap says what is wrong
 			for _, w := range words {
 				paths = append(paths, w.Paths...)

@@ -3,6 +3,7 @@ package supervisor
 import (
 	"fmt"
 
+	"weir/internal/connector/kinds"
 	"weir/node/spec"
 )
 
@@ -20,7 +21,7 @@ func Plan(f *spec.File, voters int) []Node {
 	taken := make(map[string]bool)
 	for _, name := range f.Pipeline.Graph.Roles() {
 		role := f.Roles[name]
-		if role.Tap != nil && role.Tap.Put || role.IsTotal() {
+		if kinds.OfTap(role.Tap).Unserved || role.IsTotal() {
 			continue // any node is asked, or the nodes of the aggregate serve it
 		}
 		n := max(role.Nodes, 1)

@@ -21,6 +21,7 @@ import (
 
 	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
+	"weir/internal/connector/kinds"
 	"weir/node/api"
 	"weir/node/spec"
 )
@@ -154,10 +155,10 @@ func (f *fleet) start(n Node) {
 		args = append(append(args, "--socket", f.Socket), f.FirstArgs...)
 	}
 	c := &child{Node: n, cmd: &exec.Cmd{Path: f.Exe, Args: args, Env: f.Env}}
-	if role.Tap != nil && role.Tap.Stdin {
+	if kinds.OfTap(role.Tap).Stdin {
 		c.cmd.Stdin = os.Stdin
 	}
-	if role.Sink != nil && role.Sink.Stdout {
+	if kinds.OfSink(role.Sink).Stdout {
 		c.cmd.Stdout = terminal.Bare(f.Stdout)
 	}
 	log := func(text string) { f.calls <- func() { f.onLine(c, text) } } // The loop ends only after the child's output has.

@@ -1,0 +1,105 @@
+package keys
+
+import (
+	"math"
+	"time"
+)
+
+// The usual types of values.
+var (
+	// Text is a text that is not empty. It takes no variables.
+	Text = Reading(TextSchema, (*Decoder).Text)
+	// Expanded is a Text in which ${NAME} stands for the value of a variable.
+	Expanded = Reading(TextSchema, (*Decoder).Expanded)
+	// Path is an Expanded that is joined to the directory of the file.
+	Path = Reading(TextSchema, (*Decoder).Path)
+	// Bool is true or false.
+	Bool = Reading(Schema{"type": "boolean"}, Is("true", "true", "false").Read)
+	// Flag is the value of a key that is either true or left out.
+	Flag = Reading(Schema{"const": true}, Is("true", "true").Read)
+	// Hidden is an Expanded that is never printed.
+	Hidden = Reading(TextSchema, func(d *Decoder, n Node, key string) (Secret, error) {
+		text, err := d.Expanded(n, key)
+		return Secret(text), err
+	})
+	// Names is a list of names of fields.
+	Names = Reading(ListOf(TextSchema), func(d *Decoder, n Node, key string) ([]string, error) {
+		return Items(d, n, key, "[status, bytes]", func(v Node) (string, error) { return d.Text(v, "a name of "+key) })
+	})
+	// Separator is the text between two fields.
+	Separator = Reading(TextSchema, func(d *Decoder, n Node, key string) (string, error) {
+		switch text, _ := Scalar(n); text {
+		case "":
+			return "", d.Fail(n, "%s must be the text between two fields, as in ','", key)
+		case `\t`: // YAML has no escapes in single quotes.
+			return "\t", nil
+		default:
+			return text, nil
+		}
+	})
+)
+
+// Count is a whole number from 1 to high.
+func Count(high int) Type[int] {
+	return Reading(NumberFrom(1), func(d *Decoder, n Node, key string) (int, error) { return d.Number(n, key, 1, high) })
+}
+
+// Size is a number of bytes from 1 to high, as in 4KiB.
+func Size[T int | int64](high T) Type[T] {
+	return Reading(TextSchema, func(d *Decoder, n Node, key string) (T, error) {
+		bytes, err := d.Size(n, key, int(min(high, math.MaxInt)))
+		return T(bytes), err
+	})
+}
+
+// Duration is a time from 1 ms to high, as in 30s.
+func Duration(high time.Duration) Type[time.Duration] {
+	return Reading(TextSchema, func(d *Decoder, n Node, key string) (time.Duration, error) { return d.Duration(n, key, high) })
+}
+
+// OneOf is one of the words.
+func OneOf[T ~string](words ...T) Type[T] {
+	var texts []string
+	for _, word := range words {
+		texts = append(texts, string(word))
+	}
+	return Reading(Schema{"enum": texts}, func(d *Decoder, n Node, key string) (T, error) {
+		word, err := d.Word(n, key, texts)
+		return T(word), err
+	})
+}
+
+// Is is one of the words. Its value is whether that is the word yes.
+func Is(yes string, words ...string) Type[bool] {
+	return Reading(Schema{"enum": words}, func(d *Decoder, n Node, key string) (bool, error) {
+		word, err := d.Word(n, key, words)
+		return word == yes, err
+	})
+}
+
+// Limited is an Expanded of at most so many bytes.
+func Limited(bytesMax int) Type[string] {
+	return Reading(TextSchema, func(d *Decoder, n Node, key string) (string, error) {
+		text, err := d.Expanded(n, key)
+		if err == nil && len(text) > bytesMax && !d.Unresolved(text) {
+			err = d.Fail(n, "%s has %d bytes, it can have %d", key, len(text), bytesMax)
+		}
+		return text, err
+	})
+}
+
+// Later is a value that the caller reads when it has the other keys of the mapping.
+func Later(s Schema) Type[Node] {
+	return Reading(s, func(_ *Decoder, n Node, _ string) (Node, error) { return n, nil })
+}
+
+// Secret is a text that is never printed. Only string(s) shows it.
+type Secret string
+
+func (Secret) String() string { return "***" }
+
+// GoString is for %#v.
+func (s Secret) GoString() string { return s.String() }
+
+// MarshalText is for JSON.
+func (s Secret) MarshalText() ([]byte, error) { return []byte(s.String()), nil }

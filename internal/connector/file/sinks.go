@@ -1,0 +1,80 @@
+package file
+
+import (
+	"cmp"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"weir/internal/base/keys"
+	"weir/internal/connector"
+	"weir/internal/connector/file/write"
+	"weir/stream"
+)
+
+// SinkKind writes one file, or a series of them.
+var SinkKind = connector.Sink[string]{
+	Name:    "file",
+	Doc:     "A file to write. {node} is the node, and with rotate {date} is the day and {n} a number; .gz and .zst are compressed.",
+	Type:    pathType("sink: stdout"),
+	Options: []string{"append", "header", "rotate"},
+	Check: func(d *keys.Decoder, n keys.Node, path string, o *connector.SinkOptions) error {
+		if err := o.Series(path).Check(); err != nil && !d.Unresolved(path) {
+			return d.Fail(keys.Of(n)["rotate"], "%v", err)
+		}
+		return nil
+	},
+	Traits: sinkTraits,
+	Open: func(path string, env connector.SinkEnv) (stream.Sink, error) {
+		if err := refuseStream(path, "sink: stdout"); err != nil {
+			return nil, err
+		}
+		path = env.OnNode(path)
+		if env.Series(path).Rotates() {
+			return write.OpenSeries(write.SeriesConfig{Path: path, Size: env.Rotate.Size, Every: env.Rotate.Every, Header: env.Header, Log: env.Log})
+		}
+		return write.OpenFile(write.FileConfig{Path: path, Append: env.Append, Keep: env.Keep, Header: env.Header, Log: env.Log})
+	},
+}
+
+func sinkTraits(path string, o connector.SinkOptions) connector.SinkTraits {
+	t := connector.SinkTraits{Repeats: connector.RepeatsOnOtherNode, Stores: connector.StoresText, Locks: true, File: path, Sample: path, Shown: path}
+	if s := o.Series(path); s.Rotates() {
+		t.Rotates = true
+		t.Sample = s.Path(time.Time{}, 1)
+		t.Shown = s.Shown()
+	} else if s.HasPlaceholder() {
+		t.Warning = "has {date} or {n} in the name of its file, which are plain text without rotate: add rotate, as in rotate: {every: 24h}"
+	}
+	if !strings.Contains(path, "{node}") {
+		ext := filepath.Ext(path)
+		t.Clash = "one file: name it " + strings.TrimSuffix(filepath.Base(path), ext) + "-{node}" + ext
+	}
+	return t
+}
+
+// DirectorySinkKind writes a file for each record.
+var DirectorySinkKind = connector.Sink[string]{
+	Name:    "directory",
+	Doc:     "A directory in which each record becomes a file.",
+	Type:    keys.Path,
+	Options: []string{"name"},
+	Check: func(d *keys.Decoder, n keys.Node, _ string, o *connector.SinkOptions) error {
+		o.Name = cmp.Or(o.Name, connector.NameDefault)
+		if err := write.CheckFileName(o.Name); err != nil && !d.Unresolved(o.Name) {
+			return d.Fail(keys.ValueOf(n, "name"), "name is %q: %v", keys.Clip(o.Name), err)
+		}
+		return nil
+	},
+	Traits: func(dir string, o connector.SinkOptions) connector.SinkTraits {
+		sample := dir + "/" + placeholder.ReplaceAllString(strings.TrimPrefix(o.Name, "{dir}/"), "x")
+		return connector.SinkTraits{Repeats: connector.RepeatsOnOtherNode, Locks: true, Directory: dir, RecordName: o.Name, Sample: sample, Shown: dir}
+	},
+	Open: func(dir string, env connector.SinkEnv) (stream.Sink, error) {
+		return write.OpenDirectory(write.DirectoryConfig{Path: env.OnNode(dir), Name: env.Name, Log: env.Log})
+	},
+}
+
+// placeholder matches what a record fills in.
+var placeholder = regexp.MustCompile(`\{[^}]*\}`)

@@ -1,0 +1,111 @@
+package file
+
+import (
+	"os"
+	"path/filepath"
+
+	"weir/internal/base/glob"
+	"weir/internal/base/keys"
+	"weir/internal/connector"
+	"weir/internal/connector/file/read"
+	"weir/stream"
+)
+
+// TapKind reads or follows one file.
+var TapKind = connector.Tap[string]{
+	Name:    "file",
+	Doc:     "A file to read.",
+	Type:    pathType("tap: stdin"),
+	Options: []string{"follow", "csv"},
+	Check: func(d *keys.Decoder, n keys.Node, _ string, o *connector.TapOptions) error {
+		if o.CSV && o.Follow {
+			return d.Fail(keys.Of(n)["csv"], "tap has csv, which does not go with follow: read a file that grows by {sh: 'tail -n +1 -f PATH', csv: true}")
+		}
+		return nil
+	},
+	Traits: func(path string, o connector.TapOptions) connector.TapTraits {
+		return tapTraits(path, nil, o)
+	},
+	Open: func(path string, env connector.TapEnv) (stream.Tap, error) {
+		if err := refuseStream(path, "tap: stdin"); err != nil {
+			return nil, err
+		}
+		if env.Follow {
+			return read.Follow(path, env.Text)
+		}
+		return read.File(path, env.Text)
+	},
+}
+
+var (
+	// GlobTapKind reads the files that match patterns.
+	GlobTapKind = globKind("glob", "The files that match a pattern. ** is any number of directories.", keys.Reading(keys.OneOrMore, readGlobs))
+	// DirectoryTapKind is another way to write a glob.
+	DirectoryTapKind = globKind("directory", "All files of a directory.", keys.Reading(keys.TextSchema, readDirectory))
+)
+
+func globKind(name, doc string, patterns keys.Type[[]string]) connector.Tap[[]string] {
+	return connector.Tap[[]string]{
+		Name:    name,
+		Doc:     doc,
+		Type:    patterns,
+		Options: []string{"watch", "csv"},
+		Traits:  func(patterns []string, o connector.TapOptions) connector.TapTraits { return tapTraits("", patterns, o) },
+		Open: func(patterns []string, env connector.TapEnv) (stream.Tap, error) {
+			return read.Glob(patterns, env.Text)
+		},
+	}
+}
+
+func tapTraits(path string, patterns []string, o connector.TapOptions) connector.TapTraits {
+	endless := o.Follow || o.Watch
+	return connector.TapTraits{
+		Endless: endless, Resumes: true, Rereadable: !endless, StableIDs: true, Ordered: !o.Watch,
+		Sharable: true, Origin: true, WholeFiles: !o.Follow, Follows: o.Follow,
+		File: path, Globs: patterns,
+		Size: func() int64 { return read.Size(path, patterns) },
+	}
+}
+
+func readDirectory(d *keys.Decoder, n keys.Node, key string) ([]string, error) {
+	dir, err := d.Path(n, key)
+	return []string{glob.Quote(dir) + "/*"}, err
+}
+
+// readGlobs reads a pattern or a list of them.
+func readGlobs(d *keys.Decoder, n keys.Node, _ string) ([]string, error) {
+	return keys.Items(d, keys.AsList(n), "glob", "['logs/*.txt']", func(v keys.Node) (string, error) {
+		g, err := readPattern(d, v)
+		if err != nil {
+			return "", err
+		}
+		if err := glob.Check(g); err != nil && !d.Unresolved(g) {
+			return "", d.Fail(v, "glob: %v", err)
+		}
+		return g, nil
+	})
+}
+
+// readPattern reads one pattern. The name of the file's directory is no pattern, nor is a variable's value that names a directory or a file.
+func readPattern(d *keys.Decoder, n keys.Node) (string, error) {
+	text, err := d.Text(n, "glob")
+	if err != nil {
+		return "", err
+	}
+	pattern, err := d.ExpandBy(n, text, func(before, value, _ string) string {
+		if quoted := glob.Quote(value); quoted != value {
+			path, _ := glob.Prefix(before)
+			if _, err := os.Lstat(d.Join(path + value)); err == nil {
+				return quoted
+			}
+		}
+		return value
+	})
+	if err == nil && pattern == "" {
+		_, err = d.Expanded(n, "glob") // it says that the value is empty
+	}
+	if err != nil || filepath.IsAbs(pattern) {
+		return pattern, err
+	}
+	return filepath.Join(glob.Quote(d.Dir), pattern), nil
+}

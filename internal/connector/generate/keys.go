@@ -1,0 +1,45 @@
+package generate
+
+import (
+	"cmp"
+	"math"
+
+	"weir/internal/base/keys"
+	"weir/internal/connector"
+	"weir/stream"
+	"weir/topology"
+)
+
+// sizeDefault is the size of a line, in bytes.
+const sizeDefault = 128
+
+// TapSettings says what made-up records look like.
+type TapSettings struct {
+	Records int `json:",omitempty"` // how many; 0 = without end
+	Size    int `json:",omitempty"` // bytes of a line, without its end; 0 = 128
+	Rate    int `json:",omitempty"` // records a second; 0 = as fast as they are taken
+}
+
+func (s *TapSettings) keys() keys.Set {
+	return keys.Set{
+		"records": keys.Count(math.MaxInt).Into(&s.Records, "How many lines (default: without end)."),
+		"size":    keys.Size(topology.RecordBytesCeiling).Into(&s.Size, "The size of a line, as in 1KiB (default: 128)."),
+		"rate":    keys.Count(math.MaxInt).Into(&s.Rate, "How many lines a second (default: as many as are taken)."),
+	}
+}
+
+// TapKind makes lines up.
+var TapKind = connector.Tap[*TapSettings]{
+	Name: "generate",
+	Doc:  "Makes lines up.",
+	Type: keys.Object[TapSettings]{Keys: (*TapSettings).keys}.Type(),
+	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
+		return connector.TapTraits{
+			Endless: s.Records == 0, Resumes: true, Rereadable: s.Records > 0, StableIDs: true, Ordered: true, Trickles: s.Rate > 0,
+			Size: func() int64 { return int64(s.Records) * int64(cmp.Or(s.Size, sizeDefault)+1) },
+		}
+	},
+	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
+		return NewTap(Lines{Records: s.Records, Size: cmp.Or(s.Size, sizeDefault), Rate: float64(s.Rate)}, env.Text)
+	},
+}

@@ -1,0 +1,162 @@
+package http
+
+import (
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/net/http/httpguts"
+
+	"weir/internal/base/keys"
+	"weir/internal/connector"
+	"weir/stream"
+)
+
+// TapSettings says where requests come from.
+type TapSettings struct {
+	Listen string // host:port
+	Path   string `json:",omitempty"`
+}
+
+func (s *TapSettings) keys() keys.Set {
+	return keys.Set{
+		"listen": keys.Reading(keys.TextSchema, readListen).Into(&s.Listen, "The address to listen on, as in ':8080' or '10.0.0.1:8080'."),
+		"path":   keys.Text.Checked(checkPath).Into(&s.Path, "The path of the requests."),
+	}
+}
+
+// TapKind takes requests.
+var TapKind = connector.Tap[*TapSettings]{
+	Name: "http",
+	Doc:  "An address. The body of each POST to it is a record.",
+	Type: keys.Object[TapSettings]{
+		Keys: (*TapSettings).keys, Default: TapSettings{Path: "/"}, Short: "listen", Needs: []string{"listen"}, Example: "{listen: ':8080'}",
+	}.Type(),
+	Traits: func(*TapSettings, connector.TapOptions) connector.TapTraits {
+		return connector.TapTraits{Endless: true, Listens: true, Messages: true, Origin: true}
+	},
+	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
+		return NewTap(Listen(*s), env.Text)
+	},
+}
+
+func readListen(d *keys.Decoder, n keys.Node, key string) (string, error) {
+	listen, err := d.Expanded(n, key)
+	if err != nil || d.Unresolved(listen) {
+		return listen, err
+	}
+	host, port, err := net.SplitHostPort(listen)
+	if p, bad := strconv.ParseUint(port, 10, 16); err != nil || bad != nil || p == 0 {
+		return "", d.Fail(n, "listen is %q: write it as ':8080', which is 127.0.0.1, or as '10.0.0.1:8080'", listen)
+	}
+	if host == "" {
+		return "127.0.0.1:" + port, nil
+	}
+	return listen, nil
+}
+
+func checkPath(d *keys.Decoder, n keys.Node, path string) error {
+	if !strings.HasPrefix(path, "/") || strings.ContainsAny(path, "?# ") {
+		return d.Fail(n, "path is %q: write it as /in", path)
+	}
+	return nil
+}
+
+const (
+	// endpointHeadersMax is the most headers of an endpoint: as many as of a record.
+	endpointHeadersMax = 32
+	// timeoutMax is the longest that an endpoint may take.
+	timeoutMax = time.Hour
+)
+
+// Endpoint is the address that a sink, or a role with http, posts to.
+type Endpoint struct {
+	URL     connector.URL
+	Header  map[string]keys.Secret `json:",omitempty"`
+	Timeout time.Duration          `json:",omitempty"` // 0 = 30 s
+	Method  string                 `json:",omitempty"` // "" = POST
+	Dead    []int                  `json:",omitempty"` // statuses that make a dead letter
+	Retry   []int                  `json:",omitempty"` // statuses that ask for later
+}
+
+// Headers returns the headers with their secret values.
+func (e *Endpoint) Headers() map[string]string {
+	plain := make(map[string]string, len(e.Header))
+	for name, value := range e.Header {
+		plain[name] = string(value)
+	}
+	return plain
+}
+
+func (e *Endpoint) keys() keys.Set {
+	return keys.Set{
+		"url":     connector.URLType("http", "https").Into(&e.URL, "The URL. {json:FIELD} stands for a field of the record."),
+		"method":  keys.Reading(keys.TextSchema, readMethod).Into(&e.Method, "GET, HEAD, POST, PUT, PATCH or DELETE (default: POST)."),
+		"header":  keys.Reading(keys.MapOf(keys.TextSchema), readHeader).Into(&e.Header, "The headers of each request. A value may use ${NAME}."),
+		"timeout": keys.Duration(timeoutMax).Into(&e.Timeout, "How long a request may take (default: 30s)."),
+		"dead":    statusesType(&e.Retry).Into(&e.Dead, "The statuses that make a dead letter of the record."),
+		"retry":   statusesType(&e.Dead).Into(&e.Retry, "The statuses after which the record waits and is sent again."),
+	}
+}
+
+// EndpointType is a URL, or a mapping with one.
+var EndpointType = keys.Object[Endpoint]{Keys: (*Endpoint).keys, Short: "url", Needs: []string{"url"}, Example: "{url: 'https://example.org/in'}"}.Type()
+
+// SinkKind makes a request of each record.
+var SinkKind = connector.Sink[*Endpoint]{
+	Name:   "http",
+	Doc:    "An endpoint that gets each record.",
+	Type:   EndpointType,
+	Traits: func(*Endpoint, connector.SinkOptions) connector.SinkTraits { return connector.SinkTraits{Posts: true} },
+	Open: func(e *Endpoint, env connector.SinkEnv) (stream.Sink, error) {
+		return NewSink(SinkConfig{
+			URL: string(e.URL), Header: e.Headers(), Timeout: e.Timeout, Method: e.Method, Dead: e.Dead, Retry: e.Retry,
+			Ordered: env.Ordered, Attempts: env.Attempts,
+		})
+	},
+}
+
+// readMethod reads the method of an endpoint, in either case.
+func readMethod(d *keys.Decoder, n keys.Node, _ string) (string, error) {
+	methods := []string{"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"}
+	if s, _ := keys.Scalar(n); slices.Contains(methods, strings.ToUpper(s)) {
+		return strings.ToUpper(s), nil
+	}
+	return d.Word(n, "method", methods)
+}
+
+// readHeader reads what is sent with each request.
+func readHeader(d *keys.Decoder, n keys.Node, _ string) (map[string]keys.Secret, error) {
+	header := make(map[string]keys.Secret)
+	err := d.Each(n, "header", func(name string, at, v keys.Node) error {
+		if !httpguts.ValidHeaderFieldName(name) {
+			return d.Fail(at, "%q is no name of a header", name)
+		}
+		text, err := d.Expanded(v, name)
+		if err == nil && strings.ContainsAny(text, "\r\n") {
+			err = d.Fail(v, "%s has more than one line", name)
+		}
+		header[name] = keys.Secret(text)
+		return err
+	})
+	if err == nil && len(header) > endpointHeadersMax {
+		err = d.Fail(n, "header has %d entries, it can have %d", len(header), endpointHeadersMax)
+	}
+	return header, err
+}
+
+// statusesType is a list of statuses that the other list does not have.
+func statusesType(other *[]int) keys.Type[[]int] {
+	return keys.Reading(keys.ListOf(keys.NumberFrom(300)), func(d *keys.Decoder, n keys.Node, key string) ([]int, error) {
+		all, err := keys.Items(d, n, key, "[404, 409]", func(v keys.Node) (int, error) {
+			status, err := d.Number(v, "a status of "+key, 300, 599)
+			if err == nil && slices.Contains(*other, status) {
+				err = d.Fail(v, "%d is in dead and in retry: it can mean only one of them", status)
+			}
+			return status, err
+		})
+		return keys.Distinct(all), err
+	})
+}

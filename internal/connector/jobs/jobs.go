@@ -1,0 +1,77 @@
+// Package jobs declares the tap of jobs and the sink of their results. Package node/job, whose names are released, implements both.
+package jobs
+
+import (
+	"time"
+
+	"weir/internal/base/keys"
+	"weir/internal/connector"
+	"weir/node/job"
+	"weir/stream"
+	"weir/topology"
+)
+
+const (
+	// jobsMax is how many jobs of a pipeline may be open by default, and the most.
+	jobsMax = 10_000
+	// historyMax is how many ended ones are kept by default, and the most.
+	historyMax = 10_000
+	// bytesMin holds the largest job, and bytesMax is what the log holds for all pipelines.
+	bytesMin, bytesMax = 128 << 10, 4 << 20
+	// timeoutMax is the longest timeout of a job.
+	timeoutMax = time.Hour
+)
+
+// TapSettings limits the jobs of a pipeline.
+type TapSettings struct {
+	Max     int           // that have not ended
+	History int           // that have ended and are kept
+	Timeout time.Duration `json:",omitempty"` // of each; 0 = none
+	Bytes   int           `json:",omitempty"` // of the open jobs; 0 = as many as the cluster holds
+	Partial bool          `json:",omitempty"` // a result is enough, though a part of the job failed
+}
+
+func defaults() *TapSettings { return &TapSettings{Max: jobsMax, History: historyMax} }
+
+func (s *TapSettings) keys() keys.Set {
+	return keys.Set{
+		"max":     keys.Count(jobsMax).Into(&s.Max, "How many jobs may be open at once."),
+		"bytes":   keys.Size(bytesMax).Checked(checkBytes).Into(&s.Bytes, "How much the open jobs may hold together, as in 1MiB."),
+		"history": keys.Count(historyMax).Into(&s.History, "How many jobs are kept after their end."),
+		"timeout": keys.Duration(timeoutMax).Into(&s.Timeout, "How long a job may take, as in 5m."),
+		"partial": keys.Flag.Into(&s.Partial, "A result is enough, though a part of the job failed."),
+	}
+}
+
+func checkBytes(d *keys.Decoder, n keys.Node, bytes int) error {
+	if bytes < bytesMin {
+		return d.Fail(n, "bytes must be at least %dKiB, so that the largest job fits", bytesMin>>10)
+	}
+	return nil
+}
+
+// TapKind reads the jobs in the cluster's log.
+var TapKind = connector.Tap[*TapSettings]{
+	Name:    "jobs",
+	Doc:     "Takes the jobs that weir submit brings.",
+	Type:    keys.Object[TapSettings]{Keys: (*TapSettings).keys, Default: *defaults()}.Type(),
+	Bare:    defaults,
+	Ignores: []string{"csv"},
+	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
+		limits := &topology.Jobs{Max: s.Max, Bytes: s.Bytes, History: s.History, Timeout: s.Timeout, Partial: s.Partial}
+		return connector.TapTraits{Endless: true, Resumes: true, StableIDs: true, Remote: true, Messages: true, Jobs: limits}
+	},
+	Open: func(*TapSettings, connector.TapEnv) (stream.Tap, error) { return new(job.Tap), nil },
+}
+
+// SinkKind stores the results of jobs.
+var SinkKind = connector.Sink[bool]{
+	Name: "result",
+	Doc:  "Gives the record to who submitted the job.",
+	Type: keys.Flag,
+	Bare: connector.NoSettings,
+	Traits: func(bool, connector.SinkOptions) connector.SinkTraits {
+		return connector.SinkTraits{Repeats: connector.RepeatsNever, Results: true}
+	},
+	Open: func(bool, connector.SinkEnv) (stream.Sink, error) { return new(job.Sink), nil },
+}

@@ -1,0 +1,204 @@
+package kafka
+
+import (
+	"net"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"weir/internal/base/keys"
+	"weir/internal/connector"
+	"weir/stream"
+	"weir/topology"
+)
+
+// KafkaTopic says where a topic is, and how to connect. Its name is released, as that of an embedded field.
+type KafkaTopic struct {
+	Brokers []string // HOST:PORT
+	Topic   string
+	TLS     *TLS  `json:",omitempty"`
+	SASL    *SASL `json:",omitempty"`
+}
+
+// TLS has the paths of PEM files.
+type TLS struct {
+	CA        string `json:",omitempty"` // "" = the system's authorities
+	Cert, Key string `json:",omitempty"` // of the client; "" = none
+}
+
+// SASL is a login.
+type SASL struct {
+	Mechanism      string      // plain, scram-sha-256 or scram-sha-512
+	User, Password keys.Secret // hosted brokers have a token as the user
+}
+
+// TapSettings is a topic whose records are read.
+type TapSettings struct {
+	KafkaTopic
+	Group    string `json:",omitempty"` // gets the acked offsets; "" = none
+	Latest   bool   `json:",omitempty"` // from: latest
+	UntilEnd bool   `json:",omitempty"` // until: end
+	Trim     bool   `json:",omitempty"` // oversize: trim
+}
+
+// SinkSettings is a topic that a sink writes.
+type SinkSettings struct {
+	KafkaTopic
+	Key *topology.Key `json:",omitempty"` // nil: that of the record
+}
+
+const (
+	// brokersMax is the most brokers that a file names. The client learns of the others from these.
+	brokersMax = 64
+	// groupBytesMax is the most of a group's name, in bytes: longer ones are mistakes.
+	groupBytesMax = 255
+)
+
+var saslMechanisms = []string{"plain", "scram-sha-256", "scram-sha-512"}
+
+const example = "{brokers: ['127.0.0.1:9092'], topic: orders}"
+
+func (t *KafkaTopic) keys() keys.Set {
+	return keys.Set{
+		"brokers": keys.Reading(keys.OneOrMore, readBrokers).Into(&t.Brokers, "The brokers to ask first, as HOST:PORT."),
+		"topic":   keys.Reading(keys.TextSchema, readTopic).Into(&t.Topic, "The name of the topic, which must exist."),
+		"tls":     keys.Reading(keys.AnyOf(keys.Bool.Schema, new(TLS).keys().Schema()), readTLS).Into(&t.TLS, "Connects by TLS."),
+		"sasl":    keys.Reading(new(SASL).keys().Schema("mechanism", "user", "password"), readSASL).Into(&t.SASL, "Logs in by SASL."),
+	}
+}
+
+func (s *TapSettings) keys() keys.Set {
+	return s.KafkaTopic.keys().With(keys.Set{
+		"group":    keys.Limited(groupBytesMax).Into(&s.Group, "The consumer group that gets the acked offsets."),
+		"from":     keys.Is("latest", "earliest", "latest").Into(&s.Latest, "Where a partition begins that has no position and no committed offset (default: earliest)."),
+		"until":    keys.Is("end", "end").Into(&s.UntilEnd, "Reads what the topic has, and ends."),
+		"oversize": keys.Is("trim", "fail", "trim").Into(&s.Trim, "What becomes of a key or headers above the limits of a record (default: fail)."),
+	})
+}
+
+// TapKind reads a topic.
+var TapKind = connector.Tap[*TapSettings]{
+	Name: "kafka",
+	Doc:  "Reads the records of a Kafka topic.",
+	Type: keys.Object[TapSettings]{Keys: (*TapSettings).keys, Needs: []string{"brokers", "topic"}, Example: example}.Type(),
+	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
+		return connector.TapTraits{
+			Endless: !s.UntilEnd, Resumes: true, StableIDs: true, Commits: s.Group != "",
+			Remote: true, Headers: true, Origin: true, WholeFiles: true,
+		}
+	},
+	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
+		cut := env.Text
+		return NewTap(TapConfig{
+			TapSettings: *s, NoCommit: env.VolatileAcks, Log: env.Log,
+			Blocks: cut.Block, Files: cut.Files, Origin: cut.Origin != nil, SkipBlank: cut.SkipBlank && !cut.Files, RecordMax: cut.RecordMax,
+		})
+	},
+}
+
+func (s *SinkSettings) keys() keys.Set {
+	key := new(topology.Key)
+	return s.KafkaTopic.keys().With(keys.Set{"key": connector.RecordKey(key).Then(func() { s.Key = key })})
+}
+
+// SinkKind writes a topic.
+var SinkKind = connector.Sink[*SinkSettings]{
+	Name: "kafka",
+	Doc:  "Writes each line to a Kafka topic.",
+	Type: keys.Object[SinkSettings]{Keys: (*SinkSettings).keys, Needs: []string{"brokers", "topic"}, Example: example}.Type(),
+	Traits: func(*SinkSettings, connector.SinkOptions) connector.SinkTraits {
+		return connector.SinkTraits{Stores: connector.StoresMessages}
+	},
+	Open: func(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) { return NewSink(*s, env.Log) },
+}
+
+// readBrokers reads one text or a list of them. A text may have several brokers with commas between them, as variables often do.
+func readBrokers(d *keys.Decoder, n keys.Node, _ string) (all []string, _ error) {
+	for _, v := range keys.AsList(n).Content {
+		text, err := d.Expanded(v, "brokers")
+		if err != nil {
+			return nil, err
+		}
+		for broker := range strings.SplitSeq(text, ",") {
+			if broker = strings.TrimSpace(broker); !strings.Contains(broker, ":") && broker != "" && !d.Unresolved(broker) {
+				broker += ":9092"
+			}
+			host, port, err := net.SplitHostPort(broker)
+			p, bad := strconv.ParseUint(port, 10, 16)
+			if !d.Unresolved(broker) && (err != nil || bad != nil || p == 0 || host == "" || strings.ContainsAny(host, "/@ ")) {
+				return nil, d.Fail(v, "a broker must be HOST:PORT, without a scheme or a user: tls and sasl are keys of their own") // it may have a password
+			}
+			all = append(all, broker)
+		}
+	}
+	if len(all) == 0 {
+		return nil, d.Fail(n, "brokers is empty")
+	}
+	if len(all) > brokersMax {
+		return nil, d.Fail(n, "brokers has %d entries, it can have %d", len(all), brokersMax)
+	}
+	return all, nil
+}
+
+func readTopic(d *keys.Decoder, n keys.Node, _ string) (string, error) {
+	s, err := d.Expanded(n, "topic")
+	if legal, _ := regexp.MatchString(`^[a-zA-Z0-9._-]+$`, s); err == nil && !d.Unresolved(s) && (!legal || len(s) > 249 || s == "." || s == "..") {
+		err = d.Fail(n, "topic is %q: Kafka allows letters a-z and A-Z, digits, '.', '_' and '-', 249 at most", keys.Clip(s))
+	}
+	return s, err
+}
+
+func (t *TLS) keys() keys.Set {
+	return keys.Set{
+		"ca":   keys.Path.Into(&t.CA, "A PEM file with the authorities to trust (default: the system's)."),
+		"cert": keys.Path.Into(&t.Cert, "A PEM file with the client's certificate."),
+		"key":  keys.Path.Into(&t.Key, "A PEM file with the key of that certificate."),
+	}
+}
+
+// readTLS reads true, false or a mapping.
+func readTLS(d *keys.Decoder, n keys.Node, _ string) (*TLS, error) {
+	var t TLS
+	if !keys.IsMapping(n) {
+		word, err := d.Word(n, "tls", []string{"true", "false"})
+		if word != "true" {
+			return nil, err
+		}
+		return &t, nil
+	}
+	err := d.Mapping(n, "tls", t.keys())
+	if err == nil && (t.Cert == "") != (t.Key == "") {
+		err = d.Fail(n, "tls needs both cert and key for a client certificate")
+	}
+	return &t, err
+}
+
+func (s *SASL) keys() keys.Set {
+	return keys.Set{
+		"mechanism": keys.Reading(keys.TextSchema, readMechanism).Into(&s.Mechanism, keys.Or(saslMechanisms)+"."),
+		"user":      keys.Hidden.Into(&s.User, "The name of the user."),
+		"password":  keys.Hidden.Into(&s.Password, "The password, as in '${PASSWORD}'."),
+	}
+}
+
+// readSASL reads a login. No error repeats a text in place of the mapping, since that may have a password.
+func readSASL(d *keys.Decoder, n keys.Node, key string) (s *SASL, err error) {
+	s = new(SASL)
+	if keys.IsMapping(n) {
+		err = d.Mapping(n, key, s.keys())
+	}
+	if err == nil && (s.Mechanism == "" || s.User == "" || s.Password == "") {
+		err = d.Fail(n, "sasl needs mechanism, user and password, as in {mechanism: scram-sha-256, user: weir, password: '${PASSWORD}'}")
+	}
+	return s, err
+}
+
+func readMechanism(d *keys.Decoder, n keys.Node, key string) (string, error) {
+	text, err := d.Expanded(n, key)
+	mechanism := strings.ToLower(text)
+	if err == nil && !d.Unresolved(text) && !slices.Contains(saslMechanisms, mechanism) {
+		err = d.Fail(n, "mechanism is %q: it can be %s", keys.Clip(text), keys.Or(saslMechanisms))
+	}
+	return mechanism, err
+}

@@ -1,0 +1,52 @@
+// Package kinds has the table of all taps and sinks. It reads the keys tap and sink of a role, tells their traits, and opens them.
+package kinds
+
+import (
+	"weir/internal/connector/file"
+	"weir/internal/connector/generate"
+	"weir/internal/connector/http"
+	"weir/internal/connector/jobs"
+	"weir/internal/connector/kafka"
+	"weir/internal/connector/postgres"
+	"weir/internal/connector/program"
+	"weir/internal/connector/redis"
+	"weir/internal/connector/s3"
+	"weir/internal/connector/sqlite"
+	"weir/internal/connector/stdio"
+)
+
+// Taps has a row for each kind of tap, in the order in which messages list them. The function in a row finds the field of Tap that a
+// release has given the kind. A new kind passes nil, and needs no field.
+var Taps = tapTable{
+	NewTapRow(file.TapKind, func(t *Tap) *string { return &t.File }),
+	NewTapRow(file.GlobTapKind, func(t *Tap) *[]string { return &t.Glob }),
+	NewTapRow(file.DirectoryTapKind, func(t *Tap) *[]string { return &t.Glob }),
+	NewTapRow(stdio.StdinKind, func(t *Tap) *bool { return &t.Stdin }),
+	NewTapRow(generate.TapKind, func(t *Tap) **generate.TapSettings { return &t.Generate }),
+	NewTapRow(http.TapKind, func(t *Tap) **http.TapSettings { return &t.HTTP }),
+	NewTapRow(redis.TapKind, func(t *Tap) **redis.TapSettings { return &t.Redis }),
+	NewTapRow(s3.TapKind, func(t *Tap) **s3.TapSettings { return &t.S3 }),
+	NewTapRow(kafka.TapKind, func(t *Tap) **kafka.TapSettings { return &t.Kafka }),
+	NewTapRow(postgres.TapKind, func(t *Tap) **postgres.TapSettings { return &t.Postgres }),
+	NewTapRow(program.ExecTapKind, func(t *Tap) *[]string { return &t.Exec }),
+	NewTapRow(program.ShTapKind, func(t *Tap) *string { return &t.Sh }),
+	NewTapRow(stdio.PutKind, func(t *Tap) *bool { return &t.Put }),
+	NewTapRow(jobs.TapKind, func(t *Tap) **jobs.TapSettings { return &t.Jobs }),
+}
+
+// Sinks is the same for sinks.
+var Sinks = sinkTable{
+	NewSinkRow(file.SinkKind, func(s *Sink) *string { return &s.File }),
+	NewSinkRow(file.DirectorySinkKind, func(s *Sink) *string { return &s.Directory }),
+	NewSinkRow(stdio.StdoutKind, func(s *Sink) *bool { return &s.Stdout }),
+	NewSinkRow(stdio.DiscardKind, func(s *Sink) *bool { return &s.Discard }),
+	NewSinkRow(jobs.SinkKind, func(s *Sink) *bool { return &s.Result }),
+	NewSinkRow(postgres.SinkKind, func(s *Sink) **postgres.SinkSettings { return &s.Postgres }),
+	NewSinkRow(sqlite.SinkKind, func(s *Sink) **sqlite.SinkSettings { return &s.SQLite }),
+	NewSinkRow(redis.SinkKind, func(s *Sink) **redis.SinkSettings { return &s.Redis }),
+	NewSinkRow(s3.SinkKind, func(s *Sink) **s3.SinkSettings { return &s.S3 }),
+	NewSinkRow(kafka.SinkKind, func(s *Sink) **kafka.SinkSettings { return &s.Kafka }),
+	NewSinkRow(http.SinkKind, func(s *Sink) **http.Endpoint { return &s.HTTP }),
+	NewSinkRow(program.ExecSinkKind, func(s *Sink) *[]string { return &s.Exec }),
+	NewSinkRow(program.ShSinkKind, func(s *Sink) *string { return &s.Sh }),
+}

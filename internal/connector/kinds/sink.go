@@ -1,0 +1,92 @@
+package kinds
+
+import (
+	"weir/internal/base/keys"
+	"weir/internal/base/series"
+	"weir/internal/connector"
+	"weir/internal/connector/http"
+	"weir/internal/connector/kafka"
+	"weir/internal/connector/postgres"
+	"weir/internal/connector/redis"
+	"weir/internal/connector/s3"
+	"weir/internal/connector/sqlite"
+	"weir/stream"
+)
+
+// Sink is where records end: exactly one field is set, but for Append, Header, Rotate and Name. Its JSON is part of the
+// program hash.
+type Sink struct {
+	File   string           `json:",omitempty"` // path; {node} in it stands for the node's ID; .gz and .zst are packed
+	Append bool             `json:",omitempty"` // of File: what it held before a run stays
+	Header string           `json:",omitempty"` // of File or S3: the first line of each file or object
+	Rotate connector.Rotate `json:",omitzero"`  // of File or S3, which has {date} or {n} then
+
+	Directory string `json:",omitempty"` // path: each record is a file there; {node} in it stands for the node's ID
+	Name      string `json:",omitempty"` // of Directory: how the files are called, see CheckFileName
+
+	Stdout  bool `json:",omitempty"`
+	Discard bool `json:",omitempty"`
+	Result  bool `json:",omitempty"` // the results of jobs
+
+	Postgres *postgres.SinkSettings `json:",omitempty"`
+	SQLite   *sqlite.SinkSettings   `json:",omitempty"`
+	Redis    *redis.SinkSettings    `json:",omitempty"`
+	HTTP     *http.Endpoint         `json:",omitempty"`
+	S3       *s3.SinkSettings       `json:",omitempty"`
+	Kafka    *kafka.SinkSettings    `json:",omitempty"`
+	Exec     []string               `json:",omitempty"` // a program that is run for each batch, as a role's
+	Sh       string                 `json:",omitempty"`
+
+	Other others `json:",omitempty"` // a kind without a field; only a pipeline file sets it
+}
+
+// Series returns how the files of the sink follow each other.
+func (s *Sink) Series() series.Series {
+	if s.S3 != nil {
+		return series.Series{} // It has no files.
+	}
+	return s.options().Series(s.File)
+}
+
+func (s *Sink) options() connector.SinkOptions {
+	return connector.SinkOptions{Append: s.Append, Header: s.Header, Rotate: s.Rotate, Name: s.Name}
+}
+
+type (
+	// A SinkRow is a row of Sinks.
+	SinkRow   = row[Sink, connector.SinkOptions, connector.SinkTraits, connector.SinkEnv, stream.Sink]
+	sinkTable = table[Sink, connector.SinkOptions, connector.SinkTraits, connector.SinkEnv, stream.Sink]
+)
+
+// NewSinkRow makes a row of Sinks.
+func NewSinkRow[S any](k connector.Sink[S], field func(*Sink) *S) SinkRow {
+	return newRow(k, field, func(s *Sink) *others { return &s.Other })
+}
+
+// SinkType is the value of the key sink.
+func SinkType() keys.Type[*Sink] {
+	return keys.Reading(Sinks.schema(new(connector.SinkOptions).Keys()), func(d *keys.Decoder, n keys.Node, key string) (*Sink, error) {
+		var s Sink
+		var o connector.SinkOptions
+		err := Sinks.read(d, n, key, &s, &o, o.Keys(), "sink-grace")
+		s.Append = o.Append
+		s.Header = o.Header
+		s.Rotate = o.Rotate
+		s.Name = o.Name
+		return &s, err
+	})
+}
+
+// OfSink returns the traits of a sink. It returns none for nil.
+func OfSink(s *Sink) (none connector.SinkTraits) {
+	if r := Sinks.find(s); r != nil {
+		return r.traits(s, s.options())
+	}
+	return none
+}
+
+// OpenSink opens a sink.
+func OpenSink(s *Sink, env connector.SinkEnv) (stream.Sink, error) {
+	env.SinkOptions = s.options()
+	return Sinks.open(s, "sink", env)
+}

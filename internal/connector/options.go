@@ -1,0 +1,90 @@
+package connector
+
+import (
+	"strings"
+	"time"
+
+	"weir/internal/base/keys"
+	"weir/internal/base/series"
+	"weir/internal/connector/csv"
+)
+
+// TapOptions are the keys that several kinds of taps take beside their own.
+type TapOptions struct {
+	Follow, Watch, CSV bool
+	Dialect            *csv.Dialect // nil: CSV has no settings
+}
+
+// Keys declares the options.
+func (o *TapOptions) Keys() keys.Set {
+	return keys.Set{
+		"follow": keys.Flag.Into(&o.Follow, "Reads the lines of the file as they are written, through rotation."),
+		"watch":  keys.Flag.Into(&o.Watch, "Keeps running, and reads each new file of the glob or the directory, or each new object."),
+		"csv":    csv.DialectType.Into(&o.Dialect, "Reads rows of CSV as JSON objects.").Then(func() { o.CSV = true }),
+	}
+}
+
+// SinkOptions are the keys that several kinds of sinks take beside their own.
+type SinkOptions struct {
+	Append       bool
+	Header, Name string
+	Rotate       Rotate
+}
+
+// Keys declares the options.
+func (o *SinkOptions) Keys() keys.Set {
+	return keys.Set{
+		"append": keys.Bool.Into(&o.Append, "Whether the sink writes behind what the file holds."),
+		"header": keys.Reading(keys.TextSchema, readHeader).Into(&o.Header, "The first line of each file, such as the column names of a CSV."),
+		"name":   keys.Expanded.Into(&o.Name, "How the files of the directory are named, as in '{stem}.jpg'."),
+		"rotate": rotateType().Into(&o.Rotate, "When the sink begins its next file. The name needs {n} to tell the files apart."),
+	}
+}
+
+// Series returns how the outputs of that name follow each other.
+func (o SinkOptions) Series(name string) series.Series {
+	return series.Series{Name: name, Size: o.Rotate.Size, Every: o.Rotate.Every}
+}
+
+// NameDefault keeps the names of the files that a tap reads, and the directories that they are in.
+const NameDefault = "{dir}/{name}"
+
+// The limits of rotate are more than a file system holds in one file, and a leap year.
+const (
+	rotateSizeMax  int64 = 1 << 50
+	rotateEveryMax       = 366 * 24 * time.Hour
+)
+
+// Rotate says when a file sink begins its next file. A field with the zero value sets no limit.
+type Rotate struct {
+	Size  int64         `json:",omitempty"` // bytes on the disk
+	Every time.Duration `json:",omitempty"`
+}
+
+func (r *Rotate) keys() keys.Set {
+	return keys.Set{
+		"size":  keys.Size(rotateSizeMax).Into(&r.Size, "The most that a file or an object holds, after compression, as in 100MiB."),
+		"every": keys.Duration(rotateEveryMax).Into(&r.Every, "The period of a file or an object, by the clock in UTC, as in 1h."),
+	}
+}
+
+func rotateType() keys.Type[Rotate] {
+	schema := new(Rotate).keys().Schema()
+	schema["minProperties"] = 1
+	return keys.Reading(schema, func(d *keys.Decoder, n keys.Node, key string) (r Rotate, err error) {
+		if !keys.IsMapping(n) || len(n.Content) == 0 {
+			return r, d.Fail(n, "rotate must have size, every or both, as in {size: 100MiB, every: 1h}")
+		}
+		err = d.Mapping(n, key, r.keys())
+		return r, err
+	})
+}
+
+// readHeader reads the first line of a sink's files.
+func readHeader(d *keys.Decoder, n keys.Node, _ string) (string, error) {
+	line, err := d.Text(n, "header")
+	if line = strings.TrimSuffix(line, "\n"); err == nil && strings.Contains(line, "\n") {
+		err = d.Fail(n, "header must be one line")
+	}
+	return line, err
+}

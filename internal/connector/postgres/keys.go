@@ -1,0 +1,131 @@
+package postgres
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"weir/internal/base/keys"
+	"weir/internal/connector"
+	"weir/internal/connector/table"
+	"weir/stream"
+)
+
+// pollMax is the longest time between two looks at a table.
+const pollMax = 24 * time.Hour
+
+func urlKey(to *connector.URL) keys.Key {
+	return connector.URLType("postgres", "postgresql").Into(to, "The database, as in postgres://USER:${PASSWORD}@HOST/DB.")
+}
+
+// TapSettings reads rows of Postgres. Either Table or Query is set.
+type TapSettings struct {
+	URL    connector.URL
+	Table  string        `json:",omitempty"` // NAME or SCHEMA.NAME
+	Cursor []string      `json:",omitempty"` // the columns by which Table is read; nil: its primary key
+	Poll   time.Duration `json:",omitempty"` // between two looks for new rows of Table; 0: one pass
+	Query  string        `json:",omitempty"` // as it was written: no variable is put in
+}
+
+func (s *TapSettings) keys() keys.Set {
+	return keys.Set{
+		"url":    urlKey(&s.URL),
+		"table":  keys.Reading(keys.TextSchema, readRelation).Into(&s.Table, "The table or view, as NAME or SCHEMA.NAME."),
+		"cursor": keys.Reading(keys.OneOrMore, readCursor).Into(&s.Cursor, "The columns whose values grow with each new or changed row (default: the primary key)."),
+		"poll":   keys.Duration(pollMax).Into(&s.Poll, "The time between two looks for new rows, as in 5s (default: one pass)."),
+		"query":  keys.Text.Into(&s.Query, "A SELECT that is read once, in place of a table."),
+	}
+}
+
+// TapKind reads a table or a query. It is not Rereadable, since nothing tells whether rows have changed.
+var TapKind = connector.Tap[*TapSettings]{
+	Name: "postgres",
+	Doc:  "Reads rows of Postgres as JSON objects.",
+	Type: keys.Object[TapSettings]{Keys: (*TapSettings).keys, Needs: []string{"url"}, Check: checkTap}.Type(),
+	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
+		return connector.TapTraits{Endless: s.Poll > 0, Resumes: true, StableIDs: s.Query != "", Ordered: true, Remote: true}
+	},
+	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
+		return New(Config{
+			URL: string(s.URL), Table: s.Table, Cursor: s.Cursor, Poll: s.Poll, Query: s.Query,
+			Block: env.Text.Block, BlockBytes: env.Text.BlockBytes, RecordMax: env.Text.RecordMax, Dir: env.DataDir, Log: env.Log,
+		})
+	},
+}
+
+func checkTap(d *keys.Decoder, n keys.Node, t *TapSettings) error {
+	switch seen := keys.Of(n); {
+	case t.URL == "" || t.Table == "" && t.Query == "":
+		return d.Fail(n, "postgres needs url, and table or query, as in {url: 'postgres://${USER}:${PASSWORD}@db.example/app', table: orders}")
+	case t.Table != "" && t.Query != "":
+		return d.Fail(seen["query"], "postgres has table and query: leave one out")
+	case t.Query != "" && t.Cursor != nil:
+		return d.Fail(seen["cursor"], "postgres has cursor, which goes with table: make a view of the query, and name that as the table")
+	case t.Query != "" && t.Poll > 0:
+		return d.Fail(seen["poll"], "postgres has poll, which goes with table: make a view of the query, and name that as the table")
+	}
+	return nil
+}
+
+// readRelation reads the name of a table that exists, which may have any characters but a dot.
+func readRelation(d *keys.Decoder, n keys.Node, _ string) (string, error) {
+	s, err := d.Text(n, "table")
+	parts := strings.Split(s, ".")
+	if err == nil && (len(parts) > 2 || slices.ContainsFunc(parts, func(p string) bool { return p == "" || len(p) > table.NameBytesMax })) {
+		err = d.Fail(n, "table is %q: write it as NAME or SCHEMA.NAME, each of %d bytes at most", keys.Clip(s), table.NameBytesMax)
+	}
+	return s, err
+}
+
+// readCursor reads the name of a column, or a list of them.
+func readCursor(d *keys.Decoder, n keys.Node, _ string) ([]string, error) {
+	if _, one := keys.Scalar(n); one {
+		name, err := d.Text(n, "cursor")
+		return []string{name}, err
+	}
+	var before []string
+	return keys.Items(d, n, "cursor", "[updated_at, id]", func(v keys.Node) (string, error) {
+		name, err := d.Text(v, "a column of cursor")
+		if err == nil && slices.Contains(before, name) {
+			err = d.Fail(v, "cursor has %s twice", keys.Clip(name))
+		}
+		before = append(before, name)
+		return name, err
+	})
+}
+
+// SinkSettings is a table that a sink fills.
+type SinkSettings struct {
+	URL   connector.URL
+	Table string // or SCHEMA.TABLE
+
+	Columns map[string]string `json:",omitempty"` // what each column has, as in the file: body, header:NAME or json:FIELD; none = one column named body
+	Upsert  []string          `json:",omitempty"` // the Columns that are its unique key: a line updates the row of its key
+}
+
+func (s *SinkSettings) keys() keys.Set {
+	return table.Keys(&s.Table, 2, &s.Columns).With(keys.Set{"url": urlKey(&s.URL)})
+}
+
+// SinkKind fills a table.
+var SinkKind = connector.Sink[*SinkSettings]{
+	Name: "postgres",
+	Doc:  "Makes each line a row in Postgres.",
+	Type: keys.Object[SinkSettings]{
+		Keys:    (*SinkSettings).keys,
+		Needs:   []string{"url", "table"},
+		Example: "{url: 'postgres://${USER}:${PASSWORD}@db.example/app', table: lines}",
+		Check: func(d *keys.Decoder, n keys.Node, s *SinkSettings) (err error) {
+			s.Upsert, err = table.ReadUpsert(d, n, s.Columns)
+			return err
+		},
+	}.Type(),
+	Traits: func(s *SinkSettings, _ connector.SinkOptions) connector.SinkTraits {
+		return connector.SinkTraits{Repeats: connector.RepeatsNever, Stores: connector.StoresRows, Upserts: len(s.Upsert) > 0}
+	},
+	Open: func(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
+		cfg := table.ConfigOf(s.Table, s.Columns, s.Upsert, env)
+		sink, err := NewSink(string(s.URL), cfg)
+		return table.WarnMissing(sink, cfg.Columns, env.Log), err
+	},
+}

@@ -1,0 +1,43 @@
+package connector
+
+import (
+	"strings"
+
+	"weir/internal/base/keys"
+	"weir/topology"
+)
+
+// RecordKey declares the key of a record, for an edge or a sink. It reads field:2 and the like, or {field: 2, sep: ','}.
+func RecordKey(to *topology.Key) keys.Key {
+	schema := keys.AnyOf(keys.TextSchema, fieldKeys(to).Schema("field"))
+	return keys.Reading(schema, readRecordKey).Into(to, "The key of a record: field:2, json:user.id, header:NAME or line.")
+}
+
+func fieldKeys(key *topology.Key) keys.Set {
+	return keys.Set{
+		"field": keys.Count(topology.FieldMax).Into(&key.Field, "The number of the field, from 1."),
+		"sep":   keys.Separator.Into(&key.Sep, "The text between two fields (default: blanks)."),
+	}
+}
+
+func readRecordKey(d *keys.Decoder, n keys.Node, what string) (key topology.Key, err error) {
+	if !keys.IsMapping(n) {
+		text, err := d.Text(n, what)
+		if err != nil {
+			return key, err
+		}
+		if key, err = topology.ParseKey(text); err != nil {
+			return key, d.Fail(n, "%v", err)
+		}
+		return key, nil
+	}
+	key.Kind = topology.KeyField
+	switch err = d.Mapping(n, what, fieldKeys(&key)); {
+	case err != nil:
+	case strings.Contains(key.Sep, "\n"):
+		err = d.Fail(keys.ValueOf(n, "sep"), "sep must be the text between two fields, as in ','")
+	case key.Field == 0:
+		err = d.Fail(n, "key has no field: write {field: 2, sep: ','}")
+	}
+	return key, err
+}

@@ -1,0 +1,43 @@
+package sqlite
+
+import (
+	"weir/internal/base/keys"
+	"weir/internal/connector"
+	"weir/internal/connector/table"
+	"weir/stream"
+)
+
+// SinkSettings is a table of a database that is a file.
+type SinkSettings struct {
+	File  string // path; {node} in it stands for the node's ID
+	Table string
+
+	Columns map[string]string `json:",omitempty"` // as of Postgres
+	Upsert  []string          `json:",omitempty"`
+}
+
+func (s *SinkSettings) keys() keys.Set {
+	return table.Keys(&s.Table, 1, &s.Columns).With(keys.Set{"file": keys.Path.Into(&s.File, "The file of the database.")})
+}
+
+// SinkKind fills a table.
+var SinkKind = connector.Sink[*SinkSettings]{
+	Name: "sqlite",
+	Doc:  "Makes each line a row in SQLite.",
+	Type: keys.Object[SinkSettings]{
+		Keys:    (*SinkSettings).keys,
+		Needs:   []string{"file", "table"},
+		Example: "{file: out.db, table: lines}",
+		Check: func(d *keys.Decoder, n keys.Node, s *SinkSettings) (err error) {
+			s.Upsert, err = table.ReadUpsert(d, n, s.Columns)
+			return err
+		},
+	}.Type(),
+	Traits: func(s *SinkSettings, _ connector.SinkOptions) connector.SinkTraits {
+		return connector.SinkTraits{Repeats: connector.RepeatsNever, Stores: connector.StoresRows, Upserts: len(s.Upsert) > 0, Database: s.File, Shown: s.File}
+	},
+	Open: func(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
+		cfg := table.ConfigOf(s.Table, s.Columns, s.Upsert, env)
+		return table.WarnMissing(NewSink(env.OnNode(s.File), cfg), cfg.Columns, env.Log), nil
+	},
+}

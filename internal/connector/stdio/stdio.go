@@ -1,0 +1,61 @@
+// Package stdio declares the taps and sinks that belong to a command: its standard input and output, what weir put brings, and discard.
+package stdio
+
+import (
+	"weir/internal/base/keys"
+	"weir/internal/connector"
+	"weir/internal/connector/file/write"
+	"weir/internal/connector/text"
+	"weir/stream"
+)
+
+// StdinKind reads standard input. It can be read again only if it is a file, which the caller has to check.
+var StdinKind = connector.Tap[bool]{
+	Name:    "stdin",
+	Doc:     "Reads standard input.",
+	Type:    keys.Flag,
+	Bare:    connector.NoSettings,
+	Options: []string{"csv"},
+	Traits: func(bool, connector.TapOptions) connector.TapTraits {
+		return connector.TapTraits{Stdin: true, Ordered: true}
+	},
+	Open: func(_ bool, env connector.TapEnv) (stream.Tap, error) { return text.Stdin(env.Stdin, env.Text) },
+}
+
+// PutKind has no Open, since any node takes its records from the command.
+var PutKind = connector.Tap[bool]{
+	Name:    "put",
+	Doc:     "Takes what weir put brings.",
+	Type:    keys.Flag,
+	Bare:    connector.NoSettings,
+	Options: []string{"csv"},
+	Traits: func(bool, connector.TapOptions) connector.TapTraits {
+		return connector.TapTraits{Endless: true, Unserved: true, Origin: true, Trickles: true}
+	},
+}
+
+// StdoutKind writes standard output.
+var StdoutKind = connector.Sink[bool]{
+	Name: "stdout",
+	Doc:  "Writes standard output.",
+	Type: keys.Flag,
+	Bare: connector.NoSettings,
+	Traits: func(bool, connector.SinkOptions) connector.SinkTraits {
+		return connector.SinkTraits{Repeats: connector.RepeatsAfterCrash, Stores: connector.StoresText, Stdout: true}
+	},
+	Open: func(_ bool, env connector.SinkEnv) (stream.Sink, error) {
+		return write.Writer(env.Stdout, "stdout"), nil
+	},
+}
+
+// DiscardKind writes nothing.
+var DiscardKind = connector.Sink[bool]{
+	Name: "discard",
+	Doc:  "Forgets all records.",
+	Type: keys.Flag,
+	Bare: connector.NoSettings,
+	Traits: func(bool, connector.SinkOptions) connector.SinkTraits {
+		return connector.SinkTraits{Repeats: connector.RepeatsNever, Stores: connector.StoresText}
+	},
+	Open: func(bool, connector.SinkEnv) (stream.Sink, error) { return write.Discard(), nil },
+}

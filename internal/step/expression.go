@@ -1,0 +1,138 @@
+package step
+
+// Expressions in the jq language, and the variables in them. Pure but for variables of the environment.
+
+import (
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"strings"
+	"unicode/utf8"
+
+	"weir/internal/base/keys"
+)
+
+// expression is the text of a filter, with the values of its variables.
+type expression struct {
+	node    keys.Node
+	what    string // names it in errors
+	written string
+	text    string
+	values  []substitution
+}
+
+// substitution is where the value of a variable is in the text of an expression, and where the variable is as written, in bytes.
+type substitution struct{ from, to, writtenFrom, writtenTo int }
+
+// readExpression reads an expression. A variable without a value counts as the empty string, so that the rest can be checked.
+func readExpression(d *keys.Decoder, n keys.Node, what string) (e expression, err error) {
+	e = expression{node: n, what: what}
+	switch {
+	case keys.IsMapping(n), keys.IsList(n):
+		return e, d.Fail(n, "YAML reads the filter of %s as %s: put it in single quotes", what, keys.Shape(n))
+	case keys.IsNull(n):
+		return e, d.Fail(n, "%s has no filter%s", what, commaHint(n))
+	}
+	if e.written, err = d.Text(n, what); err != nil {
+		return e, err
+	}
+	if _, err := d.Expand(n, e.written); err != nil { // it notes the variables without a value
+		return e, err
+	}
+	lenient, scanner := *d, jqScanner{}
+	lenient.Lookup = func(name string) (string, bool) { value, _ := d.Lookup(name); return value, true }
+	e.text, err = lenient.ExpandBy(n, e.written, func(before, value, after string) string {
+		value, end := jqValue(scanner.contextOf(before), value), len(e.written)-len(after)
+		e.values = append(e.values, substitution{len(before), len(before) + len(value), strings.LastIndex(e.written[:end], "${"), end})
+		return value
+	})
+	return e, err
+}
+
+// mistake makes an error of a place in the text of an expression, in bytes.
+func mistake(d *keys.Decoder, e expression, offset int, text string) error {
+	at := offset
+	for _, v := range e.values {
+		if offset >= v.to {
+			at = v.writtenTo + offset - v.to
+		} else if offset >= v.from {
+			at = v.writtenFrom
+		}
+	}
+	before := e.written[:min(max(at, 0), len(strings.TrimRight(e.written, "\n")))]
+	line, col := 1+strings.Count(before, "\n"), 1+utf8.RuneCountInString(before[strings.LastIndexByte(before, '\n')+1:])
+	return &keys.Error{Pos: d.Offset(e.node, line, col), Text: keys.Clip(fmt.Sprintf("%s: %s", e.what, text))}
+}
+
+// jqLiteral matches the values that stand for themselves outside a string: the numbers and constants of JSON.
+var jqLiteral = regexp.MustCompile(`^(-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?|true|false|null)$`)
+
+// jqValue writes the value of a variable so that it is data, never code, in its context.
+func jqValue(context jqContext, value string) string {
+	quoted, _ := json.Marshal(value) // a text can be encoded
+	switch context {
+	case inString:
+		return string(quoted[1 : len(quoted)-1])
+	case inEscape:
+		return "?" // no escape has it, so the filter is refused: a value could complete the backslash to \(
+	case inComment:
+		return ""
+	}
+	if jqLiteral.MatchString(value) {
+		return "(" + value + ")" // it must not join the token before it
+	}
+	return string(quoted)
+}
+
+// jqContext is what a place of a filter is in.
+type jqContext int
+
+const (
+	inCode jqContext = iota
+	inString
+	inEscape // behind a backslash of a string
+	inComment
+)
+
+// jqScanner goes through the text of a filter once, while that grows.
+type jqScanner struct {
+	at      int // bytes that it has seen
+	context jqContext
+	open    []jqContext // what goes on behind each open parenthesis
+}
+
+// contextOf returns what the end of a text is in. The text begins with that of the last call.
+func (s *jqScanner) contextOf(text string) jqContext {
+	i, context, open := s.at, s.context, s.open
+	for ; i < len(text); i++ {
+		switch c := text[i]; {
+		case context == inEscape && c == '(':
+			context, open = inCode, append(open, inString)
+		case context == inEscape, context == inCode && c == '"':
+			context = inString
+		case context == inString && c == '\\':
+			context = inEscape
+		case context == inComment && c == '\\': // a comment goes on behind a backslash at the end of its line
+			i++
+		case context == inString && c == '"', context == inComment && (c == '\n' || c == '\r'):
+			context = inCode
+		case context != inCode:
+		case c == '#':
+			context = inComment
+		case c == '(':
+			open = append(open, inCode)
+		case c == ')' && len(open) > 0:
+			context, open = open[len(open)-1], open[:len(open)-1]
+		}
+	}
+	*s = jqScanner{i, context, open}
+	return context
+}
+
+// commaHint is keys.QuoteHint for a key without a value: within braces YAML takes what follows a comma for the next key.
+func commaHint(value keys.Node) string {
+	if keys.IsNull(value) {
+		return keys.QuoteHint
+	}
+	return ""
+}

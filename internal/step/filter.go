@@ -1,0 +1,76 @@
+package step
+
+import (
+	"bytes"
+	"context"
+	"errors"
+
+	"weir/internal/base/keys"
+	"weir/internal/step/jq"
+)
+
+var jqKind = Kind{
+	Name: "jq",
+	Keys: func(s *Settings) keys.Set {
+		return keys.Set{
+			"jq":  keys.Reading(keys.TextSchema, readFilter).Into(&s.JQ, "A jq filter for each line. Put it in single quotes."),
+			"raw": keys.Bool.Into(&s.Raw, "Whether jq writes strings without quotes, as jq -r does."),
+		}
+	},
+	ReadsJSON: true,
+	Refuses:   []Refusal{{[]string{"output", "under"}, "a filter adds fields by itself, as in '. + {n: (.items | length)}'"}},
+	isSet:     func(s *Settings) bool { return s.JQ != "" },
+	compile: func(cfg *Config) (func() taker, error) {
+		p, err := jq.Compile(cfg.JQ)
+		return func() taker { return filter{p.Machine(cfg.outputsMax()), cfg.Raw} }, err
+	},
+}
+
+// readFilter reads a jq filter and compiles it.
+func readFilter(d *keys.Decoder, n keys.Node, what string) (string, error) {
+	e, err := readExpression(d, n, what)
+	if err != nil || !d.Checks() {
+		return e.text, err
+	}
+	_, err = jq.Compile(e.text)
+	if bad, ok := errors.AsType[*jq.SyntaxError](err); ok {
+		return "", mistake(d, e, bad.Offset, bad.Text)
+	}
+	return e.text, err
+}
+
+// filter is the step jq.
+type filter struct {
+	machine *jq.Machine
+	raw     bool
+}
+
+func (f filter) take(ctx context.Context, w *worker, line []byte) error {
+	if err := f.machine.Load(line); err != nil {
+		return err
+	}
+	values, err := f.machine.Run(ctx, 0)
+	if err != nil || len(values) == 0 {
+		return err
+	}
+	out, lines := w.plain, len(values)
+	text := out.text
+	for _, v := range values {
+		start := len(text)
+		if f.raw {
+			text = v.AppendText(text)
+			lines += bytes.Count(text[start:], newline)
+		} else {
+			text = v.AppendJSON(text)
+		}
+		if size := len(text) - start; size > w.cfg.RecordMax {
+			return tooLong(size, w.cfg.RecordMax)
+		}
+		text = append(text, '\n')
+	}
+	if w.file && !w.cfg.OneToOne && len(text)-1 > w.cfg.RecordMax { // several records with one name would overwrite each other
+		return tooLong(len(text)-1, w.cfg.RecordMax)
+	}
+	w.add(out, text, lines)
+	return nil
+}

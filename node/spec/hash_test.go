@@ -1,0 +1,33 @@
+package spec_test
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"weir/node/spec"
+)
+
+// A role with another hash cannot continue the run that a release began. The hashes in the file are those of release 0.3.0.
+func TestProgramHashesOfReleases(t *testing.T) {
+	t.Setenv("X", "plain")
+	text, err := os.ReadFile("testdata/hashes.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(string(text)) {
+		want, role, _ := strings.Cut(strings.TrimSpace(line), " ")
+		rest := "graph: a -> r -> z, roles: {a: {tap: stdin}, z: {sink: stdout}"
+		if strings.HasPrefix(role, "tap:") {
+			rest = "graph: r -> z, roles: {z: {sink: stdout}"
+		} else if strings.HasPrefix(role, "sink:") {
+			rest = "graph: a -> r, roles: {a: {tap: jobs}"
+		}
+		f, err := spec.Parse("f.yaml", []byte("{pipeline: p, "+rest+", r: {"+role+"}}}"), nil)
+		if err != nil {
+			t.Errorf("%s: %v", role, err)
+		} else if got := f.Program("r"); got != want {
+			t.Errorf("want %s, got %s %s", want, got, role)
+		}
+	}
+}
