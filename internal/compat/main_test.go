@@ -17,8 +17,11 @@ import (
 	"weir/node/api"
 )
 
-// releases are the commits that users have, the oldest first.
-var releases = []string{"e7801f5", "f705d50"}
+// releases are those that users have, the oldest first.
+var releases = []string{"0.1.0", "0.2.0", "0.3.0"}
+
+// commits are the sources of the releases.
+var commits = map[string]string{"0.1.0": "e7801f5", "0.2.0": "f705d50", "0.3.0": "9a24762"}
 
 // current is the program of this tree: TestMain puts it on the PATH.
 const current = "weir"
@@ -32,6 +35,7 @@ type site struct {
 	t       *testing.T
 	dir     string
 	sockets string
+	env     []string // more variables for its commands
 	nodes   []*process
 }
 
@@ -70,6 +74,7 @@ func (s *site) command(program string, args ...string) *exec.Cmd {
 	cmd := exec.Command(program, args...)
 	cmd.Dir = s.dir
 	cmd.Env = append(cmd.Environ(), "XDG_RUNTIME_DIR="+s.sockets)
+	cmd.Env = append(cmd.Env, s.env...)
 	return cmd
 }
 

@@ -20,7 +20,7 @@ import (
 	"weir/node/servertest"
 )
 
-// releasesEnv may name a directory with the programs of the releases, as weir-COMMIT. Without it they are built.
+// releasesEnv may name a directory with the programs of the releases, as weir-0.3.0. Without it they are built.
 const releasesEnv = "TEST_RELEASES"
 
 const rollingPipeline = `pipeline: p
@@ -34,35 +34,45 @@ roles:
 
 const rollingCompressed = rollingPipeline + "edges: {in -> work: {compress: zstd}, work -> out: {compress: s2}}\n"
 
-// TestRollingUpgrade upgrades three voters one after the other, as docs/tasks/operate.md says, while lines are written to the input.
+// TestRollingUpgrade upgrades three voters one after the other, as the manual says, while lines are written to the input.
 // Meanwhile an edge is removed and added again, and an old node seems dead for a while. The lines come in bursts that are large
-// enough for compress: auto, so upgraded nodes may compress for each other and must not for old ones.
+// enough for compress: auto, so upgraded nodes may compress for each other and must not for those before 0.3.0.
 func TestRollingUpgrade(t *testing.T) {
 	tier.In(t, tier.Soak)
 	for _, release := range releases {
 		t.Run(release, func(t *testing.T) {
 			old := programOf(t, release)
 			c := newCluster(t, old)
+			sameRules := slices.Contains(releases[2:], release)
 			stop := c.load()
 			c.flows()
 			n1, n2, n3 := c.members[0], c.members[1], c.members[2]
-			c.upgrade(n1)
+			c.restart(n1, current)
 			c.apply(n1, strings.NewReplacer(", spare", "", "  spare: {sink: discard}\n", "").Replace(rollingPipeline))
 			c.freeze(n2)
-			c.upgrade(n2)
+			c.restart(n2, current)
 			c.apply(n3, rollingPipeline) // by the old program
-			c.refusesCompress(n1)
-			c.upgrade(n3)
+			if sameRules {
+				c.await("equal states on both releases", c.equal)
+			} else {
+				c.refusesCompress(n1)
+			}
+			c.restart(n3, current)
 			c.await("the new rules", c.equal)
 			c.apply(n1, rollingCompressed)
 			c.await("compressed batches", func() bool {
 				return slices.ContainsFunc(c.ask(n1).Edges, func(e api.Edge) bool { return e.CompressionRatio > 1.1 })
 			})
+			if sameRules {
+				c.restart(n2, old) // A node can roll back.
+			}
 			lines := stop()
 			c.await("the last line, and equal states under the new rules", func() bool {
 				return strings.Contains(c.read("out.txt"), rollingLine(lines)) && c.agrees() && c.equal()
 			})
-			c.refuses(old)
+			if !sameRules {
+				c.refuses(old)
+			}
 			for _, m := range c.members { // the tap first, so that nothing is in flight
 				c.stop(m.process)
 			}
@@ -87,7 +97,7 @@ func programOf(t *testing.T, release string) string {
 	dir := t.TempDir()
 	sources, program := filepath.Join(dir, "sources.tar"), filepath.Join(dir, "weir-"+release)
 	for _, args := range [][]string{
-		{"git", "-C", filepath.Join("..", ".."), "archive", "-o", sources, release},
+		{"git", "-C", filepath.Join("..", ".."), "archive", "-o", sources, commits[release]},
 		{"tar", "-C", dir, "-xf", sources},
 		{"go", "-C", dir, "build", "-buildvcs=false", "-o", program, "./cmd/node"},
 	} {
@@ -147,12 +157,12 @@ func (c *cluster) ask(m *member) api.Status {
 	return c.status(m.program, "--addr", "unix:"+c.socket(m))
 }
 
-// upgrade drains a node, and starts the current program with its data directory.
-func (c *cluster) upgrade(m *member) {
+// restart drains a node, and starts another program with its data directory.
+func (c *cluster) restart(m *member, program string) {
 	m.process.leaving = true
 	c.run(m.program, "drain", m.id, "--addr", "unix:"+c.socket(m))
 	c.wait(m.process)
-	m.program = current
+	m.program = program
 	c.join(m)
 	c.await("three voters with the new "+m.id, func() bool { return c.complete(m) })
 	c.flows()

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -31,20 +32,33 @@ var startNode = []string{
 }
 
 // storedRun is a run over numbered lines that was killed half way. Two lines are dead letters, the tap's position is before the
-// line in the middle, and lines behind that one have arrived.
+// line in the middle, and lines behind that one have arrived unless the run is stalled.
 type storedRun struct {
 	name     string
 	releases []string
 	lines    int
-	arrived  string // a pattern for the file that has what arrived
-	args     []string
+	spool    bool        // what has arrived is in the spool of a whole role or an aggregate, and not in out.txt
+	endless  bool        // the tap waits for more input
+	stalled  bool        // no line behind the position has arrived, since weir does not promise to drop those in such a run
+	rows     bool        // each line is in a row of a table, which the tap emits as JSON
+	roles    []string    // beside those of startNode
+	prepare  func(*site) // runs before the node starts; may be nil
 }
 
 var storedRuns = []storedRun{
-	{"start", releases, 60, "out.txt", startNode},
-	{"follow", releases, 60, "out.txt", startNode},
-	{"glob", releases, 60, "out.txt", startNode},
-	{"whole", releases[1:], 60, "d/whole/p/*/input.0", slices.Concat(startNode, []string{"--role", "all"})},
+	{name: "start", releases: releases, lines: 60},
+	{name: "follow", releases: releases, lines: 60, endless: true},
+	{name: "glob", releases: releases, lines: 60},
+	{name: "whole", releases: releases[1:], lines: 60, spool: true, roles: []string{"all"}},
+	{name: "ledger", releases: releases[2:], lines: 60, endless: true, stalled: true},
+	{name: "backup", releases: releases[2:], lines: 60, stalled: true, prepare: restore},
+	{name: "sums", releases: releases[2:], lines: 60, spool: true, roles: []string{"fields", "sums", "text"}},
+}
+
+// restore makes a data directory of a backup and the dead letters.
+func restore(s *site) {
+	s.run(current, "cluster", "restore", "backup", "--data-dir", "d")
+	must(s.t, os.Rename(s.path("dead.db"), s.path("d/dead.db")))
 }
 
 // line is that of make.sh.
@@ -55,15 +69,23 @@ func (r storedRun) line(i int) string {
 		word = "bad"
 	case i == r.lines/2:
 		word = "held"
-	case i > r.lines*8/10:
+	case i > r.lines*8/10, r.stalled && i > r.lines/2:
 		word = "late"
 	}
-	return fmt.Sprintf("%d %s %0400d\n", i, word, 0)
+	line := fmt.Sprintf("%d %s %0400d", i, word, 0)
+	if r.rows {
+		line = fmt.Sprintf(`{"i":%d,"line":%q}`, i, line)
+	}
+	return line + "\n"
 }
 
 func TestStoredRuns(t *testing.T) {
 	t.Parallel()
-	for _, r := range storedRuns {
+	finishAll(t, storedRuns)
+}
+
+func finishAll(t *testing.T, runs []storedRun) {
+	for _, r := range runs {
 		for _, release := range r.releases {
 			t.Run(release+"-"+r.name, func(t *testing.T) {
 				t.Parallel()
@@ -77,9 +99,16 @@ func TestStoredRuns(t *testing.T) {
 func (r storedRun) finish(s *site) {
 	t := s.t
 	before, position := r.progress(s)
+	if r.prepare != nil {
+		r.prepare(s)
+	}
+	args := slices.Clone(startNode)
+	for _, role := range r.roles {
+		args = append(args, "--role", role)
+	}
 
 	s.write("held", "") // so that the run is not over before the letters are replayed
-	p := s.start(current, r.args...)
+	p := s.start(current, args...)
 	s.await("the pipeline to run", func() bool { return state(s) == "running" && s.read("worked") != "" })
 	r.checkLetters(s)
 	s.run(current, "dead", "replay", "--all", "p")
@@ -87,7 +116,7 @@ func (r storedRun) finish(s *site) {
 		t.Errorf("letters are left after the replay: %+v", left)
 	}
 	must(t, os.Remove(s.path("held")))
-	if r.name == "follow" {
+	if r.endless {
 		s.await("the last line", func() bool { return strings.Contains(s.read("out.txt"), r.line(r.lines)) })
 	} else {
 		s.await("the pipeline to finish", func() bool { return state(s) == "finished" })
@@ -96,11 +125,11 @@ func (r storedRun) finish(s *site) {
 
 	out := s.read("out.txt")
 	eachOnce(t, out, r.lines, r.line)
-	if r.arrived == "out.txt" && !strings.HasPrefix(out, before) {
+	if !r.spool && !strings.HasPrefix(out, before) {
 		t.Error("the sink did not write on behind what the release had written")
 	}
 	for _, field := range strings.Fields(s.read("worked")) {
-		i, err := strconv.Atoi(field)
+		i, err := strconv.Atoi(field[strings.LastIndex(field, `"`)+1:]) // In a row, the number follows a quote.
 		must(t, err)
 		if i < position && !strings.Contains(r.line(i), "bad") {
 			t.Fatalf("line %d was read again, though the release had come to line %d", i, position)
@@ -113,7 +142,7 @@ func (r storedRun) finish(s *site) {
 func TestStoredUp(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
-	r := storedRun{lines: 1000, arrived: "out.txt"}
+	r := storedRun{lines: 1000}
 	for _, release := range releases {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
@@ -133,19 +162,25 @@ func TestStoredUp(t *testing.T) {
 
 // progress returns what had arrived, and the first line that was not acked.
 func (r storedRun) progress(s *site) (arrived string, position int) {
-	paths, _ := filepath.Glob(s.path(r.arrived))
+	pattern := "out.txt"
+	if r.spool {
+		pattern = "d/whole/p/*/input.0"
+	}
+	paths, _ := filepath.Glob(s.path(pattern))
 	if len(paths) != 1 {
-		s.t.Fatalf("the fixture has %d files %s", len(paths), r.arrived)
+		s.t.Fatalf("the fixture has %d files %s", len(paths), pattern)
 	}
 	text, err := os.ReadFile(paths[0])
 	must(s.t, err)
-	has := func(i int) bool { return strings.Contains("\n"+string(text), "\n"+r.line(i)) }
+	has := func(i int) bool {
+		return regexp.MustCompile(`(^|\D)` + regexp.QuoteMeta(strings.TrimSpace(r.line(i)))).Match(text)
+	}
 	position = r.lines/4 + 1
 	for has(position) {
 		position++
 	}
 	// Lines behind the position come again, and only the sink's journal keeps them from being there twice.
-	if position > r.lines/2 || !has(r.lines*7/10) || has(r.lines) {
+	if position > r.lines/2 || has(r.lines*7/10) == r.stalled || has(r.lines) {
 		s.t.Fatalf("the fixture is not of a run that was killed half way: line %d is the first that it lacks", position)
 	}
 	return string(text), position

@@ -1,6 +1,7 @@
 #!/bin/sh
 # make.sh RELEASE PROGRAM [RUN...] has the program of a release begin some runs, kills each half way, and packs what it left as
 # RELEASE-RUN.tar.gz beside this script. It needs Linux, GNU tar and curl. Nothing that the program wrote is edited.
+# The runs with a server also need Go, minio, kcat and Debian's pg_virtualenv.
 #
 # The log names inputs and outputs by their absolute paths. So the pipeline file is given as /proc/self/cwd/p.yaml, which is the
 # same path in every directory. With a data directory a partition has the name of its node, not of the host.
@@ -9,7 +10,11 @@ release=$1 weir=$(realpath "$2") here=$(realpath "$(dirname "$0")")
 shift 2
 if [ $# = 0 ]; then
 	set -- start follow glob up
-	[ "$release" = e7801f5 ] || set -- "$@" whole jobs
+	case $release in
+	0.1.0) ;;
+	0.2.0) set -- "$@" whole jobs ;;
+	*) set -- "$@" whole jobs ledger backup sums s3 kafka table query ;;
+	esac
 fi
 top=$(mktemp -d) pid=
 trap '[ -z "$pid" ] || halt; rm -rf "$top"' EXIT
@@ -34,9 +39,10 @@ await() {
 
 # lines N prints N long lines. The program of the role work refuses those that say bad, and waits at those that say held or late,
 # each while a file of that name is there. So the tap's position stays before the held line, and the sink gets lines behind it.
+# After "lines N 0.5" all lines behind the held one are late. That is for runs that may repeat what arrived behind the position.
 lines() {
-	seq "$1" | awk -v n="$1" '{
-		word = $1 == n / 10 || $1 == n / 4 ? "bad" : $1 == n / 2 ? "held" : $1 > n * 0.8 ? "late" : "good"
+	seq "$1" | awk -v n="$1" -v early="${2:-0.8}" '{
+		word = $1 == n / 10 || $1 == n / 4 ? "bad" : $1 == n / 2 ? "held" : $1 > n * early ? "late" : "good"
 		printf "%d %s %0400d\n", $1, word, 0
 	}'
 }
@@ -68,7 +74,7 @@ start() {
 # snapshot adds entries to the log until the node has made a snapshot of all before them.
 snapshot() {
 	route=pipelines/p/ body=
-	[ "$release" != e7801f5 ] || route='' body='{\"name\":\"p\"}'
+	[ "$release" != 0.1.0 ] || route='' body='{\"name\":\"p\"}'
 	for _ in $(seq 700); do
 		for verb in pause resume; do
 			printf 'next\nfail\nunix-socket %s\nurl http://localhost/v1/%s\njson "%s"\n' "$top"/weir/*.sock "$route$verb" "$body"
@@ -90,6 +96,17 @@ halfway() {
 }
 
 for run; do
+	# A run that needs a server calls this script again, under a command that provides one.
+	case ${SERVED:-}$run in
+	s3 | kafka)
+		SERVED=1 TMPDIR=$top go run -C "$here" weir/node/servertest/withservers sh "$here/make.sh" "$release" "$weir" "$run"
+		continue
+		;;
+	table | query)
+		SERVED=1 pg_virtualenv -t -i --auth-local=scram-sha-256 sh "$here/make.sh" "$release" "$weir" "$run"
+		continue
+		;;
+	esac
 	mkdir "$top/$run"
 	cd "$top/$run"
 	rm -rf "$top/weir"
@@ -109,6 +126,10 @@ for run; do
 		;;
 	glob) # the position is in the second of three files
 		lines 60 | split -l 20 - in.
+		case $release in
+		0.1.0 | 0.2.0) ;;
+		*) cat in.ac >>in.ab && rm in.ac ;; # Later positions take an unpacked file behind them for changed input, so there is none.
+		esac
 		pipeline 'in -> work -> out' 'in: {tap: {glob: in.*}, records: line}' 'out: {sink: {file: out.txt}}'
 		start
 		halfway 48 out.txt
@@ -140,8 +161,77 @@ for run; do
 			[ $n = 2 ] || snapshot
 		done
 		;;
+	ledger) # the position is in log.a, and only the ledger says that an earlier pass has read log.b; ledgers and compress need rules 1
+		lines 60 0.5 | head -n 20 >log.b
+		pipeline 'in -> work -> out' 'in: {tap: {glob: log.*, watch: true}, records: line}' 'out: {sink: {file: out.txt}}'
+		echo 'edges: {in -> work: {compress: zstd}}' >>p.yaml
+		start
+		halfway 20 out.txt
+		lines 60 0.5 | tail -n 40 >new
+		mv new log.a
+		halfway 29 out.txt
+		;;
+	backup) # of the data directory only the dead letters are kept
+		lines 60 0.5 >in.txt
+		pipeline 'in -> work -> out' 'in: {tap: {file: in.txt}, records: line}' 'out: {sink: {file: out.txt}}'
+		start
+		halfway 29 out.txt
+		"$weir" cluster backup backup
+		halt
+		mv d/dead.db .
+		rm -r d
+		;;
+	sums) # each line is a group of an aggregate, and comes out only if all its results are right
+		lines 60 >in.txt
+		pipeline 'in -> work -> fields -> sums -> text -> out' 'in: {tap: {file: in.txt}, records: line}' \
+			"fields: {parse: {regex: '(?P<line>(?P<i>[0-9]+) .*)', numbers: [i]}}" \
+			'sums: {aggregate: {by: {i: .i, line: .line}, into: {n: count, sum: sum(.i), min: min(.i), max: max(.i), mean: mean(.i)}}}' \
+			"text: {jq: 'select([.n, .sum, .min, .max, .mean] == [1, .i, .i, .i, .i]) | .line', raw: true}" 'out: {sink: {file: out.txt}}'
+		start --role fields --role sums --role text
+		halfway '.*"48' '$(find d/whole -name input.0) /dev/null'
+		;;
+	s3) # the position is in the second of three objects; it depends on their times, so the server's files are kept
+		lines 60 | split -l 20 - in.
+		for name in in.*; do
+			curl --silent --show-error --fail --aws-sigv4 "aws:amz:$AWS_REGION:s3" --user "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY" \
+				--header 'x-amz-content-sha256: UNSIGNED-PAYLOAD' --upload-file "$name" "$AWS_ENDPOINT_URL/$BENCH_BUCKET/$name"
+			rm "$name"
+		done
+		pipeline 'in -> work -> out' "in: {tap: {s3: 's3://$BENCH_BUCKET/in.*'}, records: line}" 'out: {sink: {file: out.txt}}'
+		start
+		halfway 48 out.txt
+		mkdir server
+		cp -r "$TMPDIR"/weir-server-*/data/"$BENCH_BUCKET" server
+		;;
+	kafka) # there is no group, so only weir has the offset; the position has the topic's ID, so the server's files are kept
+		lines 60 | kcat -P -b "$BENCH_BROKER" -t bench -p 0
+		pipeline 'in -> work -> out' 'in: {tap: {kafka: {brokers: "${BROKER}", topic: bench, until: end}}}' 'out: {sink: {file: out.txt}}'
+		start --set "BROKER=$BENCH_BROKER"
+		halfway 48 out.txt
+		cp -r "$(dirname "$TMPDIR"/weir-server-*/kfake)/data" server
+		;;
+	table | query) # the partition has the server's address in its name, so that is a link to the server's socket
+		source='table: lines' early=0.5 last=29
+		[ "$run" = table ] || source='query: SELECT * FROM lines ORDER BY i' early=0.8 last=48
+		{
+			echo 'CREATE TABLE lines (i serial PRIMARY KEY, line text);'
+			echo 'COPY lines (line) FROM stdin;'
+			lines 60 $early
+		} >lines.sql
+		psql -q -v ON_ERROR_STOP=1 -f lines.sql
+		database='host=/proc/self/cwd port=5432 dbname=postgres user=${PGUSER} password=${PGPASSWORD}'
+		ln -s "$(psql -Atc 'SHOW unix_socket_directories')/.s.PGSQL.$PGPORT" .s.PGSQL.5432
+		pipeline 'in -> work -> out' "in: {tap: {postgres: {url: '$database', $source}}, records: line}" 'out: {sink: {file: out.txt}}'
+		start
+		halfway ".*\"$last" out.txt
+		rm .s.PGSQL.5432
+		;;
+	*)
+		echo "make.sh: there is no run $run" >&2
+		exit 2
+		;;
 	esac
-	halt
+	[ -z "$pid" ] || halt
 	# A glob is read anew if a file before its position has changed, as an unpacked one has by its ctime. Such a file may go.
 	rm -f bad held late worked in.aa
 	tar --create --sort=name --owner=0 --group=0 --numeric-owner . | gzip -9n >"$here/$release-$run.tar.gz"

@@ -1,0 +1,55 @@
+package compat
+
+import (
+	"net"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"weir/internal/tier"
+	"weir/node/servertest"
+)
+
+// TestStoredPositions finishes runs whose taps read from servers.
+func TestStoredPositions(t *testing.T) {
+	tier.In(t, tier.E2E)
+	t.Parallel()
+	finishAll(t, []storedRun{
+		{name: "s3", releases: releases[2:], lines: 60, prepare: serveS3},
+		{name: "kafka", releases: releases[2:], lines: 60, prepare: serveKafka},
+		{name: "table", releases: releases[2:], lines: 60, prepare: servePostgres, rows: true, stalled: true},
+		{name: "query", releases: releases[2:], lines: 60, prepare: servePostgres, rows: true},
+	})
+}
+
+func serveS3(s *site) {
+	server := servertest.MinIO(s.t)
+	restoreServer(s, server)
+	s.env = server.Env()
+}
+
+func serveKafka(s *site) {
+	server := servertest.KafkaFake(s.t)
+	restoreServer(s, server)
+	s.env = []string{"BROKER=" + server.Addr}
+}
+
+// restoreServer restarts a server with the files of the one that the release read from.
+func restoreServer(s *site, server *servertest.Server) {
+	server.Kill()
+	data := filepath.Join(server.Dir, "data")
+	must(s.t, os.RemoveAll(data))
+	must(s.t, os.CopyFS(data, os.DirFS(s.path("server"))))
+	server.Start()
+}
+
+// servePostgres makes the fixture's table in a new server, and links the server's socket to where the release found it.
+func servePostgres(s *site) {
+	tier.Need(s.t, "psql")
+	server := servertest.Postgres(s.t)
+	s.run("psql", "-v", "ON_ERROR_STOP=1", "-f", "lines.sql", server.URL())
+	_, port, err := net.SplitHostPort(server.Addr)
+	must(s.t, err)
+	must(s.t, os.Symlink(filepath.Join(server.Dir, ".s.PGSQL."+port), s.path(".s.PGSQL.5432")))
+	s.env = []string{"PGUSER=weir", "PGPASSWORD=" + servertest.PostgresPassword}
+}
