@@ -18,7 +18,6 @@ import (
 // the same thing, it is either a noun (topology) or it is two things."
 const rooms = `
 internal/tier                    <-
-internal/base/platform                <-
 topology                         <-
 stream/wire                      <-
 stream/mux                       <- topology
@@ -26,87 +25,82 @@ stream                           <- topology, stream/wire
 gossip                           <- topology
 consensus/state                  <- topology
 consensus                        <- topology, consensus/state
-internal/base/urls                 <-
-internal/step/jq                      <-
-internal/base/shell                   <-
-internal/base/glob                    <-
-internal/base/field                   <-
-internal/base/jsonl                   <-
-internal/base/wait                    <-
-internal/base/size                    <-
-internal/base/series                  <-
-internal/base/secretfile              <-
-internal/base/wholefile               <-
-internal/base/exit                    <-
-internal/base/terminal                <- internal/base/platform
-internal/connector/redisconn               <-
-internal/connector/s3                      <- stream, internal/base/urls
-internal/connector/kafka                   <- topology, stream, stream/wire
-internal/connector/postgres                <- stream, internal/base/exit
-internal/step/parse                   <-
-internal/step/aggregate               <- internal/step/jq
-internal/step                    <- stream, internal/step/jq, internal/step/parse, internal/step/aggregate
-node/spec                        <- topology, internal/base/urls, internal/step/jq, internal/step/parse, internal/step/aggregate
+internal/base/*                  <-
+internal/step, internal/step/*   <- topology, stream, internal/step/*
 node/post                        <- stream
-internal/connector/endpoint                <- stream, node/post, internal/base/urls
-node/pipes                       <- internal/base/platform
-node/worker, node/tap            <- stream, internal/connector/s3, internal/step/parse, internal/connector/redisconn, node/spec, node/post, node/pipes, internal/base/platform, internal/connector/endpoint
-node/sink                        <- stream, internal/connector/s3, internal/connector/postgres, internal/connector/redisconn, node/spec, node/post, node/pipes, internal/base/platform, internal/connector/endpoint, internal/step/jq
+node/pipes                       <-
+node/worker                      <- stream, node/post, node/pipes, internal/connector/endpoint
+internal/connector               <- topology, stream, internal/connector/text, internal/connector/csv
+internal/connector/*             <- topology, stream, stream/wire, internal/connector, internal/connector/*, internal/step/*, node/post, node/pipes, node/worker, node/job
+node/spec                        <- topology, internal/connector, internal/connector/*, internal/step, internal/step/*, node/worker
+node/tap, node/sink              <- stream, internal/connector/*, node/spec
 node/bench                       <- stream
-internal/run/chain                   <- stream, node/pipes, node/tap, node/worker
-internal/run/ship                    <- topology, stream/mux, internal/base/platform
-node/store                       <-
-node/servertest                  <- internal/tier, internal/base/platform
+internal/run/chain               <- stream, node/pipes, node/tap, node/worker
+internal/run/ship                <- topology, stream/mux
+node/servertest                  <- internal/tier
 node/servertest/kfake            <-
 node/servertest/s3cat            <-
 node/servertest/withservers      <- node/servertest
 node/whole                       <- stream, node/sink, node/tap, node/pipes
 node/dead                        <-
 node/job                         <- topology, stream, consensus
-node/api                         <- topology, node/job, node/dead, internal/base/platform
+node/api                         <- topology, node/job, node/dead
 node/page                        <- topology
 node/report                      <- topology, stream, stream/mux, gossip, consensus, node/api
-node/host                        <- node/api, internal/base/platform
+node/host                        <- node/api
 node/why                         <- topology, stream, consensus, node/api, node/report
 node/metrics                     <- topology, stream, gossip, consensus, node/report
 node/peers                       <- topology, consensus, stream/mux, node/api
 node/orchestrator                <- topology, gossip, consensus, node/report
 node/names                       <- topology, consensus, node/api, node/spec
-node/links                       <- topology, stream, stream/mux, gossip, consensus, internal/base/platform
-node/runner                      <- topology, stream, stream/mux, stream/wire, consensus, node/api, node/report, node/worker, node/links, node/job
+node/links                       <- topology, stream, stream/mux, gossip, consensus
+node/runner                      <- topology, stream, stream/mux, stream/wire, consensus, node/api, node/report, node/worker, node/links, node/job, internal/connector
 node/internal/batch              <-
 node/internal/proposal           <- gossip, consensus, node/api
 node/internal/rotation           <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, node/internal/proposal
-node/processor                   <- node/internal/proposal, topology, stream, consensus, node/api, node/job, node/peers, internal/base/urls, internal/connector/endpoint, internal/base/platform
+node/processor                   <- node/internal/proposal, topology, stream, consensus, node/api, node/job, node/peers, internal/connector/endpoint
 node/internal/jobs               <- topology, gossip, consensus, node/api, node/job, node/names, node/peers, node/processor, node/internal/batch, node/internal/proposal, internal/connector/endpoint
 node/letters                     <- node/internal/batch, topology, stream, consensus, node/api, node/dead, node/job, node/names, node/peers, node/runner
-node/admin                       <- node/internal/jobs, node/internal/proposal, topology, stream, gossip, consensus, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/base/platform
+node/admin                       <- node/internal/jobs, node/internal/proposal, topology, stream, gossip, consensus, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
 node                             <- all of the above
-internal/run/passes                  <- topology, stream, node, node/api, node/sink, node/spec, node/tap, internal/connector/s3
-internal/run/ssh                   <- topology, node, internal/base/exit, internal/base/platform
-internal/run/pipe                  <- topology, stream, node, internal/run/chain, node/pipes, node/sink, node/tap, node/worker
-mapreduce                        <- internal/base/platform, topology, stream, node, node/sink, node/tap
+internal/run/local               <- topology, node
+internal/run/passes              <- topology, stream, node, node/api, node/sink, node/spec, node/tap, internal/connector, internal/connector/kinds, internal/run/local
+internal/run/ssh                 <- topology, node
+internal/run/pipe                <- topology, stream, node, internal/run/chain, node/pipes, node/sink, node/tap, node/worker, internal/run/local
+mapreduce                        <- topology, stream, node, node/sink, node/tap, internal/run/local
 sim/draw                         <-
 sim/fault                        <- stream, node/sink, sim/draw
 sim/check                        <- topology
 sim/load                         <- topology, stream, node, node/dead, node/sink, node/whole, sim/draw, sim/fault, sim/check
 sim                              <- topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load
-internal/run/supervisor              <- node, node/api, node/spec, internal/base/platform, internal/base/exit, internal/base/terminal
-internal/cli/benchmark               <- topology, node, node/api, node/bench, internal/base/platform, internal/base/exit, internal/base/terminal
-internal/cli                     <- topology, internal/base/exit, internal/base/terminal, internal/run/supervisor, internal/cli/benchmark, internal/run/pipe, internal/run/chain, internal/run/ssh, internal/run/passes, internal/run/ship, node, node/*, sim, sim/check, internal/base/platform
+internal/run/supervisor          <- node, node/api, node/spec, internal/connector/kinds
+internal/cli/benchmark           <- topology, node, node/api, node/bench
+internal/cli                     <- topology, internal/cli/*, internal/run/*, internal/connector, internal/connector/kinds, node, node/*, sim, sim/check
 cmd/weir, cmd/node               <- internal/cli
 internal/compat                  <-
-.                                <- topology, stream, node, node/spec, internal/cli, internal/base/platform
+.                                <- topology, stream, node, node/spec, internal/cli, internal/run/local
 examples/library                 <-
 examples/users, bench            <-
 bench/links                      <-
 packaging                        <-
 `
 
-// leaves are the rooms that every room may import. They import no other room.
-var leaves = []string{
-	"internal/base/field", "internal/base/glob", "internal/base/jsonl", "internal/base/secretfile", "internal/base/series", "internal/base/shell", "internal/base/size",
-	"internal/base/wait", "internal/base/wholefile",
+// within reports whether a list has a package. DIR/* stands for all packages below DIR.
+func within(list []string, room string) bool {
+	return slices.ContainsFunc(list, func(entry string) bool {
+		dir, all := strings.CutSuffix(entry, "*")
+		return entry == room || all && strings.HasPrefix(room, dir)
+	})
+}
+
+// rowOf returns what a package may import. Each may import the base.
+func rowOf(table map[string][]string, room string) (allowed []string, known bool) {
+	for entry, row := range table {
+		if within([]string{entry}, room) {
+			allowed, known = append(allowed, row...), true
+		}
+	}
+	return append(allowed, "internal/base/*"), known
 }
 
 // modules says which rooms may import which module: "Each heavy one has one room, so replacing
@@ -117,26 +111,26 @@ github.com/hashicorp/raft       <- consensus
 github.com/hashicorp/go-hclog   <- consensus
 go.etcd.io/bbolt                <- consensus, node/dead
 github.com/quic-go/quic-go      <- stream/mux, node/bench, bench/links
-github.com/klauspost/compress   <- stream, node/tap, node/sink, bench/links
-github.com/goccy/go-yaml        <- node/spec
-go.yaml.in/yaml                 <- node/spec
+github.com/klauspost/compress   <- stream, internal/connector/*, bench/links
+github.com/goccy/go-yaml        <- internal/base/keys
+go.yaml.in/yaml                 <- internal/base/keys
 github.com/itchyny/gojq         <- internal/step/jq
 mvdan.cc/sh                     <- internal/base/shell
 github.com/bmatcuk/doublestar   <- internal/base/glob
-golang.org/x/text               <- node/tap, node/spec
+golang.org/x/text               <- internal/base/keys, internal/connector/csv
 github.com/spf13/cobra          <- internal/cli
 github.com/spf13/pflag          <- internal/cli
 github.com/minio/minio-go       <- internal/connector/s3, node/servertest, node/servertest/s3cat
 gopkg.in/ini.v1                 <- internal/connector/s3
 github.com/twmb/franz-go        <- internal/connector/kafka, node/servertest, node/servertest/kfake
-github.com/jackc/pgx            <- node/sink, internal/connector/postgres
-github.com/redis/rueidis        <- internal/connector/redisconn, node/sink, node/tap, node/servertest
-modernc.org/sqlite              <- node/sink
-github.com/zeebo/xxh3 <- stream, stream/wire, node, node/runner, node/worker, node/sink, internal/run/ssh
+github.com/jackc/pgx            <- internal/connector/postgres
+github.com/redis/rueidis        <- internal/connector/redis, node/servertest
+modernc.org/sqlite              <- internal/connector/sqlite
+github.com/zeebo/xxh3 <- stream, stream/wire, node, node/runner, node/worker, internal/connector/*, internal/run/ssh
 github.com/tidwall/gjson <- stream, internal/base/urls, node/worker
 github.com/danielgtaylor/huma   <- node/api
 github.com/prometheus           <- node/metrics, node/host, internal/base/platform
-golang.org/x/net                <- stream/mux
+golang.org/x/net                <- stream/mux, internal/connector/http
 golang.org/x/time               <- node/api
 golang.org/x/sync               <- *
 golang.org/x/sys                <- *
@@ -165,14 +159,14 @@ const (
 func TestRooms(t *testing.T) {
 	mayImport, mayUse := parseRooms(rooms), parseTable(modules)
 	for _, f := range sources(t) {
-		allowed, known := mayImport[f.room]
+		allowed, known := rowOf(mayImport, f.room)
 		if !known {
 			t.Errorf("%s: package %s has no row in the table of rooms", f.path, f.room)
 			continue
 		}
 		for _, imp := range f.imports {
 			if own, ok := strings.CutPrefix(imp, "weir/"); ok {
-				if own != f.room && !f.test && !slices.Contains(allowed, own) && !slices.Contains(leaves, own) {
+				if own != f.room && !f.test && !within(allowed, own) {
 					t.Errorf("%s imports %s: %s may import only %q", f.path, own, f.room, allowed)
 				}
 				continue
@@ -190,8 +184,8 @@ func TestRooms(t *testing.T) {
 			switch {
 			case !ok:
 				t.Errorf("%s imports %s, which has no row in the table of modules", f.path, imp)
-			case slices.Contains(users, "*"), f.test:
-			case !slices.Contains(users, f.room):
+			case f.test:
+			case !within(users, f.room):
 				t.Errorf("%s imports %s: only %q may", f.path, imp, users)
 			}
 		}
@@ -223,15 +217,16 @@ func TestRoomsTable(t *testing.T) {
 	for from, to := range map[string]string{
 		"topology": "stream", "stream": "stream/mux", "gossip": "consensus", "node/spec": "stream",
 		"node/api": "node", "node": "sim", "sim": "stream/mux", "internal/cli": "stream", "node/worker": "node/tap",
+		"internal/base/*": "stream", "internal/connector/*": "node/spec",
 	} {
-		if slices.Contains(may[from], to) {
+		if within(may[from], to) {
 			t.Errorf("the table lets %s import %s", from, to)
 		}
 	}
 	for from, to := range map[string]string{
 		"stream": "stream/wire", "node": "stream/mux", "node/tap": "node/spec", "internal/cli": "node/sink", "sim": "node",
 	} {
-		if !slices.Contains(may[from], to) {
+		if !within(may[from], to) {
 			t.Errorf("the table does not let %s import %s", from, to)
 		}
 	}
@@ -279,7 +274,8 @@ func sources(t *testing.T) []source {
 }
 
 func readSource(path string) (source, error) {
-	s := source{test: strings.HasSuffix(path, "_test.go"), functions: make(map[string]int)}
+	suite := slices.Contains([]string{"storetest", "taptest"}, filepath.Base(filepath.Dir(path))) // Tests of several packages share these.
+	s := source{test: suite || strings.HasSuffix(path, "_test.go"), functions: make(map[string]int)}
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return s, err
@@ -318,26 +314,16 @@ func parseTable(text string) map[string][]string {
 	return table
 }
 
-// parseRooms is parseTable with its two abbreviations spelled out.
+// parseRooms is parseTable with "all of the above" spelled out.
 func parseRooms(text string) map[string][]string {
 	table := parseTable(text)
-	var above, nodes []string
+	var above []string
 	for line := range strings.Lines(strings.TrimSpace(text)) {
 		left, right, _ := strings.Cut(line, "<-")
 		if strings.TrimSpace(right) == "all of the above" {
 			table[strings.TrimSpace(left)] = slices.Clone(above)
 		}
-		for _, name := range splitNames(left) {
-			above = append(above, name)
-			if strings.HasPrefix(name, "node/") {
-				nodes = append(nodes, name)
-			}
-		}
-	}
-	for name, may := range table {
-		if i := slices.Index(may, "node/*"); i >= 0 {
-			table[name] = slices.Concat(may[:i], nodes, may[i+1:])
-		}
+		above = append(above, splitNames(left)...)
 	}
 	return table
 }
