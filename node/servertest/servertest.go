@@ -130,19 +130,27 @@ func (s *Server) URL() string {
 	return "redis://" + s.Addr
 }
 
-var given sync.Map // ports that FreeAddr returned
+// FreeAddr draws from portCount ports that begin at portFirst, and the next portCount ports are their locks.
+// All of them are below the ports that a kernel assigns by itself.
+const (
+	portFirst = 10000
+	portCount = 10000
+)
 
-// FreeAddr returns an address of loopback on which nobody listens, by TCP or UDP. Its port is below those that a
-// kernel gives to whoever asks for any, so that no other test is given it before this one uses it.
+// portLocks has the socket that locks each drawn port, so that the garbage collector does not close it.
+var portLocks sync.Map
+
+// FreeAddr returns an address of loopback on which nobody listens, by TCP or UDP. Until this process ends, no other
+// call returns that address, here or in another process. So a test may use it late, or restart a server on it.
 func FreeAddr() string {
 	if runtime.GOOS == "linux" { // elsewhere package net takes this lock itself
 		syscall.ForkLock.RLock() // a child that is forked meanwhile would keep the port until its exec
 		defer syscall.ForkLock.RUnlock()
 	}
 	for {
-		port := 10000 + rand.IntN(20000)
+		port := portFirst + rand.IntN(portCount)
 		addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
-		if _, known := given.LoadOrStore(port, true); known {
+		if !lockPort(port) {
 			continue
 		}
 		stream, err := net.Listen("tcp", addr)
@@ -156,6 +164,17 @@ func FreeAddr() string {
 			return addr
 		}
 	}
+}
+
+// lockPort reports whether the caller is the first to draw the port. The lock is a bound UDP socket, since the kernel
+// releases that however the process ends.
+func lockPort(port int) bool {
+	lock, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port + portCount})
+	if err != nil {
+		return false
+	}
+	portLocks.Store(port, lock)
+	return true
 }
 
 func newServer(t T) *Server {

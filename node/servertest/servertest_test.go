@@ -2,6 +2,8 @@ package servertest
 
 import (
 	"context"
+	"net/netip"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +13,15 @@ import (
 
 	"weir/internal/tier"
 )
+
+// lockPort asks only the kernel, so another process would get the same answer.
+func TestDrawnPortStaysLocked(t *testing.T) {
+	port := int(netip.MustParseAddrPort(FreeAddr()).Port())
+	runtime.GC()
+	if lockPort(port) {
+		t.Errorf("port %d can be drawn again", port)
+	}
+}
 
 // Other tests blame weir for what is missing after a kill, so the servers themselves must lose nothing.
 func TestServersKeepTheirData(t *testing.T) {
