@@ -31,8 +31,8 @@ var mergeRows = []string{"a+b", "ab+b", "a+b+c", "ab+b+c", "a+c", "ab+c"}
 
 // Each record is merged once, and with the branches of one version of the graph, while these change and nodes die.
 func TestMergeChanges(t *testing.T) {
-	tier.In(t, tier.E2E)
-	for seed := range uint64(2) {
+	tier.In(t, tier.E2E, tier.Soak)
+	for seed := range tier.Size[uint64](1, 2) {
 		if wrong := changeMerge(t, seed); wrong != nil {
 			t.Errorf("seed %d: %d are wrong; %s", seed, len(wrong), wrong[0])
 		}

@@ -9,21 +9,22 @@ import (
 )
 
 // TestSeeds repeats runs that found a bug. A seed does not fix the order of goroutines. So each bug also has the test that is
-// named here, which always fails without the fix.
+// named here, which always fails without the fix. The e2e tier repeats only the run with the most kinds of faults.
 func TestSeeds(t *testing.T) {
-	tier.In(t, tier.E2E)
-	for _, r := range []struct {
+	tier.In(t, tier.E2E, tier.Soak)
+	runs := []struct {
 		test string
 		text string
 		file string // of the scenario, instead of text
 		seed uint64
 	}{
+		{test: "mux.TestLaterStartEndsLinks", file: "seed-medium-204.txt", seed: 204},
 		{test: "stream.TestLateGeneration", text: "length 20s\nrate 200\nat 2s loss 95% on work -> sink", seed: 13},
 		{test: "mux.TestBeatOfYoungLink", file: "seed-medium-5.txt", seed: 5},
-		{test: "mux.TestLaterStartEndsLinks", file: "seed-medium-204.txt", seed: 204},
 		{test: "gossip.TestNodeComesBackAtAnotherAddress", text: "disks\nlength 15s\nrate 20\nbare 3\nrole work nodes 1\nat 8s move work-1", seed: 1},
 		{test: "consensus.TestCallOfAThawedNode", text: "length 25s\nrate 50\nbare 3\nat 10s freeze bare-2 for 4.5s\nat 10.1s pause for 2s", seed: 6},
-	} {
+	}
+	for _, r := range tier.Size(runs[:1], runs) {
 		t.Run(r.test, func(t *testing.T) {
 			text := r.text
 			if r.file != "" {
@@ -40,7 +41,7 @@ func TestSeeds(t *testing.T) {
 
 // Keys that share a slot catch up after many faults: see stream.TestKeysOfASlotDoNotTakeTurns.
 func TestKeysCatchUp(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Soak)
 	const seed = 9310080
 	allAcked(t, Run(Config{Scenario: chaos(t, LevelHigh, seed, 0), Seed: seed}))
 }

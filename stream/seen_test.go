@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"weir/internal/tier"
 )
 
 // seenModel is what a seen should know, kept simply.
@@ -32,7 +34,8 @@ func (m *seenModel) outcome(id ID, pending, places map[ID]bool) outcome {
 // Writes that are taken or not, marks, generations that come and go, and starts at any time: a
 // sink knows exactly what it has had.
 func TestSeen(t *testing.T) {
-	for seed := range uint64(300) {
+	tier.In(t, tier.Default, tier.Soak)
+	for seed := range seeds(300) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			rnd := rand.New(rand.NewPCG(seed, 0))

@@ -9,7 +9,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -20,11 +22,14 @@ import (
 	"weir/node/servertest"
 )
 
+// smokeScripts are the scripts of the default tier.
+var smokeScripts = []string{"orchestrator", "start", "dead", "run", "up", "datadir", "jobs_state", "pipe", "sim"}
+
 // TestSmoke runs a script of each main scenario. These scripts are cheap, need only a POSIX shell and its utilities, and pass with
 // the build tag portable too.
 func TestSmoke(t *testing.T) {
 	var files []string
-	for _, name := range []string{"orchestrator", "start", "dead", "run", "up", "datadir", "jobs_state", "pipe", "sim"} {
+	for _, name := range smokeScripts {
 		files = append(files, filepath.Join("testdata", "script", name+".txtar"))
 	}
 	// The only limit is that of go test. A script that hangs gives up before it, and says where.
@@ -36,11 +41,18 @@ func TestSmoke(t *testing.T) {
 	})
 }
 
-// TestScripts runs all scripts of testdata/script: the command line as a user has it, real nodes as real processes.
+// TestScripts runs the other scripts of testdata/script: the command line as a user has it, real nodes as real processes.
 func TestScripts(t *testing.T) {
 	tier.In(t, tier.E2E)
 	sideBySide(t)
-	runScripts(t, testscript.Params{Dir: filepath.Join("testdata", "script")}, func() time.Duration { return patience })
+	files, err := filepath.Glob(filepath.Join("testdata", "script", "*.txtar"))
+	if err != nil || len(files) == 0 {
+		t.Fatalf("found no scripts: %v", err)
+	}
+	files = slices.DeleteFunc(files, func(file string) bool {
+		return slices.Contains(smokeScripts, strings.TrimSuffix(filepath.Base(file), ".txtar"))
+	})
+	runScripts(t, testscript.Params{Files: files}, func() time.Duration { return patience })
 }
 
 // runScripts runs scripts that wait so long for a state. After each script nothing that it started may still run.

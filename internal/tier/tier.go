@@ -1,7 +1,7 @@
 // Package tier sorts tests by what they need. Only tests import it.
 //
 //	go test ./...   pure tests, virtual time, fixed seeds, a few smoke scripts: Go and a shell
-//	make e2e        real clusters, all scripts, the docs, a browser, Postgres and Redis
+//	make e2e        real clusters, the other scripts, the docs, a browser, Postgres and Redis
 //	make soak       random seeds, mayhem, planted bugs, rolling upgrades
 //	make figures    every promise about time or memory, printed beside its target
 //
