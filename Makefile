@@ -16,19 +16,20 @@ dist:
 test:
 	go test ./...
 
+# The whole default tier. CI runs a part of it: .ci/race.
 race:
-	go test -race ./...
+	go test -race -timeout 40m ./...
 
 lint:
 	go vet ./...
 	test -z "$$(gofmt -l .)"
 
-# More tests at once than cores, since most of them wait.
 e2e:
-	.ci/tier e2e -parallel 4 -timeout 30m
+	.ci/tier e2e -timeout 30m
 
 soak:
 	.ci/tier soak -timeout 12h
+	$(MAKE) race
 
 # Prints each figure beside its target, and what failed. It needs the machine to itself.
 figures: SHELL := bash
