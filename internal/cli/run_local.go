@@ -222,6 +222,7 @@ func (r *localRun) conclude(out supervisor.Outcome) error {
 		writeResults(r.con.Out, r.spec, r.plan)
 	}
 	warnMissing(r.con.Out, figs.Missing)
+	writeAside(r.con.Out, "weir: warning: ", pipelineOf(r.meter.Status, r.spec.Pipeline.Name))
 	unread := node.Unreadable(pipelineOf(r.meter.Status, r.spec.Pipeline.Name))
 	if unread != nil && r.cfg.DataDir != "" {
 		unread = fmt.Errorf("%w, and the next run in %s reads what is mended", unread, r.cfg.DataDir)

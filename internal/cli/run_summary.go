@@ -29,6 +29,7 @@ type figures struct {
 	Redelivered       uint64           `json:"redelivered"`
 	Duplicates        uint64           `json:"duplicates"` // dropped
 	DeadLetters       int              `json:"dead_letters"`
+	SetAside          uint64           `json:"set_aside,omitempty"`
 	LeaderChanges     int              `json:"leader_changes"`
 	LeaderGapMS       *int64           `json:"leader_gap_ms"`       // from the kill to the next leader's first committed entry
 	FirstRedeliveryMS *int64           `json:"first_redelivery_ms"` // from the kill to the first redelivered record's ack
@@ -75,6 +76,7 @@ func figuresOf(st api.Status, pipeline string, k supervisor.Kill) figures {
 	f.Duplicates, f.Missing = p.Duplicates, p.Missing
 	for _, t := range p.Taps {
 		f.Files = f.Files.Plus(t.Files)
+		f.SetAside += t.SetAside
 	}
 	for _, d := range p.Dead {
 		f.DeadLetters += d.Letters

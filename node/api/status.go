@@ -174,6 +174,9 @@ type Tap struct {
 
 	Unreadable string `json:"unreadable,omitempty"` // one of the files that cannot be opened, and why
 
+	SetAside       uint64 `json:"set_aside,omitempty" doc:"bad items that an endless tap has skipped since the nodes started"`
+	SetAsideReason string `json:"set_aside_reason,omitempty" doc:"one of these items, and what is wrong with it"`
+
 	Lag      Lag    `json:"lag,omitzero" doc:"absent if it is not known"`
 	LagError string `json:"lag_error,omitempty" doc:"why the lag cannot be measured now"`
 }

@@ -4,12 +4,13 @@ import (
 	"context"
 
 	"weir/consensus"
+	"weir/internal/base/aside"
 	"weir/internal/connector"
 	"weir/stream"
 	"weir/stream/wire"
 )
 
-// partition is a partition of a tap on this node. The role's mu guards all fields but the names, lowWater and lag.
+// partition is a partition of a tap on this node. The role's mu guards all fields but the names, lowWater, lag and aside.
 type partition struct {
 	name string // in the log; it begins with the owner's name if the tap is not shared
 	here string // in the tap
@@ -31,7 +32,8 @@ type partition struct {
 
 	lowWater wire.LowWater // the newest of any source here, which the log may lack; only the goroutine that reads uses it
 
-	lag lagGauge
+	lag   lagGauge
+	aside aside.Tally
 }
 
 // stats returns the counts of this node under all claims.

@@ -98,7 +98,8 @@ func (t *tapRunner) read(run *sourceRun) error {
 	s.Pause(rr.paused || rr.lapsed)
 	run.source = s
 	rr.mu.Unlock()
-	err = errors.Join(s.Run(run.ctx, rr.reading), cfg.Reader.Close())
+	reading := run.part.aside.Context(rr.reading, rr.Log.With("pipeline", rr.key.Pipeline, "role", rr.key.Role))
+	err = errors.Join(s.Run(run.ctx, reading), cfg.Reader.Close())
 	if reader.Files != nil {
 		run.open = reader.Files.Counted(run.acked.Position)
 	}

@@ -103,6 +103,7 @@ func (rr *roleRun) reportTap(out *report.Role) {
 		if rr.can.Unreadable != nil {
 			t.Files.Unreadable, t.Unreadable = rr.can.Unreadable(p.here)
 		}
+		t.SetAside, t.SetAsideReason = p.aside.Items()
 		t.Lag, t.LagError = p.lag.lag(st, p.done)
 		if t.Lag.Far && rr.outlet.FeedsBuffer() && p.lag.inFlight(st) {
 			t.Lag.Far = false
