@@ -89,18 +89,22 @@ func ofCall(call *syntax.CallExpr) Command {
 // wrapper is a program that runs the command behind its own words.
 type wrapper struct {
 	valued   string // Its flags that take the next word.
+	plain    string // Its other flags.
 	operands int    // The words between its flags and the command.
 }
 
 var wrappers = map[string]wrapper{
-	"env": {valued: "-u --unset -C --chdir"}, "nice": {valued: "-n --adjustment"}, "ionice": {valued: "-c -n --class --classdata"},
-	"stdbuf": {valued: "-i -o -e --input --output --error"}, "timeout": {"-s -k --signal --kill-after", 1}, "taskset": {operands: 1},
-	"time": {valued: "-f -o --format --output"}, "sudo": {valued: "-u -g --user --group"},
+	"env":  {valued: "-u --unset -C --chdir", plain: "-i --ignore-environment"},
+	"nice": {valued: "-n --adjustment"}, "ionice": {valued: "-c -n --class --classdata"},
+	"stdbuf": {valued: "-i -o -e --input --output --error"}, "taskset": {plain: "-c --cpu-list", operands: 1},
+	"timeout": {valued: "-s -k --signal --kill-after", plain: "--foreground --preserve-status", operands: 1},
+	"time":    {valued: "-f -o --format --output"}, "sudo": {valued: "-u -g --user --group", plain: "-n -E -H"},
 	"command": {}, "exec": {}, "nohup": {}, "setsid": {}, "busybox": {}, "toybox": {},
 }
 
-// unwrap returns the words from the name of the program that does the work.
-func unwrap(words []word) []word {
+// unwrap returns the words from the name of the program that does the work. sure says that the table knows all flags before it.
+func unwrap(words []word) (_ []word, sure bool) {
+	sure = true
 	for len(words) > 0 {
 		w, wraps := wrappers[path.Base(words[0].text)]
 		if !wraps {
@@ -108,13 +112,16 @@ func unwrap(words []word) []word {
 		}
 		i := 1
 		for ; i < len(words) && (strings.HasPrefix(words[i].text, "-") || assignment.MatchString(words[i].text)); i++ {
-			if listed(w.valued, words[i].text) {
+			arg := words[i].text
+			if listed(w.valued, arg) {
 				i++
 			}
+			_, known := flags{plain: w.plain, valued: w.valued}.read(&Command{args: []string{arg}})
+			sure = sure && known && arg != "-"
 		}
 		words = words[min(i+w.operands, len(words)):]
 	}
-	return words
+	return words, sure
 }
 
 // ofWords looks a command up in the table.
@@ -123,23 +130,28 @@ func ofWords(all []word) Command {
 	for _, w := range all {
 		c.Words = append(c.Words, w.text)
 	}
-	words := unwrap(all)
+	words, sure := unwrap(all)
 	if len(words) == 0 {
 		c.Stage = once("", "the command runs no program on its input")
 		return c
 	}
 	c.Name, c.args = path.Base(words[0].text), c.Words[len(all)-len(words)+1:]
 	expands := slices.ContainsFunc(words[1:], func(w word) bool { return w.expands })
-	if listed("sh bash dash ash ksh zsh", c.Name) {
-		if i := slices.IndexFunc(c.args, shellFlagC.MatchString); i >= 0 && i+1 < len(c.args) {
-			return c.ofScript(c.args[i+1], expands || slices.Contains(c.args[:i], "pipefail"))
-		}
-	}
 	c.Why = "the table does not know " + c.Name
-	if judge := toolNamed(c.Name); judge != nil && installed(words[0].text) {
+	judge := toolNamed(c.Name)
+	switch i := slices.IndexFunc(c.args, shellFlagC.MatchString); {
+	case listed(shells, c.Name) && i >= 0 && i+1 < len(c.args):
+		c = c.ofScript(c.args[:i+1], c.args[i+1])
+	case judge != nil && (installed(words[0].text) || language(c.Name) != ""):
 		judge(&c)
-	} else if strings.Contains(c.Name, " ") && len(words) < len(all) { // This is env -S.
-		c.doubt("is split into words by env")
+	case words[0].expands && strings.ContainsAny(c.Name, "$*?[{"):
+		c.apart("is a program that the shell chooses")
+	case installed(words[0].text):
+		c.launcher()
+	}
+	if !sure && (c.Scope != Whole || c.squeezes) {
+		c.doubt("follows a flag that the table does not know")
+		c.squeezes = false
 	}
 	if (c.Scope == Each || c.squeezes) && expands {
 		c.doubt("has a word that the shell expands")
@@ -155,17 +167,38 @@ func installed(program string) bool {
 
 var shellFlagC = regexp.MustCompile(`^-[a-z]*c[a-z]*$`)
 
-// ofScript judges sh -c by its text.
-func (c Command) ofScript(text string, doubt bool) Command {
+// plainShellFlags matches flags of a shell that change nothing about one pipeline.
+var plainShellFlags = regexp.MustCompile(`^(-[eux]+ )*-[eux]*c[eux]*$`)
+
+// ofScript judges sh -c by its flags and its text.
+func (c Command) ofScript(options []string, text string) Command {
 	file, _, err := parse(text)
 	if err != nil {
 		c.doubt("has a text that cannot be read")
 		return c
 	}
-	if c.Stage, c.script = ofList(file.Stmts), text; c.Scope == Each && doubt {
-		c.doubt("runs in a shell with expansions or pipefail")
+	c.Stage = ofList(file.Stmts)
+	c.script = text
+	if !plainShellFlags.MatchString(strings.Join(options, " ")) || strings.IndexAny(text, "-+") == 0 {
+		c.doubt("has a flag that the table does not know")
+		c.squeezes = false
 	}
 	return c
+}
+
+// launcher judges an unknown program that may run a known tool, as in flock lock sort, or ssh host 'sort -n'.
+func (c *Command) launcher() {
+	for i, arg := range c.args {
+		words := append(strings.Fields(arg), c.args[i+1:]...)
+		if len(words) == 0 || toolNamed(path.Base(words[0])) == nil {
+			continue
+		}
+		inner := ofWords(literals(words))
+		if inner.Scope == Whole && (inner.Across || !inner.Always) || inner.Concat {
+			c.apart("may run " + inner.Name)
+		}
+		return
+	}
 }
 
 // each, whole, apart and doubt are the verdicts of the table. The phrase follows the program's name.

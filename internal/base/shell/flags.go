@@ -10,6 +10,8 @@ type flags struct {
 	plain  string // These leave each line alone.
 	valued string // These do so too, and take a value.
 	across string // These are known not to. Any other flag is a doubt.
+
+	leading bool // The first operand ends the flags, since the rest belongs to another program.
 }
 
 // given is the arguments of a command as getopt reads them.
@@ -42,6 +44,9 @@ func (f flags) read(c *Command) (g given, ok bool) {
 		}
 		if len(arg) < 2 || arg[0] != '-' {
 			g.operands = append(g.operands, arg)
+			if f.leading {
+				break
+			}
 			continue
 		}
 		for arg != "-" {

@@ -7,8 +7,11 @@ import (
 )
 
 // jqAcross finds all that lets a filter see or end more than the value at hand: the language has no other state. A field,
-// a variable, a key or a whole string of such a name is no match.
-var jqAcross = regexp.MustCompile(`(?:^|[^.$\w"])(inputs?|input_line_number|halt|halt_error|import|include)\b\s*(?:[^:\s]|$)`)
+// a variable or a whole string of such a name is no match.
+var jqAcross = regexp.MustCompile(`(?:^|[^.$\w"])(inputs?|input_line_number|halt|halt_error|import|include)\b`)
+
+// jqKey matches the key of an object.
+var jqKey = regexp.MustCompile(`[{,]\s*\w+\s*:`)
 
 func jq(c *Command) {
 	own := *c
@@ -31,7 +34,7 @@ func jq(c *Command) {
 		return
 	}
 	c.JSON, c.stops = !g.has("-R --raw-input"), true
-	if m := jqAcross.FindStringSubmatch(strings.Join(g.operands, " ")); m != nil {
+	if m := jqAcross.FindStringSubmatch(jqKey.ReplaceAllString(strings.Join(g.operands, " "), " ")); m != nil {
 		c.whole("has " + m[1] + ", which works across lines")
 	}
 }

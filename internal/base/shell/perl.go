@@ -18,7 +18,7 @@ var (
 // perl treats each line alone under -n or -p with a script of substitutions and matches. Without -l the newline is part
 // of the line, so a substitution must not be able to touch it.
 func perl(c *Command) {
-	if interpreter(c); c.Scope == Unknown {
+	if interpreter(c); c.Scope == Unknown || len(c.args) == 0 {
 		return
 	}
 	last := len(c.args) - 1

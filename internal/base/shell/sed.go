@@ -67,7 +67,8 @@ func (s *sedScript) command() {
 	case '#':
 		s.until("\n")
 	case ':', 'b', 't', 'T':
-		s.until(";\n")
+		s.skip(" \t")
+		s.until("; \t\n\r\v\f}#") // Some sed ends a label at each of these, so what follows is read as commands.
 	case 'a', 'i', 'c':
 		s.delimited('\n', false)
 	case 'y':
@@ -99,7 +100,7 @@ func (s *sedScript) delimited(end byte, pattern bool) (text string) {
 }
 
 // bracket matches a bracket expression of POSIX at the start of a text.
-var bracket = regexp.MustCompile(`^\[\^?\]?(\[:\w+:\]|[^\]])*\]`)
+var bracket = regexp.MustCompile(`^\[\^?\]?(\[:\w+:\]|\[\..+?\.\]|\[=.+?=\]|[^\]])*\]`)
 
 // delimited cuts a text at the first delimiter without a backslash. In a pattern, brackets hide a delimiter too.
 func delimited(text string, end byte, pattern bool) (before, after string) {

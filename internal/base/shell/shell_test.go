@@ -25,7 +25,7 @@ grep -vi -e a -e -c
 grep -oE '[a-z]+' -
 grep -- -c
 LC_ALL=C /usr/bin/grep x 2>/dev/null
-env -u X A=b nice -n 5 timeout -s KILL 10 stdbuf -oL busybox grep x
+env -u X TZ=UTC nice -n 5 timeout -s KILL 10 stdbuf -oL busybox grep x
 sh -c 'grep x | cut -f1'
 cd /tmp && grep x
 sleep 0.1; cat
@@ -35,6 +35,8 @@ sed 's/1d/$/;s,[,/],N,2g'
 sed -n -e '/a/I!{' -e 's/a/b/p' -e '}'
 sed '/a/s//b/'
 sed ':a;s/aa/a/;ta'
+sed ': a s/aa/a/; t a'
+xz -z -T 2
 sed '/a/a 1,2q'
 sed y/abc/nNq/
 awk -F, -v n=3 '$2 > n { print $1 / 2, substr($0, 1, n) }'
@@ -157,12 +159,48 @@ base64
 sha256sum
 sqlite3 db
 xzgrep x
+pigz -z
+GZIP=-d gzip
+env PERL5OPT=-0777 perl -pe s/^/x/
+export XZ_OPT=-Fraw; xz
+sed ':more /,$/ { N; b more; }'
+jq '.[input:]'
+perl -I lib -ne 'END { print $. }'
+perl -Mstrict -n count.pl
+perl
+python3 -X utf8 -c 'print(1)'
+python3 -m json.tool
+.venv/bin/python -c 'print(1)'
+ruby -r set -e 'p 1'
+Rscript -e 1
+bash -Eeuc sort
+bash -c -e sort
+sh -c -- sort
+sh
+env -S 'sort -n'
+env --argv0 x sort
+timeout --sig KILL 5 sort
+command -v cat
+flock lock sort
+ssh host 'sort -n'
+uv run python -c 'print(1)'
+$TOOL x
+./mine "$(head -n 1)"
+./header; ./mine
+for i in 1 2; do ./mine; done
+while read -r a && read -r b; do ./mine $a $b; done
+while read -r a; do read -r b; ./mine $a $b; done
+while read -r a; do ./mine ${first:=$a}; done
+while read -r a; do ./mine $a; done; echo end
 `
 
 const unknownCommands = `
 ./mine | other
 ./sort
-$TOOL x
+$HOME/bin/mine x
+A=b ./mine
+python3 -uX utf8 mine.py
+uv run python mine.py
 python3 mine.py -c
 bash mine.sh
 cd x && ./mine

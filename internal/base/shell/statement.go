@@ -3,6 +3,7 @@ package shell
 // The scope of the shell's own constructs: pipelines, lists, loops and redirections.
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 
@@ -32,7 +33,42 @@ func ofList(list []*syntax.Stmt) Stage {
 	if slices.ContainsFunc(list[:last], func(s *syntax.Stmt) bool { return !prepares(s) }) {
 		return ofCompound(list...)
 	}
-	return ofStatement(list[last])
+	return ofStatement(list[last]).after(list[:last]...)
+}
+
+// plainVariable matches the variables that give no tool further flags, as GZIP or PERL5OPT would.
+var plainVariable = regexp.MustCompile(`^(LC_\w+|LANG|LANGUAGE|TZ)(=|$)`)
+
+// after returns s where the shell has first evaluated the words of these statements.
+func (s Stage) after(list ...*syntax.Stmt) Stage {
+	var variables []string
+	for _, stmt := range list {
+		for node := range syntax.Preorder(stmt) {
+			switch node := node.(type) {
+			case *syntax.CmdSubst, *syntax.ProcSubst:
+				if s.Scope == Unknown && !prepares(stmt) {
+					return once(s.Name, "a substitution runs a command, which may read the input")
+				}
+			case *syntax.CallExpr:
+				for _, a := range node.Assigns {
+					variables = append(variables, a.Name.Value+"=")
+				}
+				c := ofCall(node)
+				if c.Name == "export" {
+					c.args = nil
+				}
+				variables = append(variables, c.Words[:len(c.Words)-len(c.args)]...)
+			}
+		}
+	}
+	for _, v := range variables {
+		if (s.Scope == Each || s.squeezes) && assignment.MatchString(v) && !plainVariable.MatchString(v) {
+			whole := once(s.Name, assignment.FindString(v)+" may change what "+s.Name+" does")
+			whole.OK = s.OK
+			return whole
+		}
+	}
+	return s
 }
 
 // prepares reports whether a statement neither reads nor prints, and leaves exit codes as they are.
@@ -62,7 +98,7 @@ func ofStatement(stmt *syntax.Stmt) Stage {
 	var s Stage
 	switch cmd := stmt.Cmd.(type) {
 	case *syntax.CallExpr:
-		s = ofCall(cmd).Stage
+		s = ofCall(cmd).Stage.after(stmt)
 	case *syntax.Subshell:
 		s = ofList(cmd.Stmts)
 	case *syntax.Block:
@@ -72,7 +108,7 @@ func ofStatement(stmt *syntax.Stmt) Stage {
 	default:
 		s = ofCompound(stmt)
 	}
-	if s.Scope == Each && (stmt.Negated || stmt.Background) {
+	if s.Scope != Whole && (stmt.Negated || stmt.Background) {
 		return once(s.Name, "! and & change the exit code")
 	}
 	for _, r := range stmt.Redirs {
@@ -88,7 +124,7 @@ func ofStatement(stmt *syntax.Stmt) Stage {
 func ofBinary(stmt *syntax.Stmt, cmd *syntax.BinaryCmd) Stage {
 	switch {
 	case cmd.Op == syntax.AndStmt && prepares(cmd.X):
-		return ofStatement(cmd.Y)
+		return ofStatement(cmd.Y).after(cmd.X)
 	case cmd.Op == syntax.OrStmt && isTrue(cmd.Y):
 		s := ofStatement(cmd.X)
 		if s.OK = nil; s.Scope == Each && s.stops {
@@ -121,42 +157,45 @@ func isTrue(s *syntax.Stmt) bool {
 	return ok && len(s.Redirs) == 0 && listed("true :", ofCall(call).Name)
 }
 
-// ofCompound is the Stage of lists, loops and conditions. They are Unknown where they only run unknown programs, or
-// feed them by read, and keep no state. All others are Whole.
+// ofCompound is the Stage of lists, loops and conditions. The only one that need not run once is a loop that reads one line at a time,
+// gives it to unknown programs, and keeps no state.
 func ofCompound(list ...*syntax.Stmt) Stage {
+	loop, ok := list[0].Cmd.(*syntax.WhileClause)
+	if !ok || len(list) > 1 {
+		return once("sh", "the commands of a list share one input")
+	}
 	var s Stage
-	var loops, prints, state bool
-	for _, stmt := range list {
-		syntax.Walk(stmt, func(node syntax.Node) bool {
+	state := loop.Until || len(loop.Cond) != 1 || !readsOneLine(loop.Cond[0])
+	for _, stmt := range loop.Do {
+		for node := range syntax.Preorder(stmt) {
 			switch node := node.(type) {
-			case *syntax.WhileClause:
-				loops = true
-			case *syntax.ArithmExp, *syntax.ArithmCmd, *syntax.LetClause, *syntax.FuncDecl:
+			case *syntax.ArithmExp, *syntax.ArithmCmd, *syntax.LetClause, *syntax.FuncDecl, *syntax.DeclClause, *syntax.ForClause:
 				state = true
+			case *syntax.ParamExp:
+				state = state || node.Exp != nil && strings.HasSuffix(node.Exp.Op.String(), "=")
 			case *syntax.Redirect:
 				state = state || opensFile(node)
 			case *syntax.CallExpr:
-				switch c := ofCall(node); {
-				case len(node.Args) == 0:
-					state = true
-				case c.Scope == Unknown:
+				if c := ofCall(node); c.Scope == Unknown {
 					s = c.Stage
-				case listed("echo printf read", c.Name):
-					prints = prints || !loops
-				case !listed("test [ true : sleep cd continue", c.Name):
+				} else if !listed("echo printf test [ true : sleep continue", c.Name) {
 					state = true
 				}
 			}
-			return true
-		})
+		}
 	}
-	if s.Why != "" && !state && !prints {
-		return s
-	}
-	if loops {
+	if s.Why == "" || state {
 		return once("sh", "a loop of the shell may keep state across lines")
 	}
-	return once("sh", "the commands of a list share one input")
+	return s
+}
+
+// plainRead matches a read that takes exactly one line. Without -r, a backslash joins two.
+var plainRead = regexp.MustCompile(`^read -r( \w+)*$`)
+
+func readsOneLine(s *syntax.Stmt) bool {
+	call, ok := s.Cmd.(*syntax.CallExpr)
+	return ok && !s.Negated && len(s.Redirs) == 0 && plainRead.MatchString(strings.Join(ofCall(call).Words, " "))
 }
 
 // opensFile reports whether a redirection takes the input from elsewhere, or writes where runs would disturb each other.

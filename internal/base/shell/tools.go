@@ -10,10 +10,12 @@ import (
 
 // toolNamed returns the function that judges a tool, or nil for a program that the table does not know.
 func toolNamed(name string) func(*Command) {
-	if bare := strings.TrimRight(name, "0123456789."); listed("python pypy ruby perl php lua", bare) {
-		name = bare
+	if language(name) == "perl" {
+		return perl
+	} else if language(name) != "" {
+		return interpreter
 	}
-	if listed("ggrep gsed gtr gcut gsort guniq ghead gtail gwc gtac gcat gshuf gpaste", name) {
+	if listed("ggrep gsed gtr gcut gsort guniq ghead gtail gwc gtac gcat gshuf gpaste gnl gfmt gjoin gcomm gsplit gbase64 gxargs", name) {
 		name = name[1:] // These are the GNU tools on macOS and BSD.
 	}
 	switch name {
@@ -31,10 +33,6 @@ func toolNamed(name string) func(*Command) {
 		return tr
 	case "jq", "gojq", "jaq":
 		return jq
-	case "perl":
-		return perl
-	case "python", "pypy", "ruby", "node", "php", "lua":
-		return interpreter
 	case "xargs":
 		return xargs
 	case "gzip", "pigz", "zstd", "xz", "bzip2", "pbzip2", "lbzip2":
@@ -180,30 +178,22 @@ func isFile(path string) bool {
 
 // compressor judges the tools whose formats allow one stream to follow another.
 func compressor(c *Command) {
-	g, ok := flags{
-		plain:  "-c -n -q -f -z -0 -1 -2 -3 -4 -5 -6 -7 -8 -9 --stdout --no-name --quiet --force --compress --fast --best",
-		valued: "-T --threads",
+	f := flags{
+		plain:  "-c -q -f -0 -1 -2 -3 -4 -5 -6 -7 -8 -9 --stdout --quiet --force --fast --best",
 		across: "-d -t -l --decompress --uncompress --test --list",
-	}.read(c)
-	if ok && c.reads(g.operands) {
+	}
+	if listed("gzip pigz", c.Name) {
+		f.plain += " -n --no-name"
+	} else {
+		f.plain += " -z --compress" // To pigz, -z is another format.
+	}
+	if listed("zstd xz", c.Name) {
+		f.valued = "-T --threads"
+	}
+	if g, ok := f.read(c); ok && c.reads(g.operands) {
 		c.Concat, c.Why = true, c.Name+" compresses each block alone"
 	}
 }
-
-// interpreter judges python and its like. The table does not know a script in a file, and cannot read one in a word.
-func interpreter(c *Command) {
-	for _, arg := range c.args {
-		if !strings.HasPrefix(arg, "-") && !listed("ignore json", arg) {
-			return
-		}
-		if inlineScript.MatchString(arg) {
-			c.doubt("has a script that may keep state across lines")
-			return
-		}
-	}
-}
-
-var inlineScript = regexp.MustCompile(`^(-[a-zA-Z0-9]*[ceE]|-[pr]$|--eval|--print)`)
 
 // xargs leaves the scope unknown where it runs an unknown program once for each line or word, and never for none.
 func xargs(c *Command) {
