@@ -39,6 +39,9 @@ type Handler struct {
 	RecordMax int         // bytes of a line
 	End       func(error) // is told of an error that ends the run; nil: the node judges each error
 
+	// Pace is called before each piece of a block's output is emitted, and may delay it. It may be nil.
+	Pace func(ctx context.Context, block uint64)
+
 	buffers sync.Pool // of *[]byte
 }
 
@@ -60,17 +63,17 @@ func PieceOf(r *stream.Record) (number int, last bool, failed *Failure) {
 
 // Handle runs them on one block after the other.
 func (h *Handler) Handle(ctx context.Context, b *stream.Batch) error {
-	return stream.Each(h.block).Handle(ctx, b)
+	return stream.Each(h.Block).Handle(ctx, b)
 }
 
-// block runs the commands on a block. If they fail, the block is retried, unless that cannot help or some of its output is on its way.
+// Block runs the commands on a block. If they fail, the block is retried, unless that cannot help or some of its output is on its way.
 // After the last attempt its output goes downstream all the same, with the failure.
-func (h *Handler) block(ctx context.Context, r stream.Record, em stream.Emitter) error {
+func (h *Handler) Block(ctx context.Context, r stream.Record, em stream.Emitter) error {
 	buf, _ := h.buffers.Get().(*[]byte)
 	if buf == nil {
 		buf = new([]byte)
 	}
-	p := &printed{em: em, buf: (*buf)[:0], hold: max(holdMin, 2*len(r.Body))}
+	p := &printed{em: em, pace: h.Pace, block: r.ID.Seq, buf: (*buf)[:0], hold: max(holdMin, 2*len(r.Body))}
 	defer func() { *buf = p.buf; h.buffers.Put(buf) }()
 	feed := Step{Pure: true, Run: func(ctx context.Context, _, out *os.File) error {
 		defer GiveUp(ctx, out)()
@@ -107,10 +110,12 @@ func GiveUp(ctx context.Context, pipe *os.File) (stop func() bool) {
 
 // printed is the output of one attempt.
 type printed struct {
-	em   stream.Emitter
-	buf  []byte // was not emitted yet
-	hold int    // bytes
-	sent int    // pieces that were emitted
+	em    stream.Emitter
+	pace  func(context.Context, uint64)
+	block uint64
+	buf   []byte // was not emitted yet
+	hold  int    // bytes
+	sent  int    // pieces that were emitted
 }
 
 // collect reads a pipe to its end. It emits only what is too much to hold.
@@ -148,5 +153,8 @@ func (p *printed) emitFull(ctx context.Context) error {
 func (p *printed) emit(ctx context.Context, piece []byte, header map[string]string) error {
 	header[headerPiece] = strconv.Itoa(p.sent)
 	p.sent++
+	if p.pace != nil {
+		p.pace(ctx, p.block)
+	}
 	return p.em.Emit(ctx, stream.Out{Body: piece, Header: header})
 }

@@ -66,7 +66,7 @@ func Parallel(cfg Config) chain.Step {
 		}
 		cutter := tap.NewCutter(in, cut)
 		cutter.Binary = cfg.Binary
-		s := &segment{cfg: cfg, cutter: cutter, spread: cut.Spread, freed: make(chan struct{}, 1), blocks: make(map[uint64]span)}
+		s := &segment{cfg: cfg, cutter: cutter, spread: cut.Spread, spill: newSpill(cfg.Memory), freed: make(chan struct{}, 1), blocks: make(map[uint64]span)}
 		var err error
 		if s.first, err = cutter.Next(ctx); err == nil {
 			err = s.run(ctx, out)
@@ -90,7 +90,8 @@ type segment struct {
 	once
 	cfg    Config
 	cutter *tap.Cutter
-	spread *tap.Spread   // nil: there is no cluster
+	spread *tap.Spread // nil: there is no cluster
+	spill  *spill
 	first  []byte        // the first block, until the tap has given it
 	line   int64         // how many lines the tap has given
 	seq    uint64        // of the next block
@@ -147,7 +148,7 @@ func (s *segment) run(ctx context.Context, out *os.File) error {
 // runHere runs the pipeline on one node, which also runs the commands.
 func (s *segment) runHere(ctx context.Context, p topology.Pipeline, ends []node.Role) error {
 	handler := &chain.Handler{Commands: s.cfg.Commands, Spans: s.cfg.Spans, RecordMax: s.cfg.RecordMax, End: s.end}
-	roles := append(ends, node.Role{Name: RoleRun, Handler: handler, Capacity: s.cfg.Procs, Procs: s.cfg.Procs})
+	roles := append(ends, node.Role{Name: RoleRun, Handler: s.spill.pace(handler), Capacity: s.cfg.Procs, Procs: s.cfg.Procs})
 	return local.Run(ctx, p, node.Config{Roles: roles, Memory: s.cfg.Memory, Log: s.cfg.Log})
 }
 
@@ -212,8 +213,9 @@ func (s *segment) Next(ctx context.Context) (stream.Out, stream.Position, error)
 // await returns when at most so many blocks are open, and these fit into the memory.
 func (s *segment) await(ctx context.Context, most int) error {
 	for ctx.Err() == nil {
+		full := s.spill.size() >= s.spill.limit
 		s.mu.Lock()
-		room := len(s.blocks) <= most && (s.bytes <= s.cfg.Memory/2 || len(s.blocks) <= s.cfg.Procs)
+		room := len(s.blocks) <= most && (s.bytes <= s.cfg.Memory/2 && !full || len(s.blocks) <= s.cfg.Procs)
 		s.mu.Unlock()
 		if room {
 			return nil

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"os"
 
-	"weir/internal/run/chain"
-
+	"weir/internal/base/size"
 	"weir/internal/base/spool"
+	"weir/internal/run/chain"
 	"weir/stream"
 )
 
@@ -24,6 +24,7 @@ type writer struct {
 	begun   bool               // some of that is
 	waiting map[uint64]*output // by block
 	held    int64              // bytes of these in memory
+	spilled int64              // and in files
 	broken  error
 }
 
@@ -46,6 +47,10 @@ func (s *writer) Write(_ context.Context, rs []stream.Record, _ stream.Seen) err
 		if s.broken = s.take(&rs[i]); s.broken != nil {
 			s.end(s.broken)
 		}
+		s.spill.update(func() {
+			s.spill.bytes = s.spilled
+			s.spill.turn = s.turn
+		})
 	}
 	return nil // else the node would report the error too
 }
@@ -112,6 +117,10 @@ func (s *writer) keep(o *output, piece []byte) error {
 		o.pieces, s.held = append(o.pieces, bytes.Clone(piece)), s.held+int64(len(piece))
 		return nil
 	}
+	s.spilled += int64(len(piece))
+	if most := spillFactor * s.spill.limit; s.spilled > most {
+		return fmt.Errorf("more than %v of output waits for a slow block: raise --memory, or use --unordered", size.Bytes(most))
+	}
 	if _, err := o.file.Write(piece); err != nil {
 		return fmt.Errorf("keep output until its turn: %w: set TMPDIR, or raise --memory", err)
 	}
@@ -128,6 +137,7 @@ func (s *writer) write(o *output) error {
 		}
 	}
 	o.pieces = nil
+	s.spilled -= o.file.Size()
 	return o.file.Drain(s.out)
 }
 
