@@ -53,6 +53,9 @@ func TestServiceSettings(t *testing.T) {
 	if want := fmt.Sprintf("\nRestartPreventExitStatus=%d %d\n", exit.Usage, exit.Config); !strings.Contains(unit, want) {
 		t.Errorf("the unit lacks %q", want)
 	}
+	if !strings.Contains(unit, "\nEnvironment=GOTRACEBACK=crash\n") {
+		t.Error("a node that crashes exits 2, after which the unit does not restart it")
+	}
 }
 
 // manager is the socket of a service manager.

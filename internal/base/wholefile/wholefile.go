@@ -45,7 +45,7 @@ func write(path string, data []byte) error {
 	return nil
 }
 
-// Replace replaces a file that only this process writes. It writes path.new first, so crashes leave at most one stray file. Without sync,
+// Replace replaces a file that only this process writes. It writes path.new first, so crashes leave at most one such file. Without sync,
 // the file survives a crash of the process but not a power cut.
 func Replace(path string, data []byte, sync bool) error {
 	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)

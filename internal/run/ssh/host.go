@@ -1,21 +1,29 @@
 package ssh
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"net/netip"
 	"slices"
 	"time"
 
+	"weir/internal/base/wait"
 	"weir/topology"
 )
 
 const (
 	// loginWait is how long ssh and the login shell may take, and then the start of the program. A person may have to type a password.
 	loginWait = time.Minute
+	// loginsMax is how many logins pass through one server at once. By default sshd drops connections from 10 on (MaxStartups).
+	loginsMax = 8
+	// A dropped login has loginAttempts, with pauses that grow by loginPause: some 15 s in all.
+	loginAttempts = 10
+	loginPause    = 300 * time.Millisecond
 	// probeWait is how long a host may take to hear a probe, of which one goes out every probeEvery. After probeOther the host's name is
 	// tried too.
 	probeWait  = 5 * time.Second
@@ -32,18 +40,27 @@ type host struct {
 	fleet    *Fleet
 	name     string // as ssh takes it
 	id       topology.NodeID
+	settings settings
 	ssh      *session
 	admitted bool // its node has been in the cluster
 }
 
 // run keeps a node on the host until ctx is done, and returns why there is none any more, or none yet.
-func (h *host) run(ctx context.Context) (err error) {
-	if h.ssh, err = login(ctx, h.name, h.fleet.cfg.Log); err != nil {
+func (h *host) run(ctx context.Context) error {
+	h.settings = settingsOf(ctx, h.name)
+	m, err := h.login(ctx)
+	if err != nil {
 		return err
 	}
 	defer h.ssh.close()
+	if p := h.fleet.program; m.kind == kindNeed {
+		_, _ = io.Copy(h.ssh.stdin, io.NewSectionReader(p.file, 0, p.bytes)) // The session tells why it has ended.
+		if m, err = h.await(ctx, loginWait, "the copy of this program is not complete"); err != nil {
+			return err
+		}
+	}
 	var hello portMessage
-	if err := h.install(ctx, &hello); err != nil {
+	if err := m.decode(kindPort, &hello); err != nil {
 		return err
 	}
 	heard, err := h.probe(ctx, hello)
@@ -65,24 +82,40 @@ func (h *host) run(ctx context.Context) (err error) {
 	return h.watch(ctx)
 }
 
-// install has the host run this program, and sends it if the host lacks it.
-func (h *host) install(ctx context.Context, hello *portMessage) error {
-	p := h.fleet.program
-	_, _ = io.WriteString(h.ssh.stdin, p.script()) // the session tells why it has ended
-	for late := "ssh has not logged in"; ; late = "the copy of this program is not complete" {
-		m, err := h.ssh.next(ctx, loginWait)
-		switch {
-		case ctx.Err() != nil:
-			return fmt.Errorf("%s yet", late)
-		case errors.Is(err, errQuiet):
-			return fmt.Errorf("%s after %v", late, loginWait)
-		case err != nil:
-			return err
-		case m.kind != kindNeed:
-			return m.decode(kindPort, hello)
-		}
-		_, _ = io.Copy(h.ssh.stdin, io.NewSectionReader(p.file, 0, p.bytes)) // likewise
+// login opens the session, has the host look for this program, and returns its answer. It retries while the server drops connections.
+func (h *host) login(ctx context.Context) (m message, err error) {
+	const late = "ssh has not logged in"
+	logins := h.fleet.loginsAt(cmp.Or(h.settings.firstHop(), h.name))
+	if logins.Acquire(ctx, 1) != nil {
+		return m, fmt.Errorf("%s yet", late)
 	}
+	defer logins.Release(1)
+	for attempt := 1; ; attempt++ {
+		if h.ssh, err = login(ctx, h.name, h.settings.options(), h.fleet.cfg.Log); err != nil {
+			return m, err
+		}
+		_, _ = io.WriteString(h.ssh.stdin, h.fleet.program.script()) // The session tells why it has ended.
+		if m, err = h.await(ctx, loginWait+h.settings.connectWait(), late); err == nil {
+			return m, nil
+		}
+		h.ssh.close()
+		pause := time.Duration(attempt)*loginPause + rand.N(loginPause)
+		if !h.ssh.dropped || h.ssh.began.Load() || attempt == loginAttempts || wait.Sleep(ctx, pause) != nil {
+			return m, err
+		}
+	}
+}
+
+// await returns the host's next message. late says what is wrong if none comes.
+func (h *host) await(ctx context.Context, most time.Duration, late string) (message, error) {
+	m, err := h.ssh.next(ctx, most)
+	switch {
+	case ctx.Err() != nil:
+		return m, fmt.Errorf("%s yet", late)
+	case errors.Is(err, errQuiet):
+		return m, fmt.Errorf("%s after %v", late, most)
+	}
+	return m, err
 }
 
 // probe sends packets from the hub's port until the host has heard one. This also opens the way back through a NAT or a stateful
@@ -96,7 +129,7 @@ func (h *host) probe(ctx context.Context, hello portMessage) (heard heardMessage
 	defer cancel()
 	named := make(chan []netip.Addr, 1) // length 1: nobody may wait any more
 	pause := probeOther * time.Duration(len(addrs))
-	asking := time.AfterFunc(pause, func() { named <- addrsOf(ctx, h.name) }) // ended by cancel
+	asking := time.AfterFunc(pause, func() { named <- h.settings.addrs(ctx) }) // ended by cancel
 	defer asking.Stop()
 	for ctx.Err() == nil {
 		select {

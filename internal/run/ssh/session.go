@@ -6,9 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
-	"net/netip"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -28,11 +27,6 @@ const (
 	messagesMax = 4
 )
 
-// sshOptions keep out what the user has configured for interactive logins, as scp does, and limit the wait for a host that is silent.
-var sshOptions = []string{
-	"-T", "-o", "RemoteCommand=none", "-o", "ClearAllForwardings=yes", "-o", "ConnectTimeout=10", "-o", "ServerAliveInterval=5",
-}
-
 // errQuiet says that a host has sent no message in time.
 var errQuiet = errors.New("no message")
 
@@ -47,16 +41,17 @@ type session struct {
 
 	failure string // what the host gave as the reason of its end
 	said    string // the most telling line of stderr
+	dropped bool   // The server has closed the connection before it greeted, as sshd does above MaxStartups.
 	err     error  // of Wait
 }
 
 // login starts ssh. It ends with ctx, with close, and with this process.
-func login(ctx context.Context, host string, log func(string)) (*session, error) {
+func login(ctx context.Context, host string, options []string, log func(string)) (*session, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	s := &session{messages: make(chan message, messagesMax), log: log, cancel: cancel, ended: make(chan struct{})}
 	// ssh stays in the terminal's process group, where it can ask for a password. It ignores Ctrl-C, after which a run still needs its
 	// nodes. The remote command is one word, which every login shell understands.
-	args := slices.Concat([]string{"-c", `trap '' INT; exec ssh "$@"`, "ssh"}, sshOptions, []string{"--", host, "sh"})
+	args := slices.Concat([]string{"-c", `trap '' INT; exec ssh "$@"`, "ssh"}, options, []string{"--", host, "sh"})
 	cmd := exec.CommandContext(ctx, "/bin/sh", args...)
 	cmd.Stdout = &terminal.Lines{BytesMax: lineMax, Each: s.stdout}
 	cmd.Stderr = &terminal.Lines{BytesMax: lineMax, Each: s.stderr}
@@ -141,30 +136,17 @@ func (s *session) stderr(line string) {
 		s.said = ""
 		return
 	}
+	if s.said == "" {
+		s.dropped = dropped.MatchString(line)
+	}
 	sequel := slices.ContainsFunc(sequels, func(prefix string) bool { return strings.HasPrefix(line, prefix) })
 	if line != "" && (s.said == "" || !sequel && !s.began.Load()) {
 		s.said = line
 	}
 }
 
+// dropped matches the first thing that ssh says of a server that takes no more logins.
+var dropped = regexp.MustCompile(`^((kex|ssh)_exchange_identification:|Connection (closed|reset) by )`)
+
 // sequels are what ssh says after the reason why a jump host or a proxy has failed.
 var sequels = []string{"kex_exchange_identification:", "Connection closed by UNKNOWN", "stdio forwarding failed"}
-
-// addrsOf returns the addresses of the name that ssh's configuration has for a host. It makes no connection.
-func addrsOf(ctx context.Context, host string) (addrs []netip.Addr) {
-	var name string
-	cmd := exec.CommandContext(ctx, "ssh", "-G", "--", host)
-	cmd.Stdout = &terminal.Lines{BytesMax: lineMax, Each: func(line string) {
-		if value, ok := strings.CutPrefix(line, "hostname "); ok {
-			name = value
-		}
-	}}
-	if platform.Start(cmd, syscall.SIGTERM) != nil || platform.Wait(cmd) != nil || name == "" {
-		return nil
-	}
-	addrs, _ = net.DefaultResolver.LookupNetIP(ctx, "ip", name) // only a jump host may know the name
-	for i := range addrs {
-		addrs[i] = addrs[i].Unmap()
-	}
-	return addrs
-}

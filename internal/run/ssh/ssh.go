@@ -31,6 +31,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"weir/internal/base/exit"
 	"weir/node"
 	"weir/topology"
@@ -75,18 +77,19 @@ type Fleet struct {
 	stopHub func() error
 
 	mu      sync.Mutex
-	late    time.Time         // until when slow hosts are waited for
-	coming  int               // hosts on their way
-	working []topology.NodeID // the nodes that are in the cluster
-	worked  bool              // there has been one
-	untold  []string          // why hosts have failed, until Warn or Err tells it
-	err     error             // of Err
+	logins  map[string]*semaphore.Weighted // by the server that they pass first
+	late    time.Time                      // until when slow hosts are waited for
+	coming  int                            // hosts on their way
+	working []topology.NodeID              // the nodes that are in the cluster
+	worked  bool                           // there has been one
+	untold  []string                       // why hosts have failed, until Warn or Err tells it
+	err     error                          // of Err
 }
 
 // errOver is the cause with which Close ends the hosts.
 var errOver = errors.New("the run has ended")
 
-// Start logs in to all hosts at once, and returns when the first has answered by UDP. Its node, and those of the others, join later.
+// Start logs in to all hosts, and returns when the first has answered by UDP. Its node, and those of the others, join later.
 // The error says why no host works. ctx ends only this call: the nodes run until Close.
 func Start(ctx context.Context, cfg Config) (*Fleet, error) {
 	if len(cfg.Hosts) == 0 || len(cfg.Hosts) > hostsMax {
@@ -96,7 +99,7 @@ func Start(ctx context.Context, cfg Config) (*Fleet, error) {
 		return nil, exit.Errorf(exit.Unreachable, "--on needs the program ssh, which is not on the PATH")
 	}
 	f := &Fleet{
-		cfg: cfg, late: time.Now().Add(lateWait), coming: len(cfg.Hosts),
+		cfg: cfg, late: time.Now().Add(lateWait), coming: len(cfg.Hosts), logins: make(map[string]*semaphore.Weighted),
 		reached: make(chan struct{}), gone: make(chan struct{}), settled: make(chan struct{}),
 	}
 	var err error
@@ -170,6 +173,16 @@ func (f *Fleet) Close(ctx context.Context) error {
 	f.hosts.Wait()
 	f.warn(f.untold) // the work was done without a host
 	return errors.Join(f.stopHub(), f.program.file.Close())
+}
+
+// loginsAt returns what limits the logins through a server.
+func (f *Fleet) loginsAt(server string) *semaphore.Weighted {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.logins[server] == nil {
+		f.logins[server] = semaphore.NewWeighted(loginsMax)
+	}
+	return f.logins[server]
 }
 
 // reach starts the hub if no host has done so, with the address from which this machine reaches that host.

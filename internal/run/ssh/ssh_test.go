@@ -43,6 +43,7 @@ host=$2
 export HOME="$HOSTS/$host" SSH_CONNECTION='127.0.0.1 1 127.0.0.1 22'
 unset XDG_CACHE_HOME
 mkdir -p "$HOME/bin" && PATH=$HOME/bin:$PATH && echo $$ >"$HOME/pid"
+if [ "$host" = busy ] && mkdir "$HOME/dropped" 2>/dev/null; then echo 'kex_exchange_identification: read: Connection reset by peer' >&2; exit 255; fi
 echo 'Welcome' >&2
 printf 'a banner without a newline'
 program() { printf '#!/bin/sh\n%s\n' "$2" >"$HOME/bin/$1" && chmod +x "$HOME/bin/$1"; }
