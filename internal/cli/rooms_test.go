@@ -120,8 +120,9 @@ github.com/bmatcuk/doublestar   <- internal/base/glob
 golang.org/x/text               <- internal/base/keys, internal/connector/csv
 github.com/spf13/cobra          <- internal/cli
 github.com/spf13/pflag          <- internal/cli
-github.com/minio/minio-go       <- internal/connector/s3, node/servertest, node/servertest/s3cat
-gopkg.in/ini.v1                 <- internal/connector/s3
+github.com/minio/minio-go       <- node/servertest, node/servertest/s3cat
+github.com/aws/aws-sdk-go-v2    <- internal/connector/s3
+github.com/aws/smithy-go        <- internal/connector/s3
 github.com/twmb/franz-go        <- internal/connector/kafka, node/servertest, node/servertest/kfake
 github.com/jackc/pgx            <- internal/connector/postgres
 github.com/redis/rueidis        <- internal/connector/redis, node/servertest

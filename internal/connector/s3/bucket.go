@@ -1,11 +1,13 @@
 package s3
 
 import (
+	"cmp"
 	"context"
 	"crypto/md5"
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"mime"
 	"net"
@@ -14,9 +16,11 @@ import (
 	"slices"
 	"time"
 
-	"github.com/minio/minio-go/v7"
+	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
+	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"weir/internal/base/urls"
+	"weir/internal/connector/file/read"
 	"weir/stream"
 )
 
@@ -40,6 +44,7 @@ var (
 type Bucket struct {
 	Client *Client
 	Name   string
+	Own    bool // No other node writes the same keys.
 }
 
 // Upload is an object to be stored.
@@ -64,58 +69,86 @@ func (b Bucket) Put(ctx context.Context, u Upload) error {
 	case size > urls.S3PutMax:
 		return refusal{fmt.Sprintf("%s would have %d bytes, and S3 takes at most 5 GiB in one request", at, size), ErrUnfit}
 	}
+	in := sdk.PutObjectInput{
+		Bucket: &b.Name, Key: &u.Key, Metadata: u.Meta, ContentType: optional(mime.TypeByExtension(path.Ext(u.Key))),
+		ContentLength: &size, ContentMD5: new(base64.StdEncoding.EncodeToString(sum.Sum(nil))),
+	}
+	if u.Replace {
+		return b.send(ctx, in, u.Body)
+	}
+	return b.create(ctx, in, u.Body)
+}
+
+// errUnconditional says that the store refuses an upload with If-None-Match.
+var errUnconditional = errors.New("the store has no conditional uploads, so nodes could replace each other's objects: put {node} in the address")
+
+// create stores an object unless its key is taken. If the store cannot check that, create looks first, which is safe only for one writer.
+func (b Bucket) create(ctx context.Context, in sdk.PutObjectInput, body [][]byte) error {
+	if !b.Client.unconditional.Load() {
+		conditional := in
+		conditional.IfNoneMatch = new("*")
+		if err := b.send(ctx, conditional, body); !b.Own || !errors.Is(err, errUnconditional) {
+			return err
+		}
+		b.Client.unconditional.Store(true)
+	}
+	if there, err := b.Meta(ctx, *in.Key); err != nil || there != nil {
+		return cmp.Or(err, ErrTaken)
+	}
+	return b.send(ctx, in, body)
+}
+
+// send makes the request of an upload.
+func (b Bucket) send(ctx context.Context, in sdk.PutObjectInput, body [][]byte) error {
+	at := Address{Bucket: b.Name, Key: *in.Key}
 	ctx, limit := newSinkTimer(ctx, uploadWait)
 	defer limit.stop()
-	opts := minio.PutObjectOptions{UserMetadata: u.Meta, ContentType: mime.TypeByExtension(path.Ext(u.Key)), Progress: limit, DisableContentSha256: true}
-	if !u.Replace {
-		opts.SetMatchETagExcept("*")
-	}
-	body := net.Buffers(slices.Clone(u.Body))
-	_, err := b.Client.Core.PutObject(ctx, b.Name, u.Key, &body, size, base64.StdEncoding.EncodeToString(sum.Sum(nil)), "", opts)
-	switch answer, _ := errors.AsType[minio.ErrorResponse](err); {
-	case answer.StatusCode == http.StatusPreconditionFailed:
+	err := b.Client.call(ctx, b.Name, func(signed option) error {
+		in.Body = io.TeeReader(new(net.Buffers(slices.Clone(body))), limit)
+		_, err := b.Client.api.PutObject(ctx, &in, signed, sdk.WithAPIOptions(v4.SwapComputePayloadSHA256ForUnsignedPayloadMiddleware))
+		return err
+	})
+	switch answer := answerOf(err); {
+	case in.IfNoneMatch != nil && (answer.status == http.StatusNotImplemented || answer.code == "NotImplemented"):
+		return &stream.ConfigError{Err: errUnconditional}
+	case answer.status == http.StatusPreconditionFailed:
 		return ErrTaken
-	case answer.Code == "EntityTooLarge", answer.StatusCode == http.StatusRequestEntityTooLarge:
-		return refusal{fmt.Sprintf("%s would have %d bytes, which is above the store's limit", at, size), ErrUnfit}
-	case answer.Code == "KeyTooLongError", answer.Code == "XMinioInvalidObjectName", answer.Code == "XMinioInvalidResourceName",
-		answer.Code == "XMinioObjectExistsAsDirectory", answer.Code == "XMinioParentIsObject":
-		return refusal{fmt.Sprintf("no object can be called %s (%s)", at, answer.Code), ErrUnfit}
-	case answer.Code == "BadDigest":
+	case answer.code == "EntityTooLarge", answer.status == http.StatusRequestEntityTooLarge:
+		return refusal{fmt.Sprintf("%s would have %d bytes, which is above the store's limit", at, *in.ContentLength), ErrUnfit}
+	case answer.code == "KeyTooLongError", answer.code == "XMinioInvalidObjectName", answer.code == "XMinioInvalidResourceName",
+		answer.code == "XMinioObjectExistsAsDirectory", answer.code == "XMinioParentIsObject":
+		return refusal{fmt.Sprintf("no object can be called %s (%s)", at, answer.code), ErrUnfit}
+	case answer.code == "BadDigest":
 		return stream.Retry(0, fmt.Errorf("%s was damaged on its way to the store", at))
 	}
-	return b.judge(ctx, err, u.Key)
+	return b.judge(ctx, err, at.Key)
 }
 
 // Meta returns the metadata of an object; nil: there is no such object. It asks by GET, since the answer to a HEAD has no reason for an error.
 func (b Bucket) Meta(ctx context.Context, key string) (map[string]string, error) {
 	ctx, limit := newSinkTimer(ctx, answerWait)
 	defer limit.stop()
-	body, info, _, err := b.Client.Core.GetObject(ctx, b.Name, key, minio.GetObjectOptions{})
+	out, err := b.Client.get(ctx, &sdk.GetObjectInput{Bucket: &b.Name, Key: &key})
 	if err = b.judge(ctx, err, key); errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
 	}
-	_ = body.Close() // Nothing of it is needed.
-	if info.UserMetadata == nil {
-		return map[string]string{}, nil
+	_ = out.Body.Close() // Nothing of it is needed.
+	meta := make(map[string]string)
+	for name, value := range out.Metadata {
+		meta[http.CanonicalHeaderKey(name)] = value
 	}
-	return info.UserMetadata, nil
+	return meta, nil
 }
 
 // Keys calls more for the keys with a prefix that come after a key, in ascending order, until it returns false.
 func (b Bucket) Keys(ctx context.Context, prefix, after string, more func(key string) bool) error {
 	ctx, limit := newSinkTimer(ctx, answerWait)
 	defer limit.stop()
-	for o := range b.Client.ListObjectsIter(ctx, b.Name, minio.ListObjectsOptions{Prefix: prefix, StartAfter: after, Recursive: true}) {
-		if o.Err != nil {
-			return b.judge(ctx, o.Err, prefix)
-		}
-		if limit.extend(); !more(o.Key) {
-			return nil
-		}
-	}
-	return b.judge(ctx, ctx.Err(), prefix) // The listing ends without an error when its context does.
+	l := &listing{prefix: Address{Bucket: b.Name, Key: prefix}, deep: true, after: after}
+	err := b.Client.list(ctx, l, limit.extend, func(key string, _ read.Object) bool { return more(key) })
+	return b.judge(ctx, err, prefix)
 }
 
 // judge gives the error of a request its meaning for a sink.
@@ -150,8 +183,8 @@ func newSinkTimer(ctx context.Context, wait time.Duration) (context.Context, *si
 
 func (t *sinkTimer) extend() { t.timer.Reset(t.wait) }
 
-// Read is how the client reports the bytes that it has sent.
-func (t *sinkTimer) Read(p []byte) (int, error) {
+// Write takes a copy of the bytes that are sent, as a sign of progress.
+func (t *sinkTimer) Write(p []byte) (int, error) {
 	t.extend()
 	return len(p), nil
 }

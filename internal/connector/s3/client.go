@@ -3,26 +3,36 @@
 package s3
 
 import (
-	"cmp"
-	"crypto/tls"
-	"crypto/x509"
+	"bytes"
+	"context"
+	"encoding/xml"
 	"errors"
 	"fmt"
-	"io/fs"
+	"io"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
 
-	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/aws/aws-sdk-go-v2/aws"
+	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
+	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"weir/internal/base/urls"
+	"weir/internal/connector/file/read"
 	"weir/stream"
 )
 
-// idleMax is how many connections stay open between requests: one for each partition of a tap.
-const idleMax = 64
+const (
+	// idleMax is how many connections stay open between requests: one for each partition of a tap.
+	idleMax = 64
+	// refusalBytesMax is how much is read of the body of an error. Those of S3 have a few KB at most.
+	refusalBytesMax = 64 << 10
+	// regionHeader is where an answer names the region of its bucket.
+	regionHeader = "X-Amz-Bucket-Region"
+)
 
 // Address is a bucket and a key.
 type Address = urls.S3
@@ -32,10 +42,14 @@ func Parse(text string) (Address, error) { return urls.ParseS3(text) }
 
 // Client makes each request once: its caller retries, and bounds the time. Any goroutine may use it.
 type Client struct {
-	minio.Core
-	region    string // "": the store is asked for that of each bucket
-	keys      *keyring
-	transport *http.Transport
+	api     *sdk.Client
+	http    httpClient
+	host    string // for messages
+	keys    *keyring
+	region  string   // of the settings
+	regions sync.Map // by bucket, the region that the store has named instead
+
+	unconditional atomic.Bool // The store refuses uploads with If-None-Match.
 }
 
 // Connect returns a client with the settings of the environment. It sends nothing. Its error is a *stream.ConfigError.
@@ -48,108 +62,177 @@ func Connect() (*Client, error) {
 }
 
 func connect() (*Client, error) {
-	p, err := readProfile()
+	cfg, err := loadConfig(context.Background()) // It only reads files.
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{region: p.setting("region", "AWS_REGION", "AWS_DEFAULT_REGION"), keys: &keyring{profile: p}}
-	amazon := "https://s3.amazonaws.com"
-	if strings.HasPrefix(c.region, "cn-") {
-		amazon = "https://s3." + c.region + ".amazonaws.com.cn"
-	}
-	u, err := url.Parse(cmp.Or(p.setting("endpoint_url", "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"), amazon))
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || strings.Trim(u.Path, "/") != "" {
-		return nil, errors.New("AWS_ENDPOINT_URL must be http://HOST:PORT or https://HOST, without a user or a path")
-	}
-	// The secure transport would parse all of SSL_CERT_FILE now, and twice. crypto/x509 reads that file when it is needed.
-	if c.transport, err = minio.DefaultTransport(false); err != nil {
-		return nil, err
-	}
-	c.transport.MaxIdleConnsPerHost, c.transport.TLSClientConfig = idleMax, &tls.Config{MinVersion: tls.VersionTLS12}
-	if path := p.setting("ca_bundle", "AWS_CA_BUNDLE"); path != "" {
-		pem, err := os.ReadFile(path)
-		c.transport.TLSClientConfig.RootCAs = x509.NewCertPool()
-		if err != nil || !c.transport.TLSClientConfig.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("AWS_CA_BUNDLE: %w", cmp.Or(err, fmt.Errorf("%s has no certificate in PEM", path)))
+	c := &Client{http: newHTTPClient(cfg), host: "s3.amazonaws.com", keys: newKeyring(), region: cfg.Region}
+	c.api = sdk.NewFromConfig(cfg, func(o *sdk.Options) {
+		o.HTTPClient = c.http
+		o.Credentials = c.keys
+		o.RetryMaxAttempts = 0
+		// Many stores know neither Expect nor the newer checksums. Uploads have Content-MD5.
+		o.ContinueHeaderThresholdBytes = -1
+		o.RequestChecksumCalculation = aws.RequestChecksumCalculationWhenRequired
+		o.ResponseChecksumValidation = aws.ResponseChecksumValidationWhenRequired
+		if o.BaseEndpoint != nil {
+			c.host, err = hostOf(*o.BaseEndpoint)
+			o.UsePathStyle = !strings.HasSuffix(c.host, ".aliyuncs.com") // Alibaba takes the bucket only as part of the host.
 		}
-	}
-	c.Client, err = minio.New(u.Host, &minio.Options{
-		Creds: credentials.New(c.keys), Secure: u.Scheme == "https", Region: c.region, Transport: c.transport, MaxRetries: 1,
 	})
-	if err != nil {
-		return nil, fmt.Errorf("AWS_ENDPOINT_URL: %w", err)
+	return c, err
+}
+
+func hostOf(endpoint string) (string, error) {
+	u, err := url.Parse(endpoint)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil {
+		return "", errors.New("AWS_ENDPOINT_URL or the profile's endpoint_url must be http://HOST:PORT or https://HOST, without a user")
 	}
-	return c, nil
+	return u.Host, nil
 }
 
 // Close closes the connections that no request uses. The client may be used again.
-func (c *Client) Close() { c.transport.CloseIdleConnections() }
+func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// Lasts reports whether an error of Explain stays however often the request is made.
-func Lasts(err error) bool {
-	_, ok := errors.AsType[*stream.ConfigError](err)
-	return ok
+// option gives a request its region and its keys.
+type option = func(*sdk.Options)
+
+// call makes a request about a bucket. If the store names another region, it makes the request again for that one, as the AWS CLI does.
+func (c *Client) call(ctx context.Context, bucket string, request func(option) error) error {
+	keys, err := c.keys.Retrieve(ctx)
+	if err != nil {
+		return err
+	}
+	region := c.regionOf(bucket)
+	signed := func(o *sdk.Options) {
+		o.Region = region
+		if keys.Source == nobody {
+			o.Credentials = nil
+		}
+	}
+	err = request(signed)
+	a := answerOf(err)
+	if a.region == "" && (a.status == http.StatusMovedPermanently || a.code == "BadRequest" || a.code == "AuthorizationHeaderMalformed") {
+		head, failed := c.api.HeadBucket(ctx, &sdk.HeadBucketInput{Bucket: &bucket}, signed)
+		a.region = answerOf(failed).region
+		if failed == nil {
+			a.region = aws.ToString(head.BucketRegion)
+		}
+	}
+	if a.region == "" || a.region == region {
+		return err
+	}
+	region = a.region
+	c.regions.Store(bucket, region)
+	return request(signed)
 }
 
-// refusal is a sentence about an answer of the store. It is fs.ErrNotExist for a missing object, and fs.ErrPermission for one that is denied.
-type refusal struct {
-	text string
-	kind error
+func (c *Client) regionOf(bucket string) string {
+	if region, named := c.regions.Load(bucket); named {
+		return region.(string)
+	}
+	return c.region
 }
 
-func (r refusal) Error() string { return r.text }
-func (r refusal) Unwrap() error { return r.kind }
+// get begins a download.
+func (c *Client) get(ctx context.Context, in *sdk.GetObjectInput) (out *sdk.GetObjectOutput, err error) {
+	err = c.call(ctx, *in.Bucket, func(signed option) error {
+		out, err = c.api.GetObject(ctx, in, signed)
+		return err
+	})
+	return out, err
+}
 
-// Explain turns the error of a request about a place into one sentence without credentials. The result is a *stream.ConfigError unless a
-// retry may help. nil stays nil.
-func (c *Client) Explain(err error, at Address) error {
-	if err == nil {
+// listing is a list of the objects with a prefix, and how much of it was read.
+type listing struct {
+	prefix Address
+	deep   bool   // It also has the keys with a slash after the prefix.
+	after  string // The next key is above this one.
+}
+
+// list calls each for the objects of a listing, until it returns false. It calls alive for each page.
+func (c *Client) list(ctx context.Context, l *listing, alive func(), each func(key string, o read.Object) bool) error {
+	in := &sdk.ListObjectsV2Input{Bucket: &l.prefix.Bucket, Prefix: &l.prefix.Key, StartAfter: optional(l.after), EncodingType: "url"}
+	if !l.deep {
+		in.Delimiter = new("/")
+	}
+	for {
+		var page *sdk.ListObjectsV2Output
+		err := c.call(ctx, l.prefix.Bucket, func(signed option) (err error) {
+			page, err = c.api.ListObjectsV2(ctx, in, signed)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		alive()
+		for _, o := range page.Contents {
+			key := aws.ToString(o.Key)
+			if plain, err := url.QueryUnescape(key); err == nil && page.EncodingType == in.EncodingType {
+				key = plain
+			}
+			l.after = key
+			if !each(key, objectOf(Address{Bucket: l.prefix.Bucket, Key: key}, o.Size, o.LastModified, o.ETag)) {
+				return nil
+			}
+		}
+		switch next := aws.ToString(page.NextContinuationToken); {
+		case in.ContinuationToken != nil && page.IsTruncated == nil && len(page.Contents) == 0: // The SDK takes any body for a page.
+			return errors.New("a page of the listing is missing")
+		case !aws.ToBool(page.IsTruncated):
+			return nil
+		case next == "" || next == aws.ToString(in.ContinuationToken):
+			return &stream.ConfigError{Err: fmt.Errorf("%s lists only a part of %s: it must support ListObjectsV2", c.host, l.prefix)}
+		}
+		in.ContinuationToken = page.NextContinuationToken
+	}
+}
+
+// objectOf describes an object. Stored positions depend on the precision of its time and on the form of its version.
+func objectOf(at Address, size *int64, written *time.Time, etag *string) read.Object {
+	return read.Object{Path: at.String(), Size: aws.ToInt64(size), Written: aws.ToTime(written).Truncate(time.Millisecond), Version: versionOf(etag)}
+}
+
+// versionOf returns an ETag without its quotes. A store makes it weak when it decompresses the object.
+func versionOf(etag *string) string {
+	return strings.Trim(strings.TrimPrefix(aws.ToString(etag), "W/"), `"`)
+}
+
+// optional returns nil for an empty text, so that a request leaves it out.
+func optional(text string) *string {
+	if text == "" {
 		return nil
 	}
-	if lasting, ok := errors.AsType[*stream.ConfigError](err); ok {
-		return lasting
+	return &text
+}
+
+// httpClient sends the requests of the SDK. It follows no redirect, since that needs another signature.
+type httpClient struct{ *http.Client }
+
+func newHTTPClient(cfg aws.Config) httpClient {
+	transport := cfg.HTTPClient.(*awshttp.BuildableClient).GetTransport() // It trusts the authorities of the settings.
+	transport.MaxIdleConnsPerHost = idleMax
+	transport.Protocols = new(http.Protocols)
+	transport.Protocols.SetHTTP1(true) // HTTP/2 would retry on the connection that is silent.
+	transport.TLSClientConfig.NextProtos = nil
+	return httpClient{&http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}}
+}
+
+// Do limits the body of an error, and copies its region to the header, since the SDK drops that field.
+func (c httpClient) Do(r *http.Request) (*http.Response, error) {
+	res, err := c.Client.Do(r)
+	if err != nil || res.StatusCode < http.StatusMultipleChoices {
+		return res, err
 	}
-	host := c.EndpointURL().Host
-	lasts := func(kind error, format string, args ...any) error {
-		return &stream.ConfigError{Err: refusal{c.keys.hide(fmt.Sprintf(format, args...)), kind}}
+	defer res.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(res.Body, refusalBytesMax))
+	if err != nil {
+		return nil, err
 	}
-	answer, answered := errors.AsType[minio.ErrorResponse](err)
-	if failed, ok := errors.AsType[*url.Error](err); ok {
-		err = failed.Err
+	var said struct{ Region string }
+	if xml.Unmarshal(body, &said) == nil && said.Region != "" {
+		res.Header.Set(regionHeader, said.Region)
 	}
-	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
-	said := strings.TrimSuffix(strings.Join(strings.Fields(answer.Message), " "), ".")
-	switch code, status := answer.Code, answer.StatusCode; {
-	case untrusted:
-		return lasts(nil, "the certificate of %s is not trusted (%v): name its authority in AWS_CA_BUNDLE", host, err)
-	case errors.Is(err, http.ErrSchemeMismatch):
-		return lasts(nil, "%s does not speak TLS: begin AWS_ENDPOINT_URL with http://", host)
-	case !answered:
-		return errors.New(c.keys.hide(fmt.Sprintf("the object store at %s does not answer: %v", host, err)))
-	case code == "NoSuchBucket":
-		return lasts(nil, "there is no bucket %s at %s", at.Bucket, host)
-	case code == "NoSuchKey":
-		return lasts(fs.ErrNotExist, "there is no object %s", at)
-	case code == "InvalidAccessKeyId":
-		return lasts(nil, "%s does not know the access key: check %s", host, c.keys.source("AWS_ACCESS_KEY_ID"))
-	case code == "SignatureDoesNotMatch":
-		return lasts(nil, "%s refuses the secret key: check %s", host, c.keys.source("AWS_SECRET_ACCESS_KEY"))
-	case code == "ExpiredToken" && c.keys.renew(): // the next request has new keys
-	case code == "ExpiredToken", code == "InvalidToken", code == "InvalidTokenId":
-		return lasts(nil, "%s refuses the session token, which is wrong or has expired: check %s", host, c.keys.source("AWS_SESSION_TOKEN"))
-	case answer.Region != "" && c.region != "" && answer.Region != c.region && (status == 301 || status == 400):
-		return lasts(nil, "bucket %s is in region %s, not in %s: set AWS_REGION=%[2]s", at.Bucket, answer.Region, c.region)
-	case code == "AccessDenied" && c.keys.anonymous():
-		return lasts(fs.ErrPermission, "access to %s is denied without credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE", at)
-	case code == "AccessDenied":
-		return lasts(fs.ErrPermission, "access to %s is denied: check the policies of the bucket and of the access key", at)
-	case code == "InvalidObjectState":
-		return lasts(fs.ErrPermission, "%s is archived: restore it first", at)
-	case status >= 500 && status != http.StatusNotImplemented, status == 408, status == 429, status == 499:
-	case code == "RequestTimeout", code == "IncompleteBody", code == "OperationAborted", code == "ConditionalRequestConflict":
-	case code == "InternalError" && status != 0, code == "SlowDown": // these also come in the body of a 200
-	default:
-		return lasts(nil, "%s refuses the request for %s: %.200s (%s)", host, at, said, code)
-	}
-	return errors.New(c.keys.hide(fmt.Sprintf("the object store at %s fails: %.200s (%s)", host, said, answer.Code)))
+	res.Body = io.NopCloser(bytes.NewReader(body))
+	return res, nil
 }

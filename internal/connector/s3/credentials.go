@@ -2,18 +2,26 @@ package s3
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"net/http"
+	"net/url"
 	"os"
-	"path/filepath"
+	"os/exec"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/minio/minio-go/v7/pkg/credentials"
-	"gopkg.in/ini.v1"
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/aws/retry"
+	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
+	"github.com/aws/aws-sdk-go-v2/config"
+	"github.com/aws/aws-sdk-go-v2/credentials/ec2rolecreds"
+	"github.com/aws/aws-sdk-go-v2/credentials/processcreds"
+	"github.com/aws/aws-sdk-go-v2/credentials/stscreds"
+	"github.com/aws/aws-sdk-go-v2/service/sts"
+	"github.com/aws/smithy-go"
+	"github.com/aws/smithy-go/logging"
 
 	"weir/internal/base/urls"
 	"weir/stream"
@@ -23,182 +31,182 @@ const (
 	// keysKept is how long keys without an end are used before they are looked up again, since a file may get new ones. Other keys are
 	// renewed that long before their end.
 	keysKept = 5 * time.Minute
-	// metadataTimeout is how long the metadata service of EC2 may take, which most machines lack. The AWS CLI waits as long.
-	metadataTimeout = time.Second
-	// roleTimeout is how long a service that the environment names may take to give keys.
+	// roleTimeout is how long a service may take to give keys.
 	roleTimeout = 10 * time.Second
+	// nobody stands for the keys of anonymous requests, since the SDK caches no empty keys.
+	nobody = "nobody"
 )
 
-// profile has the settings of a profile in the files config and credentials.
-type profile struct {
-	name     string
-	settings map[string]string
+// loadConfig reads the AWS_* variables and files.
+func loadConfig(ctx context.Context, more ...func(*config.LoadOptions) error) (aws.Config, error) {
+	if (os.Getenv("AWS_ACCESS_KEY_ID") == "") != (os.Getenv("AWS_SECRET_ACCESS_KEY") == "") { // The SDK would silently use other keys.
+		return aws.Config{}, errors.New("only one of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY is set: set both")
+	}
+	cfg, err := config.LoadDefaultConfig(ctx, append(more,
+		config.WithDefaultRegion("us-east-1"),
+		config.WithDefaultsMode(aws.DefaultsModeLegacy), // The mode auto would ask the metadata service now.
+		config.WithHTTPClient(awshttp.NewBuildableClient().WithTimeout(roleTimeout)),
+		config.WithRetryer(func() aws.Retryer { return aws.NopRetryer{} }),
+		config.WithLogger(logging.Nop{}),
+	)...)
+	if missing, ok := err.(config.SharedConfigProfileNotExistError); ok {
+		return cfg, fmt.Errorf("AWS_PROFILE is %s, and neither the file config nor the file credentials has that profile", missing.Profile)
+	}
+	if errors.Is(err, config.AssumeRoleTokenProviderNotSetError{}) {
+		return cfg, fmt.Errorf("profile %s needs an MFA code, which weir cannot ask for: use the keys of aws configure export-credentials", profileName())
+	}
+	if err != nil {
+		return cfg, fmt.Errorf("read the AWS_* variables and files: %w", err)
+	}
+	return cfg, nil
 }
 
-func readProfile() (profile, error) {
-	p := profile{cmp.Or(os.Getenv("AWS_PROFILE"), "default"), make(map[string]string)}
-	home, _ := os.UserHomeDir() // without one there are no such files
-	found := false
-	for _, file := range [][2]string{{"AWS_CONFIG_FILE", "config"}, {"AWS_SHARED_CREDENTIALS_FILE", "credentials"}} {
-		path := cmp.Or(os.Getenv(file[0]), filepath.Join(cmp.Or(home, "/"), ".aws", file[1]))
-		text, err := os.ReadFile(path)
-		if errors.Is(err, fs.ErrNotExist) || err != nil && os.Getenv("AWS_ACCESS_KEY_ID") != "" {
+func profileName() string {
+	return cmp.Or(os.Getenv("AWS_PROFILE"), os.Getenv("AWS_DEFAULT_PROFILE"), "default")
+}
+
+// keyring caches the keys that the SDK finds. Any goroutine may use it.
+type keyring struct {
+	*aws.CredentialsCache
+	last atomic.Pointer[aws.Credentials]
+}
+
+func newKeyring() *keyring {
+	k := new(keyring)
+	k.CredentialsCache = aws.NewCredentialsCache(aws.CredentialsProviderFunc(k.find))
+	k.last.Store(&aws.Credentials{Source: nobody})
+	return k
+}
+
+// find reads the settings again, and asks their source for keys. If they name none and the machine has no role, requests are anonymous.
+func (k *keyring) find(ctx context.Context) (keys aws.Credentials, err error) {
+	provider, err := loadProvider(ctx)
+	if err == nil {
+		keys, err = provider.Retrieve(ctx)
+	}
+	switch {
+	case err == nil:
+	case k.anonymous() && aws.IsCredentialsProvider(provider, new(ec2rolecreds.Provider)):
+		keys = aws.Credentials{AccessKeyID: nobody, SecretAccessKey: nobody, Source: nobody}
+	case k.anonymous() && !retry.NewStandard().IsErrorRetryable(err):
+		return keys, &stream.ConfigError{Err: keysError{err}}
+	default:
+		return keys, keysError{err}
+	}
+	if keys.CanExpire {
+		keys.Expires = keys.Expires.Add(-min(keysKept, time.Until(keys.Expires)/2))
+	} else {
+		keys.CanExpire = true
+		keys.Expires = time.Now().Add(keysKept)
+	}
+	k.last.Store(&keys)
+	return keys, nil
+}
+
+// loadProvider returns the source of keys. The SDK makes its clients of STS before it knows the general endpoint, so they would ask Amazon
+// for the role of another store. A second load corrects them.
+func loadProvider(ctx context.Context) (aws.CredentialsProvider, error) {
+	first, err := loadConfig(ctx)
+	if err != nil {
+		return nil, err
+	}
+	correct := func(o *sts.Options) {
+		o.BaseEndpoint = cmp.Or(o.BaseEndpoint, first.BaseEndpoint)
+		o.Credentials = withOwnProcess(o.Credentials, first)
+	}
+	cfg, err := loadConfig(ctx,
+		config.WithAssumeRoleCredentialOptions(func(o *stscreds.AssumeRoleOptions) {
+			if client, ok := o.Client.(*sts.Client); ok {
+				o.Client = sts.New(client.Options(), correct)
+			}
+		}),
+		config.WithWebIdentityRoleCredentialOptions(func(o *stscreds.WebIdentityRoleOptions) { o.Client = sts.NewFromConfig(first, correct) }),
+	)
+	return withOwnProcess(cfg.Credentials, first), err
+}
+
+// withOwnProcess replaces the provider of a credential_process. The SDK's would give it the standard input, which may be the pipeline's.
+func withOwnProcess(provider aws.CredentialsProvider, cfg aws.Config) aws.CredentialsProvider {
+	for _, source := range cfg.ConfigSources {
+		profile, ok := source.(config.SharedConfig)
+		if !ok || !aws.IsCredentialsProvider(provider, new(processcreds.Provider)) {
 			continue
-		} else if err != nil {
-			return p, err
 		}
-		all, err := ini.Load(text)
-		if err != nil { // its text has the line, which may have a key
-			return p, fmt.Errorf("%s has a line that is neither [PROFILE] nor NAME = VALUE", path)
+		for profile.Source != nil {
+			profile = *profile.Source
 		}
-		for _, name := range []string{p.name, "profile " + p.name} {
-			if section, err := all.GetSection(name); err == nil {
-				found = true
-				for _, key := range section.Keys() {
-					p.settings[key.Name()] = key.Value()
-				}
+		return processcreds.NewProviderCommand(processcreds.NewCommandBuilderFunc(func(ctx context.Context) (*exec.Cmd, error) {
+			cmd := exec.CommandContext(ctx, "sh", "-c", requoted(profile.CredentialProcess))
+			cmd.Stderr = os.Stderr
+			return cmd, nil
+		}))
+	}
+	return provider
+}
+
+// requoted returns a command as its file has it. The SDK drops the first and the last character of a value if both are quotes.
+func requoted(command string) string {
+	if _, err := os.Stat(command); err != nil && !strings.ContainsAny(command, `"'`) {
+		return command // Any quotes were around all its words.
+	}
+	for _, path := range []string{
+		cmp.Or(os.Getenv("AWS_SHARED_CREDENTIALS_FILE"), config.DefaultSharedCredentialsFilename()),
+		cmp.Or(os.Getenv("AWS_CONFIG_FILE"), config.DefaultSharedConfigFilename()),
+	} {
+		text, _ := os.ReadFile(path) // The SDK also skips a file that it cannot read.
+		for _, quote := range []string{`"`, "'"} {
+			if quoted := quote + command + quote; strings.Contains(string(text), quoted) {
+				return quoted
 			}
 		}
 	}
-	if !found && p.name != "default" {
-		return p, fmt.Errorf("AWS_PROFILE is %s, and neither the file config nor the file credentials has that profile", p.name)
-	}
-	return p, nil
+	return command
 }
 
-// setting returns the first of the variables that is set, or else the profile's setting.
-func (p profile) setting(key string, variables ...string) string {
-	for _, name := range variables {
-		if value := os.Getenv(name); value != "" {
-			return value
+// keysError says why there are no keys.
+type keysError struct{ cause error }
+
+func (e keysError) Error() string {
+	why := strings.ReplaceAll(e.cause.Error(), "failed to refresh cached credentials, ", "")
+	if process, ok := errors.AsType[*processcreds.ProviderError](e.cause); ok {
+		why = process.Err.Error()
+		if strings.HasPrefix(why, "parse failed") { // The rest is the output, which may have a key.
+			why = "credential_process does not print them as JSON"
 		}
+	} else if refused, ok := errors.AsType[smithy.APIError](e.cause); ok {
+		why = fmt.Sprintf("%s (%s)", refused.ErrorMessage(), refused.ErrorCode())
+	} else if failed, ok := errors.AsType[*url.Error](e.cause); ok {
+		why = fmt.Sprintf("%s does not answer: %v", failed.URL, causeOf(failed))
 	}
-	return p.settings[key]
-}
-
-// origin is where keys come from.
-type origin int
-
-const (
-	fromNowhere origin = iota
-	fromVariables
-	fromProfile
-	fromRole
-)
-
-// keyring is a credentials.Provider. The library's chain would hide why a source fails, and ask all sources again for each request.
-type keyring struct {
-	profile profile
-
-	mu    sync.Mutex
-	value credentials.Value
-	from  origin
-	until time.Time
-}
-
-// Retrieve implements credentials.Provider.
-func (k *keyring) Retrieve() (credentials.Value, error) { return k.RetrieveWithCredContext(nil) }
-
-// RetrieveWithCredContext implements credentials.Provider.
-func (k *keyring) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
-	_, before := k.last()
-	value, from, err := k.find(cc, before)
-	if err != nil {
-		return value, err
-	}
-	until := time.Now().Add(keysKept)
-	if !value.Expiration.IsZero() {
-		until = value.Expiration.Add(-min(keysKept, time.Until(value.Expiration)/2))
-	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.value, k.from, k.until = value, from, until
-	return value, nil
-}
-
-// find asks the variables, the profile, and then the role of the pod, the container or the machine. Without any, requests are anonymous.
-func (k *keyring) find(cc *credentials.CredContext, before origin) (v credentials.Value, _ origin, err error) {
-	wrong := func(format string, args ...any) error { return &stream.ConfigError{Err: fmt.Errorf(format, args...)} }
-	has := func(key string) bool { return k.profile.settings[key] != "" }
-	switch v, _ = new(credentials.EnvAWS).Retrieve(); { // it has no errors
-	case v.AccessKeyID != "" && v.SecretAccessKey != "":
-		return v, fromVariables, nil
-	case v.AccessKeyID != "" || v.SecretAccessKey != "":
-		return v, before, wrong("only one of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY is set: set both")
-	case has("role_arn"):
-		return v, before, wrong("profile %s has role_arn, which weir does not read: use a profile with "+
-			"credential_process = aws configure export-credentials --profile %[1]s", k.profile.name)
-	case has("aws_access_key_id"), has("credential_process"), has("sso_role_name"):
-		if v, err = (&credentials.FileAWSCredentials{Profile: k.profile.name}).RetrieveWithCredContext(cc); err != nil && before == fromNowhere {
-			err = wrong("profile %s gives no credentials: %w", k.profile.name, err)
-		}
-		return v, fromProfile, err
-	}
-	role := &credentials.IAM{Client: &http.Client{Timeout: roleTimeout}}
-	named := cmp.Or(os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE"), os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"),
-		os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI")) != ""
-	nobody := credentials.Value{SignerType: credentials.SignatureAnonymous}
-	switch {
-	case os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "":
-		role.Endpoint = os.Getenv("AWS_ENDPOINT_URL_STS")
-	case named:
-	case strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true"):
-		return nobody, fromNowhere, nil
-	default: // no proxy leads to the metadata service
-		role.Endpoint = os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT")
-		role.Client = &http.Client{Timeout: metadataTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
-	}
-	switch v, err = role.RetrieveWithCredContext(cc); {
-	case err == nil:
-		return v, fromRole, nil
-	case named || before == fromRole:
-		return v, before, fmt.Errorf("get the credentials of the role: %w", err)
-	}
-	return nobody, fromNowhere, nil
-}
-
-// IsExpired implements credentials.Provider.
-func (k *keyring) IsExpired() bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return !time.Now().Before(k.until)
+	return fmt.Sprintf("profile %s gives no credentials: %.400s", profileName(), why)
 }
 
 // renew has the next request look the keys up again. It reports whether they may be new then.
 func (k *keyring) renew() bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.until = time.Time{}
-	return k.from != fromVariables
+	k.Invalidate()
+	return k.last.Load().Source != config.CredentialsSourceName
 }
 
-func (k *keyring) last() (credentials.Value, origin) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.value, k.from
-}
-
-func (k *keyring) anonymous() bool {
-	_, from := k.last()
-	return from == fromNowhere
-}
+func (k *keyring) anonymous() bool { return k.last.Load().Source == nobody }
 
 // source says where a user finds the key that may be in a variable.
 func (k *keyring) source(variable string) string {
-	switch _, from := k.last(); from {
-	case fromProfile:
-		return strings.ToLower(variable) + " in profile " + k.profile.name
-	case fromRole:
-		return "the role of this machine"
+	switch from := k.last.Load().Source; {
+	case from == config.CredentialsSourceName, from == nobody:
+		return variable
+	case strings.HasPrefix(from, "SharedConfigCredentials"):
+		return strings.ToLower(variable) + " in profile " + profileName()
+	case from == processcreds.ProviderName:
+		return "credential_process in profile " + profileName()
 	}
-	return variable
+	return "the role of this machine or of profile " + profileName()
 }
 
 // hide returns a text without the secret key and the token.
 func (k *keyring) hide(text string) string {
-	v, _ := k.last()
+	keys := k.last.Load()
 	var secrets urls.Secrets
-	for _, secret := range []string{v.SessionToken, v.SecretAccessKey} {
+	for _, secret := range []string{keys.SessionToken, keys.SecretAccessKey} {
 		if len(secret) >= 8 { // no store takes a shorter key, and such words are in any text
 			secrets = append(secrets, secret)
 		}

@@ -105,9 +105,9 @@ var SinkKind = connector.Sink[*SinkSettings]{
 		}
 	},
 	Open: func(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
-		return NewSink(SinkConfig{
+		return newSink(SinkConfig{
 			Address: env.OnNode(s.Address), Size: env.Rotate.Size, Every: env.Rotate.Every, Header: env.Header, Role: env.FullRole(), Log: env.Log,
-		})
+		}, strings.Contains(s.Address, "{node}"))
 	},
 }
 

@@ -34,7 +34,10 @@ const objectsAtOnce = 16
 
 // NewSink returns a sink that stores objects with the settings of the AWS_* variables and files. It sends nothing before the first record.
 // Several sinks may write to one address.
-func NewSink(cfg SinkConfig) (stream.Sink, error) {
+func NewSink(cfg SinkConfig) (stream.Sink, error) { return newSink(cfg, false) }
+
+// newSink is NewSink. own says that no other node has this address.
+func newSink(cfg SinkConfig, own bool) (stream.Sink, error) {
 	at, err := Parse(cfg.Address)
 	if err != nil {
 		return nil, &stream.ConfigError{Err: err}
@@ -43,7 +46,7 @@ func NewSink(cfg SinkConfig) (stream.Sink, error) {
 	if err != nil {
 		return nil, err
 	}
-	bucket := Bucket{Client: client, Name: at.Bucket}
+	bucket := Bucket{Client: client, Name: at.Bucket, Own: own}
 	if (series.Series{Name: at.Key}).Numbered() {
 		return newObjectSeries(bucket, at.Key, cfg), nil
 	}

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/connector"
 	"weir/internal/connector/file/write"
 	"weir/stream"
 )
@@ -26,6 +27,8 @@ type fakeBucket struct {
 	bodies  map[string]string
 	headers map[string]http.Header
 	onPut   func(key string) (status int, code string, stores bool) // A status of 0 leaves the PUT alone.
+
+	unconditional bool // It refuses If-None-Match.
 }
 
 func newFakeBucket(t *testing.T) *fakeBucket {
@@ -50,7 +53,8 @@ func (b *fakeBucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(status)
 		fmt.Fprintf(w, "<Error><Code>%s</Code></Error>", code)
 	}
-	key, ours := strings.CutPrefix(r.URL.Path, "/bkt/")
+	key, ours := strings.CutPrefix(r.URL.Path, "/bkt")
+	key = strings.TrimPrefix(key, "/")
 	status, code, stores := 0, "", false
 	if r.Method == http.MethodPut && b.onPut != nil {
 		status, code, stores = b.onPut(key)
@@ -59,6 +63,8 @@ func (b *fakeBucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case !ours:
 		fail(404, "NoSuchBucket")
+	case b.unconditional && r.Header.Get("If-None-Match") != "":
+		fail(501, "NotImplemented")
 	case r.Method == http.MethodPut && has && r.Header.Get("If-None-Match") == "*":
 		fail(412, "PreconditionFailed")
 	case r.Method == http.MethodPut:
@@ -204,6 +210,29 @@ func TestSinkPutGoesWrong(t *testing.T) {
 			b.has(t, test.want)
 		})
 	}
+}
+
+func TestSinkWithoutConditionalUploads(t *testing.T) {
+	b := newFakeBucket(t)
+	b.unconditional = true
+	b.onPut = func(key string) (int, string, bool) {
+		b.onPut = nil
+		b.bodies[key] = "other"
+		return 0, "", false
+	}
+	own, err := SinkKind.Open(&SinkSettings{"s3://bkt/{node}-{n}"}, connector.SinkEnv{Env: connector.Env{Node: "a"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer own.Close()
+	if _, err := storeText(t, own, "1", true); err != nil {
+		t.Fatal(err)
+	}
+	_, err = storeText(t, openSink(t, SinkConfig{Address: "s3://bkt/{n}"}), "2", true)
+	if !Lasts(err) || !strings.Contains(err.Error(), "put {node} in the address") {
+		t.Errorf("an address that nodes may share: %v", err)
+	}
+	b.has(t, map[string]string{"a-00000001": "other", "a-00000002": "1\n"})
 }
 
 // The next start of the role learns of the Writes that are wholly stored, and of no others.

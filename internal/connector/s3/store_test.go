@@ -27,6 +27,7 @@ func mockStore(t *testing.T, h http.HandlerFunc, variables ...string) *Store {
 	for _, pair := range os.Environ() {
 		if name, _, _ := strings.Cut(pair, "="); strings.HasPrefix(name, "AWS_") {
 			t.Setenv(name, "")
+			os.Unsetenv(name)
 		}
 	}
 	for _, pair := range append([]string{
@@ -88,7 +89,7 @@ func TestDownloadResumes(t *testing.T) {
 	}
 }
 
-// The library ends a listing without an error when its context ends.
+// A listing that freezes continues after its last key.
 func TestListingResumes(t *testing.T) {
 	var froze atomic.Bool
 	s := mockStore(t, func(w http.ResponseWriter, r *http.Request) {
@@ -121,8 +122,8 @@ func TestRefusals(t *testing.T) {
 		{403, "SignatureDoesNotMatch", "", "refuses the secret key: check AWS_SECRET_ACCESS_KEY"},
 		{400, "ExpiredToken", "", "check AWS_SESSION_TOKEN"},
 		{403, "AccessDenied", "us-east-1", "access to s3://bucket/logs/ is denied"},
-		{301, "PermanentRedirect", "eu-west-1", "bucket bucket is in region eu-west-1, not in us-east-1: set AWS_REGION=eu-west-1"},
-		{400, "AuthorizationHeaderMalformed", "eu-west-1", "set AWS_REGION=eu-west-1"},
+		{301, "PermanentRedirect", "eu-west-1", "does not serve bucket bucket in region eu-west-1: check AWS_REGION and AWS_ENDPOINT_URL"},
+		{400, "AuthorizationHeaderMalformed", "", "in region us-east-1: check AWS_REGION"},
 		{400, "Odd", "", "refuses the request for s3://bucket/logs/: It has *** in it (Odd)"},
 	} {
 		s := mockStore(t, func(w http.ResponseWriter, _ *http.Request) {
@@ -184,6 +185,7 @@ func TestCredentials(t *testing.T) {
 			case strings.HasSuffix(r.URL.Path, "/role"):
 				fmt.Fprint(w, `{"Code": "Success", "AccessKeyId": "of-machine", "SecretAccessKey": "secret", "Expiration": "2999-01-01T00:00:00Z"}`)
 			case strings.HasPrefix(r.URL.Path, "/latest/"):
+				w.Header().Set("X-Aws-Ec2-Metadata-Token-Ttl-Seconds", "60")
 				fmt.Fprint(w, "role")
 			default:
 				who := "nobody"

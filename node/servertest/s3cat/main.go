@@ -1,5 +1,5 @@
 // S3cat prints an object by one plain download of minio-go, or uploads a file. make bench compares the S3 tap with it.
-// It is in weir's module so that both have the same version of the library.
+// It is in weir's module because the tests have that library.
 package main
 
 import (

@@ -119,6 +119,8 @@ func (r *eachFile) read(path string) (written time.Time, err error) {
 	n, err := io.ReadFull(f, r.body[:cap(r.body)])
 	r.body = r.body[:n]
 	switch {
+	case r.view != nil && int64(n) > info.Size() && (err == nil || errors.Is(err, io.ErrUnexpectedEOF)):
+		return info.ModTime(), r.readRest(f)
 	case err == nil:
 		return written, fmt.Errorf("read the input: %s grows while it is read", path)
 	case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.EOF):

@@ -37,7 +37,7 @@ type Store interface {
 // Object is what a listing says of one version of an object.
 type Object struct {
 	Path    string // with the scheme and the bucket
-	Size    int64  // bytes
+	Size    int64  // bytes; a download may have more or fewer
 	Written time.Time
 	Version string // differs for another content
 }

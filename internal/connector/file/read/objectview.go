@@ -21,6 +21,8 @@ const (
 	aheadMax = 32
 	// headBytes is how much of an object is read when it is opened. With aheadMax that is 8 MiB.
 	headBytes = 256 << 10
+	// headBytesMin is enough to tell the format of an object that is longer than its listing says.
+	headBytesMin = 512
 )
 
 // view is the objects of a pass, in the versions that were listed. The goroutine of the pass's reader uses it.
@@ -108,7 +110,7 @@ func (v *view) open(path string) (_ text.Opened, err error) {
 // load opens an object, finds the first line of a range, and reads the head. Any goroutine may call it.
 func (v *view) load(ctx context.Context, p *part) (*objectFile, error) {
 	o := &objectFile{view: v, part: p, start: max(0, p.first-1)}
-	buf := make([]byte, max(1, min(headBytes, p.Size-o.start)))
+	buf := make([]byte, max(headBytesMin, min(headBytes, p.Size-o.start+1))) // One more byte shows the end.
 	for seeks := p.first > 0; !o.ended && len(o.head) < len(buf) || seeks && !o.ended; {
 		n, err := o.download(ctx, buf[len(o.head):], o.start+int64(len(o.head)))
 		if err != nil && err != io.EOF {
@@ -124,11 +126,12 @@ func (v *view) load(ctx context.Context, p *part) (*objectFile, error) {
 		}
 		o.head = buf[:len(o.head)+n]
 		o.ended = err == io.EOF
-		if o.start >= p.end { // no line begins in the range
+		o.short = o.ended
+		if o.lineless() {
 			o.head, o.ended = nil, true
 		}
 	}
-	o.ended = o.start >= p.end
+	o.ended = o.lineless()
 	return o, nil
 }
 
@@ -172,12 +175,16 @@ type objectFile struct {
 	*part
 	start  int64  // of the first line, in the object
 	head   []byte // of the object, from start
+	short  bool   // The object ends with the head.
 	offset int64  // of the next Read, from start
 	ended  bool   // the last line of the range was read
 
 	body Download // nil: there is none
 	at   int64    // where in the object body is
 }
+
+// lineless reports whether no line begins in the range. The last range has all that follows, whatever size was listed.
+func (o *objectFile) lineless() bool { return o.start >= o.end && o.end < o.part.Size }
 
 func (o *objectFile) download(ctx context.Context, p []byte, at int64) (int, error) {
 	if o.body == nil || o.at != at {
@@ -213,7 +220,7 @@ func (o *objectFile) Read(p []byte) (n int, err error) {
 		return 0, io.EOF
 	case o.offset < int64(len(o.head)):
 		n = copy(p, o.head[o.offset:])
-	case o.offset == o.part.Size && o.offset == int64(len(o.head)): // it came at once, however long ago that is
+	case o.short: // it came at once, however long ago that is
 		return 0, io.EOF
 	default:
 		if n, err = o.download(o.view.ctx, p, at); err != nil && err != io.EOF {
@@ -242,7 +249,7 @@ func (o *objectFile) Seek(offset int64, whence int) (int64, error) {
 	if whence != io.SeekStart {
 		return 0, fmt.Errorf("seek in %s: %w", o.Path, errors.ErrUnsupported)
 	}
-	o.offset, o.ended = offset, o.start >= o.end
+	o.offset, o.ended = offset, o.lineless()
 	return offset, nil
 }
 
@@ -257,6 +264,18 @@ func (o *objectFile) Close() error {
 func (o *objectFile) Name() string { return o.Path }
 
 func (o *objectFile) Stat() (fs.FileInfo, error) { return partInfo{o.part}, nil }
+
+// readRest completes the body with what an object has beyond its listed size.
+func (r *eachFile) readRest(f text.Opened) error {
+	most := text.RecordMax(r.tap.cfg)
+	rest, err := io.ReadAll(io.LimitReader(f, int64(most+1-len(r.body))))
+	r.body = append(r.body, rest...)
+	if err == nil && len(r.body) > most {
+		more, _ := io.Copy(io.Discard, f) // Only the message needs the size.
+		return &FileSizeError{f.Name(), int64(len(r.body)) + more, most}
+	}
+	return err
+}
 
 // partInfo describes a part as a regular file.
 type partInfo struct{ part *part }

@@ -112,6 +112,7 @@ func (t *filesTap) survey(partition string, encoded []byte, exact bool, at strin
 func (p *pass) prepare(ctx context.Context) error {
 	if p.view != nil { // no object is renamed, and survey has given those that were forgotten their entries
 		p.view.ctx = ctx
+		p.keepUnseen(p.old)
 		return nil
 	}
 	for _, f := range p.forgotten {
@@ -182,6 +183,9 @@ func (p *pass) add(ctx context.Context, f found) error {
 	had, err := readPrefix(ctx, p.tap.cfg, p.view, f.path, 0, e.size)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
+	case errors.Is(err, fs.ErrPermission) && p.view != nil:
+		p.tap.warnUnreadable(f.path, err)
+		p.tap.noteUnreadable(p.partition, f.path, unwrapPath(err))
 	case err != nil:
 		return err
 	case had.is(e) && len(had.next) == 0:
