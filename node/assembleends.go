@@ -61,6 +61,7 @@ func assembleTap(f *spec.File, name string, r spec.Role, opt AssembleOptions) (s
 		Text:         cfg,
 		Stdin:        cmp.Or[io.Reader](opt.Stdin, os.Stdin),
 		Alone:        r.Nodes < 2 && (opt.Memory != 0 || opt.Spread != nil),
+		Divided:      f.Divides(name),
 		VolatileAcks: opt.DataDir == "" && f.FeedsWhole(name),
 		OwnObjects:   f.S3Series(),
 	})

@@ -193,6 +193,7 @@ func (n *Node) wire() error {
 	n.shipping = newShipping(n)
 	n.runner = runner.New(n.withCommands(runner.Config{
 		Process: n.process,
+		Older:   n.runsOlder,
 		Self:    n.self, Owner: n.cfg.owner(n.self.ID), Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extra,
 		Links: links.New(links.Config{
 			Resting: n.rest.until,

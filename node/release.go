@@ -61,6 +61,11 @@ func (n *Node) runsFirst(ctx context.Context, id topology.NodeID) (bool, error) 
 	return r.Boot == 0, nil
 }
 
+// runsOlder reports whether gossip says that a node runs a release before 0.4.0.
+func (n *Node) runsOlder(id topology.NodeID) bool {
+	return slices.ContainsFunc(n.gossip.Members(), func(m gossip.Member) bool { return m.ID == id && m.Version == "0.1.0" })
+}
+
 // firstFinder returns a function that finds the nodes of a roster that answer and run the first release.
 func (n *Node) firstFinder() func(context.Context, *consensus.State) []topology.NodeID {
 	var last atomic.Pointer[firstNodes]

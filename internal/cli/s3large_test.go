@@ -36,7 +36,7 @@ func TestS3LargeObject(t *testing.T) {
 pipeline: p
 graph: in -> out
 roles:
-  in:  {tap: {s3: 's3://bucket/logs/*'}, records: block}
+  in:  {tap: {s3: 's3://bucket/logs/*'}, records: block, shared: true}
   out: {sink: discard}
 `, "n1=in", "n2=in", "n3=in", "n4=out")
 	h.env = server.Env()

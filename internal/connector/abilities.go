@@ -29,6 +29,9 @@ type Abilities struct {
 	Whole    stream.WholeTap        // It reads the results of a whole role.
 	Spool    stream.SpoolTap        // It does so, and also takes input after its end.
 
+	// Conform tells a shared tap, before it names its partitions, which ones the log has for its role, and whether a release before 0.4.0
+	// serves that role too.
+	Conform func(logged []string, older bool)
 	// Waits returns why the tap waits for its server, or "" if it does not.
 	Waits func() string
 	// Unreadable returns how many files of a partition the tap has skipped because it cannot open them, and describes the first.
@@ -59,6 +62,9 @@ func AbilitiesOf(tap stream.Tap) Abilities {
 	can.Lags, _ = tap.(stream.LagTap)
 	can.Whole, _ = tap.(stream.WholeTap)
 	can.Spool, _ = tap.(stream.SpoolTap)
+	if t, ok := tap.(interface{ Conform([]string, bool) }); ok && can.Shared {
+		can.Conform = t.Conform
+	}
 	if t, ok := tap.(interface{ Waits() string }); ok {
 		can.Waits = t.Waits
 	}

@@ -67,6 +67,7 @@ type TapEnv struct {
 	Stdin io.Reader
 
 	Alone        bool     // No other node serves the role.
+	Divided      bool     // The user has asked that the nodes of the role divide the input.
 	VolatileAcks bool     // A role downstream acks records that only its temporary files hold.
 	OwnObjects   []string // The pipeline writes numbered objects at these addresses, and must not read them.
 }

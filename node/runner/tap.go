@@ -70,6 +70,9 @@ func (t *tapRunner) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	t.since = time.Now()
+	if err := t.conform(ctx); err != nil {
+		return err
+	}
 	if err := t.list(ctx); err != nil {
 		return err
 	}
@@ -117,6 +120,27 @@ func (t *tapRunner) run(ctx context.Context) error {
 			return context.Cause(ctx)
 		}
 	}
+}
+
+// conform tells a tap how its role is read so far. It waits for a current State, since a saved one may lack the claims.
+func (t *tapRunner) conform(ctx context.Context) error {
+	rr := t.rr
+	if rr.can.Conform == nil {
+		return nil
+	}
+	defer t.hold("")
+	for !current(rr.Consensus.State(), rr.Self) && rr.reading.Err() == nil {
+		t.hold(leaderlessTap)
+		if err := wait.Sleep(ctx, retryMin); err != nil {
+			return err
+		}
+	}
+	s := rr.Consensus.State()
+	p, _ := s.Pipeline(rr.key.Pipeline)
+	rr.can.Conform(p.Partitions(rr.key.Role), slices.ContainsFunc(s.Roster, func(n topology.Node) bool {
+		return rr.Older != nil && p.ServedBy(n, rr.key.Role) && rr.Older(n.ID)
+	}))
+	return nil
 }
 
 // list asks the tap for its partitions.

@@ -46,6 +46,11 @@ func fitsTap(d *keys.Decoder, what string, r Role, seen map[string]keys.Node) er
 	return nil
 }
 
+// Divides reports whether the file asks that the nodes of a tap divide its input: by nodes above 1, or by shared.
+func (f *File) Divides(role string) bool {
+	return f.Roles[role].Nodes > 1 || f.Roles[role].Shared && !slices.Contains(f.undivided, role)
+}
+
 // Endless reports whether a tap of the pipeline never ends.
 func (f *File) Endless() bool {
 	for _, r := range f.Roles {

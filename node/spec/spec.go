@@ -36,6 +36,8 @@ type File struct {
 
 	sections map[string]section // by role; nil for a File made in Go
 
+	undivided []string // These taps are Shared only because any node can read them.
+
 	places  map[string]Pos  // of the names of the roles; nil for a File made in Go
 	written map[string]Role // before variables and Dir were put in; nil for a File made in Go
 	unset   map[string][]error
@@ -116,7 +118,10 @@ func (f *File) Resolve() error {
 		r.Nodes = max(r.Nodes, 1)
 		r.setMode()
 		r.Order = r.Order || r.sink().Upserts
-		r.Shared = r.Shared || r.tap().Remote
+		if r.tap().Remote && !r.Shared {
+			r.Shared = true
+			f.undivided = append(f.undivided, name)
+		}
 		f.Roles[name] = r
 	}
 	fl := f.flow()

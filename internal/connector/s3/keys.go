@@ -31,7 +31,7 @@ var TapKind = connector.Tap[*TapSettings]{
 	Options: []string{"watch", "csv"},
 	Traits: func(s *TapSettings, o connector.TapOptions) connector.TapTraits {
 		return connector.TapTraits{
-			Endless: o.Watch, Resumes: true, Rereadable: !o.Watch, StableIDs: true,
+			Endless: o.Watch, Resumes: true, Rereadable: !o.Watch, StableIDs: true, Ordered: !o.Watch,
 			Sharable: true, Remote: true, Origin: true, WholeFiles: true,
 			Objects: s.Patterns, Versions: s.versions,
 		}
@@ -42,9 +42,12 @@ var TapKind = connector.Tap[*TapSettings]{
 			return nil, err
 		}
 		cfg := env.Text
-		cfg.Shared = !env.Alone // One reader keeps the objects in order.
+		cfg.Shared = !env.Alone
 		cfg.Series = env.OwnObjects
-		return read.Objects(NewStore(client, env.Log), s.Patterns, cfg)
+		if env.Divided {
+			return read.Objects(NewStore(client, env.Log), s.Patterns, cfg)
+		}
+		return read.OrderedObjects(NewStore(client, env.Log), s.Patterns, cfg)
 	},
 }
 

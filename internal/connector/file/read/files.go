@@ -61,7 +61,9 @@ type filesTap struct {
 const bucketsMax = 64
 
 // apart reports whether the files are in several partitions.
-func (t *filesTap) apart() bool { return t.patterns != nil && t.cfg.Shared }
+func (t *filesTap) apart() bool {
+	return t.patterns != nil && t.cfg.Shared && (t.objects == nil || !t.objects.ordered.Load())
+}
 
 // Partitions of a shared glob are those that have a file now, or all if it is watched.
 func (t *filesTap) Partitions(context.Context) ([]string, error) {

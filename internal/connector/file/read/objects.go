@@ -78,6 +78,15 @@ func Objects(store Store, patterns []string, cfg text.Config) (stream.Tap, error
 	return objectsTap{beyond{filesTap: t}}, nil
 }
 
+// OrderedObjects is Objects with one partition even if cfg.Shared. Then one node at a time reads it, and another can take it over.
+func OrderedObjects(store Store, patterns []string, cfg text.Config) (stream.Tap, error) {
+	t, err := Objects(store, patterns, cfg)
+	if err == nil {
+		t.(objectsTap).objects.ordered.Store(true)
+	}
+	return t, err
+}
+
 // Versions returns the version of each object that Objects would read now, by path.
 func Versions(ctx context.Context, store Store, patterns []string, cfg text.Config) (map[string]string, error) {
 	t, err := Objects(store, patterns, cfg)
@@ -100,7 +109,8 @@ type objects struct {
 	turn   chan struct{}          // its one place is taken while objects are listed
 	denied sync.Map               // by path, denial
 
-	pinned atomic.Pointer[map[string]matched] // see pin; nil: the run has no listing yet
+	ordered atomic.Bool                        // A shared tap has only one partition.
+	pinned  atomic.Pointer[map[string]matched] // see pin; nil: the run has no listing yet
 }
 
 // denial says that an object could not be opened.
@@ -112,6 +122,17 @@ type denial struct {
 
 // objectsTap lists the objects before each call of the tap of files, which works with the last listing.
 type objectsTap struct{ beyond }
+
+// Conform gives the tap the form in which its reading has begun, since the positions of one form mean nothing to the other. Releases
+// before 0.4.0 always divide a shared tap.
+func (t objectsTap) Conform(logged []string, older bool) {
+	switch {
+	case slices.Contains(logged, t.partition):
+		t.objects.ordered.Store(true)
+	case older, slices.ContainsFunc(logged, func(name string) bool { return strings.HasPrefix(name, t.partition+"#") }):
+		t.objects.ordered.Store(false)
+	}
+}
 
 // Partitions names all that there may be if the listing takes long. So the status has partitions that say why they wait.
 func (t objectsTap) Partitions(ctx context.Context) (names []string, err error) {

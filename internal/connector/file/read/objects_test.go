@@ -325,3 +325,40 @@ func TestObjectsOfOneNodeAreNotShared(t *testing.T) {
 		}
 	}
 }
+
+func TestOrderedObjectsKeepTheFormOfTheLog(t *testing.T) {
+	s := &shop{texts: map[string]string{"a": "1\n", "b": "2\n", "c": "3\n"}}
+	for name, tc := range map[string]struct {
+		logged     []string
+		older      bool
+		partitions int
+	}{
+		"a first run":                 {nil, false, 1},
+		"another pattern was divided": {[]string{"s3://b/x*#7"}, false, 1},
+		"it was divided":              {[]string{"s3://b/*#7"}, false, 3},
+		"an older node reads too":     {nil, true, 3},
+	} {
+		tap := taptest.Must(OrderedObjects(s, []string{"s3://b/*"}, text.Config{Shared: true})).(objectsTap)
+		tap.Conform(tc.logged, tc.older)
+		if got := taptest.Must(tap.Partitions(t.Context())); len(got) != tc.partitions || !tap.Shared() {
+			t.Errorf("%s: partitions %q, shared %v", name, got, tap.Shared())
+		}
+	}
+	divided := s.tap(text.Config{Shared: true}, "*")
+	divided.Conform([]string{"s3://b/*"}, false)
+	haulOf(t, divided, "s3://b/*", nil).want(t, "1 2 3")
+}
+
+func TestGrownObjectIsDeniedForAWhile(t *testing.T) {
+	s := &shop{texts: map[string]string{"a": "1\n"}}
+	tap := s.tap(text.Config{}, "*")
+	h := haulOf(t, tap, tap.partition, nil)
+	s.put("a", "1\n2\n")
+	s.denied = "a"
+	for _, key := range []string{"b", "c"} {
+		s.put(key, key)
+		h = haulOf(t, tap.Beyond(h.ledger), tap.partition, nil).want(t, key)
+	}
+	s.denied = ""
+	haulOf(t, s.tap(text.Config{}, "*").Beyond(h.ledger), tap.partition, nil).want(t, "2")
+}
