@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -24,7 +25,7 @@ type TapSettings struct {
 	Table  string        `json:",omitempty"` // NAME or SCHEMA.NAME
 	Cursor []string      `json:",omitempty"` // the columns by which Table is read; nil: its primary key
 	Poll   time.Duration `json:",omitempty"` // between two looks for new rows of Table; 0: one pass
-	Query  string        `json:",omitempty"` // as it was written: no variable is put in
+	Query  string        `json:",omitempty"` // with its variables put in as strings
 }
 
 func (s *TapSettings) keys() keys.Set {
@@ -33,23 +34,28 @@ func (s *TapSettings) keys() keys.Set {
 		"table":  keys.Reading(keys.TextSchema, readRelation).Into(&s.Table, "The table or view, as NAME or SCHEMA.NAME."),
 		"cursor": keys.Reading(keys.OneOrMore, readCursor).Into(&s.Cursor, "The columns whose values grow with each new or changed row (default: the primary key)."),
 		"poll":   keys.Duration(pollMax).Into(&s.Poll, "The time between two looks for new rows, as in 5s (default: one pass)."),
-		"query":  keys.Text.Into(&s.Query, "A SELECT that is read once, in place of a table."),
+		"query":  keys.Reading(keys.TextSchema, readQuery).Into(&s.Query, "A SELECT that is read once, in place of a table."),
 	}
 }
 
-// TapKind reads a table or a query. It is not Rereadable, since nothing tells whether rows have changed.
+// TapKind reads a table or a query. It is not Rereadable, since nothing tells whether rows have changed. The IDs of a table's rows
+// are stable as long as the node keeps its data directory.
 var TapKind = connector.Tap[*TapSettings]{
 	Name: "postgres",
 	Doc:  "Reads rows of Postgres as JSON objects.",
 	Type: keys.Object[TapSettings]{Keys: (*TapSettings).keys, Needs: []string{"url"}, Check: checkTap}.Type(),
 	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
-		return connector.TapTraits{Endless: s.Poll > 0, Resumes: true, StableIDs: s.Query != "", Ordered: true, Remote: true}
+		return connector.TapTraits{Endless: s.Poll > 0, Resumes: true, StableIDs: true, Ordered: true, Remote: true}
 	},
 	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
-		return New(Config{
+		cfg := Config{
 			URL: string(s.URL), Table: s.Table, Cursor: s.Cursor, Poll: s.Poll, Query: s.Query,
 			Block: env.Text.Block, BlockBytes: env.Text.BlockBytes, RecordMax: env.Text.RecordMax, Dir: env.DataDir, Log: env.Log,
-		})
+		}
+		if env.DataDir != "" {
+			cfg.JournalDir = filepath.Join(env.DataDir, "postgres", env.Pipeline, env.Role)
+		}
+		return New(cfg)
 	},
 }
 

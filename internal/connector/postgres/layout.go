@@ -4,6 +4,7 @@ package postgres
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"hash/crc32"
 	"slices"
@@ -14,24 +15,32 @@ import (
 
 // layout says how a table is read.
 type layout struct {
-	table   string      // quoted
-	key     []attribute // the order of the rows: the cursor, and then a unique key where the table has one
-	stored  bool        // it is no view or the like, so its rows have xmin
-	unique  bool        // no two rows have the same key
-	ties    bool        // a new row may sort before the last one, with the same value in the first column
-	indexed int         // how many of the key's first columns an index has
-	locks   string      // an array of relations: only a transaction that has written to one can have a cursor value; "": any can
+	table    string      // quoted
+	key      []attribute // the order of the rows: the cursor, and then a unique key where the table has one
+	stored   bool        // it is no view or the like, so its rows have xmin
+	unique   bool        // no two rows have the same key
+	ties     bool        // a new row may sort before the last one, with the same value in the first column
+	indexed  int         // how many of the key's first columns an index has
+	identity int64       // as in a mark
+	risks
 }
 
 // attribute is a column of a table.
 type attribute struct {
 	number, name string
 	kind         string // its type, without a length
+	base         string // the same, but of a domain its base type
+	category     string // of the type
+	collation    string
 	nullable     bool
-	ordinal      bool   // it is a number or a time
-	sequence     string // that fills it; "": none
-	cached       bool   // each connection takes values of the sequence in advance
+	operators    []string // by which ORDER BY sorts it, in the order of strategies; none: they are built in
 }
+
+// These are values of pg_type.typcategory.
+const (
+	categoryNumber = "N"
+	categoryTime   = "D"
+)
 
 // index is an index by which the server can sort.
 type index struct {
@@ -59,8 +68,12 @@ func (s *session) layout(ctx context.Context) (*layout, error) {
 	if found[0] != "" { // else the next statement says what is missing
 		l.table = found[0]
 	}
+	// The lock keeps another table from taking the name while this one is looked at.
+	if _, err := s.rows(ctx, "SELECT FROM "+l.table+" LIMIT 0"); err != nil {
+		return nil, err
+	}
 	// The indexes of a table say nothing about the rows of tables that inherit from it.
-	about, err := s.row(ctx, tree+`SELECT relkind IN ('r', 'p'), relkind = 'r' AND relhassubclass, (SELECT string_agg(oid::text, ',') FROM tree)
+	about, err := s.row(ctx, `SELECT relkind IN ('r', 'p'), relkind = 'r' AND relhassubclass, oid
 		FROM pg_class WHERE oid = $1::regclass`, []byte(l.table))
 	if err != nil {
 		return nil, err
@@ -78,26 +91,31 @@ func (s *session) layout(ctx context.Context) (*layout, error) {
 	}
 	l.stored, l.unique = about[0] == "t", l.unique && about[1] == "f"
 	l.ties = l.stored && len(s.Cursor) > 0 && (len(l.key) > 1 || !l.unique)
-	switch first := l.key[0]; {
-	case l.ties || !l.stored:
-	case first.sequence != "":
-		l.locks = "{" + about[2] + "," + first.sequence + "}"
-	case len(s.Cursor) == 0 && !strings.HasPrefix(first.kind, "timestamp"):
-		l.locks = "{" + about[2] + "}"
+	identity := about[2]
+	for _, a := range l.key {
+		identity += " " + a.collation
 	}
-	return l, nil
+	l.identity = int64(crc32.ChecksumIEEE([]byte(identity))) + 1
+	l.risks, err = s.risks(ctx, l)
+	return l, err
 }
 
+// attributes finds a column's operators as ORDER BY does, in its type's default B-tree class. Their bare names might mean others.
 func (s *session) attributes(ctx context.Context, table string) (columns []attribute, err error) {
-	rows, err := s.rows(ctx, `SELECT attnum, attname, format_type(atttypid, -1), attnotnull, typcategory IN ('N', 'D'), seqrelid, seqcache > 1
-		FROM pg_attribute JOIN pg_type t ON t.oid = atttypid LEFT JOIN LATERAL (SELECT * FROM pg_sequence WHERE seqrelid IN (
-			SELECT refobjid FROM pg_attrdef d JOIN pg_depend ON classid = 'pg_attrdef'::regclass AND objid = d.oid
-				WHERE adrelid = attrelid AND adnum = attnum AND refclassid = 'pg_class'::regclass
-			UNION ALL SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND refclassid = classid
-				AND refobjid = attrelid AND refobjsubid = attnum AND deptype = 'i') LIMIT 1) s ON true
-		WHERE attrelid = $1::regclass AND attnum > 0 AND NOT attisdropped`, []byte(table))
+	rows, err := s.rows(ctx, `WITH RECURSIVE columns (number, type) AS (
+			SELECT attnum, atttypid FROM pg_attribute WHERE attrelid = $1::regclass AND attnum > 0 AND NOT attisdropped
+			UNION ALL SELECT number, typbasetype FROM columns JOIN pg_type t ON t.oid = type WHERE typtype = 'd')
+		SELECT attnum, attname, format_type(atttypid, -1), format_type(type, -1), typcategory, attcollation, attnotnull,
+			(SELECT coalesce(json_agg(format('OPERATOR(%s.%s)', oprnamespace::regnamespace, oprname) ORDER BY amopstrategy), '[]')
+				FROM pg_opclass JOIN pg_am m ON m.oid = opcmethod JOIN pg_amop ON amopfamily = opcfamily JOIN pg_operator o ON o.oid = amopopr
+				WHERE amname = 'btree' AND opcdefault AND opcintype = type AND amoplefttype = type AND amoprighttype = type)
+		FROM columns JOIN pg_type t ON t.oid = type AND typtype <> 'd' JOIN pg_attribute ON attrelid = $1::regclass AND attnum = number`, []byte(table))
 	for _, r := range rows {
-		columns = append(columns, attribute{r[0], r[1], r[2], r[3] == "f", r[4] == "t", r[5], r[6] == "t"})
+		a := attribute{number: r[0], name: r[1], kind: r[2], base: r[3], category: r[4], collation: r[5], nullable: r[6] == "f"}
+		if err := json.Unmarshal([]byte(r[7]), &a.operators); err != nil {
+			return nil, err
+		}
+		columns = append(columns, a)
 	}
 	return columns, err
 }

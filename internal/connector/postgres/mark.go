@@ -29,6 +29,11 @@ type mark struct {
 	files    int64  // a hash of the table's files
 	from, to bound  // to is zero between two rounds
 	after    key    // "": no row of the round
+
+	// Release 0.3.0 ignores these fields, and they are zero in its positions.
+	identity int64 // a hash of the table's OID and the key's collations
+	journal  int64 // the ID of the journal that has the next records; 0: there is none
+	number   int64 // of the next record in its generation
 }
 
 const markVersion = 't'
@@ -40,6 +45,9 @@ func (m mark) append(b []byte) []byte {
 	}
 	for _, k := range [...]key{m.from.key, m.to.key, m.after} {
 		b = append(binary.AppendUvarint(b, uint64(len(k))), k...)
+	}
+	for _, n := range [...]int64{m.identity, m.journal, m.number} {
+		b = binary.AppendUvarint(b, uint64(n))
 	}
 	return b
 }
@@ -65,6 +73,11 @@ func parseMark(b []byte) (m mark) {
 	}
 	m.how, m.files, m.from.xid, m.to.xid = uint32(number()), int64(number()), int64(number()), int64(number())
 	m.from.key, m.to.key, m.after = text(), text(), text()
+	if len(b) > 0 {
+		m.identity = int64(number())
+		m.journal = int64(number())
+		m.number = int64(number())
+	}
 	if !whole {
 		return mark{}
 	}

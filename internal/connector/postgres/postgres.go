@@ -19,7 +19,7 @@ import (
 	"weir/stream"
 )
 
-// application is the name under which the server lists a tap's connections. Taps do not wait for each other's transactions.
+// application is the name under which the server lists a tap's connections.
 const application = "weir tap"
 
 // Config says what a tap reads, and how it cuts records. Either Table or Query is set.
@@ -34,6 +34,7 @@ type Config struct {
 	BlockBytes int          // with Block: the bytes of each; 0: they grow with the input
 	RecordMax  int          // bytes of a record; 0: stream.RecordBytesMax
 	Dir        string       // holds results that are too large for memory; "": the temporary directory
+	JournalDir string       // keeps the rows of Table until they are acked; "": each reader gives them new IDs
 	Log        *slog.Logger // nil: discard
 }
 

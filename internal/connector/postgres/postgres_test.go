@@ -13,7 +13,10 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
+	"weir/internal/connector/store"
+	"weir/internal/connector/table"
 	"weir/internal/tier"
 	"weir/node/servertest"
 	"weir/stream"
@@ -31,7 +34,9 @@ func TestServer(t *testing.T) {
 		run  func(*database)
 	}{
 		{"values", testValues}, {"refusals", testRefusals}, {"query", testQuery}, {"cursors", testCursors}, {"equal values", testEqualValues},
-		{"late commits", testLateCommits}, {"second runs", testSecondRuns}, {"lag", testLag}, {"outages", testOutages},
+		{"late commits", testLateCommits}, {"second runs", testSecondRuns}, {"lag", testLag}, {"crashes", testCrashes},
+		{"corrections", testCorrections}, {"large rows", testLargeRows}, {"operators", testOperators}, {"risks", testRisks},
+		{"variables", testVariables}, {"copies", testCopies}, {"outages", testOutages},
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(connect(t, server)) })
 	}
@@ -114,6 +119,8 @@ func (d *database) take(r stream.Reader, n int) (lines []string, at stream.Posit
 		out, position, err := r.Next(ctx)
 		if errors.Is(err, io.EOF) {
 			break
+		} else if errors.Is(err, stream.ErrGap) {
+			continue
 		} else if err != nil {
 			return lines, at, err
 		}
@@ -187,6 +194,47 @@ func testValues(d *database) {
 	}
 }
 
+// testCopies gives the sink what the tap prints: first a few rows, and then enough for COPY.
+func testCopies(d *database) {
+	d.exec(`CREATE EXTENSION hstore; CREATE TYPE part AS (a int[], b text); CREATE DOMAIN blob AS bytea`)
+	for _, value := range []string{
+		`'\x00ff'::bytea`, `''::blob`, `'\x00'::text`, `ARRAY['\x00'::bytea]`, `'{{1,2},{3,NULL}}'::int[]`, `'{}'::int[]`, `NULL::int[]`,
+		`ARRAY['a, "b"\', 'NULL', '', NULL]`, `ARRAY['[1]', '"a"', '{"b": 2}', NULL]::jsonb[]`, `'{ab}'::char(3)[]`, `'{NaN,0.1}'::float8[]`,
+		`ROW('{1}', 'x"')::part`, `ARRAY[ROW(NULL, '')::part]`, `'a=>1, b=>NULL'::hstore`, `''::hstore`, `'"1"'::jsonb`, `'{"a": [1.0]}'::json`,
+		`now()`, `ARRAY[now()]`, `'0044-03-15 12:00 BC'::timestamptz`, `'infinity'::timestamp`, `'12:00+05:30'::timetz`, `'-1 day 2s'::interval`,
+		`'[1,5]'::numrange`, `1234.5::money`, `B'101'`, `'::1/64'::inet`, `point(1, 2)`, `'1e-30'::numeric`, `'a b'::tsvector`,
+	} {
+		d.exec(`DROP TABLE IF EXISTS original, copy; CREATE TABLE original AS SELECT ` + value + ` AS value;
+			CREATE TABLE copy (id bytea, line int, LIKE original, UNIQUE (id, line))`)
+		lines, _ := d.read(Config{Query: "TABLE original"}, nil, -1)
+		s, err := NewSink(d.server.URL(), table.Config{Table: "copy", Columns: []table.Column{{Name: "value", JSON: "value"}}})
+		d.check(err)
+		for _, rows := range []int{1, CopyRowsMin} {
+			block := stream.Out{Body: []byte(strings.Join(slices.Repeat(lines, rows), "\n"))}
+			err = errors.Join(err, s.Write(d.Context(), []stream.Record{{ID: stream.ID{Seq: uint64(rows)}, Out: block}}, stream.Seen{}))
+		}
+		d.check(s.Close())
+		same := d.texts(`SELECT '' FROM copy c JOIN original o ON c.value::text IS NOT DISTINCT FROM o.value::text`)
+		if err != nil || len(same) != 1+CopyRowsMin {
+			d.Errorf("%s: %d rows are the same: %.300v", value, len(same), err)
+		}
+	}
+}
+
+func TestErrorsOfPgBouncer(t *testing.T) {
+	for message, want := range map[string]store.Meaning{
+		"password authentication failed":                store.Lasts,
+		"SASL authentication failed":                    store.Lasts,
+		"no such database: app":                         store.Lasts,
+		"no more connections allowed (max_client_conn)": store.Passes,
+		"query_wait_timeout":                            store.Passes,
+	} {
+		if got := MeaningOf(&pgconn.PgError{Code: protocolViolation, Message: message}); got != want {
+			t.Errorf("%s: got %v, want %v", message, got, want)
+		}
+	}
+}
+
 func testRefusals(d *database) {
 	d.exec(`CREATE TABLE bad (n int PRIMARY KEY, maybe int, body text, j json); CREATE TABLE keyless (n int); CREATE TABLE private (n int PRIMARY KEY);
 		REVOKE ALL ON private FROM reader; GRANT DELETE ON keyless TO reader; INSERT INTO bad VALUES (1, 1, ''), (2, NULL, repeat('x', 2000))`)
@@ -249,6 +297,10 @@ func TestMark(t *testing.T) {
 	b := m.append(nil)
 	if got := parseMark(b); got != m || !slices.Equal(got.after.values(), []string{"a", ""}) {
 		t.Errorf("got %+v, want %+v", got, m)
+	}
+	b = b[:len(b)-3]
+	if got := parseMark(b); got != m {
+		t.Errorf("a position of 0.3.0 gives %+v", got)
 	}
 	for n := range b { // the cluster cuts a ledger for which it has no room
 		if got := parseMark(b[:n]); got != (mark{}) {

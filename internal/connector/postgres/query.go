@@ -52,7 +52,7 @@ func (t *queryTap) Partitions(context.Context) ([]string, error) {
 
 // Open implements stream.Tap. The query runs in the first Next.
 func (t *queryTap) Open(_ context.Context, _ string, at stream.Position) (_ stream.Reader, err error) {
-	r := &queryReader{tap: t, cutter: newCutter(t.Dir)}
+	r := &queryReader{tap: t, cutter: newCutter(&t.Config)}
 	if len(at) > 0 {
 		if r.mark, err = parseQueryMark(at); err != nil {
 			return nil, t.named(err)
@@ -99,9 +99,12 @@ func (r *queryReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 		}
 	}
 	for !r.empty() {
-		body, err := r.cut(&r.tap.Config, func([]byte) string { return fmt.Sprint("row ", r.taken+1) })
+		body, err := r.cut(&r.tap.Config)
 		if err != nil {
 			return stream.Out{}, nil, r.tap.named(err)
+		}
+		if len(body) > r.tap.RecordMax {
+			return stream.Out{}, nil, r.tap.tooLarge(fmt.Sprint("row ", r.taken), len(body))
 		}
 		if r.taken > r.mark.Taken { // else an earlier reader has had it acked
 			r.mark.Taken = r.taken

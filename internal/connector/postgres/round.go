@@ -100,25 +100,33 @@ type transaction struct{ id, words string }
 
 func (t transaction) is(other transaction) bool { return t.id == other.id }
 
-// openTransactions returns those that may hold a cursor value up to a bound. A snapshot would not do, since it lacks a transaction that
-// has not written yet, whose now() is old all the same. Every user may read pg_locks, and these columns of pg_stat_activity.
+// openTransactions returns all of the database, since nothing tells which of them holds a cursor value up to a bound. The snapshot has those
+// from its xmin on that have written. Only pg_locks has the others, which may have called now() or nextval all the same.
+// Every user may read it, and these columns of pg_stat_activity.
 func (v *view) openTransactions(ctx context.Context, top bound) (open []transaction, err error) {
-	sql, args := `SELECT DISTINCT virtualtransaction, coalesce('the transaction of process ' || l.pid, 'a prepared transaction')
-		FROM pg_locks l LEFT JOIN pg_stat_activity a USING (pid), pg_database d
-		WHERE d.datname = current_database() AND d.oid = coalesce(a.datid, l.database) AND mode <> 'SIReadLock'
-			AND (l.pid IS NULL OR l.pid <> pg_backend_pid() AND usesysid IS NOT NULL AND application_name <> $1)`, [][]byte{[]byte(application)}
-	switch {
-	case v.standby:
+	sql := `SELECT id, coalesce('the transaction of process ' || pid, 'a prepared transaction') FROM (
+		SELECT virtualtransaction, pid FROM pg_locks l LEFT JOIN pg_stat_activity a USING (pid), pg_database d
+			WHERE d.datname = current_database() AND d.oid = coalesce(a.datid, l.database) AND mode <> 'SIReadLock'
+				AND (pid IS NULL OR pid <> pg_backend_pid() AND usesysid IS NOT NULL)
+		UNION SELECT x::text, pid FROM txid_snapshot_xip(txid_current_snapshot()) x
+			JOIN pg_stat_activity ON backend_xid::text::int8 = x & 4294967295 WHERE x < $1 AND datname = current_database()) t (id, pid)`
+	if v.standby {
 		sql = `SELECT 'primary', 'a transaction on the primary' WHERE txid_snapshot_xmin(txid_current_snapshot()) < $1`
-		args[0] = fmt.Append(nil, top.xid)
-	case v.l.locks != "":
-		sql, args = sql+` AND mode = 'RowExclusiveLock' AND relation = ANY ($2::oid[])`, append(args, []byte(v.l.locks))
 	}
-	rows, err := v.rows(ctx, sql, args...)
+	rows, err := v.rows(ctx, sql, fmt.Append(nil, top.xid))
 	for _, row := range rows {
 		open = append(open, transaction{row[0], row[1]})
 	}
 	return open, err
+}
+
+// nextPage fetches a page, and writes it to the journal.
+func (r *tableReader) nextPage(ctx context.Context) error {
+	r.recordMax = r.RecordMax
+	if err := r.insist(ctx, r.page); err != nil || r.empty() {
+		return err
+	}
+	return r.journal.write(r.mark, &r.cutter, r.lastPage)
 }
 
 // page fills the spool with the next rows of the round.
@@ -139,7 +147,7 @@ func (r *tableReader) page(ctx context.Context) error {
 	}
 	limit := r.pageRows
 	r.pageRows = max(limit/2, 1) // for the next try, if this one takes too long
-	if err := r.fetch(ctx, limit); err != nil {
+	if err := r.fetch(ctx, r.statement().rest(r.mark), limit, r.add); err != nil {
 		return err
 	}
 	target := int64(pageBytes)
@@ -171,14 +179,13 @@ func (l *layout) pageText(e encoder, limit int64) (list, end string, at []int) {
 	return strings.Join(columns, ", "), end, at
 }
 
-// fetch reads a page. Only the last row with a key has that key in the spool, so no position is between two rows with equal keys.
-func (r *tableReader) fetch(ctx context.Context, limit int64) error {
+// fetch gives the rows of a page to add. Only the last row with a key comes with that key, so no position is between two rows with equal keys.
+func (r *tableReader) fetch(ctx context.Context, s *statement, limit int64, add func(key, line []byte) error) error {
 	e, err := r.describe(ctx, "SELECT * FROM "+r.l.table)
 	if err != nil {
 		return err
 	}
 	list, end, at := r.l.pageText(e, limit)
-	s := r.statement().rest(r.mark)
 	var k, line, rank []byte // of the row before
 	result := r.pg.ExecParams(ctx, "SELECT "+list+s.from()+end, s.args, nil, nil, nil)
 	for result.NextRow() {
@@ -190,7 +197,7 @@ func (r *tableReader) fetch(ctx context.Context, limit int64) error {
 			rank = append(rank[:0], values[len(values)-1]...)
 		}
 		if line != nil {
-			if err := r.add(k, line); err != nil {
+			if err := add(k, line); err != nil {
 				return err
 			}
 		}
@@ -208,5 +215,5 @@ func (r *tableReader) fetch(ctx context.Context, limit int64) error {
 	if _, err := result.Close(); err != nil || line == nil {
 		return err
 	}
-	return r.add(k, line)
+	return add(k, line)
 }

@@ -4,7 +4,9 @@ package postgres
 
 import (
 	"errors"
+	"fmt"
 	"regexp"
+	"strings"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -29,6 +31,23 @@ func ParseURL(url, application string) (*pgx.ConnConfig, error) {
 	}
 	return cfg, nil
 }
+
+// connectionError puts an error that the server has not sent into one sentence. The driver's has a line for each try.
+func connectionError(err error) error {
+	if _, ok := errors.AsType[*pgconn.ConnectError](err); !ok {
+		return store.NetworkCause(err)
+	}
+	cause := store.NetworkCause(err).Error()
+	if i := strings.LastIndex(cause, ": "); i >= 0 {
+		cause = cause[i+2:]
+	}
+	return fmt.Errorf("the server cannot be reached (%s): check the url, and that the server runs", cause)
+}
+
+// protocolViolation is the SQLSTATE that PgBouncer gives all its errors, so only their text tells a refused login from an outage.
+const protocolViolation = "08P01"
+
+var refusedLogin = regexp.MustCompile(`(?i)^(\S+ )?(authentication|auth) failed|^no such (user|database)|^login rejected|^SSL required|^unsupported startup parameter`)
 
 // TimedOut is the SQLSTATE of a statement that was cancelled.
 const TimedOut = "57014"
@@ -63,6 +82,9 @@ var inFunction = regexp.MustCompile(`(?m)^(PL/|SQL)`)
 
 // MeaningOf is the meaning of an error of Postgres.
 func MeaningOf(e *pgconn.PgError) store.Meaning {
+	if e.Code == protocolViolation && refusedLogin.MatchString(e.Message) {
+		return store.Lasts
+	}
 	m, ok := sqlStates[e.Code]
 	if !ok {
 		m = sqlStates[e.Code[:min(2, len(e.Code))]]

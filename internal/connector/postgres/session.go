@@ -4,9 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -115,13 +113,7 @@ func (s *session) try(ctx context.Context, do func(context.Context) error) error
 func (s *session) judge(err error) error {
 	pe, ok := errors.AsType[*pgconn.PgError](err)
 	if !ok {
-		if op, ok := errors.AsType[*net.OpError](err); ok {
-			return op.Err
-		}
-		if _, ok := errors.AsType[*pgconn.ConnectError](err); ok { // it has a line for each try
-			return errors.New(strings.Join(strings.Fields(err.Error()), " "))
-		}
-		return err
+		return connectionError(err)
 	}
 	err = fmt.Errorf("%s (SQLSTATE %s)", pe.Message, pe.Code)
 	switch m := MeaningOf(pe); {

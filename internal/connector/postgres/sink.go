@@ -270,7 +270,7 @@ func (s *sink) judge(err error) error {
 	}
 	if !ok { // The connection has failed, or could not be made.
 		s.drop()
-		return stream.Retry(0, fmt.Errorf("%s: %w", s.name, store.NetworkCause(err)))
+		return stream.Retry(0, fmt.Errorf("%s: %w", s.name, connectionError(err)))
 	}
 	m := MeaningOf(pe)
 	switch {

@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"io"
+	"slices"
 	"strconv"
 	"sync"
 
@@ -42,7 +43,8 @@ func (s *sink) copyRows(ctx context.Context, tx pgx.Tx, part []table.Row) (done 
 	if !ok || s.conn.IsClosed() || pe.Code == TimedOut {
 		return false, err
 	}
-	if MeaningOf(pe) == store.Lasts {
+	// COPY cannot read an array or the like that is written as JSON, and later rows will be written so too.
+	if MeaningOf(pe) == store.Lasts || pe.Code != notUnique && slices.ContainsFunc(s.sql.kinds, func(k kind) bool { return k.shape != "" }) {
 		s.sql.copy = ""
 	}
 	_, err = tx.Exec(ctx, "ROLLBACK TO weir_copy; RELEASE weir_copy")

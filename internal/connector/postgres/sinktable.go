@@ -120,7 +120,26 @@ func (kind kind) cast(c table.Column) (string, error) {
 	if kind.name == "interval" { // an INSERT reads 1 as a day for the type "interval day", where a cast reads a second
 		return fmt.Sprintf("interval_in(textout(%s), 0, %d)", text, kind.modifier), nil
 	}
+	if kind.shape != "" {
+		return kind.fromJSON(text), nil
+	}
 	return text + "::" + kind.name, nil
+}
+
+// fromJSON returns the expression that reads a text in the form of to_json, or else in the type's own form, such as {1,2} or [0:1]={1,2}.
+func (k kind) fromJSON(text string) string {
+	isJSON := `%[1]s LIKE '[%%]'`
+	if k.shape != "array" {
+		isJSON = `%[1]s LIKE '{%%}'`
+	}
+	value := `(SELECT v FROM json_to_record(json_build_object('v', %[1]s::json)) AS j (v %[2]s))`
+	switch {
+	case k.shape == "hstore":
+		value = `(SELECT coalesce(%[2]s(array_agg(j.key), array_agg(j.value)), '') FROM json_each_text(%[1]s::json) j)`
+	case k.name == "json[]", k.name == "jsonb[]": // A list within the list is an element, and no further dimension.
+		value = `ARRAY(SELECT nullif(j.value::text, 'null') FROM json_array_elements(%[1]s::json) j)::%[2]s`
+	}
+	return fmt.Sprintf("CASE WHEN "+isJSON+" THEN "+value+" ELSE %[1]s::%[2]s END", text, k.name)
 }
 
 // kind is the type of a column in Postgres.
@@ -129,6 +148,7 @@ type kind struct {
 	modifier int32  // what is in the type's brackets, as Postgres encodes it
 	noEmpty  bool   // no number, date, time or boolean is an empty text
 	copies   bool   // COPY stores what an INSERT with a cast does
+	shape    string // array, composite or hstore, which to_json does not print as text; "": another type
 }
 
 func (k kind) isJSON() bool { return k.name == "json" || k.name == "jsonb" }
@@ -183,6 +203,7 @@ func (s *sink) findKinds(ctx context.Context) (map[string]kind, error) {
 			SELECT attname::text, atttypid, atttypmod FROM pg_attribute WHERE attrelid = $1::regclass AND attnum > 0 AND NOT attisdropped
 			UNION ALL SELECT name, typbasetype, greatest(modifier, typtypmod) FROM columns JOIN pg_type t ON t.oid = type WHERE typtype = 'd')
 		SELECT name, format_type(type, -1), modifier, typcategory IN ('B', 'D', 'N', 'T'),
+			CASE WHEN typcategory = 'A' THEN 'array' WHEN typtype = 'c' THEN 'composite' WHEN typname = 'hstore' THEN 'hstore' ELSE '' END,
 			relkind IN ('r', 'p') AND NOT relhasrules AND NOT relrowsecurity AND current_setting('bytea_output') = 'hex'
 			AND NOT (typelem = 'interval'::regtype AND modifier >= 0)
 			AND NOT EXISTS (SELECT FROM pg_cast c WHERE castsource = 'text'::regtype AND casttarget = type AND castmethod = 'f' AND c.oid >= 16384)
@@ -194,6 +215,6 @@ func (s *sink) findKinds(ctx context.Context) (map[string]kind, error) {
 	kinds := make(map[string]kind)
 	var name string
 	var k kind
-	_, err = pgx.ForEachRow(found, []any{&name, &k.name, &k.modifier, &k.noEmpty, &k.copies}, func() error { kinds[name] = k; return nil })
+	_, err = pgx.ForEachRow(found, []any{&name, &k.name, &k.modifier, &k.noEmpty, &k.shape, &k.copies}, func() error { kinds[name] = k; return nil })
 	return kinds, err
 }

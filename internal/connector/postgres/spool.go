@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"fmt"
@@ -23,8 +24,9 @@ const (
 // rowSpool holds the rows of one result, each with a key. It is filled, sealed, and then read once. What exceeds a chunk goes to a file
 // without a name.
 type rowSpool struct {
-	rows  int64 // that were added
-	bytes int64 // of their lines
+	rows    int64  // that were added
+	bytes   int64  // of their lines
+	lastKey []byte // of the last row that was loaded
 
 	chunk  []byte // for each row two lengths of 4 bytes, the key and the line
 	head   int    // where the next row begins in chunk
@@ -65,6 +67,37 @@ func (s *rowSpool) seal() error {
 	return err
 }
 
+// contents returns the rows of a sealed spool of which nothing was read, in the form that load takes.
+func (s *rowSpool) contents() io.Reader {
+	if s.file.Size() > 0 {
+		return s.file.Reader()
+	}
+	return bytes.NewReader(s.chunk)
+}
+
+// load fills the spool with so many rows, and seals it.
+func (s *rowSpool) load(r io.Reader, rows int64) error {
+	s.clear()
+	var row bytes.Buffer // It grows with the bytes that are there, whatever the lengths say.
+	var lengths [8]byte
+	for range rows {
+		if _, err := io.ReadFull(r, lengths[:]); err != nil {
+			return err
+		}
+		k := binary.LittleEndian.Uint32(lengths[:])
+		n := binary.LittleEndian.Uint32(lengths[4:])
+		row.Reset()
+		if _, err := io.CopyN(&row, r, int64(k)+int64(n)); err != nil {
+			return err
+		}
+		s.lastKey = row.Next(int(k))
+		if err := s.add(s.lastKey, row.Bytes()); err != nil {
+			return err
+		}
+	}
+	return s.seal()
+}
+
 func (s *rowSpool) empty() bool { return s.head == len(s.chunk) && len(s.chunks) == 0 }
 
 // peek returns the next row of a spool that is not empty. It is valid until the next call.
@@ -96,7 +129,7 @@ type diskError struct{ error }
 func (diskError) ExitCode() int { return exit.Disk }
 
 func onDisk(err error) error {
-	return diskError{fmt.Errorf("keep the rows in a temporary file: %w", err)}
+	return diskError{fmt.Errorf("keep the rows on disk: %w", err)}
 }
 
 // cutter makes records of the rows of a spool. The same rows give the same records.
@@ -105,37 +138,55 @@ type cutter struct {
 	taken  int64  // rows in all records so far
 	before int64  // bytes in them
 	key    []byte // of the last of these rows that has one
+	tied   bool   // the last row has none
 	body   []byte
+
+	recordMax int // no block of several rows is larger
+	// revise returns the line that takes a row's place; empty: none does. It does not move the ends of records, and may be nil.
+	revise func(key, line []byte) ([]byte, error)
 }
 
-// newCutter makes a cutter that spills to dir.
-func newCutter(dir string) cutter { return cutter{rowSpool: rowSpool{file: spool.File{Dir: dir}}} }
+func newCutter(cfg *Config) cutter {
+	return cutter{rowSpool: rowSpool{file: spool.File{Dir: cfg.Dir}}, recordMax: cfg.RecordMax}
+}
 
-// cut returns the next record of a spool that is not empty. which names a row that is too large, by its key.
-func (c *cutter) cut(cfg *Config, which func(key []byte) string) ([]byte, error) {
-	target := 0
+// cut returns the next record of a spool that is not empty. A row that is too large is a record of its own.
+func (c *cutter) cut(cfg *Config) ([]byte, error) {
+	target := 1
 	if cfg.Block {
 		target = cmp.Or(cfg.BlockBytes, int(min(max(c.before/blockShare, blockMin), blockMax)))
 	}
 	c.body = c.body[:0]
-	for !c.empty() && (len(c.body) == 0 || len(c.body) < target) {
+	size := 0
+	for !c.empty() && size < target {
 		key, line, err := c.peek()
 		if err != nil {
 			return nil, err
 		}
-		if len(c.body)+len(line) > cfg.RecordMax {
-			if len(c.body) > 0 {
-				break
-			}
-			return nil, badData("%s has %d bytes as JSON, more than %d: raise record-max", which(key), len(line), cfg.RecordMax)
+		if size > 0 && size+len(line) > c.recordMax {
+			break
 		}
 		if len(key) > 0 {
 			c.key = append(c.key[:0], key...)
 		}
-		c.body = append(append(c.body, line...), '\n')
+		c.tied = len(key) == 0
 		c.drop(key, line)
 		c.taken++
+		size += len(line) + 1
+		if c.revise != nil {
+			if line, err = c.revise(key, line); err != nil {
+				return nil, err
+			}
+		}
+		if len(line) > 0 {
+			c.body = append(append(c.body, line...), '\n')
+		}
 	}
-	c.before += int64(len(c.body))
-	return c.body[:len(c.body)-1], nil
+	c.before += int64(size)
+	return c.body[:max(len(c.body)-1, 0)], nil
+}
+
+// tooLarge is the error of a row that fits into no record.
+func (s *source) tooLarge(row string, size int) error {
+	return s.named(badData("%s has %d bytes as JSON, more than %d: raise record-max", row, size, s.RecordMax))
 }

@@ -2,12 +2,14 @@ package postgres
 
 import (
 	"bytes"
+	"errors"
+	"io"
 	"testing"
 )
 
-// Rows come back in order from the file, also when the spool is used again.
+// Rows come back in order from the file, also when the spool is used again, and by way of a journal.
 func TestRowsSpill(t *testing.T) {
-	c := newCutter(t.TempDir())
+	c := newCutter(&Config{Dir: t.TempDir()})
 	row := func(i byte) []byte { return bytes.Repeat([]byte{i}, chunkBytes/3) }
 	for _, rows := range []byte{7, 1, 4} {
 		for i := range rows {
@@ -16,6 +18,10 @@ func TestRowsSpill(t *testing.T) {
 			}
 		}
 		if err := c.seal(); err != nil {
+			t.Fatal(err)
+		}
+		kept, err := io.ReadAll(c.contents())
+		if err = errors.Join(err, c.load(bytes.NewReader(kept), int64(rows))); err != nil {
 			t.Fatal(err)
 		}
 		for i := range rows {

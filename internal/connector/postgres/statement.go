@@ -4,6 +4,7 @@ package postgres
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -32,7 +33,29 @@ func (s *statement) compare(operator string, k key) string {
 		s.args = append(s.args, []byte(value))
 		params = append(params, fmt.Sprintf("$%d::%s", len(s.args), s.key[i].kind))
 	}
-	return fmt.Sprintf("(%s) %s (%s)", names(s.key[:len(params)], qualified), operator, strings.Join(params, ", "))
+	return comparison(s.key[:len(params)], operator, params)
+}
+
+// comparison compares columns in turn. A comparison of rows suits an index best, but has one operator's name for all columns.
+func comparison(columns []attribute, operator string, params []string) string {
+	own := columns[0].operator(operator)
+	if !slices.ContainsFunc(columns, func(a attribute) bool { return a.operator(operator) != own }) {
+		return fmt.Sprintf("(%s) %s (%s)", names(columns, qualified), own, strings.Join(params, ", "))
+	}
+	strict := operator[:1]
+	return fmt.Sprintf("(%s AND (%s OR %s))", comparison(columns[:1], strict+"=", params[:1]),
+		comparison(columns[:1], strict, params[:1]), comparison(columns[1:], operator, params[1:]))
+}
+
+// strategies are the comparisons of a B-tree, in the order of their numbers.
+var strategies = []string{"<", "<=", "=", ">=", ">"}
+
+// operator returns the column's own operator for one of the strategies.
+func (a attribute) operator(strategy string) string {
+	if len(a.operators) != len(strategies) {
+		return "OPERATOR(pg_catalog." + strategy + ")"
+	}
+	return a.operators[slices.Index(strategies, strategy)]
 }
 
 // since is true of the rows that were written by the transaction xid or a later one. A row has only the low 32 bits of that number.

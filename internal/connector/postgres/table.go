@@ -4,20 +4,23 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
+	"sync/atomic"
 	"time"
 
+	"weir/internal/base/aside"
 	"weir/stream"
 )
 
-// tableTap reads a table in the order of its cursor. Rows change, so no reader can number records as an earlier one did, and sinks would
-// drop new rows as seen. Therefore a generation has one reader: the next one resets, and the ledger is the acked position.
+// tableTap reads a table in the order of its cursor. Rows change, so a reader can number records as an earlier one did only by that
+// one's journal. A reader without it resets, or sinks would drop new rows as seen. The ledger is the acked position.
 type tableTap struct {
 	*source
 	gauge  *gauge
 	ledger []byte
 }
 
-// rereadError is the reset with which each later reader of a generation begins.
+// rereadError is the reset of a reader that lacks the journal of its generation.
 type rereadError struct{}
 
 func (rereadError) Error() string { return "the rows of a table may have changed since they were read" }
@@ -31,20 +34,45 @@ func (t tableTap) partition() string { return t.database + "/" + t.Table }
 // Partitions implements stream.Tap.
 func (t tableTap) Partitions(context.Context) ([]string, error) { return []string{t.partition()}, nil }
 
-// Open begins a generation after what the ledger has. It connects in the first Next.
+// Open continues a generation, or begins one after what the ledger has. It connects in the first Next.
 func (t tableTap) Open(_ context.Context, _ string, at stream.Position) (stream.Reader, error) {
 	if len(at) > 0 {
-		return nil, rereadError{}
+		m := parseMark(at)
+		return t.resume(m.journal, m.number)
 	}
-	r := &tableReader{view: newView(t.source), cutter: newCutter(t.Dir), gauge: t.gauge, pageRows: pageRowsFirst}
+	j, err := newJournal(t)
+	if err != nil {
+		return nil, t.named(err)
+	}
+	r := t.newReader(j)
 	r.mark = parseMark(t.ledger)
-	t.gauge.reading(true)
+	r.mark.journal = j.id
+	r.mark.number = 0
 	return r, nil
 }
 
-// Again resets too: more records than the first may have gone out.
-func (t tableTap) Again(context.Context, string, stream.Position) (stream.Reader, error) {
-	return nil, rereadError{}
+// Again implements stream.Comparer.
+func (t tableTap) Again(_ context.Context, _ string, first stream.Position) (stream.Reader, error) {
+	return t.resume(parseMark(first).journal, 0)
+}
+
+// resume returns a reader that begins with the record of a journal that has the number next.
+func (t tableTap) resume(id, next int64) (stream.Reader, error) {
+	j := findJournal(t, id)
+	if j == nil {
+		return nil, rereadError{}
+	}
+	j.trim(next)
+	r := t.newReader(j)
+	r.unread = slices.Clone(j.pages)
+	r.next = next
+	r.acked.Store(next)
+	return r, nil
+}
+
+func (t tableTap) newReader(j *journal) *tableReader {
+	t.gauge.reading(true)
+	return &tableReader{view: newView(t.source), cutter: newCutter(&t.Config), gauge: t.gauge, journal: j, pageRows: pageRowsFirst}
 }
 
 // Beyond implements stream.RereadTap.
@@ -103,6 +131,11 @@ type tableReader struct {
 	cutter
 	gauge *gauge
 
+	journal *journal
+	unread  []int64      // the pages of the journal that are yet to be replayed
+	next    int64        // the number of the record that Next returns next
+	acked   atomic.Int64 // all records below this number are acked
+
 	mark     mark      // of the last record
 	pageRows int64     // to ask for
 	lastPage bool      // the round has no rows beyond the spool
@@ -113,48 +146,108 @@ type tableReader struct {
 
 // Next implements stream.Reader.
 func (r *tableReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	for r.empty() {
-		var err error
-		switch {
-		case r.lastPage:
-			r.mark.from, r.mark.to, r.mark.after, r.lastPage = r.mark.to, bound{}, "", false
-		case r.mark.to.key != "":
-			err = r.insist(ctx, r.page)
-		case r.Poll == 0 && !r.began.IsZero():
-			err = io.EOF
-		default:
-			err = r.beginRound(ctx)
-		}
-		if err != nil {
-			r.clear()
-			return stream.Out{}, nil, err
-		}
+	body, err := r.record(ctx)
+	if err == nil && len(body) > r.RecordMax {
+		err = r.refuse(ctx, body)
+		body = nil
 	}
-	body, err := r.cut(&r.Config, r.rowInWords)
 	if err != nil {
-		return stream.Out{}, nil, r.named(err)
+		return stream.Out{}, nil, err
 	}
-	r.mark.after = key(r.cutter.key)
-	r.position = r.mark.append(r.position[:0])
+	r.next++
+	m := r.mark
+	m.number = r.next
+	r.position = m.append(r.position[:0])
+	if len(body) == 0 {
+		return stream.Out{}, r.position, stream.ErrGap
+	}
 	return stream.Out{Body: body}, r.position, nil
 }
 
-func (r *tableReader) rowInWords(k []byte) string {
-	if len(k) == 0 {
-		return "a row"
+// record returns the record with the number next. It is empty if its rows are gone, or if it was acked and has left the journal.
+func (r *tableReader) record(ctx context.Context) (body []byte, err error) {
+	for r.mark.number <= r.next {
+		if r.empty() {
+			if err := r.advance(ctx); err != nil {
+				return nil, err
+			}
+			body = nil
+			continue
+		}
+		if body, err = r.cut(&r.Config); err != nil {
+			return nil, r.named(err)
+		}
+		r.mark.after = key(r.cutter.key)
+		r.mark.number++
 	}
-	return fmt.Sprintf("the row with %s = %.80q", names(r.l.key, plain), key(k).values())
+	return body, nil
 }
+
+// advance takes one step toward the next rows, when the spool is empty.
+func (r *tableReader) advance(ctx context.Context) error {
+	r.revise = nil
+	if len(r.unread) > 0 {
+		return r.replay(ctx)
+	}
+	r.journal.trim(r.acked.Load())
+	switch {
+	case r.mark.number < r.next: // The data directory is a copy that is older than the position.
+		return rereadError{}
+	case r.lastPage:
+		r.lastPage = false
+		r.mark.from = r.mark.to
+		r.mark.to = bound{}
+		r.mark.after = ""
+		return nil
+	case r.mark.to.key != "":
+		return r.nextPage(ctx)
+	case r.Poll == 0 && !r.began.IsZero():
+		return io.EOF
+	}
+	return r.beginRound(ctx)
+}
+
+// refuse returns the error of a record that is too large. A tap that polls sets the row aside instead.
+func (r *tableReader) refuse(ctx context.Context, body []byte) error {
+	if stream.Lines(body) > 1 {
+		return fmt.Errorf("%w: a block has outgrown record-max", stream.ErrReset)
+	}
+	row := "a row"
+	if !r.tied {
+		columns := "the key"
+		if r.l != nil { // A replay does not look at the table.
+			columns = names(r.l.key, plain)
+		}
+		row = fmt.Sprintf("the row with %s = %.80q", columns, r.mark.after.values())
+	}
+	err := r.tooLarge(row, len(body))
+	if r.Poll == 0 {
+		return err
+	}
+	aside.Set(ctx, err)
+	return nil
+}
+
+// Acked implements stream.AckedReader.
+func (r *tableReader) Acked(at stream.Position) { r.acked.Store(parseMark(at).number) }
 
 // Done has nothing to do: the place is in the position.
 func (r *tableReader) Done(stream.Position, error) {}
 
-// Close ends the connections.
+// Close ends the connections. If all rows are acked, it leaves none in the journal.
 func (r *tableReader) Close() error {
+	finished := r.empty() && len(r.unread) == 0 && r.acked.Load() == r.mark.number
 	r.gauge.reading(false)
 	r.close()
 	r.clear()
-	return nil
+	defer r.journal.trim(r.acked.Load())
+	switch {
+	case len(r.journal.pages) == 0:
+		return nil
+	case finished:
+		return r.journal.write(r.mark, &r.cutter, r.lastPage)
+	}
+	return r.journal.markStale()
 }
 
 // Ledger implements stream.LedgerReader.

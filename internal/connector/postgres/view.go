@@ -46,6 +46,8 @@ func (v *view) look(ctx context.Context, m *mark) (why string, err error) {
 	case last == 0:
 	case m.how != v.l.how():
 		why = "its cursor or its unique key has other columns than before"
+	case m.identity != 0 && m.identity != v.l.identity:
+		why = "it was replaced, or its cursor has another collation"
 	case m.files != v.files && v.l.stored: // VACUUM FULL makes new files too, but keeps the rows' xmin
 		s := v.statement()
 		old, err := v.rows(ctx, "SELECT"+s.where("NOT %s", s.since(last)).from()+" LIMIT 1")
@@ -57,9 +59,10 @@ func (v *view) look(ctx context.Context, m *mark) (why string, err error) {
 		}
 	}
 	if why != "" {
-		*m = mark{}
+		*m = mark{journal: m.journal, number: m.number}
 	}
 	m.how, m.files = v.l.how(), v.files
+	m.identity = v.l.identity
 	return why, nil
 }
 
@@ -70,7 +73,7 @@ func (v *view) top(ctx context.Context, m mark) (bound, error) {
 	}
 	s, columns := v.statement().beyond(m.from, ""), v.l.bounded()
 	ahead := "false"
-	if columns[0].kind == "timestamp with time zone" {
+	if columns[0].base == "timestamp with time zone" {
 		ahead = qualified(columns[0].name) + " > now() + '1 minute'"
 	}
 	order := names(columns, func(name string) string { return qualified(name) + " DESC" })
@@ -116,28 +119,4 @@ func (v *view) refuseNulls(ctx context.Context, from bound) error {
 
 func nullIn(a attribute) error {
 	return badData("a row has NULL in the cursor column %s, so it would never be read: give it a value, or choose another cursor", a.name)
-}
-
-// warn logs what makes the reading slow, or may make it miss rows.
-func (v *view) warn() {
-	if v.l.indexed == 0 && v.l.stored {
-		v.Log.Warn("no index begins with the cursor, so the server scans the whole table for each page and each poll", "tap", v.name,
-			"remedy", fmt.Sprintf("CREATE INDEX ON %s (%s)", v.l.table, names(v.l.key, quote)))
-	}
-	if first := v.l.key[0]; first.cached {
-		v.Log.Warn("the cursor's sequence has a cache, so new rows may get values that the tap has passed", "tap", v.name,
-			"column", first.name, "remedy", "give the sequence CACHE 1")
-	}
-	if v.standby {
-		v.Log.Warn("a standby does not know all open transactions, so a row that commits late may be missed", "tap", v.name,
-			"remedy", "read from the primary")
-	}
-}
-
-// warnOfOrder is for a tap that looks for new rows by a primary key that may not grow.
-func (v *view) warnOfOrder() {
-	if first := v.l.key[0]; len(v.Cursor) == 0 && (!first.ordinal || len(v.l.key) > 1) {
-		v.Log.Warn("a new row is read only if its primary key sorts after all earlier ones", "tap", v.name,
-			"key", names(v.l.key, plain), "remedy", "set cursor to a column that grows")
-	}
 }

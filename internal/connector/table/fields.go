@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"math"
@@ -135,9 +136,27 @@ func (f *fields) of(ctx context.Context, r *Row) (_ []Value, err error) {
 		if c.key && (len(v.Text) == 0 || c.asJSON && string(v.Text) == `""`) {
 			return nil, stream.Poison(fmt.Errorf("column %s is the key of upsert, and the line has no value for it", c.Name))
 		}
+		if c.binary && c.JSON != "" {
+			v.Text = f.unhex(v.Text)
+		}
 		f.values[i] = v
 	}
 	return f.values, nil
+}
+
+// unhex returns the bytes of a text such as \x00ff, which is how Postgres prints them. Any other text stands for itself.
+func (f *fields) unhex(text []byte) []byte {
+	digits, ok := bytes.CutPrefix(text, []byte(`\x`))
+	if !ok {
+		return text
+	}
+	from := len(f.texts)
+	texts, err := hex.AppendDecode(f.texts, digits)
+	if err != nil {
+		return text
+	}
+	f.texts = texts
+	return texts[from:]
 }
 
 // isTextLine reports whether a row is a line of text, and neither a whole file nor a piece of binary data.
