@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"weir/internal/connector"
 	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/servertest"
@@ -40,43 +41,52 @@ roles:
   drop:  {sink: discard}
 `
 
-// A sinkCase is a sink, with what docs/explanation/guarantees.md says of its duplicates.
-type sinkCase struct {
-	nodes   int     // Only 1 without a server: a second node would take the records that are to stay in flight.
-	repeats []upset // These faults may repeat lines. Any other repeats none.
-	// open starts the server. It returns the sink, and how to read all that it has stored.
-	open func(*rig) (sink string, read func() []arrival)
-}
+// A sinkCase starts the server of a sink. It returns the sink, and how to read all that it has stored.
+type sinkCase func(*rig) (sink string, read func() []arrival)
 
 var (
 	nodeKills = []upset{tapKilled, sinkKilled, bothKilled}
 	anyUpset  = append(slices.Clone(nodeKills), serverKilled, serverFrozen)
 )
 
+// repeating has the faults that may repeat lines, by the trait of the sink. Any other repeats none.
+var repeating = map[connector.Repeats][]upset{connector.RepeatsAfterAnyFault: anyUpset, connector.RepeatsAfterCrash: nodeKills}
+
+// The name of a case begins with its kind.
 var sinkCases = map[string]sinkCase{
-	"file":             {1, nil, fileSink},
-	"directory":        {1, nil, directorySink},
-	"sqlite":           {1, nil, sqliteSink},
-	"postgres":         {2, nil, postgresSink},
-	"redis":            {1, nil, redisSink},
-	"http":             {1, anyUpset, httpSink},
-	"program":          {1, nodeKills, programSink},
-	"s3":               {1, nodeKills, s3Sink},
-	"kafka kfake":      {1, anyUpset, kafkaSink("kfake")},
-	"kafka librdkafka": {1, anyUpset, kafkaSink("librdkafka")},
-	"kafka real":       {1, anyUpset, kafkaSink("real")},
+	"file":             fileSink("{file: out.txt}"),
+	"stdout":           fileSink("stdout"),
+	"directory":        directorySink,
+	"sqlite":           sqliteSink,
+	"postgres":         postgresSink,
+	"redis":            redisSink,
+	"http":             httpSink,
+	"exec":             fileSink("{exec: [perl, -ne, '" + appender + "']}"),
+	"sh":               fileSink(fmt.Sprintf("{sh: %q}", "perl -ne '"+appender+"'")),
+	"s3":               s3Sink,
+	"kafka kfake":      kafkaSink("kfake"),
+	"kafka librdkafka": kafkaSink("librdkafka"),
+	"kafka real":       kafkaSink("real"),
 }
 
 // TestSinksUnderFaults kills the nodes before and of each sink, and kills and freezes its server. After each fault the store must
-// have every line. A line may be there again only if the guarantees allow it for that fault, and it was not yet acked or, when the
+// have every line. A line may be there again only if the sink's traits allow it for that fault, and it was not yet acked or, when the
 // tap's node dies, not yet in a checkpoint.
 func TestSinksUnderFaults(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Soak)
 	sideBySide(t)
-	for name, tc := range sinkCases {
+	for name, open := range allSinkCases(t) {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t, append([]string{"in=in brake drop"}, []string{"out=out", "out2=out"}[:tc.nodes]...)...)
-			sink, read := tc.open(r)
+			r := newRig(t, "in=in brake drop", "out=out", "out2=out")
+			sink, read := open(r)
+			_, traits := r.traits("{tap: stdin}", sink)
+			if traits.Stdout {
+				t.Skip("its output ends with its node")
+			}
+			// Without a server, a second node would take the records that are to stay in flight.
+			if traits.Repeats != connector.RepeatsNever || traits.Clash != "" || r.server == nil {
+				r.nodes = r.nodes[:2]
+			}
 			s := &sinkRig{rig: r, read: read}
 			s.add()
 			r.run(fmt.Sprintf(braked, sink))
@@ -90,7 +100,7 @@ func TestSinksUnderFaults(t *testing.T) {
 					if acked {
 						had = before[n]
 					}
-					if slices.Contains(tc.repeats, m) && (!acked || m == tapKilled || m == bothKilled) && n < s.lines-sinkStage {
+					if slices.Contains(repeating[traits.Repeats], m) && (!acked || m == tapKilled || m == bothKilled) && n < s.lines-sinkStage {
 						return after[n]
 					}
 					return had
@@ -194,8 +204,11 @@ func (s *sinkRig) hit(m upset) {
 	}
 }
 
-func fileSink(r *rig) (string, func() []arrival) {
-	return "{file: out.txt}", func() []arrival { return r.fileArrivals("out.txt") }
+// fileSink is for a sink whose lines end in out.txt.
+func fileSink(sink string) sinkCase {
+	return func(r *rig) (string, func() []arrival) {
+		return sink, func() []arrival { return r.fileArrivals("out.txt") }
+	}
 }
 
 func directorySink(r *rig) (string, func() []arrival) {
@@ -209,10 +222,8 @@ func directorySink(r *rig) (string, func() []arrival) {
 	}
 }
 
-// programSink appends each whole line by one write, so that a kill tears none.
-func programSink(r *rig) (string, func() []arrival) {
-	return `{exec: [perl, -ne, 'BEGIN { open F, ">>out.txt" } syswrite F, $_ if /\n/']}`, func() []arrival { return r.fileArrivals("out.txt") }
-}
+// appender appends each whole line by one write, so that a kill tears none.
+const appender = `BEGIN { open F, ">>out.txt" } syswrite F, $_ if /\n/`
 
 func httpSink(r *rig) (string, func() []arrival) {
 	c := r.collector()
@@ -295,7 +306,7 @@ func s3Sink(r *rig) (string, func() []arrival) {
 	}
 }
 
-func kafkaSink(implementation string) func(*rig) (string, func() []arrival) {
+func kafkaSink(implementation string) sinkCase {
 	return func(r *rig) (string, func() []arrival) {
 		k := r.kafka(implementation)
 		return "{kafka: {" + k.keys + "}}", func() (all []arrival) {

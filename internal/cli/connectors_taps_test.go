@@ -45,38 +45,42 @@ roles:
   out: {sink: {file: out.txt}}
 `
 
-// A tapCase is a tap that can go back.
-type tapCase struct {
-	endless bool // It reads what is added while it runs. Any other gets its whole input first.
-	repeats bool // When its node dies, it reads the lines since its checkpoint again under new IDs.
-	// open starts the server. It returns the role, and how to add the lines from first to before end.
-	open func(*rig) (role string, add func(first, end int))
-}
+// A tapCase starts the server of a tap. It returns the role, and how to add the lines from first to before end.
+type tapCase func(*rig) (role string, add func(first, end int))
 
+// The name of a case begins with its kind.
 var tapCases = map[string]tapCase{
-	"file":             {false, false, textFile("{tap: {file: in.txt}}")},
-	"glob":             {false, false, globOf("line")},
-	"glob of blocks":   {false, false, globOf("block")},
-	"follow":           {true, false, textFile("{tap: {file: in.txt, follow: true}}")},
-	"redis":            {true, false, redisTap},
-	"s3":               {false, false, s3Tap("{tap: {s3: 's3://bucket/src/*'}}")},
-	"s3 watched":       {true, false, s3Tap("{tap: {s3: 's3://bucket/src/*', watch: true}, records: block}")},
-	"kafka kfake":      {true, false, kafkaTap("kfake")},
-	"kafka librdkafka": {true, false, kafkaTap("librdkafka")},
-	"kafka real":       {true, false, kafkaTap("real")},
-	"postgres":         {true, true, postgresTap("table: lines, cursor: [n], poll: 100ms")},
-	"postgres query":   {false, false, postgresTap("query: 'SELECT * FROM lines ORDER BY n'")},
+	"file":             textFile("{tap: {file: in.txt}}"),
+	"glob":             textFiles("{tap: {glob: 'src/*'}, records: line}"),
+	"glob of blocks":   textFiles("{tap: {glob: 'src/*'}, records: block}"),
+	"directory":        textFiles("{tap: {directory: src}}"),
+	"stdin":            textFile("{tap: stdin}"),
+	"exec":             textFile("{tap: {exec: [cat, in.txt]}}"),
+	"sh":               textFile("{tap: {sh: 'cat in.txt'}}"),
+	"file followed":    textFile("{tap: {file: in.txt, follow: true}}"),
+	"redis":            redisTap,
+	"s3":               s3Tap("{tap: {s3: 's3://bucket/src/*'}}"),
+	"s3 watched":       s3Tap("{tap: {s3: 's3://bucket/src/*', watch: true}, records: block}"),
+	"kafka kfake":      kafkaTap("kfake"),
+	"kafka librdkafka": kafkaTap("librdkafka"),
+	"kafka real":       kafkaTap("real"),
+	"postgres":         postgresTap("table: lines, cursor: [n], poll: 100ms"),
+	"postgres query":   postgresTap("query: 'SELECT * FROM lines ORDER BY n'"),
 }
 
 // TestTapsUnderFaults kills the node of each tap that can go back, and kills and freezes its server. The file sink at the end must
-// have each line once, so the tap has lost none, and has given each the same ID every time. The exceptions are those of docs/explanation/guarantees.md.
+// have each line once, so the tap has lost none, and has given each the same ID every time. Only a tap without StableIDs may repeat lines.
 func TestTapsUnderFaults(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Soak)
 	sideBySide(t)
-	for name, tc := range tapCases {
+	for name, open := range allTapCases(t) {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t, "rest=gate out", "in=in")
-			role, add := tc.open(r)
+			role, add := open(r)
+			traits, _ := r.traits(role, "discard")
+			if !traits.Resumes {
+				t.Skip("it cannot go back")
+			}
 			upsets := r.upsets(tapKilled, serverKilled, serverFrozen, tapKilled)
 			lines, added := (len(upsets)+1)*tapStage, 0
 			addUpTo := func(end int) {
@@ -84,7 +88,7 @@ func TestTapsUnderFaults(t *testing.T) {
 					add(added, added+tapStage)
 				}
 			}
-			if addUpTo(tapStage); !tc.endless {
+			if addUpTo(tapStage); !traits.Endless {
 				addUpTo(lines)
 			}
 			r.openGate(0)
@@ -96,15 +100,15 @@ func TestTapsUnderFaults(t *testing.T) {
 			for i, m := range upsets {
 				addUpTo((i + 1) * tapStage)
 				r.holdGate(i*tapStage + 100)
-				if m == tapKilled && tc.repeats {
+				if m == tapKilled && !traits.StableIDs {
 					r.allowOneMore(most[:added])
 				}
-				r.hitTap(m, (i+1)*tapStage, tc.endless)
+				r.hitTap(m, (i+1)*tapStage, traits.Endless)
 			}
 			addUpTo(lines)
 			r.openGate(2 * lines) // A line that is not of the input must reach the check too.
 			st := r.await("all lines", func(st api.Status) bool {
-				return st.Pipelines[0].LinesOut >= uint64(lines) && recordsInFlight(st) == 0 && (tc.endless || runEnded(st)) &&
+				return st.Pipelines[0].LinesOut >= uint64(lines) && recordsInFlight(st) == 0 && (traits.Endless || runEnded(st)) &&
 					distinctLines(r.fileArrivals("out.txt")) >= lines
 			})
 			t.Logf("%d lines, %d faults; the sink dropped %d duplicates", lines, len(upsets), st.Pipelines[0].Duplicates)
@@ -166,7 +170,7 @@ func (r *rig) holdGate(quota int) {
 	})
 }
 
-func textFile(role string) func(*rig) (string, func(int, int)) {
+func textFile(role string) tapCase {
 	return func(r *rig) (string, func(int, int)) {
 		return role, func(first, end int) { r.appendLines("in.txt", inputLines(first, end)) }
 	}
@@ -185,17 +189,17 @@ func stageFile(first, end int) (name string, data []byte) {
 	return name + ".gz", packed.Bytes()
 }
 
-func globOf(records string) func(*rig) (string, func(int, int)) {
+func textFiles(role string) tapCase {
 	return func(r *rig) (string, func(int, int)) {
 		r.must(os.Mkdir(r.path("src"), 0o700))
-		return "{tap: {glob: 'src/*'}, records: " + records + "}", func(first, end int) {
+		return role, func(first, end int) {
 			name, data := stageFile(first, end)
 			r.writeFile(name, string(data))
 		}
 	}
 }
 
-func s3Tap(role string) func(*rig) (string, func(int, int)) {
+func s3Tap(role string) tapCase {
 	return func(r *rig) (string, func(int, int)) {
 		connect := r.s3()
 		return role, func(first, end int) {
@@ -220,7 +224,7 @@ func redisTap(r *rig) (string, func(int, int)) {
 	}
 }
 
-func kafkaTap(implementation string) func(*rig) (string, func(int, int)) {
+func kafkaTap(implementation string) tapCase {
 	return func(r *rig) (string, func(int, int)) {
 		k := r.kafka(implementation)
 		return fmt.Sprintf("{tap: {kafka: {%s, group: %s, from: earliest}}}", k.keys, k.name), func(first, end int) {
@@ -235,7 +239,7 @@ func kafkaTap(implementation string) func(*rig) (string, func(int, int)) {
 	}
 }
 
-func postgresTap(source string) func(*rig) (string, func(int, int)) {
+func postgresTap(source string) tapCase {
 	return func(r *rig) (string, func(int, int)) {
 		keys, with := r.postgres()
 		with(func(c *pgx.Conn) error {

@@ -25,11 +25,15 @@ import (
 // Environment variables that make the test binary something else. They do not begin with WEIR_,
 // so that they reach children.
 const (
-	fakeEnv = "TEST_FAKE_NODES" // `weir start` is a fake node (fake_test.go)
-	markEnv = "TEST_MARK"       // marks a test's processes and all that come from them
+	fakeEnv   = "TEST_FAKE_NODES"  // `weir start` is a fake node (fake_test.go)
+	markEnv   = "TEST_MARK"        // marks a test's processes and all that come from them
+	sampleEnv = "TEST_SAMPLE_ROWS" // the table of kinds has the connector sample
 )
 
 func TestMain(m *testing.M) {
+	if os.Getenv(sampleEnv) != "" {
+		addSampleRows()
+	}
 	testscript.Main(tests{m}, map[string]func(){
 		"weir": func() {
 			if os.Getenv(fakeEnv) != "" && len(os.Args) > 1 && os.Args[1] == "start" {

@@ -1,0 +1,111 @@
+// Package sample is the smallest connector. It has no rows in the table of kinds: a test adds them, to show that a connector needs
+// nothing else. It starts no goroutines.
+package sample
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"net"
+	"os"
+	"slices"
+	"strconv"
+
+	"weir/internal/base/keys"
+	"weir/internal/connector"
+	"weir/stream"
+)
+
+// TapKind reads a file that fits in memory, and never changes.
+var TapKind = connector.Tap[string]{
+	Name: "sample",
+	Doc:  "The small file to read.",
+	Type: keys.Path,
+	Traits: func(string, connector.TapOptions) connector.TapTraits {
+		return connector.TapTraits{Resumes: true, StableIDs: true, Ordered: true, Messages: true}
+	},
+	Open: func(path string, _ connector.TapEnv) (stream.Tap, error) {
+		text, err := os.ReadFile(path)
+		return &tap{lines: slices.Collect(bytes.Lines(text))}, err
+	},
+}
+
+// SinkKind sends each batch over a TCP connection of its own. The server answers one byte when it has stored the batch.
+var SinkKind = connector.Sink[string]{
+	Name: "sample",
+	Doc:  "The HOST:PORT that gets the lines.",
+	Type: keys.Expanded,
+	Traits: func(string, connector.SinkOptions) connector.SinkTraits {
+		return connector.SinkTraits{Stores: connector.StoresText, Repeats: connector.RepeatsAfterAnyFault}
+	},
+	Open: func(addr string, _ connector.SinkEnv) (stream.Sink, error) { return sink{addr}, nil },
+}
+
+type tap struct{ lines [][]byte }
+
+func (*tap) Partitions(context.Context) ([]string, error) { return []string{"lines"}, nil }
+
+func (t *tap) Open(_ context.Context, _ string, after stream.Position) (stream.Reader, error) {
+	n, err := linesBefore(after)
+	return &reader{lines: t.lines, next: n}, err
+}
+
+func (t *tap) Lag(_ context.Context, _ string, acked stream.Position) (stream.Lag, error) {
+	n, err := linesBefore(acked)
+	return stream.Lag{Unit: stream.LagEntries, Behind: int64(len(t.lines) - n), Total: int64(len(t.lines))}, err
+}
+
+// linesBefore reads a position, which is a decimal number or empty.
+func linesBefore(at stream.Position) (int, error) { return strconv.Atoi("0" + string(at)) }
+
+type reader struct {
+	lines [][]byte
+	next  int
+}
+
+func (r *reader) Next(context.Context) (stream.Out, stream.Position, error) {
+	if r.next >= len(r.lines) {
+		return stream.Out{}, nil, io.EOF
+	}
+	body := bytes.TrimSuffix(r.lines[r.next], []byte("\n"))
+	r.next++
+	return stream.Out{Body: body}, stream.Position(strconv.Itoa(r.next)), nil
+}
+
+func (*reader) Done(stream.Position, error) {}
+
+func (*reader) Close() error { return nil }
+
+type sink struct{ addr string }
+
+func (sink) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
+
+func (s sink) Write(ctx context.Context, records []stream.Record, _ stream.Seen) error {
+	var text []byte
+	for _, r := range records {
+		text = append(append(text, r.Body...), '\n')
+	}
+	if err := s.send(ctx, text); err != nil {
+		return stream.Retry(0, err)
+	}
+	return nil
+}
+
+func (s sink) send(ctx context.Context, text []byte) error {
+	c, err := new(net.Dialer).DialContext(ctx, "tcp", s.addr)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	defer context.AfterFunc(ctx, func() { c.Close() })()
+	if _, err := c.Write(text); err != nil {
+		return err
+	}
+	if err := c.(*net.TCPConn).CloseWrite(); err != nil {
+		return err
+	}
+	_, err = c.Read(make([]byte, 1))
+	return err
+}
+
+func (sink) Close() error { return nil }
