@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 
+	"weir/internal/base/broker"
 	"weir/stream"
 )
 
@@ -89,11 +90,25 @@ func (w *worker) emit(ctx context.Context, o *output, all bool) error {
 		if w.combiner == nil { // partial results are of many lines
 			out.Key, out.Header = w.record.Key, w.headerOf(numbers[:lines])
 		}
+		if out.Header[broker.HeaderValue] != "" && bytes.Contains(out.Body, newline) && !bytes.Equal(out.Body, w.record.Body) {
+			out.Header = maps.Clone(out.Header)
+			delete(out.Header, broker.HeaderValue) // Each output is a message of its own.
+		}
 		if err := w.batch.To(w.i).Emit(ctx, out); err != nil || end == len(text) {
 			return err
 		}
 		text, numbers = text[end+1:], numbers[lines:]
 	}
+}
+
+// passTombstone hands the record on by every port that takes tombstones, since earlier values of its key may have left by any.
+func (w *worker) passTombstone(ctx context.Context) error {
+	for _, port := range w.cfg.Tombstones {
+		if err := w.batch.To(w.i).Emit(ctx, stream.Out{Key: w.record.Key, Header: w.record.Header, Port: port}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // cut returns where the first record of an output ends. No line of text is longer than a record.

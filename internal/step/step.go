@@ -49,6 +49,8 @@ type Config struct {
 	OneToOne bool
 	// Unnumbered leaves stream.HeaderAt out of the outputs. Set it where no built-in step is next: it saves a header for each record.
 	Unnumbered bool
+	// Tombstones lists the ports by which a tombstone leaves unchanged. If there is none, it counts as a blank line.
+	Tombstones []string
 }
 
 // outputsMax is how many bytes the outputs of one line may have together.

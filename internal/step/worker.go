@@ -9,6 +9,7 @@ import (
 
 	"weir/internal/base/field"
 	"weir/internal/base/jsonl"
+	"weir/internal/base/broker"
 	"weir/stream"
 )
 
@@ -75,6 +76,9 @@ func (w *worker) handle(ctx context.Context, b *stream.Batch) {
 // work makes the outputs and the dead letters of record i. Its error is about no line: they could not be handed on.
 func (w *worker) work(ctx context.Context, i int) (err error) {
 	w.i, w.record, w.failed = i, &w.batch.Records[i], w.failed[:0]
+	if len(w.cfg.Tombstones) > 0 && broker.IsTombstone(w.record.Body, w.record.Header) {
+		return w.passTombstone(ctx)
+	}
 	w.file = w.record.IsFile()
 	w.place.parse(w.batch.At(i))
 	w.numbered = w.place.first > 0 && !w.file && !w.cfg.Unnumbered && w.combiner == nil
@@ -98,12 +102,16 @@ func (w *worker) lines(ctx context.Context) error {
 	if docs := w.documents(); docs != nil {
 		return w.eachDocument(ctx, docs)
 	}
+	if w.record.Header[broker.HeaderValue] != "" && KindOf(&w.cfg.Settings).ReadsJSON {
+		body = broker.InLines(body)
+	}
+	exact := bytes.Equal(body, w.record.Body) // This costs nothing for the same slice.
 	for w.index, w.offset = 0, 0; w.offset <= len(body); w.index++ {
 		line := body[w.offset:]
 		if end := bytes.IndexByte(line, '\n'); end >= 0 && !w.file {
 			line = line[:end]
 		}
-		w.exact = true
+		w.exact = exact
 		if err := w.line(ctx, line); err != nil {
 			return err
 		}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"math/bits"
 
+	"weir/internal/base/broker"
 	"weir/stream"
 )
 
@@ -24,16 +25,24 @@ func (t *Tap) cut() uint8 {
 }
 
 // block returns the next values of the batch, or a gap for a batch without any.
-func (r *reader) block() (stream.Out, stream.Position, error) {
-	n := 0
+func (r *reader) block(ctx context.Context) (stream.Out, stream.Position, error) {
+	n, size := 0, 0 // The cut goes by the size of the values as Kafka has them.
 	for r.body = r.body[:0]; n < len(r.records) && r.records[n].Offset < r.end; n++ {
 		value := bytes.TrimSuffix(r.records[n].Value, []byte{'\n'})
-		if n > 0 && len(r.body)+len(value) > 1<<r.at.cut {
+		if n > 0 && size+len(value) > 1<<r.at.cut {
 			break
 		}
 		if most := r.tap.cfg.RecordMax; len(value) > most {
 			r.at.offset = r.records[n].Offset
-			return stream.Out{}, nil, r.unreadable(fmt.Errorf("the value has %d bytes, more than %d: raise record-max", len(value), most))
+			if err := r.setAside(ctx, fmt.Errorf("the value has %d bytes, more than %d: raise record-max", len(value), most)); err != nil {
+				return stream.Out{}, nil, err
+			}
+			r.records = r.records[1:] // It is the first, since it fits no block.
+			break
+		}
+		size += len(value) + 1
+		if r.tap.cfg.Documents {
+			value = broker.InLines(value)
 		}
 		r.body = append(append(r.body, value...), '\n')
 	}

@@ -30,10 +30,10 @@ type offset struct {
 	when      time.Time
 }
 
-// committed returns the group's offset of a partition; below 0: it has none.
-func (s *session) committed(ctx context.Context, partition int32) (int64, error) {
+// committed returns the group's offset of a partition; below 0: it has none. The epoch is that of a mark.
+func (s *session) committed(ctx context.Context, partition int32) (offset int64, epoch int32, _ error) {
 	if s.tap.cfg.Group == "" {
-		return -1, nil
+		return -1, 0, nil
 	}
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.Group, req.Topics = s.tap.cfg.Group, []kmsg.OffsetFetchRequestTopic{{Topic: s.tap.topic, Partitions: []int32{partition}}}
@@ -42,18 +42,18 @@ func (s *session) committed(ctx context.Context, partition int32) (int64, error)
 		err = kerr.ErrorForCode(answer.ErrorCode)
 	}
 	if errors.Is(err, kerr.GroupIDNotFound) {
-		return -1, nil
+		return -1, 0, nil
 	} else if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	for _, t := range answer.Topics {
 		for _, p := range t.Partitions {
 			if p.Partition == partition {
-				return p.Offset, kerr.ErrorForCode(p.ErrorCode)
+				return p.Offset, p.LeaderEpoch + 1, kerr.ErrorForCode(p.ErrorCode)
 			}
 		}
 	}
-	return 0, errUnanswered
+	return 0, 0, errUnanswered
 }
 
 // acked notes what is to be committed.
@@ -124,6 +124,7 @@ func (s *session) send(ctx context.Context, due map[int32]mark) error {
 	for partition, at := range due {
 		p := kmsg.NewOffsetCommitRequestTopicPartition()
 		p.Partition, p.Offset, p.Metadata = partition, at.offset, new(string)
+p.LeaderEpoch = at.epoch - 1
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, p)
 	}
 	answer, err := ask[*kmsg.OffsetCommitResponse](ctx, s.client, req)

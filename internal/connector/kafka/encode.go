@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"encoding/hex"
+	"encoding/json"
 	"log/slog"
 	"maps"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"weir/internal/base/field"
+	"weir/internal/base/broker"
 	"weir/stream"
 )
 
@@ -47,8 +49,17 @@ type encoder struct {
 
 // isOneValue reports whether a record becomes one message.
 func isOneValue(r *stream.Record) bool {
-	form := r.Header[HeaderValue]
-	return r.IsFile() || form == valueLines || form == valueEnded || bytes.IndexByte(r.Body, '\n') < 0
+	if r.IsFile() || bytes.IndexByte(r.Body, '\n') < 0 {
+		return true
+	}
+	form := r.Header[broker.HeaderValue]
+	return (form == broker.Lines || form == broker.Ended) && (r.Header[broker.HeaderSingle] == "" || isSingle(r.Body))
+}
+
+// isSingle reports whether a text is one line or one JSON document.
+func isSingle(text []byte) bool {
+	text = jsonl.Trim(text)
+	return bytes.IndexByte(text, '\n') < 0 || json.Valid(text)
 }
 
 func (e *encoder) encode(rs []stream.Record) []message {
@@ -91,10 +102,10 @@ func (e *encoder) keep(grown []byte) []byte {
 }
 
 func (e *encoder) valueOf(r *stream.Record, text []byte) []byte {
-	switch form := r.Header[HeaderValue]; {
-	case form == valueNull && len(r.Body) == 0:
+	switch form := r.Header[broker.HeaderValue]; {
+	case form == broker.Null && len(r.Body) == 0:
 		return nil
-	case form == valueEnded:
+	case form == broker.Ended:
 		return e.keep(append(append(e.bytes, text...), '\n'))
 	}
 	return e.keep(append(e.bytes, text...))

@@ -63,7 +63,13 @@ func (d *dialer) explain(err error) error {
 	code, _ := errors.AsType[*kerr.Error](err)
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	_, plaintext := errors.AsType[tls.RecordHeaderError](err)
+	op, _ := errors.AsType[*net.OpError](err)
+	name, _ := errors.AsType[*net.DNSError](err)
 	switch {
+	case name != nil:
+		return fmt.Errorf("the host %s is not found: check brokers, and the advertised.listeners of the cluster", name.Name)
+	case op != nil && op.Op == "dial" && op.Addr != nil:
+		return fmt.Errorf("no broker can be reached at %s: check that it runs, and that the address is right", op.Addr)
 	case code == kerr.SaslAuthenticationFailed, errors.Is(err, errHungUp) && d.login:
 		return errors.New("the broker refuses the login: check user, password and mechanism of sasl")
 	case errors.Is(err, errHungUp):

@@ -27,6 +27,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"weir/internal/base/broker"
 	"weir/stream"
 )
 
@@ -41,23 +42,14 @@ const (
 	batchBytesMax = 96 << 20
 )
 
-// The headers that this package gives a meaning.
-const (
-	// HeaderID is the header of a Kafka record that has the ID of the weir record, in 80 hex digits. If that record became several, a
-	// hyphen and the number of the line follow, from 1.
-	HeaderID = "weir-id"
-	// HeaderValue is the header of a weir record whose Kafka value was no plain line. A sink makes the same value of it again.
-	HeaderValue = "weir-value"
-
-	valueNull  = "null"  // a tombstone
-	valueLines = "lines" // it has newlines, and is one value
-	valueEnded = "ended" // the same, and it had a final newline, which the body lacks
-)
+// HeaderID is the header of a Kafka record that has the ID of the weir record, in 80 hex digits. If that record became several, a
+// hyphen and the number of the line follow, from 1.
+const HeaderID = "weir-id"
 
 // steers reports whether a header tells weir how to treat a record. Such headers are neither taken from Kafka nor written to it.
 func steers(name string) bool {
 	switch name {
-	case HeaderValue, stream.HeaderRecord, stream.HeaderAt, "weir-job", "weir-unended":
+	case broker.HeaderValue, broker.HeaderSingle, stream.HeaderRecord, stream.HeaderAt, "weir-job", "weir-unended":
 		return true
 	}
 	return false

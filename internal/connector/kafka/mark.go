@@ -14,12 +14,13 @@ type mark struct {
 	width  uint16 // how many partitions the topic had when the tap first saw it
 	id     uint64 // of the topic; 0: the brokers do not say
 	offset int64  // of the next record; offsetStart: the first that the partition has
+	epoch int32 // 1 more than the leader epoch of the last batch that was read; 0: not known
 }
 
 const (
 	// markVersion begins each mark, and no position of another tap.
 	markVersion = 'K'
-	markBytes   = 20
+	markBytes   = 20 // without the epoch
 )
 
 func (m *mark) append(b []byte) []byte {
@@ -28,14 +29,32 @@ func (m *mark) append(b []byte) []byte {
 		flags |= 1
 	}
 	b = binary.BigEndian.AppendUint16(append(b, markVersion, flags), m.width)
-	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, m.id), uint64(m.offset))
+	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, m.id), uint64(m.offset))
+	if m.epoch > 0 {
+		b = binary.BigEndian.AppendUint32(b, uint32(m.epoch))
+	}
+	return b
 }
 
 func parseMark(b []byte) (m mark, ok bool) {
-	if len(b) != markBytes || b[0] != markVersion {
+	if len(b) != markBytes && len(b) != markBytes+4 || b[0] != markVersion {
 		return m, false
 	}
-	return mark{b[1]&1 == 1, b[1] >> 1, binary.BigEndian.Uint16(b[2:]), binary.BigEndian.Uint64(b[4:]), int64(binary.BigEndian.Uint64(b[12:]))}, true
+	m = mark{
+		last: b[1]&1 == 1, cut: b[1] >> 1, width: binary.BigEndian.Uint16(b[2:]),
+		id: binary.BigEndian.Uint64(b[4:]), offset: int64(binary.BigEndian.Uint64(b[12:])),
+	}
+	if len(b) > markBytes {
+		m.epoch = int32(binary.BigEndian.Uint32(b[markBytes:]))
+	}
+	return m, true
+}
+
+// rewind ends the generation. The next one begins at an earlier offset.
+func (m *mark) rewind(offset int64) {
+	m.offset = offset
+	m.epoch = 0
+	m.last = true
 }
 
 // of reports whether the mark may be a place in the topic that has the name now.

@@ -14,6 +14,7 @@ import (
 
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
+	"weir/internal/base/broker"
 	"weir/stream"
 )
 
@@ -75,18 +76,18 @@ func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 			r.letGo()
 			return stream.Out{}, nil, io.EOF
 		case r.at.cut > 0 && r.through > r.at.offset && r.batches.size > 0:
-			return r.block()
+			return r.block(ctx)
 		case min(next, r.end)-r.at.offset > gapMax, r.at.cut > 0 && next > r.at.offset:
 			r.at.offset, r.at.last = min(next, r.end), true
 		case next > r.at.offset:
 			r.at.offset++
 			return r.gap()
 		case len(r.records) > 0:
-			return r.take()
+			return r.take(ctx)
 		case len(r.batches.rest) > 0 && r.at.cut > 0 && r.resumed && !intact(r.batches.rest, r.at.offset):
 			r.at.last = true
 		case len(r.batches.rest) > 0:
-			err = r.decode()
+			err = r.decode(ctx)
 		default:
 			err = r.fill(ctx)
 		}
@@ -105,31 +106,47 @@ func (r *reader) gap() (stream.Out, stream.Position, error) {
 }
 
 // take returns the next record of the batch.
-func (r *reader) take() (stream.Out, stream.Position, error) {
-	out, err := r.convert(r.records[0])
-	if err != nil {
-		return out, nil, r.unreadable(err)
+func (r *reader) take(ctx context.Context) (stream.Out, stream.Position, error) {
+	out, bad := r.convert(r.records[0])
+	if bad != nil {
+		if err := r.setAside(ctx, bad); err != nil {
+			return out, nil, err
+		}
 	}
 	r.records = r.records[1:]
 	r.at.offset++
+	if bad != nil {
+		return r.gap()
+	}
 	r.position = r.at.append(r.position[:0])
-	if r.tap.cfg.SkipBlank && jsonl.Blank(out.Body) {
+	if r.tap.cfg.SkipBlank && jsonl.Blank(out.Body) && !(r.tap.cfg.Tombstones && broker.IsTombstone(out.Body, out.Header)) {
 		return stream.Out{}, r.position, stream.ErrGone
 	}
 	return out, r.position, nil
 }
 
-func (r *reader) unreadable(why error) error {
-	return dataError{fmt.Errorf("%s, partition %d, offset %d: %w", r.tap.name, r.partition, r.at.offset, why)}
+// setAside accounts for what cannot be read at the present offset. If the tap has an end, it returns the error that stops the run instead.
+func (r *reader) setAside(ctx context.Context, why error) error {
+	why = fmt.Errorf("%s, partition %d, offset %d: %w", r.tap.name, r.partition, r.at.offset, why)
+	if r.tap.cfg.UntilEnd {
+		return dataError{why}
+	}
+	aside.Set(ctx, why)
+	return nil
 }
 
 // decode reads the next batch.
-func (r *reader) decode() (err error) {
+func (r *reader) decode(ctx context.Context) (err error) {
+	_, after := firstBatch(r.batches.rest)
+	if after > r.at.offset {
+		r.at.epoch = epochOf(r.batches.rest)
+	}
 	if r.records, r.through, err = r.batches.next(r.at.offset, r.session.decompressor); err != nil {
 		if errors.Is(err, kgo.ErrMaxDecompress) {
 			err = fmt.Errorf("its batch has more than %d bytes", batchBytesMax)
 		}
-		return r.unreadable(err)
+		r.through = after
+		return r.setAside(ctx, err)
 	}
 	return nil
 }
@@ -149,8 +166,8 @@ func (r *reader) begin(ctx context.Context) error {
 		if !r.pinned {
 			return r.place(ctx, topic)
 		}
-		if r.topic = topic; !r.sameTopic() || !r.tap.cfg.UntilEnd {
-			return nil
+		if same, err := r.adopt(ctx, topic); !same || !r.tap.cfg.UntilEnd {
+return err
 		}
 		if r.end, err = r.session.offset(ctx, r.partition, offsetEnd); err != nil {
 			return err
@@ -208,7 +225,7 @@ func (r *reader) sameTopic() bool {
 		return true
 	}
 	r.tap.cfg.Log.Warn("the topic was deleted and created again: it is read from its start", "topic", r.tap.topic, "partition", r.partition)
-	r.at.offset, r.at.last = offsetStart, true
+	r.at.rewind(offsetStart)
 	return false
 }
 
@@ -226,8 +243,8 @@ func (r *reader) fill(ctx context.Context) error {
 			if err != nil || r.at.offset >= r.end {
 				return err
 			}
-			if r.topic = topic; !r.sameTopic() {
-				return nil
+			if same, err := r.adopt(ctx, topic); !same {
+return err
 			}
 		}
 		f, err := r.await(ctx, !failed.IsZero())
@@ -275,8 +292,8 @@ func (r *reader) outOfRange(ctx context.Context) error {
 	if err != nil || int(r.partition) >= len(topic.leaders) {
 		return err
 	}
-	if r.topic = topic; !r.sameTopic() {
-		return nil
+	if same, err := r.adopt(ctx, topic); !same {
+return err
 	}
 	start, err := r.session.offset(ctx, r.partition, offsetStart)
 	if err != nil {
@@ -286,6 +303,7 @@ func (r *reader) outOfRange(ctx context.Context) error {
 		r.tap.cfg.Log.Warn("retention has removed records before they were read", "topic", r.tap.topic, "partition", r.partition,
 			"offsets", start-r.at.offset, "from", r.at.offset, "goes_on_at", start)
 		r.through = start
+r.at.epoch = 0
 		return nil
 	}
 	end, err := r.session.offset(ctx, r.partition, offsetHigh)
@@ -295,7 +313,7 @@ func (r *reader) outOfRange(ctx context.Context) error {
 	case r.at.offset > end:
 		r.tap.cfg.Log.Warn("the partition ends before its position, so it was truncated or created again: it is read from its start",
 			"topic", r.tap.topic, "partition", r.partition, "position", r.at.offset, "end", end)
-		r.at.offset, r.at.last = offsetStart, true
+		r.at.rewind(offsetStart)
 	case r.at.offset < r.end:
 		return kerr.OffsetOutOfRange
 	}

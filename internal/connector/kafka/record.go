@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"weir/internal/base/broker"
 	"weir/stream"
 	"weir/stream/wire"
 )
@@ -17,15 +18,18 @@ func (r *reader) convert(k *kgo.Record) (stream.Out, error) {
 	out, form := stream.Out{Body: k.Value, Key: k.Key}, ""
 	switch i := bytes.IndexByte(k.Value, '\n'); {
 	case k.Value == nil:
-		form = valueNull
+		form = broker.Null
 	case i < 0 || cfg.Files:
 	case k.Value[len(k.Value)-1] == '\n':
-		out.Body, form = k.Value[:len(k.Value)-1], valueEnded
+		out.Body, form = k.Value[:len(k.Value)-1], broker.Ended
 	default:
-		form = valueLines
+		form = broker.Lines
 	}
 	if len(out.Body) > cfg.RecordMax {
 		return out, fmt.Errorf("the value has %d bytes, more than %d: raise record-max", len(out.Body), cfg.RecordMax)
+	}
+	if form != "" && cfg.Documents {
+		out.Body = broker.InLines(out.Body)
 	}
 	if form != "" || len(k.Headers) > 0 || cfg.Files || cfg.Origin {
 		out.Header = r.ownHeaders(k, form)
@@ -55,7 +59,10 @@ func (r *reader) ownHeaders(k *kgo.Record, form string) map[string]string {
 		r.header = make(map[string]string)
 	}
 	if form != "" {
-		r.header[HeaderValue] = form
+		r.header[broker.HeaderValue] = form
+	}
+	if form != "" && form != broker.Null && isSingle(k.Value) {
+		r.header[broker.HeaderSingle] = "true"
 	}
 	if r.tap.cfg.Files {
 		r.header[stream.HeaderRecord] = stream.RecordFile

@@ -135,9 +135,10 @@ func (s *session) offset(ctx context.Context, partition int32, place int64) (int
 func (s *session) beginning(ctx context.Context, partition int32, topic *metadata) (at mark, err error) {
 	width := s.tap.narrow(len(topic.leaders))
 	at = mark{cut: s.tap.cut(), width: uint16(width), id: topic.id()}
-	if at.offset, err = s.committed(ctx, partition); err != nil || at.offset >= 0 {
+	if at.offset, at.epoch, err = s.committed(ctx, partition); err != nil || at.offset >= 0 {
 		return at, err
 	}
+	at.epoch = 0
 	place := int64(offsetStart)
 	if s.tap.cfg.Latest && int(partition) < width {
 		place = offsetEnd

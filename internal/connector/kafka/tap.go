@@ -27,6 +27,8 @@ type TapConfig struct {
 	Files     bool // each value is a whole file; false: it is text
 	Origin    bool // records have the headers host, path and line
 	SkipBlank bool // blank values and tombstones are passed over
+	Tombstones bool // SkipBlank does not apply to tombstones
+	Documents bool // each JSON document becomes one line
 
 	RecordMax int          // bytes of a value; 0 = stream.RecordBytesMax
 	Log       *slog.Logger // nil = discard
@@ -185,6 +187,9 @@ func (t *Tap) Unread(ctx context.Context, partition string, ledger []byte) (unre
 				return err
 			}
 			end, err := s.offset(ctx, n, offsetEnd)
+			if err == nil && end == at.offset && at.of(m) {
+				end, err = s.validUpTo(ctx, m, n, at)
+			}
 			unread = end != at.offset || !at.of(m)
 			return err
 		})

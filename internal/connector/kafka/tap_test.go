@@ -212,7 +212,7 @@ func TestOversize(t *testing.T) {
 	check(t, f.client().ProduceSync(patient(t), &kgo.Record{Value: large}, &kgo.Record{Partition: 1, Key: large, Value: []byte("k")},
 		&kgo.Record{Partition: 2, Key: []byte("k"), Headers: headers, Value: []byte("h")}).FirstErr())
 	for partition, words := range []string{"offset 0: the value has 5000 bytes, more than 100: raise record-max", "a key of 5000 bytes", "oversize: trim"} {
-		r := must(f.tap(TapConfig{RecordMax: 100}).Open(t.Context(), fmt.Sprint("t/", partition), nil))
+		r := must(f.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}, RecordMax: 100}).Open(t.Context(), fmt.Sprint("t/", partition), nil))
 		failsWith(t, next(t, r, -1).err, 65, words)
 		r.Close()
 	}

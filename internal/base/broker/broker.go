@@ -1,0 +1,46 @@
+// Package broker has what taps, steps and sinks share about a record that is one message of a broker. It is pure.
+package broker
+
+import (
+	"bytes"
+
+	"weir/internal/base/jsonl"
+)
+
+const (
+	// HeaderValue is the header of a record whose value was no plain line. A sink makes the same value of it again.
+	HeaderValue = "weir-value"
+	// HeaderSingle says that a value with newlines was one line or one JSON document. If a program makes several of it, each is a message.
+	HeaderSingle = "weir-single"
+)
+
+// The values of HeaderValue.
+const (
+	Null  = "null"  // It is a tombstone, which deletes its key.
+	Lines = "lines" // It has newlines.
+	Ended = "ended" // It had a final newline, which the body lacks. It may have others.
+)
+
+// IsTombstone reports whether a record is a tombstone.
+func IsTombstone(body []byte, header map[string]string) bool {
+	return len(body) == 0 && header[HeaderValue] == Null
+}
+
+// InLines returns a value with each JSON document on one line. A broken document also becomes one line, so that it fails as a whole
+// and none of its parts counts as a document. Other text stays as it is.
+func InLines(value []byte) []byte {
+	newline := []byte{'\n'}
+	if bytes.IndexByte(value, '\n') < 0 {
+		return value
+	}
+	docs, ok := jsonl.Values(value)
+	if first, _, _ := bytes.Cut(jsonl.Trim(value), newline); !ok && jsonl.Opens(first) && (first[0] == '{' || jsonl.Blank(first[1:])) {
+		return bytes.ReplaceAll(value, newline, []byte{'\t'}) // A space would make a string with a newline valid.
+	} else if !ok {
+		return value
+	}
+	for i := range docs {
+		docs[i] = jsonl.InLine(docs[i])
+	}
+	return bytes.Join(docs, newline)
+}
