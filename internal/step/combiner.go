@@ -19,7 +19,12 @@ var aggregateKind = Kind{
 	isSet:     func(s *Settings) bool { return s.Aggregate != nil },
 	compile: func(cfg *Config) (func() taker, error) {
 		a, err := aggregate.Compile(*cfg.Aggregate)
-		return func() taker { return &combiner{Combiner: a.Combiner(), of: a} }, err
+		if err != nil {
+			return nil, err
+		}
+		a.WarnTo(cfg.Log.With("role", cfg.Role))
+		cfg.fields = a
+		return func() taker { return &combiner{Combiner: a.Combiner()} }, nil
 	},
 }
 
@@ -38,6 +43,7 @@ func aggregateKeys(a *aggregate.Spec, written map[string]expression) keys.Set {
 				}
 				e, err := readExpression(d, v, key+" "+name)
 				written[name] = e
+warnOfAssignment(d, e, false)
 				all = append(all, aggregate.Field{Name: name, Expr: e.text})
 				return err
 			})
@@ -69,7 +75,6 @@ func readAggregate(d *keys.Decoder, n keys.Node, key string) (*aggregate.Spec, e
 // combiner is the first half of the step aggregate: it makes a partial result for each group that a record has lines of.
 type combiner struct {
 	*aggregate.Combiner
-	of    *aggregate.Aggregate
 	apart bool // each line has a partial result of its own
 }
 

@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"weir/internal/base/keys"
+	"weir/internal/step/jq"
 )
 
 // expression is the text of a filter, with the values of its variables.
@@ -62,6 +63,14 @@ func mistake(d *keys.Decoder, e expression, offset int, text string) error {
 	before := e.written[:min(max(at, 0), len(strings.TrimRight(e.written, "\n")))]
 	line, col := 1+strings.Count(before, "\n"), 1+utf8.RuneCountInString(before[strings.LastIndexByte(before, '\n')+1:])
 	return &keys.Error{Pos: d.Offset(e.node, line, col), Text: keys.Clip(fmt.Sprintf("%s: %s", e.what, text))}
+}
+
+// warnOfAssignment warns of = in a condition. isCondition says that the whole expression is one.
+func warnOfAssignment(d *keys.Decoder, e expression, isCondition bool) {
+	if d.Checks() && jq.AssignsInCondition(e.text, isCondition) {
+		text := e.what + ": = assigns, so the condition is the same for every line: write == to compare"
+		d.Warnings = append(d.Warnings, keys.Error{Pos: d.Pos(e.node), Text: text})
+	}
 }
 
 // jqLiteral matches the values that stand for themselves outside a string: the numbers and constants of JSON.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"strings"
 
 	"weir/internal/base/keys"
 	"weir/internal/step/jq"
@@ -21,9 +22,21 @@ var jqKind = Kind{
 	Refuses:   []Refusal{{[]string{"output", "under"}, "a filter adds fields by itself, as in '. + {n: (.items | length)}'"}},
 	isSet:     func(s *Settings) bool { return s.JQ != "" },
 	compile: func(cfg *Config) (func() taker, error) {
-		p, err := jq.Compile(cfg.JQ)
+		p, err := cfg.compileFilters(cfg.JQ)
 		return func() taker { return filter{p.Machine(cfg.outputsMax()), cfg.Raw} }, err
 	},
+}
+
+// compileFilters compiles the filters of a step, which then warns of text that looks like a number, and of fields that no line has.
+func (c *Config) compileFilters(filters ...string) (*jq.Program, error) {
+	p, err := jq.Compile(filters...)
+	if err != nil {
+		return nil, err
+	}
+	p.WarnTo(c.Log.With("role", c.Role))
+	p.WatchFields()
+	c.fields = p
+	return p, nil
 }
 
 // readFilter reads a jq filter and compiles it.
@@ -36,6 +49,7 @@ func readFilter(d *keys.Decoder, n keys.Node, what string) (string, error) {
 	if bad, ok := errors.AsType[*jq.SyntaxError](err); ok {
 		return "", mistake(d, e, bad.Offset, bad.Text)
 	}
+	warnOfAssignment(d, e, strings.HasPrefix(what, "route "))
 	return e.text, err
 }
 

@@ -56,8 +56,8 @@ func checkFormat(d *keys.Decoder, n keys.Node, f *parse.Spec) error {
 // parser is the step parse.
 type parser struct{ *parse.Parser }
 
-func (p parser) take(_ context.Context, w *worker, line []byte) error {
-	text, err := p.Append(w.plain.text, line)
+func (p parser) take(ctx context.Context, w *worker, line []byte) error {
+	text, err := p.Append(ctx, w.plain.text, line)
 	if err != nil {
 		return err
 	}

@@ -25,7 +25,7 @@ var routeKind = Kind{
 		for i, r := range cfg.Routes {
 			filters[i] = r.Filter
 		}
-		p, err := jq.Compile(filters...)
+		p, err := cfg.compileFilters(filters...)
 		return func() taker { return router{p.Machine(cfg.outputsMax()), cfg.Routes} }, err
 	},
 }

@@ -39,7 +39,7 @@ type Config struct {
 
 	Attempts int            // of Func, for a line that it wants to retry; 0 = stream.AttemptsDefault
 	Backoff  stream.Backoff // between these
-	Log      *slog.Logger   // gets the panics of Func; nil = discard
+	Log      *slog.Logger   // gets warnings, and the panics of Func; nil = discard
 
 	Deadline  time.Duration // for one line; 0 = DeadlineDefault, or none for Func. The role needs no Deadline of its own
 	RecordMax int           // bytes of an output; 0 = stream.RecordBytesMax
@@ -51,6 +51,8 @@ type Config struct {
 	Unnumbered bool
 	// Tombstones lists the ports by which a tombstone leaves unchanged. If there is none, it counts as a blank line.
 	Tombstones []string
+
+fields field.Counter // set by a kind that looks for fields, when it is compiled
 }
 
 // outputsMax is how many bytes the outputs of one line may have together.
@@ -79,14 +81,14 @@ func New(cfg Config) (stream.Handler, error) {
 	}
 	s := &step{cfg: cfg}
 	s.workers.New = func() any { return newWorker(&s.cfg, newTaker()) }
-	if c, ok := newTaker().(*combiner); ok {
-		return combining{s, c.of}, nil
+	if cfg.fields != nil {
+		return counting{s, cfg.fields}, nil
 	}
 	return s, nil
 }
 
-// combining is the step of an aggregate, which also counts the lines in which its fields are null.
-type combining struct {
+// counting is a step that also counts the lines that lack its fields.
+type counting struct {
 	*step
 	field.Counter
 }

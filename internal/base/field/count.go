@@ -25,6 +25,7 @@ type Count struct {
 	Lines   uint64 `json:"lines"`
 	Missing uint64 `json:"missing"`
 	Near    string `json:"near,omitempty"` // a similar name that one of these lines has
+Found bool `json:"found,omitempty"` // One line with the field is enough, and there was one.
 
 	samples int
 }
@@ -46,12 +47,13 @@ func (c *Count) WantsSample() bool {
 // Add adds another count of the same field.
 func (c *Count) Add(o Count) {
 	c.What, c.Near = cmp.Or(c.What, o.What), cmp.Or(c.Near, o.Near)
+	c.Found = c.Found || o.Found
 	c.Lines += o.Lines
 	c.Missing += o.Missing
 }
 
-// Most reports whether more than half of the lines lacked the field.
-func (c Count) Most() bool { return c.Missing > c.Lines/2 }
+// Most reports whether more than half of the lines lacked the field, and that matters.
+func (c Count) Most() bool { return !c.Found && c.Missing > c.Lines/2 }
 
 // Sum returns the sums of two lists by What, and changes neither.
 func Sum(a, b []Count) []Count {
@@ -74,7 +76,7 @@ func Near(path string, line []byte) string {
 	var walk func(object []byte, above string, depth int)
 	walk = func(object []byte, above string, depth int) {
 		for m := membersOf(object); object[0] == '{' && m.next(); {
-			switch here := above + spell(string(m.name)); {
+			switch here := above + Spell(string(m.name)); {
 			case m.value[0] == 'n' || len(m.value) == 2 && m.value[0] == '"' || len(here) > nearBytesMax:
 			case fold(here) == want:
 				same = here
@@ -111,8 +113,8 @@ func fold(name string) string {
 	}, name)
 }
 
-// spell returns the step of jq that selects a member.
-func spell(name string) string {
+// Spell returns the step of jq that selects a member.
+func Spell(name string) string {
 	const digits, letters = "0123456789", "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ_"
 	if name != "" && strings.Trim(name, letters+digits) == "" && !strings.Contains(digits, name[:1]) {
 		return "." + name

@@ -12,8 +12,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"weir/internal/base/field"
 	"weir/internal/base/broker"
+	"weir/internal/base/field"
+	"weir/internal/base/jsonl"
 	"weir/stream"
 )
 

@@ -12,9 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"weir/internal/base/aside"
+	"weir/internal/base/broker"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
-	"weir/internal/base/broker"
 	"weir/stream"
 )
 
@@ -167,7 +168,7 @@ func (r *reader) begin(ctx context.Context) error {
 			return r.place(ctx, topic)
 		}
 		if same, err := r.adopt(ctx, topic); !same || !r.tap.cfg.UntilEnd {
-return err
+			return err
 		}
 		if r.end, err = r.session.offset(ctx, r.partition, offsetEnd); err != nil {
 			return err
@@ -244,7 +245,7 @@ func (r *reader) fill(ctx context.Context) error {
 				return err
 			}
 			if same, err := r.adopt(ctx, topic); !same {
-return err
+				return err
 			}
 		}
 		f, err := r.await(ctx, !failed.IsZero())
@@ -293,7 +294,7 @@ func (r *reader) outOfRange(ctx context.Context) error {
 		return err
 	}
 	if same, err := r.adopt(ctx, topic); !same {
-return err
+		return err
 	}
 	start, err := r.session.offset(ctx, r.partition, offsetStart)
 	if err != nil {
@@ -303,7 +304,7 @@ return err
 		r.tap.cfg.Log.Warn("retention has removed records before they were read", "topic", r.tap.topic, "partition", r.partition,
 			"offsets", start-r.at.offset, "from", r.at.offset, "goes_on_at", start)
 		r.through = start
-r.at.epoch = 0
+		r.at.epoch = 0
 		return nil
 	}
 	end, err := r.session.offset(ctx, r.partition, offsetHigh)

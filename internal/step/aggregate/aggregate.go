@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -124,6 +125,9 @@ func Compile(s Spec) (*Aggregate, error) {
 		nulls: make([]field.Count, len(filters)),
 	}, nil
 }
+
+// WarnTo names the log for warnings of text that looks like a number. Call it before Combiner.
+func (a *Aggregate) WarnTo(log *slog.Logger) { a.program.WarnTo(log) }
 
 // Missing says in how many lines each field was null. It leaves out counts, whose purpose is to pass over nulls.
 func (a *Aggregate) Missing() (counts []field.Count) {

@@ -3,12 +3,13 @@ package jq
 import (
 	"bytes"
 	"math"
-	"regexp"
 	"slices"
 	"strconv"
 	"unicode/utf8"
 
 	"github.com/itchyny/gojq"
+
+	"weir/internal/step/pattern"
 )
 
 // The compiled builtins cover the usual types, and give up on the others.
@@ -127,12 +128,12 @@ func (c *compiler) quantifier(f *gojq.Func, at *place) *expr {
 
 // test compiles a constant pattern, with no flag or with "i".
 func test(args []*gojq.Query) *expr {
-	pattern, ok := constantString(args[0])
+	text, ok := constantString(args[0])
 	if len(args) == 2 {
 		flags, _ := constantString(args[1])
-		pattern, ok = "(?i)"+pattern, ok && flags == "i"
+		text, ok = "(?i)"+text, ok && flags == "i"
 	}
-	re, err := regexp.Compile(pattern)
+	re, err := pattern.Compile(text)
 	if !ok || err != nil {
 		return nil
 	}
@@ -140,7 +141,14 @@ func test(args []*gojq.Query) *expr {
 		if v.Kind() != String {
 			return m.giveUp()
 		}
-		return boolean(re.Match(m.content(v)))
+		if re.Cheap(int64(len(v.text))) {
+			return boolean(re.Match(m.content(v)))
+		}
+		at, err := re.Search(m.guard.Context, m.content(v))
+		if err != nil {
+			m.guard.err = err
+		}
+		return boolean(at != nil)
 	}}
 }
 
@@ -340,7 +348,7 @@ func extreme(least bool) func(*Machine, []Value) Value {
 	return func(m *Machine, items []Value) Value {
 		best := null
 		for i, item := range items {
-			if i == 0 || m.going() && m.compare(best, item) > 0 == least {
+			if i == 0 || m.going() && m.order(best, item) > 0 == least {
 				best = item
 			}
 		}

@@ -56,7 +56,9 @@ func (c *codec) load(v Value, h *hints) {
 		c.shapes = map[uintptr]shape{}
 	}
 	d := decoder{b: v.text, s: string(v.text), codec: c}
-	c.source, c.root = v.text, d.value()
+	c.source = null.text // If the decoder aborts, forget must still clean up.
+	c.root = d.value()
+	c.source = v.text
 }
 
 func decode(v Value) any {
@@ -91,6 +93,7 @@ func (d *decoder) value() any {
 		} else if kind != Number {
 			return kind == True
 		}
+		abortIf(d.i-start > digitsMax && d.codec != nil, errDigits)
 		return json.Number(d.s[start:d.i])
 	}
 }

@@ -96,13 +96,13 @@ func operator(op gojq.Operator) dyad {
 	case gojq.OpNe:
 		return func(m *Machine, l, r Value) Value { return boolean(m.compare(l, r) != 0) }
 	case gojq.OpLt:
-		return func(m *Machine, l, r Value) Value { return boolean(m.compare(l, r) < 0) }
+		return func(m *Machine, l, r Value) Value { return boolean(m.order(l, r) < 0) }
 	case gojq.OpLe:
-		return func(m *Machine, l, r Value) Value { return boolean(m.compare(l, r) <= 0) }
+		return func(m *Machine, l, r Value) Value { return boolean(m.order(l, r) <= 0) }
 	case gojq.OpGt:
-		return func(m *Machine, l, r Value) Value { return boolean(m.compare(l, r) > 0) }
+		return func(m *Machine, l, r Value) Value { return boolean(m.order(l, r) > 0) }
 	case gojq.OpGe:
-		return func(m *Machine, l, r Value) Value { return boolean(m.compare(l, r) >= 0) }
+		return func(m *Machine, l, r Value) Value { return boolean(m.order(l, r) >= 0) }
 	case gojq.OpAdd:
 		return plus
 	case gojq.OpSub, gojq.OpMul, gojq.OpDiv, gojq.OpMod:

@@ -15,6 +15,9 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
+
+	"weir/internal/step/pattern"
 )
 
 const (
@@ -39,11 +42,15 @@ type Program struct {
 	root    place // the constant paths that the filters read
 	places  int   // the number of places below root
 	slots   int   // the number of variables and operands
+
+	wanted []*wanted // the fields that are watched
+	warner warner
 }
 
 type filter struct {
 	compiled *expr // nil if gojq runs all of it
 	whole    *script
+	text     string
 }
 
 // Compile compiles filters that will run over the same documents. Its error is a *SyntaxError.
@@ -65,7 +72,7 @@ func Compile(filters ...string) (*Program, error) {
 		if c.captive {
 			compiled = nil
 		}
-		p.filters = append(p.filters, filter{compiled, whole})
+		p.filters = append(p.filters, filter{compiled, whole, text})
 	}
 	return p, nil
 }
@@ -79,6 +86,13 @@ type Machine struct {
 	document Value
 	codec    codec
 	guard    guard
+	patterns map[[2]string]*pattern.Pattern // by text and flags
+
+	// For warnings.
+	running int       // the filter of the last Run
+	texts   uint      // how often text that looks like a number was compared
+	unseen  []*wanted // the fields that no line has had
+	lacked  []bool    // by place: compiled code has read it in vain
 
 	// Compiled code keeps its state here, so that it does not allocate.
 	scratch    []byte   // the text of the values made since Load; it only grows, so they stay valid
@@ -99,6 +113,8 @@ func (p *Program) Machine(outputBytesMax int) *Machine {
 		guard:          guard{growthMax: growthBytesMax},
 		document:       null,
 		slots:          make([]Value, p.slots),
+		unseen:         slices.Clone(p.wanted),
+		lacked:         make([]bool, p.places+1),
 	}
 }
 
@@ -118,12 +134,16 @@ func (m *Machine) Load(line []byte) (err error) {
 // the Values until the next Load. If ctx ends a long filter, the error is ctx.Err().
 func (m *Machine) Run(ctx context.Context, filter int) ([]Value, error) {
 	f := &m.program.filters[filter]
+	m.running = filter
 	m.guard.reset(ctx, len(m.document.text))
 	m.stack, m.members, m.odd = m.stack[:0], m.members[:0], f.compiled == nil
 	if !m.odd {
 		m.scratchMax = len(m.scratch) + scratchBytesMax + 4*len(m.document.text)
 		m.searchLeft = searchBytesMax + searchPerByte*int64(len(m.document.text))
 		f.compiled.push(m, m.document)
+	}
+	if len(m.unseen) > 0 && m.document.Kind() == Object {
+		m.unseen = slices.DeleteFunc(m.unseen, m.countField)
 	}
 	if m.guard.err != nil {
 		return nil, m.guard.err

@@ -112,12 +112,7 @@ func (c *compiler) member(name string, at *place, optional bool) *expr {
 			return orNull(m.lookup(in, content))
 		}}
 	}
-	p := at.find([]byte(name))
-	if p == nil {
-		c.program.places++
-		p = &place{name: name, index: c.program.places}
-		at.members, at.lengths = append(at.members, p), at.lengths|1<<(len(name)%64)
-	}
+	p := c.program.below(at, name)
 	above, index := at.index, p.index
 	return &expr{at: p, one: func(m *Machine, in Value) Value {
 		if in.Kind() != Object {
@@ -125,10 +120,23 @@ func (c *compiler) member(name string, at *place, optional bool) *expr {
 		}
 		s := m.scanner.spans[index]
 		if s.start <= m.scanner.spans[above].start {
+m.lacked[index] = true
 			return null
 		}
 		return Value{m.scanner.line[s.start:s.end], in.flags &^ verbatim}
 	}}
+}
+
+// below returns the place of a member, which it adds if it is new.
+func (p *Program) below(at *place, name string) *place {
+	member := at.find([]byte(name))
+	if member == nil {
+		p.places++
+		member = &place{name: name, index: p.places}
+		at.members = append(at.members, member)
+		at.lengths |= 1 << (len(name) % 64)
+	}
+	return member
 }
 
 func orNull(v Value) Value {

@@ -58,11 +58,12 @@ func compileWithPrelude(q *gojq.Query) (*gojq.Code, error) {
 	withCodec := func(name string, f func(*codec, any) any) gojq.CompilerOption {
 		return gojq.WithFunction(name, 1, 1, func(v any, args []any) any { return f(args[0].(*codec), v) })
 	}
-	return gojq.Compile(&gojq.Query{FuncDefs: definitions(), Term: &gojq.Term{Type: gojq.TermTypeQuery, Query: q}},
-		gojq.WithVariables([]string{"$_codec"}),
+	q, options := limited(q)
+	return gojq.Compile(&gojq.Query{FuncDefs: definitions(), Term: &gojq.Term{Type: gojq.TermTypeQuery, Query: q}}, append(options,
+		gojq.WithVariables([]string{"$_codec", "$_machine"}),
 		withCodec("_tojson", (*codec).toJSON), withCodec("_fromjson", (*codec).fromJSON), withCodec("_names", (*codec).keysUnsorted),
 		gojq.WithFunction("_arranged", 2, 2, func(v any, args []any) any { return args[0].(*codec).arranged(v, args[1]) }),
-		gojq.WithFunction("_isjson", 0, 0, func(v any, _ []any) any { s, ok := v.(string); return ok && isJSON([]byte(s)) }))
+		gojq.WithFunction("_isjson", 0, 0, func(v any, _ []any) any { s, ok := v.(string); return ok && isJSON([]byte(s)) }))...)
 }
 
 // callEach turns each x[] into (x | _each_), since gojq's own instruction sorts the members of an object.

@@ -61,7 +61,12 @@ func (s *script) run(m *Machine, in Value, part bool) (err error) {
 		if s.computed {
 			s.grow(int(m.guard.steps-steps) + len(in.text))
 		}
-		if cause := recover(); cause != nil {
+		switch cause := recover().(type) {
+		case nil:
+		case aborted:
+			err = cause.error
+			m.guard.err = err
+		default:
 			err = fmt.Errorf("the filter broke gojq: %s", oneLine(fmt.Sprint(cause)))
 		}
 	}()
@@ -71,7 +76,7 @@ func (s *script) run(m *Machine, in Value, part bool) (err error) {
 		room = m.scratchMax - len(m.scratch)
 	}
 	c.load(in, s.hints)
-	for outputs := s.code.Load().RunWithContext(&m.guard, c.root, c); ; {
+	for outputs := s.code.Load().RunWithContext(&m.guard, c.root, c, m); ; {
 		v, more := outputs.Next()
 		if !more {
 			return nil

@@ -128,6 +128,46 @@ func inspect(text string, q *gojq.Query) (mistake *SyntaxError) {
 	return mistake
 }
 
+// AssignsInCondition reports whether a filter has = where == is meant, as in select(.a = 1). isCondition says that the whole filter is one.
+func AssignsInCondition(filter string, isCondition bool) bool {
+	if len(filter) > filterBytesMax {
+return false
+}
+	q, err := gojq.Parse(filter)
+	if err != nil {
+		return false
+	}
+	found := isCondition && assigns(q)
+	walk(q, func(node any) {
+		switch node := node.(type) {
+		case *gojq.Func:
+			if len(node.Args) > 0 && slices.Contains([]string{"select", "any", "all"}, node.Name) {
+				found = found || assigns(node.Args[len(node.Args)-1])
+			}
+		case *gojq.If:
+			found = found || assigns(node.Cond)
+		case *gojq.IfElif:
+			found = found || assigns(node.Cond)
+		}
+	})
+	return found
+}
+
+// assigns reports whether the truth of a condition is that of an assignment.
+func assigns(q *gojq.Query) bool {
+	if t := bare(q, gojq.TermTypeQuery); t != nil {
+		return assigns(t.Query)
+	}
+	switch q.Op {
+	case gojq.OpAnd, gojq.OpOr, gojq.OpComma:
+		return assigns(q.Left) || assigns(q.Right)
+	case gojq.OpPipe:
+		t := bare(q.Right, gojq.TermTypeFunc)
+		return assigns(q.Right) || t != nil && t.Func.Name == "not" && assigns(q.Left)
+	}
+	return q.Op == gojq.OpAssign
+}
+
 // unknownFlag returns the first constant flag of a regular expression that gojq lacks, or "".
 func unknownFlag(f *gojq.Func) string {
 	i := 1

@@ -189,7 +189,15 @@ func (m *Machine) compare(l, r Value) int {
 	kind := l.Kind()
 	switch {
 	case kind != r.Kind() || kind < Number:
+		if kind == String && r.Kind() == Number {
+			m.WarnIfNumeric(l)
+		} else if kind == Number && r.Kind() == String {
+			m.WarnIfNumeric(r)
+		}
 		return cmp.Compare(kind, r.Kind())
+	case kind == Number && len(l.text)+len(r.text) > digitsMax:
+		m.odd = true
+		return 0
 	case kind == Number:
 		return compareNumbers(l.text, r.text)
 	case kind == String:

@@ -2,6 +2,7 @@ package parse
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 )
 
@@ -34,7 +35,7 @@ func newCombined(s Spec) (*combined, error) {
 	return c, nil
 }
 
-func (c *combined) appendMembers(dst, line []byte) ([]byte, error) {
+func (c *combined) appendMembers(_ context.Context, dst, line []byte) ([]byte, error) {
 	if c.usual {
 		if out, rest := appendUsual(dst, line); out != nil {
 			return c.appendRest(out, rest)

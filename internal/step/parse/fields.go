@@ -2,6 +2,7 @@ package parse
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -32,7 +33,7 @@ func newFields(s Spec) (*fields, error) {
 	return &fields{[]byte(s.Sep), members}, err
 }
 
-func (f *fields) appendMembers(dst, line []byte) ([]byte, error) {
+func (f *fields) appendMembers(_ context.Context, dst, line []byte) ([]byte, error) {
 	more := true
 	if len(f.sep) == 0 {
 		line = skipBlanks(line)

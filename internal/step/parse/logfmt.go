@@ -2,6 +2,7 @@ package parse
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -21,7 +22,7 @@ type pair struct {
 	bare       bool // the key has no "="
 }
 
-func (f logfmt) appendMembers(dst, line []byte) ([]byte, error) {
+func (f logfmt) appendMembers(_ context.Context, dst, line []byte) ([]byte, error) {
 	pairs, err := splitPairs(make([]pair, 0, 24), line)
 	if err != nil {
 		return nil, err

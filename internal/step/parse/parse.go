@@ -6,6 +6,7 @@
 package parse
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -28,7 +29,7 @@ type Parser struct {
 
 // format appends the members of a line, each with a comma before it. It appends at least one, or fails.
 type format interface {
-	appendMembers(dst, line []byte) ([]byte, error)
+	appendMembers(ctx context.Context, dst, line []byte) ([]byte, error)
 }
 
 // Compile checks a Spec. Its error is one sentence for the user.
@@ -60,8 +61,8 @@ func Compile(s Spec) (*Parser, error) {
 }
 
 // Append appends the JSON object of a line, without a newline. The line's ending (LF or CRLF) and a byte order mark are
-// ignored. After an error dst comes back as it was.
-func (p *Parser) Append(dst, line []byte) ([]byte, error) {
+// ignored. After an error dst comes back as it was. ctx ends a long search for a regex.
+func (p *Parser) Append(ctx context.Context, dst, line []byte) ([]byte, error) {
 	const mark = "\ufeff"
 	if begins(line, mark) {
 		line = line[len(mark):]
@@ -72,7 +73,7 @@ func (p *Parser) Append(dst, line []byte) ([]byte, error) {
 	if n := len(line) - 1; n >= 0 && line[n] == '\r' {
 		line = line[:n]
 	}
-	out, err := p.format.appendMembers(dst, line)
+	out, err := p.format.appendMembers(ctx, dst, line)
 	if err != nil {
 		return dst, err
 	}

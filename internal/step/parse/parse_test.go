@@ -1,6 +1,7 @@
 package parse
 
 import (
+	"context"
 	"encoding/json"
 	"math/rand/v2"
 	"strings"
@@ -96,7 +97,7 @@ func TestLines(t *testing.T) {
 	for _, e := range examples {
 		p := compile(t, e.spec)
 		for _, c := range e.lines {
-			got, err := p.Append([]byte("before"), []byte(c[0]))
+			got, err := p.Append(context.Background(), []byte("before"), []byte(c[0]))
 			if c[1][0] == '{' {
 				if err != nil || string(got) != "before"+c[1] {
 					t.Errorf("%q:\n got %s, %v\nwant before%s", c[0], got, err, c[1])
@@ -150,7 +151,7 @@ func TestDamagedLinesGiveJSONOrAnError(t *testing.T) {
 				line[random.IntN(len(line))] = alphabet[random.IntN(len(alphabet))]
 			}
 			line = line[:len(line)-random.IntN(1+random.IntN(len(line)))]
-			if got, err := p.Append(nil, line); err == nil {
+			if got, err := p.Append(context.Background(), nil, line); err == nil {
 				if passed++; !json.Valid(got) || !utf8.Valid(got) {
 					t.Fatalf("%q gives %q", line, got)
 				}
@@ -174,8 +175,8 @@ func TestTheUsualPathAgreesWithTheGeneralOne(t *testing.T) {
 		for i := range len(line) {
 			for _, c := range append(strings.Split(alphabet, ""), "") {
 				for _, changed := range []string{line[:i] + c + line[i+1:], line[:i] + c + line[i:], line[:i] + c} {
-					got, _ := usual.Append(nil, []byte(changed))
-					if want, err := general.Append(nil, []byte(changed)); string(got) != string(want) {
+					got, _ := usual.Append(context.Background(), nil, []byte(changed))
+					if want, err := general.Append(context.Background(), nil, []byte(changed)); string(got) != string(want) {
 						t.Fatalf("%q:\n got %s\nwant %s, %v", changed, got, want, err)
 					}
 				}
@@ -199,7 +200,7 @@ func BenchmarkAppend(b *testing.B) {
 			b.SetBytes(int64(len(line)))
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, err := p.Append(dst, line); err != nil {
+				if _, err := p.Append(context.Background(), dst, line); err != nil {
 					b.Fatal(err)
 				}
 			}

@@ -1,22 +1,24 @@
 package parse
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"regexp/syntax"
 	"slices"
+
+	"weir/internal/step/pattern"
 )
 
 // regex makes a member of each named group of the first match.
 type regex struct {
-	re      *regexp.Regexp
+	re      *pattern.Pattern
 	members []member
 	groups  [][]int // of each member; alternatives may use the same name
 }
 
 func newRegex(s Spec) (*regex, error) {
-	re, err := regexp.Compile(s.Regex)
+	re, err := pattern.Compile(s.Regex)
 	if bad, ok := errors.AsType[*syntax.Error](err); ok {
 		return nil, fmt.Errorf("the regex has a mistake at %s: %s", shown([]byte(bad.Expr)), bad.Code)
 	} else if err != nil {
@@ -38,8 +40,11 @@ func newRegex(s Spec) (*regex, error) {
 	return r, err
 }
 
-func (r *regex) appendMembers(dst, line []byte) (out []byte, err error) {
-	at := r.re.FindSubmatchIndex(line)
+func (r *regex) appendMembers(ctx context.Context, dst, line []byte) (out []byte, err error) {
+	at, err := r.re.Search(ctx, line)
+	if err != nil {
+		return nil, err
+	}
 	if at == nil {
 		return nil, errors.New("the line does not match the regex")
 	}
