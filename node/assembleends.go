@@ -64,6 +64,9 @@ func assembleTap(f *spec.File, name string, r spec.Role, opt AssembleOptions) (s
 		Divided:      f.Divides(name),
 		VolatileAcks: opt.DataDir == "" && f.FeedsWhole(name),
 		OwnObjects:   f.S3Series(),
+AnyRecords: r.AnyRecords,
+Documents: needsDocuments(f, name, cfg.Block),
+Tombstones: passesTombstones(f, name),
 	})
 }
 

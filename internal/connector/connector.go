@@ -70,6 +70,11 @@ type TapEnv struct {
 	Divided      bool     // The user has asked that the nodes of the role divide the input.
 	VolatileAcks bool     // A role downstream acks records that only its temporary files hold.
 	OwnObjects   []string // The pipeline writes numbered objects at these addresses, and must not read them.
+
+	// These are for a tap of a broker's messages.
+	AnyRecords bool // The user has not chosen between blocks and lines, and either will do.
+	Documents  bool // Each JSON document must be one line.
+	Tombstones bool // A sink downstream stores tombstones.
 }
 
 // SinkEnv is what a sink gets beside its settings.

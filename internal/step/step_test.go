@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/base/broker"
 	"weir/internal/step/aggregate"
 	"weir/internal/step/parse"
 	"weir/stream"
@@ -46,6 +47,14 @@ var steps = map[string]struct {
 	dead []string
 }{
 	"jq": {Config{Settings: Settings{JQ: ".a[]"}}, block("", `{"a":[1,"x"]}`, `{"a":[]}`, `{"a":[{}]}`), ports{"": {"1\n\"x\"\n{}"}}, nil},
+	"a tombstone": {
+		Config{Settings: Settings{Routes: bySize}, Tombstones: []string{"", "big"}}, stream.Out{Header: map[string]string{broker.HeaderValue: broker.Null}},
+		ports{"": {""}, "big": {""}, "some": nil}, nil,
+	},
+	"documents in a message": {
+		Config{Settings: Settings{JQ: "."}}, stream.Out{Body: []byte("1\n[\n2\n]"), Header: map[string]string{broker.HeaderValue: broker.Lines}},
+		ports{"": {"1\n[2]"}}, nil,
+	},
 	"blank lines and marks": {
 		Config{Settings: Settings{JQ: ".a"}}, block("1", "\ufeff{\"a\":1}\r", "", " \t\r", "\ufeff", "x", "\ufeff\ufeff{\"a\":2}", ""),
 		ports{"": {"1\n2"}}, []string{"x | line 5 of the input: no JSON…"},

@@ -5,10 +5,16 @@ package kafka
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
 	"math/bits"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"weir/internal/base/broker"
 	"weir/stream"
@@ -19,6 +25,38 @@ const blockBytes = 128 << 10
 
 // cut is the rule by which a tap makes records, for its marks: 0 for a record of each value, else the most bytes of a block as a power of two.
 func (t *Tap) cut() uint8 {
+	if t.compacted.Load() {
+		return 0
+	}
+	return t.configuredCut()
+}
+
+// continues reports whether the tap can continue a generation that has a cut.
+func (t *Tap) continues(cut uint8) bool {
+	return cut == t.configuredCut() || cut == 0 && t.cfg.AnyRecords
+}
+
+// askPolicy finds out whether the topic is compacted. Its blocks would then change between two readings, and sinks would miss duplicates.
+func (t *Tap) askPolicy(ctx context.Context) {
+	const name = "cleanup.policy"
+	req := kmsg.NewPtrDescribeConfigsRequest()
+	req.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: t.topic, ConfigNames: []string{name}}}
+	err := t.with(func(s *session) error {
+		answer, err := ask[*kmsg.DescribeConfigsResponse](ctx, s.client, req)
+		if err != nil || len(answer.Resources) != 1 {
+			return cmp.Or(err, errUnanswered)
+		}
+		t.compacted.Store(slices.ContainsFunc(answer.Resources[0].Configs, func(c kmsg.DescribeConfigsResponseResourceConfig) bool {
+			return c.Name == name && c.Value != nil && strings.Contains(*c.Value, "compact")
+		}))
+		return kerr.ErrorForCode(answer.Resources[0].ErrorCode)
+	})
+	if err != nil {
+		t.cfg.Log.Info("the brokers do not say whether the topic is compacted: if it is, set records: line", "topic", t.topic, "err", err)
+	}
+}
+
+func (t *Tap) configuredCut() uint8 {
 	if !t.cfg.Blocks {
 		return 0
 	}

@@ -31,6 +31,9 @@ func (r *reader) convert(k *kgo.Record) (stream.Out, error) {
 	if form != "" && cfg.Documents {
 		out.Body = broker.InLines(out.Body)
 	}
+	if cfg.Blocks { // of a single value
+return stream.Out{Body: out.Body}, nil
+}
 	if form != "" || len(k.Headers) > 0 || cfg.Files || cfg.Origin {
 		out.Header = r.ownHeaders(k, form)
 		for _, h := range k.Headers {

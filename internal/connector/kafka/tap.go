@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -22,13 +23,14 @@ import (
 // TapConfig says which topic a tap reads, and how. Topic is needed.
 type TapConfig struct {
 	TapSettings
-	NoCommit  bool // the group gets no offsets, since an ack does not make a record safe
-	Blocks    bool // a record has many values as lines, and no key or headers; Files and Origin do not go with it
-	Files     bool // each value is a whole file; false: it is text
-	Origin    bool // records have the headers host, path and line
-	SkipBlank bool // blank values and tombstones are passed over
+	NoCommit   bool // the group gets no offsets, since an ack does not make a record safe
+	Blocks     bool // a record has many values as lines, and no key or headers; Files and Origin do not go with it
+	Files      bool // each value is a whole file; false: it is text
+	Origin     bool // records have the headers host, path and line
+	SkipBlank  bool // blank values and tombstones are passed over
 	Tombstones bool // SkipBlank does not apply to tombstones
-	Documents bool // each JSON document becomes one line
+	Documents  bool // each JSON document becomes one line
+	AnyRecords bool // with Blocks: a block may as well have a single value
 
 	RecordMax int          // bytes of a value; 0 = stream.RecordBytesMax
 	Log       *slog.Logger // nil = discard
@@ -39,6 +41,10 @@ type TapConfig struct {
 type Tap struct {
 	*dialer
 	cfg TapConfig
+
+	older     atomic.Bool // a release before 0.4.0 may read the positions
+	policy    sync.Once   // asks whether the topic is compacted
+	compacted atomic.Bool
 
 	mu       sync.Mutex
 	session  *session // nil: nobody uses one
@@ -69,6 +75,9 @@ func NewTap(cfg TapConfig) (*Tap, error) {
 // Shared implements stream.SharedTap.
 func (t *Tap) Shared() bool { return true }
 
+// Conform keeps the positions in the form that older nodes of the role can read.
+func (t *Tap) Conform(_ []string, older bool) { t.older.Store(older) }
+
 // Partitions waits until the brokers say which partitions the topic has.
 func (t *Tap) Partitions(ctx context.Context) (names []string, err error) {
 	var m *metadata
@@ -84,6 +93,9 @@ func (t *Tap) Partitions(ctx context.Context) (names []string, err error) {
 	})
 	if err != nil {
 		return nil, err
+	}
+	if t.cfg.Blocks && t.cfg.AnyRecords && !t.older.Load() {
+		t.policy.Do(func() { t.askPolicy(ctx) })
 	}
 	t.narrow(len(m.leaders))
 	for i := range m.leaders {
@@ -156,7 +168,7 @@ func (t beyond) Open(_ context.Context, partition string, after stream.Position)
 		r.at.last, r.at.cut = false, t.cut()
 	case !r.pinned:
 		return nil, fmt.Errorf("%s: the position is that of another tap: %w", t.name, stream.ErrReset)
-	case r.at.last, r.at.cut != t.cut():
+	case r.at.last, !t.continues(r.at.cut):
 		return nil, leftError{r.at.offset}
 	}
 	if r.session, err = t.acquire(); err != nil {

@@ -191,7 +191,7 @@ func TestCompiledCodeAgreesWithGojq(t *testing.T) {
 				if !slices.Equal(got, want) {
 					// A codec that has read nothing sorts members as gojq does. If it had to, the order explains the difference.
 					sorter := &codec{hints: &hints{}, shapes: map[uintptr]shape{}}
-					if sorted := byGojq(t, p.filters[1].whole.code.Load(), line, sorter); sorter.ranks != nil && slices.Equal(sorted, want) {
+					if sorted := byGojq(t, p.filters[1].whole.code.Load(), line, sorter, m); sorter.ranks != nil && slices.Equal(sorted, want) {
 						ordered++
 						continue
 					}

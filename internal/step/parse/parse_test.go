@@ -207,3 +207,12 @@ func BenchmarkAppend(b *testing.B) {
 		})
 	}
 }
+
+func TestLongSearchEndsWithItsContext(t *testing.T) {
+	p, _ := Compile(Spec{Regex: `(?P<a>a{900})b`})
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := p.Append(ctx, nil, []byte(strings.Repeat("a", 30_000))); err != context.Canceled {
+		t.Error(err)
+	}
+}
