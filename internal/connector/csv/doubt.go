@@ -36,6 +36,60 @@ func (f *Form) titleOrColumn(text []byte, at int, ended bool, all []sampled, i i
 	return all, i
 }
 
+// doubtComment refuses a file in which a line that was taken for a comment may have the names, as "# of items,name" does. A comment
+// shows itself by a blank after each separator, as prose has, or by an empty line below it.
+func (f *Form) doubtComment(text []byte, all []sampled, i int, set Dialect) {
+	names := all[i]
+	for k, r := range all[:i] {
+		fits := strings.HasPrefix(r.fields[0], "#") && len(r.fields) == len(names.fields) && r.filled > 1
+		if !fits || all[k+1].spaced || f.prose(text, r) && !f.prose(text, names) {
+			continue
+		}
+		upper, lower := set, set
+		upper.Skip = new(f.Lines(text[:r.from]))
+		lower.Skip = new(f.Lines(text[:names.from]))
+		f.Unclear = fmt.Sprintf("may begin with a comment: if the names are in line %d, write %s; if line %d has them, write %s",
+			*lower.Skip+1, lower, *upper.Skip+1, upper)
+	}
+}
+
+// prose reports whether a blank follows each separator of a row.
+func (s *syntax) prose(text []byte, r sampled) bool {
+	for at := r.from; at < r.to; at += s.width {
+		if s.char(text, at) == s.sep && s.char(text, at+s.width) != ' ' {
+			return false
+		}
+	}
+	return true
+}
+
+// doubtSeparator refuses a table whose names and rows fit another of seps just as well, as "a;b,c" does. If that gives fewer columns, or
+// stands in the names as in prose, it only warns. A tab is hardly ever a part of a name.
+func (f *Form) doubtSeparator(text []byte, ended bool, table []sampled, seps string, set Dialect) {
+	width := len(table[0].fields)
+	for _, sep := range []byte(seps) {
+		if sep == f.sep || f.sep == '\t' || len(table) < 2 || !strings.Contains(strings.Join(table[0].fields, ""), string(sep)) {
+			continue
+		}
+		other := f.syntax
+		other.sep = sep
+		rows := other.sample(text, table[0].from, ended)
+		rows = rows[:min(len(rows), len(table))]
+		if len(rows) == 0 || len(rows[0].fields) < 2 || agreement(rows, len(rows[0].fields)) < agreement(table, width) {
+			continue
+		}
+		first, second := set, set
+		first.Sep = string(f.sep)
+		second.Sep = string(sep)
+		why := fmt.Sprintf("may have %q or %q as its separator: write %s or %s", first.Sep, second.Sep, first, second)
+		if len(rows[0].fields) < width || other.prose(text, rows[0]) {
+			f.Doubts = append(f.Doubts, "it "+why)
+		} else {
+			f.Unclear = why
+		}
+	}
+}
+
 // doubt notes what may be misread. above is how many lines are above the first row, and next how many are above the second.
 func (f *Form) doubt(first sampled, data []sampled, above, next int, set Dialect) {
 	if set.Names != nil {

@@ -89,7 +89,7 @@ var notCSV = []struct {
 	why   string
 }{
 	{regexp.MustCompile(`^(504b0304|d0cf11e0)`), "a workbook or a ZIP archive, not CSV: save the sheet as CSV, or unpack the archive"},
-	{regexp.MustCompile(`^(1f8b|28b52ffd)`), "compressed data, not CSV: decompress it, or give the file a name that ends with .gz or .zst"},
+	{regexp.MustCompile(`^(1f8b|28b52ffd)`), "compressed data, not CSV: decompress it first"},
 	{regexp.MustCompile(`^(fffe0000|0000feff)`), "UTF-32: convert it first, as with iconv -f UTF-32 -t UTF-8"},
 	{regexp.MustCompile(`^5041523115`), "Parquet, not CSV: export it as CSV"},
 }
@@ -168,6 +168,8 @@ func (f *Form) read(text []byte, ended bool, set Dialect) error {
 	}
 	f.Size = at
 	if len(all) > 0 {
+		f.doubtComment(text, all, i, set)
+		f.doubtSeparator(text, ended, all[i:], seps, set)
 		err = f.table(text, all, i, set)
 	}
 	if f.legacy { // the first releases refused no file

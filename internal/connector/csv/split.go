@@ -234,6 +234,25 @@ func (s *syntax) WholeRows(text []byte, rowMax int) (n int) {
 	}
 }
 
+// RowBytes returns the size of the row that text begins with; 0: its quotes are wrong, or it does not end in text.
+func (s *syntax) RowBytes(text []byte) int {
+	n, err := s.split(new(row), text, false)
+	if err != nil {
+		return 0
+	}
+	return n
+}
+
+// LineBytes returns the size of the line that text begins with; 0: it does not end in text.
+func (s *syntax) LineBytes(text []byte) int {
+	for at := 0; at < len(text); at += s.width {
+		if n := s.lineEnd(text, at, false); n > 0 {
+			return at + n
+		}
+	}
+	return 0
+}
+
 // PlainLines returns the form of text that is not CSV, for NextLineEnd.
 func PlainLines() *Form { return &Form{syntax: syntax{width: 1, legacy: true}} }
 

@@ -187,6 +187,9 @@ func (s *program) over(ctx context.Context, held bool) (err error) {
 	return text.ErrTurn
 }
 
+// Endless implements text.Endless, since the program may be one such as tail -F.
+func (s *program) Endless() bool { return true }
+
 func (s *program) Take(p []byte) stream.Position {
 	s.taken += int64(len(p))
 	return nil

@@ -2,6 +2,7 @@ package program_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -139,6 +140,23 @@ func TestProgramIsEnded(t *testing.T) {
 		}
 		if _, err := os.Stat("/proc/" + strings.TrimSpace(string(content))); err == nil {
 			t.Errorf("%s: it lives on", sh)
+		}
+	}
+}
+
+// A program may be endless, so a bad line does not stop it. If it ends all the same, its input was not complete.
+func TestBadLineFailsOnlyAtTheEnd(t *testing.T) {
+	for _, csv := range []bool{false, true} {
+		r := openProgram(t, `printf 'k,v\n1,a\n2,%099d\n3,a\n' 0`, text.Config{RecordMax: 50, CSV: csv})
+		var last string
+		var err error
+		for err == nil || err == stream.ErrGap {
+			var body string
+			body, _, err = taptest.NextOf(t, r, time.Minute)
+			last = cmp.Or(body, last)
+		}
+		if r.Close(); !strings.Contains(last, "3") || stream.ExitCode(err) != 65 {
+			t.Errorf("csv %t: the last record is %q, error %v", csv, last, err)
 		}
 	}
 }

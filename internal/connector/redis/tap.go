@@ -18,6 +18,7 @@ import (
 
 	"github.com/redis/rueidis"
 
+	"weir/internal/base/aside"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -196,11 +197,12 @@ func (r *entries) Next(ctx context.Context) (stream.Out, stream.Position, error)
 	}
 	r.first = ""
 	r.have = r.have[1:]
-	if err := r.take(e); err != nil {
-		return stream.Out{}, nil, err
-	}
 	r.at.id, r.at.read = e.ID, r.at.read+1
 	r.mark = r.at.append(r.mark[:0])
+	if err := r.take(e); err != nil {
+		aside.Set(ctx, err)
+		return stream.Out{}, r.mark, stream.ErrGap
+	}
 	out := stream.Out{Body: r.body}
 	if r.tap.cfg.Origin != nil {
 		out.Header = map[string]string{text.HeaderHost: r.conn.Addr, text.HeaderPath: r.tap.in.Stream, text.HeaderLine: e.ID}
@@ -345,7 +347,7 @@ func (r *entries) take(e rueidis.XRangeSlice) error {
 	return nil
 }
 
-// EntryError says that an entry can be no record; reading again does not help (exit 65).
+// EntryError says that an entry can be no record. The tap sets it aside.
 type EntryError struct{ Stream, ID, Why string }
 
 func (e *EntryError) Error() string { return fmt.Sprintf("%s, entry %s: %s", e.Stream, e.ID, e.Why) }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/redis/rueidis"
 
+	"weir/internal/base/aside"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"
@@ -165,11 +166,14 @@ func TestRedisBodies(t *testing.T) {
 			most = 0
 		}
 		r := openRedis(t, Stream{URL: server.URL(), Stream: name, Field: tc.field}, text.Config{RecordMax: most}, nil)
-		got, _, err := taptest.NextOf(t, r, 10*time.Second)
+		var tally aside.Tally
+		out, at, err := r.Next(tally.Context(t.Context(), slog.New(slog.DiscardHandler)))
+		got := string(out.Body)
 		if err != nil {
-			got = "error: " + err.Error()
-			if stream.ExitCode(err) != 65 {
-				t.Errorf("%v has exit code %d", err, stream.ExitCode(err))
+			_, why := tally.Items()
+			got = "error: " + why
+			if mark, _ := parseEntryMark(at); err != stream.ErrGap || mark.read != 1 {
+				t.Errorf("%s is no gap: %v, at %+v", tc.entry, err, mark)
 			}
 		}
 		if want := strings.ReplaceAll(tc.want, "STREAM", "redis://"+server.Addr+"/0/"+name); got != want {

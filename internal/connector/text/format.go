@@ -12,26 +12,26 @@ import (
 
 // format is a kind of data that is no text.
 type format struct {
-	name  string
-	magic []string // it begins with one of these; ? is any byte
-	tool  string   // prints the text in it
-	ext   string   // a tap decompresses a file that is named so; "": none
+	name     string
+	magic    []string // it begins with one of these; ? is any byte
+	tool     string   // prints the text in it
+	unpacked bool     // a tap of files decompresses it
 }
 
 // formatBytes is how many bytes tell a format.
 const formatBytes = 10
 
 var formats = []format{
-	{"gzip", []string{"\x1f\x8b\x08"}, "gzip -dc", ".gz"},
-	{"zstd", []string{"\x28\xb5\x2f\xfd"}, "zstd -dc", ".zst"},
-	{"xz", []string{"\xfd\x37zXZ\x00"}, "xz -dc", ""},
-	{"lzma", []string{"]\x00\x00??\xff\xff\xff\xff"}, "xz -dc", ""},
-	{"bzip2", []string{"BZh?1AY&SY", "BZh?\x17rE8P\x90"}, "bzip2 -dc", ""},
-	{"zip", []string{"PK\x03\x04", "PK\x05\x06", "PK\x07\x08"}, "unzip -p", ""},
-	{"lz4", []string{"\x04\x22M\x18", "\x02\x21L\x18"}, "lz4 -dc", ""},
-	{"lzip", []string{"LZIP\x01"}, "lzip -dc", ""},
-	{"7z", []string{"\x37z\xbc\xaf\x27\x1c"}, "7z x -so", ""},
-	{"compress", []string{"\x1f\x9d\x90"}, "gzip -dc", ""},
+	{"gzip", []string{"\x1f\x8b\x08"}, "gzip -dc", true},
+	{"zstd", []string{"\x28\xb5\x2f\xfd", "P*M\x18"}, "zstd -dc", true}, // pzstd begins with a skippable frame.
+	{"xz", []string{"\xfd\x37zXZ\x00"}, "xz -dc", false},
+	{"lzma", []string{"]\x00\x00??\xff\xff\xff\xff"}, "xz -dc", false},
+	{"bzip2", []string{"BZh?1AY&SY", "BZh?\x17rE8P\x90"}, "bzip2 -dc", false},
+	{"zip", []string{"PK\x03\x04", "PK\x05\x06", "PK\x07\x08"}, "unzip -p", false},
+	{"lz4", []string{"\x04\x22M\x18", "\x02\x21L\x18"}, "lz4 -dc", false},
+	{"lzip", []string{"LZIP\x01"}, "lzip -dc", false},
+	{"7z", []string{"\x37z\xbc\xaf\x27\x1c"}, "7z x -so", false},
+	{"compress", []string{"\x1f\x9d\x90"}, "gzip -dc", false},
 }
 
 // formatOf returns the format of data that begins with head; nil: it is none of them.
@@ -51,14 +51,11 @@ func formatOf(head []byte) *format {
 	return nil
 }
 
-// RefuseFormat returns a FormatError if a file that is named like text is none. A pipe passes, since nobody can look ahead in it.
+// RefuseFormat returns a FormatError if a file is in a format that no tap decompresses. A pipe passes, since nobody can look ahead in it.
 func RefuseFormat(f Opened) error {
-	if Packing(f.Name()) != "" {
-		return nil // its unpacker looks
-	}
 	var head [formatBytes]byte
 	n, _ := f.ReadAt(head[:], 0) // the next read repeats an error
-	if format := formatOf(head[:n]); format != nil {
+	if format := formatOf(head[:n]); format != nil && !format.unpacked {
 		return &FormatError{f.Name(), format}
 	}
 	return nil
@@ -77,16 +74,13 @@ func (r *Reader) checkText(head []byte) error {
 	return nil
 }
 
-// FormatError says that a file is in a format that the tap does not decompress, or not under this name (exit 65).
+// FormatError says that a file is in a format that the tap does not decompress (exit 65).
 type FormatError struct {
 	file string
 	*format
 }
 
 func (e *FormatError) Error() string {
-	if e.ext != "" {
-		return fmt.Sprintf("%s has %s data: end its name with %s, or read it by tap: {sh: '%s <PATH'}", e.file, e.name, e.ext, e.tool)
-	}
 	text := fmt.Sprintf("%s has %s data, and weir decompresses only gzip and zstd: read it by tap: {sh: '%s PATH'}, or set records: file",
 		e.file, e.name, e.tool)
 	if e.name == "zip" {
@@ -112,6 +106,9 @@ func (r *Reader) checkJSON(pending []byte) error {
 	name, offset := r.src.At()
 	if offset != 0 {
 		return nil
+	}
+	if _, skips := r.src.(FileSkipper); r.endless && !skips && r.before > 0 {
+		return nil // A rotation does not stop a stream: the lines become dead letters.
 	}
 	if why := jsonl.Unfit(pending); why != "" {
 		return shapeError{fmt.Errorf("%s %s", name, why)}

@@ -21,8 +21,6 @@ func TestFormats(t *testing.T) {
 		{"a.bz2", "BZh91AY&SY\x01", "has bzip2 data"},
 		{"a.zip", "PK\x03\x04\x14", "has zip data"},
 		{"a", "\x04\x22\x4d\x18\x64", "has lz4 data"},
-		{"a.GZ", taptest.Pack(t, ".gz", "a\n"), "has gzip data: end its name with .gz"},
-		{"zstd.gz", taptest.Pack(t, ".zst", "a\n"), "has zstd data: end its name with .zst"},
 		{"text.xz", "BZh9 is text\n", ""},
 	} {
 		path := taptest.Write(t, dir, tc.name, tc.content)

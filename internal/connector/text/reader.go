@@ -45,6 +45,10 @@ type Reader struct {
 	ended  bool  // the source has no more bytes
 	damage error // why it has ended early; nil: it has not
 	turn   bool  // what is pending is the rest of a file, and another follows
+
+	endless    bool  // bad items are set aside
+	skipping   bool  // what is pending begins within a line that was set aside
+	incomplete error // takes the place of io.EOF; see setAside
 }
 
 // NewReader makes the reader of a source that is no CSV.
@@ -52,6 +56,9 @@ func NewReader(c Config, src Source, r Rule, before int64) *Reader {
 	made := &Reader{src: src, rule: r, spread: c.Spread, origin: c.Origin, before: before, json: c.JSON, raw: c.Raw, skipBlank: c.SkipBlank}
 	if c.Numbered {
 		made.number = newNumbering()
+	}
+	if s, ok := src.(Endless); ok {
+		made.endless = s.Endless()
 	}
 	return made
 }
@@ -67,23 +74,32 @@ func NewLiveReader(c Config, src Source) stream.Reader {
 // Source returns what r reads.
 func (r *Reader) Source() Source { return r.src }
 
+// CutAt has the next records end at the first newline with which they have n bytes.
+func (r *Reader) CutAt(n int) {
+	r.rule.Cut = CutFixed
+	r.rule.Block = n
+	r.spread = nil
+}
+
 // Next returns the next record. Body and mark are the caller's until the next call.
 func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	if r.skipping {
+		return r.skipLine(ctx, plainLineBytes)
+	}
 	for {
 		pending := r.buf[r.head:]
 		if r.before == 0 {
 			if err := r.checkText(pending); err != nil {
-				return stream.Out{}, nil, err
+				return r.badFile(ctx, err)
 			}
 		}
 		if err := r.checkJSON(pending); err != nil {
-			return stream.Out{}, nil, err
+			return r.badFile(ctx, err)
 		}
 		n, ok := r.next(pending, r.ended || r.turn)
 		switch {
 		case !ok:
-			name, offset := r.src.At()
-			return stream.Out{}, nil, &DataError{File: name, Offset: offset, RecordMax: r.rule.RecordMax}
+			return r.longLine(ctx)
 		case n > 0:
 			out := stream.Out{Body: bytes.TrimSuffix(pending[:n], newline)}
 			if r.origin != nil {
@@ -101,7 +117,7 @@ func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 			}
 			return out, r.src.Take(pending[:n]), nil
 		case r.ended:
-			return stream.Out{}, nil, cmp.Or(r.damage, io.EOF)
+			return r.badFile(ctx, cmp.Or(r.damage, r.incomplete, io.EOF))
 		}
 		r.turn = false
 		if err := r.fill(ctx); err != nil {
@@ -113,7 +129,7 @@ func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 // ReadMin is the least room that a read is offered, in bytes: what a pipe holds (pipe(7)).
 const ReadMin = 64 << 10
 
-// fill reads once.
+// fill reads more.
 func (r *Reader) fill(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -130,10 +146,7 @@ func (r *Reader) fill(ctx context.Context) error {
 		}
 		r.buf, r.head = append(to, pending...), 0
 	}
-	end := len(r.buf)
-	n, err := r.src.Read(ctx, r.buf[end:end+room])
-	r.buf = r.buf[:end+n]
-	switch {
+	switch err := r.read(ctx, len(r.buf)+room); {
 	case errors.Is(err, io.EOF):
 		r.ended = true
 	case errors.Is(err, ErrTurn):
@@ -147,6 +160,20 @@ func (r *Reader) fill(ctx context.Context) error {
 		return err
 	}
 	return nil
+}
+
+// read appends to the buffer, up to a length. Within a long line it reads again at once, since searching and moving all of the line after
+// each short read would take quadratic time.
+func (r *Reader) read(ctx context.Context, limit int) error {
+	for {
+		end := len(r.buf)
+		n, err := r.src.Read(ctx, r.buf[end:limit])
+		r.buf = r.buf[:end+n]
+		long := end-r.head >= ReadMin && len(r.buf)-r.head <= r.rule.BodyMax()
+		if err != nil || !long || len(r.buf) == limit || bytes.IndexByte(r.buf[end:], '\n') >= 0 || bytes.IndexByte(r.buf[end:], '\r') >= 0 {
+			return err
+		}
+	}
 }
 
 // Done has nothing to do: a mark says all there is to know.

@@ -120,19 +120,25 @@ func (r *Rows) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	if r.files != nil && r.files.Exhausted() {
 		return stream.Out{}, nil, io.EOF
 	}
+	if r.skipping {
+		return r.skipLine(ctx, r.form.LineBytes)
+	}
 	for {
-		if r.path == "" {
-			r.path, _ = r.src.At()
-		}
 		var err error
 		switch ended := r.ended || r.turn; {
+		case r.path == "":
+			err = r.enter()
 		case r.form == nil:
 			err = r.detect(ctx)
 		case r.head+r.lead+r.size > len(r.buf) && ended: // damage has cut off what was there
-			return stream.Out{}, nil, cmp.Or(r.damage, io.EOF)
+			err = io.EOF
 		default:
 			var whole bool
-			if whole, err = r.objects(r.buf[min(r.head+r.lead, len(r.buf)):], ended); err != nil {
+			whole, err = r.objects(r.buf[min(r.head+r.lead, len(r.buf)):], ended)
+			if wrong, ok := err.(*csv.RowError); ok && r.endless {
+				return r.badRow(ctx, wrong)
+			}
+			if err != nil {
 				break
 			}
 			if !whole {
@@ -142,7 +148,7 @@ func (r *Rows) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 			}
 		}
 		if err != nil {
-			return stream.Out{}, nil, cmp.Or(r.damage, r.named(err)) // a row that the damage cuts short is not to blame
+			return r.badFile(ctx, cmp.Or(r.damage, r.named(err))) // a row that the damage cuts short is not to blame
 		}
 	}
 }
@@ -177,7 +183,7 @@ func (r *Rows) detect(ctx context.Context) error {
 	return nil
 }
 
-// more continues to read, in the next file if this one has ended. If that is not read from its start, more reads its form.
+// more continues to read, in the next file if this one has ended.
 func (r *Rows) more(ctx context.Context) error {
 	if !r.ended && !r.turn {
 		return r.fill(ctx)
@@ -190,15 +196,20 @@ func (r *Rows) more(ctx context.Context) error {
 	}
 	if r.ended {
 		r.some = true // a further call does not warn again
-		return io.EOF
+		return cmp.Or(r.incomplete, io.EOF)
 	}
 	r.turn = false
 	r.csvFile = csvFile{}
-	if r.files != nil {
-		if path, offset := r.src.At(); offset > 0 {
-			return r.Resume(path, offset)
-		}
+	return nil
+}
+
+// enter begins the next file. If that is not read from its start, enter reads its form.
+func (r *Rows) enter() error {
+	path, offset := r.src.At()
+	if r.files != nil && offset > 0 {
+		return r.Resume(path, offset)
 	}
+	r.path = path
 	return nil
 }
 

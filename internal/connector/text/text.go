@@ -3,7 +3,7 @@
 //	Source ──bytes──> Reader ──> Out{Body: a line, or a block of lines}, Position
 //
 // A record's body has no final newline. The records of a tap, each followed by a newline, are what `cat` prints of its input, except
-// that a missing last newline is added. Files named .gz and .zst are decompressed first, and rows of CSV become lines of JSON.
+// that a missing last newline is added. Files of gzip and zstd are decompressed first, and rows of CSV become lines of JSON.
 //
 // Config is public as tap.Config, so what only connectors need of it is in functions, not in methods. The package never writes, reads
 // one buffer ahead at most, and starts no goroutines.

@@ -2,12 +2,15 @@ package text
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
+	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/zstd"
@@ -25,6 +28,7 @@ type Unpacker struct {
 	packed *bufio.Reader
 	read   int64     // bytes of file
 	text   io.Reader // nil until the first Read
+	err    error     // has ended the text
 	Free   func()    // releases the decoder
 }
 
@@ -39,9 +43,37 @@ func Packing(name string) string {
 	return ""
 }
 
+// sniffBytes is how much of a file tells damaged compressed data from text.
+const sniffBytes = 512
+
+// PackingOf is how a file is packed, going by its first bytes; "": not at all. The name counts only for a pipe, and for bytes that are
+// neither text nor of a known format, so that a damaged header is reported.
+func PackingOf(f io.ReaderAt, name string) string {
+	head := make([]byte, sniffBytes)
+	n, err := f.ReadAt(head, 0)
+	head = head[:n]
+	switch format := formatOf(head); {
+	case format != nil && format.unpacked:
+		return format.name
+	case err != nil && err != io.EOF, format == nil && isBinary(head):
+		return Packing(name)
+	}
+	return ""
+}
+
+// isBinary reports whether the start of a file is no text in any common encoding.
+func isBinary(head []byte) bool {
+	if len(head) == 0 || InUTF16(head) {
+		return false
+	}
+	cutShort := slices.ContainsFunc(formats, func(f format) bool { return f.unpacked && strings.HasPrefix(f.magic[0], string(head)) })
+	control := slices.ContainsFunc(head, func(b byte) bool { return b < '\t' })
+	return cutShort || bytes.IndexByte(head, 0) >= 0 || control && !utf8.Valid(head)
+}
+
 // NewUnpacker returns nil for a file that is not packed.
 func NewUnpacker(f Opened) *Unpacker {
-	kind := Packing(f.Name())
+	kind := PackingOf(f, f.Name())
 	if kind == "" {
 		return nil
 	}
@@ -50,7 +82,7 @@ func NewUnpacker(f Opened) *Unpacker {
 	return u
 }
 
-// Unpacked reads the text of a file, unpacked where its name ends in .gz or .zst, as the taps of files do.
+// Unpacked reads the text of a file, unpacked if it is gzip or zstd, as the taps of files do.
 func Unpacked(f *os.File) io.Reader {
 	if u := NewUnpacker(f); u != nil {
 		return u
@@ -75,27 +107,29 @@ func (c counting) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (u *Unpacker) Read(p []byte) (int, error) {
-	if err := u.begin(); err != nil {
-		return 0, u.damaged(err)
+// Read fills p if it can. A decoder gives one window at a time, after each of which the caller would search a long row again.
+func (u *Unpacker) Read(p []byte) (n int, err error) {
+	if u.text == nil && u.err == nil {
+		u.err = u.damaged(u.begin())
 	}
-	n, err := u.text.Read(p)
-	if err != nil && err != io.EOF {
-		err = u.damaged(err)
+	for n < len(p) && u.err == nil {
+		more, err := u.text.Read(p[n:])
+		n += more
+		u.err = u.damaged(err)
 	}
-	return n, err
+	if n > 0 {
+		return n, nil
+	}
+	return 0, u.err
 }
 
 // begin reads the head of the file.
 func (u *Unpacker) begin() error {
-	if u.text != nil {
-		return nil
-	}
 	if _, err := u.packed.Peek(1); err == io.EOF {
-		return io.ErrUnexpectedEOF // even an empty text has a header when it is compressed
+		return err
 	}
 	head, _ := u.packed.Peek(formatBytes) // the next read repeats an error
-	if f := formatOf(head); f != nil && f.name != u.kind {
+	if f := formatOf(head); f != nil && !f.unpacked {
 		return &FormatError{u.file.Name(), f}
 	}
 	if u.kind == "gzip" {
@@ -154,7 +188,7 @@ func (m *members) Read(p []byte) (int, error) {
 // damaged returns the error of a read. Only where the data is wrong is that a DamagedError.
 func (u *Unpacker) damaged(err error) error {
 	_, other := errors.AsType[*FormatError](err)
-	if _, disk := errors.AsType[*fs.PathError](err); other || disk {
+	if _, disk := errors.AsType[*fs.PathError](err); other || disk || err == nil || err == io.EOF {
 		return err
 	}
 	return &DamagedError{File: u.file.Name(), Kind: u.kind, Offset: u.Taken(), Err: err}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/base/aside"
 	"weir/internal/base/glob"
 	"weir/internal/connector/text"
 	"weir/stream"
@@ -61,6 +62,13 @@ func (r *eachFile) Next(ctx context.Context) (stream.Out, stream.Position, error
 		r.view.expect(r.pass.todo[len(r.pass.todo)-len(r.names)+1:])
 	}
 	written, err := r.read(path)
+	_, large := errors.AsType[*FileSizeError](err)
+	skipped := large && r.tap.cfg.Watch
+	if skipped {
+		aside.Set(ctx, err)
+		r.body = r.body[:0]
+		err = nil
+	}
 	if r.pass != nil {
 		i := len(r.pass.todo) - len(r.names)
 		if r.pass.skips(i, err) {
@@ -94,6 +102,9 @@ func (r *eachFile) Next(ctx context.Context) (stream.Out, stream.Position, error
 		r.place.digests = r.pass.digestsAt(r.place.name)
 	}
 	r.mark = r.place.append(r.mark[:0])
+	if skipped {
+		return stream.Out{}, r.mark, stream.ErrGap
+	}
 	return out, r.mark, nil
 }
 

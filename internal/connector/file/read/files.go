@@ -22,7 +22,7 @@ import (
 	"weir/stream"
 )
 
-// File is a tap that reads one file once, to its end. It unpacks a file named .gz or .zst; offsets are of the unpacked text.
+// File is a tap that reads one file once, to its end. It unpacks gzip and zstd; offsets are of the unpacked text.
 // A large file that is shared and not packed is read in up to 64 ranges, by several nodes.
 func File(path string, cfg text.Config) (stream.Tap, error) {
 	if err := cfg.Validate(); err != nil {
@@ -32,7 +32,7 @@ func File(path string, cfg text.Config) (stream.Tap, error) {
 		return nil, errors.New("tap file: the path is empty")
 	}
 	// A newline within quotes of CSV looks like one that ends a row.
-	if cfg.Shared && !cfg.CSV && !cfg.Files && text.Packing(path) == "" {
+	if cfg.Shared && !cfg.CSV && !cfg.Files && !mayBePacked(path) {
 		return &rangesTap{Scope: text.NewScope(true, true), cfg: cfg, path: path, each: rangeBytesMin}, nil
 	}
 	return &filesTap{Scope: text.NewScope(cfg.Shared, true), cfg: cfg, partition: glob.Text(path), path: path}, nil
@@ -53,6 +53,7 @@ type filesTap struct {
 	idle   idle
 	shelf  shelf
 	tally
+	reasons
 
 	unpacked unpacked
 }
@@ -195,7 +196,7 @@ func (t *filesTap) text(src *files, from place) (stream.Reader, error) {
 		return text.NewReader(t.cfg, src, r, from.before), nil
 	}
 	rows := text.NewRows(t.cfg, src, r, from.before, src.place.how == r.How(legacyReading))
-	if src.place.offset > 0 && src.index < len(src.paths) {
+	if src.place.offset > 0 && src.index < len(src.paths) && !src.Endless() { // Else Next does it, and can set the file aside.
 		if err := rows.Resume(src.paths[src.index], src.place.offset); err != nil {
 			src.Close()
 			return nil, err
@@ -240,6 +241,9 @@ func (s *files) begin(from place) error {
 	err := s.open(s.place, from.offset > 0)
 	if errors.Is(err, fs.ErrNotExist) && from.offset > 0 {
 		return text.Reset("%s is gone, and %d bytes of it were read before", s.paths[s.index], from.offset)
+	}
+	if s.Endless() && stream.ExitCode(err) == 65 {
+		return nil // The first read meets it again, and the file is set aside.
 	}
 	if err == nil && s.in != nil && s.place.before == 0 && s.place.offset == 0 {
 		s.place.head = s.in.begin(0)

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weir/internal/base/aside"
 	"weir/internal/base/glob"
 	"weir/internal/connector/text"
 	"weir/stream"
@@ -37,7 +38,7 @@ const (
 // is gone, the error is stream.ErrReset. ../DESIGN.md says how it knows the files.
 //
 // With cfg.Block a record has all lines that are there. Such a tap is a stream.RereadTap that continues in a new generation at each
-// start. So lines that were not acked at a crash may reach the sinks twice.
+// start. Without cfg.LedgerDir, lines that were not acked at a crash may then reach the sinks twice.
 func Follow(path string, cfg text.Config) (stream.Tap, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("tap follow %s: %w", path, err)
@@ -58,6 +59,7 @@ type followTap struct {
 	path string
 
 	began atomic.Pointer[place] // the start of the file with which the reading began, for the lag before the first ack
+	reasons
 }
 
 func (t *followTap) Partitions(context.Context) ([]string, error) {
@@ -80,7 +82,7 @@ func (t *followTap) Open(_ context.Context, partition string, at stream.Position
 	if err != nil {
 		return nil, fmt.Errorf("open tap %s: %w", partition, err)
 	}
-	src := &follower{path: t.path, log: text.Logger(t.cfg), place: from, began: &t.began}
+	src := &follower{path: t.path, log: text.Logger(t.cfg), place: from, began: &t.began, idle: &t.reasons}
 	if len(at) > 0 {
 		src.lost, src.begins = true, true
 		if err := src.search(); err != nil && !errors.Is(err, text.ErrAgain) {
@@ -115,6 +117,8 @@ type follower struct {
 	path  string
 	log   *slog.Logger
 	began *atomic.Pointer[place] // of the tap
+	idle  *reasons               // of the tap
+	ends  bool                   // it ends where it would wait for more text
 
 	in      *input    // nil: the next is to be opened
 	had     int64     // bytes of it read
@@ -138,16 +142,23 @@ type follower struct {
 func (s *follower) Read(ctx context.Context, p []byte) (int, error) {
 	for {
 		n, err := s.look(p)
+		if _, damaged := errors.AsType[*text.DamagedError](err); damaged && s.in != nil {
+			aside.Set(ctx, err)
+			return 0, s.turn()
+		}
+		if err == nil && s.trouble != "" {
+			s.trouble = ""
+			s.idle.Clear()
+		}
 		switch _, config := errors.AsType[*stream.ConfigError](err); {
 		case n > 0:
-			s.trouble = ""
 			return n, nil
 		case errors.Is(err, text.ErrTurn), errors.Is(err, text.ErrAgain), errors.Is(err, stream.ErrReset), config, stream.ExitCode(err) == 65:
 			return 0, err
 		case err != nil:
 			s.complain(err)
-		default:
-			s.trouble = ""
+		case s.ends && s.next == nil:
+			return 0, io.EOF
 		}
 		if err := text.Rest(ctx, followEvery); err != nil {
 			return 0, err
@@ -159,6 +170,7 @@ func (s *follower) Read(ctx context.Context, p []byte) (int, error) {
 func (s *follower) complain(err error) {
 	if s.trouble != err.Error() {
 		s.trouble = err.Error()
+		s.idle.Store(s.path, fmt.Sprintf("it cannot read %s: %v", glob.Text(s.path), unwrapPath(err)))
 		s.log.Warn("a file that is followed cannot be read: it is waited for", "file", s.path, "err", err)
 	}
 }
@@ -188,8 +200,7 @@ func (s *follower) look(p []byte) (int, error) {
 		case n > 0:
 			return n, nil
 		case damaged:
-			s.log.Warn("a rotated file is damaged: what is behind that is lost", "err", err)
-			return 0, s.turn()
+			return 0, err
 		case err != nil && err != io.EOF:
 			return 0, s.lose(err)
 		}
@@ -259,6 +270,10 @@ func (s *follower) openNext(last *input) (in *input, rotated bool, err error) {
 	if in, err = openInput(nil, path); err != nil {
 		return nil, false, err
 	}
+	if next == nil && in.packed != nil {
+		in.Close()
+		return nil, false, &stream.ConfigError{Err: fmt.Errorf("%s is compressed, so it cannot be followed: leave follow out", path)}
+	}
 	if next != nil && !os.SameFile(in.info, next.info) {
 		in.Close()
 		return nil, false, errors.New("a rotated file was renamed as it was opened")
@@ -278,6 +293,8 @@ func statRegular(path string) (os.FileInfo, error) {
 // use makes in, which stands at the place's offset, the file that is read.
 func (s *follower) use(in *input) {
 	_ = s.Close()
+	s.idle.Clear()
+	s.trouble = ""
 	s.in = in
 	s.had = s.place.offset
 	s.ended = false
@@ -422,6 +439,9 @@ func (s *follower) Take(p []byte) stream.Position {
 	s.mark = s.place.append(s.mark[:0])
 	return s.mark
 }
+
+// Endless implements text.Endless.
+func (s *follower) Endless() bool { return true }
 
 func (s *follower) At() (string, int64) { return s.path, s.place.offset }
 

@@ -2,6 +2,8 @@ package read
 
 import (
 	"context"
+	"math/rand/v2"
+	"strconv"
 	"sync/atomic"
 
 	"weir/internal/connector/text"
@@ -10,7 +12,7 @@ import (
 
 // followBlocks follows a file, and makes one record of the lines that are there. Where such a block ends depends on the moment, so no
 // reader can number records as an earlier one did. Sinks would drop its blocks for others that had their numbers. Therefore a generation
-// has one reader: the next one resets, and the ledger takes the acked position to the new generation.
+// has one reader: the next one only repeats the noted cuts, if any, and the ledger takes the acked position to the new generation.
 type followBlocks struct {
 	*followTap
 	ledger []byte
@@ -23,7 +25,7 @@ const (
 	ledgerWithin = 'w' // nothing is acked, and the position tells in which file the reading began
 )
 
-// recutError is the reset with which each later reader of a generation begins.
+// recutError is the reset of a later reader of a generation that has no cuts to repeat.
 type recutError struct{}
 
 func (recutError) Error() string {
@@ -41,29 +43,41 @@ func (t followBlocks) Open(_ context.Context, partition string, at stream.Positi
 		return nil, err
 	}
 	if len(at) > 0 {
-		return nil, recutError{}
+		return t.recut(append([]byte{ledgerBehind}, at...), at)
 	}
-	r := text.NewRule(t.cfg, text.CutRead)
-	src := &follower{path: t.path, log: text.Logger(t.cfg), began: &t.began}
-	if len(t.ledger) > 0 {
-		if from, err := parseMark(t.ledger[1:]); err == nil { // else all is read again
-			src.place = from
-			src.lost = true
-			src.again = t.ledger[0] == ledgerWithin
-		}
+	src, start := t.source(t.ledger, strconv.FormatUint(rand.Uint64(), 36))
+	r := text.NewReader(t.cfg, src, text.NewRule(t.cfg, text.CutRead), start)
+	if t.cfg.LedgerDir == "" {
+		return r, nil
 	}
-	src.place.how = r.How("follow")
-	before := src.place.before
-	if src.again {
-		before = 0
-	}
-	return text.NewReader(t.cfg, src, r, before), nil
+	return &cutWriter{Reader: r, src: src, path: t.cutsPath(), log: src.log, start: start}, nil
 }
 
-// Again resets too: more records than the first may have gone out.
+// source returns the text after a ledger, and its offset in the partition. Its positions have the name of their generation.
+func (t followBlocks) source(ledger []byte, generation string) (src *follower, start int64) {
+	src = &follower{path: t.path, log: text.Logger(t.cfg), began: &t.began, idle: &t.reasons}
+	if len(ledger) > 0 {
+		if from, err := parseMark(ledger[1:]); err == nil { // else all is read again
+			src.place = from
+			src.lost = true
+			src.again = ledger[0] == ledgerWithin
+		}
+	}
+	src.place.how = text.NewRule(t.cfg, text.CutRead).How("follow")
+	src.place.name = generation
+	if src.again {
+		return src, 0
+	}
+	return src, src.place.before
+}
+
+// Again implements stream.Comparer. More records than the first may have gone out.
 func (t followBlocks) Again(_ context.Context, _ string, first stream.Position) (stream.Reader, error) {
 	t.first.Store(&first)
-	return nil, recutError{}
+	if len(t.ledger) > 0 {
+		return t.recut(t.ledger, first)
+	}
+	return t.recut(append([]byte{ledgerWithin}, first...), first)
 }
 
 // Beyond implements stream.RereadTap.

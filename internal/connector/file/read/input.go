@@ -33,7 +33,7 @@ type input struct {
 func openInput(v *view, path string) (*input, error) { return refuseUTF16(openAny(v, path)) }
 
 // openRaw is openInput for Config.Raw.
-func openRaw(v *view, path string) (*input, error) { return refuseUTF16(openFile(v, path)) }
+func openRaw(v *view, path string) (*input, error) { return refuseUTF16(openFile(v, path, true)) }
 
 func refuseUTF16(in *input, err error) (*input, error) {
 	if err == nil && in.size > 0 {
@@ -48,7 +48,7 @@ func refuseUTF16(in *input, err error) (*input, error) {
 
 // openAny opens a file of text in any encoding.
 func openAny(v *view, path string) (*input, error) {
-	in, err := openFile(v, path)
+	in, err := openFile(v, path, false)
 	if err != nil {
 		return nil, err
 	}
@@ -59,8 +59,32 @@ func openAny(v *view, path string) (*input, error) {
 	return in, nil
 }
 
+// unpackerOf returns nil for a file that is read as it is. With Config.Raw, that is each whose name does not say otherwise.
+func unpackerOf(f text.Opened, raw bool) *text.Unpacker {
+	if raw && text.Packing(f.Name()) == "" {
+		return nil
+	}
+	return text.NewUnpacker(f)
+}
+
+// mayBePacked reports whether the name or the bytes of a file say that it is compressed.
+func mayBePacked(path string) bool {
+	if text.Packing(path) != "" {
+		return true
+	}
+	if _, err := statRegular(path); err != nil { // Opening a named pipe would wait.
+		return false
+	}
+	in, err := openFile(nil, path, false)
+	if err != nil {
+		return false // Reading the file reports it.
+	}
+	defer in.Close()
+	return in.packed != nil
+}
+
 // openFile opens the file at path for reading from its start.
-func openFile(v *view, path string) (*input, error) {
+func openFile(v *view, path string, raw bool) (*input, error) {
 	f, err := openIn(v, path)
 	if err != nil && v != nil {
 		return nil, err
@@ -68,7 +92,7 @@ func openFile(v *view, path string) (*input, error) {
 		return nil, fmt.Errorf("read the input: %w%s", err, whyMissing(path, err))
 	}
 	info, err := f.Stat()
-	in := &input{Opened: f, info: info, packed: text.NewUnpacker(f), regular: err == nil && info.Mode().IsRegular()}
+	in := &input{Opened: f, info: info, packed: unpackerOf(f, raw), regular: err == nil && info.Mode().IsRegular()}
 	switch {
 	case err != nil:
 	case info.IsDir():

@@ -109,12 +109,12 @@ func (u *unpacked) note(path string, in *input, text int64) {
 
 // after returns how many bytes of a file come after an offset in its text. Of a compressed file that is an estimate.
 func (u *unpacked) after(f found, offset int64) int64 {
-	if text.Packing(f.path) == "" {
-		return f.size - offset
-	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	r := u.files[f.path]
+	r, known := u.files[f.path]
+	if !known && text.Packing(f.path) == "" {
+		return max(0, f.size-offset)
+	}
 	return f.size - int64(float64(r.packed)*(float64(min(offset, r.text))/float64(max(r.text, 1))))
 }
 

@@ -78,19 +78,30 @@ func (p *pass) trace(ctx context.Context) error {
 	if len(m.loose) == 0 {
 		return nil
 	}
-	if open = m.renamed(open); !m.cfg.Files {
+	open = m.renamed(open)
+	if p.tap.apart() {
+		p.keepDeparted(m)
+	}
+	if !m.cfg.Files {
 		m.copied(ctx, open)
 	}
 	p.keepUnseen(m.loose)
 	return context.Cause(ctx)
 }
 
-// give moves the entry of a key to a file. The entry covers nothing until the pass has compared the text.
-func (m *moves) give(key uint64, f found) {
+// release takes a loose entry away from its path.
+func (m *moves) release(key uint64) entry {
 	e := m.loose[key]
-	if delete(m.loose, key); m.files[key] == e {
+	delete(m.loose, key)
+	if m.files[key] == e {
 		delete(m.files, key)
 	}
+	return e
+}
+
+// give moves the entry of a key to a file. The entry covers nothing until the pass has compared the text.
+func (m *moves) give(key uint64, f found) {
+	e := m.release(key)
 	e.key = f.key
 	e.id = 0
 	e.lineage = f.lineage

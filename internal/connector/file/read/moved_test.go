@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"weir/internal/base/platform"
 	"weir/internal/connector/taptest"
@@ -100,4 +102,20 @@ func TestLogIsReadOnceThroughItsRotations(t *testing.T) {
 			t.Fatalf("after %s the run reads %q, want %q", step[0], got, step[1])
 		}
 	}
+}
+
+func TestPassWaitsForTheTruncation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		r := &runs{t: t, make: func() (stream.Tap, error) { return Glob([]string{dir + "/*"}, text.Config{}) }}
+		rotateLogs(t, dir, "write app.log 1/")
+		r.run(-1, false)
+		rotateLogs(t, dir, "append app.log 2/;copy app.log app.log.1")
+		copied, _, _ := stat(dir + "/app.log.1")
+		time.Sleep(time.Until(time.Unix(0, copied.changed))) // The bubble's clock gets the time of the disk.
+		time.AfterFunc(1100*time.Millisecond, func() { rotateLogs(t, dir, "write app.log 3/") })
+		if got := strings.Join(r.run(-1, false), " "); got != "3 2" {
+			t.Errorf("read %q", got)
+		}
+	})
 }

@@ -107,10 +107,30 @@ func (v *view) open(path string) (_ text.Opened, err error) {
 	return o, nil
 }
 
-// load opens an object, finds the first line of a range, and reads the head. Any goroutine may call it.
+// load opens a part. Only its bytes tell that an object is compressed, and must not be split. Then the first range has all of it, and the
+// others are empty. Any goroutine may call it.
 func (v *view) load(ctx context.Context, p *part) (*objectFile, error) {
+	if !p.ranged() {
+		return v.loadHead(ctx, p, headBytes)
+	}
+	whole, err := v.loadHead(ctx, &part{Object: p.Object, span: span{0, p.Size}}, headBytesMin)
+	if err != nil {
+		return nil, err
+	}
+	_ = whole.Close() // A read opens it again.
+	switch {
+	case text.PackingOf(whole, p.Path) == "" && text.RefuseFormat(whole) == nil:
+		return v.loadHead(ctx, p, headBytes)
+	case p.first == 0:
+		return whole, nil
+	}
+	return &objectFile{view: v, part: p, start: p.end, short: true}, nil
+}
+
+// loadHead opens an object, finds the first line of a range, and reads a head of up to size bytes.
+func (v *view) loadHead(ctx context.Context, p *part, size int64) (*objectFile, error) {
 	o := &objectFile{view: v, part: p, start: max(0, p.first-1)}
-	buf := make([]byte, max(headBytesMin, min(headBytes, p.Size-o.start+1))) // One more byte shows the end.
+	buf := make([]byte, max(headBytesMin, min(size, p.Size-o.start+1))) // One more byte shows the end.
 	for seeks := p.first > 0; !o.ended && len(o.head) < len(buf) || seeks && !o.ended; {
 		n, err := o.download(ctx, buf[len(o.head):], o.start+int64(len(o.head)))
 		if err != nil && err != io.EOF {

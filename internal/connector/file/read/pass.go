@@ -188,7 +188,7 @@ func (p *pass) add(ctx context.Context, f found) error {
 		p.tap.noteUnreadable(p.partition, f.path, unwrapPath(err))
 	case err != nil:
 		return err
-	case had.is(e) && len(had.next) == 0:
+	case had.is(e) && len(had.next) == 0 && !had.damaged:
 		p.ledger.files[f.key], p.same = f.entry(e.size, e.sum), append(p.same, f)
 	case had.is(e) && !p.tap.cfg.Files:
 		if had.behind().offset < e.size {
@@ -246,6 +246,9 @@ func (p *pass) resume(ctx context.Context, from place) error {
 // begins notes that the reading of a file begins.
 func (p *pass) begins(i int) {
 	t := p.todo[i]
+	if t.begun { // It was read ahead of a file that was set aside.
+		return
+	}
 	p.tap.noteUnreadable(p.partition, t.path, nil)
 	if t.replaced {
 		text.Logger(p.tap.cfg).Warn("a file has another content than the one that was read: it is read from its start", "file", t.path)

@@ -10,6 +10,7 @@ import (
 
 	"weir/internal/connector/csv"
 	"weir/internal/connector/text"
+	"weir/stream"
 )
 
 // point is a byte of a file's text, with the checksums of what is before it.
@@ -31,6 +32,8 @@ type prefix struct {
 	line point  // behind its last whole line, or row of CSV
 	next []byte // up to two characters that follow
 	ends int    // how many bytes of next are the end of a line
+
+	damaged bool // a watched file cannot be decompressed any further
 }
 
 // toEnd is a limit for readPrefix that no file reaches.
@@ -48,7 +51,7 @@ func readPrefix(ctx context.Context, c text.Config, v *view, path string, first,
 	if v != nil {
 		content = f // a range is a file of its own there, so first is 0
 	}
-	if u := text.NewUnpacker(f); u != nil && !c.Files {
+	if u := unpackerOf(f, c.Raw); u != nil && !c.Files {
 		defer func() { u.Free() }()
 		content = u
 	}
@@ -85,7 +88,11 @@ func readPrefix(ctx context.Context, c text.Config, v *view, path string, first,
 	if err == nil {
 		p.next, p.ends, err = lines.NextLineEnd(content)
 	}
-	if err == io.EOF {
+	p.damaged = c.Watch && stream.ExitCode(err) == 65
+	if p.damaged && p.end.offset < limit {
+		p.end = p.line // No reader takes a line that the damage cuts short.
+	}
+	if err == io.EOF || p.damaged {
 		err = nil
 	}
 	return p, err

@@ -135,6 +135,9 @@ type ranged struct {
 
 // begin goes to the place, or to the range's first line.
 func (s *ranged) begin(fresh bool) (err error) {
+	if s.in.packed != nil {
+		return fmt.Errorf("%s has become a compressed file since its tap started: start the node again", s.in.Name())
+	}
 	start := s.start
 	if fresh {
 		s.place.offset = start

@@ -61,6 +61,9 @@ func (t *filesTap) Unread(_ context.Context, partition string, ledger []byte) (b
 	}
 	if unread {
 		t.idle.Delete(partition)
+		t.reasons.Delete(partition)
+	} else if err == nil && t.cfg.Watch {
+		t.reasons.Store(partition, p.whyIdle())
 	}
 	return unread, err
 }
@@ -166,7 +169,7 @@ func (t beyond) open(ctx context.Context, partition string, at stream.Position, 
 	if err != nil {
 		return nil, err
 	}
-	p, open, err := t.survey(partition, t.ledger, true, from.name)
+	p, open, err := t.settled(ctx, partition, from.name)
 	if err == nil {
 		err = p.prepare(ctx)
 	}

@@ -178,7 +178,7 @@ func (in *input) isPackedIn(path string) bool {
 	}
 	defer other.Close()
 	content := other.look(headMax)
-	whole := int64(len(content)) < headMax && other.failed == nil
+	whole := int64(len(content)) < headMax && other.failed == nil && other.info.Size() > 0
 	own := make([]byte, len(content)+1)
 	n, _ := in.ReadAt(own, 0) // less, where it cannot be read
 	return n >= len(content) && bytes.Equal(own[:len(content)], content) && (!whole || n == len(content))

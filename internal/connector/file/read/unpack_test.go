@@ -110,17 +110,15 @@ func TestUnpackErrors(t *testing.T) {
 		at                  stream.Position
 		err                 string // FILE stands for the path
 	}{
-		{"empty", "empty.gz", "", nil, "FILE: the gzip data ends in the middle, at byte 0: the file was cut short"},
-		{"empty", "empty.zst", "", nil, "FILE: the zstd data ends in the middle, at byte 0: the file was cut short"},
 		{"in the head", "head.gz", gz[:5], nil, "FILE: the gzip data ends in the middle, at byte 5: the file was cut short"},
 		{"in the head", "head.zst", zst[:3], nil, "FILE: the zstd data ends in the middle, at byte 3: the file was cut short"},
 		{"in the middle", "mid.gz", gz[:len(gz)/2], nil, fmt.Sprintf("FILE: the gzip data ends in the middle, at byte %d: the file was cut short", len(gz)/2)},
 		{"in the middle", "mid.zst", zst[:len(zst)/2], nil, fmt.Sprintf("FILE: the zstd data ends in the middle, at byte %d: the file was cut short", len(zst)/2)},
 		{"in the second", "second.gz", gz + gz[:len(gz)-1], nil, fmt.Sprintf("FILE: the gzip data ends in the middle, at byte %d: the file was cut short", 2*len(gz)-1)},
 		{"in the second", "second.zst", zst + zst[:len(zst)-1], nil, fmt.Sprintf("FILE: the zstd data ends in the middle, at byte %d: the file was cut short", 2*len(zst)-1)},
-		{"text", "text.gz", lines, nil, "FILE: this is no gzip data, or damaged, at byte 0: gzip: invalid header"},
-		{"a short text", "short.gz", "abc", nil, "FILE: this is no gzip data, or damaged, at byte 0: gzip: invalid header"},
-		{"text", "text.zst", lines, nil, "FILE: this is no zstd data, or damaged, at byte 4: invalid input: magic number mismatch"},
+		{"a damaged head", "magic.gz", flip(gz, 0), nil, "FILE: this is no gzip data, or damaged, at byte 0: gzip: invalid header"},
+		{"a few bytes", "short.gz", "a\x00c", nil, "FILE: this is no gzip data, or damaged, at byte 0: gzip: invalid header"},
+		{"a damaged head", "magic.zst", flip(zst, 0), nil, "FILE: this is no zstd data, or damaged, at byte 4: invalid input: magic number mismatch"},
 		{"flipped", "sum.gz", flip(gz, len(gz)-6), nil, fmt.Sprintf("FILE: this is no gzip data, or damaged, at byte %d: gzip: invalid checksum", len(gz))},
 		{"flipped", "sum.zst", flip(zst, len(zst)-2), nil, fmt.Sprintf("FILE: this is no zstd data, or damaged, at byte %d: CRC check failed", len(zst))},
 		{"behind zeros", "zeros.gz", gz + "\x00\x00" + gz, nil, fmt.Sprintf("FILE: this is no gzip data, or damaged, at byte %d: gzip: invalid header", len(gz)+3)},
@@ -277,5 +275,55 @@ func TestPackedHead(t *testing.T) {
 				t.Errorf("%s of %q: %s, want %s", name, content, got, want)
 			}
 		}
+	}
+}
+
+func TestCompressionIsKnownByTheBytes(t *testing.T) {
+	for name, tc := range map[string]struct{ content, want string }{
+		"gzip":      {taptest.Pack(t, ".gz", "1\n2\n"), "1\n2\n"},
+		"zstd.gz":   {taptest.Pack(t, ".zst", "1\n"), "1\n"},
+		"pzstd":     {"P*M\x18\x00\x00\x00\x00" + taptest.Pack(t, ".zst", "1\n"), "1\n"},
+		"plain.gz":  {"1\n", "1\n"},
+		"empty.gz":  {},
+		"empty.zst": {},
+	} {
+		path := taptest.Write(t, t.TempDir(), name, tc.content)
+		for _, cfg := range []text.Config{{}, {Shared: true}, {Files: true}} {
+			if cfg.Files {
+				tc.want = tc.content + "\n"
+			}
+			bodies, _, err := taptest.ReadAll(taptest.Must(taptest.Open(t, taptest.Must(File(path, cfg)), nil)))
+			if got := string(taptest.Joined(bodies)); err != nil || got != tc.want {
+				t.Errorf("%s, shared %t: read %q, error %v; want %q", name, cfg.Shared, got, err, tc.want)
+			}
+		}
+	}
+}
+
+// Each time the buffer is replaced, all of the line is copied and searched. So the allocated bytes measure the work.
+func TestLongCompressedLineCostsLinearTime(t *testing.T) {
+	const size = 8 << 20
+	path := taptest.Write(t, t.TempDir(), "a.gz", taptest.Pack(t, ".gz", strings.Repeat("x", size)))
+	r := taptest.Must(taptest.Open(t, taptest.Must(File(path, text.Config{RecordMax: 2 * size})), nil))
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	out, _, err := r.Next(t.Context())
+	runtime.ReadMemStats(&after)
+	if allocated := after.TotalAlloc - before.TotalAlloc; err != nil || len(out.Body) != size || allocated > 10*size {
+		t.Errorf("a line of %d bytes allocated %d, error %v", len(out.Body), allocated, err)
+	}
+}
+
+func TestCompressedObjectIsNotSplit(t *testing.T) {
+	content := placed("a", 1, 2000)
+	tap := (&shop{texts: map[string]string{"a": taptest.Pack(t, ".gz", content)}}).tap(text.Config{Shared: true}, "*")
+	tap.objects.each = 600
+	parts := taptest.Must(tap.Partitions(t.Context()))
+	var lines []string
+	for _, part := range parts {
+		lines = append(lines, drain(t, taptest.Must(tap.Open(t.Context(), part, nil))).bodies...)
+	}
+	if len(parts) < 3 || strings.Join(lines, "\n")+"\n" != content {
+		t.Errorf("%d partitions have %d lines", len(parts), len(lines))
 	}
 }

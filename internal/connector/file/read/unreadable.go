@@ -15,6 +15,7 @@ import (
 
 	"weir/internal/base/glob"
 	"weir/internal/connector/text"
+	"weir/stream"
 )
 
 // A file of a glob that cannot be opened does not stop the others. It gets no entry in the ledger, so a later run reads it.
@@ -105,6 +106,26 @@ func (p *pass) skips(i int, err error) bool {
 	p.tap.warnUnreadable(p.todo[i].path, failed.Err)
 	p.tap.noteUnreadable(p.partition, p.todo[i].path, failed.Err)
 	return true
+}
+
+// Endless implements text.Endless.
+func (s *files) Endless() bool { return s.pass != nil && s.tap.cfg.Watch }
+
+// SkipFile implements text.FileSkipper. The ledger gets what was taken of the file, so the rest is read when the file is repaired.
+func (s *files) SkipFile() stream.Position {
+	s.At() // It moves the place out of the files that have ended.
+	_ = s.Close()
+	s.pass.ends(s.taken, s.place.offset, s.all)
+	s.ends = []int64{s.place.offset}
+	position := s.Take(nil)
+	s.index = s.taken + 1
+	s.had = 0
+	s.whole = true
+	s.skipped = 0
+	if s.Exhausted() {
+		s.ends = nil
+	}
+	return position
 }
 
 // keepUnseen keeps the entries of files that may be there, though the listing lacks them. Else they would be read again when they are

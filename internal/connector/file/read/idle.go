@@ -1,0 +1,40 @@
+package read
+
+import (
+	"fmt"
+	"sync"
+
+	"weir/internal/base/glob"
+	"weir/internal/base/platform"
+)
+
+// reasons has for each partition why the tap reads nothing there.
+type reasons struct{ sync.Map }
+
+// Idle returns one of the reasons, or "". See connector.Abilities.
+func (r *reasons) Idle() (why string) {
+	for _, reason := range r.Range {
+		why = max(why, reason.(string))
+	}
+	return why
+}
+
+// whyIdle returns why a watched partition has nothing to read; "": all is read, or soon will be.
+func (p *pass) whyIdle() string {
+	for _, f := range p.open {
+		switch {
+		case f.empty || f.part != nil:
+		case platform.BeingWritten(f.path):
+			return fmt.Sprintf("%s is open for writing, and is read when it is closed: for a log, use file with follow", glob.Text(f.path))
+		case !f.quiet:
+			return fmt.Sprintf("%s is still being written, and is read when it has not changed for %v", glob.Text(f.path), watchQuiet)
+		}
+	}
+	if n, first := p.tap.Unreadable(p.partition); n > 0 {
+		return "it cannot read " + first
+	}
+	if p.listing.unmatched != nil {
+		return p.listing.unmatched.Error()
+	}
+	return ""
+}
