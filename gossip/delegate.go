@@ -83,11 +83,11 @@ func (d *delegate) note(n *memberlist.Node, s State) {
 		Voter:   m.voter,
 		Disk:    m.disk,
 		State:   s,
+
+		unlisted: m.apart,
 	})
 }
 
 // The other methods do nothing, because only membership is gossiped.
 func (d *delegate) NotifyMsg([]byte)                {}
 func (d *delegate) GetBroadcasts(int, int) [][]byte { return nil }
-func (d *delegate) LocalState(bool) []byte          { return nil }
-func (d *delegate) MergeRemoteState([]byte, bool)   {}

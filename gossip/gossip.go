@@ -89,6 +89,8 @@ type Member struct {
 	Disk    bool   // it has a data dir
 	State   State
 	Since   time.Time // when State began, on this node's clock
+
+	unlisted bool // Its Roles and Tags have yet to come (lists.go).
 }
 
 // Net carries gossip between nodes. Packets may be lost, streams are ordered and reliable.
@@ -126,6 +128,8 @@ type Gossip struct {
 	log       *slog.Logger
 	transport *transport
 	announced chan struct{} // length 1: self has changed
+	unlisted  chan struct{} // length 1: there is a member to ask for its lists
+	lists     []byte        // of self; nil: they are in its meta
 
 	mu      sync.Mutex
 	self    Member
@@ -145,7 +149,8 @@ func New(c Config) (*Gossip, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gossip config: Self.Addr %q: want ip:port: %w", c.Self.Addr, err)
 	}
-	if _, err := metaOf(c.Self, false).encode(); err != nil {
+	lists, err := listsOf(c.Self)
+	if err != nil {
 		return nil, fmt.Errorf("gossip config: Self: %w", err)
 	}
 	sealer, err := newSeal(c.Secret)
@@ -160,6 +165,8 @@ func New(c Config) (*Gossip, error) {
 		log:       c.Log,
 		transport: newTransport(c.Net, sealer, addr),
 		announced: make(chan struct{}, 1),
+		unlisted:  make(chan struct{}, 1),
+		lists:     lists,
 		self:      c.Self,
 		members:   make(map[topology.NodeID]Member),
 		changed:   make(chan struct{}),
@@ -185,6 +192,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 		g.prune(time.Now())
 		select {
 		case <-ctx.Done():
+		case <-g.unlisted:
 		case <-g.announced:
 			if err := list.UpdateNode(updateWait); err != nil {
 				g.log.Debug("gossip announcement is slow", "err", err)
@@ -207,6 +215,7 @@ func (g *Gossip) Members() []Member {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	ms := slices.AppendSeq(make([]Member, 0, len(g.members)), maps.Values(g.members))
+	ms = slices.DeleteFunc(ms, func(m Member) bool { return m.unlisted })
 	slices.SortFunc(ms, func(a, b Member) int { return strings.Compare(string(a.ID), string(b.ID)) })
 	return ms
 }
@@ -277,7 +286,8 @@ func (g *Gossip) lookUp(ctx context.Context) []string {
 	return slices.Concat(found...)
 }
 
-// targets returns the other living members, and the addresses to try: all seeds, and some dead members and nodes of the roster.
+// targets returns the other living members, and the addresses to try: all seeds and members whose lists are missing, and some dead
+// members and nodes of the roster.
 func (g *Gossip) targets(seeds []string) (alive, targets []string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -299,6 +309,11 @@ func (g *Gossip) targets(seeds []string) (alive, targets []string) {
 	}
 	rand.Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
 	targets = targets[:min(len(targets), rejoinAtOnce)]
+	for _, m := range g.members {
+		if m.unlisted && m.State == StateAlive {
+			targets = append(targets, string(m.ID)+"/"+m.Addr)
+		}
+	}
 	for _, s := range seeds {
 		if !known[s] {
 			targets = append(targets, s)
@@ -348,6 +363,15 @@ func (g *Gossip) set(m Member) {
 		return
 	case known && old.Boot == m.Boot && old.State == m.State:
 		m.Since = old.Since
+	}
+	switch {
+	case !m.unlisted:
+	case m.ID == g.self.ID:
+		m.setLists(g.self.Roles, g.self.Tags)
+	case known && old.Boot == m.Boot && !old.unlisted:
+		m.setLists(old.Roles, old.Tags)
+	default:
+		wait.Raise(g.unlisted)
 	}
 	g.members[m.ID] = m
 	g.notifyLocked()

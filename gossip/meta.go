@@ -11,9 +11,11 @@ import (
 //	version 1 | flags 1 | log id 8 | boot uvarint | program | roles | tags
 //
 // A text is its length as a uvarint and its bytes. Roles and tags are lists: the number of texts as a uvarint, and the texts.
-// Version 1 has no tags.
+// Version 1 has no tags. Version 3 has empty lists, since they would not fit: see lists.go.
 const (
 	metaVersion = 2
+	// metaVersionApart is used only where it is needed, since older nodes refuse such a member.
+	metaVersionApart = 3
 	// metaBytesMax is the greatest size of a meta. memberlist refuses more (MetaMaxSize, memberlist net.go).
 	metaBytesMax = 512
 
@@ -33,6 +35,7 @@ type meta struct {
 	rules          int
 	version        string
 	roles, tags    []string
+	apart          bool // The roles and tags travel apart from the meta.
 }
 
 func metaOf(m Member, leaving bool) meta {
@@ -44,6 +47,9 @@ func metaOf(m Member, leaving bool) meta {
 
 func (m meta) encode() ([]byte, error) {
 	b := []byte{metaVersion, byte(m.rules << rulesShift)}
+	if m.apart {
+		b[0] = metaVersionApart
+	}
 	if m.voter {
 		b[1] |= flagVoter
 	}
@@ -56,28 +62,29 @@ func (m meta) encode() ([]byte, error) {
 	b = binary.BigEndian.AppendUint64(b, m.logID)
 	b = binary.AppendUvarint(b, m.boot)
 	b = appendText(b, m.version)
-	for _, list := range [][]string{m.roles, m.tags} {
-		b = binary.AppendUvarint(b, uint64(len(list)))
-		for _, text := range list {
-			b = appendText(b, text)
-		}
+	b = appendTexts(appendTexts(b, m.roles), m.tags)
+	if len(b) <= metaBytesMax {
+		return b, nil
 	}
-	if len(b) > metaBytesMax {
-		return nil, fmt.Errorf("%d roles and %d tags need %d bytes of gossip, %d is the most: have fewer or shorten their names",
-			len(m.roles), len(m.tags), len(b), metaBytesMax)
+	if m.apart {
+		return nil, fmt.Errorf("a version of %d bytes does not fit into %d bytes of gossip", len(m.version), metaBytesMax)
 	}
-	return b, nil
+	m.apart = true
+	m.roles = nil
+	m.tags = nil
+	return m.encode()
 }
 
 func decodeMeta(b []byte) (meta, error) {
 	if len(b) < 10 || len(b) > metaBytesMax {
 		return meta{}, errMeta
 	}
-	if b[0] == 0 || b[0] > metaVersion {
-		return meta{}, fmt.Errorf("it gossips in version %d, this node in version %d", b[0], metaVersion)
+	if b[0] == 0 || b[0] > metaVersionApart {
+		return meta{}, fmt.Errorf("it gossips in version %d, this node in version %d", b[0], metaVersionApart)
 	}
 	m := meta{voter: b[1]&flagVoter != 0, leaving: b[1]&flagLeaving != 0, disk: b[1]&flagDisk != 0, logID: binary.BigEndian.Uint64(b[2:])}
 	m.rules = int(b[1] >> rulesShift)
+	m.apart = b[0] == metaVersionApart
 	r := reader{b: b[10:]}
 	m.boot = r.uvarint()
 	m.version = r.text()
@@ -93,6 +100,14 @@ func decodeMeta(b []byte) (meta, error) {
 
 func appendText(b []byte, s string) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
+}
+
+func appendTexts(b []byte, list []string) []byte {
+	b = binary.AppendUvarint(b, uint64(len(list)))
+	for _, text := range list {
+		b = appendText(b, text)
+	}
+	return b
 }
 
 type reader struct {

@@ -11,10 +11,12 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/node/report"
 	"weir/topology"
@@ -306,6 +308,18 @@ func toAdmit(s *consensus.State, members, before map[topology.NodeID]member, sel
 		}
 	}
 	slices.SortFunc(nodes, func(a, b topology.Node) int { return cmp.Compare(a.ID, b.ID) })
+	return firstEntry(nodes)
+}
+
+// firstEntry returns as many of the nodes as fit well into one entry of the log. Further nodes with many roles wait for the next round.
+func firstEntry(nodes []topology.Node) []topology.Node {
+	size := 0
+	for i, n := range nodes {
+		size += len(strings.Join(n.Roles, `","`))
+		if i > 0 && size > state.EntryBytesMax/2 {
+			return nodes[:i]
+		}
+	}
 	return nodes
 }
 
