@@ -231,7 +231,9 @@ func (k *keyedEdge) reroute() {
 				continue
 			}
 			o.cfg.Hooks.Sometimes("what waits at a role that gathers moves to another node")
-			back = append(back, o.copyOut(en, seq))
+			u := o.copyOut(en, seq)
+			u.suspicion = en.suspicion
+			back = append(back, u)
 			s.cancel(seq)
 		}
 		k.requeue(back)
@@ -266,10 +268,13 @@ func (k *keyedEdge) sendNext(sl *outSlot, u *unassigned, now time.Time) bool {
 	if s == nil {
 		return false
 	}
-	if u.suspicion.quarantined() {
-		if sl.inflight > 0 || s.suspects.count > 0 {
-			return false
-		}
+	if u.suspicion != nil {
+		u.suspicion.trial.resend(s.incarnation)
+	}
+	if u.suspicion.quarantined() && (sl.inflight > 0 || s.suspects.count > 0) {
+		return false
+	}
+	if u.suspicion.quarantined() || u.suspicion.awaitsTrial() {
 		if again := k.e.quarantine.judge(u, now, k.e.senders); !again.IsZero() {
 			k.e.o.alarm.set(again, now)
 			return false
@@ -289,9 +294,6 @@ func (k *keyedEdge) sendNext(sl *outSlot, u *unassigned, now time.Time) bool {
 func (k *keyedEdge) senderEnded(s *Sender, died bool) {
 	var back []unassigned
 	s.takeBack(died, func(u unassigned) {
-		if k.key.Gathers() {
-			u.suspicion = nil // it may have to come beside others
-		}
 		if u.suspicion != nil {
 			u.suspicion.until = k.e.quarantine.changed.Add(steadyMax)
 		}

@@ -36,7 +36,8 @@ type emitter struct {
 
 	trail     trail // of the record
 	kept      []Out // the outputs before the held one, where trailed
-	keptBytes int
+	keptBytes int64
+	lines     int64         // of the record; 0 until inputLines has counted them
 	notes     map[int]trail // of the kept outputs, by their ordinals
 
 	unrouted      []Out // outputs for ports without an edge: dead letters, once the record is handled
@@ -282,13 +283,14 @@ func (e *emitter) Offer(o Out) error {
 
 // keep keeps an output that a merge or an order waits for, until the handler returns. The caller has the batch's mu.
 func (e *emitter) keep(o *Out) error {
-	most := gatherBytesMax(e.b.outlet.cfg.Budget)
+	most := int64(gatherBytesMax(e.b.outlet.cfg.Budget))
 	records := 1
 	if e.b.outlet.ways.Load().cut {
 		records = int(Lines(o.Body))
 	}
-	if e.keptBytes += len(o.Body) + records*waitingBytes; e.keptBytes > most {
-		e.nack = Poison(fmt.Errorf("amplification: its outputs have more than %d bytes, a fourth of the memory, before a merge or an order: %s",
+	e.keptBytes += int64(len(o.Body) + records*waitingBytes)
+	if e.keptBytes > most && e.keptBytes/e.inputLines() > most {
+		e.nack = Poison(fmt.Errorf("amplification: the outputs of one line have more than %d bytes, a fourth of the memory, before a merge or an order: %s",
 			most, lessAmplified))
 		return e.nack // an output is lost, whatever the handler makes of the error
 	}
@@ -299,6 +301,15 @@ func (e *emitter) keep(o *Out) error {
 	}
 	e.hold(o)
 	return nil
+}
+
+// inputLines returns how many lines the record has, or had at its fork. Limits apply to each line, so the size of a block does not matter.
+func (e *emitter) inputLines() int64 {
+	if e.lines == 0 {
+		atFork, _ := e.ForkLines()
+		e.lines = max(int64(e.b.Records[e.i].lines()), int64(atFork), 1)
+	}
+	return e.lines
 }
 
 // placed appends the outputs of a record, with their places, or a tombstone.

@@ -28,7 +28,7 @@ const (
 	cleanEvery = time.Second
 )
 
-// gatherBytesMax is how much the records of one root or fork may have: a fourth of the memory, and so little that no sum overflows.
+// gatherBytesMax is how much may come of one line: a fourth of the memory, and so little that no sum overflows.
 func gatherBytesMax(b *Budget) int { return int(min(b.max/4, math.MaxInt/2)) }
 
 // gatherOutput is where a gatherer puts the records that need wait for no other. gatherIntake is the one of an inlet.
@@ -80,7 +80,7 @@ func newGatherer(cfg *InletConfig, marks lowWaters, out gatherOutput) *gatherer 
 
 // add takes the peeked record of a block. It goes to a handler when the records are there for which it has to wait.
 func (g *gatherer) add(bl *block) {
-	bl.rec.Suspect, bl.rec.Lane = false, 0 // such a role has no quarantine and no lanes, whatever a peer says
+	bl.rec.Lane = 0 // such a role has no lanes, whatever a peer says
 	if g.Order {
 		bl.rec.Keyed, bl.rec.Slot = true, 0 // the records of one slot are handled one at a time
 		if g.direct(bl) {

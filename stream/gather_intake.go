@@ -28,6 +28,9 @@ func (g *gatherIntake) fill(b *Batch, now time.Time) {
 	g.in.takeQueued(b, now)
 	g.batch = nil
 	g.in.slots.takeReady(b)
+	if b.suspects && b.Len() > 0 && b.Records[0].Attempt <= g.in.cfg.Attempts { // A condemned record gets no further trial.
+		g.in.slots.trials.begin(b, now)
+	}
 }
 
 func (g *gatherIntake) admit(bl *block, _ *Batch) bool {
@@ -48,7 +51,7 @@ func (g *gatherIntake) retry(b *Batch, i int, n wire.Nack) {
 func (g *gatherIntake) takes(r *wire.Record) bool {
 	b, sl := g.batch, &g.in.slots.all[r.Slot]
 	return b != nil && !b.lone && len(sl.line) == 0 && sl.busy == 0 && r.Attempt == 1 && !g.in.cfg.once() && trail(r.Trail).tombstone() == 0 &&
-		b.hasRoom() && !b.otherSource(r)
+		!r.Suspect && b.hasRoom() && !b.otherSource(r)
 }
 
 func (g *gatherIntake) handNow(r *wire.Record, t *tree, bl *block, parts *group) {
@@ -86,6 +89,7 @@ func (g *gatherIntake) wantTick() {
 func (b *Batch) addParts(x *group) {
 	i := len(b.Records) - 1
 	b.emitters[i].group = x
+	b.Records[i].KeySlot = 0 // The slot of a fork says nothing about a key.
 	from := len(b.parts)
 	for k := range x.real {
 		p := &x.real[k]

@@ -264,3 +264,34 @@ func TestCancelOfManyRanges(t *testing.T) {
 		s.cancel(s.win.base)
 	}
 }
+
+// What comes of a block may exceed the memory, if that of each line is within the limit. A merge learns the size of the block.
+func TestAmplifiedBlock(t *testing.T) {
+	for graph, want := range map[string]int{"tap -> f -> a -> order -> sink": 20, "tap -> f -> a, b -> merge -> sink": 21} {
+		synctest.Test(t, func(t *testing.T) {
+			each := Each(func(ctx context.Context, r Record, e Emitter) error {
+				fork := e.(*emitter)
+				if lines, filled := fork.ForkLines(); lines != 21 || filled != 20 || fork.Branch(19) != 0 || fork.Branch(20) != 1 {
+					t.Errorf("%d lines, %d filled, branches %d and %d", lines, filled, fork.Branch(19), fork.Branch(20))
+				}
+				for _, p := range r.Parts {
+					if err := e.Emit(ctx, p.Out); err != nil {
+						return err
+					}
+				}
+				return nil
+			})
+			m, out := newMarking(t, graph, map[string]role{
+				"f":     gives(Out{Body: []byte(strings.Repeat("x\n", 20))}),
+				"a":     gives(slices.Repeat([]Out{{Body: make([]byte, 100<<10)}}, 20)...),
+				"merge": {handler: each, gather: &Gather{}},
+			})
+			m.budget = NewBudget(1 << 20)
+			m.startAll()
+			m.finish(m.read(1, &numbers{n: 1}))
+			if len(out.all) != want || len(m.dead.letters) > 0 {
+				t.Errorf("%s: %d rows and %d letters", graph, len(out.all), len(m.dead.letters))
+			}
+		})
+	}
+}

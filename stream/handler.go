@@ -165,9 +165,13 @@ func (b *Batch) add(w *wire.Record, t *tree) {
 	e.has, e.nack, e.closed, e.ordinal, e.errs = false, nil, false, -1, 0
 	e.keyed, e.slot, e.lane, e.group = w.Keyed, w.Slot, w.Lane, nil
 	e.failed, e.at = 0, w.At
-	b.keyed = b.keyed || w.Keyed
+	if w.Keyed {
+		b.keyed = true
+		b.Records[i].KeySlot = 1 + int(w.Slot)
+	}
 	if e.trail = nil; b.trailed { // else the trail ends here
 		e.trail, e.kept, e.keptBytes, e.notes = w.Trail, e.kept[:0], 0, nil
+		e.lines = 0
 	}
 	if e.unrouted != nil {
 		e.unrouted, e.unroutedBytes = nil, 0
@@ -227,7 +231,7 @@ func (b *Batch) close(err error) (made int64) {
 			e.kept = nil
 		}
 		if b.trailed {
-			made += int64(e.keptBytes)
+			made += e.keptBytes
 		}
 	}
 	for _, x := range b.stashed {

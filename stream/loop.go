@@ -40,7 +40,9 @@ func (in *Inlet) oversee(ctx context.Context) {
 }
 
 // halted reports whether the inlet takes nothing for now.
-func (in *Inlet) halted() bool { return in.paused || in.rate.rests || in.holdsBack() }
+func (in *Inlet) halted() bool {
+	return in.paused || in.rate.rests || in.holdsBack() || in.slots.trials.batch != nil
+}
 
 // waiting reports whether there are records to take, and since when.
 func (in *Inlet) waiting() (since time.Time, some bool) {
@@ -223,6 +225,10 @@ func (in *Inlet) finish(ctx context.Context, b *Batch, err error, took time.Dura
 func (in *Inlet) retire(b *Batch) {
 	in.pool.busy -= len(b.Records)
 	in.slots.release(b)
+	if in.slots.trials.batch == b {
+		in.slots.trials.end()
+		in.more.Signal()
+	}
 	in.pool.measure(time.Now())
 	in.work.Signal()
 }

@@ -63,7 +63,11 @@ func (g *gatherer) merge(p *part) {
 		return
 	}
 	x.add(p)
-	if most := gatherBytesMax(g.budget); x.bytes > most {
+	if p.rec.Suspect {
+		x.rec.Suspect = true
+		x.rec.Attempt = max(x.rec.Attempt, p.rec.Attempt) // A condemned part condemns its fork.
+	}
+	if most := gatherBytesMax(g.budget); x.bytes > most && x.bytes/max(p.steps.forkSize().lines, 1) > most {
 		x.refuse(fmt.Errorf("amplification: the parts of one record have more than %d bytes, a fourth of the memory: %s", most, lessAmplified))
 	}
 	if x.whole() {

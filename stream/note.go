@@ -49,7 +49,7 @@ func (t trail) noteRoom() (bytes int, forked bool) {
 			continue
 		}
 		var step uint64
-		if step, rest = rest.next(); isNote(step) {
+		if step, rest = rest.next(); isNote(step) || isSize(step) {
 			used += noteStepSize
 		}
 	}

@@ -38,8 +38,9 @@ const (
 // suspicion is what is known against a record; nil, for most records: nothing.
 type suspicion struct {
 	level  suspicionLevel
-	deaths []death   // of nodes that had the record as their only suspect, one for each incarnation
-	until  time.Time // of a pending suspect: its links need not be steady any more
+	deaths []death    // of nodes that had the record as their only suspect, one for each incarnation
+	until  time.Time  // of a pending suspect: its links need not be steady any more
+	trial  trialState // of a record for a role that gathers, whose level stays exposed
 }
 
 type suspicionLevel uint8
@@ -58,6 +59,13 @@ type death struct {
 
 // quarantined reports whether a record is a suspect, isolated or not.
 func (x *suspicion) quarantined() bool { return x != nil && x.level >= suspect }
+
+// blame counts the death of a link's peer against the record, once for each incarnation.
+func (x *suspicion) blame(s *Sender) {
+	if !slices.ContainsFunc(x.deaths, func(old death) bool { return old.incarnation == s.incarnation }) {
+		x.deaths = append(x.deaths, death{s.peer, s.incarnation})
+	}
+}
 
 // recount drops the deaths of nodes that live, since their incarnation is linked. It counts the sure deaths, of nodes
 // of which another incarnation is linked, and those of nodes without a link, which may be cut off.
@@ -147,6 +155,9 @@ func (q *quarantine) ended(s *Sender, died bool) endedLink {
 // classify returns what is known against a record of the link from now on.
 func (l *endedLink) classify(sl *entry, seq uint64) *suspicion {
 	x := sl.suspicion
+	if k := l.s.e.keyed; k != nil && k.key.Gathers() {
+		return l.classifyGathered(x, seq)
+	}
 	if sl.handled {
 		return nil
 	}
@@ -162,9 +173,8 @@ func (l *endedLink) classify(sl *entry, seq uint64) *suspicion {
 		return x
 	case x.quarantined():
 		x.level = isolated
-		d := death{l.s.peer, l.s.incarnation}
-		if l.single && !slices.ContainsFunc(x.deaths, func(old death) bool { return old.incarnation == d.incarnation }) {
-			x.deaths = append(x.deaths, d)
+		if l.single {
+			x.blame(l.s)
 		}
 		return x
 	case sl.keyed && x != nil:
@@ -279,6 +289,10 @@ func (l *linkSuspects) holdsUp() bool { return l.cleared < l.written }
 // awaitCleared waits until the sender of suspects knows that they were taken, so that a death from here on is known to
 // be one with them in hand. It reports false where their link ended before: then they are another node's.
 func (in *Inlet) awaitCleared(b *Batch) bool {
+	if in.gather != nil {
+		time.Sleep(trialNotice)
+		return true
+	}
 	last := b.trees[len(b.trees)-1]
 	r := last.slab.owner.(*Receiver)
 	late := time.AfterFunc(takenAckWait, func() { r.fail(fmt.Errorf("suspects were not cleared for %v", takenAckWait)) })

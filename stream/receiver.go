@@ -114,6 +114,7 @@ type Receiver struct {
 	handledSeqs ranges
 	ackedSeqs   ranges
 	nacks       []wire.Nack
+	trials      []byte // whole frames
 }
 
 func newReceiver(in *Inlet, l *Incoming, from topology.NodeID, stop context.CancelCauseFunc) *Receiver {
@@ -377,6 +378,8 @@ func (r *Receiver) writeAcks(ctx context.Context) error {
 func (r *Receiver) frames(b []byte, overdrawn bool) []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	b = append(b, r.trials...)
+	r.trials = nil
 	for _, n := range r.nacks {
 		b = n.Append(b)
 	}

@@ -48,6 +48,8 @@ type Record struct {
 	Out
 	// Parts is what a role that merges gets: the parts of a fork, in the order of the fork's edges. Out is empty then.
 	Parts []Record
+	// KeySlot is the same for all records of a key, from 1 to 256. It is 1 in an ordered role, and 0 in a merge or where the edge has no key.
+	KeySlot int
 }
 
 // Letter is a dead letter: a record that its role cannot handle, and why.

@@ -355,6 +355,10 @@ func (s *Sender) readAcks(r *bufio.Reader) error {
 			}
 			s.out.allow(w)
 			s.measure(w)
+		case wire.TypeTrial:
+			if err := s.tried(body); err != nil {
+				return err
+			}
 		case wire.TypeNack:
 			n, err := wire.ParseNack(body)
 			if err != nil {

@@ -33,6 +33,7 @@ type slots struct {
 	since    time.Time // when ready was last empty
 	backoff  edgePause // of records that are to be tried later
 	gathered int       // bytes of the records in line that belong to no link
+	trials   trials    // of a role that gathers
 }
 
 // waiting is a record that waits for its slot.
@@ -138,11 +139,12 @@ func (q *slots) takeReady(b *Batch) {
 		sl := &q.all[slot]
 		i, _ := sl.next()
 		w := sl.line[i]
-		lone := w.rec.Attempt > 1 || w.rec.Suspect || q.cfg.once() || w.g != nil && w.g.refusal != nil
+		suspect := w.rec.Suspect && q.trials.spent < trialsTime
+		lone := w.rec.Attempt > 1 || suspect || q.cfg.once() || w.g != nil && w.g.refusal != nil
 		if len(b.Records) > 0 && (lone || b.otherSource(&w.rec)) {
 			return
 		}
-		b.lone, b.suspects = lone, w.rec.Suspect
+		b.lone, b.suspects = lone, suspect
 		if b.addWaiting(&w); trail(w.rec.Trail).tombstone() == 0 {
 			q.begin(&w.rec, b)
 		}

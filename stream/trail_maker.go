@@ -50,6 +50,7 @@ type trailMaker struct {
 	awaited   bool           // A role downstream waits for what becomes of the parent.
 	tombstone byte           // It is 0 if the copies are records.
 	copies    int
+	size      forkSize
 	body      uint64 // This hash keeps apart the copies of two attempts that gave different outputs.
 	branches  uint64 // This hash of the roles that get copies keeps apart those of two versions of the graph.
 }
@@ -61,6 +62,9 @@ func newTrailMaker(it *item, copies []edgeCopy, tombstone bool, hooks *Hooks) tr
 		if m.tombstone = it.at.tombstone; m.edge.Fork {
 			m.tombstone += tombstoneAbove
 		}
+	}
+	if m.edge.Fork && !tombstone && it.rec.Header[HeaderRecord] != RecordFile {
+		m.size = forkSizeOf(it.rec.Body)
 	}
 	if len(copies) > 1 && !it.at.root { // a root is the same at each attempt
 		m.body = xxh3.Hash(it.rec.Body)
@@ -79,6 +83,7 @@ func newTrailMaker(it *item, copies []edgeCopy, tombstone bool, hooks *Hooks) tr
 //	the hash of the parent's outputs       if a role waits for the parent, and it has several
 //	the number of the output, and its note if a role waits for the parent, and the output is no root
 //	the fork's ID, and the body's hash     if the copies are to be merged
+//	the number of lines                    if they are, and the output is a block
 //	the branches' hash, the copy's number  if there are several copies
 func (m *trailMaker) appendTrail(t trail, it *item, i int) trail {
 	at, start := &it.at, len(t)
@@ -95,6 +100,9 @@ func (m *trailMaker) appendTrail(t trail, it *item, i int) trail {
 	}
 	if m.edge.Fork {
 		t = t.fork(it.rec.Path).digest(m.body)
+	}
+	if m.size.lines > 0 && len(t)-start <= sizeTrailMax {
+		t = t.size(m.size)
 	}
 	if m.copies > 1 {
 		t = t.digest(m.branches^m.body).step(i, i == m.copies-1)

@@ -76,7 +76,7 @@ func (s *Sender) takeBack(died bool, keep func(unassigned)) {
 
 // assign puts an unassigned record on a link.
 func (s *Sender) assign(u *unassigned, need int) {
-	u.rec.Suspect = u.suspicion.quarantined()
+	u.rec.Suspect = u.suspicion.quarantined() || u.suspicion.awaitsTrial()
 	s.place(&u.rec, u.parent, need)
 	sl := s.win.at(s.win.next - 1)
 	sl.again, sl.suspicion = !u.fresh, u.suspicion

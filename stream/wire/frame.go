@@ -4,7 +4,7 @@
 // A link is one bidirectional stream, opened by the sender of records:
 //
 //	sender   → HELLO, then any of BATCH, PART, LOW-WATER, TAKEN-ACK, CANCEL, FLUSH
-//	receiver → HELLO-OK or HELLO-ERR, then any of ACK, NACK, WINDOW
+//	receiver → HELLO-OK or HELLO-ERR, then any of ACK, NACK, WINDOW, TRIAL
 //
 // Every frame is a type byte, a length of four bytes (big endian) and as many bytes. Types
 // from 0x80 on may be skipped by a reader that does not know them; others may not.
@@ -44,6 +44,7 @@ const (
 	typeSkippable Type = 0x80
 	TypeCancel    Type = 0x81
 	TypeFlush     Type = 0x82
+	TypeTrial     Type = 0x83
 )
 
 // Skippable reports whether a reader that does not know the type may go on.
@@ -276,6 +277,28 @@ func ParseTakenAck(body []byte) (TakenAck, error) {
 	d := decoder{b: body}
 	c := TakenAck{Below: d.uvarint()}
 	return c, d.end()
+}
+
+// Trial says that a merge or an ordered role gives a suspect to its handler now, or with Over that the handler has returned.
+type Trial struct {
+	Seq  uint64 // of the link
+	Over bool
+}
+
+// Append appends the frame.
+func (t Trial) Append(b []byte) []byte {
+	n := t.Seq << 1
+	if t.Over {
+		n |= 1
+	}
+	return frame(b, TypeTrial, func(b []byte) []byte { return binary.AppendUvarint(b, n) })
+}
+
+// ParseTrial reads the body of a TRIAL.
+func ParseTrial(body []byte) (Trial, error) {
+	d := decoder{b: body}
+	n := d.uvarint()
+	return Trial{Seq: n >> 1, Over: n&1 == 1}, d.end()
 }
 
 // Cancel says that the sender waits for no ack of these records. It replaces the CANCEL before it.

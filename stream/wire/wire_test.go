@@ -111,6 +111,7 @@ func TestControlRoundTrip(t *testing.T) {
 	check("low-water", low.Append(nil), func(b []byte) (any, error) { return ParseLowWater(b) }, low)
 	cancel := Cancel{[]Range{{0, 3}, {5, 1 << 40}}}
 	check("cancel", cancel.Append(nil), func(b []byte) (any, error) { return ParseCancel(b) }, cancel)
+	check("trial", Trial{7, true}.Append(nil), func(b []byte) (any, error) { return ParseTrial(b) }, Trial{7, true})
 	check("taken-ack", taken.Append(nil), func(b []byte) (any, error) { return ParseTakenAck(b) }, taken)
 	check("nack", nack.Append(nil), func(b []byte) (any, error) { return ParseNack(b) }, nack)
 	check("ack", ack.Append(nil), func(b []byte) (any, error) { var a Ack; err := a.Parse(b); return a, err }, ack)
@@ -166,6 +167,7 @@ func FuzzDecode(f *testing.F) {
 		_, _ = ParseLowWater(body)
 		_, _ = ParseNack(body)
 		_, _ = ParseTakenAck(body)
+		_, _ = ParseTrial(body)
 		_, _ = ParseCancel(body)
 		var a Ack
 		if a.Parse(body) == nil {
