@@ -86,7 +86,7 @@ func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 	case r.Kind() == topology.KindMerge:
 		made.Handler = worker.Merge(worker.MergeConfig{
 			Object: r.Merge.As == "object", Array: r.Merge.As == "array",
-			Conflict: r.Merge.Conflict, Sep: r.Merge.Sep, Lines: f.MergesLines(name),
+			Conflict: r.Merge.Conflict, Sep: r.Merge.Sep, Lines: f.MergesLines(name), RecordMax: f.Pipeline.RecordMax,
 		})
 	case r.Mode == topology.KindWhole:
 		made.Tap, made.Sink, err = assembleWhole(f, name, r, opt)

@@ -31,7 +31,7 @@ func (l *line) apart(ctx context.Context, r *stream.Record, em stream.Emitter) e
 	whole := lone{said: errLines{max: l.outputMax}}
 	if err := whole.run(ctx, l.resident, *r); !l.final(ctx, err, r.Attempt) {
 		if err == nil {
-			err = em.Emit(ctx, stream.Out{Body: whole.body, Key: r.Key, Header: r.Header})
+			err = l.emitAnswers(ctx, whole.text, r, em)
 		}
 		if err != nil {
 			return err
@@ -49,7 +49,7 @@ func (l *line) apart(ctx context.Context, r *stream.Record, em stream.Emitter) e
 		err := answers.run(ctx, l.resident, one)
 		switch {
 		case err == nil:
-			b.out.buf = append(answers.body, '\n')
+			b.out.buf = answers.text
 			if err = b.keep(ctx); err != nil {
 				return err
 			}
@@ -63,6 +63,21 @@ func (l *line) apart(ctx context.Context, r *stream.Record, em stream.Emitter) e
 		return err
 	}
 	return l.handErrs(ctx, &answers.said, r, em)
+}
+
+// emitAnswers hands on the answers to a block. It cuts them as apart does, so both ways give the same records.
+func (l *line) emitAnswers(ctx context.Context, text []byte, r *stream.Record, em stream.Emitter) error {
+	if len(text) <= l.outputMax {
+		return l.emitLines(ctx, text, r, em)
+	}
+	b := bisection{p: l.program, r: r, em: em, out: new(output)}
+	for answer := range bytes.Lines(text) {
+		b.out.buf = answer
+		if err := b.keep(ctx); err != nil {
+			return err
+		}
+	}
+	return b.flush(ctx)
 }
 
 // one gives a record to a process and returns why it failed.
@@ -86,19 +101,19 @@ func (b *single) Nack(_ int, err error) { b.err = err }
 
 // lone is an emitter that keeps the answer.
 type lone struct {
-	body []byte
+	text []byte // lines, each with a newline
 	said errLines
 }
 
 // run gives a record to a process and returns why it failed.
 func (o *lone) run(ctx context.Context, s *resident, r stream.Record) error {
-	o.body = nil
+	o.text = nil
 	return s.one(ctx, r, o)
 }
 
 // Emit keeps a copy.
 func (o *lone) Emit(_ context.Context, out stream.Out) error {
-	o.body = bytes.Clone(out.Body)
+	o.text = append(append(o.text, out.Body...), '\n')
 	return nil
 }
 

@@ -23,6 +23,7 @@ import (
 type child struct {
 	s     *resident
 	d     dialect
+	keyed <-chan job // the jobs that no other process may take
 	began time.Time
 	kill  context.CancelCauseFunc
 	cmd   *process
@@ -105,6 +106,7 @@ func (c *child) write(ctx context.Context, w io.Writer, j job) {
 	for c.d.put(ctx, w, j) && c.await(ctx, func() bool { return c.cost == 0 || !c.s.alone && c.cost < windowBytes }) {
 		select {
 		case j = <-c.s.jobs:
+		case j = <-c.keyed:
 		case <-c.ended:
 			return
 		case <-ctx.Done():

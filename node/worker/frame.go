@@ -11,6 +11,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"unicode/utf8"
 
 	"weir/internal/base/jsonl"
@@ -74,10 +75,13 @@ type frameChild struct {
 	*child
 	in  bytes.Buffer // of put: a request
 	out []byte       // of read: an answer, as far as it is there
+
+	bodyMax atomic.Int64 // the greatest answerMax of the records so far
 }
 
 func (d *frameChild) put(_ context.Context, w io.Writer, j job) bool {
 	r := j.record()
+	d.bodyMax.Store(max(d.bodyMax.Load(), int64(d.s.answerMax(r))))
 	q := request{ID: j.id, Attempt: r.Attempt}
 	if r.Parts == nil {
 		q.content = contentOf(&r.Out)
@@ -156,11 +160,11 @@ func (d *frameChild) read(ctx context.Context, r io.Reader) {
 
 // line reads an answer into out; false: there is none.
 func (d *frameChild) line(br *bufio.Reader) bool {
-	limit := 3*d.s.outputMax + frameExtra // as much as json.dumps of Python makes of UTF-8
 	d.out = d.out[:0]
 	for {
 		part, err := br.ReadSlice('\n')
 		d.out = append(d.out, part...)
+		limit := 3*max(d.s.outputMax, int(d.bodyMax.Load())) + frameExtra // as much as json.dumps of Python makes of UTF-8
 		switch {
 		case len(d.out) > limit:
 			d.refuse(fmt.Errorf("it is longer than %d bytes", limit))
@@ -271,7 +275,7 @@ func (d *frameChild) emit(ctx context.Context, j *job, a *answer) error {
 	if a.Header != nil {
 		out.Header = a.Header
 	}
-	return j.batch.To(j.next).Emit(ctx, out)
+	return emitCut(ctx, out, d.s.outputMax-1, j.batch.To(j.next))
 }
 
 // failure is the error that an answer says.

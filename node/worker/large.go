@@ -25,6 +25,34 @@ func (p *program) printMax(r *stream.Record) int {
 	return max(p.outputMax, 2*len(r.Body))
 }
 
+// answerBytesMax is how much of the answer to a block is kept in memory for a program that stays. It is the highest record-max.
+const answerBytesMax = 64 << 20
+
+// answerMax is how many bytes a program that stays may answer for a record: as much as a record holds, for each line.
+func (p *program) answerMax(r *stream.Record) int {
+	if r.IsFile() {
+		return p.outputMax
+	}
+	return max(p.outputMax, int(min(stream.Lines(r.Body)*uint64(p.outputMax), answerBytesMax)))
+}
+
+// emitCut hands on an output in records of whole lines and at most limit bytes. The emitter refuses a longer line.
+func emitCut(ctx context.Context, out stream.Out, limit int, em stream.Emitter) error {
+	for len(out.Body) > limit && !out.IsFile() {
+		end := bytes.LastIndexByte(out.Body[:limit+1], '\n')
+		if end < 0 {
+			break
+		}
+		head := out
+		head.Body = out.Body[:end]
+		if err := em.Emit(ctx, head); err != nil {
+			return err
+		}
+		out.Body = out.Body[end+1:]
+	}
+	return em.Emit(ctx, out)
+}
+
 // cutRecord parts a text behind as many whole lines as a record may hold. head has no final newline. It is nil if the first line is too long.
 func (p *program) cutRecord(text []byte) (head, rest []byte) {
 	if body := bytes.TrimSuffix(text, newline); len(body) < p.outputMax {

@@ -73,19 +73,27 @@ func (l *line) noAnswer() error {
 type lineChild struct {
 	*child
 	l    *line
-	in   []byte   // of put: the lines of a job
-	out  []byte   // of read: the answer to a record, as far as it is there
-	at   int      // of read: records of the job that are answered
-	told []remark // of read: stderr of the records that are answered
-	busy bool     // of read: the process does not sleep when it has answered
+	in   []byte       // of put: the lines of a job
+	out  []byte       // of read: the answer to a record, as far as it is there
+	at   int          // of read: records of the job that are answered
+	told []remark     // of read: stderr of the records that are answered
+	long []longAnswer // of read: answers that wait for the end of the job
+	busy bool         // of read: the process does not sleep when it has answered
 
 	// The child's mu guards these.
 	asked    int           // lines
 	answered int           // lines
+	stateful bool          // it has had a keyed record, so its input stays open however long it is silent
 	whole    bool          // all lines of the job are asked
 	seen     int           // lines that were answered when the timer was up last
 	silent   time.Duration // since then
 	unread   bool          // likewise, bytes of the first line were unread
+}
+
+// longAnswer is the answer to a block that takes several records. The batch would hold only one of them back.
+type longAnswer struct {
+	at   int
+	text []byte
 }
 
 // remark is what a program wrote to stderr while it had a record.
@@ -133,6 +141,7 @@ func (d *lineChild) ask(lines int, last bool) {
 	}
 	d.asked += lines
 	d.whole = last
+	d.stateful = d.stateful || len(d.sent) > 0 && d.sent[0].record().KeySlot != 0
 }
 
 // expect sets the timer for the next look at what was answered; under mu.
@@ -151,7 +160,7 @@ func (d *lineChild) read(ctx context.Context, r io.Reader) {
 	br := bufio.NewReaderSize(r, outputMin)
 	for {
 		d.out = d.out[:0]
-		if !d.line(br, r) {
+		if !d.line(br, r, d.l.outputMax) {
 			return
 		}
 		d.mu.Lock()
@@ -159,8 +168,9 @@ func (d *lineChild) read(ctx context.Context, r io.Reader) {
 		d.mu.Unlock()
 		at := j.next + d.at
 		rec := &j.records[at]
+		most := d.l.answerMax(rec)
 		for range bytes.Count(rec.Body, newline) {
-			if !d.line(br, r) {
+			if !d.line(br, r, min(len(d.out)+d.l.outputMax, most)) {
 				return
 			}
 		}
@@ -169,7 +179,14 @@ func (d *lineChild) read(ctx context.Context, r io.Reader) {
 		}
 		// The batch holds the first output of a record back until the record is done, and forgets it with a nack.
 		out := stream.Out{Body: d.out[:len(d.out)-1], Key: rec.Key, Header: rec.Header}
-		if err := j.batch.To(at).Emit(ctx, out); err != nil {
+		var err error
+		if len(d.out) > d.l.outputMax {
+			d.long = append(d.long, longAnswer{at, d.out})
+			d.out = nil
+		} else {
+			err = j.batch.To(at).Emit(ctx, out)
+		}
+		if err != nil {
 			j.batch.Nack(at, err)
 		} else if said := d.heard(); len(said.text)+said.lost > 0 {
 			d.told = append(d.told, remark{at, said})
@@ -183,8 +200,8 @@ func (d *lineChild) read(ctx context.Context, r io.Reader) {
 	}
 }
 
-// line reads one answer behind out; r is what br reads from.
-func (d *lineChild) line(br *bufio.Reader, r io.Reader) bool {
+// line reads one answer behind out, which may then have limit bytes; r is what br reads from.
+func (d *lineChild) line(br *bufio.Reader, r io.Reader, limit int) bool {
 	if _, err := br.Peek(1); err != nil {
 		return false
 	}
@@ -196,7 +213,7 @@ func (d *lineChild) line(br *bufio.Reader, r io.Reader) bool {
 		part, err := br.ReadSlice('\n')
 		d.out = append(d.out, part...)
 		switch {
-		case len(d.out) > d.l.outputMax:
+		case len(d.out) > limit:
 			d.kill(d.l.tooMuch())
 			return false
 		case err == nil:
@@ -267,6 +284,12 @@ func (d *lineChild) progress() (last bool) {
 
 // finish ends a job that has as many answers as lines, and hands on what the program wrote to stderr meanwhile.
 func (d *lineChild) finish(ctx context.Context, j *job) {
+	for _, a := range d.long {
+		if err := d.l.emitAnswers(ctx, a.text, &j.records[a.at], j.batch.To(a.at)); err != nil {
+			j.batch.Nack(a.at, err)
+		}
+	}
+	d.long = nil
 	for _, t := range d.told {
 		if err := d.s.handErrs(ctx, &t.said, &j.records[t.at], j.batch.To(t.at)); err != nil {
 			j.batch.Nack(t.at, err)
@@ -296,7 +319,7 @@ func (d *lineChild) late() error {
 			return fmt.Errorf("%s: gave no answer for %v, with %d of its lines unanswered, and was killed: in mode: line it must "+
 				"answer each; raise deadline if it is slow", d.l.name, d.l.deadline, waiting)
 		}
-		if !d.over && d.whole && !unread && d.silent >= d.l.patience() {
+		if !d.over && !d.stateful && d.whole && !unread && d.silent >= d.l.patience() {
 			d.over = true
 			wait.Raise(d.room)
 		}

@@ -169,17 +169,19 @@ func TestLineErrors(t *testing.T) {
 	}
 }
 
-// An answer is as large as a record may be, however many lines it is of.
+// The answer to each line is as large as a record may be, however many lines its block has.
 func TestLineRecordMax(t *testing.T) {
 	t.Parallel()
-	for _, in := range []string{"1234567", "123\n567", "12345678", "1\n3\n5\n78"} {
+	for _, in := range []string{"1234567", "123\n567", "12345678", "1\n12345678", "1\n3\n5\n78"} {
 		l, ctx := startLine(t, Config{Exec: []string{"cat"}, RecordMax: 7})
 		b := newFakeBatch(1)
 		if err := l.handle(ctx, batchOf(in), b); err != nil {
 			t.Fatal(err)
 		}
 		want := fmt.Sprintf("%q", in)
-		if len(in) > 7 {
+		if in == "1\n3\n5\n78" {
+			want = `"1\n3\n5""78"`
+		} else if len(in) > 7 {
 			want = "!cat: printed more than 7 bytes for one record and was killed: raise record-max "
 		}
 		if got := b.fates(); got != want {

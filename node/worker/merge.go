@@ -2,6 +2,7 @@ package worker
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -18,6 +19,16 @@ type MergeConfig struct {
 	Array    bool   // the parts are JSON values, which become those of an array
 	Sep      string // between texts
 	Lines    bool   // the parts are blocks of lines: the first line of each goes into the first line of the result, and so on
+
+	RecordMax int // of Lines: a result of more bytes leaves as several records; 0 = stream.RecordBytesMax
+}
+
+// forked is what the emitter of a stream.Batch knows of the parts of a block.
+type forked interface {
+	// ForkLines returns how many lines the fork sent, and how many of them were not blank. Both are 0 if that is not known.
+	ForkLines() (lines, filled int)
+	// Branch returns the number of the branch that a part has come by.
+	Branch(part int) int
 }
 
 // Merge returns a handler of records with Parts. Parts that do not fit are a Poison that names the role they came from.
@@ -31,6 +42,8 @@ func Merge(cfg MergeConfig) stream.Handler {
 		switch {
 		case err != nil:
 			return stream.Poison(err)
+		case cfg.Lines:
+			return emitCut(ctx, out, cmp.Or(cfg.RecordMax, stream.RecordBytesMax), e)
 		case note != nil:
 			return noter.EmitNoted(ctx, out, note)
 		}
@@ -59,7 +72,8 @@ func (cfg MergeConfig) merge(parts []stream.Record, noter stream.Noter) (out str
 	}
 	switch {
 	case cfg.Lines:
-		out.Body, err = cfg.byLine(parts, bodies)
+		fork, _ := noter.(forked)
+		out.Body, err = cfg.byLine(parts, fork, bodies)
 	case cfg.Object:
 		out.Body, note, err = cfg.objects(parts, noter)
 	default:
@@ -123,28 +137,66 @@ func noteRoom(noter stream.Noter) (bytes int, awaited bool) {
 	return noter.NoteRoom()
 }
 
-// byLine merges the first lines of all parts, then the second ones, and so on.
-func (cfg MergeConfig) byLine(parts []stream.Record, merge func([]stream.Record) ([]byte, error)) ([]byte, error) {
+// column is the lines that one branch has made of a block.
+type column struct {
+	role  string
+	lines [][]byte
+}
+
+// columnsOf splits parts into lines. A branch that has made more of a block than a record holds gives several parts, which are one column.
+func columnsOf(parts []stream.Record, fork forked, sent int) (columns []column) {
+	for i, p := range parts {
+		continues := i > 0 && len(columns[len(columns)-1].lines) < sent && p.From == parts[i-1].From && fork.Branch(i) == fork.Branch(i-1)
+		if !continues {
+			columns = append(columns, column{role: p.From})
+		}
+		last := &columns[len(columns)-1]
+		last.lines = append(last.lines, bytes.Split(p.Body, newline)...)
+	}
+	return columns
+}
+
+// aligned returns columns in which the same index is the same line of the fork's block. fork may be nil.
+func (cfg MergeConfig) aligned(parts []stream.Record, fork forked) ([]column, error) {
+	const remedy = "must answer each line by one, or set records: line at the tap"
+	var sent, filled int
+	if fork != nil {
+		sent, filled = fork.ForkLines()
+	}
+	columns := columnsOf(parts, fork, sent)
+	other := func(lines int) int {
+		return slices.IndexFunc(columns, func(c column) bool { return len(c.lines) != lines })
+	}
+	if len(columns) == 1 || other(cmp.Or(sent, len(columns[0].lines))) < 0 {
+		return columns, nil
+	}
+	if cfg.ofJSON() && (sent == 0 || filled < sent) { // Some branches skip blank lines, and others pass them on.
+		for i := range columns {
+			columns[i].lines = slices.DeleteFunc(columns[i].lines, jsonl.Blank)
+		}
+	}
+	i := other(cmp.Or(filled, len(columns[0].lines)))
+	switch {
+	case i < 0:
+		return columns, nil
+	case filled > 0:
+		return nil, fmt.Errorf("role %s gave %d lines for a block of %d: it %s", columns[i].role, len(columns[i].lines), filled, remedy)
+	}
+	return nil, fmt.Errorf("role %s gave %d lines of a block and role %s %d: they %s",
+		columns[0].role, len(columns[0].lines), columns[i].role, len(columns[i].lines), remedy)
+}
+
+// byLine merges the first lines of all branches, then the second ones, and so on.
+func (cfg MergeConfig) byLine(parts []stream.Record, fork forked, merge func([]stream.Record) ([]byte, error)) ([]byte, error) {
+	columns, err := cfg.aligned(parts, fork)
+	if err != nil {
+		return nil, err
+	}
 	var out []byte
-	lines := make([][][]byte, len(parts))
-	for i, p := range parts {
-		lines[i] = bytes.Split(p.Body, newline)
-	}
-	if cfg.ofJSON() && slices.ContainsFunc(lines, func(l [][]byte) bool { return len(l) != len(lines[0]) }) {
-		for i := range lines { // some branches skip blank lines, and others pass them on
-			lines[i] = slices.DeleteFunc(lines[i], jsonl.Blank)
-		}
-	}
-	for i, p := range parts {
-		if len(lines[i]) != len(lines[0]) {
-			return nil, fmt.Errorf("role %s gave %d lines of a block and role %s %d: they must answer each line by one, or set records: line at the tap",
-				parts[0].From, len(lines[0]), p.From, len(lines[i]))
-		}
-	}
-	row := make([]stream.Record, len(parts))
-	for n := range lines[0] {
-		for i, p := range parts {
-			row[i] = stream.Record{From: p.From, Out: stream.Out{Body: lines[i][n]}}
+	row := make([]stream.Record, len(columns))
+	for n := range columns[0].lines {
+		for i, c := range columns {
+			row[i] = stream.Record{From: c.role, Out: stream.Out{Body: c.lines[n]}}
 		}
 		if cfg.ofJSON() && allBlank(row) {
 			continue

@@ -64,3 +64,43 @@ func TestMergeHeaders(t *testing.T) {
 		t.Errorf("it has %s; the part has %v", got, first)
 	}
 }
+
+// fakeFork has sent a block. Each role is one branch.
+type fakeFork struct {
+	stream.Noter
+	lines, filled int
+}
+
+func (f fakeFork) ForkLines() (int, int) { return f.lines, f.filled }
+
+func (fakeFork) Branch(int) int { return 0 }
+
+// A merge of blocks puts no two lines together that came of different ones.
+func TestMergeKnowsTheBlock(t *testing.T) {
+	for _, tc := range []struct {
+		name          string
+		lines, filled int
+		parts         string // each begins with its role
+		want          string
+	}{
+		{"a blank answer and a dropped line", 3, 3, "a\n2\n3 b1\n3", "role b gave 2 lines for a block of 3"},
+		{"the same, and a blank in the input", 4, 3, "a\n\n2\n3 b1\n3", "role a gave 2 lines for a block of 3"},
+		{"each drops another line", 3, 3, "a2\n3 b1\n3", "role a gave 2 lines for a block of 3"},
+		{"one skips a blank of the input", 3, 2, "a1\n\n3 b1\n3", "[1,1]\n[3,3]"},
+		{"answers of several records", 2, 2, "a1 a2 b1 b2", "[1,1]\n[2,2]"},
+		{"two whole answers", 2, 2, "a1\n2 a1\n2 b1\n2", "[1,1,1]\n[2,2,2]"},
+	} {
+		var parts []stream.Record
+		for p := range strings.SplitSeq(tc.parts, " ") {
+			parts = append(parts, stream.Record{From: p[:1], Out: stream.Out{Body: []byte(p[1:])}})
+		}
+		out, _, err := MergeConfig{Array: true, Lines: true}.merge(parts, fakeFork{lines: tc.lines, filled: tc.filled})
+		got := string(out.Body)
+		if err != nil {
+			got, _, _ = strings.Cut(err.Error(), ":")
+		}
+		if got != tc.want {
+			t.Errorf("%s: got %q, want %q", tc.name, got, tc.want)
+		}
+	}
+}

@@ -48,13 +48,18 @@ type resident struct {
 	speak      func(*child) dialect
 	proven     atomic.Bool // it has answered
 	jobs       chan job    // unbuffered: a process takes one when it has room
+	keyed      []chan job  // likewise, for each process the jobs of its keys
 
 	resting atomic.Int32           // processes that are to be started again, but not yet
 	why     atomic.Pointer[string] // why the last of them ended
 }
 
 func newResident(p *program) *resident {
-	return &resident{program: p, log: p.stderr.log, procs: cap(p.slots), jobs: make(chan job)}
+	s := &resident{program: p, log: p.stderr.log, procs: cap(p.slots), jobs: make(chan job)}
+	for range s.procs {
+		s.keyed = append(s.keyed, make(chan job))
+	}
+	return s
 }
 
 // dialect is how one process is spoken to. put and read are called by a goroutine each.
@@ -106,7 +111,8 @@ func (s *resident) Handle(ctx context.Context, b *stream.Batch) error {
 	return s.handle(ctx, b.Records, b)
 }
 
-func (s *resident) handle(ctx context.Context, records []stream.Record, b batch) error {
+// submit puts records into one queue, and returns when they are answered or nacked.
+func (s *resident) submit(ctx context.Context, queue chan<- job, records []stream.Record, b batch) error {
 	var done sync.WaitGroup
 	defer done.Wait() // the records are lent until we return
 	for from := 0; from < len(records); {
@@ -121,7 +127,7 @@ func (s *resident) handle(ctx context.Context, records []stream.Record, b batch)
 		}
 		done.Add(1)
 		select {
-		case s.jobs <- j:
+		case queue <- j:
 		case <-ctx.Done():
 			done.Done()
 			return context.Cause(ctx)
@@ -148,15 +154,15 @@ func (s *resident) cost(r *stream.Record) int {
 // until ctx is done. Then their inputs end; what has not ended after a grace is killed.
 func (s *resident) Run(ctx context.Context) error {
 	var group sync.WaitGroup
-	for range s.procs {
-		group.Go(func() { s.keep(ctx) })
+	for _, keyed := range s.keyed {
+		group.Go(func() { s.keep(ctx, keyed) })
 	}
 	group.Wait()
 	return context.Cause(ctx)
 }
 
 // keep runs one process after the other, none while there is no record for it.
-func (s *resident) keep(ctx context.Context) {
+func (s *resident) keep(ctx context.Context, keyed <-chan job) {
 	backoff := wait.Backoff{Min: backoffMin, Max: backoffMax}
 	var unproven time.Time // the first process of a role that has not answered began
 	var next *job          // taken by the process before
@@ -165,11 +171,14 @@ func (s *resident) keep(ctx context.Context) {
 			select {
 			case j := <-s.jobs:
 				next = &j
+			case j := <-keyed:
+				next = &j
 			case <-ctx.Done():
 				return
 			}
 		}
 		c := newChild(s)
+		c.keyed = keyed
 		if unproven.IsZero() {
 			unproven = c.began
 		}
@@ -178,7 +187,7 @@ func (s *resident) keep(ctx context.Context) {
 		next = c.next
 		var config *stream.ConfigError
 		if ctx.Err() != nil || errors.As(err, &config) {
-			s.refuse(ctx, next, err)
+			s.refuse(ctx, keyed, next, err)
 			return
 		}
 		useful := c.useful && s.proven.Load()
@@ -220,10 +229,12 @@ func (s *resident) Waits() string {
 }
 
 // refuse nacks next, and all jobs that come until ctx is done. A nack ends the pipeline once its Handle has returned.
-func (s *resident) refuse(ctx context.Context, next *job, err error) {
+func (s *resident) refuse(ctx context.Context, keyed <-chan job, next *job, err error) {
 	for {
 		next.nack(err)
 		select {
+		case j := <-keyed:
+			next = &j
 		case j := <-s.jobs:
 			next = &j
 		case <-ctx.Done():
