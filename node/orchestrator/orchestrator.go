@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/consensus/state"
 	"weir/gossip"
 	"weir/node/report"
 	"weir/topology"
@@ -311,12 +310,15 @@ func toAdmit(s *consensus.State, members, before map[topology.NodeID]member, sel
 	return firstEntry(nodes)
 }
 
+// rolesBytesMax is how many bytes the roles in one entry of the log may have: half of state.EntryBytesMax.
+const rolesBytesMax = 512 << 10
+
 // firstEntry returns as many of the nodes as fit well into one entry of the log. Further nodes with many roles wait for the next round.
 func firstEntry(nodes []topology.Node) []topology.Node {
 	size := 0
 	for i, n := range nodes {
 		size += len(strings.Join(n.Roles, `","`))
-		if i > 0 && size > state.EntryBytesMax/2 {
+		if i > 0 && size > rolesBytesMax {
 			return nodes[:i]
 		}
 	}
