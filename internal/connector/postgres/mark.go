@@ -38,6 +38,8 @@ type mark struct {
 
 const markVersion = 't'
 
+func (m mark) atStart() bool { return m.from.key == "" && m.after == "" }
+
 func (m mark) append(b []byte) []byte {
 	b = append(b, markVersion)
 	for _, n := range [...]int64{int64(m.how), m.files, m.from.xid, m.to.xid} {

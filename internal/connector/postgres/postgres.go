@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"net"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -65,6 +66,8 @@ type source struct {
 	conn     *pgconn.Config
 	database string // begins the name of the partition
 	name     string // in messages
+
+	restarts atomic.Int64 // how often a table was read from its start again
 }
 
 // Shared implements stream.SharedTap.

@@ -48,6 +48,7 @@ func (t tableTap) Open(_ context.Context, _ string, at stream.Position) (stream.
 	r.mark = parseMark(t.ledger)
 	r.mark.journal = j.id
 	r.mark.number = 0
+	r.continues = !r.mark.atStart()
 	return r, nil
 }
 
@@ -117,6 +118,9 @@ func (t tableTap) Input(partition string) stream.Input {
 	return stream.Input{Several: ours, Watched: ours && t.Poll > 0}
 }
 
+// Replaced implements connector.Abilities.Replaced, so that an aggregate does not add a new table to the rows of the old one.
+func (t tableTap) Replaced(string) int { return int(t.restarts.Load()) }
+
 // Lag implements stream.LagTap.
 func (t tableTap) Lag(ctx context.Context, _ string, acked stream.Position) (stream.Lag, error) {
 	if len(acked) == 0 {
@@ -136,12 +140,13 @@ type tableReader struct {
 	next    int64        // the number of the record that Next returns next
 	acked   atomic.Int64 // all records below this number are acked
 
-	mark     mark      // of the last record
-	pageRows int64     // to ask for
-	lastPage bool      // the round has no rows beyond the spool
-	began    time.Time // the last round; zero: this reader has begun none
-	warned   bool      // of the layout
-	position []byte
+	mark      mark      // of the last record
+	pageRows  int64     // to ask for
+	lastPage  bool      // the round has no rows beyond the spool
+	began     time.Time // the last round; zero: this reader has begun none
+	warned    bool      // of the layout
+	continues bool      // an earlier generation has read rows
+	position  []byte
 }
 
 // Next implements stream.Reader.
@@ -170,6 +175,9 @@ func (r *tableReader) record(ctx context.Context) (body []byte, err error) {
 		if r.empty() {
 			if err := r.advance(ctx); err != nil {
 				return nil, err
+			}
+			if begins := !r.empty() && r.mark.atStart() && r.mark.number == r.next; begins && (r.continues || r.next > 0) {
+				r.restarts.Add(1)
 			}
 			body = nil
 			continue

@@ -88,6 +88,7 @@ func testSecondRuns(d *database) {
 	d.exec(`CREATE TABLE runs (n int PRIMARY KEY, v int NOT NULL DEFAULT 0)`)
 	cfg := Config{Table: "runs"}
 	var ledger []byte
+	replaced := 0
 	run := func(sql string, want ...string) {
 		d.Helper()
 		d.exec(sql)
@@ -99,6 +100,7 @@ func testSecondRuns(d *database) {
 		lines, at, err := d.take(r, -1)
 		d.check(err)
 		d.expect(lines, want...)
+		replaced += tap.(tableTap).Replaced("")
 		ledger, _ = r.(stream.LedgerReader).Ledger(d.Context(), at, true)
 	}
 	run(`SELECT`)
@@ -112,6 +114,9 @@ func testSecondRuns(d *database) {
 	run(`DROP TABLE runs; ALTER TABLE staging RENAME TO runs`, "2")
 	cfg.Cursor = []string{"v"}
 	run(`SELECT`, "2")
+	if replaced != 4 {
+		d.Errorf("the tap reports %d new starts, want 4", replaced)
+	}
 }
 
 func testLag(d *database) {
