@@ -41,7 +41,7 @@ type SourceConfig struct {
 	Claim    uint64   // goes into each record and low-water mark
 	Next     uint64   // where the numbering goes on
 	Position Position // where the reader was opened, after the record before Next
-	// OnLowWater is told of each low-water mark that is sent; it must not block.
+	// OnLowWater is told of each low-water mark that is sent, and of the last one if Run fails; it must not block.
 	OnLowWater func(wire.LowWater)
 	// OnFirst is told of the position after the first record, which is lent. Its error ends the source before the
 	// record is sent.
@@ -150,7 +150,20 @@ func (s *Source) Run(ctx, reading context.Context) error {
 		return nil
 	})
 	g.Go(func() error { return s.sendLowWater(ctx, finished) }) // ended by finished or ctx
-	return g.Wait()
+	err := g.Wait()
+	// The failure may have overtaken the last mark. Without that mark, the next generation would read acked records again.
+	if m := s.lowWater(); err != nil && !errors.Is(err, ErrFenced) && m.Next > s.cfg.Next && s.cfg.OnLowWater != nil {
+		s.watch(EventLowWater, m.Next)
+		s.cfg.OnLowWater(m)
+	}
+	return err
+}
+
+// lowWater returns the mark below which all records are acked.
+func (s *Source) lowWater() wire.LowWater {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return wire.LowWater{Source: s.cfg.ID, Gen: s.cfg.Gen, Claim: s.cfg.Claim, Next: s.roots.low, Position: s.roots.position}
 }
 
 // ErrFenced says that another node has a newer claim on the partition.
@@ -347,9 +360,7 @@ func (s *Source) sendLowWater(ctx context.Context, finished <-chan struct{}) err
 		case <-ctx.Done():
 			return nil
 		}
-		s.mu.Lock()
-		m := wire.LowWater{Source: s.cfg.ID, Gen: s.cfg.Gen, Claim: s.cfg.Claim, Next: s.roots.low, Position: s.roots.position}
-		s.mu.Unlock()
+		m := s.lowWater()
 		s.watch(EventLowWater, m.Next)
 		s.cfg.Outlet.SendLowWater(m)
 		if s.cfg.OnLowWater != nil {

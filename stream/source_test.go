@@ -6,6 +6,8 @@ import (
 	"io"
 	"testing"
 	"testing/synctest"
+
+	"weir/stream/wire"
 )
 
 // wrongInput is a Reader whose input is wrong behind the numbered records.
@@ -35,6 +37,28 @@ func TestSourceOfWrongInput(t *testing.T) {
 		m.check(t, 5000, same)
 		r.stop()
 	})
+}
+
+// A source that fails reports how far its records are acked, also within the pause between two marks.
+func TestLastMarkOfWrongInput(t *testing.T) {
+	for range 20 { // Without the last report, a select decides by chance.
+		synctest.Test(t, func(t *testing.T) {
+			r := newRig(t)
+			sink, _ := r.sink("sink", newMemory())
+			b := NewBudget(0)
+			o := r.outlet("tap", b, "", "sink")
+			r.link(o, "tap", "sink", sink, "n1")
+			var last uint64
+			s := NewSource(SourceConfig{
+				ID: 1, Gen: 1, Reader: &wrongInput{numbers{n: 500}}, Outlet: o, Budget: b,
+				OnLowWater: func(m wire.LowWater) { last = m.Next },
+			})
+			if err := s.Run(t.Context(), t.Context()); ExitCode(err) != 65 || last != 500 {
+				t.Errorf("the source ends with %v at mark %d, want 500", err, last)
+			}
+			r.stop()
+		})
+	}
 }
 
 // equals is a Reader of records that look the same. The first ones are gone.
