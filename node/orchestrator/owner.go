@@ -64,8 +64,12 @@ func (o *Orchestrator) disown(ctx context.Context, p consensus.Pipeline, owner m
 	if owner.state != gossip.StateLeft {
 		err = o.cfg.Ledger.Propose(ctx, consensus.GiveUp(p.Owner, owner.node.Boot))
 	}
+	end := consensus.Remove(p.Name, p.Version)
+	if p.Removed { // It waits for records in flight, whose sinks are gone with the owner.
+		end = consensus.Settle(p.Name, p.Version)
+	}
 	if err == nil {
-		err = o.cfg.Ledger.Propose(ctx, consensus.Remove(p.Name, p.Version))
+		err = o.cfg.Ledger.Propose(ctx, end)
 	}
 	if err != nil {
 		o.cfg.Log.Info("pipeline of a caller that is gone not removed, trying again", "pipeline", p.Name, "err", err)
