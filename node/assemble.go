@@ -14,6 +14,7 @@ import (
 
 	"weir/internal/base/platform"
 	"weir/internal/connector/kinds"
+	"weir/internal/run/again"
 	"weir/node/job"
 	"weir/node/spec"
 	"weir/node/tap"
@@ -75,6 +76,7 @@ func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 	var err error
 	switch {
 	case r.Tap != nil:
+		made.Counted = again.CountedOf(f, name)
 		made.Tap, err = assembleTap(f, name, r, opt)
 	case r.Sink != nil:
 		made.Sink, err = assembleSink(f, name, r, opt)
@@ -187,6 +189,9 @@ func assembleWhole(f *spec.File, name string, r spec.Role, opt AssembleOptions) 
 		Node: string(opt.Node), Every: r.Every, Zone: zone, Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff).OrDefault(), Log: opt.Log,
 		Tap: tap.Config{Block: r.Records == "block", RecordMax: f.Pipeline.RecordMax, Log: opt.Log},
 	}
+	late := again.LateOf(f, name)
+	cfg.Replaces = late != again.Apart
+	cfg.Accumulates = late == again.Added
 	cfg.Exact, cfg.Beside = toBytes(f, name, opt.Together)
 	if opt.DataDir != "" {
 		cfg.Dir = filepath.Join(opt.DataDir, "whole", f.Pipeline.Name, name)

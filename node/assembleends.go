@@ -14,6 +14,7 @@ import (
 	"weir/internal/base/glob"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
+	"weir/internal/run/again"
 	"weir/node/spec"
 	"weir/node/tap"
 	"weir/stream"
@@ -62,11 +63,12 @@ func assembleTap(f *spec.File, name string, r spec.Role, opt AssembleOptions) (s
 		Stdin:        cmp.Or[io.Reader](opt.Stdin, os.Stdin),
 		Alone:        r.Nodes < 2 && (opt.Memory != 0 || opt.Spread != nil),
 		Divided:      f.Divides(name),
+		Counted:      again.CountedOf(f, name),
 		VolatileAcks: opt.DataDir == "" && f.FeedsWhole(name),
 		OwnObjects:   f.S3Series(),
-AnyRecords: r.AnyRecords,
-Documents: needsDocuments(f, name, cfg.Block),
-Tombstones: passesTombstones(f, name),
+		AnyRecords:   r.AnyRecords,
+		Documents:    needsDocuments(f, name, cfg.Block),
+		Tombstones:   passesTombstones(f, name),
 	})
 }
 
@@ -74,6 +76,7 @@ func assembleSink(f *spec.File, name string, r spec.Role, opt AssembleOptions) (
 	return kinds.OpenSink(r.Sink, connector.SinkEnv{
 		Env:      envOf(f, name, opt),
 		Stdout:   cmp.Or[io.Writer](opt.Stdout, os.Stdout),
+		Feed:     again.FeedOf(f, name, opt.DataDir != ""),
 		Keep:     opt.Keep,
 		Endless:  f.Endless(),
 		Ordered:  r.Order,

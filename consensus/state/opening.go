@@ -35,7 +35,7 @@ func (p Pipeline) MayOpen() error {
 		"start their nodes with --data-dir, which keeps {node} the same, and apply the pipeline under another name", p.Name, openedMax)
 }
 
-// Open notes that a sink is about to empty a file. The first Opening of a file stays.
+// Open notes that a sink has begun a file, and is about to write records to it. The first Opening of a file stays.
 func Open(pipeline string, o Opening) Command {
 	return Command{Version: commandVersion, Kind: kindOpen, Name: pipeline, Opening: &o}
 }

@@ -35,6 +35,7 @@ internal/connector/*             <- topology, stream, stream/wire, internal/conn
 node/spec                        <- topology, internal/connector, internal/connector/*, internal/step, internal/step/*, node/worker
 node/tap, node/sink              <- stream, internal/connector/*, node/spec
 node/bench                       <- stream
+internal/run/again               <- topology, node/spec, internal/connector, internal/connector/kinds
 internal/run/chain               <- stream, node/pipes, node/tap, node/worker
 internal/run/ship                <- topology, stream/mux
 node/servertest                  <- internal/tier

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"weir/internal/base/exit"
@@ -73,7 +74,7 @@ func (cfg *runConfig) cannotGoOn(why string) error {
 
 // failure is why the pipeline failed, and what that means for the next run in its data dir.
 func (cfg *runConfig) failure(p api.Pipeline) error {
-	if cfg.DataDir != "" && p.ExitCode != exit.ReaderGone {
+	if cfg.DataDir != "" && p.ExitCode != exit.ReaderGone && !strings.Contains(p.Reason, "another --data-dir") {
 		p.Reason += fmt.Sprintf("; when that is mended, the next run with --data-dir %s goes on", cfg.DataDir)
 	}
 	return &node.FailedError{Pipeline: p}

@@ -101,6 +101,7 @@ type localRun struct {
 	refusal  refusal
 	resume   resume
 	finished bool // a status has said so
+	complete bool // all input that can be read is acked, though some of it may have failed
 	cut      bool // a second Ctrl-C killed the nodes
 }
 
@@ -209,6 +210,7 @@ func (r *localRun) figures(out supervisor.Outcome) figures {
 func (r *localRun) conclude(out supervisor.Outcome) error {
 	figs := r.figures(out)
 	r.cut = out.Cut
+	r.complete = out.Err == nil
 	replayErr := r.replay.end(&figs, r.con)
 	switch {
 	case r.cfg.JSON:
@@ -227,5 +229,9 @@ func (r *localRun) conclude(out supervisor.Outcome) error {
 	if unread != nil && r.cfg.DataDir != "" {
 		unread = fmt.Errorf("%w, and the next run in %s reads what is mended", unread, r.cfg.DataDir)
 	}
-	return cmp.Or(out.Err, replayErr, unread)
+	var useless error
+	if r.cfg.Submit == "" && allFailed(r.meter.Status, r.spec.Pipeline.Name) {
+		useless = exit.Errorf(exit.Data, "every line has failed: weir dead list --data-dir %s says why", r.cfg.DataDir)
+	}
+	return cmp.Or(out.Err, replayErr, unread, useless)
 }

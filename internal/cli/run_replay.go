@@ -180,6 +180,9 @@ func deadSummary(f figures, cfg runConfig) (text string) {
 	default:
 		text = fmt.Sprintf("  replay %s of %s, %s failed again\n", count(uint64(r.Letters)), letters(r.Of), count(uint64(r.Again)))
 	}
+	if f.FailedLines > 0 && f.FailedLines != uint64(f.DeadLetters) { // A letter may have many lines, or be of an earlier run.
+		text += fmt.Sprintf("  failed %s\n", plural(f.FailedLines, "line"))
+	}
 	if f.DeadLetters > 0 {
 		text += fmt.Sprintf("  kept   %s: weir dead list --data-dir %s\n", letters(f.DeadLetters), cfg.DataDir)
 		text += "         when their cause is mended, run this again with --replay-dead\n"

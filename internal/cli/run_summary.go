@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"weir/internal/base/terminal"
@@ -12,6 +13,7 @@ import (
 	"weir/internal/run/supervisor"
 	"weir/node/api"
 	"weir/node/spec"
+	"weir/topology"
 )
 
 // figures is what `up` tells at its end. The JSON names are stable; null means that there was
@@ -29,6 +31,7 @@ type figures struct {
 	Redelivered       uint64           `json:"redelivered"`
 	Duplicates        uint64           `json:"duplicates"` // dropped
 	DeadLetters       int              `json:"dead_letters"`
+	FailedLines       uint64           `json:"failed_lines,omitempty"` // in the dead letters of this run
 	SetAside          uint64           `json:"set_aside,omitempty"`
 	LeaderChanges     int              `json:"leader_changes"`
 	LeaderGapMS       *int64           `json:"leader_gap_ms"`       // from the kill to the next leader's first committed entry
@@ -74,6 +77,7 @@ func figuresOf(st api.Status, pipeline string, k supervisor.Kill) figures {
 	f.RecordsIn, f.RecordsOut = p.RecordsIn, p.RecordsOut
 	f.LinesIn, f.LinesOut = p.LinesIn, p.LinesOut
 	f.Duplicates, f.Missing = p.Duplicates, p.Missing
+	f.FailedLines = p.FailedLines
 	for _, t := range p.Taps {
 		f.Files = f.Files.Plus(t.Files)
 		f.SetAside += t.SetAside
@@ -100,6 +104,23 @@ func figuresOf(st api.Status, pipeline string, k supervisor.Kill) figures {
 		f.FirstRedeliveryMS = &after
 	}
 	return f
+}
+
+// allFailed reports whether every line of a run has become a dead letter. The counts alone do not tell, since a role may make many lines
+// of one. Nor does the output, since an aggregate makes a row of nothing. It is pure.
+func allFailed(st api.Status, pipeline string) bool {
+	p := pipelineOf(st, pipeline)
+	passedNothing := func(d api.DeadLetters) bool {
+		var edges, records uint64
+		for _, e := range st.Edges {
+			if role, port, _ := strings.Cut(e.From, "."); e.Pipeline == pipeline && role == d.Role && port != topology.PortErr {
+				edges++
+				records += e.RecordsTotal
+			}
+		}
+		return edges > 0 && records == 0
+	}
+	return p.LinesIn > 0 && p.FailedLines >= p.LinesIn && (p.LinesOut == 0 || slices.ContainsFunc(p.Dead, passedNothing))
 }
 
 // pipelineOf finds a pipeline in a status; the zero value with its name if it is not there yet.

@@ -6,13 +6,22 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"weir/internal/base/exit"
+	"weir/internal/base/glob"
 	"weir/internal/base/wholefile"
+	"weir/internal/connector"
+	"weir/internal/connector/kinds"
+	"weir/internal/run/again"
+	"weir/internal/run/passes"
 	"weir/node"
+	"weir/node/api"
 	"weir/node/spec"
+	"weir/topology"
 )
 
 // unfinished is what a run in a data dir leaves to the next one, which must do it in the same way. It is kept in a file from the start of
@@ -23,6 +32,20 @@ type unfinished struct {
 	Flow string `json:"flow,omitempty"`
 	// Sums is a hash of the aggregates that emit at the end of their input; "": none has partial sums.
 	Sums string `json:"sums,omitempty"`
+	// Ways has the sinks and whole roles that may have stored records which are not acked, each with a hash of all that is upstream of it.
+	Ways map[string]string `json:"ways,omitempty"`
+	// Files has the input files as they were before these records were read, by path.
+	Files map[string]fileStamp `json:"files,omitempty"`
+	// Open says that the run has not finished.
+	Open bool `json:"open,omitempty"`
+	// Rejected says that bad input has ended it, after sinks had stored records.
+	Rejected bool `json:"rejected,omitempty"`
+}
+
+// fileStamp changes with the content of a file.
+type fileStamp struct {
+	Bytes     int64 `json:"bytes"`
+	WrittenNS int64 `json:"written_ns"`
 }
 
 // unfinishedOf is what a run of a file leaves if it is killed.
@@ -37,14 +60,137 @@ func unfinishedOf(f *spec.File) (u unfinished) {
 			sums = append(sums, r.Name, role.Step)
 		}
 	}
-	hash := func(v any) string {
-		text, _ := json.Marshal(v) // these can be encoded
-		return fmt.Sprintf("%x", sha256.Sum256(text))
+	u.Open = true
+	u.Flow = hashJSON(flow)
+	if len(sums) > 0 {
+		u.Sums = hashJSON(sums)
 	}
-	if u.Flow = hash(flow); len(sums) > 0 {
-		u.Sums = hash(sums)
+	u.Ways = make(map[string]string)
+	for name, role := range f.Roles {
+		if role.Sink != nil || role.Mode == topology.KindWhole {
+			u.Ways[name] = wayTo(f, name)
+		}
+	}
+	if !f.Endless() { // Files that are followed or watched are meant to change.
+		files, _ := passes.Files(f) // A pipe has no stamp.
+		u.Files = make(map[string]fileStamp, len(files))
+		for path, info := range files {
+			u.Files[path] = fileStamp{info.Size(), info.ModTime().UnixNano()}
+		}
 	}
 	return u
+}
+
+// wayTo returns a hash of the edges, steps and commands that make the records of a role.
+func wayTo(f *spec.File, end string) string {
+	var way []any
+	upstream := again.Upstream(f, end)
+	for _, name := range upstream {
+		role := f.Roles[name]
+		way = append(way, name, role.Send, role.Step, role.Exec, role.Sh)
+		for _, e := range f.Pipeline.Graph.Out(name) {
+			if e.To == end || slices.Contains(upstream, e.To) {
+				way = append(way, e.String())
+			}
+		}
+	}
+	return hashJSON(way)
+}
+
+func hashJSON(values []any) string {
+	text, _ := json.Marshal(values) // settings can be encoded
+	return fmt.Sprintf("%x", sha256.Sum256(text))
+}
+
+// doubles says why a run of f, which begins as ours, may store lines that the last run has stored; "": it does not. It is pure.
+func (u unfinished) doubles(f *spec.File, ours unfinished) string {
+	const inFlight = "it has ended with records in flight, and "
+	for _, end := range slices.Sorted(maps.Keys(u.Ways)) {
+		if way, stays := ours.Ways[end]; stays && way != u.Ways[end] {
+			return inFlight + "the graph or a step upstream of role " + end + " has changed"
+		}
+	}
+	for _, path := range slices.Sorted(maps.Keys(u.Files)) {
+		was, is := u.Files[path], ours.Files[path]
+		if ours.Files != nil && is != was && !(is.Bytes > was.Bytes && mayGrow(f, path)) {
+			return inFlight + path + " has changed"
+		}
+	}
+	for _, tap := range f.Pipeline.Graph.Roles() {
+		keeps := func(role string) bool {
+			s := kinds.OfSink(f.Roles[role].Sink)
+			return s.Repeats >= connector.RepeatsOnOtherNode && !s.Upserts
+		}
+		if u.Rejected && again.StartsOver(f.Roles[tap]) && slices.ContainsFunc(again.Downstream(f, tap), keeps) {
+			return "its sinks have the lines before the bad one, and role " + tap + " starts over"
+		}
+	}
+	return ""
+}
+
+// mayGrow reports whether the records of a file keep their IDs when lines are appended. Its last block would not, nor would the records
+// of later files of a glob.
+func mayGrow(f *spec.File, path string) bool {
+	for _, role := range f.Roles {
+		if kinds.OfTap(role.Tap).File == path && role.Records == "line" {
+			return true
+		}
+	}
+	return false
+}
+
+// afterFailure returns what a failed run leaves, which began as u after a run that had left before. It is pure. The remedy may be
+// another file or input, so only those ways stay fixed on which records may have arrived without an ack.
+func (u unfinished) afterFailure(before unfinished, f *spec.File, st api.Status) unfinished {
+	p := pipelineOf(st, f.Pipeline.Name)
+	badInput := p.ExitCode == exit.Data
+	left := unfinished{Sums: u.Sums, Open: true, Rejected: badInput && p.RecordsOut > 0, Ways: make(map[string]string)}
+	inFlight := slices.ContainsFunc(p.Taps, func(t api.Tap) bool { return t.Read > t.Acked })
+	if inFlight || !badInput { // Otherwise this run has come as far as any before it.
+		maps.Copy(left.Ways, before.Ways)
+	}
+	for _, e := range st.Edges {
+		stored := e.DeliveriesTotal > 0 && (p.RecordsOut > 0 || f.Roles[e.To].Sink == nil)
+		if way, isEnd := u.Ways[e.To]; isEnd && inFlight && stored {
+			left.Ways[e.To] = way
+		}
+	}
+	if len(left.Ways) > 0 && !badInput {
+		left.Files = u.Files
+	}
+	return left
+}
+
+// checkRestarts refuses a run in which a tap starts over while a whole role has its lines, or gets some of them from a replay too.
+func (r *localRun) checkRestarts(left unfinished) error {
+	for _, tap := range r.spec.Pipeline.Graph.Roles() {
+		if !again.StartsOver(r.spec.Roles[tap]) {
+			continue
+		}
+		for _, role := range again.Downstream(r.spec, tap) {
+			if !again.Totals(r.spec.Roles[role]) {
+				continue
+			}
+			replays := r.replay != nil && len(r.replay.before) > 0
+			if replays || r.holds(role, "input.*") || left.Open && r.holds(role, "result.*") {
+				return exit.Errorf(exit.Config, "the run in %s cannot go on: role %s starts over, so role %s would count lines twice; "+
+					"give all input to a run with another --data-dir", r.cfg.DataDir, tap, role)
+			}
+		}
+		if left.Open {
+			r.con.Line("weir: warning: role " + tap + " starts over, and the sinks keep what the unfinished run has written")
+		}
+	}
+	return nil
+}
+
+// holds reports whether a whole role has lines in such files, on any node.
+func (r *localRun) holds(role, files string) bool {
+	paths := glob.In(r.cfg.DataDir, filepath.Join("*", "whole", r.spec.Pipeline.Name, role, files))
+	return slices.ContainsFunc(paths, func(path string) bool {
+		info, err := os.Stat(path)
+		return err == nil && info.Size() > 0
+	})
 }
 
 // takeOver refuses a file that cannot finish what the last run has left, and otherwise calls run. It notes what is left then.
@@ -66,18 +212,27 @@ func (r *localRun) takeOver(run func() error) error {
 	case left.Flow != "" && left.Flow != ours.Flow:
 		return r.cfg.cannotGoOn("it has ended with records in flight, which another graph or step would deliver twice")
 	}
+	if why := left.doubles(r.spec, ours); why != "" {
+		return exit.Errorf(exit.Config, "the run in %s cannot go on: %s, so lines may arrive twice; "+
+			"start over with another --data-dir, or remove %s to continue at that risk", r.cfg.DataDir, why, path)
+	}
+	if err := r.checkRestarts(left); err != nil {
+		return err
+	}
 	if err := ours.save(path); err != nil {
 		return err
 	}
 	err = run()
 	_, failed := errors.AsType[*node.FailedError](err)
 	switch {
-	case err == nil, errors.Is(err, node.ErrUnreadable):
+	case r.complete:
 		ours = unfinished{}
 	case (failed || exit.OfProcess(err) == exit.Config) && pipelineOf(r.meter.Status, r.spec.Pipeline.Name).RecordsIn == 0: // it has not begun
 		ours = left
-	case failed, errors.Is(err, exit.ErrInterrupted) && !r.cut: // the file may have to change, or all was acked
-		ours.Flow = ""
+	case failed:
+		ours = ours.afterFailure(left, r.spec, r.meter.Status)
+	case errors.Is(err, exit.ErrInterrupted) && !r.cut: // all was acked
+		ours = unfinished{Sums: ours.Sums, Open: true}
 	}
 	if saveErr := ours.save(path); err == nil {
 		return saveErr

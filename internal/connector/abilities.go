@@ -36,6 +36,8 @@ type Abilities struct {
 	Waits func() string
 	// Unreadable returns how many files of a partition the tap has skipped because it cannot open them, and describes the first.
 	Unreadable func(partition string) (n int, first string)
+	// Replaced returns how many files of a partition the tap has read from their start again, since their content has changed.
+	Replaced func(partition string) int
 	// Anew returns a tap with the same settings that has read nothing yet, for a caller that can rewind stdin.
 	Anew func(stdin *os.File) stream.Tap
 }
@@ -70,6 +72,9 @@ func AbilitiesOf(tap stream.Tap) Abilities {
 	}
 	if t, ok := tap.(interface{ Unreadable(string) (int, string) }); ok {
 		can.Unreadable = t.Unreadable
+	}
+	if t, ok := tap.(interface{ Replaced(string) int }); ok {
+		can.Replaced = t.Replaced
 	}
 	if t, ok := tap.(interface{ Anew(*os.File) stream.Tap }); ok {
 		can.Anew = t.Anew

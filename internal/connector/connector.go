@@ -63,8 +63,9 @@ func (e Env) FullRole() string { return e.Pipeline + "/" + e.Role }
 type TapEnv struct {
 	Env
 	TapOptions
-	Text  text.Config // how records are cut
-	Stdin io.Reader
+	Text    text.Config // how records are cut
+	Stdin   io.Reader
+	Counted Counted
 
 	Alone        bool     // No other node serves the role.
 	Divided      bool     // The user has asked that the nodes of the role divide the input.
@@ -82,6 +83,7 @@ type SinkEnv struct {
 	Env
 	SinkOptions
 	Stdout io.Writer
+	Feed   Feed
 
 	Keep     bool          // The file of an earlier run is renamed, and not replaced.
 	Endless  bool          // A tap of the pipeline never ends.

@@ -47,7 +47,7 @@ func (h *History) Keep(s *consensus.State, answers map[topology.NodeID]Node) Sur
 func (r Node) and(ended Node) Node {
 	roles := slices.Clone(r.Roles)
 	for _, o := range ended.Roles {
-		o = Role{Past: true, Pipeline: o.Pipeline, Role: o.Role, Tap: o.Tap, Edges: o.Edges, Fields: o.Fields,
+		o = Role{Past: true, Pipeline: o.Pipeline, Role: o.Role, Tap: o.Tap, Edges: o.Edges, Fields: o.Fields, FailedLines: o.FailedLines,
 			Records: o.Records, Lines: o.Lines, Bytes: o.Bytes, Written: o.Written, Dups: o.Dups, Others: o.Others, ErrLost: o.ErrLost}
 		i := slices.IndexFunc(roles, func(r Role) bool { return r.Pipeline == o.Pipeline && r.Role == o.Role })
 		if i < 0 {

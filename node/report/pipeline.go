@@ -99,6 +99,7 @@ func (v Survey) absent(s *consensus.State, p topology.Pipeline) string {
 // count adds the counts of a role on one node.
 func count(out *api.Pipeline, kind topology.Kind, r Role) {
 	out.ErrLost += r.ErrLost
+	out.FailedLines += r.FailedLines
 	switch {
 	case kind == topology.KindWhole: // what it reads and writes is neither the pipeline's input nor its output
 	case r.Tap:

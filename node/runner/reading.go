@@ -70,6 +70,7 @@ func (t *tapRunner) read(run *sourceRun) error {
 	if err = cmp.Or(context.Cause(run.ctx), err); err != nil {
 		return err // if the claim was lost meanwhile, another node may have the partition open
 	}
+	guard := t.guard(run)
 	if err = t.open(run, tap, &cfg); errors.Is(err, stream.ErrReset) && (cfg.Position != nil || rr.can.Rereads != nil) {
 		if gen := t.generation(); gen != c.Gen {
 			return t.renew(run, gen, err)
@@ -93,6 +94,10 @@ func (t *tapRunner) read(run *sourceRun) error {
 	}
 	run.part.lag.note(run.acked)
 	reader = connector.ReaderAbilitiesOf(cfg.Reader)
+	if guard != nil {
+		guard.Reader = cfg.Reader
+		cfg.Reader = guard
+	}
 	s := stream.NewSource(cfg)
 	rr.mu.Lock()
 	s.Pause(rr.paused || rr.lapsed)
@@ -216,6 +221,9 @@ func (t *tapRunner) renew(run *sourceRun, gen uint64, why error) error {
 		}
 	}
 	if rr.can.Rereads == nil || !rr.Consensus.State().KeepsLedgers() {
+		if run.acked.Next > 0 && rr.counted() {
+			return rr.cfg.Counted.Twice(why.Error())
+		}
 		rr.Log.Warn("a partition is read from its start, as a new generation: its input is not the one that was read before",
 			"role", rr.key.Role, "partition", run.part.name, "read", run.acked.Next, "err", why)
 		return t.next(run, gen, nil)

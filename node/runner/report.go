@@ -2,6 +2,7 @@ package runner
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"slices"
 
@@ -65,6 +66,7 @@ func (rr *roleRun) report() report.Role {
 	if rr.inlet != nil {
 		st := rr.inlet.Stats()
 		out.Times, out.Handled, out.Bytes, out.Dead = rr.inlet.Times(), st.Handled, st.Bytes, st.Dead
+		out.FailedLines = rr.failedLines.Load()
 		if st.Hangs {
 			out.Stuck = st.Stuck
 		}
@@ -174,4 +176,22 @@ func (in *Injection) report() report.Role {
 		r.Edges = append(r.Edges, report.NewEdge(in.Pipeline, st))
 	}
 	return r
+}
+
+// countFailed wraps the store of dead letters, if there is one, and counts their lines. One letter may have many.
+func (rr *roleRun) countFailed(store func(context.Context, stream.Letter) error) func(context.Context, stream.Letter) error {
+	if store == nil {
+		return nil
+	}
+	return func(ctx context.Context, l stream.Letter) error {
+		lines := uint64(1)
+		if !l.Record.IsFile() {
+			lines = stream.Lines(l.Record.Body)
+		}
+		err := store(ctx, l)
+		if err == nil {
+			rr.failedLines.Add(lines)
+		}
+		return err
+	}
 }

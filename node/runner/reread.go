@@ -33,6 +33,9 @@ func (t *tapRunner) reviewLocked(s *consensus.State, p consensus.Pipeline, part 
 		return
 	}
 	part.counts.review(c)
+	if t.rr.finishedBefore == nil && current(s, t.rr.Self) {
+		t.rr.finishedBefore = new(hasFinished(p, t.rr.key.Role))
+	}
 	if s.Began != part.began { // the log may have gone back
 		part.began, part.done = s.Began, false
 		role, _ := p.Role(t.rr.key.Role) // jobs are in the log, so what it has forgotten of them is never read again

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/zeebo/xxh3"
@@ -49,6 +50,8 @@ type Role struct {
 	// Generation is the first generation of each partition of a Tap; 0 = a random one. With it, a further pass of a pipeline
 	// (topology.PassName) gives the same input the same IDs. It must be random itself, and the Tap must be replayable.
 	Generation uint64
+	// Counted says what the whole roles downstream of a Tap keep of its lines. Assemble sets it.
+	Counted connector.Counted
 	// With are roles that each node of this role serves too, such as the one that adds up the partial sums of an aggregate.
 	With []Role
 	// Adopt returns the role as it runs in a pipeline, with that pipeline's settings; nil: it runs as it is. One goroutine calls it.
@@ -94,18 +97,21 @@ type roleRun struct {
 
 	begun chan struct{} // closed when the sink is ready for records
 
+	failedLines atomic.Uint64 // in the dead letters that it has stored
+
 	created uint64   // of the pipeline
 	version uint64   // of the pipeline, for which outlet has the edges; only Runner.Run uses it
 	routes  routesOf // that outlet has; likewise
 
-	mu         sync.Mutex
-	partitions []*partition // of a tap
-	listed     bool         // partitions is complete
-	paused     bool
-	lapsed     bool   // no leader is heard of: another node may read the shared partitions
-	broken     bool   // a partition cannot be read
-	refused    string // why the log takes no claim; "": it does
-	held       string // why the first record of a partition is held back; "": it is not
+	mu             sync.Mutex
+	partitions     []*partition // of a tap
+	listed         bool         // partitions is complete
+	paused         bool
+	finishedBefore *bool  // whether the last run had finished; nil: no current State has told yet
+	lapsed         bool   // no leader is heard of: another node may read the shared partitions
+	broken         bool   // a partition cannot be read
+	refused        string // why the log takes no claim; "": it does
+	held           string // why the first record of a partition is held back; "": it is not
 }
 
 // blockMax is the most bytes of a block that a handler takes, whatever record-max is; 0: record-max holds.
@@ -143,7 +149,7 @@ func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.
 	in := stream.InletConfig{
 		Role: r.Name, Handler: c.handler(p, r.Name, cfg.Handler), Capacity: cfg.Capacity, HandlerLoops: cfg.HandlerLoops, Procs: cfg.Procs,
 		Outlet: rr.outlet, Attempts: cfg.Attempts, Backoff: cfg.Backoff.OrDefault(), Deadline: cfg.Deadline, Claim: c.claim, Gather: cfg.Gather,
-		Dead: c.deadOf(p), Budget: c.Budget, RecordMax: max(cmp.Or(p.RecordMax, stream.RecordBytesMax), blockMax(cfg.Handler)),
+		Dead: rr.countFailed(c.deadOf(p)), Budget: c.Budget, RecordMax: max(cmp.Or(p.RecordMax, stream.RecordBytesMax), blockMax(cfg.Handler)),
 		Log: c.Log, Hooks: c.Hooks,
 	}
 	if cfg.Sink != nil {
@@ -263,10 +269,7 @@ func (rr *roleRun) begin() error {
 	if !ok {
 		return nil
 	}
-	fresh, err := rr.fresh(s.Path())
-	if err == nil {
-		err = rr.sink.Insist(rr.ctx, func() error { return s.Begin(rr.ctx, fresh) })
-	}
+	err := rr.openFile(s)
 	if err != nil {
 		rr.failed(rr.ctx, err)
 		<-rr.ctx.Done()
@@ -274,28 +277,46 @@ func (rr *roleRun) begin() error {
 	return err
 }
 
-// fresh reports whether this sink is the first to open its file in this run of the pipeline. Only then may it empty the file. fresh
-// notes that in the log first. So a sink that is killed in between never empties the file, and no output of this run is lost.
+// openFile begins a sink, which is fresh unless the log says that this run of the pipeline has opened its file. The log learns of that
+// after the sink has begun, and before it takes a record. So a sink that is killed at any moment neither keeps the output of another
+// run nor loses any of this one.
 //
 // The log knows a file by role and path, since a node without a data dir has another name after a restart. Files with the same path on
-// two machines count as one, and only the first is emptied. A path with {node} in it avoids that.
-func (rr *roleRun) fresh(path string) (bool, error) {
-	path, err := filepath.Abs(path)
+// two machines count as one, and the later one may not be emptied. A path with {node} in it avoids that.
+func (rr *roleRun) openFile(sink stream.FileSink) error {
+	path, err := filepath.Abs(sink.Path())
 	if err != nil {
-		return false, fmt.Errorf("find the file of role %s: %w", rr.key.Role, err)
+		return fmt.Errorf("find the file of role %s: %w", rr.key.Role, err)
 	}
 	ours := consensus.Opening{File: xxh3.HashString(rr.key.Role + " " + path), By: newGeneration()}
-	var by uint64
+	var opened bool
 	var refused error
-	err = rr.Consensus.ProposeUntil(rr.ctx, consensus.Open(rr.key.Pipeline, ours), func(s *consensus.State) bool {
+	decided := func(s *consensus.State) bool {
 		p, _ := s.Pipeline(rr.key.Pipeline)
-		var opened bool
-		if by, opened = p.OpenedBy(ours.File); !opened {
+		if _, opened = p.OpenedBy(ours.File); !opened {
 			refused = p.MayOpen()
 		}
 		return opened || refused != nil
-	})
-	return by == ours.By, errors.Join(err, refused)
+	}
+	for { // A saved State may lack what the last start of the node has opened.
+		changed := rr.Consensus.Changed()
+		if s := rr.Consensus.State(); decided(s) || current(s, rr.Self) || s.HasLeft(rr.Self.ID, rr.Self.Boot) {
+			break
+		}
+		select {
+		case <-changed:
+		case <-rr.ctx.Done():
+			return context.Cause(rr.ctx)
+		}
+	}
+	if refused != nil {
+		return refused
+	}
+	if err := rr.sink.Insist(rr.ctx, func() error { return sink.Begin(rr.ctx, !opened) }); err != nil {
+		return err
+	}
+	err = rr.Consensus.ProposeUntil(rr.ctx, consensus.Open(rr.key.Pipeline, ours), decided)
+	return errors.Join(err, refused)
 }
 
 // serve handles records until the role's context ends.

@@ -243,7 +243,11 @@ func (r *reader) make(ctx context.Context) error {
 	if err := r.open(ctx, nil, role.cfg.Tap); err != nil {
 		return err
 	}
-	for _, path := range []string{role.journal(n), role.input(n), sumPath(role.input(n))} {
+	spent := []string{role.journal(n)}
+	if !role.cfg.Accumulates {
+		spent = append(spent, role.input(n), sumPath(role.input(n)))
+	}
+	for _, path := range spent {
 		_ = os.Remove(path) // an earlier reader may have done so
 	}
 	return nil

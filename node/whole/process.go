@@ -94,6 +94,7 @@ func (r *role) runOnce(ctx context.Context, n int) (err error) {
 
 // process is a run of the program.
 type process struct {
+	earlier []string // the inputs that the program gets first
 	input  *os.File // what the program has not got of it follows
 	fed    sum      // of what was read of input
 	stdin  *os.File // a pipe: sort takes twice the time to sort a file
@@ -121,6 +122,9 @@ func (r *role) start(ctx context.Context, n int) (*process, error) {
 	}
 	pipes.Grow(feed)
 	p := &process{input: input, stdin: feed, ended: make(chan error, 1)} // length 1: end may come later
+	for i := range r.earlier(n) {
+		p.earlier = append(p.earlier, r.input(i))
+	}
 	p.result = &result{role: r, path: r.result(n), file: file}
 	ctx, p.kill = context.WithCancel(ctx)
 	go func() { // ended by the program's end; end waits for it
@@ -143,15 +147,31 @@ func (p *process) feed() error {
 // end gives the program the rest of its input, and returns when the program has ended.
 func (p *process) end() error {
 	defer p.kill()
-	err := p.feed()
-	if err == nil {
-		err = p.check()
-	}
+	err := p.feedAll()
 	if err != nil {
 		p.kill() // it must not take a part for the whole
 	}
 	_, _ = p.input.Close(), p.stdin.Close() // all is read, and written
 	return cmp.Or(err, <-p.ended)
+}
+
+// feedAll gives the program the earlier inputs and the rest of its own, and checks each.
+func (p *process) feedAll() error {
+	for _, path := range p.earlier {
+		input, err := os.Open(path)
+		if err != nil {
+			return damaged(path, err)
+		}
+		err = (&process{input: input, stdin: p.stdin}).feedAll()
+		_ = input.Close() // it was only read
+		if err != nil {
+			return err
+		}
+	}
+	if err := p.feed(); err != nil {
+		return err
+	}
+	return p.check()
 }
 
 // check returns an error unless the program was given the input as it was written.

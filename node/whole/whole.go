@@ -63,6 +63,11 @@ type Config struct {
 	Pure bool
 	// Format names what the records mean, where only one program can read them. The role refuses a Dir that has records of another.
 	Format string
+	// Replaces says that each result replaces the one before it, so it must be of all records so far. Unless the role has kept
+	// them, it refuses records that come after its first result.
+	Replaces bool
+	// Accumulates keeps all inputs, and has the program read the earlier ones before each new one.
+	Accumulates bool
 
 	Disk sink.Disk // for a simulator: it writes the inputs and results, which must be files of this machine
 }
@@ -264,6 +269,9 @@ func (in *input) Write(ctx context.Context, rs []stream.Record, seen stream.Seen
 	if err := r.cutLocked(now); err != nil {
 		return err
 	}
+	if r.cfg.Replaces && r.sum.Bytes == 0 && r.earlier(r.number) < r.number {
+		return &stream.ConfigError{Err: errPart}
+	}
 	path := r.input(r.number)
 	if info, err := os.Stat(path); err != nil {
 		return damaged(path, err)
@@ -283,6 +291,23 @@ func (in *input) Write(ctx context.Context, rs []stream.Record, seen stream.Seen
 	}
 	r.feedLocked(ctx)
 	return nil
+}
+
+// errPart refuses late records whose result would replace that of all earlier ones.
+var errPart = errors.New("lines have come after its result, and upsert would replace that by the result of these alone: " +
+	"read all input again with another --data-dir, or after weir remove on a cluster")
+
+// earlier returns how many inputs the program reads before input n: all of them, or none if the role has not kept all.
+func (r *role) earlier(n int) int {
+	if !r.cfg.Accumulates {
+		return 0
+	}
+	for i := range n {
+		if _, err := os.Stat(r.input(i)); err != nil {
+			return 0
+		}
+	}
+	return n
 }
 
 // feedLocked has the program read what is new, if it need not wait for the rest. The records are written, so an error must not bring them

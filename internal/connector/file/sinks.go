@@ -34,7 +34,8 @@ var SinkKind = connector.Sink[string]{
 		if env.Series(path).Rotates() {
 			return write.OpenSeries(write.SeriesConfig{Path: path, Size: env.Rotate.Size, Every: env.Rotate.Every, Header: env.Header, Log: env.Log})
 		}
-		return write.OpenFile(write.FileConfig{Path: path, Append: env.Append, Keep: env.Keep, Header: env.Header, Log: env.Log})
+		cfg := write.FileConfig{Path: path, Append: env.Append, Keep: env.Keep, Header: env.Header, Log: env.Log}
+		return write.OpenFile(write.FedBy(cfg, env.Feed))
 	},
 }
 

@@ -38,7 +38,8 @@ func tapKind[S any](name, doc string, value keys.Type[S], program func(S) connec
 			if err != nil {
 				return nil, err
 			}
-			return NewTap(filepath.Base(append(cfg.Exec, "sh")[0]), run, env.Text)
+			name := filepath.Base(append(cfg.Exec, "sh")[0])
+			return &programTap{cfg: env.Text, name: name, run: run, countedBy: env.Counted.By}, env.Text.Validate()
 		},
 	}
 }

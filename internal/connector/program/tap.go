@@ -50,6 +50,8 @@ type programTap struct {
 	cfg  text.Config
 	name string
 	run  Run
+
+	countedBy string // the whole role that has its lines; "" = none
 }
 
 func (t *programTap) Partitions(context.Context) ([]string, error) {
@@ -80,6 +82,8 @@ type program struct {
 	pause  time.Duration // the last one before a start
 	fails  int           // in a row, each soon after its start
 	taken  int64         // bytes
+
+	printed bool // Some output was read.
 }
 
 func (s *program) Read(ctx context.Context, p []byte) (int, error) {
@@ -104,6 +108,7 @@ func (s *program) Read(ctx context.Context, p []byte) (int, error) {
 		interrupted := !stop()
 		switch {
 		case n > 0:
+			s.printed = true
 			return n, nil
 		case err == io.EOF:
 			return 0, s.over(ctx, false)
@@ -174,6 +179,9 @@ func (s *program) over(ctx context.Context, held bool) (err error) {
 		return io.EOF
 	case config:
 		return err
+	case s.printed && s.tap.countedBy != "":
+		return fmt.Errorf("its program failed (%v), and role %s would count its lines twice if it started again: "+
+			"repeat the run, with another --data-dir if it has one", err, s.tap.countedBy)
 	case time.Since(s.began) > programSoon:
 		s.pause, s.fails = 0, 0
 	default:

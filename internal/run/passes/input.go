@@ -57,6 +57,9 @@ func lookAt(f *spec.File, stdin *os.File) (_ *input, err error) {
 	return in, err
 }
 
+// Files returns the local files that the taps of f read, by path. It fails if one of them is no regular file.
+func Files(f *spec.File) (map[string]os.FileInfo, error) { return (&input{file: f}).list() }
+
 // list returns the files as they are now. It leaves out those that the pipeline writes, as a tap does.
 func (in *input) list() (map[string]os.FileInfo, error) {
 	files := make(map[string]os.FileInfo)

@@ -186,3 +186,8 @@ func (r rangeReader) Ledger(_ context.Context, _ stream.Position, done bool) ([]
 	}
 	return ledger{files: map[uint64]entry{r.stamp.key: {stamp: r.stamp, size: r.src.place.offset, sum: r.src.all}}}.encode(), nil
 }
+
+// Replaced implements connector.Abilities.Replaced. Unlike Input, it answers for each range of a file.
+func (t *tally) Replaced(partition string) int {
+	return t.count(partition, func(*stream.Input) {}).Replaced
+}

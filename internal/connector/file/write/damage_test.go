@@ -12,8 +12,7 @@ import (
 	"weir/stream"
 )
 
-// A journal that is damaged anywhere costs no line that was acked, and does not end the run: the sink warns, and
-// forgets what the damaged entry said.
+// A journal that is damaged anywhere costs no line that was acked, and doubles none: the sink stops.
 func TestDamagedJournal(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "out")
@@ -42,10 +41,13 @@ func TestDamagedJournal(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := begin(t, s, false); err != nil {
-			t.Fatalf("%s, boot %s: %v", name, boot, err)
+			if got := string(disk.names[path].data); stream.ExitCode(err) != 78 || got != "a\nb\nc\n" {
+				t.Errorf("%s, boot %s: it holds %q after %v", name, boot, got, err)
+			}
+			return err.Error()
 		}
 		seen, err := s.Load(t.Context(), 1)
-		if err != nil || len(seen) > 3 {
+		if err != nil || len(seen) != 3 {
 			t.Errorf("%s, boot %s: it has seen %q, %v", name, boot, seen, err)
 		}
 		if err := s.Write(t.Context(), records("d"), stream.Seen{Source: 1, Bytes: []byte("d")}); err != nil {

@@ -15,6 +15,7 @@ import (
 	"syscall"
 
 	"weir/internal/base/platform"
+	"weir/internal/connector"
 	"weir/stream"
 )
 
@@ -31,6 +32,7 @@ type FileConfig struct {
 	// boot names this life of the machine, for the system's disk. As long as it is the same, no power was cut and what was written
 	// to a file is there in order. Empty: nobody knows.
 	boot string
+	feed connector.Feed // see FedBy
 }
 
 // OpenFile opens the file at cfg.Path, or makes it, and locks it until Close: a second OpenFile on this machine is
@@ -133,7 +135,7 @@ func (s *file) open() error {
 // Path is the file's path. The node remembers by it for which files a run has begun.
 func (s *file) Path() string { return s.cfg.Path }
 
-// Begin readies the file for a run of its pipeline. A fresh run replaces the text, as `>` does. A run that goes on
+// Begin readies the file for a run of its pipeline. Whether a fresh run replaces the text is up to startOf. A run that goes on
 // after a restart of its node writes behind what was acked, and knows what that was; it cuts off what was not acked,
 // since that comes again. Begin opens the file again if it was closed, or if another file has its name. Without Begin,
 // Write begins a fresh run.
@@ -149,21 +151,13 @@ func (s *file) Begin(ctx context.Context, fresh bool) error {
 	if err := s.open(); err != nil {
 		return err
 	}
-	var size int64
-	var err error
-	switch {
-	case !fresh:
-		size, err = s.resume(ctx)
-	case s.cfg.Append:
-		size, err = s.end(ctx, true)
-	case s.cfg.Keep:
-		err = s.keep()
-	}
+	size, err := s.kept(ctx, fresh)
 	if err != nil {
 		return s.failed(err)
 	}
 	if fresh {
 		s.journal.live = nil
+		s.journal.damaged = false
 	}
 	s.size, err = s.ready(size)
 	if err != nil {
@@ -185,7 +179,6 @@ func (s *file) keep() error {
 	}
 	_, last, _, err := s.journal.replay()
 	ours := last != nil || s.journal.damaged
-	s.journal.damaged = false // it is of no use any more
 	if err != nil || !ours {
 		return err
 	}
@@ -299,6 +292,9 @@ func (s *file) failed(err error) error {
 	if _, ok := errors.AsType[*DamagedError](err); ok || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
+	if refusal, ok := err.(*stream.ConfigError); ok { // It is no fault of the disk.
+		return refusal
+	}
 	if disk, ok := errors.AsType[*DiskError](err); ok { // of open
 		err = disk.Err
 	}
@@ -346,22 +342,19 @@ func (s *file) Load(_ context.Context, source uint64) ([]byte, error) {
 		return nil, nil
 	}
 	seen, err := s.journal.seen(source)
-	s.damaged()
-	if err != nil {
+	if err = cmp.Or(err, s.damaged()); err != nil {
 		return nil, s.failed(err)
 	}
 	return seen, nil
 }
 
-// damaged warns where part of the journal was found to be damaged since the last call, and reports it.
-func (s *file) damaged() bool {
-	found := s.journal.damaged
-	s.journal.damaged = false
-	if found {
-		s.cfg.Log.Warn("part of what the sink knows of its output is damaged: the output stays, records that come again may be there twice",
-			"file", s.cfg.Path, "damaged", s.journal.path)
+// damaged returns an error if a part of the journal was found to be damaged.
+func (s *file) damaged() error {
+	if !s.journal.damaged {
+		return nil
 	}
-	return found
+	return &stream.ConfigError{Err: fmt.Errorf("%s is damaged, so records that come again would be written twice: "+
+		"start over, or remove that file to continue at that risk", s.journal.path)}
 }
 
 // Write writes the records behind what is durable, and what was seen, and waits for the disk.

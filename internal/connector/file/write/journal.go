@@ -122,6 +122,7 @@ func (j *journal) replay() (boot string, last *entry, known int64, err error) {
 	j.size = 0
 	j.live = make(map[uint64]*sourceKept)
 	j.note = nil
+	j.damaged = false
 	err = j.walk(length, func(at int64, e *entry) error {
 		if e.kind == entryBegin {
 			text, note, _ := bytes.Cut(e.body, []byte{0})

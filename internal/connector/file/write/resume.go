@@ -2,12 +2,40 @@ package write
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
+
+	"weir/stream"
 )
+
+// kept does what startOf says, and returns how many bytes of the file stay.
+func (s *file) kept(ctx context.Context, fresh bool) (int64, error) {
+	length, err := s.f.Size()
+	if err != nil {
+		return 0, err
+	}
+	switch startOf(s.cfg, fresh, length > s.blank) {
+	case startResume:
+		return s.resume(ctx)
+	case startContinue:
+		if s.Intact() == nil {
+			return s.resume(ctx)
+		}
+		return s.end(ctx, true)
+	case startAppend:
+		return s.end(ctx, true)
+	case startRename:
+		return 0, s.keep()
+	case startRefuse:
+		return 0, &stream.ConfigError{Err: fmt.Errorf("%s is not empty, and one of its taps continues at its group's offsets while another "+
+			"starts over: move the file away and use --data-dir from now on, or write append: true", s.cfg.Path)}
+	}
+	return 0, nil
+}
 
 // resume returns the offset at which a run continues: after the last bytes that the journal knows to be whole, or after what others have
 // appended since. An entry whose bytes are missing or changed does not count, so its records are not dropped as duplicates.
@@ -17,12 +45,11 @@ func (s *file) resume(ctx context.Context) (int64, error) {
 		return 0, err
 	}
 	boot, last, known, err := s.journal.replay()
-	if err != nil {
+	if err = cmp.Or(err, s.damaged()); err != nil {
 		return 0, err
 	}
-	damaged := s.damaged()
 	if last == nil { // there is none
-		if length > 0 && !damaged {
+		if length > 0 {
 			s.cfg.Log.Warn("what the output holds is not known: what comes again is there twice", "file", s.cfg.Path, "gone", s.journal.path)
 		}
 		return s.end(ctx, false)
@@ -34,9 +61,6 @@ func (s *file) resume(ctx context.Context) (int64, error) {
 	if counts {
 		known = last.end
 		s.journal.keep(last)
-	}
-	if damaged { // The damaged entries may have described text that was acked.
-		return s.end(ctx, true)
 	}
 	// Without a power cut all that we wrote is there in order, and what is more is of others.
 	cut := s.cfg.boot == "" || s.cfg.boot != boot

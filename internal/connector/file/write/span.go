@@ -195,11 +195,10 @@ func (s *fileSeries) mend(ctx context.Context) error {
 	}
 	s.at.Pending = nil
 	if s.at.Open == "" || !s.disk.Has(filepath.Join(s.dir, s.at.Open)) {
-		s.part.damaged()
 		if last != nil && (last.bytes == 0 || j.settled) {
 			j.keep(last)
 		}
-		return nil
+		return s.part.damaged()
 	}
 	if err := s.openPart(s.at.Open); err != nil {
 		return err
