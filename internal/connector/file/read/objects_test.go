@@ -362,3 +362,30 @@ func TestGrownObjectIsDeniedForAWhile(t *testing.T) {
 	s.denied = ""
 	haulOf(t, s.tap(text.Config{}, "*").Beyond(h.ledger), tap.partition, nil).want(t, "2")
 }
+
+func TestWatchedObjectIsDeniedWhileRead(t *testing.T) {
+	s := &shop{texts: map[string]string{"a": strings.Repeat("line\n", headBytes), "b": "2\n"}}
+	tap := s.tap(text.Config{Watch: true}, "*")
+	r := taptest.Must(tap.Open(t.Context(), tap.partition, nil))
+	defer r.Close()
+	s.mu.Lock()
+	s.denied = "a"
+	s.mu.Unlock()
+	var at stream.Position
+	lines := 0
+	for ; ; lines++ {
+		_, next, err := r.Next(t.Context())
+		if errors.Is(err, stream.ErrReset) {
+			break
+		} else if err != nil {
+			t.Fatal(err)
+		}
+		at = slices.Clone(next)
+	}
+	h := haulOf(t, tap.Beyond(taptest.Must(tap.Ledger(t.Context(), tap.partition, nil, at))), tap.partition, nil).want(t, "2")
+	s.denied = ""
+	rest := haulOf(t, s.tap(text.Config{Watch: true}, "*").Beyond(h.ledger), tap.partition, nil)
+	if got := lines + len(rest.bodies); got != headBytes {
+		t.Errorf("read %d lines of %d: %v", got, headBytes, rest.err)
+	}
+}

@@ -229,6 +229,9 @@ func (o *objectFile) fault(op string, err error) error {
 		err = errors.New("it was removed before all of it was read")
 	case errors.Is(err, fs.ErrPermission):
 		o.view.denied.Store(o.Path, denial{o.Version, err, time.Now().Add(deniedFor)})
+		if op == "read" && o.view.watch {
+			err = text.Reset("its rest is left for later: %v", err)
+		}
 	}
 	return &fs.PathError{Op: op, Path: o.Path, Err: err}
 }
