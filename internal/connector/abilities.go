@@ -34,6 +34,11 @@ type Abilities struct {
 	Conform func(logged []string, older bool)
 	// Waits returns why the tap waits for its server, or "" if it does not.
 	Waits func() string
+	// Idle returns why the tap has no input, such as a missing file, or "". Unlike Waits, that may be normal, so the pipeline counts as running.
+	Idle func() string
+	// Inherit is given the ledgers of all partitions before a generation of one begins. It returns that one's ledger with what the others
+	// have read of its input, or nil if that adds nothing.
+	Inherit func(partition string, ledgers map[string][]byte) []byte
 	// Unreadable returns how many files of a partition the tap has skipped because it cannot open them, and describes the first.
 	Unreadable func(partition string) (n int, first string)
 	// Replaced returns how many files of a partition the tap has read from their start again, since their content has changed.
@@ -69,6 +74,14 @@ func AbilitiesOf(tap stream.Tap) Abilities {
 	}
 	if t, ok := tap.(interface{ Waits() string }); ok {
 		can.Waits = t.Waits
+	}
+	if t, ok := tap.(interface{ Idle() string }); ok {
+		can.Idle = t.Idle
+	}
+	if t, ok := tap.(interface {
+		Inherit(string, map[string][]byte) []byte
+	}); ok {
+		can.Inherit = t.Inherit
 	}
 	if t, ok := tap.(interface{ Unreadable(string) (int, string) }); ok {
 		can.Unreadable = t.Unreadable

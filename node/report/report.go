@@ -67,6 +67,7 @@ type Role struct {
 	Dups        uint64    `json:"dups,omitempty"`     // duplicates that a sink dropped
 	Others      uint64    `json:"others,omitempty"`   // records that came again with another content, and were written
 	Waits       string    `json:"waits,omitempty"`    // why the role is trying something again
+	Idle        string    `json:"idle,omitempty"`     // why its tap has no input
 	DeadWaits   string    `json:"buries,omitempty"`   // why its dead letters are not stored yet
 	Stuck       int       `json:"stuck,omitempty"`    // handlers past their deadline, if no other is free
 	Links       []string  `json:"links,omitempty"`    // which of its links carry nothing, and why
@@ -82,7 +83,7 @@ type Role struct {
 	Times       stream.Times `json:"times"`
 	Handled     uint64       `json:"handled,omitempty"`      // records that a handler had; those of taps and sinks are Records
 	Dead        uint64       `json:"dead,omitempty"`         // letters that it has made
-	FailedLines uint64 `json:"failed_lines,omitempty"` // in those of them that were stored
+	FailedLines uint64       `json:"failed_lines,omitempty"` // in those of them that were stored
 	LacksMemory bool         `json:"lacks_memory,omitempty"` // its last wait was for memory
 
 	Past bool `json:"-"` // from earlier starts of the node: only the counts are valid

@@ -72,6 +72,9 @@ func (rr *roleRun) report() report.Role {
 		}
 		out.Waits, out.RateLimited = cmp.Or(out.Waits, st.Waits), st.Rests
 	}
+	if rr.can.Idle != nil {
+		out.Idle = rr.can.Idle()
+	}
 	if rr.can.Waits != nil {
 		out.Waits = cmp.Or(out.Waits, rr.can.Waits())
 	}

@@ -123,7 +123,29 @@ func (t *tapRunner) tapFor(run *sourceRun, begun bool) (stream.Tap, error) {
 			err = t.pause(run.ctx, watchEvery)
 		}
 	}
+	if err == nil && !begun {
+		err = t.inherit(run)
+	}
 	return t.rr.can.Rereads.Beyond(run.claim.Ledger), err
+}
+
+// inherit replaces a generation that has read nothing yet, if other partitions have read input that belongs to its partition now. It then
+// returns errRenewed.
+func (t *tapRunner) inherit(run *sourceRun) error {
+	if t.rr.can.Inherit == nil || !t.rr.can.Shared {
+		return nil
+	}
+	p, _ := t.rr.Consensus.State().Pipeline(t.rr.key.Pipeline)
+	ledgers := make(map[string][]byte)
+	for _, c := range p.Claims {
+		if c.Role == t.rr.key.Role && len(c.Ledger) > 0 {
+			ledgers[c.Partition] = c.Ledger
+		}
+	}
+	if ledger := t.rr.can.Inherit(run.part.here, ledgers); ledger != nil {
+		return t.next(run, t.generation(), ledger)
+	}
+	return nil
 }
 
 // conclude notes what a source has read that has ended with err. resumed says that another reader began its generation, so that files

@@ -64,7 +64,7 @@ func (p *pipeline) limit(status api.Pipeline) api.Limit {
 			}
 		}
 	}
-	return *cmp.Or(p.stands(status), p.lags(status), &api.Limit{Cause: api.CauseNone, Text: p.keepsUp()})
+	return *cmp.Or(p.stands(status), p.idle(), p.lags(status), &api.Limit{Cause: api.CauseNone, Text: p.keepsUp()})
 }
 
 // stands finds a pipeline that does not keep up, though no rule knows the cause: its status says that it waits, or records lie on an
@@ -83,6 +83,17 @@ func (p *pipeline) stands(status api.Pipeline) *api.Limit {
 		}
 		if e, ok := find(r.out, still); ok {
 			return e.limits(api.CauseUnknown, advice, "It stands: records wait, and none was acked in %s.", short(Window))
+		}
+	}
+	return nil
+}
+
+// idle finds a tap that reads nothing, and knows why.
+func (p *pipeline) idle() *api.Limit {
+	for _, r := range p.roles {
+		if at, ok := find(r.parts, func(at part) bool { return at.after.Idle != "" }); ok && r.records == 0 {
+			text := fmt.Sprintf("%s waits for input on %s: %s.", r.Name, at.id(), at.after.Idle)
+			return &api.Limit{Cause: api.CauseUnknown, Role: r.Name, Text: text}
 		}
 	}
 	return nil

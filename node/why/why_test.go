@@ -42,8 +42,10 @@ func TestStanding(t *testing.T) {
 	for name, c := range map[string]struct {
 		edge   api.Edge
 		claims []consensus.Claim
+		idle   string
 		want   string
 	}{
+		"no input":      {idle: "a is missing", want: "in waits for input on n: a is missing."},
 		"idle":          {want: "nothing limits it"},
 		"keys wait":     {edge: api.Edge{WaitingSlots: 3}, want: "wait for their node"},
 		"none is acked": {edge: api.Edge{InflightRecords: 1}, want: "It stands"},
@@ -59,7 +61,7 @@ func TestStanding(t *testing.T) {
 		c.edge.From, c.edge.To = "in", "w"
 		times := stream.Times{Handlers: 1}
 		n := report.Node{ID: "n", Roles: []report.Role{
-			{Pipeline: "p", Role: "in", Tap: true, Times: times, Edges: []report.Edge{{Edge: c.edge}}},
+			{Pipeline: "p", Role: "in", Tap: true, Times: times, Idle: c.idle, Edges: []report.Edge{{Edge: c.edge}}},
 			{Pipeline: "p", Role: "w", Tap: true, Times: times}, {Pipeline: "p", Role: "out", Begun: true, Times: times},
 		}}
 		got := Explain(s, map[topology.NodeID]Sample{"n": {Before: n, After: n, Took: Window}}, "").Limits[0]
