@@ -1,6 +1,10 @@
 package stream
 
-import "context"
+import (
+	"context"
+
+	"weir/stream/wire"
+)
 
 // LagTap may be implemented by a Tap that knows how far behind it is. Any goroutine may call Lag, with a deadline, and for several
 // partitions at once. While somebody watches, it is called about once a second for each partition that the node reads or that waits for
@@ -8,7 +12,8 @@ import "context"
 // which tells the pace. Of a [RereadTap], the tap that Beyond returns is asked.
 type LagTap interface {
 	// Lag measures the input of a partition after the position up to which all is acked; nil: nothing is. An error says that it
-	// cannot be known now, and the zero Lag that this input has none.
+	// cannot be known now, and the zero Lag that this input has none. Where acks overtake each other, the position is that of
+	// [Source.Progress], so Lag must not release the input before it.
 	Lag(ctx context.Context, partition string, acked Position) (Lag, error)
 }
 
@@ -30,3 +35,15 @@ const (
 	LagEntries LagUnit = "entries"
 	LagRows    LagUnit = "rows"
 )
+
+// Progress returns where the low-water mark would be if the acks had come in order, so one slow record does not hold it back.
+// It is for measuring lag. A tap that resumed there would lose records.
+func (s *Source) Progress() wire.LowWater {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	m := wire.LowWater{Source: s.cfg.ID, Gen: s.cfg.Gen, Claim: s.cfg.Claim, Next: s.cfg.Next + s.acked, Position: s.roots.position}
+	if m.Next > s.roots.low {
+		m.Position = s.roots.at(m.Next - 1).position
+	}
+	return m
+}

@@ -127,6 +127,9 @@ func (t *tapRunner) measureLags(ctx context.Context) error {
 		c, _ := p.Claim(rr.key.Role, part.name)
 		if c.Done = c.Done || part.done; t.measures(s, p, c) {
 			calls[part] = c
+			if part.run != nil && part.run.source != nil {
+				part.lag.advance(part.run.source.Progress())
+			}
 		} else {
 			part.lag.forget()
 		}

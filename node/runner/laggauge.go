@@ -71,11 +71,24 @@ func (h *history[T]) add(v T, now time.Time, anew bool) {
 	}
 }
 
-// note takes a low water of the partition's source.
+// note takes the progress of the partition's source.
 func (g *lagGauge) note(m wire.LowWater) {
-	now := time.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	g.noteLocked(m)
+}
+
+// advance takes the progress that a source has made while a slow record holds back its low water.
+func (g *lagGauge) advance(m wire.LowWater) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if m.Gen == g.acked.Gen && m.Next > g.acked.Next {
+		g.noteLocked(m)
+	}
+}
+
+func (g *lagGauge) noteLocked(m wire.LowWater) {
+	now := time.Now()
 	anew := m.Gen != g.acked.Gen || m.Claim != g.acked.Claim && g.acked.Claim != 0 || now.Sub(g.acked.at) > trendMax
 	g.acked = ackMark{m, now}
 	g.marks.add(g.acked, now, anew)
