@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/base/reach"
 	"weir/topology"
 )
 
@@ -38,8 +39,12 @@ type UnreachableError struct {
 }
 
 func (e *UnreachableError) Error() string {
-	return fmt.Sprintf("no node answers at %s: %v", e.Addr, e.Err)
+	if op, ok := errors.AsType[*net.OpError](e.Err); ok && op.Op == "dial" {
+		return fmt.Sprintf("no node answers at %s (%s): check the address, and that the node runs", e.Addr, reach.Cause(op.Err))
+	}
+	return fmt.Sprintf("no node answers at %s: %s", e.Addr, reach.Cause(e.Err))
 }
+
 func (e *UnreachableError) Unwrap() error { return e.Err }
 
 // Path fills names into a path or its query: each %s is one, whatever characters it has.

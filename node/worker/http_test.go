@@ -329,7 +329,7 @@ func TestHTTPAway(t *testing.T) {
 	addr := servertest.FreeAddr()
 	for _, url := range []string{"http://" + addr, "https://" + addr, "http://no..host"} { // that name fails without a query
 		h, ctx := startHTTP(t, HTTPConfig{URL: url})
-		if err := h.handle(ctx, record("a"), &fakeEmitter{}); stream.ExitCode(err) != 75 || !strings.Contains(err.Error(), "dial tcp") {
+		if err := h.handle(ctx, record("a"), &fakeEmitter{}); stream.ExitCode(err) != 75 || !strings.Contains(err.Error(), "the server cannot be reached (") {
 			t.Errorf("error %v with code %d", err, stream.ExitCode(err))
 		}
 	}

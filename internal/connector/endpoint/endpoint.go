@@ -23,6 +23,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/base/reach"
 	"weir/internal/base/urls"
 	"weir/node/post"
 	"weir/stream"
@@ -153,6 +154,8 @@ func (c *Client) Do(ctx context.Context, q *Request) (resp *http.Response, conne
 		err = errNoAnswer
 	case t.connected.Load():
 		err = c.table.Secrets.HideIn(err)
+	default:
+		err = reach.Explain(err)
 	}
 	return nil, t.connected.Load(), err
 }

@@ -276,7 +276,7 @@ func TestSinkNobodyThere(t *testing.T) {
 	tls.StartTLS()
 	defer tls.Close()
 	for url, want := range map[string]string{
-		"http://" + nobody: "connect: connection refused",
+		"http://" + nobody: "the server cannot be reached (connection refused): check the url, and that the server runs",
 		tls.URL:            "tls: failed to verify certificate: x509: certificate signed by unknown authority",
 	} {
 		err := openSink(t, SinkConfig{URL: url}).Write(t.Context(), storetest.Numbered(0, 1), stream.Seen{})

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/redis/rueidis"
+
+	"weir/internal/base/reach"
 )
 
 // Conn is the way to one server, or to its cluster. One goroutine at a time uses it.
@@ -54,7 +56,7 @@ func (c *Conn) Client() (client rueidis.Client, fresh bool, err error) {
 		return c.Client()
 	}
 	if err != nil {
-		return nil, false, err
+		return nil, false, reach.Explain(err)
 	}
 	c.client = client
 	return client, true, nil

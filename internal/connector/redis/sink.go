@@ -16,6 +16,7 @@ import (
 
 	"github.com/redis/rueidis"
 
+	"weir/internal/base/reach"
 	"weir/internal/connector/store"
 	"weir/stream"
 )
@@ -189,7 +190,7 @@ func (s *sink) judge(ctx context.Context, err error) error {
 	}
 	re, ok := rueidis.IsRedisErr(err)
 	if !ok {
-		return stream.Retry(0, fmt.Errorf("%s: %w", s.name, store.NetworkCause(err)))
+		return stream.Retry(0, fmt.Errorf("%s: %w", s.name, store.NetworkCause(reach.Explain(err))))
 	}
 	text, _, _ := strings.Cut(re.Error(), " script: ") // The rest is a position in our script.
 	err = fmt.Errorf("%s: %s", s.name, text)
