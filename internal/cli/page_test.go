@@ -136,6 +136,9 @@ func TestPageActs(t *testing.T) {
 	page.click("summary", "Records to out")
 	page.shows("pre", "xxxxxxx")
 	page.click(".role", "work")
+	page.shows(".role", "2 dead letters")
+	page.shows(".letters", "2 dead letters:")
+	page.shows(".letters code", `"bad"`)
 	page.click("summary", "Log")
 	page.shows("pre", "n2 ")
 	page.click("button", "Replay all")
@@ -227,6 +230,7 @@ func TestPage(t *testing.T) {
 	}
 	page.until(`document.querySelector("tr.suspect, tr.dead")?.innerText.startsWith("` + st.Leader + `")`)
 	tier.AtMost(t, "a killed leader is on the page after", time.Since(killed), 10*time.Second)
+	page.shows(".banner", "Node "+st.Leader+" is dead.")
 	page.until(`/ leads in term /.test(document.querySelector(".top").innerText) && !document.querySelector(".top").innerText.includes("` + st.Leader + `")`)
 }
 

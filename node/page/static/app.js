@@ -7,7 +7,7 @@ import { chosen, Graph } from "./graph.js";
 import { count, html, plural } from "./html.js";
 import { Jobs } from "./jobs.js";
 import { Lags } from "./lag.js";
-import { Nodes } from "./nodes.js";
+import { Missing, Nodes } from "./nodes.js";
 import { Role } from "./role.js";
 import { keep, Time } from "./time.js";
 import { Token } from "./token.js";
@@ -30,7 +30,7 @@ function Page() {
       ${silent.value && html`<p class="banner" role="alert"><b>This node does not answer.</b> The page asks again each second. (${silent.value})</p>`}
       ${st && !st.quorum && html`<p class="banner" role="alert"><b>No quorum:</b> ${st.voters_there.length} of ${st.voters.length} voters are there.
         Data flows on, but nothing can be changed until a majority is back.</p>`}
-      ${st && html`<${Pipelines} /><${Jobs} /><${Time} /><div class="columns"><${Nodes} /><${Events} /></div>`}
+      ${st && html`<${Missing} /><${Pipelines} /><${Jobs} /><${Time} /><div class="columns"><${Nodes} /><${Events} /></div>`}
     </main>`;
 }
 

@@ -70,8 +70,8 @@ function Box({ pipeline, box }) {
       onClick=${() => { chosen.value = chosen.value === name ? "" : name; }}>
     <b>${box.name}</b>
     <span class=${!nodes.length && pipeline.state === "waiting" ? "bad" : ""}>${plural(nodes.length, "node")}${paused && " · paused"}
-      ${!paused && lagOf(pipeline, box.name)?.far && html` · <span class="late">behind</span>`}
-      ${dead > 0 && html` · <span class="bad">${dead} dead</span>`}</span>
+      ${!paused && lagOf(pipeline, box.name)?.far && html` · <span class="late">behind</span>`}</span>
+    ${dead > 0 && html`<small class="bad">${count(dead)} dead ${dead === 1 ? "letter" : "letters"}</small>`}
     <${Shares} shares=${time} />
   </button>`;
 }

@@ -44,3 +44,6 @@ export function when(ms) {
   const day = (time) => new Date(time).toLocaleDateString("sv"); // Swedish dates are those of ISO 8601
   return day(ms) === day(Date.now()) ? clock(ms) : `${day(ms)} ${clock(ms)}`;
 }
+
+// textOf decodes the body of a record, which JSON has as base64.
+export const textOf = (body) => new TextDecoder().decode(Uint8Array.from(atob(body ?? ""), (c) => c.charCodeAt(0)));

@@ -1,8 +1,18 @@
-// The table of nodes.
+// The table of nodes, and the banners of those that are missing.
 import { Act } from "./act.js";
 import { rate, status } from "./cluster.js";
 import { bytes, html, percent } from "./html.js";
 import { token } from "./token.js";
+
+export function Missing() {
+  const inState = (state) => status.value.nodes.filter((n) => n.state === state).map((n) => n.id);
+  const [dead, suspect] = [inState("dead"), inState("suspect")];
+  const say = (ids, one, many) => (ids.length === 1 ? `Node ${ids[0]} ${one}.` : `Nodes ${ids.join(", ")} ${many}.`);
+  return html`
+    ${dead.length > 0 && html`<p class="banner" role="alert"><b>${say(dead, "is dead", "are dead")}</b>
+      ${` Start ${dead[0]} again, or run `}<code>weir cluster evict ${dead[0]}</code> if it is gone for good.</p>`}
+    ${suspect.length > 0 && html`<p class="banner" role="alert"><b>${say(suspect, "does not answer", "do not answer")}</b> The figures may be old.</p>`}`;
+}
 
 export function Nodes() {
   const st = status.value;

@@ -1,13 +1,13 @@
 // The details of a role that was chosen in the graph.
 import { useEffect, useState } from "./lib/hooks.js";
 import { Act } from "./act.js";
-import { listen, rate, shares, status, useAnswer } from "./cluster.js";
+import { listen, rate, shares, status } from "./cluster.js";
 import { chosen, nodesOf, Shares } from "./graph.js";
-import { clock, count, html } from "./html.js";
+import { clock, count, html, textOf } from "./html.js";
 import { Partitions } from "./lag.js";
+import { Letters } from "./letters.js";
 import { token } from "./token.js";
 
-const lettersMax = 20;
 const linesMax = 50;
 
 export function Role({ pipeline, role }) {
@@ -48,25 +48,6 @@ function Nodes({ pipeline, role }) {
   </table>`;
 }
 
-function Letters({ query }) {
-  const list = useAnswer(`v1/dead?${query}&limit=${lettersMax}`);
-  if (!list?.letters?.length) return null;
-  const replay = (which) => async () => {
-    let last;
-    await listen(`v1/dead/replay?${which}`, "POST", undefined, (progress) => { last = progress; });
-    return last && `${last.letters} of ${last.of} dead letters replayed, ${last.again} failed again. ${last.notes?.join(" ") ?? ""}`;
-  };
-  return html`<h4>Dead letters <${Act} does=${replay(query)}>Replay all<//></h4>
-    <div class="scroll" tabindex="0" role="region" aria-label="Dead letters"><table>
-      <thead><tr><th>Time</th><th>Node</th><th class="figure">Attempts</th><th>Reason</th><td></td></tr></thead>
-      <tbody>${list.letters.map((l) => html`<tr key=${l.id}>
-        <td>${clock(l.time_ms)}</td><td>${l.node}</td><td class="figure">${l.attempts}</td><td class="wide">${l.reason}</td>
-        <td class="act"><${Act} label="Replay ${l.id}" does=${replay(`id=${l.id}`)}>Replay<//></td>
-      </tr>`)}</tbody>
-    </table></div>
-    ${list.more > 0 && html`<p class="quiet">and ${list.more} more</p>`}`;
-}
-
 // Lines shows the newest lines of an answer that goes on, while it is open.
 function Lines({ title, route, write }) {
   const [open, setOpen] = useState(false);
@@ -91,6 +72,5 @@ const logLine = (l) => (l.missed ? missed(l.missed) : `${clock(l.time)} ${l.node
 
 function record(r) {
   if (r.missed) return missed(r.missed);
-  const body = new TextDecoder().decode(Uint8Array.from(atob(r.body ?? ""), (c) => c.charCodeAt(0)));
-  return `${r.node} ${body.trimEnd().slice(0, 300)}`;
+  return `${r.node} ${textOf(r.body).trimEnd().slice(0, 300)}`;
 }
