@@ -85,6 +85,9 @@ func (ms lowWaters) latest() (latest []wire.LowWater) {
 
 // SendLowWater passes a low-water mark on; each link gets the highest of each generation.
 func (o *Outlet) SendLowWater(m wire.LowWater) {
+	if o.cfg.NoLowWater {
+		return
+	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, e := range o.edges {

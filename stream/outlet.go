@@ -40,6 +40,9 @@ type OutletConfig struct {
 	Hooks *Hooks // nil but in the simulator
 
 	dropAcks bool // test hook: records are done with once written, as if nobody acked
+
+	// NoLowWater keeps low-water marks from going downstream. It is for a source that skips records which a later one will send.
+	NoLowWater bool
 }
 
 // Outlet hands on the records of one role on one node. It picks a link for each record, and keeps the record until the nodes

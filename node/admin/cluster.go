@@ -56,6 +56,9 @@ func (a *Admin) Evict(ctx context.Context, ask api.Evict) (api.Evicted, error) {
 			boot = m.Boot
 		}
 	}
+	if slices.Contains(a.cfg.Letters.Absent(""), id) { // Gossip may have forgotten it.
+		ids = append(ids, id)
+	}
 	lost := make(map[string]string) // why a pipeline fails, by its name
 	for _, p := range s.Pipelines {
 		for _, c := range p.Claims {

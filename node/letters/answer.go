@@ -10,6 +10,7 @@ import (
 	"weir/node/dead"
 	"weir/node/peers"
 	"weir/node/runner"
+	"weir/topology"
 )
 
 // selection selects letters of a node: those with these ids, or all that fit the filter if there are no ids.
@@ -21,6 +22,8 @@ type selection struct {
 type deadList struct {
 	Letters []dead.Letter `json:"letters"`
 	More    int           `json:"more"` // how many others fit the filter
+
+	Absent []topology.NodeID `json:"absent,omitempty"` // keepers outside the roster that the node knows of
 }
 
 // Answers are the calls of peers.
@@ -28,11 +31,12 @@ func (ls *Letters) Answers() map[string]peers.Answer {
 	return map[string]peers.Answer{
 		"dead/keep": peers.Once(ls.answerKeep), "dead/list": peers.Once(ls.answerList), "dead/get": peers.Once(ls.answerGet),
 		"dead/drop": peers.Once(ls.answerDrop), "dead/replay": ls.answerReplay, "dead/compare": peers.Once(ls.answerCompare),
-		"dead/keep-all": peers.Once(ls.answerKeepAll),
+		"dead/keep-all": peers.Once(ls.answerKeepAll), "dead/announce": peers.Once(ls.keepers.answerAnnouncement),
 	}
 }
 
 func (ls *Letters) answerList(ctx context.Context, f dead.Filter) (l deadList, err error) {
+	l.Absent = ls.Absent(f.Name)
 	if ls.Store == nil {
 		return l, nil
 	}

@@ -95,9 +95,21 @@ func (ls *Letters) List(ctx context.Context, p api.Pick) (api.Letters, error) {
 	return out, ctx.Err()
 }
 
-// askAll asks all nodes for their letters.
+// askAll asks all nodes for their letters. silent has the nodes that may keep some and have not answered, also those outside the roster.
 func (ls *Letters) askAll(ctx context.Context, f dead.Filter) (lists map[topology.NodeID]deadList, silent []topology.NodeID) {
-	return peers.AskAll[deadList](ctx, ls.Peers, ls.Peers.Roster(), "dead/list", f, lettersWait)
+	s := ls.State()
+	lists, silent = peers.AskAll[deadList](ctx, ls.Peers, ls.Peers.Roster(), "dead/list", f, lettersWait)
+	for _, l := range lists {
+		silent = append(silent, l.Absent...)
+	}
+	silent = slices.DeleteFunc(silent, func(id topology.NodeID) bool {
+		_, answered := lists[id]
+		node, admitted := s.Node(id)
+		diskless := admitted && !node.Disk && s.Rules > 0 // Release 0.1.0 does not say whether it has a disk.
+		return answered || diskless || s.GaveUp(id)
+	})
+	slices.Sort(silent)
+	return lists, slices.Compact(silent)
 }
 
 // Show returns one letter with its body.

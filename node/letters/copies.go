@@ -3,6 +3,7 @@ package letters
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -19,7 +20,8 @@ import (
 //   - Of two copies, the one on the node with the higher id goes, unless a replay has it already.
 //
 // A copy only ever yields to a lower id, so the last one stays. Nodes compare when letters come or go, when the roster changes, and
-// before a replay. Only two nodes that cannot reach each other can both replay a letter.
+// before a replay. A node replays nothing unless all keepers of its roster have answered. Only a majority can change the roster, so
+// of two nodes that cannot reach each other at most one replays.
 
 const (
 	// compareMax is how many ids one call has.
@@ -28,6 +30,8 @@ const (
 	comparePause, compareAgain = 100 * time.Millisecond, time.Second
 	// compareWait is how long a call waits for a round: a third of the time that the caller of a list waits.
 	compareWait = lettersWait / 3
+	// agreeWait is how long a replay waits for a keeper to answer or to leave the roster, which takes a dead one a few seconds.
+	agreeWait = 10 * time.Second
 )
 
 // holdings is what a node says of some ids, in a call and in its answer.
@@ -45,14 +49,20 @@ type backlog struct {
 
 	epoch uint64                       // in which all letters were last added to ids
 	ids   map[topology.NodeID][]string // by the node that has not answered for them
+
+	announced []string // the roles of the last announcement
 }
 
 // Run compares the letters of this node with those of the others until ctx is done. changed is that of the log.
 func (ls *Letters) Run(ctx context.Context, changed func() <-chan struct{}) error {
-	for ls.Store != nil && ctx.Err() == nil {
+	for epoch := uint64(0); ctx.Err() == nil; {
 		roster := changed()
+		if s := ls.State(); s.Epoch != epoch {
+			epoch = s.Epoch
+			ls.keepers.observe(s)
+		}
 		var again <-chan time.Time
-		if !ls.catchUp(ctx) {
+		if ls.Store != nil && !ls.catchUp(ctx) {
 			again = time.After(compareAgain)
 		}
 		select {
@@ -63,7 +73,6 @@ func (ls *Letters) Run(ctx context.Context, changed func() <-chan struct{}) erro
 		case <-ctx.Done():
 		}
 	}
-	<-ctx.Done()
 	return context.Cause(ctx)
 }
 
@@ -95,6 +104,9 @@ func (ls *Letters) catchUp(ctx context.Context) bool {
 	ls.changed = nil
 	ls.mu.Unlock()
 	epoch := ls.State().Epoch
+	if epoch != b.epoch || len(news) > 0 {
+		defer ls.announce(ctx, epoch != b.epoch) // A silent node must not delay the comparison.
+	}
 	if epoch != b.epoch { // this node or another may have been away
 		all, err := ls.Store.IDs()
 		if news = append(news, all...); err == nil {
@@ -212,17 +224,38 @@ func (ls *Letters) follow(theirs holdings) (replaying []string, err error) {
 	return replaying, errors.Join(err, failed)
 }
 
+// agree compares letters with all other keepers of the roster, and returns those that they replay.
+func (ls *Letters) agree(ctx context.Context, ids []string) (replaying map[string]bool, err error) {
+	for began := time.Now(); ; {
+		due := make(map[topology.NodeID][]string)
+		for _, node := range ls.otherKeepers() {
+			due[node] = ids
+		}
+		left, replaying := ls.compareAll(ctx, due)
+		if len(left) == 0 {
+			return replaying, nil
+		}
+		if time.Since(began) >= agreeWait {
+			return nil, api.Unavailable.Errorf("node %s does not answer, and may replay the same letters: replay again when it is back, "+
+				"or when the cluster has a leader and has given it up", slices.Min(slices.Collect(maps.Keys(left))))
+		}
+		if err := wait.Sleep(ctx, compareAgain); err != nil {
+			return nil, err
+		}
+	}
+}
+
 // take returns those of the locked letters that this node is to replay. busy is how many of the others another node replays. The rest
 // were copies, and are gone.
 func (ls *Letters) take(ctx context.Context, locked []lockedLetter) (taken []lockedLetter, busy int, err error) {
 	if len(locked) == 0 {
 		return nil, 0, nil
 	}
-	ids, due := idsOf(locked), make(map[topology.NodeID][]string)
-	for _, node := range ls.otherKeepers() {
-		due[node] = ids
+	ids := idsOf(locked)
+	elsewhere, err := ls.agree(ctx, ids)
+	if err != nil {
+		return nil, 0, err
 	}
-	_, elsewhere := ls.compareAll(ctx, due) // a node that does not answer compares when it is back
 	ls.yielding <- struct{}{}
 	defer func() { <-ls.yielding }()
 	held, _, err := ls.Store.Find(ids)

@@ -48,6 +48,7 @@ type Config struct {
 type Letters struct {
 	Config
 	backlog backlog
+	keepers keepers
 	// yielding has length 1. It is held while copies are dropped, and while a replay takes its letters: so no replay has a copy that
 	// yields. It is no mutex, since a drop waits for a timer, and virtual time stands while a goroutine waits for a mutex.
 	yielding chan struct{}
@@ -69,6 +70,7 @@ func New(cfg Config) *Letters {
 		Config: cfg, backlog: backlog{some: make(chan struct{}, 1), turn: make(chan struct{}, 1)}, yielding: make(chan struct{}, 1),
 		queue: batch.NewQueue(nextGroup), waits: make(map[*stream.Letter]string), locked: make(map[string]bool),
 		replaying: make(map[string]bool),
+		keepers:   keepers{boots: make(map[topology.NodeID]uint64), roles: make(map[topology.NodeID][]string)},
 	}
 }
 

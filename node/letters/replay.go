@@ -1,6 +1,7 @@
 package letters
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -32,8 +33,9 @@ const (
 // replay sends letters of this node through their roles again. It drops a letter when the record is acked end to end. If the record
 // fails again, that makes a new letter.
 type replay struct {
-	ls   *Letters
-	wake chan struct{} // a flag: acked is not empty
+	ls      *Letters
+	tickets map[string]dead.Ticket // of interrupted replays
+	wake    chan struct{}          // a flag: acked is not empty
 
 	mu    sync.Mutex
 	out   api.Replayed
@@ -46,6 +48,9 @@ func (ls *Letters) answerReplay(ctx context.Context, in json.RawMessage, tell fu
 	if err := json.Unmarshal(in, &q); err != nil {
 		return err
 	}
+	if ls.Store == nil {
+		return tell(api.Replayed{})
+	}
 	locked, busy, err := ls.lock(q)
 	if err != nil {
 		return err
@@ -55,7 +60,11 @@ func (ls *Letters) answerReplay(ctx context.Context, in json.RawMessage, tell fu
 	if err != nil {
 		return err
 	}
-	r := &replay{ls: ls, wake: make(chan struct{}, 1)}
+	tickets, err := ls.Store.Tickets()
+	if err != nil {
+		return err
+	}
+	r := &replay{ls: ls, tickets: tickets, wake: make(chan struct{}, 1)}
 	busy += elsewhere
 	r.out.Of = len(taken) + busy
 	if busy > 0 {
@@ -102,19 +111,49 @@ func (ls *Letters) answerReplay(ctx context.Context, in json.RawMessage, tell fu
 // run replays the letters of one role.
 func (r *replay) run(ctx context.Context, key runner.Key, ids []string) {
 	p, _ := r.ls.State().Pipeline(key.Pipeline)
-	in := &runner.Injection{Pipeline: key.Pipeline, Role: key.Role}
-	in.Reader = &letterReader{r: r, in: in, ids: ids, recordMax: p.RecordMax}
-	err := r.ls.Runner.Inject(ctx, in)
-	r.drop()
-	if err != nil && ctx.Err() == nil {
-		r.note("%s/%s: %v", key.Pipeline, key.Role, err)
+	ids = slices.DeleteFunc(ids, func(id string) bool { return ctx.Err() != nil || !r.replayable(id, p.RecordMax) })
+	var sources []stream.ID
+	for _, g := range generationsOf(ids, r.tickets) {
+		in := &runner.Injection{Pipeline: key.Pipeline, Role: key.Role, ID: g.id, Partial: g.partial}
+		in.Reader = &letterReader{r: r, in: in, generation: g}
+		err := r.ls.Runner.Inject(ctx, in)
+		r.drop()
+		if in.Port != "" { // It has begun.
+			sources = append(sources, in.ID)
+		}
+		if ctx.Err() != nil {
+			break
+		}
+		if err != nil {
+			r.note("%s/%s: %v", key.Pipeline, key.Role, err)
+			break
+		}
 	}
-	if in.ID.Gen != 0 {
-		again := r.ls.Of(context.WithoutCancel(ctx), in.ID)
+	for _, id := range sources {
+		again := r.ls.Of(context.WithoutCancel(ctx), id)
 		r.mu.Lock()
-		defer r.mu.Unlock()
 		r.out.Again += again
+		r.mu.Unlock()
 	}
+}
+
+// replayable reports whether a letter can be sent, and notes why not.
+func (r *replay) replayable(id string, recordMax int) bool {
+	l, c, err := r.ls.Store.Get(id)
+	switch {
+	case errors.Is(err, dead.ErrNone):
+	case err != nil:
+		r.note("letter %s: %v", id, err)
+	case l.Port != "":
+		r.note("letter %s came out of role %s by port %s, where no edge starts: there is no role to replay it into", id, l.Role, l.Port)
+	case c.Header[job.HeaderJob] != "": // roles drop the records of a job that has ended
+		r.note("letter %s is of a job: run weir jobs retry %s, and drop the letter", id, c.Header[job.HeaderJob])
+	case len(c.Body) > cmp.Or(max(recordMax, 0), stream.RecordBytesMax):
+		r.note("letter %s has %d bytes, more than a record of the pipeline may have: raise record-max", id, len(c.Body))
+	default:
+		return true
+	}
+	return false
 }
 
 // drop drops the letters whose records are acked.
@@ -151,43 +190,39 @@ func (r *replay) note(format string, args ...any) {
 	}
 }
 
-// letterReader reads the records of letters, the oldest first. A position is an index into ids.
+// letterReader reads the records of a generation. A position is an index into ids, and equals the record's seq.
 type letterReader struct {
-	r         *replay
-	in        *runner.Injection
-	ids       []string
-	next      int
-	recordMax int
+	*generation
+	r    *replay
+	in   *runner.Injection
+	next int
 }
 
 func (lr *letterReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	for lr.next < len(lr.ids) {
-		if ctx.Err() != nil {
-			return stream.Out{}, nil, context.Cause(ctx)
-		}
-		at := lr.next
-		lr.next++
-		l, c, err := lr.r.ls.Store.Get(lr.ids[at])
-		switch most := max(lr.recordMax, 0); {
-		case errors.Is(err, dead.ErrNone):
-			continue
-		case err != nil:
-			lr.r.note("letter %s: %v", lr.ids[at], err)
-			continue
-		case l.Port != "":
-			lr.r.note("letter %s came out of role %s by port %s, where no edge starts: there is no role to replay it into",
-				l.ID, l.Role, l.Port)
-			continue
-		case c.Header[job.HeaderJob] != "": // roles drop the records of a job that has ended
-			lr.r.note("letter %s is of a job: run weir jobs retry %s, and drop the letter", l.ID, c.Header[job.HeaderJob])
-			continue
-		case len(c.Body) > most && (most > 0 || len(c.Body) > stream.RecordBytesMax):
-			lr.r.note("letter %s has %d bytes, more than a record of the pipeline may have: raise record-max", l.ID, len(c.Body))
-			continue
-		}
-		return stream.Out{Body: c.Body, Key: c.Key, Header: withID(c.Header, l.ID), Port: lr.in.Port}, binary.AppendUvarint(nil, uint64(at)), nil
+	at, store := lr.next, lr.r.ls.Store
+	if at == len(lr.ids) {
+		return stream.Out{}, nil, io.EOF
 	}
-	return stream.Out{}, nil, io.EOF
+	if ctx.Err() != nil {
+		return stream.Out{}, nil, context.Cause(ctx)
+	}
+	if lr.id == (stream.ID{}) && at%groupLetters == 0 {
+		first := dead.Ticket{Source: lr.in.ID.Source, Gen: lr.in.ID.Gen, Seq: uint64(at)}
+		if err := store.Issue(first, lr.ids[at:min(at+groupLetters, len(lr.ids))]); err != nil {
+			return stream.Out{}, nil, err
+		}
+	}
+	lr.next++
+	out, position := stream.Out{Port: lr.in.Port}, binary.AppendUvarint(nil, uint64(at))
+	if lr.ids[at] == "" {
+		return out, position, stream.ErrGap
+	}
+	l, c, err := store.Get(lr.ids[at])
+	if errors.Is(err, dead.ErrNone) { // Another node has retired it meanwhile.
+		lr.ids[at] = ""
+		return out, position, stream.ErrGap
+	}
+	return stream.Out{Body: c.Body, Key: c.Key, Header: withID(c.Header, l.ID), Port: lr.in.Port}, position, err
 }
 
 // withID adds the letter's id to the headers if there is room.
@@ -207,6 +242,9 @@ func withID(h map[string]string, id string) map[string]string {
 
 func (lr *letterReader) Done(m stream.Position, _ error) {
 	at, _ := binary.Uvarint(m)
+	if lr.ids[at] == "" {
+		return
+	}
 	lr.r.mu.Lock()
 	lr.r.acked = append(lr.r.acked, lr.ids[at])
 	lr.r.mu.Unlock()

@@ -35,10 +35,11 @@ type Injection struct {
 	Tap      string // the put tap whose edges the records take; "": they go to Role
 	Role     string
 	Reader   stream.Reader
+	Partial  bool // Reader skips records that a later injection with the same ID will bring.
 
 	// Inject sets these.
 	Port string    // of its edges: no other injection has the same at the same time
-	ID   stream.ID // of its source
+	ID   stream.ID // of its source; a caller sets it to resume an earlier injection
 
 	outlet *stream.Outlet // nil: not yet; the mu of injections guards outlet and source
 	source *stream.Source
@@ -106,7 +107,9 @@ func (is *injections) reserve(in *Injection, stop context.CancelFunc) (end func(
 		}
 		is.slots[slot], is.running[in] = true, stop
 		in.Port = name
-		in.ID = stream.ID{Source: stream.SourceID(in.Pipeline, role, string(is.Self.ID)+"#"+name), Gen: newGeneration()}
+		if in.ID == (stream.ID{}) {
+			in.ID = stream.ID{Source: stream.SourceID(in.Pipeline, role, string(is.Self.ID)+"#"+name), Gen: newGeneration()}
+		}
 		return func() {
 			is.mu.Lock()
 			defer is.mu.Unlock()
@@ -203,7 +206,7 @@ func (rn *Runner) Inject(ctx context.Context, in *Injection) error {
 	defer release()
 	outlet := stream.NewOutlet(stream.OutletConfig{
 		Slack:    is.Slack,
-		Pipeline: in.Pipeline, Role: in.Tap, Budget: is.Budget,
+		Pipeline: in.Pipeline, Role: in.Tap, Budget: is.Budget, NoLowWater: in.Partial,
 		Share: is.Budget.Max() / int64(len(is.Roles)+1), RecordMax: p.RecordMax, Hooks: is.Hooks,
 		Fail: func(reason string, exit int) { cancel(&runStopped{reason, exit}) },
 	})
