@@ -23,8 +23,8 @@ import (
 const (
 	// deadLimit is how many dead letters a list shows unless told: a few screens.
 	deadLimit = 50
-	// deadLimitMax is the most that a node lists.
-	deadLimitMax = 1000
+	// listMax is the most dead letters or jobs that a node lists.
+	listMax = 1000
 	// reasonShown is how much of a reason a row of the list shows, in characters.
 	reasonShown = 60
 	// idShown is how much of an id a row of the list shows: enough to be the only one.
@@ -58,19 +58,18 @@ func newDeadList() *cobra.Command {
 	dir := addDataDirFlag(cmd)
 	cmd.Flags().IntVar(&limit, "limit", limit, "show at most `NUMBER`")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
-		if limit < 1 || limit > deadLimitMax {
-			return exit.Errorf(exit.Usage, "--limit %d: choose 1 to %d", limit, deadLimitMax)
+		if limit < 1 || limit > listMax {
+			return exit.Errorf(exit.Usage, "--limit %d: choose 1 to %d", limit, listMax)
 		}
 		pick := api.Pick{Name: strings.Join(args, ""), Limit: limit}
 		ls, err := askDead(client, *dir, "GET /v1/dead"+pickQuery(pick), pick, (*shelf).list)
 		if err != nil {
 			return err
 		}
-		if client.json {
-			return writeJSON(cmd.OutOrStdout(), ls, true)
+		if err := client.print(ls, lettersText(ls)); err != nil {
+			return err
 		}
-		tellSilent(cmd.ErrOrStderr(), ls.Silent, "what they keep is not in the list")
-		return printf(cmd, "%s", lettersText(ls))
+		return incomplete(ls.Silent, "are not in the list")
 	})
 	return cmd
 }
@@ -108,8 +107,10 @@ func newDeadReplay() *cobra.Command {
 		Long: `replay sends dead letters to the roles that failed on them, waits until their output has reached the sinks, and then
 deletes them. A record that fails again becomes a new dead letter, and replay exits 65.
 
-After Ctrl-C or the loss of a node, the letters that were in flight are kept, so replaying them again may deliver
-duplicates. If no node is running, add --replay-dead to the weir run or weir up that left them.`,
+After Ctrl-C or the loss of a node, the letters that were in flight are kept. The next replay sends them with the
+same record IDs, so sinks that deduplicate store them once.
+
+If no node is running, add --replay-dead to the weir run or weir up that left them.`,
 		Example:           "  weir dead replay 3f2a 77c0\n  weir dead replay --all enrich/facebook",
 		ValidArgsFunction: completeNames(pausable),
 	}
@@ -150,8 +151,8 @@ func endReplay(w io.Writer, con *terminal.Console, progress api.Replayed, asJSON
 	for _, note := range progress.Notes {
 		con.Line("weir: " + note)
 	}
-	if len(progress.Silent) > 0 {
-		con.Line("weir: " + silentText(progress.Silent) + ": what they keep is not replayed")
+	if err := incomplete(progress.Silent, "are not replayed"); err != nil {
+		con.Line("weir: " + err.Error())
 	}
 	switch {
 	case err != nil:
@@ -185,14 +186,11 @@ func newDeadDrop() *cobra.Command {
 		if _, err := fmt.Fprintf(cmd.OutOrStdout(), "%s dropped\n", letters(d.Letters)); err != nil {
 			return err
 		}
-		tellSilent(cmd.ErrOrStderr(), d.Silent, "what they keep is still there")
-		switch {
-		case d.Busy > 0:
+		if d.Busy > 0 {
+			tellSilent(cmd.ErrOrStderr(), d.Silent, "dead letters that are kept there are not dropped")
 			return exit.Errorf(exit.Busy, "not dropped, because they are being replayed: %s", letters(d.Busy))
-		case len(d.Silent) > 0:
-			return exit.With(exit.Unreachable, nil)
 		}
-		return nil
+		return incomplete(d.Silent, "are not dropped")
 	})
 	return cmd
 }
@@ -225,6 +223,15 @@ func picked(all bool, args []string) api.Pick {
 	return api.Pick{IDs: args}
 }
 
+// incomplete returns the error of a command that could not ask all keepers of dead letters, or nil. so says what became of their letters.
+func incomplete(silent []string, so string) error {
+	if len(silent) == 0 {
+		return nil
+	}
+	return exit.Errorf(exit.Unreachable, "%s, so dead letters that are kept there %s: start %s again, or run weir cluster evict %[3]s "+
+		"if it is gone for good", silentText(silent), so, silent[0])
+}
+
 // tellSilent says which nodes did not answer.
 func tellSilent(w io.Writer, nodes []string, so string) {
 	if len(nodes) > 0 {
@@ -248,21 +255,33 @@ func lettersText(ls api.Letters) string {
 		t.Add(shortID(l.ID, ls.Letters), when(l.TimeMS), l.Of(), strconv.Itoa(l.Attempts), count(uint64(l.Bytes)), l.Keeper,
 			oneLine(l.Reason, reasonShown))
 	}
-	return listText(t, "dead letters", ls.More)
+	things := "dead letters"
+	if len(ls.Silent) > 0 {
+		things += " on the nodes that answered"
+	}
+	return listText(t, things) + moreText(len(ls.Letters), ls.More, "name a role, or replay or drop the newer ones")
 }
 
-// listText is a table of things, or a line that says that there are none. more is how many --limit has left out.
-func listText(t *terminal.Table, things string, more int) string {
+// listText is a table of things, or a line that says that there are none.
+func listText(t *terminal.Table, things string) string {
 	b := new(strings.Builder)
 	if t.Empty() {
 		fmt.Fprintf(b, "no %s\n", things)
 	} else {
 		t.Render(b, "")
 	}
-	if more > 0 {
-		fmt.Fprintf(b, "and %s more: --limit shows them\n", count(uint64(more)))
-	}
 	return b.String()
+}
+
+// moreText says how many rows a list has left out, and how to see them. narrow is the remedy where no list holds them all.
+func moreText(shown, more int, narrow string) string {
+	switch {
+	case more == 0:
+		return ""
+	case shown+more <= listMax:
+		return fmt.Sprintf("and %s more: --limit shows them\n", count(uint64(more)))
+	}
+	return fmt.Sprintf("and %s more: --limit goes up to %s; for the rest, %s\n", count(uint64(more)), count(listMax), narrow)
 }
 
 // shortID is as much of an id as tells it from the others of the list.

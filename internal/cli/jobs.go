@@ -56,6 +56,7 @@ Name a job by its id, or as PIPELINE/ID.`,
 		if err := client.call(listJobs(pick), nil, &list); err != nil {
 			return err
 		}
+		tellSilent(cmd.ErrOrStderr(), list.Silent, "a job that runs there is listed as accepted")
 		addReasons(cmd.Context(), client.addr, list.Jobs)
 		return client.print(list, jobsText(list))
 	})
@@ -170,7 +171,7 @@ func jobsText(list api.Jobs) string {
 		}
 		t.Add(j.ID, j.Pipeline, jobState(j), strconv.Itoa(j.Attempt), when(j.AcceptedMS), took, oneLine(reasonOf(j), reasonShown))
 	}
-	return listText(t, "jobs", list.More)
+	return listText(t, "jobs") + moreText(len(list.Jobs), list.More, "name a pipeline or a --state")
 }
 
 // jobText shows one job to a person.

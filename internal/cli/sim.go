@@ -246,6 +246,6 @@ func listScenarios(w io.Writer) error {
 		}
 		t.Add(s.Name, s.About)
 	}
-	_, err := io.WriteString(w, listText(t, "scenarios", 0))
+	_, err := io.WriteString(w, listText(t, "scenarios"))
 	return err
 }

@@ -196,7 +196,9 @@ func writePipelines(b *strings.Builder, ps []api.Pipeline) {
 		if p.Reason != "" {
 			fmt.Fprintf(b, "%s %s: %s\n", p.Name, p.State, terminal.Printable(p.Reason))
 		}
-		if p.State == "failed" {
+		if p.State == "failed" && p.GoesOn {
+			fmt.Fprintf(b, "%s: when that is mended, weir apply FILE starts it again; its taps resume where they were\n", p.Name)
+		} else if p.State == "failed" {
 			fmt.Fprintf(b, "%s: when that is mended, weir apply FILE starts it again; its taps read from the start\n", p.Name)
 		}
 		for _, r := range p.RoleLags {

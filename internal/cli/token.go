@@ -95,7 +95,7 @@ func tokensText(tokens []api.Token) string {
 		}
 		t.Add(token.Name, string(token.Can), cmp.Or(token.Pipeline, "-"), when(token.CreatedMS), expires)
 	}
-	return listText(t, "tokens", 0)
+	return listText(t, "tokens")
 }
 
 func newTokenRevoke() *cobra.Command {

@@ -50,5 +50,8 @@ func limitsText(why api.Why) string {
 	if len(why.Silent) > 0 {
 		fmt.Fprintf(b, "not counted, since no answer came in time: %s\n", strings.Join(why.Silent, ", "))
 	}
+	if len(why.Dead) > 0 {
+		fmt.Fprintf(b, "dead nodes, which do no work: %s\n", strings.Join(why.Dead, ", "))
+	}
 	return b.String()
 }

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"weir/consensus"
+	"weir/gossip"
 	"weir/internal/base/platform"
 	"weir/internal/base/wait"
 	"weir/node/api"
@@ -149,7 +150,15 @@ func (m *monitor) why(ctx context.Context, pipeline string) (api.Why, error) {
 		samples, _ := peers.AskAll[why.Sample](context.WithoutCancel(ctx), m.cfg.Peers, ids, "sample", struct{}{}, wait)
 		return samples, nil
 	})
-	return why.Explain(m.cfg.Consensus.State(), samples.(map[topology.NodeID]why.Sample), pipeline), ctx.Err()
+	s := m.cfg.Consensus.State()
+	out := why.Explain(s, samples.(map[topology.NodeID]why.Sample), pipeline)
+	for _, member := range m.cfg.Gossip.Members() {
+		_, admitted := s.Node(member.ID)
+		if member.State == gossip.StateDead && !admitted && !s.HasLeft(member.ID, member.Boot) {
+			out.Dead = append(out.Dead, string(member.ID))
+		}
+	}
+	return out, ctx.Err()
 }
 
 // answerSample says what this node does in a window.

@@ -139,6 +139,7 @@ type Jobs struct {
 	More int   `json:"more"` // that the limit left out
 
 	Counts map[string]int `json:"counts,omitempty" doc:"how many jobs are in each state, of all that pipeline and id select; state and limit have no effect"`
+	Silent []string       `json:"silent,omitempty" doc:"nodes that did not answer; a job that runs there is listed as accepted"`
 }
 
 // Duration is a time.Duration that is written as 90s or 1h30m.

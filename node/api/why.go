@@ -7,6 +7,7 @@ type Why struct {
 	Edges  []EdgeLoad `json:"edges" doc:"in the order of the roles that they lead to"`
 	Nodes  []NodeLoad `json:"nodes" doc:"those that answered, the busiest first"`
 	Silent []string   `json:"silent,omitempty" doc:"nodes that did not answer in time"`
+	Dead   []string   `json:"dead_nodes,omitempty" doc:"nodes that have died and were not evicted"`
 }
 
 // Limit is why a pipeline is not faster.

@@ -2,9 +2,11 @@ package report
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"weir/consensus"
+	"weir/topology"
 )
 
 // Arriving is why a role with a Spec does not run on a node yet, in Node.Idle. Any other reason is a fault.
@@ -21,4 +23,18 @@ func (v Survey) unfit(s *consensus.State, p consensus.Pipeline) string {
 		}
 	}
 	return strings.Join(reasons, "; ")
+}
+
+// rolesOn returns the roles that a node was started with, and then those that it runs because their programs were sent to it.
+func (v Survey) rolesOn(s *consensus.State, n topology.Node) []string {
+	var sent []string
+	for _, r := range v.Last[n.ID].Roles {
+		p, _ := s.Pipeline(r.Pipeline)
+		role, _ := p.Whole().Role(r.Role)
+		if (role.Spec != "" || role.Sh != "") && !role.Put && !n.Serves(r.Pipeline, r.Role) {
+			sent = append(sent, r.Pipeline+"/"+r.Role)
+		}
+	}
+	slices.Sort(sent)
+	return append([]string{}, slices.Concat(n.Roles, sent)...)
 }

@@ -75,7 +75,7 @@ func (v Survey) nodes(s *consensus.State, self topology.NodeID, all []gossip.Mem
 	for id, node := range ids {
 		last := v.Last[id]
 		out := api.Node{
-			ID: string(id), Addr: node.Addr, Roles: append([]string{}, node.Roles...), Tags: node.Tags, State: "alive",
+			ID: string(id), Addr: node.Addr, Roles: v.rolesOn(s, node), Tags: node.Tags, State: "alive",
 			Voter: s.Votes(id), Leader: s.Leader == id,
 			PID: last.PID, CPUSeconds: last.CPU, RSSBytes: last.RSS, HeldBytes: last.Held, MemoryBytes: last.Memory, NotRunning: last.Idle,
 		}

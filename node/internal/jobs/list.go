@@ -47,8 +47,10 @@ func (m *Manager) List(ctx context.Context, p api.PickJobs) (api.Jobs, error) {
 			}
 		}
 	}
-	m.addRunning(ctx, found)
-	return listOf(found, p), nil
+	silent := m.addRunning(ctx, found)
+	list := listOf(found, p)
+	list.Silent = silent
+	return list, nil
 }
 
 // matches reports whether the id of a job contains a text, in any case. A text with a slash is looked for in PIPELINE/ID.
@@ -80,8 +82,8 @@ func listOf(found []api.Job, p api.PickJobs) api.Jobs {
 	return api.Jobs{Jobs: found[:n], More: len(found) - n, Counts: counts}
 }
 
-// addRunning asks all nodes which of the jobs their roles work on, and marks those as running.
-func (m *Manager) addRunning(ctx context.Context, jobs []api.Job) {
+// addRunning asks all nodes which of the jobs their roles work on, and marks those as running. It returns the nodes that did not answer.
+func (m *Manager) addRunning(ctx context.Context, jobs []api.Job) (silent []string) {
 	open := make(map[string]*api.Job)
 	for i := range jobs {
 		if !jobs[i].Ended() {
@@ -89,7 +91,7 @@ func (m *Manager) addRunning(ctx context.Context, jobs []api.Job) {
 		}
 	}
 	if len(open) == 0 {
-		return
+		return nil
 	}
 	var ids []topology.NodeID
 	for _, peer := range m.members.Members() {
@@ -109,6 +111,12 @@ func (m *Manager) addRunning(ctx context.Context, jobs []api.Job) {
 			}
 		}
 	}
+	for _, id := range m.peers.Roster() {
+		if _, answered := work[id]; !answered {
+			silent = append(silent, string(id))
+		}
+	}
+	return silent
 }
 
 // AnswerWork tells a peer which jobs the roles of this node work on.
