@@ -51,12 +51,20 @@ roles:
 		return runEnded(st)
 	})
 	h.finish(lines)
-	out, err := exec.Command("weir", "dead", "list", "--json", "--addr", "unix:"+h.place("v1").socket()).Output()
-	if err != nil || !json.Valid(out) {
-		t.Fatalf("dead list: %v\n%s", err, out)
-	}
+	out := h.deadLetters()
 	if n := strings.Count(string(out), `"role": "work"`); n != 1 || deaths < 4 || deaths > 5 {
 		t.Errorf("%d deaths and %d dead letters, want 4 deaths, 5 at most, and one letter:\n%s", deaths, n, out)
 	}
 	t.Logf("%d deaths:\n%s", deaths, out)
+}
+
+// deadLetters returns the list as JSON. It waits until the list is complete, since the node that was killed last may not be back yet.
+func (h *hand) deadLetters() (list []byte) {
+	h.t.Helper()
+	h.until("all keepers of dead letters answer", func(api.Status) bool {
+		var err error
+		list, err = exec.Command("weir", "dead", "list", "--json", "--addr", "unix:"+h.place("v1").socket()).Output()
+		return err == nil && json.Valid(list)
+	})
+	return list
 }

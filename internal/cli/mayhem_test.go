@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"strconv"
 	"strings"
 	"testing"
@@ -92,10 +91,7 @@ roles:
 		t.Errorf("%d records came again after %d kills: at most %d", again, kills, most)
 	}
 	tier.AtMost(t, "peak MiB of a node", mib(rss), rssMax)
-	letters, err := exec.Command("weir", "dead", "list", "--json", "--addr", "unix:"+h.place("v1").socket()).Output()
-	if err != nil {
-		t.Fatal(err)
-	}
+	letters := h.deadLetters()
 	if strings.Contains(string(letters), `"role"`) {
 		t.Errorf("dead letters of innocent records:\n%s", letters)
 	}
