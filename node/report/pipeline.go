@@ -17,7 +17,7 @@ import (
 func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []string) api.Pipeline {
 	out := api.Pipeline{
 		Name: p.Name, Version: p.Version, Graph: p.Graph.String(), Roles: p.Graph.Roles(), State: "running", Paused: Paused(p), Ending: ending(p),
-		Taps: v.partitions(p), Missing: v.missing(p.Pipeline), Dead: v.deadLetters(p.Name),
+		Taps: v.partitions(p), Missing: v.missing(p.Pipeline), Dead: v.deadLetters(s, p.Name),
 	}
 	ends, undone := make(map[string]bool), slices.ContainsFunc(out.Taps, func(t api.Tap) bool { return !t.Done })
 	waits := append(stranded(s, p), silent...)
@@ -40,9 +40,11 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 			if admitted {
 				lossyWaits = append(lossyWaits, onNode(id, r.LossyLinks)...)
 			}
-			if behindLossy[r.Role] {
+			switch {
+			case !admitted && !v.Answered[id]: // What a node waited for has ended with it.
+			case behindLossy[r.Role]:
 				lossyWaits = append(lossyWaits, r.waiting(id, admitted)...)
-			} else {
+			default:
 				waits = append(waits, r.waiting(id, admitted)...)
 			}
 			switch {
@@ -167,9 +169,9 @@ func endRoles(p topology.Pipeline) (n int) {
 // atRate names the roles whose rate limit holds up records; "" means none.
 func (v Survey) atRate(p consensus.Pipeline) string {
 	roles := make(map[string]bool)
-	for _, node := range v.Last {
+	for id, node := range v.Last {
 		for _, r := range node.Roles {
-			if r.Pipeline == p.Name && r.RateLimited {
+			if r.Pipeline == p.Name && r.RateLimited && v.Answered[id] {
 				roles["role "+r.Role] = true
 			}
 		}
@@ -216,10 +218,13 @@ func (r Role) counts(p topology.Pipeline) (counts []field.Count) {
 	return counts
 }
 
-// deadLetters counts the dead letters of a pipeline on all nodes, by role.
-func (v Survey) deadLetters(pipeline string) (all []api.DeadLetters) {
+// deadLetters counts the dead letters of a pipeline on all nodes that were not evicted, by role.
+func (v Survey) deadLetters(s *consensus.State, pipeline string) (all []api.DeadLetters) {
 	dead := make(map[string]int)
-	for _, last := range v.Last {
+	for id, last := range v.Last {
+		if s.GaveUp(id) {
+			continue
+		}
 		for role, n := range last.Dead {
 			if name, ok := strings.CutPrefix(role, pipeline+"/"); ok {
 				dead[name] += n

@@ -16,3 +16,14 @@ func TestNodesHaveTheirShippedRoles(t *testing.T) {
 		t.Errorf("the roles are %v", got)
 	}
 }
+
+// The last report of a node that is gone does not make a pipeline wait, and the letters of an evicted node are not counted.
+func TestEvictedNodeLeavesNoTrace(t *testing.T) {
+	s := &consensus.State{Departed: []consensus.Departure{{ID: "a", GaveUp: true}}}
+	v := Survey{Last: map[topology.NodeID]Node{"a": {
+		Roles: []Role{{Pipeline: "p", Role: "out", Waits: "the disk is full", RateLimited: true}}, Dead: map[string]int{"p/out": 5},
+	}}}
+	if got := v.Pipeline(s, consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p"}}, nil); got.Reason != "" || len(got.Dead) > 0 {
+		t.Errorf("the pipeline is %s (%s), with the dead letters %v", got.State, got.Reason, got.Dead)
+	}
+}

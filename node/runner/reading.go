@@ -59,7 +59,7 @@ func (t *tapRunner) read(run *sourceRun) error {
 	if !rr.can.ReadsOnce {
 		cfg.OnLowWater = func(m wire.LowWater) {
 			run.part.lowWater, run.acked = m, m
-			run.part.lag.note(m)
+			run.part.lag.note(run.source.Progress())
 			rr.checkpoints.add(checkpointOf(rr.key, c, m.Next, m.Position))
 			if reader.Acks != nil {
 				reader.Acks.Acked(m.Position)
