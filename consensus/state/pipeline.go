@@ -79,7 +79,18 @@ func (p Pipeline) Closed(e topology.Edge) bool {
 
 // Upstream returns the roles from which records may come to a role, sorted.
 func (p Pipeline) Upstream(role string) []string {
-	return slices.Sorted(maps.Keys(p.Whole().Index().Upstream(nil, role)))
+	// Each whole role asks at each change of the log. Building an Index would cost far more than these few passes.
+	edges := p.Whole().Graph.Edges
+	found := make(map[string]bool)
+	for before := -1; before < len(found); {
+		before = len(found)
+		for _, e := range slices.Backward(edges) {
+			if e.To == role || found[e.To] {
+				found[e.From] = true
+			}
+		}
+	}
+	return slices.Sorted(maps.Keys(found))
 }
 
 // Pauses reports whether a role is paused.

@@ -47,7 +47,7 @@ func (t *tapRunner) attend(run *sourceRun, tap stream.WholeTap) error {
 			}
 			others := max(len(t.rr.Consensus.State().Roster)-1, 0)
 			pause := max(inputEveryHere+inputEvery*time.Duration(others), time.Since(began)/50)
-			if t.pause(run.ctx, min(pause, inputEveryMax)) != nil {
+			if t.pause(run.ctx, max(min(pause, inputEveryMax), t.surveyPause())) != nil {
 				return
 			}
 			x := t.rr.checkpoints.logged(t.rr.key, run.claim)
@@ -58,6 +58,20 @@ func (t *tapRunner) attend(run *sourceRun, tap stream.WholeTap) error {
 		}
 	})
 	return nil
+}
+
+// surveyPause is the least time between two calls of inputEnded. Each call has all roles report, so hundreds of whole roles would
+// leave no CPU for the records.
+func (t *tapRunner) surveyPause() time.Duration {
+	const perReport = 20 * time.Microsecond
+	p, _ := t.rr.Consensus.State().Pipeline(t.rr.key.Pipeline)
+	readers := 0
+	for i := range p.Roles {
+		if p.Roles[i].Kind.Reads() {
+			readers++
+		}
+	}
+	return time.Duration(readers*len(p.Roles)) * perReport
 }
 
 // inputEnded reports whether a whole role has all input of the generations that the taps before it have now.
