@@ -83,11 +83,12 @@ func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 	case r.HTTP != nil:
 		made.Handler, err = worker.HTTP(worker.HTTPConfig{
 			URL: string(r.HTTP.URL), Header: r.HTTP.Headers(), Timeout: r.HTTP.Timeout, Role: name, Document: r.Document,
-			Method: r.HTTP.Method, Dead: r.HTTP.Dead, Retry: r.HTTP.Retry, Attempts: r.Attempts, Capacity: r.Capacity, RecordMax: f.Pipeline.RecordMax,
+			Tombstones: passesTombstones(f, name),
+			Method:     r.HTTP.Method, Dead: r.HTTP.Dead, Retry: r.HTTP.Retry, Attempts: r.Attempts, Capacity: r.Capacity, RecordMax: f.Pipeline.RecordMax,
 		})
 	case r.Kind() == topology.KindMerge:
 		made.Handler = worker.Merge(worker.MergeConfig{
-			Object: r.Merge.As == "object", Array: r.Merge.As == "array",
+			Object: r.Merge.As == "object", Array: r.Merge.As == "array", Tombstones: passesTombstones(f, name),
 			Conflict: r.Merge.Conflict, Sep: r.Merge.Sep, Lines: f.MergesLines(name), RecordMax: f.Pipeline.RecordMax,
 		})
 	case r.Mode == topology.KindWhole:
@@ -120,7 +121,7 @@ func assembleProgram(f *spec.File, name string, made *Role, opt AssembleOptions)
 	made.Procs, made.Capacity = procs, cmp.Or(r.Capacity, window)
 	made.Handler, err = worker.New(worker.Config{
 		Exec: r.Exec, Sh: r.Sh, Dir: f.Dir, Env: r.Environ(), Line: r.Mode == topology.KindLine, Frame: r.Mode == topology.KindFrame,
-		Deadline: r.Deadline, Attempts: r.Attempts, Document: r.Document,
+		Deadline: r.Deadline, Attempts: r.Attempts, Document: r.Document, Tombstones: passesTombstones(f, name),
 		Procs: procs, OK: r.OK, RecordMax: f.Pipeline.RecordMax, BlockMax: largeBlocks(f, name, opt),
 		Pipeline: f.Pipeline.Name, Role: name, Node: string(opt.Node),
 		Log: opt.Log,

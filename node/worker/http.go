@@ -29,8 +29,9 @@ type HTTPConfig struct {
 
 	Dead, Retry []int // statuses that make a dead letter, and that ask for later, whatever they mean otherwise
 
-	Role     string    // for errors about documents
-	Document *Document // nil: records are any text
+	Role       string    // for errors about documents
+	Document   *Document // nil: records are any text
+	Tombstones bool      // Kafka's tombstones are handed on unchanged
 
 	Attempts  int // what may be the endpoint's fault is the record's at its last attempt; 0 = stream.AttemptsDefault
 	Capacity  int // requests at once, each on a connection that is used again; 0 = stream.CapacityDefault
@@ -63,7 +64,7 @@ func HTTP(cfg HTTPConfig) (stream.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
-	h.Handler = stream.Each(documents(cfg.Document, cfg.Role, h.handle))
+	h.Handler = stream.Each(bypassed(cfg.Tombstones, documents(cfg.Document, cfg.Role, h.handle)))
 	return h, nil
 }
 

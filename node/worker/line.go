@@ -43,6 +43,7 @@ type line struct {
 func newLine(p *program, cfg Config) *line {
 	l := &line{resident: newResident(p), probe: probeTime, restless: restless, fix: shell.Unbuffered(cfg.Exec, cfg.Sh)}
 	l.alone = true
+	l.tombstones = cfg.Tombstones
 	l.doubt.Store(int64(doubtMin))
 	if cfg.Deadline > 0 {
 		l.probe = cfg.Deadline

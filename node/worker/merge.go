@@ -21,6 +21,8 @@ type MergeConfig struct {
 	Lines    bool   // the parts are blocks of lines: the first line of each goes into the first line of the result, and so on
 
 	RecordMax int // of Lines: a result of more bytes leaves as several records; 0 = stream.RecordBytesMax
+
+	Tombstones bool // a tombstone of Kafka among the parts is the result
 }
 
 // forked is what the emitter of a stream.Batch knows of the parts of a block.
@@ -33,7 +35,7 @@ type forked interface {
 
 // Merge returns a handler of records with Parts. Parts that do not fit are a Poison that names the role they came from.
 func Merge(cfg MergeConfig) stream.Handler {
-	return stream.Each(func(ctx context.Context, r stream.Record, e stream.Emitter) error {
+	return stream.Each(bypassed(cfg.Tombstones, func(ctx context.Context, r stream.Record, e stream.Emitter) error {
 		if cfg.ofJSON() && allBlank(r.Parts) {
 			return nil
 		}
@@ -48,7 +50,7 @@ func Merge(cfg MergeConfig) stream.Handler {
 			return noter.EmitNoted(ctx, out, note)
 		}
 		return e.Emit(ctx, out)
-	})
+	}))
 }
 
 func (cfg MergeConfig) ofJSON() bool { return cfg.Object || cfg.Array }

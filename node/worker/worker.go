@@ -71,7 +71,8 @@ type Config struct {
 	// print twice as much as a large block has, which goes on in several records.
 	BlockMax int
 
-	Document *Document // nil: records are any text
+	Document   *Document // nil: records are any text
+	Tombstones bool      // Kafka's tombstones are handed on unchanged; with Frame, only if Document is set
 
 	Pipeline, Role, Node string // told to the program and to the log
 
@@ -154,13 +155,13 @@ func New(cfg Config) (stream.Handler, error) {
 		if cfg.Line {
 			s = newLine(p, cfg).resident
 		}
-		return &ofDocuments{s, stream.Each(documents(cfg.Document, cfg.Role, s.one))}, nil
+		return &ofDocuments{s, stream.Each(bypassed(cfg.Tombstones, documents(cfg.Document, cfg.Role, s.one)))}, nil
 	case cfg.Line:
 		return newLine(p, cfg), nil
 	case cfg.Frame:
 		return newFrame(p), nil
 	}
-	return &ofEach{stream.Each(documents(cfg.Document, cfg.Role, p.handle)), p}, nil
+	return &ofEach{stream.Each(bypassed(cfg.Tombstones, documents(cfg.Document, cfg.Role, p.handle))), p}, nil
 }
 
 // ofEach is the handler of a program that is run for each record.
