@@ -58,9 +58,9 @@ func (m *Machine) compareKeys(l, r any) int {
 }
 
 // difference is l - r for two arrays, and nil for anything else.
-func difference(m *Machine, _ any, args []any) any {
-	l, leftArray := args[0].([]any)
-	r, rightArray := args[1].([]any)
+func difference(m *Machine, v any, args []any) any {
+	l, leftArray := v.([]any)
+	r, rightArray := args[0].([]any)
 	if !leftArray || !rightArray {
 		return nil
 	}

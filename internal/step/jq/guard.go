@@ -29,8 +29,8 @@ type guard struct {
 	growthMax uint64 // in bytes
 	lineBytes int
 	steps     uint
-looks uint
-large bool // the Run may have large values
+	looks     uint
+	large     bool // the Run may have large values
 	err       error
 
 	looked    time.Time // when the heap was last measured, or the clock first read
@@ -41,14 +41,14 @@ large bool // the Run may have large values
 
 func (g *guard) reset(ctx context.Context, lineBytes int) {
 	g.Context, g.lineBytes, g.steps, g.err = ctx, lineBytes, 0, nil
-g.looks = 0
-g.large = lineBytes > largeBytes
+	g.looks = 0
+	g.large = lineBytes > largeBytes
 }
 
 // step counts a piece of work, and reports whether the Run may go on.
 func (g *guard) step() bool {
 	g.steps++
-if g.steps%stepsPerLook == 0 || g.large && g.steps%stepsPerCloseLook == 0 {
+	if g.steps%stepsPerLook == 0 || g.large && g.steps%stepsPerCloseLook == 0 {
 		g.look()
 	}
 	return g.err == nil
@@ -59,7 +59,7 @@ func (g *guard) look() {
 		g.err = g.Context.Err()
 	}
 	g.looks++
-if g.looks == 1 {
+	if g.looks == 1 {
 		g.looked, g.heapStart = time.Time{}, 0
 	} else if g.looked.IsZero() {
 		g.looked = time.Now()

@@ -74,14 +74,11 @@ var limits = []struct {
 
 // helpers are the functions that rewritten filters call.
 var helpers = map[string]native{
-	"_compare":    func(m *Machine, _ any, args []any) any { return m.compareWatched(args[0], args[1], false) },
-	"_order":      func(m *Machine, _ any, args []any) any { return m.compareWatched(args[0], args[1], true) },
-	"_difference": difference,
-	"_factor":     limitProduct,
-	"_dividend": func(m *Machine, _ any, args []any) any {
-		limitSplit(m, args[0], args[1:])
-		return args[0]
-	},
+	"_compare": func(m *Machine, _ any, args []any) any { return m.compareWatched(args[0], args[1], false) },
+	"_order":   func(m *Machine, _ any, args []any) any { return m.compareWatched(args[0], args[1], true) },
+	"_minus":   limitedOperator(gojq.OpSub, difference),
+	"_times":   limitedOperator(gojq.OpMul, limitProduct),
+	"_over":    limitedOperator(gojq.OpDiv, limitSplit),
 	"_search":  passing(limitSearch(false)),
 	"_sized":   passing(func(m *Machine, v any, _ []any) any { return m.size(v, 0) }),
 	"_written": passing(func(m *Machine, v any, _ []any) any { return m.limitPath(v) }),
@@ -173,9 +170,9 @@ func limitTranspose(m *Machine, v any, _ []any) any {
 	return m.guard.reserve(widest * float64(len(rows)))
 }
 
-// limitProduct checks l * r, and returns l.
-func limitProduct(m *Machine, _ any, args []any) any {
-	l, r := args[0], args[1]
+// limitProduct checks l * r.
+func limitProduct(m *Machine, l any, args []any) any {
+	r := args[0]
 	if _, ok := r.(string); ok {
 		l, r = r, l
 	}
@@ -188,7 +185,7 @@ func limitProduct(m *Machine, _ any, args []any) any {
 	case *big.Int, json.Number, int:
 		abortIf(gojq.TypeOf(r) == "number" && ownSize(l)+ownSize(r) > digitsMax, errDigits)
 	}
-	return args[0]
+	return nil
 }
 
 // limitPath checks a path that is written, or one step of it. An array grows up to its index.

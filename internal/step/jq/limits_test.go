@@ -68,7 +68,7 @@ func TestOneCallKeepsToTheLimits(t *testing.T) {
 }
 
 func TestLimitsChangeNoResult(t *testing.T) {
-	const values = `(null, true, false, 2, 0.5, nan, "", "a", "aba", [], [1], [2, "ab", 1, 2, [1]], ["a"], [[1], [0, 2]], {}, {a: [1, 2]}, {a: [1]})`
+	const values = `(null, true, false, 0, 2, -6, 0.5, nan, "", "a", "aba", [], [1], [2, "ab", 1, 2, [1]], ["a"], [[1], [0, 2]], {}, {a: [1, 2]}, {a: [1]})`
 	for filter := range strings.SplitSeq(`. - $x,,. * $x,,. / $x,,. < $x,,. != $x,,contains($x),,inside($x),,indices($x),,.[$x],,.[$x] = 1,,`+
 		`.a -= ($x, 1),,.[0][$x] *= 2,,(.. | numbers) /= $x,,sort,,unique,,min,,max,,group_by(type),,unique_by(type),,sort_by(type, $x),,max_by(type),,`+
 		`min_by(type),,IN($x),,IN(., 1; $x),,add(., $x),,del(.[$x]),,pick(.[$x]),,setpath($x, []; 1, 2),,gsub($x; "1", "2"),,sub("a"; $x),,`+

@@ -120,7 +120,7 @@ func (c *compiler) member(name string, at *place, optional bool) *expr {
 		}
 		s := m.scanner.spans[index]
 		if s.start <= m.scanner.spans[above].start {
-m.lacked[index] = true
+			m.lacked[index] = true
 			return null
 		}
 		return Value{m.scanner.line[s.start:s.end], in.flags &^ verbatim}

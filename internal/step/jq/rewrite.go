@@ -35,9 +35,6 @@ var derived = []string{
 	`def gsub($r; s): sub($r; s; "g");`,
 	`def gsub($r; s; $f): sub($r; s; $f + "g");`,
 	`def _check_paths_(f): path(f)? | _written($_machine) | empty;`,
-	`def _minus_(l; r): r as $r | l as $l | _difference($l; $r; $_machine) // $l - $r;`,
-	`def _times_(l; r): r as $r | _factor(l; $r; $_machine) * $r;`,
-	`def _over_(l; r): r as $r | _dividend(l; $r; $_machine) / $r;`,
 }
 
 // replacements returns the definitions for each builtin with a limit, and the Go functions that they call.
@@ -81,7 +78,7 @@ func limited(q *gojq.Query) (*gojq.Query, []gojq.CompilerOption) {
 	q = parenthesized(rewritten(reflect.ValueOf(q)).Interface().(*gojq.Query))
 	used := map[string]bool{}
 	note := func(node any) {
-		if f := use(node); f != nil {
+		if f := use(node); f != nil && constantSearch(f) == nil {
 			used[strings.Replace(signature(f), "@", "_to", 1)] = true // gojq calls _tocsv for @csv.
 		}
 	}
@@ -118,12 +115,38 @@ func rewritten(v reflect.Value) reflect.Value {
 		node.FuncDefs = nil
 		*node = *limitOperator(*node)
 		node.FuncDefs = defs
+	case *gojq.Term:
+		if check := constantSearch(node.Func); check != nil {
+			checked := infix(check, gojq.OpPipe, calling(node.Func.Name, node.Func.Args...))
+			*node = gojq.Term{Type: gojq.TermTypeQuery, Query: checked, SuffixList: node.SuffixList}
+		}
 	case *gojq.Index:
 		if isComputed(node) {
 			node.Start = infix(node.Start, gojq.OpPipe, helper("_subscript"))
 		}
 	}
 	return node
+}
+
+// constantSearch returns the check of a search whose arguments are constants, or else nil. It is faster than a replaced definition.
+func constantSearch(f *gojq.Func) *gojq.Query {
+	if f == nil || !takesPattern(f) {
+		return nil
+	}
+	flags := ""
+	for i, arg := range f.Args {
+		text, constant := constantString(arg)
+		if !constant || i > 0 && len(text) > matchBytes {
+			return nil
+		}
+		if i == 2 || i == 1 && !strings.HasSuffix(f.Name, "sub") {
+			flags = text
+		}
+	}
+	if slices.Contains([]string{"gsub", "scan", "split", "splits"}, f.Name) {
+		flags += "g"
+	}
+	return helper("_search", f.Args[0], stringQuery(&gojq.String{Str: flags}))
 }
 
 // isComputed reports whether an index may be an array or a large number.
@@ -145,14 +168,14 @@ func limitOperator(q gojq.Query) *gojq.Query {
 	case gojq.OpLt, gojq.OpLe, gojq.OpGt, gojq.OpGe:
 		return infix(helper("_order", q.Left, q.Right), q.Op, zero)
 	case gojq.OpMul:
-		return calling("_times_", q.Left, q.Right)
+		return helper("_times", q.Left, q.Right)
 	case gojq.OpSub:
 		if bare(q.Right, gojq.TermTypeNumber) == nil {
-			return calling("_minus_", q.Left, q.Right)
+			return helper("_minus", q.Left, q.Right)
 		}
 	case gojq.OpDiv:
 		if bare(q.Right, gojq.TermTypeNumber) == nil {
-			return calling("_over_", q.Left, q.Right)
+			return helper("_over", q.Left, q.Right)
 		}
 	case gojq.OpUpdateSub, gojq.OpUpdateMul, gojq.OpUpdateDiv:
 		old := &gojq.Query{Term: &gojq.Term{Type: gojq.TermTypeIdentity}}

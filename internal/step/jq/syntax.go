@@ -131,8 +131,8 @@ func inspect(text string, q *gojq.Query) (mistake *SyntaxError) {
 // AssignsInCondition reports whether a filter has = where == is meant, as in select(.a = 1). isCondition says that the whole filter is one.
 func AssignsInCondition(filter string, isCondition bool) bool {
 	if len(filter) > filterBytesMax {
-return false
-}
+		return false
+	}
 	q, err := gojq.Parse(filter)
 	if err != nil {
 		return false
