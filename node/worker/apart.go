@@ -10,7 +10,7 @@ import (
 
 // Handle returns when each record is answered, or nacked.
 func (l *line) Handle(ctx context.Context, b *stream.Batch) error {
-	return l.handle(ctx, b.Records, b)
+	return l.handleValues(ctx, b.Records, b)
 }
 
 // handle gives the program a block that has failed before and comes alone. If the block fails for good, it gives the

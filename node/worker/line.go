@@ -38,6 +38,8 @@ type line struct {
 
 	doubt atomic.Int64 // nanoseconds: doubtMin, doubled by each process that was doubted and had answers
 	start atomic.Int64 // nanoseconds that the newest process took to its first answer
+
+	tombstones bool // these bypass the program
 }
 
 func newLine(p *program, cfg Config) *line {

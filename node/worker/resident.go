@@ -45,7 +45,6 @@ type resident struct {
 	procs      int
 	jobRecords int  // the most of a job; 0 = any number
 	alone      bool // a process has one job at a time
-	tombstones bool // these bypass the program
 	speak      func(*child) dialect
 	proven     atomic.Bool // it has answered
 	jobs       chan job    // unbuffered: a process takes one when it has room
@@ -109,9 +108,6 @@ type batch interface {
 
 // Handle returns when each record is answered, or nacked with the end of its process.
 func (s *resident) Handle(ctx context.Context, b *stream.Batch) error {
-	if s.tombstones {
-		return s.handleValues(ctx, b.Records, b)
-	}
 	return s.handle(ctx, b.Records, b)
 }
 

@@ -30,9 +30,9 @@ func bypassed(tombstones bool, handle handler) handler {
 }
 
 // handleValues hands the tombstones of a batch on, and gives the other records to the program.
-func (s *resident) handleValues(ctx context.Context, records []stream.Record, b batch) error {
-	if !slices.ContainsFunc(records, func(r stream.Record) bool { return broker.IsTombstone(r.Body, r.Header) }) {
-		return s.handle(ctx, records, b)
+func (l *line) handleValues(ctx context.Context, records []stream.Record, b batch) error {
+	if !l.tombstones || !slices.ContainsFunc(records, func(r stream.Record) bool { return broker.IsTombstone(r.Body, r.Header) }) {
+		return l.handle(ctx, records, b)
 	}
 	values := share{of: b}
 	for i, r := range records {
@@ -46,5 +46,5 @@ func (s *resident) handleValues(ctx context.Context, records []stream.Record, b 
 	if len(values.records) == 0 {
 		return nil
 	}
-	return s.handle(ctx, values.records, values)
+	return l.handle(ctx, values.records, values)
 }

@@ -7,7 +7,7 @@ import (
 )
 
 func TestTombstonesBypassPrograms(t *testing.T) {
-	cfg := Config{Sh: `while read -r line; do echo "<$line>"; done`}
+	cfg := Config{Sh: `while read -r line; do echo "<$line>"; done`, Tombstones: true}
 	records := batchOf("a", "", "")
 	records[1].Header = map[string]string{broker.HeaderValue: broker.Null}
 	ofLine, ofEach := newFakeBatch(3), newFakeBatch(3)
