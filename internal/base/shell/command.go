@@ -142,6 +142,9 @@ func ofWords(all []word) Command {
 	switch i := slices.IndexFunc(c.args, shellFlagC.MatchString); {
 	case listed(shells, c.Name) && i >= 0 && i+1 < len(c.args):
 		c = c.ofScript(c.args[:i+1], c.args[i+1])
+		if c.Scope == Unknown && words[i+2].expands {
+			c.apart("is in a text that the shell expands")
+		}
 	case judge != nil && (installed(words[0].text) || language(c.Name) != ""):
 		judge(&c)
 	case words[0].expands && strings.ContainsAny(c.Name, "$*?[{"):
@@ -189,12 +192,23 @@ func (c Command) ofScript(options []string, text string) Command {
 // launcher judges an unknown program that may run a known tool, as in flock lock sort, or ssh host 'sort -n'.
 func (c *Command) launcher() {
 	for i, arg := range c.args {
+		if strings.ContainsAny(arg, " \t\n|;&") { // It may be a text for a shell.
+			for _, inner := range Commands(nil, arg) {
+				if inner.Across || inner.Concat {
+					c.apart("may run " + inner.Name)
+					return
+				}
+			}
+		}
 		words := append(strings.Fields(arg), c.args[i+1:]...)
 		if len(words) == 0 || toolNamed(path.Base(words[0])) == nil {
 			continue
 		}
 		inner := ofWords(literals(words))
-		if inner.Scope == Whole && (inner.Across || !inner.Always) || inner.Concat {
+		if inner.Always && !inner.Across {
+			continue // A word such as test or date is more likely a value.
+		}
+		if inner.Scope == Whole || inner.Concat {
 			c.apart("may run " + inner.Name)
 		}
 		return

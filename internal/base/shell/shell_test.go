@@ -183,6 +183,19 @@ timeout --sig KILL 5 sort
 command -v cat
 flock lock sort
 ssh host 'sort -n'
+ssh host 'cd x; sort'
+ssh host './mine | sort'
+ssh host 'sort|uniq'
+su -c 'LC_ALL=C sort'
+docker run -i --name test alpine sort
+sh -c "$COMMAND"
+sh -c "./mine $REST"
+LC_ALL=$(head -n 1) grep x
+cd - && grep x
+umask; cat
+ulimit -n; cat
+export -p; cat
+while read -r a; do ./mine $a $b; printf -v b %s $a; done
 uv run python -c 'print(1)'
 $TOOL x
 ./mine "$(head -n 1)"
@@ -204,6 +217,10 @@ uv run python mine.py
 python3 mine.py -c
 bash mine.sh
 cd x && ./mine
+ulimit -v 100000; umask 077; ./mine
+sh -c './mine "$1"' sh "$X"
+ssh host 'cd x; ./mine | grep y'
+ask 'please sort these words'
 while read -r url; do curl "$url"; done
 xargs -I {} ./mine {}
 `

@@ -46,8 +46,8 @@ func (s Stage) after(list ...*syntax.Stmt) Stage {
 		for node := range syntax.Preorder(stmt) {
 			switch node := node.(type) {
 			case *syntax.CmdSubst, *syntax.ProcSubst:
-				if s.Scope == Unknown && !prepares(stmt) {
-					return once(s.Name, "a substitution runs a command, which may read the input")
+				if (s.Scope != Whole || s.squeezes) && !prepares(stmt) {
+					return s.asWhole("a substitution runs a command, which may read the input")
 				}
 			case *syntax.CallExpr:
 				for _, a := range node.Assigns {
@@ -63,12 +63,17 @@ func (s Stage) after(list ...*syntax.Stmt) Stage {
 	}
 	for _, v := range variables {
 		if (s.Scope == Each || s.squeezes) && assignment.MatchString(v) && !plainVariable.MatchString(v) {
-			whole := once(s.Name, assignment.FindString(v)+" may change what "+s.Name+" does")
-			whole.OK = s.OK
-			return whole
+			return s.asWhole(assignment.FindString(v) + " may change what " + s.Name + " does")
 		}
 	}
 	return s
+}
+
+// asWhole returns s as a stage that runs once, with the same exit codes.
+func (s Stage) asWhole(why string) Stage {
+	whole := once(s.Name, why)
+	whole.OK = s.OK
+	return whole
 }
 
 // prepares reports whether a statement neither reads nor prints, and leaves exit codes as they are.
@@ -89,7 +94,10 @@ func prepares(s *syntax.Stmt) bool {
 			return false
 		}
 	}
-	return len(call.Args) == 0 || listed("cd export ulimit umask unset true :", c.Name) ||
+	if listed("cd export ulimit umask", c.Name) { // Without an operand, these may print.
+		return len(c.args) > 0 && !strings.HasPrefix(c.args[len(c.args)-1], "-")
+	}
+	return len(call.Args) == 0 || listed("unset true :", c.Name) ||
 		c.Name == "set" && len(c.Words) == 2 && strings.Trim(c.Words[1], "eu") == "-"
 }
 
@@ -178,7 +186,7 @@ func ofCompound(list ...*syntax.Stmt) Stage {
 			case *syntax.CallExpr:
 				if c := ofCall(node); c.Scope == Unknown {
 					s = c.Stage
-				} else if !listed("echo printf test [ true : sleep continue", c.Name) {
+				} else if !listed("echo printf test [ true : sleep continue", c.Name) || c.Name == "printf" && slices.Contains(c.args, "-v") {
 					state = true
 				}
 			}
