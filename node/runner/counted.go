@@ -30,13 +30,13 @@ func (rr *roleRun) counted() bool {
 // guard returns the guard for the next reader of a partition, or nil if it needs none. Call it before that reader is opened.
 func (t *tapRunner) guard(run *sourceRun) *guard {
 	rr := t.rr
-	if rr.can.Replaced == nil || len(run.claim.Ledger) == 0 || !rr.counted() {
+	if rr.can.Replaced == nil || !rr.counted() {
 		return nil
 	}
 	return &guard{rr: rr, partition: run.part.here, replaced: rr.can.Replaced(run.part.here)}
 }
 
-// guard is a reader that fails in place of the first record of a file that is read from its start again.
+// guard is a reader that fails in place of the first record of a file or table that is read from its start again.
 type guard struct {
 	stream.Reader
 	rr        *roleRun

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -93,6 +94,10 @@ func (t *tapRunner) run(ctx context.Context) error {
 	pause, stopped := wait.Backoff{Min: retryMin, Max: retryMax}, t.rr.reading.Done()
 	for {
 		changed := t.rr.Consensus.Changed()
+		if err := t.checkForm(t.rr.Consensus.State()); err != nil {
+			t.rr.failed(ctx, err)
+			return err
+		}
 		t.follow(ctx)
 		select {
 		case <-changed:
@@ -137,9 +142,39 @@ func (t *tapRunner) conform(ctx context.Context) error {
 	}
 	s := rr.Consensus.State()
 	p, _ := s.Pipeline(rr.key.Pipeline)
-	rr.can.Conform(p.Partitions(rr.key.Role), slices.ContainsFunc(s.Roster, func(n topology.Node) bool {
-		return rr.Older != nil && p.ServedBy(n, rr.key.Role) && rr.Older(n.ID)
-	}))
+	rr.can.Conform(p.Partitions(rr.key.Role), t.olderNode(s, p) != "")
+	return nil
+}
+
+// olderNode returns a node of the role that runs a release before 0.4.0, or "" if there is none.
+func (t *tapRunner) olderNode(s *consensus.State, p consensus.Pipeline) topology.NodeID {
+	for _, n := range s.Roster {
+		if t.rr.Older != nil && p.ServedBy(n, t.rr.key.Role) && t.rr.Older(n.ID) {
+			return n.ID
+		}
+	}
+	return ""
+}
+
+// checkForm returns an error if an older node has divided the input that this node reads as one partition. That node cannot conform.
+func (t *tapRunner) checkForm(s *consensus.State) error {
+	rr := t.rr
+	if rr.can.Conform == nil {
+		return nil
+	}
+	p, _ := s.Pipeline(rr.key.Pipeline)
+	rr.mu.Lock()
+	divided := len(rr.partitions) == 1 && slices.ContainsFunc(p.Partitions(rr.key.Role), func(name string) bool {
+		return strings.HasPrefix(name, rr.partitions[0].name+"#")
+	})
+	rr.mu.Unlock()
+	if !divided {
+		return nil
+	}
+	if id := t.olderNode(s, p); id != "" {
+		return &stream.ConfigError{Err: fmt.Errorf("node %s runs a release before 0.4.0, and reads the input a second time: "+
+			"upgrade it, and start over with weir remove", id)}
+	}
 	return nil
 }
 

@@ -1,0 +1,59 @@
+package runner
+
+import (
+	"context"
+	"testing"
+
+	"weir/consensus"
+	"weir/internal/base/exit"
+	"weir/stream"
+	"weir/topology"
+)
+
+// restarting is a reader whose input starts over at each record.
+type restarting struct {
+	stream.Reader
+	starts int
+}
+
+func (r *restarting) Next(context.Context) (stream.Out, stream.Position, error) {
+	r.starts++
+	return stream.Out{}, nil, nil
+}
+
+func TestFirstGenerationIsGuarded(t *testing.T) {
+	r := new(restarting)
+	rr := new(roleRun)
+	rr.cfg.Counted.By = "total"
+	rr.can.Replaced = func(string) int { return r.starts }
+	g := newTapRunner(rr).guard(&sourceRun{part: new(partition)})
+	if g == nil {
+		t.Fatal("a partition without a ledger has no guard")
+	}
+	g.Reader = r
+	if _, _, err := g.Next(t.Context()); stream.ExitCode(err) != exit.Config {
+		t.Errorf("an input that starts over gives %v", err)
+	}
+}
+
+func TestOlderNodeDividesOrderedInput(t *testing.T) {
+	for _, c := range []struct {
+		reads, logged string
+		older, stops  bool
+	}{
+		{"s3://b/*", "s3://b/*#7", true, true},
+		{"s3://b/*", "s3://b/*#7", false, false},
+		{"s3://b/*", "s3://b/x*#7", true, false},
+		{"s3://b/*#1", "s3://b/*#17", true, false},
+	} {
+		rr := &roleRun{common: new(common), key: Key{Pipeline: "p", Role: "in"}, partitions: []*partition{{name: c.reads}}}
+		rr.can.Conform = func([]string, bool) {}
+		rr.Older = func(topology.NodeID) bool { return c.older }
+		p := consensus.Pipeline{Claims: []consensus.Claim{{Role: "in", Partition: c.reads}, {Role: "in", Partition: c.logged}}}
+		p.Name = "p"
+		s := &consensus.State{Roster: []topology.Node{{ID: "a", Roles: []string{"in"}}}, Pipelines: []consensus.Pipeline{p}}
+		if err := newTapRunner(rr).checkForm(s); (stream.ExitCode(err) == exit.Config) != c.stops {
+			t.Errorf("%+v: got %v", c, err)
+		}
+	}
+}
