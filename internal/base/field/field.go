@@ -57,6 +57,15 @@ func (p Path) Odd() bool {
 
 // Find returns the JSON text of the field, which is a part of line; nil: the field is missing or null. It does not validate the line.
 func (p Path) Find(line []byte) []byte {
+	value := p.Written(line)
+	if len(value) == 0 || value[0] == 'n' {
+		return nil
+	}
+	return value
+}
+
+// Written is like Find, but tells null from a missing field.
+func (p Path) Written(line []byte) []byte {
 	line = Trim(line)
 	line = line[skipBlanks(line, 0):]
 	value := findPlain(line, p.text)
@@ -65,9 +74,6 @@ func (p Path) Find(line []byte) []byte {
 		for _, step := range p.steps {
 			value, _ = child(value, step, step)
 		}
-	}
-	if len(value) == 0 || value[0] == 'n' {
-		return nil
 	}
 	return value
 }

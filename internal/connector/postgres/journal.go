@@ -19,12 +19,14 @@ import (
 )
 
 // journal is the write-ahead log of one generation. It has a file for each page whose records may have been sent and are not all acked.
-// One goroutine uses it at a time.
+// One goroutine uses it at a time, except for its receipts.
 type journal struct {
 	id     int64   // 0: the node has no data directory, and nothing is kept
 	prefix string  // of the paths of its files
 	pages  []int64 // the number of each page's first record, ascending
 	stale  int64   // the pages that begin below this number were left by a reader that was closed; see refresh
+
+	receipts receipts
 }
 
 // pageHead begins the file of a page. A mark and the rows follow it. Its fields are exported for encoding/binary.
@@ -75,7 +77,11 @@ func findJournal(t tableTap, id int64) *journal {
 	}
 	slices.Sort(j.pages)
 	stale, _ := os.ReadFile(j.prefix + staleFile) // A crash leaves none.
-	j.stale = number(string(stale))
+	below, blocks, _ := strings.Cut(string(stale), " ")
+	j.stale = number(below)
+	for block := range strings.FieldsSeq(blocks) {
+		j.receipts.note(number(block), true)
+	}
 	return j
 }
 
@@ -137,12 +143,17 @@ func readPage(r io.Reader, c *cutter) (m mark, last bool, err error) {
 func (j *journal) trim(acked int64) {
 	for len(j.pages) > 1 && j.pages[1] <= acked && os.Remove(j.path(j.pages[0])) == nil {
 		j.pages = j.pages[1:]
+		j.receipts.trim(j.pages[0])
 	}
 }
 
-// markStale notes that the present pages were left by a reader that was closed.
+// markStale notes that the present pages were left by a reader that was closed, and saves the receipts.
 func (j *journal) markStale() error {
-	if err := wholefile.Replace(j.prefix+staleFile, fmt.Append(nil, slices.Max(j.pages)+1), false); err != nil {
+	text := fmt.Append(nil, slices.Max(j.pages)+1)
+	for _, block := range j.receipts.all() {
+		text = fmt.Append(text, " ", block)
+	}
+	if err := wholefile.Replace(j.prefix+staleFile, text, false); err != nil {
 		return onDisk(err)
 	}
 	return nil

@@ -88,6 +88,69 @@ func testCorrections(d *database) {
 	}
 }
 
+// testAckedBlocks stops a reader whose second block has failed. Sinks have the third, and would take a changed one for new rows.
+func testAckedBlocks(d *database) {
+	d.exec(`CREATE TABLE partly (n int PRIMARY KEY, v text DEFAULT 'old'); INSERT INTO partly SELECT generate_series(1, 8)`)
+	cfg := Config{Table: "partly", Block: true, BlockBytes: 30, JournalDir: d.TempDir()}
+	r := d.open(d.tap(cfg), nil)
+	sent, after := d.records(d.Context(), r, -1)
+	r.Done(after[1], context.Canceled)
+	r.Done(after[2], nil)
+	d.check(r.Close())
+	d.exec(`UPDATE partly SET v = 'new'`)
+	want := []string{strings.ReplaceAll(sent[1], "old", "new"), sent[2], strings.ReplaceAll(sent[3], "old", "new")}
+	for range 2 {
+		r, err := d.tap(cfg).Open(d.Context(), "", after[0])
+		d.check(err)
+		got, later := d.records(d.Context(), r, -1)
+		if !slices.Equal(got, want) {
+			d.Errorf("got %q, want %q", got, want)
+		}
+		r.Done(later[2], nil) // Sinks have this block in its new form.
+		d.check(r.Close())
+	}
+}
+
+// testChangedTies stops a reader at a reset, before the log has a new generation. The next reader must not skip the block.
+func testChangedTies(d *database) {
+	d.exec(`CREATE TABLE tied (n int, v int); INSERT INTO tied VALUES (1, 1), (2, 1), (3, 2)`)
+	cfg := Config{Table: "tied", Cursor: []string{"v"}, Block: true, JournalDir: d.TempDir()}
+	r := d.open(d.tap(cfg), nil)
+	_, after := d.records(d.Context(), r, -1)
+	d.check(r.Close())
+	d.exec(`DELETE FROM tied WHERE n = 3`)
+	for try := range 2 {
+		r, err := d.tap(cfg).(stream.Comparer).Again(d.Context(), "", after[0])
+		d.check(err)
+		if lines, _, err := d.take(r, -1); !errors.Is(err, stream.ErrReset) {
+			d.Errorf("try %d: got %q and %v, want a reset", try, lines, err)
+		}
+		d.check(r.Close())
+	}
+}
+
+// testSwaps replaces a table in its first generation. Each reader must report that, even if its checkpoint is older than the acks.
+func testSwaps(d *database) {
+	const create = `DROP TABLE IF EXISTS swapped; CREATE TABLE swapped (n int PRIMARY KEY); INSERT INTO swapped SELECT generate_series(1, 300)`
+	d.exec(create)
+	cfg := Config{Table: "swapped", JournalDir: d.TempDir()}
+	first := d.tap(cfg).(tableTap)
+	r := d.open(first, nil)
+	_, after := d.records(d.Context(), r, pageRowsFirst)
+	r.(stream.AckedReader).Acked(after[pageRowsFirst-1])
+	d.exec(create)
+	d.records(d.Context(), r, 1)
+	d.check(r.Close())
+	second := d.tap(cfg).(tableTap)
+	r, err := second.Open(d.Context(), "", after[0])
+	d.check(err)
+	defer r.Close()
+	d.records(d.Context(), r, -1)
+	if first.Replaced("") != 1 || second.Replaced("") != 1 {
+		d.Errorf("the readers report %d and %d new starts, want 1 each", first.Replaced(""), second.Replaced(""))
+	}
+}
+
 // A page is refused, or each of its rows is cut.
 func FuzzPage(f *testing.F) {
 	head, _ := binary.Append(nil, binary.LittleEndian, pageHead{Rows: 1})

@@ -36,7 +36,8 @@ func TestServer(t *testing.T) {
 		{"values", testValues}, {"refusals", testRefusals}, {"query", testQuery}, {"cursors", testCursors}, {"equal values", testEqualValues},
 		{"late commits", testLateCommits}, {"second runs", testSecondRuns}, {"lag", testLag}, {"crashes", testCrashes},
 		{"corrections", testCorrections}, {"large rows", testLargeRows}, {"operators", testOperators}, {"risks", testRisks},
-		{"variables", testVariables}, {"copies", testCopies}, {"outages", testOutages},
+		{"variables", testVariables}, {"copies", testCopies}, {"nulls", testNulls}, {"swaps", testSwaps}, {"acked blocks", testAckedBlocks},
+		{"changed ties", testChangedTies}, {"locked partition", testLockedPartition}, {"outages", testOutages},
 	} {
 		t.Run(test.name, func(t *testing.T) { test.run(connect(t, server)) })
 	}
@@ -218,6 +219,29 @@ func testCopies(d *database) {
 		if err != nil || len(same) != 1+CopyRowsMin {
 			d.Errorf("%s: %d rows are the same: %.300v", value, len(same), err)
 		}
+	}
+}
+
+// testNulls expects JSON's null only where the line has one, and the column refuses NULL.
+func testNulls(d *database) {
+	d.exec(`CREATE DOMAIN document AS json NOT NULL;
+		CREATE TABLE nulls (id bytea, line int, a jsonb NOT NULL, b document, c jsonb, UNIQUE (id, line))`)
+	columns := []table.Column{{Name: "a", JSON: "a"}, {Name: "b", JSON: "in.b"}, {Name: "c", JSON: "a"}}
+	s, err := NewSink(d.server.URL(), table.Config{Table: "nulls", Columns: columns})
+	d.check(err)
+	defer s.Close()
+	write := func(line string, rows int) error {
+		block := stream.Out{Body: []byte(line + strings.Repeat("\n"+line, rows-1))}
+		return s.Write(d.Context(), []stream.Record{{ID: stream.ID{Seq: uint64(rows)}, Out: block}}, stream.Seen{})
+	}
+	for _, rows := range []int{2, CopyRowsMin} {
+		d.check(write(`{"a":null,"in":{"b":null}}`, rows))
+	}
+	if err := write(`{"in":{"b":null}}`, 1); !stream.IsPoison(err) {
+		d.Errorf("a missing field gives %v", err)
+	}
+	if n := len(d.texts(`SELECT '' FROM nulls WHERE a = 'null' AND b::text = 'null' AND c IS NULL`)); n != 2+CopyRowsMin {
+		d.Errorf("%d rows are right", n)
 	}
 }
 

@@ -3,6 +3,7 @@ package postgres
 // How a reader continues the generation of an earlier one.
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"math"
@@ -39,7 +40,16 @@ func (r *tableReader) refresh(ctx context.Context) error {
 		return err
 	}
 	now := &revision{byKey: make(map[string]string), lines: make(map[string]int)}
-	r.revise = now.of
+	r.revise = func(key, line []byte) ([]byte, error) {
+		revised, err := now.of(key, line)
+		switch {
+		case r.journal.receipts.has(r.mark.number):
+			return line, nil
+		case !bytes.Equal(revised, line):
+			r.journal.receipts.note(r.mark.number, false)
+		}
+		return revised, err
+	}
 	if why != "" { // The table is another one, and the next page is its first.
 		return nil
 	}

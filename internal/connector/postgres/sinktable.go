@@ -53,7 +53,7 @@ func (s *sink) statements(ctx context.Context) (sql statements, err error) {
 		values = append(values, value+" AS "+c.Quoted())
 		sql.kinds = append(sql.kinds, kind)
 		array("bytea")
-		s.SetType(i, kind.isJSON() && c.Header == "", kind.name == "bytea")
+		s.SetType(i, kind.isJSON() && c.Header == "", kind.name == "bytea", kind.noNULL)
 		if !kind.copies {
 			sql.copy = ""
 		}
@@ -147,6 +147,7 @@ type kind struct {
 	name     string // without a length, and of a domain its base type: a cast cuts a text that is too long, and an INSERT refuses it
 	modifier int32  // what is in the type's brackets, as Postgres encodes it
 	noEmpty  bool   // no number, date, time or boolean is an empty text
+	noNULL   bool   // the column or its domain is NOT NULL
 	copies   bool   // COPY stores what an INSERT with a cast does
 	shape    string // array, composite or hstore, which to_json does not print as text; "": another type
 }
@@ -199,10 +200,11 @@ func (s *sink) findTable(ctx context.Context) error {
 func (s *sink) findKinds(ctx context.Context) (map[string]kind, error) {
 	// COPY ignores rules and casts that users have made, and refuses views and row security. It reads the elements of an array of
 	// intervals in another way. It gives a column of text the ID in hex.
-	const find = `WITH RECURSIVE columns (name, type, modifier) AS (
-			SELECT attname::text, atttypid, atttypmod FROM pg_attribute WHERE attrelid = $1::regclass AND attnum > 0 AND NOT attisdropped
-			UNION ALL SELECT name, typbasetype, greatest(modifier, typtypmod) FROM columns JOIN pg_type t ON t.oid = type WHERE typtype = 'd')
-		SELECT name, format_type(type, -1), modifier, typcategory IN ('B', 'D', 'N', 'T'),
+	const find = `WITH RECURSIVE columns (name, type, modifier, required) AS (
+			SELECT attname::text, atttypid, atttypmod, attnotnull FROM pg_attribute WHERE attrelid = $1::regclass AND attnum > 0 AND NOT attisdropped
+			UNION ALL SELECT name, typbasetype, greatest(modifier, typtypmod), required OR typnotnull
+				FROM columns JOIN pg_type t ON t.oid = type WHERE typtype = 'd')
+		SELECT name, format_type(type, -1), modifier, required, typcategory IN ('B', 'D', 'N', 'T'),
 			CASE WHEN typcategory = 'A' THEN 'array' WHEN typtype = 'c' THEN 'composite' WHEN typname = 'hstore' THEN 'hstore' ELSE '' END,
 			relkind IN ('r', 'p') AND NOT relhasrules AND NOT relrowsecurity AND current_setting('bytea_output') = 'hex'
 			AND NOT (typelem = 'interval'::regtype AND modifier >= 0)
@@ -215,6 +217,6 @@ func (s *sink) findKinds(ctx context.Context) (map[string]kind, error) {
 	kinds := make(map[string]kind)
 	var name string
 	var k kind
-	_, err = pgx.ForEachRow(found, []any{&name, &k.name, &k.modifier, &k.noEmpty, &k.shape, &k.copies}, func() error { kinds[name] = k; return nil })
+	_, err = pgx.ForEachRow(found, []any{&name, &k.name, &k.modifier, &k.noNULL, &k.noEmpty, &k.shape, &k.copies}, func() error { kinds[name] = k; return nil })
 	return kinds, err
 }

@@ -166,6 +166,12 @@ func (c *cutter) cut(cfg *Config) ([]byte, error) {
 		if size > 0 && size+len(line) > c.recordMax {
 			break
 		}
+		now := line
+		if c.revise != nil { // After an error the row stays, or the page might seem to be finished.
+			if now, err = c.revise(key, line); err != nil {
+				return nil, err
+			}
+		}
 		if len(key) > 0 {
 			c.key = append(c.key[:0], key...)
 		}
@@ -173,13 +179,8 @@ func (c *cutter) cut(cfg *Config) ([]byte, error) {
 		c.drop(key, line)
 		c.taken++
 		size += len(line) + 1
-		if c.revise != nil {
-			if line, err = c.revise(key, line); err != nil {
-				return nil, err
-			}
-		}
-		if len(line) > 0 {
-			c.body = append(append(c.body, line...), '\n')
+		if len(now) > 0 {
+			c.body = append(append(c.body, now...), '\n')
 		}
 	}
 	c.before += int64(size)

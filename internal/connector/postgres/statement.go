@@ -3,6 +3,7 @@ package postgres
 // The statements that read a table. Pure.
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -92,6 +93,15 @@ func (s *statement) within(b bound) *statement {
 		s.where("(%s OR NOT %s)", s.compare("<", b.key), s.since(b.xid))
 	}
 	return s
+}
+
+// passed keeps the rows that no reader after a mark would find, even if they were new. The mark is not at the start.
+func (s *statement) passed(m mark) *statement {
+	last := cmp.Or(m.after, m.from.key)
+	if s.ties {
+		return s.where("%s", s.compare("<", keyOf(last.values()[:1])))
+	}
+	return s.where("%s", s.compare("<=", last))
 }
 
 // rest keeps the rows that the round of a mark has yet to read.

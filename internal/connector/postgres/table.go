@@ -176,7 +176,7 @@ func (r *tableReader) record(ctx context.Context) (body []byte, err error) {
 			if err := r.advance(ctx); err != nil {
 				return nil, err
 			}
-			if begins := !r.empty() && r.mark.atStart() && r.mark.number == r.next; begins && (r.continues || r.next > 0) {
+			if begins := !r.empty() && r.mark.atStart() && r.mark.number >= r.next; begins && (r.continues || r.mark.number > 0) {
 				r.restarts.Add(1)
 			}
 			body = nil
@@ -239,8 +239,12 @@ func (r *tableReader) refuse(ctx context.Context, body []byte) error {
 // Acked implements stream.AckedReader.
 func (r *tableReader) Acked(at stream.Position) { r.acked.Store(parseMark(at).number) }
 
-// Done has nothing to do: the place is in the position.
-func (r *tableReader) Done(stream.Position, error) {}
+// Done notes the ack of a block, which may be far ahead of the checkpoint.
+func (r *tableReader) Done(at stream.Position, err error) {
+	if err == nil && r.Block && r.journal.id != 0 {
+		r.journal.receipts.note(parseMark(at).number-1, true)
+	}
+}
 
 // Close ends the connections. If all rows are acked, it leaves none in the journal.
 func (r *tableReader) Close() error {

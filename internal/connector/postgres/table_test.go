@@ -117,6 +117,32 @@ func testSecondRuns(d *database) {
 	if replaced != 4 {
 		d.Errorf("the tap reports %d new starts, want 4", replaced)
 	}
+
+	for _, cursor := range [][]string{nil, {"n", "v"}} {
+		cfg.Cursor = cursor
+		run(`DROP TABLE runs; CREATE TABLE runs (n int PRIMARY KEY, v int NOT NULL DEFAULT 0) PARTITION BY RANGE (n);
+			CREATE TABLE low PARTITION OF runs FOR VALUES FROM (0) TO (10); CREATE TABLE mid PARTITION OF runs FOR VALUES FROM (10) TO (20);
+			CREATE TABLE spare (LIKE runs); REVOKE ALL ON low, spare FROM reader;
+			INSERT INTO spare VALUES (3, 0); INSERT INTO runs VALUES (1), (11)`, "1", "11")
+		run(`UPDATE low SET v = 1;
+			CREATE TABLE high PARTITION OF runs FOR VALUES FROM (20) TO (30); INSERT INTO runs VALUES (21)`, "21")
+		run(`VACUUM FULL low`)
+		run(`TRUNCATE low; INSERT INTO runs VALUES (2)`, "2", "11", "21")
+		run(`DROP TABLE low; ALTER TABLE runs ATTACH PARTITION spare FOR VALUES FROM (0) TO (10)`, "3", "11", "21")
+		run(`DROP TABLE spare; TRUNCATE mid`)
+	}
+}
+
+// testLockedPartition refills a partition while the tap has its snapshot, and waits for the lock.
+func testLockedPartition(d *database) {
+	d.exec(`CREATE TABLE halves (n int PRIMARY KEY) PARTITION BY RANGE (n); CREATE TABLE front PARTITION OF halves FOR VALUES FROM (0) TO (10);
+		CREATE TABLE back PARTITION OF halves DEFAULT; INSERT INTO halves VALUES (1), (11)`)
+	_, at := d.read(Config{Table: "halves"}, nil, -1)
+	d.exec(`BEGIN`, `TRUNCATE front; INSERT INTO front VALUES (2)`)
+	tap := d.tap(Config{Table: "halves"})
+	d.expect(d.whileWaiting(tap, d.open(tap, at), -1, "has not finished its answer", func() {
+		d.exec(`DO $$ BEGIN WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted) LOOP PERFORM pg_sleep(0.005); END LOOP; END $$`, `COMMIT`)
+	}), "2", "11")
 }
 
 func testLag(d *database) {

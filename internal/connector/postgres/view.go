@@ -48,14 +48,9 @@ func (v *view) look(ctx context.Context, m *mark) (why string, err error) {
 		why = "its cursor or its unique key has other columns than before"
 	case m.identity != 0 && m.identity != v.l.identity:
 		why = "it was replaced, or its cursor has another collation"
-	case m.files != v.files && v.l.stored: // VACUUM FULL makes new files too, but keeps the rows' xmin
-		s := v.statement()
-		old, err := v.rows(ctx, "SELECT"+s.where("NOT %s", s.since(last)).from()+" LIMIT 1")
-		if err != nil {
+	case m.files != v.files && v.l.stored:
+		if why, err = v.refilled(ctx, *m, last); err != nil {
 			return "", err
-		}
-		if len(old) == 0 {
-			why = "it was truncated, rewritten or replaced"
 		}
 	}
 	if why != "" {
@@ -106,11 +101,11 @@ func (v *view) refuseNulls(ctx context.Context, from bound) error {
 		if first, _, _ := strings.Cut(string(from.key), "\x00"); i > 0 && from.key != "" {
 			s.where("%s", s.compare(">=", keyOf([]string{first})))
 		}
-		found, err := v.rows(ctx, "SELECT"+s.from()+" LIMIT 1", s.args...)
+		found, err := v.exists(ctx, s)
 		if err != nil {
 			return err
 		}
-		if len(found) > 0 {
+		if found {
 			return nullIn(a)
 		}
 	}

@@ -20,6 +20,7 @@ import (
 const textsKeepMax = 4 << 20
 
 // Value is what a row has in one column. The line itself and a header are a jq.String, though they may be any bytes.
+// So is a null that is stored as JSON.
 type Value struct {
 	Kind jq.Kind
 	Text []byte // a string without its quotes, anything else as JSON
@@ -41,6 +42,7 @@ type finder struct {
 	key    bool // of upsert
 	asJSON bool // the column is of a JSON type: a string keeps its quotes
 	binary bool // the column takes any bytes: the line is stored as it is
+	noNULL bool // the column refuses NULL: if it is of a JSON type, null is a value
 
 	path   field.Path
 	filter int // of the machine, if the path is a name: the scan that validates the line has found the member then
@@ -138,6 +140,11 @@ func (f *fields) of(ctx context.Context, r *Row) (_ []Value, err error) {
 		}
 		if c.binary && c.JSON != "" {
 			v.Text = f.unhex(v.Text)
+		}
+		if v.Kind == jq.Null && c.asJSON && c.noNULL {
+			if null := c.path.Written(line); len(null) > 0 {
+				v = Value{jq.String, null}
+			}
 		}
 		f.values[i] = v
 	}

@@ -44,10 +44,12 @@ func schemaOf(cfg Config) Schema {
 // Values returns the values of a row, which are valid until the next call. A line that does not fit the columns is a stream.Poison.
 func (s Schema) Values(ctx context.Context, r *Row) ([]Value, error) { return s.fields.of(ctx, r) }
 
-// SetType says whether column i has a JSON type, in which a string keeps its quotes, and whether it takes any bytes.
-func (s Schema) SetType(i int, json, binary bool) {
+// SetType says whether column i has a JSON type, in which a string keeps its quotes, whether it takes any bytes, and whether it
+// refuses NULL.
+func (s Schema) SetType(i int, json, binary, noNULL bool) {
 	s.fields.columns[i].asJSON = json
 	s.fields.columns[i].binary = binary
+	s.fields.columns[i].noNULL = noNULL
 }
 
 // Upserts reports whether a line updates the row that has its key.
