@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"testing"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/minio/minio-go/v7"
@@ -17,13 +18,47 @@ import (
 	"weir/node/servertest"
 )
 
-// Each method here starts the server of a rig, and gives its nodes the password. It returns the keys that a tap and a sink have
+// A serverPool has one server of each kind for many rigs, which must not kill or freeze it.
+type serverPool struct {
+	owner *testing.T
+
+	mu      sync.Mutex
+	servers map[string]*servertest.Server
+}
+
+// pooledT starts a server in one test, and ends it with another.
+type pooledT struct {
+	*testing.T
+	owner *testing.T
+}
+
+func (t pooledT) Cleanup(f func()) { t.owner.Cleanup(f) }
+
+// serverOf starts a server, unless the rig's pool has one of that kind.
+func (r *rig) serverOf(kind string, start func(servertest.T) *servertest.Server) *servertest.Server {
+	if r.pool == nil {
+		return start(r.t)
+	}
+	r.pool.mu.Lock()
+	defer r.pool.mu.Unlock()
+	if r.pool.servers[kind] == nil {
+		r.pool.servers[kind] = start(pooledT{r.t, r.pool.owner})
+	}
+	return r.pool.servers[kind]
+}
+
+// own puts the rig's table or stream in place of "lines", and its bucket in place of "bucket".
+func (r *rig) own(text string) string {
+	return strings.NewReplacer("lines", "lines"+r.suffix, "bucket", "bucket"+r.suffix).Replace(text)
+}
+
+// Each method below starts the server of a rig, and gives its nodes the password. It returns the keys that a tap and a sink have
 // in common, and the test's own access. That connects anew for each use, since the server may have been killed meanwhile.
 
 func (r *rig) redis() (keys string, connect func() rueidis.Client) {
-	s := servertest.Redis(r.t, "--requirepass", redisPassword)
+	s := r.serverOf("redis", func(t servertest.T) *servertest.Server { return servertest.Redis(t, "--requirepass", redisPassword) })
 	r.server, r.env = s, append(r.env, "PASSWORD="+redisPassword)
-	return fmt.Sprintf("url: 'redis://:${PASSWORD}@%s', stream: lines", s.Addr), func() rueidis.Client {
+	return fmt.Sprintf("url: 'redis://:${PASSWORD}@%s', stream: %s", s.Addr, r.own("lines")), func() rueidis.Client {
 		var c rueidis.Client
 		r.waitFor("Redis to load its data", func() bool {
 			c = servertest.RedisClient(r.t, fmt.Sprintf("redis://:%s@%s", redisPassword, s.Addr))
@@ -34,7 +69,7 @@ func (r *rig) redis() (keys string, connect func() rueidis.Client) {
 }
 
 func (r *rig) postgres() (keys string, with func(func(*pgx.Conn) error)) {
-	s := servertest.Postgres(r.t)
+	s := r.serverOf("postgres", servertest.Postgres)
 	r.server, r.env = s, append(r.env, "PASSWORD="+servertest.PostgresPassword)
 	return fmt.Sprintf("url: 'postgres://weir:${PASSWORD}@%s/postgres'", s.Addr), func(use func(*pgx.Conn) error) {
 		c, err := pgx.Connect(r.t.Context(), s.URL())
@@ -46,7 +81,8 @@ func (r *rig) postgres() (keys string, with func(func(*pgx.Conn) error)) {
 
 // s3 makes the bucket "bucket".
 func (r *rig) s3() (connect func() *minio.Client) {
-	s := servertest.MinIO(r.t, "bucket")
+	s := r.serverOf("minio", func(t servertest.T) *servertest.Server { return servertest.MinIO(t) })
+	s.Bucket(r.own("bucket"))
 	r.server, r.env = s, append(r.env, s.Env()...)
 	return s.S3
 }
@@ -62,7 +98,7 @@ type kafkaTopic struct {
 func (r *rig) kafka(implementation string) (k kafkaTopic) {
 	switch implementation {
 	case "kfake":
-		s := servertest.KafkaFake(r.t, "-password", kafkaPassword)
+		s := r.serverOf("kfake", func(t servertest.T) *servertest.Server { return servertest.KafkaFake(t, "-password", kafkaPassword) })
 		r.server, r.env, k.brokers = s, append(r.env, "PASSWORD="+kafkaPassword), []string{s.Addr}
 		k.login = []kgo.Opt{kgo.SASL(scram.Auth{User: "weir", Pass: kafkaPassword}.AsSha256Mechanism())}
 		k.keys = "sasl: {mechanism: scram-sha-256, user: weir, password: '${PASSWORD}'}, "

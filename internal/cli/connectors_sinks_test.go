@@ -256,14 +256,14 @@ func sqliteSink(r *rig) (string, func() []arrival) {
 
 func postgresSink(r *rig) (string, func() []arrival) {
 	keys, with := r.postgres()
-	return "{postgres: {" + keys + ", table: lines}}", func() (all []arrival) {
+	return "{postgres: {" + keys + r.own(", table: lines}}"), func() (all []arrival) {
 		with(func(c *pgx.Conn) error {
 			var there bool
-			if err := c.QueryRow(r.t.Context(), "SELECT to_regclass('lines') IS NOT NULL").Scan(&there); err != nil || !there {
+			if err := c.QueryRow(r.t.Context(), r.own("SELECT to_regclass('lines') IS NOT NULL")).Scan(&there); err != nil || !there {
 				return err
 			}
 			var a arrival
-			rows, _ := c.Query(r.t.Context(), "SELECT body FROM lines") // ForEachRow has the error.
+			rows, _ := c.Query(r.t.Context(), r.own("SELECT body FROM lines")) // ForEachRow has the error.
 			_, err := pgx.ForEachRow(rows, []any{&a.line}, func() error { all = append(all, a); return nil })
 			return err
 		})
@@ -276,7 +276,7 @@ func redisSink(r *rig) (string, func() []arrival) {
 	return "{redis: {" + keys + "}}", func() (all []arrival) {
 		c := connect()
 		defer c.Close()
-		entries, err := c.Do(r.t.Context(), c.B().Xrange().Key("lines").Start("-").End("+").Build()).AsXRange()
+		entries, err := c.Do(r.t.Context(), c.B().Xrange().Key(r.own("lines")).Start("-").End("+").Build()).AsXRange()
 		r.must(err)
 		for _, e := range entries {
 			all = append(all, arrival{line: e.FieldValues["body"]})
@@ -287,13 +287,13 @@ func redisSink(r *rig) (string, func() []arrival) {
 
 func s3Sink(r *rig) (string, func() []arrival) {
 	connect := r.s3()
-	return "{s3: 's3://bucket/out/{date}/part-{n}.gz', rotate: {size: 1MiB, every: 1s}}", func() (all []arrival) {
+	return r.own("{s3: 's3://bucket/out/{date}/part-{n}.gz', rotate: {size: 1MiB, every: 1s}}"), func() (all []arrival) {
 		c := connect()
-		for info := range c.ListObjectsIter(r.t.Context(), "bucket", minio.ListObjectsOptions{Prefix: "out/", Recursive: true}) {
+		for info := range c.ListObjectsIter(r.t.Context(), r.own("bucket"), minio.ListObjectsOptions{Prefix: "out/", Recursive: true}) {
 			if r.must(info.Err); filepath.Ext(info.Key) != ".gz" {
 				continue
 			}
-			object, err := c.GetObject(r.t.Context(), "bucket", info.Key, minio.GetObjectOptions{})
+			object, err := c.GetObject(r.t.Context(), r.own("bucket"), info.Key, minio.GetObjectOptions{})
 			r.must(err)
 			unpacked, err := gzip.NewReader(object)
 			r.must(err)

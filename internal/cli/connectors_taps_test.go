@@ -5,8 +5,10 @@ import (
 	"compress/gzip"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -172,14 +174,17 @@ func (r *rig) holdGate(quota int) {
 
 func textFile(role string) tapCase {
 	return func(r *rig) (string, func(int, int)) {
-		return role, func(first, end int) { r.appendLines("in.txt", inputLines(first, end)) }
+		return role, func(first, end int) {
+			r.appendLines("in.txt", inputLines(first, end))
+			r.note("lines %d %d >>in.txt", first, end)
+		}
 	}
 }
 
 // stageFile returns the lines as a file. Every second stage is compressed.
 func stageFile(first, end int) (name string, data []byte) {
 	name, data = fmt.Sprintf("src/%08d a+b.txt", first), textOf(inputLines(first, end))
-	if first/tapStage%2 == 0 {
+	if first/(end-first)%2 == 0 {
 		return name, data
 	}
 	var packed bytes.Buffer
@@ -195,6 +200,7 @@ func textFiles(role string) tapCase {
 		return role, func(first, end int) {
 			name, data := stageFile(first, end)
 			r.writeFile(name, string(data))
+			r.note("mkdir -p src; lines %d %d | %s >'%s'", first, end, map[string]string{".txt": "cat", ".gz": "gzip"}[filepath.Ext(name)], name)
 		}
 	}
 }
@@ -202,9 +208,9 @@ func textFiles(role string) tapCase {
 func s3Tap(role string) tapCase {
 	return func(r *rig) (string, func(int, int)) {
 		connect := r.s3()
-		return role, func(first, end int) {
+		return r.own(role), func(first, end int) {
 			name, data := stageFile(first, end)
-			_, err := connect().PutObject(r.t.Context(), "bucket", name, bytes.NewReader(data), int64(len(data)), minio.PutObjectOptions{})
+			_, err := connect().PutObject(r.t.Context(), r.own("bucket"), name, bytes.NewReader(data), int64(len(data)), minio.PutObjectOptions{})
 			r.must(err)
 		}
 	}
@@ -216,7 +222,7 @@ func redisTap(r *rig) (string, func(int, int)) {
 		c := connect()
 		var adds rueidis.Commands
 		for _, line := range inputLines(first, end) {
-			adds = append(adds, c.B().Xadd().Key("lines").Id("*").FieldValue().FieldValue("body", line).Build())
+			adds = append(adds, c.B().Xadd().Key(r.own("lines")).Id("*").FieldValue().FieldValue("body", line).Build())
 		}
 		for _, res := range c.DoMulti(r.t.Context(), adds...) {
 			r.must(res.Error())
@@ -224,10 +230,12 @@ func redisTap(r *rig) (string, func(int, int)) {
 	}
 }
 
-func kafkaTap(implementation string) tapCase {
+func kafkaTap(implementation string) tapCase { return kafkaTapWith(implementation, "group: TOPIC") }
+
+func kafkaTapWith(implementation, keys string) tapCase {
 	return func(r *rig) (string, func(int, int)) {
 		k := r.kafka(implementation)
-		return fmt.Sprintf("{tap: {kafka: {%s, group: %s, from: earliest}}}", k.keys, k.name), func(first, end int) {
+		return fmt.Sprintf("{tap: {kafka: {%s, %s, from: earliest}}}", k.keys, strings.ReplaceAll(keys, "TOPIC", k.name)), func(first, end int) {
 			var records []*kgo.Record
 			for i, line := range inputLines(first, end) {
 				records = append(records, &kgo.Record{Topic: k.name, Key: fmt.Append(nil, i), Value: []byte(line)})
@@ -243,13 +251,13 @@ func postgresTap(source string) tapCase {
 	return func(r *rig) (string, func(int, int)) {
 		keys, with := r.postgres()
 		with(func(c *pgx.Conn) error {
-			_, err := c.Exec(r.t.Context(), "CREATE TABLE lines (n bigint PRIMARY KEY, pad text NOT NULL)")
+			_, err := c.Exec(r.t.Context(), r.own("CREATE TABLE lines (n bigint PRIMARY KEY, pad text NOT NULL)"))
 			return err
 		})
-		return "{tap: {postgres: {" + keys + ", " + source + "}}}", func(first, end int) {
+		return "{tap: {postgres: {" + keys + ", " + r.own(source) + "}}}", func(first, end int) {
 			with(func(c *pgx.Conn) error {
 				rows := pgx.CopyFromSlice(end-first, func(i int) ([]any, error) { return []any{first + i, padding(first + i)}, nil })
-				_, err := c.CopyFrom(r.t.Context(), pgx.Identifier{"lines"}, []string{"n", "pad"}, rows)
+				_, err := c.CopyFrom(r.t.Context(), pgx.Identifier{r.own("lines")}, []string{"n", "pad"}, rows)
 				return err
 			})
 		}

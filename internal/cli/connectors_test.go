@@ -67,6 +67,10 @@ type rig struct {
 	*hand
 	server   faultyServer // nil: there is none, or it is not ours
 	volatile bool         // The server would lose its data if it were killed.
+
+	pool   *serverPool      // nil: the rig has servers of its own
+	suffix string           // of its table, stream or bucket, which keeps it apart from others in the pool
+	script *strings.Builder // repeats what was done; nil: none is kept
 }
 
 func newRig(t *testing.T, places ...string) *rig {
@@ -80,6 +84,13 @@ func (r *rig) must(err error) {
 	r.t.Helper()
 	if err != nil {
 		r.t.Fatal(err)
+	}
+}
+
+// note adds a line to the script.
+func (r *rig) note(format string, args ...any) {
+	if r.script != nil {
+		fmt.Fprintf(r.script, format+"\n", args...)
 	}
 }
 
