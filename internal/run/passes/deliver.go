@@ -48,6 +48,9 @@ func (k *keeper) deliver(ctx context.Context, cfg node.Config) error {
 	}
 	to := k.role
 	to.Sink, to.Gather = opened{to.Sink}, &stream.Gather{Order: true}
+	if buffer, ok := k.role.Sink.(stream.BufferedSink); ok {
+		to.Sink = openedBuffer{to.Sink, buffer}
+	}
 	cfg.Roles = []node.Role{{Name: tap, Tap: &k.held, Patience: to.Patience, Pauses: to.Pauses}, to}
 	return local.Run(ctx, f.Pipeline, cfg)
 }
@@ -56,3 +59,9 @@ func (k *keeper) deliver(ctx context.Context, cfg node.Config) error {
 type opened struct{ stream.Sink }
 
 func (opened) Close() error { return nil }
+
+// openedBuffer is an opened sink that stores nothing unless it is flushed.
+type openedBuffer struct {
+	stream.Sink
+	stream.BufferedSink
+}

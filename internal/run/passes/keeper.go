@@ -81,7 +81,10 @@ func (s passSink) Load(ctx context.Context, source uint64) ([]byte, error) {
 
 // Write hands records on, or holds them. They are of one generation, since a tap begins the next when all records are acked.
 func (s passSink) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) (err error) {
+	_, buffers := s.role.Sink.(stream.BufferedSink)
 	switch {
+	case buffers: // No pass flushes it, so it gets all records of the last pass from Deliver.
+		return s.hold(rs)
 	case rs[0].ID.Gen != s.run.gen: // A further pass would bring them with other IDs.
 		err = s.hold(rs)
 	case s.letters != nil:
