@@ -17,7 +17,7 @@ import (
 )
 
 var (
-	situationSeed  = flag.Uint64("situation-seed", tier.Size(1, uint64(time.Now().Unix())), "the first seed of TestSituations")
+	situationSeed  = flag.Uint64("situation-seed", tier.Size(24, uint64(time.Now().Unix())), "the first seed of TestSituations")
 	situationDraws = flag.Uint64("situation-draws", tier.Size[uint64](12, 1000), "how many situations TestSituations draws")
 	situationWeir  = flag.String("situation-weir", "", "the absolute path of the weir that TestSituations tests (default: that of this tree)")
 )
