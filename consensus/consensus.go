@@ -88,7 +88,7 @@ type Config struct {
 	Slack func() time.Duration
 	// Others returns the living nodes that have a log. This node also watches those that its roster lacks. nil = none
 	Others func() []topology.NodeID
-	// FirstRelease returns the nodes of a State's roster that run release e7801f5. nil = none
+	// FirstRelease returns the nodes of a State's roster that run release 0.1.0. nil = none
 	FirstRelease func(context.Context, *State) []topology.NodeID
 }
 

@@ -34,7 +34,7 @@ const (
 // Incoming is a link that a sender opened and nobody has accepted yet.
 type Incoming struct {
 	wire.Hello
-	FirstRelease bool // the caller sets it if the sender runs release e7801f5
+	FirstRelease bool // the caller sets it if the sender runs release 0.1.0
 
 	conn  net.Conn
 	bytes *counted

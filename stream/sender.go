@@ -88,7 +88,7 @@ type Hello struct {
 	Generation uint64
 	Epoch      uint64
 
-	FirstRelease bool // the receiver runs release e7801f5
+	FirstRelease bool // the receiver runs release 0.1.0
 }
 
 // Serve opens a link on conn and runs it until ctx is done or the link breaks. After drain is closed, it takes no more records

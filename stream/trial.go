@@ -25,15 +25,15 @@ const (
 
 // trialState is what a sender knows of a record for a role that gathers.
 type trialState struct {
-	lostAt    uint64 // This incarnation had the record when its link broke. It is 0 once the record is sent again.
-	outlived  int    // So many such incarnations did not come back for the record.
-	begun     bool   // A handler has the record now.
-	acquitted bool   // A handler has returned from it.
+	lostAt   uint64 // This incarnation had the record when its link broke. It is 0 once the record is sent again.
+	outlived int    // So many such incarnations did not come back for the record.
+	begun    bool   // A handler has the record now.
+	cleared  bool   // A handler has returned from it.
 }
 
 // awaitsTrial reports whether a record goes to a role that gathers as a suspect. x may be nil.
 func (x *suspicion) awaitsTrial() bool {
-	return x != nil && x.trial.outlived >= trialAfter && !x.trial.acquitted
+	return x != nil && x.trial.outlived >= trialAfter && !x.trial.cleared
 }
 
 // resend notes which incarnation gets the record next.
@@ -73,7 +73,7 @@ func (s *Sender) tried(body []byte) error {
 	}
 	if x := s.win.at(t.Seq).suspicion; x != nil {
 		x.trial.begun = !t.Over
-		x.trial.acquitted = t.Over
+		x.trial.cleared = t.Over
 	}
 	return nil
 }

@@ -7,10 +7,10 @@ import (
 	"weir/topology"
 )
 
-// Rules 0 are those of release f705d50. The first release, e7801f5, has fewer commands and fields, and refuses fewer changes of a pipeline.
+// Rules 0 are those of release 0.2.0. The first release, 0.1.0, has fewer commands and fields, and refuses fewer changes of a pipeline.
 // While one of its nodes is in the cluster, only such commands are proposed as both apply to the same epoch and pipeline versions.
 
-// Screen returns the command to propose in place of cmd, or a Refusal. firstRelease lists the nodes that run e7801f5.
+// Screen returns the command to propose in place of cmd, or a Refusal. firstRelease lists the nodes that run 0.1.0.
 func Screen(s *State, cmd Command, firstRelease func() []topology.NodeID) (Command, error) {
 	switch cmd.Kind {
 	case kindAdmit, kindEvict, kindSettle, kindPause, kindFail, kindOpen, kindClaim, kindBegin, kindCheckpoints, kindReset:

@@ -76,7 +76,7 @@ func (m *monitor) ask(ctx context.Context, ids []topology.NodeID, q question) ma
 	all, _ := peers.AskAll[report.Node](ctx, m.cfg.Peers, others, "status", q, reportTimeout)
 	maps.DeleteFunc(all, func(id topology.NodeID, r report.Node) bool { return r.ID != id }) // another node has its address now
 	for id, r := range all {
-		if r.Boot == 0 { // release e7801f5 reports neither its boot nor its vote
+		if r.Boot == 0 { // release 0.1.0 reports neither its boot nor its vote
 			r.Server, _ = m.cfg.Consensus.State().Server(id)
 			all[id] = r
 		}

@@ -42,7 +42,7 @@ type Config struct {
 	// Resting is that of mux.Mux.BeatUnless. nil: the node never rests
 	Resting func() <-chan struct{}
 
-	// FirstRelease reports whether a node runs release e7801f5, which codes records in another way. nil: none does
+	// FirstRelease reports whether a node runs release 0.1.0, which codes records in another way. nil: none does
 	FirstRelease func(context.Context, topology.NodeID) (bool, error)
 }
 

@@ -297,7 +297,7 @@ func toAdmit(s *consensus.State, members, before map[topology.NodeID]member, sel
 	for id, m := range members {
 		known, ok := s.Node(id)
 		if s.Rules == 0 {
-			known.Disk = m.node.Disk // release e7801f5 has no Disk: an entry that changed only this would not raise the epoch there
+			known.Disk = m.node.Disk // release 0.1.0 has no Disk: an entry that changed only this would not raise the epoch there
 		}
 		switch {
 		case m.state != gossip.StateAlive || s.HasLeft(id, m.node.Boot) || m.rules < s.Rules:

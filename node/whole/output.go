@@ -104,7 +104,7 @@ func (out *output) Waits() (bytes int64, when, fault string) {
 }
 
 // Open opens the results from a position on. Results are only removed behind a note of where to go on. Where there is no note, as in the
-// files of release f705d50, the error for a missing result is a stream.Retry: the log may have a newer position.
+// files of release 0.2.0, the error for a missing result is a stream.Retry: the log may have a newer position.
 func (out *output) Open(ctx context.Context, _ string, at stream.Position) (stream.Reader, error) {
 	r := &reader{role: out.role}
 	r.number, at = cutPosition(at)

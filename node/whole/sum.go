@@ -18,7 +18,7 @@ import (
 )
 
 // sum is the length and the CRC-32C of what was written to it. Each input and result has one, in a hidden file of its own. The files
-// that release f705d50 stored have none, and are taken as they are.
+// that release 0.2.0 stored have none, and are taken as they are.
 type sum struct {
 	Bytes int64
 	CRC   uint32

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// The first release, e7801f5, also speaks Version 1. There flagMore says that the record is a suspect, and no second byte follows.
+// The first release, 0.1.0, also speaks Version 1. There flagMore says that the record is a suspect, and no second byte follows.
 // Its records have neither slot nor trail, and its ACK cannot say Overdrawn. A link does not tell which release its peer runs, so the
 // node finds that out. Any further change of a frame needs a new protocol version.
 
