@@ -310,14 +310,14 @@ func toAdmit(s *consensus.State, members, before map[topology.NodeID]member, sel
 	return firstEntry(nodes)
 }
 
-// rolesBytesMax is how many bytes the roles in one entry of the log may have: half of state.EntryBytesMax.
+// rolesBytesMax is how many bytes the roles and tags in one entry of the log may have: half of state.EntryBytesMax.
 const rolesBytesMax = 512 << 10
 
 // firstEntry returns as many of the nodes as fit well into one entry of the log. Further nodes with many roles wait for the next round.
 func firstEntry(nodes []topology.Node) []topology.Node {
 	size := 0
 	for i, n := range nodes {
-		size += len(strings.Join(n.Roles, `","`))
+		size += len(strings.Join(slices.Concat(n.Roles, n.Tags), `","`))
 		if i > 0 && size > rolesBytesMax {
 			return nodes[:i]
 		}

@@ -1,6 +1,8 @@
 package orchestrator
 
 import (
+	"slices"
+	"strings"
 	"testing"
 
 	"weir/consensus"
@@ -47,6 +49,24 @@ func TestAdmissionFollowsTheRules(t *testing.T) {
 		s := &consensus.State{Rules: rules, Roster: []topology.Node{{ID: "a", Boot: 1, Addr: "a:1"}}}
 		if got := idsOf(toAdmit(s, members, members, "a")); len(got) != 1 || got[0] != want {
 			t.Errorf("rules %d: admits %v, want %s", rules, got, want)
+		}
+	}
+}
+
+func TestAdmissionFitsIntoOneEntry(t *testing.T) {
+	names := func(n int) []string { return slices.Repeat([]string{strings.Repeat("x", 125)}, n) }
+	for _, tt := range []struct {
+		name string
+		node topology.Node
+		want int
+	}{
+		{"few roles", topology.Node{Roles: names(3)}, 10},
+		{"many roles", topology.Node{Roles: names(1000)}, 4},
+		{"many roles and tags", topology.Node{Roles: names(1000), Tags: names(1000)}, 2},
+		{"the first node never waits", topology.Node{Roles: names(5000)}, 1},
+	} {
+		if got := len(firstEntry(slices.Repeat([]topology.Node{tt.node}, 10))); got != tt.want {
+			t.Errorf("%s: admits %d of 10 nodes, want %d", tt.name, got, tt.want)
 		}
 	}
 }
