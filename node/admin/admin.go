@@ -63,6 +63,7 @@ type Admin struct {
 	events   *eventLog
 	follower follower
 	tokens   tokens
+	surveys  sharedSurveys
 }
 
 // New makes the admin of a node.
@@ -141,10 +142,3 @@ func (a *Admin) WatchEvents(ctx context.Context, before *consensus.State) error 
 
 // TokenOf returns the token that has a secret, also an expired one. The time that it takes does not depend on the secret.
 func (a *Admin) TokenOf(secret string) (found api.Token, ok bool) { return a.tokens.find(secret) }
-
-// InputEnded reports whether a role has got all of its input.
-func (a *Admin) InputEnded(ctx context.Context, pipeline, role string) bool {
-	s := a.cfg.Consensus.State()
-	p, there := s.Pipeline(pipeline)
-	return there && a.monitor.survey(ctx, s).InputEnded(s, p, role)
-}

@@ -55,11 +55,13 @@ type Opener struct {
 	generation atomic.Uint64 // of the newest link
 
 	mu       sync.Mutex
-	troubles map[topology.Link]trouble // why links do not work
+	troubles map[origin]map[topology.Link]trouble // why links do not work
 }
 
 // New makes the opener of a node.
-func New(cfg Config) *Opener { return &Opener{cfg: cfg, troubles: make(map[topology.Link]trouble)} }
+func New(cfg Config) *Opener {
+	return &Opener{cfg: cfg, troubles: make(map[origin]map[topology.Link]trouble)}
+}
 
 // Set is the links of a layout or of an injection, and the heartbeats with their peers. It must not be used concurrently.
 type Set struct {

@@ -31,11 +31,25 @@ type trouble struct {
 	why         string
 }
 
+// origin is the role at which links start.
+type origin struct{ pipeline, role string }
+
+func originOf(l topology.Link) origin { return origin{l.Pipeline, l.Edge.From} }
+
+// noteLocked keeps the trouble of a link.
+func (op *Opener) noteLocked(l topology.Link, t trouble) {
+	from := originOf(l)
+	if op.troubles[from] == nil {
+		op.troubles[from] = make(map[topology.Link]trouble)
+	}
+	op.troubles[from][l] = t
+}
+
 // opening notes that a link is being opened.
 func (op *Opener) opening(l topology.Link, now time.Time) {
 	op.mu.Lock()
 	defer op.mu.Unlock()
-	op.troubles[l] = trouble{now, now, "it does not open"}
+	op.noteLocked(l, trouble{now, now, "it does not open"})
 }
 
 // troubled notes why a link failed. start is when the try began.
@@ -43,7 +57,7 @@ func (op *Opener) troubled(l topology.Link, err error, start, now time.Time) {
 	silent := errors.Is(err, stream.ErrSilent)
 	why := op.whyNot(l.To, err)
 	op.mu.Lock()
-	t := op.troubles[l]
+	t := op.troubles[originOf(l)][l]
 	first := now.Sub(t.last) > troubleKeep
 	switch {
 	case silent:
@@ -54,7 +68,7 @@ func (op *Opener) troubled(l topology.Link, err error, start, now time.Time) {
 		t.since = start
 	}
 	t.last, t.why = now, why
-	op.troubles[l] = t
+	op.noteLocked(l, t)
 	op.mu.Unlock()
 	if silent && first {
 		op.cfg.Log.Warn("link carries nothing, its records go to other nodes", "link", l.Edge, "peer", l.To, "why", why)
@@ -65,7 +79,11 @@ func (op *Opener) troubled(l topology.Link, err error, start, now time.Time) {
 func (op *Opener) untroubled(l topology.Link) {
 	op.mu.Lock()
 	defer op.mu.Unlock()
-	delete(op.troubles, l)
+	from := originOf(l)
+	delete(op.troubles[from], l)
+	if len(op.troubles[from]) == 0 {
+		delete(op.troubles, from)
+	}
 }
 
 // Troubles says why links of a role do not work although gossip sees their peers alive. edges are those of the role. The links
@@ -78,16 +96,16 @@ func (op *Opener) Troubles(pipeline, role string, edges []stream.EdgeStats) (nee
 	}
 	op.mu.Lock()
 	defer op.mu.Unlock()
-	for l, t := range op.troubles {
+	troubles := op.troubles[origin{pipeline, role}]
+	for l, t := range troubles {
 		works := func(st stream.EdgeStats) bool { return st.Edge == l.Edge && slices.Contains(st.Carrying, l.To) }
 		list := &needed
 		if slices.ContainsFunc(edges, func(st stream.EdgeStats) bool { return st.Edge == l.Edge && st.Lossy }) {
 			list = &lossy
 		}
 		switch {
-		case l.Pipeline != pipeline || l.Edge.From != role:
 		case slices.ContainsFunc(edges, works):
-			delete(op.troubles, l)
+			delete(troubles, l)
 		case alive[l.To] && now.Sub(t.since) >= troubleMin:
 			*list = append(*list, fmt.Sprintf("link %s to %s carries nothing: %s", l.Edge, l.To, t.why))
 		}

@@ -3,6 +3,7 @@ package runner
 import (
 	"context"
 	"encoding/binary"
+	"slices"
 	"time"
 
 	"weir/consensus"
@@ -17,6 +18,8 @@ const (
 	inputEveryMax = time.Second
 	// inputEveryHere is that pause for the role's own node, which answers in microseconds.
 	inputEveryHere = 4 * time.Millisecond
+	// upstreamWaitPerRole is the longest further pause while the log shows unfinished input, for each role of the pipeline.
+	upstreamWaitPerRole = 5 * time.Millisecond
 )
 
 // attend waits until the sink of a whole role has begun. From then on it tells the tap how far the log is, and when the input has ended.
@@ -47,7 +50,7 @@ func (t *tapRunner) attend(run *sourceRun, tap stream.WholeTap) error {
 			}
 			others := max(len(t.rr.Consensus.State().Roster)-1, 0)
 			pause := max(inputEveryHere+inputEvery*time.Duration(others), time.Since(began)/50)
-			if t.pause(run.ctx, max(min(pause, inputEveryMax), t.surveyPause())) != nil {
+			if t.pause(run.ctx, min(pause, inputEveryMax)) != nil || t.awaitUpstream(run.ctx) != nil {
 				return
 			}
 			x := t.rr.checkpoints.logged(t.rr.key, run.claim)
@@ -60,18 +63,32 @@ func (t *tapRunner) attend(run *sourceRun, tap stream.WholeTap) error {
 	return nil
 }
 
-// surveyPause is the least time between two calls of inputEnded. Each call has all roles report, so hundreds of whole roles would
-// leave no CPU for the records.
-func (t *tapRunner) surveyPause() time.Duration {
-	const perReport = 20 * time.Microsecond
-	p, _ := t.rr.Consensus.State().Pipeline(t.rr.key.Pipeline)
-	readers := 0
-	for i := range p.Roles {
-		if p.Roles[i].Kind.Reads() {
-			readers++
+// awaitUpstream waits while the log has unfinished partitions upstream, so that hundreds of whole roles leave CPU for the records.
+// The wait has a limit, since only a survey finds a partition that its tap has abandoned.
+func (t *tapRunner) awaitUpstream(ctx context.Context) error {
+	rr := t.rr
+	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
+	before := p.Upstream(rr.key.Role)
+	limit := time.After(time.Duration(len(p.Roles)) * upstreamWaitPerRole)
+	for _, c := range p.Claims {
+		for _, waits := slices.BinarySearch(before, c.Role); waits; {
+			changed := rr.Consensus.Changed()
+			now, _ := rr.Consensus.State().Pipeline(p.Name)
+			if claim, known := now.Claim(c.Role, c.Partition); !known || claim.Done {
+				break
+			}
+			select {
+			case <-changed:
+			case <-limit:
+				return nil
+			case <-rr.reading.Done():
+				return context.Cause(rr.reading)
+			case <-ctx.Done():
+				return context.Cause(ctx)
+			}
 		}
 	}
-	return time.Duration(readers*len(p.Roles)) * perReport
+	return nil
 }
 
 // inputEnded reports whether a whole role has all input of the generations that the taps before it have now.

@@ -69,6 +69,9 @@ func LateOf(f *spec.File, role string) Late {
 			appends = true
 		}
 	}
+	if !upserts {
+		return Apart
+	}
 	allAgain := true // Each run brings the whole input.
 	onlyNew := true  // A second run brings only lines that no run had, or its tap notices.
 	for _, name := range Upstream(f, role) {
@@ -80,7 +83,7 @@ func LateOf(f *spec.File, role string) Late {
 		}
 	}
 	switch {
-	case !upserts, allAgain:
+	case allAgain:
 		return Apart
 	case appends, chained, !onlyNew:
 		return Refused
