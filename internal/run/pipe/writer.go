@@ -119,7 +119,7 @@ func (s *writer) keep(o *output, piece []byte) error {
 	}
 	s.spilled += int64(len(piece))
 	if most := spillFactor * s.spill.limit; s.spilled > most {
-		return fmt.Errorf("more than %v of output waits for a slow block: raise --memory, or use --unordered", size.Bytes(most))
+		return fmt.Errorf("more than %v of output waits for a slow block: raise --memory", size.Bytes(most))
 	}
 	if _, err := o.file.Write(piece); err != nil {
 		return fmt.Errorf("keep output until its turn: %w: set TMPDIR, or raise --memory", err)
