@@ -214,10 +214,10 @@ func TestLongLineOverFiles(t *testing.T) {
 		files []string
 		want  text.DataError
 	}{
-		{[]string{long}, text.DataError{"0", 0, 8}},
-		{[]string{"one\ntwo", "", long}, text.DataError{"2", 0, 8}},
-		{[]string{"one\n", long}, text.DataError{"1", 0, 8}},
-		{[]string{"one\n", "", "two\n" + long}, text.DataError{"2", 4, 8}},
+		{[]string{long}, text.DataError{File: "0", Offset: 0, RecordMax: 8}},
+		{[]string{"one\ntwo", "", long}, text.DataError{File: "2", Offset: 0, RecordMax: 8}},
+		{[]string{"one\n", long}, text.DataError{File: "1", Offset: 0, RecordMax: 8}},
+		{[]string{"one\n", "", "two\n" + long}, text.DataError{File: "2", Offset: 4, RecordMax: 8}},
 	} {
 		dir := t.TempDir()
 		for i, content := range tc.files {

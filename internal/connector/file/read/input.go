@@ -40,7 +40,7 @@ func refuseUTF16(in *input, err error) (*input, error) {
 		var mark [2]byte
 		if _, _ = in.ReadAt(mark[:], 0); text.InUTF16(mark[:]) { // the next read repeats an error
 			in.Close()
-			return nil, &text.EncodingError{in.Name()}
+			return nil, &text.EncodingError{File: in.Name()}
 		}
 	}
 	return in, err

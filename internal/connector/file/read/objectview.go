@@ -113,10 +113,12 @@ func (v *view) load(ctx context.Context, p *part) (*objectFile, error) {
 	if !p.ranged() {
 		return v.loadHead(ctx, p, headBytes)
 	}
-	whole, err := v.loadHead(ctx, &part{Object: p.Object, span: span{0, p.Size}}, headBytesMin)
+	// The head is read as a range, so that a replaced object fails as it does for any range.
+	whole, err := v.loadHead(ctx, &part{Object: p.Object, span: span{0, 1}}, headBytesMin)
 	if err != nil {
 		return nil, err
 	}
+	whole.end = p.Size
 	_ = whole.Close() // A read opens it again.
 	switch {
 	case text.PackingOf(whole, p.Path) == "" && text.RefuseFormat(whole) == nil:
