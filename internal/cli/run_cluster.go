@@ -26,6 +26,8 @@ const (
 	// surveyEach is what each node adds to the pause between two statuses, at the start of a run and at most. An answer costs a node
 	// about a millisecond.
 	surveyEach, surveyEachMax = 2 * time.Millisecond, 20 * time.Millisecond
+	// applyEvery is how often a run offers its pipeline while nobody leads: several times in an election.
+	applyEvery = 100 * time.Millisecond
 	// removeWait is how long the end of a run tries to remove its pipeline. After that the cluster does, since the owner is gone.
 	removeWait = 10 * time.Second
 	// runNameMax is the most bytes of a pipeline's name that go into the name of a run. The random part needs the rest.
@@ -125,8 +127,14 @@ func (r *clusterRun) begin(ctx, alive context.Context) error {
 	}
 	r.spread(st)
 	r.applied = true
-	_, err = r.node.Apply(alive, api.Revision{Pipeline: r.pipeline})
-	return err
+	for began := time.Now(); ; { // The cluster may be between two leaders.
+		_, err = r.node.Apply(alive, api.Revision{Pipeline: r.pipeline})
+		refusal, refused := errors.AsType[*api.Error](err)
+		leaderless := refused && refusal.Status == api.Unavailable.Status && refusal.Exit == api.Unavailable.Exit
+		if !leaderless || time.Since(began) > joinWait || wait.Sleep(ctx, applyEvery) != nil {
+			return err
+		}
+	}
 }
 
 // follow watches the pipeline to its end.
