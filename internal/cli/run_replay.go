@@ -122,7 +122,9 @@ func (r *replay) busy(socket string, ready bool) bool {
 		route := "POST /v1/dead/replay" + query(map[string]string{"pipeline": r.pipeline, "before_ms": strconv.FormatInt(r.beforeMS, 10)})
 		go func() { // ended by the last letter, or the end of the first node
 			defer close(r.done)
-			r.progress, r.err = lastOf[api.Replayed](context.Background(), "unix:"+socket, route, nil)
+			r.progress, r.err = replayAll(len(r.before), func() (api.Replayed, error) {
+				return lastOf[api.Replayed](context.Background(), "unix:"+socket, route, nil)
+			})
 		}()
 	}
 	select {
@@ -130,6 +132,28 @@ func (r *replay) busy(socket string, ready bool) bool {
 		return false
 	default:
 		return true
+	}
+}
+
+// replayAll repeats a replay until so many letters are replayed, or a note says why some are not. A replay passes over a keeper that
+// answers late, or that runs and is not yet in the roster. replayAll waits goOnWait for such a keeper.
+func replayAll(want int, ask func() (api.Replayed, error)) (sum api.Replayed, err error) {
+	for deadline := time.Now().Add(goOnWait); ; time.Sleep(pollEvery) {
+		round, err := ask()
+		sum.Letters += round.Letters
+		sum.Again += round.Again
+		sum.Notes = round.Notes
+		switch {
+		case err != nil, sum.Letters >= want, len(round.Notes) > 0:
+			return sum, err
+		case round.Letters > 0:
+			deadline = time.Now().Add(goOnWait)
+		case time.Now().After(deadline):
+			for _, id := range round.Silent {
+				sum.Notes = append(sum.Notes, "node "+id+" did not answer, and may keep dead letters")
+			}
+			return sum, nil
+		}
 	}
 }
 

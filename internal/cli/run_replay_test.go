@@ -1,0 +1,34 @@
+package cli
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/google/go-cmp/cmp"
+
+	"weir/node/api"
+)
+
+func TestReplayWaitsForLateKeepers(t *testing.T) {
+	silent := api.Replayed{Silent: []string{"work-2"}}
+	refused := api.Replayed{Notes: []string{"it is of a job"}}
+	for name, tt := range map[string]struct {
+		rounds []api.Replayed // The last one repeats.
+		want   api.Replayed
+	}{
+		"late":    {[]api.Replayed{{}, {Letters: 1, Again: 1}, silent, {Letters: 2}}, api.Replayed{Letters: 3, Again: 1}},
+		"refused": {[]api.Replayed{refused, {Letters: 3}}, refused},
+		"gone":    {[]api.Replayed{silent}, api.Replayed{Notes: []string{"node work-2 did not answer, and may keep dead letters"}}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			asked := 0
+			got, err := replayAll(3, func() (api.Replayed, error) {
+				asked++
+				return tt.rounds[min(asked, len(tt.rounds))-1], nil
+			})
+			if diff := cmp.Diff(tt.want, got); diff != "" || err != nil {
+				t.Errorf("%s: %v\n%s", name, err, diff)
+			}
+		})
+	}
+}
