@@ -135,10 +135,13 @@ func (s *session) offset(ctx context.Context, partition int32, place int64) (int
 func (s *session) beginning(ctx context.Context, partition int32, topic *metadata) (at mark, err error) {
 	width := s.tap.narrow(len(topic.leaders))
 	at = mark{cut: s.tap.cut(), width: uint16(width), id: topic.id()}
-	if at.offset, at.epoch, err = s.committed(ctx, partition); err != nil || at.offset >= 0 {
+	at.offset, at.epoch, err = s.committed(ctx, partition)
+	if at.offset < 0 || s.tap.older.Load() { // An older node cannot read a mark with an epoch.
+		at.epoch = 0
+	}
+	if err != nil || at.offset >= 0 {
 		return at, err
 	}
-	at.epoch = 0
 	place := int64(offsetStart)
 	if s.tap.cfg.Latest && int(partition) < width {
 		place = offsetEnd
