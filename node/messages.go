@@ -41,7 +41,9 @@ func tombstonePorts(f *spec.File, name string) (ports []string) {
 }
 
 // passesTombstones reports whether a role hands tombstones on by its plain edges.
-func passesTombstones(f *spec.File, name string) bool { return slices.Contains(tombstonePorts(f, name), "") }
+func passesTombstones(f *spec.File, name string) bool {
+	return slices.Contains(tombstonePorts(f, name), "")
+}
 
 // needsDocuments reports whether a tap must put each JSON document on one line, because what follows goes by lines. A step or a program
 // that reads JSON finds the documents of a single message by itself.

@@ -43,7 +43,7 @@ func aggregateKeys(a *aggregate.Spec, written map[string]expression) keys.Set {
 				}
 				e, err := readExpression(d, v, key+" "+name)
 				written[name] = e
-warnOfAssignment(d, e, false)
+				warnOfAssignment(d, e, false)
 				all = append(all, aggregate.Field{Name: name, Expr: e.text})
 				return err
 			})

@@ -52,7 +52,7 @@ type Config struct {
 	// Tombstones lists the ports by which a tombstone leaves unchanged. If there is none, it counts as a blank line.
 	Tombstones []string
 
-fields field.Counter // set by a kind that looks for fields, when it is compiled
+	fields field.Counter // set by a kind that looks for fields, when it is compiled
 }
 
 // outputsMax is how many bytes the outputs of one line may have together.

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"strconv"
 
+	"weir/internal/base/broker"
 	"weir/internal/base/field"
 	"weir/internal/base/jsonl"
-	"weir/internal/base/broker"
 	"weir/stream"
 )
 

@@ -95,12 +95,12 @@ func (r *role) runOnce(ctx context.Context, n int) (err error) {
 // process is a run of the program.
 type process struct {
 	earlier []string // the inputs that the program gets first
-	input  *os.File // what the program has not got of it follows
-	fed    sum      // of what was read of input
-	stdin  *os.File // a pipe: sort takes twice the time to sort a file
-	result *result
-	kill   context.CancelFunc
-	ended  chan error
+	input   *os.File // what the program has not got of it follows
+	fed     sum      // of what was read of input
+	stdin   *os.File // a pipe: sort takes twice the time to sort a file
+	result  *result
+	kill    context.CancelFunc
+	ended   chan error
 }
 
 // start starts the program. Somebody must call end, and drop the result.

@@ -24,8 +24,8 @@ type Count struct {
 	What    string `json:"what"` // the key, column or expression, as a message names it
 	Lines   uint64 `json:"lines"`
 	Missing uint64 `json:"missing"`
-	Near    string `json:"near,omitempty"` // a similar name that one of these lines has
-Found bool `json:"found,omitempty"` // One line with the field is enough, and there was one.
+	Near    string `json:"near,omitempty"`  // a similar name that one of these lines has
+	Found   bool   `json:"found,omitempty"` // One line with the field is enough, and there was one.
 
 	samples int
 }

@@ -124,7 +124,7 @@ func (s *session) send(ctx context.Context, due map[int32]mark) error {
 	for partition, at := range due {
 		p := kmsg.NewOffsetCommitRequestTopicPartition()
 		p.Partition, p.Offset, p.Metadata = partition, at.offset, new(string)
-p.LeaderEpoch = at.epoch - 1
+		p.LeaderEpoch = at.epoch - 1
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, p)
 	}
 	answer, err := ask[*kmsg.OffsetCommitResponse](ctx, s.client, req)

@@ -92,7 +92,7 @@ var TapKind = connector.Tap[*TapSettings]{
 		cut := env.Text
 		return NewTap(TapConfig{
 			TapSettings: *s, NoCommit: env.VolatileAcks, Log: env.Log,
-AnyRecords: env.AnyRecords, Documents: env.Documents, Tombstones: env.Tombstones,
+			AnyRecords: env.AnyRecords, Documents: env.Documents, Tombstones: env.Tombstones,
 			Blocks: cut.Block, Files: cut.Files, Origin: cut.Origin != nil, SkipBlank: cut.SkipBlank && !cut.Files, RecordMax: cut.RecordMax,
 		})
 	},

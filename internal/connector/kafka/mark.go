@@ -14,7 +14,7 @@ type mark struct {
 	width  uint16 // how many partitions the topic had when the tap first saw it
 	id     uint64 // of the topic; 0: the brokers do not say
 	offset int64  // of the next record; offsetStart: the first that the partition has
-	epoch int32 // 1 more than the leader epoch of the last batch that was read; 0: not known
+	epoch  int32  // 1 more than the leader epoch of the last batch that was read; 0: not known
 }
 
 const (

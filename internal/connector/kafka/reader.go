@@ -140,8 +140,8 @@ func (r *reader) setAside(ctx context.Context, why error) error {
 func (r *reader) decode(ctx context.Context) (err error) {
 	_, after := firstBatch(r.batches.rest)
 	if r.tap.older.Load() {
-r.at.epoch = 0
-} else if after > r.at.offset {
+		r.at.epoch = 0
+	} else if after > r.at.offset {
 		r.at.epoch = epochOf(r.batches.rest)
 	}
 	if r.records, r.through, err = r.batches.next(r.at.offset, r.session.decompressor); err != nil {

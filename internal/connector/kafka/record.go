@@ -32,8 +32,8 @@ func (r *reader) convert(k *kgo.Record) (stream.Out, error) {
 		out.Body = broker.InLines(out.Body)
 	}
 	if cfg.Blocks { // of a single value
-return stream.Out{Body: out.Body}, nil
-}
+		return stream.Out{Body: out.Body}, nil
+	}
 	if form != "" || len(k.Headers) > 0 || cfg.Files || cfg.Origin {
 		out.Header = r.ownHeaders(k, form)
 		for _, h := range k.Headers {

@@ -35,15 +35,15 @@ func parse(t *testing.T, graph string) *spec.File {
 
 func TestLateOf(t *testing.T) {
 	for graph, want := range map[string]Late{
-		"file -> sort -> out": Apart,
-		"stdin -> sort -> upsert": Apart,
-		"file -> sort -> upsert": Added,
-		"group -> sort -> upsert": Added,
+		"file -> sort -> out":                              Apart,
+		"stdin -> sort -> upsert":                          Apart,
+		"file -> sort -> upsert":                           Added,
+		"group -> sort -> upsert":                          Added,
 		"file -> sort -> step -> upsert; step.dead -> out": Added,
-		"file -> sort -> upsert, out": Refused,
-		"file, stdin -> sort -> upsert": Refused,
-		"file -> sort -> uniq -> upsert": Refused,
-		"file -> uniq -> sort -> upsert": Refused,
+		"file -> sort -> upsert, out":                      Refused,
+		"file, stdin -> sort -> upsert":                    Refused,
+		"file -> sort -> uniq -> upsert":                   Refused,
+		"file -> uniq -> sort -> upsert":                   Refused,
 	} {
 		if got := LateOf(parse(t, graph), "sort"); got != want {
 			t.Errorf("%s: %s, want %s", graph, got, want)
@@ -53,9 +53,9 @@ func TestLateOf(t *testing.T) {
 
 func TestFeedOf(t *testing.T) {
 	for graph, want := range map[string]connector.Feed{
-		"group -> step -> out": {Continues: true},
-		"group -> sort -> out": {Restarts: true},
-		"group, file -> out": {Continues: true, Restarts: true},
+		"group -> step -> out":         {Continues: true},
+		"group -> sort -> out":         {Restarts: true},
+		"group, file -> out":           {Continues: true, Restarts: true},
 		"group -> upsert; file -> out": {Restarts: true},
 	} {
 		if got := FeedOf(parse(t, graph), "out", false); got != want {

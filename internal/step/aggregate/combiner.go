@@ -222,7 +222,7 @@ func (c *Combiner) read(s *state, f function, v jq.Value) (problem string) {
 			return fmt.Sprintf("which has more than %d digits before or after its point", digitsMax)
 		}
 	case kind == jq.String && ordered:
-c.machine.WarnIfNumeric(v)
+		c.machine.WarnIfNumeric(v)
 		c.texts = v.AppendKey(c.texts)
 		if s.text = c.texts[start:]; len(s.text) > valueBytesMax {
 			return fmt.Sprintf("which is longer than %d KiB", valueBytesMax>>10)
