@@ -39,6 +39,8 @@ type Handler struct {
 	RecordMax int         // bytes of a line
 	End       func(error) // is told of an error that ends the run; nil: the node judges each error
 
+	// Begin is called before each attempt at a block, and end after it. It may be nil.
+	Begin func(block uint64) (end func())
 	// Pace is called before each piece of a block's output is emitted, and may delay it. It may be nil.
 	Pace func(ctx context.Context, block uint64)
 
@@ -63,12 +65,15 @@ func PieceOf(r *stream.Record) (number int, last bool, failed *Failure) {
 
 // Handle runs them on one block after the other.
 func (h *Handler) Handle(ctx context.Context, b *stream.Batch) error {
-	return stream.Each(h.Block).Handle(ctx, b)
+	return stream.Each(h.block).Handle(ctx, b)
 }
 
-// Block runs the commands on a block. If they fail, the block is retried, unless that cannot help or some of its output is on its way.
+// block runs the commands on a block. If they fail, the block is retried, unless that cannot help or some of its output is on its way.
 // After the last attempt its output goes downstream all the same, with the failure.
-func (h *Handler) Block(ctx context.Context, r stream.Record, em stream.Emitter) error {
+func (h *Handler) block(ctx context.Context, r stream.Record, em stream.Emitter) error {
+	if h.Begin != nil {
+		defer h.Begin(r.ID.Seq)()
+	}
 	buf, _ := h.buffers.Get().(*[]byte)
 	if buf == nil {
 		buf = new([]byte)

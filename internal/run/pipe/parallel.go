@@ -147,8 +147,8 @@ func (s *segment) run(ctx context.Context, out *os.File) error {
 
 // runHere runs the pipeline on one node, which also runs the commands.
 func (s *segment) runHere(ctx context.Context, p topology.Pipeline, ends []node.Role) error {
-	handler := &chain.Handler{Commands: s.cfg.Commands, Spans: s.cfg.Spans, RecordMax: s.cfg.RecordMax, End: s.end}
-	roles := append(ends, node.Role{Name: RoleRun, Handler: s.spill.pace(handler), Capacity: s.cfg.Procs, Procs: s.cfg.Procs})
+	handler := &chain.Handler{Commands: s.cfg.Commands, Spans: s.cfg.Spans, RecordMax: s.cfg.RecordMax, End: s.end, Begin: s.spill.begin, Pace: s.spill.await}
+	roles := append(ends, node.Role{Name: RoleRun, Handler: handler, Capacity: s.cfg.Procs, Procs: s.cfg.Procs})
 	return local.Run(ctx, p, node.Config{Roles: roles, Memory: s.cfg.Memory, Log: s.cfg.Log})
 }
 

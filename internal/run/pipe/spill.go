@@ -3,9 +3,6 @@ package pipe
 import (
 	"context"
 	"sync"
-
-	"weir/internal/run/chain"
-	"weir/stream"
 )
 
 // spillFactor is how many times its limit a spill may hold where blocks cannot wait: on other nodes, and while the block whose turn it is
@@ -43,14 +40,10 @@ func (s *spill) size() int64 {
 	return s.bytes
 }
 
-// pace returns a handler whose blocks emit nothing while the spill is full.
-func (s *spill) pace(h *chain.Handler) stream.Handler {
-	h.Pace = s.await
-	return stream.Each(func(ctx context.Context, r stream.Record, em stream.Emitter) error {
-		s.update(func() { s.running[r.ID.Seq] = true })
-		defer s.update(func() { delete(s.running, r.ID.Seq) })
-		return h.Block(ctx, r, em)
-	})
+// begin notes that this process works on a block, until end is called.
+func (s *spill) begin(block uint64) (end func()) {
+	s.update(func() { s.running[block] = true })
+	return func() { s.update(func() { delete(s.running, block) }) }
 }
 
 // await returns when a block may emit. It waits only for a block that runs, so the processes cannot all be waiting.
