@@ -193,8 +193,8 @@ func (n *Node) wire() error {
 	n.shipping = newShipping(n)
 	n.runner = runner.New(n.withCommands(runner.Config{
 		Process: n.process,
-		Older:   n.runsOlder,
-		Self:    n.self, Owner: n.cfg.owner(n.self.ID), Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extra,
+		Older:   n.runsOlder, Expected: n.cfg.Expected,
+		Self: n.self, Owner: n.cfg.owner(n.self.ID), Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extra,
 		Links: links.New(links.Config{
 			Resting: n.rest.until,
 			Self:    n.self, Mux: n.mux, AddrOf: n.addrOf, State: n.consensus.State, Members: n.gossip.Members, Hooks: n.cfg.Hooks.ofStream(), Log: n.log,

@@ -121,8 +121,9 @@ func (s *situation) summary() string {
 	return fmt.Sprintf("%v, %s, data directory %t, %q", names, s.way, s.dataDir, s.rounds)
 }
 
-// remembers reports whether a run continues where the last one ended. Otherwise its input starts over.
-func (s *situation) remembers() bool { return s.dataDir && s.tap.Resumes || s.tap.Commits }
+// remembers reports whether a run continues where the last one ended. Otherwise its input starts over. Without a data directory, a tap
+// upstream of a total commits nothing.
+func (s *situation) remembers() bool { return s.dataDir && s.tap.Resumes || s.tap.Commits && !s.totals }
 
 func (s *situation) draw(tap tapCase, sink sinkCase) {
 	in := s.openEnd("in", func(r *rig) (role string) {

@@ -335,6 +335,12 @@ func newNode(
 	if cfg.File != "" {
 		nc.Pipelines = []topology.Pipeline{f.Pipeline}
 	}
+	if cfg.File != "" && cfg.HelloFD != 0 {
+		nc.Expected = make(map[string]int)
+		for name, role := range f.Roles {
+			nc.Expected[name] = role.Nodes
+		}
+	}
 	for _, name := range cfg.Roles {
 		opt := node.AssembleOptions{Node: nc.ID, DataDir: cfg.DataDir, Log: log, Stdin: os.Stdin, Stdout: os.Stdout, Funcs: cfg.Funcs}
 		opt.Keep = cfg.HelloFD == 0 // up replaces

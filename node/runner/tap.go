@@ -70,6 +70,7 @@ func (t *tapRunner) run(ctx context.Context) error {
 	defer t.group.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	t.awaitExpected()
 	t.since = time.Now()
 	if err := t.conform(ctx); err != nil {
 		return err
