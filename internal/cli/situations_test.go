@@ -140,6 +140,9 @@ func (s *situation) draw(tap tapCase, sink sinkCase) {
 	s.drawRounds()
 	s.drawJob()
 	text := s.drawFile(in, out)
+	if s.sink.Upserts && strings.Contains(text, "by: key") { // Lint refuses blocks that a key takes apart upstream of an order.
+		text = strings.ReplaceAll(text, "records: block", "records: line")
+	}
 	s.writeFile("weir.yaml", text)
 	s.note("cat >weir.yaml <<'END'\n%sEND", text)
 }
