@@ -50,6 +50,7 @@ type worker struct {
 	out   *Outlet
 	links []*liveLink
 	die   context.CancelFunc
+	ended chan struct{} // It is closed when no handler of the node runs any more.
 	gone  bool
 }
 
@@ -158,7 +159,10 @@ func (m *team) start(id topology.NodeID) {
 	name := strings.TrimRight(string(id), "0123456789")
 	r := m.roles[name]
 	ctx, die := context.WithCancel(m.r.ctx)
-	w := &worker{id: id, role: name, die: die}
+	w := &worker{id: id, role: name, die: die, ended: make(chan struct{})}
+	if before := m.nodes[id]; before != nil && before.gone && r.sink != nil {
+		<-before.ended // Both use one SinkHandler, which stands for the store.
+	}
 	cfg := InletConfig{Role: name, Handler: r.handler, Budget: m.budget, Gather: r.gather, Capacity: r.capacity, Attempts: m.attempts,
 		Dead: m.dead.Dead, Deadline: r.deadline, Log: slog.New(slog.DiscardHandler), Hooks: m.hooks}
 	if r.sink != nil {
@@ -172,6 +176,7 @@ func (m *team) start(id topology.NodeID) {
 	w.in = NewInlet(cfg)
 	m.r.group.Go(func() {
 		_ = w.in.Run(ctx)
+		close(w.ended)
 		if w.out != nil {
 			w.out.Close()
 		}
