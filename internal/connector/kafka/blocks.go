@@ -85,10 +85,13 @@ func (r *reader) block(ctx context.Context) (stream.Out, stream.Position, error)
 		}
 		r.body = append(append(r.body, value...), '\n')
 	}
-	if r.records, r.at.offset = r.records[n:], r.through; len(r.records) > 0 {
+	r.records = r.records[n:]
+	r.at.offset = r.through
+	if len(r.records) > 0 {
 		r.at.offset = r.records[0].Offset
 	}
-	if r.position = r.at.append(r.position[:0]); n == 0 {
+	r.position = r.at.append(r.position[:0])
+	if n == 0 {
 		return stream.Out{}, r.position, stream.ErrGap
 	}
 	return stream.Out{Body: r.body[:len(r.body)-1]}, r.position, nil

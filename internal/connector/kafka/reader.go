@@ -27,6 +27,8 @@ const (
 	endless = math.MaxInt64
 	// absentEvery is how often a reader looks for a partition that the topic has no longer.
 	absentEvery = 5 * time.Second
+	// refetchesMax is how often a damaged batch is fetched again before it is given up. It may have been damaged on its way.
+	refetchesMax = 2
 )
 
 // reader reads a partition. Its first number stands for the place where it begins, and each further one for an offset, with or without a
@@ -47,6 +49,8 @@ type reader struct {
 	batches batches
 	records []*kgo.Record // of the present batch, from at on
 	through int64         // the offset up to which records has all
+
+	refetches int // of the batch at the present offset
 
 	position []byte
 	body     []byte // of a block
@@ -136,18 +140,27 @@ func (r *reader) setAside(ctx context.Context, why error) error {
 	return nil
 }
 
-// decode reads the next batch.
+// decode reads the next batch. If it is damaged, decode discards what was fetched, so that it is fetched again.
 func (r *reader) decode(ctx context.Context) (err error) {
-	_, after := firstBatch(r.batches.rest)
+	batch := r.batches.rest
+	_, after := firstBatch(batch)
+	r.records, r.through, err = r.batches.next(r.at.offset, r.session.decompressor)
+	switch {
+	case errors.Is(err, kgo.ErrMaxDecompress):
+		err = fmt.Errorf("its batch has more than %d bytes", batchBytesMax)
+	case err != nil && r.refetches < refetchesMax:
+		r.refetches++
+		r.batches.rest = nil
+		return wait.Sleep(ctx, retryMin)
+	}
+	if after > r.at.offset {
+		r.refetches = 0
+		r.at.epoch = epochOf(batch)
+	}
 	if r.tap.older.Load() {
 		r.at.epoch = 0
-	} else if after > r.at.offset {
-		r.at.epoch = epochOf(r.batches.rest)
 	}
-	if r.records, r.through, err = r.batches.next(r.at.offset, r.session.decompressor); err != nil {
-		if errors.Is(err, kgo.ErrMaxDecompress) {
-			err = fmt.Errorf("its batch has more than %d bytes", batchBytesMax)
-		}
+	if err != nil {
 		r.through = after
 		return r.setAside(ctx, err)
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"weir/internal/base/aside"
 	"weir/stream"
@@ -97,5 +98,35 @@ func TestUnreachableBrokers(t *testing.T) {
 	f.Close()
 	if _, err := tap.probe(patient(t)); err == nil || !strings.Contains(err.Error(), ": no broker can be reached at 127.0.0.1:") {
 		t.Error(err)
+	}
+}
+
+func TestDamagedBatchIsFetchedAgain(t *testing.T) {
+	t.Parallel()
+	for damaged, want := range map[int]string{2: "a", 3: ""} {
+		f := newFake(t, 1, nil)
+		f.put(0, "a b")
+		f.ControlKey(int16(kmsg.Fetch), func(req kmsg.Request) (kmsg.Response, error, bool) {
+			f.KeepControl()
+			asked := req.(*kmsg.FetchRequest).Topics[0]
+			if damaged == 0 || asked.Partitions[0].FetchOffset != 0 {
+				return nil, nil, false
+			}
+			damaged--
+			batch := kmsg.RecordBatch{Length: batchHead - lengthEnd, Magic: 2, NumRecords: 1} // Its checksum is wrong.
+			answer := req.ResponseKind().(*kmsg.FetchResponse)
+			answer.Topics = []kmsg.FetchResponseTopic{{Topic: asked.Topic, TopicID: asked.TopicID,
+				Partitions: []kmsg.FetchResponseTopicPartition{{RecordBatches: batch.AppendTo(nil)}}}}
+			return answer, nil, true
+		})
+		r := must(f.tap(TapConfig{}).Open(t.Context(), "t/0", nil))
+		defer r.Close()
+		next(t, r, 1)
+		var tally aside.Tally
+		out, _, _ := r.Next(tally.Context(patient(t), slog.New(slog.DiscardHandler)))
+		n, _ := tally.Items()
+		equal(t, "the first value", string(out.Body), want)
+		equal(t, "it is set aside", n == 1, want == "")
+		equal(t, "the second value", next(t, r, 1).String(), "b")
 	}
 }
