@@ -103,6 +103,8 @@ type localRun struct {
 	finished bool // a status has said so
 	complete bool // all input that can be read is acked, though some of it may have failed
 	cut      bool // a second Ctrl-C killed the nodes
+
+	allFailed bool // Every line of the last run that had any has failed.
 }
 
 // withRun locks and prepares the data dir for the nodes of the plan, and calls do. What do leaves unfinished is noted for the next run.
@@ -229,8 +231,10 @@ func (r *localRun) conclude(out supervisor.Outcome) error {
 	if unread != nil && r.cfg.DataDir != "" {
 		unread = fmt.Errorf("%w, and the next run in %s reads what is mended", unread, r.cfg.DataDir)
 	}
+	unchanged := figs.LinesIn == 0 && figs.LinesOut == 0 && figs.DeadLetters > 0
+	r.allFailed = r.allFailed && unchanged || allFailed(r.meter.Status, r.spec.Pipeline.Name)
 	var useless error
-	if r.cfg.Submit == "" && allFailed(r.meter.Status, r.spec.Pipeline.Name) {
+	if r.cfg.Submit == "" && r.allFailed {
 		useless = exit.Errorf(exit.Data, "every line has failed: weir dead list --data-dir %s says why", r.cfg.DataDir)
 	}
 	return cmp.Or(out.Err, replayErr, unread, useless)

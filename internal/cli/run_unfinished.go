@@ -40,6 +40,8 @@ type unfinished struct {
 	Open bool `json:"open,omitempty"`
 	// Rejected says that bad input has ended it, after sinks had stored records.
 	Rejected bool `json:"rejected,omitempty"`
+	// AllFailed says that every line has become a dead letter. A run without new input is no success while the letters remain.
+	AllFailed bool `json:"all_failed,omitempty"`
 }
 
 // fileStamp changes with the content of a file.
@@ -222,11 +224,12 @@ func (r *localRun) takeOver(run func() error) error {
 	if err := ours.save(path); err != nil {
 		return err
 	}
+	r.allFailed = left.AllFailed
 	err = run()
 	_, failed := errors.AsType[*node.FailedError](err)
 	switch {
 	case r.complete:
-		ours = unfinished{}
+		ours = unfinished{AllFailed: r.allFailed}
 	case (failed || exit.OfProcess(err) == exit.Config) && pipelineOf(r.meter.Status, r.spec.Pipeline.Name).RecordsIn == 0: // it has not begun
 		ours = left
 	case failed:
