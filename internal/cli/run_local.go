@@ -232,7 +232,7 @@ func (r *localRun) conclude(out supervisor.Outcome) error {
 		unread = fmt.Errorf("%w, and the next run in %s reads what is mended", unread, r.cfg.DataDir)
 	}
 	unchanged := figs.LinesIn == 0 && figs.LinesOut == 0 && figs.DeadLetters > 0
-	r.allFailed = r.allFailed && unchanged || allFailed(r.meter.Status, r.spec.Pipeline.Name)
+	r.allFailed = r.allFailed && unchanged || allFailed(r.meter.Status, r.spec.Pipeline.Name) || cutOff(r.spec, r.meter.Status)
 	var useless error
 	if r.cfg.Submit == "" && r.allFailed {
 		useless = exit.Errorf(exit.Data, "every line has failed: weir dead list --data-dir %s says why", r.cfg.DataDir)

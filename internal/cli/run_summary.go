@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -121,6 +122,20 @@ func allFailed(st api.Status, pipeline string) bool {
 		return edges > 0 && records == 0
 	}
 	return p.LinesIn > 0 && p.FailedLines >= p.LinesIn && (p.LinesOut == 0 || slices.ContainsFunc(p.Dead, passedNothing))
+}
+
+// cutOff reports whether each path from a tap to a sink has a role in which every line has failed. That may be fewer lines than were
+// read: blank ones are skipped, and a filter or an aggregate may be upstream. It is pure.
+func cutOff(f *spec.File, st api.Status) bool {
+	failing := pipelineOf(st, f.Pipeline.Name).FailingRoles
+	fails := func(role string) bool { return slices.Contains(failing, role) }
+	taps := slices.DeleteFunc(slices.Collect(maps.Keys(f.Roles)), func(role string) bool { return f.Roles[role].Tap == nil })
+	for role := range f.Pipeline.Index().Downstream(fails, taps...) {
+		if f.Roles[role].Sink != nil && !fails(role) {
+			return false
+		}
+	}
+	return len(failing) > 0
 }
 
 // pipelineOf finds a pipeline in a status; the zero value with its name if it is not there yet.

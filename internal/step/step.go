@@ -17,6 +17,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/internal/base/field"
@@ -58,10 +59,11 @@ type Config struct {
 // outputsMax is how many bytes the outputs of one line may have together.
 func (c *Config) outputsMax() int { return max(c.RecordMax, lineOutputsMin) }
 
-// step is a stream.Handler. Only its pool changes.
+// step is a stream.Handler. Only its pool and its flag change.
 type step struct {
-	cfg     Config
-	workers sync.Pool
+	cfg       Config
+	workers   sync.Pool
+	succeeded atomic.Bool
 }
 
 // New compiles a step. Its handler only computes, so the role needs one handler loop for each core.
@@ -93,10 +95,16 @@ type counting struct {
 	field.Counter
 }
 
+// Succeeded reports whether the step has processed a line without an error, even if it has emitted nothing for it.
+func (s *step) Succeeded() bool { return s.succeeded.Load() }
+
 // Handle works on the records one after the other. Several goroutines may call it.
 func (s *step) Handle(ctx context.Context, b *stream.Batch) error {
 	w := s.workers.Get().(*worker)
 	w.handle(ctx, b)
+	if w.succeeded && !s.succeeded.Load() {
+		s.succeeded.Store(true)
+	}
 	s.workers.Put(w) // not after a panic, which may leave the worker in any state
 	return context.Cause(ctx)
 }

@@ -28,6 +28,8 @@ type worker struct {
 	plain    *output           // the last of outputs
 	header   map[string]string // of an output with stream.HeaderAt
 
+	succeeded bool // Some line was taken without an error.
+
 	// Of the batch.
 	batch *stream.Batch
 
@@ -77,6 +79,7 @@ func (w *worker) handle(ctx context.Context, b *stream.Batch) {
 func (w *worker) work(ctx context.Context, i int) (err error) {
 	w.i, w.record, w.failed = i, &w.batch.Records[i], w.failed[:0]
 	if len(w.cfg.Tombstones) > 0 && broker.IsTombstone(w.record.Body, w.record.Header) {
+		w.succeeded = true
 		return w.passTombstone(ctx)
 	}
 	w.file = w.record.IsFile()
@@ -171,7 +174,9 @@ func (w *worker) line(ctx context.Context, line []byte) error {
 		return w.fail(ctx, line, fmt.Errorf("%w%s", err, jsonl.Hint(text)))
 	case err != nil:
 		return w.fail(ctx, line, err)
-	case w.full:
+	}
+	w.succeeded = true
+	if w.full {
 		return w.emitFull(ctx)
 	}
 	return nil

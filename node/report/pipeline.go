@@ -17,7 +17,7 @@ import (
 func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []string) api.Pipeline {
 	out := api.Pipeline{
 		Name: p.Name, Version: p.Version, Graph: p.Graph.String(), Roles: p.Graph.Roles(), State: "running", Paused: Paused(p), Ending: ending(p),
-		Taps: v.partitions(p), Missing: v.missing(p.Pipeline), Dead: v.deadLetters(s, p.Name),
+		Taps: v.partitions(p), Missing: v.missing(p.Pipeline), Dead: v.deadLetters(s, p.Name), FailingRoles: v.failingRoles(p.Name),
 	}
 	ends, undone := make(map[string]bool), slices.ContainsFunc(out.Taps, func(t api.Tap) bool { return !t.Done })
 	waits := append(stranded(s, p), silent...)
@@ -78,6 +78,24 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 	}
 	addLags(&out)
 	return out
+}
+
+// failingRoles returns the roles that have failed lines, and have had no success on any node, sorted.
+func (v Survey) failingRoles(pipeline string) []string {
+	failed := make(map[string]bool)
+	succeeded := make(map[string]bool)
+	for _, node := range v.Last {
+		for _, r := range node.Roles {
+			switch {
+			case r.Pipeline != pipeline:
+			case !r.NoSuccess:
+				succeeded[r.Role] = true
+			case r.FailedLines > 0:
+				failed[r.Role] = true
+			}
+		}
+	}
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(failed)), func(role string) bool { return succeeded[role] })
 }
 
 // splitLossy returns the pipeline twice: with the roles that its taps wait for, and with those behind a lossy edge.

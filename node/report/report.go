@@ -84,6 +84,7 @@ type Role struct {
 	Handled     uint64       `json:"handled,omitempty"`      // records that a handler had; those of taps and sinks are Records
 	Dead        uint64       `json:"dead,omitempty"`         // letters that it has made
 	FailedLines uint64       `json:"failed_lines,omitempty"` // in those of them that were stored
+	NoSuccess   bool         `json:"no_success,omitempty"`   // it knows that no line has succeeded
 	LacksMemory bool         `json:"lacks_memory,omitempty"` // its last wait was for memory
 
 	Past bool `json:"-"` // from earlier starts of the node: only the counts are valid
@@ -181,6 +182,7 @@ func (r Role) Plus(o Role) Role {
 	r.Handled += o.Handled
 	r.Dead += o.Dead
 	r.FailedLines += o.FailedLines
+	r.NoSuccess = r.NoSuccess && o.NoSuccess
 	r.Fields = field.Sum(r.Fields, o.Fields)
 	r.Times = r.Times.Plus(o.Times)
 	r.Edges = slices.Clone(r.Edges)

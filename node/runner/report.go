@@ -30,6 +30,9 @@ func (rn *Runner) Report(r *report.Node) {
 	r.Roles = append(r.Roles, rn.injections.report()...)
 }
 
+// succeeder is a handler that knows whether it has processed any line without an error.
+type succeeder interface{ Succeeded() bool }
+
 func (rr *roleRun) report() report.Role {
 	out := report.Role{
 		Pipeline: rr.key.Pipeline, Role: rr.key.Role, Tap: rr.cfg.Tap != nil, DeadWaits: rr.DeadWaits(rr.key.Pipeline, rr.key.Role),
@@ -46,6 +49,7 @@ func (rr *roleRun) report() report.Role {
 		st := rr.sink.Stats()
 		out.Records, out.Lines, out.Dups, out.Others, out.Waits = st.Records, st.Lines, st.Duplicates, st.Nondeterministic, st.Waits
 		out.Written, out.Buffered = rr.sink.BytesWritten(), rr.sink.RecordsBuffered()
+		out.NoSuccess = st.Lines == 0 && st.Duplicates == 0
 		select {
 		case <-rr.begun:
 			out.Begun = true
@@ -54,6 +58,9 @@ func (rr *roleRun) report() report.Role {
 	}
 	if h, ok := rr.cfg.Handler.(stream.HandlerWaiter); ok {
 		out.Waits = h.Waits()
+	}
+	if h, ok := rr.cfg.Handler.(succeeder); ok {
+		out.NoSuccess = !h.Succeeded()
 	}
 	if h, ok := rr.cfg.Handler.(stream.StderrCounter); ok {
 		out.ErrLost = h.ErrLost()
