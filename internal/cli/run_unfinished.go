@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -10,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"weir/internal/base/exit"
 	"weir/internal/base/glob"
@@ -40,6 +42,8 @@ type unfinished struct {
 	Open bool `json:"open,omitempty"`
 	// Rejected says that bad input has ended it, after sinks had stored records.
 	Rejected bool `json:"rejected,omitempty"`
+	// Stored says that sinks may have records of it, or of the unfinished runs before it.
+	Stored bool `json:"stored,omitempty"`
 	// AllFailed says that every line has become a dead letter. A run without new input is no success while the letters remain.
 	AllFailed bool `json:"all_failed,omitempty"`
 }
@@ -63,6 +67,7 @@ func unfinishedOf(f *spec.File) (u unfinished) {
 		}
 	}
 	u.Open = true
+	u.Stored = true
 	u.Flow = hashJSON(flow)
 	if len(sums) > 0 {
 		u.Sums = hashJSON(sums)
@@ -130,6 +135,39 @@ func (u unfinished) doubles(f *spec.File, ours unfinished) string {
 	return ""
 }
 
+// repeats says which tap starts over while a sink may have its lines from an unfinished run; "": none does. A pipe or a program may be
+// a live stream, which must be able to restart. So unless the input is known to be finite, only its end shows that it was none.
+func (u unfinished) repeats(f *spec.File) (why string, finite bool) {
+	totals := func(role string) bool { return again.Totals(f.Roles[role]) } // checkRestarts sees to these.
+	for _, tap := range f.Pipeline.Graph.Roles() {
+		if !u.Stored || !again.StartsOver(f.Roles[tap]) {
+			continue
+		}
+		for _, role := range slices.Sorted(maps.Keys(f.Pipeline.Index().Downstream(totals, tap))) {
+			if mayHaveLines(kinds.OfSink(f.Roles[role].Sink)) {
+				stdin, err := os.Stdin.Stat()
+				finite = kinds.OfTap(f.Roles[tap].Tap).Stdin && err == nil && stdin.Mode().IsRegular()
+				return "role " + tap + " starts over, and role " + role + " keeps what an unfinished run has written", finite
+			}
+		}
+	}
+	return "", false
+}
+
+// mayHaveLines reports whether a sink that is meant to store each line once may have lines, to which it would add.
+func mayHaveLines(s connector.SinkTraits) bool {
+	discards := s.Stores == connector.StoresText && s.File == "" && s.Objects == ""
+	if s.Repeats < connector.RepeatsOnOtherNode || s.Upserts || discards {
+		return false
+	}
+	path := cmp.Or(s.File, s.Database)
+	if path == "" || s.Rotates || strings.Contains(path, "{") {
+		return true
+	}
+	info, err := os.Stat(path)
+	return err == nil && info.Size() > 0
+}
+
 // mayGrow reports whether the records of a file keep their IDs when lines are appended. Its last block would not, nor would the records
 // of later files of a glob.
 func mayGrow(f *spec.File, path string) bool {
@@ -147,6 +185,7 @@ func (u unfinished) afterFailure(before unfinished, f *spec.File, st api.Status)
 	p := pipelineOf(st, f.Pipeline.Name)
 	badInput := p.ExitCode == exit.Data
 	left := unfinished{Sums: u.Sums, Open: true, Rejected: badInput && p.RecordsOut > 0, Ways: make(map[string]string)}
+	left.Stored = before.Stored || p.RecordsOut > 0
 	inFlight := slices.ContainsFunc(p.Taps, func(t api.Tap) bool { return t.Read > t.Acked })
 	if inFlight || !badInput { // Otherwise this run has come as far as any before it.
 		maps.Copy(left.Ways, before.Ways)
@@ -214,7 +253,12 @@ func (r *localRun) takeOver(run func() error) error {
 	case left.Flow != "" && left.Flow != ours.Flow:
 		return r.cfg.cannotGoOn("it has ended with records in flight, which another graph or step would deliver twice")
 	}
-	if why := left.doubles(r.spec, ours); why != "" {
+	why := left.doubles(r.spec, ours)
+	repeats, finite := left.repeats(r.spec)
+	if why == "" && finite {
+		why = repeats
+	}
+	if why != "" {
 		return exit.Errorf(exit.Config, "the run in %s cannot go on: %s, so lines may arrive twice; "+
 			"start over with another --data-dir, or remove %s to continue at that risk", r.cfg.DataDir, why, path)
 	}
@@ -235,7 +279,11 @@ func (r *localRun) takeOver(run func() error) error {
 	case failed:
 		ours = ours.afterFailure(left, r.spec, r.meter.Status)
 	case errors.Is(err, exit.ErrInterrupted) && !r.cut: // all was acked
-		ours = unfinished{Sums: ours.Sums, Open: true}
+		ours = unfinished{Sums: ours.Sums, Open: true, Stored: true}
+	}
+	if err == nil && repeats != "" && pipelineOf(r.meter.Status, r.spec.Pipeline.Name).RecordsIn > 0 {
+		err = exit.Errorf(exit.Config, "lines may have arrived twice, since %s: unless all input was new, "+
+			"empty the sinks and start over with another --data-dir", repeats)
 	}
 	if saveErr := ours.save(path); err == nil {
 		return saveErr
