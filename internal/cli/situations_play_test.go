@@ -212,7 +212,7 @@ func (s *situation) expect(p *weirProcess, codes ...int) bool {
 
 // cannotKnow reports whether weir lacks what it needs for the right result.
 func (s *situation) cannotKnow() bool {
-	sameOrNewInput := s.totals && s.dataDir && !s.tap.StableIDs && s.runs > 1
+	sameOrNewInput := (s.totals || !s.tap.Resumes && !s.sink.Upserts) && s.dataDir && !s.tap.StableIDs && s.runs > 1
 	partOfATotal := s.totals && s.sink.Upserts && len(s.batches) > 1
 	positionWithoutState := s.tap.Commits && !s.dataDir && (s.totals || s.sink.File != "")
 	return sameOrNewInput || partOfATotal || positionWithoutState
