@@ -198,8 +198,9 @@ func (c *Consensus) Run(ctx context.Context) error {
 func (c *Consensus) voteLoop(ctx context.Context) (err error) {
 	defer func() { err = errors.Join(err, c.stopRaft()) }()
 	id, err := c.store.server()
-	if err == nil && (id != "" || c.bootstrap && c.State().LogID == 0 && c.staged == nil) {
-		err = c.startVoter(ctx, c.bootstrap)
+	bootstrap := c.bootstrap && c.State().LogID == 0 // A later vote of the first node may have an empty log too.
+	if err == nil && (id != "" || bootstrap && c.staged == nil) {
+		err = c.startVoter(ctx, bootstrap)
 	}
 	if err != nil {
 		return err
@@ -319,6 +320,7 @@ func (c *Consensus) checkVote(now time.Time) error {
 		v.listed = true
 	case v.listed && (!v.votes() || s.Index > v.raft.LastIndex()): // a State that is older than raft's log proves nothing
 		return c.dropVote("the others took it")
+	case !c.Quorum(): // A candidate's log may count this vote, by an entry that this node lacks.
 	case v.idle(now) > idleMax && (!v.votes() || s.Index > v.raft.LastIndex()):
 		return c.dropVote("nobody asked for it again")
 	}

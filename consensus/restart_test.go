@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -192,6 +193,53 @@ func TestRestartFromASnapshot(t *testing.T) {
 		m = awaitLeader(t, 2*time.Second, net.restart(1))
 		if d := cmp.Diff(before.Roster, m.State().Roster); d != "" {
 			t.Error(d)
+		}
+	})
+}
+
+// All nodes are killed when only the leader has the entry that gives a second node its vote. No leader can be elected without that node,
+// so it must keep its vote, however long it waits.
+func TestKilledWhileAVoteIsGiven(t *testing.T) {
+	bubble(t, func(t *testing.T, net *fabric) {
+		net.onDisk(2)
+		ms := net.cluster(2, 1)
+		id := teach(t, ms[0], ms[1])
+		net.crash(ms[1])
+		ms[0].vote().raft.AddVoter(id, raft.ServerAddress(id), 0, changeWait)
+		synctest.Wait()
+		net.crash(ms[0])
+		second := net.restart(2)
+		time.Sleep(2 * idleMax)
+		awaitLeader(t, 5*time.Second, net.restart(1), second)
+	})
+}
+
+// The node that made the cluster has passed its vote on, and is killed when its next vote has no log yet. It must not make a cluster again.
+func TestFirstNodeKilledWithAnEmptyVote(t *testing.T) {
+	bubble(t, func(t *testing.T, net *fabric) {
+		net.onDisk(2)
+		ms := net.cluster(2, 2)
+		first, lead := ms[0], ms[1]
+		if err := first.TransferLeadership(first.ctx, lead.node.ID); err != nil {
+			t.Fatal(err)
+		}
+		awaitLeader(t, 2*time.Second, lead)
+		if err := lead.RemoveVoter(lead.ctx, first.node.ID, lead.State().ConfigIndex); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(idleMax)
+		if _, _, err := lead.askToStart(lead.ctx, first.node.ID); err != nil {
+			t.Fatal(err)
+		}
+		net.crash(first)
+		first = net.restart(1)
+		synctest.Wait()
+		if v := first.vote(); v == nil || v.votes() {
+			t.Fatal("it has not taken up its empty vote")
+		}
+		time.Sleep(2 * idleMax)
+		if first.HasVote() {
+			t.Error("it keeps a vote that the leader does not ask for")
 		}
 	})
 }
