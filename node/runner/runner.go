@@ -74,7 +74,7 @@ type Runner struct {
 	arrived chan struct{} // a flag: a parcel has news
 
 	mu      sync.Mutex
-	roles   map[Key]*roleRun // ended ones too, for their counts
+	roles   map[Key]*roleRun // ended ones too, for their counts, until their pipeline is removed
 	changed chan struct{}    // closed and replaced when roles changes
 	idle    map[Key]string   // why a role that this node serves does not run here
 	adopted map[Key]adoption // of the roles with Adopt
@@ -388,24 +388,6 @@ func (rn *Runner) end(p topology.Pipeline) {
 		rn.Log.Info("role ends", "pipeline", p.Name, "role", rr.key.Role)
 		rr.cancel(why)
 	}
-}
-
-// forget ends the roles of removed pipelines, and drops the reasons why removed roles did not run.
-func (rn *Runner) forget(s *consensus.State) {
-	for _, rr := range rn.all() {
-		if _, has := s.Pipeline(rr.key.Pipeline); !has && rr.ctx.Err() == nil {
-			rn.Log.Info("role ends", "pipeline", rr.key.Pipeline, "role", rr.key.Role)
-			rr.cancel(fmt.Errorf("pipeline %s was removed", rr.key.Pipeline))
-			rn.checkpoints.forget(rr.key.Pipeline)
-		}
-	}
-	rn.mu.Lock()
-	defer rn.mu.Unlock()
-	maps.DeleteFunc(rn.idle, func(key Key, _ string) bool {
-		p, _ := s.Pipeline(key.Pipeline)
-		_, has := p.Whole().Role(key.Role)
-		return !has
-	})
 }
 
 func (rn *Runner) get(key Key) *roleRun {
