@@ -12,15 +12,19 @@ import (
 // settle ends the leaving roles and edges of each pipeline when they have nothing in flight.
 func (o *Orchestrator) settle(ctx context.Context) {
 	s := o.cfg.Ledger.State()
-	if !slices.ContainsFunc(s.Pipelines, consensus.Pipeline.Ends) {
+	ending := slices.DeleteFunc(slices.Clone(s.Pipelines), func(p consensus.Pipeline) bool { return !p.Ends() })
+	if len(ending) == 0 {
 		return
 	}
-	all, complete := o.survey(ctx, s)
-	if !complete {
-		return // the missing nodes may hold records
+	var asked []topology.NodeID
+	for _, p := range ending {
+		asked = append(asked, holders(s, p)...)
 	}
-	for _, p := range s.Pipelines {
-		if !p.Ends() || !quiet(p, all) || p.Removed && p.Jobs.AwaitsCallbacks() {
+	slices.Sort(asked)
+	reports := o.cfg.Reports(ctx, slices.Compact(asked))
+	for _, p := range ending {
+		all, complete := current(reports, holders(s, p), s.Epoch)
+		if !complete || !quiet(p, all) || p.Removed && p.Jobs.AwaitsCallbacks() {
 			continue
 		}
 		if err := o.cfg.Ledger.Propose(ctx, consensus.Settle(p.Name, p.Version)); err != nil {
@@ -31,14 +35,27 @@ func (o *Orchestrator) settle(ctx context.Context) {
 	}
 }
 
-// survey asks all nodes of the roster for their reports. complete means that all have answered, and run what s says.
-func (o *Orchestrator) survey(ctx context.Context, s *consensus.State) (all []report.Node, complete bool) {
-	for _, r := range o.cfg.Reports(ctx, idsOf(s.Roster)) {
-		if r.Epoch >= s.Epoch {
+// holders returns the nodes that may hold records of p. Any node may take a put, but the run of one command does not wait for the nodes of
+// other commands: on a busy cluster, one of these is always starting or gone.
+func holders(s *consensus.State, p consensus.Pipeline) (ids []topology.NodeID) {
+	whole := p.Whole()
+	for _, n := range s.Roster {
+		otherCaller := p.Owner != "" && n.ID != p.Owner && owns(s, n.ID)
+		if !otherCaller || slices.ContainsFunc(whole.Roles, func(r topology.Role) bool { return r.Put || whole.ServedBy(n, r.Name) }) {
+			ids = append(ids, n.ID)
+		}
+	}
+	return ids
+}
+
+// current returns the reports of those nodes that have reached an epoch, and whether all of them have.
+func current(reports map[topology.NodeID]report.Node, ids []topology.NodeID, epoch uint64) (all []report.Node, complete bool) {
+	for _, id := range ids {
+		if r, answered := reports[id]; answered && r.Epoch >= epoch {
 			all = append(all, r)
 		}
 	}
-	return all, len(all) == len(s.Roster)
+	return all, len(all) == len(ids)
 }
 
 // quiet reports whether the leaving edges of p have nothing in flight, and no leaving tap reads. Then nothing is in flight behind

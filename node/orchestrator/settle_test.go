@@ -71,3 +71,26 @@ func TestSettle(t *testing.T) {
 		})
 	}
 }
+
+// A stopped run waits for its own caller and for the nodes of the cluster, but not for the caller of another run.
+func TestSettleBesideOtherCallers(t *testing.T) {
+	caller := []string{topology.TagCaller}
+	s := &consensus.State{Epoch: 7, Roster: []topology.Node{{ID: "other", Tags: caller}, {ID: "owner", Tags: caller}, {ID: "worker"}}}
+	s.Pipelines = []consensus.Pipeline{{Pipeline: topology.Pipeline{Name: "p", Owner: "owner"}, Removed: true}}
+	for silent, ends := range map[topology.NodeID]bool{"other": true, "owner": false, "worker": false} {
+		l := &oneState{state: s}
+		o := New(Config{Ledger: l, Log: slog.New(slog.DiscardHandler)})
+		o.cfg.Reports = func(_ context.Context, ids []topology.NodeID) map[topology.NodeID]report.Node {
+			answers := make(map[topology.NodeID]report.Node)
+			for _, id := range ids {
+				answers[id] = report.Node{Epoch: s.Epoch}
+			}
+			delete(answers, silent)
+			return answers
+		}
+		o.settle(t.Context())
+		if (l.proposed > 0) != ends {
+			t.Errorf("%s does not answer: proposed %d times, want it to end: %v", silent, l.proposed, ends)
+		}
+	}
+}
