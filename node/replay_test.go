@@ -135,3 +135,37 @@ func TestAbsentKeeperIsNamed(t *testing.T) {
 		})
 	}
 }
+
+// A sink tells only a few generations of a source apart. However many replays follow an interrupted one, it still knows the records of that.
+func TestReplayResumesAfterManyOthers(t *testing.T) {
+	inCluster(t, "a -> work -> b\nwork -> gate -> c", func(t *testing.T, c *cluster) {
+		k := &keepers{cluster: c, got: newCollect()}
+		var open atomic.Bool
+		c.add(Role{Name: "a", Tap: numbered{0}})
+		c.add(Role{Name: "b", Sink: k.got})
+		c.add(Role{Name: "c", Sink: newCollect()})
+		c.add(Role{Name: "work", Handler: picky(new(atomic.Bool))})
+		c.add(Role{Name: "gate", Handler: stream.Each(func(context.Context, stream.Record, stream.Emitter) error {
+			if !open.Load() {
+				return stream.Retry(time.Second, errors.New("the gate is closed"))
+			}
+			return nil
+		})})
+		c.until("the pipeline runs", finished)
+		dir := t.TempDir()
+		keeper, end := c.addKeeper(dir)
+		ids := k.put(keeper.letters.Store)
+		c.group.Go(func() { k.replay(api.Pick{IDs: ids[:1]}) })
+		c.until("one sink has the record", func(api.Status) bool { return len(k.got.copy()) == 1 })
+		end(ErrKilled)
+		open.Store(true)
+
+		c.addKeeper(dir)
+		for _, id := range slices.Backward(ids) {
+			if far := k.replay(api.Pick{IDs: []string{id}}); far.Letters != 1 {
+				t.Fatalf("replayed %+v", far)
+			}
+		}
+		k.arrived(copied)
+	})
+}

@@ -112,9 +112,13 @@ func (ls *Letters) answerReplay(ctx context.Context, in json.RawMessage, tell fu
 func (r *replay) run(ctx context.Context, key runner.Key, ids []string) {
 	p, _ := r.ls.State().Pipeline(key.Pipeline)
 	ids = slices.DeleteFunc(ids, func(id string) bool { return ctx.Err() != nil || !r.replayable(id, p.RecordMax) })
+	resumable := make(map[uint64]bool)
+	for _, t := range r.tickets {
+		resumable[t.Source] = true
+	}
 	var sources []stream.ID
 	for _, g := range generationsOf(ids, r.tickets) {
-		in := &runner.Injection{Pipeline: key.Pipeline, Role: key.Role, ID: g.id, Partial: g.partial}
+		in := &runner.Injection{Pipeline: key.Pipeline, Role: key.Role, ID: g.id, Partial: g.partial, Resumable: resumable}
 		in.Reader = &letterReader{r: r, in: in, generation: g}
 		err := r.ls.Runner.Inject(ctx, in)
 		r.drop()
