@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -134,9 +135,45 @@ func (l *lab) stdinBeforeASlowRole(n int) *arrivals {
 	return sink
 }
 
-// Standard input cannot be read again. So the run fails: it must not finish without the records of the edge.
+// Standard input cannot be read again. So the tap keeps running, and the records of the old edge take the new one.
 func TestEdgeEndsWhileStdinIsCutOff(t *testing.T) {
 	inLab(t, "tap -> a -> sink", func(l *lab) {
+		sink := l.stdinBeforeASlowRole(100)
+		l.applyWithout("t1", "tap -> sink")
+		l.until("n1", "finished", finished)
+		sink.check(t, 100, true) // Lines whose acks were cut off arrive by both graphs.
+	})
+}
+
+// A whole role without a data directory would lose its results in a restart. They take the new edge too.
+func TestEdgeEndsWhileAWholeRoleIsCutOff(t *testing.T) {
+	inLab(t, "tap -> a -> b -> sink", func(l *lab) {
+		a := l.wholeRole("a", "a1", time.Second) // Without windows it would wait on a real pipe, which stops virtual time.
+		var taken atomic.Bool
+		stuck := stream.Each(func(ctx context.Context, _ stream.Record, _ stream.Emitter) error {
+			taken.Store(true)
+			return pause(ctx, time.Hour)
+		})
+		sink := newArrivals()
+		l.threeVoters()
+		l.start("a1", a)
+		l.start("s1", numbers{n: 1}.role(), node.Role{Name: "b", Handler: stuck}, sink.role())
+		l.until("n1", "a result in flight", func(api.Status) bool { return taken.Load() })
+		lift := l.net.Impose(fault.Cut{}, fault.Scope{From: []string{"a1"}, Both: true})
+		next := l.pipeline("tap -> a -> sink")
+		next.Roles[0] = *l.role("a")
+		l.applyTo(next, 1)
+		l.until("n1", "the end of the edge", func(st api.Status) bool { return st.Pipelines[0].Version == 2 && settled(st) })
+		lift()
+		l.until("n1", "finished", finished)
+		sink.check(t, 1, false)
+	})
+}
+
+// The records of a keyed edge cannot take another edge. So the run fails: it must not finish without them.
+func TestKeyedEdgeEndsWhileStdinIsCutOff(t *testing.T) {
+	inLab(t, "tap -> a -> sink", func(l *lab) {
+		l.first = withKey(l.first, []topology.Key{{Kind: topology.KeyLine}})
 		l.stdinBeforeASlowRole(100)
 		l.applyWithout("t1", "tap -> sink")
 		l.until("n1", "a failure", func(st api.Status) bool { return st.Pipelines[0].State == "failed" })

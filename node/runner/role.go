@@ -189,7 +189,17 @@ func (rr *roleRun) revise(s *consensus.State, p consensus.Pipeline, r topology.R
 		rr.sink.TakeLate(p.Whole().BehindLossy(r.Name))
 	}
 	rr.pause(p.Pauses(r))
-	return rr.outlet == nil || !stranded(rr.outlet.Closing(), p)
+	if rr.outlet == nil {
+		return true
+	}
+	if rr.can.ReadsOnce || rr.can.Whole != nil { // A restart may not bring these records back.
+		for _, e := range rr.outlet.Closing() {
+			if !slices.Contains(p.Leaving.Edges, e) {
+				rr.outlet.Redirect(e)
+			}
+		}
+	}
+	return !stranded(rr.outlet.Closing(), p)
 }
 
 // pause stops the role from taking or reading records, or lets it go on.
