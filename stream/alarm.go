@@ -63,6 +63,7 @@ func (o *Outlet) ring() {
 		}
 	}
 	for _, e := range o.edges {
+		e.health.review(now)
 		e.plain.releaseRetries(now)
 		e.resume()
 	}

@@ -84,6 +84,7 @@ func (o *Outlet) Route(routes map[topology.Edge]topology.Route) {
 		if e.compress = route.Compress; route.Owners != nil && e.keyed != nil {
 			e.keyed.owners = route.Owners
 			e.keyed.reroute()
+			e.health.review(time.Now())
 			e.resume()
 		}
 	}

@@ -50,15 +50,17 @@
 //	Inlet.mu → Receiver.mu → Source.mu
 //	Inlet.mu → group.mu
 //	Inlet.mu → meter.mu
+//	Inlet.mu → vitals.mu
 //	buffer.mu → SinkHandler.mu
 //	buffer.mu → Batch.mu → Outlet.mu → stash.mu → Budget.mu
 //	buffer.mu → Receiver.mu → Source.mu
 //	buffer.mu → group.mu
 //	buffer.mu → meter.mu
 //	buffer.mu → spill.mu
+//	buffer.mu → writeClock.mu
 //	gate.mu
 //
 // An outlet's mu guards all of its senders, so that Emit takes one lock. An inlet's mu guards all of its receivers. No
 // lock is held during anything that waits for a peer or a handler, but a buffer's mu while its sink waits for the store.
-// Two callbacks run under locks: Claim of an [InletConfig], and the [Hooks] of the simulator.
+// These callbacks run under locks: Claim of an [InletConfig], OnHealth of an [OutletConfig], and the [Hooks] of the simulator.
 package stream

@@ -48,6 +48,7 @@ type outEdge struct {
 	keyed      *keyedEdge // It is nil unless the edge has a key.
 	lossy      *lossyEdge // It is nil unless the edge may drop records.
 	quarantine quarantine
+	health     edgeHealth
 
 	records, deliveries, redelivered uint64
 	acks, nacks                      uint64
@@ -62,6 +63,7 @@ type outEdge struct {
 func newOutEdge(o *Outlet, edge topology.Edge) *outEdge {
 	e := &outEdge{o: o, edge: edge, lowWaters: make(lowWaters), quarantine: quarantine{hooks: o.cfg.Hooks}}
 	e.plain.e = e
+	e.health.e = e
 	return e
 }
 

@@ -82,6 +82,8 @@ type excluded struct {
 	node     topology.NodeID // this node, unless it is the only one
 	suspects bool            // those that have a suspect
 	isolated bool            // those that have an isolated one
+	sick     bool            // those of sick nodes
+	worse    ranking         // those that have less of a chance than others
 }
 
 // pick returns the link with the fewest records not yet taken, among those that can take a record of need bytes. Equal
@@ -93,6 +95,9 @@ func (p *plainEdge) pick(need int, not excluded) *Sender {
 	for k := range e.senders {
 		at := (p.turn + k) % len(e.senders)
 		s := e.senders[at]
+		if not.sick && s.sick() || not.worse.excludes(s) {
+			continue
+		}
 		others = others || s.peer != not.node && !s.draining
 		if s.peer == not.node || not.suspects && s.suspects.count > 0 || not.isolated && s.suspects.isolated ||
 			!s.ready(need) || best != nil && s.untaken() >= best.untaken() {
@@ -140,6 +145,10 @@ func (p *plainEdge) sendOne(u *unassigned) bool {
 	need := wire.RecordBytes(&u.rec)
 	not := excluded{node: u.avoid, isolated: u.suspicion.quarantined()}
 	not.suspects = not.isolated && (u.suspicion.level == isolated || withoutSuspect(p.e.senders))
+	not.sick = (u.failure != nil || not.isolated) && p.e.health.anyWell()
+	if u.failure != nil {
+		not.worse = p.e.health.prepareRetry(u)
+	}
 	s := p.pick(need, not)
 	if s == nil {
 		p.e.o.cfg.Hooks.Sometimes("a record without a link waits for one")

@@ -95,7 +95,7 @@ func offerCopies(copies []edgeCopy, it *item) (busy *outEdge) {
 	}
 	for i := range copies { // the second edge may go beyond the memory that both looked at
 		c := &copies[i]
-		c.e.kind.offerRecord(c.record(it), parent{it.t, c.ackGroup})
+		c.e.kind.offerRecord(c.record(it), parent{t: it.t, ackGroup: c.ackGroup})
 	}
 	return nil
 }

@@ -175,6 +175,7 @@ func TestCancelledBatchIsFreed(t *testing.T) {
 	conn, _ := net.Pipe()
 	conn.Close()
 	s := &Sender{o: o, e: o.edges[0], conn: conn, out: &outflow{conn: conn}}
+	s.e.health.linked(s)
 	s.place(&wire.Record{Attempt: 1}, parent{t: new(tree)}, 0)
 	s.cancel(0)
 	err := s.write(t.Context())
@@ -249,6 +250,7 @@ func TestCancelOfManyRanges(t *testing.T) {
 	o := NewOutlet(OutletConfig{Pipeline: "p", Role: "a", Budget: NewBudget(0)})
 	o.Revise([]topology.Edge{{From: "a", To: "b"}}, "")
 	s := &Sender{o: o, e: o.edges[0], win: window{parked: wire.RangesMax}}
+	s.e.health.linked(s)
 	for seq := range uint64(2*wire.RangesMax + 2) {
 		s.place(&wire.Record{Attempt: 1}, parent{t: new(tree)}, 0)
 		if seq%2 == 1 {

@@ -85,6 +85,8 @@ type Inlet struct {
 	letters deadLetters
 	stash   stash       // blocks where the role gathers, and outputs that wait for their handlers
 	crowded atomic.Bool // the outlet was overdrawn at the last ack
+	vitals  vitals
+	verdict atomic.Uint32 // see standing
 	// incarnation tells this inlet from every other, whatever node it is on.
 	incarnation uint64
 
@@ -260,6 +262,7 @@ func (in *Inlet) forget(r *Receiver) {
 	if in.links[r.key] == r {
 		delete(in.links, r.key)
 	}
+	in.sumStandings()
 }
 
 func (in *Inlet) close(r *Receiver) {
@@ -351,15 +354,18 @@ type InletStats struct {
 	Hangs       bool   // Stuck is as many handlers as the role may have: it takes few records, or none
 	Waits       string // why records are tried again later; "" where none is
 	Rests       bool   // records wait for the rate
+
+	Hung time.Duration // how long the sink's present write has lasted, from a second on
 }
 
 // Stats returns the counts.
 func (in *Inlet) Stats() InletStats {
+	v, _ := in.health()
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return InletStats{
 		Handled: in.pool.handled, Dead: in.letters.made.Load(), DeadWaiting: len(in.letters.waiting),
-		Stuck: in.pool.stuck, Hangs: in.pool.stuck >= in.pool.most(), Bytes: in.pool.bytes,
+		Stuck: in.pool.stuck, Hangs: in.pool.stuck >= in.pool.most(), Bytes: in.pool.bytes, Hung: v.Hung,
 		Waits: cmp.Or(in.waits.text(), in.slots.backsOff()), Rests: in.rate.rests && len(in.queue) > 0,
 	}
 }

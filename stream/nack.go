@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"weir/internal/base/health"
 	"weir/stream/wire"
 )
 
@@ -70,6 +71,9 @@ func (s *Sender) giveBack(n wire.Nack) (stop bool) {
 	if n.Seq >= s.sent() || o.closed { // the end of its link frees it
 		return false
 	}
+	if s.e.keyed != nil && isLocalStop(n) && s.ownerMayMove(n.Seq) {
+		return false
+	}
 	sl, ok := s.remove(n.Seq)
 	if !ok {
 		return false
@@ -93,14 +97,19 @@ func (s *Sender) giveBack(n wire.Nack) (stop bool) {
 	u := o.copyOut(sl, n.Seq)
 	s.drop(sl.c, 1, int(sl.bytes))
 	u.avoid = s.peer
-	switch n.Code {
-	case wire.CodeStop:
+	u.failure = s.failed(n, u.failure)
+	switch {
+	case isLocalStop(n) && s.e.keyed == nil && s.e.health.triesElsewhere(&u, pauseOf(n)):
+	case n.Code == wire.CodeStop:
 		stop = !o.failed
 		o.failed = true
-	case wire.CodeRetry:
+	case s.health.Standing == health.Out:
+		s.e.health.excuse(&u)
+	case n.Code == wire.CodeRetry:
 		o.cfg.Hooks.Sometimes("a record is to be tried later")
 		s.e.plain.retryAfter(&u, max(pauseOf(n), s.e.backoff.retry(time.Now())))
 	default:
+		u.failure.counted = true
 		if u.rec.Attempt++; n.After > 0 {
 			s.e.plain.retryAfter(&u, pauseOf(n))
 		}

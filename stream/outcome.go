@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"weir/internal/base/health"
 	"weir/stream/wire"
 )
 
@@ -53,6 +54,9 @@ func (in *Inlet) blame(id ID, last blame) {
 // settle acks the records that were handled, and nacks the others or makes dead letters of them. It returns how many were
 // handled, and the last Retry; nil: none.
 func (in *Inlet) settle(ctx context.Context, b *Batch) (handled int, later error) {
+	if ctx.Err() == nil {
+		in.vitals.note(b)
+	}
 	done := ackBatch{slabs: &in.cfg.Budget.slabs}
 	for i, t := range b.trees {
 		reason := b.emitters[i].nack
@@ -124,8 +128,13 @@ func (in *Inlet) refused(ctx context.Context, b *Batch, i int, err error) (lette
 	switch {
 	case ctx.Err() != nil: // the end of its link gives it back
 		return false
-	case errors.As(err, &config):
+	case errors.As(err, &config) && health.IsLocal(err):
+		in.stopUnlessPeersWork(b, i, n)
+		return false
+	case config != nil:
 		n.Code, n.Reason = wire.CodeStop, fmt.Sprintf("role %s: %v", in.cfg.Role, err)
+	case in.standing() == health.Out && in.cfg.Attempts > 1 && !IsPoison(err):
+		n.Code = wire.CodeRetry
 	case errors.As(err, &retry) && !(retry.counts && rec.Attempt < in.cfg.Attempts):
 		n.Code, n.After = wire.CodeRetry, uint64(max(retry.after, 0)/time.Millisecond)
 	case (retry != nil || !errors.As(err, &poison)) && rec.Attempt < in.cfg.Attempts:
@@ -157,6 +166,17 @@ func (in *Inlet) refused(ctx context.Context, b *Batch, i int, err error) (lette
 		b.intake.retry(b, i, n)
 	}
 	return false
+}
+
+// stopUnlessPeersWork leaves it to the sender whether the run stops. A keyed record keeps its place meanwhile, and is retried.
+func (in *Inlet) stopUnlessPeersWork(b *Batch, i int, n wire.Nack) {
+	n.Reason = fmt.Sprintf("role %s: %s", in.cfg.Role, n.Reason)
+	n.After = uint64(localPause.Milliseconds())
+	b.trees[i].stop(n)
+	if b.emitters[i].keyed || in.gather != nil {
+		n.Code = wire.CodeStop
+		b.intake.retry(b, i, n)
+	}
 }
 
 // describe names a record so that a person can find it.

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/base/health"
 	"weir/internal/base/wait"
 	"weir/stream/wire"
 	"weir/topology"
@@ -43,6 +44,9 @@ type OutletConfig struct {
 
 	// NoLowWater keeps low-water marks from going downstream. It is for a source that skips records which a later one will send.
 	NoLowWater bool
+
+	// OnHealth is told of each change in what is known against a node downstream. It runs under a lock, and must not block.
+	OnHealth func(topology.Edge, health.Finding)
 }
 
 // Outlet hands on the records of one role on one node. It picks a link for each record, and keeps the record until the nodes
@@ -69,6 +73,7 @@ type Outlet struct {
 	alarm   alarm           // calls ring
 	known   lowWaters       // what receivers knew of sources
 	routes  map[topology.Edge]topology.Route
+	wanted  map[topology.Edge]int // links that are open, or being opened
 	demand  demand
 	failed  bool // the run must stop: what was nacked stays here
 	closed  bool // un-acked records are forgotten
@@ -90,6 +95,7 @@ func NewOutlet(cfg OutletConfig) *Outlet {
 	o := &Outlet{cfg: cfg, known: make(lowWaters), path: rolePath(cfg.Pipeline, cfg.Role), meter: &meter{at: time.Now()}}
 	o.stash.budget, o.stash.hooks = cfg.Budget, cfg.Hooks
 	o.trailed.o, o.alarm.ring = o, o.ring
+	o.wanted = make(map[topology.Edge]int)
 	o.Revise(cfg.Edges, cfg.Send)
 	return o
 }
@@ -106,6 +112,7 @@ type item struct {
 type parent struct {
 	t        *tree
 	ackGroup *ackGroup // nil: no role ahead gathers it with other outputs
+	failure  *failure  // the last one of the output; nil: it has had none
 }
 
 // check refuses an output that no link could carry.

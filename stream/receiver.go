@@ -96,6 +96,8 @@ type Receiver struct {
 
 	version uint64 // of the protocol
 
+	vitals    vitalsSent
+	standing  atomic.Uint32          // the sender's verdict on this node
 	cancelled atomic.Pointer[ranges] // link seqs for whose acks the sender does not wait; nil: none
 
 	// in.mu guards these; link seqs.
@@ -206,6 +208,12 @@ func (r *Receiver) control(t wire.Type, body []byte) error {
 			return fmt.Errorf("taken-ack: %w", err)
 		}
 		return r.clear(c.Below)
+	case t == wire.TypeStanding:
+		s, err := wire.ParseStanding(body)
+		if err != nil {
+			return fmt.Errorf("standing: %w", err)
+		}
+		r.noteStanding(s)
 	case t == wire.TypeFlush:
 		r.in.flush()
 	case t == wire.TypeCancel:
@@ -343,7 +351,7 @@ func (r *Receiver) writeAcks(ctx context.Context) error {
 		case <-r.bytes.told:
 			ack = false
 		case <-tick.C: // an ACK without news says that this node lives, or that it has memory again
-			if idle = !r.busy(ticked) && !overdrawn && !flow.wide(); idle {
+			if idle = !r.busy(ticked) && !overdrawn && !flow.wide() && !r.owesVitals(); idle {
 				tick.Stop()
 				continue
 			}
@@ -357,7 +365,7 @@ func (r *Receiver) writeAcks(ctx context.Context) error {
 		}
 		if frames = frames[:0]; ack {
 			overdrawn = r.in.overdrawn()
-			frames = r.frames(frames, overdrawn)
+			frames = r.frames(r.appendVitals(frames), overdrawn)
 		}
 		if read := r.bytes.n.Load(); far && remote && (ack || read >= flow.due()) {
 			flow.follow(mark{time.Now(), read}, roundTrip(r.conn), r.stalled)

@@ -32,6 +32,7 @@ func (o *Outlet) Redirect(edge topology.Edge) {
 		// What is known against a record was about another role, so it starts afresh.
 		moved := unassigned{parent: u.parent, c: u.c, rec: u.rec, fresh: true}
 		moved.rec.Attempt = 1
+		moved.failure = nil
 		for _, e := range targets {
 			e.note(&moved.rec, u.t)
 			e.plain.unassigned = append(e.plain.unassigned, moved)

@@ -9,7 +9,7 @@ import (
 
 // ready reports whether s can take a record of need bytes now.
 func (s *Sender) ready(need int) bool {
-	if s.draining || s.win.next >= s.limit || s.win.full() {
+	if s.draining || s.win.next >= s.limit || s.win.full() || s.health.barred {
 		s.o.cfg.Hooks.Sometimes("a link has no credit")
 		return false
 	}
@@ -60,6 +60,9 @@ func (s *Sender) place(r *wire.Record, from parent, need int) {
 		s.pending = s.o.cfg.Budget.chunks.get(max(wire.BatchPrefix+need, wire.BatchBytes))
 		s.charge(int64(cap(s.pending.buf)))
 		wait.Raise(s.wake)
+	}
+	if s.health.probeDue {
+		s.sendsProbe()
 	}
 	bytes := s.pending.append(s.win.next, r)
 	en := s.win.at(s.win.add(from))

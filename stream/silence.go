@@ -57,6 +57,9 @@ func (s *Sender) listen(ctx context.Context, drain <-chan struct{}) error {
 		case <-s.stirred:
 			quiet.last = time.Now()
 			tick.Reset(wordEvery)
+		case <-s.evicted:
+			s.silent = true
+			return errSick
 		case <-drain:
 			s.drain()
 			drain = nil

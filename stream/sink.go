@@ -61,6 +61,7 @@ type SinkHandlerConfig struct {
 // all later ones wait.
 type SinkHandler struct {
 	cfg    SinkHandlerConfig
+	writes writeClock
 	buffer *buffer // nil: the sink is no BufferedSink
 
 	// Handle's alone.
@@ -295,15 +296,31 @@ func (h *SinkHandler) write(ctx context.Context, rs []Record, seen Seen) error {
 	if len(rs) == 0 {
 		return nil
 	}
-	err := h.Insist(ctx, func() error { return h.cfg.Sink.Write(ctx, rs, seen) })
-	if h.buffer != nil && err == nil {
-		h.buffer.writes++
+	if h.buffer != nil {
+		err := h.Insist(ctx, func() error { return h.cfg.Sink.Write(ctx, rs, seen) })
+		if err == nil {
+			h.buffer.writes++
+		}
+		return err
+	}
+	ctx = h.writes.abandonable(ctx)
+	err := h.insist(ctx, func() error { return h.cfg.Sink.Write(ctx, rs, seen) })
+	h.writes.end(err == nil)
+	if err != nil && errors.Is(context.Cause(ctx), errSick) {
+		return Retry(0, errSick)
 	}
 	return err
 }
 
 // Insist calls do until its error is no Retry about the store, or ctx is done. Stats says why it waits.
 func (h *SinkHandler) Insist(ctx context.Context, do func() error) error {
+	defer h.writes.end(false)
+	return h.insist(ctx, do)
+}
+
+// insist is Insist for a caller that notes the end of the write itself.
+func (h *SinkHandler) insist(ctx context.Context, do func() error) error {
+	h.writes.begin()
 	for pause, tries := (wait.Backoff{Min: sinkRetryMin, Max: sinkRetryMax}), 0; ; tries++ {
 		err := do()
 		after, ok := RetryAfter(err)
@@ -319,6 +336,7 @@ func (h *SinkHandler) Insist(ctx context.Context, do func() error) error {
 			h.cfg.Log.Warn("sink waits", "err", err)
 		}
 		h.waits(err.Error())
+		h.writes.refused(err)
 		if err := wait.Sleep(ctx, max(pause.Next(), min(after, retryAfterMax))); err != nil {
 			h.waits("")
 			return err

@@ -138,10 +138,11 @@ func (h *SinkHandler) flush(ctx context.Context, all bool) error {
 		h.setStoring(true)
 		defer h.setStoring(false)
 	}
-	u.err = h.Insist(ctx, func() (err error) {
+	u.err = h.insist(ctx, func() (err error) {
 		left, err = u.sink.Flush(ctx, all)
 		return err
 	})
+	h.writes.end(u.err == nil && len(u.held) > 0 && u.held[0].writes <= u.writes-left)
 	if u.pin(); u.err != nil {
 		return u.err
 	}

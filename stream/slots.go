@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/base/health"
 	"weir/internal/base/wait"
 	"weir/stream/wire"
 	"weir/topology"
@@ -139,6 +140,12 @@ func (q *slots) takeReady(b *Batch) {
 		sl := &q.all[slot]
 		i, _ := sl.next()
 		w := sl.line[i]
+		if w.rec.Attempt > 1 && w.rec.Attempt == uint64(q.cfg.Attempts) && b.in.awaitsVerdict() {
+			sl.line[i].due = time.Now().Add(graceMin)
+			q.unready(slot)
+			q.turn(slot)
+			continue
+		}
 		suspect := w.rec.Suspect && q.trials.spent < trialsTime
 		lone := w.rec.Attempt > 1 || suspect || q.cfg.once() || w.g != nil && w.g.refusal != nil
 		if len(b.Records) > 0 && (lone || b.otherSource(&w.rec)) {
@@ -222,13 +229,21 @@ func (q *slots) nextAttempt(b *Batch, i int, n wire.Nack) waiting {
 		Source: rec.ID.Source, Gen: rec.ID.Gen, Claim: b.claims[i], Seq: rec.ID.Seq, Path: rec.ID.Path,
 		Attempt: uint64(rec.Attempt), Keyed: true, Slot: e.slot, Lane: e.lane, Trail: e.trail, Key: rec.Key, Body: rec.Body, Header: rec.Header,
 	}, t)
-	if n.Code == wire.CodeRetry {
+	now := time.Now()
+	switch {
+	case n.Code == wire.CodeStop:
+		w.due = now.Add(pauseOf(n))
+	case n.Code == wire.CodeRetry && b.in.standing() == health.Out:
+		w.due = now.Add(outPause)
+	case n.Code == wire.CodeRetry:
 		b.in.mu.Lock()
-		now := time.Now()
 		w.due = now.Add(max(pauseOf(n), q.backoff.retry(now)))
 		b.in.mu.Unlock()
-	} else if w.rec.Attempt++; n.After > 0 {
-		w.due = time.Now().Add(pauseOf(n))
+	default:
+		w.rec.Attempt++
+		if n.After > 0 {
+			w.due = now.Add(pauseOf(n))
+		}
 	}
 	return w
 }

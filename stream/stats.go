@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"weir/internal/base/health"
 	"weir/topology"
 )
 
@@ -34,6 +35,8 @@ type EdgeStats struct {
 	BatchBytes       uint64   // of the batches that were written to other nodes
 	WireBytes        uint64   // what compression left of these
 	Cramped          *Cramped // nil: memory limits no far link
+
+	Sick []health.Finding // about the nodes downstream, sorted by node
 }
 
 // Stats returns the counts of each edge.
@@ -48,6 +51,7 @@ func (o *Outlet) Stats() []EdgeStats {
 			Records: e.records, Deliveries: e.deliveries, Redelivered: e.redelivered, Acked: e.acks, Nacked: e.nacks,
 			FirstRedelivered: e.firstRedelivered, Latency: e.latency.counts, BatchBytes: e.batchBytes, WireBytes: e.wireBytes,
 		}
+		st.Sick = e.health.findings()
 		if e.keyed != nil {
 			st.NoKey, st.KeyLines, st.NearKey = e.keyed.found.Missing, e.keyed.found.Lines, e.keyed.found.Near
 			st.WaitingSlots = len(e.keyed.queued)

@@ -156,6 +156,9 @@ type Route struct {
 	Lossy  Lossy
 
 	Compress Compression
+
+	// Pinned says that the owners cannot move away from a sick node.
+	Pinned bool
 }
 
 // checkKeys checks that each key belongs to an edge, and that the role before it sends to all of its edges.

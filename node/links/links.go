@@ -91,8 +91,10 @@ func (s *Set) Open(ctx context.Context, o *stream.Outlet, l topology.Link) {
 	before := s.links[l]
 	r := &run{drain: make(chan struct{}), ended: make(chan struct{})}
 	s.links[l] = r
+	unwant := o.Want(l.Edge)
 	s.group.Go(func() { // ended by drain or ctx
 		defer close(r.ended)
+		defer unwant()
 		if before != nil {
 			<-before.ended // a new generation would reset the link that still drains
 		}

@@ -10,6 +10,7 @@ import (
 
 // Handle returns when each record is answered, or nacked.
 func (l *line) Handle(ctx context.Context, b *stream.Batch) error {
+	l.probed.Store(b.Probe())
 	return l.handleValues(ctx, b.Records, b)
 }
 

@@ -91,7 +91,7 @@ func (c *child) run(ctx context.Context, first job) error {
 	c.errs.end()
 	err := c.outcome(ctx, life, cmd.ProcessState)
 	if c.last && ctx.Err() == nil && !c.s.proven.Load() {
-		err = &stream.ConfigError{Err: fmt.Errorf("%w; it was started again and again and never answered: try it by hand", err)}
+		err = unusable(fmt.Errorf("%w; it was started again and again and never answered: try it by hand", err))
 	}
 	c.abandon(err)
 	return err

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weir/internal/base/health"
 	"weir/stream"
 )
 
@@ -103,7 +104,7 @@ func (p *program) exitError(ps *os.ProcessState, errs *tail) error {
 		e.Signal = ws.Signal()
 	}
 	if e.Code == exitNotFound || e.Code == exitNotExecutable {
-		return &stream.ConfigError{Err: e}
+		return unusable(e)
 	}
 	if e.Code == exitTempfail {
 		return stream.Retry(0, e)
@@ -116,13 +117,16 @@ func (p *program) exitError(ps *os.ProcessState, errs *tail) error {
 func (p *program) startError(err error) error {
 	switch {
 	case errors.Is(err, syscall.ENOEXEC):
-		return &stream.ConfigError{Err: fmt.Errorf("run %s: %s is no program for this machine: has it a #! line?", p.name, p.path)}
+		return unusable(fmt.Errorf("run %s: %s is no program for this machine: has it a #! line?", p.name, p.path))
 	case errors.Is(err, fs.ErrNotExist):
 		// The file was there: so it is its directory or its interpreter that is not.
-		return &stream.ConfigError{Err: fmt.Errorf("run %s: %w: the program, the interpreter in its #! line or its "+
-			"directory is gone", p.name, err)}
+		return unusable(fmt.Errorf("run %s: %w: the program, the interpreter in its #! line or its "+
+			"directory is gone", p.name, err))
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.ENOTDIR), errors.Is(err, syscall.E2BIG):
-		return &stream.ConfigError{Err: fmt.Errorf("run %s: %w", p.name, err)}
+		return unusable(fmt.Errorf("run %s: %w", p.name, err))
 	}
 	return stream.Retry(0, fmt.Errorf("run %s: %w", p.name, err)) // no memory, no process left: for a while
 }
+
+// unusable says that the program does not work on this node. That stops the run, unless it works on another.
+func unusable(err error) error { return &stream.ConfigError{Err: health.Local(err)} }

@@ -329,10 +329,10 @@ func (d *lineChild) late() error {
 	case (unread || !platform.Asleep(d.cmd.Process.Pid)) && time.Since(d.began) < d.l.deadline, d.unread && !unread: // or it may have read just now
 		d.unread = unread
 	case unread:
-		return &stream.ConfigError{Err: fmt.Errorf("%s has not read a line for %v: raise deadline if it is "+
-			"slow to start", d.l.name, d.l.deadline)}
+		return unusable(fmt.Errorf("%s has not read a line for %v: raise deadline if it is "+
+			"slow to start", d.l.name, d.l.deadline))
 	default:
-		return &stream.ConfigError{Err: d.l.noAnswer()}
+		return unusable(d.l.noAnswer())
 	}
 	d.expect()
 	return nil

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/base/health"
 	"weir/internal/base/wait"
 	"weir/node/pipes"
 	"weir/stream"
@@ -50,6 +51,7 @@ type resident struct {
 	jobs       chan job    // unbuffered: a process takes one when it has room
 	keyed      []chan job  // likewise, for each process the jobs of its keys
 
+	probed  atomic.Bool            // the last batch was a probe, so the senders pace the restarts
 	resting atomic.Int32           // processes that are to be started again, but not yet
 	why     atomic.Pointer[string] // why the last of them ended
 }
@@ -108,6 +110,7 @@ type batch interface {
 
 // Handle returns when each record is answered, or nacked with the end of its process.
 func (s *resident) Handle(ctx context.Context, b *stream.Batch) error {
+	s.probed.Store(b.Probe())
 	return s.handle(ctx, b.Records, b)
 }
 
@@ -187,8 +190,11 @@ func (s *resident) keep(ctx context.Context, keyed <-chan job) {
 		next = c.next
 		var config *stream.ConfigError
 		if ctx.Err() != nil || errors.As(err, &config) {
-			s.refuse(ctx, keyed, next, err)
-			return
+			next = s.refuse(ctx, keyed, next, err)
+			if next == nil {
+				return
+			}
+			continue
 		}
 		useful := c.useful && s.proven.Load()
 		if time.Since(c.began) >= healthy || useful {
@@ -217,7 +223,15 @@ func (s *resident) rest(ctx context.Context, pause time.Duration, err error) boo
 	s.why.Store(&why)
 	s.resting.Add(1)
 	defer s.resting.Add(-1)
-	return wait.Sleep(ctx, pause) == nil
+	for ; pause > 0; pause -= backoffMin {
+		if wait.Sleep(ctx, min(pause, backoffMin)) != nil {
+			return false
+		}
+		if s.probed.Load() {
+			break
+		}
+	}
+	return true
 }
 
 // Waits says why a process of the role waits to be started again; "": none does.
@@ -228,8 +242,9 @@ func (s *resident) Waits() string {
 	return *s.why.Load()
 }
 
-// refuse nacks next, and all jobs that come until ctx is done. A nack ends the pipeline once its Handle has returned.
-func (s *resident) refuse(ctx context.Context, keyed <-chan job, next *job, err error) {
+// refuse nacks next, and all jobs that come until ctx is done. A nack ends the pipeline once its Handle has returned, unless other nodes
+// do the work. Then it returns the first probe, for a new process.
+func (s *resident) refuse(ctx context.Context, keyed <-chan job, next *job, err error) (probe *job) {
 	for {
 		next.nack(err)
 		select {
@@ -238,7 +253,10 @@ func (s *resident) refuse(ctx context.Context, keyed <-chan job, next *job, err 
 		case j := <-s.jobs:
 			next = &j
 		case <-ctx.Done():
-			return
+			return nil
+		}
+		if s.probed.Load() && health.IsLocal(err) && ctx.Err() == nil {
+			return next
 		}
 	}
 }

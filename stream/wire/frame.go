@@ -3,8 +3,8 @@
 //
 // A link is one bidirectional stream, opened by the sender of records:
 //
-//	sender   → HELLO, then any of BATCH, PART, LOW-WATER, TAKEN-ACK, CANCEL, FLUSH
-//	receiver → HELLO-OK or HELLO-ERR, then any of ACK, NACK, WINDOW, TRIAL
+//	sender   → HELLO, then any of BATCH, PART, LOW-WATER, TAKEN-ACK, CANCEL, FLUSH, STANDING
+//	receiver → HELLO-OK or HELLO-ERR, then any of ACK, NACK, WINDOW, TRIAL, VITALS
 //
 // Every frame is a type byte, a length of four bytes (big endian) and as many bytes. Types
 // from 0x80 on may be skipped by a reader that does not know them; others may not.
@@ -45,6 +45,8 @@ const (
 	TypeCancel    Type = 0x81
 	TypeFlush     Type = 0x82
 	TypeTrial     Type = 0x83
+	TypeVitals    Type = 0x84
+	TypeStanding  Type = 0x85
 )
 
 // Skippable reports whether a reader that does not know the type may go on.
@@ -326,7 +328,7 @@ type Nack struct {
 	Seq    uint64 // of the link
 	Code   Code
 	Exit   uint64 // the exit code a run that stops for this should have; 0 = 1
-	After  uint64 // milliseconds that the record is to be kept at least
+	After  uint64 // milliseconds that the record is to be kept at least; a CodeStop has them if another node may do better
 	Reason string
 }
 

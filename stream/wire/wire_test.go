@@ -168,6 +168,8 @@ func FuzzDecode(f *testing.F) {
 		_, _ = ParseNack(body)
 		_, _ = ParseTakenAck(body)
 		_, _ = ParseTrial(body)
+		_, _ = ParseVitals(body)
+		_, _ = ParseStanding(body)
 		_, _ = ParseCancel(body)
 		var a Ack
 		if a.Parse(body) == nil {

@@ -23,6 +23,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/base/health"
 	"weir/internal/base/reach"
 	"weir/internal/base/urls"
 	"weir/node/post"
@@ -145,7 +146,7 @@ func (c *Client) Do(ctx context.Context, q *Request) (resp *http.Response, conne
 		return resp, true, nil
 	}
 	if cert, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return nil, false, &stream.ConfigError{Err: cert}
+		return nil, false, &stream.ConfigError{Err: health.Local(cert)}
 	}
 	switch {
 	case ctx.Err() != nil:

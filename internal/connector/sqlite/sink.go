@@ -102,7 +102,7 @@ func (s *sink) open(ctx context.Context) error {
 		return nil
 	}
 	if _, err := os.Stat(filepath.Dir(s.path)); errors.Is(err, fs.ErrNotExist) { // SQLite only says that it is unable to open the file
-		return &stream.ConfigError{Err: fmt.Errorf("%s: the directory %s does not exist: make it first", s.name, filepath.Dir(s.path))}
+		return store.Lasts.Wrap(fmt.Errorf("%s: the directory %s does not exist: make it first", s.name, filepath.Dir(s.path)))
 	}
 	pragmas := []string{fmt.Sprintf("busy_timeout(%d)", busyMillis), fmt.Sprintf("cache_size(-%d)", cacheKiB), "synchronous(EXTRA)"}
 	q := url.Values{"_pragma": pragmas, "_txlock": {"immediate"}}

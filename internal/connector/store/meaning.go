@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"weir/internal/base/health"
 	"weir/stream"
 )
 
@@ -28,7 +29,7 @@ func (m Meaning) Wrap(err error) error {
 	case Passes:
 		return stream.Retry(0, err)
 	case Lasts:
-		return &stream.ConfigError{Err: err}
+		return &stream.ConfigError{Err: health.Local(err)} // A login or a file may differ between machines.
 	}
 	return Doubt{Err: err}
 }
@@ -77,7 +78,7 @@ func (p *Patience) Over(err error) error {
 		p.Since = time.Now()
 	}
 	if limit := cmp.Or(p.limit, PatienceFirst); !p.Endless && time.Since(p.Since) >= limit {
-		return &stream.ConfigError{Err: fmt.Errorf("%v (tried for %v)", err, limit)}
+		return &stream.ConfigError{Err: health.Local(fmt.Errorf("%v (tried for %v)", err, limit))}
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"weir/internal/base/health"
 	"weir/internal/base/platform"
 	"weir/internal/connector"
 	"weir/stream"
@@ -307,6 +308,7 @@ func DiskFailed(path string, err error) error {
 	if pe, ok := errors.AsType[*fs.PathError](err); ok {
 		disk.Path = pe.Path // it may be the journal's
 	}
+	disk.Err = health.Local(disk.Err)
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		disk.Err = fmt.Errorf("%w: make room there, and the sink goes on", disk.Err)
 		return stream.Retry(0, disk)

@@ -1,0 +1,44 @@
+// Package health decides whether a node works, by comparing it with its peers. If all nodes do equally badly, none is sick:
+// then the cause is the input, the program or the store. The rules are pure functions, and their callers have the clock.
+package health
+
+import (
+	"errors"
+	"time"
+)
+
+// Cause is what is wrong with a node.
+type Cause string
+
+// The causes.
+const (
+	Failing Cause = "failing" // It fails records that other nodes handle.
+	Hung    Cause = "hung"    // A write of its sink does not return.
+	Slow    Cause = "slow"    // It is far slower than its peers.
+)
+
+// Finding is what a sender has found out about a node downstream. It is kept after the node has recovered, for summaries.
+type Finding struct {
+	Node     string    `json:"node"`
+	Cause    Cause     `json:"cause"`
+	Evidence string    `json:"evidence"`
+	Since    time.Time `json:"since"`
+	Out      bool      `json:"out,omitempty"`   // The node gets only probes.
+	Over     bool      `json:"over,omitempty"`  // The node has recovered.
+	Times    int       `json:"times,omitempty"` // So often it was taken out.
+	Move     bool      `json:"move,omitempty"`  // It owns slots of a keyed edge, and these should move now.
+}
+
+// Local marks an error whose cause may be this machine alone, such as a missing program or a broken disk.
+// Nothing that was acked may be in doubt, since the run continues if another node can do the work.
+func Local(err error) error { return localError{err} }
+
+// IsLocal reports whether Local has marked an error.
+func IsLocal(err error) bool {
+	_, ok := errors.AsType[localError](err)
+	return ok
+}
+
+type localError struct{ error }
+
+func (e localError) Unwrap() error { return e.error }

@@ -1,0 +1,197 @@
+package health
+
+import (
+	"fmt"
+	"math"
+	"time"
+)
+
+// Standing is a sender's verdict on a node of the role downstream. Links carry its values.
+type Standing uint8
+
+// The standings.
+const (
+	Alone   Standing = iota // The node has no peer to be compared with, or its work cannot move.
+	Trusted                 // Nothing speaks against it.
+	Alike                   // It fails, and no peer does better.
+	Doubted                 // It fails, and a peer does not. It gets only probes, until there is evidence.
+	Out                     // It is at fault. It gets only probes, and its failures use no attempts.
+)
+
+const (
+	// StreakMin is how many failures in a row raise a doubt.
+	StreakMin = 2
+	// doubtChance and outChance are how unlikely a streak must be, at a peer's rate of failures, for a doubt and for a verdict.
+	doubtChance = 1e-4
+	outChance   = 1e-8
+	// rescuedMin is how many of a node's failed records must succeed elsewhere.
+	rescuedMin = 2
+	// probesMin is how many probes must fail where a record has one attempt, so that none can succeed elsewhere.
+	probesMin = 4
+	// A key's records cannot be tried elsewhere either. Their owner must fail keysMin keys while a peer works on, or else keysMany.
+	keysMin  = 3
+	keysMany = 8
+	// lag is the time that peers get to fail alike, and alikeWithin is how much earlier their streak may have ended.
+	lag         = time.Second
+	alikeWithin = 5 * time.Second
+
+	// A write hangs after HungAfter if a peer has written meanwhile, and after hungAfterIdle if the peers had nothing to write.
+	// A probe gets hungProbe. In each case the write must also have lasted hungFactor times as long as the peer's slowest.
+	HungAfter     = 10 * time.Second
+	hungAfterIdle = 30 * time.Second
+	hungProbe     = 2 * time.Second
+	hungFactor    = 4
+
+	// The pause between two probes doubles from pauseMin to pauseMax. It grows to pauseMaxOnce if each failed probe costs a dead letter.
+	pauseMin     = 100 * time.Millisecond
+	pauseMax     = 30 * time.Second
+	pauseMaxOnce = 10 * time.Minute
+)
+
+// Vitals is what a node says about its work in a role. It counts calls of the handler and not records, since one bad record can fail
+// its whole batch.
+type Vitals struct {
+	Passed, Failed uint64
+	Streak         uint64  // So many calls have failed since the last one passed. On a keyed edge a key counts once.
+	Rate           float64 // This part of the recent calls has failed.
+	Reason         string  // This is why the last call failed, or why a write is retried.
+
+	Stored  uint64        // A sink has completed so many writes.
+	Slowest time.Duration // The slowest recent one took so long.
+	Hung    time.Duration // The present write has lasted so long. It is 0 for the first second.
+	Refused bool          // That write is retried, for a reason that may be the store's.
+}
+
+// Troubled reports whether the vitals call for a comparison with the peers.
+func (v *Vitals) Troubled() bool { return v.Streak >= StreakMin || v.Hung > 0 }
+
+// FailsKeys reports whether the owner of keys fails so much that it may be taken out.
+func (v *Vitals) FailsKeys() bool {
+	return v.Streak >= keysMin || v.Streak >= StreakMin && v.Passed == 0
+}
+
+// Node is what a sender knows about a node. All times are by the sender's clock.
+type Node struct {
+	Vitals
+	Name     string
+	Standing Standing
+	Probes   int // So many probes it has had during its streak.
+	Rescued  int // So many records that it failed alone during its streak have succeeded elsewhere.
+
+	FailingSince time.Time // Its streak began then.
+	StreakAt     time.Time // It was last known to have a streak of StreakMin.
+	PassedAt     time.Time
+	StoredAt     time.Time
+	Through      time.Time // It has handled all records that were sent before.
+}
+
+// Hear takes a node's newest vitals.
+func (n *Node) Hear(v Vitals, now time.Time) {
+	if v.Passed > n.Passed {
+		n.PassedAt = now
+		n.Probes = 0
+		n.Rescued = 0
+	}
+	if v.Passed > n.Passed || n.Streak == 0 {
+		n.FailingSince = now
+	}
+	if max(v.Streak, n.Streak) >= StreakMin {
+		n.StreakAt = now
+	}
+	if v.Stored > n.Stored {
+		n.StoredAt = now
+	}
+	n.Vitals = v
+}
+
+// Edge says which evidence an edge can give.
+type Edge struct {
+	Keyed bool // Only the owner of its key gets a record.
+	Once  bool // A record has one attempt.
+}
+
+// Verdict is the result of Judge. Only Out has a cause and evidence.
+type Verdict struct {
+	Standing Standing
+	Cause    Cause
+	Evidence string
+}
+
+// Judge compares a node with the nodes of its role, which may include it. One peer that works is enough to convict it.
+func Judge(n *Node, role []*Node, edge Edge, now time.Time) Verdict {
+	verdict := Verdict{Standing: Trusted}
+	if !n.Troubled() {
+		return verdict
+	}
+	if n.Streak >= StreakMin {
+		verdict.Standing = Alike
+	}
+	for _, peer := range role {
+		if peer == n || peer.Standing == Out || peer.Streak >= StreakMin {
+			continue
+		}
+		if evidence := hangs(n, peer, now); evidence != "" {
+			return Verdict{Out, Hung, evidence + n.because()}
+		}
+		chance := math.Pow(peer.Rate, float64(n.Streak))
+		if n.Streak < StreakMin || peer.Hung > 0 || chance >= doubtChance || edge.Keyed && failedAlike(n, peer) {
+			continue
+		}
+		verdict.Standing = Doubted
+		if evidence := fails(n, peer, edge, now); evidence != "" && chance < outChance {
+			return Verdict{Out, Failing, evidence + n.because()}
+		}
+	}
+	return verdict
+}
+
+func (n *Node) because() string {
+	if n.Reason == "" {
+		return ""
+	}
+	return ": " + n.Reason
+}
+
+// hangs returns the evidence that a node's write hangs, or "".
+func hangs(n, peer *Node, now time.Time) string {
+	if n.Hung <= hungFactor*max(peer.Slowest, peer.Hung) {
+		return ""
+	}
+	lasted := n.Hung.Truncate(time.Second)
+	switch {
+	case n.Hung >= HungAfter && peer.StoredAt.After(now.Add(lag-n.Hung)):
+		return fmt.Sprintf("a write has lasted %v, while %s kept writing", lasted, peer.Name)
+	case peer.Hung > 0:
+	case n.Hung >= hungAfterIdle && !n.Refused, n.Hung >= hungProbe && n.Standing == Out:
+		return fmt.Sprintf("a write has lasted %v, while %s had none waiting", lasted, peer.Name)
+	}
+	return ""
+}
+
+// failedAlike reports whether a peer has had a streak at about the same time, as in a run of bad records.
+func failedAlike(n, peer *Node) bool { return peer.StreakAt.After(n.FailingSince.Add(-alikeWithin)) }
+
+// fails returns the evidence that a node is to blame for its streak, or "".
+func fails(n, peer *Node, edge Edge, now time.Time) string {
+	if n.Rescued >= rescuedMin {
+		return fmt.Sprintf("it failed %d times in a row, on records that then succeeded on other nodes", n.Streak)
+	}
+	// Without a second opinion on the same record, the peer must have come through the same part of the input.
+	later := n.FailingSince.Add(lag)
+	if now.Before(later) || peer.Through.Before(later) || peer.Streak > 0 || failedAlike(n, peer) {
+		return ""
+	}
+	worksOn := peer.PassedAt.After(later)
+	if edge.Keyed && n.FailsKeys() && (worksOn || n.Passed == 0 || n.Streak >= keysMany) || edge.Once && worksOn && n.Probes >= probesMin {
+		return fmt.Sprintf("it failed %d times in a row, while %s did not", n.Streak, peer.Name)
+	}
+	return ""
+}
+
+// NextPause returns the pause before a node's next probe. last is the pause before, or 0.
+func NextPause(last time.Duration, edge Edge) time.Duration {
+	if edge.Once {
+		return min(max(2*last, pauseMin), pauseMaxOnce)
+	}
+	return min(max(2*last, pauseMin), pauseMax)
+}

@@ -1,0 +1,191 @@
+package stream
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"weir/internal/base/health"
+	"weir/internal/base/wait"
+	"weir/topology"
+)
+
+// A sender judges the nodes downstream, so this needs no quorum. Each receiver reports its vitals (health_vitals.go), package health
+// compares them, and the links act on the verdict (health_link.go).
+
+const (
+	// reviewEvery is how often an edge judges its nodes while one of them is doubted.
+	reviewEvery = 100 * time.Millisecond
+	// forgetAfter is how long an edge remembers a node without a link, and how long a node must work to start with short pauses again.
+	forgetAfter = time.Minute
+)
+
+// errSick ends a link, so that its records go to other nodes as after a crash. No record is blamed.
+var errSick = errors.New("the node is taken out of its role")
+
+// edgeHealth is what an edge knows about its nodes. The outlet's mu guards it.
+type edgeHealth struct {
+	e     *outEdge
+	nodes map[topology.NodeID]*nodeHealth
+	peers []*health.Node // review reuses it.
+}
+
+// nodeHealth is what an edge knows about one node. It outlasts the node's links.
+type nodeHealth struct {
+	health.Node
+	incarnation uint64
+	finding     health.Finding // Its Cause is "" while there is none.
+	pause       time.Duration  // It precedes the next probe.
+	overdue     bool           // The present write hangs, so its end is no sign of recovery.
+	returned    time.Time
+	left        time.Time // It is zero while the node has a link.
+}
+
+// Want says that a link of an edge is being opened, until done is called. So a broken node that is linked first does not count as the
+// only one.
+func (o *Outlet) Want(edge topology.Edge) (done func()) {
+	edge.From = ""
+	add := func(n int) {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		o.wanted[edge] += n
+	}
+	add(1)
+	return func() { add(-1) }
+}
+
+// awaitsLinks reports whether some of the edge's links are not open.
+func (h *edgeHealth) awaitsLinks() bool {
+	return h.e.o.wanted[topology.Edge{Port: h.e.edge.Port, To: h.e.edge.To}] > len(h.e.senders)
+}
+
+// linked gives a new link the history of its node. A role that has restarted there begins without one.
+func (h *edgeHealth) linked(s *Sender) {
+	now := time.Now()
+	if h.nodes == nil {
+		h.nodes = make(map[topology.NodeID]*nodeHealth)
+	}
+	h.forget(now)
+	n := h.nodes[s.peer]
+	if n == nil {
+		n = new(nodeHealth)
+		h.nodes[s.peer] = n
+	}
+	if n.incarnation != s.incarnation {
+		h.bringBack(n, now)
+		*n = nodeHealth{Node: health.Node{Name: string(s.peer)}, incarnation: s.incarnation, finding: n.finding}
+	}
+	n.left = time.Time{}
+	s.health = linkHealth{nodeHealth: n}
+	h.review(now)
+}
+
+func (h *edgeHealth) unlinked(s *Sender) {
+	s.health.left = time.Now()
+	h.review(s.health.left)
+}
+
+func (h *edgeHealth) forget(now time.Time) {
+	maps.DeleteFunc(h.nodes, func(_ topology.NodeID, n *nodeHealth) bool { return !n.left.IsZero() && now.Sub(n.left) > forgetAfter })
+}
+
+func (h *edgeHealth) kind() health.Edge {
+	return health.Edge{Keyed: h.e.keyed != nil, Once: h.e.quarantine.attempts == 1}
+}
+
+// anyWell reports whether a node that is not sick takes records.
+func (h *edgeHealth) anyWell() bool {
+	return slices.ContainsFunc(h.e.senders, func(s *Sender) bool { return !s.sick() && !s.draining })
+}
+
+// review judges all nodes, and acts on the verdicts.
+func (h *edgeHealth) review(now time.Time) {
+	e := h.e
+	if e.o.closed {
+		return
+	}
+	doubts := slices.ContainsFunc(e.senders, func(s *Sender) bool { return s.health.Standing == health.Doubted })
+	h.peers = h.peers[:0]
+	for _, s := range e.senders {
+		if doubts {
+			s.noteThrough(now)
+		}
+		if !s.draining {
+			h.peers = append(h.peers, &s.health.Node)
+		}
+	}
+	alone := len(e.senders) < 2 && !h.awaitsLinks() || e.o.routes[e.edge].Pinned
+	for _, s := range e.senders {
+		n := s.health.nodeHealth
+		verdict := health.Verdict{Standing: health.Alone}
+		if !alone {
+			verdict = health.Judge(&n.Node, h.peers, h.kind(), now)
+		}
+		if verdict.Standing == health.Out {
+			h.takeOut(s, verdict, now)
+		} else if n.Standing != health.Out { // Only a success brings it back.
+			n.Standing = verdict.Standing
+		}
+		s.followStanding(now)
+	}
+}
+
+// takeOut acts on a verdict against the node of a link.
+func (h *edgeHealth) takeOut(s *Sender, verdict health.Verdict, now time.Time) {
+	n := s.health.nodeHealth
+	hung := verdict.Cause == health.Hung
+	news := n.Standing != health.Out
+	n.overdue = n.overdue || hung
+	// A receiver that retries keyed records may read its link no further. A new link begins with the verdict.
+	if s.win.records > 0 && (hung || news && h.e.keyed != nil) {
+		wait.Raise(s.evicted)
+	}
+	if !news {
+		return
+	}
+	h.e.o.cfg.Hooks.Sometimes("a node is taken out of its role")
+	n.Standing = health.Out
+	n.finding = health.Finding{Node: n.Name, Cause: verdict.Cause, Evidence: verdict.Evidence, Since: now, Out: true,
+		Times: n.finding.Times + 1, Move: s.ownsSlots()}
+	h.report(n)
+	for i := range h.e.plain.retries { // A backoff is for the faults of records and services.
+		if u := &h.e.plain.retries[i]; u.avoid == s.peer {
+			u.due = now
+			h.e.o.alarm.set(now, now)
+		}
+	}
+}
+
+// bringBack ends a finding.
+func (h *edgeHealth) bringBack(n *nodeHealth, now time.Time) {
+	if n.finding.Cause == "" || n.finding.Over {
+		return
+	}
+	if n.Standing == health.Out {
+		n.Standing = health.Trusted
+		n.returned = now
+	}
+	n.finding.Out = false
+	n.finding.Move = false
+	n.finding.Over = true
+	h.report(n)
+}
+
+func (h *edgeHealth) report(n *nodeHealth) {
+	if tell := h.e.o.cfg.OnHealth; tell != nil {
+		tell(h.e.edge, n.finding)
+	}
+}
+
+func (h *edgeHealth) findings() (all []health.Finding) {
+	h.forget(time.Now())
+	for _, n := range h.nodes {
+		if n.finding.Cause != "" {
+			all = append(all, n.finding)
+		}
+	}
+	slices.SortFunc(all, func(a, b health.Finding) int { return cmp.Compare(a.Node, b.Node) })
+	return all
+}

@@ -1,0 +1,201 @@
+package stream
+
+import (
+	"slices"
+	"time"
+
+	"weir/internal/base/health"
+	"weir/stream/wire"
+)
+
+// A sender remembers where a record has failed. That decides which node tries it next, and is evidence if it succeeds there.
+
+const (
+	// localPause is the pause after an error that stops the run unless another node can do the work.
+	localPause = 500 * time.Millisecond
+	// localTries is how often a record may meet such an error while the links to other nodes are opened, or the owner of its key is judged.
+	localTries = 10
+	// freshTries is how many attempts a record gains while no node that has tried it has ever handled a record.
+	freshTries = 3
+)
+
+// failure is an element of the list of a record's failures, the newest first.
+type failure struct {
+	before  *failure
+	node    *nodeHealth
+	passed  uint64 // The node had passed so many calls by then.
+	alone   bool   // No other record can have caused it.
+	counted bool   // It has used an attempt.
+	stops   int    // So often the node has asked to stop the run for this record.
+	last    bool   // The attempt after it is the record's last.
+}
+
+// isLocalStop reports whether a nack stops the run unless another node can do the work.
+func isLocalStop(n wire.Nack) bool { return n.Code == wire.CodeStop && n.After > 0 }
+
+// failed adds a nack to the failures of its record. It replaces the node's earlier failure that used no attempt, so the list stays short.
+func (s *Sender) failed(n wire.Nack, before *failure) *failure {
+	h := &s.health
+	probe := !h.probeSent.IsZero() && n.Seq == h.probeSeq
+	f := &failure{before: before, node: h.nodeHealth, passed: h.Passed, alone: probe || h.Passed == 0}
+	if isLocalStop(n) {
+		f.stops = 1
+	}
+	for at := &f.before; *at != nil; at = &(*at).before {
+		if old := *at; old.node == f.node && !old.counted {
+			f.stops += old.stops
+			*at = old.before
+			break
+		}
+	}
+	return f
+}
+
+// on reports whether the record has failed on the peer of a link, and whether that asked to stop the run.
+func (f *failure) on(s *Sender) (failed, stopped bool) {
+	for ; f != nil; f = f.before {
+		if f.node == s.health.nodeHealth {
+			failed = true
+			stopped = stopped || f.stops > 0
+		}
+	}
+	return failed, stopped
+}
+
+// rescued counts a record that the peer has handled against the nodes that failed it, and have handled none since.
+func (s *Sender) rescued(f *failure, now time.Time) {
+	if f.last && s.health.Rate > 0 {
+		return // It may have become a dead letter.
+	}
+	for ; f != nil; f = f.before {
+		if f.alone && f.node != s.health.nodeHealth && f.node.Passed == f.passed {
+			f.alone = false
+			f.node.Rescued++
+			s.o.alarm.set(now, now)
+		}
+	}
+}
+
+// excuse handles a record that has failed on a node which is out. If there is no other node, it lets another record be the next probe.
+func (h *edgeHealth) excuse(u *unassigned) {
+	if !h.anyWell() {
+		h.e.plain.retryAfter(u, health.NextPause(u.failure.node.pause, h.kind())+2*reviewEvery)
+	}
+}
+
+// triesElsewhere reports whether a record goes on although a node has asked to stop the run.
+func (h *edgeHealth) triesElsewhere(u *unassigned, pause time.Duration) bool {
+	if u.failure.node.Standing == health.Out {
+		h.excuse(u)
+		return true
+	}
+	if slices.ContainsFunc(h.e.senders, func(s *Sender) bool { return u.failure.rank(s) < rankStopped }) {
+		return true
+	}
+	if !h.awaitsLinks() || u.failure.stops >= localTries {
+		return false
+	}
+	h.e.plain.retryAfter(u, pause)
+	return true
+}
+
+// ownerMayMove is triesElsewhere for a keyed edge. The record stays with the receiver, which retries it.
+func (s *Sender) ownerMayMove(seq uint64) bool {
+	if seq < s.win.base || s.win.at(seq).t == nil {
+		return false
+	}
+	en := s.win.at(seq)
+	en.failure = s.failed(wire.Nack{Code: wire.CodeStop, After: 1}, en.failure)
+	switch s.health.Standing {
+	case health.Alone:
+		return false
+	case health.Alike:
+		return s.e.health.awaitsLinks() && en.failure.stops < localTries
+	case health.Trusted:
+		return en.failure.stops < localTries
+	}
+	return true
+}
+
+// rank is how likely a node is to handle a record that has failed, the best first.
+type rank int
+
+const (
+	rankWorks   rank = iota // It has not tried the record, and its last call passed.
+	rankFresh               // It has had no record yet.
+	rankTried               // It has failed the record, and passed another since.
+	rankFails               // It has not tried the record, and its last call failed.
+	rankFailed              // It has failed the record, and its last call.
+	rankStopped             // It has asked to stop the run for the record.
+	rankNone                // It is sick, or its link drains.
+)
+
+func (f *failure) rank(s *Sender) rank {
+	failed, stopped := f.on(s)
+	h := &s.health
+	switch {
+	case s.sick() || s.draining:
+		return rankNone
+	case stopped:
+		return rankStopped
+	case failed && h.Streak > 0:
+		return rankFailed
+	case h.Streak > 0:
+		return rankFails
+	case failed:
+		return rankTried
+	case h.Passed == 0:
+		return rankFresh
+	}
+	return rankWorks
+}
+
+// ranking keeps a record from all links but those of the best rank. The zero value excludes none.
+type ranking struct {
+	of   *failure
+	best rank
+}
+
+func (r ranking) excludes(s *Sender) bool { return r.of != nil && r.of.rank(s) > r.best }
+
+// prepareRetry gives a record back the attempts that it has used on nodes which are out. If the next failure could be its end, it
+// returns the ranking that saves it for the best nodes.
+func (h *edgeHealth) prepareRetry(u *unassigned) ranking {
+	attempts := h.e.quarantine.attempts
+	if u.rec.Attempt > attempts {
+		return ranking{} // It is condemned.
+	}
+	tries := uint64(0)
+	onlyFresh := true
+	for f := u.failure; f != nil; f = f.before {
+		tries++
+		onlyFresh = onlyFresh && f.node.Passed == 0 && f.node.Streak > 0
+		if f.node.Standing == health.Out {
+			u.refund(f)
+		}
+	}
+	r := ranking{of: u.failure, best: rankNone}
+	fresh := 0
+	for _, s := range h.e.senders {
+		rank := u.failure.rank(s)
+		r.best = min(r.best, rank)
+		if rank == rankFresh {
+			fresh++
+		}
+	}
+	if u.rec.Attempt == attempts && onlyFresh && r.best == rankFresh && fresh > 1 && tries < attempts+freshTries {
+		u.refund(u.failure)
+	}
+	u.failure.last = u.rec.Attempt == attempts
+	if !u.failure.last && u.failure.stops == 0 && !onlyFresh {
+		return ranking{}
+	}
+	return r
+}
+
+func (u *unassigned) refund(f *failure) {
+	if f.counted && u.rec.Attempt > 1 {
+		f.counted = false
+		u.rec.Attempt--
+	}
+}
