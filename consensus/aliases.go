@@ -41,6 +41,7 @@ const (
 	LedgerBytesMax = state.LedgerBytesMax
 	NewsMax        = state.NewsMax
 	NoRoom         = state.NoRoom
+	RulesKnown     = state.RulesKnown
 	RulesNow       = state.RulesNow
 	Vacant         = state.Vacant
 )
@@ -54,6 +55,7 @@ var (
 	Claims      = state.Claims
 	Continue    = state.Continue
 	Create      = state.Create
+	Eject       = state.Eject
 	Evict       = state.Evict
 	Fail        = state.Fail
 	GiveUp      = state.GiveUp
@@ -63,6 +65,7 @@ var (
 	Probe       = state.Probe
 	Raise       = state.Raise
 	Register    = state.Register
+	Reinstate   = state.Reinstate
 	Remove      = state.Remove
 	Reset       = state.Reset
 	Retry       = state.Retry

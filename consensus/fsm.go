@@ -85,7 +85,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 func decodeSnapshot(r io.Reader) (*State, error) {
 	s := new(State)
 	switch err := json.NewDecoder(io.LimitReader(r, snapshotBytesMax)).Decode(s); {
-	case s.Version > state.VersionNow: // also if another field did not decode, since its type may have changed
+	case s.Version > state.VersionKnown: // also if another field did not decode, since its type may have changed
 		return nil, fmt.Errorf("snapshot: %w: its version is %d", state.ErrCannotApply, s.Version)
 	case err != nil:
 		return nil, fmt.Errorf("decode snapshot: %w", err)

@@ -325,8 +325,8 @@ func (s *Store) state() (*State, error) {
 	if err := decode(b, saved); err != nil {
 		return nil, &StoreError{Path: s.path, Err: err}
 	}
-	if saved.Version < state.VersionFirst || saved.Version > state.VersionNow {
-		err := fmt.Errorf("its state has version %d, this program knows %d", saved.Version, state.VersionNow)
+	if saved.Version < state.VersionFirst || saved.Version > state.VersionKnown {
+		err := fmt.Errorf("its state has version %d, this program knows %d", saved.Version, state.VersionKnown)
 		return nil, &StoreError{Path: s.path, Err: err, Newer: true}
 	}
 	return saved, nil

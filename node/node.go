@@ -178,7 +178,7 @@ func (n *Node) wire() error {
 	n.gossip, err = gossip.New(gossip.Config{
 		Self: gossip.Member{
 			ID: n.self.ID, Addr: n.self.Addr, Boot: n.self.Boot, Roles: n.self.Roles, Tags: n.self.Tags, Disk: n.self.Disk,
-			Version: Version, Rules: consensus.RulesNow,
+			Version: Version, Rules: consensus.RulesKnown,
 		},
 		Net: gossipNet{n.mux}, Secret: n.cfg.Secret, Seeds: n.cfg.Join, Log: n.log,
 	})
@@ -193,7 +193,7 @@ func (n *Node) wire() error {
 	n.shipping = newShipping(n)
 	n.runner = runner.New(n.withCommands(runner.Config{
 		Process: n.process,
-		Older:   n.runsOlder, Expected: n.cfg.Expected,
+		Older:   n.runsOlder, Upgraded: n.upgraded, Expected: n.cfg.Expected,
 		Self: n.self, Owner: n.cfg.owner(n.self.ID), Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extra,
 		Links: links.New(links.Config{
 			Resting: n.rest.until,

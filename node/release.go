@@ -9,6 +9,7 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
+	"weir/node/orchestrator"
 	"weir/node/peers"
 	"weir/topology"
 )
@@ -64,6 +65,11 @@ func (n *Node) runsFirst(ctx context.Context, id topology.NodeID) (bool, error) 
 // runsOlder reports whether gossip says that a node runs a release before 0.4.0.
 func (n *Node) runsOlder(id topology.NodeID) bool {
 	return slices.ContainsFunc(n.gossip.Members(), func(m gossip.Member) bool { return m.ID == id && m.Version == "0.1.0" })
+}
+
+// upgraded reports whether the roster, the voters and all living members know the newest rules.
+func (n *Node) upgraded(s *consensus.State) bool {
+	return s.Rules >= consensus.RulesKnown || orchestrator.AllKnow(consensus.RulesKnown, s, n.gossip.Members())
 }
 
 // firstFinder returns a function that finds the nodes of a roster that answer and run the first release.

@@ -115,7 +115,8 @@ func CheckProposal(c Command) error {
 	}
 	switch c.Kind {
 	case kindAdmit, kindEvict, kindGiveUp, kindUnfit, kindCreate, kindApply, kindRemove, kindSettle, kindPause, kindFail, kindOpen,
-		kindClaim, kindBegin, kindCheckpoints, kindReset, kindSubmit, kindRetry, kindTell, kindRegister, kindGrant, kindRevoke, kindRotate:
+		kindClaim, kindBegin, kindCheckpoints, kindReset, kindSubmit, kindRetry, kindTell, kindRegister, kindGrant, kindRevoke, kindRotate,
+		kindEject, kindReinstate:
 		return nil
 	}
 	return fmt.Errorf("the leader takes no command %q from other nodes", c.Kind)

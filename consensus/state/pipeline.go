@@ -36,6 +36,9 @@ type Pipeline struct {
 	// Keepers are the nodes of the roles that keep an order, by role: one each.
 	Keepers map[string]topology.NodeID `json:"keepers,omitempty"`
 
+	// Ejected are the nodes that own no slots of a role for now, oldest first.
+	Ejected []Ejection `json:"ejected,omitempty"`
+
 	// Opened and Claims begin empty again when a failed pipeline is applied again, unless it goes on (State.GoesOn).
 	Opened []Opening `json:"opened,omitempty"` // the files that its sinks have emptied
 	Claims []Claim   `json:"claims,omitempty"` // the partitions of its taps, sorted by role and partition
@@ -142,6 +145,9 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	}
 	p.Version = old.Version + 1
 	next := Pipeline{Pipeline: p, Created: old.Created, Paused: old.Paused, PausedAt: old.PausedAt, Keepers: old.Keepers, Jobs: old.Jobs}
+	if old.Failed == nil {
+		next.Ejected = old.Ejected
+	}
 	if s.GoesOn(old) {
 		next.Opened, next.Claims = old.Opened, old.Claims
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // Each line of a recorded log has the hash of the State after an entry, and the entry's command. The hashes are those of the release
-// that brought these rules, and never change: a new meaning needs a higher RulesNow, and a recorded log of its own.
+// that brought these rules, and never change: a new meaning needs a higher RulesKnown, and a recorded log of its own.
 func TestRecordedLogs(t *testing.T) {
 	files, _ := filepath.Glob("testdata/rules*.log") // the pattern is well formed
 	if len(files) == 0 {

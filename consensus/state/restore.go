@@ -34,6 +34,7 @@ func Restored(backup *State, random uint64) (s *State, notes []string) {
 			notes = append(notes, "pipeline "+p.Name+": "+fmt.Sprintf(format, args...))
 		}
 		p.Leaving, p.Keepers, p.Claims = Leaving{}, nil, claimsOf(p.Pipeline, p.Claims)
+		p.Ejected = nil
 		if p.Bundle != "" {
 			note("its shipped files are not in the backup: run weir apply --ship again")
 		}

@@ -13,8 +13,13 @@ import (
 // An entry must mean the same to every program that applies it, for ever. So a new kind of command, a new meaning of a command or a
 // new field of the State counts only from a certain State.Rules on, and is not proposed before. TestRecordedLogs has the old meanings.
 
-// RulesNow is the newest version of the rules that this program knows.
-const RulesNow = 1
+const (
+	// RulesNow is the version of the rules that a cluster takes as soon as all its nodes know it.
+	RulesNow = 1
+	// RulesKnown is the newest version that this program knows. A cluster takes it only when it needs it, so that older programs can
+	// join until then.
+	RulesKnown = rulesEject
+)
 
 // Raise makes the cluster use a newer version of the rules. All nodes must know that version: an older program stops at this entry.
 func Raise(rules int) Command {
@@ -23,7 +28,7 @@ func Raise(rules int) Command {
 
 // raise carries out Raise. The version of the State rises with its rules, so an older program refuses it in a store or a snapshot.
 func (s *State) raise(rules int) error {
-	if rules > RulesNow {
+	if rules > RulesKnown {
 		return fmt.Errorf("entry %d: %w: it has rules of version %d", s.Index, ErrCannotApply, rules)
 	}
 	s.Rules = max(s.Rules, rules)

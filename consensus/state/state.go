@@ -13,9 +13,11 @@ import (
 )
 
 const (
-	// VersionFirst is the Version of a State whose Rules are 0, VersionNow the highest that this program reads.
+	// VersionFirst is the Version of a State whose Rules are 0, VersionNow that of a new one, and VersionKnown the highest that this
+	// program reads.
 	VersionFirst   = 1
 	VersionNow     = VersionFirst + RulesNow
+	VersionKnown   = VersionFirst + RulesKnown
 	commandVersion = 1
 
 	// EntryBytesMax is the greatest size of a command.
@@ -167,6 +169,7 @@ func Next(s *State, e *Entry) (next *State, refused, err error) {
 	}
 	if n.Epoch != s.Epoch {
 		n.setHomes()
+		n.pruneEjections()
 		n.setKeepers()
 	}
 	return &n, refused, nil
@@ -200,6 +203,10 @@ func (s *State) carryOut(e *Entry, c Command) (refused, err error) {
 		refused = s.pause(c.Name, c.Role, c.Paused, c.At)
 	case kindUnfit:
 		s.setUnfit(c)
+	case kindEject:
+		err = s.eject(c)
+	case kindReinstate:
+		s.reinstate(c)
 	case kindFail:
 		refused = s.fail(c.Name, c.Failure)
 	case kindOpen:

@@ -13,7 +13,7 @@ import (
 // A whole role has the same nodes for the whole run: a program that counts keys must get all lines of a key. The first Role.Nodes nodes
 // that claim the role have it, dead or alive. Until there are that many, records wait.
 //
-// A role that keeps an order has one node. Another one takes over when that is not in the roster any more.
+// A role that keeps an order has one node. Another one takes over when that is ejected, or not in the roster any more.
 
 // setKeepers gives each role that keeps an order to a node. Its present node keeps it.
 func (s *State) setKeepers() {
@@ -23,10 +23,8 @@ func (s *State) setKeepers() {
 			if r.Gather != topology.GatherOrder || r.Kind == topology.KindWhole {
 				continue
 			}
-			if n, _ := s.Node(p.Keepers[r.Name]); whole.ServedBy(n, r.Name) {
-				keepers[r.Name] = n.ID
-			} else if k := slices.IndexFunc(s.Roster, func(n topology.Node) bool { return whole.ServedBy(n, r.Name) }); k >= 0 {
-				keepers[r.Name] = s.Roster[k].ID
+			if nodes := p.eligible(r.Name, s.Roster); len(nodes) > 0 {
+				keepers[r.Name] = p.nextKeeper(r.Name, nodes)
 			}
 		}
 		if !maps.Equal(p.Keepers, keepers) {
@@ -34,6 +32,16 @@ func (s *State) setKeepers() {
 			s.Pipelines[i].Keepers = keepers
 		}
 	}
+}
+
+// nextKeeper chooses among the eligible nodes of a role, which are sorted. An ejected keeper is followed by the next of them, so that
+// two sick nodes cannot pass the role back and forth.
+func (p Pipeline) nextKeeper(role string, nodes []topology.Node) topology.NodeID {
+	i, stays := slices.BinarySearchFunc(nodes, p.Keepers[role], compareNode)
+	if _, ejected := p.Ejection(role, p.Keepers[role]); stays || ejected {
+		return nodes[i%len(nodes)].ID
+	}
+	return nodes[0].ID
 }
 
 // holders returns the nodes that have a role, if its nodes stay the same, and how many it can have.
@@ -85,7 +93,7 @@ func (p Pipeline) OwnersOf(name string, roster []topology.Node) *topology.Owners
 			return new(topology.Owners)
 		}
 	}
-	return p.Whole().OwnersOf(name, roster)
+	return p.Whole().OwnersOf(name, p.eligible(name, roster))
 }
 
 // Routes returns the routes of the edges that start at a role. An edge with nothing but defaults has none.

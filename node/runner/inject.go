@@ -213,7 +213,7 @@ func (rn *Runner) Inject(ctx context.Context, in *Injection) error {
 	outlet := stream.NewOutlet(stream.OutletConfig{
 		Slack:    is.Slack,
 		Pipeline: in.Pipeline, Role: in.Tap, Budget: is.Budget, NoLowWater: in.Partial,
-		Share: is.Budget.Max() / int64(len(is.Roles)+1), RecordMax: p.RecordMax, Hooks: is.Hooks,
+		Share: is.Budget.Max() / int64(len(is.Roles)+1), RecordMax: p.RecordMax, Hooks: is.Hooks, OnHealth: is.onHealth(in.Pipeline),
 		Fail: func(reason string, exit int) { cancel(&runStopped{reason, exit}) },
 	})
 	source := stream.NewSource(stream.SourceConfig{
@@ -261,7 +261,7 @@ func (is *injections) follow(ctx, following context.Context, in *Injection, set 
 		if err := in.fits(p, known); err != nil {
 			return err
 		}
-		if !in.revise(s, p) {
+		if !in.revise(s, p, is.canEject(s)) {
 			return api.Unavailable.Errorf("%v: bring them again", errStranded)
 		}
 		in.source.Pause(p.Paused || slices.Contains(p.PausedRoles, in.Tap))
@@ -275,9 +275,9 @@ func (is *injections) follow(ctx, following context.Context, in *Injection, set 
 }
 
 // revise gives the outlet the edges of a pipeline. It reports false if records are on an edge that has ended or changed.
-func (in *Injection) revise(s *consensus.State, p consensus.Pipeline) bool {
+func (in *Injection) revise(s *consensus.State, p consensus.Pipeline, canEject bool) bool {
 	from, _ := p.Role(in.Tap)
-	in.outlet.Route(in.routes(s, p))
+	in.outlet.Route(pin(in.routes(s, p), s, p, canEject))
 	if !in.outlet.Revise(in.edges(p), from.Send) {
 		return false
 	}

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/zeebo/xxh3"
@@ -73,6 +74,7 @@ func (c *Role) cutAs(r topology.Role) (err error) {
 type routesOf struct {
 	epoch  uint64
 	claims int
+	ejects bool
 }
 
 // roleRun runs a role of a pipeline on this node.
@@ -139,7 +141,7 @@ func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.
 			Slack:    c.Slack,
 			Pipeline: p.Name, Role: r.Name, Budget: c.Budget,
 			Share: rr.share(), RecordMax: p.RecordMax, BlockMax: can.BlockMax, Hooks: c.Hooks, Stamp: c.stamp(p, r.Name),
-			Awaited: can.Awaited || r.Jobs != nil, Fail: rr.fail,
+			Awaited: can.Awaited || r.Jobs != nil, Fail: rr.fail, OnHealth: c.onHealth(p.Name),
 		})
 	}
 	if cfg.Tap != nil && cfg.Sink == nil {
@@ -171,8 +173,8 @@ func (rr *roleRun) revise(s *consensus.State, p consensus.Pipeline, r topology.R
 	if rr.created != p.Created {
 		return false
 	}
-	if routes := (routesOf{s.Epoch, len(p.Claims)}); rr.outlet != nil && rr.routes != routes {
-		rr.outlet.Route(p.Routes(r.Name, s.Roster))
+	if routes := (routesOf{s.Epoch, len(p.Claims), rr.ejects.Load()}); rr.outlet != nil && rr.routes != routes {
+		rr.outlet.Route(pin(p.Routes(r.Name, s.Roster), s, p, routes.ejects))
 		rr.routes = routes
 	}
 	if rr.outlet != nil && rr.version != p.Version {
@@ -322,7 +324,14 @@ func (rr *roleRun) openFile(sink stream.FileSink) error {
 	if refused != nil {
 		return refused
 	}
-	if err := rr.sink.Insist(rr.ctx, func() error { return sink.Begin(rr.ctx, !opened) }); err != nil {
+	err = rr.sink.Insist(rr.ctx, func() error {
+		err := sink.Begin(rr.ctx, !opened)
+		if _, ofMachine := errors.AsType[syscall.Errno](err); ofMachine { // Damaged output must still stop the run.
+			rr.withdraw(err)
+		}
+		return err
+	})
+	if err != nil {
 		return err
 	}
 	err = rr.Consensus.ProposeUntil(rr.ctx, consensus.Open(rr.key.Pipeline, ours), decided)
@@ -337,7 +346,11 @@ func (rr *roleRun) serve() error {
 		g.Go(func() { _ = h.Run(rr.ctx) }) // ended by rr.ctx, whose cause is its error
 	}
 	if rr.sink != nil {
-		g.Go(func() { rr.failed(rr.ctx, rr.sink.Run(rr.ctx)) }) // ended by rr.ctx
+		g.Go(func() { // ended by rr.ctx
+			err := rr.sink.Run(rr.ctx)
+			rr.withdraw(err)
+			rr.failed(rr.ctx, err)
+		})
 	}
 	return rr.inlet.Run(rr.ctx)
 }

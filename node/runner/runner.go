@@ -37,6 +37,8 @@ type Config struct {
 	Expected map[string]int
 	// Older reports whether a node runs a release before 0.4.0. nil: none does.
 	Older func(topology.NodeID) bool
+	// Upgraded reports whether all nodes know consensus.RulesKnown. nil: they do not.
+	Upgraded func(*consensus.State) bool
 	// InputEnded reports whether a role has got all of its input.
 	InputEnded func(ctx context.Context, pipeline, role string) bool
 	// Exec makes a role that the log has the command of. nil: this node runs no such commands.
@@ -60,6 +62,9 @@ type common struct {
 	checkpoints *checkpoints
 	group       sync.WaitGroup                    // of roles and their proposals
 	claims      atomic.Pointer[map[uint64]uint64] // the numbers of the claims in the State, by source
+	ejects      atomic.Bool                       // what canEject said of the last State
+	findings    chan finding
+	again       chan struct{} // a flag: Runner.Run has news that is not in the State
 }
 
 // Runner runs the roles that a node serves, as the State has them. It opens the links that start at the node, and exchanges
@@ -70,8 +75,9 @@ type Runner struct {
 
 	epoch   atomic.Uint64 // of the last State that roles and links agree with
 	leaving atomic.Bool
-	retire  chan Key      // tells Run to drain the links that start at the role
-	arrived chan struct{} // a flag: a parcel has news
+	retire  chan Key // tells Run to drain the links that start at the role
+
+	proposing atomic.Bool // the commands of a review are on their way
 
 	mu      sync.Mutex
 	roles   map[Key]*roleRun // ended ones too, for their counts, until their pipeline is removed
@@ -80,10 +86,12 @@ type Runner struct {
 	adopted map[Key]adoption // of the roles with Adopt
 
 	// only Run uses these
-	began   uint64 // of the last State
-	layout  topology.Layout
-	links   *links.Set
-	parcels map[Key]*parcel
+	began      uint64 // of the last State
+	layout     topology.Layout
+	links      *links.Set
+	parcels    map[Key]*parcel
+	unable     map[Key]bool // the roles that could not start for the last State
+	probations map[Key]probation
 }
 
 // Key names a role of a pipeline.
@@ -96,11 +104,14 @@ func (k Key) Compare(other Key) int {
 
 // New makes a runner. Run starts it.
 func New(cfg Config) *Runner {
-	c := &common{Config: cfg, checkpoints: newCheckpoints(cfg.Consensus.Propose, cfg.Log)}
+	c := &common{
+		Config: cfg, checkpoints: newCheckpoints(cfg.Consensus.Propose, cfg.Log),
+		findings: make(chan finding, findingsMax), again: make(chan struct{}, 1),
+	}
 	return &Runner{
 		common: c, injections: newInjections(c), links: cfg.Links.NewSet(),
 		retire: make(chan Key), roles: make(map[Key]*roleRun), changed: make(chan struct{}), idle: make(map[Key]string),
-		adopted: make(map[Key]adoption), arrived: make(chan struct{}, 1), parcels: make(map[Key]*parcel),
+		adopted: make(map[Key]adoption), parcels: make(map[Key]*parcel), unable: make(map[Key]bool), probations: make(map[Key]probation),
 	}
 }
 
@@ -111,12 +122,19 @@ func (rn *Runner) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	rn.group.Go(func() { rn.checkpoints.run(ctx) }) // ended by cancel
+	rn.group.Go(func() { rn.tellFindings(ctx) })    // likewise
 	for {
 		changed := rn.Consensus.Changed()
-		rn.follow(ctx, rn.Consensus.State())
+		s := rn.Consensus.State()
+		rn.follow(ctx, s)
+		var later <-chan time.Time
+		if rn.review(ctx, s) {
+			later = time.After(reviewEvery)
+		}
 		select {
 		case <-changed:
-		case <-rn.arrived:
+		case <-later:
+		case <-rn.again:
 		case key := <-rn.retire:
 			rn.endLinks(key)
 		case <-ctx.Done():
@@ -140,6 +158,8 @@ func (rn *Runner) endLinks(key Key) {
 func (rn *Runner) follow(ctx context.Context, s *consensus.State) {
 	defer rn.epoch.Store(s.Epoch)
 	rn.claims.Store(claimsOf(s))
+	rn.ejects.Store(rn.canEject(s))
+	clear(rn.unable)
 	if s.Began != rn.began {
 		rn.began = s.Began
 		rn.checkpoints.resend()
@@ -227,7 +247,7 @@ func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pip
 		return
 	}
 	var cfg Role
-	err := refused
+	err := cmp.Or(rn.resting(before), refused)
 	if err == nil {
 		cfg, err = maker(p.Whole(), r)
 	}
@@ -235,7 +255,9 @@ func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pip
 		err = cmp.Or(rn.fits(key, r, cfg), cfg.cutAs(r))
 	}
 	if err != nil {
-		rn.noteIdle(ctx, key, err, refused != nil || errors.Is(err, errArriving))
+		harmless := errors.Is(err, refused) || errors.Is(err, errArriving)
+		rn.unable[key] = !harmless && pc == nil // A parcel tells the log itself.
+		rn.noteIdle(ctx, key, err, harmless)
 		return
 	}
 	rn.endLinks(key) // those of an earlier run have ended with it, though the layout may still have them
@@ -437,29 +459,4 @@ func (rn *Runner) Peek(pipeline string, edge topology.Edge) (*stream.Peek, conte
 		return nil, nil, nil
 	}
 	return p, rr.ctx, err
-}
-
-// shareRates sets the rate of each role that runs here to this node's share.
-func (rn *Runner) shareRates(s *consensus.State, p topology.Pipeline) {
-	for _, rr := range rn.all() {
-		if rr.key.Pipeline == p.Name && rr.cfg.Rate.PerSecond > 0 {
-			rr.inlet.SetRate(shareOf(rr.cfg.Rate, p, rr.key.Role, s.Roster))
-		}
-	}
-}
-
-// shareOf divides a rate by the number of nodes that serve the role.
-func shareOf(rate stream.Rate, p topology.Pipeline, role string, roster []topology.Node) stream.Rate {
-	rate.PerSecond /= float64(max(servers(p, role, roster), 1))
-	return rate
-}
-
-// servers counts the nodes that serve a role.
-func servers(p topology.Pipeline, role string, roster []topology.Node) (nodes int) {
-	for _, n := range roster {
-		if p.ServedBy(n, role) {
-			nodes++
-		}
-	}
-	return nodes
 }
