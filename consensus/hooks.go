@@ -21,6 +21,8 @@ type Wraps struct {
 	Propose func(ctx context.Context, c Command, next func(context.Context, Command) error) error
 	// Snapshot returns what a voter writes in place of a State. With it a voter compacts its log after a few entries.
 	Snapshot func(*State) *State
+	// Disk is called before a voter writes entries or tests its disk. It sleeps to simulate a slow disk.
+	Disk func()
 }
 
 // compact applies Wraps.Snapshot to a voter that is about to start.

@@ -30,6 +30,7 @@ type Config struct {
 	ID        topology.NodeID // "" = made from the first role and a random part
 	Roles     []Role
 	Tags      []string            // what the node has that a role may need, at most 16
+	Zone      string              // what may fail as a whole, such as a rack; voters are spread over zones; "" = none
 	AllowExec bool                // runs any command that a node of the cluster puts into a pipeline
 	Pipelines []topology.Pipeline // created if the cluster has none of that name
 	Join      []string            // host:port of nodes of the cluster; none: make a cluster of one
@@ -105,6 +106,9 @@ func (c Config) validate() error {
 		if tag == topology.TagExec {
 			return &usageError{fmt.Sprintf("--tag %s: write --allow-exec", tag)}
 		}
+	}
+	if err := topology.CheckName(c.Zone); c.Zone != "" && err != nil {
+		return &usageError{fmt.Sprintf("--zone: %v", err)}
 	}
 	switch {
 	case len(c.Tags) > topology.TagsMax:

@@ -16,6 +16,7 @@ import (
 type Hooks struct {
 	stream.Hooks
 	NoSync  bool              // the data dir need not survive a crash of the machine
+	Machine string            // the name of the node's machine; all nodes without one share a machine
 	Elected func(term uint64) // the node leads in that term
 	State   func(StateSeen)   // the node takes this State as agreed
 	Layout  func(epoch uint64, links []topology.Link)
