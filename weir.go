@@ -15,8 +15,10 @@ import (
 	"log/slog"
 	"os"
 	"slices"
+	"time"
 
 	"weir/internal/base/platform"
+	"weir/internal/base/terminal"
 	"weir/internal/cli"
 	"weir/internal/run/local"
 	"weir/node"
@@ -65,6 +67,7 @@ type Pipeline struct {
 // Run runs all roles in this process until all input is acked. It returns an error if the result is not complete: a file cannot be
 // read, ctx is done first, or a line fails in a role without an edge from its port dead. It keeps nothing for a later run.
 func (p Pipeline) Run(ctx context.Context) error {
+	defer stderr.Flush(context.WithoutCancel(ctx), logPatience)
 	f, err := p.load()
 	if err != nil {
 		return err
@@ -80,6 +83,7 @@ func (p Pipeline) Run(ctx context.Context) error {
 
 // Join runs the node that [Pipeline.Node] makes. When ctx is done, the node finishes what is in flight and leaves the cluster.
 func (p Pipeline) Join(ctx context.Context, cfg Config, roles ...string) error {
+	defer stderr.Flush(context.WithoutCancel(ctx), logPatience)
 	n, err := p.Node(cfg, roles...)
 	if err != nil {
 		return err
@@ -134,8 +138,19 @@ func (p Pipeline) node(f *spec.File, cfg Config, roles []string, alone bool) (n 
 	return node.New(cfg)
 }
 
+// logPatience is how long the reader of stderr may take nothing before Run and Join return without it.
+const logPatience = 5 * time.Second
+
+// stderr keeps a stalled reader of the default log from blocking a node.
+var stderr = &terminal.Queue{Out: currentStderr{}}
+
+// currentStderr writes to os.Stderr, which a program may replace.
+type currentStderr struct{}
+
+func (currentStderr) Write(p []byte) (int, error) { return os.Stderr.Write(p) }
+
 func (p Pipeline) log() *slog.Logger {
-	return cmp.Or(p.Log, slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})))
+	return cmp.Or(p.Log, slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: slog.LevelWarn})))
 }
 
 // load reads the pipeline, and refuses what weir lint would.

@@ -58,10 +58,10 @@ func MainWith(funcs node.Funcs) {
 }
 
 // run is Main with its surroundings as arguments; it returns the exit code.
-func run(funcs node.Funcs, args []string, stdout, stderr io.Writer) int {
+func run(funcs node.Funcs, args []string, stdout, stderr io.Writer) (code int) {
 	root := newWeir(funcs)
 	stdout, stderr = terminal.OnScreen(stdout), stderrFor(root, args, terminal.OnScreen(stderr))
-	if logsJSON(stderr) { // libraries write to the standard logger
+	if logsJSON(stderr) || terminal.Bare(stderr) == stderrQueue { // libraries write to the standard logger
 		defer log.SetOutput(log.Writer())
 		log.SetOutput(stderr)
 	}
@@ -69,6 +69,7 @@ func run(funcs node.Funcs, args []string, stdout, stderr io.Writer) int {
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	cmd, err := root.ExecuteC()
+	defer func() { flushStderr(cmd, code) }()
 	var failure *exit.Error
 	switch {
 	case err == nil:

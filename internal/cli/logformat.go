@@ -19,7 +19,7 @@ import (
 )
 
 // stderrFor returns stderr in the format that a command line asks for. It looks before cobra parses the line, so that an error in
-// another flag has that format too.
+// another flag has that format too. A verb that runs nodes writes through stderrQueue.
 func stderrFor(root *cobra.Command, args []string, stderr io.Writer) io.Writer {
 	cmd, args, err := root.Find(args)
 	if err != nil || cmd.Flags().Lookup("log-format") == nil {
@@ -30,7 +30,11 @@ func stderrFor(root *cobra.Command, args []string, stderr io.Writer) io.Writer {
 	flags.SetOutput(io.Discard)
 	format := flags.String("log-format", os.Getenv("WEIR_LOG_FORMAT"), "")
 	ofUp := flags.String("hello-fd", "", "")
-	_ = flags.Parse(args) // cobra reports what is wrong
+	_ = flags.Parse(args)                                                // cobra reports what is wrong
+	if terminal.Bare(stderr) == stderrQueue.Out && cmd.Name() != "sim" { // The queue's timers would change a simulated run.
+		stderrQueue.JSON = *format == "json"
+		stderr = terminal.OnScreen(stderrQueue)
+	}
 	if *format != "json" {
 		return stderr
 	}

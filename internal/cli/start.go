@@ -209,7 +209,7 @@ func drainOnSignal(ctx context.Context, ofUp bool, abandon func()) (context.Cont
 				}
 				if draining || s != syscall.SIGINT && s != syscall.SIGTERM {
 					abandon()
-					supervisor.ExitWithAll(exit.Interrupted)
+					exitAtOnce(exit.Interrupted)
 				}
 				draining = true
 				cancel(exit.ErrInterrupted)
@@ -419,7 +419,7 @@ func (cfg *startConfig) serves(f *spec.File, role string) string {
 // other nodes take this one for alive until the process is gone.
 func exitBroken(stderr io.Writer, err error) {
 	sayFailure(stderr, exit.Disk, err.Error())
-	supervisor.ExitWithAll(exit.Disk)
+	exitAtOnce(exit.Disk)
 }
 
 // file says what the roles are: the one that was named, or one made of the program after --,

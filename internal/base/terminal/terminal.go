@@ -19,7 +19,7 @@ const enterScreen, leaveScreen = "\x1b[?1049h\x1b[?25l\x1b[?7l", "\x1b[?7h\x1b[?
 
 // Screen is a terminal that only shows text. Control characters in a record, in a program's output or in a name must not reach the
 // terminal. Our own go to the file itself (Bare).
-type Screen struct{ file *os.File }
+type Screen struct{ file io.Writer }
 
 // Write writes text, printable.
 func (s Screen) Write(text []byte) (int, error) {
@@ -31,14 +31,23 @@ func (s Screen) Write(text []byte) (int, error) {
 
 // OnScreen is w, or where that is a terminal a screen.
 func OnScreen(w io.Writer) io.Writer {
-	f, ok := w.(*os.File)
+	f, ok := fileOf(w)
 	if !ok {
 		return w
 	}
 	if _, err := unix.IoctlGetTermios(int(f.Fd()), platform.GetTermios); err != nil {
 		return w
 	}
-	return Screen{f}
+	return Screen{w}
+}
+
+// fileOf returns the file that w is, or that it is the queue of.
+func fileOf(w io.Writer) (*os.File, bool) {
+	if q, ok := w.(*Queue); ok {
+		w = q.Out
+	}
+	f, ok := w.(*os.File)
+	return f, ok
 }
 
 // Bare is w, or of a screen its file.
@@ -57,7 +66,7 @@ func Interactive(w io.Writer) bool {
 
 // Size is the size of a terminal, 80 by 24 where it does not say.
 func Size(w io.Writer) (columns, rows int) {
-	if f, ok := Bare(w).(*os.File); ok {
+	if f, ok := fileOf(Bare(w)); ok {
 		if ws, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ); err == nil && ws.Col > 0 && ws.Row > 0 {
 			return int(ws.Col), int(ws.Row)
 		}
