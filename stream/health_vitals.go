@@ -125,7 +125,7 @@ func (v *vitals) get() (health.Vitals, time.Time) {
 func (in *Inlet) health() (v health.Vitals, writing bool) {
 	v, _ = in.vitals.get()
 	if sink, ok := in.cfg.Handler.(*SinkHandler); ok {
-		writing = sink.writes.fill(&v)
+		writing = sink.writes.describe(&v)
 	}
 	return v, writing
 }

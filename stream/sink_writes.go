@@ -57,8 +57,8 @@ func (w *writeClock) end(stored bool) {
 	w.refusal = nil
 }
 
-// fill adds what is known of the writes to v, and reports whether one runs.
-func (w *writeClock) fill(v *health.Vitals) bool {
+// describe adds what is known of the writes to v, and reports whether one runs.
+func (w *writeClock) describe(v *health.Vitals) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	v.Stored = w.stored
