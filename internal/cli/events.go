@@ -13,9 +13,9 @@ func newEvents() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "events",
 		Short: "Show what has changed in the cluster",
-		Long: `events prints changes in the cluster: nodes that joined, left or died, elections and voters, pipeline states, and
-partition assignments. A node remembers the last 1,024 events that it saw itself. Older events have a - instead of a
-time.`,
+		Long: `events prints changes in the cluster: nodes that joined, left, died or were found sick, elections and voters, pipeline
+states, and partition assignments. A node remembers the last 1,024 events that it saw itself. Older events have a -
+instead of a time.`,
 		Example: "  weir events --follow",
 		Args:    cobra.NoArgs,
 	}

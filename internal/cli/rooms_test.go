@@ -47,22 +47,23 @@ node/dead                        <-
 node/job                         <- topology, stream, consensus
 node/api                         <- topology, node/job, node/dead
 node/page                        <- topology
-node/report                      <- topology, stream, stream/mux, gossip, consensus, node/api
+node/internal/sick               <- node/api
+node/report                      <- node/internal/sick, topology, stream, stream/mux, gossip, consensus, node/api
 node/host                        <- node/api
 node/why                         <- topology, stream, consensus, node/api, node/report
-node/metrics                     <- topology, stream, gossip, consensus, node/report
+node/metrics                     <- node/internal/sick, node/api, topology, stream, gossip, consensus, node/report
 node/peers                       <- topology, consensus, stream/mux, node/api
 node/orchestrator                <- topology, gossip, consensus, node/report
 node/names                       <- topology, consensus, node/api, node/spec
 node/links                       <- topology, stream, stream/mux, gossip, consensus
-node/runner                      <- topology, stream, stream/mux, stream/wire, consensus, node/api, node/report, node/worker, node/links, node/job, internal/connector
+node/runner                      <- node/internal/sick, topology, stream, stream/mux, stream/wire, consensus, node/api, node/report, node/worker, node/links, node/job, internal/connector
 node/internal/batch              <-
 node/internal/proposal           <- gossip, consensus, node/api
 node/internal/rotation           <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, node/internal/proposal
 node/processor                   <- node/internal/proposal, topology, stream, consensus, node/api, node/job, node/peers, internal/connector/endpoint
 node/internal/jobs               <- topology, gossip, consensus, node/api, node/job, node/names, node/peers, node/processor, node/internal/batch, node/internal/proposal, internal/connector/endpoint
 node/letters                     <- node/internal/batch, topology, stream, consensus, node/api, node/dead, node/job, node/names, node/peers, node/runner
-node/admin                       <- node/internal/jobs, node/internal/proposal, topology, stream, gossip, consensus, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
+node/admin                       <- node/internal/sick, node/internal/jobs, node/internal/proposal, topology, stream, gossip, consensus, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
 node                             <- all of the above
 internal/run/local               <- topology, node
 internal/run/passes              <- topology, stream, node, node/api, node/sink, node/spec, node/tap, internal/connector, internal/connector/kinds, internal/run/local

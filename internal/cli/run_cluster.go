@@ -51,6 +51,7 @@ type clusterRun struct {
 	config   node.Config       // of the node here: its roles, memory, log and listeners
 	file     *spec.File        // of the pipeline; nil: it has no whole role
 	hasty    bool              // a part of the result is of no use, so an interrupt does not wait for the records in flight
+	sumsUp   bool              // the verb writes a summary, which names the sick nodes
 
 	// fit may change or refuse the pipeline before it is applied; nil: it stays as it is.
 	fit func(*topology.Pipeline, api.Status) error
@@ -140,6 +141,9 @@ func (r *clusterRun) begin(ctx, alive context.Context) error {
 // follow watches the pipeline to its end.
 func (r *clusterRun) follow(ctx, alive context.Context) error {
 	var stopped error // why the taps were stopped
+	if !r.sumsUp {
+		defer r.saySick(alive)
+	}
 	warned := warnings{run: r, had: make(map[topology.NodeID]int)}
 	defer warned.fetch(alive, true)
 	for began, done := time.Now(), ctx.Done(); ; {

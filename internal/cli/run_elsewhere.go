@@ -66,6 +66,7 @@ func (r *localRun) runOn(ctx context.Context, c *cluster) supervisor.Outcome {
 	var out supervisor.Outcome
 	r.plan[0].ID = run.pipeline.Name
 	run.fit = fitWhole
+	run.sumsUp = true
 	run.look = func(st api.Status) {
 		st = r.ownStatus(st, run.pipeline.Name)
 		p, now := pipelineOf(st, r.spec.Pipeline.Name), time.Now()

@@ -225,6 +225,7 @@ func (r *localRun) conclude(out supervisor.Outcome) error {
 		writeSummary(r.con.Out, figs, r.meter.Status, out.Kill, r.cfg)
 		writeResults(r.con.Out, r.spec, r.plan)
 	}
+	warnSick(r.con.Out, figs.Sick)
 	warnMissing(r.con.Out, figs.Missing)
 	writeAside(r.con.Out, "weir: warning: ", pipelineOf(r.meter.Status, r.spec.Pipeline.Name))
 	unread := node.Unreadable(pipelineOf(r.meter.Status, r.spec.Pipeline.Name))

@@ -45,6 +45,7 @@ type figures struct {
 
 	Replayed *replayFigures `json:"replayed,omitempty"` // only with --replay-dead
 	Missing  []api.Missing  `json:"missing,omitempty"`
+	Sick     []api.SickNode `json:"sick_nodes,omitempty"`
 }
 
 // leaderGap is how long after k the next leader committed its first entry; false: not yet.
@@ -79,6 +80,7 @@ func figuresOf(st api.Status, pipeline string, k supervisor.Kill) figures {
 	f.LinesIn, f.LinesOut = p.LinesIn, p.LinesOut
 	f.Duplicates, f.Missing = p.Duplicates, p.Missing
 	f.FailedLines = p.FailedLines
+	f.Sick = p.Sick
 	for _, t := range p.Taps {
 		f.Files = f.Files.Plus(t.Files)
 		f.SetAside += t.SetAside

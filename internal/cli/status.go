@@ -210,6 +210,7 @@ func writePipelines(b *strings.Builder, ps []api.Pipeline) {
 			name := p.Name + "/" + d.Role
 			fmt.Fprintf(b, "%s: dead letters: %s: weir dead list %s\n", name, count(uint64(d.Letters)), name)
 		}
+		writeSick(b, p.Name, p.Sick)
 		writeAside(b, "", p)
 		for _, m := range p.Missing {
 			fmt.Fprintf(b, "%s: %s\n", p.Name, missingText(m))

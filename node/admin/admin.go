@@ -74,7 +74,7 @@ func New(cfg Config) *Admin {
 	return &Admin{
 		cfg: cfg, proposer: proposer, monitor: m, recovery: r, follower: follower{&cfg}, tokens: tokens{proposer},
 		jobs:   jobs.New(cfg.Self.ID, cfg.Consensus, cfg.Gossip, cfg.Peers, func() []job.Work { return cfg.Runner.Jobs.All() }),
-		events: &eventLog{cfg.Self, cfg.Consensus, peers.NewJournal[api.Event](eventsMax)},
+		events: &eventLog{self: cfg.Self, log: cfg.Consensus, events: peers.NewJournal[api.Event](eventsMax)},
 	}
 }
 
@@ -83,7 +83,7 @@ func (a *Admin) Answers() map[string]peers.Answer {
 	answers := map[string]peers.Answer{
 		"status": a.monitor.answerStatus, "sample": peers.Once(a.monitor.answerSample), "node": peers.Once(a.monitor.answerNode),
 		"state": a.recovery.answerState, "drain": a.answerDrain, "end": answerEnd, "peek": a.follower.answerPeek, "logs": a.follower.answerLogs,
-		"jobs/work": peers.Once(a.jobs.AnswerWork), "digests": peers.Once(a.answerDigests),
+		"jobs/work": peers.Once(a.jobs.AnswerWork), "digests": peers.Once(a.answerDigests), kindHealth: peers.Once(a.events.answerHealth),
 	}
 	maps.Copy(answers, a.cfg.Letters.Answers())
 	return answers
@@ -135,7 +135,7 @@ func (a *Admin) Recover(ctx context.Context, ask api.Recover) (api.Recovery, err
 	return a.recovery.run(ctx, ask)
 }
 
-// WatchEvents turns the changes since a State into events until ctx is done.
+// WatchEvents turns the changes since a State, and what the senders of this node find, into events until ctx is done.
 func (a *Admin) WatchEvents(ctx context.Context, before *consensus.State) error {
 	return a.events.watch(ctx, before)
 }

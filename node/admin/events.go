@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/consensus"
@@ -32,6 +33,8 @@ type eventLog struct {
 	self   topology.Node
 	log    *consensus.Consensus
 	events *peers.Journal[api.Event]
+	index  atomic.Uint64 // The journal has the events of the log up to this entry.
+	health healthNews
 }
 
 // watch adds the events of each new State until ctx is done.
@@ -48,6 +51,7 @@ func (l *eventLog) watch(ctx context.Context, before *consensus.State) error {
 			}
 		}
 		l.events.Add(events...)
+		l.index.Store(now.Index)
 		before = now
 		return false
 	})
@@ -108,6 +112,11 @@ func eventsBetween(old, now *consensus.State) (es []api.Event) {
 			continue
 		}
 		pipelineChanges(was, is, func(name, text string, args ...any) { add("pipeline", name, text, args...) })
+		for _, e := range is.Ejected {
+			if _, already := was.Ejection(e.Role, e.Node); !already {
+				add("node", string(e.Node), "hands its share of %s/%s to other nodes, until its next probe", is.Name, e.Role)
+			}
+		}
 		claimChanges(was, is, func(name, text string, args ...any) { add("claim", name, text, args...) })
 	}
 	for _, name := range availableOnlyIn(now, old) {
@@ -229,7 +238,8 @@ func (l *eventLog) serve(ctx context.Context, in *eventsAfter, send api.SendEven
 			if i+1 < len(events) && events[i+1].Index == e.Index {
 				id = "" // who reconnects between the events of one entry gets them all
 			}
-			if e.Index <= heard() {
+			// An event of health may come after the client has heard of its entry.
+			if e.Index < heard() || e.Index == heard() && e.Kind != kindHealth {
 				continue
 			}
 			if err := send(id, &e); err != nil {

@@ -25,11 +25,11 @@ type LogLine struct {
 	Missed int       `json:"missed,omitempty"` // lines before it that were not kept or sent
 }
 
-// Event is a change in the cluster, as the log has it.
+// Event is a change in the cluster. All kinds but health come from the log.
 type Event struct {
 	Index uint64    `json:"index"`         // of the entry of the log
 	Time  time.Time `json:"time,omitzero"` // when the node that tells of it saw it; zero: before it was in the cluster
-	Kind  string    `json:"kind"`          // node, leader, voters, log, secret, pipeline, claim, processor or job
+	Kind  string    `json:"kind"`          // node, leader, voters, log, secret, pipeline, claim, health, processor or job
 	Name  string    `json:"name"`          // of the node, pipeline, pipeline/role or pipeline/job
 	Text  string    `json:"text"`
 }

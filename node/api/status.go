@@ -147,6 +147,8 @@ type Pipeline struct {
 	Lag      []Lag     `json:"lag,omitempty" doc:"the sum over its taps, one for each unit; absent if no tap knows its lag"`
 	RoleLags []RoleLag `json:"role_lags,omitempty" doc:"one for each tap that measures its lag"`
 	Behind   bool      `json:"behind,omitempty" doc:"a tap is far behind its input, whatever the state is"`
+
+	Sick []SickNode `json:"sick_nodes,omitempty" doc:"one for each role and node, also if it has recovered"`
 }
 
 // Missing is a key, a column or a field of an aggregate for which more than half of the lines had no value.

@@ -8,6 +8,8 @@ type Why struct {
 	Nodes  []NodeLoad `json:"nodes" doc:"those that answered, the busiest first"`
 	Silent []string   `json:"silent,omitempty" doc:"nodes that did not answer in time"`
 	Dead   []string   `json:"dead_nodes,omitempty" doc:"nodes that have died and were not evicted"`
+
+	Sick map[string][]SickNode `json:"sick_nodes,omitempty" doc:"nodes that are sick now, by pipeline"`
 }
 
 // Limit is why a pipeline is not faster.
@@ -36,6 +38,7 @@ const (
 	CauseSlowTap     Cause = "slow-tap"
 	CauseSkewedKey   Cause = "skewed-key"
 	CauseSlowNode    Cause = "slow-node"
+	CauseSickNode    Cause = "sick-node"
 	CauseMemory      Cause = "memory"
 	CauseRetry       Cause = "retry"
 	CauseRate        Cause = "rate"

@@ -12,6 +12,8 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
+	"weir/node/api"
+	"weir/node/internal/sick"
 	"weir/node/report"
 	"weir/stream"
 	"weir/topology"
@@ -84,6 +86,12 @@ var (
 	farBehind = describe("tap_behind", "1 if the tap is far behind its input.", "node", "pipeline", "role")
 )
 
+// The metrics of sick nodes. node is the sender that has judged peer, a node of role.
+var (
+	peerSick = describe("peer_sick", "1 while the peer is sick, and 0 after that.", "node", "pipeline", "role", "peer", "cause")
+	takenOut = describe("peer_taken_out_total", "How often the peer was taken out of its role.", "node", "pipeline", "role", "peer")
+)
+
 // Describe is part of prometheus.Collector. It describes nothing, since each registry is used once.
 func (Scrape) Describe(chan<- *prometheus.Desc) {}
 
@@ -141,9 +149,19 @@ func (out samples) node(n report.Node) {
 		key := [2]string{r.Pipeline, r.Role}
 		roles[key] = r.Plus(roles[key])
 	}
+	found := make(map[string][]api.SickNode) // by pipeline, since several edges may lead to one role
 	for _, r := range roles {
 		out.role(id, r)
 		out.lag(id, r)
+		for _, e := range r.Edges {
+			found[r.Pipeline] = sick.Merge(found[r.Pipeline], e.Sick)
+		}
+	}
+	for pipeline, peers := range found {
+		for _, peer := range peers {
+			out.flag(peerSick, !peer.Over(), id, pipeline, peer.Role, peer.Node, peer.Cause)
+			out.counter(takenOut, float64(peer.Times), id, pipeline, peer.Role, peer.Node)
+		}
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []string) api.Pipeline {
 	out := api.Pipeline{
 		Name: p.Name, Version: p.Version, Graph: p.Graph.String(), Roles: p.Graph.Roles(), State: "running", Paused: Paused(p), Ending: ending(p),
-		Taps: v.partitions(p), Missing: v.missing(p.Pipeline), Dead: v.deadLetters(s, p.Name), FailingRoles: v.failingRoles(p.Name),
+		Taps: v.partitions(p), Missing: v.missing(p.Pipeline), Dead: v.deadLetters(s, p.Name), Sick: v.sickNodes(s, p), FailingRoles: v.failingRoles(p.Name),
 	}
 	ends, undone := make(map[string]bool), slices.ContainsFunc(out.Taps, func(t api.Tap) bool { return !t.Done })
 	waits := append(stranded(s, p), silent...)
@@ -74,7 +74,8 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 	case why != "":
 		out.State, out.Reason = "waiting", why
 	default:
-		out.Reason = cmp.Or(v.absent(s, lossy), strings.Join(lossyWaits, "; "), v.unfit(s, p), v.atRate(p), v.gathering(p), v.buffering(p))
+		out.Reason = cmp.Or(v.absent(s, lossy), strings.Join(lossyWaits, "; "), v.unfit(s, p), v.longWrites(s, p.Name),
+			v.atRate(p), v.gathering(p), v.buffering(p))
 	}
 	addLags(&out)
 	return out

@@ -14,6 +14,7 @@ import (
 	"weir/consensus"
 	"weir/internal/base/field"
 	"weir/node/api"
+	"weir/node/internal/sick"
 	"weir/stream"
 	"weir/stream/mux"
 	"weir/topology"
@@ -78,6 +79,8 @@ type Role struct {
 	LossyLinks []string `json:"lossy_links,omitempty"` // as Links, for its lossy edges
 	ErrLost    uint64   `json:"err_lost,omitempty"`    // lines of stderr that port err lost
 
+	Hung time.Duration `json:"hung,omitempty"` // how long the present write of a sink has lasted, from 1 s on
+
 	Fields []field.Count `json:"fields,omitempty"` // of its columns, or of its aggregate
 
 	Times       stream.Times `json:"times"`
@@ -106,6 +109,7 @@ type Edge struct {
 	Latency map[int]uint64 `json:"latency,omitempty"` // records by bucket of stream's histogram
 	Keys    field.Count    `json:"keys,omitzero"`     // of the lines of a keyed edge
 	Cramped Cramped        `json:"cramped,omitzero"`
+	Sick    []api.SickNode `json:"sick_nodes,omitempty"` // of the role downstream
 }
 
 // Cramped is a far link that could carry more if a node had more memory. The zero value means that there is none.
@@ -126,6 +130,9 @@ func NewEdge(pipeline string, st stream.EdgeStats) Edge {
 	}}
 	if st.Cramped != nil {
 		e.Cramped = Cramped(*st.Cramped)
+	}
+	for _, f := range st.Sick {
+		e.Sick = append(e.Sick, sick.Of(st.Edge.To, f))
 	}
 	e.Keys = field.Count{Lines: st.KeyLines, Missing: st.NoKey, Near: st.NearKey}
 	if !st.FirstRedelivered.IsZero() {
@@ -151,6 +158,7 @@ func (e *Edge) add(o Edge, present bool) {
 		e.WaitingSlots = max(e.WaitingSlots, o.WaitingSlots) // each sender has the same slots
 		e.Cramped = cmp.Or(e.Cramped, o.Cramped)
 	}
+	e.Sick = sick.Merge(e.Sick, o.Sick)
 	e.Acked += o.Acked
 	e.Nacked += o.Nacked
 	e.NoKeyLines += o.NoKeyLines

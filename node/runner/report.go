@@ -8,6 +8,7 @@ import (
 
 	"weir/internal/base/field"
 	"weir/node/api"
+	"weir/node/internal/sick"
 	"weir/node/report"
 	"weir/stream"
 )
@@ -74,6 +75,7 @@ func (rr *roleRun) report() report.Role {
 		st := rr.inlet.Stats()
 		out.Times, out.Handled, out.Bytes, out.Dead = rr.inlet.Times(), st.Handled, st.Bytes, st.Dead
 		out.FailedLines = rr.failedLines.Load()
+		out.Hung = st.Hung
 		if st.Hangs {
 			out.Stuck = st.Stuck
 		}
@@ -143,6 +145,7 @@ func (is *injections) count(in *Injection) {
 	for i := range r.Edges {
 		r.Edges[i].Links, r.Edges[i].InflightRecords, r.Edges[i].CreditUsed, r.Edges[i].CreditLimit = 0, 0, 0, 0
 		r.Edges[i].SuspectRecords, r.Edges[i].RetryRecords, r.Edges[i].WaitingSlots, r.Edges[i].Cramped = 0, 0, 0, report.Cramped{}
+		r.Edges[i].Sick = sick.Ended(r.Edges[i].Sick)
 	}
 	key := Key{in.Pipeline, in.Tap}
 	is.mu.Lock()

@@ -36,6 +36,7 @@ type role struct {
 	work
 	parts   []part
 	in, out []*edge
+	sick    []api.SickNode
 }
 
 // part is a role on one node.

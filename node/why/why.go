@@ -37,6 +37,7 @@ type Sample struct {
 // Explain returns the figures and the limit of one pipeline; "" = of all.
 func Explain(s *consensus.State, samples map[topology.NodeID]Sample, only string) api.Why {
 	out := api.Why{Limits: []api.Limit{}, Roles: []api.RoleLoad{}, Edges: []api.EdgeLoad{}, Nodes: []api.NodeLoad{}}
+	out.Sick = make(map[string][]api.SickNode)
 	survey := report.Survey{Last: make(map[topology.NodeID]report.Node), Answered: make(map[topology.NodeID]bool)}
 	for _, id := range slices.Sorted(maps.Keys(samples)) {
 		now := samples[id].After
@@ -57,6 +58,10 @@ func Explain(s *consensus.State, samples map[topology.NodeID]Sample, only string
 		load := measure(p, samples)
 		load.roster, load.silent, load.processors = s.Roster, silent, s.Processors
 		status := survey.Pipeline(s, p, nil)
+		if sick := slices.DeleteFunc(slices.Clone(status.Sick), api.SickNode.Over); len(sick) > 0 {
+			out.Sick[p.Name] = sick
+			load.noteSick(sick)
+		}
 		limit := withLags(load.limit(status), status)
 		limit.Pipeline = p.Name
 		out.Limits = append(out.Limits, limit)

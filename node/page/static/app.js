@@ -9,6 +9,7 @@ import { Jobs } from "./jobs.js";
 import { Lags } from "./lag.js";
 import { Missing, Nodes } from "./nodes.js";
 import { Role } from "./role.js";
+import { Sick } from "./sick.js";
 import { keep, Time } from "./time.js";
 import { Token } from "./token.js";
 import { Totals } from "./totals.js";
@@ -56,6 +57,7 @@ function Pipeline({ pipeline: p, limits }) {
     </header>
     <${Totals} pipelines=${[p]} />
     <${Lags} pipeline=${p} />
+    <${Sick} pipeline=${p} />
     ${p.reason && !limits.length && html`<p class="reason">${p.reason}</p>`}
     ${limits.map((l) => html`<p class="why">${l.text} <span class="quiet">${l.advice}</span></p>`)}
     <${Graph} pipeline=${p} />

@@ -14,7 +14,8 @@ export function hear() {
   source.onmessage = (message) => {
     const e = JSON.parse(message.data);
     e.ms = Date.parse(e.time); // NaN: the event is older than the node
-    e.id = message.lastEventId; // a cluster that was started anew has the same indices, but other ids
+    // A cluster that was started anew has the same indices, but other ids. A node's health may change often at one index.
+    e.id = e.kind === "health" ? e.time : message.lastEventId;
     if (events.value.some((old) => old.id === e.id && old.index === e.index && old.name === e.name && old.text === e.text)) return;
     events.value = [e, ...events.value].slice(0, eventsMax);
   };

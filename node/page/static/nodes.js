@@ -2,6 +2,7 @@
 import { Act } from "./act.js";
 import { rate, status } from "./cluster.js";
 import { bytes, html, percent } from "./html.js";
+import { Causes } from "./sick.js";
 import { token } from "./token.js";
 
 export function Missing() {
@@ -23,7 +24,7 @@ export function Nodes() {
         <th class="figure">CPU</th>${token.value && html`<td></td>`}</tr></thead>
       <tbody>${st.nodes.map((n) => html`<tr key=${n.id} class=${n.state}>
         <td><b>${n.id}</b></td>
-        <td><span class="state ${n.state}">${n.state}</span></td>
+        <td><span class="state ${n.state}">${n.state}</span><${Causes} pipelines=${st.pipelines} node=${n.id} /></td>
         <td class="roles">${n.roles.map((r) => r.split("/").at(-1)).join(", ")}</td>
         <td>${n.leader ? "leader" : n.vote_lost ? "lost" : n.voter ? "voter" : ""}</td>
         ${n.state === "dead" || n.state === "left" ? html`<td></td><td></td><td></td>` : html`

@@ -1,0 +1,69 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"weir/consensus"
+	"weir/internal/base/health"
+	"weir/node/api"
+	"weir/node/internal/sick"
+	"weir/topology"
+)
+
+// longWrite is how long a write must have lasted for the status to name it. A busy store often takes a second or two.
+const longWrite = 3 * time.Second
+
+// sickNodes sums up what all senders, and the log, have against the nodes of a pipeline.
+func (v Survey) sickNodes(s *consensus.State, p consensus.Pipeline) []api.SickNode {
+	all := v.findings(s, p.Name)
+	for _, e := range p.Ejected {
+		// A node that cannot start a role ejects itself, so no sender may know of it. Any finding of a sender prevails over this one.
+		why := cmp.Or(v.Last[e.Node].Idle[p.Name+"/"+e.Role], "weir logs "+e.Role+" says why")
+		all = append(all, sick.Of(e.Role, health.Finding{Node: string(e.Node), Cause: health.Failing, Evidence: why, Over: true, Times: 1}))
+	}
+	all = sick.Merge(all)
+	for i, n := range all {
+		id := topology.NodeID(n.Node)
+		if _, admitted := s.Node(id); !admitted {
+			all[i] = sick.In(api.SickGone, n)
+		} else if _, ejected := p.Ejection(n.Role, id); ejected {
+			all[i] = sick.In(api.SickOut, n)
+		}
+	}
+	return all
+}
+
+// findings lists the findings of all senders of a pipeline.
+func (v Survey) findings(s *consensus.State, pipeline string) (all []api.SickNode) {
+	for id, node := range v.Last {
+		_, admitted := s.Node(id)
+		for _, r := range node.Roles {
+			if r.Pipeline != pipeline {
+				continue
+			}
+			for _, e := range r.Edges {
+				if !admitted {
+					e.Sick = sick.Ended(e.Sick)
+				}
+				all = append(all, e.Sick...)
+			}
+		}
+	}
+	return all
+}
+
+// longWrites names the sinks whose present write has lasted long; "" means none.
+func (v Survey) longWrites(s *consensus.State, pipeline string) string {
+	var texts []string
+	for _, node := range s.Roster {
+		for _, r := range v.Last[node.ID].Roles {
+			if r.Pipeline == pipeline && r.Hung >= longWrite && v.Answered[node.ID] {
+				texts = append(texts, fmt.Sprintf("a write of role %s on node %s has lasted %v", r.Role, node.ID, r.Hung.Truncate(time.Second)))
+			}
+		}
+	}
+	return strings.Join(texts, "; ")
+}

@@ -1,0 +1,53 @@
+package report
+
+import (
+	"testing"
+	"time"
+
+	"weir/consensus"
+	"weir/consensus/state"
+	"weir/internal/base/health"
+	"weir/stream"
+	"weir/topology"
+)
+
+func TestSickNodes(t *testing.T) {
+	type bySender = map[topology.NodeID]health.Finding
+	early := time.Unix(1, 0)
+	out := health.Finding{Node: "d", Cause: health.Failing, Evidence: "no model", Since: early, Out: true, Times: 1}
+	moving := out
+	moving.Move = true
+	gone := out
+	gone.Node = "x"
+	back := health.Finding{Node: "d", Cause: health.Hung, Evidence: "no disk", Since: early.Add(time.Second), Over: true, Times: 3}
+	slow := health.Finding{Node: "d", Cause: health.Slow, Evidence: "3 s"}
+	const isOut = "node d is taken out of role w, and gets only probes: "
+	for name, c := range map[string]struct {
+		found   bySender
+		ejected bool
+		want    string
+	}{
+		"senders agree":    {bySender{"a": out, "b": out}, false, isOut + "no model"},
+		"senders disagree": {bySender{"a": back, "b": out}, false, "node d is taken out of role w (3 times), and gets only probes: no model"},
+		"slow":             {bySender{"a": slow}, false, "node d is slow in role w, and gets less work: 3 s"},
+		"sender gone":      {bySender{"x": out}, false, "node d was taken out of role w, and gets its share again: no model"},
+		"node gone":        {bySender{"a": gone}, false, "node x was taken out of role w, and has left the cluster: no model"},
+		"keys wait":        {bySender{"a": moving}, false, "node d is taken out of role w, and its keys wait for the leader to move them: no model"},
+		"keys have moved":  {bySender{"a": moving}, true, isOut + "no model"},
+		"ejected itself":   {nil, true, isOut + "cannot open"},
+	} {
+		p := consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p"}}
+		if c.ejected {
+			p.Ejected = []state.Ejection{{Role: "w", Node: "d"}}
+		}
+		v := Survey{Last: map[topology.NodeID]Node{"d": {Idle: map[string]string{"p/w": "cannot open"}}}}
+		for id, f := range c.found {
+			edge := NewEdge("p", stream.EdgeStats{Edge: topology.Edge{From: "in", To: "w"}, Sick: []health.Finding{f}})
+			v.Last[id] = Node{Roles: []Role{{Pipeline: "p", Role: "in", Edges: []Edge{edge}}}}
+		}
+		s := &consensus.State{Roster: []topology.Node{{ID: "a"}, {ID: "b"}, {ID: "d"}}}
+		if got := v.Pipeline(s, p, nil).Sick; len(got) != 1 || got[0].Text != c.want {
+			t.Errorf("%s: %+v, want %q", name, got, c.want)
+		}
+	}
+}

@@ -1,0 +1,49 @@
+package why
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"weir/consensus"
+	"weir/internal/base/health"
+	"weir/node/api"
+	"weir/node/report"
+	"weir/stream"
+	"weir/topology"
+)
+
+// TestHungWrite has a write hang on d, one of a sink's two nodes.
+func TestHungWrite(t *testing.T) {
+	graph, _ := topology.Parse("in -> out")
+	p := topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{{Name: "in", Kind: topology.KindTap}, {Name: "out", Kind: topology.KindSink}}}
+	s := &consensus.State{
+		Pipelines: []consensus.Pipeline{{Pipeline: p}},
+		Roster:    []topology.Node{{ID: "a", Roles: []string{"in"}}, {ID: "c", Roles: []string{"out"}}, {ID: "d", Roles: []string{"out"}}},
+	}
+	for name, c := range map[string]struct {
+		peer  time.Duration
+		found []health.Finding
+		cause api.Cause
+		want  string
+	}{
+		"not judged yet": {0, nil, api.CauseSickNode, "A write on node d has lasted 7 s, while none is late on c."},
+		"all alike":      {6 * time.Second, nil, api.CauseSlowSink, "durable. A write on node d has lasted 7 s."},
+		"taken out":      {0, []health.Finding{{Node: "d", Out: true}}, api.CauseNone, "it keeps up"},
+		"owns keys":      {0, []health.Finding{{Node: "d", Out: true, Move: true}}, api.CauseSickNode, "keys wait for node d"},
+	} {
+		edge := report.NewEdge("p", stream.EdgeStats{Edge: graph.Edges[0], Sick: c.found})
+		samples := make(map[topology.NodeID]Sample)
+		for id, r := range map[topology.NodeID]report.Role{
+			"a": {Pipeline: "p", Role: "in", Tap: true, Edges: []report.Edge{edge}},
+			"c": {Pipeline: "p", Role: "out", Begun: true, Hung: c.peer},
+			"d": {Pipeline: "p", Role: "out", Begun: true, Hung: 7 * time.Second},
+		} {
+			samples[id] = Sample{After: report.Node{ID: id, Roles: []report.Role{r}}, Took: Window}
+		}
+		got := Explain(s, samples, "")
+		if l := got.Limits[0]; l.Cause != c.cause || !strings.Contains(l.Text, c.want) || len(got.Sick["p"]) != len(c.found) {
+			t.Errorf("%s: %+v, %+v", name, l, got.Sick)
+		}
+	}
+}
