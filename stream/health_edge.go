@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"weir/internal/base/health"
-	"weir/internal/base/wait"
 	"weir/topology"
 )
 
@@ -139,8 +138,8 @@ func (h *edgeHealth) takeOut(s *Sender, verdict health.Verdict, now time.Time) {
 	news := n.Standing != health.Out
 	n.overdue = n.overdue || hung
 	// A receiver that retries keyed records may read its link no further. A new link begins with the verdict.
-	if s.win.records > 0 && (hung || news && h.e.keyed != nil) {
-		wait.Raise(s.evicted)
+	if hung || news && h.e.keyed != nil {
+		s.evict(now)
 	}
 	if !news {
 		return

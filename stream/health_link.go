@@ -26,6 +26,8 @@ type linkHealth struct {
 	probeSent time.Time // It is zero while no probe is under way.
 
 	failedIdle uint64 // The node had failed so often when it last had no records of a keyed edge.
+	base       uint64 // The window has had this base since baseAt, as far as evict has seen.
+	baseAt     time.Time
 }
 
 // sick reports whether the peer gets only probes.
@@ -140,6 +142,24 @@ func (s *Sender) sendsProbe() {
 	s.o.alarm.set(now.Add(reviewEvery), now)
 }
 
+// evict ends a link to take its records back. If these have one attempt, they must not run again. So it waits while the node still
+// gives them up.
+func (s *Sender) evict(now time.Time) {
+	h := &s.health
+	if s.win.records == 0 {
+		return
+	}
+	if h.base != s.win.base || h.baseAt.IsZero() {
+		h.base = s.win.base
+		h.baseAt = now
+	}
+	if stuck := h.baseAt.Add(health.HungAfter); s.e.health.kind().Once && h.Hung == 0 && now.Before(stuck) {
+		s.o.alarm.set(stuck, now)
+		return
+	}
+	wait.Raise(s.evicted)
+}
+
 func (s *Sender) ownsSlots() bool {
 	return s.e.keyed != nil && slices.Contains(s.e.keyed.owners[:], s.peer)
 }
@@ -155,8 +175,8 @@ func (s *Sender) followOwners(now time.Time) {
 		return
 	}
 	owns := s.ownsSlots()
-	if !owns && s.win.records > 0 && h.Standing != health.Alone { // The new owners would wait for its acks.
-		wait.Raise(s.evicted)
+	if !owns && h.Standing != health.Alone { // The new owners would wait for its acks.
+		s.evict(now)
 	}
 	if s.win.records == 0 {
 		h.failedIdle = h.Failed

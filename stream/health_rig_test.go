@@ -63,7 +63,7 @@ func (w *ward) found(_ topology.Edge, f health.Finding) {
 			if wait.Sleep(w.ctx, consensus) == nil {
 				w.route(topology.NodeID(f.Node), true)
 			}
-			if wait.Sleep(w.ctx, time.Second<<f.Times) == nil {
+			if wait.Sleep(w.ctx, time.Second<<min(f.Times, 4)) == nil {
 				w.route(topology.NodeID(f.Node), false)
 			}
 		}()

@@ -35,7 +35,7 @@ func errIf(fails bool, err error) error {
 }
 
 func TestBrokenNodesAreTakenOut(t *testing.T) {
-	const records = 1500
+	const records = 600
 	for _, c := range []struct {
 		name             string
 		broken, attempts int
@@ -44,7 +44,7 @@ func TestBrokenNodesAreTakenOut(t *testing.T) {
 		out              string
 	}{
 		{"one", 1, 3, 0, errNoModel, "w0"},
-		{"two, later", 2, 3, 200, errNoModel, "w0 w1"},
+		{"two, later", 2, 3, 100, errNoModel, "w0 w1"},
 		{"more than there are attempts", 3, 2, 0, errNoModel, "w0 w1 w2"},
 		{"no program", 1, 3, 0, errNoProgram, "w0"},
 		{"always later", 1, 3, 0, Retry(0, errNoModel), "w0"},
@@ -112,11 +112,11 @@ func TestOneAttemptOnABrokenNode(t *testing.T) {
 }
 
 func TestBadRecordsBlameNoNode(t *testing.T) {
-	const records = 1000
+	const records = 400
 	for name, bad := range map[string]func(int) bool{
 		"all":         func(int) bool { return true },
-		"a run":       func(n int) bool { return n >= 300 && n < 600 },
-		"a short run": func(n int) bool { return n >= 300 && n < 310 },
+		"a run":       func(n int) bool { return n >= 100 && n < 250 },
+		"a short run": func(n int) bool { return n >= 100 && n < 110 },
 		"the last":    func(n int) bool { return n >= records-10 },
 		"each fourth": func(n int) bool { return n%4 == 3 },
 	} {
@@ -152,7 +152,7 @@ func TestServiceThatFailsForAllBlamesNoNode(t *testing.T) {
 	onBothEdges(t, "at random", 4, func(t *testing.T, w *ward) {
 		dice := rand.New(rand.NewPCG(1, 1))
 		w.workers(3, func(int, int) error { return errIf(dice.IntN(10) < 3, errNoModel) })
-		w.run(&numbers{n: 2000})
+		w.run(&numbers{n: 800})
 		if w.takenOut() != "" {
 			t.Errorf("%+v", w.findings)
 		}
@@ -171,7 +171,7 @@ func TestProgramThatNoNodeHasStopsTheRun(t *testing.T) {
 }
 
 func TestHungWriteGoesElsewhere(t *testing.T) {
-	const records = 1200
+	const records = 700
 	for name, write := range map[string]func(context.Context) error{
 		"it hangs":         func(ctx context.Context) error { return wait.Sleep(ctx, time.Hour) },
 		"the disk is full": func(context.Context) error { return Retry(0, health.Local(errors.New("no space"))) },

@@ -147,7 +147,12 @@ func (r *Receiver) noteStanding(s health.Standing) {
 		maps.DeleteFunc(in.blames, func(_ ID, b blame) bool { return b.letter == nil })
 	}
 	in.mu.Unlock()
-	if sink, ok := in.cfg.Handler.(*SinkHandler); ok && s == health.Out {
+	r.abandonWrite()
+}
+
+// abandonWrite ends a sink's Write if the sender has taken this node out. Such a sender ends its link to take the records back.
+func (r *Receiver) abandonWrite() {
+	if sink, ok := r.in.cfg.Handler.(*SinkHandler); ok && r.standing.Load() == uint32(health.Out) {
 		sink.writes.abandon()
 	}
 }

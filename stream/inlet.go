@@ -212,6 +212,7 @@ func (in *Inlet) Serve(ctx context.Context, l *Incoming, from topology.NodeID) e
 	if err != nil {
 		return errors.Join(err, l.Refuse(wire.CodeRefused, err.Error()))
 	}
+	defer r.abandonWrite()
 	defer in.close(r)
 	if older != nil {
 		older.fail(errors.New("a newer generation of the link is here"))

@@ -87,11 +87,11 @@ func (w *writeClock) abandonable(parent context.Context) context.Context {
 	return w.ctx
 }
 
-// abandon ends a Write that hangs. Another node has its records, so a late success could overwrite newer ones.
+// abandon ends the present Write. Another node has its records, so a late success could overwrite newer ones.
 func (w *writeClock) abandon() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.cancel != nil && !w.began.IsZero() && time.Since(w.began) >= hungMin {
+	if w.cancel != nil && !w.began.IsZero() {
 		w.cancel(errSick)
 	}
 }
