@@ -94,6 +94,10 @@ func (h *edgeHealth) kind() health.Edge {
 	return health.Edge{Keyed: h.e.keyed != nil, Once: h.e.quarantine.attempts == 1}
 }
 
+func (h *edgeHealth) ownsSlots(id topology.NodeID) bool {
+	return h.e.keyed != nil && slices.Contains(h.e.keyed.owners[:], id)
+}
+
 // anyWell reports whether a node that is not sick takes records.
 func (h *edgeHealth) anyWell() bool {
 	return slices.ContainsFunc(h.e.senders, func(s *Sender) bool { return !s.sick() && !s.draining })
@@ -115,7 +119,14 @@ func (h *edgeHealth) review(now time.Time) {
 			h.peers = append(h.peers, &s.health.Node)
 		}
 	}
-	alone := len(e.senders) < 2 && !h.awaitsLinks() || e.o.routes[e.edge].Pinned
+	alone := len(e.senders) < 2 && !h.awaitsLinks()
+	switch {
+	case e.keyed != nil && (e.o.routes[e.edge].Pinned || e.o.cfg.OnHealth == nil):
+		alone = true
+	case h.hasStandby():
+		alone = false
+		h.peers = append(h.peers, &health.Node{Name: "its standby", Through: now})
+	}
 	for _, s := range e.senders {
 		n := s.health.nodeHealth
 		verdict := health.Verdict{Standing: health.Alone}
@@ -129,6 +140,21 @@ func (h *edgeHealth) review(now time.Time) {
 		}
 		s.followStanding(now)
 	}
+}
+
+// hasStandby reports whether the edge leads to an ordered role that may move. Its other nodes have no links, and count as an idle peer.
+// If the order has just moved, a second failure is taken for the input's.
+func (h *edgeHealth) hasStandby() bool {
+	k := h.e.keyed
+	if k == nil || k.key.Kind != topology.KeyAll {
+		return false
+	}
+	for id, n := range h.nodes {
+		if id != k.owners[0] && n.Standing == health.Out {
+			return false
+		}
+	}
+	return true
 }
 
 // takeOut acts on a verdict against the node of a link.
@@ -147,7 +173,7 @@ func (h *edgeHealth) takeOut(s *Sender, verdict health.Verdict, now time.Time) {
 	h.e.o.cfg.Hooks.Sometimes("a node is taken out of its role")
 	n.Standing = health.Out
 	n.finding = health.Finding{Node: n.Name, Cause: verdict.Cause, Evidence: verdict.Evidence, Since: now, Out: true,
-		Times: n.finding.Times + 1, Move: s.ownsSlots()}
+		Times: n.finding.Times + 1, Move: h.ownsSlots(s.peer)}
 	h.report(n)
 	for i := range h.e.plain.retries { // A backoff is for the faults of records and services.
 		if u := &h.e.plain.retries[i]; u.avoid == s.peer {
@@ -180,7 +206,8 @@ func (h *edgeHealth) report(n *nodeHealth) {
 
 func (h *edgeHealth) findings() (all []health.Finding) {
 	h.forget(time.Now())
-	for _, n := range h.nodes {
+	for id, n := range h.nodes {
+		n.finding.Move = n.finding.Move && h.ownsSlots(id) // It may have no link any more.
 		if n.finding.Cause != "" {
 			all = append(all, n.finding)
 		}

@@ -1,7 +1,6 @@
 package stream
 
 import (
-	"slices"
 	"time"
 
 	"weir/internal/base/health"
@@ -160,10 +159,6 @@ func (s *Sender) evict(now time.Time) {
 	wait.Raise(s.evicted)
 }
 
-func (s *Sender) ownsSlots() bool {
-	return s.e.keyed != nil && slices.Contains(s.e.keyed.owners[:], s.peer)
-}
-
 // followOwners is followStanding on a keyed edge, where only the cluster can move work. A node's probe is the return of its slots.
 func (s *Sender) followOwners(now time.Time) {
 	h := &s.health
@@ -174,7 +169,7 @@ func (s *Sender) followOwners(now time.Time) {
 	if !out && !h.FailsKeys() && h.Hung < health.HungAfter {
 		return
 	}
-	owns := s.ownsSlots()
+	owns := s.e.health.ownsSlots(s.peer)
 	if !owns && h.Standing != health.Alone { // The new owners would wait for its acks.
 		s.evict(now)
 	}
