@@ -74,4 +74,5 @@ var (
 	Submit      = state.Submit
 	Tell        = state.Tell
 	Unregister  = state.Unregister
+	Withdraw    = state.Withdraw
 )

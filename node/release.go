@@ -68,8 +68,8 @@ func (n *Node) runsOlder(id topology.NodeID) bool {
 }
 
 // upgraded reports whether the roster, the voters and all living members know the newest rules.
-func (n *Node) upgraded(s *consensus.State) bool {
-	return s.Rules >= consensus.RulesKnown || orchestrator.AllKnow(consensus.RulesKnown, s, n.gossip.Members())
+func (n *Node) upgraded(s *consensus.State, skipUnseen bool) bool {
+	return s.Rules >= consensus.RulesKnown || orchestrator.AllKnow(consensus.RulesKnown, s, n.gossip.Members(), skipUnseen)
 }
 
 // firstFinder returns a function that finds the nodes of a roster that answer and run the first release.

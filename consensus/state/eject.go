@@ -9,7 +9,7 @@ import (
 // A node that is ejected from a role owns none of its slots, and does not keep its order. It still serves the role.
 
 const (
-	// kindEject has the pipeline in Name, the role in Role and the node in Nodes.
+	// kindEject has the pipeline in Name, the role in Role and the node in Nodes. Left says that the node withdraws.
 	kindEject Kind = "eject"
 	// kindReinstate has the pipeline in Name, and the Index of the ejection in At.
 	kindReinstate Kind = "reinstate"
@@ -24,11 +24,21 @@ type Ejection struct {
 	Node  topology.NodeID `json:"node"`
 	Boot  uint64          `json:"boot"`
 	Index uint64          `json:"index"` // of the entry that ejected it
+
+	// Withdrawn says that the role does not run on the node, so no link leads there.
+	Withdrawn bool `json:"withdrawn,omitempty"`
 }
 
 // Eject ejects a node from a role, if State.MayEject allows it. It raises the rules, so all nodes must know RulesKnown.
 func Eject(pipeline, role string, n topology.Node) Command {
 	return Command{Version: commandVersion, Kind: kindEject, Name: pipeline, Role: role, Nodes: []topology.Node{{ID: n.ID, Boot: n.Boot}}}
+}
+
+// Withdraw is Eject for a node that cannot run the role at all.
+func Withdraw(pipeline, role string, n topology.Node) Command {
+	c := Eject(pipeline, role, n)
+	c.Left = true
+	return c
 }
 
 // Reinstate ends an ejection. It has no effect on a later one.
@@ -82,7 +92,7 @@ func (s *State) eject(c Command) error {
 	for _, n := range c.Nodes {
 		if known, _ := s.Node(n.ID); known.Boot == n.Boot && s.MayEject(c.Name, c.Role, n.ID) {
 			p := s.editPipeline(c.Name)
-			p.Ejected = append(slices.Clone(p.Ejected), Ejection{c.Role, n.ID, n.Boot, s.Index})
+			p.Ejected = append(slices.Clone(p.Ejected), Ejection{c.Role, n.ID, n.Boot, s.Index, c.Left})
 			s.Epoch++
 		}
 	}

@@ -122,5 +122,6 @@ func (s *State) Spare(l topology.Link) bool {
 	whole := p.Whole()
 	from, _ := whole.Role(l.Edge.From)
 	to, _ := whole.Role(l.Edge.To)
-	return !p.has(from, l.From) || !p.has(to, l.To)
+	ejection, _ := p.Ejection(l.Edge.To, l.To)
+	return !p.has(from, l.From) || !p.has(to, l.To) || ejection.Withdrawn
 }

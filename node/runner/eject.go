@@ -2,13 +2,11 @@ package runner
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"time"
 
 	"weir/consensus"
-	"weir/internal/base/wait"
 	"weir/stream"
 	"weir/topology"
 )
@@ -45,8 +43,11 @@ func (p *probation) extend(now time.Time) {
 	p.until = now.Add(p.pause)
 }
 
-// canEject reports whether all nodes could apply an ejection.
-func (c *common) canEject(s *consensus.State) bool { return c.Upgraded != nil && c.Upgraded(s) }
+// upgraded reports whether all nodes could apply an ejection.
+func (c *common) upgraded(s *consensus.State) bool { return c.Upgraded != nil && c.Upgraded(s, false) }
+
+// canEject is upgraded, but trusts the nodes of which gossip has yet to tell. Otherwise each node that joins would pin all slots for a moment.
+func (c *common) canEject(s *consensus.State) bool { return c.Upgraded != nil && c.Upgraded(s, true) }
 
 // pin marks the routes to roles from which no node can be ejected, and returns routes.
 func pin(routes map[topology.Edge]topology.Route, s *consensus.State, p consensus.Pipeline, canEject bool) map[topology.Edge]topology.Route {
@@ -62,6 +63,7 @@ func pin(routes map[topology.Edge]topology.Route, s *consensus.State, p consensu
 // review proposes the ejections and returns that are due. It reports whether it must be called again even if the State stays the same.
 func (rn *Runner) review(ctx context.Context, s *consensus.State) (again bool) {
 	maps.DeleteFunc(rn.probations, func(_ Key, p probation) bool { return time.Since(p.until) > healthyAfter })
+	upgraded := rn.upgraded(s)
 	var due []consensus.Command
 	for _, p := range s.Pipelines {
 		if p.Failed != nil {
@@ -75,14 +77,14 @@ func (rn *Runner) review(ctx context.Context, s *consensus.State) (again bool) {
 			switch {
 			case ejected && rn.recovered(key, e.Index):
 				due = append(due, consensus.Reinstate(p.Name, e))
-			case ejected, keyed && !rn.ejects.Load(): // Gossip may have yet to tell a new node's release.
+			case ejected, keyed && !upgraded: // Gossip may have yet to tell a new node's release.
 				again = true
 			case keyed && rn.unable[key] && s.MayEject(p.Name, r.Name, rn.Self.ID):
-				due = append(due, consensus.Eject(p.Name, r.Name, rn.Self))
+				due = append(due, consensus.Withdraw(p.Name, r.Name, rn.Self))
 			}
 		}
 	}
-	if rn.ejects.Load() {
+	if upgraded {
 		due = append(due, rn.accusations(s)...)
 	}
 	if len(due) > 0 && rn.proposing.CompareAndSwap(false, true) {
@@ -159,64 +161,4 @@ func isClosed(c <-chan struct{}) bool {
 	default:
 		return false
 	}
-}
-
-// withdrawal is why a sink has left its role to other nodes. Only Runner.Run uses its flags.
-type withdrawal struct {
-	error
-	counted bool // It has extended the probation.
-	over    bool // The role may start again.
-}
-
-// withdrawal returns why the role has withdrawn, or nil if it has not or may start again. rr may be nil.
-func (rr *roleRun) withdrawal() *withdrawal {
-	if rr == nil {
-		return nil
-	}
-	if w, ok := errors.AsType[*withdrawal](context.Cause(rr.ctx)); ok && !w.over {
-		return w
-	}
-	return nil
-}
-
-// withdraw ends the role on this node for an error, if other nodes can do its work. The log never ejects the last node, so an error
-// that all nodes have still fails the pipeline.
-func (rr *roleRun) withdraw(err error) {
-	if err == nil || rr.ctx.Err() != nil {
-		return
-	}
-	ejected := false
-	_ = wait.Until(rr.ctx, rr.Consensus.Changed, func() bool { // A role may start before its node is admitted.
-		s := rr.Consensus.State()
-		return current(s, rr.Self) || s.HasLeft(rr.Self.ID, rr.Self.Boot)
-	})
-	_ = rr.Consensus.ProposeUntil(rr.ctx, consensus.Eject(rr.key.Pipeline, rr.key.Role, rr.Self), func(s *consensus.State) bool {
-		p, _ := s.Pipeline(rr.key.Pipeline)
-		_, ejected = p.Ejection(rr.key.Role, rr.Self.ID)
-		return ejected || !s.MayEject(p.Name, rr.key.Role, rr.Self.ID) || !rr.canEject(s)
-	}) // It fails only if the role has ended.
-	if ejected {
-		rr.cancel(&withdrawal{error: err})
-		wait.Raise(rr.again)
-	}
-}
-
-// resting returns why a role that has withdrawn may not start again yet, or nil.
-func (rn *Runner) resting(rr *roleRun) error {
-	w := rr.withdrawal()
-	if w == nil {
-		return nil
-	}
-	probation := rn.probations[rr.key]
-	if !w.counted {
-		w.counted = true
-		probation.extend(time.Now())
-		rn.probations[rr.key] = probation
-	}
-	p, _ := rn.Consensus.State().Pipeline(rr.key.Pipeline) // The caller's State may be older than the ejection.
-	if _, ejected := p.Ejection(rr.key.Role, rn.Self.ID); ejected && time.Now().Before(probation.until) {
-		return w
-	}
-	w.over = true
-	return nil
 }

@@ -156,7 +156,7 @@ func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.
 	}
 	if cfg.Sink != nil {
 		in.Outlet = nil
-		rr.sink = stream.NewSinkHandler(stream.SinkHandlerConfig{Sink: cfg.Sink, Log: c.Log.With("role", r.Name), Hooks: in.Hooks})
+		rr.sink = stream.NewSinkHandler(stream.SinkHandlerConfig{Sink: withLocalFlush(cfg.Sink), Log: c.Log.With("role", r.Name), Hooks: in.Hooks})
 		in.Handler, in.Serial, in.OnLowWater, in.OnFlush = rr.sink, true, rr.sink.ForgetBelow, rr.sink.OnFlush()
 		in.Deadline = 0 // a sink may wait for its store for ever
 	}

@@ -37,8 +37,8 @@ type Config struct {
 	Expected map[string]int
 	// Older reports whether a node runs a release before 0.4.0. nil: none does.
 	Older func(topology.NodeID) bool
-	// Upgraded reports whether all nodes know consensus.RulesKnown. nil: they do not.
-	Upgraded func(*consensus.State) bool
+	// Upgraded reports whether all nodes know consensus.RulesKnown, or with skipUnseen all that gossip has seen. nil: they do not.
+	Upgraded func(s *consensus.State, skipUnseen bool) bool
 	// InputEnded reports whether a role has got all of its input.
 	InputEnded func(ctx context.Context, pipeline, role string) bool
 	// Exec makes a role that the log has the command of. nil: this node runs no such commands.
