@@ -64,7 +64,7 @@ func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 	}
 	made := Role{
 		Name: role, Capacity: r.Capacity, Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff), Program: f.Program(name),
-		Rate: stream.Rate{PerSecond: r.Rate, Lines: r.HTTP == nil}, Gather: gatherOf(r),
+		Rate: stream.Rate{PerSecond: r.Rate, Lines: r.HTTP == nil}, Gather: gatherOf(r), Sharing: sharingOf(r),
 	}
 	if err := readsOutput(f, r); err != nil {
 		return Role{}, err
@@ -147,6 +147,12 @@ func cutter(f *spec.File, name string, made Role, opt AssembleOptions) func(stri
 		}
 		return made.Tap, made.Sink, err
 	}
+}
+
+// sharingOf says how the nodes of a role may help each other. A built-in step has no side effects, so its work may always be repeated.
+func sharingOf(r spec.Role) stream.Sharing {
+	builtIn := r.Step != nil && r.Step.Go == ""
+	return stream.Sharing{Lines: r.Mode == topology.KindLine && r.Document == nil, Speculate: r.Speculate || builtIn}
 }
 
 // gatherOf says which records a role waits for; nil: none.

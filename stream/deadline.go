@@ -58,6 +58,9 @@ type watchdog struct {
 // watched calls the handler under the role's deadline. It reports false when the handler missed the deadline: then the batch
 // is settled, and the goroutine no longer counts as a handler loop.
 func (in *Inlet) watched(ctx context.Context, b *Batch) (err error, ok bool) {
+	if in.cfg.Deadline <= 0 && b.link != nil {
+		return in.share.handle(ctx, b), true
+	}
 	if in.cfg.Deadline <= 0 {
 		return b.handle(ctx), true
 	}

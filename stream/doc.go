@@ -22,7 +22,7 @@
 // often is a dead letter. Where nobody keeps dead letters, the run stops.
 //
 // Each edge has a kind (edge.go), which picks the link for a record: Outlet.emit → edgeKind.emitRecord → Sender.push. On a plain edge
-// any node may get any record (edge_plain.go).
+// any node may get any record (edge_plain.go), and work moves from slow nodes to idle ones (balance.go, share.go).
 //
 // An edge may have a key: then each record goes to the node that owns its slot (edge_keyed.go), which handles the records of a key
 // in their order (slots.go). A role may also gather (gather.go): it gets the parts of a fork together (merge.go), or all records in
@@ -48,6 +48,7 @@
 //	Inlet.mu → stash.mu → Budget.mu
 //	Inlet.mu → stash.mu → spill.mu
 //	Inlet.mu → Receiver.mu → Source.mu
+//	Inlet.mu → Batch.mu
 //	Inlet.mu → group.mu
 //	Inlet.mu → meter.mu
 //	Inlet.mu → vitals.mu

@@ -78,6 +78,10 @@ func (l FailedLine) name(at string) string {
 // After an error the record is nacked, and the handler should leave it. Where there is no place for dead letters, that stops the run with
 // l.Err and exit code 65.
 func (b *Batch) PoisonLine(ctx context.Context, i int, l FailedLine) error {
+	if b.aside {
+		b.Nack(i, errAside)
+		return errAside
+	}
 	if !b.in.letters.wanted() {
 		err := &keptError{&ConfigError{l.Err}}
 		b.Nack(i, err)

@@ -67,6 +67,10 @@ type Batch struct {
 	items      []item
 	began      time.Time // the handler got it
 
+	link  *Receiver // Its first record came by this one. It is nil unless the inlet shares its work.
+	timed int       // Its time counts as that of so many records.
+	aside bool      // Nothing leaves it (errand.go).
+
 	recordsMax, bytesMax int // it is filled up to these
 
 	steps atomic.Uint64 // calls of Progress

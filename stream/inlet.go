@@ -51,6 +51,8 @@ type InletConfig struct {
 	BatchRecords, BatchBytes int
 	// Gather has the handler wait for records that belong together; nil: it does not.
 	Gather *Gather
+	// Sharing applies while Inlet.Share is on, and only without a Deadline.
+	Sharing Sharing
 	// OnLowWater is told of each newer low-water mark; it must not block.
 	OnLowWater func(wire.LowWater)
 	// OnFlush is set for a sink that buffers. It is told that a role upstream waits for the acks of what is handled; it must not block.
@@ -105,6 +107,7 @@ type Inlet struct {
 	gather    *gatherIntake // nil: the role does not gather
 	pool      pool
 	rate      limiter
+	share     sharer
 	overseen  bool // Run looks at the queue by itself
 	paused    bool // nothing is taken
 	closed    bool
@@ -148,6 +151,7 @@ func NewInlet(cfg InletConfig) *Inlet {
 	in.stash.budget, in.stash.hooks = cfg.Budget, cfg.Hooks
 	in.claims = claims{cfg: &in.cfg, seen: make(map[uint64]uint64)}
 	in.slots = slots{cfg: &in.cfg, links: in.links, after: in.after, wake: func() { in.work.Signal(); in.more.Signal() }}
+	in.share.in = in
 	in.rate = limiter{after: in.after, wake: in.more.Signal}
 	in.pool = pool{cfg: &in.cfg, meter: &meter{at: time.Now()}}
 	if cfg.Serial {
@@ -180,8 +184,9 @@ func (in *Inlet) Run(ctx context.Context) error {
 	})
 	defer stop()
 	in.mu.Lock()
-	for ctx := context.WithValue(ctx, paceKey{}, in); !in.closed; {
-		in.oversee(ctx)
+	in.share.ctx = context.WithValue(ctx, paceKey{}, in)
+	for !in.closed {
+		in.oversee(in.share.ctx)
 	}
 	in.mu.Unlock()
 	in.group.Wait()
@@ -254,16 +259,22 @@ func (in *Inlet) forget(r *Receiver) {
 	in.credit.close(r.taken, r.limit)
 	in.slots.drop(r)
 	r.cancel(ranges{{Hi: r.next}})
+	in.unqueue(r)
+	in.share.endLoans(r)
+	if in.links[r.key] == r {
+		delete(in.links, r.key)
+	}
+	in.sumStandings()
+}
+
+// unqueue drops the records of a link that no handler has taken; the caller has mu.
+func (in *Inlet) unqueue(r *Receiver) {
 	in.queue = slices.DeleteFunc(in.queue, func(bl *block) bool {
 		if bl.r == r {
 			bl.release(in.cfg.Budget)
 		}
 		return bl.r == r
 	})
-	if in.links[r.key] == r {
-		delete(in.links, r.key)
-	}
-	in.sumStandings()
 }
 
 func (in *Inlet) close(r *Receiver) {

@@ -41,7 +41,7 @@ func (in *Inlet) oversee(ctx context.Context) {
 
 // halted reports whether the inlet takes nothing for now.
 func (in *Inlet) halted() bool {
-	return in.paused || in.rate.rests || in.holdsBack() || in.slots.trials.batch != nil
+	return in.paused || in.rate.rests || in.holdsBack() || in.slots.trials.batch != nil || in.share.sated()
 }
 
 // waiting reports whether there are records to take, and since when.
@@ -96,6 +96,10 @@ func (in *Inlet) handlerLoop(ctx context.Context) {
 			in.returned(b)
 			return
 		}
+		if err == errOvertaken {
+			in.overtaken(b)
+			continue
+		}
 		took := time.Since(b.began)
 		if err == nil || b.Len() == 1 && handledPartly(err) {
 			err = cmp.Or(b.flush(ctx), err) // its wait for credit is not the handler's work
@@ -123,7 +127,7 @@ func (in *Inlet) take(b *Batch) bool {
 	}
 	b.reset()
 	now := time.Now()
-	b.recordsMax, b.bytesMax = in.pool.portion(in.rate.most())
+	b.recordsMax, b.bytesMax = in.pool.portion(min(in.rate.most(), in.share.most()))
 	in.intake.fill(b, now)
 	b.intake = in.intake
 	if len(b.Records) > 0 {
@@ -132,6 +136,7 @@ func (in *Inlet) take(b *Batch) bool {
 		in.pool.bytes += uint64(b.bytes)
 		in.pool.measure(now)
 		in.rate.spend(b, now)
+		in.share.taken(b, now)
 	}
 	switch {
 	case !in.long():
@@ -207,6 +212,7 @@ func (in *Inlet) finish(ctx context.Context, b *Batch, err error, took time.Dura
 	in.pool.idle++
 	in.pool.learn(handled, took)
 	in.pool.learnSize(handled, made)
+	in.share.finished(b, handled, took)
 	if handled > 0 {
 		in.slots.backoff.reset()
 	}
@@ -230,6 +236,7 @@ func (in *Inlet) retire(b *Batch) {
 		in.more.Signal()
 	}
 	in.pool.measure(time.Now())
+	in.share.answer(true)
 	in.work.Signal()
 }
 

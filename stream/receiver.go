@@ -110,13 +110,14 @@ type Receiver struct {
 	spent   bool   // the sender said that its credit ended
 	gone    bool
 	passed  passed
+	share   receiverShare
 
 	mu          sync.Mutex // guards what the ack writer sends next
 	credit      wire.Ack   // its Taken and Limit
 	handledSeqs ranges
 	ackedSeqs   ranges
 	nacks       []wire.Nack
-	trials      []byte // whole frames
+	trials      []byte // whole frames, TRIAL and SHARE
 }
 
 func newReceiver(in *Inlet, l *Incoming, from topology.NodeID, stop context.CancelCauseFunc) *Receiver {
@@ -214,6 +215,8 @@ func (r *Receiver) control(t wire.Type, body []byte) error {
 			return fmt.Errorf("standing: %w", err)
 		}
 		r.noteStanding(s)
+	case t == wire.TypeShare:
+		return r.shared(body)
 	case t == wire.TypeFlush:
 		r.in.flush()
 	case t == wire.TypeCancel:
@@ -251,7 +254,8 @@ func (r *Receiver) mayRead() bool {
 	in := r.in
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return (r.ahead == 0 || in.cfg.Serial && (r.ahead < sinkAheadBytes || fewBlocksWait(in.queue))) && in.slots.takesMore(r)
+	room := r.ahead == 0 || in.cfg.Serial && (r.ahead < sinkAheadBytes || fewBlocksWait(in.queue)) || in.share.readsAhead()
+	return room && in.slots.takesMore(r)
 }
 
 // fewBlocksWait reports whether only large records wait, and less than one Write of them.

@@ -70,6 +70,7 @@ type Sender struct {
 	suspects     linkSuspects
 	distance     distance
 	flushes      flushes
+	share        senderShare
 	health       linkHealth
 	quiet        int // looks at its records since the last one was acked, or the drain began
 	draining     bool
@@ -221,6 +222,7 @@ func (o *Outlet) disconnect(s *Sender, died bool) {
 	e := s.e
 	e.senders = slices.DeleteFunc(e.senders, func(other *Sender) bool { return other == s })
 	e.quarantine.changed = time.Now()
+	s.endLoans()
 	if e.kind.senderEnded(s, died); o.closed {
 		o.closeStash()
 	}
@@ -289,6 +291,8 @@ func (s *Sender) takePending(frames []byte) (*chunk, topology.Compression, []byt
 		}
 	}
 	s.lowWaterDue = s.lowWaterDue[:0]
+	frames = append(frames, s.share.frames...)
+	s.share.frames = nil
 	if s.cancelDue {
 		frames = s.appendCancel(frames)
 	}
@@ -323,7 +327,7 @@ func (s *Sender) takePending(frames []byte) (*chunk, topology.Compression, []byt
 func (s *Sender) drained() bool {
 	s.o.mu.Lock()
 	defer s.o.mu.Unlock()
-	return s.draining && (s.win.records == 0 || s.win.records == s.win.parked && s.blocks())
+	return s.draining && s.share.helps == 0 && (s.win.records == 0 || s.win.records == s.win.parked && s.blocks())
 }
 
 // blocks reports whether records may wait for the link that comes after this one; the caller has the outlet's mu. Where the last

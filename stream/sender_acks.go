@@ -46,6 +46,10 @@ func (s *Sender) readAcks(r *bufio.Reader) error {
 				return fmt.Errorf("vitals: %w", err)
 			}
 			s.heardVitals(v)
+		case wire.TypeShare:
+			if err := s.shared(body); err != nil {
+				return err
+			}
 		case wire.TypeNack:
 			n, err := wire.ParseNack(body)
 			if err != nil {

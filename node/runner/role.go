@@ -42,6 +42,7 @@ type Role struct {
 	Patience time.Duration
 	Rate     stream.Rate    // of a Handler: the most that all nodes of the role take together; zero = no limit
 	Gather   *stream.Gather // of a Handler or Sink: which records it waits for; nil: none
+	Sharing  stream.Sharing // of a Handler: how other nodes may help with its records
 	Program  string         // a hash of what the role runs, by which plan compares nodes; "" = unknown
 	Handler  stream.Handler
 	Tap      stream.Tap
@@ -152,7 +153,7 @@ func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.
 		Role: r.Name, Handler: c.handler(p, r.Name, cfg.Handler), Capacity: cfg.Capacity, HandlerLoops: cfg.HandlerLoops, Procs: cfg.Procs,
 		Outlet: rr.outlet, Attempts: cfg.Attempts, Backoff: cfg.Backoff.OrDefault(), Deadline: cfg.Deadline, Claim: c.claim, Gather: cfg.Gather,
 		Dead: rr.countFailed(c.deadOf(p)), Budget: c.Budget, RecordMax: max(cmp.Or(p.RecordMax, stream.RecordBytesMax), blockMax(cfg.Handler)),
-		Log: c.Log, Hooks: c.Hooks,
+		Sharing: cfg.Sharing, Log: c.Log, Hooks: c.Hooks,
 	}
 	if cfg.Sink != nil {
 		in.Outlet = nil

@@ -176,6 +176,7 @@ func (rn *Runner) follow(ctx context.Context, s *consensus.State) {
 			rn.start(ctx, s, p, r)
 		}
 		rn.shareRates(s, whole)
+		rn.shareWork(whole, s.Roster)
 		rn.end(whole)
 	}
 	rn.forget(s)

@@ -167,7 +167,7 @@ func (rr *roleRun) roll(pc *parcel, p consensus.Pipeline, r topology.Role) bool 
 // sameInlet reports whether two roles with handlers take their records in the same way.
 func sameInlet(a, b Role) bool {
 	return b.Handler != nil && a.Capacity == b.Capacity && a.HandlerLoops == b.HandlerLoops && a.Procs == b.Procs &&
-		a.Attempts == b.Attempts && a.Backoff == b.Backoff && a.Deadline == b.Deadline && a.Rate == b.Rate &&
+		a.Attempts == b.Attempts && a.Backoff == b.Backoff && a.Deadline == b.Deadline && a.Rate == b.Rate && a.Sharing == b.Sharing &&
 		blockMax(a.Handler) == blockMax(b.Handler) && reflect.DeepEqual(a.Gather, b.Gather)
 }
 

@@ -59,6 +59,8 @@ func (r *Role) keys() keys.Set {
 		"deadline": keys.Duration(deadlineMax).Into(&r.Deadline, "How long a program may show no sign of progress, as in 1m."),
 		"rate":     keys.Reading(text, readRate).Into(&r.Rate, "The most that all nodes of the role take together, as in 200/s, 10/m or 1000/h."),
 
+		"speculate": keys.Flag.Into(&r.Speculate, "An idle node may repeat work that a slow one has begun. The first result counts."),
+
 		"nodes":    keys.Count(nodesMax).Into(&r.Nodes, "How many nodes weir up starts for the role (default: 1)."),
 		"needs":    keys.Reading(keys.OneOrMore, readTags).Into(&r.Needs, "The tags that a node must have to serve the role."),
 		"capacity": keys.Count(capacityMax).Into(&r.Capacity, "How many records a node works on at once."),
@@ -132,7 +134,7 @@ var goesWith = []struct{ keys, doers []string }{
 	{[]string{"order"}, []string{"exec", "sh", "http", "sink", builtIn}},
 	{[]string{"deadline"}, []string{"exec", "sh", "sink", builtIn}},
 	{[]string{"rate"}, []string{"exec", "sh", "http", builtIn}},
-	{[]string{"output", "under", "requires"}, []string{"exec", "sh", "http"}},
+	{[]string{"output", "under", "requires", "speculate"}, []string{"exec", "sh", "http"}},
 	{[]string{"attempts", "backoff"}, []string{"exec", "sh", "http", "go", "sink"}},
 	{[]string{"origin", "shared", "takeover"}, []string{"tap"}},
 	{[]string{"send"}, []string{"exec", "sh", "http", "tap", "merge", builtIn}},

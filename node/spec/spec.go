@@ -82,6 +82,8 @@ type Role struct {
 	Shared   bool          // of a tap: all nodes of the role see the same
 	Takeover time.Duration // of a shared tap: see topology.Role
 
+	Speculate bool `json:",omitempty"` // an idle node may repeat what a slow one has begun
+
 	AnyRecords bool // Resolve has chosen Records, and the other of line and block would do too
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 
+	"weir/internal/base/linecut"
 	"weir/stream"
 )
 
@@ -68,17 +69,12 @@ func (l *line) apart(ctx context.Context, r *stream.Record, em stream.Emitter) e
 
 // emitAnswers hands on the answers to a block. It cuts them as apart does, so both ways give the same records.
 func (l *line) emitAnswers(ctx context.Context, text []byte, r *stream.Record, em stream.Emitter) error {
-	if len(text) <= l.outputMax {
-		return l.emitLines(ctx, text, r, em)
-	}
-	b := bisection{p: l.program, r: r, em: em, out: new(output)}
-	for answer := range bytes.Lines(text) {
-		b.out.buf = answer
-		if err := b.keep(ctx); err != nil {
+	for body := range linecut.Records(text, l.outputMax-1) {
+		if err := em.Emit(ctx, stream.Out{Body: body, Key: r.Key, Header: r.Header}); err != nil {
 			return err
 		}
 	}
-	return b.flush(ctx)
+	return nil
 }
 
 // one gives a record to a process and returns why it failed.

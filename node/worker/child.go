@@ -103,6 +103,8 @@ func (c *child) write(ctx context.Context, w io.Writer, j job) {
 	c.mu.Lock()
 	c.stdin = w
 	c.mu.Unlock()
+	c.s.inputs.Store(w, nil)
+	defer c.s.inputs.Delete(w)
 	for c.d.put(ctx, w, j) && c.await(ctx, func() bool { return c.cost == 0 || !c.s.alone && c.cost < windowBytes }) {
 		select {
 		case j = <-c.s.jobs:

@@ -52,6 +52,7 @@ type resident struct {
 	keyed      []chan job  // likewise, for each process the jobs of its keys
 
 	probed  atomic.Bool            // the last batch was a probe, so the senders pace the restarts
+	inputs  sync.Map               // its keys are the pipes to the processes that run
 	resting atomic.Int32           // processes that are to be started again, but not yet
 	why     atomic.Pointer[string] // why the last of them ended
 }

@@ -3,8 +3,8 @@
 //
 // A link is one bidirectional stream, opened by the sender of records:
 //
-//	sender   → HELLO, then any of BATCH, PART, LOW-WATER, TAKEN-ACK, CANCEL, FLUSH, STANDING
-//	receiver → HELLO-OK or HELLO-ERR, then any of ACK, NACK, WINDOW, TRIAL, VITALS
+//	sender   → HELLO, then any of BATCH, PART, LOW-WATER, TAKEN-ACK, CANCEL, FLUSH, SHARE, STANDING
+//	receiver → HELLO-OK or HELLO-ERR, then any of ACK, NACK, WINDOW, TRIAL, SHARE, VITALS
 //
 // Every frame is a type byte, a length of four bytes (big endian) and as many bytes. Types
 // from 0x80 on may be skipped by a reader that does not know them; others may not.

@@ -1,0 +1,175 @@
+package stream
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"weir/stream/wire"
+)
+
+// How a node works on the loan of another: it calls its handler aside, where no output leaves, and sends the outputs back. Each of
+// them travels as a wire.Record. Its Seq is the index of its input, its Trail is its note, and the first Path bytes of its Body are its port.
+
+// carriedMax is the most records of a loan or a result.
+const carriedMax = 1 << 17
+
+// errAside says that a handler made a dead letter aside. Only the owner of a record may judge it.
+var errAside = errors.New("a part of the work has failed")
+
+// carrying returns a message with records, or a ShareOver if they are too many.
+func carrying(kind wire.ShareKind, id uint64, records []wire.Record) wire.Share {
+	m := wire.Share{Kind: kind, ID: id, Count: uint64(len(records))}
+	var coder wire.Coder
+	for i := range records {
+		if i == carriedMax || len(m.Data)+wire.RecordBytes(&records[i]) > wire.ShareBytesMax {
+			return wire.Share{Kind: wire.ShareOver, ID: id}
+		}
+		m.Data = coder.Append(m.Data, &records[i])
+	}
+	return m
+}
+
+// carried returns the records of a message.
+func carried(m wire.Share) ([]wire.Record, error) {
+	if m.Count > min(carriedMax, uint64(len(m.Data))) {
+		return nil, fmt.Errorf("a loan of %d records in %d bytes: %w", m.Count, len(m.Data), wire.ErrBad)
+	}
+	records := make([]wire.Record, m.Count)
+	batch := wire.Records(m.Data, len(records))
+	for i := range records {
+		if err := batch.Next(&records[i]); err != nil {
+			return nil, fmt.Errorf("loan: %w", err)
+		}
+	}
+	return records, nil
+}
+
+// runErrand begins the work on a loan, or refuses it. The caller has the inlet's mu.
+func (sh *sharer) runErrand(r *Receiver, m wire.Share) error {
+	records, err := carried(m)
+	if err != nil {
+		return err
+	}
+	in, reply := sh.in, wire.Share{Kind: wire.ShareOver, ID: m.ID}
+	helps := sh.ctx != nil && !in.paused && in.cfg.Sharing != Sharing{} && in.cfg.Outlet != nil
+	if !helps || len(records) == 0 || sh.errands >= sh.width() || in.pool.busy+len(records) > in.cfg.Capacity {
+		r.tell(reply)
+		return nil
+	}
+	if r.share.errands == nil {
+		r.share.errands = make(map[uint64]context.CancelFunc)
+	}
+	ctx, cancel := context.WithCancel(sh.ctx)
+	r.share.errands[m.ID] = cancel
+	sh.errands++
+	in.pool.busy += len(records)
+	sh.lookLater()
+	in.group.Add(1)
+	go func() { // It is ended by the owner, or with the link or the role.
+		defer in.group.Done()
+		defer cancel()
+		if outputs, err := sh.aside(ctx, r, records); err == nil {
+			reply = carrying(wire.ShareResult, m.ID, outputs)
+		}
+		in.mu.Lock()
+		defer in.mu.Unlock()
+		r.tell(reply)
+		delete(r.share.errands, m.ID)
+		sh.errands--
+		in.pool.busy -= len(records)
+		sh.answer(true)
+		in.work.Signal()
+		in.more.Signal()
+	}()
+	return nil
+}
+
+// aside gives records to the handler as if they had come on a link, and returns their outputs. It fails unless all were handled.
+func (sh *sharer) aside(ctx context.Context, r *Receiver, records []wire.Record) ([]wire.Record, error) {
+	unacked := []*tree{{slab: &slab{owner: r}}}
+	b := sh.in.batchOf(records, slices.Repeat(unacked, len(records)), true) // A trailed batch keeps its outputs.
+	b.aside = true
+	defer b.close(nil)
+	if err := cmp.Or(b.handle(ctx), context.Cause(ctx)); err != nil {
+		return nil, err
+	}
+	outputs, err := b.outputs()
+	if err != nil {
+		return nil, err
+	}
+	units := b.units()
+	sh.in.mu.Lock()
+	defer sh.in.mu.Unlock()
+	sh.time(r, units, b.bytes, b.began, time.Since(b.began))
+	return outputs, nil
+}
+
+// batchOf makes a batch that no handler loop has taken.
+func (in *Inlet) batchOf(records []wire.Record, trees []*tree, trailed bool) *Batch {
+	b := &Batch{in: in, outlet: in.cfg.Outlet, intake: plainIntake{}, trailed: trailed, began: time.Now()}
+	for i := range records {
+		b.add(&records[i], trees[i])
+		b.Records[i].ID.Sum = xxh3.Hash(records[i].Body)
+	}
+	return b
+}
+
+// inputs returns the records of the batch as they came.
+func (b *Batch) inputs() []wire.Record {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	records := make([]wire.Record, b.Len())
+	for i, r := range b.Records {
+		records[i] = wire.Record{
+			Source: r.ID.Source, Gen: r.ID.Gen, Claim: b.claims[i], Seq: r.ID.Seq, Path: r.ID.Path, Attempt: uint64(r.Attempt),
+			Trail: b.emitters[i].trail, At: b.emitters[i].at, Key: r.Key, Body: r.Body, Header: r.Header,
+		}
+	}
+	return records
+}
+
+// outputs returns copies of what a batch has kept.
+func (b *Batch) outputs() (outputs []wire.Record, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for i, e := range b.emitters {
+		if e.has {
+			e.kept = append(e.kept, e.held)
+		}
+		if e.nack != nil || e.unrouted != nil || slices.ContainsFunc(e.kept, func(o Out) bool { return o.Port == PortDead }) {
+			return nil, cmp.Or(e.nack, errAside)
+		}
+		for k, o := range e.kept {
+			outputs = append(outputs, wire.Record{
+				Seq: uint64(i), Path: uint64(len(o.Port)), Attempt: 1, Trail: e.notes[k],
+				Key: bytes.Clone(o.Key), Body: append([]byte(o.Port), o.Body...), Header: o.Header,
+			})
+		}
+	}
+	return outputs, nil
+}
+
+// replay emits an output that was made aside. No handler has the emitter.
+func (e *emitter) replay(ctx context.Context, r *wire.Record) error {
+	o := Out{Port: string(r.Body[:r.Path]), Body: r.Body[r.Path:], Key: r.Key, Header: r.Header}
+	if r.At != "" {
+		o.Header = map[string]string{HeaderAt: r.At}
+		maps.Copy(o.Header, r.Header)
+	}
+	if err := e.Emit(ctx, o); err != nil || r.Trail == nil {
+		return err
+	}
+	if e.notes == nil {
+		e.notes = make(map[int]trail)
+	}
+	e.notes[e.ordinal] = r.Trail
+	return nil
+}

@@ -1,0 +1,400 @@
+package stream
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"weir/internal/base/linecut"
+	"weir/internal/base/wait"
+	"weir/stream/wire"
+)
+
+// How a node lends work that its handler has taken. It stays the owner of the record: the helper sends its outputs back (errand.go),
+// and only the owner emits. So the outputs have their usual IDs, and of two results only one leaves.
+
+const (
+	// pieceTarget is how long a piece of a block should take. A loan costs three round trips.
+	pieceTarget = 100 * time.Millisecond
+	// repeatAfter is how long work has lasted at least before it is repeated.
+	repeatAfter = 250 * time.Millisecond
+	// loanMax is how long an owner waits for a helper that stays linked, besides ten times the expected time.
+	loanMax = time.Minute
+	// lentMax is how many helpers may get the same work, since it may be what made the last one fail.
+	lentMax = 2
+	// answersMax bounds the answers to a block, in bytes, as it does for a block that is handled whole.
+	answersMax = 64 << 20
+)
+
+// errOvertaken says that a batch was settled with the result of another node.
+var errOvertaken = errors.New("another node has finished the work first")
+
+// task is a batch whose work may be lent. It is one piece, or a block that is cut into pieces as they are needed. The inlet's mu guards it.
+type task struct {
+	sh      *sharer
+	b       *Batch
+	split   bool
+	pieces  []*piece
+	done    int // So many pieces have their outputs,
+	bytes   int // of this size.
+	cancel  context.CancelCauseFunc
+	changed chan struct{} // This flag says that a piece of a block has come back.
+	settled chan struct{} // It is set when the task is overtaken, and closed when its batch is settled.
+}
+
+// piece is the work that one call of a handler does.
+type piece struct {
+	t       *task
+	body    []byte // It is unused unless the task is split.
+	records int    // With Sharing.Lines, each line counts.
+	began   time.Time
+	due     time.Time // Its loan is given up then.
+	running int       // So many nodes work on it.
+	lent    int       // So many helpers have got it.
+	done    bool
+	outputs []wire.Record
+}
+
+// handle calls the handler, in such a way that other nodes can help. Records that have failed, or may have killed a node, are not lent.
+func (sh *sharer) handle(ctx context.Context, b *Batch) error {
+	in, first := sh.in, &b.Records[0]
+	b.timed = b.units()
+	block := b.Len() == 1 && b.timed > 1 && !in.cfg.once()
+	if !block && !in.cfg.Sharing.Speculate || first.Attempt > 1 || b.suspects || b.outlet == nil {
+		return b.handle(ctx)
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	t := &task{sh: sh, b: b, cancel: cancel}
+	in.mu.Lock()
+	t.split = block && b.timed > 2*sh.pieceLines
+	whole := &piece{t: t, body: first.Body, records: b.timed, began: b.began}
+	t.pieces = []*piece{whole}
+	if t.split {
+		t.changed = make(chan struct{}, 1)
+	} else {
+		whole.running = 1
+	}
+	sh.tasks = append(sh.tasks, t)
+	in.mu.Unlock()
+
+	var err error
+	if t.split {
+		b.timed = 0 // Each piece is timed.
+		err = t.work(ctx)
+	} else {
+		err = b.handle(ctx)
+	}
+	in.mu.Lock()
+	t.end()
+	in.mu.Unlock()
+	switch {
+	case t.settled != nil:
+		<-t.settled
+		return errOvertaken
+	case t.split && err == nil:
+		return t.emit(ctx, b)
+	}
+	return err
+}
+
+// units is how many records the batch has, or with Sharing.Lines how many lines.
+func (b *Batch) units() (n int) {
+	if !b.in.cfg.Sharing.Lines {
+		return b.Len()
+	}
+	for i := range b.Records {
+		n += int(b.Records[i].lines())
+	}
+	return n
+}
+
+// work handles the pieces of a block that no other node has, until all are done.
+func (t *task) work(ctx context.Context) error {
+	in := t.sh.in
+	for ctx.Err() == nil {
+		in.mu.Lock()
+		p, complete, size := t.begin(t.waiting(math.MaxInt), t.sh.pieceLines), t.complete(), t.bytes
+		in.mu.Unlock()
+		switch {
+		case size > answersMax:
+			return fmt.Errorf("the answers to a block have more than %d bytes", answersMax)
+		case complete:
+			return nil
+		case p == nil:
+			select {
+			case <-t.changed:
+			case <-ctx.Done():
+			}
+			continue
+		}
+		outputs, err := t.sh.aside(ctx, t.b.link, p.inputs())
+		if poison, ok := errors.AsType[*poisonError](err); ok {
+			err = poison.error // It is not about the whole block. The next attempt finds the line.
+		}
+		if err != nil {
+			return err
+		}
+		in.mu.Lock()
+		p.finish(outputs)
+		in.mu.Unlock()
+	}
+	return context.Cause(ctx)
+}
+
+// waiting returns the index of the first piece that no node has, and that was lent less often than that, or -1.
+func (t *task) waiting(lent int) int {
+	return slices.IndexFunc(t.pieces, func(p *piece) bool { return !p.done && p.running == 0 && p.lent < lent })
+}
+
+// begin returns piece i for a node that begins it now, or nil for -1. What it has beyond so many lines, or one, becomes the next piece.
+func (t *task) begin(i, lines int) *piece {
+	if i < 0 {
+		return nil
+	}
+	p := t.pieces[i]
+	if lines = max(lines, 1); lines < p.records {
+		rest := *p
+		rest.records -= lines
+		for range lines {
+			_, rest.body, _ = bytes.Cut(rest.body, newline)
+		}
+		p.records = lines
+		p.body = p.body[:len(p.body)-len(rest.body)-1]
+		t.pieces = slices.Insert(t.pieces, i+1, &rest)
+	}
+	p.began = time.Now()
+	p.running++
+	return p
+}
+
+func (t *task) complete() bool { return t.done == len(t.pieces) }
+
+// overdue returns a piece that is worth repeating on a node that takes so long for each record, or nil.
+func (t *task) overdue(each time.Duration, now time.Time) *piece {
+	if !t.sh.in.cfg.Sharing.Speculate {
+		return nil
+	}
+	for _, p := range t.pieces {
+		late := now.Sub(p.began) >= max(repeatAfter, 2*each*time.Duration(p.records))
+		if late && !p.done && p.running == 1 && p.lent < lentMax && t.b.replaceable(false) {
+			return p
+		}
+	}
+	return nil
+}
+
+// offers returns the sort of work that the task has for other nodes, or 0.
+func (t *task) offers(now time.Time) uint64 {
+	switch {
+	case t.waiting(lentMax) >= 0:
+		return offersLines
+	case t.overdue(0, now) != nil:
+		return offersBegun
+	}
+	return 0
+}
+
+// inputs returns the records of the piece.
+func (p *piece) inputs() []wire.Record {
+	records := p.t.b.inputs()
+	if p.t.split {
+		records[0].Body = p.body
+	}
+	return records
+}
+
+// finish keeps the outputs of a piece, unless it has some.
+func (p *piece) finish(outputs []wire.Record) {
+	if p.done {
+		return
+	}
+	p.done = true
+	p.outputs = outputs
+	p.t.done++
+	for i := range outputs {
+		p.t.bytes += len(outputs[i].Body)
+	}
+}
+
+// lend answers a ShareBorrow. A helper gets a quarter of the remaining lines at most, since others may come.
+func (sh *sharer) lend(r *Receiver, m wire.Share) {
+	p, now := sh.lendable(r, m), time.Now()
+	if p == nil {
+		r.tell(wire.Share{Kind: wire.ShareOver, ID: m.ID})
+		return
+	}
+	if r.share.loans == nil {
+		r.share.loans = make(map[uint64]*piece)
+	}
+	r.share.loans[m.ID] = p
+	sh.loans++
+	p.lent++
+	p.due = now.Add(loanMax + 10*m.Mean*time.Duration(p.records))
+	loan := carrying(wire.ShareLoan, m.ID, p.inputs())
+	r.tell(loan)
+	if loan.Kind == wire.ShareOver {
+		sh.closeLoan(r, m.ID)
+	}
+}
+
+func (sh *sharer) lendable(r *Receiver, m wire.Share) *piece {
+	for _, t := range sh.tasks {
+		switch i := t.waiting(lentMax); {
+		case t.b.link != r:
+		case i >= 0 && m.Mean == 0:
+			return t.begin(i, 1)
+		case i >= 0:
+			return t.begin(i, min(int(pieceTarget/m.Mean), t.pieces[i].records/4))
+		case m.Count == offersBegun:
+			if p := t.overdue(m.Mean, time.Now()); p != nil {
+				p.running++
+				return p
+			}
+		}
+	}
+	return nil
+}
+
+// endLoan takes the result of a loan, or ends a loan or an errand without one.
+func (sh *sharer) endLoan(r *Receiver, m wire.Share) error {
+	if cancel := r.share.errands[m.ID]; cancel != nil {
+		cancel()
+	}
+	p := r.share.loans[m.ID]
+	if p == nil {
+		return nil
+	}
+	sh.closeLoan(r, m.ID)
+	if m.Kind == wire.ShareOver {
+		return nil
+	}
+	outputs, err := carried(m)
+	if err != nil {
+		return err
+	}
+	t := p.t
+	if slices.ContainsFunc(outputs, func(o wire.Record) bool { return o.Seq >= uint64(t.b.Len()) || o.Path > uint64(len(o.Body)) }) {
+		return fmt.Errorf("a result that does not fit its loan: %w", wire.ErrBad)
+	}
+	p.finish(outputs)
+	if t.complete() && t.b.replaceable(true) {
+		t.end()
+		t.settled = make(chan struct{})
+		t.cancel(errOvertaken)
+		go t.overtake(sh.ctx) // The task's handler loop waits for it.
+	}
+	return nil
+}
+
+// closeLoan forgets a loan. If its piece gets no outputs, it waits for another node.
+func (sh *sharer) closeLoan(r *Receiver, id uint64) {
+	p := r.share.loans[id]
+	delete(r.share.loans, id)
+	sh.loans--
+	p.running--
+	wait.Raise(p.t.changed)
+}
+
+// endLoans ends the loans and errands of a link that has ended.
+func (sh *sharer) endLoans(r *Receiver) {
+	for id := range r.share.loans {
+		sh.closeLoan(r, id)
+	}
+	for _, cancel := range r.share.errands {
+		cancel()
+	}
+}
+
+// withdraw ends those loans of the task whose pieces match.
+func (t *task) withdraw(match func(*piece) bool) {
+	r := t.b.link
+	for id, p := range r.share.loans {
+		if p.t == t && match(p) {
+			t.sh.closeLoan(r, id)
+			r.tell(wire.Share{Kind: wire.ShareOver, ID: id})
+		}
+	}
+}
+
+// expire ends the loans that the owner has waited for too long.
+func (t *task) expire(now time.Time) {
+	t.withdraw(func(p *piece) bool { return t.split && now.After(p.due) })
+}
+
+// end lends nothing more, and takes no more results.
+func (t *task) end() {
+	t.sh.tasks = slices.DeleteFunc(t.sh.tasks, func(other *task) bool { return other == t })
+	t.withdraw(func(*piece) bool { return true })
+}
+
+// replaceable reports whether no output or letter of the batch can have left. With seize, none will from then on.
+func (b *Batch) replaceable(seize bool) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	emitters := b.emitters[:b.Len()]
+	if slices.ContainsFunc(emitters, func(e *emitter) bool { return e.failed > 0 || !b.trailed && (e.ordinal > 0 || e.errs > 0) }) {
+		return false
+	}
+	for _, e := range emitters {
+		e.closed = e.closed || seize
+	}
+	return true
+}
+
+// overtake settles the records of a complete task in a batch of its own, since the handler may keep the first one for long.
+func (t *task) overtake(ctx context.Context) {
+	defer close(t.settled)
+	in := t.sh.in
+	b := in.batchOf(t.b.inputs(), t.b.trees, t.b.trailed)
+	b.began = t.b.began
+	err := t.emit(ctx, b)
+	if err == nil {
+		err = b.flush(ctx)
+	}
+	b.close(err)
+	handled, _ := in.settle(ctx, b)
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.pool.handled += uint64(handled)
+}
+
+// overtaken is finish for a batch that overtake has settled.
+func (in *Inlet) overtaken(b *Batch) {
+	b.close(errOvertaken)
+	b.release()
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.pool.idle++
+	in.retire(b)
+}
+
+// emit gives the outputs of a complete task to b. The answers to the pieces of a block become those of the block.
+func (t *task) emit(ctx context.Context, b *Batch) error {
+	var answers []byte
+	var outputs []wire.Record
+	for _, p := range t.pieces {
+		for _, o := range p.outputs {
+			if t.split && o.Path == 0 {
+				answers = append(append(answers, o.Body...), '\n')
+			} else {
+				outputs = append(outputs, o)
+			}
+		}
+	}
+	for body := range linecut.Records(answers, b.outlet.cfg.RecordMax) {
+		if err := b.To(0).Emit(ctx, Out{Body: body, Key: b.Records[0].Key, Header: b.Records[0].Header}); err != nil {
+			return err
+		}
+	}
+	for i := range outputs {
+		if err := b.emitters[outputs[i].Seq].replay(ctx, &outputs[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
