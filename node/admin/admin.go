@@ -7,6 +7,7 @@ import (
 	"context"
 	"log/slog"
 	"maps"
+	"sync"
 	"time"
 
 	"weir/consensus"
@@ -137,6 +138,9 @@ func (a *Admin) Recover(ctx context.Context, ask api.Recover) (api.Recovery, err
 
 // WatchEvents turns the changes since a State, and what the senders of this node find, into events until ctx is done.
 func (a *Admin) WatchEvents(ctx context.Context, before *consensus.State) error {
+	var group sync.WaitGroup
+	defer group.Wait()
+	group.Go(func() { a.announce(ctx) }) // ended by ctx
 	return a.events.watch(ctx, before)
 }
 

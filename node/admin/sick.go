@@ -9,6 +9,7 @@ import (
 
 	"weir/node/api"
 	"weir/node/internal/sick"
+	"weir/node/peers"
 )
 
 // Senders judge nodes without the log, so their findings become events in another way: the sender's node announces them to all nodes.
@@ -18,6 +19,18 @@ const (
 	// sameNews is how long the same state of a node is no new event. Each of its senders announces it.
 	sameNews = time.Minute
 )
+
+// announce tells all nodes of the roster what the senders of this node find, until ctx is done. A node that does not answer, or runs
+// an older release, misses these events.
+func (a *Admin) announce(ctx context.Context) {
+	for {
+		found := a.cfg.Runner.NextFindings(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		peers.AskAll[struct{}](ctx, a.cfg.Peers, a.cfg.Peers.Roster(), kindHealth, found, reportTimeout+a.cfg.Slack())
+	}
+}
 
 // answerHealth adds the events of an announcement, which has the findings by pipeline.
 func (l *eventLog) answerHealth(_ context.Context, found map[string][]api.SickNode) (struct{}, error) {

@@ -5,6 +5,8 @@ import (
 
 	"weir/internal/base/health"
 	"weir/internal/base/wait"
+	"weir/node/api"
+	"weir/node/internal/sick"
 	"weir/topology"
 )
 
@@ -31,16 +33,19 @@ func (c *common) onHealth(pipeline string) func(topology.Edge, health.Finding) {
 	}
 }
 
-// tellFindings tells each finding, until ctx is done.
-func (c *common) tellFindings(ctx context.Context) {
-	for {
+// NextFindings waits until the senders of this node have findings, logs them, and returns them by pipeline. It returns none if ctx
+// ends first. Only one goroutine may call it.
+func (rn *Runner) NextFindings(ctx context.Context) map[string][]api.SickNode {
+	found := make(map[string][]api.SickNode)
+	for range max(len(rn.findings), 1) {
 		select {
-		case f := <-c.findings:
-			c.tell(f)
+		case f := <-rn.findings:
+			rn.tell(f)
+			found[f.pipeline] = append(found[f.pipeline], sick.Of(f.edge.To, f.Finding))
 		case <-ctx.Done():
-			return
 		}
 	}
+	return found
 }
 
 // tell logs a finding.

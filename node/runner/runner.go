@@ -122,7 +122,6 @@ func (rn *Runner) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	rn.group.Go(func() { rn.checkpoints.run(ctx) }) // ended by cancel
-	rn.group.Go(func() { rn.tellFindings(ctx) })    // likewise
 	for {
 		changed := rn.Consensus.Changed()
 		s := rn.Consensus.State()
