@@ -29,6 +29,14 @@ type Change struct {
 // The leader knows the maps: nodes that are alive; nodes that left, whose votes are removed at once; voters that are lost, because
 // they started again without their stores, and are removed first; voters that are silent now.
 func ChooseVoters(s *State, self topology.NodeID, alive, left, lost, silent map[topology.NodeID]bool, target int) Change {
+	return SpreadVoters(s, self, nil, alive, left, lost, silent, target)
+}
+
+// SpreadVoters is ChooseVoters for nodes whose places are known. It spreads the voters over zones, and then over machines. Only a data
+// dir counts for more.
+func SpreadVoters(
+	s *State, self topology.NodeID, places map[topology.NodeID]topology.Place, alive, left, lost, silent map[topology.NodeID]bool, target int,
+) Change {
 	if i := slices.IndexFunc(s.Voters, func(id topology.NodeID) bool { return lost[id] }); i >= 0 {
 		return Change{Remove: s.Voters[i]}
 	}
@@ -47,6 +55,7 @@ func ChooseVoters(s *State, self topology.NodeID, alive, left, lost, silent map[
 	}
 	size -= 1 - size%2 // odd
 	ranked := rank(s, alive, living < target)
+	spreadFirst(s, ranked, places, size)
 	wanted := ranked[:min(size, len(ranked))]
 
 	if len(s.Voters) > size {
@@ -114,6 +123,37 @@ func rank(s *State, alive map[topology.NodeID]bool, keep bool) []topology.NodeID
 		return cmp.Or(disks, burdens, votes, cmp.Compare(a, b))
 	})
 	return list
+}
+
+// spreadFirst reorders ranked, so that each of the first n nodes is the best one of the zone and the machine that have the fewest nodes
+// before it. A node whose place is unknown, as after a restart of all nodes, shares it with no other.
+func spreadFirst(s *State, ranked []topology.NodeID, places map[topology.NodeID]topology.Place, n int) {
+	distinct := make(map[topology.Place]bool)
+	for _, place := range places {
+		distinct[place] = true
+	}
+	if len(distinct) < 2 {
+		return
+	}
+	inZone := make(map[string]int)
+	onMachine := make(map[string]int)
+	cost := func(id topology.NodeID) []int {
+		node, _ := s.Node(id)
+		if place, known := places[id]; known {
+			return []int{toInt(!node.Disk), inZone[place.Zone], onMachine[place.Machine]}
+		}
+		return []int{toInt(!node.Disk), 0, 0}
+	}
+	for i := range min(n, len(ranked)) {
+		rest := ranked[i:]
+		best := slices.MinFunc(rest, func(a, b topology.NodeID) int { return slices.Compare(cost(a), cost(b)) })
+		copy(rest[1:], rest[:slices.Index(rest, best)])
+		rest[0] = best
+		if place, known := places[best]; known {
+			inZone[place.Zone]++
+			onMachine[place.Machine]++
+		}
+	}
 }
 
 // burdenOf returns 2 for a tap or sink, 1 for the only living node of a role, else 0.

@@ -109,6 +109,38 @@ func TestChooseVoters(t *testing.T) {
 	}
 }
 
+// A node's name has its zone, its machine and a letter. The place of a node in zone u is unknown.
+func TestSpreadVoters(t *testing.T) {
+	for _, tt := range []struct {
+		name, roster, voters string
+		want                 Change
+	}{
+		{"one machine", "x1a x1b x1c x1d", "x1b x1c x1d", Change{}},
+		{"a second machine", "x1a x1b x1c x2a x2b", "x1a x1b x1c", Change{Add: ids("x2a")}},
+		{"two machines stay as they are", "x1a x1b x2a x2b", "x1a x2a x2b", Change{}},
+		{"a third machine", "x1a x1b x2a x3a", "x1a x1b x2a", Change{Add: ids("x3a")}},
+		{"the crowded machine loses a vote", "x1a x1b x2a x3a", "x1a x1b x2a x3a", Change{Remove: "x1b"}},
+		{"zones before machines", "x1a x2a x3a y4a", "x1a x2a x3a", Change{Add: ids("y4a")}},
+		{"machines within a zone", "x1a x1b x2a y4a", "x1a x1b y4a", Change{Add: ids("x2a")}},
+		{"a machine before a light load", "x1a x1b x1c x2a=tap", "x1a x1b x1c", Change{Add: ids("x2a")}},
+		{"a data dir before all", "x1a+ x1b+ x1c+ y2a", "x1a x1b x1c", Change{}},
+		{"voters that are not back yet", "u1a u2a x3a x4a", "x3a u1a u2a", Change{}},
+	} {
+		s := &State{Roster: parseNodes(tt.roster), Voters: ids(tt.voters), Pipelines: []Pipeline{enrich}}
+		alive := make(map[topology.NodeID]bool)
+		places := make(map[topology.NodeID]topology.Place)
+		for _, n := range s.Roster {
+			alive[n.ID] = true
+			if n.ID[0] != 'u' {
+				places[n.ID] = topology.Place{Zone: string(n.ID[:1]), Machine: string(n.ID[1:2])}
+			}
+		}
+		if got := SpreadVoters(s, s.Voters[0], places, alive, nil, nil, nil, 3); fmt.Sprint(got) != fmt.Sprint(tt.want) {
+			t.Errorf("%s: %+v, want %+v", tt.name, got, tt.want)
+		}
+	}
+}
+
 // From every start the changes come to an end, and no change takes the quorum away. If no node died, the number of voters is odd.
 func TestChooseVotersSettles(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
@@ -116,12 +148,16 @@ func TestChooseVotersSettles(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := &State{Pipelines: []Pipeline{enrich}}
 		alive, lost := make(map[topology.NodeID]bool), make(map[topology.NodeID]bool)
+		places := make(map[topology.NodeID]topology.Place)
+		zones := []string{"", "y", "z"}[:rapid.IntRange(1, 3).Draw(t, "zones")]
+		machines := []string{"1", "2", "3", "4"}[:rapid.IntRange(1, 4).Draw(t, "machines")]
 		n := rapid.IntRange(1, 12).Draw(t, "nodes")
 		for i := range n {
 			id := topology.NodeID(fmt.Sprintf("n%02d", i))
 			s.Roster = append(s.Roster, topology.Node{
 				ID: id, Roles: []string{rapid.SampledFrom(roles).Draw(t, "role")}, Disk: rapid.Bool().Draw(t, "disk"),
 			})
+			places[id] = topology.Place{Zone: rapid.SampledFrom(zones).Draw(t, "zone"), Machine: rapid.SampledFrom(machines).Draw(t, "machine")}
 			alive[id] = i == 0 || rapid.IntRange(0, 4).Draw(t, "dies") > 0
 			if i == 0 || alive[id] && rapid.Bool().Draw(t, "votes") && len(s.Voters) < VotersMax {
 				s.Voters = append(s.Voters, id)
@@ -131,7 +167,7 @@ func TestChooseVotersSettles(t *testing.T) {
 		self := s.Voters[0]
 		target := rapid.SampledFrom([]int{1, 3, 5}).Draw(t, "target")
 		for range 4 * VotersMax {
-			c := ChooseVoters(s, self, alive, nil, lost, nil, target)
+			c := SpreadVoters(s, self, places, alive, nil, lost, nil, target)
 			switch {
 			case len(c.Add) > 0:
 				s.Voters = append(s.Voters, c.Add...)

@@ -12,10 +12,10 @@
 // It does not use gossip and does not choose the voters: the orchestrator calls AddVoters and RemoveVoter. Only a call from
 // a voter can start raft on another node.
 //
-// Goroutines: Run has four. One owns the vote: it starts and stops raft, and proposes the first entry of a leader. One
+// Goroutines: Run has five. One owns the vote: it starts and stops raft, and proposes the first entry of a leader. One
 // watches a peer while raft does not replicate to this node. One tells the other voters of commits. One compares the
-// State with the leader's. A fifth ends when a staged backup is restored. Raft's goroutines are joined by its Shutdown.
-// Handlers run in the goroutine of their caller and return when their ctx is done.
+// State with the leader's. One hands over when this node leads badly. A sixth ends when a staged backup is restored.
+// Raft's goroutines are joined by its Shutdown. Handlers run in the goroutine of their caller and return when their ctx is done.
 package consensus
 
 import (
@@ -90,6 +90,8 @@ type Config struct {
 	Others func() []topology.NodeID
 	// FirstRelease returns the nodes of a State's roster that run release 0.1.0. nil = none
 	FirstRelease func(context.Context, *State) []topology.NodeID
+	// Progress counts the steps of what a leader does besides leading. If it stands still, the leader hands over. nil = not watched
+	Progress func() uint64
 }
 
 // Consensus is this node's view of the log, and its vote. Its methods are safe for concurrent use.
@@ -105,6 +107,7 @@ type Consensus struct {
 	began     time.Time
 	slack     func() time.Duration
 	others    func() []topology.NodeID // Config.Others, may be nil
+	progress  func() uint64            // Config.Progress, may be nil
 
 	firstRelease func(context.Context, *State) []topology.NodeID // Config.FirstRelease, may be nil
 	applying     turn                                            // held while entries are applied or the State is replaced; taken before mu
@@ -133,6 +136,7 @@ type Consensus struct {
 	changed           chan struct{} // closed and replaced when state changes in more than jobs
 	moved             chan struct{} // the same for all changes that watchers get
 	voter             *voter
+	resignation       resignation
 	lastLeaderContact time.Time // except contacts of the running voter; zero = none
 }
 
@@ -162,7 +166,7 @@ func New(c Config) (*Consensus, error) {
 	}
 	return &Consensus{
 		id: c.ID, bootstrap: c.Bootstrap, seeds: c.Seeds, net: c.Net, store: c.Store, staged: staged,
-		log: c.Log, hooks: c.Hooks, slack: c.Slack, others: c.Others, firstRelease: c.FirstRelease,
+		log: c.Log, hooks: c.Hooks, slack: c.Slack, others: c.Others, firstRelease: c.FirstRelease, progress: c.Progress,
 		applying:   make(turn, 1),
 		starts:     make(chan chan<- response),
 		inits:      make(chan chan<- error),
@@ -189,6 +193,7 @@ func (c *Consensus) Run(ctx context.Context) error {
 	group.Go(func() error { c.watchLoop(ctx); return nil })
 	group.Go(func() error { c.spreadLoop(ctx); return nil })
 	group.Go(func() error { c.compareLoop(ctx); return nil })
+	group.Go(func() error { c.resignLoop(ctx); return nil })
 	group.Go(func() error { return c.voteLoop(ctx) })
 	group.Go(func() error { return c.restoreStaged(ctx) })
 	return group.Wait()
@@ -446,7 +451,7 @@ func (c *Consensus) publish(next *State, e *state.Entry, seen []Election) {
 
 func (c *Consensus) publishLocked(next *State, e *state.Entry, seen []Election) {
 	s := *next
-	s.Recent = recentOf(&s, c.state, seen, time.Now().UnixMilli())
+	s.Recent = recentOf(&s, c.state, seen, c.resignation.explain(&s), time.Now().UnixMilli())
 	c.state, c.advanced = &s, time.Now()
 	switch {
 	case e == nil:
@@ -467,20 +472,6 @@ func (c *Consensus) publishLocked(next *State, e *state.Entry, seen []Election) 
 	}
 }
 
-// recentOf returns the elections to show with s, the State after old. It prefers those of the sending node, so that a watcher
-// shows the same times as a voter.
-func recentOf(s, old *State, seen []Election, nowMS int64) []Election {
-	if s.Elections == old.Elections {
-		return old.Recent
-	}
-	seen = slices.DeleteFunc(slices.Clone(seen), func(x Election) bool { return x.Term > s.Term })
-	if n := len(seen); n > 0 && seen[n-1].Term == s.Term && n >= len(old.Recent) {
-		return seen
-	}
-	recent := append(slices.Clone(old.Recent), Election{Term: s.Term, Leader: s.Leader, CommittedMS: nowMS})
-	return recent[max(0, len(recent)-electionsKept):]
-}
-
 // stop ends Run with err.
 func (c *Consensus) stop(err error) {
 	select {
@@ -494,6 +485,3 @@ func (c *Consensus) vote() *voter {
 	defer c.mu.Unlock()
 	return c.voter
 }
-
-// electionsKept is how many elections a node remembers to show.
-const electionsKept = 64

@@ -59,6 +59,12 @@ func (h *Hooks) sometimes(branch string) {
 	}
 }
 
+func (h *Hooks) disk() {
+	if h != nil && h.Disk != nil {
+		h.Disk()
+	}
+}
+
 func (h *Hooks) stable(s raft.StableStore) raft.StableStore {
 	if h != nil && h.ForgetVotes {
 		return forgetful{s}

@@ -260,6 +260,9 @@ func (c *Consensus) serveRaft(ctx context.Context, from topology.NodeID, in requ
 	if in.Start {
 		return c.startFor(ctx, from, in.Began)
 	}
+	if in.TestDisk || in.Resigns != "" {
+		return c.serveSickLeader(from, in)
+	}
 	if nodeOf(raft.ServerID(in.sender())) != from {
 		return response{Err: fmt.Sprintf("node %s calls as server %s", from, in.sender())}
 	}

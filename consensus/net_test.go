@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -39,6 +40,8 @@ type member struct {
 	node   topology.Node
 	ctx    context.Context
 	stop   func() error
+	disk   atomic.Int64 // how long a write takes, in nanoseconds
+	stuck  atomic.Bool  // Its orchestrator makes no progress.
 }
 
 func newFabric(t *testing.T) *fabric {
@@ -53,6 +56,7 @@ func (f *fabric) start(i int) *member {
 	f.t.Helper()
 	m := &member{fabric: f, node: testNode(i)}
 	c := Config{ID: m.node.ID, Net: m, Bootstrap: i == 1, Slack: func() time.Duration { return f.slack }}
+	m.allowFaults(&c)
 	if i > 1 {
 		c.Seeds = []string{testNode(1).Addr}
 	}

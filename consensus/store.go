@@ -75,6 +75,9 @@ type Store struct {
 
 	failed chan struct{} // closed by the first error
 
+	// writing is held during a write, so that storeWait does not count the wait for other writes. An election brings several at once.
+	writing sync.Mutex
+
 	mu  sync.Mutex
 	err error // the first
 }
@@ -126,6 +129,8 @@ func (s *Store) update(what string, f func(*bbolt.Tx) error) error {
 	if err := s.Err(); err != nil {
 		return err
 	}
+	s.writing.Lock()
+	defer s.writing.Unlock()
 	done := make(chan struct{})
 	var timer sync.WaitGroup
 	timer.Go(func() { s.failLate(what, done) }) // ended by done

@@ -33,7 +33,7 @@ var (
 	errLosingVote = errors.New("this node is losing that vote")
 )
 
-// request is a call of one raft server to another. Either one of the pointers or Start is set.
+// request is a call of one raft server to another. One of the pointers, Start, TestDisk or Resigns is set.
 type request struct {
 	To       raft.ServerID                `json:"to,omitempty"`
 	Append   *raft.AppendEntriesRequest   `json:"append,omitempty"`
@@ -43,6 +43,10 @@ type request struct {
 	Snapshot *raft.InstallSnapshotRequest `json:"snapshot,omitempty"` // the data come after the request
 	Start    bool                         `json:"stand,omitempty"`    // start raft
 	Began    uint64                       `json:"began,omitempty"`    // with Start: State.Began of the caller
+
+	// Releases before 0.4.0 answer these two with an error.
+	TestDisk bool   `json:"test_disk,omitempty"` // answer after a test write
+	Resigns  string `json:"resigns,omitempty"`   // why the leader is about to hand over
 
 	data []byte // of a snapshot that has arrived
 }
@@ -83,6 +87,7 @@ type transport struct {
 	restless  time.Time // until when this voter does not rest
 	heartbeat func(raft.RPC)
 	answers   map[raft.ServerID]lastAnswer
+	meters    map[raft.ServerID]*meter
 	idle      map[raft.ServerID][]net.Conn
 	open      map[net.Conn]struct{}
 	closed    bool
@@ -111,6 +116,7 @@ func newTransport(ctx context.Context, n Net, id raft.ServerID, slack func() tim
 		idle:    make(map[raft.ServerID][]net.Conn),
 		open:    make(map[net.Conn]struct{}),
 		answers: make(map[raft.ServerID]lastAnswer),
+		meters:  make(map[raft.ServerID]*meter),
 	}
 }
 
@@ -153,6 +159,9 @@ func (t *transport) AppendEntries(
 	if len(in.Entries) > 0 {
 		wait = appendWait
 		t.stir(restAfter) // the call waits for the voter's disk, and heartbeats do not
+		writes := t.meterOf(id)
+		writes.begin()
+		defer writes.end()
 	}
 	r, err := response{}, errNoVote
 	if wait = t.trial.limit(id, in, wait, t.slack()); wait > 0 {

@@ -39,6 +39,8 @@ type voter struct {
 	turn  turn // held while a call changes the log
 	since time.Time
 
+	writes *meter // of its own log
+
 	timeout      time.Duration // raft's heartbeat and election timeout now
 	listed       bool          // it was in the list of voters before
 	proposed     time.Time     // when it last proposed the first entry of a leader
@@ -65,13 +67,14 @@ func (c *Consensus) newVoter(ctx context.Context, k storage, bootstrap bool) (*v
 		}
 	}
 	f := &fsm{applying: c.applying, state: &State{Version: state.VersionFirst}, publish: c.publish, broken: c.stop}
-	r, err := raft.NewRaft(conf, c.hooks.compact(conf, f), k.logs, c.hooks.stable(k.stable), k.snaps, trans)
+	logs := meteredLog{k.logs, new(meter), c.hooks}
+	r, err := raft.NewRaft(conf, c.hooks.compact(conf, f), logs, c.hooks.stable(k.stable), k.snaps, trans)
 	if err != nil {
 		return nil, fmt.Errorf("start raft as %s: %w", k.id, err)
 	}
 	v := &voter{
 		id: k.id, raft: r, fsm: f, logs: k.logs, snaps: k.snaps, trans: trans, turn: make(turn, 1),
-		since: time.Now(), timeout: electionTimeout,
+		since: time.Now(), timeout: electionTimeout, writes: logs.meter,
 	}
 	v.listed = old && v.votes()
 	if bootstrap || v.listed && len(r.GetConfiguration().Configuration().Servers) == 1 { // there is no other voter to wait for

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/consensus/state"
+	"weir/internal/base/health"
 	"weir/internal/base/wait"
 	"weir/topology"
 )
@@ -235,10 +236,16 @@ func (c *Consensus) watchPeer(ctx context.Context, p peer) time.Duration {
 	return watchAgain
 }
 
-// replicating reports whether raft sends this node the entries of the log.
+// replicating reports whether raft sends this node the entries of the log in good time. A follower applies only what it has
+// stored, so one with a slow disk also watches. Otherwise its roles and its watchers would lag.
 func (c *Consensus) replicating() bool {
 	v := c.vote()
-	return v != nil && (v.elected() || time.Since(v.raft.LastContact()) < replicatingAge+c.slack())
+	if v == nil {
+		return false
+	}
+	writes := v.writes.read()
+	slow := writes.low >= health.SlowWrite || max(writes.last, writes.pending) >= replicatingAge
+	return v.elected() || !slow && time.Since(v.raft.LastContact()) < replicatingAge+c.slack()
 }
 
 // peers returns the nodes to watch in this order: voters, some others, seeds. In its group, the last one that was tried comes

@@ -79,6 +79,8 @@ func (d *delegate) note(n *memberlist.Node, s State) {
 		Roles:   m.roles,
 		Tags:    m.tags,
 		Version: m.version,
+		Host:    m.host,
+		Zone:    m.zone,
 		Rules:   m.rules,
 		Voter:   m.voter,
 		Disk:    m.disk,

@@ -84,6 +84,8 @@ type Member struct {
 	Roles   []string
 	Tags    []string
 	Version string // of its program
+	Host    string // the name of its machine; "" = unknown
+	Zone    string // without spaces; "" = none
 	Rules   int    // the newest version of the log's rules that its program knows, at most 31
 	Voter   bool   // it says that it votes; only the log is sure
 	Disk    bool   // it has a data dir

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"strings"
 )
 
 // Pure: encodes and decodes the meta of a member, which is what it gossips about itself.
@@ -11,6 +12,7 @@ import (
 //	version 1 | flags 1 | log id 8 | boot uvarint | program | roles | tags
 //
 // A text is its length as a uvarint and its bytes. Roles and tags are lists: the number of texts as a uvarint, and the texts.
+// The program is "VERSION ZONE HOST", without the empty parts at its end. Older releases ignore this text, but refuse a new field.
 // Version 1 has no tags. Version 3 has empty lists, since they would not fit: see lists.go.
 const (
 	metaVersion = 2
@@ -34,6 +36,7 @@ type meta struct {
 	disk           bool
 	rules          int
 	version        string
+	zone, host     string
 	roles, tags    []string
 	apart          bool // The roles and tags travel apart from the meta.
 }
@@ -41,7 +44,7 @@ type meta struct {
 func metaOf(m Member, leaving bool) meta {
 	return meta{
 		boot: m.Boot, logID: m.LogID, voter: m.Voter, leaving: leaving, disk: m.Disk,
-		rules: m.Rules, version: m.Version, roles: m.Roles, tags: m.Tags,
+		rules: m.Rules, version: m.Version, zone: m.Zone, host: m.Host, roles: m.Roles, tags: m.Tags,
 	}
 }
 
@@ -61,7 +64,7 @@ func (m meta) encode() ([]byte, error) {
 	}
 	b = binary.BigEndian.AppendUint64(b, m.logID)
 	b = binary.AppendUvarint(b, m.boot)
-	b = appendText(b, m.version)
+	b = appendText(b, m.program())
 	b = appendTexts(appendTexts(b, m.roles), m.tags)
 	if len(b) <= metaBytesMax {
 		return b, nil
@@ -69,10 +72,24 @@ func (m meta) encode() ([]byte, error) {
 	if m.apart {
 		return nil, fmt.Errorf("a version of %d bytes does not fit into %d bytes of gossip", len(m.version), metaBytesMax)
 	}
+	if m.host != "" && m.zone == "" && len(b)-len(m.program())+len(m.version) <= metaBytesMax {
+		m.host = "" // The host name alone must not make older nodes refuse a member. Its address still tells its machine.
+		return m.encode()
+	}
 	m.apart = true
 	m.roles = nil
 	m.tags = nil
 	return m.encode()
+}
+
+func (m meta) program() string {
+	switch {
+	case m.host != "":
+		return m.version + " " + m.zone + " " + m.host
+	case m.zone != "":
+		return m.version + " " + m.zone
+	}
+	return m.version
 }
 
 func decodeMeta(b []byte) (meta, error) {
@@ -87,7 +104,9 @@ func decodeMeta(b []byte) (meta, error) {
 	m.apart = b[0] == metaVersionApart
 	r := reader{b: b[10:]}
 	m.boot = r.uvarint()
-	m.version = r.text()
+	version, place, _ := strings.Cut(r.text(), " ")
+	m.version = version
+	m.zone, m.host, _ = strings.Cut(place, " ")
 	m.roles = r.texts()
 	if b[0] > 1 {
 		m.tags = r.texts()

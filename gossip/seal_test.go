@@ -92,7 +92,7 @@ func TestMetaVersion1(t *testing.T) {
 func FuzzDecodeMeta(f *testing.F) {
 	for _, m := range []meta{{}, {
 		boot: 3, logID: 9, voter: true, leaving: true, disk: true,
-		rules: 31, version: "1.0", roles: []string{"a", "p/b"}, tags: []string{"gpu"},
+		rules: 31, version: "1.0", zone: "z", host: "h", roles: []string{"a", "p/b"}, tags: []string{"gpu"},
 	}} {
 		b, err := m.encode()
 		if err != nil {

@@ -171,6 +171,7 @@ func (n *Node) wire() error {
 	n.consensus, err = consensus.New(consensus.Config{
 		ID: n.self.ID, Bootstrap: len(n.cfg.Join) == 0, Seeds: n.cfg.Join, Net: consensusNet{n}, Store: n.dir.store, Log: n.log,
 		Hooks: n.cfg.Hooks.ofConsensus(), Slack: n.slack.extra, Others: n.withLog, FirstRelease: n.firstFinder(),
+		Progress: func() uint64 { return n.orchestrator.Steps() },
 	})
 	if err != nil {
 		return err
@@ -178,7 +179,7 @@ func (n *Node) wire() error {
 	n.gossip, err = gossip.New(gossip.Config{
 		Self: gossip.Member{
 			ID: n.self.ID, Addr: n.self.Addr, Boot: n.self.Boot, Roles: n.self.Roles, Tags: n.self.Tags, Disk: n.self.Disk,
-			Version: Version, Rules: consensus.RulesKnown,
+			Host: n.hostName(), Zone: n.cfg.Zone, Version: Version, Rules: consensus.RulesKnown,
 		},
 		Net: gossipNet{n.mux}, Secret: n.cfg.Secret, Seeds: n.cfg.Join, Log: n.log,
 	})
@@ -207,16 +208,15 @@ func (n *Node) wire() error {
 	n.letters = letters.New(letters.Config{
 		Self: n.self.ID, Store: n.dir.letters, State: n.consensus.State, Peers: n.peers, Runner: n.runner, Kept: n.cfg.Hooks.letter, Log: n.log,
 	})
-	_, onSocket := n.conn.(*net.UDPConn)
 	n.Admin = admin.New(admin.Config{
 		Self: n.self, ClusterNow: n.mux.ClusterID, Consensus: n.consensus, Gossip: n.gossip, Peers: n.peers, Runner: n.runner, Letters: n.letters,
 		Budget: n.budget, Logbook: n.cfg.Logbook, Leave: n.beginLeave, Log: n.log,
-		Version: Version, DataDir: n.cfg.DataDir, Simulated: !onSocket, Paths: n.mux.Paths, Slack: n.slack.extra,
+		Version: Version, DataDir: n.cfg.DataDir, Simulated: n.simulated(), Paths: n.mux.Paths, Slack: n.slack.extra,
 	})
 	n.processors = processor.New(processor.Config{Self: n.self.ID, Log: n.consensus, Jobs: n.Admin, Peers: n.peers, Slog: n.log})
 	n.orchestrator = orchestrator.New(orchestrator.Config{
 		Self: n.self.ID, Voters: n.cfg.Voters, Members: n.gossip, Ledger: n.consensus, Electorate: n.consensus,
-		Reports: n.Reports, Slack: n.slack.extra, Log: n.log,
+		Reports: n.Reports, Places: n.voterPlaces, Slack: n.slack.extra, Log: n.log,
 	})
 	return n.wireRotator()
 }

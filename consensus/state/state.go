@@ -94,6 +94,8 @@ type Election struct {
 	Term        uint64          `json:"term"`
 	Leader      topology.NodeID `json:"leader"`
 	CommittedMS int64           `json:"committed_ms"` // when a voter applied the leader's first entry, in Unix milliseconds
+
+	Reason string `json:"reason,omitempty"` // why the last leader handed over, if it worked badly
 }
 
 // Node returns a node of the roster.

@@ -50,6 +50,7 @@ type startConfig struct {
 	Program    []string // of the only role, after --
 	Capacity   int
 	Tags       []string
+	Zone       string
 	AllowExec  bool
 	Join       []string
 	Listen     string
@@ -125,6 +126,7 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 	flags.IntVar(&cfg.Capacity, "capacity", 0, "how many `RECORDS` each role works on at once, and how many processes a program "+
 		"after -- has (default as the file says, else one a CPU)")
 	flags.StringSliceVar(&cfg.Tags, "tag", nil, "this node has `TAG`, which a role may need; may be repeated, or a list with commas")
+	flags.StringVar(&cfg.Zone, "zone", "", "`NAME` of the rack or data center of this node; voters are spread over zones, then over machines")
 	flags.BoolVar(&cfg.AllowExec, "allow-exec", false, "run the commands of weir mapreduce --join: any command, from anybody who knows "+
 		"the cluster's secret")
 	flags.StringSliceVar(&cfg.Join, "join", nil, "join the cluster of the node at `HOST:PORT`; may be repeated, or a list with commas")
@@ -167,6 +169,9 @@ func (cfg *startConfig) check() error {
 	}
 	if err := topology.CheckName(cfg.ID); cfg.ID != "" && err != nil {
 		return fmt.Errorf("--id: %w", err)
+	}
+	if err := topology.CheckName(cfg.Zone); cfg.Zone != "" && err != nil {
+		return fmt.Errorf("--zone: %w", err)
 	}
 	for _, role := range distinct {
 		for part := range strings.SplitSeq(strings.TrimPrefix(role, "*/"), "/") {
@@ -296,6 +301,7 @@ func newNode(
 		ID:        topology.NodeID(cfg.ID),
 		Machine:   cfg.machine(os.Hostname),
 		Tags:      cfg.Tags,
+		Zone:      cfg.Zone,
 		AllowExec: cfg.AllowExec,
 		Memory:    int64(cfg.Memory),
 		ShipCache: int64(cfg.ShipCache),

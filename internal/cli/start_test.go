@@ -34,6 +34,7 @@ func TestStartUsage(t *testing.T) {
 		{"--id a/b", 2, `--id: the name "a/b" has '/' in it`},
 		{"--capacity -1", 2, "--capacity -1: choose 1 to 4096"},
 		{"--capacity 4097", 2, "--capacity 4097: choose 1 to 4096"},
+		{"--zone a/b", 2, "--zone: "},
 		{"--voters 6", 2, "--voters 6: choose 1 to 5"},
 		{"--tag a.b", 2, `--tag a.b: the name "a.b" has '.' in it`},
 		{"--tag" + strings.Repeat(" g --tag", 16) + " g", 2, "--tag: there are 17, at most 16 are allowed"},

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/consensus"
@@ -74,11 +75,14 @@ type Config struct {
 	Reports func(context.Context, []topology.NodeID) map[topology.NodeID]report.Node
 	Slack   func() time.Duration // is added to each wait for an answer, while this machine is slow; nil = 0
 	Log     *slog.Logger
+	// Places says where the nodes run, so that voters are spread. nil = all in one place
+	Places func() map[topology.NodeID]topology.Place
 }
 
 // Orchestrator runs on every node, and is idle unless its node leads. A new leader starts with an empty memory.
 type Orchestrator struct {
-	cfg Config
+	cfg   Config
+	steps atomic.Uint64
 
 	// only Run uses these
 	leading  time.Time                     // since when this node leads; zero: it does not
@@ -97,8 +101,13 @@ func New(cfg Config) *Orchestrator {
 	if cfg.Slack == nil {
 		cfg.Slack = func() time.Duration { return 0 }
 	}
+	if cfg.Places == nil {
+		cfg.Places = func() map[topology.NodeID]topology.Place { return nil }
+	}
 	cfg.Voters = cmp.Or(cfg.Voters, votersDefault)
-	return &Orchestrator{cfg: cfg}
+	o := &Orchestrator{cfg: cfg}
+	o.countSteps()
+	return o
 }
 
 // member is the part of a gossip.Member that matters here.
@@ -125,6 +134,7 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 		case <-changed:
 		}
 		if o.cfg.Ledger.IsLeader() {
+			o.steps.Add(1)
 			o.look(ctx, time.Now())
 		} else {
 			o.leading = time.Time{}
@@ -217,9 +227,10 @@ func (o *Orchestrator) probe(ctx context.Context, lost []topology.NodeID, now ti
 // voters, fewer deaths cost the quorum.
 func (o *Orchestrator) vote(ctx context.Context, members map[topology.NodeID]member, now time.Time) {
 	for range 2 * consensus.VotersMax { // enough to replace all of them
+		o.steps.Add(1)
 		s := o.cfg.Ledger.State()
 		alive, left, lost, silent := o.presence(s, members, now)
-		switch c := consensus.ChooseVoters(s, o.cfg.Self, alive, left, lost, silent, o.cfg.Voters); {
+		switch c := consensus.SpreadVoters(s, o.cfg.Self, o.cfg.Places(), alive, left, lost, silent, o.cfg.Voters); {
 		case len(c.Add) > 0:
 			if lags, err := o.cfg.Electorate.AddVoters(ctx, c.Add, s.ConfigIndex); err != nil {
 				o.cfg.Log.Info("voters not added, trying again", "nodes", c.Add, "err", err)
