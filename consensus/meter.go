@@ -96,12 +96,15 @@ func (l meteredLog) StoreLogs(logs []*raft.Log) error {
 	return l.LogStore.StoreLogs(logs)
 }
 
-// WriteTime returns how long this node's present or last write to the log took, whichever is longer. It is 0 without a vote.
+// WriteTime returns how long this node's writes to the log take, or 0 without a vote. A single write counts only from a second on.
 func (c *Consensus) WriteTime() time.Duration {
 	v := c.vote()
 	if v == nil {
 		return 0
 	}
 	r := v.writes.read()
-	return max(r.last, r.pending)
+	if single := max(r.last, r.pending); single >= time.Second {
+		return single
+	}
+	return r.low
 }

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/base/wait"
 	"weir/topology"
 )
 
@@ -16,8 +15,8 @@ import (
 func (m *member) allowFaults(c *Config) {
 	c.Hooks = &Hooks{Elected: func(uint64) {}, Reached: func(string) {}}
 	c.Hooks.Disk = func() {
-		if took := time.Duration(m.disk.Load()); took > 0 {
-			_ = wait.Sleep(m.ctx, took)
+		for start := time.Now(); time.Since(start) < time.Duration(m.disk.Load()); {
+			time.Sleep(100 * time.Millisecond)
 		}
 	}
 	var steps uint64
@@ -49,6 +48,7 @@ func TestSickLeader(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *fabric) {
 				ms := net.cluster(4, 3)
+				defer mendDisks(ms)
 				client := ms[3]
 				for i, took := range c.disks {
 					ms[i].disk.Store(int64(took))
@@ -69,6 +69,14 @@ func TestSickLeader(t *testing.T) {
 			})
 		})
 	}
+}
+
+// mendDisks lets all proposals end. Raft never answers one that it commits while it shuts down.
+func mendDisks(ms []*member) {
+	for _, m := range ms {
+		m.disk.Store(0)
+	}
+	time.Sleep(time.Second)
 }
 
 // commitsQuickly checks that all members see commands sooner than a slow disk could store them.

@@ -1,8 +1,11 @@
 package consensus
 
 import (
+	"maps"
+	"slices"
 	"time"
 
+	"weir/internal/base/health"
 	"weir/internal/base/wait"
 )
 
@@ -42,7 +45,19 @@ func (c *Consensus) still() bool {
 // not busy.
 func (c *Consensus) resting() bool {
 	v := c.vote()
-	return c.still() && (v == nil || c.slack() == 0 && v.trans.calm())
+	return c.still() && (v == nil || c.slack() == 0 && v.trans.calm() && !v.waitsForDisks())
+}
+
+// waitsForDisks reports whether a write is under way, or this voter's disk is slow. The calls that replace heartbeats at rest wait for
+// writes, so the leader would lose its lease.
+func (v *voter) waitsForDisks() bool {
+	if own := v.writes.read(); own.pending > 0 || own.low >= health.SlowWrite {
+		return true
+	}
+	v.trans.mu.Lock()
+	meters := slices.Collect(maps.Values(v.trans.meters))
+	v.trans.mu.Unlock()
+	return slices.ContainsFunc(meters, func(m *meter) bool { return m.read().pending > 0 })
 }
 
 // pause returns usual, or at rest the time until the next multiple of restEvery. So all loops that rest share one wake-up.

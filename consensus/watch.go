@@ -206,7 +206,9 @@ func (c *Consensus) watchLoop(ctx context.Context) {
 			every = otherLogResting
 		}
 		pause := watchAgain
-		if !replicating || time.Since(checked) > every {
+		if leader := c.leaderToWatch(); replicating && leader != "" {
+			pause = c.watchPeer(ctx, peer{id: leader})
+		} else if !replicating || time.Since(checked) > every {
 			if s := c.State(); len(queue) == 0 || s.Index != asOf && !replicating {
 				queue, asOf = c.peers(s, last), s.Index
 			}
@@ -236,16 +238,21 @@ func (c *Consensus) watchPeer(ctx context.Context, p peer) time.Duration {
 	return watchAgain
 }
 
-// replicating reports whether raft sends this node the entries of the log in good time. A follower applies only what it has
-// stored, so one with a slow disk also watches. Otherwise its roles and its watchers would lag.
+// replicating reports whether raft sends this node the entries of the log.
 func (c *Consensus) replicating() bool {
 	v := c.vote()
-	if v == nil {
-		return false
+	return v != nil && (v.elected() || time.Since(v.raft.LastContact()) < replicatingAge+c.slack())
+}
+
+// leaderToWatch returns the leader if this node follows it with a slow disk, else "". Raft applies only what it has stored, so this
+// node's roles and watchers would lag. No other node will do, since that one may watch this node.
+func (c *Consensus) leaderToWatch() topology.NodeID {
+	v := c.vote()
+	if v == nil || v.elected() || c.WriteTime() < health.SlowWrite {
+		return ""
 	}
-	writes := v.writes.read()
-	slow := writes.low >= health.SlowWrite || max(writes.last, writes.pending) >= replicatingAge
-	return v.elected() || !slow && time.Since(v.raft.LastContact()) < replicatingAge+c.slack()
+	_, leader := v.raft.LeaderWithID()
+	return nodeOf(leader)
 }
 
 // peers returns the nodes to watch in this order: voters, some others, seeds. In its group, the last one that was tried comes
@@ -293,7 +300,7 @@ func shuffle(ps []peer, last peer) {
 	}
 }
 
-// watch follows the log of one node. It returns nil when raft replicates to this node.
+// watch follows the log of one node. It returns nil when raft is enough for this node.
 func (c *Consensus) watch(ctx context.Context, p peer) error {
 	openCtx, cancel := context.WithTimeout(ctx, watchOpenWait+c.slack())
 	conn, err := c.net.Open(openCtx, p.id, p.addr, StreamWatch)
@@ -309,7 +316,8 @@ func (c *Consensus) watch(ctx context.Context, p peer) error {
 	if err := writeFrame(conn, requestAfter(c.State())); err != nil {
 		return fmt.Errorf("ask: %w", err)
 	}
-	for patience := pulseWait; !c.replicating(); {
+	needed := func() bool { return !c.replicating() || p.id != "" && p.id == c.leaderToWatch() }
+	for patience := pulseWait; needed(); {
 		if err := conn.SetReadDeadline(time.Now().Add(patience + c.slack())); err != nil {
 			return err
 		}

@@ -122,6 +122,8 @@ func (cfg *statusConfig) text(ctx context.Context) (string, error) {
 func writeStatus(w io.Writer, st api.Status) error {
 	b := new(strings.Builder)
 	fmt.Fprintf(b, "cluster %.8s, epoch %d, %s\n", st.Cluster, st.Epoch, leadership(st))
+	writeHandover(b, st.Elections)
+	writeRisks(b, st.Risks)
 	writePipelines(b, st.Pipelines)
 	writeTaps(b, st.Pipelines)
 	writeEdges(b, st.Edges)

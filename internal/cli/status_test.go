@@ -78,6 +78,17 @@ func TestStatusLeader(t *testing.T) {
 	}
 }
 
+func TestStatusNamesHandoverAndRisks(t *testing.T) {
+	st := handStatus()
+	st.Elections = []api.Election{{Reason: "long ago"}, {Reason: "n2 handed over"}}
+	st.Risks = []api.Risk{{Zone: "z", Quorum: true, Roles: []string{"p/w"}}, {Machine: "m", Roles: []string{"p/w"}}}
+	const want = "alive\nn2 handed over\nlosing zone z would stop the quorum, p/w\nlosing machine m would stop p/w\n"
+	b := new(strings.Builder)
+	if err := writeStatus(b, st); err != nil || !strings.Contains(b.String(), want) {
+		t.Errorf("the status lacks %q (%v):\n%s", want, err, b)
+	}
+}
+
 // Other programs read the JSON of a status: a key may be added, none may go or change its type.
 func TestStatusKeys(t *testing.T) {
 	b := new(strings.Builder)

@@ -70,7 +70,11 @@ func eventsBetween(old, now *consensus.State) (es []api.Event) {
 		add("secret", "", "changes from that of cluster %s to that of cluster %s: %s", r.From, r.To, r.Phase)
 	}
 	if now.Term > old.Term {
-		add("leader", string(now.Leader), "leads in term %d", now.Term)
+		reason := ""
+		if n := len(now.Recent); n > 0 && now.Recent[n-1].Reason != "" {
+			reason = ": " + now.Recent[n-1].Reason
+		}
+		add("leader", string(now.Leader), "leads in term %d%s", now.Term, reason)
 	}
 	if !slices.Equal(old.Voters, now.Voters) {
 		add("voters", "", "vote: %s", join(now.Voters))

@@ -94,7 +94,7 @@ func (m *monitor) report() report.Node {
 		ID: m.cfg.Self.ID, Boot: m.cfg.Self.Boot, PID: os.Getpid(), CPU: cpu(), RSS: platform.ResidentBytes(),
 		Held: m.cfg.Budget.Held(), Memory: m.cfg.Budget.Max(),
 		Server: log.Server(), Index: log.State().Index, Heard: log.Age(), Quorum: log.Quorum(), Recovers: m.recovering.Load(),
-		Dead: m.cfg.Letters.Counts(), Paths: m.cfg.Paths(), Hash: log.State().Hash(),
+		Dead: m.cfg.Letters.Counts(), Paths: m.cfg.Paths(), Hash: log.State().Hash(), LogWrite: log.WriteTime(),
 	}
 	m.cfg.Runner.Report(&r)
 	return r
@@ -113,6 +113,7 @@ func (m *monitor) status(ctx context.Context) (api.Status, error) {
 	survey := m.history.Keep(s, m.ask(ctx, allNodes(s), question{Lag: true}))
 	st := survey.Status(s, m.cfg.Self.ID, m.cfg.Gossip.Members(), m.cfg.Consensus.Quorum())
 	st.Cluster, st.Rules = m.cfg.cluster(), s.Rules
+	addPlaces(&st, s, gossip.Places(m.cfg.Gossip.Members(), m.cfg.Simulated))
 	for i, n := range st.Nodes {
 		if id := topology.NodeID(n.ID); survey.Answered[id] {
 			st.Nodes[i].StateHash = survey.Last[id].Hash

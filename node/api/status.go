@@ -35,6 +35,8 @@ type Status struct {
 	Pipelines   []Pipeline `json:"pipelines"`
 	// Rules is the version of the log's rules. It rises when all nodes are upgraded, and older programs cannot join then.
 	Rules int `json:"rules,omitempty"`
+	// Risks are listed only for a cluster of several machines or zones.
+	Risks []Risk `json:"risks,omitempty"`
 }
 
 // Election is a change of leader as the answering node applied it.
@@ -42,6 +44,8 @@ type Election struct {
 	Term        uint64 `json:"term"`
 	Leader      string `json:"leader"`
 	CommittedMS int64  `json:"committed_ms"` // Unix milliseconds of the leader's first committed entry
+
+	Reason string `json:"reason,omitempty"` // why the last leader handed over, if it worked badly
 }
 
 // Node is one node of the roster.
@@ -63,6 +67,8 @@ type Node struct {
 	NotRunning map[string]string `json:"not_running,omitempty"` // why a role that it serves does not run there, by "pipeline/role"
 	// StateHash is the same on all nodes that have the same state. A node that does not answer, or runs an older release, has none.
 	StateHash string `json:"state_hash,omitempty"`
+	Machine   string `json:"machine,omitempty"` // its host name and IP address, as far as they are known
+	Zone      string `json:"zone,omitempty"`
 }
 
 // Role is a role on one node. All totals are since the role began there. The three times grow by one second a second and handler.

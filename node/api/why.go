@@ -39,6 +39,7 @@ const (
 	CauseSkewedKey   Cause = "skewed-key"
 	CauseSlowNode    Cause = "slow-node"
 	CauseSickNode    Cause = "sick-node"
+	CauseSlowVoter   Cause = "slow-voter"
 	CauseMemory      Cause = "memory"
 	CauseRetry       Cause = "retry"
 	CauseRate        Cause = "rate"

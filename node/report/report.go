@@ -38,6 +38,8 @@ type Node struct {
 	Quorum   bool          `json:"quorum,omitempty"`   // it heard of a leader a moment ago
 	Recovers bool          `json:"recovers,omitempty"` // it is replacing a log whose voters are lost
 
+	LogWrite time.Duration `json:"log_write,omitempty"` // how long a voter's disk takes for an entry
+
 	Epoch    uint64            `json:"epoch"`              // of the State that its roles and links agree with
 	Draining bool              `json:"draining,omitempty"` // it finishes its work and leaves
 	Programs map[string]string `json:"programs,omitempty"` // a hash of each role's program, by the role's name in the node's config

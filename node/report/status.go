@@ -29,7 +29,7 @@ func (v Survey) Status(s *consensus.State, self topology.NodeID, members []gossi
 		st.Voters = append(st.Voters, string(id))
 	}
 	for _, e := range s.Recent {
-		st.Elections = append(st.Elections, api.Election{Term: e.Term, Leader: string(e.Leader), CommittedMS: e.CommittedMS})
+		st.Elections = append(st.Elections, api.Election{Term: e.Term, Leader: string(e.Leader), CommittedMS: e.CommittedMS, Reason: e.Reason})
 	}
 	for _, p := range s.Pipelines {
 		var silent []string

@@ -1,0 +1,47 @@
+package admin
+
+import (
+	"reflect"
+	"strings"
+	"testing"
+
+	"weir/consensus"
+	"weir/node/api"
+	"weir/topology"
+)
+
+// The nodes a, b and c vote, and c and d serve a role. Each place is a zone and a machine.
+func TestRisks(t *testing.T) {
+	role := []string{"p/w"}
+	for _, c := range []struct {
+		name, places, dead string
+		want               []api.Risk
+	}{
+		{"one machine", "x1 x1 x1 x1", "", nil},
+		{"well spread", "x1 x2 x3 x1", "", nil},
+		{"two machines", "x1 x1 x2 x2", "", []api.Risk{{Machine: "1", Quorum: true}, {Machine: "2", Roles: role}}},
+		{"two zones", "x1 y2 y3 y4", "", []api.Risk{{Zone: "y", Quorum: true, Roles: role}}},
+		{"a dead node", "x1 x2 x3 x1", "c", []api.Risk{{Machine: "1", Quorum: true, Roles: role}, {Machine: "2", Quorum: true}}},
+		{"no quorum to lose", "x1 x2 x3 x4", "a b", nil},
+	} {
+		s := &consensus.State{
+			Roster:    []topology.Node{{ID: "a"}, {ID: "b"}, {ID: "c", Roles: role}, {ID: "d", Roles: role}},
+			Pipelines: []consensus.Pipeline{{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "w"}}}}},
+		}
+		st := api.Status{Voters: []string{"a", "b", "c"}}
+		places := make(map[topology.NodeID]topology.Place)
+		for i, place := range strings.Fields(c.places) {
+			n := api.Node{ID: string(s.Roster[i].ID), State: "alive"}
+			places[s.Roster[i].ID] = topology.Place{Zone: place[:1], Machine: place[1:]}
+			if strings.Contains(c.dead, n.ID) {
+				n.State = "suspect"
+			} else if i < len(st.Voters) {
+				st.VotersThere = append(st.VotersThere, n.ID)
+			}
+			st.Nodes = append(st.Nodes, n)
+		}
+		if addPlaces(&st, s, places); !reflect.DeepEqual(st.Risks, c.want) {
+			t.Errorf("%s: %+v, want %+v", c.name, st.Risks, c.want)
+		}
+	}
+}
