@@ -12,10 +12,11 @@ import (
 )
 
 // slowVoters corrects the limit of a pipeline of jobs while commits are slow. Its tap and its sink wait for the log, so they only seem
-// slow. A commit needs the disks of the leader and of a majority.
+// slow or hung. A commit needs the disks of the leader and of a majority.
 func slowVoters(limit api.Limit, s *consensus.State, p consensus.Pipeline, samples map[topology.NodeID]Sample) api.Limit {
 	hasJobs := slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Jobs != nil })
-	if !hasJobs || !slices.Contains([]api.Cause{api.CauseSlowSink, api.CauseSlowTap, api.CauseNone}, limit.Cause) {
+	symptoms := []api.Cause{api.CauseSlowSink, api.CauseSlowTap, api.CauseSickNode, api.CauseUnknown, api.CauseNone}
+	if !hasJobs || !slices.Contains(symptoms, limit.Cause) {
 		return limit
 	}
 	var slow []string
