@@ -15,6 +15,7 @@ func TestScenariosReachTheirBranches(t *testing.T) {
 		"poison-record": {"a sink looks for the record that it refuses"},
 		"killer-record": {"a suspect goes through quarantine", "a record is condemned"},
 		"hung-worker":   {"a handler misses its deadline"},
+		"broken-node":   {takenOut},
 		"zombie":        {"a shared partition is not read without a leader", "a sink drops what it had"},
 		"source-reset":  {"a partition begins again"},
 		"source-dies":   {"a partition is read on"},

@@ -34,7 +34,7 @@ type hardness struct {
 	pauses     bool          // one seed in chaosPauses pauses a role or the pipeline
 	severe     bool          // taps are restarted too
 	badRecords float64       // how many records cannot be handled, relative to LevelHigh
-	torn       bool          // power cuts, full disks, replaced inputs, and the steps of drawOperator
+	torn       bool          // power cuts, full disks, replaced inputs, and the steps of drawOperator and drawSickness
 }
 
 var hardnesses = map[Level]hardness{
@@ -132,6 +132,7 @@ func Chaos(level Level, seed uint64, nodes int) (string, error) {
 	}
 	if h.torn {
 		b.WriteString(drawOperator(seed, c, pauses))
+		b.WriteString(drawSickness(seed, c))
 	}
 	return b.String(), nil
 }

@@ -26,7 +26,7 @@ const (
 	startApart = 20 * time.Millisecond
 	// seedsMax is how many addresses a new node gets.
 	seedsMax = 3
-	// simPort is the UDP port of every node; their addresses differ.
+	// simPort is the UDP port of every node that has a machine to itself.
 	simPort = 7411
 )
 
@@ -42,6 +42,8 @@ type cluster struct {
 	plant    func(*member, *node.Config) // as Config has it
 	pipeline topology.Pipeline
 	disks    string // the folder of the nodes' data dirs; "" = there are none
+	machines int    // 0 = each node fails by itself
+	ports    uint16 // given to nodes that share machines
 
 	members   []*member // in the order of the scenario
 	bootstrap *member   // its first start begins the cluster
@@ -54,6 +56,7 @@ type cluster struct {
 type member struct {
 	name, role string // role: "" = none
 	addr       netip.AddrPort
+	machine    int    // from 1
 	secret     []byte // that its node is started with
 	boots      int
 	moves      int   // to other addresses
@@ -87,6 +90,7 @@ func newCluster(s *Scenario, cfg Config, net *fault.Network, work *load.Workload
 	seed := cfg.Seed
 	c := &cluster{seed: seed, net: net, load: work, history: h, log: cfg.Log, plant: cfg.plant, pipeline: work.Pipeline()}
 	c.secret = secretOf(seed)
+	c.machines = s.Machines
 	for _, r := range s.Roles {
 		for _, name := range s.nodeNames(r.Name) {
 			c.place(name, r.Name)
@@ -113,19 +117,33 @@ func secretOf(seed uint64) (secret []byte) {
 func (c *cluster) place(name, role string) *member {
 	m := &member{name: name, role: role, disk: fault.NewDisk(draw.Mix(c.seed, draw.Hash(name)))}
 	c.members = append(c.members, m)
-	m.addr = address(m, len(c.members))
+	switch {
+	case c.machines == 0:
+		m.machine = len(c.members)
+	case role == "": // These nodes are the first choice for votes, so one machine is the worst place for them.
+		m.machine = 1
+	default:
+		m.machine = 1 + check.NumberOf(name)%c.machines
+	}
+	m.addr = c.newAddress(m)
 	return m
 }
 
 // move gives a member another address at its next start.
 func (c *cluster) move(m *member) {
 	m.moves++
-	m.addr = address(m, 1+slices.Index(c.members, m))
+	m.addr = c.newAddress(m)
 }
 
-// address returns the present address of the nth member.
-func address(m *member, n int) netip.AddrPort {
-	return netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, byte(m.moves), byte(n >> 8), byte(n)}), simPort)
+// newAddress returns an address for a member that is new or has moved. Nodes that share a machine differ only by their ports.
+func (c *cluster) newAddress(m *member) netip.AddrPort {
+	ip := [4]byte{10, 0, byte(m.machine >> 8), byte(m.machine)}
+	if c.machines == 0 {
+		ip[1] = byte(m.moves)
+	} else {
+		c.ports++
+	}
+	return netip.AddrPortFrom(netip.AddrFrom4(ip), simPort+c.ports)
 }
 
 // start starts a node for a member that has none.
@@ -154,6 +172,12 @@ func (c *cluster) start(m *member) error {
 		}
 	}
 	pace, mount := load.NewPace(), m.disk.Mount()
+	if c.disks != "" {
+		cfg.Hooks.Log.Disk = mount.AwaitSync
+	}
+	if c.machines > 0 {
+		cfg.Hooks.Machine = nodeName("machine", m.machine)
+	}
 	if m.role != "" {
 		role, err := c.load.Role(m.role, id, mount, cfg.DataDir, pace)
 		if err != nil {

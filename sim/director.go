@@ -119,13 +119,18 @@ func (d *director) carryOut(i int, st step) error {
 	switch st.act.verb {
 	case verbKill, verbDrain, verbRestart, verbCrash, verbMove:
 		undo, end = d.remove(st, first, end)
+	case verbLose:
+		sides[0] = d.cluster.onMachinesOf(first)
+		undo, end = d.remove(st, sides[0], end)
+	case verbExpect: // The checks read it from the scenario.
+		undo = func() error { return nil }
 	case verbAdd:
 		d.add(st)
 	case verbReplace:
 		for _, m := range first {
 			d.cluster.load.Replace(m.role, m.name)
 		}
-	case verbFreeze, verbStall, verbSlow, verbBusy, verbFull:
+	case verbFreeze, verbStall, verbSlow, verbBusy, verbFull, verbBreak, verbLag:
 		undo = d.hinder(st, first)
 	case verbOmit:
 		undo = d.omit(st)
@@ -170,7 +175,7 @@ func (d *director) remove(st step, members []*member, end time.Duration) (undo f
 			continue
 		}
 		d.cluster.kill(m)
-		if st.act.verb == verbCrash {
+		if st.act.verb == verbCrash || st.act.verb == verbLose {
 			m.disk.Cut()
 		}
 	}
@@ -332,6 +337,9 @@ func (d *director) find(st step, t target, chance uint64) (found []*member) {
 		if t.random && forGood && slices.Contains(d.scenario.whole(), m.role) {
 			continue // the run rightly waits for it
 		}
+		if t.random && st.act.verb == verbBreak && !d.cluster.hasSoundPeer(m) {
+			continue // All records would rightly become dead letters.
+		}
 		found = append(found, m)
 	}
 	if t.random && len(found) > 1 {
@@ -363,7 +371,7 @@ func drawnText(st step, sides [][]*member) string {
 	return fmt.Sprintf(" (%s)", strings.Join(drawn, " | "))
 }
 
-// hinder slows nodes down, stops their work or their packets, or fills their disks.
+// hinder slows nodes down, breaks them, stops their work or their packets, or fills or slows their disks.
 func (d *director) hinder(st step, members []*member) (undo func() error) {
 	lives := make([]*life, len(members))
 	for i, m := range members {
@@ -380,6 +388,10 @@ func (d *director) hinder(st step, members []*member) (undo func() error) {
 			m.life.pace.Refuse(1)
 		case verbFull:
 			m.disk.Fill(1)
+		case verbBreak:
+			m.life.pace.Break(1)
+		case verbLag:
+			m.disk.Lag(st.act.delay)
 		}
 		d.cluster.history.Add(check.Event{Kind: check.EventFaultBegin, Node: m.life.id, Text: st.text})
 	}
@@ -399,6 +411,10 @@ func (d *director) hinder(st step, members []*member) (undo func() error) {
 				l.pace.Refuse(-1)
 			case verbFull:
 				members[i].disk.Fill(-1)
+			case verbBreak:
+				l.pace.Break(-1)
+			case verbLag:
+				members[i].disk.Lag(-st.act.delay)
 			}
 			d.cluster.history.Add(check.Event{Kind: check.EventFaultEnd, Node: l.id, Text: st.text})
 		}

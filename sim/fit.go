@@ -37,6 +37,9 @@ func Fit(text string, shape Shape) string {
 		if words[0] == "graph" || slices.Contains(words, verbOmit) || words[0] == "role" && slices.ContainsFunc(words, ofShape) {
 			continue // Shape has the graph, and its roles that need more than single records
 		}
+		if slices.Contains(words, verbExpect) && slices.Contains(words, "within") {
+			continue // Another graph has another throughput.
+		}
 		if gathers && replays(words) {
 			continue
 		}

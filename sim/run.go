@@ -139,6 +139,7 @@ func (r *run) run() error {
 	c.close()
 	err = errors.Join(err, c.kept())
 	expect := work.Expect()
+	expect.Flows = s.flows()
 	r.result.Tally, r.result.Violations = check.Count(history, expect.Outcomes), check.Check(history, expect)
 	cancel()
 	carrier.Wait()

@@ -25,6 +25,8 @@ import (
 //	role  work nodes 4 capacity 8 takes 5ms fails 1%  all words are optional
 //	role  check tagged 2                              the role needs a tag, and its first two nodes have it
 //	role  work poisons 0.1% hangs 0.1% kills 0.01%    records that fail at every attempt; these words need disks
+//	role  work poisons 2% runs 200                    they come in runs of 200 records
+//	role  work varies 100                             one record in 100 takes 100 times as long
 //	role  work deadline 2s                            an attempt ends when it makes no progress for so long
 //	role  work pairs 5%                               of so many records it makes two, in any order
 //	role  work drops 5%                               of so many records it makes none
@@ -36,6 +38,7 @@ import (
 //	role  count mode whole nodes 2                    as in a pipeline file: it needs keys and brings disks
 //	role  count mode whole every 10s                  it prints after every 10 s what it got in them
 //	nodes 12                                          in all; those without a role may vote
+//	machines 3                                        each role is spread over them; nodes without a role share the first
 //	rate 1000                                         records a second of all taps
 //	length 60s                                        then the taps stop, and all records must be acked; with a whole role
 //	                                                  the taps stop at half of it, and its program runs in the other half
@@ -58,6 +61,10 @@ import (
 //	at 50s replace source                             its next start finds another input
 //	at 55s full sink-1 for 3s                         its disk has no room
 //	at 55s busy work for 3s                           its nodes ask to try each record later
+//	at 10s break work-1 for 30s                       it fails every record
+//	at 10s lag leader 700ms for 30s                   each sync of its disk takes so long
+//	at 10s lose leader for 30s                        a power cut of all nodes on its machine
+//	at 25s expect 95% within 2s for 15s               in these 15 s, 95% of the rate is read, and acked within 2 s
 //	loss 5%                                           without a time: from start to end
 //
 // Nodes are called role-1, role-2, and so on; those without a role are bare-1, bare-2. A step takes these names, roles,
@@ -77,6 +84,8 @@ type Scenario struct {
 	Lossy  []topology.EdgeLossy
 	Disks  bool
 	Memory int // bytes that a node's windows may hold; 0 = the product's default
+
+	Machines int // that the nodes share; 0 = each node fails by itself
 
 	steps []step // by time
 }
@@ -204,7 +213,7 @@ func (p *parser) parse(text string, shape Shape) error {
 }
 
 // headerWords begin the statements that are no steps.
-var headerWords = []string{"about", "graph", "role", "nodes", "bare", "rate", "length", "size", "keys", "lossy", "memory", "disks"}
+var headerWords = []string{"about", "graph", "role", "nodes", "machines", "bare", "rate", "length", "size", "keys", "lossy", "memory", "disks"}
 
 // statement reads a statement about the cluster or its load, and keeps steps for later.
 func (p *parser) statement(words []string, shape Shape) (err error) {
@@ -222,6 +231,8 @@ func (p *parser) statement(words []string, shape Shape) (err error) {
 		if shape.Nodes == 0 {
 			p.nodes, err = number(rest, 1, nodesMax)
 		}
+	case "machines":
+		p.s.Machines, err = number(rest, 1, nodesMax)
 	case "bare":
 		p.bare, err = number(rest, 0, nodesMax)
 	case "rate":

@@ -13,7 +13,7 @@ import (
 // roleWords are the words of a role statement. Each has a value.
 var roleWords = []string{
 	"nodes", "capacity", "takes", "fails", "tagged", "deadline", "poisons", "hangs", "kills", "pairs", "drops",
-	"partitions", "shared", "live", "takeover", "mode", "every", "merges", "keeps", "expands",
+	"partitions", "shared", "live", "takeover", "mode", "every", "merges", "keeps", "expands", "runs", "varies",
 }
 
 // role reads "NAME [WORD VALUE]...".
@@ -49,6 +49,10 @@ func setWord(r *load.Role, word, value string) (err error) {
 		r.Deadline, err = duration(value)
 	case "poisons":
 		r.Poisons, err = share(value)
+	case "runs":
+		r.Runs, err = number(value, 1, burstMost)
+	case "varies":
+		r.Varies, err = number(value, 2, factorMost)
 	case "hangs":
 		r.Hangs, err = share(value)
 	case "kills":
@@ -119,6 +123,8 @@ func checkRole(r *load.Role, s *Scenario) error {
 		return fail("a sink cannot fail, hang, kill, drop records, make pairs or have a deadline: only poisons is allowed")
 	case r.Expands > 0 && r.Kind != topology.KindGo:
 		return fail("only a role that handles single records expands them")
+	case r.Varies > 0 && r.Kind != topology.KindGo:
+		return fail("only a role that handles single records varies their cost")
 	case r.Hangs > 0 && r.Deadline == 0:
 		return fail("hangs needs a deadline, such as deadline 2s")
 	}

@@ -77,7 +77,7 @@ func TestScenarioMistakes(t *testing.T) {
 		"at 5s kill nobody-at-all":         "line 1: unknown node nobody-at-all: there are source-1, work-1, work-2, work-3, work-4, work-5, work-6, sink-1, sink-2, bare-1, bare-2, bare-3, source, work, sink, all, rest, worker, tap, sink, bare, leader, follower, voter",
 		"at 5s kill random":                "line 1: random needs a role or a class of nodes after it",
 		"at 5s kill":                       "line 1: the step or one of its sides names no node",
-		"at 5s":                            "line 1: the step does nothing: want one of kill, drain, restart, crash, move, freeze, stall, slow, busy, full, pause, omit, rerun, recover, replay, rotate, replace, add, partition, cut, loss, duplicate, reorder, delay, bandwidth, mtu",
+		"at 5s":                            "line 1: the step does nothing: want one of kill, drain, restart, crash, lose, move, freeze, stall, slow, busy, full, break, lag, pause, omit, rerun, recover, replay, rotate, replace, expect, add, partition, cut, loss, duplicate, reorder, delay, bandwidth, mtu",
 		"at soon kill leader":              `line 1: "soon" is not a time, such as 90s or 20ms`,
 		"at 61s kill leader":               "line 1: 1m1s is after the scenario's end, length 1m0s",
 		"every 1ms restart work-1":         "line 1: every 1ms: at least 10ms",
@@ -86,6 +86,10 @@ func TestScenarioMistakes(t *testing.T) {
 		"loss 5% burst 20":                 "line 1: unknown word burst: did you mean bursts?",
 		"loss 5% bursts 0":                 `line 1: "0" is not a number from 1 to 10000`,
 		"duplicate 5% bursts 2":            `line 1: "bursts" has no meaning here`,
+		"lag leader":                       "line 1: want: lag NODES 700ms",
+		"lag leader 0s":                    "line 1: lag 0s: want a time above 0s and up to 24h",
+		"expect 90%":                       "line 1: want: expect 95% within 2s",
+		"machines 0":                       `line 1: "0" is not a number from 1 to 1000`,
 		"mtu 100":                          "line 1: mtu 100: at least 576 bytes",
 		"bandwidth 5":                      "line 1: bandwidth 5: at least 10KiB a second",
 		"slow work-1 1x":                   `line 1: "1x" is not a factor above 1x and up to 1000x`,
@@ -105,7 +109,7 @@ func TestScenarioMistakes(t *testing.T) {
 		"disks on":                              `line 1: disks: "on" has no meaning here`,
 		"size 1MiB":                             "line 1: size 1MiB: at most 512KiB",
 		"memory 1000KiB":                        "line 1: memory 1000KiB: at least 1MiB",
-		"role work nodes":                       "line 1: want: role NAME WORD VALUE..., with these words: nodes, capacity, takes, fails, tagged, deadline, poisons, hangs, kills, pairs, drops, partitions, shared, live, takeover, mode, every, merges, keeps, expands",
+		"role work nodes":                       "line 1: want: role NAME WORD VALUE..., with these words: nodes, capacity, takes, fails, tagged, deadline, poisons, hangs, kills, pairs, drops, partitions, shared, live, takeover, mode, every, merges, keeps, expands, runs, varies",
 		"role work kills 1%":                    `role work: dead letters need disks: add a line "disks"`,
 		"disks\nrole work hangs 1%":             "role work: hangs needs a deadline, such as deadline 2s",
 		"disks\nrole work kills 60% fails 50%":  "role work: 100% of its records or more fail",
@@ -141,7 +145,7 @@ func TestScenarioMistakes(t *testing.T) {
 		"# " + strings.Repeat("x", scenarioBytesMax):      fmt.Sprintf("the text has %d bytes, at most %d", scenarioBytesMax+2, scenarioBytesMax),
 		"length 24h\nevery 10ms from 1s restart work-1":   "line 2: more than 10000 steps",
 		"every 5s kill work-1 for 10s":                    "line 1: kill work-1 for 10s at 10s: work-1 has been away since 5s (line 1)",
-		"at 5s add 3 work\nat 9s kill work-9 for 1s\n??":  "line 3: unknown word ??: there are kill, drain, restart, crash, move, freeze, stall, slow, busy, full, pause, omit, rerun, recover, replay, rotate, replace, add, partition, cut, loss, duplicate, reorder, delay, bandwidth, mtu, about, graph, role, nodes, bare, rate, length, size, keys, lossy, memory, disks",
+		"at 5s add 3 work\nat 9s kill work-9 for 1s\n??":  "line 3: unknown word ??: there are kill, drain, restart, crash, lose, move, freeze, stall, slow, busy, full, break, lag, pause, omit, rerun, recover, replay, rotate, replace, expect, add, partition, cut, loss, duplicate, reorder, delay, bandwidth, mtu, about, graph, role, nodes, machines, bare, rate, length, size, keys, lossy, memory, disks",
 	} {
 		_, err := ParseScenario("t", text, Shape{})
 		var at *ScenarioError

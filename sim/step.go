@@ -34,6 +34,10 @@ const (
 	verbReplace   = "replace"   // replace NODES: these taps find another input at their next start
 	verbBusy      = "busy"      // busy NODES: their handlers and sinks ask to try each record later
 	verbFull      = "full"      // full NODES: their disks have no room for sinks and whole roles
+	verbBreak     = "break"     // break NODES: their handlers fail every record, as if a file were missing there
+	verbLag       = "lag"       // lag NODES 700ms: each sync of their sinks and their logs takes so long
+	verbLose      = "lose"      // lose NODES: crash all nodes on their machines
+	verbExpect    = "expect"    // expect 95% within 2s: this share of the rate is read, and acked so soon
 	verbAdd       = "add"       // add 50 ROLE, or 3 bare
 	verbPartition = "partition" // partition NODES | NODES: packets between the groups are lost
 	verbCut       = "cut"       // cut NODES -> NODES: packets in this direction are lost; <->: in both
@@ -46,10 +50,10 @@ const (
 )
 
 var (
-	removingVerbs  = []string{verbKill, verbDrain, verbRestart, verbCrash, verbMove}
-	hinderingVerbs = []string{verbFreeze, verbStall, verbSlow, verbBusy, verbFull}
+	removingVerbs  = []string{verbKill, verbDrain, verbRestart, verbCrash, verbLose, verbMove}
+	hinderingVerbs = []string{verbFreeze, verbStall, verbSlow, verbBusy, verbFull, verbBreak, verbLag}
 	networkVerbs   = []string{verbLoss, verbDuplicate, verbReorder, verbDelay, verbBandwidth, verbMTU}
-	otherVerbs     = []string{verbPause, verbOmit, verbRerun, verbRecover, verbReplay, verbRotate, verbReplace, verbAdd, verbPartition, verbCut}
+	otherVerbs     = []string{verbPause, verbOmit, verbRerun, verbRecover, verbReplay, verbRotate, verbReplace, verbExpect, verbAdd, verbPartition, verbCut}
 	verbs          = slices.Concat(removingVerbs, hinderingVerbs, otherVerbs, networkVerbs)
 )
 
@@ -181,7 +185,7 @@ func (p *parser) schedule(st step, every, until time.Duration) error {
 func (p *parser) action(verb string, words []string) (a action, err error) {
 	a.verb = verb
 	switch verb {
-	case verbKill, verbDrain, verbRestart, verbCrash, verbMove, verbFreeze, verbStall, verbBusy, verbFull:
+	case verbKill, verbDrain, verbRestart, verbCrash, verbLose, verbMove, verbFreeze, verbStall, verbBusy, verbFull, verbBreak:
 		a.groups, err = p.groups(words, "|", 1)
 	case verbReplace:
 		a.groups, err = p.groups(words, "|", 1)
@@ -202,6 +206,10 @@ func (p *parser) action(verb string, words []string) (a action, err error) {
 			return a, fmt.Errorf("%q is not a factor above 1x and up to %dx", words[last], factorMost)
 		}
 		a.groups, err = p.groups(words[:last], "|", 1)
+	case verbLag:
+		err = p.lag(&a, words)
+	case verbExpect:
+		err = p.expectation(&a, words)
 	case verbAdd:
 		err = p.add(&a, words)
 	case verbOmit:

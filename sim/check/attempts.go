@@ -16,13 +16,18 @@ type attemptRules struct {
 	dying   topology.NodeID          // the node that a record ended last
 	replays map[uint64]bool          // records that a replay has brought
 	busy    int                      // busy faults that go on: a node that puts a record off clears it of suspicion
+	broken  *brokenNodes
 }
 
 func newAttemptRules(c *check) *attemptRules {
-	return &attemptRules{c: c, crashed: make(map[uint64]uint64), opened: make(map[uint64]time.Duration), replays: make(map[uint64]bool)}
+	return &attemptRules{
+		c: c, broken: newBrokenNodes(c.h),
+		crashed: make(map[uint64]uint64), opened: make(map[uint64]time.Duration), replays: make(map[uint64]bool),
+	}
 }
 
 func (r *attemptRules) see(e *Event) {
+	r.broken.see(e)
 	most := r.c.x.Attempts
 	switch e.Kind {
 	case EventHandled, EventSunk:
@@ -103,7 +108,7 @@ func (r *attemptRules) letter(e *Event) {
 
 // blames returns how many attempts a sound record may have been charged with: its planned failures, the
 // attempts that a fault made too slow, and the links that ended while they carried it. The first of these
-// links only makes it a suspect.
+// links only makes it a suspect. A failure on a broken node counts only if no other node could take the record.
 func (r *attemptRules) blames(letter *Event, f Fate) uint64 {
 	var on topology.NodeID // the node that has it
 	failed, late, lost := 0, 0, 0
@@ -116,6 +121,10 @@ func (r *attemptRules) blames(letter *Event, f Fate) uint64 {
 		case e.Kind == EventHandled && e.Record == letter.Record && e.Text == letter.Text:
 			on, since = e.Node, e.At
 			if e.N <= uint64(f.Fails) {
+				failed++
+			}
+		case e.Kind == EventFailed && e.Record == letter.Record && e.Text == letter.Text:
+			if e.N > uint64(f.Fails) && r.broken.unavoidable[e] {
 				failed++
 			}
 		case e.Kind == EventLate && e.Record == letter.Record && e.Text == letter.Text:

@@ -55,6 +55,17 @@ func TestRulesOfAttempts(t *testing.T) {
 	s := new(script)
 	toSink := s.life(1)
 	toWork := s.h.LifeID(Life{topology.Link{Edge: topology.Edge{From: "source", To: "work"}, From: tapNode, To: workNode}, 1, 1})
+	peer := Life{topology.Link{Edge: topology.Edge{From: "source", To: "work"}, From: tapNode, To: "work-2"}, 1, 1}
+	toPeer := s.h.LifeID(peer)
+	breaks := func(id topology.NodeID) Event {
+		return Event{Kind: EventFaultBegin, Node: id, Text: "break " + string(id)}
+	}
+	linked := func(l LifeID) Event { return Event{Kind: EventLinkOpen, Node: tapNode, Life: l} }
+	givenUp := []any{linked(toWork), breaks(workNode), time.Minute}
+	for n := range uint64(3) {
+		givenUp = append(givenUp, handled(0, n+1), Event{Kind: EventFailed, Node: workNode, Text: "work", N: n + 1})
+	}
+	givenUp = append(givenUp, read(0), letter(0, 3), acked(0))
 	for _, test := range []struct {
 		name  string
 		steps []any
@@ -63,6 +74,10 @@ func TestRulesOfAttempts(t *testing.T) {
 		{"a poison record", []any{read(1), handled(1, 1), letter(1, 1), acked(1), after}, nil},
 		{"a poison record that does not say so", []any{read(2), handled(2, 1), handled(2, 2), handled(2, 3), letter(2, 3), acked(2), after}, nil},
 		{"it is given up too early", []any{read(2), handled(2, 1), handled(2, 2), letter(2, 2), acked(2), after}, []string{"I9"}},
+		{"the only node is broken", givenUp, nil},
+		{"one of two nodes is broken", []any{linked(toPeer), givenUp}, []string{"I9"}},
+		{"both nodes are broken", []any{linked(toPeer), breaks("work-2"), givenUp}, nil},
+		{"the sound node is out of reach", []any{linked(toPeer), Event{Kind: EventLinkClose, Node: tapNode, Life: toPeer}, givenUp}, nil},
 		{"a poison record is dropped", []any{read(1), handled(1, 1), acked(1), after}, []string{"I1"}},
 		{"a letter by no way of the graph", []any{read(1), Event{Kind: EventLetter, Record: 1, Leaf: 7}}, []string{"I2"}},
 		{"a sound record is a letter", []any{read(0), handled(0, 1), handled(0, 2), handled(0, 3), letter(0, 3), acked(0)}, []string{"I9"}},
@@ -112,6 +127,7 @@ func TestRulesOfAttempts(t *testing.T) {
 			s := new(script)
 			s.life(1)
 			s.h.LifeID(Life{topology.Link{Edge: topology.Edge{From: "source", To: "work"}, From: tapNode, To: workNode}, 1, 1})
+			s.h.LifeID(peer)
 			s.add(time.Second, begins(), test.steps)
 			var got []string
 			for _, v := range Check(&s.h, expectedWithFates()) {

@@ -24,6 +24,7 @@ var branches = []string{
 	"a merge hears that a fork is done with",
 	"a nacked record goes back to the only node",
 	"a newer generation replaces a link",
+	"a node is taken out of its role",
 	"a part comes to a merge twice",
 	"a partition begins again",
 	"a partition is read on without a leader",

@@ -24,6 +24,7 @@
 //	I22  in the end no node holds a record, not even one of a tap that has died
 //	I23  a replay brings each dead letter to its role, and only once
 //	I24  a later run reads no record of an earlier one
+//	I25  the throughput recovers while a fault lasts, as far as the scenario expects
 //	F3   links to a dead node end soon
 //	F24  a record that crashes its node ends only a few nodes
 //	A6   a paused role takes no records
@@ -57,6 +58,7 @@ type Expect struct {
 	Attempts uint64                                             // the most of a record
 	Memory   uint64                                             // the most bytes of records in a node's memory
 	Settle   time.Duration                                      // after the last fault and read all is acked within this time
+	Flows    []Flow                                             // the least throughput at certain times
 }
 
 // fateOf returns the fate of the record of a dead letter; false if the graph has no such path.
@@ -110,7 +112,7 @@ func Check(h *History, x Expect) []Violation {
 		quiet,
 		newRecordRules(c, quiet), newAttemptRules(c), newMarkRules(c), newSeenRules(c), newLinkRules(c, quiet), newFenceRules(c),
 		newDeathRules(c), newControlRules(c), newTrafficRules(c, quiet), newPauseRules(c, quiet), newOrderRules(c), newOwnerRules(c),
-		newLossyRules(c, quiet), newReplayRules(c, quiet),
+		newLossyRules(c, quiet), newReplayRules(c, quiet), newFlowRules(c),
 	}
 	var end time.Duration
 	for e := range h.run {
@@ -229,8 +231,10 @@ func (h *History) part(v *Violation) (part []Event) {
 
 func (s *subject) matches(e *Event) bool {
 	switch {
-	case e.Kind == EventReplayed, e.Kind == EventKept:
+	case e.Kind == EventReplayed, e.Kind == EventKept, e.Kind == EventFailed:
 		return s.record != nil && e.Record == *s.record
+	case e.Kind == EventWithdrawn:
+		return slices.Contains(s.lives, e.Life)
 	case e.Kind > EventOver:
 		return true
 	case e.Kind >= EventStarted: // a fault

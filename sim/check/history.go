@@ -78,6 +78,7 @@ const (
 	EventKept        // after the end of the run the node keeps Record as a dead letter of role Text
 
 	EventWithdrawn // the sender takes link seqs [N, M) from the link without an ack
+	EventFailed    // a handler of role Text failed Record because its node is broken; N = attempt
 )
 
 // Event is one thing that happened at one place.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"syscall"
+	"time"
 
 	"weir/node/sink"
 	"weir/sim/draw"
@@ -24,6 +25,7 @@ type Disk struct {
 	names map[string]*inode   // as programs see them
 	past  []map[string]*inode // the names before each change since the last SyncDir
 	fills int                 // faults that leave no room
+	lag   time.Duration       // of each sync
 	draws uint64              // random numbers drawn so far
 }
 
@@ -52,6 +54,13 @@ func (d *Disk) Fill(by int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.fills += by
+}
+
+// Lag adds to the time that a sync takes. This also affects the syncs that have begun.
+func (d *Disk) Lag(by time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.lag += by
 }
 
 // draw returns the next random number from [0, 1).
@@ -133,6 +142,23 @@ func (m *Mount) End() {
 	m.d.mu.Lock()
 	defer m.d.mu.Unlock()
 	m.gone = true
+}
+
+// lagStep is how soon a slow sync notices that its disk is fast again, or that its node is dead.
+const lagStep = 50 * time.Millisecond
+
+// AwaitSync takes as long as a sync does.
+func (m *Mount) AwaitSync() {
+	for start := time.Now(); ; {
+		m.d.mu.Lock()
+		left := m.d.lag - time.Since(start)
+		gone := m.gone
+		m.d.mu.Unlock()
+		if left <= 0 || gone {
+			return
+		}
+		time.Sleep(min(left, lagStep))
+	}
 }
 
 // fails returns the error of an operation of a dead node, or nil if the node lives.
@@ -258,6 +284,7 @@ func (f *diskFile) change(c change) {
 }
 
 func (f *diskFile) Sync() error {
+	f.m.AwaitSync()
 	f.m.d.mu.Lock()
 	defer f.m.d.mu.Unlock()
 	if err := f.m.fails("sync", f.path); err != nil {

@@ -19,7 +19,8 @@ func (w *Workload) fate(r Role, number uint64, path string) (f check.Fate) {
 		return check.Fate{Poison: true, AtOnce: true}
 	}
 	chance := draw.Mix(draw.Mix(w.seed, number), draw.Hash(path))
-	switch u := draw.Unit(draw.Mix(chance, 1)); {
+	run := draw.Mix(draw.Mix(w.seed, number/uint64(max(r.Runs, 1))), draw.Hash(path))
+	switch u := draw.Unit(draw.Mix(run, 1)); {
 	case u < r.Fails: // it passes in the end
 		f.Fails = 1 + int(draw.Mix(chance, 2)%(attemptsMax-1))
 	case u < r.Fails+r.Poisons:

@@ -30,7 +30,10 @@ func (h *handler) Handle(ctx context.Context, b *stream.Batch) error {
 	return err
 }
 
-var errPlanned = errors.New("the workload has it fail")
+var (
+	errPlanned = errors.New("the workload has it fail")
+	errBroken  = errors.New("the scenario has broken this node")
+)
 
 func (h *handler) one(ctx context.Context, r stream.Record, e stream.Emitter) error {
 	number, path, err := h.w.origin(h.role.Name, &r)
@@ -45,6 +48,10 @@ func (h *handler) one(ctx context.Context, r stream.Record, e stream.Emitter) er
 	before := path
 	path += ">" + h.role.Name
 	fate := h.w.meet(h.id, h.role, &r, number, path)
+	if h.pace.Broken() {
+		h.w.history.Add(check.Event{Kind: check.EventFailed, Node: h.id, Record: number, N: uint64(r.Attempt), Text: h.role.Name})
+		return errBroken
+	}
 	chance := draw.Mix(draw.Mix(h.w.seed, number), draw.Hash(path))
 	if err := wait.Sleep(ctx, h.w.takes(h.role, number, chance)); err != nil {
 		return err
@@ -119,8 +126,11 @@ func (w *Workload) crash(ctx context.Context, c Crash) {
 }
 
 // takes returns the service time of a record: 0.5 to 1.5 times the role's average. All records of a block take the
-// same time, except in one of takesMixed blocks.
+// same time, except in one of takesMixed blocks. Role.Varies makes a few records far dearer.
 func (w *Workload) takes(r Role, number, chance uint64) time.Duration {
+	if r.Varies > 0 && draw.Mix(chance, 6)%uint64(r.Varies) == 0 {
+		return r.Takes * time.Duration(r.Varies)
+	}
 	p, n := number>>check.RecordBits, number&(1<<check.RecordBits-1)
 	block := draw.Mix(draw.Mix(w.seed, p), draw.Mix(draw.Hash(r.Name), uint64(time.Duration(n)*w.gap/w.every)))
 	if block%takesMixed != 0 {

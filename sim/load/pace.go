@@ -15,6 +15,7 @@ type Pace struct {
 	holds    int
 	open     chan struct{} // closed while holds is 0
 	refusals int
+	breaks   int
 	factor   float64
 	moved    chan struct{} // closed and replaced when factor changes
 }
@@ -58,6 +59,20 @@ func (p *Pace) Refuse(by int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.refusals += by
+}
+
+// Break adds to the number of faults that make the handlers fail every record.
+func (p *Pace) Break(by int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.breaks += by
+}
+
+// Broken reports whether the handlers fail every record now.
+func (p *Pace) Broken() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.breaks > 0
 }
 
 var errRefused = errors.New("the scenario has it refused")

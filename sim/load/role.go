@@ -35,6 +35,9 @@ type Role struct {
 	Kills   float64
 	Pairs   float64
 	Drops   float64
+
+	Runs   int // so many records in a row fail, or pass, together; 0 = each by itself
+	Varies int // one in so many records takes so many times as long; 0 = none does
 }
 
 // gather returns which records the product's role waits for.

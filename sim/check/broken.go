@@ -1,0 +1,53 @@
+package check
+
+import (
+	"maps"
+	"strings"
+
+	"weir/topology"
+)
+
+// brokenNodes follows which nodes fail every record, and whether their senders have another choice.
+type brokenNodes struct {
+	h           *History
+	breaks      map[topology.NodeID]int  // the faults that break each node now
+	open        map[LifeID]topology.Link // as their senders see them
+	unavoidable map[*Event]bool          // failures on a node whose sender had no link to a sound one
+}
+
+func newBrokenNodes(h *History) *brokenNodes {
+	return &brokenNodes{h: h, breaks: make(map[topology.NodeID]int), open: make(map[LifeID]topology.Link), unavoidable: make(map[*Event]bool)}
+}
+
+func (b *brokenNodes) see(e *Event) {
+	breaks := strings.HasPrefix(e.Text, "break ")
+	switch {
+	case e.Kind == EventFaultBegin && breaks:
+		b.breaks[e.Node]++
+	case e.Kind == EventFaultEnd && breaks:
+		b.breaks[e.Node] = max(b.breaks[e.Node]-1, 0)
+	case e.Kind == EventKilled, e.Kind == EventStopped:
+		delete(b.breaks, e.Node)
+		maps.DeleteFunc(b.open, func(_ LifeID, l topology.Link) bool { return l.From == e.Node })
+	case e.Kind == EventLinkOpen:
+		b.open[e.Life] = b.h.Life(e.Life).Link
+	case e.Kind == EventLinkClose:
+		delete(b.open, e.Life)
+	case e.Kind == EventFailed:
+		for _, l := range b.open {
+			if l.To == e.Node && !b.hasChoice(l) {
+				b.unavoidable[e] = true
+			}
+		}
+	}
+}
+
+// hasChoice reports whether the sender of a link has another one on that edge, to a node that is not broken.
+func (b *brokenNodes) hasChoice(l topology.Link) bool {
+	for _, other := range b.open {
+		if other.From == l.From && other.Edge == l.Edge && b.breaks[other.To] == 0 {
+			return true
+		}
+	}
+	return false
+}

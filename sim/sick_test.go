@@ -1,0 +1,94 @@
+package sim
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"weir/internal/tier"
+	"weir/sim/check"
+	"weir/topology"
+)
+
+const takenOut = "a node is taken out of its role"
+
+// The checks demand the throughput that each of these scenarios expects. No record is given up, and a worker that has recovered
+// gets work again.
+func TestSickMachines(t *testing.T) {
+	tier.In(t, tier.E2E, tier.Soak)
+	t.Parallel()
+	for name, test := range map[string]struct {
+		scenario, more string
+		returns        bool // work-1 recovers long before the end
+		handsOver      bool
+	}{
+		"slow":         {scenario: "slow-node", returns: true},
+		"broken":       {scenario: "broken-node", returns: true},
+		"broken,keyed": {scenario: "broken-node", more: "keys 30", returns: true},
+		"disk":         {scenario: "slow-disk", handsOver: true},
+		"disk,keyed":   {scenario: "slow-disk", more: "keys 30", handsOver: true},
+		"machine":      {scenario: "lost-machine"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			text, err := FindBuiltin(test.scenario)
+			if err != nil {
+				t.Fatal(err)
+			}
+			s := parsed(t, name, text+test.more, Shape{})
+			for _, seed := range append([]uint64{1}, tier.FreshSeeds(t, 3)...) {
+				r := Run(Config{Scenario: s, Seed: seed})
+				allAcked(t, r)
+				if r.Letters > 0 {
+					t.Errorf("seed %d: %d dead letters", seed, r.Letters)
+				}
+				if n := handledSince(r, "work-1", s.Length-5*time.Second); test.returns && n < 10 {
+					t.Errorf("seed %d: work-1 got only %d records in the last 5 s", seed, n)
+				}
+				if led := r.Timeline.Elections; test.handsOver && strings.Contains(r.Timeline.Faults[2].Text, led[len(led)-1].Leader) {
+					t.Errorf("seed %d: the node with the slow disk still leads: %v", seed, led)
+				}
+			}
+		})
+	}
+}
+
+// Ten minutes at full load take no node out and change no leader, if the trouble is the same for all nodes.
+func TestNoFalseAlarm(t *testing.T) {
+	tier.In(t, tier.Soak)
+	const (
+		cluster = "disks\nlength 10m\nrate 45\nrole work nodes 4 capacity 2 " // The workers manage about 40 records a second.
+		costs   = "takes 100ms varies 100"
+		bad     = "takes 200ms poisons 5% runs 200"
+		disks   = "takes 200ms\nat 10s lag all 700ms\nat 5m lag sink 15s for 1m"
+		keyed   = "\nkeys 100"
+	)
+	for name, text := range map[string]string{
+		"costs": costs, "costs,keyed": costs + keyed,
+		"bad": bad, "bad,keyed": bad + keyed,
+		"disks": disks, "disks,keyed": disks + keyed,
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := parsed(t, name, cluster+text, Shape{})
+			r := Run(Config{Scenario: s, Seed: 1})
+			allAcked(t, r)
+			if out := r.History.Reached()[takenOut]; out > 0 || r.LeaderChanges > 0 {
+				t.Errorf("nodes were taken out %d times, and the leaders were %v", out, r.Timeline.Elections)
+			}
+			if backlog := r.Read - r.Timeline.Samples[s.Length/sampleEvery].Acked; backlog < r.Read/20 {
+				t.Errorf("the load was not full: only %d records were left after %v", backlog, s.Length)
+			}
+			if strings.HasPrefix(text, bad) && r.Letters < 200 {
+				t.Errorf("there was no run of bad records: %d dead letters", r.Letters)
+			}
+		})
+	}
+}
+
+func handledSince(r *Result, id topology.NodeID, since time.Duration) (n int) {
+	for _, e := range r.History.All {
+		if e.Kind == check.EventHandled && e.Node == id && e.At >= since {
+			n++
+		}
+	}
+	return n
+}
