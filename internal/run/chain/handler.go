@@ -1,7 +1,9 @@
 package chain
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"os"
@@ -35,7 +37,7 @@ const (
 // Handler runs commands on blocks, and emits what they print in pieces.
 type Handler struct {
 	Commands  []Step      // follow each other on each block
-	Spans     bool        // a value may span blocks, so a failure is not retried, and its output is dropped
+	Spans     bool        // a value may span blocks, so the output of a failure is dropped, and the caller runs the rest once
 	RecordMax int         // bytes of a line
 	End       func(error) // is told of an error that ends the run; nil: the node judges each error
 
@@ -93,6 +95,8 @@ func (h *Handler) block(ctx context.Context, r stream.Record, em stream.Emitter)
 			h.End(err)
 		}
 		return err
+	case h.Spans && h.End == nil && p.sent == 0 && r.Attempt < stream.AttemptsDefault && wholeValues(r.Body):
+		return errors.New(f.Reason) // The cut is not to blame, so this node of the cluster may be.
 	case h.Spans:
 		header[headerExit], p.buf = strconv.Itoa(f.Code), p.buf[:0]
 	case p.sent == 0 && f.Code == exitTempfail:
@@ -106,6 +110,17 @@ func (h *Handler) block(ctx context.Context, r stream.Record, em stream.Emitter)
 		return err
 	}
 	return p.emit(ctx, p.buf, header)
+}
+
+// wholeValues reports whether a block is a sequence of complete JSON values.
+func wholeValues(block []byte) bool {
+	values := json.NewDecoder(bytes.NewReader(block))
+	var value json.RawMessage
+	for {
+		if err := values.Decode(&value); err != nil {
+			return errors.Is(err, io.EOF)
+		}
+	}
 }
 
 // GiveUp ends reads and writes of our end of a pipe with ctx. A process that a command left behind may hold the other end.
