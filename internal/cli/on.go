@@ -42,14 +42,15 @@ func (cfg joinConfig) onHosts(ctx context.Context, stderr io.Writer, do func(*cl
 	return cmp.Or(err, c.hosts.Close(ctx))
 }
 
-// awaitHosts waits until the first host of --on is in the cluster, and fits the pipeline to the hosts. They stand for machines with every
+// awaitHosts waits until a host of --on is in the cluster, and fits the pipeline to the hosts. They stand for machines with every
 // tag, as this one does in a local run. A role that reads its whole input cannot take in nodes later, so it waits a while for all that
 // it asks for, and then does with fewer.
 func (r *clusterRun) awaitHosts(ctx context.Context) error {
 	if r.cluster.hosts == nil {
 		return nil
 	}
-	want := 1
+	// A broken host that works alone looks like a broken program, and ends the run. So most hosts get a while to come.
+	want := r.cluster.hosts.Size()/2 + 1
 	for _, role := range r.pipeline.Roles {
 		if travels(role) && role.Kind == topology.KindWhole {
 			want = max(want, role.Nodes)

@@ -133,6 +133,9 @@ func Start(ctx context.Context, cfg Config) (*Fleet, error) {
 // Addr is the address at which nodes of this machine join the cluster.
 func (f *Fleet) Addr() string { return f.addr.String() }
 
+// Size is the number of hosts, whether they work or not.
+func (f *Fleet) Size() int { return len(f.cfg.Hosts) }
+
 // Nodes returns the nodes that the hosts have in the cluster. more says that further hosts are on their way, and worth a wait.
 func (f *Fleet) Nodes() (ids []topology.NodeID, more bool) {
 	f.mu.Lock()
