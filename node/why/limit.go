@@ -163,7 +163,7 @@ func (p *pipeline) overloaded(r *role) *api.Limit {
 	if r.busiest().busy() < saturated {
 		return nil
 	}
-	limit := cmp.Or(hindered(r), slowNode(r), hotNode(r), noCPU(r), slowSink(r), fewHandlers(r), slowProgram(r))
+	limit := cmp.Or(hindered(r), slowNode(r), hotNode(r), sparedNode(r), noCPU(r), slowSink(r), fewHandlers(r), slowProgram(r))
 	if tap, ok := p.feedsLines(r); ok && slices.Contains([]api.Cause{api.CauseCPU, api.CauseFewHandlers, api.CauseSlowProgram}, limit.Cause) {
 		limit.Advice += fmt.Sprintf(" Its program starts for each line: if %s follows a file or reads other text, records: block there "+
 			"gives it many lines a run.", tap.Name)

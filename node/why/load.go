@@ -159,7 +159,7 @@ func (w work) each() time.Duration { return w.Busy / time.Duration(max(w.records
 // total returns the work of the role since it began on its nodes. A slow role may finish no record in the window.
 func (r *role) total() (w work) {
 	for _, p := range r.parts {
-		w = w.plus(work{Times: p.after.Times, records: p.after.Taken()})
+		w = w.plus(p.total())
 	}
 	return w
 }
@@ -236,6 +236,9 @@ func (r *role) pressure() (most float64) {
 	}
 	return most
 }
+
+// total returns the work of the role since it began on the node.
+func (p part) total() work { return work{Times: p.after.Times, records: p.after.Taken()} }
 
 func (p part) id() topology.NodeID { return p.node.After.ID }
 

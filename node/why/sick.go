@@ -58,3 +58,17 @@ func hungWrite(r *role) *api.Limit {
 	return r.limits(api.CauseSickNode, fmt.Sprintf("Look at the disk or server that %s writes to.", p.id()),
 		"%s, while none is late on %s.", lasts, peer.id())
 }
+
+// sparedNode finds a slow node to which its senders give no work at the moment. The window says nothing about it, so its totals count.
+func sparedNode(r *role) *api.Limit {
+	peer := r.busiest()
+	usual := peer.total()
+	for _, p := range r.parts {
+		own := p.total()
+		if p.busy() < saturated && p.records < few && own.records > 0 && usual.records >= few*own.records && own.each() >= few*usual.each() {
+			return r.limits(api.CauseSlowNode, fmt.Sprintf("Look at that machine, or weir drain %s.", p.id()),
+				"Node %s takes %s a record so far, and gets little work: %s takes %s.", p.id(), short(own.each()), peer.id(), short(usual.each()))
+		}
+	}
+	return nil
+}

@@ -47,3 +47,19 @@ func TestHungWrite(t *testing.T) {
 		}
 	}
 }
+
+// TestSparedNode has node d idle in the window, beside a busy peer that takes 10 ms a record.
+func TestSparedNode(t *testing.T) {
+	on := func(id topology.NodeID, records uint64, each time.Duration) part {
+		times := stream.Times{Busy: time.Duration(records) * each}
+		return part{node: Sample{After: report.Node{ID: id}}, after: report.Role{Handled: records, Times: times}}
+	}
+	peer := on("c", 100, 10*time.Millisecond)
+	peer.Busy = Window
+	for each, named := range map[time.Duration]bool{20 * time.Millisecond: false, 300 * time.Millisecond: true} {
+		got := sparedNode(&role{parts: []part{peer, on("d", 2, each)}})
+		if (got != nil) != named || named && !strings.Contains(got.Text, "Node d takes 300 ms") {
+			t.Errorf("%v: %+v", each, got)
+		}
+	}
+}
