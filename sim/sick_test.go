@@ -52,6 +52,20 @@ func TestSickMachines(t *testing.T) {
 	}
 }
 
+// A sink that dies between a write and its sync finds the records at its next start, and acks them without writing them again.
+func TestSinkDiesDuringASync(t *testing.T) {
+	t.Parallel()
+	text := "graph source -> sink\nrole sink nodes 1\ndisks\nrate 50\nlength 10s\nat 4s lag sink 5s for 3s\nat 6s restart sink"
+	r := Run(Config{Scenario: parsed(t, "sync", text, Shape{}), Seed: 1})
+	allAcked(t, r)
+	for _, e := range r.History.All {
+		if e.Kind == check.EventSalvaged {
+			return
+		}
+	}
+	t.Error("the sink kept nothing of its interrupted write")
+}
+
 // Ten minutes at full load take no node out and change no leader, if the trouble is the same for all nodes.
 func TestNoFalseAlarm(t *testing.T) {
 	tier.In(t, tier.Soak)

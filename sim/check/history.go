@@ -79,6 +79,7 @@ const (
 
 	EventWithdrawn // the sender takes link seqs [N, M) from the link without an ack
 	EventFailed    // a handler of role Text failed Record because its node is broken; N = attempt
+	EventSalvaged  // at its start, role Text found Record of an interrupted write in its file, and synced it
 )
 
 // Event is one thing that happened at one place.

@@ -1,6 +1,11 @@
 package check
 
-import "cmp"
+import (
+	"cmp"
+	"time"
+
+	"weir/topology"
+)
 
 // KeyOf returns the key of a record, where records have so many.
 func KeyOf(number, keys uint64) uint64 { return number & (1<<RecordBits - 1) % keys }
@@ -17,6 +22,7 @@ type orderRules struct {
 	late    map[uint64]bool   // records that a replay has brought, or that another node got after their letter
 	newest  map[sequence]placeInOrder
 	begun   map[uint64]uint64 // by partition: the first record since the last start of a live tap
+	started map[topology.NodeID]time.Duration
 }
 
 // placeInOrder is a record, and the number of the path that it came by.
@@ -33,7 +39,7 @@ type sequence struct {
 func newOrderRules(c *check) *orderRules {
 	return &orderRules{
 		c: c, written: make(map[placeInOrder]bool), newest: make(map[sequence]placeInOrder), begun: make(map[uint64]uint64),
-		dead: make(map[uint64]*Event), late: make(map[uint64]bool),
+		dead: make(map[uint64]*Event), late: make(map[uint64]bool), started: make(map[topology.NodeID]time.Duration),
 	}
 }
 
@@ -41,15 +47,21 @@ func (r *orderRules) see(e *Event) {
 	if e.Kind == EventOpened && r.c.x.Live[TapOf(e.Text)] {
 		r.begun[e.Record>>RecordBits] = e.Record
 	}
+	if e.Kind == EventStarted {
+		r.started[e.Node] = e.At
+	}
 	letter := r.dead[e.Record]
 	if e.Kind == EventLetter && letter == nil {
 		r.dead[e.Record] = e
 	}
-	if e.Kind == EventReplayed || e.Kind == EventHandled && letter != nil && e.Text == letter.Text && e.Node != letter.Node {
+	if e.Kind == EventReplayed || e.Kind == EventHandled && letter != nil && e.Text == letter.Text && !r.remembers(e.Node, letter) {
 		r.late[e.Record] = true
 	}
 	ranks, ordered := r.c.x.Ordered[e.Text]
 	this := placeInOrder{e.Record, e.Leaf}
+	if e.Kind == EventSalvaged { // It was written before its node died.
+		r.written[this] = true
+	}
 	if counts := e.Kind == EventSunk && (ordered || r.c.x.Keys > 0) || e.Kind == EventHandled && ordered; !counts || r.written[this] {
 		return
 	}
@@ -71,6 +83,11 @@ func (r *orderRules) see(e *Event) {
 		return
 	}
 	r.newest[of] = this
+}
+
+// remembers reports whether a node has made a dead letter since its last start.
+func (r *orderRules) remembers(id topology.NodeID, letter *Event) bool {
+	return id == letter.Node && r.started[id] <= letter.At
 }
 
 // ownerRules checks that one node of a whole role gets all records of a key.

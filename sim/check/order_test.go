@@ -2,6 +2,7 @@ package check
 
 import (
 	"testing"
+	"time"
 
 	"weir/sim/draw"
 )
@@ -10,6 +11,8 @@ import (
 func TestOrder(t *testing.T) {
 	const keys = 400
 	opened := Event{Kind: EventOpened, Node: tapNode, Text: part, Record: keys, N: 2}
+	letter := Event{Kind: EventLetter, Node: workNode, Text: "work"}
+	again := []any{sunk(keys, wholePath), Event{Kind: EventHandled, Node: workNode, Text: "work"}, sunk(0, wholePath)}
 	for _, test := range []struct {
 		what  string
 		live  bool
@@ -19,6 +22,8 @@ func TestOrder(t *testing.T) {
 		{"out of order", true, []any{sunk(keys, wholePath), sunk(0, wholePath)}, true},
 		{"read before the last start", true, []any{opened, sunk(keys, wholePath), sunk(0, wholePath)}, false},
 		{"read since the last start", true, []any{opened, sunk(2*keys, wholePath), sunk(keys, wholePath)}, true},
+		{"a node forgets its dead letter", false, []any{letter, again}, true},
+		{"it has restarted since", false, []any{letter, time.Second, Event{Kind: EventStarted, Node: workNode}, again}, false},
 		{"a tap that reads on", false, []any{opened, sunk(keys, wholePath), sunk(0, wholePath)}, true},
 	} {
 		s := new(script)

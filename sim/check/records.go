@@ -72,7 +72,7 @@ func (r *recordRules) see(e *Event) {
 			r.c.violated("A25", e.At, aboutRecord(e.Record), "%s works on record %s for %s without the tag",
 				e.Node, recordName(e.Record), e.Text)
 		}
-	case EventSunk, EventLetter:
+	case EventSunk, EventSalvaged, EventLetter:
 		r.sunk(e)
 	case EventAcked:
 		r.acked(e)

@@ -34,6 +34,7 @@ var verbsOf = map[EventKind]string{
 	EventSunk: "(%s) writes record %s, attempt %d", EventStored: "(%s) has record %s in its file",
 	EventLetter: "(%s) makes record %s a dead letter, attempt %d", EventBroken: "finds: %s",
 	EventFailed:   "(%s) is broken, and fails record %s",
+	EventSalvaged: "(%s) keeps record %s of an interrupted write",
 	EventParts:    "was given %s",
 	EventLinkOpen: "opens %s, limit %d", EventLinkClose: "ends %s: its un-acked records go to other links",
 	EventSent: "sends on %s link seqs %d to %d, %d of them again", EventGranted: "learns on %s: taken %d, limit %d",
@@ -59,7 +60,7 @@ func (h *History) values(e *Event) []any {
 		return []any{e.Text, e.N}
 	case EventRead, EventAcked, EventReadAll, EventCrashed:
 		return []any{recordName(e.Record)}
-	case EventStored, EventLate, EventReplayed, EventKept, EventFailed:
+	case EventStored, EventLate, EventReplayed, EventKept, EventFailed, EventSalvaged:
 		return []any{e.Text, recordName(e.Record)}
 	case EventHandled, EventSunk, EventLetter:
 		return []any{e.Text, recordName(e.Record), e.N}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 
 	"weir/internal/base/wait"
 	"weir/node/sink"
@@ -29,6 +30,7 @@ type checkedSink struct {
 	id   topology.NodeID
 	role Role
 	pace *Pace
+	disk *fault.Mount // nil for the spool of a whole role
 
 	rs []stream.Record // reused by each Write
 }
@@ -43,6 +45,32 @@ func openStore(path string, m *fault.Mount) (fileSink, error) {
 		return nil, fmt.Errorf("open the sink's file: %w", err)
 	}
 	return s.(fileSink), nil // with a Disk, OpenFile returns such a sink
+}
+
+// Begin notes what the sink has kept of a write during which its node died. Those records are synced now, and are not written again.
+func (s *checkedSink) Begin(ctx context.Context, fresh bool) error {
+	if err := s.fileSink.Begin(ctx, fresh); err != nil || s.disk == nil {
+		return err
+	}
+	unsynced := s.w.swapUnsynced(s.id, nil)
+	if unsynced == nil {
+		return nil
+	}
+	return s.w.eachStored(StoreOf(s.role.Name, s.id), s.disk, func(e check.Event) {
+		if slices.ContainsFunc(unsynced, func(u check.Event) bool { return u.Record == e.Record && u.Leaf == e.Leaf }) {
+			e.Kind = check.EventSalvaged
+			s.w.history.Add(e)
+		}
+	})
+}
+
+// swapUnsynced notes the records of a node's last failed write, and returns those that were noted before.
+func (w *Workload) swapUnsynced(id topology.NodeID, events []check.Event) []check.Event {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	before := w.unsynced[id]
+	w.unsynced[id] = events
+	return before
 }
 
 func (s *checkedSink) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
@@ -72,6 +100,7 @@ func (s *checkedSink) write(ctx context.Context, rs []stream.Record, seen stream
 		})
 	}
 	if err := s.fileSink.Write(ctx, s.rs, seen); err != nil {
+		s.w.swapUnsynced(s.id, events)
 		return err
 	}
 	for _, e := range events {
@@ -91,6 +120,11 @@ func (w *Workload) Stored(path string, d *fault.Disk) error {
 	if err := s.Begin(context.Background(), false); err != nil {
 		return err
 	}
+	return w.eachStored(path, m, w.history.Add)
+}
+
+// eachStored calls found with an EventStored for each record in a sink's file.
+func (w *Workload) eachStored(path string, m *fault.Mount, found func(check.Event)) error {
 	f, err := m.Open(path)
 	if err != nil {
 		return err
@@ -107,7 +141,7 @@ func (w *Workload) Stored(path string, d *fault.Disk) error {
 			continue
 		}
 		leaf := draw.Hash(way + ">" + string(role))
-		w.history.Add(check.Event{Kind: check.EventStored, Node: topology.NodeID(id), Record: number, Leaf: leaf, Text: string(role)})
+		found(check.Event{Kind: check.EventStored, Node: topology.NodeID(id), Record: number, Leaf: leaf, Text: string(role)})
 	}
 	return nil
 }

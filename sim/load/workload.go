@@ -63,6 +63,8 @@ type Workload struct {
 	end        time.Time             // taps read no records that are due later; zero = not stopped
 	cut        time.Time             // nor do those of this run; zero = it is the last one
 	last       time.Time             // when the last record was read
+
+	unsynced map[topology.NodeID][]check.Event // by sink: the records of its last failed write
 }
 
 // Config describes a workload.
@@ -86,6 +88,7 @@ func New(s Config) *Workload {
 		reruns: s.Reruns, size: s.Size, keys: uint64(s.Keys), memory: uint64(cmp.Or(s.Memory, stream.MemoryDefault)),
 		pipeline: topology.Pipeline{Name: pipelineName, Graph: s.Graph, Lossy: s.Lossy},
 		roles:    make(map[string]Role), forks: make(map[string]string), mixes: true, partitions: make(map[string]*partition),
+		unsynced: make(map[topology.NodeID][]check.Event),
 	}
 	parts, most, optional := 0, 0, make(map[string]bool)
 	for _, r := range s.Roles {
@@ -166,7 +169,7 @@ func (w *Workload) Role(name string, id topology.NodeID, m *fault.Mount, dir str
 		if err != nil {
 			return made, err
 		}
-		made.Sink = &checkedSink{fileSink: file, w: w, id: id, role: r, pace: pace}
+		made.Sink = &checkedSink{fileSink: file, w: w, id: id, role: r, pace: pace, disk: m}
 	default:
 		made.Handler = &handler{w: w, id: id, role: r, pace: pace, emits: len(w.pipeline.Graph.Out(name)) > 0}
 	}
