@@ -1,7 +1,7 @@
 # What is typed often. Nothing here is needed to build: go install ./cmd/weir
 # docs/tasks/testing.md explains the tiers of tests.
 
-.PHONY: build dist test race lint e2e soak figures bench bench-links page-lib ci
+.PHONY: build dist test race lint e2e soak figures bench bench-links bench-sick page-lib ci
 
 # Where .ci/run installs MinIO.
 export PATH := $(PATH):$(or $(XDG_CACHE_HOME),$(HOME)/.cache)/weir/minio/bin
@@ -48,6 +48,12 @@ bench-links: bench/bin/nats-server
 	go build -o bench/bin/ ./cmd/weir
 	go build -C bench -o bin/ ./links
 	PATH="$(CURDIR)/bench/bin:$$PATH" links $(BENCH)
+
+# A batch with one slow, broken or flapping worker. BENCH has flags, such as -cases broken or -weir PROGRAM.
+bench-sick:
+	go build -o bench/bin/ ./cmd/weir
+	go build -C bench -o bin/ ./sick
+	PATH="$(CURDIR)/bench/bin:$$PATH" sick $(BENCH)
 
 bench/bin/nats-server:
 	GOBIN="$(CURDIR)/bench/bin" go install github.com/nats-io/nats-server/v2@v2.15.3

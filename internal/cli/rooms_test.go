@@ -83,7 +83,7 @@ internal/compat                  <-
 .                                <- topology, stream, node, node/spec, internal/cli, internal/run/local
 examples/library                 <-
 examples/users, bench            <-
-bench/links                      <-
+bench/links, bench/sick          <-
 packaging                        <-
 `
 
