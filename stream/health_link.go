@@ -152,7 +152,8 @@ func (s *Sender) evict(now time.Time) {
 		h.base = s.win.base
 		h.baseAt = now
 	}
-	if stuck := h.baseAt.Add(health.HungAfter); s.e.health.kind().Once && h.Hung == 0 && now.Before(stuck) {
+	givesUp := s.e.health.kind().Once && h.Hung == 0 && s.win.at(s.win.base).failure == nil
+	if stuck := h.baseAt.Add(health.HungAfter); givesUp && now.Before(stuck) {
 		s.o.alarm.set(stuck, now)
 		return
 	}

@@ -170,6 +170,15 @@ func TestProgramThatNoNodeHasStopsTheRun(t *testing.T) {
 	}
 }
 
+func TestProgramThatNoNodeHasStopsARunWithOneAttempt(t *testing.T) {
+	onBothEdges(t, "one record", 3, func(t *testing.T, w *ward) {
+		w.workers(1, func(int, int) error { return errNoProgram })
+		if _, stopped := w.run(&numbers{n: 1}); stopped != "role work: program not found" {
+			t.Errorf("stopped: %q", stopped)
+		}
+	})
+}
+
 func TestHungWriteGoesElsewhere(t *testing.T) {
 	const records = 700
 	for name, write := range map[string]func(context.Context) error{

@@ -96,6 +96,9 @@ func (e *emitter) failure() error {
 
 // newSlot reports whether a batch has a slot that is yet to count towards the streak, and counts it.
 func (v *vitals) newSlot(b *Batch) (found bool) {
+	if g := b.in.cfg.Gather; g != nil && g.Order { // An order has one slot, so each record counts.
+		return b.Records[0].Attempt == 1
+	}
 	for i, e := range b.emitters[:len(b.Records)] {
 		v.fresh[e.slot] = v.fresh[e.slot] || b.Records[i].Attempt == 1
 		if !found && v.fresh[e.slot] && !v.counted[e.slot] {

@@ -31,14 +31,20 @@ type Finding struct {
 
 // Local marks an error whose cause may be this machine alone, such as a missing program or a broken disk.
 // Nothing that was acked may be in doubt, since the run continues if another node can do the work.
-func Local(err error) error { return localError{err} }
+func Local(err error) error { return scopedError{err, true} }
+
+// Final undoes Local for an error that has left damaged output, which no other node can repair.
+func Final(err error) error { return scopedError{err, false} }
 
 // IsLocal reports whether Local has marked an error.
 func IsLocal(err error) bool {
-	_, ok := errors.AsType[localError](err)
-	return ok
+	e, _ := errors.AsType[scopedError](err)
+	return e.local
 }
 
-type localError struct{ error }
+type scopedError struct {
+	error
+	local bool
+}
 
-func (e localError) Unwrap() error { return e.error }
+func (e scopedError) Unwrap() error { return e.error }

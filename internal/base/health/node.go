@@ -3,6 +3,7 @@ package health
 import (
 	"fmt"
 	"math"
+	"slices"
 	"time"
 )
 
@@ -126,11 +127,12 @@ func Judge(n *Node, role []*Node, edge Edge, now time.Time) Verdict {
 	if n.Streak >= StreakMin {
 		verdict.Standing = Alike
 	}
+	second := slices.ContainsFunc(role, func(peer *Node) bool { return peer != n && peer.Standing == Out })
 	for _, peer := range role {
 		if peer == n || peer.Standing == Out || peer.Streak >= StreakMin {
 			continue
 		}
-		if evidence := hangs(n, peer, now); evidence != "" {
+		if evidence := hangs(n, peer, second, now); evidence != "" {
 			return Verdict{Out, Hung, evidence + n.because()}
 		}
 		chance := math.Pow(peer.Rate, float64(n.Streak))
@@ -152,8 +154,9 @@ func (n *Node) because() string {
 	return ": " + n.Reason
 }
 
-// hangs returns the evidence that a node's write hangs, or "".
-func hangs(n, peer *Node, now time.Time) string {
+// hangs returns the evidence that a node's write hangs, or "". If it would be the second node to go, an idle peer proves nothing:
+// the same records may hang wherever they are written.
+func hangs(n, peer *Node, second bool, now time.Time) string {
 	if n.Hung <= hungFactor*max(peer.Slowest, peer.Hung) {
 		return ""
 	}
@@ -162,14 +165,16 @@ func hangs(n, peer *Node, now time.Time) string {
 	case n.Hung >= HungAfter && peer.StoredAt.After(now.Add(lag-n.Hung)):
 		return fmt.Sprintf("a write has lasted %v, while %s kept writing", lasted, peer.Name)
 	case peer.Hung > 0:
-	case n.Hung >= hungAfterIdle && !n.Refused, n.Hung >= hungProbe && n.Standing == Out:
+	case n.Hung >= hungAfterIdle && !n.Refused && !second, n.Hung >= hungProbe && n.Standing == Out:
 		return fmt.Sprintf("a write has lasted %v, while %s had none waiting", lasted, peer.Name)
 	}
 	return ""
 }
 
-// failedAlike reports whether a peer has had a streak at about the same time, as in a run of bad records.
-func failedAlike(n, peer *Node) bool { return peer.StreakAt.After(n.FailingSince.Add(-alikeWithin)) }
+// failedAlike reports whether a peer has had a streak at about the same time, as in a run of bad records, and has not worked long since.
+func failedAlike(n, peer *Node) bool {
+	return peer.StreakAt.After(n.FailingSince.Add(-alikeWithin)) && !peer.PassedAt.After(peer.StreakAt.Add(alikeWithin))
+}
 
 // fails returns the evidence that a node is to blame for its streak, or "".
 func fails(n, peer *Node, edge Edge, now time.Time) string {

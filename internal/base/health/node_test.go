@@ -40,6 +40,7 @@ func TestJudge(t *testing.T) {
 		{"many keys at the end of the input", failing(9, 8, 0, 0), idle, keyed, Out},
 		{"the peer has yet to reach the bad records", failing(9, 50, 0, 0), Node{PassedAt: now, Through: ago(9 * s)}, keyed, Doubted},
 		{"the peer is past the bad records", failing(9, 50, 0, 0), Node{PassedAt: now, Through: now, StreakAt: ago(4 * s)}, keyed, Alike},
+		{"the peer is long past them", failing(9, 50, 0, 0), Node{PassedAt: now, Through: now, StreakAt: ago(6 * s)}, keyed, Out},
 
 		{"a slow write", hung(9 * s), works, plain, Trusted},
 		{"a hung write", hung(10 * s), works, plain, Out},
@@ -54,5 +55,12 @@ func TestJudge(t *testing.T) {
 		if got.Standing != c.want || (got.Evidence != "") != (c.want == Out) {
 			t.Errorf("%s: %+v, want standing %d", c.name, got, c.want)
 		}
+	}
+}
+
+func TestHungWriteMovesOnceBesideIdlePeers(t *testing.T) {
+	n := &Node{Vitals: Vitals{Hung: time.Minute}}
+	if got := Judge(n, []*Node{{Standing: Out}, n, {}}, Edge{}, time.Unix(1000, 0)); got.Standing != Trusted {
+		t.Errorf("%+v", got)
 	}
 }

@@ -376,7 +376,7 @@ func (s *file) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) 
 	if err := s.write(p, &e); err != nil {
 		// Nothing of this Write is acked, so neither its text nor its journal entry may stay.
 		if undo := errors.Join(s.f.Truncate(s.size), s.journal.drop()); undo != nil {
-			s.broken = s.failed(fmt.Errorf("%v; what was written of it stays: %w", err, undo))
+			s.broken = health.Final(s.failed(fmt.Errorf("%v; what was written of it stays: %w", err, undo)))
 			return s.broken
 		}
 		return s.failed(err)
