@@ -15,6 +15,7 @@ import (
 	"modernc.org/sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
 
+	"weir/internal/base/health"
 	"weir/internal/connector/store"
 	"weir/internal/connector/table"
 	"weir/stream"
@@ -189,6 +190,8 @@ func (s *sink) judge(err error) error {
 		err = fmt.Errorf("%w: the sink needs a table with its columns, %s BLOB, %s INTEGER, and a unique key of these two", err, id, line)
 	}
 	switch {
+	case code == sqlite3.SQLITE_CORRUPT: // Acked rows are in doubt, so other nodes cannot save the run.
+		return health.Final(m.Wrap(err))
 	case se.Code() == sqlite3.SQLITE_CONSTRAINT_TRIGGER:
 		m = store.Unknown
 	case se.Code() == sqlite3.SQLITE_CONSTRAINT_NOTNULL:
