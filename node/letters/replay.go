@@ -118,7 +118,7 @@ func (r *replay) run(ctx context.Context, key runner.Key, ids []string) {
 	}
 	var sources []stream.ID
 	for _, g := range generationsOf(ids, r.tickets) {
-		in := &runner.Injection{Pipeline: key.Pipeline, Role: key.Role, ID: g.id, Partial: g.partial, Resumable: resumable}
+		in := &runner.Injection{Pipeline: key.Pipeline, Role: key.Role, ID: g.id, Partial: g.partial, Resumable: &resumable}
 		in.Reader = &letterReader{r: r, in: in, generation: g}
 		err := r.ls.Runner.Inject(ctx, in)
 		r.drop()

@@ -38,7 +38,8 @@ type Injection struct {
 	Partial  bool // Reader skips records that a later injection with the same ID will bring.
 
 	// Resumable has the sources of interrupted injections. A new ID avoids them, since sinks remember only a few generations of each.
-	Resumable map[uint64]bool
+	// It is a pointer, so that Injection stays comparable.
+	Resumable *map[uint64]bool
 
 	// Inject sets these.
 	Port string    // of its edges: no other injection has the same at the same time
@@ -112,7 +113,7 @@ func (is *injections) reserve(in *Injection, stop context.CancelFunc) (end func(
 		in.Port = name
 		if in.ID == (stream.ID{}) {
 			in.ID = stream.ID{Source: stream.SourceID(in.Pipeline, role, string(is.Self.ID)+"#"+name), Gen: newGeneration()}
-			for in.Resumable[in.ID.Source] {
+			for in.Resumable != nil && (*in.Resumable)[in.ID.Source] {
 				in.ID.Source++
 			}
 		}
