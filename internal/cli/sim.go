@@ -111,6 +111,7 @@ func simulate(cfg simConfig, stdout, stderr io.Writer) error {
 		return err
 	}
 	debug.SetGCPercent(simGC)
+	useHugePages()
 	if !cfg.Realtime {
 		// Nodes in virtual time wait for each other all the time: handing over within one
 		// processor costs less than a second one gives (measured: 2.0 s, 3.1 s with two).

@@ -16,13 +16,15 @@ func Count(h *History, outcomes map[string]Outcome) (t Tally) {
 	there := make(map[uint64][]uint64)
 	acked := make(map[uint64]bool)
 	letters := make(map[placeInOrder]bool)
+	begins := func(e *Event) bool { // A whole role begins no records: it reads what its program printed.
+		_, isTap := outcomes[TapOf(e.Text)]
+		return isTap
+	}
 	for e := range h.run {
-		tap := TapOf(e.Text)
-		_, begins := outcomes[tap] // a whole role reads what its program printed
 		switch {
-		case e.Kind == EventRead && begins:
-			tapOf[e.Record] = tap
-		case e.Kind == EventAcked && begins:
+		case e.Kind == EventRead && begins(e):
+			tapOf[e.Record] = TapOf(e.Text)
+		case e.Kind == EventAcked && begins(e):
 			acked[e.Record] = true
 		case e.Kind == EventStored && slices.Contains(there[e.Record], e.Leaf):
 			t.Duplicates++

@@ -43,6 +43,7 @@ type Network struct {
 	next   time.Duration
 	spare  []*packet // delivered, to be used again
 	sent   uint64    // packets
+	fate   fate      // of the packet that is being sent; a local variable would escape to the heap
 }
 
 // Packets returns how many packets were sent so far.
@@ -133,7 +134,8 @@ func (n *Network) send(from *Port, b []byte, addr netip.AddrPort) {
 		return
 	}
 	way := n.path(from.name, to.name)
-	f := fate{
+	f := &n.fate
+	*f = fate{
 		from: from.name, to: to.name, bytes: len(b) + ipBytes, now: n.Now(),
 		key: draw.Mix(way.key, way.sent), copies: 1,
 	}
@@ -141,7 +143,7 @@ func (n *Network) send(from *Port, b []byte, addr netip.AddrPort) {
 	way.sent++
 	for _, x := range n.faults {
 		if x.covers(from.name, to.name) {
-			x.apply(&f)
+			x.apply(f)
 		}
 		if f.lost {
 			return
@@ -181,8 +183,10 @@ func (n *Network) packet(due time.Duration, from, to *Port, k uint64, b []byte) 
 
 // before orders packets, also those that are due at the same time, so that every run has the same order.
 func (p *packet) before(q *packet) bool {
-	return cmp.Or(cmp.Compare(p.due, q.due), cmp.Compare(p.to.name, q.to.name),
-		cmp.Compare(p.from.name, q.from.name), cmp.Compare(p.k, q.k)) < 0
+	if p.due != q.due {
+		return p.due < q.due
+	}
+	return cmp.Or(cmp.Compare(p.to.name, q.to.name), cmp.Compare(p.from.name, q.from.name), cmp.Compare(p.k, q.k)) < 0
 }
 
 func (n *Network) push(p *packet) {

@@ -59,12 +59,8 @@ func (p *Port) WriteTo(b []byte, to net.Addr) (int, error) {
 // ReadFrom waits for a packet.
 func (p *Port) ReadFrom(b []byte) (int, net.Addr, error) {
 	for {
-		got, deadline := p.take()
-		if got != nil {
-			size, from := copy(b, got.b), got.from.addr
-			p.net.mu.Lock()
-			p.net.spare = append(p.net.spare, got)
-			p.net.mu.Unlock()
+		size, from, deadline := p.take(b)
+		if from != nil {
 			return size, from, nil
 		}
 		var late <-chan time.Time
@@ -86,17 +82,22 @@ func (p *Port) ReadFrom(b []byte) (int, net.Addr, error) {
 	}
 }
 
-// take returns the oldest received packet, or nil if there is none.
-func (p *Port) take() (*packet, time.Time) {
+// take moves the oldest received packet into b. from is nil if there is none.
+func (p *Port) take(b []byte) (size int, from *net.UDPAddr, deadline time.Time) {
 	p.net.mu.Lock()
 	defer p.net.mu.Unlock()
 	if len(p.in) == 0 || p.frozen || p.dead {
-		return nil, p.deadline
+		return 0, nil, p.deadline
 	}
 	got := p.in[0]
-	p.in[0], p.in = nil, p.in[1:]
+	if len(p.in) == 1 {
+		p.in = p.in[:0] // The next packet needs no new array.
+	} else {
+		p.in = p.in[1:]
+	}
 	p.inBytes -= len(got.b)
-	return got, p.deadline
+	p.net.spare = append(p.net.spare, got)
+	return copy(b, got.b), got.from.addr, p.deadline
 }
 
 // Close makes ReadFrom and WriteTo fail.

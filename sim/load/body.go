@@ -14,14 +14,25 @@ import (
 
 // body returns the body of a record that came by path. The role that made it may expand it.
 func (w *Workload) body(number uint64, path string) []byte {
-	b := w.line(number, path)
-	maker := strings.TrimSuffix(path[strings.LastIndexByte(path, '>')+1:], second)
-	return append(b, bytes.Repeat([]byte("."), max(max(w.size, w.roles[maker].Expands)-len(b), 0))...)
+	var line [lineBytes]byte
+	b := w.appendLine(line[:0], number, path)
+	body := bytes.Repeat([]byte("."), max(len(b), w.sizeOf(path)))
+	copy(body, b)
+	return body
 }
 
-// line returns the body without the points that fill it up. A sink writes this line.
-func (w *Workload) line(number uint64, path string) []byte {
-	b := strconv.AppendUint(nil, number, 10)
+// sizeOf returns the least size of a body that came by path.
+func (w *Workload) sizeOf(path string) int {
+	maker := strings.TrimSuffix(path[strings.LastIndexByte(path, '>')+1:], second)
+	return max(w.size, w.roles[maker].Expands)
+}
+
+// lineBytes is enough for most lines, so that they need no allocation.
+const lineBytes = 128
+
+// appendLine appends the body without the points that fill it up. A sink writes this line.
+func (w *Workload) appendLine(b []byte, number uint64, path string) []byte {
+	b = strconv.AppendUint(b, number, 10)
 	b = append(append(append(b, ' '), path...), ' ')
 	return strconv.AppendUint(b, draw.Mix(w.seed, draw.Mix(number, draw.Hash(path))), 16)
 }
@@ -41,24 +52,25 @@ var errBody = errors.New("the body is not what was sent")
 
 // parse reads a body and checks it.
 func (w *Workload) parse(body []byte) (number uint64, path string, err error) {
-	return parseAs(body, w.body)
+	line := bytes.TrimRight(body, ".")
+	number, path, err = w.parseLine(line)
+	if err != nil || len(body) != max(len(line), w.sizeOf(path)) {
+		return 0, "", errBody
+	}
+	return number, path, nil
 }
 
 // parseLine reads a line of a sink's file and checks it.
 func (w *Workload) parseLine(line []byte) (number uint64, path string, err error) {
-	return parseAs(line, w.line)
-}
-
-func parseAs(body []byte, made func(uint64, string) []byte) (number uint64, path string, err error) {
-	words := strings.Split(string(body), " ")
-	if len(words) != 3 {
+	digits, rest, _ := bytes.Cut(line, []byte(" "))
+	way, _, _ := bytes.Cut(rest, []byte(" "))
+	path = string(way)
+	number, err = strconv.ParseUint(string(digits), 10, 64)
+	var want [lineBytes]byte
+	if err != nil || !bytes.Equal(w.appendLine(want[:0], number, path), line) {
 		return 0, "", errBody
 	}
-	number, err = strconv.ParseUint(words[0], 10, 64)
-	if err != nil || string(made(number, words[1])) != string(body) {
-		return 0, "", errBody
-	}
-	return number, words[1], nil
+	return number, path, nil
 }
 
 // broken notes a body that nobody sent.

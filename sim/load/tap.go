@@ -18,12 +18,28 @@ type partition struct {
 	index    uint64
 	since    time.Time // when it was first opened; record n is due n gaps later
 	opens    uint64
-	replaced bool            // the next opening makes another input of this name
-	ended    bool            // all records were read
-	acked    map[uint64]bool // records, by any opening
-	again    map[uint64]bool // records, by the last opening
-	first    uint64          // record that the last opening began with
-	read     uint64          // one more than the last record read
+	replaced bool      // the next opening makes another input of this name
+	ended    bool      // all records were read
+	acked    recordSet // records, by any opening
+	again    recordSet // records, by the last opening
+	first    uint64    // record that the last opening began with
+	read     uint64    // one more than the last record read
+}
+
+// recordSet is a set of the records of one partition.
+type recordSet struct {
+	has   []bool
+	count uint64
+}
+
+func (s *recordSet) add(n uint64) {
+	for uint64(len(s.has)) <= n {
+		s.has = append(s.has, false)
+	}
+	if !s.has[n] {
+		s.has[n] = true
+		s.count++
+	}
 }
 
 // number returns the number of the partition's nth record among the records of all partitions.
@@ -94,7 +110,7 @@ func (w *Workload) open(name string, live bool, at stream.Position) (p *partitio
 	defer w.mu.Unlock()
 	p = w.partitions[name]
 	if p == nil || p.replaced && at == nil {
-		p = &partition{name: name, index: w.inputs, since: time.Now(), acked: make(map[uint64]bool)}
+		p = &partition{name: name, index: w.inputs, since: time.Now()}
 		w.partitions[name] = p
 		w.inputs++
 	}
@@ -108,7 +124,10 @@ func (w *Workload) open(name string, live bool, at stream.Position) (p *partitio
 		first = p.read
 	}
 	p.opens++
-	p.ended, p.first, p.read, p.again = false, first, first, make(map[uint64]bool)
+	p.ended = false
+	p.first = first
+	p.read = first
+	p.again = recordSet{}
 	return p, first, nil
 }
 
@@ -195,9 +214,9 @@ func (w *Workload) read(p *partition, opens, n uint64, there bool) {
 func (w *Workload) ack(p *partition, opens, n uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	p.acked[n] = true
+	p.acked.add(n)
 	if p.opens == opens {
-		p.again[n] = true
+		p.again.add(n)
 	}
 }
 

@@ -192,7 +192,7 @@ func (w *Workload) Acked() uint64 {
 	defer w.mu.Unlock()
 	n := uint64(0)
 	for _, p := range w.partitions {
-		n += uint64(len(p.acked))
+		n += p.acked.count
 	}
 	return n
 }
@@ -210,7 +210,7 @@ func (w *Workload) Settled() bool {
 	defer w.mu.Unlock()
 	begun := make(map[string]int)
 	for _, p := range w.partitions {
-		if !p.ended || uint64(len(p.again))+p.first < p.read {
+		if !p.ended || p.again.count+p.first < p.read {
 			return false
 		}
 		begun[check.TapOf(p.name)]++
