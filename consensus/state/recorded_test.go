@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"hash/fnv"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -13,11 +12,8 @@ import (
 // Each line of a recorded log has the hash of the State after an entry, and the entry's command. The hashes are those of the release
 // that brought these rules, and never change: a new meaning needs a higher RulesKnown, and a recorded log of its own.
 func TestRecordedLogs(t *testing.T) {
-	files, _ := filepath.Glob("testdata/rules*.log") // the pattern is well formed
-	if len(files) == 0 {
-		t.Fatal("there is no recorded log")
-	}
-	for _, file := range files {
+	for rules := range RulesKnown + 1 {
+		file := fmt.Sprintf("testdata/rules%d.log", rules)
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
@@ -35,6 +31,9 @@ func TestRecordedLogs(t *testing.T) {
 				t.Fatalf("%s:%d: this entry has changed its meaning, which it may do only under higher State.Rules:\n%sleads to %s",
 					file, s.Index, command, b)
 			}
+		}
+		if s.Rules != rules {
+			t.Errorf("%s ends under rules %d", file, s.Rules)
 		}
 	}
 }
