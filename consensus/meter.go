@@ -13,6 +13,8 @@ const (
 	meterSamples = 8
 	// meterGap is the least time between two samples. So most samples are slow only after 3 s, however many writes there are.
 	meterGap = 750 * time.Millisecond
+	// meterStale is how long the last sample says something about a disk that has had no writes since.
+	meterStale = time.Minute
 )
 
 // meter times the writes to one voter's log, which come one at a time. Its methods may be called concurrently.
@@ -52,12 +54,13 @@ type reading struct {
 	last    time.Duration
 	low     time.Duration // The last write and most samples took at least this long.
 	high    time.Duration // the greatest of pending, last and the mean of the samples
+	stale   bool          // No write has ended lately.
 }
 
 func (m *meter) read() reading {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	r := reading{last: m.last}
+	r := reading{last: m.last, stale: time.Since(m.sampled) >= meterStale}
 	if !m.began.IsZero() {
 		r.pending = time.Since(m.began)
 	}
@@ -96,13 +99,20 @@ func (l meteredLog) StoreLogs(logs []*raft.Log) error {
 	return l.LogStore.StoreLogs(logs)
 }
 
-// WriteTime returns how long this node's writes to the log take, or 0 without a vote. A single write counts only from a second on.
+// WriteTime returns how long this node's writes to the log take, or 0 without a vote or a recent write.
 func (c *Consensus) WriteTime() time.Duration {
 	v := c.vote()
 	if v == nil {
 		return 0
 	}
-	r := v.writes.read()
+	return v.writes.read().shown()
+}
+
+// shown is the time of a write that users are told. A single write counts only from a second on.
+func (r reading) shown() time.Duration {
+	if r.stale {
+		r = reading{pending: r.pending}
+	}
 	if single := max(r.last, r.pending); single >= time.Second {
 		return single
 	}
