@@ -22,7 +22,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 	ends, undone := make(map[string]bool), slices.ContainsFunc(out.Taps, func(t api.Tap) bool { return !t.Done })
 	waits := append(stranded(s, p), silent...)
 	behindLossy := p.LossyRoles()
-	var lossyWaits []string // they hold up no other role
+	var harmless []string // These waits hold up no other role.
 	for _, id := range slices.Sorted(maps.Keys(v.Last)) {
 		_, admitted := s.Node(id)
 		works := admitted || v.Answered[id] && !v.Last[id].Draining // its report may be newer than s
@@ -38,12 +38,12 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 				continue
 			}
 			if admitted {
-				lossyWaits = append(lossyWaits, onNode(id, r.LossyLinks)...)
+				harmless = append(harmless, onNode(id, r.LossyLinks)...)
 			}
 			switch {
 			case !admitted && !v.Answered[id]: // What a node waited for has ended with it.
-			case behindLossy[r.Role]:
-				lossyWaits = append(lossyWaits, r.waiting(id, admitted)...)
+			case behindLossy[r.Role], r.DeadWaits == "" && replaced(s, p, out.Sick, r.Role, id):
+				harmless = append(harmless, r.waiting(id, admitted)...)
 			default:
 				waits = append(waits, r.waiting(id, admitted)...)
 			}
@@ -74,7 +74,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 	case why != "":
 		out.State, out.Reason = "waiting", why
 	default:
-		out.Reason = cmp.Or(v.absent(s, lossy), strings.Join(lossyWaits, "; "), v.unfit(s, p), v.longWrites(s, p.Name),
+		out.Reason = cmp.Or(v.absent(s, lossy), strings.Join(harmless, "; "), v.unfit(s, p), v.longWrites(s, p.Name),
 			v.atRate(p), v.gathering(p), v.buffering(p))
 	}
 	addLags(&out)

@@ -3,6 +3,7 @@ package report
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -34,6 +35,14 @@ func (v Survey) sickNodes(s *consensus.State, p consensus.Pipeline) []api.SickNo
 		}
 	}
 	return all
+}
+
+// replaced reports whether a node is out of a role, and the role has another node that is not.
+func replaced(s *consensus.State, p consensus.Pipeline, all []api.SickNode, role string, id topology.NodeID) bool {
+	isOut := func(id topology.NodeID) bool {
+		return slices.ContainsFunc(all, func(n api.SickNode) bool { return n.Role == role && n.Node == string(id) && n.State == api.SickOut })
+	}
+	return isOut(id) && slices.ContainsFunc(s.Roster, func(n topology.Node) bool { return p.ServedBy(n, role) && !isOut(n.ID) })
 }
 
 // findings lists the findings of all senders of a pipeline.

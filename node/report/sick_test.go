@@ -1,6 +1,7 @@
 package report
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -48,6 +49,35 @@ func TestSickNodes(t *testing.T) {
 		s := &consensus.State{Roster: []topology.Node{{ID: "a"}, {ID: "b"}, {ID: "d"}}}
 		if got := v.Pipeline(s, p, nil).Sick; len(got) != 1 || got[0].Text != c.want {
 			t.Errorf("%s: %+v, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestPipelineDoesNotWaitForNodeThatIsOut(t *testing.T) {
+	for name, c := range map[string]struct {
+		out  []topology.NodeID
+		role Role
+		want string
+	}{
+		"it is not out":    {nil, Role{Waits: "no model"}, "waiting"},
+		"it is out":        {[]topology.NodeID{"d"}, Role{Waits: "no model"}, "running"},
+		"its peer is out":  {[]topology.NodeID{"c"}, Role{Waits: "no model"}, "waiting"},
+		"all are out":      {[]topology.NodeID{"c", "d"}, Role{Waits: "no model"}, "waiting"},
+		"it holds letters": {[]topology.NodeID{"d"}, Role{DeadWaits: "no disk"}, "waiting"},
+	} {
+		p := consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "w", Kind: topology.KindLine}}}}
+		for _, id := range c.out {
+			p.Ejected = append(p.Ejected, state.Ejection{Role: "w", Node: id})
+		}
+		c.role.Pipeline = "p"
+		c.role.Role = "w"
+		v := Survey{
+			Last:     map[topology.NodeID]Node{"c": {Roles: []Role{{Pipeline: "p", Role: "w"}}}, "d": {Roles: []Role{c.role}}},
+			Answered: map[topology.NodeID]bool{"c": true, "d": true},
+		}
+		s := &consensus.State{Roster: []topology.Node{{ID: "c", Roles: []string{"w"}}, {ID: "d", Roles: []string{"w"}}}}
+		if got := v.Pipeline(s, p, nil); got.State != c.want || !strings.Contains(got.Reason, "role w on d") {
+			t.Errorf("%s: it is %s (%s), want %s", name, got.State, got.Reason, c.want)
 		}
 	}
 }
