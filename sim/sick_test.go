@@ -66,6 +66,22 @@ func TestSinkDiesDuringASync(t *testing.T) {
 	t.Error("the sink kept nothing of its interrupted write")
 }
 
+// The owner of one key, or of an order, fails one record at a time. Its first two failures look like bad records.
+func TestOwnerOfFewKeysBreaks(t *testing.T) {
+	t.Parallel()
+	const faults = "\ndisks\nrate 20\nlength 30s\nat 6s break work-1 for 8s"
+	for name, text := range map[string]string{
+		"order": "role work nodes 2 keeps order",
+		"keys": "keys 3\nrole work nodes 2\nat 22s break work-2 for 6s",
+	} {
+		r := Run(Config{Scenario: parsed(t, name, text+faults, Shape{}), Seed: 3})
+		t.Log(name, r.Letters, r.History.Reached()[takenOut])
+		if out := r.History.Reached()[takenOut]; out == 0 || r.Letters > 4 {
+			t.Errorf("%s: %d dead letters, and nodes were taken out %d times", name, r.Letters, out)
+		}
+	}
+}
+
 // Ten minutes at full load take no node out and change no leader, if the trouble is the same for all nodes.
 func TestNoFalseAlarm(t *testing.T) {
 	tier.In(t, tier.Soak)

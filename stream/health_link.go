@@ -16,6 +16,7 @@ type linkHealth struct {
 	*nodeHealth
 	told    health.Standing // The receiver knows this one.
 	handled uint64          // No link seq below it waits for a handler.
+	heard   bool            // The link has carried vitals, so those of an earlier link are replaced.
 	barred  bool            // The link takes no record.
 
 	// A sick node of an edge without a key gets one record after each pause.
@@ -59,6 +60,7 @@ func (s *Sender) heardVitals(v health.Vitals) {
 	}
 	n.overdue = n.overdue && v.Hung >= n.Hung && v.Hung > 0
 	n.Hear(v, now)
+	s.health.heard = true
 	if n.Standing == health.Out && works && !v.Troubled() {
 		s.e.health.bringBack(n, now)
 	}
@@ -177,15 +179,13 @@ func (s *Sender) followOwners(now time.Time) {
 	if s.win.records == 0 {
 		h.failedIdle = h.Failed
 	}
-	move := out && owns && (h.finding.Move || h.overdue || h.Failed > h.failedIdle)
-	if move == h.finding.Move {
-		return
-	}
-	if move {
-		h.finding.Times++
-	}
+	move := out && owns && (h.finding.Move || h.overdue && h.heard || h.Failed > h.failedIdle)
+	again := move && !h.finding.Move
 	h.finding.Move = move
-	s.e.health.report(h.nodeHealth)
+	if again {
+		h.finding.Times++
+		s.e.health.report(h.nodeHealth)
+	}
 }
 
 // appendStanding appends a STANDING if the receiver does not know the present one.

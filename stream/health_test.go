@@ -62,6 +62,24 @@ func TestBrokenNodesAreTakenOut(t *testing.T) {
 	}
 }
 
+// Peers that wait for a service do not show that the records are bad.
+func TestNodeBreaksDuringAnOutage(t *testing.T) {
+	onBothEdges(t, "one of three", 3, func(t *testing.T, w *ward) {
+		began := time.Now()
+		w.workers(3, func(node, _ int) error {
+			age := time.Since(began)
+			if node == 0 && age > 3*time.Second {
+				return errNoModel
+			}
+			return errIf(age > 2*time.Second && age < 10*time.Second, Retry(0, errNoModel))
+		})
+		w.run(&dripping{numbers{n: 800}, 50 * time.Millisecond})
+		if len(w.done) != 800 || w.takenOut() != "w0" {
+			t.Errorf("%d records and %d letters; out: %q", len(w.done), len(w.dead.letters), w.takenOut())
+		}
+	})
+}
+
 func TestMendedNodeReturns(t *testing.T) {
 	onBothEdges(t, "after 20 s", 3, func(t *testing.T, w *ward) {
 		mended := time.Now().Add(20 * time.Second)

@@ -3,6 +3,7 @@ package stream
 import (
 	"errors"
 	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -41,10 +42,16 @@ type vitals struct {
 	// A slot counts towards the streak once, and only if one of its records has had its first attempt during the streak.
 	// So the retries of a few bad records do not look like a broken node.
 	fresh, counted [topology.Slots]bool
+	// The node has few keys unless health.KeysMin slots have had a record pass of late. served collects them.
+	served    []int
+	manyUntil uint64
 }
 
 // note counts a call of the handler. It has passed if it has handled a record, or found one to be bad.
 func (v *vitals) note(b *Batch) {
+	if b.refusal() != nil { // No handler has had it.
+		return
+	}
 	var failure error
 	for _, e := range b.emitters[:len(b.Records)] {
 		failure = e.failure()
@@ -55,14 +62,18 @@ func (v *vitals) note(b *Batch) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	weight := 1 / float64(min(v.now.Passed+v.now.Failed+1, rateCalls))
-	v.now.Rate -= weight * v.now.Rate
+	_, v.now.Later = RetryAfter(failure)
+	v.now.Rate = average(v.now.Rate, weight, failure != nil)
+	v.now.BlameRate = average(v.now.BlameRate, weight, failure != nil && !v.now.Later)
+	if b.in.standing() == health.Out { // Its failures say nothing about the records, so they must not excuse a peer later.
+		v.now.Rate = 0
+		v.now.BlameRate = 0
+	}
 	if failure == nil {
 		v.now.Passed++
 		v.now.Streak = 0
 		v.now.Reason = ""
-		if v.now.Rate < 1e-6 { // Subnormal numbers are slow.
-			v.now.Rate = 0
-		}
+		v.noteServed(b)
 		return
 	}
 	if v.now.Streak == 0 {
@@ -70,7 +81,6 @@ func (v *vitals) note(b *Batch) {
 		clear(v.fresh[:])
 		clear(v.counted[:])
 	}
-	v.now.Rate += weight
 	v.now.Failed++
 	v.now.Reason = brief(failure)
 	if !b.keyed || v.newSlot(b) || v.now.Passed == 0 || health.IsLocal(failure) {
@@ -79,6 +89,29 @@ func (v *vitals) note(b *Batch) {
 	for _, t := range b.trees {
 		r, _ := t.link()
 		wait.Raise(r.wake)
+	}
+}
+
+// average adds a call to a moving rate.
+func average(rate, weight float64, counts bool) float64 {
+	switch {
+	case counts:
+		return rate + weight*(1-rate)
+	case rate < 1e-6: // Subnormal numbers are slow.
+		return 0
+	}
+	return rate - weight*rate
+}
+
+func (v *vitals) noteServed(b *Batch) {
+	for i := 0; b.keyed && i < len(b.Records) && len(v.served) < health.KeysMin; i++ {
+		if slot := int(b.emitters[i].slot); !slices.Contains(v.served, slot) {
+			v.served = append(v.served, slot)
+		}
+	}
+	if len(v.served) == health.KeysMin {
+		v.served = v.served[:0]
+		v.manyUntil = v.now.Passed + rateCalls/2
 	}
 }
 
@@ -96,8 +129,11 @@ func (e *emitter) failure() error {
 
 // newSlot reports whether a batch has a slot that is yet to count towards the streak, and counts it.
 func (v *vitals) newSlot(b *Batch) (found bool) {
-	if g := b.in.cfg.Gather; g != nil && g.Order { // An order has one slot, so each record counts.
-		return b.Records[0].Attempt == 1
+	// An order has one slot, and an owner may have too few for a verdict. Then each record counts, when it first fails alone.
+	g := b.in.cfg.Gather
+	ordered := g != nil && g.Order
+	if ordered || v.now.Passed >= v.manyUntil && !v.now.Later {
+		return v.now.Later || b.Records[0].Attempt == min(2, b.in.cfg.Attempts)
 	}
 	for i, e := range b.emitters[:len(b.Records)] {
 		v.fresh[e.slot] = v.fresh[e.slot] || b.Records[i].Attempt == 1

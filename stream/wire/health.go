@@ -13,13 +13,9 @@ const rateUnit = 1000
 
 // AppendVitals appends a VITALS, by which a receiver says how its role works. It replaces the one before.
 func AppendVitals(b []byte, v health.Vitals) []byte {
-	refused := uint64(0)
-	if v.Refused {
-		refused = 1
-	}
 	return frame(b, TypeVitals, func(b []byte) []byte {
 		for _, n := range []uint64{v.Passed, v.Failed, v.Streak, uint64(v.Rate * rateUnit), v.Stored,
-			uint64(v.Slowest.Milliseconds()), uint64(v.Hung.Milliseconds()), refused} {
+			uint64(v.Slowest.Milliseconds()), uint64(v.Hung.Milliseconds()), bit(v.Refused), uint64(v.BlameRate * rateUnit), bit(v.Later)} {
 			b = binary.AppendUvarint(b, n)
 		}
 		return appendString(b, cut(v.Reason))
@@ -30,12 +26,21 @@ func AppendVitals(b []byte, v health.Vitals) []byte {
 func ParseVitals(body []byte) (health.Vitals, error) {
 	d := decoder{b: body}
 	v := health.Vitals{
-		Passed: d.uvarint(), Failed: d.uvarint(), Streak: d.uvarint(), Rate: float64(min(d.uvarint(), rateUnit)) / rateUnit,
+		Passed: d.uvarint(), Failed: d.uvarint(), Streak: d.uvarint(), Rate: d.rate(),
 		Stored: d.uvarint(), Slowest: d.milliseconds(), Hung: d.milliseconds(), Refused: d.uvarint() == 1,
-		Reason: d.string(reasonBytesMax),
+		BlameRate: d.rate(), Later: d.uvarint() == 1, Reason: d.string(reasonBytesMax),
 	}
 	return v, d.err
 }
+
+func bit(set bool) uint64 {
+	if set {
+		return 1
+	}
+	return 0
+}
+
+func (d *decoder) rate() float64 { return float64(min(d.uvarint(), rateUnit)) / rateUnit }
 
 func (d *decoder) milliseconds() time.Duration {
 	return time.Duration(min(d.uvarint(), math.MaxUint32)) * time.Millisecond

@@ -29,9 +29,11 @@ const (
 	rescuedMin = 2
 	// probesMin is how many probes must fail where a record has one attempt, so that none can succeed elsewhere.
 	probesMin = 4
-	// A key's records cannot be tried elsewhere either. Their owner must fail keysMin keys while a peer works on, or else keysMany.
-	keysMin  = 3
+	// A key's records cannot be tried elsewhere either. Their owner must fail KeysMin keys while a peer works on. Beside idle peers
+	// it must fail keysMany, or pass nothing for keysWait.
+	KeysMin  = 3
 	keysMany = 8
+	keysWait = 5 * time.Second
 	// lag is the time that peers get to fail alike, and alikeWithin is how much earlier their streak may have ended.
 	lag         = time.Second
 	alikeWithin = 5 * time.Second
@@ -55,6 +57,8 @@ type Vitals struct {
 	Passed, Failed uint64
 	Streak         uint64  // So many calls have failed since the last one passed. On a keyed edge a key counts once.
 	Rate           float64 // This part of the recent calls has failed.
+	BlameRate      float64 // This part of them has used an attempt.
+	Later          bool    // The last call asked for a retry, which uses no attempt.
 	Reason         string  // This is why the last call failed, or why a write is retried.
 
 	Stored  uint64        // A sink has completed so many writes.
@@ -66,9 +70,12 @@ type Vitals struct {
 // Troubled reports whether the vitals call for a comparison with the peers.
 func (v *Vitals) Troubled() bool { return v.Streak >= StreakMin || v.Hung > 0 }
 
+// blames reports whether the node has a streak that uses up the attempts of records.
+func (v *Vitals) blames() bool { return v.Streak >= StreakMin && !v.Later }
+
 // FailsKeys reports whether the owner of keys fails so much that it may be taken out.
 func (v *Vitals) FailsKeys() bool {
-	return v.Streak >= keysMin || v.Streak >= StreakMin && v.Passed == 0
+	return v.Streak >= KeysMin || v.Streak >= StreakMin && v.Passed == 0
 }
 
 // Node is what a sender knows about a node. All times are by the sender's clock.
@@ -81,6 +88,7 @@ type Node struct {
 
 	FailingSince time.Time // Its streak began then.
 	StreakAt     time.Time // It was last known to have a streak of StreakMin.
+	BlamedAt     time.Time // It was last known to have such a streak, and to use attempts.
 	PassedAt     time.Time
 	StoredAt     time.Time
 	Through      time.Time // It has handled all records that were sent before.
@@ -98,6 +106,9 @@ func (n *Node) Hear(v Vitals, now time.Time) {
 	}
 	if max(v.Streak, n.Streak) >= StreakMin {
 		n.StreakAt = now
+	}
+	if v.blames() || n.blames() {
+		n.BlamedAt = now
 	}
 	if v.Stored > n.Stored {
 		n.StoredAt = now
@@ -124,27 +135,38 @@ func Judge(n *Node, role []*Node, edge Edge, now time.Time) Verdict {
 	if !n.Troubled() {
 		return verdict
 	}
-	if n.Streak >= StreakMin {
+	if n.blames() {
 		verdict.Standing = Alike
 	}
 	second := slices.ContainsFunc(role, func(peer *Node) bool { return peer != n && peer.Standing == Out })
 	for _, peer := range role {
-		if peer == n || peer.Standing == Out || peer.Streak >= StreakMin {
+		if peer == n || peer.Standing == Out {
+			continue
+		}
+		if blamesAlone(n, peer, edge) {
+			verdict.Standing = Doubted
+		}
+		if peer.Streak >= StreakMin {
 			continue
 		}
 		if evidence := hangs(n, peer, second, now); evidence != "" {
 			return Verdict{Out, Hung, evidence + n.because()}
 		}
 		chance := math.Pow(peer.Rate, float64(n.Streak))
-		if n.Streak < StreakMin || peer.Hung > 0 || chance >= doubtChance || edge.Keyed && failedAlike(n, peer) {
+		if n.Streak < StreakMin || peer.Hung > 0 || chance >= doubtChance || edge.Keyed && failedAlike(n, peer, peer.StreakAt) {
 			continue
 		}
 		verdict.Standing = Doubted
-		if evidence := fails(n, peer, edge, now); evidence != "" && chance < outChance {
+		if evidence := fails(n, peer, edge, now); evidence != "" && (chance < outChance || n.stuck(edge, now)) {
 			return Verdict{Out, Failing, evidence + n.because()}
 		}
 	}
 	return verdict
+}
+
+// stuck reports whether the owner of keys has passed nothing for long. Its records wait for the verdict, so no more evidence will come.
+func (n *Node) stuck(edge Edge, now time.Time) bool {
+	return edge.Keyed && !n.Later && now.Sub(n.FailingSince) >= keysWait
 }
 
 func (n *Node) because() string {
@@ -171,9 +193,18 @@ func hangs(n, peer *Node, second bool, now time.Time) string {
 	return ""
 }
 
-// failedAlike reports whether a peer has had a streak at about the same time, as in a run of bad records, and has not worked long since.
-func failedAlike(n, peer *Node) bool {
-	return peer.StreakAt.After(n.FailingSince.Add(-alikeWithin)) && !peer.PassedAt.After(peer.StreakAt.Add(alikeWithin))
+// blamesAlone reports whether a node uses up attempts, and a peer does not. A peer that waits for a service proves nothing against the
+// node, but neither does it show that the records are bad.
+func blamesAlone(n, peer *Node, edge Edge) bool {
+	if !n.blames() || peer.blames() || edge.Keyed && failedAlike(n, peer, peer.BlamedAt) {
+		return false
+	}
+	return math.Pow(peer.BlameRate, float64(n.Streak)) < doubtChance
+}
+
+// failedAlike reports whether a peer's streak lasted until about the same time, as in a run of bad records, and it has not worked long since.
+func failedAlike(n, peer *Node, until time.Time) bool {
+	return until.After(n.FailingSince.Add(-alikeWithin)) && !peer.PassedAt.After(until.Add(alikeWithin))
 }
 
 // fails returns the evidence that a node is to blame for its streak, or "".
@@ -183,11 +214,12 @@ func fails(n, peer *Node, edge Edge, now time.Time) string {
 	}
 	// Without a second opinion on the same record, the peer must have come through the same part of the input.
 	later := n.FailingSince.Add(lag)
-	if now.Before(later) || peer.Through.Before(later) || peer.Streak > 0 || failedAlike(n, peer) {
+	if now.Before(later) || peer.Through.Before(later) || peer.Streak > 0 || failedAlike(n, peer, peer.StreakAt) {
 		return ""
 	}
 	worksOn := peer.PassedAt.After(later)
-	if edge.Keyed && n.FailsKeys() && (worksOn || n.Passed == 0 || n.Streak >= keysMany) || edge.Once && worksOn && n.Probes >= probesMin {
+	lasts := n.Passed == 0 || n.Streak >= keysMany || n.stuck(edge, now)
+	if edge.Keyed && n.FailsKeys() && (worksOn || lasts) || edge.Once && worksOn && n.Probes >= probesMin {
 		return fmt.Sprintf("it failed %d times in a row, while %s did not", n.Streak, peer.Name)
 	}
 	return ""
