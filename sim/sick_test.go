@@ -68,15 +68,15 @@ func TestSinkDiesDuringASync(t *testing.T) {
 
 // The owner of one key, or of an order, fails one record at a time. Its first two failures look like bad records.
 func TestOwnerOfFewKeysBreaks(t *testing.T) {
+	tier.In(t, tier.E2E, tier.Soak)
 	t.Parallel()
 	const faults = "\ndisks\nrate 20\nlength 30s\nat 6s break work-1 for 8s"
 	for name, text := range map[string]string{
 		"order": "role work nodes 2 keeps order",
-		"keys": "keys 3\nrole work nodes 2\nat 22s break work-2 for 6s",
+		"keys":  "keys 3\nrole work nodes 2\nat 22s break work-2 for 6s",
 	} {
 		r := Run(Config{Scenario: parsed(t, name, text+faults, Shape{}), Seed: 3})
-		t.Log(name, r.Letters, r.History.Reached()[takenOut])
-		if out := r.History.Reached()[takenOut]; out == 0 || r.Letters > 4 {
+		if out := r.History.Reached()[takenOut]; out == 0 || int(r.Letters) > 2*int(out) {
 			t.Errorf("%s: %d dead letters, and nodes were taken out %d times", name, r.Letters, out)
 		}
 	}

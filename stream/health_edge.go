@@ -171,6 +171,9 @@ func (h *edgeHealth) takeOut(s *Sender, verdict health.Verdict, now time.Time) {
 		return
 	}
 	h.e.o.cfg.Hooks.Sometimes("a node is taken out of its role")
+	if hung {
+		verdict.Evidence += "; its records may be stored twice"
+	}
 	n.Standing = health.Out
 	n.finding = health.Finding{Node: n.Name, Cause: verdict.Cause, Evidence: verdict.Evidence, Since: now, Out: true,
 		Times: n.finding.Times + 1, Move: h.ownsSlots(s.peer)}
