@@ -59,7 +59,7 @@ type Config struct {
 	// FixedSecret makes the cluster refuse a rotation: whoever starts this node and its peers keeps the secret.
 	FixedSecret bool
 	// Expected has, by role, how many nodes start together with this one. Taps wait for those that share the keys of a program, since
-	// a key that moves leaves the program's state behind.
+	// a key that moves leaves the program's state behind. They wait briefly for the nodes of other programs too.
 	Expected map[string]int
 
 	// Broken is told, from any goroutine, that DataDir can no longer be written. It should end the process at once, since a
