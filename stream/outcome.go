@@ -128,10 +128,10 @@ func (in *Inlet) refused(ctx context.Context, b *Batch, i int, err error) (lette
 	switch {
 	case ctx.Err() != nil: // the end of its link gives it back
 		return false
-	case errors.As(err, &config) && health.IsLocal(err):
+	case errors.As(err, &config) && health.IsLocal(err) && !health.IsBegun(err):
 		in.stopUnlessPeersWork(b, i, n)
 		return false
-	case config != nil:
+	case config != nil && !(health.IsBegun(err) && in.peersMayWork()):
 		n.Code, n.Reason = wire.CodeStop, fmt.Sprintf("role %s: %v", in.cfg.Role, err)
 	case in.standing() == health.Out && in.cfg.Attempts > 1 && !IsPoison(err):
 		n.Code = wire.CodeRetry
@@ -166,6 +166,12 @@ func (in *Inlet) refused(ctx context.Context, b *Batch, i int, err error) (lette
 		b.intake.retry(b, i, n)
 	}
 	return false
+}
+
+// peersMayWork reports whether the role has other nodes that are not known to fail alike.
+func (in *Inlet) peersMayWork() bool {
+	s := in.standing()
+	return s != health.Alone && s != health.Alike
 }
 
 // stopUnlessPeersWork leaves it to the sender whether the run stops. A keyed record keeps its place meanwhile, and is retried.

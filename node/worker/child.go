@@ -81,7 +81,7 @@ func (c *child) run(ctx context.Context, first job) error {
 	})
 	cmd.Stderr = c.errs
 	c.errs.begin(c.s.stderr, c.hear)
-	if err := c.s.start(cmd); err != nil {
+	if err := c.s.startWatched(cmd); err != nil {
 		c.abandon(err)
 		return err
 	}
@@ -93,7 +93,7 @@ func (c *child) run(ctx context.Context, first job) error {
 	if c.last && ctx.Err() == nil && !c.s.proven.Load() {
 		err = unusable(fmt.Errorf("%w; it was started again and again and never answered: try it by hand", err))
 	}
-	c.abandon(err)
+	c.abandon(cmd.failure(err))
 	return err
 }
 

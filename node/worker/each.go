@@ -67,12 +67,13 @@ func (p *program) run(ctx context.Context, r *stream.Record, body []byte, deadli
 	cmd := p.command(ctx)
 	cmd.Env = append(headerEnv(p.env, r.Header), "WEIR_ATTEMPT="+strconv.Itoa(r.Attempt))
 	cmd.alone = ofJob(*r)
+	cmd.begun = p.attempts == 1 && (r.IsFile() || ofJob(*r)) // Their headers are enough to work on.
 	cmd.Stdin = in
 	cmd.Stdout = out
 	cmd.Stderr = errs
 	out.begin(p.printMax(r), cmd.tree.Kill)
 
-	if err := p.start(cmd); err != nil {
+	if err := p.startWatched(cmd); err != nil {
 		return err
 	}
 	stop := cmd.guard(deadline, func() int64 { return in.read() + out.n.Load() + errs.n.Load() }, kill)
@@ -85,7 +86,7 @@ func (p *program) run(ctx context.Context, r *stream.Record, body []byte, deadli
 	if len(out.buf) > p.outputMax && !p.fits(out.buf) {
 		return p.tooMuch()
 	}
-	return p.outcome(cmd.ProcessState, err, out, errs)
+	return cmd.failure(p.outcome(cmd.ProcessState, err, out, errs))
 }
 
 // guard calls late when signs did not grow for limit, an eighth later at most. After the caller has stopped it, it does

@@ -25,6 +25,8 @@ type process struct {
 	tree    platform.ProcessTree
 	alone   bool // nothing that it starts may outlive it, even if it succeeds
 	started atomic.Bool
+	input   *watchedInput // It is nil unless records have one attempt.
+	begun   bool          // It may have worked on such a record.
 }
 
 // command is a process of the program to start. At ctx's end it and its descendants are sent SIGTERM; what lives
@@ -59,6 +61,9 @@ func (p *program) wait(ctx context.Context, cmd *process) error {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 	case ctx.Err() != nil || cmd.alone || err != nil:
 		cmd.tree.Kill()
+	}
+	if cmd.input != nil && cmd.input.end() {
+		cmd.begun = true
 	}
 	return err
 }

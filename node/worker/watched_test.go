@@ -1,0 +1,37 @@
+package worker
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"weir/internal/base/health"
+	"weir/stream"
+)
+
+func TestOneAttemptIsUsedByReading(t *testing.T) {
+	large := strings.Repeat("x", 900_000)
+	for _, tc := range []struct {
+		sh, body string
+		attempts int
+		begun    bool
+	}{
+		{"exit 127", "a", 1, false},
+		{"exit 126", large, 1, false},
+		{"read line; exit 127", "a", 1, true},
+		{"head -c 1 >/dev/null; exit 126", large, 1, true},
+		{"read line; exit 127", "a", 2, false},
+	} {
+		cfg := Config{Sh: tc.sh, Attempts: tc.attempts}
+		p, ctx := start(t, cfg)
+		l, _ := startLine(t, cfg)
+		for mode, handle := range map[string]func(context.Context, stream.Record, stream.Emitter) error{"each": p.handle, "line": l.one} {
+			if err := handle(ctx, record(tc.body), new(fakeEmitter)); !health.IsLocal(err) || health.IsBegun(err) != tc.begun {
+				t.Errorf("%q in mode %s with %d attempts: %#v", tc.sh, mode, tc.attempts, err)
+			}
+		}
+		if err := l.one(ctx, record("next"), new(fakeEmitter)); !health.IsLocal(err) || health.IsBegun(err) {
+			t.Errorf("%q, for a record that no process got: %#v", tc.sh, err)
+		}
+	}
+}
