@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/base/health"
 	"weir/internal/base/wait"
 	"weir/stream/wire"
 )
@@ -104,6 +105,9 @@ func (h *SinkHandler) Handle(ctx context.Context, b *Batch) error {
 
 func (h *SinkHandler) handle(ctx context.Context, b *Batch) error {
 	source := b.Records[0].ID.Source
+	if h.buffer == nil {
+		h.writes.nextBatch(ctx)
+	}
 	if err := h.load(ctx, source); err != nil {
 		return err
 	}
@@ -303,11 +307,14 @@ func (h *SinkHandler) write(ctx context.Context, rs []Record, seen Seen) error {
 		}
 		return err
 	}
-	ctx = h.writes.abandonable(ctx)
-	err := h.insist(ctx, func() error { return h.cfg.Sink.Write(ctx, rs, seen) })
-	h.writes.end(err == nil)
-	if err != nil && errors.Is(context.Cause(ctx), errSick) {
-		return Retry(0, errSick)
+	ctx = h.writes.ctx
+	err := context.Cause(ctx)
+	if !errors.Is(err, health.ErrAbandoned) {
+		err = h.insist(ctx, func() error { return h.cfg.Sink.Write(ctx, rs, seen) })
+		h.writes.end(err == nil)
+	}
+	if err != nil && errors.Is(context.Cause(ctx), health.ErrAbandoned) {
+		return Retry(0, health.ErrAbandoned) // It costs no attempt, since the records may be another sender's.
 	}
 	return err
 }

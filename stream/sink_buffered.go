@@ -17,7 +17,8 @@ type BufferedSink interface {
 	// Buffered returns the size of what is not stored, and when it is due. The time is zero if all is stored.
 	Buffered() (bytes int, due time.Time)
 	// Flush stores all that was written, or without all only what is ready. It returns how many of the latest Writes are not wholly
-	// stored. After a Retry it is called again. Any other error stops the run.
+	// stored. After a Retry it is called again. Any other error stops the run. If it hangs, other nodes may store the same
+	// records and later ones before it returns, so it must add to the store and never overwrite.
 	Flush(ctx context.Context, all bool) (left int, err error)
 }
 

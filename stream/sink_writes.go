@@ -24,7 +24,7 @@ type writeClock struct {
 	slowest   time.Duration
 	slowestAt time.Time
 
-	// A sink that does not buffer writes under ctx.
+	// A sink that does not buffer writes under ctx. Only Handle sets it, and so reads it without mu.
 	parent, ctx context.Context
 	cancel      context.CancelCauseFunc
 }
@@ -76,22 +76,21 @@ func (w *writeClock) describe(v *health.Vitals) bool {
 	return true
 }
 
-// abandonable returns the context for the next Write. That outlasts the Write, since a sink may have tied a connection to it.
-func (w *writeClock) abandonable(parent context.Context) context.Context {
+// nextBatch readies ctx for the Writes of a batch. It outlasts them, since a sink may have tied a connection to it.
+func (w *writeClock) nextBatch(parent context.Context) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if parent != w.parent || w.ctx.Err() != nil {
 		w.parent = parent
 		w.ctx, w.cancel = context.WithCancelCause(parent)
 	}
-	return w.ctx
 }
 
-// abandon ends the present Write. Another node has its records, so a late success could overwrite newer ones.
+// abandon ends the Writes of the present batch. Another node has its records, so a late success could overwrite newer ones.
 func (w *writeClock) abandon() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.cancel != nil && !w.began.IsZero() {
-		w.cancel(errSick)
+		w.cancel(health.ErrAbandoned)
 	}
 }

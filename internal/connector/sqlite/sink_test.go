@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/base/health"
 	"weir/internal/connector/store/storetest"
 	"weir/internal/connector/table"
 	"weir/stream"
@@ -210,5 +211,26 @@ func TestSinkBehindLinks(t *testing.T) {
 	}
 	if got := sqliteColumn(t, path, "SELECT body FROM t"); !slices.Equal(got, storetest.Bodies(0, 3)) {
 		t.Errorf("the table has %q", got)
+	}
+}
+
+// Acked rows are in doubt, so other nodes must not save the run.
+func TestSinkCorrupt(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "x.db")
+	s := openSQLite(t, path, "t")
+	if err := errors.Join(s.Write(t.Context(), storetest.Numbered(0, 9), stream.Seen{}), s.Close()); err != nil {
+		t.Fatal(err)
+	}
+	data, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	clear(data[100:]) // Only the header stays.
+	if err := os.WriteFile(path, data, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	err = openSQLite(t, path, "t").Write(t.Context(), storetest.Numbered(9, 10), stream.Seen{})
+	if _, stops := errors.AsType[*stream.ConfigError](err); !stops || health.IsLocal(err) {
+		t.Errorf("stops %v, local %v: %v", stops, health.IsLocal(err), err)
 	}
 }

@@ -293,6 +293,9 @@ func (s *file) failed(err error) error {
 	if _, ok := errors.AsType[*DamagedError](err); ok || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
+	if errors.Is(err, health.ErrAbandoned) {
+		return stream.Retry(0, err)
+	}
 	if refusal, ok := err.(*stream.ConfigError); ok { // It is no fault of the disk.
 		return refusal
 	}
@@ -373,9 +376,8 @@ func (s *file) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) 
 	p := s.text(rs)
 	e := entryOf(seen, s.size, int64(len(p)))
 	e.sum = crc32.Checksum(p, castagnoli())
-	if err := s.write(p, &e); err != nil {
-		// Nothing of this Write is acked, so neither its text nor its journal entry may stay.
-		if undo := errors.Join(s.f.Truncate(s.size), s.journal.drop()); undo != nil {
+	if err := cmp.Or(s.write(p, &e), abandoned(ctx)); err != nil {
+		if undo := s.takeBack(err); undo != nil {
 			s.broken = health.Final(s.failed(fmt.Errorf("%v; what was written of it stays: %w", err, undo)))
 			return s.broken
 		}
@@ -388,6 +390,22 @@ func (s *file) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) 
 		s.rewrite()
 	}
 	return nil
+}
+
+// abandoned returns an error if the records of a Write have gone to other nodes.
+func abandoned(ctx context.Context) error {
+	if err := context.Cause(ctx); errors.Is(err, health.ErrAbandoned) {
+		return err
+	}
+	return nil
+}
+
+// takeBack removes the text and the journal entry of a Write that is not acked.
+func (s *file) takeBack(cause error) error {
+	if errors.Is(cause, health.ErrAbandoned) { // Both are durable, and the text must not outlast its entry in a power cut.
+		return errors.Join(s.f.Truncate(s.size), s.f.Sync(), s.journal.drop(), s.journal.f.Sync())
+	}
+	return errors.Join(s.f.Truncate(s.size), s.journal.drop())
 }
 
 // rewrite compacts the journal. If the disk has no room for the copy, the journal keeps growing.

@@ -69,6 +69,8 @@ type fileSeries struct {
 	at    place
 	ends  time.Time // of part; zero: never
 	timer *time.Timer
+
+	givenUp func() bool // It reports whether the Write of the pending files was abandoned.
 }
 
 // place is how far a series is. It is the note of the journal. Names are relative to the directory of the series.
@@ -153,8 +155,10 @@ func (s *fileSeries) Write(ctx context.Context, rs []stream.Record, seen stream.
 		if err := s.begin(ctx, true); err != nil {
 			return err
 		}
-	case len(s.at.Pending) > 0: // The last try has committed these records.
-		return s.failed(s.publish())
+	case len(s.at.Pending) > 0: // The last try has committed these records, unless it was abandoned and these are others.
+		if err := s.publish(); err != nil || !s.givenUp() {
+			return s.failed(err)
+		}
 	}
 	now := time.Now()
 	if err := s.choosePart(ctx, now); err != nil {

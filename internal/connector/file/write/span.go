@@ -44,6 +44,7 @@ func (s *fileSeries) span(ctx context.Context, text []byte, seen stream.Seen, no
 		size = int64(len(p))
 		err = s.stage(&at, p, now)
 	}
+	err = cmp.Or(err, abandoned(ctx))
 	if err == nil {
 		err = s.commit(&e, at, size)
 	}
@@ -54,6 +55,7 @@ func (s *fileSeries) span(ctx context.Context, text []byte, seen stream.Seen, no
 		part.size = size
 		return nil
 	}
+	s.givenUp = func() bool { return abandoned(ctx) != nil }
 	s.release()
 	part.size = size
 	s.ends = s.names.End(now)
@@ -105,8 +107,8 @@ func (s *fileSeries) commit(e *entry, at place, size int64) error {
 	return err
 }
 
-// undo takes back a Write that found the disk full, so that it can be tried again. After any other error the sink stops, and mend finds
-// out whether the Write was committed.
+// undo takes back a Write that was abandoned or found the disk full, so that it can be tried again. After any other error the sink
+// stops, and mend finds out whether the Write was committed.
 func (s *fileSeries) undo(cause error) error {
 	if _, retry := stream.RetryAfter(s.part.failed(cause)); !retry {
 		return cause
