@@ -15,6 +15,8 @@ const (
 	localPause = 500 * time.Millisecond
 	// localTries is how often a record may meet such an error while the links to other nodes are opened, or the owner of its key is judged.
 	localTries = 10
+	// doubtedTries takes its place while that owner is doubted. They last about 30 s.
+	doubtedTries = 60
 	// freshTries is how many attempts a record gains while no node that has tried it has ever handled a record.
 	freshTries = 3
 )
@@ -28,6 +30,8 @@ type failure struct {
 	counted bool   // It has used an attempt.
 	stops   int    // So often the node has asked to stop the run for this record.
 	last    bool   // The attempt after it is the record's last.
+
+	skipped time.Duration // The record has yet to wait this part of its backoffs.
 }
 
 // isLocalStop reports whether a nack stops the run unless another node can do the work.
@@ -38,6 +42,9 @@ func (s *Sender) failed(n wire.Nack, before *failure) *failure {
 	h := &s.health
 	probe := !h.probeSent.IsZero() && n.Seq == h.probeSeq
 	f := &failure{before: before, node: h.nodeHealth, passed: h.Passed, alone: probe || h.Passed == 0}
+	if before != nil {
+		f.skipped = before.skipped
+	}
 	if isLocalStop(n) {
 		f.stops = 1
 	}
@@ -64,8 +71,8 @@ func (f *failure) on(s *Sender) (failed, stopped bool) {
 
 // rescued counts a record that the peer has handled against the nodes that failed it, and have handled none since.
 func (s *Sender) rescued(f *failure, now time.Time) {
-	if f.last && s.health.Rate > 0 {
-		return // It may have become a dead letter.
+	if f.last && (s.health.Rate > 0 || s.health.Passed == 0) {
+		return // It may have become a dead letter. An older node reports no vitals that would tell.
 	}
 	for ; f != nil; f = f.before {
 		if f.alone && f.node != s.health.nodeHealth && f.node.Passed == f.passed {
@@ -74,6 +81,20 @@ func (s *Sender) rescued(f *failure, now time.Time) {
 			s.o.alarm.set(now, now)
 		}
 	}
+}
+
+// backOff has a failed record wait, unless its node seems broken and a better one is there. A skipped pause is added to the next, and the
+// last is never skipped, so the attempts still outlast an outage that all nodes share.
+func (h *edgeHealth) backOff(u *unassigned, pause time.Duration) {
+	f := u.failure
+	f.skipped = min(f.skipped+pause, retryAfterMax)
+	broken := f.node.Streak >= health.StreakMin || f.node.Streak > 0 && f.node.Passed == 0
+	better := func(s *Sender) bool { return f.rank(s) <= rankFresh }
+	if f.skipped == 0 || broken && u.rec.Attempt < h.e.quarantine.attempts && slices.ContainsFunc(h.e.senders, better) {
+		return
+	}
+	h.e.plain.retryAfter(u, f.skipped)
+	f.skipped = 0
 }
 
 // excuse handles a record that has failed on a node which is out. If there is no other node, it lets another record be the next probe.
@@ -113,6 +134,8 @@ func (s *Sender) ownerMayMove(seq uint64) bool {
 		return s.e.health.awaitsLinks() && en.failure.stops < localTries
 	case health.Trusted:
 		return en.failure.stops < localTries
+	case health.Doubted:
+		return en.failure.stops < doubtedTries
 	}
 	return true
 }
@@ -187,7 +210,7 @@ func (h *edgeHealth) prepareRetry(u *unassigned) ranking {
 		u.refund(u.failure)
 	}
 	u.failure.last = u.rec.Attempt == attempts
-	if !u.failure.last && u.failure.stops == 0 && !onlyFresh {
+	if !u.failure.last && u.failure.stops == 0 && u.failure.skipped == 0 && !onlyFresh {
 		return ranking{}
 	}
 	return r

@@ -110,9 +110,8 @@ func (s *Sender) giveBack(n wire.Nack) (stop bool) {
 		s.e.plain.retryAfter(&u, max(pauseOf(n), s.e.backoff.retry(time.Now())))
 	default:
 		u.failure.counted = true
-		if u.rec.Attempt++; n.After > 0 {
-			s.e.plain.retryAfter(&u, pauseOf(n))
-		}
+		u.rec.Attempt++
+		s.e.health.backOff(&u, pauseOf(n))
 	}
 	if u.due.IsZero() {
 		s.e.plain.nacked = append(s.e.plain.nacked, u)

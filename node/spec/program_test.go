@@ -79,6 +79,7 @@ func TestUnbuffered(t *testing.T) {
 		{"gawk 1", "gawk with fflush() after each print"},
 		{"gawk '{print; fflush()}'", ""},
 		{"perl -pe '$x = 1'", "perl with $| = 1"},
+		{"perl -w work.pl", ""},
 		{"perl -pe 'BEGIN { $| = 1 }'", ""},
 		{"tr a b", "stdbuf -oL tr"},
 		{"stdbuf -oL tr a b", ""},

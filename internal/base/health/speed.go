@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -22,6 +23,9 @@ const (
 	// whose costs vary a hundredfold do not explain.
 	slowAfter   = 10
 	beyondCosts = 150
+	// Samples of rareFrom come too seldom to wait for so many. Fewer do if the peers have had steadyAfter, all of about the same time.
+	rareFrom    = 100 * time.Millisecond
+	steadyAfter = 32
 	// tailShare is the part of a batch's time, as a divisor, by which a lagging node may delay its end.
 	tailShare = 10
 	// restFactor is for how many of its records' times a lagging node rests at most, for each slow sample up to lagsAfter.
@@ -40,8 +44,10 @@ type Speed struct {
 	first    Sample // It includes the start of the program.
 	recent   []Sample
 	count    uint64
-	slow     int // samples in a row
-	fine     int // samples in a row
+	worst    time.Duration // This is the highest mean since the programs have started,
+	best     time.Duration // and this is the lowest.
+	slow     int           // samples in a row
+	fine     int           // samples in a row
 	evidence string
 }
 
@@ -51,6 +57,10 @@ func (s *Speed) Note(now Sample, peers []*Speed) {
 		s.first = now
 	}
 	s.count++
+	if s.count > now.Width {
+		s.worst = max(s.worst, now.Mean)
+		s.best = min(cmp.Or(s.best, now.Mean), now.Mean)
+	}
 	if len(s.recent) == samplesKept {
 		s.recent = slices.Delete(s.recent, 0, 1)
 	}
@@ -67,9 +77,23 @@ func (s *Speed) Note(now Sample, peers []*Speed) {
 	}
 	s.fine = 0
 	s.slow++
-	if s.evidence == "" && (s.slow >= slowAfter || s.slow > 1 && now.Least/usual >= beyondCosts) {
+	lasts := uint64(s.slow) == s.count || s.slow >= slowAfter/2 // By then the peers have had a part of a run of costly lines.
+	plain := now.Least/usual >= beyondCosts || lasts && unmatched(now, peers)
+	if s.evidence == "" && (s.slow >= slowAfter || s.slow > 1 && plain) {
 		s.evidence = fmt.Sprintf("it takes %v for a record, %d times as long as its peers", now.Least.Round(time.Millisecond), now.Least/usual)
 	}
+}
+
+// unmatched reports whether the peers have had many records, and never a costly one that could explain the sample.
+func unmatched(of Sample, peers []*Speed) bool {
+	var samples uint64
+	for _, p := range peers {
+		if p.worst > 2*p.best {
+			return false
+		}
+		samples += p.count
+	}
+	return of.Least >= rareFrom && samples >= steadyAfter
 }
 
 // usualTime is how long the median peer would take for a record of the sample, or 0 if that is not known. cold says that the sample

@@ -15,6 +15,8 @@ func timed(n int, ms time.Duration, bytes, width uint64) []Sample {
 func TestSpeed(t *testing.T) {
 	took := func(n int, ms time.Duration) []Sample { return timed(n, ms, 10, 1) }
 	fast := [][]Sample{took(20, 10)}
+	steady := [][]Sample{took(20, 10), took(20, 10)}
+	varied := [][]Sample{took(20, 10), slices.Concat(took(2, 10), took(1, 200), took(20, 10))}
 	for name, c := range map[string]struct {
 		own    []Sample
 		peers  [][]Sample
@@ -29,6 +31,10 @@ func TestSpeed(t *testing.T) {
 		"300 times slower, twice":  {own: took(2, 3000), peers: fast, rest: 24 * time.Second, report: true},
 		"slow, but soon done":      {own: took(10, 90), peers: fast, report: true},
 		"two costly records":       {own: append(took(5, 10), took(2, 1000)...), peers: fast},
+		"steady peers, once":       {own: took(1, 300), peers: steady, rest: 1200 * time.Millisecond},
+		"steady peers, twice":      {own: took(2, 300), peers: steady, rest: 2 * time.Second, report: true},
+		"steady peers, later":      {own: append(took(5, 10), took(5, 300)...), peers: steady, rest: 2 * time.Second, report: true},
+		"records of unequal cost":  {own: took(9, 300), peers: varied, rest: 2 * time.Second},
 		"fast again":               {own: append(took(10, 300), took(3, 10)...), peers: fast},
 		"one peer is very fast":    {own: took(20, 300), peers: [][]Sample{took(20, 10), took(20, 300)}},
 		"all are slow to start":    {own: took(1, 9000), peers: [][]Sample{append(took(1, 8000), took(20, 10)...)}},

@@ -58,7 +58,8 @@ func unbuffered(c Command) string {
 			return "gawk with fflush() after each print"
 		}
 	case "perl":
-		if !has("$|", "autoflush") {
+		inline := func(word string) bool { return strings.HasPrefix(word, "-") && strings.ContainsAny(word, "eE") }
+		if slices.ContainsFunc(c.Words, inline) && !has("$|", "autoflush") { // A script in a file may flush.
 			return "perl with $| = 1"
 		}
 	case "cut", "tr":
