@@ -21,10 +21,12 @@ const (
 	stalledMax = time.Minute
 	// batchGap is the pause in an edge's work after which a new batch begins.
 	batchGap = time.Second
-	// shunFor is how long a node gets no loan after it has failed one.
+	// shunFor is how long a node gets no loan after it has failed one, besides probeShare times as long as it had that one.
 	shunFor = time.Second
-	// loansMax is the most loans of an edge at once. Their bytes pass through this node outside of its budget.
+	// loansMax is the most loans of an edge at once.
 	loansMax = 64
+	// loanShare is the part of a node's memory, as a divisor, that bounds its loans, and the results that wait for one link.
+	loanShare = 4
 	// peersMax is with how many peers a node's speed is compared.
 	peersMax = 15
 )
@@ -37,7 +39,11 @@ type balancer struct {
 }
 
 // loan is work that one node does for another, which keeps the record.
-type loan struct{ owner, helper *Sender }
+type loan struct {
+	owner, helper *Sender
+	began         time.Time
+	bytes         int64 // The budget has admitted so many.
+}
 
 // senderShare is what an edge knows of one node's work.
 type senderShare struct {
@@ -279,7 +285,7 @@ func (s *Sender) borrow(owner *Sender, sort uint64, now time.Time) bool {
 		b.loans = make(map[uint64]loan)
 	}
 	b.lastLoan++
-	b.loans[b.lastLoan] = loan{owner, s}
+	b.loans[b.lastLoan] = loan{owner: owner, helper: s, began: now}
 	s.share.helps++
 	owner.tell(wire.Share{Kind: wire.ShareBorrow, ID: b.lastLoan, Count: sort, Mean: s.share.speed.Latest()})
 	return true
@@ -288,21 +294,28 @@ func (s *Sender) borrow(owner *Sender, sort uint64, now time.Time) bool {
 // relay passes a message about a loan to its other party.
 func (s *Sender) relay(m wire.Share, now time.Time) {
 	l, open := s.e.balancer.loans[m.ID]
+	budget, size := s.o.cfg.Budget, int64(len(m.Data))
 	switch {
 	case !open:
 		return
-	case m.Kind == wire.ShareLoan:
+	case m.Kind == wire.ShareLoan && budget.admitLoan(size):
+		l.bytes += size
+		s.e.balancer.loans[m.ID] = l
 		l.helper.tell(m)
 		return
-	case m.Kind == wire.ShareResult:
+	case m.Kind == wire.ShareResult && int64(len(l.owner.share.frames)) <= budget.max/loanShare:
 		l.owner.tell(m)
+	case m.Kind != wire.ShareOver: // There is no memory for it, so the owner does the work.
+		l.owner.tell(wire.Share{Kind: wire.ShareOver, ID: m.ID})
+		l.helper.share.failed = now
 	case s == l.owner: // It has nothing to lend, or needs the result no more.
 		l.helper.tell(m)
 		s.share.offers &= offersQueue
 	default:
 		l.owner.tell(m)
-		s.share.failed = now
+		s.share.failed = now.Add(probeShare * now.Sub(l.began))
 	}
+	budget.lent.Add(-l.bytes)
 	delete(s.e.balancer.loans, m.ID)
 	l.helper.share.helps--
 	wait.Raise(l.helper.wake) // It may be drained now.

@@ -22,6 +22,7 @@ type Budget struct {
 	held atomic.Int64 // with the bytes that are spilled
 
 	promised atomic.Int64 // of held, to the senders of far links
+	lent     atomic.Int64 // besides held, in loans that this node relays or works on
 
 	chunks chunks
 	slabs  slabs
@@ -63,6 +64,16 @@ func (b *Budget) pin(bytes int64) {
 		wait.Raise(ready)
 	}
 	b.waiters = b.waiters[:0]
+}
+
+// admitLoan counts the bytes of a loan in lent, unless all loans would exceed their share. They do not count as held, since a
+// loan may wait in a program behind a record that waits for memory.
+func (b *Budget) admitLoan(bytes int64) bool {
+	if b.lent.Add(bytes) > b.max/loanShare {
+		b.lent.Add(-bytes)
+		return false
+	}
+	return true
 }
 
 // freed is how often bytes were given back so far.

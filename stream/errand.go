@@ -60,7 +60,8 @@ func (sh *sharer) runErrand(r *Receiver, m wire.Share) error {
 	}
 	in, reply := sh.in, wire.Share{Kind: wire.ShareOver, ID: m.ID}
 	helps := sh.ctx != nil && !in.paused && in.cfg.Sharing != Sharing{} && in.cfg.Outlet != nil
-	if !helps || len(records) == 0 || sh.errands >= sh.width() || in.pool.busy+len(records) > in.cfg.Capacity {
+	full := sh.errands >= sh.width() || in.pool.busy+len(records) > in.cfg.Capacity
+	if !helps || len(records) == 0 || full || !in.cfg.Budget.admitLoan(int64(len(m.Data))) {
 		r.tell(reply)
 		return nil
 	}
@@ -76,8 +77,11 @@ func (sh *sharer) runErrand(r *Receiver, m wire.Share) error {
 	go func() { // It is ended by the owner, or with the link or the role.
 		defer in.group.Done()
 		defer cancel()
-		if outputs, err := sh.aside(ctx, r, records); err == nil {
-			reply = carrying(wire.ShareResult, m.ID, outputs)
+		defer in.cfg.Budget.lent.Add(-int64(len(m.Data)))
+		if w, ok := in.cfg.Handler.(HandlerWaiter); !ok || w.Waits() == "" { // Otherwise the owner would wait for a restart.
+			if outputs, err := sh.aside(ctx, r, records); err == nil {
+				reply = carrying(wire.ShareResult, m.ID, outputs)
+			}
 		}
 		in.mu.Lock()
 		defer in.mu.Unlock()

@@ -24,6 +24,8 @@ type crew struct {
 	cfg          InletConfig
 	pauses       []time.Duration // of each node, in milliseconds
 	lines, block int
+	tapMemory    int64
+	waits        map[int]string                    // by node
 	concurrent   bool                              // A node works on all that it has at once.
 	before       func(node int, line string) error // It may be nil.
 	during       func(links []*liveLink)           // It may be nil.
@@ -43,6 +45,8 @@ type crewNode struct {
 }
 
 func (n *crewNode) Hungry() bool { return n.concurrent || n.has.Load() < 2 }
+
+func (n *crewNode) Waits() string { return n.waits[n.node] }
 
 func (n *crewNode) Handle(ctx context.Context, b *Batch) error {
 	n.has.Add(1)
@@ -100,7 +104,8 @@ func (c *crew) run(t *testing.T) {
 			return nil
 		})})
 		b := NewBudget(0)
-		tap := r.outlet("tap", b, "", "work")
+		tapBudget := NewBudget(c.tapMemory)
+		tap := r.outlet("tap", tapBudget, "", "work")
 		var links []*liveLink
 		for i := range c.pauses {
 			id, cfg := topology.NodeID(fmt.Sprint("w", i)), c.cfg
@@ -114,7 +119,7 @@ func (c *crew) run(t *testing.T) {
 			synctest.Wait()
 		}
 		began := time.Now()
-		_, done := r.source(tap, b, &crewInput{numbers{n: c.lines}, max(c.block, 1)})
+		_, done := r.source(tap, tapBudget, &crewInput{numbers{n: c.lines}, max(c.block, 1)})
 		if c.during != nil {
 			c.during(links)
 		}
@@ -133,8 +138,9 @@ func (c *crew) run(t *testing.T) {
 		c.stats = tap.Stats()[0]
 		mu.Lock()
 		defer mu.Unlock()
-		if arrived != c.lines || b.Held() != 0 || c.stats.Deliveries != c.stats.Records+c.stats.Redelivered {
-			t.Errorf("%d of %d lines arrived, and %d bytes are held: %+v", arrived, c.lines, b.Held(), c.stats)
+		held := b.Held() + tapBudget.Held() + tapBudget.lent.Load()
+		if arrived != c.lines || held != 0 || c.stats.Deliveries != c.stats.Records+c.stats.Redelivered {
+			t.Errorf("%d of %d lines arrived, and %d bytes are held: %+v", arrived, c.lines, held, c.stats)
 		}
 	})
 }
@@ -252,6 +258,47 @@ func TestLoansUnderFaults(t *testing.T) {
 				t.Errorf("it took %v", c.took)
 			}
 			c.sameAsAlone(t)
+		})
+	}
+}
+
+func TestLoansAreBoundedByMemory(t *testing.T) {
+	const little = 16 << 10 // The block has more than half as much.
+	for name, c := range map[string]struct{ tap, workers, begun int64 }{
+		"enough":        {0, 0, 2000},
+		"at the sender": {little, 0, 1000},
+		"at the helper": {0, little, 1000},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := crew{cfg: likeEach, pauses: []time.Duration{10, 10}, lines: 1000, block: 1000, tapMemory: c.tap}
+			w.cfg.Sharing.Speculate = true
+			w.cfg.Budget = NewBudget(c.workers)
+			if w.run(t); w.begun.Load() != c.begun || w.cfg.Budget.lent.Load() != 0 {
+				t.Errorf("it began %d lines, and %d bytes are still lent", w.begun.Load(), w.cfg.Budget.lent.Load())
+			}
+		})
+	}
+}
+
+func TestBrokenHelperHoldsUpLittle(t *testing.T) {
+	for name, want := range map[string]struct {
+		waits string
+		loans int64
+	}{"it hangs": {"", 1}, "its program waits for a restart": {"exit 1", 0}} {
+		t.Run(name, func(t *testing.T) {
+			var loans atomic.Int64
+			c := crew{cfg: likeLine, pauses: []time.Duration{100, 100}, lines: 300, block: 300, waits: map[int]string{1: want.waits}}
+			c.before = func(node int, _ string) error {
+				if node == 0 {
+					return nil
+				}
+				loans.Add(1)
+				time.Sleep(5 * time.Second)
+				return errors.New("no answer")
+			}
+			if c.run(t); loans.Load() != want.loans {
+				t.Errorf("it got %d loans", loans.Load())
+			}
 		})
 	}
 }
