@@ -47,6 +47,7 @@ type Result struct {
 	check.Tally
 	Seed          uint64
 	Violations    []check.Violation
+	Properties    []check.Property
 	LeaderChanges int
 	Nodes         int
 	Packets       uint64 // sent, of any node
@@ -69,6 +70,9 @@ func Run(cfg Config) *Result {
 		r.virtual()
 	}
 	r.result.Real = time.Since(start)
+	if r.result.History == nil {
+		r.result.History = r.history.Load()
+	}
 	return r.result
 }
 
@@ -77,6 +81,8 @@ type run struct {
 	cfg    Config
 	result *Result
 	alive  atomic.Int64 // virtual time, for the goroutine that watches the run
+
+	history atomic.Pointer[check.History] // also of a run that panics or stands still
 }
 
 // virtual runs in virtual time and watches, in real time, that it does not stand still.
@@ -108,6 +114,7 @@ func (r *run) run() error {
 	net := fault.NewNetwork(r.cfg.Seed)
 	net.Impose(fault.Delay{Base: lanDelay, Jitter: lanJitter}, fault.Scope{})
 	history := check.NewHistory()
+	r.history.Store(history)
 	work := load.New(load.Config{
 		Graph: s.Graph, Roles: s.Roles, Rate: s.Rate, Size: s.Size, Keys: s.Keys, Lossy: s.Lossy, Memory: s.Memory,
 		Reruns: s.reruns(), Seed: r.cfg.Seed, History: history,
@@ -140,7 +147,8 @@ func (r *run) run() error {
 	err = errors.Join(err, c.kept())
 	expect := work.Expect()
 	expect.Flows = s.flows()
-	r.result.Tally, r.result.Violations = check.Count(history, expect.Outcomes), check.Check(history, expect)
+	r.result.Tally = check.Count(history, expect.Outcomes)
+	r.result.Violations, r.result.Properties = check.Verify(history, expect)
 	cancel()
 	carrier.Wait()
 	if !r.cfg.Realtime {
@@ -160,6 +168,7 @@ func (r *run) sample(d *director, work *load.Workload) {
 		for _, m := range d.cluster.up() {
 			v := m.life.node.View()
 			one.Held += v.Held
+			one.Led = one.Led || v.Leads
 			if n := len(t.Elections); v.Leads && (n == 0 || t.Elections[n-1].Term < v.Term) {
 				t.Elections = append(t.Elections, Election{at, m.name, v.Term})
 			}

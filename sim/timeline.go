@@ -22,6 +22,7 @@ type Sample struct {
 	At    time.Duration
 	Acked uint64 // records, end to end
 	Held  int64  // bytes in the sender windows of all nodes
+	Led   bool   // a node leads
 }
 
 // Election says that a node began to lead.

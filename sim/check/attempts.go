@@ -31,6 +31,7 @@ func (r *attemptRules) see(e *Event) {
 	most := r.c.x.Attempts
 	switch e.Kind {
 	case EventHandled, EventSunk:
+		r.c.countIf("I9", most > 0)
 		if most > 0 && e.N > most {
 			r.c.violated("I9", e.At, aboutRecord(e.Record), "record %s is at attempt %d, %d is the most", recordName(e.Record), e.N, most)
 		}
@@ -44,6 +45,7 @@ func (r *attemptRules) see(e *Event) {
 		if r.dying = e.Node; r.busy > 0 || r.begun(e) < r.opened[e.Record>>RecordBits] {
 			return
 		}
+		r.c.checks["F24"]++
 		if r.crashed[e.Record]++; most > 0 && r.crashed[e.Record] > (most+2)*r.copies(e) {
 			r.c.violated("F24", e.At, aboutRecord(e.Record), "record %s has ended %d nodes", recordName(e.Record), r.crashed[e.Record])
 		}

@@ -1,34 +1,5 @@
 // Package check keeps the history of a simulated run and finds in it the promises that were broken. It runs no
-// nodes. History may be used concurrently; all else is pure. Violation.Rule, which reports show, has one of these codes:
-//
-//	I1   a record is acked to its tap when all its sinks have it durably, or when it is a dead letter
-//	I2   a sink has only records that a tap read, by paths of the graph; its file has each once a generation
-//	I3   a low-water mark never falls and never passes a record that is not acked
-//	I4   a link carries no more records than its receiver granted, and without gaps
-//	I5   a receiver reads the newest generation of a link alone, and refuses records of older claims
-//	I6   a sender keeps a record until its receiver has acked it
-//	I7   no credit is lost, and none is granted beyond the limit
-//	I8   a node's windows hold no more bytes than it may use
-//	I9   no record has more attempts than allowed, and only one that deserves it becomes a dead letter
-//	I11  a term of a log has one leader, an index one state
-//	I12  both ends of a link follow the same layout of an epoch
-//	I13  after the last fault all records are read and acked within a bounded time
-//	I14  all nodes follow one log
-//	I15  a sink remembers no more records than were not acked
-//	I16  without faults few records are sent again
-//	I17  sinks get the records of a key in the order in which the tap read them
-//	I18  one node of a whole role gets all records of a key
-//	I19  a role that keeps order gets the records in the order in which the tap read them
-//	I20  a merge gets all parts of one fork, and in the order of the branches
-//	I21  a lossy edge counts each record that it drops
-//	I22  in the end no node holds a record, not even one of a tap that has died
-//	I23  a replay brings each dead letter to its role, and only once
-//	I24  a later run reads no record of an earlier one
-//	I25  the throughput recovers while a fault lasts, as far as the scenario expects
-//	F3   links to a dead node end soon
-//	F24  a record that crashes its node ends only a few nodes
-//	A6   a paused role takes no records
-//	A25  only nodes with a role's tag work for it
+// nodes. History may be used concurrently; all else is pure. Violation.Rule, which reports show, is the code of a Property.
 package check
 
 import (
@@ -48,6 +19,7 @@ type Expect struct {
 	Tagged   map[string]int                                     // by role: only its first so many nodes work for it; 0 = all
 	Live     map[string]bool                                    // by tap: it cannot read a record again
 	Whole    map[string]bool                                    // by role: it needs its whole input
+	Merges   map[string]bool                                    // by role: it is a merge
 	Keys     uint64                                             // how many keys the records have, if they keep their order
 	Ordered  map[string]map[uint64]int                          // by role that keeps order, and leaf: its place among those of a record
 	Late     map[string]bool                                    // by role: a lossy edge leads there, so records come late
@@ -73,7 +45,7 @@ func (x *Expect) fateOf(e *Event) (Fate, bool) {
 
 // Violation is a promise that was not kept.
 type Violation struct {
-	Rule string // as in the package comment
+	Rule string // as in Property
 	At   time.Duration
 	Text string  // what happened, in a sentence
 	Part []Event // the events that show it
@@ -106,6 +78,12 @@ type endRule interface{ end(at time.Duration) }
 
 // Check returns the violations in a history.
 func Check(h *History, x Expect) []Violation {
+	found, _ := Verify(h, x)
+	return found
+}
+
+// Verify is Check, and also returns how often each property was checked.
+func Verify(h *History, x Expect) ([]Violation, []Property) {
 	c := newCheck(h, x)
 	quiet := newQuiet()
 	rules := []rule{
@@ -132,19 +110,20 @@ func Check(h *History, x Expect) []Violation {
 	for i := range c.found {
 		c.found[i].Part = h.part(&c.found[i])
 	}
-	return c.found
+	return c.found, c.properties()
 }
 
 // check is the state that all rules share.
 type check struct {
-	h     *History
-	x     Expect
-	found []Violation
-	count map[string]int
+	h      *History
+	x      Expect
+	found  []Violation
+	count  map[string]int    // by rule: its violations
+	checks map[string]uint64 // by rule: what it has checked, in the unit of its property
 }
 
 func newCheck(h *History, x Expect) *check {
-	return &check{h: h, x: x, count: make(map[string]int)}
+	return &check{h: h, x: x, count: make(map[string]int), checks: make(map[string]uint64)}
 }
 
 // violated notes a violation, unless the rule has violationsMax already.

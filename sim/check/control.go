@@ -72,10 +72,12 @@ func (r *controlRules) state(e *Event) {
 	if r.log == nil {
 		r.log = e
 	}
+	r.c.checks["I14"]++
 	if s.LogID != r.log.State.LogID {
 		r.violated("I14", e, r.log.Node, "%s follows another log than %s", e.Node, r.log.Node)
 		return
 	}
+	r.c.checks["I11"]++
 	first := r.states[s.Index]
 	if first == nil {
 		r.states[s.Index] = e
@@ -95,6 +97,7 @@ func (r *controlRules) layout(e *Event, at inLog) {
 	if len(e.State.Layout) == 0 || ep.links[e.Node] != nil {
 		return
 	}
+	r.c.checks["I12"]++
 	ours := make(map[uint64]bool, len(e.State.Layout))
 	for _, l := range e.State.Layout {
 		ours[l.Hash] = true

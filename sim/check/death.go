@@ -52,6 +52,7 @@ func (r *deathRules) see(e *Event) {
 	r.judgeAll(e.At)
 	switch e.Kind {
 	case EventKilled, EventFrozen:
+		r.c.checks["F3"]++
 		r.down[e.Node] = true
 		r.fell[e.Node] = e.At
 		r.expect(death{node: e.Node, at: e.At})

@@ -58,6 +58,7 @@ func (r *fenceRules) see(e *Event) {
 }
 
 func (r *fenceRules) accept(e *Event) {
+	r.c.checks["I5"]++
 	life := r.c.h.Life(e.Life)
 	f := r.links[life.Link]
 	if f == nil {

@@ -36,6 +36,7 @@ func (r *flowRules) see(e *Event) {
 
 func (r *flowRules) end(time.Duration) {
 	for _, f := range r.c.x.Flows {
+		r.c.checks["I25"]++
 		n := 0
 		for record, acked := range r.acked {
 			if read := r.read[record]; f.From <= read && read < f.To && acked-read <= f.Within {

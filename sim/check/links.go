@@ -126,6 +126,7 @@ func (r *linkRules) raise(e *Event, l *lifeSeen) {
 }
 
 func (r *linkRules) sent(e *Event, l *lifeSeen) {
+	r.c.checks["I4"]++
 	switch {
 	case e.N != l.sent:
 		r.violated("I4", e, "%s sends link seq %d where %d is the next", e.N, l.sent)
@@ -136,6 +137,7 @@ func (r *linkRules) sent(e *Event, l *lifeSeen) {
 }
 
 func (r *linkRules) taken(e *Event, l *lifeSeen) {
+	r.c.checks["I7"]++
 	switch {
 	case e.N > l.sent:
 		r.violated("I4", e, "the receiver of %s has taken %d records, and %d were sent", e.N, l.sent)
@@ -176,6 +178,7 @@ func (r *linkRules) judgeEarly(l *lifeSeen, now time.Duration) {
 }
 
 func (r *linkRules) freed(e *Event, l *lifeSeen) {
+	r.c.checks["I6"]++
 	for seq := e.N; seq < e.M; seq++ {
 		if l.done.Bit(int(seq)) == 0 {
 			r.violated("I6", e, "the sender of %s let link seq %d go, which the receiver has not acked (of those up to %d)", seq, e.M-1)

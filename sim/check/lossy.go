@@ -49,6 +49,7 @@ func (r *lossyRules) end(at time.Duration) {
 		return
 	}
 	for _, edge := range r.c.x.Lossy {
+		r.c.checks["I21"]++
 		for id, read := range r.read {
 			from := edgeFrom{id, edge.String()}
 			acked, dropped := r.acked[from], r.dropped[from]

@@ -72,6 +72,7 @@ func (r *markRules) judge() {
 		if s == nil || s.opening == nil {
 			continue
 		}
+		r.c.checks["I3"]++
 		number := s.opening.first + s.opening.low
 		switch {
 		case e.M < s.mark:

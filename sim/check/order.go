@@ -76,6 +76,7 @@ func (r *orderRules) see(e *Event) {
 	} else {
 		of.key, of.leaf = KeyOf(e.Record, r.c.x.Keys), e.Leaf
 	}
+	r.c.checks[rule]++
 	newest, some := r.newest[of]
 	if some && cmp.Or(cmp.Compare(this.record, newest.record), cmp.Compare(ranks[this.leaf], ranks[newest.leaf])) < 0 {
 		r.c.violated(rule, e.At, aboutRecord(e.Record), "%s gets record %s after record %s, %s",
@@ -109,6 +110,7 @@ func (r *ownerRules) see(e *Event) {
 	if e.Kind != EventSunk || !r.c.x.Whole[e.Text] || r.c.x.Keys == 0 {
 		return
 	}
+	r.c.checks["I18"]++
 	key, node := keyAt{e.Text, KeyOf(e.Record, r.c.x.Keys)}, NameOf(e.Node)
 	if r.owners[key] == "" {
 		r.owners[key] = node

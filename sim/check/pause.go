@@ -26,6 +26,7 @@ func newPauseRules(c *check, q *quiet) *pauseRules {
 func (r *pauseRules) see(e *Event) {
 	switch e.Kind {
 	case EventPaused:
+		r.c.checks["A6"]++
 		r.paused[e.Text] = true
 		clear(r.waited)
 	case EventResumed:

@@ -68,6 +68,8 @@ func (r *recordRules) see(e *Event) {
 		p, _ := r.find(e)
 		p.readAll = p.readAll || e.N == p.opens
 	case EventHandled:
+		r.c.countIf("I20", r.c.x.Merges[e.Text])
+		r.c.countIf("A25", r.c.x.Tagged[e.Text] > 0)
 		if tagged := r.c.x.Tagged[e.Text]; tagged > 0 && NumberOf(NameOf(e.Node)) > tagged {
 			r.c.violated("A25", e.At, aboutRecord(e.Record), "%s works on record %s for %s without the tag",
 				e.Node, recordName(e.Record), e.Text)
@@ -98,6 +100,7 @@ func (r *recordRules) see(e *Event) {
 
 // read notes the generation of a record. Sinks write it once for each, so no run may read what an earlier one has.
 func (r *recordRules) read(e *Event) {
+	r.c.countIf("I24", r.c.x.Ledgers && !r.back)
 	p, rec := r.find(e)
 	rec.readIn, p.lastRead = max(rec.readIn, e.N), e.At
 	gen := r.gens[opener{e.Node, e.Text}]
@@ -158,6 +161,7 @@ func (r *recordRules) sunk(e *Event) {
 		return // the promise is about the file
 	}
 	rec.leaves = append(rec.leaves, e.Leaf)
+	r.c.checks["I2"]++
 	switch {
 	case rec.readIn == 0:
 		r.c.violated("I2", e.At, aboutRecord(e.Record), "%s has record %s, which no tap has read", e.Node, recordName(e.Record))
@@ -167,6 +171,7 @@ func (r *recordRules) sunk(e *Event) {
 }
 
 func (r *recordRules) acked(e *Event) {
+	r.c.checks["I1"]++
 	p, rec := r.find(e)
 	rec.ackedIn = max(rec.ackedIn, e.N)
 	if rec.readIn == 0 {
@@ -240,6 +245,7 @@ func (r *recordRules) end(at time.Duration) {
 		if r.c.x.Settle == 0 || r.quiet.disturbed() || at-since < r.c.x.Settle || p.opened == nil || r.quiet.down[p.opened.Node] {
 			continue
 		}
+		r.c.checks["I13"] += uint64(len(p.records))
 		first, n := -1, 0
 		for i := range p.records {
 			if rec := &p.records[i]; rec.readIn == p.opens && rec.ackedIn != p.opens {
@@ -269,6 +275,7 @@ func (r *recordRules) checkLeft(at time.Duration) {
 	if r.c.x.Settle == 0 || r.quiet.disturbed() || at-since < r.c.x.Settle {
 		return
 	}
+	r.c.checks["I22"]++
 	for _, e := range r.left {
 		r.c.violated("I22", at, aboutNode(e), "%s holds %d bytes of records, %v after the last fault and read", e.Node, e.N, at-since)
 	}

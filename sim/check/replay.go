@@ -45,6 +45,7 @@ func (r *replayRules) see(e *Event) {
 			l.allowed += len(l.made)
 		}
 	case EventReplayed:
+		r.c.checks["I23"]++
 		l := r.of(e)
 		if l.brought[e.M] = true; len(l.brought) > l.allowed {
 			r.c.violated("I23", e.At, aboutRecord(e.Record), "replays have brought record %s to %s %d times, and had %d dead letters of it",

@@ -59,6 +59,7 @@ func (r *seenRules) see(e *Event) {
 
 // seen uses the reading with the lowest mark, because the sink may have the newest root of any.
 func (r *seenRules) seen(e *Event, of []*reading) {
+	r.c.checks["I15"]++
 	low, partition := e.M, ""
 	for _, rd := range of {
 		if e.M > rd.next || e.M <= rd.marks[0].next {

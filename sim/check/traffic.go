@@ -23,6 +23,7 @@ func newTrafficRules(c *check, q *quiet) *trafficRules { return &trafficRules{c:
 func (r *trafficRules) see(e *Event) {
 	switch e.Kind {
 	case EventHeld:
+		r.c.countIf("I8", r.c.x.Memory > 0)
 		if most := r.c.x.Memory; most > 0 && e.N > most {
 			r.c.violated("I8", e.At, aboutNode(e), "%s holds %d bytes of records, %d is the most", e.Node, e.N, most)
 		}
@@ -38,6 +39,7 @@ func (r *trafficRules) end(at time.Duration) {
 	if r.sent < againLeast {
 		return
 	}
+	r.c.checks["I16"] += r.sent
 	if share := float64(r.again) / float64(r.sent); share > againShareMax+r.c.x.Fails {
 		r.c.violated("I16", at, subject{}, "while nothing disturbed the run %d of %d records were sent again", r.again, r.sent)
 	}

@@ -275,7 +275,7 @@ func (w *Workload) Expect() check.Expect {
 		Ordered:  make(map[string]map[uint64]int),
 		Attempts: attemptsMax, Once: true, Ledgers: w.reruns, Settle: w.Settle(),
 		Memory: w.memory + edgeSlack*uint64(len(w.pipeline.Graph.Edges)),
-		Late:   make(map[string]bool),
+		Late:   make(map[string]bool), Merges: make(map[string]bool),
 	}
 	for _, l := range w.pipeline.Lossy {
 		if w.roles[l.From].Kind == topology.KindTap && w.roles[l.To].Kind == topology.KindSink {
@@ -294,6 +294,7 @@ func (w *Workload) Expect() check.Expect {
 		}
 		x.Fails += r.Fails
 		x.Tagged[name] = r.Tagged
+		_, x.Merges[name] = w.forks[name]
 		x.Whole[name] = r.Kind == topology.KindWhole
 		x.Late[name] = w.pipeline.BehindLossy(name)
 		switch r.Kind {

@@ -1,0 +1,57 @@
+package check
+
+// Property is a promise, with how often a run has checked it.
+type Property struct {
+	Rule       string `json:"rule"` // its code, such as I1
+	Promise    string `json:"promise"`
+	Checks     uint64 `json:"checks"` // 0 = the run had no occasion to check it
+	Unit       string `json:"unit"`   // what Checks counts: a noun whose plural adds an s
+	Violations int    `json:"violations"`
+}
+
+// promises lists all rules.
+var promises = []struct{ rule, unit, text string }{
+	{"I1", "ack", "a record is acked to its tap when all its sinks have it durably, or when it is a dead letter"},
+	{"I2", "output", "a sink has only records that a tap read, by paths of the graph; its file has each once a generation"},
+	{"I3", "mark", "a low-water mark never falls and never passes a record that is not acked"},
+	{"I4", "send", "a link carries no more records than its receiver granted, and without gaps"},
+	{"I5", "link", "a receiver reads the newest generation of a link alone, and refuses records of older claims"},
+	{"I6", "ack", "a sender keeps a record until its receiver has acked it"},
+	{"I7", "grant", "no credit is lost, and none is granted beyond the limit"},
+	{"I8", "peak", "a node's windows hold no more bytes than it may use"},
+	{"I9", "attempt", "no record has more attempts than allowed, and only one that deserves it becomes a dead letter"},
+	{"I11", "state", "a term of a log has one leader, an index one state"},
+	{"I12", "layout", "both ends of a link follow the same layout of an epoch"},
+	{"I13", "record", "after the last fault all records are read and acked within a bounded time"},
+	{"I14", "state", "all nodes follow one log"},
+	{"I15", "sample", "a sink remembers no more records than were not acked"},
+	{"I16", "record", "without faults few records are sent again"},
+	{"I17", "record", "sinks get the records of a key in the order in which the tap read them"},
+	{"I18", "record", "one node of a whole role gets all records of a key"},
+	{"I19", "record", "a role that keeps order gets the records in the order in which the tap read them"},
+	{"I20", "record", "a merge gets all parts of one fork, and in the order of the branches"},
+	{"I21", "edge", "a lossy edge counts each record that it drops"},
+	{"I22", "run", "in the end no node holds a record, not even one of a tap that has died"},
+	{"I23", "letter", "a replay brings each dead letter to its role, and only once"},
+	{"I24", "read", "a later run reads no record of an earlier one"},
+	{"I25", "period", "the throughput recovers while a fault lasts, as far as the scenario expects"},
+	{"F3", "outage", "links to a dead node end soon"},
+	{"F24", "death", "a record that crashes its node ends only a few nodes"},
+	{"A6", "pause", "a paused role takes no records"},
+	{"A25", "record", "only nodes with a role's tag work for it"},
+}
+
+// countIf counts one check of a rule, if the rule applies.
+func (c *check) countIf(rule string, applies bool) {
+	if applies {
+		c.checks[rule]++
+	}
+}
+
+func (c *check) properties() []Property {
+	all := make([]Property, len(promises))
+	for i, p := range promises {
+		all[i] = Property{Rule: p.rule, Promise: p.text, Checks: c.checks[p.rule], Unit: p.unit, Violations: c.count[p.rule]}
+	}
+	return all
+}
