@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -54,20 +55,21 @@ type cluster struct {
 
 // member is a place for a node: its name and address, and the node that is there now.
 type member struct {
-	name, role string // role: "" = none
-	addr       netip.AddrPort
-	machine    int    // from 1
-	secret     []byte // that its node is started with
-	boots      int
-	moves      int   // to other addresses
-	life       *life // nil = no node is there
-	last       *life // the last one that was started; it may have ended
-	leaving    *life // the one that was told to drain
-	lost       int   // the steps that keep it away
-	due        bool  // it starts when they are over
-	lives      sync.WaitGroup
-	disk       *fault.Disk
-	stores     []string // files of its sinks
+	name    string
+	roles   []string
+	addr    netip.AddrPort
+	machine int    // from 1
+	secret  []byte // that its node is started with
+	boots   int
+	moves   int   // to other addresses
+	life    *life // nil = no node is there
+	last    *life // the last one that was started; it may have ended
+	leaving *life // the one that was told to drain
+	lost    int   // the steps that keep it away
+	due     bool  // it starts when they are over
+	lives   sync.WaitGroup
+	disk    *fault.Disk
+	stores  []string // files of its sinks
 }
 
 // life is one run of a node, from its start to its end. Without a disk the node gets a new ID each time.
@@ -78,7 +80,7 @@ type life struct {
 	mount   *fault.Mount
 	ctx     context.Context // of the calls that users make to it
 	stop    context.CancelCauseFunc
-	pace    *load.Pace
+	paces   map[string]*load.Pace // by role
 	ended   chan struct{}
 	freezes int         // the steps that freeze it now
 	cut     atomic.Bool // it was killed while it drained
@@ -91,16 +93,11 @@ func newCluster(s *Scenario, cfg Config, net *fault.Network, work *load.Workload
 	c := &cluster{seed: seed, net: net, load: work, history: h, log: cfg.Log, plant: cfg.plant, pipeline: work.Pipeline()}
 	c.secret = secretOf(seed)
 	c.machines = s.Machines
-	for _, r := range s.Roles {
-		for _, name := range s.nodeNames(r.Name) {
-			c.place(name, r.Name)
-		}
-	}
-	for _, name := range s.nodeNames(bareName) {
-		c.place(name, "")
+	for _, name := range s.allNames() {
+		c.place(name, s.rolesOf(name))
 	}
 	c.bootstrap = c.members[0]
-	if last := c.members[len(c.members)-1]; last.role == "" { // operators begin with a node without a role
+	if last := c.members[len(c.members)-1]; len(last.roles) == 0 { // operators begin with a node without a role
 		c.bootstrap = last
 	}
 	return c
@@ -114,16 +111,16 @@ func secretOf(seed uint64) (secret []byte) {
 }
 
 // place adds a member.
-func (c *cluster) place(name, role string) *member {
-	m := &member{name: name, role: role, disk: fault.NewDisk(draw.Mix(c.seed, draw.Hash(name)))}
+func (c *cluster) place(name string, roles []string) *member {
+	m := &member{name: name, roles: roles, disk: fault.NewDisk(draw.Mix(c.seed, draw.Hash(name)))}
 	c.members = append(c.members, m)
 	switch {
 	case c.machines == 0:
 		m.machine = len(c.members)
-	case role == "": // These nodes are the first choice for votes, so one machine is the worst place for them.
+	case len(roles) == 0: // These nodes are the first choice for votes, so one machine is the worst place for them.
 		m.machine = 1
 	default:
-		m.machine = 1 + check.NumberOf(name)%c.machines
+		m.machine = 1 + cmp.Or(check.NumberOf(name), len(c.members))%c.machines
 	}
 	m.addr = c.newAddress(m)
 	return m
@@ -159,7 +156,7 @@ func (c *cluster) start(m *member) error {
 	}
 	cfg := node.Config{
 		ID: id, Secret: m.secret, Log: c.log, Pipelines: []topology.Pipeline{c.pipeline},
-		Memory: c.load.Memory(), DeadLetters: true, Tags: c.load.Tags(m.role, m.name),
+		Memory: c.load.Memory(), DeadLetters: true,
 		Conn: c.net.Listen(m.name, m.addr), Hooks: c.load.Hooks(id),
 	}
 	if m != c.bootstrap || m.boots > 1 {
@@ -171,20 +168,23 @@ func (c *cluster) start(m *member) error {
 			<-m.last.ended // until then it holds the data dir
 		}
 	}
-	pace, mount := load.NewPace(), m.disk.Mount()
+	paces, mount := make(map[string]*load.Pace), m.disk.Mount()
 	if c.disks != "" {
 		cfg.Hooks.Log.Disk = mount.AwaitSync
 	}
 	if c.machines > 0 {
 		cfg.Hooks.Machine = nodeName("machine", m.machine)
 	}
-	if m.role != "" {
-		role, err := c.load.Role(m.role, id, mount, cfg.DataDir, pace)
+	for _, name := range m.roles {
+		paces[name] = load.NewPace()
+		number := 1 + slices.Index(c.nodesByRole()[name], m.name)
+		cfg.Tags = append(cfg.Tags, c.load.Tags(name, nodeName(name, number))...)
+		role, err := c.load.Role(name, id, mount, cfg.DataDir, paces[name])
 		if err != nil {
 			return fmt.Errorf("start %s: %w", id, err)
 		}
-		cfg.Roles = []node.Role{role}
-		if store := load.StoreOf(m.role, id); role.Sink != nil && role.Tap == nil && !slices.Contains(m.stores, store) {
+		cfg.Roles = append(cfg.Roles, role)
+		if store := load.StoreOf(name, id); role.Sink != nil && role.Tap == nil && !slices.Contains(m.stores, store) {
 			m.stores = append(m.stores, store)
 		}
 	}
@@ -196,7 +196,7 @@ func (c *cluster) start(m *member) error {
 		return fmt.Errorf("start %s: %w", id, err)
 	}
 	ctx, stop := context.WithCancelCause(context.Background()) // close ends it
-	l := &life{id: id, node: n, port: cfg.Conn.(*fault.Port), ctx: ctx, stop: stop, pace: pace, mount: mount, ended: make(chan struct{})}
+	l := &life{id: id, node: n, port: cfg.Conn.(*fault.Port), ctx: ctx, stop: stop, paces: paces, mount: mount, ended: make(chan struct{})}
 	m.life, m.last = l, l
 	c.history.Add(check.Event{Kind: check.EventStarted, Node: id, N: uint64(m.boots)})
 	m.lives.Go(func() { // ended by stop; joined by close
@@ -269,7 +269,9 @@ func (c *cluster) forceStop(m *member) {
 func (c *cluster) freeze(l *life) {
 	if l.freezes++; l.freezes == 1 {
 		l.port.Freeze()
-		l.pace.Hold()
+		for _, pace := range l.paces {
+			pace.Hold()
+		}
 		c.history.Add(check.Event{Kind: check.EventFrozen, Node: l.id})
 	}
 }
@@ -277,7 +279,9 @@ func (c *cluster) freeze(l *life) {
 func (c *cluster) thaw(l *life) {
 	if l.freezes--; l.freezes == 0 {
 		c.history.Add(check.Event{Kind: check.EventThawed, Node: l.id})
-		l.pace.Release()
+		for _, pace := range l.paces {
+			pace.Release()
+		}
 		l.port.Thaw()
 	}
 }
@@ -309,6 +313,20 @@ func (c *cluster) close() {
 	for _, m := range c.members {
 		m.lives.Wait()
 	}
+}
+
+// nodesByRole lists the names of the members of each role. Those without a role are listed under bareName.
+func (c *cluster) nodesByRole() map[string][]string {
+	nodes := make(map[string][]string)
+	for _, m := range c.members {
+		if len(m.roles) == 0 {
+			nodes[bareName] = append(nodes[bareName], m.name)
+		}
+		for _, role := range m.roles {
+			nodes[role] = append(nodes[role], m.name)
+		}
+	}
+	return nodes
 }
 
 // up lists the members with a node.

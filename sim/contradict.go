@@ -43,11 +43,15 @@ type absence struct {
 func (a absence) covers(at time.Duration) bool { return a.step != nil && (a.end == 0 || at < a.end) }
 
 // contradiction finds the first step that cannot be carried out: one about a node that is away, one that leaves a role
-// without a node for good, or one that sets what an earlier step still sets.
-func (s *Scenario) contradiction() error {
+// without a node for good, or one that sets what an earlier step still sets. A cluster that the user has described may lose a role,
+// since the run then shows what that costs.
+func (s *Scenario) contradiction(mayLoseRoles bool) error {
 	away := make(map[string]absence)
 	left := make(map[string]int) // nodes of each role that are not away for good
 	for _, r := range s.Roles {
+		if mayLoseRoles {
+			break
+		}
 		left[r.Name] = r.Nodes
 		if r.Kind == topology.KindWhole { // no other node has what this one was given
 			left[r.Name] = 1
@@ -55,7 +59,7 @@ func (s *Scenario) contradiction() error {
 	}
 	for i := range s.steps {
 		st := &s.steps[i]
-		if st.act.verb == verbAdd && !slices.Contains(s.whole(), st.act.role) {
+		if st.act.verb == verbAdd && !mayLoseRoles && !slices.Contains(s.whole(), st.act.role) {
 			left[st.act.role] += st.act.count
 		}
 		if err := s.setTwice(i); err != nil {

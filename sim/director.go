@@ -128,7 +128,9 @@ func (d *director) carryOut(i int, st step) error {
 		d.add(st)
 	case verbReplace:
 		for _, m := range first {
-			d.cluster.load.Replace(m.role, m.name)
+			for _, role := range m.roles {
+				d.cluster.load.Replace(role, m.name)
+			}
 		}
 	case verbFreeze, verbStall, verbSlow, verbBusy, verbFull, verbBreak, verbLag:
 		undo = d.hinder(st, first)
@@ -220,17 +222,10 @@ func (d *director) bringBack(m *member) error {
 
 // add makes new members and plans the starts of their nodes.
 func (d *director) add(st step) {
-	role, n := st.act.role, 0
-	for _, m := range d.cluster.members {
-		if strings.HasPrefix(m.name, role+"-") {
-			n++
-		}
-	}
-	if role == bareName {
-		role = ""
-	}
+	n := len(d.cluster.nodesByRole()[st.act.role])
 	for i := range st.act.count {
-		m := d.cluster.place(nodeName(st.act.role, n+i+1), role)
+		name := nodeName(st.act.role, n+i+1)
+		m := d.cluster.place(name, d.scenario.rolesOf(name))
 		at := d.net.Now() + time.Duration(i)*startApart/time.Duration(st.act.count)
 		d.plan(at, func() error { return d.cluster.start(m) })
 	}
@@ -320,7 +315,7 @@ func (d *director) find(st step, t target, chance uint64) (found []*member) {
 	leader, _ := d.cluster.leader()
 	voters, _ := d.cluster.voters()
 	for _, m := range d.cluster.members {
-		fits := m.name == t.word || m.role == t.word
+		fits := m.name == t.word || slices.Contains(m.roles, t.word)
 		switch t.word {
 		case "leader":
 			fits = m == leader
@@ -334,10 +329,10 @@ func (d *director) find(st step, t target, chance uint64) (found []*member) {
 		if !fits || needsNode && m.life == nil || t.random && removes && !d.cluster.mayLose(m) {
 			continue
 		}
-		if t.random && forGood && slices.Contains(d.scenario.whole(), m.role) {
+		if t.random && forGood && d.scenario.needs(m) {
 			continue // the run rightly waits for it
 		}
-		if t.random && st.act.verb == verbBreak && !d.cluster.hasSoundPeer(m) {
+		if t.random && st.act.verb == verbBreak && !d.cluster.hasSoundPeer(m, d.scenario.hindered(st, m.name)) {
 			continue // All records would rightly become dead letters.
 		}
 		found = append(found, m)
@@ -347,6 +342,14 @@ func (d *director) find(st step, t target, chance uint64) (found []*member) {
 		found = found[k : k+1]
 	}
 	return found
+}
+
+// needs reports whether chance must not remove a member for good: it has a whole role, or shares roles and is the only node of one.
+func (s *Scenario) needs(m *member) bool {
+	if s.placed != nil {
+		return s.orphaned(m.name) != nil
+	}
+	return len(m.roles) > 0 && slices.Contains(s.whole(), m.roles[0])
 }
 
 func namesOf(members []*member) []string {
@@ -374,28 +377,28 @@ func drawnText(st step, sides [][]*member) string {
 // hinder slows nodes down, breaks them, stops their work or their packets, or fills or slows their disks.
 func (d *director) hinder(st step, members []*member) (undo func() error) {
 	lives := make([]*life, len(members))
+	var restores []func()
 	for i, m := range members {
 		lives[i] = m.life
 		switch st.act.verb {
 		case verbFreeze:
 			d.cluster.freeze(m.life)
 			continue
-		case verbStall:
-			m.life.pace.Hold()
-		case verbSlow:
-			m.life.pace.Stretch(st.act.factor)
-		case verbBusy:
-			m.life.pace.Refuse(1)
 		case verbFull:
 			m.disk.Fill(1)
-		case verbBreak:
-			m.life.pace.Break(1)
 		case verbLag:
 			m.disk.Lag(st.act.delay)
+		default:
+			for _, role := range d.scenario.hindered(st, m.name) {
+				restores = append(restores, changePace(m.life.paces[role], st.act))
+			}
 		}
 		d.cluster.history.Add(check.Event{Kind: check.EventFaultBegin, Node: m.life.id, Text: st.text})
 	}
 	return func() error {
+		for _, restore := range restores {
+			restore()
+		}
 		for i, l := range lives {
 			switch st.act.verb {
 			case verbFreeze:
@@ -403,16 +406,8 @@ func (d *director) hinder(st step, members []*member) (undo func() error) {
 					d.cluster.thaw(l)
 				}
 				continue
-			case verbStall:
-				l.pace.Release()
-			case verbSlow:
-				l.pace.Stretch(1 / st.act.factor)
-			case verbBusy:
-				l.pace.Refuse(-1)
 			case verbFull:
 				members[i].disk.Fill(-1)
-			case verbBreak:
-				l.pace.Break(-1)
 			case verbLag:
 				members[i].disk.Lag(-st.act.delay)
 			}
@@ -420,4 +415,21 @@ func (d *director) hinder(st step, members []*member) (undo func() error) {
 		}
 		return nil
 	}
+}
+
+// changePace stalls, slows or breaks one role of a node, or makes it busy.
+func changePace(pace *load.Pace, a action) (restore func()) {
+	switch a.verb {
+	case verbStall:
+		pace.Hold()
+		return pace.Release
+	case verbSlow:
+		pace.Stretch(a.factor)
+		return func() { pace.Stretch(1 / a.factor) }
+	case verbBusy:
+		pace.Refuse(1)
+		return func() { pace.Refuse(-1) }
+	}
+	pace.Break(1)
+	return func() { pace.Break(-1) }
 }

@@ -34,8 +34,8 @@ func Fit(text string, shape Shape) string {
 			b.WriteString(line)
 			continue
 		}
-		if words[0] == "graph" || slices.Contains(words, verbOmit) || words[0] == "role" && slices.ContainsFunc(words, ofShape) {
-			continue // Shape has the graph, and its roles that need more than single records
+		if words[0] == "graph" || words[0] == "nodes" || slices.Contains(words, verbOmit) || words[0] == "role" && slices.ContainsFunc(words, ofShape) {
+			continue // Shape has the graph, its nodes, and its roles that need more than single records
 		}
 		if slices.Contains(words, verbExpect) && slices.Contains(words, "within") {
 			continue // Another graph has another throughput.

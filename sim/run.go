@@ -147,6 +147,7 @@ func (r *run) run() error {
 	err = errors.Join(err, c.kept())
 	expect := work.Expect()
 	expect.Flows = s.flows()
+	expect.Nodes = c.nodesByRole()
 	r.result.Tally = check.Count(history, expect.Outcomes)
 	r.result.Violations, r.result.Properties = check.Verify(history, expect)
 	cancel()

@@ -37,7 +37,8 @@ import (
 //	role  source nodes 2 live 3                       each node reads three, and can read no record again
 //	role  count mode whole nodes 2                    as in a pipeline file: it needs keys and brings disks
 //	role  count mode whole every 10s                  it prints after every 10 s what it got in them
-//	nodes 12                                          in all; those without a role may vote
+//	nodes 12                                          in all; those without a role may vote; too few share the roles, and have disks
+//	node  a roles source work                         a node and its roles; with such lines there are no other nodes
 //	machines 3                                        each role is spread over them; nodes without a role share the first
 //	rate 1000                                         records a second of all taps
 //	length 60s                                        then the taps stop, and all records must be acked; with a whole role
@@ -45,7 +46,7 @@ import (
 //	size 16KiB                                        of a record; default: some twenty bytes
 //	keys 30                                           all edges have a key; a record has one of 30
 //	lossy newest source -> sink                       the edge drops the newest records, or the oldest, instead of waiting
-//	disks                                             a node that starts again has its data and its ID
+//	disks                                             a node that starts again has its data and its ID; "disks off" = it never has
 //	memory 2MiB                                       the most that a node's windows may hold
 //
 //	at 30s kill leader for 10s                        a step that is undone after 10 s
@@ -87,7 +88,8 @@ type Scenario struct {
 
 	Machines int // that the nodes share; 0 = each node fails by itself
 
-	steps []step // by time
+	steps  []step   // by time
+	placed []placed // nil = each node has one role at most, and is named after it
 }
 
 // step is an action and its time.
@@ -165,12 +167,13 @@ func ParseScenario(name, text string, shape Shape) (Scenario, error) {
 
 // parser reads one text.
 type parser struct {
-	s     Scenario
-	line  int // of the statement that is read; 0 = none
-	nodes int
-	bare  int // nodes without a role; -1 = the text does not say
-	given map[string]load.Role
-	steps []statement // read when all names are known
+	s        Scenario
+	line     int // of the statement that is read; 0 = none
+	nodes    int
+	bare     int  // nodes without a role; -1 = the text does not say
+	diskless bool // the text says "disks off"
+	given    map[string]load.Role
+	steps    []statement // read when all names are known
 }
 
 type statement struct {
@@ -209,11 +212,17 @@ func (p *parser) parse(text string, shape Shape) error {
 	if err := p.s.checkLossy(); err != nil {
 		return err
 	}
-	return p.s.contradiction()
+	names := slices.Sorted(slices.Values(p.names()))
+	for i := 1; i < len(names); i++ {
+		if names[i] == names[i-1] {
+			return fmt.Errorf("two nodes would be called %s: choose another name", names[i])
+		}
+	}
+	return p.s.contradiction(len(shape.Roles) > 0 || p.s.placed != nil)
 }
 
 // headerWords begin the statements that are no steps.
-var headerWords = []string{"about", "graph", "role", "nodes", "machines", "bare", "rate", "length", "size", "keys", "lossy", "memory", "disks"}
+var headerWords = []string{"about", "graph", "role", "node", "nodes", "machines", "bare", "rate", "length", "size", "keys", "lossy", "memory", "disks"}
 
 // statement reads a statement about the cluster or its load, and keeps steps for later.
 func (p *parser) statement(words []string, shape Shape) (err error) {
@@ -227,6 +236,8 @@ func (p *parser) statement(words []string, shape Shape) (err error) {
 		}
 	case "role":
 		err = p.role(words[1:], shape)
+	case "node":
+		err = p.node(words[1:])
 	case "nodes":
 		if shape.Nodes == 0 {
 			p.nodes, err = number(rest, 1, nodesMax)
@@ -243,7 +254,9 @@ func (p *parser) statement(words []string, shape Shape) (err error) {
 			err = fmt.Errorf("length %s: at most %v", rest, lengthMax)
 		}
 	case "disks":
-		if p.s.Disks = true; rest != "" {
+		p.s.Disks = rest == ""
+		p.diskless = rest == "off"
+		if !p.s.Disks && !p.diskless {
 			err = fmt.Errorf("disks: %q has no meaning here", rest)
 		}
 	case "size":
@@ -266,13 +279,41 @@ func (p *parser) statement(words []string, shape Shape) (err error) {
 	return err
 }
 
-// cluster decides how many nodes each role has.
+// cluster decides which nodes there are, and whether they have disks.
 func (p *parser) cluster(shape Shape) error {
 	p.s.Keys = cmp.Or(p.s.Keys, shape.Keys)
 	p.s.Lossy = append(p.s.Lossy, shape.Lossy...)
 	if err := p.roles(shape); err != nil {
 		return err
 	}
+	if slices.ContainsFunc(p.s.Roles, func(r load.Role) bool { return r.Name == bareName }) {
+		return fmt.Errorf("a role may not be called %s: nodes without a role have that name", bareName)
+	}
+	if p.s.placed == nil {
+		p.count()
+		needsDisks := p.s.placed != nil || p.s.whole() != nil
+		p.s.Disks = p.s.Disks || needsDisks && !p.diskless
+	} else if err := p.checkPlaced(); err != nil {
+		return err
+	}
+	if p.s.placed != nil {
+		if err := p.s.countPlaced(); err != nil {
+			return err
+		}
+	}
+	if whole := p.s.whole(); whole != nil && !p.s.Disks && len(shape.Roles) == 0 {
+		return fmt.Errorf("role %s: mode whole needs disks: add a line \"disks\"", whole[0])
+	}
+	for i := range p.s.Roles {
+		if err := checkRole(&p.s.Roles[i], &p.s); err != nil {
+			return err
+		}
+	}
+	return p.s.checkGather()
+}
+
+// count decides how many nodes each role has. If there are too few for that, they share the roles.
+func (p *parser) count() {
 	fixed, open := 0, 0
 	for _, r := range p.s.Roles {
 		fixed += r.Nodes
@@ -281,9 +322,6 @@ func (p *parser) cluster(shape Shape) error {
 		}
 	}
 	nodes := p.nodes
-	if nodes > 0 && shape.Nodes == 0 && len(shape.Roles) > 0 { // the text counts the nodes of another graph
-		nodes = max(nodes, fixed+open+max(p.bare, bareDefault))
-	}
 	switch {
 	case nodes > 0:
 	case open > 0:
@@ -293,12 +331,10 @@ func (p *parser) cluster(shape Shape) error {
 	default:
 		nodes = fixed + bareDefault
 	}
-	if slices.ContainsFunc(p.s.Roles, func(r load.Role) bool { return r.Name == bareName }) {
-		return fmt.Errorf("a role may not be called %s: nodes without a role have that name", bareName)
-	}
 	left := nodes - fixed - open
 	if left < max(p.bare, 0) {
-		return fmt.Errorf("nodes %d: the graph needs at least %d", nodes, nodes-left+max(p.bare, 0))
+		p.s.share(nodes)
+		return
 	}
 	p.s.Bare = p.bare
 	if p.bare < 0 {
@@ -314,11 +350,7 @@ func (p *parser) cluster(shape Shape) error {
 			left -= r.Nodes - 1
 			open--
 		}
-		if err := checkRole(&p.s.Roles[i], &p.s); err != nil {
-			return err
-		}
 	}
-	return p.s.checkGather()
 }
 
 // workload returns a workload that serves to check the scenario.
@@ -364,7 +396,6 @@ func (p *parser) roles(shape Shape) error {
 		if r.Takes < 0 {
 			r.Takes = takesOf(r.Kind)
 		}
-		p.s.Disks = p.s.Disks || r.Kind == topology.KindWhole
 		p.s.Roles = append(p.s.Roles, r)
 	}
 	for name := range p.given {
@@ -413,32 +444,6 @@ func (s *Scenario) whole() (names []string) {
 		}
 	}
 	return names
-}
-
-// bareName takes the place of the role in the names of nodes without one.
-const bareName = "bare"
-
-// nodeNames lists the names of the nodes of a role, or of those without one.
-func (s *Scenario) nodeNames(role string) (names []string) {
-	n := roleIn(s.Roles, role).Nodes
-	if role == bareName {
-		n = s.Bare
-	}
-	for i := range n {
-		names = append(names, nodeName(role, i+1))
-	}
-	return names
-}
-
-// nodeName returns the name of the nth node of a role, from 1.
-func nodeName(role string, n int) string { return role + "-" + strconv.Itoa(n) }
-
-// allNames lists the names of all nodes, taps first.
-func (s *Scenario) allNames() (names []string) {
-	for _, r := range s.Roles {
-		names = append(names, s.nodeNames(r.Name)...)
-	}
-	return append(names, s.nodeNames(bareName)...)
 }
 
 func number(word string, least, most int) (int, error) {

@@ -59,9 +59,18 @@ func (c *cluster) onMachinesOf(some []*member) []*member {
 	})
 }
 
-// hasSoundPeer reports whether another node of m's role lives, and is not broken.
-func (c *cluster) hasSoundPeer(m *member) bool {
-	return slices.ContainsFunc(c.up(), func(other *member) bool { return other != m && other.role == m.role && !other.life.pace.Broken() })
+// hasSoundPeer reports whether each of these roles of m has another node that lives, and is not broken.
+func (c *cluster) hasSoundPeer(m *member, roles []string) bool {
+	for _, role := range roles {
+		sound := func(other *member) bool {
+			pace := other.life.paces[role]
+			return other != m && pace != nil && !pace.Broken()
+		}
+		if !slices.ContainsFunc(c.up(), sound) {
+			return false
+		}
+	}
+	return true
 }
 
 const (

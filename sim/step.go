@@ -189,11 +189,8 @@ func (p *parser) action(verb string, words []string) (a action, err error) {
 		a.groups, err = p.groups(words, "|", 1)
 	case verbReplace:
 		a.groups, err = p.groups(words, "|", 1)
-		for _, r := range p.s.Roles {
-			word := words[len(words)-1]
-			if r.Kind != topology.KindTap && (r.Name == word || slices.Contains(p.s.nodeNames(r.Name), word)) && err == nil {
-				err = fmt.Errorf("replace %s: only a tap has an input to replace", word)
-			}
+		if err == nil {
+			err = p.checkReplace(words[len(words)-1])
 		}
 	case verbSlow:
 		if len(words) < 2 {
@@ -238,6 +235,20 @@ func (p *parser) action(verb string, words []string) (a action, err error) {
 		err = unknown("word", verb, slices.Concat(verbs, headerWords)...)
 	}
 	return a, err
+}
+
+// checkReplace checks that a word which names a role, or a node with roles, names a tap.
+func (p *parser) checkReplace(word string) (err error) {
+	for _, r := range p.s.Roles {
+		if r.Name != word && !slices.Contains(p.s.nodeNames(r.Name), p.s.resolve(word)) {
+			continue
+		}
+		if r.Kind == topology.KindTap {
+			return nil
+		}
+		err = fmt.Errorf("replace %s: only a tap has an input to replace", word)
+	}
+	return err
 }
 
 // add reads "COUNT ROLE".
@@ -364,6 +375,7 @@ func (p *parser) groups(words []string, sep string, least int) (groups [][]targe
 			}
 			t = target{random: true, word: words[i]}
 		}
+		t.word = p.s.resolve(t.word)
 		if err := p.known(t); err != nil {
 			return nil, err
 		}

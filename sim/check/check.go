@@ -31,6 +31,7 @@ type Expect struct {
 	Memory   uint64                                             // the most bytes of records in a node's memory
 	Settle   time.Duration                                      // after the last fault and read all is acked within this time
 	Flows    []Flow                                             // the least throughput at certain times
+	Nodes    map[string][]string                                // by role: the names of its nodes; nil = they are named after it
 }
 
 // fateOf returns the fate of the record of a dead letter; false if the graph has no such path.
@@ -185,10 +186,11 @@ func (q *quiet) disturbed() bool { return q.on > 0 || len(q.frozen) > 0 || len(q
 // lasts reports whether there was no fault for d.
 func (q *quiet) lasts(d, now time.Duration) bool { return !q.disturbed() && now-q.last >= d }
 
-// serves reports whether a living node works for the role. If tagged is not 0, only the first so many nodes count.
-func (q *quiet) serves(role string, tagged int) bool {
+// serves reports whether a living node works for the role. If the role is tagged, only its first nodes count.
+func (q *quiet) serves(role string, x *Expect) bool {
+	tagged := x.Tagged[role]
 	for id := range q.up {
-		if !q.down[id] && RoleOf(NameOf(id)) == role && (tagged == 0 || NumberOf(NameOf(id)) <= tagged) {
+		if n := x.number(role, id); !q.down[id] && n > 0 && (tagged == 0 || n <= tagged) {
 			return true
 		}
 	}

@@ -11,7 +11,7 @@ import (
 type lossyRules struct {
 	c       *check
 	quiet   *quiet
-	read    map[topology.NodeID]uint64
+	read    map[opener]uint64 // by node and tap
 	acked   map[edgeFrom]uint64
 	dropped map[edgeFrom]uint64
 	opened  map[string]bool // by name: the count of an event begins anew with a replaced input
@@ -25,7 +25,7 @@ type edgeFrom struct {
 
 func newLossyRules(c *check, q *quiet) *lossyRules {
 	return &lossyRules{
-		c: c, quiet: q, read: make(map[topology.NodeID]uint64), acked: make(map[edgeFrom]uint64), dropped: make(map[edgeFrom]uint64),
+		c: c, quiet: q, read: make(map[opener]uint64), acked: make(map[edgeFrom]uint64), dropped: make(map[edgeFrom]uint64),
 		opened: make(map[string]bool),
 	}
 }
@@ -36,7 +36,7 @@ func (r *lossyRules) see(e *Event) {
 		r.again = r.again || r.opened[e.Text]
 		r.opened[e.Text] = true
 	case EventRead:
-		r.read[e.Node]++
+		r.read[opener{e.Node, TapOf(e.Text)}]++
 	case EventFreed:
 		r.acked[edgeFrom{e.Node, r.c.h.Life(e.Life).Link.Edge.String()}] += e.M - e.N
 	case EventDropped:
@@ -50,10 +50,11 @@ func (r *lossyRules) end(at time.Duration) {
 	}
 	for _, edge := range r.c.x.Lossy {
 		r.c.checks["I21"]++
-		for id, read := range r.read {
+		for by, read := range r.read {
+			id := by.node
 			from := edgeFrom{id, edge.String()}
 			acked, dropped := r.acked[from], r.dropped[from]
-			if RoleOf(NameOf(id)) == edge.From && !r.quiet.down[id] && acked+dropped != read {
+			if by == (opener{id, edge.From}) && !r.quiet.down[id] && acked+dropped != read {
 				r.c.violated("I21", at, subject{nodes: []topology.NodeID{id}, kinds: []EventKind{EventDropped}},
 					"%s read %d records; of %s %d are acked and %d dropped", id, read, edge, acked, dropped)
 			}

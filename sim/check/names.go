@@ -1,6 +1,7 @@
 package check
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 
@@ -28,4 +29,23 @@ func NumberOf(name string) int {
 func NameOf(id topology.NodeID) string {
 	name, _, _ := strings.Cut(string(id), ".")
 	return name
+}
+
+// number returns the place of a node among those of a role, from 1; 0 = it does not serve the role.
+func (x *Expect) number(role string, id topology.NodeID) int {
+	name := NameOf(id)
+	if x.Nodes == nil && RoleOf(name) == role {
+		return max(NumberOf(name), 1)
+	}
+	return 1 + slices.Index(x.Nodes[role], name)
+}
+
+// late reports whether a node serves a role to which records come late.
+func (x *Expect) late(id topology.NodeID) bool {
+	for role, late := range x.Late {
+		if late && x.number(role, id) > 0 {
+			return true
+		}
+	}
+	return false
 }

@@ -70,7 +70,7 @@ func (r *recordRules) see(e *Event) {
 	case EventHandled:
 		r.c.countIf("I20", r.c.x.Merges[e.Text])
 		r.c.countIf("A25", r.c.x.Tagged[e.Text] > 0)
-		if tagged := r.c.x.Tagged[e.Text]; tagged > 0 && NumberOf(NameOf(e.Node)) > tagged {
+		if tagged := r.c.x.Tagged[e.Text]; tagged > 0 && r.c.x.number(e.Text, e.Node) > tagged {
 			r.c.violated("A25", e.At, aboutRecord(e.Record), "%s works on record %s for %s without the tag",
 				e.Node, recordName(e.Record), e.Text)
 		}
@@ -235,7 +235,7 @@ func (r *recordRules) checkFound(e *Event) {
 func (r *recordRules) end(at time.Duration) {
 	r.checkFound(r.over)
 	for role := range r.c.x.Capacity {
-		if !r.quiet.serves(role, r.c.x.Tagged[role]) {
+		if !r.quiet.serves(role, &r.c.x) {
 			return
 		}
 	}

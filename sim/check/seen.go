@@ -51,7 +51,7 @@ func (r *seenRules) see(e *Event) {
 			rd.marks = append(rd.marks, markSent{rd.next, e.M})
 		}
 	case EventSeen:
-		if r.newest[e.Record] == e.N && !r.c.x.Late[RoleOf(NameOf(e.Node))] {
+		if r.newest[e.Record] == e.N && !r.c.x.late(e.Node) {
 			r.seen(e, r.readings[of])
 		}
 	}
