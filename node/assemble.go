@@ -45,6 +45,9 @@ type AssembleOptions struct {
 	// Spread fits the blocks of a tap to the workers of a cluster, in a run that is never resumed; nil: nothing does.
 	Spread *tap.Spread
 
+	// Whole lets the simulator change the settings of a whole role, such as its disk; nil: nothing does.
+	Whole interface{ Adapt(*whole.Config) }
+
 	wholeRun *whole.Run // runs the program of a whole role; nil: that of the file
 }
 
@@ -213,6 +216,9 @@ func assembleWhole(f *spec.File, name string, r spec.Role, opt AssembleOptions) 
 	}
 	if err != nil {
 		return nil, nil, err
+	}
+	if opt.Whole != nil {
+		opt.Whole.Adapt(&cfg)
 	}
 	return whole.New(cfg)
 }

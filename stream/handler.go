@@ -71,6 +71,8 @@ type Batch struct {
 	timed int       // Its time counts as that of so many records.
 	aside bool      // Nothing leaves it (errand.go).
 
+	diverted []Emitter // To returns these; nil but in the simulator
+
 	recordsMax, bytesMax int // it is filled up to these
 
 	steps atomic.Uint64 // calls of Progress
@@ -88,7 +90,12 @@ type Batch struct {
 func (b *Batch) Len() int { return len(b.Records) }
 
 // To returns the Emitter for what is made of record i. Do not use it after Handle has returned: emitters are used again.
-func (b *Batch) To(i int) Emitter { return b.emitters[i] }
+func (b *Batch) To(i int) Emitter {
+	if b.diverted != nil {
+		return b.diverted[i]
+	}
+	return b.emitters[i]
+}
 
 // Nack says that record i was not handled, whatever Handle returns. With a Retry the record comes again later. With a Poison
 // it is a dead letter. With any other error it has failed: after its role's Backoff it goes to another node,

@@ -76,6 +76,20 @@ func (h *Hooks) Sometimes(branch string) {
 // Has reports whether a bug is planted.
 func (h *Hooks) Has(b Bug) bool { return h != nil && h.Bug == b }
 
+// Divert lets the simulator see what a handler makes of a batch. While handle runs, To returns the given emitters, one for each
+// record. Divert returns which records are nacked then.
+func (b *Batch) Divert(to []Emitter, handle func()) (nacked []bool) {
+	b.diverted = to
+	defer func() { b.diverted = nil }()
+	handle()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, e := range b.emitters[:b.Len()] {
+		nacked = append(nacked, e.nack != nil)
+	}
+	return nacked
+}
+
 // watch tells the hooks of a link that starts here; the caller has the outlet's mu.
 func (s *Sender) watch(kind EventKind, lo, hi uint64) {
 	if h := s.o.cfg.Hooks; h != nil {

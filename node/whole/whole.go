@@ -313,7 +313,8 @@ func (r *role) earlier(n int) int {
 // feedLocked has the program read what is new, if it need not wait for the rest. The records are written, so an error must not bring them
 // again: runOnce starts a program that does not start here, and meets the error of feed.
 func (r *role) feedLocked(ctx context.Context) {
-	if r.cfg.Dir != "" && !r.cfg.Pure || r.cfg.Every > 0 || r.number > 0 {
+	simulated := r.cfg.Disk != nil // A program that waits at its pipe would stop virtual time.
+	if r.cfg.Dir != "" && !r.cfg.Pure || r.cfg.Every > 0 || r.number > 0 || simulated {
 		return
 	}
 	if r.early == nil {

@@ -23,7 +23,7 @@ type handler struct {
 }
 
 func (h *handler) Handle(ctx context.Context, b *stream.Batch) error {
-	err := h.pace.work(ctx, func() error { return stream.Each(h.one).Handle(ctx, b) })
+	err := h.pace.Work(ctx, func() error { return stream.Each(h.one).Handle(ctx, b) })
 	if ctx.Err() != nil { // its deadline or the end of its node stopped the handler
 		h.late(b)
 	}

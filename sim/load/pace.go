@@ -79,7 +79,7 @@ var errRefused = errors.New("the scenario has it refused")
 
 // ready blocks while there are holds. It fails if the work is to be tried later.
 func (p *Pace) ready(ctx context.Context) error {
-	if err := p.wait(ctx); err != nil {
+	if err := p.Wait(ctx); err != nil {
 		return err
 	}
 	p.mu.Lock()
@@ -90,8 +90,8 @@ func (p *Pace) ready(ctx context.Context) error {
 	return nil
 }
 
-// wait blocks while there are holds.
-func (p *Pace) wait(ctx context.Context) error {
+// Wait blocks while there are holds.
+func (p *Pace) Wait(ctx context.Context) error {
 	for {
 		p.mu.Lock()
 		held, open := p.holds > 0, p.open
@@ -116,7 +116,7 @@ func (p *Pace) linger(ctx context.Context, start time.Time) error {
 		moved := p.moved
 		p.mu.Unlock()
 		if more <= 0 {
-			return p.wait(ctx)
+			return p.Wait(ctx)
 		}
 		select {
 		case <-time.After(more):
@@ -129,8 +129,8 @@ func (p *Pace) linger(ctx context.Context, start time.Time) error {
 	}
 }
 
-// work calls do at this pace.
-func (p *Pace) work(ctx context.Context, do func() error) error {
+// Work calls do at this pace.
+func (p *Pace) Work(ctx context.Context, do func() error) error {
 	if err := p.ready(ctx); err != nil {
 		return err
 	}

@@ -74,7 +74,7 @@ func (w *Workload) swapUnsynced(id topology.NodeID, events []check.Event) []chec
 }
 
 func (s *checkedSink) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
-	return s.pace.work(ctx, func() error { return s.write(ctx, rs, seen) })
+	return s.pace.Work(ctx, func() error { return s.write(ctx, rs, seen) })
 }
 
 // write writes the bodies without the points that fill them up.

@@ -230,7 +230,7 @@ type reader struct {
 }
 
 func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	if err := r.pace.wait(ctx); err != nil {
+	if err := r.pace.Wait(ctx); err != nil {
 		return stream.Out{}, nil, err
 	}
 	there, err := r.due(ctx)

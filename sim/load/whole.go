@@ -25,7 +25,7 @@ func (w *Workload) whole(r Role, id topology.NodeID, m *fault.Mount, dir string,
 		Dir: filepath.Join(dir, "whole", r.Name), Node: string(id), Every: r.Every, Attempts: attemptsMax,
 		Disk: m.System(),
 		Print: func(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
-			return pace.work(ctx, func() error { return w.sort(ctx, id, r, stdin, stdout) })
+			return pace.Work(ctx, func() error { return w.sort(ctx, id, r, stdin, stdout) })
 		},
 	})
 	if err != nil {
@@ -124,7 +124,7 @@ type resultReader struct {
 
 // Next reads lines as fast as a tap of the workload does, so that faults meet them.
 func (r *resultReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	if err := r.pace.wait(ctx); err != nil {
+	if err := r.pace.Wait(ctx); err != nil {
 		return stream.Out{}, nil, err
 	}
 	out, at, err := r.lines.Next(ctx)
