@@ -9,6 +9,7 @@
 //	weir why, weir top          what limits its pipelines
 //	weir apply FILE             make its pipeline what a file says; plan, graph, pause, drain, ...
 //	weir put, weir dead         bring lines in; look after those that could not be handled
+//	weir test [FILE...]         run the cases of pipeline files
 //	weir sim                    break a simulated cluster, and check its promises
 //	weir bench                  how fast records go, beside raw QUIC and TLS
 //
@@ -37,7 +38,7 @@ import (
 // Main runs the command line of this process and exits. Call it from the main goroutine.
 func Main() { MainWith(nil) }
 
-// MainWith is Main for a program that has Go code for roles. The verbs run, up and start use it.
+// MainWith is Main for a program that has Go code for roles. The verbs run, up, start and test use it.
 func MainWith(funcs node.Funcs) {
 	// A child gets its Pdeathsig when the thread ends that started it, not the process (prctl(2)). The main goroutine starts all
 	// children. Locked here, it stays on the main thread, which lives as long as the process.
@@ -130,7 +131,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 plan found changes, 65 bad data, 69 unr
 	}{
 		{"First steps:", []*cobra.Command{newRun(funcs), newUp(funcs), newPipe(), newMapReduce(), newStart(funcs), newStatus(), newApply(), newSim()}},
 		{"Pipelines:", []*cobra.Command{
-			newLint(), newSchema(), newPlan(), newGraph(), newPause(), newResume(), newRemove(), newPut(), newSubmit(), newJobs(), newDead(),
+			newLint(), newTest(funcs), newSchema(), newPlan(), newGraph(), newPause(), newResume(), newRemove(), newPut(), newSubmit(), newJobs(), newDead(),
 		}},
 		{"Monitoring:", []*cobra.Command{newWhy(), newTop(), newPeek(), newLogs(), newEvents()}},
 		{"Nodes:", []*cobra.Command{newCluster(), newDrain(), newToken()}},

@@ -7,6 +7,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -32,7 +33,7 @@ there are only warnings.`,
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		f, problems := lint(args[0], set)
 		if f != nil {
-			problems = append(problems, absent(f)...)
+			problems = slices.Concat(problems, absent(f), lintTests(args[0], f))
 		}
 		if !asJSON {
 			return tell(cmd.ErrOrStderr(), problems)

@@ -32,7 +32,8 @@ node/pipes                       <-
 node/worker                      <- stream, node/post, node/pipes, internal/connector/endpoint
 internal/connector               <- topology, stream, internal/connector/text, internal/connector/csv
 internal/connector/*             <- topology, stream, stream/wire, internal/connector, internal/connector/*, internal/step/*, node/post, node/pipes, node/worker, node/job
-node/spec                        <- topology, internal/connector, internal/connector/*, internal/step, internal/step/*, node/worker
+internal/run/cases/casefile      <- internal/step/jq
+node/spec                        <- topology, internal/run/cases/casefile, internal/connector, internal/connector/*, internal/step, internal/step/*, node/worker
 node/tap, node/sink              <- stream, internal/connector/*, node/spec
 node/bench                       <- stream
 internal/run/again               <- topology, node/spec, internal/connector, internal/connector/kinds
@@ -67,6 +68,7 @@ node/admin                       <- node/internal/sick, node/internal/jobs, node
 node                             <- all of the above
 internal/run/local               <- topology, node
 internal/run/passes              <- topology, stream, node, node/api, node/sink, node/spec, node/tap, internal/connector, internal/connector/kinds, internal/run/local
+internal/run/cases               <- topology, stream, node, node/api, node/job, node/spec, node/worker, internal/connector/*, internal/step, internal/step/jq, internal/run/cases/casefile, internal/run/local
 internal/run/ssh                 <- topology, node
 internal/run/pipe                <- topology, stream, node, internal/run/chain, node/pipes, node/sink, node/tap, node/worker, internal/run/local
 mapreduce                        <- topology, stream, node, node/sink, node/tap, internal/run/local

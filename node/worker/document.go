@@ -22,6 +22,11 @@ type Document struct {
 // handler handles one record.
 type handler func(context.Context, stream.Record, stream.Emitter) error
 
+// Func returns a handler in which a function takes the place of a role's program. It gets documents as d says; nil: any text.
+func Func(d *Document, role string, f func(context.Context, stream.Record, stream.Emitter) error) stream.Handler {
+	return stream.Each(documents(d, role, f))
+}
+
 // documents returns what handles the documents of a role as d says; nil: its records are any text. A record may have several
 // documents, or none. What is no document, or no answer, is a Poison.
 func documents(d *Document, role string, handle handler) handler {

@@ -1,0 +1,182 @@
+// Package casefile declares and reads the key tests of a pipeline file. It checks the form of each case, and package cases checks it
+// against the pipeline. It is pure.
+package casefile
+
+import (
+	"math"
+	"strings"
+
+	"weir/internal/base/keys"
+	"weir/internal/step/jq"
+)
+
+// A Case is one test of a pipeline.
+type Case struct {
+	Pos     keys.Pos
+	Name    string
+	Inputs  []Input
+	Mocks   map[string]Mock // by role
+	Expects []Expect
+}
+
+// An Input is what a tap reads, or what any other role gets.
+type Input struct {
+	Pos   keys.Pos
+	Role  string
+	File  string // absolute; "" = the input is Lines
+	Lines []string
+}
+
+// A Mock stands in for an endpoint or a program.
+type Mock struct {
+	Pos   keys.Pos
+	Reply string
+}
+
+// An Expect says what a sink gets, or what any other role emits at a port. At least one of its four checks is set.
+type Expect struct {
+	Pos   keys.Pos
+	Place string   // ROLE or ROLE.PORT
+	Lines []string // nil = not checked
+	File  string   // absolute
+	Count int      // AnyCount = not checked
+	All   string   // a jq filter
+}
+
+// AnyCount is the Count of an Expect without that key.
+const AnyCount = -1
+
+var linesSchema = keys.Schema{"type": "array", "items": keys.TextSchema}
+
+// Key declares the key tests.
+func Key(into *[]Case) keys.Key {
+	schema := keys.ListOf(new(Case).keys().Schema("name", "input", "expect"))
+	return keys.Reading(schema, readCases).Into(into, "The cases that weir test runs. They are no part of the running pipeline.")
+}
+
+func readCases(d *keys.Decoder, n keys.Node, key string) ([]Case, error) {
+	return keys.Items(d, n, key, "[{name: NAME, input: {in: [a]}, expect: {out: [A]}}]", func(n keys.Node) (Case, error) {
+		c := Case{Pos: d.Pos(n), Mocks: make(map[string]Mock)}
+		switch err := d.Mapping(n, "a case", c.keys()); {
+		case err != nil:
+			return c, err
+		case c.Name == "":
+			return c, d.Fail(n, "the case has no name: add one, as in name: errors are kept")
+		case len(c.Expects) == 0:
+			return c, d.Fail(n, "the case %q expects nothing: add expect: {SINK: [LINE]}, for example", c.Name)
+		case len(c.Inputs) == 0:
+			return c, d.Fail(n, "the case %q has no input, and a test reads no tap: add input: {TAP: [LINE]}, for example", c.Name)
+		}
+		c.Name = strings.Join(strings.Fields(c.Name), " ")
+		return c, nil
+	})
+}
+
+func (c *Case) keys() keys.Set {
+	byRole := func(value keys.Schema, read func(d *keys.Decoder, role, value keys.Node) error, doc string) keys.Key {
+		return keys.Key{Schema: keys.MapOf(value), Doc: doc, Read: func(d *keys.Decoder, n keys.Node, key string) error {
+			if keys.IsNull(n) {
+				return nil
+			}
+			return d.Each(n, key, func(_ string, role, value keys.Node) error { return read(d, role, value) })
+		}}
+	}
+	input := keys.AnyOf(linesSchema, new(Input).keys().Schema("file"))
+	expect := keys.AnyOf(linesSchema, new(Expect).keys().Schema())
+	return keys.Set{
+		"name":   keys.Text.Into(&c.Name, "What the case shows."),
+		"input":  byRole(input, c.readInput, "The lines that a tap reads, or that any other role gets."),
+		"mock":   byRole(new(Mock).keys().Schema("reply"), c.readMock, "What stands in for an endpoint or a program."),
+		"expect": byRole(expect, c.readExpect, "The lines that a sink gets, or that ROLE or ROLE.PORT emits."),
+	}
+}
+
+func (in *Input) keys() keys.Set {
+	return keys.Set{"file": keys.Reading(keys.TextSchema, readPath).Into(&in.File, "The file that has the input.")}
+}
+
+func (c *Case) readInput(d *keys.Decoder, role, n keys.Node) (err error) {
+	in := Input{Pos: d.Pos(role), Role: role.Value}
+	switch {
+	case keys.IsList(n):
+		in.Lines, err = readLines(d, n)
+	case keys.IsMapping(n) && len(n.Content) > 0:
+		err = d.Mapping(n, "the input of "+in.Role, in.keys())
+	default:
+		err = d.Fail(role, "the input of %s must be a list of lines, or {file: PATH}", in.Role)
+	}
+	c.Inputs = append(c.Inputs, in)
+	return err
+}
+
+func (m *Mock) keys() keys.Set {
+	return keys.Set{"reply": keys.Reading(keys.TextSchema, readText).Into(&m.Reply, "The answer to each line or request. An empty one emits nothing.")}
+}
+
+func (c *Case) readMock(d *keys.Decoder, role, n keys.Node) error {
+	if !keys.IsMapping(n) || len(n.Content) == 0 {
+		return d.Fail(role, "the mock of %s needs a reply, as in {reply: 'TEXT'}", role.Value)
+	}
+	m := Mock{Pos: d.Pos(role)}
+	err := d.Mapping(n, "the mock of "+role.Value, m.keys())
+	c.Mocks[role.Value] = m
+	return err
+}
+
+func (e *Expect) keys() keys.Set {
+	count := keys.Reading(keys.NumberFrom(0), func(d *keys.Decoder, n keys.Node, key string) (int, error) {
+		return d.Number(n, key, 0, math.MaxInt32)
+	})
+	return keys.Set{
+		"file":  keys.Reading(keys.TextSchema, readPath).Into(&e.File, "The file that has the expected lines. weir test --update writes it."),
+		"count": count.Into(&e.Count, "How many lines there are."),
+		"all":   keys.Text.Checked(checkCondition).Into(&e.All, "A jq filter that holds for every line. There must be at least one."),
+	}
+}
+
+func (c *Case) readExpect(d *keys.Decoder, place, n keys.Node) (err error) {
+	e := Expect{Pos: d.Pos(place), Place: place.Value, Count: AnyCount}
+	switch {
+	case keys.IsList(n):
+		e.Lines, err = readLines(d, n)
+	case keys.IsMapping(n) && len(n.Content) > 0:
+		err = d.Mapping(n, "the expectation of "+e.Place, e.keys())
+	default:
+		err = d.Fail(place, "%s expects nothing: write a list of lines, [] for none, {file: PATH}, {count: N} or {all: FILTER}", e.Place)
+	}
+	c.Expects = append(c.Expects, e)
+	return err
+}
+
+func checkCondition(d *keys.Decoder, n keys.Node, filter string) error {
+	if _, err := jq.Compile(filter); err != nil {
+		return d.Fail(n, "all: %v", err)
+	}
+	if jq.AssignsInCondition(filter, true) {
+		return d.Fail(n, "all: = assigns, so the filter would hold for every line: write == to compare")
+	}
+	return nil
+}
+
+// readPath takes no variables, so that a case reads the same on each machine.
+func readPath(d *keys.Decoder, n keys.Node, key string) (string, error) {
+	path, err := d.Text(n, key)
+	return d.Join(path), err
+}
+
+// readLines reads a list of texts. An empty list is not nil.
+func readLines(d *keys.Decoder, n keys.Node) ([]string, error) {
+	if len(n.Content) == 0 {
+		return []string{}, nil
+	}
+	return keys.Items(d, n, "lines", "[a, b]", func(v keys.Node) (string, error) { return readText(d, v, "a line") })
+}
+
+// readText reads a text that may be empty.
+func readText(d *keys.Decoder, n keys.Node, what string) (string, error) {
+	text, ok := keys.Scalar(n)
+	if !ok {
+		return "", d.Fail(n, "YAML reads %s as %s: put it in single quotes", what, keys.Shape(n))
+	}
+	return text, nil
+}

@@ -1,0 +1,115 @@
+package cases
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"weir/internal/base/field"
+	"weir/internal/base/urls"
+	"weir/node"
+	"weir/node/spec"
+	"weir/node/worker"
+	"weir/stream"
+	"weir/topology"
+)
+
+// Mocked is node.Assemble for an endpoint, a program or Go code that always gives the same reply. What weir does around such a role
+// stays real: documents, order, and the fields of a URL. The role's variables need no values.
+func Mocked(f *spec.File, role, reply string, opt node.AssembleOptions) (node.Role, error) {
+	name := strings.TrimPrefix(role, f.Pipeline.Name+"/")
+	r := f.Roles[name]
+	m := mock{reply: []byte(reply), byLine: r.HTTP == nil && r.Mode != topology.KindFrame, answersAll: r.Mode == topology.KindLine}
+	m.recordMax = cmp.Or(f.Pipeline.RecordMax, stream.RecordBytesMax)
+	if r.HTTP != nil {
+		m.url = fieldsOf(string(r.HTTP.URL))
+		m.byLine = m.url != nil
+	}
+	r.HTTP = nil
+	r.Exec = nil
+	if r.Mode == topology.KindWhole {
+		r.Sh = `cat >/dev/null; printf %s "$MOCK_REPLY"`
+		r.Env = map[string]spec.Secret{"MOCK_REPLY": spec.Secret(reply)}
+	} else {
+		r.Sh = ""
+		r.Mode = ""
+		r.Step = &spec.Step{Go: name}
+		opt.Funcs = node.Funcs{name: worker.Func(r.Document, name, m.handle)}
+	}
+	return node.Assemble(withRole(f, name, r), role, opt)
+}
+
+// withRole returns a file with one role replaced. It knows of no variable without a value.
+func withRole(f *spec.File, name string, r spec.Role) *spec.File {
+	roles := maps.Clone(f.Roles)
+	roles[name] = r
+	return &spec.File{Pipeline: f.Pipeline, Roles: roles, Dir: f.Dir}
+}
+
+// unsetVariable matches what stays in a URL of a variable without a value.
+var unsetVariable = regexp.MustCompile(`\$\{\w+\}`)
+
+// fieldsOf returns a URL that needs the same fields of a record as an endpoint's, or nil if that needs none.
+func fieldsOf(url string) *urls.Template {
+	if strings.HasPrefix(url, "${") {
+		url = "http://mock/" + url
+	}
+	t, err := urls.Parse(unsetVariable.ReplaceAllString(url, "1")) // A digit may stand in any part.
+	if err != nil || !t.HasFields() {
+		return nil
+	}
+	return t
+}
+
+type mock struct {
+	reply      []byte
+	recordMax  int            // The replies to a block are cut into records of at most so many bytes.
+	byLine     bool           // Each line of a block gets the reply, and not the block as a whole.
+	answersAll bool           // An empty reply is an empty line.
+	url        *urls.Template // may be nil
+}
+
+func (m mock) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
+	newline := []byte{'\n'}
+	reply := m.reply
+	requests := [][]byte{r.Body}
+	if !r.IsFile() {
+		reply = bytes.TrimSuffix(reply, newline)
+		if m.byLine {
+			requests = bytes.Split(r.Body, newline)
+		}
+	}
+	var replies, failed [][]byte
+	var why error
+	for _, request := range requests {
+		if m.url != nil {
+			if field.Blank(request) {
+				continue
+			}
+			if _, err := m.url.Of(field.Trim(request)); err != nil {
+				failed = append(failed, request)
+				why = err
+				continue
+			}
+		}
+		replies = append(replies, reply)
+	}
+	if len(replies) > 0 && (len(m.reply) > 0 || m.answersAll || r.IsFile()) {
+		for some := range slices.Chunk(replies, max(1, m.recordMax/(len(reply)+1))) {
+			if err := em.Emit(ctx, stream.Out{Body: bytes.Join(some, newline), Key: r.Key, Header: r.Header}); err != nil {
+				return err
+			}
+		}
+	}
+	switch len(failed) {
+	case 0:
+		return nil
+	case len(requests):
+		return stream.Poison(why)
+	}
+	return stream.PoisonLines(why, bytes.Join(failed, newline), "")
+}
