@@ -96,7 +96,7 @@ func (b browser) accessible() {
 			if _, err := chromedp.Call(b.ctx, emulation.SetEmulatedMedia, media); err != nil {
 				b.t.Fatal(err)
 			}
-			b.until(`document.querySelector(".role") !== null && document.documentElement.scrollWidth <= innerWidth`)
+			b.until(`document.querySelector(".role, .lane") !== null && document.documentElement.scrollWidth <= innerWidth`)
 			found := b.text(`axe.run().then((r) =>
 				r.passes.length > 10 ? r.violations.map((v) => v.help + ": " + v.nodes[0].html).join("\n") : "nothing to check")`)
 			if found != "" {

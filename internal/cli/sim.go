@@ -47,6 +47,8 @@ type simConfig struct {
 	Print    bool
 	JSON     bool
 	LogLevel slog.Level
+
+	HTML, History string // files to write; "" = none
 }
 
 func newSim() *cobra.Command {
@@ -78,6 +80,7 @@ the faults and the fate of each packet, but not Go's scheduler, so a failing see
 	flags.BoolVar(&cfg.Check, "check", false, "run it twice and say where the runs first differ")
 	flags.BoolVar(&cfg.Realtime, "realtime", false, "run in real time")
 	flags.BoolVar(&cfg.JSON, "json", false, "print the figures as one JSON object, the last line of stdout")
+	addSimFiles(cmd, &cfg)
 	addLogLevel(cmd, &cfg.LogLevel)
 	completeFlag(cmd, "scenario", scenarioNames()...)
 	completeFlag(cmd, "chaos", string(sim.LevelLow), string(sim.LevelMedium), string(sim.LevelHigh))
@@ -89,6 +92,9 @@ the faults and the fate of each packet, but not Go's scheduler, so a failing see
 			return listScenarios(cmd.OutOrStdout())
 		}
 		cfg.File = strings.Join(args, "")
+		if err := checkSimFiles(cfg); err != nil {
+			return err
+		}
 		if flags.Changed("seed") {
 			cfg.Seeds = seedRange{seed, seed}
 		}
@@ -128,13 +134,18 @@ func simulate(cfg simConfig, stdout, stderr io.Writer) error {
 			return sim.Run(sim.Config{Scenario: s, Seed: seed, Realtime: cfg.Realtime, Log: log})
 		}
 		if cfg.Check {
-			return r.twice(run(), run())
+			first, second := run(), run()
+			r.save(s, first)
+			if first.Held() {
+				r.save(s, second)
+			}
+			return r.saved.outcome(r.twice(first, second))
 		}
 		if err := r.add(s, run); err != nil {
 			return err
 		}
 		if seed == cfg.Seeds.last {
-			return r.finish()
+			return r.saved.outcome(r.finish())
 		}
 	}
 }

@@ -20,6 +20,7 @@ type simReport struct {
 
 	sum     simSum
 	reached []map[string]uint64
+	saved   simSaved
 }
 
 // simSum is what --json prints, summed over the seeds. The field names are stable.
@@ -55,6 +56,7 @@ func (r *simReport) add(s sim.Scenario, run func() *sim.Result) error {
 	} else {
 		r.con.Show(fmt.Sprintf("seed %d of %s: %d run, %d failed", res.Seed, r.cfg.Seeds.String(), r.sum.Seeds, len(r.sum.FailedSeeds)))
 	}
+	r.save(s, res)
 	if res.Held() {
 		return nil
 	}

@@ -15,6 +15,9 @@ import (
 //go:embed index.html static
 var files embed.FS
 
+// Files returns the page's files, for pages that share its style and libraries. Their names and contents may change.
+func Files() fs.FS { return files }
+
 // policy lets the page load and ask only what its own node serves. It lets no other page show it in a frame.
 const policy = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src data:; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
