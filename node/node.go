@@ -202,6 +202,7 @@ func (n *Node) wire() error {
 			FirstRelease: n.runsFirst,
 		}),
 		Dead: dead, DeadWaits: func(pipeline, role string) string { return n.letters.WaitsOf(pipeline, role) },
+		DeadBefore: func(pipeline, role string) []stream.Letter { return n.letters.Recent(pipeline, role) },
 		InputEnded: func(ctx context.Context, pipeline, role string) bool { return n.Admin.InputEnded(ctx, pipeline, role) },
 		Layout:     n.cfg.Hooks.layout, Hooks: n.cfg.Hooks.ofStream(), Log: n.log,
 	}))

@@ -2,7 +2,6 @@ package stream
 
 import (
 	"errors"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -183,7 +182,7 @@ func (r *Receiver) noteStanding(s health.Standing) {
 	in.mu.Lock()
 	in.sumStandings()
 	if s == health.Out {
-		maps.DeleteFunc(in.blames, func(_ ID, b blame) bool { return b.letter == nil })
+		clear(in.blames)
 	}
 	in.mu.Unlock()
 	r.abandonWrite()

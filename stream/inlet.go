@@ -101,6 +101,7 @@ type Inlet struct {
 	fences    fences
 	claims    claims
 	blames    blames
+	givenUp   givenUp
 	credit    credit
 	intake    intake
 	slots     slots

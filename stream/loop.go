@@ -169,6 +169,7 @@ func (in *Inlet) takeFrom(bl *block, b *Batch, now time.Time) bool {
 			break
 		}
 		in.blames.recall(&bl.rec)
+		in.givenUp.recall(&bl.rec)
 		if bl.rec.Claim != 0 && !in.claims.current(bl) {
 			in.claims.bar(bl)
 		} else if more = in.intake.admit(bl, b); !more {

@@ -36,19 +36,18 @@ func (b *Batch) refusal() error {
 	return nil
 }
 
-// letterBefore returns why a record of a keyed edge became a dead letter here, if it did. It comes again when its ack was lost. If
-// another attempt succeeded, its outputs would come after those of later records of its key.
+// letterBefore returns why a record of a keyed edge became a dead letter here, if it did.
 func (in *Inlet) letterBefore(id ID) error {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	id.Sum = 0
-	return in.blames[id].letter
+	return in.givenUp.reasons[id]
 }
 
-func (in *Inlet) blame(id ID, last blame) {
+func (in *Inlet) blame(id ID, attempt int) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.blames.note(id, last)
+	in.blames.note(id, attempt)
 }
 
 // settle acks the records that were handled, and nacks the others or makes dead letters of them. It returns how many were
@@ -144,7 +143,7 @@ func (in *Inlet) refused(ctx context.Context, b *Batch, i int, err error) (lette
 		if poison != nil && poison.lines != nil {
 			dead = poison.lines.of(dead)
 		} else if e := b.emitters[i]; e.keyed && e.group == nil {
-			in.blame(rec.ID, blame{rec.Attempt, err})
+			in.noteLetter(rec, err)
 		}
 		in.letters.add(ctx, b, i, dead, err)
 		return true
@@ -158,7 +157,7 @@ func (in *Inlet) refused(ctx context.Context, b *Batch, i int, err error) (lette
 		n.Code, n.Reason = wire.CodeStop, fmt.Sprintf("role %s failed %d times on %s: %v", in.cfg.Role, in.cfg.Attempts, describe(rec), err)
 	}
 	if n.Code == wire.CodeAttempt {
-		in.blame(rec.ID, blame{attempt: rec.Attempt})
+		in.blame(rec.ID, rec.Attempt)
 	}
 	if n.Code == wire.CodeStop {
 		t.stop(n)

@@ -146,6 +146,7 @@ func (q *slots) takeReady(b *Batch) {
 			q.turn(slot)
 			continue
 		}
+		b.in.givenUp.recall(&w.rec) // It may have waited behind its own earlier delivery.
 		suspect := w.rec.Suspect && q.trials.spent < trialsTime
 		lone := w.rec.Attempt > 1 || suspect || q.cfg.once() || w.g != nil && w.g.refusal != nil
 		if len(b.Records) > 0 && (lone || b.otherSource(&w.rec)) {

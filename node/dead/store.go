@@ -251,6 +251,22 @@ func (s *Store) Each(f Filter, do func(Letter)) error {
 	})
 }
 
+// Newest returns the n newest letters, the newest first. It reads no others.
+func (s *Store) Newest(n int) (ls []Letter, err error) {
+	err = s.db.View(func(tx *bbolt.Tx) error {
+		cursor := tx.Bucket(bucketTimes).Cursor()
+		for k, _ := cursor.Last(); k != nil && len(ls) < n; k, _ = cursor.Prev() {
+			l, err := letter(tx, k[8:])
+			if err != nil {
+				return err
+			}
+			ls = append(ls, l)
+		}
+		return nil
+	})
+	return ls, err
+}
+
 // Get returns a letter with its record.
 func (s *Store) Get(id string) (l Letter, c Content, err error) {
 	err = s.db.View(func(tx *bbolt.Tx) error {

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -31,6 +32,8 @@ const (
 	// retryMin and retryMax are the pauses between two tries to store a letter.
 	retryMin = 100 * time.Millisecond
 	retryMax = 5 * time.Second
+	// recentMax is how many letters are read when a role starts: as many as its inlet remembers.
+	recentMax = 4096
 )
 
 // Config is what dead letters use of a node.
@@ -113,6 +116,32 @@ func (ls *Letters) Write(ctx context.Context, l stream.Letter) error {
 			return err
 		}
 	}
+}
+
+// Recent returns the whole records that a role gave up, among the newest letters on this node's disk. They have no bodies, and the
+// oldest comes first.
+func (ls *Letters) Recent(pipeline, role string) (recent []stream.Letter) {
+	if ls.Store == nil {
+		return nil
+	}
+	stored, err := ls.Store.Newest(recentMax)
+	if err != nil {
+		ls.Log.Warn("dead letters cannot be read, so their records may be tried again", "pipeline", pipeline, "role", role, "err", err)
+	}
+	for _, l := range slices.Backward(stored) {
+		if id, whole := recordID(l.Record); whole && l.Pipeline == pipeline && l.Role == role {
+			recent = append(recent, stream.Letter{
+				Pipeline: pipeline, Role: role, Reason: l.Reason, Record: stream.Record{ID: id, Attempt: l.Attempts},
+			})
+		}
+	}
+	return recent
+}
+
+// recordID is the inverse of recordName. It reports false for any other name, such as that of some lines of a block.
+func recordID(name string) (id stream.ID, ok bool) {
+	_, err := fmt.Sscanf(name, "%x-%x-%d-%x-%x", &id.Source, &id.Gen, &id.Seq, &id.Path, &id.Sum)
+	return id, err == nil && recordName(id) == name
 }
 
 // recordName is a record's ID as text. It begins with the name of the source and its generation.

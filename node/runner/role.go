@@ -163,9 +163,21 @@ func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.
 	}
 	in.BatchRecords, in.BatchBytes = batchOf(p, cfg)
 	rr.inlet = stream.NewInlet(in)
+	rr.rememberLetters(p)
 	rr.inlet.SetRate(cfg.Rate) // until shareRates sets this node's share
 	rr.revise(s, p, r)
 	return rr
+}
+
+// rememberLetters keeps the order of keys across a restart: a record that was given up must not succeed after later ones of its key.
+func (rr *roleRun) rememberLetters(p consensus.Pipeline) {
+	keyed := slices.ContainsFunc(p.Keys, func(k topology.EdgeKey) bool { return k.Edge.To == rr.key.Role })
+	if !keyed || rr.cfg.Gather != nil || rr.DeadBefore == nil {
+		return
+	}
+	for _, l := range rr.DeadBefore(p.Name, rr.key.Role) {
+		rr.inlet.Remember(l)
+	}
 }
 
 // revise applies a new version of the pipeline to the role. A leaving edge gets no new records. A leaving tap stops reading. revise

@@ -33,6 +33,8 @@ type Config struct {
 	Dead      func(context.Context, stream.Letter) error // stores a dead letter; nil: the pipeline fails instead
 	DeadWaits func(pipeline, role string) string         // why dead letters of a role are not stored yet; "": none waits
 	Layout    func(epoch uint64, layout topology.Layout) // is called with each new layout
+	// DeadBefore returns the dead letters that a role has made before its start, the oldest first. nil: none are known.
+	DeadBefore func(pipeline, role string) []stream.Letter
 	// Expected is as in node.Config.
 	Expected map[string]int
 	// Older reports whether a node runs a release before 0.4.0. nil: none does.

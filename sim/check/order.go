@@ -1,11 +1,6 @@
 package check
 
-import (
-	"cmp"
-	"time"
-
-	"weir/topology"
-)
+import "cmp"
 
 // KeyOf returns the key of a record, where records have so many.
 func KeyOf(number, keys uint64) uint64 { return number & (1<<RecordBits - 1) % keys }
@@ -14,7 +9,7 @@ func KeyOf(number, keys uint64) uint64 { return number & (1<<RecordBits - 1) % k
 // A record may come again at any time. What counts is when it was written first. What a live tap read
 // before its last start has no place among what it reads now. A role that keeps order does so within each generation.
 // A dead letter takes the turn of its record there. If the ack is lost, a later attempt may succeed, and comes late as a replay does.
-// On a keyed edge that is allowed only on another node, or after a restart: a node remembers the letters that it has made.
+// On a keyed edge that is allowed only on another node: a node remembers the letters that it has made, also after a restart.
 type orderRules struct {
 	c       *check
 	written map[placeInOrder]bool
@@ -22,7 +17,6 @@ type orderRules struct {
 	late    map[uint64]bool   // records that a replay has brought, or that another node got after their letter
 	newest  map[sequence]placeInOrder
 	begun   map[uint64]uint64 // by partition: the first record since the last start of a live tap
-	started map[topology.NodeID]time.Duration
 }
 
 // placeInOrder is a record, and the number of the path that it came by.
@@ -39,7 +33,7 @@ type sequence struct {
 func newOrderRules(c *check) *orderRules {
 	return &orderRules{
 		c: c, written: make(map[placeInOrder]bool), newest: make(map[sequence]placeInOrder), begun: make(map[uint64]uint64),
-		dead: make(map[uint64]*Event), late: make(map[uint64]bool), started: make(map[topology.NodeID]time.Duration),
+		dead: make(map[uint64]*Event), late: make(map[uint64]bool),
 	}
 }
 
@@ -47,14 +41,11 @@ func (r *orderRules) see(e *Event) {
 	if e.Kind == EventOpened && r.c.x.Live[TapOf(e.Text)] {
 		r.begun[e.Record>>RecordBits] = e.Record
 	}
-	if e.Kind == EventStarted {
-		r.started[e.Node] = e.At
-	}
 	letter := r.dead[e.Record]
 	if e.Kind == EventLetter && letter == nil {
 		r.dead[e.Record] = e
 	}
-	if e.Kind == EventReplayed || e.Kind == EventHandled && letter != nil && e.Text == letter.Text && !r.remembers(e.Node, letter) {
+	if e.Kind == EventReplayed || e.Kind == EventHandled && letter != nil && e.Text == letter.Text && e.Node != letter.Node {
 		r.late[e.Record] = true
 	}
 	ranks, ordered := r.c.x.Ordered[e.Text]
@@ -84,11 +75,6 @@ func (r *orderRules) see(e *Event) {
 		return
 	}
 	r.newest[of] = this
-}
-
-// remembers reports whether a node has made a dead letter since its last start.
-func (r *orderRules) remembers(id topology.NodeID, letter *Event) bool {
-	return id == letter.Node && r.started[id] <= letter.At
 }
 
 // ownerRules checks that one node of a whole role gets all records of a key.

@@ -23,7 +23,7 @@ func TestOrder(t *testing.T) {
 		{"read before the last start", true, []any{opened, sunk(keys, wholePath), sunk(0, wholePath)}, false},
 		{"read since the last start", true, []any{opened, sunk(2*keys, wholePath), sunk(keys, wholePath)}, true},
 		{"a node forgets its dead letter", false, []any{letter, again}, true},
-		{"it has restarted since", false, []any{letter, time.Second, Event{Kind: EventStarted, Node: workNode}, again}, false},
+		{"it has restarted since", false, []any{letter, time.Second, Event{Kind: EventStarted, Node: workNode}, again}, true},
 		{"a tap that reads on", false, []any{opened, sunk(keys, wholePath), sunk(0, wholePath)}, true},
 	} {
 		s := new(script)
