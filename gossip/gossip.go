@@ -138,6 +138,7 @@ type Gossip struct {
 	roster  []string // addresses of the nodes in the log's roster
 	leaving bool
 	members map[topology.NodeID]Member
+	sorted  []Member      // what Members returns; nil after a change
 	since   time.Time     // of the last change
 	changed chan struct{} // closed and replaced at each change
 }
@@ -216,10 +217,13 @@ func (g *Gossip) HandleStream(c net.Conn) { g.transport.handleStream(c) }
 func (g *Gossip) Members() []Member {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	ms := slices.AppendSeq(make([]Member, 0, len(g.members)), maps.Values(g.members))
-	ms = slices.DeleteFunc(ms, func(m Member) bool { return m.unlisted })
-	slices.SortFunc(ms, func(a, b Member) int { return strings.Compare(string(a.ID), string(b.ID)) })
-	return ms
+	if g.sorted == nil {
+		ms := slices.AppendSeq(make([]Member, 0, len(g.members)), maps.Values(g.members))
+		ms = slices.DeleteFunc(ms, func(m Member) bool { return m.unlisted })
+		slices.SortFunc(ms, func(a, b Member) int { return strings.Compare(string(a.ID), string(b.ID)) })
+		g.sorted = ms
+	}
+	return slices.Clone(g.sorted)
 }
 
 // Changed returns a channel that is closed when Members changes. Call it before Members.
@@ -400,6 +404,7 @@ func (g *Gossip) stirred() bool {
 }
 
 func (g *Gossip) notifyLocked() {
+	g.sorted = nil
 	g.since = time.Now()
 	close(g.changed)
 	g.changed = make(chan struct{})

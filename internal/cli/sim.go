@@ -31,6 +31,8 @@ const (
 	// simGC is the garbage collector's percentage: runs are short and their garbage small
 	// (measured: a fifth of the time less than with 100).
 	simGC = 400
+	// simHeap is the memory at which the collector runs sooner than simGC says, in bytes. Hundreds of nodes reach it.
+	simHeap = 6 << 30
 	// simFileMax is the most a scenario's file may hold, in bytes, plus one that is too many.
 	simFileMax = 64<<10 + 1
 )
@@ -117,6 +119,9 @@ func simulate(cfg simConfig, stdout, stderr io.Writer) error {
 		return err
 	}
 	debug.SetGCPercent(simGC)
+	if os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(simHeap)
+	}
 	useHugePages()
 	if !cfg.Realtime {
 		// Nodes in virtual time wait for each other all the time: handing over within one

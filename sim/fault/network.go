@@ -84,16 +84,18 @@ func (n *Network) Now() time.Duration { return time.Since(n.start) }
 
 // Run delivers packets until ctx is done.
 func (n *Network) Run(ctx context.Context) error {
-	timer := time.NewTimer(0)
-	defer timer.Stop()
 	for {
+		// Each wait has a new timer. When a timer that was reset comes due, Go scans the timers of all nodes.
+		var due <-chan time.Time
+		if next := n.deliver(); next < math.MaxInt64 {
+			due = time.After(next - n.Now())
+		}
 		select {
-		case <-timer.C:
+		case <-due:
 		case <-n.wake:
 		case <-ctx.Done():
 			return nil
 		}
-		timer.Reset(n.deliver() - n.Now())
 	}
 }
 
