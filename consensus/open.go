@@ -29,6 +29,8 @@ type StoreConfig struct {
 	// Broken is called once, from any goroutine, when a write has failed. It should end the process: a call that hangs in the kernel
 	// cannot be joined, and raft panics if it cannot write its term. nil = Run returns the error, if it can
 	Broken func(error)
+	// Commit is called in place of each write to the file, which is next, one at a time. The simulator tears writes there; nil = none
+	Commit func(path string, next func() error) error
 }
 
 // OpenStore opens a store, or creates it. It refuses a store that is damaged or was written by a newer program.
@@ -37,7 +39,7 @@ func OpenStore(c StoreConfig) (*Store, error) {
 	if err != nil {
 		return nil, &StoreError{Path: c.Path, Err: diskError(c.Path, err), Newer: errors.Is(err, errNewer)}
 	}
-	return &Store{db: db, path: c.Path, broken: c.Broken, failed: make(chan struct{})}, nil
+	return &Store{db: db, path: c.Path, broken: c.Broken, commit: c.Commit, failed: make(chan struct{})}, nil
 }
 
 // openFile replaces the file by a new one with the same values.

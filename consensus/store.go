@@ -72,6 +72,7 @@ type Store struct {
 	db     *bbolt.DB
 	path   string
 	broken func(error)
+	commit func(path string, next func() error) error // as StoreConfig has it
 
 	failed chan struct{} // closed by the first error
 
@@ -134,13 +135,20 @@ func (s *Store) update(what string, f func(*bbolt.Tx) error) error {
 	done := make(chan struct{})
 	var timer sync.WaitGroup
 	timer.Go(func() { s.failLate(what, done) }) // ended by done
-	err := s.db.Update(f)
+	err := s.transact(f)
 	close(done)
 	timer.Wait()
 	if err != nil {
 		return s.fail(what, err)
 	}
 	return s.Err()
+}
+
+func (s *Store) transact(f func(*bbolt.Tx) error) error {
+	if s.commit == nil {
+		return s.db.Update(f)
+	}
+	return s.commit(s.path, func() error { return s.db.Update(f) })
 }
 
 // failLate fails the store if done is not closed within storeWait.

@@ -167,7 +167,7 @@ func (d *dataDir) begin(cfg Config, cluster string) error {
 	if d.Boot > 0 && !d.has("log") {
 		return &DirError{d.path, fmt.Errorf("log, which the node must not forget, is missing: put it back, or %s", d.remedy()), 74}
 	}
-	d.store, err = consensus.OpenStore(consensus.StoreConfig{Path: d.file("log"), NoSync: d.noSync, Broken: cfg.Broken})
+	d.store, err = consensus.OpenStore(consensus.StoreConfig{Path: d.file("log"), NoSync: d.noSync, Broken: cfg.Broken, Commit: cfg.Hooks.commit()})
 	if errors.Is(err, consensus.ErrDamaged) {
 		return &DirError{d.path, fmt.Errorf("%w: %s", err, d.remedy()), 74}
 	}

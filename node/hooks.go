@@ -22,6 +22,8 @@ type Hooks struct {
 	Layout  func(epoch uint64, links []topology.Link)
 	Letter  func(stream.Letter) // a dead letter of a role of this node is kept
 	Log     consensus.Wraps     // these may be nil
+	// Commit is that of consensus.StoreConfig, and may be nil.
+	Commit func(path string, next func() error) error
 }
 
 // StateSeen is a summary of a State.
@@ -61,6 +63,13 @@ func (h *Hooks) letter(l stream.Letter) {
 }
 
 func (h *Hooks) noSync() bool { return h != nil && h.NoSync }
+
+func (h *Hooks) commit() func(string, func() error) error {
+	if h == nil {
+		return nil
+	}
+	return h.Commit
+}
 
 func (h *Hooks) ofStream() *stream.Hooks {
 	if h == nil {

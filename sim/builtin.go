@@ -27,7 +27,6 @@ type Builtin struct {
 var notYet = []Builtin{
 	{Name: "leader-disk-hang", Lacks: "simulated disks do not hang: see the tests of package consensus"},
 	{Name: "clock-jump", Lacks: "virtual time has one clock for all nodes"},
-	{Name: "torn-log", Lacks: "only the disks of sinks tear: see the tests of package consensus"},
 	{Name: "out-of-memory", Lacks: "all nodes share one process here: see real processes"},
 	{Name: "foreign-cluster", Lacks: "one cluster a run so far"},
 	{Name: "two-clusters", Lacks: "one cluster a run so far"},

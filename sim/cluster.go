@@ -166,11 +166,15 @@ func (c *cluster) start(m *member) error {
 		cfg.DataDir = filepath.Join(c.disks, m.name)
 		if m.last != nil {
 			<-m.last.ended // until then it holds the data dir
+			if err := m.last.mount.Unmount(); err != nil {
+				return fmt.Errorf("start %s: %w", id, err)
+			}
 		}
 	}
 	paces, mount := make(map[string]*load.Pace), m.disk.Mount()
 	if c.disks != "" {
 		cfg.Hooks.Log.Disk = mount.AwaitSync
+		cfg.Hooks.Commit = mount.Commit
 	}
 	if c.machines > 0 {
 		cfg.Hooks.Machine = nodeName("machine", m.machine)

@@ -27,6 +27,7 @@ type Disk struct {
 	fills int                 // faults that leave no room
 	lag   time.Duration       // of each sync
 	draws uint64              // random numbers drawn so far
+	cuts  int                 // of the power, so far
 }
 
 // inode is the bytes of a file.
@@ -73,6 +74,7 @@ func (d *Disk) draw() float64 {
 func (d *Disk) Cut() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.cuts++
 	if kept := int(d.draw() * float64(len(d.past)+1)); kept < len(d.past) {
 		d.names = d.past[kept] // the disk keeps the order of changes of names
 	}
@@ -125,7 +127,9 @@ func (f *inode) undo(c *change) {
 // Mount is the access of one run of a node to a disk. End closes it, so that a dead node writes nothing.
 type Mount struct {
 	d    *Disk
-	gone bool // guarded by the disk's mu
+	cuts int      // of the disk, when it was mounted
+	gone bool     // guarded by the disk's mu
+	torn *tornLog // set by Commit; nil = no write met a power cut
 }
 
 // diskFile is an open file.
@@ -135,7 +139,11 @@ type diskFile struct {
 	f    *inode
 }
 
-func (d *Disk) Mount() *Mount { return &Mount{d: d} }
+func (d *Disk) Mount() *Mount {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return &Mount{d: d, cuts: d.cuts}
+}
 
 // End ends the access of a dead node and releases its locks.
 func (m *Mount) End() {
