@@ -27,11 +27,11 @@ func TestPath(t *testing.T) {
 	}
 }
 
-// A rule that had no occasion counts nothing: here no role keeps order, and the run ends before all acks are due.
+// A rule that had no occasion counts nothing: here no role keeps order, and there are no links.
 func TestProperties(t *testing.T) {
 	s := new(script).add(begins(), through(0, 5), read(5), acked(5))
 	_, all := Verify(&s.h, expected())
-	checks := map[string]uint64{"I1": 6, "I2": 5, "I9": 5, "I17": 5}
+	checks := map[string]uint64{"I1": 6, "I2": 5, "I9": 5, "I13": 6, "I17": 5, "I22": 1}
 	violations := map[string]int{"I1": 1}
 	for _, p := range all {
 		if p.Checks != checks[p.Rule] || p.Violations != violations[p.Rule] {

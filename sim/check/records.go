@@ -241,19 +241,26 @@ func (r *recordRules) end(at time.Duration) {
 	}
 	r.checkLeft(at)
 	for _, p := range r.parts {
-		since := max(p.lastRead, r.quiet.last)
-		if r.c.x.Settle == 0 || r.quiet.disturbed() || at-since < r.c.x.Settle || p.opened == nil || r.quiet.down[p.opened.Node] {
-			continue
-		}
-		r.c.checks["I13"] += uint64(len(p.records))
 		first, n := -1, 0
+		var read uint64
 		for i := range p.records {
-			if rec := &p.records[i]; rec.readIn == p.opens && rec.ackedIn != p.opens {
+			rec := &p.records[i]
+			if rec.readIn > 0 {
+				read++
+			}
+			if rec.readIn == p.opens && rec.ackedIn != p.opens {
 				if n++; first < 0 {
 					first = i
 				}
 			}
 		}
+		since := max(p.lastRead, r.quiet.last)
+		excused := r.quiet.disturbed() || at-since < r.c.x.Settle || p.opened == nil || r.quiet.down[p.opened.Node]
+		settled := p.readAll && n == 0 // Such a run ends before the deadline, and has kept the promise.
+		if r.c.x.Settle == 0 || excused && !settled {
+			continue
+		}
+		r.c.checks["I13"] += read
 		if !p.readAll {
 			r.c.violated("I13", at, aboutNode(p.opened), "%s has not read all of %s and reads nothing, %v after the last fault and read",
 				p.opened.Node, p.name, at-since)
@@ -272,7 +279,8 @@ func (r *recordRules) checkLeft(at time.Duration) {
 	for _, p := range r.parts {
 		since = max(since, p.lastRead)
 	}
-	if r.c.x.Settle == 0 || r.quiet.disturbed() || at-since < r.c.x.Settle {
+	early := r.quiet.disturbed() || at-since < r.c.x.Settle
+	if r.c.x.Settle == 0 || early && len(r.left) > 0 {
 		return
 	}
 	r.c.checks["I22"]++

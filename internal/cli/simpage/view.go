@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// stepLeast is the shortest step of a chart: the time between two samples of a timeline.
-	stepLeast = 500 * time.Millisecond
+	// stepLeast is the shortest step of a chart. Simulated taps read in bursts this far apart, so other steps would draw a sawtooth.
+	stepLeast = 200 * time.Millisecond
 	// stepsMax bounds the points of a chart or a lane, so that they do not grow with the run's length.
 	stepsMax = 600
 )
@@ -54,7 +54,8 @@ func viewOf(run Run) *view {
 	}
 	a := axis{end: end, step: (end/(stepsMax*stepLeast) + 1) * stepLeast}
 	v.End, v.Step = a.end.Seconds(), a.step.Seconds()
-	v.Rate, v.Memory = flow(a, res.Timeline.Samples)
+	v.Rate = throughput(a, events)
+	v.Memory = memory(a, res.Timeline.Samples)
 	v.Median, v.Slowest = latency(a, events)
 	v.Leaders = leaders(a, events, res.Timeline.Samples)
 	v.Lanes = lanes(a, events, res.Timeline.Faults)
@@ -82,27 +83,39 @@ func eventsOf(h *check.History) (events []*check.Event) {
 	return events
 }
 
-// axis cuts a run into steps. A step includes its end, since a sample counts what came before it.
+// axis cuts a run into steps.
 type axis struct{ end, step time.Duration }
 
-func (a axis) index(at time.Duration) int { return int((min(at, a.end) - 1) / a.step) }
+func (a axis) index(at time.Duration) int { return int(min(at, a.end-1) / a.step) }
 
 func (a axis) steps() int { return a.index(a.end) + 1 }
 
-func flow(a axis, samples []sim.Sample) (rate []float64, memory []int64) {
-	rate = make([]float64, a.steps())
-	memory = make([]int64, a.steps())
-	var acked uint64
-	for _, s := range samples {
-		i := a.index(s.At)
-		rate[i] += float64(s.Acked-min(acked, s.Acked)) / a.step.Seconds()
-		memory[i] = max(memory[i], s.Held)
-		acked = s.Acked
+func throughput(a axis, events []*check.Event) []float64 {
+	rate := make([]float64, a.steps())
+	for _, e := range events {
+		if e.Kind == check.EventAcked {
+			rate[a.index(e.At)] += 1 / a.step.Seconds()
+		}
 	}
-	return rate, memory
+	return rate
 }
 
-// latency counts each record in the step of its ack.
+// memory gives each step its highest sample, or the sample before it if it has none.
+func memory(a axis, samples []sim.Sample) []int64 {
+	held := make([]int64, a.steps())
+	var last sim.Sample
+	for _, s := range samples {
+		i := a.index(s.At)
+		for gap := a.index(last.At) + 1; gap < i; gap++ {
+			held[gap] = last.Held
+		}
+		held[i] = max(held[i], s.Held)
+		last = s
+	}
+	return held
+}
+
+// latency counts each record in the step of its first read, so that a delay is drawn at the fault that caused it.
 func latency(a axis, events []*check.Event) (median, slowest []float64) {
 	read := make(map[uint64]time.Duration)
 	took := make([][]time.Duration, a.steps())
@@ -111,7 +124,7 @@ func latency(a axis, events []*check.Event) (median, slowest []float64) {
 		case e.Kind == check.EventRead && !waits:
 			read[e.Record] = e.At
 		case e.Kind == check.EventAcked && waits:
-			i := a.index(e.At)
+			i := a.index(since)
 			took[i] = append(took[i], max(e.At-since, time.Microsecond))
 			delete(read, e.Record)
 		}

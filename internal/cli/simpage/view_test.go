@@ -33,7 +33,7 @@ func TestView(t *testing.T) {
 	}
 	v := viewOf(Run{Result: &sim.Result{History: h, Timeline: sim.Timeline{
 		End:     1500 * ms,
-		Samples: []sim.Sample{{}, {At: 500 * ms, Held: 9, Led: true}, {At: 1000 * ms, Acked: 1}, {At: 1500 * ms, Acked: 1}},
+		Samples: []sim.Sample{{}, {At: 500 * ms, Held: 9, Led: true}, {At: 1000 * ms}, {At: 1500 * ms}},
 		Faults:  []sim.Span{{Step: "partition leader | rest", Text: "partition leader | rest (b)", From: 900 * ms, To: 1000 * ms}},
 	}}})
 	for _, test := range []struct {
@@ -41,11 +41,11 @@ func TestView(t *testing.T) {
 		got  any
 		want string
 	}{
-		{"throughput", v.Rate, `[0,2,0]`},
-		{"memory", v.Memory, `[9,0,0]`},
-		{"latency counts from the first read", v.Slowest, `[0,0.7,0]`},
-		{"a restarted node keeps its lane", v.Lanes[0].Work, `[1,1,0]`},
-		{"records taken", v.Lanes[1].Work, `[3,2,0]`},
+		{"throughput", v.Rate, `[0,0,0,0,5,0,0,0]`},
+		{"memory", v.Memory, `[0,0,9,9,9,0,0,0]`},
+		{"latency counts from the first read", v.Slowest, `[0.7,0,0,0,0,0,0,0]`},
+		{"a restarted node keeps its lane", v.Lanes[0].Work, `[1,0,0,1,0,0,0,0]`},
+		{"records taken", v.Lanes[1].Work, `[3,0,0,2,0,0,0,0]`},
 		{"a kill ends a freeze", v.Lanes[0].Spans,
 			`[{"from":0.2,"to":0.3,"kind":"fault","text":"frozen"},{"from":0.3,"to":0.6,"kind":"down","text":"killed"}]`},
 		{"a partition, and no kill at the end", v.Lanes[1].Spans, `[{"from":0.9,"to":1,"kind":"fault","text":"partition"}]`},

@@ -26,7 +26,7 @@ function Area({ series, height }) {
 
 // Reading is the value below the pointer, or else the highest one in view.
 function Reading({ values, write }) {
-  if (pointed.value === null) return html`≤ <b>${write(Math.max(...inView(values)))}</b>`;
+  if (pointed.value === null) return html`up to <b>${write(Math.max(...inView(values)))}</b>`;
   return html`<b>${write(values[stepOf(pointed.value)])}</b>`;
 }
 
@@ -46,7 +46,7 @@ function Chart({ title, series, write, floor, ceiling = Infinity }) {
 }
 
 export function Charts() {
-  const took = (t) => (t === 0 ? "no acks" : t < 0.01 ? `${(1000 * t).toFixed(1)} ms` : duration(t));
+  const took = (t) => (t === 0 ? "–" : t < 0.01 ? `${(1000 * t).toFixed(1)} ms` : duration(t));
   return html`
     <${Chart} title="Throughput" write=${(n) => `${count(n)}/s`} ceiling=${3 * median(inView(run.rate))}
       series=${[{ name: "acked", hue: "good", values: run.rate }]} />
