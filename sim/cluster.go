@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/run/model"
 	"weir/node"
 	"weir/sim/check"
 	"weir/sim/draw"
@@ -36,6 +37,7 @@ type cluster struct {
 	seed     uint64
 	net      *fault.Network
 	load     *load.Workload
+	world    *model.Run // It makes the roles in place of load; nil = they are synthetic.
 	history  *check.History
 	log      *slog.Logger
 	secret   []byte                      // that a new node gets
@@ -181,6 +183,9 @@ func (c *cluster) start(m *member) error {
 	}
 	for _, name := range m.roles {
 		paces[name] = load.NewPace()
+		if c.world != nil {
+			continue
+		}
 		number := 1 + slices.Index(c.nodesByRole()[name], m.name)
 		cfg.Tags = append(cfg.Tags, c.load.Tags(name, nodeName(name, number))...)
 		role, err := c.load.Role(name, id, mount, cfg.DataDir, paces[name])
@@ -190,6 +195,11 @@ func (c *cluster) start(m *member) error {
 		cfg.Roles = append(cfg.Roles, role)
 		if store := load.StoreOf(name, id); role.Sink != nil && role.Tap == nil && !slices.Contains(m.stores, store) {
 			m.stores = append(m.stores, store)
+		}
+	}
+	if c.world != nil {
+		if err := c.world.Equip(&cfg, paces, mount); err != nil {
+			return fmt.Errorf("start %s: %w", id, err)
 		}
 	}
 	if c.plant != nil {
@@ -234,6 +244,7 @@ func (c *cluster) kill(m *member) {
 	c.history.Add(check.Event{Kind: check.EventKilled, Node: l.id})
 	l.port.Crash()
 	l.mount.End()
+	c.world.End(l.mount, true)
 	l.stop(node.ErrKilled)
 }
 
@@ -245,6 +256,7 @@ func (c *cluster) drain(m *member) {
 	m.lives.Go(func() { // ended by the end of the node
 		<-l.ended
 		if !l.cut.Load() {
+			c.world.End(l.mount, false)
 			c.history.Add(check.Event{Kind: check.EventStopped, Node: l.id})
 		}
 	})
@@ -266,6 +278,7 @@ func (c *cluster) forceStop(m *member) {
 	c.history.Add(check.Event{Kind: check.EventKilled, Node: l.id})
 	l.port.Crash()
 	l.mount.End()
+	c.world.End(l.mount, true)
 	_ = l.port.Close() // never fails; its node ends without a socket
 }
 

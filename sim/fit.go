@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/run/model"
 	"weir/node/spec"
 	"weir/sim/check"
 	"weir/sim/load"
@@ -71,6 +72,9 @@ func Fit(text string, shape Shape) string {
 		}
 		b.WriteString(strings.Join(words, " ") + "\n")
 	}
+	if shape.Real != nil {
+		return fitReal(b.String(), shape.Real)
+	}
 	return b.String()
 }
 
@@ -112,7 +116,7 @@ func classOf(kind topology.Kind) string {
 // read numbered records. If an edge has a key, all have one. A merge takes what there is, since dead letters need disks. Each
 // route of a step gets all records, and the total of an aggregate has nodes of its own.
 func ShapeOf(f *spec.File) Shape {
-	var s Shape
+	s := Shape{About: model.DescribeSynthetic(f)}
 	for _, e := range f.Pipeline.Graph.Edges {
 		drops := f.Pipeline.LossyOf(e)
 		if f.Roles[e.From].Step != nil && e.Port != topology.PortDead {

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/run/model"
 	"weir/node"
 	"weir/sim/check"
 	"weir/sim/fault"
@@ -48,6 +49,7 @@ type Result struct {
 	Seed          uint64
 	Violations    []check.Violation
 	Properties    []check.Property
+	Outcome       *model.Outcome // nil = the work was synthetic
 	LeaderChanges int
 	Nodes         int
 	Packets       uint64 // sent, of any node
@@ -62,7 +64,14 @@ func (r *Result) Held() bool { return r.Err == nil && len(r.Violations) == 0 }
 
 // Run runs a scenario once.
 func Run(cfg Config) *Result {
-	r := &run{cfg: cfg, result: &Result{Seed: cfg.Seed}}
+	if cfg.Scenario.Real != nil {
+		return runReal(cfg)
+	}
+	return runWith(cfg, nil)
+}
+
+func runWith(cfg Config, real *realRun) *Result {
+	r := &run{cfg: cfg, real: real, result: &Result{Seed: cfg.Seed}}
 	start := time.Now()
 	if cfg.Realtime {
 		r.result.Err = guarded(r.run)
@@ -79,6 +88,7 @@ func Run(cfg Config) *Result {
 // run is one run of a scenario.
 type run struct {
 	cfg    Config
+	real   *realRun // nil = the work is synthetic
 	result *Result
 	alive  atomic.Int64 // virtual time, for the goroutine that watches the run
 
@@ -111,6 +121,9 @@ func (r *run) virtual() {
 // run does the whole run. It is called in virtual time, unless the run is in real time.
 func (r *run) run() error {
 	s := &r.cfg.Scenario
+	if r.real != nil && r.real.cfg.Reference == nil {
+		time.Sleep(otherDay)
+	}
 	net := fault.NewNetwork(r.cfg.Seed)
 	net.Impose(fault.Delay{Base: lanDelay, Jitter: lanJitter}, fault.Scope{})
 	history := check.NewHistory()
@@ -120,6 +133,14 @@ func (r *run) run() error {
 		Reruns: s.reruns(), Seed: r.cfg.Seed, History: history,
 	})
 	c := newCluster(s, r.cfg, net, work, history)
+	acked := work.Acked
+	if r.real != nil {
+		r.real.cfg.History = history
+		r.real.world = s.Real.NewRun(r.real.cfg)
+		c.world = r.real.world
+		c.pipeline = c.world.Pipeline()
+		acked = c.world.Acked
+	}
 	if s.Disks {
 		dir, err := os.MkdirTemp("", "weir-sim-")
 		if err != nil {
@@ -135,7 +156,25 @@ func (r *run) run() error {
 	var carrier sync.WaitGroup
 	carrier.Go(func() { _ = net.Run(ctx) }) // ended by cancel
 	d.prepare()
-	r.sample(d, work)
+	r.sample(d, acked)
+	var err error
+	if r.real != nil {
+		err = r.playReal(ctx, d)
+	} else {
+		err = r.play(ctx, d)
+	}
+	cancel()
+	carrier.Wait()
+	if !r.cfg.Realtime {
+		time.Sleep(lingerMax)
+	}
+	return errors.Join(append(c.errs, err)...)
+}
+
+// play carries out a scenario with synthetic work, ends the nodes, and checks the history.
+func (r *run) play(ctx context.Context, d *director) error {
+	s, c := d.scenario, d.cluster
+	work, history := c.load, c.history
 	if s.whole() != nil {
 		d.plan(s.Length/2, func() error { work.Stop(); return nil })
 	}
@@ -150,22 +189,17 @@ func (r *run) run() error {
 	expect.Nodes = c.nodesByRole()
 	r.result.Tally = check.Count(history, expect.Outcomes)
 	r.result.Violations, r.result.Properties = check.Verify(history, expect)
-	cancel()
-	carrier.Wait()
-	if !r.cfg.Realtime {
-		time.Sleep(lingerMax)
-	}
-	return errors.Join(append(c.errs, err)...)
+	return err
 }
 
 // sample adds a sample to the timeline every sampleEvery until the run is over.
-func (r *run) sample(d *director, work *load.Workload) {
+func (r *run) sample(d *director, acked func() uint64) {
 	t := &r.result.Timeline
 	var sample func() error
 	sample = func() error {
 		at := d.net.Now()
 		r.alive.Store(int64(at))
-		one := Sample{At: at, Acked: work.Acked()}
+		one := Sample{At: at, Acked: acked()}
 		for _, m := range d.cluster.up() {
 			v := m.life.node.View()
 			one.Held += v.Held

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/internal/base/size"
+	"weir/internal/run/model"
 	"weir/node/spec"
 	"weir/sim/load"
 	"weir/topology"
@@ -88,6 +89,8 @@ type Scenario struct {
 
 	Machines int // that the nodes share; 0 = each node fails by itself
 
+	Real *model.Pipeline // as Shape has it
+
 	steps  []step   // by time
 	placed []placed // nil = each node has one role at most, and is named after it
 }
@@ -153,11 +156,18 @@ type Shape struct {
 	Roles []load.Role    // the text may add to them
 	Keys  int            // how many keys records have, if the text does not say; 0 = the edges have none
 	Lossy []topology.EdgeLossy
+
+	Real  *model.Pipeline // Its roles run on its input; nil = the work is synthetic.
+	About []string        // says which roles of a pipeline file are real, and which are modelled
 }
 
 // ParseScenario reads a scenario's text.
 func ParseScenario(name, text string, shape Shape) (Scenario, error) {
 	p := parser{s: Scenario{Name: name, Rate: rateDefault, Length: lengthDefault}, bare: -1, nodes: shape.Nodes}
+	if shape.Real != nil {
+		p.s.Real = shape.Real
+		p.s.Rate = shape.Real.Rate()
+	}
 	err := p.parse(text, shape)
 	if _, placed := errors.AsType[*ScenarioError](err); err != nil && !placed {
 		err = &ScenarioError{name, p.line, err.Error()}
@@ -226,6 +236,9 @@ var headerWords = []string{"about", "graph", "role", "node", "nodes", "machines"
 
 // statement reads a statement about the cluster or its load, and keeps steps for later.
 func (p *parser) statement(words []string, shape Shape) (err error) {
+	if word := syntheticWord(words); word != "" && shape.Real != nil {
+		return fmt.Errorf("%s is for synthetic work, and this pipeline runs its own roles on its own input: leave it out", word)
+	}
 	rest := strings.Join(words[1:], " ")
 	switch words[0] {
 	case "about":
@@ -291,7 +304,7 @@ func (p *parser) cluster(shape Shape) error {
 	}
 	if p.s.placed == nil {
 		p.count()
-		needsDisks := p.s.placed != nil || p.s.whole() != nil
+		needsDisks := p.s.placed != nil || p.s.whole() != nil && shape.Real == nil
 		p.s.Disks = p.s.Disks || needsDisks && !p.diskless
 	} else if err := p.checkPlaced(); err != nil {
 		return err
@@ -309,7 +322,7 @@ func (p *parser) cluster(shape Shape) error {
 			return err
 		}
 	}
-	return p.s.checkGather()
+	return cmp.Or(p.s.checkShards(), p.s.checkGather())
 }
 
 // count decides how many nodes each role has. If there are too few for that, they share the roles.

@@ -129,7 +129,7 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 plan found changes, 65 bad data, 69 unr
 		title string
 		verbs []*cobra.Command
 	}{
-		{"First steps:", []*cobra.Command{newRun(funcs), newUp(funcs), newPipe(), newMapReduce(), newStart(funcs), newStatus(), newApply(), newSim()}},
+		{"First steps:", []*cobra.Command{newRun(funcs), newUp(funcs), newPipe(), newMapReduce(), newStart(funcs), newStatus(), newApply(), newSim(funcs)}},
 		{"Pipelines:", []*cobra.Command{
 			newLint(), newTest(funcs), newSchema(), newPlan(), newGraph(), newPause(), newResume(), newRemove(), newPut(), newSubmit(), newJobs(), newDead(),
 		}},

@@ -76,7 +76,8 @@ sim/draw                         <-
 sim/fault                        <- stream, node/sink, sim/draw
 sim/check                        <- topology
 sim/load                         <- topology, stream, node, node/dead, node/sink, node/whole, sim/draw, sim/fault, sim/check
-sim                              <- topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load
+internal/run/model               <- topology, stream, node, node/spec, node/whole, internal/connector, internal/connector/kinds, internal/run/cases, sim/fault, sim/check, sim/load
+sim                              <- internal/run/model, topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load
 internal/run/supervisor          <- node, node/api, node/spec, internal/connector/kinds
 internal/cli/simpage             <- node/page, sim, sim/check
 internal/cli/benchmark           <- topology, node, node/api, node/bench

@@ -16,6 +16,7 @@ import (
 
 	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
+	"weir/node"
 	"weir/node/spec"
 	"weir/sim"
 )
@@ -50,11 +51,16 @@ type simConfig struct {
 	JSON     bool
 	LogLevel slog.Level
 
-	HTML, History string // files to write; "" = none
+	HTML, History string   // files to write; "" = none
+	Inputs        []string // [TAP=]FILE
+	AnyInput      bool     // Taps and sinks keep their traits, even if there is no input for the steps.
+	Programs      bool
+	Set           settings
+	Funcs         node.Funcs
 }
 
-func newSim() *cobra.Command {
-	cfg := simConfig{Seeds: seedRange{1, 1}, LogLevel: slog.LevelError + 1}
+func newSim(funcs node.Funcs) *cobra.Command {
+	cfg := simConfig{Funcs: funcs, Seeds: seedRange{1, 1}, LogLevel: slog.LevelError + 1}
 	var seed uint64
 	var list bool
 	cmd := &cobra.Command{
@@ -63,7 +69,8 @@ func newSim() *cobra.Command {
 		Long: `sim runs real nodes in one process, on a simulated network and in virtual time. It injects faults, then checks that
 no record was lost and that the other guarantees held. It exits 1 if one was violated.
 
-With FILE it runs that pipeline's graph, with synthetic work in place of the programs. The seed determines the load,
+With FILE it runs that pipeline's steps on the input of its tests, or on --input, and compares the sinks with those of
+an undisturbed run. Taps and sinks are modelled. Without input, all work is synthetic. The seed determines the load,
 the faults and the fate of each packet, but not Go's scheduler, so a failing seed is run again and reported as
 "fails k of K". A scenario has one step per line, such as "at 20s kill leader for 5s"; --print shows it.`,
 		Example: "  weir sim\n  weir sim --list\n  weir sim examples/gosrc/weir.yaml --chaos medium --seeds 1..20",
@@ -83,6 +90,7 @@ the faults and the fate of each packet, but not Go's scheduler, so a failing see
 	flags.BoolVar(&cfg.Realtime, "realtime", false, "run in real time")
 	flags.BoolVar(&cfg.JSON, "json", false, "print the figures as one JSON object, the last line of stdout")
 	addSimFiles(cmd, &cfg)
+	addSimInput(cmd, &cfg)
 	addLogLevel(cmd, &cfg.LogLevel)
 	completeFlag(cmd, "scenario", scenarioNames()...)
 	completeFlag(cmd, "chaos", string(sim.LevelLow), string(sim.LevelMedium), string(sim.LevelHigh))
@@ -128,7 +136,8 @@ func simulate(cfg simConfig, stdout, stderr io.Writer) error {
 		// processor costs less than a second one gives (measured: 2.0 s, 3.1 s with two).
 		runtime.GOMAXPROCS(1)
 	}
-	r := &simReport{cfg: cfg, w: stdout, con: terminal.NewConsole(stderr)}
+	r := &simReport{cfg: cfg, w: stdout, con: terminal.NewConsole(stderr), real: shape.Real != nil}
+	r.sum.Model = shape.About
 	for seed := cfg.Seeds.first; ; seed++ {
 		s, err := simScenario(cfg, seed, shape)
 		if err != nil {
@@ -162,11 +171,15 @@ func simShape(cfg simConfig) (sim.Shape, error) {
 	}
 	shape := sim.Shape{}
 	if cfg.File != "" {
-		f, err := spec.Load(cfg.File, nil)
+		f, err := spec.Load(cfg.File, cfg.Set)
 		if err != nil {
 			return shape, exit.With(exit.Config, err)
 		}
-		shape = sim.ShapeOf(f)
+		if shape, err = fileShape(cfg, f); err != nil {
+			return shape, err
+		}
+	} else if words := cfg.inputWords(); len(words) > 0 {
+		return shape, exit.Errorf(exit.Usage, "%s needs a pipeline file, as in weir sim weir.yaml --input sample.log", words[0])
 	}
 	shape.Nodes = cfg.Nodes
 	return shape, nil

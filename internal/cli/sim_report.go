@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -8,15 +10,17 @@ import (
 
 	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
+	"weir/internal/run/model"
 	"weir/sim"
 	"weir/sim/check"
 )
 
 // simReport gathers the runs of seeds and says what they showed.
 type simReport struct {
-	cfg simConfig
-	w   io.Writer
-	con *terminal.Console
+	cfg  simConfig
+	w    io.Writer
+	con  *terminal.Console
+	real bool // The roles are those of the pipeline file.
 
 	sum     simSum
 	reached []map[string]uint64
@@ -43,11 +47,24 @@ type simSum struct {
 	VirtualSeconds float64  `json:"virtual_seconds"`
 	RealSeconds    float64  `json:"real_seconds"`
 	NeverReached   []string `json:"never_reached"` // rare branches of the product
+
+	Model []string `json:"model,omitempty"` // which roles of the file were real
+
+	// These are set if the roles were real. All counts are of lines then.
+	Outcome      string          `json:"outcome,omitempty"` // exact, allowed or violated
+	AllowedSeeds []uint64        `json:"allowed_seeds,omitempty"`
+	Compared     uint64          `json:"compared,omitempty"`
+	Changed      uint64          `json:"changed,omitempty"`
+	Waiting      uint64          `json:"waiting,omitempty"`
+	Findings     []model.Finding `json:"findings,omitempty"`
 }
 
 // add runs a seed and counts it; one that fails is run again to see how often it does.
 func (r *simReport) add(s sim.Scenario, run func() *sim.Result) error {
 	res := run()
+	if errors.Is(res.Err, sim.ErrUndisturbed) {
+		return res.Err
+	}
 	r.count(s, res)
 	if r.cfg.Seeds.first == r.cfg.Seeds.last {
 		if err := r.draw(s, res); err != nil {
@@ -89,6 +106,9 @@ func (r *simReport) count(s sim.Scenario, res *sim.Result) {
 	r.sum.LeaderChanges += res.LeaderChanges
 	r.sum.VirtualSeconds += res.Virtual.Seconds()
 	r.sum.RealSeconds += res.Real.Seconds()
+	if res.Outcome != nil {
+		r.sum.countOutcome(res)
+	}
 	if res.History != nil {
 		r.reached = append(r.reached, res.History.Reached())
 	}
@@ -154,7 +174,7 @@ func (r *simReport) blame(res *sim.Result, fails string) error {
 func (r *simReport) command(seed uint64) string {
 	words := []string{"weir sim"}
 	if r.cfg.File != "" {
-		words = append(words, r.cfg.File)
+		words = append(append(words, r.cfg.File), r.cfg.inputWords()...)
 	}
 	switch {
 	case r.cfg.Chaos != "":
@@ -185,17 +205,16 @@ func (r *simReport) finish() error {
 	s.FailedSeeds = append([]uint64{}, s.FailedSeeds...)
 	s.Violated = append([]string{}, s.Violated...)
 	b := new(strings.Builder)
-	fmt.Fprintf(b, "%s records read, %s acked, %s lost, %s written twice, %s dead letters; %d changes of leader\n",
-		count(s.RecordsRead), count(s.RecordsAcked), count(s.Lost), count(s.Duplicates), count(s.DeadLetters), s.LeaderChanges)
-	if s.Duplicates > 0 {
-		b.WriteString("written twice counts records that two sinks wrote, or that a tap read anew: both are allowed; any other " +
-			"that one sink has twice is a violation\n")
+	for _, line := range s.Model {
+		fmt.Fprintln(b, line)
 	}
-	if len(s.NeverReached) > 0 && s.Seeds > 1 {
-		fmt.Fprintf(b, "rare branches never taken: %s\n", strings.Join(s.NeverReached, ", "))
+	if r.real {
+		judged = s.writeOutcome(b)
+	} else {
+		s.writeTally(b)
 	}
 	speed := s.VirtualSeconds / max(s.RealSeconds, time.Millisecond.Seconds())
-	fmt.Fprintf(b, "%s: %d of %d seeds, %.1f s in %.1f s (%.0fx)\n", s.Verdict, judged, s.Seeds, s.VirtualSeconds, s.RealSeconds, speed)
+	fmt.Fprintf(b, "%s: %d of %d seeds, %.1f s in %.1f s (%.0fx)\n", cmp.Or(s.Outcome, s.Verdict), judged, s.Seeds, s.VirtualSeconds, s.RealSeconds, speed)
 	if r.cfg.JSON {
 		if err := writeJSON(b, s, false); err != nil {
 			return fmt.Errorf("encode the figures: %w", err)
@@ -210,8 +229,24 @@ func (r *simReport) finish() error {
 	return nil
 }
 
+// writeTally says what has become of synthetic records.
+func (s *simSum) writeTally(b *strings.Builder) {
+	fmt.Fprintf(b, "%s records read, %s acked, %s lost, %s written twice, %s dead letters; %d changes of leader\n",
+		count(s.RecordsRead), count(s.RecordsAcked), count(s.Lost), count(s.Duplicates), count(s.DeadLetters), s.LeaderChanges)
+	if s.Duplicates > 0 {
+		b.WriteString("written twice counts records that two sinks wrote, or that a tap read anew: both are allowed; any other " +
+			"that one sink has twice is a violation\n")
+	}
+	if len(s.NeverReached) > 0 && s.Seeds > 1 {
+		fmt.Fprintf(b, "rare branches never taken: %s\n", strings.Join(s.NeverReached, ", "))
+	}
+}
+
 // twice compares two runs of one seed.
 func (r *simReport) twice(a, b *sim.Result) error {
+	if errors.Is(a.Err, sim.ErrUndisturbed) {
+		return a.Err
+	}
 	promised, free := sim.Difference(a, b)
 	text := "the same faults, the same verdict\n"
 	if promised != "" {

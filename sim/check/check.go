@@ -87,12 +87,36 @@ func Check(h *History, x Expect) []Violation {
 func Verify(h *History, x Expect) ([]Violation, []Property) {
 	c := newCheck(h, x)
 	quiet := newQuiet()
-	rules := []rule{
+	return c.verify(
 		quiet,
 		newRecordRules(c, quiet), newAttemptRules(c), newMarkRules(c), newSeenRules(c), newLinkRules(c, quiet), newFenceRules(c),
 		newDeathRules(c), newControlRules(c), newTrafficRules(c, quiet), newPauseRules(c, quiet), newOrderRules(c), newOwnerRules(c),
 		newLossyRules(c, quiet), newReplayRules(c, quiet), newFlowRules(c),
+	)
+}
+
+// VerifyNodes is Verify for records whose fates are not known in advance. It checks the log and the throughput, and the links if
+// the pipeline has finished. Those of one that waits are rightly blocked.
+func VerifyNodes(h *History, x Expect, finished bool) ([]Violation, []Property) {
+	c := newCheck(h, x)
+	quiet := newQuiet()
+	rules := []rule{quiet, newFenceRules(c), newControlRules(c), newFlowRules(c)}
+	if finished {
+		rules = append(rules, newLinkRules(c, quiet))
 	}
+	found, all := c.verify(rules...)
+	return found, slices.DeleteFunc(all, func(p Property) bool { return p.Checks == 0 && p.Violations == 0 })
+}
+
+// WithPath returns a violation with the events of the record that it is about.
+func (h *History) WithPath(v Violation, record uint64) Violation {
+	v.subject = aboutRecord(record)
+	v.Part = h.part(&v)
+	return v
+}
+
+func (c *check) verify(rules ...rule) ([]Violation, []Property) {
+	h := c.h
 	var end time.Duration
 	for e := range h.run {
 		for _, r := range rules {

@@ -1,0 +1,94 @@
+package model
+
+import (
+	"context"
+
+	"weir/internal/run/cases"
+	"weir/node"
+	"weir/node/spec"
+	"weir/stream"
+	"weir/topology"
+)
+
+// A cast says what plays a role in a simulation.
+type cast int
+
+const (
+	castStep    cast = iota // the real step, merge or Go function, in virtual time
+	castProgram             // the real program, in real time
+	castMock                // the reply that a test gives
+	castPass                // a stand-in that passes its input on
+	castTap
+	castSink
+)
+
+func (p *Pipeline) castOf(name string) cast {
+	r := p.File.Roles[name]
+	_, mocked := p.opt.Replies[name]
+	program := len(r.Exec) > 0 || r.Sh != ""
+	function := r.Step != nil && r.Step.Go != ""
+	switch {
+	case r.Tap != nil:
+		return castTap
+	case r.Sink != nil:
+		return castSink
+	case len(p.opt.Samples) == 0:
+		return castPass
+	case program && p.opt.Programs:
+		return castProgram
+	case function && p.opt.Programs, !program && !function && r.HTTP == nil:
+		return castStep
+	case mocked:
+		return castMock
+	}
+	return castPass
+}
+
+// assemble makes a role as a node does. The caller replaces a tap or a sink, and by opt.Whole the program of a whole role.
+func (p *Pipeline) assemble(name string, opt node.AssembleOptions) (node.Role, error) {
+	r := p.File.Roles[name]
+	opt.Funcs = p.opt.Funcs
+	switch p.castOf(name) {
+	case castStep, castProgram:
+		return node.Assemble(p.File, name, opt)
+	case castMock:
+		return cases.Mocked(p.with(name, r), name, p.opt.Replies[name], opt)
+	case castTap:
+		return node.Assemble(p.with(name, spec.Role{Tap: &spec.Tap{Stdin: true}}), name, opt)
+	case castSink:
+		r.Sink = &spec.Sink{Discard: true}
+		return node.Assemble(p.with(name, r), name, opt)
+	}
+	var made node.Role
+	var err error
+	if r.Kind() == topology.KindMerge || r.Step != nil && r.Step.Go == "" {
+		made, err = node.Assemble(p.File, name, opt)
+	} else {
+		made, err = cases.Mocked(p.with(name, r), name, "{}", opt)
+	}
+	if made.Handler != nil {
+		made.Handler = p.passOn(name)
+	}
+	return made, err
+}
+
+// passOn returns a handler that emits each record, or the first part of a merge, at one of the role's ports.
+func (p *Pipeline) passOn(name string) stream.Handler {
+	var ports []string
+	for _, e := range p.File.Pipeline.Graph.Out(name) {
+		if e.Port != topology.PortDead && e.Port != topology.PortErr {
+			ports = append(ports, e.Port)
+		}
+	}
+	return stream.Each(func(ctx context.Context, r stream.Record, e stream.Emitter) error {
+		if len(ports) == 0 {
+			return nil
+		}
+		out := r.Out
+		if len(r.Parts) > 0 {
+			out = r.Parts[0].Out
+		}
+		out.Port = ports[sumOf(&r)%uint64(len(ports))]
+		return e.Emit(ctx, out)
+	})
+}

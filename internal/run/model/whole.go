@@ -1,0 +1,105 @@
+package model
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"os"
+
+	"weir/node"
+	"weir/node/whole"
+	"weir/sim/check"
+	"weir/stream"
+)
+
+// Adapt puts a whole role on the node's simulated disk, and has what plays the role print its result.
+func (s *seat) Adapt(cfg *whole.Config) {
+	cfg.Disk = s.life.disk.System()
+	step, program := cfg.Print, cfg.Run
+	cfg.Print = func(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
+		text, err := io.ReadAll(stdin) // Virtual time stands still until this pipe is empty.
+		if err != nil {
+			return err
+		}
+		switch s.run.p.castOf(s.role) {
+		case castStep:
+			return step(ctx, bytes.NewReader(text), stdout)
+		case castMock:
+			text = []byte(s.run.p.opt.Replies[s.role])
+		case castProgram:
+			if text, err = s.runWhole(ctx, program, text); err != nil {
+				return err
+			}
+		}
+		_, err = stdout.Write(text)
+		return err
+	}
+}
+
+// runWhole runs a program over an input, and notes what it prints.
+func (s *seat) runWhole(ctx context.Context, program whole.Run, input []byte) ([]byte, error) {
+	var files [2]*os.File
+	for i := range files {
+		f, err := os.CreateTemp("", "weir-sim-")
+		if err != nil {
+			return nil, err
+		}
+		defer os.Remove(f.Name())
+		defer f.Close()
+		files[i] = f
+	}
+	stdin, stdout := files[0], files[1]
+	if _, err := stdin.WriteAt(input, 0); err != nil {
+		return nil, err
+	}
+	failed := s.run.cfg.RealTime.call(ctx, func(ctx context.Context) error { return program(ctx, stdin, stdout) })
+	text, err := os.ReadFile(stdout.Name())
+	if err := errors.Join(failed, err); err != nil {
+		return nil, err
+	}
+	s.run.mu.Lock()
+	defer s.run.mu.Unlock()
+	if s.run.printed[s.role] == nil {
+		s.run.printed[s.role] = make(map[string]string)
+	}
+	s.run.printed[s.role][s.life.name] = string(text)
+	return text, nil
+}
+
+// fileSink is the half of a whole role that takes its input.
+type fileSink interface {
+	stream.Sink
+	stream.FileSink
+}
+
+// watchWhole has the run watch what a whole role takes and holds.
+func (s seat) watchWhole(made *node.Role) {
+	if spool, ok := made.Tap.(stream.SpoolTap); ok {
+		s.life.spools[s.role] = spool
+	}
+	if inner, ok := made.Sink.(fileSink); ok {
+		made.Sink = &wholeInput{inner, s}
+	}
+}
+
+// wholeInput takes the input of a whole role at the pace of its node.
+type wholeInput struct {
+	fileSink
+	seat
+}
+
+// Write notes the records before they are written, since the role may keep a part of a write that fails.
+func (w *wholeInput) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
+	return w.pace.Work(ctx, func() error {
+		r := w.run
+		r.mu.Lock()
+		for i := range records {
+			of := r.rootLocked(records[i].ID)
+			r.keepLocked(place{w.role, false, of}, &records[i], "", true)
+			r.note(check.EventSunk, w.life, w.role, of, &records[i])
+		}
+		r.mu.Unlock()
+		return w.fileSink.Write(ctx, records, seen)
+	})
+}

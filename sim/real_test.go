@@ -1,0 +1,174 @@
+package sim
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"weir/internal/run/model"
+	"weir/node"
+	"weir/node/spec"
+	"weir/sim/check"
+	"weir/stream"
+)
+
+// realCase is a pipeline in -> work -> out on three nodes, and what happens to it.
+type realCase struct {
+	tap, work, sink string // "" = a file, a jq step, a file
+	steps           string
+}
+
+func (c realCase) scenario(t *testing.T) (Scenario, error) {
+	t.Helper()
+	text := "pipeline: p\ngraph: in -> work -> out\nroles:\n" +
+		"  in: {tap: " + cmp.Or(c.tap, "{file: in.jsonl}") + "}\n" +
+		"  work: " + cmp.Or(c.work, "{jq: 'select(.n > 1)'}") + "\n" +
+		"  out: {sink: " + cmp.Or(c.sink, "{file: out.jsonl}") + "}\n"
+	f, err := spec.Parse(filepath.Join(t.TempDir(), "p.yaml"), []byte(text), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	sample := model.Sample{Text: []byte(`{"n":1}` + "\n" + `{"n":2}` + "\n" + `{"n":3}` + "\n")}
+	p, err := model.New(t.Context(), f, model.Options{Samples: map[string][]model.Sample{"in": {sample}}, Programs: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return ParseScenario("test", "node a roles in\nnode b roles work\nnode c roles out\nrate 30\nlength 8s\n"+c.steps, RealShape(p))
+}
+
+func (c realCase) run(t *testing.T, plant func(*member, *node.Config)) *Result {
+	t.Helper()
+	s, err := c.scenario(t)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return Run(Config{Scenario: s, Seed: 1, plant: plant})
+}
+
+// TestRealFlaws tells each flawed pipeline from its mended form.
+func TestRealFlaws(t *testing.T) {
+	const sum = "{aggregate: {by: {n: .n}, into: {lines: count}}}"
+	restart := func(node string) string { return "disks\nat 5s kill " + node + " for 1s" }
+	for name, c := range map[string]struct {
+		realCase
+		finding string // a pattern for the only one; "" = the run is exact
+	}{
+		"clock":              {realCase{work: "{jq: '.at = now'}", steps: restart("b")}, "role work is not deterministic.* 6 lines repeated"},
+		"year":               {realCase{work: `{jq: '.at = (now | strftime("%Y"))'}`}, "role work is not deterministic.*2001.*2000"},
+		"no clock":           {realCase{steps: restart("b")}, ""},
+		"stdin":              {realCase{tap: "stdin", steps: restart("a")}, "role in reads stdin.* lines lost"},
+		"file":               {realCase{steps: restart("a")}, ""},
+		"file, for good":     {realCase{steps: "disks\nat 5s kill a"}, "role in has input that only its lost node sees: 60 lines waiting"},
+		"put, for good":      {realCase{tap: "put", steps: "disks\nat 5s kill a"}, "role in gives new IDs.*: 4 lines repeated"},
+		"sums in memory":     {realCase{work: sum, steps: "at 5s kill b for 1s"}, "role work loses its state.*--data-dir"},
+		"sums on disk":       {realCase{work: sum, steps: restart("b")}, ""},
+		"stdout":             {realCase{sink: "stdout", steps: restart("c")}, "role out writes again.*: 4 lines repeated"},
+		"file sink":          {realCase{steps: restart("c")}, ""},
+		"table":              {realCase{sink: "{postgres: {url: '${NO_SUCH_URL}', table: t}}", steps: restart("c")}, ""},
+		"program":            {realCase{work: "{exec: [grep, '2']}", steps: restart("b")}, ""},
+		"program that stays": {realCase{work: "{exec: [cat], mode: line}", steps: restart("b")}, ""},
+		"whole program":      {realCase{work: "{sh: 'sort | uniq -c', mode: whole}", steps: restart("b")}, ""},
+		"program's pid":      {realCase{work: `{sh: 'sed "s/^/$$/"'}`}, "role work is not deterministic"},
+		"whole pid":          {realCase{work: `{sh: 'echo $$', mode: whole}`}, "role work is not deterministic"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			res := c.run(t, nil)
+			if !res.Held() {
+				t.Fatalf("%v, %v", res.Err, res.Violations)
+			}
+			o := res.Outcome
+			switch {
+			case o.Compared == 0:
+				t.Error("no line was compared")
+			case c.finding == "":
+				if res.Verdict() != VerdictExact || o.Counts != (model.Counts{}) || res.Acked != 240 {
+					t.Errorf("%d lines acked, %v, findings %v; want an exact run", res.Acked, o.Counts, o.Findings)
+				}
+			case res.Verdict() != VerdictAllowed || len(o.Findings) != 1 || !regexp.MustCompile(c.finding).MatchString(o.Findings[0].String()):
+				t.Errorf("findings %v, want %s", o.Findings, c.finding)
+			}
+		})
+	}
+}
+
+// faultySink changes what a sink is given.
+type faultySink struct {
+	stream.Sink
+	change func(stream.Record) []stream.Record
+}
+
+func (s faultySink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
+	var changed []stream.Record
+	for _, r := range records {
+		if r.ID.Seq == 7 {
+			changed = append(changed, s.change(r)...)
+		} else {
+			changed = append(changed, r)
+		}
+	}
+	return s.Sink.Write(ctx, changed, seen)
+}
+
+// TestRealViolations plants bugs, for which the losses that a stdin tap may have are no excuse.
+func TestRealViolations(t *testing.T) {
+	for want, change := range map[string]func(stream.Record) []stream.Record{
+		"4 lines lost":     func(stream.Record) []stream.Record { return nil },
+		"4 lines repeated": func(r stream.Record) []stream.Record { return []stream.Record{r, r} },
+		"4 lines changed": func(r stream.Record) []stream.Record {
+			r.Body = bytes.ToUpper(r.Body)
+			return []stream.Record{r}
+		},
+	} {
+		res := realCase{tap: "stdin", steps: "disks\nat 5s kill a for 1s"}.run(t, func(m *member, cfg *node.Config) {
+			if m.name == "c" {
+				cfg.Roles[0].Sink = faultySink{cfg.Roles[0].Sink, change}
+			}
+		})
+		found := slices.ContainsFunc(res.Violations, func(v check.Violation) bool { return strings.HasPrefix(v.Text, want) && len(v.Part) > 0 })
+		if res.Verdict() != VerdictViolated || !found {
+			t.Errorf("%v, %v; want %s, with the record's path", res.Err, res.Violations, want)
+		}
+	}
+}
+
+func TestRealRefusals(t *testing.T) {
+	for _, line := range []string{"at 3s rerun", "size 1KiB", "role work fails 1%"} {
+		if _, err := (realCase{steps: line}).scenario(t); err == nil || !regexp.MustCompile("line 6: .* is for synthetic work").MatchString(err.Error()) {
+			t.Errorf("%s: %v", line, err)
+		}
+	}
+	if res := (realCase{work: "{sh: 'exit 3', mode: whole}"}).run(t, nil); !errors.Is(res.Err, ErrUndisturbed) {
+		t.Errorf("a program that always fails: %v", res.Err)
+	}
+}
+
+// TestRealFit fits the built-in and the random scenarios to real roles.
+func TestRealFit(t *testing.T) {
+	s, err := realCase{}.scenario(t)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var texts []string
+	for _, b := range Builtins() {
+		if text, err := FindBuiltin(b.Name); err == nil {
+			texts = append(texts, text)
+		}
+	}
+	for seed := range uint64(100) {
+		text, _ := Chaos(LevelHigh, seed, 0)
+		texts = append(texts, text)
+	}
+	shape := RealShape(s.Real)
+	for _, text := range texts {
+		text = Fit(text, shape)
+		if s, err := ParseScenario("fitted", text, shape); err != nil || !s.Disks {
+			t.Errorf("%v, disks %v:\n%s", err, s.Disks, text)
+		}
+	}
+}
