@@ -13,7 +13,9 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
+	"weir/internal/base/jsonl"
 	"weir/internal/run/cases/casefile"
 	"weir/internal/step/jq"
 )
@@ -100,7 +102,16 @@ func (w watch) checkFile(out output) string {
 		lines := splitLines(out.text())
 		out = output{records: lines, runs: [][]string{lines}}
 	}
-	return differs(shortPath(w.File), splitLines(want), out)
+	lines := splitLines(want)
+	if isJSONLines(out.records) { // Blank lines mean nothing in that format, and editors add them.
+		lines = slices.DeleteFunc(lines, func(line string) bool { return jsonl.Blank([]byte(line)) })
+	}
+	return differs(shortPath(w.File), lines, out)
+}
+
+// isJSONLines reports whether there are lines, and each is a JSON object.
+func isJSONLines(lines []string) bool {
+	return len(lines) > 0 && !slices.ContainsFunc(lines, func(line string) bool { return !strings.HasPrefix(line, "{") || !json.Valid([]byte(line)) })
 }
 
 // checkAll checks that a filter gives only true values for each record, and at least one. A record that is no JSON is a string to it.

@@ -142,7 +142,7 @@ func differs(source string, want []string, out output) string {
 
 func equal(a, b string) bool { return a == b || Canonical(a) == Canonical(b) }
 
-// hint names a cause that lies in how the expected lines were saved.
+// hint names a cause that is hard to see in a diff.
 func hint(missing, extra []string) string {
 	switch {
 	case len(missing) == 0 || len(extra) == 0:
@@ -152,8 +152,24 @@ func hint(missing, extra []string) string {
 		return "\nthe expected lines are not plain UTF-8: save them so, uncompressed and without a byte order mark"
 	case jsonl.Opens([]byte(missing[0])) && json.Valid([]byte(extra[0])):
 		return "\neach expected JSON value must be on one line, as jq -c writes it"
+	case len(missing) == 1 && len(extra) == 1:
+		return hiddenDifference(Canonical(missing[0]), Canonical(extra[0]))
 	}
 	return ""
+}
+
+// hiddenDifference shows where two lines begin to differ, if the diff may not: they are too long, or their letters may look alike.
+func hiddenDifference(want, got string) string {
+	at := 0
+	for at < min(len(want), len(got)) && want[at] == got[at] {
+		at++
+	}
+	beyondASCII := func(line string) bool { return at < len(line) && line[at] >= utf8.RuneSelf }
+	if len(want) <= shownBytes && !beyondASCII(want) && !beyondASCII(got) {
+		return ""
+	}
+	from := max(at-20, 0)
+	return fmt.Sprintf("\nthe first difference: %+.40q against %+.40q", want[from:], got[from:])
 }
 
 func isText(line string) bool { return utf8.ValidString(line) && !strings.ContainsRune(line, 0) }

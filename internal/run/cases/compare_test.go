@@ -30,6 +30,27 @@ func TestCanonical(t *testing.T) {
 	}
 }
 
+func TestExpectedFileAsEditorsSaveIt(t *testing.T) {
+	t.Chdir(t.TempDir())
+	long := strings.Repeat("x", shownBytes)
+	for _, c := range []struct{ file, got, problem string }{
+		{"\ufeff{}\r\n \r\n\r\n", "{}", ""},
+		{"a", "a", ""},
+		{"a\n\n", "a", `- ""`},
+		{"a\r\n", "a", "CRLF"},
+		{"\xff\xfea\x00", "a", "UTF-8"},
+		{"{\n}\n", "{}", "on one line"},
+		{"e\u0301", "\u00e9", `"e\u0301" against "\u00e9"`},
+		{long + "a", long + "b", `xa" against`},
+	} {
+		writeFiles(t, map[string]string{"want": c.file})
+		problem := watch{Expect: Expect{File: "want"}}.checkFile(output{records: []string{c.got}})
+		if (problem == "") != (c.problem == "") || !strings.Contains(problem, c.problem) {
+			t.Errorf("%.20q: got %q, want %q", c.file, problem, c.problem)
+		}
+	}
+}
+
 // The canonical form has the value of its line, so two values cannot share one.
 func FuzzCanonical(f *testing.F) {
 	for _, group := range equalLines {

@@ -31,7 +31,7 @@ const (
 	// window replaces the period of a role with every, so that the clock cannot part the lines of a case.
 	window = 100 * 365 * 24 * time.Hour
 	// stopWait is how long a case that is given up may take to end. Programs are killed within 2 s, but Go code cannot be.
-	stopWait = 10 * time.Second
+	stopWait = 4 * time.Second
 )
 
 // A Runner runs cases, one at a time, since their programs share a directory.
