@@ -65,6 +65,9 @@ func newOutEdge(o *Outlet, edge topology.Edge) *outEdge {
 	e := &outEdge{o: o, edge: edge, lowWaters: make(lowWaters), quarantine: quarantine{hooks: o.cfg.Hooks}}
 	e.plain.e = e
 	e.health.e = e
+	if h := o.cfg.Hooks; h != nil && h.Emitted != nil {
+		e.peeks = []*Peek{{o: o, e: e, hooked: true}}
+	}
 	return e
 }
 

@@ -2,7 +2,7 @@ package stream
 
 import "weir/topology"
 
-// Hooks let the simulator watch a node's links. No flag and no file sets them: in production the pointer is nil, and each use
+// Hooks let the simulator and a dry run watch a node's links. In production the pointer is nil, and each use
 // costs one comparison.
 type Hooks struct {
 	// Watch gets each Event before any peer or caller learns of it. It may be called under locks: it must return at
@@ -10,6 +10,8 @@ type Hooks struct {
 	Watch func(Event)
 	// Reached is told the name of each rare branch that is taken; as Watch.
 	Reached func(branch string)
+	// Emitted gets a whole copy of each new record of an edge; as Watch. It may be nil.
+	Emitted func(topology.Edge, Peeked)
 	// Bug is planted, to test the checks of the simulator.
 	Bug Bug
 }

@@ -21,8 +21,9 @@ const (
 
 // Peek shows records that go out on one edge; where there are many, some of them. It never delays a record.
 type Peek struct {
-	o *Outlet
-	e *outEdge
+	o      *Outlet
+	e      *outEdge
+	hooked bool // It gives each record to Hooks.Emitted, and keeps none.
 
 	// The outlet's mu guards these.
 	seen   []Peeked
@@ -81,9 +82,15 @@ func (p *Peek) see(r *wire.Record) {
 	if delete(header, HeaderAt); len(header) == 0 {
 		header = nil
 	}
-	p.seen = append(p.seen, Peeked{
+	seen := Peeked{
 		ID:    ID{Source: r.Source, Gen: r.Gen, Seq: r.Seq, Path: r.Path},
 		Out:   Out{Body: bytes.Clone(r.Body[:min(len(r.Body), PeekBytesMax)]), Key: bytes.Clone(r.Key), Header: header},
 		Bytes: len(r.Body),
-	})
+	}
+	if !p.hooked {
+		p.seen = append(p.seen, seen)
+	} else if trail(r.Trail).tombstone() == 0 {
+		seen.Body = bytes.Clone(r.Body)
+		p.o.cfg.Hooks.Emitted(p.e.edge, seen)
+	}
 }

@@ -42,6 +42,9 @@ pipe; its paths are then relative to the current directory.
 
 A pipeline with tap: jobs runs until Ctrl-C. With --submit it runs one job, prints the result and exits.
 
+With --dry, run reads the first lines of each tap and prints what passes each edge. It stores no position, opens no
+sink and ignores --data-dir. Programs and endpoints are real, so their own side effects happen.
+
 With --join, only taps, sinks and Go roles run here. All other roles run on the nodes of a cluster that were started
 with --allow-exec, and their programs and files are sent there. Such a run keeps no --data-dir.`,
 		Example:           "  weir run examples/gosrc/weir.yaml --set src=$(go env GOROOT)/src",
@@ -49,15 +52,23 @@ with --allow-exec, and their programs and files are sent there. Such a run keeps
 		ValidArgsFunction: completeFile,
 	}
 	var machines joinConfig
+	var dry dryFlags
 	cfg.addFlags(cmd)
+	dry.add(cmd)
 	machines.addJoin(cmd.Flags())
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		cfg.File = args[0]
+		if err := dry.check(cmd); err != nil {
+			return err
+		}
 		if machines.elsewhere() != "" {
 			return runElsewhere(cmd.Context(), cfg, machines, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		}
 		if _, err := givenSecret(machines.SecretFD); err != nil { // no program shall find it
 			return err
+		}
+		if dry.on {
+			return dry.run(cmd.Context(), cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		}
 		return runFile(cmd.Context(), cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
 	})

@@ -100,6 +100,7 @@ type ReaderAbilities struct {
 	Acks   stream.AckedReader  // It is told up to which position all records are acked.
 	Ledger stream.LedgerReader // It knows what it has read, which the next generation leaves out.
 	Files  FileCounter         // It counts files for status.
+	Browse func()              // It is told, before the first Next, that no record will be acked, so it must not wait for that.
 }
 
 // FileCounter may be implemented by the reader of a [stream.RereadTap].
@@ -114,6 +115,9 @@ func ReaderAbilitiesOf(r stream.Reader) ReaderAbilities {
 	can.Acks, _ = r.(stream.AckedReader)
 	can.Ledger, _ = r.(stream.LedgerReader)
 	can.Files, _ = r.(FileCounter)
+	if b, ok := r.(interface{ Browse() }); ok {
+		can.Browse = b.Browse
+	}
 	return can
 }
 

@@ -358,6 +358,9 @@ func (r *reader) Acked(at stream.Position) {
 	}
 }
 
+// Browse lets the generation end without acks.
+func (r *reader) Browse() { wait.Raise(r.left) }
+
 // Ledger implements stream.LedgerReader.
 func (r *reader) Ledger(ctx context.Context, at stream.Position, _ bool) ([]byte, error) {
 	return r.tap.Ledger(ctx, "", nil, at)

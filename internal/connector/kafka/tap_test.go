@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
 
+	"weir/internal/connector"
 	"weir/stream"
 )
 
@@ -163,6 +164,8 @@ func TestLongGapEndsTheGeneration(t *testing.T) {
 	cancel()
 	_, _, err := r.Next(ended)
 	equal(t, "before all is acked", err, context.Canceled)
+	connector.ReaderAbilitiesOf(r).Browse()
+	equal(t, "in a dry run", next(t, r, 1).err, error(leftError{far}))
 	r.(stream.AckedReader).Acked(last)
 	equal(t, "after that", next(t, r, 1).err, error(leftError{far}))
 	_, err = tap.Open(t.Context(), "t/0", last)

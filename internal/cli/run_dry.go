@@ -1,0 +1,65 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+
+	"github.com/spf13/cobra"
+
+	"weir/internal/base/exit"
+	"weir/internal/base/platform"
+	"weir/internal/base/terminal"
+	"weir/internal/run/dry"
+)
+
+// dryFlags are the flags of a dry run.
+type dryFlags struct {
+	on    bool
+	limit int
+}
+
+func (d *dryFlags) add(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&d.on, "dry", false, "show the first records on each edge; store no position and write to no sink")
+	cmd.Flags().IntVar(&d.limit, "limit", 10, "with --dry, read `NUMBER` lines of each tap")
+}
+
+func (d *dryFlags) check(cmd *cobra.Command) error {
+	if !d.on && cmd.Flags().Changed("limit") {
+		return exit.Errorf(exit.Usage, "--limit is for a dry run: add --dry")
+	}
+	if d.limit < 1 || d.limit > dry.LimitMax {
+		return exit.Errorf(exit.Usage, "--limit %d: choose 1 to %d", d.limit, dry.LimitMax)
+	}
+	for _, flag := range []string{"join", "on", "submit", "replay-dead", "http", "json"} {
+		if d.on && cmd.Flags().Changed(flag) {
+			return exit.Errorf(exit.Usage, "--dry does not go with --%s: leave one out", flag)
+		}
+	}
+	return nil
+}
+
+// run makes a dry run, and prints its report.
+func (d *dryFlags) run(ctx context.Context, cfg runConfig, stdout, stderr io.Writer) error {
+	f, err := loadOnce(cfg.File, cfg.Set, stderr)
+	if err != nil {
+		return err
+	}
+	f.OnOneNode(platform.CPUs())
+	ctx, stop := drainOnSignal(ctx, false, func() {})
+	defer stop()
+	log := slog.New(logHandler(terminal.NewConsole(stderr), cfg.LogLevel))
+	report, err := dry.Run(ctx, f, dry.Config{Limit: d.limit, Memory: int64(cfg.Memory), Funcs: cfg.Funcs, Log: log})
+	if report == nil {
+		return err
+	}
+	_, unwritten := io.WriteString(stdout, report.String())
+	if cfg.DataDir != "" {
+		fmt.Fprintf(stderr, "weir: a dry run does not open --data-dir %s, so it may show records that earlier runs have read\n", cfg.DataDir)
+	} else if failed := report.Failed(); err == nil && len(failed) > 0 {
+		err = exit.Errorf(exit.Data, "role %s cannot process some records, which would stop a run without --data-dir", failed[0])
+	}
+	return cmp.Or(err, unwritten)
+}

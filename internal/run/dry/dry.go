@@ -1,0 +1,156 @@
+// Package dry is `weir run --dry`. It reads a sample of each tap, runs the pipeline on the samples, and notes what passes each edge.
+//
+// No node gets a real tap, so no record is acked to one, and no position is stored or committed. No sink is opened. The node keeps its
+// files in a temporary directory. Steps, programs and endpoints are real.
+package dry
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"os"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"weir/internal/base/exit"
+	"weir/internal/connector"
+	"weir/internal/connector/kinds"
+	"weir/internal/run/local"
+	"weir/node"
+	"weir/node/api"
+	"weir/node/spec"
+)
+
+const (
+	// LimitMax is the highest Config.Limit. With lineBytesMax, the report of an edge has at most 40 MiB.
+	LimitMax = 10_000
+	// retryWait is how long a role may retry while no record moves. A real run would wait for ever.
+	retryWait = 15 * time.Second
+)
+
+// Config says how a dry run goes.
+type Config struct {
+	Limit  int   // lines that are read of each tap, and shown of each edge
+	Memory int64 // bytes of the node, and of each sample
+	Funcs  node.Funcs
+	Log    *slog.Logger
+}
+
+// Run makes a dry run of a file that fits one node. If the pipeline fails or ctx ends it, the report has what had passed until then.
+// There is no report if the pipeline has not started.
+func Run(ctx context.Context, f *spec.File, cfg Config) (*Report, error) {
+	for _, name := range f.Pipeline.Graph.Roles() {
+		if what := consumed(kinds.OfTap(f.Roles[name].Tap)); what != "" {
+			return nil, exit.Errorf(exit.Usage, "--dry: role %s cannot read %s without consuming them: try the pipeline with weir test", name, what)
+		}
+	}
+	dir, err := os.MkdirTemp("", "weir-dry-")
+	if err != nil {
+		return nil, exit.Errorf(exit.Disk, "--dry: %w", err)
+	}
+	defer os.RemoveAll(dir)
+	if at, err := os.Stdin.Seek(0, io.SeekCurrent); err == nil {
+		defer os.Stdin.Seek(at, io.SeekStart) // The next command of a script may read the same file.
+	}
+	report := newReport(f, cfg.Limit)
+	own := local.Config(f.Pipeline, node.Config{ID: "run", DataDir: dir, DeadLetters: true, Memory: cfg.Memory, Log: cfg.Log, Hooks: report.hooks()})
+	own.Roles, err = assemble(f, node.AssembleOptions{Node: own.ID, DataDir: dir, Memory: cfg.Memory, Log: cfg.Log, Funcs: cfg.Funcs})
+	if err != nil {
+		return nil, err
+	}
+	if report.samples, err = replaceTaps(ctx, f, own.Roles, cfg); err != nil {
+		return nil, err
+	}
+	n, err := node.New(own)
+	if err != nil {
+		return nil, err
+	}
+	return report, finish(ctx, n, f.Pipeline.Name, report)
+}
+
+// consumed names the input of a tap if a real run could not get it after a dry one. Stdin and a program's output belong to one command anyway.
+func consumed(t connector.TapTraits) string {
+	info, err := os.Stat(t.File)
+	switch {
+	case t.Listens:
+		return "the requests of its clients"
+	case t.Jobs != nil:
+		return "jobs"
+	case t.Unserved:
+		return "the lines of weir put"
+	case err == nil && info.Mode()&fs.ModeNamedPipe != 0:
+		return "the lines of the pipe " + t.File
+	}
+	return ""
+}
+
+// assemble makes all roles, with sinks that discard. The other roles see the real sinks, since those decide how records are cut, and which
+// files are no input.
+func assemble(f *spec.File, opt node.AssembleOptions) (roles []node.Role, _ error) {
+	harmless := *f
+	harmless.Roles = maps.Clone(f.Roles)
+	for _, name := range f.Pipeline.Graph.Roles() {
+		from := f
+		if r := f.Roles[name]; r.Sink != nil {
+			r.Sink = &spec.Sink{Discard: true}
+			harmless.Roles[name] = r
+			from = &harmless
+		}
+		role, err := node.Assemble(from, name, opt)
+		if err != nil {
+			return nil, err
+		}
+		roles = append(roles, role)
+	}
+	return roles, nil
+}
+
+// replaceTaps reads all taps at the same time, and puts their samples in their place.
+func replaceTaps(ctx context.Context, f *spec.File, roles []node.Role, cfg Config) (samples []*sample, _ error) {
+	g, ctx := errgroup.WithContext(ctx)
+	for i, role := range roles {
+		r := f.Roles[role.Name]
+		if r.Tap == nil {
+			continue
+		}
+		s := &sample{role: role.Name, tap: role.Tap, traits: kinds.OfTap(r.Tap), blocks: r.Records == "block"}
+		samples = append(samples, s)
+		roles[i].Tap = s
+		roles[i].Cut = nil
+		g.Go(func() error { // ended by ctx
+			err := s.fill(ctx, cfg)
+			if err != nil && ctx.Err() == nil {
+				err = fmt.Errorf("role %s: %w", role.Name, err)
+			}
+			return err
+		})
+	}
+	return samples, g.Wait()
+}
+
+// finish runs the node until its pipeline has ended. Otherwise it kills the node, since nothing in flight is worth a drain.
+func finish(ctx context.Context, n *node.Node, pipeline string, report *Report) error {
+	running, kill := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer kill(nil)
+	defer context.AfterFunc(ctx, func() { kill(node.ErrKilled) })()
+	var stuck error
+	moved := time.Now()
+	err := node.RunToEnd(running, n, pipeline, local.EndEvery, func(st api.Status) error {
+		retries := len(st.Pipelines) > 0 && strings.Contains(st.Pipelines[0].Reason, " tries again: ")
+		if report.moved.Swap(false) || !retries {
+			moved = time.Now()
+		} else if time.Since(moved) > retryWait {
+			stuck = exit.With(exit.Unreachable, errors.New(st.Pipelines[0].Reason))
+			kill(node.ErrKilled)
+		}
+		return nil
+	})
+	return cmp.Or(context.Cause(ctx), stuck, err)
+}
