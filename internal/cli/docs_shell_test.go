@@ -46,7 +46,9 @@ func TestDocsShell(t *testing.T) {
 		case "cookbook.md":
 			for _, recipe := range strings.Split(page, "\n## ") {
 				if title, _, _ := strings.Cut(recipe, "\n"); len(snippetsOf(recipe)) > 0 {
-					t.Run(name+"/"+title, func(t *testing.T) { pasteTogether(t, snippetsOf(recipe)) })
+					t.Run(name+"/"+title, func(t *testing.T) {
+						pasteTogether(t, append(snippetsOf(recipe), snippet{script: "weir test *.yaml\n"}))
+					})
 				}
 			}
 		default:

@@ -47,3 +47,10 @@ func TestExamples(t *testing.T) {
 		})
 	}
 }
+
+// TestCasesOfExamples runs weir test on a copy of each example's pipeline. That fails for a pipeline without cases.
+func TestCasesOfExamples(t *testing.T) {
+	tier.In(t, tier.E2E)
+	tier.Need(t, "factor", "jq", "perl", "python3", "shuf")
+	pasteApart(t, []snippet{{script: "weir test $(grep -l '^pipeline:' examples/*/*.yaml)\n"}})
+}

@@ -1,0 +1,7 @@
+tests:
+  - name: only the second answer becomes a row
+    input: {parser: ['{"id":7}']}
+    mock:
+      facebook: {reply: '{"id":7,"fb":"f7"}'}
+      twitter:  {reply: '{"id":7,"fb":"f7","tw":"t7"}'}
+    expect: {db: ['{"id":7,"fb":"f7","tw":"t7"}']}
