@@ -163,7 +163,12 @@ type Shape struct {
 
 // ParseScenario reads a scenario's text.
 func ParseScenario(name, text string, shape Shape) (Scenario, error) {
-	p := parser{s: Scenario{Name: name, Rate: rateDefault, Length: lengthDefault}, bare: -1, nodes: shape.Nodes}
+	return parseScenario(name, text, shape, false)
+}
+
+// parseScenario is ParseScenario. With shares, the nodes share the roles however many they are.
+func parseScenario(name, text string, shape Shape, shares bool) (Scenario, error) {
+	p := parser{shares: shares, s: Scenario{Name: name, Rate: rateDefault, Length: lengthDefault}, bare: -1, nodes: shape.Nodes}
 	if shape.Real != nil {
 		p.s.Real = shape.Real
 		p.s.Rate = shape.Real.Rate()
@@ -180,7 +185,8 @@ type parser struct {
 	s        Scenario
 	line     int // of the statement that is read; 0 = none
 	nodes    int
-	bare     int  // nodes without a role; -1 = the text does not say
+	bare     int // nodes without a role; -1 = the text does not say
+	shares   bool
 	diskless bool // the text says "disks off"
 	given    map[string]load.Role
 	steps    []statement // read when all names are known
@@ -327,6 +333,10 @@ func (p *parser) cluster(shape Shape) error {
 
 // count decides how many nodes each role has. If there are too few for that, they share the roles.
 func (p *parser) count() {
+	if p.shares {
+		p.s.share(cmp.Or(p.nodes, failureNodesDefault))
+		return
+	}
 	fixed, open := 0, 0
 	for _, r := range p.s.Roles {
 		fixed += r.Nodes

@@ -5,6 +5,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"os"
 	"os/exec"
@@ -41,7 +42,8 @@ type started struct {
 	role  string     // or several, with spaces; "" = none
 	seeds []*started // to join; none: it makes the cluster
 	addr  string
-	flags []string  // besides the usual ones
+	flags []string // besides the usual ones
+	stdin io.Reader
 	cmd   *exec.Cmd // nil: nobody there
 }
 
@@ -100,6 +102,7 @@ func (n *started) start() {
 	}
 	defer log.Close() // the process has its own
 	n.cmd.Dir, n.cmd.Stderr = h.dir, log
+	n.cmd.Stdin = n.stdin
 	n.cmd.Env = slices.Concat(os.Environ(), h.env, []string{secretEnv + "=" + h.secret})
 	if err := n.cmd.Start(); err != nil {
 		h.t.Fatal(err)

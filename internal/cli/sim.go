@@ -45,6 +45,7 @@ type simConfig struct {
 	Chaos    string
 	Seeds    seedRange
 	Nodes    int
+	WhatIf   bool
 	Check    bool
 	Realtime bool
 	Print    bool
@@ -91,6 +92,7 @@ the faults and the fate of each packet, but not Go's scheduler, so a failing see
 	flags.BoolVar(&cfg.JSON, "json", false, "print the figures as one JSON object, the last line of stdout")
 	addSimFiles(cmd, &cfg)
 	addSimInput(cmd, &cfg)
+	addWhatIf(cmd, &cfg)
 	addLogLevel(cmd, &cfg.LogLevel)
 	completeFlag(cmd, "scenario", scenarioNames()...)
 	completeFlag(cmd, "chaos", string(sim.LevelLow), string(sim.LevelMedium), string(sim.LevelHigh))
@@ -107,6 +109,9 @@ the faults and the fate of each packet, but not Go's scheduler, so a failing see
 		}
 		if flags.Changed("seed") {
 			cfg.Seeds = seedRange{seed, seed}
+		}
+		if cfg.WhatIf {
+			return whatIf(cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		}
 		return simulate(cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
 	})
