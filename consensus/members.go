@@ -57,7 +57,7 @@ func (c *Consensus) AddVoters(ctx context.Context, nodes []topology.NodeID, prev
 		return "", fmt.Errorf("add voters: %w", err)
 	}
 	for _, id := range ids {
-		if prev, err = c.await(ctx, v.raft.AddNonvoter(id, raft.ServerAddress(id), prev, changeWait)); err != nil {
+		if prev, err = c.await(ctx, v, v.raft.AddNonvoter(id, raft.ServerAddress(id), prev, changeWait)); err != nil {
 			return "", fmt.Errorf("add voter %s: teach it: %w", id, err)
 		}
 	}
@@ -86,15 +86,15 @@ func (c *Consensus) promote(ctx context.Context, v *voter, id raft.ServerID, pre
 	}
 	f := v.raft.AddVoter(id, raft.ServerAddress(id), prev, changeWait)
 	defer time.AfterFunc(changeWait, func() { v.raft.Barrier(0) }).Stop()
-	if f.Error() == nil && tried { // await reports the errors
-		_ = v.raft.Barrier(0).Error() // raft may have committed the vote by the old quorum, as a single voter always does
+	if v.resultOf(f) == nil && tried { // await reports the errors
+		_ = v.resultOf(v.raft.Barrier(0)) // raft may have committed the vote by the old quorum, as a single voter always does
 	}
 	if !v.trans.trial.pass() {
 		// No other change may follow acks in the server's name. So this one has no time limit, and fails only with the term.
-		_, err := c.await(ctx, v.raft.RemoveServer(id, 0, 0))
+		_, err := c.await(ctx, v, v.raft.RemoveServer(id, 0, 0))
 		return 0, errors.Join(errFailedTrial, err)
 	}
-	return c.await(ctx, f)
+	return c.await(ctx, v, f)
 }
 
 // dropLearners removes servers without a vote that never became voters, except those in keep. It returns the new
@@ -109,7 +109,7 @@ func (c *Consensus) dropLearners(ctx context.Context, v *voter, keep []raft.Serv
 			continue
 		}
 		var err error
-		if prev, err = c.await(ctx, v.raft.RemoveServer(s.ID, prev, changeWait)); err != nil {
+		if prev, err = c.await(ctx, v, v.raft.RemoveServer(s.ID, prev, changeWait)); err != nil {
 			return 0, fmt.Errorf("forget %s, which did not catch up: %w", s.ID, err)
 		}
 	}
@@ -117,8 +117,8 @@ func (c *Consensus) dropLearners(ctx context.Context, v *voter, keep []raft.Serv
 }
 
 // await waits until State has a change of servers, and returns its index.
-func (c *Consensus) await(ctx context.Context, f raft.IndexFuture) (uint64, error) {
-	if err := f.Error(); err != nil {
+func (c *Consensus) await(ctx context.Context, v *voter, f raft.IndexFuture) (uint64, error) {
+	if err := v.resultOf(f); err != nil {
 		return 0, err
 	}
 	_, err := c.Wait(ctx, f.Index()-1)
@@ -154,7 +154,7 @@ func (c *Consensus) RemoveVoter(ctx context.Context, id topology.NodeID, prev ui
 	if !ok {
 		return fmt.Errorf("remove voter %s: it does not vote", id)
 	}
-	if _, err := c.await(ctx, v.raft.RemoveServer(raft.ServerID(s), prev, changeWait)); err != nil {
+	if _, err := c.await(ctx, v, v.raft.RemoveServer(raft.ServerID(s), prev, changeWait)); err != nil {
 		return fmt.Errorf("remove voter %s: %w", s, err)
 	}
 	return nil

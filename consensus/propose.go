@@ -169,7 +169,7 @@ func (c *Consensus) proposeHere(b []byte) error {
 		return ErrNotLeader
 	}
 	f := v.raft.Apply(b, callWait)
-	switch err := f.Error(); {
+	switch err := v.resultOf(f); {
 	case err == nil:
 		if refused, _ := f.Response().(error); refused != nil {
 			return Refusal(refused.Error())

@@ -39,7 +39,8 @@ type voter struct {
 	turn  turn // held while a call changes the log
 	since time.Time
 
-	writes *meter // of its own log
+	writes  *meter        // of its own log
+	stopped chan struct{} // It is closed when raft has ended.
 
 	timeout      time.Duration // raft's heartbeat and election timeout now
 	listed       bool          // it was in the list of voters before
@@ -73,7 +74,8 @@ func (c *Consensus) newVoter(ctx context.Context, k storage, bootstrap bool) (*v
 		return nil, fmt.Errorf("start raft as %s: %w", k.id, err)
 	}
 	v := &voter{
-		id: k.id, raft: r, fsm: f, logs: k.logs, snaps: k.snaps, trans: trans, turn: make(turn, 1),
+		stopped: make(chan struct{}),
+		id:      k.id, raft: r, fsm: f, logs: k.logs, snaps: k.snaps, trans: trans, turn: make(turn, 1),
 		since: time.Now(), timeout: electionTimeout, writes: logs.meter,
 	}
 	v.listed = old && v.votes()
@@ -187,6 +189,7 @@ func (v *voter) close() error {
 		v.raft.LeadershipTransfer().Error() // after an error the others elect a leader
 	}
 	v.trans.Close()
+	defer close(v.stopped)
 	if err := v.raft.Shutdown().Error(); err != nil {
 		return fmt.Errorf("stop raft as %s: %w", v.id, err)
 	}
