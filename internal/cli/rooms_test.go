@@ -80,7 +80,7 @@ sim/load                         <- topology, stream, node, node/dead, node/sink
 internal/run/model               <- topology, stream, node, node/spec, node/whole, internal/connector, internal/connector/kinds, internal/run/cases, sim/fault, sim/check, sim/load
 sim                              <- internal/run/model, topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load
 internal/run/supervisor          <- node, node/api, node/spec, internal/connector/kinds
-internal/cli/simpage             <- node/page, sim, sim/check
+internal/cli/simpage             <- internal/run/model, node/page, sim, sim/check
 internal/cli/benchmark           <- topology, node, node/api, node/bench
 internal/cli                     <- topology, internal/cli/*, internal/run/*, internal/connector, internal/connector/kinds, node, node/*, sim, sim/check
 cmd/weir, cmd/node               <- internal/cli

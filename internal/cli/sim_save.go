@@ -5,10 +5,13 @@ import (
 	"cmp"
 	"compress/gzip"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -26,6 +29,11 @@ func addSimFiles(cmd *cobra.Command, cfg *simConfig) {
 
 // checkSimFiles refuses, before the run, a file that could not be written or would replace an input.
 func checkSimFiles(cfg simConfig) error {
+	inputs := []string{cfg.File, cfg.Scenario}
+	for _, input := range cfg.Inputs {
+		_, ofTap, _ := strings.Cut(input, "=")
+		inputs = append(inputs, input, ofTap)
+	}
 	for _, out := range []struct{ flag, path string }{{"--html", cfg.HTML}, {"--history", cfg.History}} {
 		var problem string
 		switch ext := filepath.Ext(out.path); {
@@ -37,7 +45,7 @@ func checkSimFiles(cfg simConfig) error {
 			problem = "name a file"
 		case !isDirectory(filepath.Dir(out.path)):
 			problem = "create its directory first"
-		case ext == ".yaml" || ext == ".yml" || namesFile(out.path, cfg.File, cfg.Scenario):
+		case ext == ".yaml" || ext == ".yml" || namesFile(out.path, inputs):
 			problem = "that would replace an input; name the file to write"
 		case filepath.Clean(cfg.HTML) == filepath.Clean(cfg.History):
 			problem = "give --history another file"
@@ -55,7 +63,7 @@ func isDirectory(path string) bool {
 }
 
 // namesFile reports whether path and one of the others are the same existing file.
-func namesFile(path string, others ...string) bool {
+func namesFile(path string, others []string) bool {
 	info, _ := os.Stat(path) // Without one, SameFile is false.
 	for _, other := range others {
 		if its, _ := os.Stat(other); os.SameFile(info, its) {
@@ -75,6 +83,9 @@ type simSaved struct {
 // save writes a run's files. Those of the flags get the first run that violates a guarantee, or else the first run. Every violation is
 // saved, since its seed may not fail again: in a temporary directory, if there is no file for it or that cannot be written.
 func (r *simReport) save(s sim.Scenario, res *sim.Result) {
+	if errors.Is(res.Err, sim.ErrUndisturbed) { // The pipeline fails without any fault.
+		return
+	}
 	asked := !r.saved.run || !res.Held() && !r.saved.violation
 	ext := ".jsonl"
 	if r.saved.violation {
@@ -82,7 +93,7 @@ func (r *simReport) save(s sim.Scenario, res *sim.Result) {
 	}
 	r.saved.run = true
 	r.saved.violation = r.saved.violation || !res.Held()
-	page := simpage.Run{Scenario: s.Name, About: s.About, Command: r.command(res.Seed), Result: res}
+	page := simpage.Run{Scenario: s.Name, About: s.About, Command: r.command(res.Seed), Notes: r.sum.Model, Placement: s.Placement(), Result: res}
 	for _, file := range []struct {
 		what, path, ext string
 		write           func(io.Writer) error
@@ -152,9 +163,10 @@ func writeHistory(w io.Writer, res *sim.Result) (err error) {
 		now = e.Seconds
 		err = cmp.Or(err, lines.Encode(e))
 	}
-	left := res.Violations
+	left := slices.Clone(res.Violations)
+	slices.SortStableFunc(left, func(a, b check.Violation) int { return cmp.Compare(a.At, b.At) })
 	for e := range cmp.Or(res.History, new(check.History)).Entries {
-		for ; len(left) > 0 && left[0].At.Seconds() < e.Seconds; left = left[1:] {
+		for ; len(left) > 0 && left[0].Entry().Seconds < e.Seconds; left = left[1:] {
 			write(left[0].Entry())
 		}
 		write(e)

@@ -15,6 +15,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"weir/internal/base/terminal"
+	"weir/internal/run/model"
 	"weir/internal/tier"
 	"weir/sim"
 	"weir/sim/check"
@@ -133,8 +134,14 @@ func TestSimPage(t *testing.T) {
 	counts(".path circle", 2)
 	page.click("button", "Show on the timeline")
 	page.shows(".range", "0.9 s to 2.1 s")
-	counts(".lane:not(.thin)", 2)
+	counts(".lane:not(.thin)", 7) // every fiftieth, and the node of the violation
 	page.click("button", "Expand all")
 	counts(".lane:not(.thin)", 300)
 	page.until(`performance.getEntriesByType("resource").length === 0`)
+
+	finding := model.Finding{Counts: model.Counts{Lost: 3}, Text: "role in reads stdin", Example: markup, Remedy: "read a file"}
+	page.do(chromedp.Navigate(urlOf(&sim.Result{Outcome: &model.Outcome{Findings: []model.Finding{finding}}})))
+	page.shows(".verdict", "allowed")
+	page.shows(".banner", "3 lines lost: role in reads stdin")
+	page.shows(".banner code", markup)
 }

@@ -3,6 +3,7 @@ package check
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"weir/topology"
 )
@@ -45,12 +46,15 @@ func (h *History) Entries(yield func(Entry) bool) {
 }
 
 func (h *History) entry(e *Event) Entry {
-	entry := Entry{Seconds: e.At.Seconds(), Kind: kindNames[e.Kind], Node: e.Node, Text: fmt.Sprintf(verbsOf[e.Kind], h.values(e)...)}
+	entry := Entry{Seconds: seconds(e.At), Kind: kindNames[e.Kind], Node: e.Node, Text: fmt.Sprintf(verbsOf[e.Kind], h.values(e)...)}
 	if e.hasRecord() {
 		entry.Record = recordName(e.Record)
 	}
 	return entry
 }
+
+// seconds rounds only once. Duration.Seconds would turn 1.39125 s into 1.3912499999999999.
+func seconds(d time.Duration) float64 { return float64(d) / float64(time.Second) }
 
 // hasRecord reports whether the event happened to the record that its field Record names.
 func (e *Event) hasRecord() bool {
@@ -64,7 +68,7 @@ func (e *Event) hasRecord() bool {
 
 // Entry returns the violation as a line of a saved history.
 func (v *Violation) Entry() Entry {
-	entry := Entry{Seconds: v.At.Seconds(), Kind: "violation", Text: v.Rule + ": " + v.Text}
+	entry := Entry{Seconds: seconds(v.At), Kind: "violation", Text: v.Rule + ": " + v.Text}
 	if v.subject.record != nil {
 		entry.Record = recordName(*v.subject.record)
 	}

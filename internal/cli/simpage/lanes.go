@@ -105,6 +105,17 @@ func lanes(a axis, events []*check.Event, faults []sim.Span) (all []*lane) {
 	return all
 }
 
+// rolesOf returns the roles of each node, from lines such as "node a roles log fields".
+func rolesOf(placement string) map[string]string {
+	roles := make(map[string]string)
+	for line := range strings.Lines(placement) {
+		if words := strings.Fields(line); len(words) > 3 {
+			roles[words[1]] = strings.Join(words[3:], ", ")
+		}
+	}
+	return roles
+}
+
 // leaders returns the terms. One ends with the next election, with its node, or at the first sample without a leader.
 func leaders(a axis, events []*check.Event, samples []sim.Sample) (terms []*span) {
 	last := new(span)

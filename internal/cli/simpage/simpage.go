@@ -25,9 +25,10 @@ type Run struct {
 	Scenario string   `json:"scenario"`
 	About    string   `json:"about"`
 	Command  string   `json:"command"` // that runs it again
-	Notes    []string `json:"notes"`   // sentences below the verdict
+	Notes    []string `json:"notes"`   // which roles were real, and which were modelled
 
-	Result *sim.Result `json:"-"`
+	Placement string      `json:"-"` // as Scenario.Placement returns it
+	Result    *sim.Result `json:"-"`
 }
 
 // frame takes the hash of the import map, the title, the style, the import map, the run and the licences.

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/run/model"
 	"weir/sim"
 	"weir/sim/check"
 )
@@ -19,7 +20,8 @@ const (
 type view struct {
 	Run
 	Seed       uint64           `json:"seed,string"` // JavaScript's numbers have only 53 bits.
-	Held       bool             `json:"held"`
+	Verdict    string           `json:"verdict"`
+	Outcome    *model.Outcome   `json:"outcome"` // nil = the work was synthetic
 	Error      string           `json:"error"`
 	Tally      check.Tally      `json:"tally"`
 	Properties []check.Property `json:"properties,omitempty"`
@@ -34,6 +36,8 @@ type view struct {
 	Faults  []*span   `json:"faults,omitempty"`
 	Leaders []*span   `json:"leaders,omitempty"`
 	Lanes   []*lane   `json:"lanes,omitempty"`
+
+	Roles map[string]string `json:"roles"` // by node
 }
 
 type violation struct {
@@ -43,7 +47,10 @@ type violation struct {
 
 func viewOf(run Run) *view {
 	res := run.Result
-	v := &view{Run: run, Seed: res.Seed, Held: res.Held(), Tally: res.Tally, Properties: res.Properties}
+	v := &view{Run: run, Seed: res.Seed, Verdict: res.Verdict(), Outcome: res.Outcome, Tally: res.Tally, Properties: res.Properties}
+	if res.Outcome == nil && res.Held() {
+		v.Verdict = "held"
+	}
 	if res.Err != nil {
 		v.Error = res.Err.Error()
 	}
@@ -59,6 +66,7 @@ func viewOf(run Run) *view {
 	v.Median, v.Slowest = latency(a, events)
 	v.Leaders = leaders(a, events, res.Timeline.Samples)
 	v.Lanes = lanes(a, events, res.Timeline.Faults)
+	v.Roles = rolesOf(run.Placement)
 	for _, f := range res.Timeline.Faults {
 		v.Faults = append(v.Faults, &span{From: f.From.Seconds(), To: f.To.Seconds(), Kind: "fault", Text: f.Text, Of: f.Step})
 	}

@@ -49,6 +49,7 @@ func TestView(t *testing.T) {
 		{"a kill ends a freeze", v.Lanes[0].Spans,
 			`[{"from":0.2,"to":0.3,"kind":"fault","text":"frozen"},{"from":0.3,"to":0.6,"kind":"down","text":"killed"}]`},
 		{"a partition, and no kill at the end", v.Lanes[1].Spans, `[{"from":0.9,"to":1,"kind":"fault","text":"partition"}]`},
+		{"roles", rolesOf("node a roles log fields\nnode b\n"), `{"a":"log, fields"}`},
 		{"a leader dies", v.Leaders[0].To, `0.3`},
 		{"a leader steps down", v.Leaders[1].To, `1`},
 	} {

@@ -103,7 +103,7 @@ export function Axis({ children }) {
         <div class="track scale">${ticks().map((t) => html`<time style=${{ left: `${x(t)}%` }}>${seconds(t)}</time>`)}</div>
       </div>
       ${children}
-      <div class="over front">${visible(violated) && html`<i class="moment" style=${between(violated, violated)} />`}<${Pointer} /></div>
+      <div class="over">${visible(violated) && html`<i class="moment" style=${between(violated, violated)} />`}<${Pointer} /></div>
     </div>
   </section>`;
 }

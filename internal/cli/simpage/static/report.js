@@ -2,14 +2,26 @@
 import { Axis, chosen, run, seconds, show } from "axis.js";
 import { duration, exact, html, plural } from "html.js";
 import { render } from "preact.js";
-import { Charts, Faults, Lanes, Leaders } from "rows.js";
+import { Charts, Faults, isMove, Lanes, Leaders } from "rows.js";
 
 function Totals() {
   const { Read, Acked, Lost, Duplicates, Letters } = run.tally;
-  const totals = { "Records read": Read, Acked, Lost, "Written twice": Duplicates, "Dead letters": Letters, Elections: run.leaders.length };
+  const totals = run.outcome
+    ? { "Lines read": Read, Lost, Repeated: Duplicates, Changed: run.outcome.changed, Waiting: run.outcome.waiting, "Dead letters": Letters }
+    : { "Records read": Read, Acked, Lost, "Written twice": Duplicates, "Dead letters": Letters };
   return html`<dl class="totals">
     ${Object.entries(totals).map(([name, n]) => html`<div><dt>${name}</dt><dd><b class=${name === "Lost" && n ? "bad" : ""}>${exact(n)}</b></dd></div>`)}
   </dl>`;
+}
+
+// Finding is a difference from the undisturbed run that the pipeline's own settings allow.
+function Finding({ cause, example, remedy, ...counts }) {
+  const costs = ["lost", "repeated", "changed", "waiting"].filter((what) => counts[what]).map((what) => `${plural(counts[what], "line")} ${what}`);
+  return html`<div class="banner">
+    <p>${costs.length > 0 && html`<b>${costs.join(", ")}: </b>`}${cause}</p>
+    ${example && html`<code>${example}</code>`}
+    <p><b>Remedy:</b> ${remedy}</p>
+  </div>`;
 }
 
 function Violation() {
@@ -17,8 +29,7 @@ function Violation() {
   const title = record ? `Path of record ${record}` : "Events before it";
   const choose = (event) => (chosen.value = run.violations[event.target.selectedIndex]);
   function zoom() {
-    // Files and dead letters are read at the end of the run, long after the record has moved.
-    const moves = path.filter((e) => (record ? e.record && e.kind !== "stored" && e.kind !== "kept" : true));
+    const moves = record ? path.filter(isMove) : path;
     show(moves[0]?.seconds ?? time, moves.at(-1)?.seconds ?? time, 0.1);
     document.querySelector(".lanes").scrollIntoView({ block: "nearest" });
   }
@@ -52,19 +63,20 @@ function Report() {
   const checked = run.properties.filter((p) => p.checks || p.violations).sort((a, b) => b.violations - a.violations);
   const others = run.properties.filter((p) => !checked.includes(p));
   return html`<header class="top"><h1>weir sim: ${run.scenario}</h1>
-      <b class="verdict state ${run.held ? "done" : "failed"}">${run.held ? "held" : "violated"}</b>
+      <b class="verdict state ${{ violated: "failed", allowed: "behind" }[run.verdict] ?? "done"}">${run.verdict}</b>
       <p>seed ${run.seed} · ${plural(run.lanes.length, "node")} · ${duration(run.end)}</p>
       <code>${run.command}</code>
     </header>
     <main>
-      <section aria-label="Summary"><p>${run.about}</p><${Totals} />
+      <section aria-label="Summary"><p>${run.about}</p>${checked.length > 0 && html`<${Totals} />`}
+        ${run.outcome?.Findings?.map((f) => html`<${Finding} ...${f} />`)}
         ${run.notes?.length > 0 && html`<p class="why">${run.notes.map((note) => html`<span>${note}</span>`)}</p>`}
         ${run.error && html`<h2 class="bad">The run broke</h2><pre tabindex="0">${run.error}</pre>`}
       </section>
       ${run.violations.length > 0 && html`<${Violation} />`}
       <${Axis}><${Charts} /><${Faults} /><${Leaders} /><${Lanes} /><//>
-      <section class="properties"><h2>Properties</h2><${Properties} name="Checked" list=${checked} />
-        ${others.length > 0 && html`<details><summary>${others.length} more did not apply to this run</summary>
+      <section class="properties" hidden=${checked.length === 0}><h2>Properties</h2><${Properties} name="Checked" list=${checked} />
+        ${others.length > 0 && html`<details><summary>${others.length} more had no occasion to be checked</summary>
           <${Properties} name="Not checked" list=${others} />
         </details>`}
       </section>

@@ -4,6 +4,7 @@ import { useState } from "hooks.js";
 import { at, bytes, count, duration, html, plural } from "html.js";
 
 const lanesFull = 40; // With more nodes, those without an incident get thin lanes.
+const labelEvery = 50; // One of so many lanes keeps its name anyway.
 const [laneHeight, thinHeight] = [22, 2]; // pixels
 
 const stepOf = (t) => Math.min(Math.floor(t / run.step), run.rate.length - 1);
@@ -30,16 +31,18 @@ function Reading({ values, write }) {
   return html`<b>${write(values[stepOf(pointed.value)])}</b>`;
 }
 
-// Chart draws series from 0 to their highest value in view, or to the ceiling. With a floor, the scale is logarithmic above that.
+// Chart draws series from 0 to their highest value in view, or to the ceiling. With a floor, the scale is logarithmic above that,
+// and 0 is a gap.
 function Chart({ title, series, write, floor, ceiling = Infinity }) {
   const most = Math.max(...series.flatMap((s) => inView(s.values)));
   const top = Math.min(most, ceiling);
   const scale = (v) => (floor ? Math.log1p(v / floor) : v);
+  const height = (v) => (floor && v === 0 ? -1 : (0.78 * scale(v)) / scale(top || 1));
   return html`<div class="row chart">
     <div><h3>${title}</h3>
       ${series.map((s) => html`<p class="key ${s.hue}">${s.name} <${Reading} values=${s.values} write=${write} /></p>`)}
     </div>
-    <div class="track"><${Area} series=${series} height=${(v) => (0.78 * scale(v)) / scale(top || 1)} />
+    <div class="track"><${Area} series=${series} height=${height} />
       <small>${write(top)}${floor && ", log scale"}${top < most && ", peaks cut"}</small>
     </div>
   </div>`;
@@ -50,7 +53,7 @@ export function Charts() {
   return html`
     <${Chart} title="Throughput" write=${(n) => `${count(n)}/s`} ceiling=${3 * median(inView(run.rate))}
       series=${[{ name: "acked", hue: "good", values: run.rate }]} />
-    <${Chart} title="Latency, read to ack" write=${took} floor=${0.001}
+    <${Chart} title="Latency, read to ack" write=${took} floor=${median(run.median) / 2}
       series=${[{ name: "slowest", hue: "blocked", values: run.slowest }, { name: "median", hue: "busy", values: run.median }]} />
     <${Chart} title="Held memory" write=${bytes} series=${[{ name: "all nodes", hue: "busy", values: run.memory }]} />`;
 }
@@ -77,9 +80,12 @@ export function Leaders() {
 // laneOf drops the count of starts from the ID of an event's node.
 const laneOf = (event) => event.node?.split(".")[0];
 
+// isMove reports whether an event is a step of a record. Files and dead letters are only read back at the end of the run.
+export const isMove = (event) => event.record && event.kind !== "stored" && event.kind !== "kept";
+
 // Path joins the events of a record across the lanes, with the numbers that they have in the violation's table.
 function Path({ path, middles }) {
-  const dots = path.map((e, i) => ({ number: i + 1, x: `${x(e.seconds)}%`, y: e.record && middles.get(laneOf(e)) })).filter((d) => d.y);
+  const dots = path.map((e, i) => ({ number: i + 1, x: `${x(e.seconds)}%`, y: isMove(e) && middles.get(laneOf(e)) })).filter((d) => d.y);
   return html`<div class="over path"><svg aria-hidden="true">
     ${dots.slice(1).map((d, i) => html`<line x1=${dots[i].x} y1=${dots[i].y} x2=${d.x} y2=${d.y} />`)}
     ${dots.map((d) => html`<circle cx=${d.x} cy=${d.y} r="8" /><text x=${d.x} y=${d.y}>${d.number}</text>`)}
@@ -91,6 +97,12 @@ const roleOf = (lane) => lane.name.replace(/-\d+$/, "");
 const roles = [...new Set([...run.lanes.filter((l) => l.work.some(Boolean)), ...run.lanes].map(roleOf))];
 const lanes = run.lanes.toSorted((a, b) => roles.indexOf(roleOf(a)) - roles.indexOf(roleOf(b)) || a.name.localeCompare(b.name, "en", { numeric: true }));
 
+// labelOf adds a node's roles to its name, if the scenario has placed them.
+function labelOf(lane) {
+  const placed = run.roles[lane.name];
+  return typeof placed === "string" ? `${lane.name}: ${placed}` : lane.name;
+}
+
 export function Lanes() {
   const [expanded, expand] = useState(lanes.length <= lanesFull);
   const path = chosen.value?.path ?? [];
@@ -99,13 +111,13 @@ export function Lanes() {
   const rows = lanes.map((lane, i) => {
     const spans = [...lane.spans, ...run.leaders.filter((s) => s.of === lane.name)];
     const firstOfRole = i === 0 || roleOf(lane) !== roleOf(lanes[i - 1]);
-    const full = expanded || firstOfRole || spans.length > 0 || path.some((e) => laneOf(e) === lane.name);
+    const full = expanded || firstOfRole || i % labelEvery === 0 || spans.length > 0 || path.some((e) => laneOf(e) === lane.name);
     const height = full ? laneHeight : thinHeight;
     const usual = median(lane.work);
     middles.set(lane.name, top + height / 2);
     top += height;
-    return html`<div class="row lane ${full ? "" : "thin"}" style=${at({ height })} title=${lane.name}><span>${full && lane.name}</span>
-      <div class="track"><${Area} series=${[{ values: lane.work }]} height=${(n) => n / usual / 2} /><${Spans} spans=${spans} /></div>
+    return html`<div class="row lane ${full ? "" : "thin"}" style=${at({ height })} title=${labelOf(lane)}><span>${full && labelOf(lane)}</span>
+      <div class="track"><${Area} series=${[{ values: lane.work }]} height=${(n) => n / usual / (full ? 2 : 1)} /><${Spans} spans=${spans} /></div>
     </div>`;
   });
   return html`<div class="group">
