@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -20,6 +19,8 @@ import (
 const (
 	// statusEvery is how often a run asks whether its pipeline has finished.
 	statusEvery = 500 * time.Millisecond
+	// castCheckAt is when the undisturbed run has read a short sample, and may end early because of its stand-ins.
+	castCheckAt = 2 * time.Second
 	// otherDay is how much later the undisturbed run begins. All fields of its clock differ, which shows a step that reads any of them.
 	otherDay = 400*24*time.Hour + 13*time.Hour + 31*time.Minute + 7*time.Second
 )
@@ -32,7 +33,7 @@ const (
 )
 
 // ErrUndisturbed says that a pipeline cannot be simulated until it is mended.
-var ErrUndisturbed = errors.New("the pipeline does not finish even without faults")
+var ErrUndisturbed = errors.New("the pipeline fails even without faults")
 
 // Verdict judges a run that has an Outcome.
 func (r *Result) Verdict() string {
@@ -88,12 +89,15 @@ func (r *run) playReal(ctx context.Context, d *director) error {
 	c := d.cluster
 	defer c.close()
 	d.plan(d.scenario.Length+statusEvery, func() error { return r.settleReal(ctx, d) })
+	if r.real.cfg.Reference == nil {
+		d.plan(min(castCheckAt, d.scenario.Length), c.world.Miscast)
+	}
 	err := errors.Join(d.run(ctx), c.unrotated())
 	r.conclude(d, c.history)
 	if err != nil {
 		return err
 	}
-	return r.judgeReal(c.history)
+	return r.judgeReal(c)
 }
 
 // settleReal asks for the state of the pipeline until it has ended, or is stuck.
@@ -130,19 +134,24 @@ func (c *cluster) state(ctx context.Context) (p api.Pipeline, led bool) {
 }
 
 // judgeReal compares the sinks with those of the undisturbed run, and checks the links and the log. The nodes still run.
-func (r *run) judgeReal(h *check.History) error {
+func (r *run) judgeReal(c *cluster) error {
 	if r.real.cfg.Reference == nil {
 		if why := r.real.end.Stuck; why != "" {
 			return errors.New(why)
 		}
-		return nil
+		return c.world.Miscast()
 	}
 	j := r.real.world.Judge(r.real.end)
-	violations, properties := check.VerifyNodes(h, check.Expect{Flows: r.cfg.Scenario.flows()}, j.Stuck == "")
 	res := r.result
 	res.Outcome = &j.Outcome
 	res.Tally = j.Tally
-	res.Violations = slices.Concat(j.Violations, violations)
-	res.Properties = slices.Concat(j.Properties, properties)
+	res.Violations = j.Violations
+	res.Properties = j.Properties
+	if c.disks == "" && len(c.members) == 1 && c.bootstrap.boots > 1 {
+		return nil // Each start has rightly begun a new cluster.
+	}
+	violations, properties := check.VerifyNodes(c.history, check.Expect{Flows: r.cfg.Scenario.flows()}, j.Stuck == "")
+	res.Violations = append(res.Violations, violations...)
+	res.Properties = append(res.Properties, properties...)
 	return nil
 }

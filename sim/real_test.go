@@ -148,6 +148,26 @@ func TestRealRefusals(t *testing.T) {
 	}
 }
 
+// TestRealMiscast refuses a run in which a step needs what only the real program prints.
+func TestRealMiscast(t *testing.T) {
+	text := "pipeline: p\ngraph: in -> wrap -> pick -> out\nroles: {in: {tap: stdin}, wrap: {sh: wrap}, pick: {jq: .n}, out: {sink: stdout}}"
+	f, err := spec.Parse("p.yaml", []byte(text), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p, err := model.New(t.Context(), f, model.Options{Samples: map[string][]model.Sample{"in": {{Text: []byte("no JSON")}}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, err := ParseScenario("test", "rate 10", RealShape(p))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := Run(Config{Scenario: s}).Err; !errors.Is(err, ErrUndisturbed) || !strings.Contains(err.Error(), "add --programs") {
+		t.Errorf("got %v, want the remedy", err)
+	}
+}
+
 // TestRealFit fits the built-in and the random scenarios to real roles.
 func TestRealFit(t *testing.T) {
 	s, err := realCase{}.scenario(t)

@@ -81,6 +81,7 @@ func inputSamples(f *spec.File, inputs []string) (map[string][]model.Sample, err
 // countOutcome adds the outcome of a run with real roles to the sum. Findings with one cause become one.
 func (s *simSum) countOutcome(res *sim.Result) {
 	s.Compared += res.Outcome.Compared
+	s.Unused = max(s.Unused, res.Outcome.Unused)
 	s.Changed += res.Outcome.Changed
 	s.Waiting += res.Outcome.Waiting
 	if res.Verdict() == sim.VerdictAllowed {
@@ -103,6 +104,9 @@ func (s *simSum) writeOutcome(w io.Writer) (seeds int) {
 		count(s.Compared), count(s.Lost), count(s.Duplicates), count(s.Changed), count(s.Waiting))
 	if s.Compared == 0 && len(s.FailedSeeds) == 0 {
 		fmt.Fprintln(w, "warning: no line of this input reaches a sink, so the run shows little")
+	}
+	if s.Unused > 0 {
+		fmt.Fprintf(w, "warning: the run has not reached the last %s lines of the sample: raise the scenario's rate or length\n", count(s.Unused))
 	}
 	for _, f := range s.Findings {
 		fmt.Fprintf(w, "  %v\n", f)

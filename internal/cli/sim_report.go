@@ -54,6 +54,7 @@ type simSum struct {
 	Outcome      string          `json:"outcome,omitempty"` // exact, allowed or violated
 	AllowedSeeds []uint64        `json:"allowed_seeds,omitempty"`
 	Compared     uint64          `json:"compared,omitempty"`
+	Unused       uint64          `json:"unused,omitempty"` // of the input
 	Changed      uint64          `json:"changed,omitempty"`
 	Waiting      uint64          `json:"waiting,omitempty"`
 	Findings     []model.Finding `json:"findings,omitempty"`

@@ -2,6 +2,9 @@ package model
 
 import (
 	"context"
+	"fmt"
+	"maps"
+	"slices"
 
 	"weir/internal/run/cases"
 	"weir/node"
@@ -91,4 +94,36 @@ func (p *Pipeline) passOn(name string) stream.Handler {
 		out.Port = ports[sumOf(&r)%uint64(len(ports))]
 		return e.Emit(ctx, out)
 	})
+}
+
+// Miscast returns an error if the whole sample has become dead letters downstream of a stand-in, so that faults would meet nothing.
+func (r *Run) Miscast() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, in := range r.inputs {
+		if slices.Contains(in.acked[:min(len(in.sample)/in.block+1, len(in.acked))], false) {
+			return nil
+		}
+	}
+	failing := make(map[string]bool)
+	for at := range r.stored {
+		if !at.dead {
+			return nil
+		}
+		failing[at.role] = true
+	}
+	for _, role := range slices.Sorted(maps.Keys(failing)) {
+		upstream := r.p.File.Pipeline.Index().Upstream(nil, role)
+		for _, name := range r.p.roles() {
+			if !upstream[name] || r.p.castOf(name) != castPass {
+				continue
+			}
+			remedy := "mock it in a test"
+			if r.p.File.Roles[name].HTTP == nil {
+				remedy = "add --programs, or " + remedy
+			}
+			return fmt.Errorf("role %s rejects every line, since the modelled %s only passes its input on: %s", role, name, remedy)
+		}
+	}
+	return nil
 }

@@ -33,7 +33,7 @@ func (c *cause) explains(d *difference) bool {
 // take makes c the cause of a difference.
 func (c *cause) take(d *difference) {
 	c.shown = true
-	if c.waits && d.Lost > 0 {
+	if c.waits && d.Changed == 0 && (d.Lost > 0 || d.foreign) { // A line at a port dead is no repeat.
 		d.Counts = Counts{Waiting: d.Lost}
 	}
 	if !d.dead {
@@ -91,7 +91,9 @@ func (r *Run) sinkRepeats(role string) *cause {
 		return nil
 	case repeats == connector.RepeatsOnOtherNode:
 		return r.about(role, "drops only the duplicates that come to the same node", "serve it on one node with --data-dir, or use a postgres sink",
-			func(d *difference) bool { return d.role == role && d.Repeated > 0 && d.Repeated <= uint64(d.got.again) && d.got.elsewhere > 0 })
+			func(d *difference) bool {
+				return d.role == role && d.Repeated > 0 && d.Repeated <= uint64(d.got.again) && d.got.elsewhere > 0
+			})
 	}
 	return r.about(role, "writes again what was stored but not acked", "use a sink that drops duplicates, such as file or postgres",
 		func(d *difference) bool { return d.role == role && d.Repeated > 0 && d.Repeated <= uint64(d.got.again) })

@@ -25,7 +25,7 @@ const violationsMax = 10
 type Counts struct {
 	Repeated uint64 `json:"repeated"`
 	Lost     uint64 `json:"lost"`
-	Waiting  uint64 `json:"waiting"` // They would arrive if a node returned.
+	Waiting  uint64 `json:"waiting"` // They would arrive if a node returned, or by a replay.
 	Changed  uint64 `json:"changed"`
 }
 
@@ -73,6 +73,7 @@ func (f Finding) String() string {
 type Outcome struct {
 	Counts
 	Compared uint64 // lines that the undisturbed run has given
+	Unused   uint64 // lines of the longest sample that the run was too short for
 	Stuck    string // why the pipeline has not finished; "" = it has
 	Findings []Finding
 }
@@ -144,6 +145,7 @@ func (r *Run) Judge(end Ending) Judgment {
 	j.Tally.Duplicates = j.Repeated
 	for _, in := range r.inputs {
 		j.Tally.Read += uint64(in.next * in.block)
+		j.Unused = max(j.Unused, uint64(max(len(in.sample)-len(in.acked)*in.block, 0)))
 	}
 	return j
 }
