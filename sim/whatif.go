@@ -22,6 +22,8 @@ const (
 	steadyFor = 2 * time.Second
 	// failureLasts is about as long as a supervisor needs to notice a crash and to restart a node.
 	failureLasts = 5 * time.Second
+	// failureRateMax bounds the default rate, in lines a second. A merge of 1000 needs 30 CPU seconds for one table (measured).
+	failureRateMax = 200
 	// failureNodesDefault is the smallest cluster that survives the loss of a voter.
 	failureNodesDefault = 3
 	// failureNodesMax bounds the time, which grows with the square of the nodes.
@@ -53,6 +55,9 @@ func Failures(name, text string, shape Shape) ([]Failure, error) {
 	}
 	rest := statements(text, func(word string) bool { return !slices.Contains([]string{"node", "nodes", "bare", "disks"}, word) })
 	cluster := strings.TrimSpace(s.Placement() + strings.TrimSpace(rest))
+	if !strings.Contains(cluster, "\nrate ") {
+		cluster += fmt.Sprintf("\nrate %d", min(s.Rate, failureRateMax))
+	}
 	if s.Disks {
 		cluster += "\ndisks"
 	}

@@ -42,6 +42,7 @@ type whatIfRow struct {
 	MayRepeat bool            `json:"may_repeat"`
 	Findings  []model.Finding `json:"findings"`
 
+	compared uint64 // lines of the undisturbed run
 	violated *sim.Result
 }
 
@@ -154,6 +155,7 @@ func tryFailures(cfg simConfig, failures []sim.Failure, stderr io.Writer) []what
 func newWhatIfRow(f *sim.Failure, res *sim.Result) whatIfRow {
 	cost := f.Cost(res)
 	row := whatIfRow{
+		compared:  cost.Compared,
 		Failure:   f.About,
 		Killed:    append([]string{}, cost.Killed...),
 		Outcome:   res.Verdict(),
@@ -202,6 +204,9 @@ func writeWhatIf(b *strings.Builder, s *sim.Scenario, rows []whatIfRow) {
 		}
 	}
 	t.Render(b, "")
+	if rows[0].compared == 0 && rows[0].violated == nil {
+		b.WriteString("\nwarning: no line of this input reaches a sink, so the table shows little: try --input or --programs\n")
+	}
 	if len(causes) > 0 {
 		fmt.Fprintf(b, "\nwhy:\n  %s\n", strings.Join(causes, "\n  "))
 	}
