@@ -47,7 +47,17 @@ func (p *probation) extend(now time.Time) {
 func (c *common) upgraded(s *consensus.State) bool { return c.Upgraded != nil && c.Upgraded(s, false) }
 
 // canEject is upgraded, but trusts the nodes of which gossip has yet to tell. Otherwise each node that joins would pin all slots for a moment.
-func (c *common) canEject(s *consensus.State) bool { return c.Upgraded != nil && c.Upgraded(s, true) }
+func (c *common) canEject(s *consensus.State) bool {
+	return hasSlots(s) && c.Upgraded != nil && c.Upgraded(s, true)
+}
+
+// hasSlots reports whether any role has slots from which a node could be ejected. If not, a change of the State need not scan all members.
+func hasSlots(s *consensus.State) bool {
+	return slices.ContainsFunc(s.Pipelines, func(p consensus.Pipeline) bool {
+		whole := p.Whole()
+		return len(whole.Keys) > 0 || slices.ContainsFunc(whole.Roles, func(r topology.Role) bool { return r.Gather != "" })
+	})
+}
 
 // pin marks the routes to roles from which no node can be ejected, and returns routes.
 func pin(routes map[topology.Edge]topology.Route, s *consensus.State, p consensus.Pipeline, canEject bool) map[topology.Edge]topology.Route {
@@ -63,7 +73,7 @@ func pin(routes map[topology.Edge]topology.Route, s *consensus.State, p consensu
 // review proposes the ejections and returns that are due. It reports whether it must be called again even if the State stays the same.
 func (rn *Runner) review(ctx context.Context, s *consensus.State) (again bool) {
 	maps.DeleteFunc(rn.probations, func(_ Key, p probation) bool { return time.Since(p.until) > healthyAfter })
-	upgraded := rn.upgraded(s)
+	upgraded := hasSlots(s) && rn.upgraded(s)
 	var due []consensus.Command
 	for _, p := range s.Pipelines {
 		if p.Failed != nil {
