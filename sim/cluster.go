@@ -226,6 +226,19 @@ func (c *cluster) start(m *member) error {
 	return nil
 }
 
+// holdsDir reports whether the last node of a member has yet to release its data dir.
+func (c *cluster) holdsDir(m *member) bool {
+	if c.disks == "" || m.last == nil {
+		return false
+	}
+	select {
+	case <-m.last.ended:
+		return false
+	default:
+		return true
+	}
+}
+
 // seeds returns the addresses that a joining node gets: the bootstrap node's, and the first of the others.
 func (c *cluster) seeds(m *member) (addrs []string) {
 	for _, other := range append([]*member{c.bootstrap}, c.members...) {

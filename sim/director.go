@@ -217,6 +217,11 @@ func (d *director) bringBack(m *member) error {
 	if m.due = m.lost > 0; m.due || m.life != nil {
 		return nil
 	}
+	if now := d.net.Now(); now < d.scenario.Length && d.cluster.holdsDir(m) { // To wait here would delay the other steps.
+		d.cluster.forceStop(m)
+		d.plan(now+settleEvery, func() error { return d.bringBack(m) })
+		return nil
+	}
 	return d.cluster.start(m)
 }
 

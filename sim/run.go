@@ -31,6 +31,8 @@ const (
 	// standstill is how long virtual time may stand still, in real time. After that a goroutine waits for something outside
 	// the simulation, or for a lock, and the run is given up.
 	standstill = 60 * time.Second
+	// pulseEvery is how far virtual time must move in that time. While hundreds of nodes join, a second can take minutes.
+	pulseEvery = 10 * time.Millisecond
 )
 
 // Config says what to run. Scenario is needed.
@@ -156,6 +158,7 @@ func (r *run) run() error {
 	var carrier sync.WaitGroup
 	carrier.Go(func() { _ = net.Run(ctx) }) // ended by cancel
 	d.prepare()
+	r.pulse(d)
 	r.sample(d, acked)
 	var err error
 	if r.real != nil {
@@ -192,13 +195,21 @@ func (r *run) play(ctx context.Context, d *director) error {
 	return err
 }
 
+// pulse tells the watcher the virtual time until the run is over.
+func (r *run) pulse(d *director) {
+	at := d.net.Now()
+	r.alive.Store(int64(at))
+	if !d.over {
+		d.plan(at+pulseEvery, func() error { r.pulse(d); return nil })
+	}
+}
+
 // sample adds a sample to the timeline every sampleEvery until the run is over.
 func (r *run) sample(d *director, acked func() uint64) {
 	t := &r.result.Timeline
 	var sample func() error
 	sample = func() error {
 		at := d.net.Now()
-		r.alive.Store(int64(at))
 		one := Sample{At: at, Acked: acked()}
 		for _, m := range d.cluster.up() {
 			v := m.life.node.View()
