@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/connector/kinds"
 	"weir/internal/run/model"
 	"weir/sim/check"
 	"weir/topology"
@@ -104,8 +103,7 @@ func (s *Scenario) singleFailures() (all []singleFailure) {
 		if r.Kind == topology.KindSink {
 			sinks = append(sinks, r.Name)
 		}
-		t := kinds.OfSink(s.Real.File.Roles[r.Name].Sink)
-		if r.Kind == topology.KindWhole || cmp.Or(t.File, t.Directory, t.Database) != "" {
+		if r.Kind == topology.KindWhole || s.Real.WritesLocally(r.Name) {
 			writers = append(writers, s.nodeNames(r.Name)[0])
 		}
 	}

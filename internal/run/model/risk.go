@@ -1,6 +1,8 @@
 package model
 
 import (
+	"cmp"
+
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 )
@@ -26,4 +28,10 @@ func (p *Pipeline) Risk(name string, nodes int) (Finding, bool) {
 		return unstarted.sinkRepeats(name).Finding, true
 	}
 	return Finding{}, false
+}
+
+// WritesLocally reports whether a role is a sink that needs room on its node's disk.
+func (p *Pipeline) WritesLocally(name string) bool {
+	t := kinds.OfSink(p.File.Roles[name].Sink)
+	return cmp.Or(t.File, t.Directory, t.Database) != ""
 }
