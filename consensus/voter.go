@@ -6,11 +6,12 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
-	"weir/consensus/state"
-
 	"github.com/hashicorp/raft"
+
+	"weir/consensus/state"
 )
 
 const (
@@ -41,6 +42,7 @@ type voter struct {
 
 	writes  *meter        // of its own log
 	stopped chan struct{} // It is closed when raft has ended.
+	stop    sync.Once
 
 	timeout      time.Duration // raft's heartbeat and election timeout now
 	listed       bool          // it was in the list of voters before
@@ -189,7 +191,7 @@ func (v *voter) close() error {
 		v.raft.LeadershipTransfer().Error() // after an error the others elect a leader
 	}
 	v.trans.Close()
-	defer close(v.stopped)
+	defer v.stop.Do(func() { close(v.stopped) })
 	if err := v.raft.Shutdown().Error(); err != nil {
 		return fmt.Errorf("stop raft as %s: %w", v.id, err)
 	}
