@@ -1,0 +1,35 @@
+package connector
+
+import "io"
+
+// An Encoding turns JSON lines into rows with fixed columns. All files of a sink have the same ones.
+type Encoding interface {
+	// Schema returns the columns in a form for Restore, or nil while they are not known.
+	Schema() []byte
+	// Learn takes the columns from the first lines of a sink. It is called only while Schema is nil, which it stays if no line is a row.
+	Learn(lines [][]byte)
+	// Restore takes the columns that an earlier process has learned. It is called only while Schema is nil.
+	Restore(schema []byte) error
+	// NewRows returns empty Rows. A sink may have thousands, so they must start small. While Schema is nil, they refuse each line.
+	NewRows() Rows
+}
+
+// Rows collects the rows of one file in memory.
+type Rows interface {
+	// Add copies a line, which is not blank. If that does not fit the columns, it adds nothing, and returns the reason for a dead letter.
+	Add(line []byte) error
+	// Size returns about how many bytes the rows hold. It is called for each line.
+	Size() int
+	// Finish returns the encoded rows. It is called once, and at the same time as that of other Rows.
+	Finish() ([]byte, error)
+}
+
+// A FileEncoding is an Encoding whose Rows finish as a complete file, to which nothing can be appended.
+type FileEncoding interface {
+	Encoding
+	// Join writes one file with the rows of all files. It fails if their columns differ.
+	Join(w io.Writer, files []*io.SectionReader) error
+}
+
+// A Column is one of a Parquet file.
+type Column struct{ Name, Type string }
