@@ -7,7 +7,7 @@ replace weir => ../
 tool github.com/redpanda-data/benthos/v4/cmd/benthos
 
 require (
-	github.com/klauspost/compress v1.20.3
+	github.com/klauspost/compress v1.20.4
 	github.com/nats-io/nats.go v1.56.0
 	github.com/quic-go/quic-go v0.65.0
 	golang.org/x/sys v0.50.0
