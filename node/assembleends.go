@@ -36,7 +36,7 @@ func assembleTap(f *spec.File, name string, r spec.Role, opt AssembleOptions) (s
 	cfg := tap.Config{
 		Block: r.Records == "block", BlockBytes: r.Block, Files: r.Records == "file", CSV: r.Tap.CSV,
 		RecordMax: f.Pipeline.RecordMax, Shared: r.Shared, Watch: r.Tap.Watch, Attempts: r.Attempts, Log: opt.Log,
-		Numbered: f.Numbers(name), Dialect: r.Tap.Dialect,
+		Numbered: f.Numbers(name), Dialect: r.Tap.Dialect, Events: r.Tap.Events, JSONPath: r.Tap.JSON,
 	}
 	cfg.JSON = f.ReadsJSON(name)
 	cfg.SkipBlank = f.SkipsBlanks(name)

@@ -1,18 +1,22 @@
 package connector
 
 import (
+	"slices"
 	"strings"
 	"time"
 
 	"weir/internal/base/keys"
 	"weir/internal/base/series"
 	"weir/internal/connector/csv"
+	"weir/internal/connector/text"
 )
 
 // TapOptions are the keys that several kinds of taps take beside their own.
 type TapOptions struct {
 	Follow, Watch, CSV bool
 	Dialect            *csv.Dialect // nil: CSV has no settings
+	Events             *text.Events // nil: there is neither format nor multiline
+	JSON               string       // the path of the key json
 }
 
 // Keys declares the options.
@@ -21,7 +25,27 @@ func (o *TapOptions) Keys() keys.Set {
 		"follow": keys.Flag.Into(&o.Follow, "Reads the lines of the file as they are written, through rotation."),
 		"watch":  keys.Flag.Into(&o.Watch, "Keeps running, and reads each new file of the glob or the directory, or each new object."),
 		"csv":    csv.DialectType.Into(&o.Dialect, "Reads rows of CSV as JSON objects.").Then(func() { o.CSV = true }),
+		"json":   text.PathType.Into(&o.JSON, "Reads JSON in any form, and makes a line of each value at this path, as in '.Records[]'."),
+	}.With(text.EventKeys(&o.Events))
+}
+
+// TextOptions returns the options of each tap of text, after its own.
+func TextOptions(own ...string) []string { return append(own, "csv", "json", "format", "multiline") }
+
+// CheckText refuses two ways to read one text. n is the mapping of the tap.
+func (o *TapOptions) CheckText(d *keys.Decoder, n keys.Node) error {
+	if o.Events == nil && o.JSON == "" {
+		return nil
 	}
+	seen := keys.Of(n)
+	ways := slices.DeleteFunc(TextOptions(), func(key string) bool { return seen[key] == nil })
+	switch {
+	case len(ways) > 1 && ways[0] != "format":
+		return d.Fail(seen[ways[1]], "tap has %s and %s, which are two ways to read a text: leave one out", ways[0], ways[1])
+	case o.JSON != "" && o.Follow:
+		return d.Fail(seen["json"], "tap has json, which does not go with follow: read a file that grows by {sh: 'tail -n +1 -f PATH', json: '.'}")
+	}
+	return nil
 }
 
 // SinkOptions are the keys that several kinds of sinks take beside their own.

@@ -101,7 +101,7 @@ func Unread(f *os.File) int64 { return text.Unread(f) }
 
 // Size returns how many bytes a tap has to read. It returns 0 if the tap has no end, or if that is not known, as for compressed files and CSV.
 func Size(t *spec.Tap) int64 {
-	if traits := kinds.OfTap(t); traits.Size != nil && !traits.Endless && !t.CSV {
+	if traits := kinds.OfTap(t); traits.Size != nil && !traits.Endless && !t.CSV && t.Events == nil && t.JSON == "" {
 		return traits.Size()
 	}
 	return 0

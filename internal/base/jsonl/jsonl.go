@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"strconv"
+	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
 )
@@ -122,4 +123,28 @@ func unit(text []byte) rune {
 	}
 	n, _ := strconv.ParseUint(string(text[2:6]), 16, 16)
 	return rune(n)
+}
+
+// AppendEscaped appends a text as it stands between the quotes of a JSON string. A byte that is not UTF-8 becomes U+FFFD.
+func AppendEscaped(dst, text []byte) []byte {
+	const hex = "0123456789abcdef"
+	for {
+		n := 0
+		for n < len(text) && text[n] >= ' ' && text[n] < utf8.RuneSelf && text[n] != '"' && text[n] != '\\' {
+			n++
+		}
+		dst = append(dst, text[:n]...)
+		if n == len(text) {
+			return dst
+		}
+		r, size := utf8.DecodeRune(text[n:])
+		if i := strings.IndexByte("\"\\\n\r\t", text[n]); i >= 0 {
+			dst = append(dst, '\\', `"\nrt`[i])
+		} else if r < ' ' {
+			dst = append(dst, '\\', 'u', '0', '0', hex[r>>4], hex[r&15])
+		} else {
+			dst = utf8.AppendRune(dst, r)
+		}
+		text = text[n+size:]
+	}
 }

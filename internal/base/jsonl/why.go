@@ -62,6 +62,9 @@ func Hint(text []byte) string {
 	if wide(text) != "" {
 		return ": it is in UTF-16: write it in UTF-8, as with Out-File -Encoding utf8 in PowerShell"
 	}
+	if bytes.HasPrefix(text, []byte("\x1f\x8b")) || bytes.HasPrefix(text, []byte("\x28\xb5\x2f\xfd")) {
+		return ": it is compressed: decompress it first, as a tap of files does without records: file"
+	}
 	if !utf8.Valid(text) {
 		return ": convert it to UTF-8, as with iconv -f WINDOWS-1252 -t UTF-8"
 	}
@@ -75,7 +78,7 @@ func Hint(text []byte) string {
 		return ": print each document on one line, as jq -c does"
 	case err != nil:
 	case len(rest) > 0 && rest[0] == text[0] && !bytes.Contains(text, []byte("\n")):
-		return ": several documents share the line: give each its own, as jq -c . does"
+		return ": several documents share the line: give each its own, as jq -c . does, or json: '.' on a tap"
 	case len(rest) == 0 && IsList(text):
 		return ": it is an array: the filter .[] of jq makes a document of each element"
 	}

@@ -16,7 +16,7 @@ var TapKind = connector.Tap[string]{
 	Name:    "file",
 	Doc:     "A file to read.",
 	Type:    pathType("tap: stdin"),
-	Options: []string{"follow", "csv"},
+	Options: connector.TextOptions("follow"),
 	Check: func(d *keys.Decoder, n keys.Node, _ string, o *connector.TapOptions) error {
 		if o.CSV && o.Follow {
 			return d.Fail(keys.Of(n)["csv"], "tap has csv, which does not go with follow: read a file that grows by {sh: 'tail -n +1 -f PATH', csv: true}")
@@ -49,7 +49,7 @@ func globKind(name, doc string, patterns keys.Type[[]string]) connector.Tap[[]st
 		Name:    name,
 		Doc:     doc,
 		Type:    patterns,
-		Options: []string{"watch", "csv"},
+		Options: connector.TextOptions("watch"),
 		Traits:  func(patterns []string, o connector.TapOptions) connector.TapTraits { return tapTraits("", patterns, o) },
 		Open: func(patterns []string, env connector.TapEnv) (stream.Tap, error) {
 			return read.Glob(patterns, env.Text)

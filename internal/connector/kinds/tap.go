@@ -11,10 +11,11 @@ import (
 	"weir/internal/connector/postgres"
 	"weir/internal/connector/redis"
 	"weir/internal/connector/s3"
+	"weir/internal/connector/text"
 	"weir/stream"
 )
 
-// Tap is where records come from: exactly one field is set, but for Follow, Watch, CSV and Dialect. Its JSON is part of the
+// Tap is where records come from: exactly one field is set, but for the options, such as Follow and CSV. Its JSON is part of the
 // program hash.
 type Tap struct {
 	File     string                `json:",omitempty"` // path; .gz and .zst are unpacked
@@ -34,12 +35,14 @@ type Tap struct {
 	Jobs     *jobs.TapSettings     `json:",omitempty"` // what `weir submit` accepts; all nodes of the role see the same
 	CSV      bool                  `json:",omitempty"` // of text: its lines are rows of CSV, which become JSON objects
 	Dialect  *csv.Dialect          `json:",omitempty"` // of CSV; nil: it has no settings
+	Events   *text.Events          `json:",omitempty"` // of text: its lines are joined to events, which become JSON objects
+	JSON     string                `json:",omitempty"` // of text: it is JSON, and the values at this path become lines
 
 	Other others `json:",omitempty"` // a kind without a field; only a pipeline file sets it
 }
 
 func (t *Tap) options() connector.TapOptions {
-	return connector.TapOptions{Follow: t.Follow, Watch: t.Watch, CSV: t.CSV, Dialect: t.Dialect}
+	return connector.TapOptions{Follow: t.Follow, Watch: t.Watch, CSV: t.CSV, Dialect: t.Dialect, Events: t.Events, JSON: t.JSON}
 }
 
 type (
@@ -63,6 +66,11 @@ func TapType() keys.Type[*Tap] {
 		t.Watch = o.Watch
 		t.CSV = o.CSV
 		t.Dialect = o.Dialect
+		t.Events = o.Events
+		t.JSON = o.JSON
+		if err == nil {
+			err = o.CheckText(d, n)
+		}
 		return &t, err
 	})
 }

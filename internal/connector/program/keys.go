@@ -27,7 +27,7 @@ func tapKind[S any](name, doc string, value keys.Type[S], program func(S) connec
 		Name:    name,
 		Doc:     doc + " The tap reads the lines that it prints.",
 		Type:    value,
-		Options: []string{"csv"},
+		Options: connector.TextOptions(),
 		Traits: func(s S, _ connector.TapOptions) connector.TapTraits {
 			return connector.TapTraits{Ordered: true, Trickles: true, Program: program(s)}
 		},

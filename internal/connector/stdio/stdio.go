@@ -15,7 +15,7 @@ var StdinKind = connector.Tap[bool]{
 	Doc:     "Reads standard input.",
 	Type:    keys.Flag,
 	Bare:    connector.NoSettings,
-	Options: []string{"csv"},
+	Options: connector.TextOptions(),
 	Traits: func(bool, connector.TapOptions) connector.TapTraits {
 		return connector.TapTraits{Stdin: true, Ordered: true}
 	},

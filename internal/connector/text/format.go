@@ -51,6 +51,12 @@ func formatOf(head []byte) *format {
 	return nil
 }
 
+// beginsMagic reports whether head has nothing but first bytes of gzip or zstd.
+func beginsMagic(head []byte) bool {
+	begins := func(magic string) bool { return len(head) <= len(magic) && magic[:len(head)] == string(head) }
+	return slices.ContainsFunc(formats, func(f format) bool { return f.unpacked && slices.ContainsFunc(f.magic, begins) })
+}
+
 // RefuseFormat returns a FormatError if a file is in a format that no tap decompresses. A pipe passes, since nobody can look ahead in it.
 func RefuseFormat(f Opened) error {
 	var head [formatBytes]byte
@@ -63,12 +69,19 @@ func RefuseFormat(f Opened) error {
 
 // checkText refuses a partition that begins with what is no text in lines. It serves the inputs in which nobody can look ahead.
 func (r *Reader) checkText(head []byte) error {
+	if len(head) == 0 {
+		return nil
+	}
+	name, _ := r.src.At()
+	return refuseBinary(name, head, r.raw)
+}
+
+// refuseBinary returns an error if an input begins as UTF-16 does, or, unless it is raw, as one of the formats.
+func refuseBinary(name string, head []byte, raw bool) error {
 	if InUTF16(head) {
-		name, _ := r.src.At()
 		return &EncodingError{name}
 	}
-	if format := formatOf(head); format != nil && !r.raw {
-		name, _ := r.src.At()
+	if format := formatOf(head); format != nil && !raw {
 		return shapeError{fmt.Errorf("%s has %s data, not lines: decompress it first, as with %s", name, format.name, format.tool)}
 	}
 	return nil
@@ -98,7 +111,7 @@ type shapeError struct{ error }
 // ExitCode is EX_DATAERR of sysexits.h.
 func (shapeError) ExitCode() int { return 65 }
 
-// checkJSON refuses a file that is no JSON Lines at its start, where each line would become a dead letter.
+// checkJSON refuses a file that is no JSON Lines at its start and was not converted, where each line would become a dead letter.
 func (r *Reader) checkJSON(pending []byte) error {
 	if !r.json || len(pending) == 0 {
 		return nil
@@ -114,7 +127,7 @@ func (r *Reader) checkJSON(pending []byte) error {
 		return shapeError{fmt.Errorf("%s %s", name, why)}
 	}
 	if most := r.rule.RecordMax; len(pending) > most && jsonl.IsList(pending) && bytes.IndexByte(pending[:most+1], '\n') < 0 {
-		return shapeError{fmt.Errorf("%s is a JSON array of more than %d bytes, not JSON Lines: convert it first, as with jq -c '.[]'", name, most)}
+		return shapeError{fmt.Errorf("%s is a JSON array of more than %d bytes, not JSON Lines: read its elements by json: '.[]' on the tap", name, most)}
 	}
 	return nil
 }

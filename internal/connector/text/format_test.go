@@ -45,8 +45,8 @@ func TestFormats(t *testing.T) {
 }
 
 func TestFormatOfAPipe(t *testing.T) {
-	_, _, err := taptest.ReadAll(taptest.Must(taptest.Open(t, taptest.Must(text.Stdin(strings.NewReader(taptest.Pack(t, ".gz", "a\n")), text.Config{})), nil)))
-	if taptest.Message(err) != "stdin has gzip data, not lines: decompress it first, as with gzip -dc" || stream.ExitCode(err) != 65 {
+	_, _, err := taptest.ReadAll(taptest.Must(taptest.Open(t, taptest.Must(text.Stdin(strings.NewReader("BZh91AY&SY\x01"), text.Config{})), nil)))
+	if taptest.Message(err) != "stdin has bzip2 data, not lines: decompress it first, as with bzip2 -dc" || stream.ExitCode(err) != 65 {
 		t.Errorf("error %v", err)
 	}
 }

@@ -19,7 +19,7 @@ const (
 
 // BlockMax is the largest size that may be planned, in bytes.
 func (c Config) blockMax() int {
-	if c.CSV || RecordMax(c) < stream.RecordBytesMax {
+	if c.CSV || c.Events != nil || RecordMax(c) < stream.RecordBytesMax {
 		return BlockMax
 	}
 	return max(c.BlockMax, BlockMax)

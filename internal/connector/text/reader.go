@@ -32,6 +32,8 @@ type Source interface {
 // returned, and, until the next call, what was returned last.
 type Reader struct {
 	src    Source
+	from   readFunc  // decodes src; nil: its bytes are the text
+	packed *inflater // nil: from has none
 	rule   Rule
 	spread *Spread // nil: only the rule says where a record ends
 	origin *Origin
@@ -63,12 +65,36 @@ func NewReader(c Config, src Source, r Rule, before int64) *Reader {
 	return made
 }
 
-// NewLiveReader returns the reader of a source that cannot be read again. It cuts lines or CSV, and no line waits for others.
+// NewLiveReader returns the reader of a source that cannot be read again. It cuts lines, events or CSV, and no line waits for others.
 func NewLiveReader(c Config, src Source) stream.Reader {
-	if c.CSV {
-		return NewRows(c, src, NewRule(c, CutRead), 0, false)
+	rule := NewRule(c, CutRead)
+	switch {
+	case c.CSV:
+		r := NewRows(c, src, rule, 0, false)
+		r.decode(c)
+		return r
+	case c.Events != nil:
+		r := NewEventReader(c, src, rule, 0, Ahead{})
+		r.live = true
+		r.decode(c)
+		return r
 	}
-	return NewReader(c, src, NewRule(c, CutRead), 0)
+	r := NewReader(c, src, rule, 0)
+	r.decode(c)
+	return r
+}
+
+// decode has r do for a stream what an Unpacker does for a file.
+func (r *Reader) decode(c Config) {
+	name, _ := r.src.At()
+	r.from = r.src.Read
+	if !c.Raw {
+		r.packed = &inflater{name: name, from: r.from}
+		r.from = r.packed.read
+	}
+	if c.readsDocuments() {
+		r.from = (&documents{cfg: c, name: name, from: r.from}).read
+	}
 }
 
 // Source returns what r reads.
@@ -165,9 +191,13 @@ func (r *Reader) fill(ctx context.Context) error {
 // read appends to the buffer, up to a length. Within a long line it reads again at once, since searching and moving all of the line after
 // each short read would take quadratic time.
 func (r *Reader) read(ctx context.Context, limit int) error {
+	from := r.from
+	if from == nil {
+		from = r.src.Read
+	}
 	for {
 		end := len(r.buf)
-		n, err := r.src.Read(ctx, r.buf[end:limit])
+		n, err := from(ctx, r.buf[end:limit])
 		r.buf = r.buf[:end+n]
 		long := end-r.head >= ReadMin && len(r.buf)-r.head <= r.rule.BodyMax()
 		if err != nil || !long || len(r.buf) == limit || bytes.IndexByte(r.buf[end:], '\n') >= 0 || bytes.IndexByte(r.buf[end:], '\r') >= 0 {
@@ -180,7 +210,12 @@ func (r *Reader) read(ctx context.Context, limit int) error {
 func (r *Reader) Done(stream.Position, error) {}
 
 // Close ends the reading.
-func (r *Reader) Close() error { return r.src.Close() }
+func (r *Reader) Close() error {
+	if r.packed != nil {
+		r.packed.close()
+	}
+	return r.src.Close()
+}
 
 // A Source returns these errors to steer its Reader. They are no failures.
 var (

@@ -236,25 +236,30 @@ func (r *Rows) take() (stream.Out, stream.Position) {
 // gapBitsMax is how many bits may say which lines begin rows: 2 KiB in base64, of the 4 KiB that all headers have.
 const gapBitsMax = 2 << 10 * 6
 
-// stamp gives a record the header stream.HeaderAt. Where rows and lines differ, a bit 1 is a row, and a 0 moves on to the next line.
+// stamp gives a record the header stream.HeaderAt.
 func (r *Rows) stamp(out *stream.Out) {
+	if m := r.number; r.files != nil && m.path != r.path {
+		m.path, m.name = r.path, m.named(r.path)
+	}
+	r.stampLines(out, r.numbers)
+}
+
+// stampLines numbers rows that begin in the given lines. Where rows and lines differ, a bit 1 is a row, and a 0 moves on to the next line.
+func (r *Reader) stampLines(out *stream.Out, numbers []int) {
 	m := r.number
-	first := r.numbers[0]
-	count := len(r.numbers)
+	first := numbers[0]
+	count := len(numbers)
 	m.text = strconv.AppendInt(m.text[:0], int64(first), 10)
-	if span := r.numbers[count-1] - first; span != count-1 {
+	if span := numbers[count-1] - first; span != count-1 {
 		if span+count > gapBitsMax || r.origin != nil {
 			return
 		}
 		bits := make([]byte, (span+count+7)/8)
-		for i, line := range r.numbers {
+		for i, line := range numbers {
 			at := line - first + i
 			bits[at/8] |= 1 << (at % 8)
 		}
 		m.text = base64.RawStdEncoding.AppendEncode(append(m.text, '+'), bits)
-	}
-	if r.files != nil && m.path != r.path {
-		m.path, m.name = r.path, m.named(r.path)
 	}
 	m.set(out)
 }

@@ -71,7 +71,11 @@ func plainLineBytes(text []byte) int { return bytes.IndexByte(text, '\n') + 1 }
 // longLine handles a line above record-max, with which the pending bytes begin.
 func (r *Reader) longLine(ctx context.Context) (stream.Out, stream.Position, error) {
 	name, offset := r.src.At()
-	why := &DataError{File: name, Offset: offset, RecordMax: r.rule.RecordMax}
+	return r.badLine(ctx, &DataError{File: name, Offset: offset, RecordMax: r.rule.RecordMax})
+}
+
+// badLine sets the next line of an endless source aside. For any other it returns the error.
+func (r *Reader) badLine(ctx context.Context, why error) (stream.Out, stream.Position, error) {
 	if !r.endless {
 		return stream.Out{}, nil, why
 	}

@@ -3,10 +3,11 @@
 //	Source ──bytes──> Reader ──> Out{Body: a line, or a block of lines}, Position
 //
 // A record's body has no final newline. The records of a tap, each followed by a newline, are what `cat` prints of its input, except
-// that a missing last newline is added. Files of gzip and zstd are decompressed first, and rows of CSV become lines of JSON.
+// that a missing last newline is added. Data of gzip and zstd is decompressed first. Rows of CSV, events of logs and JSON in other
+// forms become lines of JSON.
 //
 // Config is public as tap.Config, so what only connectors need of it is in functions, not in methods. The package never writes, reads
-// one buffer ahead at most, and starts no goroutines.
+// one buffer ahead at most, and starts no goroutines but the coroutine of an inflater.
 package text
 
 import (
@@ -14,7 +15,9 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
+	"regexp"
 
+	"weir/internal/base/jsonl"
 	"weir/internal/connector/csv"
 	"weir/stream"
 )
@@ -41,8 +44,12 @@ type Config struct {
 	LedgerDir  string       // keeps the lists of the files that a glob has read, where the cluster lacks room; "" = memory does
 	Log        *slog.Logger // nil = discard
 
-	// JSON says that lines are read as JSON. A file in another form of JSON, such as an array over many lines, is then refused at its start.
+	// JSON says that lines are read as JSON. If an input begins with documents in another form, each of them then becomes a line.
 	JSON bool
+	// JSONPath says that the input is JSON in any form, and selects the values that become lines, as in .Records[]; "" = none.
+	JSONPath string
+	// Events makes a line of JSON of each event of a log; nil: lines stay as they are.
+	Events *Events
 	// Raw has File cut compressed data and archives at their newlines, where it would refuse them. It does not go with Shared.
 	Raw bool
 	// SkipBlank passes over records that have only blank lines. They keep their numbers, so the others keep their IDs.
@@ -72,6 +79,14 @@ func (c Config) Validate() error {
 		return fmt.Errorf("field Workers: %d is negative", c.Workers)
 	case c.BlockMax < 0 || c.BlockMax > BlockBytesMax:
 		return fmt.Errorf("BlockMax: %d is not from 0 to %d", c.BlockMax, BlockBytesMax)
+	}
+	if _, err := jsonl.ParsePath(cmp.Or(c.JSONPath, ".")); err != nil {
+		return fmt.Errorf("JSONPath: %w", err)
+	}
+	if c.Events != nil {
+		if _, err := regexp.Compile(cmp.Or(c.Events.Start, c.Events.Continue)); err != nil {
+			return fmt.Errorf("field Events: %w", err)
+		}
 	}
 	return nil
 }

@@ -20,14 +20,16 @@ import (
 // are given more. A file takes only the window that it names.
 const windowMax = 128 << 20
 
-// Unpacker reads the text of a compressed file. What it holds of it is a window of at most windowMax
+// Unpacker reads the text of a file that is compressed or converted. What it holds of it is a window of at most windowMax
 // and a buffer, whatever the file unpacks to.
 type Unpacker struct {
-	file   Opened
-	kind   string // gzip or zstd
+	file   io.Reader
+	name   string
+	kind   string // gzip or zstd; "": it is not compressed
 	packed *bufio.Reader
 	read   int64     // bytes of file
 	text   io.Reader // nil until the first Read
+	lines  io.Reader // converts the file; nil: it is only decompressed
 	err    error     // has ended the text
 	Free   func()    // releases the decoder
 }
@@ -77,7 +79,19 @@ func NewUnpacker(f Opened) *Unpacker {
 	if kind == "" {
 		return nil
 	}
-	u := &Unpacker{file: f, kind: kind, Free: func() {}}
+	return newUnpacker(f, f.Name(), kind)
+}
+
+// Decoded returns the Unpacker of a file of which another package makes lines. free releases these.
+func Decoded(f Opened, lines io.Reader, free func()) *Unpacker {
+	u := newUnpacker(f, f.Name(), "")
+	u.lines = lines
+	u.Free = free
+	return u
+}
+
+func newUnpacker(f io.Reader, name, kind string) *Unpacker {
+	u := &Unpacker{file: f, name: name, kind: kind, Free: func() {}}
 	u.packed = bufio.NewReaderSize(counting{u}, ReadMin)
 	return u
 }
@@ -107,8 +121,16 @@ func (c counting) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Read fills p if it can. A decoder gives one window at a time, after each of which the caller would search a long row again.
-func (u *Unpacker) Read(p []byte) (n int, err error) {
+// Read reads text.
+func (u *Unpacker) Read(p []byte) (int, error) {
+	if u.lines != nil {
+		return u.lines.Read(p)
+	}
+	return u.unpack(p)
+}
+
+// unpack fills p if it can. A decoder gives one window at a time, after each of which the caller would search a long row again.
+func (u *Unpacker) unpack(p []byte) (n int, err error) {
 	if u.text == nil && u.err == nil {
 		u.err = u.damaged(u.begin())
 	}
@@ -130,7 +152,7 @@ func (u *Unpacker) begin() error {
 	}
 	head, _ := u.packed.Peek(formatBytes) // the next read repeats an error
 	if f := formatOf(head); f != nil && !f.unpacked {
-		return &FormatError{u.file.Name(), f}
+		return &FormatError{u.name, f}
 	}
 	if u.kind == "gzip" {
 		if magic, _ := u.packed.Peek(2); len(magic) == 2 && string(magic) != "\x1f\x8b" {
@@ -188,10 +210,10 @@ func (m *members) Read(p []byte) (int, error) {
 // damaged returns the error of a read. Only where the data is wrong is that a DamagedError.
 func (u *Unpacker) damaged(err error) error {
 	_, other := errors.AsType[*FormatError](err)
-	if _, disk := errors.AsType[*fs.PathError](err); other || disk || err == nil || err == io.EOF {
+	if _, disk := errors.AsType[*fs.PathError](err); other || disk || u.kind == "" || err == nil || err == io.EOF {
 		return err
 	}
-	return &DamagedError{File: u.file.Name(), Kind: u.kind, Offset: u.Taken(), Err: err}
+	return &DamagedError{File: u.name, Kind: u.kind, Offset: u.Taken(), Err: err}
 }
 
 // DamagedError says that a compressed file cannot be unpacked any further; all whole lines before were

@@ -37,6 +37,8 @@ func (p *plan) assembleTap(name, dir string, opt node.AssembleOptions) (node.Rol
 	if actual.Tap != nil {
 		r.Tap.CSV = actual.Tap.CSV
 		r.Tap.Dialect = actual.Tap.Dialect
+		r.Tap.Events = actual.Tap.Events
+		r.Tap.JSON = actual.Tap.JSON
 	} else {
 		f.Pipeline.Graph.Edges = append(slices.Clip(f.Pipeline.Graph.Edges), topology.Edge{From: name, To: in.Role})
 	}

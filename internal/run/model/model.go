@@ -144,7 +144,7 @@ func (p *Pipeline) with(name string, r spec.Role) *spec.File {
 func (p *Pipeline) read(ctx context.Context, name string, s Sample) error {
 	own := p.File.Roles[name]
 	r := spec.Role{Records: "line", Origin: own.Origin && s.File != ""}
-	r.Tap = &spec.Tap{File: s.File, Stdin: s.File == "", CSV: own.Tap.CSV, Dialect: own.Tap.Dialect}
+	r.Tap = &spec.Tap{File: s.File, Stdin: s.File == "", CSV: own.Tap.CSV, Dialect: own.Tap.Dialect, Events: own.Tap.Events, JSON: own.Tap.JSON}
 	if own.Records == "file" {
 		r.Records = own.Records
 		if s.File == "" {

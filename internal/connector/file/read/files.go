@@ -31,8 +31,7 @@ func File(path string, cfg text.Config) (stream.Tap, error) {
 	if path == "" {
 		return nil, errors.New("tap file: the path is empty")
 	}
-	// A newline within quotes of CSV looks like one that ends a row.
-	if cfg.Shared && !cfg.CSV && !cfg.Files && !mayBePacked(path) {
+	if cfg.Shared && text.Divisible(cfg) && !mayBePacked(path, cfg) {
 		return &rangesTap{Scope: text.NewScope(true, true), cfg: cfg, path: path, each: rangeBytesMin}, nil
 	}
 	return &filesTap{Scope: text.NewScope(cfg.Shared, true), cfg: cfg, partition: glob.Text(path), path: path}, nil
@@ -187,10 +186,13 @@ func (t *filesTap) text(src *files, from place) (stream.Reader, error) {
 		return nil, err
 	}
 	src.tap = t
-	src.apart = t.cfg.CSV || r.Cut == text.CutApart
+	src.apart = t.cfg.CSV || t.cfg.Events != nil || r.Cut == text.CutApart
 	src.whole = true
 	if err := src.begin(from); err != nil {
 		return nil, err
+	}
+	if t.cfg.Events != nil {
+		return text.NewEventReader(t.cfg, src, r, from.before, from.ahead), nil
 	}
 	if !t.cfg.CSV {
 		return text.NewReader(t.cfg, src, r, from.before), nil
@@ -274,16 +276,10 @@ func (s *files) enter() {
 // watched and gone: the records behind it would get the numbers of its own.
 func (s *files) open(at place, begun bool) (err error) {
 	s.had, s.sum = at.offset, s.start(s.index).all
-	open := openInput
-	if s.tap.cfg.CSV { // it may be in UTF-16
-		open = openAny
-	} else if s.tap.cfg.Raw {
-		open = openRaw
-	}
 	if s.view != nil {
 		s.view.expect(s.pass.todo[s.index+1:])
 	}
-	s.in, err = open(s.view, s.paths[s.index])
+	s.in, err = openFor(s.tap.cfg, s.view, s.paths[s.index])
 	if err != nil {
 		if s.pass != nil && (begun && s.pass.gone(s.index, err) || !begun && s.pass.skips(s.index, err)) {
 			s.skipped = s.index + 1
@@ -389,6 +385,9 @@ func (s *files) readFile(ctx context.Context, p []byte) (int, error) {
 	}
 	return n, err
 }
+
+// KeepAhead implements text.AheadKeeper.
+func (s *files) KeepAhead(a text.Ahead) { s.place.ahead = a }
 
 func (s *files) Take(p []byte) stream.Position {
 	for {

@@ -32,8 +32,17 @@ type input struct {
 // openInput opens a file of lines. It refuses UTF-16.
 func openInput(v *view, path string) (*input, error) { return refuseUTF16(openAny(v, path)) }
 
-// openRaw is openInput for Config.Raw.
-func openRaw(v *view, path string) (*input, error) { return refuseUTF16(openFile(v, path, true)) }
+// openFor opens the text that a tap with these settings cuts, and that its offsets count.
+func openFor(c text.Config, v *view, path string) (*input, error) {
+	in, err := openFile(v, path, c)
+	switch {
+	case c.CSV, c.Files: // It may be in UTF-16.
+		return refuseFormat(in, err)
+	case c.Raw:
+		return refuseUTF16(in, err)
+	}
+	return refuseUTF16(refuseFormat(in, err))
+}
 
 func refuseUTF16(in *input, err error) (*input, error) {
 	if err == nil && in.size > 0 {
@@ -48,7 +57,10 @@ func refuseUTF16(in *input, err error) (*input, error) {
 
 // openAny opens a file of text in any encoding.
 func openAny(v *view, path string) (*input, error) {
-	in, err := openFile(v, path, false)
+	return refuseFormat(openFile(v, path, text.Config{}))
+}
+
+func refuseFormat(in *input, err error) (*input, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -60,22 +72,22 @@ func openAny(v *view, path string) (*input, error) {
 }
 
 // unpackerOf returns nil for a file that is read as it is. With Config.Raw, that is each whose name does not say otherwise.
-func unpackerOf(f text.Opened, raw bool) *text.Unpacker {
-	if raw && text.Packing(f.Name()) == "" {
+func unpackerOf(f text.Opened, c text.Config) *text.Unpacker {
+	if c.Raw && text.Packing(f.Name()) == "" {
 		return nil
 	}
-	return text.NewUnpacker(f)
+	return text.WithDocuments(f, text.NewUnpacker(f), c)
 }
 
-// mayBePacked reports whether the name or the bytes of a file say that it is compressed.
-func mayBePacked(path string) bool {
+// mayBePacked reports whether the name or the bytes of a file say that it is compressed or converted.
+func mayBePacked(path string, c text.Config) bool {
 	if text.Packing(path) != "" {
 		return true
 	}
 	if _, err := statRegular(path); err != nil { // Opening a named pipe would wait.
 		return false
 	}
-	in, err := openFile(nil, path, false)
+	in, err := openFile(nil, path, c)
 	if err != nil {
 		return false // Reading the file reports it.
 	}
@@ -84,7 +96,7 @@ func mayBePacked(path string) bool {
 }
 
 // openFile opens the file at path for reading from its start.
-func openFile(v *view, path string, raw bool) (*input, error) {
+func openFile(v *view, path string, c text.Config) (*input, error) {
 	f, err := openIn(v, path)
 	if err != nil && v != nil {
 		return nil, err
@@ -92,13 +104,13 @@ func openFile(v *view, path string, raw bool) (*input, error) {
 		return nil, fmt.Errorf("read the input: %w%s", err, whyMissing(path, err))
 	}
 	info, err := f.Stat()
-	in := &input{Opened: f, info: info, packed: unpackerOf(f, raw), regular: err == nil && info.Mode().IsRegular()}
+	in := &input{Opened: f, info: info, packed: unpackerOf(f, c), regular: err == nil && info.Mode().IsRegular()}
 	switch {
 	case err != nil:
 	case info.IsDir():
 		err = fmt.Errorf("%s is a directory", f.Name())
 	case !in.regular && in.packed != nil:
-		err = fmt.Errorf("%s is no regular file: have it unpacked before it comes here", f.Name())
+		err = fmt.Errorf("%s is no regular file: have it unpacked before it comes here, or read it by tap: {sh: 'cat PATH'}", f.Name())
 	case !in.regular:
 		pipes.Grow(f.(*os.File)) // a block has what the pipe holds
 	case in.packed == nil:

@@ -22,7 +22,8 @@ type place struct {
 	inode  uint64 // of a file that is followed
 	name   string // of one of several files
 
-	digests digests // of a pass over objects
+	digests digests    // of a pass over objects
+	ahead   text.Ahead // of a log of events
 }
 
 // add moves the place past b, the next bytes of its file.
@@ -41,8 +42,15 @@ const markVersion = 3
 // markDigests and the digests come before a mark that has any.
 const markDigests = 4
 
+// markAhead and two uint32 come before all that, where events overlap.
+const markAhead = 5
+
 // append writes the place as a mark behind b.
 func (p *place) append(b []byte) []byte {
+	if p.ahead != (text.Ahead{}) {
+		b = binary.LittleEndian.AppendUint32(append(b, markAhead), uint32(p.ahead[0]))
+		b = binary.LittleEndian.AppendUint32(b, uint32(p.ahead[1]))
+	}
 	if p.digests != (digests{}) {
 		b = binary.LittleEndian.AppendUint32(append(b, markDigests), p.digests.read)
 		b = binary.LittleEndian.AppendUint32(b, p.digests.left)
@@ -63,6 +71,11 @@ func (p *place) append(b []byte) []byte {
 // parseMark reads what place.append wrote.
 func parseMark(m stream.Position) (place, error) {
 	const fixed = 1 + 4*4
+	var ahead text.Ahead
+	if len(m) > 1+2*4 && m[0] == markAhead {
+		ahead = text.Ahead{int(binary.LittleEndian.Uint32(m[1:])), int(binary.LittleEndian.Uint32(m[5:]))}
+		m = m[9:]
+	}
 	var d digests
 	if len(m) > 1+2*4 && m[0] == markDigests {
 		d, m = digests{binary.LittleEndian.Uint32(m[1:]), binary.LittleEndian.Uint32(m[5:])}, m[9:]
@@ -76,6 +89,7 @@ func parseMark(m stream.Position) (place, error) {
 		head: head{sum: binary.LittleEndian.Uint32(m[13:])},
 
 		digests: d,
+		ahead:   ahead,
 	}
 	rest := []byte(m[fixed:])
 	var v [5]uint64

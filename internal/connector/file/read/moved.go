@@ -161,7 +161,7 @@ func (m *moves) copied(ctx context.Context, open []found) {
 	}
 	for _, f := range open {
 		for _, log := range m.logsOf(f, sizes) {
-			if m.longest(ctx, f, starts(ctx, f.path, log, sizes[log]), keys) {
+			if m.longest(ctx, f, starts(ctx, m.cfg, f.path, log, sizes[log]), keys) {
 				break
 			}
 		}
@@ -216,8 +216,8 @@ func (m *moves) lost(ctx context.Context, key uint64) bool {
 }
 
 // starts returns the starts of a file's text that have these sizes, which ascend. It stops at an error, which reading the file reports.
-func starts(ctx context.Context, path string, log uint32, sizes []int64) (texts []logText) {
-	in, err := openAny(nil, path)
+func starts(ctx context.Context, c text.Config, path string, log uint32, sizes []int64) (texts []logText) {
+	in, err := openFor(c, nil, path)
 	if err != nil {
 		return nil
 	}

@@ -15,7 +15,12 @@ func lineAt(ctx context.Context, v *view, path string, was os.FileInfo, offset i
 	if now, err := statRegular(path); v == nil && (err != nil || was != nil && !os.SameFile(was, now)) {
 		return 0
 	}
-	in, err := openInput(v, path)
+	return lineIn(ctx, text.Config{}, v, path, offset)
+}
+
+// lineIn counts the lines of a regular file before an offset.
+func lineIn(ctx context.Context, c text.Config, v *view, path string, offset int64) int64 {
+	in, err := openFor(c, v, path)
 	if err != nil {
 		return 0
 	}
@@ -39,7 +44,10 @@ func (s *files) File(n int) (string, bool) {
 
 func (s *files) Line(ctx context.Context, offset int64) int64 {
 	path, _ := s.At()
-	return lineAt(ctx, s.view, path, nil, offset)
+	if _, err := statRegular(path); s.view == nil && err != nil {
+		return 0
+	}
+	return lineIn(ctx, s.tap.cfg, s.view, path, offset)
 }
 
 // File refuses the later ranges: each would have to count all that is before it.

@@ -268,7 +268,7 @@ func (t objectsTap) pin(l *listing, all map[string]matched) {
 
 // rangeBytes returns the size of the ranges in which an object is read.
 func (t objectsTap) rangeBytes(m matched) int64 {
-	if t.apart() && !t.cfg.CSV && !t.cfg.Files && text.Packing(m.Path) == "" {
+	if t.apart() && text.Divisible(t.cfg) && text.Packing(m.Path) == "" {
 		return t.objects.each
 	}
 	return max(m.Size, 1)

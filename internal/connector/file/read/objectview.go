@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/base/jsonl"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -29,6 +30,7 @@ const (
 type view struct {
 	*objects
 	files []found // sorted by path
+	cfg   text.Config
 	watch bool
 	ahead int // how many objects are opened early
 
@@ -50,7 +52,7 @@ func (t *filesTap) viewOf(files []found) *view {
 	if t.objects == nil {
 		return nil
 	}
-	v := &view{objects: t.objects, files: files, watch: t.cfg.Watch, starts: make(map[string]int64), early: make(map[string]*fetch)}
+	v := &view{objects: t.objects, files: files, cfg: t.cfg, watch: t.cfg.Watch, starts: make(map[string]int64), early: make(map[string]*fetch)}
 	if !t.apart() { // else the other partitions are read meanwhile
 		v.ahead = aheadMax
 	}
@@ -113,15 +115,19 @@ func (v *view) load(ctx context.Context, p *part) (*objectFile, error) {
 	if !p.ranged() {
 		return v.loadHead(ctx, p, headBytes)
 	}
+	size := int64(headBytesMin)
+	if v.cfg.JSON {
+		size = jsonl.HeadBytes
+	}
 	// The head is read as a range, so that a replaced object fails as it does for any range.
-	whole, err := v.loadHead(ctx, &part{Object: p.Object, span: span{0, 1}}, headBytesMin)
+	whole, err := v.loadHead(ctx, &part{Object: p.Object, span: span{0, 1}}, size)
 	if err != nil {
 		return nil, err
 	}
 	whole.end = p.Size
 	_ = whole.Close() // A read opens it again.
 	switch {
-	case text.PackingOf(whole, p.Path) == "" && text.RefuseFormat(whole) == nil:
+	case text.PackingOf(whole, p.Path) == "" && text.WithDocuments(whole, nil, v.cfg) == nil && text.RefuseFormat(whole) == nil:
 		return v.loadHead(ctx, p, headBytes)
 	case p.first == 0:
 		return whole, nil

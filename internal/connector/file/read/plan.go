@@ -20,10 +20,7 @@ func (t *filesTap) rule() text.Rule {
 
 // ruleAt returns the rule by which files are cut from a place on. If the generation has none yet, it chooses one and notes it in the place.
 func (t *filesTap) ruleAt(src *files, from *place) (text.Rule, error) {
-	var more []any
-	if t.cfg.CSV {
-		more = []any{t.reading(from.how)}
-	}
+	more := t.hashed(from.how)
 	r, _ := t.rule().Kept(from.how, more...) // placeOf has checked that
 	if r.BodyMax() > r.RecordMax && t.cfg.BlockMax == 0 {
 		return r, text.Reset("its blocks were larger than the roles downstream take now")
@@ -80,6 +77,19 @@ func Size(path string, patterns []string) (sum int64) {
 		sum += info.Size()
 	}
 	return sum
+}
+
+// hashed returns the settings that the positions of a generation depend on beside its rule. See reading for how.
+func (t *filesTap) hashed(how uint32) []any {
+	switch {
+	case t.cfg.CSV:
+		return []any{t.reading(how)}
+	case t.cfg.Events != nil:
+		return []any{t.cfg.Events.String()}
+	case t.cfg.JSONPath != "":
+		return []any{t.cfg.JSONPath}
+	}
+	return nil
 }
 
 // legacyReading is what the first releases hashed into a position. They read some rows differently, so they cut other blocks.

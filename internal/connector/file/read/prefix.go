@@ -51,7 +51,7 @@ func readPrefix(ctx context.Context, c text.Config, v *view, path string, first,
 	if v != nil {
 		content = f // a range is a file of its own there, so first is 0
 	}
-	if u := unpackerOf(f, c.Raw); u != nil && !c.Files {
+	if u := unpackerOf(f, c); u != nil && !c.Files {
 		defer func() { u.Free() }()
 		content = u
 	}

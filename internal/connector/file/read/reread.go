@@ -206,7 +206,7 @@ func (t beyond) again(ctx context.Context, p *pass, first place) (stream.Reader,
 			return nil, text.Reset("%s came or was changed since the files were listed", f.path)
 		}
 		if grows {
-			if err := hasHead(p.view, f.path, first); err != nil {
+			if err := hasHead(t.cfg, p.view, f.path, first); err != nil {
 				return nil, err
 			}
 		}
@@ -234,8 +234,8 @@ func (t beyond) again(ctx context.Context, p *pass, first place) (stream.Reader,
 }
 
 // hasHead returns a reset unless a file begins as it did when its first record ended at first.
-func hasHead(v *view, path string, first place) error {
-	in, err := openAny(v, path)
+func hasHead(c text.Config, v *view, path string, first place) error {
+	in, err := openFor(c, v, path)
 	if err != nil {
 		return err
 	}
@@ -270,14 +270,11 @@ func (t beyond) read(p *pass, from place) (r stream.Reader, err error) {
 
 // placeOf returns the place that a position stands for; none is the start.
 func (t *filesTap) placeOf(at stream.Position) (p place, err error) {
-	switch {
-	case t.cfg.Files:
+	if t.cfg.Files {
 		p, err = resume(text.Rule{Cut: text.CutFile}, at) // record-max changes no record
-	case t.cfg.CSV:
+	} else {
 		was, _ := parseMark(at) // resume says what is wrong
-		p, err = resume(t.rule(), at, t.reading(was.how))
-	default:
-		p, err = resume(t.rule(), at)
+		p, err = resume(t.rule(), at, t.hashed(was.how)...)
 	}
 	if err != nil {
 		err = fmt.Errorf("open tap %s: %w", t.partition, err)

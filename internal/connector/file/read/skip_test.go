@@ -79,15 +79,15 @@ func TestWatchSetsAside(t *testing.T) {
 		cfg           text.Config
 		a, b, c, want string
 	}{
-		"long lines":     {lines, long + "\n1\n", "2\n" + long, "3\n" + long, "! 1 2 ! 3 !"},
-		"cut short":      {lines, "1", cut("2\nhalf"), "3\n", "1 2 ! 3"},
-		"all are bad":    {lines, cut(""), "PK\x03\x04", "\xff\xfex\x00", "! ! !"},
-		"another format": {lines, "PK\x03\x04", "", "1\n", "! 1"},
-		"no JSON Lines":  {text.Config{JSON: true}, "[\n{},\n{}\n]\n", "1\n", "2\n", "! 1 2"},
-		"a large file":   {text.Config{RecordMax: 100, Files: true}, "1", long, "2", "1 ! 2"},
-		"bad rows":       {rows, "k,v\n1,a\n\n\"2\n2\"\n3,a\n", "k,v\n4,a\n5,\"a\n6,a\n", "k,v\n7,a\n8," + long + "\n9,a\n0", "1 ! 3 4 ! 6 7 ! 9 !"},
-		"bad tables":     {rows, "{\"k\":1}\n", cut("k,v\n1,a\n2\n3,a\n4,\"a\nb"), "k,v\n5,a\n", "! 1 ! 3 ! 5"},
-		"UTF-16 rows":    {rows, "", taptest.Utf16Of("\ufeffk,v\r\n1,a\r\n2,"+long+"\r\n3,a\r\n", false), cut(""), "1 ! 3 !"},
+		"long lines":      {lines, long + "\n1\n", "2\n" + long, "3\n" + long, "! 1 2 ! 3 !"},
+		"cut short":       {lines, "1", cut("2\nhalf"), "3\n", "1 2 ! 3"},
+		"all are bad":     {lines, cut(""), "PK\x03\x04", "\xff\xfex\x00", "! ! !"},
+		"another format":  {lines, "PK\x03\x04", "", "1\n", "! 1"},
+		"half a document": {text.Config{JSON: true}, "[\n{},\n{}\n", "1\n", "2\n", "! 1 2"},
+		"a large file":    {text.Config{RecordMax: 100, Files: true}, "1", long, "2", "1 ! 2"},
+		"bad rows":        {rows, "k,v\n1,a\n\n\"2\n2\"\n3,a\n", "k,v\n4,a\n5,\"a\n6,a\n", "k,v\n7,a\n8," + long + "\n9,a\n0", "1 ! 3 4 ! 6 7 ! 9 !"},
+		"bad tables":      {rows, "{\"k\":1}\n", cut("k,v\n1,a\n2\n3,a\n4,\"a\nb"), "k,v\n5,a\n", "! 1 ! 3 ! 5"},
+		"UTF-16 rows":     {rows, "", taptest.Utf16Of("\ufeffk,v\r\n1,a\r\n2,"+long+"\r\n3,a\r\n", false), cut(""), "1 ! 3 !"},
 	} {
 		for way := range 4 {
 			tc.cfg.Block = way >= 2 && !tc.cfg.Files

@@ -1,0 +1,218 @@
+package text
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"io"
+	"log/slog"
+	"time"
+
+	"weir/stream"
+)
+
+// lookMin is the least time that a read of a pipe gets, so that it can take what is there.
+const lookMin = 20 * time.Millisecond
+
+// EventReader is the stream.Reader of a tap with Events. No event spans an ErrTurn of its source.
+type EventReader struct {
+	Reader
+	joiner *Joiner
+	log    *slog.Logger
+	live   bool            // A read of the source may wait.
+	warned map[Flaw]string // the file of the last warning
+
+	// These describe the record that is being made.
+	body   []byte
+	size   int   // bytes of its text
+	lines  int   // of that text
+	starts []int // the first line of each event, from 0
+	ahead  Ahead // after that text
+
+	open openEvent
+}
+
+// openEvent is what a reader knows of the event that waits for its next line.
+type openEvent struct {
+	reach  int
+	wait   time.Duration
+	waited time.Duration // for the source since its last line. Time under backpressure says nothing about the source.
+	quiet  bool          // It waits no longer.
+}
+
+// AheadKeeper may be implemented by a Source. It is told before each Take what the position must hold beside the offset.
+type AheadKeeper interface{ KeepAhead(Ahead) }
+
+// NewEventReader is NewReader for a Config with Events. ahead is that of the place where src begins.
+func NewEventReader(c Config, src Source, r Rule, before int64, ahead Ahead) *EventReader {
+	return &EventReader{Reader: *NewReader(c, src, r, before), joiner: NewJoiner(c), log: Logger(c), warned: make(map[Flaw]string), ahead: ahead}
+}
+
+// Next returns the next event, or a block of them. Body and position are the caller's until the next call.
+func (r *EventReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	if r.skipping {
+		return r.skipLine(ctx, plainLineBytes)
+	}
+	for {
+		if r.before == 0 {
+			if err := r.checkText(r.buf[r.head:]); err != nil {
+				return r.badFile(ctx, err)
+			}
+		}
+		var err error
+		switch whole, bad := r.gather(); {
+		case whole:
+			if out, position, err := r.take(ctx); err != nil || len(out.Body) > 0 {
+				return out, position, err
+			}
+		case bad.Flaw != 0:
+			return r.refuse(ctx, bad)
+		case r.ended:
+			return r.badFile(ctx, cmp.Or(r.damage, r.incomplete, io.EOF))
+		case r.turn:
+			r.turn = false
+			r.ahead = Ahead{}
+		default:
+			err = r.await(ctx)
+		}
+		if err != nil {
+			return stream.Out{}, nil, err
+		}
+	}
+}
+
+// gather adds events to the record, and reports whether that is whole. Otherwise it needs more text, or the next event is bad.
+func (r *EventReader) gather() (whole bool, bad Event) {
+	enough := r.rule.target(r.before)
+	if r.spread != nil {
+		enough = min(enough, r.spread.target(r.before, 0))
+	}
+	for max(len(r.body), r.size) < enough && r.lines+len(r.starts) < gapBitsMax {
+		text := r.buf[r.head+r.size:]
+		start := r.body
+		if len(start) > 0 {
+			start = append(start, '\n')
+		}
+		body, e := r.joiner.Next(start, text, r.ahead, r.end())
+		switch {
+		case r.size > 0 && (e.Flaw != 0 || e.Size > 0 && len(body) > r.rule.RecordMax):
+			return true, Event{} // The next record begins with it.
+		case e.Flaw != 0 && !r.tolerates(e.Flaw):
+			return false, e
+		case e.Size == 0:
+			if e.Reach != r.open.reach {
+				r.open = openEvent{reach: e.Reach, wait: e.Wait}
+			}
+			if r.open.wait > 0 && r.open.waited >= r.open.wait {
+				r.open.quiet = true
+				continue
+			}
+			return r.size > 0 && (r.end() == Ended || r.rule.Cut == CutRead), Event{}
+		case len(body) > len(start):
+			r.body = body
+			r.starts = append(r.starts, r.lines)
+		}
+		r.size += e.Size
+		r.lines += bytes.Count(text[:e.Size], newline)
+		r.ahead = e.Ahead
+		r.open = openEvent{}
+	}
+	return true, Event{}
+}
+
+func (r *EventReader) end() End {
+	switch {
+	case r.ended, r.turn:
+		return Ended
+	case r.open.quiet:
+		return Quiet
+	}
+	return Growing
+}
+
+// tolerates reports whether the next event is passed on in spite of a flaw, and then warns once for each file. An input that ends can
+// be read again with better settings. But no setting helps against a line in the middle of a log that a crash has torn.
+func (r *EventReader) tolerates(f Flaw) bool {
+	name, offset := r.src.At()
+	if f == TooLong || !r.endless && (f == Split || offset == 0) {
+		return false
+	}
+	if r.warned[f] != name {
+		r.warned[f] = name
+		if why := r.joiner.Why(f, name, offset); f == Split {
+			r.log.Warn("an event is passed on in pieces", "err", why)
+		} else {
+			r.log.Warn("a line is passed on as the message of an event", "err", why)
+		}
+	}
+	return true
+}
+
+// refuse fails at a bad event, or sets its line aside.
+func (r *EventReader) refuse(ctx context.Context, bad Event) (stream.Out, stream.Position, error) {
+	name, offset := r.src.At()
+	r.open = openEvent{}
+	r.ahead = bad.Ahead
+	r.keepAhead()
+	return r.badLine(ctx, r.joiner.Why(bad.Flaw, name, offset))
+}
+
+func (r *EventReader) keepAhead() {
+	if src, ok := r.src.(AheadKeeper); ok {
+		src.KeepAhead(r.ahead)
+	}
+}
+
+// await reads more, but no longer than the open event waits.
+func (r *EventReader) await(ctx context.Context) error {
+	files, ok := r.src.(Files)
+	if live := r.live || ok && files.Live(); !live || r.open.wait == 0 {
+		return r.fill(ctx)
+	}
+	began := time.Now()
+	brief, cancel := context.WithTimeout(ctx, max(r.open.wait-r.open.waited, lookMin))
+	defer cancel()
+	err := r.fill(brief)
+	r.open.waited += time.Since(began)
+	if ctx.Err() == nil && interrupted(brief, err) {
+		return nil
+	}
+	return err
+}
+
+// take takes the record that is made. Its body is empty if its lines were blank, or in earlier events.
+func (r *EventReader) take(ctx context.Context) (stream.Out, stream.Position, error) {
+	text := r.buf[r.head:][:r.size]
+	out := stream.Out{Body: bytes.TrimSuffix(text, newline)}
+	if r.origin != nil {
+		out.Header = r.origin.header(r.src.At())
+	}
+	if r.number != nil {
+		if err := r.number.stamp(ctx, r.src, &out, len(text)); err != nil {
+			return stream.Out{}, nil, err
+		}
+		r.renumber(&out)
+	}
+	out.Body = r.body
+	r.head += len(text)
+	r.before += int64(len(text))
+	r.body = r.body[:0]
+	r.starts = r.starts[:0]
+	r.size = 0
+	r.lines = 0
+	r.keepAhead()
+	return out, r.src.Take(text), nil
+}
+
+// renumber replaces the number of a text by those of the lines with which its events begin.
+func (r *EventReader) renumber(out *stream.Out) {
+	if len(r.starts) == 0 || r.number.line == 0 || out.Header[stream.HeaderAt] == "" {
+		return
+	}
+	first := int(r.number.line) - int(stream.Lines(out.Body))
+	for i := range r.starts {
+		r.starts[i] += first
+	}
+	delete(out.Header, stream.HeaderAt)
+	r.stampLines(out, r.starts)
+}

@@ -1,0 +1,211 @@
+package text_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"testing/iotest"
+	"testing/synctest"
+	"time"
+
+	"weir/internal/connector/file/read"
+	"weir/internal/connector/taptest"
+	"weir/internal/connector/text"
+	"weir/stream"
+)
+
+var (
+	traces    = &text.Events{Start: `^\S`}
+	criTraces = &text.Events{Format: "cri", Start: `^\S`}
+	// terse shortens events to their values.
+	terse = strings.NewReplacer(`{"time":"`, "<", `","stream":"std`, " ", `","message":"`, " ", `{"message":"`, "<", `"}`, ">")
+)
+
+var conversions = []struct {
+	cfg             text.Config
+	text, want, err string
+}{
+	{text.Config{Events: traces}, "\ufeff lost\r\na\r\n\n\tb\xff\nc", `< lost> <a\n\n\tb�> <c>`, ""},
+	{text.Config{Events: &text.Events{Continue: "^ "}}, "a\n b\nc\n", `<a\n b> <c>`, ""},
+	{text.Config{Events: criTraces}, "1 stdout P \xc3\n2 stderr F x\n3 stdout F:y \xa9\n\ntorn\n4 stderr F\n5 stdout F  b\n6 stdout P c", `<1 out é\n b> <2 err x\n> <torn> <6 out c>`, ""},
+	{text.Config{Events: &text.Events{Format: "docker"}, JSON: true}, `{"log":"\"\u0061","stream":"stdout","time":"1"}
+{"log":"x\r\n","stream":"stderr","attrs":{"a":"b"},"time":"2"}
+{"time": "3", "log": "b\n", "stream": "stdout"}`, `<1 out \"ab> <2 err x>`, ""},
+	{text.Config{Events: criTraces}, "plain\n", "", "byte 0 is not in the format cri"},
+	{text.Config{Events: traces, RecordMax: 20}, "a\nb\n c\n d\n", "<a>", "the event at byte 2 does not end within 20 bytes"},
+	{text.Config{Events: traces, RecordMax: 20}, "123456\n1234567\n", "<123456>", "the line at byte 7 is longer"},
+	{text.Config{JSON: true}, "{\n \"a\": 1\n}\n[\n]", `{"a":1} []`, ""},
+	{text.Config{JSON: true}, "{}{}", `{} {}`, ""},
+	{text.Config{JSON: true}, "{ }\noops\n", `{ } oops`, ""},
+	{text.Config{}, "(\n{\n}", `( { }`, ""},
+	{text.Config{JSONPath: ".R[]"}, `{"R":[1,{ }]}`, `1 {}`, ""},
+	{text.Config{JSONPath: ".[]"}, "", "", ""},
+	{text.Config{JSONPath: ".[]"}, `[1,2,{"a`, `1 2`, "cut short"},
+}
+
+// Files and pipes give the same lines, compressed or not.
+func TestConversions(t *testing.T) {
+	dir := t.TempDir()
+	for _, tc := range conversions {
+		for i, packing := range []string{"", "", ".gz", ".zst"} {
+			tc.cfg.Block = i%2 == 0
+			tc.cfg.Shared = true
+			content := taptest.Pack(t, packing, tc.text)
+			for _, tap := range []stream.Tap{
+				taptest.Must(read.File(taptest.Write(t, dir, "in", content), tc.cfg)),
+				taptest.Must(text.Stdin(iotest.OneByteReader(strings.NewReader(content)), tc.cfg)),
+			} {
+				got, _, err := taptest.ReadCSV(t, tap, nil)
+				if terse.Replace(got) != tc.want || !strings.Contains(taptest.Message(err), tc.err) || err != nil && (tc.err == "" || stream.ExitCode(err) != 65) {
+					t.Errorf("%T%s of %q: %s, %v; want %s, %s", tap, packing, tc.text, terse.Replace(got), err, tc.want, tc.err)
+				}
+			}
+		}
+	}
+}
+
+// overlapping returns a log in which the events of both streams overlap, and these events.
+func overlapping(n int) (log string, events []string) {
+	dice := rand.New(rand.NewPCG(1, 1))
+	var left [2][]string
+	for len(events) < n || len(left[0])+len(left[1]) > 0 {
+		i := dice.IntN(2)
+		name := []string{"out", "err"}[i]
+		if len(left[i]) == 0 && len(events) < n {
+			left[i] = []string{"P e", fmt.Sprint("F ", len(events)), "P  a", "F t"}
+			events = append(events, fmt.Sprintf(`<T %s e%d\n at>`, name, len(events)))
+		}
+		if len(left[i]) > 0 {
+			log += "T std" + name + " " + left[i][0] + "\n"
+			left[i] = left[i][1:]
+		}
+	}
+	return log, events
+}
+
+// From each position, a reader gives the same records as the first one did.
+func TestConversionsResume(t *testing.T) {
+	log, events := overlapping(40)
+	for content, tc := range map[string]struct {
+		cfg  text.Config
+		want []string
+	}{
+		log:                               {text.Config{Events: criTraces}, events},
+		strings.Repeat("[\n 1234\n]", 40): {text.Config{JSON: true}, slices.Repeat([]string{"[1234]"}, 40)},
+	} {
+		dir := t.TempDir()
+		taptest.Write(t, dir, "a", content)
+		taptest.Write(t, dir, "b", taptest.Pack(t, ".gz", content))
+		for _, size := range []int{0, 150} {
+			tc.cfg.Block = size > 0
+			tc.cfg.BlockBytes = size
+			tc.cfg.Numbered = true
+			tap := taptest.Must(read.Glob([]string{dir + "/*"}, tc.cfg)).(stream.RereadTap).Beyond(nil)
+			all, marks, err := taptest.ReadAll(taptest.Must(taptest.Open(t, tap, nil)))
+			if got := terse.Replace(string(taptest.Joined(all))); err != nil || got != strings.Repeat(strings.Join(tc.want, "\n")+"\n", 2) {
+				t.Fatalf("%s, %v", got, err)
+			}
+			for i, at := range marks {
+				rest, _, err := taptest.ReadAll(taptest.Must(taptest.Open(t, tap, at)))
+				if err != nil || !slices.EqualFunc(rest, all[i+1:], bytes.Equal) {
+					t.Fatalf("blocks of %d, after record %d: %.60q, %v", size, i, rest, err)
+				}
+			}
+		}
+	}
+}
+
+// trickle is an endless source of the texts in a channel.
+type trickle chan string
+
+func (s trickle) Read(ctx context.Context, p []byte) (int, error) {
+	select {
+	case piece, ok := <-s:
+		if !ok {
+			return 0, io.EOF
+		}
+		return copy(p, piece), nil
+	case <-ctx.Done():
+		return 0, context.Cause(ctx)
+	}
+}
+
+func (trickle) Take([]byte) stream.Position { return nil }
+func (trickle) At() (string, int64)         { return "trickle", 0 }
+func (trickle) Close() error                { return nil }
+func (trickle) Endless() bool               { return true }
+
+func TestEventsOfAStream(t *testing.T) {
+	long := strings.Repeat("x", 15)
+	for _, packing := range []string{"", ".gz", ".zst"} {
+		synctest.Test(t, func(t *testing.T) {
+			src := make(trickle, 1)
+			r := text.NewLiveReader(text.Config{Events: criTraces, Block: true, RecordMax: 64}, src)
+			defer r.Close()
+			for _, step := range []struct {
+				text, want string
+				after      time.Duration
+			}{
+				{"1 stdout F a\n2 stdout F b\n", "<1 out a>", 0},
+				{"3 stdout F  c\n", `<2 out b\n c>`, time.Second},
+				{"4 stdout P d\n", "<4 out d>", 10 * time.Second},
+				{"5 stdout P " + long + "\n6 stdout F " + long + "\n", "<5 out " + long + ">", 0},
+				{"7 stdout F " + long + long + "\n8 stdout F e\n", "<6 out " + long + ">", 0},
+				{"", stream.ErrGap.Error(), 0},
+				{"", "<8 out e>", time.Second},
+			} {
+				time.Sleep(time.Minute) // Backpressure ends no event.
+				if step.text != "" {
+					src <- taptest.Pack(t, packing, step.text)
+				}
+				began := time.Now()
+				got, _, err := taptest.NextOf(t, r, time.Hour)
+				if terse.Replace(got)+taptest.Message(err) != step.want || time.Since(began) != step.after {
+					t.Fatalf("%s: %s, %v after %v; want %v", packing, got, err, time.Since(began), step)
+				}
+			}
+		})
+	}
+}
+
+// A silent stream holds the other back only within the window.
+func TestEventWindow(t *testing.T) {
+	j := text.NewJoiner(text.Config{Events: criTraces})
+	log := "1 stderr F a\n" + strings.Repeat("2 stdout F "+taptest.Kilobytes(1), j.Window()>>10)
+	if got, e := j.Next(nil, []byte(log), text.Ahead{}, text.Growing); terse.Replace(string(got)) != "<1 err a>" || e.Flaw != 0 {
+		t.Errorf("%s, %+v", got, e)
+	}
+}
+
+// Each event is JSON within the limit, and one that is decided early is the same as with all text.
+func FuzzJoiner(f *testing.F) {
+	for _, tc := range conversions {
+		f.Add([]byte(tc.text), uint8(30))
+	}
+	var joiners []*text.Joiner
+	for _, e := range []*text.Events{traces, criTraces, {Format: "cri", Start: "b$"}, {Format: "docker", Continue: "b"}} {
+		joiners = append(joiners, text.NewJoiner(text.Config{Events: e, RecordMax: 55}))
+	}
+	f.Fuzz(func(t *testing.T, log []byte, part uint8) {
+		for _, j := range joiners {
+			var ahead text.Ahead
+			for rest := log; len(rest) > 0; {
+				got, e := j.Next(nil, rest, ahead, text.Ended)
+				if e.Size == 0 || len(got) > 55 || len(got) > 0 && !json.Valid(got) {
+					t.Fatalf("%q: %q, %+v", rest, got, e)
+				}
+				early, same := j.Next(nil, rest[:min(int(part), len(rest))], ahead, text.Growing)
+				if same.Size > 0 && (same != e || !bytes.Equal(early, got)) {
+					t.Fatalf("%q: %q, %+v, but early %q, %+v", rest, got, e, early, same)
+				}
+				rest, ahead = rest[e.Size:], e.Ahead
+			}
+		}
+	})
+}
