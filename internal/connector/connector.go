@@ -76,6 +76,7 @@ type TapEnv struct {
 	AnyRecords bool // The user has not chosen between blocks and lines, and either will do.
 	Documents  bool // Each JSON document must be one line.
 	Tombstones bool // A sink downstream stores tombstones.
+	Meta       bool // A filter downstream reads $meta.
 }
 
 // SinkEnv is what a sink gets beside its settings.

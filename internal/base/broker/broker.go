@@ -12,6 +12,10 @@ const (
 	HeaderValue = "weir-value"
 	// HeaderSingle says that a value with newlines was one line or one JSON document. If a program makes several of it, each is a message.
 	HeaderSingle = "weir-single"
+	// HeaderFile has the name of a record's file. Taps set it only if a filter downstream asks for it.
+	HeaderFile = "weir-file"
+	// HeaderMessages says which messages the lines of a record come from. Taps set it only if a filter downstream asks for it.
+	HeaderMessages = "weir-messages"
 )
 
 // The values of HeaderValue.

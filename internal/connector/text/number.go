@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"weir/internal/base/broker"
 	"weir/stream"
 )
 
@@ -98,6 +99,28 @@ func (m *numbering) named(path string) string {
 type Origin struct {
 	Host string // of taps of text: the machine that has it
 	Path string // of taps of text, instead of the name of the source; "" = that name
+
+	names *numbering // It makes the header broker.HeaderFile; nil: records lack that.
+	bare  bool       // Records have no other header.
+}
+
+// Naming returns an Origin that gives records the name of their file, relative to dir if it is below that. They also get the headers
+// of o, which may be nil.
+func Naming(o *Origin, dir string) *Origin {
+	named := *cmp.Or(o, &Origin{bare: true})
+	named.names = &numbering{dir: dir + "/"}
+	return &named
+}
+
+// NamesFiles reports whether records have the name of their file. A block must then end with its file.
+func NamesFiles(c Config) bool { return c.Origin != nil && c.Origin.names != nil }
+
+// OriginHeader returns the headers of a record that begins at an offset of a file. It returns nil if o is nil.
+func OriginHeader(o *Origin, path string, offset int64) map[string]string {
+	if o == nil {
+		return nil
+	}
+	return o.header(path, offset)
 }
 
 // These headers say where a record comes from.
@@ -109,5 +132,14 @@ const (
 
 // header makes the headers of a record of text.
 func (o *Origin) header(path string, offset int64) map[string]string {
-	return map[string]string{HeaderHost: o.Host, HeaderPath: cmp.Or(o.Path, path), HeaderLine: strconv.FormatInt(offset, 10)}
+	header := make(map[string]string)
+	if !o.bare {
+		header[HeaderHost] = o.Host
+		header[HeaderPath] = cmp.Or(o.Path, path)
+		header[HeaderLine] = strconv.FormatInt(offset, 10)
+	}
+	if o.names != nil {
+		header[broker.HeaderFile] = strings.TrimPrefix(o.names.named(path), " ")
+	}
+	return header
 }

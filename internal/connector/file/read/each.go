@@ -88,8 +88,10 @@ func (r *eachFile) Next(ctx context.Context) (stream.Out, stream.Position, error
 		stream.HeaderRecord: stream.RecordFile, text.HeaderPath: path, headerName: filepath.Base(path), headerDir: r.tap.below(path),
 		headerMtime: written.UTC().Format(time.RFC3339Nano),
 	}}
-	if origin := r.tap.cfg.Origin; origin != nil {
-		out.Header[text.HeaderHost] = origin.Host
+	for key, value := range text.OriginHeader(r.tap.cfg.Origin, path, 0) {
+		if key != text.HeaderPath && key != text.HeaderLine {
+			out.Header[key] = value
+		}
 	}
 	r.names = r.names[1:]
 	r.place.head = head{}

@@ -34,7 +34,7 @@ func (t *filesTap) ruleAt(src *files, from *place) (text.Rule, error) {
 	switch info, err := statRegular(t.path); {
 	case info != nil && err != nil: // a named pipe: its writer may rest, and nothing of it is read again
 		r.Cut, r.Block = text.CutRead, 0
-	case t.cfg.Numbered && t.patterns != nil && !t.cfg.CSV:
+	case (t.cfg.Numbered || text.NamesFiles(t.cfg)) && t.patterns != nil && !t.cfg.CSV:
 		r.Cut = text.CutApart
 	case r.Block <= text.BlockMin:
 		r.Cut, r.Block = text.CutBlock, 0 // the same cuts, under the name that each release knows
