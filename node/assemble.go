@@ -243,7 +243,8 @@ func toBytes(f *spec.File, name string, together bool) (exact, beside bool) {
 	}
 	for _, e := range x.Out(name) {
 		to, known := f.Roles[e.To]
-		writes := kinds.OfSink(to.Sink).Bytes() || !known && together
+		sink := kinds.OfSink(to.Sink)
+		writes := sink.Bytes() && !sink.ByLine || !known && together
 		key, keyed := x.Key(e)
 		if e.Port == "" && (!writes || to.Nodes > 1 || keyed && !key.Gathers() || x.LossyOf(e) != "" || len(x.In(e.To)) > 1) {
 			return false, false

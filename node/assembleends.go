@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"weir/internal/base/glob"
+	"weir/internal/base/series"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/run/again"
@@ -53,7 +54,7 @@ func assembleTap(f *spec.File, name string, r spec.Role, opt AssembleOptions) (s
 	}
 	for _, other := range f.Roles {
 		cfg.Outputs = append(cfg.Outputs, outputs(other)...)
-		if s := kinds.OfSink(other.Sink); s.File != "" && s.Rotates {
+		if s := kinds.OfSink(other.Sink); skipsSeries(kinds.OfTap(r.Tap), s) {
 			cfg.Series = append(cfg.Series, s.File)
 		}
 	}
@@ -83,6 +84,15 @@ func assembleSink(f *spec.File, name string, r spec.Role, opt AssembleOptions) (
 		Attempts: cmp.Or(r.Attempts, stream.AttemptsDefault),
 		Deadline: r.Deadline,
 	})
+}
+
+// skipsSeries reports whether a tap leaves out all files that fit the name of a sink. One like {json:app}.jsonl also fits in-1.jsonl, so
+// it counts only if the tap would read the file of any value.
+func skipsSeries(t connector.TapTraits, s connector.SinkTraits) bool {
+	if series.HasField(s.File) && !s.Rotates {
+		return slices.ContainsFunc(t.Globs, func(pattern string) bool { return glob.Match(pattern, s.Sample) })
+	}
+	return s.File != "" && (s.Rotates || s.ByLine)
 }
 
 // outputs are the paths of the files that a sink writes, on any node.

@@ -51,6 +51,7 @@ func needsDocuments(f *spec.File, name string, blocks bool) bool {
 	x := f.Pipeline.Index()
 	return blocks && f.ReadsJSON(name) || slices.ContainsFunc(x.Out(name), func(e topology.Edge) bool {
 		key, _ := x.Key(e)
-		return key.Kind == topology.KeyJSON || kinds.OfSink(f.Roles[e.To].Sink).Stores == connector.StoresRows
+		sink := kinds.OfSink(f.Roles[e.To].Sink)
+		return key.Kind == topology.KeyJSON || sink.Stores == connector.StoresRows || sink.ReadsJSON
 	})
 }

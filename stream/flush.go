@@ -110,11 +110,13 @@ func (in *Inlet) flush() {
 	later := in.gather != nil && (some && !in.paused || in.pool.busy > 0)
 	in.flushLater = later
 	in.mu.Unlock()
-	switch o := in.cfg.Outlet; {
-	case later:
-	case in.cfg.OnFlush != nil:
+	if later {
+		return
+	}
+	if in.cfg.OnFlush != nil {
 		in.cfg.OnFlush()
-	case o != nil:
+	}
+	if o := in.cfg.Outlet; o != nil { // That of a sink has its dead letters.
 		o.mu.Lock()
 		defer o.mu.Unlock()
 		o.eachBuffered((*Sender).ask)

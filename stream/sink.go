@@ -262,8 +262,10 @@ func (h *SinkHandler) records(b *Batch, at []int) []Record {
 func (h *SinkHandler) written(b *Batch, at []int) {
 	lines, bytes := uint64(0), 0
 	for _, i := range at {
-		lines += b.Records[i].lines()
-		bytes += len(b.Records[i].Body) + 1
+		r := &b.Records[i]
+		all, refused := r.lines(), h.buffer.refused(r)
+		lines += all - min(all, uint64(len(refused)))
+		bytes += len(r.Body) + 1 - refused.bytes()
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()

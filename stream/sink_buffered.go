@@ -2,6 +2,7 @@ package stream
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -80,6 +81,9 @@ func (h *SinkHandler) handleBuffered(ctx context.Context, b *Batch) error {
 	if err := h.handle(ctx, b); err != nil {
 		return err
 	}
+	if err := h.poisonRefused(ctx, b); err != nil {
+		return err
+	}
 	for _, t := range b.trees {
 		atomic.AddInt32(&t.left, 1)
 	}
@@ -89,6 +93,31 @@ func (h *SinkHandler) handleBuffered(ctx context.Context, b *Batch) error {
 	u.held = append(u.held, heldBatch{u.batches.Add(1), u.writes, all, slices.Clone(b.trees)})
 	bytes, _ := u.sink.Buffered()
 	return h.flush(ctx, int64(bytes) >= u.budget.max/bufferShare)
+}
+
+// refused returns the lines of a record that the sink leaves out, if it has a method for that. u may be nil.
+func (u *buffer) refused(r *Record) FailedLines {
+	if u == nil {
+		return nil
+	}
+	if sink, ok := u.sink.(interface{ Refused(*Record) FailedLines }); ok {
+		return sink.Refused(r)
+	}
+	return nil
+}
+
+// poisonRefused makes dead letters of those lines. If letters have no place, the sink stops and stores nothing more: otherwise it would
+// drop the record as a duplicate when the user has mended the pipeline. The caller has the buffer's mu.
+func (h *SinkHandler) poisonRefused(ctx context.Context, b *Batch) error {
+	for i := range b.Records {
+		lines := h.buffer.refused(&b.Records[i])
+		if len(lines) > 0 && !b.in.letters.wanted() {
+			h.buffer.err = &keptError{&ConfigError{fmt.Errorf("%s: %w", lines[0].name(b.At(i)), lines[0].Err)}}
+			return h.buffer.err
+		}
+		b.poisonLines(ctx, i, lines)
+	}
+	return nil
 }
 
 // Run flushes a [BufferedSink] on time and on demand, until ctx is done or the sink fails. For other sinks it returns nil at once.

@@ -1,6 +1,10 @@
 package connector
 
-import "io"
+import (
+	"io"
+
+	"weir/stream"
+)
 
 // An Encoding turns JSON lines into rows with fixed columns. All files of a sink have the same ones.
 type Encoding interface {
@@ -33,3 +37,19 @@ type FileEncoding interface {
 
 // A Column is one of a Parquet file.
 type Column struct{ Name, Type string }
+
+// A Refuser is a stream.BufferedSink whose Write succeeds without the lines that it cannot store. So their record counts as seen, and
+// its other lines are stored once.
+type Refuser interface {
+	// Refused returns the lines that are to be dead letters. It is called for each record of a batch, between Write and Flush. That
+	// includes duplicates, whose letters may not have been kept.
+	Refused(r *stream.Record) stream.FailedLines
+}
+
+// Refused is the method of that name for the wrapper of a sink, which need not be a Refuser.
+func Refused(sink stream.BufferedSink, r *stream.Record) stream.FailedLines {
+	if s, ok := sink.(Refuser); ok {
+		return s.Refused(r)
+	}
+	return nil
+}

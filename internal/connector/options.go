@@ -53,15 +53,21 @@ type SinkOptions struct {
 	Append       bool
 	Header, Name string
 	Rotate       Rotate
+	Time         string // the path of a field
+	CSV          bool
+	Columns      []Column
 }
 
 // Keys declares the options.
 func (o *SinkOptions) Keys() keys.Set {
 	return keys.Set{
-		"append": keys.Bool.Into(&o.Append, "Whether the sink writes behind what the file holds."),
-		"header": keys.Reading(keys.TextSchema, readHeader).Into(&o.Header, "The first line of each file, such as the column names of a CSV."),
-		"name":   keys.Expanded.Into(&o.Name, "How the files of the directory are named, as in '{stem}.jpg'."),
-		"rotate": rotateType().Into(&o.Rotate, "When the sink begins its next file. The name needs {n} to tell the files apart."),
+		"append":  keys.Bool.Into(&o.Append, "Whether the sink writes behind what the file holds."),
+		"header":  keys.Reading(keys.TextSchema, readHeader).Into(&o.Header, "The first line of each file, such as the column names of a CSV."),
+		"name":    keys.Expanded.Into(&o.Name, "How the files of the directory are named, as in '{stem}.jpg'."),
+		"rotate":  rotateType().Into(&o.Rotate, "When the sink begins its next file. The name needs {n} to tell the files apart."),
+		"time":    keys.Reading(keys.TextSchema, readTime).Into(&o.Time, "The field that gives the date in the name, as in 'json:time' (default: the clock)."),
+		"csv":     keys.Flag.Into(&o.CSV, "Writes JSON lines as CSV with a header."),
+		"columns": columnsType().Into(&o.Columns, "The columns of Parquet and their types (default: those of the first rows)."),
 	}
 }
 

@@ -46,6 +46,8 @@ type SinkTraits struct {
 	Stores    Stores
 	HoldsAcks bool // It collects records, and acks them much later than it takes them.
 	Upserts   bool // A later line replaces an earlier one, so it needs its input in order.
+	ByLine    bool // It names or encodes each line, so its output is not the bytes that it gets.
+	ReadsJSON bool // It does so by the fields of the line.
 
 	Stdout  bool    // It writes the standard output of the command.
 	Posts   bool    // It makes a request of each record, also of a block.

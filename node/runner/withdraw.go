@@ -8,6 +8,7 @@ import (
 	"weir/consensus"
 	"weir/internal/base/health"
 	"weir/internal/base/wait"
+	"weir/internal/connector"
 	"weir/stream"
 )
 
@@ -91,4 +92,8 @@ func (s localFlush) Flush(ctx context.Context, all bool) (int, error) {
 		err = health.Local(err)
 	}
 	return left, err
+}
+
+func (s localFlush) Refused(r *stream.Record) stream.FailedLines {
+	return connector.Refused(s.BufferedSink, r)
 }

@@ -84,7 +84,8 @@ func (f *File) Numbers(role string) (numbers bool) {
 		switch to := f.Roles[e.To]; {
 		case to.Kind().Ends():
 			from := f.Roles[role]
-			numbers = numbers || to.sink().Stores == connector.StoresRows && !to.Order && from.Tap != nil && from.Records == "block"
+			rows := to.sink().Stores == connector.StoresRows || to.sink().ReadsJSON
+			numbers = numbers || rows && !to.Order && from.Tap != nil && from.Records == "block"
 		case to.Step != nil && key.OfLines() && f.Roles[role].Records == "block":
 			return false
 		case to.Step != nil:

@@ -126,7 +126,7 @@ func (f *flow) objectSinksMatched(patterns []string) (sinks []string) {
 // matchesObjects reports whether a pattern matches an object that a sink might write today, also of an object that the pattern has read.
 func matchesObjects(pattern, address string) bool {
 	name := wildcards.ReplaceAllString(path.Base(pattern), "x")
-	like := series.Series{Name: address}.Path(time.Now(), 1)
+	like := series.Sample(address, time.Now())
 	return slices.ContainsFunc([]string{"", "x/"}, func(dir string) bool {
 		named := strings.NewReplacer("{dir}/", dir, "{name}", name, "{stem}", strings.TrimSuffix(name, path.Ext(name))).Replace(like)
 		return glob.Match(pattern, wildcards.ReplaceAllString(named, "x"))

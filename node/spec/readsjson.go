@@ -38,7 +38,7 @@ func (f *File) SkipsBlanks(role string) bool {
 }
 
 func (r Role) readsJSON() bool {
-	return r.Document != nil || r.step().ReadsJSON || r.mergesJSON()
+	return r.Document != nil || r.step().ReadsJSON || r.sink().ReadsJSON || r.mergesJSON()
 }
 
 func (r Role) mergesJSON() bool {

@@ -14,7 +14,7 @@ func TestS3Sink(t *testing.T) {
 		{lines, "'s3://bkt/{date}/{node}-{n}.gz', header: h, rotate: {size: 5GiB}", ""},
 		{lines, "'s3://bkt/{id}'", ""},
 		{lines, "'s3://bkt/{date}.gz'", "the key needs {n}"},
-		{lines, "'s3://bkt/{hour}/{n}'", "there is no {hour}"},
+		{lines, "'s3://bkt/{minute}/{n}'", "there is no {minute}"},
 		{lines, "'s3://bkt/{name}-{n}'", "leave one out"},
 		{lines, "'s3://bkt/a//{n}'", "a part that is empty"},
 		{lines, "'s3://bkt/{n}', rotate: {size: 6GiB}", "above 5GiB"},

@@ -44,7 +44,7 @@ func (f *File) Ship() (patterns []string, err error) {
 		}
 		s := f.shipped(role.Name)
 		for _, e := range x.Out(role.Name) {
-			if to := f.Roles[e.To]; role.Kind == topology.KindWhole && to.sink().Bytes() && to.Nodes < 2 {
+			if to := f.Roles[e.To]; role.Kind == topology.KindWhole && to.sink().Bytes() && !to.sink().ByLine && to.Nodes < 2 {
 				s.Writers = append(s.Writers, e.To)
 			}
 		}

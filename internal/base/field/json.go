@@ -4,6 +4,7 @@ package field
 
 import (
 	"bytes"
+	"iter"
 	"maps"
 	"slices"
 	"strconv"
@@ -26,6 +27,14 @@ func membersOf(value []byte) members {
 		return members{}
 	}
 	return members{text: value}
+}
+
+// Members yields the name and the JSON text of each member of an object.
+func Members(object []byte) iter.Seq2[[]byte, []byte] {
+	return func(yield func(name, value []byte) bool) {
+		for m := membersOf(object); m.next() && yield(m.name, m.value); {
+		}
+	}
 }
 
 // next goes to the next member, and reports whether there is one.

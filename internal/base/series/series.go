@@ -14,10 +14,11 @@ import (
 	"time"
 )
 
-// The placeholders. All other text in braces stays as it is.
+// The placeholders of every series. template.go has those that a Namer fills in.
 const (
 	date   = "{date}"
 	number = "{n}"
+	node   = "{node}"
 )
 
 const (
@@ -44,7 +45,9 @@ func (s Series) Numbered() bool { return strings.Contains(s.Name, number) }
 
 // Check returns an error if two outputs could get one name.
 func (s Series) Check() error {
-	if s.Numbered() || s.Size == 0 && (s.Every == 0 || s.HasPlaceholder() && s.Every%day == 0) {
+	daily := (s.HasPlaceholder() || strings.Contains(s.Name, "{day}")) && s.Every%day == 0
+	hourly := strings.Contains(s.Name, "{hour}") && s.Every == time.Hour
+	if s.Numbered() || s.Size == 0 && (s.Every == 0 || daily || hourly) {
 		return nil
 	}
 	return errors.New("rotate needs {n} in the name to tell the files apart, as in 'out-{n}.jsonl'")
@@ -52,15 +55,11 @@ func (s Series) Check() error {
 
 // Path returns the name of output n, which begins at a time.
 func (s Series) Path(begins time.Time, n int64) string {
-	return s.fill(begins.UTC().Format(time.DateOnly), fmt.Sprintf("%0*d", digits, n))
+	return WithNumber(strings.ReplaceAll(s.Name, date, begins.UTC().Format(time.DateOnly)), n)
 }
 
 // Shown returns the name with a * for each placeholder.
-func (s Series) Shown() string { return s.fill("*", "*") }
-
-func (s Series) fill(ofDate, ofNumber string) string {
-	return strings.NewReplacer(date, ofDate, number, ofNumber).Replace(s.Name)
-}
+func (s Series) Shown() string { return mask(s.Name, "*") }
 
 // End returns when an output ends that begins at a time; zero: never. Periods follow the clock, so one of 1h ends at the full hour.
 func (s Series) End(begins time.Time) (end time.Time) {
@@ -76,7 +75,7 @@ func (s Series) End(begins time.Time) (end time.Time) {
 
 // Split returns the directory that all outputs are below, and the series relative to it.
 func (s Series) Split() (dir string, below Series) {
-	first := strings.Index(s.fill("\x00", "\x00"), "\x00")
+	first := strings.Index(mask(s.Name, "\x00"), "\x00")
 	at := strings.LastIndex(s.Name[:max(first, 0)], "/") + 1
 	dir, s.Name = filepath.Clean(s.Name[:at]), s.Name[at:]
 	return dir, s
@@ -104,7 +103,7 @@ func (s Series) Numbers() func(path string) int64 {
 
 // Prefix returns the text with which all names begin.
 func (s Series) Prefix() string {
-	prefix, _, _ := strings.Cut(s.fill("\x00", "\x00"), "\x00")
+	prefix, _, _ := strings.Cut(mask(s.Name, "\x00"), "\x00")
 	return prefix
 }
 
@@ -116,9 +115,24 @@ func (s Series) BeforeNumber(begins time.Time) string {
 
 // pattern matches the names of all outputs, on any node.
 func (s Series) pattern() *regexp.Regexp {
-	quote := regexp.QuoteMeta
-	text := strings.NewReplacer(quote(date), `\d{4}-\d\d-\d\d`, quote(number), fmt.Sprintf(`(\d{%d,18})`, digits), quote("{node}"), `[^/]+`)
-	return regexp.MustCompile("^" + text.Replace(quote(string([]rune(s.Name)))) + "$") // As runes, it is UTF-8.
+	all := tokens(string([]rune(s.Name))) // As runes, it is UTF-8.
+	for i, t := range all {
+		switch {
+		case t == date:
+			all[i] = `\d{4}-\d\d-\d\d`
+		case t == number:
+			all[i] = fmt.Sprintf(`(\d{%d,18})`, digits)
+		case t == node:
+			all[i] = `[^/]+`
+		case isTime(t):
+			all[i] = strings.Repeat(`\d`, len(layouts[t]))
+		case isField(t):
+			all[i] = `[^/]*`
+		default:
+			all[i] = regexp.QuoteMeta(t)
+		}
+	}
+	return regexp.MustCompile("^" + strings.Join(all, "") + "$")
 }
 
 // Matcher returns a function that reports whether a path is that of an output of one of the series with these names.

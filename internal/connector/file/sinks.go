@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/internal/base/keys"
+	"weir/internal/base/series"
 	"weir/internal/connector"
 	"weir/internal/connector/file/write"
 	"weir/stream"
@@ -16,14 +17,14 @@ import (
 // SinkKind writes one file, or a series of them.
 var SinkKind = connector.Sink[string]{
 	Name:    "file",
-	Doc:     "A file to write. {node} is the node, and with rotate {date} is the day and {n} a number; .gz and .zst are compressed.",
-	Type:    pathType("sink: stdout"),
-	Options: []string{"append", "header", "rotate"},
+	Doc:     "A file to write. The name may have placeholders; .gz and .zst are compressed, and .parquet is Parquet.",
+	Type:    pathType("sink: stdout").Checked(checkFileName),
+	Options: []string{"append", "header", "rotate", "time", "csv", "columns"},
 	Check: func(d *keys.Decoder, n keys.Node, path string, o *connector.SinkOptions) error {
 		if err := o.Series(path).Check(); err != nil && !d.Unresolved(path) {
 			return d.Fail(keys.Of(n)["rotate"], "%v", err)
 		}
-		return nil
+		return CheckParts(d, n, path, o)
 	},
 	Traits: sinkTraits,
 	Open: func(path string, env connector.SinkEnv) (stream.Sink, error) {
@@ -31,6 +32,9 @@ var SinkKind = connector.Sink[string]{
 			return nil, err
 		}
 		path = env.OnNode(path)
+		if env.ByLine(path) {
+			return write.OpenParts(PartsOf(path, env))
+		}
 		if env.Series(path).Rotates() {
 			return write.OpenSeries(write.SeriesConfig{Path: path, Size: env.Rotate.Size, Every: env.Rotate.Every, Header: env.Header, Log: env.Log})
 		}
@@ -41,9 +45,12 @@ var SinkKind = connector.Sink[string]{
 
 func sinkTraits(path string, o connector.SinkOptions) connector.SinkTraits {
 	t := connector.SinkTraits{Repeats: connector.RepeatsOnOtherNode, Stores: connector.StoresText, Locks: true, File: path, Sample: path, Shown: path}
-	if s := o.Series(path); s.Rotates() {
-		t.Rotates = true
-		t.Sample = s.Path(time.Time{}, 1)
+	t.ByLine = o.ByLine(path)
+	t.ReadsJSON = o.ReadsJSON(path)
+	t.HoldsAcks = connector.IsParquet(path)
+	if s := o.Series(path); s.Rotates() || t.ByLine {
+		t.Rotates = s.Rotates() || s.Numbered()
+		t.Sample = series.Sample(path, time.Time{})
 		t.Shown = s.Shown()
 	} else if s.HasPlaceholder() {
 		t.Warning = "has {date} or {n} in the name of its file, which are plain text without rotate: add rotate, as in rotate: {every: 24h}"
@@ -59,7 +66,7 @@ func sinkTraits(path string, o connector.SinkOptions) connector.SinkTraits {
 var DirectorySinkKind = connector.Sink[string]{
 	Name:    "directory",
 	Doc:     "A directory in which each record becomes a file.",
-	Type:    keys.Path,
+	Type:    keys.Path.Checked(checkDirectoryName),
 	Options: []string{"name"},
 	Check: func(d *keys.Decoder, n keys.Node, _ string, o *connector.SinkOptions) error {
 		o.Name = cmp.Or(o.Name, connector.NameDefault)

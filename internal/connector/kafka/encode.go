@@ -21,6 +21,7 @@ import (
 // message is a Kafka record that is to be written.
 type message struct {
 	key, value   []byte // nil: null
+	topic        string // "": that of the sink
 	headers      []kgo.RecordHeader
 	record, line int   // what it is made of: indices from 0
 	refusal      error // why the brokers do not take it; nil: they have not said so

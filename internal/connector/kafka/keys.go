@@ -100,18 +100,25 @@ var TapKind = connector.Tap[*TapSettings]{
 
 func (s *SinkSettings) keys() keys.Set {
 	key := new(topology.Key)
-	return s.KafkaTopic.keys().With(keys.Set{"key": connector.RecordKey(key).Then(func() { s.Key = key })})
+	return s.KafkaTopic.keys().With(keys.Set{
+		"topic": keys.Reading(keys.TextSchema, readSinkTopic).Into(&s.Topic, "The name of the topic, which must exist. It may have placeholders."),
+		"key":   connector.RecordKey(key).Then(func() { s.Key = key }),
+	})
 }
 
 // SinkKind writes a topic.
 var SinkKind = connector.Sink[*SinkSettings]{
-	Name: "kafka",
-	Doc:  "Writes each line to a Kafka topic.",
-	Type: keys.Object[SinkSettings]{Keys: (*SinkSettings).keys, Needs: []string{"brokers", "topic"}, Example: example}.Type(),
+	Name:    "kafka",
+	Doc:     "Writes each line to a Kafka topic.",
+	Type:    keys.Object[SinkSettings]{Keys: (*SinkSettings).keys, Needs: []string{"brokers", "topic"}, Example: example}.Type(),
+	Options: []string{"time"},
+	Check: func(d *keys.Decoder, n keys.Node, s *SinkSettings, o *connector.SinkOptions) error {
+		return o.CheckTime(d, n, s.Topic)
+	},
 	Traits: func(*SinkSettings, connector.SinkOptions) connector.SinkTraits {
 		return connector.SinkTraits{Stores: connector.StoresMessages}
 	},
-	Open: func(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) { return NewSink(*s, env.Log) },
+	Open: openSink,
 }
 
 // readBrokers reads one text or a list of them. A text may have several brokers with commas between them, as variables often do.

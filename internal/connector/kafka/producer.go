@@ -21,9 +21,10 @@ const roundBytes = 960_000
 // whole, and begins when the round before is settled. So no message overtakes another one, and only brokers decide what is too large.
 type producer struct {
 	*dialer
-	client  *kgo.Client // nil: there is none yet, or the last one has failed
-	warm    bool        // the client knows the partitions
-	round   int         // bytes; it falls where the topic takes only smaller batches
+	client  *kgo.Client     // nil: there is none yet, or the last one has failed
+	router  *router         // nil: there is one topic
+	warm    map[string]bool // the topics of messages whose partitions the client knows
+	round   int             // bytes; it falls where the topic takes only smaller batches
 	records []kgo.Record
 
 	trouble atomic.Pointer[error] // why deliver tries again; nil: it does not, or the client does so by itself
@@ -36,9 +37,14 @@ func (p *producer) deliver(ctx context.Context, messages []message) error {
 	for i := range messages {
 		todo[i] = &messages[i]
 	}
+	routed := p.router == nil
 	for pause := (wait.Backoff{Min: retryMin, Max: retryMax}); len(todo) > 0; {
 		err := p.connect(ctx)
-		if err == nil {
+		if err == nil && !routed {
+			todo, err = p.router.route(ctx, p.dialer, todo)
+			routed = err == nil
+		}
+		if err == nil && len(todo) > 0 {
 			n := p.nextRound(todo)
 			var left []*message
 			if left, err = p.settle(ctx, todo[:n]); len(left) > 0 {
@@ -50,6 +56,7 @@ func (p *producer) deliver(ctx context.Context, messages []message) error {
 			continue
 		}
 		p.close() // the next client has another producer ID, and knows nothing of a topic that was deleted
+		routed = p.router == nil
 		if err = p.judge(err); isRefusal(err) {
 			return err
 		}
@@ -66,10 +73,13 @@ func (p *producer) connect(ctx context.Context) (err error) {
 	if p.client != nil {
 		return nil
 	}
-	if _, err := p.probe(ctx); err != nil {
+	if p.router != nil {
+		clear(p.router.exists)
+	} else if _, err := p.probe(ctx); err != nil {
 		return err
 	}
 	p.trouble.Store(nil)
+	p.warm = make(map[string]bool)
 	p.client, err = p.dialer.client(kgo.DefaultProduceTopic(p.topic), kgo.RequiredAcks(kgo.AllISRAcks()), kgo.ManualFlushing(),
 		kgo.ProducerLinger(0), kgo.ProducerBatchMaxBytes(batchBytesMax), kgo.MaxBufferedRecords(roundBytes))
 	return err
@@ -79,8 +89,9 @@ func (p *producer) connect(ctx context.Context) (err error) {
 // early, so it gets one.
 func (p *producer) nextRound(todo []*message) int {
 	n := 1
-	for bytes := todo[0].size(); p.warm && n < len(todo); n++ {
-		if bytes += todo[n].size(); bytes > p.round {
+	warm := p.warm[todo[0].topic]
+	for bytes := todo[0].size(); warm && n < len(todo); n++ {
+		if bytes += todo[n].size(); bytes > p.round || p.router != nil && !p.warm[todo[n].topic] {
 			break
 		}
 	}
@@ -129,7 +140,7 @@ func (p *producer) send(ctx context.Context, round []*message) (failed []*messag
 	answers.Add(len(round))
 	p.records = slices.Grow(p.records[:0], len(round))[:len(round)]
 	for i, m := range round {
-		p.records[i] = kgo.Record{Key: m.key, Value: m.value, Headers: m.headers}
+		p.records[i] = kgo.Record{Topic: m.topic, Key: m.key, Value: m.value, Headers: m.headers}
 		p.client.Produce(ctx, &p.records[i], promise)
 	}
 	if err := p.client.Flush(ctx); err != nil {
@@ -137,7 +148,9 @@ func (p *producer) send(ctx context.Context, round []*message) (failed []*messag
 		return round, nil, err
 	}
 	answers.Wait()
-	p.warm = p.warm || len(faults) == 0
+	if len(faults) == 0 {
+		p.warm[round[0].topic] = true
+	}
 	for i := 0; i < len(round) && len(faults) > 0; i++ {
 		switch fault := faults[&p.records[i]]; {
 		case fault == nil:
@@ -170,6 +183,6 @@ func (p *producer) refusalOf(m *message, err error) error {
 func (p *producer) close() {
 	if p.client != nil {
 		p.client.Close()
-		p.client, p.warm = nil, false
+		p.client = nil
 	}
 }

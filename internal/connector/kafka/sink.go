@@ -114,7 +114,10 @@ func (s *Sink) await(ctx context.Context) error {
 	if why != nil {
 		return stream.Retry(0, *why)
 	}
-	_, err := s.producer.probe(ctx)
+	var err error
+	if s.producer.router == nil {
+		_, err = s.producer.probe(ctx)
+	}
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)

@@ -13,7 +13,7 @@ import (
 	"weir/stream"
 )
 
-// Sink is where records end: exactly one field is set, but for Append, Header, Rotate and Name. Its JSON is part of the
+// Sink is where records end: exactly one field is set, but for the options of a kind. Its JSON is part of the
 // program hash.
 type Sink struct {
 	File   string           `json:",omitempty"` // path; {node} in it stands for the node's ID; .gz and .zst are packed
@@ -38,6 +38,12 @@ type Sink struct {
 	Sh       string                 `json:",omitempty"`
 
 	Other others `json:",omitempty"` // a kind without a field; only a pipeline file sets it
+
+	Time    string             `json:",omitempty"` // of File, S3 or Kafka: the path of the field that gives the date in the name
+	CSV     bool               `json:",omitempty"` // of File, S3 or Stdout
+	Columns []connector.Column `json:",omitempty"` // of a File or S3 that is Parquet
+	// ByLine has no effect but on the program hash. Releases before 0.4.0 take the name of such a sink for plain text.
+	ByLine bool `json:",omitempty"`
 }
 
 // Series returns how the files of the sink follow each other.
@@ -49,7 +55,7 @@ func (s *Sink) Series() series.Series {
 }
 
 func (s *Sink) options() connector.SinkOptions {
-	return connector.SinkOptions{Append: s.Append, Header: s.Header, Rotate: s.Rotate, Name: s.Name}
+	return connector.SinkOptions{Append: s.Append, Header: s.Header, Rotate: s.Rotate, Name: s.Name, Time: s.Time, CSV: s.CSV, Columns: s.Columns}
 }
 
 type (
@@ -73,6 +79,10 @@ func SinkType() keys.Type[*Sink] {
 		s.Header = o.Header
 		s.Rotate = o.Rotate
 		s.Name = o.Name
+		s.Time = o.Time
+		s.CSV = o.CSV
+		s.Columns = o.Columns
+		s.ByLine = err == nil && OfSink(&s).ByLine
 		return &s, err
 	})
 }

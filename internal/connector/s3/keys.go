@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"time"
 
 	"weir/internal/base/glob"
 	"weir/internal/base/keys"
 	"weir/internal/base/series"
 	"weir/internal/base/urls"
 	"weir/internal/connector"
+	"weir/internal/connector/file"
 	"weir/internal/connector/file/read"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/text"
@@ -84,7 +86,7 @@ func readPatterns(d *keys.Decoder, n keys.Node, _ string) (*TapSettings, error) 
 
 // SinkSettings has the settings of the key s3.
 type SinkSettings struct {
-	// Address is s3://BUCKET/KEY. The key has {n}, or the placeholders of write.CheckFileName, and may have {date} and {node}.
+	// Address is s3://BUCKET/KEY. The key has {n}, or the placeholders of write.CheckFileName, and may have those of series.CheckName.
 	Address string
 }
 
@@ -96,20 +98,25 @@ var SinkKind = connector.Sink[*SinkSettings]{
 	Name:    "s3",
 	Doc:     "Objects in S3, as in 's3://bucket/out/{date}/part-{n}.gz'. With {name} or {id} instead of {n}, each record is an object.",
 	Type:    keys.Reading(keys.TextSchema, readAddress),
-	Options: []string{"header", "rotate"},
+	Options: []string{"header", "rotate", "time", "csv", "columns"},
 	Check:   checkOptions,
-	Traits: func(s *SinkSettings, _ connector.SinkOptions) connector.SinkTraits {
+	Traits: func(s *SinkSettings, o connector.SinkOptions) connector.SinkTraits {
 		if !s.numbered() {
 			return connector.SinkTraits{Repeats: connector.RepeatsNever, Objects: s.Address, RecordName: s.Address, Shown: s.Address}
 		}
 		return connector.SinkTraits{
 			Repeats: connector.RepeatsAfterCrash, Stores: connector.StoresText, HoldsAcks: true,
+			ByLine: o.ByLine(s.Address), ReadsJSON: o.ReadsJSON(s.Address),
 			Objects: s.Address, Rotates: true, Shown: s.Address,
 		}
 	},
 	Open: func(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
+		if s.numbered() && env.ByLine(s.Address) {
+			return openParts(s.Address, env)
+		}
 		return newSink(SinkConfig{
 			Address: env.OnNode(s.Address), Size: env.Rotate.Size, Every: env.Rotate.Every, Header: env.Header, Role: env.FullRole(), Log: env.Log,
+			time: env.Time,
 		}, strings.Contains(s.Address, "{node}"))
 	},
 }
@@ -136,7 +143,7 @@ func readAddress(d *keys.Decoder, n keys.Node, _ string) (*SinkSettings, error) 
 // checkObjectKey returns what is wrong with the key of a sink's objects.
 func checkObjectKey(key string) error {
 	numbered := series.Series{Name: key}.Numbered()
-	plain := strings.NewReplacer("{date}", "2026-03-01", "{node}", "n", "{n}", "00000001").Replace(key)
+	plain := strings.ReplaceAll(series.Sample(key, time.Time{}), "{node}", "n")
 	if len(plain) > urls.S3KeyMax {
 		return fmt.Errorf("the key has %d bytes, and S3 takes at most %d", len(plain), urls.S3KeyMax)
 	}
@@ -147,12 +154,12 @@ func checkObjectKey(key string) error {
 	}
 	if !strings.Contains(plain, "{") {
 		if numbered {
-			return nil
+			return series.CheckName(key)
 		}
 		return errors.New("an object cannot be appended to, so the key needs {n} to tell the objects apart, as in 's3://bucket/out/part-{n}.gz'")
 	}
 	if err := write.CheckFileName(plain); err != nil {
-		return fmt.Errorf("%w; the key can also have {date}, {node} and {n}", err)
+		return fmt.Errorf("%w; the key can also have {json:PATH}, {date}, {year}, {month}, {day}, {hour}, {node} and {n}", err)
 	}
 	if numbered {
 		return errors.New("the key has {n}, which numbers objects of many records, and a placeholder of a single record: leave one out")
@@ -163,7 +170,7 @@ func checkObjectKey(key string) error {
 // checkOptions refuses the keys of a sink that its objects cannot follow.
 func checkOptions(d *keys.Decoder, n keys.Node, s *SinkSettings, o *connector.SinkOptions) error {
 	seen := keys.Of(n)
-	for _, key := range []string{"header", "rotate"} {
+	for _, key := range []string{"header", "rotate", "csv", "columns"} {
 		if seen[key] != nil && !s.numbered() && !d.Unresolved(s.Address) {
 			return d.Fail(seen[key], "sink has %s, which needs {n} in the address: without it each record is an object", key)
 		}
@@ -171,5 +178,8 @@ func checkOptions(d *keys.Decoder, n keys.Node, s *SinkSettings, o *connector.Si
 	if o.Rotate.Size > urls.S3PutMax {
 		return d.Fail(seen["rotate"], "the size in rotate is above 5GiB, the most that S3 takes in one request")
 	}
-	return nil
+	if !s.numbered() {
+		return o.CheckTime(d, n, s.Address)
+	}
+	return file.CheckParts(d, n, s.Address, o)
 }

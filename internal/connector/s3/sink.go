@@ -27,6 +27,8 @@ type SinkConfig struct {
 	Header  string        // its first line; "" = none
 	Role    string        // tells this sink from others that write to the same address
 	Log     *slog.Logger  // nil = discard
+
+	time string // as in series.NewNamer
 }
 
 // objectsAtOnce is how many objects of single records are uploaded at once: each takes a round trip, whatever its size.
@@ -38,38 +40,47 @@ func NewSink(cfg SinkConfig) (stream.Sink, error) { return newSink(cfg, false) }
 
 // newSink is NewSink. own says that no other node has this address.
 func newSink(cfg SinkConfig, own bool) (stream.Sink, error) {
-	at, err := Parse(cfg.Address)
-	if err != nil {
-		return nil, &stream.ConfigError{Err: err}
-	}
-	client, err := Connect()
+	bucket, key, err := openBucket(cfg.Address, own)
 	if err != nil {
 		return nil, err
 	}
-	bucket := Bucket{Client: client, Name: at.Bucket, Own: own}
-	if (series.Series{Name: at.Key}).Numbered() {
-		return newObjectSeries(bucket, at.Key, cfg), nil
+	if (series.Series{Name: key}).Numbered() {
+		return newObjectSeries(bucket, key, cfg), nil
 	}
-	s := &namedObjects{bucket: bucket, format: write.FormatOf(at.Key, ""), names: write.NewNames(cfg.Log)}
-	s.prefix, s.name = SplitObjectKey(at.Key)
-	return s, nil
+	return &namedObjects{
+		bucket: bucket, namer: series.NewNamer(key, cfg.time, series.Paths), format: write.FormatOf(key, ""), names: write.NewNames(cfg.Log),
+	}, nil
+}
+
+// openBucket returns the bucket and the key of an address.
+func openBucket(address string, own bool) (Bucket, string, error) {
+	at, err := Parse(address)
+	if err != nil {
+		return Bucket{}, "", &stream.ConfigError{Err: err}
+	}
+	client, err := Connect()
+	return Bucket{Client: client, Name: at.Bucket, Own: own}, at.Key, err
 }
 
 // namedObjects stores each record as an object, which replaces the one that had the key. So a record that comes twice is the same object.
 type namedObjects struct {
 	store.Unseen
-	bucket       Bucket
-	prefix, name string // of a key; no record can lead out of the prefix
-	format       write.Format
-	names        write.Names
+	bucket Bucket
+	namer  *series.Namer
+	format write.Format
+	names  write.Names
 }
 
 // Write stores the objects.
 func (s *namedObjects) Write(ctx context.Context, rs []stream.Record, _ stream.Seen) error {
 	today := time.Now()
-	prefix, template := series.Series{Name: s.prefix}.Path(today, 0), series.Series{Name: s.name}.Path(today, 0)
 	bodies := make(map[string][]byte, len(rs)) // Of several records with one key, only the last one is written.
 	for i := range rs {
+		key, err := s.namer.Name(rs[i].Body, today)
+		if err != nil {
+			return stream.Poison(err)
+		}
+		prefix, template := SplitObjectKey(string(key)) // No record can lead out of the prefix.
 		name, err := write.FileName(template, &rs[i])
 		if err == nil && !utf8.ValidString(name) {
 			err = fmt.Errorf("its object cannot be called %q, which is not UTF-8", name)

@@ -36,14 +36,24 @@ var PutKind = connector.Tap[bool]{
 
 // StdoutKind writes standard output.
 var StdoutKind = connector.Sink[bool]{
-	Name: "stdout",
-	Doc:  "Writes standard output.",
-	Type: keys.Flag,
-	Bare: connector.NoSettings,
-	Traits: func(bool, connector.SinkOptions) connector.SinkTraits {
-		return connector.SinkTraits{Repeats: connector.RepeatsAfterCrash, Stores: connector.StoresText, Stdout: true}
+	Name:    "stdout",
+	Doc:     "Writes standard output.",
+	Type:    keys.Flag,
+	Bare:    connector.NoSettings,
+	Options: []string{"csv", "header"},
+	Check: func(d *keys.Decoder, n keys.Node, _ bool, o *connector.SinkOptions) error {
+		if o.Header != "" && !o.CSV {
+			return d.Fail(keys.Of(n)["header"], "sink has header, which stdout takes only with csv: true")
+		}
+		return o.CheckHeader(d, n)
+	},
+	Traits: func(_ bool, o connector.SinkOptions) connector.SinkTraits {
+		return connector.SinkTraits{Repeats: connector.RepeatsAfterCrash, Stores: connector.StoresText, Stdout: true, ByLine: o.CSV, ReadsJSON: o.CSV}
 	},
 	Open: func(_ bool, env connector.SinkEnv) (stream.Sink, error) {
+		if env.CSV {
+			return write.CSVWriter(env, write.Writer(env.Stdout, "stdout")), nil
+		}
 		return write.Writer(env.Stdout, "stdout"), nil
 	},
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"weir/internal/connector"
 	"weir/internal/run/local"
 	"weir/node"
 	"weir/node/spec"
@@ -64,4 +65,8 @@ func (opened) Close() error { return nil }
 type openedBuffer struct {
 	stream.Sink
 	stream.BufferedSink
+}
+
+func (s openedBuffer) Refused(r *stream.Record) stream.FailedLines {
+	return connector.Refused(s.BufferedSink, r)
 }

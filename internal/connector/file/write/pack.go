@@ -28,6 +28,8 @@ type packing struct {
 	skip func(r *bufio.Reader) error
 	// check unpacks what was skipped, where skip did not.
 	check func(r io.Reader) error
+	// open returns the text of a file.
+	open func(r io.Reader) (io.Reader, error)
 }
 
 // packingOf is the packing of the file at path: nil for text as it is.
@@ -43,6 +45,7 @@ func packingOf(path string) *packing {
 			magic: "\x28\xb5\x2f\xfd", // RFC 8878, section 3.1.1
 			pack:  func(dst, text []byte) []byte { return w.EncodeAll(text, dst) },
 			skip:  skipFrame,
+			open:  func(r io.Reader) (io.Reader, error) { return z, z.Reset(r) },
 			check: func(r io.Reader) error {
 				if err := z.Reset(r); err != nil {
 					return err
@@ -75,6 +78,7 @@ func gzipPacking() *packing {
 			return err
 		},
 		check: func(io.Reader) error { return nil },
+		open:  func(r io.Reader) (io.Reader, error) { return z, z.Reset(r) },
 	}
 }
 

@@ -31,10 +31,15 @@ func (s *file) kept(ctx context.Context, fresh bool) (int64, error) {
 	case startRename:
 		return 0, s.keep()
 	case startRefuse:
-		return 0, &stream.ConfigError{Err: fmt.Errorf("%s is not empty, and one of its taps continues at its group's offsets while another "+
-			"starts over: move the file away and use --data-dir from now on, or write append: true", s.cfg.Path)}
+		return 0, refuseStart(s.cfg.Path)
 	}
 	return 0, nil
+}
+
+// refuseStart is the error of startRefuse.
+func refuseStart(path string) error {
+	return &stream.ConfigError{Err: fmt.Errorf("%s is not empty, and one of its taps continues at its group's offsets while another "+
+		"starts over: move the file away and use --data-dir from now on, or write append: true", path)}
 }
 
 // resume returns the offset at which a run continues: after the last bytes that the journal knows to be whole, or after what others have

@@ -82,27 +82,32 @@ type place struct {
 }
 
 // take locks the series, unless it is locked.
-func (s *fileSeries) take() error {
-	if s.lock != nil {
-		return nil
+func (s *fileSeries) take() (err error) {
+	if s.lock == nil {
+		s.lock, err = lockSeries(s.disk, s.hidden, s.path)
 	}
-	if err := s.disk.MakeDir(s.dir); err != nil {
-		return newDiskError(s.dir, err)
+	return err
+}
+
+// lockSeries locks the files of a name by the file hidden.lock.
+func lockSeries(disk tree, hidden, name string) (File, error) {
+	dir := filepath.Dir(hidden)
+	if err := disk.MakeDir(dir); err != nil {
+		return nil, newDiskError(dir, err)
 	}
-	f, err := s.disk.Open(s.hidden + ".lock")
+	f, err := disk.Open(hidden + ".lock")
 	if err != nil {
-		return newDiskError(s.path, err)
+		return nil, newDiskError(name, err)
 	}
 	if err := f.Lock(); err != nil {
 		_ = f.Close() // Nothing was written.
 		if locked, ok := errors.AsType[*LockedError](err); ok {
-			locked.Path = s.path
+			locked.Path = name
 		}
-		return err
+		return nil, err
 	}
 	_, _ = f.WriteAt([]byte("weir locks this file while it writes.\n"), 0) // It is only for people, who may remove an empty file.
-	s.lock = f
-	return nil
+	return f, nil
 }
 
 // Path is the name with its placeholders.

@@ -2,6 +2,7 @@ package write
 
 import (
 	"bytes"
+	"io"
 	"slices"
 
 	"weir/stream"
@@ -20,6 +21,7 @@ const (
 type Format struct {
 	header  []byte   // with its newline; nil if there is none
 	packing *packing // nil for plain text
+	quoted  bool     // A newline between quotes ends no line, as in CSV.
 }
 
 // FormatOf returns the format of a file with that name and first line, which may be empty.
@@ -91,14 +93,13 @@ func (s Format) Fill(text []byte, limit int64, isNew bool) (part, rest []byte) {
 	for ; len(text) > 0; header, isNew = nil, false { // Packed lines leave room for more.
 		n := len(text)
 		if room := s.Room(limit-int64(len(part))) - int64(len(header)); int64(n) > room {
-			n = bytes.LastIndexByte(text[:max(room, 0)], '\n') + 1
+			n = s.lastEnd(text[:max(room, 0)])
 		}
 		if n == 0 && !isNew {
 			break
 		}
 		if n == 0 {
-			line, _, _ := bytes.Cut(text, newline)
-			n = min(len(line)+1, len(text))
+			n = s.firstEnd(text)
 		}
 		lines := text[:n]
 		if header != nil {
@@ -110,4 +111,48 @@ func (s Format) Fill(text []byte, limit int64, isNew bool) (part, rest []byte) {
 		part = s.packing.pack(part, lines)
 	}
 	return part, text
+}
+
+// quotes counts the quotes of a text, if they matter.
+func (s Format) quotes(text []byte) int {
+	if !s.quoted {
+		return 0
+	}
+	return bytes.Count(text, []byte{'"'})
+}
+
+// firstEnd returns the length of the first line.
+func (s Format) firstEnd(text []byte) (end int) {
+	quotes := 0
+	for line := range bytes.Lines(text) {
+		end += len(line)
+		if quotes += s.quotes(line); quotes%2 == 0 {
+			break
+		}
+	}
+	return end
+}
+
+// lastEnd returns the length of all whole lines.
+func (s Format) lastEnd(text []byte) int {
+	end := bytes.LastIndexByte(text, '\n') + 1
+	for quotes := s.quotes(text[:end]); quotes%2 == 1; {
+		start := bytes.LastIndexByte(text[:end-1], '\n') + 1
+		quotes -= s.quotes(text[start:end])
+		end = start
+	}
+	return end
+}
+
+// heads reports whether a file begins with the header.
+func (s Format) heads(r io.Reader) bool {
+	if s.packing != nil {
+		var err error
+		if r, err = s.packing.open(r); err != nil {
+			return false
+		}
+	}
+	head := make([]byte, len(s.header))
+	n, _ := io.ReadFull(r, head) // What cannot be read is no header.
+	return bytes.Equal(bytes.TrimRight(head[:n], "\r\n"), bytes.TrimSuffix(s.header, newline))
 }

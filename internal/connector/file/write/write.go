@@ -4,6 +4,7 @@
 //
 // A file named .gz or .zst is compressed, each Write by itself. A record that comes twice is in a file once, also after kill -9 or a
 // power cut, since a journal beside the file keeps what the sink has seen. A pipe or a terminal has no journal.
+// A sink that names or encodes each line (parts.go) promises the same by a manifest.
 //
 // The package never retries. A Write waits for the goroutines that it starts, and the timer of a series ends with Close.
 package write

@@ -1,0 +1,219 @@
+package series
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"weir/internal/base/field"
+	"weir/internal/base/jsonl"
+)
+
+const (
+	// noValue stands for a field that is missing, null or empty. Query engines read it as NULL.
+	noValue = "__HIVE_DEFAULT_PARTITION__"
+	// partMax is the most bytes between two slashes: Kafka's limit for a topic, and below the 255 of file systems.
+	partMax = 249
+	// valueMax is the most bytes of a value. Values that share a part get fewer, down to valueMin.
+	valueMax = 128
+	valueMin = 32
+	// hashBytes of a long value's hash replace its end, in hex.
+	hashBytes = 8
+)
+
+// An Alphabet says which characters of a value stay as they are. Each byte of another one becomes the Alphabet and two hex digits.
+type Alphabet byte
+
+const (
+	Paths  Alphabet = '%' // of files and objects
+	Topics Alphabet = '_' // of Kafka
+)
+
+func (a Alphabet) has(r rune) bool {
+	if 'a' <= r && r <= 'z' || '0' <= r && r <= '9' || 'A' <= r && r <= 'Z' || r == '-' || r == '_' || r == '.' {
+		return true
+	}
+	return a == Paths && r != utf8.RuneError && unicode.IsPrint(r) && !strings.ContainsRune(`/\%="*:<>?|#[]{}`, r)
+}
+
+// appendValue appends at most limit bytes for a value. They have no slash, and no leading dot.
+func (a Alphabet) appendValue(dst, value []byte, limit int) []byte {
+	start := len(dst)
+	cut := start // The hash would fit after this.
+	for i := 0; i < len(value); {
+		r, size := utf8.DecodeRune(value[i:])
+		kept := a.has(r) && (i > 0 || r != '.')
+		for end := i + size; i < end; i++ {
+			if kept {
+				dst = append(dst, value[i])
+			} else {
+				const hex = "0123456789ABCDEF"
+				dst = append(dst, byte(a), hex[value[i]>>4], hex[value[i]&15])
+			}
+		}
+		if n := len(dst) - start; n > limit {
+			sum := sha256.Sum256(value)
+			return fmt.Appendf(dst[:cut], "-%x", sum[:hashBytes])
+		} else if n < limit-2*hashBytes {
+			cut = len(dst)
+		}
+	}
+	return dst
+}
+
+// A Namer fills in the fields and the time of a line. It leaves all other placeholders. One goroutine at a time uses it.
+type Namer struct {
+	pieces   []piece
+	alphabet Alphabet
+	time     *field.Path // nil: the clock's
+	json     bool        // Lines must be JSON.
+	limit    int         // bytes of a value
+
+	from, until int64 // The texts of the pieces are those of this hour, in Unix time.
+	name, value []byte
+}
+
+// piece is a text, a time or a field.
+type piece struct {
+	text   string
+	layout string
+	field  *field.Path
+}
+
+// NewNamer returns the Namer of a name. timeField is the path of a line's time; "": the clock counts.
+func NewNamer(name, timeField string, a Alphabet) *Namer {
+	n := &Namer{alphabet: a, json: timeField != "" || HasField(name), limit: valueMax}
+	if timeField != "" {
+		n.time = new(field.Parse(timeField))
+	}
+	shape := ""
+	for _, t := range tokens(name) {
+		p := piece{text: t, layout: layouts[t]}
+		if isField(t) {
+			p.field = new(pathOf(t))
+			t = "\x00"
+		}
+		shape += Sample(t, time.Time{})
+		n.pieces = append(n.pieces, p)
+	}
+	for part := range strings.SplitSeq(shape, "/") {
+		if fields := strings.Count(part, "\x00"); fields > 0 {
+			n.limit = max(valueMin, min(n.limit, (partMax-len(part))/fields))
+		}
+	}
+	return n
+}
+
+// ReadsJSON reports whether a name depends on its line.
+func (n *Namer) ReadsJSON() bool { return n.json }
+
+// Name returns the name of a line, which is valid until the next call. An error is the reason for a dead letter.
+func (n *Namer) Name(line []byte, now time.Time) (_ []byte, err error) {
+	if n.json && !isDocument(line) && !isDocument(jsonl.Trim(line)) {
+		return nil, errors.New("it is no JSON object, and the sink takes its name from a field: parse it first")
+	}
+	if n.time != nil {
+		if now, err = n.timeOf(line); err != nil {
+			return nil, err
+		}
+	}
+	if second := now.Unix(); second < n.from || second >= n.until {
+		n.setHour(now.UTC().Truncate(time.Hour))
+	}
+	name := n.name[:0]
+	for i := range n.pieces {
+		p := &n.pieces[i]
+		if p.field == nil {
+			name = append(name, p.text...)
+			continue
+		}
+		found := p.field.Find(line)
+		n.value = field.AppendKey(n.value[:0], found)
+		if len(n.value) > 0 {
+			name = n.alphabet.appendValue(name, n.value, n.limit)
+		} else if found == nil || !bytes.HasSuffix(name, []byte("=")) { // Query engines read "app=" as an empty text.
+			name = append(name, noValue...)
+		}
+	}
+	n.name = name
+	return name, nil
+}
+
+// isDocument reports whether a line has the ends of an object or an array.
+func isDocument(line []byte) bool {
+	last := len(line) - 1
+	return last > 0 && (line[0] == '{' && line[last] == '}' || line[0] == '[' && line[last] == ']')
+}
+
+func (n *Namer) setHour(hour time.Time) {
+	n.from = hour.Unix()
+	n.until = hour.Add(time.Hour).Unix()
+	for i := range n.pieces {
+		if p := &n.pieces[i]; p.layout != "" {
+			p.text = hour.Format(p.layout)
+		}
+	}
+}
+
+func (n *Namer) timeOf(line []byte) (time.Time, error) {
+	found := n.time.Find(line)
+	if found == nil {
+		return time.Time{}, fmt.Errorf("it has no field %s, from which the sink takes its time", n.time)
+	}
+	n.value = field.AppendText(n.value[:0], found)
+	t, ok := parseTime(n.value)
+	if !ok {
+		return t, fmt.Errorf("its field %s is %.40q, which is no time: write it as 2026-03-01T12:00:00Z, or in seconds since 1970", n.time, n.value)
+	}
+	return t, nil
+}
+
+// timeLayouts are the forms of a time beside RFC 3339. Each also reads a fraction of a second. Without a zone, a time is in UTC.
+var timeLayouts = []string{
+	time.DateTime, time.DateTime + "Z07:00", time.DateTime + "Z0700", time.DateTime + "Z07", time.DateTime + " Z0700",
+	time.DateTime + " Z07:00", time.DateTime + " UTC", time.DateOnly, "2006-01-02 15:04Z07:00", "2006-01-02 15:04",
+	"02/Jan/2006:15:04:05 -0700", time.RFC1123Z, "Mon, 02 Jan 2006 15:04:05 GMT",
+}
+
+// secondsMax tells the units of Unix time apart. As seconds it is in the year 5138, and as milliseconds in 1973.
+const secondsMax = 1e11
+
+// parseTime reads a date, or Unix time in seconds, milliseconds, microseconds or nanoseconds. It may change text.
+func parseTime(text []byte) (t time.Time, ok bool) {
+	const dateBytes = len(time.DateOnly)
+	if dated := len(text) > dateBytes && text[4] == '-'; dated {
+		if t.UnmarshalText(text) == nil {
+			return t, true
+		}
+		if text[dateBytes] == 'T' {
+			text[dateBytes] = ' '
+		}
+	} else if count, ok := parseCount(string(text)); ok {
+		for count >= secondsMax {
+			count /= 1000
+		}
+		return time.Unix(count, 0), count > -secondsMax/10
+	}
+	for _, layout := range timeLayouts {
+		if t, err := time.Parse(layout, string(text)); err == nil {
+			return t, true
+		}
+	}
+	return t, false
+}
+
+// parseCount reads a number, and rounds it down.
+func parseCount(text string) (int64, bool) {
+	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
+		return n, true
+	}
+	f, err := strconv.ParseFloat(text, 64)
+	return int64(math.Floor(f)), err == nil && math.Abs(f) < math.MaxInt64
+}

@@ -1,0 +1,64 @@
+package file
+
+import (
+	"cmp"
+	"regexp"
+	"strings"
+
+	"weir/internal/base/keys"
+	"weir/internal/base/series"
+	"weir/internal/connector"
+	"weir/internal/connector/file/write"
+)
+
+// PartsOf returns how a sink of files or objects with that name sorts and encodes its lines.
+func PartsOf(name string, env connector.SinkEnv) write.PartsConfig {
+	return write.PartsConfig{SinkEnv: env, Template: name}
+}
+
+// CheckParts refuses the options that do not fit the name of files or objects. n is the mapping of the sink.
+func CheckParts(d *keys.Decoder, n keys.Node, name string, o *connector.SinkOptions) error {
+	if connector.IsParquet(name) {
+		return d.Fail(n, "weir does not write Parquet")
+	}
+	seen := keys.Of(n)
+	switch ofText := cmp.Or(seen["csv"], seen["header"]); {
+	case connector.IsParquet(name) && ofText != nil:
+		return d.Fail(ofText, "sink has %s, and its name says Parquet: leave one out", ofText.Value)
+	case connector.IsParquet(name), d.Unresolved(name):
+	case connector.IsParquet(strings.TrimSuffix(strings.TrimSuffix(name, ".gz"), ".zst")):
+		return d.Fail(n, "Parquet is compressed already: end the name with .parquet")
+	case o.Columns != nil:
+		return d.Fail(seen["columns"], "sink has columns, which needs a name that ends with .parquet: those of CSV go in header")
+	}
+	return cmp.Or(o.CheckTime(d, n, name), o.CheckHeader(d, n))
+}
+
+var (
+	urlScheme = regexp.MustCompile(`^([a-zA-Z][a-zA-Z0-9+.-]+)://`)
+	variable  = regexp.MustCompile(`\$\{[^}]*\}`)
+)
+
+// refuseURL returns an error if the path of a sink is a URL. It does not repeat that, which may have a password.
+func refuseURL(d *keys.Decoder, n keys.Node, key string) error {
+	text, err := d.Expanded(n, key)
+	if m := urlScheme.FindStringSubmatch(text); m != nil {
+		return d.Fail(n, "%s is a URL (%s), and must be a local path: for a bucket write {s3: 's3://…'}, and for a server {http: URL}", key, keys.Clip(m[0]))
+	}
+	return err
+}
+
+// checkFileName checks a name as it is written, since its directory and its variables may have any braces.
+func checkFileName(d *keys.Decoder, n keys.Node, _ string) error {
+	if err := series.CheckName(variable.ReplaceAllString(n.Value, "x")); err != nil {
+		return d.Fail(n, "file: %v", err)
+	}
+	return refuseURL(d, n, "file")
+}
+
+func checkDirectoryName(d *keys.Decoder, n keys.Node, _ string) error {
+	if series.NeedsNamer(variable.ReplaceAllString(n.Value, "x")) {
+		return d.Fail(n, "directory can have only {node}: to sort lines into files, write {file: 'out/{json:app}/{date}.jsonl'}")
+	}
+	return refuseURL(d, n, "directory")
+}

@@ -1,0 +1,332 @@
+package write
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"weir/internal/base/series"
+	"weir/internal/connector"
+	"weir/stream"
+)
+
+const (
+	// filesKnownMax is how many names without {n} a manifest has: 2 MB. A run that writes more appends to those of earlier runs.
+	filesKnownMax = 1 << 16
+	// joinWarnBytes is the size from which it takes longer to copy a file than to encode the rows of a Flush.
+	joinWarnBytes = 64 << 20
+)
+
+// partFiles is the sink of partitions in files.
+type partFiles struct {
+	*parts
+	dir      string // that all files are below
+	only     string // the name, if it has no placeholders
+	numbered bool
+	lock     File // nil when closed
+	warned   bool // of joinWarnBytes
+}
+
+// OpenParts locks the files of a template until Close. A Flush promises what a Write of OpenFile does.
+func OpenParts(cfg PartsConfig) (stream.Sink, error) {
+	all := series.Series{Name: cfg.Template}
+	dir, below := all.Split()
+	s := &partFiles{numbered: all.Numbered()}
+	if path := cfg.Template; all.Prefix() == path {
+		if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+			return openPartStream(cfg)
+		}
+		if real, err := filepath.EvalSymlinks(path); err == nil {
+			path = real
+		}
+		dir = filepath.Dir(path)
+		s.only = filepath.Base(path)
+		below.Name = s.only
+	}
+	s.dir = dir
+	s.parts = newParts(cfg, below.Name)
+	s.target = s
+	s.manifest.path = filepath.Join(dir, fmt.Sprintf(".weir.%016x.seen", xxh3.HashString(below.Name)))
+	if err := s.take(); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+func (s *partFiles) take() (err error) {
+	if s.lock == nil {
+		s.lock, err = lockSeries(s.manifest.disk, strings.TrimSuffix(s.manifest.path, ".seen"), s.cfg.Template)
+	}
+	return err
+}
+
+// Path is the name with its placeholders.
+func (s *partFiles) Path() string { return s.cfg.Template }
+
+// Begin mends the files. A fresh run forgets what was seen.
+func (s *partFiles) Begin(ctx context.Context, fresh bool) error {
+	if err := s.take(); err != nil {
+		return err
+	}
+	err := s.mend(ctx)
+	if err == nil && fresh {
+		err = s.beginRun()
+	}
+	if err == nil {
+		err = s.manifest.save()
+	}
+	if err == nil {
+		err = s.start()
+	}
+	return s.failed(err)
+}
+
+// beginRun decides what becomes of the files of earlier runs. If the sink has only one, it does that now, since no line may come.
+func (s *partFiles) beginRun() error {
+	m := &s.manifest
+	m.Seen = nil
+	for hash := range m.Files {
+		m.Files[hash] = false
+	}
+	rotates := s.cfg.Series("").Rotates()
+	m.Start = startOf(FileConfig{Append: s.cfg.Append || rotates, Keep: s.cfg.Keep, feed: s.cfg.Feed}, true, true)
+	if m.Start == startAppend || m.Start == startContinue {
+		m.Start = ""
+	}
+	if m.Start != "" || s.numbered || s.only != "" && !m.disk.Has(s.pathOf(s.only)) {
+		m.Schema = nil
+	}
+	if s.only == "" {
+		return nil
+	}
+	path := s.pathOf(s.only)
+	switch kept, err := s.claim(s.only); {
+	case err != nil || kept:
+		return err
+	case !s.complete && s.format.packing == nil:
+		s.own(s.only)
+		return cmp.Or(m.create(path, writing(nil)), m.sync([]string{path}, nil))
+	case m.disk.Has(path):
+		return m.disk.Remove(path)
+	}
+	return nil
+}
+
+func (s *partFiles) pathOf(name string) string { return filepath.Join(s.dir, name) }
+
+// claim reports whether a file without {n} is there, and keeps its lines. Otherwise the caller may replace it.
+func (s *partFiles) claim(name string) (kept bool, _ error) {
+	m, path := &s.manifest, s.pathOf(name)
+	switch thisRun, ours := m.Files[xxh3.HashString(name)]; {
+	case !m.disk.Has(path):
+		return false, nil
+	case thisRun || m.Start == "":
+		return true, nil
+	case m.Start == startRefuse:
+		return false, refuseStart(path)
+	case !ours && s.only == "": // A record must not be able to destroy any file.
+		return false, &stream.ConfigError{Err: fmt.Errorf("%s exists, and this sink has not written it: move it away, or write append: true", path)}
+	case m.Start == startRename:
+		for i := 1; ; i++ {
+			if other := fmt.Sprintf("%s.%d", path, i); !m.disk.Has(other) {
+				s.cfg.Log.Warn("the output is of another run: it is kept under another name", "file", path, "kept", other)
+				return false, m.disk.Rename(path, other)
+			}
+		}
+	}
+	return false, nil
+}
+
+// own notes that this run writes a file without {n}.
+func (s *partFiles) own(name string) {
+	m := &s.manifest
+	if len(m.Files) >= filesKnownMax {
+		m.Files = nil
+		m.Start = ""
+	}
+	if m.Files == nil {
+		m.Files = make(map[uint64]bool)
+	}
+	m.Files[xxh3.HashString(name)] = true
+}
+
+// stage notes the sizes of the files that grow, and then writes.
+func (s *partFiles) stage(ctx context.Context, all []*partition) error {
+	m, now := &s.manifest, time.Now()
+	if err := m.disk.MakeDir(s.dir); err != nil {
+		return err
+	}
+	m.Undo = make(map[string]int64)
+	for _, p := range all {
+		if err := s.choose(ctx, p, now); err != nil {
+			return err
+		}
+	}
+	if len(m.Undo) > 0 {
+		if err := m.save(); err != nil {
+			return err
+		}
+	}
+	for _, p := range all {
+		if err := s.write(p, now); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// choose sets the file to which a partition adds, if there is one.
+func (s *partFiles) choose(ctx context.Context, p *partition, now time.Time) error {
+	m := &s.manifest
+	if p.open != "" && (!p.ends.IsZero() && !now.Before(p.ends) || !m.disk.Has(s.pathOf(p.open))) {
+		p.open = ""
+	}
+	known := p.open != ""
+	if !known && !s.numbered {
+		if kept, err := s.claim(p.name); !kept {
+			return err
+		}
+		p.open = p.name
+		p.ends = time.Time{}
+	}
+	if p.open == "" || s.complete {
+		return nil
+	}
+	return m.with(s.pathOf(p.open), func(f File, size int64) (err error) {
+		if !known && size > 0 {
+			size, err = s.adopt(ctx, f, p.open)
+		}
+		m.Undo[p.open] = size
+		return err
+	})
+}
+
+// adopt checks that lines can follow those of a file, and returns its size.
+func (s *partFiles) adopt(ctx context.Context, f File, name string) (int64, error) {
+	path := s.pathOf(name)
+	if s.cfg.CSV && !s.format.heads(io.NewSectionReader(f, 0, math.MaxInt64)) {
+		return 0, &stream.ConfigError{Err: fmt.Errorf("%s has other columns than %.200s: move it away, or name its columns in header",
+			path, bytes.TrimSpace(s.format.header))}
+	}
+	if s.manifest.Files[xxh3.HashString(name)] {
+		return f.Size()
+	}
+	size, err := (&file{Format: s.format, cfg: FileConfig{Path: path}, f: f}).end(ctx, true)
+	if err != nil {
+		return 0, err
+	}
+	return size, cmp.Or(f.Truncate(size), f.Sync())
+}
+
+// write adds to the open file of a partition what fits, and stages the rest.
+func (s *partFiles) write(p *partition, now time.Time) error {
+	m, data := &s.manifest, p.data
+	if !s.numbered {
+		s.own(p.name)
+	}
+	if p.open != "" && s.complete {
+		return s.join(p)
+	}
+	if p.open != "" {
+		path := s.pathOf(p.open)
+		m.unsynced = append(m.unsynced, path)
+		err := m.with(path, func(f File, size int64) error {
+			tail, rest := s.format.Fill(data[0], s.limit-size, size == 0)
+			data = [][]byte{rest}
+			_, err := f.WriteAt(tail, size)
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	for _, body := range s.outputs(data) {
+		name := p.name
+		for taken := s.numbered; taken; taken = m.disk.Has(s.pathOf(name)) {
+			m.Number++
+			name = series.WithNumber(p.name, m.Number)
+		}
+		if err := m.stage(pending{Name: name, Replace: !s.numbered && m.disk.Has(s.pathOf(name))}, writing(body)); err != nil {
+			return err
+		}
+		if !s.complete {
+			p.open = name
+			p.ends = s.periodEnd(now)
+		}
+	}
+	return nil
+}
+
+// join stages a copy of a file that cannot grow, with the new rows at its end.
+func (s *partFiles) join(p *partition) error {
+	path := s.pathOf(p.name)
+	return s.manifest.with(path, func(f File, size int64) error {
+		if size > joinWarnBytes && !s.warned {
+			s.warned = true
+			s.cfg.Log.Warn("the output is copied whenever rows are added, which gets slow: put {n} in its name", "file", path)
+		}
+		var files []*io.SectionReader
+		if size > 0 {
+			files = append(files, io.NewSectionReader(f, 0, size))
+		}
+		for _, data := range p.data {
+			files = append(files, io.NewSectionReader(bytes.NewReader(data), 0, int64(len(data))))
+		}
+		err := s.manifest.stage(pending{Name: p.name, Replace: true}, func(w io.Writer) error {
+			return s.encoding.(connector.FileEncoding).Join(w, files)
+		})
+		if _, ofDisk := errors.AsType[syscall.Errno](err); err != nil && !ofDisk {
+			return &stream.ConfigError{Err: fmt.Errorf("no rows can be added to %s (%w): move it away, or put {n} in the name", path, err)}
+		}
+		return err
+	})
+}
+
+func (s *partFiles) publish(context.Context) error {
+	m := &s.manifest
+	unsynced := m.disk
+	if _, real := m.disk.(systemDisk); real {
+		unsynced = systemDisk{hasty: true} // All directories are synced at the end.
+	}
+	dirs := make(map[string]bool)
+	for i, p := range m.Pending {
+		from, to := m.stagedPath(m.Commit, i), s.pathOf(p.Name)
+		switch staged, named := m.disk.Has(from), m.disk.Has(to); {
+		case staged && named && !p.Replace:
+			return &stream.ConfigError{Err: fmt.Errorf("%s has appeared while the sink wrote a file of that name: move it away", to)}
+		case staged:
+			if err := cmp.Or(unsynced.MakeDir(filepath.Dir(to)), m.disk.Rename(from, to)); err != nil {
+				return err
+			}
+		case !named: // Somebody has taken it.
+			continue
+		}
+		dirs[s.dir] = true
+		for dir := filepath.Dir(to); !dirs[dir]; dir = filepath.Dir(dir) {
+			dirs[dir] = true
+		}
+	}
+	return m.sync(nil, slices.Collect(maps.Keys(dirs)))
+}
+
+func (s *partFiles) close() error {
+	lock := s.lock
+	s.lock = nil
+	if lock == nil {
+		return nil
+	}
+	return lock.Close()
+}

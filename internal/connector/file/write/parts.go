@@ -1,0 +1,423 @@
+package write
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math"
+	"runtime"
+	"slices"
+	"syscall"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"weir/internal/base/jsonl"
+	"weir/internal/base/series"
+	"weir/internal/connector"
+	"weir/stream"
+)
+
+const (
+	// partitionsMax is how many names may get lines within partitionIdle. More are the sign of a field such as an ID.
+	partitionsMax = 10_000
+	partitionIdle = 10 * time.Minute
+	// learnLines is of how many lines the columns are learned at most.
+	learnLines = 10_000
+	// Lines for files that grow wait lingerShare times as long as the last flush took, within these limits. So a trickle is stored at
+	// once, and a flood into many files does not spend its time on syncs.
+	lingerShare = 4
+	lingerMin   = 50 * time.Millisecond
+	lingerMax   = time.Second
+	// completeEvery is how long lines wait by default for an output that cannot grow.
+	completeEvery = time.Minute
+)
+
+// PartsConfig describes a sink that sorts lines into partitions by their names, or encodes them, or both.
+type PartsConfig struct {
+	connector.SinkEnv
+	Template string                        // the name, with {node} filled in
+	Encoding func() connector.FileEncoding // nil: text or CSV
+
+	disk tree // nil = the system's
+}
+
+// A target is where the partitions of a sink go.
+type target interface {
+	// stage writes the data of partitions so that the manifest can still undo that.
+	stage(ctx context.Context, all []*partition) error
+	// publish gives the manifest's pending outputs their names. It may be called again for the same ones.
+	publish(ctx context.Context) error
+	close() error
+}
+
+// parts is a stream.BufferedSink. A Flush stores the lines of all partitions, and what was seen, as a whole or not at all.
+//
+//	Write ──> Rows of each partition ──Flush──> stage ──> commit the manifest ──> publish
+type parts struct {
+	cfg      PartsConfig
+	target   target
+	manifest manifest
+	namer    *series.Namer
+	limit    int64 // bytes of an output
+	complete bool  // Outputs cannot grow.
+
+	begun    bool
+	broken   error
+	encoding connector.Encoding // nil: text
+	learning bool               // It has no columns yet.
+	format   Format
+	byName   map[string]*partition
+	linger   time.Duration
+
+	// These are about the Writes since the last Flush.
+	filled  []*partition
+	bytes   int
+	seen    []stream.Seen // one for each Write
+	due     time.Time
+	refused map[stream.ID]stream.FailedLines // has each record of the present batch
+	commit  int64                            // the number of the commit that a failed Flush has tried; 0: none
+}
+
+// partition has the lines that get one name, apart from {n}.
+type partition struct {
+	name string
+	used time.Time
+	rows []connector.Rows // several only of a FileEncoding, where each is a file
+	data [][]byte         // what they have finished as
+
+	open string    // the file that takes more lines; "": none is known
+	ends time.Time // of that file; zero: never
+}
+
+func newParts(cfg PartsConfig, name string) *parts {
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	return &parts{
+		cfg: cfg, manifest: manifest{disk: cmp.Or[tree](cfg.disk, systemDisk{})},
+		namer: series.NewNamer(name, cfg.Time, series.Paths), format: FormatOf(name, cfg.Header),
+		limit: cmp.Or(cfg.Rotate.Size, math.MaxInt64), complete: cfg.Encoding != nil, linger: lingerMin,
+	}
+}
+
+// mend undoes a Flush that was not committed, and completes one that was.
+func (s *parts) mend(ctx context.Context) error {
+	for _, p := range s.byName {
+		p.open = ""
+	}
+	if err := s.manifest.load(); err != nil {
+		return err
+	}
+	return s.publish(ctx)
+}
+
+func (s *parts) publish(ctx context.Context) error {
+	if err := s.target.publish(ctx); err != nil {
+		return err
+	}
+	s.manifest.Pending = nil
+	return nil
+}
+
+// start readies a mended sink for its first Write.
+func (s *parts) start() error {
+	s.empty()
+	s.byName = make(map[string]*partition)
+	s.refused = make(map[stream.ID]stream.FailedLines)
+	s.broken = nil
+	switch {
+	case s.cfg.Encoding != nil:
+		s.encoding = s.cfg.Encoding()
+	case s.cfg.CSV:
+		names, err := s.cfg.HeaderNames()
+		if err != nil {
+			return err
+		}
+		s.encoding = newCSV(names)
+	}
+	if s.encoding != nil && s.encoding.Schema() == nil && s.manifest.Schema != nil {
+		if err := s.encoding.Restore(s.manifest.Schema); err != nil {
+			return err
+		}
+	}
+	s.noteColumns()
+	s.begun = true
+	return nil
+}
+
+// noteColumns is called when the encoding may have got its columns.
+func (s *parts) noteColumns() {
+	s.learning = s.encoding != nil && s.encoding.Schema() == nil
+	if e, ok := s.encoding.(*csvEncoding); ok {
+		s.format.header = FormatOf("", e.header()).header
+		s.format.quoted = true
+	}
+}
+
+// resume begins the sink where it was, unless it has begun.
+func (s *parts) resume(ctx context.Context) error {
+	if s.begun {
+		return s.broken
+	}
+	if err := s.mend(ctx); err != nil {
+		return s.failed(err)
+	}
+	return s.failed(s.start())
+}
+
+// Load returns what the sink has committed of a source.
+func (s *parts) Load(ctx context.Context, source uint64) ([]byte, error) {
+	err := s.resume(ctx)
+	return s.manifest.Seen[source].Bytes, err
+}
+
+// Write adds each line to its partition, but for those that Refused then returns.
+func (s *parts) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
+	if err := s.resume(ctx); err != nil {
+		return err
+	}
+	now := time.Now()
+	if len(s.seen) == 0 {
+		s.due = s.dueOf(now)
+	}
+	if s.learning {
+		s.encoding.Learn(firstLines(rs))
+		s.noteColumns()
+	}
+	for i := range rs {
+		s.refused[rs[i].ID] = s.sift(&rs[i], now, func(name, line []byte) error { return s.add(name, line, now) })
+	}
+	seen.Bytes = slices.Clone(seen.Bytes)
+	s.seen = append(s.seen, seen)
+	return s.broken
+}
+
+func (s *parts) dueOf(now time.Time) time.Time {
+	switch {
+	case !s.complete:
+		return now.Add(s.linger)
+	case s.cfg.Rotate.Every == 0:
+		return now.Add(completeEvery)
+	}
+	return s.periodEnd(now)
+}
+
+// periodEnd returns when an output ends that begins now; zero: never.
+func (s *parts) periodEnd(now time.Time) time.Time {
+	return series.Series{Every: s.cfg.Rotate.Every}.End(now)
+}
+
+func firstLines(rs []stream.Record) (lines [][]byte) {
+	for i := range rs {
+		for line := range bytes.SplitSeq(rs[i].Body, newline) {
+			if len(lines) < learnLines && !jsonl.Blank(line) {
+				lines = append(lines, line)
+			}
+		}
+	}
+	return lines
+}
+
+// sift gives each line of a record to add, and returns those that have no name or that add refuses.
+func (s *parts) sift(r *stream.Record, now time.Time, add func(name, line []byte) error) (failed stream.FailedLines) {
+	readsJSON := s.encoding != nil || s.namer.ReadsJSON()
+	body := r.Body
+	if r.IsFile() {
+		body = bytes.TrimSuffix(body, newline)
+	}
+	index := -1
+	for line := range bytes.SplitSeq(body, newline) {
+		index++
+		if readsJSON && jsonl.Blank(line) {
+			continue
+		}
+		name, err := s.namer.Name(line, now)
+		if err == nil {
+			err = add(name, line)
+		}
+		if err != nil {
+			failed = append(failed, stream.FailedLine{Index: index, Body: line, Err: err})
+		}
+	}
+	return failed
+}
+
+// Refused implements connector.Refuser.
+func (s *parts) Refused(r *stream.Record) stream.FailedLines {
+	if failed, written := s.refused[r.ID]; written {
+		return failed
+	}
+	trial := s.newRows()
+	return s.sift(r, time.Now(), func(_, line []byte) error { return trial.Add(line) })
+}
+
+func (s *parts) newRows() connector.Rows {
+	if s.encoding == nil {
+		return new(textRows)
+	}
+	return s.encoding.NewRows()
+}
+
+// add adds a line to the partition of that name. An error is about the line.
+func (s *parts) add(name, line []byte, now time.Time) error {
+	p := s.byName[string(name)]
+	if p == nil {
+		if p = s.newPartition(string(name), now); p == nil {
+			return nil
+		}
+	}
+	if n := len(p.rows); n > 0 {
+		rows := p.rows[n-1]
+		if before := rows.Size(); s.cfg.Encoding == nil || int64(before+len(line)) <= s.limit {
+			err := rows.Add(line)
+			s.bytes += rows.Size() - before
+			return err
+		}
+	}
+	rows := s.newRows()
+	if err := rows.Add(line); err != nil {
+		return err
+	}
+	if p.rows == nil {
+		s.filled = append(s.filled, p)
+	}
+	p.rows = append(p.rows, rows)
+	p.used = now
+	s.bytes += rows.Size()
+	return nil
+}
+
+// newPartition returns nil, and stops the sink, if there are too many.
+func (s *parts) newPartition(name string, now time.Time) *partition {
+	if s.broken != nil {
+		return nil
+	}
+	if len(s.byName) == partitionsMax {
+		maps.DeleteFunc(s.byName, func(_ string, p *partition) bool { return p.rows == nil && now.Sub(p.used) > partitionIdle })
+	}
+	if len(s.byName) == partitionsMax {
+		s.broken = &stream.ConfigError{Err: fmt.Errorf("its lines go to more than %d partitions within %.0f minutes, such as %s: "+
+			"name them by a field with fewer values, or by a longer period", partitionsMax, partitionIdle.Minutes(), name)}
+		return nil
+	}
+	s.byName[name] = &partition{name: name}
+	return s.byName[name]
+}
+
+// Buffered implements stream.BufferedSink.
+func (s *parts) Buffered() (bytes int, due time.Time) { return s.bytes, s.due }
+
+// Flush stores nothing without all, since a Write has lines of many partitions.
+func (s *parts) Flush(ctx context.Context, all bool) (left int, err error) {
+	clear(s.refused)
+	if !all || len(s.seen) == 0 || s.broken != nil {
+		return len(s.seen), s.broken
+	}
+	began := time.Now()
+	if err := s.store(ctx); err != nil {
+		return len(s.seen), s.failed(err)
+	}
+	s.linger = min(max(lingerShare*time.Since(began), lingerMin), lingerMax)
+	s.empty()
+	return 0, nil
+}
+
+// store recovers from a failed try as from a crash.
+func (s *parts) store(ctx context.Context) error {
+	m := &s.manifest
+	if s.commit == 0 {
+		if s.broken = s.finishRows(); s.broken != nil {
+			return s.broken
+		}
+		s.commit = m.Commit + 1
+	} else if err := s.mend(ctx); err != nil || m.Commit == s.commit {
+		return err
+	}
+	if err := s.target.stage(ctx, s.filled); err != nil {
+		return err
+	}
+	if s.encoding != nil {
+		m.Schema = s.encoding.Schema()
+	}
+	if err := m.commit(s.seen); err != nil {
+		return err
+	}
+	return s.publish(ctx)
+}
+
+func (s *parts) finishRows() error {
+	var g errgroup.Group
+	g.SetLimit(runtime.GOMAXPROCS(0))
+	for _, p := range s.filled {
+		p.data = make([][]byte, len(p.rows))
+		for i, rows := range p.rows {
+			g.Go(func() (err error) {
+				p.data[i], err = rows.Finish()
+				return err
+			})
+		}
+		p.rows = nil
+	}
+	return g.Wait()
+}
+
+// outputs returns the data of a partition as new files or objects.
+func (s *parts) outputs(data [][]byte) (bodies [][]byte) {
+	if s.cfg.Encoding != nil {
+		return data
+	}
+	for text := data[0]; len(text) > 0; {
+		var body []byte
+		body, text = s.format.Fill(text, s.limit, true)
+		bodies = append(bodies, body)
+	}
+	return bodies
+}
+
+// empty forgets the Writes since the last Flush.
+func (s *parts) empty() {
+	for _, p := range s.filled {
+		p.rows = nil
+		p.data = nil
+	}
+	s.filled = nil
+	s.seen = nil
+	s.bytes = 0
+	s.due = time.Time{}
+	s.commit = 0
+}
+
+// failed gives an error of the disk its meaning.
+func (s *parts) failed(err error) error {
+	if _, ofDisk := errors.AsType[syscall.Errno](err); !ofDisk || errors.As(err, new(*stream.ConfigError)) {
+		return err
+	}
+	if _, retry := stream.RetryAfter(err); retry {
+		return err
+	}
+	return DiskFailed(s.cfg.Template, err)
+}
+
+// Close drops what is not stored: it is not acked either.
+func (s *parts) Close() error {
+	s.empty()
+	s.begun = false
+	return s.target.close()
+}
+
+// textRows keeps lines as they are.
+type textRows struct{ text []byte }
+
+func (r *textRows) Add(line []byte) error {
+	if len(r.text)+len(line) >= cap(r.text) { // append alone grows by a fourth, and so copies more.
+		r.text = slices.Grow(r.text, len(r.text)+len(line)+1)
+	}
+	r.text = append(append(r.text, line...), '\n')
+	return nil
+}
+
+func (r *textRows) Size() int               { return len(r.text) }
+func (r *textRows) Finish() ([]byte, error) { return r.text, nil }

@@ -1,0 +1,270 @@
+package write
+
+import (
+	"bytes"
+	"context"
+	"encoding/csv"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/internal/base/series"
+	"weir/internal/connector"
+	"weir/internal/tier"
+	"weir/stream"
+)
+
+// flushing stores each Write at once.
+type flushing struct{ stream.Sink }
+
+func (s flushing) Path() string { return "" }
+
+func (s flushing) Begin(ctx context.Context, fresh bool) error {
+	if f, ok := s.Sink.(stream.FileSink); ok {
+		return f.Begin(ctx, fresh)
+	}
+	return nil
+}
+
+func (s flushing) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
+	err := s.Sink.Write(ctx, rs, seen)
+	for retry := err == nil; retry; _, retry = stream.RetryAfter(err) {
+		_, err = s.Sink.(stream.BufferedSink).Flush(ctx, true)
+	}
+	return err
+}
+
+// sealedText is a FileEncoding of plain lines.
+type sealedText struct{ connector.Encoding }
+
+func (sealedText) Schema() []byte          { return []byte("text") }
+func (sealedText) NewRows() connector.Rows { return new(textRows) }
+
+func (sealedText) Join(w io.Writer, files []*io.SectionReader) error {
+	for _, f := range files {
+		if _, err := io.Copy(w, f); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// tornObjects is a store whose client dies with a disk, before or after an upload.
+type tornObjects struct {
+	d      *tornDisk
+	bodies map[string][]byte // by key and token
+}
+
+func (tornObjects) Last(context.Context) (int64, error) { return 0, nil }
+func (tornObjects) Close()                              {}
+
+func (o tornObjects) Create(_ context.Context, name string, n int64, token string, body []byte) error {
+	o.d.mu.Lock()
+	defer o.d.mu.Unlock()
+	if err := o.d.op(); err != nil {
+		return err
+	}
+	o.bodies[series.WithNumber(name, n)+token] = body
+	return o.d.op()
+}
+
+func exactParts(t *testing.T, seed uint64, killAt int, powerCut bool) (ops int) {
+	name := fmt.Sprintf("seed %d, killed at %d, power cut %v", seed, killAt, powerCut)
+	sealed := func() connector.FileEncoding { return sealedText{} }
+	cfg := []PartsConfig{
+		{Template: "dir/{json:k}/{n}"}, {Template: "dir/{json:k}/all"}, {Template: "bucket/{json:k}/{n}"},
+		{Template: "dir/{json:k}/{n}", Encoding: sealed}, {Template: "dir/{json:k}/all", Encoding: sealed},
+	}[seed%5]
+	cfg.DataDir = "dir/.data"
+	if strings.Contains(cfg.Template, "{n}") {
+		cfg.Rotate.Size = 80
+	}
+	u := newUpstream(rand.New(rand.NewPCG(seed, 1)))
+	u.records, u.acked = u.records[:8], u.acked[:8]
+	for i := range u.records {
+		u.records[i].Body = fmt.Appendf(nil, "{\"k\":%d,\"a\":%d}\n{\"k\":%d,\"b\":%[2]d}", u.rnd.IntN(3), i, u.rnd.IntN(3))
+	}
+	outputs := make(map[string][]byte)
+	u.open = func(d *tornDisk, _ string) (stream.Sink, error) {
+		cfg.disk = d
+		if strings.HasPrefix(cfg.Template, "bucket") {
+			return flushing{PartObjects(cfg, "", tornObjects{d, outputs})}, nil
+		}
+		s, err := OpenParts(cfg)
+		return flushing{s}, err
+	}
+	d, ops := u.lives(t, seed, killAt, powerCut)
+	for _, path := range d.outputs() {
+		outputs[path] = d.names[path].data
+	}
+	var all []byte
+	for path, data := range outputs {
+		text := textOf(t, path, data)
+		if strings.Count(text, `"k":`+strings.Split(path, "/")[1]) != strings.Count(text, "\n") || cfg.Rotate.Size > 0 && len(text) > 80 {
+			t.Fatalf("%s: %s has %q", name, path, text)
+		}
+		all = append(all, text...)
+	}
+	u.check(t, all, name)
+	return ops
+}
+
+// A sink of partitions is killed, or loses power, at each step of its work, now and then on a full disk. It stores each line once.
+func TestPartsAreExact(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
+	for seed := range tier.Size[uint64](15, 300) {
+		synctest.Test(t, func(t *testing.T) {
+			for k := range exactParts(t, seed, 0, false) {
+				exactParts(t, seed, k+1, false)
+				exactParts(t, seed, k+1, true)
+			}
+		})
+	}
+}
+
+// runParts is a fresh run that stores each block by a Flush.
+func runParts(t *testing.T, template string, env connector.SinkEnv, pause time.Duration, blocks ...string) error {
+	t.Helper()
+	s, err := OpenParts(PartsConfig{Template: template, SinkEnv: env})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	err = flushing{s}.Begin(t.Context(), true)
+	for i := 0; i < len(blocks) && err == nil; i++ {
+		err = flushing{s}.Write(t.Context(), []stream.Record{{Out: stream.Out{Body: []byte(blocks[i])}}}, stream.Seen{})
+		time.Sleep(pause)
+	}
+	return err
+}
+
+func checkParts(t *testing.T, dir string, want map[string]string) {
+	t.Helper()
+	got := make(map[string]string)
+	paths, _ := filepath.Glob(dir + "/[^.]*")
+	for _, path := range paths {
+		data, _ := os.ReadFile(path)
+		got[filepath.Base(path)] = textOf(t, path, data)
+	}
+	if !maps.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestPartsOfAnotherRun(t *testing.T) {
+	const old, next = "k,v\na,1\n", "k,v\na,2\na,3\n"
+	for name, c := range map[string]struct {
+		env  connector.SinkEnv
+		want map[string]string
+	}{
+		"replace": {connector.SinkEnv{}, map[string]string{"a": next}},
+		"keep":    {connector.SinkEnv{Keep: true}, map[string]string{"a": next, "a.1": old}},
+		"append":  {connector.SinkEnv{SinkOptions: connector.SinkOptions{Append: true}}, map[string]string{"a": old + "a,2\na,3\n"}},
+		"group":   {connector.SinkEnv{Feed: connector.Feed{Continues: true}}, map[string]string{"a": old + "a,2\na,3\n"}},
+	} {
+		for _, file := range []string{"/a", "/{json:k}"} {
+			t.Run(name+file, func(t *testing.T) {
+				dir := t.TempDir()
+				c.env.CSV = true
+				err := runParts(t, dir+file, c.env, 0, `{"k":"a","v":1}`)
+				if err = errors.Join(err, runParts(t, dir+file, c.env, 0, `{"k":"a","v":2}`, `{"v":3,"k":"a"}`)); err != nil {
+					t.Fatal(err)
+				}
+				checkParts(t, dir, c.want)
+			})
+		}
+	}
+}
+
+func TestPartsLeaveOtherFiles(t *testing.T) {
+	dir := t.TempDir()
+	env := connector.SinkEnv{SinkOptions: connector.SinkOptions{CSV: true}}
+	if err := runParts(t, dir+"/a.gz", env, 0, `{"x":1}`); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"this sink has not written it", "has other columns than k"} {
+		if err := runParts(t, dir+"/{json:k}.gz", env, 0, `{"k":"a"}`); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want %s", err, want)
+		}
+		env.Append = true
+	}
+	env.Header = "x"
+	if err := runParts(t, dir+"/{json:k}.gz", env, 0, `{"k":"a","x":2}`); err != nil {
+		t.Fatal(err)
+	}
+	checkParts(t, dir, map[string]string{"a.gz": "x\n1\n2\n"})
+}
+
+func TestPartsRotate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		env := connector.SinkEnv{SinkOptions: connector.SinkOptions{CSV: true, Rotate: connector.Rotate{Size: 9, Every: 30 * time.Minute}}}
+		if err := runParts(t, dir+"/{hour}-{n}", env, 20*time.Minute, `{"a":1}`, `{"a":2}`, `{"a":3}`, `{"a":4}`, `{"a":"5\n6\n7\n8"}`); err != nil {
+			t.Fatal(err)
+		}
+		checkParts(t, dir, map[string]string{
+			"00-00000001": "a\n1\n2\n", "00-00000002": "a\n3\n", "01-00000003": "a\n4\n", "01-00000004": "a\n\"5\n6\n7\n8\"\n",
+		})
+	})
+}
+
+func TestTooManyPartitions(t *testing.T) {
+	var block []byte
+	for i := range partitionsMax + 1 {
+		block = fmt.Appendf(block, "{\"k\":%d}\n", i)
+	}
+	dir := t.TempDir()
+	if err := runParts(t, dir+"/{json:k}", connector.SinkEnv{}, 0, string(block)); !strings.Contains(fmt.Sprint(err), "more than 10000 partitions") {
+		t.Error(err)
+	}
+	checkParts(t, dir, nil)
+}
+
+// The letters of a record are the same when it comes again, and its lines are not added again.
+func TestRefusedLines(t *testing.T) {
+	var out bytes.Buffer
+	s := CSVWriter(connector.SinkEnv{SinkOptions: connector.SinkOptions{CSV: true}}, Writer(&out, "out"))
+	r := stream.Record{Out: stream.Out{Body: []byte("{\"a\":1,\"c\":1}\n\n{\"a\":}\n{\"a\":[1,2],\"c\":null}")}}
+	err := flushing{s}.Write(t.Context(), []stream.Record{{Out: stream.Out{Body: []byte("{\"a\":-1}\n{\"=b\":\"-1+1\",\"a\":\"\"}")}}}, stream.Seen{})
+	err = errors.Join(err, s.Write(t.Context(), []stream.Record{r}, stream.Seen{}))
+	for range 2 {
+		if got := s.(connector.Refuser).Refused(&r); len(got) != 2 || got[0].Index != 0 || got[1].Index != 2 {
+			t.Errorf("it refuses %+v", []stream.FailedLine(got))
+		}
+		err = errors.Join(err, flushing{s}.Write(t.Context(), nil, stream.Seen{}))
+	}
+	if want := "a,'=b\n-1,\n\"\",'-1+1\n\"[1,2]\",\n"; out.String() != want || err != nil {
+		t.Errorf("got %q, %v; want %q", &out, err, want)
+	}
+}
+
+func FuzzCSVCell(f *testing.F) {
+	for _, text := range []string{"", "=1", "@a", "a,\"b\"\nc", "-5", `{"a":{"b":1}}`} {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		e := newCSV([]string{"a", "a.b"})
+		_ = e.NewRows().Add([]byte(text))
+		text = strings.ReplaceAll(strings.ToValidUTF8(text, ""), "\r", "") // Package csv drops a CR before a newline.
+		line, _ := json.Marshal(map[string]string{"a": text})
+		rows := e.NewRows()
+		if err := rows.Add(line); err != nil {
+			t.Fatal(err)
+		}
+		data, _ := rows.Finish()
+		got, err := csv.NewReader(bytes.NewReader(data)).Read()
+		if err != nil || len(got) != 2 || !slices.Contains([]string{text, "'" + text}, got[0]) || strings.IndexAny(got[0], "=@\t") == 0 {
+			t.Errorf("%q is read as %q, %v", data, got, err)
+		}
+	})
+}

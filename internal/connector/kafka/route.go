@@ -1,0 +1,105 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"weir/internal/base/keys"
+	"weir/internal/base/series"
+	"weir/internal/connector"
+	"weir/stream"
+)
+
+const (
+	// missingFor is how long a sink remembers that a topic does not exist.
+	missingFor = 10 * time.Second
+	// missingMax is how many missing topics stop a sink within that time. They are the sign of a field such as an ID.
+	missingMax = 1000
+)
+
+// router knows the topics of a sink whose lines name them.
+type router struct {
+	namer   *series.Namer
+	exists  map[string]bool
+	missing map[string]error
+	since   time.Time // of missing
+}
+
+// readSinkTopic reads a topic that may have placeholders.
+func readSinkTopic(d *keys.Decoder, n keys.Node, key string) (string, error) {
+	name, err := d.Expanded(n, key)
+	if err != nil || d.Unresolved(name) {
+		return name, err
+	}
+	if err := series.CheckName(name); err != nil {
+		return "", d.Fail(n, "topic: %v", err)
+	}
+	if (series.Series{Name: name}).Numbered() {
+		return "", d.Fail(n, "topic has {n}, which numbers files and objects: leave it out")
+	}
+	sample := *n
+	sample.Value = series.Sample(connector.Env{Node: "x"}.OnNode(name), time.Time{})
+	_, err = readTopic(d, &sample, key)
+	return name, err
+}
+
+func openSink(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
+	cfg := *s
+	cfg.Topic = env.OnNode(cfg.Topic)
+	sink, err := NewSink(cfg, env.Log)
+	if err != nil {
+		return nil, err
+	}
+	if series.HasField(cfg.Topic) || series.HasTime(cfg.Topic) {
+		sink.producer.router = &router{namer: series.NewNamer(cfg.Topic, env.Time, series.Topics), exists: make(map[string]bool)}
+	}
+	return sink, nil
+}
+
+// route gives each message a topic that exists, or a refusal. It returns those without a refusal, also with an error.
+func (r *router) route(ctx context.Context, d *dialer, todo []*message) (_ []*message, err error) {
+	now := time.Now()
+	if now.Sub(r.since) > missingFor {
+		r.missing = make(map[string]error)
+		r.since = now
+	}
+	for i := 0; i < len(todo) && err == nil; i++ {
+		m := todo[i]
+		var name []byte
+		if name, m.refusal = r.namer.Name(m.value, now); m.refusal != nil {
+			continue
+		}
+		m.topic = string(name)
+		if !r.exists[m.topic] && r.missing[m.topic] == nil {
+			err = r.look(ctx, *d, m.topic)
+		}
+		m.refusal = r.missing[m.topic]
+	}
+	return slices.DeleteFunc(todo, func(m *message) bool { return m.refusal != nil }), err
+}
+
+// look asks the brokers whether a topic exists.
+func (r *router) look(ctx context.Context, d dialer, topic string) error {
+	if len(r.missing) == missingMax {
+		return d.refused(fmt.Errorf("the lines name more than %d topics that do not exist: name them by a field with fewer values", missingMax))
+	}
+	d.topic = topic
+	_, err := d.probeOnce(ctx)
+	if errors.Is(err, errHungUp) {
+		_, err = d.probe(ctx)
+	}
+	switch code, _ := errors.AsType[*kerr.Error](err); {
+	case err == nil:
+		r.exists[topic] = true
+	case code == kerr.UnknownTopicOrPartition, code == kerr.InvalidTopicException, code == kerr.TopicAuthorizationFailed:
+		r.missing[topic] = fmt.Errorf("it goes to %s, and %w", topic, d.explain(err))
+	default:
+		return err
+	}
+	return nil
+}

@@ -1,0 +1,55 @@
+package s3
+
+import (
+	"strings"
+	"testing"
+
+	"weir/internal/connector"
+	"weir/stream"
+)
+
+// An answer is lost, and another sink takes a key. With a data directory, the next process does the rest.
+func TestPartitionsAreStoredOnce(t *testing.T) {
+	for _, dataDir := range []string{"", t.TempDir()} {
+		b := newFakeBucket(t)
+		b.bodies["o/z/00000007"] = "old"
+		open := func() stream.Sink {
+			s, err := SinkKind.Open(&SinkSettings{"s3://bkt/o/{json:0}/{n}"}, connector.SinkEnv{Env: connector.Env{DataDir: dataDir}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { s.Close() })
+			return s
+		}
+		b.onPut = func(key string) (int, string, bool) {
+			b.bodies["o/2/00000009"] = "theirs"
+			if strings.HasPrefix(key, "o/1/") {
+				return 503, "SlowDown", true
+			}
+			return 0, "", false
+		}
+		const text = "[1]\n[2]\n[1,1]"
+		s := open()
+		if left, err := storeText(t, s, text, true); left != 1 || err == nil {
+			t.Fatalf("%d Writes are left after %v", left, err)
+		}
+		if dataDir == "" {
+			if left, err := s.(stream.BufferedSink).Flush(t.Context(), true); left != 0 || err != nil {
+				t.Fatalf("%d Writes are left after %v", left, err)
+			}
+		} else if seen, err := open().Load(t.Context(), 1); string(seen) != text || err != nil {
+			t.Fatalf("it has seen %q, %v", seen, err)
+		}
+		b.has(t, map[string]string{"o/z/00000007": "old", "o/1/00000008": "[1]\n[1,1]\n", "o/2/00000009": "theirs", "o/2/00000010": "[2]\n"})
+	}
+}
+
+func TestObjectOfARecordByItsFields(t *testing.T) {
+	b := newFakeBucket(t)
+	const body = `{"a":"../{id}","t":0}`
+	s := openSink(t, SinkConfig{Address: "s3://bkt/{year}/{json:a}/{key}", time: "t"})
+	if err := s.Write(t.Context(), []stream.Record{{Out: stream.Out{Key: []byte("k"), Body: []byte(body)}}}, stream.Seen{}); err != nil {
+		t.Fatal(err)
+	}
+	b.has(t, map[string]string{"1970/%2E.%2F%7Bid%7D/k": body})
+}
