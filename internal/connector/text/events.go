@@ -40,8 +40,13 @@ type openEvent struct {
 	quiet  bool          // It waits no longer.
 }
 
-// AheadKeeper may be implemented by a Source. It is told before each Take what the position must hold beside the offset.
-type AheadKeeper interface{ KeepAhead(Ahead) }
+// AheadKeeper may be implemented by a Source that keeps the Ahead beside each offset.
+type AheadKeeper interface {
+	// KeepAhead is called before each Take, with the Ahead after its bytes.
+	KeepAhead(Ahead)
+	// KeptAhead returns that of the byte that At names. An earlier run may have stopped within its file.
+	KeptAhead() Ahead
+}
 
 // NewEventReader is NewReader for a Config with Events. ahead is that of the place where src begins.
 func NewEventReader(c Config, src Source, r Rule, before int64, ahead Ahead) *EventReader {
@@ -83,6 +88,9 @@ func (r *EventReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 
 // gather adds events to the record, and reports whether that is whole. Otherwise it needs more text, or the next event is bad.
 func (r *EventReader) gather() (whole bool, bad Event) {
+	if src, ok := r.src.(AheadKeeper); ok && r.size == 0 && r.head < len(r.buf) {
+		r.ahead = src.KeptAhead()
+	}
 	enough := r.rule.target(r.before)
 	if r.spread != nil {
 		enough = min(enough, r.spread.target(r.before, 0))

@@ -266,6 +266,7 @@ func (s *files) enter() {
 	at := s.start(s.taken)
 	s.place.offset = at.offset
 	s.place.sum = at.sum
+	s.place.ahead = at.ahead
 	s.all = at.all
 	if s.tap.patterns != nil {
 		s.place.name = s.names[s.taken]
@@ -388,6 +389,12 @@ func (s *files) readFile(ctx context.Context, p []byte) (int, error) {
 
 // KeepAhead implements text.AheadKeeper.
 func (s *files) KeepAhead(a text.Ahead) { s.place.ahead = a }
+
+// KeptAhead implements text.AheadKeeper.
+func (s *files) KeptAhead() text.Ahead {
+	s.At() // It moves the place out of the files that have ended.
+	return s.place.ahead
+}
 
 func (s *files) Take(p []byte) stream.Position {
 	for {

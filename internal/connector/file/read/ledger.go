@@ -9,6 +9,8 @@ import (
 	"io"
 	"maps"
 	"slices"
+
+	"weir/internal/connector/text"
 )
 
 // This file is pure: which files a partition has read, and how that is encoded.
@@ -32,10 +34,13 @@ type entry struct {
 	size  int64  // bytes of text from its start
 	sum   uint32 // CRC-32C of them
 	lineage
+	ahead text.Ahead // at size, in a log of events
 }
 
 // entry says of the file that so much was read.
-func (f found) entry(size int64, sum uint32) entry { return entry{f.stamp, size, sum, f.lineage} }
+func (f found) entry(size int64, sum uint32) entry {
+	return entry{stamp: f.stamp, size: size, sum: sum, lineage: f.lineage}
+}
 
 // stamp tells without reading a file that it is the same as before.
 type stamp struct {
@@ -71,6 +76,7 @@ const (
 	nameEnd       = 1 + 8       // bytes of the version and the name, which is a hash of all that follows
 	ledgerFixed   = nameEnd + 8 // and of the digest of all stamps
 	entryFixed    = 8 + 4*4     // bytes of key, id, sum and lineage
+	aheadBytes    = 8 + 2*4     // of a key and its ahead. These follow all entries, where older releases do not look.
 )
 
 // nameOf returns the name of an encoded ledger, and whether all of the ledger is there.
@@ -103,6 +109,11 @@ func (l ledger) encode() []byte {
 			b = binary.LittleEndian.AppendUint32(b, n)
 		}
 		last = e.changed
+	}
+	for _, e := range entries {
+		if e.ahead != (text.Ahead{}) {
+			b = appendAhead(binary.LittleEndian.AppendUint64(b, e.key), e.ahead)
+		}
 	}
 	b[0] = ledgerVersion
 	binary.LittleEndian.PutUint64(b[1:], hash64(b[nameEnd:]))
@@ -141,8 +152,14 @@ func parseLedger(b []byte) (ledger, error) {
 		last -= older
 		word := func(i int) uint32 { return binary.LittleEndian.Uint32(b[8+4*i:]) }
 		s := stamp{binary.LittleEndian.Uint64(b), last, word(0)}
-		l.files[s.key] = entry{s, size, word(1), lineage{word(2), word(3)}}
+		l.files[s.key] = entry{s, size, word(1), lineage{word(2), word(3)}, text.Ahead{}}
 		b, digest = b[entryFixed:], digest-s.hash()
+	}
+	for ; l.cut == nil && len(b) >= aheadBytes; b = b[aheadBytes:] {
+		if e, known := l.files[binary.LittleEndian.Uint64(b)]; known {
+			e.ahead = parseAhead(b[8:])
+			l.files[e.key] = e
+		}
 	}
 	return l, nil
 }

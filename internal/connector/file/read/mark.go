@@ -48,8 +48,7 @@ const markAhead = 5
 // append writes the place as a mark behind b.
 func (p *place) append(b []byte) []byte {
 	if p.ahead != (text.Ahead{}) {
-		b = binary.LittleEndian.AppendUint32(append(b, markAhead), uint32(p.ahead[0]))
-		b = binary.LittleEndian.AppendUint32(b, uint32(p.ahead[1]))
+		b = appendAhead(append(b, markAhead), p.ahead)
 	}
 	if p.digests != (digests{}) {
 		b = binary.LittleEndian.AppendUint32(append(b, markDigests), p.digests.read)
@@ -73,7 +72,7 @@ func parseMark(m stream.Position) (place, error) {
 	const fixed = 1 + 4*4
 	var ahead text.Ahead
 	if len(m) > 1+2*4 && m[0] == markAhead {
-		ahead = text.Ahead{int(binary.LittleEndian.Uint32(m[1:])), int(binary.LittleEndian.Uint32(m[5:]))}
+		ahead = parseAhead(m[1:])
 		m = m[9:]
 	}
 	var d digests
@@ -108,6 +107,15 @@ func parseMark(m stream.Position) (place, error) {
 	p.inode = v[4]
 	p.name = string(rest)
 	return p, nil
+}
+
+func appendAhead(b []byte, a text.Ahead) []byte {
+	b = binary.LittleEndian.AppendUint32(b, uint32(a[0]))
+	return binary.LittleEndian.AppendUint32(b, uint32(a[1]))
+}
+
+func parseAhead(b []byte) text.Ahead {
+	return text.Ahead{int(binary.LittleEndian.Uint32(b)), int(binary.LittleEndian.Uint32(b[4:]))}
 }
 
 // resume returns the place at which reading continues from a mark. An empty mark is the start.

@@ -127,7 +127,7 @@ func (p *pass) prepare(ctx context.Context) error {
 // interrupted enters the file within which an earlier reader has ended. That file may have been rotated since.
 func (p *pass) interrupted(at place) {
 	key := keyOf(at.file())
-	e := entry{stamp{key, at.listed, 0}, at.offset, at.progress().all, lineage{p.old[key].inode, logSum(at.file())}}
+	e := entry{stamp{key, at.listed, 0}, at.offset, at.progress().all, lineage{p.old[key].inode, logSum(at.file())}, at.ahead}
 	if slices.ContainsFunc(p.open, func(f found) bool { return f.key == key && f.regular }) {
 		p.ledger.files[key] = e
 	}
@@ -194,7 +194,9 @@ func (p *pass) add(ctx context.Context, f found) error {
 		if had.behind().offset < e.size {
 			text.Logger(p.tap.cfg).Warn("the last line of a file had no newline, and is longer now: it is read again", "file", f.path)
 		}
-		p.todo = append(p.todo, task{found: f, from: had.behind()})
+		from := had.behind()
+		from.ahead = e.ahead
+		p.todo = append(p.todo, task{found: f, from: from})
 	default:
 		p.todo = append(p.todo, task{found: f, replaced: true})
 	}
@@ -223,7 +225,7 @@ func (p *pass) resume(ctx context.Context, from place) error {
 		return text.Reset("%s is gone or was read to its end", from.file())
 	}
 	t := &p.todo[within]
-	at := point{from.offset, from.sum, was.all}
+	at := point{from.offset, from.sum, was.all, from.ahead}
 	if t.regular && (was.left < 0 || t.changed > from.listed) {
 		if was.left > 0 {
 			return text.Reset("%s was changed since the files were listed", t.path)

@@ -18,6 +18,8 @@ type point struct {
 	offset int64
 	sum    sum    // of the last windows, as a position has it
 	all    uint32 // CRC-32C of all
+
+	ahead text.Ahead // of a log of events
 }
 
 func (p *point) add(b []byte) {

@@ -136,7 +136,7 @@ type ranged struct {
 // begin goes to the place, or to the range's first line.
 func (s *ranged) begin(fresh bool) (err error) {
 	if s.in.packed != nil {
-		return fmt.Errorf("%s has become a compressed file since its tap started: start the node again", s.in.Name())
+		return fmt.Errorf("%s has become a file that cannot be split, such as a compressed one, since its tap started: start the node again", s.in.Name())
 	}
 	start := s.start
 	if fresh {

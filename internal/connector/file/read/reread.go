@@ -121,7 +121,7 @@ func (t *filesTap) Ledger(ctx context.Context, partition string, ledger []byte, 
 // entryAt returns the entry of a file that was read from first to a place. A position that is not of a pass has only the checksum of the
 // last windows, so the entry has that of today's file if these are the same.
 func entryAt(ctx context.Context, c text.Config, f found, first int64, at place) (entry, error) {
-	e := entry{stamp{f.key, f.changed, 0}, at.offset, at.progress().all, f.lineage}
+	e := entry{stamp{f.key, f.changed, 0}, at.offset, at.progress().all, f.lineage, at.ahead}
 	if at.progress().left >= 0 {
 		return e, nil
 	}

@@ -129,7 +129,7 @@ func TestUnpackErrors(t *testing.T) {
 			"FILE: the frame at byte 7 needs a dictionary: read it by tap: {sh: 'zstd -dc -D DICTIONARY PATH'}"},
 		{"short for the mark", "short.gz", gz, markAt(1 << 20), fmt.Sprintf("FILE has %d bytes, and 1048576 were read before: it is another file now", len(lines))},
 		{"bad before the mark", "bad.gz", gz[:len(gz)/2], markAt(int64(len(lines)) - 5), fmt.Sprintf("read the input: FILE: the gzip data ends in the middle, at byte %d: the file was cut short", len(gz)/2)},
-		{"a pipe", "fifo.gz", "", nil, "read the input: FILE is no regular file: have it unpacked before it comes here"},
+		{"a pipe", "fifo.gz", "", nil, "read the input: FILE is no regular file: have it unpacked before it comes here, or read it by tap: {sh: 'cat PATH'}"},
 	} {
 		path := filepath.Join(dir, tc.file)
 		if path == fifo {
