@@ -1,11 +1,13 @@
 package cli
 
 import (
+	"bytes"
 	"cmp"
 	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -26,6 +28,8 @@ var (
 var (
 	tapVariants = map[string]tapCase{
 		"file csv":       csvTap,
+		"glob json":      documentsTap,
+		"glob cri":       containerTap("glob: 'in*.log'"),
 		"kafka to end":   kafkaTapWith("kfake", "until: end"),
 		"kafka group":    kafkaTapWith("kfake", "until: end, group: TOPIC"),
 		"postgres table": postgresTap("table: lines, cursor: [n]"),
@@ -217,6 +221,9 @@ func (s *situation) drawFile(in, out string) string {
 		code := strings.ReplaceAll(gateCode, "DIR", dir)
 		roles = append([]operation{{name: "gate", forms: []string{perlRole("line", code), perlRole("each", code)}}}, roles...)
 	}
+	if strings.Contains(in, "format: ") {
+		roles = append([]operation{{name: "message", forms: []string{`jq: '.message | fromjson'`}}}, roles...)
+	}
 	graph := []string{"in"}
 	var text, edges string
 	for _, op := range roles {
@@ -246,6 +253,30 @@ func csvTap(r *rig) (string, func(int, int)) {
 		}
 		r.appendLines("in.txt", lines)
 		r.note(`lines %d %d | sed 's/"[a-z]*"://g' | tr -d '{}"' >>in.txt`, first, end)
+	}
+}
+
+// rewritten adds lines to a file through a script of perl -p.
+func rewritten(r *rig, name, script string) func(int, int) {
+	return func(first, end int) {
+		command := fmt.Sprintf("perl -pe '%s' >>%s", script, name)
+		cmd := exec.Command("sh", "-c", command)
+		cmd.Dir = r.dir
+		cmd.Stdin = bytes.NewReader(textOf(inputLines(first, end)))
+		r.must(cmd.Run())
+		r.note("lines %d %d | %s", first, end, command)
+	}
+}
+
+func documentsTap(r *rig) (string, func(int, int)) {
+	return "{tap: {glob: 'in*.json', json: '.rows[]'}}", rewritten(r, "in.json", `s/,/,\n /; $_ = qq({"rows": [$_]})`)
+}
+
+// containerTap spreads each line over three entries of in.log, and each event overlaps the next.
+func containerTap(keys string) tapCase {
+	const script = `$s = $. % 2 ? "stdout" : "stderr"; /(...)(.*,)(.*)/; $_ = "T $s P $1\n${rest}T $s F $2\n"; $rest = "T $s F  $3\n"; END { print $rest }`
+	return func(r *rig) (string, func(int, int)) {
+		return "{tap: {" + keys + ", format: cri, multiline: {continue: '^ '}}}", rewritten(r, "in.log", script)
 	}
 }
 
