@@ -3,8 +3,8 @@
 
 .PHONY: build dist test race lint e2e soak figures bench bench-links bench-sick page-lib ci
 
-# Where .ci/run installs MinIO.
-export PATH := $(PATH):$(or $(XDG_CACHE_HOME),$(HOME)/.cache)/weir/minio/bin
+# Where .ci/run installs MinIO and DuckDB.
+export PATH := $(PATH):$(or $(XDG_CACHE_HOME),$(HOME)/.cache)/weir/minio/bin:$(or $(XDG_CACHE_HOME),$(HOME)/.cache)/weir/duckdb/bin
 
 build:
 	go build -o weir ./cmd/weir

@@ -119,6 +119,9 @@ github.com/hashicorp/go-hclog   <- consensus
 go.etcd.io/bbolt                <- consensus, node/dead
 github.com/quic-go/quic-go      <- stream/mux, node/bench, bench/links
 github.com/klauspost/compress   <- stream, internal/connector/*, bench/links
+github.com/parquet-go/parquet-go <- internal/connector/parquet
+github.com/andybalholm/brotli   <- internal/connector/parquet
+github.com/pierrec/lz4          <- internal/connector/parquet
 github.com/goccy/go-yaml        <- internal/base/keys
 go.yaml.in/yaml                 <- internal/base/keys
 github.com/itchyny/gojq         <- internal/step/jq

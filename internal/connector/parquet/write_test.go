@@ -1,0 +1,182 @@
+package parquet
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+
+	"weir/internal/base/jsonl"
+	"weir/internal/connector"
+	"weir/stream"
+)
+
+func learned(lines ...string) connector.FileEncoding {
+	e := NewEncoding(nil)
+	var first [][]byte
+	for _, line := range lines {
+		first = append(first, []byte(line))
+	}
+	e.Learn(first)
+	return e
+}
+
+func finish(t testing.TB, rows connector.Rows, lines ...string) []byte {
+	t.Helper()
+	for _, line := range lines {
+		if err := rows.Add([]byte(line)); err != nil {
+			t.Fatalf("%s: %v", line, err)
+		}
+	}
+	file, err := rows.Finish()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
+func join(files ...[]byte) ([]byte, error) {
+	var sections []*io.SectionReader
+	for _, f := range files {
+		sections = append(sections, io.NewSectionReader(bytes.NewReader(f), 0, int64(len(f))))
+	}
+	var out bytes.Buffer
+	err := NewEncoding(nil).Join(&out, sections)
+	return out.Bytes(), err
+}
+
+func linesOf(file []byte, columns ...string) (string, error) {
+	text, err := io.ReadAll(NewReader(Input{File: bytes.NewReader(file), Name: "f", Size: int64(len(file)), Columns: columns}))
+	return string(text), err
+}
+
+func wantLines(t *testing.T, file []byte, want ...string) {
+	t.Helper()
+	if got, err := linesOf(file); err != nil || got != strings.Join(want, "\n")+"\n" {
+		t.Errorf("got %s, %v; want %s", got, err, want)
+	}
+}
+
+// nested has rows that are read as they were written.
+var nested = []string{
+	`{"n":1,"s":"a\n\"é","o":{"l":[[1,null],[],null],"b":true},"m":[{"x":1.5,"y":["p","q"]},null,{"x":null,"y":[]}],"j":1}`,
+	`{"n":null,"s":"","o":null,"m":[],"j":{"k":[]}}`,
+	`{"n":-9223372036854775808,"s":null,"o":{"l":null,"b":false},"m":null,"j":"1"}`,
+}
+
+// conversions has for each type a value, and how that is read; "": it does not fit.
+var conversions = [][3]string{
+	{"boolean", `"true"`, "true"}, {"boolean", "1", ""},
+	{"integer", "-2147483648", "-2147483648"}, {"integer", "2147483648", ""},
+	{"BIGINT", `"200"`, "200"}, {"bigint", "1.20e2", "120"}, {"bigint", "1.5", ""}, {"bigint", `""`, ""}, {"bigint", "9223372036854775808", ""},
+	{"double", "3", "3.0"}, {"double", "1e999", ""},
+	{"decimal(5,2)", "-0.05", "-0.05"}, {"decimal(5,2)", "1000", ""}, {"decimal(5,2)", "0.001", ""},
+	{"decimal(38, 1)", "-12345678901234567890123.5", "-12345678901234567890123.5"},
+	{"text", "12", `"12"`}, {"json", `[1, {}]`, "[1,{}]"},
+	{"date", `"1969-12-31"`, `"1969-12-31"`}, {"date", `"2026-02-30"`, ""},
+	{"timestamp", `"2026-01-02T03:04:05.5+01:00"`, `"2026-01-02 02:04:05.5"`}, {"timestamp", "5", ""},
+	{"timestamptz", `"1969-01-02 03:04:05.000001+00"`, `"1969-01-02 03:04:05.000001+00"`},
+	{"struct(a decimal(3,1), B text[])[]", `[{"B":["x"]}]`, `[{"a":null,"B":["x"]}]`}, {"text[]", `"x"`, ""},
+}
+
+func TestDeclaredTypes(t *testing.T) {
+	for _, c := range conversions {
+		rows := NewEncoding([]connector.Column{{Name: "v", Type: c[0]}}).NewRows()
+		err := rows.Add([]byte(`{"other":[1],"v":` + c[1] + "}"))
+		if (err != nil) != (c[2] == "") {
+			t.Errorf("%s as %s: %v", c[1], c[0], err)
+		} else if err == nil {
+			wantLines(t, finish(t, rows), `{"v":`+c[2]+"}")
+		}
+	}
+	for _, name := range []string{"", "list", "struct", "decimal", "decimal(39,0)", "struct()", "struct(a int, a int)", "struct((a int)", "x[]"} {
+		if CheckType(name) == nil {
+			t.Errorf("the type %q is accepted", name)
+		}
+	}
+}
+
+func TestLearningLosesNothing(t *testing.T) {
+	deep := strings.Repeat("[", 300) + strings.Repeat("]", 300)
+	wide := `{"k":0`
+	for i := range fieldsMax + 1 {
+		wide += fmt.Sprintf(`,"k%d":1`, i)
+	}
+	for _, values := range [][]string{{"9007199254740993", "0.5"}, {"18446744073709551615"}, {"{}"}, {"[]"}, {"null"}, {deep}, {wide + "}"}} {
+		var lines []string
+		for _, v := range values {
+			lines = append(lines, `{"v":`+v+"}")
+		}
+		restored := NewEncoding(nil)
+		if err := restored.Restore(learned(lines...).Schema()); err != nil {
+			t.Fatal(err)
+		}
+		wantLines(t, finish(t, restored.NewRows(), lines...), lines...)
+	}
+	if e := learned("text", "[1]", "{}"); e.Schema() != nil || e.NewRows().Add([]byte("{}")) == nil {
+		t.Error("columns were learned without a row")
+	}
+}
+
+func TestMisfitLeavesNoTrace(t *testing.T) {
+	rows := learned(nested...).NewRows()
+	var want []string
+	for line, why := range map[string]string{
+		`{"s":"x","n":"1"}`:              `.n is "1", but the first rows gave it the type bigint`,
+		`{"n":1,"o":{"l":[[1,2.5]]}}`:    ".o.l[][] is 2.5",
+		`{"m":[{"x":9007199254740993}]}`: ".m[].x is 9007199254740993",
+		`{"n":1,"o":{"new":1}}`:          ".o.new is not among the columns",
+		`{"n":1,"n":2}`:                  ".n twice",
+		`{"s":1}`:                        "type text",
+		`{"n":1,}`:                       "no JSON object",
+		`{"n":1}{"n":2}`:                 "no JSON object",
+	} {
+		if err := rows.Add([]byte(line)); err == nil || !strings.Contains(err.Error(), why) {
+			t.Errorf("%s: got %v, want %s", line, err, why)
+		}
+		want = append(want, nested[len(want)%len(nested)])
+		if err := rows.Add([]byte(want[len(want)-1])); err != nil {
+			t.Fatal(err)
+		}
+	}
+	file := finish(t, rows, ` { "new" : null , "\u006e" : 2 } `)
+	wantLines(t, file, append(want, `{"n":2,"s":null,"o":null,"m":null,"j":null}`)...)
+}
+
+func TestJoin(t *testing.T) {
+	e := learned(nested...)
+	file := finish(t, e.NewRows())
+	for _, line := range nested {
+		var err error
+		if file, err = join(file, finish(t, e.NewRows(), line)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	wantLines(t, file, nested...)
+	for _, other := range [][]byte{[]byte(nested[0]), finish(t, learned(`{"n":1}`).NewRows())} {
+		if _, err := join(other, file); stream.ExitCode(err) != 65 {
+			t.Errorf("joining another file: %v", err)
+		}
+	}
+}
+
+// Only JSON is accepted, and each accepted line is a row.
+func FuzzRows(f *testing.F) {
+	for _, line := range nested {
+		f.Add(nested[0], line, "struct(l int[][], b decimal(20,2))")
+	}
+	f.Fuzz(func(t *testing.T, first, line, typ string) {
+		for _, e := range []connector.FileEncoding{learned(first), NewEncoding([]connector.Column{{Name: "o", Type: typ}})} {
+			rows := e.NewRows()
+			if rows.Add([]byte(line)) != nil {
+				continue
+			}
+			got, err := linesOf(finish(t, rows))
+			if err != nil || !json.Valid([]byte(got)) || !json.Valid(jsonl.Trim([]byte(line))) {
+				t.Fatalf("%q is read as %q, %v", line, got, err)
+			}
+		}
+	})
+}
