@@ -55,6 +55,7 @@ var repeating = map[connector.Repeats][]upset{connector.RepeatsAfterAnyFault: an
 // The name of a case begins with its kind.
 var sinkCases = map[string]sinkCase{
 	"file":             fileSink("{file: out.txt}"),
+	"file by field":    fieldSink,
 	"stdout":           fileSink("stdout"),
 	"directory":        directorySink,
 	"sqlite":           sqliteSink,

@@ -34,7 +34,13 @@ var (
 		"kafka group":    kafkaTapWith("kfake", "until: end, group: TOPIC"),
 		"postgres table": postgresTap("table: lines, cursor: [n]"),
 	}
-	sinkVariants = map[string]sinkCase{"sqlite upsert": upserting(sqliteSink), "postgres upsert": upserting(postgresSink)}
+	sinkVariants = map[string]sinkCase{
+		"file csv":        csvSink,
+		"file parquet":    parquetSink,
+		"s3 by time":      s3TimeSink,
+		"sqlite upsert":   upserting(sqliteSink),
+		"postgres upsert": upserting(postgresSink),
+	}
 )
 
 // TestSituations draws a tap, a job, a sink, a way to run and some interruptions from each seed. Whenever the job is done, the sink must
@@ -203,7 +209,7 @@ func (s *situation) drawJob() {
 	case s.sink.Upserts && s.tap.Ordered:
 		s.job = append(s.job, folding)
 	default:
-		s.allowed.anyOrder = s.oneIn(2) || !s.tap.Ordered || !s.sink.Bytes()
+		s.allowed.anyOrder = s.oneIn(2) || !s.tap.Ordered || !s.sink.Bytes() || strings.Contains(s.sink.File, "{json:")
 	}
 }
 

@@ -60,9 +60,9 @@ func (o SinkOptions) CheckHeader(d *keys.Decoder, n keys.Node) error {
 
 // readTime reads json:PATH, and returns the path.
 func readTime(d *keys.Decoder, n keys.Node, key string) (string, error) {
-	text, err := d.Text(n, key)
+	text, err := d.Expanded(n, key)
 	path, ok := strings.CutPrefix(text, "json:")
-	if err == nil && (!ok || field.Parse(path).Odd()) {
+	if err == nil && !d.Unresolved(text) && (!ok || field.Parse(path).Odd()) {
 		err = d.Fail(n, "time is %q: it must name a field, as in 'json:time'", keys.Clip(text))
 	}
 	return path, err

@@ -41,3 +41,38 @@ func TestS3Sink(t *testing.T) {
 		}
 	}
 }
+
+func TestNamesOfSinks(t *testing.T) {
+	for sink, want := range map[string]string{
+		"file: 'o/{json:a}/{date}-{n}.csv', time: 'json:t', csv: true": "",
+		"file: '{date}T{hour}', rotate: {every: 1h}":                   "",
+		"s3: 's3://bkt/{year}/{n}.parquet', columns: {a: text}":        "",
+		"kafka: {brokers: b, topic: '{json:a}.{day}'}, time: 'json:t'": "",
+
+		"file: '{date}'":                         "plain text without rotate",
+		"file: '{app}'":                          "there is no {app}",
+		"file: 'gs://bkt/a'":                     "file is a URL",
+		"directory: 's3://bkt/a'":                "directory is a URL",
+		"directory: '{json:a}'":                  "can have only {node}",
+		"file: a, time: 'json:t'":                "time, which needs {date}",
+		"file: '{day}', time: t":                 "must name a field",
+		"file: '{json:a}', rotate: {size: 1MiB}": "rotate needs {n}",
+		"file: a.parquet, csv: true":             "leave one out",
+		"file: a.parquet.gz":                     "compressed already",
+		"file: a.parquet, columns: {a: nothing}": "column a",
+		"file: a, columns: {a: text}":            "ends with .parquet",
+		"file: a, csv: true, header: 'a,a'":      "each once",
+		"stdout: true, header: a":                "only with csv",
+		"kafka: {brokers: b, topic: '{n}'}":      "leave it out",
+		"kafka: {brokers: b, topic: 'a/{day}'}":  "Kafka allows",
+	} {
+		f, err := spec.Parse("f.yaml", []byte("pipeline: p\ngraph: a -> b\nroles:\n  a: {tap: stdin}\n  b: {sink: {"+sink+"}}\n"), nil)
+		got := fmt.Sprint(err)
+		if err == nil {
+			got = strings.Trim(fmt.Sprint(f.Lint()), "[]")
+		}
+		if !strings.Contains(got, want) || want == "" && got != "" {
+			t.Errorf("%s: %q, want %q", sink, got, want)
+		}
+	}
+}

@@ -14,6 +14,7 @@ import (
 
 	"weir/internal/base/field"
 	"weir/internal/base/jsonl"
+	"weir/internal/base/stamp"
 )
 
 const (
@@ -168,41 +169,33 @@ func (n *Namer) timeOf(line []byte) (time.Time, error) {
 		return time.Time{}, fmt.Errorf("it has no field %s, from which the sink takes its time", n.time)
 	}
 	n.value = field.AppendText(n.value[:0], found)
-	t, ok := parseTime(n.value)
+	t, ok := parseTime(string(n.value))
 	if !ok {
 		return t, fmt.Errorf("its field %s is %.40q, which is no time: write it as 2026-03-01T12:00:00Z, or in seconds since 1970", n.time, n.value)
 	}
 	return t, nil
 }
 
-// timeLayouts are the forms of a time beside RFC 3339. Each also reads a fraction of a second. Without a zone, a time is in UTC.
-var timeLayouts = []string{
-	time.DateTime, time.DateTime + "Z07:00", time.DateTime + "Z0700", time.DateTime + "Z07", time.DateTime + " Z0700",
-	time.DateTime + " Z07:00", time.DateTime + " UTC", time.DateOnly, "2006-01-02 15:04Z07:00", "2006-01-02 15:04",
-	"02/Jan/2006:15:04:05 -0700", time.RFC1123Z, "Mon, 02 Jan 2006 15:04:05 GMT",
-}
+// webLayouts are the times of access logs, mail and HTTP.
+var webLayouts = []string{"02/Jan/2006:15:04:05 -0700", time.RFC1123Z, "Mon, 02 Jan 2006 15:04:05 GMT"}
 
 // secondsMax tells the units of Unix time apart. As seconds it is in the year 5138, and as milliseconds in 1973.
 const secondsMax = 1e11
 
-// parseTime reads a date, or Unix time in seconds, milliseconds, microseconds or nanoseconds. It may change text.
-func parseTime(text []byte) (t time.Time, ok bool) {
-	const dateBytes = len(time.DateOnly)
-	if dated := len(text) > dateBytes && text[4] == '-'; dated {
-		if t.UnmarshalText(text) == nil {
-			return t, true
-		}
-		if text[dateBytes] == 'T' {
-			text[dateBytes] = ' '
-		}
-	} else if count, ok := parseCount(string(text)); ok {
+// parseTime reads a date, or Unix time in seconds, milliseconds, microseconds or nanoseconds.
+func parseTime(text string) (t time.Time, ok bool) {
+	if strings.IndexByte(text, '-') == len("2026") {
+		t, err := stamp.Read(text)
+		return t, err == nil
+	}
+	if count, ok := parseCount(text); ok {
 		for count >= secondsMax {
 			count /= 1000
 		}
 		return time.Unix(count, 0), count > -secondsMax/10
 	}
-	for _, layout := range timeLayouts {
-		if t, err := time.Parse(layout, string(text)); err == nil {
+	for _, layout := range webLayouts {
+		if t, err := time.Parse(layout, text); err == nil {
 			return t, true
 		}
 	}

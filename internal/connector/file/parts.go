@@ -9,17 +9,24 @@ import (
 	"weir/internal/base/series"
 	"weir/internal/connector"
 	"weir/internal/connector/file/write"
+	"weir/internal/connector/parquet"
 )
 
 // PartsOf returns how a sink of files or objects with that name sorts and encodes its lines.
 func PartsOf(name string, env connector.SinkEnv) write.PartsConfig {
-	return write.PartsConfig{SinkEnv: env, Template: name}
+	cfg := write.PartsConfig{SinkEnv: env, Template: name}
+	if connector.IsParquet(name) {
+		cfg.Encoding = func() connector.FileEncoding { return parquet.NewEncoding(env.Columns) }
+	}
+	return cfg
 }
 
 // CheckParts refuses the options that do not fit the name of files or objects. n is the mapping of the sink.
 func CheckParts(d *keys.Decoder, n keys.Node, name string, o *connector.SinkOptions) error {
-	if connector.IsParquet(name) {
-		return d.Fail(n, "weir does not write Parquet")
+	for _, c := range o.Columns {
+		if err := parquet.CheckType(c.Type); err != nil {
+			return d.Fail(keys.ValueOf(keys.ValueOf(n, "columns"), c.Name), "column %s: %v", keys.Clip(c.Name), err)
+		}
 	}
 	seen := keys.Of(n)
 	switch ofText := cmp.Or(seen["csv"], seen["header"]); {
