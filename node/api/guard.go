@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"weir/internal/base/access"
 	"weir/internal/base/wait"
 )
 
@@ -66,8 +67,8 @@ func (g *routeGuard) serve(w http.ResponseWriter, r *http.Request, pipeline stri
 		next(r.Context())
 		return
 	}
-	scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	if secret == "" || !strings.EqualFold(scheme, "Bearer") { // a proxy may pass its own password on
+	secret := access.Bearer(r)
+	if secret == "" {
 		g.serveAnonymous(w, r, next)
 		return
 	}

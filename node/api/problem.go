@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
+
+	"weir/internal/base/access"
 )
 
 const (
@@ -89,7 +91,7 @@ func (e *Error) GetHeaders() http.Header {
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		return http.Header{"Retry-After": {"1"}}
 	case http.StatusUnauthorized:
-		return http.Header{"Www-Authenticate": {`Bearer realm="weir"`}}
+		return http.Header{"Www-Authenticate": {access.Challenge}}
 	}
 	return nil
 }

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"crypto/tls"
 	"crypto/x509"
 	"fmt"
 	"net"
@@ -10,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"weir/internal/base/access"
 )
 
 // TCP says where and how a node serves the API over TCP. The zero value serves nothing.
@@ -38,7 +39,7 @@ func (c TCP) Check() error {
 		return usage("--http %s: a port is a number from 1 to 65535", c.Addr)
 	case (c.Cert == "") != (c.Key == ""):
 		return usage("TLS needs both --http-cert and --http-key")
-	case c.Cert == "" && !c.Insecure && !loopback(host):
+	case c.Cert == "" && !c.Insecure && !access.Loopback(host):
 		return usage("--http %s would take tokens over the network unencrypted: write 127.0.0.1:%s, "+
 			"or add --http-cert and --http-key, or --http-insecure", c.Addr, port)
 	}
@@ -47,21 +48,15 @@ func (c TCP) Check() error {
 
 // Listen opens the port, for Serve. It reads the certificate once.
 func (c TCP) Listen() (net.Listener, error) {
-	var pair tls.Certificate
-	var err error
-	if c.Cert != "" {
-		if pair, err = tls.LoadX509KeyPair(c.Cert, c.Key); err != nil {
-			return nil, Errorf(http.StatusBadRequest, 78, "--http-cert %s with --http-key %s: %v", c.Cert, c.Key, err)
-		}
+	pair, err := access.Load(c.Cert, c.Key)
+	if err != nil {
+		return nil, Errorf(http.StatusBadRequest, 78, "--http-cert %s with --http-key %s: %v", c.Cert, c.Key, err)
 	}
 	l, err := net.Listen("tcp", c.Addr)
 	if err != nil {
 		return nil, fmt.Errorf("serve the API: %w", err)
 	}
-	if c.Cert != "" { // without HTTP/2: a connection has one request at a time, so connsMax bounds requests too
-		l = tls.NewListener(l, &tls.Config{Certificates: []tls.Certificate{pair}})
-	}
-	return namedListener{l, append(slices.Clone(c.Names), c.Addr), pair.Leaf}, nil
+	return namedListener{pair.Secure(l), append(slices.Clone(c.Names), c.Addr), pair.Leaf}, nil
 }
 
 // namedListener is a listener that knows the names of its node. The zero value knows only localhost.
@@ -76,7 +71,7 @@ type namedListener struct {
 func (l namedListener) check(r *http.Request) error {
 	host := hostOf(r.Host)
 	same := func(name string) bool { return host != "" && hostOf(name) == host }
-	if !loopback(host) && !same(localAddr(r).String()) && !slices.ContainsFunc(l.names, same) &&
+	if !access.Loopback(host) && !same(localAddr(r).String()) && !slices.ContainsFunc(l.names, same) &&
 		(l.cert == nil || l.cert.VerifyHostname(host) != nil) {
 		return Errorf(http.StatusMisdirectedRequest, exitDenied,
 			"host %.100q is no name of this node: ask for its address, or start the node with --http-name", host)
@@ -95,5 +90,3 @@ func localAddr(r *http.Request) net.Addr {
 
 // hostOf returns the host of HOST or HOST:PORT, in lower case.
 func hostOf(addr string) string { return strings.ToLower((&url.URL{Host: addr}).Hostname()) }
-
-func loopback(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"weir/internal/base/access"
 	"weir/internal/base/keys"
 	"weir/internal/connector"
 	"weir/stream"
@@ -18,12 +19,18 @@ import (
 type TapSettings struct {
 	Listen string // host:port
 	Path   string `json:",omitempty"`
+
+	Token     keys.Secret `json:",omitempty"`
+	Cert, Key string      `json:",omitempty"`
 }
 
 func (s *TapSettings) keys() keys.Set {
 	return keys.Set{
 		"listen": keys.Reading(keys.TextSchema, readListen).Into(&s.Listen, "The address to listen on, as in ':8080' or '10.0.0.1:8080'."),
 		"path":   keys.Text.Checked(checkPath).Into(&s.Path, "The path of the requests."),
+		"token":  keys.Hidden.Checked(checkToken).Into(&s.Token, "The bearer token that each request must have, as in '${TOKEN}'."),
+		"cert":   keys.Path.Into(&s.Cert, "A PEM file with the certificate for HTTPS."),
+		"key":    keys.Path.Into(&s.Key, "A PEM file with the key of that certificate."),
 	}
 }
 
@@ -33,12 +40,12 @@ var TapKind = connector.Tap[*TapSettings]{
 	Doc:  "An address. The body of each POST to it is a record.",
 	Type: keys.Object[TapSettings]{
 		Keys: (*TapSettings).keys, Default: TapSettings{Path: "/"}, Short: "listen", Needs: []string{"listen"}, Example: "{listen: ':8080'}",
-	}.Type(),
+	}.Type().Checked(checkAccess),
 	Traits: func(*TapSettings, connector.TapOptions) connector.TapTraits {
 		return connector.TapTraits{Endless: true, Listens: true, Messages: true, Origin: true}
 	},
 	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
-		return NewTap(Listen(*s), env.Text)
+		return NewTap(Listen{Listen: s.Listen, Path: s.Path, Token: string(s.Token), Cert: s.Cert, Key: s.Key}, env.Text)
 	},
 }
 
@@ -55,6 +62,40 @@ func readListen(d *keys.Decoder, n keys.Node, key string) (string, error) {
 		return "127.0.0.1:" + port, nil
 	}
 	return listen, nil
+}
+
+// tokenBytesMax is the longest token, which leaves room in a request's header.
+const tokenBytesMax = 4 << 10
+
+// checkToken refuses a token that no client could send. It does not repeat it.
+func checkToken(d *keys.Decoder, n keys.Node, token keys.Secret) error {
+	text := string(token)
+	if !d.Unresolved(text) && (len(text) > tokenBytesMax || strings.TrimSpace(text) != text || !httpguts.ValidHeaderFieldValue(text)) {
+		return d.Fail(n, "token must be one line of at most %d bytes, without blanks around it", tokenBytesMax)
+	}
+	return nil
+}
+
+// checkAccess warns of a tap that the network can write to, or listen in on.
+func checkAccess(d *keys.Decoder, n keys.Node, s *TapSettings) error {
+	if (s.Cert == "") != (s.Key == "") {
+		return d.Fail(n, "http needs both cert and key for HTTPS")
+	}
+	host, _, err := net.SplitHostPort(s.Listen)
+	if err != nil || host == "" || access.Loopback(host) || d.Unresolved(host) {
+		return nil
+	}
+	warning := keys.Error{Pos: d.Pos(n)}
+	switch {
+	case s.Token == "":
+		warning.Text = "whoever reaches " + s.Listen + " can write records: set token, as in token: '${TOKEN}'"
+	case s.Cert == "":
+		warning.Text = "the token for " + s.Listen + " crosses the network unencrypted: set cert and key"
+	default:
+		return nil
+	}
+	d.Warnings = append(d.Warnings, warning)
+	return nil
 }
 
 func checkPath(d *keys.Decoder, n keys.Node, path string) error {

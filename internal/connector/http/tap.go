@@ -24,6 +24,7 @@ import (
 	"github.com/klauspost/compress/gzip"
 	"golang.org/x/net/netutil"
 
+	"weir/internal/base/access"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -51,6 +52,9 @@ const (
 type Listen struct {
 	Listen string // host:port; without a host it is 127.0.0.1
 	Path   string // "" = /
+
+	Token     string // that each request must bear; "" = none
+	Cert, Key string // paths of PEM files; "" = no TLS
 }
 
 // NewTap returns a tap that makes a record of the body of each POST, less a final newline. It unpacks gzip. It answers
@@ -58,7 +62,7 @@ type Listen struct {
 //	200  the record is acked: all that came of it is durable at its sinks, or a dead letter
 //	429  nobody took it within 50 ms, or too many wait: try again after Retry-After seconds
 //	503  the node stops: if the request was taken, its record may or may not be acked
-//	400 403 404 405 408 413 415 421  the request is wrong: nothing was taken
+//	400 401 403 404 405 408 413 415 421  the request is wrong: nothing was taken
 //
 // If the client goes away, its record still goes on. If it asks again without a 200, that is another record. A request
 // cannot be read again, so positions mean nothing here.
@@ -74,7 +78,11 @@ func NewTap(in Listen, cfg text.Config) (stream.Tap, error) {
 	if !strings.HasPrefix(in.Path, "/") || strings.ContainsAny(in.Path, "?# ") {
 		return nil, fmt.Errorf("tap http: path %q: write it as /in", in.Path)
 	}
-	return &httpTap{cfg: cfg, listen: net.JoinHostPort(host, port), path: in.Path}, nil
+	cert, err := access.Load(in.Cert, in.Key)
+	if err != nil {
+		return nil, &stream.ConfigError{Err: fmt.Errorf("tap http: cert %s with key %s: %w", in.Cert, in.Key, err)}
+	}
+	return &httpTap{cfg: cfg, listen: net.JoinHostPort(host, port), path: in.Path, token: in.Token, cert: cert}, nil
 }
 
 type httpTap struct {
@@ -82,6 +90,8 @@ type httpTap struct {
 	cfg    text.Config
 	listen string
 	path   string
+	token  string
+	cert   access.Certificate
 }
 
 func (t *httpTap) Partitions(context.Context) ([]string, error) {
@@ -100,7 +110,11 @@ func (t *httpTap) Open(ctx context.Context, partition string, at stream.Position
 	case err != nil:
 		return nil, &stream.ConfigError{Err: fmt.Errorf("tap http: %w", err)}
 	}
-	text.Logger(t.cfg).Info("requests are taken", "url", "http://"+ln.Addr().String()+t.path)
+	scheme := "http://"
+	if t.cert.PrivateKey != nil {
+		scheme = "https://"
+	}
+	text.Logger(t.cfg).Info("requests are taken", "url", scheme+ln.Addr().String()+t.path)
 	return t.serve(ln), nil
 }
 
@@ -112,7 +126,7 @@ func (e *busyError) ExitCode() int { return 75 }
 // serve takes requests of the listener until the reader is closed.
 func (t *httpTap) serve(ln net.Listener) *tapReader {
 	r := &tapReader{
-		path: t.path, hosts: t.hosts(ln), recordMax: text.RecordMax(t.cfg), origin: t.cfg.Origin != nil,
+		path: t.path, token: t.token, hosts: t.hosts(ln), recordMax: text.RecordMax(t.cfg), origin: t.cfg.Origin != nil,
 		taken: make(chan *tapRequest), stopped: make(chan struct{}), waiting: make(map[uint64]*tapRequest),
 	}
 	r.server = &http.Server{
@@ -120,16 +134,16 @@ func (t *httpTap) serve(ln net.Listener) *tapReader {
 		ReadHeaderTimeout: headerWait, IdleTimeout: idleWait, MaxHeaderBytes: headerBytesMax,
 		ErrorLog: slog.NewLogLogger(text.Logger(t.cfg).Handler(), slog.LevelDebug),
 	}
-	r.serving.Go(func() { _ = r.server.Serve(netutil.LimitListener(ln, connsMax)) }) // ended by Close
+	r.serving.Go(func() { _ = r.server.Serve(t.cert.Secure(netutil.LimitListener(ln, connsMax))) }) // ended by Close
 	return r
 }
 
 // hosts are the names by which a listener on loopback may be asked, beside addresses; nil: any. A page in a browser of this
 // machine may have had its own name point here (DNS rebinding), and sends that name. What listens elsewhere has names
-// that only its users know.
+// that only its users know. A token or a certificate keeps such a page out by itself.
 func (t *httpTap) hosts(ln net.Listener) []string {
 	at, ok := ln.Addr().(*net.TCPAddr)
-	if !ok || !at.IP.IsLoopback() {
+	if !ok || !at.IP.IsLoopback() || t.token != "" || t.cert.PrivateKey != nil {
 		return nil
 	}
 	name, _, _ := net.SplitHostPort(t.listen) // NewTap has checked it
@@ -139,6 +153,7 @@ func (t *httpTap) hosts(ln net.Listener) []string {
 // tapReader is the reader of an HTTP tap.
 type tapReader struct {
 	path      string
+	token     string   // "" = none is needed
 	hosts     []string // see httpTap.hosts
 	recordMax int
 	origin    bool // records have headers that say where they come from
@@ -213,9 +228,9 @@ func (r *tapReader) Close() error {
 
 // ServeHTTP handles one request.
 func (r *tapReader) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyWait)) // The server also reads the body of a refused request.
 	status, text := r.admit(req)
 	if status == 0 {
-		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyWait))
 		status, text = r.handle(req)
 		r.mu.Lock()
 		r.asking--
@@ -227,6 +242,9 @@ func (r *tapReader) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		return // which is the answer
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		w.Header().Set("Retry-After", "1")
+	case http.StatusUnauthorized:
+		w.Header().Set("Www-Authenticate", access.Challenge)
+		w.Header().Set("Connection", "close") // A stranger keeps no connection.
 	case http.StatusMethodNotAllowed:
 		w.Header().Set("Allow", http.MethodPost)
 	}
@@ -235,6 +253,9 @@ func (r *tapReader) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 
 // admit refuses requests whose body need not be read; status 0 accepts, and counts the request.
 func (r *tapReader) admit(req *http.Request) (status int, text string) {
+	if r.token != "" && !access.Bears(req, r.token) {
+		return http.StatusUnauthorized, "the token is missing or wrong: send it as Authorization: Bearer TOKEN"
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
