@@ -15,6 +15,7 @@ import (
 	"weir/internal/base/series"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
+	"weir/internal/connector/text"
 	"weir/internal/run/again"
 	"weir/node/spec"
 	"weir/node/tap"
@@ -52,6 +53,10 @@ func assembleTap(f *spec.File, name string, r spec.Role, opt AssembleOptions) (s
 		host, _ := os.Hostname() // Linux always has one
 		cfg.Origin = &tap.Origin{Host: host}
 	}
+	filename, meta := askedOf(f, name)
+	if t := kinds.OfTap(r.Tap); filename && (t.File != "" || len(t.Globs)+len(t.Objects) > 0) {
+		cfg.Origin = text.Naming(cfg.Origin, f.Dir)
+	}
 	for _, other := range f.Roles {
 		cfg.Outputs = append(cfg.Outputs, outputs(other)...)
 		if s := kinds.OfSink(other.Sink); skipsSeries(kinds.OfTap(r.Tap), s) {
@@ -70,6 +75,7 @@ func assembleTap(f *spec.File, name string, r spec.Role, opt AssembleOptions) (s
 		AnyRecords:   r.AnyRecords,
 		Documents:    needsDocuments(f, name, cfg.Block),
 		Tombstones:   passesTombstones(f, name),
+		Meta:         meta,
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
+	"weir/internal/step"
 	"weir/node/spec"
 	"weir/topology"
 )
@@ -54,4 +55,14 @@ func needsDocuments(f *spec.File, name string, blocks bool) bool {
 		sink := kinds.OfSink(f.Roles[e.To].Sink)
 		return key.Kind == topology.KeyJSON || sink.Stores == connector.StoresRows || sink.ReadsJSON
 	})
+}
+
+// askedOf reports whether a filter downstream of a tap reads input_filename, and whether one reads $meta.
+func askedOf(f *spec.File, tap string) (filename, meta bool) {
+	for name := range f.Pipeline.Index().Downstream(nil, tap) {
+		uses := step.Uses(f.Roles[name].Step)
+		filename = filename || uses.Filename
+		meta = meta || uses.Meta
+	}
+	return filename, meta
 }

@@ -59,6 +59,8 @@ type filter struct {
 	raw     bool
 }
 
+func (f filter) SetSource(s jq.Source) { f.machine.SetSource(s) }
+
 func (f filter) take(ctx context.Context, w *worker, line []byte) error {
 	if err := f.machine.Load(line); err != nil {
 		return err

@@ -47,6 +47,7 @@ type Refusal struct {
 func KindOf(s *Settings) Kind {
 	for _, k := range Kinds {
 		if s != nil && k.isSet(s) {
+			k.ReadsJSON = k.ReadsJSON || s.Parse != nil && parsesJSON(s.Parse)
 			return k
 		}
 	}

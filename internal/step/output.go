@@ -138,6 +138,12 @@ func (w *worker) headerOf(numbers []uint64) map[string]string {
 	if !w.numbered {
 		return w.record.Header
 	}
+	if w.messages.ByLine() {
+		clear(w.header)
+		maps.Copy(w.header, w.record.Header)
+		w.header[broker.HeaderMessages] = w.messages.Header(numbers)
+		return w.header
+	}
 	at := w.place.header(numbers)
 	if at == "" || !w.hasRoom(1, len(stream.HeaderAt)+len(at)) {
 		return w.record.Header

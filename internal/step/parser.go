@@ -3,9 +3,14 @@ package step
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"regexp"
+	"strings"
 
+	"weir/internal/base/jsonl"
 	"weir/internal/base/keys"
+	"weir/internal/step/jq"
 	"weir/internal/step/parse"
 )
 
@@ -17,14 +22,23 @@ var parseKind = Kind{
 	isSet: func(s *Settings) bool { return s.Parse != nil },
 	compile: func(cfg *Config) (func() taker, error) {
 		p, err := parse.Compile(*cfg.Parse)
-		return func() taker { return parser{p} }, err
+		if err != nil || cfg.Parse.From == "" {
+			return func() taker { return parser{p} }, err
+		}
+		from, err := jq.Compile(cfg.Parse.From)
+		return func() taker { return &fieldParser{parser: p, machine: from.Machine(cfg.outputsMax())} }, err
 	},
 }
+
+// parsesJSON reports whether the lines that parse gets are JSON.
+func parsesJSON(s *parse.Spec) bool { return s.From != "" || s.Format == "json" }
 
 var formatType = keys.Object[parse.Spec]{
 	Keys: func(f *parse.Spec) keys.Set {
 		return keys.Set{
-			"format":  keys.Text.Into(&f.Format, "The name of a format."),
+			"format":  keys.Text.Into(&f.Format, "combined, logfmt, syslog or json."),
+			"from":    keys.Reading(keys.TextSchema, readFrom).Into(&f.From, "The field of a JSON line that has the text, as in .message. What is found is added to the line."),
+			"zone":    keys.Expanded.Into(&f.Zone, "The time zone of syslog's times that have none, as in Europe/Berlin (default: UTC)."),
 			"regex":   keys.Reading(keys.TextSchema, readRegex).Into(&f.Regex, "A regular expression whose named groups become fields."),
 			"fields":  keys.Names.Into(&f.Fields, "The names of the fields of a line, in order."),
 			"sep":     keys.Separator.Into(&f.Sep, "The text between two fields."),
@@ -33,6 +47,14 @@ var formatType = keys.Object[parse.Spec]{
 	},
 	Short: "format",
 }.Type().Checked(checkFormat)
+
+// readFrom reads the path of a field, in the language of jq.
+func readFrom(d *keys.Decoder, n keys.Node, key string) (string, error) {
+	if text, _ := keys.Scalar(n); !strings.HasPrefix(text, ".") {
+		return "", d.Fail(n, "from must be the path of a field, as in .message")
+	}
+	return readFilter(d, n, key)
+}
 
 // readRegex reads a regular expression, in which the value of a variable is plain text.
 func readRegex(d *keys.Decoder, n keys.Node, key string) (string, error) {
@@ -44,7 +66,7 @@ func readRegex(d *keys.Decoder, n keys.Node, key string) (string, error) {
 }
 
 func checkFormat(d *keys.Decoder, n keys.Node, f *parse.Spec) error {
-	if !d.Checks() || d.Unresolved(f.Regex) {
+	if !d.Checks() || d.Unresolved(f.Regex) || d.Unresolved(f.Zone) {
 		return nil
 	}
 	if _, err := parse.Compile(*f); err != nil {
@@ -57,10 +79,62 @@ func checkFormat(d *keys.Decoder, n keys.Node, f *parse.Spec) error {
 type parser struct{ *parse.Parser }
 
 func (p parser) take(ctx context.Context, w *worker, line []byte) error {
+	if !w.file && p.EndsInCR(ctx, line) {
+		return errors.New(`it is several lines that end in CR alone: convert the input first, as with tr '\r' '\n'`)
+	}
 	text, err := p.Append(ctx, w.plain.text, line)
 	if err != nil {
 		return err
 	}
+	return w.addObject(text)
+}
+
+// fieldParser is the step parse with from.
+type fieldParser struct {
+	parser  *parse.Parser
+	machine *jq.Machine
+
+	text, found []byte // used again
+}
+
+func (p *fieldParser) take(ctx context.Context, w *worker, line []byte) error {
+	if err := p.machine.Load(line); err != nil {
+		return err
+	}
+	if err := p.find(ctx, w); err != nil {
+		return fmt.Errorf("from %s: %w", w.cfg.Parse.From, err)
+	}
+	text, err := p.machine.AppendSum(w.plain.text, p.found)
+	if err != nil {
+		return err
+	}
+	return w.addObject(text)
+}
+
+// find parses the field of the loaded line. A blank field has nothing to find, as a blank line has.
+func (p *fieldParser) find(ctx context.Context, w *worker) error {
+	values, err := p.machine.Run(ctx, 0)
+	switch {
+	case err != nil:
+		return err
+	case len(values) > 1:
+		return fmt.Errorf("it has %d values: name one field", len(values))
+	case len(values) == 0 || values[0].Kind() == jq.Null:
+		return errors.New("the line has no such field")
+	case values[0].Kind() != jq.String && w.cfg.Parse.Format != "json":
+		return fmt.Errorf("it is a JSON %s, not a string", values[0].Kind())
+	}
+	p.text = values[0].AppendText(p.text[:0])
+	if jsonl.Blank(p.text) {
+		p.found = append(p.found[:0], "{}"...)
+		return nil
+	}
+	p.found, err = p.parser.AppendEvent(ctx, p.found[:0], p.text)
+	return err
+}
+
+// addObject takes text for the plain output's, with one more line at its end that lacks its newline.
+func (w *worker) addObject(text []byte) error {
 	if size := len(text) - len(w.plain.text); size > w.cfg.RecordMax {
 		return tooLong(size, w.cfg.RecordMax)
 	}

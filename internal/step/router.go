@@ -58,6 +58,8 @@ type router struct {
 	routes  []Route
 }
 
+func (r router) SetSource(s jq.Source) { r.machine.SetSource(s) }
+
 func (r router) take(ctx context.Context, w *worker, line []byte) error {
 	if err := r.machine.Load(line); err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"weir/internal/base/broker"
 	"weir/internal/base/field"
 	"weir/internal/base/jsonl"
+	"weir/internal/step/jq"
 	"weir/stream"
 )
 
@@ -38,6 +39,7 @@ type worker struct {
 	record   *stream.Record
 	file     bool // it is one document, whatever newlines it has
 	place    place
+	messages broker.Messages
 	numbered bool  // its outputs say where their lines come from
 	failed   []int // the indices of its lines that a combiner has given up, in order
 	skip     []int // those of failed that a second pass has yet to pass over
@@ -52,6 +54,9 @@ type worker struct {
 func newWorker(cfg *Config, k taker) *worker {
 	w := &worker{cfg: cfg, taker: k, outputs: make([]output, len(cfg.Routes)+1), header: make(map[string]string)}
 	w.combiner, _ = k.(*combiner)
+	if filters, ok := k.(interface{ SetSource(jq.Source) }); ok {
+		filters.SetSource(w)
+	}
 	for i, r := range cfg.Routes {
 		w.outputs[i].port = r.Port
 	}
@@ -83,8 +88,7 @@ func (w *worker) work(ctx context.Context, i int) (err error) {
 		return w.passTombstone(ctx)
 	}
 	w.file = w.record.IsFile()
-	w.place.parse(w.batch.At(i))
-	w.numbered = w.place.first > 0 && !w.file && !w.cfg.Unnumbered && w.combiner == nil
+	w.locate()
 	if w.combiner != nil {
 		err = w.combiner.combine(ctx, w)
 	} else {
@@ -126,7 +130,7 @@ func (w *worker) lines(ctx context.Context) error {
 // documents returns the documents of a record that begins with one of several lines, as a request or the output of a program may.
 // nil: the record is read line by line.
 func (w *worker) documents() [][]byte {
-	if w.cfg.Parse != nil || w.file || w.cfg.Func != nil && w.place.first > 0 {
+	if w.cfg.Parse != nil && !parsesJSON(w.cfg.Parse) || w.file || w.cfg.Func != nil && w.place.first > 0 {
 		return nil
 	}
 	first, _, more := bytes.Cut(jsonl.Trim(w.record.Body), newline)
@@ -200,7 +204,7 @@ func (w *worker) blank(line []byte) bool {
 		return false
 	}
 	p := w.cfg.Parse
-	return p == nil || p.Sep == "" || !bytes.Contains(line, []byte(p.Sep))
+	return p == nil || p.From != "" || p.Sep == "" || !bytes.Contains(line, []byte(p.Sep))
 }
 
 // fail makes a dead letter of the current line. Its reason names the line by its number in the input, or else by how it begins.
@@ -209,7 +213,12 @@ func (w *worker) fail(ctx context.Context, line []byte, why error) error {
 		w.failed = append(w.failed, w.index)
 	}
 	l := stream.FailedLine{Index: w.index, Body: line}
-	switch number, path := w.place.number(w.index), w.record.Header["path"]; {
+	number := w.place.number(w.index)
+	if w.messages.ByLine() {
+		number = 0 // It counts only within the record.
+		l.Header = map[string]string{broker.HeaderMessages: w.messages.Only(w.index)}
+	}
+	switch path := w.record.Header["path"]; {
 	case w.file && path != "":
 		l.Err = fmt.Errorf("file %s: %w", path, why)
 	case !w.file && number > 0:

@@ -33,7 +33,7 @@ func (f *flow) records(role string) (records string, either bool) {
 	case r.cutsOutput() && f.feedsMerge[role] && f.blocksFrom(role) != "":
 		return "block", false // the merge goes by the numbers of the lines
 	case f.needsLines(role), r.cutsOutput() && f.begin(role, "keyed", keyed) != "",
-		t.Follows, t.Messages, t.Headers && f.showsHeaders(role), r.Tap != nil && r.Origin:
+		t.Follows, t.Messages, t.Headers && f.showsHeaders(role), f.mixesMessages(role) != "", r.Tap != nil && r.Origin:
 		return "line", false
 	case r.program():
 		return "block", true

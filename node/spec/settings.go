@@ -112,6 +112,9 @@ func (f *File) Adopt(p topology.Pipeline, name string) (*File, error) {
 	if key := own.answersDiffer(adopted); inFile && key != "" {
 		return nil, fmt.Errorf("its file has another %s than the cluster's pipeline: start it with the pipeline's file, or weir apply this one", key)
 	}
+	if err := f.checkMeta(name, adopted); err != nil {
+		return nil, err
+	}
 	next := *f
 	next.Roles, next.written = maps.Clone(f.Roles), maps.Clone(f.written)
 	if written, ok := f.written[name]; ok {

@@ -126,6 +126,9 @@ func Compile(s Spec) (*Aggregate, error) {
 	}, nil
 }
 
+// Uses returns what the filters ask about where their lines come from.
+func (a *Aggregate) Uses() jq.Uses { return a.program.Uses() }
+
 // WarnTo names the log for warnings of text that looks like a number. Call it before Combiner.
 func (a *Aggregate) WarnTo(log *slog.Logger) { a.program.WarnTo(log) }
 

@@ -244,3 +244,6 @@ func shown(v jq.Value) string {
 	}
 	return strings.ToValidUTF8(string(text), "")
 }
+
+// SetSource tells the filters where their lines come from.
+func (c *Combiner) SetSource(s jq.Source) { c.machine.SetSource(s) }

@@ -18,6 +18,8 @@ var (
 		"empty":          func(*Machine, Value) Value { return Value{} },
 		"not":            func(_ *Machine, v Value) Value { return boolean(!v.Truthy()) },
 		"type":           func(m *Machine, v Value) Value { return m.quote([]byte(v.Kind().String())) },
+		"input_filename": inputFilename,
+		metaName:         meta,
 		"length":         length,
 		"tostring":       toString,
 		"tojson":         toJSON,

@@ -82,6 +82,7 @@ type Machine struct {
 	program        *Program
 	outputBytesMax int
 
+	source   Source
 	scanner  scanner
 	document Value
 	codec    codec

@@ -64,6 +64,8 @@ var limits = []struct {
 	{"test/1 test/2 match/1 match/2 capture/1 capture/2", limitSearch(false)},
 	{"scan/1 scan/2 splits/1 splits/2 split/2", limitSearch(true)},
 	{"indices/1 index/1 rindex/1", limitIndices},
+	{"fromdate/0 fromdateiso8601/0", fromDate},
+	{"strptime/1", strptime},
 	{"contains/1", containing},
 	{"min/0 _min_by/1", byKeys(extremeItem(true))},
 	{"max/0 _max_by/1", byKeys(extremeItem(false))},
@@ -74,14 +76,16 @@ var limits = []struct {
 
 // helpers are the functions that rewritten filters call.
 var helpers = map[string]native{
-	"_compare": func(m *Machine, _ any, args []any) any { return m.compareWatched(args[0], args[1], false) },
-	"_order":   func(m *Machine, _ any, args []any) any { return m.compareWatched(args[0], args[1], true) },
-	"_minus":   limitedOperator(gojq.OpSub, difference),
-	"_times":   limitedOperator(gojq.OpMul, limitProduct),
-	"_over":    limitedOperator(gojq.OpDiv, limitSplit),
-	"_search":  passing(limitSearch(false)),
-	"_sized":   passing(func(m *Machine, v any, _ []any) any { return m.size(v, 0) }),
-	"_written": passing(func(m *Machine, v any, _ []any) any { return m.limitPath(v) }),
+	"_compare":  func(m *Machine, _ any, args []any) any { return m.compareWatched(args[0], args[1], false) },
+	"_order":    func(m *Machine, _ any, args []any) any { return m.compareWatched(args[0], args[1], true) },
+	"_filename": func(m *Machine, _ any, _ []any) any { return m.filename() },
+	"_meta":     func(m *Machine, _ any, _ []any) any { return m.codec.fromJSON(string(meta(m, null).text)) },
+	"_minus":    limitedOperator(gojq.OpSub, difference),
+	"_times":    limitedOperator(gojq.OpMul, limitProduct),
+	"_over":     limitedOperator(gojq.OpDiv, limitSplit),
+	"_search":   passing(limitSearch(false)),
+	"_sized":    passing(func(m *Machine, v any, _ []any) any { return m.size(v, 0) }),
+	"_written":  passing(func(m *Machine, v any, _ []any) any { return m.limitPath(v) }),
 	"_subscript": func(m *Machine, v any, _ []any) any {
 		if _, ok := v.([]any); ok {
 			abortIf(m.size(v, 0) > subscriptBytesMax, errors.New("the array in .[array] is too large: use indices(array)"))

@@ -2,6 +2,8 @@ package jq
 
 import (
 	"bytes"
+	"fmt"
+	"math"
 	"slices"
 
 	"github.com/itchyny/gojq"
@@ -218,6 +220,20 @@ func fromEntries(m *Machine, entries []Value) Value {
 		m.put(base, m.normal(key), value)
 	}
 	return m.assemble(base)
+}
+
+// AppendSum appends the document with the members of a valid, compact object added, as by . + object.
+func (m *Machine) AppendSum(dst, object []byte) ([]byte, error) {
+	if kind := m.document.Kind(); kind != Object {
+		return dst, fmt.Errorf("the line is a JSON %s, not an object", kind)
+	}
+	m.odd = false
+	m.scratchMax = math.MaxInt // The sum is no longer than its parts.
+	sum := m.assemble(m.spread(m.document, Value{object, escaped}))
+	if m.odd {
+		return dst, fmt.Errorf("the result has more than %d members", membersMax)
+	}
+	return append(dst, sum.text...), nil
 }
 
 // plus is l + r.

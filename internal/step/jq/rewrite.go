@@ -15,6 +15,8 @@ import (
 // derived defines builtins by others that have limits, since gojq's own definitions do not see the replacements. Each comes after those
 // that it calls. A definition of _raw_ keeps gojq's builtin within reach.
 var derived = []string{
+	`def input_filename: _filename($_machine);`,
+	`def _meta_: _meta($_machine);`,
 	`def add(f): [f] | add;`,
 	`def del(f): delpaths([path(f)]);`,
 	`def inside($all): . as $part | $all | contains($part);`,

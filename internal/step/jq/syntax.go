@@ -29,7 +29,7 @@ var refused = func() map[string]string {
 	reasons := map[string]string{}
 	for reason, names := range map[string]string{
 		"a filter does not read the environment":              "env $ENV $__prog_args $ARGS",
-		"a filter sees one line at a time":                    "input inputs input_filename input_line_number",
+		"a filter sees one line at a time":                    "input inputs input_line_number",
 		"a filter does not read files":                        "modulemeta get_search_list",
 		"a filter has no standard error":                      "debug stderr",
 		"use error to refuse a line":                          "halt halt_error",
@@ -80,7 +80,7 @@ func parse(text string) (*gojq.Query, *SyntaxError) {
 	if mistake := inspect(text, q); mistake != nil {
 		return nil, mistake
 	}
-	if _, err := gojq.Compile(q, gojq.WithFunction("keys_unsorted", 0, 0, func(v any, _ []any) any { return v })); err != nil {
+	if q, err = resolve(q); err != nil {
 		// The messages end in a name: "function not defined: f/1", "variable not defined: $x", "label not defined: $x".
 		name := err.Error()[strings.LastIndexByte(err.Error(), ' ')+1:]
 		return nil, &SyntaxError{Offset: locate(text, name, nil), Text: oneLine(err.Error())}

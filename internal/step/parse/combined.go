@@ -70,7 +70,7 @@ func (c *combined) appendMembers(_ context.Context, dst, line []byte) ([]byte, e
 func (c *combined) appendClient(dst, line []byte) (out, rest []byte, err error) {
 	ip, s := cutWord(line)
 	ident, s := cutWord(skipBlanks(s))
-	s = skipBlanks(s)
+	s = s[min(1, len(s)):]
 	// A user's name may have spaces and brackets, but the servers escape a quote in it.
 	const end = ` [` + `] "`
 	n := 0
@@ -78,7 +78,10 @@ func (c *combined) appendClient(dst, line []byte) (out, rest []byte, err error) 
 		n++
 	}
 	// With an ident, spaces in the user rather mean that further fields stand before the address.
-	user := s[:n]
+	user := skipBlanks(s[:n])
+	if len(user) == 0 { // A client may send a name of blanks.
+		user = s[:n]
+	}
 	if len(ip) == 0 || n+timeBytes+len(end) > len(s) || !isDash(ident) && bytes.IndexByte(user, ' ') >= 0 {
 		return nil, nil, expected(`ADDRESS IDENT USER [TIME] "REQUEST"`, line)
 	}

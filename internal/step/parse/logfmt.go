@@ -68,14 +68,31 @@ func splitPairs(pairs []pair, line []byte) ([]pair, error) {
 	return pairs, nil
 }
 
+// skipTime passes over the leading words that begin with a digit and have no value.
+func skipTime(s []byte) []byte {
+	for len(s) > 0 && s[0]-'0' <= 9 {
+		word, rest := cutWord(s)
+		if bytes.ContainsAny(word, "=\n") {
+			break
+		}
+		s = skipBlanks(rest)
+	}
+	return s
+}
+
 func cutPair(s []byte) (p pair, rest []byte, err error) {
 	i := 0
 	for i < len(s) && s[i] > ' ' && s[i] != '=' && s[i] != '"' {
 		i++
 	}
 	p.key, rest = s[:i], s[i:]
+	if i == 0 { // Go's log/slog quotes a key that is empty, or has a space or the like.
+		if key, after := cutQuoted(s); begins(after, "=") {
+			p.key, rest = bytes.ToValidUTF8(key, []byte("\uFFFD")), after
+		}
+	}
 	switch {
-	case len(rest) > 0 && !isBlank(rest[0]) && rest[0] != '=', i == 0, !utf8.Valid(p.key):
+	case len(rest) > 0 && !isBlank(rest[0]) && rest[0] != '=', len(rest) == len(s), !utf8.Valid(p.key):
 		return p, nil, fmt.Errorf("not logfmt: expected a key at %s", shown(s))
 	case len(rest) == 0 || rest[0] != '=':
 		p.bare = true

@@ -1,6 +1,7 @@
 package parse
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"math/rand/v2"
@@ -17,6 +18,7 @@ const (
 	getJSON  = headJSON + `"method":"GET","url":"/","protocol":"HTTP/1.1",`
 	noHTTP   = headJSON + `"method":null,"url":null,"protocol":null,`
 	common   = `"status":400,"bytes":0,"referer":null,"agent":null}`
+	filed    = `{"facility":null,"severity":null,"time":"2026-07-01T12:00:00+02:00",`
 	typical  = `10.0.169.162 - - [01/Oct/2026:12:00:00 +0000] "GET /api/v1/items/137 HTTP/1.1" 500 8271 "-" "Mozilla/5.0 (X11; Linux x86_64) Firefox/131.0"`
 )
 
@@ -25,6 +27,20 @@ var examples = []struct {
 	spec  Spec
 	lines [][2]string
 }{
+	{Spec{Format: "syslog", Zone: "Europe/Berlin", Numbers: []string{"pid"}}, [][2]string{
+		{`<165>1 2026-10-11T22:14:15.003Z h a 77 ID47 [x@1 ip="1" s="\"\]\n" ip="2"][y] ` + "\ufeffhi",
+			`{"facility":"local4","severity":"notice","time":"2026-10-11T22:14:15.003Z","host":"h","app":"a","pid":77,"msgid":"ID47",` +
+				`"data":{"x@1":{"ip":["1","2"],"s":"\"]\\n"},"y":{}},"message":"hi"}`},
+		{`<0>1 - - - - - -`, `{"facility":"kern","severity":"emerg","time":null,"host":null,"app":null,"pid":null,"msgid":null,"data":null,"message":""}`},
+		{`Jul  1 2026 12:00:00 h postfix/smtpd[7]: a: b`, filed + `"host":"h","app":"postfix/smtpd","pid":7,"msgid":null,"data":null,"message":"a: b"}`},
+		{`2026-07-01T12:00:00+0200 su: [1] x`, filed + `"host":null,"app":"su","pid":null,"msgid":null,"data":null,"message":"[1] x"}`},
+		{`2026-07-01 12:00:00 h -- MARK --`, filed + `"host":"h","app":null,"pid":null,"msgid":null,"data":null,"message":"-- MARK --"}`},
+		{`<192>Jul  1 12:00:00 h a: m`, "expected a priority"},
+		{`Jul 32 12:00:00 h a: m`, "expected a time"},
+		{`<1>1 - h a`, "ends before structured data"},
+		{`<1>1 - - - - - [x a="1`, `expected name="value"`},
+	}},
+	{Spec{Format: "json"}, [][2]string{{" {\"a\": [1.0, \"\xff\"]} ", `{"a":[1.0,"�"]}`}, {`{}`, `{}`}, {`[1]`, "not a JSON object"}, {``, "not JSON"}}},
 	{Spec{Format: "combined"}, [][2]string{
 		{`1.2.3.4 id frank [10/Dec/2000:13:55:36 -0730] "POST /a?b=c HTTP/2.0" 200 2326 "http://x/" "curl/8 (é)"` + "\r\n",
 			`{"ip":"1.2.3.4","ident":"id","remote_user":"frank","time":"2000-12-10T13:55:36-07:30","method":"POST","url":"/a?b=c",` +
@@ -40,6 +56,8 @@ var examples = []struct {
 		{head + `"\x16\x03" 400 0`, noHTTP + `"request":"\u0016\u0003",` + common},
 		{head + `"OPTIONS / RTSP/1.0" 400 0`, noHTTP + `"request":"OPTIONS / RTSP/1.0",` + common},
 		{head + `"" 400 0`, noHTTP + `"request":"",` + common},
+		{strings.Replace(get, "- [", "  [", 1) + "400 0", strings.Replace(getJSON, "null", `" "`, 1) + common},
+		{strings.Replace(get, "- [", " [", 1) + "400 0", strings.Replace(getJSON, "null", `""`, 1) + common},
 		{"", "it ends before ADDRESS"},
 		{"example.org:80 " + get + "200 1", "expected ADDRESS"},
 		{strings.Replace(get, "Oct", "Okt", 1) + "200 1", "expected a time"},
@@ -61,6 +79,7 @@ var examples = []struct {
 		{`just some words`, "no key=value"},
 		{`a="b`, "no closing quote"},
 		{`a="b"c`, "goes on after"},
+		{`"user id"=7 ""="" "a=\"b"=c`, `{"user id":"7","":"","a=\"b":"c"}`},
 		{`a=1 =2`, `expected a key at "=2"`},
 		{`{"a":"b=c"}`, "expected a key"},
 		{strings.Repeat("a=1 ", pairsMax+1), "more than 1000 keys"},
@@ -122,7 +141,9 @@ func TestEachMonth(t *testing.T) {
 func TestBadSpecs(t *testing.T) {
 	for want, s := range map[string]Spec{
 		"say how":                 {},
-		`no format "json"`:        {Format: "json"},
+		`no format "xml"`:         {Format: "xml"},
+		"no time zone":            {Format: "syslog", Zone: "Local"},
+		"zone goes with":          {Format: "logfmt", Zone: "UTC"},
 		"only one of":             {Format: "logfmt", Regex: "a"},
 		"sep needs fields":        {Format: "logfmt", Sep: ","},
 		"no named group":          {Regex: `(\d+)`},
@@ -161,6 +182,23 @@ func TestDamagedLinesGiveJSONOrAnError(t *testing.T) {
 			t.Errorf("%+v: no line passed, so nothing was checked", e.spec)
 		}
 	}
+}
+
+func FuzzAppendEvent(f *testing.F) {
+	var parsers []*Parser
+	for _, e := range examples {
+		parsers = append(parsers, compile(f, e.spec))
+		for _, line := range e.lines {
+			f.Add([]byte(line[0]))
+		}
+	}
+	f.Fuzz(func(t *testing.T, text []byte) {
+		for _, p := range parsers {
+			if got, err := p.AppendEvent(t.Context(), nil, text); err == nil && (!json.Valid(got) || !utf8.Valid(got) || bytes.Contains(got, []byte("\n"))) {
+				t.Fatalf("%q gives %q", text, got)
+			}
+		}
+	})
 }
 
 func TestTheUsualPathAgreesWithTheGeneralOne(t *testing.T) {
