@@ -8,6 +8,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -30,7 +31,7 @@ var (
 		"file csv":       csvTap,
 		"glob json":      documentsTap,
 		"glob cri":       containerTap("glob: 'in*.log'"),
-		"kafka to end":   kafkaTapWith("kfake", "until: end"),
+		"kafka to end":   byPattern(kafkaTapWith("kfake", "until: end")),
 		"kafka group":    kafkaTapWith("kfake", "until: end, group: TOPIC"),
 		"postgres table": postgresTap("table: lines, cursor: [n]"),
 	}
@@ -42,6 +43,15 @@ var (
 		"postgres upsert": upserting(postgresSink),
 	}
 )
+
+// byPattern has a Kafka tap find its topic by a pattern, and begin at a time.
+func byPattern(tap tapCase) tapCase {
+	return func(r *rig) (string, func(int, int)) {
+		role, feed := tap(r)
+		role = regexp.MustCompile(`topic: '?([\w.-]+)'?`).ReplaceAllString(role, "topic: '^${1}$$'")
+		return strings.Replace(role, "from: earliest", "from: 2020-01-01", 1), feed
+	}
+}
 
 // TestSituations draws a tap, a job, a sink, a way to run and some interruptions from each seed. Whenever the job is done, the sink must
 // hold what a plain model computes, and only the duplicates that the traits allow.

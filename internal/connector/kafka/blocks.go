@@ -11,9 +11,11 @@ import (
 	"fmt"
 	"math/bits"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"weir/internal/base/broker"
@@ -22,6 +24,9 @@ import (
 
 // blockBytes is the most of a block with several values.
 const blockBytes = 128 << 10
+
+// cutMeta is a bit of a cut: a block also ends when the header that describes its messages is full.
+const cutMeta = 1 << 6
 
 // cut is the rule by which a tap makes records, for its marks: 0 for a record of each value, else the most bytes of a block as a power of two.
 func (t *Tap) cut() uint8 {
@@ -60,15 +65,20 @@ func (t *Tap) configuredCut() uint8 {
 	if !t.cfg.Blocks {
 		return 0
 	}
-	return uint8(max(bits.Len(uint(min(t.cfg.RecordMax, blockBytes)))-1, 1))
+	cut := uint8(max(bits.Len(uint(min(t.cfg.RecordMax, blockBytes)))-1, 1))
+	if t.cfg.Meta {
+		cut |= cutMeta
+	}
+	return cut
 }
 
 // block returns the next values of the batch, or a gap for a batch without any.
 func (r *reader) block(ctx context.Context) (stream.Out, stream.Position, error) {
 	n, size := 0, 0 // The cut goes by the size of the values as Kafka has them.
+	r.beginMessages()
 	for r.body = r.body[:0]; n < len(r.records) && r.records[n].Offset < r.end; n++ {
 		value := bytes.TrimSuffix(r.records[n].Value, []byte{'\n'})
-		if n > 0 && size+len(value) > 1<<r.at.cut {
+		if n > 0 && size+len(value) > 1<<(r.at.cut&^cutMeta) {
 			break
 		}
 		if most := r.tap.cfg.RecordMax; len(value) > most {
@@ -83,18 +93,67 @@ func (r *reader) block(ctx context.Context) (stream.Out, stream.Position, error)
 		if r.tap.cfg.Documents {
 			value = broker.InLines(value)
 		}
+		if r.tap.cfg.Meta && !r.addMessage(r.records[n], value) {
+			if n == 0 { // Its key and headers need a record of their own.
+				return r.alone(ctx)
+			}
+			break
+		}
 		r.body = append(append(r.body, value...), '\n')
 	}
 	r.records = r.records[n:]
+	r.endBlock()
+	if n == 0 {
+		return stream.Out{}, r.position, stream.ErrGap
+	}
+	out := stream.Out{Body: r.body[:len(r.body)-1]}
+	if r.tap.cfg.Meta {
+		out.Header = map[string]string{broker.HeaderMessages: string(r.messages)}
+	}
+	return out, r.position, nil
+}
+
+// endBlock moves the position to the next record of the batch, or to its end.
+func (r *reader) endBlock() {
 	r.at.offset = r.through
 	if len(r.records) > 0 {
 		r.at.offset = r.records[0].Offset
 	}
 	r.position = r.at.append(r.position[:0])
-	if n == 0 {
-		return stream.Out{}, r.position, stream.ErrGap
+}
+
+// alone returns the next record of the batch in place of a block.
+func (r *reader) alone(ctx context.Context) (stream.Out, stream.Position, error) {
+	r.at.offset = r.records[0].Offset
+	out, at, err := r.take(ctx)
+	if at == nil {
+		return out, nil, err
 	}
-	return stream.Out{Body: r.body[:len(r.body)-1]}, r.position, nil
+	r.endBlock()
+	return out, r.position, err
+}
+
+func (r *reader) beginMessages() {
+	r.messages = append(append(r.messages[:0], r.tap.topic...), '/')
+	r.messages = strconv.AppendInt(r.messages, int64(r.partition), 10)
+}
+
+// addMessage describes the next value of a block, and reports whether the header has room for that.
+func (r *reader) addMessage(k *kgo.Record, value []byte) bool {
+	if r.header == nil {
+		r.header = make(map[string]string)
+	}
+	clear(r.header)
+	for _, h := range k.Headers {
+		r.add(h)
+	}
+	m := broker.Message{Lines: int(stream.Lines(value)), Offset: k.Offset, Time: k.Timestamp, Key: k.Key, Header: r.header}
+	text := m.Append(r.messages)
+	if len(text) > broker.MessagesBytesMax {
+		return false
+	}
+	r.messages = text
+	return true
 }
 
 // intact reports whether the batch at the start of b has every offset from one on.

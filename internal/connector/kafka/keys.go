@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"weir/internal/base/keys"
+	"weir/internal/base/stamp"
 	"weir/internal/connector"
 	"weir/stream"
 	"weir/topology"
@@ -40,6 +41,9 @@ type TapSettings struct {
 	Latest   bool   `json:",omitempty"` // from: latest
 	UntilEnd bool   `json:",omitempty"` // until: end
 	Trim     bool   `json:",omitempty"` // oversize: trim
+
+	Topics []string `json:",omitempty"` // names and patterns, in place of Topic
+	Since  int64    `json:",omitempty"` // from: a time, in Unix milliseconds
 }
 
 // SinkSettings is a topic that a sink writes.
@@ -71,7 +75,8 @@ func (t *KafkaTopic) keys() keys.Set {
 func (s *TapSettings) keys() keys.Set {
 	return s.KafkaTopic.keys().With(keys.Set{
 		"group":    keys.Limited(groupBytesMax).Into(&s.Group, "The consumer group that gets the acked offsets."),
-		"from":     keys.Is("latest", "earliest", "latest").Into(&s.Latest, "Where a partition begins that has no position and no committed offset (default: earliest)."),
+		"from":     keys.Reading(keys.TextSchema, s.readFrom).Into(&s.Since, "Where a partition begins that has no position and no committed offset: earliest (default), latest or a time."),
+		"topic":    keys.Reading(keys.OneOrMore, s.readTopics).Into(&s.Topics, "A topic that exists, a pattern such as 'logs-*' or '^logs-[0-9]+$', or a list of these."),
 		"until":    keys.Is("end", "end").Into(&s.UntilEnd, "Reads what the topic has, and ends."),
 		"oversize": keys.Is("trim", "fail", "trim").Into(&s.Trim, "What becomes of a key or headers above the limits of a record (default: fail)."),
 	})
@@ -90,12 +95,57 @@ var TapKind = connector.Tap[*TapSettings]{
 	},
 	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
 		cut := env.Text
-		return NewTap(TapConfig{
+		cfg := TapConfig{
 			TapSettings: *s, NoCommit: env.VolatileAcks, Log: env.Log,
-			AnyRecords: env.AnyRecords, Documents: env.Documents, Tombstones: env.Tombstones,
+			AnyRecords: env.AnyRecords, Documents: env.Documents, Tombstones: env.Tombstones, Meta: env.Meta,
 			Blocks: cut.Block, Files: cut.Files, Origin: cut.Origin != nil, SkipBlank: cut.SkipBlank && !cut.Files, RecordMax: cut.RecordMax,
-		})
+		}
+		if len(s.Topics) > 0 {
+			return newTopicsTap(cfg)
+		}
+		return NewTap(cfg)
 	},
+}
+
+// readTopics reads names and patterns. A single name goes into Topic instead.
+func (s *TapSettings) readTopics(d *keys.Decoder, n keys.Node, key string) (all []string, _ error) {
+	for _, v := range keys.AsList(n).Content {
+		entry, err := d.Expanded(v, key)
+		if err != nil {
+			return nil, err
+		}
+		if !isPattern(entry) {
+			_, err = readTopic(d, v, key)
+		} else if _, bad := compilePattern(entry); bad != nil && !d.Unresolved(entry) {
+			err = d.Fail(v, "topic: %s", keys.Clip(bad.Error()))
+		}
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, entry)
+	}
+	if len(all) == 0 || len(all) > topicsMax {
+		return nil, d.Fail(n, "topic has %d entries, it can have 1 to %d", len(all), topicsMax)
+	}
+	if len(all) == 1 && !isPattern(all[0]) {
+		s.Topic = all[0]
+		return nil, nil
+	}
+	return all, nil
+}
+
+// readFrom reads a time. The word latest goes into Latest instead.
+func (s *TapSettings) readFrom(d *keys.Decoder, n keys.Node, key string) (int64, error) {
+	text, err := d.Expanded(n, key)
+	s.Latest = text == "latest"
+	if err != nil || s.Latest || text == "earliest" || d.Unresolved(text) {
+		return 0, err
+	}
+	t, err := stamp.Read(text)
+	if err != nil {
+		return 0, d.Fail(n, "from is %q: it can be earliest, latest or a time such as 2026-10-01T12:00:00Z", keys.Clip(text))
+	}
+	return max(t.UnixMilli(), 0), nil
 }
 
 func (s *SinkSettings) keys() keys.Set {

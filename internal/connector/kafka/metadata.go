@@ -23,6 +23,7 @@ type metadata struct {
 	uuid    [16]byte // zero before Kafka 2.8
 	leaders []leader // by partition
 	asked   time.Time
+	topics  map[string]int // how many partitions each has, if no topic was named
 }
 
 type leader struct {
@@ -35,14 +36,25 @@ func (m *metadata) id() uint64 {
 	return binary.BigEndian.Uint64(m.uuid[:]) ^ binary.BigEndian.Uint64(m.uuid[8:])
 }
 
-// describe asks for the metadata of a topic, without creating it.
+// describe asks for the metadata of a topic, without creating it. Without a name it lists all topics.
 func describe(ctx context.Context, to kmsg.Requestor, topic string) (*metadata, error) {
 	m := &metadata{asked: time.Now()}
 	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
+	if topic != "" {
+		req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
+	}
 	answer, err := ask[*kmsg.MetadataResponse](ctx, to, req)
 	if err != nil {
 		return nil, err
+	}
+	if topic == "" {
+		m.topics = make(map[string]int)
+		for _, t := range answer.Topics {
+			if t.Topic != nil {
+				m.topics[*t.Topic] = len(t.Partitions)
+			}
+		}
+		return m, nil
 	}
 	if len(answer.Topics) != 1 {
 		return nil, errUnanswered
@@ -141,7 +153,8 @@ const (
 // readCommitted is the isolation level of requests.
 const readCommitted = 1
 
-// listOffsets returns a place of each partition that has an answer, and an error if one has none.
+// listOffsets returns a place of each partition that has an answer, and an error if one has none. A place above 0 is a time in
+// Unix milliseconds, whose offset is -1 if all records are older.
 func listOffsets(ctx context.Context, client *kgo.Client, topic string, place int64, partitions ...int32) (map[int32]int64, error) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.IsolationLevel, req.Topics = readCommitted, []kmsg.ListOffsetsRequestTopic{{Topic: topic}}
@@ -165,7 +178,7 @@ func listOffsets(ctx context.Context, client *kgo.Client, topic string, place in
 			for _, p := range t.Partitions {
 				if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
 					why = err
-				} else if p.Offset >= 0 {
+				} else if p.Offset >= 0 || place > 0 {
 					offsets[p.Partition] = p.Offset
 				}
 			}

@@ -54,6 +54,7 @@ type reader struct {
 
 	position []byte
 	body     []byte // of a block
+	messages []byte // the header broker.HeaderMessages
 	header   map[string]string
 	warned   bool // of a record that was trimmed
 

@@ -31,10 +31,10 @@ func (r *reader) convert(k *kgo.Record) (stream.Out, error) {
 	if form != "" && cfg.Documents {
 		out.Body = broker.InLines(out.Body)
 	}
-	if cfg.Blocks { // of a single value
+	if cfg.Blocks && !cfg.Meta { // of a single value
 		return stream.Out{Body: out.Body}, nil
 	}
-	if form != "" || len(k.Headers) > 0 || cfg.Files || cfg.Origin {
+	if form != "" || len(k.Headers) > 0 || cfg.Files || cfg.Origin || cfg.Meta {
 		out.Header = r.ownHeaders(k, form)
 		for _, h := range k.Headers {
 			r.add(h)
@@ -69,6 +69,11 @@ func (r *reader) ownHeaders(k *kgo.Record, form string) map[string]string {
 	}
 	if r.tap.cfg.Files {
 		r.header[stream.HeaderRecord] = stream.RecordFile
+	}
+	if r.tap.cfg.Meta {
+		r.beginMessages()
+		r.messages = broker.Message{Offset: k.Offset, Time: k.Timestamp}.Append(r.messages)
+		r.header[broker.HeaderMessages] = string(r.messages)
 	}
 	if r.tap.cfg.Origin {
 		r.header["host"], r.header["line"] = r.tap.cfg.Brokers[0], strconv.FormatInt(k.Offset, 10)

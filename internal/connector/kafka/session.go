@@ -130,6 +130,19 @@ func (s *session) offset(ctx context.Context, partition int32, place int64) (int
 	return offsets[partition], err
 }
 
+// offsetSince returns the offset of the first record that is not older than the tap's time, or else the end.
+func (s *session) offsetSince(ctx context.Context, partition int32) (int64, error) {
+	end, err := s.offset(ctx, partition, offsetEnd) // This comes first, so that no record slips between the two answers.
+	if err != nil {
+		return 0, err
+	}
+	offset, err := s.offset(ctx, partition, s.tap.cfg.Since)
+	if offset < 0 {
+		offset = end
+	}
+	return offset, err
+}
+
 // beginning returns where a partition begins that has no position. One that was added to the topic begins at its start whatever the
 // settings are, since all its records came after the tap began.
 func (s *session) beginning(ctx context.Context, partition int32, topic *metadata) (at mark, err error) {
@@ -140,6 +153,10 @@ func (s *session) beginning(ctx context.Context, partition int32, topic *metadat
 		at.epoch = 0
 	}
 	if err != nil || at.offset >= 0 {
+		return at, err
+	}
+	if s.tap.cfg.Since > 0 {
+		at.offset, err = s.offsetSince(ctx, partition)
 		return at, err
 	}
 	place := int64(offsetStart)

@@ -30,6 +30,7 @@ type TapConfig struct {
 	SkipBlank  bool // blank values and tombstones are passed over
 	Tombstones bool // SkipBlank does not apply to tombstones
 	Documents  bool // each JSON document becomes one line
+	Meta       bool // records have the header broker.HeaderMessages
 	AnyRecords bool // with Blocks: a block may as well have a single value
 
 	RecordMax int          // bytes of a value; 0 = stream.RecordBytesMax
@@ -45,6 +46,7 @@ type Tap struct {
 	older     atomic.Bool // a release before 0.4.0 may read the positions
 	policy    sync.Once   // asks whether the topic is compacted
 	compacted atomic.Bool
+	id        atomic.Uint64 // of the topic, when its partitions were last named
 
 	mu       sync.Mutex
 	session  *session // nil: nobody uses one
@@ -55,8 +57,11 @@ type Tap struct {
 	bounds   *bounds          // the last that Lag has asked for
 }
 
-// listing is the number under which Partitions waits.
-const listing = -1
+// These stand for a partition in Tap.troubles.
+const (
+	listing = -1 // Partitions waits.
+	crowded = -2 // Too many topics match.
+)
 
 // NewTap makes a tap, which does not connect yet.
 func NewTap(cfg TapConfig) (*Tap, error) {
@@ -70,6 +75,14 @@ func NewTap(cfg TapConfig) (*Tap, error) {
 			"topic", cfg.Topic, "remedy", "use --data-dir")
 	}
 	return &Tap{dialer: d, cfg: cfg, ends: make(map[int32]int64), troubles: make(map[int32]string)}, nil
+}
+
+// sibling returns a tap of another topic at the same brokers.
+func (t *Tap) sibling(cfg TapConfig) *Tap {
+	d := *t.dialer
+	d.topic = cfg.Topic
+	d.name = fmt.Sprintf("kafka at %s, topic %s", strings.Join(cfg.Brokers, ","), cfg.Topic)
+	return &Tap{dialer: &d, cfg: cfg, ends: make(map[int32]int64), troubles: make(map[int32]string)}
 }
 
 // Shared implements stream.SharedTap.
@@ -97,6 +110,7 @@ func (t *Tap) Partitions(ctx context.Context) (names []string, err error) {
 	if t.cfg.Blocks && t.cfg.AnyRecords && !t.older.Load() {
 		t.policy.Do(func() { t.askPolicy(ctx) })
 	}
+	t.id.Store(m.id())
 	t.narrow(len(m.leaders))
 	for i := range m.leaders {
 		names = append(names, t.topic+"/"+strconv.Itoa(i))

@@ -1,0 +1,96 @@
+package kafka
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"weir/internal/base/broker"
+	"weir/internal/connector"
+	"weir/stream"
+)
+
+func TestSeveralTopics(t *testing.T) {
+	t.Parallel()
+	f := newFake(t, 2, nil)
+	create := func(topic string) {
+		check(t, f.CreateTopic(topic, 1, nil))
+		check(t, f.client().ProduceSync(patient(t), &kgo.Record{Topic: topic, Value: []byte(topic)}).FirstErr())
+	}
+	open := func(topics ...string) *topicsTap {
+		at := KafkaTopic{Brokers: f.ListenAddrs()}
+		return must(newTopicsTap(TapConfig{TapSettings: TapSettings{KafkaTopic: at, Topics: topics, Latest: true, UntilEnd: true}}))
+	}
+	for _, topic := range []string{"log.a", "logs", "__own"} {
+		create(topic)
+	}
+	tap := open("t", "log.*")
+	can := connector.AbilitiesOf(tap)
+	equal(t, "abilities", can.Growing != nil && can.Comparer != nil && can.Rereads != nil && can.Lags != nil && can.Conform != nil, true)
+	equal(t, "partitions", must(tap.Partitions(patient(t))), []string{"log.a/0", "t/0", "t/1"})
+	create("log.b")
+	equal(t, "later", must(tap.Partitions(patient(t))), []string{"log.a/0", "log.b/0", "t/0", "t/1"})
+	equal(t, "latest", pass(t, tap, "log.a/0", nil).String(), "_")
+	equal(t, "a later topic is read from its start", pass(t, tap, "log.b/0", nil).String(), "_ log.b")
+
+	tap = open("^.{5}$")
+	tap.Conform([]string{"log.a/0", "log.x/0"}, false)
+	equal(t, "a regular expression", must(tap.Partitions(patient(t))), []string{"log.a/0", "log.b/0"})
+	equal(t, "a topic that came between two runs", pass(t, tap, "log.b/0", nil).String(), "_ log.b")
+	equal(t, "a deleted topic", tap.Input("log.x/0"), stream.Input{})
+	_, err := open("none-*").Partitions(patient(t))
+	failsWith(t, err, 78, "topic none-*: no topic matches")
+}
+
+func TestFromATime(t *testing.T) {
+	t.Parallel()
+	f := newFake(t, 1, nil)
+	c := f.client()
+	start := time.Now().UnixMilli()
+	for i := range int64(3) {
+		check(t, c.ProduceSync(patient(t), &kgo.Record{Value: fmt.Append(nil, i), Timestamp: time.UnixMilli(start + 10*i)}).FirstErr())
+	}
+	for since, want := range map[int64]string{-1: "_ 0 1 2", 10: "_ 1 2", 11: "_ 2", 21: "_"} {
+		tap := f.tap(TapConfig{TapSettings: TapSettings{Since: start + since, UntilEnd: true}})
+		equal(t, fmt.Sprint("since ", since), pass(t, tap, "t/0", nil).String(), want)
+	}
+}
+
+func TestMetaIsTheSameInBlocksAndLines(t *testing.T) {
+	t.Parallel()
+	f := newFake(t, 1, nil)
+	c := f.client(kgo.ManualFlushing())
+	at := time.Now().UTC().Truncate(time.Second)
+	var want []string
+	for i := range 300 {
+		key := fmt.Sprint("k", i)
+		if i == 100 {
+			key = strings.Repeat("k", broker.MessagesBytesMax)
+		}
+		c.Produce(patient(t), &kgo.Record{Key: []byte(key), Value: []byte("a\nb")[:1+i%2*2], Timestamp: at, Headers: []kgo.RecordHeader{{Key: "h"}}}, nil)
+		for range 1 + i%2 {
+			want = append(want, fmt.Sprintf(`{"topic":"t","partition":0,"offset":%d,"time":"%s.000Z","key":"%s","headers":{"h":""}}`,
+				i, at.Format("2006-01-02T15:04:05"), key))
+		}
+	}
+	check(t, c.Flush(patient(t)))
+	for _, blocks := range []bool{false, true} {
+		tap := f.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}, Blocks: blocks, Meta: true})
+		all := pass(t, tap, "t/0", nil)
+		var got []string
+		for _, out := range all.records {
+			var m broker.Messages
+			lines := int(stream.Lines(out.Body))
+			m.Parse(out.Header[broker.HeaderMessages], lines)
+			for i := range lines {
+				got = append(got, string(m.AppendMeta(nil, i, out.Key, out.Header)))
+			}
+		}
+		equal(t, "$meta", got, want)
+		equal(t, "few records", len(all.records) < 10, blocks)
+		equal(t, "a second reader", pass(t, tap, "t/0", all.positions[2]).numbers, all.numbers[3:])
+	}
+}
