@@ -96,7 +96,7 @@ func (w watch) checkFile(out output) string {
 	switch {
 	case err != nil:
 		return "has no expected file: " + err.Error()
-	case out.hasFiles && len(out.records) == 1 && Canonical(want) == Canonical(out.text()):
+	case out.hasFiles && len(out.records) == 1 && canonical(want) == canonical(out.text()):
 		return ""
 	case out.hasFiles:
 		lines := splitLines(out.text())
@@ -113,6 +113,9 @@ func (w watch) checkFile(out output) string {
 func isJSONLines(lines []string) bool {
 	return len(lines) > 0 && !slices.ContainsFunc(lines, func(line string) bool { return !strings.HasPrefix(line, "{") || !json.Valid([]byte(line)) })
 }
+
+// errMixed fails a record for which jq would find that "200" >= 500, or that a missing field is below any limit.
+var errMixed = errors.New("a number is compared with text, null or another type: use tonumber, or check the type first")
 
 // checkAll checks that a filter gives only true values for each record, and at least one. A record that is no JSON is a string to it.
 func checkAll(ctx context.Context, filter string, records []string) string {
@@ -132,10 +135,13 @@ func checkAll(ctx context.Context, filter string, records []string) string {
 			_ = machine.Load(quoted)          // and is JSON then.
 		}
 		values, err := machine.Run(ctx, 0)
+		if err == nil && machine.Mixed() {
+			err = errMixed
+		}
 		if err != nil && why == "" {
 			why = "\nthe first error: " + cmp.Or(context.Cause(ctx), err).Error()
 		}
-		if len(values) == 0 || slices.ContainsFunc(values, func(v jq.Value) bool { return !v.Truthy() }) {
+		if err != nil || len(values) == 0 || slices.ContainsFunc(values, func(v jq.Value) bool { return !v.Truthy() }) {
 			failed = append(failed, record)
 		}
 	}

@@ -25,9 +25,9 @@ const (
 	exponentDigitsMax = 100
 )
 
-// Canonical returns the same text for two lines if they have the same JSON value, or are the same text but for a final newline.
+// canonical returns the same text for two lines if they have the same JSON value, or are the same text but for a final newline.
 // Numbers are exact, whatever their size. A member that is there twice counts twice.
-func Canonical(line string) string {
+func canonical(line string) string {
 	text := jsonl.Trim([]byte(line))
 	if !json.Valid(text) {
 		return strings.TrimSuffix(line, "\n")
@@ -87,10 +87,10 @@ func canonicalNumber(number string) string {
 	return sign + strings.TrimLeft(digits, "0") + "e" + power.String()
 }
 
-// Diff returns the lines that only want has, and those that only got has, by value. Order does not count, and each copy of a line does.
-func Diff(want, got []string) (missing, extra []string) {
+// diff returns the lines that only want has, and those that only got has, by value. Order does not count, and each copy of a line does.
+func diff(want, got []string) (missing, extra []string) {
 	missing, extra = diffBy(want, got, func(line string) string { return line }) // Most lines are equal as text, which is cheaper.
-	return diffBy(missing, extra, Canonical)
+	return diffBy(missing, extra, canonical)
 }
 
 func diffBy(want, got []string, keyOf func(string) string) (missing, extra []string) {
@@ -118,7 +118,7 @@ func diffBy(want, got []string, keyOf func(string) string) (missing, extra []str
 
 // differs says how an output differs from the records that source has, or returns "".
 func differs(source string, want []string, out output) string {
-	if missing, extra := Diff(want, out.records); len(missing)+len(extra) > 0 {
+	if missing, extra := diff(want, out.records); len(missing)+len(extra) > 0 {
 		return fmt.Sprintf("differs from %s (- expected, + got)%s%s%s", source, listed("-", missing), listed("+", extra), hint(missing, extra))
 	}
 	for _, run := range out.runs {
@@ -140,7 +140,7 @@ func differs(source string, want []string, out output) string {
 	return ""
 }
 
-func equal(a, b string) bool { return a == b || Canonical(a) == Canonical(b) }
+func equal(a, b string) bool { return a == b || canonical(a) == canonical(b) }
 
 // hint names a cause that is hard to see in a diff.
 func hint(missing, extra []string) string {
@@ -153,7 +153,7 @@ func hint(missing, extra []string) string {
 	case jsonl.Opens([]byte(missing[0])) && json.Valid([]byte(extra[0])):
 		return "\neach expected JSON value must be on one line, as jq -c writes it"
 	case len(missing) == 1 && len(extra) == 1:
-		return hiddenDifference(Canonical(missing[0]), Canonical(extra[0]))
+		return hiddenDifference(canonical(missing[0]), canonical(extra[0]))
 	}
 	return ""
 }

@@ -57,7 +57,7 @@ func FuzzCanonical(f *testing.F) {
 		f.Add(group[0])
 	}
 	f.Fuzz(func(t *testing.T, line string) {
-		canonical := Canonical(line)
+		canonical := canonical(line)
 		var want, got any
 		if json.Unmarshal([]byte(line), &want) != nil {
 			return

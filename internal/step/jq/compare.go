@@ -36,6 +36,9 @@ func (m *Machine) compareDeep(l, r any, depth int) int {
 func (m *Machine) compareWatched(l, r any, ordered bool) int {
 	s, leftText := l.(string)
 	t, rightText := r.(string)
+	if ordered && (gojq.TypeOf(l) == "number") != (gojq.TypeOf(r) == "number") {
+		m.mixed = true
+	}
 	switch {
 	case leftText && rightText:
 		if ordered && misordered(s, t) {

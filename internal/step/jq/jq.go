@@ -92,6 +92,7 @@ type Machine struct {
 	// For warnings.
 	running int       // the filter of the last Run
 	texts   uint      // how often text that looks like a number was compared
+	mixed   bool      // as Mixed reports it
 	unseen  []*wanted // the fields that no line has had
 	lacked  []bool    // by place: compiled code has read it in vain
 
@@ -136,6 +137,7 @@ func (m *Machine) Load(line []byte) (err error) {
 func (m *Machine) Run(ctx context.Context, filter int) ([]Value, error) {
 	f := &m.program.filters[filter]
 	m.running = filter
+	m.mixed = false
 	m.guard.reset(ctx, len(m.document.text))
 	m.stack, m.members, m.odd = m.stack[:0], m.members[:0], f.compiled == nil
 	if !m.odd {

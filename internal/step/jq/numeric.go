@@ -64,11 +64,17 @@ func misordered[T string | []byte](l, r T) bool {
 
 // order is compare where more than equality counts.
 func (m *Machine) order(l, r Value) int {
-	if l.Kind() == String && r.Kind() == String && misordered(l.inner(), r.inner()) {
+	switch left, right := l.Kind(), r.Kind(); {
+	case left != right:
+		m.mixed = m.mixed || left == Number || right == Number
+	case left == String && misordered(l.inner(), r.inner()):
 		m.WarnIfNumeric(l)
 	}
 	return m.compare(l, r)
 }
+
+// Mixed reports whether the last Run has ordered a number and a value of another type, where only the types decide.
+func (m *Machine) Mixed() bool { return m.mixed }
 
 // WarnIfNumeric warns if a string of the last Run, which is used as if it were a number, looks like one.
 func (m *Machine) WarnIfNumeric(v Value) { warnIfNumeric(m, v.inner()) }
