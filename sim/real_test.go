@@ -18,10 +18,16 @@ import (
 	"weir/stream"
 )
 
+const (
+	orderedSink = "{file: out.jsonl}, order: source"
+	splitWork   = "{jq: ., send: split}"
+)
+
 // realCase is a pipeline in -> work -> out on three nodes, and what happens to it.
 type realCase struct {
 	tap, work, sink string // "" = a file, a jq step, a file
 	steps           string
+	twin            bool // The sink twin is beside out.
 }
 
 func (c realCase) scenario(t *testing.T) (Scenario, error) {
@@ -30,6 +36,11 @@ func (c realCase) scenario(t *testing.T) (Scenario, error) {
 		"  in: {tap: " + cmp.Or(c.tap, "{file: in.jsonl}") + "}\n" +
 		"  work: " + cmp.Or(c.work, "{jq: 'select(.n > 1)'}") + "\n" +
 		"  out: {sink: " + cmp.Or(c.sink, "{file: out.jsonl}") + "}\n"
+	nodes := "node a roles in\nnode b roles work\nnode c roles out\n"
+	if c.twin {
+		text = strings.Replace(text, "-> out", "-> out, twin", 1) + "  twin: {sink: {file: twin.jsonl}}\n"
+		nodes += "node d roles twin\n"
+	}
 	f, err := spec.Parse(filepath.Join(t.TempDir(), "p.yaml"), []byte(text), nil)
 	if err != nil {
 		t.Fatal(err)
@@ -39,7 +50,7 @@ func (c realCase) scenario(t *testing.T) (Scenario, error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return ParseScenario("test", "node a roles in\nnode b roles work\nnode c roles out\nrate 30\nlength 8s\n"+c.steps, RealShape(p))
+	return ParseScenario("test", nodes+"rate 30\nlength 8s\n"+c.steps, RealShape(p))
 }
 
 func (c realCase) run(t *testing.T, plant func(*member, *node.Config)) *Result {
@@ -67,6 +78,8 @@ func TestRealFlaws(t *testing.T) {
 		"file, for good":     {realCase{steps: "disks\nat 5s kill a"}, "role in has input that only its lost node sees: 60 lines waiting"},
 		"put, for good":      {realCase{tap: "put", steps: "disks\nat 5s kill a"}, "role in gives new IDs.*: 4 lines repeated"},
 		"sums in memory":     {realCase{work: sum, steps: "at 5s kill b for 1s"}, "role work loses its state.*--data-dir"},
+		"sums, for good":     {realCase{work: sum, steps: "at 5s kill b"}, "role work loses its state.*--data-dir.*outlives the machine"},
+		"order":              {realCase{sink: orderedSink, steps: restart("b") + "\nat 7s kill a for 500ms"}, ""},
 		"sums on disk":       {realCase{work: sum, steps: restart("b")}, ""},
 		"stdout":             {realCase{sink: "stdout", steps: restart("c")}, "role out writes again.*: 4 lines repeated"},
 		"file sink":          {realCase{steps: restart("c")}, ""},
@@ -137,6 +150,40 @@ func TestRealViolations(t *testing.T) {
 	}
 }
 
+// TestRealPromises plants bugs that only some settings forbid, or that a setting might seem to excuse.
+func TestRealPromises(t *testing.T) {
+	reverse := func(r stream.Record) []stream.Record {
+		lines := bytes.Split(r.Body, []byte("\n"))
+		slices.Reverse(lines)
+		r.Body = bytes.Join(lines, []byte("\n"))
+		return []stream.Record{r}
+	}
+	overtake := func(r stream.Record) []stream.Record {
+		next := r // All blocks have the same lines.
+		next.ID.Seq++
+		return []stream.Record{next, r}
+	}
+	for name, c := range map[string]struct {
+		realCase
+		change func(stream.Record) []stream.Record
+		want   string // how the first violation begins; "" = there is none
+	}{
+		"no order":           {realCase{}, reverse, ""},
+		"order of lines":     {realCase{sink: orderedSink}, reverse, "4 lines out of order"},
+		"order of records":   {realCase{sink: orderedSink}, overtake, "4 lines out of order"},
+		"loss after a split": {realCase{work: splitWork, twin: true}, func(stream.Record) []stream.Record { return nil }, "6 lines lost"},
+	} {
+		res := c.run(t, func(_ *member, cfg *node.Config) {
+			if sink := cfg.Roles[0].Sink; sink != nil {
+				cfg.Roles[0].Sink = faultySink{sink, c.change}
+			}
+		})
+		if res.Err != nil || res.Held() != (c.want == "") || !res.Held() && !strings.HasPrefix(res.Violations[0].Text, c.want) {
+			t.Errorf("%s: %v, %v; want %q", name, res.Err, res.Violations, c.want)
+		}
+	}
+}
+
 func TestRealRefusals(t *testing.T) {
 	for _, line := range []string{"at 3s rerun", "size 1KiB", "role work fails 1%"} {
 		if _, err := (realCase{steps: line}).scenario(t); err == nil || !regexp.MustCompile("line 6: .* is for synthetic work").MatchString(err.Error()) {
@@ -190,5 +237,13 @@ func TestRealFit(t *testing.T) {
 		if s, err := ParseScenario("fitted", text, shape); err != nil || !s.Disks {
 			t.Errorf("%v, disks %v:\n%s", err, s.Disks, text)
 		}
+	}
+}
+
+// Timing decides how many lines a split sends to the other sink, but they are neither lost nor repeated.
+func TestRealSplit(t *testing.T) {
+	res := realCase{work: splitWork, twin: true, steps: "at 2s stall out for 4s"}.run(t, nil)
+	if o := res.Outcome; !res.Held() || o.Compared != 240 || o.Lost+o.Repeated > 0 {
+		t.Errorf("%v, %v, %+v", res.Err, res.Violations, o)
 	}
 }

@@ -149,7 +149,7 @@ func (f *Failure) Cost(res *Result) (c Cost) {
 	slices.Sort(c.Killed)
 	for _, name := range c.Killed {
 		for _, role := range f.rolesOf(name) {
-			risk, ok := f.Real.Risk(role, len(f.nodeNames(role)))
+			risk, ok := f.Real.Risk(role, len(f.nodeNames(role)), f.Disks)
 			if !ok || !risk.Loses && c.Stuck != "" {
 				continue
 			}

@@ -45,6 +45,8 @@ func TestCostOfALuckyRun(t *testing.T) {
 		{realCase{}, false, false},
 		{realCase{tap: "stdin"}, true, false},
 		{realCase{tap: "put"}, false, true},
+		{realCase{tap: "{file: log, follow: true}, records: block"}, false, true},
+		{realCase{tap: "{file: log, follow: true}, records: block", steps: "disks"}, false, false},
 		{realCase{sink: "stdout"}, false, true},
 		{realCase{steps: "node d roles out"}, false, true},
 	} {

@@ -38,13 +38,17 @@ func fileShape(cfg simConfig, f *spec.File) (sim.Shape, error) {
 		if opt.Samples, err = inputSamples(f, cfg.Inputs); err != nil {
 			return sim.Shape{}, err
 		}
+	} else {
+		opt.Notes = model.Skipped(f, tests)
 	}
 	switch {
 	case len(opt.Samples) > 0:
 	case cfg.Programs:
 		return sim.Shape{}, exit.Errorf(exit.Usage, "--programs needs lines for them: add --input FILE, or a test with input for a tap")
 	case !cfg.AnyInput:
-		return sim.ShapeOf(f), nil
+		shape := sim.ShapeOf(f)
+		shape.About = append(shape.About, opt.Notes...)
+		return shape, nil
 	}
 	p, err := model.New(context.Background(), f, opt) // It reads only regular files.
 	if err != nil {

@@ -187,6 +187,9 @@ func (r *simReport) command(seed uint64) string {
 	if r.cfg.Nodes > 0 {
 		words = append(words, fmt.Sprintf("--nodes %d", r.cfg.Nodes))
 	}
+	if r.cfg.WhatIf {
+		words = append(words, "--what-if")
+	}
 	if r.cfg.Realtime {
 		words = append(words, "--realtime")
 	}

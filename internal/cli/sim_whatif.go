@@ -60,29 +60,40 @@ func whatIf(cfg simConfig, stdout, stderr io.Writer) error {
 	if err != nil {
 		return err
 	}
-	b := new(strings.Builder)
 	if cfg.Print {
+		b := new(strings.Builder)
 		for _, f := range failures {
 			fmt.Fprintln(b, f.Text)
 		}
 		_, err := io.WriteString(stdout, b.String())
 		return err
 	}
-	rows := tryFailures(cfg, failures, stderr)
+	return reportWhatIf(cfg, failures, tryFailures(cfg, failures, stderr), stdout, stderr)
+}
+
+// reportWhatIf prints the table, and then explains and saves each violation.
+func reportWhatIf(cfg simConfig, failures []sim.Failure, rows []whatIfRow, stdout, stderr io.Writer) error {
 	for _, row := range rows {
 		if res := row.violated; res != nil && errors.Is(res.Err, sim.ErrUndisturbed) {
 			return res.Err
 		}
 	}
+	b := new(strings.Builder)
 	writeWhatIf(b, &failures[0].Scenario, rows)
 	var verdict error
 	for i, row := range rows {
 		if row.violated == nil {
 			continue
 		}
-		cfg.Scenario = "failure.txt"
-		fmt.Fprintf(b, "\nTo run this failure alone, save it as %s:\n%s\n", cfg.Scenario, failures[i].Text)
 		r := &simReport{cfg: cfg, w: b, con: terminal.NewConsole(stderr)}
+		r.sum.Model = failures[i].Real.Describe()
+		fmt.Fprintf(b, "\nWhat if %s:\n", row.label())
+		if failures[i].Real.HasInput() { // Otherwise a scenario would run synthetic roles.
+			r.cfg.WhatIf = false
+			r.cfg.Scenario = "failure.txt"
+			r.cfg.Nodes = 0
+			fmt.Fprintf(b, "To run this failure alone, save it as %s:\n%s\n", r.cfg.Scenario, failures[i].Text)
+		}
 		r.save(failures[i].Scenario, row.violated)
 		verdict = cmp.Or(r.blame(row.violated, ""), r.saved.outcome(verdict), exit.With(exit.Failed, nil))
 	}
@@ -204,6 +215,12 @@ func writeWhatIf(b *strings.Builder, s *sim.Scenario, rows []whatIfRow) {
 		}
 	}
 	t.Render(b, "")
+	for _, role := range s.Roles {
+		if role.Kind == topology.KindWhole {
+			fmt.Fprintf(b, "\nPAUSE is that of the taps. Role %s stores its input, so a failure downstream of it shows none:\n"+
+				"results that are due then wait for as long as the failure lasts.\n", role.Name)
+		}
+	}
 	if rows[0].compared == 0 && rows[0].violated == nil {
 		b.WriteString("\nwarning: no line of this input reaches a sink, so the table shows little: try --input or --programs\n")
 	}

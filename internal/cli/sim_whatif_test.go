@@ -28,6 +28,36 @@ roles:
   out:  {sink: %s}
 `
 
+// A violated row fails the command, is saved, and comes with a command that runs the same roles again.
+func TestWhatIfViolated(t *testing.T) {
+	t.Chdir(t.TempDir())
+	t.Setenv("TMPDIR", t.TempDir())
+	for role, wants := range map[string][]string{
+		"in":   {"at 5s kill node-1 for 5s\n", "again: weir sim p.yaml --scenario failure.txt --seed 1\n"},
+		"work": {"not used: the tests' input into work", "again: weir sim p.yaml --seed 1 --nodes 3 --what-if\n"},
+	} {
+		text := fmt.Sprintf(whatIfPipeline+"tests: [{name: t, input: {%s: [a]}, expect: {out: [a]}}]", "stdin", "stdout", role)
+		if err := os.WriteFile("p.yaml", []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		cfg := simConfig{File: "p.yaml", WhatIf: true, Nodes: 3}
+		failures, err := whatIfFailures(cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var out strings.Builder
+		if reportWhatIf(cfg, failures, []whatIfRow{newWhatIfRow(&failures[0], violatedRun(1))}, &out, io.Discard) == nil {
+			t.Error("the command succeeds")
+		}
+		t.Log(out.String())
+		for _, want := range append(wants, "VIOLATED: see below", "I20", "history of seed 1: ") {
+			if !strings.Contains(out.String(), want) {
+				t.Errorf("the report lacks %q", want)
+			}
+		}
+	}
+}
+
 // TestWhatIfBesideProcesses makes the failures of some rows of --what-if happen to real processes, and compares the costs.
 func TestWhatIfBesideProcesses(t *testing.T) {
 	tier.In(t, tier.Figures)

@@ -17,10 +17,11 @@ const dataDirRemedy = "start the nodes with --data-dir (in a scenario: disks)"
 // A cause is a setting of the pipeline, together with what has happened to it in a run.
 type cause struct {
 	Finding
-	allows func(*difference) bool // nil = none
-	shown  bool                   // It is reported.
-	stops  bool                   // It may keep the pipeline from finishing.
-	waits  bool                   // What is missing is not lost.
+	allows  func(*difference) bool // nil = none
+	shown   bool                   // It is reported.
+	stops   bool                   // It may keep the pipeline from finishing.
+	waits   bool                   // What is missing is not lost.
+	recount func(*difference)      // corrects the counts of what it allows; may be nil
 
 	index   *topology.Index
 	tainted map[string]bool // These roles are downstream of a whole role whose input it has changed.
@@ -35,6 +36,9 @@ func (c *cause) take(d *difference) {
 	c.shown = true
 	if c.waits && d.Changed == 0 && (d.Lost > 0 || d.foreign) { // A line at a port dead is no repeat.
 		d.Counts = Counts{Waiting: d.Lost}
+	}
+	if c.recount != nil {
+		c.recount(d)
 	}
 	if !d.dead {
 		maps.Copy(c.tainted, c.index.Downstream(nil, d.role))
@@ -158,8 +162,11 @@ func (r *Run) stateLost(role string) (c *cause) {
 		c = r.about(role, "loses its state when its node ends without a data directory", dataDirRemedy, func(d *difference) bool {
 			return d.input == 0 && rows(d)
 		})
-		if l.durable {
+		switch {
+		case l.durable:
 			c = r.about(role, "has its state only on the disk of "+l.name, "keep its --data-dir on a disk that outlives the machine", c.allows)
+		case !r.isUp(l.name):
+			c.Remedy = "give its node a --data-dir, on a disk that outlives the machine"
 		}
 		c.stops = true
 		c.Loses = held
@@ -248,12 +255,41 @@ func (r *Run) races(name string) (all []*cause) {
 		}
 	}
 	if role.Send == topology.SendSplit {
-		all = append(all, r.about(name, "sends each delivery to whichever role has room", "use route in place of send: split", r.downstream(name)))
+		all = append(all, r.splitting(name))
 	}
 	if role.Merge != nil && role.Merge.Timeout > 0 {
 		all = append(all, r.about(name, "gives up on parts that a fault delays", "raise the timeout of its merge", r.downstream(name)))
 	}
 	return all
+}
+
+// splitting is about the records that a role with send: split has sent another way than in the undisturbed run.
+func (r *Run) splitting(role string) *cause {
+	moved := make(map[root]bool)
+	surplus := make(map[root]int) // deliveries beyond those of the undisturbed run
+	for _, e := range r.p.File.Pipeline.Graph.Out(role) {
+		before := r.cfg.Reference.dealt[e.To]
+		for d := range r.dealt[e.To] {
+			moved[d.root] = moved[d.root] || !before[d]
+			surplus[d.root]++
+		}
+		for d := range before {
+			surplus[d.root]--
+		}
+	}
+	reaches := r.downstream(role)
+	c := r.about(role, "sends each delivery to whichever role has room", "use route in place of send: split", func(d *difference) bool {
+		return moved[d.root] && reaches(d)
+	})
+	c.recount = func(d *difference) {
+		switch {
+		case d.Lost > 0: // They are in another branch,
+			d.Counts = Counts{Changed: d.Lost}
+		case surplus[d.root] <= 0: // where they are no repeats.
+			d.Repeated = min(d.Repeated, uint64(d.got.again))
+		}
+	}
+	return c
 }
 
 // deadLetters is about records that have become dead letters, which they have not in the undisturbed run.

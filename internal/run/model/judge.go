@@ -96,9 +96,10 @@ type Judgment struct {
 type difference struct {
 	place
 	Counts
-	got     *holding
-	foreign bool   // It has lines that the undisturbed run has not.
-	line    string // an example
+	got       *holding
+	foreign   bool   // It has lines that the undisturbed run has not.
+	misplaced bool   // Its lines have changed only their order.
+	line      string // an example
 }
 
 // Judge compares the run with its reference. Each difference needs a cause that allows it, or else is a violation.
@@ -188,6 +189,9 @@ func (r *Run) differences(j *Judgment) (all []difference) {
 		if !slices.Equal(want.lines, got.lines) {
 			all = append(all, differ(at, want.lines, got)...)
 		}
+		if got.late || r.isOrdered(at) && isShuffled(want.lines, got.lines) {
+			all = append(all, difference{place: at, Counts: Counts{Changed: uint64(len(got.lines))}, got: got, misplaced: true, line: got.lines[0]})
+		}
 	}
 	all = slices.DeleteFunc(all, func(d difference) bool {
 		harmless := d.Repeated > 0 && !d.foreign && (d.dead || kinds.OfSink(f.Roles[d.role].Sink).Upserts)
@@ -197,6 +201,11 @@ func (r *Run) differences(j *Judgment) (all []difference) {
 		return cmp.Or(b.input-a.input, depth[a.role]-depth[b.role], strings.Compare(a.role, b.role), a.record-b.record)
 	})
 	return all
+}
+
+// isShuffled reports whether two lists differ, but only in their order.
+func isShuffled(a, b []string) bool {
+	return !slices.Equal(a, b) && slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
 }
 
 // differ compares lines in any order. A missing line and a foreign one together count as one that has changed.
@@ -242,7 +251,11 @@ func (r *Run) violation(d *difference, now time.Duration) check.Violation {
 	if d.dead {
 		where = "the dead letters of " + where
 	}
-	v.Text = fmt.Sprintf("%v in %s, such as %s", d.Counts, where, excerpt(d.line))
+	what := d.Counts.String()
+	if d.misplaced {
+		what = lines(d.Changed) + " out of order"
+	}
+	v.Text = fmt.Sprintf("%s in %s, such as %s", what, where, excerpt(d.line))
 	if d.input == 0 {
 		return v
 	}

@@ -49,6 +49,7 @@ type Options struct {
 	Replies  map[string]string   // of mocks, by role
 	Programs bool                // Programs and Go functions run, also those with a mock.
 	Funcs    node.Funcs
+	Notes    []string // Describe ends with them.
 }
 
 // OfCases returns what tests give to the taps, and the first mock of each role.
@@ -77,6 +78,19 @@ func OfCases(f *spec.File, tests []cases.Case) (samples map[string][]Sample, rep
 		}
 	}
 	return samples, replies
+}
+
+// Skipped names the inputs of tests that OfCases leaves out, in lines for a report.
+func Skipped(f *spec.File, tests []cases.Case) (text []string) {
+	for _, c := range tests {
+		for _, in := range c.Inputs {
+			if f.Roles[in.Role].Tap == nil {
+				text = append(text, fmt.Sprintf("not used: the tests' input into %s, which is no tap; give such lines to a tap", in.Role))
+			}
+		}
+	}
+	slices.Sort(text)
+	return slices.Compact(text)
 }
 
 // A Pipeline is a pipeline file with its input. Several runs may use it at once.
@@ -221,7 +235,7 @@ func (p *Pipeline) Shards(role string) int {
 
 // DescribeSynthetic is Describe for a file that runs without input, where only its graph is real.
 func DescribeSynthetic(f *spec.File) []string {
-	text := []string{"modelled: all roles, on numbered records; with tests or --input FILE, the real steps run"}
+	text := []string{"modelled: all roles, on numbered records; with a test's input for a tap or --input FILE, the real steps run"}
 	for _, name := range f.Pipeline.Graph.Roles() {
 		if finding, ok := forgetting(name, f.Roles[name].Tap); ok {
 			text = append(text, "not covered by this verdict: "+finding.String())
@@ -257,12 +271,18 @@ func (p *Pipeline) Describe() []string {
 	}
 	text := append([]string{"real: " + cmp.Or(strings.Join(real, ", "), "only the nodes and the graph")}, modelled...)
 	for _, name := range p.File.Pipeline.Graph.Roles() {
+		if recuts(p.File.Roles[name]) {
+			text = append(text, "not modelled: "+recutting(name).String())
+		}
 		if p.File.Roles[name].Every > 0 {
 			text = append(text, fmt.Sprintf("not compared: the rows of %s, whose periods follow the clock; its input is compared", p.written(name)))
 		}
 	}
-	return text
+	return append(text, p.opt.Notes...)
 }
+
+// HasInput reports whether the taps read the user's lines, and not numbers.
+func (p *Pipeline) HasInput() bool { return len(p.opt.Samples) > 0 }
 
 // written returns the name that the file has for a role.
 func (p *Pipeline) written(role string) string {

@@ -50,15 +50,23 @@ type Run struct {
 	texts    map[string]string // Equal lines share their bytes.
 	kept     int               // lines in stored
 	outputs  map[delivery]string
-	printed map[string]map[string]string // by whole role and node: the last result of its program
-	unsteady map[string]string // by role: how two of its outputs have differed
-	acked    uint64            // lines
+	printed  map[string]map[string]string // by whole role and node: the last result of its program
+	unsteady map[string]string            // by role: how two of its outputs have differed
+	newest   map[sequence]uint64          // the highest Seq that has arrived
+	dealt    map[string]map[delivery]bool // by role after a split: the records that it got
+	acked    uint64                       // lines
 	progress time.Time
 	patience time.Duration
 }
 
 // A source is one numbering of records.
 type source struct{ id, gen uint64 }
+
+// A sequence is the records of one source at a role with order.
+type sequence struct {
+	role string
+	source
+}
 
 // A root is a record of a tap, and is the same in all runs. The zero value stands for all that whole roles emit.
 type root struct{ input, record int }
@@ -83,7 +91,12 @@ func (p *Pipeline) NewRun(cfg Config) *Run {
 		p: p, cfg: cfg, began: time.Now(), progress: time.Now(), patience: patienceMin,
 		readers: make(map[source]*reader), stores: make(map[string]*store), stored: make(map[place]*holding),
 		texts: make(map[string]string), outputs: make(map[delivery]string), unsteady: make(map[string]string),
- printed: make(map[string]map[string]string),
+		printed: make(map[string]map[string]string), newest: make(map[sequence]uint64), dealt: make(map[string]map[delivery]bool),
+	}
+	for _, e := range p.File.Pipeline.Graph.Edges {
+		if p.File.Roles[e.From].Send == topology.SendSplit {
+			r.dealt[e.To] = make(map[delivery]bool)
+		}
 	}
 	r.inputs = p.inputs(cfg.Load)
 	for _, role := range p.File.Roles {
@@ -221,8 +234,11 @@ func (r *Run) rootLocked(id stream.ID) root {
 	}
 }
 
-// note adds an event about a record to the history, which knows it by its first line.
+// note adds an event about a record to the history, which knows it by its first line. The caller has mu.
 func (r *Run) note(kind check.EventKind, l *life, role string, of root, record *stream.Record) {
+	if dealt := r.dealt[role]; dealt != nil {
+		dealt[delivery{role, of, record.ID.Path, sumOf(record)}] = true
+	}
 	if of.input > 0 {
 		line := r.inputs[of.input-1].firstLine(of.record)
 		r.cfg.History.Add(check.Event{Kind: kind, Node: l.id, Record: line, N: uint64(record.Attempt), M: record.ID.Gen, Text: role})

@@ -61,6 +61,12 @@ type holding struct {
 	again     int  // lines of records that came with an ID that was there
 	elsewhere int  // those of them that came to another store
 	renamed   bool // The root has come under several IDs.
+	late      bool // It has first come after a later record, though the role has order.
+}
+
+// isOrdered reports whether the lines of a place must come in the order of their tap.
+func (r *Run) isOrdered(at place) bool {
+	return at.input > 0 && !at.dead && r.p.File.Roles[at.role].Order
 }
 
 // keepLocked adds a record to a place. With once, it drops one whose ID is there.
@@ -72,6 +78,11 @@ func (r *Run) keepLocked(at place, record *stream.Record, store string, once boo
 	if h == nil {
 		h = &holding{ids: make(map[stream.ID]string), from: from}
 		r.stored[at] = h
+		if r.isOrdered(at) {
+			of := sequence{at.role, from}
+			h.late = id.Seq < r.newest[of]
+			r.newest[of] = max(r.newest[of], id.Seq)
+		}
 	}
 	first, known := h.ids[id]
 	if known && once {
