@@ -60,6 +60,7 @@ var tapCases = map[string]tapCase{
 	"exec":             textFile("{tap: {exec: [cat, in.txt]}}"),
 	"sh":               textFile("{tap: {sh: 'cat in.txt'}}"),
 	"file followed":    textFile("{tap: {file: in.txt, follow: true}}"),
+	"glob followed": growingFiles,
 	"redis":            redisTap,
 	"s3":               s3Tap("{tap: {s3: 's3://bucket/src/*'}}"),
 	"s3 watched":       s3Tap("{tap: {s3: 's3://bucket/src/*', watch: true}, records: block}"),
@@ -177,6 +178,17 @@ func textFile(role string) tapCase {
 		return role, func(first, end int) {
 			r.appendLines("in.txt", inputLines(first, end))
 			r.note("lines %d %d >>in.txt", first, end)
+		}
+	}
+}
+
+// growingFiles divides the lines among two files that stay and one that is new.
+func growingFiles(r *rig) (string, func(int, int)) {
+	return "{tap: {glob: 'in-*.log', follow: true}}", func(first, end int) {
+		for i, name := range []string{"in-a.log", "in-b.log", fmt.Sprintf("in-%d.log", first)} {
+			from, to := first+(end-first)*i/3, first+(end-first)*(i+1)/3
+			r.appendLines(name, inputLines(from, to))
+			r.note("lines %d %d >>%s", from, to, name)
 		}
 	}
 }

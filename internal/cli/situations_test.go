@@ -31,6 +31,7 @@ var (
 		"file csv":       csvTap,
 		"glob json":      documentsTap,
 		"glob cri":       containerTap("glob: 'in*.log'"),
+		"glob cri followed": containerTap("glob: 'in*.log', follow: true"),
 		"kafka to end":   byPattern(kafkaTapWith("kfake", "until: end")),
 		"kafka group":    kafkaTapWith("kfake", "until: end, group: TOPIC"),
 		"postgres table": postgresTap("table: lines, cursor: [n]"),

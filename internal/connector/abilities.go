@@ -101,6 +101,8 @@ type ReaderAbilities struct {
 	Ledger stream.LedgerReader // It knows what it has read, which the next generation leaves out.
 	Files  FileCounter         // It counts files for status.
 	Browse func()              // It is told, before the first Next, that no record will be acked, so it must not wait for that.
+	// Interim is called with each checkpoint. It returns nil, or a ledger with acked input only, which the log then keeps.
+	Interim func() []byte
 }
 
 // FileCounter may be implemented by the reader of a [stream.RereadTap].
@@ -117,6 +119,9 @@ func ReaderAbilitiesOf(r stream.Reader) ReaderAbilities {
 	can.Files, _ = r.(FileCounter)
 	if b, ok := r.(interface{ Browse() }); ok {
 		can.Browse = b.Browse
+	}
+	if i, ok := r.(interface{ Interim() []byte }); ok {
+		can.Interim = i.Interim
 	}
 	return can
 }

@@ -14,6 +14,7 @@ import (
 // TapOptions are the keys that several kinds of taps take beside their own.
 type TapOptions struct {
 	Follow, Watch, CSV bool
+	FromEnd            bool
 	Dialect            *csv.Dialect // nil: CSV has no settings
 	Events             *text.Events // nil: there is neither format nor multiline
 	JSON               string       // the path of the key json
@@ -22,7 +23,8 @@ type TapOptions struct {
 // Keys declares the options.
 func (o *TapOptions) Keys() keys.Set {
 	return keys.Set{
-		"follow": keys.Flag.Into(&o.Follow, "Reads the lines of the file as they are written, through rotation."),
+		"follow": keys.Flag.Into(&o.Follow, "Reads the lines of each file as they are written, through rotation."),
+		"from":   keys.Is("end", "start", "end").Into(&o.FromEnd, "With follow, end skips the lines that are there at the first start (default: start)."),
 		"watch":  keys.Flag.Into(&o.Watch, "Keeps running, and reads each new file of the glob or the directory, or each new object."),
 		"csv":    csv.DialectType.Into(&o.Dialect, "Reads rows of CSV as JSON objects.").Then(func() { o.CSV = true }),
 		"json":   text.PathType.Into(&o.JSON, "Reads JSON in any form, and makes a line of each value at this path, as in '.Records[]'."),

@@ -25,7 +25,8 @@ type TapTraits struct {
 	Headers    bool // Its records have keys or headers, which a block would lose.
 	Origin     bool // It knows where each line comes from.
 	WholeFiles bool // It can make one record of each file.
-	Follows    bool // It reads a file that grows. Its blocks would end elsewhere when it reads them again.
+	Follows    bool // It reads files that grow. Its blocks would end elsewhere when it reads them again.
+	Journals   bool // Even its lines have stable IDs only by a journal in the data directory.
 	Trickles   bool // Its lines come about one by one, and a sink should get them so.
 
 	Program Program        // It reads what this prints.

@@ -60,7 +60,12 @@ func (t *tapRunner) read(run *sourceRun) error {
 		cfg.OnLowWater = func(m wire.LowWater) {
 			run.part.lowWater, run.acked = m, m
 			run.part.lag.note(run.source.Progress())
-			rr.checkpoints.add(checkpointOf(rr.key, c, m.Next, m.Position))
+			checkpoint := checkpointOf(rr.key, c, m.Next, m.Position)
+			if reader.Interim != nil {
+				ledger := reader.Interim()
+				checkpoint.Ledger = ledger[:min(len(ledger), consensus.LedgerBytesMax)]
+			}
+			rr.checkpoints.add(checkpoint)
 			if reader.Acks != nil {
 				reader.Acks.Acked(m.Position)
 			}

@@ -33,7 +33,8 @@ func (f *flow) records(role string) (records string, either bool) {
 	case r.cutsOutput() && f.feedsMerge[role] && f.blocksFrom(role) != "":
 		return "block", false // the merge goes by the numbers of the lines
 	case f.needsLines(role), r.cutsOutput() && f.begin(role, "keyed", keyed) != "",
-		t.Follows, t.Messages, t.Headers && f.showsHeaders(role), f.mixesMessages(role) != "", r.Tap != nil && r.Origin:
+		t.Follows && !t.Journals && (r.Shared || !f.feedsOnlySteps(role)),
+		t.Messages, t.Headers && f.showsHeaders(role), f.mixesMessages(role) != "", r.Tap != nil && r.Origin:
 		return "line", false
 	case r.program():
 		return "block", true
@@ -43,6 +44,11 @@ func (f *flow) records(role string) (records string, either bool) {
 		return "line", r.Step == nil && !slices.ContainsFunc(edges, func(e topology.Edge) bool { return f.Roles[e.To].posts() })
 	}
 	return "block", true
+}
+
+// feedsOnlySteps reports whether built-in steps take all records of a role. Only then are a followed file's blocks worth their journal.
+func (f *flow) feedsOnlySteps(role string) bool {
+	return !slices.ContainsFunc(f.index.Out(role), func(e topology.Edge) bool { return f.Roles[e.To].Step == nil })
 }
 
 // showsHeaders reports whether anything downstream of a role may use the keys or headers of its records.

@@ -66,7 +66,7 @@ func TestRecords(t *testing.T) {
 		{"file -> out, table", "edges: {file -> out: {lossy: newest}}", "file:line"},
 		{"program -> out", "", "program:line"},
 		{"program -> jq -> out", "", "program:block# jq:block"},
-		{"follow -> jq -> out", "", "follow:line# jq:block"},
+		{"follow -> jq -> out", "", "follow:block# jq:block"},
 		{"live -> work -> out", "", "live:block"},
 		{"in -> parse -> jq -> post", "", "in:block# parse:block# jq:line"},
 		{"in -> jq -> stays -> out", "", "in:block# jq:line"},

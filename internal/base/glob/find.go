@@ -26,16 +26,19 @@ type Word struct {
 
 // Find returns the matches of each word of a pattern. A shell leaves a pattern that matches nothing as it is. So in that case
 // a file or directory that is itself called a[1] matches.
-func Find(pattern string) ([]Word, error) {
+func Find(pattern string) ([]Word, error) { return Visit(pattern, nil) }
+
+// Visit is Find. It calls visit, unless that is nil, before it looks into a directory, which may be missing.
+func Visit(pattern string, visit func(dir string)) ([]Word, error) {
 	texts, err := Words(pattern)
 	if err != nil {
 		return nil, err
 	}
 	var words []Word
 	for _, text := range texts {
-		w, err := find(text, false)
+		w, err := find(text, false, visit)
 		if err == nil && w.empty() && strings.ContainsAny(text, `[\`) {
-			w, err = find(text, true)
+			w, err = find(text, true, visit)
 		}
 		if err != nil {
 			return nil, err
@@ -43,7 +46,7 @@ func Find(pattern string) ([]Word, error) {
 		words = append(words, w)
 	}
 	if texts[0] != pattern && !slices.ContainsFunc(words, func(w Word) bool { return !w.empty() }) {
-		if w, err := find(pattern, true); err == nil && !w.empty() {
+		if w, err := find(pattern, true, visit); err == nil && !w.empty() {
 			return []Word{w}, nil
 		}
 	}
@@ -52,7 +55,7 @@ func Find(pattern string) ([]Word, error) {
 
 // In returns the sorted paths below a directory that match a pattern of the program's own. The directory's name is no pattern.
 func In(dir, pattern string) []string {
-	w, _ := find(join(Quote(dir), pattern), false)
+	w, _ := find(join(Quote(dir), pattern), false, nil)
 	return slices.DeleteFunc(w.Paths, func(path string) bool { _, err := os.Lstat(path); return err != nil })
 }
 
@@ -62,10 +65,11 @@ func (w Word) empty() bool { return len(w.Paths)+len(w.Unlisted) == 0 }
 type walker struct {
 	Word
 	asWritten bool // a name that equals its pattern matches, and no other beside it
+	visit     func(dir string)
 }
 
-func find(word string, asWritten bool) (Word, error) {
-	w, dir := walker{Word{Text: word}, asWritten}, ""
+func find(word string, asWritten bool, visit func(dir string)) (Word, error) {
+	w, dir := walker{Word{Text: word}, asWritten, visit}, ""
 	if strings.HasPrefix(word, "/") {
 		dir = "/"
 	}
@@ -84,6 +88,9 @@ func (w *walker) walk(dir string, segs []string) error {
 	}
 	seg, rest := segs[0], segs[1:]
 	name, plain := Prefix(seg)
+	if plain && len(rest) == 0 {
+		w.enter(dir)
+	}
 	switch {
 	case seg == "" && len(rest) > 0: // two slashes are one
 		return w.walk(dir, rest)
@@ -138,8 +145,15 @@ func (w *walker) add(path string) error {
 	return nil
 }
 
+func (w *walker) enter(dir string) {
+	if w.visit != nil {
+		w.visit(cmp.Or(dir, "."))
+	}
+}
+
 // list returns the entries of a directory. One that is not there, or is a file, has none.
 func (w *walker) list(dir string) []fs.DirEntry {
+	w.enter(dir)
 	entries, err := os.ReadDir(cmp.Or(dir, "."))
 	if failed, ok := errors.AsType[*fs.PathError](err); ok && !missing(err) {
 		w.Unlisted = append(w.Unlisted, failed)

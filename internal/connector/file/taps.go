@@ -16,12 +16,9 @@ var TapKind = connector.Tap[string]{
 	Name:    "file",
 	Doc:     "A file to read.",
 	Type:    pathType("tap: stdin"),
-	Options: connector.TextOptions("follow"),
+	Options: connector.TextOptions("follow", "from"),
 	Check: func(d *keys.Decoder, n keys.Node, _ string, o *connector.TapOptions) error {
-		if o.CSV && o.Follow {
-			return d.Fail(keys.Of(n)["csv"], "tap has csv, which does not go with follow: read a file that grows by {sh: 'tail -n +1 -f PATH', csv: true}")
-		}
-		return nil
+		return checkFollow(d, n, o)
 	},
 	Traits: func(path string, o connector.TapOptions) connector.TapTraits {
 		return tapTraits(path, nil, o)
@@ -31,7 +28,10 @@ var TapKind = connector.Tap[string]{
 			return nil, err
 		}
 		if env.Follow {
-			return read.Follow(path, env.Text)
+			if env.AnyRecords && env.Text.Numbered && env.Events == nil && env.DataDir == "" && !env.Alone {
+				env.Text.Block = false // Its successor would have no journal, and single lines need none.
+			}
+			return read.FollowFile(path, env.Text, env.FromEnd)
 		}
 		return read.File(path, env.Text)
 	},
@@ -49,19 +49,38 @@ func globKind(name, doc string, patterns keys.Type[[]string]) connector.Tap[[]st
 		Name:    name,
 		Doc:     doc,
 		Type:    patterns,
-		Options: connector.TextOptions("watch"),
-		Traits:  func(patterns []string, o connector.TapOptions) connector.TapTraits { return tapTraits("", patterns, o) },
+		Options: connector.TextOptions("watch", "follow", "from"),
+		Check: func(d *keys.Decoder, n keys.Node, _ []string, o *connector.TapOptions) error {
+			return checkFollow(d, n, o)
+		},
+		Traits: func(patterns []string, o connector.TapOptions) connector.TapTraits { return tapTraits("", patterns, o) },
 		Open: func(patterns []string, env connector.TapEnv) (stream.Tap, error) {
+			if env.Follow {
+				return read.FollowGlob(patterns, env.Text, env.FromEnd)
+			}
 			return read.Glob(patterns, env.Text)
 		},
 	}
 }
 
+func checkFollow(d *keys.Decoder, n keys.Node, o *connector.TapOptions) error {
+	switch seen := keys.Of(n); {
+	case o.Follow && o.CSV:
+		return d.Fail(seen["csv"], "tap has csv, which does not go with follow: read a file that grows by {sh: 'tail -n +1 -f PATH', csv: true}")
+	case o.Follow && o.Watch:
+		return d.Fail(seen["watch"], "tap has follow, for files that grow, and watch, for files that come complete: leave one out")
+	case !o.Follow && seen["from"] != nil:
+		return d.Fail(seen["from"], "tap has from, which says where a followed file begins: add follow: true, or leave it out")
+	}
+	return nil
+}
+
 func tapTraits(path string, patterns []string, o connector.TapOptions) connector.TapTraits {
 	endless := o.Follow || o.Watch
+	takesTurns := o.Follow && patterns != nil
 	return connector.TapTraits{
-		Endless: endless, Resumes: true, Rereadable: !endless, StableIDs: true, Ordered: !o.Watch,
-		Sharable: true, Origin: true, WholeFiles: !o.Follow, Follows: o.Follow,
+		Endless: endless, Resumes: true, Rereadable: !endless, StableIDs: true, Ordered: !o.Watch && !takesTurns,
+		Sharable: true, Origin: true, WholeFiles: !o.Follow, Follows: o.Follow, Journals: takesTurns || o.Follow && o.Events != nil,
 		File: path, Globs: patterns,
 		Size: func() int64 { return read.Size(path, patterns) },
 	}

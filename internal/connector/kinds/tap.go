@@ -19,7 +19,8 @@ import (
 // program hash.
 type Tap struct {
 	File     string                `json:",omitempty"` // path; .gz and .zst are unpacked
-	Follow   bool                  `json:",omitempty"` // of File: its lines as they are written, for ever
+	Follow   bool                  `json:",omitempty"` // of File or Glob: the lines as they are written, for ever
+	FromEnd  bool                  `json:",omitempty"` // of Follow: without the lines that are there at the first start
 	Glob     []string              `json:",omitempty"` // patterns of paths; ** is any number of directories
 	Watch    bool                  `json:",omitempty"` // of Glob: each file that comes, for ever
 	Stdin    bool                  `json:",omitempty"`
@@ -42,7 +43,7 @@ type Tap struct {
 }
 
 func (t *Tap) options() connector.TapOptions {
-	return connector.TapOptions{Follow: t.Follow, Watch: t.Watch, CSV: t.CSV, Dialect: t.Dialect, Events: t.Events, JSON: t.JSON}
+	return connector.TapOptions{Follow: t.Follow, FromEnd: t.FromEnd, Watch: t.Watch, CSV: t.CSV, Dialect: t.Dialect, Events: t.Events, JSON: t.JSON}
 }
 
 type (
@@ -63,6 +64,7 @@ func TapType() keys.Type[*Tap] {
 		var o connector.TapOptions
 		err := Taps.read(d, n, key, &t, &o, o.Keys())
 		t.Follow = o.Follow
+		t.FromEnd = o.FromEnd
 		t.Watch = o.Watch
 		t.CSV = o.CSV
 		t.Dialect = o.Dialect

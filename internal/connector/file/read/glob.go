@@ -73,10 +73,13 @@ type matches struct {
 }
 
 // expand returns what the patterns name.
-func expand(patterns []string) (ms matches, _ error) {
+func expand(patterns []string) (matches, error) { return expandIn(patterns, nil) }
+
+// expandIn is expand, and names the directories as glob.Visit does.
+func expandIn(patterns []string, visit func(dir string)) (ms matches, _ error) {
 	index := make(map[string]int)
 	for i, p := range patterns {
-		words, err := glob.Find(p)
+		words, err := glob.Visit(p, visit)
 		if err != nil {
 			return ms, fmt.Errorf("glob %q: %w", p, err)
 		}

@@ -25,7 +25,7 @@ func (p *pass) whyIdle() string {
 		switch {
 		case f.empty || f.part != nil:
 		case platform.BeingWritten(f.path):
-			return fmt.Sprintf("%s is open for writing, and is read when it is closed: for a log, use file with follow", glob.Text(f.path))
+			return fmt.Sprintf("%s is open for writing, and is read when it is closed: for a log, use follow instead of watch", glob.Text(f.path))
 		case !f.quiet:
 			return fmt.Sprintf("%s is still being written, and is read when it has not changed for %v", glob.Text(f.path), watchQuiet)
 		}

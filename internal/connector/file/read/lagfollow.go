@@ -2,12 +2,15 @@ package read
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
+	"time"
 
 	"weir/internal/connector/text"
 	"weir/stream"
@@ -23,12 +26,73 @@ func (t *followTap) Lag(ctx context.Context, _ string, acked stream.Position) (s
 }
 
 // Lag implements stream.LagTap. Until something of a generation is acked, its ledger has the position.
-func (t followBlocks) Lag(ctx context.Context, partition string, acked stream.Position) (stream.Lag, error) {
-	if len(acked) > 0 || len(t.ledger) == 0 {
+func (t tailsTap) Lag(ctx context.Context, partition string, acked stream.Position) (stream.Lag, error) {
+	switch live := t.live.Load(); {
+	case t.matcher != nil && live != nil:
+		b, complete := live.behind()
+		return t.lagOfGlob(ctx, b, complete)
+	case t.matcher != nil:
+		return t.lagOfGlob(ctx, t.book(t.ledger), false)
+	case len(acked) > 0 || len(t.ledger) == 0:
 		return t.followTap.Lag(ctx, partition, acked)
 	}
 	from, _ := parseMark(t.ledger[1:]) // else all is read again
 	return t.lagAfter(ctx, from, t.ledger[0] == ledgerWithin)
+}
+
+// caughtUpFor is how long after it last found nothing to read a reader counts as caught up.
+const caughtUpFor = time.Second
+
+// behind returns the acked book. If the reader is caught up, the book has just the names with unacked records, and is complete. So quiet
+// files cost nothing.
+func (r *tails) behind() (_ book, complete bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if time.Since(r.rested) >= caughtUpFor {
+		return r.acked.clone(), false
+	}
+	entries, unread := make(map[string]string), string(new(bookmark).append(nil))
+	for _, f := range r.unacked {
+		for key, value := range f.changes.all {
+			if key[0] != 0 && len(value) > 0 && entries[string(key)] == "" { // It is a path that stays.
+				entries[string(key)] = cmp.Or(r.acked.entries[string(key)], unread)
+			}
+		}
+	}
+	return book{entries: entries}, true
+}
+
+// lagOfGlob adds up the lags of the names in a book. Unless that is complete, the matches that it lacks count too.
+func (t tailsTap) lagOfGlob(ctx context.Context, b book, complete bool) (stream.Lag, error) {
+	all, known := stream.Lag{Unit: stream.LagBytes}, make(map[uint64]bool)
+	add := func(path string, from place) {
+		info, err := os.Stat(path)
+		if ctx.Err() != nil || err == nil && inodeOf(info) == from.inode && info.Size() == from.offset {
+			return
+		}
+		lag, _ := (&followTap{path: path}).lagAfter(ctx, from, false) // What cannot be read does not count.
+		all.Behind += lag.Behind
+		all.Files += lag.Files
+	}
+	for path, entry := range b.entries {
+		from, err := parseBookmark(entry)
+		if err == nil && from.retired == 0 {
+			known[from.inode] = true
+			add(path, from.place)
+		}
+	}
+	if complete {
+		return all, context.Cause(ctx)
+	}
+	ms, err := expand(t.matcher.patterns)
+	ms.all = slices.DeleteFunc(ms.all, func(m match) bool { return b.entries[m.path] != "" })
+	files, _ := t.followable(ms)
+	for _, f := range files {
+		if !known[f.ino] {
+			add(f.path, place{})
+		}
+	}
+	return all, cmp.Or(context.Cause(ctx), err)
 }
 
 // lagAfter finds the files after a place as a reader would: the file of the place, those that were rotated after it, and the one that

@@ -117,6 +117,11 @@ func (t *filesTap) find(log *slog.Logger, l *listing) (files []found, err error)
 	if err != nil {
 		return nil, err
 	}
+	return t.inspect(log, l, ms), nil
+}
+
+// inspect returns the matches that are read, and notes the others as find does.
+func (t *filesTap) inspect(log *slog.Logger, l *listing, ms matches) (files []found) {
 	l.unmatched = ms.unmatched
 	for _, e := range ms.unlisted {
 		l.leave(e.Path, fmt.Errorf("the directory cannot be listed: %w", e.Err), true)
@@ -157,7 +162,7 @@ func (t *filesTap) find(log *slog.Logger, l *listing) (files []found, err error)
 	if len(files)+len(l.unread) == 0 && l.unmatched == nil {
 		l.unmatched = fmt.Errorf("glob %q %w that is to be read", t.partition, errNoMatch)
 	}
-	return files, nil
+	return files
 }
 
 // leave notes a path that cannot be read. closed says that the cause is a directory.

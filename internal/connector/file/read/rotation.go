@@ -27,7 +27,7 @@ type neighbour struct {
 // neighbours lists the regular files in the directory of path and, where path is a link, in that of the file it leads to:
 // a rotation leaves the old file in one of them. The first written comes first; of those written within one tick of the clock
 // the one that was first renamed.
-func neighbours(path string) ([]neighbour, error) {
+func neighbours(path string, wanted func(name string) bool) ([]neighbour, error) {
 	dirs := []string{filepath.Dir(path)}
 	if target, err := filepath.EvalSymlinks(path); err == nil && filepath.Dir(target) != dirs[0] {
 		dirs = append(dirs, filepath.Dir(target))
@@ -39,7 +39,7 @@ func neighbours(path string) ([]neighbour, error) {
 			return nil, err
 		}
 		for _, e := range entries {
-			if !e.Type().IsRegular() {
+			if !e.Type().IsRegular() || !wanted(e.Name()) {
 				continue
 			}
 			if info, err := e.Info(); err == nil { // else it has gone
@@ -51,6 +51,33 @@ func neighbours(path string) ([]neighbour, error) {
 		return cmp.Or(a.info.ModTime().Compare(b.info.ModTime()), cmp.Compare(platform.Ctime(a.info), platform.Ctime(b.info)))
 	})
 	return files, nil
+}
+
+// listingsMax is how often a directory is listed in a row while a rotation renames its files.
+const listingsMax = 8
+
+// relatives returns the neighbours that a rotation may have made of path. A listing can miss a file that is renamed meanwhile, so two
+// must agree.
+func relatives(path string) (files []neighbour, err error) {
+	for i := range listingsMax {
+		before := files
+		files, err = neighbours(path, func(name string) bool { return related(path, name) })
+		same := slices.EqualFunc(before, files, func(a, b neighbour) bool { return a.path == b.path && os.SameFile(a.info, b.info) })
+		if err != nil || i > 0 && same {
+			break
+		}
+	}
+	return files, err
+}
+
+// related reports whether the name of other is that of path, with at most one part put in, and maybe compressed.
+func related(path, other string) bool {
+	base, name := filepath.Base(path), unpackedName(filepath.Base(other))
+	n := 0
+	for n < min(len(base), len(name)) && base[n] == name[n] {
+		n++
+	}
+	return strings.HasSuffix(name[n:], base[n:])
 }
 
 // unpackedName is a file's name without what says how it is packed.
@@ -95,7 +122,7 @@ func (s *follower) after(last *input) (*neighbour, error) {
 	if err != nil {
 		return nil, err
 	}
-	files, err := neighbours(s.path)
+	files, err := relatives(s.path)
 	if err != nil {
 		return nil, err
 	}
@@ -109,16 +136,20 @@ func (s *follower) after(last *input) (*neighbour, error) {
 			names = append(names, f.name)
 		}
 	}
+	forms := names
+	if len(names) == 0 && s.amongOthers { // It was deleted before it was read to its end.
+		forms = []string{base + ".1"}
+	}
 	files = slices.DeleteFunc(files, func(f neighbour) bool {
 		packs := text.Packing(f.path) != "" && slices.Contains(plain, filepath.Join(filepath.Dir(f.path), f.name)) // it is being packed
-		return packs || f.name == base || !slices.ContainsFunc(names, func(name string) bool { return namedAlike(base, name, f.name) })
+		return packs || f.name == base || !slices.ContainsFunc(forms, func(name string) bool { return namedAlike(base, name, f.name) })
 	})
 	sure := inRotation(base, files)
 	from := slices.IndexFunc(files, func(f neighbour) bool { return slices.Contains(names, f.name) })
 	for i, f := range files {
 		switch written := f.info.ModTime().Compare(info.ModTime()); {
 		case slices.Contains(names, f.name), written < 0:
-		case written > 0 || i > from:
+		case written > 0 || i > from && len(names) > 0:
 			return &f, nil
 		case !sure:
 			s.log.Warn("a rotated file has the modification time of the one that was read: by its number it is older, and is not read",
@@ -161,9 +192,9 @@ func inRotation(base string, files []neighbour) (sure bool) {
 // dateBytesMin is the least that a date adds to a name, as in -20260102. A counter adds less.
 const dateBytesMin = 9
 
-// isBeside reports whether the file is beside path, or has that name.
+// isBeside reports whether the file has the name of path, or a related one.
 func (in *input) isBeside(path string) (bool, error) {
-	files, err := neighbours(path)
+	files, err := relatives(path)
 	return slices.ContainsFunc(files, func(f neighbour) bool { return os.SameFile(f.info, in.info) }), err
 }
 
@@ -191,7 +222,11 @@ func (s *follower) find() (*input, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	files, listErr := neighbours(s.path)
+	files, listErr := relatives(s.path)
+	hasIt := slices.ContainsFunc(files, func(f neighbour) bool { return inodeOf(f.info) == s.place.inode })
+	if listErr == nil && !(hasIt && s.amongOthers) {
+		files, listErr = neighbours(s.path, func(string) bool { return true })
+	}
 	if listErr != nil {
 		return nil, listErr
 	}
@@ -209,6 +244,9 @@ func (s *follower) find() (*input, error) {
 	for _, f := range files {
 		if s.place.offset == 0 || f.info.ModTime().UnixNano() < s.place.listed || !strings.HasPrefix(f.name, stem) {
 			continue // the name only says which to open: what is in it decides
+		}
+		if s.amongOthers && f.name != base && !slices.Contains(originals(f.name), base) {
+			continue
 		}
 		if in, _ := s.openAt(f.path); in != nil { // others may be kept from us
 			return in, nil

@@ -1,0 +1,187 @@
+package cli
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/internal/tier"
+)
+
+// No event of this pipeline ends by time, so a slow machine cuts none.
+const podsPipeline = `
+pipeline: pods
+graph: in -> out
+roles:
+  in:  {tap: {glob: ['pods/*/*.log', 'pods/*[02468]/*'], follow: true, format: cri, multiline: {start: '^(event|last)', wait: 1h}}}
+  out: {sink: {file: out.txt}}
+`
+
+// podLog writes the log of a container. Its writes end anywhere within an event or a line.
+type podLog struct {
+	*hand
+	number, events, rotations int
+	unwritten                 string
+}
+
+func (p *podLog) file() string { return p.path(fmt.Sprintf("pods/%d/0.log", p.number)) }
+
+func (p *podLog) must(err error) {
+	if err != nil {
+		p.t.Fatal(err)
+	}
+}
+
+func podEvent(pod, n int) string { return fmt.Sprintf("event %d %d failed\n\tat a\n\tat b%[2]d", pod, n) }
+
+func (p *podLog) add(lines ...string) {
+	for _, line := range lines {
+		p.unwritten += "2026-03-01T12:00:00Z " + line + "\n"
+	}
+}
+
+// grow adds an event on each stream, with their lines mixed.
+func (p *podLog) grow(dice *rand.Rand) {
+	p.add(fmt.Sprintf("stdout P event %d %d fa", p.number, p.events), fmt.Sprintf("stderr F event %d %d failed", p.number, p.events+1),
+		"stdout F iled", "stdout F \tat a", "stderr F \tat a", fmt.Sprint("stderr F \tat b", p.events+1), fmt.Sprint("stdout F \tat b", p.events))
+	p.events += 2
+	p.write(len(p.unwritten) - dice.IntN(200))
+}
+
+func (p *podLog) write(n int) {
+	p.must(os.MkdirAll(filepath.Dir(p.file()), 0o700))
+	f, err := os.OpenFile(p.file(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	p.must(err)
+	_, err = f.WriteString(p.unwritten[:n])
+	p.must(errors.Join(err, f.Close()))
+	p.unwritten = p.unwritten[n:]
+}
+
+// rotate renames the file at the end of a line, as the kubelet does.
+func (p *podLog) rotate() {
+	p.write(strings.IndexByte(p.unwritten, '\n') + 1)
+	p.rotations++
+	p.must(os.Rename(p.file(), fmt.Sprintf("%s.20260301-%06d", p.file(), p.rotations)))
+	p.write(0)
+}
+
+func (p *podLog) end() {
+	p.add("stdout F last", "stderr F last")
+	p.write(len(p.unwritten))
+}
+
+// podEvents returns how many events of each pod the sink has. They must be whole, single and in order.
+func podEvents(h *hand) map[int]int {
+	text, _ := os.ReadFile(h.path("out.txt")) // It may not be there yet.
+	counts := make(map[int]int)
+	for line := range strings.Lines(string(text)) {
+		var event struct{ Message string }
+		if json.Unmarshal([]byte(line), &event) != nil {
+			break // The sink is writing it.
+		}
+		var pod int
+		if _, _ = fmt.Sscanf(event.Message, "event %d", &pod); event.Message == podEvent(pod, counts[pod]) {
+			counts[pod]++
+		} else if event.Message != "last" {
+			h.giveUp(fmt.Sprintf("%q in place of %q", podEvent(pod, counts[pod]), event.Message))
+		}
+	}
+	return counts
+}
+
+// TestFollowedPodsUnderKills has logs grow, rotate, appear and vanish, while their only node is killed again and again. For every second
+// pod, the rotated files match too.
+func TestFollowedPodsUnderKills(t *testing.T) {
+	tier.In(t, tier.E2E, tier.Soak)
+	files, kills := tier.Size(20, 200), tier.Size(3, 30)
+	h := newHand(t, podsPipeline, "all=in out")
+	node, dice := h.place("all"), rand.New(rand.NewPCG(1, 0))
+	var all, ended []*podLog
+	appear := func() *podLog {
+		p := &podLog{hand: h, number: len(all)}
+		p.grow(dice)
+		all = append(all, p)
+		return p
+	}
+	pods := make([]*podLog, files)
+	for i := range pods {
+		pods[i] = appear()
+	}
+	churn := func(steps int) {
+		for range steps {
+			switch i, lot := dice.IntN(files), dice.IntN(100); {
+			case lot < 2:
+				pods[i].end()
+				ended = append(ended, pods[i])
+				pods[i] = appear()
+			case lot < 7:
+				pods[i].rotate()
+			default:
+				pods[i].grow(dice)
+			}
+			time.Sleep(100 * time.Millisecond / time.Duration(files))
+		}
+	}
+	arrived := func(pods ...*podLog) {
+		h.waitFor("the events of the pods that have ended", func() bool {
+			counts := podEvents(h)
+			return !slices.ContainsFunc(pods, func(p *podLog) bool { return counts[p.number] < p.events })
+		})
+	}
+	for range kills {
+		node.start()
+		brief := appear()
+		brief.end()
+		arrived(brief)
+		counts := podEvents(h)
+		for _, p := range append(ended, brief) {
+			if counts[p.number] == p.events {
+				p.must(os.RemoveAll(filepath.Dir(p.file())))
+			}
+		}
+		churn(files * (5 + dice.IntN(20)))
+		h.kill(node)
+		churn(files * 3)
+	}
+	node.start()
+	for _, p := range pods {
+		p.end()
+	}
+	arrived(all...)
+}
+
+// TestFigureQuietFiles measures what 2,000 followed files cost while nothing is written, and how soon a line arrives then.
+func TestFigureQuietFiles(t *testing.T) {
+	tier.In(t, tier.Figures)
+	h := newHand(t, strings.Replace(followed, "file: app.log", "glob: 'pods/*/*.log'", 1), "all=in out")
+	const files, window = 2000, 30 * time.Second
+	write := func(pod, line int) {
+		p := podLog{hand: h, number: pod, unwritten: fmt.Sprintf("%d of a log\n", line)}
+		p.write(len(p.unwritten))
+	}
+	for i := range files {
+		write(i, i)
+	}
+	h.place("all").start()
+	h.complete(files)
+	time.Sleep(5 * time.Second)
+	before := h.cpuTimes()["all"]
+	time.Sleep(window)
+	tier.AtMost(t, "2,000 quiet files, in % of a core", float64((h.cpuTimes()["all"]-before)*10_000/window)/100, 2)
+	tier.AtMost(t, "2,000 quiet files, in MiB", h.place("all").rss()>>20, 100)
+	var slowest time.Duration
+	for i := range 20 {
+		began := time.Now()
+		write(i*97, files+i)
+		h.complete(files + i + 1)
+		slowest = max(slowest, time.Since(began))
+	}
+	tier.AtMost(t, "a new line in one of them", slowest.Round(time.Millisecond), 300*time.Millisecond)
+}

@@ -1,0 +1,198 @@
+package read
+
+import (
+	"bytes"
+	"compress/flate"
+	"encoding/binary"
+	"io"
+	"maps"
+	"slices"
+
+	"weir/stream"
+)
+
+// This file is pure: it has the stored forms of how far followed files are read.
+
+// fileID tells a file from all others, whatever its name. Inodes are reused, so it also has the birth time, or else the negated device.
+type fileID struct {
+	inode uint64
+	birth int64
+}
+
+// bookmark says how far one file is read.
+type bookmark struct {
+	place
+	birth   int64
+	start   head  // of the file, by which a copy is known that ends before the place
+	retired int64 // when its tail left it, in seconds since 1970; 0: it is being read
+}
+
+func (m *bookmark) id() fileID { return fileID{m.inode, m.birth} }
+
+// append writes a mark, with the other fields in place of its name.
+func (m *bookmark) append(b []byte) []byte {
+	b = m.place.append(b)
+	for _, n := range []int64{m.birth, m.start.end, int64(m.start.sum), m.retired} {
+		b = binary.AppendUvarint(b, uint64(n))
+	}
+	return b
+}
+
+// parseBookmark also reads a plain mark.
+func parseBookmark(entry string) (bookmark, error) {
+	at, err := parseMark(stream.Position(entry))
+	f := fields{rest: []byte(at.name)}
+	at.name = ""
+	m := bookmark{place: at, birth: int64(f.number())}
+	m.start = head{int64(min(f.number(), startBytes)), uint32(f.number())}
+	m.retired = int64(f.number())
+	return m, err
+}
+
+// fields reads uvarints, and texts that follow their lengths. Past the end it returns zeros.
+type fields struct {
+	rest  []byte
+	short bool
+}
+
+func (f *fields) number() uint64 {
+	v, n := binary.Uvarint(f.rest)
+	if n <= 0 {
+		*f = fields{short: true}
+		return 0
+	}
+	f.rest = f.rest[n:]
+	return v
+}
+
+func (f *fields) text() []byte {
+	n := f.number()
+	if n > uint64(len(f.rest)) {
+		*f = fields{short: true}
+		return nil
+	}
+	text := f.rest[:n:n]
+	f.rest = f.rest[n:]
+	return text
+}
+
+func appendField[T string | []byte](b []byte, text T) []byte {
+	return append(binary.AppendUvarint(b, uint64(len(text))), text...)
+}
+
+// pairs is a list of keys and values, each after its length.
+type pairs []byte
+
+func (p *pairs) add(key string, value []byte) { *p = appendField(appendField(*p, key), value) }
+
+// all yields the pairs that are whole.
+func (p pairs) all(yield func(key, value []byte) bool) {
+	for f := (fields{rest: p}); len(f.rest) > 0; {
+		key, value := f.text(), f.text()
+		if f.short || !yield(key, value) {
+			return
+		}
+	}
+}
+
+// serial names a record. It is the end of each position.
+type serial struct {
+	run   uint64 // the random name of its generation; 0: not known
+	count uint64 // of the generation's records, up to this one
+}
+
+const serialBytes = 2 * 8
+
+func (s serial) append(b []byte) []byte {
+	return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, s.run), s.count)
+}
+
+// serialOf reads the end of a position that is known to have a serial.
+func serialOf(at []byte) serial {
+	at = at[len(at)-serialBytes:]
+	return serial{binary.LittleEndian.Uint64(at), binary.LittleEndian.Uint64(at[8:])}
+}
+
+// A ledger begins with one of these bytes.
+const (
+	ledgerBehind = 'b' // A position of one file follows. All before it is acked.
+	ledgerWithin = 'w' // Likewise, but nothing is acked: the position tells in which file the reading began.
+	ledgerGlob   = 'g' // A serial follows, and the deflated entries. A glob's position is such a ledger without entries.
+)
+
+// The key of an entry is the followed path, or one of these.
+const (
+	keyOnly    = ""      // the bookmark of a tap that follows one name
+	keyHorizon = "\x00h" // roll.horizon, as a uvarint
+	keyRetired = "\x00r" // before the fileID of a retired file
+)
+
+// bookBytesMax limits the inflated entries of a ledger: followedMax paths of 4 KiB, and as many retired files.
+const bookBytesMax = 64 << 20
+
+// book has the bookmarks of all files after some record.
+type book struct {
+	serial
+	kind    byte // of its ledger; 0: there was none
+	entries map[string]string
+	partial bool // The ledger was cut short.
+}
+
+// apply moves the book past the next record. An empty value deletes its key.
+func (b *book) apply(changes pairs) {
+	b.count++
+	if b.kind == ledgerWithin {
+		b.kind = ledgerBehind
+	}
+	for key, value := range changes.all {
+		if len(value) == 0 {
+			delete(b.entries, string(key))
+		} else {
+			b.entries[string(key)] = string(value)
+		}
+	}
+}
+
+func (b book) clone() book {
+	b.entries = maps.Clone(b.entries)
+	return b
+}
+
+func (b book) ledger() []byte {
+	if b.kind != ledgerGlob {
+		return b.serial.append(append([]byte{b.kind}, b.entries[keyOnly]...))
+	}
+	var all pairs
+	for _, key := range slices.Sorted(maps.Keys(b.entries)) {
+		all.add(key, []byte(b.entries[key]))
+	}
+	ledger := bytes.NewBuffer(b.serial.append([]byte{ledgerGlob}))
+	w, _ := flate.NewWriter(ledger, flate.BestSpeed) // The level is valid, and a buffer takes all.
+	_, _ = w.Write(all)
+	_ = w.Close()
+	return ledger.Bytes()
+}
+
+// parseBook returns as much of a ledger as it can read. What it lacks is read again.
+func parseBook(ledger []byte) book {
+	b := book{entries: make(map[string]string)}
+	if len(ledger) < 1+serialBytes {
+		return b
+	}
+	switch kind, rest := ledger[0], ledger[1:]; kind {
+	case ledgerGlob:
+		all, err := io.ReadAll(io.LimitReader(flate.NewReader(bytes.NewReader(rest[serialBytes:])), bookBytesMax))
+		b.apply(all)
+		b.kind = kind
+		b.serial = serialOf(rest[:serialBytes])
+		b.partial = err != nil
+	case ledgerBehind, ledgerWithin:
+		b.kind = kind
+		if at, err := parseMark(rest); err != nil || len(at.name) >= serialBytes { // The marks of 0.3.0 have no serial.
+			b.serial = serialOf(rest)
+			rest = rest[:len(rest)-serialBytes]
+		}
+		b.entries[keyOnly] = string(rest)
+	}
+	return b
+}

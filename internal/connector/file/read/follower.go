@@ -1,0 +1,412 @@
+package read
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"os"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"weir/internal/base/aside"
+	"weir/internal/base/glob"
+	"weir/internal/connector/text"
+	"weir/stream"
+)
+
+const (
+	// followEvery is how often we look at the end of a file. A person who watches does not notice the delay.
+	followEvery = 200 * time.Millisecond
+	// followLinger is how long a file is read on when another has its name: programs that are told of
+	// a rotation by a signal write to the old one until they have reopened it.
+	followLinger = 2 * time.Second
+)
+
+// follower is the source of a file that grows.
+type follower struct {
+	path  string
+	log   *slog.Logger
+	began *atomic.Pointer[place] // of the tap
+	idle  *reasons               // of the tap
+
+	amongOthers bool // It is one of a glob, so a file beside it with the same text may well be another log.
+
+	in      *input    // nil: the next is to be opened
+	had     int64     // bytes of it read
+	blank   bool      // all of them were NULs
+	ended   bool      // at the last look there were no more
+	wrote   time.Time // when it was last written, at the last look
+	next    *input    // opened when another file was seen to have its name; nil: none has
+	renamed time.Time // when that was
+	last    *input    // the file before, until the next is read; nil: that is the one at path
+
+	lost    bool   // the file of the place is to be found again
+	begins  bool   // this is the first search, so a missing file is a reset
+	again   bool   // once it is found, the file is read from its start
+	trouble string // the reason to wait that was logged last; "": none since the last read
+
+	place place // after the last record
+	mark  []byte
+}
+
+// Read waits until there is new text. It retries after errors that may pass.
+func (s *follower) Read(ctx context.Context, p []byte) (int, error) {
+	for {
+		n, err := s.look(p)
+		if _, damaged := errors.AsType[*text.DamagedError](err); damaged && s.in != nil {
+			aside.Set(ctx, err)
+			return 0, s.turn()
+		}
+		if err == nil {
+			s.relieve()
+		}
+		switch {
+		case n > 0:
+			return n, nil
+		case errors.Is(err, text.ErrTurn), errors.Is(err, text.ErrAgain), isFinal(err):
+			return 0, err
+		case err != nil:
+			s.complain(err)
+		}
+		if err := text.Rest(ctx, followEvery); err != nil {
+			return 0, err
+		}
+	}
+}
+
+// isFinal reports whether waiting does not help against an error.
+func isFinal(err error) bool {
+	_, config := errors.AsType[*stream.ConfigError](err)
+	return config || errors.Is(err, stream.ErrReset) || stream.ExitCode(err) == 65
+}
+
+// relieve takes back a complaint.
+func (s *follower) relieve() {
+	if s.trouble != "" {
+		s.trouble = ""
+		s.idle.Delete(s.path)
+	}
+}
+
+// complain logs once why the tap waits.
+func (s *follower) complain(err error) {
+	if s.trouble != err.Error() {
+		s.trouble = err.Error()
+		s.idle.Store(s.path, fmt.Sprintf("it cannot read %s: %v", glob.Text(s.path), unwrapPath(err)))
+		s.log.Warn("a file that is followed cannot be read: it is waited for", "file", s.path, "err", err)
+	}
+}
+
+// look reads without waiting. It returns 0 and nil if there is nothing new.
+func (s *follower) look(p []byte) (int, error) {
+	if s.lost {
+		return 0, s.search()
+	}
+	if err := s.check(); err != nil {
+		return 0, err
+	}
+	if s.in == nil {
+		if err := s.open(); err != nil {
+			return 0, err
+		}
+	}
+	for {
+		n, err := s.in.Read(p)
+		s.had += int64(n)
+		if s.blank && n > 0 {
+			if n = s.pass(p[:n]); n == 0 {
+				continue
+			}
+		}
+		switch _, damaged := errors.AsType[*text.DamagedError](err); {
+		case n > 0:
+			return n, nil
+		case damaged:
+			return 0, err
+		case err != nil && err != io.EOF:
+			return 0, s.lose(err)
+		}
+		return 0, s.atEnd()
+	}
+}
+
+// pass skips the NULs at the start of a file, and moves the bytes behind them to the front of p. They are a hole: a program
+// wrote on at its old place after the file was truncated.
+func (s *follower) pass(p []byte) int {
+	text := bytes.TrimLeft(p, "\x00")
+	to := s.had - int64(len(text))
+	s.blank = len(text) == 0
+	if s.blank && s.in.packed == nil && len(s.in.ahead) == 0 {
+		if data, err := s.in.Seek(s.had, unix.SEEK_DATA); err == nil { // else it is read
+			s.had, to = data, data
+		}
+	}
+	from := sumFrom(to, 0)
+	s.place.offset, s.place.sum = to, sum{}
+	s.place.sum.add(make([]byte, to-from), from)
+	return copy(p, text)
+}
+
+// open begins with the next file, if it is there. The one that was opened at the rename is read only where it has no name any
+// more: else it may have been copied and truncated since, and the copy comes first.
+func (s *follower) open() error {
+	in, beside := s.next, s.next == nil
+	var err error
+	if !beside {
+		beside, err = in.isBeside(s.path)
+	}
+	if err == nil && beside {
+		in, _, err = s.openNext(s.last)
+	}
+	if err != nil {
+		return err
+	}
+	if in == s.next {
+		s.next = nil // use closes what is there
+	}
+	s.useFromStart(in)
+	return nil
+}
+
+func (s *follower) useFromStart(in *input) {
+	s.place.offset, s.place.sum = 0, sum{}
+	s.use(in)
+}
+
+// openNext opens the file that comes after last: the first that was written after it and rotated since, or the one at path.
+// One whose name another has got by then is looked for again, at the next look.
+func (s *follower) openNext(last *input) (in *input, rotated bool, err error) {
+	path := s.path
+	var next *neighbour
+	meant, _ := os.Stat(path) // If a rotation comes between this and the opening, the listing may lack the next file.
+	if last != nil {
+		if next, err = s.after(last); err != nil {
+			return nil, false, err
+		}
+		if next != nil {
+			path, meant = next.path, next.info
+		}
+	}
+	info, err := statRegular(path) // opening a named pipe would wait
+	if info != nil && err != nil && last == nil && s.place.before == 0 {
+		return nil, false, &stream.ConfigError{Err: err}
+	}
+	if err != nil {
+		return nil, false, err
+	}
+	if in, err = openInput(nil, path); err != nil {
+		return nil, false, err
+	}
+	if next == nil && in.packed != nil {
+		in.Close()
+		return nil, false, &stream.ConfigError{Err: fmt.Errorf("%s is compressed, so it cannot be followed: leave follow out", path)}
+	}
+	if last != nil && !os.SameFile(in.info, meant) {
+		in.Close()
+		return nil, false, errors.New("a rotated file was renamed as it was opened")
+	}
+	return in, next != nil, nil
+}
+
+// statRegular is os.Stat, with an error too for what is no regular file.
+func statRegular(path string) (os.FileInfo, error) {
+	info, err := os.Stat(path)
+	if err == nil && !info.Mode().IsRegular() {
+		err = fmt.Errorf("%s is no regular file: only those can be followed", path)
+	}
+	return info, err
+}
+
+// use makes in, which stands at the place's offset, the file that is read.
+func (s *follower) use(in *input) {
+	_ = s.Close()
+	s.idle.Delete(s.path)
+	s.trouble = ""
+	s.in = in
+	s.had = s.place.offset
+	s.ended = false
+	s.lost = false
+	s.begins = false
+	s.blank = s.had == 0
+	if s.place.before == 0 {
+		s.place.head = in.begin(0)
+	}
+	s.place.inode, s.place.listed = inodeOf(in.info), in.info.ModTime().UnixNano()
+	if s.place.before == 0 {
+		s.began.Store(&place{inode: s.place.inode, listed: s.place.listed})
+	}
+}
+
+// atEnd decides what follows the present end of the file: more of it (nil), or what the error says.
+func (s *follower) atEnd() error {
+	if s.in.packed != nil {
+		return s.turn()
+	}
+	info, err := s.in.Stat()
+	if err != nil {
+		return s.lose(err)
+	}
+	s.ended = true
+	if info.Size() < s.had {
+		return s.truncated()
+	}
+	now, err := statRegular(s.path)
+	switch {
+	case err == nil && os.SameFile(now, info):
+		if s.next != nil { // it has its name again
+			s.next.Close()
+			s.next = nil
+		}
+	case s.next != nil: // whatever has the name by now
+		if time.Since(s.renamed) >= followLinger {
+			return s.turn()
+		}
+	case errors.Is(err, fs.ErrNotExist): // it was renamed, and nothing has the name yet
+	case err != nil:
+		return err
+	default:
+		return s.rotated(info)
+	}
+	return nil
+}
+
+// rotated opens the next file as soon as another has the name, since that may be removed while this one is read on.
+func (s *follower) rotated(info os.FileInfo) error {
+	next, rotated, err := s.openNext(s.in)
+	if err != nil {
+		return err
+	}
+	s.next, s.renamed = next, time.Now()
+	if rotated {
+		if time.Since(info.ModTime()) >= followLinger {
+			return s.turn() // the next was rotated too, and nobody has written here since
+		}
+		s.renamed = s.renamed.Add(-followLinger) // the next look is the last
+	}
+	return nil
+}
+
+// check looks, before more is read of a file that was written meanwhile, whether it has what was read of
+// it: it may have been truncated and have grown again, within one tick of the clock that dates it.
+func (s *follower) check() error {
+	if !s.ended || s.in == nil || s.place.offset == 0 {
+		return nil
+	}
+	s.ended = false
+	info, err := s.in.Stat()
+	if err != nil {
+		return s.lose(err)
+	}
+	if info.Size() == s.had && info.ModTime().Equal(s.wrote) {
+		return nil
+	}
+	s.wrote = info.ModTime()
+	if err := s.in.resume(s.place, 0); errors.Is(err, stream.ErrReset) {
+		return s.truncated()
+	} else if err != nil {
+		return s.lose(err)
+	}
+	if _, err = s.in.Seek(s.had, io.SeekStart); err != nil {
+		return s.lose(err)
+	}
+	return nil
+}
+
+// turn ends the file; the next one follows.
+func (s *follower) turn() error {
+	s.last, s.in = s.in, nil
+	return text.ErrTurn
+}
+
+// lose closes a file that cannot be read any more, and has it searched again: another handle may work.
+func (s *follower) lose(err error) error {
+	_ = s.Close()
+	s.lost = true
+	return err
+}
+
+// truncated continues in the copy that was made of the file before, where there is one.
+func (s *follower) truncated() error {
+	if s.place.offset == 0 {
+		return s.gone()
+	}
+	_ = s.lose(nil)
+	return s.search()
+}
+
+// search continues where the file of the place is by now. An error that is not of this package means that nobody can tell yet.
+func (s *follower) search() error {
+	in, err := s.locate()
+	switch {
+	case err != nil:
+		return err
+	case in != nil:
+		s.use(in)
+		if s.again {
+			err = s.rewind()
+		}
+		return cmp.Or(err, text.ErrAgain)
+	case s.begins:
+		return text.Reset("no file beside %s is the one of which %d bytes were read before", s.path, s.place.offset)
+	}
+	return s.gone()
+}
+
+// gone gives up the lost file, and continues with the one that has its name now.
+func (s *follower) gone() error {
+	s.log.Warn("a file that is followed was truncated or removed, and no copy is beside it: what was written since the last look is lost",
+		"file", s.path, "read", s.had)
+	_ = s.Close()
+	s.lost, s.again = false, false
+	return text.ErrTurn
+}
+
+func (s *follower) Take(p []byte) stream.Position {
+	s.place.add(p)
+	s.mark = s.place.append(s.mark[:0])
+	return s.mark
+}
+
+// Endless implements text.Endless.
+func (s *follower) Endless() bool { return true }
+
+func (s *follower) At() (string, int64) { return s.path, s.place.offset }
+
+func (s *follower) Close() error {
+	for _, in := range []*input{s.in, s.next, s.last} {
+		if in != nil {
+			in.Close()
+		}
+	}
+	s.in = nil
+	s.next = nil
+	s.last = nil
+	return nil
+}
+
+// rewind goes back to the start of the file, which the first record is in.
+func (s *follower) rewind() error {
+	in := s.in
+	var err error
+	if in.packed != nil {
+		in, err = openInput(nil, in.Name())
+	} else if _, err = in.Seek(0, io.SeekStart); err == nil {
+		s.in = nil // use closes what is there
+	}
+	if err != nil {
+		return s.lose(err)
+	}
+	s.place.before = 0
+	s.place.offset = 0
+	s.place.sum = sum{}
+	s.again = false
+	s.use(in)
+	return nil
+}

@@ -1,0 +1,245 @@
+package read
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"weir/internal/base/platform"
+	"weir/internal/connector/text"
+	"weir/stream"
+)
+
+// A pattern may also match the names that a rotation gives. So one tail at a time holds a file. When it leaves, the file is retired with
+// its bookmark, at which the tail of its new name continues.
+
+const (
+	// retiredFor is how long the bookmark of a retired file is kept, at least.
+	retiredFor = time.Minute
+	// kinWait is the longest that a file waits for the tail of a log whose rotation it may be.
+	kinWait = 10 * time.Second
+	// copyRate is the speed of a slow copy, in bytes a second.
+	copyRate = 5 << 20
+)
+
+func idOf(in *input) fileID {
+	id := fileID{inodeOf(in.info), platform.Birth(fmt.Sprint("/dev/fd/", in.Opened.(*os.File).Fd()))} // Its name may be another file's by now.
+	if id.birth == 0 {
+		id.birth = -int64(in.info.Sys().(*syscall.Stat_t).Dev)
+	}
+	return id
+}
+
+func (id fileID) key() string { return fmt.Sprintf("%s%x.%x", keyRetired, id.inode, id.birth) }
+
+// hasName reports whether the file is still in some directory.
+func (in *input) hasName() bool {
+	info, err := in.Stat()
+	return err == nil && info.Sys().(*syscall.Stat_t).Nlink > 0
+}
+
+// textAt returns up to n bytes of a file that is not compressed.
+func (in *input) textAt(offset, n int64) []byte {
+	text := make([]byte, n)
+	has, _ := in.ReadAt(text, offset) // Reading the file reports an error.
+	return text[:has]
+}
+
+// settled returns the file that has the tail's name, and reports whether the tail reads it.
+func (t *tail) settled() (os.FileInfo, bool) {
+	now, err := os.Stat(t.path)
+	switch {
+	case err != nil || now.Size() < t.had:
+		return nil, false
+	case t.in == nil:
+		return now, t.lost && !t.awake && os.SameFile(now, t.seen) // It has closed its file to sleep.
+	}
+	return now, os.SameFile(now, t.in.info)
+}
+
+// admit gives a tail the file that it has just opened, and moves the file and from past what other tails have read. If the file is
+// another's, it ends the tail. It returns errYield while that may turn out so.
+func (l *roll) admit(t *tail, from *bookmark) error {
+	id := from.id()
+	if holder := l.held[id]; holder != nil && holder != t {
+		t.over = true
+		return text.ErrTurn
+	}
+	if was, retired := l.retired[id]; retired {
+		switch err := t.in.resume(was.place, 0); {
+		case err == nil:
+			from.moveTo(was)
+			l.unretire(id)
+			l.held[id] = t
+			return nil
+		case !errors.Is(err, stream.ErrReset):
+			return err
+		}
+	}
+	if t.in.packed == nil {
+		kin := l.kin(t.path)
+		if t.awaits(kin) {
+			return errYield
+		}
+		if len(kin) > 0 && l.isShortCopy(t.in) {
+			from.moveTo(t.in.end())
+		}
+		if _, err := t.in.Seek(from.offset, io.SeekStart); err != nil {
+			return err
+		}
+	}
+	t.delayed = time.Time{}
+	l.held[id] = t
+	return nil
+}
+
+func (m *bookmark) moveTo(other bookmark) {
+	m.offset = other.offset
+	m.sum = other.sum
+	m.start = other.start
+}
+
+// kin returns the tails of the logs of which a rotation may have made path.
+func (l *roll) kin(path string) (kin []*tail) {
+	for _, original := range originals(path) {
+		if t := l.byPath[original]; t != nil {
+			kin = append(kin, t)
+		}
+	}
+	return kin
+}
+
+// originals returns path without each part of its name that begins with a dot, a dash or an underscore.
+func originals(path string) (paths []string) {
+	var bounds []int
+	for i := len(path) - len(filepath.Base(path)); i <= len(path); i++ {
+		if i == len(path) || strings.IndexByte("-._", path[i]) >= 0 {
+			bounds = append(bounds, i)
+		}
+	}
+	for i, from := range bounds {
+		for _, to := range bounds[i+1:] {
+			paths = append(paths, path[:from]+path[to:])
+		}
+	}
+	return paths
+}
+
+// awaits reports whether one of the other tails may yet come to the file that t has opened. Only time tells a copy whose original is about
+// to be truncated from a file with the same text.
+func (t *tail) awaits(kin []*tail) bool {
+	if t.delayed.IsZero() {
+		t.delayed = time.Now()
+	}
+	waited := time.Since(t.delayed)
+	copying := followLinger + time.Duration(t.in.size/copyRate)*time.Second
+	return slices.ContainsFunc(kin, func(other *tail) bool {
+		if t.in.begins(other.path) {
+			return waited < copying
+		}
+		_, settled := other.settled()
+		return !(settled && hasText(other.path, other.place.offset, other.place.sum)) && waited < copying+kinWait
+	})
+}
+
+// begins reports whether the file at path seems to begin with all the text of in.
+func (in *input) begins(path string) bool { return hasText(path, in.size, in.sumAt(in.size)) }
+
+// hasText reports whether the file at path has text with that sum before an offset.
+func hasText(path string, offset int64, s sum) bool {
+	in, err := openPlain(path)
+	if err != nil {
+		return false
+	}
+	defer in.Close()
+	return in.size >= offset && in.sumAt(offset) == s
+}
+
+// isShortCopy reports whether in is a copy of a retired file, and ends before what was read of that.
+func (l *roll) isShortCopy(in *input) bool {
+	start := in.textAt(0, startBytes)
+	for _, was := range l.retired {
+		if in.size < was.offset && was.start.end > 0 && startOf(start[:min(len(start), int(was.start.end))]) == was.start {
+			return true
+		}
+	}
+	return false
+}
+
+// earliest opens the oldest file that has had a name and was rotated before any tail saw it, or returns nil. It knows such a file by a
+// number or a date after the name.
+func (l *roll) earliest(path string) *input {
+	base, names := filepath.Base(path), l.names.in(filepath.Dir(path))
+	if i, _ := slices.BinarySearch(names, base+"\x00"); i == len(names) || !strings.HasPrefix(names[i], base) {
+		return nil
+	}
+	files, _ := relatives(path)
+	files = slices.DeleteFunc(files, func(f neighbour) bool {
+		return f.info.ModTime().UnixNano() <= l.horizon || !namedAlike(base, base+".1", f.name)
+	})
+	inRotation(base, files)
+	for _, f := range files {
+		in, err := openPlain(f.path)
+		if err != nil {
+			continue
+		}
+		id := idOf(in)
+		if l.held[id] == nil && l.retired[id].offset < in.size && !in.begins(path) && !l.isShortCopy(in) {
+			return in
+		}
+		in.Close()
+	}
+	return nil
+}
+
+// dirNames has the names in the directory that was listed last, so that its thousand new files need one listing.
+type dirNames struct {
+	info   os.FileInfo
+	sorted []string
+}
+
+func (d *dirNames) in(dir string) []string {
+	info, _ := os.Stat(dir) // Opening the file reports an error.
+	if !os.SameFile(info, d.info) || !info.ModTime().Equal(d.info.ModTime()) {
+		*d = dirNames{info: info}
+		entries, _ := os.ReadDir(dir)
+		for _, e := range entries {
+			d.sorted = append(d.sorted, e.Name())
+		}
+	}
+	return d.sorted
+}
+
+func (l *roll) retire(m bookmark) {
+	m.retired = time.Now().Unix()
+	l.retired[m.id()] = m
+	l.tails.changes.add(m.id().key(), m.append(nil))
+	l.stale = true
+}
+
+func (l *roll) unretire(id fileID) {
+	delete(l.retired, id)
+	l.tails.changes.add(id.key(), nil)
+}
+
+// expire forgets the files that were retired long before a listing whose tails have all had a turn.
+func (l *roll) expire(listed time.Time) {
+	for id, was := range l.retired {
+		if retired := time.Unix(was.retired+1, 0); listed.Sub(retired) > retiredFor {
+			l.unretire(id)
+			l.raiseHorizon(retired.UnixNano())
+		}
+	}
+}
+
+func (l *roll) raiseHorizon(to int64) {
+	l.horizon = max(l.horizon, to)
+	l.tails.changes.add(keyHorizon, binary.AppendUvarint(nil, uint64(l.horizon)))
+}
