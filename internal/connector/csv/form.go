@@ -91,7 +91,7 @@ var notCSV = []struct {
 	{regexp.MustCompile(`^(504b0304|d0cf11e0)`), "a workbook or a ZIP archive, not CSV: save the sheet as CSV, or unpack the archive"},
 	{regexp.MustCompile(`^(1f8b|28b52ffd)`), "compressed data, not CSV: decompress it first"},
 	{regexp.MustCompile(`^(fffe0000|0000feff)`), "UTF-32: convert it first, as with iconv -f UTF-32 -t UTF-8"},
-	{regexp.MustCompile(`^5041523115`), "Parquet, not CSV: export it as CSV"},
+	{regexp.MustCompile(`^5041523115`), "Parquet, not CSV: read it by a tap of files, without csv"},
 }
 
 var (

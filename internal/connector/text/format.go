@@ -32,6 +32,7 @@ var formats = []format{
 	{"lzip", []string{"LZIP\x01"}, "lzip -dc", false},
 	{"7z", []string{"\x37z\xbc\xaf\x27\x1c"}, "7z x -so", false},
 	{"compress", []string{"\x1f\x9d\x90"}, "gzip -dc", false},
+	parquetFormat,
 }
 
 // formatOf returns the format of data that begins with head; nil: it is none of them.
@@ -82,6 +83,9 @@ func refuseBinary(name string, head []byte, raw bool) error {
 		return &EncodingError{name}
 	}
 	if format := formatOf(head); format != nil && !raw {
+		if format.name == parquetFormat.name {
+			return parquetInStream(name)
+		}
 		return shapeError{fmt.Errorf("%s has %s data, not lines: decompress it first, as with %s", name, format.name, format.tool)}
 	}
 	return nil
@@ -94,6 +98,9 @@ type FormatError struct {
 }
 
 func (e *FormatError) Error() string {
+	if e.name == parquetFormat.name {
+		return parquetInStream(e.file).Error()
+	}
 	text := fmt.Sprintf("%s has %s data, and weir decompresses only gzip and zstd: read it by tap: {sh: '%s PATH'}, or set records: file",
 		e.file, e.name, e.tool)
 	if e.name == "zip" {

@@ -50,6 +50,8 @@ type Config struct {
 	JSONPath string
 	// Events makes a line of JSON of each event of a log; nil: lines stay as they are.
 	Events *Events
+	// Columns says that the input is Parquet, and names the columns that are read; nil: all.
+	Columns []string
 	// Raw has File cut compressed data and archives at their newlines, where it would refuse them. It does not go with Shared.
 	Raw bool
 	// SkipBlank passes over records that have only blank lines. They keep their numbers, so the others keep their IDs.
@@ -68,6 +70,8 @@ type Config struct {
 	BlockMax int
 	// Spread, with Block, makes blocks smaller where the workers of a cluster need that; nil: nothing does.
 	Spread *Spread
+
+	groups [2]int64 // see WithGroups
 }
 
 // Validate returns the first error, with the field's name.

@@ -82,13 +82,15 @@ func NewUnpacker(f Opened) *Unpacker {
 	return newUnpacker(f, f.Name(), kind)
 }
 
-// Decoded returns the Unpacker of a file of which another package makes lines. free releases these.
-func Decoded(f Opened, lines io.Reader, free func()) *Unpacker {
+// Decoded returns the Unpacker of a file of which another package makes lines.
+func Decoded(f Opened, lines io.Reader) *Unpacker {
 	u := newUnpacker(f, f.Name(), "")
 	u.lines = lines
-	u.Free = free
 	return u
 }
+
+// Lines returns what converts the file, or nil.
+func (u *Unpacker) Lines() io.Reader { return u.lines }
 
 func newUnpacker(f io.Reader, name, kind string) *Unpacker {
 	u := &Unpacker{file: f, name: name, kind: kind, Free: func() {}}

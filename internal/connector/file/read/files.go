@@ -18,6 +18,7 @@ import (
 	"strings"
 
 	"weir/internal/base/glob"
+	"weir/internal/connector/parquet"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -419,6 +420,10 @@ func (s *files) Take(p []byte) stream.Position {
 		mark.name += "\x00" // behind it, whatever becomes of it
 		mark.offset = 0
 		mark.sum = sum{}
+	}
+	mark.group = parquet.Start{}
+	if s.taken == s.index {
+		mark.group = s.in.groupOf(mark.offset)
 	}
 	if s.view != nil {
 		mark.digests = s.pass.digestsAt(mark.name)

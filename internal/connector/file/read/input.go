@@ -35,6 +35,12 @@ func openInput(v *view, path string) (*input, error) { return refuseUTF16(openAn
 // openFor opens the text that a tap with these settings cuts, and that its offsets count.
 func openFor(c text.Config, v *view, path string) (*input, error) {
 	in, err := openFile(v, path, c)
+	if err == nil && (in.info.Size() > 0 || !in.regular) {
+		if err := text.CheckParquet(c, in.Name(), in.rows() != nil); err != nil {
+			in.Close()
+			return nil, err
+		}
+	}
 	switch {
 	case c.CSV, c.Files: // It may be in UTF-16.
 		return refuseFormat(in, err)
@@ -64,7 +70,7 @@ func refuseFormat(in *input, err error) (*input, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := text.RefuseFormat(in.Opened); err != nil {
+	if err := text.RefuseFormat(in.Opened); err != nil && in.rows() == nil {
 		in.Close()
 		return nil, err
 	}
@@ -76,10 +82,13 @@ func unpackerOf(f text.Opened, c text.Config) *text.Unpacker {
 	if c.Raw && text.Packing(f.Name()) == "" {
 		return nil
 	}
+	if rows := rowsOf(f, c); rows != nil {
+		return text.Decoded(f, rows)
+	}
 	return text.WithDocuments(f, text.NewUnpacker(f), c)
 }
 
-// mayBePacked reports whether the name or the bytes of a file say that it is compressed or converted.
+// mayBePacked reports whether the name or the bytes of a file say that it is compressed or converted, and so has no ranges.
 func mayBePacked(path string, c text.Config) bool {
 	if text.Packing(path) != "" {
 		return true
@@ -92,7 +101,7 @@ func mayBePacked(path string, c text.Config) bool {
 		return false // Reading the file reports it.
 	}
 	defer in.Close()
-	return in.packed != nil
+	return in.packed != nil && in.rows() == nil
 }
 
 // openFile opens the file at path for reading from its start.
@@ -161,7 +170,7 @@ func (in *input) resume(at place, first int64) error {
 	var has int64
 	var err error
 	if in.packed != nil {
-		has, err = io.CopyN(io.Discard, in.packed, from)
+		has, err = in.discard(from, at.group)
 	} else {
 		has, err = in.Seek(from, io.SeekStart)
 	}

@@ -104,7 +104,11 @@ func (u *unpacked) note(path string, in *input, text int64) {
 	if _, known := u.files[path]; u.files == nil || !known && len(u.files) == unpackedMax {
 		u.files = make(map[string]ratio)
 	}
-	u.files[path] = ratio{text + int64(len(in.ahead)), in.packed.Taken()}
+	r := ratio{text + int64(len(in.ahead)), in.packed.Taken()}
+	if rows := in.rows(); rows != nil {
+		r.packed = rows.Taken()
+	}
+	u.files[path] = r
 }
 
 // after returns how many bytes of a file come after an offset in its text. Of a compressed file that is an estimate.
@@ -141,9 +145,15 @@ func (t rangesBeyond) Lag(_ context.Context, partition string, acked stream.Posi
 	if s.end >= 0 {
 		end = min(end, s.end)
 	}
-	if from, err := parseMark(acked); err == nil {
+	from, err := parseMark(acked)
+	switch e, rows := read.files[f.key], IsParquet(t.path); {
+	case rows && e.id == f.id:
+		at = end
+	case rows:
+		at = end - t.unpacked.after(found{path: partition, size: end - s.first}, from.offset)
+	case err == nil:
 		at = from.offset
-	} else if e := read.files[f.key]; e.size <= f.size {
+	case e.size <= f.size:
 		at = max(at, e.size)
 	}
 	lag := stream.Lag{Unit: stream.LagBytes, Behind: max(end-at, 0), Total: max(end-s.first, 0)}

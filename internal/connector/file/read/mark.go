@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/crc32"
 
+	"weir/internal/connector/parquet"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -22,8 +23,9 @@ type place struct {
 	inode  uint64 // of a file that is followed
 	name   string // of one of several files
 
-	digests digests    // of a pass over objects
-	ahead   text.Ahead // of a log of events
+	digests digests       // of a pass over objects
+	ahead   text.Ahead    // of a log of events
+	group   parquet.Start // where the decoding of Parquet can resume
 }
 
 // add moves the place past b, the next bytes of its file.
@@ -45,8 +47,15 @@ const markDigests = 4
 // markAhead and two uint32 come before all that, where events overlap.
 const markAhead = 5
 
+// markGroup and two uint64 come first in a mark behind the first row group of Parquet.
+const markGroup = 'P'
+
 // append writes the place as a mark behind b.
 func (p *place) append(b []byte) []byte {
+	if p.group != (parquet.Start{}) {
+		b = binary.LittleEndian.AppendUint64(append(b, markGroup), uint64(p.group.Row))
+		b = binary.LittleEndian.AppendUint64(b, uint64(p.group.Offset))
+	}
 	if p.ahead != (text.Ahead{}) {
 		b = appendAhead(append(b, markAhead), p.ahead)
 	}
@@ -70,6 +79,11 @@ func (p *place) append(b []byte) []byte {
 // parseMark reads what place.append wrote.
 func parseMark(m stream.Position) (place, error) {
 	const fixed = 1 + 4*4
+	var group parquet.Start
+	if len(m) > 1+2*8 && m[0] == markGroup {
+		group = parquet.Start{Row: int64(binary.LittleEndian.Uint64(m[1:])), Offset: int64(binary.LittleEndian.Uint64(m[9:]))}
+		m = m[17:]
+	}
 	var ahead text.Ahead
 	if len(m) > 1+2*4 && m[0] == markAhead {
 		ahead = parseAhead(m[1:])
@@ -88,6 +102,7 @@ func parseMark(m stream.Position) (place, error) {
 		head: head{sum: binary.LittleEndian.Uint32(m[13:])},
 
 		digests: d,
+		group:   group,
 		ahead:   ahead,
 	}
 	rest := []byte(m[fixed:])

@@ -54,6 +54,9 @@ func (s *files) Line(ctx context.Context, offset int64) int64 {
 func (s *ranged) File(int) (string, bool) { return s.in.Name(), s.first == 0 }
 
 func (s *ranged) Line(ctx context.Context, offset int64) int64 {
+	if s.in.rows() != nil {
+		return lineIn(ctx, s.cfg, nil, s.in.Name(), offset)
+	}
 	return lineAt(ctx, nil, s.in.Name(), s.in.info, offset)
 }
 

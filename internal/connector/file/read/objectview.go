@@ -127,6 +127,8 @@ func (v *view) load(ctx context.Context, p *part) (*objectFile, error) {
 	whole.end = p.Size
 	_ = whole.Close() // A read opens it again.
 	switch {
+	case text.IsParquet(whole):
+		return &objectFile{view: v, part: p, start: p.first, groups: true, short: true}, nil
 	case text.PackingOf(whole, p.Path) == "" && text.WithDocuments(whole, nil, v.cfg) == nil && text.RefuseFormat(whole) == nil:
 		return v.loadHead(ctx, p, headBytes)
 	case p.first == 0:
@@ -206,6 +208,7 @@ type objectFile struct {
 	short  bool   // The object ends with the head.
 	offset int64  // of the next Read, from start
 	ended  bool   // the last line of the range was read
+	groups bool   // It is a range of Parquet, which only rowsOf reads.
 
 	body Download // nil: there is none
 	at   int64    // where in the object body is

@@ -56,7 +56,7 @@ func (s *files) unread(enough int64) (size int64) {
 }
 
 // Size returns the bytes of the files that patterns match, or, without patterns, of the file at path. It returns 0 if that is not known,
-// as for compressed files.
+// as for compressed files. Only the first file is opened to see whether they are Parquet.
 func Size(path string, patterns []string) (sum int64) {
 	paths := []string{path}
 	if len(patterns) > 0 {
@@ -71,7 +71,7 @@ func Size(path string, patterns []string) (sum int64) {
 		if err == nil && info.IsDir() {
 			continue
 		}
-		if err != nil || !info.Mode().IsRegular() || text.Packing(path) != "" {
+		if err != nil || !info.Mode().IsRegular() || text.Packing(path) != "" || path == paths[0] && IsParquet(path) {
 			return 0
 		}
 		sum += info.Size()

@@ -32,6 +32,8 @@ type rangesTap struct {
 	path string
 	each int64 // bytes of a range, at least
 	tally
+
+	unpacked unpacked // by partition, of Parquet
 }
 
 // span is a range of a file: the lines that begin at first or behind it, and before end.
@@ -121,6 +123,8 @@ func (t *rangesTap) Open(_ context.Context, partition string, at stream.Position
 // ranged is the source of a range.
 type ranged struct {
 	span
+	cfg   text.Config      // selects the row groups of Parquet
+	note  func(text int64) // tells the tap how much was read
 	in    *input
 	start int64 // of its first line
 	had   int64 // where in the file reading is
@@ -135,7 +139,7 @@ type ranged struct {
 
 // begin goes to the place, or to the range's first line.
 func (s *ranged) begin(fresh bool) (err error) {
-	if s.in.packed != nil {
+	if s.in.packed != nil && s.in.rows() == nil {
 		return fmt.Errorf("%s has become a file that cannot be split, such as a compressed one, since its tap started: start the node again", s.in.Name())
 	}
 	start := s.start
@@ -189,6 +193,7 @@ func (s *ranged) Read(_ context.Context, p []byte) (int, error) {
 		}
 	}
 	s.had += int64(n)
+	s.note(s.had)
 	if n > 0 {
 		return n, nil // the next read repeats an error or EOF
 	}
@@ -197,6 +202,7 @@ func (s *ranged) Read(_ context.Context, p []byte) (int, error) {
 
 func (s *ranged) Take(p []byte) stream.Position {
 	s.place.add(p)
+	s.place.group = s.in.groupOf(s.place.offset)
 	if s.passes {
 		s.all = crc32.Update(s.all, castagnoli(), p)
 		s.place.inode = progress{all: s.all}.pack()

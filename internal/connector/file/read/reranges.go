@@ -40,7 +40,7 @@ func (t *rangesTap) Ledger(ctx context.Context, partition string, encoded []byte
 		return nil, err
 	}
 	defer src.Close()
-	e, err := entryAt(ctx, t.cfg, f, src.start, from)
+	e, err := entryAt(ctx, src.cfg, f, src.start, from)
 	if src.end >= 0 && e.size >= src.end && e.sum != 0 && from.progress().left < 0 {
 		e.id = f.id // what follows is of the next range
 	}
@@ -53,11 +53,16 @@ func (t *rangesTap) source(partition string) (src *ranged, f found, err error) {
 	if !ok {
 		return nil, f, fmt.Errorf("open tap %s: it has no partition %s", t.path, partition)
 	}
-	f, _, _ = stat(t.path) // openInput says what is wrong
-	src = &ranged{span: s}
-	src.in, err = openInput(nil, t.path)
+	f, _, _ = stat(t.path) // openFor says what is wrong
+	src = &ranged{span: s, cfg: text.WithGroups(t.cfg, s.first, s.end)}
+	src.note = func(text int64) { t.unpacked.note(partition, src.in, text) }
+	src.in, err = openFor(src.cfg, nil, t.path)
 	if err != nil {
 		return nil, f, err
+	}
+	if src.in.rows() != nil {
+		src.end = -1 // The text has only the rows of the range.
+		return src, f, nil
 	}
 	src.start, err = src.firstLine()
 	if err != nil {
@@ -135,7 +140,7 @@ func (t rangesBeyond) skip(ctx context.Context, src *ranged, f found, l ledger, 
 		if was.left >= 0 && f.changed <= src.place.listed {
 			return resumed, nil
 		}
-		had, err := readPrefix(ctx, t.cfg, nil, t.path, src.start, src.place.offset)
+		had, err := readPrefix(ctx, src.cfg, nil, t.path, src.start, src.place.offset)
 		src.all = had.end.all
 		if err == nil && (had.behind().offset != src.place.offset || was.left >= 0 && was.all != src.all) {
 			err = src.in.another(src.place)
@@ -146,7 +151,7 @@ func (t rangesBeyond) skip(ctx context.Context, src *ranged, f found, l ledger, 
 	if !known {
 		return func(in *stream.Input) { in.New++ }, nil
 	}
-	had, err := readPrefix(ctx, t.cfg, nil, t.path, src.start, e.size)
+	had, err := readPrefix(ctx, src.cfg, nil, t.path, src.start, e.size)
 	if err != nil || !had.is(e) {
 		text.Logger(t.cfg).Warn("a file has another content than the one that was read: it is read from its start", "file", t.path, "from", src.first)
 		return func(in *stream.Input) { in.Replaced++ }, err

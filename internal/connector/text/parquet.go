@@ -1,0 +1,45 @@
+package text
+
+import (
+	"fmt"
+	"io"
+)
+
+// Package parquet reads the rows. This file has what all taps must know of the format.
+
+// parquetFormat begins with the header of a page or with the footer, which both have an integer first, or with padding or the length
+// of an encrypted part.
+var parquetFormat = format{name: "Parquet", magic: []string{"PAR1\x15", "PAR1\x00", "PARE\x15", "PARE??\x00\x00"}}
+
+// IsParquet reports whether a file begins as Parquet does, or was cut short after the magic.
+func IsParquet(f io.ReaderAt) bool {
+	var head [formatBytes]byte
+	n, _ := f.ReadAt(head[:], 0) // The next read repeats an error.
+	format := formatOf(head[:n])
+	return format != nil && format.name == parquetFormat.name || string(head[:n]) == "PAR1"
+}
+
+// parquetInStream is the error of Parquet that comes where nobody can seek.
+func parquetInStream(name string) error {
+	return shapeError{fmt.Errorf("%s has Parquet data, which is read from its end: give it as a plain file to a tap of file, glob or s3", name)}
+}
+
+// CheckParquet returns an error if a file is Parquet and the settings are for text, or the other way round.
+func CheckParquet(c Config, name string, is bool) error {
+	switch {
+	case is && (c.CSV || c.Events != nil || c.JSONPath != ""):
+		return shapeError{fmt.Errorf("%s is Parquet, whose rows become JSON by themselves: leave csv, json, format and multiline out", name)}
+	case !is && len(c.Columns) > 0:
+		return shapeError{fmt.Errorf("%s is no Parquet file, and its tap has columns: choose the fields with jq instead", name)}
+	}
+	return nil
+}
+
+// WithGroups returns the settings for the row groups that begin in a range of a file's bytes.
+func WithGroups(c Config, first, end int64) Config {
+	c.groups = [2]int64{first, end}
+	return c
+}
+
+// Groups returns the range of WithGroups, or zeros.
+func Groups(c Config) (first, end int64) { return c.groups[0], c.groups[1] }
