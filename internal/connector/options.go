@@ -18,16 +18,18 @@ type TapOptions struct {
 	Dialect            *csv.Dialect // nil: CSV has no settings
 	Events             *text.Events // nil: there is neither format nor multiline
 	JSON               string       // the path of the key json
+	Columns            []string     // of Parquet; nil: all
 }
 
 // Keys declares the options.
 func (o *TapOptions) Keys() keys.Set {
 	return keys.Set{
-		"follow": keys.Flag.Into(&o.Follow, "Reads the lines of each file as they are written, through rotation."),
-		"from":   keys.Is("end", "start", "end").Into(&o.FromEnd, "With follow, end skips the lines that are there at the first start (default: start)."),
-		"watch":  keys.Flag.Into(&o.Watch, "Keeps running, and reads each new file of the glob or the directory, or each new object."),
-		"csv":    csv.DialectType.Into(&o.Dialect, "Reads rows of CSV as JSON objects.").Then(func() { o.CSV = true }),
-		"json":   text.PathType.Into(&o.JSON, "Reads JSON in any form, and makes a line of each value at this path, as in '.Records[]'."),
+		"follow":  keys.Flag.Into(&o.Follow, "Reads the lines of each file as they are written, through rotation."),
+		"from":    keys.Is("end", "start", "end").Into(&o.FromEnd, "With follow, end skips the lines that are there at the first start (default: start)."),
+		"watch":   keys.Flag.Into(&o.Watch, "Keeps running, and reads each new file of the glob or the directory, or each new object."),
+		"csv":     csv.DialectType.Into(&o.Dialect, "Reads rows of CSV as JSON objects.").Then(func() { o.CSV = true }),
+		"json":    text.PathType.Into(&o.JSON, "Reads JSON in any form, and makes a line of each value at this path, as in '.Records[]'."),
+		"columns": keys.Names.Into(&o.Columns, "Reads only these columns of Parquet, in this order."),
 	}.With(text.EventKeys(&o.Events))
 }
 
@@ -36,12 +38,16 @@ func TextOptions(own ...string) []string { return append(own, "csv", "json", "fo
 
 // CheckText refuses two ways to read one text. n is the mapping of the tap.
 func (o *TapOptions) CheckText(d *keys.Decoder, n keys.Node) error {
-	if o.Events == nil && o.JSON == "" {
+	if o.Events == nil && o.JSON == "" && o.Columns == nil {
 		return nil
 	}
 	seen := keys.Of(n)
 	ways := slices.DeleteFunc(TextOptions(), func(key string) bool { return seen[key] == nil })
 	switch {
+	case o.Columns != nil && len(ways) > 0:
+		return d.Fail(seen["columns"], "tap has columns, which is for Parquet, and %s, which is for text: leave one out", ways[0])
+	case o.Columns != nil && o.Follow:
+		return d.Fail(seen["columns"], "tap has columns and follow, but a Parquet file does not grow: read new files by glob and watch")
 	case len(ways) > 1 && ways[0] != "format":
 		return d.Fail(seen[ways[1]], "tap has %s and %s, which are two ways to read a text: leave one out", ways[0], ways[1])
 	case o.JSON != "" && o.Follow:

@@ -16,7 +16,7 @@ var TapKind = connector.Tap[string]{
 	Name:    "file",
 	Doc:     "A file to read.",
 	Type:    pathType("tap: stdin"),
-	Options: connector.TextOptions("follow", "from"),
+	Options: connector.TextOptions("follow", "from", "columns"),
 	Check: func(d *keys.Decoder, n keys.Node, _ string, o *connector.TapOptions) error {
 		return checkFollow(d, n, o)
 	},
@@ -49,7 +49,7 @@ func globKind(name, doc string, patterns keys.Type[[]string]) connector.Tap[[]st
 		Name:    name,
 		Doc:     doc,
 		Type:    patterns,
-		Options: connector.TextOptions("watch", "follow", "from"),
+		Options: connector.TextOptions("watch", "follow", "from", "columns"),
 		Check: func(d *keys.Decoder, n keys.Node, _ []string, o *connector.TapOptions) error {
 			return checkFollow(d, n, o)
 		},

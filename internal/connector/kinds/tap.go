@@ -38,12 +38,15 @@ type Tap struct {
 	Dialect  *csv.Dialect          `json:",omitempty"` // of CSV; nil: it has no settings
 	Events   *text.Events          `json:",omitempty"` // of text: its lines are joined to events, which become JSON objects
 	JSON     string                `json:",omitempty"` // of text: it is JSON, and the values at this path become lines
+	Columns  []string              `json:",omitempty"` // of Parquet: only these are read
 
 	Other others `json:",omitempty"` // a kind without a field; only a pipeline file sets it
 }
 
 func (t *Tap) options() connector.TapOptions {
-	return connector.TapOptions{Follow: t.Follow, FromEnd: t.FromEnd, Watch: t.Watch, CSV: t.CSV, Dialect: t.Dialect, Events: t.Events, JSON: t.JSON}
+	return connector.TapOptions{
+		Follow: t.Follow, FromEnd: t.FromEnd, Watch: t.Watch, CSV: t.CSV, Dialect: t.Dialect, Events: t.Events, JSON: t.JSON, Columns: t.Columns,
+	}
 }
 
 type (
@@ -70,6 +73,7 @@ func TapType() keys.Type[*Tap] {
 		t.Dialect = o.Dialect
 		t.Events = o.Events
 		t.JSON = o.JSON
+		t.Columns = o.Columns
 		if err == nil {
 			err = o.CheckText(d, n)
 		}

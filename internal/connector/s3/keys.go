@@ -30,7 +30,7 @@ var TapKind = connector.Tap[*TapSettings]{
 	Name:    "s3",
 	Doc:     "The objects that match a pattern, as in s3://bucket/logs/*.gz.",
 	Type:    keys.Reading(keys.OneOrMore, readPatterns),
-	Options: connector.TextOptions("watch"),
+	Options: connector.TextOptions("watch", "columns"),
 	Traits: func(s *TapSettings, o connector.TapOptions) connector.TapTraits {
 		return connector.TapTraits{
 			Endless: o.Watch, Resumes: true, Rereadable: !o.Watch, StableIDs: true, Ordered: !o.Watch,

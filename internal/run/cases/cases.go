@@ -16,6 +16,7 @@ import (
 	"strings"
 
 	"weir/internal/base/keys"
+	"weir/internal/connector/file/read"
 	"weir/internal/connector/text"
 	"weir/internal/run/cases/casefile"
 	"weir/node/spec"
@@ -60,7 +61,7 @@ func Load(path string, f *spec.File) ([]Case, error) {
 			return nil, err
 		}
 		for _, in := range c.Inputs {
-			if _, err := Text(in); err != nil && !isFiles(f, in) {
+			if _, err := Text(in); err != nil && !isFiles(f, in) && !read.IsParquet(in.File) {
 				return nil, err
 			}
 		}

@@ -17,6 +17,7 @@ import (
 
 	"weir/internal/base/glob"
 	"weir/internal/base/jsonl"
+	"weir/internal/connector/file/read"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/kinds"
 	"weir/internal/connector/store"
@@ -26,6 +27,14 @@ import (
 	"weir/stream"
 	"weir/topology"
 )
+
+// ColumnsFor returns the columns that a tap reads of a sample. One that is not Parquet has the rows as the tap gives them.
+func ColumnsFor(t *spec.Tap, path string) []string {
+	if read.IsParquet(path) {
+		return t.Columns
+	}
+	return nil
+}
 
 // assembleTap returns a file tap that cuts an input as the real tap would. Lines of the case itself become files in dir.
 func (p *plan) assembleTap(name, dir string, opt node.AssembleOptions) (node.Role, error) {
@@ -39,6 +48,7 @@ func (p *plan) assembleTap(name, dir string, opt node.AssembleOptions) (node.Rol
 		r.Tap.Dialect = actual.Tap.Dialect
 		r.Tap.Events = actual.Tap.Events
 		r.Tap.JSON = actual.Tap.JSON
+		r.Tap.Columns = ColumnsFor(actual.Tap, in.File)
 	} else {
 		f.Pipeline.Graph.Edges = append(slices.Clip(f.Pipeline.Graph.Edges), topology.Edge{From: name, To: in.Role})
 	}

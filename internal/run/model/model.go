@@ -159,6 +159,7 @@ func (p *Pipeline) read(ctx context.Context, name string, s Sample) error {
 	own := p.File.Roles[name]
 	r := spec.Role{Records: "line", Origin: own.Origin && s.File != ""}
 	r.Tap = &spec.Tap{File: s.File, Stdin: s.File == "", CSV: own.Tap.CSV, Dialect: own.Tap.Dialect, Events: own.Tap.Events, JSON: own.Tap.JSON}
+	r.Tap.Columns = cases.ColumnsFor(own.Tap, s.File)
 	if own.Records == "file" {
 		r.Records = own.Records
 		if s.File == "" {
