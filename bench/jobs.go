@@ -4,6 +4,7 @@ package main
 type job struct {
 	name   string
 	env    string            // a variable that it needs; "": none
+	needs  string            // a program that setup or after runs; "": none
 	files  map[string]string // that its commands read
 	setup  string            // runs once, and is not measured
 	before string            // runs before each tool, and is not measured
@@ -109,6 +110,20 @@ var jobs = []job{{
   in:  {tap: {file: in.jsonl}}
   out: {sink: {file: out}}`),
 	tools: []tool{weirRun, {`cat \| cat, and sync`, "cat", "cat in.jsonl | cat >out; sync out", 3}},
+}, {
+	name: "JSON to Parquet", needs: "duckdb", json: true,
+	files: pipeline("in -> out", `
+  in:  {tap: {file: in.jsonl}}
+  out: {sink: {file: out.parquet}}`),
+	after: `duckdb -c "copy (select * replace (ts::timestamp as ts) from 'out.parquet') to 'out' (format json)"`,
+	tools: []tool{weirRun, {"DuckDB", "duckdb", `duckdb -c "copy (from 'in.jsonl') to 'out.parquet' (compression zstd)"`, 1.5}},
+}, {
+	name: "Parquet to JSON", needs: "duckdb", json: true,
+	files: pipeline("in -> out", `
+  in:  {tap: {file: in.parquet}}
+  out: {sink: {file: out}}`),
+	setup: `duckdb -c "copy (from 'in.jsonl') to 'in.parquet' (compression zstd)"`,
+	tools: []tool{weirRun, {"DuckDB", "duckdb", `duckdb -c "copy (from 'in.parquet') to 'out' (format json)"`, 1.5}},
 }, {
 	name: "three fields into SQLite",
 	files: pipeline("in -> out", `

@@ -66,9 +66,11 @@ func installed(j job, t tool) bool {
 		fmt.Printf("| %s | %s | not run: %s is not set | | | | |\n", j.name, t.name, j.env)
 		return false
 	}
-	if _, err := exec.LookPath(t.program); err != nil {
-		fmt.Printf("| %s | %s | not run: %s is not on PATH | | | | |\n", j.name, t.name, t.program)
-		return false
+	for _, program := range []string{t.program, j.needs} {
+		if _, err := exec.LookPath(program); program != "" && err != nil {
+			fmt.Printf("| %s | %s | not run: %s is not on PATH | | | | |\n", j.name, t.name, program)
+			return false
+		}
 	}
 	return true
 }
