@@ -29,6 +29,7 @@ var (
 var (
 	tapVariants = map[string]tapCase{
 		"file csv":       csvTap,
+		"glob parquet":   parquetTap,
 		"glob json":      documentsTap,
 		"glob cri":       containerTap("glob: 'in*.log'"),
 		"glob cri followed": containerTap("glob: 'in*.log', follow: true"),

@@ -1,6 +1,7 @@
 package text
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 )
@@ -22,6 +23,14 @@ func IsParquet(f io.ReaderAt) bool {
 // parquetInStream is the error of Parquet that comes where nobody can seek.
 func parquetInStream(name string) error {
 	return shapeError{fmt.Errorf("%s has Parquet data, which is read from its end: give it as a plain file to a tap of file, glob or s3", name)}
+}
+
+// RefuseParquet returns an error if the decompressed text of a file begins as Parquet.
+func RefuseParquet(name string, head []byte) error {
+	if IsParquet(bytes.NewReader(head)) {
+		return parquetInStream(name)
+	}
+	return nil
 }
 
 // CheckParquet returns an error if a file is Parquet and the settings are for text, or the other way round.

@@ -374,6 +374,12 @@ func (s *files) readFile(ctx context.Context, p []byte) (int, error) {
 		}
 	}
 	n, err := s.in.Read(p)
+	if s.had == 0 && s.in.packed != nil && !s.tap.cfg.Raw {
+		if err := text.RefuseParquet(s.in.Name(), p[:n]); err != nil {
+			s.in.ahead, s.in.failed = nil, err
+			return 0, err
+		}
+	}
 	s.had += int64(n)
 	if n > 0 {
 		s.whole = p[n-1] == '\n'
