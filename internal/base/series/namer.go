@@ -37,15 +37,32 @@ const (
 	Topics Alphabet = '_' // of Kafka
 )
 
+// inAll reports whether each Alphabet has a character.
+func inAll(r rune) bool {
+	return 'a' <= r && r <= 'z' || '0' <= r && r <= '9' || 'A' <= r && r <= 'Z' || r == '-' || r == '_' || r == '.'
+}
+
+func isPlain(value []byte) bool {
+	for _, c := range value {
+		if !inAll(rune(c)) {
+			return false
+		}
+	}
+	return true
+}
+
 func (a Alphabet) has(r rune) bool {
-	if 'a' <= r && r <= 'z' || '0' <= r && r <= '9' || 'A' <= r && r <= 'Z' || r == '-' || r == '_' || r == '.' {
+	if inAll(r) {
 		return true
 	}
 	return a == Paths && r != utf8.RuneError && unicode.IsPrint(r) && !strings.ContainsRune(`/\%="*:<>?|#[]{}`, r)
 }
 
-// appendValue appends at most limit bytes for a value. They have no slash, and no leading dot.
+// appendValue appends at most limit bytes for a value that is not empty. They have no slash, and no leading dot.
 func (a Alphabet) appendValue(dst, value []byte, limit int) []byte {
+	if len(value) <= limit && value[0] != '.' && isPlain(value) {
+		return append(dst, value...)
+	}
 	start := len(dst)
 	cut := start // The hash would fit after this.
 	for i := 0; i < len(value); {

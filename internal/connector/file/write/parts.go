@@ -33,6 +33,8 @@ const (
 	lingerShare = 4
 	lingerMin   = 50 * time.Millisecond
 	lingerMax   = time.Second
+	// spareSlack is how many times as large as its text a buffer may be, and still be used again.
+	spareSlack = 4
 	// completeEvery is how long lines wait by default for an output that cannot grow.
 	completeEvery = time.Minute
 )
@@ -73,6 +75,7 @@ type parts struct {
 	format   Format
 	byName   map[string]*partition
 	linger   time.Duration
+	spare    map[*partition][]byte // the buffers of text that the last Flush has emptied
 
 	// These are about the Writes since the last Flush.
 	filled  []*partition
@@ -278,6 +281,9 @@ func (s *parts) add(name, line []byte, now time.Time) error {
 		}
 	}
 	rows := s.newRows()
+	if text, ok := rows.(interface{ reuse([]byte) }); ok {
+		text.reuse(s.spare[p])
+	}
 	if err := rows.Add(line); err != nil {
 		return err
 	}
@@ -379,7 +385,11 @@ func (s *parts) outputs(data [][]byte) (bodies [][]byte) {
 
 // empty forgets the Writes since the last Flush.
 func (s *parts) empty() {
+	s.spare = make(map[*partition][]byte)
 	for _, p := range s.filled {
+		if !s.complete && len(p.data) > 0 && cap(p.data[0]) <= spareSlack*len(p.data[0]) {
+			s.spare[p] = p.data[0]
+		}
 		p.rows = nil
 		p.data = nil
 	}
@@ -419,5 +429,6 @@ func (r *textRows) Add(line []byte) error {
 	return nil
 }
 
+func (r *textRows) reuse(buf []byte)        { r.text = buf[:0] }
 func (r *textRows) Size() int               { return len(r.text) }
 func (r *textRows) Finish() ([]byte, error) { return r.text, nil }

@@ -268,3 +268,23 @@ func FuzzCSVCell(f *testing.F) {
 		}
 	})
 }
+
+// BenchmarkPartitions stores 16 MB of lines in 1,000 files.
+func BenchmarkPartitions(b *testing.B) {
+	var block []byte
+	for i := range 160_000 {
+		block = fmt.Appendf(block, `{"id":%d,"app":"app%d","time":"2026-03-01T00:00:00Z","msg":"%032x"}`+"\n", i, rand.IntN(1000), i)
+	}
+	s, err := OpenParts(PartsConfig{Template: b.TempDir() + "/{json:app}/{n}"})
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer s.Close()
+	b.SetBytes(int64(len(block)))
+	b.ReportAllocs()
+	for b.Loop() {
+		if err := (flushing{s}).Write(b.Context(), []stream.Record{{Out: stream.Out{Body: block}}}, stream.Seen{}); err != nil {
+			b.Fatal(err)
+		}
+	}
+}
