@@ -64,10 +64,15 @@ func (s *partObjects) stage(ctx context.Context, all []*partition) error {
 }
 
 func (s *partObjects) publish(ctx context.Context) error {
-	g, ctx := errgroup.WithContext(ctx)
+	g, failed := errgroup.WithContext(ctx)
 	g.SetLimit(filesAtOnce)
 	for i := range s.manifest.Pending {
-		g.Go(func() error { return s.upload(ctx, i) })
+		g.Go(func() error {
+			if failed.Err() != nil { // Uploads that have begun may finish.
+				return context.Cause(failed)
+			}
+			return s.upload(ctx, i)
+		})
 	}
 	return g.Wait()
 }
