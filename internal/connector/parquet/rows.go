@@ -61,6 +61,9 @@ func (r *rows) Add(line []byte) error {
 		c.keptEntries = len(c.defs)
 		c.keptBytes = len(c.data)
 		r.size += len(c.defs) + len(c.reps) + len(c.data)
+		if spare := cap(c.data) - len(c.data); spare < len(c.data)/16 { // Doubling leaves much less garbage than append does.
+			c.data = append(make([]byte, 0, 2*len(c.data)), c.data...)
+		}
 	}
 	return nil
 }

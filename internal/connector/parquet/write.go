@@ -11,8 +11,9 @@ import (
 	"math/bits"
 	"reflect"
 	"slices"
+	"sync"
 
-	"github.com/parquet-go/parquet-go/compress/zstd"
+	"github.com/klauspost/compress/zstd"
 	"github.com/parquet-go/parquet-go/encoding/rle"
 	"github.com/parquet-go/parquet-go/encoding/thrift"
 	"github.com/parquet-go/parquet-go/format"
@@ -21,7 +22,11 @@ import (
 // createdBy marks the files that Join can copy. The version is that of their layout: readers ignore statistics without one.
 const createdBy = "weir version 1.0.0"
 
-var compressor = zstd.Codec{Level: zstd.SpeedFastest}
+// zstdEncoder serves one page for each core at a time, with a small window, so its memory does not grow with the partitions.
+var zstdEncoder = sync.OnceValue(func() *zstd.Encoder {
+	e, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(512<<10)) // The options are valid.
+	return e
+})
 
 // Finish returns a file with one row group, in which each column is one page.
 func (r *rows) Finish() ([]byte, error) {
@@ -35,7 +40,7 @@ func (r *rows) Finish() ([]byte, error) {
 		return appendFooter(file, meta)
 	}
 	group := format.RowGroup{NumRows: r.count}
-	w := pageWriter{file: file}
+	w := pageWriter{file: file, packed: make([]byte, 0, 1<<10)} // Without a buffer, zstd allocates the size of its input.
 	for i, l := range r.leaves {
 		chunk, err := w.write(l, &r.columns[i])
 		if err != nil {
@@ -44,6 +49,7 @@ func (r *rows) Finish() ([]byte, error) {
 		group.Columns = append(group.Columns, format.ColumnChunk{MetaData: chunk})
 		group.TotalByteSize += chunk.TotalUncompressedSize
 	}
+	r.columns = nil
 	meta.RowGroups = append(meta.RowGroups, group)
 	return appendFooter(w.file, meta)
 }
@@ -64,10 +70,7 @@ func (w *pageWriter) write(l leaf, c *entries) (none format.ColumnMetaData, err 
 	} else {
 		w.plain = append(w.plain, c.data...)
 	}
-	w.packed, err = compressor.Encode(w.packed, w.plain)
-	if err != nil {
-		return none, err
-	}
+	w.packed = zstdEncoder().EncodeAll(w.plain, w.packed[:0])
 	stats := statistics(l, c)
 	header, err := thrift.Marshal(new(thrift.CompactProtocol), &format.PageHeader{
 		Type:                 format.DataPage,
