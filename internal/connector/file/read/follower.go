@@ -36,7 +36,8 @@ type follower struct {
 	began *atomic.Pointer[place] // of the tap
 	idle  *reasons               // of the tap
 
-	amongOthers bool // It is one of a glob, so a file beside it with the same text may well be another log.
+	amongOthers bool      // It is one of a glob, so a file beside it with the same text may well be another log.
+	names       *dirNames // of that glob
 
 	in      *input    // nil: the next is to be opened
 	had     int64     // bytes of it read
@@ -160,7 +161,7 @@ func (s *follower) open() error {
 	in, beside := s.next, s.next == nil
 	var err error
 	if !beside {
-		beside, err = in.isBeside(s.path)
+		beside, err = in.isBeside(s.path, s.names)
 	}
 	if err == nil && beside {
 		in, _, err = s.openNext(s.last)

@@ -231,7 +231,7 @@ func TestFollowedEventIsNotCut(t *testing.T) {
 			"rename a.log a.log.1;write a.log;wait;wait;look;crash;start",
 		} {
 			synctest.Test(t, func(t *testing.T) {
-				n := newTailNode(t, pattern, text.Config{Events: &text.Events{Start: "^a", }, LedgerDir: t.TempDir()})
+				n := newTailNode(t, pattern, text.Config{Events: &text.Events{Start: "^a"}, LedgerDir: t.TempDir()})
 				if strings.Contains(between, "wait") { // The tap has opened the next file by the time of the crash.
 					n.cfg.Events.Wait = 5 * time.Second
 				}
@@ -293,4 +293,19 @@ func TestFollowGlobTakesTurnsAndForgets(t *testing.T) {
 		n.do("hold;append b.log b3/;write d.log d1/;wait")
 		wantLag(t, n.tap, n.at, 6, 0, 2)
 	})
+}
+
+func TestKeptListingEndsWithAChange(t *testing.T) {
+	var d dirNames
+	dir := t.TempDir()
+	for i := range 6 {
+		for i%3 == 0 && d.info == nil { // It is kept once the directory's time is old enough.
+			taptest.Must(d.in(dir))
+			time.Sleep(time.Millisecond)
+		}
+		taptest.Write(t, dir, fmt.Sprint(i), "")
+		if names := taptest.Must(d.in(dir)); len(names) != i+1 {
+			t.Fatalf("%d files are listed as %q", i+1, names)
+		}
+	}
 }

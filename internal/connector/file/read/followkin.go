@@ -176,13 +176,10 @@ func (l *roll) isShortCopy(in *input) bool {
 // earliest opens the oldest file that has had a name and was rotated before any tail saw it, or returns nil. It knows such a file by a
 // number or a date after the name.
 func (l *roll) earliest(path string) *input {
-	base, names := filepath.Base(path), l.names.in(filepath.Dir(path))
-	if i, _ := slices.BinarySearch(names, base+"\x00"); i == len(names) || !strings.HasPrefix(names[i], base) {
-		return nil
-	}
-	files, _ := relatives(path)
+	base := filepath.Base(path)
+	files, _ := l.tails.names.relatives(path) // Opening the path reports an error.
 	files = slices.DeleteFunc(files, func(f neighbour) bool {
-		return f.info.ModTime().UnixNano() <= l.horizon || !namedAlike(base, base+".1", f.name)
+		return f.info.ModTime().UnixNano() <= l.horizon || f.name == base || !namedAlike(base, base+".1", f.name)
 	})
 	inRotation(base, files)
 	for _, f := range files {
@@ -197,24 +194,6 @@ func (l *roll) earliest(path string) *input {
 		in.Close()
 	}
 	return nil
-}
-
-// dirNames has the names in the directory that was listed last, so that its thousand new files need one listing.
-type dirNames struct {
-	info   os.FileInfo
-	sorted []string
-}
-
-func (d *dirNames) in(dir string) []string {
-	info, _ := os.Stat(dir) // Opening the file reports an error.
-	if !os.SameFile(info, d.info) || !info.ModTime().Equal(d.info.ModTime()) {
-		*d = dirNames{info: info}
-		entries, _ := os.ReadDir(dir)
-		for _, e := range entries {
-			d.sorted = append(d.sorted, e.Name())
-		}
-	}
-	return d.sorted
 }
 
 func (l *roll) retire(m bookmark) {

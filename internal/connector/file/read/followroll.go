@@ -43,7 +43,6 @@ type roll struct {
 	sawAll                bool                 // The last listing had no sign of a disk that is away.
 	told                  map[string]bool      // The log has said why these paths are not read.
 	refused               map[string]fileStamp // These have no lines.
-	names dirNames // for one tick
 
 	held    map[fileID]*tail
 	retired map[fileID]bookmark
@@ -113,7 +112,6 @@ func (l *roll) enrol(path string, from bookmark) *tail {
 
 // tick wakes the tails that may have text, and looks for new files.
 func (l *roll) tick() error {
-	l.names = dirNames{}
 	complete := l.changes.Drain(func(watch int) {
 		if t := l.byWatch[watch]; t != nil {
 			l.tails.wake(t)

@@ -61,6 +61,7 @@ func newTail(r *tails, path string, from bookmark) *tail {
 	t := &tail{tails: r, follower: follower{path: path, log: r.log, began: &r.tap.began, idle: &r.tap.reasons, place: from.place}}
 	if r.tap.matcher != nil {
 		t.amongOthers = true
+		t.names = &r.names
 		t.place.before = max(t.place.before, text.ReadMin) // Tiny first blocks of each file would only cost time.
 		cfg.Spread = nil
 	}

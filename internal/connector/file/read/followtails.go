@@ -44,6 +44,7 @@ type tails struct {
 	resting []*tail   // They are ready again at the next tick.
 	ticked  time.Time // the last tick
 	buffers text.Buffers
+	names   dirNames
 	changes pairs // They go with the next record.
 	scratch pairs
 	batch   []byte
@@ -55,7 +56,7 @@ type tails struct {
 	unacked   []flight  // the records after those of acked
 	unsaved   bool      // The cluster lacks changes of acked.
 	ledgerDue time.Time // It gets them no earlier.
-	rested time.Time // when no file last had anything
+	rested    time.Time // when no file last had anything
 }
 
 // flight is a record that has left.
@@ -108,11 +109,15 @@ func (r *tails) fill(ctx context.Context) (err error) {
 		r.ticked = time.Now()
 		r.ready = append(r.ready, r.resting...)
 		r.resting = nil
+		r.names = dirNames{} // The clock of a file server may be wrong.
 		if r.roll != nil {
 			err = r.roll.tick()
 		}
 	}
-	for err == nil && len(r.ready) > 0 && len(r.batch) < batchTurns*r.turnBytes() {
+	for began := time.Now(); err == nil && len(r.ready) > 0; {
+		if len(r.batch) >= batchTurns*r.turnBytes() || len(r.batch) > 0 && time.Since(began) >= tailsEvery {
+			break
+		}
 		t := r.ready[0]
 		r.ready = r.ready[1:]
 		err = r.turn(ctx, t)

@@ -22,7 +22,7 @@ func (t *followTap) Lag(ctx context.Context, _ string, acked stream.Position) (s
 	if began := t.began.Load(); err != nil && began != nil {
 		from = *began
 	}
-	return t.lagAfter(ctx, from, false)
+	return lagAfter(ctx, &follower{path: t.path, place: from}, false)
 }
 
 // Lag implements stream.LagTap. Until something of a generation is acked, its ledger has the position.
@@ -37,7 +37,7 @@ func (t tailsTap) Lag(ctx context.Context, partition string, acked stream.Positi
 		return t.followTap.Lag(ctx, partition, acked)
 	}
 	from, _ := parseMark(t.ledger[1:]) // else all is read again
-	return t.lagAfter(ctx, from, t.ledger[0] == ledgerWithin)
+	return lagAfter(ctx, &follower{path: t.path, place: from}, t.ledger[0] == ledgerWithin)
 }
 
 // caughtUpFor is how long after it last found nothing to read a reader counts as caught up.
@@ -65,12 +65,13 @@ func (r *tails) behind() (_ book, complete bool) {
 // lagOfGlob adds up the lags of the names in a book. Unless that is complete, the matches that it lacks count too.
 func (t tailsTap) lagOfGlob(ctx context.Context, b book, complete bool) (stream.Lag, error) {
 	all, known := stream.Lag{Unit: stream.LagBytes}, make(map[uint64]bool)
+	names := new(dirNames)
 	add := func(path string, from place) {
 		info, err := os.Stat(path)
 		if ctx.Err() != nil || err == nil && inodeOf(info) == from.inode && info.Size() == from.offset {
 			return
 		}
-		lag, _ := (&followTap{path: path}).lagAfter(ctx, from, false) // What cannot be read does not count.
+		lag, _ := lagAfter(ctx, &follower{path: path, place: from, amongOthers: true, names: names}, false) // What cannot be read does not count.
 		all.Behind += lag.Behind
 		all.Files += lag.Files
 	}
@@ -95,15 +96,15 @@ func (t tailsTap) lagOfGlob(ctx context.Context, b book, complete bool) (stream.
 	return all, cmp.Or(context.Cause(ctx), err)
 }
 
-// lagAfter finds the files after a place as a reader would: the file of the place, those that were rotated after it, and the one that
+// lagAfter finds the files after s's place as a reader would: the file of the place, those that were rotated after it, and the one that
 // has the name. With whole, the text before the place counts too.
-func (t *followTap) lagAfter(ctx context.Context, from place, whole bool) (lag stream.Lag, err error) {
-	if _, err := os.Stat(filepath.Dir(t.path)); err != nil { // it may not be mounted
+func lagAfter(ctx context.Context, s *follower, whole bool) (lag stream.Lag, err error) {
+	if _, err := os.Stat(filepath.Dir(s.path)); err != nil { // it may not be mounted
 		return lag, err
 	}
-	s := &follower{path: t.path, log: slog.New(slog.DiscardHandler), place: from}
+	s.log = slog.New(slog.DiscardHandler)
 	in, err := s.locate()
-	offset := from.offset
+	offset := s.place.offset
 	if in == nil && (err == nil || errors.Is(err, fs.ErrNotExist)) {
 		in, _, err = s.openNext(nil)
 		offset = 0
@@ -111,7 +112,7 @@ func (t *followTap) lagAfter(ctx context.Context, from place, whole bool) (lag s
 		offset = 0
 	}
 	for lag.Unit = stream.LagBytes; err == nil; offset = 0 {
-		now, _ := os.Stat(t.path) // nil while nothing has the name
+		now, _ := os.Stat(s.path) // nil while nothing has the name
 		live := now != nil && os.SameFile(now, in.info)
 		if left := in.bytesAfter(offset, live); left > 0 {
 			lag.Behind, lag.Files = lag.Behind+left, lag.Files+1

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"weir/internal/base/platform"
 	"weir/internal/connector/text"
@@ -24,31 +25,65 @@ type neighbour struct {
 	info os.FileInfo
 }
 
+// dirNames keeps the last listing of a directory until that changes, so a thousand logs in it need few listings. Nil keeps none.
+type dirNames struct {
+	info  os.FileInfo // nil: the next change may get the time of the last one
+	names []string
+}
+
+// in returns the names in a directory, in no order.
+func (d *dirNames) in(dir string) ([]string, error) {
+	f, err := os.OpenFile(dir, os.O_RDONLY|syscall.O_DIRECTORY, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if d == nil || err != nil {
+		return f.Readdirnames(0)
+	}
+	if os.SameFile(info, d.info) && platform.Ctime(info) == platform.Ctime(d.info) {
+		return d.names, nil
+	}
+	changed, tick := time.Unix(0, platform.Ctime(info)), 20*time.Millisecond // twice the longest tick of Linux
+	if changed.Nanosecond() == 0 {
+		tick = 2 * time.Second // that of FAT
+	}
+	lasts := time.Since(changed) > tick
+	d.info = nil
+	d.names, err = f.Readdirnames(0)
+	if lasts && err == nil {
+		d.info = info
+	}
+	return d.names, err
+}
+
 // neighbours lists the regular files in the directory of path and, where path is a link, in that of the file it leads to:
 // a rotation leaves the old file in one of them. The first written comes first; of those written within one tick of the clock
 // the one that was first renamed.
-func neighbours(path string, wanted func(name string) bool) ([]neighbour, error) {
+func (d *dirNames) neighbours(path string, wanted func(name string) bool) ([]neighbour, error) {
 	dirs := []string{filepath.Dir(path)}
 	if target, err := filepath.EvalSymlinks(path); err == nil && filepath.Dir(target) != dirs[0] {
 		dirs = append(dirs, filepath.Dir(target))
 	}
 	var files []neighbour
 	for _, dir := range dirs {
-		entries, err := os.ReadDir(dir)
+		names, err := d.in(dir)
 		if err != nil {
 			return nil, err
 		}
-		for _, e := range entries {
-			if !e.Type().IsRegular() || !wanted(e.Name()) {
+		for _, name := range names {
+			if !wanted(name) {
 				continue
 			}
-			if info, err := e.Info(); err == nil { // else it has gone
-				files = append(files, neighbour{filepath.Join(dir, e.Name()), unpackedName(e.Name()), info})
+			if info, err := os.Lstat(filepath.Join(dir, name)); err == nil && info.Mode().IsRegular() {
+				files = append(files, neighbour{filepath.Join(dir, name), unpackedName(name), info})
 			}
 		}
 	}
 	slices.SortStableFunc(files, func(a, b neighbour) int {
-		return cmp.Or(a.info.ModTime().Compare(b.info.ModTime()), cmp.Compare(platform.Ctime(a.info), platform.Ctime(b.info)))
+		return cmp.Or(a.info.ModTime().Compare(b.info.ModTime()), cmp.Compare(platform.Ctime(a.info), platform.Ctime(b.info)),
+			cmp.Compare(a.path, b.path))
 	})
 	return files, nil
 }
@@ -58,10 +93,11 @@ const listingsMax = 8
 
 // relatives returns the neighbours that a rotation may have made of path. A listing can miss a file that is renamed meanwhile, so two
 // must agree.
-func relatives(path string) (files []neighbour, err error) {
+func (d *dirNames) relatives(path string) (files []neighbour, err error) {
+	base := filepath.Base(path)
 	for i := range listingsMax {
 		before := files
-		files, err = neighbours(path, func(name string) bool { return related(path, name) })
+		files, err = d.neighbours(path, func(name string) bool { return related(base, name) })
 		same := slices.EqualFunc(before, files, func(a, b neighbour) bool { return a.path == b.path && os.SameFile(a.info, b.info) })
 		if err != nil || i > 0 && same {
 			break
@@ -70,14 +106,13 @@ func relatives(path string) (files []neighbour, err error) {
 	return files, err
 }
 
-// related reports whether the name of other is that of path, with at most one part put in, and maybe compressed.
-func related(path, other string) bool {
-	base, name := filepath.Base(path), unpackedName(filepath.Base(other))
+// related reports whether name is base, with at most one part put in, and maybe compressed.
+func related(base, name string) bool {
 	n := 0
 	for n < min(len(base), len(name)) && base[n] == name[n] {
 		n++
 	}
-	return strings.HasSuffix(name[n:], base[n:])
+	return strings.Contains(name[n:], base[n:]) && strings.HasSuffix(unpackedName(name[n:]), base[n:])
 }
 
 // unpackedName is a file's name without what says how it is packed.
@@ -122,7 +157,7 @@ func (s *follower) after(last *input) (*neighbour, error) {
 	if err != nil {
 		return nil, err
 	}
-	files, err := relatives(s.path)
+	files, err := s.names.relatives(s.path)
 	if err != nil {
 		return nil, err
 	}
@@ -193,8 +228,8 @@ func inRotation(base string, files []neighbour) (sure bool) {
 const dateBytesMin = 9
 
 // isBeside reports whether the file has the name of path, or a related one.
-func (in *input) isBeside(path string) (bool, error) {
-	files, err := relatives(path)
+func (in *input) isBeside(path string, names *dirNames) (bool, error) {
+	files, err := names.relatives(path)
 	return slices.ContainsFunc(files, func(f neighbour) bool { return os.SameFile(f.info, in.info) }), err
 }
 
@@ -222,10 +257,10 @@ func (s *follower) find() (*input, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	files, listErr := relatives(s.path)
+	files, listErr := s.names.relatives(s.path)
 	hasIt := slices.ContainsFunc(files, func(f neighbour) bool { return inodeOf(f.info) == s.place.inode })
 	if listErr == nil && !(hasIt && s.amongOthers) {
-		files, listErr = neighbours(s.path, func(string) bool { return true })
+		files, listErr = s.names.neighbours(s.path, func(string) bool { return true })
 	}
 	if listErr != nil {
 		return nil, listErr
@@ -240,14 +275,12 @@ func (s *follower) find() (*input, error) {
 	}
 	base := filepath.Base(s.path)
 	stem, _, _ := strings.Cut(base, ".")
+	files = slices.DeleteFunc(files, func(f neighbour) bool { // The name only says which to open: what is in it decides.
+		return s.place.offset == 0 || f.info.ModTime().UnixNano() < s.place.listed || !strings.HasPrefix(f.name, stem) ||
+			s.amongOthers && f.name != base && !slices.Contains(originals(f.name), base)
+	})
 	slices.SortStableFunc(files, func(a, b neighbour) int { return cmp.Compare(copyRank(base, a, now), copyRank(base, b, now)) })
 	for _, f := range files {
-		if s.place.offset == 0 || f.info.ModTime().UnixNano() < s.place.listed || !strings.HasPrefix(f.name, stem) {
-			continue // the name only says which to open: what is in it decides
-		}
-		if s.amongOthers && f.name != base && !slices.Contains(originals(f.name), base) {
-			continue
-		}
 		if in, _ := s.openAt(f.path); in != nil { // others may be kept from us
 			return in, nil
 		}
