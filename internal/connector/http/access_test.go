@@ -56,7 +56,7 @@ func TestTokenAndTLS(t *testing.T) {
 	}
 	for _, wrong := range []string{"", "Bearer", "Bearer righ", "Bearer rights", "Basic right"} {
 		if status := post(wrong); status != http.StatusUnauthorized {
-			t.Errorf("%q: status %d", wrong, status)
+			t.Fatalf("%q: status %d", wrong, status)
 		}
 	}
 	status := http.StatusTooManyRequests
