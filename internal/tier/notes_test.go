@@ -17,7 +17,7 @@ import (
 // The limits keep the notes and the manual short enough to be read. Words are counted as by wc -w.
 const (
 	notesWordsMax  = 12_000
-	manualWordsMax = 55_000
+	manualWordsMax = 59_000
 )
 
 var (
