@@ -289,7 +289,7 @@ func (s *partFiles) join(p *partition) error {
 			return s.encoding.(connector.FileEncoding).Join(w, files)
 		})
 		if _, ofDisk := errors.AsType[syscall.Errno](err); err != nil && !ofDisk {
-			return &stream.ConfigError{Err: fmt.Errorf("no rows can be added to %s (%w): move it away, or put {n} in the name", path, err)}
+			return &stream.ConfigError{Err: fmt.Errorf("no rows can be added to %s: %w", path, err)}
 		}
 		return err
 	})
