@@ -27,6 +27,9 @@ func (f *flow) lintFiles(role string) (texts []string) {
 	for _, sink := range f.objectSinksMatched(r.tap().Objects) {
 		say("would read the objects that role %s writes: write them below another prefix, or narrow the pattern", sink)
 	}
+	for _, sink := range f.sinksAmongInputs(r) {
+		say("cannot tell its input from the output of role %s, which may get the same names: write that to another directory", sink)
+	}
 	whole := f.follows[topology.KindWhole][role]
 	if r.sink().RecordName == "" || files != "" && !whole || f.follows[topology.KindFrame][role] { // frame can set headers
 		return texts
@@ -97,6 +100,37 @@ func (f *flow) sinksMatched(globs []string) (sinks []string) {
 	}
 	slices.Sort(sinks)
 	return slices.Compact(sinks)
+}
+
+// sinksAmongInputs returns the sinks whose lines may name a file or an object like an input of r, sorted. A tap leaves out what has the
+// name of an output, so it would lose that input.
+func (f *flow) sinksAmongInputs(r Role) (sinks []string) {
+	for _, word := range words(slices.Concat(r.tap().Globs, r.tap().Objects)) {
+		for _, role := range f.byLine {
+			s := f.Roles[role].sink()
+			files := s.File != "" && (s.Rotates || glob.Match(word, s.Sample))
+			objects := strings.Contains(s.Objects, "{n}") && !matchesObjects(word, s.Objects) // A plain match has its own message.
+			if files && namesAmong(word, s.File) || objects && namesAmong(word, s.Objects) {
+				sinks = append(sinks, role)
+			}
+		}
+	}
+	slices.Sort(sinks)
+	return slices.Compact(sinks)
+}
+
+// namesAmong reports whether a pattern matches something that fits a sink's name, and no fixed start of that name sets it apart.
+func namesAmong(word, name string) bool {
+	literal, _ := glob.Prefix(word)
+	depth := strings.Count(literal, "/")
+	parts := strings.SplitN(series.Sample(name, time.Time{}), "/", depth+1)
+	if len(parts) <= depth || !strings.HasPrefix(literal, series.Series{Name: name}.Prefix()) {
+		return false
+	}
+	dir, _ := path.Split(literal)
+	return slices.ContainsFunc([]string{dir + parts[depth], literal + parts[depth], literal}, func(like string) bool {
+		return glob.Match(word, like) && series.Matcher(name)(like)
+	})
 }
 
 // words returns the patterns with their braces expanded.

@@ -17,6 +17,7 @@ type flow struct {
 
 	firsts map[question]map[string]string // the answers of first, by role
 	sinks  []written                      // sorted by path
+	byLine []string                       // the sinks that name or encode each line
 
 	follows    map[topology.Kind]map[string]bool // by mode: the roles downstream of a program of that mode
 	feedsMerge map[string]bool                   // the roles whose records come to a merge, or to a role that gets documents
@@ -41,6 +42,9 @@ func (f *File) flow() *flow {
 		modes[r.Mode] = append(modes[r.Mode], name)
 		if path := r.sink().Sample; path != "" {
 			fl.sinks = append(fl.sinks, written{path, name})
+		}
+		if r.sink().ByLine {
+			fl.byLine = append(fl.byLine, name)
 		}
 		if r.Merge != nil || r.Document != nil {
 			merging = append(merging, name)

@@ -76,3 +76,35 @@ func TestNamesOfSinks(t *testing.T) {
 		}
 	}
 }
+
+func TestOutputsAmongInputs(t *testing.T) {
+	for _, tc := range []struct {
+		tap, sink string
+		refused   bool
+	}{
+		{"glob: '*.log', follow: true", "file: '{json:a}.log'", true},
+		{"glob: '*.log'", "file: '{date}.log', time: 'json:t'", true},
+		{"glob: 'in*.log'", "file: '{json:a}-{n}.log'", true},
+		{"glob: 'l/*/*.log'", "file: 'l/{json:a}/{date}.log'", true},
+		{"glob: 'l/raw/*.log'", "file: 'l/{json:a}/{date}.log', rotate: {every: 24h}", true},
+		{"s3: 's3://bkt/raw/2026-03-01/*'", "s3: 's3://bkt/{json:a}/{date}/{n}.gz'", true},
+
+		{"glob: 'in*.log'", "file: '{json:a}.log'", false},
+		{"glob: '*.log'", "file: '{json:a}-{n}.gz'", false},
+		{"glob: '*.log'", "file: '{n}.log', rotate: {size: 1MiB}", false},
+		{"glob: '*.parquet'", "file: out.parquet", false},
+		{"glob: '**/*.log'", "file: 'out/{json:a}/{n}.log'", false},
+		{"glob: 'in/*.log'", "file: '{year}/{n}.log'", false},
+		{"s3: 's3://bkt/raw/**'", "s3: 's3://bkt/out/{json:a}/{n}.gz'", false},
+	} {
+		text := "pipeline: p\ngraph: a -> b\nroles:\n  a: {tap: {" + tc.tap + "}}\n  b: {sink: {" + tc.sink + "}}\n"
+		f, err := spec.Parse("f.yaml", []byte(text), nil)
+		got := fmt.Sprint(err)
+		if err == nil {
+			got = fmt.Sprint(f.Lint())
+		}
+		if strings.Contains(got, "cannot tell its input") != tc.refused || err != nil && !tc.refused {
+			t.Errorf("%s to %s: %s", tc.tap, tc.sink, got)
+		}
+	}
+}
