@@ -60,7 +60,7 @@ var tapCases = map[string]tapCase{
 	"exec":             textFile("{tap: {exec: [cat, in.txt]}}"),
 	"sh":               textFile("{tap: {sh: 'cat in.txt'}}"),
 	"file followed":    textFile("{tap: {file: in.txt, follow: true}}"),
-	"glob followed": growingFiles,
+	"glob followed":    growingFiles,
 	"redis":            redisTap,
 	"s3":               s3Tap("{tap: {s3: 's3://bucket/src/*'}}"),
 	"s3 watched":       s3Tap("{tap: {s3: 's3://bucket/src/*', watch: true}, records: block}"),

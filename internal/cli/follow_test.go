@@ -39,7 +39,9 @@ func (p *podLog) must(err error) {
 	}
 }
 
-func podEvent(pod, n int) string { return fmt.Sprintf("event %d %d failed\n\tat a\n\tat b%[2]d", pod, n) }
+func podEvent(pod, n int) string {
+	return fmt.Sprintf("event %d %d failed\n\tat a\n\tat b%[2]d", pod, n)
+}
 
 func (p *podLog) add(lines ...string) {
 	for _, line := range lines {

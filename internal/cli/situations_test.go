@@ -28,14 +28,14 @@ var (
 // These cases differ from those of the suites only in what a run or a second run does with them.
 var (
 	tapVariants = map[string]tapCase{
-		"file csv":       csvTap,
-		"glob parquet":   parquetTap,
-		"glob json":      documentsTap,
-		"glob cri":       containerTap("glob: 'in*.log'"),
+		"file csv":          csvTap,
+		"glob parquet":      parquetTap,
+		"glob json":         documentsTap,
+		"glob cri":          containerTap("glob: 'in*.log'"),
 		"glob cri followed": containerTap("glob: 'in*.log', follow: true"),
-		"kafka to end":   byPattern(kafkaTapWith("kfake", "until: end")),
-		"kafka group":    kafkaTapWith("kfake", "until: end, group: TOPIC"),
-		"postgres table": postgresTap("table: lines, cursor: [n]"),
+		"kafka to end":      byPattern(kafkaTapWith("kfake", "until: end")),
+		"kafka group":       kafkaTapWith("kfake", "until: end, group: TOPIC"),
+		"postgres table":    postgresTap("table: lines, cursor: [n]"),
 	}
 	sinkVariants = map[string]sinkCase{
 		"file csv":        csvSink,

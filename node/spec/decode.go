@@ -101,7 +101,7 @@ func (d *decoder) keys() keys.Set {
 		"record-max": keys.Size(topology.RecordBytesCeiling).Into(&p.RecordMax, "The most that a line or a whole file may hold, as in 4MiB (default: 1MiB)."),
 		"files":      keys.Reading(keys.OneOrMore, readFiles).Into(&d.f.Files, "Files that travel to other nodes with the programs, as in [model.bin, 'lib/**']."),
 		"roles":      {Schema: keys.MapOf(new(Role).keys().Schema()), Read: d.roles, Doc: "What each role of the graph does."},
-		"tests": casefile.Key(new([]casefile.Case)), // Only their form is checked here, and a File keeps nothing of them.
+		"tests":      casefile.Key(new([]casefile.Case)), // Only their form is checked here, and a File keeps nothing of them.
 		"edges":      keys.Later(keys.MapOf(new(edgeSettings).keys().Schema())).Into(&d.edges, "How records pass an edge, which is named as in a -> b."),
 	}
 }
