@@ -82,6 +82,18 @@ func TestOwnerOfFewKeysBreaks(t *testing.T) {
 	}
 }
 
+// Calls that began before their node broke still pass, and must not speak for it.
+func TestOwnerBreaksDuringLongCalls(t *testing.T) {
+	tier.In(t, tier.E2E, tier.Soak)
+	t.Parallel()
+	text := "disks\nkeys 200\nrate 100\nlength 12s\nrole work nodes 2 capacity 64 takes 400ms\nat 7s break work-1 for 4s"
+	r := Run(Config{Scenario: parsed(t, "long calls", text, Shape{}), Seed: 1})
+	allAcked(t, r)
+	if r.Letters > 0 {
+		t.Errorf("%d dead letters", r.Letters)
+	}
+}
+
 // Ten minutes at full load take no node out and change no leader, if the trouble is the same for all nodes.
 func TestNoFalseAlarm(t *testing.T) {
 	tier.In(t, tier.Soak)

@@ -28,7 +28,7 @@ const (
 	outPause = time.Second
 	// The last attempt of a keyed record waits until graceMin after the first failure of a streak, so that other keys have their turn.
 	// If these fail too, it waits for the senders' verdict, until graceMax.
-	graceMin = 100 * time.Millisecond
+	graceMin = 300 * time.Millisecond
 	graceMax = 30 * time.Second
 )
 
@@ -61,7 +61,9 @@ func (v *vitals) note(b *Batch) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	weight := 1 / float64(min(v.now.Passed+v.now.Failed+1, rateCalls))
-	_, v.now.Later = RetryAfter(failure)
+	if failure != nil {
+		_, v.now.Later = RetryAfter(failure)
+	}
 	v.now.Rate = average(v.now.Rate, weight, failure != nil)
 	v.now.BlameRate = average(v.now.BlameRate, weight, failure != nil && !v.now.Later)
 	if b.in.standing() == health.Out { // Its failures say nothing about the records, so they must not excuse a peer later.
@@ -70,9 +72,11 @@ func (v *vitals) note(b *Batch) {
 	}
 	if failure == nil {
 		v.now.Passed++
-		v.now.Streak = 0
-		v.now.Reason = ""
 		v.noteServed(b)
+		if !b.keyed || !b.began.Before(v.since) { // An earlier call may have begun before the node broke.
+			v.now.Streak = 0
+			v.now.Reason = ""
+		}
 		return
 	}
 	if v.now.Streak == 0 {

@@ -141,7 +141,7 @@ func (q *slots) takeReady(b *Batch) {
 		i, _ := sl.next()
 		w := sl.line[i]
 		if w.rec.Attempt > 1 && w.rec.Attempt == uint64(q.cfg.Attempts) && b.in.awaitsVerdict() {
-			sl.line[i].due = time.Now().Add(graceMin)
+			sl.line[i].due = time.Now().Add(reviewEvery)
 			q.unready(slot)
 			q.turn(slot)
 			continue

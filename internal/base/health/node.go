@@ -58,7 +58,7 @@ type Vitals struct {
 	Streak         uint64  // So many calls have failed since the last one passed. On a keyed edge a key counts once.
 	Rate           float64 // This part of the recent calls has failed.
 	BlameRate      float64 // This part of them has used an attempt.
-	Later          bool    // The last call asked for a retry, which uses no attempt.
+	Later          bool    // The last failure asked for a retry, which uses no attempt.
 	Reason         string  // This is why the last call failed, or why a write is retried.
 
 	Stored  uint64        // A sink has completed so many writes.
