@@ -125,8 +125,8 @@ func (t *tapRunner) open(run *sourceRun, tap stream.Tap, cfg *stream.SourceConfi
 		cfg.Reader, err = reopen(run.ctx, tap, run.part.here, cfg.Position)
 		return err
 	}
-	if c := run.claim; !t.rr.can.ReadsOnce && cfg.Next == 0 {
-		cfg.OnFirst = func(ctx context.Context, first stream.Position) error { return t.first(ctx, c, first) }
+	if !t.rr.can.ReadsOnce && cfg.Next == 0 {
+		cfg.OnFirst = func(ctx context.Context, first stream.Position) error { return t.first(ctx, run, first) }
 	}
 	if t.rr.can.Growing != nil && cfg.Position == nil {
 		t.showOthers()
@@ -137,12 +137,13 @@ func (t *tapRunner) open(run *sourceRun, tap stream.Tap, cfg *stream.SourceConfi
 
 // first notes in the log where the first record of a generation ends, before that record goes out. This identifies the input. If all
 // nodes die before the first checkpoint, sinks know the first records. They would drop those of another input as duplicates.
-func (t *tapRunner) first(ctx context.Context, c consensus.Claim, end stream.Position) error {
+func (t *tapRunner) first(ctx context.Context, run *sourceRun, end stream.Position) error {
 	if len(end) == 0 {
 		return nil // the tap has no positions
 	}
 	rr := t.rr
 	defer t.hold("")
+	c := run.claim
 	c.Position = bytes.Clone(end)
 	for pause := (wait.Backoff{Min: retryMin, Max: retryMax}); ; {
 		err := rr.Consensus.Propose(ctx, consensus.Begin(rr.key.Pipeline, c))
@@ -157,6 +158,9 @@ func (t *tapRunner) first(ctx context.Context, c consensus.Claim, end stream.Pos
 		}
 		t.hold(leaderlessTap)
 		rr.Log.Debug("start of a partition not proposed, trying again", "err", err)
+	}
+	if run.alone {
+		return errRenewed // Its claim came from an old State, so this generation may have begun with another input.
 	}
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
 	now, _ := p.Claim(c.Role, c.Partition)
