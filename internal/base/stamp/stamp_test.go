@@ -33,7 +33,7 @@ var cases = []struct{ text, format, want string }{
 	{"2026 10", "%Y %U", "not a time"},
 }
 
-func TestTimes(t *testing.T) {
+func TestTimesAsWritten(t *testing.T) {
 	for _, c := range cases {
 		at, rest, err := Cut(c.text, c.format, time.UTC, now)
 		if c.format == "" {
