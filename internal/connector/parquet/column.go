@@ -173,6 +173,7 @@ func (c *column) readEntries(n int, reps, defs []byte, encoding format.Encoding,
 	switch {
 	case repErr != nil || defErr != nil || present == 0:
 		return cmp.Or(repErr, defErr)
+		//lint:ignore SA1019 Writers still use this name for a dictionary.
 	case encoding != format.RLEDictionary && encoding != format.PlainDictionary:
 		return c.decode(encoding, data, present)
 	case len(data) == 0:
