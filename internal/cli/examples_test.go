@@ -52,5 +52,5 @@ func TestExamples(t *testing.T) {
 func TestCasesOfExamples(t *testing.T) {
 	tier.In(t, tier.E2E)
 	tier.Need(t, "factor", "jq", "perl", "python3", "shuf")
-	pasteApart(t, []snippet{{script: "weir test $(grep -l '^pipeline:' examples/*/*.yaml)\n"}})
+	pasteApart(t, []snippet{{script: "weir test --timeout 5m $(grep -l '^pipeline:' examples/*/*.yaml)\n"}})
 }
