@@ -335,7 +335,8 @@ func (s *parts) Flush(ctx context.Context, all bool) (left int, err error) {
 func (s *parts) store(ctx context.Context) error {
 	m := &s.manifest
 	if s.commit == 0 {
-		if s.broken = s.finishRows(); s.broken != nil {
+		s.broken = s.finishRows()
+		if s.broken != nil {
 			return s.broken
 		}
 		s.commit = m.Commit + 1
