@@ -89,6 +89,9 @@ type Batch struct {
 // Len is the number of records.
 func (b *Batch) Len() int { return len(b.Records) }
 
+// HasEdge reports whether an edge starts at a port of the role.
+func (b *Batch) HasEdge(port string) bool { return b.outlet != nil && b.outlet.carries(port) }
+
 // To returns the Emitter for what is made of record i. Do not use it after Handle has returned: emitters are used again.
 func (b *Batch) To(i int) Emitter {
 	if b.diverted != nil {
