@@ -178,12 +178,15 @@ func TestFigureQuietFiles(t *testing.T) {
 	time.Sleep(window)
 	tier.AtMost(t, "2,000 quiet files, in % of a core", float64((h.cpuTimes()["all"]-before)*10_000/window)/100, 2)
 	tier.AtMost(t, "2,000 quiet files, in MiB", h.place("all").rss()>>20, 100)
-	var slowest time.Duration
-	for i := range 20 {
-		began := time.Now()
-		write(i*97, files+i)
-		h.complete(files + i + 1)
-		slowest = max(slowest, time.Since(began))
+	slowest := func(lines, firstPod int) (most time.Duration) {
+		for i := range 20 {
+			began := time.Now()
+			write(firstPod+i*97, lines+i)
+			h.complete(lines + i + 1)
+			most = max(most, time.Since(began))
+		}
+		return most.Round(time.Millisecond)
 	}
-	tier.AtMost(t, "a new line in one of them", slowest.Round(time.Millisecond), 300*time.Millisecond)
+	tier.AtMost(t, "a new line in one of them", slowest(files, 0), 300*time.Millisecond)
+	tier.AtMost(t, "a new file among them", slowest(files+20, files), time.Second)
 }

@@ -28,8 +28,9 @@ type Word struct {
 // a file or directory that is itself called a[1] matches.
 func Find(pattern string) ([]Word, error) { return Visit(pattern, nil) }
 
-// Visit is Find. It calls visit, unless that is nil, before it looks into a directory, which may be missing.
-func Visit(pattern string, visit func(dir string)) ([]Word, error) {
+// Visit is Find. It calls visit, unless that is nil, before it looks into a directory, which may be missing. It skips the directory
+// if visit returns false.
+func Visit(pattern string, visit func(dir string) bool) ([]Word, error) {
 	texts, err := Words(pattern)
 	if err != nil {
 		return nil, err
@@ -65,10 +66,10 @@ func (w Word) empty() bool { return len(w.Paths)+len(w.Unlisted) == 0 }
 type walker struct {
 	Word
 	asWritten bool // a name that equals its pattern matches, and no other beside it
-	visit     func(dir string)
+	visit     func(dir string) bool
 }
 
-func find(word string, asWritten bool, visit func(dir string)) (Word, error) {
+func find(word string, asWritten bool, visit func(dir string) bool) (Word, error) {
 	w, dir := walker{Word{Text: word}, asWritten, visit}, ""
 	if strings.HasPrefix(word, "/") {
 		dir = "/"
@@ -88,8 +89,8 @@ func (w *walker) walk(dir string, segs []string) error {
 	}
 	seg, rest := segs[0], segs[1:]
 	name, plain := Prefix(seg)
-	if plain && len(rest) == 0 {
-		w.enter(dir)
+	if plain && len(rest) == 0 && !w.enter(dir) {
+		return nil
 	}
 	switch {
 	case seg == "" && len(rest) > 0: // two slashes are one
@@ -145,15 +146,13 @@ func (w *walker) add(path string) error {
 	return nil
 }
 
-func (w *walker) enter(dir string) {
-	if w.visit != nil {
-		w.visit(cmp.Or(dir, "."))
-	}
-}
+func (w *walker) enter(dir string) bool { return w.visit == nil || w.visit(cmp.Or(dir, ".")) }
 
 // list returns the entries of a directory. One that is not there, or is a file, has none.
 func (w *walker) list(dir string) []fs.DirEntry {
-	w.enter(dir)
+	if !w.enter(dir) {
+		return nil
+	}
 	entries, err := os.ReadDir(cmp.Or(dir, "."))
 	if failed, ok := errors.AsType[*fs.PathError](err); ok && !missing(err) {
 		w.Unlisted = append(w.Unlisted, failed)

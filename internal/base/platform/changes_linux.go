@@ -28,13 +28,13 @@ func (c *Changes) WatchFile(path string) int {
 	return watch
 }
 
-// WatchDir reports whether Drain will tell of new names in a directory. For one that is missing, it watches the parent.
-func (c *Changes) WatchDir(path string) bool {
+// WatchDir is WatchFile for new names in a directory. For one that is missing, it watches the parent.
+func (c *Changes) WatchDir(path string) int {
 	watch, err := c.watch(path, unix.IN_ONLYDIR|unix.IN_CREATE|unix.IN_MOVED_TO|unix.IN_ATTRIB|unix.IN_MOVE_SELF)
 	if parent := filepath.Dir(path); parent != path && (err == unix.ENOENT || err == unix.ENOTDIR) {
 		return c.WatchDir(parent)
 	}
-	return watch != 0
+	return watch
 }
 
 func (c *Changes) watch(path string, mask uint32) (int, error) {

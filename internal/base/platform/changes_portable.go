@@ -12,7 +12,7 @@ func NewChanges() *Changes { return new(Changes) }
 func (*Changes) WatchFile(string) int { return 0 }
 
 // WatchDir reports that the directory is not watched.
-func (*Changes) WatchDir(string) bool { return false }
+func (*Changes) WatchDir(string) int { return 0 }
 
 // Forget has nothing to do.
 func (*Changes) Forget(int) {}

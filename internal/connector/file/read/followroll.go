@@ -38,11 +38,14 @@ type roll struct {
 	changes *platform.Changes
 	openMax int // With more tails, some close their files while they sleep.
 
-	listed, swept, polled chore
-	stale                 bool                 // A listing may find something.
-	sawAll                bool                 // The last listing had no sign of a disk that is away.
-	told                  map[string]bool      // The log has said why these paths are not read.
-	refused               map[string]fileStamp // These have no lines.
+	dirs        map[string]int // the watch of each directory that was listed, by its clean path
+	changedDirs map[int]bool   // their watches that have fired since
+
+	listed, glanced, swept, polled chore
+	stale                          bool                 // A listing may find something.
+	sawAll                         bool                 // The last listing had no sign of a disk that is away.
+	told                           map[string]bool      // The log has said why these paths are not read.
+	refused                        map[string]fileStamp // These have no lines.
 
 	held    map[fileID]*tail
 	retired map[fileID]bookmark
@@ -76,7 +79,7 @@ func newRoll(r *tails, b book) *roll {
 	l := &roll{
 		tails: r, changes: platform.NewChanges(), openMax: int(min(limit.Cur/4, followedMax)),
 		byPath: make(map[string]*tail), byWatch: make(map[int]*tail), refused: make(map[string]fileStamp),
-		held: make(map[fileID]*tail), retired: make(map[fileID]bookmark),
+		held: make(map[fileID]*tail), retired: make(map[fileID]bookmark), changedDirs: make(map[int]bool),
 	}
 	if horizon, n := binary.Uvarint([]byte(b.entries[keyHorizon])); n > 0 {
 		l.horizon = int64(horizon)
@@ -117,6 +120,7 @@ func (l *roll) tick() error {
 			l.tails.wake(t)
 		} else {
 			l.stale = true
+			l.changedDirs[watch] = true
 		}
 	})
 	l.stale = l.stale || !complete
@@ -128,6 +132,9 @@ func (l *roll) tick() error {
 	}
 	if l.listed.due(!l.stale) {
 		return l.list()
+	}
+	if len(l.changedDirs) > 0 && l.glanced.due(false) {
+		return l.glance()
 	}
 	return nil
 }
@@ -148,17 +155,59 @@ func (l *roll) sweep(c *chore, watched bool) {
 
 // list makes tails for the new names.
 func (l *roll) list() error {
-	tap, began := l.tails.tap, time.Now()
+	began := time.Now()
 	unserved := slices.ContainsFunc(l.tails.ready, func(t *tail) bool { return len(t.stretches) == 0 })
 	if l.sawAll && !unserved || len(l.retired) > followedMax {
 		l.expire(l.listed.began)
 	}
 	l.stale = false
-	ms, err := expandIn(tap.matcher.patterns, func(dir string) { l.stale = !l.changes.WatchDir(dir) || l.stale })
+	l.dirs = make(map[string]int, len(l.dirs))
+	ms, err := l.expand(nil)
 	if err != nil {
 		return err
 	}
 	l.listed.done(began)
+	refused, unread := l.enrolNew(ms)
+	l.refused = refused
+	l.report(unread, ms.unmatched)
+	l.sawAll = ms.unmatched == nil && len(ms.unlisted) == 0
+	return nil
+}
+
+// glance makes tails for the new names in the directories that have changed. So a new file among thousands of directories does not wait
+// for the next listing, which still follows and reports what is wrong.
+func (l *roll) glance() error {
+	defer l.glanced.done(time.Now())
+	unchanged := maps.Clone(l.dirs)
+	for dir, watch := range l.dirs {
+		for below := ""; l.changedDirs[watch] && dir != below; below, dir = dir, filepath.Dir(dir) {
+			delete(unchanged, dir)
+		}
+	}
+	ms, err := l.expand(unchanged)
+	if err == nil {
+		l.enrolNew(ms)
+	}
+	return err
+}
+
+// expand returns the matches outside the skipped directories, and watches those that it looks into.
+func (l *roll) expand(skipped map[string]int) (matches, error) {
+	clear(l.changedDirs)
+	return expandIn(l.tails.tap.matcher.patterns, func(dir string) bool {
+		clean := filepath.Clean(dir)
+		if _, skip := skipped[clean]; skip {
+			return false
+		}
+		l.dirs[clean] = l.changes.WatchDir(dir)
+		l.stale = l.stale || l.dirs[clean] == 0
+		return true
+	})
+}
+
+// enrolNew makes tails for the matches that have none. It returns those that stay refused, and why others are not read.
+func (l *roll) enrolNew(ms matches) (map[string]fileStamp, map[string]error) {
+	tap := l.tails.tap
 	ms.all = slices.DeleteFunc(ms.all, func(m match) bool { return l.byPath[m.path] != nil })
 	files, unread := tap.followable(ms)
 	refused := make(map[string]fileStamp)
@@ -176,10 +225,7 @@ func (l *roll) list() error {
 			l.enrol(f.path, bookmark{})
 		}
 	}
-	l.refused = refused
-	l.report(unread, ms.unmatched)
-	l.sawAll = ms.unmatched == nil && len(ms.unlisted) == 0
-	return nil
+	return refused, unread
 }
 
 var errCompressed = errors.New("it is compressed, so it does not grow: read it without follow")

@@ -76,7 +76,7 @@ type matches struct {
 func expand(patterns []string) (matches, error) { return expandIn(patterns, nil) }
 
 // expandIn is expand, and names the directories as glob.Visit does.
-func expandIn(patterns []string, visit func(dir string)) (ms matches, _ error) {
+func expandIn(patterns []string, visit func(dir string) bool) (ms matches, _ error) {
 	index := make(map[string]int)
 	for i, p := range patterns {
 		words, err := glob.Visit(p, visit)
