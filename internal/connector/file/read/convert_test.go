@@ -49,3 +49,43 @@ func TestConvertedObjectsAreNotSplit(t *testing.T) {
 		}
 	}
 }
+
+// The first run splits no documents, like 0.3.0. The later ones finish its file by lines, and split a new one.
+func TestFileBegunUnsplit(t *testing.T) {
+	for _, tc := range []struct {
+		acked        int
+		change, want string
+	}{
+		{1, "write b {}{}/", "[3][4] [5][6] {} {}"},
+		{2, "", "[5][6]"},
+		{2, "append a [7]/", "[5][6] [7]"},
+		{-1, "append a [7]/[8]/", "[7] [8]"},
+		{-1, "write a [1][2]/[3][4]/[5][6]/", ""},
+		{-1, "rename a b", ""},
+		{-1, "gzip a a.gz", ""},
+		{-1, "write a [7][8]/", "[7] [8]"},
+	} {
+		dir, cfg := t.TempDir(), text.Config{}
+		changeFiles(t, dir, "write a [1][2]/[3][4]/[5][6]/")
+		r := runs{t: t, make: func() (stream.Tap, error) { return Glob([]string{dir + "/*"}, cfg) }}
+		r.run(tc.acked, true)
+		cfg.JSON = true
+		if tc.acked == 1 { // Without a checkpoint, the generation is read again.
+			tap := taptest.Must(r.make()).(stream.RereadTap).Beyond(nil)
+			r.must(taptest.Must(tap.(stream.Comparer).Again(t.Context(), dir+"/*", r.at)).Close())
+		}
+		rotateLogs(t, dir, tc.change)
+		if got := strings.Join(append(r.run(1, true), r.run(-1, false)...), " "); got != tc.want {
+			t.Errorf("%v: got %s", tc, got)
+		}
+	}
+}
+
+func TestParquetIsNotFollowed(t *testing.T) {
+	path := taptest.Write(t, t.TempDir(), "a", "PAR1\x15")
+	r := taptest.Must(taptest.Must(Follow(path, text.Config{})).Open(t.Context(), path, nil))
+	defer r.Close()
+	if _, _, err := r.Next(t.Context()); err == nil || !strings.Contains(err.Error(), "is Parquet, so it cannot be followed") {
+		t.Errorf("got %v", err)
+	}
+}

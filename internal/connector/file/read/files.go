@@ -281,7 +281,11 @@ func (s *files) open(at place, begun bool) (err error) {
 	if s.view != nil {
 		s.view.expect(s.pass.todo[s.index+1:])
 	}
-	s.in, err = openFor(s.tap.cfg, s.view, s.paths[s.index])
+	cfg := s.tap.cfg
+	if s.pass != nil && s.pass.todo[s.index].unsplit {
+		cfg = unsplit(cfg)
+	}
+	s.in, err = openFor(cfg, s.view, s.paths[s.index])
 	if err != nil {
 		if s.pass != nil && (begun && s.pass.gone(s.index, err) || !begun && s.pass.skips(s.index, err)) {
 			s.skipped = s.index + 1
@@ -289,8 +293,8 @@ func (s *files) open(at place, begun bool) (err error) {
 		}
 		return err
 	}
-	if err := s.in.resume(at, 0); err != nil {
-		_ = s.Close()
+	s.in, err = resumeKnown(cfg, s.view, s.paths[s.index], s.in, at)
+	if err != nil {
 		return err
 	}
 	s.tap.unpacked.note(s.paths[s.index], s.in, s.had)

@@ -206,8 +206,13 @@ func (s *follower) openNext(last *input) (in *input, rotated bool, err error) {
 		return nil, false, err
 	}
 	if next == nil && in.packed != nil {
+		form := "compressed"
+		if in.rows() != nil {
+			form = "Parquet"
+		}
 		in.Close()
-		return nil, false, &stream.ConfigError{Err: fmt.Errorf("%s is compressed, so it cannot be followed: leave follow out", path)}
+		err := fmt.Errorf("%s is %s, so it cannot be followed: leave follow out, or read new files by a glob with watch: true", path, form)
+		return nil, false, &stream.ConfigError{Err: err}
 	}
 	if last != nil && !os.SameFile(in.info, meant) {
 		in.Close()

@@ -24,6 +24,7 @@ type input struct {
 	info    os.FileInfo    // when it was opened
 	packed  *text.Unpacker // nil: it is text
 	regular bool           // it is no pipe, terminal or device: reading it does not wait for others
+	unsplit bool           // it was opened with the settings of unsplit
 	size    int64          // of text, when it was opened; 0: not known
 	ahead   []byte         // text that was read to look at it, and comes next
 	failed  error          // the error that follows ahead

@@ -211,7 +211,7 @@ func (m *moves) lost(ctx context.Context, key uint64) bool {
 	if !free || m.files[key] != e {
 		return free
 	}
-	had, err := readPrefix(ctx, m.cfg, nil, m.holders[key].path, 0, e.size)
+	had, err := readKnown(ctx, m.cfg, nil, m.holders[key].path, e)
 	return err == nil && !had.is(e)
 }
 
@@ -222,6 +222,9 @@ func starts(ctx context.Context, c text.Config, path string, log uint32, sizes [
 		return nil
 	}
 	defer in.Close()
+	if splits(c, in.packed) {
+		texts = starts(ctx, unsplit(c), path, log, sizes)
+	}
 	var at point
 	buf := make([]byte, min(text.ReadMin, sizes[len(sizes)-1]))
 	for _, size := range sizes {

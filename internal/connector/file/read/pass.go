@@ -37,6 +37,7 @@ type task struct {
 	from     point
 	replaced bool
 	begun    bool
+	unsplit  bool   // It is read again from its start, with the settings of unsplit.
 	read     *entry // nil until its end was read
 }
 
@@ -180,7 +181,7 @@ func (p *pass) add(ctx context.Context, f found) error {
 		p.todo = append(p.todo, task{found: f})
 		return nil
 	}
-	had, err := readPrefix(ctx, p.tap.cfg, p.view, f.path, 0, e.size)
+	had, err := readKnown(ctx, p.tap.cfg, p.view, f.path, e)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case errors.Is(err, fs.ErrPermission) && p.view != nil:
@@ -230,7 +231,7 @@ func (p *pass) resume(ctx context.Context, from place) error {
 		if was.left > 0 {
 			return text.Reset("%s was changed since the files were listed", t.path)
 		}
-		had, err := readPrefix(ctx, p.tap.cfg, p.view, t.path, 0, from.offset)
+		had, err := readKnown(ctx, p.tap.cfg, p.view, t.path, entry{size: from.offset, sum: was.all})
 		if err != nil {
 			return err
 		}

@@ -36,6 +36,7 @@ type prefix struct {
 	ends int    // how many bytes of next are the end of a line
 
 	damaged bool // a watched file cannot be decompressed any further
+	split   bool // see splits
 }
 
 // toEnd is a limit for readPrefix that no file reaches.
@@ -56,6 +57,7 @@ func readPrefix(ctx context.Context, c text.Config, v *view, path string, first,
 	if u := unpackerOf(f, c); u != nil && !c.Files {
 		defer func() { u.Free() }()
 		content = u
+		p.split = splits(c, u)
 	}
 	lines, rows := csv.PlainLines(), false
 	if c.CSV {

@@ -200,13 +200,13 @@ func (t beyond) open(ctx context.Context, partition string, at stream.Position, 
 
 // again returns a reader of all of a pass. The error is a reset unless its files are those of the reader whose first record ended at first.
 func (t beyond) again(ctx context.Context, p *pass, first place) (stream.Reader, error) {
-	for _, f := range p.todo {
+	for i, f := range p.todo {
 		grows := f.name == first.name && first.head.end > 0 && (first.progress().left <= 0 || f.changed <= first.listed)
 		if f.changed > first.listed && !grows || !f.regular {
 			return nil, text.Reset("%s came or was changed since the files were listed", f.path)
 		}
 		if grows {
-			if err := hasHead(t.cfg, p.view, f.path, first); err != nil {
+			if err := p.todo[i].checkHead(t.cfg, p.view, first); err != nil {
 				return nil, err
 			}
 		}
@@ -233,14 +233,18 @@ func (t beyond) again(ctx context.Context, p *pass, first place) (stream.Reader,
 	return t.read(p, place{how: first.how})
 }
 
-// hasHead returns a reset unless a file begins as it did when its first record ended at first.
-func hasHead(c text.Config, v *view, path string, first place) error {
-	in, err := openFor(c, v, path)
+// checkHead returns a reset unless the file begins as it did when its first record ended at first. It notes the form that it had.
+func (t *task) checkHead(c text.Config, v *view, first place) error {
+	in, err := openFor(c, v, t.path)
+	if err == nil {
+		in, err = resumeKnown(c, v, t.path, in, first)
+	}
 	if err != nil {
 		return err
 	}
 	defer in.Close()
-	return in.resume(first, 0)
+	t.unsplit = in.unsplit
+	return nil
 }
 
 // read returns the reader of a pass from a place on.
