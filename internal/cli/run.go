@@ -158,7 +158,7 @@ func (r *localRun) runNode(ctx context.Context, n *node.Node) supervisor.Outcome
 	}
 	var refused refusal
 	var job chan error // nil until the job of --submit is on its way
-	ended, err := runUntil(ctx, n, func(st api.Status) (done bool, err error) {
+	ended, err := runUntil(ctx, n, r.lookEvery(), func(st api.Status) (done bool, err error) {
 		p := pipelineOf(st, r.spec.Pipeline.Name)
 		r.meter.heldMax = max(r.meter.heldMax, heldBytes(st))
 		if p.State == "finished" || p.State == "failed" || time.Since(r.meter.at) >= pollEvery { // as often as up looks
@@ -194,12 +194,21 @@ func (r *localRun) runNode(ctx context.Context, n *node.Node) supervisor.Outcome
 	return out
 }
 
+// lookEvery is the longest time between two looks at the status. Where nobody waits for an end, frequent looks would be most of what an
+// idle run costs.
+func (r *localRun) lookEvery() time.Duration {
+	if r.spec.Endless() && r.cfg.Submit == "" {
+		return pollEvery
+	}
+	return local.EndEvery
+}
+
 // errStopped has node.RunToEnd end the node.
 var errStopped = errors.New("the run has stopped")
 
 // runUntil runs a node until look returns true or an error, and returns when that was. The time is zero if the node ended first.
-func runUntil(ctx context.Context, n *node.Node, look func(api.Status) (bool, error)) (ended time.Time, err error) {
-	ran := node.RunToEnd(ctx, n, "", local.EndEvery, func(st api.Status) error {
+func runUntil(ctx context.Context, n *node.Node, every time.Duration, look func(api.Status) (bool, error)) (ended time.Time, err error) {
+	ran := node.RunToEnd(ctx, n, "", every, func(st api.Status) error {
 		if done, why := look(st); ended.IsZero() && (done || why != nil) {
 			ended, err = time.Now(), why
 		}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weir/internal/base/exit"
+	"weir/internal/run/local"
 	"weir/internal/run/supervisor"
 	"weir/node"
 	"weir/node/api"
@@ -74,7 +75,7 @@ func (r *localRun) applyByNode(ctx context.Context, cfg node.Config) error {
 	if err != nil {
 		return err
 	}
-	_, err = runUntil(ctx, n, func(st api.Status) (bool, error) {
+	_, err = runUntil(ctx, n, local.EndEvery, func(st api.Status) (bool, error) {
 		if !st.Quorum || st.Epoch == 0 || !stores(st, r.spec) || len(st.Nodes) != 1 || st.Nodes[0].Addr != n.Addr() || len(st.Nodes[0].Roles) > 0 {
 			return false, nil // the roster has yet to show this start
 		}
