@@ -42,6 +42,16 @@ func Zone(name string) *time.Location {
 	return zone
 }
 
+// Region is Zone for a setting that holds all year. There CET is the database's zone, which has summer time, and not its winter offset.
+func Region(name string) *time.Location {
+	switch name := strings.ToUpper(name); name {
+	case "WET", "CET", "EET":
+		zone, _ := time.LoadLocation(name) // The database is embedded.
+		return zone
+	}
+	return Zone(name)
+}
+
 // zone reads a name, an offset, or both as in GMT+2. next is the format that follows, which may want the offset itself.
 func (s *scanner) zone(next string) {
 	name := zoneName().FindString(s.rest)

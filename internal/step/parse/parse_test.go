@@ -27,6 +27,9 @@ var examples = []struct {
 	spec  Spec
 	lines [][2]string
 }{
+	{Spec{Format: "syslog", Zone: "CET"}, [][2]string{
+		{`Jul  1 2026 12:00:00 su: x`, filed + `"host":null,"app":"su","pid":null,"msgid":null,"data":null,"message":"x"}`},
+	}},
 	{Spec{Format: "syslog", Zone: "Europe/Berlin", Numbers: []string{"pid"}}, [][2]string{
 		{`<165>1 2026-10-11T22:14:15.003Z h a 77 ID47 [x@1 ip="1" s="\"\]\n" ip="2"][y] ` + "\ufeffhi",
 			`{"facility":"local4","severity":"notice","time":"2026-10-11T22:14:15.003Z","host":"h","app":"a","pid":77,"msgid":"ID47",` +

@@ -30,7 +30,7 @@ type syslog struct {
 }
 
 func newSyslog(s Spec) (*syslog, error) {
-	zone := stamp.Zone(cmp.Or(s.Zone, "UTC"))
+	zone := stamp.Region(cmp.Or(s.Zone, "UTC"))
 	if zone == nil {
 		return nil, fmt.Errorf("there is no time zone %q: write it as Europe/Berlin", s.Zone)
 	}
