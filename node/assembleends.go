@@ -12,7 +12,6 @@ import (
 	"strings"
 
 	"weir/internal/base/glob"
-	"weir/internal/base/series"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/connector/text"
@@ -93,13 +92,12 @@ func assembleSink(f *spec.File, name string, r spec.Role, opt AssembleOptions) (
 	})
 }
 
-// skipsSeries reports whether a tap leaves out all files that fit the name of a sink. One like {json:app}.jsonl also fits in-1.jsonl, so
-// it counts only if the tap would read the file of any value.
+// skipsSeries reports whether a tap leaves out all files that fit the name of a sink.
 func skipsSeries(t connector.TapTraits, s connector.SinkTraits) bool {
-	if series.HasField(s.File) && !s.Rotates {
-		return slices.ContainsFunc(t.Globs, func(pattern string) bool { return glob.Match(pattern, s.Sample) })
-	}
-	return s.File != "" && (s.Rotates || s.ByLine)
+	return slices.ContainsFunc(t.Globs, func(pattern string) bool {
+		words, _ := glob.Words(pattern) // A wrong pattern is refused before.
+		return slices.ContainsFunc(words, s.HiddenFrom)
+	})
 }
 
 // outputs are the paths of the files that a sink writes, on any node.

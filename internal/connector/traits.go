@@ -3,6 +3,8 @@ package connector
 import (
 	"context"
 
+	"weir/internal/base/glob"
+	"weir/internal/base/series"
 	"weir/topology"
 )
 
@@ -34,6 +36,10 @@ type TapTraits struct {
 	File    string         // It reads this local file,
 	Globs   []string       // or those that match these patterns,
 	Objects []string       // or the objects that match these.
+
+	Brokers       []string // At these brokers,
+	Topics        []string // it reads these topics,
+	TopicPatterns []string // and those that match these regular expressions.
 
 	// Size returns how many bytes it has to read, or 0 if that is not known. It may be nil.
 	Size func() int64
@@ -70,6 +76,18 @@ type SinkTraits struct {
 	RecordName string // names the file or object of each record
 	Sample     string // a path like those that it writes, to try patterns on
 	Shown      string // for the summary of a run
+
+	Brokers []string // At these brokers,
+	Topic   string   // it writes this topic, which may have placeholders.
+}
+
+// HiddenFrom reports whether a tap with this word of a glob leaves out all files that fit the sink's name. One like {json:app}.jsonl also
+// fits in-1.jsonl, so it counts only if the tap would read the file of any value.
+func (t SinkTraits) HiddenFrom(word string) bool {
+	if series.HasField(t.File) && !t.Rotates {
+		return series.Series{Name: t.File}.Typical().Meets(glob.Regexp(word))
+	}
+	return t.File != "" && (t.Rotates || t.ByLine)
 }
 
 // Bytes reports whether the sink writes one stream of bytes, which can equal the output of a program exactly.

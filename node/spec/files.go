@@ -30,6 +30,9 @@ func (f *flow) lintFiles(role string) (texts []string) {
 	for _, sink := range f.sinksAmongInputs(r) {
 		say("cannot tell its input from the output of role %s, which may get the same names: write that to another directory", sink)
 	}
+	for _, tap := range f.topicLoops(role, true) {
+		say("writes a topic that a pattern of role %s matches, so its output would come back as input: narrow the pattern", tap)
+	}
 	whole := f.follows[topology.KindWhole][role]
 	if r.sink().RecordName == "" || files != "" && !whole || f.follows[topology.KindFrame][role] { // frame can set headers
 		return texts
@@ -97,6 +100,13 @@ func (f *flow) sinksMatched(globs []string) (sinks []string) {
 				sinks = append(sinks, f.sinks[i].role)
 			}
 		}
+		for _, w := range f.dated {
+			names := series.Series{Name: w.path}.Typical()
+			near := strings.HasPrefix(literal, names.Prefix()) || strings.HasPrefix(names.Prefix(), literal)
+			if near && names.Meets(glob.Regexp(word)) {
+				sinks = append(sinks, w.role)
+			}
+		}
 	}
 	slices.Sort(sinks)
 	return slices.Compact(sinks)
@@ -108,9 +118,9 @@ func (f *flow) sinksAmongInputs(r Role) (sinks []string) {
 	for _, word := range words(slices.Concat(r.tap().Globs, r.tap().Objects)) {
 		for _, role := range f.byLine {
 			s := f.Roles[role].sink()
-			files := s.File != "" && (s.Rotates || glob.Match(word, s.Sample))
+			files := s.File != "" && namesAmong(word, s.File) && s.HiddenFrom(word)
 			objects := strings.Contains(s.Objects, "{n}") && !matchesObjects(word, s.Objects) // A plain match has its own message.
-			if files && namesAmong(word, s.File) || objects && namesAmong(word, s.Objects) {
+			if files || objects && namesAmong(word, s.Objects) {
 				sinks = append(sinks, role)
 			}
 		}
@@ -122,15 +132,8 @@ func (f *flow) sinksAmongInputs(r Role) (sinks []string) {
 // namesAmong reports whether a pattern matches something that fits a sink's name, and no fixed start of that name sets it apart.
 func namesAmong(word, name string) bool {
 	literal, _ := glob.Prefix(word)
-	depth := strings.Count(literal, "/")
-	parts := strings.SplitN(series.Sample(name, time.Time{}), "/", depth+1)
-	if len(parts) <= depth || !strings.HasPrefix(literal, series.Series{Name: name}.Prefix()) {
-		return false
-	}
-	dir, _ := path.Split(literal)
-	return slices.ContainsFunc([]string{dir + parts[depth], literal + parts[depth], literal}, func(like string) bool {
-		return glob.Match(word, like) && series.Matcher(name)(like)
-	})
+	names := series.Series{Name: name}
+	return strings.HasPrefix(literal, names.Prefix()) && names.Meets(glob.Regexp(word))
 }
 
 // words returns the patterns with their braces expanded.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/base/series"
 	"weir/topology"
 )
 
@@ -15,9 +16,11 @@ type flow struct {
 	*File
 	index *topology.Index
 
-	firsts map[question]map[string]string // the answers of first, by role
-	sinks  []written                      // sorted by path
-	byLine []string                       // the sinks that name or encode each line
+	firsts    map[question]map[string]string // the answers of first, by role
+	sinks     []written                      // sorted by path
+	dated     []written                      // the sinks whose files have a time in their names, which no sample stands for
+	consumers []string                       // the taps of topics
+	byLine    []string                       // the sinks that name or encode each line
 
 	follows    map[topology.Kind]map[string]bool // by mode: the roles downstream of a program of that mode
 	feedsMerge map[string]bool                   // the roles whose records come to a merge, or to a role that gets documents
@@ -42,6 +45,12 @@ func (f *File) flow() *flow {
 		modes[r.Mode] = append(modes[r.Mode], name)
 		if path := r.sink().Sample; path != "" {
 			fl.sinks = append(fl.sinks, written{path, name})
+		}
+		if s := r.sink(); (s.Rotates || s.ByLine) && series.HasTime(s.File) {
+			fl.dated = append(fl.dated, written{s.File, name})
+		}
+		if len(r.tap().Brokers) > 0 {
+			fl.consumers = append(fl.consumers, name)
 		}
 		if r.sink().ByLine {
 			fl.byLine = append(fl.byLine, name)

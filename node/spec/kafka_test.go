@@ -90,3 +90,32 @@ func TestFeedsWhole(t *testing.T) {
 		}
 	}
 }
+
+func TestOutputThatComesBack(t *testing.T) {
+	const refused, warned = "narrow the pattern", "unless that is meant"
+	topic := func(name string) string { return "kafka: {brokers: h, topic: " + name + "}" }
+	for _, c := range []struct{ tap, sink, want string }{
+		{topic("'logs-*'"), topic("logs-clean"), refused},
+		{topic("[a, '^logs']"), topic("'logs-{json:app}'"), refused},
+		{topic("'^(?i)(A|B)-20'"), topic("'b-{date}'"), refused},
+		{topic("'^logs-[0-9]+$'"), topic("'logs-{json:id}'"), warned},
+		{topic("logs"), topic("logs"), warned},
+		{"glob: '2026-*'", "file: '{date}.log', rotate: {every: 24h}", "matches the file of role out"},
+
+		{topic("'^logs-[0-9]+$'"), topic("logs-1-clean"), ""},
+		{topic("'logs-*'"), topic("'{json:app}'"), ""},
+		{topic("'logs-*'"), "kafka: {brokers: mirror, topic: logs-1}", ""},
+		{topic("a"), topic("unconnected"), ""},
+	} {
+		text := fmt.Sprintf("pipeline: p\ngraph: |\n  in -> out\n  more -> rest\nroles:\n  in: {tap: {%s}}\n  out: {sink: {%s}}\n"+
+			"  more: {tap: {%s}}\n  rest: {sink: stdout}\n", c.tap, c.sink, topic("'un*'"))
+		f, err := spec.Parse("weir.yaml", []byte(text), nil)
+		got := fmt.Sprint(err)
+		if err == nil {
+			got = fmt.Sprint(f.Lint())
+		}
+		if !strings.Contains(got, c.want) || c.want != refused && (err != nil || strings.Contains(got, refused)) || c.want == "" && strings.Contains(got, warned) {
+			t.Errorf("%s to %s: %s", c.tap, c.sink, got)
+		}
+	}
+}

@@ -230,6 +230,9 @@ func (f *flow) lintInput(name string) (texts []string) {
 	if warning := r.sink().Warning; warning != "" {
 		texts = append(texts, warning)
 	}
+	for _, tap := range f.topicLoops(name, false) {
+		say("may write a topic that role %s reads, so that its output comes back as input: write another topic, unless that is meant", tap)
+	}
 	if r.sink().RecordName != "" {
 		if tap := f.sameNames(name); tap != "" {
 			say("names files without their directory, and role %s reads several: files of one name replace each other, so add {dir}", tap)

@@ -88,7 +88,13 @@ func TestOutputsAmongInputs(t *testing.T) {
 		{"glob: 'l/*/*.log'", "file: 'l/{json:a}/{date}.log'", true},
 		{"glob: 'l/raw/*.log'", "file: 'l/{json:a}/{date}.log', rotate: {every: 24h}", true},
 		{"s3: 's3://bkt/raw/2026-03-01/*'", "s3: 's3://bkt/{json:a}/{date}/{n}.gz'", true},
+		{"glob: 'l/*/2026-*'", "file: 'l/{json:a}/{date}.jsonl', rotate: {every: 24h}", true},
+		{"glob: 'l/*/2026-*'", "file: 'l/{json:a}/{date}.jsonl'", true},
+		{"glob: 'l/**/*-{web,db}/*[5-9].log'", "file: 'l/{json:a}/{n}.log'", true},
+		{"s3: 's3://bkt/*/1999-*/*'", "s3: 's3://bkt/{json:a}/{date}/{n}.gz'", true},
 
+		{"glob: 'l/*/[a-z]*'", "file: 'l/{json:a}/{date}.jsonl', rotate: {every: 24h}", false},
+		{"glob: 'l/*/2026-*.json'", "file: 'l/{json:a}/{date}.jsonl'", false},
 		{"glob: 'in*.log'", "file: '{json:a}.log'", false},
 		{"glob: '*.log'", "file: '{json:a}-{n}.gz'", false},
 		{"glob: '*.log'", "file: '{n}.log', rotate: {size: 1MiB}", false},

@@ -88,9 +88,11 @@ var TapKind = connector.Tap[*TapSettings]{
 	Doc:  "Reads the records of a Kafka topic.",
 	Type: keys.Object[TapSettings]{Keys: (*TapSettings).keys, Needs: []string{"brokers", "topic"}, Example: example}.Type(),
 	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
+		names, patterns := s.topics()
 		return connector.TapTraits{
 			Endless: !s.UntilEnd, Resumes: true, StableIDs: true, Commits: s.Group != "",
 			Remote: true, Headers: true, Origin: true, WholeFiles: true,
+			Brokers: s.Brokers, Topics: names, TopicPatterns: patterns,
 		}
 	},
 	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
@@ -116,7 +118,7 @@ func (s *TapSettings) readTopics(d *keys.Decoder, n keys.Node, key string) (all 
 		}
 		if !isPattern(entry) {
 			_, err = readTopic(d, v, key)
-		} else if _, bad := compilePattern(entry); bad != nil && !d.Unresolved(entry) {
+		} else if _, bad := regexp.Compile(expression(entry)); bad != nil && !d.Unresolved(entry) {
 			err = d.Fail(v, "topic: %s", keys.Clip(bad.Error()))
 		}
 		if err != nil {
@@ -165,8 +167,8 @@ var SinkKind = connector.Sink[*SinkSettings]{
 	Check: func(d *keys.Decoder, n keys.Node, s *SinkSettings, o *connector.SinkOptions) error {
 		return o.CheckTime(d, n, s.Topic)
 	},
-	Traits: func(*SinkSettings, connector.SinkOptions) connector.SinkTraits {
-		return connector.SinkTraits{Stores: connector.StoresMessages}
+	Traits: func(s *SinkSettings, _ connector.SinkOptions) connector.SinkTraits {
+		return connector.SinkTraits{Stores: connector.StoresMessages, Brokers: s.Brokers, Topic: s.Topic}
 	},
 	Open: openSink,
 }

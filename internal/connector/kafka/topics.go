@@ -22,12 +22,27 @@ func isPattern(entry string) bool {
 	return strings.HasPrefix(entry, "^") || strings.Contains(entry, "*")
 }
 
-// compilePattern reads a regular expression that begins with ^, as librdkafka has it, or a name in which * stands for any text.
-func compilePattern(entry string) (*regexp.Regexp, error) {
+// expression reads a regular expression that begins with ^, as librdkafka has it, or a name in which * stands for any text.
+func expression(entry string) string {
 	if !strings.HasPrefix(entry, "^") {
 		entry = "^" + strings.ReplaceAll(regexp.QuoteMeta(entry), `\*`, ".*") + "$"
 	}
-	return regexp.Compile(entry)
+	return entry
+}
+
+// topics returns the topics that a tap names, and the regular expressions of its patterns.
+func (s *TapSettings) topics() (names, patterns []string) {
+	if len(s.Topics) == 0 {
+		return []string{s.Topic}, nil
+	}
+	for _, entry := range s.Topics {
+		if isPattern(entry) {
+			patterns = append(patterns, expression(entry))
+		} else {
+			names = append(names, entry)
+		}
+	}
+	return names, patterns
 }
 
 // topicsTap reads several topics, each by a Tap. So partitions and positions are the same as if each topic were read alone.
@@ -48,13 +63,10 @@ func newTopicsTap(cfg TapConfig) (*topicsTap, error) {
 		return nil, err
 	}
 	lister.name += strings.Join(cfg.Topics, ", ")
-	t := &topicsTap{lister: lister, taps: make(map[string]*Tap), first: make(map[string]bool)}
-	for _, entry := range cfg.Topics {
-		if !isPattern(entry) {
-			t.names = append(t.names, entry)
-			continue
-		}
-		re, err := compilePattern(entry)
+	names, patterns := cfg.topics()
+	t := &topicsTap{lister: lister, names: names, taps: make(map[string]*Tap), first: make(map[string]bool)}
+	for _, pattern := range patterns {
+		re, err := regexp.Compile(pattern)
 		if err != nil {
 			return nil, lister.refused(err)
 		}
