@@ -12,6 +12,9 @@ import (
 // KindShip is the stream that carries the files of a pipeline. It goes over the data connection, so it delays no heartbeat.
 const KindShip Kind = 17
 
+// KindReplica is the stream from the owner of a shard to one of its copies. It goes over the data connection too.
+const KindReplica Kind = 18
+
 // People cause calls, in any number, and a connection carries streamsMax streams. So calls get only a part of the first control
 // connection, which raft, proposals and heartbeats need, and have further ones that are dialled when they are needed. A node of any
 // release serves calls on a control connection of any index.
