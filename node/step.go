@@ -14,6 +14,7 @@ import (
 	"weir/node/sink"
 	"weir/node/spec"
 	"weir/node/whole"
+	"weir/stream"
 )
 
 // stepRecords is the default capacity of a built-in step for each core: two full batches, so that a core never waits for single lines.
@@ -57,6 +58,7 @@ func addUp(cfg *whole.Config, of *spec.Aggregate) error {
 	if err != nil {
 		return err
 	}
+	a.LimitRows(cmp.Or(cfg.Tap.RecordMax, stream.RecordBytesMax))
 	format, _ := json.Marshal(of) // texts can be encoded
 	dir := cfg.Dir
 	cfg.Format, cfg.Pure = string(format), true
@@ -64,6 +66,9 @@ func addUp(cfg *whole.Config, of *spec.Aggregate) error {
 		err := a.Reduce(ctx, partials, rows, dir)
 		if spill, ok := errors.AsType[*fs.PathError](err); ok {
 			return sink.DiskFailed(spill.Path, err) // a full disk is waited for
+		}
+		if _, ok := errors.AsType[*aggregate.LimitError](err); ok {
+			return &stream.ConfigError{Err: err} // Another attempt would fail alike.
 		}
 		return err
 	}

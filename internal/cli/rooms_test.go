@@ -124,6 +124,7 @@ github.com/andybalholm/brotli   <- internal/connector/parquet
 github.com/pierrec/lz4          <- internal/connector/parquet
 github.com/goccy/go-yaml        <- internal/base/keys
 go.yaml.in/yaml                 <- internal/base/keys
+github.com/DataDog/sketches-go  <- internal/step/aggregate
 github.com/itchyny/gojq         <- internal/step/jq
 mvdan.cc/sh                     <- internal/base/shell
 github.com/bmatcuk/doublestar   <- internal/base/glob

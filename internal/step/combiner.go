@@ -4,6 +4,9 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"strconv"
+	"strings"
+	"time"
 
 	"weir/internal/base/keys"
 	"weir/internal/step/aggregate"
@@ -51,9 +54,62 @@ func aggregateKeys(a *aggregate.Spec, written map[string]expression) keys.Set {
 		})
 	}
 	return keys.Set{
-		"by":   fields("{url: .url}").Into(&a.By, "The fields of a group and their jq filters, as in {url: .url}."),
-		"into": fields("{hits: count}").Into(&a.Into, "The fields that are computed for each group, as in {hits: count}."),
+		"by":     fields("{url: .url}").Into(&a.By, "The fields of a group and their jq filters, as in {url: .url}."),
+		"into":   fields("{hits: count}").Into(&a.Into, "The fields that are computed for each group, as in {hits: count}."),
+		"window": windowType(written).Into(&a.Window, "Divides the groups by the time of their lines, as in {size: 1m, time: .time}."),
 	}
+}
+
+// windowType notes the expression of the time in written.
+func windowType(written map[string]expression) keys.Type[*aggregate.Window] {
+	filter := keys.Reading(keys.TextSchema, func(d *keys.Decoder, n keys.Node, _ string) (string, error) {
+		e, err := readExpression(d, n, aggregate.TimeField)
+		written[aggregate.TimeField] = e
+		return e.text, err
+	})
+	windowKeys := func(w *aggregate.Window) keys.Set {
+		length := timeSpan(time.Millisecond)
+		return keys.Set{
+			"time": filter.Into(&w.Time, "A jq filter that gives the time of a line: RFC 3339, or seconds since 1970."),
+			"size": length.Into(&w.Size, "The length of a window, as in 1m or 1d."),
+			"step": length.Into(&w.Step, "The time between the starts of overlapping windows. It must divide size (default: size)."),
+			"gap":  length.Into(&w.Gap, "In place of size: a session ends when its group has had no line for so long."),
+			"zone": keys.Text.Into(&w.Zone, "The time zone by whose clock windows begin (default: UTC)."),
+			"late": timeSpan(0).Into(&w.Late, "How far a line of an endless input may be behind the earlier ones of its partition (default: 0s)."),
+			"idle": length.Into(&w.Idle, "A partition that is silent for so long holds no window open (default: it does)."),
+		}
+	}
+	return keys.Reading(windowKeys(new(aggregate.Window)).Schema(), func(d *keys.Decoder, n keys.Node, key string) (*aggregate.Window, error) {
+		if !keys.IsMapping(n) {
+			return nil, d.Fail(n, "%s needs a size and a time, as in {size: 1m, time: .time}, not %s", key, keys.Shape(n))
+		}
+		w := aggregate.Window{HasLate: keys.Of(n)["late"] != nil}
+		return &w, d.Mapping(n, key, windowKeys(&w))
+	})
+}
+
+// timeSpan is a duration between the times of lines. It may be whole days, as in 7d.
+func timeSpan(least time.Duration) keys.Type[time.Duration] {
+	const day, daysMax = 24 * time.Hour, 3660 // Ten years are far from an overflow, also if several are added.
+	return keys.Reading(keys.TextSchema, func(d *keys.Decoder, n keys.Node, key string) (time.Duration, error) {
+		text, err := d.Text(n, key)
+		if err != nil {
+			return 0, err
+		}
+		span, err := time.ParseDuration(text)
+		if number, ok := strings.CutSuffix(text, "d"); ok {
+			var days uint64
+			days, err = strconv.ParseUint(number, 10, 64)
+			span = time.Duration(min(days, daysMax+1)) * day
+		}
+		switch {
+		case err != nil:
+			return 0, d.Fail(n, "%s must be a time as 30s, 2m or 1d, not %q", key, text)
+		case span < least || span > daysMax*day:
+			return 0, d.Fail(n, "%s is %s, it can be %v to %dd", key, text, least, daysMax)
+		}
+		return span, nil
+	})
 }
 
 // readAggregate reads an aggregate and compiles it.

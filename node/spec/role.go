@@ -94,6 +94,14 @@ func fitsKind(d *keys.Decoder, what string, r Role, seen map[string]keys.Node) e
 	if r.Tap != nil {
 		return fitsTap(d, what, r, seen)
 	}
+	if r.aggregates() && r.Step.Aggregate.Window != nil {
+		if n := seen["every"]; n != nil {
+			return d.Fail(n, "%s has a window, whose rows come when it closes: remove every", what)
+		}
+		if n := seen["zone"]; n != nil {
+			return d.Fail(n, "%s has a window: write zone within that, as in window: {size: 1d, time: .time, zone: Europe/Berlin}", what)
+		}
+	}
 	if r.aggregates() {
 		r.Mode = topology.KindWhole // as its total
 	}

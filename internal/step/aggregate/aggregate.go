@@ -1,4 +1,4 @@
-// Package aggregate groups lines of JSON, and gives each group its counts, sums, minima, maxima and means.
+// Package aggregate groups lines of JSON, and computes functions of each group, such as counts, sums and quantiles.
 //
 //	lines -> Combiner -> partials -> (shuffle by key) -> Reduce -> rows
 //
@@ -6,6 +6,7 @@
 // So arithmetic is exact until a mean is printed, each number has one spelling, and merging two states never fails.
 //
 // A partial is one line: the key, a tab, the state of each field of Into, and a checksum (partial.go).
+// Windows over an endless input keep their state as entries instead (entry.go).
 // The package has no goroutines.
 package aggregate
 
@@ -18,18 +19,20 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"unicode"
 
 	"weir/internal/base/field"
 	"weir/internal/step/jq"
 )
 
-// Field is a member of the result. In By, Expr is a jq filter. In Into, it is count, or one of count, sum, min, max and
-// mean with a jq filter in parentheses.
+// Field is a member of the result. In By, Expr is a jq filter. In Into, it is count, or a function of jq filters, such as
+// sum(.bytes).
 type Field struct{ Name, Expr string }
 
 // Spec says what makes a group, and what is computed for it. The members of a row are By and then Into, in this order.
-type Spec struct{ By, Into []Field }
+type Spec struct {
+	By, Into []Field
+	Window   *Window `json:",omitempty"` // With it, a row begins with window_start and window_end.
+}
 
 // FieldError is a mistake in a Spec.
 type FieldError struct {
@@ -45,32 +48,34 @@ func (e *FieldError) Error() string {
 	return e.Name + ": " + e.Text
 }
 
-type function uint8
-
-const (
-	count function = iota
-	sum
-	minimum
-	maximum
-	mean
-)
-
-var functionNames = []string{"count", "sum", "min", "max", "mean"}
-
 // column is a compiled Field.
 type column struct {
 	Field
 	prefix   string // what stands before its value in a row: {"name": or ,"name":
 	function function
-	filter   int    // its index in the program; -1 for a plain count
-	source   string // the text of that filter
+	filter   int     // its index in the program, noFilter or lineTime. The filter of a pair's value is the next one.
+	source   string  // the text of that filter
+	keeps    int     // how many pairs top, min_by or max_by keeps
+	share    decimal // of a quantile
 }
+
+const (
+	noFilter = -1 // of a plain count
+	lineTime = -2 // of the first two columns of sessions, which have the least and the greatest time
+)
+
+// fieldsMax is the most fields of a row. An item names its column in two bytes.
+const fieldsMax = 65_000
 
 // Aggregate is a compiled Spec. It is safe for concurrent use.
 type Aggregate struct {
 	program  *jq.Program
 	by, into []column
+	grid     *Grid  // nil without a window
+	time     column // of the window
+	lists    bool   // Some function keeps a list or items.
 	shape    uint32 // seeds the checksum of a partial, so that one with other keys or functions is refused
+recordMax int // the longest row in bytes; 0 = any
 
 	mu    sync.Mutex
 	nulls []field.Count // of the lines that Combiners have flushed, by filter
@@ -79,52 +84,108 @@ type Aggregate struct {
 // Compile checks a Spec. Its error is a *FieldError.
 func Compile(s Spec) (*Aggregate, error) {
 	fields := slices.Concat(s.By, s.Into)
-	if len(fields) == 0 {
-		return nil, &FieldError{Text: "an aggregate needs by, into or both"}
+	if err := checkNames(fields, s.Window != nil); err != nil {
+		return nil, err
 	}
 	var (
+		a       Aggregate
 		columns []column
-		filters []string
-		places  []FieldError // where each filter begins
+		filters filterList
 		shape   = fmt.Append(nil, len(s.By))
+		err     error
 	)
 	for i, f := range fields {
-		if f.Name == "" {
-			return nil, &FieldError{Text: "a field of the aggregate has no name"}
-		}
-		if slices.ContainsFunc(fields[:i], func(g Field) bool { return g.Name == f.Name }) {
-			return nil, &FieldError{f.Name, 0, "the result has two fields of this name"}
-		}
 		name, _ := json.Marshal(f.Name) // a string cannot fail
-		c, from, to := column{Field: f, prefix: "," + string(name) + ":", filter: -1}, 0, len(f.Expr)
+		c := column{Field: f, prefix: "," + string(name) + ":", filter: noFilter}
+		arguments := []argument{{text: f.Expr}}
 		if i >= len(s.By) {
-			var err error
-			if c.function, from, to, err = parseCall(f); err != nil {
+			if arguments, err = c.parseCall(); err != nil {
 				return nil, err
 			}
 			shape = append(shape, byte(c.function))
-		}
-		if from >= 0 {
-			if strings.TrimSpace(f.Expr[from:to]) == "" {
-				return nil, &FieldError{f.Name, from, "a jq filter is missing, such as .bytes"}
+			if c.function == top {
+				shape = fmt.Append(shape, c.keeps)
 			}
-			c.filter, c.source = len(filters), f.Expr[from:to]
-			filters, places = append(filters, f.Expr[from:to]), append(places, FieldError{Name: f.Name, Offset: from})
+			a.lists = a.lists || c.function.hasElements()
 		}
+		filters.add(&c, arguments...)
 		columns = append(columns, c)
 	}
-	columns[0].prefix = "{" + columns[0].prefix[1:]
-	program, err := jq.Compile(filters...)
+	a.by, a.into = columns[:len(s.By)], columns[len(s.By):]
+	if w := s.Window; w == nil {
+		columns[0].prefix = "{" + columns[0].prefix[1:]
+	} else {
+		if a.grid, err = newGrid(w); err != nil {
+			return nil, err
+		}
+		a.time.Field = Field{TimeField, w.Time}
+		filters.add(&a.time, argument{text: w.Time})
+		shape = fmt.Append(shape, "window", a.grid.step, a.grid.gap, w.Zone)
+		if w.Gap > 0 {
+			a.into = append([]column{{function: minimum, filter: lineTime}, {function: maximum, filter: lineTime}}, a.into...)
+		}
+	}
+	if a.program, err = filters.compile(); err != nil {
+		return nil, err
+	}
+	a.shape = crc32.ChecksumIEEE(shape)
+	a.nulls = make([]field.Count, len(filters.texts))
+	return &a, nil
+}
+
+func checkNames(fields []Field, windowed bool) error {
+	if len(fields) == 0 {
+		return &FieldError{Text: "an aggregate needs by, into or both"}
+	}
+	if len(fields) > fieldsMax {
+		return &FieldError{Text: fmt.Sprintf("an aggregate can have at most %d fields", fieldsMax)}
+	}
+	for i, f := range fields {
+		switch {
+		case f.Name == "":
+			return &FieldError{Text: "a field of the aggregate has no name"}
+		case slices.ContainsFunc(fields[:i], func(g Field) bool { return g.Name == f.Name }):
+			return &FieldError{f.Name, 0, "the result has two fields of this name"}
+		case windowed && (f.Name == startField || f.Name == endField):
+			return &FieldError{f.Name, 0, "the window gives each row a field of this name: rename this one"}
+		}
+	}
+	return nil
+}
+
+// filterList has the jq filters of all columns.
+type filterList struct {
+	texts  []string
+	places []FieldError // where each begins
+}
+
+func (l *filterList) add(c *column, filters ...argument) {
+	if len(filters) > 0 {
+		c.filter, c.source = len(l.texts), filters[0].text
+	}
+	for _, f := range filters {
+		l.texts = append(l.texts, f.text)
+		l.places = append(l.places, FieldError{Name: c.Name, Offset: f.offset})
+	}
+}
+
+func (l *filterList) compile() (*jq.Program, error) {
+	for i, text := range l.texts {
+		if strings.TrimSpace(text) == "" {
+			return nil, &FieldError{l.places[i].Name, l.places[i].Offset, "a jq filter is missing, such as .bytes"}
+		}
+	}
+	program, err := jq.Compile(l.texts...)
 	if e, ok := errors.AsType[*jq.SyntaxError](err); ok {
-		return nil, &FieldError{places[e.Filter].Name, places[e.Filter].Offset + e.Offset, e.Text}
+		return nil, &FieldError{l.places[e.Filter].Name, l.places[e.Filter].Offset + e.Offset, e.Text}
 	} else if err != nil {
 		return nil, &FieldError{Text: err.Error()}
 	}
-	return &Aggregate{
-		program: program, by: columns[:len(s.By)], into: columns[len(s.By):], shape: crc32.ChecksumIEEE(shape),
-		nulls: make([]field.Count, len(filters)),
-	}, nil
+	return program, nil
 }
+
+// Grid returns the panes of the window, or nil if there is no window.
+func (a *Aggregate) Grid() *Grid { return a.grid }
 
 // Uses returns what the filters ask about where their lines come from.
 func (a *Aggregate) Uses() jq.Uses { return a.program.Uses() }
@@ -132,62 +193,22 @@ func (a *Aggregate) Uses() jq.Uses { return a.program.Uses() }
 // WarnTo names the log for warnings of text that looks like a number. Call it before Combiner.
 func (a *Aggregate) WarnTo(log *slog.Logger) { a.program.WarnTo(log) }
 
+// LimitRows makes a row of more than recordMax bytes a *LimitError. Call it before any row is made.
+func (a *Aggregate) LimitRows(recordMax int) { a.recordMax = recordMax }
+
 // Missing says in how many lines each field was null. It leaves out counts, whose purpose is to pass over nulls.
 func (a *Aggregate) Missing() (counts []field.Count) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for i, c := range slices.Concat(a.by, a.into) {
-		if i < len(a.by) || c.function != count {
+		if i < len(a.by) || c.function != count && c.filter != lineTime {
 			n := a.nulls[c.filter]
-			n.What = fmt.Sprintf("the field %s (%s)", c.Name, strings.Join(strings.Fields(c.Expr), " "))
+			n.What = fmt.Sprintf("the field %s (%s)", c.Name, c.inLine())
 			counts = append(counts, n)
 		}
 	}
 	return counts
 }
 
-// parseCall reads a field of Into. Its filter is f.Expr[from:to]; from is -1 if it has none.
-func parseCall(f Field) (fn function, from, to int, err error) {
-	expr := strings.TrimRightFunc(f.Expr, unicode.IsSpace)
-	name, _, called := strings.Cut(expr, "(")
-	end := len(name) + closing(expr[len(name):])
-	i := slices.Index(functionNames, strings.TrimSpace(name))
-	switch {
-	case i < 0:
-		return 0, 0, 0, &FieldError{f.Name, 0, "expected count, or count, sum, min, max or mean of a filter, such as sum(.bytes)"}
-	case function(i) == count && (!called || expr[len(name):] == "(*)"):
-		return count, -1, 0, nil
-	case !called:
-		return 0, 0, 0, &FieldError{f.Name, len(expr), fmt.Sprintf("%s needs a filter, such as %[1]s(.bytes)", functionNames[i])}
-	case end < len(expr)-1:
-		return 0, 0, 0, &FieldError{f.Name, len(expr) - len(strings.TrimSpace(expr[end+1:])), fmt.Sprintf(
-			"nothing may follow the parenthesis that closes %s(: compute within it, as in sum(.a + .b), or from several fields in a jq step downstream",
-			functionNames[i])}
-	case !strings.HasSuffix(expr, ")"):
-		return 0, 0, 0, &FieldError{f.Name, len(expr), fmt.Sprintf("the expression must end with the parenthesis that closes %s(", functionNames[i])}
-	}
-	return function(i), len(name) + 1, len(expr) - 1, nil
-}
-
-// closing returns the offset of the parenthesis that closes the one at the start of text, or the length of text. It also gives up at
-// a comment and at a filter within a string, which only jq can read.
-func closing(text string) int {
-	depth, quoted := 0, false
-	for i := 0; i < len(text); i++ {
-		switch c := text[i]; {
-		case c == '#' && !quoted, strings.HasPrefix(text[i:], `\(`):
-			return len(text)
-		case c == '\\':
-			i++
-		case c == '"':
-			quoted = !quoted
-		case c == '(' && !quoted:
-			depth++
-		case c == ')' && !quoted:
-			if depth--; depth == 0 {
-				return i
-			}
-		}
-	}
-	return len(text)
-}
+// inLine returns the expression of a column for a message.
+func (c *column) inLine() string { return strings.Join(strings.Fields(c.Expr), " ") }

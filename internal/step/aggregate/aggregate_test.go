@@ -14,11 +14,13 @@ import (
 	"testing/iotest"
 )
 
-// fields reads "name=expr;name=expr".
+// fields reads "name=expr;name=expr". A part without a name is a further argument.
 func fields(text string) (all []Field) {
 	for field := range strings.SplitSeq(text, ";") {
 		if name, expr, ok := strings.Cut(field, "="); ok {
 			all = append(all, Field{name, expr})
+		} else if len(all) > 0 {
+			all[len(all)-1].Expr += ";" + field
 		}
 	}
 	return all
@@ -26,7 +28,7 @@ func fields(text string) (all []Field) {
 
 func compile(t testing.TB, by, into string) *Aggregate {
 	t.Helper()
-	a, err := Compile(Spec{fields(by), fields(into)})
+	a, err := Compile(Spec{By: fields(by), Into: fields(into)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +47,7 @@ func combine(t testing.TB, c *Combiner, lines ...string) []byte {
 
 // spilling returns a reducer that spills after each partial.
 func spilling(a *Aggregate, dir string) *reducer {
-	return &reducer{aggregate: a, spill: spill{dir: dir, fanIn: 3}}
+	return a.reducer(0, dir, 3)
 }
 
 func TestRows(t *testing.T) {
@@ -88,14 +90,14 @@ func TestBadSpecs(t *testing.T) {
 		{"", "", FieldError{"", 0, "needs by, into or both"}},
 		{"a=.a", "a=count", FieldError{"a", 0, "two fields"}},
 		{"a= ", "", FieldError{"a", 0, "filter is missing"}},
-		{"", "a=avg(.x)", FieldError{"a", 0, "max or mean"}},
+		{"", "a=avg(.x)", FieldError{"a", 0, "max_by or collect"}},
 		{"", "a=sum", FieldError{"a", 3, "such as sum(.bytes)"}},
 		{"", "a=sum()", FieldError{"a", 4, "filter is missing"}},
 		{"", "a=sum(.x) / 2", FieldError{"a", 8, "closes sum("}},
 		{"", "a=sum(.a)+sum(.b)", FieldError{"a", 7, "as in sum(.a + .b)"}},
 		{"k=.k", "n=count;a=mean(.x | ])", FieldError{"a", 10, "]"}},
 	} {
-		_, err := Compile(Spec{fields(c.by), fields(c.into)})
+		_, err := Compile(Spec{By: fields(c.by), Into: fields(c.into)})
 		if e, ok := errors.AsType[*FieldError](err); !ok || e.Name != c.want.Name || e.Offset != c.want.Offset || !strings.Contains(e.Text, c.want.Text) {
 			t.Errorf("%s %s: got %#v, want %#v", c.by, c.into, err, c.want)
 		}

@@ -30,12 +30,20 @@ type Combiner struct {
 	table     *table
 	line      []byte        // the current one
 	lines     uint64        // since the last Flush
+	collected int           // the bytes that these lines gave to collect; the table has a repeated value once, and partials do not
 	nulls     []field.Count // of these lines, by filter
+
+	// With a window, these are the time of the current line, and the pane of the last one that was added.
+	time               int64
+	paneStart, paneEnd int64
+	paneKey            []byte // the pane's number, and then room for a key
 
 	// What the current line adds is gathered first, so that a line that fails changes nothing.
 	keys, spare keyList
 	updates     []update
 	texts       []byte
+	pairKeys    []jq.Value
+	json        []byte
 }
 
 // keyList has keys one after the other.
@@ -59,36 +67,104 @@ func (a *Aggregate) Combiner() *Combiner {
 // none if one of them has no output. Each output of a filter of Into counts, unless it is null. A line that fails changes
 // nothing.
 func (c *Combiner) Add(ctx context.Context, line []byte) error {
-	if err := c.machine.Load(line); err != nil {
+	if _, err := c.Load(ctx, line); err != nil {
 		return err
+	}
+	return c.Put(ctx)
+}
+
+// Load is the first half of Add. It reads a line, and returns its time as ReadTime does, or 0 without a window.
+func (c *Combiner) Load(ctx context.Context, line []byte) (int64, error) {
+	if err := c.machine.Load(line); err != nil {
+		return 0, err
 	}
 	c.line = line
 	c.lines++
+	a := c.aggregate
+	if a.grid == nil {
+		return 0, nil
+	}
+	values, err := c.machine.Run(ctx, a.time.filter)
+	if err != nil {
+		return 0, fmt.Errorf("time: %w", err)
+	}
+	if len(values) != 1 {
+		return 0, fmt.Errorf("time: %s got %d values, but needs exactly one", a.time.inLine(), len(values))
+	}
+	if c.time, err = ReadTime(values[0], a.grid.zone); err != nil {
+		return 0, fmt.Errorf("time: %s %w", a.time.inLine(), err)
+	}
+	return c.time, nil
+}
+
+// Put is the second half of Add. It adds the line that was loaded.
+func (c *Combiner) Put(ctx context.Context) error {
 	if err := c.gatherKeys(ctx); err != nil || len(c.keys.ends) == 0 {
 		return err
 	}
 	if err := c.gatherUpdates(ctx); err != nil {
 		return err
 	}
-	if c.table.bytes()+c.addedBytesMax() > combinerBytesMax {
+	if int64(c.table.bytes()+c.collected)+c.addedBytesMax() > combinerBytesMax {
 		return fmt.Errorf("the groups of one block take more than %d MiB", combinerBytesMax>>20)
 	}
 	start := 0
 	for _, end := range c.keys.ends {
-		row := c.table.find(c.keys.bytes[start:end])
+		key := c.keys.bytes[start:end]
+		if c.aggregate.grid != nil {
+			key = c.inPane(key)
+		}
+		row := c.table.find(key)
 		for i := range c.updates {
 			u := &c.updates[i]
-			c.table.merge(&row[u.column], c.aggregate.into[u.column].function, &u.state)
+			of := &c.aggregate.into[u.column]
+			c.table.merge(&row[u.column], of, &u.state)
+			if of.function == collect {
+				c.collected += len(u.text)
+			}
 		}
 		start = end
 	}
 	return nil
 }
 
+// inPane returns a key with the pane of the current line before it.
+func (c *Combiner) inPane(key []byte) []byte {
+	if g := c.aggregate.grid; c.time < c.paneStart || c.time >= c.paneEnd {
+		pane := g.Pane(c.time)
+		c.paneStart, c.paneEnd = g.Start(pane), g.Start(pane+1)
+		c.paneKey = appendPane(c.paneKey[:0], pane)
+	}
+	c.paneKey = append(c.paneKey[:paneBytes], key...)
+	return c.paneKey
+}
+
 // Flush appends the partials of the lines that were added since the last Flush, and forgets these lines. A partial is a
 // line whose key is all before its only tab. The same lines in the same order give the same bytes.
 func (c *Combiner) Flush(dst []byte) []byte {
-	dst = c.aggregate.appendPartials(dst, c.table)
+	defer c.forget()
+	return c.aggregate.appendPartials(dst, c.table)
+}
+
+// Drain is Flush with entries in place of partials. Each head comes before its items. yield must not keep their slices.
+func (c *Combiner) Drain(yield func(Entry) error) error {
+	defer c.forget()
+	var sortKey []byte
+	for group := range c.table.groups() {
+		pane, key := c.aggregate.cutPane(c.table.key(group))
+		sortKey, _ = appendSortKey(sortKey[:0], key, len(c.aggregate.by)) // The Combiner's own keys are whole.
+		err := c.table.yieldGroup(sortKey, c.table.row(group), true, func(key, state []byte) error {
+			return yield(Entry{Pane: pane, Group: sortKey, Item: key[len(sortKey):], State: state, Fixed: isItem(state) && len(state) == 1})
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// forget empties the Combiner, and hands its counts of nulls to the Aggregate.
+func (c *Combiner) forget() {
 	if c.table.bytes() > keptBytesMax {
 		c.table = newTable(c.aggregate.into)
 	} else {
@@ -102,7 +178,7 @@ func (c *Combiner) Flush(dst []byte) []byte {
 		c.nulls[i].Missing = 0
 	}
 	c.line, c.lines = nil, 0
-	return dst
+	c.collected = 0
 }
 
 // noteNull counts the current line as one in which a column is null.
@@ -116,8 +192,8 @@ func (c *Combiner) noteNull(of *column) {
 func isNull(values []jq.Value) bool { return len(values) == 1 && values[0].Kind() == jq.Null }
 
 // addedBytesMax is about the most that the gathered line adds to the table.
-func (c *Combiner) addedBytesMax() int {
-	return len(c.keys.bytes) + len(c.keys.ends)*(len(c.texts)+len(c.aggregate.into)*cellBytes)
+func (c *Combiner) addedBytesMax() int64 {
+	return int64(len(c.keys.bytes)) + int64(len(c.keys.ends))*int64(len(c.texts)+len(c.aggregate.into)*cellBytes)
 }
 
 func (c *Combiner) gatherKeys(ctx context.Context) error {
@@ -180,8 +256,8 @@ func (c *Combiner) gatherUpdates(ctx context.Context) error {
 	c.updates, c.texts = c.updates[:0], c.texts[:0]
 	for i := range c.aggregate.into {
 		column := &c.aggregate.into[i]
-		if column.filter < 0 {
-			c.updates = append(c.updates, update{i, state{count: 1}})
+		if column.filter < 0 { // A plain count ignores the time.
+			c.updates = append(c.updates, update{i, state{count: 1, number: decimal{small: c.time}}})
 			continue
 		}
 		values, err := c.machine.Run(ctx, column.filter)
@@ -191,17 +267,81 @@ func (c *Combiner) gatherUpdates(ctx context.Context) error {
 		if isNull(values) {
 			c.noteNull(column)
 		}
+		if column.function.hasPairs() {
+			if err := c.gatherPairs(ctx, i, values); err != nil {
+				return fmt.Errorf("%s: %w", column.Name, err)
+			}
+			continue
+		}
 		if (len(c.updates)+len(values))*len(c.keys.ends) > lineValuesMax {
 			return fmt.Errorf("%s: the line adds more than %d values to its groups", column.Name, lineValuesMax)
 		}
 		for _, v := range values {
 			c.updates = append(c.updates, update{column: i})
 			if problem := c.read(&c.updates[len(c.updates)-1].state, column.function, v); problem != "" {
-				return fmt.Errorf("%s: %s got the %s %s, %s", column.Name, strings.Join(strings.Fields(column.Expr), " "), v.Kind(), shown(v), problem)
+				return fmt.Errorf("%s: %s got the %s %s, %s", column.Name, column.inLine(), v.Kind(), shown(v), problem)
 			}
 		}
 	}
 	return nil
+}
+
+// gatherPairs pairs each key of column i that is not null with each of its values.
+func (c *Combiner) gatherPairs(ctx context.Context, i int, keys []jq.Value) error {
+	c.pairKeys = c.pairKeys[:0]
+	for _, key := range keys {
+		if key.Kind() != jq.Null {
+			c.pairKeys = append(c.pairKeys, key)
+		}
+	}
+	if len(c.pairKeys) == 0 {
+		return nil
+	}
+	column := &c.aggregate.into[i]
+	values, err := c.machine.Run(ctx, column.filter+1)
+	if err != nil {
+		return err
+	}
+	pairBytesMax := min(valueBytesMax, arrayBytesMax/column.keeps-1)
+	for _, key := range c.pairKeys {
+		if key.Kind() == jq.String {
+			c.machine.WarnIfNumeric(key)
+		}
+		c.json = key.AppendCompact(c.json[:0])
+		for _, v := range values {
+			start := len(c.texts)
+			c.texts = append(c.table.appendRank(c.texts, c.json), pairSeparator)
+			valueStart := len(c.texts)
+			c.texts = v.AppendCompact(c.texts)
+			if size := len(c.json) + len(c.texts) - valueStart; size > pairBytesMax {
+				return fmt.Errorf("%s got a key and a value of %d bytes, and can keep at most %d", column.inLine(), size, pairBytesMax)
+			}
+			c.updates = append(c.updates, update{i, state{count: 1, text: c.texts[start:]}})
+			if len(c.updates)*len(c.keys.ends) > lineValuesMax || len(c.texts) > combinerBytesMax {
+				return fmt.Errorf("the line adds more than %d values or %d MiB to its groups", lineValuesMax, combinerBytesMax>>20)
+			}
+		}
+	}
+	return nil
+}
+
+// readItem is read for distinct and collect. Values that are equal in jq are one item of distinct.
+func (c *Combiner) readItem(s *state, f function, v jq.Value) (problem string) {
+	start := len(c.texts)
+	if f == distinct && v.Kind() < jq.Array {
+		c.texts = v.AppendKey(c.texts)
+	} else {
+		c.texts = v.AppendCompact(c.texts)
+	}
+	if len(c.texts)-start > valueBytesMax {
+		return fmt.Sprintf("which is longer than %d KiB", valueBytesMax>>10)
+	}
+	if f == distinct && v.Kind() >= jq.Array { // A rank is much cheaper than their canonical JSON.
+		c.json = append(c.json[:0], c.texts[start:]...)
+		c.texts = c.table.appendRank(c.texts[:start], c.json)
+	}
+	*s = state{count: 1, text: c.texts[start:]}
+	return ""
 }
 
 // read makes the empty state s that of one value, or says what is wrong with the value.
@@ -211,6 +351,8 @@ func (c *Combiner) read(s *state, f function, v jq.Value) (problem string) {
 	case kind == jq.Null:
 		return ""
 	case f == count:
+	case f.hasItems():
+		return c.readItem(s, f, v)
 	case kind == jq.Number:
 		c.texts = v.AppendJSON(c.texts)
 		text, ok := c.texts[start:], false
@@ -220,6 +362,13 @@ func (c *Combiner) read(s *state, f function, v jq.Value) (problem string) {
 				return ""
 			}
 			return fmt.Sprintf("which has more than %d digits before or after its point", digitsMax)
+		}
+		if f == quantile {
+			bucket, ok := bucketOf(s.number)
+			if !ok {
+				return fmt.Sprintf("but needs 0, or a magnitude from %g to %g", 1/magnitudeMax, magnitudeMax)
+			}
+			s.number = decimal{small: bucket}
 		}
 	case kind == jq.String && ordered:
 		c.machine.WarnIfNumeric(v)

@@ -61,6 +61,11 @@ func parseDecimal(text []byte, wholeDigitsMax int) (decimal, bool) {
 	return decimal{small: sign * n, scale: scale}, true
 }
 
+func parseInteger(text []byte) (int64, bool) {
+	d, ok := parseDecimal(text, len(powers))
+	return d.small, ok && d.large == nil && d.scale == 0
+}
+
 func parseLarge(text []byte, wholeDigitsMax int) (decimal, bool) {
 	digits, point, negative, ok := splitNumber(make([]byte, 0, 64), text)
 	if !ok || len(digits) == 0 {
@@ -196,6 +201,11 @@ func (c *calculator) appendMean(dst []byte, total decimal, n int64) []byte {
 			return quotient.Append(dst, 'e', -1)
 		}
 	}
+	return appendFloat(dst, f)
+}
+
+// appendFloat appends a number as jq prints it.
+func appendFloat(dst []byte, f float64) []byte {
 	if size := math.Abs(f); size != 0 && (size < 1e-6 || size >= 1e21) {
 		return strconv.AppendFloat(dst, f, 'e', -1, 64)
 	}

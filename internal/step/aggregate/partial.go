@@ -14,15 +14,28 @@ import (
 // KEY is the canonical JSON of each field of By with a separator between them, or noKey. STATES has, for each field of
 // Into, its state and a separator. A state is empty if it has seen no value. Otherwise it is a count, a number, a JSON
 // string, or SUM/COUNT for a mean. CHECKSUM is the CRC-32C of all before it, in hexadecimal.
+//
+// The state of the other functions is a sequence of elements. An element is BUCKET/COUNT for quantile, JSON for collect, and a rank
+// with JSON for top, min_by and max_by. For distinct it is canonical JSON, or the rank of an array or object.
+//
+// With a window, the number of the pane and a separator stand before STATES. So all panes of a group go to the same node.
 const (
-	separator     = 0x1f // JSON has no such byte
-	noKey         = "*"  // an empty key might be taken for a missing one
-	checksumBytes = 8
+	separator        = 0x1f // JSON has no such byte
+	elementSeparator = 0x1e
+	pairSeparator    = 0x1d
+	noKey            = "*" // an empty key might be taken for a missing one
+	checksumBytes    = 8
 )
 
-// valueBytesMax is the longest key, and the longest string of min and max, as JSON. It bounds the memory of a merge, which
-// has one group of each run at hand.
+// valueBytesMax is the longest key, and the longest value that a function keeps, as JSON. It bounds the memory of a merge,
+// which has one group of each run at hand.
 const valueBytesMax = 64 << 10
+
+// pieceBytes is the length of states beyond which a group gets several partials, so that each fits in a record.
+const pieceBytes = 32 << 10
+
+// elementBytesMax is more than the length of any element. A rank has at most four bytes for each byte of its JSON.
+const elementBytesMax = 5 * valueBytesMax
 
 var errDamaged = errors.New("it is damaged, or was made for another aggregate")
 
@@ -38,8 +51,38 @@ func (a *Aggregate) appendChecksum(dst, of []byte) []byte {
 func (a *Aggregate) appendPartials(dst []byte, t *table) []byte {
 	for group := range t.groups() {
 		start := len(dst)
-		dst = t.appendStates(append(append(dst, t.key(group)...), '\t'), t.row(group))
-		dst = append(a.appendChecksum(dst, dst[start:]), '\n')
+		pane, key := a.cutPane(t.key(group))
+		dst = append(append(dst, key...), '\t')
+		if a.grid != nil {
+			dst = append(strconv.AppendInt(dst, pane, 10), separator)
+		}
+		prefix := len(dst) - start
+		dst = t.appendStates(dst, t.row(group), true)
+		if a.lists && len(dst)-start-prefix > pieceBytes {
+			t.states = append(t.states[:0], dst[start:]...)
+			dst = a.appendPieces(dst[:start], t.states[:prefix], t.states[prefix:])
+		} else {
+			dst = append(a.appendChecksum(dst, dst[start:]), '\n')
+		}
+	}
+	return dst
+}
+
+// appendPieces divides states among partials. Each begins with prefix, and has a part of one state.
+func (a *Aggregate) appendPieces(dst, prefix, states []byte) []byte {
+	separators := bytes.Repeat([]byte{separator}, len(a.into))
+	for i, rest := range bytes.Split(states, []byte{separator}) {
+		for len(rest) > 0 {
+			end := min(pieceBytes, len(rest))
+			for end < len(rest) && rest[end] != elementSeparator {
+				end++
+			}
+			start := len(dst)
+			dst = append(append(dst, prefix...), separators[:i]...)
+			dst = append(append(dst, rest[:end]...), separators[i:]...)
+			dst = append(a.appendChecksum(dst, dst[start:]), '\n')
+			rest = skipByte(rest[end:])
+		}
 	}
 	return dst
 }
@@ -53,10 +96,12 @@ func (a *Aggregate) splitPartial(line []byte) (key, states []byte, err error) {
 	return line[:tab], line[tab+1 : end], nil
 }
 
-func (t *table) appendStates(dst []byte, row []cell) []byte {
+func (t *table) appendStates(dst []byte, row []cell, withItems bool) []byte {
 	for i := range row {
 		switch c, f := &row[i], t.columns[i].function; {
-		case c.count == 0:
+		case c.count == 0, f.hasItems() && !withItems:
+		case f.hasElements():
+			dst = t.appendElements(dst, c, f)
 		case f == count:
 			dst = strconv.AppendInt(dst, c.count, 10)
 		case f == mean:
@@ -71,15 +116,53 @@ func (t *table) appendStates(dst []byte, row []cell) []byte {
 	return dst
 }
 
+// appendElements appends the list or the items of a cell that is not empty.
+func (t *table) appendElements(dst []byte, c *cell, f function) []byte {
+	switch {
+	case f.hasItems():
+		for _, item := range t.itemsOf(c) {
+			text, n := t.item(item)
+			if f == distinct {
+				n = 1
+			}
+			for range n {
+				dst = append(append(dst, text...), elementSeparator)
+			}
+		}
+	case f == quantile:
+		for _, e := range t.list(c) {
+			dst = append(strconv.AppendInt(dst, e.at, 10), '/')
+			dst = append(strconv.AppendInt(dst, e.size, 10), elementSeparator)
+		}
+	default:
+		for _, e := range t.list(c) {
+			dst = append(append(dst, t.pair(e)...), elementSeparator)
+		}
+	}
+	return dst[:len(dst)-1]
+}
+
 // mergeStates adds what appendStates wrote to a row.
 func (t *table) mergeStates(row []cell, states []byte) error {
 	for i := range row {
-		end := bytes.IndexByte(states, separator)
-		var s state
-		if end < 0 || end > 0 && !s.parse(t.columns[i].function, states[:end]) {
+		end, of := bytes.IndexByte(states, separator), &t.columns[i]
+		if end < 0 {
 			return errDamaged
 		}
-		t.merge(&row[i], t.columns[i].function, &s)
+		for rest := states[:end]; len(rest) > 0; {
+			text := rest
+			if of.function.hasElements() {
+				if size := bytes.IndexByte(rest, elementSeparator); size >= 0 {
+					text = rest[:size]
+				}
+			}
+			var s state
+			if !s.parse(of.function, text) {
+				return errDamaged
+			}
+			t.merge(&row[i], of, &s)
+			rest = skipByte(rest[len(text):])
+		}
 		states = states[end+1:]
 	}
 	if len(states) > 0 {
@@ -88,10 +171,14 @@ func (t *table) mergeStates(row []cell, states []byte) error {
 	return nil
 }
 
-// parse reads a state that is not empty.
+// parse reads an element, or a state that has none and is not empty.
 func (s *state) parse(f function, text []byte) (ok bool) {
 	s.count = 1
-	if f == count || f == mean {
+	if f.hasItems() || f.hasPairs() {
+		s.text = text
+		return len(text) > 0 && (f.hasItems() || bytes.IndexByte(text, pairSeparator) > 0)
+	}
+	if f == count || f == mean || f == quantile {
 		slash := bytes.LastIndexByte(text, '/')
 		n, ok := parseDecimal(text[slash+1:], sumDigitsMax)
 		if s.count = n.small; !ok || n.scale > 0 || n.small <= 0 || (slash < 0) != (f == count) {

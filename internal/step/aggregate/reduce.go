@@ -22,19 +22,18 @@ const (
 	stepsPerCheck = 1024
 )
 
-// yield takes groups in the order of their sort keys. It keeps neither slice.
+// yield takes groups in the order of their sort keys, each followed by its items (entry.go). It keeps neither slice.
 type yield func(sortKey, states []byte) error
 
-// Reduce merges partials, and writes a line of JSON for each group, sorted by key.
-// Without By it writes one row even if there are no partials, as SQL does, so such an aggregate must have only one Reduce.
+// Reduce merges partials, and writes a line of JSON for each group, sorted by window and then by key. Without By and
+// Window it writes one row even if there are no partials, as SQL does, so such an aggregate must have only one Reduce.
 // Groups that do not fit in memory go to unlinked files in spillDir; "" is the temporary directory. After an error, what
 // it has written is incomplete. It ends when ctx does, but cannot interrupt a Read or Write that blocks.
 func (a *Aggregate) Reduce(ctx context.Context, partials io.Reader, result io.Writer, spillDir string) error {
-	r := reducer{aggregate: a, tableBytesMax: tableBytesMax, spill: spill{dir: spillDir, fanIn: fanInMax}}
-	return r.reduce(ctx, partials, result)
+	return a.reducer(tableBytesMax, spillDir, fanInMax).reduce(ctx, partials, result)
 }
 
-// reducer is one call of Reduce.
+// reducer merges groups, and sorts them.
 type reducer struct {
 	aggregate     *Aggregate
 	tableBytesMax int
@@ -44,26 +43,37 @@ type reducer struct {
 	entries []sortEntry
 }
 
+func (a *Aggregate) reducer(tableBytesMax int, spillDir string, fanIn int) *reducer {
+	return &reducer{
+		aggregate: a, tableBytesMax: tableBytesMax, table: newTable(a.into),
+		spill: spill{dir: spillDir, fanIn: fanIn, columns: a.into},
+	}
+}
+
 func (r *reducer) reduce(ctx context.Context, partials io.Reader, result io.Writer) error {
-	r.table, r.spill.columns = newTable(r.aggregate.into), r.aggregate.into
 	defer r.spill.close()
-	if len(r.aggregate.by) == 0 {
+	a := r.aggregate
+	if len(a.by) == 0 && a.grid == nil {
 		r.table.find(nil)
 	}
 	if err := r.read(ctx, partials); err != nil {
 		return err
 	}
-	groups := r.drain
-	if len(r.spill.runs) > 0 {
-		if err := r.spill.add(ctx, r.drain); err != nil {
+	printRows := r.print
+	if g := a.grid; g != nil && (g.Panes > 1 || g.gap > 0) {
+		windows := &Rows{reducer: a.reducer(r.tableBytesMax, r.spill.dir, r.spill.fanIn)}
+		defer windows.Close()
+		add := windows.addOverlapping
+		if g.gap > 0 {
+			add = windows.addSessions
+		}
+		if err := add(ctx, r); err != nil {
 			return err
 		}
-		r.table, r.entries, groups = nil, nil, r.spill.drain
+		printRows = windows.Print
 	}
 	w := bufio.NewWriterSize(result, bufferBytes)
-	var c calculator
-	err := groups(ctx, func(sortKey, states []byte) error {
-		row, err := r.aggregate.appendRow(w.AvailableBuffer(), sortKey, states, &c)
+	err := printRows(ctx, func(row []byte, err error) error {
 		if err == nil {
 			_, err = w.Write(row)
 		}
@@ -95,10 +105,8 @@ func (r *reducer) read(ctx context.Context, partials io.Reader) error {
 			}
 			return fmt.Errorf("read partial result %d: %w", n, err)
 		}
-		if r.table.bytes() > r.tableBytesMax {
-			if err := r.spill.add(ctx, r.drain); err != nil {
-				return err
-			}
+		if err := r.spillIfFull(ctx); err != nil {
+			return err
 		}
 	}
 	err := lines.Err()
@@ -117,28 +125,53 @@ func (r *reducer) merge(buffer, partial []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	g := r.aggregate.grid
+	var pane int64
+	if g != nil {
+		text, rest, _ := bytes.Cut(states, []byte{separator})
+		number, ok := parseInteger(text)
+		if !ok {
+			return nil, errDamaged
+		}
+		pane, states = number, rest
+	}
+	if g != nil && g.gap == 0 {
+		buffer = appendPane(buffer, pane)
+	}
 	sortKey, ok := appendSortKey(buffer, key, len(r.aggregate.by))
 	if !ok {
 		return nil, errDamaged
 	}
+	if g != nil && g.gap > 0 { // Sessions are found in the adjacent panes of one group.
+		sortKey = appendPane(sortKey, pane)
+	}
 	return sortKey, r.table.mergeStates(r.table.find(sortKey), states)
 }
 
+func (r *reducer) spillIfFull(ctx context.Context) error {
+	if r.table.bytes() <= r.tableBytesMax {
+		return nil
+	}
+	return r.spillTable(ctx)
+}
+
+func (r *reducer) spillTable(ctx context.Context) error {
+	return r.spill.add(ctx, func(ctx context.Context, yield yield) error { return r.drain(ctx, true, yield) })
+}
+
 // drain yields the groups of the table, and empties it.
-func (r *reducer) drain(ctx context.Context, yield yield) error {
+func (r *reducer) drain(ctx context.Context, sortItems bool, yield yield) error {
 	t := r.table
 	r.entries = slices.Grow(r.entries[:0], t.groups())
 	for group := range t.groups() {
 		r.entries = append(r.entries, sortEntry{group: group})
 	}
 	t.sort(r.entries, 0)
-	var states []byte
 	for i, e := range r.entries {
 		if i%stepsPerCheck == 0 && ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		states = t.appendStates(states[:0], t.row(e.group))
-		if err := yield(t.key(e.group), states); err != nil {
+		if err := t.yieldGroup(t.key(e.group), t.row(e.group), sortItems, yield); err != nil {
 			return err
 		}
 	}
@@ -146,34 +179,55 @@ func (r *reducer) drain(ctx context.Context, yield yield) error {
 	return nil
 }
 
-// partialBytesMax is more than the length of any partial.
-func (a *Aggregate) partialBytesMax() int {
-	return (2 + len(a.into)) * (valueBytesMax + 1)
+// finish yields the head of each group in the order of their keys, each followed by its items. It empties the reducer.
+func (r *reducer) finish(ctx context.Context, yield func(key, item, state []byte) error) error {
+	keyBytes := 0
+	split := func(key, state []byte) error {
+		if !isItem(state) {
+			keyBytes = len(key)
+		}
+		return yield(key[:keyBytes], key[keyBytes:], state)
+	}
+	if len(r.spill.runs) == 0 {
+		return r.drain(ctx, false, split)
+	}
+	defer r.spill.close()
+	if err := r.spillTable(ctx); err != nil {
+		return err
+	}
+	r.table, r.entries = newTable(r.aggregate.into), nil // The merge needs the memory.
+	return r.spill.drain(ctx, split)
 }
 
-// appendRow appends the line of JSON of a group.
-func (a *Aggregate) appendRow(dst, sortKey, states []byte, c *calculator) ([]byte, error) {
-	for i := range a.by {
-		dst, sortKey = cutSortKey(append(dst, a.by[i].prefix...), sortKey)
-	}
-	for i := range a.into {
-		var text []byte
-		text, states, _ = bytes.Cut(states, []byte{separator})
-		dst = append(dst, a.into[i].prefix...)
-		switch f := a.into[i].function; {
-		case len(text) == 0 && f == count:
-			dst = append(dst, '0')
-		case len(text) == 0:
-			dst = append(dst, "null"...)
-		case f == mean:
-			var s state
-			if !s.parse(mean, text) {
-				return nil, errSpillDamaged
-			}
-			dst = c.appendMean(dst, s.number, s.count)
-		default:
-			dst = append(dst, text...)
+// print yields what Row.Append gives for each group, and empties the reducer.
+func (r *reducer) print(ctx context.Context, yield func(row []byte, tooLarge error) error) error {
+	row := r.aggregate.Row()
+	var current, line []byte
+	begun := false
+	flush := func() (err error) {
+		if !begun {
+			return nil
 		}
+		window, group := r.aggregate.cutPane(current)
+		line, err = row.Append(line[:0], group, window)
+		return yield(line, err)
 	}
-	return append(dst, "}\n"...), nil
+	err := r.finish(ctx, func(key, item, state []byte) error {
+		if len(item) == 0 {
+			if err := flush(); err != nil {
+				return err
+			}
+			current, begun = append(current[:0], key...), true
+		}
+		return row.Add(item, state)
+	})
+	if err != nil {
+		return err
+	}
+	return flush()
+}
+
+// partialBytesMax is more than the length of any partial.
+func (a *Aggregate) partialBytesMax() int {
+	return (2+len(a.into))*(valueBytesMax+1) + elementBytesMax
 }

@@ -206,6 +206,11 @@ func (h *cursors) advance(frameBytesMax int) error {
 func (s *spill) merge(ctx context.Context, runs []run, yield yield) error {
 	// A sort key has at most seven bytes for each byte of its key.
 	frameBytesMax := (8 + len(s.columns)) * (valueBytesMax + 1)
+	for _, c := range s.columns {
+		if c.function.hasElements() {
+			frameBytesMax = min(frameBytesMax+5*arrayBytesMax, 1<<30) // A list of top has ranks besides its values.
+		}
+	}
 	var heap cursors
 	for _, r := range runs {
 		c := &cursor{run: r}
@@ -216,7 +221,7 @@ func (s *spill) merge(ctx context.Context, runs []run, yield yield) error {
 		}
 	}
 	slices.SortFunc(heap, func(a, b *cursor) int { return bytes.Compare(a.sortKey, b.sortKey) })
-	equal := newTable(s.columns)
+	merger := newMerger(s.columns)
 	var sortKey, states []byte
 	for i := 0; len(heap) > 0; i++ {
 		if i%stepsPerCheck == 0 && ctx.Err() != nil {
@@ -230,12 +235,10 @@ func (s *spill) merge(ctx context.Context, runs []run, yield yield) error {
 			if len(heap) == 0 || !bytes.Equal(heap[0].sortKey, sortKey) {
 				break
 			}
-			row := equal.find(nil)
-			if equal.mergeStates(row, states) != nil || equal.mergeStates(row, heap[0].states) != nil {
+			var err error
+			if states, err = merger.Merge(states[:0], states, heap[0].states); err != nil {
 				return errSpillDamaged
 			}
-			states = equal.appendStates(states[:0], row)
-			equal.reset()
 		}
 		if err := yield(sortKey, states); err != nil {
 			return err

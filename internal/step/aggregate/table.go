@@ -4,16 +4,18 @@ import (
 	"bytes"
 	"hash/maphash"
 	"math/big"
+	"slices"
 )
 
 // state is what a function has seen of some values. A single value is a state with the count 1.
 type state struct {
-	count  int64   // 0 if it has seen none; exact only for count and mean
-	number decimal // the sum, the minimum or the maximum
-	text   []byte  // in place of number, a minimum or maximum that is a string, as canonical JSON
+	count  int64   // 0 if it has seen none; exact only for count, mean, quantile and collect
+	number decimal // the sum, the minimum, the maximum, or the bucket of a quantile
+	text   []byte  // in place of number: an item, a pair, or a minimum or maximum that is a string, as canonical JSON
 }
 
-// cell is a state in a table. It has no pointer, so the garbage collector does not read tables.
+// cell is a state in a table. It has no pointer, so the garbage collector does not read tables. See list.go for the
+// value and the size of a list, and of items.
 type cell struct {
 	count int64
 	value int64 // the coefficient; of a large number, its index in larges; of a text, its offset in texts
@@ -52,11 +54,22 @@ type table struct {
 	texts       []byte
 	larges      []*big.Int
 	largesBytes int
+	elements    []element
+	items       *table // nil unless a column has items
+
+	// These only spare allocations.
+	itemKey, states []byte
+	chain           []sortEntry
 	calculator
+	ranker
 }
 
 func newTable(columns []column) *table {
-	return &table{columns: columns, seed: maphash.MakeSeed(), slots: make([]uint64, slotsMin), ends: []uint32{0}}
+	t := &table{columns: columns, seed: maphash.MakeSeed(), slots: make([]uint64, slotsMin), ends: []uint32{0}}
+	if slices.ContainsFunc(columns, func(c column) bool { return c.function.hasItems() }) {
+		t.items = newTable([]column{{function: count}})
+	}
+	return t
 }
 
 func (t *table) groups() int { return len(t.ends) - 1 }
@@ -67,14 +80,36 @@ func (t *table) row(group int) []cell { return t.cells[group*len(t.columns):][:l
 
 // bytes estimates the memory in use. A group has two to four slots.
 func (t *table) bytes() int {
-	return len(t.keys) + t.groups()*(groupBytes+3*slotBytes) + len(t.cells)*cellBytes + len(t.texts) + t.largesBytes
+	n := t.groupsBytes() + len(t.texts) + t.largesBytes + len(t.elements)*elementBytes
+	if t.items != nil {
+		n += t.items.groupsBytes()
+	}
+	return n
+}
+
+func (t *table) groupsBytes() int {
+	return len(t.keys) + t.groups()*(groupBytes+3*slotBytes) + len(t.cells)*cellBytes
 }
 
 // reset empties the table, and keeps its memory.
 func (t *table) reset() {
 	clear(t.slots)
+	t.keys = t.keys[:0]
+	t.ends = t.ends[:1]
+	t.cells = t.cells[:0]
+	t.resetValues()
+}
+
+// resetValues forgets all that cells refer to.
+func (t *table) resetValues() {
 	clear(t.larges)
-	t.keys, t.ends, t.cells, t.texts, t.larges, t.largesBytes = t.keys[:0], t.ends[:1], t.cells[:0], t.texts[:0], t.larges[:0], 0
+	t.larges = t.larges[:0]
+	t.largesBytes = 0
+	t.texts = t.texts[:0]
+	t.elements = t.elements[:0]
+	if t.items != nil && t.items.groups() > 0 {
+		t.items.reset()
+	}
 }
 
 // find returns the row of a key, which it adds if it is new. The row is valid until the next find.
@@ -113,8 +148,9 @@ func (t *table) grow() {
 	t.slots = slots
 }
 
-// merge adds s to a cell of the function f, and keeps no memory of s. It is commutative and associative.
-func (t *table) merge(c *cell, f function, s *state) {
+// merge adds s to a cell of a column, and keeps no memory of s. It is commutative and associative.
+func (t *table) merge(c *cell, of *column, s *state) {
+	f := of.function
 	// Most values are small numbers with the scale of their cell.
 	alike := c.kind == smallCell && s.text == nil && s.number.large == nil && s.number.scale == int(c.size)
 	switch x, y := c.value, s.number.small; {
@@ -127,6 +163,12 @@ func (t *table) merge(c *cell, f function, s *state) {
 		c.value = max(x, y)
 	case f == sum || f == mean:
 		t.setNumber(c, t.add(t.number(c), s.number))
+	case f == quantile:
+		t.addToBucket(c, y, s.count)
+	case f.hasItems():
+		t.addItem(c, s.text, s.count)
+	case f.hasPairs():
+		t.addPair(c, of, s.text)
 	case c.count > 0 && (t.order(s, c) < 0) != (f == minimum):
 	case s.text != nil:
 		t.setText(c, s.text)

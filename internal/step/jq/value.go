@@ -96,6 +96,12 @@ func (v Value) AppendJSON(dst []byte) []byte {
 	return v.appendNormal(dst)
 }
 
+// AppendCompact is AppendJSON, except that the unchanged document loses its blanks and needless escapes too.
+func (v Value) AppendCompact(dst []byte) []byte {
+	v.flags &^= verbatim
+	return v.AppendJSON(dst)
+}
+
 // Written returns v with the blanks and escapes that the document has. The caller must not change it.
 func (v Value) Written() []byte { return v.text }
 

@@ -1,0 +1,143 @@
+package aggregate
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+func compileWindow(t testing.TB, by, into string, w Window) *Aggregate {
+	t.Helper()
+	a, err := Compile(Spec{By: fields(by), Into: fields(into), Window: &w})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return a
+}
+
+func TestWindowsAgreeWithJQ(t *testing.T) {
+	const row = ` | {window_start: (.[0].from | todate), window_end: (.[-1].to | todate), g: .[0].g} + (` + everyModel + ")"
+	for model, w := range map[string]Window{
+		`map(.from = (.time / 20 | floor) * 20 | .to = .from + 20) | group_by([.from, .g])[]`: {Size: 20 * time.Second},
+		`map(.from = ((.time / 10 | floor) - range(3)) * 10 | .to = .from + 30) | group_by([.from, .g])[]`: {
+			Size: 30 * time.Second, Step: 10 * time.Second,
+		},
+		`map(.from = .time | .to = .time + 6) | sort_by(.g, .time)
+		| reduce .[] as $line ([]; if .[-1][-1] | .g == $line.g and .to > $line.time then .[-1] += [$line] else . + [[$line]] end)
+		| sort_by(.[0] | .from, .g)[]`: {Gap: 6 * time.Second},
+	} {
+		w.Time = ".time"
+		for seed := range uint64(4) {
+			a := compileWindow(t, "g=.g", everyFunction, w)
+			lines, rows := checkModel(t, a, model+row, seed)
+			if w.Gap+w.Step == 0 && stored(t, a, lines) != rows {
+				t.Errorf("seed %d: entries give other rows than partials", seed)
+			}
+		}
+	}
+}
+
+// stored makes the rows of fixed windows by way of entries in a sorted store.
+func stored(t *testing.T, a *Aggregate, lines []string) string {
+	must := func(err error) {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	store, c := make(map[string][]byte), a.Combiner()
+	for block := range slices.Chunk(lines, 7) {
+		for _, line := range block {
+			must(c.Add(t.Context(), []byte(line)))
+		}
+		must(c.Drain(func(e Entry) (err error) {
+			key := string(slices.Concat(appendPane(nil, e.Pane), e.Group, e.Item))
+			if old, ok := store[key]; ok && !e.Fixed {
+				store[key], err = a.Merger().Merge(old[:0], old, e.State)
+			} else {
+				store[key] = slices.Clone(e.State)
+			}
+			return err
+		}))
+	}
+	var rows []byte
+	row, keys := a.Row(), slices.Sorted(maps.Keys(store))
+	for i, key := range keys {
+		pane, rest := a.cutPane([]byte(key))
+		n := a.GroupLen(rest)
+		err := row.Add(rest[n:], store[key])
+		if err == nil && (i+1 == len(keys) || !strings.HasPrefix(keys[i+1], key[:paneBytes+n])) {
+			rows, err = row.Append(rows, rest[:n], pane)
+		}
+		must(err)
+	}
+	return string(rows)
+}
+
+func TestBoundsOfWindows(t *testing.T) {
+	const berlin = "Europe/Berlin"
+	for _, c := range []struct{ size, zone, time, start, end string }{
+		{"100ms", "", `1.3`, "1970-01-01T00:00:01.3Z", "1970-01-01T00:00:01.4Z"},
+		{"1s", "", `-0.0000001`, "1969-12-31T23:59:59Z", "1970-01-01T00:00:00Z"},
+		{"1s", "", `1.7000000009999999999999e9`, "2023-11-14T22:13:20Z", "2023-11-14T22:13:21Z"},
+		{"1m", "", `"9999-01-01T01:00:59.9999999+01:00"`, "9999-01-01T00:00:00Z", "9999-01-01T00:01:00Z"},
+		{"24h", berlin, `"2026-03-29T21:59:59Z"`, "2026-03-29T00:00:00+01:00", "2026-03-30T00:00:00+02:00"},
+		{"24h", berlin, `"2026-10-25 23:30"`, "2026-10-25T00:00:00+02:00", "2026-10-26T00:00:00+01:00"},
+		{"24h", berlin, `"2040-12-31T23:30:00Z"`, "2041-01-01T00:00:00+01:00", "2041-01-02T00:00:00+01:00"},
+		{"1h", berlin, `"2026-10-25T00:30:00Z"`, "2026-10-25T02:00:00+02:00", "2026-10-25T02:00:00+01:00"},
+		{"2h", berlin, `"2026-10-25T01:30:00Z"`, "2026-10-25T02:00:00+02:00", "2026-10-25T04:00:00+01:00"},
+		{"1h", "Asia/Kolkata", `"2028-02-29T00:00:00Z"`, "2028-02-29T05:00:00+05:30", "2028-02-29T06:00:00+05:30"},
+		{"24h", "America/Sao_Paulo", `"2018-11-04T02:30:00Z"`, "2018-11-03T00:00:00-03:00", "2018-11-04T01:00:00-02:00"}, // no midnight
+		{"24h", "Pacific/Apia", `"2011-12-30T10:00:00Z"`, "2011-12-31T00:00:00+14:00", "2012-01-01T00:00:00+14:00"}, // no 30th
+	} {
+		size, _ := time.ParseDuration(c.size)
+		got := rowsOf(t, compileWindow(t, "", "n=count", Window{Size: size, Zone: c.zone, Time: "."}), c.time)
+		if got != fmt.Sprintf(`{"window_start":%q,"window_end":%q,"n":1}`+"\n", c.start, c.end) {
+			t.Errorf("%v: got %s", c, got)
+		}
+	}
+}
+
+func TestALineWithoutATimeMakesNoWindow(t *testing.T) {
+	a := compileWindow(t, "", "n=count", Window{Gap: time.Minute, Time: ".[]"})
+	for line, want := range map[string]string{
+		`[null]`:                   "time: .[] got null, but needs a time such as",
+		`["2026-02-29T00:00:00Z"]`: "but needs a time",
+		`["1700000000"]`:           "or a number of seconds",
+		`[true]`:                   "got the boolean true",
+		`[1700000000000]`:          "divide milliseconds by 1000",
+		`[-1e30]`:                  "not in the years 1 to 9999",
+		`[]`:                       "got 0 values",
+		`[1,2]`:                    "got 2 values",
+	} {
+		c := a.Combiner()
+		if err := c.Add(t.Context(), []byte(line)); err == nil || !strings.Contains(err.Error(), want) || len(c.Flush(nil)) > 0 {
+			t.Errorf("%s: got %v, want %s and no partial", line, err, want)
+		}
+	}
+	if rows := rowsOf(t, a); rows != "" {
+		t.Errorf("no lines give %s", rows)
+	}
+}
+
+func TestUsualTimesOfAllYears(t *testing.T) {
+	for want := timeMin + day; want < timeEnd-day; want += 97*day + 3_723_000_457 {
+		text := time.UnixMicro(want).In(time.FixedZone("", int(want%25)*1800)).Format(`"` + time.RFC3339Nano + `"`)
+		if got, ok := readUsualTime([]byte(text)); (!ok || got != want) && !strings.Contains(text, "02-29") {
+			t.Fatalf("%s: got %d, want %d", text, got, want)
+		}
+	}
+}
+
+func FuzzUsualTime(f *testing.F) {
+	f.Add("2026-10-01T12:00:00Z")
+	f.Add("1900-03-01T23:59:59.1234567-05:30")
+	f.Fuzz(func(t *testing.T, text string) {
+		want, err := time.Parse(time.RFC3339, text)
+		if got, ok := readUsualTime([]byte(`"` + text + `"`)); ok && (err != nil || got != want.UnixMicro()) {
+			t.Fatalf("got %d, want %d, %v", got, want.UnixMicro(), err)
+		}
+	})
+}
