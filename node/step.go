@@ -25,7 +25,7 @@ const stepRecords = 512
 func assembleStep(f *spec.File, name string, made *Role, opt AssembleOptions) (err error) {
 	r := f.Roles[name]
 	cfg := step.Config{
-		Role: name, Settings: *r.Step,
+		Role: name, Dir: f.Dir, Settings: *r.Step,
 		Deadline: r.Deadline, RecordMax: f.Pipeline.RecordMax, OneToOne: r.Records == "line", Unnumbered: !f.Numbers(name),
 		Attempts: r.Attempts, Backoff: made.Backoff, Log: opt.Log, Tombstones: tombstonePorts(f, name),
 	}

@@ -26,7 +26,7 @@ gossip                           <- topology
 consensus/state                  <- topology
 consensus                        <- topology, consensus/state
 internal/base/*                  <-
-internal/step, internal/step/*   <- topology, stream, internal/step/*
+internal/step, internal/step/*   <- topology, stream, internal/step/*, internal/connector/*
 node/post                        <- stream
 node/pipes                       <-
 node/worker                      <- stream, node/post, node/pipes, internal/connector/endpoint

@@ -6,12 +6,13 @@ import (
 
 	"weir/internal/base/keys"
 	"weir/internal/step/aggregate"
+	"weir/internal/step/lookup"
 	"weir/internal/step/parse"
 	"weir/topology"
 )
 
 // Kinds is the table of steps. A new step is one file with its Kind, a row here, and a field of Settings.
-var Kinds = []Kind{parseKind, jqKind, routeKind, aggregateKind, goKind}
+var Kinds = []Kind{parseKind, jqKind, routeKind, lookupKind, aggregateKind, goKind}
 
 // Settings says what a step does: exactly one of JQ, Routes, Parse, Aggregate and Go is set. Its JSON is part of the program hash, so
 // a new field needs omitempty.
@@ -19,6 +20,7 @@ type Settings struct {
 	JQ        string          `json:",omitempty"` // a filter, whose outputs go on
 	Raw       bool            `json:",omitempty"` // of JQ: strings go on as text, as with jq -r
 	Routes    []Route         `json:",omitempty"` // the first that matches a line names its port
+	Lookup    *lookup.Spec    `json:",omitempty"`
 	Parse     *parse.Spec     `json:",omitempty"`
 	Aggregate *aggregate.Spec `json:",omitempty"`
 	Go        string          `json:",omitempty"` // the name of Go code that the node's program has: see node.Funcs

@@ -18,7 +18,7 @@ func Uses(s *Settings) (u jq.Uses) {
 	if s == nil {
 		return u
 	}
-	if text := fmt.Sprint(s.JQ, s.Routes, s.Aggregate); !strings.Contains(text, "$meta") && !strings.Contains(text, "input_filename") {
+	if text := fmt.Sprint(s.JQ, s.Lookup, s.Routes, s.Aggregate); !strings.Contains(text, "$meta") && !strings.Contains(text, "input_filename") {
 		return u // This spares most steps the compiler.
 	}
 	if s.Aggregate != nil {
@@ -28,6 +28,9 @@ func Uses(s *Settings) (u jq.Uses) {
 		return u
 	}
 	filters := []string{cmp.Or(s.JQ, ".")}
+	if s.Lookup != nil {
+		filters = append(filters, s.Lookup.Match)
+	}
 	for _, r := range s.Routes {
 		filters = append(filters, r.Filter)
 	}

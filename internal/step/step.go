@@ -1,4 +1,4 @@
-// Package step has the handlers of the built-in steps: jq, route, parse, and the half of aggregate that combines lines. A Go function
+// Package step has the handlers of the built-in steps: jq, route, parse, lookup, and the half of aggregate that combines lines. A Go function
 // over lines is one more kind of step (function.go).
 //
 // A step works line by line within a record. A line that fails becomes a dead letter by itself, and the other lines go on. The outputs
@@ -36,7 +36,8 @@ const (
 type Config struct {
 	Settings
 	Role string
-	Func Func // the code that Settings.Go names
+	Dir  string // where relative paths begin
+	Func Func   // the code that Settings.Go names
 
 	Attempts int            // of Func, for a line that it wants to retry; 0 = stream.AttemptsDefault
 	Backoff  stream.Backoff // between these
@@ -53,7 +54,8 @@ type Config struct {
 	// Tombstones lists the ports by which a tombstone leaves unchanged. If there is none, it counts as a blank line.
 	Tombstones []string
 
-	fields field.Counter // set by a kind that looks for fields, when it is compiled
+	fields field.Counter        // set by a kind that looks for fields, when it is compiled
+	runner stream.HandlerRunner // set by one that also has work between records
 }
 
 // outputsMax is how many bytes the outputs of one line may have together.
@@ -83,6 +85,9 @@ func New(cfg Config) (stream.Handler, error) {
 	}
 	s := &step{cfg: cfg}
 	s.workers.New = func() any { return newWorker(&s.cfg, newTaker()) }
+	if cfg.runner != nil {
+		return running{counting{s, cfg.fields}, cfg.runner}, nil
+	}
 	if cfg.fields != nil {
 		return counting{s, cfg.fields}, nil
 	}
@@ -93,6 +98,12 @@ func New(cfg Config) (stream.Handler, error) {
 type counting struct {
 	*step
 	field.Counter
+}
+
+// running is a step that also has work between records.
+type running struct {
+	counting
+	stream.HandlerRunner
 }
 
 // Succeeded reports whether the step has processed a line without an error, even if it has emitted nothing for it.

@@ -25,14 +25,15 @@ type worker struct {
 	taker    taker
 	combiner *combiner // the taker, if it is one
 	watchdog watchdog
-	outputs  []output          // one for each route, and the plain one
+	outputs  []output          // one for each port, and the plain one
 	plain    *output           // the last of outputs
 	header   map[string]string // of an output with stream.HeaderAt
 
 	succeeded bool // Some line was taken without an error.
 
 	// Of the batch.
-	batch *stream.Batch
+	batch    *stream.Batch
+	previews bool // The taker only looks at the lines, and gets them again.
 
 	// Of the record.
 	i        int // in the batch
@@ -52,15 +53,19 @@ type worker struct {
 }
 
 func newWorker(cfg *Config, k taker) *worker {
-	w := &worker{cfg: cfg, taker: k, outputs: make([]output, len(cfg.Routes)+1), header: make(map[string]string)}
+	w := &worker{cfg: cfg, taker: k, header: make(map[string]string)}
 	w.combiner, _ = k.(*combiner)
 	if filters, ok := k.(interface{ SetSource(jq.Source) }); ok {
 		filters.SetSource(w)
 	}
-	for i, r := range cfg.Routes {
-		w.outputs[i].port = r.Port
+	for _, r := range cfg.Routes {
+		w.outputs = append(w.outputs, output{port: r.Port})
 	}
-	w.plain = &w.outputs[len(cfg.Routes)]
+	if cfg.Lookup != nil {
+		w.outputs = append(w.outputs, output{port: PortMissing})
+	}
+	w.outputs = append(w.outputs, output{})
+	w.plain = &w.outputs[len(w.outputs)-1]
 	w.watchdog.deadline = cfg.Deadline
 	return w
 }
@@ -72,12 +77,33 @@ func (w *worker) handle(ctx context.Context, b *stream.Batch) {
 		w.watchdog.start(ctx)
 		defer w.watchdog.stop()
 	}
+	var unfetched error
+	if j, ok := w.taker.(*joiner); ok {
+		unfetched = j.fetch(ctx, w)
+	}
 	for i := 0; i < len(b.Records) && ctx.Err() == nil; i++ {
-		if err := w.work(ctx, i); err != nil {
+		if unfetched != nil {
+			b.Nack(i, unfetched)
+		} else if err := w.work(ctx, i); err != nil {
 			b.Nack(i, err)
 		}
 	}
 	w.batch, w.record = nil, nil
+}
+
+// preview shows all lines of the batch to the taker. No line fails here.
+func (w *worker) preview(ctx context.Context) error {
+	w.previews = true
+	defer func() { w.previews = false }()
+	for w.i = range w.batch.Records {
+		w.record = &w.batch.Records[w.i]
+		w.file = w.record.IsFile()
+		w.locate()
+		if err := w.lines(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // work makes the outputs and the dead letters of record i. Its error is about no line: they could not be handed on.
@@ -174,6 +200,8 @@ func (w *worker) line(ctx context.Context, line []byte) error {
 	switch err := w.take(ctx, text); {
 	case err != nil && ctx.Err() != nil:
 		return context.Cause(ctx)
+	case w.previews:
+		return nil
 	case err != nil && KindOf(&w.cfg.Settings).ReadsJSON:
 		return w.fail(ctx, line, fmt.Errorf("%w%s", err, jsonl.Hint(text)))
 	case err != nil:

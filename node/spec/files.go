@@ -33,6 +33,9 @@ func (f *flow) lintFiles(role string) (texts []string) {
 	for _, tap := range f.topicLoops(role, true) {
 		say("writes a topic that a pattern of role %s matches, so its output would come back as input: narrow the pattern", tap)
 	}
+	if writer := f.writerOfTable(r); writer != "" {
+		say("looks up rows in a file that role %s writes: give each its own", writer)
+	}
 	whole := f.follows[topology.KindWhole][role]
 	if r.sink().RecordName == "" || files != "" && !whole || f.follows[topology.KindFrame][role] { // frame can set headers
 		return texts

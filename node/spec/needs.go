@@ -35,11 +35,11 @@ func readFiles(d *keys.Decoder, n keys.Node, _ string) ([]string, error) {
 }
 
 // Needs returns the patterns, relative to Dir, of the files that the program of a role needs: those of the key files, and each file that
-// its command or env names by a relative path. What a tap reads or a sink writes is never among them.
+// its command or env names by a relative path. What a tap reads or a sink writes is never among them. A lookup needs its table.
 func (f *File) Needs(role string) (patterns []string) {
 	r := f.Roles[role]
 	if !r.program() {
-		return nil
+		return f.tableFiles(r)
 	}
 	for _, pattern := range keys.Distinct(slices.Concat(f.Files, r.Files, f.named(role))) {
 		names := f.matches(pattern)

@@ -50,6 +50,9 @@ func misfit(s *Step, role string, edges []topology.Edge) string {
 	for _, e := range edges {
 		switch used[e.Port] = true; {
 		case e.Port == "" || e.Port == topology.PortDead || slices.Contains(ports, e.Port):
+		case s.Lookup != nil && e.Port == step.PortMissing:
+		case s.Lookup != nil:
+			return fmt.Sprintf("has no port %s: it has %s and dead", e.Port, step.PortMissing)
 		case step.KindOf(s).UserCode: // a handler may emit at any port, and need not use the plain one
 			used[""] = true
 		case len(ports) == 0:

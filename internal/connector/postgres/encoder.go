@@ -41,6 +41,7 @@ func formOf(oid uint32) form {
 // column is a column of a result.
 type column struct {
 	name   string
+	oid    uint32 // of its type
 	form   form
 	member []byte // the JSON before its value
 }
@@ -72,7 +73,7 @@ func (s *session) describe(ctx context.Context, sql string) (e encoder, err erro
 		if e.index(f.Name) >= 0 {
 			return nil, badConfig("it has two columns named %s: rename one with AS", f.Name)
 		}
-		e = append(e, column{f.Name, formOf(f.DataTypeOID), append(appendString([]byte{','}, []byte(f.Name)), ':')})
+		e = append(e, column{f.Name, f.DataTypeOID, formOf(f.DataTypeOID), append(appendString([]byte{','}, []byte(f.Name)), ':')})
 	}
 	e[0].member[0] = '{'
 	return e, nil

@@ -42,6 +42,17 @@ type Config struct {
 // New returns a tap whose lines are rows, as JSON objects. It has one partition, which all nodes of its role see, and connects when that
 // is read. It waits for a server that is away. A server that refuses it is a *stream.ConfigError. No error shows the URL's password.
 func New(cfg Config) (stream.Tap, error) {
+	src, err := newSource(cfg, application)
+	switch {
+	case err != nil:
+		return nil, err
+	case cfg.Query != "":
+		return &queryTap{source: src}, nil
+	}
+	return tableTap{source: src, gauge: &gauge{view: newView(src)}}, nil
+}
+
+func newSource(cfg Config, application string) (*source, error) {
 	conn, err := ParseURL(cfg.URL, application)
 	if err != nil {
 		return nil, err
@@ -53,13 +64,13 @@ func New(cfg Config) (stream.Tap, error) {
 	src.slow = slowAfter
 	if cfg.Query != "" {
 		src.name = "postgres at " + addr + ", query"
-		return &queryTap{source: src}, nil
+		return src, nil
 	}
 	src.name = "postgres at " + addr + ", table " + cfg.Table
-	return tableTap{source: src, gauge: &gauge{view: newView(src)}}, nil
+	return src, nil
 }
 
-// source is what both kinds of taps have.
+// source is what both kinds of taps and a lookup have.
 type source struct {
 	Config
 	status

@@ -1,0 +1,131 @@
+package sqlite
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"modernc.org/sqlite"
+
+	"weir/internal/base/keys"
+	"weir/internal/connector/store"
+	"weir/stream"
+)
+
+// LookupSettings names the table of a lookup.
+type LookupSettings struct {
+	File  string // as written
+	Table string
+}
+
+// LookupType reads LookupSettings.
+var LookupType = keys.Object[LookupSettings]{
+	Keys: func(s *LookupSettings) keys.Set {
+		return keys.Set{
+			"file":  keys.Expanded.Into(&s.File, "The file of the database."),
+			"table": keys.Text.Into(&s.Table, "The table or view."),
+		}
+	},
+	Needs:   []string{"file", "table"},
+	Example: "{file: users.db, table: users}",
+}.Type()
+
+// Lookup selects rows by one column. It opens the file for each query, so it notices one that was replaced.
+type Lookup struct{ path, table, column string }
+
+// NewLookup checks that the table and its column exist, unless the database is locked.
+func NewLookup(path, table, column string) (*Lookup, error) {
+	path, err := filepath.Abs(path)
+	if err == nil {
+		_, err = os.Stat(path) // SQLite would only say that it cannot open the file.
+	}
+	if err != nil {
+		return nil, &stream.ConfigError{Err: err}
+	}
+	l := &Lookup{path, table, column}
+	err = l.Select(context.Background(), nil, nil)
+	if _, locked := stream.RetryAfter(err); locked {
+		return l, nil
+	}
+	return l, err
+}
+
+// Select yields at least the rows whose column has one of the texts, as JSON. A locked database is a stream.Retry.
+func (l *Lookup) Select(ctx context.Context, texts []string, yield func(row []byte) error) error {
+	err := l.query(ctx, texts, yield)
+	if err == nil {
+		return nil
+	}
+	err = fmt.Errorf("sqlite %s, table %s: %w", l.path, l.table, err)
+	switch se, ok := errors.AsType[*sqlite.Error](err); {
+	case ctx.Err() != nil || stream.ExitCode(err) != 0:
+		return err
+	case ok && meanings[se.Code()&0xff] == store.Passes:
+		return stream.Retry(0, err)
+	}
+	return &stream.ConfigError{Err: err}
+}
+
+func (l *Lookup) query(ctx context.Context, texts []string, yield func(row []byte) error) error {
+	options := url.Values{"mode": {"ro"}, "_pragma": {fmt.Sprintf("busy_timeout(%d)", busyMillis)}}
+	db, err := sql.Open("sqlite", (&url.URL{Scheme: "file", Path: l.path, RawQuery: options.Encode()}).String())
+	if err != nil {
+		return err
+	}
+	defer db.Close() // It is only read.
+	statement, err := l.statement(ctx, db)
+	if err != nil || len(texts) == 0 {
+		return err
+	}
+	list, _ := json.Marshal(texts) // Texts can be encoded.
+	rows, err := db.QueryContext(ctx, statement, string(list))
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+	for rows.Next() {
+		var row sql.RawBytes
+		if err := rows.Scan(&row); err != nil {
+			return err
+		}
+		if err := yield(row); err != nil {
+			return err
+		}
+	}
+	return rows.Err()
+}
+
+// statement returns the query for a JSON array of texts. It also tries each as a number, since a column without a type converts nothing.
+func (l *Lookup) statement(ctx context.Context, db *sql.DB) (string, error) {
+	table := quoted(l.table, `"`)
+	rows, err := db.QueryContext(ctx, "SELECT * FROM "+table+" LIMIT 0")
+	if err != nil {
+		return "", err
+	}
+	defer rows.Close()
+	columns, err := rows.Columns()
+	if err != nil {
+		return "", err
+	}
+	if !slices.Contains(columns, l.column) {
+		return "", fmt.Errorf("it has no column %s, only %s", l.column, strings.Join(columns, ", "))
+	}
+	var members []string
+	for _, name := range columns {
+		members = append(members, fmt.Sprintf("%s, iif(typeof(%[2]s) = 'blob', lower(hex(%[2]s)), %[2]s)", quoted(name, "'"), quoted(name, `"`)))
+	}
+	return fmt.Sprintf("SELECT json_object(%s) FROM %s WHERE %s IN (SELECT +value FROM json_each(?1) UNION ALL "+
+		"SELECT value + 0 FROM json_each(?1) WHERE json_valid(value))", strings.Join(members, ", "), table, quoted(l.column, `"`)), nil
+}
+
+func quoted(text, mark string) string { return mark + strings.ReplaceAll(text, mark, mark+mark) + mark }
+
+// Close does nothing, since no file stays open.
+func (*Lookup) Close() {}

@@ -1,0 +1,187 @@
+package lookup
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"weir/internal/connector"
+	"weir/internal/connector/postgres"
+	"weir/internal/connector/sqlite"
+	"weir/internal/step/jq"
+	"weir/node/servertest"
+	"weir/stream"
+)
+
+var quiet = slog.New(slog.DiscardHandler)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// rowOf returns the row that a JSON value matches.
+func rowOf(t *testing.T, table Table, value string) (string, error) {
+	t.Helper()
+	program, err := jq.Compile(".")
+	must(t, err)
+	m := program.Machine(keyBytesMax)
+	must(t, m.Load([]byte(value)))
+	values, err := m.Run(t.Context(), 0)
+	must(t, err)
+	key, ok := AppendKey(nil, values[0])
+	if !ok {
+		return "", nil
+	}
+	rows, err := table.Find(t.Context(), []string{string(key)})
+	return rows[string(key)], err
+}
+
+func expect(t *testing.T, table Table, rows map[string]string) {
+	t.Helper()
+	for value, want := range rows {
+		if got, err := rowOf(t, table, value); got != want || err != nil {
+			t.Errorf("%s matches %q (%v), want %q", value, got, err, want)
+		}
+	}
+}
+
+func openFile(t *testing.T, s *Spec, text string) (Table, error) {
+	s.File = filepath.Join(t.TempDir(), "table")
+	must(t, os.WriteFile(s.File, []byte(text), 0o600))
+	return Open(s, "", 0, quiet)
+}
+
+func TestKeysMatchByText(t *testing.T) {
+	table, err := openFile(t, &Spec{CSV: true, Key: ".id"}, "\ufeffid;n\r\n7;a\r\n008;b\r\n;c\r\n;d\r\nnull;e\r\n")
+	must(t, err)
+	seven := `{"id":"7","n":"a"}`
+	expect(t, table, map[string]string{`7`: seven, `7.0`: seven, `"\u0037"`: seven, `8`: "", `""`: "", `null`: "", `[7]`: ""})
+
+	table, err = openFile(t, &Spec{Key: "[.a, .b]"}, `{"a":1,"b":"23"}`+"\n\n"+`{"a":12,"b":3}`+"\n"+`{"a":1}`)
+	must(t, err)
+	expect(t, table, map[string]string{`["1",23]`: `{"a":1,"b":"23"}`, `[12,3]`: `{"a":12,"b":3}`, `[1,null]`: ""})
+}
+
+func TestBadFilesAreRefused(t *testing.T) {
+	for text, want := range map[string]string{
+		"{\"id\":1}\n{\"id\":1.0}\n": "two rows have the key 1",
+		"{\"ID\":1}\n":               "has the key .id",
+		"id,n\n1,2\n":                "add csv: true",
+		"{\"id\":1}\n{\"id\":":       "row 2 of",
+	} {
+		if _, err := openFile(t, &Spec{Key: ".id"}, text); stream.ExitCode(err) != 65 || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want %q and exit code 65", text, err, want)
+		}
+	}
+}
+
+func TestRefreshTakesOnlyGoodFiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &Spec{Key: ".id", Refresh: time.Minute}
+		table, err := openFile(t, s, `{"id":1}`)
+		must(t, err)
+		go table.Run(t.Context())
+		for _, text := range []string{`{"id":22}`, "{\"id\":1}\n{\"id\":1}"} {
+			must(t, os.WriteFile(s.File, []byte(text), 0o600))
+			time.Sleep(2 * s.Refresh) // The clock is virtual.
+			expect(t, table, map[string]string{`1`: "", `22`: `{"id":22}`})
+		}
+	})
+}
+
+// everything is a database that has a row for each key, and notes its queries.
+type everything struct{ queries []string }
+
+func (e *everything) Close() {}
+
+func (e *everything) Select(_ context.Context, keys []string, yield func([]byte) error) error {
+	e.queries = append(e.queries, strings.Join(keys, ","))
+	for _, key := range keys {
+		if err := yield(fmt.Appendf(nil, `{"id":%q}`, key)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func TestCacheAsksForUnknownKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		key, err := jq.Compile(".id")
+		must(t, err)
+		var source everything
+		c := &cache{spec: &Spec{Refresh: 3 * time.Second}, key: key, source: &source}
+		for _, keys := range [][]string{{"a", "b"}, {"b", "c"}, {"a", "c"}, {"a"}} {
+			if rows, err := c.Find(t.Context(), keys); len(rows) != len(keys) {
+				t.Errorf("%v: got %v, %v", keys, rows, err)
+			}
+			time.Sleep(time.Second) // The clock is virtual.
+		}
+		if want := []string{"a,b", "c", "a"}; !slices.Equal(source.queries, want) {
+			t.Errorf("the queries were %v, want %v", source.queries, want)
+		}
+	})
+}
+
+const users = `CREATE TABLE users (id integer, "it's" text, team integer); INSERT INTO users VALUES (7, 'a''b', 1), (8, '9', 1)`
+
+// checkUsers asks a database that has the table users.
+func checkUsers(t *testing.T, s Spec) {
+	by := func(key string) Table {
+		s.Key = key
+		table, err := Open(&s, "", 0, quiet)
+		must(t, err)
+		t.Cleanup(table.(*cache).source.Close)
+		return table
+	}
+	seven, eight := `{"id":7,"it's":"a'b","team":1}`, `{"id":8,"it's":"9","team":1}`
+	expect(t, by(".id"), map[string]string{`7`: seven, `"8"`: eight, `"007"`: "", `"x"`: "", `7.5`: "", `1e30`: "", `[7]`: ""})
+	expect(t, by(`."it's"`), map[string]string{`"a'b"`: seven, `9`: eight, `"' OR ''='"`: "", `"\u0000"`: ""})
+	if _, err := rowOf(t, by(".team"), "1"); stream.ExitCode(err) != 65 || !strings.Contains(err.Error(), "two rows have the key 1") {
+		t.Errorf("a repeated key gives %v", err)
+	}
+}
+
+func TestRowsOfSQLite(t *testing.T) {
+	for _, create := range []string{users, strings.NewReplacer(" integer", "", " text", "").Replace(users)} {
+		path := filepath.Join(t.TempDir(), "a b?.db")
+		db, err := sql.Open("sqlite", filepath.Join(filepath.Dir(path), "new"))
+		must(t, err)
+		_, err = db.Exec(create)
+		must(t, err)
+		must(t, db.Close())
+		must(t, os.Rename(filepath.Join(filepath.Dir(path), "new"), path))
+		checkUsers(t, Spec{SQLite: &sqlite.LookupSettings{File: path, Table: "users"}})
+	}
+}
+
+func TestRowsOfPostgres(t *testing.T) {
+	server := servertest.Postgres(t)
+	conn, err := pgx.Connect(t.Context(), server.URL())
+	must(t, err)
+	_, err = conn.Exec(t.Context(), users)
+	must(t, err)
+	must(t, conn.Close(t.Context()))
+	s := Spec{Key: ".id", Postgres: &postgres.LookupSettings{URL: connector.URL(server.URL()), Table: "public.users"}}
+	checkUsers(t, s)
+
+	server.Kill()
+	table, err := Open(&s, "", 0, quiet)
+	must(t, err)
+	_, err = rowOf(t, table, "7")
+	if _, retry := stream.RetryAfter(err); !retry {
+		t.Errorf("an outage gives %v, want a retry", err)
+	}
+}
