@@ -10,7 +10,8 @@ type (
 	Departure  = state.Departure
 	Election   = state.Election
 	Failure    = state.Failure
-	Job        = state.Job
+	Host = state.Host
+	Job = state.Job
 	JobFailure = state.JobFailure
 	JobFence   = state.JobFence
 	JobResult  = state.JobResult
@@ -23,8 +24,12 @@ type (
 	Pipeline   = state.Pipeline
 	Processor  = state.Processor
 	Refusal    = state.Refusal
-	Server     = state.Server
-	State      = state.State
+	Replica = state.Replica
+	Server   = state.Server
+	Shard = state.Shard
+	ShardChange = state.ShardChange
+	ShardChangeKind = state.ShardChangeKind
+	State   = state.State
 	Token      = state.Token
 )
 
@@ -43,7 +48,14 @@ const (
 	NoRoom         = state.NoRoom
 	RulesKnown     = state.RulesKnown
 	RulesNow       = state.RulesNow
-	Vacant         = state.Vacant
+	ShardBind = state.ShardBind
+	ShardCopied = state.ShardCopied
+	ShardCopy = state.ShardCopy
+	ShardDrop = state.ShardDrop
+	ShardLost = state.ShardLost
+	ShardPlace = state.ShardPlace
+	ShardSwap = state.ShardSwap
+	Vacant       = state.Vacant
 )
 
 // Its commands and errors.
@@ -60,18 +72,21 @@ var (
 	Fail        = state.Fail
 	GiveUp      = state.GiveUp
 	Grant       = state.Grant
-	Open        = state.Open
+	Offer = state.Offer
+	Open     = state.Open
 	Pause       = state.Pause
 	Probe       = state.Probe
 	Raise       = state.Raise
 	Register    = state.Register
-	Reinstate   = state.Reinstate
+	Regroup = state.Regroup
+	Reinstate  = state.Reinstate
 	Remove      = state.Remove
 	Reset       = state.Reset
 	Retry       = state.Retry
 	Revoke      = state.Revoke
 	Settle      = state.Settle
-	Submit      = state.Submit
+	ShardOf = state.ShardOf
+	Submit     = state.Submit
 	Tell        = state.Tell
 	Unregister  = state.Unregister
 	Withdraw    = state.Withdraw

@@ -124,6 +124,9 @@ func (s *State) claim(name string, cs []Claim) error {
 		if r, ok := p.Whole().Role(c.Role); !ok || !r.Kind.Reads() {
 			return fmt.Errorf("claim %s: pipeline %s has no tap %s", c.Partition, name, c.Role)
 		}
+		if !p.mayClaim(c) {
+			continue
+		}
 		k, there := p.findClaim(c.Role, c.Partition)
 		if role, _ := p.Role(c.Role); !there {
 			if err := p.MayServe(role, c.Holder); err != nil {

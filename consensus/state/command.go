@@ -31,6 +31,8 @@ type Command struct {
 	Rotation    *Rotation          `json:"rotation,omitempty"`
 	LogID       uint64             `json:"log_id,omitempty"` // leader: the LogID of a new log
 	Rules       int                `json:"rules,omitempty"`  // rules; leader: those of a new log
+
+	Changes []ShardChange `json:"changes,omitempty"` // regroup
 }
 
 type Kind string
@@ -116,7 +118,7 @@ func CheckProposal(c Command) error {
 	switch c.Kind {
 	case kindAdmit, kindEvict, kindGiveUp, kindUnfit, kindCreate, kindApply, kindRemove, kindSettle, kindPause, kindFail, kindOpen,
 		kindClaim, kindBegin, kindCheckpoints, kindReset, kindSubmit, kindRetry, kindTell, kindRegister, kindGrant, kindRevoke, kindRotate,
-		kindEject, kindReinstate:
+		kindEject, kindReinstate, kindOffer, kindRegroup:
 		return nil
 	}
 	return fmt.Errorf("the leader takes no command %q from other nodes", c.Kind)

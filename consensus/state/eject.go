@@ -60,6 +60,9 @@ func (p Pipeline) Ejection(role string, id topology.NodeID) (Ejection, bool) {
 func (s *State) MayEject(pipeline, role string, id topology.NodeID) bool {
 	p, _ := s.Pipeline(pipeline)
 	r, has := p.Whole().Role(role)
+	if takers := p.Takers(role); len(takers) > 1 {
+		return slices.Contains(takers, id)
+	}
 	if _, ejected := p.Ejection(role, id); ejected || !has || r.Kind.Reads() {
 		return false
 	}

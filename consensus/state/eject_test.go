@@ -37,7 +37,7 @@ func TestEjection(t *testing.T) {
 			if got := fmt.Sprint(slices.Compact(owners)); got != want {
 				t.Errorf("%s, gather %q: the owners are %s, want %s", name, gather, got, want)
 			}
-			if raised := s.Version == VersionKnown; raised != (c.log != nil) {
+			if raised := s.Version == VersionFirst+rulesEject; raised != (c.log != nil) {
 				t.Errorf("%s: the State has version %d", name, s.Version)
 			}
 		}

@@ -52,6 +52,9 @@ func (s *State) GoesOn(p Pipeline) bool {
 	if p.Failed == nil {
 		return true
 	}
+	if slices.ContainsFunc(p.Shards, func(sh Shard) bool { return sh.Lost }) {
+		return false
+	}
 	unfinished := Pipeline{Pipeline: p.Pipeline, Claims: p.Claims}.Unfinished()
 	return s.Rules >= 1 && !slices.ContainsFunc(p.Claims, func(c Claim) bool {
 		holder, _ := s.Node(c.Holder)

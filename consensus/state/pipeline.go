@@ -43,6 +43,10 @@ type Pipeline struct {
 	Opened []Opening `json:"opened,omitempty"` // the files that its sinks have emptied
 	Claims []Claim   `json:"claims,omitempty"` // the partitions of its taps, sorted by role and partition
 
+	// Shards and Hosts last as long as Claims. The shards of a role are adjacent, and sorted by number.
+	Shards []Shard `json:"shards,omitempty"`
+	Hosts []Host `json:"hosts,omitempty"`
+
 	Jobs *Jobs `json:"jobs,omitempty"` // nil = there was none yet
 }
 
@@ -150,6 +154,10 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	}
 	if s.GoesOn(old) {
 		next.Opened, next.Claims = old.Opened, old.Claims
+		next.Shards, next.Hosts = old.Shards, old.Hosts
+	}
+	if err := next.checkShards(); err != nil {
+		return Pipeline{}, err
 	}
 	for _, role := range old.PausedRoles {
 		if _, stays := p.Role(role); stays {

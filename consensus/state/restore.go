@@ -34,7 +34,7 @@ func Restored(backup *State, random uint64) (s *State, notes []string) {
 			notes = append(notes, "pipeline "+p.Name+": "+fmt.Sprintf(format, args...))
 		}
 		p.Leaving, p.Keepers, p.Claims = Leaving{}, nil, claimsOf(p.Pipeline, p.Claims)
-		p.Ejected = nil
+		p.Ejected, p.Hosts = nil, nil
 		if p.Bundle != "" {
 			note("its shipped files are not in the backup: run weir apply --ship again")
 		}
@@ -42,6 +42,12 @@ func Restored(backup *State, random uint64) (s *State, notes []string) {
 			note("the lines that role %s held are not in the backup, so the pipeline starts over", role)
 			p.Opened = nil
 			p.Claims = slices.DeleteFunc(p.Claims, func(c Claim) bool { r, _ := p.Role(c.Role); return r.Jobs == nil })
+		}
+		// The shards of a finished run stay, so that further input cannot meet an empty state.
+		p.Shards = slices.DeleteFunc(slices.Clone(p.Shards), func(sh Shard) bool { return len(p.Partitions(sh.Role)) == 0 })
+		if len(p.Shards) > 0 {
+			s.Version, s.Rules = VersionFirst+rulesShards, rulesShards
+			note("the state of role %s is not in the backup: for further input, run weir remove and apply it again", p.Shards[0].Role)
 		}
 		for _, r := range p.Roles {
 			if owners := p.releaseClaims(r, random); len(owners) > 1 {

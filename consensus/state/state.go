@@ -172,6 +172,7 @@ func Next(s *State, e *Entry) (next *State, refused, err error) {
 	if n.Epoch != s.Epoch {
 		n.setHomes()
 		n.pruneEjections()
+		n.pruneShards()
 		n.setKeepers()
 	}
 	return &n, refused, nil
@@ -209,6 +210,12 @@ func (s *State) carryOut(e *Entry, c Command) (refused, err error) {
 		err = s.eject(c)
 	case kindReinstate:
 		s.reinstate(c)
+	case kindOffer:
+		err = s.offer(c)
+	case kindRegroup:
+		s.regroup(c)
+		s.checkpoint(e.Checkpoints)
+		e.Checkpoints = s.checkpointsOf(c.Name, shardClaims(c))
 	case kindFail:
 		refused = s.fail(c.Name, c.Failure)
 	case kindOpen:

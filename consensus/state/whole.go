@@ -11,7 +11,7 @@ import (
 // Roles whose nodes stay the same.
 //
 // A whole role has the same nodes for the whole run: a program that counts keys must get all lines of a key. The first Role.Nodes nodes
-// that claim the role have it, dead or alive. Until there are that many, records wait.
+// that claim the role have it, dead or alive. Until there are that many, records wait. With shards, their owners have it instead.
 //
 // A role that keeps an order has one node. Another one takes over when that is ejected, or not in the roster any more.
 
@@ -49,7 +49,12 @@ func (p Pipeline) holders(role topology.Role) (nodes []topology.Node, most int) 
 	add := func(id topology.NodeID) {
 		nodes = append(nodes, topology.Node{ID: id, Roles: []string{role.Name}, Tags: role.Needs})
 	}
-	switch {
+	switch shards := p.ShardsOf(role.Name); {
+	case len(shards) > 0:
+		for _, sh := range shards {
+			add(sh.Owner.Node)
+		}
+		return nodes, len(shards)
 	case role.Kind == topology.KindWhole:
 		for _, c := range p.Claims {
 			if c.Role == role.Name {
@@ -78,6 +83,8 @@ func (p Pipeline) MayServe(role topology.Role, id topology.NodeID) error {
 	switch {
 	case p.has(role, id) || len(nodes) < most:
 		return nil
+	case len(p.ShardsOf(role.Name)) > 0:
+		return fmt.Errorf("this node owns no shard of role %s, and stands by", role.Name)
 	case role.Kind == topology.KindWhole:
 		return fmt.Errorf("role %s has the %d nodes that it began with", role.Name, role.Nodes)
 	}
@@ -87,6 +94,13 @@ func (p Pipeline) MayServe(role topology.Role, id topology.NodeID) error {
 
 // OwnersOf gives each slot of a role to a node; "" where no node has it yet.
 func (p Pipeline) OwnersOf(name string, roster []topology.Node) *topology.Owners {
+	if shards := p.ShardsOf(name); len(shards) > 0 {
+		owners := new(topology.Owners)
+		for slot := range owners {
+			owners[slot] = shards[ShardOf(slot, len(shards))].Owner.Node
+		}
+		return owners
+	}
 	role, _ := p.Whole().Role(name)
 	if nodes, most := p.holders(role); most > 0 {
 		if roster = nodes; len(nodes) < most {

@@ -229,7 +229,7 @@ func mapReduceFile(cfg mapReduceConfig) (*spec.File, error) {
 			key.Sep = "\t"
 		}
 		f.Pipeline.Keys = []topology.EdgeKey{{Edge: toReduce, Key: key}}
-		f.Roles["reduce"] = spec.Role{Sh: cfg.Reduce, Mode: topology.KindWhole, Nodes: min(cfg.Workers, reducersMax)}
+		f.Roles["reduce"] = spec.Role{Sh: cfg.Reduce, Mode: topology.KindWhole, Nodes: min(cfg.Workers, reducersMax), Local: cfg.elsewhere() == ""}
 	}
 	if cfg.elsewhere() != "" {
 		f.Pipeline.Name, f.Files = runName(mapReduceName), cfg.Ship

@@ -61,10 +61,16 @@ func (a *Admin) Evict(ctx context.Context, ask api.Evict) (api.Evicted, error) {
 	}
 	lost := make(map[string]string) // why a pipeline fails, by its name
 	for _, p := range s.Pipelines {
+		for _, sh := range p.Shards {
+			ids = append(ids, sh.Owner.Node, sh.Backup.Node)
+		}
+		for _, role := range lastCopies(s, p, id) { // The orchestrator fails the pipeline.
+			e.Notes = append(e.Notes, fmt.Sprintf("pipeline %s fails: node %s had the last copy of the state of role %s", p.Name, id, role))
+		}
 		for _, c := range p.Claims {
 			ids = append(ids, c.Holder)
 			switch r, _ := p.Role(c.Role); {
-			case c.Holder != id || c.Shared || c.Done || p.Failed != nil:
+			case c.Holder != id || c.Shared || c.Done || p.Failed != nil || len(p.ShardsOf(c.Role)) > 0:
 			case r.Kind == topology.KindWhole:
 				lost[p.Name] = fmt.Sprintf("role %s: node %s was evicted, and the lines that it held are lost: "+
 					"weir apply starts the run again", c.Role, id)
@@ -95,6 +101,17 @@ func (a *Admin) Evict(ctx context.Context, ask api.Evict) (api.Evicted, error) {
 		}
 	}
 	return e, a.proposer.Propose(ctx, consensus.GiveUp(id, boot), func(s *consensus.State) bool { return s.GaveUp(id) })
+}
+
+// lastCopies returns the unfinished roles of which a node has the last copy of a shard.
+func lastCopies(s *consensus.State, p consensus.Pipeline, id topology.NodeID) (roles []string) {
+	for _, sh := range p.Shards {
+		alone := sh.Owner.Store != 0 && (sh.Backup.Node == "" || s.GaveUp(sh.Backup.Node))
+		if sh.Owner.Node == id && alone && p.Failed == nil && !p.Emitted(sh) {
+			roles = append(roles, sh.Role)
+		}
+	}
+	return slices.Compact(roles)
 }
 
 func (a *Admin) isAlive(ctx context.Context, id topology.NodeID) bool {

@@ -5,6 +5,7 @@ package metrics
 import (
 	"bytes"
 	"runtime"
+	"strconv"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -59,6 +60,7 @@ var (
 	leaderChanges = describe("leader_changes_total", "Elections that were won after the first.")
 	members       = describe("gossip_members", "Nodes that gossip knows.", "state")
 	failed        = describe("pipeline_failed", "1 if the pipeline has failed.", "pipeline")
+	stateCopies   = describe("state_copies", "Nodes in the cluster that have all the state of a shard.", "pipeline", "role", "shard")
 	jobs          = describe("jobs", "Jobs that the cluster keeps.", "pipeline", "state")
 )
 
@@ -112,6 +114,9 @@ func (s Scrape) Collect(to chan<- prometheus.Metric) {
 	}
 	for _, p := range s.State.Pipelines {
 		out.pipeline(p)
+		for _, sh := range report.Shards(s.State, p) {
+			out.gauge(stateCopies, float64(sh.Copies), p.Name, sh.Role, strconv.Itoa(sh.Number))
+		}
 	}
 	for _, r := range s.Reports {
 		out.node(r)

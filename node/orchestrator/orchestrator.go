@@ -1,6 +1,6 @@
 // Package orchestrator makes the decisions of the leader. It keeps the roster in step with gossip, chooses voters, assigns shared
-// partitions (assign.go), ends roles and edges that a new version of a pipeline lacks (settle.go), and removes the pipelines of callers
-// that are gone (owner.go).
+// partitions (assign.go) and shards (placement.go), ends roles and edges that a new version of a pipeline lacks (settle.go), and removes
+// the pipelines of callers that are gone (owner.go).
 //
 // Run starts a goroutine for each node that it probes, and waits for all of them.
 package orchestrator
@@ -91,6 +91,7 @@ type Orchestrator struct {
 	refused  map[topology.NodeID]time.Time // when a node could not be made a voter
 	away     map[topology.NodeID]time.Time // since when the holder of a shared partition has not answered
 	troubled map[trouble]time.Time         // since when
+	awaited map[awaited]time.Time // since when
 	settled  time.Time                     // when members or roster last changed
 	waiting  time.Time                     // when the wait for them to settle began
 	epoch    uint64                        // in the round before
@@ -150,7 +151,7 @@ func (o *Orchestrator) look(ctx context.Context, now time.Time) {
 		o.seen, o.settled = nil, time.Time{} // no wait: the last leader has waited
 		o.answered = make(map[topology.NodeID]time.Time)
 		o.refused = make(map[topology.NodeID]time.Time)
-		o.troubled = nil
+		o.troubled, o.awaited = nil, nil
 		o.away = nil // each takeover is waited for in full: this leader does not know when a holder stopped reading
 	}
 	s := o.cfg.Ledger.State()
@@ -171,6 +172,7 @@ func (o *Orchestrator) look(ctx context.Context, now time.Time) {
 		o.propose(ctx, consensus.Evict(false, dead...), "evicted the dead", dead)
 	}
 	o.raise(ctx, members)
+	o.regroup(ctx, now)
 	o.assign(ctx, members, now)
 	o.watchOwners(ctx, members, now)
 	o.settle(ctx)

@@ -85,7 +85,7 @@ func (o *Orchestrator) unstartable(ctx context.Context, s *consensus.State, p co
 			continue
 		}
 		var ids []topology.NodeID
-		fit := slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return c.Role == r.Name })
+		fit := len(p.Partitions(r.Name)) > 0 || len(p.ShardsOf(r.Name)) > 0
 		for _, n := range s.Roster {
 			if slices.Contains(n.Tags, topology.TagExec) && r.Lacks(n) == "" {
 				ids = append(ids, n.ID)

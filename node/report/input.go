@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -38,7 +39,7 @@ func (v Survey) ended(s *consensus.State, p consensus.Pipeline, r topology.Role)
 			}
 		}
 	}
-	if claims < r.Nodes { // a node of a whole role has yet to come
+	if claims < cmp.Or(len(p.ShardsOf(r.Name)), r.Nodes) { // a node of a whole role has yet to come
 		return false
 	}
 	known := claims > 0

@@ -7,6 +7,7 @@ import (
 
 	"weir/consensus"
 	"weir/node/api"
+	"weir/topology"
 )
 
 // strandedMax is how many unread partitions status names: a person reads the list.
@@ -16,6 +17,12 @@ const strandedMax = 3
 func (v Survey) partitions(p consensus.Pipeline) []api.Tap {
 	type key struct{ role, partition string }
 	taps := make(map[key]api.Tap)
+	owners := make(map[key]topology.NodeID)
+	for _, sh := range p.Shards { // Their owners may have yet to claim them.
+		k := key{sh.Role, sh.Partition()}
+		owners[k] = sh.Owner.Node
+		taps[k] = api.Tap{Node: string(sh.Owner.Node)}
+	}
 	for _, c := range p.Claims {
 		if !v.abandoned(p, c) {
 			taps[key{c.Role, c.Partition}] = api.Tap{Node: string(c.Holder), Claim: c.Number, Done: c.Done}
@@ -41,7 +48,9 @@ func (v Survey) partitions(p consensus.Pipeline) []api.Tap {
 				sum.Files = sum.Files.Plus(t.Files)
 				sum.Files.Unreadable, sum.Unreadable = unreadable, max(sum.Unreadable, t.Unreadable)
 				sum.Files.Passed = max(0, there-sum.Files.Read())
-				sum.Done = sum.Done || t.Done
+				if owner, sharded := owners[k]; !sharded || owner == id {
+					sum.Done = sum.Done || t.Done
+				}
 				takeLag(&sum, t, string(id), v.Answered[id])
 				taps[k] = sum
 			}
@@ -61,7 +70,7 @@ func (v Survey) partitions(p consensus.Pipeline) []api.Tap {
 // abandoned reports whether the holder of an unfinished partition has read all of its input, and has no such partition. Then it was
 // started again with another path, and nobody will read on.
 func (v Survey) abandoned(p consensus.Pipeline, c consensus.Claim) bool {
-	return !c.Done && !c.Shared && slices.ContainsFunc(v.Last[c.Holder].Roles, func(r Role) bool {
+	return !c.Done && !c.Shared && len(p.ShardsOf(c.Role)) == 0 && slices.ContainsFunc(v.Last[c.Holder].Roles, func(r Role) bool {
 		return r.Pipeline == p.Name && r.Role == c.Role && r.Done &&
 			!slices.ContainsFunc(r.Taps, func(t api.Tap) bool { return t.Partition == c.Partition })
 	})
@@ -74,12 +83,12 @@ func stranded(s *consensus.State, p consensus.Pipeline) (why []string) {
 			break
 		}
 		switch _, admitted := s.Node(c.Holder); {
-		case c.Done || admitted:
+		case c.Done || admitted || len(p.ShardsOf(c.Role)) > 0:
 		case c.Holder == "":
 			why = append(why, fmt.Sprintf("nobody reads %s of role %s yet", c.Partition, c.Role))
 		default:
 			why = append(why, fmt.Sprintf("%s of role %s waits for node %s", c.Partition, c.Role, c.Holder))
 		}
 	}
-	return why
+	return append(why, orphanedShards(s, p)...)
 }

@@ -34,6 +34,7 @@ func (f *File) Total(role string) string {
 func (r Role) halves() (partial, total Role) {
 	total = Role{
 		Step: r.Step, Mode: topology.KindWhole, Nodes: r.Nodes, Needs: r.Needs, Every: r.Every, Zone: r.Zone, Records: r.Records, Send: r.Send,
+		Copies: r.Copies,
 	}
 	if len(r.Step.Aggregate.By) == 0 {
 		total.Nodes = 1 // there is one group, and each further node would report that it is empty
@@ -102,7 +103,7 @@ func (f *File) split(name, total string) {
 // splitSettings gives each half of an aggregate its settings.
 func splitSettings(settings map[string]string) (partial, total map[string]string) {
 	partial, total = maps.Clone(settings), map[string]string{"aggregate": settings["aggregate"]}
-	for _, key := range []string{"every", "zone"} {
+	for _, key := range []string{"every", "zone", "copies"} {
 		if value, ok := partial[key]; ok {
 			total[key] = value
 			delete(partial, key)

@@ -25,6 +25,7 @@ func (f *File) OnOneNode(cpus int) {
 			r.Capacity = min(r.Nodes*r.Capacity, capacityMax)
 		}
 		r.Nodes, r.Needs = 1, nil
+		r.Local = true
 		f.Roles[name] = r
 	}
 	// One node has all groups of an aggregate, so its partial sums need not be parted by key.

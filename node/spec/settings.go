@@ -124,6 +124,7 @@ func (f *File) Adopt(p topology.Pipeline, name string) (*File, error) {
 	if !inFile {
 		next.Pipeline.Name, next.Pipeline.RecordMax = p.Name, p.RecordMax
 		adopted.Records, adopted.AnyRecords = theirs.Records, true
+		adopted.Nodes = theirs.Nodes
 	}
 	if adopted.cutsOutput() {
 		adopted.Records = theirs.Records // the cluster's graph decides
@@ -184,7 +185,7 @@ func readSettings(d *keys.Decoder, own Role, theirs topology.Role) (Role, error)
 // with returns set, with all that r has for the keys that are no settings.
 func (r Role) with(set Role) Role {
 	set.Exec, set.Sh, set.HTTP, set.Tap, set.Sink, set.Env = r.Exec, r.Sh, r.HTTP, r.Tap, r.Sink, r.Env
-	set.Files = r.Files
+	set.Files, set.Local = r.Files, r.Local
 	set.Nodes, set.Capacity, set.Procs, set.Needs, set.Send = r.Nodes, r.Capacity, r.Procs, r.Needs, r.Send
 	set.Records, set.AnyRecords, set.Block, set.Origin, set.Shared, set.Takeover = r.Records, r.AnyRecords, r.Block, r.Origin, r.Shared, r.Takeover
 	return set

@@ -84,6 +84,9 @@ type Role struct {
 
 	Speculate bool `json:",omitempty"` // an idle node may repeat what a slow one has begun
 
+	Copies int `json:",omitempty"` // how many nodes have the role's state; 0 = two, if several nodes serve it
+	Local bool `json:"-"` // all its nodes are in one process, so a copy would protect nothing. No file sets it
+
 	AnyRecords bool // Resolve has chosen Records, and the other of line and block would do too
 }
 

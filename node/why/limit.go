@@ -9,6 +9,7 @@ import (
 
 	"weir/consensus"
 	"weir/node/api"
+	"weir/node/report"
 	"weir/stream"
 	"weir/topology"
 )
@@ -108,6 +109,9 @@ func (p *pipeline) buffersFor(r *role) bool {
 
 // holderGone finds a whole role that waits for one of its nodes, which no other can replace.
 func (p *pipeline) holderGone(r *role) *api.Limit {
+	if len(p.ShardsOf(r.Name)) > 0 {
+		return p.ownerGone(r)
+	}
 	c, gone := find(p.Claims, func(c consensus.Claim) bool {
 		return c.Role == r.Name && !c.Done && !slices.ContainsFunc(p.roster, func(n topology.Node) bool { return n.ID == c.Holder })
 	})
@@ -118,6 +122,19 @@ func (p *pipeline) holderGone(r *role) *api.Limit {
 		Cause: api.CauseNoNode, Role: r.Name, Text: fmt.Sprintf("%s waits for node %s, which has a part of its input.", r.Name, c.Holder),
 		Advice: fmt.Sprintf("Start that node again, with its data directory. If it is gone for good, weir cluster evict %s ends the run.", c.Holder),
 	}
+}
+
+// ownerGone finds a shard whose owner has gone, and whose backup has not taken over.
+func (p *pipeline) ownerGone(r *role) *api.Limit {
+	for _, sh := range p.ShardsOf(r.Name) {
+		if nodes := report.AwaitedFor(p.Pipeline, sh, p.roster); nodes != "" {
+			return &api.Limit{
+				Cause: api.CauseNoNode, Role: r.Name, Text: fmt.Sprintf("%s waits for node %s, which has a part of its state.", r.Name, nodes),
+				Advice: "Start that node again, with its data directory. If it is gone for good, weir cluster evict NODE ends the run.",
+			}
+		}
+	}
+	return nil
 }
 
 func (p *pipeline) paused(r *role) *api.Limit {

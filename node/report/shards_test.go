@@ -1,0 +1,36 @@
+package report
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"weir/consensus"
+	"weir/topology"
+)
+
+func TestStatusOfCopies(t *testing.T) {
+	on := func(id topology.NodeID) consensus.Replica { return consensus.Replica{Node: id, Store: 1} }
+	s := &consensus.State{Roster: []topology.Node{{ID: "a"}, {ID: "b"}}}
+	for _, c := range []struct {
+		shard        consensus.Shard
+		copies, want string
+	}{
+		{consensus.Shard{}, "", ""},
+		{consensus.Shard{Owner: on("a"), Backup: on("b")}, "", ""},
+		{consensus.Shard{Owner: on("a")}, "1", ""},
+		{consensus.Shard{Owner: on("a")}, "", "role sum has no copy of its state: start another node that serves it"},
+		{consensus.Shard{Owner: on("a"), Candidate: "b"}, "", "role sum has no copy of its state until node b has caught up"},
+		{consensus.Shard{Owner: on("x"), Backup: on("y")}, "", "shard-0 of role sum waits for node x or y"},
+	} {
+		c.shard.Role = "sum"
+		p := consensus.Pipeline{Shards: []consensus.Shard{c.shard}}
+		p.Roles = []topology.Role{{Name: "sum", Kind: topology.KindWhole, Settings: map[string]string{"copies": c.copies}}}
+		if got := strings.Join(slices.Concat(noCopy(p, Shards(s, p)), stranded(s, p)), "; "); got != c.want {
+			t.Errorf("%+v: got %q, want %q", c.shard, got, c.want)
+		}
+		if taps := (Survey{}).partitions(p); len(taps) != 1 || taps[0].Done {
+			t.Errorf("the pipeline would finish without its unclaimed shard: %v", taps)
+		}
+	}
+}
