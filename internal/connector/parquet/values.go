@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/parquet-go/parquet-go/encoding/bytestreamsplit"
-	"github.com/parquet-go/parquet-go/encoding/delta"
 	"github.com/parquet-go/parquet-go/format"
 )
 
@@ -61,43 +60,8 @@ func (c *column) decode(e format.Encoding, data []byte, n int) (err error) {
 	default:
 		return unknownEncoding(e)
 	}
-	inside := slices.IsSorted(v.offsets) && (len(v.offsets) == 0 || v.offsets[len(v.offsets)-1] <= uint32(len(v.data)))
-	if err == nil && (v.count() < n || !inside) {
+	if err == nil && v.count() < n {
 		return errPage
-	}
-	return err
-}
-
-func (c *column) decodeDeltas(e format.Encoding, data []byte) (err error) {
-	// The third number of the header is the count of values, which the decoders allocate.
-	count, rest := uint64(0), data
-	for range 3 {
-		size := 0
-		count, size = binary.Uvarint(rest)
-		rest = rest[max(0, size):]
-	}
-	v := &c.values
-	switch {
-	case count > uint64(len(c.defs)):
-		return errPage
-	case e == format.DeltaBinaryPacked && c.typ == format.Int32:
-		return decodeInts(v, data, new(delta.BinaryPackedEncoding).DecodeInt32)
-	case e == format.DeltaBinaryPacked && c.typ == format.Int64:
-		return decodeInts(v, data, new(delta.BinaryPackedEncoding).DecodeInt64)
-	case e == format.DeltaLengthByteArray && c.typ == format.ByteArray:
-		v.data, v.offsets, err = new(delta.LengthByteArrayEncoding).DecodeByteArray(v.data, data, v.offsets)
-	case e == format.DeltaByteArray:
-		v.data, v.offsets, err = new(delta.ByteArrayEncoding).DecodeByteArray(v.data, data, v.offsets)
-	default:
-		return errPage
-	}
-	return err
-}
-
-func decodeInts[T int32 | int64](v *values, data []byte, decode func([]T, []byte) ([]T, error)) error {
-	ints, err := decode(nil, data)
-	if err == nil {
-		v.data, err = binary.Append(v.data, binary.LittleEndian, ints)
 	}
 	return err
 }
