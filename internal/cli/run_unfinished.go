@@ -161,7 +161,7 @@ func mayHaveLines(s connector.SinkTraits) bool {
 		return false
 	}
 	path := cmp.Or(s.File, s.Database)
-	if path == "" || s.Rotates || strings.Contains(path, "{") {
+	if path == "" || s.Rotates || s.HoldsAcks || strings.Contains(path, "{") { // One that holds acks may have a hidden file.
 		return true
 	}
 	info, err := os.Stat(path)

@@ -42,13 +42,34 @@ func inAll(r rune) bool {
 	return 'a' <= r && r <= 'z' || '0' <= r && r <= '9' || 'A' <= r && r <= 'Z' || r == '-' || r == '_' || r == '.'
 }
 
-func isPlain(value []byte) bool {
-	for _, c := range value {
-		if !inAll(rune(c)) {
-			return false
+// keptASCII is has as a table, for the bytes that are characters by themselves.
+func (a Alphabet) keptASCII() (kept [256]bool) {
+	for r := range rune(utf8.RuneSelf) {
+		kept[r] = a.has(r)
+	}
+	return kept
+}
+
+func (a Alphabet) appendEscaped(dst []byte, c byte) []byte {
+	const hex = "0123456789ABCDEF"
+	return append(dst, byte(a), hex[c>>4], hex[c&15])
+}
+
+// appendValue is that of the Alphabet, and faster for a short value in ASCII.
+func (n *Namer) appendValue(dst, value []byte) []byte {
+	out, all := dst, byte(0)
+	for _, c := range value[:min(len(value), n.limit+1)] {
+		all |= c
+		if n.kept[c] {
+			out = append(out, c)
+		} else {
+			out = n.alphabet.appendEscaped(out, c)
 		}
 	}
-	return true
+	if all >= utf8.RuneSelf || value[0] == '.' || len(out)-len(dst) > n.limit {
+		return n.alphabet.appendValue(dst, value, n.limit)
+	}
+	return out
 }
 
 func (a Alphabet) has(r rune) bool {
@@ -60,9 +81,6 @@ func (a Alphabet) has(r rune) bool {
 
 // appendValue appends at most limit bytes for a value that is not empty. They have no slash, and no leading dot.
 func (a Alphabet) appendValue(dst, value []byte, limit int) []byte {
-	if len(value) <= limit && value[0] != '.' && isPlain(value) {
-		return append(dst, value...)
-	}
 	start := len(dst)
 	cut := start // The hash would fit after this.
 	for i := 0; i < len(value); {
@@ -72,8 +90,7 @@ func (a Alphabet) appendValue(dst, value []byte, limit int) []byte {
 			if kept {
 				dst = append(dst, value[i])
 			} else {
-				const hex = "0123456789ABCDEF"
-				dst = append(dst, byte(a), hex[value[i]>>4], hex[value[i]&15])
+				dst = a.appendEscaped(dst, value[i])
 			}
 		}
 		if n := len(dst) - start; n > limit {
@@ -90,6 +107,7 @@ func (a Alphabet) appendValue(dst, value []byte, limit int) []byte {
 type Namer struct {
 	pieces   []piece
 	alphabet Alphabet
+	kept     [256]bool   // of the alphabet
 	time     *field.Path // nil: the clock's
 	json     bool        // Lines must be JSON.
 	limit    int         // bytes of a value
@@ -107,7 +125,7 @@ type piece struct {
 
 // NewNamer returns the Namer of a name. timeField is the path of a line's time; "": the clock counts.
 func NewNamer(name, timeField string, a Alphabet) *Namer {
-	n := &Namer{alphabet: a, json: timeField != "" || HasField(name), limit: valueMax}
+	n := &Namer{alphabet: a, kept: a.keptASCII(), json: timeField != "" || HasField(name), limit: valueMax}
 	if timeField != "" {
 		n.time = new(field.Parse(timeField))
 	}
@@ -155,7 +173,7 @@ func (n *Namer) Name(line []byte, now time.Time) (_ []byte, err error) {
 		found := p.field.Find(line)
 		n.value = field.AppendKey(n.value[:0], found)
 		if len(n.value) > 0 {
-			name = n.alphabet.appendValue(name, n.value, n.limit)
+			name = n.appendValue(name, n.value)
 		} else if found == nil || !bytes.HasSuffix(name, []byte("=")) { // Query engines read "app=" as an empty text.
 			name = append(name, noValue...)
 		}

@@ -17,6 +17,8 @@ import (
 	"github.com/parquet-go/parquet-go/encoding/rle"
 	"github.com/parquet-go/parquet-go/encoding/thrift"
 	"github.com/parquet-go/parquet-go/format"
+
+	"weir/internal/connector"
 )
 
 // createdBy marks the files that Join can copy. The version is that of their layout: readers ignore statistics without one.
@@ -30,8 +32,8 @@ var zstdEncoder = sync.OnceValue(func() *zstd.Encoder {
 
 // Finish returns a file with one row group, in which each column is one page.
 func (r *rows) Finish() ([]byte, error) {
-	if r.root == nil {
-		return nil, errors.New("a Parquet file needs columns, and no row has told them")
+	if r.root == nil { // No row has told the columns, and readers refuse a file without any.
+		return NewEncoding([]connector.Column{{Name: "empty", Type: string(kindText)}}).NewRows().Finish()
 	}
 	file := []byte(magic)
 	meta := &format.FileMetaData{Version: 1, Schema: r.schema, NumRows: r.count, CreatedBy: createdBy}
@@ -140,14 +142,14 @@ func (e *encoding) Join(w io.Writer, files []*io.SectionReader) error {
 	}
 	all := &format.FileMetaData{Version: 1, Schema: e.schema, CreatedBy: createdBy}
 	shift := int64(0)
-	for i, f := range files {
+	for _, f := range files {
 		meta, end, err := readFooter(f, f.Size())
 		switch _, disk := errors.AsType[*fs.PathError](err); {
 		case disk:
 			return err
 		case err != nil || meta.CreatedBy != createdBy:
 			return dataError("weir adds rows only to a complete Parquet file of its own: move it away, or put {n} in the name")
-		case i > 0 && !reflect.DeepEqual(meta.Schema, all.Schema):
+		case all.NumRows > 0 && !reflect.DeepEqual(meta.Schema, all.Schema):
 			return dataError("the Parquet file has other columns than the new rows: set columns to those of the file, or put {n} in the name")
 		}
 		all.Schema = meta.Schema

@@ -155,7 +155,7 @@ func TestJoin(t *testing.T) {
 		}
 	}
 	wantLines(t, file, nested...)
-	for _, other := range [][]byte{[]byte(nested[0]), finish(t, learned(`{"n":1}`).NewRows())} {
+	for _, other := range [][]byte{[]byte(nested[0]), finish(t, learned(`{"n":1}`).NewRows(), `{"n":1}`)} {
 		if _, err := join(other, file); stream.ExitCode(err) != 65 {
 			t.Errorf("joining another file: %v", err)
 		}
@@ -179,4 +179,17 @@ func FuzzRows(f *testing.F) {
 			}
 		}
 	})
+}
+
+// A file without rows needs no known columns, and rows with any columns can follow it.
+func TestFileWithoutRows(t *testing.T) {
+	empty := finish(t, NewEncoding(nil).NewRows())
+	if got, err := linesOf(empty); got != "" || err != nil {
+		t.Errorf("got %q, %v", got, err)
+	}
+	file, err := join(empty, finish(t, learned(nested...).NewRows(), nested...))
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantLines(t, file, nested...)
 }

@@ -40,8 +40,9 @@ type committed struct {
 	Undo    map[string]int64      `json:"undo,omitempty"`    // the sizes of the files to which the next commit may have appended
 
 	// These are for names without {n}.
-	Start start           `json:"start,omitempty"` // what this run does with a file of an earlier one; "": it appends
-	Files map[uint64]bool `json:"files,omitempty"` // the hashed names that the sink has written; true: in this run
+	Start  start           `json:"start,omitempty"`  // what this run does with a file of an earlier one; "": it appends
+	Files  map[uint64]bool `json:"files,omitempty"`  // the hashed names that the sink has written; true: in this run
+	Hidden map[string]bool `json:"hidden,omitempty"` // the names that files get when the sink closes
 }
 
 type sourceSeen struct {

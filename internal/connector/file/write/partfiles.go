@@ -11,12 +11,14 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/zeebo/xxh3"
+	"golang.org/x/sync/errgroup"
 
 	"weir/internal/base/series"
 	"weir/internal/connector"
@@ -28,6 +30,8 @@ const (
 	filesKnownMax = 1 << 16
 	// joinWarnBytes is the size from which it takes longer to copy a file than to encode the rows of a Flush.
 	joinWarnBytes = 64 << 20
+	// packersMax limits the goroutines that compress, since each needs some megabytes.
+	packersMax = 4
 )
 
 // partFiles is the sink of partitions in files.
@@ -36,8 +40,9 @@ type partFiles struct {
 	dir      string // that all files are below
 	only     string // the name, if it has no placeholders
 	numbered bool
-	lock     File // nil when closed
-	warned   bool // of joinWarnBytes
+	lock     File       // nil when closed
+	warned   bool       // of joinWarnBytes
+	packings []*packing // one for each goroutine of extendAll
 }
 
 // OpenParts locks the files of a template until Close. A Flush promises what a Write of OpenFile does.
@@ -82,6 +87,9 @@ func (s *partFiles) Begin(ctx context.Context, fresh bool) error {
 		return err
 	}
 	err := s.mend(ctx)
+	if err == nil && (fresh || !s.hides()) {
+		err = s.reveal()
+	}
 	if err == nil && fresh {
 		err = s.beginRun()
 	}
@@ -180,8 +188,12 @@ func (s *partFiles) stage(ctx context.Context, all []*partition) error {
 			return err
 		}
 	}
-	for _, p := range all {
-		if err := s.write(p, now); err != nil {
+	bodies, err := s.extendAll(all)
+	if err != nil {
+		return err
+	}
+	for i, p := range all {
+		if err := s.write(p, bodies[i], now); err != nil {
 			return err
 		}
 	}
@@ -191,6 +203,9 @@ func (s *partFiles) stage(ctx context.Context, all []*partition) error {
 // choose sets the file to which a partition adds, if there is one.
 func (s *partFiles) choose(ctx context.Context, p *partition, now time.Time) error {
 	m := &s.manifest
+	if m.Hidden[p.name] {
+		p.open = s.hiddenName(p.name)
+	}
 	if p.open != "" && (!p.ends.IsZero() && !now.Before(p.ends) || !m.disk.Has(s.pathOf(p.open))) {
 		p.open = ""
 	}
@@ -231,9 +246,44 @@ func (s *partFiles) adopt(ctx context.Context, f File, name string) (int64, erro
 	return size, cmp.Or(f.Truncate(size), f.Sync())
 }
 
-// write adds to the open file of a partition what fits, and stages the rest.
-func (s *partFiles) write(p *partition, now time.Time) error {
-	m, data := &s.manifest, p.data
+// extendAll calls extend for each partition, on several cores.
+func (s *partFiles) extendAll(all []*partition) ([][][]byte, error) {
+	bodies := make([][][]byte, len(all))
+	workers := min(runtime.GOMAXPROCS(0), packersMax, len(all))
+	for len(s.packings) < workers {
+		s.packings = append(s.packings, packingOf(cmp.Or(s.only, s.cfg.Template)))
+	}
+	var g errgroup.Group
+	for first := range workers {
+		format := s.format
+		format.packing = s.packings[first]
+		g.Go(func() (err error) {
+			for i := first; i < len(all) && err == nil; i += workers {
+				bodies[i], err = s.extend(all[i], format)
+			}
+			return err
+		})
+	}
+	return bodies, g.Wait()
+}
+
+// extend adds to the open file of a partition what fits, and returns the rest as new files.
+func (s *partFiles) extend(p *partition, format Format) (bodies [][]byte, _ error) {
+	if p.open == "" || s.complete {
+		return s.outputs(format, p.data), nil
+	}
+	err := s.manifest.with(s.pathOf(p.open), func(f File, size int64) error {
+		tail, rest := format.Fill(p.data[0], s.limit-size, size == 0)
+		bodies = s.outputs(format, [][]byte{rest})
+		_, err := f.WriteAt(tail, size)
+		return err
+	})
+	return bodies, err
+}
+
+// write stages the new files of a partition.
+func (s *partFiles) write(p *partition, bodies [][]byte, now time.Time) error {
+	m := &s.manifest
 	if !s.numbered {
 		s.own(p.name)
 	}
@@ -241,20 +291,10 @@ func (s *partFiles) write(p *partition, now time.Time) error {
 		return s.join(p)
 	}
 	if p.open != "" {
-		path := s.pathOf(p.open)
-		m.unsynced = append(m.unsynced, path)
-		err := m.with(path, func(f File, size int64) error {
-			tail, rest := s.format.Fill(data[0], s.limit-size, size == 0)
-			data = [][]byte{rest}
-			_, err := f.WriteAt(tail, size)
-			return err
-		})
-		if err != nil {
-			return err
-		}
+		m.unsynced = append(m.unsynced, s.pathOf(p.open))
 	}
-	for _, body := range s.outputs(data) {
-		name := p.name
+	for _, body := range bodies {
+		name := s.storedAs(p.name)
 		for taken := s.numbered; taken; taken = m.disk.Has(s.pathOf(name)) {
 			m.Number++
 			name = series.WithNumber(p.name, m.Number)
@@ -273,7 +313,7 @@ func (s *partFiles) write(p *partition, now time.Time) error {
 // join stages a copy of a file that cannot grow, with the new rows at its end.
 func (s *partFiles) join(p *partition) error {
 	path := s.pathOf(p.name)
-	return s.manifest.with(path, func(f File, size int64) error {
+	return s.manifest.with(s.pathOf(p.open), func(f File, size int64) error {
 		if size > joinWarnBytes && !s.warned {
 			s.warned = true
 			s.cfg.Log.Warn("the output is copied whenever rows are added, which gets slow: put {n} in its name", "file", path)
@@ -285,7 +325,7 @@ func (s *partFiles) join(p *partition) error {
 		for _, data := range p.data {
 			files = append(files, io.NewSectionReader(bytes.NewReader(data), 0, int64(len(data))))
 		}
-		err := s.manifest.stage(pending{Name: p.name, Replace: true}, func(w io.Writer) error {
+		err := s.manifest.stage(pending{Name: s.storedAs(p.name), Replace: true}, func(w io.Writer) error {
 			return s.encoding.(connector.FileEncoding).Join(w, files)
 		})
 		if _, ofDisk := errors.AsType[syscall.Errno](err); err != nil && !ofDisk {
@@ -297,13 +337,19 @@ func (s *partFiles) join(p *partition) error {
 
 func (s *partFiles) publish(context.Context) error {
 	m := &s.manifest
+	return s.rename(m.Pending, func(i int) string { return m.stagedPath(m.Commit, i) })
+}
+
+// rename moves files to their names durably, unless that is done.
+func (s *partFiles) rename(files []pending, pathOf func(i int) string) error {
+	m := &s.manifest
 	unsynced := m.disk
 	if _, real := m.disk.(systemDisk); real {
 		unsynced = systemDisk{hasty: true} // All directories are synced at the end.
 	}
 	dirs := make(map[string]bool)
-	for i, p := range m.Pending {
-		from, to := m.stagedPath(m.Commit, i), s.pathOf(p.Name)
+	for i, p := range files {
+		from, to := pathOf(i), s.pathOf(p.Name)
 		switch staged, named := m.disk.Has(from), m.disk.Has(to); {
 		case staged && named && !p.Replace:
 			return &stream.ConfigError{Err: fmt.Errorf("%s has appeared while the sink wrote a file of that name: move it away", to)}

@@ -49,7 +49,7 @@ func (s *partObjects) stage(ctx context.Context, all []*partition) error {
 	m.Number = max(m.Number, last)
 	s.bodies = nil
 	for _, p := range all {
-		for _, body := range s.outputs(p.data) {
+		for _, body := range s.outputs(s.format, p.data) {
 			m.Number++
 			object := pending{Name: p.name, Number: m.Number, Token: rand.Text()}
 			if m.path == "" {

@@ -26,8 +26,6 @@ const (
 	// partitionsMax is how many names may get lines within partitionIdle. More are the sign of a field such as an ID.
 	partitionsMax = 10_000
 	partitionIdle = 10 * time.Minute
-	// learnLines is of how many lines the columns are learned at most.
-	learnLines = 10_000
 	// Lines for files that grow wait lingerShare times as long as the last flush took, within these limits. So a trickle is stored at
 	// once, and a flood into many files does not spend its time on syncs.
 	lingerShare = 4
@@ -35,7 +33,7 @@ const (
 	lingerMax   = time.Second
 	// spareSlack is how many times as large as its text a buffer may be, and still be used again.
 	spareSlack = 4
-	// completeEvery is how long lines wait by default for an output that cannot grow.
+	// completeEvery is how long lines wait by default for an output that cannot grow, or for their columns.
 	completeEvery = time.Minute
 )
 
@@ -78,6 +76,7 @@ type parts struct {
 	spare    map[*partition][]byte // the buffers of text that the last Flush has emptied
 
 	// These are about the Writes since the last Flush.
+	first   firstRows
 	filled  []*partition
 	bytes   int
 	seen    []stream.Seen // one for each Write
@@ -131,16 +130,10 @@ func (s *parts) start() error {
 	s.byName = make(map[string]*partition)
 	s.refused = make(map[stream.ID]stream.FailedLines)
 	s.broken = nil
-	switch {
-	case s.cfg.Encoding != nil:
-		s.encoding = s.cfg.Encoding()
-	case s.cfg.CSV:
-		names, err := s.cfg.HeaderNames()
-		if err != nil {
-			return err
-		}
-		s.encoding = newCSV(names)
+	if _, err := s.cfg.HeaderNames(); s.cfg.CSV && err != nil {
+		return err
 	}
+	s.encoding = s.newEncoding()
 	if s.encoding != nil && s.encoding.Schema() == nil && s.manifest.Schema != nil {
 		if err := s.encoding.Restore(s.manifest.Schema); err != nil {
 			return err
@@ -149,15 +142,6 @@ func (s *parts) start() error {
 	s.noteColumns()
 	s.begun = true
 	return nil
-}
-
-// noteColumns is called when the encoding may have got its columns.
-func (s *parts) noteColumns() {
-	s.learning = s.encoding != nil && s.encoding.Schema() == nil
-	if e, ok := s.encoding.(*csvEncoding); ok {
-		s.format.header = FormatOf("", e.header()).header
-		s.format.quoted = true
-	}
 }
 
 // resume begins the sink where it was, unless it has begun.
@@ -186,12 +170,17 @@ func (s *parts) Write(ctx context.Context, rs []stream.Record, seen stream.Seen)
 	if len(s.seen) == 0 {
 		s.due = s.dueOf(now)
 	}
-	if s.learning {
-		s.encoding.Learn(firstLines(rs))
-		s.noteColumns()
-	}
 	for i := range rs {
-		s.refused[rs[i].ID] = s.sift(&rs[i], now, func(name, line []byte) error { return s.add(name, line, now) })
+		var trial connector.Rows
+		if s.learning {
+			trial = s.trial(&rs[i])
+		}
+		s.refused[rs[i].ID] = s.sift(&rs[i], now, func(name, line []byte) error {
+			if s.learning {
+				return s.hold(trial, name, line)
+			}
+			return s.add(name, line, now)
+		})
 	}
 	seen.Bytes = slices.Clone(seen.Bytes)
 	s.seen = append(s.seen, seen)
@@ -200,9 +189,11 @@ func (s *parts) Write(ctx context.Context, rs []stream.Record, seen stream.Seen)
 
 func (s *parts) dueOf(now time.Time) time.Time {
 	switch {
-	case !s.complete:
+	case !s.complete && !s.learning:
 		return now.Add(s.linger)
-	case s.cfg.Rotate.Every == 0:
+	case !s.complete && s.cfg.Endless:
+		return now.Add(learnEndless)
+	case !s.complete || s.cfg.Rotate.Every == 0:
 		return now.Add(completeEvery)
 	}
 	return s.periodEnd(now)
@@ -211,17 +202,6 @@ func (s *parts) dueOf(now time.Time) time.Time {
 // periodEnd returns when an output ends that begins now; zero: never.
 func (s *parts) periodEnd(now time.Time) time.Time {
 	return series.Series{Every: s.cfg.Rotate.Every}.End(now)
-}
-
-func firstLines(rs []stream.Record) (lines [][]byte) {
-	for i := range rs {
-		for line := range bytes.SplitSeq(rs[i].Body, newline) {
-			if len(lines) < learnLines && !jsonl.Blank(line) {
-				lines = append(lines, line)
-			}
-		}
-	}
-	return lines
 }
 
 // sift gives each line of a record to add, and returns those that have no name or that add refuses.
@@ -253,7 +233,7 @@ func (s *parts) Refused(r *stream.Record) stream.FailedLines {
 	if failed, written := s.refused[r.ID]; written {
 		return failed
 	}
-	trial := s.newRows()
+	trial := s.trial(r)
 	return s.sift(r, time.Now(), func(_, line []byte) error { return trial.Add(line) })
 }
 
@@ -335,7 +315,8 @@ func (s *parts) Flush(ctx context.Context, all bool) (left int, err error) {
 func (s *parts) store(ctx context.Context) error {
 	m := &s.manifest
 	if s.commit == 0 {
-		s.broken = s.finishRows()
+		s.learn()
+		s.broken = cmp.Or(s.broken, s.finishRows())
 		if s.broken != nil {
 			return s.broken
 		}
@@ -372,13 +353,13 @@ func (s *parts) finishRows() error {
 }
 
 // outputs returns the data of a partition as new files or objects.
-func (s *parts) outputs(data [][]byte) (bodies [][]byte) {
+func (s *parts) outputs(format Format, data [][]byte) (bodies [][]byte) {
 	if s.cfg.Encoding != nil {
 		return data
 	}
 	for text := data[0]; len(text) > 0; {
 		var body []byte
-		body, text = s.format.Fill(text, s.limit, true)
+		body, text = format.Fill(text, s.limit, true)
 		bodies = append(bodies, body)
 	}
 	return bodies
@@ -394,6 +375,7 @@ func (s *parts) empty() {
 		p.rows = nil
 		p.data = nil
 	}
+	s.first = firstRows{}
 	s.filled = nil
 	s.seen = nil
 	s.bytes = 0

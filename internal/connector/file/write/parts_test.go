@@ -86,6 +86,7 @@ func exactParts(t *testing.T, seed uint64, killAt int, powerCut bool) (ops int) 
 		{Template: "dir/{json:k}/{n}", Encoding: sealed}, {Template: "dir/{json:k}/all", Encoding: sealed},
 	}[seed%5]
 	cfg.DataDir = "dir/.data"
+	cfg.Endless = killAt%2 == 1 // Otherwise a complete file without {n} is hidden until Close.
 	if strings.Contains(cfg.Template, "{n}") {
 		cfg.Rotate.Size = 80
 	}
@@ -245,6 +246,65 @@ func TestRefusedLines(t *testing.T) {
 	}
 	if want := "a,'=b\n-1,\n\"\",'-1+1\n\"[1,2]\",\n"; out.String() != want || err != nil {
 		t.Errorf("got %q, %v; want %q", &out, err, want)
+	}
+}
+
+// The columns are those of the first rows, however these are cut into batches.
+func TestColumnsOfTheFirstRows(t *testing.T) {
+	lines := slices.Repeat([]string{`{"a":1}`}, learnLines-1)
+	lines = append(lines, "no row", `{"last":2}`, `{"late":3}`)
+	for _, size := range []int{1, 99, len(lines)} {
+		synctest.Test(t, func(t *testing.T) {
+			var out bytes.Buffer
+			var refused []string
+			s := CSVWriter(connector.SinkEnv{SinkOptions: connector.SinkOptions{CSV: true}}, Writer(&out, "out")).(*partStream)
+			for batch := range slices.Chunk(lines, size) {
+				r := stream.Record{Out: stream.Out{Body: []byte(strings.Join(batch, "\n"))}}
+				err := s.Write(t.Context(), []stream.Record{r}, stream.Seen{})
+				for _, line := range s.Refused(&r) {
+					refused = append(refused, string(line.Body))
+				}
+				time.Sleep(time.Millisecond)
+				_, due := s.Buffered()
+				if _, flushErr := s.Flush(t.Context(), time.Now().After(due)); err != nil || flushErr != nil {
+					t.Fatal(err, flushErr)
+				}
+			}
+			_, err := s.Flush(t.Context(), true)
+			want := "a,last\n" + strings.Repeat("1,\n", learnLines-1) + ",2\n"
+			if err != nil || out.String() != want || !slices.Equal(refused, []string{"no row", `{"late":3}`}) {
+				t.Errorf("batches of %d give %.20q and %v, without %q", size, &out, err, refused)
+			}
+		})
+	}
+}
+
+// A file that cannot grow gets its name when the sink closes, unless that may never happen.
+func TestNameOfACompleteFile(t *testing.T) {
+	for _, env := range []connector.SinkEnv{{}, {Endless: true}, {Keep: true}} {
+		for _, text := range []string{"", "a\nb\n"} {
+			dir := t.TempDir()
+			s, err := OpenParts(PartsConfig{SinkEnv: env, Template: dir + "/out", Encoding: func() connector.FileEncoding { return sealedText{} }})
+			if err != nil {
+				t.Fatal(err)
+			}
+			err = flushing{s}.Begin(t.Context(), true)
+			for line := range strings.Lines(text) {
+				err = errors.Join(err, flushing{s}.Write(t.Context(), []stream.Record{{Out: stream.Out{Body: []byte(line)}}}, stream.Seen{}))
+			}
+			want := map[string]string{"out": text}
+			if text != "" && (env.Endless || env.Keep) {
+				checkParts(t, dir, want)
+			} else {
+				checkParts(t, dir, nil)
+			}
+			if err = errors.Join(err, s.Close()); err != nil {
+				t.Fatal(err)
+			}
+			if got, err := os.ReadFile(dir + "/out"); string(got) != text || err != nil {
+				t.Errorf("got %q, %v; want %q", got, err, text)
+			}
+		}
 	}
 }
 

@@ -1,0 +1,105 @@
+package write
+
+// This file has how a sink learns its columns: it holds its first rows back, however they are cut into batches.
+
+import (
+	"bytes"
+	"fmt"
+	"time"
+
+	"weir/internal/base/jsonl"
+	"weir/internal/connector"
+	"weir/stream"
+)
+
+const (
+	// learnLines is of how many rows the columns are learned, unless a Flush comes first.
+	learnLines = 10_000
+	// learnEndless is how long the first rows of CSV wait for more if the input never ends.
+	learnEndless = 5 * time.Second
+)
+
+// firstRows are the lines that wait for the columns, and the names of their partitions.
+type firstRows struct{ names, lines [][]byte }
+
+// newEncoding returns nil for text. start has checked the header.
+func (s *parts) newEncoding() connector.Encoding {
+	switch {
+	case s.cfg.Encoding != nil:
+		return s.cfg.Encoding()
+	case s.cfg.CSV:
+		names, _ := s.cfg.HeaderNames()
+		return newCSV(names)
+	}
+	return nil
+}
+
+// noteColumns is called when the encoding may have got its columns.
+func (s *parts) noteColumns() {
+	s.learning = s.encoding != nil && s.encoding.Schema() == nil
+	if e, ok := s.encoding.(*csvEncoding); ok {
+		s.format.header = FormatOf("", e.header()).header
+		s.format.quoted = true
+	}
+}
+
+// trial returns rows that only tell which lines of a record are refused. While the sink learns, those are the lines that do not
+// even fit columns which are made for them.
+func (s *parts) trial(r *stream.Record) connector.Rows {
+	if !s.learning {
+		return s.newRows()
+	}
+	var lines [][]byte
+	if len(s.first.lines) > 0 { // A row without fields needs the columns of another.
+		lines = append(lines, s.first.lines[0])
+	}
+	for line := range bytes.SplitSeq(r.Body, newline) {
+		if !jsonl.Blank(line) {
+			lines = append(lines, line)
+		}
+	}
+	e := s.newEncoding()
+	e.Learn(lines)
+	return e.NewRows()
+}
+
+// hold keeps one of the first rows. An error is about the line.
+func (s *parts) hold(trial connector.Rows, name, line []byte) error {
+	if err := trial.Add(line); err != nil {
+		return err
+	}
+	s.first.names = append(s.first.names, bytes.Clone(name))
+	s.first.lines = append(s.first.lines, bytes.Clone(line))
+	s.bytes += len(name) + len(line)
+	if len(s.first.lines) == learnLines {
+		s.learn()
+	}
+	return nil
+}
+
+// learn takes the columns from the first rows, and adds these to their partitions.
+func (s *parts) learn() {
+	first, now := s.first, time.Now()
+	if len(first.lines) == 0 {
+		return
+	}
+	s.first = firstRows{}
+	s.bytes = 0
+	s.encoding.Learn(first.lines)
+	s.noteColumns()
+	if !s.complete {
+		s.due = s.dueOf(now)
+	}
+	for i, line := range first.lines {
+		if err := s.add(first.names[i], line, now); err != nil {
+			s.broken = &stream.ConfigError{Err: fmt.Errorf("its first rows have too many different fields: %w", err)}
+			return
+		}
+	}
+}
+
+// Refusals returns a function that tells which lines of a record such a sink would refuse. It stores nothing.
+func Refusals(cfg PartsConfig) (func(*stream.Record) stream.FailedLines, error) {
+	s := newParts(cfg, cfg.Template)
+	return s.Refused, s.start()
+}
