@@ -17,6 +17,7 @@ import (
 // pipelines are the graphs and roles that the tables name. Their programs, files and servers for taps and sinks do not exist.
 var pipelines = map[string]string{
 	"copy":    "in -> out\nroles: {in: {tap: stdin}, out: {sink: {file: out.txt}}}",
+	"lake":    "in -> out\nroles: {in: {tap: stdin}, out: {sink: {s3: 's3://lake/{date}/{n}.parquet', time: 'json:t', columns: {n: bigint}}}}",
 	"ordered": "a, b -> out\nroles: {a: {tap: put}, b: {tap: {file: log, follow: true}}, out: {sink: stdout, order: source}}",
 	"steps": `in -> n -> size -> sum -> out; size.big -> big
 roles: {in: {tap: stdin}, n: {jq: .n}, size: {route: {big: '. > 9'}}, sum: {aggregate: {into: {n: sum(.)}}, every: 1ms, nodes: 2},
@@ -72,6 +73,9 @@ func try(t *testing.T, r Runner, pipeline, body string) (string, error) {
 func TestVerdicts(t *testing.T) {
 	for _, c := range []struct{ name, pipeline, body, failure string }{
 		{"by value in any order", "copy", `input: {in: [x, '', '{"a":1,"b":2}']}, expect: {out: ['{"b": 2.0, "a": 1}', x, '']}`, ""},
+		{"a row with its time", "lake", `input: {in: ['{"t":1}']}, expect: {out: ['{"t":1}']}`, ""},
+		{"a row without its time", "lake", `input: {in: ['{"n":1}']}, expect: {out: ['{"n":1}']}`, "from which the sink takes its time"},
+		{"a row that does not fit", "lake", `input: {in: ['{"t":1,"n":"x"}']}, expect: {out: ['{"t":1,"n":"x"}']}`, "does not fit the type bigint"},
 		{"no input", "copy", `input: {in: []}, expect: {out: []}`, ""},
 		{"large number", "copy", `input: {in: [9007199254740993]}, expect: {out: [9007199254740992]}`, "- 9007199254740992\n+ 9007199254740993"},
 		{"duplicate", "copy", `input: {in: [a, a]}, expect: {out: [a]}`, "\n+ a"},

@@ -116,6 +116,21 @@ func (r *jobReader) Next(ctx context.Context) (stream.Out, stream.Position, erro
 	return out, at, err
 }
 
+// A strictSink fails the case at a line that the real sink would refuse.
+type strictSink struct {
+	stream.Sink
+	refusals func(*stream.Record) stream.FailedLines
+}
+
+func (s strictSink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
+	for i := range records {
+		if lines := s.refusals(&records[i]); len(lines) > 0 {
+			return &stream.ConfigError{Err: fmt.Errorf("the sink refuses the line %#.80q: %w", lines[0].Body, lines[0].Err)}
+		}
+	}
+	return s.Sink.Write(ctx, records, seen)
+}
+
 // A collector is a sink that keeps what it gets. Read it when its node has ended.
 type collector struct {
 	store.Unseen

@@ -133,6 +133,13 @@ func (r *Runner) run(ctx context.Context, p *plan) ([]output, error) {
 		if sink := sinks[logged.Name]; sink != nil {
 			role.Sink = sink
 		}
+		refusals, err := kinds.RefusalsOf(p.file.Roles[logged.Name].Sink)
+		if err != nil {
+			return nil, err
+		}
+		if refusals != nil {
+			role.Sink = strictSink{role.Sink, refusals}
+		}
 		cfg.Roles = append(cfg.Roles, role)
 	}
 	if err := runToEnd(ctx, cfg); err != nil {
