@@ -21,6 +21,7 @@ type Encoding interface {
 // Rows collects the rows of one file in memory.
 type Rows interface {
 	// Add copies a line, which is not blank. If that does not fit the columns, it adds nothing, and returns the reason for a dead letter.
+	// Different Rows of a FileEncoding are made and filled at the same time.
 	Add(line []byte) error
 	// Size returns about how many bytes the rows hold. It is called for each line.
 	Size() int

@@ -30,8 +30,6 @@ const (
 	filesKnownMax = 1 << 16
 	// joinWarnBytes is the size from which it takes longer to copy a file than to encode the rows of a Flush.
 	joinWarnBytes = 64 << 20
-	// packersMax limits the goroutines that compress, since each needs some megabytes.
-	packersMax = 4
 )
 
 // partFiles is the sink of partitions in files.
@@ -249,7 +247,7 @@ func (s *partFiles) adopt(ctx context.Context, f File, name string) (int64, erro
 // extendAll calls extend for each partition, on several cores.
 func (s *partFiles) extendAll(all []*partition) ([][][]byte, error) {
 	bodies := make([][][]byte, len(all))
-	workers := min(runtime.GOMAXPROCS(0), packersMax, len(all))
+	workers := min(runtime.GOMAXPROCS(0), workersMax, len(all))
 	for len(s.packings) < workers {
 		s.packings = append(s.packings, packingOf(cmp.Or(s.only, s.cfg.Template)))
 	}

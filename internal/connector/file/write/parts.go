@@ -63,8 +63,10 @@ type parts struct {
 	target   target
 	manifest manifest
 	namer    *series.Namer
-	limit    int64 // bytes of an output
-	complete bool  // Outputs cannot grow.
+	namers   [workersMax]*series.Namer // of the goroutines of spread
+	sorted   []sortedLine              // the buffer of spread
+	limit    int64                     // bytes of an output
+	complete bool                      // Outputs cannot grow.
 
 	begun    bool
 	broken   error
@@ -92,6 +94,9 @@ type partition struct {
 	rows []connector.Rows // several only of a FileEncoding, where each is a file
 	data [][]byte         // what they have finished as
 
+	filled      bool  // It is among the filled ones of its sink.
+	first, last int32 // of its lines in a spread; first counts as sortedLine.next does
+
 	open string    // the file that takes more lines; "": none is known
 	ends time.Time // of that file; zero: never
 }
@@ -100,7 +105,7 @@ func newParts(cfg PartsConfig, name string) *parts {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	return &parts{
 		cfg: cfg, manifest: manifest{disk: cmp.Or[tree](cfg.disk, systemDisk{})},
-		namer: series.NewNamer(name, cfg.Time, series.Paths), format: FormatOf(name, cfg.Header),
+		namer: series.NewNamer(name, cfg.Time, series.Paths), namers: newNamers(name, cfg.Time), format: FormatOf(name, cfg.Header),
 		limit: cmp.Or(cfg.Rotate.Size, math.MaxInt64), complete: cfg.Encoding != nil, linger: lingerMin,
 	}
 }
@@ -170,6 +175,17 @@ func (s *parts) Write(ctx context.Context, rs []stream.Record, seen stream.Seen)
 	if len(s.seen) == 0 {
 		s.due = s.dueOf(now)
 	}
+	if s.spreads(rs) {
+		s.spread(rs, now)
+	} else {
+		s.addEach(rs, now)
+	}
+	seen.Bytes = slices.Clone(seen.Bytes)
+	s.seen = append(s.seen, seen)
+	return s.broken
+}
+
+func (s *parts) addEach(rs []stream.Record, now time.Time) {
 	for i := range rs {
 		var trial connector.Rows
 		if s.learning {
@@ -182,9 +198,6 @@ func (s *parts) Write(ctx context.Context, rs []stream.Record, seen stream.Seen)
 			return s.add(name, line, now)
 		})
 	}
-	seen.Bytes = slices.Clone(seen.Bytes)
-	s.seen = append(s.seen, seen)
-	return s.broken
 }
 
 func (s *parts) dueOf(now time.Time) time.Time {
@@ -246,18 +259,23 @@ func (s *parts) newRows() connector.Rows {
 
 // add adds a line to the partition of that name. An error is about the line.
 func (s *parts) add(name, line []byte, now time.Time) error {
-	p := s.byName[string(name)]
+	p := s.partitionOf(name, now)
 	if p == nil {
-		if p = s.newPartition(string(name), now); p == nil {
-			return nil
-		}
+		return nil
 	}
+	grown, err := s.addTo(p, line)
+	s.bytes += grown
+	s.noteRows(p, now)
+	return err
+}
+
+// addTo adds a line, and changes only the partition. It returns by how many bytes that has grown.
+func (s *parts) addTo(p *partition, line []byte) (grown int, _ error) {
 	if n := len(p.rows); n > 0 {
 		rows := p.rows[n-1]
 		if before := rows.Size(); s.cfg.Encoding == nil || int64(before+len(line)) <= s.limit {
 			err := rows.Add(line)
-			s.bytes += rows.Size() - before
-			return err
+			return rows.Size() - before, err
 		}
 	}
 	rows := s.newRows()
@@ -265,15 +283,26 @@ func (s *parts) add(name, line []byte, now time.Time) error {
 		text.reuse(s.spare[p])
 	}
 	if err := rows.Add(line); err != nil {
-		return err
-	}
-	if p.rows == nil {
-		s.filled = append(s.filled, p)
+		return 0, err
 	}
 	p.rows = append(p.rows, rows)
-	p.used = now
-	s.bytes += rows.Size()
-	return nil
+	return rows.Size(), nil
+}
+
+// noteRows has the next Flush store a partition, if that has rows.
+func (s *parts) noteRows(p *partition, now time.Time) {
+	if p.rows != nil && !p.filled {
+		p.filled = true
+		p.used = now
+		s.filled = append(s.filled, p)
+	}
+}
+
+func (s *parts) partitionOf(name []byte, now time.Time) *partition {
+	if p := s.byName[string(name)]; p != nil {
+		return p
+	}
+	return s.newPartition(string(name), now)
 }
 
 // newPartition returns nil, and stops the sink, if there are too many.
@@ -374,6 +403,7 @@ func (s *parts) empty() {
 		}
 		p.rows = nil
 		p.data = nil
+		p.filled = false
 	}
 	s.first = firstRows{}
 	s.filled = nil

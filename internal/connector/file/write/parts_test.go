@@ -308,6 +308,38 @@ func TestNameOfACompleteFile(t *testing.T) {
 	}
 }
 
+// A batch that is sorted on several cores keeps the order within each partition, and the numbers of its refused lines.
+func TestPartsOfALargeBatch(t *testing.T) {
+	var block []byte
+	var texts [5][]byte
+	for i := range spreadLines/2 + 7 {
+		line := fmt.Appendf(nil, "{\"k\":%d,\"i\":%d}\n", i%len(texts), i)
+		block = append(block, line...)
+		texts[i%len(texts)] = append(texts[i%len(texts)], line...)
+	}
+	dir := t.TempDir()
+	s, err := OpenParts(PartsConfig{Template: dir + "/{json:k}.gz"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	rs := []stream.Record{{Out: stream.Out{Body: block}}, {ID: stream.ID{Seq: 1}, Out: stream.Out{Body: append([]byte("\nbad\n"), block...)}}}
+	for range 2 {
+		err := s.Write(t.Context(), rs, stream.Seen{})
+		if got := s.(connector.Refuser).Refused(&rs[1]); len(got) != 1 || got[0].Index != 1 {
+			t.Errorf("it refuses %+v", []stream.FailedLine(got))
+		}
+		if err = errors.Join(err, flushing{s}.Write(t.Context(), nil, stream.Seen{})); err != nil {
+			t.Fatal(err)
+		}
+	}
+	want := make(map[string]string)
+	for k, text := range texts {
+		want[fmt.Sprint(k, ".gz")] = strings.Repeat(string(text), 4)
+	}
+	checkParts(t, dir, want)
+}
+
 func FuzzCSVCell(f *testing.F) {
 	for _, text := range []string{"", "=1", "@a", "a,\"b\"\nc", "-5", `{"a":{"b":1}}`} {
 		f.Add(text)
