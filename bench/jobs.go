@@ -26,6 +26,27 @@ func pipeline(graph, roles string) map[string]string {
 	return map[string]string{"weir.yaml": "pipeline: bench\ngraph: " + graph + "\nroles:" + roles + "\n"}
 }
 
+// partitions compares a partition for each of the thousand URLs with one file of the same format.
+func partitions(ext string) job {
+	j := job{
+		name: "1,000 partitions of ." + ext,
+		files: pipeline("in -> out", `
+  in:  {tap: {file: in.jsonl}}
+  out: {sink: {file: 'parts/${name}.`+ext+`'}}`),
+		before: "rm -rf parts; mkdir -p parts/one; sync",
+		after:  "gzip -dcf parts/*/* >out",
+		tools: []tool{
+			{"weir run", "weir", "weir run weir.yaml --set 'name={json:url}/{n}'", 0},
+			{"weir into one file", "weir", "weir run weir.yaml --set name=one/all", 2},
+		},
+	}
+	if ext == "parquet" {
+		j.needs = "duckdb"
+		j.after = `duckdb -c "copy (from 'parts/*/*.parquet') to 'out' (format json)"`
+	}
+	return j
+}
+
 const (
 	filter = `select(.status >= 500) | {url, status, country: .user.country}`
 	jq     = `jq -c '` + filter + `'`
@@ -111,20 +132,20 @@ var jobs = []job{{
   out: {sink: {file: out}}`),
 	tools: []tool{weirRun, {`cat \| cat, and sync`, "cat", "cat in.jsonl | cat >out; sync out", 3}},
 }, {
-	name: "JSON to Parquet", needs: "duckdb", json: true,
+	name: "JSON to Parquet", needs: "duckdb",
 	files: pipeline("in -> out", `
   in:  {tap: {file: in.jsonl}}
   out: {sink: {file: out.parquet}}`),
 	after: `duckdb -c "copy (select * replace (ts::timestamp as ts) from 'out.parquet') to 'out' (format json)"`,
 	tools: []tool{weirRun, {"DuckDB", "duckdb", `duckdb -c "copy (from 'in.jsonl') to 'out.parquet' (compression zstd)"`, 1.5}},
 }, {
-	name: "Parquet to JSON", needs: "duckdb", json: true,
+	name: "Parquet to JSON", needs: "duckdb",
 	files: pipeline("in -> out", `
   in:  {tap: {file: in.parquet}}
   out: {sink: {file: out}}`),
 	setup: `duckdb -c "copy (from 'in.jsonl') to 'in.parquet' (compression zstd)"`,
 	tools: []tool{weirRun, {"DuckDB", "duckdb", `duckdb -c "copy (from 'in.parquet') to 'out' (format json)"`, 1.5}},
-}, {
+}, partitions("jsonl"), partitions("gz"), partitions("parquet"), {
 	name: "three fields into SQLite",
 	files: pipeline("in -> out", `
   in:  {tap: {file: in.jsonl}}
