@@ -113,7 +113,7 @@ const (
 	ShardCopy   ShardChangeKind = "copy"   // It becomes the candidate.
 	ShardCopied ShardChangeKind = "copied" // The owner says that the candidate has everything. That replaces the backup.
 	ShardSwap   ShardChangeKind = "swap"   // The backup changes places with the owner.
-	ShardDrop   ShardChangeKind = "drop"   // The backup or the candidate is removed.
+	ShardDrop   ShardChangeKind = "drop"   // The backup or the candidate has failed, and is removed.
 	ShardLost   ShardChangeKind = "lost"   // It is removed. An owner is followed by its backup, and without one the pipeline fails.
 )
 
@@ -158,7 +158,9 @@ func (sh Shard) after(c ShardChange) Shard {
 		sh.Candidate = ""
 	case c.Kind == ShardSwap && backup:
 		sh.Owner, sh.Backup = sh.Backup, sh.Owner
-	case removes && backup:
+	case c.Kind == ShardLost && backup:
+		sh.Backup = Replica{}
+	case c.Kind == ShardDrop && backup:
 		sh.Backup = Replica{}
 		sh.Dropped = id
 	case removes && id == sh.Candidate:

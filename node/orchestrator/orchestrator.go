@@ -91,7 +91,7 @@ type Orchestrator struct {
 	refused  map[topology.NodeID]time.Time // when a node could not be made a voter
 	away     map[topology.NodeID]time.Time // since when the holder of a shared partition has not answered
 	troubled map[trouble]time.Time         // since when
-	awaited map[awaited]time.Time // since when
+	awaited  map[awaited]time.Time         // since when
 	settled  time.Time                     // when members or roster last changed
 	waiting  time.Time                     // when the wait for them to settle began
 	epoch    uint64                        // in the round before
@@ -123,9 +123,8 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	tick := time.Tick(lookEvery)
 	for {
 		changed, look := o.cfg.Ledger.Changed(), tick
-		if !o.leading.IsZero() {
-			changed = nil // a change only tells that this node begins to lead
-		} else if !o.cfg.Ledger.IsLeader() {
+		leads := !o.leading.IsZero()
+		if !leads && !o.cfg.Ledger.IsLeader() {
 			look = nil
 		}
 		select {
@@ -133,6 +132,10 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 			return nil
 		case <-look:
 		case <-changed:
+			if leads { // Otherwise the change may tell that this node begins to lead.
+				o.placeNew(ctx)
+				continue
+			}
 		}
 		if o.cfg.Ledger.IsLeader() {
 			o.steps.Add(1)

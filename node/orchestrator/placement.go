@@ -47,8 +47,10 @@ func (pl *placement) changes() (changes []consensus.ShardChange) {
 			}
 			pl.owned[id]++
 		case consensus.ShardSwap, consensus.ShardLost:
-			pl.owned[sh.Owner.Node]--
-			pl.owned[sh.Backup.Node]++
+			if kind == consensus.ShardSwap || id == sh.Owner.Node {
+				pl.owned[sh.Owner.Node]--
+				pl.owned[sh.Backup.Node]++
+			}
 		case consensus.ShardCopy:
 			pl.copies[id]++
 			pl.copying = true
@@ -135,7 +137,7 @@ func (pl *placement) improve(sh consensus.Shard) (consensus.ShardChangeKind, top
 		return consensus.ShardSwap, backup
 	case single && backup != "":
 		if pl.answers(owner) {
-			return consensus.ShardDrop, backup
+			return consensus.ShardLost, backup // It has not failed, so it may get the shard again.
 		}
 	case !single && best != "" && (!pl.stays(sh, backup) || farther):
 		return consensus.ShardCopy, best

@@ -3,6 +3,7 @@ package orchestrator
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"weir/consensus"
@@ -48,6 +49,16 @@ func (o *Orchestrator) regroup(ctx context.Context, now time.Time) {
 			for _, c := range changes {
 				o.cfg.Log.Info("shard changes", "pipeline", p.Name, "role", pl.role, "shard", c.Number, "change", c.Kind, "peer", c.Replica.Node)
 			}
+		}
+	}
+}
+
+// placeNew places new shards between two rounds, so that a short run does not wait for the next.
+func (o *Orchestrator) placeNew(ctx context.Context) {
+	for _, p := range o.cfg.Ledger.State().Pipelines {
+		if slices.ContainsFunc(p.Shards, func(sh consensus.Shard) bool { return sh.Owner.Node == "" }) && o.cfg.Ledger.IsLeader() {
+			o.regroup(ctx, time.Now())
+			return
 		}
 	}
 }
