@@ -50,6 +50,7 @@ type reader struct {
 	records []*kgo.Record // of the present batch, from at on
 	through int64         // the offset up to which records has all
 
+	streak    streak
 	refetches int // of the batch at the present offset
 
 	position []byte
@@ -113,6 +114,9 @@ func (r *reader) gap() (stream.Out, stream.Position, error) {
 
 // take returns the next record of the batch.
 func (r *reader) take(ctx context.Context) (stream.Out, stream.Position, error) {
+	if err := r.streak.next(ctx, r.tap.emitting); err != nil {
+		return stream.Out{}, nil, err
+	}
 	out, bad := r.convert(r.records[0])
 	if bad != nil {
 		if err := r.setAside(ctx, bad); err != nil {
@@ -249,6 +253,7 @@ func (r *reader) sameTopic() bool {
 // fill waits for more batches, and asks for those after them. It may also find a gap, or end the generation.
 func (r *reader) fill(ctx context.Context) error {
 	defer stream.Starved(ctx)()
+	r.streak.end(r.tap.emitting)
 	r.session.free(r.batches.size)
 	r.batches.reset(fetched{})
 	r.records = nil
@@ -369,6 +374,7 @@ func (r *reader) Ledger(ctx context.Context, at stream.Position, _ bool) ([]byte
 
 // letGo frees all that was fetched. A reader that has ended must not keep the others from fetching: its acks may wait for their records.
 func (r *reader) letGo() {
+	r.streak.end(r.tap.emitting)
 	if r.want != nil {
 		r.session.drop(r.want)
 	}

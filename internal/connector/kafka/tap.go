@@ -43,6 +43,8 @@ type Tap struct {
 	*dialer
 	cfg TapConfig
 
+	emitting turn // see streak; the taps of several topics share it
+
 	older     atomic.Bool // a release before 0.4.0 may read the positions
 	policy    sync.Once   // asks whether the topic is compacted
 	compacted atomic.Bool
@@ -74,7 +76,7 @@ func NewTap(cfg TapConfig) (*Tap, error) {
 		cfg.Log.Warn("offsets are not committed to the group: a role downstream keeps its input only as long as the run", "group", cfg.Group,
 			"topic", cfg.Topic, "remedy", "use --data-dir")
 	}
-	return &Tap{dialer: d, cfg: cfg, ends: make(map[int32]int64), troubles: make(map[int32]string)}, nil
+	return &Tap{dialer: d, cfg: cfg, emitting: make(turn, 1), ends: make(map[int32]int64), troubles: make(map[int32]string)}, nil
 }
 
 // sibling returns a tap of another topic at the same brokers.
@@ -82,7 +84,7 @@ func (t *Tap) sibling(cfg TapConfig) *Tap {
 	d := *t.dialer
 	d.topic = cfg.Topic
 	d.name = fmt.Sprintf("kafka at %s, topic %s", strings.Join(cfg.Brokers, ","), cfg.Topic)
-	return &Tap{dialer: &d, cfg: cfg, ends: make(map[int32]int64), troubles: make(map[int32]string)}
+	return &Tap{dialer: &d, cfg: cfg, emitting: t.emitting, ends: make(map[int32]int64), troubles: make(map[int32]string)}
 }
 
 // Shared implements stream.SharedTap.
