@@ -156,7 +156,7 @@ func (j *joiner) find(ctx context.Context, preview bool) (string, error) {
 	case !ok:
 		return "", nil
 	case j.asked == nil || j.asked[string(key)]:
-		return j.rows[string(key)], nil
+		return j.rows.Match(values[0], key), nil
 	case preview:
 		j.asked[string(key)] = true
 		return "", nil

@@ -135,6 +135,9 @@ func (f *file) read(ctx context.Context) (Rows, error) {
 			}
 		}
 	}
+	if count == 0 {
+		f.log.Warn("the file of a lookup has no rows, so no line matches", "file", f.path)
+	}
 	if count > 0 && len(x.rows) == 0 {
 		return nil, badTable("no row of %s has the key %s: the first is %.120s", f.path, f.spec.Key, first)
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"regexp"
+	"strings"
 
 	"weir/internal/base/field"
 	"weir/internal/base/keys"
@@ -81,8 +83,27 @@ func (x *index) add(ctx context.Context, row []byte) error {
 	if x.bytes > indexBytesMax {
 		return badTable("its rows take more than %d MiB of memory: use a database, or fewer columns", indexBytesMax>>20)
 	}
-	x.rows[string(key)] = string(row)
+	text := string(row)
+	x.rows[string(key)] = text
+	if x.spec.CSV && paddedNumber.Match(key) {
+		x.rows[numberMark+strings.TrimSuffix(strings.TrimRight(string(key), "0"), ".")] = text
+	}
 	return nil
+}
+
+// paddedNumber matches a fraction that ends in zeros, as spreadsheets write 7.0 or 1.50.
+var paddedNumber = regexp.MustCompile(`^-?\d+\.\d*0$`)
+
+// numberMark begins the second key of such a cell. Only a number looks there, since the texts 1.1 and 1.10 may be two versions.
+const numberMark = "\xfe"
+
+// Match returns the row for a value and its key, or "".
+func (r Rows) Match(v jq.Value, key []byte) string {
+	row, found := r[string(key)]
+	if !found && v.Kind() == jq.Number {
+		return r[numberMark+string(key)]
+	}
+	return row
 }
 
 // tableError stops the run as a stream.ConfigError does, since no line is to blame.

@@ -46,7 +46,7 @@ func rowOf(t *testing.T, table Table, value string) (string, error) {
 		return "", nil
 	}
 	rows, err := table.Find(t.Context(), []string{string(key)})
-	return rows[string(key)], err
+	return rows.Match(values[0], key), err
 }
 
 func expect(t *testing.T, table Table, rows map[string]string) {
@@ -65,10 +65,11 @@ func openFile(t *testing.T, s *Spec, text string) (Table, error) {
 }
 
 func TestKeysMatchByText(t *testing.T) {
-	table, err := openFile(t, &Spec{CSV: true, Key: ".id"}, "\ufeffid;n\r\n7;a\r\n008;b\r\n;c\r\n;d\r\nnull;e\r\n")
+	table, err := openFile(t, &Spec{CSV: true, Key: ".id"}, "\ufeffid;n\r\n7;a\r\n008;b\r\n;c\r\n;d\r\nnull;e\r\n10.0;f\r\n")
 	must(t, err)
 	seven := `{"id":"7","n":"a"}`
 	expect(t, table, map[string]string{`7`: seven, `7.0`: seven, `"\u0037"`: seven, `8`: "", `""`: "", `null`: "", `[7]`: ""})
+	expect(t, table, map[string]string{`10`: `{"id":"10.0","n":"f"}`, `"10"`: "", `1`: ""})
 
 	table, err = openFile(t, &Spec{Key: "[.a, .b]"}, `{"a":1,"b":"23"}`+"\n\n"+`{"a":12,"b":3}`+"\n"+`{"a":1}`)
 	must(t, err)
