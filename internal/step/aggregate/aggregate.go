@@ -7,7 +7,7 @@
 //
 // A partial is one line: the key, a tab, the state of each field of Into, and a checksum (partial.go).
 // Windows over an endless input keep their state as entries instead (entry.go).
-// The package has no goroutines.
+// The package has no goroutines. DESIGN.md has the reasons.
 package aggregate
 
 import (
@@ -69,13 +69,13 @@ const fieldsMax = 65_000
 
 // Aggregate is a compiled Spec. It is safe for concurrent use.
 type Aggregate struct {
-	program  *jq.Program
-	by, into []column
-	grid     *Grid  // nil without a window
-	time     column // of the window
-	lists    bool   // Some function keeps a list or items.
-	shape    uint32 // seeds the checksum of a partial, so that one with other keys or functions is refused
-recordMax int // the longest row in bytes; 0 = any
+	program   *jq.Program
+	by, into  []column
+	grid      *Grid  // nil without a window
+	time      column // of the window
+	lists     bool   // Some function keeps a list or items.
+	shape     uint32 // seeds the checksum of a partial, so that one with other keys or functions is refused
+	recordMax int    // the longest row in bytes; 0 = any
 
 	mu    sync.Mutex
 	nulls []field.Count // of the lines that Combiners have flushed, by filter

@@ -153,6 +153,15 @@ func TestDamagedPartialsAreRefused(t *testing.T) {
 	}
 }
 
+// A run that release 0.3.0 began has such partials on disk, and its nodes read those of newer ones.
+func TestPartialsKeepTheirBytes(t *testing.T) {
+	a := compile(t, "k=.k", "n=count;s=sum(.v);lo=min(.k);hi=max(.x);m=mean(.v)")
+	const want = "\"a\"\t1\x1f1.5\x1f\"a\"\x1f\x1f1.5/1\x1f9a07d0ce\n"
+	if got := combine(t, a.Combiner(), `{"k":"a","v":1.5}`); string(got) != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 // readerFunc lets a test act between two partials.
 type readerFunc func()
 

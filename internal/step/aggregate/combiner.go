@@ -308,14 +308,15 @@ func (c *Combiner) gatherPairs(ctx context.Context, i int, keys []jq.Value) erro
 			c.machine.WarnIfNumeric(key)
 		}
 		c.json = key.AppendCompact(c.json[:0])
+		keyBytes := len(c.json)
 		for _, v := range values {
-			start := len(c.texts)
-			c.texts = append(c.table.appendRank(c.texts, c.json), pairSeparator)
-			valueStart := len(c.texts)
-			c.texts = v.AppendCompact(c.texts)
-			if size := len(c.json) + len(c.texts) - valueStart; size > pairBytesMax {
-				return fmt.Errorf("%s got a key and a value of %d bytes, and can keep at most %d", column.inLine(), size, pairBytesMax)
+			c.json = v.AppendCompact(c.json[:keyBytes])
+			if len(c.json) > pairBytesMax {
+				return fmt.Errorf("%s got a key and a value of %d bytes, and can keep at most %d", column.inLine(), len(c.json), pairBytesMax)
 			}
+			start := len(c.texts)
+			c.texts = append(c.table.appendRank(c.texts, c.json[:keyBytes]), pairSeparator)
+			c.texts = append(c.texts, c.json[keyBytes:]...)
 			c.updates = append(c.updates, update{i, state{count: 1, text: c.texts[start:]}})
 			if len(c.updates)*len(c.keys.ends) > lineValuesMax || len(c.texts) > combinerBytesMax {
 				return fmt.Errorf("the line adds more than %d values or %d MiB to its groups", lineValuesMax, combinerBytesMax>>20)

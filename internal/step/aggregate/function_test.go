@@ -88,12 +88,12 @@ func TestBadCalls(t *testing.T) {
 
 func TestBadValues(t *testing.T) {
 	for call, want := range map[string]string{
-		`quantile(0.5; "1")`:        "needs a number",
-		`quantile(0.5; 1e301)`:      "a magnitude from 1e-300 to 1e+300",
-		`distinct("x" * 70000)`:     "longer than 64 KiB",
-		`collect("x" * 70000)`:      "longer than 64 KiB",
-		`max_by(1; "x" * 70000)`:    "at most 65536",
-		`top(10000; 1; "x" * 2000)`: "at most 1676",
+		`quantile(0.5; "1")`:             "needs a number",
+		`quantile(0.5; 1e301)`:           "a magnitude from 1e-300 to 1e+300",
+		`distinct("x" * 70000)`:          "longer than 64 KiB",
+		`collect("x" * 70000)`:           "longer than 64 KiB",
+		`max_by(1; "x" * 70000)`:         "at most 65536",
+		`top(10000; 1; "x" * 2000)`:      "at most 1676",
 		`top(1; range(600); range(600))`: "more than 262144 values",
 	} {
 		c := compile(t, "", "n=count;a="+call).Combiner()

@@ -41,6 +41,7 @@ type reducer struct {
 
 	table   *table // by sort key
 	entries []sortEntry
+	key     []byte
 }
 
 func (a *Aggregate) reducer(tableBytesMax int, spillDir string, fanIn int) *reducer {
@@ -59,10 +60,9 @@ func (r *reducer) reduce(ctx context.Context, partials io.Reader, result io.Writ
 	if err := r.read(ctx, partials); err != nil {
 		return err
 	}
-	printRows := r.print
 	if g := a.grid; g != nil && (g.Panes > 1 || g.gap > 0) {
-		windows := &Rows{reducer: a.reducer(r.tableBytesMax, r.spill.dir, r.spill.fanIn)}
-		defer windows.Close()
+		windows := a.reducer(r.tableBytesMax, r.spill.dir, r.spill.fanIn)
+		defer windows.spill.close()
 		add := windows.addOverlapping
 		if g.gap > 0 {
 			add = windows.addSessions
@@ -70,19 +70,9 @@ func (r *reducer) reduce(ctx context.Context, partials io.Reader, result io.Writ
 		if err := add(ctx, r); err != nil {
 			return err
 		}
-		printRows = windows.Print
+		return windows.print(ctx, result)
 	}
-	w := bufio.NewWriterSize(result, bufferBytes)
-	err := printRows(ctx, func(row []byte, err error) error {
-		if err == nil {
-			_, err = w.Write(row)
-		}
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	return w.Flush()
+	return r.print(ctx, result)
 }
 
 // read merges all partials into the table, and spills it whenever it is full.
@@ -179,7 +169,7 @@ func (r *reducer) drain(ctx context.Context, sortItems bool, yield yield) error 
 	return nil
 }
 
-// finish yields the head of each group in the order of their keys, each followed by its items. It empties the reducer.
+// finish yields the head of each group in the order of their keys, each followed by its items. It is the reducer's last use.
 func (r *reducer) finish(ctx context.Context, yield func(key, item, state []byte) error) error {
 	keyBytes := 0
 	split := func(key, state []byte) error {
@@ -189,32 +179,39 @@ func (r *reducer) finish(ctx context.Context, yield func(key, item, state []byte
 		return yield(key[:keyBytes], key[keyBytes:], state)
 	}
 	if len(r.spill.runs) == 0 {
+		defer r.release()
 		return r.drain(ctx, false, split)
 	}
 	defer r.spill.close()
 	if err := r.spillTable(ctx); err != nil {
 		return err
 	}
-	r.table, r.entries = newTable(r.aggregate.into), nil // The merge needs the memory.
+	r.release()
 	return r.spill.drain(ctx, split)
 }
 
-// print yields what Row.Append gives for each group, and empties the reducer.
-func (r *reducer) print(ctx context.Context, yield func(row []byte, tooLarge error) error) error {
+// release leaves the memory of the table to what comes next.
+func (r *reducer) release() { r.table, r.entries = nil, nil }
+
+// print writes the row of each group.
+func (r *reducer) print(ctx context.Context, result io.Writer) error {
+	w := bufio.NewWriterSize(result, bufferBytes)
 	row := r.aggregate.Row()
 	var current, line []byte
 	begun := false
-	flush := func() (err error) {
+	endRow := func() (err error) {
 		if !begun {
 			return nil
 		}
 		window, group := r.aggregate.cutPane(current)
-		line, err = row.Append(line[:0], group, window)
-		return yield(line, err)
+		if line, err = row.Append(line[:0], group, window); err == nil {
+			_, err = w.Write(line)
+		}
+		return err
 	}
 	err := r.finish(ctx, func(key, item, state []byte) error {
 		if len(item) == 0 {
-			if err := flush(); err != nil {
+			if err := endRow(); err != nil {
 				return err
 			}
 			current, begun = append(current[:0], key...), true
@@ -224,7 +221,10 @@ func (r *reducer) print(ctx context.Context, yield func(row []byte, tooLarge err
 	if err != nil {
 		return err
 	}
-	return flush()
+	if err := endRow(); err != nil {
+		return err
+	}
+	return w.Flush()
 }
 
 // partialBytesMax is more than the length of any partial.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strconv"
 
-"weir/internal/base/exit"
+	"weir/internal/base/exit"
 )
 
 // arrayBytesMax is the longest array of collect or top, as JSON. A row is in memory as a whole.
@@ -14,7 +14,7 @@ const arrayBytesMax = 16 << 20
 
 // LimitError says that a group has too much for a row. Other groups are not affected.
 type LimitError struct {
-	group string // the start of the row, as JSON
+	group  string // the start of the row, as JSON
 	excess string
 }
 
@@ -29,6 +29,11 @@ type Row struct {
 	heads     *Merger
 	bags      []bag  // by column
 	last      []byte // the last Item of a distinct
+
+	// The states of count, sum, min and max are their results. A row that has only these, and one head, is printed without parsing.
+	literal bool
+	sole    []byte // that head
+	added   int    // heads
 
 	window int64
 	bounds []byte // of that window, as a row begins
@@ -51,13 +56,14 @@ type collected struct {
 
 // Row returns an empty Row.
 func (a *Aggregate) Row() *Row {
-	return &Row{aggregate: a, heads: a.Merger(), bags: make([]bag, len(a.into))}
+	computed := slices.ContainsFunc(a.into, func(c column) bool { return c.function > maximum || c.filter == lineTime })
+	return &Row{aggregate: a, literal: !computed, heads: a.Merger(), bags: make([]bag, len(a.into))}
 }
 
 // Add adds an entry of the group, from any pane of the window. Equal items must follow each other.
 func (r *Row) Add(item, state []byte) error {
 	if len(item) == 0 {
-		return r.heads.add(state)
+		return r.addHead(state)
 	}
 	column, s, err := r.aggregate.readItem(item, state)
 	if err != nil {
@@ -80,6 +86,20 @@ func (r *Row) Add(item, state []byte) error {
 	return nil
 }
 
+func (r *Row) addHead(state []byte) error {
+	r.added++
+	if r.literal && r.added == 1 {
+		r.sole = append(r.sole[:0], state...)
+		return nil
+	}
+	if r.literal && r.added == 2 {
+		if err := r.heads.add(r.sole); err != nil {
+			return err
+		}
+	}
+	return r.heads.add(state)
+}
+
 // Append appends the row as a line of JSON, and empties r. Sessions need no number of a window. The only error is a *LimitError, with
 // which the row has just its window and its group.
 func (r *Row) Append(dst, group []byte, window int64) ([]byte, error) {
@@ -89,14 +109,20 @@ func (r *Row) Append(dst, group []byte, window int64) ([]byte, error) {
 	for i := range a.by {
 		dst, group = cutSortKey(append(dst, a.by[i].prefix...), group)
 	}
-	groupEnd := len(dst)
+	groupEnd, sole := len(dst), r.sole
 	for i := range a.into {
 		c := &a.into[i]
 		if c.function == collect && r.bags[i].size >= arrayBytesMax {
 			return refuse(dst[:groupEnd], start, fmt.Sprintf(
 				"more than %d MiB in %s, which is the limit of collect: add a field to by, or use top", arrayBytesMax>>20, c.Name))
 		}
-		if c.filter != lineTime {
+		var text []byte
+		if r.literal && r.added == 1 {
+			text, sole, _ = bytes.Cut(sole, []byte{separator})
+		}
+		if len(text) > 0 {
+			dst = append(append(dst, c.prefix...), text...)
+		} else if c.filter != lineTime {
 			dst = r.appendResult(append(dst, c.prefix...), i)
 		}
 	}
@@ -118,6 +144,7 @@ func refuse(dst []byte, start int, excess string) ([]byte, error) {
 
 func (r *Row) reset() {
 	r.heads.reset()
+	r.added = 0
 	r.last = r.last[:0]
 	for i := range r.bags {
 		if b := &r.bags[i]; b.size > 0 {

@@ -146,6 +146,21 @@ func (t *table) grow() {
 		}
 	}
 	t.slots = slots
+
+	// append grows a large slice by a quarter, and so copies it five times over. These double, up to the size of a full table.
+	share := min(1, max(0, float64(tableBytesMax)/float64(t.bytes())-1))
+	t.keys = reserve(t.keys, share)
+	t.ends = reserve(t.ends, share)
+	t.cells = reserve(t.cells, share)
+	t.texts = reserve(t.texts, share)
+}
+
+// reserve makes room for a share of the length of s, and for a little more.
+func reserve[T any](s []T, share float64) []T {
+	if size := int(float64(len(s)) * (1.03 + share)); size > cap(s) {
+		return append(make([]T, 0, size), s...)
+	}
+	return s
 }
 
 // merge adds s to a cell of a column, and keeps no memory of s. It is commutative and associative.

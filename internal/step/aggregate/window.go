@@ -17,9 +17,9 @@ type Window struct {
 	Zone string        `json:",omitempty"` // by whose clocks windows begin; "" = UTC
 
 	// These matter only if the input does not end.
-	Late time.Duration `json:",omitempty"` // how far a line may be behind the earlier ones of its partition
-	HasLate bool `json:",omitempty"` // Late was given, perhaps as 0s.
-	Idle time.Duration `json:",omitempty"` // after which a silent partition holds no window open; 0 = never
+	Late    time.Duration `json:",omitempty"` // how far a line may be behind the earlier ones of its partition
+	HasLate bool          `json:",omitempty"` // Late was given, perhaps as 0s.
+	Idle    time.Duration `json:",omitempty"` // after which a silent partition holds no window open; 0 = never
 }
 
 // TimeField is the Name of a FieldError in Window.Time.

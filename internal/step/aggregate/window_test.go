@@ -1,6 +1,7 @@
 package aggregate
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -76,6 +77,21 @@ func stored(t *testing.T, a *Aggregate, lines []string) string {
 	return string(rows)
 }
 
+func TestARowMergesTheHeadsOfItsPanes(t *testing.T) {
+	a := compileWindow(t, "", "n=count;s=sum(.);none=max(null)", Window{Size: 3 * time.Second, Step: time.Second, Time: "."})
+	c, row := a.Combiner(), a.Row()
+	for lines, want := range map[string]string{"2": `"n":1,"s":2`, "1 2": `"n":2,"s":3`, "0.5 1 2": `"n":3,"s":3.5`} {
+		var err error
+		for line := range strings.FieldsSeq(lines) {
+			err = errors.Join(err, c.Add(t.Context(), []byte(line)))
+		}
+		err = errors.Join(err, c.Drain(func(e Entry) error { return row.Add(e.Item, e.State) }))
+		if got, _ := row.Append(nil, nil, 0); err != nil || !strings.HasSuffix(string(got), `:03Z",`+want+`,"none":null}`+"\n") {
+			t.Errorf("%s: got %s, %v", lines, got, err)
+		}
+	}
+}
+
 func TestBoundsOfWindows(t *testing.T) {
 	const berlin = "Europe/Berlin"
 	for _, c := range []struct{ size, zone, time, start, end string }{
@@ -90,7 +106,7 @@ func TestBoundsOfWindows(t *testing.T) {
 		{"2h", berlin, `"2026-10-25T01:30:00Z"`, "2026-10-25T02:00:00+02:00", "2026-10-25T04:00:00+01:00"},
 		{"1h", "Asia/Kolkata", `"2028-02-29T00:00:00Z"`, "2028-02-29T05:00:00+05:30", "2028-02-29T06:00:00+05:30"},
 		{"24h", "America/Sao_Paulo", `"2018-11-04T02:30:00Z"`, "2018-11-03T00:00:00-03:00", "2018-11-04T01:00:00-02:00"}, // no midnight
-		{"24h", "Pacific/Apia", `"2011-12-30T10:00:00Z"`, "2011-12-31T00:00:00+14:00", "2012-01-01T00:00:00+14:00"}, // no 30th
+		{"24h", "Pacific/Apia", `"2011-12-30T10:00:00Z"`, "2011-12-31T00:00:00+14:00", "2012-01-01T00:00:00+14:00"},      // no 30th
 	} {
 		size, _ := time.ParseDuration(c.size)
 		got := rowsOf(t, compileWindow(t, "", "n=count", Window{Size: size, Zone: c.zone, Time: "."}), c.time)
