@@ -8,9 +8,9 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"syscall"
 	"time"
 
-	"weir/internal/base/glob"
 	"weir/internal/base/wait"
 	"weir/node/tap"
 	"weir/stream"
@@ -62,8 +62,14 @@ func (out *output) Cut() {
 	wait.Raise(r.wake)
 }
 
-// Kept reports whether the input is in a directory that the next start of the node uses too.
-func (out *output) Kept() bool { return out.role.cfg.Dir != "" }
+// Kept reports whether the input outlasts this start of the node.
+func (out *output) Kept() bool { return out.role.keeper.Kept() }
+
+// Note keeps a note for as long as the input.
+func (out *output) Note(note []byte) error { return out.role.keeper.Note(note) }
+
+// Noted returns the last note; nil: there is none.
+func (out *output) Noted() []byte { return out.role.keeper.Noted() }
 
 // Forget removes the results before a position, but not those that the reader has yet to read: it may have begun at an older position.
 func (out *output) Forget(at stream.Position) {
@@ -75,7 +81,7 @@ func (out *output) Forget(at stream.Position) {
 	n = min(n, r.reading)
 	r.shown.Unlock()
 	for ; r.kept < n; r.kept++ {
-		_, _ = os.Remove(r.result(r.kept)), os.Remove(sumPath(r.result(r.kept))) // an earlier start of the node may have done so
+		r.keeper.dropResult(r.kept)
 	}
 }
 
@@ -87,11 +93,6 @@ func (out *output) Waits() (bytes int64, when, fault string) {
 	if r.dir == "" {
 		return 0, "", ""
 	}
-	for _, path := range glob.In(r.dir, "input.*") {
-		if info, err := os.Stat(path); err == nil {
-			bytes += info.Size()
-		}
-	}
 	switch {
 	case r.runs:
 		when = stream.WholeRuns
@@ -100,7 +101,7 @@ func (out *output) Waits() (bytes int64, when, fault string) {
 	case r.cuts == 0 || r.open:
 		when = "runs when all of it is there"
 	}
-	return bytes, when, r.fault
+	return r.keeper.inputBytes(), when, r.fault
 }
 
 // Open opens the results from a position on. Results are only removed behind a note of where to go on. Where there is no note, as in the
@@ -109,17 +110,19 @@ func (out *output) Open(ctx context.Context, _ string, at stream.Position) (stre
 	r := &reader{role: out.role}
 	r.number, at = cutPosition(at)
 	out.role.reads(r.number)
-	_, input := os.Stat(r.role.input(r.number))
-	_, result := os.Stat(r.role.result(r.number))
+	hasInput := r.role.keeper.hasInput(r.number)
+	hasResult, err := r.role.keeper.findResult(ctx, r.number)
 	switch {
-	case input != nil && result != nil && out.Noted() != nil:
-		return nil, damaged(r.role.result(r.number), result)
-	case input != nil && result != nil:
+	case err != nil:
+		return nil, err
+	case !hasInput && !hasResult && out.Noted() != nil:
+		return nil, damaged(r.role.result(r.number), syscall.ENOENT)
+	case !hasInput && !hasResult:
 		return nil, stream.Retry(0, fmt.Errorf("the results from %d on are acked: the log has a newer position", r.number))
 	case len(at) == 0:
 		return r, nil
 	}
-	err := r.open(ctx, at, r.role.cfg.Tap)
+	err = r.open(ctx, at, r.role.cfg.Tap)
 	if errors.Is(err, stream.ErrReset) && r.endsAt(ctx, at) {
 		r.advance()
 		return r, nil
@@ -235,7 +238,11 @@ func (r *reader) make(ctx context.Context) error {
 	if err := role.awaitCut(ctx, n); err != nil {
 		return err
 	}
-	if _, err := os.Stat(role.result(n)); err != nil {
+	found, err := role.keeper.findResult(ctx, n)
+	if err != nil {
+		return err
+	}
+	if !found {
 		if err := role.run(ctx, n); err != nil {
 			return err
 		}
@@ -243,13 +250,7 @@ func (r *reader) make(ctx context.Context) error {
 	if err := r.open(ctx, nil, role.cfg.Tap); err != nil {
 		return err
 	}
-	spent := []string{role.journal(n)}
-	if !role.cfg.Accumulates {
-		spent = append(spent, role.input(n), sumPath(role.input(n)))
-	}
-	for _, path := range spent {
-		_ = os.Remove(path) // an earlier reader may have done so
-	}
+	role.keeper.dropInput(n)
 	return nil
 }
 

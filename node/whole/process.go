@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"math"
 	"os"
 	"syscall"
 	"time"
@@ -89,14 +87,15 @@ func (r *role) runOnce(ctx context.Context, n int) (err error) {
 	if err := p.end(); err != nil {
 		return err
 	}
-	return p.result.keep()
+	p.result.sum.Block = r.cfg.Tap.Block
+	p.result.sum.RecordMax = int64(r.cfg.Tap.RecordMax)
+	return r.keeper.keepResult(ctx, n, p.result)
 }
 
 // process is a run of the program.
 type process struct {
-	earlier []string // the inputs that the program gets first
-	input   *os.File // what the program has not got of it follows
-	fed     sum      // of what was read of input
+	earlier int      // how many inputs the program gets first
+	input   source   // what the program has not got of it follows
 	stdin   *os.File // a pipe: sort takes twice the time to sort a file
 	result  *result
 	kill    context.CancelFunc
@@ -105,11 +104,9 @@ type process struct {
 
 // start starts the program. Somebody must call end, and drop the result.
 func (r *role) start(ctx context.Context, n int) (*process, error) {
-	input, err := os.Open(r.input(n))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, damaged(r.input(n), err)
-	} else if err != nil {
-		return nil, &stream.ConfigError{Err: err}
+	input, err := r.keeper.openInput(n)
+	if err != nil {
+		return nil, err
 	}
 	file, err := r.create(r.result(n) + ".new")
 	if err != nil {
@@ -121,10 +118,7 @@ func (r *role) start(ctx context.Context, n int) (*process, error) {
 		return nil, stream.Retry(0, errors.Join(err, input.Close(), file.Close()))
 	}
 	pipes.Grow(feed)
-	p := &process{input: input, stdin: feed, ended: make(chan error, 1)} // length 1: end may come later
-	for i := range r.earlier(n) {
-		p.earlier = append(p.earlier, r.input(i))
-	}
+	p := &process{earlier: r.earlier(n), input: input, stdin: feed, ended: make(chan error, 1)} // length 1: end may come later
 	p.result = &result{role: r, path: r.result(n), file: file}
 	ctx, p.kill = context.WithCancel(ctx)
 	go func() { // ended by the program's end; end waits for it
@@ -137,7 +131,7 @@ func (r *role) start(ctx context.Context, n int) (*process, error) {
 
 // feed gives the program what is new in its input.
 func (p *process) feed() error {
-	_, err := io.Copy(p.stdin, io.TeeReader(p.input, &p.fed))
+	_, err := io.Copy(p.stdin, p.input)
 	if errors.Is(err, syscall.EPIPE) {
 		return nil // the program needs no more
 	}
@@ -157,10 +151,10 @@ func (p *process) end() error {
 
 // feedAll gives the program the earlier inputs and the rest of its own, and checks each.
 func (p *process) feedAll() error {
-	for _, path := range p.earlier {
-		input, err := os.Open(path)
+	for n := range p.earlier {
+		input, err := p.result.role.keeper.openInput(n)
 		if err != nil {
-			return damaged(path, err)
+			return err
 		}
 		err = (&process{input: input, stdin: p.stdin}).feedAll()
 		_ = input.Close() // it was only read
@@ -171,17 +165,5 @@ func (p *process) feedAll() error {
 	if err := p.feed(); err != nil {
 		return err
 	}
-	return p.check()
-}
-
-// check returns an error unless the program was given the input as it was written.
-func (p *process) check() error {
-	want, known, err := loadSum(p.input.Name())
-	if !known {
-		return err
-	}
-	if err := p.fed.read(p.input, math.MaxInt64); err != nil { // what the program did not want
-		return damaged(p.input.Name(), err)
-	}
-	return want.match(p.input.Name(), p.fed)
+	return p.input.check()
 }

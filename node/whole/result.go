@@ -140,10 +140,8 @@ func (res *result) write(ctx context.Context, p []byte) error {
 	return nil
 }
 
-// keep makes the result durable, and gives it its name.
-func (res *result) keep() error {
-	r, durable := res.role, res.role.cfg.Dir != ""
-	res.sum.Block, res.sum.RecordMax = r.cfg.Tap.Block, int64(r.cfg.Tap.RecordMax)
+// keep gives the result its name.
+func (res *result) keep(durable bool) error {
 	if err := res.sum.save(res.path, durable); err != nil {
 		return err
 	}

@@ -110,7 +110,7 @@ func overwrite(path string, b []byte, durable bool) error {
 const noteBytes = 512
 
 // Note keeps a note beside the files.
-func (out *output) Note(note []byte) error {
+func (r files) Note(note []byte) error {
 	if len(note) > noteBytes-6 {
 		return fmt.Errorf("keep a note of %d bytes: at most %d fit", len(note), noteBytes-6)
 	}
@@ -118,12 +118,12 @@ func (out *output) Note(note []byte) error {
 	binary.BigEndian.PutUint32(b, crc32.ChecksumIEEE(note))
 	binary.BigEndian.PutUint16(b[4:], uint16(len(note)))
 	copy(b[6:], note)
-	return overwrite(out.role.notePath(), b, out.Kept())
+	return overwrite(r.notePath(), b, r.Kept())
 }
 
 // Noted returns the last note; nil: there is none that is whole.
-func (out *output) Noted() []byte {
-	b, _ := os.ReadFile(out.role.notePath())
+func (r files) Noted() []byte {
+	b, _ := os.ReadFile(r.notePath())
 	if len(b) != noteBytes {
 		return nil
 	}

@@ -13,6 +13,8 @@
 // second run or of a replay, begin another input in the same way.
 //
 // No file is trusted. Each has a checksum of what was written to it (sum.go), and a difference fails the run.
+//
+// A shard of a role keeps its inputs and results in a store instead (stored.go), so that another node can continue.
 package whole
 
 import (
@@ -78,19 +80,20 @@ type Run = func(ctx context.Context, stdin, stdout *os.File) error
 // role is both halves.
 type role struct {
 	cfg    Config
+	keeper keeper
 	create func(path string) (resultFile, error)
 	wake   chan struct{} // a flag: the reader may have something to do
 	late   chan struct{} // a flag: records came while over was set
 	writes atomic.Uint64 // that have succeeded
 
-	mu     sync.Mutex // held while the disk is waited for
-	spool  spool      // writes input.<number>; nil: Begin was not called
-	sum    sum        // of that input
-	number int        // all inputs before it are cut
-	last   time.Time  // when the last records came to it; zero: it has none
-	over   bool       // all input is there
-	kept   int        // the results before it are removed
-	early  *process   // reads the input as it is written; nil: none does
+	mu     lock      // held while the disk or a copy is waited for
+	spool  spool     // writes input.<number>; nil: Begin was not called
+	sum    sum       // of that input
+	number int       // all inputs before it are cut
+	last   time.Time // when the last records came to it; zero: it has none
+	over   bool      // all input is there
+	kept   int       // the results before it are removed
+	early  *process  // reads the input as it is written; nil: none does
 
 	shown sync.Mutex // guards what the status shows, also while the disk hangs
 	dir   string     // has the files; "": there is none yet
@@ -101,6 +104,43 @@ type role struct {
 	cuts    int  // number
 	force   bool // the period ends now
 	reading int  // the result that is read
+}
+
+// lock is a mutex under which the clock of testing/synctest advances.
+type lock chan struct{}
+
+func (l lock) Lock()   { l <- struct{}{} }
+func (l lock) Unlock() { <-l }
+
+// keeper has the inputs and results of a role, by their numbers: in files, or in a store. Either way a result is read from a file.
+type keeper interface {
+	// writeLocked adds records to the newest input, and nextLocked begins the one after it.
+	writeLocked(ctx context.Context, rs []stream.Record, seen stream.Seen, now time.Time) error
+	nextLocked() error
+	hasInput(n int) bool
+	openInput(n int) (source, error)
+	// inputBytes returns the size of all inputs. The caller holds shown.
+	inputBytes() int64
+
+	// keepResult makes a result durable, and then gives its file its name.
+	keepResult(ctx context.Context, n int, res *result) error
+	// findResult reports whether a result was kept. If so, its file is there.
+	findResult(ctx context.Context, n int) (bool, error)
+	// dropInput removes what is no longer needed once an input has its result.
+	dropInput(n int)
+	dropResult(n int)
+
+	// These are the methods of the tap.
+	Kept() bool
+	Note([]byte) error
+	Noted() []byte
+}
+
+// source reads an input. After io.EOF it continues with what has been added since.
+type source interface {
+	io.ReadCloser
+	// check returns an error unless the input was read as it was written.
+	check() error
 }
 
 // spool is a sink.OpenFile.
@@ -118,19 +158,24 @@ func (r *role) result(n int) string  { return filepath.Join(r.dir, fmt.Sprintf("
 
 // New makes the two halves of a role. The tap is a stream.SpoolTap.
 func New(cfg Config) (stream.WholeTap, stream.Sink, error) {
-	if cfg.Attempts <= 0 {
-		cfg.Attempts = stream.AttemptsDefault
-	}
-	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	if cfg.Dir != "" {
 		if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 			return nil, nil, fmt.Errorf("keep the input of a role: %w", err)
 		}
 	}
-	cfg.Zone = cmp.Or(cfg.Zone, time.UTC)
-	r := &role{cfg: cfg, dir: cfg.Dir, wake: make(chan struct{}, 1), late: make(chan struct{}, 1)}
+	r := newRole(cfg)
+	r.keeper = files{r}
 	r.create = r.createResult
 	return &output{r}, &input{r}, nil
+}
+
+func newRole(cfg Config) *role {
+	if cfg.Attempts <= 0 {
+		cfg.Attempts = stream.AttemptsDefault
+	}
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	cfg.Zone = cmp.Or(cfg.Zone, time.UTC)
+	return &role{cfg: cfg, dir: cfg.Dir, mu: make(lock, 1), wake: make(chan struct{}, 1), late: make(chan struct{}, 1)}
 }
 
 // input is the sink of a role.
@@ -262,7 +307,10 @@ func (in *input) Load(ctx context.Context, source uint64) ([]byte, error) {
 }
 
 func (in *input) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
-	r := in.role
+	return in.role.write(ctx, rs, seen)
+}
+
+func (r *role) write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now() // not after the Write: under load, each period ends during one
@@ -272,17 +320,9 @@ func (in *input) Write(ctx context.Context, rs []stream.Record, seen stream.Seen
 	if r.cfg.Replaces && r.sum.Bytes == 0 && r.earlier(r.number) < r.number {
 		return &stream.ConfigError{Err: errPart}
 	}
-	path := r.input(r.number)
-	if info, err := os.Stat(path); err != nil {
-		return damaged(path, err)
-	} else if info.Size() != r.sum.Bytes { // the spool would go on behind what is there
-		return r.sum.match(path, sum{Bytes: info.Size()})
-	}
-	if err := r.spool.Write(ctx, rs, seen); err != nil {
+	if err := r.keeper.writeLocked(ctx, rs, seen, now); err != nil {
 		return err
 	}
-	_, _ = r.sum.Write(r.spool.Written()) // it takes all
-	_ = r.sum.save(path, false)           // it may lag until the input is cut
 	r.last = now
 	r.showLocked()
 	if r.writes.Add(1); r.over {
@@ -303,7 +343,7 @@ func (r *role) earlier(n int) int {
 		return 0
 	}
 	for i := range n {
-		if _, err := os.Stat(r.input(i)); err != nil {
+		if !r.keeper.hasInput(i) {
 			return 0
 		}
 	}
@@ -343,10 +383,7 @@ func (r *role) periodEnd(t time.Time) time.Time { return periodEnd(t, r.cfg.Ever
 
 // nextLocked has what comes from now on go to another input.
 func (r *role) nextLocked() error {
-	err := r.sum.save(r.input(r.number), r.cfg.Dir != "")
-	if err == nil {
-		err = r.spool.Next(r.input(r.number + 1))
-	}
+	err := r.keeper.nextLocked()
 	if err == nil {
 		r.number++
 		r.last, r.sum = time.Time{}, sum{}
@@ -365,17 +402,22 @@ func (in *input) Close() error {
 	}
 	err := r.spool.Close()
 	r.spool = nil
+	r.stopEarlyLocked()
+	if r.cfg.Dir == "" {
+		err = errors.Join(err, os.RemoveAll(r.dir))
+		r.setDir("")
+	}
+	return err
+}
+
+// stopEarlyLocked ends the program that reads the input as it is written.
+func (r *role) stopEarlyLocked() {
 	if r.early != nil {
 		r.early.kill()
 		_ = r.early.end() // nobody needs it any more
 		r.early.result.drop()
 		r.early = nil
 	}
-	if r.cfg.Dir == "" {
-		err = errors.Join(err, os.RemoveAll(r.dir))
-		r.setDir("")
-	}
-	return err
 }
 
 // errFormat says that inputs were written for another program.
