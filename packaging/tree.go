@@ -106,7 +106,7 @@ func licenses(target string) ([]byte, error) {
 	t := tree{}
 	for line := range strings.Lines(string(modules)) {
 		module, dir, _ := strings.Cut(strings.TrimSpace(line), " ")
-		if err := t.add(module+"/", dir, "LICEN[CS]E*"); err != nil {
+		if err := t.add(module+"/", dir, "L[Ii][Cc][Ee][Nn][CScs][Ee]*"); err != nil {
 			return nil, err
 		}
 		_ = t.add(module+"/", dir, "NOTICE*") // few modules have one
