@@ -43,7 +43,7 @@ node/servertest                  <- internal/tier
 node/servertest/kfake            <-
 node/servertest/s3cat            <-
 node/servertest/withservers      <- node/servertest
-node/whole                       <- stream, node/sink, node/tap, node/pipes
+node/whole                       <- stream, node/sink, node/tap, node/pipes, internal/connector/file/write, internal/keyed/store
 node/dead                        <-
 node/job                         <- topology, stream, consensus
 node/api                         <- topology, node/job, node/dead
@@ -117,6 +117,7 @@ github.com/hashicorp/memberlist <- gossip
 github.com/hashicorp/raft       <- consensus
 github.com/hashicorp/go-hclog   <- consensus
 go.etcd.io/bbolt                <- consensus, node/dead
+github.com/cockroachdb/pebble   <- internal/keyed/store
 github.com/quic-go/quic-go      <- stream/mux, node/bench, bench/links
 github.com/klauspost/compress   <- stream, internal/connector/*, bench/links
 github.com/parquet-go/parquet-go <- internal/connector/parquet
