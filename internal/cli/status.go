@@ -203,6 +203,9 @@ func writePipelines(b *strings.Builder, ps []api.Pipeline) {
 		} else if p.State == "failed" {
 			fmt.Fprintf(b, "%s: when that is mended, weir apply FILE starts it again; its taps read from the start\n", p.Name)
 		}
+		for _, w := range p.Watermarks {
+fmt.Fprintf(b, "%s: %s\n", p.Name, terminal.Printable(w.Text))
+}
 		for _, r := range p.RoleLags {
 			if r.Lag.Far || r.Error != "" {
 				fmt.Fprintf(b, "%s: %s\n", p.Name, terminal.Printable(r.Text))

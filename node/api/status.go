@@ -154,6 +154,8 @@ type Pipeline struct {
 	RoleLags []RoleLag `json:"role_lags,omitempty" doc:"one for each tap that measures its lag"`
 	Behind   bool      `json:"behind,omitempty" doc:"a tap is far behind its input, whatever the state is"`
 
+	Watermarks []Watermark `json:"watermarks,omitempty" doc:"one for each window over endless input"`
+
 	Sick []SickNode `json:"sick_nodes,omitempty" doc:"one for each role and node, also if it has recovered"`
 }
 

@@ -19,6 +19,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 		Name: p.Name, Version: p.Version, Graph: p.Graph.String(), Roles: p.Graph.Roles(), State: "running", Paused: Paused(p), Ending: ending(p),
 		Taps: v.partitions(p), Missing: v.missing(p.Pipeline), Dead: v.deadLetters(s, p.Name), Sick: v.sickNodes(s, p), FailingRoles: v.failingRoles(p.Name),
 	}
+	out.Watermarks = v.watermarks(p)
 	ends, undone := make(map[string]bool), slices.ContainsFunc(out.Taps, func(t api.Tap) bool { return !t.Done })
 	waits := append(stranded(s, p), silent...)
 	behindLossy := p.LossyRoles()

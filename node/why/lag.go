@@ -21,13 +21,16 @@ func (p *pipeline) lags(status api.Pipeline) *api.Limit {
 }
 
 // withLags adds to a verdict the taps that are far behind or cannot tell. If something limits the pipeline, it also adds those that fall
-// behind, and if it is paused, all that have input left.
+// behind, and if it is paused, all that have input left. Then it adds the watermarks.
 func withLags(limit api.Limit, status api.Pipeline) api.Limit {
 	for _, r := range status.RoleLags {
 		grows := r.Lag.GrowthPerSecond > 0 && limit.Cause != api.CauseNone || limit.Cause == api.CausePaused
 		if r.Lag.Far || r.Error != "" || grows && r.Lag.Behind > 0 {
 			limit.Text += " " + strings.ToUpper(r.Text[:1]) + r.Text[1:] + "."
 		}
+	}
+	for _, w := range status.Watermarks {
+		limit.Text += " " + strings.ToUpper(w.Text[:1]) + w.Text[1:] + "."
 	}
 	return limit
 }

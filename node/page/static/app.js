@@ -6,7 +6,7 @@ import { Events, hear } from "./events.js";
 import { chosen, Graph } from "./graph.js";
 import { count, html, plural } from "./html.js";
 import { Jobs } from "./jobs.js";
-import { Lags } from "./lag.js";
+import { Lags, Watermarks } from "./lag.js";
 import { Missing, Nodes } from "./nodes.js";
 import { Role } from "./role.js";
 import { Sick } from "./sick.js";
@@ -57,6 +57,7 @@ function Pipeline({ pipeline: p, limits }) {
     </header>
     <${Totals} pipelines=${[p]} />
     <${Lags} pipeline=${p} />
+    <${Watermarks} pipeline=${p} />
     <${Sick} pipeline=${p} />
     ${p.reason && !limits.length && html`<p class="reason">${p.reason}</p>`}
     ${limits.map((l) => html`<p class="why">${l.text} <span class="quiet">${l.advice}</span></p>`)}

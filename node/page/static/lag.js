@@ -15,6 +15,13 @@ export function Lags({ pipeline }) {
     </li>`)}</ul>`;
 }
 
+// Watermarks has a line for each window over endless input.
+export function Watermarks({ pipeline }) {
+  if (!pipeline.watermarks?.length) return null;
+  return html`<ul class="lags" aria-label="Watermarks">${pipeline.watermarks.map(({ role, silent, text }) => html`
+    <li key=${role}><p><span class="state ${silent ? "" : "running"}"></span>${text}</p></li>`)}</ul>`;
+}
+
 // Progress shows which part of an input with an end is acked. It rounds down, so that 100 % means all.
 function Progress({ name, lag }) {
   if (!lag?.total || lag.partial) return null;
