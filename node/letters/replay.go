@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/base/broker"
 	"weir/internal/base/wait"
 	"weir/node/api"
 	"weir/node/dead"
@@ -24,8 +25,6 @@ import (
 const (
 	// notesMax is how many reasons a replay gives for letters that were not replayed.
 	notesMax = 10
-	// headerDead is the header of a replayed record with the id of its letter.
-	headerDead = "weir-dead-id"
 	// headersMax and headerBytesMax are the limits of stream.Out.
 	headersMax, headerBytesMax = 32, 4 << 10
 )
@@ -231,16 +230,16 @@ func (lr *letterReader) Next(ctx context.Context) (stream.Out, stream.Position, 
 
 // withID adds the letter's id to the headers if there is room.
 func withID(h map[string]string, id string) map[string]string {
-	bytes := len(headerDead) + len(id)
+	bytes := len(broker.HeaderDead) + len(id)
 	for k, v := range h {
 		bytes += len(k) + len(v)
 	}
-	if _, has := h[headerDead]; !has && (len(h) >= headersMax || bytes > headerBytesMax) {
+	if _, has := h[broker.HeaderDead]; !has && (len(h) >= headersMax || bytes > headerBytesMax) {
 		return h
 	}
 	with := make(map[string]string, len(h)+1)
 	maps.Copy(with, h)
-	with[headerDead] = id
+	with[broker.HeaderDead] = id
 	return with
 }
 

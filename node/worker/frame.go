@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"unicode/utf8"
 
+	"weir/internal/base/broker"
 	"weir/internal/base/jsonl"
 	"weir/stream"
 )
@@ -274,6 +275,11 @@ func (d *frameChild) emit(ctx context.Context, j *job, a *answer) error {
 	}
 	if a.Header != nil {
 		out.Header = a.Header
+		for name, value := range r.Header {
+			if broker.Locates(name) {
+				out.Header[name] = value
+			}
+		}
 	}
 	return emitCut(ctx, out, d.s.outputMax-1, j.batch.To(j.next))
 }

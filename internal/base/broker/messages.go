@@ -51,7 +51,7 @@ func appendHeaders(dst []byte, header map[string]string) []byte {
 		return dst
 	}
 	for _, name := range slices.Sorted(maps.Keys(header)) {
-		if name != HeaderFile && name != HeaderMessages && name != HeaderValue && name != HeaderSingle {
+		if !Locates(name) && name != HeaderMessages && name != HeaderValue && name != HeaderSingle {
 			dst = append(appendString(append(dst, ','), []byte(name)), ':')
 			dst = appendString(dst, []byte(header[name]))
 		}

@@ -49,10 +49,10 @@ const HeaderID = "weir-id"
 // steers reports whether a header tells weir how to treat a record. Such headers are neither taken from Kafka nor written to it.
 func steers(name string) bool {
 	switch name {
-	case broker.HeaderValue, broker.HeaderSingle, broker.HeaderFile, broker.HeaderMessages, stream.HeaderRecord, stream.HeaderAt, "weir-job", "weir-unended":
+	case broker.HeaderValue, broker.HeaderSingle, broker.HeaderMessages, stream.HeaderRecord, stream.HeaderAt, "weir-job", "weir-unended":
 		return true
 	}
-	return false
+	return broker.Locates(name)
 }
 
 // dialer makes the clients of a topic.

@@ -102,6 +102,7 @@ type Origin struct {
 
 	names *numbering // It makes the header broker.HeaderFile; nil: records lack that.
 	bare  bool       // Records have no other header.
+	lists bool // A followed glob also lists its files.
 }
 
 // Naming returns an Origin that gives records the name of their file, relative to dir if it is below that. They also get the headers
@@ -111,6 +112,16 @@ func Naming(o *Origin, dir string) *Origin {
 	named.names = &numbering{dir: dir + "/"}
 	return &named
 }
+
+// Listing is Naming for a tap that feeds a window, which must also know the files of a followed glob.
+func Listing(o *Origin, dir string) *Origin {
+	listing := Naming(o, dir)
+	listing.lists = true
+	return listing
+}
+
+// ListsFiles reports whether Listing has made the tap's Origin.
+func ListsFiles(c Config) bool { return c.Origin != nil && c.Origin.lists }
 
 // NamesFiles reports whether records have the name of their file. A block must then end with its file.
 func NamesFiles(c Config) bool { return c.Origin != nil && c.Origin.names != nil }

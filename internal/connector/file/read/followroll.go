@@ -37,6 +37,7 @@ type roll struct {
 	byWatch map[int]*tail
 	changes *platform.Changes
 	openMax int // With more tails, some close their files while they sleep.
+	files fileList
 
 	dirs        map[string]int // the watch of each directory that was listed, by its clean path
 	changedDirs map[int]bool   // their watches that have fired since
@@ -81,6 +82,7 @@ func newRoll(r *tails, b book) *roll {
 		byPath: make(map[string]*tail), byWatch: make(map[int]*tail), refused: make(map[string]fileStamp),
 		held: make(map[fileID]*tail), retired: make(map[fileID]bookmark), changedDirs: make(map[int]bool),
 	}
+	l.files.version, _ = binary.Uvarint([]byte(b.entries[keyList]))
 	if horizon, n := binary.Uvarint([]byte(b.entries[keyHorizon])); n > 0 {
 		l.horizon = int64(horizon)
 	} else {
@@ -88,7 +90,7 @@ func newRoll(r *tails, b book) *roll {
 	}
 	for _, key := range slices.Sorted(maps.Keys(b.entries)) {
 		switch from, err := parseBookmark(b.entries[key]); {
-		case err != nil:
+		case err != nil, key == keyList:
 		case from.retired != 0:
 			l.retired[from.id()] = from
 		case from.offset == 0 && hasInode(key, from.inode): // It may have been filled, copied and truncated since.
@@ -109,6 +111,7 @@ func (l *roll) enrol(path string, from bookmark) *tail {
 	t := newTail(l.tails, path, from)
 	t.parks = len(l.byPath) >= l.openMax
 	l.byPath[path] = t
+	l.files.current = false
 	l.tails.wake(t)
 	return t
 }
@@ -309,6 +312,7 @@ func (l *roll) forget(t *tail) {
 	t.relieve()
 	l.unwatch(t)
 	delete(l.byPath, t.path)
+	l.files.current = false
 }
 
 func (l *roll) close() {

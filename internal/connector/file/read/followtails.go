@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/internal/base/aside"
+	"weir/internal/base/broker"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -112,6 +113,7 @@ func (r *tails) fill(ctx context.Context) (err error) {
 		r.names = dirNames{} // The clock of a file server may be wrong.
 		if r.roll != nil {
 			err = r.roll.tick()
+			r.roll.announce()
 		}
 	}
 	for began := time.Now(); err == nil && len(r.ready) > 0; {
@@ -207,6 +209,9 @@ func (r *tails) add(out stream.Out, outcome error) {
 	for name, value := range out.Header {
 		r.scratch.add(name, []byte(value))
 	}
+	if r.roll != nil && r.roll.files.header != nil {
+		r.scratch.add(broker.HeaderFiles, r.roll.files.header)
+	}
 	r.batch = journaled{outcome, out.Body, r.scratch, r.changes}.append(r.batch)
 	r.changes = r.changes[:0]
 }
@@ -219,6 +224,9 @@ func (r *tails) Done(at stream.Position, _ error) {
 	for len(r.unacked) > 0 && r.unacked[0].done {
 		r.acked.apply(r.unacked[0].changes)
 		r.unsaved = r.unsaved || len(r.unacked[0].changes) > 0
+		if r.unacked[0].changes.hasList() {
+			r.ledgerDue = time.Time{} // A window waits for it.
+		}
 		r.unacked = r.unacked[1:]
 	}
 }

@@ -77,7 +77,7 @@ func (t tailsTap) lagOfGlob(ctx context.Context, b book, complete bool) (stream.
 	}
 	for path, entry := range b.entries {
 		from, err := parseBookmark(entry)
-		if err == nil && from.retired == 0 {
+		if err == nil && from.retired == 0 && path != keyList {
 			known[from.inode] = true
 			add(path, from.place)
 		}
