@@ -63,7 +63,8 @@ type SinkHandlerConfig struct {
 type SinkHandler struct {
 	cfg    SinkHandlerConfig
 	writes writeClock
-	buffer *buffer // nil: the sink is no BufferedSink
+	buffer *buffer  // nil: the sink is no BufferedSink
+	step   stepSink // nil: the sink is none
 
 	// Handle's alone.
 	at     []int    // indices of a batch's records
@@ -88,6 +89,7 @@ func NewSinkHandler(cfg SinkHandlerConfig) *SinkHandler {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	h := &SinkHandler{cfg: cfg, sources: make(map[uint64]*seen)}
+	h.step, _ = cfg.Sink.(stepSink)
 	if sink, ok := cfg.Sink.(BufferedSink); ok {
 		h.buffer = &buffer{sink: sink, changed: make(chan struct{}, 1)}
 	}
@@ -116,6 +118,9 @@ func (h *SinkHandler) handle(ctx context.Context, b *Batch) error {
 		h.at = append(h.at, i)
 	}
 	h.settle(ctx, b, h.at)
+	if h.step != nil {
+		return h.finishStep(ctx, b)
+	}
 	return nil
 }
 
@@ -180,6 +185,9 @@ func (h *SinkHandler) source(source uint64) *seen {
 func (h *SinkHandler) settle(ctx context.Context, b *Batch, at []int) {
 	for len(at) > 0 {
 		fresh, pending, seen := h.sort(b, at)
+		if h.step != nil {
+			h.prepareStep(b, fresh)
+		}
 		err := h.failed
 		if err == nil {
 			err = h.write(ctx, h.records(b, fresh), seen)

@@ -58,6 +58,9 @@ type totals struct{ records, lines, bytes uint64 }
 
 // OnFlush returns what [InletConfig.OnFlush] is to be; nil: the sink does not buffer.
 func (h *SinkHandler) OnFlush() func() {
+	if h.step != nil && h.step.HoldsAcks() {
+		return h.step.Hurry
+	}
 	u := h.buffer
 	if u == nil {
 		return nil

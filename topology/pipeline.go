@@ -179,7 +179,7 @@ func (p Pipeline) checkEdges(ps *Problems, x *Index) {
 		if e.Port != "" {
 			if err := CheckName(e.Port); err != nil {
 				ps.add(e.From, "the port of %s: %v", e, err)
-			} else if has := portsOf(x.kinds[e.From]); has != nil && !slices.Contains(has, e.Port) {
+			} else if has := p.portsOf(e.From, x); has != nil && !slices.Contains(has, e.Port) {
 				ps.add(e.From, "role %s has no port %s: it has %s", e.From, e.Port, cmp.Or(strings.Join(has, " and "), "none"))
 			}
 		}
@@ -203,10 +203,15 @@ const (
 	PortErr  = "err"  // what the program writes to stderr
 )
 
-// portsOf returns the ports that a role of that kind has. nil = a port may have any name
-func portsOf(k Kind) []string {
-	switch k {
-	case KindTap, KindWhole:
+// portsOf returns the ports that a role has. nil = a port may have any name
+func (p Pipeline) portsOf(role string, x *Index) []string {
+	switch x.kinds[role] {
+	case KindWhole:
+		if r, _ := p.Role(role); r.Gather == GatherOrder { // It may be a step with state, whose ports only the file knows.
+			return nil
+		}
+		return []string{}
+	case KindTap:
 		return []string{}
 	case KindEach, KindLine:
 		return []string{PortDead, PortErr}
@@ -222,7 +227,7 @@ func (p Pipeline) checkEnds(ps *Problems, x *Index) {
 	in, out := make(map[string]string), make(map[string]string)
 	for _, e := range p.Graph.Edges {
 		in[e.To] = e.From
-		if e.Port == "" || portsOf(x.kinds[e.From]) == nil { // dead and err do not replace the ordinary output
+		if e.Port == "" || p.portsOf(e.From, x) == nil { // dead and err do not replace the ordinary output
 			out[e.From] = e.To
 		}
 	}

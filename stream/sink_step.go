@@ -1,0 +1,76 @@
+package stream
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+)
+
+// stepSink is the sink half of a built-in step with state (internal/keyed/operator). It cannot refuse lines by the error of Write,
+// since the other lines of their record have had their effect, and must not be written again.
+type stepSink interface {
+	// Prepare precedes each Write. It gives the HeaderAt of each record, and says whether dead letters have a place.
+	Prepare(at []string, letters bool)
+	// Failed returns the lines of a written record that are dead letters.
+	Failed(ID) (FailedLines, error)
+	// HoldsAcks reports whether records are acked only when their output is.
+	HoldsAcks() bool
+	// AfterOutput calls ack when all output so far is acked.
+	AfterOutput(ack func())
+	// Hurry says that a role upstream waits for the acks that are held.
+	Hurry()
+}
+
+// prepareStep tells the sink of a step about the records with these indices, which it gets next.
+func (h *SinkHandler) prepareStep(b *Batch, fresh []int) {
+	at := make([]string, len(fresh))
+	for k, i := range fresh {
+		at[k] = b.emitters[i].at // An order counts as a key, but it takes no block apart.
+	}
+	h.step.Prepare(at, b.in.letters.wanted())
+}
+
+// finishStep makes the dead letters of a batch, and holds its acks if the sink wants that. This includes
+// duplicates, whose letters and output may not have arrived the first time.
+func (h *SinkHandler) finishStep(ctx context.Context, b *Batch) error {
+	for i := range b.Records {
+		lines, err := h.step.Failed(b.Records[i].ID)
+		if err != nil {
+			return err
+		}
+		for _, l := range lines {
+			if b.PoisonLine(ctx, i, l) != nil {
+				break // The record is nacked.
+			}
+		}
+	}
+	if !h.step.HoldsAcks() {
+		return nil
+	}
+	trees := slices.Clone(b.trees)
+	for _, t := range trees {
+		atomic.AddInt32(&t.left, 1)
+	}
+	slabs := &b.in.cfg.Budget.slabs
+	h.step.AfterOutput(func() {
+		acks := ackBatch{slabs: slabs}
+		for _, t := range trees {
+			acks.done(t)
+		}
+		acks.flush()
+	})
+	return nil
+}
+
+// outletKey finds the outlet of a source in the context of Reader.Next.
+type outletKey struct{}
+
+// Hurry asks each [BufferedSink] downstream to store the records that a Reader has returned, since somebody waits for their acks.
+// ctx is that of Reader.Next.
+func Hurry(ctx context.Context) {
+	if o, ok := ctx.Value(outletKey{}).(*Outlet); ok {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		o.eachBuffered((*Sender).ask)
+	}
+}
