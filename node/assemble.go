@@ -154,7 +154,7 @@ func cutter(f *spec.File, name string, made Role, opt AssembleOptions) func(stri
 
 // sharingOf says how the nodes of a role may help each other. A built-in step has no side effects, so its work may always be repeated.
 func sharingOf(r spec.Role) stream.Sharing {
-	builtIn := r.Step != nil && r.Step.Go == "" && r.Step.Lookup == nil // Each node has its own version of a table.
+	builtIn := r.Step != nil && r.Step.Go == "" && !r.Stateful() && r.Step.Lookup == nil // Each node has its own version of a table.
 	return stream.Sharing{Lines: r.Mode == topology.KindLine && r.Document == nil, Speculate: r.Speculate || builtIn}
 }
 

@@ -25,7 +25,8 @@ func tombstonePorts(f *spec.File, name string) (ports []string) {
 	}
 	x := f.Pipeline.Index()
 	leads := func(e topology.Edge) bool {
-		return e.Port != topology.PortDead && e.Port != topology.PortErr && f.Roles[e.To].Mode != topology.KindWhole
+		to := f.Roles[e.To]
+		return e.Port != topology.PortDead && e.Port != topology.PortErr && (to.Mode != topology.KindWhole || to.Dedupes())
 	}
 	for i, roles := 0, sinks; i < len(roles); i++ {
 		for _, e := range x.In(roles[i]) {

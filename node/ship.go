@@ -129,7 +129,7 @@ func (sh *shipping) receive(ctx context.Context, p topology.Pipeline, r topology
 	}
 	if r.Kind != topology.KindWhole {
 		_, err = Assemble(f, r.Name, opt)
-	} else if !f.Roles[r.Name].IsTotal() {
+	} else if f.Roles[r.Name].Step == nil {
 		_, err = wholeRun(f, r.Name, opt)
 	}
 	if err != nil {

@@ -272,6 +272,9 @@ func (h *SinkHandler) written(b *Batch, at []int) {
 	for _, i := range at {
 		r := &b.Records[i]
 		all, refused := r.lines(), h.buffer.refused(r)
+		if h.step != nil {
+			refused, _ = h.step.Failed(r.ID) // finishStep meets the error too.
+		}
 		lines += all - min(all, uint64(len(refused)))
 		bytes += len(r.Body) + 1 - refused.bytes()
 	}

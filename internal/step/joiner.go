@@ -32,6 +32,7 @@ var lookupKind = Kind{
 		return keys.Set{"lookup": lookupType.Into(&s.Lookup, "Adds the matching row of a file or a table to each line.")}
 	},
 	ReadsJSON: true,
+	Ports:     []string{PortMissing},
 	Refuses:   []Refusal{{[]string{"output", "under"}, "a lookup adds its row under the field that into names"}},
 	isSet:     func(s *Settings) bool { return s.Lookup != nil },
 	compile: func(cfg *Config) (func() taker, error) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"weir/internal/base/keys"
+	"weir/internal/keyed/operator"
 	"weir/internal/step/aggregate"
 	"weir/internal/step/lookup"
 	"weir/internal/step/parse"
@@ -12,7 +13,7 @@ import (
 )
 
 // Kinds is the table of steps. A new step is one file with its Kind, a row here, and a field of Settings.
-var Kinds = []Kind{parseKind, jqKind, routeKind, lookupKind, aggregateKind, goKind}
+var Kinds = []Kind{parseKind, jqKind, routeKind, lookupKind, aggregateKind, dedupeKind, goKind}
 
 // Settings says what a step does: exactly one of JQ, Routes, Parse, Aggregate and Go is set. Its JSON is part of the program hash, so
 // a new field needs omitempty.
@@ -23,6 +24,7 @@ type Settings struct {
 	Lookup    *lookup.Spec    `json:",omitempty"`
 	Parse     *parse.Spec     `json:",omitempty"`
 	Aggregate *aggregate.Spec `json:",omitempty"`
+	Dedupe    *Dedupe         `json:",omitempty"`
 	Go        string          `json:",omitempty"` // the name of Go code that the node's program has: see node.Funcs
 }
 
@@ -33,10 +35,13 @@ type Kind struct {
 
 	ReadsJSON bool      // It takes each line for a JSON document.
 	UserCode  bool      // It is compiled into the user's program, so it cannot travel to other nodes.
+	Stateful  bool      // It always runs as an operator.
+	Ports     []string  // Lines may leave by these, which need no edge.
 	Refuses   []Refusal // These keys of a role make no sense with it.
 
 	isSet   func(*Settings) bool
 	compile func(*Config) (newTaker func() taker, err error)
+	operate func(*Config) (operator.Operator, error)
 }
 
 // A Refusal says why a step cannot have some keys, where a list of the roles that can would not help.

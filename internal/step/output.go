@@ -94,7 +94,7 @@ func (w *worker) emit(ctx context.Context, o *output, all bool) error {
 			out.Header = maps.Clone(out.Header)
 			delete(out.Header, broker.HeaderValue) // Each output is a message of its own.
 		}
-		if err := w.batch.To(w.i).Emit(ctx, out); err != nil || end == len(text) {
+		if err := w.to.emit(ctx, w.i, out); err != nil || end == len(text) {
 			return err
 		}
 		text, numbers = text[end+1:], numbers[lines:]
@@ -104,7 +104,7 @@ func (w *worker) emit(ctx context.Context, o *output, all bool) error {
 // passTombstone hands the record on by every port that takes tombstones, since earlier values of its key may have left by any.
 func (w *worker) passTombstone(ctx context.Context) error {
 	for _, port := range w.cfg.Tombstones {
-		if err := w.batch.To(w.i).Emit(ctx, stream.Out{Key: w.record.Key, Header: w.record.Header, Port: port}); err != nil {
+		if err := w.to.emit(ctx, w.i, stream.Out{Key: w.record.Key, Header: w.record.Header, Port: port}); err != nil {
 			return err
 		}
 	}
@@ -115,7 +115,7 @@ func (w *worker) passTombstone(ctx context.Context) error {
 func (w *worker) cut(text []byte) int {
 	end := -1
 	switch {
-	case w.file && len(w.cfg.Routes) > 0: // a file that is passed on stays whole
+	case w.file && w.cfg.passes(): // a file that is passed on stays whole
 	case w.cfg.OneToOne && w.combiner == nil:
 		end = bytes.IndexByte(text, '\n')
 	case len(text) > w.cfg.RecordMax:
@@ -129,7 +129,7 @@ func (w *worker) cut(text []byte) int {
 
 // headerOf returns the headers of an output whose lines have these numbers in the input. They are lent until the next call.
 func (w *worker) headerOf(numbers []uint64) map[string]string {
-	if w.file && len(w.cfg.Routes) == 0 { // what is made of a file is lines
+	if w.file && !w.cfg.passes() { // what is made of a file is lines
 		clear(w.header)
 		maps.Copy(w.header, w.record.Header)
 		delete(w.header, stream.HeaderRecord)

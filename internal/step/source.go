@@ -18,7 +18,8 @@ func Uses(s *Settings) (u jq.Uses) {
 	if s == nil {
 		return u
 	}
-	if text := fmt.Sprint(s.JQ, s.Lookup, s.Routes, s.Aggregate); !strings.Contains(text, "$meta") && !strings.Contains(text, "input_filename") {
+	text := fmt.Sprint(s.JQ, s.Lookup, s.Routes, s.Aggregate, s.Dedupe)
+	if !strings.Contains(text, "$meta") && !strings.Contains(text, "input_filename") {
 		return u // This spares most steps the compiler.
 	}
 	if s.Aggregate != nil {
@@ -31,6 +32,9 @@ func Uses(s *Settings) (u jq.Uses) {
 	if s.Lookup != nil {
 		filters = append(filters, s.Lookup.Match)
 	}
+	if s.Dedupe != nil {
+		filters = s.Dedupe.filters()
+	}
 	for _, r := range s.Routes {
 		filters = append(filters, r.Filter)
 	}
@@ -42,7 +46,7 @@ func Uses(s *Settings) (u jq.Uses) {
 
 // locate finds where the lines of the worker's record come from.
 func (w *worker) locate() {
-	w.place.parse(w.batch.At(w.i))
+	w.place.parse(w.to.At(w.i))
 	w.numbered = w.place.first > 0 && !w.file && !w.cfg.Unnumbered && w.combiner == nil
 	header := w.record.Header[broker.HeaderMessages]
 	if header == "" {

@@ -6,7 +6,8 @@
 //
 //	record → lines (worker.go) → the taker of its kind (kinds.go) → a block for each port (output.go)
 //
-// The package starts no goroutine. Each call of Handle has one timer, which ends endless filters (watchdog.go).
+// Only a step with state starts goroutines, within a call (stateful.go).
+// Each call of Handle has one timer, which ends endless filters (watchdog.go).
 package step
 
 import (
@@ -53,10 +54,25 @@ type Config struct {
 	Unnumbered bool
 	// Tombstones lists the ports by which a tombstone leaves unchanged. If there is none, it counts as a blank line.
 	Tombstones []string
+	// Endless says that a tap upstream never ends.
+	Endless bool
 
+	kind   Kind
 	fields field.Counter        // set by a kind that looks for fields, when it is compiled
 	runner stream.HandlerRunner // set by one that also has work between records
 }
+
+func (c *Config) setDefaults() {
+	c.kind = KindOf(&c.Settings)
+	if c.Func == nil {
+		c.Deadline = cmp.Or(c.Deadline, DeadlineDefault)
+	}
+	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
+	c.RecordMax = cmp.Or(c.RecordMax, stream.RecordBytesMax)
+}
+
+// passes reports whether the step hands its lines on unchanged.
+func (c *Config) passes() bool { return len(c.Routes) > 0 || c.Dedupe != nil }
 
 // outputsMax is how many bytes the outputs of one line may have together.
 func (c *Config) outputsMax() int { return max(c.RecordMax, lineOutputsMin) }
@@ -70,11 +86,7 @@ type step struct {
 
 // New compiles a step. Its handler only computes, so the role needs one handler loop for each core.
 func New(cfg Config) (stream.Handler, error) {
-	if cfg.Func == nil {
-		cfg.Deadline = cmp.Or(cfg.Deadline, DeadlineDefault)
-	}
-	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
-	cfg.RecordMax = cmp.Or(cfg.RecordMax, stream.RecordBytesMax)
+	cfg.setDefaults()
 	set := slices.DeleteFunc(slices.Clone(Kinds), func(k Kind) bool { return !k.isSet(&cfg.Settings) })
 	if len(set) != 1 {
 		return nil, errors.New("a step needs exactly one kind, such as jq or parse")

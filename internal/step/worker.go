@@ -25,15 +25,16 @@ type worker struct {
 	taker    taker
 	combiner *combiner // the taker, if it is one
 	watchdog watchdog
-	outputs  []output          // one for each port, and the plain one
+	outputs  []output          // one for each named port, and the plain one
 	plain    *output           // the last of outputs
 	header   map[string]string // of an output with stream.HeaderAt
 
 	succeeded bool // Some line was taken without an error.
 
 	// Of the batch.
-	batch    *stream.Batch
-	previews bool // The taker only looks at the lines, and gets them again.
+	to       destination
+	batch    *stream.Batch // nil in a step with state
+	previews bool          // The taker only looks at the lines, and gets them again.
 
 	// Of the record.
 	i        int // in the batch
@@ -61,8 +62,8 @@ func newWorker(cfg *Config, k taker) *worker {
 	for _, r := range cfg.Routes {
 		w.outputs = append(w.outputs, output{port: r.Port})
 	}
-	if cfg.Lookup != nil {
-		w.outputs = append(w.outputs, output{port: PortMissing})
+	for _, port := range cfg.kind.Ports {
+		w.outputs = append(w.outputs, output{port: port})
 	}
 	w.outputs = append(w.outputs, output{})
 	w.plain = &w.outputs[len(w.outputs)-1]
@@ -73,6 +74,7 @@ func newWorker(cfg *Config, k taker) *worker {
 // handle works on a batch until ctx is done.
 func (w *worker) handle(ctx context.Context, b *stream.Batch) {
 	w.batch = b
+	w.to = toBatch{b}
 	if w.cfg.Func == nil {
 		w.watchdog.start(ctx)
 		defer w.watchdog.stop()
@@ -84,10 +86,11 @@ func (w *worker) handle(ctx context.Context, b *stream.Batch) {
 	for i := 0; i < len(b.Records) && ctx.Err() == nil; i++ {
 		if unfetched != nil {
 			b.Nack(i, unfetched)
-		} else if err := w.work(ctx, i); err != nil {
+		} else if err := w.apply(ctx, w.to, b.Records, i); err != nil {
 			b.Nack(i, err)
 		}
 	}
+	w.to = nil
 	w.batch, w.record = nil, nil
 }
 
@@ -106,9 +109,10 @@ func (w *worker) preview(ctx context.Context) error {
 	return nil
 }
 
-// work makes the outputs and the dead letters of record i. Its error is about no line: they could not be handed on.
-func (w *worker) work(ctx context.Context, i int) (err error) {
-	w.i, w.record, w.failed = i, &w.batch.Records[i], w.failed[:0]
+// apply makes the outputs and the dead letters of record i. Its error is about no line: they could not be handed on.
+func (w *worker) apply(ctx context.Context, to destination, rs []stream.Record, i int) (err error) {
+	w.to = to
+	w.i, w.record, w.failed = i, &rs[i], w.failed[:0]
 	if len(w.cfg.Tombstones) > 0 && broker.IsTombstone(w.record.Body, w.record.Header) {
 		w.succeeded = true
 		return w.passTombstone(ctx)
@@ -135,7 +139,7 @@ func (w *worker) lines(ctx context.Context) error {
 	if docs := w.documents(); docs != nil {
 		return w.eachDocument(ctx, docs)
 	}
-	if w.record.Header[broker.HeaderValue] != "" && KindOf(&w.cfg.Settings).ReadsJSON {
+	if w.record.Header[broker.HeaderValue] != "" && w.cfg.kind.ReadsJSON {
 		body = broker.InLines(body)
 	}
 	exact := bytes.Equal(body, w.record.Body) // This costs nothing for the same slice.
@@ -202,7 +206,7 @@ func (w *worker) line(ctx context.Context, line []byte) error {
 		return context.Cause(ctx)
 	case w.previews:
 		return nil
-	case err != nil && KindOf(&w.cfg.Settings).ReadsJSON:
+	case err != nil && w.cfg.kind.ReadsJSON:
 		return w.fail(ctx, line, fmt.Errorf("%w%s", err, jsonl.Hint(text)))
 	case err != nil:
 		return w.fail(ctx, line, err)
@@ -260,5 +264,5 @@ func (w *worker) fail(ctx context.Context, line []byte, why error) error {
 	default:
 		l.Err = fmt.Errorf("the line %q: %w", line, why)
 	}
-	return w.batch.PoisonLine(ctx, w.i, l)
+	return w.to.PoisonLine(ctx, w.i, l)
 }

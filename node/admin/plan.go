@@ -44,11 +44,15 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	return plan, ctx.Err()
 }
 
-// keepsAggregates returns an error if p changes an aggregate that nodes serve. They would add up sums of both versions.
+// keepsAggregates returns an error if p changes an aggregate or a dedupe that nodes serve. They would mix the state of both versions.
 func keepsAggregates(old consensus.Pipeline, p topology.Pipeline, roster []topology.Node) error {
 	for _, r := range p.Roles {
 		was, _ := old.Role(r.Name)
 		served := slices.ContainsFunc(roster, func(n topology.Node) bool { return n.Serves(p.Name, r.Name) || receives(n, was) })
+		if before := was.Settings["dedupe"]; before != "" && before != r.Settings["dedupe"] && served && old.Failed == nil {
+			return fmt.Errorf("pipeline %s: the dedupe of role %s cannot change while it has its keys: give them up with weir remove %[1]s",
+				p.Name, r.Name)
+		}
 		if before := was.Settings["aggregate"]; before != "" && before != r.Settings["aggregate"] && served && old.Failed == nil {
 			return fmt.Errorf("pipeline %s: the aggregate of role %s cannot change while it runs: stop its nodes, apply, and start them again",
 				p.Name, r.Name)

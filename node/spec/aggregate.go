@@ -20,7 +20,7 @@ const totalSuffix = "-total"
 func (r Role) aggregates() bool { return r.Step != nil && r.Step.Aggregate != nil }
 
 // IsTotal reports whether the role is one that Resolve has made to add up the partial sums of an aggregate. It needs no nodes of its own.
-func (r Role) IsTotal() bool { return r.aggregates() && r.Mode == topology.KindWhole }
+func (r Role) IsTotal() bool { return r.aggregates() && r.Mode == topology.KindWhole && !r.Stateful() }
 
 // Total returns the role that adds up the partial sums of an aggregate; "" where the role is no aggregate.
 func (f *File) Total(role string) string {
@@ -47,7 +47,7 @@ func (r Role) halves() (partial, total Role) {
 func (f *File) splitAggregates() (ps topology.Problems) {
 	for _, name := range slices.Sorted(maps.Keys(f.Roles)) {
 		r, total := f.Roles[name], name+totalSuffix
-		if !r.aggregates() || r.IsTotal() || f.Total(name) != "" {
+		if !r.aggregates() || r.Mode == topology.KindWhole || f.Total(name) != "" {
 			continue
 		}
 		if _, taken := f.Roles[total]; taken || slices.Contains(f.Pipeline.Graph.Roles(), total) {

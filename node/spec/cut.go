@@ -22,7 +22,7 @@ func (f *flow) setRecords() {
 }
 
 // cutsOutput reports whether the role is a step that can emit its output as blocks, or as a record for each line.
-func (r Role) cutsOutput() bool { return r.Step != nil && r.Step.Aggregate == nil }
+func (r Role) cutsOutput() bool { return r.Step != nil && r.Step.Aggregate == nil && !r.Stateful() }
 
 // records is how a tap, a whole role or a step cuts by default: in blocks, where each role that follows does with a block what it
 // would do with its lines. A whole role with a program cuts blocks for any role. either says that the other cut would do too.
@@ -88,7 +88,7 @@ func (f *File) Numbers(role string) (numbers bool) {
 	for _, e := range x.Out(role) {
 		key, _ := x.Key(e)
 		switch to := f.Roles[e.To]; {
-		case to.Kind().Ends():
+		case to.Kind().Ends() && !to.Stateful():
 			from := f.Roles[role]
 			rows := to.sink().Stores == connector.StoresRows || to.sink().ReadsJSON
 			numbers = numbers || rows && !to.Order && from.Tap != nil && from.Records == "block"

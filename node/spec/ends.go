@@ -66,7 +66,7 @@ func (f *File) Endless() bool {
 // FeedsWhole reports whether a role of mode whole or an aggregate is downstream of a role. These ack their input before they have a result.
 func (f *File) FeedsWhole(role string) bool {
 	for name := range f.Pipeline.Index().Downstream(nil, role) {
-		if f.Roles[name].Mode == topology.KindWhole {
+		if r := f.Roles[name]; r.Mode == topology.KindWhole && !r.Dedupes() {
 			return true
 		}
 	}

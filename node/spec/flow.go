@@ -42,7 +42,9 @@ func (f *File) flow() *flow {
 	modes := make(map[topology.Kind][]string)
 	for _, name := range slices.Sorted(maps.Keys(f.Roles)) {
 		r := f.Roles[name]
-		modes[r.Mode] = append(modes[r.Mode], name)
+		if !r.Dedupes() { // It hands on the records that it gets.
+			modes[r.Mode] = append(modes[r.Mode], name)
+		}
 		if path := r.sink().Sample; path != "" {
 			fl.sinks = append(fl.sinks, written{path, name})
 		}

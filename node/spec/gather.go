@@ -76,7 +76,7 @@ func (f *flow) lintGather(name string) (texts []string) {
 	}
 	if r.sink().Upserts && r.Nodes > 1 {
 		texts = append(texts, fmt.Sprintf("has upsert and %d nodes, but the later line can win only where one node writes in order: set nodes: 1", r.Nodes))
-	} else if r.Order && r.Nodes > 1 {
+	} else if r.Order && r.Nodes > 1 && !r.Stateful() {
 		texts = append(texts, fmt.Sprintf("has order: source and %d nodes, and each would have a part of the order: set nodes: 1", r.Nodes))
 	}
 	return texts

@@ -82,7 +82,7 @@ func (f *flow) lint() []Problem {
 			f.lintMeta(name)) {
 			add(SeverityError, "%s", text)
 		}
-		for _, text := range slices.Concat(f.lintAcross(name), r.lint(), f.lintInput(name)) {
+		for _, text := range slices.Concat(f.lintAcross(name), r.lint(), f.lintInput(name), f.lintDedupe(name)) {
 			add(SeverityWarning, "%s", text)
 		}
 	}
@@ -99,7 +99,7 @@ func (f *flow) lint() []Problem {
 // lintWhole returns what cannot work with a role that needs its whole input.
 func (f *flow) lintWhole(name string) (texts []string) {
 	r, waits := f.Roles[name], "runs its program"
-	if r.Mode != topology.KindWhole {
+	if r.Mode != topology.KindWhole || r.Stateful() {
 		return nil
 	}
 	if r.IsTotal() {

@@ -16,12 +16,13 @@ func (f *flow) mixesMessages(tap string) string {
 	if !f.Roles[tap].tap().Headers {
 		return ""
 	}
-	below := f.index.Downstream(f.reads, tap)
+	hides := func(name string) bool { return f.reads(name) && !f.Roles[name].Stateful() } // It runs no filter on these lines.
+	below := f.index.Downstream(f.makesLines, tap)
 	names := slices.Sorted(maps.Keys(below))
-	readers := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return f.reads(name) || !step.Uses(f.Roles[name].Step).Meta })
-	above := f.index.Upstream(f.reads, readers...)
+	readers := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return hides(name) || !step.Uses(f.Roles[name].Step).Meta })
+	above := f.index.Upstream(f.makesLines, readers...)
 	for _, name := range names {
-		if f.reads(name) || !above[name] && !slices.Contains(readers, name) {
+		if hides(name) || !above[name] && !slices.Contains(readers, name) {
 			continue
 		}
 		for _, e := range f.index.In(name) {
@@ -46,7 +47,7 @@ func (f *File) checkMeta(name string, adopted Role) error {
 	if !step.Uses(adopted.Step).Meta || step.Uses(f.Roles[name].Step).Meta {
 		return nil
 	}
-	for tap := range f.Pipeline.Index().Upstream(f.reads, name) {
+	for tap := range f.Pipeline.Index().Upstream(f.makesLines, name) {
 		if f.Roles[tap].tap().Headers {
 			return fmt.Errorf("the cluster's filter reads $meta, and that of its file does not: start it and the nodes of role %s with the pipeline's file", tap)
 		}

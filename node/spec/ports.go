@@ -17,6 +17,9 @@ import (
 func (f *flow) checkPorts() (ps topology.Problems) {
 	for _, name := range slices.Sorted(maps.Keys(f.Roles)) {
 		r, edges := f.Roles[name], f.index.Out(name)
+		if i := slices.IndexFunc(edges, func(e topology.Edge) bool { return e.Port != "" }); i >= 0 && r.program() && r.Mode == topology.KindWhole && r.Order {
+			ps = append(ps, topology.Problem{Role: name, Text: "role " + name + " has no port " + edges[i].Port + ": it has none"})
+		}
 		if r.Step == nil || r.IsTotal() || len(edges)+len(f.index.In(name)) == 0 {
 			continue
 		}
@@ -29,11 +32,14 @@ func (f *flow) checkPorts() (ps topology.Problems) {
 
 // losesJobs says so if a role is an aggregate before the results of jobs. Its rows belong to no job.
 func (f *flow) losesJobs(role string) string {
-	if !f.Roles[role].aggregates() {
+	r := f.Roles[role]
+	if !r.aggregates() && !r.Dedupes() {
 		return ""
 	}
 	for after := range f.index.Downstream(nil, role) {
-		if f.Roles[after].sink().Results {
+		if f.Roles[after].sink().Results && r.Dedupes() {
+			return "has dedupe, whose lines belong to no job, and leads to sink: result: use unique_by in a jq filter within the job's document"
+		} else if f.Roles[after].sink().Results {
 			return "is an aggregate, whose rows belong to no job, and leads to sink: result: use a jq filter within the job's document"
 		}
 	}
@@ -50,13 +56,11 @@ func misfit(s *Step, role string, edges []topology.Edge) string {
 	for _, e := range edges {
 		switch used[e.Port] = true; {
 		case e.Port == "" || e.Port == topology.PortDead || slices.Contains(ports, e.Port):
-		case s.Lookup != nil && e.Port == step.PortMissing:
-		case s.Lookup != nil:
-			return fmt.Sprintf("has no port %s: it has %s and dead", e.Port, step.PortMissing)
+		case slices.Contains(step.KindOf(s).Ports, e.Port):
 		case step.KindOf(s).UserCode: // a handler may emit at any port, and need not use the plain one
 			used[""] = true
 		case len(ports) == 0:
-			return fmt.Sprintf("has no port %s: it has dead", e.Port)
+			return fmt.Sprintf("has no port %s: it has %s", e.Port, strings.Join(slices.Concat(step.KindOf(s).Ports, []string{topology.PortDead}), " and "))
 		default:
 			return fmt.Sprintf("has no route named %s, so the edge %s would get nothing: it has %s", e.Port, e, strings.Join(ports, ", "))
 		}

@@ -141,6 +141,8 @@ func stepsDiffer(mine, theirs topology.Role) error {
 	case own != "" && other == "":
 		return fmt.Errorf("its file has the built-in step %s, and the cluster's pipeline has none: start it with the pipeline's file, "+
 			"or weir apply this one", own)
+	case mine.Settings["dedupe"] != theirs.Settings["dedupe"]:
+		return errors.New("its file has another dedupe than the cluster's pipeline: start it with the pipeline's file")
 	case mine.Settings["aggregate"] != theirs.Settings["aggregate"]:
 		return errors.New("its file has another aggregate than the cluster's pipeline: start it with the pipeline's file")
 	}
@@ -179,6 +181,9 @@ func readSettings(d *keys.Decoder, own Role, theirs topology.Role) (Role, error)
 		_, r = r.halves()
 	}
 	r.Order = theirs.Gather == topology.GatherOrder
+	if own.Stateful() {
+		r.makeStateful()
+	}
 	return r, err
 }
 
@@ -186,6 +191,8 @@ func readSettings(d *keys.Decoder, own Role, theirs topology.Role) (Role, error)
 func (r Role) with(set Role) Role {
 	set.Exec, set.Sh, set.HTTP, set.Tap, set.Sink, set.Env = r.Exec, r.Sh, r.HTTP, r.Tap, r.Sink, r.Env
 	set.Files, set.Local = r.Files, r.Local
+	set.Files = r.Files
+	set.Expires = r.Expires
 	set.Nodes, set.Capacity, set.Procs, set.Needs, set.Send = r.Nodes, r.Capacity, r.Procs, r.Needs, r.Send
 	set.Records, set.AnyRecords, set.Block, set.Origin, set.Shared, set.Takeover = r.Records, r.AnyRecords, r.Block, r.Origin, r.Shared, r.Takeover
 	return set

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"weir/internal/base/keys"
+	"weir/internal/step"
 	"weir/topology"
 )
 
@@ -184,6 +185,10 @@ func outline(role topology.Role, writes bool) Role {
 		r.Step = new(Step)
 	default:
 		r.Mode = role.Kind
+	}
+	if role.Kind == topology.KindWhole && role.Gather == topology.GatherOrder && step.Logged(role).Name != "" {
+		r.Step = new(Step)
+		r.makeStateful()
 	}
 	return r
 }

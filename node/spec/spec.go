@@ -84,8 +84,9 @@ type Role struct {
 
 	Speculate bool `json:",omitempty"` // an idle node may repeat what a slow one has begun
 
-	Copies int `json:",omitempty"` // how many nodes have the role's state; 0 = two, if several nodes serve it
-	Local bool `json:"-"` // all its nodes are in one process, so a copy would protect nothing. No file sets it
+	Copies  int  `json:",omitempty"` // how many nodes have the role's state; 0 = two, if several nodes serve it
+	Local   bool `json:"-"`          // all its nodes are in one process, so a copy would protect nothing. No file sets it
+	Expires bool `json:",omitempty"` // of dedupe: Resolve has found an endless tap upstream, so keys expire while lines come
 
 	AnyRecords bool // Resolve has chosen Records, and the other of line and block would do too
 }
@@ -131,6 +132,7 @@ func (f *File) Resolve() error {
 	}
 	fl := f.flow()
 	fl.setRecords()
+	fl.setExpiry()
 	for i, k := range f.Pipeline.Keys {
 		f.Pipeline.Keys[i].Key.Whole = f.Roles[k.From].Records == "file" || fl.onlyFiles(k.From)
 	}
@@ -178,6 +180,9 @@ func (f *File) Unset(roles ...string) error {
 
 // setMode fills in how a program is run.
 func (r *Role) setMode() {
+	if r.step().Stateful {
+		r.makeStateful()
+	}
 	if r.program() && r.Mode == "" {
 		r.Mode = topology.KindEach
 	}
@@ -223,6 +228,9 @@ func (f *File) Program(role string) string {
 
 // wholeNodes is how many nodes share the keys of a whole role; 0 for all others.
 func (r Role) wholeNodes() int {
+	if r.Stateful() {
+		return 1 // Further nodes hold its copy, or stand by.
+	}
 	if r.Mode == topology.KindWhole {
 		return r.Nodes
 	}
@@ -238,7 +246,7 @@ func (r Role) Kind() topology.Kind {
 		return topology.KindSink
 	case r.HTTP != nil:
 		return topology.KindHTTP
-	case r.Step != nil && !r.IsTotal():
+	case r.Step != nil && r.Mode != topology.KindWhole:
 		return topology.KindGo // which every release knows
 	case r.Merge != nil && !r.program():
 		return topology.KindMerge

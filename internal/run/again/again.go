@@ -19,7 +19,7 @@ func StartsOver(r spec.Role) bool {
 }
 
 // Totals reports whether a role makes one result of all its input.
-func Totals(r spec.Role) bool { return r.Mode == topology.KindWhole && r.Every == 0 }
+func Totals(r spec.Role) bool { return r.Mode == topology.KindWhole && r.Every == 0 && !r.Stateful() }
 
 // Upstream returns the roles from which records come to a role, sorted.
 func Upstream(f *spec.File, role string) []string {
@@ -76,7 +76,8 @@ func LateOf(f *spec.File, role string) Late {
 	onlyNew := true  // A second run brings only lines that no run had, or its tap notices.
 	for _, name := range Upstream(f, role) {
 		r := f.Roles[name]
-		chained = chained || r.Mode == topology.KindWhole
+		chained = chained || r.Mode == topology.KindWhole && !r.Dedupes()
+		allAgain = allAgain && !r.Dedupes() // It drops what an earlier run has brought.
 		if t := kinds.OfTap(r.Tap); r.Tap != nil {
 			allAgain = allAgain && StartsOver(r)
 			onlyNew = onlyNew && (t.Rereadable || t.Commits)

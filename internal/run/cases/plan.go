@@ -203,8 +203,13 @@ func (p *plan) addWatch(e Expect) error {
 // ports returns the named ports of a role.
 func (p *plan) ports(role string) (ports []string) {
 	switch p.file.Roles[role].Kind() {
-	case topology.KindTap, topology.KindSink, topology.KindWhole:
+	case topology.KindTap, topology.KindSink:
 		return nil
+	case topology.KindWhole:
+		if !p.file.Roles[role].Stateful() {
+			return nil
+		}
+		ports = append(ports, step.KindOf(p.file.Roles[role].Step).Ports...)
 	case topology.KindEach, topology.KindLine, topology.KindFrame:
 		ports = append(ports, topology.PortErr)
 	}
@@ -219,7 +224,7 @@ func (p *plan) ports(role string) (ports []string) {
 // printsOnce reports whether the output of a role is that of one run of one program, which weir passes on byte for byte.
 func (p *plan) printsOnce(role string) bool {
 	r := p.file.Roles[role]
-	return r.Mode == topology.KindWhole && !r.IsTotal() && !p.keyed(role)
+	return r.Mode == topology.KindWhole && r.Step == nil && !p.keyed(role)
 }
 
 func (p *plan) keyed(role string) bool {

@@ -1,0 +1,158 @@
+package operator
+
+import (
+	"bytes"
+	"context"
+	"sync"
+	"time"
+
+	"weir/internal/base/field"
+	"weir/internal/base/wait"
+	"weir/internal/keyed/store"
+	"weir/stream"
+	"weir/stream/wire"
+)
+
+// sink is the half that takes records. stream/sink_step.go describes the methods that stream.Sink lacks.
+type sink struct {
+	*instance
+	formatted bool              // The store has Config.Format.
+	parts     map[uint64]uint64 // how many parts of stream.Seen are stored, by source
+
+	// Of the next Write.
+	at      []string
+	letters bool
+}
+
+// Run advances the operator until ctx is done, or the operator or the store fails.
+func (s *sink) Run(ctx context.Context) error {
+	defer context.AfterFunc(ctx, func() { s.end(context.Cause(ctx)) })()
+	var group sync.WaitGroup
+	defer group.Wait()
+	group.Go(func() { s.outbox.sendAcks(s.life) }) // ended by life
+	tick := time.NewTicker(tickEvery)
+	defer tick.Stop()
+	for s.inTurn(s.life, s.advance) == nil {
+		select {
+		case <-tick.C:
+			s.mu.Lock()
+			s.due = true
+			s.mu.Unlock()
+		case <-s.wake:
+		case <-s.life.Done():
+		}
+	}
+	return context.Cause(s.life)
+}
+
+func (s *sink) Load(ctx context.Context, source uint64) (seen []byte, err error) {
+	prefix := key(keySeen, source)
+	s.parts[source] = 0
+	err = s.store.Scan(prefix, store.After(prefix), func(_, part []byte) bool {
+		seen = append(seen, part...)
+		s.parts[source]++
+		return true
+	})
+	if err != nil {
+		return nil, stream.Retry(0, s.halt(ctx, err))
+	}
+	return seen, nil
+}
+
+func (s *sink) Prepare(at []string, letters bool) {
+	s.at = at
+	s.letters = letters
+}
+
+func (s *sink) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
+	err := s.inTurn(ctx, func(ctx context.Context) error {
+		if err := s.advance(ctx); err != nil {
+			return err
+		}
+		s.outbox.setComplete(false)
+		if err := s.transact(ctx, func(tx *Tx) error { return s.apply(ctx, tx, rs, seen) }); err != nil {
+			return err
+		}
+		s.written()
+		return nil
+	})
+	if err != nil {
+		<-ctx.Done() // Run reports the error, so that no record is blamed for it.
+		return stream.Retry(0, context.Cause(ctx))
+	}
+	return nil
+}
+
+// apply puts the effect of records into tx.
+func (s *sink) apply(ctx context.Context, tx *Tx, rs []stream.Record, seen stream.Seen) error {
+	tx.records = rs
+	tx.at = s.at
+	if err := s.operator.Apply(ctx, tx, rs); err != nil {
+		return err
+	}
+	if tx.letter != nil && !s.letters {
+		return stream.Poison(tx.letter) // Nothing is committed, so the run can continue when the input is mended.
+	}
+	if !s.formatted {
+		tx.batch.Set([]byte{keyFormat}, []byte(s.cfg.Format))
+		s.formatted = true
+	}
+	part := s.parts[seen.Source]
+	for seen.Whole && part > 0 {
+		part--
+		tx.batch.Delete(key(keySeen, seen.Source, part))
+	}
+	tx.batch.Set(key(keySeen, seen.Source, part), seen.Bytes)
+	s.parts[seen.Source] = part + 1
+	return nil
+}
+
+// written notes a Write, which takes back the end of the input.
+func (s *sink) written() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.writes++
+	if s.ended {
+		s.ended = false
+		wait.Raise(s.late)
+	}
+	s.setDueLocked()
+}
+
+func (s *sink) Failed(id stream.ID) (stream.FailedLines, error) {
+	lines, err := s.failures.of(id)
+	if err != nil {
+		s.end(err)
+		return nil, stream.Retry(0, err)
+	}
+	return lines, nil
+}
+
+func (s *sink) HoldsAcks() bool        { return s.cfg.HoldAcks }
+func (s *sink) AfterOutput(ack func()) { s.outbox.hold(ack) }
+func (s *sink) Hurry()                 { s.outbox.hurry() }
+
+// LowWater keeps a mark for the next Advance.
+func (s *sink) LowWater(m wire.LowWater) {
+	m.Position = bytes.Clone(m.Position)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.marks[m.Source] = m
+	s.setDueLocked()
+}
+
+// Operator returns the operator, for status. Only those of its methods that are safe for concurrent use may be called.
+func (s *sink) Operator() Operator { return s.operator }
+
+// Missing implements field.Counter.
+func (s *sink) Missing() []field.Count {
+	if counter, ok := s.operator.(field.Counter); ok {
+		return counter.Missing()
+	}
+	return nil
+}
+
+func (s *sink) Close() error {
+	s.end(context.Canceled)
+	return nil
+}
