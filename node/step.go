@@ -67,9 +67,6 @@ func addUp(cfg *whole.Config, of *spec.Aggregate) error {
 		if spill, ok := errors.AsType[*fs.PathError](err); ok {
 			return sink.DiskFailed(spill.Path, err) // a full disk is waited for
 		}
-		if _, ok := errors.AsType[*aggregate.LimitError](err); ok {
-			return &stream.ConfigError{Err: err} // Another attempt would fail alike.
-		}
 		return err
 	}
 	return nil

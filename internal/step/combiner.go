@@ -31,6 +31,17 @@ var aggregateKind = Kind{
 	},
 }
 
+// windowPorts are the ports of an aggregate with a window. In an input that ends, no line is late.
+var windowPorts = []string{"late"}
+
+// window returns the window of an aggregate, or nil.
+func (s *Settings) window() *aggregate.Window {
+	if s.Aggregate == nil {
+		return nil
+	}
+	return s.Aggregate.Window
+}
+
 var aggregateType = keys.Reading(aggregateKeys(new(aggregate.Spec), nil).Schema(), readAggregate)
 
 // aggregateKeys keep the fields in the order of the file. They note the expression of each in written, by the field's name.

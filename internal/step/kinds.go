@@ -55,6 +55,9 @@ func KindOf(s *Settings) Kind {
 	for _, k := range Kinds {
 		if s != nil && k.isSet(s) {
 			k.ReadsJSON = k.ReadsJSON || s.Parse != nil && parsesJSON(s.Parse)
+			if s.window() != nil {
+				k.Ports = windowPorts
+			}
 			return k
 		}
 	}

@@ -18,7 +18,7 @@ func Uses(s *Settings) (u jq.Uses) {
 	if s == nil {
 		return u
 	}
-	text := fmt.Sprint(s.JQ, s.Lookup, s.Routes, s.Aggregate, s.Dedupe)
+	text := fmt.Sprint(s.JQ, s.Lookup, s.Routes, s.Aggregate, s.window(), s.Dedupe)
 	if !strings.Contains(text, "$meta") && !strings.Contains(text, "input_filename") {
 		return u // This spares most steps the compiler.
 	}

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"weir/internal/base/exit"
 	"weir/internal/base/wait"
 	"weir/node/pipes"
 	"weir/node/sink"
@@ -39,6 +40,9 @@ func (r *role) run(ctx context.Context, n int) error {
 			after = r.cfg.Backoff.Pause(failed)
 		}
 		if _, config := errors.AsType[*stream.ConfigError](err); config {
+			return err
+		}
+		if r.cfg.Print != nil && stream.ExitCode(err) == exit.Data { // The same input would fail again.
 			return err
 		}
 		if failed == r.cfg.Attempts {

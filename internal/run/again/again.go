@@ -86,10 +86,15 @@ func LateOf(f *spec.File, role string) Late {
 	switch {
 	case allAgain:
 		return Apart
-	case appends, chained, !onlyNew:
+	case appends, chained, !onlyNew, hasSessions(f.Roles[role]):
 		return Refused
 	}
 	return Added
+}
+
+// hasSessions reports whether a role's rows are sessions. A further line may join two, and upsert cannot remove the row of the second.
+func hasSessions(r spec.Role) bool {
+	return r.IsTotal() && r.Step.Aggregate.Window != nil && r.Step.Aggregate.Window.Gap > 0
 }
 
 // results returns the roles downstream of a role, without those that get only dead letters and stderr.

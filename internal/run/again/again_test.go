@@ -18,6 +18,8 @@ func parse(t *testing.T, graph string) *spec.File {
 		"group":  "tap: {kafka: {brokers: h, topic: t, group: g, until: end}}",
 		"sort":   "sh: sort, mode: whole",
 		"uniq":   "sh: uniq, mode: whole",
+		"visits": "aggregate: {by: {k: .k}, window: {gap: 1m, time: .t}}",
+		"hourly": "aggregate: {by: {k: .k}, window: {size: 1h, time: .t}}",
 		"step":   "jq: .a",
 		"out":    "sink: {file: out}",
 		"upsert": "sink: {sqlite: {file: db, table: t, columns: {k: json:k}, upsert: [k]}}",
@@ -47,6 +49,14 @@ func TestLateOf(t *testing.T) {
 	} {
 		if got := LateOf(parse(t, graph), "sort"); got != want {
 			t.Errorf("%s: %s, want %s", graph, got, want)
+		}
+	}
+}
+
+func TestUpsertCannotRenewSessions(t *testing.T) {
+	for role, want := range map[string]Late{"hourly": Added, "visits": Refused} {
+		if got := LateOf(parse(t, "file -> "+role+" -> upsert"), role+"-total"); got != want {
+			t.Errorf("%s: %s, want %s", role, got, want)
 		}
 	}
 }
