@@ -208,8 +208,25 @@ func (r *localRun) figures(out supervisor.Outcome) figures {
 	return figs
 }
 
+// undelivered returns an error if a sink could not finish its output when it closed.
+func (r *localRun) undelivered() error {
+	for _, name := range r.spec.Pipeline.Graph.Roles() {
+		check := kinds.OfSink(r.spec.Roles[name].Sink).Delivered
+		if check == nil {
+			continue
+		}
+		for _, n := range r.plan {
+			if err := check(string(n.ID)); err != nil {
+				return fmt.Errorf("role %s: %w", name, err)
+			}
+		}
+	}
+	return nil
+}
+
 // conclude tells how a run went whose nodes have all ended, and returns the error of the verb.
 func (r *localRun) conclude(out supervisor.Outcome) error {
+	out.Err = cmp.Or(out.Err, r.undelivered())
 	figs := r.figures(out)
 	r.cut = out.Cut
 	r.complete = out.Err == nil

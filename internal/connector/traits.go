@@ -67,6 +67,9 @@ type SinkTraits struct {
 	// Warning completes the sentence "role NAME ..." for lint; "" = none.
 	Warning string
 
+	// Delivered returns an error if the sink of a node has closed with acked records that nobody would find. It may be nil.
+	Delivered func(node string) error
+
 	// These say where it writes. They may have placeholders, such as {node}.
 	File       string // a file of lines
 	Rotates    bool   // File or Objects names a series.

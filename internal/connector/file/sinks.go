@@ -48,6 +48,9 @@ func sinkTraits(path string, o connector.SinkOptions) connector.SinkTraits {
 	t.ByLine = o.ByLine(path)
 	t.ReadsJSON = o.ReadsJSON(path)
 	t.HoldsAcks = connector.IsParquet(path)
+	if t.HoldsAcks {
+		t.Delivered = func(node string) error { return write.CheckRevealed(strings.ReplaceAll(path, "{node}", node)) }
+	}
 	if s := o.Series(path); s.Rotates() || t.ByLine {
 		t.Rotates = s.Rotates() || s.Numbered()
 		t.Sample = series.Sample(path, time.Time{})

@@ -46,27 +46,38 @@ type partFiles struct {
 // OpenParts locks the files of a template until Close. A Flush promises what a Write of OpenFile does.
 func OpenParts(cfg PartsConfig) (stream.Sink, error) {
 	all := series.Series{Name: cfg.Template}
-	dir, below := all.Split()
-	s := &partFiles{numbered: all.Numbered()}
-	if path := cfg.Template; all.Prefix() == path {
-		if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+	dir, below := locate(all)
+	s := &partFiles{numbered: all.Numbered(), dir: dir}
+	if all.Prefix() == all.Name {
+		if info, err := os.Stat(all.Name); err == nil && !info.Mode().IsRegular() {
 			return openPartStream(cfg)
 		}
-		if real, err := filepath.EvalSymlinks(path); err == nil {
-			path = real
-		}
-		dir = filepath.Dir(path)
-		s.only = filepath.Base(path)
-		below.Name = s.only
+		s.only = below
 	}
-	s.dir = dir
-	s.parts = newParts(cfg, below.Name)
+	s.parts = newParts(cfg, below)
 	s.target = s
-	s.manifest.path = filepath.Join(dir, fmt.Sprintf(".weir.%016x.seen", xxh3.HashString(below.Name)))
+	s.manifest.path = filepath.Join(dir, manifestName(below))
 	if err := s.take(); err != nil {
 		return nil, err
 	}
 	return s, nil
+}
+
+// locate splits a template into the directory that all its files are below, and the rest.
+func locate(all series.Series) (dir, below string) {
+	path := all.Name
+	if all.Prefix() != path {
+		dir, rest := all.Split()
+		return dir, rest.Name
+	}
+	if real, err := filepath.EvalSymlinks(path); err == nil {
+		path = real
+	}
+	return filepath.Dir(path), filepath.Base(path)
+}
+
+func manifestName(below string) string {
+	return fmt.Sprintf(".weir.%016x.seen", xxh3.HashString(below))
 }
 
 func (s *partFiles) take() (err error) {

@@ -10,8 +10,12 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/zeebo/xxh3"
+
+	"weir/internal/base/glob"
+	"weir/internal/base/series"
 )
 
 // hides reports whether files get their names at Close. A node that keeps the files of earlier runs outlives its pipelines.
@@ -19,6 +23,16 @@ func (s *partFiles) hides() bool { return s.complete && !s.numbered && !s.cfg.En
 
 func (s *partFiles) hiddenName(name string) string {
 	return fmt.Sprintf("%s.%x", filepath.Base(s.manifest.path), xxh3.HashString128(name).Bytes())
+}
+
+// CheckRevealed returns an error if a closed sink has left rows in a hidden file, as when it was killed after its last ack.
+func CheckRevealed(template string) error {
+	dir, below := locate(series.Series{Name: template})
+	hidden := glob.In(dir, manifestName(below)+"."+strings.Repeat("[0-9a-f]", 32))
+	if len(hidden) == 0 {
+		return nil
+	}
+	return fmt.Errorf("rows of %s are still in %s, which could not be renamed: run again", template, hidden[0])
 }
 
 // storedAs returns the name under which the next commit stores a file.
