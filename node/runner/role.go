@@ -19,6 +19,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/connector"
+	"weir/internal/keyed/host"
 	"weir/stream"
 	"weir/topology"
 )
@@ -60,6 +61,9 @@ type Role struct {
 	Adopt func(topology.Pipeline, topology.Role) (Role, error)
 	// Cut returns Tap and Sink for records that are "line" or "block"; nil: the role has one way to cut its input. One goroutine calls it.
 	Cut func(records string) (stream.Tap, stream.Sink, error)
+	// Shard opens the role over a store of keyed state, which may have a copy. Tap and Sink are then optional, and used only where the role
+	// has begun without a store or runs beside older nodes. Assemble sets it.
+	Shard host.Open
 }
 
 // cutAs has a tap cut its input as the log says, whatever the file of this node says. A merge relies on the lines of the log, and

@@ -1,0 +1,36 @@
+package host
+
+import (
+	"log/slog"
+
+	"weir/consensus"
+	"weir/internal/keyed/store"
+	"weir/stream"
+)
+
+// Open makes the two halves of a role for one shard. A new run has an empty store. Closing the sink ends both halves.
+//
+// The tap has one partition, and keeps its note in the store. The sink may have these further methods:
+//
+//	LowWater(wire.LowWater)    // It gets each new mark, and must not block.
+//	Run(context.Context) error // It runs beside the sink, and its error fails the pipeline.
+//
+// Only the sink of an ordered role on a node without a data directory may be a [stream.BufferedSink].
+type Open func(store.Store, Shard) (stream.SpoolTap, stream.Sink, error)
+
+// Shard tells an Open where it runs. Any goroutine may call its functions.
+type Shard struct {
+	Pipeline, Role string
+	Index          int         // It counts from 0.
+	Records        string      // This is how the log says that the output is cut: "line", "block" or "".
+	Kept           func() bool // It reports whether a data directory or a backup has the state.
+	State          func() *consensus.State
+	Hooks          *stream.Hooks
+	Log            *slog.Logger
+}
+
+// These are bugs for the simulator to find.
+const (
+	BugAckBeforeCopy stream.Bug = "ack before the copy"
+	BugOldOwnerEmits stream.Bug = "old owner emits"
+)
