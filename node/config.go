@@ -84,7 +84,8 @@ func (c Config) validate() error {
 				kinds++
 			}
 		}
-		if kinds != 1 && !(r.Tap != nil && r.Sink != nil && r.Handler == nil) {
+		whole := r.Handler == nil && (kinds == 2 || kinds == 0 && r.Shard != nil)
+		if kinds != 1 && !whole {
 			return fmt.Errorf("role %s: want exactly one of Handler, Tap and Sink, got %d", r.Name, kinds)
 		}
 		if r.Rate.PerSecond != 0 && r.Handler == nil {

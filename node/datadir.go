@@ -40,6 +40,7 @@ const (
 //	node.json  is the identity of the node, written at each start before the socket opens
 //	log        is what the node must not forget of the log (consensus.Store)
 //	dead.db    is the dead letters that the node keeps
+//	state/     is its replicas of keyed state (host.Host)
 //
 // After a rotation it also has the cluster's secret (rotation.Store).
 type dataDir struct {

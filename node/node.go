@@ -41,6 +41,7 @@ import (
 	"weir/consensus"
 	"weir/gossip"
 	"weir/internal/base/wait"
+	"weir/internal/keyed/host"
 	"weir/node/admin"
 	"weir/node/api"
 	"weir/node/internal/rotation"
@@ -74,6 +75,7 @@ type Node struct {
 	gossip    *gossip.Gossip
 	consensus *consensus.Consensus
 	peers     *peers.Peers
+	stores    *host.Host
 	runner    *runner.Runner
 	letters   *letters.Letters
 	shipping  *shipping
@@ -192,9 +194,10 @@ func (n *Node) wire() error {
 	}
 	n.peers = peers.New(peers.Config{Self: n.self.ID, Mux: n.mux, AddrOf: n.addrOf, State: n.consensus.State, Log: n.log})
 	n.shipping = newShipping(n)
+	n.stores = n.newStores()
 	n.runner = runner.New(n.withCommands(runner.Config{
-		Process: n.process,
-		Older:   n.runsOlder, Upgraded: n.upgraded, Expected: n.cfg.Expected,
+		Process: n.process, Stores: n.stores,
+		Older: n.runsOlder, Upgraded: n.upgraded, Expected: n.cfg.Expected,
 		Self: n.self, Owner: n.cfg.owner(n.self.ID), Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extra,
 		Links: links.New(links.Config{
 			Resting: n.rest.until,
@@ -244,6 +247,7 @@ func (n *Node) handle() {
 	answers["ship/warnings"] = n.shipping.warnings.answer(n.self.ID)
 	answers["ship/keep"] = peers.Once(n.shipping.answerKeep)
 	n.mux.Handle(mux.KindShip, func(ctx context.Context, _ mux.Peer, c net.Conn) { n.shipping.store.Handle(ctx, c) })
+	n.mux.Handle(mux.KindReplica, func(ctx context.Context, _ mux.Peer, c net.Conn) { n.stores.Serve(ctx, c) })
 	n.mux.Handle(mux.KindCall, n.peers.Handle(answers))
 	n.mux.Handle(mux.KindLink, n.runner.HandleLink)
 }
@@ -294,6 +298,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	logs, votes := errgroup.WithContext(votes)
 	first := n.consensus.State() // before anything changes it
 	logs.Go(func() error { return ended("consensus", n.consensus.Run(votes)) })
+	stopStores := n.runStores(votes)
 	work, stopWork := context.WithCancel(votes)
 	defer stopWork()
 	rooms, work := errgroup.WithContext(work)
@@ -318,7 +323,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	}
 	n.listens.Store(false) // the API removes its socket as it ends; another node may make one there
 	stopWork()
-	err = rooms.Wait()
+	err = errors.Join(rooms.Wait(), stopStores())
 	stopVotes()
 	logErr := logs.Wait()
 	if logErr == nil && carrier.Err() == nil { // the node was not killed

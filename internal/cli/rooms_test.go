@@ -26,7 +26,9 @@ gossip                           <- topology
 consensus/state                  <- topology
 consensus                        <- topology, consensus/state
 internal/base/*                  <-
-internal/step, internal/step/*   <- topology, stream, internal/step/*, internal/connector/*
+internal/keyed/*                 <- stream, stream/wire, internal/keyed/store
+internal/keyed/host              <- topology, consensus, internal/keyed/replica
+internal/step, internal/step/*   <- topology, stream, internal/step/*, internal/keyed/operator, internal/keyed/store, internal/connector/*
 node/post                        <- stream
 node/pipes                       <-
 node/worker                      <- stream, node/post, node/pipes, internal/connector/endpoint
@@ -57,7 +59,7 @@ node/peers                       <- topology, consensus, stream/mux, node/api
 node/orchestrator                <- topology, gossip, consensus, node/report
 node/names                       <- topology, consensus, node/api, node/spec
 node/links                       <- topology, stream, stream/mux, gossip, consensus
-node/runner                      <- node/internal/sick, topology, stream, stream/mux, stream/wire, consensus, node/api, node/report, node/worker, node/links, node/job, internal/connector
+node/runner                      <- node/internal/sick, topology, stream, stream/mux, stream/wire, consensus, node/api, node/report, node/worker, node/links, node/job, internal/connector, internal/keyed/host
 node/internal/batch              <-
 node/internal/proposal           <- gossip, consensus, node/api
 node/internal/rotation           <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, node/internal/proposal

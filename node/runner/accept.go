@@ -43,7 +43,7 @@ func (rn *Runner) HandleLink(ctx context.Context, p mux.Peer, c net.Conn) {
 	}
 	serving, done := context.WithCancel(ctx)
 	// The role may end and run again before the sender looks. Then the sender keeps the link, and has to find the new inlet.
-	defer context.AfterFunc(rr.ctx, done)()
+	defer context.AfterFunc(rr.linkContext(), done)()
 	var beats sync.WaitGroup
 	if whole, _ := rn.Consensus.State().Pipeline(l.Pipeline); injects(whole.Whole(), l.From) {
 		// No layout has this link, so nothing else finds out that its sender is dead.

@@ -34,6 +34,7 @@ type situation struct {
 	input stream.Input
 	claim consensus.Claim
 
+	whole   bool // The role is a whole role.
 	known   bool // The log has the claim.
 	alone   bool // The node has waited for a leader in vain, and no other node can have taken the partition.
 	stopped bool // The tap is to start no more readings.
@@ -43,7 +44,7 @@ type situation struct {
 func decide(s situation) action {
 	c, part := s.claim, s.part
 	var (
-		finished   = s.known && c.Done && s.can.Whole == nil && !part.forgotten // A whole role finds out by itself whether it has more.
+		finished   = s.known && c.Done && !s.whole && !part.forgotten // A whole role finds out by itself whether it has more.
 		mayGetMore = s.can.Rereads != nil && (!part.looked || s.input.Watched)
 		mayBeOld   = len(c.Ledger) == 0 && (part.stale == 0 || part.stale == c.Number) // This is about the claim's position.
 		ourName    = s.known && c.Holder == s.self.ID

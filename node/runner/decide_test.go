@@ -32,7 +32,7 @@ func TestDecide(t *testing.T) {
 		shared  = func(s *situation) { s.can.Shared = true }
 		once    = func(s *situation) { s.can.ReadsOnce = true }
 		rereads = func(s *situation) { s.can.Rereads = struct{ stream.RereadTap }{} }
-		whole   = func(s *situation) { s.can.Whole = struct{ stream.WholeTap }{} }
+		whole   = func(s *situation) { s.whole = true }
 		watched = func(s *situation) { s.input.Watched = true }
 		glob    = func(s *situation) { s.input.Several = true }
 

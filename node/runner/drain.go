@@ -41,11 +41,12 @@ const (
 // and serve all its roles, since these records may come back here. After that it drains the links of each finished role: the node at the
 // other end may be leaving too, and wait for that.
 //
-// A whole role with periods ends its period, and Drain waits for the result: see windows.
+// Shards move to other nodes first. A whole role with periods ends its period, and Drain waits for the result: see windows.
 //
 // If all nodes stop at the same time, there may be no leader to take the leave. Then Drain returns an error after LeaveTimeout, when the
 // nodes that send to this one have ended too.
 func (rn *Runner) Drain(ctx context.Context) error {
+	rn.moveShards(ctx)
 	if len(rn.Consensus.State().Roster) > 1 { // else nobody is left to hear of it, and a failure would end the roles that can still finish
 		rn.failLost(ctx)
 	}
@@ -216,6 +217,9 @@ func (rn *Runner) stuck(s *consensus.State, rr *roleRun) bool {
 	for i := 0; i < len(behind); i++ {
 		here := rn.get(Key{p.Name, behind[i]})
 		if here != nil && here.outlet != nil && slices.ContainsFunc(here.outlet.Stats(), cutOff) {
+			return true
+		}
+		if here != nil && here.shards != nil && here.shards.Stalled() != "" {
 			return true
 		}
 		for _, e := range whole.Graph.Out(behind[i]) {

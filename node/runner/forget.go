@@ -30,6 +30,7 @@ func (rn *Runner) forget(s *consensus.State) {
 		default: // The next role with the same tap or sink has to wait for it.
 		}
 	}
+	rn.forgetOffersLocked(s)
 	maps.DeleteFunc(rn.idle, func(key Key, _ string) bool {
 		p, _ := s.Pipeline(key.Pipeline)
 		_, has := p.Whole().Role(key.Role)

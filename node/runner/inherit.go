@@ -10,7 +10,7 @@ import (
 // node that claims one is its heir. If the old name comes back, that node takes the partition, and the heir begins one of its own.
 func (t *tapRunner) inheritLocked(p consensus.Pipeline) {
 	rr := t.rr
-	if rr.can.Shared || rr.can.ReadsOnce || rr.cfg.Sink != nil {
+	if rr.can.Shared || rr.can.ReadsOnce || rr.inlet != nil {
 		return
 	}
 	own := rr.Owner + ":"

@@ -49,7 +49,7 @@ func batchOf(p consensus.Pipeline, cfg Role) (records, bytes int) {
 	if _, results := cfg.Sink.(*job.Sink); results {
 		return consensus.NewsMax, job.WriteBytes
 	}
-	if cfg.Sink == nil && takesJobs(p) {
+	if cfg.Handler != nil && takesJobs(p) {
 		return 1, 0
 	}
 	return 0, 0

@@ -14,6 +14,7 @@ import (
 	"weir/internal/connector"
 	"weir/stream"
 	"weir/stream/wire"
+	"weir/topology"
 )
 
 const (
@@ -41,8 +42,8 @@ func (t *tapRunner) begin(ctx context.Context, run *sourceRun, work func(*source
 // read reads a partition from the newest low water on.
 func (t *tapRunner) read(run *sourceRun) error {
 	rr, c := t.rr, run.claim
-	if tap := rr.can.Whole; tap != nil {
-		if err := t.attend(run, tap); err != nil {
+	if rr.whole != nil {
+		if err := t.attend(run); err != nil {
 			return err
 		}
 	}
@@ -203,7 +204,10 @@ func (t *tapRunner) linked() bool {
 	s := t.rr.Consensus.State()
 	p, _ := s.Pipeline(t.rr.key.Pipeline)
 	return !slices.ContainsFunc(t.rr.outlet.Stats(), func(e stream.EdgeStats) bool {
-		return e.Links < min(servers(p.Whole(), e.Edge.To, s.Roster), knownLinks)
+		receivers := slices.DeleteFunc(slices.Clone(s.Roster), func(n topology.Node) bool {
+			return s.Spare(topology.Link{Pipeline: p.Name, Edge: e.Edge, From: t.rr.Self.ID, To: n.ID})
+		})
+		return e.Links < min(servers(p.Whole(), e.Edge.To, receivers), knownLinks)
 	})
 }
 

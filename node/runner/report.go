@@ -46,17 +46,7 @@ func (rr *roleRun) report() report.Role {
 		out.LacksMemory = rr.outlet.LacksMemory()
 		out.Links, out.LossyLinks = rr.Links.Troubles(rr.key.Pipeline, rr.key.Role, stats)
 	}
-	if rr.sink != nil {
-		st := rr.sink.Stats()
-		out.Records, out.Lines, out.Dups, out.Others, out.Waits = st.Records, st.Lines, st.Duplicates, st.Nondeterministic, st.Waits
-		out.Written, out.Buffered = rr.sink.BytesWritten(), rr.sink.RecordsBuffered()
-		out.NoSuccess = st.Lines == 0 && st.Duplicates == 0
-		select {
-		case <-rr.begun:
-			out.Begun = true
-		default:
-		}
-	}
+	rr.reportSinks(&out)
 	if h, ok := rr.cfg.Handler.(stream.HandlerWaiter); ok {
 		out.Waits = h.Waits()
 	}
@@ -66,10 +56,8 @@ func (rr *roleRun) report() report.Role {
 	if h, ok := rr.cfg.Handler.(stream.StderrCounter); ok {
 		out.ErrLost = h.ErrLost()
 	}
-	for _, part := range []any{rr.cfg.Handler, rr.cfg.Sink} {
-		if c, ok := part.(field.Counter); ok {
-			out.Fields = c.Missing()
-		}
+	if c, ok := rr.cfg.Handler.(field.Counter); ok {
+		out.Fields = c.Missing()
 	}
 	if rr.inlet != nil {
 		st := rr.inlet.Stats()
@@ -87,7 +75,7 @@ func (rr *roleRun) report() report.Role {
 	if rr.can.Waits != nil {
 		out.Waits = cmp.Or(out.Waits, rr.can.Waits())
 	}
-	if tap := rr.can.Whole; tap != nil {
+	if tap := rr.whole; tap != nil {
 		var fault string
 		out.Gathered, out.Gathers, fault = tap.Waits()
 		out.Waits = cmp.Or(out.Waits, fault)
@@ -96,6 +84,26 @@ func (rr *roleRun) report() report.Role {
 		rr.reportTap(&out)
 	}
 	return out
+}
+
+// reportSinks adds what the role has written to its report.
+func (rr *roleRun) reportSinks(out *report.Role) {
+	sinks, handlers := rr.sinks()
+	for i, h := range handlers {
+		st := h.Stats()
+		out.Records += st.Records
+		out.Lines += st.Lines
+		out.Dups += st.Duplicates
+		out.Others += st.Nondeterministic
+		out.Waits = cmp.Or(out.Waits, st.Waits)
+		out.Written += h.BytesWritten()
+		out.Buffered += h.RecordsBuffered()
+		out.NoSuccess = out.Lines == 0 && out.Dups == 0
+		out.Begun = isClosed(rr.begun)
+		if c, ok := sinks[i].(field.Counter); ok {
+			out.Fields = field.Sum(out.Fields, c.Missing())
+		}
+	}
 }
 
 // reportTap adds what the role has read to its report.

@@ -47,7 +47,7 @@ func (t *tapRunner) reviewLocked(s *consensus.State, p consensus.Pipeline, part 
 	if known && !c.Done && current(s, t.rr.Self) {
 		part.looked = true // the reading that is under way finds what is there
 	}
-	if part.done && (t.rr.more() || t.rr.can.Whole != nil && part.upstream != upstream(p, t.rr.key.Role) || t.rr.can.Rereads != nil && c.Gen != part.doneGen) {
+	if part.done && (t.rr.more(part.name) || t.rr.whole != nil && part.upstream != upstream(p, t.rr.key.Role) || t.rr.can.Rereads != nil && c.Gen != part.doneGen) {
 		part.done = false
 	}
 }

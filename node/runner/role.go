@@ -7,14 +7,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
-	"github.com/zeebo/xxh3"
 	"golang.org/x/sync/errgroup"
 
 	"weir/consensus"
@@ -92,7 +89,10 @@ type roleRun struct {
 	outlet *stream.Outlet      // nil: a sink
 	inlet  *stream.Inlet       // nil: a tap
 	sink   *stream.SinkHandler
-	lag    *lagMeter // nil: it has no tap that knows its lag
+	shards *host.Role // It is cfg.Tap and takes the place of sink, if the role has shards.
+	whole  wholeTap   // nil: it is no whole role
+	spool  spoolTap   // nil: it is no whole role that takes input after its end
+	lag    *lagMeter  // nil: it has no tap that knows its lag
 
 	ctx    context.Context // of the role and its links
 	cancel context.CancelCauseFunc
@@ -111,6 +111,8 @@ type roleRun struct {
 	routes  routesOf // that outlet has; likewise
 
 	mu             sync.Mutex
+	inbound        context.Context // of the links that lead here
+	endInbound     context.CancelFunc
 	partitions     []*partition // of a tap
 	listed         bool         // partitions is complete
 	paused         bool
@@ -131,16 +133,24 @@ func blockMax(h stream.Handler) int {
 
 // newRoleRun makes a role. It ends with ctx, with a failure of its pipeline, or with a version that lacks it.
 func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.Pipeline, r topology.Role, cfg Role) *roleRun {
-	can := connector.AbilitiesOf(cfg.Tap)
-	if can.ReadsOnce {
-		cfg.Patience = max(cfg.Patience, DrainLost) + cfg.Pauses
+	rr := &roleRun{common: c, key: Key{p.Name, r.Name}, cfg: cfg, created: p.Created, ended: make(chan struct{}), begun: make(chan struct{})}
+	if cfg.Shard != nil {
+		rr.useShards(p, r)
+		cfg = rr.cfg
 	}
-	rr := &roleRun{common: c, key: Key{p.Name, r.Name}, cfg: cfg, can: can, created: p.Created, ended: make(chan struct{}), begun: make(chan struct{})}
+	can := connector.AbilitiesOf(cfg.Tap)
+	rr.can = can
+	rr.whole, _ = cfg.Tap.(wholeTap)
+	rr.spool, _ = cfg.Tap.(spoolTap)
+	if can.ReadsOnce {
+		rr.cfg.Patience = max(cfg.Patience, DrainLost) + cfg.Pauses
+	}
 	if can.Lags != nil {
 		rr.lag = &lagMeter{asked: make(chan struct{}, 1)}
 	}
 	rr.ctx, rr.cancel = context.WithCancelCause(ctx)
 	rr.reading, rr.stopReading = context.WithCancel(rr.ctx)
+	rr.resetLinks()
 	if cfg.Sink == nil || cfg.Tap != nil {
 		rr.outlet = stream.NewOutlet(stream.OutletConfig{
 			Slack:    c.Slack,
@@ -149,7 +159,7 @@ func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.
 			Awaited: can.Awaited || r.Jobs != nil, Fail: rr.fail, OnHealth: c.onHealth(p.Name),
 		})
 	}
-	if cfg.Tap != nil && cfg.Sink == nil {
+	if r.Kind == topology.KindTap {
 		rr.revise(s, p, r)
 		return rr
 	}
@@ -159,11 +169,20 @@ func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.
 		Dead: rr.countFailed(c.deadOf(p)), Budget: c.Budget, RecordMax: max(cmp.Or(p.RecordMax, stream.RecordBytesMax), blockMax(cfg.Handler)),
 		Sharing: cfg.Sharing, Log: c.Log, Hooks: c.Hooks,
 	}
-	if cfg.Sink != nil {
+	if r.Kind.Ends() {
 		in.Outlet = nil
-		rr.sink = stream.NewSinkHandler(stream.SinkHandlerConfig{Sink: withLocalFlush(cfg.Sink), Log: c.Log.With("role", r.Name), Hooks: in.Hooks})
-		in.Handler, in.Serial, in.OnLowWater, in.OnFlush = rr.sink, true, rr.sink.ForgetBelow, rr.sink.OnFlush()
+		in.Serial = true
 		in.Deadline = 0 // a sink may wait for its store for ever
+	}
+	if rr.shards != nil {
+		in.Handler = rr.shards
+		in.OnLowWater = rr.shards.LowWater
+		in.OnFlush = rr.shards.OnFlush()
+	} else if cfg.Sink != nil {
+		rr.sink = stream.NewSinkHandler(stream.SinkHandlerConfig{Sink: withLocalFlush(cfg.Sink), Log: c.Log.With("role", r.Name), Hooks: in.Hooks})
+		in.Handler = rr.sink
+		in.OnLowWater = rr.sink.ForgetBelow
+		in.OnFlush = rr.sink.OnFlush()
 	}
 	in.BatchRecords, in.BatchBytes = batchOf(p, cfg)
 	rr.inlet = stream.NewInlet(in)
@@ -207,11 +226,14 @@ func (rr *roleRun) revise(s *consensus.State, p consensus.Pipeline, r topology.R
 	if rr.sink != nil {
 		rr.sink.TakeLate(p.Whole().BehindLossy(r.Name))
 	}
+	if rr.shards != nil {
+		rr.shards.TakeLate(p.Whole().BehindLossy(r.Name))
+	}
 	rr.pause(p.Pauses(r))
 	if rr.outlet == nil {
 		return true
 	}
-	if rr.can.ReadsOnce || rr.can.Whole != nil { // A restart may not bring these records back.
+	if rr.can.ReadsOnce || rr.whole != nil { // A restart may not bring these records back.
 		for _, e := range rr.outlet.Closing() {
 			if !slices.Contains(p.Leaving.Edges, e) {
 				rr.outlet.Redirect(e)
@@ -286,73 +308,13 @@ func (rr *roleRun) run() {
 	if rr.cfg.Sink != nil {
 		err = errors.Join(err, rr.cfg.Sink.Close())
 	}
+	if rr.shards != nil {
+		err = errors.Join(err, rr.shards.Close())
+	}
 	if rr.outlet != nil {
 		rr.outlet.Close()
 	}
 	rr.Log.Debug("role ended", "role", rr.key.Role, "err", err)
-}
-
-// begin opens the file of a sink, if the sink has one.
-func (rr *roleRun) begin() error {
-	s, ok := rr.cfg.Sink.(stream.FileSink)
-	if !ok {
-		return nil
-	}
-	err := rr.openFile(s)
-	if err != nil {
-		rr.failed(rr.ctx, err)
-		<-rr.ctx.Done()
-	}
-	return err
-}
-
-// openFile begins a sink, which is fresh unless the log says that this run of the pipeline has opened its file. The log learns of that
-// after the sink has begun, and before it takes a record. So a sink that is killed at any moment neither keeps the output of another
-// run nor loses any of this one.
-//
-// The log knows a file by role and path, since a node without a data dir has another name after a restart. Files with the same path on
-// two machines count as one, and the later one may not be emptied. A path with {node} in it avoids that.
-func (rr *roleRun) openFile(sink stream.FileSink) error {
-	path, err := filepath.Abs(sink.Path())
-	if err != nil {
-		return fmt.Errorf("find the file of role %s: %w", rr.key.Role, err)
-	}
-	ours := consensus.Opening{File: xxh3.HashString(rr.key.Role + " " + path), By: newGeneration()}
-	var opened bool
-	var refused error
-	decided := func(s *consensus.State) bool {
-		p, _ := s.Pipeline(rr.key.Pipeline)
-		if _, opened = p.OpenedBy(ours.File); !opened {
-			refused = p.MayOpen()
-		}
-		return opened || refused != nil
-	}
-	for { // A saved State may lack what the last start of the node has opened.
-		changed := rr.Consensus.Changed()
-		if s := rr.Consensus.State(); decided(s) || current(s, rr.Self) || s.HasLeft(rr.Self.ID, rr.Self.Boot) {
-			break
-		}
-		select {
-		case <-changed:
-		case <-rr.ctx.Done():
-			return context.Cause(rr.ctx)
-		}
-	}
-	if refused != nil {
-		return refused
-	}
-	err = rr.sink.Insist(rr.ctx, func() error {
-		err := sink.Begin(rr.ctx, !opened)
-		if _, ofMachine := errors.AsType[syscall.Errno](err); ofMachine { // Damaged output must still stop the run.
-			rr.withdraw(err)
-		}
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	err = rr.Consensus.ProposeUntil(rr.ctx, consensus.Open(rr.key.Pipeline, ours), decided)
-	return errors.Join(err, refused)
 }
 
 // serve handles records until the role's context ends.
@@ -368,6 +330,9 @@ func (rr *roleRun) serve() error {
 			rr.withdraw(err)
 			rr.failed(rr.ctx, err)
 		})
+	}
+	if rr.shards != nil {
+		g.Go(func() { rr.failed(rr.ctx, rr.shards.Run(rr.ctx)) }) // ended by rr.ctx
 	}
 	return rr.inlet.Run(rr.ctx)
 }

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/base/wait"
+	"weir/internal/keyed/host"
 	"weir/node/job"
 	"weir/node/links"
 	"weir/stream"
@@ -28,6 +30,7 @@ type Config struct {
 	Roles     []Role
 	Consensus *consensus.Consensus
 	Links     *links.Opener
+	Stores    *host.Host // nil: no role has a Shard
 	Budget    *stream.Budget
 	Slack     func() time.Duration
 	Dead      func(context.Context, stream.Letter) error // stores a dead letter; nil: the pipeline fails instead
@@ -79,13 +82,15 @@ type Runner struct {
 	leaving atomic.Bool
 	retire  chan Key // tells Run to drain the links that start at the role
 
-	proposing atomic.Bool // the commands of a review are on their way
+	proposing atomic.Bool   // the commands of a review are on their way
+	offerDue  chan struct{} // a flag: offers or leaving has changed
 
 	mu      sync.Mutex
 	roles   map[Key]*roleRun // ended ones too, for their counts, until their pipeline is removed
 	changed chan struct{}    // closed and replaced when roles changes
 	idle    map[Key]string   // why a role that this node serves does not run here
 	adopted map[Key]adoption // of the roles with Adopt
+	offers  map[Key]uint64   // the roles that it can run over shards, with the version of the pipeline that showed it
 
 	// only Run uses these
 	began      uint64 // of the last State
@@ -114,6 +119,7 @@ func New(cfg Config) *Runner {
 		common: c, injections: newInjections(c), links: cfg.Links.NewSet(),
 		retire: make(chan Key), roles: make(map[Key]*roleRun), changed: make(chan struct{}), idle: make(map[Key]string),
 		adopted: make(map[Key]adoption), parcels: make(map[Key]*parcel), unable: make(map[Key]bool), probations: make(map[Key]probation),
+		offers: make(map[Key]uint64), offerDue: make(chan struct{}, 1),
 	}
 }
 
@@ -124,6 +130,9 @@ func (rn *Runner) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	rn.group.Go(func() { rn.checkpoints.run(ctx) }) // ended by cancel
+	if rn.Stores != nil {
+		rn.group.Go(func() { rn.offer(ctx) }) // ended by cancel
+	}
 	for {
 		changed := rn.Consensus.Changed()
 		s := rn.Consensus.State()
@@ -225,6 +234,9 @@ func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pip
 	key := Key{p.Name, r.Name}
 	before, pc := rn.get(key), rn.order(ctx, p, r)
 	refused := p.MayServe(r, rn.Self.ID)
+	if before != nil && before.moved(p) {
+		before.cancel(host.ErrMoved)
+	}
 	if before != nil && before.ctx.Err() == nil {
 		if refused != nil { // other nodes claimed it first
 			before.cancel(refused)
@@ -249,15 +261,21 @@ func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pip
 		return
 	}
 	var cfg Role
-	err := cmp.Or(rn.resting(before), refused)
+	err := rn.resting(before)
+	if err == nil && !rn.owesOffer(p, r.Name) {
+		err = refused
+	}
 	if err == nil {
 		cfg, err = maker(p.Whole(), r)
 	}
 	if err == nil {
 		err = cmp.Or(rn.fits(key, r, cfg), cfg.cutAs(r))
 	}
+	if err == nil {
+		err = cmp.Or(rn.chooseStorage(s, p, r, &cfg), refused)
+	}
 	if err != nil {
-		harmless := errors.Is(err, refused) || errors.Is(err, errArriving)
+		harmless := errors.Is(err, refused) || errors.Is(err, errArriving) || errors.Is(err, errUnplaced)
 		rn.unable[key] = !harmless && pc == nil // A parcel tells the log itself.
 		rn.noteIdle(ctx, key, err, harmless)
 		return
@@ -278,7 +296,7 @@ func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pip
 	close(rn.changed)
 	rn.changed = make(chan struct{})
 	rn.mu.Unlock()
-	if rn.leaving.Load() { // StopReading did not see this role
+	if rn.leaving.Load() && rr.shards == nil { // StopReading did not see this role. Drain stops one with shards.
 		rr.stopReading()
 	}
 	rn.group.Go(func() { // ended by ctx, a failure of the pipeline, or a version without the role
@@ -346,7 +364,7 @@ func (rn *Runner) configured(p consensus.Pipeline, r topology.Role) int {
 // fits returns an error if this node cannot run a role. It has another kind of role of that name, lacks a tag, or uses the same tap or
 // sink for another pipeline.
 func (rn *Runner) fits(key Key, r topology.Role, cfg Role) error {
-	if r.Kind.Reads() != (cfg.Tap != nil) || r.Kind.Ends() != (cfg.Sink != nil) {
+	if r.Kind.Reads() != (cfg.Tap != nil || cfg.Shard != nil) || r.Kind.Ends() != (cfg.Sink != nil || cfg.Shard != nil) {
 		return fmt.Errorf("this node has another kind of role than the cluster's %s", r.Kind)
 	}
 	if (r.Gather != "") != (cfg.Gather != nil) {
@@ -436,6 +454,7 @@ func (rn *Runner) StopReading() bool {
 		}
 	}
 	rn.injections.stop()
+	wait.Raise(rn.offerDue)
 	return first
 }
 

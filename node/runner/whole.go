@@ -22,8 +22,30 @@ const (
 	upstreamWaitPerRole = 5 * time.Millisecond
 )
 
+// wholeTap and spoolTap have the methods of stream.WholeTap and stream.SpoolTap that apply to all partitions of a role.
+type wholeTap interface {
+	Kept() bool
+	Waits() (bytes int64, when, fault string)
+}
+
+type spoolTap interface {
+	wholeTap
+	Late() <-chan struct{}
+	Holds() (open, cut bool)
+	Periodic() bool
+	Cut()
+}
+
+// spoolOf returns the tap of a partition. It is nil if that is no SpoolTap, or a shard that has not begun.
+func (rr *roleRun) spoolOf(partition string) stream.SpoolTap {
+	if rr.shards != nil {
+		return rr.shards.Tap(partition)
+	}
+	return rr.can.Spool
+}
+
 // attend waits until the sink of a whole role has begun. From then on it tells the tap how far the log is, and when the input has ended.
-func (t *tapRunner) attend(run *sourceRun, tap stream.WholeTap) error {
+func (t *tapRunner) attend(run *sourceRun) error {
 	select {
 	case <-t.rr.begun:
 	case <-t.rr.reading.Done():
@@ -35,6 +57,10 @@ func (t *tapRunner) attend(run *sourceRun, tap stream.WholeTap) error {
 	if err != nil {
 		return err
 	}
+	tap, spool := t.rr.can.Whole, t.rr.spoolOf(run.part.name)
+	if spool != nil {
+		tap = spool
+	}
 	kept := run.part.lowWater.Next
 	t.group.Go(func() { // ended by run.ctx
 		for began, ended := time.Now(), false; ; {
@@ -42,7 +68,7 @@ func (t *tapRunner) attend(run *sourceRun, tap stream.WholeTap) error {
 				t.undo(run)
 			}
 			end := tap.End
-			if spool := t.rr.can.Spool; spool != nil {
+			if spool != nil {
 				end = spool.Ending()
 			}
 			if ended = t.inputEnded(run); ended {
@@ -54,7 +80,7 @@ func (t *tapRunner) attend(run *sourceRun, tap stream.WholeTap) error {
 				return
 			}
 			x := t.rr.checkpoints.logged(t.rr.key, run.claim)
-			if x.Next > kept && t.note(wire.LowWater{Gen: x.Gen, Next: x.Next, Position: x.Position}) == nil {
+			if x.Next > kept && t.note(run, wire.LowWater{Gen: x.Gen, Next: x.Next, Position: x.Position}) == nil {
 				kept = x.Next
 				tap.Forget(x.Position)
 			}
@@ -120,8 +146,8 @@ func (t *tapRunner) pause(ctx context.Context, d time.Duration) error {
 const noteFixed = 3 * 8
 
 // note keeps a low water beside the files of a whole role.
-func (t *tapRunner) note(m wire.LowWater) error {
-	tap := t.rr.can.Spool
+func (t *tapRunner) note(run *sourceRun, m wire.LowWater) error {
+	tap := t.rr.spoolOf(run.part.name)
 	if tap == nil {
 		return nil
 	}
@@ -130,8 +156,8 @@ func (t *tapRunner) note(m wire.LowWater) error {
 }
 
 // noted returns the low water that note has kept, and State.Began of that time; zero: there is none.
-func (t *tapRunner) noted() (m wire.LowWater, began uint64) {
-	tap := t.rr.can.Spool
+func (t *tapRunner) noted(run *sourceRun) (m wire.LowWater, began uint64) {
+	tap := t.rr.spoolOf(run.part.name)
 	if tap == nil {
 		return m, 0
 	}
@@ -145,19 +171,19 @@ func (t *tapRunner) noted() (m wire.LowWater, began uint64) {
 
 // resume has a whole role go on from its note, where that is ahead of the log. It reports whether the files have the newest low water.
 func (t *tapRunner) resume(run *sourceRun) (noted bool, err error) {
-	m, began := t.noted()
+	m, began := t.noted(run)
 	if m.Next > 0 && m.Gen != run.claim.Gen && began < t.rr.Consensus.State().Began {
 		return false, t.restore(run, consensus.Claim{Gen: m.Gen})
 	}
 	run.part.lowWater = newest(run.claim, run.part.lowWater, m)
-	return !run.alone && t.note(run.part.lowWater) == nil, nil
+	return !run.alone && t.note(run, run.part.lowWater) == nil, nil
 }
 
 // undo takes back in the log that a whole role is done, if it has got more. That empties the claim, so the files must have its position.
 func (t *tapRunner) undo(run *sourceRun) {
 	rr := t.rr
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
-	if c, _ := p.Claim(run.claim.Role, run.claim.Partition); c.Done && rr.more() {
+	if c, _ := p.Claim(run.claim.Role, run.claim.Partition); c.Done && rr.more(run.part.name) {
 		_ = rr.Consensus.Propose(run.ctx, consensus.Reset(p.Name, run.claim, run.claim.Gen)) // the caller tries again
 	}
 }

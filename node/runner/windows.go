@@ -13,8 +13,8 @@ import (
 // A node that leaves emits the open window of each whole role with periods. Such a role reads on when the other taps have stopped.
 
 // windowed returns the tap of a whole role with periods that still reads; nil: the role is none.
-func (rr *roleRun) windowed() stream.SpoolTap {
-	if tap := rr.can.Spool; tap != nil && tap.Periodic() && rr.reading.Err() == nil {
+func (rr *roleRun) windowed() spoolTap {
+	if tap := rr.spool; tap != nil && tap.Periodic() && rr.reading.Err() == nil {
 		return tap
 	}
 	return nil
@@ -31,7 +31,7 @@ func (rr *roleRun) computes() bool {
 }
 
 // holds reports whether a whole role has lines in its open input, and whether it has others whose results are not acked.
-func (rr *roleRun) holds(tap stream.SpoolTap) (open, cut bool) {
+func (rr *roleRun) holds(tap spoolTap) (open, cut bool) {
 	open, cut = tap.Holds() // first: a record is counted before the reader goes on
 	rr.mu.Lock()
 	defer rr.mu.Unlock()
@@ -48,10 +48,10 @@ func (rr *roleRun) holds(tap stream.SpoolTap) (open, cut bool) {
 func (rn *Runner) windows(s *consensus.State, roles map[*roleRun]*progress, reads, fed []*roleRun, putting, stays bool) (first, last []*roleRun) {
 	for _, rr := range rn.all() {
 		tap, at := rr.windowed(), roles[rr]
-		if tap == nil || at == nil {
+		if at == nil {
 			continue
 		}
-		if at.givenUp {
+		if tap == nil || at.givenUp { // A role with shards learns only when it has begun that it has no periods.
 			rr.stopReading()
 			continue
 		}
@@ -108,7 +108,7 @@ func (rn *Runner) failLost(ctx context.Context) {
 // its pipeline also fails if a tap before it is still there after LeaveTimeout.
 func (rn *Runner) failEmptied(ctx context.Context) {
 	for _, rr := range rn.all() {
-		tap := rr.can.Spool
+		tap := rr.spool
 		if tap == nil || !tap.Periodic() || !rr.unkept() {
 			continue
 		}
@@ -137,17 +137,17 @@ func (rr *roleRun) tapped() bool {
 
 // unkept reports whether this is a whole role that is at work, and whose files end with the node.
 func (rr *roleRun) unkept() bool {
-	tap := rr.can.Whole
+	tap := rr.whole
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
 	claimed := slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool {
-		return c.Role == rr.key.Role && c.Holder == rr.Self.ID && (!c.Done || rr.more())
+		return c.Role == rr.key.Role && c.Holder == rr.Self.ID && (!c.Done || rr.more(c.Partition))
 	})
 	return tap != nil && !tap.Kept() && claimed && !rr.done() && rr.ctx.Err() == nil
 }
 
-// more reports whether a whole role has lines that it has not passed on.
-func (rr *roleRun) more() bool {
-	tap := rr.can.Spool
+// more reports whether a partition of a whole role has lines that it has not passed on.
+func (rr *roleRun) more(partition string) bool {
+	tap := rr.spoolOf(partition)
 	if tap == nil {
 		return false
 	}

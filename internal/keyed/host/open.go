@@ -15,7 +15,7 @@ import (
 //	LowWater(wire.LowWater)    // It gets each new mark, and must not block.
 //	Run(context.Context) error // It runs beside the sink, and its error fails the pipeline.
 //
-// Only the sink of an ordered role on a node without a data directory may be a [stream.BufferedSink].
+// Only the sink of an ordered role may be a [stream.BufferedSink], and only without a data directory or in the run of a command.
 type Open func(store.Store, Shard) (stream.SpoolTap, stream.Sink, error)
 
 // Shard tells an Open where it runs. Any goroutine may call its functions.

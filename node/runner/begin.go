@@ -1,0 +1,77 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"syscall"
+
+	"github.com/zeebo/xxh3"
+
+	"weir/consensus"
+	"weir/stream"
+)
+
+// begin opens the shards of a role, or the file of its sink, if it has any.
+func (rr *roleRun) begin() (err error) {
+	if rr.shards != nil {
+		err = rr.shards.Begin(rr.ctx)
+	} else if s, ok := rr.cfg.Sink.(stream.FileSink); ok {
+		err = rr.openFile(s)
+	}
+	if err != nil {
+		rr.failed(rr.ctx, err)
+		<-rr.ctx.Done()
+	}
+	return err
+}
+
+// openFile begins a sink, which is fresh unless the log says that this run of the pipeline has opened its file. The log learns of that
+// after the sink has begun, and before it takes a record. So a sink that is killed at any moment neither keeps the output of another
+// run nor loses any of this one.
+//
+// The log knows a file by role and path, since a node without a data dir has another name after a restart. Files with the same path on
+// two machines count as one, and the later one may not be emptied. A path with {node} in it avoids that.
+func (rr *roleRun) openFile(sink stream.FileSink) error {
+	path, err := filepath.Abs(sink.Path())
+	if err != nil {
+		return fmt.Errorf("find the file of role %s: %w", rr.key.Role, err)
+	}
+	ours := consensus.Opening{File: xxh3.HashString(rr.key.Role + " " + path), By: newGeneration()}
+	var opened bool
+	var refused error
+	decided := func(s *consensus.State) bool {
+		p, _ := s.Pipeline(rr.key.Pipeline)
+		if _, opened = p.OpenedBy(ours.File); !opened {
+			refused = p.MayOpen()
+		}
+		return opened || refused != nil
+	}
+	for { // A saved State may lack what the last start of the node has opened.
+		changed := rr.Consensus.Changed()
+		if s := rr.Consensus.State(); decided(s) || current(s, rr.Self) || s.HasLeft(rr.Self.ID, rr.Self.Boot) {
+			break
+		}
+		select {
+		case <-changed:
+		case <-rr.ctx.Done():
+			return context.Cause(rr.ctx)
+		}
+	}
+	if refused != nil {
+		return refused
+	}
+	err = rr.sink.Insist(rr.ctx, func() error {
+		err := sink.Begin(rr.ctx, !opened)
+		if _, ofMachine := errors.AsType[syscall.Errno](err); ofMachine { // Damaged output must still stop the run.
+			rr.withdraw(err)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	err = rr.Consensus.ProposeUntil(rr.ctx, consensus.Open(rr.key.Pipeline, ours), decided)
+	return errors.Join(err, refused)
+}

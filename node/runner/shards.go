@@ -1,0 +1,202 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"weir/consensus"
+	"weir/internal/base/wait"
+	"weir/internal/keyed/host"
+	"weir/stream"
+	"weir/topology"
+)
+
+// A node offers itself for each role that it can run over a store (Role.Shard). It runs the role only while the log makes it the owner
+// of shards, and starts it again whenever these change. Senders then redeliver what was not acked, as after a death.
+
+const (
+	// offerRetryMin and offerRetryMax are the pauses between two tries of an offer. It may wait for gossip, which changes no State.
+	offerRetryMin = 20 * time.Millisecond
+	offerRetryMax = 500 * time.Millisecond
+	// moveWait is how long a node that leaves waits for the leader to begin the next step of moving its shards.
+	moveWait = 2 * LeaveTimeout
+)
+
+// Why a role with shards does not run.
+var (
+	errUnplaced = errors.New("it waits for the leader to place its state")
+	errOlder    = errors.New("it keeps state, which needs all nodes to run release 0.4.0 or later: upgrade the others")
+	errStorage  = errors.New("it has begun with another kind of state: start this node with the earlier file, or start over with weir remove")
+)
+
+// chooseStorage decides whether a role that this node has made runs over shards. If not, it clears cfg.Shard. It returns why the role
+// cannot run now.
+func (rn *Runner) chooseStorage(s *consensus.State, p consensus.Pipeline, r topology.Role, cfg *Role) error {
+	sharded := len(p.ShardsOf(r.Name)) > 0
+	if cfg.Shard == nil && !sharded {
+		return nil
+	}
+	older := !sharded && (rn.Upgraded == nil || !rn.Upgraded(s, true))
+	switch spooled := p.Spooled(r.Name); {
+	case cfg.Shard == nil, spooled && cfg.Tap == nil:
+		return errStorage
+	case spooled, older && cfg.Tap != nil:
+		cfg.Shard = nil
+		return nil
+	}
+	rn.mu.Lock()
+	rn.offers[Key{p.Name, r.Name}] = p.Version
+	rn.mu.Unlock()
+	wait.Raise(rn.offerDue)
+	switch {
+	case older:
+		return errOlder
+	case !sharded:
+		return errUnplaced
+	}
+	return nil
+}
+
+// owesOffer reports whether this node has yet to find out if it can run a role with shards, in this version of its pipeline.
+func (rn *Runner) owesOffer(p consensus.Pipeline, role string) bool {
+	rn.mu.Lock()
+	defer rn.mu.Unlock()
+	return len(p.ShardsOf(role)) > 0 && rn.offers[Key{p.Name, role}] != p.Version
+}
+
+// offer keeps the log's offers of this node up to date, until ctx is done.
+func (rn *Runner) offer(ctx context.Context) {
+	for pause := (wait.Backoff{Min: offerRetryMin, Max: offerRetryMax}); ctx.Err() == nil; {
+		changed, broken := rn.Consensus.Changed(), rn.Stores.Changed()
+		s := rn.Consensus.State()
+		due := rn.offersDue(s)
+		if len(due) == 0 {
+			pause.Reset()
+			select {
+			case <-changed:
+			case <-broken:
+			case <-rn.offerDue:
+			case <-ctx.Done():
+			}
+			continue
+		}
+		for _, cmd := range due {
+			if !rn.upgraded(s) || rn.Consensus.Propose(ctx, cmd) != nil {
+				break
+			}
+		}
+		_ = wait.Sleep(ctx, pause.Next()) // The loop looks at ctx.
+	}
+}
+
+// offersDue returns the offers that s lacks.
+func (rn *Runner) offersDue(s *consensus.State) (due []consensus.Command) {
+	if !current(s, rn.Self) {
+		return nil
+	}
+	broken := rn.Stores.Broken() != nil
+	rn.mu.Lock()
+	defer rn.mu.Unlock()
+	for _, key := range slices.SortedFunc(maps.Keys(rn.offers), Key.Compare) {
+		p, _ := s.Pipeline(key.Pipeline)
+		// A broken node that is the only one takes the role, so that the run fails with the disk's error.
+		relieved := slices.ContainsFunc(p.Takers(key.Role), func(id topology.NodeID) bool { return id != rn.Self.ID })
+		leaving := rn.leaving.Load() || broken && relieved
+		if h, offered := p.Host(key.Role, rn.Self.ID); p.Failed == nil && (!offered || h.Leaving != leaving) {
+			due = append(due, consensus.Offer(key.Pipeline, key.Role, rn.Self, leaving))
+		}
+	}
+	return due
+}
+
+// forgetOffersLocked drops the offers for roles that can have no shards on this node.
+func (rn *Runner) forgetOffersLocked(s *consensus.State) {
+	maps.DeleteFunc(rn.offers, func(key Key, _ uint64) bool {
+		p, _ := s.Pipeline(key.Pipeline)
+		r, _ := p.Whole().Role(key.Role)
+		return r.Kind != topology.KindWhole || p.Spooled(key.Role) || !p.Whole().ServedBy(rn.Self, key.Role)
+	})
+}
+
+// moveShards waits until other nodes have taken the replicas of this one, as far as any can. The node is leaving.
+func (rn *Runner) moveShards(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, DrainLost)
+	defer cancel()
+	for moved := time.Now(); ; {
+		s := rn.Consensus.State()
+		if !current(s, rn.Self) || !s.HandsOver(rn.Self.ID) {
+			return
+		}
+		if copying(s, rn.Self.ID) && rn.Consensus.Quorum() {
+			moved = time.Now()
+		}
+		if time.Since(moved) > moveWait+rn.Slack() || wait.Sleep(ctx, drainEvery) != nil {
+			rn.Log.Warn("leave before other nodes have taken all state")
+			return
+		}
+	}
+}
+
+// copying reports whether a shard of which a node has a replica is being copied.
+func copying(s *consensus.State, id topology.NodeID) bool {
+	return slices.ContainsFunc(s.Pipelines, func(p consensus.Pipeline) bool {
+		return slices.ContainsFunc(p.Shards, func(sh consensus.Shard) bool {
+			return sh.Candidate != "" && (sh.Owner.Node == id || sh.Backup.Node == id)
+		})
+	})
+}
+
+// useShards makes the shards that this node owns in p the tap and the sink of the role.
+func (rr *roleRun) useShards(p consensus.Pipeline, r topology.Role) {
+	rr.shards = rr.Stores.Role(host.RoleConfig{
+		Pipeline: p, Role: r, Open: rr.cfg.Shard, Stray: rr.resetLinks,
+		Moved: func() {
+			rr.cancel(host.ErrMoved)
+			wait.Raise(rr.again)
+		},
+	})
+	rr.cfg.Tap = rr.shards
+	rr.cfg.Sink = nil
+}
+
+// moved reports whether the role runs with other shards than p gives this node.
+func (rr *roleRun) moved(p consensus.Pipeline) bool {
+	if rr.shards == nil {
+		return len(p.ShardsOf(rr.key.Role)) > 0
+	}
+	return !rr.shards.Current(p)
+}
+
+// resetLinks ends the links that lead to the role. Their senders open new ones.
+func (rr *roleRun) resetLinks() {
+	rr.mu.Lock()
+	defer rr.mu.Unlock()
+	if rr.endInbound != nil {
+		rr.endInbound()
+	}
+	rr.inbound, rr.endInbound = context.WithCancel(rr.ctx)
+}
+
+// linkContext returns the context of a new link to the role.
+func (rr *roleRun) linkContext() context.Context {
+	rr.mu.Lock()
+	defer rr.mu.Unlock()
+	return rr.inbound
+}
+
+// sinks returns the sinks of the role with their handlers: one for each shard that has begun, its only one, or none.
+func (rr *roleRun) sinks() (sinks []stream.Sink, handlers []*stream.SinkHandler) {
+	if rr.sink != nil {
+		return []stream.Sink{rr.cfg.Sink}, []*stream.SinkHandler{rr.sink}
+	}
+	if rr.shards != nil {
+		for _, in := range rr.shards.Instances() {
+			sinks = append(sinks, in.Sink)
+			handlers = append(handlers, in.Handler)
+		}
+	}
+	return sinks, handlers
+}
