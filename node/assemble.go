@@ -94,6 +94,8 @@ func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 			Object: r.Merge.As == "object", Array: r.Merge.As == "array", Tombstones: passesTombstones(f, name),
 			Conflict: r.Merge.Conflict, Sep: r.Merge.Sep, Lines: f.MergesLines(name), RecordMax: f.Pipeline.RecordMax,
 		})
+	case r.Stateful():
+		made.Shard = assembleStateful(f, name, opt)
 	case r.Mode == topology.KindWhole:
 		made.Tap, made.Sink, err = assembleWhole(f, name, r, opt)
 	case r.Step != nil:

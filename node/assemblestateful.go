@@ -1,0 +1,39 @@
+package node
+
+import (
+	"encoding/json"
+	"slices"
+
+	"weir/internal/keyed/host"
+	"weir/internal/keyed/operator"
+	"weir/internal/keyed/store"
+	"weir/internal/step"
+	"weir/node/spec"
+	"weir/stream"
+	"weir/topology"
+)
+
+// assembleStateful returns what runs a step with state over the store of its shard.
+func assembleStateful(f *spec.File, name string, opt AssembleOptions) host.Open {
+	r := f.Roles[name]
+	format, _ := json.Marshal(r.Step) // Settings can be encoded.
+	return func(st store.Store, shard host.Shard) (stream.SpoolTap, stream.Sink, error) {
+		op, err := step.NewOperator(step.Config{
+			Role: name, Settings: *r.Step, Log: opt.Log,
+			Deadline: r.Deadline, RecordMax: f.Pipeline.RecordMax,
+			OneToOne: shard.Records == "line", Unnumbered: !f.Numbers(name), Tombstones: tombstonePorts(f, name),
+			Endless: r.Expires,
+		})
+		if err != nil {
+			return nil, nil, &stream.ConfigError{Err: err}
+		}
+		return operator.New(st, op, operator.Config{
+			Role: name, Format: string(format), Kept: shard.Kept,
+			HoldAcks: r.Dedupes() && opt.DataDir == "",
+			HasEdge: func(port string) bool {
+				p, known := shard.State().Pipeline(shard.Pipeline)
+				return known && slices.ContainsFunc(p.Graph.Edges, func(e topology.Edge) bool { return e.From == name && e.Port == port })
+			},
+		})
+	}
+}
