@@ -14,6 +14,8 @@ import (
 
 	"weir/internal/base/platform"
 	"weir/internal/connector/kinds"
+	"weir/internal/keyed/host"
+	"weir/internal/keyed/store"
 	"weir/internal/run/again"
 	"weir/node/job"
 	"weir/node/spec"
@@ -98,6 +100,9 @@ func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 		made.Shard = assembleStateful(f, name, opt)
 	case r.Mode == topology.KindWhole:
 		made.Tap, made.Sink, err = assembleWhole(f, name, r, opt)
+		if r.Sharded() {
+			made.Shard = assembleWholeShard(f, name, opt)
+		}
 	case r.Step != nil:
 		err = assembleStep(f, name, &made, opt)
 	default:
@@ -193,9 +198,31 @@ func (n *Node) process(p topology.Pipeline, r topology.Role) (Role, error) {
 }
 
 func assembleWhole(f *spec.File, name string, r spec.Role, opt AssembleOptions) (stream.Tap, stream.Sink, error) {
+	cfg, err := wholeConfig(f, name, name, r, opt)
+	if err != nil {
+		return nil, nil, err
+	}
+	return whole.New(cfg)
+}
+
+// assembleWholeShard returns what runs a whole role over the store of one of its shards.
+func assembleWholeShard(f *spec.File, name string, opt AssembleOptions) host.Open {
+	return func(st store.Store, shard host.Shard) (stream.SpoolTap, stream.Sink, error) {
+		r := f.Roles[name]
+		r.Records = cmp.Or(shard.Records, r.Records)
+		cfg, err := wholeConfig(f, name, fmt.Sprint(name, "@", shard.Index), r, opt)
+		if err != nil {
+			return nil, nil, err
+		}
+		return whole.Over(cfg, st, shard.Kept)
+	}
+}
+
+// wholeConfig describes a whole role. Its files are in dir, below the pipeline's part of the data directory.
+func wholeConfig(f *spec.File, name, dir string, r spec.Role, opt AssembleOptions) (whole.Config, error) {
 	zone, err := time.LoadLocation(r.Zone)
 	if err != nil {
-		return nil, nil, &stream.ConfigError{Err: err}
+		return whole.Config{}, &stream.ConfigError{Err: err}
 	}
 	cfg := whole.Config{
 		Node: string(opt.Node), Every: r.Every, Zone: zone, Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff).OrDefault(), Log: opt.Log,
@@ -206,7 +233,7 @@ func assembleWhole(f *spec.File, name string, r spec.Role, opt AssembleOptions) 
 	cfg.Accumulates = late == again.Added
 	cfg.Exact, cfg.Beside = toBytes(f, name, opt.Together)
 	if opt.DataDir != "" {
-		cfg.Dir = filepath.Join(opt.DataDir, "whole", f.Pipeline.Name, name)
+		cfg.Dir = filepath.Join(opt.DataDir, "whole", f.Pipeline.Name, dir)
 	}
 	switch {
 	case r.IsTotal():
@@ -217,12 +244,12 @@ func assembleWhole(f *spec.File, name string, r spec.Role, opt AssembleOptions) 
 		cfg.Run, err = wholeRun(f, name, opt)
 	}
 	if err != nil {
-		return nil, nil, err
+		return whole.Config{}, err
 	}
 	if opt.Whole != nil {
 		opt.Whole.Adapt(&cfg)
 	}
-	return whole.New(cfg)
+	return cfg, nil
 }
 
 // wholeRun returns what runs the program of a whole role once.
