@@ -16,20 +16,21 @@ import (
 // assembleStateful returns what runs a step with state over the store of its shard.
 func assembleStateful(f *spec.File, name string, opt AssembleOptions) host.Open {
 	r := f.Roles[name]
-	format, _ := json.Marshal(r.Step) // Settings can be encoded.
+	format, _ := json.Marshal(stateFormat(*r.Step)) // Settings can be encoded.
 	return func(st store.Store, shard host.Shard) (stream.SpoolTap, stream.Sink, error) {
+		inputs := newWindowInputs(f, shard, opt)
 		op, err := step.NewOperator(step.Config{
 			Role: name, Settings: *r.Step, Log: opt.Log,
 			Deadline: r.Deadline, RecordMax: f.Pipeline.RecordMax,
 			OneToOne: shard.Records == "line", Unnumbered: !f.Numbers(name), Tombstones: tombstonePorts(f, name),
-			Endless: r.Expires,
+			Endless: r.Expires, Inputs: inputs.get, DeadRow: deadRow(shard), Hooks: shard.Hooks,
 		})
 		if err != nil {
 			return nil, nil, &stream.ConfigError{Err: err}
 		}
 		return operator.New(st, op, operator.Config{
 			Role: name, Format: string(format), Kept: shard.Kept,
-			HoldAcks: r.Dedupes() && opt.DataDir == "",
+			HoldAcks: r.Dedupes() && (opt.DataDir == "" || inputs.needsAcks()),
 			HasEdge: func(port string) bool {
 				p, known := shard.State().Pipeline(shard.Pipeline)
 				return known && slices.ContainsFunc(p.Graph.Edges, func(e topology.Edge) bool { return e.From == name && e.Port == port })

@@ -59,7 +59,7 @@ node/peers                       <- topology, consensus, stream/mux, node/api
 node/orchestrator                <- topology, gossip, consensus, node/report
 node/names                       <- topology, consensus, node/api, node/spec
 node/links                       <- topology, stream, stream/mux, gossip, consensus
-node/runner                      <- node/internal/sick, topology, stream, stream/mux, stream/wire, consensus, node/api, node/report, node/worker, node/links, node/job, internal/connector, internal/keyed/host
+node/runner                      <- node/internal/sick, topology, stream, stream/mux, stream/wire, consensus, node/api, node/report, node/worker, node/links, node/job, internal/connector, internal/keyed/host, internal/keyed/operator, internal/step/window
 node/internal/batch              <-
 node/internal/proposal           <- gossip, consensus, node/api
 node/internal/rotation           <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, node/internal/proposal

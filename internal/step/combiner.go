@@ -20,6 +20,7 @@ var aggregateKind = Kind{
 	ReadsJSON: true,
 	Refuses:   []Refusal{{[]string{"order"}, "the result of an aggregate does not depend on the order of its lines"}},
 	isSet:     func(s *Settings) bool { return s.Aggregate != nil },
+	operate: newWindower,
 	compile: func(cfg *Config) (func() taker, error) {
 		a, err := aggregate.Compile(*cfg.Aggregate)
 		if err != nil {
@@ -32,7 +33,9 @@ var aggregateKind = Kind{
 }
 
 // windowPorts are the ports of an aggregate with a window. In an input that ends, no line is late.
-var windowPorts = []string{"late"}
+var windowPorts = []string{portLate}
+
+const portLate = "late"
 
 // window returns the window of an aggregate, or nil.
 func (s *Settings) window() *aggregate.Window {

@@ -138,9 +138,13 @@ func (d *deduper) Apply(ctx context.Context, tx *operator.Tx, rs []stream.Record
 	}
 	s := d.sorter.taker.(*sorter)
 	s.duplicates = tx.HasEdge(portDuplicate)
+	var to destination = toTx{tx}
+	if inputs := d.sorter.cfg.Inputs; inputs != nil && inputs().FeedsWindow {
+		to = &toWindow{toTx{tx}, rs, make(map[string]string)}
+	}
 	return crew{d.sorter}.each(ctx, len(rs), func(w *worker, i int) error {
 		s.lines = d.readings[i].lines
-		return w.apply(ctx, toTx{tx}, rs, i)
+		return w.apply(ctx, to, rs, i)
 	})
 }
 

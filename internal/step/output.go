@@ -155,9 +155,11 @@ func (w *worker) headerOf(numbers []uint64) map[string]string {
 }
 
 // hasRoom reports whether the record could have so many headers more, of this size together.
-func (w *worker) hasRoom(headers, size int) bool {
-	for name, value := range w.record.Header {
+func (w *worker) hasRoom(headers, size int) bool { return hasRoom(w.record.Header, headers, size) }
+
+func hasRoom(header map[string]string, headers, size int) bool {
+	for name, value := range header {
 		size += len(name) + len(value)
 	}
-	return len(w.record.Header)+headers <= headersMax && size <= headerBytesMax
+	return len(header)+headers <= headersMax && size <= headerBytesMax
 }

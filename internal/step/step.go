@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"weir/internal/base/field"
+	"weir/internal/step/window"
 	"weir/stream"
 )
 
@@ -56,6 +57,11 @@ type Config struct {
 	Tombstones []string
 	// Endless says that a tap upstream never ends.
 	Endless bool
+
+	// These are for steps with state.
+	Inputs  func() *window.Inputs                                  // The result says what leads to the role. A dedupe can do without.
+	DeadRow func(ctx context.Context, row []byte, why error) error // stores a dead letter; nil: there is no place for it
+	Hooks   *stream.Hooks
 
 	kind   Kind
 	fields field.Counter        // set by a kind that looks for fields, when it is compiled

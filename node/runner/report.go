@@ -100,6 +100,7 @@ func (rr *roleRun) reportSinks(out *report.Role) {
 		out.Buffered += h.RecordsBuffered()
 		out.NoSuccess = out.Lines == 0 && out.Dups == 0
 		out.Begun = isClosed(rr.begun)
+		out.Watermark = watermarkOf(sinks[i])
 		if c, ok := sinks[i].(field.Counter); ok {
 			out.Fields = field.Sum(out.Fields, c.Missing())
 		}

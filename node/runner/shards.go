@@ -152,7 +152,7 @@ func copying(s *consensus.State, id topology.NodeID) bool {
 // useShards makes the shards that this node owns in p the tap and the sink of the role.
 func (rr *roleRun) useShards(p consensus.Pipeline, r topology.Role) {
 	rr.shards = rr.Stores.Role(host.RoleConfig{
-		Pipeline: p, Role: r, Open: rr.cfg.Shard, Stray: rr.resetLinks,
+		Pipeline: p, Role: r, Open: rr.cfg.Shard, Stray: rr.resetLinks, Dead: rr.countFailed(rr.deadOf(p)),
 		Moved: func() {
 			rr.cancel(host.ErrMoved)
 			wait.Raise(rr.again)

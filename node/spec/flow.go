@@ -21,6 +21,7 @@ type flow struct {
 	dated     []written                      // the sinks whose files have a time in their names, which no sample stands for
 	consumers []string                       // the taps of topics
 	byLine    []string                       // the sinks that name or encode each line
+	windows []string // the live ones, sorted
 
 	follows    map[topology.Kind]map[string]bool // by mode: the roles downstream of a program of that mode
 	feedsMerge map[string]bool                   // the roles whose records come to a merge, or to a role that gets documents
@@ -60,6 +61,9 @@ func (f *File) flow() *flow {
 		if r.Merge != nil || r.Document != nil {
 			merging = append(merging, name)
 		}
+		if r.live() {
+fl.windows = append(fl.windows, name)
+}
 		if r.gathers() != "" {
 			gathering = append(gathering, name)
 		}
@@ -138,7 +142,7 @@ func (f *File) reads(role string) bool { return f.Roles[role].Kind().Reads() }
 
 // needsLines reports whether a tap, or a role of mode: whole, must make a record of each line, since roles ahead gather.
 func (f *flow) needsLines(role string) bool {
-	return f.feedsMerge[role] || f.cutBeforeGather[role] != nil
+	return f.feedsMerge[role] || f.cutBeforeGather[role] != nil || f.forkedWindow(role) != ""
 }
 
 // MergesLines reports whether blocks of lines come to a merge.

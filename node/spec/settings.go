@@ -193,6 +193,7 @@ func (r Role) with(set Role) Role {
 	set.Files, set.Local = r.Files, r.Local
 	set.Files = r.Files
 	set.Expires = r.Expires
+	set.Feeds = r.Feeds
 	set.Nodes, set.Capacity, set.Procs, set.Needs, set.Send = r.Nodes, r.Capacity, r.Procs, r.Needs, r.Send
 	set.Records, set.AnyRecords, set.Block, set.Origin, set.Shared, set.Takeover = r.Records, r.AnyRecords, r.Block, r.Origin, r.Shared, r.Takeover
 	return set

@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"weir/internal/base/keys"
+	"weir/internal/step/window"
 	"weir/topology"
 )
 
@@ -88,6 +89,8 @@ type Role struct {
 	Local   bool `json:"-"`          // all its nodes are in one process, so a copy would protect nothing. No file sets it
 	Expires bool `json:",omitempty"` // of dedupe: Resolve has found an endless tap upstream, so keys expire while lines come
 
+	Feeds map[string]window.Feed `json:",omitempty"` // of a step with state: what Resolve has found upstream, by role
+
 	AnyRecords bool // Resolve has chosen Records, and the other of line and block would do too
 }
 
@@ -116,6 +119,7 @@ func Load(path string, set map[string]string) (*File, error) {
 // Resolve fills in the defaults of each role, and Pipeline.Roles, and validates the pipeline. It makes two roles of each aggregate: see
 // Total. Its error is topology.Problems. Parse calls it; call it for a File that you made in Go.
 func (f *File) Resolve() error {
+	f.markLive()
 	if ps := f.splitAggregates(); len(ps) > 0 {
 		return ps
 	}
@@ -133,6 +137,7 @@ func (f *File) Resolve() error {
 	fl := f.flow()
 	fl.setRecords()
 	fl.setExpiry()
+	fl.setFeeds()
 	for i, k := range f.Pipeline.Keys {
 		f.Pipeline.Keys[i].Key.Whole = f.Roles[k.From].Records == "file" || fl.onlyFiles(k.From)
 	}

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"context"
 	"log/slog"
 
 	"weir/consensus"
@@ -27,6 +28,9 @@ type Shard struct {
 	State          func() *consensus.State
 	Hooks          *stream.Hooks
 	Log            *slog.Logger
+
+	// Dead stores a dead letter that belongs to no record. It is nil if there is no place for it.
+	Dead func(context.Context, stream.Letter) error
 }
 
 // These are bugs for the simulator to find.

@@ -29,6 +29,8 @@ type RoleConfig struct {
 	Moved func()
 	// Stray must end the links to the role. A receiver retries a keyed record by itself, so nothing else brings it to its owner.
 	Stray func()
+	// Dead is for Shard.Dead.
+	Dead func(context.Context, stream.Letter) error
 }
 
 // Role is the handler and the tap of a role on one node. It has a fixed set of shards: when that changes, a new Role takes its place.
@@ -168,7 +170,7 @@ func (r *Role) TakeLate(on bool) {
 // OnFlush returns the OnFlush of the role's inlet. It is nil unless the sink may buffer: see [Open].
 func (r *Role) OnFlush() func() {
 	durable := r.host.cfg.Dir != "" && r.cfg.Pipeline.Owner == ""
-	if durable || r.cfg.Role.Gather != topology.GatherOrder {
+	if durable && !FeedsState(r.cfg.Pipeline.Whole(), r.cfg.Role.Name) || r.cfg.Role.Gather != topology.GatherOrder {
 		return nil
 	}
 	return func() {
@@ -178,6 +180,14 @@ func (r *Role) OnFlush() func() {
 			}
 		}
 	}
+}
+
+// FeedsState reports whether a step with state may be downstream of a role.
+func FeedsState(p topology.Pipeline, role string) bool {
+	below := p.Index().Downstream(nil, role)
+	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
+		return below[r.Name] && r.Kind == topology.KindWhole && r.Gather == topology.GatherOrder
+	})
 }
 
 // Close ends the instances. Their stores stay.

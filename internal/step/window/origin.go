@@ -1,0 +1,168 @@
+package window
+
+import (
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"strconv"
+	"strings"
+	"time"
+
+	"weir/internal/base/broker"
+	"weir/stream"
+)
+
+// originID names a partition, or a file of a Followed one.
+type originID struct {
+	source uint64
+	file   string
+}
+
+func (id originID) key() []byte {
+	return append(binary.BigEndian.AppendUint64([]byte{keyOrigin}, id.source), id.file...)
+}
+
+// origin is a sequence of lines with a watermark of its own.
+type origin struct {
+	progress
+	heard time.Duration // origins.awake at its last record
+	rests bool          // Of Rows: all input of that role is idle.
+	round uint64        // the last survey that knew it
+}
+
+// progress is what is stored of an origin.
+type progress struct {
+	Clock  clock
+	Passed int64 // Of Rows and Watched: the time that the origin has passed.
+
+	FileVersion uint64 // Of Followed: the newest that a record had.
+
+	// These are of Watched.
+	Gen, GenBefore uint64
+	File           uint32 // a checksum of the present file's name
+	InFile         clock
+}
+
+// origins has all origins of a role.
+type origins struct {
+	leap, late int64
+	idle       time.Duration // 0: no origin is ever idle
+	byEnd      bool          // The time of an upstream window's row is its end.
+
+	all      map[originID]*origin
+	changed  map[originID]bool  // since the last save
+	promises map[uint64]promise // of sources whose claims this node does not know yet
+	awake    time.Duration      // how long the role has been able to take records
+	round    uint64             // counts the surveys
+}
+
+func (os *origins) get(id originID) *origin {
+	o := os.all[id]
+	if o == nil {
+		o = &origin{progress: progress{Clock: newClock(), InFile: newClock(), Passed: never}, heard: os.awake}
+		os.all[id] = o
+	}
+	return o
+}
+
+// hear returns an origin from which something has come.
+func (os *origins) hear(id originID) *origin {
+	o := os.get(id)
+	o.heard = os.awake
+	os.changed[id] = true
+	return o
+}
+
+// judge decides for the lines of one record which time their origin has passed.
+type judge struct {
+	clock  *clock // of the earlier lines; nil: they do not matter
+	also   *clock // It only notes the times; it may be nil.
+	passed int64  // It applies if there is no clock.
+}
+
+// judgeOf notes that a record has come, and returns the judge of its lines.
+func (os *origins) judgeOf(r *stream.Record, kind Kind) judge {
+	source, gen := sourceOf(r)
+	o := os.hear(originID{source: source})
+	switch kind {
+	case Bounded:
+		return judge{also: &o.Clock, passed: never}
+	case Rows:
+		o.rests = false
+		j := judge{also: &o.Clock, passed: never}
+		if start, end, ok := parsePair(r.Header[broker.HeaderWindow]); ok {
+			j.passed = os.timeOf(promise{Start: start, End: end})
+		}
+		return j
+	case Followed:
+		if version, err := strconv.ParseUint(r.Header[broker.HeaderFiles], 10, 64); err == nil {
+			o.FileVersion = version
+			o = os.hear(originID{source, strings.Clone(r.Header[broker.HeaderFile])}) // The header is lent.
+		}
+	case Watched:
+		if gen != o.Gen {
+			o.Passed = o.Clock.Latest
+			o.GenBefore = o.Gen
+			o.Gen = gen
+		}
+		if file := crc32.ChecksumIEEE([]byte(r.Header[broker.HeaderFile])); file != o.File {
+			o.File = file
+			o.InFile = newClock()
+		}
+		return judge{clock: &o.InFile, also: &o.Clock}
+	}
+	return judge{clock: &o.Clock}
+}
+
+// timeOf returns the least time that rows can have under a promise.
+func (os *origins) timeOf(p promise) int64 {
+	if os.byEnd {
+		return p.End
+	}
+	return p.Start
+}
+
+// takeStamps takes the promises of other windows. They come with low-water marks, so all rows before them are stored here.
+func (os *origins) takeStamps(stamps map[uint64][]byte, in *Inputs) {
+	for source, stamp := range stamps {
+		if p, ok := parsePromise(stamp); ok {
+			os.promises[source] = p
+		}
+	}
+	for source, p := range os.promises {
+		kind, known := in.kindOf(source)
+		if kind == Rows {
+			o := os.hear(originID{source: source})
+			o.Passed = max(o.Passed, os.timeOf(p))
+			o.rests = p.Idle
+		}
+		if known {
+			delete(os.promises, source)
+		}
+	}
+}
+
+func (os *origins) load(st Store) error {
+	var damaged error
+	err := st.Scan([]byte{keyOrigin}, []byte{keyOrigin + 1}, func(key, value []byte) bool {
+		o := os.get(originID{binary.BigEndian.Uint64(key[1:]), string(key[prefixBytes:])})
+		_, damaged = binary.Decode(value, binary.BigEndian, &o.progress)
+		return damaged == nil
+	})
+	if damaged != nil {
+		return fmt.Errorf("read the watermark of a partition: %w", damaged)
+	}
+	return err
+}
+
+func (os *origins) save(st Store) {
+	for id := range os.changed {
+		if o := os.all[id]; o != nil {
+			value, _ := binary.Append(nil, binary.BigEndian, o.progress) // Its size is fixed.
+			st.Set(id.key(), value)
+		} else {
+			st.Delete(id.key())
+		}
+	}
+	clear(os.changed)
+}

@@ -1,0 +1,187 @@
+package window
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/internal/keyed/store"
+	"weir/internal/step/aggregate"
+	"weir/stream"
+)
+
+const day = 24 * 3600
+
+// rig runs Windows over a store, as an operator does. It is their Store and their Output.
+type rig struct {
+	*store.Local
+	store.Batch
+	t       *testing.T
+	cfg     Config
+	in      Inputs
+	event   Event
+	windows *Windows
+	fragile bool // It restarts after each piece of output.
+	pieces  int
+
+	rows    []string
+	headers []string // of rows
+	stamp   []byte
+	late    []string
+}
+
+// newRig counts lines by .k in windows by .t. Its partitions have the sources 0, 1 and so on, and these for names.
+func newRig(t *testing.T, w aggregate.Window, kinds []Kind, into ...string) *rig {
+	if w.Time == "" {
+		w.Time = ".t"
+	}
+	spec := aggregate.Spec{By: []aggregate.Field{{Name: "k", Expr: ".k"}}, Into: []aggregate.Field{{Name: "n", Expr: "count"}}, Window: &w}
+	for _, expr := range into {
+		spec.Into = append(spec.Into, aggregate.Field{Name: expr, Expr: expr})
+	}
+	r := &rig{Local: store.Memory(), t: t, event: Event{Now: time.Unix(1000*day, 0)}}
+	t.Cleanup(func() { r.check(r.Close()) })
+	a, err := aggregate.Compile(spec)
+	r.check(err)
+	for i, kind := range kinds {
+		r.in.Partitions = append(r.in.Partitions, Partition{Source: uint64(i), Name: fmt.Sprint(i), Kind: kind})
+	}
+	r.cfg = Config{Aggregate: a, Window: w, Inputs: func() *Inputs { return &r.in }}
+	r.restart()
+	return r
+}
+
+func (r *rig) check(err error) {
+	if err != nil {
+		r.t.Helper()
+		r.t.Fatal(err)
+	}
+}
+
+func (r *rig) commit(err error) {
+	r.check(err)
+	r.check(r.Commit(r.t.Context(), &r.Batch))
+	r.Batch.Reset()
+}
+
+func (r *rig) Row(line []byte, header string, tooLarge error) error {
+	r.rows = append(r.rows, string(line))
+	r.headers = append(r.headers, header)
+	return tooLarge
+}
+
+func (r *rig) Stamp(note []byte) { r.stamp = note }
+
+func (r *rig) restart() {
+	r.windows = New(r.cfg)
+	r.advance()
+}
+
+func (r *rig) advance() {
+	for {
+		more, err := r.windows.Advance(r, r.event, r)
+		r.commit(err)
+		r.event.Stamps = nil
+		if !more {
+			return
+		}
+		r.pieces++
+		if r.fragile {
+			r.windows = New(r.cfg)
+		}
+	}
+}
+
+// wait lets time pass without input.
+func (r *rig) wait(d time.Duration) {
+	for range d / stallMax {
+		r.event.Now = r.event.Now.Add(stallMax)
+		r.advance()
+	}
+}
+
+func (r *rig) end() {
+	r.event.Ended = true
+	r.advance()
+}
+
+// from returns a record of a source, with pairs of a header's name and value.
+func from(source int, header ...string) *stream.Record {
+	r := &stream.Record{ID: stream.ID{Source: uint64(source)}, Out: stream.Out{Header: make(map[string]string)}}
+	for ; len(header) > 0; header = header[2:] {
+		r.Header[header[0]] = header[1]
+	}
+	return r
+}
+
+func (r *rig) add(record *stream.Record, lines ...string) {
+	r.windows.Begin(r.t.Context(), record)
+	for _, line := range lines {
+		err := r.windows.Add(r.t.Context(), []byte(line))
+		if _, late := errors.AsType[*LateError](err); late {
+			r.late = append(r.late, line)
+		} else {
+			r.check(err)
+		}
+	}
+	r.commit(r.windows.Flush(r))
+	r.advance()
+}
+
+// at adds lines with these times in seconds.
+func (r *rig) at(record *stream.Record, times ...int64) {
+	for _, t := range times {
+		r.add(record, fmt.Sprintf(`{"t":%d}`, t))
+	}
+}
+
+var rowParts = regexp.MustCompile(`"window_start":"(.*?)".*"n":(\d+)`)
+
+// expect compares what has come since the last call: START:COUNT for each row, and then late:TIME for each late line.
+func (r *rig) expect(want string) {
+	r.t.Helper()
+	var got []string
+	for _, row := range r.rows {
+		parts := rowParts.FindStringSubmatch(row)
+		start, err := time.Parse(time.RFC3339, parts[1])
+		r.check(err)
+		got = append(got, fmt.Sprintf("%d:%s", start.Unix(), parts[2]))
+	}
+	for _, line := range r.late {
+		got = append(got, "late:"+strings.Trim(line, `{"t:}`))
+	}
+	if text := strings.Join(got, " "); text != want {
+		r.t.Fatalf("got %q, want %q; %+v", text, want, r.windows.Status())
+	}
+	r.rows = nil
+	r.late = nil
+}
+
+func (r *rig) heldBy(want string, silent bool) {
+	r.t.Helper()
+	if got := r.windows.Status(); got.HeldBy != want || got.Silent != silent {
+		r.t.Fatalf("status %+v, want it held by %q, silent %v", got, want, silent)
+	}
+}
+
+// bounded returns the rows that the same aggregate gives for an input that ends.
+func (r *rig) bounded(lines []string) []string {
+	c := r.cfg.Aggregate.Combiner()
+	for _, line := range lines {
+		r.check(c.Add(r.t.Context(), []byte(line)))
+	}
+	var rows strings.Builder
+	r.check(r.cfg.Aggregate.Reduce(r.t.Context(), bytes.NewReader(c.Flush(nil)), &rows, r.t.TempDir()))
+	return slices.Collect(strings.Lines(rows.String()))
+}
+
+// stored counts the keys in the store.
+func (r *rig) stored() (n int) {
+	r.check(r.Scan([]byte{'A'}, nil, func(_, _ []byte) bool { n++; return true }))
+	return n
+}

@@ -1,0 +1,156 @@
+package window
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+)
+
+// straysMax is how many origins are kept that the log does not know. Each node and each concurrent weir put has one.
+const straysMax = 1024
+
+// untilEnd follows the name of a Bounded origin.
+const untilEnd = ", until it is read to its end"
+
+// survey is one look at all origins, which finds the one that is furthest behind.
+type survey struct {
+	*origins
+	latest, second int64 // the two greatest guesses of all clocks
+
+	passed  int64  // the least time that the origins have passed; always: all have ended or are idle
+	holder  string // the name of that origin's partition
+	file    string // and that of its file, if it is one
+	silent  bool   // No line has come from it.
+	idlers  int
+	silence time.Duration // the shortest of the idle origins
+}
+
+// survey also forgets the origins that are gone.
+func (os *origins) survey(in *Inputs) survey {
+	os.round++
+	s := survey{origins: os, latest: never, second: never, passed: always, silence: os.awake}
+	for _, o := range os.all {
+		guess := o.Clock.guess()
+		s.second = max(s.second, min(s.latest, guess))
+		s.latest = max(s.latest, guess)
+	}
+	if in.Ends {
+		s.hold(never, "stdin"+untilEnd, "", false)
+	}
+	listed := make(map[uint64]bool) // The lists of these sources are current.
+	for i := range in.Partitions {
+		p := &in.Partitions[i]
+		o := s.known(originID{source: p.Source})
+		switch {
+		case p.Done:
+		case p.Kind == Bounded:
+			s.hold(never, p.Name+untilEnd, "", false)
+		case p.Kind == Rows && !o.rests:
+			s.hold(o.Passed, p.Name, "", false)
+		case p.Kind == Watched && p.Gen != o.Gen && p.Gen != o.GenBefore:
+			s.count(o, o.Clock.Latest, p.Name, "")
+		case p.Kind == Rows, p.Kind == Watched:
+			s.count(o, o.Passed, p.Name, "")
+		case p.Kind == Followed && len(p.Files) > 0 && p.FileVersion >= o.FileVersion:
+			listed[p.Source] = true
+			for _, name := range p.Files {
+				file := s.known(originID{p.Source, name})
+				s.count(file, s.passedBy(file.Clock), p.Name, name)
+			}
+		case p.Kind == Followed && p.FileVersion < o.FileVersion:
+			s.hold(never, p.Name+", until its new list of files has come", "", false)
+		default:
+			s.count(o, s.passedBy(o.Clock), p.Name, "")
+		}
+	}
+	s.countStrays(in.Unclaimed, listed)
+	return s
+}
+
+func (s *survey) known(id originID) *origin {
+	o := s.get(id)
+	o.round = s.round
+	return o
+}
+
+// passedBy returns the time that a clock has passed. Another origin can confirm a first time.
+func (s *survey) passedBy(c clock) int64 {
+	if c.guess() <= s.second+s.leap {
+		return c.guess()
+	}
+	return c.Latest
+}
+
+// count lets an origin hold the watermark, unless it is idle.
+func (s *survey) count(o *origin, passed int64, partition, file string) {
+	if silence := s.awake - o.heard; s.idle > 0 && silence >= s.idle {
+		s.idlers++
+		s.silence = min(s.silence, silence)
+		return
+	}
+	s.hold(passed, partition, file, o.Clock.guess() == never)
+}
+
+func (s *survey) hold(passed int64, partition, file string, silent bool) {
+	if passed < s.passed {
+		s.passed = passed
+		s.holder = partition
+		s.file = file
+		s.silent = silent
+	}
+}
+
+// countStrays deals with the origins that the log does not know. A tap without claims may have had many, of which one is left. So n
+// such taps count by the n origins that are furthest ahead.
+func (s *survey) countStrays(taps []string, listed map[uint64]bool) {
+	var strays []originID
+	for id, o := range s.all {
+		switch {
+		case o.round == s.round:
+		case id.file == "" && o.Clock.guess() != never:
+			strays = append(strays, id)
+		case listed[id.source]:
+			s.forget(id)
+		}
+	}
+	slices.SortFunc(strays, func(a, b originID) int {
+		return cmp.Or(cmp.Compare(s.passedBy(s.all[b].Clock), s.passedBy(s.all[a].Clock)), cmp.Compare(a.source, b.source))
+	})
+	for i := range taps {
+		o := &origin{progress: progress{Clock: newClock()}}
+		if i < len(strays) {
+			o = s.all[strays[i]]
+		}
+		s.count(o, s.passedBy(o.Clock), strings.Join(taps, " or "), "")
+	}
+	for _, id := range strays[min(len(strays), straysMax):] {
+		s.forget(id)
+	}
+}
+
+func (s *survey) forget(id originID) {
+	delete(s.all, id)
+	s.changed[id] = true
+}
+
+// newest returns the greatest time of any line, without those that may be mistakes. Here the wall clock can confirm a time too.
+func (s *survey) newest(now int64) int64 {
+	newest := never
+	for _, o := range s.all {
+		c := o.Clock
+		newest = max(newest, c.Latest)
+		if c.Ahead <= now+s.leap && (c.Latest == never || c.Ahead >= now-s.leap) {
+			newest = max(newest, c.Ahead)
+		}
+	}
+	return newest
+}
+
+// heldBy names the origin that is furthest behind.
+func (s *survey) heldBy() string {
+	if s.file != "" {
+		return "file " + s.file + " of " + s.holder
+	}
+	return s.holder
+}

@@ -1,0 +1,180 @@
+package node
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"io"
+	"maps"
+	"os"
+	"slices"
+
+	"github.com/zeebo/xxh3"
+
+	"weir/consensus"
+	"weir/internal/connector/file/read"
+	"weir/internal/connector/kinds"
+	"weir/internal/keyed/host"
+	"weir/internal/step/window"
+	"weir/node/spec"
+	"weir/stream"
+	"weir/topology"
+)
+
+// windowInputs reads from the cluster's log which partitions lead to a step with state. One goroutine at a time may use it.
+type windowInputs struct {
+	shard host.Shard
+	feeds map[string]window.Feed
+	ends  bool
+
+	state  *consensus.State // from which inputs was made
+	inputs *window.Inputs
+	lists  map[uint64]followedList // by source
+}
+
+// followedList saves inflating a glob's ledger at each change of the log.
+type followedList struct {
+	ledger  []byte
+	version uint64
+	files   []string
+}
+
+func newWindowInputs(f *spec.File, shard host.Shard, opt AssembleOptions) *windowInputs {
+	return &windowInputs{shard: shard, feeds: f.Roles[shard.Role].Feeds, ends: onlyReadsFiles(f, opt), lists: make(map[uint64]followedList)}
+}
+
+func (w *windowInputs) get() *window.Inputs {
+	s := w.shard.State()
+	if s == w.state {
+		return w.inputs
+	}
+	p, _ := s.Pipeline(w.shard.Pipeline)
+	whole := p.Whole()
+	x := whole.Index()
+	above := x.Upstream(nil, w.shard.Role)
+	w.state = s
+	w.inputs = &window.Inputs{
+		Ends:   w.ends,
+		Paused: p.Paused || slices.ContainsFunc(p.PausedRoles, func(role string) bool { return above[role] || role == w.shard.Role }),
+		FeedsWindow: host.FeedsState(whole, w.shard.Role),
+	}
+	w.inputs.Partitions = w.partitions(p, x, w.shard.Role)
+	return w.inputs
+}
+
+// partitions returns those whose lines reach a role. It adds the taps without claims to the inputs.
+func (w *windowInputs) partitions(p consensus.Pipeline, x *topology.Index, to string) (all []window.Partition) {
+	whole := p.Whole()
+	reads := func(name string) bool {
+		r, _ := whole.Role(name)
+		return r.Kind.Reads()
+	}
+	for _, name := range slices.Sorted(maps.Keys(x.Upstream(reads, to))) {
+		role, _ := whole.Role(name)
+		switch feed := w.feeds[name]; {
+		case !role.Kind.Reads():
+		case feed.Dedupes:
+			dedupe := w.claimed(p, role)[0]
+			for _, part := range w.partitions(p, x, name) {
+				part.Source = window.Through(dedupe.Source, part.Source)
+				part.Awaited = part.Awaited || dedupe.Awaited
+				if part.Kind == window.Rows { // Promises end at a dedupe.
+					part.Kind = window.Stream
+				}
+				all = append(all, part)
+			}
+		case feed.Unclaimed || role.Put:
+			w.inputs.Unclaimed = append(w.inputs.Unclaimed, "role "+name)
+		default:
+			all = append(all, w.claimed(p, role)...)
+		}
+	}
+	return all
+}
+
+// claimed returns the partitions of a role. There is at least one, which may be awaited.
+func (w *windowInputs) claimed(p consensus.Pipeline, role topology.Role) (all []window.Partition) {
+	kind, name := w.feeds[role.Name].Kind, "role "+role.Name
+	for _, c := range p.Claims {
+		if c.Role != role.Name {
+			continue
+		}
+		part := window.Partition{Source: stream.SourceID(p.Name, c.Role, c.Partition), Name: name, Kind: kind, Gen: c.Gen, Done: c.Done}
+		if role.Kind == topology.KindTap {
+			part.Name = "partition " + c.Partition + " of " + name
+		}
+		if kind == window.Followed {
+			list := w.listOf(part.Source, c.Ledger)
+			part.FileVersion = list.version
+			part.Files = list.files
+		}
+		all = append(all, part)
+	}
+	if len(all) < max(role.Nodes, 1) {
+		all = append(all, window.Partition{Source: stream.SourceID(p.Name, role.Name, ""), Name: name, Kind: kind, Awaited: true})
+	}
+	return all
+}
+
+func (w *windowInputs) listOf(source uint64, ledger []byte) followedList {
+	if !bytes.Equal(w.lists[source].ledger, ledger) {
+		version, files := read.FollowedFiles(ledger)
+		w.lists[source] = followedList{ledger, version, files}
+	}
+	return w.lists[source]
+}
+
+// needsAcks reports whether a window downstream concludes from a tap's acks that it has got a whole file. A dedupe in between must
+// then ack no earlier than that window.
+func (w *windowInputs) needsAcks() bool {
+	in := w.get()
+	return in.FeedsWindow && slices.ContainsFunc(in.Partitions, func(p window.Partition) bool { return p.Kind != window.Stream })
+}
+
+// onlyReadsFiles reports whether a pipeline that runs in this process is sure to end, because its stdin is a regular file.
+func onlyReadsFiles(f *spec.File, opt AssembleOptions) bool {
+	stdin, ok := cmp.Or[io.Reader](opt.Stdin, os.Stdin).(*os.File)
+	if !ok || opt.Memory == 0 {
+		return false
+	}
+	for _, r := range f.Roles {
+		if t := kinds.OfTap(r.Tap); t.Endless || t.Program.IsSet() {
+			return false
+		}
+	}
+	info, err := stdin.Stat()
+	return err == nil && info.Mode().IsRegular()
+}
+
+// listsFiles reports whether a window downstream of a tap must tell its files apart.
+func listsFiles(f *spec.File, tap string) bool {
+	for _, r := range f.Roles {
+		if kind := r.Feeds[tap].Kind; !r.Dedupes() && (kind == window.Followed || kind == window.Watched) {
+			return true
+		}
+	}
+	return false
+}
+
+// deadRow returns step.Config.DeadRow. The ID follows from the row, so a repeated attempt makes the same letter.
+func deadRow(shard host.Shard) func(context.Context, []byte, error) error {
+	if shard.Dead == nil {
+		return nil
+	}
+	return func(ctx context.Context, row []byte, why error) error {
+		sum := xxh3.Hash(row)
+		id := stream.ID{Source: stream.SourceID(shard.Pipeline, shard.Role, ""), Path: sum, Sum: sum}
+		record := stream.Record{ID: id, From: shard.Role, Attempt: 1, Out: stream.Out{Body: row}}
+		return shard.Dead(ctx, stream.Letter{Pipeline: shard.Pipeline, Role: shard.Role, Record: record, Reason: why.Error()})
+	}
+}
+
+// stateFormat returns the settings on which the state of a step depends. A window's late and idle may change between runs.
+func stateFormat(s spec.Step) spec.Step {
+	if s.Aggregate != nil {
+		a, w := *s.Aggregate, s.Aggregate.Window
+		a.Window = &spec.AggregateWindow{Size: w.Size, Step: w.Step, Gap: w.Gap, Time: w.Time, Zone: w.Zone}
+		s.Aggregate = &a
+	}
+	return s
+}
