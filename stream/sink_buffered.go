@@ -59,7 +59,7 @@ type totals struct{ records, lines, bytes uint64 }
 // OnFlush returns what [InletConfig.OnFlush] is to be; nil: the sink does not buffer.
 func (h *SinkHandler) OnFlush() func() {
 	if h.step != nil && h.step.HoldsAcks() {
-		return h.step.Hurry
+		return h.step.AskFlush
 	}
 	u := h.buffer
 	if u == nil {

@@ -17,8 +17,8 @@ type stepSink interface {
 	HoldsAcks() bool
 	// AfterOutput calls ack when all output so far is acked.
 	AfterOutput(ack func())
-	// Hurry says that a role upstream waits for the acks that are held.
-	Hurry()
+	// AskFlush says that a role upstream waits for the acks that are held.
+	AskFlush()
 }
 
 // prepareStep tells the sink of a step about the records with these indices, which it gets next.
@@ -65,9 +65,9 @@ func (h *SinkHandler) finishStep(ctx context.Context, b *Batch) error {
 // outletKey finds the outlet of a source in the context of Reader.Next.
 type outletKey struct{}
 
-// Hurry asks each [BufferedSink] downstream to store the records that a Reader has returned, since somebody waits for their acks.
+// AskFlush asks each [BufferedSink] downstream to store the records that a Reader has returned, since somebody waits for their acks.
 // ctx is that of Reader.Next.
-func Hurry(ctx context.Context) {
+func AskFlush(ctx context.Context) {
 	if o, ok := ctx.Value(outletKey{}).(*Outlet); ok {
 		o.mu.Lock()
 		defer o.mu.Unlock()

@@ -90,8 +90,8 @@ func (o *outbox) setComplete(complete bool) {
 	}
 }
 
-// hurry has the reader pass on that somebody waits for acks, once it has read what there is now.
-func (o *outbox) hurry() {
+// askFlush has the reader pass on that somebody waits for acks, once it has read what there is now.
+func (o *outbox) askFlush() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.awaited == 0 {
@@ -106,13 +106,13 @@ func (o *outbox) await(ctx context.Context, n uint64) error {
 		o.mu.Lock()
 		o.setReadLocked(n)
 		there, complete := n < o.next, o.complete
-		hurry := o.awaited > 0 && n >= o.awaited
-		if hurry {
+		due := o.awaited > 0 && n >= o.awaited
+		if due {
 			o.awaited = 0
 		}
 		o.mu.Unlock()
-		if hurry {
-			stream.Hurry(ctx)
+		if due {
+			stream.AskFlush(ctx)
 		}
 		switch {
 		case there:

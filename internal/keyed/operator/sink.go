@@ -130,7 +130,7 @@ func (s *sink) Failed(id stream.ID) (stream.FailedLines, error) {
 
 func (s *sink) HoldsAcks() bool        { return s.cfg.HoldAcks }
 func (s *sink) AfterOutput(ack func()) { s.outbox.hold(ack) }
-func (s *sink) Hurry()                 { s.outbox.hurry() }
+func (s *sink) AskFlush()              { s.outbox.askFlush() }
 
 // LowWater keeps a mark for the next Advance.
 func (s *sink) LowWater(m wire.LowWater) {
