@@ -199,11 +199,19 @@ func (s *State) regroup(cmd Command) {
 			s.Epoch++
 		}
 		if sh.Lost && p.Failed == nil {
-			p.Failed = &Failure{ExitCode: 1, Reason: fmt.Sprintf("role %s: the last copy of its state is lost with the disk of node %s: "+
-				"weir apply starts the run again", sh.Role, sh.Owner.Node)}
+			p.Failed = p.lossOf(sh)
 		}
 		shards[c.Number] = sh
 	}
+}
+
+// lossOf returns the failure of a pipeline that has lost a shard.
+func (p Pipeline) lossOf(sh Shard) *Failure {
+	remedy := "weir apply starts the run again"
+	if p.Owner != "" {
+		remedy = "run this again"
+	}
+	return &Failure{fmt.Sprintf("role %s: the last copy of its state is lost with the disk of node %s: %s", sh.Role, sh.Owner.Node, remedy), 1}
 }
 
 // moveClaim gives the claim on a shard's output to its new owner, which fences the old one. The new owner finds out whether it is done.

@@ -89,7 +89,7 @@ func (h *here) clusterRun(cfg node.Config) (*clusterRun, error) {
 	}
 	cfg.ID = topology.NodeID(h.file.Pipeline.Name)
 	cfg, err = h.withRoles(cfg, 1)
-	return &clusterRun{pipeline: h.file.Pipeline, file: h.file, shipment: shipment, spreads: h.spreads, config: cfg}, err
+	return &clusterRun{pipeline: h.file.Pipeline, shipment: shipment, spreads: h.spreads, config: cfg}, err
 }
 
 // memoryLeast is the least memory of a node, in bytes.

@@ -69,7 +69,6 @@ node/letters                     <- node/internal/batch, topology, stream, conse
 node/admin                       <- node/internal/sick, node/internal/jobs, node/internal/proposal, topology, stream, gossip, consensus, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
 node                             <- all of the above
 internal/run/local               <- topology, node
-internal/run/passes              <- topology, stream, node, node/api, node/sink, node/spec, node/tap, internal/connector, internal/connector/kinds, internal/run/local
 internal/run/cases               <- topology, stream, node, node/api, node/job, node/spec, node/worker, internal/connector/*, internal/step, internal/step/jq, internal/run/cases/casefile, internal/run/local
 internal/run/dry                 <- topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run/local
 internal/run/ssh                 <- topology, node

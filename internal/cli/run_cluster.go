@@ -12,7 +12,6 @@ import (
 	"weir/internal/base/exit"
 	"weir/internal/base/platform"
 	"weir/internal/base/wait"
-	"weir/internal/run/passes"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/spec"
@@ -49,7 +48,6 @@ type clusterRun struct {
 	shipment *node.Shipment    // what its roles need on the other nodes
 	spreads  []*tap.Spread     // of its taps
 	config   node.Config       // of the node here: its roles, memory, log and listeners
-	file     *spec.File        // of the pipeline; nil: it has no whole role
 	hasty    bool              // a part of the result is of no use, so an interrupt does not wait for the records in flight
 	sumsUp   bool              // the verb writes a summary, which names the sick nodes
 
@@ -59,15 +57,14 @@ type clusterRun struct {
 	look func(api.Status)
 
 	node    *node.Node
-	passes  *passes.Run // nil: the pipeline has no whole role
 	cluster *cluster
 	applied bool // the log may have the pipeline
 	hitch   hitch
 }
 
-// runOnNode runs the pipeline until it has finished or failed, or ctx is done. The cause io.EOF says that all results are there. It removes
+// run runs the pipeline until it has finished or failed, or ctx is done. The cause io.EOF says that all results are there. It removes
 // the pipeline, and returns with nothing running.
-func (c *cluster) runOnNode(ctx context.Context, r *clusterRun) (err error) {
+func (c *cluster) run(ctx context.Context, r *clusterRun) (err error) {
 	if r.node, err = c.node(r.pipeline.Name, r.config); err != nil {
 		return err
 	}
@@ -81,7 +78,7 @@ func (c *cluster) runOnNode(ctx context.Context, r *clusterRun) (err error) {
 	ran := make(chan error, 1)                          // length 1: Run may end before we look
 	go func() { ran <- r.node.Run(running); ended() }() // ended by stop
 	if err = r.begin(ctx, alive); err == nil {
-		err = r.followPasses(ctx, alive)
+		err = r.follow(ctx, alive)
 	}
 	if alive.Err() != nil {
 		return cmp.Or(<-ran, fmt.Errorf("node %s was drained before its pipeline had finished", r.pipeline.Name))
@@ -156,12 +153,9 @@ func (r *clusterRun) follow(ctx, alive context.Context) error {
 		if p.State == "" {
 			return cmp.Or(stopped, fmt.Errorf("pipeline %s was removed, by hand or since this command was suspended or cut off: run this again", p.Name))
 		}
-		if lost := r.passes.Check(r.pipeline, st); lost != nil {
-			return cmp.Or(stopped, lost)
-		}
 		r.spread(st)
 		if r.look != nil {
-			r.look(onlyPipeline(st, p.Name, topology.FirstPass(p.Name)))
+			r.look(onlyPipeline(st, p.Name, p.Name))
 		}
 		switch {
 		case r.shipment.Err() != nil:
@@ -176,7 +170,7 @@ func (r *clusterRun) follow(ctx, alive context.Context) error {
 			return stopped
 		}
 		if err := r.hitch.check(r.pipeline, st, time.Now()); err != nil {
-			return err
+			return cmp.Or(stopped, err)
 		}
 		select {
 		case <-time.After(surveyPause(time.Since(began), len(st.Nodes))):
@@ -227,4 +221,23 @@ func (r *clusterRun) remove(ctx context.Context, done bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, removeWait)
 	defer cancel()
 	return r.node.Dismiss(ctx, r.pipeline.Name, !done) == nil
+}
+
+// onlyPipeline returns what a status says of one pipeline, under another name. The verbs do not know the name of a run.
+func onlyPipeline(st api.Status, name, as string) api.Status {
+	st.Pipelines = renamed(st.Pipelines, name, as, func(p *api.Pipeline) *string { return &p.Name })
+	st.Edges = renamed(st.Edges, name, as, func(e *api.Edge) *string { return &e.Pipeline })
+	st.Roles = renamed(st.Roles, name, as, func(r *api.Role) *string { return &r.Pipeline })
+	return st
+}
+
+// renamed returns copies of the entries that have the name from, with the name to.
+func renamed[T any](list []T, from, to string, name func(*T) *string) (kept []T) {
+	for _, x := range list {
+		if n := name(&x); *n == from {
+			*n = to
+			kept = append(kept, x)
+		}
+	}
+	return kept
 }

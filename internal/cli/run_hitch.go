@@ -58,8 +58,8 @@ type hitch struct {
 
 // check takes in a status. It tells the user what a run has been waiting for, and returns an error if no wait can help.
 func (h *hitch) check(p topology.Pipeline, st api.Status, now time.Time) error {
-	refused := refusedByAll(p, st)
-	what := cmp.Or(refused, waitsFor(p, st))
+	refused, lost := refusedByAll(p, st), lostInput(p, st)
+	what := cmp.Or(lost, refused, waitsFor(p, st))
 	if h.ownHosts && checkServed(p, st) != nil {
 		return nil
 	}
@@ -71,6 +71,8 @@ func (h *hitch) check(p topology.Pipeline, st api.Status, now time.Time) error {
 		h.told, h.said = false, ""
 		h.say("the run continues")
 	case what == "" || now.Sub(h.since) < hitchWait:
+	case lost != "":
+		return exit.Errorf(exit.Failed, "%s: run this again", lost)
 	case refused != "":
 		return exit.Errorf(exit.Config, "%s", refused)
 	case what != h.said:
@@ -83,12 +85,46 @@ func (h *hitch) check(p topology.Pipeline, st api.Status, now time.Time) error {
 // refusedByAll names a role that none of its nodes can start, with the reason of the first; "": there is none.
 func refusedByAll(p topology.Pipeline, st api.Status) string {
 	for _, r := range p.Roles {
+		if len(shardsOf(pipelineOf(st, p.Name), r.Name)) > 0 { // A node can start it, and those that own no shard stand by.
+			continue
+		}
 		nodes, key := serving(r, st), p.Name+"/"+r.Name
 		if !travels(r) {
 			nodes = slices.DeleteFunc(slices.Clone(st.Nodes), func(n api.Node) bool { return n.ID != p.Name })
 		}
 		if len(nodes) > 0 && !slices.ContainsFunc(nodes, func(n api.Node) bool { return n.NotRunning[key] == "" || n.NotRunning[key] == report.Arriving }) {
 			return "no node can start role " + r.Name + ": on " + nodes[0].ID + ": " + strings.TrimPrefix(nodes[0].NotRunning[key], "role "+r.Name+": ")
+		}
+	}
+	return ""
+}
+
+func shardsOf(p api.Pipeline, role string) []api.Shard {
+	return slices.DeleteFunc(slices.Clone(p.Shards), func(sh api.Shard) bool { return sh.Role != role })
+}
+
+// lostInput names a whole role that cannot finish, since all nodes that had a part of its input are gone; "": there is none.
+func lostInput(p topology.Pipeline, st api.Status) string {
+	now := pipelineOf(st, p.Name)
+	gone := func(id string) bool {
+		return !slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.ID == id && n.State != "dead" && n.State != "left" })
+	}
+	for _, r := range p.Roles {
+		shards, claims := shardsOf(now, r.Name), 0
+		for _, t := range now.Taps {
+			if r.Kind != topology.KindWhole || t.Role != r.Name || t.Node == "" {
+				continue
+			}
+			claims++
+			copied := slices.ContainsFunc(shards, func(sh api.Shard) bool { return sh.Partition == t.Partition && !gone(sh.Backup) })
+			// A node may have reported its end and died before the log had that. Whole roles downstream then wait for it.
+			awaited := strings.Contains(now.Reason, t.Partition+" of role "+t.Role+" waits for node ")
+			if gone(t.Node) && !copied && (!t.Done || awaited) {
+				return "node " + t.Node + " is gone, and no other node has a copy of its input of role " + r.Name
+			}
+		}
+		if left := len(serving(r, st)); len(shards) == 0 && claims > 0 && max(claims, left) < r.Nodes {
+			return fmt.Sprintf("role %s has %d of its %d nodes", r.Name, left, r.Nodes)
 		}
 	}
 	return ""

@@ -19,7 +19,6 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/run/again"
-	"weir/internal/run/passes"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/spec"
@@ -79,7 +78,7 @@ func unfinishedOf(f *spec.File) (u unfinished) {
 		}
 	}
 	if !f.Endless() { // Files that are followed or watched are meant to change.
-		files, _ := passes.Files(f) // A pipe has no stamp.
+		files := inputFiles(f)
 		u.Files = make(map[string]fileStamp, len(files))
 		for path, info := range files {
 			u.Files[path] = fileStamp{info.Size(), info.ModTime().UnixNano()}

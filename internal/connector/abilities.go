@@ -43,8 +43,6 @@ type Abilities struct {
 	Unreadable func(partition string) (n int, first string)
 	// Replaced returns how many files of a partition the tap has read from their start again, since their content has changed.
 	Replaced func(partition string) int
-	// Anew returns a tap with the same settings that has read nothing yet, for a caller that can rewind stdin.
-	Anew func(stdin *os.File) stream.Tap
 }
 
 // AbilitiesOf returns the abilities of a tap. A nil tap has none.
@@ -88,9 +86,6 @@ func AbilitiesOf(tap stream.Tap) Abilities {
 	}
 	if t, ok := tap.(interface{ Replaced(string) int }); ok {
 		can.Replaced = t.Replaced
-	}
-	if t, ok := tap.(interface{ Anew(*os.File) stream.Tap }); ok {
-		can.Anew = t.Anew
 	}
 	return can
 }

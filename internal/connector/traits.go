@@ -43,8 +43,6 @@ type TapTraits struct {
 
 	// Size returns how many bytes it has to read, or 0 if that is not known. It may be nil.
 	Size func() int64
-	// Versions returns the version of each object by its address, without those of TapEnv.OwnObjects. It may be nil.
-	Versions func(ctx context.Context, own []string) (map[string]string, error)
 }
 
 // SinkTraits are the properties of a sink that follow from its settings.

@@ -4,6 +4,7 @@ package api
 type Shard struct {
 	Role      string `json:"role"`
 	Number    int    `json:"number"`
+	Partition string `json:"partition" doc:"the name of its output among the taps"`
 	Owner     string `json:"owner,omitempty" doc:"the node that gets its records; absent until it is placed"`
 	Backup    string `json:"backup,omitempty" doc:"the node that can take over"`
 	Candidate string `json:"candidate,omitempty" doc:"a node that is getting a copy"`

@@ -137,6 +137,9 @@ func Shipped(p topology.Pipeline, name, dir string, values func(names []string) 
 		f.Roles[other.Name] = outline(other, slices.Contains(s.Writers, other.Name))
 	}
 	own.Records, own.AnyRecords = role.Records, role.AnyRecords // the log may keep those that the pipeline began with
+	if p.Owner != "" { // A run on a cluster outlives a node also where a role has only one.
+		own.Copies = cmp.Or(own.Copies, copiesMax)
+	}
 	f.Roles[name] = own
 	return f, nil
 }

@@ -35,7 +35,7 @@ var TapKind = connector.Tap[*TapSettings]{
 		return connector.TapTraits{
 			Endless: o.Watch, Resumes: true, Rereadable: !o.Watch, StableIDs: true, Ordered: !o.Watch,
 			Sharable: true, Remote: true, Origin: true, WholeFiles: true,
-			Objects: s.Patterns, Versions: s.versions,
+			Objects: s.Patterns,
 		}
 	},
 	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
@@ -51,15 +51,6 @@ var TapKind = connector.Tap[*TapSettings]{
 		}
 		return read.OrderedObjects(NewStore(client, env.Log), s.Patterns, cfg)
 	},
-}
-
-func (s *TapSettings) versions(ctx context.Context, own []string) (map[string]string, error) {
-	client, err := Connect()
-	if err != nil {
-		return nil, err
-	}
-	defer client.Close()
-	return read.Versions(ctx, NewStore(client, slog.New(slog.DiscardHandler)), s.Patterns, text.Config{Series: own})
 }
 
 // readPatterns reads a pattern or a list of them. One that ends with its bucket or a slash names all objects below.

@@ -39,9 +39,6 @@ func (t *stdinTap) Partitions(context.Context) ([]string, error) {
 	return []string{"stdin"}, nil
 }
 
-// Anew returns a tap with the same settings that has read nothing yet, for a caller that can rewind f.
-func (t *stdinTap) Anew(f *os.File) stream.Tap { return &stdinTap{cfg: t.cfg, r: f} }
-
 // Open starts reading. There is one standard input: it is opened once.
 func (t *stdinTap) Open(_ context.Context, partition string, at stream.Position) (stream.Reader, error) {
 	if partition != "stdin" {

@@ -25,9 +25,6 @@ type Pieces struct {
 	buf    []byte
 }
 
-// Anew returns a tap with the same settings that has read nothing yet, for a caller that can rewind f.
-func (p *Pieces) Anew(f *os.File) stream.Tap { return NewPieces(f, len(p.buf)) }
-
 func (p *Pieces) Open(context.Context, string, stream.Position) (stream.Reader, error) {
 	return p, p.open()
 }

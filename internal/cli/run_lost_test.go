@@ -1,0 +1,39 @@
+package cli
+
+import (
+	"testing"
+	"time"
+
+	"weir/node/api"
+	"weir/topology"
+)
+
+// A run on a cluster ends when the last copy of a reducer's input has been gone for a while.
+func TestRunEndsWithoutItsLastCopy(t *testing.T) {
+	p := topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "reduce", Kind: topology.KindWhole, Nodes: 1, Spec: "x"}}}
+	for _, c := range []struct {
+		owner, backup string
+		done, ends    bool
+	}{
+		{"", "", false, false},
+		{"alive", "", false, false},
+		{"dead", "alive", false, false},
+		{"dead", "left", false, true},
+		{"dead", "", false, true},
+		{"dead", "", true, false},
+	} {
+		st := api.Status{Quorum: true, Pipelines: []api.Pipeline{{
+			Name:   "p",
+			Taps:   []api.Tap{{Role: "reduce", Partition: "shard-0", Node: c.owner, Done: c.done}},
+			Shards: []api.Shard{{Role: "reduce", Partition: "shard-0", Owner: c.owner, Backup: c.backup}},
+		}}}
+		for _, state := range []string{"alive", "dead", "left"} {
+			idle := map[string]string{"p/reduce": "it stands by"}
+			st.Nodes = append(st.Nodes, api.Node{ID: state, State: state, Tags: []string{topology.TagExec}, NotRunning: idle})
+		}
+		h, now := new(hitch), time.Now()
+		if first, later := h.check(p, st, now), h.check(p, st, now.Add(hitchWait)); first != nil || (later != nil) != c.ends {
+			t.Errorf("%+v: at once %v, later %v", c, first, later)
+		}
+	}
+}
