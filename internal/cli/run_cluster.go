@@ -14,7 +14,6 @@ import (
 	"weir/internal/base/wait"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/spec"
 	"weir/node/tap"
 	"weir/topology"
 )

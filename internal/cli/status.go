@@ -126,6 +126,7 @@ func writeStatus(w io.Writer, st api.Status) error {
 	writeRisks(b, st.Risks)
 	writePipelines(b, st.Pipelines)
 	writeTaps(b, st.Pipelines)
+	writeShards(b, st.Pipelines)
 	writeEdges(b, st.Edges)
 	writeNodes(b, st)
 	_, err := io.WriteString(w, b.String())
@@ -204,8 +205,8 @@ func writePipelines(b *strings.Builder, ps []api.Pipeline) {
 			fmt.Fprintf(b, "%s: when that is mended, weir apply FILE starts it again; its taps read from the start\n", p.Name)
 		}
 		for _, w := range p.Watermarks {
-fmt.Fprintf(b, "%s: %s\n", p.Name, terminal.Printable(w.Text))
-}
+			fmt.Fprintf(b, "%s: %s\n", p.Name, terminal.Printable(w.Text))
+		}
 		for _, r := range p.RoleLags {
 			if r.Lag.Far || r.Error != "" {
 				fmt.Fprintf(b, "%s: %s\n", p.Name, terminal.Printable(r.Text))

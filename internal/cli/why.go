@@ -47,6 +47,7 @@ func limitsText(why api.Why) string {
 	for _, l := range why.Limits {
 		fmt.Fprintf(b, "%s: %s\n", l.Pipeline, terminal.Printable(strings.TrimSpace(l.Text+" "+l.Advice)))
 		writeSick(b, l.Pipeline, why.Sick[l.Pipeline])
+		writeNoCopy(b, l.Pipeline, why.NoCopy[l.Pipeline])
 	}
 	if len(why.Silent) > 0 {
 		fmt.Fprintf(b, "not counted, since no answer came in time: %s\n", strings.Join(why.Silent, ", "))

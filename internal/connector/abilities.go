@@ -2,7 +2,6 @@ package connector
 
 import (
 	"errors"
-	"os"
 
 	"weir/stream"
 )

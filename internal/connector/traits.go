@@ -1,8 +1,6 @@
 package connector
 
 import (
-	"context"
-
 	"weir/internal/base/glob"
 	"weir/internal/base/series"
 	"weir/topology"

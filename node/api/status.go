@@ -156,6 +156,9 @@ type Pipeline struct {
 
 	Watermarks []Watermark `json:"watermarks,omitempty" doc:"one for each window over endless input"`
 
+	Shards []Shard  `json:"shards,omitempty" doc:"where the state of its roles is"`
+	NoCopy []string `json:"no_copy,omitempty" doc:"a sentence for each role whose state lacks its second copy"`
+
 	Sick []SickNode `json:"sick_nodes,omitempty" doc:"one for each role and node, also if it has recovered"`
 }
 

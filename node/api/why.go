@@ -10,6 +10,8 @@ type Why struct {
 	Dead   []string   `json:"dead_nodes,omitempty" doc:"nodes that have died and were not evicted"`
 
 	Sick map[string][]SickNode `json:"sick_nodes,omitempty" doc:"nodes that are sick now, by pipeline"`
+
+	NoCopy map[string][]string `json:"no_copy,omitempty" doc:"as in the status, by pipeline"`
 }
 
 // Limit is why a pipeline is not faster.

@@ -20,6 +20,8 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 		Taps: v.partitions(p), Missing: v.missing(p.Pipeline), Dead: v.deadLetters(s, p.Name), Sick: v.sickNodes(s, p), FailingRoles: v.failingRoles(p.Name),
 	}
 	out.Watermarks = v.watermarks(p)
+	out.Shards = Shards(s, p)
+	out.NoCopy = noCopy(p, out.Shards)
 	ends, undone := make(map[string]bool), slices.ContainsFunc(out.Taps, func(t api.Tap) bool { return !t.Done })
 	waits := append(stranded(s, p), silent...)
 	behindLossy := p.LossyRoles()

@@ -5,6 +5,7 @@ package spec
 //	File ── Ship ──> topology.Role.Spec ── the log ──> Shipped ──> File, on another machine
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -137,7 +138,7 @@ func Shipped(p topology.Pipeline, name, dir string, values func(names []string) 
 		f.Roles[other.Name] = outline(other, slices.Contains(s.Writers, other.Name))
 	}
 	own.Records, own.AnyRecords = role.Records, role.AnyRecords // the log may keep those that the pipeline began with
-	if p.Owner != "" { // A run on a cluster outlives a node also where a role has only one.
+	if p.Owner != "" {                                          // A run on a cluster outlives a node also where a role has only one.
 		own.Copies = cmp.Or(own.Copies, copiesMax)
 	}
 	f.Roles[name] = own

@@ -38,6 +38,7 @@ type Sample struct {
 func Explain(s *consensus.State, samples map[topology.NodeID]Sample, only string) api.Why {
 	out := api.Why{Limits: []api.Limit{}, Roles: []api.RoleLoad{}, Edges: []api.EdgeLoad{}, Nodes: []api.NodeLoad{}}
 	out.Sick = make(map[string][]api.SickNode)
+	out.NoCopy = make(map[string][]string)
 	survey := report.Survey{Last: make(map[topology.NodeID]report.Node), Answered: make(map[topology.NodeID]bool)}
 	for _, id := range slices.Sorted(maps.Keys(samples)) {
 		now := samples[id].After
@@ -58,6 +59,9 @@ func Explain(s *consensus.State, samples map[topology.NodeID]Sample, only string
 		load := measure(p, samples)
 		load.roster, load.silent, load.processors = s.Roster, silent, s.Processors
 		status := survey.Pipeline(s, p, nil)
+		if len(status.NoCopy) > 0 {
+			out.NoCopy[p.Name] = status.NoCopy
+		}
 		if sick := slices.DeleteFunc(slices.Clone(status.Sick), api.SickNode.Over); len(sick) > 0 {
 			out.Sick[p.Name] = sick
 			load.noteSick(sick)

@@ -1,10 +1,8 @@
 package s3
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"strings"
 	"time"
 
@@ -16,7 +14,6 @@ import (
 	"weir/internal/connector/file"
 	"weir/internal/connector/file/read"
 	"weir/internal/connector/file/write"
-	"weir/internal/connector/text"
 	"weir/stream"
 )
 

@@ -2,6 +2,7 @@
 import { render } from "./lib/preact.js";
 import { Act, Said } from "./act.js";
 import { rate, silent, status, useAnswer, watch } from "./cluster.js";
+import { Copies } from "./copies.js";
 import { Events, hear } from "./events.js";
 import { chosen, Graph } from "./graph.js";
 import { count, html, plural } from "./html.js";
@@ -58,6 +59,7 @@ function Pipeline({ pipeline: p, limits }) {
     <${Totals} pipelines=${[p]} />
     <${Lags} pipeline=${p} />
     <${Watermarks} pipeline=${p} />
+    <${Copies} pipeline=${p} />
     <${Sick} pipeline=${p} />
     ${p.reason && !limits.length && html`<p class="reason">${p.reason}</p>`}
     ${limits.map((l) => html`<p class="why">${l.text} <span class="quiet">${l.advice}</span></p>`)}
