@@ -29,7 +29,7 @@ func (o *Orchestrator) regroup(ctx context.Context, now time.Time) {
 	o.awaited = make(map[awaited]time.Time)
 	waited := func(a awaited) time.Duration {
 		o.awaited[a] = cmp.Or(before[a], now)
-		return now.Sub(o.awaited[a])
+		return now.Sub(o.awaited[a]) - o.cfg.Slack()
 	}
 	answers := o.prober(ctx)
 	for _, p := range o.cfg.Ledger.State().Pipelines {
