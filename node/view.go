@@ -18,6 +18,8 @@ type View struct {
 	Roster   []topology.NodeID
 	Rotation string // the phase of the last change of the secret; "" = there was none
 	Held     int64  // bytes of records that are not acked yet
+
+	Shards []consensus.Shard // of all pipelines: the nodes that have their keyed state
 }
 
 // View returns what this node knows now.
@@ -29,6 +31,9 @@ func (n *Node) View() View {
 	}
 	for _, r := range s.Roster {
 		v.Roster = append(v.Roster, r.ID)
+	}
+	for _, p := range s.Pipelines {
+		v.Shards = append(v.Shards, p.Shards...)
 	}
 	return v
 }

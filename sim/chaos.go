@@ -100,15 +100,7 @@ func Chaos(level Level, seed uint64, nodes int) (string, error) {
 		taps = strings.Replace(taps, "nodes 2 ", "", 1)
 	}
 	fmt.Fprintf(b, "\n%s%s", taps, c.graph)
-	fmt.Fprintf(b, "delay %v jitter %v\n", micros(r, 2*time.Millisecond), micros(r, h.jitter))
-	for _, f := range []struct {
-		verb string
-		most float64
-	}{{"loss", h.loss}, {"duplicate", h.duplicated}, {"reorder", h.reordered}} {
-		if f.most > 0 && r.IntN(3) > 0 {
-			fmt.Fprintf(b, "%s %.2f%%\n", f.verb, r.Float64()*f.most)
-		}
-	}
+	b.WriteString(h.drawNetwork(r))
 	faults := slices.Clone(chaosFaults)
 	if h.severe {
 		faults = append(faults, "restart random tap")
@@ -120,10 +112,7 @@ func Chaos(level Level, seed uint64, nodes int) (string, error) {
 	if h.torn {
 		faults = append(faults, storeFaults...)
 	}
-	for at := chaosStart; at < chaosLength-chaosQuiet; at += time.Duration(r.ExpFloat64() * float64(h.every)).Round(time.Millisecond) {
-		lasts := millis(r, 500, int(h.lasts/time.Millisecond))
-		fmt.Fprintf(b, "at %v %s\n", at, fill(r, faults[r.IntN(len(faults))], lasts))
-	}
+	b.WriteString(h.drawFaults(r, faults, chaosLength))
 	pauses := h.pauses && draw.Mix(seed, draw.Hash("pause"))%chaosPauses == 0
 	if pauses {
 		at := chaosStart + time.Duration(r.Int64N(int64(chaosLength-chaosQuiet-chaosStart))).Round(time.Millisecond)
@@ -135,6 +124,31 @@ func Chaos(level Level, seed uint64, nodes int) (string, error) {
 		b.WriteString(drawSickness(seed, c))
 	}
 	return b.String(), nil
+}
+
+// drawNetwork returns the faults of the network that last for the whole run.
+func (h hardness) drawNetwork(r *rand.Rand) string {
+	b := new(strings.Builder)
+	fmt.Fprintf(b, "delay %v jitter %v\n", micros(r, 2*time.Millisecond), micros(r, h.jitter))
+	for _, f := range []struct {
+		verb string
+		most float64
+	}{{"loss", h.loss}, {"duplicate", h.duplicated}, {"reorder", h.reordered}} {
+		if f.most > 0 && r.IntN(3) > 0 {
+			fmt.Fprintf(b, "%s %.2f%%\n", f.verb, r.Float64()*f.most)
+		}
+	}
+	return b.String()
+}
+
+// drawFaults returns steps at random times.
+func (h hardness) drawFaults(r *rand.Rand, faults []string, length time.Duration) string {
+	b := new(strings.Builder)
+	for at := chaosStart; at < length-chaosQuiet; at += time.Duration(r.ExpFloat64() * float64(h.every)).Round(time.Millisecond) {
+		lasts := millis(r, 500, int(h.lasts/time.Millisecond))
+		fmt.Fprintf(b, "at %v %s\n", at, fill(r, faults[r.IntN(len(faults))], lasts))
+	}
+	return b.String()
 }
 
 // clusterDraw is what a seed has instead of source -> work -> sink.

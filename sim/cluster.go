@@ -69,6 +69,7 @@ type member struct {
 	leaving *life // the one that was told to drain
 	lost    int   // the steps that keep it away
 	due     bool  // it starts when they are over
+	wiped   bool  // it is lost for good, and another member has its roles
 	lives   sync.WaitGroup
 	disk    *fault.Disk
 	stores  []string // files of its sinks
@@ -243,7 +244,7 @@ func (c *cluster) holdsDir(m *member) bool {
 func (c *cluster) seeds(m *member) (addrs []string) {
 	for _, other := range append([]*member{c.bootstrap}, c.members...) {
 		addr := other.addr.String()
-		if other != m && !slices.Contains(addrs, addr) && len(addrs) < seedsMax {
+		if other != m && !other.wiped && !slices.Contains(addrs, addr) && len(addrs) < seedsMax {
 			addrs = append(addrs, addr)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 
 // namedBy lists the nodes that a target always names. It is empty where chance, the log or other groups decide.
 func (s *Scenario) namedBy(t target) (names []string) {
-	if t.random || t.word == "rest" || slices.Contains(votingClasses, t.word) {
+	if t.random || t.replica || t.word == "rest" || slices.Contains(votingClasses, t.word) {
 		return nil
 	}
 	if names = s.nodeNames(t.word); names != nil {
@@ -87,10 +87,10 @@ func noteAbsence(st *step, name string, away map[string]absence, left map[string
 	if a := away[name]; a.covers(st.at) {
 		return fmt.Errorf("%s at %v: %s has been away since %v (line %d)", st.text, st.at, name, a.step.at, a.step.line)
 	}
-	if !slices.Contains([]string{verbKill, verbDrain, verbCrash, verbLose}, st.act.verb) {
+	if !slices.Contains([]string{verbKill, verbDrain, verbCrash, verbLose, verbWipe}, st.act.verb) {
 		return nil
 	}
-	if st.lasts > 0 {
+	if st.lasts > 0 && st.act.verb != verbWipe {
 		away[name] = absence{st, st.at + st.lasts}
 		return nil
 	}

@@ -104,7 +104,9 @@ func (d *director) carryOut(i int, st step) error {
 		first = sides[0]
 	}
 	if len(first) == 0 && st.act.groups != nil {
-		d.show(st, ": there is no such node now", true)
+		if !d.postponed(i, st) {
+			d.show(st, ": there is no such node now", true)
+		}
 		return nil
 	}
 	if st.act.verb == verbRerun {
@@ -122,6 +124,8 @@ func (d *director) carryOut(i int, st step) error {
 	case verbLose:
 		sides[0] = d.cluster.onMachinesOf(first)
 		undo, end = d.remove(st, sides[0], end)
+	case verbWipe:
+		undo, end = d.wipe(st, first)
 	case verbExpect: // The checks read it from the scenario.
 		undo = func() error { return nil }
 	case verbAdd:
@@ -315,7 +319,7 @@ func (d *director) sides(i int, st step) (sides [][]*member) {
 // out members without a node.
 func (d *director) find(st step, t target, chance uint64) (found []*member) {
 	removes := slices.Contains(removingVerbs, st.act.verb)
-	forGood := removes && st.lasts == 0 && st.act.verb != verbRestart && st.act.verb != verbMove
+	forGood := removes && st.lasts == 0 && st.act.verb != verbRestart && st.act.verb != verbMove && st.act.verb != verbWipe
 	needsNode := removes || st.act.verb == verbRecover || slices.Contains(hinderingVerbs, st.act.verb)
 	leader, _ := d.cluster.leader()
 	voters, _ := d.cluster.voters()
@@ -329,9 +333,15 @@ func (d *director) find(st step, t target, chance uint64) (found []*member) {
 		case "follower":
 			fits = m != leader && slices.Contains(voters, m)
 		default:
-			fits = fits || slices.Contains(d.scenario.namedBy(target{word: t.word}), m.name)
+			fits = fits || slices.Contains(d.scenario.namedBy(target{word: t.word}), m.name) || d.scenario.inClass(m, t.word)
 		}
-		if !fits || needsNode && m.life == nil || t.random && removes && !d.cluster.mayLose(m) {
+		if t.replica {
+			fits = d.cluster.isReplica(m, t.word)
+		}
+		if !fits || m.wiped || needsNode && m.life == nil || t.random && removes && !d.cluster.mayLose(m) {
+			continue
+		}
+		if t.random && st.act.verb == verbWipe && !d.maySpare(m) {
 			continue
 		}
 		if t.random && forGood && d.scenario.needs(m) {
@@ -369,7 +379,7 @@ func namesOf(members []*member) []string {
 func drawnText(st step, sides [][]*member) string {
 	var drawn []string
 	for i, g := range st.act.groups {
-		if slices.ContainsFunc(g, func(t target) bool { return t.random || slices.Contains(votingClasses, t.word) }) {
+		if slices.ContainsFunc(g, func(t target) bool { return t.random || t.replica || slices.Contains(votingClasses, t.word) }) {
 			drawn = append(drawn, strings.Join(namesOf(sides[i]), " "))
 		}
 	}

@@ -139,6 +139,10 @@ func ShapeOf(f *spec.File) Shape {
 			kind = topology.KindGo
 		}
 		role, _ := f.Pipeline.Role(name)
+		if of.Stateful() { // Like a worker, it emits while its input still comes.
+			kind = topology.KindGo
+			role.Gather = ""
+		}
 		s.Roles = append(s.Roles, load.Role{
 			Name: name, Kind: kind, Nodes: of.Nodes, Capacity: of.Capacity, Send: of.Send, Takes: takesOf(kind), Every: of.Every,
 			Gather: role.Gather, Any: role.Gather == topology.GatherParts, // its workers give something for each record

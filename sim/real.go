@@ -104,7 +104,7 @@ func (r *run) playReal(ctx context.Context, d *director) error {
 func (r *run) settleReal(ctx context.Context, d *director) error {
 	c, now := d.cluster, d.net.Now()
 	p, led := c.state(ctx)
-	r.real.end = model.Ending{Leaderless: !led}
+	r.real.end = model.Ending{Leaderless: !led, Shards: c.shards(), Anew: c.disks == "" && len(c.members) == 1 && c.bootstrap.boots > 1}
 	if p.State != "finished" {
 		r.real.end.Stuck = cmp.Or(p.Reason, "its records do not move")
 	}
@@ -147,7 +147,7 @@ func (r *run) judgeReal(c *cluster) error {
 	res.Tally = j.Tally
 	res.Violations = j.Violations
 	res.Properties = j.Properties
-	if c.disks == "" && len(c.members) == 1 && c.bootstrap.boots > 1 {
+	if r.real.end.Anew {
 		return nil // Each start has rightly begun a new cluster.
 	}
 	violations, properties := check.VerifyNodes(c.history, check.Expect{Flows: r.cfg.Scenario.flows()}, j.Stuck == "")

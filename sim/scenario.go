@@ -63,12 +63,13 @@ import (
 //	at 10s break work-1 for 30s                       it fails every record
 //	at 10s lag leader 700ms for 30s                   each sync of its disk takes so long
 //	at 10s lose leader for 30s                        a power cut of all nodes on its machine
+//	at 10s wipe random owner for 2s                   it is lost for good with its disk; after 2 s a fresh node joins
 //	at 25s expect 95% within 2s for 15s               in these 15 s, 95% of the rate is read, and acked within 2 s
 //	loss 5%                                           without a time: from start to end
 //
 // Nodes are called role-1, role-2, and so on; those without a role are bare-1, bare-2. A step takes these names, roles,
-// all, leader, follower, voter, worker (neither tap nor sink), tap, sink and bare. After random it takes one node of
-// them.
+// all, leader, follower, voter, worker (neither tap nor sink), tap, sink, bare, and owner or backup (of a real role's state).
+// After random it takes one node of them.
 type Scenario struct {
 	Name  string
 	About string
@@ -90,6 +91,7 @@ type Scenario struct {
 
 	steps  []step   // by time
 	placed []placed // nil = each node has one role at most, and is named after it
+	fresh  []placed // A run adds those that replace wiped nodes.
 }
 
 // step is an action and its time.
@@ -156,6 +158,8 @@ type Shape struct {
 
 	Real  *model.Pipeline // Its roles run on its input; nil = the work is synthetic.
 	About []string        // says which roles of a pipeline file are real, and which are modelled
+
+	drawn string // the pipeline file that StatefulShape has drawn
 }
 
 // ParseScenario reads a scenario's text.
@@ -325,7 +329,7 @@ func (p *parser) cluster(shape Shape) error {
 			return err
 		}
 	}
-	return cmp.Or(p.s.checkShards(), p.s.checkGather())
+	return p.s.checkGather()
 }
 
 // count decides how many nodes each role has. If there are too few for that, they share the roles.

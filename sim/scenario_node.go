@@ -185,7 +185,7 @@ func (s *Scenario) allNames() (names []string) {
 
 // rolesOf lists the roles of a node.
 func (s *Scenario) rolesOf(name string) []string {
-	for _, n := range s.placed {
+	for _, n := range slices.Concat(s.placed, s.fresh) {
 		if n.name == name {
 			return n.roles
 		}
@@ -205,11 +205,16 @@ func (s *Scenario) resolve(word string) string {
 	return names[n-1]
 }
 
-// orphaned lists the roles that cannot work without these nodes. A whole role needs all of its nodes, and any other role needs one.
+// orphaned lists the roles that cannot work without these nodes. A whole role needs all of its nodes, or all but one if its state has
+// a copy. Any other role needs one.
 func (s *Scenario) orphaned(gone ...string) (roles []string) {
 	for _, r := range s.Roles {
 		left := slices.DeleteFunc(s.nodeNames(r.Name), func(name string) bool { return slices.Contains(gone, name) })
-		if len(left) == 0 || r.Kind == topology.KindWhole && len(left) < r.Nodes {
+		spare := 0
+		if s.Real != nil && s.Real.Copied(r.Name) {
+			spare = 1
+		}
+		if len(left) == 0 || r.Kind == topology.KindWhole && len(left)+spare < r.Nodes {
 			roles = append(roles, r.Name)
 		}
 	}

@@ -33,8 +33,11 @@ func RealShape(p *model.Pipeline) Shape {
 		case of.Sink != nil:
 			r.Kind = topology.KindSink
 			r.Takes = model.SinkTakes
-		case p.Shards(name) > 0:
+		case p.HasState(name):
 			r.Kind = topology.KindWhole
+			if p.Copied(name) && (of.Stateful() || of.Copies > 1) {
+				r.Nodes = max(r.Nodes, 2) // The second one has the copy.
+			}
 		}
 		s.Roles = append(s.Roles, r)
 	}
@@ -80,26 +83,9 @@ func fitReal(text string, p *model.Pipeline) string {
 	return b.String() + "disks\n"
 }
 
-// checkShards checks that each real whole role has the nodes that it waits for.
-func (s *Scenario) checkShards() error {
-	for _, r := range s.Roles {
-		if s.Real != nil && r.Nodes < s.Real.Shards(r.Name) {
-			return fmt.Errorf("role %s divides its keys among %d nodes, and has %d: add nodes", r.Name, s.Real.Shards(r.Name), r.Nodes)
-		}
-	}
-	return nil
-}
-
-// undisturbed returns a scenario with the same load, no steps, and the fewest nodes that the pipeline needs.
+// undisturbed returns a scenario with the same load, no steps, and one node.
 func (s *Scenario) undisturbed() Scenario {
 	calm := Scenario{Graph: s.Graph, Roles: s.Roles, Rate: s.Rate, Length: s.Length, Disks: true, Real: s.Real}
-	for _, r := range s.Roles {
-		for i := range max(s.Real.Shards(r.Name), 1) {
-			if i == len(calm.placed) {
-				calm.placed = append(calm.placed, placed{name: nodeName(sharedName, i+1)})
-			}
-			calm.placed[i].roles = append(calm.placed[i].roles, r.Name)
-		}
-	}
+	calm.placed = []placed{{name: nodeName(sharedName, 1), roles: s.Graph.Roles()}}
 	return calm
 }

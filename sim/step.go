@@ -37,6 +37,7 @@ const (
 	verbBreak     = "break"     // break NODES: their handlers fail every record, as if a file were missing there
 	verbLag       = "lag"       // lag NODES 700ms: each sync of their sinks and their logs takes so long
 	verbLose      = "lose"      // lose NODES: crash all nodes on their machines
+	verbWipe      = "wipe"      // wipe NODES: they are lost for good with their disks; "for" is the time until fresh ones join
 	verbExpect    = "expect"    // expect 95% within 2s: this share of the rate is read, and acked so soon
 	verbAdd       = "add"       // add 50 ROLE, or 3 bare
 	verbPartition = "partition" // partition NODES | NODES: packets between the groups are lost
@@ -50,7 +51,7 @@ const (
 )
 
 var (
-	removingVerbs  = []string{verbKill, verbDrain, verbRestart, verbCrash, verbLose, verbMove}
+	removingVerbs  = []string{verbKill, verbDrain, verbRestart, verbCrash, verbLose, verbMove, verbWipe}
 	hinderingVerbs = []string{verbFreeze, verbStall, verbSlow, verbBusy, verbFull, verbBreak, verbLag}
 	networkVerbs   = []string{verbLoss, verbDuplicate, verbReorder, verbDelay, verbBandwidth, verbMTU}
 	otherVerbs     = []string{verbPause, verbOmit, verbRerun, verbRecover, verbReplay, verbRotate, verbReplace, verbExpect, verbAdd, verbPartition, verbCut}
@@ -77,8 +78,9 @@ type action struct {
 
 // target names nodes. The director finds them when the step begins.
 type target struct {
-	random bool
-	word   string // a node, a role or one of classes
+	random  bool
+	word    string // a node, a role or one of classes
+	replica bool   // The word is classOwner or classBackup, and names no role or node.
 }
 
 var (
@@ -186,6 +188,11 @@ func (p *parser) action(verb string, words []string) (a action, err error) {
 	a.verb = verb
 	switch verb {
 	case verbKill, verbDrain, verbRestart, verbCrash, verbLose, verbMove, verbFreeze, verbStall, verbBusy, verbFull, verbBreak:
+		a.groups, err = p.groups(words, "|", 1)
+	case verbWipe:
+		if p.s.Real == nil {
+			return a, errors.New("wipe needs real roles: name a pipeline file with input, or use kill and add")
+		}
 		a.groups, err = p.groups(words, "|", 1)
 	case verbReplace:
 		a.groups, err = p.groups(words, "|", 1)
@@ -376,7 +383,9 @@ func (p *parser) groups(words []string, sep string, least int) (groups [][]targe
 			t = target{random: true, word: words[i]}
 		}
 		t.word = p.s.resolve(t.word)
-		if err := p.known(t); err != nil {
+		err := p.known(t)
+		t.replica = err != nil && p.s.Real != nil && (t.word == classOwner || t.word == classBackup)
+		if err != nil && !t.replica {
 			return nil, err
 		}
 		groups[last] = append(groups[last], t)

@@ -78,8 +78,8 @@ sim/draw                         <-
 sim/fault                        <- stream, node/sink, sim/draw
 sim/check                        <- topology
 sim/load                         <- topology, stream, node, node/dead, node/sink, node/whole, sim/draw, sim/fault, sim/check
-internal/run/model               <- topology, stream, node, node/spec, node/whole, internal/connector, internal/connector/kinds, internal/run/cases, sim/fault, sim/check, sim/load
-sim                              <- internal/run/model, internal/connector/kinds, topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load
+internal/run/model               <- topology, stream, node, node/spec, node/whole, internal/connector, internal/connector/kinds, internal/run/cases, consensus, stream/wire, internal/keyed/host, internal/keyed/operator, internal/keyed/store, sim/fault, sim/check, sim/load
+sim                              <- internal/run/model, internal/connector/kinds, consensus, topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load
 internal/run/supervisor          <- node, node/api, node/spec, internal/connector/kinds
 internal/cli/simpage             <- internal/run/model, node/page, sim, sim/check
 internal/cli/benchmark           <- topology, node, node/api, node/bench

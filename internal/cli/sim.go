@@ -45,6 +45,7 @@ type simConfig struct {
 	Chaos    string
 	Seeds    seedRange
 	Nodes    int
+	Stateful bool // Each seed draws a pipeline.
 	WhatIf   bool
 	Check    bool
 	Realtime bool
@@ -82,6 +83,7 @@ the faults and the fate of each packet, but not Go's scheduler, so a failing see
 	flags := cmd.Flags()
 	flags.StringVar(&cfg.Scenario, "scenario", "", "the faults to inject: a `NAME` from --list, or a file (default "+sim.DefaultScenario+")")
 	flags.StringVar(&cfg.Chaos, "chaos", "", "generate random faults from the seed; `LEVEL` is low, medium or high")
+	flags.BoolVar(&cfg.Stateful, "stateful", false, "draw a pipeline of real windows, dedupe and aggregates from the seed")
 	flags.Uint64Var(&seed, "seed", 1, "the `NUMBER` that seeds all random choices")
 	flags.Var(&cfg.Seeds, "seeds", "run all seeds of the range `A..B`")
 	flags.IntVar(&cfg.Nodes, "nodes", 0, "`NUMBER` of nodes (default the scenario's)")
@@ -97,6 +99,7 @@ the faults and the fate of each packet, but not Go's scheduler, so a failing see
 	completeFlag(cmd, "scenario", scenarioNames()...)
 	completeFlag(cmd, "chaos", string(sim.LevelLow), string(sim.LevelMedium), string(sim.LevelHigh))
 	cmd.MarkFlagsMutuallyExclusive("scenario", "chaos")
+	cmd.MarkFlagsMutuallyExclusive("stateful", "what-if")
 	cmd.MarkFlagsMutuallyExclusive("seed", "seeds")
 	cmd.MarkFlagsMutuallyExclusive("check", "seeds")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
@@ -166,6 +169,11 @@ func simulate(cfg simConfig, stdout, stderr io.Writer) error {
 		if seed == cfg.Seeds.last {
 			return r.saved.outcome(r.finish())
 		}
+		if cfg.Stateful {
+			if shape, err = statefulShape(cfg, seed+1); err != nil {
+				return err
+			}
+		}
 	}
 }
 
@@ -173,6 +181,9 @@ func simulate(cfg simConfig, stdout, stderr io.Writer) error {
 func simShape(cfg simConfig) (sim.Shape, error) {
 	if cfg.Nodes < 0 {
 		return sim.Shape{}, exit.Errorf(exit.Usage, "--nodes %d: choose a number above 0", cfg.Nodes)
+	}
+	if cfg.Stateful {
+		return statefulShape(cfg, cfg.Seeds.first)
 	}
 	shape := sim.Shape{}
 	if cfg.File != "" {
@@ -210,11 +221,11 @@ func simScenario(cfg simConfig, seed uint64, shape sim.Shape) (sim.Scenario, err
 // simText finds the text of the scenario: drawn, built in, or in a file. Only the last was written for the graph of shape.
 func simText(cfg simConfig, seed uint64, shape sim.Shape) (name, text string, err error) {
 	if cfg.Chaos != "" {
-		text, err = sim.Chaos(sim.Level(cfg.Chaos), seed, cfg.Nodes)
+		text, err = sim.ChaosFor(sim.Level(cfg.Chaos), seed, shape)
 		if err != nil {
 			return "", "", exit.With(exit.Usage, err)
 		}
-		return "chaos " + cfg.Chaos, sim.Fit(text, shape), nil
+		return "chaos " + cfg.Chaos, text, nil
 	}
 	name = cmp.Or(cfg.Scenario, sim.DefaultScenario)
 	text, err = sim.FindBuiltin(name)

@@ -57,6 +57,16 @@ func fileShape(cfg simConfig, f *spec.File) (sim.Shape, error) {
 	return sim.RealShape(p), nil
 }
 
+// statefulShape returns the cluster of the pipeline that a seed draws.
+func statefulShape(cfg simConfig, seed uint64) (sim.Shape, error) {
+	if cfg.File != "" || len(cfg.inputWords()) > 0 {
+		return sim.Shape{}, exit.Errorf(exit.Usage, "--stateful draws its own pipeline and input: leave it out to simulate yours")
+	}
+	shape, err := sim.StatefulShape(context.Background(), seed) // It reads only from memory.
+	shape.Nodes = cfg.Nodes
+	return shape, err
+}
+
 // inputSamples reads the values of --input.
 func inputSamples(f *spec.File, inputs []string) (map[string][]model.Sample, error) {
 	all := slices.DeleteFunc(f.Pipeline.Graph.Roles(), func(name string) bool { return f.Roles[name].Tap == nil })

@@ -177,6 +177,9 @@ func (r *simReport) command(seed uint64) string {
 	if r.cfg.File != "" {
 		words = append(append(words, r.cfg.File), r.cfg.inputWords()...)
 	}
+	if r.cfg.Stateful {
+		words = append(words, "--stateful")
+	}
 	switch {
 	case r.cfg.Chaos != "":
 		words = append(words, "--chaos", r.cfg.Chaos)

@@ -39,12 +39,17 @@ func (p *Pipeline) castOf(name string) cast {
 		return castPass
 	case program && p.opt.Programs:
 		return castProgram
-	case function && p.opt.Programs, !program && !function && r.HTTP == nil:
+	case function && p.opt.Programs, !program && !function && r.HTTP == nil && !asksServer(r):
 		return castStep
 	case mocked:
 		return castMock
 	}
 	return castPass
+}
+
+// asksServer reports whether a role is a lookup in a table of another process.
+func asksServer(r spec.Role) bool {
+	return r.Step != nil && r.Step.Lookup != nil && r.Step.Lookup.Path("") == ""
 }
 
 // assemble makes a role as a node does. The caller replaces a tap or a sink, and by opt.Whole the program of a whole role.
@@ -64,13 +69,16 @@ func (p *Pipeline) assemble(name string, opt node.AssembleOptions) (node.Role, e
 	}
 	var made node.Role
 	var err error
-	if r.Kind() == topology.KindMerge || r.Step != nil && r.Step.Go == "" {
+	if r.Kind() == topology.KindMerge || r.Step != nil && r.Step.Go == "" && r.Step.Lookup == nil {
 		made, err = node.Assemble(p.File, name, opt)
 	} else {
 		made, err = cases.Mocked(p.with(name, r), name, "{}", opt)
 	}
 	if made.Handler != nil {
 		made.Handler = p.passOn(name)
+	}
+	if r.Stateful() {
+		made.Shard = openPasser
 	}
 	return made, err
 }
@@ -119,7 +127,10 @@ func (r *Run) Miscast() error {
 				continue
 			}
 			remedy := "mock it in a test"
-			if r.p.File.Roles[name].HTTP == nil {
+			switch role := r.p.File.Roles[name]; {
+			case asksServer(role):
+				remedy = "simulate a copy of the pipeline that looks up in a file"
+			case role.HTTP == nil:
 				remedy = "add --programs, or " + remedy
 			}
 			return fmt.Errorf("role %s rejects every line, since the modelled %s only passes its input on: %s", role, name, remedy)

@@ -46,7 +46,7 @@ func (c *cause) take(d *difference) {
 }
 
 // causes lists what may explain the differences of the run, the narrowest first.
-func (r *Run) causes(end Ending, differences []difference) []*cause {
+func (r *Run) causes(differences []difference) []*cause {
 	roles := r.p.File.Pipeline.Graph.Roles()
 	var all []*cause
 	for _, of := range []func(string) *cause{r.sinkRepeats, r.tapForgets, r.tapRepeats, r.stateLost} {
@@ -54,15 +54,16 @@ func (r *Run) causes(end Ending, differences []difference) []*cause {
 			all = append(all, of(role))
 		}
 	}
-	if end.Stuck != "" {
-		all = append(all, r.standstills(end)...)
+	if r.end.Stuck != "" {
+		all = append(all, r.standstills(r.end)...)
 	}
 	for _, role := range roles {
 		all = append(all, r.unsteadiness(role, differences))
 		all = append(all, r.races(role)...)
+		all = append(all, r.stateRaces(role))
 	}
 	all = append(all, r.deadLetters(differences))
-	all = slices.DeleteFunc(all, func(c *cause) bool { return c == nil })
+	all = slices.DeleteFunc(all, func(c *cause) bool { return c == nil || r.p.opt.Exact && !c.Loses })
 	for _, c := range all {
 		c.index = r.p.File.Pipeline.Index()
 		c.tainted = make(map[string]bool)
@@ -151,30 +152,6 @@ func (r *Run) isUp(name string) bool {
 	return slices.ContainsFunc(r.lives, func(l *life) bool { return l.name == name && !l.ended })
 }
 
-// stateLost is about a whole role whose files have gone with their node.
-func (r *Run) stateLost(role string) (c *cause) {
-	for _, l := range r.lives {
-		held, served := l.held[role]
-		if !served || l.durable && r.isUp(l.name) || c != nil && c.Loses {
-			continue
-		}
-		rows := r.downstream(role)
-		c = r.about(role, "loses its state when its node ends without a data directory", dataDirRemedy, func(d *difference) bool {
-			return d.input == 0 && rows(d)
-		})
-		switch {
-		case l.durable:
-			c = r.about(role, "has its state only on the disk of "+l.name, "keep its --data-dir on a disk that outlives the machine", c.allows)
-		case !r.isUp(l.name):
-			c.Remedy = "give its node a --data-dir, on a disk that outlives the machine"
-		}
-		c.stops = true
-		c.Loses = held
-		c.shown = held
-	}
-	return c
-}
-
 // standstills lists what a pipeline that has not finished may rightly wait for.
 func (r *Run) standstills(end Ending) (all []*cause) {
 	for _, name := range r.p.roles() {
@@ -187,7 +164,7 @@ func (r *Run) standstills(end Ending) (all []*cause) {
 			all = append(all, r.about(name, "has input that only its lost node sees", "serve it on two nodes, with shared: true", nil))
 		case stranded:
 			all = append(all, r.about(name, "has input that only its lost node sees", "use a tap that two nodes share, such as kafka", nil))
-		case !served && r.p.Shards(name) > 0: // stateLost says it.
+		case !served && r.stateLost(cmp.Or(r.p.File.Total(name), name)) != nil: // That cause says it.
 		case !served:
 			all = append(all, r.about(name, "has no node left", "serve it on two nodes (nodes: 2)", nil))
 		case holderGone && role.Takeover == topology.TakeoverNever:

@@ -82,6 +82,8 @@ type Outcome struct {
 type Ending struct {
 	Stuck      string // as in Outcome
 	Leaderless bool
+	Anew       bool // The only node has restarted without a data directory, and so has begun a new cluster.
+	Shards     []consensus.Shard
 }
 
 // A Judgment is all that Judge finds.
@@ -97,6 +99,7 @@ type difference struct {
 	place
 	Counts
 	got       *holding
+	wanted    int    // The undisturbed run has so many lines there.
 	foreign   bool   // It has lines that the undisturbed run has not.
 	misplaced bool   // Its lines have changed only their order.
 	line      string // an example
@@ -106,10 +109,11 @@ type difference struct {
 func (r *Run) Judge(end Ending) Judgment {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.end = end
 	j := Judgment{Outcome: Outcome{Stuck: end.Stuck}}
 	now := time.Since(r.began)
 	differences := r.differences(&j)
-	causes := r.causes(end, differences)
+	causes := r.causes(differences)
 	for _, d := range differences {
 		i := slices.IndexFunc(causes, func(c *cause) bool { return c.explains(&d) })
 		switch {
@@ -146,7 +150,9 @@ func (r *Run) Judge(end Ending) Judgment {
 	j.Tally.Duplicates = j.Repeated
 	for _, in := range r.inputs {
 		j.Tally.Read += uint64(in.next * in.block)
-		j.Unused = max(j.Unused, uint64(max(len(in.sample)-len(in.acked)*in.block, 0)))
+		if !r.p.opt.Exact { // Such samples are made up.
+			j.Unused = max(j.Unused, uint64(max(len(in.sample)-len(in.acked)*in.block, 0)))
+		}
 	}
 	return j
 }
@@ -183,6 +189,9 @@ func (r *Run) differences(j *Judgment) (all []difference) {
 			all = append(all, difference{place: at, Counts: Counts{Repeated: uint64(got.again)}, got: got})
 			continue
 		}
+		if r.cutByTiming(at) {
+			continue
+		}
 		if r.counts(at) {
 			j.Compared += uint64(len(want.lines))
 		}
@@ -210,7 +219,7 @@ func isShuffled(a, b []string) bool {
 
 // differ compares lines in any order. A missing line and a foreign one together count as one that has changed.
 func differ(at place, want []string, got *holding) []difference {
-	lost := difference{place: at, got: got}
+	lost := difference{place: at, got: got, wanted: len(want)}
 	repeated, changed := lost, lost
 	due := make(map[string]int)
 	for _, line := range want {

@@ -50,6 +50,7 @@ type Options struct {
 	Programs bool                // Programs and Go functions run, also those with a mock.
 	Funcs    node.Funcs
 	Notes    []string // Describe ends with them.
+	Exact    bool     // Only the loss of all copies of some state excuses a difference.
 }
 
 // OfCases returns what tests give to the taps, and the first mock of each role.
@@ -226,14 +227,6 @@ func (p *Pipeline) Rate() int {
 	return max(rate, 1)
 }
 
-// Shards returns how many nodes share the state of a whole role or an aggregate; 0 = the role is neither.
-func (p *Pipeline) Shards(role string) int {
-	if r := p.File.Roles[cmp.Or(p.File.Total(role), role)]; r.Mode == topology.KindWhole {
-		return r.Nodes
-	}
-	return 0
-}
-
 // DescribeSynthetic is Describe for a file that runs without input, where only its graph is real.
 func DescribeSynthetic(f *spec.File) []string {
 	text := []string{"modelled: all roles, on numbered records; with a test's input for a tap or --input FILE, the real steps run"}
@@ -263,6 +256,8 @@ func (p *Pipeline) Describe() []string {
 			how = "its mock"
 		case len(p.opt.Samples) == 0:
 			how = "passes its input on; --input gives real lines"
+		case asksServer(r):
+			how = "a lookup in a database server, which passes its input on"
 		case r.HTTP != nil:
 			how = "an endpoint without a mock, which passes its input on"
 		default:

@@ -50,13 +50,14 @@ type Run struct {
 	texts    map[string]string // Equal lines share their bytes.
 	kept     int               // lines in stored
 	outputs  map[delivery]string
-	printed  map[string]map[string]string // by whole role and node: the last result of its program
+	printed  map[string]map[string]string // by whole role, and node or shard: the last result of its program
 	unsteady map[string]string            // by role: how two of its outputs have differed
 	newest   map[sequence]uint64          // the highest Seq that has arrived
 	dealt    map[string]map[delivery]bool // by role after a split: the records that it got
 	acked    uint64                       // lines
 	progress time.Time
 	patience time.Duration
+	end      Ending
 }
 
 // A source is one numbering of records.
@@ -83,6 +84,7 @@ type life struct {
 	readers map[string]*reader         // the newest of each partition
 	spools  map[string]stream.SpoolTap // by whole role
 	held    map[string]bool            // by whole role: it had input when the node ended
+	owned   map[string]bool            // by role: it has run a shard
 }
 
 // NewRun begins a run now.
@@ -138,7 +140,7 @@ func (r *Run) Pipeline() topology.Pipeline {
 func (r *Run) Equip(cfg *node.Config, paces map[string]*load.Pace, disk *fault.Mount) error {
 	l := &life{
 		id: cfg.ID, name: check.NameOf(cfg.ID), disk: disk, durable: cfg.DataDir != "",
-		readers: make(map[string]*reader), spools: make(map[string]stream.SpoolTap), held: make(map[string]bool),
+		readers: make(map[string]*reader), spools: make(map[string]stream.SpoolTap), held: make(map[string]bool), owned: make(map[string]bool),
 	}
 	cfg.Machine = l.name
 	for _, role := range r.cfg.Roles {

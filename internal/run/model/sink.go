@@ -165,8 +165,8 @@ func (s *sink) Write(ctx context.Context, records []stream.Record, seen stream.S
 	})
 }
 
-// touchDisk writes and syncs a byte, so that a full or slow disk holds the sink up.
-func (s *sink) touchDisk() error {
+// touchDisk writes and syncs a byte, so that a full or slow disk holds the role up.
+func (s seat) touchDisk() error {
 	f, err := s.life.disk.Open("/" + s.role)
 	if err != nil {
 		return err

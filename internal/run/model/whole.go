@@ -17,6 +17,7 @@ import (
 func (s *seat) Adapt(cfg *whole.Config) {
 	cfg.Disk = s.life.disk.System()
 	step, program := cfg.Print, cfg.Run
+	part := check.NameOf(topology.NodeID(cfg.Node)) // It names the node or the shard.
 	cfg.Print = func(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 		text, err := io.ReadAll(stdin) // Virtual time stands still until this pipe is empty.
 		if err != nil {
@@ -28,7 +29,7 @@ func (s *seat) Adapt(cfg *whole.Config) {
 		case castMock:
 			text = []byte(s.run.p.opt.Replies[s.role])
 		case castProgram:
-			if text, err = s.runWhole(ctx, program, text); err != nil {
+			if text, err = s.runWhole(ctx, part, program, text); err != nil {
 				return err
 			}
 		}
@@ -38,7 +39,7 @@ func (s *seat) Adapt(cfg *whole.Config) {
 }
 
 // runWhole runs a program over an input, and notes what it prints.
-func (s *seat) runWhole(ctx context.Context, program whole.Run, input []byte) ([]byte, error) {
+func (s *seat) runWhole(ctx context.Context, part string, program whole.Run, input []byte) ([]byte, error) {
 	var files [2]*os.File
 	for i := range files {
 		f, err := os.CreateTemp("", "weir-sim-")
@@ -63,35 +64,42 @@ func (s *seat) runWhole(ctx context.Context, program whole.Run, input []byte) ([
 	if s.run.printed[s.role] == nil {
 		s.run.printed[s.role] = make(map[string]string)
 	}
-	s.run.printed[s.role][s.life.name] = string(text)
+	s.run.printed[s.role][part] = string(text)
 	return text, nil
 }
 
-// fileSink is the half of a whole role that takes its input.
-type fileSink interface {
-	stream.Sink
-	stream.FileSink
-}
-
-// watchWhole has the run watch what a whole role takes and holds.
+// watchWhole has the run watch what a whole role takes and holds. All simulated nodes know shards, so a role that can have them does.
 func (s seat) watchWhole(made *node.Role) {
+	if made.Shard != nil {
+		made.Shard = s.watchShards(made.Shard)
+		return
+	}
 	if spool, ok := made.Tap.(stream.SpoolTap); ok {
 		s.life.spools[s.role] = spool
 	}
-	if inner, ok := made.Sink.(fileSink); ok {
-		made.Sink = &wholeInput{inner, s}
+	if file, ok := made.Sink.(stream.FileSink); ok {
+		made.Sink = struct {
+			stream.Sink
+			stream.FileSink
+		}{&wholeInput{Sink: made.Sink, seat: s}, file}
 	}
 }
 
 // wholeInput takes the input of a whole role at the pace of its node.
 type wholeInput struct {
-	fileSink
+	stream.Sink
 	seat
+	stored bool // It goes to a store, whose files are not on the simulated disk.
 }
 
 // Write notes the records before they are written, since the role may keep a part of a write that fails.
 func (w *wholeInput) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
 	return w.pace.Work(ctx, func() error {
+		if w.stored {
+			if err := w.touchDisk(); err != nil {
+				return stream.Retry(0, err)
+			}
+		}
 		r := w.run
 		r.mu.Lock()
 		for i := range records {
@@ -100,6 +108,6 @@ func (w *wholeInput) Write(ctx context.Context, records []stream.Record, seen st
 			r.note(check.EventSunk, w.life, w.role, of, &records[i])
 		}
 		r.mu.Unlock()
-		return w.fileSink.Write(ctx, records, seen)
+		return w.Sink.Write(ctx, records, seen)
 	})
 }

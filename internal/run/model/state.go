@@ -1,0 +1,186 @@
+package model
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"weir/consensus"
+	"weir/internal/base/field"
+	"weir/internal/keyed/host"
+	"weir/internal/keyed/operator"
+	keyed "weir/internal/keyed/store"
+	"weir/node/spec"
+	"weir/stream"
+	"weir/stream/wire"
+	"weir/topology"
+)
+
+// This file is about roles with state: how a run watches them, and when their rows may differ.
+
+// keeper returns the role that has the state of a written one. That of an aggregate is its total.
+func (p *Pipeline) keeper(role string) spec.Role {
+	return p.File.Roles[cmp.Or(p.File.Total(role), role)]
+}
+
+// HasState reports whether a role is a whole role, an aggregate or another step with state.
+func (p *Pipeline) HasState(role string) bool { return p.keeper(role).Mode == topology.KindWhole }
+
+// Copied reports whether the state of a role has a copy if a second node serves it.
+func (p *Pipeline) Copied(role string) bool {
+	r := p.keeper(role)
+	return (r.Sharded() || r.Stateful()) && r.Copies != 1
+}
+
+// Portable reports whether a node on another machine can continue the work of a role.
+func (p *Pipeline) Portable(role string) bool {
+	if r := p.File.Roles[role]; r.Tap != nil {
+		return r.Shared || recoveryOf(r.Tap) == retries
+	}
+	return !p.HasState(role) || p.Copied(role)
+}
+
+// stepSink has the methods that a node looks for in the sink of a step with state, beside those of any sink.
+type stepSink interface {
+	stream.HandlerRunner
+	field.Counter
+	Prepare(at []string, letters bool)
+	Failed(stream.ID) (stream.FailedLines, error)
+	HoldsAcks() bool
+	AfterOutput(ack func())
+	Hurry()
+	LowWater(wire.LowWater)
+	Operator() operator.Operator
+}
+
+// watchShards has the run watch what each shard of a role takes.
+func (s seat) watchShards(open host.Open) host.Open {
+	return func(st keyed.Store, shard host.Shard) (stream.SpoolTap, stream.Sink, error) {
+		tap, sink, err := open(st, shard)
+		if err != nil {
+			return nil, nil, err
+		}
+		s.run.mu.Lock()
+		defer s.run.mu.Unlock()
+		s.life.owned[s.role] = true
+		input := &wholeInput{Sink: sink, seat: s, stored: true}
+		if !s.run.p.File.Roles[s.role].Stateful() {
+			return tap, input, nil
+		}
+		return tap, struct {
+			stream.Sink
+			stepSink
+		}{input, sink.(stepSink)}, nil
+	}
+}
+
+// passer stands in for a step with state where the input lacks the fields that it reads.
+type passer struct{}
+
+func openPasser(st keyed.Store, shard host.Shard) (stream.SpoolTap, stream.Sink, error) {
+	return operator.New(st, passer{}, operator.Config{Role: shard.Role, Kept: shard.Kept, HasEdge: func(string) bool { return false }})
+}
+
+func (passer) Apply(_ context.Context, tx *operator.Tx, records []stream.Record) error {
+	for i := range records {
+		tx.Emit(stream.Out{Body: records[i].Body})
+	}
+	return nil
+}
+
+func (passer) Advance(context.Context, *operator.Tx) (bool, error) { return false, nil }
+
+// runs reports whether a node with that ID is up. A node keeps its ID exactly if it keeps its data directory.
+func (r *Run) runs(id topology.NodeID) bool {
+	return slices.ContainsFunc(r.lives, func(l *life) bool { return l.id == id && !l.ended })
+}
+
+// stateLost is about a role whose only copy of some state has gone with its node.
+func (r *Run) stateLost(role string) (c *cause) {
+	for _, l := range r.lives {
+		if r.runs(l.id) || c != nil && c.Loses {
+			continue
+		}
+		orphaned := slices.ContainsFunc(r.end.Shards, func(sh consensus.Shard) bool {
+			return sh.Role == role && sh.Owner.Node == l.id && sh.Owner.Store != 0 && !r.runs(sh.Backup.Node)
+		})
+		forgotten := l.owned[role] && r.end.Anew
+		held, spooled := l.held[role]
+		if !orphaned && !forgotten && !spooled {
+			continue
+		}
+		rows := r.downstream(role)
+		c = r.lostWith(l, role)
+		c.allows = func(d *difference) bool {
+			// A shard that the log knows never starts again empty. So its run stops, and no row is wrong.
+			return d.input == 0 && rows(d) && (spooled || forgotten || d.Lost > 0 && r.end.Stuck != "")
+		}
+		c.stops = true
+		c.Loses = held || !spooled
+		c.shown = c.Loses
+	}
+	return c
+}
+
+// lostWith says why the state of a role has not outlived a node.
+func (r *Run) lostWith(l *life, role string) *cause {
+	const inMemory = "loses its state when its node ends without a data directory"
+	const orCopy = ", or serve it on two nodes with copies: 2"
+	switch name := r.p.written(role); {
+	case l.durable && r.p.Copied(name) && len(r.cfg.Nodes[name]) > 1:
+		return r.about(role, "has lost the last copy of its state", "replace a lost node before the next one fails", nil)
+	case l.durable:
+		return r.about(role, "has its state only on the disk of "+l.name, "keep its --data-dir on a disk that outlives the machine"+orCopy, nil)
+	case !r.isUp(l.name):
+		return r.about(role, inMemory, "give its node a --data-dir, on a disk that outlives the machine"+orCopy, nil)
+	}
+	return r.about(role, inMemory, dataDirRemedy, nil)
+}
+
+// stateRaces is about a step with state whose result depends on when its lines come.
+func (r *Run) stateRaces(name string) *cause {
+	f := r.p.File
+	role := f.Roles[name]
+	if !role.Stateful() || r.p.castOf(name) != castStep {
+		return nil
+	}
+	upstream := f.Pipeline.Index().Upstream(nil, name)
+	inputs := slices.DeleteFunc(slices.Clone(r.inputs), func(in *input) bool { return !upstream[in.role] })
+	partitions := len(inputs)
+	for from := range upstream {
+		if of := f.Roles[from]; of.Sharded() && !of.Stateful() {
+			partitions += of.Nodes - 1
+		}
+	}
+	rows := r.downstream(name)
+	switch {
+	case role.Dedupes() && partitions > 1:
+		const remedy = "give lines with one key to one partition, or choose one with min_by in an aggregate"
+		return r.about(name, "passes whichever line of a key comes first from its partitions", remedy, func(d *difference) bool {
+			// Unless keys expire, each one passes exactly once.
+			counted := role.Step.Dedupe.Within == 0 && slices.ContainsFunc(f.Pipeline.Graph.Out(name), func(e topology.Edge) bool { return e.To == d.role })
+			return rows(d) && (!counted || d.dead || len(d.got.lines) == d.wanted)
+		})
+	case role.Dedupes():
+	case role.Step.Aggregate.Window.Idle > 0:
+		return r.about(name, "takes a partition that a fault delays for idle", "raise idle, or leave it out", rows)
+	case slices.ContainsFunc(inputs, func(in *input) bool { return in.recovery != resumes && in.opens > 1 }):
+		return r.about(name, "begins a new watermark when a tap that cannot resume starts again", "use a tap that resumes, such as file or kafka", rows)
+	}
+	return nil
+}
+
+// cutByTiming reports whether a place has partial sums of the output of a step with state. Timing cuts that into blocks, so only the
+// totals can be compared.
+func (r *Run) cutByTiming(at place) bool {
+	f := r.p.File
+	if at.input > 0 || at.dead || !f.Roles[at.role].IsTotal() {
+		return false
+	}
+	for from := range f.Pipeline.Index().Upstream(nil, at.role) {
+		if f.Roles[from].Stateful() {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,179 @@
+package sim
+
+import (
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"weir/internal/keyed/host"
+	"weir/internal/run/model"
+	"weir/internal/step/window"
+	"weir/internal/tier"
+	"weir/node"
+	"weir/node/spec"
+	"weir/sim/check"
+	"weir/stream"
+)
+
+const (
+	liveWindow = "aggregate: {by: {url: .url}, window: {size: 2s, time: .time, late: 1s}, into: {ids: collect(.id)}}"
+	dedupeIDs  = "dedupe: {key: .id}"
+	userSums   = "aggregate: {by: {user: .user}, into: {ms: sum(.ms)}}"
+)
+
+// runState runs in -> work -> out, where work has the nodes b and c. The tap is endless if work has a key late.
+func runState(t *testing.T, work, steps string, bug stream.Bug) *Result {
+	t.Helper()
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "users.csv"), []byte("id,name\n1,Ada\n2,Bo\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	text := fmt.Sprintf("pipeline: p\ngraph: in -> work -> out\nroles:\n  in: {tap: {file: in.jsonl, follow: %t}, records: block}\n"+
+		"  work: {%s}\n  out: {sink: {file: out.jsonl}}\n", strings.Contains(work, "late:"), work)
+	f, err := spec.Parse(filepath.Join(dir, "p.yaml"), []byte(text), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	sample := model.Sample{Text: drawEvents(rand.New(rand.NewPCG(1, 1)), "in")}
+	p, err := model.New(t.Context(), f, model.Options{Samples: map[string][]model.Sample{"in": {sample}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	const cluster = "node a roles in out\nnode b roles work\nnode c roles work\ndisks\nrate 30\nlength 16s\n"
+	res := Run(Config{Scenario: parsed(t, "state", cluster+steps, RealShape(p)), Seed: 1, plant: planting(bug)})
+	if res.Err != nil {
+		t.Fatal(res.Err)
+	}
+	return res
+}
+
+func planting(bug stream.Bug) func(*member, *node.Config) {
+	return func(_ *member, cfg *node.Config) { cfg.Hooks.Bug = bug }
+}
+
+// exact fails the test unless the sinks hold the lines of the undisturbed run.
+func exact(t *testing.T, res *Result) {
+	t.Helper()
+	held(t, res)
+	if res.Held() && (res.Verdict() != VerdictExact || res.Outcome.Compared == 0) {
+		t.Errorf("seed %d: %+v; want an exact run", res.Seed, res.Outcome)
+	}
+}
+
+func rowsDiffer(res *Result) bool {
+	return slices.ContainsFunc(res.Violations, func(v check.Violation) bool { return v.Rule == "U1" })
+}
+
+func TestStateOutlivesItsNode(t *testing.T) {
+	for name, work := range map[string]string{
+		"window":         liveWindow,
+		"dedupe":         dedupeIDs,
+		"shards":         userSums + ", nodes: 2",
+		"whole":          "sh: sort, mode: whole, copies: 2",
+		"lookup":         "lookup: {file: users.csv, csv: true, key: .id, match: .user, into: account}",
+		"lookup, server": "lookup: {postgres: {url: '${NO_SUCH_URL}', table: users}, key: .id, match: .user, into: account}",
+	} {
+		t.Run(name, func(t *testing.T) {
+			res := runState(t, work, "bare 3\nat 5s wipe b\nat 10s wipe random c", "")
+			exact(t, res)
+			if res.Nodes != 8 {
+				t.Errorf("%d nodes, want two fresh ones beside the six: %v", res.Nodes, res.Timeline.Faults)
+			}
+		})
+	}
+}
+
+// TestStateFindings has the settings and faults under which the rows may differ.
+func TestStateFindings(t *testing.T) {
+	for name, c := range map[string]struct{ work, steps, finding string }{
+		"one copy":    {dedupeIDs + ", copies: 1", "at 5s wipe owner", "has its state only on the disk of .*copies: 2"},
+		"both copies": {liveWindow, "bare 3\nat 5s wipe b c", "has lost the last copy"},
+		"idle":        {strings.Replace(liveWindow, "late:", "idle: 1s, late:", 1), "at 5s stall in for 8s", "raise idle"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			res := runState(t, c.work, c.steps, "")
+			held(t, res)
+			if found := res.Outcome.Findings; len(found) != 1 || !regexp.MustCompile(c.finding).MatchString(found[0].String()) {
+				t.Errorf("findings %v, want %s", found, c.finding)
+			}
+		})
+	}
+}
+
+// stateBugs has the faults that expose each planted bug. The old owner still reaches the tap and the sink, but not the voters.
+var stateBugs = map[stream.Bug]string{
+	host.BugAckBeforeCopy: "at 5s cut owner -> backup for 1s\nat 5.9s wipe owner",
+	host.BugOldOwnerEmits: "bare 3\nat 5s partition a owner | rest for 10s",
+	window.BugAhead:       "",
+}
+
+func TestPlantedStateBugs(t *testing.T) {
+	for bug, steps := range stateBugs {
+		t.Run(string(bug), func(t *testing.T) {
+			exact(t, runState(t, liveWindow, steps, ""))
+			if res := runState(t, liveWindow, steps, bug); !rowsDiffer(res) {
+				t.Errorf("the bug is not found: %v, %+v", res.Violations, res.Outcome)
+			}
+		})
+	}
+}
+
+func statefulChaos(t *testing.T, seed uint64) Scenario {
+	t.Helper()
+	shape, err := StatefulShape(t.Context(), seed)
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := ChaosFor(LevelHigh, seed, shape)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return parsed(t, "chaos", text, shape)
+}
+
+func TestStatefulSeedsDrawAllSteps(t *testing.T) {
+	drawn := make(map[string]bool)
+	for seed := range uint64(20) {
+		s := statefulChaos(t, seed)
+		for _, role := range s.Graph.Roles() {
+			drawn[role] = s.Real.Copied(role)
+		}
+		if !s.Real.File.Roles["perurl"].Stateful() || !slices.ContainsFunc(s.steps, func(st step) bool { return st.act.verb == verbWipe }) {
+			t.Errorf("seed %d has no live window, or loses no node", seed)
+		}
+	}
+	if !drawn["fresh"] || !drawn["busiest"] || !drawn["peruser"] {
+		t.Errorf("the roles, and whether they have a copy: %v", drawn)
+	}
+}
+
+func TestStatefulSeeds(t *testing.T) {
+	tier.In(t, tier.Soak)
+	for seed := uint64(1); seed <= 300; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			res := Run(Config{Scenario: statefulChaos(t, seed), Seed: seed})
+			held(t, res)
+			t.Logf("%s on %d nodes in %v: %+v", res.Verdict(), res.Nodes, res.Virtual, res.Outcome)
+		})
+	}
+}
+
+// Random faults must expose the planted bugs too, or seeds that hold would show little.
+func TestStatefulSeedsFindBugs(t *testing.T) {
+	tier.In(t, tier.Soak)
+	for bug := range stateBugs {
+		t.Run(string(bug), func(t *testing.T) {
+			for seed := uint64(1); seed <= 100; seed++ {
+				if rowsDiffer(Run(Config{Scenario: statefulChaos(t, seed), Seed: seed, plant: planting(bug)})) {
+					t.Logf("seed %d finds it", seed)
+					return
+				}
+			}
+			t.Error("no seed finds it")
+		})
+	}
+}
