@@ -3,6 +3,7 @@ package node
 import (
 	"slices"
 
+	"weir/consensus"
 	"weir/topology"
 )
 

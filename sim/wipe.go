@@ -6,8 +6,9 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/node"
+	"weir/sim/check"
 	"weir/sim/draw"
+	"weir/topology"
 )
 
 // This file has the step wipe, and the targets that name the replicas of keyed state.

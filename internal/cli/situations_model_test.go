@@ -33,6 +33,8 @@ type operation struct {
 	forms []string // the keys of the role
 	edge  string   // the settings of the edge to it; "": none
 	apply func([]modelRow) []modelRow
+
+	spansRuns bool // A second run continues its state.
 }
 
 // perlRole runs code for each line, with the line's number in $n.
@@ -105,7 +107,7 @@ var (
 // modelLines returns what a sink holds after a run for each batch of input. Totals are those of each batch, but an upsert keeps only
 // one row of a key, which must stand for all input.
 func modelLines(job []operation, batches [][]modelRow, upserts bool) (lines []string) {
-	if upserts {
+	if upserts || slices.ContainsFunc(job, func(op operation) bool { return op.spansRuns }) {
 		batches = [][]modelRow{slices.Concat(batches...)}
 	}
 	places := make(map[int]int) // of each key in lines

@@ -120,7 +120,7 @@ type situation struct {
 	snapshot  bool // The tap reads nothing more once a run in its data directory has finished.
 	hasServer bool // It needs more than files.
 	job       []operation
-	totals    bool   // The job ends with summing.
+	totals    bool   // The job ends with summing, or with windows over an input that ends.
 	way       string // run, up or join
 	dataDir   bool
 	rounds    [][]interruption // Each round adds input, and does the job to its end.
@@ -161,6 +161,7 @@ func (s *situation) draw(tap tapCase, sink sinkCase) {
 	s.dataDir = !s.oneIn(3) && s.way != "join"
 	s.drawRounds()
 	s.drawJob()
+	s.drawState()
 	text := s.drawFile(in, out)
 	if s.sink.Upserts && strings.Contains(text, "by: key") { // Lint refuses blocks that a key takes apart upstream of an order.
 		text = strings.ReplaceAll(text, "records: block", "records: line")

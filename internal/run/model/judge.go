@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/consensus"
 	"weir/internal/connector/kinds"
 	"weir/sim/check"
 )

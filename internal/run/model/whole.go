@@ -11,6 +11,7 @@ import (
 	"weir/node/whole"
 	"weir/sim/check"
 	"weir/stream"
+	"weir/topology"
 )
 
 // Adapt puts a whole role on the node's simulated disk, and has what plays the role print its result.
