@@ -33,8 +33,12 @@ func runState(t *testing.T, work, steps string, bug stream.Bug) *Result {
 	if err := os.WriteFile(filepath.Join(dir, "users.csv"), []byte("id,name\n1,Ada\n2,Bo\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	text := fmt.Sprintf("pipeline: p\ngraph: in -> work -> out\nroles:\n  in: {tap: {file: in.jsonl, follow: %t}, records: block}\n"+
-		"  work: {%s}\n  out: {sink: {file: out.jsonl}}\n", strings.Contains(work, "late:"), work)
+	tap := "file: in.jsonl"
+	if strings.Contains(work, "late:") {
+		tap += ", follow: true"
+	}
+	text := fmt.Sprintf("pipeline: p\ngraph: in -> work -> out\nroles:\n  in: {tap: {%s}, records: block}\n"+
+		"  work: {%s}\n  out: {sink: {file: out.jsonl}}\n", tap, work)
 	f, err := spec.Parse(filepath.Join(dir, "p.yaml"), []byte(text), nil)
 	if err != nil {
 		t.Fatal(err)
@@ -61,7 +65,7 @@ func exact(t *testing.T, res *Result) {
 	t.Helper()
 	held(t, res)
 	if res.Held() && (res.Verdict() != VerdictExact || res.Outcome.Compared == 0) {
-		t.Errorf("seed %d: %+v; want an exact run", res.Seed, res.Outcome)
+		t.Errorf("seed %d: %d lines compared, findings %v; want an exact run", res.Seed, res.Outcome.Compared, res.Outcome.Findings)
 	}
 }
 
@@ -117,7 +121,7 @@ func TestPlantedStateBugs(t *testing.T) {
 		t.Run(string(bug), func(t *testing.T) {
 			exact(t, runState(t, liveWindow, steps, ""))
 			if res := runState(t, liveWindow, steps, bug); !rowsDiffer(res) {
-				t.Errorf("the bug is not found: %v, %+v", res.Violations, res.Outcome)
+				t.Errorf("the bug is not found: violations %v, findings %v", res.Violations, res.Outcome.Findings)
 			}
 		})
 	}
@@ -158,7 +162,7 @@ func TestStatefulSeeds(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			res := Run(Config{Scenario: statefulChaos(t, seed), Seed: seed})
 			held(t, res)
-			t.Logf("%s on %d nodes in %v: %+v", res.Verdict(), res.Nodes, res.Virtual, res.Outcome)
+			t.Logf("%s on %d nodes in %v", res.Verdict(), res.Nodes, res.Virtual)
 		})
 	}
 }

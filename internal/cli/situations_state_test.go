@@ -68,7 +68,7 @@ func (s *situation) drawState() {
 	switch {
 	case s.totals && dice.IntN(2) == 0:
 		s.job = append(s.job[:len(s.job)-1], windowing(false)...)
-	case s.tap.Endless && inOrder && s.tap.File != "" && dice.IntN(4) > 0:
+	case s.tap.Endless && inOrder && dice.IntN(4) > 0:
 		s.job = windowing(true)
 	}
 	if dice.IntN(4) == 0 {
