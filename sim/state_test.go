@@ -112,7 +112,7 @@ func TestStateFindings(t *testing.T) {
 // stateBugs has the faults that expose each planted bug. The old owner still reaches the tap and the sink, but not the voters.
 var stateBugs = map[stream.Bug]string{
 	host.BugAckBeforeCopy: "at 5s cut owner -> backup for 1s\nat 5.9s wipe owner",
-	host.BugOldOwnerEmits: "bare 3\nat 5s partition a owner | rest for 10s",
+	host.BugOldOwnerEmits: "bare 3\nlength 20s\nat 5s partition a owner | rest",
 	window.BugAhead:       "",
 }
 

@@ -48,7 +48,7 @@ type stepSink interface {
 	Failed(stream.ID) (stream.FailedLines, error)
 	HoldsAcks() bool
 	AfterOutput(ack func())
-	Hurry()
+	AskFlush()
 	LowWater(wire.LowWater)
 	Operator() operator.Operator
 }
