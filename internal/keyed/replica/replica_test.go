@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"weir/internal/keyed/store"
 )
 
 // fill commits more than three pieces.
@@ -126,6 +128,22 @@ func TestOutdatedOwnerYields(t *testing.T) {
 			t.Errorf("got %q, %v", value, err)
 		}
 	})
+}
+
+// TestEpochOutlastsARestart greets a replica that has not yet heard from the log.
+func TestEpochOutlastsARestart(t *testing.T) {
+	local := store.Memory()
+	defer local.Close()
+	greet := func(epoch uint64) error {
+		r := New(Config{Node: "b", Local: local})
+		_, err := r.welcome(t.Context(), new(session), frame{head: head{Type: frameHello, Number: epoch}})
+		return err
+	}
+	check(greet(5))
+	if err := greet(4); !errors.Is(err, errStale) {
+		t.Errorf("an older owner: %v", err)
+	}
+	check(greet(5))
 }
 
 func FuzzFrame(f *testing.F) {
