@@ -249,10 +249,14 @@ func split(m *Machine, s, separator []byte) Value {
 	}
 	start := len(m.scratch)
 	m.scratch = append(m.scratch, '[')
+	quote := appendQuoted[[]byte]
+	if isPlain(s) {
+		quote = appendPlain
+	}
 	for more := len(s) > 0; more; {
 		var part []byte
 		part, s, more = bytes.Cut(s, separator)
-		m.scratch = append(appendQuoted(m.scratch, part), ',')
+		m.scratch = append(quote(m.scratch, part), ',')
 	}
 	m.scratch = closed(m.scratch, ']')
 	return m.made(start, 0)

@@ -92,9 +92,9 @@ func (c *compiler) native(q *gojq.Query, at *place) *expr {
 func operator(op gojq.Operator) dyad {
 	switch op {
 	case gojq.OpEq:
-		return func(m *Machine, l, r Value) Value { return boolean(m.compare(l, r) == 0) }
+		return func(m *Machine, l, r Value) Value { return boolean(m.equal(l, r)) }
 	case gojq.OpNe:
-		return func(m *Machine, l, r Value) Value { return boolean(m.compare(l, r) != 0) }
+		return func(m *Machine, l, r Value) Value { return boolean(!m.equal(l, r)) }
 	case gojq.OpLt:
 		return func(m *Machine, l, r Value) Value { return boolean(m.order(l, r) < 0) }
 	case gojq.OpLe:

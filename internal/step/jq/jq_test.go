@@ -54,6 +54,8 @@ var likeJQ = []struct {
 	{true, `select(.status >= 500) | {url, status, country: .user.country}`, `{"url":"/a/é","status":503,"country":"ES"}`},
 	{true, `select(.status < 500 or (.url | startswith("/b")))`, ``},
 	{true, `.user, .nothing.here, .id.x?, .items[-1].sku`, `{"name":"Ann","id":7,"country":"ES"} null "a"`},
+	{true, `.items | to_entries[] | .value + {key}`, `{"sku":"b","n":2,"key":0} {"sku":"a","n":1.5,"key":1}`},
+	{true, `.ts[11:16], .url[2:], "a long é, \"b\""[7:12], .url == "/a/é", .status > 99`, `"12:00" "/é" "é, \"b" true true`},
 	{true, `{id, sku: .items[].sku}`, `{"id":1,"sku":"b"} {"id":1,"sku":"a"}`},
 	{true, `.id as $id | .items[] | select(.n > 1.5) | . + {$id, sku: "c"}`, `{"sku":"c","n":2,"id":1}`},
 	{true, `.user | del(.id) | .z.y = 1 | .name |= ascii_upcase`, `{"name":"ANN","country":"ES","z":{"y":1}}`},

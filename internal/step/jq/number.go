@@ -65,6 +65,12 @@ func isInteger(text []byte) bool {
 func (n number) small() bool { return !n.huge && math.Abs(n.f) < exactMax }
 
 func compareNumbers(left, right []byte) int {
+	if allDigits(left) && allDigits(right) { // JSON has no leading zeros, so the longer is the greater.
+		if len(left) != len(right) {
+			return cmp.Compare(len(left), len(right))
+		}
+		return bytes.Compare(left, right)
+	}
 	l, r := parseNumber(left), parseNumber(right)
 	switch {
 	case l.integer && r.integer:
@@ -243,7 +249,12 @@ func toNumber(m *Machine, v Value) Value {
 }
 
 func allDigits(text []byte) bool {
-	return len(text) > 0 && !slices.ContainsFunc(text, func(c byte) bool { return c-'0' > 9 })
+	for _, c := range text {
+		if c-'0' > 9 {
+			return false
+		}
+	}
+	return len(text) > 0
 }
 
 // position returns an index into n items, counted from the end if it is negative. It lies within -1 and n.

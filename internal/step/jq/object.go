@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strconv"
 
 	"github.com/itchyny/gojq"
 )
@@ -192,6 +193,9 @@ func (m *Machine) assemble(base int) Value {
 }
 
 func toEntries(m *Machine, v Value) Value {
+	if v.Kind() == Array {
+		return numbered(m, v)
+	}
 	if v.Kind() != Object {
 		return m.giveUp()
 	}
@@ -200,6 +204,20 @@ func toEntries(m *Machine, v Value) Value {
 	for _, member := range members {
 		b = append(append(append(b, `{"key":`...), member.name.text...), `,"value":`...)
 		b = append(member.value.appendNormal(b), "},"...)
+	}
+	m.scratch = closed(b, ']')
+	return m.made(start, v.flags&floating)
+}
+
+// numbered is to_entries of an array.
+func numbered(m *Machine, v Value) Value {
+	start := len(m.scratch)
+	b := append(m.scratch, '[')
+	var index int64
+	for item, i := v.next(1); !item.none() && len(b) <= m.scratchMax; item, i = v.next(i) {
+		b = append(strconv.AppendInt(append(b, `{"key":`...), index, 10), `,"value":`...)
+		b = append(item.appendNormal(b), "},"...)
+		index++
 	}
 	m.scratch = closed(b, ']')
 	return m.made(start, v.flags&floating)

@@ -150,7 +150,7 @@ func orNull(v Value) Value {
 func (m *Machine) lookup(object Value, name []byte) (found Value) {
 	m.search(object)
 	b := object.text
-	escapes := object.flags&escaped != 0 || bytes.ContainsFunc(name, func(r rune) bool { return r < ' ' || r == '"' || r == '\\' })
+	escapes := object.flags&escaped != 0 || !isPlain(name)
 	for i := skipSeparator(b, 1); b[i] == '"'; i = skipSeparator(b, i) {
 		end := skipString(b, i)
 		key := b[i+1 : end-1]
@@ -221,6 +221,12 @@ func slice(m *Machine, v, from, to Value) Value {
 	case Null:
 		return null
 	case String:
+		if s := v.inner(); isPlain(s) {
+			start, end := m.bounds(from, to, len(s))
+			made := len(m.scratch)
+			m.scratch = appendPlain(m.scratch, s[start:end])
+			return m.made(made, 0)
+		}
 		s := m.content(v)
 		start, end := m.bounds(from, to, utf8.RuneCount(s))
 		s = s[runeOffset(s, start):]

@@ -81,7 +81,7 @@ var grammar = map[byte][2]string{
 		(%X | scalars | tostring) ~ "<\(%X | scalars)|\(%N | scalars)>" ~ ([%X | scalars] | tojson) ~ @json "\(%S | scalars)" ~ (%L | join(%$)) ~ (%L | @csv) ~ (%L | @tsv) ~
 		(%S)[%N:%N] ~ (%S)[1:] ~ (%S)[:-1] ~ (%S // %S) ~ (%S | @base64) ~ (%S, %S)`},
 	'L': {`.l ~ .l ~ .o.l ~ [] ~ [1, "a"]`, `[%X] ~ [%X, %X] ~ [%S, %N] ~ (%L + %L) ~ (%L | map(%X)) ~ (%O | keys) ~ (%S | split(%$)) ~ (%L)[%N:] ~ (%L)[:2] ~
-		[(%O)[]] ~ (%L | sort) ~ (%L - %L)`},
+		[(%O)[]] ~ (%L | sort) ~ (%L | arrays | to_entries) ~ (%L - %L)`},
 	'O': {`. ~ . ~ .o ~ {} ~ {n, s} ~ {"é", o}`, `{a: %X, n: %N} ~ {s: %S, l, s: %X} ~ {(%S): %X, a: 1} ~ {"k\(%N | scalars)": %X} ~ (%O + %O) ~ (%O | del(%P)) ~ del(%P, %P) ~
 		(%P = %X) ~ (%O | %P = %X) ~ (%P |= %X) ~ (.n += %N) ~ (.o.n *= %N) ~ (.n -= %N) ~ (.n /= %N) ~ (.n %%= %N) ~ (%P //= %X) ~ select(%B) ~
 		(%X as $v | {$v, w: %X}) ~ (%S as $v | {$v: %X}) ~ ([%O, %O] | add) ~ (%O * %O) ~ (%O | with_entries(select(.value | %B))) ~

@@ -171,6 +171,24 @@ func hex(digits []byte) (r rune) {
 	return r
 }
 
+// isPlain reports whether s is ASCII that needs no escapes.
+func isPlain(s []byte) bool {
+	for ; len(s) >= 8; s = s[8:] {
+		if w := word(s); stops(w)|w&highs != 0 {
+			return false
+		}
+	}
+	for _, c := range s {
+		if c < ' ' || c == '"' || c == '\\' || c >= utf8.RuneSelf {
+			return false
+		}
+	}
+	return true
+}
+
+// appendPlain is appendQuoted for text that needs no escapes.
+func appendPlain(dst, s []byte) []byte { return append(append(append(dst, '"'), s...), '"') }
+
 // appendQuoted appends valid UTF-8 as a string in normal form.
 func appendQuoted[S string | []byte](dst []byte, s S) []byte {
 	dst = append(dst, '"')

@@ -190,6 +190,14 @@ func (m *Machine) quote(content []byte) Value {
 	return m.made(start, 0)
 }
 
+// equal is l == r. Strings in normal form are equal only if their bytes are.
+func (m *Machine) equal(l, r Value) bool {
+	if l.Kind() == String && r.Kind() == String && (l.flags|r.flags)&escaped == 0 {
+		return bytes.Equal(l.text, r.text)
+	}
+	return m.compare(l, r) == 0
+}
+
 // compare orders two values as jq does.
 func (m *Machine) compare(l, r Value) int {
 	kind := l.Kind()
