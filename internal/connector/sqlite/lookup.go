@@ -102,7 +102,8 @@ func (l *Lookup) query(ctx context.Context, texts []string, yield func(row []byt
 	return rows.Err()
 }
 
-// statement returns the query for a JSON array of texts. It also tries each as a number, since a column without a type converts nothing.
+// statement returns the query for a JSON array of texts. It also tries each as a number, since a column without a type converts nothing,
+// and as a blob, which a row shows in hexadecimal.
 func (l *Lookup) statement(ctx context.Context, db *sql.DB) (string, error) {
 	table := quoted(l.table, `"`)
 	rows, err := db.QueryContext(ctx, "SELECT * FROM "+table+" LIMIT 0")
@@ -122,6 +123,7 @@ func (l *Lookup) statement(ctx context.Context, db *sql.DB) (string, error) {
 		members = append(members, fmt.Sprintf("%s, iif(typeof(%[2]s) = 'blob', lower(hex(%[2]s)), %[2]s)", quoted(name, "'"), quoted(name, `"`)))
 	}
 	return fmt.Sprintf("SELECT json_object(%s) FROM %s WHERE %s IN (SELECT +value FROM json_each(?1) UNION ALL "+
+		"SELECT unhex(value) FROM json_each(?1) UNION ALL "+
 		"SELECT value + 0 FROM json_each(?1) WHERE json_valid(value))", strings.Join(members, ", "), table, quoted(l.column, `"`)), nil
 }
 

@@ -1,10 +1,12 @@
 package lookup
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"fmt"
 	"regexp"
+	"strconv"
 	"strings"
 
 	"weir/internal/base/field"
@@ -91,8 +93,9 @@ func (x *index) add(ctx context.Context, row []byte) error {
 	return nil
 }
 
-// paddedNumber matches a fraction that ends in zeros, as spreadsheets write 7.0 or 1.50.
-var paddedNumber = regexp.MustCompile(`^-?\d+\.\d*0$`)
+// paddedNumber matches a fraction that ends in zeros, as spreadsheets write 7.0 or 1.50, or that begins with so many that its
+// number is printed with an exponent.
+var paddedNumber = regexp.MustCompile(`^-?(\d+\.\d*0|0\.0000\d+)$`)
 
 // numberMark begins the second key of such a cell. Only a number looks there, since the texts 1.1 and 1.10 may be two versions.
 const numberMark = "\xfe"
@@ -100,10 +103,14 @@ const numberMark = "\xfe"
 // Match returns the row for a value and its key, or "".
 func (r Rows) Match(v jq.Value, key []byte) string {
 	row, found := r[string(key)]
-	if !found && v.Kind() == jq.Number {
-		return r[numberMark+string(key)]
+	if found || v.Kind() != jq.Number {
+		return row
 	}
-	return row
+	if bytes.Contains(key, []byte("e-")) { // The key of a small fraction has an exponent, and its cell may have none.
+		f, _ := strconv.ParseFloat(string(key), 64) // It was printed from a float.
+		key = strconv.AppendFloat(nil, f, 'f', -1, 64)
+	}
+	return r[numberMark+string(key)]
 }
 
 // tableError stops the run as a stream.ConfigError does, since no line is to blame.

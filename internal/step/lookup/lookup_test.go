@@ -76,6 +76,12 @@ func TestKeysMatchByText(t *testing.T) {
 	expect(t, table, map[string]string{`["1",23]`: `{"a":1,"b":"23"}`, `[12,3]`: `{"a":12,"b":3}`, `[1,null]`: ""})
 }
 
+func TestSmallFractionsMatchTheirCells(t *testing.T) {
+	table, err := openFile(t, &Spec{CSV: true, Key: ".id"}, "id\n0.0000001\n0.00000020\n")
+	must(t, err)
+	expect(t, table, map[string]string{`0.0000001`: `{"id":"0.0000001"}`, `2e-7`: `{"id":"0.00000020"}`, `"1e-7"`: ""})
+}
+
 func TestBadFilesAreRefused(t *testing.T) {
 	for text, want := range map[string]string{
 		"{\"id\":1}\n{\"id\":1.0}\n": "two rows have the key 1",
@@ -166,6 +172,18 @@ func TestRowsOfSQLite(t *testing.T) {
 		must(t, os.Rename(filepath.Join(filepath.Dir(path), "new"), path))
 		checkUsers(t, Spec{SQLite: &sqlite.LookupSettings{File: path, Table: "users"}})
 	}
+}
+
+func TestBlobOfSQLiteMatchesItsHex(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "users.db")
+	db, err := sql.Open("sqlite", path)
+	must(t, err)
+	_, err = db.Exec(`CREATE TABLE users (id blob PRIMARY KEY); INSERT INTO users VALUES (x'00ff')`)
+	must(t, err)
+	must(t, db.Close())
+	table, err := Open(&Spec{Key: ".id", SQLite: &sqlite.LookupSettings{File: path, Table: "users"}}, "", 0, quiet)
+	must(t, err)
+	expect(t, table, map[string]string{`"00ff"`: `{"id":"00ff"}`, `"zz"`: ""})
 }
 
 func TestRowsOfPostgres(t *testing.T) {
