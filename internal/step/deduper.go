@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/internal/base/field"
+	"weir/internal/base/heap"
 	"weir/internal/base/keys"
 	"weir/internal/keyed/operator"
 	"weir/internal/step/aggregate"
@@ -103,6 +104,7 @@ func newDeduper(cfg *Config) (operator.Operator, error) {
 	}
 	p.WarnTo(cfg.Log.With("role", cfg.Role))
 	p.WatchFields()
+	heap.Tighten() // Its filter and the cache of the store will be most of the heap.
 	d := &deduper{set: dedupe.NewSet(cfg.Dedupe.Within, cfg.Endless)}
 	d.readers = newCrew(cfg, func() taker { return &keyReader{Machine: p.Machine(cfg.outputsMax())} })
 	d.sorter = newWorker(cfg, new(sorter))

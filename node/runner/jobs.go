@@ -43,9 +43,15 @@ func (c *common) handler(p consensus.Pipeline, role string, h stream.Handler) st
 	return c.Jobs.Handler(c.Consensus, p.Name, role, h)
 }
 
+// dedupeBatchBytes ends a batch of dedupe, which needs about 200 bytes of memory for each line.
+const dedupeBatchBytes = 1 << 20
+
 // batchOf returns the limits of a role's batches; 0: the default. A job cannot end before its whole batch is handed on, and the log has
 // room for few results of open jobs. So a handler gets one job at a time, and the result sink as many as one command holds.
-func batchOf(p consensus.Pipeline, cfg Role) (records, bytes int) {
+func batchOf(p consensus.Pipeline, r topology.Role, cfg Role) (records, bytes int) {
+	if r.Settings["dedupe"] != "" {
+		return 0, dedupeBatchBytes
+	}
 	if _, results := cfg.Sink.(*job.Sink); results {
 		return consensus.NewsMax, job.WriteBytes
 	}

@@ -184,7 +184,7 @@ func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.
 		in.OnLowWater = rr.sink.ForgetBelow
 		in.OnFlush = rr.sink.OnFlush()
 	}
-	in.BatchRecords, in.BatchBytes = batchOf(p, cfg)
+	in.BatchRecords, in.BatchBytes = batchOf(p, r, cfg)
 	rr.inlet = stream.NewInlet(in)
 	rr.rememberLetters(p)
 	rr.inlet.SetRate(cfg.Rate) // until shareRates sets this node's share

@@ -6,9 +6,9 @@ import (
 )
 
 const (
-	// wordsMin and wordsMax bound the size of a filter: 64 KiB and 32 MiB. The largest errs for one new key in a hundred at 20 million keys.
-	wordsMin = 1 << 13
-	wordsMax = 1 << 22
+	// wordsMin and wordsMax bound the size of a filter: 32 KiB and 16 MiB. The largest errs for about 6 % of new keys at 20 million keys.
+	wordsMin = 1 << 12
+	wordsMax = 1 << 21
 	// growth is how much larger the next size is.
 	growth = 8
 	// keysPerWord is the load at which a filter is replaced.
