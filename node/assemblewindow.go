@@ -15,6 +15,7 @@ import (
 	"weir/internal/connector/file/read"
 	"weir/internal/connector/kinds"
 	"weir/internal/keyed/host"
+	"weir/internal/step"
 	"weir/internal/step/window"
 	"weir/node/spec"
 	"weir/stream"
@@ -54,8 +55,8 @@ func (w *windowInputs) get() *window.Inputs {
 	above := x.Upstream(nil, w.shard.Role)
 	w.state = s
 	w.inputs = &window.Inputs{
-		Ends:   w.ends,
-		Paused: p.Paused || slices.ContainsFunc(p.PausedRoles, func(role string) bool { return above[role] || role == w.shard.Role }),
+		Ends:        w.ends,
+		Paused:      p.Paused || slices.ContainsFunc(p.PausedRoles, func(role string) bool { return above[role] || role == w.shard.Role }),
 		FeedsWindow: host.FeedsState(whole, w.shard.Role),
 	}
 	w.inputs.Partitions = w.partitions(p, x, w.shard.Role)
@@ -170,7 +171,11 @@ func deadRow(shard host.Shard) func(context.Context, []byte, error) error {
 }
 
 // stateFormat returns the settings on which the state of a step depends. A window's late and idle may change between runs.
+// So may the time of dedupe, since times compare whichever filter gives them.
 func stateFormat(s spec.Step) spec.Step {
+	if s.Dedupe != nil {
+		s.Dedupe = &step.Dedupe{Key: s.Dedupe.Key, Within: s.Dedupe.Within}
+	}
 	if s.Aggregate != nil {
 		a, w := *s.Aggregate, s.Aggregate.Window
 		a.Window = &spec.AggregateWindow{Size: w.Size, Step: w.Step, Gap: w.Gap, Time: w.Time, Zone: w.Zone}

@@ -273,6 +273,7 @@ func (h *SinkHandler) written(b *Batch, at []int) {
 		r := &b.Records[i]
 		all, refused := r.lines(), h.buffer.refused(r)
 		if h.step != nil {
+			all = min(all, filledLines(r.Body))
 			refused, _ = h.step.Failed(r.ID) // finishStep meets the error too.
 		}
 		lines += all - min(all, uint64(len(refused)))
@@ -351,7 +352,7 @@ func (h *SinkHandler) insist(ctx context.Context, do func() error) error {
 			}
 			return err
 		}
-		if tries == 0 {
+		if tries == 0 && ctx.Err() == nil {
 			h.cfg.Hooks.Sometimes("a sink waits for its store")
 			h.cfg.Log.Warn("sink waits", "err", err)
 		}

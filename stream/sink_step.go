@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"bytes"
 	"context"
 	"slices"
 	"sync/atomic"
@@ -60,6 +61,16 @@ func (h *SinkHandler) finishStep(ctx context.Context, b *Batch) error {
 		acks.flush()
 	})
 	return nil
+}
+
+// filledLines counts the lines that are not blank. A step skips the others, so they must not count as its successes.
+func filledLines(body []byte) (n uint64) {
+	for line := range bytes.Lines(body) {
+		if len(bytes.TrimSpace(line)) > 0 {
+			n++
+		}
+	}
+	return n
 }
 
 // outletKey finds the outlet of a source in the context of Reader.Next.

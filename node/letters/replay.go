@@ -10,6 +10,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -111,6 +112,9 @@ func (ls *Letters) answerReplay(ctx context.Context, in json.RawMessage, tell fu
 func (r *replay) run(ctx context.Context, key runner.Key, ids []string) {
 	p, _ := r.ls.State().Pipeline(key.Pipeline)
 	ids = slices.DeleteFunc(ids, func(id string) bool { return ctx.Err() != nil || !r.replayable(id, p.RecordMax) })
+	if role, _ := p.Role(key.Role); role.Settings["dedupe"] != "" {
+		r.sortByLine(ids)
+	}
 	resumable := make(map[uint64]bool)
 	for _, t := range r.tickets {
 		resumable[t.Source] = true
@@ -138,6 +142,17 @@ func (r *replay) run(ctx context.Context, key runner.Key, ids []string) {
 		r.out.Again += again
 		r.mu.Unlock()
 	}
+}
+
+// sortByLine puts letters in the order of their files and lines, where they have these. Those of one block were stored in any order.
+func (r *replay) sortByLine(ids []string) {
+	places := make(map[string]string, len(ids))
+	for _, id := range ids {
+		_, c, _ := r.ls.Store.Get(id) // The reader meets an error again.
+		line, file, _ := strings.Cut(c.Header[stream.HeaderAt], " ")
+		places[id] = fmt.Sprintf("%s\x00%20s", file, line)
+	}
+	slices.SortStableFunc(ids, func(a, b string) int { return strings.Compare(places[a], places[b]) })
 }
 
 // replayable reports whether a letter can be sent, and notes why not.

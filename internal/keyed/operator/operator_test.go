@@ -15,7 +15,7 @@ import (
 	"weir/stream/wire"
 )
 
-// echo emits each record. It fails the body bad, and makes a stamp of the body stamp.
+// echo emits each record, and notes that it has. It fails the body bad, and makes a stamp of the body stamp.
 type echo struct{}
 
 func (echo) Advance(context.Context, *Tx) (bool, error) { return false, nil }
@@ -28,6 +28,7 @@ func (echo) Apply(_ context.Context, tx *Tx, rs []stream.Record) error {
 		case "stamp":
 			tx.Stamp(r.Body)
 		default:
+			tx.Set([]byte("used"), nil)
 			tx.Emit(r.Out)
 		}
 	}

@@ -93,7 +93,7 @@ func (s *sink) apply(ctx context.Context, tx *Tx, rs []stream.Record, seen strea
 	if tx.letter != nil && !s.letters {
 		return stream.Poison(tx.letter) // Nothing is committed, so the run can continue when the input is mended.
 	}
-	if !s.formatted {
+	if tx.sets && !s.formatted { // If all lines have failed, the settings can still be corrected.
 		tx.batch.Set([]byte{keyFormat}, []byte(s.cfg.Format))
 		s.formatted = true
 	}

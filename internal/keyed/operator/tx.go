@@ -23,6 +23,7 @@ const (
 type Tx struct {
 	in    *instance
 	batch store.Batch
+	sets  bool // The operator has stored something.
 
 	next  uint64 // the number of the next output
 	page  []byte // the outputs that are not in batch yet
@@ -45,7 +46,10 @@ func (tx *Tx) Scan(from, to []byte, yield func(key, value []byte) bool) error {
 }
 
 // Set gives a key a value.
-func (tx *Tx) Set(key, value []byte) { tx.batch.Set(key, value) }
+func (tx *Tx) Set(key, value []byte) {
+	tx.batch.Set(key, value)
+	tx.sets = true
+}
 
 // Delete removes a key.
 func (tx *Tx) Delete(key []byte) { tx.batch.Delete(key) }
