@@ -2,7 +2,6 @@
 import { render } from "./lib/preact.js";
 import { Act, Said } from "./act.js";
 import { rate, silent, status, useAnswer, watch } from "./cluster.js";
-import { Copies } from "./copies.js";
 import { Events, hear } from "./events.js";
 import { chosen, Graph } from "./graph.js";
 import { count, html, plural } from "./html.js";
@@ -59,12 +58,14 @@ function Pipeline({ pipeline: p, limits }) {
     <${Totals} pipelines=${[p]} />
     <${Lags} pipeline=${p} />
     <${Watermarks} pipeline=${p} />
-    <${Copies} pipeline=${p} />
+    ${p.no_copy?.map((text) => html`<p class="reason">${text}</p>`)}
     <${Sick} pipeline=${p} />
     ${p.reason && !limits.length && html`<p class="reason">${p.reason}</p>`}
     ${limits.map((l) => html`<p class="why">${l.text} <span class="quiet">${l.advice}</span></p>`)}
     <${Graph} pipeline=${p} />
     ${owner === p.name && html`<${Role} pipeline=${p} role=${role} />`}
+    ${p.shards?.filter((s) => owner === p.name && s.role === role && s.owner).map((s) =>
+      html`<p class="quiet">${s.partition} is on ${s.owner}${s.backup && `, with a copy on ${s.backup}`}</p>`)}
   </section>`;
 }
 
