@@ -1,7 +1,7 @@
 # What is typed often. Nothing here is needed to build: go install ./cmd/weir
 # docs/tasks/testing.md explains the tiers of tests.
 
-.PHONY: build dist test race lint e2e soak figures bench bench-links bench-sick page-lib ci
+.PHONY: build dist test race lint e2e soak figures bench bench-links bench-sick bench-nexmark page-lib ci
 
 # Where .ci/run installs MinIO and DuckDB.
 export PATH := $(PATH):$(or $(XDG_CACHE_HOME),$(HOME)/.cache)/weir/minio/bin:$(or $(XDG_CACHE_HOME),$(HOME)/.cache)/weir/duckdb/bin
@@ -54,6 +54,12 @@ bench-sick:
 	go build -o bench/bin/ ./cmd/weir
 	go build -C bench -o bin/ ./sick
 	PATH="$(CURDIR)/bench/bin:$$PATH" sick $(BENCH)
+
+# The queries of Nexmark in weir and in DuckDB. BENCH has flags, such as -runs 1 or -queries q5.
+bench-nexmark:
+	go build -o bench/bin/ ./cmd/weir
+	go build -C bench -o bin/ ./nexmark
+	PATH="$(CURDIR)/bench/bin:$$PATH" nexmark $(BENCH)
 
 bench/bin/nats-server:
 	GOBIN="$(CURDIR)/bench/bin" go install github.com/nats-io/nats-server/v2@v2.15.3

@@ -1,0 +1,1 @@
+select auction, bidder, price, time, extra from bids

@@ -1,0 +1,1 @@
+select auction, bidder, price * 0.908::double as price, time, extra from bids

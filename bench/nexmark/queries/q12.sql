@@ -1,0 +1,1 @@
+select bidder, count(*) as bids from bids group by all

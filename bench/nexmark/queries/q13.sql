@@ -1,0 +1,1 @@
+select auction, bidder, price, time, value from bids join 'side.csv' on key = auction % 10000

@@ -1,0 +1,23 @@
+# distinct by channel
+pipeline: q16
+graph: events -> report -> out
+roles:
+  events: {tap: {file: events.jsonl}}
+  report:
+    aggregate:
+      by: {channel: 'select(.type == "bid") | .channel', day: '.time[:10]'}
+      into:
+        minute: 'max(.time[11:16])'
+        bids: count
+        low_bids: 'count(select(.price < 10000))'
+        middle_bids: 'count(select(.price >= 10000 and .price < 1000000))'
+        high_bids: 'count(select(.price >= 1000000))'
+        bidders: distinct(.bidder)
+        low_bidders: 'distinct(select(.price < 10000) | .bidder)'
+        middle_bidders: 'distinct(select(.price >= 10000 and .price < 1000000) | .bidder)'
+        high_bidders: 'distinct(select(.price >= 1000000) | .bidder)'
+        auctions: distinct(.auction)
+        low_auctions: 'distinct(select(.price < 10000) | .auction)'
+        middle_auctions: 'distinct(select(.price >= 10000 and .price < 1000000) | .auction)'
+        high_auctions: 'distinct(select(.price >= 1000000) | .auction)'
+  out: {sink: stdout}
