@@ -82,8 +82,9 @@ type Runner struct {
 	leaving atomic.Bool
 	retire  chan Key // tells Run to drain the links that start at the role
 
-	proposing atomic.Bool   // the commands of a review are on their way
-	offerDue  chan struct{} // a flag: offers or leaving has changed
+	proposing    atomic.Bool   // the commands of a review are on their way
+	offerDue     chan struct{} // a flag: offers or leaving has changed
+	offerOverdue atomic.Bool   // an offer has waited for releaseWait
 
 	mu      sync.Mutex
 	roles   map[Key]*roleRun // ended ones too, for their counts, until their pipeline is removed

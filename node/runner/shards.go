@@ -21,6 +21,8 @@ const (
 	// offerRetryMin and offerRetryMax are the pauses between two tries of an offer. It may wait for gossip, which changes no State.
 	offerRetryMin = 20 * time.Millisecond
 	offerRetryMax = 500 * time.Millisecond
+	// releaseWait is how long an offer waits to learn the release of all nodes. A voter that is down may never tell.
+	releaseWait = 15 * time.Second
 	// moveWait is how long a node that leaves waits for the leader to begin the next step of moving its shards.
 	moveWait = 2 * LeaveTimeout
 )
@@ -39,11 +41,14 @@ func (rn *Runner) chooseStorage(s *consensus.State, p consensus.Pipeline, r topo
 	if cfg.Shard == nil && !sharded {
 		return nil
 	}
-	older := !sharded && (rn.Upgraded == nil || !rn.Upgraded(s, true))
+	older := !sharded && rn.besideOlder(s)
 	switch spooled := p.Spooled(r.Name); {
 	case cfg.Shard == nil, spooled && cfg.Tap == nil:
 		return errStorage
 	case spooled, older && cfg.Tap != nil:
+		if !spooled {
+			rn.Log.Warn("role keeps its input without a copy: not all nodes are known to run release 0.4.0", "pipeline", p.Name, "role", r.Name)
+		}
 		cfg.Shard = nil
 		return nil
 	}
@@ -60,6 +65,13 @@ func (rn *Runner) chooseStorage(s *consensus.State, p consensus.Pipeline, r topo
 	return nil
 }
 
+// besideOlder reports whether the cluster has a node that may not know shards. A role that begins without them never gets a copy, so it is
+// not enough that gossip has yet to tell a node's release.
+func (rn *Runner) besideOlder(s *consensus.State) bool {
+	older := func(n topology.Node) bool { return rn.Older != nil && rn.Older(n.ID) }
+	return current(s, rn.Self) && !rn.upgraded(s) && (slices.ContainsFunc(s.Roster, older) || rn.offerOverdue.Load())
+}
+
 // owesOffer reports whether this node has yet to find out if it can run a role with shards, in this version of its pipeline.
 func (rn *Runner) owesOffer(p consensus.Pipeline, role string) bool {
 	rn.mu.Lock()
@@ -69,22 +81,30 @@ func (rn *Runner) owesOffer(p consensus.Pipeline, role string) bool {
 
 // offer keeps the log's offers of this node up to date, until ctx is done.
 func (rn *Runner) offer(ctx context.Context) {
+	since := time.Now() // Offers have been due since then.
 	for pause := (wait.Backoff{Min: offerRetryMin, Max: offerRetryMax}); ctx.Err() == nil; {
 		changed, broken := rn.Consensus.Changed(), rn.Stores.Changed()
 		s := rn.Consensus.State()
 		due := rn.offersDue(s)
 		if len(due) == 0 {
 			pause.Reset()
+			rn.offerOverdue.Store(false)
 			select {
 			case <-changed:
 			case <-broken:
 			case <-rn.offerDue:
 			case <-ctx.Done():
 			}
+			since = time.Now()
 			continue
 		}
+		if !rn.upgraded(s) {
+			due = nil
+			rn.offerOverdue.Store(time.Since(since) > releaseWait+rn.Slack())
+			wait.Raise(rn.again) // Gossip may have told of an older node.
+		}
 		for _, cmd := range due {
-			if !rn.upgraded(s) || rn.Consensus.Propose(ctx, cmd) != nil {
+			if rn.Consensus.Propose(ctx, cmd) != nil {
 				break
 			}
 		}
@@ -152,7 +172,7 @@ func copying(s *consensus.State, id topology.NodeID) bool {
 // useShards makes the shards that this node owns in p the tap and the sink of the role.
 func (rr *roleRun) useShards(p consensus.Pipeline, r topology.Role) {
 	rr.shards = rr.Stores.Role(host.RoleConfig{
-		Pipeline: p, Role: r, Open: rr.cfg.Shard, Stray: rr.resetLinks, Dead: rr.countFailed(rr.deadOf(p)),
+		Pipeline: p, Role: r, Open: rr.cfg.Shard, Misrouted: rr.resetLinks, Dead: rr.countFailed(rr.deadOf(p)),
 		Moved: func() {
 			rr.cancel(host.ErrMoved)
 			wait.Raise(rr.again)

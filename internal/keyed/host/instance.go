@@ -39,7 +39,7 @@ func (r *Role) open(ctx context.Context, sh consensus.Shard) (*Instance, error) 
 		Index:    sh.Number,
 		Records:  r.cfg.Role.Records,
 		Kept:     func() bool { return r.host.keeps(*m.shard.Load()) },
-		Dead: r.cfg.Dead,
+		Dead:     r.cfg.Dead,
 		State:    cfg.Ledger.State,
 		Hooks:    cfg.Hooks,
 		Log:      log,

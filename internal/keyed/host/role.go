@@ -17,8 +17,8 @@ import (
 	"weir/topology"
 )
 
-// errStray refuses a record whose sender has another view of the owners.
-var errStray = errors.New("another node owns the record's shard")
+// errMisrouted refuses a record whose sender has another view of the owners.
+var errMisrouted = errors.New("another node owns the record's shard")
 
 // RoleConfig says which role runs over the shards that this node owns in Pipeline.
 type RoleConfig struct {
@@ -27,8 +27,8 @@ type RoleConfig struct {
 	Open     Open
 	// Moved must end the context of Begin and Run before it returns. So no record is blamed for a commit that has failed.
 	Moved func()
-	// Stray must end the links to the role. A receiver retries a keyed record by itself, so nothing else brings it to its owner.
-	Stray func()
+	// Misrouted must end the links to the role. A receiver retries a keyed record by itself, so nothing else brings it to its owner.
+	Misrouted func()
 	// Dead is for Shard.Dead.
 	Dead func(context.Context, stream.Letter) error
 }
@@ -131,8 +131,8 @@ func (r *Role) Handle(ctx context.Context, b *stream.Batch) error {
 			to = r.index[consensus.ShardOf(slot-1, len(r.index))]
 		}
 		if to < 0 {
-			r.cfg.Stray()
-			return stream.Retry(0, errStray)
+			r.cfg.Misrouted()
+			return stream.Retry(0, errMisrouted)
 		}
 		parts[to] = append(parts[to], i)
 	}
