@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// straysMax is how many origins are kept that the log does not know. Each node and each concurrent weir put has one.
-const straysMax = 1024
+// unclaimedMax is how many origins are kept that the log does not know. Each node and each concurrent weir put has one.
+const unclaimedMax = 1024
 
 // untilEnd follows the name of a Bounded origin.
 const untilEnd = ", until it is read to its end"
@@ -64,7 +64,7 @@ func (os *origins) survey(in *Inputs) survey {
 			s.count(o, s.passedBy(o.Clock), p.Name, "")
 		}
 	}
-	s.countStrays(in.Unclaimed, listed)
+	s.countUnclaimed(in.Unclaimed, listed)
 	return s
 }
 
@@ -101,30 +101,30 @@ func (s *survey) hold(passed int64, partition, file string, silent bool) {
 	}
 }
 
-// countStrays deals with the origins that the log does not know. A tap without claims may have had many, of which one is left. So n
+// countUnclaimed deals with the origins that the log does not know. A tap without claims may have had many, of which one is left. So n
 // such taps count by the n origins that are furthest ahead.
-func (s *survey) countStrays(taps []string, listed map[uint64]bool) {
-	var strays []originID
+func (s *survey) countUnclaimed(taps []string, listed map[uint64]bool) {
+	var unclaimed []originID
 	for id, o := range s.all {
 		switch {
 		case o.round == s.round:
 		case id.file == "" && o.Clock.guess() != never:
-			strays = append(strays, id)
+			unclaimed = append(unclaimed, id)
 		case listed[id.source]:
 			s.forget(id)
 		}
 	}
-	slices.SortFunc(strays, func(a, b originID) int {
+	slices.SortFunc(unclaimed, func(a, b originID) int {
 		return cmp.Or(cmp.Compare(s.passedBy(s.all[b].Clock), s.passedBy(s.all[a].Clock)), cmp.Compare(a.source, b.source))
 	})
 	for i := range taps {
 		o := &origin{progress: progress{Clock: newClock()}}
-		if i < len(strays) {
-			o = s.all[strays[i]]
+		if i < len(unclaimed) {
+			o = s.all[unclaimed[i]]
 		}
 		s.count(o, s.passedBy(o.Clock), strings.Join(taps, " or "), "")
 	}
-	for _, id := range strays[min(len(strays), straysMax):] {
+	for _, id := range unclaimed[min(len(unclaimed), unclaimedMax):] {
 		s.forget(id)
 	}
 }
