@@ -23,7 +23,7 @@ func assembleStateful(f *spec.File, name string, opt AssembleOptions) host.Open 
 			Role: name, Settings: *r.Step, Log: opt.Log,
 			Deadline: r.Deadline, RecordMax: f.Pipeline.RecordMax,
 			OneToOne: shard.Records == "line", Unnumbered: !f.Numbers(name), Tombstones: tombstonePorts(f, name),
-			Endless: r.Expires, Inputs: inputs.get, DeadRow: deadRow(shard), Hooks: shard.Hooks,
+			Endless: r.Expires && !inputs.ends, Inputs: inputs.get, DeadRow: deadRow(shard), Hooks: shard.Hooks,
 		})
 		if err != nil {
 			return nil, nil, &stream.ConfigError{Err: err}

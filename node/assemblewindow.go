@@ -97,7 +97,7 @@ func (w *windowInputs) partitions(p consensus.Pipeline, x *topology.Index, to st
 func (w *windowInputs) claimed(p consensus.Pipeline, role topology.Role) (all []window.Partition) {
 	kind, name := w.feeds[role.Name].Kind, "role "+role.Name
 	for _, c := range p.Claims {
-		if c.Role != role.Name {
+		if c.Role != role.Name || role.Kind == topology.KindTap && abandoned(p, c) {
 			continue
 		}
 		part := window.Partition{Source: stream.SourceID(p.Name, c.Role, c.Partition), Name: name, Kind: kind, Gen: c.Gen, Done: c.Done}
@@ -115,6 +115,13 @@ func (w *windowInputs) claimed(p consensus.Pipeline, role topology.Role) (all []
 		all = append(all, window.Partition{Source: stream.SourceID(p.Name, role.Name, ""), Name: name, Kind: kind, Awaited: true})
 	}
 	return all
+}
+
+// abandoned reports whether the node of a partition has started again with another path. It claims all that it reads at once.
+func abandoned(p consensus.Pipeline, c consensus.Claim) bool {
+	return !c.Shared && slices.ContainsFunc(p.Claims, func(other consensus.Claim) bool {
+		return other.Role == c.Role && other.Holder == c.Holder && other.Boot != c.Boot && other.Number > c.Number
+	})
 }
 
 func (w *windowInputs) listOf(source uint64, ledger []byte) followedList {

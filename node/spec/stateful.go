@@ -26,6 +26,7 @@ func (r Role) Dedupes() bool { return r.Step != nil && r.Step.Dedupe != nil }
 func (f *flow) setExpiry() {
 	for name, r := range f.Roles {
 		r.Expires = r.Dedupes() && f.tap(name, "endless", func(tap string) bool { return f.Roles[tap].tap().Endless }) != ""
+		r.Expires = r.Expires || r.Dedupes() && f.streamsToWindow(name)
 		f.Roles[name] = r
 	}
 }

@@ -53,6 +53,11 @@ func (f *File) markLive() {
 	}
 }
 
+// streamsToWindow reports whether a role is between stdin or a program, and a window that takes these for endless.
+func (f *flow) streamsToWindow(role string) bool {
+	return f.index.Upstream(nil, f.windows...)[role] && f.tap(role, "streams", func(tap string) bool { return f.Roles[tap].mayStream() }) != ""
+}
+
 // setFeeds fills in Role.Feeds, since a node to which a role is shipped does not know the taps.
 func (f *flow) setFeeds() {
 	for name, r := range f.Roles {

@@ -12,11 +12,11 @@ import (
 const mergeBytes = 256 << 10
 
 // merge yields the entries below several prefixes, sorted by the rest of their keys, from that rest on. The slices are lent.
-func merge(st Store, prefixes [][]byte, from []byte, yield func(rest, value []byte) bool) error {
+func merge(st Store, prefixes [][]byte, from []byte, yield func(prefix, rest, value []byte) bool) error {
 	if len(prefixes) == 1 {
 		prefix := prefixes[0]
 		return st.Scan(slices.Concat(prefix, from), store.After(prefix), func(key, value []byte) bool {
-			return yield(key[len(prefix):], value)
+			return yield(prefix, key[len(prefix):], value)
 		})
 	}
 	var all cursors
@@ -30,7 +30,7 @@ func merge(st Store, prefixes [][]byte, from []byte, yield func(rest, value []by
 		}
 	}
 	heap.Init(&all)
-	for len(all) > 0 && yield(all[0].entries[0].rest, all[0].entries[0].value) {
+	for len(all) > 0 && yield(all[0].prefix, all[0].entries[0].rest, all[0].entries[0].value) {
 		c := all[0]
 		c.entries = c.entries[1:]
 		if err := c.fill(st); err != nil {
@@ -50,7 +50,7 @@ type cursor struct {
 	prefix   []byte
 	next     []byte // the key after entries; nil: there is none
 	entries  []entry
-	buffer   []byte
+	buffer   arena
 	bytesMax int
 }
 
@@ -69,14 +69,17 @@ func (c *cursor) fill(st Store) error {
 			c.next = bytes.Clone(key)
 			return false
 		}
-		c.entries = append(c.entries, entry{c.keep(key[len(c.prefix):]), c.keep(value)})
+		c.entries = append(c.entries, entry{c.buffer.keep(key[len(c.prefix):]), c.buffer.keep(value)})
 		return true
 	})
 }
 
-func (c *cursor) keep(b []byte) []byte {
-	c.buffer = append(c.buffer, b...)
-	return c.buffer[len(c.buffer)-len(b):]
+// arena has copies of lent slices.
+type arena []byte
+
+func (a *arena) keep(b []byte) []byte {
+	*a = append(*a, b...)
+	return (*a)[len(*a)-len(b):]
 }
 
 // cursors is a heap by their next entries.

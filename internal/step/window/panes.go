@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"slices"
 
 	"weir/internal/step/aggregate"
 )
@@ -30,10 +31,34 @@ func paneKey(pane int64, group []byte) []byte {
 	return append(appendPrefix(nil, keyPane, pane), group...)
 }
 
+// putAll empties the combiner into the store, which reads and writes sorted keys several times faster.
+func (w *Windows) putAll(st Store) error {
+	w.entries = w.entries[:0]
+	w.texts = w.texts[:0]
+	err := w.combiner.Drain(func(e aggregate.Entry) error {
+		e.Group = w.texts.keep(e.Group)
+		e.Item = w.texts.keep(e.Item)
+		e.State = w.texts.keep(e.State)
+		w.entries = append(w.entries, e)
+		return nil
+	})
+	slices.SortFunc(w.entries, func(a, b aggregate.Entry) int {
+		if order := cmp.Or(cmp.Compare(a.Pane, b.Pane), bytes.Compare(a.Group, b.Group)); order != 0 {
+			return order
+		}
+		return bytes.Compare(a.Item, b.Item)
+	})
+	for i := 0; i < len(w.entries) && err == nil; i++ {
+		err = w.put(st, w.entries[i])
+	}
+	return err
+}
+
 // put merges an entry into the store.
 func (w *Windows) put(st Store, e aggregate.Entry) error {
 	w.key = append(append(appendPrefix(w.key[:0], keyPane, e.Pane), e.Group...), e.Item...)
 	w.oldest = min(w.oldest, e.Pane)
+	w.state.Items = w.state.Items || len(e.Item) > 0
 	if e.Fixed {
 		st.Set(w.key, e.State)
 		return nil
@@ -115,7 +140,7 @@ func (w *Windows) emitWindow(st Store, out *piece) error {
 		open   bool // The row has entries of group.
 		failed error
 	)
-	err := merge(st, prefixes, from, func(rest, state []byte) bool {
+	err := merge(st, prefixes, from, func(_, rest, state []byte) bool {
 		if open && !bytes.HasPrefix(rest, group) {
 			open = false
 			failed = out.add(w.row, group, window, start, end)

@@ -41,8 +41,8 @@ func newRig(t *testing.T, w aggregate.Window, kinds []Kind, into ...string) *rig
 		w.Time = ".t"
 	}
 	spec := aggregate.Spec{By: []aggregate.Field{{Name: "k", Expr: ".k"}}, Into: []aggregate.Field{{Name: "n", Expr: "count"}}, Window: &w}
-	for _, expr := range into {
-		spec.Into = append(spec.Into, aggregate.Field{Name: expr, Expr: expr})
+	for i, expr := range into {
+		spec.Into = append(spec.Into, aggregate.Field{Name: fmt.Sprint(i), Expr: expr})
 	}
 	r := &rig{Local: store.Memory(), t: t, event: Event{Now: time.Unix(1000*day, 0)}}
 	t.Cleanup(func() { r.check(r.Close()) })

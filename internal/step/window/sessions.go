@@ -3,7 +3,6 @@ package window
 import (
 	"bytes"
 	"cmp"
-	"errors"
 
 	"weir/internal/keyed/store"
 )
@@ -40,63 +39,71 @@ func (w *Windows) closeSessions(st Store, limit int64, out *piece) error {
 	return cmp.Or(err, failed)
 }
 
-// span returns the first and the last time of a fragment; always and never if there is none.
-func (w *Windows) span(st Store, pane int64, group []byte) (first, last int64, err error) {
-	head, found, err := st.Get(paneKey(pane, group))
+// fragment is the head of a group in a pane.
+type fragment struct {
+	key, head   []byte
+	first, last int64 // always and never if the group has no lines there
+}
+
+func (w *Windows) fragment(st Store, pane int64, group []byte) (fragment, error) {
+	key := paneKey(pane, group)
+	head, found, err := st.Get(key)
 	if !found {
-		return always, never, err
+		return fragment{first: always, last: never}, err
 	}
-	first, last = w.cfg.Aggregate.Span(head)
-	return first, last, err
+	first, last := w.cfg.Aggregate.Span(head)
+	return fragment{key, head, first, last}, err
 }
 
 // fire emits and frees the session of a timer, unless the next pane continues it.
 func (w *Windows) fire(st Store, group []byte, end int64, out *piece) error {
 	pane := w.grid.Pane(end - w.gap)
-	if next, _, err := w.span(st, pane+1, group); err != nil || next < end {
+	if next, err := w.fragment(st, pane+1, group); err != nil || next.first < end {
 		return err
 	}
-	var prefixes [][]byte
+	var heads [][]byte
 	start := end - w.gap
 	for ; ; pane-- {
-		first, last, err := w.span(st, pane, group)
+		f, err := w.fragment(st, pane, group)
 		if err != nil {
 			return err
 		}
-		if start >= last+w.gap {
+		if start >= f.last+w.gap {
 			break
 		}
-		start = first
-		prefixes = append(prefixes, paneKey(pane, group))
+		if err := w.row.Add(nil, f.head); err != nil {
+			return err
+		}
+		st.Delete(f.key)
+		start = f.first
+		heads = append(heads, f.key)
 	}
-	var failed error
-	entries := 0
-	err := merge(st, prefixes, nil, func(item, state []byte) bool {
-		entries++
-		failed = w.row.Add(item, state)
-		return failed == nil
-	})
-	if err = cmp.Or(err, failed, free(st, prefixes, entries)); err != nil {
-		return err
+	if w.state.Items {
+		if err := w.takeItems(st, heads, out); err != nil {
+			return err
+		}
 	}
-	out.entries += entries
 	return out.add(w.row, group, pane+1, start, end)
 }
 
-// free deletes fragments, which have so many entries together.
-func free(st Store, prefixes [][]byte, entries int) (err error) {
-	for _, prefix := range prefixes {
-		switch {
-		case entries == len(prefixes): // Each has only its head.
-			st.Delete(prefix)
-		case entries > deletesMax:
-			st.DeleteRange(prefix, store.After(prefix))
-		default:
-			err = errors.Join(err, st.Scan(prefix, store.After(prefix), func(key, _ []byte) bool {
-				st.Delete(key)
-				return true
-			}))
+// takeItems moves the items that follow the keys of heads from the store into the row.
+func (w *Windows) takeItems(st Store, heads [][]byte, out *piece) error {
+	var failed error
+	items := 0
+	err := merge(st, heads, []byte{0}, func(head, item, state []byte) bool {
+		items++
+		if items <= deletesMax {
+			w.key = append(append(w.key[:0], head...), item...)
+			st.Delete(w.key)
+		}
+		failed = w.row.Add(item, state)
+		return failed == nil
+	})
+	if items > deletesMax {
+		for _, head := range heads {
+			st.DeleteRange(head, store.After(head))
 		}
 	}
-	return err
+	out.entries += items
+	return cmp.Or(err, failed)
 }

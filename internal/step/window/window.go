@@ -75,7 +75,10 @@ type Windows struct {
 	oldest       int64  // No earlier pane has lines; always: none has.
 	fired        []byte // No earlier timer is left.
 
-	key, merged []byte // used again
+	// These are used again.
+	entries     []aggregate.Entry
+	texts       arena
+	key, merged []byte
 }
 
 // state is what is stored beside panes and origins.
@@ -84,6 +87,7 @@ type state struct {
 	Next   int64 // All earlier fixed windows are emitted.
 	Late   uint64
 	Told   promise
+	Items  bool // Groups may have more entries than their heads.
 }
 
 // New returns Windows that have yet to load their state.
@@ -189,8 +193,9 @@ func (w *Windows) isLate(t, watermark int64) bool {
 
 // Flush stores the lines that were added.
 func (w *Windows) Flush(st Store) error {
+	err := w.putAll(st)
 	w.save(st)
-	return w.combiner.Drain(func(e aggregate.Entry) error { return w.put(st, e) })
+	return err
 }
 
 func (w *Windows) load(st Store) error {

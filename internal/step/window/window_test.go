@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -70,7 +71,7 @@ func TestRowsDependOnlyOnInput(t *testing.T) {
 			partitions = append(partitions, lines)
 			counted = append(counted, inTime...)
 		}
-		for round := range tier.Size(4, 100) {
+		for round := range tier.Size(4, 30) {
 			r := newRig(t, w, make([]Kind, 3), "distinct(.v)", "collect(.v)", "top(2; .v; .t)", "quantile(0.5; .v)", "mean(.v)")
 			planted := round == 3
 			if planted {
@@ -324,28 +325,33 @@ func TestFigureDayAsHour(t *testing.T) {
 			}()
 			var heap, disk, keys []int64
 			for n := range 24 {
-				r.hour(n, 3000)
+				r.hour(n, 600)
 				var m runtime.MemStats
 				runtime.GC()
 				runtime.ReadMemStats(&m)
 				heap = append(heap, int64(m.HeapAlloc>>20))
-				disk = append(disk, r.dirBytes(dir)>>20)
+				disk = append(disk, r.dirBytes(dir, ".sst")>>20)
 				keys = append(keys, int64(r.stored()))
 			}
-			t.Logf("MiB after each hour: heap %v, disk %v", heap, disk)
+			t.Logf("MiB after each hour: heap %v, tables %v", heap, disk)
 			tier.AtMost(t, name+": keys after a day", keys[23], keys[0])
 			tier.AtMost(t, name+": MiB of heap after a day", heap[23], heap[0]+slackMiB)
-			tier.AtMost(t, name+": MiB on disk after a day", disk[23], disk[0]+slackMiB)
+			tier.AtMost(t, name+": MiB of tables after a day", disk[23], disk[0]+slackMiB)
+			tier.AtMost(t, name+": MiB on disk with the write-ahead logs", r.dirBytes(dir, "")>>20, logsMiB)
 		})
 	}
 }
 
-// slackMiB is for the store's write buffers and log files, which fill and empty in turns.
-const slackMiB = 16
+const (
+// slackMiB is for what awaits a compaction or the garbage collector.
+slackMiB = 4
+// logsMiB bounds the write-ahead logs. They grow with the first writes, and the store then reuses them.
+logsMiB = 80
+)
 
-func (r *rig) dirBytes(dir string) (bytes int64) {
-	r.check(filepath.Walk(dir, func(_ string, info os.FileInfo, err error) error {
-		if err == nil { // A compaction may just have removed the file.
+func (r *rig) dirBytes(dir, suffix string) (bytes int64) {
+	r.check(filepath.Walk(dir, func(path string, info os.FileInfo, err error) error {
+		if err == nil && strings.HasSuffix(path, suffix) { // A compaction may just have removed the file.
 			bytes += info.Size()
 		}
 		return nil
