@@ -191,9 +191,9 @@ func TestFailedLinesStayUntilAcked(t *testing.T) {
 func TestLetterWithoutPlaceCommitsNothing(t *testing.T) {
 	inRig(t, func(r *rig) {
 		r.sink.Prepare(nil, false)
-		_, retry := stream.RetryAfter(r.write(stream.Seen{}, "a", "bad"))
-		if why := context.Cause(r.ctx); !retry || stream.ExitCode(why) != 65 || r.count(keyOutbox)+r.count(keySeen) > 0 {
-			r.Errorf("retry %v, Run ended with %v, %d pages", retry, why, r.count(keyOutbox))
+		err := r.write(stream.Seen{}, "a", "bad")
+		if why := context.Cause(r.ctx); err != context.Canceled || stream.ExitCode(why) != 65 || r.count(keyOutbox)+r.count(keySeen) > 0 {
+			r.Errorf("Write returned %v, Run ended with %v, %d pages", err, why, r.count(keyOutbox))
 		}
 	})
 }

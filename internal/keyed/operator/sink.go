@@ -78,7 +78,7 @@ func (s *sink) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) 
 	})
 	if err != nil {
 		<-ctx.Done() // Run reports the error, so that no record is blamed for it.
-		return stream.Retry(0, context.Cause(ctx))
+		return ctx.Err()
 	}
 	return nil
 }
