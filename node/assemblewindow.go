@@ -97,7 +97,7 @@ func (w *windowInputs) partitions(p consensus.Pipeline, x *topology.Index, to st
 func (w *windowInputs) claimed(p consensus.Pipeline, role topology.Role) (all []window.Partition) {
 	kind, name := w.feeds[role.Name].Kind, "role "+role.Name
 	for _, c := range p.Claims {
-		if c.Role != role.Name || role.Kind == topology.KindTap && abandoned(p, c) {
+		if c.Role != role.Name || role.Kind == topology.KindTap && abandoned(w.state, p, c) {
 			continue
 		}
 		part := window.Partition{Source: stream.SourceID(p.Name, c.Role, c.Partition), Name: name, Kind: kind, Gen: c.Gen, Done: c.Done}
@@ -117,9 +117,13 @@ func (w *windowInputs) claimed(p consensus.Pipeline, role topology.Role) (all []
 	return all
 }
 
-// abandoned reports whether the node of a partition has started again with another path. It claims all that it reads at once.
-func abandoned(p consensus.Pipeline, c consensus.Claim) bool {
-	return !c.Shared && slices.ContainsFunc(p.Claims, func(other consensus.Claim) bool {
+// abandoned reports whether the only node that sees a partition was evicted, or has started again with another path. A node claims all
+// that it reads at once.
+func abandoned(s *consensus.State, p consensus.Pipeline, c consensus.Claim) bool {
+	if c.Shared {
+		return false
+	}
+	return s.GaveUp(c.Holder) && c.Heir == "" || slices.ContainsFunc(p.Claims, func(other consensus.Claim) bool {
 		return other.Role == c.Role && other.Holder == c.Holder && other.Boot != c.Boot && other.Number > c.Number
 	})
 }

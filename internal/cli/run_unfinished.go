@@ -143,7 +143,7 @@ func (u unfinished) repeats(f *spec.File) (why string, finite bool) {
 			continue
 		}
 		for _, role := range slices.Sorted(maps.Keys(f.Pipeline.Index().Downstream(totals, tap))) {
-			if mayHaveLines(kinds.OfSink(f.Roles[role].Sink)) {
+			if mayHaveLines(kinds.OfSink(f.Roles[role].Sink)) || countsAgain(f, tap, role) {
 				stdin, err := os.Stdin.Stat()
 				finite = kinds.OfTap(f.Roles[tap].Tap).Stdin && err == nil && stdin.Mode().IsRegular()
 				return "role " + tap + " starts over, and role " + role + " keeps what an unfinished run has written", finite
@@ -152,6 +152,14 @@ func (u unfinished) repeats(f *spec.File) (why string, finite bool) {
 	}
 	return "", false
 }
+
+// countsAgain reports whether a role is a live window that would add the lines of a tap to its open windows once more.
+func countsAgain(f *spec.File, tap, role string) bool {
+	dedupes := func(role string) bool { return f.Roles[role].Dedupes() }
+	return isLiveWindow(f.Roles[role]) && f.Pipeline.Index().Downstream(dedupes, tap)[role]
+}
+
+func isLiveWindow(r spec.Role) bool { return r.Stateful() && r.Step.Aggregate != nil }
 
 // mayHaveLines reports whether a sink that is meant to store each line once may have lines, to which it would add.
 func mayHaveLines(s connector.SinkTraits) bool {
@@ -184,7 +192,8 @@ func (u unfinished) afterFailure(before unfinished, f *spec.File, st api.Status)
 	p := pipelineOf(st, f.Pipeline.Name)
 	badInput := p.ExitCode == exit.Data
 	left := unfinished{Sums: u.Sums, Open: true, Rejected: badInput && p.RecordsOut > 0, Ways: make(map[string]string)}
-	left.Stored = before.Stored || p.RecordsOut > 0
+	counted := p.RecordsIn > 0 && slices.ContainsFunc(slices.Collect(maps.Values(f.Roles)), isLiveWindow)
+	left.Stored = before.Stored || p.RecordsOut > 0 || counted
 	inFlight := slices.ContainsFunc(p.Taps, func(t api.Tap) bool { return t.Read > t.Acked })
 	if inFlight || !badInput { // Otherwise this run has come as far as any before it.
 		maps.Copy(left.Ways, before.Ways)

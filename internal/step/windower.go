@@ -73,6 +73,13 @@ func (x *windower) Advance(ctx context.Context, tx *operator.Tx) (more bool, err
 	return more, err
 }
 
+// WarnOfLoss is called, by any goroutine, when the role stops and its store will not outlast the node.
+func (x *windower) WarnOfLoss() {
+	if x.Status().Open {
+		x.cfg.Log.Warn("open windows have no rows yet, and end with this process: --data-dir keeps them", "role", x.cfg.Role)
+	}
+}
+
 // failRow makes a dead letter of a row that is too large, so that the other groups and later windows continue.
 func (x *windower) failRow(ctx context.Context, tx *operator.Tx, row []byte, why error) error {
 	switch {

@@ -82,7 +82,7 @@ func (f *flow) lint() []Problem {
 			f.lintMeta(name), f.lintWindow(name)) {
 			add(SeverityError, "%s", text)
 		}
-		for _, text := range slices.Concat(f.lintAcross(name), r.lint(), f.lintInput(name), f.lintDedupe(name)) {
+		for _, text := range slices.Concat(f.lintAcross(name), r.lint(), f.lintInput(name), f.lintDedupe(name), r.lintIdle()) {
 			add(SeverityWarning, "%s", text)
 		}
 	}

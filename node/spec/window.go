@@ -159,3 +159,14 @@ func (f *flow) lintWindow(name string) (texts []string) {
 	}
 	return texts
 }
+
+// lintIdle warns of a window that one finished file would hold for ever.
+func (r Role) lintIdle() (texts []string) {
+	for _, from := range slices.Sorted(maps.Keys(r.Feeds)) {
+		if r.live() && r.window().Idle == 0 && r.Feeds[from].Kind == window.Followed {
+			texts = append(texts, fmt.Sprintf("has a window that waits for each file of role %s, so one that is rotated or finished, "+
+				"and still matches, stops all rows: give the window idle, as in idle: 1m", from))
+		}
+	}
+	return texts
+}

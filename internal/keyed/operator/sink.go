@@ -152,7 +152,11 @@ func (s *sink) Missing() []field.Count {
 	return nil
 }
 
+// Close lets an operator warn of what is lost with its store, unless bad input has ended the run.
 func (s *sink) Close() error {
 	s.end(context.Canceled)
+	if op, ok := s.operator.(interface{ WarnOfLoss() }); ok && !s.cfg.Kept() && !stream.IsPoison(context.Cause(s.life)) {
+		op.WarnOfLoss()
+	}
 	return nil
 }

@@ -34,6 +34,7 @@ type Status struct {
 	HeldBy    string    // "": all input has ended or is idle
 	Silent    bool      // No line has come from there.
 	Late      uint64    // lines
+	Open      bool      // Some window has lines, and no row yet.
 }
 
 // Status may be called by any goroutine.
@@ -69,7 +70,7 @@ func (w *Windows) Advance(st Store, e Event, to Output) (more bool, err error) {
 		err = w.tell(st, to, s.passed == always)
 	}
 	w.save(st)
-	w.show(&s)
+	w.show(&s, e.Ended)
 	freed := w.gap > 0 && out.entries > 0 // Only the next transaction sees which session is the oldest now.
 	return w.behind || freed && in.FeedsWindow, err
 }
@@ -91,11 +92,15 @@ func (w *Windows) watermark(s *survey, now int64) int64 {
 	if newest == never {
 		return never
 	}
-	end := newest + w.gap
-	if w.gap == 0 {
-		end = w.grid.Start(w.grid.Pane(newest) + w.grid.Panes)
+	return min(w.lastEnd(newest), max(now, newest+s.silence.Microseconds())-s.late)
+}
+
+// lastEnd returns when the last window of a time ends, if no further line comes.
+func (w *Windows) lastEnd(t int64) int64 {
+	if w.gap > 0 {
+		return t + w.gap
 	}
-	return min(end, max(now, newest+s.silence.Microseconds())-s.late)
+	return w.grid.Start(w.grid.Pane(t) + w.grid.Panes)
 }
 
 // tell passes the watermark on. All rows that are due have been emitted.
@@ -121,8 +126,9 @@ func (w *Windows) tell(st Store, to Output, idle bool) (err error) {
 	return err
 }
 
-func (w *Windows) show(s *survey) {
+func (w *Windows) show(s *survey, ended bool) {
 	status := Status{HeldBy: s.heldBy(), Silent: s.silent, Late: w.state.Late}
+	status.Open = !ended && w.state.Newest != never && w.lastEnd(w.state.Newest) > w.state.Closed
 	if w.state.Closed != never {
 		status.Watermark = time.UnixMicro(w.state.Closed).UTC()
 	}

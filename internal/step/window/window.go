@@ -85,6 +85,7 @@ type Windows struct {
 type state struct {
 	Closed int64 // the watermark: a window that ends by then takes no more lines
 	Next   int64 // All earlier fixed windows are emitted.
+	Newest int64 // the greatest time of a line
 	Late   uint64
 	Told   promise
 	Items  bool // Groups may have more entries than their heads.
@@ -93,7 +94,7 @@ type state struct {
 // New returns Windows that have yet to load their state.
 func New(cfg Config) *Windows {
 	a, spec := cfg.Aggregate, cfg.Window
-	empty := state{Closed: never, Next: never, Told: promise{Start: never, End: never}}
+	empty := state{Closed: never, Next: never, Newest: never, Told: promise{Start: never, End: never}}
 	w := &Windows{
 		cfg: cfg, grid: a.Grid(), gap: spec.Gap.Microseconds(), combiner: a.Combiner(), merger: a.Merger(), row: a.Row(),
 		state: empty, saved: empty, fired: []byte{keyTimer},
@@ -178,6 +179,7 @@ func (w *Windows) Add(ctx context.Context, line []byte) error {
 	} else if err := w.combiner.Put(ctx); err != nil {
 		return err
 	}
+	w.state.Newest = max(w.state.Newest, t)
 	for _, c := range [...]*clock{j.clock, j.also} {
 		if c != nil {
 			c.note(t, leap)
