@@ -41,6 +41,7 @@ roles:
 type repeating struct {
 	read  atomic.Int64
 	ended atomic.Bool
+	idle  atomic.Bool // It has no more records, and no end either.
 }
 
 func (*repeating) Partitions(context.Context) ([]string, error) { return []string{"ids"}, nil }
@@ -56,6 +57,10 @@ func (r *repeating) Open(_ context.Context, _ string, after stream.Position) (st
 func (r *repeating) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	if err := wait.Sleep(ctx, 100*time.Millisecond); err != nil { // This is the rate of the input.
 		return stream.Out{}, nil, err
+	}
+	if r.idle.Load() {
+		<-ctx.Done()
+		return stream.Out{}, nil, ctx.Err()
 	}
 	if r.ended.Load() {
 		return stream.Out{}, nil, io.EOF
@@ -74,10 +79,12 @@ type sharded struct {
 	stops map[topology.NodeID]func(cause error)
 }
 
-func inSharded(t *testing.T, f func(c *sharded)) {
+func inSharded(t *testing.T, f func(c *sharded)) { inShardedFile(t, shardedFile, f) }
+
+func inShardedFile(t *testing.T, text string, f func(c *sharded)) {
 	dir := t.TempDir()
 	inCluster(t, "in -> out", func(t *testing.T, base *cluster) {
-		file, err := spec.Parse("weir.yaml", []byte(shardedFile), nil)
+		file, err := spec.Parse("weir.yaml", []byte(text), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -171,6 +178,11 @@ func (c *sharded) finish() {
 	c.t.Helper()
 	c.in.ended.Store(true)
 	c.until("the end", finished)
+	c.checkRows()
+}
+
+func (c *sharded) checkRows() {
+	c.t.Helper()
 	got, want := make(map[string]int), make(map[string]int)
 	for block, times := range c.out.copy() {
 		for row := range strings.SplitSeq(block, "\n") {
@@ -228,6 +240,25 @@ func TestStateAfterRestarts(t *testing.T) {
 		c.settled("a", "b")
 		c.finish()
 	})
+}
+
+func TestStateIsEmittedWhenAllLeave(t *testing.T) {
+	for _, apart := range []time.Duration{0, 10 * time.Millisecond} {
+		inShardedFile(t, strings.Replace(shardedFile, "nodes: 3", "nodes: 2, every: 1h", 1), func(c *sharded) {
+			c.dir = ""
+			c.start("a", "b")
+			c.until("two copies", func(api.Status) bool {
+				return c.in.read.Load() > 20 && !slices.ContainsFunc(c.pipeline().Shards, func(sh consensus.Shard) bool { return sh.Backup.Node == "" })
+			})
+			c.in.idle.Store(true)
+			time.Sleep(time.Second) // In virtual time, all records arrive.
+			go c.stops["a"](nil)
+			time.Sleep(apart) // A move may begin meanwhile.
+			c.stops["b"](nil)
+			c.stops["a"](nil)
+			c.checkRows()
+		})
+	}
 }
 
 func TestLostStateFailsTheRun(t *testing.T) {

@@ -117,6 +117,9 @@ func (pl *placement) givesUpOwner(sh consensus.Shard) bool {
 	if pl.p.Emitted(sh) { // The pipeline stays finished unless a node can finish it again.
 		return slices.Contains(pl.takers, backup) && pl.answers(backup)
 	}
+	if h, _ := pl.p.Host(pl.role, backup); h.Leaving && len(pl.takers) == 0 { // All nodes stop, and the owner may be emitting its last rows.
+		return false
+	}
 	return pl.s.GaveUp(sh.Owner.Node) || pl.admitted(backup) && pl.answers(backup)
 }
 

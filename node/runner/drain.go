@@ -147,7 +147,8 @@ type progress struct {
 	warned   time.Time // when the log last named the role
 	worked   time.Time // when it last had more than records on lossy edges
 	givenUp  bool
-	cut      bool // its period was ended while other nodes still sent to it
+	cut      bool      // its period was ended while other nodes still sent to it
+	until    time.Time // when the wait for the output of that period ends; zero: when it is acked
 }
 
 func newProgress(finished uint64) *progress {
@@ -158,9 +159,11 @@ func newProgress(finished uint64) *progress {
 // idle returns for how long no record was finished.
 func (p *progress) idle(finished uint64) time.Duration {
 	if finished != p.finished {
-		worked, cut := p.worked, p.cut
+		before := *p
 		*p = *newProgress(finished)
-		p.worked, p.cut = worked, cut
+		p.worked = before.worked
+		p.cut = before.cut
+		p.until = before.until
 	}
 	return time.Since(p.last)
 }

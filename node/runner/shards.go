@@ -147,7 +147,9 @@ func (rn *Runner) moveShards(ctx context.Context) {
 	defer cancel()
 	for moved := time.Now(); ; {
 		s := rn.Consensus.State()
-		if !current(s, rn.Self) || !s.HandsOver(rn.Self.ID) {
+		// Until the log knows that this node leaves, it may get further shards.
+		untold := rn.Stores != nil && len(s.Roster) > 1 && time.Since(moved) < offerRetryMax && len(rn.offersDue(s)) > 0
+		if !current(s, rn.Self) || !untold && !s.HandsOver(rn.Self.ID) {
 			return
 		}
 		if copying(s, rn.Self.ID) && rn.Consensus.Quorum() {

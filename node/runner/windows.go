@@ -44,7 +44,8 @@ func (rr *roleRun) holds(tap spoolTap) (open, cut bool) {
 // that are not so far as last. The arguments are those of Drain; stays says that the node cannot leave the roster, so that records keep coming.
 //
 // Records stop coming when the node has left the roster, but results cannot come back to it then. A role whose results may have to come
-// back ends its period before that as well. first are the roles that the leave of the roster waits for.
+// back ends its period before that as well, and so does one with shards, which the leader may take from a node that has left.
+// first are the roles that the leave of the roster waits for.
 func (rn *Runner) windows(s *consensus.State, roles map[*roleRun]*progress, reads, fed []*roleRun, putting, stays bool) (first, last []*roleRun) {
 	for _, rr := range rn.all() {
 		tap, at := rr.windowed(), roles[rr]
@@ -62,14 +63,17 @@ func (rn *Runner) windows(s *consensus.State, roles map[*roleRun]*progress, read
 		gets := slices.Contains(fed, rr) || slices.ContainsFunc(fed, before)
 		emits := slices.ContainsFunc(rn.all(), func(o *roleRun) bool { return before(o) && o.windowed() != nil })
 		_, in := s.Node(rn.Self.ID)
-		switch early := gets && (stays || in && rn.comesBack(s, p, rr)); {
+		switch early := gets && (stays || in && (rr.shards != nil || rn.comesBack(s, p, rr))); {
 		case reading || emits && (!gets || stays):
 		case early:
-			if !at.cut {
+			if !at.cut && isClosed(rr.begun) {
+				if open, _ := tap.Holds(); !open && rr.shards != nil { // A step with state has new output for as long as it gets records.
+					at.until = time.Now().Add(LeaveTimeout)
+				}
 				tap.Cut()
 				at.cut = true
 			}
-			if _, cut := rr.holds(tap); cut {
+			if _, cut := rr.holds(tap); cut && (at.until.IsZero() || time.Now().Before(at.until)) {
 				first = append(first, rr)
 			} else if stays {
 				rr.stopReading()

@@ -64,14 +64,16 @@ func (f *fleet) onLast(st api.Status, err error) {
 }
 
 // drainOn takes the next step once the taps have ended. The nodes of roles with every end upstream ones first: each emits its open
-// window while the nodes downstream still run. When none of them is left, the run stops.
+// window while the nodes downstream still run. The nodes of one role end in turn, so that the last has all its shards.
+// When none of them is left, the run stops.
 func (f *fleet) drainOn() {
 	if f.drain.awaited || len(f.children.running(f.isTap)) > 0 {
 		return
 	}
 	left := f.children.running(func(c *child) bool { return f.File.Roles[cmp.Or(f.File.Total(c.Role), c.Role)].Every != 0 })
-	for _, c := range left {
-		if !slices.Contains(f.drain.emitting, c) && !slices.ContainsFunc(left, func(o *child) bool { return f.leadsTo(o.Role, c.Role) }) {
+	for i, c := range left {
+		first := !slices.ContainsFunc(left[:i], func(o *child) bool { return o.Role == c.Role })
+		if first && !slices.Contains(f.drain.emitting, c) && !slices.ContainsFunc(left, func(o *child) bool { return f.leadsTo(o.Role, c.Role) }) {
 			f.drain.emitting, f.out.Exact = append(f.drain.emitting, c), false // the node that counted has ended
 			c.terminate()
 		}
