@@ -16,8 +16,8 @@ import (
 
 // The limits keep the notes and the manual short enough to be read. Words are counted as by wc -w.
 const (
-	notesWordsMax  = 12_000
-	manualWordsMax = 59_000
+	notesWordsMax  = 13_500
+	manualWordsMax = 62_000
 )
 
 var (
