@@ -4,33 +4,33 @@ import "weir/consensus/state"
 
 // The types of the state machine, which package state documents.
 type (
-	Checkpoint = state.Checkpoint
-	Claim      = state.Claim
-	Command    = state.Command
-	Departure  = state.Departure
-	Election   = state.Election
-	Failure    = state.Failure
-	Host = state.Host
-	Job = state.Job
-	JobFailure = state.JobFailure
-	JobFence   = state.JobFence
-	JobResult  = state.JobResult
-	JobState   = state.JobState
-	JobStep    = state.JobStep
-	Jobs       = state.Jobs
-	Leaving    = state.Leaving
-	News       = state.News
-	Opening    = state.Opening
-	Pipeline   = state.Pipeline
-	Processor  = state.Processor
-	Refusal    = state.Refusal
-	Replica = state.Replica
-	Server   = state.Server
-	Shard = state.Shard
-	ShardChange = state.ShardChange
+	Checkpoint      = state.Checkpoint
+	Claim           = state.Claim
+	Command         = state.Command
+	Departure       = state.Departure
+	Election        = state.Election
+	Failure         = state.Failure
+	Host            = state.Host
+	Job             = state.Job
+	JobFailure      = state.JobFailure
+	JobFence        = state.JobFence
+	JobResult       = state.JobResult
+	JobState        = state.JobState
+	JobStep         = state.JobStep
+	Jobs            = state.Jobs
+	Leaving         = state.Leaving
+	News            = state.News
+	Opening         = state.Opening
+	Pipeline        = state.Pipeline
+	Processor       = state.Processor
+	Refusal         = state.Refusal
+	Replica         = state.Replica
+	Server          = state.Server
+	Shard           = state.Shard
+	ShardChange     = state.ShardChange
 	ShardChangeKind = state.ShardChangeKind
-	State   = state.State
-	Token      = state.Token
+	State           = state.State
+	Token           = state.Token
 )
 
 // Its constants.
@@ -48,14 +48,14 @@ const (
 	NoRoom         = state.NoRoom
 	RulesKnown     = state.RulesKnown
 	RulesNow       = state.RulesNow
-	ShardBind = state.ShardBind
-	ShardCopied = state.ShardCopied
-	ShardCopy = state.ShardCopy
-	ShardDrop = state.ShardDrop
-	ShardLost = state.ShardLost
-	ShardPlace = state.ShardPlace
-	ShardSwap = state.ShardSwap
-	Vacant       = state.Vacant
+	ShardBind      = state.ShardBind
+	ShardCopied    = state.ShardCopied
+	ShardCopy      = state.ShardCopy
+	ShardDrop      = state.ShardDrop
+	ShardLost      = state.ShardLost
+	ShardPlace     = state.ShardPlace
+	ShardSwap      = state.ShardSwap
+	Vacant         = state.Vacant
 )
 
 // Its commands and errors.
@@ -72,21 +72,21 @@ var (
 	Fail        = state.Fail
 	GiveUp      = state.GiveUp
 	Grant       = state.Grant
-	Offer = state.Offer
-	Open     = state.Open
+	Offer       = state.Offer
+	Open        = state.Open
 	Pause       = state.Pause
 	Probe       = state.Probe
 	Raise       = state.Raise
 	Register    = state.Register
-	Regroup = state.Regroup
-	Reinstate  = state.Reinstate
+	Regroup     = state.Regroup
+	Reinstate   = state.Reinstate
 	Remove      = state.Remove
 	Reset       = state.Reset
 	Retry       = state.Retry
 	Revoke      = state.Revoke
 	Settle      = state.Settle
-	ShardOf = state.ShardOf
-	Submit     = state.Submit
+	ShardOf     = state.ShardOf
+	Submit      = state.Submit
 	Tell        = state.Tell
 	Unregister  = state.Unregister
 	Withdraw    = state.Withdraw

@@ -58,8 +58,8 @@ func assembleTap(f *spec.File, name string, r spec.Role, opt AssembleOptions) (s
 		cfg.Origin = text.Naming(cfg.Origin, f.Dir)
 	}
 	if listsFiles(f, name) {
-cfg.Origin = text.Listing(cfg.Origin, f.Dir)
-}
+		cfg.Origin = text.Listing(cfg.Origin, f.Dir)
+	}
 	for _, other := range f.Roles {
 		cfg.Outputs = append(cfg.Outputs, outputs(other)...)
 		if s := kinds.OfSink(other.Sink); skipsSeries(kinds.OfTap(r.Tap), s) {

@@ -49,7 +49,9 @@ func (p Pipeline) Takers(role string) (ids []topology.NodeID) {
 }
 
 // Obsolete reports whether nobody will need a shard again: it is emitted, and its pipeline gets no second run.
-func (p Pipeline) Obsolete(sh Shard) bool { return (p.Owner != "" || p.Leaves(sh.Role)) && p.Emitted(sh) }
+func (p Pipeline) Obsolete(sh Shard) bool {
+	return (p.Owner != "" || p.Leaves(sh.Role)) && p.Emitted(sh)
+}
 
 // HandsOver reports whether a node has a replica that another node can take from it. A node that drains waits for that.
 func (s *State) HandsOver(id topology.NodeID) bool {

@@ -45,7 +45,7 @@ type Pipeline struct {
 
 	// Shards and Hosts last as long as Claims. The shards of a role are adjacent, and sorted by number.
 	Shards []Shard `json:"shards,omitempty"`
-	Hosts []Host `json:"hosts,omitempty"`
+	Hosts  []Host  `json:"hosts,omitempty"`
 
 	Jobs *Jobs `json:"jobs,omitempty"` // nil = there was none yet
 }

@@ -131,6 +131,8 @@ func keyFile(key, text string) string {
 		program = "merge: text, " + text
 	case "records", "origin", "shared":
 		tap = "tap: {file: in.txt}, " + text
+	case "copies":
+		program += ", mode: whole, " + text
 	case "takeover":
 		tap = "tap: {file: in.txt}, shared: true, " + text
 	default:

@@ -90,6 +90,7 @@ internal/compat                  <-
 examples/library                 <-
 examples/users, bench            <-
 bench/links, bench/sick          <-
+bench/nexmark                    <-
 packaging                        <-
 `
 

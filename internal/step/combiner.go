@@ -20,7 +20,7 @@ var aggregateKind = Kind{
 	ReadsJSON: true,
 	Refuses:   []Refusal{{[]string{"order"}, "the result of an aggregate does not depend on the order of its lines"}},
 	isSet:     func(s *Settings) bool { return s.Aggregate != nil },
-	operate: newWindower,
+	operate:   newWindower,
 	compile: func(cfg *Config) (func() taker, error) {
 		a, err := aggregate.Compile(*cfg.Aggregate)
 		if err != nil {

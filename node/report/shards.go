@@ -14,7 +14,7 @@ func Shards(s *consensus.State, p consensus.Pipeline) (all []api.Shard) {
 	for _, sh := range p.Shards {
 		out := api.Shard{
 			Role: sh.Role, Number: sh.Number, Partition: sh.Partition(),
-Owner: string(sh.Owner.Node), Backup: string(sh.Backup.Node), Candidate: string(sh.Candidate),
+			Owner: string(sh.Owner.Node), Backup: string(sh.Backup.Node), Candidate: string(sh.Candidate),
 		}
 		for _, r := range []consensus.Replica{sh.Owner, sh.Backup} {
 			if _, in := s.Node(r.Node); in && !sh.Lost {

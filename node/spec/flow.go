@@ -21,7 +21,7 @@ type flow struct {
 	dated     []written                      // the sinks whose files have a time in their names, which no sample stands for
 	consumers []string                       // the taps of topics
 	byLine    []string                       // the sinks that name or encode each line
-	windows []string // the live ones, sorted
+	windows   []string                       // the live ones, sorted
 
 	follows    map[topology.Kind]map[string]bool // by mode: the roles downstream of a program of that mode
 	feedsMerge map[string]bool                   // the roles whose records come to a merge, or to a role that gets documents
@@ -62,8 +62,8 @@ func (f *File) flow() *flow {
 			merging = append(merging, name)
 		}
 		if r.live() {
-fl.windows = append(fl.windows, name)
-}
+			fl.windows = append(fl.windows, name)
+		}
 		if r.gathers() != "" {
 			gathering = append(gathering, name)
 		}

@@ -51,13 +51,13 @@ type (
 
 // Steps and programs.
 type (
-	Step           = step.Settings   // a built-in step
-	Route          = step.Route      // a port, and the filter of the lines that leave by it
-	LineFormat     = parse.Spec      // how a line of text becomes a JSON object
-	Aggregate      = aggregate.Spec  // how lines are grouped, and what is computed of each group
-	AggregateField = aggregate.Field // a member of the rows of an Aggregate
-AggregateWindow = aggregate.Window // how an Aggregate divides its groups by time
-	Document       = worker.Document // what a role does with records that are JSON objects
+	Step            = step.Settings    // a built-in step
+	Route           = step.Route       // a port, and the filter of the lines that leave by it
+	LineFormat      = parse.Spec       // how a line of text becomes a JSON object
+	Aggregate       = aggregate.Spec   // how lines are grouped, and what is computed of each group
+	AggregateField  = aggregate.Field  // a member of the rows of an Aggregate
+	AggregateWindow = aggregate.Window // how an Aggregate divides its groups by time
+	Document        = worker.Document  // what a role does with records that are JSON objects
 )
 
 // Values and errors.

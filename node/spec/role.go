@@ -62,7 +62,7 @@ func (r *Role) keys() keys.Set {
 		"speculate": keys.Flag.Into(&r.Speculate, "An idle node may repeat work that a slow one has begun. The first result counts."),
 
 		"nodes":    keys.Count(nodesMax).Into(&r.Nodes, "How many nodes weir up starts for the role (default: 1)."),
-		"copies": keys.Count(copiesMax).Into(&r.Copies, "How many nodes have the role's state: 1 or 2 (default: 2 with several nodes)."),
+		"copies":   keys.Count(copiesMax).Into(&r.Copies, "How many nodes have the role's state: 1 or 2 (default: 2 with several nodes)."),
 		"needs":    keys.Reading(keys.OneOrMore, readTags).Into(&r.Needs, "The tags that a node must have to serve the role."),
 		"capacity": keys.Count(capacityMax).Into(&r.Capacity, "How many records a node works on at once."),
 		"attempts": keys.Count(attemptsMax).Into(&r.Attempts, "How often a record may fail before it is a dead letter (default: 3)."),

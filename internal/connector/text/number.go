@@ -102,7 +102,7 @@ type Origin struct {
 
 	names *numbering // It makes the header broker.HeaderFile; nil: records lack that.
 	bare  bool       // Records have no other header.
-	lists bool // A followed glob also lists its files.
+	lists bool       // A followed glob also lists its files.
 }
 
 // Naming returns an Origin that gives records the name of their file, relative to dir if it is below that. They also get the headers

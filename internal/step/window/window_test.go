@@ -343,10 +343,10 @@ func TestFigureDayAsHour(t *testing.T) {
 }
 
 const (
-// slackMiB is for what awaits a compaction or the garbage collector.
-slackMiB = 4
-// logsMiB bounds the write-ahead logs. They grow with the first writes, and the store then reuses them.
-logsMiB = 80
+	// slackMiB is for what awaits a compaction or the garbage collector.
+	slackMiB = 4
+	// logsMiB bounds the write-ahead logs. They grow with the first writes, and the store then reuses them.
+	logsMiB = 80
 )
 
 func (r *rig) dirBytes(dir, suffix string) (bytes int64) {

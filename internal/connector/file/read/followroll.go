@@ -37,7 +37,7 @@ type roll struct {
 	byWatch map[int]*tail
 	changes *platform.Changes
 	openMax int // With more tails, some close their files while they sleep.
-	files fileList
+	files   fileList
 
 	dirs        map[string]int // the watch of each directory that was listed, by its clean path
 	changedDirs map[int]bool   // their watches that have fired since
