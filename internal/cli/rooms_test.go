@@ -137,7 +137,7 @@ github.com/spf13/pflag          <- internal/cli
 github.com/minio/minio-go       <- node/servertest, node/servertest/s3cat
 github.com/aws/aws-sdk-go-v2    <- internal/connector/s3
 github.com/aws/smithy-go        <- internal/connector/s3
-github.com/twmb/franz-go        <- internal/connector/kafka, node/servertest, node/servertest/kfake
+github.com/twmb/franz-go        <- internal/connector/kafka, node/servertest, node/servertest/kfake, bench/nexmark
 github.com/jackc/pgx            <- internal/connector/postgres
 github.com/redis/rueidis        <- internal/connector/redis, node/servertest
 modernc.org/sqlite              <- internal/connector/sqlite
