@@ -41,7 +41,7 @@ Starting a node with the pipeline's file creates the pipeline again.`,
 			con.Line(fmt.Sprintf("weir: how far %s is read will be forgotten", plural(uint64(r.Partitions), "input")))
 		}
 		for _, role := range r.Lose {
-			con.Line(fmt.Sprintf("weir: role %s loses the lines over which its program has yet to run", role))
+			con.Line(fmt.Sprintf("weir: role %s loses the lines and state that it has stored", role))
 		}
 		if err := awaitRemoved(cmd.Context(), con, at, r.Name); err != nil {
 			return err
