@@ -54,6 +54,10 @@ func keepsAggregates(old consensus.Pipeline, p topology.Pipeline, roster []topol
 				p.Name, r.Name)
 		}
 		if before := was.Settings["aggregate"]; before != "" && before != r.Settings["aggregate"] && served && old.Failed == nil {
+			if was.Kind == topology.KindWhole { // A live window keeps its state when its nodes stop.
+				return fmt.Errorf("pipeline %s: the aggregate of role %s cannot change while it has its windows: give them up with weir remove %[1]s",
+					p.Name, r.Name)
+			}
 			return fmt.Errorf("pipeline %s: the aggregate of role %s cannot change while it runs: stop its nodes, apply, and start them again",
 				p.Name, r.Name)
 		}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -104,5 +105,18 @@ func TestAggregateStaysWhileServed(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
+	}
+}
+
+// Open windows outlive their nodes, so the advice to stop these would only make the pipeline fail.
+func TestChangedLiveWindowNeedsRemove(t *testing.T) {
+	with := func(size string) topology.Pipeline {
+		role := topology.Role{Name: "a", Kind: topology.KindWhole, Settings: map[string]string{"aggregate": "{window: {size: " + size + "}}"}}
+		return topology.Pipeline{Name: "p", Roles: []topology.Role{role}}
+	}
+	serving := []topology.Node{{Roles: []string{"p/a"}}}
+	err := keepsAggregates(consensus.Pipeline{Pipeline: with("1m")}, with("2m"), serving)
+	if err == nil || !strings.HasSuffix(err.Error(), "weir remove p") {
+		t.Errorf("got %v, want the advice to remove the pipeline", err)
 	}
 }
