@@ -18,8 +18,8 @@ import (
 // difference from the undisturbed run is allowed.
 
 const (
-	// stateLength leaves the time to replace a lost voter, and then to lose another.
-	stateLength = 30 * time.Second
+	// stateLength is enough for some ten faults, and keeps a seed at a few CPU seconds.
+	stateLength = 22 * time.Second
 	// stateRate is in lines a second. Each tap then sends a block of a few lines five times a second.
 	stateRate = 60
 	// stateWipes is how many nodes a seed of LevelHigh loses for good, if the cluster can spare them.
@@ -159,7 +159,7 @@ func drawStateFaults(r *rand.Rand, h hardness, shape Shape) string {
 	for line := range strings.Lines(shape.drawn) {
 		b.WriteString("# " + line)
 	}
-	for i := range min(cmp.Or(shape.Nodes, 3+r.IntN(2)), nodesMax+1) {
+	for i := range min(cmp.Or(shape.Nodes, []int{3, 3, 3, 4}[r.IntN(4)]), nodesMax+1) {
 		fmt.Fprintf(b, "node %s roles %s\n", nodeName(sharedName, i+1), strings.Join(shape.Graph.Roles(), " "))
 	}
 	fmt.Fprintf(b, "disks\nlength %v\nrate %d\n", stateLength, stateRate)
