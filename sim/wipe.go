@@ -98,7 +98,9 @@ func (d *director) maySpare(m *member) bool {
 	if 2*len(gone) >= len(view.Voters) || m.life.node.View().Stands && !slices.Contains(view.Voters, m.life.id) {
 		return false
 	}
-	return !slices.ContainsFunc(view.Shards, func(sh consensus.Shard) bool { return !stays(sh.Owner.Node) && !stays(sh.Backup.Node) })
+	// The leader is about to take its replicas from a node that it has evicted.
+	keeps := func(r consensus.Replica) bool { return stays(r.Node) && slices.Contains(view.Roster, r.Node) }
+	return !slices.ContainsFunc(view.Shards, func(sh consensus.Shard) bool { return !keeps(sh.Owner) && !keeps(sh.Backup) })
 }
 
 // shards returns the shards as the leader knows them, or else the node that has come furthest.
