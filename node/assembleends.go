@@ -54,6 +54,7 @@ func assembleTap(f *spec.File, name string, r spec.Role, opt AssembleOptions) (s
 		cfg.Origin = &tap.Origin{Host: host}
 	}
 	filename, meta := askedOf(f, name)
+	filename = filename || expiresByFile(f, name)
 	if t := kinds.OfTap(r.Tap); filename && (t.File != "" || len(t.Globs)+len(t.Objects) > 0) {
 		cfg.Origin = text.Naming(cfg.Origin, f.Dir)
 	}

@@ -8,6 +8,7 @@ import (
 	"weir/internal/keyed/operator"
 	"weir/internal/keyed/store"
 	"weir/internal/step"
+	"weir/internal/step/window"
 	"weir/node/spec"
 	"weir/stream"
 	"weir/topology"
@@ -37,4 +38,14 @@ func assembleStateful(f *spec.File, name string, opt AssembleOptions) host.Open 
 			},
 		})
 	}
+}
+
+// expiresByFile reports whether a dedupe downstream of a tap needs a clock for each file, since these may overlap in time.
+func expiresByFile(f *spec.File, tap string) bool {
+	for _, r := range f.Roles {
+		if kind := r.Feeds[tap].Kind; r.Dedupes() && r.Step.Dedupe.Within > 0 && (kind == window.Followed || kind == window.Watched) {
+			return true
+		}
+	}
+	return false
 }

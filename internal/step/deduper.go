@@ -14,6 +14,7 @@ import (
 	"weir/internal/step/aggregate"
 	"weir/internal/step/dedupe"
 	"weir/internal/step/jq"
+	"weir/internal/step/window"
 	"weir/stream"
 )
 
@@ -126,9 +127,13 @@ func (d *deduper) Apply(ctx context.Context, tx *operator.Tx, rs []stream.Record
 		for _, l := range d.readings[i].failed {
 			tx.Fail(i, l)
 		}
+		origin := rs[i].ID.Source
+		if d.sorter.cfg.Endless {
+			origin = window.OriginID(&rs[i])
+		}
 		for k := range d.readings[i].lines {
 			l := &d.readings[i].lines[k]
-			first, err := d.set.Add(tx, rs[i].ID.Source, l.key, l.time)
+			first, err := d.set.Add(tx, origin, l.key, l.time)
 			if err != nil {
 				return err
 			}

@@ -3,6 +3,7 @@ package window
 import (
 	"encoding/binary"
 	"fmt"
+	"hash/fnv"
 	"math/bits"
 	"strconv"
 	"strings"
@@ -69,6 +70,14 @@ func Through(dedupe, source uint64) uint64 { return bits.RotateLeft64(dedupe, 1)
 func SourceHeader(r *stream.Record) string {
 	source, gen := sourceOf(r)
 	return formatPair(int64(source), int64(gen))
+}
+
+// OriginID returns a number for the partition of a record, and for its file if it names one.
+func OriginID(r *stream.Record) uint64 {
+	source, _ := sourceOf(r)
+	name := fnv.New64a()
+	name.Write([]byte(r.Header[broker.HeaderFile]))
+	return source ^ name.Sum64()
 }
 
 // sourceOf returns the Source and Gen of a record's Partition.
