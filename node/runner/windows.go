@@ -124,7 +124,7 @@ func (rn *Runner) failEmptied(ctx context.Context) {
 			time.Sleep(drainEvery)
 		}
 		if rr.tapped() {
-			rr.failLeft(ctx, "after its last window, and no other node can take its place")
+			rr.failLeft(ctx, "after its last output, and no other node can take its place")
 		}
 	}
 }
