@@ -346,9 +346,10 @@ func firstEntry(nodes []topology.Node) []topology.Node {
 func toEvict(s *consensus.State, members map[topology.NodeID]member, self topology.NodeID, unseen bool) (left, lost []topology.NodeID) {
 	for _, n := range s.Roster {
 		m, known := members[n.ID]
+		known = known && m.node.Boot >= n.Boot // A node may restart, join the roster and die before gossip tells of that start.
 		switch {
 		case n.ID == self:
-		case !known && !unseen, known && m.node.Boot < n.Boot:
+		case !known && !unseen:
 		case !known, m.state == gossip.StateDead:
 			lost = append(lost, n.ID)
 		case m.state == gossip.StateLeft:

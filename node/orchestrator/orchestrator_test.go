@@ -260,7 +260,7 @@ func TestToEvictWaitsForGossip(t *testing.T) {
 	members := map[topology.NodeID]member{
 		"b": {topology.Node{ID: "b", Boot: 1}, gossip.StateLeft, 0}, // its former start
 	}
-	for unseen, want := range map[bool]string{false: "[]", true: "[c]"} {
+	for unseen, want := range map[bool]string{false: "[]", true: "[b c]"} {
 		left, lost := toEvict(s, members, "a", unseen)
 		if got := fmt.Sprint(lost); got != want || len(left) > 0 {
 			t.Errorf("unseen %v: lost %s, left %s, want %s and none", unseen, got, left, want)
