@@ -79,6 +79,9 @@ func (w *windowInputs) partitions(p consensus.Pipeline, x *topology.Index, to st
 			for _, part := range w.partitions(p, x, name) {
 				part.Source = window.Through(dedupe.Source, part.Source)
 				part.Awaited = part.Awaited || dedupe.Awaited
+				if part.Kind == window.Stream { // Its acks are not held, so its last lines may still be in the dedupe.
+					part.Done = part.Done && dedupe.Done
+				}
 				if part.Kind == window.Rows { // Promises end at a dedupe.
 					part.Kind = window.Stream
 				}
