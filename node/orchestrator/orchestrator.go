@@ -163,7 +163,7 @@ func (o *Orchestrator) look(ctx context.Context, now time.Time) {
 	if len(joins) > 0 || o.seen != nil && (s.Epoch != o.epoch || !maps.EqualFunc(members, o.seen, sameMember)) {
 		o.settled = now
 	}
-	left, lost := toEvict(s, members, o.cfg.Self, now.Sub(o.leading) > unseenMax)
+	left, lost := toEvict(s, members, o.cfg.Self, now.Sub(o.leading))
 	o.seen, o.epoch = members, s.Epoch
 	if len(joins) > 0 {
 		o.propose(ctx, consensus.Admit(joins...), "admitted", idsOf(joins))
@@ -341,11 +341,12 @@ func firstEntry(nodes []topology.Node) []topology.Node {
 	return nodes
 }
 
-// toEvict returns the nodes of the roster that left, and those that seem dead. If unseen is set, nodes that gossip does not know
-// seem dead too.
-func toEvict(s *consensus.State, members map[topology.NodeID]member, self topology.NodeID, unseen bool) (left, lost []topology.NodeID) {
+// toEvict returns the nodes of the roster that left, and those that seem dead. After the leader has led for a while, nodes that
+// gossip does not know seem dead too. That is sooner if a shard could continue without them.
+func toEvict(s *consensus.State, members map[topology.NodeID]member, self topology.NodeID, led time.Duration) (left, lost []topology.NodeID) {
 	for _, n := range s.Roster {
 		m, known := members[n.ID]
+		unseen := led > unseenMax || led > restartMax && hasTwin(s, n.ID)
 		known = known && m.node.Boot >= n.Boot // A node may restart, join the roster and die before gossip tells of that start.
 		switch {
 		case n.ID == self:

@@ -260,10 +260,11 @@ func TestToEvictWaitsForGossip(t *testing.T) {
 	members := map[topology.NodeID]member{
 		"b": {topology.Node{ID: "b", Boot: 1}, gossip.StateLeft, 0}, // its former start
 	}
-	for unseen, want := range map[bool]string{false: "[]", true: "[b c]"} {
-		left, lost := toEvict(s, members, "a", unseen)
+	s.Pipelines = []consensus.Pipeline{{Shards: []consensus.Shard{{Owner: consensus.Replica{Node: "c"}, Backup: consensus.Replica{Node: "a"}}}}}
+	for led, want := range map[time.Duration]string{restartMax: "[]", unseenMax: "[c]", time.Minute: "[b c]"} {
+		left, lost := toEvict(s, members, "a", led)
 		if got := fmt.Sprint(lost); got != want || len(left) > 0 {
-			t.Errorf("unseen %v: lost %s, left %s, want %s and none", unseen, got, left, want)
+			t.Errorf("after %v: lost %s, left %s, want %s and none", led, got, left, want)
 		}
 	}
 }

@@ -76,3 +76,12 @@ func (o *Orchestrator) prober(ctx context.Context) func(topology.NodeID) bool {
 		return answers[id]
 	}
 }
+
+// hasTwin reports whether a node has one of the two replicas of some shard.
+func hasTwin(s *consensus.State, id topology.NodeID) bool {
+	return slices.ContainsFunc(s.Pipelines, func(p consensus.Pipeline) bool {
+		return slices.ContainsFunc(p.Shards, func(sh consensus.Shard) bool {
+			return sh.Backup.Node == id || sh.Backup.Node != "" && sh.Owner.Node == id
+		})
+	})
+}
