@@ -99,3 +99,20 @@ func TestDecide(t *testing.T) {
 		}
 	}
 }
+
+func TestNewClaimOvertakesTheEnd(t *testing.T) {
+	part, self := partition{done: true, doneClaim: 7}, topology.Node{ID: "a", Boot: 2}
+	for _, c := range []struct {
+		claim consensus.Claim
+		again bool
+	}{
+		{consensus.Claim{Number: 9, Holder: "a", Boot: 2}, true},
+		{consensus.Claim{Number: 9, Holder: "a", Boot: 2, Done: true}, false},
+		{consensus.Claim{Number: 7, Holder: "a", Boot: 2}, false},
+		{consensus.Claim{Number: 9, Holder: "b", Boot: 2}, false},
+	} {
+		if got := part.endIsLost(c.claim, self); got != c.again {
+			t.Errorf("under %+v it reads again: %v", c.claim, got)
+		}
+	}
+}

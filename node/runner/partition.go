@@ -8,6 +8,7 @@ import (
 	"weir/internal/connector"
 	"weir/stream"
 	"weir/stream/wire"
+	"weir/topology"
 )
 
 // partition is a partition of a tap on this node. The role's mu guards all fields but the names, lowWater, lag and aside.
@@ -21,6 +22,7 @@ type partition struct {
 	done bool               // read to its end on any node, and acked
 
 	doneGen   uint64          // the generation that is done
+	doneClaim uint64          // the claim under which it is
 	upstream  uint64          // of a whole role: see upstream, as of the end of its input
 	looked    bool            // this start of the node has looked for new input, or need not
 	stale     uint64          // the claim under which it was first seen done; that claim's position may be old
@@ -85,4 +87,10 @@ func reopen(ctx context.Context, tap stream.Tap, name string, first stream.Posit
 		return nil, err
 	}
 	return r, nil
+}
+
+// endIsLost reports whether the log has given this node a newer claim before it learned that the partition is done. It then ignores
+// that checkpoint, so the node must come to the end once more.
+func (p *partition) endIsLost(c consensus.Claim, self topology.Node) bool {
+	return !c.Done && c.Number > p.doneClaim && c.Holder == self.ID && c.Boot == self.Boot
 }

@@ -291,6 +291,7 @@ func (t *tapRunner) end(ctx context.Context, run *sourceRun) error {
 		part.lost = run.claim.Number
 	case done:
 		part.done, part.doneGen, part.looked = true, run.claim.Gen, true
+		part.doneClaim = run.claim.Number
 	}
 	renewed := errors.Is(run.err, errRenewed) || context.Cause(run.ctx) == errRenewed
 	failed := run.err != nil && !lost && !renewed && !(rr.reading.Err() != nil && errors.Is(run.err, context.Canceled))

@@ -47,6 +47,9 @@ func (t *tapRunner) reviewLocked(s *consensus.State, p consensus.Pipeline, part 
 	if known && !c.Done && current(s, t.rr.Self) {
 		part.looked = true // the reading that is under way finds what is there
 	}
+	if part.endIsLost(c, t.rr.Self) {
+		part.done = false
+	}
 	if part.done && (t.rr.more(part.name) || t.rr.whole != nil && part.upstream != upstream(p, t.rr.key.Role) || t.rr.can.Rereads != nil && c.Gen != part.doneGen) {
 		part.done = false
 	}

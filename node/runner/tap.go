@@ -290,6 +290,7 @@ func (t *tapRunner) stepLocked(ctx context.Context, now situation) (_ consensus.
 	case doFinish:
 		part.done = true
 		part.doneGen = c.Gen
+		part.doneClaim = c.Number
 	case doLookAgain:
 		part.run = t.begin(ctx, &sourceRun{part: part, claim: c}, t.lookAgain)
 	case doRestore:
