@@ -78,6 +78,7 @@ func compiled(set *token.FileSet, imports []string) (types.Importer, error) {
 // parse reads the module's libraries, and adds what they import from outside it to imports.
 func (t *tree) parse(files fs.FS, imports map[string]bool) error {
 	platform := build.Default
+	platform.CgoEnabled = false // Releases are built without it.
 	platform.OpenFile = func(name string) (io.ReadCloser, error) { return files.Open(name) }
 	return fs.WalkDir(files, ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil || name == "." {
