@@ -183,7 +183,18 @@ func (t *tapRunner) resume(run *sourceRun) (noted bool, err error) {
 func (t *tapRunner) undo(run *sourceRun) {
 	rr := t.rr
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
-	if c, _ := p.Claim(run.claim.Role, run.claim.Partition); c.Done && rr.more(run.part.name) {
+	if c, _ := p.Claim(run.claim.Role, run.claim.Partition); c.Done && rr.gotMore(run.part.name) {
 		_ = rr.Consensus.Propose(run.ctx, consensus.Reset(p.Name, run.claim, run.claim.Gen)) // the caller tries again
 	}
+}
+
+// gotMore is more, without the results that a role with one end only passes over after a restart. If these made it unfinished, a tap
+// that starts later would refuse a replaced input (hasFinished).
+func (rr *roleRun) gotMore(partition string) bool {
+	tap := rr.spoolOf(partition)
+	if tap == nil {
+		return false
+	}
+	open, cut := tap.Holds()
+	return open || cut && tap.Periodic()
 }
