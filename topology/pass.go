@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// A pipeline with an owner may be run again from its start, as a further pass. That is a pipeline of its own, so that no link of one pass
+// A caller of release 0.3.0 may run its pipeline again from its start, as a further pass. That is a pipeline of its own, so that no link of one pass
 // leads into another. But it has the roles of the first pass, and its records have the same IDs.
 
 // passMark stands between the name of the first pass and the number of a later one. No other name has it.

@@ -112,7 +112,9 @@ func (w *worker) preview(ctx context.Context) error {
 // apply makes the outputs and the dead letters of record i. Its error is about no line: they could not be handed on.
 func (w *worker) apply(ctx context.Context, to destination, rs []stream.Record, i int) (err error) {
 	w.to = to
-	w.i, w.record, w.failed = i, &rs[i], w.failed[:0]
+	w.i = i
+	w.record = &rs[i]
+	w.failed = w.failed[:0]
 	if len(w.cfg.Tombstones) > 0 && broker.IsTombstone(w.record.Body, w.record.Header) {
 		w.succeeded = true
 		return w.passTombstone(ctx)
