@@ -240,6 +240,8 @@ func (c *contract) askNodes() {
 	c.ask("GET /livez", "", 200, "^ok")
 	c.ask("GET /readyz", "", 200, "^ok")
 	c.ask("GET /metrics", "", 200, "^# HELP")
+	c.ask("GET /debug/pprof/", "", 200, "^profile")
+	c.ask("GET /debug/pprof/goroutine?debug=1", "", 200, "^goroutine profile")
 	c.ask("GET /v1/status", "", 200, `"quorum":true`)
 	c.ask("POST /v1/tokens", `{"name":"other","can":"read"}`, 200, `"secret":"weir_`)
 	c.ask("GET /v1/tokens", "", 200, `"name":"test"`)

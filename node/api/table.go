@@ -67,6 +67,7 @@ func NewTable(ctx context.Context, of Config) *Table {
 	}))
 	AddText(t, "GET /livez", "Say that the process answers", func(context.Context, *struct{}) ([]byte, error) { return []byte("ok\n"), nil })
 	t.addStatus(ctx, of.Source)
+	t.addProfiles()
 	return t
 }
 

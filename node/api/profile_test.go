@@ -1,0 +1,62 @@
+package api
+
+import (
+	"bytes"
+	"compress/gzip"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"runtime/pprof"
+	"testing"
+)
+
+func TestProfilesNeedAnAdmin(t *testing.T) {
+	g := newGuarded(t)
+	g.tokens.Store("secret-submitter", Token{Name: "submitter", Can: RightSubmit})
+	for _, route := range []string{"GET /debug/pprof/", "GET /debug/pprof/heap", "GET /debug/pprof/profile?seconds=1"} {
+		if got := g.ask(route); got != http.StatusUnauthorized {
+			t.Errorf("%s without a token: %d", route, got)
+		}
+		for token, want := range map[string]int{"wrong": 401, "old": 401, "reader": 403, "submitter": 403, "of-a": 403, "admin": 200} {
+			if got := g.ask(route, "Authorization: Bearer secret-"+token); got != want {
+				t.Errorf("%s with token %s: %d, want %d", route, token, got, want)
+			}
+		}
+	}
+	if _, pattern := http.DefaultServeMux.Handler(httptest.NewRequest("GET", "/debug/pprof/", nil)); pattern != "" {
+		t.Errorf("http.DefaultServeMux serves %s", pattern)
+	}
+}
+
+func TestProfileRequests(t *testing.T) {
+	g := newGuarded(t)
+	if pprof.StartCPUProfile(io.Discard) == nil { // Otherwise go test takes one.
+		defer pprof.StopCPUProfile()
+	}
+	for path, want := range map[string]int{
+		"allocs": 200, "heap?gc=1": 200, "goroutine?debug=2": 200, "profile": 409,
+		"cmdline": 422, "profile?seconds=0": 422, "profile?seconds=121": 422, "profile?debug=1": 422,
+	} {
+		if got := g.ask("GET /debug/pprof/"+path, "Authorization: Bearer secret-admin"); got != want {
+			t.Errorf("%s: %d, want %d", path, got, want)
+		}
+	}
+}
+
+// A node that ends gives what it has sampled. A token that ends gets nothing.
+func TestProfileCutShort(t *testing.T) {
+	revoked := Unauthorized.Errorf("revoked")
+	for cause, want := range map[error]error{context.Canceled: nil, revoked: revoked} {
+		ctx, cancel := context.WithCancelCause(t.Context())
+		cancel(cause)
+		var profile bytes.Buffer
+		if err := (&profileRequest{Name: "profile", Seconds: 120}).write(ctx, &profile); !errors.Is(err, want) {
+			t.Errorf("after %v: %v", cause, err)
+		}
+		if _, err := gzip.NewReader(&profile); err != nil {
+			t.Errorf("after %v, the profile: %v", cause, err)
+		}
+	}
+}
