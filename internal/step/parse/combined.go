@@ -37,7 +37,7 @@ func newCombined(s Spec) (*combined, error) {
 
 func (c *combined) appendMembers(_ context.Context, dst, line []byte) ([]byte, error) {
 	if c.usual {
-		if out, rest := appendUsual(dst, line); out != nil {
+		if out, rest := c.appendUsual(dst, line); out != nil {
 			return c.appendRest(out, rest)
 		}
 	}

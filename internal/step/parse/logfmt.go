@@ -15,6 +15,8 @@ const pairsMax = 1000
 // logfmt is pairs such as level=info msg="it works". A key without a value is true. The last of equal keys counts.
 type logfmt struct {
 	numbers []string
+	narrow  bool // only numbers and the keys in read are written
+	read    []string
 }
 
 type pair struct {
@@ -28,8 +30,12 @@ func (f logfmt) appendMembers(_ context.Context, dst, line []byte) ([]byte, erro
 		return nil, err
 	}
 	for _, p := range pairs {
+		isKey := func(name string) bool { return name == string(p.key) }
+		number := slices.IndexFunc(f.numbers, isKey)
+		if f.narrow && number < 0 && !slices.ContainsFunc(f.read, isKey) {
+			continue
+		}
 		dst = append(appendString(append(dst, ','), p.key), ':')
-		number := slices.IndexFunc(f.numbers, func(name string) bool { return name == string(p.key) })
 		switch {
 		case number >= 0:
 			if dst, err = AppendNumber(dst, p.value, f.numbers[number]); err != nil {

@@ -31,9 +31,10 @@ type Parser struct {
 	format format
 }
 
-// format appends the members of a line, each with a comma before it. It appends at least one, or fails.
+// format appends the members of a line, each with a comma before it.
 type format interface {
 	appendMembers(ctx context.Context, dst, line []byte) ([]byte, error)
+	only(names []string) format
 }
 
 // Compile checks a Spec. Its error is one sentence for the user.
@@ -89,6 +90,9 @@ func (p *Parser) Append(ctx context.Context, dst, line []byte) ([]byte, error) {
 	if err != nil {
 		return dst, err
 	}
+	if len(out) == len(dst) {
+		return append(out, "{}"...), nil
+	}
 	out[len(dst)] = '{' // in place of the first comma
 	return append(out, '}'), nil
 }
@@ -129,6 +133,7 @@ type member struct {
 	name   string
 	prefix string // ,"name":
 	number bool
+	unread bool // no later step reads it, so it is only checked
 }
 
 // newMembers returns a member for each name. Each of numbers must be one of names.
@@ -140,20 +145,28 @@ func newMembers(names, numbers []string) ([]member, error) {
 	}
 	members := make([]member, len(names))
 	for i, name := range names {
-		members[i] = member{name, "," + string(appendString(nil, []byte(name))) + ":", slices.Contains(numbers, name)}
+		members[i] = member{name: name, prefix: "," + string(appendString(nil, []byte(name))) + ":", number: slices.Contains(numbers, name)}
 	}
 	return members, nil
 }
 
 // append appends the member with text as its value.
 func (m *member) append(dst, text []byte) ([]byte, error) {
-	dst = append(dst, m.prefix...)
-	if m.number {
-		return AppendNumber(dst, text, m.name)
+	switch {
+	case m.number && m.unread:
+		_, err := AppendNumber(dst, text, m.name)
+		return dst, err
+	case m.number:
+		return AppendNumber(append(dst, m.prefix...), text, m.name)
+	case m.unread:
+		return dst, nil
 	}
-	return appendString(dst, text), nil
+	return appendString(append(dst, m.prefix...), text), nil
 }
 
 func (m *member) appendNull(dst []byte) []byte {
+	if m.unread {
+		return dst
+	}
 	return append(append(dst, m.prefix...), "null"...)
 }

@@ -210,7 +210,7 @@ func TestTheUsualPathAgreesWithTheGeneralOne(t *testing.T) {
 	general.format.(*combined).usual = false
 	lines := []string{typical, get + `200 0 "r" "-" x`, `a - u [31/May/1999:23:59:59 -0130] "A /b HTTP/2.0" 404 - "" ""`, get + "200 12"}
 	for _, line := range lines {
-		if out, _ := appendUsual(nil, []byte(line)); out == nil {
+		if out, _ := usual.format.(*combined).appendUsual(nil, []byte(line)); out == nil {
 			t.Errorf("%s is not usual", line)
 		}
 		for i := range len(line) {

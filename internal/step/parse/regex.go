@@ -6,15 +6,16 @@ import (
 	"fmt"
 	"regexp/syntax"
 	"slices"
+	"sync"
 
 	"weir/internal/step/pattern"
 )
 
 // regex makes a member of each named group of the first match.
 type regex struct {
-	re      *pattern.Pattern
-	members []member
-	groups  [][]int // of each member; alternatives may use the same name
+	matchers *sync.Pool // of *pattern.Matcher
+	members  []member
+	groups   [][]int // of each member; alternatives may use the same name
 }
 
 func newRegex(s Spec) (*regex, error) {
@@ -24,7 +25,7 @@ func newRegex(s Spec) (*regex, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	r := &regex{re: re}
+	r := &regex{matchers: &sync.Pool{New: func() any { return re.Matcher() }}}
 	var names []string
 	for group, name := range re.SubexpNames() {
 		if i := slices.Index(names, name); i >= 0 {
@@ -41,7 +42,9 @@ func newRegex(s Spec) (*regex, error) {
 }
 
 func (r *regex) appendMembers(ctx context.Context, dst, line []byte) (out []byte, err error) {
-	at, err := r.re.Search(ctx, line)
+	matcher := r.matchers.Get().(*pattern.Matcher)
+	defer r.matchers.Put(matcher)
+	at, err := matcher.Find(ctx, line)
 	if err != nil {
 		return nil, err
 	}
@@ -49,6 +52,9 @@ func (r *regex) appendMembers(ctx context.Context, dst, line []byte) (out []byte
 		return nil, errors.New("the line does not match the regex")
 	}
 	for i, groups := range r.groups {
+		if m := &r.members[i]; m.unread && !m.number {
+			continue
+		}
 		n := slices.IndexFunc(groups, func(group int) bool { return at[2*group] >= 0 })
 		if n < 0 {
 			dst = r.members[i].appendNull(dst)
