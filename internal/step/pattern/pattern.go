@@ -1,5 +1,7 @@
 // Package pattern has regular expressions whose search ends with a context. A search costs the size of the pattern times that of the
 // text, which can be minutes. Package regexp can only be stopped through a reader, which is slower, so only costly searches use one.
+//
+// A Matcher is the fast way to search.
 package pattern
 
 import (
@@ -8,6 +10,7 @@ import (
 	"errors"
 	"regexp"
 	"regexp/syntax"
+	"sync"
 )
 
 const (
@@ -23,7 +26,8 @@ var ErrLarge = errors.New("the regex is too large: use fewer groups or smaller c
 // A Pattern is safe for concurrent use.
 type Pattern struct {
 	*regexp.Regexp
-	weight int64 // the most steps for a byte of text
+	weight  int64           // the most steps for a byte of text
+	program func() *program // compiles at the first call
 }
 
 // Compile returns ErrLarge or a *syntax.Error for a bad pattern.
@@ -37,7 +41,7 @@ func Compile(text string) (*Pattern, error) {
 		return nil, ErrLarge
 	}
 	re, err := regexp.Compile(text)
-	return &Pattern{re, weight}, err
+	return &Pattern{re, weight, sync.OnceValue(func() *program { return newProgram(tree) })}, err
 }
 
 // size is about the number of instructions of a pattern.
