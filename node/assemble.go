@@ -88,8 +88,8 @@ func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 	case r.HTTP != nil:
 		made.Handler, err = worker.HTTP(worker.HTTPConfig{
 			URL: string(r.HTTP.URL), Header: r.HTTP.Headers(), Timeout: r.HTTP.Timeout, Role: name, Document: r.Document,
-			Tombstones: passesTombstones(f, name),
-			Method:     r.HTTP.Method, Dead: r.HTTP.Dead, Retry: r.HTTP.Retry, Attempts: r.Attempts, Capacity: r.Capacity, RecordMax: f.Pipeline.RecordMax,
+			Tombstones: passesTombstones(f, name), Batch: r.Batch,
+			Method: r.HTTP.Method, Dead: r.HTTP.Dead, Retry: r.HTTP.Retry, Attempts: r.Attempts, Capacity: r.Requests(), RecordMax: f.Pipeline.RecordMax,
 		})
 	case r.Kind() == topology.KindMerge:
 		made.Handler = worker.Merge(worker.MergeConfig{
@@ -110,6 +110,9 @@ func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 	}
 	if err != nil {
 		return Role{}, fmt.Errorf("role %s: %w", name, err)
+	}
+	if r.Batch != nil {
+		fitBatches(r, &made)
 	}
 	if made.Tap != nil && r.Records != "file" {
 		made.Cut = cutter(f, name, made, opt)
@@ -134,7 +137,7 @@ func assembleProgram(f *spec.File, name string, made *Role, opt AssembleOptions)
 		Deadline: r.Deadline, Attempts: r.Attempts, Document: r.Document, Tombstones: passesTombstones(f, name),
 		Procs: procs, OK: r.OK, RecordMax: f.Pipeline.RecordMax, BlockMax: largeBlocks(f, name, opt),
 		Pipeline: f.Pipeline.Name, Role: name, Node: string(opt.Node),
-		Log: opt.Log,
+		Batch: r.Batch, Log: opt.Log,
 	})
 	return err
 }

@@ -79,7 +79,7 @@ func (f *flow) lint() []Problem {
 			writers[s.File] = name
 		}
 		for _, text := range slices.Concat(f.lintWhole(name), f.lintFiles(name), f.lintGather(name), f.lintDocuments(name), f.lintSpeculate(name),
-			f.lintMeta(name), f.lintWindow(name)) {
+			f.lintMeta(name), f.lintWindow(name), f.lintBatch(name)) {
 			add(SeverityError, "%s", text)
 		}
 		for _, text := range slices.Concat(f.lintAcross(name), r.lint(), f.lintInput(name), f.lintDedupe(name), r.lintIdle()) {

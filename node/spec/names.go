@@ -57,6 +57,7 @@ type (
 	Aggregate       = aggregate.Spec   // how lines are grouped, and what is computed of each group
 	AggregateField  = aggregate.Field  // a member of the rows of an Aggregate
 	AggregateWindow = aggregate.Window // how an Aggregate divides its groups by time
+	Batch           = worker.Batch     // how many lines a program or an endpoint gets at once
 	Document        = worker.Document  // what a role does with records that are JSON objects
 )
 

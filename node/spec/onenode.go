@@ -19,7 +19,7 @@ func (f *File) OnOneNode(cpus int) {
 		switch {
 		case r.Nodes < 2, r.Mode == topology.KindWhole:
 		case r.HTTP != nil:
-			r.Capacity = min(r.Nodes*cmp.Or(r.Capacity, requestsDefault), capacityMax)
+			r.Capacity = min(r.Nodes*r.Requests(), capacityMax)
 		case r.program() && (r.Mode == topology.KindEach || !keyed):
 			r.Procs = min(r.Nodes*cmp.Or(r.Procs, cpus), procsMax)
 			r.Capacity = min(r.Nodes*r.Capacity, capacityMax)

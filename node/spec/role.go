@@ -58,6 +58,7 @@ func (r *Role) keys() keys.Set {
 		"ok":       keys.Reading(keys.ListOf(keys.NumberFrom(0)), readCodes).Into(&r.OK, "The exit codes that ack a record. 0 always does."),
 		"deadline": keys.Duration(deadlineMax).Into(&r.Deadline, "How long a program may show no sign of progress, as in 1m."),
 		"rate":     keys.Reading(text, readRate).Into(&r.Rate, "The most that all nodes of the role take together, as in 200/s, 10/m or 1000/h."),
+		"batch":    batchType.Into(&r.Batch, "How many lines a program that stays, or an endpoint, gets at once."),
 
 		"speculate": keys.Flag.Into(&r.Speculate, "An idle node may repeat work that a slow one has begun. The first result counts."),
 
@@ -146,7 +147,7 @@ var goesWith = []struct{ keys, doers []string }{
 	{[]string{"order"}, []string{"exec", "sh", "http", "sink", builtIn}},
 	{[]string{"deadline"}, []string{"exec", "sh", "sink", builtIn}},
 	{[]string{"rate"}, []string{"exec", "sh", "http", builtIn}},
-	{[]string{"output", "under", "requires", "speculate"}, []string{"exec", "sh", "http"}},
+	{[]string{"output", "under", "requires", "speculate", "batch"}, []string{"exec", "sh", "http"}},
 	{[]string{"attempts", "backoff"}, []string{"exec", "sh", "http", "go", "sink"}},
 	{[]string{"origin", "shared", "takeover"}, []string{"tap"}},
 	{[]string{"send"}, []string{"exec", "sh", "http", "tap", "merge", builtIn}},

@@ -82,7 +82,7 @@ func Command(pipeline, role string, argv []string, procs int) *File {
 // Adopt returns the file with a role that behaves as the cluster's pipeline p says. The role keeps its program, tap or sink. Adopt
 // returns f itself if the role needs no change, or if p was stored without settings and f has its own.
 //
-// A program is written for one way to read its answers. So Adopt fails if f is a pipeline file and has another mode, output, under
+// A program is written for one way to read its answers. So Adopt fails if f is a pipeline file and has another mode, batch, output, under
 // or ok than p. A File of Command takes these from p too. A step takes the filters of p, with the variables of f. An aggregate must be
 // that of p, since all its nodes add up each other's sums.
 func (f *File) Adopt(p topology.Pipeline, name string) (*File, error) {
@@ -205,6 +205,8 @@ func (r Role) answersDiffer(other Role) string {
 	switch {
 	case r.Mode != other.Mode:
 		return "mode"
+	case (r.Batch == nil) != (other.Batch == nil):
+		return "batch"
 	case a.Merge != b.Merge:
 		return "output"
 	case a.Under != b.Under:

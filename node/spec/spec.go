@@ -83,6 +83,8 @@ type Role struct {
 	Shared   bool          // of a tap: all nodes of the role see the same
 	Takeover time.Duration // of a shared tap: see topology.Role
 
+	Batch *Batch `json:",omitempty"` // nil: a program or an endpoint gets records as they come
+
 	Speculate bool `json:",omitempty"` // an idle node may repeat what a slow one has begun
 
 	Copies  int  `json:",omitempty"` // how many nodes have the role's state; 0 = two, if several nodes serve it

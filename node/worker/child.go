@@ -259,12 +259,12 @@ func (j *job) meant() bool {
 	return j.to == j.next+1 && (r.Attempt > 1 || !bytes.Contains(r.Body, newline))
 }
 
-// abandon nacks the records without an answer. If these were blamed before, the next process starts at once.
+// abandon nacks the records without an answer. If these were blamed before, or will be bisected, the next process starts at once.
 func (c *child) abandon(err error) {
 	c.mu.Lock()
 	left := c.sent
 	c.sent = nil
-	c.useful = c.useful || len(left) > 0 && left[0].record().Attempt > 1
+	c.useful = c.useful || len(left) > 0 && (left[0].record().Attempt > 1 || c.s.batched)
 	c.mu.Unlock()
 	if exit, ok := errors.AsType[*ExitError](err); ok && exit.Code == exitData && len(left) == 1 && left[0].meant() {
 		err = stream.Poison(err)

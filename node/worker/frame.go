@@ -35,6 +35,7 @@ func newFrame(p *program) *resident {
 type request struct {
 	ID      uint64 `json:"id"`
 	Attempt int    `json:"attempt"`
+	Last    *bool  `json:"last,omitempty"` // only with a Batch: whether the record ends one
 	content
 	Parts []part `json:"parts,omitempty"`
 }
@@ -84,6 +85,9 @@ func (d *frameChild) put(_ context.Context, w io.Writer, j job) bool {
 	r := j.record()
 	d.bodyMax.Store(max(d.bodyMax.Load(), int64(d.s.answerMax(r))))
 	q := request{ID: j.id, Attempt: r.Attempt}
+	if d.s.batched {
+		q.Last = new(j.to == len(j.records))
+	}
 	if r.Parts == nil {
 		q.content = contentOf(&r.Out)
 	}
@@ -284,9 +288,14 @@ func (d *frameChild) emit(ctx context.Context, j *job, a *answer) error {
 	return emitCut(ctx, out, d.s.outputMax-1, j.batch.To(j.next))
 }
 
+// answerError is a failure that is known to concern one record, whatever others were sent with it.
+type answerError string
+
+func (e answerError) Error() string { return string(e) }
+
 // failure is the error that an answer says.
 func (a *answer) failure(name string) error {
-	err := fmt.Errorf("%s: %s", name, clip(*a.Error))
+	err := answerError(name + ": " + clip(*a.Error))
 	switch {
 	case a.Retry:
 		return stream.Retry(0, err)

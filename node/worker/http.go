@@ -32,6 +32,7 @@ type HTTPConfig struct {
 	Role       string    // for errors about documents
 	Document   *Document // nil: records are any text
 	Tombstones bool      // Kafka's tombstones are handed on unchanged
+	Batch      *Batch    // a request has the lines of several records, and its answer a line for each; nil: it has one record
 
 	Attempts  int // what may be the endpoint's fault is the record's at its last attempt; 0 = stream.AttemptsDefault
 	Capacity  int // requests at once, each on a connection that is used again; 0 = stream.CapacityDefault
@@ -51,6 +52,11 @@ type HTTPConfig struct {
 func HTTP(cfg HTTPConfig) (stream.Handler, error) {
 	cfg.Timeout = cmp.Or(cfg.Timeout, DeadlineDefault)
 	cfg.RecordMax = cmp.Or(cfg.RecordMax, stream.RecordBytesMax)
+	cfg.Attempts = cmp.Or(cfg.Attempts, stream.AttemptsDefault)
+	cfg.Capacity = cmp.Or(cfg.Capacity, stream.CapacityDefault)
+	if cfg.Batch != nil && (cfg.Batch.Lines < 1 || strings.Contains(cfg.URL, "{json:")) {
+		return nil, errors.New("worker: field Batch: it needs at least one line, and a URL without fields")
+	}
 	h := &poster{cfg: cfg, json: strings.Contains(cfg.URL, "{json:")}
 	for name, value := range cfg.Header {
 		h.json = h.json || strings.EqualFold(name, "Content-Type") && strings.Contains(value, "json")
@@ -58,11 +64,13 @@ func HTTP(cfg HTTPConfig) (stream.Handler, error) {
 	var err error
 	h.client, err = endpoint.New(endpoint.Config{
 		URL: cfg.URL, Method: cfg.Method, Header: cfg.Header, Dead: cfg.Dead, Retry: cfg.Retry, Timeout: cfg.Timeout,
-		Attempts: cmp.Or(cfg.Attempts, stream.AttemptsDefault), Conns: cmp.Or(cfg.Capacity, stream.CapacityDefault),
-		Post: h.post,
+		Attempts: cfg.Attempts, Conns: cfg.Capacity, Post: h.post,
 	})
 	if err != nil {
 		return nil, err
+	}
+	if cfg.Batch != nil {
+		return h.batcher(), nil
 	}
 	h.Handler = stream.Each(bypassed(cfg.Tombstones, documents(cfg.Document, cfg.Role, h.handle)))
 	return h, nil
@@ -142,12 +150,13 @@ func (h *poster) post(ctx context.Context, q *endpoint.Request) ([]byte, error) 
 	if resp.StatusCode/100 != 2 {
 		return nil, h.client.Outcome(resp)
 	}
-	body, err := io.ReadAll(io.LimitReader(resp.Body, int64(h.cfg.RecordMax)+2))
+	most := h.answerMax(r)
+	body, err := io.ReadAll(io.LimitReader(resp.Body, int64(most)+2))
 	switch {
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
-	case len(bytes.TrimSuffix(body, newline)) > h.cfg.RecordMax:
-		return nil, fmt.Errorf("answered more than %d bytes for one record: raise record-max", h.cfg.RecordMax)
+	case len(bytes.TrimSuffix(body, newline)) > most:
+		return nil, fmt.Errorf("answered more than %d bytes for one record: raise record-max", most)
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return nil, fmt.Errorf("the answer broke off after %d bytes", len(body))
 	case err != nil:

@@ -47,8 +47,8 @@ func newLine(p *program, cfg Config) *line {
 	l.alone = true
 	l.tombstones = cfg.Tombstones
 	l.doubt.Store(int64(doubtMin))
-	if cfg.Deadline > 0 {
-		l.probe = cfg.Deadline
+	if cfg.Deadline > 0 || cfg.Batch != nil { // A program that waits for a GPU sleeps, as one does that has not flushed.
+		l.probe = p.deadline
 	}
 	l.speak = func(c *child) dialect { return &lineChild{child: c, l: l} }
 	return l
@@ -106,14 +106,22 @@ type remark struct {
 }
 
 // put writes the lines of a job. As long as no process of the role has answered a line, the first
-// goes alone: the program must answer it while its input stays open, and once.
+// goes alone: the program must answer it while its input stays open, and once. A batch goes whole, behind a line with its size.
 func (d *lineChild) put(ctx context.Context, w io.Writer, j job) bool {
 	text := d.in[:0]
+	if d.l.batched {
+		text = fmt.Appendln(text, j.to-j.next)
+	}
 	for i := range j.records[j.next:j.to] {
 		text = append(append(text, j.records[j.next+i].Body...), '\n')
 	}
 	if d.in = text; cap(text) > outputKeepMax {
 		d.in = nil
+	}
+	if d.l.batched {
+		d.ask(j.to-j.next, true)
+		_, err := w.Write(text)
+		return err == nil
 	}
 	if !d.l.proven.Load() {
 		first := text[:bytes.IndexByte(text, '\n')+1]
@@ -147,10 +155,13 @@ func (d *lineChild) ask(lines int, last bool) {
 	d.stateful = d.stateful || len(d.sent) > 0 && d.sent[0].record().KeySlot != 0
 }
 
+// responds reports whether the program is known to answer while its input is open; under mu.
+func (d *lineChild) responds() bool { return d.l.proven.Load() || d.l.batched && d.answered > 0 }
+
 // expect sets the timer for the next look at what was answered; under mu.
 func (d *lineChild) expect() {
 	limit := d.l.probe
-	if d.l.proven.Load() {
+	if d.responds() {
 		limit = max(d.l.deadline-d.silent, time.Millisecond)
 		if !d.over {
 			limit = min(limit, d.l.patience())
@@ -220,13 +231,17 @@ func (d *lineChild) line(br *bufio.Reader, r io.Reader, limit int) bool {
 			d.kill(d.l.tooMuch())
 			return false
 		case err == nil:
-			if !d.progress() || d.silentBehind(br, r) {
+			last := d.progress()
+			if !last && d.l.batched { // Only a whole batch proves the program.
+				return true
+			}
+			if !last || d.silentBehind(br, r) {
 				d.l.proven.Store(true)
 				wait.Raise(d.room)
 				return true
 			}
 			err := d.tooMany()
-			if !d.l.proven.Load() {
+			if !d.l.proven.Load() && d.at == 0 { // Among several lines, a bad one may be the cause.
 				err = &stream.ConfigError{Err: err}
 			}
 			d.kill(err)
@@ -252,6 +267,10 @@ func (d *lineChild) silentBehind(br *bufio.Reader, r io.Reader) bool {
 }
 
 func (d *lineChild) tooMany() error {
+	if d.l.batched {
+		return fmt.Errorf("%s printed a line that nobody asked for: with batch it must read a count and then so many lines, and "+
+			"answer each of these with one", d.l.name)
+	}
 	return fmt.Errorf("%s printed a line that nobody asked for: in mode: line it must answer each line with one; mode: each "+
 		"lets it print any number", d.l.name)
 }
@@ -281,6 +300,9 @@ func (d *lineChild) progress() (last bool) {
 	if d.answered++; d.answered == 1 {
 		d.useful = true
 		d.l.start.Store(int64(time.Since(d.began)))
+		if d.l.batched {
+			d.expect()
+		}
 	}
 	return d.answered == d.asked
 }
@@ -317,7 +339,7 @@ func (d *lineChild) late() error {
 	}
 	unread := pipes.Unread(d.stdin) > 0
 	switch {
-	case d.l.proven.Load():
+	case d.responds():
 		if d.silent >= d.l.deadline {
 			return fmt.Errorf("%s: gave no answer for %v, with %d of its lines unanswered, and was killed: in mode: line it must "+
 				"answer each; raise deadline if it is slow", d.l.name, d.l.deadline, waiting)
@@ -331,6 +353,8 @@ func (d *lineChild) late() error {
 	case unread:
 		return unusable(fmt.Errorf("%s has not read a line for %v: raise deadline if it is "+
 			"slow to start", d.l.name, d.l.deadline))
+	case waiting > 1: // One line of the first batch may be the cause.
+		return d.l.noAnswer()
 	default:
 		return unusable(d.l.noAnswer())
 	}

@@ -46,6 +46,7 @@ type resident struct {
 	procs      int
 	jobRecords int  // the most of a job; 0 = any number
 	alone      bool // a process has one job at a time
+	batched    bool // a process is told where each batch ends
 	speak      func(*child) dialect
 	proven     atomic.Bool // it has answered
 	jobs       chan job    // unbuffered: a process takes one when it has room

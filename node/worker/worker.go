@@ -56,6 +56,8 @@ type Config struct {
 	Line  bool // keep the program: a line of its output for each of its input
 	Frame bool // keep the program: it reads and prints JSON Lines
 
+	Batch *Batch // with Line or Frame: the program gets lines in batches, and is told where each ends; nil: it is not
+
 	// Deadline is how long the program may go without a sign of progress: with Line or Frame an
 	// answer, else a byte read or printed. 0 = DeadlineDefault with either, else DeadlineEach.
 	Deadline time.Duration
@@ -96,6 +98,8 @@ func (c Config) Validate() error {
 		return errors.New("fields Line and Frame: only one of them may be set")
 	case (c.Line || c.Frame) && len(c.OK) > 0:
 		return errors.New("field OK: a program that stays is not judged by its exit code")
+	case c.Batch != nil && (c.Batch.Lines < 1 || !c.Line && !c.Frame):
+		return errors.New("field Batch: it needs at least one line, and Line or Frame")
 	case c.Deadline < 0:
 		return fmt.Errorf("field Deadline: %v is negative", c.Deadline)
 	case c.Attempts < 0:
@@ -150,6 +154,8 @@ func New(cfg Config) (stream.Handler, error) {
 		return nil, err
 	}
 	switch {
+	case cfg.Batch != nil:
+		return newProgramBatcher(p, cfg), nil
 	case cfg.Document != nil && (cfg.Line || cfg.Frame):
 		s := newFrame(p)
 		if cfg.Line {

@@ -54,12 +54,20 @@ func (c *Client) Deliver(ctx context.Context, r *stream.Record, keep func(answer
 	return err
 }
 
+// DeliverBatch posts a record that the caller has made of so many lines, and returns the answer. The caller bisects a batch that fails.
+// So only single lines are judged, and a doubtful outcome of several is a plain error.
+func (c *Client) DeliverBatch(ctx context.Context, r *stream.Record, lines int) ([]byte, error) {
+	d := delivery{Client: c, r: r, last: r.Attempt >= c.cfg.Attempts, mixed: lines > 1}
+	return d.post(ctx, r.Body, "")
+}
+
 // delivery is one try at a record.
 type delivery struct {
 	*Client
 	r     *stream.Record
 	keep  func([]byte) error
 	last  bool // attempt
+	mixed bool // the record is a batch of several lines
 	lines [][]byte
 	done  *results
 	made  int // requests
@@ -85,6 +93,8 @@ func (d *delivery) post(ctx context.Context, body []byte, part string) ([]byte, 
 	switch {
 	case err != nil && ctx.Err() != nil:
 		err = context.Cause(ctx)
+	case doubtful && d.mixed:
+		err = errors.New(err.Error())
 	case doubtful && d.guilty != nil:
 		err = stream.Poison(&guilty{errors.New(err.Error()), d.guilty.sure})
 	case err != nil && stream.ExitCode(err) == 0 && d.last && d.lines != nil:

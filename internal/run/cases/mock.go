@@ -29,6 +29,10 @@ func Mocked(f *spec.File, role, reply string, opt node.AssembleOptions) (node.Ro
 		m.url = fieldsOf(string(r.HTTP.URL))
 		m.byLine = m.url != nil
 	}
+	if r.Batch != nil {
+		m.byLine = true
+		r.Batch = nil
+	}
 	r.HTTP = nil
 	r.Exec = nil
 	if r.Mode == topology.KindWhole {

@@ -1,0 +1,143 @@
+package worker
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"weir/stream"
+)
+
+// These programs answer a line with itself and the size of its batch. They fail the whole batch for the line bad.
+const (
+	batchOfLines = `while read -r n; do
+		set --; while [ $# -lt $n ]; do read -r l; set -- "$@" "$l"; [ "$l" != bad ] || exit 65; done
+		for l; do case $l in mute) ;; '{'*) echo "{\"n\":$n}";; pid) echo $$;; *) echo "$l/$n";; esac; done
+	done`
+	batchOfFrames = `while read -r f; do
+		set -- "$@" "$f"
+		case $f in *'"bad"'*) exit 65;; *'"last":false'*) continue;; esac
+		for f; do
+			l=${f#*'"body":"'}; l=${l%%'"'*}
+			case $l in wrong) echo "${f%%,*},\"error\":\"no\"}";; *) echo "${f%%,*},\"body\":\"$l/$#\",\"done\":true}";; esac
+		done
+		set --
+	done`
+)
+
+func batchOfRequests(w http.ResponseWriter, r *http.Request) {
+	body, _ := io.ReadAll(r.Body)
+	if strings.Contains(string(body), "bad") {
+		w.WriteHeader(http.StatusBadRequest)
+		return
+	}
+	for line := range strings.Lines(strings.ReplaceAll(string(body), "mute\n", "")) {
+		fmt.Fprintf(w, "%s/%d\n", line[:len(line)-1], strings.Count(string(body), "\n"))
+	}
+}
+
+// startBatcher runs a target until the test ends.
+func startBatcher(t *testing.T, target string, cfg Config) *batcher {
+	t.Helper()
+	cfg.Sh, cfg.Line = batchOfLines, true
+	if target == "frame" {
+		cfg.Sh = batchOfFrames
+		cfg.Line, cfg.Frame = false, true
+	}
+	h, err := New(cfg)
+	if target == "http" {
+		h, err = HTTP(HTTPConfig{URL: serve(t, batchOfRequests), Batch: cfg.Batch})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	var group sync.WaitGroup
+	group.Go(func() { _ = h.(*batcher).Run(t.Context()) })
+	t.Cleanup(group.Wait)
+	return h.(*batcher)
+}
+
+// together handles records at once, and returns what has come of each.
+func together(t *testing.T, h *batcher, records []stream.Record) []string {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	got := make([]string, len(records))
+	var group sync.WaitGroup
+	for i, r := range records {
+		group.Go(func() {
+			em := new(fakeEmitter)
+			err := h.handle(ctx, r, em)
+			if got[i] = bodies(em); stream.IsPoison(err) {
+				got[i] += "poison"
+			} else if err != nil {
+				got[i] += "failed"
+			}
+		})
+	}
+	group.Wait()
+	return got
+}
+
+func TestBatches(t *testing.T) {
+	for _, c := range []struct {
+		name, targets string
+		size          Batch
+		records, want string
+	}{
+		{"records share one", "line frame http", Batch{3, time.Hour}, "a||c", `"a/3"|"/3"|"c/3"`},
+		{"a short one", "line frame http", Batch{3, time.Millisecond}, "a", `"a/1"`},
+		{"blocks", "line http", Batch{2, time.Hour}, "a\nb\nc|d", `"a/2\nb/2\nc/2"|"d/2"`},
+		{"blocks", "frame", Batch{2, time.Hour}, "a\nb\nc|d", `"a/2""b/2""c/2"|"d/2"`},
+		{"a bad record", "line frame http", Batch{2, time.Hour}, "bad|b", `poison|"b/1"`},
+		{"a bad line", "line http", Batch{4, time.Hour}, "a\nb\nc\nd\ne\nbad\ng\nh", `"a/4\nb/4\nc/4\nd/4\ne/1\ng/2\nh/2"dead6:"bad"`},
+		{"a missing answer", "line", Batch{2, time.Hour}, "a\nmute", `failed`},
+		{"a missing answer", "http", Batch{2, time.Hour}, "mute|b", `|"b/1"`},
+		{"an error repeats nothing", "frame", Batch{2, time.Hour}, "wrong|b", `failed|"b/2"`},
+	} {
+		for target := range strings.FieldsSeq(c.targets) {
+			t.Run(c.name+"/"+target, func(t *testing.T) {
+				t.Parallel()
+				h := startBatcher(t, target, Config{Batch: &c.size, Procs: 1})
+				if got := strings.Join(together(t, h, batchOf(strings.Split(c.records, "|")...)), "|"); got != c.want {
+					t.Errorf("got %s, want %s", got, c.want)
+				}
+			})
+		}
+	}
+}
+
+// Plain bisection would end eight processes before the first answer, which stops a role.
+func TestBatchBeginsWithBadLine(t *testing.T) {
+	h := startBatcher(t, "line", Config{Batch: &Batch{128, time.Hour}, Procs: 1})
+	got := together(t, h, batchOf("bad\n"+numbers(127)))[0]
+	if strings.Count(got, "/") != 127 || !strings.HasSuffix(got, `dead1:"bad"`) {
+		t.Error(got)
+	}
+}
+
+func TestBatchOfDocuments(t *testing.T) {
+	h := startBatcher(t, "line", Config{Batch: &Batch{3, time.Hour}, Document: &Document{Merge: true}})
+	got := fmt.Sprint(together(t, h, batchOf("{\"a\":1}\n{\"a\":2}", "{\n}")))
+	if want := fmt.Sprintf("[%q%q %q]", `{"a":1,"n":3}`, `{"a":2,"n":3}`, `{"n":3}`); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestBatchKeepsKeysWithTheirProcess(t *testing.T) {
+	h := startBatcher(t, "line", Config{Batch: &Batch{2, time.Hour}, Procs: 2})
+	records := batchOf(strings.Fields(strings.Repeat("pid ", 16))...)
+	for i := range records {
+		records[i].KeySlot = 1 + i%2
+	}
+	got := together(t, h, records)
+	for i := range got {
+		if got[i] != got[i%2] || got[0] == got[1] {
+			t.Fatal(got)
+		}
+	}
+}
