@@ -131,7 +131,7 @@ func (s segment) step(cfg pipeConfig, c *cluster, log *slog.Logger) (chain.Step,
 	}
 	work := chain.Work{Spans: each.Spans, Procs: cfg.nodeProcs}
 	for _, st := range s.stages {
-		work.Commands = append(work.Commands, chain.Command{Text: st.Text, Name: st.Name, OK: st.OK, Piped: st.Piped})
+		work.Commands = append(work.Commands, chain.Command{Text: st.Text, Name: st.Name, OK: st.OK, Piped: st.Piped, Argv: st.Argv()})
 		each.Pure = each.Pure && st.Scope == shell.Each
 	}
 	var err error

@@ -72,7 +72,7 @@ internal/run/local               <- topology, node
 internal/run/cases               <- topology, stream, node, node/api, node/job, node/spec, node/worker, internal/connector/*, internal/step, internal/step/jq, internal/run/cases/casefile, internal/run/local
 internal/run/dry                 <- topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run/local
 internal/run/ssh                 <- topology, node
-internal/run/pipe                <- topology, stream, node, internal/run/chain, node/pipes, node/sink, node/tap, node/worker, internal/run/local
+internal/run/pipe                <- topology, stream, node, internal/run/chain, node/pipes, node/sink, node/tap, node/worker, internal/connector/text
 mapreduce                        <- topology, stream, node, node/sink, node/tap, internal/run/local
 sim/draw                         <-
 sim/fault                        <- stream, node/sink, sim/draw

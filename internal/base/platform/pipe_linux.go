@@ -9,8 +9,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// GrowPipe asks that a pipe hold so many bytes. If the kernel refuses (pipe-user-pages-soft), the pipe stays as it is.
-func GrowPipe(fd uintptr, bytes int) { _, _ = unix.FcntlInt(fd, unix.F_SETPIPE_SZ, bytes) }
+// GrowPipe asks that a pipe hold so many bytes, and reports whether it does. The kernel may refuse (pipe-user-pages-soft).
+func GrowPipe(fd uintptr, bytes int) bool {
+	_, err := unix.FcntlInt(fd, unix.F_SETPIPE_SZ, bytes)
+	return err == nil
+}
 
 // Alarm returns a descriptor that ring makes readable, for AwaitReadable. free closes it.
 func Alarm() (fd uintptr, ring, free func(), err error) {

@@ -9,7 +9,7 @@ import (
 )
 
 // GrowPipe does nothing: only Linux lets a process choose the size of a pipe.
-func GrowPipe(uintptr, int) {}
+func GrowPipe(uintptr, int) bool { return false }
 
 // Alarm returns a descriptor that ring makes readable, for AwaitReadable. free closes it.
 func Alarm() (fd uintptr, ring, free func(), err error) {

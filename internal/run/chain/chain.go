@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"weir/internal/base/wait"
 	"weir/node/pipes"
 	"weir/node/tap"
 	"weir/node/worker"
@@ -26,14 +27,17 @@ type Step struct {
 	// Pure says that the step does nothing but print. It is stopped as soon as the next step has ended. Any other step learns that
 	// from its next write, as in a shell.
 	Pure bool
+
+	access access
+	ended  chan struct{} // a flag, or nil: the step before this one has ended and closed its pipe
 }
 
 // Run runs the steps at once, joined by pipes, until all have ended. It returns the error of the first step that has one. An error
 // does not count if the next step had ended before, as head does, unless there was no program to run.
 func Run(ctx context.Context, in, out *os.File, steps ...Step) error {
 	ins, outs := []*os.File{in}, []*os.File(nil)
-	for range steps[1:] {
-		r, w, err := os.Pipe()
+	for i, reader := range steps[1:] {
+		r, w, err := newPipe(reader.access, steps[i].access)
 		if err != nil {
 			for _, f := range slices.Concat(ins[1:], outs) {
 				_ = f.Close() // it was not used
@@ -65,6 +69,7 @@ func Run(ctx context.Context, in, out *os.File, steps ...Step) error {
 			}
 			if i < len(steps)-1 {
 				_ = outs[i].Close() // a pipe has all that was written
+				wait.Raise(steps[i+1].ended)
 			}
 		})
 	}
@@ -75,7 +80,7 @@ func Run(ctx context.Context, in, out *os.File, steps ...Step) error {
 // once returns a step that runs a command once, by sh -c. Its error is a *Failure if the command fails.
 func once(cfg worker.Config) (Step, error) {
 	run, err := worker.Reads(cfg)
-	return Step{Run: func(ctx context.Context, in, out *os.File) error {
+	return Step{access: inherited, Run: func(ctx context.Context, in, out *os.File) error {
 		pipes.Grow(out)
 		err := run(ctx, in, out)
 		exit, ok := errors.AsType[*worker.ExitError](err)
@@ -96,7 +101,7 @@ func once(cfg worker.Config) (Step, error) {
 // piped returns a step of once for which exit code 1 without a message is no failure. That is how diff and programs like grep give a
 // result, and a shell ignores it before a |.
 func piped(step Step) Step {
-	return Step{Run: func(ctx context.Context, in, out *os.File) error {
+	return Step{access: step.access, Run: func(ctx context.Context, in, out *os.File) error {
 		err := step.Run(ctx, in, out)
 		if f, ok := errors.AsType[*Failure](err); ok && f.Code == exitFailed && f.silent {
 			return nil

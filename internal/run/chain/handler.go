@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"weir/node/pipes"
 	"weir/node/tap"
-	"weir/node/worker"
 	"weir/stream"
 )
 
@@ -28,8 +28,12 @@ const (
 	// PieceBytes is the size of each piece of a block's output but the last, which is smaller. A piece ends anywhere, also within a line.
 	// So another attempt that prints the same makes the same pieces, and the sink drops those that it has.
 	PieceBytes = 512 << 10
+	// firstBytes is the size of the first buffer for output. Thousands of small blocks may run at once.
+	firstBytes = 32 << 10
 	// holdMin is how much output is held back at least, in bytes, so that a block can be retried. Of a large block it is twice its size.
 	holdMin = 1 << 20
+	// pacedMin is the smallest block whose pipes are paced, in bytes: four times what a plain pipe holds.
+	pacedMin = 256 << 10
 	// reasonMax is the most bytes of headerReason: the headers of a record have 4 KiB together.
 	reasonMax = 3 << 10
 )
@@ -45,8 +49,19 @@ type Handler struct {
 	Begin func(block uint64) (end func())
 	// Pace is called before each piece of a block's output is emitted, and may delay it. It may be nil.
 	Pace func(ctx context.Context, block uint64)
+}
 
-	buffers sync.Pool // of *[]byte
+// pieces has the memory of full pieces, as *[PieceBytes]byte. Output is held in such, since a buffer that grows would leave garbage.
+var pieces = sync.Pool{New: func() any { return new([PieceBytes]byte) }}
+
+// NewPiece returns an empty piece with room for PieceBytes.
+func NewPiece() []byte { return pieces.Get().(*[PieceBytes]byte)[:0] }
+
+// FreePiece lets NewPiece use the memory of a piece again, if it has that size.
+func FreePiece(piece []byte) {
+	if cap(piece) == PieceBytes {
+		pieces.Put((*[PieceBytes]byte)(piece[:PieceBytes]))
+	}
 }
 
 // BlockMax is the most bytes of a block, its final newline included.
@@ -67,26 +82,18 @@ func PieceOf(r *stream.Record) (number int, last bool, failed *Failure) {
 
 // Handle runs them on one block after the other.
 func (h *Handler) Handle(ctx context.Context, b *stream.Batch) error {
-	return stream.Each(h.block).Handle(ctx, b)
+	return stream.Each(h.Block).Handle(ctx, b)
 }
 
-// block runs the commands on a block. If they fail, the block is retried, unless that cannot help or some of its output is on its way.
+// Block runs the commands on a block. If they fail, the block is retried, unless that cannot help or some of its output is on its way.
 // After the last attempt its output goes downstream all the same, with the failure.
-func (h *Handler) block(ctx context.Context, r stream.Record, em stream.Emitter) error {
+func (h *Handler) Block(ctx context.Context, r stream.Record, em stream.Emitter) error {
 	if h.Begin != nil {
 		defer h.Begin(r.ID.Seq)()
 	}
-	buf, _ := h.buffers.Get().(*[]byte)
-	if buf == nil {
-		buf = new([]byte)
-	}
-	p := &printed{em: em, pace: h.Pace, block: r.ID.Seq, buf: (*buf)[:0], hold: max(holdMin, 2*len(r.Body))}
-	defer func() { *buf = p.buf; h.buffers.Put(buf) }()
-	feed := Step{Pure: true, Run: func(ctx context.Context, _, out *os.File) error {
-		defer GiveUp(ctx, out)()
-		return worker.Feed(out, r.Body)
-	}}
-	err := Run(ctx, nil, nil, slices.Concat([]Step{feed}, h.Commands, []Step{{Run: p.collect}})...)
+	p := &printed{em: em, pace: h.Pace, block: r.ID.Seq, buf: make([]byte, 0, firstBytes), hold: max(holdMin, 2*len(r.Body))}
+	defer func() { FreePiece(p.buf) }()
+	err := h.run(ctx, r.Body, p)
 	header := map[string]string{headerExit: "0"}
 	switch f, failed := errors.AsType[*Failure](err); {
 	case err == nil:
@@ -98,7 +105,8 @@ func (h *Handler) block(ctx context.Context, r stream.Record, em stream.Emitter)
 	case h.Spans && h.End == nil && p.sent == 0 && r.Attempt < stream.AttemptsDefault && wholeValues(r.Body):
 		return errors.New(f.Reason) // The cut is not to blame, so this node of the cluster may be.
 	case h.Spans:
-		header[headerExit], p.buf = strconv.Itoa(f.Code), p.buf[:0]
+		header[headerExit] = strconv.Itoa(f.Code)
+		p.full, p.buf = nil, p.buf[:0]
 	case p.sent == 0 && f.Code == exitTempfail:
 		return stream.Retry(0, err)
 	case p.sent == 0 && f.Code != exitData && r.Attempt < stream.AttemptsDefault:
@@ -110,6 +118,32 @@ func (h *Handler) block(ctx context.Context, r stream.Record, em stream.Emitter)
 		return err
 	}
 	return p.emit(ctx, p.buf, header)
+}
+
+// run feeds a block to the commands, and collects their output. Pacing pays only for a large block, and would delay a small one.
+func (h *Handler) run(ctx context.Context, block []byte, p *printed) error {
+	how := polled
+	if len(block) >= pacedMin {
+		if lease := pipes.Take(); lease != nil {
+			defer lease.Release()
+			how = paced
+		}
+	}
+	feed := Step{Pure: true, access: how, Run: func(ctx context.Context, _, out *os.File) error {
+		defer GiveUp(ctx, out)()
+		var pace pacer
+		for len(block) > 0 {
+			n, err := out.Write(block)
+			if err := pace.after(ctx, nil, n, err); err != nil {
+				return err
+			}
+			block = block[n:]
+		}
+		return nil
+	}}
+	collect := Step{access: how, ended: make(chan struct{}, 1)}
+	collect.Run = func(ctx context.Context, in, _ *os.File) error { return p.collect(ctx, in, collect.ended) }
+	return Run(ctx, nil, nil, slices.Concat([]Step{feed}, h.Commands, []Step{collect})...)
 }
 
 // wholeValues reports whether a block is a sequence of complete JSON values.
@@ -133,18 +167,28 @@ type printed struct {
 	em    stream.Emitter
 	pace  func(context.Context, uint64)
 	block uint64
-	buf   []byte // was not emitted yet
-	hold  int    // bytes
-	sent  int    // pieces that were emitted
+	full  [][]byte // pieces that were not emitted yet
+	buf   []byte   // the piece behind these
+	hold  int      // bytes
+	sent  int      // pieces that were emitted
 }
 
 // collect reads a pipe to its end. It emits only what is too much to hold.
-func (p *printed) collect(ctx context.Context, in, _ *os.File) error {
+func (p *printed) collect(ctx context.Context, in *os.File, ended <-chan struct{}) error {
 	defer GiveUp(ctx, in)()
+	var pace pacer
 	for {
-		p.buf = slices.Grow(p.buf, PieceBytes/8)
 		n, err := in.Read(p.buf[len(p.buf):cap(p.buf)])
-		if p.buf = p.buf[:len(p.buf)+n]; err == nil && len(p.buf) >= p.hold {
+		err = pace.after(ctx, ended, n, err)
+		p.buf = p.buf[:len(p.buf)+n]
+		switch len(p.buf) {
+		case PieceBytes:
+			p.full = append(p.full, p.buf)
+			p.buf = NewPiece()
+		case cap(p.buf):
+			p.buf = append(NewPiece(), p.buf...)
+		}
+		if err == nil && len(p.full)*PieceBytes+len(p.buf) >= p.hold {
 			err = p.emitFull(ctx)
 		}
 		if errors.Is(err, io.EOF) {
@@ -157,14 +201,12 @@ func (p *printed) collect(ctx context.Context, in, _ *os.File) error {
 
 // emitFull sends the full pieces of what is held downstream.
 func (p *printed) emitFull(ctx context.Context) error {
-	rest := p.buf
-	for ; len(rest) >= PieceBytes; rest = rest[PieceBytes:] {
-		if err := p.emit(ctx, rest[:PieceBytes], map[string]string{}); err != nil {
+	for ; len(p.full) > 0; p.full = p.full[1:] {
+		piece := p.full[0]
+		if err := p.emit(ctx, piece, map[string]string{}); err != nil {
 			return err
 		}
-	}
-	if len(rest) < len(p.buf) {
-		p.buf = append(p.buf[:0], rest...)
+		FreePiece(piece)
 	}
 	return nil
 }

@@ -30,7 +30,7 @@ func TestFailureWhereValuesSpan(t *testing.T) {
 		h := &Handler{Commands: []Step{fails}, Spans: true, End: c.end}
 		r := stream.Record{Attempt: c.attempt}
 		r.Body = []byte(c.block)
-		if err := h.block(t.Context(), r, discard{}); (err != nil) != c.retried {
+		if err := h.Block(t.Context(), r, discard{}); (err != nil) != c.retried {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

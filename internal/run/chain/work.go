@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"os/exec"
 	"strings"
 
 	"weir/node/worker"
@@ -15,11 +16,18 @@ type Command struct {
 	Name  string `json:"name,omitempty"`
 	OK    []int  `json:"ok,omitempty"`    // exit codes that are no failure, besides 0
 	Piped bool   `json:"piped,omitempty"` // a | follows it
+
+	Argv []string `json:"-"` // does what Text does, and saves the start of a shell on this machine; nil: it needs one
 }
 
 // Step returns the step that runs the command once. cfg says where it runs, and has its log.
 func (c Command) Step(cfg worker.Config) (Step, error) {
 	cfg.Sh, cfg.OK, cfg.Role = c.Text, c.OK, cmp.Or(c.Name, "command")
+	if c.Argv != nil {
+		if _, err := exec.LookPath(c.Argv[0]); err == nil { // Else the shell says what is wrong.
+			cfg.Sh, cfg.Exec = "", c.Argv
+		}
+	}
 	step, err := once(cfg)
 	if c.Piped {
 		step = piped(step)

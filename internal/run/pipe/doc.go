@@ -4,5 +4,6 @@
 //
 //	Parallel:  tap ──blocks of lines──> commands, several at once ──pieces of output──> sink, in the order of the blocks
 //
-// A Parallel step is a weir pipeline with a node of its own in this process. That node runs the commands too, unless a cluster does.
+// On a cluster, a Parallel step is a weir pipeline whose tap and sink are in this process. Otherwise local.go joins the same three parts
+// without a node.
 package pipe

@@ -13,8 +13,8 @@ import (
 	"sync"
 
 	"weir/internal/base/wait"
+	"weir/internal/connector/text"
 	"weir/internal/run/chain"
-	"weir/internal/run/local"
 	"weir/node"
 	"weir/node/tap"
 	"weir/stream"
@@ -67,9 +67,11 @@ func Parallel(cfg Config) chain.Step {
 		cutter := tap.NewCutter(in, cut)
 		cutter.Binary = cfg.Binary
 		s := &segment{cfg: cfg, cutter: cutter, spread: cut.Spread, spill: newSpill(cfg.Memory), freed: make(chan struct{}, 1), blocks: make(map[uint64]span)}
+		s.cut = cutter.Next
 		var err error
 		if s.first, err = cutter.Next(ctx); err == nil {
-			err = s.run(ctx, out)
+			s.first = bytes.Clone(s.first)
+			err = s.run(ctx, in, out)
 		} else if errors.Is(err, io.EOF) {
 			err = tap.ErrNoLines // many a command prints something for nothing, as gzip does
 		}
@@ -96,8 +98,11 @@ type segment struct {
 	line   int64         // how many lines the tap has given
 	seq    uint64        // of the next block
 	freed  chan struct{} // a flag: the sink is done with a block
-	end    func(error)   // stops the node; the first call says what run returns
+	end    func(error)   // stops the run; the first call says what run returns
 	passed int64         // bytes that the sink has written of the block whose turn it is
+
+	cut   func(context.Context) ([]byte, error) // returns the next block of the cutter
+	spare chan []byte                           // has the buffers of blocks that are done with; nil with a cluster
 
 	mu     sync.Mutex
 	blocks map[uint64]span // the blocks that the tap has given and the sink is not done with
@@ -111,7 +116,39 @@ type span struct {
 }
 
 // run runs the pipeline until all blocks are written to out. It returns tap.ErrNoLines if input is left.
-func (s *segment) run(ctx context.Context, out *os.File) error {
+func (s *segment) run(ctx context.Context, in, out *os.File) error {
+	w := &writer{segment: s, out: out, waiting: make(map[uint64]*output)}
+	running, stop := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer stop(nil)
+	var first sync.Once
+	var why error
+	s.end = func(err error) {
+		first.Do(func() { why = err })
+		stop(err)
+	}
+	defer context.AfterFunc(ctx, func() { s.end(context.Cause(ctx)) })()
+	defer chain.GiveUp(ctx, out)()
+	if s.cfg.Cluster == nil {
+		s.runHere(running, in, w)
+	} else {
+		s.end(cmp.Or(s.runOnCluster(running, w), io.ErrUnexpectedEOF))
+	}
+	if errors.Is(why, io.EOF) {
+		return nil
+	}
+	return why
+}
+
+// runHere runs the commands in this process, until ctx is done.
+func (s *segment) runHere(ctx context.Context, in *os.File, w *writer) {
+	handler := &chain.Handler{Commands: s.cfg.Commands, Spans: s.cfg.Spans, RecordMax: s.cfg.RecordMax, End: s.end, Begin: s.spill.begin, Pace: s.spill.await}
+	s.spare = make(chan []byte, s.cfg.Procs+1) // So many blocks may end at once.
+	l := &localRun{segment: s, handler: handler, in: in, writer: w, slots: make(chan struct{}, s.cfg.Procs)}
+	l.run(ctx)
+}
+
+// runOnCluster runs a pipeline whose tap and sink are in this process.
+func (s *segment) runOnCluster(ctx context.Context, w *writer) error {
 	graph, err := topology.New().From("input").To(RoleRun).To("write").Graph()
 	if err != nil {
 		return err
@@ -119,37 +156,7 @@ func (s *segment) run(ctx context.Context, out *os.File) error {
 	p := topology.Pipeline{Name: name, Graph: graph, RecordMax: max(s.cfg.RecordMax, stream.RecordBytesMax), Roles: []topology.Role{
 		{Name: "input", Kind: topology.KindTap}, {Name: RoleRun, Kind: topology.KindGo}, {Name: "write", Kind: topology.KindSink},
 	}}
-	ends := []node.Role{{Name: "input", Tap: s}, {Name: "write", Sink: &writer{segment: s, out: out, waiting: make(map[uint64]*output)}}}
-	running, stop := context.WithCancelCause(context.WithoutCancel(ctx))
-	defer stop(nil)
-	var first sync.Once
-	var why error
-	s.end = func(err error) {
-		first.Do(func() { why = err })
-		if s.cfg.Cluster == nil {
-			err = node.ErrKilled // nothing is left to drain
-		}
-		stop(err)
-	}
-	defer context.AfterFunc(ctx, func() { s.end(context.Cause(ctx)) })()
-	defer chain.GiveUp(ctx, out)()
-	if s.cfg.Cluster == nil {
-		err = s.runHere(running, p, ends)
-	} else {
-		err = s.cfg.Cluster(running, p, ends, s.spread)
-	}
-	s.end(cmp.Or(err, io.ErrUnexpectedEOF))
-	if errors.Is(why, io.EOF) {
-		return nil
-	}
-	return why
-}
-
-// runHere runs the pipeline on one node, which also runs the commands.
-func (s *segment) runHere(ctx context.Context, p topology.Pipeline, ends []node.Role) error {
-	handler := &chain.Handler{Commands: s.cfg.Commands, Spans: s.cfg.Spans, RecordMax: s.cfg.RecordMax, End: s.end, Begin: s.spill.begin, Pace: s.spill.await}
-	roles := append(ends, node.Role{Name: RoleRun, Handler: handler, Capacity: s.cfg.Procs, Procs: s.cfg.Procs})
-	return local.Run(ctx, p, node.Config{Roles: roles, Memory: s.cfg.Memory, Log: s.cfg.Log})
+	return s.cfg.Cluster(ctx, p, []node.Role{{Name: "input", Tap: s}, {Name: "write", Sink: w}}, s.spread)
 }
 
 // rest runs the commands over the blocks that are still open, and the rest of the input.
@@ -184,7 +191,7 @@ func (s *segment) Open(context.Context, string, stream.Position) (stream.Reader,
 func (s *segment) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	block, err := s.first, error(nil)
 	if s.first, s.begun = nil, true; block == nil {
-		block, err = s.cutter.Next(ctx)
+		block, err = s.cut(ctx)
 	}
 	if err != nil {
 		if s.await(ctx, 0) == nil {
@@ -199,7 +206,9 @@ func (s *segment) Next(ctx context.Context) (stream.Out, stream.Position, error)
 		}
 	}
 	at := span{bytes: int64(len(block)), firstLine: s.line + 1, lastLine: s.line + lines}
-	if s.cfg.Spans {
+	if s.cfg.Spans && s.cfg.Cluster == nil {
+		at.body, at.bytes = block, int64(cap(block))
+	} else if s.cfg.Spans {
 		at.body = bytes.Clone(block)
 	}
 	s.mu.Lock()
@@ -228,6 +237,16 @@ func (s *segment) await(ctx context.Context, most int) error {
 	return context.Cause(ctx)
 }
 
+// recycle keeps the buffer of a block for a later one, unless it is the copy of a small block.
+func (s *segment) recycle(block []byte) {
+	if cap(block) > text.BlockMax {
+		select {
+		case s.spare <- block:
+		default:
+		}
+	}
+}
+
 // spanOf returns where a block is in the input, unless the sink is done with it.
 func (s *segment) spanOf(seq uint64) (at span, open bool) {
 	s.mu.Lock()
@@ -248,6 +267,7 @@ func (s *segment) written(seq uint64, failure *chain.Failure) error {
 	}
 	s.bytes, s.passed = s.bytes-at.bytes, 0
 	delete(s.blocks, seq)
+	s.recycle(at.body)
 	wait.Raise(s.freed)
 	return nil
 }

@@ -2,6 +2,7 @@ package pipe
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,7 +43,9 @@ func through(t *testing.T, cfg Config, input string, f func([]byte) ([]byte, err
 		t.Fatal(err)
 	}
 	defer in.Close()
-	cfg.Commands, cfg.Procs, cfg.RecordMax, cfg.Memory, cfg.Log = []chain.Step{command(f)}, 3, 1<<10, 1<<20, slog.New(slog.DiscardHandler)
+	cfg.Commands, cfg.Procs = []chain.Step{command(f)}, 3
+	cfg.RecordMax, cfg.Memory = cmp.Or(cfg.RecordMax, 1<<10), cmp.Or(cfg.Memory, 1<<20)
+	cfg.Log = slog.New(slog.DiscardHandler)
 	var got []byte
 	err = chain.Run(t.Context(), in, nil, Parallel(cfg), chain.Step{Run: func(_ context.Context, in, _ *os.File) (err error) {
 		got, err = io.ReadAll(in)

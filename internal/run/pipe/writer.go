@@ -114,7 +114,7 @@ func (s *writer) advance() *output {
 func (s *writer) keep(o *output, piece []byte) error {
 	o.bytes += int64(len(piece))
 	if o.file.Size() == 0 && s.held+int64(len(piece)) <= s.cfg.Memory/2 || len(piece) == 0 {
-		o.pieces, s.held = append(o.pieces, bytes.Clone(piece)), s.held+int64(len(piece))
+		o.pieces, s.held = append(o.pieces, copyOf(piece)), s.held+int64(len(piece))
 		return nil
 	}
 	s.spilled += int64(len(piece))
@@ -127,6 +127,14 @@ func (s *writer) keep(o *output, piece []byte) error {
 	return nil
 }
 
+// copyOf copies a piece.
+func copyOf(piece []byte) []byte {
+	if len(piece) < chain.PieceBytes {
+		return bytes.Clone(piece)
+	}
+	return append(chain.NewPiece(), piece...)
+}
+
 // write writes what was kept of a block.
 func (s *writer) write(o *output) error {
 	s.passed += o.bytes
@@ -135,6 +143,7 @@ func (s *writer) write(o *output) error {
 		if _, err := s.out.Write(piece); err != nil {
 			return err
 		}
+		chain.FreePiece(piece)
 	}
 	o.pieces = nil
 	s.spilled -= o.file.Size()

@@ -1,0 +1,164 @@
+package pipe
+
+import (
+	"context"
+	"errors"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/internal/connector/text"
+	"weir/internal/run/chain"
+	"weir/node/tap"
+	"weir/stream"
+)
+
+const (
+	// Known tools should work on a block for startShare times as long as they take to start, and for blockTimeMax at most. A start of
+	// jq 1.6 takes 25 ms, and one of grep 2 ms.
+	startShare   = 16
+	blockTimeMax = 400 * time.Millisecond
+	// grownMax is the most bytes of such a block.
+	grownMax = 8 << 20
+	// laterMin and laterMax bound the pause after exit code 75, as in a role.
+	laterMin = 100 * time.Millisecond
+	laterMax = 30 * time.Second
+)
+
+// localRun runs the blocks of a segment in this process. It uses no node, whose links would copy each byte several times. Each block
+// has a goroutine, which run waits for.
+type localRun struct {
+	*segment
+	handler  *chain.Handler
+	in       *os.File
+	slots    chan struct{}             // has a place for each block that runs
+	size     atomic.Int64              // bytes that the commands take in the time for a block
+	quickest atomic.Int64              // nanoseconds of the quickest block, which are mostly those of the start
+	resume   atomic.Pointer[time.Time] // No new block begins before this, since a command has exited 75.
+	warned   sync.Once                 // of that
+
+	writing sync.Mutex
+	writer  *writer
+}
+
+// run gives out blocks until the segment ends, which cancels ctx.
+func (l *localRun) run(ctx context.Context) {
+	var blocks sync.WaitGroup
+	defer l.writer.Close()
+	defer blocks.Wait()
+	cutter := text.NewSizedCutter(l.cutter)
+	l.cut = func(ctx context.Context) ([]byte, error) { return cutter.Next(ctx, l.blockSize(), l.buffer) }
+	for {
+		r := stream.Record{ID: stream.ID{Seq: l.seq}, Attempt: 1}
+		var err error
+		if r.Out, _, err = l.Next(ctx); err != nil {
+			return
+		}
+		if resume := l.resume.Load(); resume != nil && wait.Sleep(ctx, time.Until(*resume)) != nil {
+			return
+		}
+		if !l.enter(ctx) {
+			return
+		}
+		blocks.Go(func() { l.work(ctx, r) })
+	}
+}
+
+// blockSize is the size to which blocks may grow now. Those of an unknown program do not, since its next lines may take much longer
+// than the last. Towards the end of a file they shrink, so that all processes end together.
+func (l *localRun) blockSize() int {
+	if !l.cfg.Pure || l.cfg.RecordMax < stream.RecordBytesMax {
+		return 0
+	}
+	size := min(l.size.Load(), l.blockMax()-text.BlockMax) // The cutter may read so much beyond a block.
+	if left := tap.Unread(l.in); left > 0 {
+		size = min(size, left/int64(2*l.cfg.Procs))
+	}
+	return int(size)
+}
+
+// blockMax is the size at which the input's half of the memory holds a block for each process, the next one, and one that waits for its turn.
+func (l *localRun) blockMax() int64 { return min(l.cfg.Memory/2/int64(l.cfg.Procs+2), grownMax) }
+
+// buffer returns one for the next block.
+func (l *localRun) buffer() []byte {
+	select {
+	case buf := <-l.spare:
+		return buf
+	default:
+		return make([]byte, 0, l.blockMax())
+	}
+}
+
+// enter takes a slot, unless the segment has ended.
+func (l *localRun) enter(ctx context.Context) bool {
+	select {
+	case l.slots <- struct{}{}:
+		return ctx.Err() == nil
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// work makes the attempts at a block, the first in the slot that it was given. After the last one the handler returns no error.
+func (l *localRun) work(ctx context.Context, r stream.Record) {
+	later := wait.Backoff{Min: laterMin, Max: laterMax}
+	for {
+		began := time.Now()
+		err := l.handler.Block(ctx, r, toWriter{l, r.ID})
+		<-l.slots
+		if err == nil || ctx.Err() != nil {
+			if !l.cfg.Spans { // Else the block is kept until its output is written.
+				l.recycle(r.Body)
+			}
+			l.learn(len(r.Body), time.Since(began))
+			return
+		}
+		pause := stream.Backoff{}.OrDefault().Pause(r.Attempt)
+		if _, retry := stream.RetryAfter(err); retry {
+			l.warned.Do(func() { l.cfg.Log.Warn("role tries again", "role", RoleRun, "err", err) })
+			pause = later.Next()
+			l.resume.Store(new(time.Now().Add(pause)))
+		} else {
+			r.Attempt++
+		}
+		if wait.Sleep(ctx, pause) != nil || !l.enter(ctx) {
+			return
+		}
+	}
+}
+
+// learn notes how long a block took. A block that took little time, much of it for the start, is no reason for smaller ones.
+func (l *localRun) learn(bytes int, took time.Duration) {
+	if quickest := l.quickest.Load(); quickest == 0 || int64(took) < quickest {
+		l.quickest.Store(int64(took))
+	}
+	blockTime := min(startShare*time.Duration(l.quickest.Load()), blockTimeMax)
+	size := int64(bytes) * int64(blockTime) / int64(max(took, 1))
+	if took > blockTime || size > l.size.Load() {
+		l.size.Store(size)
+	}
+}
+
+// toWriter is the emitter of a block. It lends each piece to the writer.
+type toWriter struct {
+	run   *localRun
+	block stream.ID
+}
+
+func (e toWriter) Emit(ctx context.Context, piece stream.Out) error {
+	e.run.writing.Lock()
+	defer e.run.writing.Unlock()
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return e.run.writer.Write(ctx, []stream.Record{{ID: e.block, Out: piece}}, stream.Seen{})
+}
+
+// EmitBatch is not used by the handler.
+func (toWriter) EmitBatch(context.Context, []stream.Out) error { return errors.ErrUnsupported }
+
+// Offer is not used by the handler.
+func (toWriter) Offer(stream.Out) error { return errors.ErrUnsupported }

@@ -1,0 +1,60 @@
+package pipe
+
+import (
+	"bytes"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"weir/internal/run/chain"
+)
+
+// Large blocks have paced pipes, and use the buffers of earlier ones. With Spans, a failed block and those behind it are read again from these.
+func TestLargeBlocks(t *testing.T) {
+	input := strings.Repeat(numbers(1, 100_000), 40) + "[\n" + strings.Repeat(numbers(1, 100_000), 14) + "]"
+	for _, spans := range []bool{false, true} {
+		got, err := through(t, Config{Pure: true, Spans: spans, RecordMax: 1 << 20, Memory: 64 << 20}, input, func(in []byte) ([]byte, error) {
+			if spans && bytes.Contains(in, []byte("[")) != bytes.Contains(in, []byte("]")) {
+				return in, &chain.Failure{Code: 2}
+			}
+			return in, nil
+		})
+		if err != nil || got != input {
+			t.Errorf("spans %v: %d bytes of %d, %v", spans, len(got), len(input), err)
+		}
+	}
+}
+
+func TestExit75IsNoAttempt(t *testing.T) {
+	var runs atomic.Int32
+	got, err := through(t, Config{}, "a\n", func(in []byte) ([]byte, error) {
+		if runs.Add(1) <= 3 {
+			return in, &chain.Failure{Code: 75}
+		}
+		return in, nil
+	})
+	if err != nil || got != "a\n" {
+		t.Errorf("%q, %v", got, err)
+	}
+}
+
+func TestBlocksFollowTheCostOfAStart(t *testing.T) {
+	l := &localRun{segment: &segment{cfg: Config{Pure: true, Procs: 2, RecordMax: 1 << 20, Memory: 64 << 20}}}
+	for _, c := range []struct {
+		bytes int
+		took  time.Duration
+		want  int
+	}{
+		{100, 10 * time.Millisecond, 1600},
+		{1 << 20, 40 * time.Millisecond, 4 << 20},
+		{100, 10 * time.Millisecond, 4 << 20},
+		{4 << 20, 640 * time.Millisecond, 1 << 20},
+		{4 << 20, 20 * time.Millisecond, 15 << 19},
+	} {
+		l.learn(c.bytes, c.took)
+		if got := l.blockSize(); got != c.want {
+			t.Errorf("after %d bytes in %v: %d, want %d", c.bytes, c.took, got, c.want)
+		}
+	}
+}
