@@ -74,7 +74,14 @@ func (p *plainEdge) best(need int) *Sender {
 // but need a bound as well. New records would also slow down the suspects that an order waits for.
 func (p *plainEdge) swamped(need int) bool {
 	e := p.e
-	return e.kept() >= windowRecords || e.inflight == 0 && !e.o.room(pendingBytes(need)) || e.quarantine.holdsUpOrder()
+	switch {
+	case e.kept() >= windowRecords || e.quarantine.holdsUpOrder():
+		return true
+	case e.inflight == 0:
+		return !e.o.room(pendingBytes(need))
+	}
+	// A retry may have got a chunk beyond the memory. New records must not fill that chunk, since they may all come back too.
+	return e.inflight > e.parked && !e.o.room(0)
 }
 
 // excluded says to which links a record may not go.
