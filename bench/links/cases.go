@@ -52,8 +52,8 @@ func allCases() []benchCase {
 		all   = []tool{weirAuto, weirOff, weirBefore, natsPlain, natsTLS, jetStream, grpcTLS, rawQUIC}
 		large = []tool{weirAuto, weirOff, grpcTLS}
 		far   = []tool{weirAuto, weirOff, grpcTLS, rawQUIC}
-		small = map[tool]float64{natsPlain: 2}
-		texts = map[tool]float64{natsPlain: 1, grpcTLS: 1.2}
+		small = map[tool]float64{natsPlain: 1.5}
+		texts = map[tool]float64{natsPlain: 1, grpcTLS: 1.2, rawQUIC: 0.9}
 	)
 	return []benchCase{
 		{name: "128B-text", data: text, size: 128, tools: all, ratios: small},
@@ -61,7 +61,7 @@ func allCases() []benchCase {
 		{name: "1KiB-text", data: text, size: KiB, tools: all, ratios: texts},
 		{name: "1KiB-random", data: random, size: KiB, tools: all},
 		{name: "16KiB-text", data: text, size: 16 * KiB, tools: all, ratios: texts},
-		{name: "16KiB-random", data: random, size: 16 * KiB, tools: all, ratios: map[tool]float64{grpcTLS: 0.9, weirOff: 0.97}},
+		{name: "16KiB-random", data: random, size: 16 * KiB, tools: all, ratios: map[tool]float64{grpcTLS: 0.9, weirOff: 0.97, rawQUIC: 0.9}},
 		{name: "1MiB-text", data: text, size: MiB, tools: large},
 		{name: "1MiB-random", data: random, size: MiB, tools: large},
 		{name: "16MiB-text", data: text, size: 16 * MiB, tools: large},

@@ -4,10 +4,13 @@ package mux
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"fmt"
+	"io"
 	"net"
 	"os"
+	"sync/atomic"
 	"testing"
 	"time"
 	"unsafe"
@@ -217,5 +220,55 @@ func TestCoalesceOnlySockets(t *testing.T) {
 	shut.Close()
 	if c := coalesce(shut, nil); c != net.PacketConn(shut) {
 		t.Errorf("a closed socket became a %T", c)
+	}
+}
+
+// watchedReads notes whether one read of the socket has filled a whole batch of quic-go.
+type watchedReads struct {
+	*groConn
+	filled atomic.Bool
+}
+
+func (c *watchedReads) ReadBatch(ms []ipv4.Message, flags int) (int, error) {
+	n, err := c.groConn.ReadBatch(ms, flags)
+	if n == len(ms) {
+		c.filled.Store(true)
+	}
+	return n, err
+}
+
+// On loopback, packets come in one read only if they left in one write. So this shows both offloads, at the dialler and at the listener.
+func TestOffloadInBothDirections(t *testing.T) {
+	const size = 1 << 20
+	var sockets []*watchedReads
+	watch := func(m *Mux) {
+		gro, ok := m.tr.Conn.(*groConn)
+		if !ok {
+			t.Skip("this kernel has no UDP_GRO")
+		}
+		socket := &watchedReads{groConn: gro}
+		m.tr.Conn = socket
+		sockets = append(sockets, socket)
+		m.Handle(KindLink, func(_ context.Context, _ Peer, c net.Conn) {
+			_, _ = io.CopyN(io.Discard, c, size)
+			_, _ = c.Write(make([]byte, size))
+		})
+	}
+	n1, n2 := start(t, udp(t), "n1", watch), start(t, udp(t), "n2", watch)
+	c, err := n1.Open(within(t, time.Minute), "n2", n2.addr, KindLink)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if _, err := c.Write(make([]byte, size)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := io.CopyN(io.Discard, c, size); err != nil {
+		t.Fatal(err)
+	}
+	for i, socket := range sockets {
+		if !socket.filled.Load() {
+			t.Errorf("n%d got no batch of packets in one read", i+1)
+		}
 	}
 }
