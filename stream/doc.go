@@ -37,9 +37,10 @@
 // one of the limits is reached, Emit blocks, and so the tap waits.
 //
 // Goroutines: [Outlet.Serve] runs the writer and the ack reader of a link, [Inlet.Serve] the reader and the ack writer.
-// Each has one more, which ends blocked reads and writes. [Inlet.Run] runs the handler loops, at most the role's
-// capacity, started when there is work for them. [Source.Run] runs one that reads and one that sends low-water marks. Each
-// of these functions returns when its goroutines have ended.
+// Each has one more, which ends blocked reads and writes. Across a network, another one writes the compressed parts.
+// [Inlet.Run] runs the handler loops, at most the role's capacity, started when there is work for them.
+// [Source.Run] runs one that reads and one that sends low-water marks.
+// Each of these functions returns when its goroutines have ended.
 //
 // Locks: a goroutine that holds one may take those behind it in the same row, and no others:
 //

@@ -2,6 +2,7 @@ package stream
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -128,6 +129,13 @@ func (o *Outlet) Serve(ctx context.Context, conn net.Conn, h Hello, drain <-chan
 		}
 		return err
 	})
+	if s.out.far {
+		g.Go(func() error { // ended by ctx or the deadline
+			err := s.out.run(ctx)
+			_ = wait.Sleep(ctx, lastWord)
+			return err
+		})
+	}
 	g.Go(func() error { return s.listen(ctx, drain) }) // ended by ctx, or silence
 	<-ctx.Done()                                       // only now, so that the timeouts do not hide the first error
 	expire(conn)
@@ -270,7 +278,7 @@ func (s *Sender) write(ctx context.Context) error {
 			continue
 		}
 		if s.drained() {
-			return ErrDrained
+			return cmp.Or(s.out.awaitParts(ctx, 0), ErrDrained)
 		}
 		select {
 		case <-s.wake:
