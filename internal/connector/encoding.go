@@ -21,12 +21,21 @@ type Encoding interface {
 // Rows collects the rows of one file in memory.
 type Rows interface {
 	// Add copies a line, which is not blank. If that does not fit the columns, it adds nothing, and returns the reason for a dead letter.
-	// Different Rows of a FileEncoding are made and filled at the same time.
+	// Different Rows of an Encoding are made and filled at the same time.
 	Add(line []byte) error
 	// Size returns about how many bytes the rows hold. It is called for each line.
 	Size() int
 	// Finish returns the encoded rows. It is called once, and at the same time as that of other Rows.
 	Finish() ([]byte, error)
+}
+
+// PieceRows are Rows that several cores can fill: each fills a piece, which is Rows of the same Encoding.
+type PieceRows interface {
+	Rows
+	// Pack does now what it can of the work of Finish. Size stays the same, and more rows may follow.
+	Pack()
+	// Take moves the rows of a piece to the end of these. The piece is then empty, and can be filled again.
+	Take(piece PieceRows)
 }
 
 // A FileEncoding is an Encoding whose Rows finish as a complete file, to which nothing can be appended.

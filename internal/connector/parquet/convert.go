@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
 
+	"weir/internal/base/field"
 	"weir/internal/base/stamp"
 )
 
@@ -55,51 +55,6 @@ func appendSized(dst, data []byte) []byte {
 	return append(binary.LittleEndian.AppendUint32(dst, uint32(len(data))), data...)
 }
 
-// plainRun returns how many first bytes of s stand for themselves in a string of JSON.
-func plainRun(s []byte) int {
-	n, all := 0, byte(0)
-	for n < len(s) && s[n] >= ' ' && s[n] != '"' && s[n] != '\\' {
-		all |= s[n]
-		n++
-	}
-	if all >= utf8.RuneSelf && !utf8.Valid(s[:n]) {
-		return 0
-	}
-	return n
-}
-
-// numberLength returns the length of the number of JSON with which a text begins, or 0.
-func numberLength(text []byte) int {
-	i := 0
-	takes := func(c byte) bool {
-		if i == len(text) || text[i] != c {
-			return false
-		}
-		i++
-		return true
-	}
-	digits := func() bool {
-		start := i
-		for i < len(text) && text[i]-'0' <= 9 {
-			i++
-		}
-		return i > start
-	}
-	takes('-')
-	if !takes('0') && !digits() || takes('.') && !digits() {
-		return 0
-	}
-	if takes('e') || takes('E') {
-		if !takes('+') {
-			takes('-')
-		}
-		if !digits() {
-			return 0
-		}
-	}
-	return i
-}
-
 // parseInt also takes whole numbers such as 1.0 and 1e3.
 func parseInt(text []byte) (int64, bool) {
 	if n, err := strconv.Atoi(string(text)); err == nil {
@@ -111,7 +66,7 @@ func parseInt(text []byte) (int64, bool) {
 
 // scaled moves the point of a number to the right. It returns "" unless that gives an integer of at most precision digits.
 func scaled(number []byte, places, precision int) string {
-	if len(number) == 0 || numberLength(number) < len(number) {
+	if len(number) == 0 || field.NumberLength(number) < len(number) {
 		return ""
 	}
 	if i := bytes.IndexAny(number, "eE"); i >= 0 {

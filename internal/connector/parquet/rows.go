@@ -17,6 +17,7 @@ type rows struct {
 	columns []entries
 	count   int64
 	size    int
+	writer  pageWriter
 
 	rest    []byte  // of the line that is being added
 	objects int64   // how many were begun
@@ -29,18 +30,24 @@ type entries struct {
 	data       []byte  // in the encoding PLAIN, but with a byte for each boolean
 
 	keptEntries, keptBytes int // of complete rows
+
+	pages []page // They come before the entries above.
 }
 
 func (r *rows) Size() int { return r.size }
+
+func (r *rows) prepare() {
+	if r.columns == nil {
+		r.columns = make([]entries, len(r.leaves))
+		r.seen = make([]int64, len(r.schema))
+	}
+}
 
 func (r *rows) Add(line []byte) error {
 	if r.root == nil {
 		return errNoRow
 	}
-	if r.columns == nil {
-		r.columns = make([]entries, len(r.leaves))
-		r.seen = make([]int64, len(r.schema))
-	}
+	r.prepare()
 	r.rest = jsonl.Trim(line)
 	err := errNoRow
 	if r.takes('{') {
@@ -55,12 +62,11 @@ func (r *rows) Add(line []byte) error {
 		return err
 	}
 	r.count++
-	r.size = 0
 	for i := range r.columns {
 		c := &r.columns[i]
+		r.size += len(c.defs) - c.keptEntries + max(len(c.reps)-c.keptEntries, 0) + len(c.data) - c.keptBytes
 		c.keptEntries = len(c.defs)
 		c.keptBytes = len(c.data)
-		r.size += len(c.defs) + len(c.reps) + len(c.data)
 		if spare := cap(c.data) - len(c.data); spare < len(c.data)/16 { // Doubling leaves much less garbage than append does.
 			c.data = append(make([]byte, 0, 2*len(c.data)), c.data...)
 		}
@@ -98,23 +104,18 @@ func (r *rows) takes(c byte) bool {
 
 // token takes a value, or returns nil if that is not valid. text is the content of a string, and else the value too.
 func (r *rows) token() (value, text []byte) {
-	if r.peek() == '"' {
-		if n := 1 + plainRun(r.rest[1:]); n < len(r.rest) && r.rest[n] == '"' {
-			value = r.rest[:n+1]
-			r.rest = r.rest[n+1:]
-			return value, value[1:n]
-		}
-	} else if n := numberLength(r.rest); n > 0 {
+	first := r.peek()
+	if n := field.ScalarLength(r.rest); n > 0 {
 		value = r.rest[:n]
 		r.rest = r.rest[n:]
+		if first == '"' {
+			return value, value[1 : n-1]
+		}
 		return value, value
 	}
 	value = field.First(r.rest)
 	r.rest = r.rest[len(value):]
-	switch {
-	case string(value) == "null", string(value) == "true", string(value) == "false":
-		return value, value
-	case !json.Valid(value):
+	if !json.Valid(value) {
 		return nil, nil
 	}
 	value = jsonl.Strict(value)

@@ -11,7 +11,6 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -258,7 +257,7 @@ func (s *partFiles) adopt(ctx context.Context, f File, name string) (int64, erro
 // extendAll calls extend for each partition, on several cores.
 func (s *partFiles) extendAll(all []*partition) ([][][]byte, error) {
 	bodies := make([][][]byte, len(all))
-	workers := min(runtime.GOMAXPROCS(0), workersMax, len(all))
+	workers := workersFor(len(all))
 	for len(s.packings) < workers {
 		s.packings = append(s.packings, packingOf(cmp.Or(s.only, s.cfg.Template)))
 	}

@@ -63,10 +63,11 @@ type parts struct {
 	target   target
 	manifest manifest
 	namer    *series.Namer
-	namers   [workersMax]*series.Namer // of the goroutines of spread
-	sorted   []sortedLine              // the buffer of spread
-	limit    int64                     // bytes of an output
-	complete bool                      // Outputs cannot grow.
+	namers   [workersMax]*series.Namer       // of the goroutines of spread
+	sorted   []sortedLine                    // the buffer of spread
+	pieces   [workersMax]connector.PieceRows // the buffers of addInPieces
+	limit    int64                           // bytes of an output
+	complete bool                            // Outputs cannot grow.
 
 	begun    bool
 	broken   error
@@ -175,6 +176,9 @@ func (s *parts) Write(ctx context.Context, rs []stream.Record, seen stream.Seen)
 	if len(s.seen) == 0 {
 		s.due = s.dueOf(now)
 	}
+	for ; s.learning && len(rs) > 0; rs = rs[1:] {
+		s.addEach(rs[:1], now)
+	}
 	if s.spreads(rs) {
 		s.spread(rs, now)
 	} else {
@@ -273,20 +277,31 @@ func (s *parts) add(name, line []byte, now time.Time) error {
 func (s *parts) addTo(p *partition, line []byte) (grown int, _ error) {
 	if n := len(p.rows); n > 0 {
 		rows := p.rows[n-1]
-		if before := rows.Size(); s.cfg.Encoding == nil || int64(before+len(line)) <= s.limit {
+		if before := rows.Size(); s.fits(rows, len(line)) {
 			err := rows.Add(line)
 			return rows.Size() - before, err
 		}
 	}
-	rows := s.newRows()
-	if text, ok := rows.(interface{ reuse([]byte) }); ok {
-		text.reuse(s.spare[p])
-	}
+	rows := s.rowsFor(p)
 	if err := rows.Add(line); err != nil {
 		return 0, err
 	}
 	p.rows = append(p.rows, rows)
 	return rows.Size(), nil
+}
+
+// fits reports whether rows may grow by so many bytes. Text is cut into files later.
+func (s *parts) fits(rows connector.Rows, bytes int) bool {
+	return s.cfg.Encoding == nil || int64(rows.Size()+bytes) <= s.limit
+}
+
+// rowsFor returns new rows, with the spare buffer of a partition.
+func (s *parts) rowsFor(p *partition) connector.Rows {
+	rows := s.newRows()
+	if text, ok := rows.(interface{ reuse([]byte) }); ok {
+		text.reuse(s.spare[p])
+	}
+	return rows
 }
 
 // noteRows has the next Flush store a partition, if that has rows.
@@ -405,6 +420,7 @@ func (s *parts) empty() {
 		p.data = nil
 		p.filled = false
 	}
+	clear(s.pieces[:])
 	s.first = firstRows{}
 	s.filled = nil
 	s.seen = nil
@@ -435,11 +451,16 @@ func (s *parts) Close() error {
 type textRows struct{ text []byte }
 
 func (r *textRows) Add(line []byte) error {
-	if len(r.text)+len(line) >= cap(r.text) { // append alone grows by a fourth, and so copies more.
-		r.text = slices.Grow(r.text, len(r.text)+len(line)+1)
-	}
+	r.reserve(len(line) + 1)
 	r.text = append(append(r.text, line...), '\n')
 	return nil
+}
+
+// reserve doubles a buffer that is too small. append alone grows by a fourth, and so copies more.
+func (r *textRows) reserve(bytes int) {
+	if len(r.text)+bytes > cap(r.text) {
+		r.text = slices.Grow(r.text, len(r.text)+bytes)
+	}
 }
 
 func (r *textRows) reuse(buf []byte)        { r.text = buf[:0] }

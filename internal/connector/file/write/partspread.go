@@ -10,6 +10,7 @@ import (
 
 	"weir/internal/base/jsonl"
 	"weir/internal/base/series"
+	"weir/internal/connector"
 	"weir/stream"
 )
 
@@ -31,9 +32,9 @@ type sortedLine struct {
 	err           error
 }
 
-// spreads reports whether a batch goes by spread. The Rows of CSV share their buffers.
+// spreads reports whether a batch goes by spread.
 func (s *parts) spreads(rs []stream.Record) bool {
-	return !s.learning && !s.cfg.CSV && s.namer.ReadsJSON() && textBytes(rs) >= spreadBytes
+	return (s.encoding != nil || s.namer.ReadsJSON()) && textBytes(rs) >= spreadBytes
 }
 
 func (s *parts) spread(rs []stream.Record, now time.Time) {
@@ -53,10 +54,29 @@ func (s *parts) spread(rs []stream.Record, now time.Time) {
 	s.addSorted(rs, now)
 }
 
-// addSorted adds the lines of one partition after the other, which also suits the caches of the processor.
+// addSorted adds the lines that spread has collected.
 func (s *parts) addSorted(rs []stream.Record, now time.Time) {
 	lines := s.sorted
 	all := s.group(lines, now)
+	if len(all) != 1 || !s.addInPieces(all[0], lines) {
+		s.addByPartition(all, lines)
+	}
+	for _, p := range all {
+		p.first = 0
+		s.noteRows(p, now)
+	}
+	for i := range lines {
+		if l := &lines[i]; l.err != nil {
+			id := rs[l.record].ID
+			s.refused[id] = append(s.refused[id], stream.FailedLine{Index: int(l.index), Body: l.body, Err: l.err})
+		}
+	}
+	clear(lines)
+	s.sorted = lines[:0]
+}
+
+// addByPartition adds the lines of one partition after the other, which also suits the caches of the processor.
+func (s *parts) addByPartition(all []*partition, lines []sortedLine) {
 	var grown [workersMax]int
 	inShares(all, func(worker int, share []*partition) {
 		sum := 0
@@ -74,25 +94,70 @@ func (s *parts) addSorted(rs []stream.Record, now time.Time) {
 	for _, n := range grown {
 		s.bytes += n
 	}
-	for _, p := range all {
-		p.first = 0
-		s.noteRows(p, now)
+}
+
+// addInPieces shares the lines of a single partition among the cores. It adds nothing, and returns false, if the Rows cannot be filled
+// that way, or if a new file might have to begin among these lines.
+func (s *parts) addInPieces(p *partition, lines []sortedLine) bool {
+	last := s.rowsFor(p)
+	if len(p.rows) > 0 {
+		last = p.rows[len(p.rows)-1]
 	}
+	rows, ok := last.(connector.PieceRows)
+	if !ok {
+		return false
+	}
+	total, longest := 0, 0
 	for i := range lines {
-		if l := &lines[i]; l.err != nil {
-			id := rs[l.record].ID
-			s.refused[id] = append(s.refused[id], stream.FailedLine{Index: int(l.index), Body: l.body, Err: l.err})
+		total += len(lines[i].body)
+		longest = max(longest, len(lines[i].body))
+	}
+	if !s.fits(rows, total) {
+		return false
+	}
+	var packing sync.WaitGroup
+	packing.Go(rows.Pack) // It ends with what the last pieces have left unpacked.
+	inShares(lines, s.fillPiece)
+	packing.Wait()
+	pieces := s.pieces[:workersFor(len(lines))]
+	grown := 0
+	for _, piece := range pieces {
+		grown += piece.Size()
+	}
+	if !s.fits(rows, grown+longest) { // Rows can be larger than their lines.
+		clear(pieces)
+		return false
+	}
+	for _, piece := range pieces {
+		rows.Take(piece)
+	}
+	if len(p.rows) == 0 && grown > 0 {
+		p.rows = append(p.rows, rows)
+	}
+	s.bytes += grown
+	return true
+}
+
+func (s *parts) fillPiece(worker int, share []sortedLine) {
+	if s.pieces[worker] == nil {
+		s.pieces[worker] = s.newRows().(connector.PieceRows)
+	}
+	piece := s.pieces[worker]
+	for i := range share {
+		if l := &share[i]; l.err == nil {
+			l.err = piece.Add(l.body)
 		}
 	}
-	clear(lines)
-	s.sorted = lines[:0]
+	piece.Pack()
 }
 
 // group links the lines of each partition, and returns these partitions.
 func (s *parts) group(lines []sortedLine, now time.Time) (all []*partition) {
 	inShares(lines, func(worker int, share []sortedLine) {
 		for i := range share {
-			if name, err := s.namers[worker].Name(share[i].body, now); err == nil {
+			if i > 0 && !s.namer.ReadsJSON() { // All lines have the same name.
+				share[i].to = share[0].to
+			} else if name, err := s.namers[worker].Name(share[i].body, now); err == nil {
 				share[i].to = s.byName[string(name)]
 			}
 		}
@@ -129,10 +194,12 @@ func newNamers(name, timeField string) (namers [workersMax]*series.Namer) {
 	return namers
 }
 
+func workersFor(items int) int { return min(runtime.GOMAXPROCS(0), workersMax, items) }
+
 // inShares gives each worker a share of the items, and waits for all.
 func inShares[T sortedLine | *partition](items []T, do func(worker int, share []T)) {
 	var wg sync.WaitGroup
-	n := min(runtime.GOMAXPROCS(0), workersMax, len(items))
+	n := workersFor(len(items))
 	for i := range n {
 		wg.Go(func() { do(i, items[i*len(items)/n:(i+1)*len(items)/n]) }) // ended by its share
 	}

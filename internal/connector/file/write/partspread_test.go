@@ -1,0 +1,51 @@
+package write
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/internal/connector"
+	"weir/internal/connector/parquet"
+	"weir/stream"
+)
+
+// The pieces of one partition give what adding line after line gives. Here they are too small for pages of their own.
+func TestPiecesAgreeWithSingleLines(t *testing.T) {
+	columns := []connector.Column{{Name: "i", Type: "bigint"}, {Name: "a", Type: "text"}, {Name: "b", Type: "text"}}
+	toParquet := PartsConfig{Encoding: func() connector.FileEncoding { return parquet.NewEncoding(columns) }}
+	var toCSV PartsConfig
+	toCSV.CSV = true
+	toCSV.Header = "i"
+	random := rand.New(rand.NewPCG(1, 2))
+	for _, cfg := range slices.Repeat([]PartsConfig{toParquet, toCSV}, 30) {
+		cfg.Rotate.Size = random.Int64N(1000)
+		pieced, single := newParts(cfg, "out"), newParts(cfg, "out")
+		if err := errors.Join(pieced.start(), single.start()); err != nil {
+			t.Fatal(err)
+		}
+		for range 10 {
+			var lines []string
+			for i := range random.IntN(40) {
+				row := fmt.Sprintf(`{"i":%d}`, i)
+				lines = append(lines, []string{row, row, row, "", "x"}[random.IntN(5)])
+			}
+			rs := []stream.Record{{Out: stream.Out{Body: []byte(strings.Join(lines, "\n"))}}}
+			pieced.spread(rs, time.Now())
+			single.addEach(rs, time.Now())
+			if !slices.EqualFunc(pieced.Refused(&rs[0]), single.Refused(&rs[0]), func(a, b stream.FailedLine) bool { return a.Index == b.Index }) {
+				t.Fatalf("other lines of %q are refused", lines)
+			}
+		}
+		if err := errors.Join(pieced.finishRows(), single.finishRows()); err != nil {
+			t.Fatal(err)
+		}
+		if pieced.bytes != single.bytes || !slices.EqualFunc(pieced.filled[0].data, single.filled[0].data, slices.Equal) {
+			t.Fatalf("with a limit of %d, the outputs differ", cfg.Rotate.Size)
+		}
+	}
+}
