@@ -38,11 +38,14 @@ type PieceRows interface {
 	Take(piece PieceRows)
 }
 
-// A FileEncoding is an Encoding whose Rows finish as a complete file, to which nothing can be appended.
+// A FileEncoding is an Encoding whose Rows finish as a complete file, to which no other can simply be appended.
 type FileEncoding interface {
 	Encoding
 	// Join writes one file with the rows of all files. It fails if their columns differ.
 	Join(w io.Writer, files []*io.SectionReader) error
+	// Extension returns the bytes that, appended to a file, add the rows of more files to it. The file is unreadable until all of them
+	// are there. If the result is nil, Join is the better way.
+	Extension(file *io.SectionReader, more []*io.SectionReader) ([]byte, error)
 }
 
 // A Column is one of a Parquet file.

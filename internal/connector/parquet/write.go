@@ -1,11 +1,6 @@
 package parquet
 
 import (
-	"errors"
-	"io"
-	"io/fs"
-	"math"
-	"reflect"
 	"slices"
 
 	"github.com/parquet-go/parquet-go/format"
@@ -72,48 +67,4 @@ func appendChunk(file []byte, l leaf, pages []page) ([]byte, format.ColumnMetaDa
 		}
 	}
 	return file, chunk
-}
-
-// Join copies the row groups as they are. It refuses the files of other writers, whose metadata it would not keep whole.
-func (e *encoding) Join(w io.Writer, files []*io.SectionReader) error {
-	if _, err := io.WriteString(w, magic); err != nil {
-		return err
-	}
-	all := &format.FileMetaData{Version: 1, Schema: e.schema, CreatedBy: createdBy}
-	shift := int64(0)
-	for _, f := range files {
-		meta, end, err := readFooter(f, f.Size())
-		switch _, disk := errors.AsType[*fs.PathError](err); {
-		case disk:
-			return err
-		case err != nil || meta.CreatedBy != createdBy:
-			return dataError("weir adds rows only to a complete Parquet file of its own: move it away, or put {n} in the name")
-		case all.NumRows > 0 && !reflect.DeepEqual(meta.Schema, all.Schema):
-			return dataError("the Parquet file has other columns than the new rows: set columns to those of the file, or put {n} in the name")
-		}
-		all.Schema = meta.Schema
-		all.ColumnOrders = meta.ColumnOrders
-		all.NumRows += meta.NumRows
-		for _, g := range meta.RowGroups {
-			for k := range g.Columns {
-				g.Columns[k].MetaData.DataPageOffset += shift
-			}
-			g.Ordinal = int16(len(all.RowGroups))
-			all.RowGroups = append(all.RowGroups, g)
-		}
-		size := end - int64(len(magic))
-		if _, err := io.CopyN(w, io.NewSectionReader(f, int64(len(magic)), size), size); err != nil {
-			return err
-		}
-		shift += size
-	}
-	footer, err := appendFooter(nil, all)
-	if err != nil {
-		return err
-	}
-	if len(footer) > footerBytesMax || len(all.RowGroups) > math.MaxInt16 {
-		return dataError("the Parquet file has no room for more row groups: put {n} in the name")
-	}
-	_, err = w.Write(footer)
-	return err
 }

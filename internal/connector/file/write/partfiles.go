@@ -225,7 +225,7 @@ func (s *partFiles) choose(ctx context.Context, p *partition, now time.Time) err
 		p.open = p.name
 		p.ends = time.Time{}
 	}
-	if p.open == "" || s.complete {
+	if p.open == "" || s.complete && p.open != s.hiddenName(p.name) {
 		return nil
 	}
 	return m.with(s.pathOf(p.open), func(f File, size int64) (err error) {
@@ -318,29 +318,45 @@ func (s *partFiles) write(p *partition, bodies [][]byte, now time.Time) error {
 	return nil
 }
 
-// join stages a copy of a file that cannot grow, with the new rows at its end.
+// join adds the new rows to a complete file.
 func (s *partFiles) join(p *partition) error {
-	path := s.pathOf(p.name)
+	var more []*io.SectionReader
+	for _, data := range p.data {
+		more = append(more, io.NewSectionReader(bytes.NewReader(data), 0, int64(len(data))))
+	}
 	return s.manifest.with(s.pathOf(p.open), func(f File, size int64) error {
-		if size > joinWarnBytes && !s.warned {
-			s.warned = true
-			s.cfg.Log.Warn("the output is copied whenever rows are added, which gets slow: put {n} in its name", "file", path)
-		}
-		var files []*io.SectionReader
-		if size > 0 {
-			files = append(files, io.NewSectionReader(f, 0, size))
-		}
-		for _, data := range p.data {
-			files = append(files, io.NewSectionReader(bytes.NewReader(data), 0, int64(len(data))))
-		}
-		err := s.manifest.stage(pending{Name: s.storedAs(p.name), Replace: true}, func(w io.Writer) error {
-			return s.encoding.(connector.FileEncoding).Join(w, files)
-		})
+		err := s.extendOrCopy(p, f, size, more)
 		if _, ofDisk := errors.AsType[syscall.Errno](err); err != nil && !ofDisk {
-			return &stream.ConfigError{Err: fmt.Errorf("no rows can be added to %s: %w", path, err)}
+			return &stream.ConfigError{Err: fmt.Errorf("no rows can be added to %s: %w", s.pathOf(p.name), err)}
 		}
 		return err
 	})
+}
+
+// extendOrCopy lets only a hidden file grow in place, since nobody reads that. Of any other it stages a copy.
+func (s *partFiles) extendOrCopy(p *partition, f File, size int64, more []*io.SectionReader) error {
+	m, encoding, old := &s.manifest, s.encoding.(connector.FileEncoding), io.NewSectionReader(f, 0, size)
+	if _, undoable := m.Undo[p.open]; undoable {
+		tail, err := encoding.Extension(old, more)
+		if err != nil {
+			return err
+		}
+		if tail != nil {
+			p.copied = false
+			m.unsynced = append(m.unsynced, s.pathOf(p.open))
+			_, err = f.WriteAt(tail, size)
+			return err
+		}
+	}
+	if size > joinWarnBytes && !s.warned && p.copied {
+		s.warned = true
+		s.cfg.Log.Warn("the output is copied whenever rows are added, which gets slow: put {n} in its name", "file", s.pathOf(p.name))
+	}
+	p.copied = true
+	if size > 0 {
+		more = slices.Insert(more, 0, old)
+	}
+	return m.stage(pending{Name: s.storedAs(p.name), Replace: true}, func(w io.Writer) error { return encoding.Join(w, more) })
 }
 
 func (s *partFiles) publish(context.Context) error {

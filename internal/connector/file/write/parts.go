@@ -98,8 +98,9 @@ type partition struct {
 	filled      bool  // It is among the filled ones of its sink.
 	first, last int32 // of its lines in a spread; first counts as sortedLine.next does
 
-	open string    // the file that takes more lines; "": none is known
-	ends time.Time // of that file; zero: never
+	open   string    // the file that takes more lines; "": none is known
+	ends   time.Time // of that file; zero: never
+	copied bool      // The last rows were added to a copy of that file.
 }
 
 func newParts(cfg PartsConfig, name string) *parts {

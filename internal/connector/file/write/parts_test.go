@@ -50,6 +50,16 @@ type sealedText struct{ connector.Encoding }
 func (sealedText) Schema() []byte          { return []byte("text") }
 func (sealedText) NewRows() connector.Rows { return new(textRows) }
 
+// Extension leaves some files to Join.
+func (e sealedText) Extension(file *io.SectionReader, more []*io.SectionReader) ([]byte, error) {
+	if file.Size()%3 == 0 {
+		return nil, nil
+	}
+	var tail bytes.Buffer
+	err := e.Join(&tail, more)
+	return tail.Bytes(), err
+}
+
 func (sealedText) Join(w io.Writer, files []*io.SectionReader) error {
 	for _, f := range files {
 		if _, err := io.Copy(w, f); err != nil {

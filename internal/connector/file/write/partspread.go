@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/base/heap"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/series"
 	"weir/internal/connector"
@@ -38,6 +39,9 @@ func (s *parts) spreads(rs []stream.Record) bool {
 }
 
 func (s *parts) spread(rs []stream.Record, now time.Time) {
+	if s.encoding != nil {
+		heap.Tighten() // The rows and the records that wait for their acks will be most of the heap.
+	}
 	for i := range rs {
 		s.refused[rs[i].ID] = nil
 		index := int32(0)
