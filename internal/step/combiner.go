@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/base/heap"
 	"weir/internal/base/keys"
 	"weir/internal/step/aggregate"
 )
@@ -28,6 +29,7 @@ var aggregateKind = Kind{
 		}
 		a.WarnTo(cfg.Log.With("role", cfg.Role))
 		cfg.fields = a
+		heap.Tighten() // This node also adds up the partial results, and their table may be most of the heap.
 		return func() taker { return &combiner{Combiner: a.Combiner()} }, nil
 	},
 }

@@ -7,7 +7,7 @@
 //
 // A partial is one line: the key, a tab, the state of each field of Into, and a checksum (partial.go).
 // Windows over an endless input keep their state as entries instead (entry.go).
-// The package has no goroutines. DESIGN.md has the reasons.
+// The only goroutine merges spilled runs while Reduce prints their rows (ahead.go). DESIGN.md has the reasons.
 package aggregate
 
 import (

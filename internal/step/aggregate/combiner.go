@@ -3,6 +3,7 @@ package aggregate
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"weir/internal/base/field"
@@ -257,7 +258,8 @@ func (c *Combiner) gatherUpdates(ctx context.Context) error {
 	for i := range c.aggregate.into {
 		column := &c.aggregate.into[i]
 		if column.filter < 0 { // A plain count ignores the time.
-			c.updates = append(c.updates, update{i, state{count: 1, number: decimal{small: c.time}}})
+			s := c.newUpdate(i)
+			s.count, s.number.small = 1, c.time
 			continue
 		}
 		values, err := c.machine.Run(ctx, column.filter)
@@ -277,13 +279,22 @@ func (c *Combiner) gatherUpdates(ctx context.Context) error {
 			return fmt.Errorf("%s: the line adds more than %d values to its groups", column.Name, lineValuesMax)
 		}
 		for _, v := range values {
-			c.updates = append(c.updates, update{column: i})
-			if problem := c.read(&c.updates[len(c.updates)-1].state, column.function, v); problem != "" {
+			if problem := c.read(c.newUpdate(i), column.function, v); problem != "" {
 				return fmt.Errorf("%s: %s got the %s %s, %s", column.Name, column.inLine(), v.Kind(), shown(v), problem)
 			}
 		}
 	}
 	return nil
+}
+
+// newUpdate adds an update of a column, and returns its empty state. To fill that in place is much cheaper than to copy one.
+func (c *Combiner) newUpdate(column int) *state {
+	n := len(c.updates)
+	c.updates = slices.Grow(c.updates, 1)[:n+1]
+	u := &c.updates[n]
+	*u = update{}
+	u.column = column
+	return &u.state
 }
 
 // gatherPairs pairs each key of column i that is not null with each of its values.
@@ -317,7 +328,8 @@ func (c *Combiner) gatherPairs(ctx context.Context, i int, keys []jq.Value) erro
 			start := len(c.texts)
 			c.texts = append(c.table.appendRank(c.texts, c.json[:keyBytes]), pairSeparator)
 			c.texts = append(c.texts, c.json[keyBytes:]...)
-			c.updates = append(c.updates, update{i, state{count: 1, text: c.texts[start:]}})
+			s := c.newUpdate(i)
+			s.count, s.text = 1, c.texts[start:]
 			if len(c.updates)*len(c.keys.ends) > lineValuesMax || len(c.texts) > combinerBytesMax {
 				return fmt.Errorf("the line adds more than %d values or %d MiB to its groups", lineValuesMax, combinerBytesMax>>20)
 			}
@@ -341,7 +353,7 @@ func (c *Combiner) readItem(s *state, f function, v jq.Value) (problem string) {
 		c.json = append(c.json[:0], c.texts[start:]...)
 		c.texts = c.table.appendRank(c.texts[:start], c.json)
 	}
-	*s = state{count: 1, text: c.texts[start:]}
+	s.count, s.text = 1, c.texts[start:]
 	return ""
 }
 
@@ -355,13 +367,8 @@ func (c *Combiner) read(s *state, f function, v jq.Value) (problem string) {
 	case f.hasItems():
 		return c.readItem(s, f, v)
 	case kind == jq.Number:
-		c.texts = v.AppendJSON(c.texts)
-		text, ok := c.texts[start:], false
-		c.texts = c.texts[:start]
-		if s.number, ok = parseDecimal(text, digitsMax); !ok {
-			if string(text) == "null" { // as jq prints nan
-				return ""
-			}
+		var ok bool
+		if s.number, ok = parseDecimal(v.Written(), digitsMax); !ok {
 			return fmt.Sprintf("which has more than %d digits before or after its point", digitsMax)
 		}
 		if f == quantile {

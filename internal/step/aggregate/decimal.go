@@ -1,7 +1,6 @@
 package aggregate
 
 import (
-	"bytes"
 	"cmp"
 	"math"
 	"math/big"
@@ -90,7 +89,9 @@ func parseLarge(text []byte, wholeDigitsMax int) (decimal, bool) {
 
 // splitNumber reads a JSON number as 0.digits × 10^point. The digits, which it builds in buffer, have no zero at either end.
 func splitNumber(buffer, text []byte) (digits []byte, point int64, negative, ok bool) {
-	text, negative = bytes.CutPrefix(text, []byte("-"))
+	if negative = len(text) > 0 && text[0] == '-'; negative {
+		text = text[1:]
+	}
 	digits, whole := buffer[:0], -1
 	for i, c := range text {
 		if c-'0' <= 9 {
@@ -109,8 +110,15 @@ func splitNumber(buffer, text []byte) (digits []byte, point int64, negative, ok 
 	if whole < 0 {
 		whole = len(digits)
 	}
-	significant := bytes.TrimLeft(digits, "0")
-	return bytes.TrimRight(significant, "0"), point + int64(whole-len(digits)+len(significant)), negative, len(digits) > 0
+	ok = len(digits) > 0
+	for len(digits) > 0 && digits[0] == '0' {
+		digits = digits[1:]
+		whole--
+	}
+	for len(digits) > 0 && digits[len(digits)-1] == '0' {
+		digits = digits[:len(digits)-1]
+	}
+	return digits, point + int64(whole), negative, ok
 }
 
 // append appends the one spelling of d: no exponent, no zero at the end of a fraction, no minus before 0.
@@ -137,7 +145,10 @@ func (d decimal) append(dst []byte) []byte {
 	for len(dst)-start <= scale {
 		dst = slices.Insert(dst, start, '0')
 	}
-	return slices.Insert(dst, len(dst)-scale, '.')
+	point := len(dst) - scale
+	dst = append(dst[:point+1], dst[point:]...)
+	dst[point] = '.'
+	return dst
 }
 
 // smallAt returns the coefficient of d at a scale that is not below its own, if that fits.

@@ -50,7 +50,7 @@ func (a *Aggregate) readItem(item, itemState []byte) (column int, s state, err e
 // yieldGroup yields the head of a row under key, and then each item under key and its Item.
 func (t *table) yieldGroup(key []byte, row []cell, sorted bool, yield yield) error {
 	t.states = t.appendStates(t.states[:0], row, false)
-	if err := yield(key, t.states); err != nil || t.items == nil {
+	if err := yield(key, t.states); err != nil {
 		return err
 	}
 	for i := range row {
@@ -59,16 +59,19 @@ func (t *table) yieldGroup(key []byte, row []cell, sorted bool, yield yield) err
 			continue
 		}
 		items := t.itemsOf(&row[i])
-		if sorted {
-			t.items.sort(items, ownerBytes)
+		var order []sortEntry
+		if sorted && len(items) > 1 {
+			order = t.itemSorter.sort(len(items), func(i int) []byte { return t.item(items[i]) })
 		}
 		t.itemKey = binary.BigEndian.AppendUint16(append(t.itemKey[:0], key...), uint16(i))
-		for _, item := range items {
-			text, n := t.item(item)
-			t.itemKey = append(t.itemKey[:len(key)+columnBytes], text...)
+		for j, item := range items {
+			if order != nil {
+				item = items[order[j].index]
+			}
+			t.itemKey = append(t.itemKey[:len(key)+columnBytes], t.item(item)...)
 			t.states = append(t.states[:0], itemMark)
 			if f == collect {
-				t.states = strconv.AppendInt(t.states, n, 10)
+				t.states = strconv.AppendInt(t.states, item.size, 10)
 			}
 			if err := yield(t.itemKey, t.states); err != nil {
 				return err
@@ -129,6 +132,13 @@ func (m *Merger) Merge(dst, x, y []byte) ([]byte, error) {
 }
 
 func (m *Merger) add(head []byte) error { return m.table.mergeStates(m.row, head) }
+
+// sum returns the sum of the heads that were added. It is valid until the next call.
+func (m *Merger) sum() []byte {
+	t := m.table
+	t.states = t.appendStates(t.states[:0], m.row, false)
+	return t.states
+}
 
 func (m *Merger) reset() {
 	clear(m.row)

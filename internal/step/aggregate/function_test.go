@@ -178,7 +178,7 @@ func TestALargeGroupHasSmallPartialsAndSpills(t *testing.T) {
 			t.Fatalf("a partial has %d bytes", len(line))
 		}
 	}
-	r := a.reducer(1<<20, t.TempDir(), fanInMax)
+	r := a.reducer(1<<19, t.TempDir(), fanInMax)
 	var rows strings.Builder
 	runs := 0
 	err := r.reduce(t.Context(), io.MultiReader(bytes.NewReader(partials), readerFunc(func() { runs = len(r.spill.runs) })), &rows)

@@ -159,6 +159,7 @@ func divided(t *testing.T, r *rand.Rand, a *Aggregate, lines []string) string {
 	r.Shuffle(len(partials), func(i, j int) { partials[i], partials[j] = partials[j], partials[i] })
 	reducer := spilling(a, t.TempDir())
 	reducer.tableBytesMax, reducer.spill.fanIn = 1000+r.IntN(5000), 2+r.IntN(5)
+	reducer.sampleGroups = 1 + r.IntN(30)
 	var rows strings.Builder
 	if err := reducer.reduce(t.Context(), bytes.NewReader(bytes.Join(partials, nil)), &rows); err != nil {
 		t.Fatal(err)

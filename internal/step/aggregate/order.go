@@ -2,10 +2,7 @@ package aggregate
 
 import (
 	"bytes"
-	"cmp"
-	"encoding/binary"
 	"encoding/json"
-	"slices"
 )
 
 // A sort key is a key in a form whose bytes compare as its values do. Each value becomes
@@ -30,9 +27,14 @@ func appendSortKey(dst, key []byte, values int) (out []byte, ok bool) {
 	if values == 0 {
 		return dst, string(key) == noKey
 	}
+	escapes := bytes.IndexByte(key, '\\') >= 0
 	for more := true; more; values-- {
-		var v []byte
-		if v, key, more = bytes.Cut(key, []byte{separator}); len(v) == 0 {
+		v := key
+		end := bytes.IndexByte(key, separator)
+		if more = end >= 0; more {
+			v, key = key[:end], key[end+1:]
+		}
+		if len(v) == 0 {
 			return nil, false
 		}
 		switch v[0] {
@@ -47,11 +49,13 @@ func appendSortKey(dst, key []byte, values int) (out []byte, ok bool) {
 		case '"':
 			if !isString(v) {
 				return nil, false
-			} else if bytes.IndexByte(v, '\\') < 0 {
-				dst, v = append(append(dst, stringRank), v[1:len(v)-1]...), nil
-			} else {
-				dst = appendStringOrder(append(dst, stringRank), v)
 			}
+			dst = append(dst, stringRank)
+			if !escapes || bytes.IndexByte(v, '\\') < 0 {
+				dst = append(append(dst, v[1:len(v)-1]...), 0, 0)
+				continue
+			}
+			dst = appendStringOrder(dst, v)
 		default:
 			if dst, ok = appendNumberOrder(dst, v); !ok {
 				return nil, false
@@ -64,8 +68,8 @@ func appendSortKey(dst, key []byte, values int) (out []byte, ok bool) {
 
 // cutSortKey appends the JSON of the first value of a sort key, and returns the other values.
 func cutSortKey(dst, key []byte) (out, rest []byte) {
-	order, key, _ := bytes.Cut(key, []byte{0})
-	text, rest, _ := bytes.Cut(key, []byte{0})
+	order, key, _ := cutByte(key, 0)
+	text, rest, _ := cutByte(key, 0)
 	if len(text) == 0 && len(order) > 0 {
 		return append(append(append(dst, '"'), order[1:]...), '"'), rest
 	}
@@ -124,35 +128,12 @@ func compareStrings(a, b []byte) int {
 	return bytes.Compare(a, b)
 }
 
-// sortEntry is a group with eight bytes of its key, so that most comparisons stay within the entries.
-type sortEntry struct {
-	word  uint64
-	group int
-}
-
-// sort sorts entries whose keys agree in their first depth bytes.
-func (t *table) sort(entries []sortEntry, depth int) {
-	// Few keys, and keys that agree for long, are not worth another pass.
-	const entriesMin, depthMax = 8, 256
-	if len(entries) < entriesMin || depth >= depthMax {
-		slices.SortFunc(entries, func(a, b sortEntry) int { return bytes.Compare(t.key(a.group), t.key(b.group)) })
-		return
-	}
-	for i := range entries {
-		var word [8]byte
-		key := t.key(entries[i].group)
-		copy(word[:], key[min(depth, len(key)):])
-		entries[i].word = binary.BigEndian.Uint64(word[:])
-	}
-	slices.SortFunc(entries, func(a, b sortEntry) int { return cmp.Compare(a.word, b.word) })
-	for len(entries) > 0 {
-		n := 1
-		for n < len(entries) && entries[n].word == entries[0].word {
-			n++
+// cutByte is bytes.Cut for the short texts of keys and states, where a loop is faster than a call.
+func cutByte(text []byte, c byte) (before, after []byte, found bool) {
+	for i := range text {
+		if text[i] == c {
+			return text[:i], text[i+1:], true
 		}
-		if n > 1 {
-			t.sort(entries[:n], depth+8)
-		}
-		entries = entries[n:]
 	}
+	return text, nil, false
 }

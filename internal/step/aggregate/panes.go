@@ -10,9 +10,8 @@ import (
 // add adds an entry to the window whose number is e.Pane.
 func (r *reducer) add(ctx context.Context, e Entry) error {
 	r.key = append(appendPane(r.key[:0], e.Pane), e.Group...)
-	row := r.table.find(r.key)
 	if len(e.Item) == 0 {
-		if err := r.table.mergeStates(row, e.State); err != nil {
+		if err := r.addHead(r.key, e.State); err != nil {
 			return err
 		}
 		return r.spillIfFull(ctx)
@@ -21,7 +20,7 @@ func (r *reducer) add(ctx context.Context, e Entry) error {
 	if err != nil {
 		return err
 	}
-	r.table.merge(&row[column], &r.aggregate.into[column], &s)
+	r.table.merge(&r.table.find(r.key)[column], &r.aggregate.into[column], &s)
 	return r.spillIfFull(ctx)
 }
 

@@ -6,6 +6,8 @@ import (
 	"encoding/hex"
 	"errors"
 	"hash/crc32"
+	"math/bits"
+	"slices"
 	"strconv"
 )
 
@@ -120,8 +122,8 @@ func (t *table) appendStates(dst []byte, row []cell, withItems bool) []byte {
 func (t *table) appendElements(dst []byte, c *cell, f function) []byte {
 	switch {
 	case f.hasItems():
-		for _, item := range t.itemsOf(c) {
-			text, n := t.item(item)
+		for _, item := range slices.Backward(t.itemsOf(c)) { // All releases make the same partials of a record.
+			text, n := t.item(item), item.size
 			if f == distinct {
 				n = 1
 			}
@@ -145,30 +147,44 @@ func (t *table) appendElements(dst []byte, c *cell, f function) []byte {
 // mergeStates adds what appendStates wrote to a row.
 func (t *table) mergeStates(row []cell, states []byte) error {
 	for i := range row {
-		end, of := bytes.IndexByte(states, separator), &t.columns[i]
-		if end < 0 {
-			return errDamaged
-		}
-		for rest := states[:end]; len(rest) > 0; {
-			text := rest
-			if of.function.hasElements() {
-				if size := bytes.IndexByte(rest, elementSeparator); size >= 0 {
-					text = rest[:size]
-				}
-			}
-			var s state
-			if !s.parse(of.function, text) {
+		of := &t.columns[i]
+		for more := true; more; {
+			end := stateEnd(states)
+			if end == len(states) {
 				return errDamaged
 			}
-			t.merge(&row[i], of, &s)
-			rest = skipByte(rest[len(text):])
+			more = states[end] == elementSeparator
+			if end > 0 || more {
+				var s state
+				if more && !of.function.hasElements() || !s.parse(of.function, states[:end]) {
+					return errDamaged
+				}
+				t.merge(&row[i], of, &s)
+			}
+			states = states[end+1:]
 		}
-		states = states[end+1:]
 	}
 	if len(states) > 0 {
 		return errDamaged
 	}
 	return nil
+}
+
+// stateEnd returns the offset of the first separator or elementSeparator, or the length of states. The two differ only in their lowest
+// bit, so it looks at eight bytes at once.
+func stateEnd(states []byte) int {
+	const ones = 0x0101010101010101
+	i := 0
+	for ; i+wordBytes <= len(states); i += wordBytes {
+		word := (binary.LittleEndian.Uint64(states[i:]) | ones) ^ (separator * ones)
+		if zeros := (word - ones) &^ word & (0x80 * ones); zeros != 0 {
+			return i + bits.TrailingZeros64(zeros)/8
+		}
+	}
+	for i < len(states) && states[i]|1 != separator {
+		i++
+	}
+	return i
 }
 
 // parse reads an element, or a state that has none and is not empty.

@@ -2,7 +2,6 @@ package aggregate
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -14,8 +13,11 @@ const (
 	// tableBytesMax is the size at which Reduce spills its table, in bytes. The garbage collector lets a heap grow to twice
 	// what is live, and a whole process is to stay below 150 MiB.
 	tableBytesMax = 24 << 20
-	// fanInMax is the most runs that are merged at once. With it, some 15 million groups are written to disk only once.
-	fanInMax = 64
+	// fanInMax is the most runs that are merged at once. With it, some 10 million groups are written to disk only once.
+	fanInMax = 128
+	// sampleGroups is the size at which the first table shows whether keys repeat. It is several times the lines of a block, since the
+	// partials of one block never do.
+	sampleGroups = 1 << 15
 	// bufferBytes is the buffer of each file and stream.
 	bufferBytes = 64 << 10
 	// stepsPerCheck is how many partials or groups pass between two looks at the context.
@@ -37,16 +39,19 @@ func (a *Aggregate) Reduce(ctx context.Context, partials io.Reader, result io.Wr
 type reducer struct {
 	aggregate     *Aggregate
 	tableBytesMax int
+	sampleGroups  int
 	spill         spill
 
-	table   *table // by sort key
-	entries []sortEntry
-	key     []byte
+	table  *table // by sort key
+	pile   *pile  // takes the place of the table while few keys repeat; else nil
+	heads  int    // that were added since the last spill
+	sorter sorter
+	key    []byte
 }
 
 func (a *Aggregate) reducer(tableBytesMax int, spillDir string, fanIn int) *reducer {
 	return &reducer{
-		aggregate: a, tableBytesMax: tableBytesMax, table: newTable(a.into),
+		aggregate: a, tableBytesMax: tableBytesMax, sampleGroups: sampleGroups, table: newTable(a.into),
 		spill: spill{dir: spillDir, fanIn: fanIn, columns: a.into},
 	}
 }
@@ -118,7 +123,7 @@ func (r *reducer) merge(buffer, partial []byte) ([]byte, error) {
 	g := r.aggregate.grid
 	var pane int64
 	if g != nil {
-		text, rest, _ := bytes.Cut(states, []byte{separator})
+		text, rest, _ := cutByte(states, separator)
 		number, ok := parseInteger(text)
 		if !ok {
 			return nil, errDamaged
@@ -135,33 +140,60 @@ func (r *reducer) merge(buffer, partial []byte) ([]byte, error) {
 	if g != nil && g.gap > 0 { // Sessions are found in the adjacent panes of one group.
 		sortKey = appendPane(sortKey, pane)
 	}
-	return sortKey, r.table.mergeStates(r.table.find(sortKey), states)
+	return sortKey, r.addHead(sortKey, states)
+}
+
+func (r *reducer) addHead(sortKey, states []byte) error {
+	r.heads++
+	if r.pile != nil {
+		r.pile.add(sortKey, states)
+		return nil
+	}
+	return r.table.mergeStates(r.table.find(sortKey), states)
 }
 
 func (r *reducer) spillIfFull(ctx context.Context) error {
-	if r.table.bytes() <= r.tableBytesMax {
+	switch {
+	case r.pile != nil && r.pile.bytes() > min(pileBytesMax, r.tableBytesMax):
+	case r.table.bytes() > r.tableBytesMax:
+	case r.table.groups() == r.sampleGroups && len(r.spill.runs) == 0 && r.suitsPile(r.sampleGroups):
+	default:
 		return nil
 	}
-	return r.spillTable(ctx)
+	return r.spill.add(ctx, r.drainRun)
 }
 
-func (r *reducer) spillTable(ctx context.Context) error {
-	return r.spill.add(ctx, func(ctx context.Context, yield yield) error { return r.drain(ctx, true, yield) })
+// suitsPile reports whether a pile is better than a table for heads like those since the last spill, which made that many groups.
+// Items must be spilled one by one, and a pile cannot do that.
+func (r *reducer) suitsPile(groups int) bool {
+	return 2*r.heads < 3*groups && !slices.ContainsFunc(r.aggregate.into, func(c column) bool { return c.function.hasItems() })
+}
+
+// drainRun yields what is in memory as a run, and chooses between a table and a pile for the next one.
+func (r *reducer) drainRun(ctx context.Context, yield yield) (err error) {
+	groups := r.table.groups()
+	if r.pile != nil {
+		groups, err = r.pile.drain(ctx, &r.sorter, r.aggregate.Merger(), yield)
+	} else {
+		err = r.drain(ctx, true, yield)
+	}
+	if !r.suitsPile(groups) {
+		r.pile = nil
+	} else if r.pile == nil {
+		r.pile, r.table = new(pile), newTable(r.aggregate.into)
+	}
+	r.heads = 0
+	return err
 }
 
 // drain yields the groups of the table, and empties it.
 func (r *reducer) drain(ctx context.Context, sortItems bool, yield yield) error {
 	t := r.table
-	r.entries = slices.Grow(r.entries[:0], t.groups())
-	for group := range t.groups() {
-		r.entries = append(r.entries, sortEntry{group: group})
-	}
-	t.sort(r.entries, 0)
-	for i, e := range r.entries {
+	for i, e := range r.sorter.sort(t.groups(), t.key) {
 		if i%stepsPerCheck == 0 && ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		if err := t.yieldGroup(t.key(e.group), t.row(e.group), sortItems, yield); err != nil {
+		if err := t.yieldGroup(t.key(e.index), t.row(e.index), sortItems, yield); err != nil {
 			return err
 		}
 	}
@@ -183,15 +215,18 @@ func (r *reducer) finish(ctx context.Context, yield func(key, item, state []byte
 		return r.drain(ctx, false, split)
 	}
 	defer r.spill.close()
-	if err := r.spillTable(ctx); err != nil {
+	if err := r.spill.add(ctx, r.drainRun); err != nil {
 		return err
 	}
 	r.release()
-	return r.spill.drain(ctx, split)
+	return runAhead(ctx, r.spill.drain, split)
 }
 
 // release leaves the memory of the table to what comes next.
-func (r *reducer) release() { r.table, r.entries = nil, nil }
+func (r *reducer) release() {
+	r.table, r.pile = nil, nil
+	r.sorter = sorter{}
+}
 
 // print writes the row of each group.
 func (r *reducer) print(ctx context.Context, result io.Writer) error {

@@ -118,7 +118,7 @@ func (r *Row) Append(dst, group []byte, window int64) ([]byte, error) {
 		}
 		var text []byte
 		if r.literal && r.added == 1 {
-			text, sole, _ = bytes.Cut(sole, []byte{separator})
+			text, sole, _ = cutByte(sole, separator)
 		}
 		if len(text) > 0 {
 			dst = append(append(dst, c.prefix...), text...)
@@ -143,7 +143,9 @@ func refuse(dst []byte, start int, excess string) ([]byte, error) {
 }
 
 func (r *Row) reset() {
-	r.heads.reset()
+	if !r.literal || r.added > 1 {
+		r.heads.reset()
+	}
 	r.added = 0
 	r.last = r.last[:0]
 	for i := range r.bags {

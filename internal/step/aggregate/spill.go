@@ -2,6 +2,7 @@ package aggregate
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -113,14 +114,27 @@ func writeFrames(ctx context.Context, w io.Writer, groups source) (frames int, e
 				return err
 			}
 		}
-		frame = append(binary.AppendUvarint(frame, uint64(len(sortKey))), sortKey...)
-		frame = append(binary.AppendUvarint(frame, uint64(len(states))), states...)
+		frame = appendGroup(frame, sortKey, states)
 		return nil
 	})
 	if err == nil && len(frame) > frameHeaderBytes {
 		err = flush()
 	}
 	return frames, err
+}
+
+func appendGroup(frame, sortKey, states []byte) []byte {
+	frame = append(binary.AppendUvarint(frame, uint64(len(sortKey))), sortKey...)
+	return append(binary.AppendUvarint(frame, uint64(len(states))), states...)
+}
+
+// cutSized splits a frame after its first sort key or states.
+func cutSized(frame []byte) (text, rest []byte) {
+	size, n := uint64(frame[0]), 1
+	if size >= 0x80 {
+		size, n = binary.Uvarint(frame)
+	}
+	return frame[n:][:size], frame[n:][size:]
 }
 
 // cursor reads the groups of a run.
@@ -141,10 +155,8 @@ func (c *cursor) next(frameBytesMax int) (bool, error) {
 			return false, fmt.Errorf("read spilled groups: %w", err)
 		}
 	}
-	size, n := binary.Uvarint(c.unread)
-	c.sortKey, c.unread = c.unread[n:][:size], c.unread[n:][size:]
-	size, n = binary.Uvarint(c.unread)
-	c.states, c.unread = c.unread[n:][:size], c.unread[n:][size:]
+	c.sortKey, c.unread = cutSized(c.unread)
+	c.states, c.unread = cutSized(c.unread)
 	return true, nil
 }
 
@@ -228,6 +240,7 @@ func (s *spill) merge(ctx context.Context, runs []run, yield yield) error {
 			return context.Cause(ctx)
 		}
 		sortKey, states = append(sortKey[:0], heap[0].sortKey...), append(states[:0], heap[0].states...)
+		heads := 0 // that the merger has
 		for {
 			if err := heap.advance(frameBytesMax); err != nil {
 				return err
@@ -236,9 +249,23 @@ func (s *spill) merge(ctx context.Context, runs []run, yield yield) error {
 				break
 			}
 			var err error
-			if states, err = merger.Merge(states[:0], states, heap[0].states); err != nil {
+			switch {
+			case isItem(states):
+				states, err = merger.Merge(states[:0], states, heap[0].states)
+			case heads == 0:
+				merger.reset()
+				err = cmp.Or(merger.add(states), merger.add(heap[0].states))
+				heads = 2
+			default:
+				err = merger.add(heap[0].states)
+				heads++
+			}
+			if err != nil {
 				return errSpillDamaged
 			}
+		}
+		if heads > 0 {
+			states = append(states[:0], merger.sum()...)
 		}
 		if err := yield(sortKey, states); err != nil {
 			return err

@@ -4,7 +4,8 @@ import (
 	"bytes"
 	"hash/maphash"
 	"math/big"
-	"slices"
+	"math/rand/v2"
+	"reflect"
 )
 
 // state is what a function has seen of some values. A single value is a state with the count 1.
@@ -29,12 +30,13 @@ const (
 	smallCell cellKind = iota
 	largeCell
 	textCell
+	setCell // Its value is an index in sets.
 )
 
 // These are the sizes by which a table estimates its memory, in bytes.
 const (
 	cellBytes  = 24
-	groupBytes = 4 + 16 // its end in keys, and its entry while the table is sorted
+	groupBytes = 4 + 2*16 // its end in keys, and its two entries in a sorter
 	slotBytes  = 8
 	largeBytes = 80 // a big.Int, a pointer to it and its spare words, without its digits
 )
@@ -46,6 +48,7 @@ const slotsMin = 64
 type table struct {
 	columns []column
 	seed    maphash.Seed
+	salt    uint64   // is the seed of the sets
 	slots   []uint64 // open addressing, at most half full: 32 bits of the hash, then the group's number + 1
 	keys    []byte
 	ends    []uint32 // group g has keys[ends[g]:ends[g+1]]
@@ -55,21 +58,19 @@ type table struct {
 	larges      []*big.Int
 	largesBytes int
 	elements    []element
-	items       *table // nil unless a column has items
+	sets        []itemSet
+	setsBytes   int
 
 	// These only spare allocations.
 	itemKey, states []byte
-	chain           []sortEntry
+	word            [wordBytes]byte
+	itemSorter      sorter
 	calculator
 	ranker
 }
 
 func newTable(columns []column) *table {
-	t := &table{columns: columns, seed: maphash.MakeSeed(), slots: make([]uint64, slotsMin), ends: []uint32{0}}
-	if slices.ContainsFunc(columns, func(c column) bool { return c.function.hasItems() }) {
-		t.items = newTable([]column{{function: count}})
-	}
-	return t
+	return &table{columns: columns, seed: maphash.MakeSeed(), salt: rand.Uint64(), slots: make([]uint64, slotsMin), ends: []uint32{0}}
 }
 
 func (t *table) groups() int { return len(t.ends) - 1 }
@@ -80,15 +81,8 @@ func (t *table) row(group int) []cell { return t.cells[group*len(t.columns):][:l
 
 // bytes estimates the memory in use. A group has two to four slots.
 func (t *table) bytes() int {
-	n := t.groupsBytes() + len(t.texts) + t.largesBytes + len(t.elements)*elementBytes
-	if t.items != nil {
-		n += t.items.groupsBytes()
-	}
-	return n
-}
-
-func (t *table) groupsBytes() int {
-	return len(t.keys) + t.groups()*(groupBytes+3*slotBytes) + len(t.cells)*cellBytes
+	groups := len(t.keys) + t.groups()*(groupBytes+3*slotBytes) + len(t.cells)*cellBytes
+	return groups + len(t.texts) + t.largesBytes + len(t.elements)*elementBytes + t.setsBytes
 }
 
 // reset empties the table, and keeps its memory.
@@ -107,9 +101,7 @@ func (t *table) resetValues() {
 	t.largesBytes = 0
 	t.texts = t.texts[:0]
 	t.elements = t.elements[:0]
-	if t.items != nil && t.items.groups() > 0 {
-		t.items.reset()
-	}
+	t.resetSets()
 }
 
 // find returns the row of a key, which it adds if it is new. The row is valid until the next find.
@@ -121,8 +113,9 @@ func (t *table) find(key []byte) []cell {
 			return t.row(group)
 		}
 	}
-	t.keys = append(t.keys, key...)
-	t.ends = append(t.ends, uint32(len(t.keys)))
+	t.keys = append(withRoom(t.keys, len(key)), key...)
+	t.ends = append(withRoom(t.ends, 1), uint32(len(t.keys)))
+	t.cells = withRoom(t.cells, len(t.columns))
 	for range t.columns {
 		t.cells = append(t.cells, cell{})
 	}
@@ -146,21 +139,21 @@ func (t *table) grow() {
 		}
 	}
 	t.slots = slots
-
-	// append grows a large slice by a quarter, and so copies it five times over. These double, up to the size of a full table.
-	share := min(1, max(0, float64(tableBytesMax)/float64(t.bytes())-1))
-	t.keys = reserve(t.keys, share)
-	t.ends = reserve(t.ends, share)
-	t.cells = reserve(t.cells, share)
-	t.texts = reserve(t.texts, share)
 }
 
-// reserve makes room for a share of the length of s, and for a little more.
-func reserve[T any](s []T, share float64) []T {
-	if size := int(float64(len(s)) * (1.03 + share)); size > cap(s) {
-		return append(make([]T, 0, size), s...)
+// withRoom returns s with room for n more. append would grow a large slice by a quarter, and so copy it five times over.
+func withRoom[T any](s []T, n int) []T {
+	if len(s)+n > cap(s) {
+		return doubled(s, n)
 	}
 	return s
+}
+
+// doubled returns a copy of s with room for as much again and n more. It does not go far beyond the size of a full table.
+func doubled[T any](s []T, n int) []T {
+	full := tableBytesMax / int(reflect.TypeFor[T]().Size())
+	room := max(min(len(s), full-len(s)), len(s)/4)
+	return append(make([]T, 0, len(s)+room+n), s...)
 }
 
 // merge adds s to a cell of a column, and keeps no memory of s. It is commutative and associative.
@@ -246,7 +239,7 @@ func (t *table) setText(c *cell, text []byte) {
 		copy(t.texts[c.value:], text)
 	} else {
 		c.kind, c.value = textCell, int64(len(t.texts))
-		t.texts = append(t.texts, text...)
+		t.texts = append(withRoom(t.texts, len(text)), text...)
 	}
 	c.size = int32(len(text))
 }

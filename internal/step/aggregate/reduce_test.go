@@ -1,0 +1,113 @@
+package aggregate
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestSorterOrdersByBytes(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 2))
+	pieces := []string{"a", "b", "\x00\x01", "\xff", "\x80", "a long common part"}
+	var s sorter
+	for range 100 {
+		keys := make([][]byte, r.IntN(1<<r.IntN(12)))
+		for i := range keys {
+			for range r.IntN(12) {
+				keys[i] = append(keys[i], pieces[r.IntN(len(pieces))]...)
+			}
+		}
+		var got [][]byte
+		for _, e := range s.sort(len(keys), func(i int) []byte { return keys[i] }) {
+			got = append(got, keys[e.index])
+		}
+		slices.SortFunc(keys, bytes.Compare)
+		if !slices.EqualFunc(got, keys, bytes.Equal) {
+			t.Fatalf("got %q\nwant %q", got, keys)
+		}
+	}
+}
+
+// A record that is delivered again may reach a node of release 0.3.0, which lists the newest item first.
+func TestItemsKeepTheirOrderInPartials(t *testing.T) {
+	r := rand.New(rand.NewPCG(3, 4))
+	c := compile(t, "", "d=distinct(.);c=collect(.)").Combiner()
+	for range 50 {
+		var lines, firsts, all []string
+		counts, values := make(map[string]int), 1+r.IntN(1<<r.IntN(10))
+		for range 2 * values {
+			n := r.IntN(values)
+			line := fmt.Sprintf(`"%*d"`, n%12, n)
+			lines = append(lines, line)
+			counts[line]++
+			if counts[line] == 1 {
+				firsts = append(firsts, line)
+			}
+		}
+		slices.Reverse(firsts)
+		for _, line := range firsts {
+			all = append(all, slices.Repeat([]string{line}, counts[line])...)
+		}
+		want := "*\t" + strings.Join(firsts, "\x1e") + "\x1f" + strings.Join(all, "\x1e") + "\x1f"
+		if got := combine(t, c, lines...); !bytes.HasPrefix(got, []byte(want)) {
+			t.Fatalf("got %q\nwant %q", got, want)
+		}
+	}
+}
+
+// Among so many long values, some twenty pairs have the same tag.
+func TestItemsWithOneTagAreToldApart(t *testing.T) {
+	const values = 300_000
+	table := newTable(nil)
+	var c cell
+	for i := range values {
+		table.addItem(&c, fmt.Appendf(nil, `"value %d"`, i), 1)
+	}
+	if got := len(table.itemsOf(&c)); got != values {
+		t.Errorf("%d items, want %d", got, values)
+	}
+}
+
+func TestReducerPilesOnlyWhileKeysAreRare(t *testing.T) {
+	a := compile(t, "k=.", "n=count;m=mean(.)")
+	var lines []string
+	var got, want strings.Builder
+	for i := range 20_000 {
+		lines = append(lines, fmt.Sprint(i+1))
+		fmt.Fprintf(&want, `{"k":%d,"n":2,"m":%[1]d}`+"\n", i+1)
+	}
+	rare := combine(t, a.Combiner(), lines...)
+	repeated := bytes.Repeat(combine(t, a.Combiner(), "0"), 10_000)
+	r := a.reducer(200_000, t.TempDir(), 4)
+	r.sampleGroups = 100
+	var piled []bool
+	look := readerFunc(func() { piled = append(piled, r.pile != nil) })
+	partials := io.MultiReader(bytes.NewReader(rare), look, bytes.NewReader(repeated), look, bytes.NewReader(rare), look)
+	if err := r.reduce(t.Context(), partials, &got); err != nil || got.String() != `{"k":0,"n":10000,"m":0}`+"\n"+want.String() {
+		t.Errorf("got %.200s, %v", &got, err)
+	}
+	if !slices.Equal(piled, []bool{true, false, true}) {
+		t.Errorf("it had a pile: %v", piled)
+	}
+}
+
+func TestRunAheadEndsItsSourceAfterAnError(t *testing.T) {
+	ended := false
+	endless := func(_ context.Context, y yield) (err error) {
+		for err == nil {
+			err = y([]byte("key"), []byte("states"))
+		}
+		ended = true
+		return err
+	}
+	err := runAhead(t.Context(), endless, func(_, _ []byte) error { return io.ErrShortWrite })
+	if !errors.Is(err, io.ErrShortWrite) || !ended {
+		t.Errorf("got %v, and the source has ended: %v", err, ended)
+	}
+}
