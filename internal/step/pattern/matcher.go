@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"regexp/syntax"
+	"slices"
 	"unicode/utf8"
 )
 
@@ -47,6 +48,14 @@ func (m *Matcher) Find(ctx context.Context, text []byte) ([]int, error) {
 
 // FindAll is FindAllSubmatchIndex with the matches in one slice, 2*(NumSubexp()+1) indexes each. It cannot be stopped.
 func (m *Matcher) FindAll(text []byte) []int {
+	if all, ok := m.TryAll(text); ok {
+		return all
+	}
+	return slices.Concat(m.pattern.FindAllSubmatchIndex(text, -1)...)
+}
+
+// TryAll is FindAll within one budget, so its time is linear in the text. ok is false if that does not suffice.
+func (m *Matcher) TryAll(text []byte) (all []int, ok bool) {
 	m.all = m.all[:0]
 	m.setBudget(text)
 	for at, lastEnd := 0, -1; at <= len(text) && m.search(text, at); {
@@ -57,16 +66,10 @@ func (m *Matcher) FindAll(text []byte) []int {
 		lastEnd = end
 		at = max(end, after(text, at))
 	}
-	if m.steps < 0 {
-		m.all = m.all[:0]
-		for _, slots := range m.pattern.FindAllSubmatchIndex(text, -1) {
-			m.all = append(m.all, slots...)
-		}
+	if m.steps < 0 || len(m.all) == 0 {
+		return nil, m.steps >= 0
 	}
-	if len(m.all) == 0 {
-		return nil
-	}
-	return m.all
+	return m.all, true
 }
 
 // setBudget allows about as many steps as package regexp could need, but not so many that a context would be ignored for long.
@@ -88,6 +91,7 @@ func (m *Matcher) search(text []byte, at int) bool {
 	if !anchored && len(p.required) > len(p.prefix) && !bytes.Contains(text[at:], p.required) {
 		return false
 	}
+	m.steps -= int64(len(m.slots)) // This also bounds the result of TryAll.
 	for i := range m.slots {
 		m.slots[i] = -1
 	}

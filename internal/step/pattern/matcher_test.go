@@ -103,7 +103,7 @@ func TestCostlySearchesAreLeftToRegexp(t *testing.T) {
 	for _, pattern := range []string{`(a+)+b`, `(a|aa)+b`, `aa*b`, `aa*?b`, `a*a*a*b`, `(a)*`, `(a*)*`} {
 		m := matcherOf(t, pattern)
 		agree(t, m, text)
-		if m.steps >= 0 || len(m.choices) > choicesMax {
+		if _, ok := m.TryAll(text); ok || len(m.choices) > choicesMax {
 			t.Errorf("%s: %d steps left, %d choices", pattern, m.steps, len(m.choices))
 		}
 	}
