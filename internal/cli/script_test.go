@@ -23,7 +23,7 @@ import (
 )
 
 // smokeScripts are the scripts of the default tier.
-var smokeScripts = []string{"orchestrator", "start", "dead", "run", "up", "datadir", "jobs_state", "pipe", "sim"}
+var smokeScripts = []string{"orchestrator", "start", "dead", "run", "up", "datadir", "jobs_state", "pipe", "batches", "sim"}
 
 // TestSmoke runs a script of each main scenario. These scripts are cheap, need only a POSIX shell and its utilities, and pass with
 // the build tag portable too.
