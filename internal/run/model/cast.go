@@ -58,6 +58,10 @@ func (p *Pipeline) assemble(name string, opt node.AssembleOptions) (node.Role, e
 	opt.Funcs = p.opt.Funcs
 	switch p.castOf(name) {
 	case castStep, castProgram:
+		if r.Batch != nil { // Virtual time stands still while a program has records, so no more would come to fill a batch.
+			r.Batch = &spec.Batch{Lines: r.Batch.Lines}
+			return node.Assemble(p.with(name, r), name, opt)
+		}
 		return node.Assemble(p.File, name, opt)
 	case castMock:
 		return cases.Mocked(p.with(name, r), name, p.opt.Replies[name], opt)
