@@ -92,6 +92,8 @@ type Config struct {
 	FirstRelease func(context.Context, *State) []topology.NodeID
 	// Progress counts the steps of what a leader does besides leading. If it stands still, the leader hands over. nil = not watched
 	Progress func() uint64
+	// ClusterEnds reports whether all nodes are ending, so that a leader needs no successor. nil = never
+	ClusterEnds func() bool
 }
 
 // Consensus is this node's view of the log, and its vote. Its methods are safe for concurrent use.
@@ -108,6 +110,7 @@ type Consensus struct {
 	slack     func() time.Duration
 	others    func() []topology.NodeID // Config.Others, may be nil
 	progress  func() uint64            // Config.Progress, may be nil
+	allEnd    func() bool              // Config.ClusterEnds, may be nil
 
 	firstRelease func(context.Context, *State) []topology.NodeID // Config.FirstRelease, may be nil
 	applying     turn                                            // held while entries are applied or the State is replaced; taken before mu
@@ -167,6 +170,7 @@ func New(c Config) (*Consensus, error) {
 	return &Consensus{
 		id: c.ID, bootstrap: c.Bootstrap, seeds: c.Seeds, net: c.Net, store: c.Store, staged: staged,
 		log: c.Log, hooks: c.Hooks, slack: c.Slack, others: c.Others, firstRelease: c.FirstRelease, progress: c.Progress,
+		allEnd:     c.ClusterEnds,
 		applying:   make(turn, 1),
 		starts:     make(chan chan<- response),
 		inits:      make(chan chan<- error),
@@ -305,6 +309,9 @@ func (c *Consensus) stopRaft() error {
 		c.lastLeaderContact = contact
 	}
 	c.mu.Unlock()
+	if c.allEnd == nil || !c.allEnd() {
+		v.abdicate()
+	}
 	return v.close()
 }
 

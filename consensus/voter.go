@@ -183,13 +183,16 @@ func (c *Consensus) voteStorage() (storage, error) {
 	return storage{id, c.store, c.store, snaps}, c.store.checkLogAfter(snaps.index())
 }
 
-// close hands leadership over if another voter can take it, and waits for raft to end. It closes the transport first, because
-// raft waits for its calls to dead peers.
-func (v *voter) close() error {
+// abdicate hands leadership over if this voter leads and another can take it.
+func (v *voter) abdicate() {
 	if v.raft.State() == raft.Leader {
 		_ = v.setTimeouts(0, false)         // raft waits this long for the other voter's election
 		v.raft.LeadershipTransfer().Error() // after an error the others elect a leader
 	}
+}
+
+// close waits for raft to end. It closes the transport first, because raft waits for its calls to dead peers.
+func (v *voter) close() error {
 	v.trans.Close()
 	defer v.stop.Do(func() { close(v.stopped) })
 	if err := v.raft.Shutdown().Error(); err != nil {

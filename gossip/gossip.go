@@ -61,8 +61,9 @@ const (
 	lookUpWait = time.Second
 	// seedAddressesMax is how many addresses of a seed's name are tried, all at once.
 	seedAddressesMax = 16
-	// updateWait is how long the loop waits for a changed Announce to spread.
-	updateWait = 500 * time.Millisecond
+	// updateWait is how long the loop waits for a changed Announce to spread. It spreads all the same, and the wait cannot be
+	// interrupted when the node ends. For memberlist, 0 would mean for ever.
+	updateWait = time.Millisecond
 )
 
 // State is how a member was last seen.
@@ -110,6 +111,8 @@ type Config struct {
 	Secret []byte   // 32 bytes
 	Seeds  []string // host:port
 	Log    *slog.Logger
+	// ClusterEnds reports whether all nodes are ending, so that none needs to hear of this one's leave. nil = never
+	ClusterEnds func() bool
 }
 
 func (c Config) validate() error {
@@ -126,12 +129,13 @@ func (c Config) validate() error {
 
 // Gossip knows the members of the cluster. Its methods are safe for concurrent use.
 type Gossip struct {
-	seeds     []string
-	log       *slog.Logger
-	transport *transport
-	announced chan struct{} // length 1: self has changed
-	unlisted  chan struct{} // length 1: there is a member to ask for its lists
-	lists     []byte        // of self; nil: they are in its meta
+	seeds       []string
+	log         *slog.Logger
+	transport   *transport
+	clusterEnds func() bool
+	announced   chan struct{} // length 1: self has changed
+	unlisted    chan struct{} // length 1: there is a member to ask for its lists
+	lists       []byte        // of self; nil: they are in its meta
 
 	mu      sync.Mutex
 	self    Member
@@ -163,16 +167,20 @@ func New(c Config) (*Gossip, error) {
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
+	if c.ClusterEnds == nil {
+		c.ClusterEnds = func() bool { return false }
+	}
 	return &Gossip{
-		seeds:     c.Seeds,
-		log:       c.Log,
-		transport: newTransport(c.Net, sealer, addr),
-		announced: make(chan struct{}, 1),
-		unlisted:  make(chan struct{}, 1),
-		lists:     lists,
-		self:      c.Self,
-		members:   make(map[topology.NodeID]Member),
-		changed:   make(chan struct{}),
+		clusterEnds: c.ClusterEnds,
+		seeds:       c.Seeds,
+		log:         c.Log,
+		transport:   newTransport(c.Net, sealer, addr),
+		announced:   make(chan struct{}, 1),
+		unlisted:    make(chan struct{}, 1),
+		lists:       lists,
+		self:        c.Self,
+		members:     make(map[topology.NodeID]Member),
+		changed:     make(chan struct{}),
 	}, nil
 }
 
@@ -197,13 +205,16 @@ func (g *Gossip) Run(ctx context.Context) error {
 		case <-ctx.Done():
 		case <-g.unlisted:
 		case <-g.announced:
-			if err := list.UpdateNode(updateWait); err != nil {
-				g.log.Debug("gossip announcement is slow", "err", err)
-			}
+			_ = list.UpdateNode(updateWait) // It fails only by the timeout.
 		case <-time.After(g.nextTry(alone, settling > 0)):
 		}
 	}
-	g.leave(list)
+	if !g.clusterEnds() {
+		g.leave(list)
+	}
+	if err := list.Shutdown(); err != nil {
+		g.log.Info("gossip does not shut down cleanly", "err", err)
+	}
 	return nil
 }
 
@@ -352,9 +363,6 @@ func (g *Gossip) leave(list *memberlist.Memberlist) {
 	}
 	if err := list.Leave(leaveWait); err != nil {
 		g.log.Debug("gossip leave is slow", "err", err)
-	}
-	if err := list.Shutdown(); err != nil {
-		g.log.Info("gossip does not shut down cleanly", "err", err)
 	}
 }
 

@@ -61,6 +61,11 @@ type Config struct {
 	// Expected has, by role, how many nodes start together with this one. Taps wait for those that share the keys of a program, since
 	// a key that moves leaves the program's state behind. They wait briefly for the nodes of other programs too.
 	Expected map[string]int
+	// Together is how many nodes start together, with this one. They are admitted as soon as all are there. 0 = unknown
+	Together int
+	// Drained is called when this node leaves and needs no other any more. Its channel must be closed only when that holds for the whole
+	// cluster. The node then ends without passing its vote on or announcing its leave. nil = the others always go on
+	Drained func() <-chan struct{}
 
 	// Broken is told, from any goroutine, that DataDir can no longer be written. It should end the process at once, since a
 	// call to a disk that hangs never returns. nil: Run ends with the error, if it can.

@@ -26,6 +26,8 @@ const (
 	seedsEvery = time.Second
 	// logWait is how long the log of a seed that answers may take to come: a second on a busy machine, and a second more.
 	logWait = 2 * time.Second
+	// togetherLogWait is the same among nodes that start together. Their seed is known to be right, so only a busy machine delays them.
+	togetherLogWait = 15 * time.Second
 	// leaderWait is how long a cluster may have no leader before this node says so: several elections.
 	leaderWait = 3 * time.Second
 	// saidEvery is how often this node repeats what it waits for.
@@ -58,7 +60,8 @@ func (n *Node) sayWaiting(ctx context.Context) error {
 	var said []string // since saidAt
 	var saidAt time.Time
 	began := time.Now()
-	for joined := false; !joined; joined = joined || n.joined(ctx, seedsEvery) {
+	joined := n.cfg.Together > 0 && n.joined(ctx, togetherLogWait)
+	for ; !joined; joined = joined || n.joined(ctx, seedsEvery) {
 		why := n.askSeeds(ctx)
 		grace := time.Duration(0)
 		if strings.Contains(why, noCluster) {

@@ -9,6 +9,7 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
+	"weir/internal/base/wait"
 	"weir/node/orchestrator"
 	"weir/topology"
 )
@@ -21,6 +22,9 @@ const (
 	// a busy machine, since a vote that goes too early may cost the quorum. passVoteLook is how often it looks whether the others leave too.
 	passVoteMax  = 10 * time.Second
 	passVoteLook = 20 * time.Millisecond
+	// othersDrainWait is how long a node waits for the whole cluster to drain before it leaves as one of many. Nodes with nothing in
+	// flight take some milliseconds.
+	othersDrainWait = 150 * time.Millisecond
 )
 
 // beginLeave makes Run leave, as the end of its context does. It returns at once.
@@ -31,15 +35,61 @@ func (n *Node) beginLeave() {
 }
 
 // leave finishes what is in flight, for as long as records are being finished. The others send or read the rest again.
-func (n *Node) leave(ctx context.Context) {
-	defer n.handOver(ctx)
+func (n *Node) leave(ctx context.Context, stopRoles func()) {
 	n.runner.StopReading()
-	if err := n.runner.Drain(ctx); err != nil {
+	err := n.runner.Drain(ctx)
+	if err != nil {
 		n.log.Warn("leave with records in flight", "err", err)
+	}
+	if n.cfg.Drained != nil {
+		n.leaveTogether(ctx, err == nil, stopRoles)
 		return
 	}
-	n.passVote(ctx)
-	n.runner.SaveCheckpoints(ctx)
+	if err == nil {
+		n.passVote(ctx)
+		n.runner.SaveCheckpoints(ctx)
+	}
+	n.handOver(ctx)
+}
+
+// leaveTogether is the rest of a leave where the whole cluster may be ending. From the moment at which all nodes have drained, nobody
+// needs a vote or a leader, and nobody is left to take them.
+func (n *Node) leaveTogether(ctx context.Context, drained bool, stopRoles func()) {
+	if drained {
+		n.runner.SaveCheckpoints(ctx)
+	}
+	stopRoles() // The nodes downstream have drained only when these links have ended.
+	all := n.cfg.Drained()
+	n.allDrained.Store(&all)
+	ctx, cancel := context.WithCancel(ctx)
+	var passing sync.WaitGroup
+	passing.Go(func() { // ended by cancel
+		defer cancel()
+		if wait.Sleep(ctx, othersDrainWait) == nil && drained {
+			n.passVote(ctx)
+		}
+		n.handOver(ctx)
+	})
+	select {
+	case <-all:
+		cancel()
+	case <-ctx.Done():
+	}
+	passing.Wait()
+}
+
+// clusterEnds reports whether all nodes of the cluster have drained.
+func (n *Node) clusterEnds() bool {
+	all := n.allDrained.Load()
+	if all == nil {
+		return false
+	}
+	select {
+	case <-*all:
+		return true
+	default:
+		return false
+	}
 }
 
 // passVote leaves the roster and waits until the others can decide without this node's vote: either a majority of the voters stays
@@ -49,7 +99,7 @@ func (n *Node) passVote(ctx context.Context) {
 	most := passVoteMax + n.slack.extra()
 	ctx, cancel := context.WithTimeout(ctx, most)
 	defer cancel()
-	for left := false; ; {
+	for left := false; !n.clusterEnds(); {
 		changed := n.consensus.Changed()
 		s := n.consensus.State()
 		others := n.staying(s)
@@ -58,7 +108,7 @@ func (n *Node) passVote(ctx context.Context) {
 		}
 		if !left {
 			left = true
-			if err := n.runner.Withdraw(ctx); err != nil {
+			if err := n.runner.Withdraw(ctx); err != nil && !n.clusterEnds() {
 				n.log.Warn("leave as a voter", "err", err)
 				return
 			}
@@ -68,7 +118,9 @@ func (n *Node) passVote(ctx context.Context) {
 		case <-changed:
 		case <-time.After(passVoteLook): // the others may leave too
 		case <-ctx.Done():
-			n.log.Warn("leave as a voter whom the others need: its vote was not taken in time", "waited", most)
+			if !n.clusterEnds() {
+				n.log.Warn("leave as a voter whom the others need: its vote was not taken in time", "waited", most)
+			}
 			return
 		}
 	}

@@ -85,8 +85,9 @@ type Node struct {
 	*admin.Admin
 	orchestrator *orchestrator.Orchestrator
 
-	listens atomic.Bool   // this node has made its Unix socket
-	leaving chan struct{} // closed when Run is to leave
+	listens    atomic.Bool                     // this node has made its Unix socket
+	leaving    chan struct{}                   // closed when Run is to leave
+	allDrained atomic.Pointer[<-chan struct{}] // the channel of Config.Drained, once that is called
 }
 
 // New validates the config and binds the socket; it starts no goroutine.
@@ -173,7 +174,7 @@ func (n *Node) wire() error {
 	n.consensus, err = consensus.New(consensus.Config{
 		ID: n.self.ID, Bootstrap: len(n.cfg.Join) == 0, Seeds: n.cfg.Join, Net: consensusNet{n}, Store: n.dir.store, Log: n.log,
 		Hooks: n.cfg.Hooks.ofConsensus(), Slack: n.slack.extra, Others: n.withLog, FirstRelease: n.firstFinder(),
-		Progress: func() uint64 { return n.orchestrator.Steps() },
+		Progress: func() uint64 { return n.orchestrator.Steps() }, ClusterEnds: n.clusterEnds,
 	})
 	if err != nil {
 		return err
@@ -183,7 +184,7 @@ func (n *Node) wire() error {
 			ID: n.self.ID, Addr: n.self.Addr, Boot: n.self.Boot, Roles: n.self.Roles, Tags: n.self.Tags, Disk: n.self.Disk,
 			Host: n.hostName(), Zone: n.cfg.Zone, Version: Version, Rules: consensus.RulesKnown,
 		},
-		Net: gossipNet{n.mux}, Secret: n.cfg.Secret, Seeds: n.cfg.Join, Log: n.log,
+		Net: gossipNet{n.mux}, Secret: n.cfg.Secret, Seeds: n.cfg.Join, Log: n.log, ClusterEnds: n.clusterEnds,
 	})
 	if err != nil {
 		return err
@@ -221,6 +222,7 @@ func (n *Node) wire() error {
 	n.orchestrator = orchestrator.New(orchestrator.Config{
 		Self: n.self.ID, Voters: n.cfg.Voters, Members: n.gossip, Ledger: n.consensus, Electorate: n.consensus,
 		Reports: n.Reports, Places: n.voterPlaces, Slack: n.slack.extra, Log: n.log,
+		Together: n.cfg.Together, MembersChanged: n.gossip.Changed,
 	})
 	return n.wireRotator()
 }
@@ -303,6 +305,9 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	defer stopWork()
 	rooms, work := errgroup.WithContext(work)
 	n.startRooms(work, rooms, first)
+	roles, stopRoles := context.WithCancel(work)
+	defer stopRoles()
+	rooms.Go(func() error { return ended("runner", n.runner.Run(roles)) })
 	table := sync.OnceValue(func() *api.Table { return n.table(work) }) // a node without listeners needs none
 	for _, l := range listeners {
 		rooms.Go(func() error { return ended("api", api.Serve(work, l, table())) })
@@ -312,10 +317,10 @@ func (n *Node) Run(ctx context.Context) (err error) {
 		if errors.Is(context.Cause(ctx), ErrKilled) {
 			stopNetwork()
 		} else {
-			n.leave(work)
+			n.leave(work, stopRoles)
 		}
 	case <-n.leaving:
-		n.leave(work)
+		n.leave(work, stopRoles)
 	case <-work.Done():
 		if _, duplicate := errors.AsType[*DuplicateError](context.Cause(work)); duplicate {
 			stopNetwork() // the log would take a leave for the other node's
@@ -338,7 +343,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 // rests looks whether this node rests.
 func (n *Node) rests() bool { return n.rest.look(time.Now(), !n.budget.Empty()) }
 
-// startRooms starts all that runs until work is done, except the API. first is the State that the node has started with.
+// startRooms starts all that runs until work is done, except the roles and the API. first is the State that the node has started with.
 func (n *Node) startRooms(work context.Context, rooms *errgroup.Group, first *consensus.State) {
 	rooms.Go(func() error { return ended("gossip", n.gossip.Run(work)) })
 	rooms.Go(func() error { return ended("orchestrator", n.orchestrator.Run(work)) })
@@ -348,7 +353,6 @@ func (n *Node) startRooms(work context.Context, rooms *errgroup.Group, first *co
 	rooms.Go(func() error { return n.awaitLockOut(work) })
 	rooms.Go(func() error { n.rotator.Run(work); return nil })
 	rooms.Go(func() error { n.dir.watch(work, n.log); return nil })
-	rooms.Go(func() error { return ended("runner", n.runner.Run(work)) })
 	rooms.Go(func() error { return ended("events", n.WatchEvents(work, first)) })
 	rooms.Go(func() error { return ended("callbacks", n.CallBack(work)) })
 	rooms.Go(func() error { return ended("letters", n.letters.Run(work, n.consensus.Changed)) })

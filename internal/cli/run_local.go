@@ -100,7 +100,7 @@ type localRun struct {
 	replay   *replay // nil: there is none
 	refusal  refusal
 	resume   resume
-	finished bool // a status has said so
+	finished bool // the last status has said so
 	complete bool // all input that can be read is acked, though some of it may have failed
 	cut      bool // a second Ctrl-C killed the nodes
 
@@ -159,6 +159,7 @@ func (r *localRun) look(s supervisor.Snapshot) (done bool, err error) {
 	case refused != nil:
 		return false, refused
 	case r.replay.busy(r.socket, s.Quorum && !s.Missing), p.State != "finished":
+		r.finished = false
 	case s.Kill.Node != "" && !known && now.Sub(s.Kill.At) < gapWait:
 	default:
 		done, r.finished = r.finished, true // a sink may have counted before the tap did: look once more

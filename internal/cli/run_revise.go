@@ -101,7 +101,7 @@ func (r *localRun) applyByFleet(c supervisor.Config, signals <-chan os.Signal) e
 		switch p := pipelineOf(s.Status, r.spec.Pipeline.Name); {
 		case time.Since(began) > goOnWait:
 			err = r.cfg.cannotGoOn("its nodes do not take the changed file")
-		case s.Quorum && s.Epoch > 0 && stores(s.Status, r.spec) && !slices.ContainsFunc(s.Nodes, serves):
+		case s.Quorum && !s.Missing && s.Epoch > 0 && stores(s.Status, r.spec) && !slices.ContainsFunc(s.Nodes, serves):
 			if done, err = r.applyFile(p); done {
 				r.sayGoesOn(p)
 			}

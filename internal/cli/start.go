@@ -67,6 +67,7 @@ type startConfig struct {
 	LogLevel   slog.Level
 	HelloFD    int // 0: nobody waits for a hello
 	SecretFD   int // 0: the secret comes from the environment or from SecretFile
+	Together   int // how many nodes up starts; 0: this is none of them
 
 	manager platform.Manager // "": no service manager waits for this node
 }
@@ -142,8 +143,9 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 	flags.IntVar(&cfg.Voters, "voters", votersDefault, "`NUMBER` of nodes that elect the orchestrator, 1 to 5")
 	flags.IntVar(&cfg.HelloFD, "hello-fd", 0, "write address or error as one JSON line to this descriptor")
 	flags.IntVar(&cfg.SecretFD, "secret-fd", 0, "read the cluster's secret from this descriptor")
+	flags.IntVar(&cfg.Together, "together", 0, "so many nodes start together, and share a barrier for their end")
 	addLogLevel(cmd, &cfg.LogLevel)
-	for _, name := range []string{"dead-letters", "hello-fd", "secret-fd"} { // these are for up
+	for _, name := range []string{"dead-letters", "hello-fd", "secret-fd", "together"} { // these are for up
 		flags.Lookup(name).Hidden = true
 	}
 }
@@ -322,6 +324,10 @@ func newNode(
 			running.Load().Abandon()
 			exitBroken(stderr, err)
 		},
+	}
+	if cfg.Together > 0 {
+		nc.Together = cfg.Together
+		nc.Drained = supervisor.InheritBarrier().Arrive
 	}
 	kept, err := node.KeptID(cfg.DataDir)
 	if err != nil {

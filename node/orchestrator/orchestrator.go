@@ -77,11 +77,15 @@ type Config struct {
 	Log     *slog.Logger
 	// Places says where the nodes run, so that voters are spread. nil = all in one place
 	Places func() map[topology.NodeID]topology.Place
+	// Together is how many nodes start together with this one; 0 = unknown. It needs MembersChanged, whose channel is closed at the next change.
+	Together       int
+	MembersChanged func() <-chan struct{}
 }
 
 // Orchestrator runs on every node, and is idle unless its node leads. A new leader starts with an empty memory.
 type Orchestrator struct {
 	cfg   Config
+	began time.Time
 	steps atomic.Uint64
 
 	// only Run uses these
@@ -106,7 +110,7 @@ func New(cfg Config) *Orchestrator {
 		cfg.Places = func() map[topology.NodeID]topology.Place { return nil }
 	}
 	cfg.Voters = cmp.Or(cfg.Voters, votersDefault)
-	o := &Orchestrator{cfg: cfg}
+	o := &Orchestrator{cfg: cfg, began: time.Now()}
 	o.countSteps()
 	return o
 }
@@ -121,6 +125,7 @@ type member struct {
 // Run makes the decisions while this node leads, until ctx is done.
 func (o *Orchestrator) Run(ctx context.Context) error {
 	tick := time.Tick(lookEvery)
+	var arrived <-chan struct{} // nil: new members wait for the next tick
 	for {
 		changed, look := o.cfg.Ledger.Changed(), tick
 		leads := !o.leading.IsZero()
@@ -131,11 +136,16 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-look:
+		case <-arrived:
 		case <-changed:
 			if leads { // Otherwise the change may tell that this node begins to lead.
 				o.placeNew(ctx)
 				continue
 			}
+		}
+		arrived = nil
+		if o.gathering(time.Now()) {
+			arrived = o.cfg.MembersChanged()
 		}
 		if o.cfg.Ledger.IsLeader() {
 			o.steps.Add(1)
@@ -159,7 +169,7 @@ func (o *Orchestrator) look(ctx context.Context, now time.Time) {
 	}
 	s := o.cfg.Ledger.State()
 	members := ours(o.cfg.Members.Members(), s.LogID)
-	joins := toAdmit(s, members, o.seen, o.cfg.Self)
+	joins := toAdmit(s, members, o.steady(members, now), o.cfg.Self)
 	if len(joins) > 0 || o.seen != nil && (s.Epoch != o.epoch || !maps.EqualFunc(members, o.seen, sameMember)) {
 		o.settled = now
 	}

@@ -20,14 +20,15 @@ import (
 
 // bench is a cluster without a network, for one orchestrator. Commands take effect at once.
 type bench struct {
-	mu      sync.Mutex
-	state   consensus.State
-	members []gossip.Member
-	leads   bool
-	elected chan struct{} // a flag
-	answers map[topology.NodeID]bool
-	lost    topology.NodeID // the voter that lost its vote
-	said    []string        // what the orchestrator did
+	mu       sync.Mutex
+	state    consensus.State
+	members  []gossip.Member
+	leads    bool
+	elected  chan struct{} // a flag
+	gossiped chan struct{} // a flag
+	answers  map[topology.NodeID]bool
+	lost     topology.NodeID // the voter that lost its vote
+	said     []string        // what the orchestrator did
 }
 
 func (b *bench) note(format string, args ...any) {
@@ -133,6 +134,7 @@ func (b *bench) set(ms ...gossip.Member) {
 	for _, m := range ms {
 		b.members = append(slices.DeleteFunc(b.members, func(o gossip.Member) bool { return o.ID == m.ID }), m)
 	}
+	wait.Raise(b.gossiped)
 }
 
 // lead makes this node the leader, or no longer.
@@ -171,11 +173,16 @@ func gone(m gossip.Member, s gossip.State) gossip.Member {
 }
 
 // onBench runs an orchestrator of node a in virtual time.
-func onBench(t *testing.T, f func(t *testing.T, b *bench)) {
+func onBench(t *testing.T, f func(t *testing.T, b *bench)) { onBenchWith(t, 0, f) }
+
+func onBenchWith(t *testing.T, together int, f func(t *testing.T, b *bench)) {
 	synctest.Test(t, func(t *testing.T) {
-		b := &bench{leads: true, elected: make(chan struct{}, 1), answers: make(map[topology.NodeID]bool)}
+		b := &bench{leads: true, gossiped: make(chan struct{}, 1), elected: make(chan struct{}, 1), answers: make(map[topology.NodeID]bool)}
 		b.state.LogID, b.state.Voters = 7, []topology.NodeID{"a"}
-		o := New(Config{Self: "a", Members: b, Ledger: b, Electorate: b, Log: slog.New(slog.DiscardHandler)})
+		o := New(Config{
+			Self: "a", Members: b, Ledger: b, Electorate: b, Log: slog.New(slog.DiscardHandler),
+			Together: together, MembersChanged: func() <-chan struct{} { return b.gossiped },
+		})
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- o.Run(ctx) }()

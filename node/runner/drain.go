@@ -9,12 +9,14 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/base/wait"
 	"weir/node/worker"
 	"weir/topology"
 )
 
 const (
-	// drainEvery is how often a node that leaves looks whether it has finished.
+	// drainEvery is how often a node that leaves looks whether it has finished. It begins with drainFirst, since idle links end at once.
+	drainFirst = time.Millisecond
 	drainEvery = 20 * time.Millisecond
 	// DrainQuiet is how long a node that leaves waits for a role whose records are stuck. A node that restarts is mostly back by then.
 	// docker stop gives a node 10 s.
@@ -59,6 +61,7 @@ func (rn *Runner) Drain(ctx context.Context) error {
 	defer leave.Wait()
 	defer cancel()
 	var left chan error // the result of Withdraw; nil: it does not run
+	pause := wait.Backoff{Min: drainFirst, Max: drainEvery}
 	for {
 		s := rn.Consensus.State()
 		reads, fed, done := rn.unfinished(s, roles)
@@ -79,7 +82,8 @@ func (rn *Runner) Drain(ctx context.Context) error {
 		select {
 		case stays = <-left:
 			left = nil
-		case <-time.After(drainEvery):
+			pause.Reset()
+		case <-time.After(pause.Next()):
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

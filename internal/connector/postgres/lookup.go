@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
@@ -87,8 +88,9 @@ func (l *Lookup) query(ctx context.Context, texts []string, yield func(row []byt
 }
 
 var (
-	uuidText    = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
-	numericText = regexp.MustCompile(`^-?\d{1,400}(\.\d{1,400})?(e[-+]?\d{1,3})?$`)
+	uuidText = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
+	// numericText is compiled at its first use, since that would add 3 ms to the start of every process.
+	numericText = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^-?\d{1,400}(\.\d{1,400})?(e[-+]?\d{1,3})?$`) })
 )
 
 // keyComparison says how a column is compared with texts. The usual types of keys stay as they are, so that an index serves. One text that
@@ -102,7 +104,7 @@ func keyComparison(c column) (value, cast string, fits func(string) bool) {
 			return err == nil
 		}
 	case pgtype.NumericOID:
-		return value, "numeric", numericText.MatchString
+		return value, "numeric", numericText().MatchString
 	case pgtype.UUIDOID:
 		return value, "uuid", uuidText.MatchString
 	case pgtype.TextOID, pgtype.VarcharOID:

@@ -96,7 +96,7 @@ type report struct {
 // start starts the child's process. It returns a function to call in a goroutine: this reports the child's hello and end on out, and
 // returns when the process has ended. The child's log goes to lines. The process dies with the thread that calls start, so call
 // start on the main thread.
-func (c *child) start(secret string, lines func(string), out chan<- report) (watch func(), err error) {
+func (c *child) start(secret string, barrier Barrier, lines func(string), out chan<- report) (watch func(), err error) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("start node %s: %w", c.ID, err)
@@ -110,7 +110,7 @@ func (c *child) start(secret string, lines func(string), out chan<- report) (wat
 	defer s.Close() // likewise
 	log := logWriter(lines)
 	c.cmd.Stderr = log
-	c.cmd.ExtraFiles = []*os.File{w, s}
+	c.cmd.ExtraFiles = []*os.File{w, s, barrier.read, barrier.write}
 	c.cmd.WaitDelay = outputWait
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{
 		// Ctrl-C is ours to hand on, tap first. A process outside the terminal's group may not

@@ -26,9 +26,6 @@ import (
 	"weir/node/spec"
 )
 
-// PollEvery is how often the status is asked for: often enough for a display to look alive, and to find who leads now.
-const PollEvery = 150 * time.Millisecond
-
 // stopGrace is how long a node may take to end after SIGTERM, unless Config.Grace says otherwise.
 const stopGrace = 5 * time.Second
 
@@ -81,6 +78,8 @@ type fleet struct {
 	spare    string // see dirArgs
 	killer   killer
 	drain    drain
+	barrier  Barrier
+	finished bool // the last status has said so
 	out      Outcome
 	killAll  <-chan time.Time
 
@@ -92,7 +91,13 @@ type fleet struct {
 // Run starts the nodes, and returns when Look, Task, a signal or the loss of a role has ended the run. No process outlives it. Call
 // it on the main thread: see child.start.
 func Run(cfg Config, signals <-chan os.Signal) Outcome {
-	f := &fleet{Config: cfg, killer: killer{after: cfg.KillAfter}, reports: make(chan report), calls: make(chan func())}
+	barrier, err := newBarrier()
+	if err != nil {
+		return Outcome{Err: err, Ended: time.Now()}
+	}
+	defer barrier.read.Close()
+	defer barrier.write.Close()
+	f := &fleet{Config: cfg, barrier: barrier, killer: killer{after: cfg.KillAfter}, reports: make(chan report), calls: make(chan func())}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer f.wg.Wait()
 	defer cancel()
@@ -138,7 +143,7 @@ func (f *fleet) start(n Node) {
 		n.Role = ""
 	}
 	args := slices.Concat([]string{"weir", "start", "--id", n.ID, "--listen", "127.0.0.1:0",
-		"--hello-fd", strconv.Itoa(HelloFD), "--secret-fd", strconv.Itoa(secretFD)}, f.Args, f.dirArgs(n))
+		"--hello-fd", strconv.Itoa(HelloFD), "--secret-fd", strconv.Itoa(secretFD), "--together", strconv.Itoa(len(f.Nodes))}, f.Args, f.dirArgs(n))
 	if f.stopping() {
 		return
 	}
@@ -162,7 +167,7 @@ func (f *fleet) start(n Node) {
 		c.cmd.Stdout = terminal.Bare(f.Stdout)
 	}
 	log := func(text string) { f.calls <- func() { f.onLine(c, text) } } // The loop ends only after the child's output has.
-	watch, err := c.start(f.Secret, log, f.reports)
+	watch, err := c.start(f.Secret, f.barrier, log, f.reports)
 	if err != nil {
 		f.stop(err)
 		return
@@ -183,17 +188,7 @@ func (f *fleet) onHello(ctx context.Context, c *child, h *hello) {
 	for _, n := range f.Nodes[1:] {
 		f.start(n)
 	}
-	f.wg.Go(func() { // ended by ctx
-		for tick := time.Tick(PollEvery); ctx.Err() == nil; {
-			if st, err := api.Get(ctx, "unix:"+f.Socket); err == nil { // else the node is not up yet
-				f.inLoop(ctx, func() { f.onStatus(st) })
-			}
-			select {
-			case <-tick:
-			case <-ctx.Done():
-			}
-		}
-	})
+	f.wg.Go(func() { f.poll(ctx) }) // ended by ctx
 	if f.Task != nil {
 		f.wg.Go(func() { // ended by ctx
 			err := f.Task(ctx)
@@ -202,10 +197,10 @@ func (f *fleet) onHello(ctx context.Context, c *child, h *hello) {
 	}
 }
 
-// onStatus kills the orchestrator if that is due, and has the caller judge the status.
-func (f *fleet) onStatus(st api.Status) {
+// onStatus kills the orchestrator if that is due, and has the caller judge the status. It returns the pause before the next one.
+func (f *fleet) onStatus(st api.Status, usual time.Duration) time.Duration {
 	if f.stopping() {
-		return // these are the figures of nodes that are about to end
+		return PollEvery // these are the figures of nodes that are about to end
 	}
 	p, _ := f.pipeline(st)
 	if c := f.killer.victim(f.children, st.Leader, p.RecordsOut > 0); c != nil {
@@ -220,6 +215,15 @@ func (f *fleet) onStatus(st api.Status) {
 		f.out.Exact = f.out.Exact || err == nil
 		f.stop(err)
 	}
+	before := f.finished
+	f.finished = p.State == "finished"
+	switch {
+	case f.stopping(), f.finished && len(missing) > 0: // A node that is still to come may have more to read.
+		return PollEvery
+	case f.finished && !before: // The next status has the final counts.
+		return 0
+	}
+	return usual
 }
 
 // pipeline finds the pipeline of the run in a status.
@@ -292,6 +296,9 @@ func (f *fleet) stopping() bool { return f.killAll != nil }
 func (f *fleet) stop(err error) {
 	if !f.stopping() {
 		f.out.Err, f.out.Ended, f.killAll = err, time.Now(), time.After(cmp.Or(f.Grace, stopGrace))
+		if !f.NoRoles { // Such nodes run to store a change, which may still be on its way to them.
+			f.barrier.write.Close()
+		}
 		f.children.each((*child).terminate)
 	}
 }
