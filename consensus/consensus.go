@@ -94,6 +94,8 @@ type Config struct {
 	Progress func() uint64
 	// ClusterEnds reports whether all nodes are ending, so that a leader needs no successor. nil = never
 	ClusterEnds func() bool
+	// UntilTick returns the time until the next multiple of a period, in phase with other timers of the process. nil = a phase of its own
+	UntilTick func(period time.Duration) time.Duration
 }
 
 // Consensus is this node's view of the log, and its vote. Its methods are safe for concurrent use.
@@ -106,7 +108,7 @@ type Consensus struct {
 	staged    *State // a backup that waits beside the store; nil: none
 	log       *slog.Logger
 	hooks     *Hooks
-	began     time.Time
+	untilTick func(time.Duration) time.Duration
 	slack     func() time.Duration
 	others    func() []topology.NodeID // Config.Others, may be nil
 	progress  func() uint64            // Config.Progress, may be nil
@@ -159,6 +161,10 @@ func New(c Config) (*Consensus, error) {
 	if c.Slack == nil {
 		c.Slack = func() time.Duration { return 0 }
 	}
+	if c.UntilTick == nil {
+		began := time.Now()
+		c.UntilTick = func(period time.Duration) time.Duration { return period - time.Since(began)%period }
+	}
 	state, err := c.Store.state()
 	if err != nil {
 		return nil, err
@@ -177,7 +183,7 @@ func New(c Config) (*Consensus, error) {
 		recoveries: make(chan recovery),
 		fatal:      make(chan error, 1),
 		committed:  make(chan struct{}, 1),
-		began:      time.Now(),
+		untilTick:  c.UntilTick,
 		advanced:   time.Now(),
 		state:      state,
 		history:    history{before: state.Index},

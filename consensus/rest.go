@@ -65,7 +65,7 @@ func (c *Consensus) pause(usual time.Duration, resting bool) time.Duration {
 	if !resting {
 		return usual
 	}
-	return restEvery - time.Since(c.began)%restEvery
+	return c.untilTick(restEvery)
 }
 
 // calm reports whether the calls of this voter let it rest.

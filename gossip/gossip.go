@@ -22,6 +22,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -137,6 +138,8 @@ type Gossip struct {
 	unlisted    chan struct{} // length 1: there is a member to ask for its lists
 	lists       []byte        // of self; nil: they are in its meta
 
+	ticking atomic.Pointer[time.Time] // when memberlist started its timers; nil: not yet
+
 	mu      sync.Mutex
 	self    Member
 	roster  []string // addresses of the nodes in the log's roster
@@ -194,6 +197,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("gossip as %s: %w", g.self.ID, err)
 	}
+	g.ticking.Store(new(time.Now()))
 	settling := settleRounds
 	for ctx.Err() == nil {
 		alone := g.rejoin(ctx, list, settling > 0 || g.stirred())
@@ -427,7 +431,7 @@ func (g *Gossip) listConfig() *memberlist.Config {
 	// With these a death is known after 2.4 to 3.9 s, measured over loopback.
 	c.ProbeInterval, c.ProbeTimeout = 500*time.Millisecond, 300*time.Millisecond
 	c.SuspicionMult, c.SuspicionMaxTimeoutMult = 3, 3
-	c.GossipInterval = 100 * time.Millisecond
+	c.GossipInterval = tickEvery
 	c.PushPullInterval = exchangeEvery
 	c.TCPTimeout = streamWait
 	c.DeadNodeReclaimTime = 5 * time.Second // a dead node may come back under its name at another address

@@ -175,6 +175,7 @@ func (n *Node) wire() error {
 		ID: n.self.ID, Bootstrap: len(n.cfg.Join) == 0, Seeds: n.cfg.Join, Net: consensusNet{n}, Store: n.dir.store, Log: n.log,
 		Hooks: n.cfg.Hooks.ofConsensus(), Slack: n.slack.extra, Others: n.withLog, FirstRelease: n.firstFinder(),
 		Progress: func() uint64 { return n.orchestrator.Steps() }, ClusterEnds: n.clusterEnds,
+		UntilTick: func(period time.Duration) time.Duration { return n.gossip.UntilTick(period) },
 	})
 	if err != nil {
 		return err
@@ -287,7 +288,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	defer stopNetwork()
 	net, carrier := errgroup.WithContext(carrier)
 	net.Go(func() error { return ended("mux", n.mux.Run(carrier)) })
-	net.Go(func() error { return n.slack.run(carrier, n.rests) })
+	net.Go(func() error { return n.slack.run(carrier, n.rests, n.gossip.UntilTick) })
 	if err := cmp.Or(n.checkSecret(carrier), n.findDuplicate(carrier)); err != nil { // before this node votes or speaks in the other's place
 		for _, l := range listeners {
 			l.Close()

@@ -14,7 +14,7 @@ import (
 const (
 	// slackLook is how often a node measures, and slackLookResting the same while it rests and its timers are on time.
 	slackLook        = 100 * time.Millisecond
-	slackLookResting = 250 * time.Millisecond
+	slackLookResting = 200 * time.Millisecond
 	// slackUsual is how late a timer may fire on a machine that is not busy, such as one where several nodes start at once.
 	slackUsual = 100 * time.Millisecond
 	// slackLateMax is the most that one late timer counts: a process that was stopped for an hour is not busy.
@@ -46,12 +46,14 @@ func (s *slack) extra() time.Duration {
 }
 
 // run measures until ctx is done. It asks each time whether the node rests.
-func (s *slack) run(ctx context.Context, rests func() bool) error {
+func (s *slack) run(ctx context.Context, rests func() bool, untilTick func(period time.Duration) time.Duration) error {
 	for set, pause := time.Now(), slackLook; wait.Sleep(ctx, pause) == nil; set = time.Now() {
 		s.look(time.Since(set) - pause)
-		if pause = slackLook; rests() && time.Duration(s.late.Load()) < slackUsual/2 {
-			pause = slackLookResting
+		period := slackLook
+		if rests() && time.Duration(s.late.Load()) < slackUsual/2 {
+			period = slackLookResting
 		}
+		pause = untilTick(period)
 	}
 	return nil
 }
