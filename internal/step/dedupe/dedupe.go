@@ -26,6 +26,9 @@ const (
 // bucketBytes is the size of what precedes a Key in the store.
 const bucketBytes = 1 + 8
 
+// repeatersMax is the most keys of duplicates that a Set has in memory. They take about 7 MiB.
+const repeatersMax = 200_000
+
 // Tx is the part of an operator.Tx that a Set uses.
 type Tx interface {
 	Get(key []byte) (value []byte, found bool, err error)
@@ -69,6 +72,9 @@ type Set struct {
 	expiry expiry
 	sieve  sieve
 
+	// repeaters are keys that were found in the store. Without a time limit they stay there, so further duplicates need no read.
+	repeaters map[Key]bool
+
 	// What has passed since the last Flush, which the store does not show yet.
 	fresh  map[place]passed
 	places []place
@@ -78,7 +84,7 @@ type Set struct {
 
 // NewSet returns a Set whose time limit is within, or that has none. Unless its input is endless, keys expire only at the end of that.
 func NewSet(within time.Duration, endless bool) *Set {
-	s := &Set{within: (within + time.Microsecond - 1).Microseconds(), fresh: make(map[place]passed)}
+	s := &Set{within: (within + time.Microsecond - 1).Microseconds(), fresh: make(map[place]passed), repeaters: make(map[Key]bool)}
 	s.expiry = expiry{within: s.within, endless: endless}
 	s.sieve.shrinks = within > 0
 	return s
@@ -114,10 +120,16 @@ func (s *Set) Add(tx Tx, source uint64, key Key, t int64) (first bool, err error
 }
 
 func (s *Set) find(tx Tx, at place) (p passed, found bool, err error) {
-	if p, found = s.fresh[at]; found {
+	if p, found = s.fresh[at]; found || s.repeaters[at.key] {
 		return p, true, nil
 	}
 	value, found, err := tx.Get(s.keyOf(&at))
+	if found && s.within == 0 {
+		if len(s.repeaters) == repeatersMax {
+			clear(s.repeaters)
+		}
+		s.repeaters[at.key] = true
+	}
 	if !found || s.within == 0 {
 		return p, found, err
 	}

@@ -191,3 +191,13 @@ func TestSieveSparesReadsAndForgetsNothing(t *testing.T) {
 		t.Error("a key has passed twice")
 	}
 }
+
+func TestARepeatedKeyIsReadOnce(t *testing.T) {
+	r := newRig(t, 0, false)
+	r.add(line{key: "a"})
+	for range 3 {
+		if passed := r.add(line{key: "a"})[0]; passed || r.reads != 1 {
+			t.Fatalf("passed: %v, after %d reads", passed, r.reads)
+		}
+	}
+}
