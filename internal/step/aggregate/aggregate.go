@@ -57,6 +57,7 @@ type column struct {
 	source   string  // the text of that filter
 	keeps    int     // how many pairs top, min_by or max_by keeps
 	share    decimal // of a quantile
+	repeats  bool    // It reads the numbers of the column before it, as max(.ms) does after mean(.ms).
 }
 
 const (
@@ -109,6 +110,10 @@ func Compile(s Spec) (*Aggregate, error) {
 			a.lists = a.lists || c.function.hasElements()
 		}
 		filters.add(&c, arguments...)
+		if i > len(s.By) {
+			before := &columns[i-1]
+			c.repeats = c.source == before.source && c.function.takesNumbers() && before.function.takesNumbers()
+		}
 		columns = append(columns, c)
 	}
 	a.by, a.into = columns[:len(s.By)], columns[len(s.By):]

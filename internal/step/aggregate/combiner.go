@@ -255,6 +255,7 @@ func (c *Combiner) extendKeys(values []jq.Value, separate bool) error {
 
 func (c *Combiner) gatherUpdates(ctx context.Context) error {
 	c.updates, c.texts = c.updates[:0], c.texts[:0]
+	oneNumber := false // is what the last filter gave
 	for i := range c.aggregate.into {
 		column := &c.aggregate.into[i]
 		if column.filter < 0 { // A plain count ignores the time.
@@ -262,10 +263,16 @@ func (c *Combiner) gatherUpdates(ctx context.Context) error {
 			s.count, s.number.small = 1, c.time
 			continue
 		}
+		if n := len(c.updates); column.repeats && oneNumber && (n+1)*len(c.keys.ends) <= lineValuesMax {
+			s := c.newUpdate(i)
+			s.count, s.number = 1, c.updates[n-1].number
+			continue
+		}
 		values, err := c.machine.Run(ctx, column.filter)
 		if err != nil {
 			return fmt.Errorf("%s: %w", column.Name, err)
 		}
+		oneNumber = len(values) == 1 && values[0].Kind() == jq.Number
 		if isNull(values) {
 			c.noteNull(column)
 		}

@@ -29,6 +29,9 @@ const (
 // hasElements reports whether the state of f is a list or items.
 func (f function) hasElements() bool { return f > mean }
 
+// takesNumbers reports whether the state of one number is that number.
+func (f function) takesNumbers() bool { return sum <= f && f <= mean }
+
 func (f function) hasItems() bool { return f == distinct || f == collect }
 
 func (f function) hasPairs() bool { return f == top || f == minBy || f == maxBy }

@@ -2,7 +2,6 @@ package aggregate
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -214,6 +213,37 @@ func (h *cursors) advance(frameBytesMax int) error {
 	return nil
 }
 
+// tied reports whether another cursor has the sort key of the first.
+func (h cursors) tied() bool {
+	return len(h) > 1 && bytes.Equal(h[1].sortKey, h[0].sortKey) || len(h) > 2 && bytes.Equal(h[2].sortKey, h[0].sortKey)
+}
+
+// sum advances all cursors that are at the least sort key. It returns the sum of their states, which it builds in an empty buffer.
+func (h *cursors) sum(buffer, sortKey []byte, m *Merger, frameBytesMax int) (_ []byte, err error) {
+	item := isItem((*h)[0].states)
+	m.reset()
+	for len(*h) > 0 && bytes.Equal((*h)[0].sortKey, sortKey) {
+		switch states := (*h)[0].states; {
+		case !item:
+			err = m.add(states)
+		case len(buffer) == 0:
+			buffer = append(buffer, states...)
+		default:
+			buffer, err = m.Merge(buffer[:0], buffer, states)
+		}
+		if err != nil {
+			return nil, errSpillDamaged
+		}
+		if err := h.advance(frameBytesMax); err != nil {
+			return nil, err
+		}
+	}
+	if !item {
+		buffer = append(buffer, m.sum()...)
+	}
+	return buffer, nil
+}
+
 // merge yields the groups of runs. Those with equal keys become one.
 func (s *spill) merge(ctx context.Context, runs []run, yield yield) error {
 	// A sort key has at most seven bytes for each byte of its key.
@@ -239,33 +269,19 @@ func (s *spill) merge(ctx context.Context, runs []run, yield yield) error {
 		if i%stepsPerCheck == 0 && ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		sortKey, states = append(sortKey[:0], heap[0].sortKey...), append(states[:0], heap[0].states...)
-		heads := 0 // that the merger has
-		for {
+		if first := heap[0]; !heap.tied() {
+			if err := yield(first.sortKey, first.states); err != nil {
+				return err
+			}
 			if err := heap.advance(frameBytesMax); err != nil {
 				return err
 			}
-			if len(heap) == 0 || !bytes.Equal(heap[0].sortKey, sortKey) {
-				break
-			}
-			var err error
-			switch {
-			case isItem(states):
-				states, err = merger.Merge(states[:0], states, heap[0].states)
-			case heads == 0:
-				merger.reset()
-				err = cmp.Or(merger.add(states), merger.add(heap[0].states))
-				heads = 2
-			default:
-				err = merger.add(heap[0].states)
-				heads++
-			}
-			if err != nil {
-				return errSpillDamaged
-			}
+			continue
 		}
-		if heads > 0 {
-			states = append(states[:0], merger.sum()...)
+		sortKey = append(sortKey[:0], heap[0].sortKey...)
+		var err error
+		if states, err = heap.sum(states[:0], sortKey, merger, frameBytesMax); err != nil {
+			return err
 		}
 		if err := yield(sortKey, states); err != nil {
 			return err
