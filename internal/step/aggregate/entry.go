@@ -47,7 +47,7 @@ func (a *Aggregate) readItem(item, itemState []byte) (column int, s state, err e
 	return column, state{count: n, text: item[columnBytes:]}, nil
 }
 
-// yieldGroup yields the head of a row under key, and then each item under key and its Item.
+// yieldGroup yields the head of a row under key, and then each item under key and its Item. It is the last use of the row.
 func (t *table) yieldGroup(key []byte, row []cell, sorted bool, yield yield) error {
 	t.states = t.appendStates(t.states[:0], row, false)
 	if err := yield(key, t.states); err != nil {
@@ -59,15 +59,11 @@ func (t *table) yieldGroup(key []byte, row []cell, sorted bool, yield yield) err
 			continue
 		}
 		items := t.itemsOf(&row[i])
-		var order []sortEntry
 		if sorted && len(items) > 1 {
-			order = t.itemSorter.sort(len(items), func(i int) []byte { return t.item(items[i]) })
+			t.sortItems(items)
 		}
 		t.itemKey = binary.BigEndian.AppendUint16(append(t.itemKey[:0], key...), uint16(i))
-		for j, item := range items {
-			if order != nil {
-				item = items[order[j].index]
-			}
+		for _, item := range items {
 			t.itemKey = append(t.itemKey[:len(key)+columnBytes], t.item(item)...)
 			t.states = append(t.states[:0], itemMark)
 			if f == collect {

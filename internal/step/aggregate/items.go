@@ -21,13 +21,18 @@ const (
 	setItemsKeptMax = 4096
 	// setItemBytes is an item of a set with its two slots.
 	setItemBytes = elementBytes + 2*4
-	lengthBytes  = 4
+	// sortedItemBytes is what an item takes besides, while its set is sorted.
+	sortedItemBytes = elementBytes + 2*16
+	lengthBytes     = 4
+	// indexMask is the part of a slot that names its item; combinerBytesMax allows fewer. The other bits are a mark from the item's
+	// hash, which spares most reads of other items.
+	indexMask = 1<<24 - 1
 )
 
 // itemSet has the items of one cell.
 type itemSet struct {
 	items []element
-	slots []uint32 // open addressing, at most half full: the index of an item + 1
+	slots []uint32 // open addressing, at most half full: a mark, and then the index of an item + 1
 }
 
 // addItem counts a value of distinct or collect n times.
@@ -54,17 +59,22 @@ func (t *table) addItem(c *cell, text []byte, n int64) {
 	if 2*len(s.items) >= len(s.slots) {
 		t.growSet(s)
 	}
-	mask := uint64(len(s.slots) - 1)
-	i := t.hashTag(tag) & mask
+	hash, mask := t.hashTag(tag), uint64(len(s.slots)-1)
+	i, mark := hash&mask, markOf(hash)
 	for ; s.slots[i] != 0; i = (i + 1) & mask {
-		if e := &s.items[s.slots[i]-1]; tagOf(e.at) == tag && (tag >= 0 || bytes.Equal(t.item(*e), text)) {
+		if s.slots[i]&^indexMask != mark {
+			continue
+		}
+		if e := &s.items[s.slots[i]&indexMask-1]; tagOf(e.at) == tag && (tag >= 0 || bytes.Equal(t.item(*e), text)) {
 			e.size += n
 			return
 		}
 	}
 	s.items = append(s.items, t.newItem(tag, text, n))
-	s.slots[i] = uint32(len(s.items))
+	s.slots[i] = mark | uint32(len(s.items))
 }
+
+func markOf(hash uint64) uint32 { return uint32(hash>>32) &^ indexMask }
 
 // tagOf returns the word of an item without its offset. Equal texts have equal tags.
 func tagOf(word int64) int64 {
@@ -105,6 +115,7 @@ func (t *table) makeSet(c *cell) {
 func (t *table) growSet(s *itemSet) {
 	size := 2 * len(s.items)
 	t.setsBytes += (size - len(s.slots)/2) * setItemBytes
+	t.largestSet = max(t.largestSet, size)
 	if cap(s.slots) < 2*size {
 		s.items = append(make([]element, 0, size), s.items...)
 		s.slots = make([]uint32, 2*size)
@@ -114,11 +125,12 @@ func (t *table) growSet(s *itemSet) {
 	}
 	mask := uint64(len(s.slots) - 1)
 	for index, e := range s.items {
-		i := t.hashTag(tagOf(e.at)) & mask
+		hash := t.hashTag(tagOf(e.at))
+		i := hash & mask
 		for s.slots[i] != 0 {
 			i = (i + 1) & mask
 		}
-		s.slots[i] = uint32(index + 1)
+		s.slots[i] = markOf(hash) | uint32(index+1)
 	}
 }
 
@@ -130,6 +142,7 @@ func (t *table) resetSets() {
 	}
 	t.sets = t.sets[:0]
 	t.setsBytes = 0
+	t.largestSet = 0
 }
 
 func (t *table) itemsOf(c *cell) []element {
@@ -137,6 +150,15 @@ func (t *table) itemsOf(c *cell) []element {
 		return t.sets[c.value].items
 	}
 	return t.list(c)
+}
+
+// sortItems orders items by their texts, after which their set cannot be searched. Its short loops let their cache misses overlap.
+func (t *table) sortItems(items []element) {
+	order := t.itemSorter.sort(len(items), func(i int) []byte { return t.item(items[i]) })
+	t.unsorted = append(t.unsorted[:0], items...)
+	for i, e := range order {
+		items[i] = t.unsorted[e.index]
+	}
 }
 
 // item returns the text of an item. It is valid until the next call.

@@ -34,7 +34,7 @@ func TestSorterOrdersByBytes(t *testing.T) {
 	}
 }
 
-// A record that is delivered again may reach a node of release 0.3.0, which lists the newest item first.
+// A record that is delivered again may reach a node of another release, which must make the same partials of it.
 func TestItemsKeepTheirOrderInPartials(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
 	c := compile(t, "", "d=distinct(.);c=collect(.)").Combiner()

@@ -60,10 +60,12 @@ type table struct {
 	elements    []element
 	sets        []itemSet
 	setsBytes   int
+	largestSet  int // the most items that one set has room for
 
 	// These only spare allocations.
 	itemKey, states []byte
 	word            [wordBytes]byte
+	unsorted        []element
 	itemSorter      sorter
 	calculator
 	ranker
@@ -82,7 +84,7 @@ func (t *table) row(group int) []cell { return t.cells[group*len(t.columns):][:l
 // bytes estimates the memory in use. A group has two to four slots.
 func (t *table) bytes() int {
 	groups := len(t.keys) + t.groups()*(groupBytes+3*slotBytes) + len(t.cells)*cellBytes
-	return groups + len(t.texts) + t.largesBytes + len(t.elements)*elementBytes + t.setsBytes
+	return groups + len(t.texts) + t.largesBytes + len(t.elements)*elementBytes + t.setsBytes + t.largestSet*sortedItemBytes
 }
 
 // reset empties the table, and keeps its memory.
