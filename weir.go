@@ -122,6 +122,7 @@ func (p Pipeline) node(f *spec.File, cfg Config, roles []string, alone bool) (n 
 	assemble := node.Adopting
 	if alone {
 		assemble, opt.Memory = node.Assemble, cfg.Memory
+		opt.Prune = true
 	}
 	for _, name := range roles {
 		role, failed := assemble(f, f.Pipeline.Name+"/"+name, opt)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weir/internal/base/platform"
+	"weir/internal/base/prune"
 	"weir/internal/connector/kinds"
 	"weir/internal/keyed/host"
 	"weir/internal/keyed/store"
@@ -40,6 +41,10 @@ type AssembleOptions struct {
 	// fit their blocks to the input and the machine.
 	Memory int64
 
+	// Prune lets roles leave out the fields that no later step reads. Set it only if one node runs all roles as they were assembled, and
+	// keeps no dead letters. It has no effect with a DataDir.
+	Prune bool
+
 	// Together says that the caller's sinks keep the records of each source together, as that of weir mapreduce does. A role of mode
 	// whole then passes on its result to the byte, also if it has several nodes.
 	Together bool
@@ -50,7 +55,8 @@ type AssembleOptions struct {
 	// Whole lets the simulator change the settings of a whole role, such as its disk; nil: nothing does.
 	Whole interface{ Adapt(*whole.Config) }
 
-	wholeRun *whole.Run // runs the program of a whole role; nil: that of the file
+	wholeRun *whole.Run  // runs the program of a whole role; nil: that of the file
+	gate     *prune.Gate // of a tap whose blocks may be pruned
 }
 
 // Assemble makes a role of f, named "role" or "pipeline/role". Its error is a *stream.ConfigError where a program cannot be run.
@@ -81,6 +87,10 @@ func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 	var err error
 	switch {
 	case r.Tap != nil:
+		if prunedChainFrom(f, name, opt).last != "" {
+			opt.gate = prune.NewGate()
+			made.Pruning = opt.gate
+		}
 		made.Counted = again.CountedOf(f, name)
 		made.Tap, err = assembleTap(f, name, r, opt)
 	case r.Sink != nil:

@@ -28,6 +28,7 @@ func assembleStep(f *spec.File, name string, made *Role, opt AssembleOptions) (e
 		Role: name, Dir: f.Dir, Settings: *r.Step,
 		Deadline: r.Deadline, RecordMax: f.Pipeline.RecordMax, OneToOne: r.Records == "line", Unnumbered: !f.Numbers(name),
 		Attempts: r.Attempts, Backoff: made.Backoff, Log: opt.Log, Tombstones: tombstonePorts(f, name),
+		Pruning: pruningOf(f, name, opt),
 	}
 	if r.Step.Go != "" {
 		code, err := cmp.Or[funcFinder](opt.Funcs, Funcs(nil)).find(f, name)

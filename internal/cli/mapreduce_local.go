@@ -110,6 +110,7 @@ func (h *here) withRoles(cfg node.Config, number int) (node.Config, error) {
 	opt.Funcs = h.funcs
 	if h.cluster == nil {
 		opt.Memory = cfg.Memory
+		opt.Prune = true
 	}
 	for _, name := range h.file.Pipeline.Graph.Roles() {
 		logged, _ := h.file.Pipeline.Role(name)

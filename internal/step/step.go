@@ -57,6 +57,8 @@ type Config struct {
 	Tombstones []string
 	// Endless says that a tap upstream never ends.
 	Endless bool
+	// Pruning says which fields the step may leave out.
+	Pruning Pruning
 
 	// These are for steps with state.
 	Inputs  func() *window.Inputs                                  // The result says what leads to the role. A dedupe can do without.
@@ -100,6 +102,9 @@ func New(cfg Config) (stream.Handler, error) {
 	newTaker, err := set[0].compile(&cfg)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", set[0].Name, err)
+	}
+	if cfg.Pruning.Prunes {
+		newTaker = cfg.withPruning(newTaker)
 	}
 	s := &step{cfg: cfg}
 	s.workers.New = func() any { return newWorker(&s.cfg, newTaker()) }

@@ -10,6 +10,7 @@ import (
 	"weir/internal/base/broker"
 	"weir/internal/base/field"
 	"weir/internal/base/jsonl"
+	"weir/internal/base/prune"
 	"weir/internal/step/jq"
 	"weir/stream"
 )
@@ -17,7 +18,7 @@ import (
 var newline = []byte{'\n'}
 
 // excerptBytes is how much of a line a reason quotes where the line's number is not known.
-const excerptBytes = 40
+const excerptBytes = prune.QuotedBytes
 
 // worker has what one call of Handle needs. It keeps its machine and its buffers from call to call.
 type worker struct {
@@ -121,6 +122,7 @@ func (w *worker) apply(ctx context.Context, to destination, rs []stream.Record, 
 	}
 	w.file = w.record.IsFile()
 	w.locate()
+	w.beginPruning()
 	if w.combiner != nil {
 		err = w.combiner.combine(ctx, w)
 	} else {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"weir/internal/base/prune"
 	"weir/node/api"
 	"weir/node/names"
 	"weir/node/peers"
@@ -29,6 +30,7 @@ func (f follower) answerPeek(ctx context.Context, in json.RawMessage, tell func(
 		return err
 	}
 	defer p.Close()
+	pruned := len(stopPruning(f.cfg)) > 0
 	for lastTold := time.Now(); ; {
 		select {
 		case <-time.After(peekEvery):
@@ -44,6 +46,10 @@ func (f follower) answerPeek(ctx context.Context, in json.RawMessage, tell func(
 		lastTold = time.Now()
 		told := make([]api.Peeked, 0, len(seen)+1)
 		for _, r := range seen {
+			if pruned && r.Header[prune.Header] != "" { // It was in flight when the peek began.
+				missed++
+				continue
+			}
 			told = append(told, api.Peeked{
 				Node: string(f.cfg.Self.ID), ID: fmt.Sprintf("%016x-%016x-%x-%016x", r.ID.Source, r.ID.Gen, r.ID.Seq, r.ID.Path),
 				Key: r.Key, Header: r.Header, Body: r.Body, Bytes: r.Bytes,

@@ -82,6 +82,9 @@ func (a *Admin) Apply(ctx context.Context, r api.Revision) (api.Plan, error) {
 	case plan.Refused != "":
 		return plan, api.Conflict.Errorf("%s", plan.Refused)
 	}
+	if err := a.awaitWholeLines(ctx, r.Pipeline); err != nil {
+		return plan, err
+	}
 	err = a.proposer.Propose(ctx, consensus.Apply(r.Pipeline, r.Version), func(s *consensus.State) bool {
 		p, _ := s.Pipeline(r.Pipeline.Name)
 		return p.Version >= plan.Next

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/consensus"
+	"weir/internal/base/prune"
 	"weir/internal/connector"
 	"weir/internal/keyed/host"
 	"weir/stream"
@@ -52,6 +53,8 @@ type Role struct {
 	Generation uint64
 	// Counted says what the whole roles downstream of a Tap keep of its lines. Assemble sets it.
 	Counted connector.Counted
+	// Pruning lets the blocks of a Tap lose their unread fields; nil: they stay whole. Assemble sets it.
+	Pruning *prune.Gate
 	// With are roles that each node of this role serves too, such as the one that adds up the partial sums of an aggregate.
 	With []Role
 	// Adopt returns the role as it runs in a pipeline, with that pipeline's settings; nil: it runs as it is. One goroutine calls it.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"unicode/utf8"
 
 	"weir/internal/step/parse"
 )
@@ -154,64 +153,6 @@ func (e *RowError) Error() string {
 
 // ExitCode is EX_DATAERR of sysexits.h.
 func (e *RowError) ExitCode() int { return 65 }
-
-// AppendPlain appends the row that text begins with as a JSON object, and returns how many bytes the row has. The result is that of
-// Append. It returns 0 for all but a right row of one whole line that has a value. It makes one pass, and does not allocate.
-func (f *Form) AppendPlain(body, text []byte) (_ []byte, n int) {
-	had := len(body)
-	for i, key := range f.keys {
-		var end byte
-		body = append(append(body, "{,"[min(i, 1)]), key...)
-		if body, n, end = f.appendField(body, text, n); end == 0 || (end == '\n') != (i == len(f.keys)-1) {
-			return nil, 0
-		}
-	}
-	body = append(body, '}')
-	if n == 0 || len(body)-had == f.empty || !utf8.Valid(text[:n]) || len(f.keys) > 1 && bytes.Equal(text[:n], f.header) {
-		return nil, 0
-	}
-	return body, n
-}
-
-// appendField appends the field at an offset of text as a JSON string. It returns the offset of the next field, and the separator
-// or newline before that; 0 if the field is not ordinary or has no end.
-func (f *Form) appendField(body, text []byte, at int) (_ []byte, next int, end byte) {
-	quoted := at < len(text) && text[at] == '"'
-	if quoted {
-		at++
-	}
-	body = append(body, '"')
-	for special := &f.special; ; {
-		from := at
-		for at < len(text) && !special[text[at]] {
-			at++
-		}
-		if at == len(text) {
-			return nil, 0, 0
-		}
-		body = append(body, text[from:at]...)
-		c := text[at]
-		if at++; c == '\r' && at < len(text) && text[at] == '\n' {
-			c, at = '\n', at+1
-		}
-		switch {
-		case !quoted && (c == f.sep || c == '\n'):
-			return append(body, '"'), at, c
-		case c < ' ':
-			return nil, 0, 0
-		case c != '"':
-			body = appendEscaped(body, c)
-		case !quoted || at == len(text):
-			return nil, 0, 0
-		case text[at] == '"':
-			body, at = appendEscaped(body, c), at+1
-		case text[at] == f.sep || text[at] == '\n' || text[at] == '\r':
-			quoted = false
-		default:
-			return nil, 0, 0
-		}
-	}
-}
 
 // appendJSON appends a text in UTF-8 as a string of JSON (RFC 8259 section 7).
 func appendJSON(b, text []byte) []byte {

@@ -22,7 +22,7 @@ func TestRowsAgree(t *testing.T) {
 	var try func(text []byte, more int)
 	try = func(text []byte, more int) {
 		for _, r := range forms {
-			if body, n := r.AppendPlain(nil, text); n > 0 {
+			if body, n, _ := r.AppendPlain(nil, text, false); n > 0 {
 				if general, want, err := r.Append(nil, text, 0, false, false); n != want || err != nil || !bytes.Equal(body, general) {
 					t.Fatalf("%q: %d bytes make %s, want %d and %s, %v", text, n, body, want, general, err)
 				}

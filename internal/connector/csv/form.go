@@ -29,9 +29,7 @@ type Form struct {
 	rows    int      // of data, in the sample
 	Sure    bool     // more rows would hardly tell anything else
 
-	keys    [][]byte // for AppendPlain; nil: it cannot read this file
-	special [256]bool
-	empty   int // bytes of the JSON of a row without values
+	plain []plainColumn // nil: AppendPlain cannot read this file
 
 	row     row    // the one that Append works on
 	decoded []byte // a buffer for its fields
@@ -268,19 +266,12 @@ func (f *Form) name(names []string, set Dialect) {
 		}
 		c.key, c.number = append(appendJSON(nil, []byte(c.name)), ':'), slices.Contains(set.Numbers, c.name)
 		f.columns = append(f.columns, c)
-		f.keys = append(f.keys, c.key)
-		f.empty += len(c.key) + len(`,""`)
-		fast = fast && !c.unnamed && !c.number
+		if fast {
+			f.plain = append(f.plain, newPlainColumn(c))
+		}
 	}
 	if renamed != nil {
 		f.Notes = append(f.Notes, fmt.Sprintf("columns with an empty or repeated name are called %.200s", strings.Join(renamed, ", ")))
-	}
-	for c := range f.special {
-		f.special[c] = c < ' ' || c == int(f.sep) || c == '"' || c == '\\'
-	}
-	f.empty++
-	if !fast {
-		f.keys = nil
 	}
 }
 

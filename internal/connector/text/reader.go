@@ -38,6 +38,7 @@ type Reader struct {
 	spread *Spread // nil: only the rule says where a record ends
 	origin *Origin
 	number *numbering // nil: records have no numbers
+	marker *marker    // nil: no block may be pruned
 
 	json, raw, skipBlank bool // as in Config
 
@@ -56,6 +57,7 @@ type Reader struct {
 // NewReader makes the reader of a source that is no CSV.
 func NewReader(c Config, src Source, r Rule, before int64) *Reader {
 	made := &Reader{src: src, rule: r, spread: c.Spread, origin: c.Origin, before: before, json: c.JSON, raw: c.Raw, skipBlank: c.SkipBlank}
+	made.marker = newMarker(c, r)
 	if c.Numbered {
 		made.number = newNumbering()
 	}
@@ -141,7 +143,11 @@ func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 			if r.skipBlank && jsonl.Blank(out.Body) {
 				return stream.Out{}, r.src.Take(pending[:n]), stream.ErrGone
 			}
-			return out, r.src.Take(pending[:n]), nil
+			at := r.src.Take(pending[:n])
+			if r.marker.enter(r.before - int64(n)) {
+				r.marker.mark(&out, at)
+			}
+			return out, at, nil
 		case r.ended:
 			return r.badFile(ctx, cmp.Or(r.damage, r.incomplete, io.EOF))
 		}
@@ -206,11 +212,12 @@ func (r *Reader) read(ctx context.Context, limit int) error {
 	}
 }
 
-// Done has nothing to do: a mark says all there is to know.
-func (r *Reader) Done(stream.Position, error) {}
+// Done stores nothing: a position says all there is to know.
+func (r *Reader) Done(at stream.Position, _ error) { r.marker.done(at) }
 
 // Close ends the reading.
 func (r *Reader) Close() error {
+	r.marker.close()
 	if r.packed != nil {
 		r.packed.close()
 	}

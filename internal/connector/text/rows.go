@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/base/prune"
 	"weir/internal/connector/csv"
 	"weir/stream"
 )
@@ -28,6 +29,8 @@ type Rows struct {
 	size    int    // bytes of the rows of the record that is being made
 	body    []byte // their JSON
 	numbers []int  // their lines, if records are numbered
+	pruned  bool   // Its further rows have only the fields that are read.
+	omitted int    // bytes of JSON that it lacks therefore. They count, so that it ends where a whole one does.
 }
 
 // csvFile is what Rows knows of the file that it is reading.
@@ -86,6 +89,7 @@ func (r *Rows) Resume(path string, offset int64) error {
 
 // begin takes the form of a file, and says what is unusual in it.
 func (r *Rows) begin(f *csv.Form) {
+	f.Keep(r.cfg.pruning.fields, prune.QuotedBytes)
 	r.form = f
 	r.lead = f.Size
 	r.line = f.Line
@@ -144,6 +148,7 @@ func (r *Rows) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 			if !whole {
 				err = r.more(ctx)
 			} else if out, position := r.take(); len(out.Body) > 0 { // else there were empty rows
+				r.marker.mark(&out, position)
 				return out, position, nil
 			}
 		}
@@ -228,6 +233,8 @@ func (r *Rows) take() (stream.Out, stream.Position) {
 	r.some = r.some || len(r.body) > 0
 	r.lead = 0
 	r.size = 0
+	r.pruned = false
+	r.omitted = 0
 	r.body = r.body[:0]
 	r.numbers = r.numbers[:0]
 	return out, r.src.Take(text)
@@ -272,20 +279,20 @@ func (r *Rows) objects(text []byte, ended bool) (whole bool, err error) {
 		enough = min(enough, r.spread.target(r.before+int64(r.lead), 0))
 	}
 	window, full := text[:min(len(text), limit+1)], len(text) > limit
-	for len(r.body) < enough && r.size < enough {
+	for len(r.body)+r.omitted < enough && r.size < enough {
 		had := len(r.body)
 		if had > 0 {
 			r.body = append(r.body, '\n')
 		}
 		start, lines := len(r.body), 1
-		body, n := r.form.AppendPlain(r.body, window[r.size:])
+		body, n, omitted := r.form.AppendPlain(r.body, window[r.size:], r.pruned)
 		if n > 0 {
 			r.body = body
 		} else if r.size < len(window) {
 			n, err = r.object(window[r.size:], ended && !full, full && r.size == 0)
 			lines = r.form.Lines(window[r.size:][:n])
 		}
-		if err == nil && len(r.body) > max(limit, start) {
+		if err == nil && len(r.body) > start && len(r.body)+r.omitted+omitted > limit {
 			err = r.wrong("is longer than %d bytes as JSON: raise record-max", limit)
 		}
 		if err != nil || len(r.body) == start {
@@ -304,6 +311,10 @@ func (r *Rows) objects(text []byte, ended bool) (whole bool, err error) {
 			return r.size > 0 && (full || ended || r.rule.Cut == CutRead), nil
 		}
 		r.size, r.line = r.size+n, r.line+lines
+		r.omitted += omitted
+		if had == 0 && len(r.body) > 0 && r.marker != nil {
+			r.pruned = prune.HasAll(r.body, r.cfg.pruning.fields) && r.marker.enter(r.before)
+		}
 	}
 	return true, nil
 }

@@ -71,7 +71,8 @@ type Config struct {
 	// Spread, with Block, makes blocks smaller where the workers of a cluster need that; nil: nothing does.
 	Spread *Spread
 
-	groups [2]int64 // see WithGroups
+	groups  [2]int64 // see WithGroups
+	pruning pruning  // see WithPruning
 }
 
 // Validate returns the first error, with the field's name.

@@ -1,0 +1,254 @@
+package node_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"weir/internal/run/local"
+	"weir/node"
+	"weir/node/api"
+	"weir/node/spec"
+	"weir/stream"
+	"weir/topology"
+)
+
+// A pruneInput is a format whose lines have the fields id, key, n and unread.
+type pruneInput struct{ tap, parse, head, line string }
+
+var pruneInputs = []pruneInput{
+	{tap: ", csv: {numbers: [id]}", head: "a_name_that_fills_all_that_an_error_quotes,id,key,n,unread\n", line: "x,%d,%s,%s,%q\n"},
+	{parse: `parse: {regex: '^(?P<id>\d+) (?P<key>\w+) (?P<n>\w+) (?P<unread>.*)', numbers: [id]}`, line: "%d %s %s %s\n"},
+	{parse: `parse: {format: logfmt, numbers: [id]}`, line: "id=%d key=%s n=%s unread=%q\n"},
+	{line: `{"id":%d, "key":%q,"n":%q,"unread":%q}` + "\n"},
+}
+
+// write makes an input in which one late line may have a flaw.
+func (in pruneInput) write(t *testing.T, draw *rand.Rand, lines int, flaw string) (path string) {
+	text := []byte(in.head)
+	flawed := lines - 1 - draw.IntN(100)
+	for id := range lines {
+		n, unread := fmt.Sprint(draw.IntN(100)), strings.Repeat("é,", 15+draw.IntN(20))
+		if id == flawed && flaw == "no number" {
+			n = "many"
+		}
+		line := fmt.Sprintf(in.line, id, fmt.Sprint("k", draw.IntN(5)), n, unread)
+		if id == flawed && flaw == "no UTF-8" {
+			line = strings.Replace(line, "é", "\xff", 1)
+		}
+		if id == flawed && flaw == "too long as JSON" {
+			line = strings.Replace(line, "é", strings.Repeat("\x01", 200_000), 1)
+		}
+		text = append(text, line...)
+	}
+	path = filepath.Join(t.TempDir(), "input")
+	if err := os.WriteFile(path, text, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// file returns the pipeline in -> [parse ->] pick -> last -> out, with any further edges.
+func (in pruneInput) file(t *testing.T, path, pick, last, edges string) *spec.File {
+	graph := "in -> pick"
+	roles := fmt.Sprintf("in: {tap: {file: %q%s}}, pick: {jq: '%s'}, last: {%s}, out: {sink: discard}", path, in.tap, pick, last)
+	if in.parse != "" {
+		graph = "in -> parse -> pick"
+		roles += ", parse: {" + in.parse + "}"
+	}
+	f, err := spec.Parse("weir.yaml", fmt.Appendf(nil, "pipeline: p\ngraph: |\n  %s -> last -> out\n  %s\nroles: {%s}\n", graph, edges, roles), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return f
+}
+
+// pruneWatch notes what a run shows.
+type pruneWatch struct {
+	mu     sync.Mutex
+	shown  []string // the records that reach the sink, and the dead letters
+	pruned bool     // The last step got a line without the field unread.
+}
+
+func lacksUnread(body []byte) bool {
+	return bytes.Count(body, []byte(`"unread"`)) < bytes.Count(body, []byte("}"))
+}
+
+func (w *pruneWatch) config(t *testing.T, f *spec.File, opt node.AssembleOptions) node.Config {
+	hooks := &node.Hooks{NoSync: true, Elected: func(uint64) {}, State: func(node.StateSeen) {}, Layout: func(uint64, []topology.Link) {}}
+	hooks.Watch = func(stream.Event) {}
+	hooks.Reached = func(string) {}
+	hooks.Emitted = func(e topology.Edge, r stream.Peeked) {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.pruned = w.pruned || e.To == "last" && lacksUnread(r.Body)
+		if e.To == "out" {
+			w.shown = append(w.shown, fmt.Sprintln(r.ID.Seq, r.ID.Path, r.Header, string(r.Body)))
+		}
+	}
+	hooks.Letter = func(l stream.Letter) {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.shown = append(w.shown, fmt.Sprintln(l.Reason, l.Record.Header, string(l.Record.Body)))
+	}
+	cfg := node.Config{Hooks: hooks, DataDir: opt.DataDir, DeadLetters: opt.DataDir != ""}
+	for _, name := range f.Pipeline.Graph.Roles() {
+		role, err := node.Assemble(f, "p/"+name, opt)
+		if err != nil {
+			t.Fatal(err)
+		}
+		cfg.Roles = append(cfg.Roles, role)
+	}
+	return cfg
+}
+
+func TestPruningNeverShows(t *testing.T) {
+	picks := []string{`select(.id >= 0)`, `select(.key != "k1" or .n == "many")`, `select((.n | tonumber) > 9)`}
+	lasts := []string{`jq: '{id, n: (.n | tonumber)}'`, `aggregate: {by: {key: .key}, into: {n: sum(.n | tonumber)}}`}
+	draw := rand.New(rand.NewPCG(1, 2))
+	for _, in := range pruneInputs {
+		for _, c := range []struct {
+			flaw, edges, last string
+			keeps, prunes     bool
+		}{
+			{prunes: true, last: lasts[0]},
+			{prunes: true, last: lasts[1]},
+			{prunes: true, flaw: "no number"},
+			{prunes: true, flaw: "no UTF-8"},
+			{prunes: true, flaw: "too long as JSON"},
+			{flaw: "no number", keeps: true},
+			{flaw: "no number", edges: "last.dead -> out"},
+			{edges: "pick -> out"},
+			{last: `jq: '{id, n: length}'`},
+			{last: `jq: '{id, Key}'`},
+		} {
+			if c.last == "" {
+				c.last = lasts[draw.IntN(len(lasts))]
+			}
+			f := in.file(t, in.write(t, draw, 1500, c.flaw), picks[draw.IntN(len(picks))], c.last, c.edges)
+			run := func(prunes bool) string {
+				var w pruneWatch
+				opt := node.AssembleOptions{Prune: prunes}
+				if c.keeps {
+					opt.DataDir = t.TempDir()
+				}
+				err := local.Run(t.Context(), f.Pipeline, w.config(t, f, opt))
+				if err != nil && c.flaw != "" {
+					return err.Error()
+				}
+				if err != nil || w.pruned != (prunes && c.prunes) {
+					t.Errorf("%+v, %+v: pruned is %v, and the error %v", in, c, w.pruned, err)
+				}
+				return strings.Join(slices.Sorted(slices.Values(w.shown)), "")
+			}
+			if got, want := run(true), run(false); got != want {
+				t.Errorf("%+v, %+v: pruned lines give\n%.500s\nand whole ones\n%.500s", in, c, got, want)
+			}
+		}
+	}
+}
+
+// heldHandler holds pruned records until release is closed.
+type heldHandler struct {
+	stream.Handler
+	holds   func()
+	release <-chan struct{}
+}
+
+func (h heldHandler) Handle(ctx context.Context, b *stream.Batch) error {
+	if slices.ContainsFunc(b.Records, func(r stream.Record) bool { return lacksUnread(r.Body) }) {
+		h.holds()
+		select {
+		case <-h.release:
+		case <-ctx.Done():
+		}
+	}
+	return h.Handler.Handle(ctx, b)
+}
+
+// A peek and a new edge get whole lines, though pruned ones are in flight when they begin.
+func TestPruningEndsWhenSomebodyLooks(t *testing.T) {
+	const pick, last = `select(.id >= 0)`, `jq: .id`
+	in := pruneInputs[0]
+	path := in.write(t, rand.New(rand.NewPCG(1, 2)), 3000, "")
+	dir, err := os.MkdirTemp("", "weir") // The path of a socket must be short.
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer os.RemoveAll(dir)
+	errSkipped := errors.New("the peek has skipped records")
+	for name, look := range map[string]func(addr string) error{
+		"peek": func(addr string) error {
+			return api.Stream(t.Context(), addr, "GET /v1/peek?from=pick&to=last", nil, func(text json.RawMessage) error {
+				var r api.Peeked
+				if err := json.Unmarshal(text, &r); err != nil || lacksUnread(r.Body) {
+					return fmt.Errorf("it shows %.300s, %v", r.Body, err)
+				}
+				if r.Missed > 0 {
+					return errSkipped
+				}
+				return nil
+			})
+		},
+		"apply": func(addr string) error {
+			forked := in.file(t, path, pick, last, "pick -> out")
+			return api.Do(t.Context(), addr, "PUT /v1/pipelines/p", api.Revision{Pipeline: forked.Pipeline, Version: 1}, new(api.Plan))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var w pruneWatch
+			f := in.file(t, path, pick, last, "")
+			cfg := w.config(t, f, node.AssembleOptions{Prune: true})
+			role := func(name string) *node.Role {
+				return &cfg.Roles[slices.IndexFunc(cfg.Roles, func(r node.Role) bool { return r.Name == "p/"+name })]
+			}
+			held, release := make(chan struct{}), make(chan struct{})
+			role("pick").Handler = heldHandler{role("pick").Handler, sync.OnceFunc(func() { close(held) }), release}
+			cfg.Socket = filepath.Join(dir, name, "socket")
+			n, err := node.New(local.Config(f.Pipeline, cfg))
+			if err != nil {
+				t.Fatal(err)
+			}
+			var running sync.WaitGroup
+			t.Cleanup(running.Wait)
+			ended := make(chan error, 1)
+			running.Go(func() { ended <- n.Run(t.Context()) })
+			select {
+			case <-held:
+			case err := <-ended:
+				t.Fatal(err)
+			}
+			gate := role("in").Pruning
+			running.Go(func() {
+				for ; t.Context().Err() == nil && gate.Enter(); time.Sleep(time.Millisecond) {
+					gate.Leave()
+				}
+				close(release)
+			})
+			if err := look("unix:" + cfg.Socket); err != nil && !errors.Is(err, errSkipped) {
+				t.Fatal(err)
+			}
+			if gate.Enter() {
+				t.Fatal("pruning continues")
+			}
+			if err := gate.Wait(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			if lacksUnread([]byte(strings.Join(w.shown, ""))) {
+				t.Error("pruned lines have reached the sink")
+			}
+		})
+	}
+}
