@@ -19,7 +19,8 @@ type request struct {
 	ms                      float64
 }
 
-// generate writes the same requests as JSON lines, as an access log and as CSV.
+// generate writes the same requests as JSON lines, as an access log and as CSV, and derives the other documents from them.
+// It keeps the files that exist.
 func generate(dir string, lines int) error {
 	return errors.Join(
 		write(filepath.Join(dir, "in.jsonl"), "", lines, func(w io.Writer, r request) {
@@ -33,11 +34,17 @@ func generate(dir string, lines int) error {
 		write(filepath.Join(dir, "in.csv"), "n,url,status,ms\n", lines, func(w io.Writer, r request) {
 			fmt.Fprintf(w, "%d,%s,%d,%.2f\n", r.id, r.url, r.status, r.ms)
 		}),
+		write(filepath.Join(dir, "orders.jsonl"), "", lines, writeOrder),
+		write(filepath.Join(dir, "wide.jsonl"), "", (lines+3)/4, writeWideJSON),
+		write(filepath.Join(dir, "wide.csv"), wideHeader(), (lines+1)/2, writeWideCSV),
 	)
 }
 
 func write(path, head string, lines int, format func(io.Writer, request)) error {
-	f, err := os.Create(path)
+	if _, err := os.Stat(path); err == nil {
+		return nil
+	}
+	f, err := os.Create(path + ".part")
 	if err != nil {
 		return err
 	}
@@ -56,5 +63,8 @@ func write(path, head string, lines int, format func(io.Writer, request)) error 
 		}
 		format(w, r)
 	}
-	return errors.Join(w.Flush(), f.Close())
+	if err := errors.Join(w.Flush(), f.Close()); err != nil {
+		return err
+	}
+	return os.Rename(f.Name(), path)
 }

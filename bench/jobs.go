@@ -91,7 +91,7 @@ var jobs = []job{{
 	tools: []tool{
 		weirRun,
 		{"jq", "jq", jq + " in.jsonl >out", 0.15},
-		{"DuckDB", "duckdb", `duckdb -c "copy (select url, status, \"user\".country from 'in.jsonl' where status >= 500) to 'out' (format json)"`, 1.5},
+		{"DuckDB", "duckdb", `duckdb -c "copy (select url, status, \"user\".country from 'in.jsonl' where status >= 500) to 'out' (format json)"`, 0.5},
 		{"Benthos", "benthos", "benthos run benthos.yaml", 0.05},
 	},
 }, {
@@ -122,8 +122,31 @@ var jobs = []job{{
 	name: "filter by the program jq", json: true,
 	tools: []tool{
 		{"weir pipe", "weir", `weir pipe "` + jq + `" <in.jsonl >out`, 0},
-		{"jq", "jq", jq + " <in.jsonl >out", 0.75},
+		{"jq", "jq", jq + " <in.jsonl >out", 0.7},
 		{"parallel --pipe", "parallel", "parallel --will-cite --pipe -q " + jq + " <in.jsonl >out", 1},
+	},
+}, {
+	name: "grep and tr",
+	tools: []tool{
+		{"weir pipe", "weir", `weir pipe 'grep -v :200,' 'tr a-z A-Z' <in.jsonl >out`, 0},
+		{"the shell", "grep", `grep -v :200, <in.jsonl | tr a-z A-Z >out`, 1.5},
+	},
+}, {
+	name: "filter with a process for each role", json: true,
+	files: pipeline("in -> short -> out", `
+  in:    {tap: {file: in.jsonl}}
+  short: {jq: '`+filter+`'}
+  out:   {sink: {file: out}}`),
+	tools: []tool{{"weir up", "weir", "weir up weir.yaml", 0}, {weirRun.name, "weir", weirRun.command, 3}},
+}, {
+	name: "JSON to CSV",
+	files: pipeline("in -> flat -> out", `
+  in:   {tap: {file: in.jsonl}}
+  flat: {jq: '{id, url, status, country: .user.country}'}
+  out:  {sink: {file: out, csv: true}}`),
+	tools: []tool{
+		weirRun,
+		{"DuckDB", "duckdb", `duckdb -c "copy (select id, url, status, r.user.country from 'in.jsonl' r) to 'out' (format csv)"`, worstRatio},
 	},
 }, {
 	name: "file to file",
@@ -143,7 +166,7 @@ var jobs = []job{{
 	files: pipeline("in -> out", `
   in:  {tap: {file: in.parquet}}
   out: {sink: {file: out}}`),
-	setup: `duckdb -c "copy (from 'in.jsonl') to 'in.parquet' (compression zstd)"`,
+	setup: makeParquet,
 	tools: []tool{weirRun, {"DuckDB", "duckdb", `duckdb -c "copy (from 'in.parquet') to 'out' (format json)"`, 1.5}},
 }, partitions("jsonl"), partitions("gz"), partitions("parquet"), {
 	name: "three fields into SQLite",

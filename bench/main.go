@@ -17,19 +17,20 @@ import (
 )
 
 func main() {
-	lines := flag.Int("lines", 1_000_000, "lines of each input")
+	lines := flag.Int("lines", 600_000, "lines of each input")
 	runs := flag.Int("runs", 5, "runs of each tool, whose median counts")
 	only := flag.String("jobs", "", "run only the jobs whose names match this regular expression")
 	tools := flag.String("tools", "", "run only the tools whose names match this regular expression")
+	inputs := flag.String("inputs", "", "keep the inputs below this directory, and use them again")
 	flag.Parse()
-	if err := bench(*lines, *runs, *only, *tools); err != nil {
+	if err := bench(*lines, *runs, *only, *tools, *inputs); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)
 	}
 }
 
 // bench runs the jobs. A missed target is printed, and a wrong result is an error.
-func bench(lines, runs int, onlyJobs, onlyTools string) error {
+func bench(lines, runs int, onlyJobs, onlyTools, inputs string) error {
 	jobNames, jobErr := regexp.Compile(onlyJobs)
 	toolNames, toolErr := regexp.Compile(onlyTools)
 	if err := errors.Join(jobErr, toolErr); err != nil {
@@ -38,24 +39,32 @@ func bench(lines, runs int, onlyJobs, onlyTools string) error {
 	if lines < 1 || runs < 1 {
 		return errors.New("-lines and -runs must be at least 1")
 	}
-	dir, err := os.MkdirTemp("", "weir-bench-")
-	if err != nil {
-		return err
+	if inputs == "" {
+		temp, err := os.MkdirTemp("", "weir-bench-")
+		if err != nil {
+			return err
+		}
+		defer os.RemoveAll(temp)
+		inputs = temp
 	}
-	defer os.RemoveAll(dir)
-	if err := errors.Join(generate(dir, lines), os.Setenv("N", strconv.Itoa(lines))); err != nil {
+	dir := filepath.Join(inputs, strconv.Itoa(lines))
+	if err := errors.Join(os.MkdirAll(dir, 0o755), generate(dir, lines), os.Setenv("N", strconv.Itoa(lines))); err != nil {
 		return err
 	}
 	fmt.Println("| job | tool | wall | CPU | peak RSS | weir's wall time, as a share of this | target |\n|---|---|---|---|---|---|---|")
 	var errs []error
-	for _, j := range jobs {
+	var duckDB summary
+	for _, j := range allJobs() {
 		if !jobNames.MatchString(j.name) {
 			continue
 		}
 		j.tools = slices.DeleteFunc(slices.Clone(j.tools), func(t tool) bool { return !toolNames.MatchString(t.name) || !installed(j, t) })
-		if err := j.run(dir, runs); err != nil {
+		if err := j.run(dir, runs, &duckDB); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", j.name, err))
 		}
+	}
+	if duckDB.jobs > 0 {
+		fmt.Printf("\n%s\n", &duckDB)
 	}
 	return errors.Join(errs...)
 }
@@ -76,7 +85,7 @@ func installed(j job, t tool) bool {
 }
 
 // run lets the tools take turns, so that a machine whose speed drifts slows all of them alike.
-func (j job) run(dir string, runs int) error {
+func (j job) run(dir string, runs int, duckDB *summary) error {
 	for name, text := range j.files {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
 			return err
@@ -112,6 +121,9 @@ func (j job) run(dir string, runs int) error {
 		if i > 0 && j.tools[0].program == "weir" {
 			ratio := median(costs[0]).wall.Seconds() / c.wall.Seconds()
 			share, target = fmt.Sprintf("%.2f", ratio), verdict(ratio, t.target, "")
+			if t.program == "duckdb" {
+				duckDB.add(j.name, ratio)
+			}
 		} else if t.program == "weir" {
 			target = verdict(c.wall.Seconds(), t.target, " s")
 		}

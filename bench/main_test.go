@@ -15,8 +15,18 @@ func TestResultsMustBeEqual(t *testing.T) {
 		``:                                  "has no result",
 	} {
 		j := job{name: "test", json: true, tools: []tool{prints(`{"a":1,"c":3}\n{"b":2}\n`), prints(other)}}
-		if err := j.run(t.TempDir(), 1); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if err := j.run(t.TempDir(), 1, new(summary)); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", other, err, want)
 		}
+	}
+}
+
+func TestSummary(t *testing.T) {
+	var s summary
+	s.add("slow", 4)
+	s.add("fast", 0.0625)
+	want := `Beside DuckDB on 2 jobs: geometric mean 0.50 (target 0.8), worst 4.00 on "slow" (target 2: missed).`
+	if got := s.String(); got != want {
+		t.Errorf("got %s\nwant %s", got, want)
 	}
 }

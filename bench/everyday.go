@@ -1,0 +1,140 @@
+package main
+
+// These jobs are the ones that DuckDB does by one query.
+
+// worstRatio is the target of a job that has no stricter one.
+const worstRatio = 2
+
+// query is a job of a tap and a step, with the SQL that gives the same lines.
+type query struct {
+	name   string
+	setup  string
+	tap    string
+	parse  string // a step before the other; "": none
+	step   string
+	sql    string
+	target float64 // 0: worstRatio
+}
+
+func (q query) job() job {
+	graph := "in -> step -> out"
+	roles := "\n  in: {tap: " + q.tap + "}\n  step: " + q.step + "\n  out: {sink: {file: out}}"
+	if q.parse != "" {
+		graph = "in -> fields -> step -> out"
+		roles += "\n  fields: {parse: " + q.parse + "}"
+	}
+	files := pipeline(graph, roles)
+	files["query.sql"] = "copy (" + q.sql + ") to 'out' (format json);"
+	duckDB := tool{"DuckDB", "duckdb", "duckdb -f query.sql", q.target}
+	if q.target == 0 {
+		duckDB.target = worstRatio
+	}
+	return job{name: q.name, json: true, needs: "duckdb", setup: q.setup, files: files, tools: []tool{weirRun, duckDB}}
+}
+
+// allJobs returns the jobs in the order of the table.
+func allJobs() []job {
+	var all []job
+	for _, q := range queries {
+		all = append(all, q.job())
+	}
+	return append(all, jobs...)
+}
+
+const (
+	requests = "{file: in.jsonl}"
+	orders   = "{file: orders.jsonl}"
+
+	perURL    = "{aggregate: {by: {url: .url}, into: {hits: count, bytes: sum(.bytes)}}}"
+	perURLSQL = "select url, count(*) as hits, sum(bytes)::bigint as bytes from "
+
+	makeParquet = `[ -e in.parquet ] || duckdb -c "copy (from 'in.jsonl') to 'in.parquet' (compression zstd)"`
+)
+
+var queries = []query{{
+	name: "dates, sub and sort", tap: orders, target: 1,
+	step: `{jq: '{id, hour: (.ts | fromdate | strftime("%Y-%m-%d %H")), host: (.email | sub("^.*@"; "")), tags: (.tags | sort)}'}`,
+	sql: `select id, strftime(ts::timestamp, '%Y-%m-%d %H') as hour, regexp_replace(email, '^.*@', '') as host, list_sort(tags) as tags
+		from 'orders.jsonl'`,
+}, {
+	name: "strptime and mktime", tap: requests,
+	step: `{jq: '{id, due: (.ts | strptime("%Y-%m-%dT%H:%M:%SZ") | mktime + 3600 | todate)}'}`,
+	sql:  `select id, strftime(ts::timestamp + interval 1 hour, '%Y-%m-%dT%H:%M:%SZ') as due from 'in.jsonl'`,
+}, {
+	name: "select by test", tap: requests,
+	step: `{jq: 'select(.url | test("ITEMS/[0-9]*7$"; "i")) | {id, url}'}`,
+	sql:  `select id, url from 'in.jsonl' where regexp_matches(url, 'ITEMS/[0-9]*7$', 'i')`,
+}, {
+	name: "capture and gsub", tap: requests,
+	step: `{jq: '{id, api: (.url | capture("^/api/(?<version>v[0-9]+)/(?<kind>[a-z]+)")), route: (.url | gsub("[0-9]+"; "N"))}'}`,
+	sql: `select id, regexp_extract(url, '^/api/(v[0-9]+)/([a-z]+)', ['version', 'kind']) as api,
+		regexp_replace(url, '[0-9]+', 'N', 'g') as route from 'in.jsonl'`,
+}, {
+	name: "split and interpolate", tap: requests,
+	step: `{jq: '{item: (.url | split("/") | last | tonumber), who: "\(.user.name)/\(.user.country | ascii_downcase)"}'}`,
+	sql:  `select split(url, '/')[-1]::int as item, r.user.name || '/' || lower(r.user.country) as who from 'in.jsonl' r`,
+}, {
+	name: "sort_by and unique", tap: orders,
+	step: `{jq: '{id, skus: (.items | sort_by(.price) | map(.sku)), tags: (.tags | unique)}'}`,
+	sql: `select id, [s.sku for s in list_sort([{price: i.price, sku: i.sku} for i in items])] as skus,
+		list_sort(list_distinct(tags)) as tags from 'orders.jsonl'`,
+}, {
+	name: "reduce", tap: orders,
+	step: `{jq: '{id, total: (reduce .items[] as $i (0; . + $i.qty * $i.price))}'}`,
+	sql:  `select id, list_sum([i.qty * i.price for i in items])::bigint as total from 'orders.jsonl'`,
+}, {
+	name: "def", tap: requests,
+	step: `{jq: 'def above(f; $n): if f > $n then "high" else "low" end; {id, size: above(.bytes; 50000), time: above(.ms; 300)}'}`,
+	sql:  `select id, if(bytes > 50000, 'high', 'low') as size, if(ms > 300, 'high', 'low') as time from 'in.jsonl'`,
+}, {
+	name: "a line for each nested item", tap: orders,
+	step: `{jq: '.id as $id | .items[] | {id: $id, sku, qty}'}`,
+	sql:  `select id, i.sku, i.qty from (select id, unnest(items) as i from 'orders.jsonl')`,
+}, {
+	name: "select by an array", tap: orders,
+	step: `{jq: 'select((.tags | index("gift")) and any(.items[]; .qty > 5)) | {id, email}'}`,
+	sql:  `select id, email from 'orders.jsonl' where list_contains(tags, 'gift') and list_max([i.qty for i in items]) > 5`,
+}, {
+	name: "del and update", tap: requests,
+	step: `{jq: 'del(.ts, .user) | .bytes += 40 | .method |= ascii_downcase'}`,
+	sql:  `select id, lower(method) as method, url, status, bytes + 40 as bytes, ms from 'in.jsonl'`,
+}, {
+	name: "three of 60 members", tap: "{file: wide.jsonl}",
+	step: `{jq: 'select(.c40 < 5000) | {c1, c58}'}`,
+	sql:  `select c1, c58 from 'wide.jsonl' where c40 < 5000`,
+}, {
+	name: "2,000 small files", tap: "{glob: 'small/*'}", step: perURL,
+	setup: `[ -e small ] || { mkdir small; split -a 3 -l $(((N + 1999) / 2000)) in.jsonl small/; }`,
+	sql:   perURLSQL + "read_json('small/*') group by url",
+}, {
+	name: "gzip: count and sum", tap: "{file: in.jsonl.gz}", step: perURL,
+	setup: "[ -e in.jsonl.gz ] || gzip -k in.jsonl",
+	sql:   perURLSQL + "'in.jsonl.gz' group by url",
+}, {
+	name: "CSV: count and sum", tap: "{file: in.csv, csv: true}", target: 1.2,
+	step: "{aggregate: {by: {url: .url}, into: {hits: count, total: sum(.n | tonumber)}}}",
+	sql:  "select url, count(*) as hits, sum(n)::bigint as total from 'in.csv' group by url",
+}, {
+	name: "CSV: two of 60 columns", tap: "{file: wide.csv, csv: true}", target: 1.2,
+	step: "{aggregate: {by: {c1: .c1}, into: {hits: count, total: sum(.c40 | tonumber)}}}",
+	sql:  "select c1, count(*) as hits, sum(c40)::bigint as total from 'wide.csv' group by c1",
+}, {
+	name: "Parquet: count and sum", tap: "{file: in.parquet}", step: perURL,
+	setup: makeParquet,
+	sql:   perURLSQL + "'in.parquet' group by url",
+}, {
+	name: "regex, then count and sum", tap: "{file: in.log}", target: 1,
+	parse: `{regex: '^(?P<ip>\S+) \S+ \S+ \[[^\]]+\] "\S+ (?P<url>\S+) [^"]*" (?P<status>\d+) (?P<bytes>\d+)', numbers: [bytes]}`,
+	step:  perURL,
+	sql: `select m.url, count(*) as hits, sum(m.bytes::int)::bigint as bytes from (
+		select regexp_extract(line, '^(\S+) \S+ \S+ \[[^\]]+\] "\S+ (\S+) [^"]*" (\d+) (\d+)', ['ip', 'url', 'status', 'bytes']) as m
+		from read_csv('in.log', columns = {line: 'text'}, delim = '\t', quote = '', auto_detect = false)) group by all`,
+}, {
+	name: "many groups", tap: requests, target: 1, // 450,000 in 600,000 lines
+	step: "{aggregate: {by: {who: .user.name, country: .user.country}, into: {hits: count, bytes: sum(.bytes)}}}",
+	sql:  "select r.user.name as who, r.user.country, count(*) as hits, sum(bytes)::bigint as bytes from 'in.jsonl' r group by all",
+}, {
+	name: "count distinct", tap: requests,
+	step: "{aggregate: {by: {url: .url}, into: {users: distinct(.user.id)}}}",
+	sql:  "select url, count(distinct r.user.id) as users from 'in.jsonl' r group by url",
+}}
