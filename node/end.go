@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// lookShare is the part of a run's time that may pass before its end is seen: a 64th.
-	lookShare = 64
+	// lookShare sets the pause between two looks at the status: a quarter of the time since the log last changed.
+	lookShare = 4
 	// lookMin is the least time between two looks at the status, each of which takes some 0.1 ms.
 	lookMin = time.Millisecond
 )
@@ -54,18 +54,23 @@ type runnable interface {
 }
 
 // RunToEnd runs n until the pipeline has finished or failed, or ctx is done. It returns with nothing running. It asks for the
-// status at least once in every, and more often while the run is young. It gives each status to look, which may be nil. An error of
-// look ends n.
+// status at least once in every, and more often after a change in the log, such as the end of a partition. It gives each status to look,
+// which may be nil. An error of look ends n.
 func RunToEnd(ctx context.Context, n runnable, pipeline string, every time.Duration, look func(api.Status) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	ran := make(chan error, 1) // length 1: Run may end before we look
 	go func() { ran <- n.Run(ctx) }()
-	for began := time.Now(); ; {
+	changed := logChanged(n)
+	for since := time.Now(); ; {
 		select {
 		case err := <-ran: // by itself, or ctx is done and it has drained
 			return errors.Join(err, context.Cause(ctx))
-		case <-time.After(min(max(time.Since(began)/lookShare, lookMin), every)):
+		case <-changed:
+			time.Sleep(lookMin) // The roles learn of the change too.
+			changed = logChanged(n)
+			since = time.Now()
+		case <-time.After(min(max(time.Since(since)/lookShare, lookMin), every)):
 		}
 		st, err := n.Status(ctx)
 		if err != nil {
@@ -89,6 +94,14 @@ func RunToEnd(ctx context.Context, n runnable, pipeline string, every time.Durat
 			}
 		}
 	}
+}
+
+// logChanged returns a channel that the next change in the log closes, or nil if n has no log.
+func logChanged(n runnable) <-chan struct{} {
+	if n, ok := n.(*Node); ok {
+		return n.consensus.Changed()
+	}
+	return nil
 }
 
 // Dismiss removes a pipeline that only this node's caller has a use for. With abort, all nodes first stop its programs and drop what is

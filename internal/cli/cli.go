@@ -30,6 +30,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/exit"
+	"weir/internal/base/heap"
 	"weir/internal/base/platform"
 	"weir/internal/base/terminal"
 	"weir/node"
@@ -43,6 +44,7 @@ func MainWith(funcs node.Funcs) {
 	// A child gets its Pdeathsig when the thread ends that started it, not the process (prctl(2)). The main goroutine starts all
 	// children. Locked here, it stays on the main thread, which lives as long as the process.
 	runtime.LockOSThread()
+	heap.Postpone()
 	if err := hideSecret(); err != nil {
 		fmt.Fprintf(os.Stderr, "weir: %v\n", err)
 		os.Exit(exit.Failed)

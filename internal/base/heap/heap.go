@@ -1,8 +1,9 @@
-// Package heap keeps Go's collector from doubling a heap that is mostly caches and filters. These have no pointers, so collecting
-// more often costs little.
+// Package heap tunes Go's collector. It spares a young process its first cycles, and keeps a heap that is mostly caches and filters from
+// doubling. These have no pointers, so collecting more often costs little.
 package heap
 
 import (
+	"os"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
@@ -16,13 +17,39 @@ const (
 	roomMin = 24 << 20
 	// percentMin bounds how often a very large heap is swept.
 	percentMin = 20
+	// percentYoung puts the next cycle at roomMin, since Go scales its smallest heap of 4 MiB by the setting.
+	percentYoung = percentDefault * roomMin / (4 << 20)
 )
 
 var once sync.Once
 
+// Postpone lets the heap reach roomMin before the next cycle, unless another setting was chosen. The three cycles on the way there
+// take a tenth of a short run.
+func Postpone() {
+	if os.Getenv("GOGC") != "" {
+		return
+	}
+	replace(percentDefault, percentYoung)
+	runtime.AddCleanup(new(*byte), func(struct{}) { replace(percentYoung, percentDefault) }, struct{}{})
+}
+
+// replace changes the setting if it is old.
+func replace(old, next uint64) {
+	setting := []metrics.Sample{{Name: "/gc/gogc:percent"}}
+	metrics.Read(setting)
+	if setting[0].Value.Uint64() == old {
+		debug.SetGCPercent(int(next))
+	}
+}
+
 // Tighten adjusts the collector after each of its cycles, for the rest of the process. It does nothing where GOGC or the program has
 // chosen another setting.
-func Tighten() { once.Do(func() { adjust(percentDefault) }) }
+func Tighten() {
+	once.Do(func() {
+		replace(percentYoung, percentDefault)
+		adjust(percentDefault)
+	})
+}
 
 // adjust replaces the setting last, and has itself called after the next cycle.
 func adjust(last uint64) {
