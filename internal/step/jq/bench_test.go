@@ -42,7 +42,7 @@ func BenchmarkLine(b *testing.B) {
 		{"change", requests(""), []string{`del(.user) | .kb = .bytes / 1024`}},
 		{"part in gojq", requests(""), []string{`{url, at: (.ts | fromdate)}`}},
 		{"entries", requests(""), []string{`with_entries(select(.value != 200))`}},
-		{"all in gojq", requests(""), []string{"def f: " + reshape + "; f"}},
+		{"all in gojq", requests(""), []string{inGojq + reshape}},
 	} {
 		b.Run(c.name, func(b *testing.B) {
 			m, ctx := machine(b, c.filters...), b.Context()

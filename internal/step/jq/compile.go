@@ -15,24 +15,24 @@ const scriptsMax = 100
 // A compiler turns the syntax tree of one filter into exprs. Its methods take the place of their input, if it is
 // known, and return nil for what they do not compile.
 type compiler struct {
-	program   *Program
-	hints     *hints
-	variables []variable // in scope, the innermost last
-	scripts   int        // how many parts were left to gojq so far
-	captive   bool       // a part cannot run alone, mostly since it uses a variable: gojq must run the binding, or all
-}
-
-type variable struct {
-	name string
-	slot int
-	at   *place
+	program *Program
+	hints   *hints
+	scope   *scope
+	inlined int           // the bytes of the bodies that were compiled in the place of calls
+	scripts int           // how many parts were compiled for gojq so far
+	parts   []*gojq.Query // those that gojq runs whenever they are reached
+	endless int           // how many parts so far may have any number of outputs, whatever the size of the line
+	captive bool          // a part cannot run alone, mostly since it uses a parameter: gojq must run the call, or all
 }
 
 // query compiles q, or leaves it to gojq. It never returns nil.
 func (c *compiler) query(q *gojq.Query, at *place) *expr {
+	parts := len(c.parts)
 	if e := c.native(q, at); e != nil {
 		return e
 	}
+	c.parts = append(c.parts[:parts], q)
+	c.endless++
 	if e := c.interpret(q); e != nil {
 		return e
 	}
@@ -42,6 +42,9 @@ func (c *compiler) query(q *gojq.Query, at *place) *expr {
 
 func (c *compiler) interpret(q *gojq.Query) *expr {
 	if c.scripts >= scriptsMax {
+		return nil
+	}
+	if q = c.scope.enclosed(q); q == nil {
 		return nil
 	}
 	s, err := newScript(q, c.hints)
@@ -56,15 +59,15 @@ func (c *compiler) interpret(q *gojq.Query) *expr {
 	}}
 }
 
-// native compiles the top of q. A definition takes its whole scope to gojq, so a name in compiled code is a builtin.
+// native compiles the top of q.
 func (c *compiler) native(q *gojq.Query, at *place) *expr {
 	switch {
 	case len(q.FuncDefs) > 0:
-		return nil
+		return c.defining(q, at)
 	case q.Term != nil:
 		return c.term(q.Term, at)
 	case len(q.Patterns) > 0:
-		return c.binding(q, at)
+		return c.destructure(c.query(q.Left, at), q.Patterns, func() *expr { return c.query(q.Right, at) })
 	}
 	switch q.Op {
 	case gojq.OpPipe:
@@ -111,32 +114,6 @@ func operator(op gojq.Operator) dyad {
 	return nil
 }
 
-func (c *compiler) binding(q *gojq.Query, at *place) *expr {
-	if len(q.Patterns) != 1 || q.Patterns[0].Name == "" {
-		return nil
-	}
-	source := c.query(q.Left, at)
-	slot, outer := c.program.slots, c.captive
-	c.program.slots++
-	c.variables, c.captive = append(c.variables, variable{q.Patterns[0].Name, slot, source.at}), false
-	body := c.query(q.Right, at)
-	captive := c.captive
-	c.variables, c.captive = c.variables[:len(c.variables)-1], outer
-	if captive {
-		return nil
-	}
-	return bind(source, slot, body)
-}
-
-func (c *compiler) variable(name string) *expr {
-	for _, v := range slices.Backward(c.variables) {
-		if v.name == name {
-			return &expr{at: v.at, one: func(m *Machine, _ Value) Value { return m.slots[v.slot] }}
-		}
-	}
-	return nil
-}
-
 func (c *compiler) term(t *gojq.Term, at *place) *expr {
 	if len(t.SuffixList) > 0 {
 		return c.suffix(t, at)
@@ -161,7 +138,18 @@ func (c *compiler) term(t *gojq.Term, at *place) *expr {
 	case gojq.TermTypeIndex:
 		return c.index(nil, t.Index, at)
 	case gojq.TermTypeFunc:
-		return c.call(t.Func, at)
+		return c.invoke(t.Func, at)
+	case gojq.TermTypeRecurse:
+		return &expr{many: descendants}
+	case gojq.TermTypeReduce:
+		r := t.Reduce
+		return c.fold(gojq.Foreach{Query: r.Query, Patterns: r.Patterns, Start: r.Start, Update: r.Update}, at)
+	case gojq.TermTypeForeach:
+		f := *t.Foreach
+		if f.Extract == nil {
+			f.Extract = &gojq.Query{Term: &gojq.Term{Type: gojq.TermTypeIdentity}}
+		}
+		return c.fold(f, at)
 	case gojq.TermTypeObject:
 		return c.object(t.Object, at)
 	case gojq.TermTypeArray:

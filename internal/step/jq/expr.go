@@ -1,12 +1,16 @@
 package jq
 
-import "slices"
+import (
+	"math"
+	"slices"
+)
 
 // An expr is a compiled expression. It has one of two forms: most expressions have at most one output and return it,
 // and the others push theirs on the Machine's stack. All outputs of a part are made before the next part runs.
 type expr struct {
 	one  unary // returns no value if there is no output
 	many func(m *Machine, in Value)
+	some func(m *Machine, in Value, n int) // is many, but may stop after n outputs; or nil
 
 	at          *place // the place of every output in the document, or nil if it is not known
 	interpreted bool   // gojq runs it
@@ -25,6 +29,17 @@ func (e *expr) push(m *Machine, in Value) {
 	}
 }
 
+// pushFirst pushes at most n outputs.
+func (e *expr) pushFirst(m *Machine, in Value, n int) {
+	base := len(m.stack)
+	if e.some != nil {
+		e.some(m, in, n)
+	} else {
+		e.push(m, in)
+	}
+	m.stack = m.stack[:min(len(m.stack), base+n)]
+}
+
 func constant(v Value) *expr {
 	return &expr{one: func(*Machine, Value) Value { return v }}
 }
@@ -35,15 +50,16 @@ func identity(at *place) *expr {
 
 // each calls body, which pushes outputs, for every output of source.
 func each(source *expr, body func(m *Machine, in, v Value)) *expr {
-	return &expr{many: func(m *Machine, in Value) {
+	some := func(m *Machine, in Value, n int) {
 		base := len(m.stack)
 		source.push(m, in)
 		top := len(m.stack)
-		for i := base; i < top && m.going(); i++ {
+		for i := base; i < top && len(m.stack)-top < n && m.going(); i++ {
 			body(m, in, m.stack[i])
 		}
 		m.stack = append(m.stack[:base], m.stack[top:]...)
-	}}
+	}
+	return &expr{some: some, many: func(m *Machine, in Value) { some(m, in, math.MaxInt) }}
 }
 
 // gather turns all outputs of source into at most one value.

@@ -51,6 +51,7 @@ type filter struct {
 	compiled *expr // nil if gojq runs all of it
 	whole    *script
 	text     string
+	parts    []string // as Interpreted returns them
 }
 
 // Compile compiles filters that will run over the same documents. Its error is a *SyntaxError.
@@ -72,9 +73,25 @@ func Compile(filters ...string) (*Program, error) {
 		if c.captive {
 			compiled = nil
 		}
-		p.filters = append(p.filters, filter{compiled, whole, text})
+		parts := []string{oneLine(text)}
+		if compiled != nil {
+			parts = spelled(c.parts)
+		}
+		p.filters = append(p.filters, filter{compiled, whole, text, parts})
 	}
 	return p, nil
+}
+
+// Interpreted returns the parts of the filters that are not compiled, each as one short line.
+func (p *Program) Interpreted() (parts []string) {
+	for _, f := range p.filters {
+		for _, part := range f.parts {
+			if !slices.Contains(parts, part) {
+				parts = append(parts, part)
+			}
+		}
+	}
+	return parts
 }
 
 // A Machine runs the filters of a Program over one line at a time, in one goroutine.
@@ -102,6 +119,7 @@ type Machine struct {
 	searchLeft int64    // the bytes that this Run may still search
 	stack      []Value  // the outputs of expressions that are under way
 	members    []member // the members of objects that are being changed
+	ranked     []ranked // the items of arrays that are being sorted
 	slots      []Value  // variables and operands
 	odd        bool     // this Run met something that it leaves to gojq
 }
@@ -124,7 +142,7 @@ func (p *Program) Machine(outputBytesMax int) *Machine {
 // `no JSON: unexpected "x" at column 7`; after it the input is null.
 func (m *Machine) Load(line []byte) (err error) {
 	if cap(m.scratch) > keptBytesMax && len(m.scratch) < keptBytesMax/4 {
-		m.scratch, m.stack, m.members = nil, nil, nil
+		m.scratch, m.stack, m.members, m.ranked = nil, nil, nil, nil
 	}
 	m.scratch = m.scratch[:0]
 	m.codec.forget()

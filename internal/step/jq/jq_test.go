@@ -14,6 +14,9 @@ import (
 	"weir/internal/tier"
 )
 
+// inGojq hides a builtin, which takes the filter behind it to gojq.
+const inGojq = "def halt: 0; "
+
 func machine(t testing.TB, filters ...string) *Machine {
 	t.Helper()
 	p, err := Compile(filters...)
@@ -75,11 +78,11 @@ var likeJQ = []struct {
 		`{"status":503,"user":{"name":"Ann","id":7,"country":"ES","z":1,"b":2},"id":1,"items":[{"sku":"a","n":2.5}]}`},
 	{true, `.user | with_entries(.key |= ascii_upcase)`, `{"NAME":"Ann","ID":7,"COUNTRY":"ES"}`},
 	{false, `.user | to_entries | reverse | from_entries`, `{"country":"ES","id":7,"name":"Ann"}`},
-	{false, `def f: .user; f | with_entries(select(.key != "id")), (to_entries | map(.key))`, `{"name":"Ann","country":"ES"} ["name","id","country"]`},
+	{false, inGojq + `def f: .user; f | with_entries(select(.key != "id")), (to_entries | map(.key))`, `{"name":"Ann","country":"ES"} ["name","id","country"]`},
 	{false, `reduce .user as $u (0; $u | tojson)`, `"{\"name\":\"Ann\",\"id\":7,\"country\":\"ES\"}"`},
 	{false, `.ts | capture("(?<year>\\d+)-(?<month>\\d+)-(?<day>\\d+)")`, `{"year":"2026","month":"10","day":"01"}`},
 	{false, `try (.url | tonumber) catch "none", first(range(1e9)), [limit(2; repeat(1))]`, `"none" 0 [1,1]`},
-	{false, `def f: .user; f | [.[]], map(.), first(.[]?), join("-"), flatten, (del(.id) | add)`, `["Ann",7,"ES"] ["Ann",7,"ES"] "Ann" "Ann-7-ES" ["Ann",7,"ES"] "AnnES"`},
+	{false, inGojq + `def f: .user; f | [.[]], map(.), first(.[]?), join("-"), flatten, (del(.id) | add)`, `["Ann",7,"ES"] ["Ann",7,"ES"] "Ann" "Ann-7-ES" ["Ann",7,"ES"] "AnnES"`},
 	{false, `[.. | numbers], (.user | [paths], [paths(strings)])`, `[503,7,1,2,1.5] [["name"],["id"],["country"]] [["name"],["country"]]`},
 	{false, `{z: [[]], a: 1} | tostream`, `[["z",0],[]] [["z",0]] [["a"],1] [["a"]]`},
 	{false, `.items[0] | (@base64 | @base64d), @uri, @html`, `"{\"sku\":\"b\",\"n\":2}" "%7B%22sku%22%3A%22b%22%2C%22n%22%3A2%7D" "{&quot;sku&quot;:&quot;b&quot;,&quot;n&quot;:2}"`},
@@ -142,9 +145,9 @@ func TestDocuments(t *testing.T) {
 		{`.s`, `{"s":"\ud83d\ude00\ud800\u0000"}`, `"😀�\u0000"`},
 		{`[nan, infinite], (nan | type), ("/w==" | @base64d)`, `1`, `[null,1.7976931348623157e+308] "number" "�"`},
 		{`[range(300000)] | length`, `1`, `300000`},
-		{strings.Repeat("reverse | ", 2*scriptsMax+1) + ".[0]", `[1,2]`, `2`},
+		{strings.Repeat("transpose | ", 2*scriptsMax+1) + ".[1]", `[[1,2]]`, `[2]`},
 	} {
-		for _, filter := range []string{c[0], "def unused: 0; " + c[0]} {
+		for _, filter := range []string{c[0], inGojq + c[0]} {
 			if got := printed(run(t, machine(t, filter), c[1])); got != c[2] {
 				t.Errorf("%s on %s\ngot  %s\nwant %s", filter, c[1], got, c[2])
 			}
@@ -264,7 +267,7 @@ func TestMemoryIsBounded(t *testing.T) {
 
 func TestPatternsFromTheDataAreForgotten(t *testing.T) {
 	for filter, want := range map[string]bool{`.p as $p | .s | test($p)`: true, `.p as $p | .s | split($p; null) | length > 1`: true, `.s | sub("a"; "") == "b"`: false} {
-		m := machine(t, "def unused: 0; "+filter)
+		m := machine(t, inGojq+filter)
 		code := &m.program.filters[0].whole.code
 		first := code.Load()
 		for i := range 300 {

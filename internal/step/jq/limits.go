@@ -80,6 +80,7 @@ var helpers = map[string]native{
 	"_order":    func(m *Machine, _ any, args []any) any { return m.compareWatched(args[0], args[1], true) },
 	"_filename": func(m *Machine, _ any, _ []any) any { return m.filename() },
 	"_meta":     func(m *Machine, _ any, _ []any) any { return m.codec.fromJSON(string(meta(m, null).text)) },
+	"_slot":     decodeSlot,
 	"_minus":    limitedOperator(gojq.OpSub, difference),
 	"_times":    limitedOperator(gojq.OpMul, limitProduct),
 	"_over":     limitedOperator(gojq.OpDiv, limitSplit),

@@ -29,7 +29,7 @@ func TestOneCallEndsWithItsContext(t *testing.T) {
 	line := fmt.Sprintf(`{"a":[%s2],"b":[%s2],"s":"%s"}`, strings.Repeat("1,", 6000), strings.Repeat("2,", 3000), strings.Repeat("a", 30_000))
 	for _, filter := range []string{
 		`.a - .b`, `.a -= .b`, `.b as $b | .a | contains($b)`, `.a as $a | .b | inside($a)`, `.a | indices(.[:3000])`, `.s | indices(.[:15000])`,
-		`.a | sort`, `.a | unique`, `.a | flatten`, `def f: 0; .a == .a`, `.s | test("a{900}b")`, `.s | match("a{900}b")`,
+		`.a | sort`, `.a | unique`, `.a | flatten`, inGojq + `.a == .a`, `.s | test("a{900}b")`, `.s | match("a{900}b")`,
 		`.s | split("a{900}b"; null)`, `.s | sub("a{900}b"; "")`, `.s[:4000] | split("a.*b|a"; null)`,
 	} {
 		m := machine(t, filter)
@@ -58,7 +58,7 @@ func TestOneCallKeepsToTheLimits(t *testing.T) {
 		{`"(a?)" * 5000`, "too large", []string{`. as $re | "a" | test($re)`}},
 	} {
 		for _, filter := range c.filters {
-			m := machine(t, "def f: 0; "+c.input+" | try ("+filter+") | 1")
+			m := machine(t, inGojq+c.input+" | try ("+filter+") | 1")
 			m.guard.growthMax = 8 << 20
 			if _, err := m.Run(t.Context(), 0); err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%s: %v", filter, err)
@@ -73,7 +73,7 @@ func TestLimitsChangeNoResult(t *testing.T) {
 		`.a -= ($x, 1),,.[0][$x] *= 2,,(.. | numbers) /= $x,,sort,,unique,,min,,max,,group_by(type),,unique_by(type),,sort_by(type, $x),,max_by(type),,`+
 		`min_by(type),,IN($x),,IN(., 1; $x),,add(., $x),,del(.[$x]),,pick(.[$x]),,setpath($x, []; 1, 2),,gsub($x; "1", "2"),,sub("a"; $x),,`+
 		`test($x),,scan($x),,split($x),,transpose,,@sh,,fromstream(tostream),,path(.[$x] | select(. > 0)),,(1, 2) - (., $x),,(1, 2) * (., $x)`, ",,") {
-		filter = "def f: 0; [" + values + " as $x | " + values + " | [try (" + filter + `) catch "error"]]`
+		filter = inGojq + "[" + values + " as $x | " + values + " | [try (" + filter + `) catch "error"]]`
 		q, _ := gojq.Parse(filter)
 		result, _ := q.Run(nil).Next()
 		want, _ := gojq.Marshal(result)
@@ -93,7 +93,7 @@ func TestWarnings(t *testing.T) {
 		`select(.stauts > 1)`: "the field .stauts;", `{n, nn}`: "the field .nn;", `.u.name`: "the field .u.name;", `"\(.x.y)"`: "the field .x;",
 		`.a // 1, .b?, select(.c), select(.d != null), .e = 1, del(.f), .g[]?, (select(.n > 9) | .h), ({i: 1} | .i), if .j then .j.k end`: "",
 	} {
-		for _, filter := range []string{filter, "def f: 0; " + filter} {
+		for _, filter := range []string{filter, inGojq + filter} {
 			var said strings.Builder
 			p := machine(t, filter).program
 			p.WarnTo(slog.New(slog.NewTextHandler(&said, nil)))

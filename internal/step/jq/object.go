@@ -72,7 +72,7 @@ func (c *compiler) object(o *gojq.Object, at *place) *expr {
 			}
 		}
 		m.scratch = closed(b, '}')
-		return m.made(start, floating)
+		return m.made(start, floating|tidy)
 	})
 }
 
@@ -189,7 +189,7 @@ func (m *Machine) assemble(base int) Value {
 		b = append(members[i].value.appendNormal(append(append(b, members[i].name.text...), ':')), ',')
 	}
 	m.scratch = closed(b, '}')
-	return m.made(start, floating)
+	return m.made(start, floating|tidy)
 }
 
 func toEntries(m *Machine, v Value) Value {

@@ -160,6 +160,9 @@ func (m *Machine) lookup(object Value, name []byte) (found Value) {
 		start := skipSeparator(b, end)
 		if i = skipValue(b, start); bytes.Equal(key, name) {
 			found = object.part(start, i)
+			if object.flags&tidy != 0 {
+				break
+			}
 		}
 	}
 	return found

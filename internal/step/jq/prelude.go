@@ -2,6 +2,7 @@ package jq
 
 import (
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/itchyny/gojq"
@@ -84,4 +85,13 @@ func callEach(q *gojq.Query) {
 			*t = gojq.Term{Type: gojq.TermTypeQuery, Query: piped, SuffixList: rest}
 		}
 	})
+}
+
+// spelled prints parts of a filter without the names that callEach has put in.
+func spelled(parts []*gojq.Query) (texts []string) {
+	restore := strings.NewReplacer(" | "+eachOrNoneName+")", "[]?)", " | "+eachName+")", "[])")
+	for _, q := range parts {
+		texts = append(texts, oneLine(restore.Replace(q.String())))
+	}
+	return texts
 }

@@ -73,6 +73,7 @@ func (g generator) document() string { return g.value("o", 3, g.pick("", "", " "
 // grammar has the forms of filters. A capital letter after % stands for a filter that mostly gives: X anything,
 // N a number, S a string, L a list, O an object, B a boolean; P is a path, and I iterates in gojq. The first line of each
 // has no such parts.
+// A calls a builtin on arrays, K is a key for any value, C is control, and E edits the paths U.
 var grammar = map[byte][2]string{
 	'P': {`.n ~ .s ~ .l ~ .o ~ .a ~ .o.n ~ .o.o.s ~ .["é"] ~ ."a\"b\\" ~ .o["a"] ~ .z ~ .z.y`, `%P`},
 	'N': {`.n ~ .n ~ .o.n ~ %# ~ %#`, `(%N + %N) ~ (%N - %N) ~ (%N * %N) ~ (%N / %N) ~ (%N %% %N) ~ (-%N) ~ (%X | length) ~ (%N | floor) ~
@@ -89,9 +90,26 @@ var grammar = map[byte][2]string{
 	'B': {`true ~ false ~ .a ~ has("n") ~ (.n > 1)`, `(%X == %X) ~ (%X != %X) ~ (%X < %X) ~ (%N <= %N) ~ (%N == %N) ~ (%S > %S) ~ (%N >= %N) ~ (%L < %L) ~ (%B and %B) ~
 		(%B or %X) ~ (%X | not) ~ (%S | startswith(%$)) ~ (%S | endswith(%$)) ~ (%S | contains(%$)) ~ (%S | test("^a|é$")) ~ (%S | test("A"; "i")) ~ (%O | has(%$)) ~
 		(%X | IN(%X, %X)) ~ (%L | any) ~ (%L | all(%B)) ~ any(%X; %B) ~ (%L | contains([1]))`},
+	'A': {`(.l | sort) ~ (.l | unique) ~ (.l | reverse) ~ (.l | flatten) ~ [range(3)]`, `([%X, %X, %X] | sort) ~ ([%O, %O, %L, %L] | unique) ~
+		(%L | sort_by(%K)) ~ (%L | group_by(%K)) ~ (%L | unique_by(%K)) ~ (%L | min_by(%K)) ~ (%L | max_by(%K)) ~ (%L | reverse) ~ ([%L, [%L]] | flatten(%#)) ~
+		(%L | index(%#), rindex(.[0])) ~ (%L | indices(.[1:], %$)) ~ (%X | contains(%X)) ~ (%L | inside(. + [%#])) ~ (%O | contains({n}, {o})) ~ IN(%X; %X) ~
+		(%S | in({a: 1})) ~ add(%N) ~ (%L | nth(%#)) ~ (%X | iterables) ~ getpath([%S], ["l", %N], ["o", "n"]) ~ (%L | INDEX(type)) ~
+		[paths(scalars)] ~ (%X | walk(%K)) ~ walk(numbers += 1)`},
+	'K': {`. ~ type ~ .n? ~ (.s?, .n?) ~ values ~ (. > 1)`, `%K ~ %K ~ [%K] ~ (%K, %K) ~ (%X)?`},
+	'C': {`first(.l[]) ~ last(.l[]) ~ range(1; 3) ~ range(2; 0; -0.5)`, `range(%N %% 5) ~ range(%N %% 3; 4, 2; 1.5, 1) ~ limit(%N; %X, %X) ~ first(.l[] | %K) ~
+		last(%X) ~ isempty(%X) ~ all(%X; %K) ~ (reduce (%X) as $v (%X; [., $v])) ~ (reduce (%N, %N) as $v (0; . + $v | %K)) ~
+		(reduce (%S, %S) as $v ({}; .[$v] += 1)) ~ (foreach (%X) as $v (%N; %K; [., $v])) ~ (foreach (%L, %L) as [$v] (%X; [$v, .])) ~
+		(%L as [$v, $w] | [$w, $v, %X]) ~ (%O as {$n, "l": [$v], $o: {s: $w}} | [$n, $v, $o, $w]) ~ (%X as [$v] ?// $v | $v) ~
+		(def f: %X; f, (%O | f)) ~ (def f(g; $v): [g, $v, (.o | g)]; f(%X; %X)) ~ (def f(g): [g]; def g: %X; f(f(g))) ~ (def f($v; $w): [$v, $w]; f(%X; %X)) ~
+		(%X as $v | def f(g): 1 as $v | [g, $v]; def h: $v; 2 as $v | f(h, $v), (label $out | h, $v)) ~ (def f: 1; def g: f; def f: %X; [f, g]) ~
+		(def f(g): label $out | g; f(%X)) ~ (def f: if . > [] then .[] | f else . end; %L | f) ~ (def f(type): numbers, type; %X | f(1))`},
+	'U': {`%P ~ .l[] ~ .l[0] ~ .l[0 - 1] ~ .o[] ~ .[] ~ .l[].n ~ .z[]? ~ .l[2]`, `%U ~ (%U, %U) ~ (%U | select(%K)) ~ (%U | numbers) ~ (.o | %U) ~ .[%S] ~ .o[%S] ~
+		.l[%N %% 4] ~ ."\(%S | strings)"`},
+	'E': {`del(%U) ~ (%U = 1)`, `del(%U) ~ del(%U, %U) ~ (%U = %X) ~ (%U |= %K) ~ (%U += %N) ~ (%U //= %X) ~ (%X | map_values(%K)) ~ (%E | %E) ~ (%E | %X)`},
 	'I': {`.. ~ paths ~ tostream`, `(%X | ..) ~ (%X | paths) ~ (%X | tostream) ~ (%X | flatten) ~ (.l[]? |= %X) ~ del(.l[][]?)`},
 	'X': {`%P ~ %P ~ . ~ null ~ %# ~ %$ ~ .l[0] ~ .l[-1] ~ .l[] ~ .[]? ~ .a[]? ~ .a.n? ~ .n? ~ .l[1]? ~ .l[]?.n?`, `%N ~ %S ~ %L ~ %O ~ %B ~ %N ~ %S ~ %L ~ %O ~ %B ~ (%O | %X) ~
 		(%O | %X) ~ (%X, %X) ~ (%X // %X) ~ (%X, empty) ~ (%X)? ~ (try %X catch .) ~ if %B then %X else %X end ~ if %B then %X elif %B then %X end ~ (%L)[%N] ~
+		%A ~ %A ~ %A ~ %A ~ %C ~ %C ~ %C ~ %C ~ %E ~ %E ~ %E ~
 		(%O)[%S] ~ .o[%S]? ~ (%L | first) ~ (%L | last) ~ (%L | min) ~ (%L | max) ~ (%L | add) ~ (%X | values) ~ (%X | strings) ~ (%X | numbers) ~ (%X | objects) ~
 		(%O as $v | %X | [., $v.n]) ~ (%X as $v | %O as $w | [$v] | index($w)) ~ first(%X) ~
 		(%S | fromjson) ~ ([%N, %S] | tojson | fromjson) ~ (%L)[][%N]? ~ %I ~ (def length: 7; %X | length) ~ (select(%B) | %X)`},
@@ -174,6 +192,9 @@ func TestCompiledCodeAgreesWithGojq(t *testing.T) {
 					t.Fatalf("seed %d: %s: %v", seed, line, err)
 				}
 				outputs, err := m.Run(t.Context(), 1)
+				if m.guard.err != nil && strings.Contains(text, "*") { // Plain gojq would repeat a string without a limit.
+					continue
+				}
 				got := []string{fmt.Sprint("fails: ", err)}
 				if err == nil {
 					got = got[:0]

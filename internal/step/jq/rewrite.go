@@ -27,7 +27,7 @@ var derived = []string{
 	`def unique_by(f): _unique_by(map([f]));`,
 	`def IN(s): any(_compare(s; .; $_machine) == 0; .);`,
 	`def IN(s; t): any(_compare(s; t; $_machine) == 0; .);`,
-	`def _raw_(f): INDEX(f); def INDEX(f): _raw_(f | _sized($_machine));`,
+	`def _raw_(f): INDEX(f); def INDEX(f): _items_ | _raw_(f | _sized($_machine));`,
 	`def _raw_(s; f): INDEX(s; f); def INDEX(s; f): _raw_(s; f | _sized($_machine));`,
 	`def _raw_(f): pick(f); def pick(f): (path(f) | _written($_machine) | empty), _raw_(f);`,
 	`def _raw_(f): fromstream(f); def fromstream(f): _raw_(f | (.[0]? | _written($_machine) | empty), .);`,

@@ -6,8 +6,6 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
-
-	"github.com/itchyny/gojq"
 )
 
 // A Kind is the type of a Value. Kinds are in the order in which jq sorts them.
@@ -52,6 +50,8 @@ const (
 	verbatim
 	// floating marks text in which a whole number may stand for a float64 of gojq, which rounds above 2^53.
 	floating
+	// tidy marks an object in normal form whose names are distinct. It says nothing of the names within its values.
+	tidy
 )
 
 // abnormal gives, by the first byte of a value, the flags that keep it from being copied as it is.
@@ -157,7 +157,9 @@ func (v Value) none() bool { return v.text == nil }
 func (v Value) inner() []byte { return v.text[1 : len(v.text)-1] }
 
 // part returns a value within v.
-func (v Value) part(start, end int) Value { return Value{v.text[start:end], v.flags &^ verbatim} }
+func (v Value) part(start, end int) Value {
+	return Value{v.text[start:end], v.flags &^ (verbatim | tidy)}
+}
 
 // hollow reports whether an array or object is empty.
 func (v Value) hollow() bool { return skipBlanks(v.text, 1) == len(v.text)-1 }
@@ -222,6 +224,8 @@ func (m *Machine) compare(l, r Value) int {
 		return -1
 	case r.hollow():
 		return 1
+	case kind == Array:
+		return m.compareItems(l, r, (*Machine).collate)
 	}
-	return gojq.Compare(decode(l), decode(r))
+	return m.compareMembers(l, r)
 }
