@@ -21,8 +21,11 @@ func Read(text string) (time.Time, error) { return ReadIn(text, time.UTC) }
 
 // ReadIn is Read with another zone for times that have none.
 func ReadIn(text string, zone *time.Location) (time.Time, error) {
-	if t, err := time.ParseInLocation(time.RFC3339, text, time.UTC); err == nil {
-		return t, nil
+	// Package time is faster, but its errors allocate.
+	if n := len(text); n >= len("2026-10-01T12:00:00Z") && text[10] == 'T' && (text[n-1] == 'Z' || text[n-3] == ':') {
+		if t, err := time.ParseInLocation(time.RFC3339, text, time.UTC); err == nil {
+			return t, nil
+		}
 	}
 	s := scanner{rest: text, bad: strings.IndexByte(text, '-') != len("2026")}
 	s.scan("%F")
@@ -80,11 +83,15 @@ func (s *scanner) scanBefore(format, outer string) {
 	for i := 0; i < len(format) && !s.bad; i++ {
 		switch {
 		case format[i] == ' ':
-			s.rest = strings.TrimLeft(s.rest, " \t")
+			for s.skip(" \t") {
+			}
 		case format[i] != '%':
 			s.bad = !s.skip(format[i : i+1])
 		default:
-			after := strings.TrimLeft(format[i+1:], "-_:") // These flags matter only for printing.
+			after := format[i+1:]
+			for after != "" && (after[0] == '-' || after[0] == '_' || after[0] == ':') { // These flags matter only for printing.
+				after = after[1:]
+			}
 			if after == "" {
 				s.bad = true
 				return
@@ -139,11 +146,13 @@ func isDigit(c byte) bool { return c-'0' <= 9 }
 
 // skip passes over one of some bytes, and reports whether it was there.
 func (s *scanner) skip(bytes string) bool {
-	if s.rest == "" || strings.IndexByte(bytes, s.rest[0]) < 0 {
-		return false
+	for i := 0; i < len(bytes) && s.rest != ""; i++ {
+		if s.rest[0] == bytes[i] {
+			s.rest = s.rest[1:]
+			return true
+		}
 	}
-	s.rest = s.rest[1:]
-	return true
+	return false
 }
 
 // number reads up to so many digits, which may be padded with a blank.
@@ -172,7 +181,7 @@ func (s *scanner) fraction() {
 func (s *scanner) word(words []string) int {
 	for i, word := range words {
 		for _, n := range [...]int{len(word), min(3, len(word))} {
-			if len(s.rest) >= n && strings.EqualFold(s.rest[:n], word[:n]) {
+			if len(s.rest) >= n && s.rest[0]&^0x20 == word[0] && strings.EqualFold(s.rest[:n], word[:n]) {
 				s.rest = s.rest[n:]
 				return i + 1
 			}

@@ -4,6 +4,7 @@ import (
 	"regexp"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 	_ "time/tzdata" // A machine may have no zone files.
 )
@@ -23,10 +24,23 @@ var zoneName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(
 // loaded has the zones of the database that were used, by name. The database has about 600.
 var loaded sync.Map
 
+const dayMinutes = 24 * 60
+
+// fixed has the zones that were used, by their offset.
+var fixed [2 * dayMinutes]atomic.Pointer[time.Location]
+
+func fixedZone(minutesEast int) *time.Location {
+	zone := &fixed[dayMinutes+minutesEast]
+	if zone.Load() == nil {
+		zone.Store(time.FixedZone("", 60*minutesEast))
+	}
+	return zone.Load()
+}
+
 // Zone returns the zone with an abbreviation, or with a name such as Europe/Berlin. It returns nil if there is none.
 func Zone(name string) *time.Location {
 	if hours, ok := hoursEast[strings.ToUpper(name)]; ok {
-		return time.FixedZone("", int(hours*3600))
+		return fixedZone(int(hours * 60))
 	}
 	if zone, ok := loaded.Load(name); ok {
 		return zone.(*time.Location)
@@ -34,11 +48,12 @@ func Zone(name string) *time.Location {
 	if !strings.Contains(name, "/") || zoneName().FindString(name) != name {
 		return nil
 	}
+	name = strings.Clone(name) // The zone keeps it.
 	zone, err := time.LoadLocation(name)
 	if err != nil {
 		return nil
 	}
-	loaded.Store(strings.Clone(name), zone)
+	loaded.Store(name, zone)
 	return zone
 }
 
@@ -54,7 +69,14 @@ func Region(name string) *time.Location {
 
 // zone reads a name, an offset, or both as in GMT+2. next is the format that follows, which may want the offset itself.
 func (s *scanner) zone(next string) {
-	name := zoneName().FindString(s.rest)
+	letters := 0
+	for letters < len(s.rest) && s.rest[letters]|0x20-'a' < 26 {
+		letters++
+	}
+	name := s.rest[:letters]
+	if strings.HasPrefix(s.rest[letters:], "/") {
+		name = zoneName().FindString(s.rest)
+	}
 	s.rest = s.rest[len(name):]
 	west := strings.HasPrefix(s.rest, "-")
 	takesOffset := name == "" || (name == "GMT" || name == "UTC") && strings.IndexAny(next, "%+-") != 0
@@ -70,5 +92,7 @@ func (s *scanner) zone(next string) {
 	if west {
 		minutes = -minutes
 	}
-	s.offset = time.FixedZone("", 60*minutes)
+	if !s.bad {
+		s.offset = fixedZone(minutes)
+	}
 }

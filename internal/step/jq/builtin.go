@@ -5,11 +5,10 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"time"
 	"unicode/utf8"
 
 	"github.com/itchyny/gojq"
-
-	"weir/internal/step/pattern"
 )
 
 // The compiled builtins cover the usual types, and give up on the others.
@@ -23,7 +22,7 @@ var (
 		"length":         length,
 		"tostring":       toString,
 		"tojson":         toJSON,
-		"fromjson":       fromJSON,
+		"fromjson":       onString(fromJSON),
 		"tonumber":       toNumber,
 		"ascii_downcase": changeCase('A'),
 		"ascii_upcase":   changeCase('a'),
@@ -39,6 +38,35 @@ var (
 		"add":            overItems(sum),
 		"min":            overItems(extreme(true)),
 		"max":            overItems(extreme(false)),
+
+		"trunc":      mathematical(math.Trunc),
+		"cbrt":       mathematical(math.Cbrt),
+		"log":        mathematical(math.Log),
+		"log2":       mathematical(math.Log2),
+		"log10":      mathematical(math.Log10),
+		"exp":        mathematical(math.Exp),
+		"sin":        mathematical(math.Sin),
+		"cos":        mathematical(math.Cos),
+		"tan":        mathematical(math.Tan),
+		"asin":       mathematical(math.Asin),
+		"acos":       mathematical(math.Acos),
+		"atan":       mathematical(math.Atan),
+		"exp10":      mathematical(func(f float64) float64 { return math.Pow(10, f) }),
+		"isnan":      neverIfFinite,
+		"isinfinite": neverIfFinite,
+
+		"trim":           trimming(bytes.TrimFunc),
+		"ltrim":          trimming(bytes.TrimLeftFunc),
+		"rtrim":          trimming(bytes.TrimRightFunc),
+		"explode":        onString(explode),
+		"implode":        overItems(implode),
+		"toboolean":      toBoolean,
+		"utf8bytelength": onString(func(m *Machine, s []byte) Value { return m.integer(int64(len(s)), 0) }),
+
+		"fromdate": onString(readDate),
+		"gmtime":   gmtime,
+		"mktime":   mktime,
+		"now":      func(m *Machine, _ Value) Value { return m.float(epoch(time.Now())) },
 	}
 	dyads = map[string]dyad{
 		"has":        has,
@@ -49,11 +77,23 @@ var (
 		"contains":   onStrings(func(_ *Machine, s, t []byte) Value { return boolean(bytes.Contains(s, t)) }),
 		"ltrimstr":   onStrings(func(m *Machine, s, t []byte) Value { return m.quote(bytes.TrimPrefix(s, t)) }),
 		"rtrimstr":   onStrings(func(m *Machine, s, t []byte) Value { return m.quote(bytes.TrimSuffix(s, t)) }),
+		"trimstr":    onStrings(func(m *Machine, s, t []byte) Value { return m.quote(bytes.TrimSuffix(bytes.TrimPrefix(s, t), t)) }),
+		"index":      occurrence(false),
+		"rindex":     occurrence(true),
+		"indices":    indices,
+		"strftime":   strftime,
+		"strptime":   onStrings(readTime),
+	}
+	// binaries take two arguments, and ignore their input.
+	binaries = map[string]dyad{
+		"pow": onNumbers(math.Pow), "atan2": onNumbers(math.Atan2), "fmod": onNumbers(math.Mod), "hypot": onNumbers(math.Hypot),
 	}
 	formats = map[string]unary{
-		"": toString, "@text": toString, "@json": toJSON,
-		"@csv": row(',', `"`, &[256]string{'"': `""`, 0: `\0`}),
-		"@tsv": row('\t', "", &[256]string{'\t': `\t`, '\r': `\r`, '\n': `\n`, '\\': `\\`, 0: `\0`}),
+		"": toString, "@text": toString, "@json": toJSON, "@sh": toShell,
+		"@base64": onText(toBase64), "@base64d": onString(fromBase64), "@uri": escaping(uriEscapes()), "@urid": onString(fromURI),
+		"@html": escaping(&[256]string{'<': "&lt;", '>': "&gt;", '&': "&amp;", '\'': "&apos;", '"': "&quot;"}),
+		"@csv":  row(',', `"`, "", &[256]string{'"': `""`, 0: `\0`}),
+		"@tsv":  row('\t', "", "", &[256]string{'\t': `\t`, '\r': `\r`, '\n': `\n`, '\\': `\\`, 0: `\0`}),
 	}
 	// synonyms are builtins without arguments that are compiled from their definitions.
 	synonyms = map[string]string{
@@ -61,6 +101,7 @@ var (
 		"values": "select(. != null)", "nulls": "select(. == null)", "scalars": "select(. < [])",
 		"booleans": `select(type == "boolean")`, "numbers": `select(type == "number")`, "strings": `select(type == "string")`,
 		"arrays": `select(type == "array")`, "objects": `select(type == "object")`,
+		"todate": `strftime("%Y-%m-%dT%H:%M:%SZ")`, "todateiso8601": "todate", "fromdateiso8601": "fromdate",
 	}
 )
 
@@ -78,6 +119,8 @@ func (c *compiler) call(f *gojq.Func, at *place) *expr {
 			return nil // such as contains(["a"]), which would give up on every line
 		}
 		return c.operation(identity(at), c.query(args[0], at), dyads[f.Name])
+	case len(args) == 2 && binaries[f.Name] != nil:
+		return c.operation(c.query(args[0], at), c.query(args[1], at), binaries[f.Name])
 	}
 	switch signature(f) {
 	case eachName + "/0":
@@ -97,8 +140,9 @@ func (c *compiler) call(f *gojq.Func, at *place) *expr {
 		return gather(pipe(entries, c.query(f.Args[0], nil)), fromEntries)
 	case "del/1":
 		return c.deletion(f.Args[0], at)
-	case "test/1", "test/2":
-		return test(f.Args)
+	case "test/1", "test/2", "match/1", "match/2", "capture/1", "capture/2", "scan/1", "scan/2",
+		"splits/1", "splits/2", "split/2", "sub/2", "sub/3", "gsub/2", "gsub/3":
+		return c.regex(f, at)
 	case "any/1", "any/2", "all/1", "all/2", "IN/1":
 		return c.quantifier(f, at)
 	}
@@ -128,30 +172,31 @@ func (c *compiler) quantifier(f *gojq.Func, at *place) *expr {
 	})
 }
 
-// test compiles a constant pattern, with no flag or with "i".
-func test(args []*gojq.Query) *expr {
-	text, ok := constantString(args[0])
-	if len(args) == 2 {
-		flags, _ := constantString(args[1])
-		text, ok = "(?i)"+text, ok && flags == "i"
+// floatOf returns the value of a finite number. It refuses -0, whose sign only gojq knows.
+func floatOf(v Value) (f float64, ok bool) {
+	if v.Kind() != Number || string(v.text) == "-0" {
+		return 0, false
 	}
-	re, err := pattern.Compile(text)
-	if !ok || err != nil {
-		return nil
+	n := parseNumber(v.text)
+	return n.f, !n.huge
+}
+
+func neverIfFinite(m *Machine, v Value) Value {
+	if _, ok := floatOf(v); !ok {
+		return m.giveUp()
 	}
-	return &expr{one: func(m *Machine, v Value) Value {
-		if v.Kind() != String {
+	return no
+}
+
+func onNumbers(f func(x, y float64) float64) dyad {
+	return func(m *Machine, l, r Value) Value {
+		x, leftOK := floatOf(l)
+		y, rightOK := floatOf(r)
+		if !leftOK || !rightOK {
 			return m.giveUp()
 		}
-		if re.Cheap(int64(len(v.text))) {
-			return boolean(re.Match(m.content(v)))
-		}
-		at, err := re.Search(m.guard.Context, m.content(v))
-		if err != nil {
-			m.guard.err = err
-		}
-		return boolean(at != nil)
-	}}
+		return m.float(f(x, y))
+	}
 }
 
 func length(m *Machine, v Value) Value {
@@ -184,13 +229,15 @@ func toJSON(m *Machine, v Value) Value {
 	return m.quote(m.scratch[start:])
 }
 
-func fromJSON(m *Machine, v Value) Value {
-	if v.Kind() == String {
-		if text := m.content(v); isJSON(text) {
-			return Value{bytes.TrimSpace(text), spaced | escaped}
-		}
+func fromJSON(m *Machine, text []byte) Value {
+	if m.embedded == nil {
+		m.embedded = new(scanner)
 	}
-	return m.giveUp()
+	v, err := m.embedded.scan(text, nil)
+	if err != nil {
+		return m.giveUp()
+	}
+	return Value{bytes.TrimSpace(text), v.flags &^ verbatim}
 }
 
 // changeCase flips the case of the 26 letters from first on.
@@ -244,7 +291,7 @@ func onStrings(f func(m *Machine, s, t []byte) Value) dyad {
 }
 
 func split(m *Machine, s, separator []byte) Value {
-	if len(separator) == 0 {
+	if len(separator) == 0 && !m.fits(s, len(`"\u0000",`)) {
 		return m.giveUp()
 	}
 	start := len(m.scratch)
@@ -255,7 +302,12 @@ func split(m *Machine, s, separator []byte) Value {
 	}
 	for more := len(s) > 0; more; {
 		var part []byte
-		part, s, more = bytes.Cut(s, separator)
+		if len(separator) > 0 {
+			part, s, more = bytes.Cut(s, separator)
+		} else {
+			size := runeOffset(s, 1)
+			part, s, more = s[:size], s[size:], size < len(s)
+		}
 		m.scratch = append(quote(m.scratch, part), ',')
 	}
 	m.scratch = closed(m.scratch, ']')
@@ -285,8 +337,8 @@ func join(m *Machine, v, separator Value) Value {
 	return m.made(start, 0)
 }
 
-// row makes @csv and @tsv.
-func row(separator byte, quote string, escapes *[256]string) unary {
+// row makes @csv, @tsv and @sh.
+func row(separator byte, quote, forNull string, escapes *[256]string) unary {
 	return overItems(func(m *Machine, items []Value) Value {
 		for i, item := range items { // first, since normal may write to scratch
 			if item.Kind() >= Array {
@@ -302,7 +354,9 @@ func row(separator byte, quote string, escapes *[256]string) unary {
 			}
 			if kind := item.Kind(); kind == String {
 				m.scratch = append(appendField(append(m.scratch, quote...), item.inner(), escapes), quote...)
-			} else if kind != Null {
+			} else if kind == Null {
+				m.scratch = append(m.scratch, forNull...)
+			} else {
 				m.write(item)
 			}
 		}

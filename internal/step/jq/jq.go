@@ -105,6 +105,8 @@ type Machine struct {
 	codec    codec
 	guard    guard
 	patterns map[[2]string]*pattern.Pattern // by text and flags
+	regexes  regexes
+	embedded *scanner // for fromjson, made at its first call
 
 	// For warnings.
 	running int       // the filter of the last Run

@@ -29,8 +29,8 @@ func TestOneCallEndsWithItsContext(t *testing.T) {
 	line := fmt.Sprintf(`{"a":[%s2],"b":[%s2],"s":"%s"}`, strings.Repeat("1,", 6000), strings.Repeat("2,", 3000), strings.Repeat("a", 30_000))
 	for _, filter := range []string{
 		`.a - .b`, `.a -= .b`, `.b as $b | .a | contains($b)`, `.a as $a | .b | inside($a)`, `.a | indices(.[:3000])`, `.s | indices(.[:15000])`,
-		`.a | sort`, `.a | unique`, `.a | flatten`, inGojq + `.a == .a`, `.s | test("a{900}b")`, `.s | match("a{900}b")`,
-		`.s | split("a{900}b"; null)`, `.s | sub("a{900}b"; "")`, `.s[:4000] | split("a.*b|a"; null)`,
+		`.a | sort`, `.a | unique`, `.a | flatten`, inGojq + `.a == .a`, `.s | test("a{900}[bc]")`, `.s | match("a{900}[bc]")`,
+		`.s | split("a{900}[bc]"; null)`, `.s | sub("a{900}[bc]"; "")`, `.s[:4000] | split("a.*b|a"; null)`,
 	} {
 		m := machine(t, filter)
 		_ = m.Load([]byte(line))

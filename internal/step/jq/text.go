@@ -191,7 +191,22 @@ func appendPlain(dst, s []byte) []byte { return append(append(append(dst, '"'), 
 
 // appendQuoted appends valid UTF-8 as a string in normal form.
 func appendQuoted[S string | []byte](dst []byte, s S) []byte {
-	dst = append(dst, '"')
+	return append(appendEscaped(append(dst, '"'), s), '"')
+}
+
+// appendString is a faster appendQuoted for bytes.
+func appendString(dst, s []byte) []byte { return append(appendInside(append(dst, '"'), s), '"') }
+
+// appendInside is a faster appendEscaped for bytes.
+func appendInside(dst, s []byte) []byte {
+	if isPlain(s) {
+		return append(dst, s...)
+	}
+	return appendEscaped(dst, s)
+}
+
+// appendEscaped is appendQuoted without the quotes.
+func appendEscaped[S string | []byte](dst []byte, s S) []byte {
 	start := 0
 	for i := range len(s) {
 		if c := s[i]; c < ' ' || c == '"' || c == '\\' {
@@ -199,7 +214,7 @@ func appendQuoted[S string | []byte](dst []byte, s S) []byte {
 			start = i + 1
 		}
 	}
-	return append(append(dst, s[start:]...), '"')
+	return append(dst, s[start:]...)
 }
 
 func appendEscape(dst []byte, c byte) []byte {

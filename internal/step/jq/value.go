@@ -188,7 +188,7 @@ func (m *Machine) content(v Value) []byte {
 // quote makes a string of characters.
 func (m *Machine) quote(content []byte) Value {
 	start := len(m.scratch)
-	m.scratch = appendQuoted(m.scratch, content)
+	m.scratch = appendString(m.scratch, content)
 	return m.made(start, 0)
 }
 

@@ -3,6 +3,7 @@ package pattern
 import (
 	"bytes"
 	"context"
+	"math"
 	"regexp/syntax"
 	"slices"
 	"unicode/utf8"
@@ -55,7 +56,18 @@ func (m *Matcher) FindAll(text []byte) []int {
 }
 
 // TryAll is FindAll within one budget, so its time is linear in the text. ok is false if that does not suffice.
-func (m *Matcher) TryAll(text []byte) (all []int, ok bool) {
+func (m *Matcher) TryAll(text []byte) (all []int, ok bool) { return m.tryAll(text, false, math.MaxInt) }
+
+// TryAbutting is TryAll, but as in Perl and jq an empty match also counts right after one that is not empty. It gives up beyond
+// indexesMax.
+func (m *Matcher) TryAbutting(text []byte, indexesMax int) (all []int, ok bool) {
+	return m.tryAll(text, true, indexesMax)
+}
+
+// Backtracks reports whether TryAll and TryAbutting can succeed at all.
+func (p *Pattern) Backtracks() bool { return p.program() != nil }
+
+func (m *Matcher) tryAll(text []byte, abutting bool, indexesMax int) (all []int, ok bool) {
 	m.all = m.all[:0]
 	m.setBudget(text)
 	for at, lastEnd := 0, -1; at <= len(text) && m.search(text, at); {
@@ -63,7 +75,12 @@ func (m *Matcher) TryAll(text []byte) (all []int, ok bool) {
 		if end != lastEnd { // An empty match right after another one does not count.
 			m.all = append(m.all, m.slots...)
 		}
-		lastEnd = end
+		if len(m.all) > indexesMax {
+			return nil, false
+		}
+		if !abutting || m.slots[0] == end {
+			lastEnd = end
+		}
 		at = max(end, after(text, at))
 	}
 	if m.steps < 0 || len(m.all) == 0 {
