@@ -87,7 +87,7 @@ func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 	var err error
 	switch {
 	case r.Tap != nil:
-		if prunedChainFrom(f, name, opt).last != "" {
+		if prunedChainFrom(f, name, opt).last != "" || columnChainFrom(f, name, opt).last != "" {
 			opt.gate = prune.NewGate()
 			made.Pruning = opt.gate
 		}

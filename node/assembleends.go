@@ -39,8 +39,11 @@ func assembleTap(f *spec.File, name string, r spec.Role, opt AssembleOptions) (s
 		RecordMax: f.Pipeline.RecordMax, Shared: r.Shared, Watch: r.Tap.Watch, Attempts: r.Attempts, Log: opt.Log,
 		Numbered: f.Numbers(name), Dialect: r.Tap.Dialect, Events: r.Tap.Events, JSONPath: r.Tap.JSON,
 	}
-	if opt.gate != nil {
-		cfg = text.WithPruning(cfg, opt.gate, prunedChainFrom(f, name, opt).fields)
+	if c := prunedChainFrom(f, name, opt); c.last != "" {
+		cfg = text.WithPruning(cfg, opt.gate, c.fields)
+	}
+	if c := columnChainFrom(f, name, opt); c.last != "" {
+		cfg = text.WithReadColumns(cfg, opt.gate, c.fields)
 	}
 	cfg.Columns = r.Tap.Columns
 	cfg.JSON = f.ReadsJSON(name)

@@ -18,12 +18,17 @@ type prunedChain struct {
 	last   string
 }
 
-// prunedChainFrom returns the chain that begins at a role. There is none where dead letters are kept, since they need whole lines.
+// mayPrune reports whether a role is a tap of files in a run that keeps neither dead letters, which need whole lines, nor positions.
+func mayPrune(r spec.Role, opt AssembleOptions) bool {
+	t := kinds.OfTap(r.Tap)
+	readsFiles := t.File != "" || len(t.Globs)+len(t.Objects) > 0
+	return opt.Prune && opt.DataDir == "" && readsFiles && !t.Endless
+}
+
+// prunedChainFrom returns the chain that begins at a role.
 func prunedChainFrom(f *spec.File, name string, opt AssembleOptions) (c prunedChain) {
 	from := f.Roles[name]
-	t := kinds.OfTap(from.Tap)
-	readsFiles := t.File != "" || len(t.Globs)+len(t.Objects) > 0
-	if !opt.Prune || opt.DataDir != "" || !readsFiles || t.Endless {
+	if !mayPrune(from, opt) {
 		return prunedChain{}
 	}
 	if from.Tap.CSV {
@@ -46,6 +51,29 @@ func prunedChainFrom(f *spec.File, name string, opt AssembleOptions) (c prunedCh
 			break
 		}
 		c.fields = slices.Compact(slices.Sorted(slices.Values(append(c.fields, reads.Fields...))))
+		if !reads.Passes {
+			c.last = name
+			return c
+		}
+	}
+	return prunedChain{}
+}
+
+// columnChainFrom returns the chain of a tap for those of its files that turn out to be Parquet. There is none where pruned rows would
+// show: in the offsets of origin, or in errors, which quote the unnumbered lines of shared ranges and of blocks that span files.
+func columnChainFrom(f *spec.File, name string, opt AssembleOptions) prunedChain {
+	from := f.Roles[name]
+	if !mayPrune(from, opt) || from.Origin || from.Shared || from.Block > 0 {
+		return prunedChain{}
+	}
+	c := prunedChain{pruner: name}
+	x := f.Pipeline.Index()
+	for name = soleStepAfter(f, x, name); name != ""; name = soleStepAfter(f, x, name) {
+		reads := step.Reads(f.Roles[name].Step)
+		if !reads.Known || reads.Merges {
+			break
+		}
+		c.fields = append(c.fields, reads.Fields...)
 		if !reads.Passes {
 			c.last = name
 			return c
@@ -82,5 +110,6 @@ func pruningOf(f *spec.File, name string, opt AssembleOptions) step.Pruning {
 		first = x.In(first)[0].From
 	}
 	c := prunedChainFrom(f, first, opt)
-	return step.Pruning{Prunes: c.pruner == name, Fields: c.fields, Ends: c.last == name}
+	ends := c.last == name || columnChainFrom(f, first, opt).last == name
+	return step.Pruning{Prunes: c.pruner == name, Fields: c.fields, Ends: ends}
 }

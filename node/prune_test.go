@@ -15,6 +15,9 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/base/prune"
+	"weir/internal/connector"
+	"weir/internal/connector/parquet"
 	"weir/internal/run/local"
 	"weir/node"
 	"weir/node/api"
@@ -24,13 +27,33 @@ import (
 )
 
 // A pruneInput is a format whose lines have the fields id, key, n and unread.
-type pruneInput struct{ tap, parse, head, line string }
+type pruneInput struct {
+	tap, parse, head, line string
+	parquet                bool
+}
+
+var parquetInput = pruneInput{parquet: true, line: `{"id":%d,"key":%q,"n":%q,"unread":%q}` + "\n"}
 
 var pruneInputs = []pruneInput{
 	{tap: ", csv: {numbers: [id]}", head: "a_name_that_fills_all_that_an_error_quotes,id,key,n,unread\n", line: "x,%d,%s,%s,%q\n"},
 	{parse: `parse: {regex: '^(?P<id>\d+) (?P<key>\w+) (?P<n>\w+) (?P<unread>.*)', numbers: [id]}`, line: "%d %s %s %s\n"},
 	{parse: `parse: {format: logfmt, numbers: [id]}`, line: "id=%d key=%s n=%s unread=%q\n"},
 	{line: `{"id":%d, "key":%q,"n":%q,"unread":%q}` + "\n"},
+}
+
+func asParquet(t *testing.T, text []byte) []byte {
+	columns := []connector.Column{{Name: "id", Type: "bigint"}, {Name: "unread", Type: "text"}, {Name: "key", Type: "text"}, {Name: "n", Type: "text"}}
+	rows := parquet.NewEncoding(columns).NewRows()
+	for line := range bytes.Lines(text) {
+		if err := rows.Add(bytes.TrimSpace(line)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	file, err := rows.Finish()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return file
 }
 
 // write makes an input in which one late line may have a flaw.
@@ -50,6 +73,9 @@ func (in pruneInput) write(t *testing.T, draw *rand.Rand, lines int, flaw string
 			line = strings.Replace(line, "é", strings.Repeat("\x01", 200_000), 1)
 		}
 		text = append(text, line...)
+	}
+	if in.parquet {
+		text = asParquet(t, text)
 	}
 	path = filepath.Join(t.TempDir(), "input")
 	if err := os.WriteFile(path, text, 0o600); err != nil {
@@ -77,6 +103,7 @@ func (in pruneInput) file(t *testing.T, path, pick, last, edges string) *spec.Fi
 type pruneWatch struct {
 	mu     sync.Mutex
 	shown  []string // the records that reach the sink, and the dead letters
+	lines  []string // of the records that reach the sink
 	pruned bool     // The last step got a line without the field unread.
 }
 
@@ -93,6 +120,7 @@ func (w *pruneWatch) config(t *testing.T, f *spec.File, opt node.AssembleOptions
 		defer w.mu.Unlock()
 		w.pruned = w.pruned || e.To == "last" && lacksUnread(r.Body)
 		if e.To == "out" {
+			w.lines = append(w.lines, strings.Split(string(r.Body), "\n")...)
 			w.shown = append(w.shown, fmt.Sprintln(r.ID.Seq, r.ID.Path, r.Header, string(r.Body)))
 		}
 	}
@@ -158,6 +186,49 @@ func TestPruningNeverShows(t *testing.T) {
 	}
 }
 
+// Pruned rows of Parquet make other blocks, so only the lines and the errors are compared.
+func TestParquetTapPrunes(t *testing.T) {
+	const sum = `aggregate: {by: {key: .key}, into: {n: sum(.n | tonumber)}}`
+	for _, c := range []struct {
+		flaw, edges, last, setting string
+		keeps, prunes              bool
+	}{
+		{prunes: true, last: sum},
+		{prunes: true, last: `aggregate: {into: {n: count}}`},
+		{prunes: true, last: `jq: '{n, id}'`},
+		{prunes: true, last: sum, flaw: "no number"},
+		{last: sum, flaw: "no number", keeps: true},
+		{last: sum, flaw: "no number", edges: "last.dead -> out"},
+		{last: sum, edges: "in -> out"},
+		{last: sum, setting: ", origin: true"},
+		{last: sum, setting: ", shared: true"},
+		{last: `jq: '{id, n: length}'`},
+		{last: `jq: '{id, Key}'`},
+	} {
+		path := parquetInput.write(t, rand.New(rand.NewPCG(1, 2)), 3000, c.flaw)
+		roles := fmt.Sprintf("in: {tap: {file: %q}%s}, last: {%s}, out: {sink: discard}", path, c.setting, c.last)
+		f, err := spec.Parse("weir.yaml", fmt.Appendf(nil, "pipeline: p\ngraph: |\n  in -> last -> out\n  %s\nroles: {%s}\n", c.edges, roles), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		run := func(prunes bool) string {
+			var w pruneWatch
+			opt := node.AssembleOptions{Prune: prunes}
+			if c.keeps {
+				opt.DataDir = t.TempDir()
+			}
+			err := local.Run(t.Context(), f.Pipeline, w.config(t, f, opt))
+			if err != nil && c.flaw == "" || w.pruned != (prunes && c.prunes) || strings.Contains(fmt.Sprint(w.shown), prune.Header) {
+				t.Errorf("%+v: pruned is %v, the error %v, and the output %.200s", c, w.pruned, err, w.shown)
+			}
+			return fmt.Sprint(err, slices.Sorted(slices.Values(w.lines)))
+		}
+		if got, want := run(true), run(false); got != want {
+			t.Errorf("%+v: pruned rows give\n%.500s\nand whole ones\n%.500s", c, got, want)
+		}
+	}
+}
+
 // heldHandler holds pruned records until release is closed.
 type heldHandler struct {
 	stream.Handler
@@ -176,10 +247,14 @@ func (h heldHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	return h.Handler.Handle(ctx, b)
 }
 
-// A peek and a new edge get whole lines, though pruned ones are in flight when they begin.
+// A peek and a new edge get whole lines, though pruned ones are in flight when they begin. With Parquet, the edge is refused.
 func TestPruningEndsWhenSomebodyLooks(t *testing.T) {
+	t.Run("CSV", func(t *testing.T) { lookAtPruning(t, pruneInputs[0]) })
+	t.Run("Parquet", func(t *testing.T) { lookAtPruning(t, parquetInput) })
+}
+
+func lookAtPruning(t *testing.T, in pruneInput) {
 	const pick, last = `select(.id >= 0)`, `jq: .id`
-	in := pruneInputs[0]
 	path := in.write(t, rand.New(rand.NewPCG(1, 2)), 3000, "")
 	dir, err := os.MkdirTemp("", "weir") // The path of a socket must be short.
 	if err != nil {
@@ -235,7 +310,12 @@ func TestPruningEndsWhenSomebodyLooks(t *testing.T) {
 				}
 				close(release)
 			})
-			if err := look("unix:" + cfg.Socket); err != nil && !errors.Is(err, errSkipped) {
+			err = look("unix:" + cfg.Socket)
+			if in.parquet && name == "apply" {
+				if !strings.Contains(fmt.Sprint(err), "its edges cannot change") {
+					t.Fatalf("got %v, want a refusal", err)
+				}
+			} else if err != nil && !errors.Is(err, errSkipped) {
 				t.Fatal(err)
 			}
 			if gate.Enter() {

@@ -82,7 +82,7 @@ func (w *worker) beginPruning() {
 	if p, ok := w.taker.(*pruner); ok {
 		p.narrows = false
 		// The next step quotes a line that has no number, and a header has room for so many numbers.
-		p.probing = marked && w.numbered && 2*stream.Lines(w.record.Body) <= placeBitsMax
+		p.probing = marked && w.numbered && stream.Lines(w.record.Body) <= prune.LinesMax
 	}
 	if marked && w.cfg.Pruning.Ends {
 		w.record = new(*w.record) // The original is only lent.

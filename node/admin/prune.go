@@ -33,6 +33,9 @@ func (a *Admin) awaitWholeLines(ctx context.Context, p topology.Pipeline) error 
 	ctx, cancel := context.WithTimeout(ctx, prunedWait)
 	defer cancel()
 	for _, gate := range stopPruning(&a.cfg) {
+		if gate.Lasts() {
+			return api.Conflict.Errorf("pipeline %s has skipped unread columns of Parquet, so its edges cannot change: run the new file instead", p.Name)
+		}
 		if gate.Wait(ctx) != nil {
 			return api.Conflict.Errorf("pipeline %s must finish the records in flight before its edges change: resume what is paused, and apply again", p.Name)
 		}

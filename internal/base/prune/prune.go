@@ -38,10 +38,11 @@ type Gate struct {
 	mu     sync.Mutex
 	inside int
 	closed bool
+	ends   map[string]int64 // see Extend; an entry for each pruned file of Parquet
 }
 
 // NewGate returns an open Gate.
-func NewGate() *Gate { return &Gate{drained: make(chan struct{})} }
+func NewGate() *Gate { return &Gate{drained: make(chan struct{}), ends: make(map[string]int64)} }
 
 // Enter reports whether another block may be marked. If so, Leave must follow.
 func (g *Gate) Enter() bool {

@@ -51,6 +51,7 @@ func (c *column) begin(in Input, from *format.ColumnChunk) error {
 	}
 	c.chunk = chunk{file: in.File, codec: m.Codec, offset: first, unread: m.TotalCompressedSize, buf: c.chunk.buf[:0], plain: c.chunk.plain}
 	c.left = m.NumValues
+	c.at = len(c.defs)
 	c.dictionary.offsets = c.dictionary.offsets[:0]
 	return nil
 }

@@ -21,6 +21,7 @@ type Input struct {
 	Columns []string // nil: all
 	// First and End select the row groups that begin in this range of bytes. An End that is not positive is that of the file.
 	First, End int64
+	Pruning    Pruning
 }
 
 // A Start is where a row group begins: after so many rows, and so many bytes of lines, of a Reader.
@@ -31,10 +32,14 @@ type Reader struct {
 	in     Input
 	root   *node             // nil until the footer is read
 	groups []format.RowGroup // not yet begun
-	left   int64             // rows of the group that is being read
+	group  *format.RowGroup  // the one that is being read
+	left   int64             // its unread rows
 	at     Start             // of the next row
 	starts []Start           // of the groups that were begun
 	rows   int64             // of all groups in the range
+
+	whole, narrow *node // root is one of them
+	decided       int64 // the offset up to which root stays
 
 	lines []byte
 	given int   // bytes of lines
@@ -135,6 +140,9 @@ func (r *Reader) readMetadata() error {
 		return fmt.Errorf("its row groups have %d of %d rows", rows, meta.NumRows)
 	}
 	r.root, err = root.only(r.in.Columns)
+	if err == nil {
+		r.planPruning()
+	}
 	return err
 }
 
@@ -142,6 +150,11 @@ func (r *Reader) readMetadata() error {
 func (r *Reader) next() error {
 	if r.left == 0 {
 		if err := r.nextGroup(); err != nil {
+			return err
+		}
+	}
+	if r.at.Offset >= r.decided {
+		if err := r.chooseRoot(); err != nil {
 			return err
 		}
 	}
@@ -165,13 +178,18 @@ func (r *Reader) nextGroup() error {
 	if len(r.groups) == 0 {
 		return io.EOF
 	}
-	g := r.groups[0]
+	r.group = &r.groups[0]
 	r.groups = r.groups[1:]
-	r.left = g.NumRows
+	r.left = r.group.NumRows
 	r.starts = append(r.starts, r.at)
+	return r.beginColumns()
+}
+
+// beginColumns moves the columns to the start of the row group.
+func (r *Reader) beginColumns() error {
 	size := int64(0)
 	for _, c := range r.root.columns {
-		if err := c.begin(r.in, &g.Columns[c.index]); err != nil {
+		if err := c.begin(r.in, &r.group.Columns[c.index]); err != nil {
 			return err
 		}
 		size += c.chunk.unread

@@ -12,7 +12,7 @@ import (
 // warnings from the first lines.
 const unprunedBytes = 64 << 10
 
-// pruning is the part of a Config that WithPruning sets.
+// pruning is the part of a Config that WithPruning or WithReadColumns sets.
 type pruning struct {
 	gate   *prune.Gate
 	fields []string
@@ -56,12 +56,17 @@ func (m *marker) mark(out *stream.Out, at stream.Position) {
 		return
 	}
 	m.entered = false
-	header := map[string]string{prune.Header: "1"}
-	maps.Copy(header, out.Header)
-	out.Header = header
+	setMark(out)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.unacked[string(at)] = true
+}
+
+// setMark leaves the header that out had unchanged, since other records share it.
+func setMark(out *stream.Out) {
+	header := map[string]string{prune.Header: "1"}
+	maps.Copy(header, out.Header)
+	out.Header = header
 }
 
 // done notes the ack of any block.

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"fmt"
 	"io"
+
+	"weir/internal/base/prune"
 )
 
 // Package parquet reads the rows. This file has what all taps must know of the format.
@@ -42,6 +44,26 @@ func CheckParquet(c Config, name string, is bool) error {
 		return shapeError{fmt.Errorf("%s is no Parquet file, and its tap has columns: choose the fields with jq instead", name)}
 	}
 	return nil
+}
+
+// WithReadColumns returns the settings of a tap that decodes only these columns of Parquet files while a gate is open. Its positions are
+// valid only with that gate. Each of its blocks must be from one file, which it reads from the start.
+func WithReadColumns(c Config, gate *prune.Gate, fields []string) Config {
+	c.columns = pruning{gate, fields}
+	return c
+}
+
+// ReadColumns returns the arguments of WithReadColumns, or nil.
+func ReadColumns(c Config) (*prune.Gate, []string) { return c.columns.gate, c.columns.fields }
+
+// numberable returns how many bytes of a block are its first prune.LinesMax lines.
+func numberable(block []byte) (n int) {
+	for left := prune.LinesMax; left > 0 && n < len(block); {
+		end := min(len(block), n+left) // So many bytes cannot have more lines.
+		left -= bytes.Count(block[n:end], newline)
+		n = end
+	}
+	return n
 }
 
 // WithGroups returns the settings for the row groups that begin in a range of a file's bytes.

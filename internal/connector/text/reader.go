@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/internal/base/jsonl"
+	"weir/internal/base/prune"
 	"weir/internal/base/wait"
 	"weir/stream"
 )
@@ -37,8 +38,9 @@ type Reader struct {
 	rule   Rule
 	spread *Spread // nil: only the rule says where a record ends
 	origin *Origin
-	number *numbering // nil: records have no numbers
-	marker *marker    // nil: no block may be pruned
+	number *numbering  // nil: records have no numbers
+	marker *marker     // nil: no block may be pruned
+	narrow *prune.Gate // knows where rows of Parquet lack columns; nil: nowhere
 
 	json, raw, skipBlank bool // as in Config
 
@@ -58,6 +60,7 @@ type Reader struct {
 func NewReader(c Config, src Source, r Rule, before int64) *Reader {
 	made := &Reader{src: src, rule: r, spread: c.Spread, origin: c.Origin, before: before, json: c.JSON, raw: c.Raw, skipBlank: c.SkipBlank}
 	made.marker = newMarker(c, r)
+	made.narrow = c.columns.gate
 	if c.Numbered {
 		made.number = newNumbering()
 	}
@@ -129,6 +132,10 @@ func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 		case !ok:
 			return r.longLine(ctx)
 		case n > 0:
+			pruned := r.narrow != nil && r.narrow.Covers(r.src.At())
+			if pruned {
+				n = numberable(pending[:n])
+			}
 			out := stream.Out{Body: bytes.TrimSuffix(pending[:n], newline)}
 			if r.origin != nil {
 				out.Header = r.origin.header(r.src.At())
@@ -144,7 +151,9 @@ func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 				return stream.Out{}, r.src.Take(pending[:n]), stream.ErrGone
 			}
 			at := r.src.Take(pending[:n])
-			if r.marker.enter(r.before - int64(n)) {
+			if pruned {
+				setMark(&out)
+			} else if r.marker.enter(r.before - int64(n)) {
 				r.marker.mark(&out, at)
 			}
 			return out, at, nil

@@ -73,6 +73,7 @@ type Config struct {
 
 	groups  [2]int64 // see WithGroups
 	pruning pruning  // see WithPruning
+	columns pruning  // see WithReadColumns
 }
 
 // Validate returns the first error, with the field's name.
