@@ -41,6 +41,10 @@ func BenchmarkLine(b *testing.B) {
 		{"strings", requests(""), []string{`select(.url | test("items/1")) | "\(.method | ascii_downcase) \(.ms / 1000)"`}},
 		{"change", requests(""), []string{`del(.user) | .kb = .bytes / 1024`}},
 		{"part in gojq", requests(""), []string{`{url, at: (.ts | fromdate)}`}},
+		{"sort_by", items, []string{`.items | sort_by(.price) | map(.sku)`}},
+		{"reduce", items, []string{`reduce .items[] as $i ({}; .[$i.sku] += $i.price)`}},
+		{"walk", requests(""), []string{`walk(if type == "string" then ascii_downcase else . end)`}},
+		{"caught", items, []string{`try (.id | ascii_downcase) catch 0`}},
 		{"entries", requests(""), []string{`with_entries(select(.value != 200))`}},
 		{"all in gojq", requests(""), []string{inGojq + reshape}},
 	} {

@@ -15,9 +15,10 @@ import (
 
 // A codec turns text into the values of gojq, and those into text. It remembers the order of the members that it read.
 type codec struct {
-	source []byte // the text of root
-	root   any
-	hints  *hints
+	source  []byte // the text of root
+	root    any
+	partial bool // root lacks members of source
+	hints   *hints
 
 	shapes map[uintptr]shape // of the objects whose order is known, by the address of the map
 	names  []string          // of all members that were read, in the order of the text
@@ -48,8 +49,9 @@ func (c *codec) forget() {
 }
 
 // load makes v the root. Several scripts often have the same input, which is then read once.
-func (c *codec) load(v Value, h *hints) {
-	if c.hints = h; len(c.source) == len(v.text) && &c.source[0] == &v.text[0] {
+// Of an object it reads only the named fields, unless they are nil.
+func (c *codec) load(v Value, h *hints, fields []string) {
+	if c.hints = h; !c.partial && len(c.source) == len(v.text) && &c.source[0] == &v.text[0] {
 		return
 	}
 	if c.forget(); c.shapes == nil {
@@ -57,7 +59,11 @@ func (c *codec) load(v Value, h *hints) {
 	}
 	d := decoder{b: v.text, s: string(v.text), codec: c}
 	c.source = null.text // If the decoder aborts, forget must still clean up.
-	c.root = d.value()
+	if c.partial = fields != nil && v.Kind() == Object; c.partial {
+		c.root = d.object(fields)
+	} else {
+		c.root = d.value()
+	}
 	c.source = v.text
 }
 
@@ -79,7 +85,7 @@ func (d *decoder) value() any {
 	case '"':
 		return d.text()
 	case '{':
-		return d.object()
+		return d.object(nil)
 	case '[':
 		items := []any{}
 		for d.i++; d.more(); {
@@ -116,11 +122,16 @@ func (d *decoder) text() string {
 	return d.s[start : d.i-1]
 }
 
-func (d *decoder) object() map[string]any {
+// object reads the named members, or all for nil.
+func (d *decoder) object(only []string) map[string]any {
 	names, values := make([]string, 0, 16), make([]any, 0, 16) // on the stack, so that the map is made at its size
 	for d.i++; d.more(); {
 		name := d.text()
-		if d.more(); d.codec != nil {
+		if d.more(); only != nil && !slices.Contains(only, name) {
+			d.i = skipValue(d.b, d.i)
+			continue
+		}
+		if d.codec != nil {
 			d.codec.names = append(d.codec.names, name)
 		}
 		names, values = append(names, name), append(values, d.value())

@@ -226,15 +226,3 @@ func (c *compiler) conditional(e *gojq.If, at *place) *expr {
 	}
 	return branch(c.query(e.Cond, at), c.query(e.Then, at), otherwise)
 }
-
-// try runs the compiled body. If that fails, gojq runs the try expression, or else the whole filter.
-func (c *compiler) try(t *gojq.Term, at *place) *expr {
-	body := c.native(t.Try.Body, at)
-	if body == nil {
-		return nil
-	}
-	if fallback := c.interpret(&gojq.Query{Term: t}); fallback != nil {
-		return attempt(body, fallback)
-	}
-	return body
-}

@@ -3,6 +3,7 @@ package jq
 // The compiled builtins that make, cut and fold streams of values.
 
 import (
+	"bytes"
 	"math"
 	"slices"
 
@@ -33,6 +34,11 @@ func (c *compiler) function(f *gojq.Func, at *place) *expr {
 		return withArgument(containment)
 	case "getpath/1":
 		return withArgument(getPath)
+	case "setpath/2":
+		operands := []*expr{c.query(f.Args[1], at), c.query(f.Args[0], at)}
+		return c.product(operands, func(m *Machine, in Value, v []Value) Value { return m.setPath(in, v[1], 1, v[0]) })
+	case "pick/1":
+		return c.picking(f.Args[0], at)
 	case "range/3":
 		return c.counting(f.Args, at)
 	case "limit/2":
@@ -222,7 +228,7 @@ func (c *compiler) fold(f gojq.Foreach, at *place) *expr {
 		if f.Extract != nil {
 			extract = pipe(current, c.query(f.Extract, nil))
 		}
-		return bind(pipe(current, c.query(f.Update, nil)), state, extract)
+		return bind(pipe(pipe(current, c.query(f.Update, nil)), &expr{one: shallow}), state, extract)
 	})
 	if loop == nil {
 		return nil
@@ -231,4 +237,12 @@ func (c *compiler) fold(f gojq.Foreach, at *place) *expr {
 		loop = gather(loop, func(m *Machine, _ []Value) Value { return m.slots[state] })
 	}
 	return bind(start, state, loop)
+}
+
+// shallow gives up on the state of a loop that may be nested too deep, which gojq reports.
+func shallow(m *Machine, v Value) Value {
+	if len(v.text) > 2*depthMax && bytes.Count(v.text, []byte("["))+bytes.Count(v.text, []byte("{")) > depthMax {
+		return m.giveUp()
+	}
+	return v
 }

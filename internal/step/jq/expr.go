@@ -175,20 +175,6 @@ func alternative(left, right *expr) *expr {
 	}}
 }
 
-// attempt runs body, and fallback in its place if body gives up.
-func attempt(body, fallback *expr) *expr {
-	return &expr{many: func(m *Machine, in Value) {
-		if m.odd {
-			return
-		}
-		base := len(m.stack)
-		if body.push(m, in); m.odd {
-			m.stack, m.odd = m.stack[:base], false
-			fallback.push(m, in)
-		}
-	}}
-}
-
 // product calls f for every combination of the operands' outputs. The first operand changes most slowly.
 func (c *compiler) product(operands []*expr, f func(m *Machine, in Value, operands []Value) Value) *expr {
 	first := c.program.slots

@@ -32,6 +32,9 @@ const (
 	// searchBytesMax is how much text compiled code may search in one Run, besides searchPerByte for each byte of the line.
 	// Beyond it gojq, which has an index, takes over: a loop over $array[$i] would cost the square of the line.
 	searchBytesMax, searchPerByte = 4 << 20, 64
+	// variableBytesMax is how much of variables the interpreted parts may decode in one Run, besides twice the line. Beyond it gojq
+	// takes over, which decodes each once.
+	variableBytesMax = 1 << 10
 	// keptBytesMax is the size of the buffers that a Machine keeps after a long line.
 	keptBytesMax = 4 << 20
 )
@@ -124,6 +127,8 @@ type Machine struct {
 	ranked     []ranked // the items of arrays that are being sorted
 	slots      []Value  // variables and operands
 	odd        bool     // this Run met something that it leaves to gojq
+
+	variablesLeft int // the bytes of variables that this Run may still decode
 }
 
 // Machine returns a new Machine. A Run fails when its outputs exceed outputBytesMax; 0 means 64 MiB.
@@ -163,6 +168,7 @@ func (m *Machine) Run(ctx context.Context, filter int) ([]Value, error) {
 	if !m.odd {
 		m.scratchMax = len(m.scratch) + scratchBytesMax + 4*len(m.document.text)
 		m.searchLeft = searchBytesMax + searchPerByte*int64(len(m.document.text))
+		m.variablesLeft = variableBytesMax + 2*len(m.document.text)
 		f.compiled.push(m, m.document)
 	}
 	if len(m.unseen) > 0 && m.document.Kind() == Object {

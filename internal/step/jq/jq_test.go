@@ -70,24 +70,28 @@ var likeJQ = []struct {
 	{true, `.user | (keys_unsorted, [.[]], map(type), [.[]?] | @tsv)`, `"name\tid\tcountry" "Ann\t7\tES" "string\tnumber\tstring" "Ann\t7\tES"`},
 
 	{false, `{url, at: (.ts | fromdate), id}`, `{"url":"/a/é","at":1790856000,"id":1}`},
-	{false, `def f: {z: .id, id: .status}; f`, `{"z":1,"id":503}`},
+	{true, `def f: {z: .id, id: .status}; f`, `{"z":1,"id":503}`},
+	{true, `reduce .items[] as {$sku, $n} ({}; .[$sku] += $n), [foreach range(3) as $i (1; . + $i)]`, `{"b":2,"a":1.5} [1,2,4]`},
+	{true, `.items | (group_by(.n > 0) | length), max_by(.n).sku, contains([{n: 2}]), (map(.sku) | unique, index("a"), . - ["a"])`, `1 "b" true ["a","b"] 1 ["b"]`},
+	{true, `(.user.name | tonumber? // 0), first(.items[] | select(.n < 2)).sku, getpath(["user", "id"]), ([[[1]], 2] | flatten)`, `0 "a" 7 [1,2]`},
+	{true, `{user} * {user: {z: 1, id: 2}} | setpath(["user", "b"]; 3) | del(.. | strings) | .user | map_values(. + 1)`, `{"id":3,"z":2,"b":4}`},
 	{false, `def length: "mine"; .items | length`, `"mine"`},
 	{false, `.id | (def select(f): 2; select(false)), select(true)`, `2 1`},
-	{false, `.items | sort_by(.sku) | map({n, name: .sku})`, `[{"n":1.5,"name":"a"},{"n":2,"name":"b"}]`},
-	{false, `.items[].n += 1 | del(.items[0], .url, .ts) | .user.z = 1 | .user.b = 2`,
+	{true, `.items | sort_by(.sku) | map({n, name: .sku})`, `[{"n":1.5,"name":"a"},{"n":2,"name":"b"}]`},
+	{true, `.items[].n += 1 | del(.items[0], .url, .ts) | .user.z = 1 | .user.b = 2`,
 		`{"status":503,"user":{"name":"Ann","id":7,"country":"ES","z":1,"b":2},"id":1,"items":[{"sku":"a","n":2.5}]}`},
 	{true, `.user | with_entries(.key |= ascii_upcase)`, `{"NAME":"Ann","ID":7,"COUNTRY":"ES"}`},
-	{false, `.user | to_entries | reverse | from_entries`, `{"country":"ES","id":7,"name":"Ann"}`},
+	{true, `.user | to_entries | reverse | from_entries`, `{"country":"ES","id":7,"name":"Ann"}`},
 	{false, inGojq + `def f: .user; f | with_entries(select(.key != "id")), (to_entries | map(.key))`, `{"name":"Ann","country":"ES"} ["name","id","country"]`},
-	{false, `reduce .user as $u (0; $u | tojson)`, `"{\"name\":\"Ann\",\"id\":7,\"country\":\"ES\"}"`},
+	{true, `reduce .user as $u (0; $u | tojson)`, `"{\"name\":\"Ann\",\"id\":7,\"country\":\"ES\"}"`},
 	{false, `.ts | capture("(?<year>\\d+)-(?<month>\\d+)-(?<day>\\d+)")`, `{"year":"2026","month":"10","day":"01"}`},
 	{false, `try (.url | tonumber) catch "none", first(range(1e9)), [limit(2; repeat(1))]`, `"none" 0 [1,1]`},
 	{false, inGojq + `def f: .user; f | [.[]], map(.), first(.[]?), join("-"), flatten, (del(.id) | add)`, `["Ann",7,"ES"] ["Ann",7,"ES"] "Ann" "Ann-7-ES" ["Ann",7,"ES"] "AnnES"`},
-	{false, `[.. | numbers], (.user | [paths], [paths(strings)])`, `[503,7,1,2,1.5] [["name"],["id"],["country"]] [["name"],["country"]]`},
+	{true, `[.. | numbers], (.user | [paths], [paths(strings)])`, `[503,7,1,2,1.5] [["name"],["id"],["country"]] [["name"],["country"]]`},
 	{false, `{z: [[]], a: 1} | tostream`, `[["z",0],[]] [["z",0]] [["a"],1] [["a"]]`},
 	{false, `.items[0] | (@base64 | @base64d), @uri, @html`, `"{\"sku\":\"b\",\"n\":2}" "%7B%22sku%22%3A%22b%22%2C%22n%22%3A2%7D" "{&quot;sku&quot;:&quot;b&quot;,&quot;n&quot;:2}"`},
 	{false, `"{\"\(.id + 1)\": 0, \"\(.id)\": [ ]} " | fromjson, first(fromjson), (.[1:] | fromjson? // "no")`, `{"2":0,"1":[]} {"2":0,"1":[]} "no"`},
-	{false, `.user | walk(if type == "object" then with_entries(.key |= "x" + .) else . end)`, `{"xname":"Ann","xid":7,"xcountry":"ES"}`},
+	{true, `.user | walk(if type == "object" then with_entries(.key |= "x" + .) else . end)`, `{"xname":"Ann","xid":7,"xcountry":"ES"}`},
 }
 
 // raced reports whether the race detector is on. Pools then drop items at random, so allocations cannot be counted.
@@ -234,15 +238,16 @@ func TestMistakes(t *testing.T) {
 func TestFailures(t *testing.T) {
 	doubled := strings.Repeat("[., .] | ", 40)
 	for filter, want := range map[string]string{
-		`1, .a.b`:                            `expected an object but got: number (1)`,
-		`{x: (.a | ascii_downcase)}`:         `ascii_downcase cannot be applied to: number (1)`,
-		`error("two\nlines")`:                `error: two lines`,
-		`error({a})`:                         `error: {"a":1}`,
-		`error("x" * 1000)`:                  `error: ` + strings.Repeat("x", 293) + ` ...`,
-		`repeat("x" * 100)`:                  `the output exceeds 1048576 bytes`,
-		`"x" * 600000 | ., .`:                `the output exceeds 1048576 bytes`,
-		doubled + `.`:                        `the output exceeds 1048576 bytes`,
-		`reduce range(20000) as $i (0; [.])`: `JSON nested more than 10000 deep`,
+		`1, .a.b`:                    `expected an object but got: number (1)`,
+		`{x: (.a | ascii_downcase)}`: `ascii_downcase cannot be applied to: number (1)`,
+		`error("two\nlines")`:        `error: two lines`,
+		`error({a})`:                 `error: {"a":1}`,
+		`error("x" * 1000)`:          `error: ` + strings.Repeat("x", 293) + ` ...`,
+		`repeat("x" * 100)`:          `the output exceeds 1048576 bytes`,
+		`"x" * 600000 | ., .`:        `the output exceeds 1048576 bytes`,
+		doubled + `.`:                `the output exceeds 1048576 bytes`,
+		`reduce range(1001) as $i (0; [[[[[[[[[[.]]]]]]]]]])`: `JSON nested more than 10000 deep`,
+		`reduce range(20000) as $i (0; [.])`:                  `JSON nested more than 10000 deep`,
 	} {
 		m := machine(t, filter)
 		if err := m.Load([]byte(`{"a":1}`)); err != nil {

@@ -156,6 +156,9 @@ func (m *Machine) arithmetic(op gojq.Operator, left, right Value) Value {
 		if op == gojq.OpSub && left.Kind() == Array && right.Kind() == Array {
 			return without(m, left, right)
 		}
+		if op == gojq.OpMul && left.Kind() == Object && right.Kind() == Object {
+			return merge(m, left, right)
+		}
 		return m.giveUp()
 	}
 	l, r := parseNumber(left.text), parseNumber(right.text)

@@ -105,7 +105,8 @@ var grammar = map[byte][2]string{
 		(def f(g): label $out | g; f(%X)) ~ (def f: if . > [] then .[] | f else . end; %L | f) ~ (def f(type): numbers, type; %X | f(1))`},
 	'U': {`%P ~ .l[] ~ .l[0] ~ .l[0 - 1] ~ .o[] ~ .[] ~ .l[].n ~ .z[]? ~ .l[2]`, `%U ~ (%U, %U) ~ (%U | select(%K)) ~ (%U | numbers) ~ (.o | %U) ~ .[%S] ~ .o[%S] ~
 		.l[%N %% 4] ~ ."\(%S | strings)"`},
-	'E': {`del(%U) ~ (%U = 1)`, `del(%U) ~ del(%U, %U) ~ (%U = %X) ~ (%U |= %K) ~ (%U += %N) ~ (%U //= %X) ~ (%X | map_values(%K)) ~ (%E | %E) ~ (%E | %X)`},
+	'E': {`del(%U) ~ (%U = 1)`, `del(%U) ~ del(%U, %U) ~ (%U = %X) ~ (%U |= %K) ~ (%U += %N) ~ (%U //= %X) ~ (%X | map_values(%K)) ~ (%E | %E) ~ (%E | %X) ~
+		setpath([%S], ["l", %N %% 3], ["o", "n"]; %X) ~ pick(%P, %P) ~ ((.. | numbers) += 1) ~ (. * {o: %O}) ~ (%X | tonumber?) ~ (try (%P | fromjson) catch %#)`},
 	'I': {`.. ~ paths ~ tostream`, `(%X | ..) ~ (%X | paths) ~ (%X | tostream) ~ (%X | flatten) ~ (.l[]? |= %X) ~ del(.l[][]?)`},
 	'X': {`%P ~ %P ~ . ~ null ~ %# ~ %$ ~ .l[0] ~ .l[-1] ~ .l[] ~ .[]? ~ .a[]? ~ .a.n? ~ .n? ~ .l[1]? ~ .l[]?.n?`, `%N ~ %S ~ %L ~ %O ~ %B ~ %N ~ %S ~ %L ~ %O ~ %B ~ (%O | %X) ~
 		(%O | %X) ~ (%X, %X) ~ (%X // %X) ~ (%X, empty) ~ (%X)? ~ (try %X catch .) ~ if %B then %X else %X end ~ if %B then %X elif %B then %X end ~ (%L)[%N] ~

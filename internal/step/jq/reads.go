@@ -27,7 +27,7 @@ const objectlessBuiltins = `select empty error not length utf8bytelength type to
 	ascii_downcase ascii_upcase startswith endswith ltrimstr rtrimstr trim ltrim rtrim contains inside index rindex split splits join
 	test sub gsub scan explode implode floor ceil round sqrt pow log log2 log10 exp fabs abs has keys IN any all map first last limit
 	range min max min_by max_by sort sort_by unique unique_by group_by reverse flatten
-	fromdate todate fromdateiso8601 todateiso8601 strftime strptime mktime gmtime now`
+	fromdate todate fromdateiso8601 todateiso8601 strftime strptime mktime gmtime now _each_ _each_or_none_`
 
 // Reads returns what the filters of p need of a line.
 func (p *Program) Reads() Reads {

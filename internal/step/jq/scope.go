@@ -180,7 +180,8 @@ func (s *scope) enclosed(q *gojq.Query) *gojq.Query {
 // decodeSlot gives gojq a variable of compiled code.
 func decodeSlot(m *Machine, _ any, args []any) any {
 	v := m.slots[args[0].(int)]
-	m.search(v)
+	m.variablesLeft -= len(v.text)
+	m.odd = m.odd || m.variablesLeft < 0
 	return m.codec.fromJSON(string(v.text))
 }
 

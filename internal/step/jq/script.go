@@ -23,7 +23,8 @@ const (
 type script struct {
 	query    *gojq.Query
 	hints    *hints
-	computed bool // it has a regular expression that is no constant
+	fields   []string // all that it reads of an object, or nil if that is not known
+	computed bool     // it has a regular expression that is no constant
 
 	code atomic.Pointer[gojq.Code]
 	age  atomic.Int64 // of code, if computed
@@ -31,7 +32,7 @@ type script struct {
 
 func newScript(q *gojq.Query, h *hints) (*script, error) {
 	code, err := compileWithPrelude(q)
-	s := &script{query: q, hints: h}
+	s := &script{query: q, hints: h, fields: fieldsRead(q)}
 	s.code.Store(code)
 	walk(q, func(node any) {
 		if f, ok := node.(*gojq.Func); ok && takesPattern(f) {
@@ -40,6 +41,15 @@ func newScript(q *gojq.Query, h *hints) (*script, error) {
 		}
 	})
 	return s, err
+}
+
+func fieldsRead(q *gojq.Query) []string {
+	r := readFinder{Reads{Known: true, Fields: []string{}}}
+	r.checkParts(q)
+	if r.query(q); !r.Known || r.Merges {
+		return nil
+	}
+	return r.Fields
 }
 
 // grow adds to the age of the code, and replaces it when it is old: gojq's code keeps every pattern that it has met.
@@ -75,7 +85,7 @@ func (s *script) run(m *Machine, in Value, part bool) (err error) {
 	if part {
 		room = m.scratchMax - len(m.scratch)
 	}
-	c.load(in, s.hints)
+	c.load(in, s.hints, s.fields)
 	for outputs := s.code.Load().RunWithContext(&m.guard, c.root, c, m); ; {
 		v, more := outputs.Next()
 		if !more {

@@ -1,7 +1,6 @@
 package jq
 
 import (
-	"bytes"
 	"slices"
 	"strings"
 
@@ -31,9 +30,6 @@ var updates = map[gojq.Operator]gojq.Operator{
 	gojq.OpUpdateAdd: gojq.OpAdd, gojq.OpUpdateSub: gojq.OpSub, gojq.OpUpdateMul: gojq.OpMul,
 	gojq.OpUpdateDiv: gojq.OpDiv, gojq.OpUpdateMod: gojq.OpMod,
 }
-
-// An edit returns v with a change at some paths, and whether there was one. No value means that v is deleted, unless Machine.odd is set.
-type edit func(m *Machine, v Value) (out Value, changed bool)
 
 // assignment compiles =, |= and the like.
 func (c *compiler) assignment(q *gojq.Query, at *place) *expr {
@@ -66,6 +62,28 @@ func (c *compiler) deletion(q *gojq.Query, _ *place) *expr {
 	return c.editing(q, func(*Machine, Value) (Value, bool) { return Value{}, true })
 }
 
+// picking compiles pick of constant paths.
+func (c *compiler) picking(q *gojq.Query, at *place) *expr {
+	var reads []*expr
+	var writes []edit
+	slot := c.slot()
+	for _, path := range commaParts(q) {
+		if constantPath(path) == nil {
+			return nil
+		}
+		reads = append(reads, c.query(path, at))
+		writes = append(writes, c.along(path, func(m *Machine, _ Value) (Value, bool) { return m.slots[slot], true }))
+	}
+	return c.product(reads, func(m *Machine, _ Value, values []Value) Value {
+		out := null
+		for i, write := range writes {
+			m.slots[slot] = values[i]
+			out, _ = write(m, out)
+		}
+		return out
+	})
+}
+
 func (c *compiler) editing(paths *gojq.Query, change edit) *expr {
 	apply := c.along(paths, change)
 	if apply == nil {
@@ -86,6 +104,8 @@ func (c *compiler) along(q *gojq.Query, change edit) edit {
 		return nil
 	case q.Term != nil:
 		return c.alongTerm(q.Term, change)
+	case q.Op == gojq.OpPipe && bare(q.Left, gojq.TermTypeRecurse) != nil:
+		return c.alongScalars(q.Right, change)
 	case q.Op == gojq.OpPipe:
 		return c.along(q.Left, c.along(q.Right, change))
 	case q.Op == gojq.OpComma:
@@ -94,22 +114,38 @@ func (c *compiler) along(q *gojq.Query, change edit) edit {
 	return nil
 }
 
+// alongScalars follows ".. | selector" if that selects only scalars, which do not contain each other.
+func (c *compiler) alongScalars(selector *gojq.Query, change edit) (visit edit) {
+	if !slices.Contains([]string{"nulls", "booleans", "numbers", "strings", "scalars"}, selector.String()) {
+		return nil
+	}
+	leaf := c.along(selector, change)
+	return func(m *Machine, v Value) (Value, bool) {
+		if v.Kind() >= Array {
+			return m.editChildren(v, visit)
+		}
+		return leaf(m, v)
+	}
+}
+
+func commaParts(q *gojq.Query) []*gojq.Query {
+	if q.Op == gojq.OpComma && len(q.FuncDefs) == 0 {
+		return append(commaParts(q.Left), q.Right)
+	}
+	return []*gojq.Query{q}
+}
+
 // alongAll follows paths with commas between them.
 func (c *compiler) alongAll(q *gojq.Query, change edit) edit {
 	var edits []edit
 	var starts []string
-	for q != nil {
-		last := q
-		if q = nil; last.Op == gojq.OpComma && len(last.FuncDefs) == 0 {
-			q, last = last.Left, last.Right
-		}
-		start, e := pathStart(last), c.along(last, change)
+	for _, path := range commaParts(q) {
+		start, e := pathStart(path), c.along(path, change)
 		if e == nil || slices.ContainsFunc(starts, func(s string) bool { return strings.HasPrefix(s, start) || strings.HasPrefix(start, s) }) {
 			return nil
 		}
 		edits, starts = append(edits, e), append(starts, start)
 	}
-	slices.Reverse(edits)
 	return func(m *Machine, v Value) (_ Value, changed bool) {
 		for i := 0; i < len(edits) && m.going(); i++ {
 			if out, ok := edits[i](m, v); ok {
@@ -125,15 +161,18 @@ func pathStart(q *gojq.Query) string {
 	if q.Op == gojq.OpPipe {
 		return pathStart(q.Left)
 	}
-	if t := q.Term; t != nil && t.Type == gojq.TermTypeQuery {
-		if slices.ContainsFunc(t.SuffixList, func(s *gojq.Suffix) bool { return s.Index == nil || s.Index.Name == "" }) {
-			return ""
-		}
+	if t := bare(q, gojq.TermTypeQuery); t != nil {
 		return pathStart(t.Query)
 	}
 	var start []byte
 	for _, name := range constantPath(q) {
 		start = append(start, name.text...)
+	}
+	if start == nil && q.Term != nil && len(q.Term.SuffixList) > 0 {
+		head, last := cutSuffix(q.Term)
+		if x := last.Index; x != nil && (x.Name != "" || x.Start != nil && bare(x.Start, gojq.TermTypeNumber) != nil) {
+			return pathStart(&gojq.Query{Term: head})
+		}
 	}
 	return string(start)
 }
@@ -193,10 +232,7 @@ func (c *compiler) alongIndex(head *gojq.Term, x *gojq.Index, change edit) edit 
 	}
 	index, slot := single(c.query(q, nil)), c.slot()
 	rest := c.alongTerm(head, func(m *Machine, v Value) (Value, bool) {
-		if key := m.slots[slot]; key.Kind() == String {
-			return m.editMember(v, m.normal(key), change)
-		}
-		return m.editItem(v, m.slots[slot], change)
+		return m.editAt(v, m.slots[slot], change)
 	})
 	if rest == nil {
 		return nil
@@ -207,113 +243,4 @@ func (c *compiler) alongIndex(head *gojq.Term, x *gojq.Index, change edit) edit 
 		}
 		return rest(m, v)
 	}
-}
-
-// editMember applies a change to a member, whose name is in normal form. A new one goes last.
-func (m *Machine) editMember(v, name Value, change edit) (Value, bool) {
-	m.search(v)
-	object := m.tidied(v)
-	if m.odd {
-		return Value{}, true
-	}
-	b := object.text
-	start, end, old := len(b)-1, len(b)-1, null
-	for i := 1; i < len(b)-1; i++ {
-		if bytes.HasPrefix(b[i:], name.text) {
-			start, end = i, skipValue(b, i+len(name.text)+1)
-			old = object.part(i+len(name.text)+1, end)
-			break
-		}
-		i = skipValue(b, skipString(b, i)+1)
-	}
-	value, changed := change(m, old)
-	if !changed || value.none() && start == end {
-		return v, false
-	}
-	made := len(m.scratch)
-	out := append(m.scratch, b[:start]...)
-	if start == end && start > 1 {
-		out = append(out, ',')
-	}
-	if !value.none() {
-		out = append(append(out, name.text...), ':')
-		out = append(value.appendNormal(out), ',')
-	}
-	if end < len(b)-1 {
-		out = append(out, b[end+1:len(b)-1]...)
-	}
-	m.scratch = closed(out, '}')
-	return m.made(made, floating|tidy), true
-}
-
-// tidied returns an object, or null as an empty one, with the flag tidy.
-func (m *Machine) tidied(v Value) Value {
-	switch {
-	case v.flags&tidy != 0:
-		return v
-	case v.Kind() == Null:
-		return m.assemble(len(m.members))
-	case v.Kind() != Object:
-		return m.giveUp()
-	}
-	base := m.spread(v)
-	size := 1
-	for i := base; i < len(m.members); i++ {
-		size += len(m.members[i].name.text) + len(m.members[i].value.text) + len(":,")
-	}
-	if size == len(v.text) && v.flags&(spaced|escaped) == 0 {
-		m.members = m.members[:base]
-	} else {
-		v.text = m.assemble(base).text
-	}
-	return Value{v.text, v.flags&floating | tidy}
-}
-
-// editItem applies a change to an item of an array. It leaves it to gojq to make an array longer.
-func (m *Machine) editItem(v, index Value, change edit) (Value, bool) {
-	if v.Kind() != Array {
-		return m.giveUp(), true
-	}
-	m.search(v)
-	base := len(m.stack)
-	iterate(m, v)
-	n := len(m.stack) - base
-	i, ok := position(index, n)
-	var item Value
-	changed := false
-	if !ok || i < 0 || i == n {
-		item, grows := change(m, null)
-		m.odd = m.odd || !ok || grows && !item.none()
-	} else if item, changed = change(m, m.stack[base+i]); changed {
-		m.stack[base+i] = item
-		v = array(m, slices.DeleteFunc(m.stack[base:], Value.none))
-	}
-	m.stack = m.stack[:base]
-	return v, changed
-}
-
-// editChildren applies a change to all items of an array, or all members of an object.
-func (m *Machine) editChildren(v Value, change edit) (_ Value, changed bool) {
-	base := len(m.stack)
-	m.children(v, func(name, child Value) {
-		child, ok := change(m, child)
-		changed = changed || ok
-		if !child.none() {
-			m.push(name)
-			m.push(child)
-		}
-	})
-	parts := m.stack[base:]
-	m.stack = m.stack[:base]
-	switch {
-	case !changed || m.odd:
-		return v, false
-	case v.Kind() == Array:
-		return array(m, parts), true
-	}
-	first := len(m.members)
-	for i := 0; i < len(parts); i += 2 {
-		m.members = append(m.members, member{parts[i], parts[i+1]})
-	}
-	return m.assemble(first), true
 }
