@@ -159,7 +159,8 @@ func (h *batcher) handle(ctx context.Context, r stream.Record, em stream.Emitter
 		lines[0].alone = r.Attempt > 1
 	}
 	h.queue.add(lines)
-	if err := awaitLines(ctx, lines); err != nil {
+	waiter := lineWaiter{batcher: h}
+	if err := waiter.await(ctx, lines); err != nil {
 		return err
 	}
 	return documents(h.document, h.role, func(ctx context.Context, r stream.Record, em stream.Emitter) error {
@@ -187,6 +188,7 @@ func (h *batcher) handleBlock(ctx context.Context, r *stream.Record, em stream.E
 		defer leave()
 	}
 	joined := bisection{p: h.program, r: r, em: em, out: new(output), said: &errLines{max: h.outputMax}}
+	waiter := lineWaiter{batcher: h}
 	var queued []*batchLine // The next lines are queued before these are awaited, since these may need them to fill a batch.
 	for text, number := r.Body, 1; text != nil || queued != nil; {
 		var lines []*batchLine
@@ -204,7 +206,7 @@ func (h *batcher) handleBlock(ctx context.Context, r *stream.Record, em stream.E
 		if text == nil {
 			leave() // The next block fills the last batch of this one.
 		}
-		if err := awaitLines(ctx, queued); err != nil {
+		if err := waiter.await(ctx, queued); err != nil {
 			return err
 		}
 		for _, l := range queued {

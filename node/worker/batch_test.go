@@ -56,9 +56,7 @@ func startBatcher(t *testing.T, target string, cfg Config) *batcher {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var group sync.WaitGroup
-	group.Go(func() { _ = h.(*batcher).Run(t.Context()) })
-	t.Cleanup(group.Wait)
+	runBatcher(t, h.(*batcher))
 	return h.(*batcher)
 }
 

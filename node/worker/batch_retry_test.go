@@ -1,0 +1,99 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/internal/connector/endpoint"
+	"weir/stream"
+)
+
+// limitedTarget echoes lines, except in the calls that it refuses.
+type limitedTarget struct {
+	batchTarget
+	refuses       func(call int) bool
+	calls, served int
+}
+
+func (*limitedTarget) Run(context.Context) error { return nil }
+
+func (f *limitedTarget) send(ctx context.Context, _ int, lines []*batchLine) {
+	f.calls++
+	for _, l := range lines {
+		if f.refuses(f.calls) {
+			l.err = stream.Retry(time.Second, errors.New("too many requests"))
+			continue
+		}
+		l.err = l.Emit(ctx, l.record.Out)
+		f.served++
+	}
+}
+
+func runBatcher(t *testing.T, h *batcher) {
+	var group sync.WaitGroup
+	group.Go(func() { _ = h.Run(t.Context()) })
+	t.Cleanup(group.Wait)
+}
+
+func TestRecordOfManyBatchesOutlastsARateLimit(t *testing.T) {
+	block := strings.Repeat("{}\n", 39) + "{}"
+	everyThird := func(call int) bool { return call%3 == 0 }
+	for name, c := range map[string]struct {
+		refuses  func(call int) bool
+		document *Document
+		want     string
+		served   int
+		waits    bool
+	}{
+		"lines":            {everyThird, nil, fmt.Sprintf("%q", block), 40, true},
+		"documents":        {everyThird, new(Document), strings.Repeat(`"{}"`, 40), 40, true},
+		"an outage":        {func(call int) bool { return call > 1 }, nil, "failed", 2, true},
+		"nothing is begun": {func(int) bool { return true }, nil, "failed", 0, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			target := &limitedTarget{refuses: c.refuses}
+			h := newBatcher(&program{outputMax: 1 << 10, attempts: 3}, target, Batch{2, time.Millisecond}, 1)
+			h.document = c.document
+			runBatcher(t, h)
+			began := time.Now()
+			got := together(t, h, batchOf(block))[0]
+			took := time.Since(began)
+			synctest.Wait()
+			if got != c.want || target.served != c.served || (took >= time.Second) != c.waits || took >= time.Minute {
+				t.Errorf("%s: %s after %v, with %d lines served", name, got, took, target.served)
+			}
+		})
+	}
+}
+
+// The judge blames a line only when it fails again, and then forgets it. To repeat the block for each would take 2^n passes.
+func TestRefusedLinesOfABlockAreJudgedInOnePass(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const pause = 5 * time.Second
+		p := &poster{cfg: HTTPConfig{Attempts: 3, Capacity: 1, RecordMax: 1 << 10, Batch: &Batch{2, time.Millisecond}}}
+		post := func(_ context.Context, q *endpoint.Request) ([]byte, error) {
+			if strings.Contains(string(q.Record.Body), "bad") {
+				return nil, &endpoint.Doubtful{Err: errors.New("403 Forbidden"), Pause: pause, Alone: time.Hour}
+			}
+			return q.Record.Body, nil
+		}
+		var err error
+		p.client, err = endpoint.New(endpoint.Config{URL: "http://127.0.0.1", Attempts: 3, Conns: 1, Post: post})
+		if err != nil {
+			t.Fatal(err)
+		}
+		h := p.batcher()
+		runBatcher(t, h)
+		began := time.Now()
+		got := together(t, h, batchOf("bad\na\nb\nbad\nbad\nc"))[0]
+		if want := `"a\nb\nc"dead1:"bad"dead4:"bad"dead5:"bad"`; got != want || time.Since(began) >= 2*pause {
+			t.Errorf("got %s after %v, want %s", got, time.Since(began), want)
+		}
+	})
+}
