@@ -2,12 +2,15 @@ package chain
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
-	"os/exec"
+	"os"
 	"strings"
 
 	"weir/node/worker"
+	"weir/stream"
 )
 
 // Command is a command of a shell pipeline.
@@ -23,16 +26,30 @@ type Command struct {
 // Step returns the step that runs the command once. cfg says where it runs, and has its log.
 func (c Command) Step(cfg worker.Config) (Step, error) {
 	cfg.Sh, cfg.OK, cfg.Role = c.Text, c.OK, cmp.Or(c.Name, "command")
+	step, err := once(cfg)
 	if c.Argv != nil {
-		if _, err := exec.LookPath(c.Argv[0]); err == nil { // Else the shell says what is wrong.
-			cfg.Sh, cfg.Exec = "", c.Argv
+		cfg.Sh, cfg.Exec = "", c.Argv
+		if direct, err := once(cfg); err == nil { // Else the shell says what is wrong.
+			step = orByShell(direct, step)
 		}
 	}
-	step, err := once(cfg)
 	if c.Piped {
 		step = piped(step)
 	}
 	return step, err
+}
+
+// orByShell leaves a program that cannot be started to the shell, which also runs a script without a #! line.
+func orByShell(direct, shell Step) Step {
+	return Step{access: direct.access, Run: func(ctx context.Context, in, out *os.File) error {
+		err := direct.Run(ctx, in, out)
+		_, unusable := errors.AsType[*stream.ConfigError](err)
+		_, started := errors.AsType[*worker.ExitError](err)
+		if unusable && !started {
+			return shell.Run(ctx, in, out)
+		}
+		return err
+	}}
 }
 
 // Work is what the nodes of a cluster do with each block of `weir pipe`.
