@@ -79,8 +79,9 @@ func Parallel(cfg Config) chain.Step {
 			return err
 		}
 		if len(s.blocks) > 0 {
-			cfg.Log.Warn("a block has failed, perhaps since a value spans lines: the commands run once over the rest of the input, " +
-				"and only the errors that they repeat are real")
+			failed := s.blocks[slices.Min(slices.Collect(maps.Keys(s.blocks)))]
+			cfg.Log.Warn("a block has failed, perhaps since a value spans lines: the commands run once over the rest of the input, "+
+				"and only the errors that they repeat are real", "from_line", failed.firstLine)
 		}
 		cfg.Log.Info("the rest of the input cannot be cut into blocks: the commands run once over it")
 		return s.rest(ctx, out)

@@ -45,7 +45,7 @@ func through(t *testing.T, cfg Config, input string, f func([]byte) ([]byte, err
 	defer in.Close()
 	cfg.Commands, cfg.Procs = []chain.Step{command(f)}, 3
 	cfg.RecordMax, cfg.Memory = cmp.Or(cfg.RecordMax, 1<<10), cmp.Or(cfg.Memory, 1<<20)
-	cfg.Log = slog.New(slog.DiscardHandler)
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	var got []byte
 	err = chain.Run(t.Context(), in, nil, Parallel(cfg), chain.Step{Run: func(_ context.Context, in, _ *os.File) (err error) {
 		got, err = io.ReadAll(in)
@@ -143,6 +143,20 @@ func TestValueThatSpansBlocks(t *testing.T) {
 	})
 	if want := string(grow([]byte(input))); err != nil || got != want {
 		t.Errorf("%d bytes, want %d; %v", len(got), len(want), err)
+	}
+}
+
+// The line numbers in a command's own message count from there.
+func TestWarningSaysWhereTheRestBegins(t *testing.T) {
+	var log strings.Builder
+	_, err := through(t, Config{Spans: true, Log: slog.New(slog.NewTextHandler(&log, nil))}, numbers(1, 3000)+"3001 [\n", func(in []byte) ([]byte, error) {
+		if bytes.Contains(in, []byte("[")) {
+			return nil, &chain.Failure{Code: 2, Reason: string(bytes.Fields(in)[0])}
+		}
+		return in, nil
+	})
+	if want := fmt.Sprintf("from_line=%v\n", err); !strings.Contains(log.String(), want) {
+		t.Errorf("got %s, want %s", &log, want)
 	}
 }
 
