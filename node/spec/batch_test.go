@@ -18,6 +18,7 @@ func TestBatch(t *testing.T) {
 		"{lines: 8}, sh: x, mode: line":                       "&{8 50ms} []",
 		"{lines: 8, wait: 1s}, http: 'http://h', capacity: 1": "&{8 1s} []",
 		"{wait: 1s}, sh: x, mode: line":                       "needs lines",
+		"{lines: 8, wait: 1m}, sh: x, mode: line":             "1ms to 10s",
 		"{lines: 5000}, sh: x, mode: line":                    "4096",
 		"{lines: 8}, jq: .":                                   "goes with exec, sh or http",
 		"{lines: 8}, sh: x":                                   "set mode: line",

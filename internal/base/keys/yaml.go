@@ -233,7 +233,7 @@ func (d *Decoder) Duration(n Node, what string, high time.Duration) (time.Durati
 	case err != nil:
 		return 0, d.Fail(n, "%s must be a time as 30s or 2m, not %q", what, s)
 	case t < time.Millisecond || t > high:
-		return 0, d.Fail(n, "%s is %s, it can be 1ms to %gh", what, s, high.Hours())
+		return 0, d.Fail(n, "%s is %s, it can be 1ms to %s", what, s, strings.Replace(high.String(), "h0m0s", "h", 1))
 	}
 	return t, nil
 }
