@@ -93,3 +93,17 @@ func TestGivingUpIsSafeAtAnyPoint(t *testing.T) {
 		}
 	}
 }
+
+func TestALoopOverIndicesStaysCompiled(t *testing.T) {
+	m := machine(t, `.a[9], ([range(1; .a | length) as $i | .a[$i] - .a[$i - 1] + .b[$i] - .a[$i]] | unique), .a[8]`)
+	for _, step := range []int{1, 100} {
+		var items []string
+		for i := range 5000 {
+			items = append(items, fmt.Sprint(i*step))
+		}
+		line := fmt.Sprintf(`{"a":[%s],"b":[%[1]s]}`, strings.Join(items, ", "))
+		if got := printed(run(t, m, line)); got != fmt.Sprintf("%d [%d] %d", 9*step, step, 8*step) || m.odd {
+			t.Errorf("got %s; left to gojq: %v", got, m.odd)
+		}
+	}
+}

@@ -128,7 +128,8 @@ type Machine struct {
 	slots      []Value  // variables and operands
 	odd        bool     // this Run met something that it leaves to gojq
 
-	variablesLeft int // the bytes of variables that this Run may still decode
+	variablesLeft int       // the bytes of variables that this Run may still decode
+	cursors       [4]cursor // valid until Load
 }
 
 // Machine returns a new Machine. A Run fails when its outputs exceed outputBytesMax; 0 means 64 MiB.
@@ -152,6 +153,7 @@ func (m *Machine) Load(line []byte) (err error) {
 		m.scratch, m.stack, m.members, m.ranked = nil, nil, nil, nil
 	}
 	m.scratch = m.scratch[:0]
+	clear(m.cursors[:])
 	m.codec.forget()
 	m.document, err = m.scanner.scan(line, &m.program.root)
 	return err

@@ -293,7 +293,7 @@ func TestManySearchesAreLeftToGojq(t *testing.T) {
 		members = append(members, fmt.Sprintf(`"%d":1`, i))
 	}
 	line := `{"o":{` + strings.Join(members, ",") + `},"l":[` + strings.Repeat("1,", 2999) + `1]}`
-	for _, search := range []string{`.l[$i]`, `.o["2999"]`, `.l[2999:][0]`, `(.l | length) / 3000`} {
+	for _, search := range []string{`.l[-$i]`, `.o["2999"]`, `.l[2999:][0]`, `(.l | length) / 3000`} {
 		m := machine(t, `[.][0] | [.l[] as $i | `+search+`] | add`)
 		if got := printed(run(t, m, line)); got != "3000" || !m.odd || m.searchLeft < -int64(4*len(line)) {
 			t.Errorf("%s: got %s; left to gojq: %v, with %d bytes left to search", search, got, m.odd, m.searchLeft)

@@ -178,21 +178,54 @@ func element(m *Machine, v, index Value) Value {
 	case v.Kind() != Array:
 		return m.giveUp()
 	}
-	m.search(v)
 	n := len(v.text) // more than the items, and enough for an index from the start
 	if index.text[0] == '-' {
+		m.search(v)
 		n = count(v)
 	}
 	want, ok := position(index, n)
 	if !ok {
 		return m.giveUp()
 	}
-	for item, i := v.next(1); !item.none() && want >= 0; item, i = v.next(i) {
-		if want--; want < 0 {
-			return item
+	if want < 0 {
+		return null
+	}
+	at := &cursor{offset: 1}
+	if want > nearItems {
+		at = m.cursorBefore(v, want)
+	}
+	for {
+		item, end := v.next(at.offset)
+		m.searchLeft -= int64(end - at.offset - len(item.text)) // blanks
+		if m.search(item); item.none() || at.index == want {
+			return orNull(item)
+		}
+		at.index, at.offset = at.index+1, end
+	}
+}
+
+// nearItems is how many items are read again rather than remembered.
+const nearItems = 4
+
+// A cursor is where an item of an array was last found, so that a loop over .[$i] does not start anew each time.
+type cursor struct {
+	array         *byte
+	index, offset int
+}
+
+// cursorBefore returns the nearest cursor in v that has not passed an index. A new one replaces the oldest.
+func (m *Machine) cursorBefore(v Value, index int) (nearest *cursor) {
+	for i := range m.cursors {
+		if c := &m.cursors[i]; c.array == &v.text[0] && c.index <= index && (nearest == nil || c.index > nearest.index) {
+			nearest = c
 		}
 	}
-	return null
+	if nearest != nil {
+		return nearest
+	}
+	copy(m.cursors[1:], m.cursors[:])
+	m.cursors[0] = cursor{array: &v.text[0], offset: 1}
+	return &m.cursors[0]
 }
 
 func count(array Value) (n int) {

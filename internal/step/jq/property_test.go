@@ -98,15 +98,15 @@ var grammar = map[byte][2]string{
 	'K': {`. ~ type ~ .n? ~ (.s?, .n?) ~ values ~ (. > 1)`, `%K ~ %K ~ [%K] ~ (%K, %K) ~ (%X)?`},
 	'C': {`first(.l[]) ~ last(.l[]) ~ range(1; 3) ~ range(2; 0; -0.5)`, `range(%N %% 5) ~ range(%N %% 3; 4, 2; 1.5, 1) ~ limit(%N; %X, %X) ~ first(.l[] | %K) ~
 		last(%X) ~ isempty(%X) ~ all(%X; %K) ~ (reduce (%X) as $v (%X; [., $v])) ~ (reduce (%N, %N) as $v (0; . + $v | %K)) ~
-		(reduce (%S, %S) as $v ({}; .[$v] += 1)) ~ (foreach (%X) as $v (%N; %K; [., $v])) ~ (foreach (%L, %L) as [$v] (%X; [$v, .])) ~
+		(reduce (%S, %S | strings) as $v ({}; .[$v] += 1)) ~ (foreach (%X) as $v (%N; %K; [., $v])) ~ (foreach (%L, %L) as [$v] (%X; [$v, .])) ~
 		(%L as [$v, $w] | [$w, $v, %X]) ~ (%O as {$n, "l": [$v], $o: {s: $w}} | [$n, $v, $o, $w]) ~ (%X as [$v] ?// $v | $v) ~
 		(def f: %X; f, (%O | f)) ~ (def f(g; $v): [g, $v, (.o | g)]; f(%X; %X)) ~ (def f(g): [g]; def g: %X; f(f(g))) ~ (def f($v; $w): [$v, $w]; f(%X; %X)) ~
 		(%X as $v | def f(g): 1 as $v | [g, $v]; def h: $v; 2 as $v | f(h, $v), (label $out | h, $v)) ~ (def f: 1; def g: f; def f: %X; [f, g]) ~
 		(def f(g): label $out | g; f(%X)) ~ (def f: if . > [] then .[] | f else . end; %L | f) ~ (def f(type): numbers, type; %X | f(1))`},
-	'U': {`%P ~ .l[] ~ .l[0] ~ .l[0 - 1] ~ .o[] ~ .[] ~ .l[].n ~ .z[]? ~ .l[2]`, `%U ~ (%U, %U) ~ (%U | select(%K)) ~ (%U | numbers) ~ (.o | %U) ~ .[%S] ~ .o[%S] ~
+	'U': {`%P ~ .l[] ~ .l[0] ~ .l[0 - 1] ~ .o[] ~ .[] ~ .l[].n ~ .z[]? ~ .l[2]`, `%U ~ (%U, %U) ~ (%U | select(%K)) ~ (%U | numbers) ~ (.o | %U) ~ .[%S | strings] ~ .o[%$, %$] ~
 		.l[%N %% 4] ~ ."\(%S | strings)"`},
 	'E': {`del(%U) ~ (%U = 1)`, `del(%U) ~ del(%U, %U) ~ (%U = %X) ~ (%U |= %K) ~ (%U += %N) ~ (%U //= %X) ~ (%X | map_values(%K)) ~ (%E | %E) ~ (%E | %X) ~
-		setpath([%S], ["l", %N %% 3], ["o", "n"]; %X) ~ pick(%P, %P) ~ ((.. | numbers) += 1) ~ (. * {o: %O}) ~ (%X | tonumber?) ~ (try (%P | fromjson) catch %#)`},
+		setpath([%S | strings], ["l", %N %% 3], ["o", "n"]; %X) ~ pick(%P, %P) ~ ((.. | numbers) += 1) ~ (. * {o: %O}) ~ (%X | tonumber?) ~ (try (%P | fromjson) catch %#)`},
 	'I': {`.. ~ paths ~ tostream`, `(%X | ..) ~ (%X | paths) ~ (%X | tostream) ~ (%X | flatten) ~ (.l[]? |= %X) ~ del(.l[][]?)`},
 	'X': {`%P ~ %P ~ . ~ null ~ %# ~ %$ ~ .l[0] ~ .l[-1] ~ .l[] ~ .[]? ~ .a[]? ~ .a.n? ~ .n? ~ .l[1]? ~ .l[]?.n?`, `%N ~ %S ~ %L ~ %O ~ %B ~ %N ~ %S ~ %L ~ %O ~ %B ~ (%O | %X) ~
 		(%O | %X) ~ (%X, %X) ~ (%X // %X) ~ (%X, empty) ~ (%X)? ~ (try %X catch .) ~ if %B then %X else %X end ~ if %B then %X elif %B then %X end ~ (%L)[%N] ~
