@@ -2,7 +2,6 @@
 package stamp
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -86,7 +85,9 @@ func (s *scanner) scanBefore(format, outer string) {
 			for s.skip(" \t") {
 			}
 		case format[i] != '%':
-			s.bad = !s.skip(format[i : i+1])
+			if s.bad = s.rest == "" || s.rest[0] != format[i]; !s.bad {
+				s.rest = s.rest[1:]
+			}
 		default:
 			after := format[i+1:]
 			for after != "" && (after[0] == '-' || after[0] == '_' || after[0] == ':') { // These flags matter only for printing.
@@ -97,7 +98,11 @@ func (s *scanner) scanBefore(format, outer string) {
 				return
 			}
 			i = len(format) - len(after)
-			s.directive(after[0], cmp.Or(after[1:], outer))
+			next := after[1:]
+			if next == "" {
+				next = outer
+			}
+			s.directive(after[0], next)
 		}
 	}
 }
@@ -157,12 +162,11 @@ func (s *scanner) skip(bytes string) bool {
 
 // number reads up to so many digits, which may be padded with a blank.
 func (s *scanner) number(digits, least, most int) (n int) {
-	s.skip(" ")
-	i := 0
-	for ; i < min(digits, len(s.rest)) && isDigit(s.rest[i]); i++ {
-		n = 10*n + int(s.rest[i]-'0')
+	rest, i := strings.TrimPrefix(s.rest, " "), 0
+	for ; i < digits && i < len(rest) && isDigit(rest[i]); i++ {
+		n = 10*n + int(rest[i]-'0')
 	}
-	s.rest = s.rest[i:]
+	s.rest = rest[i:]
 	s.bad = s.bad || i == 0 || n < least || n > most
 	return n
 }

@@ -64,6 +64,7 @@ var (
 		"utf8bytelength": onString(func(m *Machine, s []byte) Value { return m.integer(int64(len(s)), 0) }),
 
 		"fromdate": onString(readDate),
+		"todate":   toDate,
 		"gmtime":   gmtime,
 		"mktime":   mktime,
 		"now":      func(m *Machine, _ Value) Value { return m.float(epoch(time.Now())) },
@@ -74,13 +75,12 @@ var (
 		"split":      onStrings(split),
 		"startswith": onStrings(func(_ *Machine, s, t []byte) Value { return boolean(bytes.HasPrefix(s, t)) }),
 		"endswith":   onStrings(func(_ *Machine, s, t []byte) Value { return boolean(bytes.HasSuffix(s, t)) }),
-		"contains":   onStrings(func(_ *Machine, s, t []byte) Value { return boolean(bytes.Contains(s, t)) }),
 		"ltrimstr":   onStrings(func(m *Machine, s, t []byte) Value { return m.quote(bytes.TrimPrefix(s, t)) }),
 		"rtrimstr":   onStrings(func(m *Machine, s, t []byte) Value { return m.quote(bytes.TrimSuffix(s, t)) }),
 		"trimstr":    onStrings(func(m *Machine, s, t []byte) Value { return m.quote(bytes.TrimSuffix(bytes.TrimPrefix(s, t), t)) }),
-		"index":      occurrence(false),
-		"rindex":     occurrence(true),
-		"indices":    indices,
+		"index":      onStrings(occurrence(bytes.Index)),
+		"rindex":     onStrings(occurrence(bytes.LastIndex)),
+		"indices":    onStrings(indices),
 		"strftime":   strftime,
 		"strptime":   onStrings(readTime),
 	}
@@ -101,7 +101,7 @@ var (
 		"values": "select(. != null)", "nulls": "select(. == null)", "scalars": "select(. < [])",
 		"booleans": `select(type == "boolean")`, "numbers": `select(type == "number")`, "strings": `select(type == "string")`,
 		"arrays": `select(type == "array")`, "objects": `select(type == "object")`,
-		"todate": `strftime("%Y-%m-%dT%H:%M:%SZ")`, "todateiso8601": "todate", "fromdateiso8601": "fromdate",
+		"todateiso8601": "todate", "fromdateiso8601": "fromdate",
 	}
 )
 
@@ -115,9 +115,6 @@ func (c *compiler) call(f *gojq.Func, at *place) *expr {
 		q, _ := gojq.Parse(synonyms[f.Name])
 		return c.native(q, at)
 	case len(args) == 1 && dyads[f.Name] != nil:
-		if bare(args[0], gojq.TermTypeArray) != nil || bare(args[0], gojq.TermTypeObject) != nil {
-			return nil // such as contains(["a"]), which would give up on every line
-		}
 		return c.operation(identity(at), c.query(args[0], at), dyads[f.Name])
 	case len(args) == 2 && binaries[f.Name] != nil:
 		return c.operation(c.query(args[0], at), c.query(args[1], at), binaries[f.Name])
@@ -143,34 +140,11 @@ func (c *compiler) call(f *gojq.Func, at *place) *expr {
 	case "test/1", "test/2", "match/1", "match/2", "capture/1", "capture/2", "scan/1", "scan/2",
 		"splits/1", "splits/2", "split/2", "sub/2", "sub/3", "gsub/2", "gsub/3":
 		return c.regex(f, at)
-	case "any/1", "any/2", "all/1", "all/2", "IN/1":
-		return c.quantifier(f, at)
 	}
 	return nil
 }
 
 func signature(f *gojq.Func) string { return f.Name + "/" + strconv.Itoa(len(f.Args)) }
-
-// quantifier compiles any, all and IN. They end at the first answer in jq, so they must have no part that may be endless.
-func (c *compiler) quantifier(f *gojq.Func, at *place) *expr {
-	var answers *expr
-	scripts := c.scripts
-	switch {
-	case f.Name == "IN":
-		answers = c.operation(c.query(f.Args[0], at), identity(at), operator(gojq.OpEq))
-	case len(f.Args) == 1:
-		answers = pipe(&expr{many: iterate}, c.query(f.Args[0], nil))
-	default:
-		answers = pipe(c.query(f.Args[0], at), c.query(f.Args[1], nil))
-	}
-	if c.scripts > scripts {
-		return nil
-	}
-	decisive := f.Name != "all"
-	return gather(answers, func(_ *Machine, answers []Value) Value {
-		return boolean(slices.ContainsFunc(answers, func(v Value) bool { return v.Truthy() == decisive }) == decisive)
-	})
-}
 
 // floatOf returns the value of a finite number. It refuses -0, whose sign only gojq knows.
 func floatOf(v Value) (f float64, ok bool) {

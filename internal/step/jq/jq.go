@@ -109,6 +109,7 @@ type Machine struct {
 	guard    guard
 	patterns map[[2]string]*pattern.Pattern // by text and flags
 	regexes  regexes
+	lastTime brokenTime
 	embedded *scanner // for fromjson, made at its first call
 
 	// For warnings.

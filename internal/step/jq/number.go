@@ -153,6 +153,9 @@ func (m *Machine) computed(v Value) Value {
 // arithmetic applies + - * / or % to two numbers.
 func (m *Machine) arithmetic(op gojq.Operator, left, right Value) Value {
 	if left.Kind() != Number || right.Kind() != Number {
+		if left.Kind() == String {
+			return textArithmetic(m, op, left, right)
+		}
 		if op == gojq.OpSub && left.Kind() == Array && right.Kind() == Array {
 			return without(m, left, right)
 		}

@@ -4,10 +4,13 @@ import (
 	"bytes"
 	"encoding/base64"
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/itchyny/gojq"
 )
 
 // onString makes a builtin that takes the characters of a string.
@@ -77,61 +80,31 @@ func implode(m *Machine, items []Value) Value {
 	return m.quote(m.scratch[start:])
 }
 
-// occurrences calls found with each position of a text in a string, or of an item in an array, until it returns false.
-func (m *Machine) occurrences(v, part Value, found func(position int) bool) {
-	switch {
-	case v.Kind() == String && part.Kind() == String:
-		s, t := m.content(v), m.content(part)
-		for position := 0; len(t) > 0 && m.going(); position++ {
-			i := bytes.Index(s, t)
-			if i < 0 {
-				return
-			}
-			if position += utf8.RuneCount(s[:i]); !found(position) {
-				return
-			}
-			s = s[i+runeOffset(t, 1):]
-		}
-	case v.Kind() == Array && part.Kind() != Array:
-		m.search(v)
-		item, next := v.next(1)
-		for position := 0; !item.none() && m.going(); position++ {
-			if item.Kind() == part.Kind() && m.equal(item, part) && !found(position) {
-				return
-			}
-			item, next = v.next(next)
-		}
-	case v.Kind() != Null:
-		m.odd = true
-	}
-}
-
 // occurrence makes index and rindex.
-func occurrence(last bool) dyad {
-	return func(m *Machine, v, part Value) Value {
-		at := -1
-		m.occurrences(v, part, func(position int) bool {
-			at = position
-			return last
-		})
-		if at < 0 {
+func occurrence(find func(s, t []byte) int) func(m *Machine, s, t []byte) Value {
+	return func(m *Machine, s, t []byte) Value {
+		i := find(s, t)
+		if i < 0 || len(t) == 0 {
 			return null
 		}
-		return m.integer(int64(at), 0)
+		return m.integer(int64(utf8.RuneCount(s[:i])), 0)
 	}
 }
 
-func indices(m *Machine, v, part Value) Value {
-	if v.Kind() == Null {
-		return null
+func indices(m *Machine, s, t []byte) Value {
+	start := len(m.scratch)
+	m.scratch = append(m.scratch, '[')
+	for position := 0; len(t) > 0 && len(m.scratch) <= m.scratchMax && m.going(); position++ {
+		i := bytes.Index(s, t)
+		if i < 0 {
+			break
+		}
+		position += utf8.RuneCount(s[:i])
+		m.scratch = append(strconv.AppendInt(m.scratch, int64(position), 10), ',')
+		s = s[i+runeOffset(t, 1):]
 	}
-	base := len(m.stack)
-	m.occurrences(v, part, func(position int) bool {
-		m.push(m.integer(int64(position), 0))
-		return true
-	})
-	v, m.stack = array(m, m.stack[base:]), m.stack[:base]
-	return v
+	m.scratch = closed(m.scratch, ']')
+	return m.made(start, 0)
 }
 
 // escaping makes a format that replaces single bytes.
@@ -204,4 +177,25 @@ func toShell(m *Machine, v Value) Value {
 		v = array(m, []Value{v})
 	}
 	return shellWords(m, v)
+}
+
+// textArithmetic is s / separator and s * times.
+func textArithmetic(m *Machine, op gojq.Operator, s, operand Value) Value {
+	if op == gojq.OpDiv && operand.Kind() == String {
+		return split(m, m.content(s), m.content(operand))
+	}
+	times, ok := floatOf(operand)
+	if op != gojq.OpMul || !ok || times != math.Trunc(times) || times*float64(len(s.text)) > largeBytes {
+		return m.giveUp()
+	}
+	if times < 0 {
+		return null
+	}
+	start := len(m.scratch)
+	m.scratch = append(m.scratch, '"')
+	for range int(times) {
+		m.extend(s)
+	}
+	m.scratch = append(m.scratch, '"')
+	return m.made(start, 0)
 }

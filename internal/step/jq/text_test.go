@@ -19,7 +19,7 @@ const textForms = `.s | test(RE) ~ .s | test(RE; FLAGS) ~ .s | match(RE) ~ .s | 
 	.date | fromdate ~ .date | fromdateiso8601 | todateiso8601 ~ .f as $f | .time | strptime($f) ~ .f as $f | .time | strptime($f) | mktime ~
 	.n, .at | todate ~ .n, .at | gmtime ~ .at | gmtime | mktime ~ .f as $f | .at | ., gmtime | strftime($f) ~ .l | mktime ~ .l | todate ~
 	[2026, 1, 2, 3, 4, .n] | mktime ~ .s as $f | .at | strftime($f) ~ now > 1e9 ~
-	.t as $t | .s | index($t), rindex($t), indices($t) ~ (.n, .l[0]) as $t | .l | index($t), rindex($t), indices($t) ~
+	.t as $t | .s | index($t), rindex($t), indices($t) ~ .s / .t ~ .s * .n ~ .at * 300 | todate, (gmtime | ., mktime) ~
 	.t as $t | .s | trimstr($t), split($t) ~ .s | trim, ltrim, rtrim, utf8bytelength ~ .s | explode | ., implode ~ [.n] | implode ~
 	.s | @html, @uri, @base64, @sh ~ .l | @sh ~ @sh "echo \(.s) \(.n)" ~ .s | @urid ~ .s | @uri | @urid ~ .t | @base64d ~ .s | @base64 | @base64d ~
 	.s | try toboolean catch 0, ("true", "false", true | toboolean) ~ .json | fromjson ~

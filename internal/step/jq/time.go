@@ -80,6 +80,12 @@ func readTime(m *Machine, text, format []byte) Value {
 	return m.brokenDown(t.UTC())
 }
 
+// A brokenTime is a time with the text of its array. The next builtin mostly wants the time back.
+type brokenTime struct {
+	time time.Time
+	text []byte
+}
+
 // brokenDown makes the array that gmtime gives.
 func (m *Machine) brokenDown(t time.Time) Value {
 	year, month, day := t.Date()
@@ -99,16 +105,20 @@ func (m *Machine) brokenDown(t time.Time) Value {
 		}
 	}
 	m.scratch = closed(b, ']')
+	m.lastTime = brokenTime{t, append(m.lastTime.text[:0], m.scratch[start:]...)}
 	return m.made(start, floating)
 }
 
 // timeOf reads seconds since 1970, or a broken-down time.
-func timeOf(v Value) (t time.Time, ok bool) {
+func (m *Machine) timeOf(v Value) (t time.Time, ok bool) {
 	if f, ok := floatOf(v); ok {
 		return time.Unix(splitSeconds(f)).UTC(), math.Abs(f) < exactMax
 	}
 	if v.Kind() != Array {
 		return t, false
+	}
+	if bytes.Equal(v.text, m.lastTime.text) {
+		return m.lastTime.time, true
 	}
 	var parts [8]float64
 	item, next := v.next(1)
@@ -128,26 +138,42 @@ func splitSeconds(f float64) (seconds, nanos int64) {
 }
 
 func gmtime(m *Machine, v Value) Value {
-	if t, ok := timeOf(v); ok && v.Kind() == Number {
+	if t, ok := m.timeOf(v); ok && v.Kind() == Number {
 		return m.brokenDown(t)
 	}
 	return m.giveUp()
 }
 
 func mktime(m *Machine, v Value) Value {
-	if t, ok := timeOf(v); ok && v.Kind() == Array {
+	if t, ok := m.timeOf(v); ok && v.Kind() == Array {
 		return m.float(epoch(t))
 	}
 	return m.giveUp()
 }
 
 func strftime(m *Machine, v, format Value) Value {
-	t, ok := timeOf(v)
+	t, ok := m.timeOf(v)
 	if !ok || format.Kind() != String || len(format.text) > formatBytesMax {
 		return m.giveUp()
 	}
 	layout := borrowed(m.content(format))
 	start := len(m.scratch)
-	m.scratch = timefmt.AppendFormat(m.scratch, t, layout)
-	return m.quoteIfValid(m.scratch[start:])
+	m.scratch = append(timefmt.AppendFormat(append(m.scratch, '"'), t, layout), '"')
+	if text := m.scratch[start+1 : len(m.scratch)-1]; !isPlain(text) {
+		return m.quoteIfValid(text)
+	}
+	return m.made(start, 0)
 }
+
+func toDate(m *Machine, v Value) Value {
+	const yearTenThousand = 253402300800
+	t, ok := m.timeOf(v)
+	if !ok || t.Before(time.Time{}) || t.Unix() >= yearTenThousand {
+		return strftime(m, v, isoFormat)
+	}
+	start := len(m.scratch)
+	m.scratch = append(t.AppendFormat(append(m.scratch, '"'), time.RFC3339), '"')
+	return m.made(start, 0)
+}
+
+var isoFormat = Value{text: []byte(`"%Y-%m-%dT%H:%M:%SZ"`)}
