@@ -87,6 +87,8 @@ type Role struct {
 
 	Fields []field.Count `json:"fields,omitempty"` // of its columns, or of its aggregate
 
+	Interpreted []string `json:"interpreted,omitempty"` // parts of its jq filters that are not compiled
+
 	Times       stream.Times `json:"times"`
 	Handled     uint64       `json:"handled,omitempty"`      // records that a handler had; those of taps and sinks are Records
 	Dead        uint64       `json:"dead,omitempty"`         // letters that it has made

@@ -108,5 +108,13 @@ func (r *relay) Missing() []field.Count {
 	return nil
 }
 
+// Interpreted implements interpreter.
+func (r *relay) Interpreted() []string {
+	if h, ok := r.oldest().Handler.(interpreter); ok {
+		return h.Interpreted()
+	}
+	return nil
+}
+
 // BlockMax is the blockMax of its handlers, which all have the same.
 func (r *relay) BlockMax() int { return blockMax(r.oldest().Handler) }

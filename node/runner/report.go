@@ -34,6 +34,9 @@ func (rn *Runner) Report(r *report.Node) {
 // succeeder is a handler that knows whether it has processed any line without an error.
 type succeeder interface{ Succeeded() bool }
 
+// interpreter is a handler that knows which parts of its jq filters are not compiled.
+type interpreter interface{ Interpreted() []string }
+
 func (rr *roleRun) report() report.Role {
 	out := report.Role{
 		Pipeline: rr.key.Pipeline, Role: rr.key.Role, Tap: rr.cfg.Tap != nil, DeadWaits: rr.DeadWaits(rr.key.Pipeline, rr.key.Role),
@@ -52,6 +55,9 @@ func (rr *roleRun) report() report.Role {
 	}
 	if h, ok := rr.cfg.Handler.(succeeder); ok {
 		out.NoSuccess = !h.Succeeded()
+	}
+	if h, ok := rr.cfg.Handler.(interpreter); ok {
+		out.Interpreted = h.Interpreted()
 	}
 	if h, ok := rr.cfg.Handler.(stream.StderrCounter); ok {
 		out.ErrLost = h.ErrLost()

@@ -66,7 +66,7 @@ func Explain(s *consensus.State, samples map[topology.NodeID]Sample, only string
 			out.Sick[p.Name] = sick
 			load.noteSick(sick)
 		}
-		limit := withLags(slowVoters(load.limit(status), s, p, samples), status)
+		limit := withLags(slowVoters(load.withInterpreted(load.limit(status)), s, p, samples), status)
 		limit.Pipeline = p.Name
 		out.Limits = append(out.Limits, limit)
 		for _, r := range load.ranked(limit.Role) {
