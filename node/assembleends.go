@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"weir/internal/base/glob"
+	"weir/internal/base/prune"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/connector/text"
@@ -43,7 +44,7 @@ func assembleTap(f *spec.File, name string, r spec.Role, opt AssembleOptions) (s
 		cfg = text.WithPruning(cfg, opt.gate, c.fields)
 	}
 	if c := columnChainFrom(f, name, opt); c.last != "" {
-		cfg = text.WithReadColumns(cfg, opt.gate, c.fields)
+		cfg = text.WithReadColumns(cfg, prune.Columns{Gate: opt.gate, Fields: c.fields, Merges: c.merges})
 	}
 	cfg.Columns = r.Tap.Columns
 	cfg.JSON = f.ReadsJSON(name)

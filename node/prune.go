@@ -16,6 +16,7 @@ type prunedChain struct {
 	pruner string   // the first role that writes JSON
 	fields []string // what the roles after that read
 	last   string
+	merges bool // see prune.Columns
 }
 
 // mayPrune reports whether a role is a tap of files in a run that keeps neither dead letters, which need whole lines, nor positions.
@@ -70,9 +71,10 @@ func columnChainFrom(f *spec.File, name string, opt AssembleOptions) prunedChain
 	x := f.Pipeline.Index()
 	for name = soleStepAfter(f, x, name); name != ""; name = soleStepAfter(f, x, name) {
 		reads := step.Reads(f.Roles[name].Step)
-		if !reads.Known || reads.Merges {
+		if !reads.Known {
 			break
 		}
+		c.merges = c.merges || reads.Merges
 		c.fields = append(c.fields, reads.Fields...)
 		if !reads.Passes {
 			c.last = name

@@ -195,7 +195,7 @@ func TestParquetTapPrunes(t *testing.T) {
 	}{
 		{prunes: true, last: sum},
 		{prunes: true, last: `aggregate: {into: {n: count}}`},
-		{prunes: true, last: `jq: '{n, id}'`},
+		{prunes: true, last: `jq: '{n, square: (.id * .id)}'`},
 		{prunes: true, last: sum, flaw: "no number"},
 		{last: sum, flaw: "no number", keeps: true},
 		{last: sum, flaw: "no number", edges: "last.dead -> out"},

@@ -9,6 +9,14 @@ const LinesMax = 9 << 10
 // stretchBytes is how much text is decided at once.
 const stretchBytes = 64 << 10
 
+// Columns says which columns of Parquet a tap must decode while a gate is open. With the zero value, it decodes all.
+type Columns struct {
+	Gate   *Gate
+	Fields []string
+	// Merges says that a step may merge objects among Fields. The order of the result's members then depends on the whole line.
+	Merges bool
+}
+
 // Extend returns the offset in the text of a file before which rows are pruned. While the gate is open, that is beyond the given one.
 func (g *Gate) Extend(file string, offset int64) int64 {
 	g.mu.Lock()

@@ -39,6 +39,7 @@ type node struct {
 	children []*node
 	columns  []*column
 	variant  bool // It is or holds a value of the type VARIANT.
+	scalar   bool // Its JSON is never an object or an array.
 }
 
 // schemaReader makes nodes of the elements of a schema, which come depth first.
@@ -92,6 +93,8 @@ func (s *schemaReader) field(at levels, depth int) (*node, error) {
 		}
 		n.columns = []*column{{name: e.Name, index: s.columns, typ: e.Type.V, width: width, max: at, render: render}}
 		s.columns++
+		_, isJSON := logicalType(e).(*format.JsonType)
+		n.scalar = !isJSON
 	} else if err := s.group(n, e, at, depth); err != nil {
 		return nil, err
 	} else if len(n.children) == 1 && n.children[0].form == asList && n.children[0].def == n.def {

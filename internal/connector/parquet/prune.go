@@ -3,23 +3,20 @@ package parquet
 import (
 	"math"
 	"slices"
+
+	"weir/internal/base/prune"
 )
 
 // wholeRows is how many rows of a file are never pruned. Steps take the samples for their warnings from the first lines.
 const wholeRows = 1000
 
-// Pruning lets a Reader skip the columns that nobody reads. The zero value skips none.
-type Pruning struct {
-	Fields []string // the columns that are read
-	// Until returns the offset before which rows are pruned. If that is not beyond the given one, all further rows are whole.
-	Until func(offset int64) int64
-}
-
 // narrowed returns a root with the named fields in their present order, or with the first if there are no names. It returns n if a name is
-// missing, since the warning about a misspelt field looks for a similar name among the others.
-func (n *node) narrowed(names []string) *node {
+// missing, since the warning about a misspelt field looks for a similar name among the others, or if objects may be merged.
+func (n *node) narrowed(to prune.Columns) *node {
+	names := to.Fields
 	for _, name := range names {
-		if !slices.ContainsFunc(n.children, func(child *node) bool { return child.name == name }) {
+		i := slices.IndexFunc(n.children, func(child *node) bool { return child.name == name })
+		if i < 0 || to.Merges && !n.children[i].scalar {
 			return n
 		}
 	}
@@ -35,15 +32,15 @@ func (n *node) narrowed(names []string) *node {
 // planPruning finds out whether the file has anything to skip.
 func (r *Reader) planPruning() {
 	r.whole = r.root
-	r.narrow = r.root.narrowed(r.in.Pruning.Fields)
-	if r.in.Pruning.Until == nil || r.rows <= wholeRows || len(r.narrow.children) == len(r.whole.children) {
+	r.narrow = r.root.narrowed(r.in.Pruning)
+	if r.in.Pruning.Gate == nil || r.rows <= wholeRows || len(r.narrow.children) == len(r.whole.children) {
 		r.decided = math.MaxInt64
 	}
 }
 
 // chooseRoot decides which columns the next rows have.
 func (r *Reader) chooseRoot() error {
-	until := r.in.Pruning.Until(r.at.Offset)
+	until := r.in.Pruning.Gate.Extend(r.in.Name, r.at.Offset)
 	if until <= r.at.Offset {
 		r.decided = math.MaxInt64
 		return r.widen()

@@ -7,6 +7,8 @@ import (
 	"sort"
 
 	"github.com/parquet-go/parquet-go/format"
+
+	"weir/internal/base/prune"
 )
 
 // aheadBytes is about how much of a row group is read ahead, over all its columns. A smaller group is read from front to back, which
@@ -21,7 +23,7 @@ type Input struct {
 	Columns []string // nil: all
 	// First and End select the row groups that begin in this range of bytes. An End that is not positive is that of the file.
 	First, End int64
-	Pruning    Pruning
+	Pruning    prune.Columns
 }
 
 // A Start is where a row group begins: after so many rows, and so many bytes of lines, of a Reader.

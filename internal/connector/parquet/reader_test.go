@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/base/prune"
 	"weir/stream"
 )
 
@@ -16,6 +17,17 @@ func TestColumns(t *testing.T) {
 	}
 	if _, err := linesOf(file, "x"); stream.ExitCode(err) != 65 || err.Error() != `f has no column "x": choose columns from "n, s, o, m, j"` {
 		t.Errorf("an unknown column: %v", err)
+	}
+}
+
+func TestObjectsThatMayBeMergedKeepRowsWhole(t *testing.T) {
+	file := finish(t, learned(nested...).NewRows(), nested...)
+	for name, prunes := range map[string]bool{"n": true, "s": true, "o": false, "m": false, "j": false} {
+		pruning := prune.Columns{Gate: prune.NewGate(), Fields: []string{name}, Merges: true}
+		r := NewReader(Input{File: bytes.NewReader(file), Size: int64(len(file)), Pruning: pruning})
+		if r.open(); r.err != nil || (r.narrow != r.whole) != prunes {
+			t.Errorf("%s: want pruning %v, %v", name, prunes, r.err)
+		}
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 // warnings from the first lines.
 const unprunedBytes = 64 << 10
 
-// pruning is the part of a Config that WithPruning or WithReadColumns sets.
+// pruning is the part of a Config that WithPruning sets.
 type pruning struct {
 	gate   *prune.Gate
 	fields []string

@@ -48,13 +48,13 @@ func CheckParquet(c Config, name string, is bool) error {
 
 // WithReadColumns returns the settings of a tap that decodes only these columns of Parquet files while a gate is open. Its positions are
 // valid only with that gate. Each of its blocks must be from one file, which it reads from the start.
-func WithReadColumns(c Config, gate *prune.Gate, fields []string) Config {
-	c.columns = pruning{gate, fields}
+func WithReadColumns(c Config, columns prune.Columns) Config {
+	c.columns = columns
 	return c
 }
 
-// ReadColumns returns the arguments of WithReadColumns, or nil.
-func ReadColumns(c Config) (*prune.Gate, []string) { return c.columns.gate, c.columns.fields }
+// ReadColumns returns the argument of WithReadColumns, or the zero value.
+func ReadColumns(c Config) prune.Columns { return c.columns }
 
 // numberable returns how many bytes of a block are its first prune.LinesMax lines.
 func numberable(block []byte) (n int) {

@@ -60,7 +60,7 @@ type Reader struct {
 func NewReader(c Config, src Source, r Rule, before int64) *Reader {
 	made := &Reader{src: src, rule: r, spread: c.Spread, origin: c.Origin, before: before, json: c.JSON, raw: c.Raw, skipBlank: c.SkipBlank}
 	made.marker = newMarker(c, r)
-	made.narrow = c.columns.gate
+	made.narrow = c.columns.Gate
 	if c.Numbered {
 		made.number = newNumbering()
 	}

@@ -18,6 +18,7 @@ import (
 	"regexp"
 
 	"weir/internal/base/jsonl"
+	"weir/internal/base/prune"
 	"weir/internal/connector/csv"
 	"weir/stream"
 )
@@ -71,9 +72,9 @@ type Config struct {
 	// Spread, with Block, makes blocks smaller where the workers of a cluster need that; nil: nothing does.
 	Spread *Spread
 
-	groups  [2]int64 // see WithGroups
-	pruning pruning  // see WithPruning
-	columns pruning  // see WithReadColumns
+	groups  [2]int64      // see WithGroups
+	pruning pruning       // see WithPruning
+	columns prune.Columns // see WithReadColumns
 }
 
 // Validate returns the first error, with the field's name.

@@ -38,9 +38,7 @@ func rowsOf(f text.Opened, c text.Config) *parquet.Reader {
 	} else if info, err := f.Stat(); err == nil { // Else openFile fails.
 		in.Size = info.Size()
 		in.First, in.End = text.Groups(c)
-		if gate, fields := text.ReadColumns(c); gate != nil {
-			in.Pruning = parquet.Pruning{Fields: fields, Until: func(offset int64) int64 { return gate.Extend(f.Name(), offset) }}
-		}
+		in.Pruning = text.ReadColumns(c)
 	}
 	return parquet.NewReader(in)
 }

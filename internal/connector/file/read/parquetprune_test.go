@@ -47,7 +47,8 @@ func TestPrunedParquetIsReadAgainAlike(t *testing.T) {
 	file := longTable(t, count)
 	for _, kind := range []string{"file", "glob"} {
 		gate := pruning.NewGate()
-		cfg := text.WithReadColumns(text.Config{Block: true, BlockBytes: 150_000, JSON: true, Numbered: true}, gate, []string{"n"})
+		cfg := text.Config{Block: true, BlockBytes: 150_000, JSON: true, Numbered: true}
+		cfg = text.WithReadColumns(cfg, pruning.Columns{Gate: gate, Fields: []string{"n"}})
 		files := tableTaps(t, file, cfg)[kind].(*filesTap)
 		tap := files.Beyond(nil)
 		r := taptest.Must(tap.Open(t.Context(), files.partition, nil))
