@@ -7,8 +7,8 @@ import (
 	"errors"
 	"io"
 	"io/fs"
-	"runtime"
 
+	"weir/internal/base/platform"
 	"weir/internal/step"
 	"weir/internal/step/aggregate"
 	"weir/node/sink"
@@ -39,7 +39,7 @@ func assembleStep(f *spec.File, name string, made *Role, opt AssembleOptions) (e
 		}
 		cfg.Func = lines
 	}
-	made.HandlerLoops = cmp.Or(r.Procs, runtime.GOMAXPROCS(0))
+	made.HandlerLoops = cmp.Or(r.Procs, platform.Workers())
 	made.Capacity = cmp.Or(r.Capacity, min(stepRecords*made.HandlerLoops, capacityMax))
 	if made.Handler, err = step.New(cfg); err != nil || f.Total(name) == "" {
 		return err

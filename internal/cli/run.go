@@ -146,6 +146,9 @@ func (r *localRun) abandon() {
 
 // runNode runs the node until the run has ended, or ctx is done and the node has drained.
 func (r *localRun) runNode(ctx context.Context, n *node.Node) supervisor.Outcome {
+	if !r.spec.Endless() {
+		platform.AddSpareProcs()
+	}
 	defer r.con.Show("")
 	var wg sync.WaitGroup
 	defer wg.Wait()

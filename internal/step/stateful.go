@@ -6,10 +6,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"runtime"
 	"sync"
 	"sync/atomic"
 
+	"weir/internal/base/platform"
 	"weir/internal/keyed/operator"
 	"weir/stream"
 )
@@ -54,7 +54,7 @@ func (t toTx) PoisonLine(_ context.Context, i int, l stream.FailedLine) error {
 type crew []*worker
 
 func newCrew(cfg *Config, newTaker func() taker) crew {
-	c := make(crew, runtime.GOMAXPROCS(0))
+	c := make(crew, platform.Workers())
 	for i := range c {
 		c[i] = newWorker(cfg, newTaker())
 	}

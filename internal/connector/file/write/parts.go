@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"maps"
 	"math"
-	"runtime"
 	"slices"
 	"syscall"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/internal/base/jsonl"
+	"weir/internal/base/platform"
 	"weir/internal/base/series"
 	"weir/internal/connector"
 	"weir/stream"
@@ -383,7 +383,7 @@ func (s *parts) store(ctx context.Context) error {
 
 func (s *parts) finishRows() error {
 	var g errgroup.Group
-	g.SetLimit(runtime.GOMAXPROCS(0))
+	g.SetLimit(platform.Workers())
 	for _, p := range s.filled {
 		p.data = make([][]byte, len(p.rows))
 		for i, rows := range p.rows {

@@ -4,12 +4,12 @@ package write
 
 import (
 	"bytes"
-	"runtime"
 	"sync"
 	"time"
 
 	"weir/internal/base/heap"
 	"weir/internal/base/jsonl"
+	"weir/internal/base/platform"
 	"weir/internal/base/series"
 	"weir/internal/connector"
 	"weir/stream"
@@ -198,7 +198,7 @@ func newNamers(name, timeField string) (namers [workersMax]*series.Namer) {
 	return namers
 }
 
-func workersFor(items int) int { return min(runtime.GOMAXPROCS(0), workersMax, items) }
+func workersFor(items int) int { return min(platform.Workers(), workersMax, items) }
 
 // inShares gives each worker a share of the items, and waits for all.
 func inShares[T sortedLine | *partition](items []T, do func(worker int, share []T)) {
