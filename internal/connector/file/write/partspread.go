@@ -121,9 +121,9 @@ func (s *parts) addInPieces(p *partition, lines []sortedLine) bool {
 	}
 	var packing sync.WaitGroup
 	packing.Go(rows.Pack) // It ends with what the last pieces have left unpacked.
-	inShares(lines, s.fillPiece)
+	workers := inShares(lines, s.fillPiece)
 	packing.Wait()
-	pieces := s.pieces[:workersFor(len(lines))]
+	pieces := s.pieces[:workers]
 	grown := 0
 	for _, piece := range pieces {
 		grown += piece.Size()
@@ -200,12 +200,13 @@ func newNamers(name, timeField string) (namers [workersMax]*series.Namer) {
 
 func workersFor(items int) int { return min(platform.Workers(), workersMax, items) }
 
-// inShares gives each worker a share of the items, and waits for all.
-func inShares[T sortedLine | *partition](items []T, do func(worker int, share []T)) {
+// inShares gives each worker a share of the items, and waits for all. It returns their number, which may differ from call to call.
+func inShares[T sortedLine | *partition](items []T, do func(worker int, share []T)) int {
 	var wg sync.WaitGroup
 	n := workersFor(len(items))
 	for i := range n {
 		wg.Go(func() { do(i, items[i*len(items)/n:(i+1)*len(items)/n]) }) // ended by its share
 	}
 	wg.Wait()
+	return n
 }

@@ -4,8 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -47,5 +49,30 @@ func TestPiecesAgreeWithSingleLines(t *testing.T) {
 		if pieced.bytes != single.bytes || !slices.EqualFunc(pieced.filled[0].data, single.filled[0].data, slices.Equal) {
 			t.Fatalf("with a limit of %d, the outputs differ", cfg.Rotate.Size)
 		}
+	}
+}
+
+// shrinkingCSV takes cores away when rows are made, as Go does at any time when the CPU limit of a container falls.
+type shrinkingCSV struct {
+	*csvEncoding
+	made atomic.Int32
+}
+
+func (e *shrinkingCSV) NewRows() connector.Rows {
+	if e.made.Add(1) > 1 { // The first rows are the partition's, and the others are pieces.
+		runtime.GOMAXPROCS(1)
+	}
+	return e.csvEncoding.NewRows()
+}
+
+func TestPiecesSurviveALossOfCores(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
+	s := &parts{encoding: &shrinkingCSV{csvEncoding: newCSV([]string{"a"})}}
+	p := new(partition)
+	if !s.addInPieces(p, slices.Repeat([]sortedLine{{body: []byte(`{"a":1}`)}}, 2)) {
+		t.Fatal("the lines were not shared")
+	}
+	if got, _ := p.rows[0].Finish(); string(got) != "1\n1\n" {
+		t.Errorf("got %q, want two rows", got)
 	}
 }
