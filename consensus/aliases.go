@@ -42,6 +42,7 @@ const (
 	JobCancelled   = state.JobCancelled
 	JobDone        = state.JobDone
 	JobFailed      = state.JobFailed
+	JobScheduled   = state.JobScheduled
 	JobTimedOut    = state.JobTimedOut
 	LedgerBytesMax = state.LedgerBytesMax
 	NewsMax        = state.NewsMax

@@ -33,6 +33,9 @@ type Command struct {
 	Rules       int                `json:"rules,omitempty"`  // rules; leader: those of a new log
 
 	Changes []ShardChange `json:"changes,omitempty"` // regroup
+
+	NowMS  int64 `json:"now_ms,omitempty"` // requeue, cancel, release: the proposer's clock
+	Window int   `json:"window,omitempty"` // release
 }
 
 type Kind string
@@ -107,7 +110,11 @@ func Fail(name, reason string, exitCode int) Command {
 
 // IsFrequent reports whether commands of this kind come many times a second, each with a caller who waits for it: those about jobs.
 func IsFrequent(c Command) bool {
-	return c.Kind == kindSubmit || c.Kind == kindRetry || c.Kind == kindTell
+	switch c.Kind {
+	case kindSubmit, kindRetry, kindTell, kindEnqueue, kindRequeue, kindCancel, kindRelease:
+		return true
+	}
+	return false
 }
 
 // CheckProposal returns an error for a command that a leader does not take from another node.
@@ -118,7 +125,7 @@ func CheckProposal(c Command) error {
 	switch c.Kind {
 	case kindAdmit, kindEvict, kindGiveUp, kindUnfit, kindCreate, kindApply, kindRemove, kindSettle, kindPause, kindFail, kindOpen,
 		kindClaim, kindBegin, kindCheckpoints, kindReset, kindSubmit, kindRetry, kindTell, kindRegister, kindGrant, kindRevoke, kindRotate,
-		kindEject, kindReinstate, kindOffer, kindRegroup:
+		kindEject, kindReinstate, kindOffer, kindRegroup, kindEnqueue, kindRequeue, kindCancel, kindRelease:
 		return nil
 	}
 	return fmt.Errorf("the leader takes no command %q from other nodes", c.Kind)

@@ -24,7 +24,13 @@ func JobsHash(s *State) string {
 		parts = append(parts, f)
 	}
 	for _, p := range s.Pipelines {
-		parts = append(parts, p.Jobs)
+		jobs := p.Jobs
+		if jobs != nil && jobs.Backlog != nil {
+			parts = append(parts, jobs.Backlog.sum)
+			jobs = new(*jobs)
+			jobs.Backlog = nil
+		}
+		parts = append(parts, jobs)
 	}
 	return hashOf(parts)
 }

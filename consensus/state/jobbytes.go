@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// How much room jobs take in the State. The limits hold for all pipelines together, since the whole State must fit into a frame.
+// How much room jobs take outside the backlogs. The limits hold for all pipelines together, since that part of the State must fit into a frame.
 // They count bytes of JSON.
 
 const (
@@ -85,7 +85,7 @@ func (j *Jobs) dropOldest(calling bool) {
 }
 
 func (j *Job) bytes() int {
-	n := jobBytes + len(j.ID) + base64.StdEncoding.EncodedLen(len(j.Doc)) + textBytes(j.Callback) + textBytes(j.Called) + j.Failure.bytes()
+	n := submittedBytes(j.ID, j.Callback, len(j.Doc)) + textBytes(j.Called) + j.Failure.bytes()
 	for i := range j.Results {
 		n += j.Results[i].bytes()
 	}
@@ -93,6 +93,10 @@ func (j *Job) bytes() int {
 		n += textBytes(role)
 	}
 	return n + stepsBytes(j.Steps)
+}
+
+func submittedBytes(id, callback string, docBytes int) int {
+	return jobBytes + len(id) + base64.StdEncoding.EncodedLen(docBytes) + textBytes(callback)
 }
 
 // Bytes returns how many bytes the news adds to its job at most.

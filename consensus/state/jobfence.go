@@ -17,7 +17,7 @@ type JobFence struct {
 	Index uint64 `json:"index"`
 }
 
-// Fenced returns a Submit or Probe of a node that has the State s. If the log refuses it with ErrBusy, the log also refuses all fenced
+// Fenced returns a Submit, Enqueue or Probe of a node that has the State s. If the log refuses it with ErrBusy, the log also refuses all fenced
 // submits of these jobs that were made before.
 func (c Command) Fenced(s *State) Command {
 	c.At = s.Index
@@ -32,7 +32,7 @@ func fenceKey(pipeline, id string) uint64 {
 
 // fence notes that a command was refused.
 func (s *State) fence(c Command, refusal error) {
-	if c.Kind != kindSubmit || c.At == 0 || refusal != ErrBusy {
+	if c.Kind != kindSubmit && c.Kind != kindEnqueue || c.At == 0 || refusal != ErrBusy {
 		return
 	}
 	keys := make(map[uint64]bool)
@@ -46,20 +46,26 @@ func (s *State) fence(c Command, refusal error) {
 	s.Fences = all[max(0, len(all)-fencesMax):]
 }
 
-// submitFenced is submit, but refuses a command that adds a job which may have been refused since the command was made.
+// submitFenced is submit, but refuses a fenced command.
 func (s *State) submitFenced(c Command) error {
 	before, _ := s.Pipeline(c.Name)
-	if err := s.submit(c.Name, c.Jobs); err != nil || c.At == 0 {
-		return err
+	err := s.submit(c.Name, c.Jobs)
+	if err == nil && s.fenced(c, before.Jobs) {
+		return ErrBusy
+	}
+	return err
+}
+
+// fenced reports whether a command adds a job which may have been refused since the command was made.
+func (s *State) fenced(c Command, before *Jobs) bool {
+	if c.At == 0 {
+		return false
 	}
 	since := make(map[uint64]bool)
 	for i := len(s.Fences) - 1; i >= 0 && s.Fences[i].Index > c.At; i-- {
 		since[s.Fences[i].Job] = true
 	}
-	for _, job := range c.Jobs {
-		if job.Doc != nil && (since[fenceKey(c.Name, job.ID)] || len(since) == fencesMax) && before.Jobs.Find(job.ID) == nil {
-			return ErrBusy
-		}
-	}
-	return nil
+	return len(since) > 0 && slices.ContainsFunc(c.Jobs, func(job Job) bool {
+		return job.Doc != nil && (since[fenceKey(c.Name, job.ID)] || len(since) == fencesMax) && before.Find(job.ID) == nil
+	})
 }

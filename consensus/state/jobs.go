@@ -24,7 +24,8 @@ type JobState string
 
 // The states of a job.
 const (
-	JobAccepted  JobState = "accepted" // its tap has it, or will
+	JobScheduled JobState = "scheduled" // it waits for AtMS
+	JobAccepted  JobState = "accepted"  // its tap has it, or will
 	JobDone      JobState = "done"
 	JobFailed    JobState = "failed"
 	JobTimedOut  JobState = "timed out"
@@ -34,7 +35,7 @@ const (
 // Job is a document and what became of it.
 type Job struct {
 	ID         string      `json:"id"`
-	Number     uint64      `json:"number"`               // of its attempt, from 1: jobs are read in this order
+	Number     uint64      `json:"number"`               // of its attempt, from 1: jobs are read in this order; 0 in the Backlog
 	Attempt    int         `json:"attempt"`              // from 1; retry adds one
 	Doc        []byte      `json:"doc"`                  // JSON, in base64, since a RawMessage would have \u003c for <
 	TimeoutMS  int64       `json:"timeout_ms,omitempty"` // 0 = none
@@ -50,7 +51,14 @@ type Job struct {
 	AllowPartial bool     `json:"allow_partial,omitempty"` // a job with a result is done, though a part of it failed
 	Skipped      []string `json:"skipped,omitempty"`       // the roles that got nothing because of Failure; set at the end
 	Retried      bool     `json:"retried,omitempty"`       // a later attempt has the ID: this one stays only for its callback
+
+	AtMS     int64  `json:"at_ms,omitempty"`    // it does not start before this, and its timeout counts from then; 0 = at once
+	Priority int32  `json:"priority,omitempty"` // a higher one starts first
+	Ticket   uint64 `json:"ticket,omitempty"`   // counts the attempts that came into the Backlog; 0: it was never there
 }
+
+// Ended reports whether nothing more becomes of the job, unless it is retried.
+func (j *Job) Ended() bool { return j.State != JobScheduled && j.State != JobAccepted }
 
 // JobStep is a role that a record of a job has passed.
 type JobStep struct {
@@ -97,6 +105,11 @@ type Jobs struct {
 
 	EndedMS int64 `json:"ended_ms,omitempty"` // when the last job ended
 
+	Backlog *Backlog `json:"backlog,omitempty"` // nil = no job waits
+	Window  int      `json:"window,omitempty"`  // how many jobs the tap wants in Open
+	Tickets uint64   `json:"tickets,omitempty"` // the Ticket that was given last
+	Turns   uint64   `json:"turns,omitempty"`   // how many jobs have become ready
+
 	openBytes, endedBytes int // of Open with Calling, and of Ended
 	droppedBytes          int // of the jobs before Ended in its array
 }
@@ -134,6 +147,9 @@ func (j *Jobs) Find(id string) *Job {
 	if j == nil {
 		return nil
 	}
+	if w := j.Backlog.find(id); w != nil {
+		return w.job()
+	}
 	for _, list := range [3][]*Job{j.Open, j.Ended, j.Calling} {
 		for _, job := range slices.Backward(list) {
 			if job.ID == id && !job.Retried {
@@ -144,11 +160,14 @@ func (j *Jobs) Find(id string) *Job {
 	return nil
 }
 
-// FindAll returns those of the jobs that are known, by their IDs. It looks at all jobs once: there may be 20,000.
+// FindAll returns those of the jobs that are known, by their IDs. It looks at all open and ended jobs once: there may be 20,000.
 func (j *Jobs) FindAll(jobs []Job) map[string]*Job {
 	found := make(map[string]*Job, len(jobs))
 	for _, job := range jobs {
 		found[job.ID] = nil
+		if w := j.Backlog.find(job.ID); w != nil {
+			found[job.ID] = w.job()
+		}
 	}
 	for _, list := range [3][]*Job{j.Calling, j.Ended, j.Open} {
 		for _, job := range list {
@@ -160,7 +179,7 @@ func (j *Jobs) FindAll(jobs []Job) map[string]*Job {
 	return found
 }
 
-// All returns the jobs that Find knows: those that have ended, then the open ones.
+// All returns the jobs outside the Backlog: those that have ended, then the open ones.
 func (j *Jobs) All() []*Job {
 	return slices.DeleteFunc(slices.Concat(j.Calling, j.Ended, j.Open), func(job *Job) bool { return job.Retried })
 }
@@ -192,29 +211,51 @@ func limitsOf(p topology.Pipeline) *topology.Jobs {
 
 // editJobs returns a pipeline whose jobs may be changed. It copies what leads there, so that the previous State does not change.
 func (s *State) editJobs(name string) (*Pipeline, error) {
+	p, err := s.editOpenJobs(name)
+	if err == nil {
+		p.Jobs.editEnded()
+	}
+	return p, err
+}
+
+// editOpenJobs is editJobs for a command that leaves the ended jobs alone.
+func (s *State) editOpenJobs(name string) (*Pipeline, error) {
 	p := s.editPipeline(name)
 	if p == nil {
 		return nil, fmt.Errorf("the cluster has no pipeline %s", name)
 	}
 	jobs := *cmp.Or(p.Jobs, &Jobs{})
-	jobs.Open, jobs.Ended, jobs.droppedBytes = slices.Clone(jobs.Open), slices.Clone(jobs.Ended), 0
-	jobs.Calling = slices.Clone(jobs.Calling)
+	jobs.Open = slices.Clone(jobs.Open)
 	p.Jobs = &jobs
 	return p, nil
+}
+
+func (j *Jobs) editEnded() {
+	j.Ended, j.droppedBytes = slices.Clone(j.Ended), 0
+	j.Calling = slices.Clone(j.Calling)
+}
+
+// checkAccepts returns why a pipeline accepts no jobs, or nil.
+func (p *Pipeline) checkAccepts() error {
+	switch {
+	case p.Failed != nil:
+		return fmt.Errorf("pipeline %s has failed: %s", p.Name, p.Failed.Reason)
+	case p.Removed:
+		return fmt.Errorf("pipeline %s is being removed", p.Name)
+	case limitsOf(p.Pipeline) == nil:
+		return fmt.Errorf("pipeline %s takes no jobs: it has no tap: jobs", p.Name)
+	}
+	return nil
 }
 
 // editAccepting is editJobs for a pipeline that accepts jobs. The limit of bytes is lowered to what other pipelines leave.
 func (s *State) editAccepting(name string) (jobs *Jobs, limits topology.Jobs, err error) {
 	p, err := s.editJobs(name)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, limits, err
-	case p.Failed != nil:
-		return nil, limits, fmt.Errorf("pipeline %s has failed: %s", name, p.Failed.Reason)
-	case p.Removed:
-		return nil, limits, fmt.Errorf("pipeline %s is being removed", name)
-	case limitsOf(p.Pipeline) == nil:
-		return nil, limits, fmt.Errorf("pipeline %s takes no jobs: it has no tap: jobs", name)
+	}
+	if err := p.checkAccepts(); err != nil {
+		return nil, limits, err
 	}
 	open, _ := s.jobsBytes()
 	limits = *limitsOf(p.Pipeline)
@@ -266,8 +307,8 @@ func (j *Jobs) submit(submitted []Job, limits topology.Jobs) []error {
 	for i, job := range submitted {
 		if old := known[job.ID]; old == nil {
 			known[job.ID], errs[i] = j.accept(&job, limits)
-		} else if string(old.Doc) != string(job.Doc) {
-			errs[i] = fmt.Errorf("job %s was submitted before with another document", job.ID)
+		} else {
+			errs[i] = checkSameDoc(old, &job)
 		}
 	}
 	return errs
@@ -298,7 +339,7 @@ func (s *State) retry(name string, which []Job) error {
 		return err
 	}
 	now := jobs.Find(which[0].ID)
-	if now != nil && now.Number > which[0].Number {
+	if now != nil && (now.Number > which[0].Number || now.Number == 0) {
 		return nil // the command comes again
 	}
 	if i := slices.Index(jobs.Ended, now); i >= 0 {

@@ -27,7 +27,9 @@ func (s *State) Empty() bool { return len(s.Pipelines)+len(s.Tokens)+len(s.Proce
 // position, in another generation: a sink may have later records of the old one, and would drop other records that have their numbers.
 func Restored(backup *State, random uint64) (s *State, notes []string) {
 	s = backup.Lasting()
-	s.Version, s.Rules = VersionNow, RulesNow
+	if s.Rules < rulesQueue { // A backup has no ejections, and perhaps no shards.
+		s.Rules = RulesNow
+	}
 	for i := range s.Pipelines {
 		p := &s.Pipelines[i]
 		note := func(format string, args ...any) {
@@ -46,7 +48,7 @@ func Restored(backup *State, random uint64) (s *State, notes []string) {
 		// The shards of a finished run stay, so that further input cannot meet an empty state.
 		p.Shards = slices.DeleteFunc(slices.Clone(p.Shards), func(sh Shard) bool { return len(p.Partitions(sh.Role)) == 0 })
 		if len(p.Shards) > 0 {
-			s.Version, s.Rules = VersionFirst+rulesShards, rulesShards
+			s.Rules = max(s.Rules, rulesShards)
 			note("the state of role %s is not in the backup: for further input, run weir remove and apply it again", p.Shards[0].Role)
 		}
 		for _, r := range p.Roles {
@@ -56,6 +58,7 @@ func Restored(backup *State, random uint64) (s *State, notes []string) {
 			}
 		}
 	}
+	s.Version = VersionFirst + s.Rules
 	return s, notes
 }
 

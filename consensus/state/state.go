@@ -144,7 +144,7 @@ type Entry struct {
 // ErrCannotApply stops the node, because its State would differ from that of the others.
 var ErrCannotApply = errors.New("this node cannot apply an entry of the log, run a newer program")
 
-// Next returns the State after e, and sets in e what watchers need. A refused command changes only the index and Fences.
+// Next returns the State after e, and sets in e what watchers need. A refused command changes only the index, Rules and Fences.
 // After err the node must stop.
 func Next(s *State, e *Entry) (next *State, refused, err error) {
 	n := *s
@@ -163,11 +163,15 @@ func Next(s *State, e *Entry) (next *State, refused, err error) {
 	if refused, err = n.carryOut(e, c); err != nil {
 		return nil, nil, err
 	}
-	e.Frequent = IsFrequent(c)
+	e.Frequent = IsFrequent(c) && n.Rules == s.Rules
 	if refused != nil {
+		rules := n.Rules // An older program could not apply the entry, though it has no effect.
 		n = *s
-		n.Version, n.Index = VersionFirst+s.Rules, e.Index
+		n.Index, n.Rules = e.Index, rules
+		n.Version = VersionFirst + rules
 		n.fence(c, refused)
+	} else if !e.CheckpointsOnly {
+		n.fillWindows()
 	}
 	if n.Epoch != s.Epoch {
 		n.setHomes()
@@ -237,6 +241,9 @@ func (s *State) carryOut(e *Entry, c Command) (refused, err error) {
 		refused = s.retry(c.Name, c.Jobs)
 	case kindTell:
 		e.ended, refused = s.tell(c.Name, c.News)
+	case kindEnqueue, kindRequeue, kindCancel, kindRelease:
+		e.ended, refused = s.changeQueue(c)
+		err = s.raise(rulesQueue)
 	case kindRegister:
 		refused = s.register(c.Processor)
 	case kindGrant:

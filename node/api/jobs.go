@@ -27,6 +27,12 @@ type Submit struct {
 
 	// AllowPartial lets merges go on without a branch that failed. A job with a result is then done, and Partial.
 	AllowPartial bool
+
+	// The job does not start before At, or before Delay has passed by the node's clock. Its Timeout counts from then. At most one may be set.
+	At    time.Time
+	Delay time.Duration
+	// Priority is from -1000 to 1000. A higher one starts first, and equal ones start in the order in which they became due.
+	Priority int
 }
 
 // jobID is what an ID may be. It has no slash, since a job is also named PIPELINE/ID.
@@ -49,6 +55,12 @@ func (s Submit) Check() error {
 		return Invalid.Errorf("a job cannot have the id %.80q: use up to 64 letters, digits, and _ . : @ + -", s.ID)
 	case s.Timeout != 0 && s.Timeout < time.Millisecond:
 		return Invalid.Errorf("a job cannot end within %s: choose a timeout from 1ms on", s.Timeout)
+	case s.Delay != 0 && !s.At.IsZero():
+		return Invalid.Errorf("a job cannot have both a delay and a time: choose one")
+	case s.Delay < 0 || max(s.Delay, time.Until(s.At)) > delayMax:
+		return Invalid.Errorf("a job can wait from no time to ten years: choose another delay or time")
+	case s.Priority < -priorityMax || s.Priority > priorityMax:
+		return Invalid.Errorf("a job cannot have the priority %d: choose one from -%d to %[2]d", s.Priority, priorityMax)
 	}
 	if u, err := url.Parse(s.Callback); s.Callback != "" &&
 		(err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || len(s.Callback) > callbackBytesMax) {
@@ -57,6 +69,11 @@ func (s Submit) Check() error {
 	return nil
 }
 
+const (
+	delayMax    = 10 * 366 * 24 * time.Hour
+	priorityMax = 1000
+)
+
 // callbackBytesMax is the longest URL of a callback, in bytes.
 const callbackBytesMax = 2 << 10
 
@@ -64,7 +81,7 @@ const callbackBytesMax = 2 << 10
 type Job struct {
 	ID         string          `json:"id"`
 	Pipeline   string          `json:"pipeline"`
-	State      string          `json:"state"`   // accepted, running, done, failed, timed out or cancelled
+	State      string          `json:"state"`   // scheduled, accepted, running, done, failed, timed out or cancelled
 	Attempt    int             `json:"attempt"` // from 1; a retry adds one
 	AcceptedMS int64           `json:"accepted_ms"`
 	EndedMS    int64           `json:"ended_ms,omitempty"`
@@ -77,6 +94,9 @@ type Job struct {
 	Result     json.RawMessage `json:"result,omitempty"`   // of a job that is done; an array of several, null for none; a list has none
 	Callback   string          `json:"callback,omitempty"` // a list has none
 	Called     string          `json:"called,omitempty"`   // the answer of the callback, or why it was given up; a list has none
+
+	AtMS     int64 `json:"at_ms,omitempty"` // it does not start before this
+	Priority int   `json:"priority,omitempty"`
 }
 
 // JobRunning is the state of a job that a role has in hand. The log does not know it: the nodes are asked.
@@ -100,7 +120,9 @@ type JobFailure struct {
 }
 
 // Ended reports whether nothing more becomes of the job, unless it is retried.
-func (j Job) Ended() bool { return j.State != "accepted" && j.State != JobRunning }
+func (j Job) Ended() bool {
+	return j.State != "scheduled" && j.State != "accepted" && j.State != JobRunning
+}
 
 // Err returns why an ended job has no result; nil: it has one.
 func (j Job) Err() error {
@@ -128,7 +150,7 @@ func (j JobName) Name() string { return strings.TrimPrefix(j.Pipeline+"/"+j.ID, 
 // PickJobs selects jobs.
 type PickJobs struct {
 	Pipeline string `query:"pipeline" doc:"only jobs of this pipeline"`
-	State    string `query:"state" enum:"accepted,running,done,failed,timed out,cancelled" doc:"only jobs in this state"`
+	State    string `query:"state" enum:"scheduled,accepted,running,done,failed,timed out,cancelled" doc:"only jobs in this state"`
 	ID       string `query:"id" maxLength:"256" doc:"only jobs whose id contains this text, in any case; with a slash, PIPELINE/ID is searched"`
 	Limit    int    `query:"limit" default:"100" minimum:"1" maximum:"1000" doc:"how many jobs at most"`
 }

@@ -122,7 +122,8 @@ func (t *Tap) Open(_ context.Context, _ string, after stream.Position) (stream.R
 	if len(after) > 0 {
 		r.last = binary.BigEndian.Uint64(after)
 	}
-	r.group.Go(func() { r.tellEnded(running) }) // ended by Close
+	r.group.Go(func() { r.tellEnded(running) })   // ended by Close
+	r.group.Go(func() { r.releaseLoop(running) }) // likewise
 	return r, nil
 }
 
@@ -224,7 +225,7 @@ func (r *reader) ends(done []uint64, now time.Time) (news []consensus.News) {
 		switch {
 		case ended || job.Number <= acked:
 			news = append(news, consensus.News{Number: job.Number, Ended: consensus.JobDone, AtMS: now.UnixMilli()})
-		case job.TimeoutMS > 0 && job.AcceptedMS+job.TimeoutMS <= now.UnixMilli():
+		case job.TimeoutMS > 0 && max(job.AcceptedMS, job.AtMS)+job.TimeoutMS <= now.UnixMilli():
 			news = append(news, consensus.News{Number: job.Number, Ended: consensus.JobTimedOut, AtMS: now.UnixMilli()})
 		}
 	}

@@ -4,6 +4,7 @@ package jobs
 import (
 	"time"
 
+	"weir/consensus/state"
 	"weir/internal/base/keys"
 	"weir/internal/connector"
 	"weir/node/job"
@@ -12,12 +13,12 @@ import (
 )
 
 const (
-	// jobsMax is how many jobs of a pipeline may be open by default, and the most.
-	jobsMax = 10_000
+	// jobsMax is the highest max.
+	jobsMax = 10_000_000
 	// historyMax is how many ended ones are kept by default, and the most.
 	historyMax = 10_000
-	// bytesMin holds the largest job, and bytesMax is what the log holds for all pipelines.
-	bytesMin, bytesMax = 128 << 10, 4 << 20
+	// bytesMin holds the largest job, and bytesMax fits an int of 32 bits.
+	bytesMin, bytesMax = 128 << 10, 2000 << 20
 	// timeoutMax is the longest timeout of a job.
 	timeoutMax = time.Hour
 )
@@ -27,16 +28,31 @@ type TapSettings struct {
 	Max     int           // that have not ended
 	History int           // that have ended and are kept
 	Timeout time.Duration `json:",omitempty"` // of each; 0 = none
-	Bytes   int           `json:",omitempty"` // of the open jobs; 0 = as many as the cluster holds
+	Bytes   int           `json:",omitempty"` // of those that have not ended; 0 = the default
 	Partial bool          `json:",omitempty"` // a result is enough, though a part of the job failed
+
+	hasMax bool // The file sets Max.
 }
 
-func defaults() *TapSettings { return &TapSettings{Max: jobsMax, History: historyMax} }
+func defaults() *TapSettings { return &TapSettings{Max: state.JobsMaxUnset, History: historyMax} }
+
+// limits returns the settings as the log has them, where JobsMaxUnset without Bytes stands for both defaults.
+func (s *TapSettings) limits() *topology.Jobs {
+	limits := &topology.Jobs{Max: s.Max, Bytes: s.Bytes, History: s.History, Timeout: s.Timeout, Partial: s.Partial}
+	switch {
+	case s.Max != state.JobsMaxUnset:
+	case s.hasMax && s.Bytes == 0:
+		limits.Bytes = state.BacklogBytesDefault
+	case !s.hasMax && s.Bytes != 0:
+		limits.Max = state.JobsMaxDefault
+	}
+	return limits
+}
 
 func (s *TapSettings) keys() keys.Set {
 	return keys.Set{
-		"max":     keys.Count(jobsMax).Into(&s.Max, "How many jobs may be open at once."),
-		"bytes":   keys.Size(bytesMax).Checked(checkBytes).Into(&s.Bytes, "How much the open jobs may hold together, as in 1MiB."),
+		"max":     keys.Count(jobsMax).Into(&s.Max, "How many jobs may be unfinished at once.").Then(func() { s.hasMax = true }),
+		"bytes":   keys.Size(bytesMax).Checked(checkBytes).Into(&s.Bytes, "How much the unfinished jobs may hold together, as in 1GiB."),
 		"history": keys.Count(historyMax).Into(&s.History, "How many jobs are kept after their end."),
 		"timeout": keys.Duration(timeoutMax).Into(&s.Timeout, "How long a job may take, as in 5m."),
 		"partial": keys.Flag.Into(&s.Partial, "A result is enough, though a part of the job failed."),
@@ -58,8 +74,7 @@ var TapKind = connector.Tap[*TapSettings]{
 	Bare:    defaults,
 	Ignores: []string{"csv"},
 	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
-		limits := &topology.Jobs{Max: s.Max, Bytes: s.Bytes, History: s.History, Timeout: s.Timeout, Partial: s.Partial}
-		return connector.TapTraits{Endless: true, Resumes: true, StableIDs: true, Remote: true, Messages: true, Jobs: limits}
+		return connector.TapTraits{Endless: true, Resumes: true, StableIDs: true, Remote: true, Messages: true, Jobs: s.limits()}
 	},
 	Open: func(*TapSettings, connector.TapEnv) (stream.Tap, error) { return new(job.Tap), nil },
 }

@@ -13,12 +13,14 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/node/api"
 	"weir/node/internal/batch"
 	"weir/node/internal/proposal"
 	"weir/node/job"
 	"weir/node/names"
+	"weir/node/orchestrator"
 	"weir/node/peers"
 	"weir/topology"
 )
@@ -51,6 +53,11 @@ func New(self topology.NodeID, log *consensus.Consensus, members *gossip.Gossip,
 	}
 }
 
+// hasBacklogs reports whether all nodes know backlogs. Until then jobs go straight to the tap, as older releases expect.
+func (m *Manager) hasBacklogs(s *consensus.State) bool {
+	return s.Rules >= consensus.RulesKnown || orchestrator.AllKnow(consensus.RulesKnown, s, m.members.Members(), false)
+}
+
 // changeJob proposes a command about a job. It returns the job as this node then has it.
 func (m *Manager) changeJob(ctx context.Context, c consensus.Command, id string, shown func(*consensus.Job) bool) (api.Job, error) {
 	defer m.log.Await(c.Name, id)()
@@ -76,19 +83,22 @@ func (m *Manager) Wait(ctx context.Context, name string) (api.Job, error) {
 		return api.Job{}, err
 	}
 	defer m.log.Await(pipeline, job.ID)()
-	for job.State == consensus.JobAccepted {
+	for !job.Ended() {
 		changed := m.log.Moved()
 		s := m.log.State()
 		p, _ := s.Pipeline(pipeline)
 		open := p.Jobs.OpenAt(job.Number) // the usual case, and fast: many may wait
+		if open == nil && p.Jobs != nil && p.Jobs.Backlog.Has(job.ID) {
+			open = job
+		}
 		switch {
-		case open == nil: // it has ended, or a recovery of the log has given it another number
+		case open == nil: // it has ended, or has another number now
 			if job = m.awaitedJob(s, pipeline, job.ID); job == nil {
 				return api.Job{}, noJob(name)
 			}
 			continue
 		case ctx.Err() != nil:
-			return jobOf(pipeline, open, true), context.Cause(ctx)
+			return jobOf(pipeline, cmp.Or(p.Jobs.Find(job.ID), open), true), context.Cause(ctx)
 		case p.Failed != nil:
 			return api.Job{}, api.Conflict.Errorf(
 				"job %s waits until pipeline %s is applied again: the pipeline has failed: %s", job.ID, pipeline, p.Failed.Reason)
@@ -155,7 +165,7 @@ func (m *Manager) awaitedJob(s *consensus.State, pipeline, id string) *consensus
 	return cmp.Or(p.Jobs.Find(id), m.log.Awaited(pipeline, id))
 }
 
-// Retry has a pipeline work once more on a job that has ended, named "ID" or "PIPELINE/ID".
+// Retry has a pipeline work once more on a job that has ended, named "ID" or "PIPELINE/ID". It makes a scheduled job due now.
 func (m *Manager) Retry(ctx context.Context, name string) (api.Job, error) {
 	pipeline, job, err := m.knownJob(ctx, name)
 	if err != nil {
@@ -164,8 +174,12 @@ func (m *Manager) Retry(ctx context.Context, name string) (api.Job, error) {
 	if job.State == consensus.JobAccepted {
 		return api.Job{}, api.Conflict.Errorf("job %s has not ended: weir jobs cancel %s first", job.ID, name)
 	}
-	again := func(now *consensus.Job) bool { return now.Number > job.Number }
-	return m.changeJob(ctx, consensus.Retry(pipeline, job.ID, job.Number, time.Now().UnixMilli()), job.ID, again)
+	nowMS := time.Now().UnixMilli()
+	c := consensus.Retry(pipeline, job.ID, job.Number, nowMS)
+	if m.hasBacklogs(m.log.State()) {
+		c = state.Requeue(pipeline, nowMS, *job)
+	}
+	return m.changeJob(ctx, c, job.ID, func(now *consensus.Job) bool { return now.Attempt > job.Attempt || now.State != job.State })
 }
 
 // Cancel ends a job, named "ID" or "PIPELINE/ID". What comes of the job later is dropped.
@@ -174,12 +188,15 @@ func (m *Manager) Cancel(ctx context.Context, name string) (api.Job, error) {
 	if err != nil {
 		return api.Job{}, err
 	}
-	if job.State != consensus.JobAccepted {
+	if job.Ended() {
 		return api.Job{}, endedBefore(job.ID, string(job.State))
 	}
 	news := consensus.News{Number: job.Number, Ended: consensus.JobCancelled, AtMS: time.Now().UnixMilli()}
-	ended := func(now *consensus.Job) bool { return now.Number > job.Number || now.State != consensus.JobAccepted }
-	now, err := m.changeJob(ctx, consensus.Tell(pipeline, news), job.ID, ended)
+	c := consensus.Tell(pipeline, news)
+	if job.Number == 0 {
+		c = state.Cancel(pipeline, news.AtMS, *job)
+	}
+	now, err := m.changeJob(ctx, c, job.ID, func(now *consensus.Job) bool { return now.Attempt > job.Attempt || now.Ended() })
 	if err == nil && now.State != string(consensus.JobCancelled) {
 		return api.Job{}, endedBefore(now.ID, now.State)
 	}

@@ -126,7 +126,7 @@ func (m *Manager) AnswerWork(context.Context, struct{}) ([]job.Work, error) { re
 func jobOf(pipeline string, j *consensus.Job, whole bool) api.Job {
 	out := api.Job{
 		ID: j.ID, Pipeline: pipeline, State: string(j.State), Attempt: j.Attempt, AcceptedMS: j.AcceptedMS, EndedMS: j.EndedMS,
-		Partial: j.State == consensus.JobDone && j.Failure != nil, Skipped: j.Skipped,
+		Partial: j.State == consensus.JobDone && j.Failure != nil, Skipped: j.Skipped, AtMS: j.AtMS, Priority: int(j.Priority),
 	}
 	if f := j.Failure; f != nil {
 		out.Failure = &api.JobFailure{Role: f.Role, Node: f.Node, Attempts: f.Attempts}

@@ -42,6 +42,9 @@ type newJob struct {
 	Timeout  api.Duration    `query:"timeout" doc:"how long the job may take, such as 90s; the pipeline has a default"`
 	Callback string          `query:"callback" doc:"a URL to which the job is posted when it has ended"`
 	Partial  bool            `query:"allow_partial" doc:"merges go on without a branch that failed, and the job is done with what is left"`
+	Delay    api.Duration    `query:"delay" doc:"how long the job waits before it may start, such as 1h"`
+	At       time.Time       `query:"at" doc:"the time before which the job does not start, as in RFC 3339"`
+	Priority int             `query:"priority" doc:"from -1000 to 1000; a higher one starts first"`
 	Wait     api.Duration    `query:"wait" doc:"how long the answer may wait for the end of the job, such as 30s; at most 10m"`
 	Body     json.RawMessage `doc:"the document: any JSON of up to 64 KiB"`
 }
@@ -58,6 +61,7 @@ func (m *Manager) postJob(ctx context.Context, in *newJob) (*newJobAnswer, error
 	defer m.log.Await(in.Pipeline, id)()
 	job, err := m.submit(ctx, id, api.Submit{
 		Pipeline: in.Pipeline, ID: in.ID, Doc: in.Body, Timeout: in.Timeout.Duration, Callback: in.Callback, AllowPartial: in.Partial,
+		Delay: in.Delay.Duration, At: in.At, Priority: in.Priority,
 	})
 	if err == nil && !job.Ended() && in.Wait.Duration > 0 {
 		job, err = m.waitFor(ctx, job.Pipeline+"/"+job.ID, in.Wait)

@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/jsonl"
 	"weir/node/api"
 	"weir/node/internal/proposal"
@@ -69,9 +70,10 @@ func (m *Manager) submit(ctx context.Context, id string, j api.Submit) (api.Job,
 		return api.Job{}, api.Errorf(http.StatusRequestEntityTooLarge, 65,
 			"the document has %d bytes, and pipeline %s has a record-max of %d", doc.Len(), p.Name, p.RecordMax)
 	}
+	now := time.Now()
 	one := &submission{pipeline: j.Pipeline, named: j.ID != "", done: make(chan struct{}), job: consensus.Job{
-		ID: id, Doc: doc.Bytes(), AcceptedMS: time.Now().UnixMilli(), TimeoutMS: j.Timeout.Milliseconds(),
-		Callback: j.Callback, AllowPartial: j.AllowPartial,
+		ID: id, Doc: doc.Bytes(), AcceptedMS: now.UnixMilli(), TimeoutMS: j.Timeout.Milliseconds(),
+		Callback: j.Callback, AllowPartial: j.AllowPartial, AtMS: dueMS(j, now), Priority: int32(j.Priority),
 	}}
 	defer m.log.Await(j.Pipeline, id)()
 	if !m.submissions.Do(ctx, one, one.done, func(some []*submission) { m.submitAll(context.WithoutCancel(ctx), some) }) {
@@ -85,7 +87,22 @@ func (m *Manager) submit(ctx context.Context, id string, j api.Submit) (api.Job,
 		return jobOf(j.Pipeline, job, true), nil
 	}
 	one.job.State, one.job.Attempt = consensus.JobAccepted, 1 // this node will show it
+	if one.job.AtMS > 0 {
+		one.job.State = consensus.JobScheduled
+	}
 	return jobOf(j.Pipeline, &one.job, true), nil
+}
+
+// dueMS returns the first millisecond in which a job may start; 0: at once.
+func dueMS(j api.Submit, now time.Time) int64 {
+	at := j.At
+	if at.IsZero() {
+		at = now.Add(j.Delay)
+	}
+	if !at.After(now) {
+		return 0
+	}
+	return at.Add(time.Millisecond - 1).UnixMilli()
 }
 
 // nextEntry admits jobs of one pipeline that fit into one entry of the log. They are proposed together, since an entry costs more than a job.
@@ -107,12 +124,20 @@ func (m *Manager) submitAll(ctx context.Context, some []*submission) {
 	for i, one := range some {
 		jobs[i] = one.job
 	}
-	refusals, err := m.log.State().Accepts(pipeline, jobs) // the log would say so too, and keep an entry for it
+	s := m.log.State()
+	queued := m.hasBacklogs(s)
+	accepts, command := s.Accepts, consensus.Submit(pipeline)
+	if queued {
+		accepts, command = s.Enqueues, state.Enqueue(pipeline)
+	}
+	refusals, err := accepts(pipeline, jobs) // the log would say so too, and keep an entry for it
 	var fit, busy []*submission
 	for i, one := range some {
 		switch {
 		case err != nil:
 			answer(api.NotYet.Errorf("%v", err), one)
+		case !queued && (one.job.AtMS != 0 || one.job.Priority != 0):
+			answer(api.NotYet.Errorf("delays and priorities need release 0.4.0 on all nodes: upgrade them first"), one)
 		case errors.Is(refusals[i], consensus.ErrBusy) && !one.named: // else the log may have it, though this node does not know that yet
 			answer(api.ErrBusy, one)
 		case errors.Is(refusals[i], consensus.ErrBusy):
@@ -123,17 +148,17 @@ func (m *Manager) submitAll(ctx context.Context, some []*submission) {
 			fit = append(fit, one)
 		}
 	}
-	m.proposeJobs(ctx, fit)
-	m.refuseJobs(ctx, busy)
+	m.proposeJobs(ctx, command, fit)
+	m.refuseJobs(ctx, command, busy)
 }
 
 // proposeJobs proposes jobs of one pipeline together. If the log refuses them, another node was faster, and some may still fit.
-func (m *Manager) proposeJobs(ctx context.Context, some []*submission) {
+func (m *Manager) proposeJobs(ctx context.Context, command consensus.Command, some []*submission) {
 	if len(some) == 0 {
 		return
 	}
 	last := some[len(some)-1]
-	c := consensus.Submit(last.pipeline).Fenced(m.log.State())
+	c := command.Fenced(m.log.State())
 	for _, one := range some {
 		c.Jobs = append(c.Jobs, one.job)
 	}
@@ -147,7 +172,7 @@ func (m *Manager) proposeJobs(ctx context.Context, some []*submission) {
 }
 
 // refuseJobs refuses named jobs of one pipeline for which this node sees no room, unless the log has them from an earlier call.
-func (m *Manager) refuseJobs(ctx context.Context, some []*submission) {
+func (m *Manager) refuseJobs(ctx context.Context, command consensus.Command, some []*submission) {
 	if len(some) == 0 {
 		return
 	}
@@ -158,7 +183,7 @@ func (m *Manager) refuseJobs(ctx context.Context, some []*submission) {
 	probe := consensus.Probe(some[0].pipeline, ids...).Fenced(m.log.State())
 	err := m.proposer.Propose(ctx, probe, func(*consensus.State) bool { return true })
 	if err == nil {
-		m.proposeJobs(ctx, some)
+		m.proposeJobs(ctx, command, some)
 		return
 	}
 	answer(err, some...)
