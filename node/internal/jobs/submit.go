@@ -48,49 +48,102 @@ func (m *Manager) Submit(ctx context.Context, j api.Submit) (api.Job, error) {
 
 // submit is Submit for a job whose ID is chosen. j.ID is still "" if the ID is a random one.
 func (m *Manager) submit(ctx context.Context, id string, j api.Submit) (api.Job, error) {
-	j.Doc = jsonl.Trim(j.Doc)
-	if err := j.Check(); err != nil {
-		return api.Job{}, err
-	}
-	if !utf8.Valid(j.Doc) {
-		return api.Job{}, api.BadData.Errorf("the document is no JSON, since it is not UTF-8%s", jsonl.Hint(j.Doc))
-	}
-	p, err := pipelineOf(m.log.State(), j.Pipeline)
+	one, err := m.prepare(id, j)
 	if err != nil {
 		return api.Job{}, err
 	}
-	if log := m.log; log.Age() > 0 && !log.Quorum() { // the proposal would look for a leader for seconds
-		return api.Job{}, proposal.Leaderless(m.log, m.members)
-	}
-	var doc bytes.Buffer // in one line, as a program reads it
-	if err := json.Compact(&doc, j.Doc); err != nil {
-		return api.Job{}, err
-	}
-	if p.RecordMax > 0 && doc.Len() > p.RecordMax { // the tap could not read it, and the whole pipeline would fail
-		return api.Job{}, api.Errorf(http.StatusRequestEntityTooLarge, 65,
-			"the document has %d bytes, and pipeline %s has a record-max of %d", doc.Len(), p.Name, p.RecordMax)
-	}
-	now := time.Now()
-	one := &submission{pipeline: j.Pipeline, named: j.ID != "", done: make(chan struct{}), job: consensus.Job{
-		ID: id, Doc: doc.Bytes(), AcceptedMS: now.UnixMilli(), TimeoutMS: j.Timeout.Milliseconds(),
-		Callback: j.Callback, AllowPartial: j.AllowPartial, AtMS: dueMS(j, now), Priority: int32(j.Priority),
-	}}
 	defer m.log.Await(j.Pipeline, id)()
 	if !m.submissions.Do(ctx, one, one.done, func(some []*submission) { m.submitAll(context.WithoutCancel(ctx), some) }) {
 		return api.Job{}, context.Cause(ctx)
 	}
 	<-one.done // if ctx has ended, the job is on its way to the log, which answers within seconds
+	return m.outcome(one)
+}
+
+// SubmitAll accepts jobs in their order, and returns a job or an error for each. Once the log is unavailable, it tries no further ones.
+func (m *Manager) SubmitAll(ctx context.Context, all []api.Submit) ([]api.Job, []error) {
+	jobs, errs := make([]api.Job, len(all)), make([]error, len(all))
+	prepared := make([]*submission, len(all))
+	var left []*submission
+	for i, j := range all {
+		id := cmp.Or(j.ID, api.NewJobID())
+		if prepared[i], errs[i] = m.prepare(id, j); errs[i] == nil {
+			defer m.log.Await(j.Pipeline, id)()
+			left = append(left, prepared[i])
+		}
+	}
+	var stop error
+	for len(left) > 0 && stop == nil {
+		n := 0
+		for admit := nextEntry(); n < len(left) && admit(left[n]); {
+			n++
+		}
+		m.submitAll(context.WithoutCancel(ctx), left[:n])
+		stop = context.Cause(ctx)
+		if err := left[n-1].err; err != nil && !isRefusal(err) {
+			stop = err
+		}
+		left = left[n:]
+	}
+	answer(stop, left...)
+	for i, one := range prepared {
+		if one != nil {
+			jobs[i], errs[i] = m.outcome(one)
+		}
+	}
+	return jobs, errs
+}
+
+// isRefusal reports whether an error says for certain that the log does not have the job.
+func isRefusal(err error) bool {
+	refused, ok := errors.AsType[*api.Error](err)
+	return ok && refused.Status != http.StatusServiceUnavailable
+}
+
+// prepare checks a job.
+func (m *Manager) prepare(id string, j api.Submit) (*submission, error) {
+	j.Doc = jsonl.Trim(j.Doc)
+	if err := j.Check(); err != nil {
+		return nil, err
+	}
+	if !utf8.Valid(j.Doc) {
+		return nil, api.BadData.Errorf("the document is no JSON, since it is not UTF-8%s", jsonl.Hint(j.Doc))
+	}
+	p, err := pipelineOf(m.log.State(), j.Pipeline)
+	if err != nil {
+		return nil, err
+	}
+	if log := m.log; log.Age() > 0 && !log.Quorum() { // the proposal would look for a leader for seconds
+		return nil, proposal.Leaderless(m.log, m.members)
+	}
+	var doc bytes.Buffer // in one line, as a program reads it
+	if err := json.Compact(&doc, j.Doc); err != nil {
+		return nil, err
+	}
+	if p.RecordMax > 0 && doc.Len() > p.RecordMax { // the tap could not read it, and the whole pipeline would fail
+		return nil, api.Errorf(http.StatusRequestEntityTooLarge, 65,
+			"the document has %d bytes, and pipeline %s has a record-max of %d", doc.Len(), p.Name, p.RecordMax)
+	}
+	now := time.Now()
+	return &submission{pipeline: j.Pipeline, named: j.ID != "", done: make(chan struct{}), job: consensus.Job{
+		ID: id, Doc: doc.Bytes(), AcceptedMS: now.UnixMilli(), TimeoutMS: j.Timeout.Milliseconds(),
+		Callback: j.Callback, AllowPartial: j.AllowPartial, AtMS: dueMS(j, now), Priority: int32(j.Priority),
+	}}, nil
+}
+
+// outcome returns what became of an awaited job that was answered.
+func (m *Manager) outcome(one *submission) (api.Job, error) {
 	if one.err != nil {
 		return api.Job{}, one.err
 	}
-	if job := m.awaitedJob(m.log.State(), j.Pipeline, one.job.ID); job != nil {
-		return jobOf(j.Pipeline, job, true), nil
+	if job := m.awaitedJob(m.log.State(), one.pipeline, one.job.ID); job != nil {
+		return jobOf(one.pipeline, job, true), nil
 	}
 	one.job.State, one.job.Attempt = consensus.JobAccepted, 1 // this node will show it
 	if one.job.AtMS > 0 {
 		one.job.State = consensus.JobScheduled
 	}
-	return jobOf(j.Pipeline, &one.job, true), nil
+	return jobOf(one.pipeline, &one.job, true), nil
 }
 
 // dueMS returns the first millisecond in which a job may start; 0: at once.
@@ -163,7 +216,7 @@ func (m *Manager) proposeJobs(ctx context.Context, command consensus.Command, so
 		c.Jobs = append(c.Jobs, one.job)
 	}
 	err := m.proposer.Propose(ctx, c, func(s *consensus.State) bool { return m.awaitedJob(s, last.pipeline, last.job.ID) != nil })
-	if refused, _ := errors.AsType[*api.Error](err); len(some) > 1 && refused != nil && refused.Status != http.StatusServiceUnavailable {
+	if len(some) > 1 && isRefusal(err) {
 		m.submitAll(ctx, some[:len(some)/2])
 		m.submitAll(ctx, some[len(some)/2:])
 		return
