@@ -21,7 +21,7 @@ import (
 const jobsShown = 50
 
 // jobStates are the states of a job.
-var jobStates = []string{"accepted", api.JobRunning, "done", "failed", "timed out", "cancelled"}
+var jobStates = []string{"scheduled", "accepted", api.JobRunning, "done", "failed", "timed out", "cancelled"}
 
 func newJobs() *cobra.Command {
 	cmd := newJobsList("jobs", "List, show, await, retry and cancel jobs")
@@ -47,6 +47,7 @@ Name a job by its id, or as PIPELINE/ID.`,
 	cmd.Flags().StringVar(&pick.State, "state", "", "only those in this `STATE`: "+strings.Join(jobStates, ", "))
 	completeFlag(cmd, "state", jobStates...)
 	cmd.Flags().IntVar(&pick.Limit, "limit", jobsShown, "show at most `NUMBER`")
+	cmd.Flags().StringVar(&pick.After, "after", "", "show the page after this `CURSOR`, which the previous page gave")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		if pick.State != "" && !slices.Contains(jobStates, pick.State) {
 			return exit.Errorf(exit.Usage, "--state %s: choose %s", pick.State, strings.Join(jobStates, ", "))
@@ -54,7 +55,7 @@ Name a job by its id, or as PIPELINE/ID.`,
 		pick.Pipeline = strings.Join(args, "")
 		var list api.Jobs
 		if err := client.call(listJobs(pick), nil, &list); err != nil {
-			return err
+			return explainOlder(err, "pages and scheduled jobs")
 		}
 		tellSilent(cmd.ErrOrStderr(), list.Silent, "a job that runs there is listed as accepted")
 		addReasons(cmd.Context(), client.addr, list.Jobs)
@@ -73,11 +74,13 @@ type jobVerb struct {
 var jobVerbs = []jobVerb{
 	{"show", "Show the document of jobs, and their result or failure", "GET /v1/jobs/%s", nil, jobText},
 	{"wait", "Wait until jobs have ended, and print their results", "GET /v1/jobs/%s", isOpen, nil},
-	{"retry", "Run ended jobs again from the start", "POST /v1/jobs/%s/retry", api.Job.Ended,
+	{"retry", "Run ended jobs again, or scheduled ones now", "POST /v1/jobs/%s/retry", canRetry,
 		func(j api.Job) string { return fmt.Sprintf("%s begins attempt %d", j.ID, j.Attempt) }},
 	{"cancel", "Cancel jobs, and discard their output", "DELETE /v1/jobs/%s", isOpen,
 		func(j api.Job) string { return j.ID + " is cancelled" }},
 }
+
+func canRetry(j api.Job) bool { return j.Ended() || j.State == "scheduled" }
 
 func isOpen(j api.Job) bool { return !j.Ended() }
 
@@ -126,7 +129,7 @@ func (v jobVerb) command() *cobra.Command {
 
 // listJobs is the route of a list.
 func listJobs(p api.PickJobs) string {
-	return "GET /v1/jobs" + query(map[string]string{"pipeline": p.Pipeline, "state": p.State, "limit": strconv.Itoa(p.Limit)})
+	return "GET /v1/jobs" + query(map[string]string{"pipeline": p.Pipeline, "state": p.State, "limit": strconv.Itoa(p.Limit), "after": p.After})
 }
 
 // addReasons asks for the reasons of the failures, which a list does not have. A caller who may not read jobs gets none.
@@ -167,11 +170,26 @@ func jobsText(list api.Jobs) string {
 	for _, j := range list.Jobs {
 		took := ""
 		if j.Ended() {
-			took = micros((j.EndedMS - j.AcceptedMS) * 1000)
+			took = micros(max(0, j.EndedMS-max(j.AcceptedMS, j.AtMS)) * 1000)
 		}
-		t.Add(j.ID, j.Pipeline, jobState(j), strconv.Itoa(j.Attempt), when(j.AcceptedMS), took, oneLine(reasonOf(j), reasonShown))
+		t.Add(j.ID, j.Pipeline, jobState(j), strconv.Itoa(j.Attempt), when(j.AcceptedMS), took, oneLine(cmp.Or(reasonOf(j), waitText(j)), reasonShown))
+	}
+	if list.Next != "" {
+		return listText(t, "jobs") + fmt.Sprintf("and %s more: --after %s shows the next page\n", count(uint64(list.More)), list.Next)
 	}
 	return listText(t, "jobs") + moreText(len(list.Jobs), list.More, "name a pipeline or a --state")
+}
+
+// waitText returns the time and the priority of a job that waits, if it has any.
+func waitText(j api.Job) string {
+	var parts []string
+	if j.State == "scheduled" {
+		parts = append(parts, "due "+when(j.AtMS))
+	}
+	if j.Priority != 0 && !j.Ended() {
+		parts = append(parts, fmt.Sprint("priority ", j.Priority))
+	}
+	return strings.Join(parts, ", ")
 }
 
 // jobText shows one job to a person.
@@ -182,6 +200,12 @@ func jobText(j api.Job) string {
 	row("pipeline", j.Pipeline)
 	row("state", fmt.Sprintf("%s, attempt %d", jobState(j), j.Attempt))
 	row("submitted", when(j.AcceptedMS))
+	if j.AtMS != 0 {
+		row("due", when(j.AtMS))
+	}
+	if j.Priority != 0 {
+		row("priority", strconv.Itoa(j.Priority))
+	}
 	if j.Ended() {
 		row("ended", when(j.EndedMS))
 	}

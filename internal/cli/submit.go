@@ -10,6 +10,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"strconv"
 	"strings"
 	"time"
 
@@ -59,6 +60,9 @@ in input order.`,
 	flags.StringVarP(&cfg.file, "file", "f", "", "submit each line of `FILE`; - is stdin")
 	flags.StringVar(&cfg.ID, "id", "", "use `NAME` as the id of the job; submitting the same id twice creates one job")
 	flags.DurationVar(&cfg.Timeout, "timeout", 0, "end the job after this `TIME` (default that of the pipeline)")
+	flags.DurationVar(&cfg.Delay, "delay", 0, "do not start the job before this `TIME` has passed")
+	flags.Func("at", "do not start the job before this `DATE`: 2030-01-31T03:00:00Z, or '2030-01-31 03:00' in local time", cfg.setAt)
+	flags.IntVar(&cfg.Priority, "priority", 0, "start before jobs with a lower `NUMBER`, from -1000 to 1000")
 	flags.StringVar(&cfg.Callback, "callback", "", "post the job to this `URL` when it has ended")
 	flags.BoolVar(&cfg.AllowPartial, "allow-partial", false, "let merges continue without a failed branch, for a partial result")
 	flags.BoolVar(&cfg.asJSON, "json", false, "print each job as a line of JSON, not its id or result")
@@ -92,6 +96,34 @@ in input order.`,
 	return cmd
 }
 
+// setAt reads the value of --at.
+func (cfg *submitConfig) setAt(text string) (err error) {
+	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04Z07:00", "2006-01-02T15:04:05", "2006-01-02T15:04", time.DateOnly} {
+		if cfg.At, err = time.ParseInLocation(layout, strings.Replace(text, " ", "T", 1), time.Local); err == nil {
+			return nil
+		}
+	}
+	return errors.New("write a date as 2030-01-31T03:00:00Z, or as '2030-01-31 03:00' in local time")
+}
+
+// options returns the query for the options that are set. An older node refuses those that it does not know.
+func (cfg submitConfig) options() string {
+	params := map[string]string{"id": cfg.ID, "timeout": cfg.Timeout.String(), "callback": cfg.Callback}
+	if cfg.AllowPartial {
+		params["allow_partial"] = "true"
+	}
+	if cfg.Delay != 0 {
+		params["delay"] = cfg.Delay.String()
+	}
+	if !cfg.At.IsZero() {
+		params["at"] = cfg.At.UTC().Format(time.RFC3339Nano)
+	}
+	if cfg.Priority != 0 {
+		params["priority"] = strconv.Itoa(cfg.Priority)
+	}
+	return query(params)
+}
+
 // submit submits one job by the call or persist of a jobNode.
 func (cfg submitConfig) submit(ctx context.Context, by func(ctx context.Context, route string, body, out any) error) (job api.Job, err error) {
 	cfg.Doc = jsonl.Trim(cfg.Doc)
@@ -102,10 +134,7 @@ func (cfg submitConfig) submit(ctx context.Context, by func(ctx context.Context,
 		return job, err
 	}
 	cfg.ID = cmp.Or(cfg.ID, api.NewJobID()) // so that it is one job, though it may be submitted again
-	route := api.Path("POST /v1/pipelines/%s/jobs?id=%s&timeout=%s&callback=%s", cfg.Pipeline, cfg.ID, cfg.Timeout.String(), cfg.Callback)
-	if cfg.AllowPartial {
-		route += "&allow_partial=true"
-	}
+	route := api.Path("POST /v1/pipelines/%s/jobs", cfg.Pipeline) + cfg.options()
 	switch { // after any wait the node keeps the result for the next call, though the history may drop it
 	case cfg.wait && cfg.file != "":
 		route += "&wait=1s" // most jobs then need no second call
@@ -113,7 +142,7 @@ func (cfg submitConfig) submit(ctx context.Context, by func(ctx context.Context,
 		route += "&wait=1ms" // the caller learns at once that the job is accepted
 	}
 	err = by(ctx, route, cfg.Doc, &job)
-	return job, err
+	return job, explainOlder(err, "delays and priorities")
 }
 
 // writeEnd waits until a job has ended, and prints its result. The error says why the job has none.

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"regexp"
 	"sync"
 	"time"
 
@@ -83,4 +84,21 @@ func (n *jobNode) await(ctx context.Context, job api.Job) (api.Job, error) {
 		job = now
 	}
 	return job, nil
+}
+
+// olderRefusal is how earlier releases refuse a parameter, a state or a route that they lack.
+var olderRefusal = regexp.MustCompile(`^query\.\w+: unknown query parameter|^query\.state: expected|^there is no POST /`)
+
+// isOlder reports whether a node has refused a call because its release lacks something.
+func isOlder(err error) bool {
+	refused, _ := errors.AsType[*api.Error](err)
+	return refused != nil && olderRefusal.MatchString(refused.Text)
+}
+
+// explainOlder replaces such a refusal by a sentence that names the features.
+func explainOlder(err error, features string) error {
+	if isOlder(err) {
+		return api.NotYet.Errorf("%s need release 0.4.0 on all nodes: upgrade them first", features)
+	}
+	return err
 }

@@ -153,13 +153,15 @@ type PickJobs struct {
 	State    string `query:"state" enum:"scheduled,accepted,running,done,failed,timed out,cancelled" doc:"only jobs in this state"`
 	ID       string `query:"id" maxLength:"256" doc:"only jobs whose id contains this text, in any case; with a slash, PIPELINE/ID is searched"`
 	Limit    int    `query:"limit" default:"100" minimum:"1" maximum:"1000" doc:"how many jobs at most"`
+	After    string `query:"after" maxLength:"512" doc:"the next of the previous page"`
 }
 
 // Jobs is a list, the newest first. A job with the very id that was searched for comes before all others.
 type Jobs struct {
 	Jobs []Job `json:"jobs"`
-	More int   `json:"more"` // that the limit left out
+	More int   `json:"more"` // that the limit left out; from the second page on an estimate, if jobs come and go
 
+	Next   string         `json:"next,omitempty" doc:"pass it as after for the next page; the last page has none"`
 	Counts map[string]int `json:"counts,omitempty" doc:"how many jobs are in each state, of all that pipeline and id select; state and limit have no effect"`
 	Silent []string       `json:"silent,omitempty" doc:"nodes that did not answer; a job that runs there is listed as accepted"`
 }

@@ -43,13 +43,14 @@ type Manager struct {
 	proposer    proposal.Proposer
 	submissions *batch.Queue[*submission]
 	probes      chan struct{} // a semaphore
+	searches    chan struct{} // length 1: held by the list that searches the backlogs, which needs no token and takes a core
 }
 
 // New makes the Manager of a node.
 func New(self topology.NodeID, log *consensus.Consensus, members *gossip.Gossip, ps *peers.Peers, running func() []job.Work) *Manager {
 	return &Manager{
 		self: self, log: log, members: members, peers: ps, running: running, proposer: proposal.New(log, members),
-		submissions: batch.NewQueue(nextEntry), probes: make(chan struct{}, probesMax),
+		submissions: batch.NewQueue(nextEntry), probes: make(chan struct{}, probesMax), searches: make(chan struct{}, 1),
 	}
 }
 

@@ -2,17 +2,15 @@ package jobs
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
+	"iter"
 	"maps"
-	"math"
 	"slices"
-	"strings"
 	"time"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/base/jsonl"
 	"weir/node/api"
@@ -28,71 +26,76 @@ const (
 	workWait = 500 * time.Millisecond
 )
 
-// List lists jobs without their documents and results.
+// List returns a page of jobs, without their documents and results.
 func (m *Manager) List(ctx context.Context, p api.PickJobs) (api.Jobs, error) {
-	s := m.log.State()
-	if p.Pipeline != "" {
-		if _, err := pipelineOf(s, p.Pipeline); err != nil {
-			return api.Jobs{}, err
+	pipelines, err := withJobs(m.log.State(), p.Pipeline)
+	if err != nil {
+		return api.Jobs{}, err
+	}
+	running, silent := m.runningIn(ctx, pipelines)
+	if p.ID != "" {
+		select {
+		case m.searches <- struct{}{}:
+			defer func() { <-m.searches }()
+		case <-ctx.Done():
+			return api.Jobs{}, context.Cause(ctx)
 		}
 	}
-	found := []api.Job{}
-	for _, pipeline := range s.Pipelines {
-		if pipeline.Jobs == nil || p.Pipeline != "" && pipeline.Name != p.Pipeline {
-			continue
+	list, err := pageOf(ctx, pipelines, running, p)
+	list.Silent = silent
+	return list, err
+}
+
+// withJobs returns the pipelines that have jobs: the one of that name, or all for "".
+func withJobs(s *consensus.State, name string) (found []consensus.Pipeline, err error) {
+	if name != "" {
+		if _, err := pipelineOf(s, name); err != nil {
+			return nil, err
 		}
-		for _, job := range pipeline.Jobs.All() {
-			if matches(pipeline.Name, job.ID, p.ID) {
-				found = append(found, jobOf(pipeline.Name, job, false))
+	}
+	for _, p := range s.Pipelines {
+		if p.Jobs != nil && (name == "" || p.Name == name) {
+			found = append(found, p)
+		}
+	}
+	return found, nil
+}
+
+// waitingStates are the states of the jobs in a backlog.
+var waitingStates = []state.JobState{state.JobAccepted, state.JobScheduled}
+
+// waitingIn is Backlog.Newest for the jobs in one state.
+func waitingIn(b *state.Backlog, in state.JobState, acceptedMS int64, ticket uint64) iter.Seq[state.Job] {
+	return func(yield func(state.Job) bool) {
+		for job := range b.Newest(acceptedMS, ticket) {
+			if job.State == in && !yield(job) {
+				return
 			}
 		}
 	}
-	silent := m.addRunning(ctx, found)
-	list := listOf(found, p)
-	list.Silent = silent
-	return list, nil
 }
 
-// matches reports whether the id of a job contains a text, in any case. A text with a slash is looked for in PIPELINE/ID.
-func matches(pipeline, id, text string) bool {
-	if strings.Contains(text, "/") {
-		id = pipeline + "/" + id
+type jobKey struct{ pipeline, id string }
+
+// withRunning marks a job as running if roles work on it.
+func withRunning(job api.Job, steps []api.JobStep) api.Job {
+	if len(steps) > 0 {
+		job.State, job.Running = api.JobRunning, steps
 	}
-	return text == "" || strings.Contains(strings.ToLower(id), strings.ToLower(text))
+	return job
 }
 
-// listOf counts jobs by state, and then applies the state and the limit of p. It reuses found.
-func listOf(found []api.Job, p api.PickJobs) api.Jobs {
-	counts := make(map[string]int)
-	for _, job := range found {
-		counts[job.State]++
+// runningIn is askRunning, but asks nobody if the pipelines have no open job.
+func (m *Manager) runningIn(ctx context.Context, pipelines []consensus.Pipeline) (running map[jobKey][]api.JobStep, silent []string) {
+	if !slices.ContainsFunc(pipelines, func(p consensus.Pipeline) bool { return len(p.Jobs.Open) > 0 }) {
+		return nil, nil
 	}
-	if p.State != "" {
-		found = slices.DeleteFunc(found, func(job api.Job) bool { return job.State != p.State })
-	}
-	id := p.ID[strings.LastIndex(p.ID, "/")+1:]
-	rank := func(job *api.Job) int64 {
-		if job.ID == id {
-			return math.MaxInt64 // job-1 must not hide behind job-10 to job-1999
-		}
-		return job.AcceptedMS
-	}
-	slices.SortStableFunc(found, func(a, b api.Job) int { return cmp.Compare(rank(&b), rank(&a)) })
-	n := min(len(found), max(p.Limit, 1), jobsMax)
-	return api.Jobs{Jobs: found[:n], More: len(found) - n, Counts: counts}
+	return m.askRunning(ctx)
 }
 
-// addRunning asks all nodes which of the jobs their roles work on, and marks those as running. It returns the nodes that did not answer.
-func (m *Manager) addRunning(ctx context.Context, jobs []api.Job) (silent []string) {
-	open := make(map[string]*api.Job)
-	for i := range jobs {
-		if !jobs[i].Ended() {
-			open[jobs[i].Pipeline+"/"+jobs[i].ID] = &jobs[i]
-		}
-	}
-	if len(open) == 0 {
-		return nil
-	}
+// askRunning asks all nodes which jobs their roles work on. It also returns the nodes that did not answer.
+func (m *Manager) askRunning(ctx context.Context) (running map[jobKey][]api.JobStep, silent []string) {
+	running = make(map[jobKey][]api.JobStep)
 	var ids []topology.NodeID
 	for _, peer := range m.members.Members() {
 		if peer.State == gossip.StateAlive && peer.ID != m.self {
@@ -103,12 +106,10 @@ func (m *Manager) addRunning(ctx context.Context, jobs []api.Job) (silent []stri
 	work[m.self] = m.running()
 	for _, node := range slices.Sorted(maps.Keys(work)) {
 		for _, w := range work[node] {
-			if now := open[w.Pipeline+"/"+w.Job]; now != nil {
-				now.State = api.JobRunning
-				now.Running = append(now.Running, api.JobStep{
-					Role: w.Role, Node: string(node), StartMS: w.Since.UnixMilli(), TookMS: time.Since(w.Since).Milliseconds(),
-				})
-			}
+			key := jobKey{w.Pipeline, w.Job}
+			running[key] = append(running[key], api.JobStep{
+				Role: w.Role, Node: string(node), StartMS: w.Since.UnixMilli(), TookMS: time.Since(w.Since).Milliseconds(),
+			})
 		}
 	}
 	for _, id := range m.peers.Roster() {
@@ -116,7 +117,7 @@ func (m *Manager) addRunning(ctx context.Context, jobs []api.Job) (silent []stri
 			silent = append(silent, string(id))
 		}
 	}
-	return silent
+	return running, silent
 }
 
 // AnswerWork tells a peer which jobs the roles of this node work on.
@@ -159,27 +160,4 @@ func resultOf(results []consensus.JobResult) json.RawMessage {
 		bodies = append(bodies, r.Body)
 	}
 	return slices.Concat([]byte("["), bytes.Join(bodies, []byte(",")), []byte("]"))
-}
-
-// Events tells which jobs were accepted from one State to a later one, and which have ended. It is pure.
-func Events(old, now *consensus.State) (es []api.Event) {
-	for _, p := range now.Pipelines {
-		was, _ := old.Pipeline(p.Name)
-		if p.Jobs == nil || p.Jobs == was.Jobs {
-			continue
-		}
-		add := func(job *consensus.Job, atMS int64, text string) {
-			es = append(es, api.Event{Index: now.Index, Time: time.UnixMilli(atMS), Kind: "job", Name: p.Name + "/" + job.ID, Text: text})
-		}
-		for _, job := range p.Jobs.All() {
-			fresh := was.Jobs == nil || job.Number > was.Jobs.Last
-			if fresh {
-				add(job, job.AcceptedMS, "accepted")
-			}
-			if job.State != consensus.JobAccepted && (fresh || was.Jobs.OpenAt(job.Number) != nil) {
-				add(job, job.EndedMS, fmt.Sprintf("%s after %d ms", job.State, job.EndedMS-job.AcceptedMS))
-			}
-		}
-	}
-	return es
 }

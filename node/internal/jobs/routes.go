@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"time"
 
+	"weir/consensus/state"
 	"weir/node/api"
 )
 
@@ -94,10 +95,9 @@ func (m *Manager) waitFor(ctx context.Context, name string, wait api.Duration) (
 	} else {
 		release()
 	}
-	if err != nil || wait.Duration > 0 { // who waits for the end has no use for more
+	if err != nil || found.State != string(state.JobAccepted) || wait.Duration > 0 { // who waits for the end has no use for more
 		return found, err
 	}
-	one := []api.Job{found}
-	m.addRunning(ctx, one)
-	return one[0], nil
+	running, _ := m.askRunning(ctx)
+	return withRunning(found, running[jobKey{found.Pipeline, found.ID}]), nil
 }
