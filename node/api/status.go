@@ -160,6 +160,8 @@ type Pipeline struct {
 	NoCopy []string `json:"no_copy,omitempty" doc:"a sentence for each role whose state lacks its second copy"`
 
 	Sick []SickNode `json:"sick_nodes,omitempty" doc:"one for each role and node, also if it has recovered"`
+
+	Schedule *Schedule `json:"schedule,omitempty" doc:"absent if it has none"`
 }
 
 // Missing is a key, a column or a field of an aggregate for which more than half of the lines had no value.
