@@ -105,6 +105,7 @@ func (p Pipeline) Validate() error {
 	p.checkCompress(&ps, x)
 	p.checkEnds(&ps, x)
 	p.checkJobs(&ps)
+	p.checkSchedule(&ps)
 	if len(ps) == 0 {
 		p.checkGather(&ps, x)
 	}

@@ -176,6 +176,8 @@ type Pipeline struct {
 
 	Compress []EdgeCompress `json:"compress,omitempty"` // sorted by Edge.String
 
+	Schedule Schedule `json:"schedule,omitzero"`
+
 	// Home is the node that serves all roles of a pipeline whose roles have Processors. "" = each node serves the roles that it names.
 	Home NodeID `json:"home,omitempty"`
 

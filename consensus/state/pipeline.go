@@ -48,6 +48,8 @@ type Pipeline struct {
 	Hosts  []Host  `json:"hosts,omitempty"`
 
 	Jobs *Jobs `json:"jobs,omitempty"` // nil = there was none yet
+
+	Runs Runs `json:"runs,omitzero"` // of its Schedule
 }
 
 // Failure is why a pipeline stopped for good.
@@ -149,6 +151,7 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	}
 	p.Version = old.Version + 1
 	next := Pipeline{Pipeline: p, Created: old.Created, Paused: old.Paused, PausedAt: old.PausedAt, Keepers: old.Keepers, Jobs: old.Jobs}
+	next.Runs = old.runsUnder(p.Schedule)
 	if old.Failed == nil {
 		next.Ejected = old.Ejected
 	}

@@ -164,6 +164,9 @@ func Next(s *State, e *Entry) (next *State, refused, err error) {
 		return nil, nil, err
 	}
 	e.Frequent = IsFrequent(c) && n.Rules == s.Rules
+	if n.endJobRun(e.ended) {
+		e.Frequent = false
+	}
 	if refused != nil {
 		rules := n.Rules // An older program could not apply the entry, though it has no effect.
 		n = *s
@@ -184,6 +187,9 @@ func Next(s *State, e *Entry) (next *State, refused, err error) {
 
 // carryOut changes a copy of the State by the command of an entry.
 func (s *State) carryOut(e *Entry, c Command) (refused, err error) {
+	if c.Schedules() {
+		err = s.raise(rulesQueue)
+	}
 	switch c.Kind {
 	case kindLeader:
 		if s.LogID == 0 {
@@ -244,6 +250,8 @@ func (s *State) carryOut(e *Entry, c Command) (refused, err error) {
 	case kindEnqueue, kindRequeue, kindCancel, kindRelease:
 		e.ended, refused = s.changeQueue(c)
 		err = s.raise(rulesQueue)
+	case kindArm, kindStartDue, kindStartNow, kindEndRun:
+		refused = s.changeRuns(c)
 	case kindRegister:
 		refused = s.register(c.Processor)
 	case kindGrant:

@@ -130,6 +130,7 @@ go.yaml.in/yaml                 <- internal/base/keys
 github.com/DataDog/sketches-go  <- internal/step/aggregate
 github.com/itchyny/gojq         <- internal/step/jq
 github.com/itchyny/timefmt-go   <- internal/step/jq
+github.com/robfig/cron          <- internal/base/cron
 mvdan.cc/sh                     <- internal/base/shell
 github.com/bmatcuk/doublestar   <- internal/base/glob
 golang.org/x/text               <- internal/base/keys, internal/connector/csv

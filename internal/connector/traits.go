@@ -35,6 +35,8 @@ type TapTraits struct {
 	Globs   []string       // or those that match these patterns,
 	Objects []string       // or the objects that match these.
 
+	Schedule topology.Schedule // It gets a job at these times.
+
 	Brokers       []string // At these brokers,
 	Topics        []string // it reads these topics,
 	TopicPatterns []string // and those that match these regular expressions.

@@ -99,6 +99,8 @@ func (d *decoder) keys() keys.Set {
 		"pipeline":   name.Into(&p.Name, "The name of the pipeline: letters, digits, - and _."),
 		"graph":      keys.Reading(keys.TextSchema, readGraph).Into(&p.Graph, "Where records flow, as in a -> b, c -> d. Several chains are parted by ; or by lines."),
 		"record-max": keys.Size(topology.RecordBytesCeiling).Into(&p.RecordMax, "The most that a line or a whole file may hold, as in 4MiB (default: 1MiB)."),
+		"schedule":   keys.Cron.Into(&p.Schedule.Cron, "When a cluster runs the pipeline, as a cron line such as '0 3 * * *'."),
+		"zone":       keys.Zone.Into(&p.Schedule.Zone, "The time zone of schedule, as in Europe/Berlin (default: UTC)."),
 		"files":      keys.Reading(keys.OneOrMore, readFiles).Into(&d.f.Files, "Files that travel to other nodes with the programs, as in [model.bin, 'lib/**']."),
 		"roles":      {Schema: keys.MapOf(new(Role).keys().Schema()), Read: d.roles, Doc: "What each role of the graph does."},
 		"tests":      casefile.Key(new([]casefile.Case)), // Only their form is checked here, and a File keeps nothing of them.
@@ -147,6 +149,9 @@ func (d *decoder) file(doc keys.Node) (*File, error) {
 		if err := readEdges(d.Decoder, d.edges, p); err != nil {
 			return nil, err
 		}
+	}
+	if err := d.checkSchedule(doc); err != nil {
+		return nil, err
 	}
 	if err := f.Resolve(); err != nil {
 		return nil, d.place(doc, err)

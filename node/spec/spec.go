@@ -146,6 +146,9 @@ func (f *File) Resolve() error {
 	for _, name := range slices.Sorted(maps.Keys(f.Roles)) {
 		r := f.Roles[name]
 		t := r.tap()
+		if t.Schedule.Cron != "" {
+			f.Pipeline.Schedule = t.Schedule
+		}
 		f.Pipeline.Roles = append(f.Pipeline.Roles, topology.Role{
 			Name: name, Kind: r.Kind(), Nodes: r.wholeNodes(), Records: r.Records, AnyRecords: r.AnyRecords,
 			Send: r.Send, Needs: r.Needs, Gather: r.gathers(),
