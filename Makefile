@@ -1,7 +1,7 @@
 # What is typed often. Nothing here is needed to build: go install ./cmd/weir
 # docs/tasks/testing.md explains the tiers of tests.
 
-.PHONY: build dist test race lint e2e soak figures bench bench-links bench-sick bench-nexmark page-lib ci
+.PHONY: build dist test race lint e2e soak figures bench bench-queues bench-links bench-sick bench-nexmark page-lib ci
 
 # Where .ci/run installs MinIO and DuckDB.
 export PATH := $(PATH):$(or $(XDG_CACHE_HOME),$(HOME)/.cache)/weir/minio/bin:$(or $(XDG_CACHE_HOME),$(HOME)/.cache)/weir/duckdb/bin
@@ -37,11 +37,18 @@ figures:
 	set -o pipefail; .ci/tier figures -v -parallel 1 -timeout 3h | tee figures.log | grep -E --line-buffered 'figure: |^ *--- FAIL|^(ok|FAIL|panic)'
 
 # weir beside other tools; docs/figures.md says which. BENCH has flags, such as -jobs filter. pg_virtualenv is Debian's private Postgres,
-# and withservers starts a MinIO and a kfake.
+# and withservers starts a MinIO and a kfake. Without BENCH, bench-queues follows.
 bench:
 	go build -o bench/bin/ ./cmd/weir ./node/servertest/withservers ./node/servertest/s3cat
 	go build -C bench -o bin/ . tool
 	PATH="$(CURDIR)/bench/bin:$$PATH" $(if $(BENCH_POSTGRES),,$(if $(shell command -v pg_virtualenv),pg_virtualenv -t -o fsync=on env BENCH_POSTGRES=postgres://localhost/postgres)) withservers bench $(BENCH)
+	$(if $(BENCH),,$(MAKE) bench-queues)
+
+# Empty jobs in weir, asynq and River. The rivals need Debian's redis-server and postgresql. BENCH has flags, such as -tools weir.
+bench-queues:
+	go build -o bench/bin/ ./cmd/weir
+	go build -C bench -o bin/ ./queues
+	PATH="$(CURDIR)/bench/bin:$$PATH" queues $(BENCH)
 
 # weir's links beside NATS, gRPC and raw QUIC. BENCH has flags, such as -cases 16KiB. The paths other than loopback need root.
 bench-links: bench/bin/nats-server

@@ -1,0 +1,128 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"os/exec"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/riverqueue/river"
+	"github.com/riverqueue/river/riverdriver/riverpgxv5"
+	"github.com/riverqueue/river/rivermigrate"
+)
+
+// spareConns are allowed beside the pool, as for River's listener.
+const spareConns = 8
+
+// riverQueue is a Postgres and one River client.
+type riverQueue struct {
+	options
+
+	pool   *pgxpool.Pool
+	client *river.Client[pgx.Tx]
+	worked atomic.Int64
+}
+
+type emptyJob struct{}
+
+func (emptyJob) Kind() string { return "empty" }
+
+// startPostgres starts Debian's private Postgres, which is removed when its stdin closes. It returns the connection string.
+func startPostgres(s *site, conns int) (string, error) {
+	const script = `[ "$(id -u)" != 0 ] || createuser --superuser root
+		echo "host=$(psql -Atc 'show unix_socket_directories') port=$PGPORT user=$(id -un) dbname=postgres"
+		cat`
+	cmd := exec.Command("pg_virtualenv", "-t", "-o", "fsync=on", "-o", fmt.Sprint("max_connections=", conns+spareConns), "sh", "-c", script)
+	cmd.Stderr = os.Stderr
+	stdin, inErr := cmd.StdinPipe()
+	stdout, outErr := cmd.StdoutPipe()
+	if err := errors.Join(inErr, outErr, cmd.Start()); err != nil {
+		return "", err
+	}
+	s.atClose(func() {
+		stdin.Close()
+		_, _ = io.Copy(io.Discard, stdout)
+		_ = cmd.Wait() // It reports its errors on stderr.
+	})
+	for lines := bufio.NewScanner(stdout); lines.Scan(); {
+		if strings.HasPrefix(lines.Text(), "host=") {
+			return fmt.Sprintf("%s sslmode=disable pool_min_conns=%d pool_max_conns=%[2]d", lines.Text(), conns), nil
+		}
+	}
+	return "", errors.New("pg_virtualenv started no Postgres")
+}
+
+func (q *riverQueue) start(ctx context.Context, s *site) error {
+	address, err := startPostgres(s, q.conns)
+	if err != nil {
+		return err
+	}
+	if q.pool, err = pgxpool.New(ctx, address); err != nil {
+		return err
+	}
+	s.atClose(q.pool.Close)
+	driver := riverpgxv5.New(q.pool)
+	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))
+	migrator, err := rivermigrate.New(driver, &rivermigrate.Config{Logger: log})
+	if err != nil {
+		return err
+	}
+	if _, err := migrator.Migrate(ctx, rivermigrate.DirectionUp, nil); err != nil {
+		return err
+	}
+	workers := river.NewWorkers()
+	river.AddWorker(workers, river.WorkFunc(func(context.Context, *river.Job[emptyJob]) error {
+		q.worked.Add(1)
+		return nil
+	}))
+	// River does at most MaxWorkers jobs in each FetchCooldown. These values allow 100,000 a second.
+	q.client, err = river.NewClient(driver, &river.Config{
+		Logger:            log,
+		Workers:           workers,
+		Queues:            map[string]river.QueueConfig{river.QueueDefault: {MaxWorkers: 2000}},
+		FetchCooldown:     20 * time.Millisecond,
+		FetchPollInterval: 20 * time.Millisecond,
+	})
+	if err != nil {
+		return err
+	}
+	if err := q.client.Start(ctx); err != nil {
+		return err
+	}
+	s.atClose(func() { _ = q.client.Stop(ctx) }) // It fails only if ctx has ended, which stops the client too.
+	return until(ctx, func() (bool, error) { return q.pool.Stat().ConstructingConns() == 0, nil })
+}
+
+func (q *riverQueue) submit(ctx context.Context, _ int) error {
+	_, err := q.client.Insert(ctx, emptyJob{}, nil)
+	return err
+}
+
+func (q *riverQueue) wait(ctx context.Context) error {
+	return until(ctx, func() (bool, error) {
+		if int(q.worked.Load()) < q.jobs {
+			return false, nil
+		}
+		var completed int
+		err := q.pool.QueryRow(ctx, "select count(*) from river_job where state = 'completed'").Scan(&completed)
+		return completed == q.jobs, err
+	})
+}
+
+func (q *riverQueue) verify(ctx context.Context) error {
+	var durable bool
+	err := q.pool.QueryRow(ctx, "select current_setting('fsync') = 'on' and current_setting('synchronous_commit') = 'on'").Scan(&durable)
+	if err == nil && !durable {
+		err = errors.New("the server does not sync its commits")
+	}
+	return errors.Join(err, q.same(int(q.worked.Load()), "reached a worker"))
+}
