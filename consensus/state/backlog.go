@@ -16,7 +16,7 @@ const treeDegree = 16
 // It is immutable once published, and shares most of its memory with earlier versions. A nil Backlog is empty.
 type Backlog struct {
 	byID   tree
-	byAge  tree
+	byAge  tree // the ready jobs, then the scheduled ones
 	ready  tree // the jobs that are due, in the order in which they start
 	timers tree // the jobs that are scheduled or have a timeout, by waiting.wakeMS
 
@@ -91,6 +91,9 @@ func newBacklog() *Backlog {
 	return &Backlog{
 		byID: btree.NewG(treeDegree, func(a, b *waiting) bool { return a.id() < b.id() }),
 		byAge: btree.NewG(treeDegree, func(a, b *waiting) bool {
+			if a.scheduled() != b.scheduled() {
+				return b.scheduled()
+			}
 			return cmp.Or(cmp.Compare(a.acceptedMS, b.acceptedMS), cmp.Compare(a.ticket, b.ticket)) < 0
 		}),
 		ready: btree.NewG(treeDegree, func(a, b *waiting) bool {
@@ -186,12 +189,20 @@ func (b *Backlog) WakeMS() int64 {
 	return first.wakeMS()
 }
 
-// Newest yields jobs without their documents, by falling AcceptedMS and Ticket. It skips those above the given pair.
-func (b *Backlog) Newest(acceptedMS int64, ticket uint64) iter.Seq[Job] {
+// NewestIn yields the jobs of a state without their documents, by falling AcceptedMS and Ticket. It skips those above the given pair.
+func (b *Backlog) NewestIn(state JobState, acceptedMS int64, ticket uint64) iter.Seq[Job] {
+	from := &waiting{acceptedMS: acceptedMS, ticket: ticket}
+	if state != JobScheduled {
+		from.turn = 1
+	}
 	return func(yield func(Job) bool) {
-		if b != nil {
-			b.byAge.DescendLessOrEqual(&waiting{acceptedMS: acceptedMS, ticket: ticket}, func(w *waiting) bool { return yield(w.head()) })
+		if b == nil {
+			return
 		}
+		b.byAge.DescendLessOrEqual(from, func(w *waiting) bool {
+			job := w.head()
+			return job.State == state && yield(job)
+		})
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 
 // The stored form of a Backlog, under rules 4. Numbers are little-endian.
 //
-//	backlog: count and sum of checksums (8 bytes each), then the jobs, oldest first
+//	backlog: count and sum of checksums (8 bytes each), then the jobs
 //	job:     ticket, turn, accepted, at, timeout (8 each), priority, attempt, ends of ID, callback and document (4 each), partial (1), text
 
 const (

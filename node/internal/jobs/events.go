@@ -55,7 +55,7 @@ func acceptedSince(was, now *state.Jobs) (fresh []*state.Job) {
 	}
 	for _, in := range waitingStates {
 		passed := 0
-		for job := range waitingIn(now.Backlog, in, math.MaxInt64, math.MaxUint64) {
+		for job := range now.Backlog.NewestIn(in, math.MaxInt64, math.MaxUint64) {
 			if missing == 0 || passed == overtakenMax {
 				break
 			}

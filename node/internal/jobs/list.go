@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"iter"
 	"maps"
 	"slices"
 	"time"
@@ -63,17 +62,6 @@ func withJobs(s *consensus.State, name string) (found []consensus.Pipeline, err 
 
 // waitingStates are the states of the jobs in a backlog.
 var waitingStates = []state.JobState{state.JobAccepted, state.JobScheduled}
-
-// waitingIn is Backlog.Newest for the jobs in one state.
-func waitingIn(b *state.Backlog, in state.JobState, acceptedMS int64, ticket uint64) iter.Seq[state.Job] {
-	return func(yield func(state.Job) bool) {
-		for job := range b.Newest(acceptedMS, ticket) {
-			if job.State == in && !yield(job) {
-				return
-			}
-		}
-	}
-}
 
 type jobKey struct{ pipeline, id string }
 

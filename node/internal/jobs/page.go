@@ -120,7 +120,7 @@ func (p *page) addWaiting(of state.Pipeline, in state.JobState, count int) {
 		return
 	}
 	enough := len(p.rows) + p.pick.Limit + 1
-	for job := range waitingIn(of.Jobs.Backlog, in, p.after.acceptedMS, p.after.ticket) {
+	for job := range of.Jobs.Backlog.NewestIn(in, p.after.acceptedMS, p.after.ticket) {
 		p.take(of.Name, job)
 		if len(p.rows) == enough {
 			return
@@ -132,7 +132,7 @@ func (p *page) addWaiting(of state.Pipeline, in state.JobState, count int) {
 func (p *page) searchWaiting(of state.Pipeline, in state.JobState) {
 	matches := matcher(of.Name, p.pick.ID)
 	enough := len(p.rows) + p.pick.Limit + 1
-	for job := range waitingIn(of.Jobs.Backlog, in, math.MaxInt64, math.MaxUint64) {
+	for job := range of.Jobs.Backlog.NewestIn(in, math.MaxInt64, math.MaxUint64) {
 		if !matches(job.ID) {
 			continue
 		}

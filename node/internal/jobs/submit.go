@@ -31,12 +31,15 @@ type submission struct {
 	named    bool          // its caller chose the ID, and may have submitted it before
 	done     chan struct{} // closed when err is set
 	err      error
+
+	previous *submission // It must not overtake this one; nil: none.
+	busy     bool        // It found no room.
 }
 
 // answer tells the callers what became of their jobs.
 func answer(err error, some ...*submission) {
 	for _, one := range some {
-		one.err = err
+		one.err, one.busy = err, errors.Is(err, api.ErrBusy)
 		close(one.done)
 	}
 }
@@ -60,16 +63,19 @@ func (m *Manager) submit(ctx context.Context, id string, j api.Submit) (api.Job,
 	return m.outcome(one)
 }
 
-// SubmitAll accepts jobs in their order, and returns a job or an error for each. Once the log is unavailable, it tries no further ones.
+// SubmitAll accepts jobs in their order, and returns a job or an error for each. Once the log is full or unavailable, it tries no
+// further ones, so that a caller can keep their order.
 func (m *Manager) SubmitAll(ctx context.Context, all []api.Submit) ([]api.Job, []error) {
 	jobs, errs := make([]api.Job, len(all)), make([]error, len(all))
 	prepared := make([]*submission, len(all))
 	var left []*submission
+	var last *submission
 	for i, j := range all {
 		id := cmp.Or(j.ID, api.NewJobID())
 		if prepared[i], errs[i] = m.prepare(id, j); errs[i] == nil {
 			defer m.log.Await(j.Pipeline, id)()
-			left = append(left, prepared[i])
+			prepared[i].previous, last = last, prepared[i]
+			left = append(left, last)
 		}
 	}
 	var stop error
@@ -80,8 +86,10 @@ func (m *Manager) SubmitAll(ctx context.Context, all []api.Submit) ([]api.Job, [
 		}
 		m.submitAll(context.WithoutCancel(ctx), left[:n])
 		stop = context.Cause(ctx)
-		if err := left[n-1].err; err != nil && !isRefusal(err) {
-			stop = err
+		for _, one := range left[:n] {
+			if one.err != nil && (errors.Is(one.err, api.ErrBusy) || !isRefusal(one.err)) {
+				stop = one.err
+			}
 		}
 		left = left[n:]
 	}
@@ -186,14 +194,15 @@ func (m *Manager) submitAll(ctx context.Context, some []*submission) {
 	refusals, err := accepts(pipeline, jobs) // the log would say so too, and keep an entry for it
 	var fit, busy []*submission
 	for i, one := range some {
+		one.busy = err == nil && (errors.Is(refusals[i], consensus.ErrBusy) || one.previous != nil && one.previous.busy)
 		switch {
 		case err != nil:
 			answer(api.NotYet.Errorf("%v", err), one)
 		case !queued && (one.job.AtMS != 0 || one.job.Priority != 0):
 			answer(api.NotYet.Errorf("delays and priorities need release 0.4.0 on all nodes: upgrade them first"), one)
-		case errors.Is(refusals[i], consensus.ErrBusy) && !one.named: // else the log may have it, though this node does not know that yet
+		case one.busy && !one.named: // else the log may have it, though this node does not know that yet
 			answer(api.ErrBusy, one)
-		case errors.Is(refusals[i], consensus.ErrBusy):
+		case one.busy:
 			busy = append(busy, one)
 		case refusals[i] != nil:
 			answer(api.Errorf(http.StatusConflict, 65, "%v: choose another id", refusals[i]), one)
