@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"weir/consensus"
+	"weir/node/api"
+	"weir/node/report"
 	"weir/topology"
 )
 
@@ -21,6 +23,8 @@ type View struct {
 	Held     int64  // bytes of records that are not acked yet
 
 	Shards []consensus.Shard // of all pipelines: the nodes that have their keyed state
+
+	Schedules map[string]api.Schedule // by pipeline
 }
 
 // View returns what this node knows now.
@@ -33,8 +37,12 @@ func (n *Node) View() View {
 	for _, r := range s.Roster {
 		v.Roster = append(v.Roster, r.ID)
 	}
+	v.Schedules = make(map[string]api.Schedule)
 	for _, p := range s.Pipelines {
 		v.Shards = append(v.Shards, p.Shards...)
+		if schedule := report.Schedule(p); schedule != nil {
+			v.Schedules[p.Name] = *schedule
+		}
 	}
 	return v
 }

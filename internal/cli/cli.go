@@ -133,7 +133,8 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 plan found changes, 65 bad data, 69 unr
 	}{
 		{"First steps:", []*cobra.Command{newRun(funcs), newUp(funcs), newPipe(), newMapReduce(), newStart(funcs), newStatus(), newApply(), newSim(funcs)}},
 		{"Pipelines:", []*cobra.Command{
-			newLint(), newTest(funcs), newSchema(), newPlan(), newGraph(), newPause(), newResume(), newRemove(), newPut(), newSubmit(), newJobs(), newDead(),
+			newLint(), newTest(funcs), newSchema(), newPlan(), newGraph(), newPause(), newResume(), newTrigger(), newRemove(),
+			newPut(), newSubmit(), newJobs(), newDead(),
 		}},
 		{"Monitoring:", []*cobra.Command{newWhy(), newTop(), newPeek(), newLogs(), newEvents()}},
 		{"Nodes:", []*cobra.Command{newCluster(), newDrain(), newToken()}},

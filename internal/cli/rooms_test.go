@@ -51,7 +51,7 @@ node/job                         <- topology, stream, consensus
 node/api                         <- topology, node/job, node/dead
 node/page                        <- topology
 node/internal/sick               <- node/api
-node/report                      <- node/internal/sick, topology, stream, stream/mux, gossip, consensus, node/api
+node/report                      <- node/internal/sick, topology, stream, stream/mux, gossip, consensus, consensus/state, node/api
 node/host                        <- node/api
 node/why                         <- topology, stream, consensus, node/api, node/report
 node/metrics                     <- node/internal/sick, node/api, topology, stream, gossip, consensus, node/report
@@ -66,7 +66,7 @@ node/internal/rotation           <- topology, gossip, consensus, consensus/state
 node/processor                   <- node/internal/proposal, topology, stream, consensus, node/api, node/job, node/peers, internal/connector/endpoint
 node/internal/jobs               <- topology, gossip, consensus, node/api, node/job, node/names, node/peers, node/processor, node/internal/batch, node/internal/proposal, internal/connector/endpoint
 node/letters                     <- node/internal/batch, topology, stream, consensus, node/api, node/dead, node/job, node/names, node/peers, node/runner
-node/admin                       <- node/internal/sick, node/internal/jobs, node/internal/proposal, topology, stream, gossip, consensus, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
+node/admin                       <- node/internal/sick, node/internal/jobs, node/internal/proposal, topology, stream, gossip, consensus, consensus/state, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
 node                             <- all of the above
 internal/run/local               <- topology, node
 internal/run/cases               <- topology, stream, node, node/api, node/job, node/spec, node/worker, internal/connector/*, internal/step, internal/step/jq, internal/run/cases/casefile, internal/run/local

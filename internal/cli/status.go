@@ -125,6 +125,9 @@ func writeStatus(w io.Writer, st api.Status) error {
 	writeHandover(b, st.Elections)
 	writeRisks(b, st.Risks)
 	writePipelines(b, st.Pipelines)
+	for _, p := range st.Pipelines {
+		writeSchedule(b, p)
+	}
 	writeTaps(b, st.Pipelines)
 	writeShards(b, st.Pipelines)
 	writeEdges(b, st.Edges)
@@ -199,7 +202,9 @@ func writePipelines(b *strings.Builder, ps []api.Pipeline) {
 		if p.Reason != "" {
 			fmt.Fprintf(b, "%s %s: %s\n", p.Name, p.State, terminal.Printable(p.Reason))
 		}
-		if p.State == "failed" && p.GoesOn {
+		if p.State == "failed" && p.GoesOn && p.Schedule != nil && len(p.Schedule.Runs) > 0 && p.Schedule.Runs[0].Job == "" {
+			fmt.Fprintf(b, "%s: its next run tries again, and weir trigger %[1]s starts one now\n", p.Name)
+		} else if p.State == "failed" && p.GoesOn {
 			fmt.Fprintf(b, "%s: when that is mended, weir apply FILE starts it again; its taps resume where they were\n", p.Name)
 		} else if p.State == "failed" {
 			fmt.Fprintf(b, "%s: when that is mended, weir apply FILE starts it again; its taps read from the start\n", p.Name)

@@ -19,6 +19,7 @@ func (a *Admin) Routes(t *api.Table) {
 	a.lookRoutes(t)
 	a.jobs.Routes(t)
 	a.pipelineRoutes(t)
+	a.runRoutes(t)
 	a.nodeRoutes(t)
 	a.backupRoutes(t)
 	a.tokens.routes(t)

@@ -127,7 +127,7 @@ type Pipeline struct {
 	Version    uint64   `json:"version"`
 	Graph      string   `json:"graph"` // as a pipeline file has it
 	Roles      []string `json:"roles"`
-	State      string   `json:"state"`            // waiting, running, paused, finished, failed
+	State      string   `json:"state"`            // waiting, running, scheduled (between runs), paused, finished, failed
 	Reason     string   `json:"reason,omitempty"` // why it waits or failed, or how it goes on
 	ExitCode   int      `json:"exit_code,omitempty"`
 	GoesOn     bool     `json:"goes_on,omitempty"` // it has failed, and an apply has it go on where it was; false: an apply starts it over

@@ -64,6 +64,12 @@ var (
 	jobs          = describe("jobs", "Jobs that the cluster keeps.", "pipeline", "state")
 )
 
+// The metrics of a pipeline with a schedule.
+var (
+	lastSuccess = describe("schedule_last_success_timestamp_seconds", "When the last successful run ended; 0 before the first.", "pipeline")
+	nextRun     = describe("schedule_next_run_timestamp_seconds", "The first due time that has no run yet.", "pipeline")
+)
+
 // The metrics of a node, its roles, and the edges that start there.
 var (
 	held        = describe("held_bytes", "Bytes of records that the node keeps until they are acked.", "node")
@@ -128,12 +134,21 @@ type samples chan<- prometheus.Metric
 
 func (out samples) pipeline(p consensus.Pipeline) {
 	out.flag(failed, p.Failed != nil, p.Name)
+	if p.Schedule.Cron != "" {
+		out.gauge(lastSuccess, float64(p.Runs.SucceededMS)/1000, p.Name)
+	}
+	if p.Runs.NextMS != 0 {
+		out.gauge(nextRun, float64(p.Runs.NextMS)/1000, p.Name)
+	}
 	if p.Jobs == nil {
 		return
 	}
 	states := map[consensus.JobState]int{
-		consensus.JobAccepted: len(p.Jobs.Open), consensus.JobDone: 0, consensus.JobFailed: 0, consensus.JobTimedOut: 0, consensus.JobCancelled: 0,
+		consensus.JobDone: 0, consensus.JobFailed: 0, consensus.JobTimedOut: 0, consensus.JobCancelled: 0,
 	}
+	ready := p.Jobs.Backlog.Ready()
+	states[consensus.JobAccepted] = len(p.Jobs.Open) + ready
+	states[consensus.JobScheduled] = p.Jobs.Backlog.Len() - ready
 	for _, job := range p.Jobs.Ended {
 		states[job.State]++
 	}

@@ -19,6 +19,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 		Name: p.Name, Version: p.Version, Graph: p.Graph.String(), Roles: p.Graph.Roles(), State: "running", Paused: Paused(p), Ending: ending(p),
 		Taps: v.partitions(p), Missing: v.missing(p.Pipeline), Dead: v.deadLetters(s, p.Name), Sick: v.sickNodes(s, p), FailingRoles: v.failingRoles(p.Name),
 	}
+	out.Schedule = Schedule(p)
 	out.Watermarks = v.watermarks(p)
 	out.Shards = Shards(s, p)
 	out.NoCopy = noCopy(p, out.Shards)
@@ -67,13 +68,15 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 	switch why := cmp.Or(v.absent(s, needed), strings.Join(waits, "; ")); {
 	case p.Failed != nil:
 		out.State, out.Reason, out.ExitCode, out.GoesOn = "failed", p.Failed.Reason, p.Failed.ExitCode, s.GoesOn(p)
-	case len(ends) > 0 && len(ends) == endRoles(p.Pipeline) && !undone:
+	case len(ends) > 0 && len(ends) == endRoles(p.Pipeline) && !undone && !p.BetweenRuns():
 		out.State = "finished"
 	case p.Removed:
 		out.State, out.Reason = "ending", strings.Join(append([]string{"it is removed when nothing is in flight"}, waits...), "; ")
 	case len(out.Paused) > 0:
 		out.State = "paused"
 		out.Reason = "weir resume " + strings.Join(out.Paused, ", weir resume ")
+	case p.BetweenRuns():
+		out.State, out.Reason = "scheduled", v.absent(s, needed)
 	case why != "":
 		out.State, out.Reason = "waiting", why
 	default:

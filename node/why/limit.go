@@ -43,6 +43,10 @@ func (p *pipeline) limit(status api.Pipeline) api.Limit {
 	switch status.State {
 	case "failed":
 		return api.Limit{Cause: api.CauseFailed, Text: "it has failed: " + status.Reason, Advice: "Mend that, and weir apply its file again."}
+	case "scheduled":
+		if status.Reason == "" {
+			return api.Limit{Cause: api.CauseNone, Text: "nothing limits it: it waits for its next run.", Advice: "weir trigger starts one now."}
+		}
 	case "finished":
 		return api.Limit{Cause: api.CauseNone, Text: "nothing limits it: it has finished."}
 	}
