@@ -26,6 +26,8 @@ const (
 	proposeOpen = 500 * time.Millisecond
 	// proposeCall is how long a node may take to carry out a proposal.
 	proposeCall = time.Second
+	// proposeOverdue is how long it may take if another node is elected meanwhile.
+	proposeOverdue = 100 * time.Millisecond
 	// untilMin and untilMax are the pauses of ProposeUntil between two tries.
 	untilMin = 100 * time.Millisecond
 	untilMax = 5 * time.Second
@@ -121,6 +123,8 @@ func (c *Consensus) proposeOnce(ctx context.Context, b []byte) error {
 		}
 		v, err := c.proposeAt(ctx, server, b)
 		switch {
+		case err != nil && c.State().Term != s.Term:
+			return fmt.Errorf("%w (%s: %v)", ErrNoLeader, server.Node(), err) // The next round begins with the new leader.
 		case err != nil:
 			last = fmt.Errorf("%w (%s: %v)", ErrNoLeader, server.Node(), err)
 		case v.Refused != "":
@@ -141,6 +145,7 @@ func leaderFirst(s *State) []Server {
 func (c *Consensus) proposeAt(ctx context.Context, s Server, b []byte) (outcome, error) {
 	ctx, cancel := context.WithTimeout(ctx, proposeCall)
 	defer cancel()
+	defer c.cancelIfReplaced(ctx, s.Node(), cancel)()
 	openCtx, opened := context.WithTimeout(ctx, proposeOpen)
 	conn, err := c.net.Open(openCtx, s.Node(), "", StreamPropose)
 	opened()
@@ -160,6 +165,26 @@ func (c *Consensus) proposeAt(ctx context.Context, s Server, b []byte) (outcome,
 	var v outcome
 	err = readFrame(conn, frameBytesMax, &v)
 	return v, err
+}
+
+// cancelIfReplaced cancels a slow call to a node once another node is elected. A dead leader would hold the call for all of proposeCall.
+// A leader that hands over answers within proposeOverdue. The caller must call stop.
+func (c *Consensus) cancelIfReplaced(ctx context.Context, called topology.NodeID, cancel func()) (stop func()) {
+	term, done := c.State().Term, make(chan struct{})
+	timer := time.AfterFunc(proposeOverdue, func() { // ended by ctx
+		defer close(done)
+		defer cancel()
+		_ = wait.Until(ctx, c.Changed, func() bool { // the call ends either way
+			s := c.State()
+			return s.Term > term && s.Leader != called
+		})
+	})
+	return func() {
+		if !timer.Stop() {
+			cancel()
+			<-done
+		}
+	}
 }
 
 // proposeHere puts b into the log if this node leads, else it returns ErrNotLeader.

@@ -166,7 +166,7 @@ func (n *Node) wire() error {
 		Conn: n.conn, Secret: n.cfg.Secret, ID: n.self.ID, Boot: n.self.Boot, Key: n.dir.key(), Log: n.log,
 		LogID: func() uint64 { return n.consensus.State().LogID },
 		Epoch: func() uint64 { return n.consensus.State().Epoch }, Reached: n.cfg.Hooks.ofMux(),
-		Slack: n.slack.extra, ResetSecret: n.dir.resetSecret(),
+		Slack: n.slack.extra, ResetSecret: n.dir.resetSecret(), Doubts: n.doubts,
 	})
 	if err != nil {
 		return err

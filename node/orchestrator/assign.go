@@ -36,16 +36,24 @@ func (o *Orchestrator) assign(ctx context.Context, members map[topology.NodeID]m
 	o.away = away
 	for _, p := range s.Pipelines {
 		cs := toAssign(s, p, alive, func(id topology.NodeID) time.Duration { return now.Sub(cmp.Or(away[id], now)) })
-		for batch := range slices.Chunk(cs, consensus.CheckpointsMax) {
-			if err := o.cfg.Ledger.Propose(ctx, consensus.Claims(p.Name, batch...)); err != nil {
-				o.cfg.Log.Info("partitions not assigned, trying again", "pipeline", p.Name, "err", err)
-				return
-			}
-			for _, c := range batch {
-				o.cfg.Log.Info("partition assigned", "pipeline", p.Name, "partition", c.Partition, "peer", c.Holder)
-			}
+		if !o.claim(ctx, p.Name, cs) {
+			return
 		}
 	}
+}
+
+// claim proposes claims, and reports whether the log has taken them.
+func (o *Orchestrator) claim(ctx context.Context, pipeline string, claims []consensus.Claim) bool {
+	for batch := range slices.Chunk(claims, consensus.CheckpointsMax) {
+		if err := o.cfg.Ledger.Propose(ctx, consensus.Claims(pipeline, batch...)); err != nil {
+			o.cfg.Log.Info("partitions not assigned, trying again", "pipeline", pipeline, "err", err)
+			return false
+		}
+		for _, c := range batch {
+			o.cfg.Log.Info("partition assigned", "pipeline", pipeline, "partition", c.Partition, "peer", c.Holder)
+		}
+	}
+	return true
 }
 
 // toAssign returns new claims for the shared partitions of p that need one. These have no holder, or one that left, started again

@@ -99,6 +99,8 @@ type Orchestrator struct {
 	settled  time.Time                     // when members or roster last changed
 	waiting  time.Time                     // when the wait for them to settle began
 	epoch    uint64                        // in the round before
+
+	takenOver uint64 // the term in which takeOverJobs has run
 }
 
 // New makes an orchestrator. Run starts it.
@@ -169,6 +171,7 @@ func (o *Orchestrator) look(ctx context.Context, now time.Time) {
 	}
 	s := o.cfg.Ledger.State()
 	members := ours(o.cfg.Members.Members(), s.LogID)
+	o.takeOverJobs(ctx, members)
 	joins := toAdmit(s, members, o.steady(members, now), o.cfg.Self)
 	if len(joins) > 0 || o.seen != nil && (s.Epoch != o.epoch || !maps.EqualFunc(members, o.seen, sameMember)) {
 		o.settled = now
@@ -383,14 +386,16 @@ func idsOf(nodes []topology.Node) (ids []topology.NodeID) {
 
 // raise makes the cluster use the rules of this program as soon as all nodes know them.
 func (o *Orchestrator) raise(ctx context.Context, members map[topology.NodeID]member) {
-	if s := o.cfg.Ledger.State(); s.Rules >= consensus.RulesNow || !allKnow(consensus.RulesNow, s, members) {
+	s := o.cfg.Ledger.State()
+	rules := rulesDue(s, members)
+	if rules == s.Rules {
 		return
 	}
-	if err := o.cfg.Ledger.Propose(ctx, consensus.Raise(consensus.RulesNow)); err != nil {
+	if err := o.cfg.Ledger.Propose(ctx, consensus.Raise(rules)); err != nil {
 		o.cfg.Log.Info("rules not raised, trying again", "err", err)
 		return
 	}
-	o.cfg.Log.Info("all nodes are upgraded: older programs cannot join from now on", "rules", consensus.RulesNow)
+	o.cfg.Log.Info("all nodes are upgraded: older programs cannot join from now on", "rules", rules)
 }
 
 // allKnow reports whether the nodes of the roster, the voters and all living members know a version of the rules. A voter counts also

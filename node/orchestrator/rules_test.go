@@ -70,3 +70,21 @@ func TestAdmissionFitsIntoOneEntry(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyJobsMakeTheNewestRulesDue(t *testing.T) {
+	for _, tt := range []struct {
+		jobs        *topology.Jobs
+		known, want int
+	}{
+		{nil, consensus.RulesKnown, consensus.RulesNow},
+		{new(topology.Jobs), consensus.RulesKnown, consensus.RulesKnown},
+		{new(topology.Jobs), consensus.RulesNow, consensus.RulesNow},
+	} {
+		s := &consensus.State{Pipelines: []consensus.Pipeline{{Pipeline: topology.Pipeline{Roles: []topology.Role{{Jobs: tt.jobs}}}}}}
+		m := up("a")
+		m.Rules = tt.known
+		if got := rulesDue(s, ours([]gossip.Member{m}, 7)); got != tt.want {
+			t.Errorf("%+v: got rules %d", tt, got)
+		}
+	}
+}

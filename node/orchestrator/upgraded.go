@@ -1,8 +1,11 @@
 package orchestrator
 
 import (
+	"slices"
+
 	"weir/consensus"
 	"weir/gossip"
+	"weir/topology"
 )
 
 // AllKnow reports whether the cluster may take a version of the rules. Any node may ask. skipUnseen leaves out the nodes of the
@@ -15,4 +18,19 @@ func AllKnow(rules int, s *consensus.State, members []gossip.Member, skipUnseen 
 		}
 	}
 	return allKnow(rules, s, seen)
+}
+
+// rulesDue returns the version of the rules that the cluster should have. A pipeline of jobs needs the newest. Its first job would raise
+// them too, but by then a voter may be dead, and nobody may remember its release.
+func rulesDue(s *consensus.State, members map[topology.NodeID]member) int {
+	takesJobs := func(p consensus.Pipeline) bool {
+		return slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Jobs != nil })
+	}
+	switch {
+	case s.Rules < consensus.RulesKnown && slices.ContainsFunc(s.Pipelines, takesJobs) && allKnow(consensus.RulesKnown, s, members):
+		return consensus.RulesKnown
+	case s.Rules < consensus.RulesNow && allKnow(consensus.RulesNow, s, members):
+		return consensus.RulesNow
+	}
+	return s.Rules
 }

@@ -199,15 +199,20 @@ func (t *tapRunner) known(ctx context.Context, c consensus.Claim, source uint64)
 	return m
 }
 
-// linked reports whether each edge has links to all nodes downstream, or to knownLinks of them.
+// linked reports whether each edge has links to all nodes downstream, or to knownLinks of them. One is enough for jobs: the log knows
+// which have ended, and they must not wait for a link to their last reader.
 func (t *tapRunner) linked() bool {
 	s := t.rr.Consensus.State()
 	p, _ := s.Pipeline(t.rr.key.Pipeline)
+	enough := knownLinks
+	if r, _ := p.Role(t.rr.key.Role); r.Jobs != nil {
+		enough = 1
+	}
 	return !slices.ContainsFunc(t.rr.outlet.Stats(), func(e stream.EdgeStats) bool {
 		receivers := slices.DeleteFunc(slices.Clone(s.Roster), func(n topology.Node) bool {
 			return s.Spare(topology.Link{Pipeline: p.Name, Edge: e.Edge, From: t.rr.Self.ID, To: n.ID})
 		})
-		return e.Links < min(servers(p.Whole(), e.Edge.To, receivers), knownLinks)
+		return e.Links < min(servers(p.Whole(), e.Edge.To, receivers), enough)
 	})
 }
 

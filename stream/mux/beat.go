@@ -25,6 +25,8 @@ const (
 	beatEvery     = 200 * time.Millisecond
 	beatMissesMax = 5
 	beatLate      = 2 * beatEvery // between two looks: we slept, not the peer
+
+	beatMissesDoubted = 3 // for a peer that Config.Doubts names
 )
 
 // beatBytes is the size of a beat. A node that started anew answers what it does not know with a
@@ -112,6 +114,7 @@ func (m *Mux) closeDead(id topology.NodeID, boot uint64) {
 
 // beatOn looks at the pulse of the peer of s until it is dead or ctx is done.
 func (m *Mux) beatOn(ctx context.Context, s *stream, resting func() <-chan struct{}) error {
+	peer := s.c.peer.ID
 	b := beater{
 		m: m, s: s, ask: make(chan struct{}, 1), heard: make(chan struct{}, 1), broke: make(chan struct{}, 1), lost: make(chan error, 1),
 	}
@@ -135,7 +138,7 @@ func (m *Mux) beatOn(ctx context.Context, s *stream, resting func() <-chan struc
 			return nil
 		}
 		heard := lower(b.heard)
-		if p.look(time.Now(), heard, m.cfg.Slack()) {
+		if p.look(time.Now(), heard, m.cfg.Slack()) || m.confirmsDoubt(peer, p.misses) {
 			return fmt.Errorf("%w: %d heartbeats without an answer", ErrDead, p.misses)
 		}
 		if over := resting(); over != nil && heard {
@@ -151,6 +154,11 @@ func (m *Mux) beatOn(ctx context.Context, s *stream, resting func() <-chan struc
 			tick.Reset(beatEvery)
 		}
 	}
+}
+
+// confirmsDoubt reports whether a peer is in doubt, and has missed enough heartbeats for that.
+func (m *Mux) confirmsDoubt(peer topology.NodeID, misses int) bool {
+	return misses >= beatMissesDoubted+int(m.cfg.Slack()/beatEvery) && m.cfg.Doubts != nil && m.cfg.Doubts(peer)
 }
 
 // lower clears a flag, and reports whether it was set.

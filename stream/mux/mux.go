@@ -73,6 +73,8 @@ type Config struct {
 	Log         *slog.Logger  // nil: discard
 	// Slack is how much longer than usual to wait for a peer, since this process runs late; nil: 0.
 	Slack func() time.Duration
+	// Doubts reports whether there are other signs that a peer has died. It may then miss fewer heartbeats; nil: never.
+	Doubts func(topology.NodeID) bool
 	// Reached is told of rare branches taken: the simulator's; nil: nobody.
 	Reached func(branch string)
 }
