@@ -1,8 +1,8 @@
 package consensus
 
 import (
+	"bytes"
 	"context"
-	"encoding/json"
 	"sync"
 
 	"weir/consensus/state"
@@ -10,11 +10,12 @@ import (
 	"github.com/hashicorp/raft"
 )
 
+// checkpointsPrefix is how all releases encode the start of that command.
+var checkpointsPrefix = []byte(`{"version":1,"kind":"` + state.Checkpoints().Kind + `"`)
+
 // isAwaited reports whether somebody may wait until an encoded command shows on another node. Nobody does for checkpoints.
 func isAwaited(b []byte) bool {
-	var kind struct{ Kind state.Kind }
-	_ = json.Unmarshal(b, &kind) // it was applied
-	return kind.Kind != state.Checkpoints().Kind
+	return !bytes.HasPrefix(b, checkpointsPrefix)
 }
 
 // spreadLoop tells the other voters at once that an awaited command is committed, until ctx is done. Raft tells them only with the

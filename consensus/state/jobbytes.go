@@ -35,6 +35,7 @@ func (j *Jobs) UnmarshalJSON(b []byte) error {
 	for _, job := range j.Ended {
 		j.endedBytes += job.bytes()
 	}
+	j.retag()
 	return nil
 }
 
@@ -79,6 +80,11 @@ func (j *Jobs) dropOldest(calling bool) {
 	}
 	n := j.Ended[0].bytes()
 	j.Ended, j.endedBytes, j.droppedBytes = j.Ended[1:], j.endedBytes-n, j.droppedBytes+n
+	if len(j.endedTags) > 1 {
+		j.endedTags = j.endedTags[1:]
+	} else {
+		j.endedTags = nil // as in a State that is read from JSON
+	}
 	if j.droppedBytes > j.endedBytes {
 		j.Ended, j.droppedBytes = slices.Clone(j.Ended), 0
 	}

@@ -15,11 +15,14 @@ const resultsMax = 1000
 // tell carries out Tell, and returns the jobs that have ended by it. It refuses results with ErrBusy if the State has no room for them.
 // It never refuses other news for that reason, since only the end of a job makes room.
 func (s *State) tell(name string, news []News) (ended jobEnds, err error) {
-	p, err := s.editJobs(name)
+	p, err := s.editOpenJobs(name)
 	if err != nil {
 		return ended, err
 	}
 	jobs, all := p.Jobs, p.Whole()
+	if slices.ContainsFunc(news, func(n News) bool { return n.Ended != "" || n.Called != "" }) {
+		jobs.editEnded(len(news))
+	}
 	open, _ := s.jobsBytes()
 	room := openBytesMax - (open - jobs.openBytes) // for this pipeline
 	for _, n := range news {
@@ -44,7 +47,7 @@ func (s *State) tell(name string, news []News) (ended jobEnds, err error) {
 		}
 		job.Skipped = job.skipped(all)
 		jobs.Open = slices.Delete(jobs.Open, i, i+1)
-		jobs.Ended, jobs.endedBytes, jobs.EndedMS = append(jobs.Ended, &job), jobs.endedBytes+job.bytes(), job.EndedMS
+		jobs.addEnded(&job)
 		ended = jobEnds{name, append(ended.jobs, &job)}
 	}
 	for limits := limitsOf(all); limits != nil && len(jobs.Ended) > limits.History; {

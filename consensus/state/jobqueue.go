@@ -226,13 +226,14 @@ func (q *queue) requeue(which []Job, nowMS int64) error {
 
 // dropEnded takes jobs out of Ended and Calling.
 func (q *queue) dropEnded(which map[*Job]bool) {
-	q.editEnded()
+	q.editEnded(0)
 	q.Ended = slices.DeleteFunc(q.Ended, func(job *Job) bool {
 		if which[job] {
 			q.endedBytes -= job.bytes()
 		}
 		return which[job]
 	})
+	q.retag()
 	for i := len(q.Calling) - 1; i >= 0; i-- {
 		if which[q.Calling[i]] {
 			q.dropCalling(i)

@@ -110,8 +110,9 @@ type Jobs struct {
 	Tickets uint64   `json:"tickets,omitempty"` // the Ticket that was given last
 	Turns   uint64   `json:"turns,omitempty"`   // how many jobs have become ready
 
-	openBytes, endedBytes int // of Open with Calling, and of Ended
-	droppedBytes          int // of the jobs before Ended in its array
+	openBytes, endedBytes int   // of Open with Calling, and of Ended
+	droppedBytes          int   // of the jobs before Ended in its array
+	endedTags             []tag // one for each job of Ended
 }
 
 // ErrBusy is the refusal of a job for which there is no room.
@@ -150,7 +151,12 @@ func (j *Jobs) Find(id string) *Job {
 	if w := j.Backlog.find(id); w != nil {
 		return w.job()
 	}
-	for _, list := range [3][]*Job{j.Open, j.Ended, j.Calling} {
+	for _, job := range slices.Backward(j.Open) {
+		if job.ID == id {
+			return job
+		}
+	}
+	for _, list := range [2][]*Job{slices.Collect(j.endedLike([]Job{{ID: id}})), j.Calling} {
 		for _, job := range slices.Backward(list) {
 			if job.ID == id && !job.Retried {
 				return job
@@ -160,7 +166,7 @@ func (j *Jobs) Find(id string) *Job {
 	return nil
 }
 
-// FindAll returns those of the jobs that are known, by their IDs. It looks at all open and ended jobs once: there may be 20,000.
+// FindAll returns those of the jobs that are known, by their IDs.
 func (j *Jobs) FindAll(jobs []Job) map[string]*Job {
 	found := make(map[string]*Job, len(jobs))
 	for _, job := range jobs {
@@ -169,7 +175,7 @@ func (j *Jobs) FindAll(jobs []Job) map[string]*Job {
 			found[job.ID] = w.job()
 		}
 	}
-	for _, list := range [3][]*Job{j.Calling, j.Ended, j.Open} {
+	for _, list := range [3][]*Job{j.Calling, slices.Collect(j.endedLike(jobs)), j.Open} {
 		for _, job := range list {
 			if _, wanted := found[job.ID]; wanted && !job.Retried {
 				found[job.ID] = job
@@ -213,7 +219,7 @@ func limitsOf(p topology.Pipeline) *topology.Jobs {
 func (s *State) editJobs(name string) (*Pipeline, error) {
 	p, err := s.editOpenJobs(name)
 	if err == nil {
-		p.Jobs.editEnded()
+		p.Jobs.editEnded(0)
 	}
 	return p, err
 }
@@ -228,11 +234,6 @@ func (s *State) editOpenJobs(name string) (*Pipeline, error) {
 	jobs.Open = slices.Clone(jobs.Open)
 	p.Jobs = &jobs
 	return p, nil
-}
-
-func (j *Jobs) editEnded() {
-	j.Ended, j.droppedBytes = slices.Clone(j.Ended), 0
-	j.Calling = slices.Clone(j.Calling)
 }
 
 // checkAccepts returns why a pipeline accepts no jobs, or nil.
@@ -344,6 +345,7 @@ func (s *State) retry(name string, which []Job) error {
 	}
 	if i := slices.Index(jobs.Ended, now); i >= 0 {
 		jobs.Ended, jobs.endedBytes = slices.Delete(jobs.Ended, i, i+1), jobs.endedBytes-now.bytes()
+		jobs.retag()
 	} else if i := slices.Index(jobs.Calling, now); i >= 0 {
 		jobs.dropCalling(i)
 	} else {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -58,9 +59,15 @@ func dropSteps(header map[string]string) {
 func stepsOf(r *stream.Record) (steps []consensus.JobStep) {
 	for name, value := range r.Header {
 		role, ok := strings.CutPrefix(name, headerStep)
-		step := consensus.JobStep{Role: role}
-		if n, _ := fmt.Sscan(value, &step.Node, &step.StartMS, &step.TookMS); ok && n == 3 {
-			steps = append(steps, step)
+		if !ok {
+			continue
+		}
+		node, times, _ := strings.Cut(value, " ")
+		start, took, _ := strings.Cut(times, " ")
+		startMS, startErr := strconv.ParseInt(start, 10, 64)
+		tookMS, tookErr := strconv.ParseInt(took, 10, 64)
+		if startErr == nil && tookErr == nil {
+			steps = append(steps, consensus.JobStep{Role: role, Node: node, StartMS: startMS, TookMS: tookMS})
 		}
 	}
 	slices.SortFunc(steps, func(a, b consensus.JobStep) int {
