@@ -21,6 +21,8 @@ const (
 	electionTimeout = 300 * time.Millisecond
 	// slackStep is the smallest change of raft's timeouts.
 	slackStep = 100 * time.Millisecond
+	// cachedEntries are kept in memory, since raft reads each new entry several times.
+	cachedEntries = 2 * appendMax
 	// appendMax is how many entries one call carries: a frame holds that many of the longest.
 	appendMax = 8
 	// snapshotEvery is how many entries a voter keeps before it makes a snapshot, and
@@ -176,11 +178,12 @@ func (c *Consensus) voteStorage() (storage, error) {
 	if err != nil {
 		return storage{}, err
 	}
-	snaps := newSnapshots(c.store, c.store, latest)
+	logs, _ := raft.NewLogCache(cachedEntries, c.store) // It fails only for a wrong size.
+	snaps := newSnapshots(c.store, logs, latest)
 	if err := snaps.dropReplaced(); err != nil { // the process may have died right after it wrote the snapshot
 		return storage{}, err
 	}
-	return storage{id, c.store, c.store, snaps}, c.store.checkLogAfter(snaps.index())
+	return storage{id, logs, c.store, snaps}, c.store.checkLogAfter(snaps.index())
 }
 
 // abdicate hands leadership over if this voter leads and another can take it.

@@ -63,6 +63,7 @@ type queue struct {
 	state    *State
 	pipeline *Pipeline
 	ends     []News // of the open jobs that the command ends
+	unread   []*Job // that it ends in the backlog
 }
 
 // editQueue copies what leads to a pipeline's backlog, so that the previous State does not change.
@@ -92,10 +93,15 @@ func (s *State) changeQueue(c Command) (jobEnds, error) {
 		q.release(c.Window, c.NowMS)
 	}
 	q.dropEmptyBacklog()
-	if err != nil || len(q.ends) == 0 {
+	if err != nil || len(q.ends)+len(q.unread) == 0 {
 		return jobEnds{}, err
 	}
-	return s.tell(c.Name, q.ends)
+	q.editEnded(len(q.unread))
+	for _, job := range q.unread {
+		q.addEnded(job)
+	}
+	ended, err := s.tell(c.Name, q.ends) // It also trims the history.
+	return jobEnds{c.Name, append(q.unread, ended.jobs...)}, err
 }
 
 func (q *queue) dropEmptyBacklog() {
@@ -260,12 +266,18 @@ func (q *queue) cancel(which []Job, nowMS int64) error {
 	return nil
 }
 
-// end ends a job of the backlog, unless its callback has no room. The job passes through Open, since ended jobs go by their numbers.
+// end ends a job of the backlog, unless its callback has no room. Only a job with a callback needs a Number, and passes through Open.
+// The tap has to step over each such number.
 func (q *queue) end(w *waiting, state JobState, nowMS int64) bool {
-	if w.callback() != "" {
-		if open, _ := q.state.jobsBytes(); open+w.bytes() > acceptBytesMax+EntryBytesMax {
-			return false
-		}
+	if w.callback() == "" {
+		q.Backlog.remove(w)
+		job := w.job()
+		job.State, job.EndedMS = state, nowMS
+		q.unread = append(q.unread, job)
+		return true
+	}
+	if open, _ := q.state.jobsBytes(); open+w.bytes() > acceptBytesMax+EntryBytesMax {
+		return false
 	}
 	q.open(w)
 	q.ends = append(q.ends, News{Number: q.Last, Ended: state, AtMS: nowMS})

@@ -35,7 +35,7 @@ const (
 // Job is a document and what became of it.
 type Job struct {
 	ID         string      `json:"id"`
-	Number     uint64      `json:"number"`               // of its attempt, from 1: jobs are read in this order; 0 in the Backlog
+	Number     uint64      `json:"number"`               // of its attempt, from 1: jobs are read in this order; 0 if it was never open
 	Attempt    int         `json:"attempt"`              // from 1; retry adds one
 	Doc        []byte      `json:"doc"`                  // JSON, in base64, since a RawMessage would have \u003c for <
 	TimeoutMS  int64       `json:"timeout_ms,omitempty"` // 0 = none

@@ -248,6 +248,9 @@ func start(ctx context.Context, cfg startConfig, stderr io.Writer, running *atom
 		if kept != "" && cfg.File != "" {
 			defer cfg.goOn(ctx, n, log)()
 		}
+		if cfg.DataDir != "" {
+			platform.AddSpareProcs()
+		}
 		greet(stderr, n, cfg, secret)
 		defer cfg.tellManager(ctx, n, log)()
 		say := sync.OnceFunc(func() { log.Info("draining: a second signal stops at once") })
