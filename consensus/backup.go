@@ -3,8 +3,8 @@ package consensus
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
+	"io"
 	"io/fs"
 	"math"
 	"math/rand/v2"
@@ -29,8 +29,17 @@ var (
 	ErrCannotApply = state.ErrCannotApply
 )
 
-// Backup returns the lasting part of the leader's State, as JSON. If no leader answers, it takes this node's, which may be stale.
+// Backup returns what StreamBackup writes.
 func (c *Consensus) Backup(ctx context.Context) (backup []byte, stale bool, err error) {
+	var b bytes.Buffer
+	write, stale := c.StreamBackup(ctx)
+	err = write(&b)
+	return b.Bytes(), stale, err
+}
+
+// StreamBackup returns a function that writes the lasting part of the leader's State. If no leader answers, it takes this node's, which
+// may be stale.
+func (c *Consensus) StreamBackup(ctx context.Context) (write func(io.Writer) error, stale bool) {
 	s := c.State()
 	if !c.IsLeader() {
 		f, err := c.askLeader(ctx, s, askState)
@@ -38,13 +47,23 @@ func (c *Consensus) Backup(ctx context.Context) (backup []byte, stale bool, err 
 			s = f.State
 		}
 	}
-	backup, err = json.Marshal(s.Lasting())
-	return backup, stale, err
+	return func(w io.Writer) error {
+		encoded, err := state.Encode(s.Lasting())
+		if err != nil {
+			return err
+		}
+		return encoded.Stream(w)
+	}, stale
 }
 
 // ReadBackup decodes what Backup has returned. The notes tell the user what does not simply go on after a restore.
 func ReadBackup(backup []byte) (s *State, notes []string, err error) {
-	if s, err = decodeSnapshot(bytes.NewReader(backup)); err != nil {
+	return DecodeBackup(bytes.NewReader(backup))
+}
+
+// DecodeBackup is ReadBackup for a stream.
+func DecodeBackup(backup io.Reader) (s *State, notes []string, err error) {
+	if s, err = state.Decode(backup, nil); err != nil {
 		return nil, nil, err
 	}
 	s, notes = state.Restored(s, 1+rand.Uint64N(math.MaxUint64))
@@ -90,9 +109,10 @@ func (s *Store) staged() (*State, error) {
 		return nil, nil
 	}
 	var backup *State
-	b, err := os.ReadFile(s.path + StagedSuffix)
+	f, err := os.Open(s.path + StagedSuffix)
 	if err == nil {
-		backup, _, err = ReadBackup(b)
+		defer f.Close()
+		backup, _, err = DecodeBackup(f)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, &StoreError{Path: s.path + StagedSuffix, Err: err}
@@ -101,14 +121,14 @@ func (s *Store) staged() (*State, error) {
 }
 
 // restoreStaged restores the backup that waits beside the store, and removes it.
-func (c *Consensus) restoreStaged(ctx context.Context) error {
-	if c.staged == nil {
+func (c *Consensus) restoreStaged(ctx context.Context, staged *State) error {
+	if staged == nil {
 		return nil
 	}
-	err := c.Restore(ctx, c.staged)
+	err := c.Restore(ctx, staged)
 	for errors.Is(err, ErrInitialised) || errors.Is(err, ErrNoLeader) { // The node joins a cluster, which may be empty.
 		if _, err = c.Wait(ctx, c.State().Index); err == nil {
-			err = c.Restore(ctx, c.staged)
+			err = c.Restore(ctx, staged)
 		}
 	}
 	switch {
@@ -119,7 +139,7 @@ func (c *Consensus) restoreStaged(ctx context.Context) error {
 	case err != nil:
 		return err
 	default:
-		c.log.Info("the cluster was restored from a backup", "pipelines", len(c.staged.Pipelines))
+		c.log.Info("the cluster was restored from a backup", "pipelines", len(staged.Pipelines))
 	}
 	return os.Remove(c.store.path + StagedSuffix)
 }

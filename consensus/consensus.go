@@ -20,11 +20,7 @@ package consensus
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/binary"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net"
 	"slices"
@@ -105,7 +101,7 @@ type Consensus struct {
 	seeds     []string
 	net       Net
 	store     *Store // nil: none
-	staged    *State // a backup that waits beside the store; nil: none
+	staged    *State // a backup that waits beside the store, until Run takes it; nil: none
 	log       *slog.Logger
 	hooks     *Hooks
 	untilTick func(time.Duration) time.Duration
@@ -124,11 +120,9 @@ type Consensus struct {
 	committed  chan struct{}        // a flag: spreadLoop has work
 	making     atomic.Uint64        // the number that Init announces while it makes a cluster, else 0
 	restoring  atomic.Bool          // Restore runs
+	receiving  atomic.Int32         // how many States are arriving
 
-	// Only voteLoop uses these. They describe the last State that was saved.
-	saved    uint64 // its index
-	savedLog uint64 // its LogID
-	savedAt  time.Time
+	saved lastSave
 
 	mu                sync.Mutex
 	state             *State
@@ -189,8 +183,7 @@ func New(c Config) (*Consensus, error) {
 		history:    history{before: state.Index},
 		notified:   state.Index,
 		told:       state.Index,
-		saved:      state.Index,
-		savedLog:   state.LogID,
+		saved:      lastSave{index: state.Index, logID: state.LogID, large: isLarge(state)},
 		changed:    make(chan struct{}),
 		moved:      make(chan struct{}),
 	}, nil
@@ -199,22 +192,25 @@ func New(c Config) (*Consensus, error) {
 // Run takes part until ctx is done. An error means that this node's State would differ from the others': the process
 // must end.
 func (c *Consensus) Run(ctx context.Context) error {
+	staged, restores := c.staged, c.staged != nil
+	c.staged = nil
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { c.watchLoop(ctx); return nil })
 	group.Go(func() error { c.spreadLoop(ctx); return nil })
 	group.Go(func() error { c.compareLoop(ctx); return nil })
 	group.Go(func() error { c.resignLoop(ctx); return nil })
-	group.Go(func() error { return c.voteLoop(ctx) })
-	group.Go(func() error { return c.restoreStaged(ctx) })
+	group.Go(func() error { return c.voteLoop(ctx, restores) })
+	group.Go(func() error { return c.restoreStaged(ctx, staged) })
 	return group.Wait()
 }
 
 // voteLoop is the loop that owns the vote.
-func (c *Consensus) voteLoop(ctx context.Context) (err error) {
+func (c *Consensus) voteLoop(ctx context.Context, restores bool) (err error) {
+	defer c.saved.writer.Wait()
 	defer func() { err = errors.Join(err, c.stopRaft()) }()
 	id, err := c.store.server()
 	bootstrap := c.bootstrap && c.State().LogID == 0 // A later vote of the first node may have an empty log too.
-	if err == nil && (id != "" || bootstrap && c.staged == nil) {
+	if err == nil && (id != "" || bootstrap && !restores) {
 		err = c.startVoter(ctx, bootstrap)
 	}
 	if err != nil {
@@ -284,7 +280,7 @@ func (c *Consensus) answerStart(ctx context.Context) response {
 		return response{Err: err.Error()}
 	}
 	v := c.vote()
-	return response{Server: v.id, Applied: v.raft.AppliedIndex()}
+	return response{Server: v.id, Applied: v.raft.AppliedIndex(), Behind: v.catchUp.underWay()}
 }
 
 // dropVote stops raft and deletes the vote. The node watches from then on.
@@ -327,7 +323,7 @@ func (c *Consensus) checkVote(now time.Time) error {
 	if v == nil {
 		return nil
 	}
-	if err := v.setTimeouts(c.slack(), c.resting()); err != nil {
+	if err := errors.Join(v.setTimeouts(c.slack(), c.resting()), v.setCompaction(s)); err != nil {
 		return err
 	}
 	switch {
@@ -350,20 +346,6 @@ func (c *Consensus) checkVote(now time.Time) error {
 		v.proposed, v.proposedTerm = now, term
 		return c.lead(v)
 	}
-	return nil
-}
-
-// lead proposes the first entry of a new leader. checkVote calls it again if the entry is lost.
-func (c *Consensus) lead(v *voter) error {
-	var logID [8]byte
-	rand.Read(logID[:])
-	first := state.Lead(c.id, max(1, binary.BigEndian.Uint64(logID[:])))
-	first.Rules = RulesNow
-	b, err := json.Marshal(first)
-	if err != nil {
-		return fmt.Errorf("encode leader entry: %w", err)
-	}
-	v.raft.Apply(b, electionTimeout)
 	return nil
 }
 
@@ -466,6 +448,8 @@ func (c *Consensus) publishLocked(next *State, e *state.Entry, seen []Election) 
 	s := *next
 	s.Recent = recentOf(&s, c.state, seen, c.resignation.explain(&s), time.Now().UnixMilli())
 	c.state, c.advanced = &s, time.Now()
+	c.history.backlogs = s.BacklogBytes()
+	boundHeap(c.history.backlogs)
 	switch {
 	case e == nil:
 		c.history.restart(s.Index)

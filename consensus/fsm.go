@@ -1,9 +1,7 @@
 package consensus
 
 import (
-	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 
 	"weir/consensus/state"
@@ -16,6 +14,7 @@ type fsm struct {
 	applying turn // guards state and reached
 	state    *State
 	reached  uint64 // the last entry from raft; a State from the leader may be ahead of it
+	grown    growth
 
 	publish func(*State, *state.Entry, []Election) // as Consensus.publish
 	broken  func(error)
@@ -43,6 +42,7 @@ func entryOf(index uint64, c raft.Configuration) *state.Entry {
 
 func (f *fsm) apply(e *state.Entry) any {
 	defer f.applying.take()()
+	f.grown.add(len(e.Command))
 	if f.reached = e.Index; e.Index <= f.state.Index {
 		return nil // the State from the leader has it
 	}
@@ -67,40 +67,28 @@ func (f *fsm) toSave() (*State, error) {
 	if f.reached < f.state.Index {
 		return nil, errors.New("the state is ahead of the log")
 	}
+	f.grown.reset()
 	return f.state, nil
 }
 
 func (f *fsm) Restore(r io.ReadCloser) error {
 	defer r.Close()
-	s, err := decodeSnapshot(r)
+	snap, err := opened(r)
 	if err != nil {
 		return err
 	}
 	defer f.applying.take()()
+	s := snap.state
+	f.grown.reset()
 	f.state, f.reached = s, s.Index
 	f.publish(s, nil, nil)
 	return nil
 }
 
-func decodeSnapshot(r io.Reader) (*State, error) {
-	s := new(State)
-	switch err := json.NewDecoder(io.LimitReader(r, snapshotBytesMax)).Decode(s); {
-	case s.Version > state.VersionKnown: // also if another field did not decode, since its type may have changed
-		return nil, fmt.Errorf("snapshot: %w: its version is %d", state.ErrCannotApply, s.Version)
-	case err != nil:
-		return nil, fmt.Errorf("decode snapshot: %w", err)
-	case s.Version < state.VersionFirst:
-		return nil, errors.New("decode snapshot: it has no version")
-	}
-	return s, nil
-}
-
 type snapshot struct{ state *State }
 
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
-	if err := json.NewEncoder(sink).Encode(s.state); err != nil {
-		return fmt.Errorf("write snapshot: %w", err)
-	}
+	sink.(*snapshotSink).state = s.state
 	return nil // raft closes the sink
 }
 

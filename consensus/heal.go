@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"time"
+	"weak"
 
 	"weir/consensus/state"
 	"weir/internal/base/wait"
@@ -18,14 +19,15 @@ const (
 	compareEach  = 20 * time.Millisecond
 	// compareJobsEvery is the same if only jobs have changed. They change all the time, and may have megabytes.
 	compareJobsEvery = 30 * time.Second
-	// healWait is how long the leader may take to send its hashes or its State.
+	// healWait is how long the leader may take to send its hashes, or its State without the backlogs.
 	healWait = watchWriteWait
 )
 
-// What a watchRequest may ask of the leader instead of entries.
+// What a watchRequest may ask instead of entries.
 const (
 	askHashes = "hashes"
 	askState  = "state"
+	askNewest = "newest" // Any node answers this one, and only the leader the others.
 )
 
 var errNotComparable = errors.New("it does not lead, has another index, or runs an older program")
@@ -51,16 +53,14 @@ func (c *Consensus) leaderFrame(r watchRequest) watchFrame {
 
 // askLeader asks the leader of s.
 func (c *Consensus) askLeader(ctx context.Context, s *State, what string) (watchFrame, error) {
-	ctx, cancel := context.WithTimeout(ctx, healWait+c.slack())
-	defer cancel()
 	r := requestAfter(s)
 	r.Ask = what
-	return c.answerTo(ctx, peer{id: s.Leader}, r)
+	return c.answerTo(ctx, peer{id: s.Leader}, r, healWait+c.slack())
 }
 
 // comparison is what a node knows of its last comparison with the leader.
 type comparison struct {
-	state   *State
+	state   weak.Pointer[State] // It must not keep an old backlog alive.
 	hash    string
 	moved   uint64 // Consensus.notified at that time
 	at      time.Time
@@ -86,7 +86,7 @@ func (c *Consensus) compare(ctx context.Context, last *comparison) error {
 	c.mu.Lock()
 	s, moved := c.state, c.notified
 	c.mu.Unlock()
-	if s == last.state || s.Leader == c.id || s.Leader == "" || !c.Quorum() {
+	if s == last.state.Value() || s.Leader == c.id || s.Leader == "" || !c.Quorum() {
 		return nil
 	}
 	hash := s.Hash()
@@ -104,7 +104,7 @@ func (c *Consensus) compare(ctx context.Context, last *comparison) error {
 	case f.JobsHash == "":
 		s, moved = nil, 0 // the jobs are still to be compared
 	}
-	last.state, last.hash, last.moved, last.at = s, hash, moved, time.Now()
+	last.state, last.hash, last.moved, last.at = weak.Make(s), hash, moved, time.Now()
 	return nil
 }
 

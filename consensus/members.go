@@ -1,7 +1,6 @@
 package consensus
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -31,13 +30,24 @@ const (
 	handOverWait = electionTimeout
 )
 
-var errFailedTrial = errors.New("it failed before its vote was committed")
+var (
+	errFailedTrial = errors.New("it failed before its vote was committed")
+	errCatchingUp  = errors.New("it is still getting the backlog of jobs")
+)
 
 // AddVoters makes nodes voters, or returns the one that failed. All nodes first start raft and get the log without a vote.
 // Then they get their votes within a few round trips. So a node that dies meanwhile does not cost the quorum, not even that of
 // a new cluster with one voter. Only the leader can add voters. prev is the ConfigIndex that the decision was based on; if
-// it is not current, nothing changes. After success State has the new voters.
+// it is not current, nothing changes. After success State has the new voters. A node that is getting a large snapshot has not
+// failed, since any other would have to begin anew.
 func (c *Consensus) AddVoters(ctx context.Context, nodes []topology.NodeID, prev uint64) (lags topology.NodeID, err error) {
+	if lags, err = c.addVoters(ctx, nodes, prev); errors.Is(err, errCatchingUp) {
+		lags = ""
+	}
+	return lags, err
+}
+
+func (c *Consensus) addVoters(ctx context.Context, nodes []topology.NodeID, prev uint64) (lags topology.NodeID, err error) {
 	v := c.vote()
 	if v == nil || !c.IsLeader() {
 		return "", fmt.Errorf("add voters: %w", ErrNotLeader)
@@ -138,6 +148,9 @@ func (c *Consensus) awaitCaughtUp(ctx context.Context, n topology.NodeID, id raf
 		case err == nil && applied >= index:
 			return nil
 		}
+		if errors.Is(err, errCatchingUp) {
+			return err
+		}
 		if wait.Sleep(ctx, catchUpAgain) != nil {
 			return fmt.Errorf("it does not catch up within %v: it has applied %d of %d (%v)", limit, applied, index, err)
 		}
@@ -219,6 +232,8 @@ func (c *Consensus) askToStart(ctx context.Context, n topology.NodeID) (id raft.
 		return "", 0, fmt.Errorf("ask it to start raft: %w", err)
 	case out.Err != "":
 		return "", 0, fmt.Errorf("ask it to start raft: %s", out.Err)
+	case out.Behind:
+		return "", out.Applied, errCatchingUp
 	}
 	return out.Server, out.Applied, nil
 }
@@ -235,18 +250,16 @@ func (c *Consensus) HandleRaft(ctx context.Context, from topology.NodeID, conn n
 			}
 			return
 		}
-		if in.Snapshot != nil {
-			if in.Snapshot.Size < 0 || in.Snapshot.Size > snapshotBytesMax {
-				c.log.Warn("snapshot refused", "peer", from, "bytes", in.Snapshot.Size, "most", snapshotBytesMax)
-				return
+		var out response
+		var err error
+		if in.Snapshot == nil {
+			out = c.serveRaft(ctx, from, in)
+		} else if out, err = c.receiveSnapshot(ctx, from, conn, in); err != nil {
+			if ctx.Err() == nil {
+				c.log.Warn("snapshot refused", "peer", from, "bytes", in.Snapshot.Size, "err", err)
 			}
-			var data bytes.Buffer // raft would stand still while the data arrive
-			if _, err := io.CopyN(&data, conn, in.Snapshot.Size); err != nil {
-				return
-			}
-			in.data = data.Bytes()
+			return
 		}
-		out := c.serveRaft(ctx, from, in)
 		if err := conn.SetWriteDeadline(time.Now().Add(appendWait)); err != nil {
 			return
 		}
@@ -254,6 +267,34 @@ func (c *Consensus) HandleRaft(ctx context.Context, from topology.NodeID, conn n
 			return
 		}
 	}
+}
+
+// receiveSnapshot reads the State that follows a call, and serves the call. Raft would stand still meanwhile. An error ends the stream.
+func (c *Consensus) receiveSnapshot(ctx context.Context, from topology.NodeID, conn net.Conn, in request) (out response, err error) {
+	size := in.Snapshot.Size
+	if size < 0 || size > state.EncodedBytesMax {
+		return out, fmt.Errorf("%d bytes is the most", state.EncodedBytesMax)
+	}
+	v := c.vote()
+	if v == nil || v.id != in.To || nodeOf(raft.ServerID(in.sender())) != from || in.check() != nil { // It is refused in any case.
+		_, err = io.CopyN(io.Discard, transfer{conn: conn}, size)
+	} else {
+		if size > largeBytes {
+			v.catchUp.beginSnapshot()
+			defer func() { v.catchUp.endSnapshot(out.Snapshot != nil && out.Snapshot.Success) }()
+		}
+		if in.state, err = c.receive(transfer{conn: conn}, size); err == nil {
+			defer c.store.unprepare(in.state)
+			err = c.store.prepare(in.state)
+		}
+	}
+	if errors.Is(err, state.ErrCannotApply) {
+		c.stop(err)
+	}
+	if err != nil {
+		return out, err
+	}
+	return c.serveRaft(ctx, from, in), conn.SetReadDeadline(time.Time{})
 }
 
 func (c *Consensus) serveRaft(ctx context.Context, from topology.NodeID, in request) response {
@@ -267,9 +308,6 @@ func (c *Consensus) serveRaft(ctx context.Context, from topology.NodeID, in requ
 		return response{Err: fmt.Sprintf("node %s calls as server %s", from, in.sender())}
 	}
 	if err := in.check(); err != nil {
-		if errors.Is(err, state.ErrCannotApply) {
-			c.stop(err)
-		}
 		return response{Err: err.Error()}
 	}
 	v := c.vote()

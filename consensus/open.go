@@ -39,7 +39,7 @@ func OpenStore(c StoreConfig) (*Store, error) {
 	if err != nil {
 		return nil, &StoreError{Path: c.Path, Err: diskError(c.Path, err), Newer: errors.Is(err, errNewer)}
 	}
-	return &Store{db: db, path: c.Path, broken: c.Broken, commit: c.Commit, failed: make(chan struct{})}, nil
+	return &Store{db: db, path: c.Path, broken: c.Broken, commit: c.Commit, failed: make(chan struct{}), filing: make(turn, 1), hasFiles: true}, nil
 }
 
 // openFile replaces the file by a new one with the same values.

@@ -1,10 +1,10 @@
 package consensus
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -70,6 +70,26 @@ func (c *Consensus) Newest() (*State, error) {
 	return s, nil
 }
 
+// NewestOf returns Newest of another node, of any size. That node must run release 0.4.0 or a later one.
+func (c *Consensus) NewestOf(ctx context.Context, id topology.NodeID) (*State, error) {
+	s := c.State()
+	r := requestAfter(s)
+	r.Ask = askNewest
+	f, err := c.answerTo(ctx, peer{id: id}, r, snapshotWait+StoreTime(s))
+	if err == nil && f.State == nil {
+		err = errors.New(cmp.Or(f.Err, "it has none"))
+	}
+	return f.State, err
+}
+
+func (c *Consensus) newestFrame() watchFrame {
+	s, err := c.Newest()
+	if err != nil {
+		return watchFrame{Err: err.Error()}
+	}
+	return watchFrame{State: s}
+}
+
 // Recover starts a new log with this node as its only voter. The log begins with the newest of states and the highest checkpoints of
 // all. Recover returns when the log has a leader. The other nodes follow the new log as soon as they see it.
 func (c *Consensus) Recover(ctx context.Context, states ...*State) error {
@@ -99,25 +119,23 @@ func (c *Consensus) beginLog(ctx context.Context, states ...*State) error {
 
 // recoverHere is the part of Recover that runs in Run's goroutine.
 func (c *Consensus) recoverHere(ctx context.Context, s *State) error {
+	c.saved.writer.Wait() // It would overwrite s.
 	if err := c.stopRaft(); err != nil {
 		return err
 	}
-	data, err := json.Marshal(s)
-	if err != nil {
-		return fmt.Errorf("encode state: %w", err)
-	}
 	id := raft.ServerID(s.Servers[0])
-	first := &savedSnapshot{data: data, meta: raft.SnapshotMeta{
-		Version: raft.SnapshotVersionMax, ID: fmt.Sprintf("%d-%d", s.Term, s.Index), Index: s.Index, Term: s.Term, Size: int64(len(data)),
+	first := &savedSnapshot{state: s, meta: raft.SnapshotMeta{
+		Version: raft.SnapshotVersionMax, ID: fmt.Sprintf("%d-%d", s.Term, s.Index), Index: s.Index, Term: s.Term,
 		Configuration:      raft.Configuration{Servers: []raft.Server{{ID: id, Address: raft.ServerAddress(id)}}},
 		ConfigurationIndex: s.Index,
 	}}
 	var k storage
+	var err error
 	if c.store == nil {
 		k = inMemory(id, first)
 		err = k.stable.SetUint64(keyTerm, s.Term)
 	} else if err = c.store.replaceVote(id, first); err == nil {
-		k, err = c.voteStorage()
+		k = storage{id, c.store, c.store, newSnapshots(c.store, c.store, first)}
 	}
 	if err != nil {
 		return err
@@ -133,9 +151,12 @@ func (v *voter) replaced(s *State) bool {
 
 // checkOtherLog takes the State of p if it belongs to a newer log.
 func (c *Consensus) checkOtherLog(ctx context.Context, p peer) {
-	ctx, cancel := context.WithTimeout(ctx, otherLogWait)
+	asking, cancel := context.WithTimeout(ctx, otherLogWait)
 	defer cancel()
-	f, err := c.firstFrame(ctx, p)
+	f, err := c.firstFrame(asking, p)
+	if s := c.State(); err == nil && f.Began > s.Began {
+		f, err = c.answerTo(ctx, p, requestAfter(s), healWait)
+	}
 	if err == nil && f.State != nil && f.State.Began > c.State().Began {
 		err = c.applyFrame(&f, time.Now())
 	}

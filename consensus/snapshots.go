@@ -1,38 +1,43 @@
 package consensus
 
 import (
-	"bytes"
+	"errors"
 	"fmt"
 	"io"
+	"math"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
+
+	"weir/consensus/state"
 )
 
-// snapshotBytesMax is the greatest size of a snapshot. Watchers get the same State in a frame.
-const snapshotBytesMax = frameBytesMax
-
-// snapshots implements raft.SnapshotStore. It keeps the latest snapshot in memory and in the store. Raft's InmemSnapshotStore also
-// returns snapshots that are not finished. Its FileSnapshotStore has checksums only for the data, and would need files of its own.
+// snapshots implements raft.SnapshotStore. It keeps the latest snapshot in memory and in the store. A snapshot is a pointer to a State, which
+// shares its memory with later ones. So raft copies no bytes: the sink and the reader carry the pointer.
 type snapshots struct {
 	store *Store // nil = only in memory
 	logs  raft.LogStore
 
 	keeping sync.Mutex // raft closes its own snapshots and a leader's in different goroutines
 	latest  atomic.Pointer[savedSnapshot]
+	arrived atomic.Pointer[State] // of the leader's snapshot that raft is installing
+
+	mu   sync.Mutex
+	sent map[uint64]time.Time // by the index of a large snapshot: until when its receiver may need the entries after it
 }
 
 // newSnapshots returns the snapshots that belong to logs. latest may be nil.
 func newSnapshots(store *Store, logs raft.LogStore, latest *savedSnapshot) *snapshots {
-	s := &snapshots{store: store, logs: logs}
+	s := &snapshots{store: store, logs: logs, sent: make(map[uint64]time.Time)}
 	s.latest.Store(latest)
 	return s
 }
 
 type savedSnapshot struct {
-	meta raft.SnapshotMeta
-	data []byte
+	meta  raft.SnapshotMeta
+	state *State
 }
 
 func (s *snapshots) Create(
@@ -57,7 +62,22 @@ func (s *snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 	if latest == nil || latest.meta.ID != id {
 		return nil, nil, fmt.Errorf("open snapshot %s: it is not the latest", id)
 	}
-	return new(latest.meta), io.NopCloser(bytes.NewReader(latest.data)), nil
+	return new(latest.meta), &openSnapshot{savedSnapshot: latest, in: s}, nil
+}
+
+// oldestSent returns the index of the oldest large snapshot that was sent lately, or math.MaxUint64.
+func (s *snapshots) oldestSent() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	oldest := uint64(math.MaxUint64)
+	for index, until := range s.sent {
+		if time.Now().After(until) {
+			delete(s.sent, index)
+		} else {
+			oldest = min(oldest, index)
+		}
+	}
+	return oldest
 }
 
 // index returns the index of the last entry in the latest snapshot, or 0.
@@ -98,23 +118,67 @@ func (s *snapshots) dropReplaced() error {
 	return s.logs.DeleteRange(0, latest.meta.Index)
 }
 
-type snapshotSink struct {
-	in   *snapshots
-	meta raft.SnapshotMeta
-	data bytes.Buffer
+var errNoBytes = errors.New("a snapshot passes through raft as a State, not as bytes")
+
+// openSnapshot is what raft hands to fsm.Restore and transport.InstallSnapshot.
+type openSnapshot struct {
+	*savedSnapshot
+	in *snapshots
 }
 
-func (s *snapshotSink) Write(p []byte) (int, error) {
-	if s.data.Len()+len(p) > snapshotBytesMax {
-		return 0, fmt.Errorf("snapshot holds more than %d bytes", snapshotBytesMax)
+// opened returns the snapshot behind a reader of raft.
+func opened(r io.Reader) (*openSnapshot, error) {
+	switch r := r.(type) {
+	case *openSnapshot:
+		return r, nil
+	case raft.ReadCloserWrapper:
+		return opened(r.WrappedReadCloser())
 	}
-	return s.data.Write(p)
+	return nil, errNoBytes
 }
+
+func (o *openSnapshot) Read([]byte) (int, error) { return 0, errNoBytes }
+func (o *openSnapshot) Close() error             { return nil }
+
+// send writes the encoded snapshot.
+func (o *openSnapshot) send(encoded *state.Encoded, w io.Writer) error {
+	if isLarge(o.state) {
+		w = sentWriter{w, o}
+	}
+	return encoded.Stream(w)
+}
+
+// sentWriter keeps the entries after a snapshot in the log while its transfer makes progress, and until the receiver has stored it.
+type sentWriter struct {
+	to   io.Writer
+	snap *openSnapshot
+}
+
+func (w sentWriter) Write(p []byte) (int, error) {
+	in := w.snap.in
+	in.mu.Lock()
+	in.sent[w.snap.meta.Index] = time.Now().Add(snapshotWait + StoreTime(w.snap.state))
+	in.mu.Unlock()
+	return w.to.Write(p)
+}
+
+type snapshotSink struct {
+	in    *snapshots
+	meta  raft.SnapshotMeta
+	state *State // nil = the leader's
+}
+
+func (s *snapshotSink) Write([]byte) (int, error) { return 0, errNoBytes }
 
 // Close makes the snapshot the latest.
 func (s *snapshotSink) Close() error {
-	s.meta.Size = int64(s.data.Len())
-	return s.in.keep(&savedSnapshot{s.meta, s.data.Bytes()})
+	if s.state == nil {
+		s.state = s.in.arrived.Swap(nil)
+	}
+	if s.state == nil {
+		return errClosed // The call that brought it has ended.
+	}
+	return s.in.keep(&savedSnapshot{s.meta, s.state})
 }
 
 func (s *snapshotSink) ID() string    { return s.meta.ID }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"path/filepath"
 	"testing"
 	"testing/synctest"
@@ -92,10 +93,9 @@ func (f *follower) append(term, prevTerm, first, last, commit uint64) {
 
 // snapshotCall returns a snapshot whose last entry is of the leader's term. It lists no voters.
 func snapshotCall(term, index uint64) request {
-	state, _ := json.Marshal(&State{Version: state.VersionNow, Index: index, Term: term})
-	return request{data: state, Snapshot: &raft.InstallSnapshotRequest{
+	return request{state: &State{Version: state.VersionNow, Index: index, Term: term}, Snapshot: &raft.InstallSnapshotRequest{
 		RPCHeader: fromLeader, SnapshotVersion: raft.SnapshotVersionMax, Term: term, LastLogIndex: index, LastLogTerm: term,
-		Size: int64(len(state)), Configuration: raft.EncodeConfiguration(raft.Configuration{}),
+		Configuration: raft.EncodeConfiguration(raft.Configuration{}),
 	}}
 }
 
@@ -111,7 +111,7 @@ func (f *follower) beginInstall(term, index uint64) (finish func()) {
 	r, w := io.Pipe()
 	f.trans.calls <- raft.RPC{Command: in.Snapshot, Reader: r, RespChan: make(chan raft.RPCResponse, 1)}
 	return func() {
-		w.Write(in.data)
+		f.snaps.arrived.Store(in.state)
 		w.Close()
 		synctest.Wait()
 	}
@@ -188,8 +188,11 @@ func TestSnapshotOfANewerProgramStopsTheNode(t *testing.T) {
 	withFollower(t, func(f *follower) {
 		in := snapshotCall(1, 100)
 		refused := func(data string) (stops bool) {
-			in.data, in.Snapshot.Size = []byte(data), int64(len(data))
-			if out := f.call(in); out.Err == "" || f.snaps.index() != 0 {
+			in.To, in.Snapshot.Size = f.id, int64(len(data))
+			ours, theirs := net.Pipe()
+			defer ours.Close()
+			go io.WriteString(ours, data)
+			if out, err := f.c.receiveSnapshot(f.t.Context(), "n1", theirs, in); err == nil || f.snaps.index() != 0 {
 				f.t.Fatalf("%s: the answer is %+v, and the latest snapshot ends at %d", data, out, f.snaps.index())
 			}
 			return len(f.c.fatal) > 0 && errors.Is(<-f.c.fatal, state.ErrCannotApply)
@@ -244,7 +247,7 @@ func TestKilledWhileASnapshotIsInstalled(t *testing.T) {
 			f.t.Skip("a log in memory does not outlive its process")
 		}
 		f.append(1, 0, 1, 90, 10)
-		state, _ := json.Marshal(&State{Version: state.VersionNow, Index: 100})
+		state := &State{Version: state.VersionNow, Index: 100}
 		meta := raft.SnapshotMeta{Version: raft.SnapshotVersionMax, ID: "2-100", Index: 100, Term: 2}
 		if err := f.c.store.setSnapshot(&savedSnapshot{meta, state}); err != nil {
 			f.t.Fatal(err)

@@ -9,8 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"weir/consensus/state"
-
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
 )
@@ -63,7 +61,7 @@ func (e *StoreError) ExitCode() int {
 	return 74
 }
 
-// Store keeps in one file what a node must not forget: raft's log, vote and snapshot, the server ID that they belong
+// Store keeps what a node must not forget: raft's log, vote and snapshot, the server ID that they belong
 // to, and the newest State. All methods may be called concurrently.
 //
 // After the first failed write, or one that takes more than 5 s, every call fails with that error. A second fsync
@@ -78,6 +76,10 @@ type Store struct {
 
 	// writing is held during a write, so that storeWait does not count the wait for other writes. An election brings several at once.
 	writing sync.Mutex
+
+	filing   turn   // held while files of backlogs are written or removed; taken before writing
+	hasFiles bool   // There may be such files.
+	prepared string // the hash of one that no value names yet
 
 	mu  sync.Mutex
 	err error // the first
@@ -132,10 +134,15 @@ func (s *Store) update(what string, f func(*bbolt.Tx) error) error {
 	}
 	s.writing.Lock()
 	defer s.writing.Unlock()
+	return s.inTime(what, func() error { return s.transact(f) })
+}
+
+// inTime fails the store if a write fails or takes longer than storeWait.
+func (s *Store) inTime(what string, write func() error) error {
 	done := make(chan struct{})
 	var timer sync.WaitGroup
 	timer.Go(func() { s.failLate(what, done) }) // ended by done
-	err := s.transact(f)
+	err := write()
 	close(done)
 	timer.Wait()
 	if err != nil {
@@ -322,129 +329,30 @@ func (s *Store) checkLogAfter(index uint64) error {
 	return err
 }
 
-// state returns the newest State in the store, or an empty one.
-func (s *Store) state() (*State, error) {
-	saved := &State{Version: state.VersionFirst}
-	if s == nil {
-		return saved, nil
-	}
-	b, err := s.read(bucketNode, keyState)
-	if err == errNotFound {
-		return saved, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	if err := decode(b, saved); err != nil {
-		return nil, &StoreError{Path: s.path, Err: err}
-	}
-	if saved.Version < state.VersionFirst || saved.Version > state.VersionKnown {
-		err := fmt.Errorf("its state has version %d, this program knows %d", saved.Version, state.VersionKnown)
-		return nil, &StoreError{Path: s.path, Err: err, Newer: true}
-	}
-	return saved, nil
-}
-
-func (s *Store) setState(state *State) error {
-	b, err := json.Marshal(state)
-	if err != nil {
-		return fmt.Errorf("encode state: %w", err)
-	}
-	return s.update("write the state", func(tx *bbolt.Tx) error { return put(tx, bucketNode, keyState, b) })
-}
-
-// snapshot returns raft's latest snapshot, or nil.
-func (s *Store) snapshot() (*savedSnapshot, error) {
-	meta, err := s.read(bucketNode, keySnapshotMeta)
-	if err == errNotFound {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	snap := new(savedSnapshot)
-	if err := decode(meta, &snap.meta); err != nil {
-		return nil, &StoreError{Path: s.path, Err: err}
-	}
-	snap.data, err = s.read(bucketNode, keySnapshot)
-	return snap, err
-}
-
-func (s *Store) setSnapshot(snap *savedSnapshot) error {
-	meta, err := json.Marshal(&snap.meta)
-	if err != nil {
-		return fmt.Errorf("encode snapshot: %w", err)
-	}
-	return s.update("write a snapshot", func(tx *bbolt.Tx) error {
-		return errors.Join(put(tx, bucketNode, keySnapshotMeta, meta), put(tx, bucketNode, keySnapshot, snap.data))
-	})
-}
-
 // deleteVote deletes the vote and all that belongs to it. The State stays.
 func (s *Store) deleteVote() error {
 	if s == nil {
 		return nil
 	}
+	defer s.tidy()
 	return s.update("drop the vote", func(tx *bbolt.Tx) error {
 		if err := errors.Join(empty(tx, bucketLog), empty(tx, bucketStable)); err != nil {
 			return err
 		}
-		for _, key := range [][]byte{keyServer, keySnapshot, keySnapshotMeta} {
-			if err := drop(tx, bucketNode, key); err != nil {
-				return err
-			}
-		}
-		return nil
+		return errors.Join(drop(tx, bucketNode, keyServer), drop(tx, bucketNode, keySnapshotMeta), storedState{}.put(tx, keySnapshot))
 	})
 }
 
 // replaceVote replaces the node's vote by that of another server, whose log begins with a snapshot.
 func (s *Store) replaceVote(id raft.ServerID, snap *savedSnapshot) error {
-	meta, err := json.Marshal(&snap.meta)
-	if err != nil {
-		return fmt.Errorf("encode snapshot: %w", err)
-	}
-	return s.update("replace the vote", func(tx *bbolt.Tx) error {
+	return s.updateWith("replace the vote", snap.state, func(tx *bbolt.Tx, v storedState) error {
 		return errors.Join(
 			empty(tx, bucketLog), empty(tx, bucketStable),
 			put(tx, bucketStable, keyTerm, indexKey(snap.meta.Term)),
 			put(tx, bucketNode, keyServer, []byte(id)),
-			put(tx, bucketNode, keySnapshotMeta, meta), put(tx, bucketNode, keySnapshot, snap.data),
-			put(tx, bucketNode, keyState, snap.data),
+			snap.put(tx, v), v.put(tx, keyState),
 		)
 	})
 }
 
 func indexKey(index uint64) []byte { return binary.BigEndian.AppendUint64(nil, index) }
-
-// saveEvery is the shortest time between two writes of the State to the store.
-const saveEvery = time.Second
-
-// save writes the State to the store, so that a restarted node knows its log and the other nodes at once. It skips
-// States that differ only in checkpoints, and on a voter those that differ only in jobs.
-func (c *Consensus) save(now time.Time) error {
-	c.mu.Lock()
-	s, notified, healed := c.state, c.notified, c.healed
-	if c.voter != nil {
-		notified = c.told // its log has the jobs, which change often and may have megabytes
-	}
-	c.healed = false
-	c.mu.Unlock()
-	if c.store == nil || !healed && (notified == c.saved || s.LogID == c.savedLog && now.Sub(c.savedAt) < saveEvery) {
-		return nil
-	}
-	if err := c.store.setState(s); err != nil {
-		return err
-	}
-	c.saved, c.savedLog, c.savedAt = notified, s.LogID, now
-	return nil
-}
-
-// Save writes the newest State to the store, with its checkpoints and jobs. A node that stops calls it after Run has returned, and
-// starts with that State the next time.
-func (c *Consensus) Save() error {
-	if s := c.State(); c.store != nil && s.LogID != 0 {
-		return c.store.setState(s)
-	}
-	return nil
-}

@@ -41,10 +41,10 @@ func content(s *Store) (string, error) {
 	note := func(v any, err error) { all, errs = append(all, v), append(errs, err) }
 	note(s.server())
 	note(s.state())
-	snap, err := s.snapshot()
+	snap, err := s.snapshot(nil)
 	if snap != nil {
 		note(snap.meta, err)
-		note(snap.data, nil)
+		note(snap.state, nil)
 	}
 	note(s.GetUint64([]byte("CurrentTerm")))
 	note(s.Get([]byte("LastVoteCand")))
@@ -70,7 +70,7 @@ func fill(t testing.TB, s *Store) {
 	if err := errors.Join(
 		s.setServer("n1/abc"),
 		s.setState(&State{Version: state.VersionNow, Index: 7, LogID: 9, Roster: []topology.Node{testNode(1)}}),
-		s.setSnapshot(&savedSnapshot{raft.SnapshotMeta{ID: "3-10", Index: 10, Term: 3}, []byte("{}")}),
+		s.setSnapshot(&savedSnapshot{raft.SnapshotMeta{ID: "3-10", Index: 10, Term: 3}, &State{Version: state.VersionNow, Index: 10}}),
 		s.StoreLogs(logs),
 		s.Set([]byte("LastVoteCand"), []byte("n2/def")),
 		s.SetUint64([]byte("CurrentTerm"), 5),

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"weir/consensus/state"
 	"weir/topology"
 )
 
@@ -20,7 +21,7 @@ const (
 	callWait = 3 * electionTimeout
 	// appendWait is how long a call with entries may take. A full frame takes 1.6 s at 10 MiB/s.
 	appendWait = 5 * time.Second
-	// snapshotWait is how long sending a snapshot may take.
+	// snapshotWait is how long a voter may take to answer after the last byte of a snapshot. StoreTime is added.
 	snapshotWait = 30 * time.Second
 	// idleStreams is how many unused streams to one server stay open: one for heartbeats, one for entries, one for votes.
 	idleStreams = 3
@@ -48,7 +49,7 @@ type request struct {
 	TestDisk bool   `json:"test_disk,omitempty"` // answer after a test write
 	Resigns  string `json:"resigns,omitempty"`   // why the leader is about to hand over
 
-	data []byte // of a snapshot that has arrived
+	state *State // of a snapshot that has arrived
 }
 
 // response answers a request. With Err the request was not carried out.
@@ -61,6 +62,7 @@ type response struct {
 	Snapshot *raft.InstallSnapshotResponse `json:"snapshot,omitempty"`
 	Server   raft.ServerID                 `json:"stood,omitempty"`   // after Start
 	Applied  uint64                        `json:"applied,omitempty"` // after Start: the last index that was applied
+	Behind   bool                          `json:"behind,omitempty"`  // after Start: it is catching up from a large snapshot
 }
 
 // transport carries raft's calls over streams of a Net. A stream serves one call at a time, so heartbeats never wait for entries.
@@ -203,7 +205,21 @@ func (t *transport) timeoutNow() *raft.TimeoutNowRequest {
 func (t *transport) InstallSnapshot(
 	id raft.ServerID, _ raft.ServerAddress, in *raft.InstallSnapshotRequest, out *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
-	r, err := t.call(id, snapshotWait, request{Snapshot: in}, data)
+	snap, err := opened(data)
+	if err != nil {
+		return err
+	}
+	encoded, err := state.Encode(snap.state)
+	if err != nil {
+		return err
+	}
+	in.Size = encoded.Size()
+	r, err := t.call(id, snapshotWait, request{Snapshot: in}, func(c net.Conn) error {
+		if err := snap.send(encoded, transfer{conn: c}); err != nil {
+			return err
+		}
+		return c.SetDeadline(time.Now().Add(snapshotWait + StoreTime(snap.state)))
+	})
 	return answer(out, r.Snapshot, err)
 }
 
@@ -218,8 +234,8 @@ func answer[T any](out, got *T, err error) error {
 	return nil
 }
 
-// call sends a request and data, and waits for the answer.
-func (t *transport) call(id raft.ServerID, wait time.Duration, in request, data io.Reader) (response, error) {
+// call sends a request and what data writes, and waits for the answer.
+func (t *transport) call(id raft.ServerID, wait time.Duration, in request, data func(net.Conn) error) (response, error) {
 	c, err := t.stream(id, wait)
 	if err != nil {
 		return response{}, fmt.Errorf("open raft stream to %s: %w", id, err)
@@ -237,7 +253,7 @@ func (t *transport) call(id raft.ServerID, wait time.Duration, in request, data 
 	return out, nil
 }
 
-func exchange(c net.Conn, wait time.Duration, in request, data io.Reader) (response, error) {
+func exchange(c net.Conn, wait time.Duration, in request, data func(net.Conn) error) (response, error) {
 	if err := c.SetDeadline(time.Now().Add(wait)); err != nil {
 		return response{}, err
 	}
@@ -245,7 +261,7 @@ func exchange(c net.Conn, wait time.Duration, in request, data io.Reader) (respo
 		return response{}, err
 	}
 	if data != nil {
-		if _, err := io.Copy(c, data); err != nil {
+		if err := data(c); err != nil {
 			return response{}, err
 		}
 	}
@@ -337,7 +353,8 @@ func (t *transport) serve(in request) response {
 	case in.Timeout != nil:
 		call.Command = in.Timeout
 	case in.Snapshot != nil:
-		call.Command, call.Reader = in.Snapshot, bytes.NewReader(in.data)
+		in.Snapshot.Size = 0 // snapshots.arrived has the State
+		call.Command, call.Reader = in.Snapshot, bytes.NewReader(nil)
 	default:
 		return response{Err: "unknown call: run a newer program"}
 	}
@@ -381,9 +398,6 @@ func (in request) check() (err error) {
 	}()
 	if in.Snapshot != nil {
 		raft.DecodeConfiguration(in.Snapshot.Configuration)
-		if _, err := decodeSnapshot(bytes.NewReader(in.data)); err != nil { // raft stores a snapshot before it reads it
-			return err
-		}
 	}
 	if in.Append == nil {
 		return nil

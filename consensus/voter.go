@@ -2,6 +2,9 @@ package consensus
 
 import (
 	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"encoding/json"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -42,6 +45,9 @@ type voter struct {
 	turn  turn // held while a call changes the log
 	since time.Time
 
+	compaction compaction // without backlogs
+	catchUp    catchUp
+
 	writes  *meter        // of its own log
 	stopped chan struct{} // It is closed when raft has ended.
 	stop    sync.Once
@@ -73,7 +79,7 @@ func (c *Consensus) newVoter(ctx context.Context, k storage, bootstrap bool) (*v
 	}
 	f := &fsm{applying: c.applying, state: &State{Version: state.VersionFirst}, publish: c.publish, broken: c.stop}
 	logs := meteredLog{k.logs, new(meter), c.hooks}
-	r, err := raft.NewRaft(conf, c.hooks.compact(conf, f), logs, c.hooks.stable(k.stable), k.snaps, trans)
+	r, err := raft.NewRaft(conf, c.hooks.compact(conf, f), compactedLog{logs, k.snaps}, c.hooks.stable(k.stable), k.snaps, trans)
 	if err != nil {
 		return nil, fmt.Errorf("start raft as %s: %w", k.id, err)
 	}
@@ -81,12 +87,27 @@ func (c *Consensus) newVoter(ctx context.Context, k storage, bootstrap bool) (*v
 		stopped: make(chan struct{}),
 		id:      k.id, raft: r, fsm: f, logs: k.logs, snaps: k.snaps, trans: trans, turn: make(turn, 1),
 		since: time.Now(), timeout: electionTimeout, writes: logs.meter,
+		compaction: compaction{conf.SnapshotThreshold, conf.TrailingLogs},
 	}
 	v.listed = old && v.votes()
 	if bootstrap || v.listed && len(r.GetConfiguration().Configuration().Servers) == 1 { // there is no other voter to wait for
 		v.standNow()
 	}
 	return v, nil
+}
+
+// lead proposes the first entry of a new leader. checkVote calls it again if the entry is lost.
+func (c *Consensus) lead(v *voter) error {
+	var logID [8]byte
+	rand.Read(logID[:])
+	first := state.Lead(c.id, max(1, binary.BigEndian.Uint64(logID[:])))
+	first.Rules = RulesNow
+	b, err := json.Marshal(first)
+	if err != nil {
+		return fmt.Errorf("encode leader entry: %w", err)
+	}
+	v.raft.Apply(b, electionTimeout)
+	return nil
 }
 
 // standNow makes raft start an election without waiting for its timeout. It uses the call that hands leadership over.
@@ -174,7 +195,7 @@ func (c *Consensus) voteStorage() (storage, error) {
 			return storage{}, err
 		}
 	}
-	latest, err := c.store.snapshot()
+	latest, err := c.store.snapshot(c.State())
 	if err != nil {
 		return storage{}, err
 	}
@@ -217,7 +238,12 @@ func (v *voter) serve(in request) response {
 	if in.Snapshot != nil {
 		return v.serveSnapshot(in)
 	}
-	return v.serveAppend(in)
+	all := in.Append.PrevLogEntry+uint64(len(in.Append.Entries)) >= in.Append.LeaderCommitIndex
+	out := v.serveAppend(in)
+	if out.Append != nil && out.Append.Success {
+		v.catchUp.appended(all)
+	}
+	return out
 }
 
 // serveSnapshot installs a leader's snapshot, unless this voter has all of its entries. Raft would install it nevertheless, and go
@@ -230,6 +256,8 @@ func (v *voter) serveSnapshot(in request) response {
 	if probe.Append != nil && probe.Append.Success {
 		return response{Snapshot: &raft.InstallSnapshotResponse{Term: s.Term, Success: true}}
 	}
+	v.snaps.arrived.Store(in.state)
+	defer v.snaps.arrived.Store(nil)
 	return v.trans.serve(in)
 }
 

@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"slices"
-	"sort"
 	"time"
 
 	"weir/consensus/state"
@@ -43,6 +42,7 @@ var (
 	errNothing = errors.New("it belongs to no cluster yet")
 	errBehind  = errors.New("it has not applied more than this node")
 	errStale   = errors.New("it has not heard of a leader lately")
+	errByRaft  = errors.New("raft brings this node the same state")
 )
 
 // watchRequest asks for the entries after Index.
@@ -51,8 +51,9 @@ type watchRequest struct {
 	LogID   uint64 `json:"log_id"`
 	Index   uint64 `json:"index"`
 	Rules   int    `json:"rules,omitempty"` // RulesKnown of the watcher's program
-	Ask     string `json:"ask,omitempty"`   // askHashes or askState: the leader answers with one frame
+	Ask     string `json:"ask,omitempty"`   // askHashes, askState or askNewest: the answer is one frame
 	Rests   bool   `json:"rests,omitempty"` // the watcher knows watchFrame.Rests
+	Brief   bool   `json:"brief,omitempty"` // it needs neither entries nor the State
 }
 
 // requestAfter returns the request of a node that has the State s.
@@ -72,6 +73,10 @@ type watchFrame struct {
 	Entries []*state.Entry `json:"entries,omitempty"`
 	Recent  []Election     `json:"recent,omitempty"` // with State or Entries
 	Rests   bool           `json:"rests,omitempty"`  // the next pulse may take restEvery
+
+	Began      uint64 `json:"began,omitempty"`       // of the sender's state
+	StateBytes int64  `json:"state_bytes,omitempty"` // in place of State: the size of the encoded State that follows the frame
+	partial    bool   // More entries wait, and Index is that of the last one here.
 
 	Hash     string `json:"hash,omitempty"` // after askHashes: of the leader's State
 	JobsHash string `json:"jobs_hash,omitempty"`
@@ -100,23 +105,37 @@ func (c *Consensus) serveWatch(ctx context.Context, conn net.Conn) error {
 	if err := readFrame(conn, requestBytesMax, &r); err != nil {
 		return fmt.Errorf("read request: %w", err)
 	}
-	if r.Ask != "" {
-		return errors.Join(conn.SetWriteDeadline(time.Now().Add(watchWriteWait)), writeFrame(conn, c.leaderFrame(r)))
+	if r.Ask == askNewest {
+		return sendFrame(conn, c.newestFrame())
 	}
+	if r.Ask != "" {
+		return sendFrame(conn, c.leaderFrame(r))
+	}
+	newcomer := false
+	setNewcomer := func(is bool) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.history.newcomers += toInt(is) - toInt(newcomer)
+		newcomer = is
+	}
+	defer setNewcomer(false)
 	for at := r.Index; ; {
 		changed := c.Moved()
 		f := c.frameAfter(r, at)
 		f.Rests = r.Rests && c.HasVote() && c.still() // along a chain of watchers the pauses would add up to quorumAge
-		if err := conn.SetWriteDeadline(time.Now().Add(watchWriteWait)); err != nil {
-			return err
+		if is := f.partial || f.State != nil && isLarge(f.State); is != newcomer {
+			setNewcomer(is)
 		}
-		if err := writeFrame(conn, f); err != nil {
+		if err := sendFrame(conn, f); err != nil {
 			return err
 		}
 		if f.Err != "" {
 			return errors.New(f.Err)
 		}
 		at = max(at, f.Index)
+		if newcomer {
+			continue
+		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -132,7 +151,7 @@ func (c *Consensus) frameAfter(r watchRequest, at uint64) watchFrame {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s := c.state
-	f := watchFrame{Server: server, LogID: s.LogID, Index: s.Index, AgeMS: age.Milliseconds()}
+	f := watchFrame{Server: server, LogID: s.LogID, Index: s.Index, Began: s.Began, AgeMS: age.Milliseconds()}
 	if age < 0 {
 		f.AgeMS = -1
 	}
@@ -147,12 +166,15 @@ func (c *Consensus) frameAfter(r watchRequest, at uint64) watchFrame {
 	case r.Rules < s.Rules:
 		f.Entries = []*state.Entry{state.StopEntry(s, r.Index)}
 		return f
-	case at >= s.Index:
+	case at >= s.Index || r.Brief:
 		return f
 	}
 	f.Recent = s.Recent
 	if es, ok := c.history.after(at); ok && at > 0 { // a new node would start its roles by a State of the past
-		f.Entries = es
+		f.Entries = oneFrame(es)
+		if f.partial = len(f.Entries) < len(es); f.partial {
+			f.Index = f.Entries[len(f.Entries)-1].Index
+		}
 	} else {
 		f.State = s
 	}
@@ -174,12 +196,19 @@ func (c *Consensus) CanVote(ctx context.Context, n topology.NodeID) bool {
 	return err == nil && votes && f.Server == server
 }
 
-// firstFrame returns the first frame that p sends to a watcher.
+// firstFrame returns the first frame that p sends to a watcher. Only releases before 0.4.0 put entries or the State into it.
 func (c *Consensus) firstFrame(ctx context.Context, p peer) (watchFrame, error) {
-	return c.answerTo(ctx, p, requestAfter(c.State()))
+	r := requestAfter(c.State())
+	r.Brief = true
+	return c.answerTo(ctx, p, r, time.Minute) // The callers have shorter limits.
 }
 
-func (c *Consensus) answerTo(ctx context.Context, p peer, r watchRequest) (f watchFrame, err error) {
+// answerTo returns the first frame for a request. The limit does not count the transfer of a State that follows the frame.
+func (c *Consensus) answerTo(ctx context.Context, p peer, r watchRequest, limit time.Duration) (f watchFrame, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	late := time.AfterFunc(limit, cancel)
+	defer late.Stop()
 	conn, err := c.net.Open(ctx, p.id, p.addr, StreamWatch)
 	if err != nil {
 		return f, err
@@ -189,7 +218,10 @@ func (c *Consensus) answerTo(ctx context.Context, p peer, r watchRequest) (f wat
 	if err := writeFrame(conn, r); err != nil {
 		return f, err
 	}
-	err = readFrame(conn, frameBytesMax, &f)
+	if err = readFrame(conn, frameBytesMax, &f); err == nil && f.StateBytes > 0 {
+		late.Stop()
+		f.State, err = c.receive(transfer{conn: conn}, f.StateBytes)
+	}
 	return f, err
 }
 
@@ -232,7 +264,7 @@ func (c *Consensus) watchPeer(ctx context.Context, p peer) time.Duration {
 	if err != nil && ctx.Err() == nil {
 		c.log.Debug("watch ends, try the next node", "peer", p.id, "addr", p.addr, "err", err)
 	}
-	if errors.Is(err, errBehind) || errors.Is(err, errStale) {
+	if errors.Is(err, errBehind) || errors.Is(err, errStale) || errors.Is(err, errByRaft) {
 		return watchStale
 	}
 	return watchAgain
@@ -244,11 +276,11 @@ func (c *Consensus) replicating() bool {
 	return v != nil && (v.elected() || time.Since(v.raft.LastContact()) < replicatingAge+c.slack())
 }
 
-// leaderToWatch returns the leader if this node follows it with a slow disk, else "". Raft applies only what it has stored, so this
-// node's roles and watchers would lag. No other node will do, since that one may watch this node.
+// leaderToWatch returns the leader if this node follows it with a slow disk or is catching up, else "". Raft applies only what it has
+// stored, so this node's roles and watchers would lag. No other node will do, since that one may watch this node.
 func (c *Consensus) leaderToWatch() topology.NodeID {
 	v := c.vote()
-	if v == nil || v.elected() || c.WriteTime() < health.SlowWrite {
+	if v == nil || v.elected() || c.WriteTime() < health.SlowWrite && !v.catchUp.underWay() {
 		return ""
 	}
 	_, leader := v.raft.LeaderWithID()
@@ -325,7 +357,11 @@ func (c *Consensus) watch(ctx context.Context, p peer) error {
 		if err := readFrame(conn, frameBytesMax, &f); err != nil {
 			return fmt.Errorf("read: %w", err)
 		}
-		if err := c.applyFrame(&f, time.Now()); err != nil {
+		arrived := time.Now()
+		if err := c.completeFrame(conn, &f); err != nil {
+			return fmt.Errorf("read: %w", err)
+		}
+		if err := c.applyFrame(&f, arrived); err != nil {
 			return err
 		}
 		if patience = pulseWait; f.Rests {
@@ -333,6 +369,21 @@ func (c *Consensus) watch(ctx context.Context, p peer) error {
 		}
 	}
 	return nil
+}
+
+// completeFrame reads the State that follows a frame of a watch, if any. It gives up a large one when raft takes over.
+func (c *Consensus) completeFrame(conn net.Conn, f *watchFrame) (err error) {
+	if f.StateBytes == 0 {
+		return nil
+	}
+	check := func() error {
+		if f.StateBytes > frameBytesMax && c.replicating() && f.Began <= c.State().Began {
+			return errByRaft
+		}
+		return nil
+	}
+	f.State, err = c.receive(transfer{conn, check}, f.StateBytes)
+	return err
 }
 
 // applyFrame applies a frame of a watched node. After an error the caller must watch another node.
@@ -389,43 +440,4 @@ func (c *Consensus) applyFrame(f *watchFrame, now time.Time) error {
 		return errStale
 	}
 	return nil
-}
-
-// Pure: the last entries, which a node keeps for its watchers.
-
-const (
-	// historyEntries is how many entries are kept. They cover some minutes with many changes. A watcher that is further behind gets
-	// the whole State.
-	historyEntries = 1024
-	// historyBytes is the greatest size of all entries.
-	historyBytes = 4 << 20
-)
-
-type history struct {
-	before  uint64 // the index before the first entry
-	entries []*state.Entry
-	bytes   int
-}
-
-// restart deletes all entries, after a whole State with that index.
-func (h *history) restart(index uint64) { *h = history{before: index} }
-
-func (h *history) add(e *state.Entry) {
-	h.entries = append(h.entries, e)
-	h.bytes += e.Size()
-	for len(h.entries) > historyEntries || h.bytes > historyBytes {
-		h.before = h.entries[0].Index
-		h.bytes -= h.entries[0].Size()
-		h.entries[0] = nil
-		h.entries = h.entries[1:]
-	}
-}
-
-// after returns the entries after index, or false if some of them are not kept. The caller must not change the slice.
-func (h *history) after(index uint64) ([]*state.Entry, bool) {
-	if index < h.before {
-		return nil, false
-	}
-	i := sort.Search(len(h.entries), func(i int) bool { return h.entries[i].Index > index })
-	return h.entries[i:len(h.entries):len(h.entries)], true
 }

@@ -71,7 +71,7 @@ func (n *Node) sayWaiting(ctx context.Context) error {
 		switch {
 		case ctx.Err() != nil:
 			return nil
-		case joined:
+		case joined, n.consensus.Receiving():
 			continue
 		case n.cfg.JoinWait > 0 && time.Since(began) < n.cfg.JoinWait && !n.refused(why):
 			continue

@@ -2,7 +2,11 @@ package fault
 
 import (
 	"bytes"
+	"errors"
+	"io/fs"
 	"os"
+	"path/filepath"
+	"strings"
 
 	"weir/sim/draw"
 )
@@ -19,8 +23,9 @@ const (
 
 // tornLog is a log as a power cut has left it.
 type tornLog struct {
-	path    string
-	content []byte
+	path     string
+	content  []byte
+	backlogs map[string][]byte // the files beside it by their paths, since later writes remove them
 }
 
 // Commit makes one write to the log at path. The first write that ends after a power cut is torn, and later ones are lost: see
@@ -36,6 +41,10 @@ func (m *Mount) Commit(path string, write func() error) error {
 	if err != nil {
 		return err
 	}
+	backlogs, err := readBacklogs(path)
+	if err != nil {
+		return err
+	}
 	if err := write(); err != nil {
 		return err
 	}
@@ -43,14 +52,37 @@ func (m *Mount) Commit(path string, write func() error) error {
 	if err != nil {
 		return err
 	}
-	m.torn = &tornLog{path, tear(before, after, draw.Mix(m.d.seed, uint64(cuts)))}
+	m.torn = &tornLog{path, tear(before, after, draw.Mix(m.d.seed, uint64(cuts))), backlogs}
 	return nil
+}
+
+// readBacklogs reads the files in which the log at path keeps waiting jobs.
+func readBacklogs(path string) (map[string][]byte, error) {
+	files, err := os.ReadDir(filepath.Dir(path))
+	backlogs := make(map[string][]byte)
+	for _, file := range files {
+		if !strings.HasPrefix(file.Name(), filepath.Base(path)+".backlog-") {
+			continue
+		}
+		name := filepath.Join(filepath.Dir(path), file.Name())
+		if content, err := os.ReadFile(name); err == nil {
+			backlogs[name] = content
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+	}
+	return backlogs, err
 }
 
 // Unmount leaves the log as a power cut has left it, if there was one. Call it after the node has ended.
 func (m *Mount) Unmount() error {
 	if m.torn == nil {
 		return nil
+	}
+	for path, content := range m.torn.backlogs {
+		if err := os.WriteFile(path, content, 0o600); err != nil {
+			return err
+		}
 	}
 	return os.WriteFile(m.torn.path, m.torn.content, 0o600)
 }

@@ -1,0 +1,217 @@
+package state
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+)
+
+// The form in which a State is stored and sent: one line of JSON, then the backlogs that the line announces.
+// A State without backlogs is plain JSON, as in all releases.
+
+const (
+	// headBytesMax is the greatest size of the JSON.
+	headBytesMax = 16 << 20
+	// EncodedBytesMax is the greatest size of an encoded State.
+	EncodedBytesMax int64 = headBytesMax + backlogsBytesMax
+	// pieceBytes is how much of a backlog is read or written at once.
+	pieceBytes = 64 << 10
+)
+
+// head is the JSON of an encoded State.
+type head struct {
+	State
+	Backlogs []backlogRef `json:"backlogs,omitempty"`
+}
+
+type backlogRef struct {
+	Pipeline string `json:"pipeline"`
+	Sum      uint64 `json:"sum"`
+}
+
+// Encoded is a State that is ready to be written. It holds no copy of the backlogs.
+type Encoded struct {
+	Head []byte // the line of JSON
+
+	backlogs []*Backlog
+}
+
+// Encode takes no time for the backlogs of s.
+func Encode(s *State) (*Encoded, error) {
+	e := new(Encoded)
+	h := head{State: *s}
+	h.Pipelines = slices.Clone(s.Pipelines)
+	for i := range h.Pipelines {
+		p := &h.Pipelines[i]
+		if b := p.backlog(); b != nil {
+			e.backlogs = append(e.backlogs, b)
+			h.Backlogs = append(h.Backlogs, backlogRef{p.Name, b.sum})
+			p.Jobs = new(*p.Jobs)
+			p.Jobs.Backlog = nil
+		}
+	}
+	text, err := json.Marshal(&h)
+	if err != nil {
+		return nil, fmt.Errorf("encode state: %w", err)
+	}
+	if len(text) >= headBytesMax {
+		return nil, fmt.Errorf("encode state: it holds %d bytes, %d is the most", len(text), headBytesMax)
+	}
+	if e.Head = text; len(e.backlogs) > 0 {
+		e.Head = append(text, '\n')
+	}
+	return e, nil
+}
+
+// Size returns how many bytes Stream writes.
+func (e *Encoded) Size() int64 {
+	size := int64(len(e.Head))
+	for _, b := range e.backlogs {
+		size += b.EncodedSize()
+	}
+	return size
+}
+
+// BacklogsHash identifies what StreamBacklogs writes.
+func (e *Encoded) BacklogsHash() string {
+	var sums []uint64
+	for _, b := range e.backlogs {
+		sums = append(sums, b.sum)
+	}
+	return hashOf(sums)
+}
+
+// Stream writes what Decode reads.
+func (e *Encoded) Stream(w io.Writer) error {
+	for piece := range slices.Chunk(e.Head, pieceBytes) {
+		if _, err := w.Write(piece); err != nil {
+			return err
+		}
+	}
+	return e.StreamBacklogs(w)
+}
+
+// StreamBacklogs writes what follows Head.
+func (e *Encoded) StreamBacklogs(w io.Writer) error {
+	if len(e.backlogs) == 0 {
+		return nil
+	}
+	pieces := bufio.NewWriterSize(w, pieceBytes)
+	for _, b := range e.backlogs {
+		if _, err := b.WriteTo(pieces); err != nil {
+			return err
+		}
+	}
+	return pieces.Flush()
+}
+
+// Decode reads an encoded State up to the end of r. The result shares the waiting jobs that known has too; known may be nil.
+// The State of a newer program is ErrCannotApply.
+func Decode(r io.Reader, known *State) (*State, error) {
+	var h head
+	text := json.NewDecoder(io.LimitReader(r, headBytesMax))
+	switch err := text.Decode(&h); {
+	case h.Version > VersionKnown: // also if another field did not decode, since its type may have changed
+		return nil, fmt.Errorf("state: %w: its version is %d", ErrCannotApply, h.Version)
+	case err != nil:
+		return nil, fmt.Errorf("decode state: %w", err)
+	case h.Version < VersionFirst:
+		return nil, errors.New("decode state: it has no version")
+	}
+	rest := bufio.NewReaderSize(io.MultiReader(text.Buffered(), r), pieceBytes)
+	if next, _ := rest.Peek(1); bytes.Equal(next, []byte("\n")) { // The next read meets an error again.
+		_, _ = rest.Discard(1)
+	}
+	for _, ref := range h.Backlogs {
+		if err := h.attach(ref, rest, known); err != nil {
+			return nil, fmt.Errorf("decode state: %w", err)
+		}
+	}
+	switch _, err := rest.ReadByte(); err {
+	case io.EOF:
+		return &h.State, nil
+	case nil:
+		return nil, errors.New("decode state: bytes follow its end")
+	default:
+		return nil, fmt.Errorf("decode state: %w", err)
+	}
+}
+
+// attach reads a backlog, and gives it to its pipeline.
+func (h *head) attach(ref backlogRef, r io.Reader, known *State) (err error) {
+	p, _ := h.Pipeline(ref.Pipeline)
+	if p.Jobs == nil || p.Jobs.Backlog != nil {
+		return errBacklogDamaged
+	}
+	var b *Backlog
+	if known != nil {
+		old, _ := known.Pipeline(ref.Pipeline)
+		b = old.backlog()
+	}
+	if b != nil && b.sum == ref.Sum {
+		_, err = io.CopyN(io.Discard, r, b.EncodedSize())
+	} else if b, err = readBacklog(r, b); err == nil && b.sum != ref.Sum {
+		err = errBacklogDamaged
+	}
+	p.Jobs.Backlog = b
+	return err
+}
+
+// readBacklog reads what Backlog.WriteTo wrote, and no byte more. It verifies the checksums, and shares the jobs that known has too.
+func readBacklog(r io.Reader, known *Backlog) (*Backlog, error) {
+	var buf []byte
+	read := func(n int) error {
+		buf = slices.Grow(buf[:0], n)[:n]
+		if _, err := io.ReadFull(r, buf); err != nil {
+			return fmt.Errorf("read the backlog of jobs: %w", err)
+		}
+		return nil
+	}
+	if err := read(backlogHeadBytes); err != nil {
+		return nil, err
+	}
+	count, sum := littleEndian.Uint64(buf), littleEndian.Uint64(buf[8:])
+	b := newBacklog()
+	for range count {
+		if err := read(waitingHeadBytes); err != nil {
+			return nil, err
+		}
+		w, size := parseHead(buf)
+		if w.idEnd > w.callbackEnd || w.callbackEnd > size || size > EntryBytesMax || b.bytes > backlogsBytesMax {
+			return nil, errBacklogDamaged
+		}
+		if err := read(int(size)); err != nil {
+			return nil, err
+		}
+		w.text = string(buf)
+		if old := known.find(w.id()); old != nil && *old == *w {
+			w = old
+		}
+		b.add(w)
+	}
+	if b.sum != sum || uint64(b.Len()) != count || b.byAge.Len() != b.Len() {
+		return nil, errBacklogDamaged
+	}
+	return b, nil
+}
+
+// BacklogBytes returns the encoded size of all backlogs.
+func (s *State) BacklogBytes() (size int64) {
+	for i := range s.Pipelines {
+		if b := s.Pipelines[i].backlog(); b != nil {
+			size += b.EncodedSize()
+		}
+	}
+	return size
+}
+
+func (p *Pipeline) backlog() *Backlog {
+	if p.Jobs == nil {
+		return nil
+	}
+	return p.Jobs.Backlog
+}
