@@ -1,11 +1,11 @@
 package cli
 
 import (
-	"bytes"
-	"encoding/json"
+	"context"
 	"errors"
 	"io"
 	"os"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -31,28 +31,52 @@ shipped files, pipeline files or the input of taps.`,
 	}
 	client := newClient(cmd, "")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
-		var b api.Backup
-		if err := client.call("GET /v1/cluster/backup", nil, &b); err != nil {
+		b, err := saveBackup(cmd, client.addr, args[0])
+		if err != nil {
 			return lacking(err, "make a backup")
 		}
 		if b.Stale {
 			printWarnings(cmd, "no leader answers, so the backup has this node's state, which may be old")
 		}
-		text, _ := json.Marshal(b) // It has only texts and numbers.
-		text = append(text, '\n')
-		if args[0] == "-" {
-			_, err := cmd.OutOrStdout().Write(text)
-			return err
-		}
-		if err := wholefile.Write(args[0], text); err != nil {
-			return exit.Errorf(exit.Disk, "%w", err)
-		}
-		if info, err := os.Stat(args[0]); err != nil || !info.Mode().IsRegular() {
+		if info, err := os.Stat(args[0]); args[0] == "-" || err != nil || !info.Mode().IsRegular() {
 			return nil // It may be stdout under another name.
 		}
 		return printf(cmd, "the state of cluster %s is in %s\n", b.Cluster, args[0])
 	})
 	return cmd
+}
+
+// saveBackup copies a node's backup to a file or to stdout, and returns it without its state.
+func saveBackup(cmd *cobra.Command, addr, path string) (b api.Backup, err error) {
+	if addr, err = nodeAt(cmd.Context(), addr); err != nil {
+		return b, err
+	}
+	if path == "-" {
+		return api.CopyBackup(cmd.Context(), addr, cmd.OutOrStdout())
+	}
+	unwritten := wholefile.Stream(path, func(w io.Writer) error {
+		b, err = api.CopyBackup(cmd.Context(), addr, w)
+		return err
+	})
+	if _, ofFile := errors.AsType[*os.PathError](err); ofFile || err == nil && unwritten != nil {
+		return b, exit.Errorf(exit.Disk, "%w", unwritten)
+	}
+	return b, err
+}
+
+// sendBackup has a node restore a backup.
+func sendBackup(ctx context.Context, addr string, b api.Backup) (api.Restored, error) {
+	body, w := io.Pipe()
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	defer body.Close()
+	writer.Go(func() { // ended by body.Close
+		w.CloseWithError(b.Stream(w, func(state io.Writer) error {
+			_, err := state.Write(b.State)
+			return err
+		}))
+	})
+	return lastOf[api.Restored](ctx, addr, "POST /v1/cluster/restore", body)
 }
 
 func newClusterRestore() *cobra.Command {
@@ -89,8 +113,7 @@ A damaged file is refused, and so is a cluster or a directory that has state. No
 			r, err = admin.RestoreDir(dir, b)
 			next = "run weir start with --data-dir " + dir
 		} else {
-			text, _ := json.Marshal(b) // It has only texts and numbers.
-			r, err = lastOf[api.Restored](cmd.Context(), client.addr, "POST /v1/cluster/restore", bytes.NewReader(text))
+			r, err = sendBackup(cmd.Context(), client.addr, b)
 		}
 		if err != nil {
 			return lacking(err, "restore a backup")

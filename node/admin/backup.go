@@ -1,8 +1,11 @@
 package admin
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -17,14 +20,15 @@ import (
 )
 
 // restoreWait is how long a restore may take: it asks the seeds, writes up to 16 MiB, and waits for an election with one voter.
+// consensus.StoreTime is added.
 const restoreWait = 15 * time.Second
 
 func (a *Admin) backupRoutes(t *api.Table) {
 	type file struct{ api.Feed }
-	api.Add(t, api.RightAdmin, "GET /v1/cluster/backup", "Copy the state of the cluster", handler(a.backup))
+	api.AddBackup(t, a.checkBackup, a.backup)
 	api.AddStream(t, api.RightAdmin, "POST /v1/cluster/restore", "Make a cluster from a backup",
 		func(ctx context.Context, in *file, tell func(...api.Restored) error) error {
-			r, err := a.restore(ctx, &in.Feed)
+			r, err := a.restore(ctx, &in.Feed, func() { _ = tell() }) // ctx ends if the client has gone.
 			if err != nil {
 				return err
 			}
@@ -32,22 +36,24 @@ func (a *Admin) backupRoutes(t *api.Table) {
 		})
 }
 
-func (a *Admin) backup(ctx context.Context, _ struct{}) (api.Backup, error) {
+func (a *Admin) checkBackup() error {
 	if a.cfg.Consensus.State().LogID == 0 {
-		return api.Backup{}, api.Conflict.Errorf(proposal.NoCluster)
+		return api.Conflict.Errorf(proposal.NoCluster)
 	}
-	data, stale, err := a.cfg.Consensus.Backup(ctx)
-	return api.Backup{Cluster: a.cfg.cluster(), TakenMS: time.Now().UnixMilli(), Stale: stale, State: data}.Sealed(), err
+	return nil
 }
 
-func (a *Admin) restore(ctx context.Context, file *api.Feed) (api.Restored, error) {
+func (a *Admin) backup(ctx context.Context, w io.Writer) error {
+	state, stale := a.cfg.Consensus.StreamBackup(ctx)
+	return api.Backup{Cluster: a.cfg.cluster(), TakenMS: time.Now().UnixMilli(), Stale: stale}.Stream(w, state)
+}
+
+// restore calls takesLong if the client might otherwise give up.
+func (a *Admin) restore(ctx context.Context, file *api.Feed, takesLong func()) (r api.Restored, err error) {
 	defer context.AfterFunc(ctx, file.Stop)()
-	b, err := api.ReadBackup(file, "the request")
-	if err != nil {
-		return api.Restored{}, err
-	}
-	s, r, err := open(b)
-	if err != nil {
+	var s *consensus.State
+	_, damaged := api.ScanBackup(file, "the request", func(state io.Reader) { s, r, err = open(state) })
+	if err = cmp.Or(damaged, err); err != nil {
 		return r, err
 	}
 	for _, m := range a.cfg.Gossip.Members() {
@@ -55,7 +61,10 @@ func (a *Admin) restore(ctx context.Context, file *api.Feed) (api.Restored, erro
 			return r, api.Conflict.Errorf("node %s runs a release that lacks restore: upgrade all nodes first", m.ID)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, restoreWait)
+	if consensus.StoreTime(s) > 0 && a.cfg.Consensus.State().Empty() {
+		takesLong()
+	}
+	ctx, cancel := context.WithTimeout(ctx, restoreWait+consensus.StoreTime(s))
 	defer cancel()
 	switch err = a.cfg.Consensus.Restore(ctx, s, a.otherAddrs()...); {
 	case errors.Is(err, consensus.ErrNotEmpty), errors.Is(err, consensus.ErrInitialised):
@@ -70,7 +79,7 @@ func (a *Admin) restore(ctx context.Context, file *api.Feed) (api.Restored, erro
 
 // RestoreDir puts a backup into the data dir of a node that has not started yet. The node restores it at its start.
 func RestoreDir(dir string, b api.Backup) (api.Restored, error) {
-	_, r, err := open(b)
+	_, r, err := open(bytes.NewReader(b.State))
 	if err != nil {
 		return r, err
 	}
@@ -90,8 +99,8 @@ func RestoreDir(dir string, b api.Backup) (api.Restored, error) {
 }
 
 // open returns the State with which the cluster of a backup begins, and what the user is told of it.
-func open(b api.Backup) (*consensus.State, api.Restored, error) {
-	s, notes, err := consensus.ReadBackup(b.State)
+func open(state io.Reader) (*consensus.State, api.Restored, error) {
+	s, notes, err := consensus.DecodeBackup(state)
 	switch {
 	case errors.Is(err, consensus.ErrCannotApply):
 		return nil, api.Restored{}, api.BadData.Errorf("the backup was made by a newer weir: restore it with that one")

@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -61,11 +60,18 @@ func (r *recovery) run(ctx context.Context, ask api.Recover) (api.Recovery, erro
 			return out, recoveredBy(id)
 		}
 	}
+	if consensus.StoreTime(s) > 0 { // It may take longer than any client waits, and each step has its own limit.
+		ctx = context.WithoutCancel(ctx)
+	}
 	states, err := r.statesOf(ctx, s, v)
 	if err != nil {
 		return out, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, recoverWait)
+	limit := recoverWait
+	for _, s := range states {
+		limit = max(limit, recoverWait+consensus.StoreTime(s))
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	if err := r.cfg.Consensus.Recover(ctx, states...); err != nil {
 		return out, fmt.Errorf("recover cluster %s: %w", out.Cluster, err)
@@ -126,11 +132,11 @@ func (r *recovery) statesOf(ctx context.Context, s *consensus.State, v report.Su
 		if id == r.cfg.Self.ID || id != newest && !s.Votes(id) {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(ctx, stateWait)
-		state, err := peers.AskOne[*consensus.State](ctx, r.cfg.Peers, id, "state", struct{}{})
+		asking, cancel := context.WithTimeout(ctx, stateWait)
+		state, err := peers.AskOne[*consensus.State](asking, r.cfg.Peers, id, "state", struct{}{})
 		cancel()
 		if err == nil && state == nil {
-			err = errors.New("it has none")
+			state, err = r.cfg.Consensus.NewestOf(ctx, id)
 		}
 		if err != nil {
 			return nil, api.NoAnswer.Errorf("node %s does not send its state: try again: %v", id, err)
@@ -140,11 +146,18 @@ func (r *recovery) statesOf(ctx context.Context, s *consensus.State, v report.Su
 	return states, nil
 }
 
-// answerState sends the newest State of this node to a peer that recovers the cluster.
+// answerState sends the newest State of this node to a peer that recovers the cluster. For one with backlogs it sends null,
+// and the peer asks Consensus.NewestOf.
 func (r *recovery) answerState(_ context.Context, _ json.RawMessage, tell func(any) error) error {
-	s, err := r.cfg.Consensus.Newest()
-	if err != nil {
-		return err
+	s := r.cfg.Consensus.State()
+	if s.BacklogBytes() == 0 {
+		var err error
+		if s, err = r.cfg.Consensus.Newest(); err != nil {
+			return err
+		}
+	}
+	if s.BacklogBytes() > 0 {
+		s = nil
 	}
 	return tell(s)
 }

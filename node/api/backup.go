@@ -2,7 +2,6 @@ package api
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -11,7 +10,7 @@ import (
 const (
 	// backupFormat is the version of a Backup. The State in it has a version of its own.
 	backupFormat = 1
-	// backupBytesMax is the size of the largest backup: a State of 16 MiB in base64, and a little more.
+	// backupBytesMax is the size of the largest backup that is read at once: a State of 16 MiB in base64, and a little more.
 	backupBytesMax = 24 << 20
 )
 
@@ -35,12 +34,22 @@ type Restored struct {
 // Sealed returns b with its format and its checksum.
 func (b Backup) Sealed() Backup {
 	b.Format = backupFormat
-	b.SHA256 = fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%d %q %d %t %s", b.Format, b.Cluster, b.TakenMS, b.Stale, b.State)))
+	sum := b.digest()
+	sum.Write(b.State)
+	b.SHA256 = fmt.Sprintf("%x", sum.Sum(nil))
 	return b
 }
 
 // ReadBackup reads a backup and checks it. Its errors call the input name.
 func ReadBackup(r io.Reader, name string) (b Backup, err error) {
+	var state []byte
+	b, err = ScanBackup(r, name, func(r io.Reader) { state, _ = io.ReadAll(r) }) // ScanBackup has the error too.
+	b.State = state
+	return b, err
+}
+
+// readSmallBackup is ReadBackup for JSON of any layout.
+func readSmallBackup(r io.Reader, name string) (b Backup, err error) {
 	text, err := io.ReadAll(io.LimitReader(r, backupBytesMax))
 	if err != nil {
 		return b, err
@@ -52,7 +61,11 @@ func ReadBackup(r io.Reader, name string) (b Backup, err error) {
 	case b.Format == 0 && !bytes.HasPrefix(text, []byte(`{"weir_backup"`)):
 		return b, BadData.Errorf("%s is not a file of weir cluster backup: nothing is changed", name)
 	case err != nil || b.Format != backupFormat || b.SHA256 != b.Sealed().SHA256:
-		return b, BadData.Errorf("%s is truncated or damaged: nothing is changed", name)
+		return b, damagedBackup(name)
 	}
 	return b, nil
+}
+
+func damagedBackup(name string) error {
+	return BadData.Errorf("%s is truncated or damaged: nothing is changed", name)
 }

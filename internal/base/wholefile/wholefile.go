@@ -4,6 +4,7 @@ package wholefile
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -11,7 +12,15 @@ import (
 
 // Write replaces the file at path, or the one that it links to, by one of mode 0600. A pipe or a device is only written to.
 func Write(path string, data []byte) error {
-	err := write(path, data)
+	return Stream(path, func(w io.Writer) error {
+		_, err := w.Write(data)
+		return err
+	})
+}
+
+// Stream is Write for what fill writes. If fill fails, the file stays as it was.
+func Stream(path string, fill func(io.Writer) error) error {
+	err := write(path, fill)
 	if err == nil {
 		return nil
 	}
@@ -21,9 +30,13 @@ func Write(path string, data []byte) error {
 	return fmt.Errorf("write %s: %w", path, err)
 }
 
-func write(path string, data []byte) error {
+func write(path string, fill func(io.Writer) error) error {
 	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
-		return os.WriteFile(path, data, 0o600)
+		f, err := os.OpenFile(path, os.O_WRONLY|os.O_TRUNC, 0)
+		if err != nil {
+			return err
+		}
+		return errors.Join(fill(f), f.Close())
 	}
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target
@@ -33,7 +46,7 @@ func write(path string, data []byte) error {
 		return err
 	}
 	defer os.Remove(f.Name())
-	if err := Fill(f, data, true); err != nil {
+	if err := errors.Join(fill(f), Fill(f, nil, true)); err != nil {
 		return err
 	}
 	if err := os.Rename(f.Name(), path); err != nil {
