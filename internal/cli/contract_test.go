@@ -150,8 +150,14 @@ func TestContract(t *testing.T) {
 	if err := c.doc.Validate(t.Context()); err != nil || !strings.HasPrefix(c.doc.OpenAPI, "3.1") {
 		t.Errorf("OpenAPI %s: %v", c.doc.OpenAPI, err)
 	}
+	for route, op := range c.operations {
+		if op.Security == nil || len(c.doc.Servers) == 0 {
+			t.Fatalf("%s lacks its security or a server", route)
+		}
+	}
 	c.compareDocs()
 	c.askJobs()
+	c.askManyJobs()
 	c.askProcessors()
 	c.askPipelines()
 	c.askNodes()
@@ -188,6 +194,19 @@ func (c *contract) askJobs() {
 	c.ask("GET /v1/dead/"+letter, "", 200, `"body":"ImJhZCI`)
 	c.ask("POST /v1/dead/replay?id="+letter, "", 200, `"of":`)
 	c.ask("DELETE /v1/dead?pipeline=p", "", 200, `"letters":`)
+}
+
+func (c *contract) askManyJobs() {
+	const batch = "POST /v1/pipelines/p/jobs/batch"
+	c.ask(batch, `{"jobs":[{"id":"a","doc":1e999,"delay":"1h","priority":3},{"id":"good","doc":2},{},{"id":"b","doc":null,"delay":"2h"}]}`, 200,
+		`"id":"a".*"scheduled".*"priority":3.*"status":409.*"status":422.*"id":"b"`)
+	c.ask(batch, `{"jobs":[{"doc":1,"dealy":"1h"}]}`, 422, `unknown field .*dealy`)
+	c.ask(batch, `{"jobs":[`+strings.Repeat(`{"doc":1},`, api.BatchJobsMax)+`{"doc":1}]}`, 422, "the batch has 1025 jobs")
+	next := c.ask("GET /v1/jobs?state=scheduled&limit=1", "", 200, `"id":"b".*"more":1,"next":"(.+?)"`)
+	c.ask("GET /v1/jobs?state=scheduled&after="+next, "", 200, `^\{"jobs":\[\{"id":"a".*"more":0,"counts"`)
+	c.ask("POST /v1/pipelines/p/jobs/cancel?state=done", "", 422, "choose scheduled")
+	c.ask("POST /v1/pipelines/p/jobs/cancel?state=scheduled", "", 200, `"of":2,"changed":2,"done":true`)
+	c.ask("POST /v1/pipelines/p/jobs/retry?state=done", "", 200, `"of":1,"changed":1,"done":true`)
 }
 
 func (c *contract) askProcessors() {
@@ -257,7 +276,7 @@ func (c *contract) askNodes() {
 	c.ask("DELETE /v1/nodes/n2", "", 409, "detail")
 
 	for route, op := range c.operations { // without a token nothing can be changed
-		if !strings.HasPrefix(route, "GET ") || op.Security != nil {
+		if !strings.HasPrefix(route, "GET ") || rightOf(op) != "-" {
 			var resp *http.Response
 			c.until(route+" says why it refuses", func(api.Status) bool { // there are more routes than refusals in a burst
 				resp = c.send(regexp.MustCompile(`\{\w+\}`).ReplaceAllString(route, "p"), "", "")
@@ -278,6 +297,11 @@ func (c *contract) askNodes() {
 	c.check(last, 200, `"pipelines"`)
 }
 
+// rightOf returns what the token of an operation must permit; "-": it needs none.
+func rightOf(op *openapi3.Operation) string {
+	return cmp.Or(strings.Join((*op.Security)[0]["token"], ""), "-")
+}
+
 // compareDocs compares the end of docs/reference/api.md with the routes of the document. -update writes them there.
 func (c *contract) compareDocs() {
 	const head = "| route | does | token | parameters |\n|---|---|---|---|\n"
@@ -292,10 +316,7 @@ func (c *contract) compareDocs() {
 		return cmp.Or(cmp.Compare(strings.Fields(a)[1], strings.Fields(b)[1]), cmp.Compare(a, b))
 	}
 	for _, route := range slices.SortedFunc(maps.Keys(c.operations), byPath) {
-		op, right := c.operations[route], "-"
-		if op.Security != nil {
-			right = (*op.Security)[0]["token"][0]
-		}
+		op := c.operations[route]
 		var params []string
 		for _, p := range op.Parameters {
 			if p.Value.In != "path" {
@@ -305,7 +326,7 @@ func (c *contract) compareDocs() {
 		if op.RequestBody != nil {
 			params = append(params, "a body")
 		}
-		want += fmt.Sprintf("| `%s` | %s | %s | %s |\n", route, op.Summary, right, strings.Join(params, ", "))
+		want += fmt.Sprintf("| `%s` | %s | %s | %s |\n", route, op.Summary, rightOf(op), strings.Join(params, ", "))
 	}
 	if *update {
 		err = os.WriteFile(path, []byte(want), 0o600)

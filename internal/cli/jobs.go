@@ -124,6 +124,9 @@ func (v jobVerb) command() *cobra.Command {
 		}
 		return errors.Join(errs...)
 	})
+	if bulk, has := bulkVerbs[v.name]; has {
+		bulk.extend(cmd, client)
+	}
 	return cmd
 }
 

@@ -18,7 +18,7 @@ func newRemove() *cobra.Command {
 		Short: "Drain a pipeline and remove it from the cluster",
 		Long: `remove stops the taps of a pipeline, waits for the records in flight, and deletes the pipeline from the cluster.
 Ctrl-C stops the waiting, not the removal. Output and dead letters are kept. A role with mode: whole whose input has
-not ended loses the lines that its program has not yet processed.
+not ended loses the lines that its program has not yet processed. Jobs that are scheduled or wait for a worker are dropped.
 
 The read positions of the taps are deleted too, so the pipeline starts from the beginning if you apply it again.
 Starting a node with the pipeline's file creates the pipeline again.`,
@@ -39,6 +39,9 @@ Starting a node with the pipeline's file creates the pipeline again.`,
 		con := terminal.NewConsole(cmd.ErrOrStderr())
 		if r.Partitions > 0 {
 			con.Line(fmt.Sprintf("weir: how far %s is read will be forgotten", plural(uint64(r.Partitions), "input")))
+		}
+		if r.Jobs > 0 {
+			con.Line(fmt.Sprintf("weir: %s will be dropped", plural(uint64(r.Jobs), "waiting job")))
 		}
 		for _, role := range r.Lose {
 			con.Line(fmt.Sprintf("weir: role %s loses the lines and state that it has stored", role))

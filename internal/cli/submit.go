@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -23,9 +24,10 @@ import (
 )
 
 const (
-	// jobsInFlight is how many lines of a file are submitted, and perhaps waited for, at once: many jobs share one entry of the log, and
-	// each waits for disks.
+	// jobsInFlight is how many lines of a file have a request of their own at once, as each has that is waited for.
 	jobsInFlight = 512
+	// linesAhead is how many lines are read ahead otherwise: the batch that is on its way, and the next one.
+	linesAhead = 2 * api.BatchJobsMax
 	// jobLineMax is the longest line of a file, in bytes. Spaces in a document do not count for its size.
 	jobLineMax = 1 << 20
 )
@@ -48,8 +50,8 @@ func newSubmit() *cobra.Command {
 so it survives the loss of nodes. With --wait, submit prints the result instead: a single value as it is, several as
 an array, none as null. It exits 1 if the job failed, and 75 if the pipeline is full.
 
-With -f each line of the file is a job. submit then waits while the pipeline is full, and prints the ids or results
-in input order.`,
+With -f each line of the file is a job, and the jobs keep that order. submit then waits while the pipeline is full,
+and prints the ids or results in input order. With -f and --wait, --delay counts from the first line.`,
 		Example: `  weir submit pages '{"url": "https://example.org"}' --wait` + "\n" +
 			"  weir submit pages -f urls.jsonl --wait >results.jsonl",
 		ValidArgsFunction: completeNames(pipelineNames),
@@ -124,13 +126,19 @@ func (cfg submitConfig) options() string {
 	return query(params)
 }
 
+// checkJob is Check, with a hint at what a bad document may be.
+func checkJob(job api.Submit) error {
+	err := job.Check()
+	if refused, _ := errors.AsType[*api.Error](err); refused != nil && refused.Exit == exit.Data {
+		refused.Text += jsonl.Hint(job.Doc)
+	}
+	return err
+}
+
 // submit submits one job by the call or persist of a jobNode.
 func (cfg submitConfig) submit(ctx context.Context, by func(ctx context.Context, route string, body, out any) error) (job api.Job, err error) {
 	cfg.Doc = jsonl.Trim(cfg.Doc)
-	if err := cfg.Check(); err != nil {
-		if refused, _ := errors.AsType[*api.Error](err); refused != nil && refused.Exit == exit.Data {
-			refused.Text += jsonl.Hint(cfg.Doc)
-		}
+	if err := checkJob(cfg.Submit); err != nil {
 		return job, err
 	}
 	cfg.ID = cmp.Or(cfg.ID, api.NewJobID()) // so that it is one job, though it may be submitted again
@@ -199,12 +207,25 @@ func failureOf(job api.Job) error {
 // jobLine is what became of a line of a file.
 type jobLine struct {
 	number int
-	job    api.Job
-	err    error
+	id     string // so that it is one job, though it may be submitted again
+	doc    json.RawMessage
+
+	done chan struct{} // closed when job and err are set
+	job  api.Job
+	err  error
+}
+
+func (l *jobLine) finish(job api.Job, err error) {
+	l.job, l.err = job, err
+	close(l.done)
 }
 
 // submitLines submits each line of a file, and prints ids or results in the order of the lines.
 func (cfg submitConfig) submitLines(cmd *cobra.Command) error {
+	cfg.Doc = json.RawMessage("null")
+	if err := cfg.Check(); err != nil { // a bad flag is no line's fault
+		return err
+	}
 	files, err := openAll([]string{cfg.file})
 	if err != nil {
 		return err
@@ -212,7 +233,11 @@ func (cfg submitConfig) submitLines(cmd *cobra.Command) error {
 	defer files[0].Close()
 	ctx, cancel := context.WithCancel(cmd.Context())
 	defer cancel()
-	order := make(chan chan jobLine, jobsInFlight)
+	ahead := linesAhead
+	if cfg.wait {
+		ahead = jobsInFlight
+	}
+	order := make(chan *jobLine, ahead)
 	read := make(chan error, 1) // length 1: it is looked at last
 	var warning string          // set before read
 	go func() {                 // ended by the end of the file, or ctx and the next line
@@ -224,12 +249,13 @@ func (cfg submitConfig) submitLines(cmd *cobra.Command) error {
 	con.Live = con.Live && !terminal.Interactive(out) // there the lines of stdout show how it goes
 	defer con.Show("")
 	lines, failed, shown := 0, 0, time.Time{}
-	for next := range order {
+	for line := range order {
 		if now := time.Now(); now.Sub(shown) > jobAgain {
 			con.Show(fmt.Sprintf("%s: %s so far", cfg.Pipeline, plural(uint64(lines), "job")))
 			shown = now
 		}
-		ok, err := cfg.writeLine(out, con, <-next)
+		<-line.done
+		ok, err := cfg.writeLine(out, con, line)
 		if err != nil {
 			return err
 		}
@@ -250,7 +276,7 @@ func (cfg submitConfig) submitLines(cmd *cobra.Command) error {
 }
 
 // writeLine prints the outcome of a line, and reports whether the line did well. An error says that later lines cannot do well either.
-func (cfg submitConfig) writeLine(out io.Writer, con *terminal.Console, line jobLine) (ok bool, err error) {
+func (cfg submitConfig) writeLine(out io.Writer, con *terminal.Console, line *jobLine) (ok bool, err error) {
 	say := func(what any) { con.Line(fmt.Sprintf("weir: line %d: %v", line.number, what)) }
 	refused, _ := errors.AsType[*api.Error](line.err)
 	switch job := line.job; {
@@ -269,9 +295,12 @@ func (cfg submitConfig) writeLine(out io.Writer, con *terminal.Console, line job
 	return line.job.Err() == nil, writeOutcome(out, line.job, string(line.job.Result), cfg.asJSON)
 }
 
-// startLines begins a job for each line of r, and sends on order where its outcome will be.
-func (cfg submitConfig) startLines(ctx context.Context, r *os.File, order chan<- chan jobLine, warn func(string)) error {
-	node := &jobNode{addr: cfg.addr}
+// startLines begins a job for each line of r, and sends the line on order.
+func (cfg submitConfig) startLines(ctx context.Context, r *os.File, order chan<- *jobLine, warn func(string)) error {
+	checked := make(chan *jobLine, cap(order)+1) // never full: its lines are in order too, or are the one that is printed next
+	defer close(checked)
+	batches := &batcher{cfg: cfg, node: &jobNode{addr: cfg.addr}, lines: checked}
+	go batches.run(ctx) // ended by the end of checked
 	in := bufio.NewReaderSize(r, jsonl.HeadBytes)
 	name := strings.Replace(r.Name(), os.Stdin.Name(), "stdin", 1)
 	_, _ = in.Peek(1) // one read, since a pipe may wait for the first result; an error comes again
@@ -289,21 +318,19 @@ func (cfg submitConfig) startLines(ctx context.Context, r *os.File, order chan<-
 			continue
 		}
 		jobs++
-		line, done := jobLine{number: number}, make(chan jobLine, 1) // length 1: nobody may look any more
-		one := cfg
-		one.Doc = append(json.RawMessage(nil), lines.Bytes()...)
+		line := &jobLine{number: number, done: make(chan struct{})}
 		select {
-		case order <- done:
+		case order <- line:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		go func() { // ended by ctx or the end of the job
-			line.job, line.err = one.submit(ctx, node.persist)
-			if line.err == nil && cfg.wait {
-				line.job, line.err = node.await(ctx, line.job)
-			}
-			done <- line
-		}()
+		cfg.Doc = jsonl.Trim(lines.Bytes())
+		if err := checkJob(cfg.Submit); err != nil {
+			line.finish(api.Job{}, err)
+			continue
+		}
+		line.id, line.doc = api.NewJobID(), bytes.Clone(cfg.Doc)
+		checked <- line
 	}
 	const split = "jq -c '.[]' makes a line, and so a job, of each element"
 	switch tooLong := errors.Is(lines.Err(), bufio.ErrTooLong); {

@@ -96,12 +96,32 @@ func (a *Admin) Submit(ctx context.Context, j api.Submit) (api.Job, error) {
 	return a.jobs.Submit(ctx, j)
 }
 
+// SubmitAll is Submit for many jobs, which keep their order. It returns a job or an error for each.
+func (a *Admin) SubmitAll(ctx context.Context, all []api.Submit) ([]api.Job, []error) {
+	return a.jobs.SubmitAll(ctx, all)
+}
+
+// ListJobs returns a page of jobs, the newest first. Its Next is the After of the next page. A Limit of 0 means 100.
+func (a *Admin) ListJobs(ctx context.Context, pick api.PickJobs) (api.Jobs, error) {
+	return a.jobs.List(ctx, pick)
+}
+
+// RetryAll retries the jobs of a pipeline that are in a state now, such as "failed". It returns how many, also with an error.
+func (a *Admin) RetryAll(ctx context.Context, pipeline, state string) (int, error) {
+	return a.jobs.RetryAll(ctx, pipeline, state)
+}
+
+// CancelAll cancels the jobs of a pipeline that are in a state now, such as "scheduled". It returns how many, also with an error.
+func (a *Admin) CancelAll(ctx context.Context, pipeline, state string) (int, error) {
+	return a.jobs.CancelAll(ctx, pipeline, state)
+}
+
 // Wait returns a job, named "ID" or "PIPELINE/ID", when it has ended. When ctx is done first, it returns the job as it is, and the cause.
 func (a *Admin) Wait(ctx context.Context, name string) (api.Job, error) {
 	return a.jobs.Wait(ctx, name)
 }
 
-// Retry has a pipeline work once more on a job that has ended, named "ID" or "PIPELINE/ID".
+// Retry has a pipeline work once more on a job that has ended, named "ID" or "PIPELINE/ID". It makes a scheduled job due now.
 func (a *Admin) Retry(ctx context.Context, name string) (api.Job, error) {
 	return a.jobs.Retry(ctx, name)
 }

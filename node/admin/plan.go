@@ -13,6 +13,7 @@ import (
 	"weir/consensus"
 	"weir/internal/step"
 	"weir/node/api"
+	"weir/node/internal/jobs"
 	"weir/node/internal/proposal"
 	"weir/node/report"
 	"weir/node/runner"
@@ -151,6 +152,9 @@ func changes(old consensus.Pipeline, p topology.Pipeline) []string {
 		if _, stays := p.Role(r.Name); !stays {
 			add("- role %s", r.Name)
 		}
+	}
+	if waiting := jobs.Waiting(old); waiting > 0 && jobs.TakenBy(old) && !jobs.TakenBy(consensus.Pipeline{Pipeline: p}) {
+		add("- waiting jobs (%d): they do not start until the pipeline has a tap: jobs again", waiting)
 	}
 	list = append(list, reordered(old.Pipeline, p)...)
 	if old.Version > 0 && old.RecordMax != p.RecordMax {

@@ -46,6 +46,7 @@ type Removed struct {
 	Files      int      `json:"files"`          // that its sinks have begun; they stay as they are
 	Letters    int      `json:"letters"`        // dead letters, which stay
 	Lose       []string `json:"lose,omitempty"` // whole roles whose program has yet to run over all lines; it does not any more
+	Jobs       int      `json:"jobs,omitempty"` // that are scheduled or wait for a worker; they are dropped
 }
 
 // Drain names the node that shall leave.

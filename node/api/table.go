@@ -46,6 +46,7 @@ func NewTable(ctx context.Context, of Config) *Table {
 	cfg.Components.SecuritySchemes = map[string]*huma.SecurityScheme{
 		"token": {Type: "http", Scheme: "bearer", Description: "made by weir token create; the Unix socket needs none"},
 	}
+	cfg.Servers = []*huma.Server{{URL: ".", Description: "the node that serves this document, also below the path of a proxy"}}
 	format := huma.Format{Marshal: huma.DefaultJSONFormat.Marshal, Unmarshal: decodeBody}
 	cfg.Formats = map[string]huma.Format{"application/json": format, "json": format}
 	cfg.RejectUnknownQueryParameters = true
@@ -120,6 +121,9 @@ func Reply[T any](body T, err error) (*Answer[T], error) {
 // An operation with a parameter called pipeline must keep to that pipeline: it is open to a token for that pipeline alone.
 func Add[In, Out any](t *Table, right Right, route, summary string, f func(context.Context, *In) (*Out, error)) {
 	op := t.operation(right, route, summary)
+	if body, _ := reflect.TypeFor[In]().FieldByName("Body"); body.Type == reflect.TypeFor[JobBatch]() {
+		op.SkipValidateBody = true // It checks itself. huma would decode every document, and refuse all for one number beyond a float.
+	}
 	huma.Register(t.api, op, f)
 	if _, has := reflect.TypeFor[Out]().FieldByName("Status"); has {
 		accepted := *op.Responses["200"]
@@ -149,6 +153,7 @@ func (t *Table) operation(right Right, route, summary string) huma.Operation {
 	method, at, _ := strings.Cut(route, " ")
 	op := huma.Operation{Method: method, Path: at, Summary: summary, OperationID: casing.Kebab(summary), MaxBodyBytes: bodyBytesMax}
 	op.Responses = map[string]*huma.Response{"default": t.response("why not", problemType, reflect.TypeFor[Problem]())}
+	op.Security = []map[string][]string{{}, {"token": {}}} // a token is optional
 	if right != RightLook {
 		op.Security = []map[string][]string{{"token": {string(right)}}}
 	}

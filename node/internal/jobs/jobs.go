@@ -1,5 +1,5 @@
-// Package jobs accepts jobs (submit.go), waits for them, retries and cancels them (this file), lists them (list.go), and posts those that
-// have ended (callback.go). The cluster's log holds the jobs, so any node can do so. Package job runs their records through a pipeline.
+// Package jobs accepts jobs (submit.go), waits for them, retries and cancels them (this file, bulk.go), lists them (list.go, page.go), and
+// posts those that have ended (callback.go). The cluster's log holds the jobs, so any node can do so. Package job runs their records.
 //
 // Only Callbacks starts goroutines: one for each job that it posts.
 package jobs
@@ -251,4 +251,12 @@ func pipelineOf(s *consensus.State, name string) (p consensus.Pipeline, err erro
 // TakenBy reports whether a pipeline takes jobs.
 func TakenBy(p consensus.Pipeline) bool {
 	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Jobs != nil })
+}
+
+// Waiting returns how many jobs of a pipeline its tap has not been given. They never start once the tap is gone.
+func Waiting(p consensus.Pipeline) int {
+	if p.Jobs == nil {
+		return 0
+	}
+	return p.Jobs.Backlog.Len()
 }

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// jobsMax is the most jobs that a list has.
-	jobsMax = 1000
+	// jobsMax is the most jobs that a page has, and jobsDefault how many it has unless told.
+	jobsMax, jobsDefault = 1000, 100
 	// workWait is how long a node may take to say which jobs its roles work on.
 	workWait = 500 * time.Millisecond
 )

@@ -65,14 +65,21 @@ type row struct {
 	steps []api.JobStep // the roles that work on it
 }
 
+func newPage(pick api.PickJobs) (*page, error) {
+	after, err := parseCursor(pick.After)
+	if err != nil {
+		return nil, err
+	}
+	pick.Limit = min(max(cmp.Or(pick.Limit, jobsDefault), 1), jobsMax)
+	return &page{pick: pick, after: after, exact: pick.ID[strings.LastIndex(pick.ID, "/")+1:], counts: make(map[string]int)}, nil
+}
+
 // pageOf lists the jobs that pick selects. Unless it searches, its cost does not depend on the length of the backlogs.
 func pageOf(ctx context.Context, pipelines []state.Pipeline, running map[jobKey][]api.JobStep, pick api.PickJobs) (api.Jobs, error) {
-	after, err := parseCursor(pick.After)
+	p, err := newPage(pick)
 	if err != nil {
 		return api.Jobs{}, err
 	}
-	pick.Limit = min(max(pick.Limit, 1), jobsMax)
-	p := &page{pick: pick, after: after, exact: pick.ID[strings.LastIndex(pick.ID, "/")+1:], counts: make(map[string]int)}
 	for _, of := range pipelines {
 		p.addNumbered(of, running)
 		backlog := of.Jobs.Backlog
@@ -163,11 +170,15 @@ func (p *page) placeOf(pipeline string, job *state.Job) place {
 	return at
 }
 
-func (p *page) list() api.Jobs {
+func (p *page) sorted() []row {
 	slices.SortFunc(p.rows, func(a, b row) int { return a.compare(b.place) })
+	return p.rows
+}
+
+func (p *page) list() api.Jobs {
 	n := min(len(p.rows), p.pick.Limit)
 	list := api.Jobs{Jobs: make([]api.Job, n), Counts: p.counts}
-	for i, r := range p.rows[:n] {
+	for i, r := range p.sorted()[:n] {
 		list.Jobs[i] = withRunning(jobOf(r.pipeline, r.job, false), r.steps)
 	}
 	if n == len(p.rows) {

@@ -22,6 +22,9 @@ const (
 // Routes adds the routes for jobs to the table.
 func (m *Manager) Routes(t *api.Table) {
 	api.Add(t, api.RightSubmit, "POST /v1/pipelines/{pipeline}/jobs", "Submit a job", m.postJob)
+	api.Add(t, api.RightSubmit, "POST /v1/pipelines/{pipeline}/jobs/batch", "Submit many jobs", m.postBatch)
+	api.AddStream(t, api.RightSubmit, "POST /v1/pipelines/{pipeline}/jobs/retry", "Retry all jobs in a state", m.postBulk(retryAll))
+	api.AddStream(t, api.RightSubmit, "POST /v1/pipelines/{pipeline}/jobs/cancel", "Cancel all jobs in a state", m.postBulk(cancelAll))
 	api.Add(t, api.RightLook, "GET /v1/jobs", "List jobs", func(ctx context.Context, in *api.PickJobs) (*api.Answer[api.Jobs], error) {
 		return api.Reply(m.List(ctx, *in))
 	})
@@ -75,6 +78,55 @@ func (m *Manager) postJob(ctx context.Context, in *newJob) (*newJobAnswer, error
 		out.Status = http.StatusAccepted
 	}
 	return out, nil
+}
+
+// newJobs is documents to be submitted.
+type newJobs struct {
+	Pipeline string `path:"pipeline"`
+	Keep     bool   `query:"keep" doc:"this node keeps the results for 5 s, even if the history drops them, so that the caller can begin to wait"`
+	Body     api.JobBatch
+}
+
+func (m *Manager) postBatch(ctx context.Context, in *newJobs) (*api.Answer[api.JobOutcomes], error) {
+	if n := len(in.Body.Jobs); n == 0 || n > api.BatchJobsMax {
+		return nil, api.Invalid.Errorf("the batch has %d jobs: send from 1 to %d at once", n, api.BatchJobsMax)
+	}
+	if _, err := pipelineOf(m.log.State(), in.Pipeline); err != nil {
+		return nil, err
+	}
+	all := make([]api.Submit, len(in.Body.Jobs))
+	for i, j := range in.Body.Jobs {
+		if in.Keep {
+			j.ID = cmp.Or(j.ID, api.NewJobID())
+			defer time.AfterFunc(jobWaitGap, m.log.Await(in.Pipeline, j.ID))
+		}
+		all[i] = api.Submit{
+			Pipeline: in.Pipeline, ID: j.ID, Doc: j.Doc, Timeout: j.Timeout.Duration, Callback: j.Callback, AllowPartial: j.AllowPartial,
+			Delay: j.Delay.Duration, At: j.At, Priority: j.Priority,
+		}
+	}
+	jobs, errs := m.SubmitAll(ctx, all)
+	outcomes := make([]api.JobOutcome, len(all))
+	for i := range all {
+		if ctx.Err() != nil && errors.Is(errs[i], context.Cause(ctx)) {
+			errs[i] = api.ErrLeft
+		}
+		outcomes[i] = api.OutcomeOf(jobs[i], errs[i])
+	}
+	return api.Reply(api.JobOutcomes{Outcomes: outcomes}, nil)
+}
+
+// jobsInState names all jobs of a pipeline that are in a state.
+type jobsInState struct {
+	Pipeline string `path:"pipeline"`
+	State    string `query:"state" required:"true" doc:"scheduled, or a state of ended jobs for retry, or accepted or running for cancel"`
+}
+
+func (m *Manager) postBulk(b bulk) func(context.Context, *jobsInState, func(...api.JobsChanged) error) error {
+	return func(ctx context.Context, in *jobsInState, tell func(...api.JobsChanged) error) error {
+		_, err := m.changeAll(ctx, b, in.Pipeline, in.State, tell)
+		return err
+	}
 }
 
 // jobWait names a job whose end may be waited for.
