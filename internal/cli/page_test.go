@@ -170,7 +170,7 @@ func findJobs(c *contract, page browser) {
 	search := func(id string) {
 		page.text(fmt.Sprintf(`{ const e = document.querySelector(".jobs input"); e.value = %q; e.dispatchEvent(new Event("input")); "" }`, id))
 	}
-	const counts = "all 15,accepted 0,running 0,done 13,failed 1,timed out 0,cancelled 1"
+	const counts = "all 15,scheduled 0,accepted 0,running 0,done 13,failed 1,timed out 0,cancelled 1"
 	texts("[aria-pressed]", counts)
 	page.shows(".jobs", "10 of 15 jobs")
 	search(" LARG")
@@ -182,8 +182,20 @@ func findJobs(c *contract, page browser) {
 	texts(".link", "slow")
 	texts("[aria-pressed]", counts)
 	page.click("[aria-pressed]", "all")
+	page.click("button", "Older")
+	texts(".link", "new-1,new-0,bad,large,slow")
+	page.click("button", "Newer")
 	page.click("button", "Show more")
 	page.shows(".jobs", "15 of 15 jobs")
+
+	c.ask("POST /v1/pipelines/p/jobs/batch", `{"jobs":[{"id":"a","doc":1,"delay":"1h"},{"id":"b","doc":1,"delay":"1h"}]}`, 200, "scheduled")
+	page.click("[aria-pressed]", "scheduled")
+	page.click("[aria-label='Run a']", "Run")
+	texts(".link", "b")
+	page.text(`window.confirm = () => true; ""`)
+	page.click("button", "Cancel all of p")
+	page.shows(".said", "1 of 1 job cancelled")
+	page.click("[aria-pressed]", "all")
 }
 
 // farBehind has a tap that needs minutes for its file.

@@ -9,6 +9,7 @@ import { Jobs } from "./jobs.js";
 import { Lags, Watermarks } from "./lag.js";
 import { Missing, Nodes } from "./nodes.js";
 import { Role } from "./role.js";
+import { Schedule } from "./schedule.js";
 import { Sick } from "./sick.js";
 import { keep, Time } from "./time.js";
 import { Token } from "./token.js";
@@ -56,11 +57,12 @@ function Pipeline({ pipeline: p, limits }) {
       <span class="legend"><span class="key">busy</span> <span class="key blocked">blocked</span></span>
     </header>
     <${Totals} pipelines=${[p]} />
+    <${Schedule} pipeline=${p} />
     <${Lags} pipeline=${p} />
     <${Watermarks} pipeline=${p} />
     ${p.no_copy?.map((text) => html`<p class="reason">${text}</p>`)}
     <${Sick} pipeline=${p} />
-    ${p.reason && !limits.length && html`<p class="reason">${p.reason}</p>`}
+    ${p.reason && p.state !== "scheduled" && !limits.length && html`<p class="reason">${p.reason}</p>`}
     ${limits.map((l) => html`<p class="why">${l.text} <span class="quiet">${l.advice}</span></p>`)}
     <${Graph} pipeline=${p} />
     ${owner === p.name && html`<${Role} pipeline=${p} role=${role} />`}

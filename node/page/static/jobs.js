@@ -1,20 +1,23 @@
 // The jobs: how many are in each state, the newest or those that are searched for, and one of them with its steps.
 import { useRef, useState } from "./lib/hooks.js";
-import { Act } from "./act.js";
-import { useAnswer } from "./cluster.js";
+import { Act, said } from "./act.js";
+import { listen, useAnswer } from "./cluster.js";
 import { duration, exact, html, plural, when } from "./html.js";
 import { token } from "./token.js";
 
 const jobsMin = 10;
-const jobsMax = 1000; // the node lists no more
-const states = ["accepted", "running", "done", "failed", "timed out", "cancelled"];
+const jobsMax = 100;
+const states = ["scheduled", "accepted", "running", "done", "failed", "timed out", "cancelled"];
 
 // Jobs leaves counting and searching to the node, which has all jobs.
 export function Jobs() {
-  const [state, setState] = useState("");
-  const [id, setID] = useState("");
+  const [{ state, id, cursors }, pick] = useState({ state: "", id: "", cursors: [] }); // the cursors lead to the page that is shown
+  const setState = (state) => pick((old) => ({ ...old, state, cursors: [] }));
+  const setID = (id) => pick((old) => ({ ...old, id, cursors: [] }));
+  const turn = (cursors) => pick({ state, id, cursors });
+  const after = cursors.at(-1);
   const [limit, setLimit] = useState(jobsMin);
-  const list = useAnswer(`v1/jobs?${new URLSearchParams(Object.entries({ state, id, limit }).filter(([, value]) => value))}`);
+  const list = useAnswer(`v1/jobs?${new URLSearchParams(Object.entries({ state, id, limit, after }).filter(([, value]) => value))}`);
   const shown = useRef(false); // it stays, so that the search field does not vanish while somebody types
   shown.current ||= list?.jobs.length > 0;
   if (!shown.current) return null;
@@ -33,11 +36,33 @@ export function Jobs() {
     </header>
     ${list.jobs.length > 0 && html`<${Table} jobs=${list.jobs} />`}
     <p class="quiet">
-      ${list.jobs.length ? `${exact(list.jobs.length)} of ${plural(list.jobs.length + list.more, "job")} ` : "No job matches. "}
-      ${list.more > 0 && limit < jobsMax && html`<button onClick=${() => setLimit(10 * limit)}>Show more</button> `}
+      ${list.jobs.length ? `${exact(list.jobs.length)} of ${plural(state ? counts[state] ?? 0 : all, "job")} ` : "No job matches. "}
+      ${list.more > 0 && limit < jobsMax && html`<button onClick=${() => setLimit(jobsMax)}>Show more</button> `}
       ${limit > jobsMin && html`<button onClick=${() => setLimit(jobsMin)}>Show fewer</button>`}
+      ${after && html`<button onClick=${() => turn(cursors.slice(0, -1))}>Newer</button>`}
+      ${list.next && html`<button onClick=${() => list.next !== after && turn([...cursors, list.next])}>Older</button>`}
+      ${state && !id && [...new Set(list.jobs.map((job) => job.pipeline))].map((name) => html`<${All} pipeline=${name} state=${state} />`)}
     </p>
   </section>`;
+}
+
+// verbsOf returns what can be done with a job in a state, as the word on a button and the verb of the API.
+function verbsOf(state) {
+  if (state === "scheduled") return [["Run", "retry"], ["Cancel", "cancel"]];
+  if (state === "accepted" || state === "running") return [["Cancel", "cancel"]];
+  return state === "done" ? [] : [["Retry", "retry"]];
+}
+
+// All has the buttons that change all jobs of a pipeline that are in a state.
+function All({ pipeline, state }) {
+  const change = async (verb) => {
+    await listen(`v1/pipelines/${encodeURIComponent(pipeline)}/jobs/${verb}?${new URLSearchParams({ state })}`, "POST", null, (now) => {
+      said.value = `${exact(now.changed)} of ${plural(now.of, "job")} ${verb === "retry" ? "retried" : "cancelled"}`;
+    });
+    return said.value;
+  };
+  return verbsOf(state).map(([word, verb]) =>
+    html`<${Act} does=${() => change(verb)} sure="${word} all ${state} jobs of ${pipeline} now?">${word} all of ${pipeline}<//>`);
 }
 
 const State = ({ state }) => html`<span class="state ${state.replace(" ", "-")}">${state}</span>`;
@@ -45,7 +70,8 @@ const State = ({ state }) => html`<span class="state ${state.replace(" ", "-")}"
 function Table({ jobs }) {
   const [chosen, choose] = useState("");
   return html`<div class="scroll" tabindex="0" role="region" aria-label="Table of jobs"><table>
-    <thead><tr><th>Job</th><th>State</th><th>Pipeline</th><th>Accepted</th><th class="figure">Took</th><th>Role</th><td></td></tr></thead>
+    <thead><tr><th>Job</th><th>State</th><th>Pipeline</th><th class="figure">Priority</th><th>Accepted</th><th>Due</th>
+      <th class="figure">Took</th><th>Role</th><td></td></tr></thead>
     <tbody>${jobs.flatMap((job) => {
       const route = `v1/jobs/${encodeURIComponent(job.id)}`, query = `?pipeline=${encodeURIComponent(job.pipeline)}`;
       const key = `${job.pipeline}/${job.id}`;
@@ -53,14 +79,16 @@ function Table({ jobs }) {
         <td><button class="link" aria-expanded=${chosen === key} onClick=${() => choose(chosen === key ? "" : key)}>${job.id}</button></td>
         <td><${State} state=${job.state} />${job.partial && " (partial)"}</td>
         <td>${job.pipeline}</td>
+        <td class="figure">${job.priority}</td>
         <td>${when(job.accepted_ms)}</td>
-        <td class="figure">${job.ended_ms ? duration((job.ended_ms - job.accepted_ms) / 1000) : ""}</td>
+        <td>${job.at_ms && when(job.at_ms)}</td>
+        <td class="figure">${job.ended_ms ? duration(Math.max(0, job.ended_ms - (job.at_ms ?? job.accepted_ms)) / 1000) : ""}</td>
         <td class="wide">${job.failure?.role ?? [...new Set(job.running?.map((s) => s.role))].join(", ")}</td>
-        <td class="act">${!job.ended_ms
-          ? html`<${Act} route=${route + query} method="DELETE" label="Cancel ${job.id}">Cancel<//>`
-          : job.state !== "done" && html`<${Act} route=${`${route}/retry${query}`} label="Retry ${job.id}">Retry<//>`}</td>
+        <td class="act">${verbsOf(job.state).map(([word, verb]) => (verb === "cancel"
+          ? html` <${Act} route=${route + query} method="DELETE" label="Cancel ${job.id}">Cancel<//>`
+          : html`<${Act} route=${`${route}/retry${query}`} label="${word} ${job.id}">${word}<//>`))}</td>
       </tr>`;
-      return chosen === key ? [row, html`<tr key="${key} steps"><td colspan="7"><${Job} route=${route + query} /></td></tr>`] : row;
+      return chosen === key ? [row, html`<tr key="${key} steps"><td colspan="9"><${Job} route=${route + query} /></td></tr>`] : row;
     })}</tbody>
   </table></div>`;
 }
