@@ -198,7 +198,7 @@ func (n *Node) wire() error {
 	n.shipping = newShipping(n)
 	n.stores = n.newStores()
 	n.runner = runner.New(n.withCommands(runner.Config{
-		Process: n.process, Stores: n.stores,
+		Process: n.process, Stores: n.stores, AskLoads: n.askLoads,
 		Older: n.runsOlder, Upgraded: n.upgraded, Expected: n.cfg.Expected,
 		Self: n.self, Owner: n.cfg.owner(n.self.ID), Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extra,
 		Links: links.New(links.Config{
@@ -246,6 +246,7 @@ func (n *Node) handle() {
 	answers := n.Answers()
 	maps.Copy(answers, n.processors.Answers())
 	maps.Copy(answers, n.rotator.Answers())
+	answers[callLoads] = peers.Once(n.runner.AnswerLoads)
 	answers["ship/variables"] = peers.Once(n.shipping.answerVariables)
 	answers["ship/warnings"] = n.shipping.warnings.answer(n.self.ID)
 	answers["ship/keep"] = peers.Once(n.shipping.answerKeep)

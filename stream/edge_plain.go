@@ -107,7 +107,7 @@ func (p *plainEdge) pick(need int, not excluded) *Sender {
 		}
 		others = others || s.peer != not.node && !s.draining
 		if s.peer == not.node || not.suspects && s.suspects.count > 0 || not.isolated && s.suspects.isolated ||
-			!s.ready(need) || best != nil && s.untaken() >= best.untaken() {
+			!s.ready(need) || best != nil && !s.emptier(best) {
 			continue
 		}
 		best, bestAt = s, at
@@ -119,6 +119,15 @@ func (p *plainEdge) pick(need int, not excluded) *Sender {
 	}
 	p.turn = bestAt + 1
 	return best
+}
+
+// emptier reports whether a link has fewer records waiting than another. Jobs seldom wait on a link, so of them the un-acked ones
+// decide a tie: the next job goes where the last one has ended.
+func (s *Sender) emptier(than *Sender) bool {
+	if s.untaken() == than.untaken() && s.o.cfg.Stamp != nil {
+		return s.win.records < than.win.records
+	}
+	return s.untaken() < than.untaken()
 }
 
 func (p *plainEdge) sendWaiting() {

@@ -47,7 +47,8 @@ node/servertest/s3cat            <-
 node/servertest/withservers      <- node/servertest
 node/whole                       <- stream, node/sink, node/tap, node/pipes, internal/connector/file/write, internal/keyed/store
 node/dead                        <-
-node/job                         <- topology, stream, consensus
+node/internal/window             <- topology, stream
+node/job                         <- node/internal/window, topology, stream, consensus
 node/api                         <- topology, node/job, node/dead
 node/page                        <- topology
 node/internal/sick               <- node/api
@@ -59,7 +60,7 @@ node/peers                       <- topology, consensus, stream/mux, node/api
 node/orchestrator                <- topology, gossip, consensus, node/report
 node/names                       <- topology, consensus, node/api, node/spec
 node/links                       <- topology, stream, stream/mux, gossip, consensus
-node/runner                      <- node/internal/sick, topology, stream, stream/mux, stream/wire, consensus, node/api, node/report, node/worker, node/links, node/job, internal/connector, internal/keyed/host, internal/keyed/operator, internal/step/window
+node/runner                      <- node/internal/window, node/internal/sick, topology, stream, stream/mux, stream/wire, consensus, node/api, node/report, node/worker, node/links, node/job, internal/connector, internal/keyed/host, internal/keyed/operator, internal/step/window
 node/internal/batch              <-
 node/internal/proposal           <- gossip, consensus, node/api
 node/internal/rotation           <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, node/internal/proposal

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 	"unicode/utf8"
 
@@ -38,7 +39,7 @@ type Log interface {
 	Propose(context.Context, consensus.Command) error
 }
 
-// Tap is a shared tap that reads the jobs of a pipeline, in the order in which they were accepted.
+// Tap is a shared tap that reads the jobs of a pipeline, in the order in which they leave the backlog.
 type Tap struct {
 	log      Log
 	pipeline string
@@ -63,6 +64,7 @@ func (t *Tap) Open(_ context.Context, _ string, after stream.Position) (stream.R
 	if len(after) > 0 {
 		r.last = binary.BigEndian.Uint64(after)
 	}
+	r.sent.Store(r.last)
 	r.group.Go(func() { r.tellEnded(running) })   // ended by Close
 	r.group.Go(func() { r.releaseLoop(running) }) // likewise
 	return r, nil
@@ -91,11 +93,16 @@ type reader struct {
 	group    sync.WaitGroup
 	some     chan struct{} // a flag: ended is not empty
 
+	sent   atomic.Uint64 // the number of the last job that the outlet has taken
+	acked  atomic.Uint64 // jobs so far
+	untold atomic.Int64  // jobs that are acked, while the log does not know it
+
 	mu    sync.Mutex
 	ended []uint64 // jobs whose records are all acked
 }
 
 func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	r.sent.Store(r.last)
 	for {
 		changed := r.tap.log.Moved()
 		if jobs := r.tap.jobs(); r.last < jobs.Last {
@@ -125,6 +132,8 @@ func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 
 // Done notes that all that came of a job is acked.
 func (r *reader) Done(p stream.Position, _ error) {
+	r.untold.Add(1)
+	r.acked.Add(1)
 	r.mu.Lock()
 	r.ended = append(r.ended, binary.BigEndian.Uint64(p))
 	r.mu.Unlock()
@@ -148,6 +157,7 @@ func (r *reader) tellEnded(ctx context.Context) {
 		if err := tell(ctx, r.tap.log, r.tap.pipeline, r.ends(ended, time.Now())); err != nil {
 			return
 		}
+		r.untold.Add(-int64(len(ended)))
 	}
 }
 

@@ -17,12 +17,12 @@ type jobTap interface {
 }
 
 // withJobs gives a tap: jobs and a sink: result the log, and has the dead letters of jobs noted there.
-func (c *common) withJobs(p consensus.Pipeline, cfg Role) Role {
+func (rn *Runner) withJobs(p consensus.Pipeline, cfg Role) Role {
 	if t, ok := cfg.Tap.(jobTap); ok {
-		cfg.Tap = t.In(c.Consensus, p.Name)
+		cfg.Tap = t.In(jobLog{rn.Consensus, rn}, p.Name)
 	}
 	if s, ok := cfg.Sink.(*job.Sink); ok {
-		cfg.Sink = s.In(c.Consensus, p.Name)
+		cfg.Sink = s.In(rn.Consensus, p.Name)
 	}
 	return cfg
 }

@@ -17,6 +17,7 @@ import (
 	"weir/consensus"
 	"weir/internal/base/wait"
 	"weir/internal/keyed/host"
+	"weir/node/internal/window"
 	"weir/node/job"
 	"weir/node/links"
 	"weir/stream"
@@ -46,6 +47,8 @@ type Config struct {
 	Upgraded func(s *consensus.State, skipUnseen bool) bool
 	// InputEnded reports whether a role has got all of its input.
 	InputEnded func(ctx context.Context, pipeline, role string) bool
+	// AskLoads returns what other nodes answer by AnswerLoads. It leaves out those that take longer than wait.
+	AskLoads func(ctx context.Context, nodes []topology.NodeID, pipeline string, wait time.Duration) map[topology.NodeID][]window.Load
 	// Exec makes a role that the log has the command of. nil: this node runs no such commands.
 	Exec func(topology.Pipeline, topology.Role) (Role, error)
 	// Receive gets what a role with a Spec needs, which may take long. The files stay until release is called. nil: this node runs no

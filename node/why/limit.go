@@ -58,7 +58,7 @@ func (p *pipeline) limit(status api.Pipeline) api.Limit {
 		{p.roles, []rule{p.paused, p.holderGone, p.noNode, sickOwner, hungWrite}},
 		{pressed, []rule{crampedLink, p.overloaded}},
 		{p.where(func(r *role) bool { return r.pressed() || r.keeps() || r.Kind.Reads() }), []rule{hindered, losesPackets}},
-		{pressed, []rule{hotKey, waitsForBranch, lacksMemory, slowRecords, slowLink}},
+		{pressed, []rule{hotKey, waitsForBranch, lacksMemory, fullOfJobs, slowRecords, slowLink}},
 		{p.where(func(r *role) bool { return r.Kind.Reads() }), []rule{slowTap}},
 	} {
 		for _, applies := range step.rules {
@@ -69,7 +69,7 @@ func (p *pipeline) limit(status api.Pipeline) api.Limit {
 			}
 		}
 	}
-	return *cmp.Or(p.stands(status), p.idle(), p.lags(status), &api.Limit{Cause: api.CauseNone, Text: p.keepsUp()})
+	return *cmp.Or(p.stands(status), p.idle(), p.lags(status), p.jobsWait(), &api.Limit{Cause: api.CauseNone, Text: p.keepsUp()})
 }
 
 // stands finds a pipeline that does not keep up, though no rule knows the cause: its status says that it waits, or records lie on an

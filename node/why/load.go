@@ -37,6 +37,7 @@ type role struct {
 	parts   []part
 	in, out []*edge
 	sick    []api.SickNode
+	backlog int // of a tap: jobs that wait for a worker
 }
 
 // part is a role on one node.
@@ -68,6 +69,9 @@ func measure(of consensus.Pipeline, samples map[topology.NodeID]Sample) *pipelin
 	for _, name := range whole.Graph.Roles() {
 		r := new(role)
 		r.Role, _ = whole.Role(name)
+		if r.Jobs != nil && of.Jobs != nil {
+			r.backlog = of.Jobs.Backlog.Ready()
+		}
 		for _, id := range nodes {
 			r.addNode(p.Name, samples[id])
 		}
@@ -185,10 +189,10 @@ func (r *role) keeps() bool {
 }
 
 // pressed reports whether the pipeline would be faster if the role were: a role before it is blocked, or records queue for its handlers,
-// or the input has ended and only its records are left.
+// or jobs do in the backlog, or the input has ended and only its records are left.
 func (r *role) pressed() bool {
 	reads := func(before *role) bool { return before.Kind == topology.KindTap && before.Handlers > 0 }
-	return r.pressure() >= heldUp || r.keeps() && (r.holds() > int64(r.Handlers) || !slices.ContainsFunc(r.upstream(), reads))
+	return r.pressure() >= heldUp || r.backlogged() || r.keeps() && (r.holds() > int64(r.Handlers) || !slices.ContainsFunc(r.upstream(), reads))
 }
 
 // holds is how many records are at the role itself at the end of the window, if it makes one of each.

@@ -67,6 +67,7 @@ func Explain(s *consensus.State, samples map[topology.NodeID]Sample, only string
 			load.noteSick(sick)
 		}
 		limit := withLags(slowVoters(load.withInterpreted(load.limit(status)), s, p, samples), status)
+		limit = withBacklog(limit, p.Jobs)
 		limit.Pipeline = p.Name
 		out.Limits = append(out.Limits, limit)
 		for _, r := range load.ranked(limit.Role) {
