@@ -7,12 +7,16 @@ import (
 
 	"weir/internal/connector/kinds"
 	"weir/node/spec"
+	"weir/stream"
 	"weir/topology"
 )
 
 // Adopting is Assemble for a role that behaves as the cluster's pipeline says, whatever f says: see spec.File.Adopt. The node may
-// assemble such a role again, so changes that the caller makes to the Role do not last.
+// assemble such a role again, so changes that the caller makes to the Role do not last. It does so for each run of a schedule.
 func Adopting(f *spec.File, role string, opt AssembleOptions) (Role, error) {
+	if err := checkScheduled(f, role, opt); err != nil {
+		return Role{}, &stream.ConfigError{Err: err}
+	}
 	own, err := Assemble(f, role, opt)
 	if err != nil {
 		return Role{}, err
@@ -34,6 +38,7 @@ func Adopting(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 	made.Adopt = func(p topology.Pipeline, r topology.Role) (Role, error) {
 		adopted, err := f.Adopt(p, r.Name)
 		switch {
+		case adopted == f && p.Schedule.Reads(): // Each run lists its files and loads its tables anew.
 		case err != nil || adopted == f:
 			return own, err
 		case inFile:

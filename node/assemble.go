@@ -61,7 +61,7 @@ type AssembleOptions struct {
 
 // Assemble makes a role of f, named "role" or "pipeline/role". Its error is a *stream.ConfigError where a program cannot be run.
 // When Assemble returns, the file of a sink is open, locked and unchanged. The node that runs the role closes it.
-// The Role of an aggregate has its total in With.
+// The Role of an aggregate has its total in With. A pipeline with a schedule needs Adopting, since a tap lists its input only once.
 func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
 	name := strings.TrimPrefix(role, f.Pipeline.Name+"/")
 	r, ok := f.Roles[name]

@@ -40,6 +40,9 @@ type Claim struct {
 	Position []byte `json:"position,omitempty"` // of record Next; if Next is 0, see Begin
 	Done     bool   `json:"done,omitempty"`     // it was read to its end, and all records are acked
 
+	// Delivered says that a run of a schedule has finished since it is Done, so no whole role owes a result for this generation.
+	Delivered bool `json:"delivered,omitempty"`
+
 	// Ledger says what the earlier generations have read, and may have a part of this one: all of it, if Done. Only the tap reads it.
 	Ledger []byte `json:"ledger,omitempty"`
 
@@ -211,6 +214,7 @@ func (s *State) reset(name string, cs []Claim, gen uint64) error {
 		return fmt.Errorf("reset %s: it has another claim or generation by now", cs[0].Partition)
 	}
 	c.Gen, c.Next, c.Position, c.Done = gen, 0, nil, false
+	c.Delivered = false
 	s.setLedger(c, cs[0].Ledger)
 	return nil
 }

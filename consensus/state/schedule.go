@@ -40,8 +40,9 @@ type Run struct {
 	StartedMS int64    `json:"started_ms"`
 	EndedMS   int64    `json:"ended_ms,omitempty"`
 	State     RunState `json:"state"`
-	Reason    string   `json:"reason,omitempty"` // why it failed
-	Job       string   `json:"job,omitempty"`    // the ID of the job that it has submitted
+	Reason    string   `json:"reason,omitempty"`    // why it failed
+	ExitCode  int      `json:"exit_code,omitempty"` // of its failure; 0 = none is known
+	Job       string   `json:"job,omitempty"`       // the ID of the job that it has submitted
 }
 
 // Runs is what the schedule of a pipeline has done.
@@ -65,14 +66,23 @@ func (r Runs) Running() bool { return r.Newest().State == RunRunning }
 // BetweenRuns reports whether the taps wait for a run of the schedule.
 func (p Pipeline) BetweenRuns() bool { return p.Schedule.Reads() && !p.Runs.Running() }
 
+// Round changes whenever all roles are to start again: with each run, and when a schedule comes or goes. Without one it is 0.
+func (p Pipeline) Round() uint64 {
+	if !p.Schedule.Reads() {
+		return 0
+	}
+	return p.Runs.Newest().Number + 1
+}
+
 // RunChange is the part of a Command about runs.
 type RunChange struct {
-	Created uint64 `json:"created"`           // of the pipeline
-	Number  uint64 `json:"number,omitempty"`  // of the newest run that the proposer has seen
-	SeenMS  int64  `json:"seen_ms,omitempty"` // the NextMS that it has seen
-	DueMS   int64  `json:"due_ms,omitempty"`
-	NextMS  int64  `json:"next_ms,omitempty"`
-	Reason  string `json:"reason,omitempty"`
+	Created  uint64 `json:"created"`           // of the pipeline
+	Number   uint64 `json:"number,omitempty"`  // of the newest run that the proposer has seen
+	SeenMS   int64  `json:"seen_ms,omitempty"` // the NextMS that it has seen
+	DueMS    int64  `json:"due_ms,omitempty"`
+	NextMS   int64  `json:"next_ms,omitempty"`
+	Reason   string `json:"reason,omitempty"`
+	ExitCode int    `json:"exit_code,omitempty"`
 }
 
 func runCommand(kind Kind, p Pipeline, nowMS int64, c RunChange) Command {
@@ -132,14 +142,22 @@ func (s *State) changeRuns(c Command) error {
 		p.Runs.NextMS = c.Run.NextMS
 		return s.startRun(p, Run{DueMS: c.Run.DueMS, StartedMS: c.NowMS})
 	case p.Runs.Running():
-		reason := c.Run.Reason
-		if p.Failed != nil {
-			reason = cmp.Or(p.Failed.Reason, "the pipeline has failed")
-		}
-		p.Runs.end(c.NowMS, reason)
-		s.Epoch++
+		p.endRun(c.NowMS, Failure{c.Run.Reason, c.Run.ExitCode})
 	}
 	return nil
+}
+
+// endRun carries out EndRun.
+func (p *Pipeline) endRun(nowMS int64, lack Failure) {
+	if p.Failed != nil {
+		p.Runs.end(nowMS, Failure{cmp.Or(p.Failed.Reason, "the pipeline has failed"), p.Failed.ExitCode})
+		return
+	}
+	p.Runs.end(nowMS, lack)
+	p.Claims = slices.Clone(p.Claims)
+	for i := range p.Claims {
+		p.Claims[i].Delivered = p.Claims[i].Done
+	}
 }
 
 // startRun adds a run. One that cannot begin has failed at once.
@@ -157,21 +175,27 @@ func (s *State) startRun(p *Pipeline, run Run) error {
 	run.Number, run.State = runs.Newest().Number+1, RunRunning
 	runs.Last = append(slices.Clone(runs.Last[max(0, len(runs.Last)+1-runsKept):]), run)
 	if err != nil {
-		runs.end(run.StartedMS, err.Error())
+		runs.end(run.StartedMS, Failure{Reason: err.Error()})
 	}
 	return nil
 }
 
 // wake readies a pipeline for a run. A failed one goes on, but never starts over unasked: its sinks would get all earlier input again.
 func (s *State) wake(p *Pipeline) error {
-	if !s.GoesOn(*p) {
-		return fmt.Errorf("a role's input is on no disk of the cluster, and only weir apply starts over, after this failure: %s", p.Failed.Reason)
-	}
 	if p.Failed != nil {
+		if s.hasLostInput(*p) {
+			return fmt.Errorf("the input of a role is lost, and only weir apply starts over: %s", p.Failed.Reason)
+		}
 		p.Failed, p.Ejected = nil, nil
 	}
 	s.Epoch++
 	return nil
+}
+
+// hasLostInput reports whether the lines that a whole role held are gone for good. A run waits for a node that is only away.
+func (s *State) hasLostInput(p Pipeline) bool {
+	return slices.ContainsFunc(p.Shards, func(sh Shard) bool { return sh.Lost }) ||
+		!s.GoesOn(p) && slices.ContainsFunc(p.Claims, func(c Claim) bool { return !c.Done && !c.Shared && s.GaveUp(c.Holder) })
 }
 
 // submitDocument enqueues the job of a run, and returns its ID.
@@ -208,19 +232,20 @@ func (s *State) endJobRun(ended jobEnds) bool {
 		} else if job.State != JobDone {
 			reason = "job " + string(job.State)
 		}
-		s.editPipeline(p.Name).Runs.end(job.EndedMS, reason)
+		s.editPipeline(p.Name).Runs.end(job.EndedMS, Failure{Reason: reason})
 		return true
 	}
 	return false
 }
 
 // end ends the newest run. It has failed if there is a reason.
-func (r *Runs) end(nowMS int64, reason string) {
+func (r *Runs) end(nowMS int64, f Failure) {
 	r.Last = slices.Clone(r.Last)
 	run := &r.Last[len(r.Last)-1]
 	run.EndedMS = max(nowMS, run.StartedMS)
-	run.State, run.Reason = RunFailed, fmt.Sprintf("%.*s", runReasonMax, reason)
-	if reason == "" {
+	run.State, run.Reason = RunFailed, fmt.Sprintf("%.*s", runReasonMax, f.Reason)
+	run.ExitCode = f.ExitCode
+	if f.Reason == "" {
 		run.State, r.SucceededMS = RunDone, run.EndedMS
 	}
 }

@@ -80,6 +80,9 @@ func revising(cmd *cobra.Command, ask func(*cobra.Command, string, api.Revision,
 		if asked != nil && strings.Contains(asked.Error(), "compress: unexpected property") {
 			return exit.Errorf(exit.Failed, "the node runs a release that lacks compress: upgrade all nodes first")
 		}
+		if asked != nil && strings.Contains(asked.Error(), "schedule: unexpected property") {
+			return exit.Errorf(exit.Failed, "the node runs a release that lacks schedule: upgrade all nodes first")
+		}
 		if asked != nil && *ships && strings.Contains(asked.Error(), ": unexpected property") {
 			return exit.Errorf(exit.Failed, "the node runs a release that lacks --ship: upgrade all nodes first")
 		}

@@ -14,6 +14,7 @@ import (
 
 	"weir/internal/base/exit"
 	"weir/internal/connector/kinds"
+	"weir/internal/run/again"
 	"weir/node/spec"
 )
 
@@ -73,7 +74,15 @@ func lint(path string, set map[string]string) (*spec.File, []spec.Problem) {
 	if err != nil {
 		return nil, problemsOf(path, err)
 	}
-	return f, f.Lint()
+	return f, lintFile(path, f)
+}
+
+// lintFile returns what is wrong with a file that was read.
+func lintFile(path string, f *spec.File) []spec.Problem {
+	if err := again.CheckSchedule(f); err != nil {
+		return append(f.Lint(), problemsOf(path, err)...)
+	}
+	return f.Lint()
 }
 
 // absent warns of inputs and programs that are not on this machine; they may be on that of the node.
@@ -146,12 +155,13 @@ func writeProblemsJSON(w io.Writer, problems []spec.Problem) error {
 	return json.NewEncoder(w).Encode(list)
 }
 
-// loadSpec reads a pipeline file and lints it: problems go to w, an error among them ends it.
+// loadSpec reads a pipeline file for one run and lints it: problems go to w, an error among them ends it.
 func loadSpec(path string, set map[string]string, w io.Writer) (*spec.File, error) {
 	f, problems := lint(path, set)
 	if err := tell(w, problems); err != nil {
 		return nil, err
 	}
+	runOnce(f, w)
 	return f, nil
 }
 
@@ -161,5 +171,5 @@ func loadDraft(path string, w io.Writer) (*spec.File, error) {
 	if err != nil {
 		return nil, tell(w, problemsOf(path, err))
 	}
-	return f, tell(w, f.Lint())
+	return f, tell(w, lintFile(path, f))
 }

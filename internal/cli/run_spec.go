@@ -8,6 +8,7 @@ import (
 
 	"weir/internal/connector/kinds"
 	"weir/node/spec"
+	"weir/topology"
 )
 
 // pipedBytesMax is how much is read of a pipeline file that is a pipe, in bytes. It is more than spec.Parse accepts.
@@ -23,7 +24,16 @@ func loadOnce(path string, set map[string]string, w io.Writer) (*spec.File, erro
 	if err != nil {
 		return nil, tell(w, problemsOf(name, err))
 	}
+	runOnce(f, w)
 	return f, tell(w, f.Lint())
+}
+
+// runOnce takes the schedule from a file that a command runs to its end, and says so. That of a tap of jobs stays.
+func runOnce(f *spec.File, w io.Writer) {
+	if f.Pipeline.Schedule.Reads() {
+		f.Pipeline.Schedule = topology.Schedule{}
+		fmt.Fprintln(w, "weir: this runs once, now; weir start and weir apply keep the schedule")
+	}
 }
 
 // parsePipe reads the pipeline file at path, and calls it name. It refuses a variable without a value.

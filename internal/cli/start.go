@@ -347,6 +347,9 @@ func newNode(
 	if err != nil {
 		return nil, nil, err
 	}
+	if cfg.HelloFD != 0 {
+		runOnce(f, io.Discard) // up has said it
+	}
 	if cfg.File != "" {
 		nc.Pipelines = []topology.Pipeline{f.Pipeline}
 	}

@@ -15,6 +15,9 @@ type TapTraits struct {
 	Ordered    bool // Its records have one order. Otherwise only those of each partition have one.
 	Commits    bool // It also stores its position outside weir, and may continue from there.
 
+	// Spent says why a second run reads nothing, with the remedy; "" = it may find more.
+	Spent string
+
 	Sharable bool // The nodes of its role can divide it, if the role says that they see the same.
 	Remote   bool // All nodes see the same, so it is always shared.
 	Listens  bool // It listens on a port, which one machine has only once.

@@ -15,6 +15,7 @@ import (
 	"weir/node/api"
 	"weir/node/internal/jobs"
 	"weir/node/internal/proposal"
+	"weir/node/orchestrator"
 	"weir/node/report"
 	"weir/node/runner"
 	"weir/stream"
@@ -36,6 +37,9 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	old, _ := s.Pipeline(r.Pipeline.Name)
 	plan := api.Plan{Pipeline: r.Pipeline.Name, Version: old.Version, Changes: changes(old, r.Pipeline), Lacks: []string{}}
 	next, err := s.Revise(r.Pipeline)
+	if err == nil && r.Pipeline.Schedule.Cron != "" {
+		err = orchestrator.CheckSchedule(r.Pipeline, s, a.cfg.Gossip.Members())
+	}
 	if err = cmp.Or(err, s.CheckRules(r.Pipeline), keepsAggregates(old, r.Pipeline, s.Roster)); err != nil {
 		plan.Next, plan.Refused = old.Version+1, err.Error()
 		return plan, nil

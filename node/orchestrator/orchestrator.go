@@ -101,6 +101,9 @@ type Orchestrator struct {
 	epoch    uint64                        // in the round before
 
 	takenOver uint64 // the term in which takeOverJobs has run
+
+	runReports report.History // of the nodes of scheduled runs
+	runsAsked  time.Time      // when all of these were last asked
 }
 
 // New makes an orchestrator. Run starts it.
@@ -192,6 +195,7 @@ func (o *Orchestrator) look(ctx context.Context, now time.Time) {
 	o.assign(ctx, members, now)
 	o.watchOwners(ctx, members, now)
 	o.settle(ctx)
+	o.schedule(ctx)
 	if o.calm(now) {
 		o.vote(ctx, members, now)
 	}

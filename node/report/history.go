@@ -17,7 +17,7 @@ type History struct {
 }
 
 // Keep stores the reports of the nodes that answered, and returns them with the last reports of all others. It forgets the
-// roles of removed pipelines.
+// roles of removed pipelines, and those of other runs of a schedule.
 func (h *History) Keep(s *consensus.State, answers map[topology.NodeID]Node) Survey {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -35,8 +35,8 @@ func (h *History) Keep(s *consensus.State, answers map[topology.NodeID]Node) Sur
 	}
 	for id, r := range h.last {
 		r.Roles = slices.DeleteFunc(slices.Clone(r.Roles), func(r Role) bool {
-			_, known := s.Pipeline(r.Pipeline)
-			return !known
+			p, known := s.Pipeline(r.Pipeline)
+			return !known || r.Round != p.Round()
 		})
 		h.last[id] = r
 	}
@@ -48,8 +48,8 @@ func (r Node) and(ended Node) Node {
 	roles := slices.Clone(r.Roles)
 	for _, o := range ended.Roles {
 		o = Role{Past: true, Pipeline: o.Pipeline, Role: o.Role, Tap: o.Tap, Edges: o.Edges, Fields: o.Fields, FailedLines: o.FailedLines,
-			Records: o.Records, Lines: o.Lines, Bytes: o.Bytes, Written: o.Written, Dups: o.Dups, Others: o.Others, ErrLost: o.ErrLost}
-		i := slices.IndexFunc(roles, func(r Role) bool { return r.Pipeline == o.Pipeline && r.Role == o.Role })
+			Records: o.Records, Lines: o.Lines, Bytes: o.Bytes, Written: o.Written, Dups: o.Dups, Others: o.Others, ErrLost: o.ErrLost, Round: o.Round}
+		i := slices.IndexFunc(roles, func(r Role) bool { return r.Pipeline == o.Pipeline && r.Role == o.Role && r.Round == o.Round })
 		if i < 0 {
 			roles = append(roles, o)
 		} else {

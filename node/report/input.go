@@ -30,6 +30,9 @@ func (v Survey) InputEnded(s *consensus.State, p consensus.Pipeline, role string
 
 // ended reports whether a role that begins records has ended, on all nodes.
 func (v Survey) ended(s *consensus.State, p consensus.Pipeline, r topology.Role) bool {
+	if p.Schedule.Reads() && p.Runs.Running() && !v.joined(s, p, r) {
+		return false
+	}
 	claims := 0
 	for _, c := range p.Claims {
 		if c.Role == r.Name {

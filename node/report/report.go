@@ -96,6 +96,8 @@ type Role struct {
 	NoSuccess   bool         `json:"no_success,omitempty"`   // it knows that no line has succeeded
 	LacksMemory bool         `json:"lacks_memory,omitempty"` // its last wait was for memory
 
+	Round uint64 `json:"round,omitempty"` // of its pipeline, when it started
+
 	Past bool `json:"-"` // from earlier starts of the node: only the counts are valid
 }
 

@@ -70,7 +70,7 @@ func (rn *Runner) accept(ctx context.Context, l *stream.Incoming, from topology.
 		s := rn.Consensus.State()
 		err := rn.check(s, l, from)
 		rr := rn.get(Key{l.Pipeline, l.To})
-		if err == nil && rr != nil && rr.inlet != nil && rr.ctx.Err() == nil { // otherwise the role may start soon
+		if err == nil && rr != nil && rr.inlet != nil && rr.ctx.Err() == nil && rr.inRun(s, l.Epoch) { // otherwise the role may start soon
 			return rr, nil
 		}
 		if err != nil && s.Epoch >= l.Epoch {

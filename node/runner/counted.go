@@ -13,9 +13,10 @@ import (
 
 // hasFinished reports whether a tap has been read to its end, and all whole roles have given their results.
 func hasFinished(p consensus.Pipeline, tap string) bool {
+	owed := slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return c.Role == tap && !c.Delivered })
 	return len(p.Partitions(tap)) > 0 && !slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool {
 		r, _ := p.Role(c.Role)
-		return !c.Done && (c.Role == tap || r.Kind == topology.KindWhole)
+		return !c.Done && (c.Role == tap || owed && r.Kind == topology.KindWhole)
 	})
 }
 

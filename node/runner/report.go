@@ -24,7 +24,7 @@ func (rn *Runner) Report(r *report.Node) {
 	}
 	rn.adoptedPrograms(r.Programs)
 	for _, rr := range rn.all() {
-		if _, idle := r.Idle[rr.key.Pipeline+"/"+rr.key.Role]; !idle { // the end of the run does not wait for one that may not run
+		if _, idle := r.Idle[rr.key.Pipeline+"/"+rr.key.Role]; !idle && !rr.leftOver() { // the end of the run does not wait for one that may not run
 			r.Roles = append(r.Roles, rr.report())
 		}
 	}
@@ -40,6 +40,7 @@ type interpreter interface{ Interpreted() []string }
 func (rr *roleRun) report() report.Role {
 	out := report.Role{
 		Pipeline: rr.key.Pipeline, Role: rr.key.Role, Tap: rr.cfg.Tap != nil, DeadWaits: rr.DeadWaits(rr.key.Pipeline, rr.key.Role),
+		Round: rr.round,
 	}
 	if rr.outlet != nil {
 		stats := rr.outlet.Stats()

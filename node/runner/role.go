@@ -110,6 +110,7 @@ type roleRun struct {
 	failedLines atomic.Uint64 // in the dead letters that it has stored
 
 	created uint64   // of the pipeline
+	round   uint64   // likewise
 	version uint64   // of the pipeline, for which outlet has the edges; only Runner.Run uses it
 	routes  routesOf // that outlet has; likewise
 
@@ -137,6 +138,7 @@ func blockMax(h stream.Handler) int {
 // newRoleRun makes a role. It ends with ctx, with a failure of its pipeline, or with a version that lacks it.
 func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.Pipeline, r topology.Role, cfg Role) *roleRun {
 	rr := &roleRun{common: c, key: Key{p.Name, r.Name}, cfg: cfg, created: p.Created, ended: make(chan struct{}), begun: make(chan struct{})}
+	rr.round = p.Round()
 	if cfg.Shard != nil {
 		rr.useShards(p, r)
 		cfg = rr.cfg
@@ -223,7 +225,7 @@ func (rr *roleRun) revise(s *consensus.State, p consensus.Pipeline, r topology.R
 		}
 		rr.version = p.Version
 	}
-	if p.Leaves(r.Name) {
+	if p.Leaves(r.Name) || r.Kind == topology.KindTap && p.BetweenRuns() {
 		rr.stopReading()
 	}
 	if rr.sink != nil {

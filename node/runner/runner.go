@@ -241,6 +241,9 @@ func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pip
 	if before != nil && before.moved(p) {
 		before.cancel(host.ErrMoved)
 	}
+	if before != nil && before.round != p.Round() {
+		before.cancel(errNextRun)
+	}
 	if before != nil && before.ctx.Err() == nil {
 		if refused != nil { // other nodes claimed it first
 			before.cancel(refused)
@@ -258,7 +261,7 @@ func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pip
 		before.cancel(why)
 	}
 	maker := rn.maker(p, r)
-	if maker == nil || ctx.Err() != nil {
+	if maker == nil || ctx.Err() != nil || rn.awaitsRun(s, p, r) {
 		rn.mu.Lock()
 		defer rn.mu.Unlock()
 		delete(rn.idle, key)
@@ -270,7 +273,7 @@ func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pip
 		err = refused
 	}
 	if err == nil {
-		cfg, err = maker(p.Whole(), r)
+		cfg, err = rn.makeRole(maker, p, r)
 	}
 	if err == nil {
 		err = cmp.Or(rn.fits(key, r, cfg), cfg.cutAs(r))

@@ -24,6 +24,8 @@ func (d *decoder) checkSchedule(doc keys.Node) error {
 			return d.Fail(at, "a schedule needs input for each run, and role %s reads stdin, which ends only once", name)
 		case t.Endless, t.Unserved:
 			return d.Fail(at, "a schedule needs a pipeline that ends, and the tap of role %s never does", name)
+		case t.Spent != "":
+			return d.Fail(at, "a schedule needs input for each run, and role %s %s", name, t.Spent)
 		}
 	}
 	return nil

@@ -36,7 +36,8 @@ var TapKind = connector.Tap[*TapSettings]{
 	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
 		return connector.TapTraits{
 			Endless: s.Records == 0, Resumes: true, Rereadable: s.Records > 0, StableIDs: true, Ordered: true, Trickles: s.Rate > 0,
-			Size: func() int64 { return int64(s.Records) * int64(cmp.Or(s.Size, sizeDefault)+1) },
+			Spent: "generates its lines only once: use a program, as in tap: {sh: seq 10}",
+			Size:  func() int64 { return int64(s.Records) * int64(cmp.Or(s.Size, sizeDefault)+1) },
 		}
 	},
 	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {

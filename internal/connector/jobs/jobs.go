@@ -31,7 +31,8 @@ type TapSettings struct {
 	Bytes   int           `json:",omitempty"` // of those that have not ended; 0 = the default
 	Partial bool          `json:",omitempty"` // a result is enough, though a part of the job failed
 
-	hasMax bool // The file sets Max.
+	hasMax   bool // The file sets Max.
+	schedule topology.Schedule
 }
 
 func defaults() *TapSettings { return &TapSettings{Max: state.JobsMaxUnset, History: historyMax} }
@@ -56,7 +57,7 @@ func (s *TapSettings) keys() keys.Set {
 		"history": keys.Count(historyMax).Into(&s.History, "How many jobs are kept after their end."),
 		"timeout": keys.Duration(timeoutMax).Into(&s.Timeout, "How long a job may take, as in 5m."),
 		"partial": keys.Flag.Into(&s.Partial, "A result is enough, though a part of the job failed."),
-	}
+	}.With(s.scheduleKeys())
 }
 
 func checkBytes(d *keys.Decoder, n keys.Node, bytes int) error {
@@ -70,11 +71,13 @@ func checkBytes(d *keys.Decoder, n keys.Node, bytes int) error {
 var TapKind = connector.Tap[*TapSettings]{
 	Name:    "jobs",
 	Doc:     "Takes the jobs that weir submit brings.",
-	Type:    keys.Object[TapSettings]{Keys: (*TapSettings).keys, Default: *defaults()}.Type(),
+	Type:    keys.Object[TapSettings]{Keys: (*TapSettings).keys, Default: *defaults(), Check: checkSchedule}.Type(),
 	Bare:    defaults,
 	Ignores: []string{"csv"},
 	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
-		return connector.TapTraits{Endless: true, Resumes: true, StableIDs: true, Remote: true, Messages: true, Jobs: s.limits()}
+		return connector.TapTraits{
+			Endless: true, Resumes: true, StableIDs: true, Remote: true, Messages: true, Jobs: s.limits(), Schedule: s.schedule,
+		}
 	},
 	Open: func(*TapSettings, connector.TapEnv) (stream.Tap, error) { return new(job.Tap), nil },
 }

@@ -45,7 +45,11 @@ var TapKind = connector.Tap[*TapSettings]{
 	Doc:  "Reads rows of Postgres as JSON objects.",
 	Type: keys.Object[TapSettings]{Keys: (*TapSettings).keys, Needs: []string{"url"}, Check: checkTap}.Type(),
 	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
-		return connector.TapTraits{Endless: s.Poll > 0, Resumes: true, StableIDs: true, Ordered: true, Remote: true}
+		t := connector.TapTraits{Endless: s.Poll > 0, Resumes: true, StableIDs: true, Ordered: true, Remote: true}
+		if s.Query != "" {
+			t.Spent = "reads its query only once: make a view of it, and read that by table and cursor"
+		}
+		return t
 	},
 	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
 		cfg := Config{

@@ -158,6 +158,7 @@ func (p *plan) fitToTest() {
 	f := &spec.File{Pipeline: p.pipeline, Roles: maps.Clone(p.file.Roles), Dir: p.file.Dir}
 	f.OnOneNode(platform.CPUs())
 	p.pipeline = f.Pipeline
+	p.pipeline.Schedule = topology.Schedule{}
 	f.Pipeline = p.file.Pipeline
 	for name, r := range f.Roles {
 		r.Rate = 0

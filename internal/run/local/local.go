@@ -18,6 +18,9 @@ func Config(p topology.Pipeline, cfg node.Config) node.Config {
 	if cfg.ID == "" {
 		cfg.ID = topology.NodeID(p.Name)
 	}
+	if p.Schedule.Reads() { // It runs once, now.
+		p.Schedule = topology.Schedule{}
+	}
 	cfg.Pipelines = []topology.Pipeline{p}
 	cfg.Listen = "127.0.0.1:0"
 	cfg.Voters = 1

@@ -1,0 +1,80 @@
+package jobs
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+
+	"weir/consensus/state"
+	"weir/internal/base/keys"
+)
+
+func (s *TapSettings) scheduleKeys() keys.Set {
+	document := keys.Reading(keys.AnyOf(keys.TextSchema, keys.Schema{"type": "object"}), readDocument)
+	return keys.Set{
+		"schedule": keys.Cron.Into(&s.schedule.Cron, "When a job is submitted, as a cron line."),
+		"zone":     keys.Zone.Into(&s.schedule.Zone, "Its time zone (default: UTC)."),
+		"document": document.Into(&s.schedule.Document, "That job, as a mapping or JSON text (default: {})."),
+	}
+}
+
+func checkSchedule(d *keys.Decoder, n keys.Node, s *TapSettings) error {
+	if s.schedule.Cron != "" {
+		s.schedule.Document = cmp.Or(s.schedule.Document, "{}")
+		return nil
+	}
+	for _, key := range []string{"zone", "document"} {
+		if at := keys.ValueOf(n, key); at != nil {
+			return d.Fail(at, "jobs has %s, which goes with schedule", key)
+		}
+	}
+	return nil
+}
+
+// readDocument returns one line of JSON. It takes no variables, since the log and the status show it.
+func readDocument(d *keys.Decoder, n keys.Node, _ string) (string, error) {
+	text, written := keys.Scalar(n)
+	if !written {
+		text = string(appendJSON(nil, n))
+	}
+	var doc bytes.Buffer
+	if json.Compact(&doc, []byte(text)) != nil || doc.Bytes()[0] != '{' {
+		return "", d.Fail(n, "document must be a mapping or a JSON object, as in {report: daily}")
+	}
+	if doc.Len() > state.JobBytesMax {
+		return "", d.Fail(n, "document has %d bytes, it can have %d", doc.Len(), state.JobBytesMax)
+	}
+	return doc.String(), nil
+}
+
+// appendJSON keeps the order of keys and the digits of numbers. A plain value that is no JSON, such as 007 or a date, is a text.
+func appendJSON(b []byte, n keys.Node) []byte {
+	switch {
+	case keys.IsMapping(n):
+		b = append(b, '{')
+		for key, value := range keys.Pairs(n) {
+			b = append(appendText(b, key.Value), ':')
+			b = append(appendJSON(b, value), ',')
+		}
+		return append(bytes.TrimSuffix(b, []byte(",")), '}')
+	case keys.IsList(n):
+		b = append(b, '[')
+		for _, item := range n.Content {
+			b = append(appendJSON(b, item), ',')
+		}
+		return append(bytes.TrimSuffix(b, []byte(",")), ']')
+	case keys.IsNull(n):
+		return append(b, "null"...)
+	case n.Style == 0 && json.Valid([]byte(n.Value)):
+		return append(b, n.Value...)
+	}
+	return appendText(b, n.Value)
+}
+
+func appendText(b []byte, text string) []byte {
+	out := bytes.NewBuffer(b)
+	encoder := json.NewEncoder(out)
+	encoder.SetEscapeHTML(false)
+	_ = encoder.Encode(text) // A text can be encoded.
+	return out.Bytes()
+}
