@@ -122,7 +122,8 @@ func (s *Source) Pause(on bool) { s.gate.shut(on) }
 
 // gate blocks the goroutines that pass it while it is shut. The zero value is open.
 type gate struct {
-	closed atomic.Bool // so that passing an open one costs next to nothing
+	closed atomic.Bool  // so that passing an open one costs next to nothing
+	passed atomic.Int64 // It rises before the look at closed, so nothing passes unseen by who has shut the gate.
 
 	mu   sync.Mutex
 	open chan struct{} // closed when it opens
@@ -141,10 +142,12 @@ func (g *gate) shut(on bool) {
 
 // pass waits until the gate is open or reading ends. After that, a record that was read may still go on.
 func (g *gate) pass(ctx, reading context.Context) error {
-	if g.closed.Load() {
-		defer Starved(reading)()
+	if g.passed.Add(1); !g.closed.Load() {
+		return nil
 	}
-	for g.closed.Load() && reading.Err() == nil {
+	defer Starved(reading)()
+	for ; g.closed.Load() && reading.Err() == nil; g.passed.Add(1) {
+		g.passed.Add(-1)
 		g.mu.Lock()
 		open := g.open
 		g.mu.Unlock()

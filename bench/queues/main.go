@@ -51,7 +51,7 @@ func run() error {
 	flag.IntVar(&o.jobs, "jobs", 20_000, "jobs of a run")
 	flag.IntVar(&o.clients, "clients", 64, "concurrent clients, each of which submits one job per call")
 	flag.IntVar(&o.runs, "runs", 3, "runs of each tool")
-	flag.IntVar(&o.conns, "conns", 16, "connections in River's pool")
+	flag.IntVar(&o.conns, "conns", 8, "connections in River's pool")
 	flag.StringVar(&o.weir, "weir", "weir", "the `program` to measure")
 	flag.StringVar(&o.step, "step", `{jq: ., capacity: 1000}`, "the `role` that does the jobs in weir")
 	flag.StringVar(&o.profiles, "profiles", "", "save CPU profiles of weir's nodes in this `directory`, one for each second")

@@ -105,7 +105,8 @@ Every flag can also be set in the environment: --log-level is WEIR_LOG_LEVEL. An
 an error.
 
 Exit codes: 0 done, 1 failed, 2 usage, 3 plan found changes, 65 bad data, 69 unreachable, 74 disk error, 75 busy
-(retry later), 77 not allowed by the token, 78 bad pipeline file or setting, 130 interrupted, 141 stdout closed.`,
+(retry later), 77 not allowed by the token, 78 bad pipeline file or setting, 124 a run or pause timed out,
+130 interrupted, 141 stdout closed.`,
 		SilenceErrors:     true,
 		SilenceUsage:      true,
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true}, // ours is in the groups

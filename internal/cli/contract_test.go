@@ -240,7 +240,9 @@ func (c *contract) askPipelines() {
 	c.ask("POST /v1/pipelines/p/pause", "", 204, "")
 	c.await("GET /v1/why?pipeline=p", `"cause":"paused"`)
 	paused := c.ask("GET /v1/events", "", 200, `id: (\d+)\ndata: .*"is paused"`)
+	c.ask("POST /v1/pipelines/p/quiesce?wait=1m", "", 200, `"idle":true`)
 	c.ask("POST /v1/pipelines/p/resume", "", 204, "")
+	c.ask("POST /v1/pipelines/p/quiesce", "", 409, "is not paused")
 
 	again, _ := http.NewRequestWithContext(c.t.Context(), http.MethodGet, c.url+"/v1/events", nil)
 	again.Header.Set("Last-Event-ID", paused)

@@ -52,6 +52,7 @@ node/job                         <- node/internal/window, topology, stream, cons
 node/api                         <- topology, node/job, node/dead
 node/page                        <- topology
 node/internal/sick               <- node/api
+node/internal/quiesce            <- topology
 node/report                      <- node/internal/sick, topology, stream, stream/mux, gossip, consensus, consensus/state, node/api
 node/host                        <- node/api
 node/why                         <- topology, stream, consensus, node/api, node/report
@@ -60,14 +61,14 @@ node/peers                       <- topology, consensus, stream/mux, node/api
 node/orchestrator                <- topology, gossip, consensus, node/report
 node/names                       <- topology, consensus, node/api, node/spec
 node/links                       <- topology, stream, stream/mux, gossip, consensus
-node/runner                      <- node/internal/window, node/internal/sick, topology, stream, stream/mux, stream/wire, consensus, node/api, node/report, node/worker, node/links, node/job, internal/connector, internal/keyed/host, internal/keyed/operator, internal/step/window
+node/runner                      <- node/internal/quiesce, node/internal/window, node/internal/sick, topology, stream, stream/mux, stream/wire, consensus, node/api, node/report, node/worker, node/links, node/job, internal/connector, internal/keyed/host, internal/keyed/operator, internal/step/window
 node/internal/batch              <-
 node/internal/proposal           <- gossip, consensus, node/api
 node/internal/rotation           <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, node/internal/proposal
 node/processor                   <- node/internal/proposal, topology, stream, consensus, node/api, node/job, node/peers, internal/connector/endpoint
 node/internal/jobs               <- topology, gossip, consensus, node/api, node/job, node/names, node/peers, node/processor, node/internal/batch, node/internal/proposal, internal/connector/endpoint
 node/letters                     <- node/internal/batch, topology, stream, consensus, node/api, node/dead, node/job, node/names, node/peers, node/runner
-node/admin                       <- node/internal/sick, node/internal/jobs, node/internal/proposal, topology, stream, gossip, consensus, consensus/state, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
+node/admin                       <- node/internal/quiesce, node/internal/sick, node/internal/jobs, node/internal/proposal, topology, stream, gossip, consensus, consensus/state, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
 node                             <- all of the above
 internal/run/local               <- topology, node
 internal/run/cases               <- topology, stream, node, node/api, node/job, node/spec, node/worker, internal/connector/*, internal/step, internal/step/jq, internal/run/cases/casefile, internal/run/local
@@ -91,7 +92,7 @@ internal/compat                  <-
 examples/library                 <-
 examples/users, bench            <-
 bench/links, bench/sick          <-
-bench/nexmark                    <-
+bench/nexmark, bench/queues      <-
 packaging                        <-
 `
 

@@ -61,16 +61,18 @@ with --allow-exec, and their programs and files are sent there. Such a run keeps
 		if err := dry.check(cmd); err != nil {
 			return err
 		}
-		if machines.elsewhere() != "" {
-			return runElsewhere(cmd.Context(), cfg, machines, cmd.OutOrStdout(), cmd.ErrOrStderr())
-		}
-		if _, err := givenSecret(machines.SecretFD); err != nil { // no program shall find it
-			return err
-		}
-		if dry.on {
-			return dry.run(cmd.Context(), cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
-		}
-		return runFile(cmd.Context(), cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
+		return cfg.watchdog.guard(cmd.Context(), cmd.ErrOrStderr(), func(ctx context.Context) error {
+			if machines.elsewhere() != "" {
+				return runElsewhere(ctx, cfg, machines, cmd.OutOrStdout(), cmd.ErrOrStderr())
+			}
+			if _, err := givenSecret(machines.SecretFD); err != nil { // no program shall find it
+				return err
+			}
+			if dry.on {
+				return dry.run(ctx, cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
+			}
+			return runFile(ctx, cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
+		})
 	})
 	return cmd
 }
@@ -115,6 +117,9 @@ func (r *localRun) begin(at time.Time) {
 
 // sayInterrupted tells the user what an interrupt does.
 func (r *localRun) sayInterrupted() {
+	if r.cfg.watchdog.fired() {
+		return
+	}
 	r.con.Line("weir: interrupted: finishing what is in flight; interrupt again to stop at once")
 }
 

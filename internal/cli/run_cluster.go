@@ -49,6 +49,7 @@ type clusterRun struct {
 	config   node.Config       // of the node here: its roles, memory, log and listeners
 	hasty    bool              // a part of the result is of no use, so an interrupt does not wait for the records in flight
 	sumsUp   bool              // the verb writes a summary, which names the sick nodes
+	watchdog *watchdog         // makes the run hasty at its timeout; may be nil
 
 	// fit may change or refuse the pipeline before it is applied; nil: it stays as it is.
 	fit func(*topology.Pipeline, api.Status) error
@@ -174,7 +175,7 @@ func (r *clusterRun) follow(ctx, alive context.Context) error {
 		select {
 		case <-time.After(surveyPause(time.Since(began), len(st.Nodes))):
 		case <-done:
-			if stopped, done = context.Cause(ctx), nil; r.hasty || !st.Quorum {
+			if stopped, done = context.Cause(ctx), nil; r.hasty || r.watchdog.fired() || !st.Quorum {
 				return stopped
 			}
 			if _, err := r.node.Remove(alive, api.Remove{Name: p.Name}); err != nil {

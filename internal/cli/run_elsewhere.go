@@ -65,6 +65,8 @@ func (r *localRun) runOn(ctx context.Context, c *cluster) supervisor.Outcome {
 	}
 	var out supervisor.Outcome
 	r.plan[0].ID = run.pipeline.Name
+	r.cfg.watchdog.watch(r, run.pipeline.Name)
+	run.watchdog = r.cfg.watchdog
 	run.fit = fitWhole
 	run.sumsUp = true
 	run.look = func(st api.Status) {

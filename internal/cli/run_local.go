@@ -54,6 +54,8 @@ type runConfig struct {
 	ReplayDead bool
 	Funcs      node.Funcs
 
+	watchdog *watchdog
+
 	again bool // DataDir is that of an earlier run
 	files bool // each record is a whole file: there are no lines to count
 	quiet bool // there is a summary only if it tells of dead letters
@@ -69,6 +71,8 @@ func (cfg *runConfig) addFlags(cmd *cobra.Command) {
 	flags.BoolVar(&cfg.JSON, "json", false, "print the figures of the run as one JSON object, the last line of stdout")
 	flags.StringVar(&cfg.Submit, "submit", "", "run one job with the document `JSON`, print its result, and exit")
 	flags.BoolVar(&cfg.ReplayDead, "replay-dead", false, "also replay the dead letters that earlier runs have left in --data-dir")
+	cfg.watchdog = new(watchdog)
+	flags.DurationVar(&cfg.watchdog.timeout, "timeout", 0, "after this `TIME`, stop the run, print what held it up, and exit 124")
 	addLogLevel(cmd, &cfg.LogLevel)
 }
 
@@ -116,6 +120,7 @@ func withRun(cfg runConfig, f *spec.File, plan []supervisor.Node, stdout, stderr
 	r := &localRun{cfg: cfg, spec: f, plan: plan, stdout: stdout, con: terminal.NewConsole(stderr)}
 	r.socket = filepath.Join(api.Dir(), fmt.Sprintf("%s-%d.sock", f.Pipeline.Name, os.Getpid()))
 	r.meter.Name, r.meter.Nodes, r.meter.bars = f.Pipeline.Name, len(plan), true
+	cfg.watchdog.watch(r, f.Pipeline.Name)
 	if r.noted, err = lockDir(cfg.DataDir); err != nil {
 		return err
 	}
@@ -196,6 +201,7 @@ func (r *localRun) figures(out supervisor.Outcome) figures {
 	}
 	figs := figuresOf(r.meter.Status, r.spec.Pipeline.Name, out.Kill)
 	figs.State = "finished"
+	out.Err = r.cfg.watchdog.explain(out.Err)
 	switch {
 	case errors.Is(out.Err, exit.ErrInterrupted):
 		figs.State = "interrupted"

@@ -27,7 +27,7 @@ var stderrQueue = &terminal.Queue{Out: os.Stderr}
 // as long as a pager does. A service must be able to stop while its log is stuck.
 func flushStderr(cmd *cobra.Command, code int) {
 	patience := time.Duration(math.MaxInt64)
-	if cmd.Name() == "start" || code == exit.Interrupted {
+	if cmd.Name() == "start" || code == exit.Interrupted || code == exit.TimedOut {
 		patience = readerPatience
 	}
 	stderrQueue.Flush(context.Background(), patience)

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"encoding/hex"
 	"fmt"
 	"io"
@@ -41,13 +42,15 @@ reads it.`,
 	cmd.Flags().IntVar(&cfg.Voters, "voters", votersDefault, "`NUMBER` of nodes that elect the orchestrator, 1 to 5")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		cfg.File = args[0]
-		return up(cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
+		return cfg.watchdog.guard(cmd.Context(), cmd.ErrOrStderr(), func(ctx context.Context) error {
+			return up(ctx, cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
+		})
 	})
 	return cmd
 }
 
 // up runs the pipeline of a file to its end. Call it from the main goroutine: see MainWith.
-func up(cfg runConfig, stdout, stderr io.Writer) error {
+func up(ctx context.Context, cfg runConfig, stdout, stderr io.Writer) error {
 	switch {
 	case cfg.Voters < 1 || cfg.Voters > votersMax:
 		return exit.Errorf(exit.Usage, "--voters %d: choose 1 to %d", cfg.Voters, votersMax)
@@ -67,6 +70,7 @@ func up(cfg runConfig, stdout, stderr io.Writer) error {
 	signals := make(chan os.Signal, 2) // length 2: the second Ctrl-C must not get lost behind the first
 	defer signal.Stop(signals)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
+	defer signalAtEnd(ctx, signals)()
 	return withRun(cfg, f, supervisor.Plan(f, cfg.Voters), stdout, stderr, func(r *localRun) error {
 		prints, typed := r.usesStdio()
 		r.meter.bars = !prints && !typed // records on the terminal would be wiped with the bars

@@ -63,6 +63,7 @@ func (a *Admin) pipelineRoutes(t *api.Table) {
 	api.Add(t, api.RightAdmin, "DELETE /v1/pipelines/{pipeline}", "Remove a pipeline", handler(a.Remove))
 	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/pause", "Pause a pipeline or a role",
 		func(ctx context.Context, in *of) (*struct{}, error) { return nil, a.Pause(ctx, in.name(), true) })
+	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/quiesce", "Wait until what is paused has nothing in flight", a.postQuiesce)
 	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/resume", "Resume a pipeline or a role",
 		func(ctx context.Context, in *of) (*struct{}, error) { return nil, a.Pause(ctx, in.name(), false) })
 }

@@ -81,9 +81,10 @@ type Runner struct {
 	*common
 	injections *injections
 
-	epoch   atomic.Uint64 // of the last State that roles and links agree with
-	leaving atomic.Bool
-	retire  chan Key // tells Run to drain the links that start at the role
+	epoch    atomic.Uint64 // of the last State that roles and links agree with
+	followed atomic.Uint64 // the index of that State
+	leaving  atomic.Bool
+	retire   chan Key // tells Run to drain the links that start at the role
 
 	proposing    atomic.Bool   // the commands of a review are on their way
 	offerDue     chan struct{} // a flag: offers or leaving has changed
@@ -171,6 +172,7 @@ func (rn *Runner) endLinks(key Key) {
 // follow makes the roles and links of this node agree with s.
 func (rn *Runner) follow(ctx context.Context, s *consensus.State) {
 	defer rn.epoch.Store(s.Epoch)
+	defer rn.followed.Store(s.Index)
 	rn.claims.Store(claimsOf(s))
 	rn.ejects.Store(rn.canEject(s))
 	clear(rn.unable)

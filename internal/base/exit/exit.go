@@ -7,7 +7,7 @@ import (
 	"os/exec"
 )
 
-// The exit codes. Those from 65 to 78 are sysexits.h's, those above 128 the shell's.
+// The exit codes. Those from 65 to 78 are sysexits.h's, 124 is timeout(1)'s, and those above 128 the shell's.
 const (
 	OK          = 0
 	Failed      = 1
@@ -18,6 +18,7 @@ const (
 	Disk        = 74
 	Busy        = 75
 	Config      = 78
+	TimedOut    = 124
 	Interrupted = 130
 	ReaderGone  = 141
 )
