@@ -142,7 +142,7 @@ github.com/minio/minio-go       <- node/servertest, node/servertest/s3cat
 github.com/aws/aws-sdk-go-v2    <- internal/connector/s3
 github.com/aws/smithy-go        <- internal/connector/s3
 github.com/twmb/franz-go        <- internal/connector/kafka, node/servertest, node/servertest/kfake, bench/nexmark
-github.com/jackc/pgx            <- internal/connector/postgres
+github.com/jackc/pgx            <- internal/connector/postgres, bench/queues
 github.com/redis/rueidis        <- internal/connector/redis, node/servertest
 modernc.org/sqlite              <- internal/connector/sqlite
 github.com/zeebo/xxh3 <- stream, stream/wire, node, node/runner, node/worker, internal/connector/*, internal/run/ssh
@@ -154,6 +154,8 @@ golang.org/x/time               <- node/api
 golang.org/x/sync               <- *
 golang.org/x/sys                <- *
 github.com/goreleaser/nfpm      <- packaging
+github.com/hibiken/asynq        <- bench/queues
+github.com/riverqueue           <- bench/queues
 github.com/nats-io              <- bench/links
 google.golang.org/grpc          <- bench/links
 github.com/anishathalye         <- tests
