@@ -62,6 +62,8 @@ func (c *cluster) startJobs(workers ...Role) *Node {
 	for i := range c.graph.Roles {
 		if r := &c.graph.Roles[i]; r.Name == "in" {
 			r.Shared, r.Jobs = true, &topology.Jobs{Max: 100_000, History: 100}
+		} else if r.Name == "m" {
+			r.Kind, r.Gather = topology.KindMerge, topology.GatherParts
 		}
 	}
 	n, _ := c.add(Role{Name: "in", Tap: new(job.Tap)}, func(cfg *Config) { cfg.Roles = append(cfg.Roles, Role{Name: "out", Sink: new(job.Sink)}) })
@@ -111,6 +113,7 @@ func TestWindowOfJobs(t *testing.T) {
 	w := s.step("w", 2, second, nil)
 	limited := s.step("w", 50, 0, nil)
 	limited.Rate.PerSecond = 2
+	merge := Role{Name: "m", Gather: new(stream.Gather), Handler: stream.Each(func(context.Context, stream.Record, stream.Emitter) error { return nil })}
 	for name, tc := range map[string]struct {
 		graph     string
 		workers   []Role
@@ -120,7 +123,7 @@ func TestWindowOfJobs(t *testing.T) {
 		"one worker":       {"in -> w -> out", []Role{s.step("w", 1, second, nil)}, 1, 0},
 		"three nodes":      {"in -> w -> out", []Role{w, w, w}, 6, 0},
 		"unequal nodes":    {"in -> w -> out", []Role{w, s.step("w", 8, second, nil)}, 10, 2},
-		"short jobs":       {"in -> w -> out", []Role{s.step("w", 2, second/50, nil)}, 100, 8},
+		"short jobs":       {"in -> w -> out", []Role{s.step("w", 1, second/40, nil)}, 40, 2},
 		"quick step first": {"in -> a -> w -> out", []Role{s.step("a", 50, second/100, nil), w}, 2, 0},
 		"quick step last":  {"in -> w -> a -> out", []Role{s.step("w", 20, second, nil), s.step("a", 1, second/100, nil)}, 20, 0},
 		"two slow steps":   {"in -> w -> a -> out", []Role{w, s.step("a", 2, second, nil)}, 2, 0},
@@ -128,6 +131,7 @@ func TestWindowOfJobs(t *testing.T) {
 		"backoff":          {"in -> w -> out", []Role{s.step("w", 2, second, every(3, "fail", ""))}, 2, 0},
 		"most fail":        {"in -> w -> out", []Role{s.step("w", 2, second, every(50, "", "fail"))}, 1.5, unbounded},
 		"filter":           {"in -> w -> a -> out", []Role{s.step("w", 10, second, every(100, "", "drop")), s.step("a", 1, 3*second, nil)}, 10, 0},
+		"merge":            {"in -> a, w -> m -> out", []Role{s.step("a", 50, 0, every(3, "fail", "")), w, merge}, 2, 0},
 		"slow branch": {"in -> a -> w -> out; a.x -> b -> out",
 			[]Role{s.step("a", 50, 0, every(4, "x", "")), w, s.step("b", 1, 20*second, nil)}, 2, unbounded},
 	} {
@@ -141,7 +145,6 @@ func TestWindowOfJobs(t *testing.T) {
 				time.Sleep(10 * second)
 				submitUrgent(t, n)
 				started := len(s.all())
-				t.Log(warm, started-warm, len(n.consensus.State().Pipelines[0].Jobs.Open))
 				if got := float64(started-warm) / 10; got < 0.85*tc.perSecond {
 					t.Errorf("%.1f jobs start a second, want %.0f", got, tc.perSecond)
 				}
@@ -149,7 +152,13 @@ func TestWindowOfJobs(t *testing.T) {
 					return
 				}
 				c.until("the urgent job starts", func(api.Status) bool { return slices.Contains(s.all(), urgent) })
-				together := int(min(tc.perSecond, 20)) - 1 // Workers that are free at the same time start in any order.
+				together := -1 // Workers that are free at the same time start in any order.
+				for _, r := range tc.workers {
+					if r.Name == "w" && r.Rate.PerSecond == 0 {
+						together += r.Capacity
+					}
+				}
+				together = max(together, 0)
 				if got := slices.Index(s.all(), urgent) - started; got > tc.before+together {
 					t.Errorf("%d jobs start before the urgent one, want %d", got, tc.before+together)
 				}

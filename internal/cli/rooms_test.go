@@ -48,7 +48,7 @@ node/servertest/withservers      <- node/servertest
 node/whole                       <- stream, node/sink, node/tap, node/pipes, internal/connector/file/write, internal/keyed/store
 node/dead                        <-
 node/internal/window             <- topology, stream
-node/job                         <- node/internal/window, topology, stream, consensus
+node/job                         <- node/internal/window, topology, stream, consensus, consensus/state
 node/api                         <- topology, node/job, node/dead
 node/page                        <- topology
 node/internal/sick               <- node/api

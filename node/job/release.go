@@ -2,6 +2,7 @@ package job
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"weir/consensus"
@@ -20,6 +21,8 @@ const (
 	commitsPerJob = 3
 	// releaseEvery is the least time between two turns of the loop, so that jobs that are due together share an entry.
 	releaseEvery = 5 * time.Millisecond
+	// restMax is the longest time between two turns, since the wall clock may jump.
+	restMax = time.Second
 )
 
 // loadLog is a Log that can ask the nodes what their roles could start. With any other, one job is open at a time.
@@ -27,27 +30,44 @@ type loadLog interface {
 	Loads(context.Context, topology.Pipeline) []window.Load
 }
 
-// releaser sets the window of a backlog, and tells it the time. One goroutine uses it.
+// releaser sets the window of a backlog, and tells it the time. Each has its own goroutine, so that a silent node delays no due job.
 type releaser struct {
 	*reader
+	window atomic.Int64
+
+	// only resize uses these
 	sizer   window.Sizer
-	window  int
-	steady  bool            // as the sizer said
-	sized   *consensus.Jobs // at the last look
+	steady  bool     // as the sizer said
+	sized   progress // at the last look
 	sizedAt time.Time
 	every   time.Duration // from then to the next look
-	commit  time.Duration // how long a Release takes, smoothed
+	commit  time.Duration // how long the last Release took, but at most twice as long as the one before
 }
 
-// releaseLoop runs until ctx is done. It proposes nothing before the first job is in the backlog, since older nodes know no Release.
+// progress changes when a job is opened or ends, and when nodes or roles change.
+type progress struct {
+	epoch, last uint64
+	open        int
+}
+
+// releaseLoop runs until ctx is done.
 func (r *reader) releaseLoop(ctx context.Context) {
 	rel := &releaser{reader: r}
-	for wait.Sleep(ctx, releaseEvery) == nil {
+	rel.window.Store(int64(r.tap.jobs().Window))
+	r.group.Go(func() { rel.repeat(ctx, rel.wake) }) // ended by ctx
+	rel.repeat(ctx, rel.resize)
+}
+
+// repeat calls turn when the log moves, or after the time that it has returned. It begins with the first job in the backlog, since older
+// nodes know no Release.
+func (r *releaser) repeat(ctx context.Context, turn func(context.Context, consensus.Pipeline) time.Duration) {
+	for ctx.Err() == nil {
 		moved := r.tap.log.Moved()
 		var later <-chan time.Time
 		if p, _ := r.tap.log.State().Pipeline(r.tap.pipeline); p.Jobs != nil && p.Jobs.Tickets > 0 {
-			later = time.After(rel.turn(ctx, p))
+			later = time.After(turn(ctx, p))
 		}
+		_ = wait.Sleep(ctx, releaseEvery) // the loop looks at ctx
 		select {
 		case <-moved:
 		case <-later:
@@ -56,22 +76,33 @@ func (r *reader) releaseLoop(ctx context.Context) {
 	}
 }
 
-// turn does what is due, and returns how long it is until the next turn. That is at most a second, since the wall clock may jump.
-func (r *releaser) turn(ctx context.Context, p consensus.Pipeline) time.Duration {
-	next := time.Second
-	if p.Jobs.Backlog.Ready() > 0 || p.Jobs != r.sized || !r.steady {
+// wake releases the jobs that are due.
+func (r *releaser) wake(ctx context.Context, p consensus.Pipeline) time.Duration {
+	if leftMS := p.Jobs.Backlog.WakeMS() - time.Now().UnixMilli(); leftMS > 0 {
+		return time.Duration(min(leftMS, restMax.Milliseconds())) * time.Millisecond
+	}
+	r.release(ctx, p.Jobs)
+	return 0
+}
+
+// resize keeps the window right. It asks no node while the queue rests.
+func (r *releaser) resize(ctx context.Context, p consensus.Pipeline) time.Duration {
+	next := restMax
+	now := progress{r.tap.log.State().Epoch, p.Jobs.Last, len(p.Jobs.Open)}
+	if p.Jobs.Backlog.Ready() > 0 || now != r.sized || !r.steady {
 		if time.Since(r.sizedAt) >= r.every {
 			r.size(ctx, p)
+			r.sized, r.sizedAt = now, time.Now()
 		}
 		next = r.every - time.Since(r.sizedAt)
 	}
-	jobs := r.tap.jobs()
-	untilDueMS := jobs.Backlog.WakeMS() - time.Now().UnixMilli()
-	if untilDueMS <= 0 || worthEntry(jobs.Window, r.window, jobs.Backlog.Ready() > 0) {
+	if jobs := r.tap.jobs(); worthEntry(jobs.Window, int(r.window.Load()), jobs.Backlog.Ready() > 0) {
+		began := time.Now()
 		r.release(ctx, jobs)
+		r.commit = min(time.Since(began), 2*max(r.commit, releaseEvery)) // An election must not count as a slow log.
 		return 0
 	}
-	return time.Duration(min(untilDueMS, next.Milliseconds())) * time.Millisecond
+	return next
 }
 
 // size looks at the workers.
@@ -91,13 +122,12 @@ func (r *releaser) size(ctx context.Context, p consensus.Pipeline) {
 	}
 	size, steady := r.sizer.Next(look)
 	size = min(size, state.WindowMax)
-	if steady && size == r.window {
+	if old := r.window.Swap(int64(size)); steady && int64(size) == old {
 		r.every = min(2*r.every, sizeEveryMax)
 	} else {
 		r.every = max(gap, sizeEveryMin)
 	}
-	r.window, r.steady = size, steady
-	r.sized, r.sizedAt = p.Jobs, time.Now()
+	r.steady = steady
 }
 
 // worthEntry reports whether the log should get a new window. A wider one is of no use unless jobs wait.
@@ -108,11 +138,7 @@ func worthEntry(old, wanted int, jobsWait bool) bool {
 // release proposes the window and the time. It waits a while for the effect, since this node may lag behind the leader.
 // There is none without a leader, or while a timed-out job has no room to end.
 func (r *releaser) release(ctx context.Context, before *consensus.Jobs) {
-	began := time.Now()
-	err := r.tap.log.Propose(ctx, state.Release(r.tap.pipeline, r.window, began.UnixMilli()))
-	if err == nil { // An election must not count as a slow log.
-		r.commit = min(time.Since(began), 2*r.commit+releaseEvery)
-	}
+	_ = r.tap.log.Propose(ctx, state.Release(r.tap.pipeline, int(r.window.Load()), time.Now().UnixMilli())) // the next turn repeats it
 	for late := time.After(tellAgain); ; {
 		moved := r.tap.log.Moved()
 		if now := r.tap.jobs(); now.Window != before.Window || now.Turns != before.Turns || now.Last != before.Last {

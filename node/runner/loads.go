@@ -10,7 +10,7 @@ import (
 	"weir/topology"
 )
 
-// loadsWait is how long a tap of jobs waits for a node's loads. A dead node delays due jobs by so much.
+// loadsWait is how long a tap of jobs waits for a node's loads. That covers a round trip between continents.
 const loadsWait = 400 * time.Millisecond
 
 // jobLog is the log as a tap of jobs gets it.

@@ -15,6 +15,8 @@ const (
 	// serviceUnknown is the time for a record of a role that has handled none. With less, jobs would pile up behind a quick first step.
 	// With more, a slow first step would take long to get busy.
 	serviceUnknown = 200 * time.Millisecond
+	// passMax is how long a job may wait at a quick role before a slow one. So two quick workers can fill a batch of thousands at once.
+	passMax = 50 * time.Millisecond
 )
 
 // graph is the roles of a pipeline at one look.
@@ -37,6 +39,7 @@ type role struct {
 
 	traced bool
 	lead   time.Duration // how long a new job takes to get here
+	tail   time.Duration // how long the roles after it take; set by roomFrom
 	coming int           // records that the roles before it work on
 }
 
@@ -126,7 +129,7 @@ func (r *role) roomFrom(wait time.Duration, known map[*role]int) int {
 	if room, ok := known[r]; ok {
 		return room
 	}
-	known[r] = r.ownRoom(wait)
+	known[r] = unlimited
 	var ports []int
 	for _, targets := range r.ports {
 		least, sum := unlimited, 0
@@ -134,6 +137,9 @@ func (r *role) roomFrom(wait time.Duration, known map[*role]int) int {
 			room := to.roomFrom(wait, known)
 			least = min(least, room)
 			sum += room
+			if !to.Kind.Ends() {
+				r.tail = max(r.tail, to.tail+to.takes)
+			}
 		}
 		if r.Send == topology.SendSplit {
 			ports = append(ports, sum)
@@ -141,6 +147,7 @@ func (r *role) roomFrom(wait time.Duration, known map[*role]int) int {
 			ports = append(ports, least)
 		}
 	}
+	known[r] = r.ownRoom(wait + min(r.tail/2, passMax))
 	if len(ports) > 0 {
 		known[r] = min(known[r], slices.Max(ports))
 	}

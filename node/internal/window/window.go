@@ -55,6 +55,7 @@ type mark struct {
 
 // Next returns the window, which is at least 1. steady says that another look would give the same, unless the loads change.
 func (s *Sizer) Next(l Look) (window int, steady bool) {
+	first := s.countedAt.IsZero()
 	s.count(l)
 	g := newGraph(l, s.perSecond)
 	s.noteBypasses(g, l.Ended)
@@ -63,7 +64,7 @@ func (s *Sizer) Next(l Look) (window int, steady bool) {
 	ahead := min(g.room(l.Ahead)-room, int(s.perSecond*l.Ahead.Seconds()))
 	wanted := l.Flying + room + s.boost(l, room)
 	sure := wanted
-	if l.Flying > 0 { // A worker is also free while the end of its job is committed, which opens the next job anyway.
+	if l.Flying > 0 && !first { // A worker is also free while the end of its job is committed, which opens the next job anyway.
 		sure = min(wanted, s.wanted)
 	}
 	s.wanted = wanted

@@ -1,0 +1,111 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"testing"
+	"time"
+
+	"weir/consensus"
+	"weir/node/spec"
+	"weir/topology"
+)
+
+// jobsNode runs a node on loopback whose pipeline p takes its jobs through a quick step and the role w.
+func jobsNode(t testing.TB, w string) *Node {
+	const file = "pipeline: p\ngraph: in -> a -> w -> out\nroles: {in: {tap: jobs}, a: {jq: .}, out: {sink: result}, w: %s}"
+	f, err := spec.Parse("p.yaml", fmt.Appendf(nil, file, w), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg := Config{Listen: "127.0.0.1:0", Pipelines: []topology.Pipeline{f.Pipeline}}
+	for name := range f.Roles {
+		role, err := Assemble(f, name, AssembleOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		cfg.Roles = append(cfg.Roles, role)
+	}
+	n, err := New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ended := make(chan error)
+	go func() { ended <- n.Run(t.Context()) }() // ended with the test
+	t.Cleanup(func() { <-ended })
+	awaitJobs(t, n, func(*consensus.Jobs) bool { return true })
+	return n
+}
+
+// awaitJobs returns the jobs of the pipeline p once done accepts them.
+func awaitJobs(t testing.TB, n *Node, done func(*consensus.Jobs) bool) *consensus.Jobs {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for {
+		moved := n.consensus.Moved()
+		if p, known := n.consensus.State().Pipeline("p"); known && done(p.Jobs) {
+			return p.Jobs
+		}
+		select {
+		case <-moved:
+		case <-ctx.Done():
+			t.Fatal("the jobs did not get so far")
+		}
+	}
+}
+
+// An urgent job overtakes 10,000 others at each kind of worker. TestWindowOfJobs has exact bounds: here a busy machine looks like a slow log.
+func TestUrgentJobAtPrograms(t *testing.T) {
+	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		time.Sleep(300 * time.Millisecond)
+		_, _ = io.Copy(w, r.Body)
+	}))
+	t.Cleanup(endpoint.Close)
+	for name, w := range map[string]string{
+		"each":  `{sh: 'sleep 0.3; cat', procs: 1}`,
+		"line":  `{sh: 'while read -r l; do sleep 0.3; echo "$l"; done', mode: line, procs: 1}`,
+		"frame": `{sh: 'while read -r l; do sleep 0.3; echo "${l%%,*},\"done\":true}"; done', mode: frame, procs: 1}`,
+		"http":  fmt.Sprintf(`{http: %q, capacity: 1}`, endpoint.URL),
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			n := jobsNode(t, w)
+			enqueue(t, n, 10_000, 0)
+			awaitJobs(t, n, func(j *consensus.Jobs) bool { return j != nil && len(j.Ended) >= 3 })
+			submitUrgent(t, n)
+			before := len(n.consensus.State().Pipelines[0].Jobs.Ended)
+			isUrgent := func(j *consensus.Job) bool { return j.Priority > 0 && j.State == consensus.JobDone }
+			jobs := awaitJobs(t, n, func(j *consensus.Jobs) bool { return slices.ContainsFunc(j.Ended, isUrgent) })
+			got := slices.IndexFunc(jobs.Ended, isUrgent) - before
+			if t.Logf("%d jobs have ended before the urgent one", got); got > 6 {
+				t.Fail()
+			}
+		})
+	}
+}
+
+// BenchmarkBacklog works off 20,000 empty jobs, starting with a closed window.
+func BenchmarkBacklog(b *testing.B) {
+	const count = 20_000
+	for name, w := range map[string]string{
+		"step":  `{jq: .}`,
+		"line":  `{exec: [cat], mode: line}`,
+		"frame": `{exec: [sed, -u, 's/,.*/,"done":true}/'], mode: frame}`,
+		"batch": `{exec: [cat], mode: line, batch: {lines: 256, wait: 1s}}`,
+		"order": `{jq: ., order: source}`,
+	} {
+		b.Run(name, func(b *testing.B) {
+			n := jobsNode(b, w)
+			for round := 0; b.Loop(); round++ {
+				enqueue(b, n, count, round)
+				awaitJobs(b, n, func(j *consensus.Jobs) bool { return j != nil && j.Backlog.Len() == 0 })
+			}
+			b.ReportMetric(count*float64(b.N)/b.Elapsed().Seconds(), "jobs/s")
+		})
+	}
+}
