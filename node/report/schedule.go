@@ -32,7 +32,7 @@ func Run(r state.Run) api.Run {
 		Number: r.Number, State: api.RunState(r.State), DueMS: r.DueMS, StartedMS: r.StartedMS, EndedMS: r.EndedMS, Reason: r.Reason, Job: r.Job,
 	}
 	if r.State == state.RunFailed {
-		run.ExitCode = 1
+		run.ExitCode = cmp.Or(r.ExitCode, 1)
 	}
 	return run
 }
