@@ -20,16 +20,18 @@ type director struct {
 	scenario *Scenario
 	cluster  *cluster
 	net      *fault.Network
-	agenda   []appointment // by time; those of one time in the order in which they were planned
+	agenda   []appointment // the next one last, where most are added; those of one time are kept in the order of their planning
 	healed   time.Duration // when the last fault ended
 	unacked  time.Duration // when a record was last found that is not acked; 0 = nobody has looked yet
 	over     bool
 	ending   bool                // a run of the pipeline ends, and another will follow
 	requests map[string]*request // by subject: those that the cluster has not carried out yet
 	omitted  map[string]bool     // the roles that the graph is to be without
+	paused   bool                // the cluster may have the whole pipeline paused
 	replays  atomic.Int64        // calls that have not ended
 
 	timeline *Timeline
+	runs     *runWatch
 }
 
 // appointment is something to do at a time.
@@ -40,7 +42,7 @@ type appointment struct {
 
 // plan adds an appointment to the agenda.
 func (d *director) plan(at time.Duration, do func() error) {
-	i := sort.Search(len(d.agenda), func(i int) bool { return d.agenda[i].at > at })
+	i := sort.Search(len(d.agenda), func(i int) bool { return d.agenda[i].at <= at })
 	d.agenda = slices.Insert(d.agenda, i, appointment{at, do})
 }
 
@@ -48,7 +50,7 @@ func (d *director) plan(at time.Duration, do func() error) {
 // records crash.
 func (d *director) run(ctx context.Context) error {
 	for len(d.agenda) > 0 {
-		next := d.agenda[0]
+		next := d.agenda[len(d.agenda)-1]
 		if wait := next.at - d.net.Now(); wait > 0 {
 			select {
 			case <-time.After(wait):
@@ -61,7 +63,7 @@ func (d *director) run(ctx context.Context) error {
 			}
 			continue
 		}
-		d.agenda = d.agenda[1:]
+		d.agenda = d.agenda[:len(d.agenda)-1]
 		if err := next.do(); err != nil {
 			return err
 		}

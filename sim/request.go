@@ -95,5 +95,10 @@ func (d *director) requestPause(role string, paused bool) {
 	if paused {
 		c.done = func() { d.cluster.history.Add(check.Event{Kind: check.EventPaused, Text: role}) }
 	}
+	if role == "" && paused {
+		d.paused = true
+	} else if role == "" {
+		c.done = func() { d.paused = false }
+	}
 	d.request(target, c)
 }

@@ -12,6 +12,7 @@ import (
 
 	"weir/internal/run/model"
 	"weir/node"
+	"weir/node/api"
 	"weir/sim/check"
 	"weir/sim/fault"
 	"weir/sim/load"
@@ -52,6 +53,7 @@ type Result struct {
 	Violations    []check.Violation
 	Properties    []check.Property
 	Outcome       *model.Outcome // nil = the work was synthetic
+	Runs          []api.Run      // of the schedule, the oldest first
 	LeaderChanges int
 	Nodes         int
 	Packets       uint64 // sent, of any node
@@ -132,8 +134,12 @@ func (r *run) run() error {
 	r.history.Store(history)
 	work := load.New(load.Config{
 		Graph: s.Graph, Roles: s.Roles, Rate: s.Rate, Size: s.Size, Keys: s.Keys, Lossy: s.Lossy, Memory: s.Memory,
-		Reruns: s.reruns(), Seed: r.cfg.Seed, History: history,
+		Reruns: s.reruns(), Schedule: s.Schedule, Seed: r.cfg.Seed, History: history,
 	})
+	runs, err := newRunWatch(s.Schedule, work.Undelivered)
+	if err != nil {
+		return err
+	}
 	c := newCluster(s, r.cfg, net, work, history)
 	acked := work.Acked
 	if r.real != nil {
@@ -153,6 +159,7 @@ func (r *run) run() error {
 	}
 	d := &director{
 		scenario: s, cluster: c, net: net, timeline: &r.result.Timeline, requests: make(map[string]*request), omitted: make(map[string]bool),
+		runs: runs,
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var carrier sync.WaitGroup
@@ -160,7 +167,6 @@ func (r *run) run() error {
 	d.prepare()
 	r.pulse(d)
 	r.sample(d, acked)
-	var err error
 	if r.real != nil {
 		err = r.playReal(ctx, d)
 	} else {
@@ -185,6 +191,7 @@ func (r *run) play(ctx context.Context, d *director) error {
 	err := d.run(ctx)
 	err = errors.Join(err, c.unrotated(), c.stored())
 	r.conclude(d, history)
+	allUp := len(c.up()) == len(c.members)
 	c.close()
 	err = errors.Join(err, c.kept())
 	expect := work.Expect()
@@ -192,6 +199,7 @@ func (r *run) play(ctx context.Context, d *director) error {
 	expect.Nodes = c.nodesByRole()
 	r.result.Tally = check.Count(history, expect.Outcomes)
 	r.result.Violations, r.result.Properties = check.Verify(history, expect)
+	d.runs.conclude(r.result, s.Length, allUp)
 	return err
 }
 
@@ -211,14 +219,17 @@ func (r *run) sample(d *director, acked func() uint64) {
 	sample = func() error {
 		at := d.net.Now()
 		one := Sample{At: at, Acked: acked()}
+		var views []node.View
 		for _, m := range d.cluster.up() {
 			v := m.life.node.View()
+			views = append(views, v)
 			one.Held += v.Held
 			one.Led = one.Led || v.Leads
 			if n := len(t.Elections); v.Leads && (n == 0 || t.Elections[n-1].Term < v.Term) {
 				t.Elections = append(t.Elections, Election{at, m.name, v.Term})
 			}
 		}
+		d.runs.see(views, d.paused)
 		t.Samples = append(t.Samples, one)
 		t.End = at
 		if !d.over {
@@ -233,7 +244,8 @@ func (r *run) sample(d *director, acked func() uint64) {
 // idle, so that the checks can compare their ends.
 func (r *run) settle(d *director, work *load.Workload) error {
 	at := d.net.Now()
-	if d.unacked == 0 || !work.Settled() || d.replays.Load() > 0 || d.ending || d.cluster.unrotated() != nil || len(d.cluster.holding()) > 0 {
+	busy := d.replays.Load() > 0 || d.ending || d.runs.lingers(d.scenario.Length)
+	if d.unacked == 0 || !work.Settled() || busy || d.cluster.unrotated() != nil || len(d.cluster.holding()) > 0 {
 		d.unacked = at
 	}
 	last := max(d.healed, d.scenario.Length, at-time.Since(work.LastRead())) // taps may still read what they missed

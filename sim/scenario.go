@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/base/cron"
 	"weir/internal/run/model"
 	"weir/sim/load"
 	"weir/topology"
@@ -45,6 +46,7 @@ import (
 //	keys 30                                           all edges have a key; a record has one of 30
 //	lossy newest source -> sink                       the edge drops the newest records, or the oldest, instead of waiting
 //	disks                                             a node that starts again has its data and its ID; "disks off" = it never has
+//	schedule * * * * *                                the taps read what is new at these times, from midnight on; needs disks
 //	memory 2MiB                                       the most that a node's windows may hold
 //
 //	at 30s kill leader for 10s                        a step that is undone after 10 s
@@ -85,7 +87,8 @@ type Scenario struct {
 	Disks  bool
 	Memory int // bytes that a node's windows may hold; 0 = the product's default
 
-	Machines int // that the nodes share; 0 = each node fails by itself
+	Schedule string // a cron line; "" = none
+	Machines int    // that the nodes share; 0 = each node fails by itself
 
 	Real *model.Pipeline // as Shape has it
 
@@ -226,7 +229,7 @@ func (p *parser) parse(text string, shape Shape) error {
 	}
 	p.line = 0
 	slices.SortStableFunc(p.s.steps, func(a, b step) int { return cmp.Compare(a.at, b.at) })
-	if err := p.s.checkLossy(); err != nil {
+	if err := cmp.Or(p.s.checkLossy(), p.s.checkSchedule()); err != nil {
 		return err
 	}
 	names := slices.Sorted(slices.Values(p.names()))
@@ -239,7 +242,9 @@ func (p *parser) parse(text string, shape Shape) error {
 }
 
 // headerWords begin the statements that are no steps.
-var headerWords = []string{"about", "graph", "role", "node", "nodes", "machines", "bare", "rate", "length", "size", "keys", "lossy", "memory", "disks"}
+var headerWords = []string{
+	"about", "graph", "role", "node", "nodes", "machines", "bare", "rate", "length", "size", "keys", "lossy", "memory", "disks", wordSchedule,
+}
 
 // statement reads a statement about the cluster or its load, and keeps steps for later.
 func (p *parser) statement(words []string, shape Shape) (err error) {
@@ -264,6 +269,9 @@ func (p *parser) statement(words []string, shape Shape) (err error) {
 		}
 	case "machines":
 		p.s.Machines, err = number(rest, 1, nodesMax)
+	case wordSchedule:
+		p.s.Schedule = rest
+		_, err = cron.Parse(rest, "")
 	case "bare":
 		p.bare, err = number(rest, 0, nodesMax)
 	case "rate":

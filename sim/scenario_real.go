@@ -17,7 +17,7 @@ var (
 	// realRoleWords are what a scenario may say about a real role. The pipeline file says the rest.
 	realRoleWords = []string{"nodes", "capacity", "takes"}
 	// syntheticWords begin the statements and steps that need synthetic records.
-	syntheticWords = []string{"size", "keys", "lossy", verbOmit, verbRerun, verbReplay, verbReplace}
+	syntheticWords = []string{"size", "keys", "lossy", wordSchedule, verbOmit, verbRerun, verbReplay, verbReplace}
 )
 
 // RealShape returns the cluster of a pipeline that runs with its own roles. An aggregate is one role, as in the file.

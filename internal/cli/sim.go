@@ -191,13 +191,31 @@ func simShape(cfg simConfig) (sim.Shape, error) {
 		if err != nil {
 			return shape, exit.With(exit.Config, err)
 		}
-		if shape, err = fileShape(cfg, f); err != nil {
+		if shape, err = scenarioShape(cfg, f); err != nil {
 			return shape, err
 		}
 	} else if words := cfg.inputWords(); len(words) > 0 {
 		return shape, exit.Errorf(exit.Usage, "%s needs a pipeline file, as in weir sim weir.yaml --input sample.log", words[0])
 	}
 	shape.Nodes = cfg.Nodes
+	return shape, nil
+}
+
+// scenarioShape is fileShape, but with synthetic work if the scenario has a schedule.
+func scenarioShape(cfg simConfig, f *spec.File) (sim.Shape, error) {
+	_, text, _ := simText(cfg, cfg.Seeds.first, sim.Shape{}) // simScenario reports an error.
+	if !sim.Schedules(text) {
+		shape, err := fileShape(cfg, f)
+		if f.Pipeline.Schedule.Reads() {
+			shape.About = append(shape.About, "not modelled: the schedule, since this is one run; --scenario schedule makes many")
+		}
+		return shape, err
+	}
+	if len(cfg.Inputs) > 0 || cfg.Programs || cfg.WhatIf {
+		return sim.Shape{}, exit.Errorf(exit.Usage, "a scenario with a schedule has synthetic work: leave out --input, --programs and --what-if")
+	}
+	shape := sim.ShapeOf(f)
+	shape.About = []string{"modelled: all roles, on numbered records and the scenario's schedule"}
 	return shape, nil
 }
 

@@ -48,6 +48,7 @@ type simSum struct {
 	RealSeconds    float64  `json:"real_seconds"`
 	NeverReached   []string `json:"never_reached"` // rare branches of the product
 
+	Runs  int      `json:"runs,omitempty"`  // of the schedule
 	Model []string `json:"model,omitempty"` // which roles of the file were real
 
 	// These are set if the roles were real. All counts are of lines then.
@@ -99,6 +100,7 @@ func (r *simReport) count(s sim.Scenario, res *sim.Result) {
 		r.sum.Scenario, r.sum.Seed, r.sum.Nodes = s.Name, res.Seed, res.Nodes
 	}
 	r.sum.Seeds++
+	r.sum.Runs += len(res.Runs)
 	r.sum.Lost += res.Lost
 	r.sum.Duplicates += res.Duplicates
 	r.sum.DeadLetters += res.Letters
@@ -240,6 +242,9 @@ func (r *simReport) finish() error {
 func (s *simSum) writeTally(b *strings.Builder) {
 	fmt.Fprintf(b, "%s records read, %s acked, %s lost, %s written twice, %s dead letters; %d changes of leader\n",
 		count(s.RecordsRead), count(s.RecordsAcked), count(s.Lost), count(s.Duplicates), count(s.DeadLetters), s.LeaderChanges)
+	if s.Runs > 0 {
+		fmt.Fprintf(b, "the schedule started %s\n", plural(uint64(s.Runs), "run"))
+	}
 	if s.Duplicates > 0 {
 		b.WriteString("written twice counts records that two sinks wrote, or that a tap read anew: both are allowed; any other " +
 			"that one sink has twice is a violation\n")

@@ -68,7 +68,11 @@ func (t rereadTap) Unread(_ context.Context, name string, ledger []byte) (bool, 
 	_, next := readPosition(at)
 	t.w.mu.Lock()
 	defer t.w.mu.Unlock()
-	return t.w.hasLocked(t.w.dueAt(p, next, t.gap)), nil
+	due := t.w.dueAt(p, next, t.gap)
+	if t.w.scheduled() && due.After(time.Now()) {
+		return false, nil
+	}
+	return t.w.hasLocked(due), nil
 }
 
 func (t rereadTap) Ledger(_ context.Context, _ string, ledger []byte, at stream.Position) ([]byte, error) {

@@ -93,7 +93,7 @@ func (t *tap) Open(_ context.Context, name string, at stream.Position) (stream.R
 	if err != nil {
 		return nil, err
 	}
-	r := &reader{tap: t, p: p, opens: p.opens, next: first}
+	r := &reader{tap: t, p: p, opens: p.opens, next: first, opened: time.Now()}
 	t.w.history.Add(check.Event{Kind: check.EventOpened, Node: t.id, Text: name, Record: p.number(r.next), N: r.opens})
 	return r, nil
 }
@@ -149,6 +149,9 @@ func (w *Workload) Replace(role, name string) {
 
 // due waits until the next record is due. It returns false if the record is due after the end.
 func (r *reader) due(ctx context.Context) (bool, error) {
+	if r.w.scheduled() && r.w.dueAt(r.p, r.next, r.gap).After(r.opened) {
+		return false, nil
+	}
 	at, err := r.await(ctx, r.w.stopped)
 	if err != nil {
 		return false, err
@@ -224,9 +227,10 @@ func (w *Workload) ack(p *partition, opens, n uint64) {
 // late finds all records that it missed.
 type reader struct {
 	*tap
-	p     *partition
-	opens uint64
-	next  uint64
+	p      *partition
+	opens  uint64
+	next   uint64
+	opened time.Time
 }
 
 func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) {

@@ -79,14 +79,16 @@ type Config struct {
 	Reruns  bool // there are several runs, so taps keep a ledger
 	Seed    uint64
 	History *check.History
+
+	Schedule string // a cron line; "" = the taps read all the time
 }
 
 // New makes a workload.
 func New(s Config) *Workload {
 	w := &Workload{
 		seed: s.Seed, history: s.History, stopped: make(chan struct{}), crashes: make(chan Crash),
-		reruns: s.Reruns, size: s.Size, keys: uint64(s.Keys), memory: uint64(cmp.Or(s.Memory, stream.MemoryDefault)),
-		pipeline: topology.Pipeline{Name: pipelineName, Graph: s.Graph, Lossy: s.Lossy},
+		reruns: s.Reruns || s.Schedule != "", size: s.Size, keys: uint64(s.Keys), memory: uint64(cmp.Or(s.Memory, stream.MemoryDefault)),
+		pipeline: topology.Pipeline{Name: pipelineName, Graph: s.Graph, Lossy: s.Lossy, Schedule: topology.Schedule{Cron: s.Schedule}},
 		roles:    make(map[string]Role), forks: make(map[string]string), mixes: true, partitions: make(map[string]*partition),
 		unsynced: make(map[topology.NodeID][]check.Event),
 	}

@@ -116,6 +116,7 @@ func (p *Pipeline) NewRun(cfg Config) *Run {
 // Pipeline returns the pipeline that the nodes run. The modelled taps stand for weir put and the queue of jobs too.
 func (r *Run) Pipeline() topology.Pipeline {
 	p := r.p.File.Pipeline
+	p.Schedule = topology.Schedule{} // One run is simulated.
 	p.Roles = slices.Clone(p.Roles)
 	for i := range p.Roles {
 		role := &p.Roles[i]
