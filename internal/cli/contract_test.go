@@ -160,6 +160,7 @@ func TestContract(t *testing.T) {
 	c.askManyJobs()
 	c.askProcessors()
 	c.askPipelines()
+	c.askRuns()
 	c.askNodes()
 	for route := range c.operations {
 		if !c.answered[route] {
