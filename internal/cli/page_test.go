@@ -81,6 +81,12 @@ func (b browser) shows(selector, text string) {
 	b.until(fmt.Sprintf(`[...document.querySelectorAll(%q)].some((e) => e.innerText.includes(%q))`, selector, text))
 }
 
+func (b browser) useToken(token string) {
+	b.t.Helper()
+	b.until(`document.querySelector("#token") !== null`)
+	b.text(fmt.Sprintf(`document.querySelector("#token").value = %q; document.querySelector("form").requestSubmit(); ""`, token))
+}
+
 // accessible has axe-core check the page, wide and narrow, light and dark. The page must fit the width.
 func (b browser) accessible() {
 	b.t.Helper()
@@ -114,13 +120,9 @@ func TestPageActs(t *testing.T) {
 	c.ask("POST /v1/pipelines/p/jobs?id=slow", `"slow"`, 202, "slow")
 	c.ask("POST /v1/pipelines/p/jobs?id=large&wait=1m", `{"row":1234567890123456789}`, 200, "done")
 	page := open(t, belowAPath(t, c.url))
-	use := func(token string) {
-		page.until(`document.querySelector("#token") !== null`)
-		page.text(fmt.Sprintf(`document.querySelector("#token").value = %q; document.querySelector("form").requestSubmit(); ""`, token))
-	}
-	use("wrong")
+	page.useToken("wrong")
 	page.shows("[role=alert]", "the token is wrong")
-	use(c.token)
+	page.useToken(c.token)
 
 	page.click("[aria-label='Cancel slow']", "Cancel")
 	c.await("GET /v1/jobs/slow", `"state":"cancelled"`)
@@ -196,6 +198,30 @@ func findJobs(c *contract, page browser) {
 	page.click("button", "Cancel all of p")
 	page.shows(".said", "1 of 1 job cancelled")
 	page.click("[aria-pressed]", "all")
+}
+
+// The page shows a schedule, starts a run, and shows how it went.
+func TestPageRunsASchedule(t *testing.T) {
+	tier.In(t, tier.E2E)
+	h := newHand(t, `
+pipeline: p
+graph: accept -> answer
+roles:
+  accept: {tap: {jobs: {schedule: '0 3 29 2 *', zone: Europe/Berlin}}}
+  answer: {sink: result}
+`, "n=accept answer")
+	node, addr := h.nodes[0], servertest.FreeAddr()
+	node.flags = []string{"--http", addr}
+	node.start()
+	h.until("a reader", func(st api.Status) bool { return readerOf(st) != "" })
+	page := open(t, "http://"+addr)
+	page.shows(".schedule", "0 3 29 2 * Europe/Berlin")
+	page.shows(".schedule", "Next run 20")
+	page.useToken(node.weir("token", "create", "test", "--can", "submit"))
+	page.click("button", "Run now")
+	page.shows(".schedule tr", "done\ttriggered")
+	page.shows(".schedule", "Last success")
+	page.accessible()
 }
 
 // farBehind has a tap that needs minutes for its file.

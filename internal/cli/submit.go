@@ -311,6 +311,7 @@ func (cfg submitConfig) startLines(ctx context.Context, r *os.File, order chan<-
 	list, jobs := jsonl.IsList(head), 0
 	lines := bufio.NewScanner(in)
 	lines.Buffer(nil, jobLineMax)
+	var ids lineIDs
 	number := 0
 	for lines.Scan() {
 		number++
@@ -329,7 +330,7 @@ func (cfg submitConfig) startLines(ctx context.Context, r *os.File, order chan<-
 			line.finish(api.Job{}, err)
 			continue
 		}
-		line.id, line.doc = api.NewJobID(), bytes.Clone(cfg.Doc)
+		line.id, line.doc = ids.next(), bytes.Clone(cfg.Doc)
 		checked <- line
 	}
 	const split = "jq -c '.[]' makes a line, and so a job, of each element"

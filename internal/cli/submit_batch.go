@@ -21,6 +21,21 @@ const (
 	batchPauseMin = 5 * time.Millisecond
 )
 
+// lineIDs makes the IDs of a file's jobs: 60 random bits and a counter. They are neighbours in the backlog's index, so an entry of the
+// log copies a few of its nodes, not one for each job.
+type lineIDs struct {
+	prefix string
+	count  uint16
+}
+
+func (ids *lineIDs) next() string {
+	if ids.count == 0 {
+		ids.prefix = api.NewJobID()[:12]
+	}
+	ids.count++
+	return fmt.Sprintf("%s%04x", ids.prefix, ids.count-1)
+}
+
 // batcher submits the lines of a file. It makes one request at a time, which keeps their order.
 type batcher struct {
 	cfg   submitConfig
