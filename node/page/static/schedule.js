@@ -15,7 +15,7 @@ export function Schedule({ pipeline: { name, schedule } }) {
     <header>
       <h3>Schedule</h3>
       <span><code>${cron}</code> ${zone}</span>
-      ${next && html`<p>Next run <b>${when(next)}</b>, ${left > 0 ? `in ${duration(Math.ceil(left))}` : "due"}</p>`}
+      ${next && html`<p>Next run <b>${when(next)}</b> your time, ${left > 0 ? `in ${duration(Math.ceil(left))}` : "due"}</p>`}
       <span>${success ? `Last success ${when(success)}` : runs.length ? "No success yet" : "No run yet"}</span>
       ${runs[0]?.state !== "running" && html`<${Act} route="v1/pipelines/${encodeURIComponent(name)}/runs">Run now<//>`}
       ${runs.length > runsMin && html`<button onClick=${() => showAll(!all)}>${all ? "Fewer" : "More"} runs</button>`}
@@ -28,7 +28,7 @@ export function Schedule({ pipeline: { name, schedule } }) {
         <td>${run.due_ms ? when(run.due_ms) : "triggered"}</td>
         <td>${when(run.started_ms)}</td>
         <td class="figure">${run.ended_ms && duration(Math.max(0, run.ended_ms - run.started_ms) / 1000)}</td>
-        <td class="wide">${run.reason ?? (run.job && `job ${run.job}`)}</td>
+        <td class="wide">${[run.job, run.reason].filter(Boolean).join(": ")}</td>
       </tr>`)}</tbody>
     </table></div>`}
   </div>`;
