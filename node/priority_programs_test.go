@@ -89,6 +89,24 @@ func TestUrgentJobAtPrograms(t *testing.T) {
 	}
 }
 
+// A program that answers only when it has many jobs gets them.
+func TestWindowFillsAProgram(t *testing.T) {
+	for name, w := range map[string]string{
+		"frame": `{sh: 'head -n 40 | sed "s/,.*/,\"done\":true}/"; cat >/dev/null', mode: frame, procs: 1}`,
+		"batch": `{sh: 'read n; test $n = 40 && head -n 40; cat >/dev/null', mode: line, procs: 1, batch: {lines: 40, wait: 10s}}`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			n := jobsNode(t, w)
+			enqueue(t, n, 40, 0)
+			jobs := awaitJobs(t, n, func(j *consensus.Jobs) bool { return j != nil && len(j.Ended) == 40 })
+			if first := jobs.Ended[0]; first.State != consensus.JobDone {
+				t.Errorf("a job has ended as %+v", first)
+			}
+		})
+	}
+}
+
 // BenchmarkBacklog works off 20,000 empty jobs, starting with a closed window.
 func BenchmarkBacklog(b *testing.B) {
 	const count = 20_000
@@ -96,7 +114,7 @@ func BenchmarkBacklog(b *testing.B) {
 		"step":  `{jq: .}`,
 		"line":  `{exec: [cat], mode: line}`,
 		"frame": `{exec: [sed, -u, 's/,.*/,"done":true}/'], mode: frame}`,
-		"batch": `{exec: [cat], mode: line, batch: {lines: 256, wait: 1s}}`,
+		"batch": `{sh: 'while read n; do head -n $n; done', mode: line, batch: {lines: 256, wait: 1s}}`,
 		"order": `{jq: ., order: source}`,
 	} {
 		b.Run(name, func(b *testing.B) {

@@ -14,6 +14,7 @@ import (
 	"weir/consensus/state"
 	"weir/node/api"
 	"weir/node/job"
+	"weir/sim/fault"
 	"weir/stream"
 	"weir/topology"
 )
@@ -168,6 +169,53 @@ func TestWindowOfJobs(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Jobs that are stuck leave the other workers busy.
+func TestWindowBesideStuckJobs(t *testing.T) {
+	for name, harm := range map[string]func(*cluster){
+		"dead node": func(c *cluster) {
+			c.net.Impose(fault.Cut{}, fault.Scope{From: []string{c.nodes[3].Addr()}, Both: true})
+		},
+		"paused branch": func(c *cluster) {
+			log := c.nodes[0].consensus
+			if err := log.Propose(c.ctx, state.Pause("p", "b", true, log.State().Index)); err != nil {
+				c.t.Fatal(err)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inCluster(t, "in -> a -> w -> out; a.x -> b -> out", func(t *testing.T, c *cluster) {
+				s := new(starts)
+				route := s.step("a", 50, 0, func(n int) string { return []string{"", "x"}[n%2] })
+				n := c.startJobs(route, s.step("w", 2, time.Second, nil), s.step("b", 2, time.Second, nil))
+				enqueue(t, n, 40, 0)
+				time.Sleep(1500 * time.Millisecond)
+				harm(c)
+				time.Sleep(14 * time.Second)
+				if got := len(s.all()); got != 20 {
+					t.Errorf("%d of 20 jobs have started", got)
+				}
+			})
+		})
+	}
+}
+
+// A job does not wait behind the jobs of another key while a worker is free.
+func TestWindowPassesAHotKey(t *testing.T) {
+	inCluster(t, "in -> w -> out", func(t *testing.T, c *cluster) {
+		c.graph.Keys = []topology.EdgeKey{{Edge: c.graph.Graph.In("w")[0], Key: topology.Key{Kind: topology.KeyField, Field: 1}}}
+		s := new(starts)
+		n := c.startJobs(s.step("w", 2, time.Second, nil))
+		for _, doc := range append(slices.Repeat([]string{"1"}, 100), "2") {
+			if _, err := n.Submit(c.ctx, api.Submit{Pipeline: "p", Doc: []byte(doc)}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if time.Sleep(2 * time.Second); !slices.Contains(s.all(), "2") {
+			t.Errorf("only %v have started", s.all())
+		}
+	})
 }
 
 // weir why finds the slow role though nothing is blocked, and names a priority once it starves.

@@ -40,7 +40,7 @@ func freeOf(busy, procs, most int, hungry bool) int {
 	if hungry && busy >= procs && procs < most {
 		return min(max(busy-2*procs, 1), most-busy)
 	}
-	return max(procs-busy, -procs)
+	return max(procs-busy, -max(procs, busy/4)) // How many are unread is a guess.
 }
 
 // Queued returns how many records wait for a handler of each role after the outlet. Those that wait for a retry do not count.

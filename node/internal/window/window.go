@@ -41,6 +41,7 @@ type Look struct {
 type Sizer struct {
 	wanted    int // at the last look, without the jobs ahead
 	aside     int // open jobs that no worker had, when last no worker lacked one
+	could     int // jobs that the roles could do in Look.Ahead, at the last look
 	perSecond float64
 	countedAt time.Time
 	counted   uint64          // Look.Ended at countedAt
@@ -61,7 +62,10 @@ func (s *Sizer) Next(l Look) (window int, steady bool) {
 	s.noteBypasses(g, l.Ended)
 	room := g.room(0)
 	// Slow jobs that end together look like a high rate, and idle quick roles could do any number. So both must agree.
-	ahead := min(g.room(l.Ahead)-room, int(s.perSecond*l.Ahead.Seconds()))
+	// One slow record makes its role seem slow, so the last look counts too.
+	could := g.room(l.Ahead) - room
+	ahead := min(max(could, s.could), int(s.perSecond*l.Ahead.Seconds()))
+	s.could = could
 	wanted := l.Flying + room + s.boost(l, room)
 	sure := wanted
 	if l.Flying > 0 && !first { // A worker is also free while the end of its job is committed, which opens the next job anyway.

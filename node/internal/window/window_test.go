@@ -81,6 +81,7 @@ func TestSeriesOfLooks(t *testing.T) {
 	}{
 		{"idle", quick("w", 0, 2), 0, 0, 2},
 		{"10,000 a second", quick("w", 2, 0), 2, 1000, 502},
+		{"one is slow", slow("w", 2, 0, 500), 502, 1000, 502},
 		{"jobs turn slow", slow("w", 2, 0, 500), 502, 1000, 2},
 		{"an end is committed", slow("w", 1, 1, 0), 2, 0, 2},
 		{"the next has started", slow("w", 2, 0, 0), 2, 1, 2},
