@@ -33,7 +33,7 @@ node/post                        <- stream
 node/pipes                       <-
 node/worker                      <- stream, node/post, node/pipes, internal/connector/endpoint
 internal/connector               <- topology, stream, internal/connector/text, internal/connector/csv
-internal/connector/*             <- topology, stream, stream/wire, internal/connector, internal/connector/*, internal/step/*, node/post, node/pipes, node/worker, node/job
+internal/connector/*             <- topology, stream, stream/wire, internal/connector, internal/connector/*, internal/step/*, node/post, node/pipes, node/worker, node/job, consensus/state
 internal/run/cases/casefile      <- internal/step/jq
 node/spec                        <- topology, internal/run/cases/casefile, internal/connector, internal/connector/*, internal/step, internal/step/*, node/worker
 node/tap, node/sink              <- stream, internal/connector/*, node/spec
@@ -58,7 +58,7 @@ node/host                        <- node/api
 node/why                         <- topology, stream, consensus, node/api, node/report
 node/metrics                     <- node/internal/sick, node/api, topology, stream, gossip, consensus, node/report
 node/peers                       <- topology, consensus, stream/mux, node/api
-node/orchestrator                <- topology, gossip, consensus, node/report
+node/orchestrator                <- topology, gossip, consensus, node/report, consensus/state
 node/names                       <- topology, consensus, node/api, node/spec
 node/links                       <- topology, stream, stream/mux, gossip, consensus
 node/runner                      <- node/internal/quiesce, node/internal/window, node/internal/sick, topology, stream, stream/mux, stream/wire, consensus, node/api, node/report, node/worker, node/links, node/job, internal/connector, internal/keyed/host, internal/keyed/operator, internal/step/window
@@ -66,7 +66,7 @@ node/internal/batch              <-
 node/internal/proposal           <- gossip, consensus, node/api
 node/internal/rotation           <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, node/internal/proposal
 node/processor                   <- node/internal/proposal, topology, stream, consensus, node/api, node/job, node/peers, internal/connector/endpoint
-node/internal/jobs               <- topology, gossip, consensus, node/api, node/job, node/names, node/peers, node/processor, node/internal/batch, node/internal/proposal, internal/connector/endpoint
+node/internal/jobs               <- topology, gossip, consensus, node/api, node/job, node/names, node/peers, node/processor, node/internal/batch, node/internal/proposal, internal/connector/endpoint, consensus/state, node/orchestrator
 node/letters                     <- node/internal/batch, topology, stream, consensus, node/api, node/dead, node/job, node/names, node/peers, node/runner
 node/admin                       <- node/internal/quiesce, node/internal/sick, node/internal/jobs, node/internal/proposal, topology, stream, gossip, consensus, consensus/state, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
 node                             <- all of the above
@@ -145,7 +145,8 @@ github.com/twmb/franz-go        <- internal/connector/kafka, node/servertest, no
 github.com/jackc/pgx            <- internal/connector/postgres, bench/queues
 github.com/redis/rueidis        <- internal/connector/redis, node/servertest
 modernc.org/sqlite              <- internal/connector/sqlite
-github.com/zeebo/xxh3 <- stream, stream/wire, node, node/runner, node/worker, internal/connector/*, internal/run/ssh
+github.com/google/btree <- consensus/state
+github.com/zeebo/xxh3 <- consensus/state, stream, stream/wire, node, node/runner, node/worker, internal/connector/*, internal/run/ssh
 github.com/tidwall/gjson <- stream, internal/base/urls, node/worker
 github.com/danielgtaylor/huma   <- node/api
 github.com/prometheus           <- node/metrics, node/host, internal/base/platform
