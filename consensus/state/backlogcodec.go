@@ -87,7 +87,10 @@ func (b *Backlog) WriteTo(to io.Writer) (written int64, err error) {
 }
 
 // ReadBacklog reads what WriteTo wrote, and no byte more. It verifies the checksums.
-func ReadBacklog(r io.Reader) (*Backlog, error) {
+func ReadBacklog(r io.Reader) (*Backlog, error) { return readBacklog(r, nil) }
+
+// readBacklog shares the jobs that known has too.
+func readBacklog(r io.Reader, known *Backlog) (*Backlog, error) {
 	var buf []byte
 	read := func(n int) error {
 		buf = slices.Grow(buf[:0], n)[:n]
@@ -113,6 +116,9 @@ func ReadBacklog(r io.Reader) (*Backlog, error) {
 			return nil, err
 		}
 		w.text = string(buf)
+		if old := known.find(w.id()); old != nil && *old == *w {
+			w = old
+		}
 		b.add(w)
 	}
 	if b.sum != sum || uint64(b.Len()) != count || b.byAge.Len() != b.Len() {

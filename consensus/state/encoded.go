@@ -161,44 +161,6 @@ func (h *head) attach(ref backlogRef, r io.Reader, known *State) (err error) {
 	return err
 }
 
-// readBacklog reads what Backlog.WriteTo wrote, and no byte more. It verifies the checksums, and shares the jobs that known has too.
-func readBacklog(r io.Reader, known *Backlog) (*Backlog, error) {
-	var buf []byte
-	read := func(n int) error {
-		buf = slices.Grow(buf[:0], n)[:n]
-		if _, err := io.ReadFull(r, buf); err != nil {
-			return fmt.Errorf("read the backlog of jobs: %w", err)
-		}
-		return nil
-	}
-	if err := read(backlogHeadBytes); err != nil {
-		return nil, err
-	}
-	count, sum := littleEndian.Uint64(buf), littleEndian.Uint64(buf[8:])
-	b := newBacklog()
-	for range count {
-		if err := read(waitingHeadBytes); err != nil {
-			return nil, err
-		}
-		w, size := parseHead(buf)
-		if w.idEnd > w.callbackEnd || w.callbackEnd > size || size > EntryBytesMax || b.bytes > backlogsBytesMax {
-			return nil, errBacklogDamaged
-		}
-		if err := read(int(size)); err != nil {
-			return nil, err
-		}
-		w.text = string(buf)
-		if old := known.find(w.id()); old != nil && *old == *w {
-			w = old
-		}
-		b.add(w)
-	}
-	if b.sum != sum || uint64(b.Len()) != count || b.byAge.Len() != b.Len() {
-		return nil, errBacklogDamaged
-	}
-	return b, nil
-}
-
 // BacklogBytes returns the encoded size of all backlogs.
 func (s *State) BacklogBytes() (size int64) {
 	for i := range s.Pipelines {

@@ -52,7 +52,7 @@ func (l *eventLog) watch(ctx context.Context, before *consensus.State) error {
 		}
 		l.events.Add(events...)
 		l.index.Store(now.Index)
-		before = now
+		before = withoutJobs(now)
 		return false
 	})
 	return nil
@@ -231,10 +231,23 @@ func (in *eventsAfter) heard(s *consensus.State) uint64 {
 	return 0
 }
 
+// withoutJobs returns a State that may be kept for long, since it holds on to no backlog.
+func withoutJobs(s *consensus.State) *consensus.State {
+	s = new(*s)
+	s.Pipelines = slices.Clone(s.Pipelines)
+	for i := range s.Pipelines {
+		s.Pipelines[i].Jobs = nil
+	}
+	return s
+}
+
 // serve sends the events that this node keeps, and those that come.
 func (l *eventLog) serve(ctx context.Context, in *eventsAfter, send api.SendEvent[api.Event]) error {
 	events, _, next, more := l.events.After(0)
 	told, alive := l.log.State(), time.Tick(eventsPause)
+	if !in.Jobs {
+		told = nil // It would keep its backlog alive.
+	}
 	heard := sync.OnceValue(func() uint64 { return in.heard(l.log.State()) }) // at the first event: the node has a log then
 	for {
 		for i, e := range events {
