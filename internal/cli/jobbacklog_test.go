@@ -60,11 +60,26 @@ func (b *backlogBench) fill(to *started, batches, each int) {
 			for i := range batch.Jobs {
 				batch.Jobs[i].ID = fmt.Sprintf("job-%012d", first+i)
 			}
-			return api.Do(ctx, "unix:"+to.socket(), "POST /v1/pipelines/jobs/jobs/batch", batch, nil)
+			return to.submitBatch(ctx, batch)
 		})
 	}
 	if err := group.Wait(); err != nil {
 		b.giveUp(err.Error())
+	}
+}
+
+// submitBatch has a node accept all jobs of a batch. As any client, it sends them again after an election.
+func (n *started) submitBatch(ctx context.Context, batch api.JobBatch) error {
+	for deadline := time.Now().Add(n.hand.patience); ; time.Sleep(jobAgain) { // between two tries
+		var answer api.JobOutcomes
+		err := api.Do(ctx, "unix:"+n.socket(), "POST /v1/pipelines/jobs/jobs/batch", batch, &answer)
+		i := slices.IndexFunc(answer.Outcomes, func(o api.JobOutcome) bool { return o.Error != nil })
+		if err != nil || i < 0 {
+			return err
+		}
+		if problem := answer.Outcomes[i].Error; problem.Status != http.StatusServiceUnavailable || time.Now().After(deadline) {
+			return fmt.Errorf("job %s: %s", batch.Jobs[i].ID, problem.Detail)
+		}
 	}
 }
 
@@ -141,7 +156,7 @@ func (b *backlogBench) recoverAndRestore() {
 	b.awaitAll("with a watcher")
 	b.kill(leader, follower)
 	b.until("a recovery", func(st api.Status) bool {
-		return !st.Quorum && api.Do(b.t.Context(), "unix:"+watcher.socket(), "POST /v1/cluster/recovery", api.Recover{Cluster: st.Cluster}, nil) == nil
+		return !st.Quorum && api.Do(b.t.Context(), "unix:"+watcher.socket(), "POST /v1/cluster/recovery?cluster="+st.Cluster, nil, nil) == nil
 	})
 	b.awaitAll("after a recovery")
 

@@ -51,6 +51,7 @@ type Role struct {
 
 // Role makes a role. The previous one of that name must be closed before Begin.
 func (h *Host) Role(cfg RoleConfig) *Role {
+	cfg.Pipeline.Jobs = nil // The role would keep an old backlog alive.
 	r := &Role{cfg: cfg, host: h, made: time.Now(), late: make(chan struct{}, 1), marks: make(map[[2]uint64]wire.LowWater)}
 	r.shards = r.owned(cfg.Pipeline)
 	for _, sh := range cfg.Pipeline.ShardsOf(cfg.Role.Name) {
