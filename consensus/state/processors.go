@@ -107,8 +107,8 @@ func (s *State) setHomes() {
 	}
 }
 
-// makeRoom returns an error if there is no room for a pipeline. Among those with processors, it takes the place of the one without open
-// jobs that was used the longest ago.
+// makeRoom returns an error if there is no room for a pipeline. Among those with processors, it takes the place of the one without
+// unfinished jobs that was used the longest ago.
 func (s *State) makeRoom(p *topology.Pipeline) error {
 	n, oldest, unused := 0, int64(math.MaxInt64), ""
 	for _, other := range s.Pipelines {
@@ -132,13 +132,13 @@ func (s *State) makeRoom(p *topology.Pipeline) error {
 	return nil
 }
 
-// used returns when the last job ended, in Unix milliseconds. While there are open jobs, that is never. A pipeline without any
+// used returns when the last job ended, in Unix milliseconds. While jobs wait or are open, that is never. A pipeline without any
 // job goes last, since its first one may be on the way.
 func (j *Jobs) used() int64 {
 	switch {
 	case j == nil:
 		return math.MaxInt64 - 1
-	case len(j.Open) > 0:
+	case len(j.Open)+j.Backlog.Len() > 0:
 		return math.MaxInt64
 	case len(j.Ended) == 0:
 		return 0 // its jobs have left the history
