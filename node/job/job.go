@@ -91,7 +91,7 @@ type reader struct {
 	position [8]byte
 	cancel   context.CancelFunc
 	group    sync.WaitGroup
-	some     chan struct{} // a flag: ended is not empty
+	some     chan struct{} // a flag: there are ends to tell
 
 	sent   atomic.Uint64 // the number of the last job that the outlet has taken
 	acked  atomic.Uint64 // jobs so far
@@ -105,10 +105,13 @@ func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 	r.sent.Store(r.last)
 	for {
 		changed := r.tap.log.Moved()
-		if jobs := r.tap.jobs(); r.last < jobs.Last {
+		jobs := r.tap.jobs()
+		switch job := jobs.OpenAt(r.last + 1); {
+		case job != nil && overdue(job, time.Now()):
+			wait.Raise(r.some) // It must end first: a job that is stepped over counts as done.
+		case r.last < jobs.Last:
 			r.last++
 			binary.BigEndian.PutUint64(r.position[:], r.last)
-			job := jobs.OpenAt(r.last)
 			if job == nil { // it has ended
 				return stream.Out{}, r.position[:], stream.ErrGone
 			}
@@ -176,11 +179,16 @@ func (r *reader) ends(done []uint64, now time.Time) (news []consensus.News) {
 		switch {
 		case ended || job.Number <= acked:
 			news = append(news, consensus.News{Number: job.Number, Ended: consensus.JobDone, AtMS: now.UnixMilli()})
-		case job.TimeoutMS > 0 && max(job.AcceptedMS, job.AtMS)+job.TimeoutMS <= now.UnixMilli():
+		case overdue(job, now):
 			news = append(news, consensus.News{Number: job.Number, Ended: consensus.JobTimedOut, AtMS: now.UnixMilli()})
 		}
 	}
 	return news
+}
+
+// overdue reports whether the timeout of a job has passed.
+func overdue(job *consensus.Job, now time.Time) bool {
+	return job.TimeoutMS > 0 && max(job.AcceptedMS, job.AtMS)+job.TimeoutMS <= now.UnixMilli()
 }
 
 func (r *reader) Close() error {
