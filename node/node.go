@@ -439,7 +439,7 @@ func (n *Node) announce(ctx context.Context) error {
 // create proposes the pipelines of the config until the log has them.
 func (n *Node) create(ctx context.Context) error {
 	for _, p := range n.cfg.Pipelines {
-		if err := n.awaitSchedules(ctx, p); err != nil {
+		if err := n.awaitRelease(ctx, p); err != nil {
 			return err
 		}
 		has := func(s *consensus.State) bool { _, ok := s.Pipeline(p.Name); return ok }

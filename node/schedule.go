@@ -27,13 +27,13 @@ func checkScheduled(f *spec.File, role string, opt AssembleOptions) error {
 	return again.CheckSchedule(f)
 }
 
-// awaitSchedules returns when a pipeline may be proposed. It refuses a schedule beside a node that would drop it, and run at once.
-func (n *Node) awaitSchedules(ctx context.Context, p topology.Pipeline) error {
-	for since := time.Now(); p.Schedule.Cron != ""; {
+// awaitRelease returns when a pipeline may be proposed. It refuses what an older node would ignore, such as a schedule.
+func (n *Node) awaitRelease(ctx context.Context, p topology.Pipeline) error {
+	for since := time.Now(); orchestrator.NewFeature(p) != ""; {
 		s, members := n.consensus.State(), n.gossip.Members()
 		self, _ := s.Node(n.self.ID)
 		_, exists := s.Pipeline(p.Name)
-		switch err := orchestrator.CheckSchedule(p, s, members); {
+		switch err := orchestrator.CheckRelease(p, s, members); {
 		case self.Boot != n.self.Boot: // A saved State may lack nodes.
 			since = time.Now()
 		case err == nil || exists:

@@ -56,6 +56,12 @@ func (s *State) CheckRules(p topology.Pipeline) error {
 	return nil
 }
 
+// NeedsBacklog reports whether limits are higher than releases before 0.4.0 allow. A file with only max: 10000 has the default in Bytes.
+func NeedsBacklog(limits topology.Jobs) bool {
+	onlyMax := limits.Max == JobsMaxUnset && limits.Bytes == BacklogBytesDefault
+	return limits.Max > JobsMaxUnset || limits.Bytes > acceptBytesMax && !onlyMax
+}
+
 // StopEntry returns what a watcher gets whose program does not know the rules of s. The watcher ends, and says that it needs a newer
 // program. It would retry an error for ever, and store a State that it cannot open again.
 func StopEntry(s *State, watcherIndex uint64) *Entry {

@@ -108,7 +108,7 @@ func programOf(t *testing.T, release string) string {
 	return program
 }
 
-// cluster is three nodes with data directories.
+// cluster is up to three nodes with data directories.
 type cluster struct {
 	*site
 	members []*member
@@ -122,16 +122,21 @@ type member struct {
 }
 
 func newCluster(t *testing.T, program string) *cluster {
+	return clusterOf(t, program, rollingPipeline, []string{"in", "work"}, []string{"work"}, []string{"work", "out", "spare"})
+}
+
+// clusterOf starts a node for each list of roles.
+func clusterOf(t *testing.T, program, pipeline string, nodes ...[]string) *cluster {
 	c := &cluster{site: newSite(t)}
-	c.write("p.yaml", rollingPipeline)
+	c.write("p.yaml", pipeline)
 	c.write("in.txt", "")
 	c.write("secret", c.run(program, "cluster", "secret"))
-	for i, roles := range [][]string{{"in", "work"}, {"work"}, {"work", "out", "spare"}} {
+	for i, roles := range nodes {
 		m := &member{id: fmt.Sprintf("n%d", i+1), addr: servertest.FreeAddr(), roles: roles, program: program}
 		c.members = append(c.members, m)
 		c.join(m)
 	}
-	c.await("three voters", func() bool { return c.complete(c.members[0]) })
+	c.await("all voters and the pipeline", func() bool { return c.complete(c.members[0]) && len(c.ask(c.members[0]).Pipelines) == 1 })
 	return c
 }
 
@@ -157,15 +162,20 @@ func (c *cluster) ask(m *member) api.Status {
 	return c.status(m.program, "--addr", "unix:"+c.socket(m))
 }
 
-// restart drains a node, and starts another program with its data directory.
+// restart replaces a node's program, and waits until lines flow again.
 func (c *cluster) restart(m *member, program string) {
+	c.replace(m, program)
+	c.flows()
+}
+
+// replace drains a node, and starts another program with its data directory.
+func (c *cluster) replace(m *member, program string) {
 	m.process.leaving = true
 	c.run(m.program, "drain", m.id, "--addr", "unix:"+c.socket(m))
 	c.wait(m.process)
 	m.program = program
 	c.join(m)
 	c.await("three voters with the new "+m.id, func() bool { return c.complete(m) })
-	c.flows()
 }
 
 // apply changes the pipeline at a node, and waits until all nodes run the new version and nothing else.

@@ -37,8 +37,8 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	old, _ := s.Pipeline(r.Pipeline.Name)
 	plan := api.Plan{Pipeline: r.Pipeline.Name, Version: old.Version, Changes: changes(old, r.Pipeline), Lacks: []string{}}
 	next, err := s.Revise(r.Pipeline)
-	if err == nil && r.Pipeline.Schedule.Cron != "" {
-		err = orchestrator.CheckSchedule(r.Pipeline, s, a.cfg.Gossip.Members())
+	if err == nil && orchestrator.NewFeature(r.Pipeline) != "" {
+		err = orchestrator.CheckRelease(r.Pipeline, s, a.cfg.Gossip.Members())
 	}
 	if err = cmp.Or(err, s.CheckRules(r.Pipeline), keepsAggregates(old, r.Pipeline, s.Roster)); err != nil {
 		plan.Next, plan.Refused = old.Version+1, err.Error()

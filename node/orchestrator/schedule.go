@@ -2,13 +2,11 @@ package orchestrator
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"time"
 
 	"weir/consensus"
 	"weir/consensus/state"
-	"weir/gossip"
 	"weir/internal/base/cron"
 	"weir/node/report"
 	"weir/topology"
@@ -101,12 +99,4 @@ func (o *Orchestrator) proposeRun(ctx context.Context, c consensus.Command) {
 	if err := o.cfg.Ledger.Propose(ctx, c); err != nil {
 		o.cfg.Log.Info("runs not changed, trying again", "pipeline", c.Name, "err", err)
 	}
-}
-
-// CheckSchedule refuses a pipeline with a schedule unless all nodes are known to have schedules. Any node may ask.
-func CheckSchedule(p topology.Pipeline, s *consensus.State, members []gossip.Member) error {
-	if p.Schedule.Cron == "" || s.Rules >= consensus.RulesKnown || AllKnow(consensus.RulesKnown, s, members, false) {
-		return nil
-	}
-	return fmt.Errorf("pipeline %s has a schedule, which releases before 0.4.0 lack: upgrade all nodes first", p.Name)
 }

@@ -1,9 +1,11 @@
 package orchestrator
 
 import (
+	"fmt"
 	"slices"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/gossip"
 	"weir/topology"
 )
@@ -18,6 +20,26 @@ func AllKnow(rules int, s *consensus.State, members []gossip.Member, skipUnseen 
 		}
 	}
 	return allKnow(rules, s, seen)
+}
+
+// NewFeature names a part of a pipeline that needs release 0.4.0, or returns "".
+func NewFeature(p topology.Pipeline) string {
+	switch {
+	case p.Schedule.Cron != "":
+		return "a schedule"
+	case slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Jobs != nil && state.NeedsBacklog(*r.Jobs) }):
+		return "room for more than 10,000 jobs or 4 MiB"
+	}
+	return ""
+}
+
+// CheckRelease refuses a pipeline with a NewFeature unless all nodes are known to have that. Any node may ask.
+func CheckRelease(p topology.Pipeline, s *consensus.State, members []gossip.Member) error {
+	feature := NewFeature(p)
+	if feature == "" || s.Rules >= consensus.RulesKnown || AllKnow(consensus.RulesKnown, s, members, false) {
+		return nil
+	}
+	return fmt.Errorf("pipeline %s has %s, which releases before 0.4.0 lack: upgrade all nodes first", p.Name, feature)
 }
 
 // rulesDue returns the version of the rules that the cluster should have. A pipeline of jobs needs the newest. Its first job would raise

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"weir/topology"
 )
 
 func TestPulse(t *testing.T) {
@@ -107,6 +109,20 @@ func TestBeatKilledPeer(t *testing.T) {
 		wantDead(t, dead, link, 1500*time.Millisecond)
 		if ps := n1.Peers(); len(ps) != 0 {
 			t.Errorf("a dead peer is listed: %+v", ps)
+		}
+	})
+}
+
+func TestBeatDoubtedPeer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		wire := newMemnet()
+		n1 := start(t, wire.listen("10.0.0.1:1"), "n1", func(c *Config) { c.Doubts = func(id topology.NodeID) bool { return id == "n2" } })
+		n2 := start(t, wire.listen("10.0.0.2:1"), "n2")
+		cut := time.Now().Add(time.Minute)
+		wire.setCut(func(string, string, []byte) bool { return time.Now().After(cut) })
+		err := n1.Beat(t.Context(), "n2", n2.addr)
+		if took := time.Since(cut); !errors.Is(err, ErrDead) || took < 600*time.Millisecond || took > 800*time.Millisecond {
+			t.Errorf("%v after the cut: %v", took, err)
 		}
 	})
 }

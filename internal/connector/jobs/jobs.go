@@ -44,7 +44,7 @@ func (s *TapSettings) limits() *topology.Jobs {
 	case s.Max != state.JobsMaxUnset:
 	case s.hasMax && s.Bytes == 0:
 		limits.Bytes = state.BacklogBytesDefault
-	case !s.hasMax && s.Bytes != 0:
+	case !s.hasMax && state.NeedsBacklog(topology.Jobs{Bytes: s.Bytes}): // A file of 0.3.0 keeps its limits.
 		limits.Max = state.JobsMaxDefault
 	}
 	return limits

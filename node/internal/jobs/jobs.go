@@ -20,7 +20,6 @@ import (
 	"weir/node/internal/proposal"
 	"weir/node/job"
 	"weir/node/names"
-	"weir/node/orchestrator"
 	"weir/node/peers"
 	"weir/topology"
 )
@@ -52,11 +51,6 @@ func New(self topology.NodeID, log *consensus.Consensus, members *gossip.Gossip,
 		self: self, log: log, members: members, peers: ps, running: running, proposer: proposal.New(log, members),
 		submissions: batch.NewQueue(nextEntry), probes: make(chan struct{}, probesMax), searches: make(chan struct{}, 1),
 	}
-}
-
-// hasBacklogs reports whether all nodes know backlogs. Until then jobs go straight to the tap, as older releases expect.
-func (m *Manager) hasBacklogs(s *consensus.State) bool {
-	return s.Rules >= consensus.RulesKnown || orchestrator.AllKnow(consensus.RulesKnown, s, m.members.Members(), false)
 }
 
 // changeJob proposes a command about a job. It returns the job as this node then has it.

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"slices"
 	"time"
 	"unicode/utf8"
 
@@ -185,6 +186,9 @@ func (m *Manager) submitAll(ctx context.Context, some []*submission) {
 	for i, one := range some {
 		jobs[i] = one.job
 	}
+	if slices.ContainsFunc(jobs, needsBacklog) {
+		m.awaitBacklogs(ctx)
+	}
 	s := m.log.State()
 	queued := m.hasBacklogs(s)
 	accepts, command := s.Accepts, consensus.Submit(pipeline)
@@ -198,7 +202,7 @@ func (m *Manager) submitAll(ctx context.Context, some []*submission) {
 		switch {
 		case err != nil:
 			answer(api.NotYet.Errorf("%v", err), one)
-		case !queued && (one.job.AtMS != 0 || one.job.Priority != 0):
+		case !queued && needsBacklog(one.job):
 			answer(api.NotYet.Errorf("delays and priorities need release 0.4.0 on all nodes: upgrade them first"), one)
 		case one.busy && !one.named: // else the log may have it, though this node does not know that yet
 			answer(api.ErrBusy, one)
