@@ -34,6 +34,10 @@ type scheduled struct {
 
 func newScheduled(t *testing.T, text string) *scheduled {
 	t.Parallel()
+	return startScheduled(t, text)
+}
+
+func startScheduled(t *testing.T, text string) *scheduled {
 	c := &scheduled{t: t, dir: t.TempDir(), secret: newSecret()}
 	c.parse(text)
 	c.start("first")

@@ -3,8 +3,6 @@ package topology
 import (
 	"encoding/json"
 	"slices"
-
-	"weir/internal/base/cron"
 )
 
 // Schedule says when a pipeline runs, or gets a job. The zero value is no schedule.
@@ -25,9 +23,9 @@ func (p Pipeline) checkSchedule(ps *Problems) {
 		return
 	}
 	jobs := slices.ContainsFunc(p.Roles, func(r Role) bool { return r.Jobs != nil })
-	switch _, err := cron.Parse(s.Cron, s.Zone); {
-	case err != nil:
-		ps.add("", "%v", err)
+	switch {
+	case s.Cron == "":
+		ps.add("", "the schedule has no cron line")
 	case s.Reads() && (jobs || slices.ContainsFunc(p.Roles, func(r Role) bool { return r.Put })):
 		ps.add("", "a schedule needs a pipeline that ends, and this one waits for jobs or for weir put")
 	case !s.Reads() && (!jobs || !json.Valid([]byte(s.Document))):

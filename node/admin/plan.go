@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/base/cron"
 	"weir/internal/step"
 	"weir/node/api"
 	"weir/node/internal/jobs"
@@ -24,7 +25,7 @@ import (
 
 // Plan says what a revision of a pipeline would change, and what nodes lack for it.
 func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
-	if err := r.Pipeline.Validate(); err != nil {
+	if err := cmp.Or(r.Pipeline.Validate(), checkCron(r.Pipeline.Schedule)); err != nil {
 		return api.Plan{}, api.BadConfig.Errorf("%s", err.Error())
 	}
 	if r.Pipeline.Home != "" || r.Pipeline.HasProcessors() {
@@ -167,10 +168,24 @@ func changes(old consensus.Pipeline, p topology.Pipeline) []string {
 	if old.Version > 0 && old.Bundle != p.Bundle {
 		add("~ shipped files: %s -> %s", shortHash(old.Bundle), shortHash(p.Bundle))
 	}
+	if old.Schedule != p.Schedule {
+		add("~ schedule: %s -> %s", scheduleText(old.Schedule), scheduleText(p.Schedule))
+	}
 	if old.Failed != nil {
 		add("~ it failed, and starts again: %s", old.Failed.Reason)
 	}
 	return list
+}
+
+func checkCron(s topology.Schedule) (err error) {
+	if s.Cron != "" {
+		_, err = cron.Parse(s.Cron, s.Zone)
+	}
+	return err
+}
+
+func scheduleText(s topology.Schedule) string {
+	return cmp.Or(strings.Join(strings.Fields(fmt.Sprintf("%s %s %.200s", s.Cron, s.Zone, s.Document)), " "), "none")
 }
 
 // settingChanges lists the settings of a role that differ.

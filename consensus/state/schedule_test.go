@@ -1,0 +1,83 @@
+package state
+
+import (
+	"strings"
+	"testing"
+
+	"weir/topology"
+)
+
+// armed gives the only pipeline a schedule that is next due at 100.
+func armed(t *testing.T, s *State, document string) *State {
+	p := s.Pipelines[0].Pipeline
+	p.Schedule = topology.Schedule{Cron: "@daily", Document: document}
+	s = carriedOut(t, s, Apply(p, p.Version), nil)
+	if s.Rules != rulesQueue {
+		t.Fatalf("a schedule leaves the rules at %d", s.Rules)
+	}
+	return carriedOut(t, s, Arm(s.Pipelines[0], 100), nil)
+}
+
+func TestRunCommandsCountOnce(t *testing.T) {
+	s := armed(t, must(t, &State{}, tapped("a")), "")
+	var old []Command
+	step := func(c Command, number uint64, state RunState) {
+		t.Helper()
+		s = carriedOut(t, s, c, nil)
+		old = append(old, c)
+		for _, c := range old {
+			s = must(t, s, c)
+		}
+		if run := s.Pipelines[0].Runs.Newest(); run.Number != number || run.State != state {
+			t.Fatalf("the run is %+v, want number %d %s", run, number, state)
+		}
+	}
+	for n := int64(1); n <= runsKept; n++ {
+		step(StartDue(s.Pipelines[0], 100*n, 100*n+100, 100*n), uint64(2*n-1), RunRunning)
+		if _, refused := do(t, s, StartDue(s.Pipelines[0], 100*n+100, 100*n+200, 0)); !strings.Contains(refused, "overlap") {
+			t.Fatalf("a second run gets %q", refused)
+		}
+		step(EndRun(s.Pipelines[0], 100*n+1, ""), uint64(2*n-1), RunDone)
+		step(StartNow(s.Pipelines[0], 100*n+2), uint64(2*n), RunRunning)
+		s = must(t, s, Fail("p", "broken", 3))
+		step(EndRun(s.Pipelines[0], 100*n+3, ""), uint64(2*n), RunFailed)
+	}
+	s, _ = Restored(storedAndRead(t, s), 1)
+	if runs := s.Pipelines[0].Runs; len(runs.Last) != runsKept || runs.SucceededMS != 1001 || runs.NextMS != 1100 || runs.Newest().ExitCode != 3 {
+		t.Errorf("the runs are %+v", runs)
+	}
+}
+
+func TestChangedScheduleDropsItsDueTime(t *testing.T) {
+	s := armed(t, must(t, &State{}, tapped("a")), "")
+	p := s.Pipelines[0]
+	late := StartDue(p, 100, 200, 100)
+	p.Schedule.Zone = "Asia/Tokyo"
+	s = must(t, must(t, s, Apply(p.Pipeline, p.Version)), late)
+	if runs := s.Pipelines[0].Runs; runs.NextMS != 0 || len(runs.Last) > 0 {
+		t.Errorf("the runs are %+v", runs)
+	}
+}
+
+func TestRunNeverStartsOver(t *testing.T) {
+	s := must(t, armed(t, must(t, &State{}, tapped("a")), ""), Fail("p", "lost", 1))
+	s.Pipelines[0].Shards = []Shard{{Lost: true}}
+	p := must(t, s, StartNow(s.Pipelines[0], 1)).Pipelines[0]
+	if p.Failed == nil || p.Runs.Newest().State != RunFailed {
+		t.Errorf("the failure is %v, and the runs are %+v", p.Failed, p.Runs)
+	}
+}
+
+func TestRunEndsWithItsJob(t *testing.T) {
+	s := armed(t, jobsState(t, topology.Jobs{Max: 1, History: 1}), "{}")
+	s = carriedOut(t, s, StartDue(s.Pipelines[0], 100, 200, 100), nil)
+	s = carriedOut(t, s, Cancel("p", 150, Job{ID: s.Pipelines[0].Runs.Newest().Job, Attempt: 1}), nil)
+	if run := s.Pipelines[0].Runs.Newest(); run.Reason != "job cancelled" || run.EndedMS != 150 {
+		t.Errorf("the run is %+v", run)
+	}
+	s = must(t, s, Enqueue("p", Job{ID: "other", Doc: []byte("{}")}))
+	s = carriedOut(t, s, StartDue(s.Pipelines[0], 200, 300, 200), nil)
+	if runs := s.Pipelines[0].Runs; runs.Newest().Reason != ErrBusy.Error() || runs.NextMS != 300 {
+		t.Errorf("with a full queue the runs are %+v", runs)
+	}
+}

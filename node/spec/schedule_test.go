@@ -1,0 +1,51 @@
+package spec
+
+import (
+	"strings"
+	"testing"
+)
+
+func parseScheduled(top, tap string) (*File, error) {
+	return Parse("p.yaml", []byte("pipeline: p\n"+top+"\ngraph: a -> b\nroles:\n  a: {tap: "+tap+"}\n  b: {sink: {file: out}}\n"), nil)
+}
+
+func TestBadSchedules(t *testing.T) {
+	const daily, file = "schedule: '@daily'", "{file: in}"
+	for _, tt := range []struct{ top, tap, want string }{
+		{"schedule: 0 0 30 2 *", file, "never fires"},
+		{"schedule: 0 24 * * *", file, "is no cron line"},
+		{"schedule: 0 0 3 * * *", file, "needs five fields"},
+		{"schedule: '@every 1ms'", file, "whole seconds"},
+		{"schedule: CRON_TZ=UTC 0 3 * * *", file, "the key zone"},
+		{daily + "\nzone: Mars/Olympus", file, "is no time zone"},
+		{daily + "\nzone: localtime", file, "is no time zone"},
+		{"zone: UTC", file, "goes with schedule"},
+		{daily, "{follow: in}", "never does"},
+		{daily, "put", "never does"},
+		{daily, "stdin", "reads stdin"},
+		{daily, "jobs", "below its key jobs"},
+		{daily, "{generate: {records: 1}}", "only once"},
+		{daily, "{postgres: {url: 'postgres://127.0.0.1/d', query: SELECT 1}}", "make a view"},
+		{"", "{jobs: {document: {}}}", "goes with schedule"},
+		{"", "{jobs: {" + daily + ", document: nightly}}", "must be a mapping"},
+	} {
+		if _, err := parseScheduled(tt.top, tt.tap); err == nil || !strings.Contains(err.Error(), tt.want) || strings.Contains(err.Error(), "\n") {
+			t.Errorf("%s with %s: %v, want %q", tt.top, tt.tap, err, tt.want)
+		}
+	}
+}
+
+func TestScheduleDocument(t *testing.T) {
+	for written, want := range map[string]string{
+		`'{"a": 1.0}'`: `{"a":1.0}`,
+		`{z: 12345678901234567890, a: ['1', 007, true, null, "<é>", {}, []]}`: `{"z":12345678901234567890,"a":["1","007",true,null,"<é>",{},[]]}`,
+	} {
+		f, err := parseScheduled("", "{jobs: {schedule: '@daily', document: "+written+"}}")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := f.Pipeline.Schedule.Document; got != want {
+			t.Errorf("%s is read as %s", written, got)
+		}
+	}
+}
