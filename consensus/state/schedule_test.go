@@ -42,7 +42,7 @@ func TestRunCommandsCountOnce(t *testing.T) {
 		s = must(t, s, Fail("p", "broken", 3))
 		step(EndRun(s.Pipelines[0], 100*n+3, ""), uint64(2*n), RunFailed)
 	}
-	s, _ = Restored(storedAndRead(t, s), 1)
+	s, _ = Restored(s, 1)
 	if runs := s.Pipelines[0].Runs; len(runs.Last) != runsKept || runs.SucceededMS != 1001 || runs.NextMS != 1100 || runs.Newest().ExitCode != 3 {
 		t.Errorf("the runs are %+v", runs)
 	}

@@ -49,7 +49,12 @@ func (rn *Runner) HandleLink(ctx context.Context, p mux.Peer, c net.Conn) {
 		// No layout has this link, so nothing else finds out that its sender is dead.
 		beats.Go(func() { rn.Links.Beat(serving, p.ID) }) // ended by done
 	}
-	err = rr.inlet.Serve(serving, l, p.ID)
+	if rr.turn.enter(serving) {
+		err = rr.inlet.Serve(serving, l, p.ID)
+		rr.turn.leave()
+	} else {
+		err = l.Refuse(wire.CodeStale, "the role has ended: ask again")
+	}
 	done()
 	beats.Wait()
 	rn.Log.Debug("link ended", "peer", p.ID, "role", l.To, "err", err)

@@ -101,6 +101,7 @@ type roleRun struct {
 	cancel context.CancelCauseFunc
 
 	ended chan struct{} // closed when run has returned
+	turn  linkTurn
 
 	reading     context.Context // of a tap's reading, which ends before ctx when the node leaves
 	stopReading context.CancelFunc

@@ -292,6 +292,7 @@ func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pip
 	rn.endLinks(key) // those of an earlier run have ended with it, though the layout may still have them
 	cfg, replaced := pc.relayed(rn.withJobs(p, cfg))
 	rr, all := newRoleRun(ctx, rn.common, s, p, r, cfg), rn.all()
+	rr.takeTurn(before)
 	if pc != nil && (cfg.Handler != nil || p.Owner != "") { // a whole role of a pipeline that stays takes its files for each run
 		rr.hold(pc, replaced)
 	}

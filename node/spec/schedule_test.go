@@ -20,7 +20,7 @@ func TestBadSchedules(t *testing.T) {
 		{daily + "\nzone: Mars/Olympus", file, "is no time zone"},
 		{daily + "\nzone: localtime", file, "is no time zone"},
 		{"zone: UTC", file, "goes with schedule"},
-		{daily, "{follow: in}", "never does"},
+		{daily, "{file: in, follow: true}", "never does"},
 		{daily, "put", "never does"},
 		{daily, "stdin", "reads stdin"},
 		{daily, "jobs", "below its key jobs"},
