@@ -135,7 +135,7 @@ func (c *Consensus) recoverHere(ctx context.Context, s *State) error {
 		k = inMemory(id, first)
 		err = k.stable.SetUint64(keyTerm, s.Term)
 	} else if err = c.store.replaceVote(id, first); err == nil {
-		k = storage{id, c.store, c.store, newSnapshots(c.store, c.store, first)}
+		k = c.store.storage(id, first)
 	}
 	if err != nil {
 		return err

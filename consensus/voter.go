@@ -199,12 +199,17 @@ func (c *Consensus) voteStorage() (storage, error) {
 	if err != nil {
 		return storage{}, err
 	}
-	logs, _ := raft.NewLogCache(cachedEntries, c.store) // It fails only for a wrong size.
-	snaps := newSnapshots(c.store, logs, latest)
-	if err := snaps.dropReplaced(); err != nil { // the process may have died right after it wrote the snapshot
+	k := c.store.storage(id, latest)
+	if err := k.snaps.dropReplaced(); err != nil { // the process may have died right after it wrote the snapshot
 		return storage{}, err
 	}
-	return storage{id, logs, c.store, snaps}, c.store.checkLogAfter(snaps.index())
+	return k, c.store.checkLogAfter(k.snaps.index())
+}
+
+// storage returns the stored vote of a server. latest may be nil.
+func (s *Store) storage(id raft.ServerID, latest *savedSnapshot) storage {
+	logs, _ := raft.NewLogCache(cachedEntries, s) // It fails only for a wrong size.
+	return storage{id, logs, s, newSnapshots(s, logs, latest)}
 }
 
 // abdicate hands leadership over if this voter leads and another can take it.
