@@ -20,7 +20,9 @@ import (
 
 const (
 	// submitMax is how many jobs one entry of the log has at most.
-	submitMax = 256
+	submitMax = 1024
+	// fieldsBytes stands for the other fields of a job in submitBytes.
+	fieldsBytes = 200
 	// submitBytes is how many bytes of documents and URLs an entry has, if it has several. With one more, in base64, it has less than 1 MiB.
 	submitBytes = 512 << 10
 )
@@ -175,7 +177,7 @@ func nextEntry() func(*submission) bool {
 			return false
 		}
 		count++
-		size += len(one.job.Doc) + len(`\u0026`)*len(one.job.Callback)
+		size += fieldsBytes + len(one.job.Doc) + len(`\u0026`)*len(one.job.Callback)
 		return true
 	}
 }
