@@ -295,6 +295,15 @@ func TestScheduledRunWaitsForAllTaps(t *testing.T) {
 	c.has("2 3")
 }
 
+func TestScheduledRunLogsItsDeadLetters(t *testing.T) {
+	c := newScheduled(t, leapDay+strings.Replace(chainOf("{tap: {file: in}}", "{jq: .}"), "in ->", "in, more ->", 1)+"  more: {tap: {file: more}}\n")
+	c.write("in", "bad\n")
+	c.start("a", "in", "work", "out") // Without its second tap, the run cannot end.
+	p, _ := c.first.consensus.State().Pipeline("p")
+	c.check(c.first.consensus.Propose(t.Context(), state.StartNow(p, 1)))
+	c.until("the log has the flaw", func(p consensus.Pipeline) bool { return p.Runs.Flaw.Reason != "" })
+}
+
 func TestScheduleChangesAndIsRemoved(t *testing.T) {
 	roles := chainOf("{tap: {sh: echo 1}}", "{jq: .}")
 	c := newScheduled(t, leapDay+roles)

@@ -34,7 +34,7 @@ type Command struct {
 
 	Changes []ShardChange `json:"changes,omitempty"` // regroup
 
-	Run *RunChange `json:"run,omitempty"` // arm, start due, start now, end run
+	Run *RunChange `json:"run,omitempty"` // arm, start due, start now, flaw run, end run
 
 	NowMS  int64 `json:"now_ms,omitempty"` // requeue, cancel, release: the proposer's clock
 	Window int   `json:"window,omitempty"` // release
@@ -128,7 +128,7 @@ func CheckProposal(c Command) error {
 	case kindAdmit, kindEvict, kindGiveUp, kindUnfit, kindCreate, kindApply, kindRemove, kindSettle, kindPause, kindFail, kindOpen,
 		kindClaim, kindBegin, kindCheckpoints, kindReset, kindSubmit, kindRetry, kindTell, kindRegister, kindGrant, kindRevoke, kindRotate,
 		kindEject, kindReinstate, kindOffer, kindRegroup, kindEnqueue, kindRequeue, kindCancel, kindRelease,
-		kindArm, kindStartDue, kindStartNow, kindEndRun:
+		kindArm, kindStartDue, kindStartNow, kindFlawRun, kindEndRun:
 		return nil
 	}
 	return fmt.Errorf("the leader takes no command %q from other nodes", c.Kind)

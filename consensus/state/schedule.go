@@ -16,6 +16,7 @@ const (
 	kindArm      Kind = "arm"
 	kindStartDue Kind = "start_due"
 	kindStartNow Kind = "start_now"
+	kindFlawRun  Kind = "flaw_run"
 	kindEndRun   Kind = "end_run"
 
 	// runsKept is how many runs of a pipeline are remembered, and runReasonMax how many characters of each reason.
@@ -50,6 +51,8 @@ type Runs struct {
 	NextMS      int64 `json:"next_ms,omitempty"`      // the first due time that has no run yet; 0 = the leader has yet to Arm it
 	SucceededMS int64 `json:"succeeded_ms,omitempty"` // when the last run that is done has ended
 	Last        []Run `json:"last,omitempty"`         // oldest first
+
+	Flaw Failure `json:"flaw,omitzero"` // why the run that is going on will count as failed
 }
 
 // Newest returns the run that started last, or zero.
@@ -105,6 +108,11 @@ func StartNow(p Pipeline, nowMS int64) Command {
 	return runCommand(kindStartNow, p, nowMS, RunChange{})
 }
 
+// FlawRun lets p's newest run go on, and count as failed at its end.
+func FlawRun(p Pipeline, f Failure) Command {
+	return runCommand(kindFlawRun, p, 0, RunChange{Reason: f.Reason, ExitCode: f.ExitCode})
+}
+
 // EndRun ends p's newest run. It has failed if there is a reason, or the pipeline has failed.
 func EndRun(p Pipeline, nowMS int64, reason string) Command {
 	return runCommand(kindEndRun, p, nowMS, RunChange{Reason: reason})
@@ -125,7 +133,7 @@ func (p Pipeline) MayStart() error {
 	return nil
 }
 
-// changeRuns carries out Arm, StartDue, StartNow and EndRun.
+// changeRuns carries out Arm, StartDue, StartNow, FlawRun and EndRun.
 func (s *State) changeRuns(c Command) error {
 	p := s.editPipeline(c.Name)
 	if p == nil || c.Run == nil || p.Created != c.Run.Created {
@@ -135,6 +143,10 @@ func (s *State) changeRuns(c Command) error {
 	case p.Runs.Newest().Number != c.Run.Number:
 	case c.Kind == kindStartNow:
 		return s.startRun(p, Run{StartedMS: c.NowMS})
+	case c.Kind == kindFlawRun:
+		if p.Runs.Running() {
+			p.Runs.Flaw = Failure{c.Run.Reason, c.Run.ExitCode}
+		}
 	case p.Version != c.At || p.Runs.NextMS != c.Run.SeenMS:
 	case c.Kind == kindArm:
 		p.Runs.NextMS = c.Run.NextMS
@@ -153,7 +165,7 @@ func (p *Pipeline) endRun(nowMS int64, lack Failure) {
 		p.Runs.end(nowMS, Failure{cmp.Or(p.Failed.Reason, "the pipeline has failed"), p.Failed.ExitCode})
 		return
 	}
-	p.Runs.end(nowMS, lack)
+	p.Runs.end(nowMS, cmp.Or(lack, p.Runs.Flaw))
 	p.Claims = slices.Clone(p.Claims)
 	for i := range p.Claims {
 		p.Claims[i].Delivered = p.Claims[i].Done
@@ -240,7 +252,7 @@ func (s *State) endJobRun(ended jobEnds) bool {
 
 // end ends the newest run. It has failed if there is a reason.
 func (r *Runs) end(nowMS int64, f Failure) {
-	r.Last = slices.Clone(r.Last)
+	r.Last, r.Flaw = slices.Clone(r.Last), Failure{}
 	run := &r.Last[len(r.Last)-1]
 	run.EndedMS = max(nowMS, run.StartedMS)
 	run.State, run.Reason = RunFailed, fmt.Sprintf("%.*s", runReasonMax, f.Reason)

@@ -59,6 +59,19 @@ func TestChangedScheduleDropsItsDueTime(t *testing.T) {
 	}
 }
 
+func TestRunKeepsItsFlaw(t *testing.T) {
+	s := armed(t, must(t, &State{}, tapped("a")), "")
+	s = must(t, s, StartNow(s.Pipelines[0], 1))
+	flaw := FlawRun(s.Pipelines[0], Failure{"dead letters", 65})
+	for _, want := range []RunState{RunFailed, RunDone} {
+		s = must(t, must(t, must(t, s, flaw), EndRun(s.Pipelines[0], 2, "")), flaw)
+		if run := s.Pipelines[0].Runs.Newest(); run.State != want {
+			t.Errorf("the run is %+v, want %s", run, want)
+		}
+		s = must(t, s, StartNow(s.Pipelines[0], 3))
+	}
+}
+
 func TestRunNeverStartsOver(t *testing.T) {
 	s := must(t, armed(t, must(t, &State{}, tapped("a")), ""), Fail("p", "lost", 1))
 	s.Pipelines[0].Shards = []Shard{{Lost: true}}

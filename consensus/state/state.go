@@ -250,7 +250,7 @@ func (s *State) carryOut(e *Entry, c Command) (refused, err error) {
 	case kindEnqueue, kindRequeue, kindCancel, kindRelease:
 		e.ended, refused = s.changeQueue(c)
 		err = s.raise(rulesQueue)
-	case kindArm, kindStartDue, kindStartNow, kindEndRun:
+	case kindArm, kindStartDue, kindStartNow, kindFlawRun, kindEndRun:
 		refused = s.changeRuns(c)
 	case kindRegister:
 		refused = s.register(c.Processor)

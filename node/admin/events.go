@@ -153,6 +153,11 @@ func pipelineChanges(was, is consensus.Pipeline, add func(name, text string, arg
 	case was.Failed != nil && is.Failed == nil:
 		add(is.Name, "runs again")
 	}
+	for _, run := range is.Runs.Last {
+		if !slices.Contains(was.Runs.Last, run) {
+			add(is.Name, "run %d: %s", run.Number, strings.TrimSuffix(string(run.State)+": "+run.Reason, ": "))
+		}
+	}
 	if was.Paused != is.Paused {
 		add(is.Name, "%s", pauseText[is.Paused])
 	}
@@ -183,7 +188,7 @@ func claimChanges(was, is consensus.Pipeline, add func(name, text string, args .
 		case known && before.Holder != "" && c.Holder == "":
 			add(name, "nobody reads %s", c.Partition)
 		}
-		if known && before.Gen != 0 && before.Gen != c.Gen {
+		if known && before.Gen != 0 && before.Gen != c.Gen && !before.Delivered { // A further run reads only what is new.
 			add(name, "%s is read from its start again", c.Partition)
 		}
 		if c.Done && !before.Done {

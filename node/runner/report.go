@@ -217,6 +217,9 @@ func (rr *roleRun) countFailed(store func(context.Context, stream.Letter) error)
 		if !l.Record.IsFile() {
 			lines = stream.Lines(l.Record.Body)
 		}
+		if err := rr.flawRun(ctx); err != nil {
+			return err
+		}
 		err := store(ctx, l)
 		if err == nil {
 			rr.failedLines.Add(lines)

@@ -1,10 +1,13 @@
 package runner
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
 	"weir/consensus"
+	"weir/consensus/state"
+	"weir/internal/base/exit"
 	"weir/node/report"
 	"weir/topology"
 )
@@ -39,6 +42,19 @@ func (rn *Runner) makeRole(maker Maker, p consensus.Pipeline, r topology.Role) (
 func (rr *roleRun) inRun(s *consensus.State, epoch uint64) bool {
 	p, _ := s.Pipeline(rr.key.Pipeline)
 	return rr.round == p.Round() && (!p.Schedule.Reads() || s.Epoch >= epoch)
+}
+
+// flawRun tells the log of the first dead letter of a run, since the counts of a node end with it.
+func (rr *roleRun) flawRun(ctx context.Context) error {
+	if rr.round == 0 {
+		return nil
+	}
+	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
+	flaw := state.FlawRun(p, consensus.Failure{Reason: "lines failed: see weir dead list", ExitCode: exit.Data})
+	return rr.Consensus.ProposeUntil(ctx, flaw, func(s *consensus.State) bool {
+		now, _ := s.Pipeline(p.Name)
+		return now.Round() != rr.round || !now.Runs.Running() || now.Runs.Flaw.Reason != ""
+	})
 }
 
 // leftOver reports whether the role has ended with a failure that is over, and nothing replaces it before the next run.
