@@ -49,6 +49,7 @@ bench-queues:
 	go build -o bench/bin/ ./cmd/weir
 	go build -C bench -o bin/ ./queues
 	PATH="$(CURDIR)/bench/bin:$$PATH" queues $(BENCH)
+	$(if $(BENCH),,PATH="$(CURDIR)/bench/bin:$$PATH" queues -batch 100)
 
 # weir's links beside NATS, gRPC and raw QUIC. BENCH has flags, such as -cases 16KiB. The paths other than loopback need root.
 bench-links: bench/bin/nats-server

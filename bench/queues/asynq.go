@@ -70,8 +70,12 @@ func (q *asynqQueue) ProcessTask(context.Context, *asynq.Task) error {
 }
 
 func (q *asynqQueue) submit(ctx context.Context, _ int) error {
-	_, err := q.client.EnqueueContext(ctx, asynq.NewTask("empty", []byte("{}")))
-	return err
+	for range q.batch {
+		if _, err := q.client.EnqueueContext(ctx, asynq.NewTask("empty", []byte("{}"))); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (q *asynqQueue) wait(ctx context.Context) error {

@@ -17,8 +17,8 @@ import (
 
 // options are the flags.
 type options struct {
-	jobs, clients, runs, conns int
-	weir, step, profiles       string
+	jobs, batch, clients, runs, conns int
+	weir, step, profiles              string
 }
 
 // tool is a row of the table.
@@ -49,7 +49,8 @@ func main() {
 func run() error {
 	var o options
 	flag.IntVar(&o.jobs, "jobs", 20_000, "jobs of a run")
-	flag.IntVar(&o.clients, "clients", 64, "concurrent clients, each of which submits one job per call")
+	flag.IntVar(&o.clients, "clients", 64, "concurrent clients")
+	flag.IntVar(&o.batch, "batch", 1, "jobs that a client submits in one call; asynq has no such call")
 	flag.IntVar(&o.runs, "runs", 3, "runs of each tool")
 	flag.IntVar(&o.conns, "conns", 8, "connections in River's pool")
 	flag.StringVar(&o.weir, "weir", "weir", "the `program` to measure")
@@ -59,6 +60,9 @@ func run() error {
 	flag.Parse()
 	if o.runs < 1 || o.conns < 1 || o.clients < 1 || o.clients > 1000 || o.jobs < o.clients || o.jobs > 1_000_000 {
 		return errors.New("-runs and -conns must be at least 1, -clients from 1 to 1000, and -jobs from -clients to 1000000")
+	}
+	if o.batch < 1 || o.batch > 1000 || o.jobs%o.batch != 0 {
+		return errors.New("-batch must be from 1 to 1000, and divide -jobs")
 	}
 	names, err := regexp.Compile(*only)
 	if err != nil {

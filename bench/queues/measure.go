@@ -26,7 +26,7 @@ const (
 type queue interface {
 	// start returns when the workers wait for jobs.
 	start(ctx context.Context, s *site) error
-	// submit returns when job number n is on disk.
+	// submit returns when batch number n is on disk.
 	submit(ctx context.Context, n int) error
 	// wait returns when the queue has stored the end of all jobs.
 	wait(ctx context.Context) error
@@ -54,7 +54,7 @@ func (o options) measure(ctx context.Context, q queue) (took timing, err error) 
 	var taken atomic.Int64
 	for range o.clients {
 		clients.Go(func() error {
-			for n := int(taken.Add(1)); n <= o.jobs; n = int(taken.Add(1)) {
+			for n := int(taken.Add(1)); n <= o.jobs/o.batch; n = int(taken.Add(1)) {
 				if err := q.submit(submitting, n-1); err != nil {
 					return err
 				}

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -103,7 +104,7 @@ func (q *riverQueue) start(ctx context.Context, s *site) error {
 }
 
 func (q *riverQueue) submit(ctx context.Context, _ int) error {
-	_, err := q.client.Insert(ctx, emptyJob{}, nil)
+	_, err := q.client.InsertMany(ctx, slices.Repeat([]river.InsertManyParams{{Args: emptyJob{}}}, q.batch))
 	return err
 }
 

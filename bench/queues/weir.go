@@ -123,6 +123,9 @@ func (q *weirQueue) profile(ctx context.Context, node int) error {
 }
 
 func (q *weirQueue) submit(ctx context.Context, n int) error {
+	if q.batch > 1 {
+		return q.submitBatch(ctx, q.nodes[n%q.size])
+	}
 	for {
 		job, err := call(ctx, q.nodes[n%q.size], "POST", "/v1/pipelines/bench/jobs", "{}")
 		if !errors.Is(err, errBusy) {
@@ -130,6 +133,29 @@ func (q *weirQueue) submit(ctx context.Context, n int) error {
 			return err
 		}
 		time.Sleep(pollGap)
+	}
+}
+
+// submitBatch submits again those jobs for which the queue had no room.
+func (q *weirQueue) submitBatch(ctx context.Context, node *http.Client) error {
+	for left := q.batch; ; time.Sleep(pollGap) {
+		body := `{"jobs":[` + strings.Repeat(`{"doc":{}},`, left-1) + `{"doc":{}}]}`
+		data, err := call(ctx, node, "POST", "/v1/pipelines/bench/jobs/batch", body)
+		var answer struct {
+			Outcomes []struct{ Job json.RawMessage }
+		}
+		if err := errors.Join(err, json.Unmarshal(data, &answer)); err != nil {
+			return err
+		}
+		for _, outcome := range answer.Outcomes {
+			if job := []byte(outcome.Job); job != nil {
+				q.last.Store(&job)
+				left--
+			}
+		}
+		if left == 0 {
+			return nil
+		}
 	}
 }
 
