@@ -32,6 +32,9 @@ Starting a node with the pipeline's file creates the pipeline again.`,
 		if err != nil {
 			return err
 		}
+		ctx, cancel := context.WithCancel(cmd.Context())
+		defer cancel()
+		status := statusToTheEnd(ctx, at)
 		var r api.Removed
 		if err := call(cmd.Context(), at, api.Path("DELETE /v1/pipelines/%s", args[0]), nil, &r); err != nil {
 			return err
@@ -46,7 +49,7 @@ Starting a node with the pipeline's file creates the pipeline again.`,
 		for _, role := range r.Lose {
 			con.Line(fmt.Sprintf("weir: role %s loses the lines and state that it has stored", role))
 		}
-		if err := awaitRemoved(cmd.Context(), con, at, r.Name); err != nil {
+		if err := awaitRemoved(cmd.Context(), con, status, r.Name); err != nil {
 			return err
 		}
 		text := r.Name + " is removed"
@@ -58,11 +61,36 @@ Starting a node with the pipeline's file creates the pipeline again.`,
 	return cmd
 }
 
+// statusToTheEnd returns a function that gets a node's status. After the node's end it gives the last one, once. The nodes of weir run
+// and weir up end with their pipeline. The caller must end ctx.
+func statusToTheEnd(ctx context.Context, addr string) func() (api.Status, error) {
+	asked, cancel := context.WithCancel(ctx)
+	late := time.AfterFunc(lastStatusWait, cancel)
+	atEnd, _ := api.AtEnd(asked, addr) // Without it, the end of the node is an error.
+	late.Stop()
+	return func() (api.Status, error) {
+		st, err := api.Get(ctx, addr)
+		if err == nil || atEnd == nil {
+			return st, err
+		}
+		defer time.AfterFunc(lastStatusWait, cancel).Stop()
+		last, lastErr := atEnd()
+		atEnd = nil
+		if lastErr != nil || last.Cluster == "" {
+			return st, err
+		}
+		return last, nil
+	}
+}
+
+// lastStatusWait is how long a node may need to take the question for its last status, and to answer it.
+const lastStatusWait = 5 * time.Second
+
 // awaitRemoved watches a pipeline end until the cluster has forgotten it.
-func awaitRemoved(ctx context.Context, con *terminal.Console, addr, name string) error {
+func awaitRemoved(ctx context.Context, con *terminal.Console, status func() (api.Status, error), name string) error {
 	defer con.Show("")
 	for start := time.Now(); ; {
-		st, err := api.Get(ctx, addr)
+		st, err := status()
 		if err != nil {
 			return fmt.Errorf("%w; %s ends all the same", err, name)
 		}

@@ -13,6 +13,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -64,7 +65,7 @@ and prints the ids or results in input order. With -f and --wait, --delay counts
 	flags.DurationVar(&cfg.Timeout, "timeout", 0, "end the job after this `TIME` (default that of the pipeline)")
 	flags.DurationVar(&cfg.Delay, "delay", 0, "do not start the job before this `TIME` has passed")
 	flags.Func("at", "do not start the job before this `DATE`: 2030-01-31T03:00:00Z, or '2030-01-31 03:00' in local time", cfg.setAt)
-	flags.IntVar(&cfg.Priority, "priority", 0, "start before jobs with a lower `NUMBER`, from -1000 to 1000")
+	flags.Func("priority", "start before jobs with a lower `NUMBER`, from -1000 to 1000", cfg.setPriority)
 	flags.StringVar(&cfg.Callback, "callback", "", "post the job to this `URL` when it has ended")
 	flags.BoolVar(&cfg.AllowPartial, "allow-partial", false, "let merges continue without a failed branch, for a partial result")
 	flags.BoolVar(&cfg.asJSON, "json", false, "print each job as a line of JSON, not its id or result")
@@ -96,6 +97,14 @@ and prints the ids or results in input order. With -f and --wait, --delay counts
 		return writeEnd(cmd, node, job, cfg.asJSON)
 	})
 	return cmd
+}
+
+// setPriority reads the value of --priority. A leading zero does not make it octal.
+func (cfg *submitConfig) setPriority(text string) (err error) {
+	if cfg.Priority, err = strconv.Atoi(text); err != nil {
+		return errors.New("write a whole number")
+	}
+	return nil
 }
 
 // setAt reads the value of --at.
@@ -300,6 +309,9 @@ func (cfg submitConfig) startLines(ctx context.Context, r *os.File, order chan<-
 	checked := make(chan *jobLine, cap(order)+1) // never full: its lines are in order too, or are the one that is printed next
 	defer close(checked)
 	batches := &batcher{cfg: cfg, node: &jobNode{addr: cfg.addr}, lines: checked}
+	batches.stalled = sync.OnceFunc(func() {
+		warn("the pipeline takes no more jobs for now, as when jobs.max or jobs.bytes is reached: waiting")
+	})
 	go batches.run(ctx) // ended by the end of checked
 	in := bufio.NewReaderSize(r, jsonl.HeadBytes)
 	name := strings.Replace(r.Name(), os.Stdin.Name(), "stdin", 1)

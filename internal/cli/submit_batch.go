@@ -19,6 +19,7 @@ const (
 	batchBytesMax = 2*api.DocBytesMax - 64
 	// batchPauseMin is the first pause when the pipeline is full. It doubles up to jobAgain.
 	batchPauseMin = 5 * time.Millisecond
+	stalledAfter  = 3 * time.Second
 )
 
 // lineIDs makes the IDs of a file's jobs: 60 random bits and a counter. They are neighbours in the backlog's index, so an entry of the
@@ -42,13 +43,19 @@ type batcher struct {
 	node  *jobNode
 	lines <-chan *jobLine
 	left  []*jobLine // taken from lines, and not accepted yet
+
+	stalled func() // is called while no line has been accepted for stalledAfter
 }
 
 // run submits lines until they or ctx end, or until one has an error that ends the command.
 func (b *batcher) run(ctx context.Context) {
 	most, pause := api.BatchJobsMax, batchPauseMin
+	var paused time.Duration // since a line was settled
 	for b.fill(most) {
 		tried, settled, err := b.send(ctx, most)
+		if settled > 0 {
+			paused = 0
+		}
 		switch {
 		case isOlder(err):
 			b.runSingly(ctx)
@@ -61,6 +68,10 @@ func (b *batcher) run(ctx context.Context) {
 			continue
 		case settled == 0:
 			pause = min(2*pause, jobAgain)
+			paused += pause
+		}
+		if paused > stalledAfter {
+			b.stalled()
 		}
 		most = 2*settled + 1       // a full pipeline is not sent a thousand documents again and again
 		_ = wait.Sleep(ctx, pause) // the next request tells of the end of ctx
