@@ -9,6 +9,7 @@ import (
 	"weir/internal/keyed/store"
 	"weir/internal/step"
 	"weir/internal/step/window"
+	"weir/node/job"
 	"weir/node/spec"
 	"weir/stream"
 	"weir/topology"
@@ -29,15 +30,28 @@ func assembleStateful(f *spec.File, name string, opt AssembleOptions) host.Open 
 		if err != nil {
 			return nil, nil, &stream.ConfigError{Err: err}
 		}
+		ofJobs := jobHeaders(shard)
 		return operator.New(st, op, operator.Config{
-			Role: name, Format: string(format), Kept: shard.Kept,
-			HoldAcks: r.Dedupes() && (opt.DataDir == "" || inputs.needsAcks()),
+			Role: name, Format: string(format), Kept: shard.Kept, UntilAck: ofJobs,
+			HoldAcks: r.Dedupes() && (opt.DataDir == "" || ofJobs != "" || inputs.needsAcks()),
 			HasEdge: func(port string) bool {
 				p, known := shard.State().Pipeline(shard.Pipeline)
 				return known && slices.ContainsFunc(p.Graph.Edges, func(e topology.Edge) bool { return e.From == name && e.Port == port })
 			},
 		})
 	}
+}
+
+// jobHeaders returns the prefix of the headers that tie a record to its job; "": no jobs reach the role.
+// An ack may end the job, and later roles drop the records of a job that has ended.
+func jobHeaders(shard host.Shard) string {
+	p, _ := shard.State().Pipeline(shard.Pipeline)
+	whole := p.Whole()
+	above := whole.Index().Upstream(nil, shard.Role)
+	if slices.ContainsFunc(whole.Roles, func(r topology.Role) bool { return r.Jobs != nil && above[r.Name] }) {
+		return job.HeaderJob
+	}
+	return ""
 }
 
 // expiresByFile reports whether a dedupe downstream of a tap needs a clock for each file, since these may overlap in time.

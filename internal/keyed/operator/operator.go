@@ -34,13 +34,14 @@ type Operator interface {
 	Advance(ctx context.Context, tx *Tx) (more bool, err error)
 }
 
-// Config says where an operator runs. All fields but HoldAcks are needed.
+// Config says where an operator runs. All fields but HoldAcks and UntilAck are needed.
 type Config struct {
 	Role     string
 	Format   string                 // names what the state means; a store with the state of another format is refused
 	HasEdge  func(port string) bool // whether an edge starts at a named port
 	Kept     func() bool            // whether the store outlasts this node
 	HoldAcks bool                   // A record is acked only when its output is, since the output may be lost with the store.
+	UntilAck string                 // the prefix of headers that are void once their record is acked; output keeps them only with HoldAcks
 }
 
 // instance is what both halves share.

@@ -3,6 +3,7 @@ package operator
 import (
 	"encoding/binary"
 	"maps"
+	"strings"
 
 	"weir/internal/keyed/store"
 	"weir/stream"
@@ -78,7 +79,13 @@ func (tx *Tx) Marks() []wire.LowWater { return tx.marks }
 func (tx *Tx) HasEdge(port string) bool { return tx.in.cfg.HasEdge(port) }
 
 // Emit adds a record to the output. It must be within the limits of a record.
-func (tx *Tx) Emit(out stream.Out) { tx.add(entryRecord, out) }
+func (tx *Tx) Emit(out stream.Out) {
+	if cfg := &tx.in.cfg; cfg.UntilAck != "" && !cfg.HoldAcks {
+		out.Header = maps.Clone(out.Header)
+		maps.DeleteFunc(out.Header, func(name, _ string) bool { return strings.HasPrefix(name, cfg.UntilAck) })
+	}
+	tx.add(entryRecord, out)
+}
 
 // Stamp adds a gap to the output. Its position and all later ones carry the note, of at most 1 KiB: see StampOf.
 func (tx *Tx) Stamp(note []byte) { tx.add(entryStamp, stream.Out{Body: note}) }

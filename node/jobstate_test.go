@@ -1,0 +1,50 @@
+package node
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/node/api"
+)
+
+// slowOutput is the roles around one with state. The slow one is stopped if the job of its line has ended.
+const slowOutput = "roles:\n  in: {tap: jobs}\n  slow: {sh: 'sleep 0.5; cat'}\n  out: {sink: {file: out}}\n"
+
+// finishJob submits a document, and returns when its job is done.
+func (c *scheduled) finishJob(ctx context.Context, doc string) {
+	job, err := c.first.Submit(ctx, api.Submit{Pipeline: "p", Doc: []byte(doc)})
+	c.check(err)
+	job, err = c.first.Wait(ctx, job.ID)
+	c.check(err)
+	c.check(job.Err())
+}
+
+func TestJobWaitsForItsLineBehindDedupe(t *testing.T) {
+	c := newScheduled(t, "graph: in -> once -> slow -> out\n"+slowOutput+"  once: {dedupe: {key: .k}}\n")
+	c.start("a", "in", "once", "slow", "out")
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for range 2 {
+		c.finishJob(ctx, `{"k":1}`)
+		c.has(`{"k":1}`)
+	}
+}
+
+func TestFailedLineOfWindowOutlivesItsJob(t *testing.T) {
+	c := newScheduled(t, "graph: in -> sum -> out; sum.dead -> slow -> out\n"+slowOutput+
+		"  sum: {aggregate: {into: {n: count}, window: {size: 1m, time: .t}}}\n")
+	c.start("a", "in", "sum", "slow", "out")
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	c.finishJob(ctx, `{"t":"never"}`)
+	for wait.Sleep(ctx, 10*time.Millisecond) == nil {
+		if info, err := os.Stat(filepath.Join(c.dir, "out")); err == nil && info.Size() > 0 {
+			break
+		}
+	}
+	c.has(`{"t":"never"}`)
+}
