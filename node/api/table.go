@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -124,7 +125,13 @@ func Add[In, Out any](t *Table, right Right, route, summary string, f func(conte
 	if body, _ := reflect.TypeFor[In]().FieldByName("Body"); body.Type == reflect.TypeFor[JobBatch]() {
 		op.SkipValidateBody = true // It checks itself. huma would decode every document, and refuse all for one number beyond a float.
 	}
-	huma.Register(t.api, op, f)
+	huma.Register(t.api, op, func(ctx context.Context, in *In) (*Out, error) {
+		out, err := f(ctx, in)
+		if _, refused := errors.AsType[*Error](err); !refused && ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) {
+			err = ErrLeft // or the client has
+		}
+		return out, err
+	})
 	if _, has := reflect.TypeFor[Out]().FieldByName("Status"); has {
 		accepted := *op.Responses["200"]
 		accepted.Description = "the work is accepted, and has not ended"
