@@ -14,12 +14,15 @@ import (
 	"weir/node/api"
 )
 
+// noVariable annotates a flag whose environment variable is not read.
+const noVariable = "no variable"
+
 // setFromEnv gives each flag that the command line left out the value of its environment
 // variable. lookup is os.LookupEnv.
 func setFromEnv(flags *pflag.FlagSet, lookup func(string) (string, bool)) error {
 	var errs []error
 	flags.VisitAll(func(f *pflag.Flag) {
-		if f.Changed || f.Name == "help" || f.Name == "version" {
+		if f.Changed || f.Name == "help" || f.Name == "version" || f.Annotations[noVariable] != nil {
 			return
 		}
 		if v, ok := lookup(envName(f)); ok && v == "" {

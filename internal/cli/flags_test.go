@@ -113,3 +113,11 @@ func TestUsage(t *testing.T) {
 		})
 	}
 }
+
+func TestTimeoutOfJobsEndsNoRun(t *testing.T) {
+	flags := newUp(nil).Flags()
+	err := setFromEnv(flags, func(name string) (string, bool) { return "1s", name == "WEIR_TIMEOUT" })
+	if err != nil || flags.Changed("timeout") {
+		t.Errorf("the timeout is %v: %v", flags.Lookup("timeout").Value, err)
+	}
+}

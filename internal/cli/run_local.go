@@ -72,7 +72,8 @@ func (cfg *runConfig) addFlags(cmd *cobra.Command) {
 	flags.StringVar(&cfg.Submit, "submit", "", "run one job with the document `JSON`, print its result, and exit")
 	flags.BoolVar(&cfg.ReplayDead, "replay-dead", false, "also replay the dead letters that earlier runs have left in --data-dir")
 	cfg.watchdog = new(watchdog)
-	flags.DurationVar(&cfg.watchdog.timeout, "timeout", 0, "after this `TIME`, stop the run, print what held it up, and exit 124")
+	flags.DurationVar(&cfg.watchdog.timeout, "timeout", 0, "after this `TIME`, stop the run, print what held it up, and exit 124; has no variable")
+	flags.Lookup("timeout").Annotations = map[string][]string{noVariable: {"WEIR_TIMEOUT limits jobs, and must not end a run"}}
 	addLogLevel(cmd, &cfg.LogLevel)
 }
 
