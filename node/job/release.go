@@ -141,7 +141,8 @@ func (r *releaser) release(ctx context.Context, before *consensus.Jobs) {
 	_ = r.tap.log.Propose(ctx, state.Release(r.tap.pipeline, int(r.window.Load()), time.Now().UnixMilli())) // the next turn repeats it
 	for late := time.After(tellAgain); ; {
 		moved := r.tap.log.Moved()
-		if now := r.tap.jobs(); now.Window != before.Window || now.Turns != before.Turns || now.Last != before.Last {
+		now := r.tap.jobs()
+		if now.Window != before.Window || now.Turns != before.Turns || now.Last != before.Last || now.Backlog.Len() < before.Backlog.Len() {
 			return
 		}
 		select {

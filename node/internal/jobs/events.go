@@ -33,12 +33,20 @@ func Events(old, now *state.State) (es []api.Event) {
 			add(job, job.AcceptedMS, text)
 		}
 		for _, job := range p.Jobs.All() {
-			if job.Ended() && (job.Number > was.Last || was.OpenAt(job.Number) != nil) {
+			if job.Ended() && !endedIn(was, job) {
 				add(job, job.EndedMS, fmt.Sprintf("%s after %d ms", job.State, job.EndedMS-job.AcceptedMS))
 			}
 		}
 	}
 	return es
+}
+
+// endedIn reports whether an ended job had ended already in was.
+func endedIn(was *state.Jobs, job *state.Job) bool {
+	if job.Number == 0 { // It has ended in the backlog.
+		return job.Ticket <= was.Tickets && !was.Backlog.Has(job.ID)
+	}
+	return job.Number <= was.Last && was.OpenAt(job.Number) == nil
 }
 
 // acceptedSince returns the attempts that came after was, in their order.
