@@ -144,7 +144,7 @@ func TestScenarioMistakes(t *testing.T) {
 		"# " + strings.Repeat("x", scenarioBytesMax):      fmt.Sprintf("the text has %d bytes, at most %d", scenarioBytesMax+2, scenarioBytesMax),
 		"length 24h\nevery 10ms from 1s restart work-1":   "line 2: more than 10000 steps",
 		"every 5s kill work-1 for 10s":                    "line 1: kill work-1 for 10s at 10s: work-1 has been away since 5s (line 1)",
-		"at 5s add 3 work\nat 9s kill work-9 for 1s\n??":  "line 3: unknown word ??: there are kill, drain, restart, crash, lose, move, wipe, freeze, stall, slow, busy, full, break, lag, pause, omit, rerun, recover, replay, rotate, replace, expect, add, partition, cut, loss, duplicate, reorder, delay, bandwidth, mtu, about, graph, role, node, nodes, machines, bare, rate, length, size, keys, lossy, memory, disks",
+		"at 5s add 3 work\nat 9s kill work-9 for 1s\n??":  "line 3: unknown word ??: there are kill, drain, restart, crash, lose, move, wipe, freeze, stall, slow, busy, full, break, lag, pause, omit, rerun, recover, replay, rotate, replace, expect, add, partition, cut, loss, duplicate, reorder, delay, bandwidth, mtu, about, graph, role, node, nodes, machines, bare, rate, length, size, keys, lossy, memory, disks, schedule",
 	} {
 		_, err := ParseScenario("t", text, Shape{})
 		var at *ScenarioError

@@ -16,7 +16,8 @@ import (
 const (
 	// stepsMax is how many processors an action may name.
 	stepsMax = 32
-	// openMax and historyMax are how many actions with one list of processors are open at most, and how many ended ones are kept.
+	// openMax is the log's value for the default limit of unfinished jobs, here the actions with one list of processors.
+	// historyMax is how many ended ones are kept.
 	openMax, historyMax = 10_000, 1000
 	// timeoutDefault is how long an action may take that names no timeout, and timeoutMax the longest timeout.
 	timeoutDefault, timeoutMax = 5 * time.Minute, 24 * time.Hour

@@ -95,6 +95,14 @@ func (f systemFile) Lock() error {
 	return nil
 }
 
+// Close unlocks first. A child process shares the lock between its fork and its exec, and would keep the next run out.
+func (f systemFile) Close() error {
+	if raw, err := f.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { _ = syscall.Flock(int(fd), syscall.LOCK_UN) }) // At worst, the lock ends with the exec.
+	}
+	return f.File.Close()
+}
+
 func (f systemFile) Named() bool {
 	ours, err := f.Stat()
 	if err != nil {
