@@ -390,8 +390,11 @@ var (
 	errSeenBad     = errors.New("it is damaged")
 )
 
-// load adds what a sink kept of the source.
+// load adds what a sink kept of the source. The generations that were met before, by their marks alone, go after the kept ones.
+// Otherwise the newest generation would be the first to be forgotten.
 func (s *seen) load(b []byte) error {
+	marked := s.generations
+	s.generations, s.last = nil, nil
 	for len(b) > 0 {
 		if b[0] != seenVersion {
 			return errSeenVersion
@@ -408,6 +411,10 @@ func (s *seen) load(b []byte) error {
 			}
 			s.commit()
 		}
+	}
+	for _, l := range marked {
+		s.forgetBelow(l.gen, l.low)
+		s.generation(l.gen).mark = l.mark
 	}
 	s.loaded = true
 	return nil
