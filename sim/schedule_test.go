@@ -37,7 +37,7 @@ func scheduleInChaos(t *testing.T, seed uint64, length time.Duration) Scenario {
 	s := parsed(t, "chaos", head+h.drawNetwork(r), Shape{})
 	faults := slices.Concat(chaosFaults, diskNodeFaults, storeFaults, []string{"restart random tap"})
 	faults = slices.DeleteFunc(faults, func(f string) bool { return strings.HasPrefix(f, verbReplace) }) // Few runs would find any input.
-	for line := range strings.Lines(h.drawFaults(r, faults, length)) { // Hours of them are more than one text may have.
+	for line := range strings.Lines(h.drawFaults(r, faults, length)) {                                   // Hours of them are more than one text may have.
 		s.steps = append(s.steps, parsed(t, "chaos", head+line, Shape{}).steps...)
 	}
 	return s
