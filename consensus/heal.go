@@ -104,7 +104,10 @@ func (c *Consensus) compare(ctx context.Context, last *comparison) error {
 	case f.JobsHash == "":
 		s, moved = nil, 0 // the jobs are still to be compared
 	}
-	last.state, last.hash, last.moved, last.at = weak.Make(s), hash, moved, time.Now()
+	last.state = weak.Make(s)
+	last.hash = hash
+	last.moved = moved
+	last.at = time.Now()
 	return nil
 }
 

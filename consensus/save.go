@@ -39,7 +39,10 @@ func (c *Consensus) save(now time.Time) error {
 	if !healed && (!changed || early) {
 		return nil
 	}
-	last.index, last.logID, last.at, last.large = notified, s.LogID, now, isLarge(s)
+	last.index = notified
+	last.logID = s.LogID
+	last.at = now
+	last.large = isLarge(s)
 	if !last.large {
 		return c.store.setState(s)
 	}

@@ -172,7 +172,8 @@ func (c *Consensus) frameAfter(r watchRequest, at uint64) watchFrame {
 	f.Recent = s.Recent
 	if es, ok := c.history.after(at); ok && at > 0 { // a new node would start its roles by a State of the past
 		f.Entries = oneFrame(es)
-		if f.partial = len(f.Entries) < len(es); f.partial {
+		f.partial = len(f.Entries) < len(es)
+		if f.partial {
 			f.Index = f.Entries[len(f.Entries)-1].Index
 		}
 	} else {

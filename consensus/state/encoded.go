@@ -61,7 +61,8 @@ func Encode(s *State) (*Encoded, error) {
 	if len(text) >= headBytesMax {
 		return nil, fmt.Errorf("encode state: it holds %d bytes, %d is the most", len(text), headBytesMax)
 	}
-	if e.Head = text; len(e.backlogs) > 0 {
+	e.Head = text
+	if len(e.backlogs) > 0 {
 		e.Head = append(text, '\n')
 	}
 	return e, nil

@@ -89,7 +89,9 @@ type RunChange struct {
 }
 
 func runCommand(kind Kind, p Pipeline, nowMS int64, c RunChange) Command {
-	c.Created, c.Number, c.SeenMS = p.Created, p.Runs.Newest().Number, p.Runs.NextMS
+	c.Created = p.Created
+	c.Number = p.Runs.Newest().Number
+	c.SeenMS = p.Runs.NextMS
 	return Command{Version: commandVersion, Kind: kind, Name: p.Name, At: p.Version, NowMS: nowMS, Run: &c}
 }
 

@@ -85,7 +85,8 @@ func (s *scanner) scanBefore(format, outer string) {
 			for s.skip(" \t") {
 			}
 		case format[i] != '%':
-			if s.bad = s.rest == "" || s.rest[0] != format[i]; !s.bad {
+			s.bad = s.rest == "" || s.rest[0] != format[i]
+			if !s.bad {
 				s.rest = s.rest[1:]
 			}
 		default:
