@@ -4,9 +4,9 @@ import (
 	"encoding/json"
 	"slices"
 
-	"weir/internal/keyed/host"
-	"weir/internal/keyed/operator"
-	"weir/internal/keyed/store"
+	"weir/internal/state/host"
+	"weir/internal/state/operator"
+	"weir/internal/state/store"
 	"weir/internal/step"
 	"weir/internal/step/window"
 	"weir/node/job"

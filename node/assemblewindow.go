@@ -14,7 +14,7 @@ import (
 	"weir/consensus"
 	"weir/internal/connector/file/read"
 	"weir/internal/connector/kinds"
-	"weir/internal/keyed/host"
+	"weir/internal/state/host"
 	"weir/internal/step"
 	"weir/internal/step/window"
 	"weir/node/spec"

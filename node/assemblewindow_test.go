@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"weir/consensus"
-	"weir/internal/keyed/host"
+	"weir/internal/state/host"
 	"weir/node/spec"
 )
 

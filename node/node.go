@@ -41,7 +41,7 @@ import (
 	"weir/consensus"
 	"weir/gossip"
 	"weir/internal/base/wait"
-	"weir/internal/keyed/host"
+	"weir/internal/state/host"
 	"weir/node/admin"
 	"weir/node/api"
 	"weir/node/internal/rotation"

@@ -5,7 +5,7 @@ import (
 	"context"
 
 	"weir/internal/base/platform"
-	"weir/internal/run/chain"
+	"weir/internal/chain"
 	"weir/node/runner"
 	"weir/node/worker"
 	"weir/topology"

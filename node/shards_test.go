@@ -17,7 +17,7 @@ import (
 	"weir/consensus"
 	"weir/internal/base/exit"
 	"weir/internal/base/wait"
-	"weir/internal/keyed/store"
+	"weir/internal/state/store"
 	"weir/node/api"
 	"weir/node/spec"
 	"weir/node/whole"

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/run/chain"
-	"weir/internal/run/ship"
+	"weir/internal/chain"
+	"weir/internal/ship"
 	"weir/node/api"
 	"weir/node/peers"
 	"weir/node/runner"

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/run/ship"
+	"weir/internal/ship"
 	"weir/node/api"
 	"weir/node/peers"
 	"weir/topology"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"net"
 
-	"weir/internal/keyed/host"
+	"weir/internal/state/host"
 	"weir/stream/mux"
 	"weir/topology"
 )

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/keyed/host"
 	"weir/internal/run/model"
+	"weir/internal/state/host"
 	"weir/internal/step/window"
 	"weir/internal/tier"
 	"weir/node"

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 )
 
-// stepSink is the sink half of a built-in step with state (internal/keyed/operator). It cannot refuse lines by the error of Write,
+// stepSink is the sink half of a built-in step with state (internal/state/operator). It cannot refuse lines by the error of Write,
 // since the other lines of their record have had their effect, and must not be written again.
 type stepSink interface {
 	// Prepare precedes each Write. It gives the HeaderAt of each record, and says whether dead letters have a place.

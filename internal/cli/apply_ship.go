@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/exit"
-	"weir/internal/run/ship"
+	"weir/internal/ship"
 	"weir/node/api"
 	"weir/node/spec"
 )

@@ -17,7 +17,7 @@ import (
 	"weir/internal/base/platform"
 	"weir/internal/base/size"
 	"weir/internal/base/terminal"
-	"weir/internal/run/chain"
+	"weir/internal/chain"
 	"weir/topology"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/run/chain"
+	"weir/internal/chain"
 	"weir/internal/run/pipe"
 	"weir/node"
 	"weir/node/spec"

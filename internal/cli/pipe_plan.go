@@ -12,7 +12,7 @@ import (
 
 	"weir/internal/base/shell"
 	"weir/internal/base/terminal"
-	"weir/internal/run/chain"
+	"weir/internal/chain"
 	"weir/internal/run/pipe"
 	"weir/node"
 	"weir/node/worker"

@@ -26,26 +26,26 @@ gossip                           <- topology
 consensus/state                  <- topology
 consensus                        <- topology, consensus/state
 internal/base/*                  <-
-internal/keyed/*                 <- stream, stream/wire, internal/keyed/store
-internal/keyed/host              <- topology, consensus, internal/keyed/replica
-internal/step, internal/step/*   <- topology, stream, internal/step/*, internal/keyed/operator, internal/keyed/store, internal/connector/*
+internal/state/*                 <- stream, stream/wire, internal/state/store
+internal/state/host              <- topology, consensus, internal/state/replica
+internal/step, internal/step/*   <- topology, stream, internal/step/*, internal/state/operator, internal/state/store, internal/connector/*
 node/post                        <- stream
 node/pipes                       <-
 node/worker                      <- stream, node/post, node/pipes, internal/connector/endpoint
 internal/connector               <- topology, stream, internal/connector/text, internal/connector/csv
 internal/connector/*             <- topology, stream, stream/wire, internal/connector, internal/connector/*, internal/step/*, node/post, node/pipes, node/worker, node/job, consensus/state
-internal/run/cases/casefile      <- internal/step/jq
-node/spec                        <- topology, internal/run/cases/casefile, internal/connector, internal/connector/*, internal/step, internal/step/*, node/worker
+internal/pipefile/casefile      <- internal/step/jq
+node/spec                        <- topology, internal/pipefile/casefile, internal/connector, internal/connector/*, internal/step, internal/step/*, node/worker
 node/tap, node/sink              <- stream, internal/connector/*, node/spec
 node/bench                       <- stream
 internal/run/again               <- topology, node/spec, internal/connector, internal/connector/kinds
-internal/run/chain               <- stream, node/pipes, node/tap, node/worker
-internal/run/ship                <- topology, stream/mux
+internal/chain               <- stream, node/pipes, node/tap, node/worker
+internal/ship                <- topology, stream/mux
 node/servertest                  <- internal/tier
 node/servertest/kfake            <-
 node/servertest/s3cat            <-
 node/servertest/withservers      <- node/servertest
-node/whole                       <- stream, node/sink, node/tap, node/pipes, internal/connector/file/write, internal/keyed/store
+node/whole                       <- stream, node/sink, node/tap, node/pipes, internal/connector/file/write, internal/state/store
 node/dead                        <-
 node/internal/window             <- topology, stream
 node/job                         <- node/internal/window, topology, stream, consensus, consensus/state
@@ -61,7 +61,7 @@ node/peers                       <- topology, consensus, stream/mux, node/api
 node/orchestrator                <- topology, gossip, consensus, node/report, consensus/state
 node/names                       <- topology, consensus, node/api, node/spec
 node/links                       <- topology, stream, stream/mux, gossip, consensus
-node/runner                      <- node/internal/quiesce, node/internal/window, node/internal/sick, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, node/job, internal/connector, internal/keyed/host, internal/keyed/operator, internal/step/window
+node/runner                      <- node/internal/quiesce, node/internal/window, node/internal/sick, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, node/job, internal/connector, internal/state/host, internal/state/operator, internal/step/window
 node/internal/batch              <-
 node/internal/proposal           <- gossip, consensus, node/api
 node/internal/rotation           <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, node/internal/proposal
@@ -71,21 +71,21 @@ node/letters                     <- node/internal/batch, topology, stream, conse
 node/admin                       <- node/internal/quiesce, node/internal/sick, node/internal/jobs, node/internal/proposal, topology, stream, gossip, consensus, consensus/state, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
 node                             <- all of the above
 internal/run/local               <- topology, node
-internal/run/cases               <- topology, stream, node, node/api, node/job, node/spec, node/worker, internal/connector/*, internal/step, internal/step/jq, internal/run/cases/casefile, internal/run/local
+internal/run/cases               <- topology, stream, node, node/api, node/job, node/spec, node/worker, internal/connector/*, internal/step, internal/step/jq, internal/pipefile/casefile, internal/run/local
 internal/run/dry                 <- topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run/local
 internal/run/ssh                 <- topology, node
-internal/run/pipe                <- topology, stream, node, internal/run/chain, node/pipes, node/sink, node/tap, node/worker, internal/connector/text
+internal/run/pipe                <- topology, stream, node, internal/chain, node/pipes, node/sink, node/tap, node/worker, internal/connector/text
 mapreduce                        <- topology, stream, node, node/sink, node/tap, internal/run/local
 sim/draw                         <-
 sim/fault                        <- stream, node/sink, sim/draw
 sim/check                        <- topology
 sim/load                         <- topology, stream, node, node/dead, node/sink, node/whole, sim/draw, sim/fault, sim/check
-internal/run/model               <- topology, stream, node, node/spec, node/whole, internal/connector, internal/connector/kinds, internal/run/cases, consensus, stream/wire, internal/keyed/host, internal/keyed/operator, internal/keyed/store, sim/fault, sim/check, sim/load
+internal/run/model               <- topology, stream, node, node/spec, node/whole, internal/connector, internal/connector/kinds, internal/run/cases, consensus, stream/wire, internal/state/host, internal/state/operator, internal/state/store, sim/fault, sim/check, sim/load
 sim                              <- internal/run/model, internal/connector/kinds, consensus, topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load
 internal/run/supervisor          <- node, node/api, node/spec, internal/connector/kinds
 internal/cli/simpage             <- internal/run/model, node/page, sim, sim/check
 internal/cli/benchmark           <- topology, node, node/api, node/bench
-internal/cli                     <- topology, internal/cli/*, internal/run/*, internal/connector, internal/connector/kinds, node, node/*, sim, sim/check
+internal/cli                     <- topology, internal/cli/*, internal/run/*, internal/chain, internal/ship, internal/pipefile/casefile, internal/connector, internal/connector/kinds, node, node/*, sim, sim/check
 cmd/weir, cmd/node               <- internal/cli
 internal/compat                  <-
 .                                <- topology, stream, node, node/spec, internal/cli, internal/run/local
@@ -121,7 +121,7 @@ github.com/hashicorp/memberlist <- gossip
 github.com/hashicorp/raft       <- consensus
 github.com/hashicorp/go-hclog   <- consensus
 go.etcd.io/bbolt                <- consensus, node/dead
-github.com/cockroachdb/pebble   <- internal/keyed/store
+github.com/cockroachdb/pebble   <- internal/state/store
 github.com/quic-go/quic-go      <- stream/mux, node/bench, bench/links
 github.com/klauspost/compress   <- stream, internal/connector/*, bench/links
 github.com/parquet-go/parquet-go <- internal/connector/parquet

@@ -10,7 +10,7 @@ import (
 	"weir/internal/base/field"
 	"weir/internal/base/heap"
 	"weir/internal/base/keys"
-	"weir/internal/keyed/operator"
+	"weir/internal/state/operator"
 	"weir/internal/step/aggregate"
 	"weir/internal/step/dedupe"
 	"weir/internal/step/jq"

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"weir/internal/base/keys"
-	"weir/internal/keyed/operator"
+	"weir/internal/state/operator"
 	"weir/internal/step/aggregate"
 	"weir/internal/step/lookup"
 	"weir/internal/step/parse"

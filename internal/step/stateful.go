@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 
 	"weir/internal/base/platform"
-	"weir/internal/keyed/operator"
+	"weir/internal/state/operator"
 	"weir/stream"
 )
 

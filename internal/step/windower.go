@@ -10,7 +10,7 @@ import (
 
 	"weir/internal/base/broker"
 	"weir/internal/base/field"
-	"weir/internal/keyed/operator"
+	"weir/internal/state/operator"
 	"weir/internal/step/aggregate"
 	"weir/internal/step/window"
 	"weir/stream"

@@ -17,7 +17,7 @@ import (
 	"weir/consensus"
 	"weir/internal/base/prune"
 	"weir/internal/connector"
-	"weir/internal/keyed/host"
+	"weir/internal/state/host"
 	"weir/stream"
 	"weir/topology"
 )

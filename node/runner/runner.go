@@ -16,7 +16,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/base/wait"
-	"weir/internal/keyed/host"
+	"weir/internal/state/host"
 	"weir/node/internal/window"
 	"weir/node/job"
 	"weir/node/links"

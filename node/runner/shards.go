@@ -9,7 +9,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/base/wait"
-	"weir/internal/keyed/host"
+	"weir/internal/state/host"
 	"weir/stream"
 	"weir/topology"
 )

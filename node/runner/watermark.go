@@ -3,7 +3,7 @@ package runner
 import (
 	"time"
 
-	"weir/internal/keyed/operator"
+	"weir/internal/state/operator"
 	"weir/internal/step/window"
 	"weir/node/api"
 	"weir/stream"

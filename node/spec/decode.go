@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"weir/internal/base/keys"
-	"weir/internal/run/cases/casefile"
+	"weir/internal/pipefile/casefile"
 	"weir/topology"
 )
 

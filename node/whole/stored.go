@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"weir/internal/connector/file/write"
-	"weir/internal/keyed/store"
+	"weir/internal/state/store"
 	"weir/node/sink"
 	"weir/stream"
 )

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/keyed/store"
+	"weir/internal/state/store"
 	"weir/node/tap"
 	"weir/stream"
 )

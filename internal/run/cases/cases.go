@@ -18,7 +18,7 @@ import (
 	"weir/internal/base/keys"
 	"weir/internal/connector/file/read"
 	"weir/internal/connector/text"
-	"weir/internal/run/cases/casefile"
+	"weir/internal/pipefile/casefile"
 	"weir/node/spec"
 )
 

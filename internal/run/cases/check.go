@@ -16,7 +16,7 @@ import (
 	"strings"
 
 	"weir/internal/base/jsonl"
-	"weir/internal/run/cases/casefile"
+	"weir/internal/pipefile/casefile"
 	"weir/internal/step/jq"
 )
 

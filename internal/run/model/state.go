@@ -7,9 +7,9 @@ import (
 
 	"weir/consensus"
 	"weir/internal/base/field"
-	"weir/internal/keyed/host"
-	"weir/internal/keyed/operator"
-	keyed "weir/internal/keyed/store"
+	"weir/internal/state/host"
+	"weir/internal/state/operator"
+	keyed "weir/internal/state/store"
 	"weir/node/spec"
 	"weir/stream"
 	"weir/stream/wire"

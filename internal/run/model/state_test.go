@@ -4,8 +4,8 @@ import (
 	"reflect"
 	"testing"
 
-	"weir/internal/keyed/host"
-	keyed "weir/internal/keyed/store"
+	"weir/internal/state/host"
+	keyed "weir/internal/state/store"
 	"weir/stream"
 )
 

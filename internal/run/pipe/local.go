@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/internal/chain"
 	"weir/internal/connector/text"
-	"weir/internal/run/chain"
 	"weir/node/tap"
 	"weir/stream"
 )

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/run/chain"
+	"weir/internal/chain"
 )
 
 // Large blocks have paced pipes, and use the buffers of earlier ones. With Spans, a failed block and those behind it are read again from these.

@@ -13,8 +13,8 @@ import (
 	"sync"
 
 	"weir/internal/base/wait"
+	"weir/internal/chain"
 	"weir/internal/connector/text"
-	"weir/internal/run/chain"
 	"weir/node"
 	"weir/node/tap"
 	"weir/stream"

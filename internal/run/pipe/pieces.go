@@ -5,7 +5,7 @@ import (
 	"errors"
 	"os"
 
-	"weir/internal/run/chain"
+	"weir/internal/chain"
 
 	"weir/node/sink"
 	"weir/node/tap"

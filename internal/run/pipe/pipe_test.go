@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"weir/internal/run/chain"
+	"weir/internal/chain"
 )
 
 // command is a step that prints what f makes of its whole input, and then fails as f does.

@@ -9,7 +9,7 @@ import (
 
 	"weir/internal/base/size"
 	"weir/internal/base/spool"
-	"weir/internal/run/chain"
+	"weir/internal/chain"
 	"weir/stream"
 )
 

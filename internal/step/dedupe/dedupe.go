@@ -2,7 +2,7 @@
 //
 // With a time limit, a line is a duplicate if an earlier line with its key has passed, and their times are less than the limit apart.
 // Time is divided into buckets as long as the limit. So a key passes at most once in each, a line is compared with three, and a bucket
-// is freed as a whole (expiry.go). internal/keyed/operator/DESIGN.md has the stored format.
+// is freed as a whole (expiry.go). internal/state/operator/DESIGN.md has the stored format.
 package dedupe
 
 import (
@@ -13,7 +13,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/keyed/operator"
+	"weir/internal/state/operator"
 )
 
 // The first bytes of the keys in the store.

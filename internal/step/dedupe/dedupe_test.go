@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/keyed/store"
+	"weir/internal/state/store"
 )
 
 // rig runs a Set over a store, and is its Tx.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/keyed/operator"
+	"weir/internal/state/operator"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"container/heap"
 	"slices"
 
-	"weir/internal/keyed/store"
+	"weir/internal/state/store"
 )
 
 // mergeBytes is how much the cursors of a merge read ahead together. Each reads at least one entry.

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"cmp"
 
-	"weir/internal/keyed/store"
+	"weir/internal/state/store"
 )
 
 // A pane of sessions is as long as the gap, so the lines that a group has in it are in one session. Each such fragment has a timer for

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"weir/internal/base/broker"
-	"weir/internal/keyed/store"
+	"weir/internal/state/store"
 	"weir/internal/step/aggregate"
 	"weir/internal/tier"
 	"weir/stream"

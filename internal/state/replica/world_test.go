@@ -14,7 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"weir/internal/base/wait"
-	"weir/internal/keyed/store"
+	"weir/internal/state/store"
 )
 
 var names = []string{"a", "b", "c"}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/keyed/store"
+	"weir/internal/state/store"
 )
 
 const (

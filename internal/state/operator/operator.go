@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/keyed/store"
+	"weir/internal/state/store"
 	"weir/stream"
 	"weir/stream/wire"
 )

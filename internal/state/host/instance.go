@@ -8,8 +8,8 @@ import (
 
 	"weir/consensus"
 	"weir/internal/base/wait"
-	"weir/internal/keyed/replica"
-	"weir/internal/keyed/store"
+	"weir/internal/state/replica"
+	"weir/internal/state/store"
 	"weir/stream"
 	"weir/stream/wire"
 )

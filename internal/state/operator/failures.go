@@ -7,7 +7,7 @@ import (
 	"errors"
 	"sync"
 
-	"weir/internal/keyed/store"
+	"weir/internal/state/store"
 	"weir/stream"
 	"weir/stream/wire"
 )

@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"sync"
 
-	"weir/internal/keyed/store"
+	"weir/internal/state/store"
 )
 
 // ErrDeposed says that an Owner is done. Its user discards what it holds in memory, and calls Own again.

@@ -5,7 +5,7 @@ import (
 	"log/slog"
 
 	"weir/consensus"
-	"weir/internal/keyed/store"
+	"weir/internal/state/store"
 	"weir/stream"
 )
 

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"weir/internal/keyed/store"
+	"weir/internal/state/store"
 	"weir/stream"
 	"weir/stream/wire"
 )

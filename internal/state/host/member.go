@@ -10,7 +10,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/base/wait"
-	"weir/internal/keyed/replica"
+	"weir/internal/state/replica"
 	"weir/topology"
 )
 

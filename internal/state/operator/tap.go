@@ -6,7 +6,7 @@ import (
 	"context"
 	"encoding/binary"
 
-	"weir/internal/keyed/store"
+	"weir/internal/state/store"
 	"weir/stream"
 )
 

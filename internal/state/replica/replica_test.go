@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/keyed/store"
+	"weir/internal/state/store"
 )
 
 // fill commits more than three pieces.

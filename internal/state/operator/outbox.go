@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"weir/internal/base/wait"
-	"weir/internal/keyed/store"
+	"weir/internal/state/store"
 	"weir/stream"
 )
 

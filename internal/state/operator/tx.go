@@ -5,7 +5,7 @@ import (
 	"maps"
 	"strings"
 
-	"weir/internal/keyed/store"
+	"weir/internal/state/store"
 	"weir/stream"
 	"weir/stream/wire"
 )

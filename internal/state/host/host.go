@@ -19,7 +19,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/base/wait"
-	"weir/internal/keyed/store"
+	"weir/internal/state/store"
 	"weir/stream"
 	"weir/topology"
 )

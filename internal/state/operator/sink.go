@@ -8,7 +8,7 @@ import (
 
 	"weir/internal/base/field"
 	"weir/internal/base/wait"
-	"weir/internal/keyed/store"
+	"weir/internal/state/store"
 	"weir/stream"
 	"weir/stream/wire"
 )

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"io"
 
-	"weir/internal/keyed/store"
+	"weir/internal/state/store"
 )
 
 // frame is a message between an owner and a follower: its head, big-endian, and then its batch.
