@@ -1,0 +1,30 @@
+package step
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"io"
+
+	"weir/internal/step/aggregate"
+	"weir/stream"
+)
+
+// A Total is the second half of a step with the trait Sums.
+type Total struct {
+	// Format names the settings on which the partial sums depend.
+	Format string
+	// AddUp makes rows of partial sums. What does not fit into memory goes to files in dir.
+	AddUp func(ctx context.Context, partials io.Reader, rows io.Writer, dir string) error
+}
+
+// NewTotal compiles the second half of a step. A row may have recordMax bytes; 0 = stream.RecordBytesMax.
+func NewTotal(s *Settings, recordMax int) (Total, error) {
+	a, err := aggregate.Compile(*s.Aggregate)
+	if err != nil {
+		return Total{}, err
+	}
+	a.LimitRows(cmp.Or(recordMax, stream.RecordBytesMax))
+	format, _ := json.Marshal(s.Aggregate) // Texts can be encoded.
+	return Total{Format: string(format), AddUp: a.Reduce}, nil
+}
