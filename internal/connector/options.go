@@ -24,12 +24,12 @@ type TapOptions struct {
 // Keys declares the options.
 func (o *TapOptions) Keys() keys.Set {
 	return keys.Set{
-		"follow":  keys.Flag.Into(&o.Follow, "Reads the lines of each file as they are written, through rotation."),
-		"from":    keys.Is("end", "start", "end").Into(&o.FromEnd, "With follow, end skips the lines that are there at the first start (default: start)."),
-		"watch":   keys.Flag.Into(&o.Watch, "Keeps running, and reads each new file of the glob or the directory, or each new object."),
-		"csv":     csv.DialectType.Into(&o.Dialect, "Reads rows of CSV as JSON objects.").Then(func() { o.CSV = true }),
-		"json":    text.PathType.Into(&o.JSON, "Reads JSON in any form, and makes a line of each value at this path, as in '.Records[]'."),
-		"columns": keys.Names.Into(&o.Columns, "Reads only these columns of Parquet, in this order."),
+		"follow":  keys.Flag.Into(&o.Follow, "Keeps reading lines as they are appended, also across log rotation, like tail -F."),
+		"from":    keys.Is("end", "start", "end").Into(&o.FromEnd, "Where a tap with follow begins when it first starts; end skips the existing lines (default: start)."),
+		"watch":   keys.Flag.Into(&o.Watch, "Keeps the tap running, and reads each new file or object that appears."),
+		"csv":     csv.DialectType.Into(&o.Dialect, "Reads each row of CSV as a JSON object.").Then(func() { o.CSV = true }),
+		"json":    text.PathType.Into(&o.JSON, "A jq path. The tap reads JSON in any layout, and makes a line of each value at that path, as in '.Records[]'."),
+		"columns": keys.Names.Into(&o.Columns, "The columns to read from a Parquet file, in this order (default: all)."),
 	}.With(text.EventKeys(&o.Events))
 }
 
@@ -69,13 +69,13 @@ type SinkOptions struct {
 // Keys declares the options.
 func (o *SinkOptions) Keys() keys.Set {
 	return keys.Set{
-		"append":  keys.Bool.Into(&o.Append, "Whether the sink writes behind what the file holds."),
+		"append":  keys.Bool.Into(&o.Append, "Appends to an existing file instead of replacing it."),
 		"header":  keys.Reading(keys.TextSchema, readHeader).Into(&o.Header, "The first line of each file, such as the column names of a CSV."),
-		"name":    keys.Expanded.Into(&o.Name, "How the files of the directory are named, as in '{stem}.jpg'."),
-		"rotate":  rotateType().Into(&o.Rotate, "When the sink begins its next file. The name needs {n} to tell the files apart."),
-		"time":    keys.Reading(keys.TextSchema, readTime).Into(&o.Time, "The field that gives the date in the name, as in 'json:time' (default: the clock)."),
+		"name":    keys.Expanded.Into(&o.Name, "The template for the file names of a directory sink, as in '{stem}.jpg'."),
+		"rotate":  rotateType().Into(&o.Rotate, "Starts a new file or object by size or by time. The name needs {n} to tell them apart."),
+		"time":    keys.Reading(keys.TextSchema, readTime).Into(&o.Time, "The field whose timestamp fills {date} and the other time placeholders, as in 'json:time' (default: the current time)."),
 		"csv":     keys.Flag.Into(&o.CSV, "Writes JSON lines as CSV with a header."),
-		"columns": columnsType().Into(&o.Columns, "The columns of Parquet and their types (default: those of the first rows)."),
+		"columns": columnsType().Into(&o.Columns, "The columns of a Parquet file and their types (default: inferred from the first rows)."),
 	}
 }
 
@@ -101,8 +101,8 @@ type Rotate struct {
 
 func (r *Rotate) keys() keys.Set {
 	return keys.Set{
-		"size":  keys.Size(rotateSizeMax).Into(&r.Size, "The most that a file or an object holds, after compression, as in 100MiB."),
-		"every": keys.Duration(rotateEveryMax).Into(&r.Every, "The period of a file or an object, by the clock in UTC, as in 1h."),
+		"size":  keys.Size(rotateSizeMax).Into(&r.Size, "The maximum size of a file or an object, after compression, as in 100MiB."),
+		"every": keys.Duration(rotateEveryMax).Into(&r.Every, "How often to start a new file or object, as in 1h. Periods are aligned to UTC."),
 	}
 }
 

@@ -15,7 +15,7 @@ func RecordKey(to *topology.Key) keys.Key {
 
 func fieldKeys(key *topology.Key) keys.Set {
 	return keys.Set{
-		"field": keys.Count(topology.FieldMax).Into(&key.Field, "The number of the field, from 1."),
+		"field": keys.Count(topology.FieldMax).Into(&key.Field, "The number of the field that is the key, counted from 1."),
 		"sep":   keys.Separator.Into(&key.Sep, "The text between two fields (default: blanks)."),
 	}
 }

@@ -49,7 +49,7 @@ func (r *Role) keys() keys.Set {
 		"sh":    keys.Text.Into(&r.Sh, "A command for sh -c."),
 		"env":   keys.Reading(keys.MapOf(text), readEnv).Into(&r.Env, "Environment variables for the role's program. A value may use ${NAME}."),
 		"files": keys.Reading(keys.OneOrMore, readFiles).Into(&r.Files, "Files that travel to other nodes with the role's program."),
-		"http":  http.EndpointType.Into(&r.HTTP, "An endpoint that gets each record. Its answer goes on."),
+		"http":  http.EndpointType.Into(&r.HTTP, "Sends each record to an HTTP endpoint, and its response downstream."),
 
 		"mode":     modes.Into(&r.Mode, "How the program runs: for each record, staying for lines or frames, or once over all."),
 		"every":    keys.Duration(everyMax).Into(&r.Every, "The period of mode: whole or of an aggregate, as in 1m."),

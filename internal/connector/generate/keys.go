@@ -22,16 +22,16 @@ type TapSettings struct {
 
 func (s *TapSettings) keys() keys.Set {
 	return keys.Set{
-		"records": keys.Count(math.MaxInt).Into(&s.Records, "How many lines (default: without end)."),
+		"records": keys.Count(math.MaxInt).Into(&s.Records, "How many lines to generate (default: no limit)."),
 		"size":    keys.Size(topology.RecordBytesCeiling).Into(&s.Size, "The size of a line, as in 1KiB (default: 128)."),
-		"rate":    keys.Count(math.MaxInt).Into(&s.Rate, "How many lines a second (default: as many as are taken)."),
+		"rate":    keys.Count(math.MaxInt).Into(&s.Rate, "How many lines to generate per second (default: as fast as the pipeline accepts them)."),
 	}
 }
 
 // TapKind makes lines up.
 var TapKind = connector.Tap[*TapSettings]{
 	Name: "generate",
-	Doc:  "Makes lines up.",
+	Doc:  "Generates numbered test lines.",
 	Type: keys.Object[TapSettings]{Keys: (*TapSettings).keys}.Type(),
 	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
 		return connector.TapTraits{

@@ -27,17 +27,17 @@ type TapSettings struct {
 func (s *TapSettings) keys() keys.Set {
 	return keys.Set{
 		"listen": keys.Reading(keys.TextSchema, readListen).Into(&s.Listen, "The address to listen on, as in ':8080' or '10.0.0.1:8080'."),
-		"path":   keys.Text.Checked(checkPath).Into(&s.Path, "The path of the requests."),
+		"path":   keys.Text.Checked(checkPath).Into(&s.Path, "The URL path at which the tap accepts requests."),
 		"token":  keys.Hidden.Checked(checkToken).Into(&s.Token, "The bearer token that each request must have, as in '${TOKEN}'."),
 		"cert":   keys.Path.Into(&s.Cert, "A PEM file with the certificate for HTTPS."),
-		"key":    keys.Path.Into(&s.Key, "A PEM file with the key of that certificate."),
+		"key":    keys.Path.Into(&s.Key, "A PEM file with the private key that belongs to cert."),
 	}
 }
 
 // TapKind takes requests.
 var TapKind = connector.Tap[*TapSettings]{
 	Name: "http",
-	Doc:  "An address. The body of each POST to it is a record.",
+	Doc:  "Listens on an address, and makes a record of the body of each POST.",
 	Type: keys.Object[TapSettings]{
 		Keys: (*TapSettings).keys, Default: TapSettings{Path: "/"}, Short: "listen", Needs: []string{"listen"}, Example: "{listen: ':8080'}",
 	}.Type().Checked(checkAccess),
@@ -137,8 +137,8 @@ func (e *Endpoint) keys() keys.Set {
 		"method":  keys.Reading(keys.TextSchema, readMethod).Into(&e.Method, "GET, HEAD, POST, PUT, PATCH or DELETE (default: POST)."),
 		"header":  keys.Reading(keys.MapOf(keys.TextSchema), readHeader).Into(&e.Header, "The headers of each request. A value may use ${NAME}."),
 		"timeout": keys.Duration(timeoutMax).Into(&e.Timeout, "How long a request may take (default: 30s)."),
-		"dead":    statusesType(&e.Retry).Into(&e.Dead, "The statuses that make a dead letter of the record."),
-		"retry":   statusesType(&e.Dead).Into(&e.Retry, "The statuses after which the record waits and is sent again."),
+		"dead":    statusesType(&e.Retry).Into(&e.Dead, "The status codes that make the record a dead letter at once."),
+		"retry":   statusesType(&e.Dead).Into(&e.Retry, "The status codes after which the record is retried without limit."),
 	}
 }
 
@@ -148,7 +148,7 @@ var EndpointType = keys.Object[Endpoint]{Keys: (*Endpoint).keys, Short: "url", N
 // SinkKind makes a request of each record.
 var SinkKind = connector.Sink[*Endpoint]{
 	Name:   "http",
-	Doc:    "An endpoint that gets each record.",
+	Doc:    "Sends each record to an HTTP endpoint.",
 	Type:   EndpointType,
 	Traits: func(*Endpoint, connector.SinkOptions) connector.SinkTraits { return connector.SinkTraits{Posts: true} },
 	Open: func(e *Endpoint, env connector.SinkEnv) (stream.Sink, error) {

@@ -53,10 +53,10 @@ func (s *TapSettings) limits() *topology.Jobs {
 func (s *TapSettings) keys() keys.Set {
 	return keys.Set{
 		"max":     keys.Count(jobsMax).Into(&s.Max, "How many jobs may be unfinished at once.").Then(func() { s.hasMax = true }),
-		"bytes":   keys.Size(bytesMax).Checked(checkBytes).Into(&s.Bytes, "How much the unfinished jobs may hold together, as in 1GiB."),
-		"history": keys.Count(historyMax).Into(&s.History, "How many jobs are kept after their end."),
+		"bytes":   keys.Size(bytesMax).Checked(checkBytes).Into(&s.Bytes, "The maximum total size of all unfinished jobs, as in 1GiB."),
+		"history": keys.Count(historyMax).Into(&s.History, "How many ended jobs the cluster keeps."),
 		"timeout": keys.Duration(timeoutMax).Into(&s.Timeout, "How long a job may take, as in 5m."),
-		"partial": keys.Flag.Into(&s.Partial, "A result is enough, though a part of the job failed."),
+		"partial": keys.Flag.Into(&s.Partial, "Counts a job as done if it has any result, even if one of its branches failed."),
 	}.With(s.scheduleKeys())
 }
 
@@ -70,7 +70,7 @@ func checkBytes(d *keys.Decoder, n keys.Node, bytes int) error {
 // TapKind reads the jobs in the cluster's log.
 var TapKind = connector.Tap[*TapSettings]{
 	Name:    "jobs",
-	Doc:     "Takes the jobs that weir submit brings.",
+	Doc:     "Accepts jobs from weir submit and the HTTP API.",
 	Type:    keys.Object[TapSettings]{Keys: (*TapSettings).keys, Default: *defaults(), Check: checkSchedule}.Type(),
 	Bare:    defaults,
 	Ignores: []string{"csv"},
@@ -85,7 +85,7 @@ var TapKind = connector.Tap[*TapSettings]{
 // SinkKind stores the results of jobs.
 var SinkKind = connector.Sink[bool]{
 	Name: "result",
-	Doc:  "Gives the record to who submitted the job.",
+	Doc:  "Returns the record to the job's submitter, as a result.",
 	Type: keys.Flag,
 	Bare: connector.NoSettings,
 	Traits: func(bool, connector.SinkOptions) connector.SinkTraits {

@@ -65,20 +65,20 @@ const example = "{brokers: ['127.0.0.1:9092'], topic: orders}"
 
 func (t *KafkaTopic) keys() keys.Set {
 	return keys.Set{
-		"brokers": keys.Reading(keys.OneOrMore, readBrokers).Into(&t.Brokers, "The brokers to ask first, as HOST:PORT."),
+		"brokers": keys.Reading(keys.OneOrMore, readBrokers).Into(&t.Brokers, "The bootstrap brokers, as HOST:PORT."),
 		"topic":   keys.Reading(keys.TextSchema, readTopic).Into(&t.Topic, "The name of the topic, which must exist."),
-		"tls":     keys.Reading(keys.AnyOf(keys.Bool.Schema, new(TLS).keys().Schema()), readTLS).Into(&t.TLS, "Connects by TLS."),
-		"sasl":    keys.Reading(new(SASL).keys().Schema("mechanism", "user", "password"), readSASL).Into(&t.SASL, "Logs in by SASL."),
+		"tls":     keys.Reading(keys.AnyOf(keys.Bool.Schema, new(TLS).keys().Schema()), readTLS).Into(&t.TLS, "Connects with TLS."),
+		"sasl":    keys.Reading(new(SASL).keys().Schema("mechanism", "user", "password"), readSASL).Into(&t.SASL, "Authenticates with SASL."),
 	}
 }
 
 func (s *TapSettings) keys() keys.Set {
 	return s.KafkaTopic.keys().With(keys.Set{
-		"group":    keys.Limited(groupBytesMax).Into(&s.Group, "The consumer group that gets the acked offsets."),
-		"from":     keys.Reading(keys.TextSchema, s.readFrom).Into(&s.Since, "Where a partition begins that has no position and no committed offset: earliest (default), latest or a time."),
+		"group":    keys.Limited(groupBytesMax).Into(&s.Group, "The consumer group to which the tap commits its acked offsets."),
+		"from":     keys.Reading(keys.TextSchema, s.readFrom).Into(&s.Since, "Where to start in a partition without a checkpoint or a committed offset: earliest (default), latest or a time."),
 		"topic":    keys.Reading(keys.OneOrMore, s.readTopics).Into(&s.Topics, "A topic that exists, a pattern such as 'logs-*' or '^logs-[0-9]+$', or a list of these."),
-		"until":    keys.Is("end", "end").Into(&s.UntilEnd, "Reads what the topic has, and ends."),
-		"oversize": keys.Is("trim", "fail", "trim").Into(&s.Trim, "What becomes of a key or headers above the limits of a record (default: fail)."),
+		"until":    keys.Is("end", "end").Into(&s.UntilEnd, "Stops at the current end of the topic, instead of waiting for new records."),
+		"oversize": keys.Is("trim", "fail", "trim").Into(&s.Trim, "What to do with a record whose key or headers exceed weir's limits; trim omits them (default: fail)."),
 	})
 }
 
@@ -211,9 +211,9 @@ func readTopic(d *keys.Decoder, n keys.Node, _ string) (string, error) {
 
 func (t *TLS) keys() keys.Set {
 	return keys.Set{
-		"ca":   keys.Path.Into(&t.CA, "A PEM file with the authorities to trust (default: the system's)."),
+		"ca":   keys.Path.Into(&t.CA, "A PEM file with the certificate authorities to trust (default: the system's)."),
 		"cert": keys.Path.Into(&t.Cert, "A PEM file with the client's certificate."),
-		"key":  keys.Path.Into(&t.Key, "A PEM file with the key of that certificate."),
+		"key":  keys.Path.Into(&t.Key, "A PEM file with the private key that belongs to cert."),
 	}
 }
 

@@ -33,7 +33,7 @@ func (s *TapSettings) keys() keys.Set {
 		"url":    urlKey(&s.URL),
 		"table":  keys.Reading(keys.TextSchema, readRelation).Into(&s.Table, "The table or view, as NAME or SCHEMA.NAME."),
 		"cursor": keys.Reading(keys.OneOrMore, readCursor).Into(&s.Cursor, "The columns whose values grow with each new or changed row (default: the primary key)."),
-		"poll":   keys.Duration(pollMax).Into(&s.Poll, "The time between two looks for new rows, as in 5s (default: one pass)."),
+		"poll":   keys.Duration(pollMax).Into(&s.Poll, "How often to poll for new rows, as in 5s (default: the tap reads the table once and ends)."),
 		"query":  keys.Reading(keys.TextSchema, readQuery).Into(&s.Query, "A SELECT that is read once, in place of a table."),
 	}
 }
@@ -120,7 +120,7 @@ func (s *SinkSettings) keys() keys.Set {
 // SinkKind fills a table.
 var SinkKind = connector.Sink[*SinkSettings]{
 	Name: "postgres",
-	Doc:  "Makes each line a row in Postgres.",
+	Doc:  "Inserts each line as a row in Postgres.",
 	Type: keys.Object[SinkSettings]{
 		Keys:    (*SinkSettings).keys,
 		Needs:   []string{"url", "table"},

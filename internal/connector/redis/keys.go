@@ -30,7 +30,7 @@ type TapSettings struct {
 
 func (s *TapSettings) keys() keys.Set {
 	return streamKeys(&s.URL, &s.Stream).With(keys.Set{
-		"field": keys.Text.Into(&s.Field, "The field of an entry that is the record."),
+		"field": keys.Text.Into(&s.Field, "The field of each entry whose value becomes the record."),
 	})
 }
 
@@ -56,7 +56,7 @@ type SinkSettings struct {
 
 func (s *SinkSettings) keys() keys.Set {
 	return streamKeys(&s.URL, &s.Stream).With(keys.Set{
-		"maxlen": keys.Count(math.MaxInt).Into(&s.MaxLen, "About how many entries the stream keeps (default: all)."),
+		"maxlen": keys.Count(math.MaxInt).Into(&s.MaxLen, "Trims the stream to about this many entries (default: no trimming)."),
 	})
 }
 

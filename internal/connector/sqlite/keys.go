@@ -17,13 +17,13 @@ type SinkSettings struct {
 }
 
 func (s *SinkSettings) keys() keys.Set {
-	return table.Keys(&s.Table, 1, &s.Columns).With(keys.Set{"file": keys.Path.Into(&s.File, "The file of the database.")})
+	return table.Keys(&s.Table, 1, &s.Columns).With(keys.Set{"file": keys.Path.Into(&s.File, "The path of the database file.")})
 }
 
 // SinkKind fills a table.
 var SinkKind = connector.Sink[*SinkSettings]{
 	Name: "sqlite",
-	Doc:  "Makes each line a row in SQLite.",
+	Doc:  "Inserts each line as a row in SQLite.",
 	Type: keys.Object[SinkSettings]{
 		Keys:    (*SinkSettings).keys,
 		Needs:   []string{"file", "table"},

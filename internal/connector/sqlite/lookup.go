@@ -29,7 +29,7 @@ type LookupSettings struct {
 var LookupType = keys.Object[LookupSettings]{
 	Keys: func(s *LookupSettings) keys.Set {
 		return keys.Set{
-			"file":  keys.Expanded.Into(&s.File, "The file of the database."),
+			"file":  keys.Expanded.Into(&s.File, "The path of the database file."),
 			"table": keys.Text.Into(&s.Table, "The table or view."),
 		}
 	},

@@ -25,7 +25,7 @@ var StdinKind = connector.Tap[bool]{
 // PutKind has no Open, since any node takes its records from the command.
 var PutKind = connector.Tap[bool]{
 	Name:    "put",
-	Doc:     "Takes what weir put brings.",
+	Doc:     "Accepts the lines that weir put sends.",
 	Type:    keys.Flag,
 	Bare:    connector.NoSettings,
 	Options: []string{"csv"},
@@ -61,7 +61,7 @@ var StdoutKind = connector.Sink[bool]{
 // DiscardKind writes nothing.
 var DiscardKind = connector.Sink[bool]{
 	Name: "discard",
-	Doc:  "Forgets all records.",
+	Doc:  "Acks and drops all records, like /dev/null.",
 	Type: keys.Flag,
 	Bare: connector.NoSettings,
 	Traits: func(bool, connector.SinkOptions) connector.SinkTraits {

@@ -32,8 +32,8 @@ func Keys(name *string, parts int, columns *map[string]string) keys.Set {
 	}
 	return keys.Set{
 		"table":   keys.Text.Checked(checkName).Into(name, "The name of the table."),
-		"columns": keys.Reading(keys.MapOf(keys.TextSchema), readColumns).Into(columns, "What each column has: body, header:NAME or json:FIELD."),
-		"upsert":  keys.Later(keys.OneOrMore).Into(new(keys.Node), "The columns of the unique key. A line updates the row of its key."),
+		"columns": keys.Reading(keys.MapOf(keys.TextSchema), readColumns).Into(columns, "Maps each column to its source: body, header:NAME or json:FIELD."),
+		"upsert":  keys.Later(keys.OneOrMore).Into(new(keys.Node), "The columns of a unique key. A line whose key already exists updates that row."),
 	}
 }
 

@@ -37,7 +37,7 @@ func EventKeys(to **Events) keys.Set {
 	pattern := keys.Limited(patternBytesMax).Checked(checkPattern)
 	set := keys.Set{
 		"start":    pattern.Into(&e.Start, "A regular expression that matches the first line of each event."),
-		"continue": pattern.Into(&e.Continue, "A regular expression that matches all other lines, instead of start."),
+		"continue": pattern.Into(&e.Continue, "A regular expression that matches each line of an event but the first. Give either this or start."),
 		"wait":     keys.Duration(waitMax).Into(&e.Wait, "How long the last event of a stream waits for its next line (default: 1s)."),
 	}
 	multiline := keys.Reading(set.Schema(), func(d *keys.Decoder, n keys.Node, key string) (*Events, error) {
@@ -52,7 +52,7 @@ func EventKeys(to **Events) keys.Set {
 		return e, nil
 	})
 	return keys.Set{
-		"format":    keys.OneOf("cri", "docker").Into(&e.Format, "Unwraps container logs: cri or docker.").Then(found),
+		"format":    keys.OneOf("cri", "docker").Into(&e.Format, "The format of container logs, which the tap unwraps.").Then(found),
 		"multiline": multiline.Into(to, "Joins the lines of an event, such as a stack trace."),
 	}
 }
