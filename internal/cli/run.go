@@ -42,8 +42,8 @@ pipe; its paths are then relative to the current directory.
 
 A pipeline with tap: jobs runs until Ctrl-C. With --submit it runs one job, prints the result and exits.
 
-With --dry, run reads the first lines of each tap and prints what passes each edge. It stores no position, opens no
-sink and ignores --data-dir. Programs and endpoints are real, so their own side effects happen.
+With --dry, run prints the first records on each edge. It opens no sink and stores nothing, but programs and endpoints
+have their side effects. If a record fails it exits 65, or 0 with --data-dir, although it never opens that directory.
 
 With --join, only taps, sinks and Go roles run here. All other roles run on the nodes of a cluster that were started
 with --allow-exec, and their programs and files are sent there. Such a run keeps no --data-dir.`,

@@ -212,8 +212,8 @@ func (f *flow) lintInput(name string) (texts []string) {
 	}
 	blame(r.Mode == topology.KindEach, "followed", func(from string, t Role) bool {
 		return t.tap().Follows && t.Records == "line" && !f.needsLines(from)
-	}, "starts its program anew for each line that role %s follows, some 200 a second: set records: block there, which may "+
-		"repeat lines after a fault, or use mode: line, with a program that answers each line by one")
+	}, "starts a process for each line, which limits it to about 200 lines a second: set records: block on role %s, which may "+
+		"repeat lines after a fault, or use mode: line with a program that prints one line for each input line")
 	for _, e := range f.index.In(name) {
 		t := f.Roles[e.From]
 		if (t.tap().Stdin || t.tap().Program.IsSet()) && t.Records == "line" && t.AnyRecords && r.Mode == topology.KindEach && r.Rate == 0 {
