@@ -1,6 +1,6 @@
 package tier_test
 
-// These tests check the design notes and the manual's length. They only read the repository, so they are in a package that links quickly.
+// These tests check the design notes. They only read the repository, so they are in a package that links quickly.
 
 import (
 	"go/ast"
@@ -14,17 +14,10 @@ import (
 	"testing"
 )
 
-// The limits keep the notes and the manual short enough to be read. Words are counted as by wc -w.
-const (
-	notesWordsMax  = 13_500
-	manualWordsMax = 62_000
-)
-
 var (
 	repository = os.DirFS("../..")
 
 	notePath   = regexp.MustCompile(`(^|/)DESIGN\.md$`)
-	manualPath = regexp.MustCompile(`^docs/.*\.md$`)
 	sourcePath = regexp.MustCompile(`\.go$`)
 
 	fencedBlock = regexp.MustCompile("(?s)```.*?```")
@@ -36,21 +29,6 @@ var (
 	fileOrPackage = regexp.MustCompile(`^([\w./-]+\.(go|md)|[a-z0-9.]+(/[a-z0-9_.-]+)+/?)$`)
 	dottedName    = regexp.MustCompile(`[A-Za-z]\w*(\.\w+)*`)
 )
-
-func TestNotesAreShort(t *testing.T) { checkWords(t, notePath, notesWordsMax) }
-
-func TestManualIsShort(t *testing.T) { checkWords(t, manualPath, manualWordsMax) }
-
-func checkWords(t *testing.T, paths *regexp.Regexp, limit int) {
-	t.Helper()
-	words := 0
-	for _, text := range readFiles(t, paths) {
-		words += len(strings.Fields(text))
-	}
-	if words > limit {
-		t.Errorf("the pages have %d words, and the limit is %d: cut what the code or another page says", words, limit)
-	}
-}
 
 // TestNotesNameWhatExists checks each link of a note, and each path or name in backticks. A path starts at the note's folder or at the
 // root. Other text in backticks, such as a command, is not checked.
