@@ -20,7 +20,7 @@ import (
 	"weir/internal/base/platform"
 	"weir/internal/base/terminal"
 	"weir/internal/cli"
-	"weir/internal/run/local"
+	"weir/internal/run"
 	"weir/node"
 	"weir/node/spec"
 	"weir/stream"
@@ -73,12 +73,12 @@ func (p Pipeline) Run(ctx context.Context) error {
 		return err
 	}
 	f.OnOneNode(platform.CPUs())
-	cfg := local.Config(f.Pipeline, Config{ID: "run", Memory: runMemory})
+	cfg := run.Alone(f.Pipeline, Config{ID: "run", Memory: runMemory})
 	n, err := p.node(f, cfg, f.Pipeline.Graph.Roles(), true)
 	if err != nil {
 		return err
 	}
-	return node.RunToEnd(ctx, n, f.Pipeline.Name, local.EndEvery, nil)
+	return run.Run(ctx, run.Config{File: f}, run.Here{Node: n})
 }
 
 // Join runs the node that [Pipeline.Node] makes. When ctx is done, the node finishes what is in flight and leaves the cluster.

@@ -19,7 +19,7 @@ import (
 	"strings"
 
 	"weir/internal/base/platform"
-	"weir/internal/run/local"
+	"weir/internal/run"
 	"weir/node"
 	"weir/node/sink"
 	"weir/node/tap"
@@ -52,7 +52,7 @@ func Run(ctx context.Context, job Job) error {
 	defer cancel(nil)
 	results, reduced := make(chan []byte), make(chan error, 1) // length 1: Run may end before it looks
 	over, stop := context.WithCancel(context.Background())     // nobody takes results any more
-	n, err := job.node(func(_ map[string]string, body []byte) {
+	cfg, err := job.config(func(_ map[string]string, body []byte) {
 		select {
 		case results <- bytes.Clone(body):
 		case <-over.Done():
@@ -81,18 +81,18 @@ func Run(ctx context.Context, job Job) error {
 		}
 		reduced <- err
 	}()
-	if err = cmp.Or(node.RunToEnd(ctx, n, name, local.EndEvery, nil), context.Cause(ctx)); err != nil {
+	if err = cmp.Or(run.Run(ctx, cfg, run.Here{}), context.Cause(ctx)); err != nil {
 		cancel(err) // what was reduced is not all
 	}
 	close(results)
 	return cmp.Or(<-reduced, err)
 }
 
-// node makes the node of a job. result is told of each result.
-func (job Job) node(result func(header map[string]string, body []byte)) (*node.Node, error) {
+// config makes the pipeline and the roles of a job. result is told of each result.
+func (job Job) config(result func(header map[string]string, body []byte)) (run.Config, error) {
 	lines, err := tap.Stdin(job.Input, tap.Config{})
 	if err != nil {
-		return nil, err
+		return run.Config{}, err
 	}
 	roles := []node.Role{{Name: "input", Tap: lines}, {Name: "reduce", Sink: sink.Func(result)}}
 	kinds := []topology.Role{{Name: "input", Kind: topology.KindTap}, {Name: "reduce", Kind: topology.KindSink}}
@@ -109,7 +109,7 @@ func (job Job) node(result func(header map[string]string, body []byte)) (*node.N
 	}
 	p := topology.Pipeline{Name: name}
 	if p.Graph, err = graph.To("reduce").Graph(); err != nil {
-		return nil, err
+		return run.Config{}, err
 	}
 	if job.Failed != nil {
 		for i := range job.Maps {
@@ -122,5 +122,5 @@ func (job Job) node(result func(header map[string]string, body []byte)) (*node.N
 	}
 	slices.SortFunc(kinds, func(a, b topology.Role) int { return strings.Compare(a.Name, b.Name) })
 	p.Roles = kinds
-	return node.New(local.Config(p, node.Config{Roles: roles}))
+	return run.Config{Pipeline: p, Node: node.Config{Roles: roles}}, nil
 }

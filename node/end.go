@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/supervise"
 	"weir/node/api"
 )
 
@@ -59,49 +60,30 @@ type runnable interface {
 func RunToEnd(ctx context.Context, n runnable, pipeline string, every time.Duration, look func(api.Status) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	ran := make(chan error, 1) // length 1: Run may end before we look
-	go func() { ran <- n.Run(ctx) }()
-	changed := logChanged(n)
-	for since := time.Now(); ; {
-		select {
-		case err := <-ran: // by itself, or ctx is done and it has drained
-			return errors.Join(err, context.Cause(ctx))
-		case <-changed:
-			time.Sleep(lookMin) // The roles learn of the change too.
-			changed = logChanged(n)
-			since = time.Now()
-		case <-time.After(min(max(time.Since(since)/lookShare, lookMin), every)):
-		}
-		st, err := n.Status(ctx)
-		if err != nil {
-			continue // not up yet, or ending
-		}
-		if look != nil {
-			if err := look(st); err != nil {
-				cancel(nil)
-				return errors.Join(err, <-ran)
-			}
-		}
-		for _, p := range st.Pipelines {
-			switch {
-			case p.Name != pipeline:
-			case p.State == "finished":
-				cancel(nil)
-				return errors.Join(Unreadable(p), <-ran)
-			case p.State == "failed":
-				cancel(nil)
-				return errors.Join(&FailedError{Pipeline: p}, <-ran)
-			}
-		}
-	}
-}
-
-// logChanged returns a channel that the next change in the log closes, or nil if n has no log.
-func logChanged(n runnable) <-chan struct{} {
+	var ran error
+	ended := make(chan struct{})
+	go func() { // ended by cancel
+		defer close(ended)
+		ran = n.Run(ctx)
+	}()
+	place := supervise.Place{Status: n.Status, Ended: ended}
+	place.Pause = func(quiet time.Duration) time.Duration { return min(max(quiet/lookShare, lookMin), every) }
 	if n, ok := n.(*Node); ok {
-		return n.consensus.Changed()
+		place.Changed = n.consensus.Changed
 	}
-	return nil
+	p, err := supervise.Watch(ctx, place, pipeline, look)
+	switch {
+	case errors.Is(err, supervise.ErrCutShort): // The node has ended by itself, or drains since ctx is done.
+		<-ended
+		return errors.Join(ran, context.Cause(ctx))
+	case p.State == "failed":
+		err = &FailedError{Pipeline: p}
+	case p.State == "finished":
+		err = Unreadable(p)
+	}
+	cancel(nil)
+	<-ended
+	return errors.Join(err, ran)
 }
 
 // Dismiss removes a pipeline that only this node's caller has a use for. With abort, all nodes first stop its programs and drop what is

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/run/local"
+	"weir/internal/run"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/spec"
@@ -46,7 +46,7 @@ roles:
 	defer running.Wait()
 	ctx, kill := context.WithCancelCause(t.Context())
 	defer kill(node.ErrKilled)
-	running.Go(func() { kill(local.Run(ctx, f.Pipeline, cfg)) })
+	running.Go(func() { kill(run.Run(ctx, run.Config{Pipeline: f.Pipeline, Node: cfg}, run.Here{})) })
 	asking, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	var why api.Why

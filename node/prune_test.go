@@ -18,7 +18,7 @@ import (
 	"weir/internal/base/prune"
 	"weir/internal/connector"
 	"weir/internal/connector/parquet"
-	"weir/internal/run/local"
+	"weir/internal/run"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/spec"
@@ -170,7 +170,7 @@ func TestPruningNeverShows(t *testing.T) {
 				if c.keeps {
 					opt.DataDir = t.TempDir()
 				}
-				err := local.Run(t.Context(), f.Pipeline, w.config(t, f, opt))
+				err := run.Run(t.Context(), run.Config{Pipeline: f.Pipeline, Node: w.config(t, f, opt)}, run.Here{})
 				if err != nil && c.flaw != "" {
 					return err.Error()
 				}
@@ -217,7 +217,7 @@ func TestParquetTapPrunes(t *testing.T) {
 			if c.keeps {
 				opt.DataDir = t.TempDir()
 			}
-			err := local.Run(t.Context(), f.Pipeline, w.config(t, f, opt))
+			err := run.Run(t.Context(), run.Config{Pipeline: f.Pipeline, Node: w.config(t, f, opt)}, run.Here{})
 			if err != nil && c.flaw == "" || w.pruned != (prunes && c.prunes) || strings.Contains(fmt.Sprint(w.shown), prune.Header) {
 				t.Errorf("%+v: pruned is %v, the error %v, and the output %.200s", c, w.pruned, err, w.shown)
 			}
@@ -290,7 +290,7 @@ func lookAtPruning(t *testing.T, in pruneInput) {
 			held, release := make(chan struct{}), make(chan struct{})
 			role("pick").Handler = heldHandler{role("pick").Handler, sync.OnceFunc(func() { close(held) }), release}
 			cfg.Socket = filepath.Join(dir, name, "socket")
-			n, err := node.New(local.Config(f.Pipeline, cfg))
+			n, err := node.New(run.Alone(f.Pipeline, cfg))
 			if err != nil {
 				t.Fatal(err)
 			}

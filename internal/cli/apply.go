@@ -7,9 +7,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/exit"
+	"weir/internal/run/session"
 	"weir/internal/ship"
 	"weir/node/api"
-	"weir/node/spec"
 )
 
 func newApply() *cobra.Command {
@@ -64,7 +64,7 @@ func revising(cmd *cobra.Command, ask func(*cobra.Command, string, api.Revision,
 				return err
 			}
 		}
-		r := revision(f)
+		r := session.Revision(f)
 		for name := range f.Roles {
 			for file, digest := range f.Digests(name) {
 				r.Programs[name+"/"+file] = digest
@@ -99,15 +99,3 @@ func revising(cmd *cobra.Command, ask func(*cobra.Command, string, api.Revision,
 	})
 	return cmd
 }
-
-// revision is what is sent of a file.
-func revision(f *spec.File) api.Revision {
-	r := api.Revision{Pipeline: f.Pipeline, Programs: make(map[string]string)}
-	for name := range f.Roles {
-		r.Programs[name] = f.Program(name)
-	}
-	return r
-}
-
-// stores reports whether the cluster's log can keep the file's edges. A data directory of an older release can a moment after its start.
-func stores(st api.Status, f *spec.File) bool { return st.Rules > 0 || len(f.Pipeline.Compress) == 0 }

@@ -13,7 +13,7 @@
 //	weir sim                    break a simulated cluster, and check its promises
 //	weir bench                  how fast records go, beside raw QUIC and TLS
 //
-// A file is named for its verb. The processes of `up` are internal/run/supervisor's, and those of `bench` are internal/cli/benchmark's.
+// A file is named for its verb. internal/run and its packages run pipelines, and internal/cli/benchmark has the processes of `bench`.
 // internal/base/terminal draws tables and progress, and internal/base/exit has the exit codes.
 package cli
 
@@ -55,13 +55,13 @@ func MainWith(funcs node.Funcs) {
 	// With a handler for SIGPIPE, a write to a closed pipe returns an error. Without one the runtime would end the process
 	// (os/signal).
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
-	code := run(funcs, os.Args[1:], os.Stdout, os.Stderr)
+	code := execute(funcs, os.Args[1:], os.Stdout, os.Stderr)
 	platform.KillFamilies()
 	os.Exit(code)
 }
 
-// run is Main with its surroundings as arguments; it returns the exit code.
-func run(funcs node.Funcs, args []string, stdout, stderr io.Writer) (code int) {
+// execute is Main with its surroundings as arguments; it returns the exit code.
+func execute(funcs node.Funcs, args []string, stdout, stderr io.Writer) (code int) {
 	root := newWeir(funcs)
 	stdout, stderr = terminal.OnScreen(stdout), stderrFor(root, args, terminal.OnScreen(stderr))
 	if logsJSON(stderr) || terminal.Bare(stderr) == stderrQueue { // libraries write to the standard logger

@@ -16,6 +16,7 @@ import (
 
 	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
+	"weir/internal/run/datadir"
 	"weir/node/api"
 	"weir/node/dead"
 )
@@ -62,7 +63,7 @@ func newDeadList() *cobra.Command {
 			return exit.Errorf(exit.Usage, "--limit %d: choose 1 to %d", limit, listMax)
 		}
 		pick := api.Pick{Name: strings.Join(args, ""), Limit: limit}
-		ls, err := askDead(client, *dir, "GET /v1/dead"+pickQuery(pick), pick, (*shelf).list)
+		ls, err := askDead(client, *dir, "GET /v1/dead"+pickQuery(pick), pick, (*datadir.Shelf).List)
 		if err != nil {
 			return err
 		}
@@ -88,7 +89,7 @@ byte for byte. Any unique prefix of an id will do.`,
 	dir := addDataDirFlag(cmd)
 	cmd.Flags().BoolVar(&body, "body", false, "print the record and nothing else")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
-		l, err := askDead(client, *dir, api.Path("GET /v1/dead/%s", args[0]), api.Pick{IDs: args}, (*shelf).show)
+		l, err := askDead(client, *dir, api.Path("GET /v1/dead/%s", args[0]), api.Pick{IDs: args}, (*datadir.Shelf).Show)
 		if err != nil {
 			return err
 		}
@@ -179,7 +180,7 @@ func newDeadDrop() *cobra.Command {
 	dir := addDataDirFlag(cmd)
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		pick := picked(*all, args)
-		d, err := askDead(client, *dir, "DELETE /v1/dead"+pickQuery(pick), pick, (*shelf).drop)
+		d, err := askDead(client, *dir, "DELETE /v1/dead"+pickQuery(pick), pick, (*datadir.Shelf).Drop)
 		if err != nil {
 			return err
 		}
@@ -341,4 +342,31 @@ func indented(text string) string {
 		b.WriteString("  " + terminal.Printable(strings.TrimRight(line, "\r\n")) + "\n")
 	}
 	return b.String()
+}
+
+// pickQuery writes a Pick as the parameters of a route.
+func pickQuery(p api.Pick) string {
+	pipeline, role, _ := strings.Cut(p.Name, "/")
+	params := map[string]string{"pipeline": pipeline, "role": role}
+	if p.Limit > 0 {
+		params["limit"] = strconv.Itoa(p.Limit)
+	}
+	q := query(params)
+	for _, id := range p.IDs {
+		q += api.Path("&id=%s", id)
+	}
+	return q
+}
+
+// askDead asks for a route, at the client's node or, where dir is given, on what is in it.
+func askDead[Out any](c *client, dir, route string, p api.Pick, on func(*datadir.Shelf, api.Pick) (Out, error)) (out Out, err error) {
+	if dir == "" {
+		return out, c.call(route, nil, &out)
+	}
+	s, err := datadir.OpenShelf(dir)
+	if err != nil {
+		return out, err
+	}
+	defer s.Close()
+	return on(s, p)
 }

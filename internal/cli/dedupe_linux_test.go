@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"weir/internal/run/session"
 	"weir/internal/tier"
 )
 
@@ -35,7 +36,7 @@ func TestDedupeFigure(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var f figures
+	var f session.Figures
 	if err := json.Unmarshal(out, &f); err != nil || f.LinesOut != 20_000_000 {
 		t.Fatalf("%d lines have passed: %v", f.LinesOut, err)
 	}

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/run/session"
 	"weir/internal/tier"
 )
 
@@ -47,7 +48,7 @@ func TestFigures(t *testing.T) {
 }
 
 // upFigures runs `weir up --json` with args and returns its figures.
-func upFigures(t *testing.T, args ...string) figures {
+func upFigures(t *testing.T, args ...string) session.Figures {
 	t.Helper()
 	cmd := exec.Command("weir", append([]string{"up", "--json"}, args...)...)
 	stderr := new(bytes.Buffer)
@@ -57,7 +58,7 @@ func upFigures(t *testing.T, args ...string) figures {
 		t.Fatalf("weir up %q: %v\n%s", args, err, stderr)
 	}
 	lines := strings.Split(strings.TrimSpace(string(out)), "\n")
-	var f figures
+	var f session.Figures
 	if err := json.Unmarshal([]byte(lines[len(lines)-1]), &f); err != nil {
 		t.Fatalf("weir up %q: %v", args, err)
 	}

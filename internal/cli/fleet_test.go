@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"io"
-	"log/slog"
 	"maps"
 	"os"
 	"os/exec"
@@ -20,6 +18,8 @@ import (
 
 	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
+	"weir/internal/run"
+	"weir/internal/run/session"
 	"weir/internal/run/supervisor"
 	"weir/internal/tier"
 	"weir/node/api"
@@ -39,7 +39,7 @@ roles:
 `
 
 // newFakeFleet prepares a run whose nodes do as told.
-func newFakeFleet(t *testing.T, cfg runConfig, do fakes) (*fakeFleet, *bytes.Buffer) {
+func newFakeFleet(t *testing.T, killAfter time.Duration, do fakes) (*fakeFleet, *bytes.Buffer) {
 	t.Helper()
 	runtime.LockOSThread() // as main: see child.start
 	t.Cleanup(runtime.UnlockOSThread)
@@ -64,26 +64,30 @@ func newFakeFleet(t *testing.T, cfg runConfig, do fakes) (*fakeFleet, *bytes.Buf
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg.File, cfg.Memory, cfg.LogLevel = "p.yaml", memoryDefault, slog.LevelWarn
-	if cfg.Voters == 0 {
-		cfg.Voters = 3
-	}
 	stderr := new(bytes.Buffer)
-	r := &localRun{cfg: cfg, spec: f, plan: supervisor.Plan(f, cfg.Voters), stdout: io.Discard, con: terminal.NewConsole(stderr)}
-	r.socket = filepath.Join(api.Dir(), "p.sock")
-	return &fakeFleet{Config: r.fleet(exe), local: r}, stderr
+	fleet := &fakeFleet{verb: newRunVerb(nil), file: f}
+	v := fleet.verb
+	v.File, v.Voters, v.KillAfter, v.JSON = "p.yaml", 3, killAfter, true
+	v.stdout, v.con = &fleet.stdout, terminal.NewConsole(stderr)
+	fleet.Config = v.fleet(exe)
+	return fleet, stderr
 }
 
-// fakeFleet is a run of up, and its outcome.
+// fakeFleet is a run of up.
 type fakeFleet struct {
 	supervisor.Config
-	local *localRun
-	out   supervisor.Outcome
+	verb   *runVerb
+	file   *spec.File
+	stdout bytes.Buffer
 }
 
-func (f *fakeFleet) run(signals <-chan os.Signal) error {
-	f.out = supervisor.Run(f.Config, signals)
-	return f.out.Err
+// run returns the figures and the error of the run.
+func (f *fakeFleet) run(t *testing.T, signals chan os.Signal) (figs session.Figures, _ error) {
+	err := f.verb.inProcesses(t.Context(), f.file, run.Processes{Config: f.Config, Signals: signals})
+	if err := json.Unmarshal(f.stdout.Bytes(), &figs); err != nil {
+		t.Fatalf("figures %q: %v", &f.stdout, err)
+	}
+	return figs, err
 }
 
 func TestFleetEnds(t *testing.T) {
@@ -123,11 +127,12 @@ func TestFleetEnds(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			f, stderr := newFakeFleet(t, runConfig{}, tt.do)
+			f, stderr := newFakeFleet(t, 0, tt.do)
 			if slices.Contains(slices.Collect(maps.Values(tt.do.Nodes)), "deaf") {
 				f.Grace = 100 * time.Millisecond
 			}
-			err := withCode(f.run(nil))
+			_, err := f.run(t, nil)
+			err = withCode(err)
 			code, text := exit.OK, ""
 			var coded *exit.Error
 			if errors.As(err, &coded) {
@@ -139,8 +144,8 @@ func TestFleetEnds(t *testing.T) {
 			if !regexp.MustCompile(tt.stderr).Match(stderr.Bytes()) {
 				t.Errorf("stderr:\n%s\nwant %q", stderr, tt.stderr)
 			}
-			if f.out.Started > 5 {
-				t.Errorf("%d processes were started for 5 nodes", f.out.Started)
+			if strings.Contains(stderr.String(), "starts again") {
+				t.Errorf("a node was started twice:\n%s", stderr)
 			}
 		})
 	}
@@ -148,13 +153,13 @@ func TestFleetEnds(t *testing.T) {
 
 func TestFleetKillsTheOrchestrator(t *testing.T) {
 	tier.In(t, tier.E2E)
-	f, stderr := newFakeFleet(t, runConfig{KillAfter: time.Millisecond}, fakes{EndAt: 15})
-	if err := f.run(nil); err != nil {
+	f, stderr := newFakeFleet(t, time.Millisecond, fakes{EndAt: 15})
+	figs, err := f.run(t, nil)
+	if err != nil {
 		t.Fatalf("run: %v\n%s", err, stderr)
 	}
-	figs := f.local.figures(f.out)
-	if f.out.Kill.Node != "work-1" || figs.LeaderGapMS == nil || *figs.LeaderGapMS < 0 || figs.LeaderChanges != 2 {
-		t.Errorf("killed %q, gap %v ms, %d changes; want work-1, some, 2\n%s", f.out.Kill.Node, figs.LeaderGapMS, figs.LeaderChanges, stderr)
+	if !strings.Contains(stderr.String(), "killed work-1,") || figs.LeaderGapMS == nil || *figs.LeaderGapMS < 0 || figs.LeaderChanges != 2 {
+		t.Errorf("gap %v ms, %d changes; want work-1 killed, some, 2\n%s", figs.LeaderGapMS, figs.LeaderChanges, stderr)
 	}
 	if figs.State != "finished" || figs.HeldBytesMax != 3<<20 || figs.Nodes != 5 {
 		t.Errorf("figures %+v", figs)
@@ -172,7 +177,7 @@ func TestFleetInterrupted(t *testing.T) {
 		{"twice: nobody is waited for", "deaf", 2},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			f, stderr := newFakeFleet(t, runConfig{}, fakes{Nodes: map[string]string{"in-1": tt.tap}})
+			f, stderr := newFakeFleet(t, 0, fakes{Nodes: map[string]string{"in-1": tt.tap}})
 			signals := make(chan os.Signal)
 			go func() { // ends when run has taken them; run ends only then
 				waitForFile(t, filepath.Join(fakesDir(t), "out-1")) // the last to start
@@ -180,8 +185,7 @@ func TestFleetInterrupted(t *testing.T) {
 					signals <- syscall.SIGINT
 				}
 			}()
-			err := f.run(signals)
-			figs := f.local.figures(f.out)
+			figs, err := f.run(t, signals)
 			if !errors.Is(err, exit.ErrInterrupted) || figs.State != "interrupted" {
 				t.Errorf("run: %v", err)
 			}
@@ -214,7 +218,7 @@ func waitForFile(t *testing.T, path string) {
 // TestFleetDiesWithItsParent kills -9 a whole `weir up`: the kernel ends its nodes.
 func TestFleetDiesWithItsParent(t *testing.T) {
 	tier.In(t, tier.E2E)
-	newFakeFleet(t, runConfig{}, fakes{})
+	newFakeFleet(t, 0, fakes{})
 	m := os.Getenv(markEnv)
 	path := filepath.Join(t.TempDir(), "p.yaml")
 	if err := os.WriteFile(path, []byte(fakePipeline), 0o600); err != nil {

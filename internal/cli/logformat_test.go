@@ -74,14 +74,14 @@ func TestJSONLogOfErrors(t *testing.T) {
 	} {
 		t.Setenv("WEIR_LOG_FORMAT", tt.env)
 		var stderr bytes.Buffer
-		code := run(nil, strings.Fields(tt.args), io.Discard, &stderr)
+		code := execute(nil, strings.Fields(tt.args), io.Discard, &stderr)
 		if got := objectsOf(t, stderr.String()); code != tt.code || len(got) == 0 || got[len(got)-1]["exit"] != float64(code) {
 			t.Errorf("%s: exit code %d, want %d in the last object:\n%s", tt.args, code, tt.code, &stderr)
 		}
 	}
 	for _, args := range []string{"start --nosuch --log-format text", "status --nosuch"} {
 		var stderr bytes.Buffer
-		if run(nil, strings.Fields(args), io.Discard, &stderr); !strings.HasPrefix(stderr.String(), "weir: ") {
+		if execute(nil, strings.Fields(args), io.Discard, &stderr); !strings.HasPrefix(stderr.String(), "weir: ") {
 			t.Errorf("%s: want text, got %s", args, &stderr)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 // Every command has a page with all its flags, and none depends on the number of CPUs.
 func TestManual(t *testing.T) {
 	dir := t.TempDir()
-	if code := run(nil, []string{"manual", dir}, io.Discard, t.Output()); code != 0 {
+	if code := execute(nil, []string{"manual", dir}, io.Discard, t.Output()); code != 0 {
 		t.Fatalf("exit code %d", code)
 	}
 	for todo := []*cobra.Command{newRoot()}; len(todo) > 0; todo = todo[1:] {

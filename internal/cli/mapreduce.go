@@ -18,8 +18,11 @@ import (
 	"weir/internal/base/shell"
 	"weir/internal/base/size"
 	"weir/internal/base/terminal"
+	"weir/internal/run"
 	"weir/internal/run/pipe"
+	"weir/node"
 	"weir/node/api"
+	"weir/node/sink"
 	"weir/node/spec"
 	"weir/node/tap"
 	"weir/topology"
@@ -39,6 +42,10 @@ const (
 	failuresMax = 100
 	// failureShown is how much of a line that failed is shown, in characters.
 	failureShown = 200
+	// memoryLeast is the least memory of a node, in bytes.
+	memoryLeast = 1 << 20
+	// lettersRole is the sink that gets the records which the maps could not handle.
+	lettersRole = "failures"
 )
 
 // mapReduceConfig is what `mapreduce` was asked to do.
@@ -126,10 +133,18 @@ the exit code is 1.`,
 func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
 	con, began := terminal.NewConsole(cmd.ErrOrStderr()), time.Now()
 	var failed failures
-	h := &here{file: f, memory: cfg.Memory, log: logHandler(con, cfg.LogLevel), letter: failed.add, allReducers: cfg.procs > 0}
-	h.output = pipe.NewTogether()
-	if cfg.direct() {
-		h.input = pipe.NewPieces(os.Stdin, cmp.Or(f.Pipeline.RecordMax, int(recordMaxDefault)))
+	output := pipe.NewTogether()
+	work := run.Config{File: f, Hasty: true, Options: node.AssembleOptions{Together: true}}
+	work.Node = node.Config{Memory: int64(cfg.Memory), Log: slog.New(logHandler(con, cfg.LogLevel))}
+	work.Adapt = func(name string, role *node.Role) {
+		switch {
+		case name == "input" && cfg.direct():
+			role.Tap, role.Cut = pipe.NewPieces(os.Stdin, cmp.Or(f.Pipeline.RecordMax, int(recordMaxDefault))), nil
+		case name == "output":
+			role.Sink = output
+		case name == lettersRole:
+			role.Sink = sink.DeadLetters(failed.add)
+		}
 	}
 	var total int64
 	if con.Live {
@@ -137,27 +152,33 @@ func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
 	}
 	var shown time.Time
 	var missing []api.Missing
-	h.show = func(st api.Status) {
+	work.Look = func(st api.Status) error {
 		p := progress{Pipeline: pipelineOf(st, f.Pipeline.Name), Status: st, Nodes: len(st.Nodes), Took: time.Since(began), Total: total}
 		if p.State != "" { // A cluster forgets the pipeline at its end.
 			missing = p.Missing
 		}
-		if con.Live && time.Since(shown) >= pollEvery {
+		if con.Live && time.Since(shown) >= run.PollEvery {
 			shown = time.Now()
 			p.PerSecond = float64(p.LinesIn) / p.Took.Seconds()
 			con.Show(p.line(con.Columns() - 1))
 		}
+		return nil
 	}
 	warnMaps(cmd.ErrOrStderr(), cfg.Maps)
 	ctx, stop := drainOnSignal(cmd.Context(), false, func() {})
 	defer stop()
-	err := cfg.onCluster(ctx, con, func(c *cluster) error {
-		h.cluster = c
-		return h.run(ctx)
+	err := cfg.onCluster(ctx, con, func(at *run.Cluster) error {
+		if at != nil {
+			at.Fit = func(p *topology.Pipeline, st api.Status) error { return cfg.fit(f, p, st) }
+			return run.Run(ctx, work, *at)
+		}
+		work.Node.Secret = newSecret()
+		work.Node.Memory = max(work.Node.Memory/int64(f.Roles["reduce"].Nodes), memoryLeast) // Each reducer is a node.
+		return run.Run(ctx, work, run.Here{})
 	})
 	con.Show("")
 	if err == nil {
-		err = h.output.Flush()
+		err = output.Flush()
 	}
 	warnMissing(cmd.ErrOrStderr(), missing)
 	failed.write(cmd.ErrOrStderr())
@@ -166,6 +187,22 @@ func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
 			plural(uint64(failed.lines), "record"))
 	}
 	return err
+}
+
+// fit refuses a cluster that has fewer nodes than -j asks for reducers. Without -j it takes as many as there are.
+// Nodes of older releases get bare commands, if these need no files.
+func (cfg mapReduceConfig) fit(f *spec.File, p *topology.Pipeline, st api.Status) error {
+	for i, r := range p.Roles {
+		if st.Rules == 0 && p.Bundle == "" {
+			p.Roles[i].Spec, p.Roles[i].Sh = "", f.Roles[r.Name].Sh
+		}
+	}
+	reduce, _ := p.Role("reduce")
+	if have := len(run.Serving(reduce, st)); cfg.procs > 0 && have < reduce.Nodes {
+		return exit.Errorf(exit.Failed, "%s of the cluster may run commands, and -j %d with --key needs as many reducers: choose a lower -j",
+			plural(uint64(have), "node"), reduce.Nodes)
+	}
+	return nil
 }
 
 // warnMaps warns of each program of the maps that does not treat each line alone, or does not print lines.
@@ -232,7 +269,7 @@ func mapReduceFile(cfg mapReduceConfig) (*spec.File, error) {
 		f.Roles["reduce"] = spec.Role{Sh: cfg.Reduce, Mode: topology.KindWhole, Nodes: min(cfg.Workers, reducersMax), Local: cfg.elsewhere() == ""}
 	}
 	if cfg.elsewhere() != "" {
-		f.Pipeline.Name, f.Files = runName(mapReduceName), cfg.Ship
+		f.Pipeline.Name, f.Files = run.Name(mapReduceName), cfg.Ship
 	}
 	if err := f.Resolve(); err != nil {
 		return nil, err

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,26 +10,27 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/exit"
 	"weir/internal/base/platform"
+	"weir/internal/base/shell"
 	"weir/internal/base/size"
 	"weir/internal/base/terminal"
 	"weir/internal/chain"
+	"weir/internal/run"
+	"weir/internal/run/pipe"
 	"weir/topology"
 )
 
 // pipeConfig is what `pipe` was asked to do.
 type pipeConfig struct {
 	joinConfig
-	Commands  []string
+	pipe.Line
 	Procs     int // of each command at once
-	Unordered bool
-	Whole     []int // numbers of commands, from 1
-	Each      []int
 	Explain   bool
 	RecordMax size.Bytes
 	Memory    size.Bytes
@@ -36,9 +38,6 @@ type pipeConfig struct {
 
 	nodeProcs int // Procs on each node of a cluster; 0: one for each of its CPUs
 }
-
-// pipeName is what the commands of `pipe` are told of their pipeline and their node.
-const pipeName = "pipe"
 
 // pipeGrace is how long `pipe` waits for its commands after an interrupt. They are killed after 2 s, but nothing ends a write to a
 // stdout that is not read.
@@ -103,32 +102,33 @@ by relative paths are sent along. Commands that run once stay on this machine.`,
 		if cfg.RecordMax > topology.RecordBytesCeiling {
 			return exit.Errorf(exit.Config, "record-max is %d bytes, it can be up to %d", cfg.RecordMax, topology.RecordBytesCeiling)
 		}
-		plan, err := planPipe(cfg)
+		parts, err := pipe.Split(cfg.Line)
 		if err != nil {
 			return exit.With(exit.Usage, err)
 		}
 		if cfg.Explain {
-			return explainPipe(cmd.OutOrStdout(), cfg, plan)
+			return explainPipe(cmd.OutOrStdout(), cfg, parts)
 		}
 		if flags.Changed("procs") {
 			cfg.nodeProcs = cfg.Procs
 		}
 		ctx, stop := drainOnSignal(cmd.Context(), false, func() {})
 		defer stop()
-		return cfg.onCluster(ctx, cmd.ErrOrStderr(), func(c *cluster) error { return runPipe(ctx, cmd.ErrOrStderr(), cfg, c, plan) })
+		return cfg.onCluster(ctx, cmd.ErrOrStderr(), func(c *run.Cluster) error { return runPipe(ctx, cmd.ErrOrStderr(), cfg, c, parts) })
 	})
 	return cmd
 }
 
-// runPipe runs the segments from stdin to stdout. The cluster, which may be nil, runs the parallel ones.
-func runPipe(ctx context.Context, stderr io.Writer, cfg pipeConfig, c *cluster, plan []segment) error {
-	log := slog.New(logHandler(stderr, cfg.LogLevel))
+// runPipe runs the parts from stdin to stdout. The cluster, which may be nil, runs the parallel ones.
+func runPipe(ctx context.Context, stderr io.Writer, cfg pipeConfig, c *run.Cluster, parts []pipe.Part) error {
+	each := pipe.Config{Procs: cfg.Procs, RecordMax: int(cfg.RecordMax), Memory: max(int64(cfg.Memory), memoryLeast)}
+	each.Log = slog.New(logHandler(stderr, cfg.LogLevel))
 	var steps []chain.Step
-	if _, typed := terminal.OnScreen(os.Stdin).(terminal.Screen); typed && plan[0].whole() {
+	if _, typed := terminal.OnScreen(os.Stdin).(terminal.Screen); typed && parts[0].Once() {
 		steps = append(steps, chain.Copy())
 	}
-	for _, seg := range plan {
-		step, err := seg.step(cfg, c, log)
+	for _, part := range parts {
+		step, err := part.Step(each, c, cfg.nodeProcs, cfg.Ship)
 		if err != nil {
 			return err
 		}
@@ -146,4 +146,25 @@ func runPipe(ctx context.Context, stderr io.Writer, cfg pipeConfig, c *cluster, 
 	case <-time.After(pipeGrace):
 	}
 	return context.Cause(ctx)
+}
+
+// explainPipe writes a line for each stage.
+func explainPipe(w io.Writer, cfg pipeConfig, parts []pipe.Part) error {
+	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	for _, part := range parts {
+		how := "parallel"
+		if part.Once() {
+			how = "once"
+		} else if part.Unordered {
+			how = "parallel, unordered"
+		}
+		for _, st := range part.Stages {
+			why := cmp.Or(st.Why, "it treats each line alone")
+			if st.Scope == shell.Unknown && !slices.Contains(cfg.Each, st.Number) {
+				why = fmt.Sprintf("%s; give --whole %d if it needs all lines", cmp.Or(st.Why, "weir does not know it"), st.Number)
+			}
+			fmt.Fprintf(table, "%d\t%s\t%s\t# %s\n", st.Number, how, terminal.Printable(strings.Join(strings.Fields(st.Text), " ")), terminal.Printable(why))
+		}
+	}
+	return table.Flush()
 }

@@ -8,6 +8,8 @@ import (
 	"unicode/utf8"
 
 	"weir/internal/base/terminal"
+	"weir/internal/run"
+	"weir/internal/supervise"
 	"weir/node/api"
 	"weir/node/spec"
 	"weir/node/tap"
@@ -81,6 +83,8 @@ func heldBytes(st api.Status) int64 {
 // plural and count write figures as the nodes do.
 var plural, count = api.Plural[uint64], api.Count
 
+var pipelineOf = supervise.PipelineOf
+
 // micros writes microseconds in the unit a reader expects.
 func micros(us int64) string {
 	switch d := time.Duration(us) * time.Microsecond; {
@@ -126,29 +130,23 @@ func inputLag(p api.Pipeline) (in api.Lag) {
 // rateWeight is how much of the shown rate comes from the last poll: about a second's worth.
 const rateWeight = 0.2
 
-// meter follows the statuses of a run, for its progress line and its summary.
+// meter follows the statuses of a run, for its progress line.
 type meter struct {
 	progress
-	bars    bool         // a bar for each role goes below the line
-	recent  []api.Status // those of the last second, the oldest first
-	at      time.Time    // of the last status; zero: there was none
-	began   time.Time
-	heldMax int64 // the most that one node was seen to hold
+	bars   bool         // a bar for each role goes below the line
+	recent []api.Status // those of the last second, the oldest first
 }
 
 // add takes in a status that has the pipeline p.
-func (m *meter) add(st api.Status, p api.Pipeline, now time.Time) {
+func (m *meter) add(st api.Status, p api.Pipeline, took time.Duration) {
 	if p.LinesIn < m.LinesIn { // a further pass has begun
 		m.recent = nil
-	} else if !m.at.IsZero() {
-		m.PerSecond += rateWeight * (float64(p.LinesIn-m.LinesIn)/now.Sub(m.at).Seconds() - m.PerSecond)
+	} else if len(m.recent) > 0 {
+		m.PerSecond += rateWeight * (float64(p.LinesIn-m.LinesIn)/(took-m.Took).Seconds() - m.PerSecond)
 	}
-	m.Status, m.Pipeline, m.at, m.Took = st, p, now, now.Sub(m.began)
+	m.Status, m.Pipeline, m.Took = st, p, took
 	m.Input = inputLag(p)
-	m.recent = append(m.recent[max(0, len(m.recent)-int(time.Second/pollEvery)):], st)
-	for _, n := range st.Nodes {
-		m.heldMax = max(m.heldMax, n.HeldBytes)
-	}
+	m.recent = append(m.recent[max(0, len(m.recent)-int(time.Second/run.PollEvery)):], st)
 }
 
 // draw shows the progress on a console.

@@ -20,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/run/session"
 	"weir/internal/tier"
 )
 
@@ -321,7 +322,7 @@ func (d *drawn) run() error {
 	}
 	text := stdout.Bytes()
 	at := bytes.LastIndexByte(bytes.TrimSuffix(text, []byte("\n")), '\n') + 1
-	var f figures
+	var f session.Figures
 	if err := json.Unmarshal(text[at:], &f); err != nil {
 		return fmt.Errorf("figures %q: %w", text[at:], err)
 	}
@@ -333,7 +334,7 @@ func (d *drawn) run() error {
 }
 
 // compare says where the lines that were written are not those wanted.
-func (d *drawn) compare(got [][]byte, f figures, failed bool) error {
+func (d *drawn) compare(got [][]byte, f session.Figures, failed bool) error {
 	want := slices.Clone(d.want)
 	inOrder := slices.EqualFunc(got, want, bytes.Equal)
 	slices.SortFunc(got, bytes.Compare)

@@ -50,6 +50,7 @@ node/dead                        <-
 node/internal/window             <- topology, stream
 node/job                         <- node/internal/window, topology, stream, consensus, consensus/state
 node/api                         <- topology, node/job, node/dead
+internal/supervise               <- node/api
 node/page                        <- topology
 node/internal/sick               <- node/api
 node/internal/quiesce            <- topology
@@ -70,25 +71,27 @@ node/internal/jobs               <- topology, gossip, consensus, node/api, node/
 node/letters                     <- node/internal/batch, topology, stream, consensus, node/api, node/dead, node/job, node/names, node/peers, node/runner
 node/admin                       <- node/internal/quiesce, node/internal/sick, node/internal/jobs, node/internal/proposal, topology, stream, gossip, consensus, consensus/state, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
 node                             <- all of the above
-internal/run/local               <- topology, node
-internal/run/cases               <- topology, stream, node, node/api, node/job, node/spec, node/worker, internal/connector/*, internal/step, internal/step/jq, internal/pipefile/casefile, internal/run/local
-internal/run/dry                 <- topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run/local
 internal/run/ssh                 <- topology, node
-internal/run/pipe                <- topology, stream, node, internal/chain, node/pipes, node/sink, node/tap, node/worker, internal/connector/text
-mapreduce                        <- topology, stream, node, node/sink, node/tap, internal/run/local
+internal/run/supervisor          <- node, node/api, node/spec, internal/connector/kinds, internal/supervise
+internal/run                     <- topology, node, node/api, node/report, node/spec, node/tap, internal/connector/kinds, internal/supervise, internal/run/ssh, internal/run/supervisor
+internal/run/datadir             <- topology, node, node/api, node/dead, node/spec, internal/connector, internal/connector/kinds, internal/supervise, internal/run/again
+internal/run/session             <- topology, node, node/api, node/dead, node/spec, internal/connector/kinds, internal/supervise, internal/run, internal/run/datadir, internal/run/supervisor
+internal/run/cases               <- topology, stream, node, node/api, node/job, node/spec, node/worker, internal/connector/*, internal/step, internal/step/jq, internal/pipefile/casefile, internal/run
+internal/run/dry                 <- topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run
+internal/run/pipe                <- topology, stream, node, node/spec, internal/run, internal/chain, node/pipes, node/sink, node/tap, node/worker, internal/connector/text
+mapreduce                        <- topology, stream, node, node/sink, node/tap, internal/run
 sim/draw                         <-
 sim/fault                        <- stream, node/sink, sim/draw
 sim/check                        <- topology
 sim/load                         <- topology, stream, node, node/dead, node/sink, node/whole, sim/draw, sim/fault, sim/check
 internal/run/model               <- topology, stream, node, node/spec, node/whole, internal/connector, internal/connector/kinds, internal/run/cases, consensus, stream/wire, internal/state/host, internal/state/operator, internal/state/store, sim/fault, sim/check, sim/load
 sim                              <- internal/run/model, internal/connector/kinds, consensus, topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load
-internal/run/supervisor          <- node, node/api, node/spec, internal/connector/kinds
 internal/cli/simpage             <- internal/run/model, node/page, sim, sim/check
 internal/cli/benchmark           <- topology, node, node/api, node/bench
-internal/cli                     <- topology, internal/cli/*, internal/run/*, internal/chain, internal/ship, internal/pipefile/casefile, internal/connector, internal/connector/kinds, node, node/*, sim, sim/check
+internal/cli                     <- topology, internal/cli/*, internal/run, internal/run/*, internal/supervise, internal/chain, internal/ship, internal/pipefile/casefile, internal/connector, internal/connector/kinds, node, node/*, sim, sim/check
 cmd/weir, cmd/node               <- internal/cli
 internal/compat                  <-
-.                                <- topology, stream, node, node/spec, internal/cli, internal/run/local
+.                                <- topology, stream, node, node/spec, internal/cli, internal/run
 examples/library                 <-
 examples/users, bench            <-
 bench/links, bench/sick          <-

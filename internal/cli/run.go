@@ -1,32 +1,29 @@
 package cli
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"os"
-	"path/filepath"
-	"sync"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/base/exit"
 	"weir/internal/base/platform"
-	"weir/internal/run/local"
+	"weir/internal/run"
+	"weir/internal/run/datadir"
+	"weir/internal/run/session"
 	"weir/internal/run/supervisor"
 	"weir/node"
 	"weir/node/admin"
-	"weir/node/api"
+	"weir/node/spec"
 )
 
-// runNode is the name of the one node of `run`. No node of `up` has it, since their names end in a number.
-const runNode = "run"
-
 func newRun(funcs node.Funcs) *cobra.Command {
-	cfg := runConfig{Funcs: funcs, Memory: memoryDefault, LogLevel: slog.LevelWarn}
+	v := newRunVerb(funcs)
 	cmd := &cobra.Command{
 		Use:   "run FILE",
 		Short: "Run a whole pipeline in this process",
@@ -53,25 +50,24 @@ with --allow-exec, and their programs and files are sent there. Such a run keeps
 	}
 	var machines joinConfig
 	var dry dryFlags
-	cfg.addFlags(cmd)
+	v.addFlags(cmd)
 	dry.add(cmd)
 	machines.addJoin(cmd.Flags())
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
-		cfg.File = args[0]
 		if err := dry.check(cmd); err != nil {
 			return err
 		}
-		return cfg.watchdog.guard(cmd.Context(), cmd.ErrOrStderr(), func(ctx context.Context) error {
+		return v.guard(cmd, args[0], func(ctx context.Context) error {
 			if machines.elsewhere() != "" {
-				return runElsewhere(ctx, cfg, machines, cmd.OutOrStdout(), cmd.ErrOrStderr())
+				return v.run(ctx, machines)
 			}
 			if _, err := givenSecret(machines.SecretFD); err != nil { // no program shall find it
 				return err
 			}
 			if dry.on {
-				return dry.run(ctx, cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
+				return dry.run(ctx, v.runConfig, cmd.OutOrStdout(), cmd.ErrOrStderr())
 			}
-			return runFile(ctx, cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
+			return v.run(ctx, machines)
 		})
 	})
 	return cmd
@@ -87,148 +83,76 @@ func isRegular(w io.Writer) bool {
 	return err == nil && fi.Mode().IsRegular()
 }
 
-// runFile runs the pipeline of a file to its end.
-func runFile(ctx context.Context, cfg runConfig, stdout, stderr io.Writer) error {
+// run runs the pipeline of the file to its end, in this process or on the machines.
+func (v *runVerb) run(ctx context.Context, machines joinConfig) error {
 	began := time.Now()
-	f, err := loadOnce(cfg.File, cfg.Set, stderr)
+	f, err := loadOnce(v.File, v.Set, v.con.Out)
 	if err != nil {
 		return err
 	}
-	f.OnOneNode(platform.CPUs())
-	return withRun(cfg, f, []supervisor.Node{{ID: runNode}}, stdout, stderr, func(r *localRun) error {
-		r.begin(began)
-		r.finished = r.replay == nil // no second look is needed for the figures, which come from a last one
-		ctx, stop := drainOnSignal(ctx, false, r.abandon)
+	cfg := session.Config{File: f, Name: f.Pipeline.Name, Nodes: []supervisor.Node{{ID: datadir.RunNode}}, Began: began}
+	if machines.elsewhere() == "" {
+		f.OnOneNode(platform.CPUs())
+	} else if err := v.checkElsewhere(f, machines.elsewhere()); err != nil {
+		return err
+	} else {
+		cfg.File = forCluster(f)
+		cfg.Nodes[0].ID = cfg.File.Pipeline.Name
+	}
+	return v.inSession(cfg, func(s *session.Session) error {
+		prints, typed := usesStdio(f) // Progress and summary keep out of the way of records.
+		v.quiet, v.meter.bars = prints, true
+		v.con.Live = v.con.Live && !typed && (!prints || isRegular(v.stdout))
+		ctx, stop := drainOnSignal(ctx, false, v.abandon)
 		defer stop()
-		n, err := r.node(ctx)
-		if err != nil {
-			return r.conclude(supervisor.Outcome{Err: err, Ended: time.Now(), Started: 1})
+		if machines.elsewhere() == "" {
+			return s.Here(ctx, v.ownNode())
 		}
-		return r.conclude(r.runNode(ctx, n))
+		defer s.SayInterrupt(ctx)()
+		return machines.onCluster(ctx, v.con, func(at *run.Cluster) error { return s.OnCluster(ctx, v.ownNode(), *at) })
 	})
 }
 
-// begin starts the clock of `run`, and keeps progress and summary out of the way of records.
-func (r *localRun) begin(at time.Time) {
-	prints, typed := r.usesStdio()
-	r.cfg.quiet, r.con.Live = prints, r.con.Live && !typed && (!prints || isRegular(r.stdout))
-	r.meter.began = at
-}
-
-// sayInterrupted tells the user what an interrupt does.
-func (r *localRun) sayInterrupted() {
-	if r.cfg.watchdog.fired() {
-		return
-	}
-	r.con.Line("weir: interrupted: finishing what is in flight; interrupt again to stop at once")
-}
-
-// node makes the one node of `run`, with all roles.
-func (r *localRun) node(ctx context.Context) (*node.Node, error) {
-	book := admin.NewLogbook(logHandler(r.con, r.cfg.LogLevel))
-	cfg := local.Config(r.spec.Pipeline, node.Config{
-		ID: runNode, Secret: r.secret, FixedSecret: true, Memory: int64(r.cfg.Memory),
-		HTTP: r.cfg.HTTP, Socket: r.socket, Log: slog.New(book), Logbook: book,
-	})
-	if r.cfg.DataDir != "" {
-		cfg.DataDir, cfg.DeadLetters = filepath.Join(r.cfg.DataDir, runNode), true
-		cfg.Broken = func(err error) {
-			r.abandon()
-			exitBroken(r.con, err)
+// ownNode is what the flags say of the node in this process.
+func (v *runVerb) ownNode() run.Config {
+	book := admin.NewLogbook(logHandler(v.con, v.LogLevel))
+	own := node.Config{Memory: int64(v.Memory), HTTP: v.HTTP, Log: slog.New(book), Logbook: book}
+	if v.DataDir != "" {
+		own.Broken = func(err error) {
+			v.abandon()
+			exitBroken(v.con, err)
 		}
 	}
-	if err := r.revise(func() error { return r.applyByNode(ctx, cfg) }); err != nil {
-		return nil, err
-	}
-	return (&here{file: r.spec, funcs: r.cfg.Funcs}).node(cfg, 1)
+	return run.Config{Node: own, Options: node.AssembleOptions{Funcs: v.Funcs}}
 }
 
-// abandon tidies up before the process ends at once. Any goroutine may call it.
-func (r *localRun) abandon() {
-	_ = os.Remove(r.socket) // it may not be there yet
-	r.con.Show("")
-}
-
-// runNode runs the node until the run has ended, or ctx is done and the node has drained.
-func (r *localRun) runNode(ctx context.Context, n *node.Node) supervisor.Outcome {
-	if !r.spec.Endless() {
-		platform.AddSpareProcs()
-	}
-	defer r.con.Show("")
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	asks, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	defer cancel()
-	defer context.AfterFunc(ctx, r.sayInterrupted)()
-	var served []supervisor.Node // the one node, once for each role
-	for role := range r.spec.Roles {
-		served = append(served, supervisor.Node{ID: runNode, Role: role})
-	}
-	var refused refusal
-	var job chan error // nil until the job of --submit is on its way
-	ended, err := runUntil(ctx, n, r.lookEvery(), func(st api.Status) (done bool, err error) {
-		p := pipelineOf(st, r.spec.Pipeline.Name)
-		r.meter.heldMax = max(r.meter.heldMax, heldBytes(st))
-		if p.State == "finished" || p.State == "failed" || time.Since(r.meter.at) >= pollEvery { // as often as up looks
-			if done, err = r.look(supervisor.Snapshot{Status: st}); done || err != nil {
-				return done, err
-			}
-		}
-		if r.cfg.Submit != "" && job == nil && p.State == "running" && st.Quorum {
-			job = make(chan error, 1)
-			wg.Go(func() { job <- r.runJob(asks) }) // ended by asks
-		}
-		select {
-		case err := <-job:
-			return true, err
-		default:
-			return false, refused.check(r.spec, served, st, time.Now())
-		}
-	})
-	out := supervisor.Outcome{Err: err, Ended: cmp.Or(ended, time.Now()), Started: 1}
-	st, _ := n.Status(asks) // it fails only if its context has ended
-	p := pipelineOf(st, r.spec.Pipeline.Name)
-	if p.State != "" {
-		out.Last = &st
-	}
-	out.Exact = out.Last != nil || err == nil && r.cfg.Submit == "" && !ended.IsZero()
+// checkElsewhere refuses flags and taps that need a pipeline which stays in its cluster. flag names the other machines.
+func (cfg *runConfig) checkElsewhere(f *spec.File, flag string) error {
 	switch {
-	case !ended.IsZero():
-	case p.State == "failed" && p.RecordsIn > 0: // while it drained
-		out.Err = r.cfg.failure(p)
-	case err == nil:
-		out.Err = fmt.Errorf("node %s was drained before pipeline %s had finished", runNode, p.Name)
+	case cfg.DataDir != "" || cfg.ReplayDead:
+		return exit.Errorf(exit.Usage, "--data-dir and --replay-dead do not go with %s, since the cluster forgets the run at its end: "+
+			"to resume and keep dead letters, use weir apply --ship", flag)
+	case cfg.Submit != "":
+		return exit.Errorf(exit.Usage, "--submit does not go with %s: use weir apply --ship, and then weir submit", flag)
 	}
-	return out
+	for _, r := range f.Pipeline.Roles {
+		if r.Jobs != nil || r.Put {
+			return exit.Errorf(exit.Usage, "role %s takes what others send to the pipeline, which has no lasting name with %s: use weir apply --ship",
+				r.Name, flag)
+		}
+	}
+	return nil
 }
 
-// lookEvery is the longest time between two looks at the status. Where nobody waits for an end, frequent looks would be most of what an
-// idle run costs.
-func (r *localRun) lookEvery() time.Duration {
-	if r.spec.Endless() && r.cfg.Submit == "" {
-		return pollEvery
-	}
-	return local.EndEvery
-}
-
-// errStopped has node.RunToEnd end the node.
-var errStopped = errors.New("the run has stopped")
-
-// runUntil runs a node until look returns true or an error, and returns when that was. The time is zero if the node ended first.
-func runUntil(ctx context.Context, n *node.Node, every time.Duration, look func(api.Status) (bool, error)) (ended time.Time, err error) {
-	ran := node.RunToEnd(ctx, n, "", every, func(st api.Status) error {
-		if done, why := look(st); ended.IsZero() && (done || why != nil) {
-			ended, err = time.Now(), why
-		}
-		if ended.IsZero() {
-			return nil
-		}
-		return errStopped
-	})
-	for _, part := range parts(ran) {
-		if !errors.Is(part, errStopped) {
-			err = cmp.Or(err, part)
+// forCluster returns a copy of f with the name of a run. The node in this process is the only one of each tap, sink and Go role.
+func forCluster(f *spec.File) *spec.File {
+	copied := *f
+	copied.Pipeline.Name, copied.Pipeline.Roles, copied.Roles = run.Name(f.Pipeline.Name), slices.Clone(f.Pipeline.Roles), maps.Clone(f.Roles)
+	for i, logged := range copied.Pipeline.Roles {
+		if r := copied.Roles[logged.Name]; r.Tap != nil || r.Sink != nil || r.Step != nil && r.Step.Go != "" {
+			r.Nodes, r.Needs = 1, nil
+			copied.Roles[logged.Name], copied.Pipeline.Roles[i].Needs = r, nil
 		}
 	}
-	return ended, err
+	return &copied
 }

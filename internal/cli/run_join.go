@@ -5,21 +5,16 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"time"
 
 	"github.com/spf13/pflag"
 
 	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
-	"weir/internal/run/ssh"
-	"weir/node"
-	"weir/topology"
+	"weir/internal/run"
+	"weir/node/api"
 )
 
-// This file says how `run`, `pipe` and `mapreduce` find other machines. run_cluster.go runs a pipeline on them.
-
-// joinWait is how long a verb looks for its cluster. On a busy machine a node needs some seconds to join.
-const joinWait = 10 * time.Second
+// This file says how `run`, `pipe` and `mapreduce` find other machines.
 
 // joinConfig holds the flags that name the machines.
 type joinConfig struct {
@@ -57,16 +52,8 @@ func (cfg joinConfig) elsewhere() string {
 	return ""
 }
 
-// cluster is how nodes in this process reach the nodes that do the work. Several goroutines may use it.
-type cluster struct {
-	seeds  []string
-	secret []byte
-	hosts  *ssh.Fleet            // of --on; nil: the cluster is not ours
-	say    func(sentence string) // tells the user something that does not end the run
-}
-
 // onCluster calls do with the cluster that the flags name, or with nil if they name none.
-func (cfg joinConfig) onCluster(ctx context.Context, stderr io.Writer, do func(*cluster) error) error {
+func (cfg joinConfig) onCluster(ctx context.Context, stderr io.Writer, do func(*run.Cluster) error) error {
 	given, err := givenSecret(cfg.SecretFD) // also without a cluster, so that no program finds it
 	if err != nil {
 		return err
@@ -74,8 +61,10 @@ func (cfg joinConfig) onCluster(ctx context.Context, stderr io.Writer, do func(*
 	if cfg.elsewhere() == "" {
 		return do(nil)
 	}
+	c := &run.Cluster{Say: func(sentence string) { fmt.Fprintf(stderr, "weir: %s\n", terminal.Printable(sentence)) }}
+	c.Sick = func(n api.SickNode) { c.Say(sickSummary(n, "")) }
 	if len(cfg.On) > 0 {
-		return cfg.onHosts(ctx, stderr, do)
+		return cfg.onHosts(ctx, stderr, c, do)
 	}
 	secret, err := findSecret(given, cfg.SecretFile, stderr)
 	if err != nil {
@@ -84,13 +73,6 @@ func (cfg joinConfig) onCluster(ctx context.Context, stderr io.Writer, do func(*
 	if secret == nil {
 		return exit.Errorf(exit.Usage, "--join needs the secret of the cluster, in %s or with --secret-file", secretEnv)
 	}
-	say := func(sentence string) { fmt.Fprintf(stderr, "weir: %s\n", terminal.Printable(sentence)) }
-	return do(&cluster{seeds: strings.Split(cfg.Join, ","), secret: secret, say: say})
-}
-
-// node makes a node of the cluster in this process. `pipe` makes one for each of its parallel parts.
-func (c *cluster) node(id string, cfg node.Config) (*node.Node, error) {
-	cfg.ID, cfg.Join, cfg.JoinWait, cfg.Secret, cfg.Listen = topology.NodeID(id), c.seeds, joinWait, c.secret, ":0"
-	cfg.Tags = []string{topology.TagCaller}
-	return node.New(cfg)
+	c.Seeds, c.Secret = strings.Split(cfg.Join, ","), secret
+	return do(c)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +16,7 @@ import (
 
 	"weir/internal/base/exit"
 	"weir/internal/base/secretfile"
+	"weir/internal/base/wholefile"
 	"weir/internal/run/supervisor"
 )
 
@@ -35,6 +37,14 @@ func newSecret() []byte {
 	b := make([]byte, secretBytes)
 	_, _ = rand.Read(b) // never fails (crypto/rand)
 	return b
+}
+
+// writeSecret makes the file of a new secret. The file appears whole or not at all, and never replaces that of another process.
+func writeSecret(path string) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+	return wholefile.Create(path, []byte(hex.EncodeToString(newSecret())+"\n"))
 }
 
 // hideSecret removes the secret from the environment that /proc shows of this process, where its own programs could read it. To do so

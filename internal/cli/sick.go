@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"context"
 	"fmt"
 	"io"
 
@@ -33,15 +32,5 @@ func sickSummary(n api.SickNode, where string) string {
 func warnSick(w io.Writer, nodes []api.SickNode) {
 	for _, n := range nodes {
 		fmt.Fprintf(w, "weir: %s\n", sickSummary(n, " of role "+n.Role))
-	}
-}
-
-// saySick is warnSick for the verbs that have no summary. It waits for no other node, since their last reports will do.
-func (r *clusterRun) saySick(ctx context.Context) {
-	ctx, cancel := context.WithCancel(ctx)
-	cancel()
-	st, _ := r.node.Status(ctx) // The only error is that of ctx.
-	for _, n := range pipelineOf(st, r.pipeline.Name).Sick {
-		r.cluster.say(sickSummary(n, ""))
 	}
 }

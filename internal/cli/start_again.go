@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/run"
+	"weir/internal/run/session"
 	"weir/node"
 	"weir/node/api"
 )
@@ -23,16 +25,16 @@ func (cfg *startConfig) goOn(ctx context.Context, n *node.Node, log *slog.Logger
 	if err != nil {
 		return func() {} // it has changed since the roles were made
 	}
-	ctx, cancel := context.WithTimeout(ctx, goOnWait)
+	ctx, cancel := context.WithTimeout(ctx, session.GoOnWait)
 	var wg sync.WaitGroup
 	wg.Go(func() { // ended by ctx
-		for ; ctx.Err() == nil; time.Sleep(pollEvery) {
+		for ; ctx.Err() == nil; time.Sleep(run.PollEvery) {
 			st, err := n.Status(ctx)
 			p := pipelineOf(st, f.Pipeline.Name)
 			switch {
-			case err != nil || !st.Quorum || len(st.Nodes) == 1 && !stores(st, f):
+			case err != nil || !st.Quorum || len(st.Nodes) == 1 && !session.Stores(st, f):
 			case p.State == "failed" && len(st.Nodes) == 1 && p.RecordsIn == 0 && p.GoesOn:
-				r := revision(f)
+				r := session.Revision(f)
 				r.Version = p.Version
 				if _, err := n.Apply(ctx, r); err != nil {
 					cfg.sayFailed(log, p, err)

@@ -13,6 +13,7 @@ import (
 
 	"weir/internal/base/exit"
 	"weir/internal/base/wait"
+	"weir/internal/run"
 	"weir/node"
 	"weir/node/api"
 )
@@ -59,7 +60,7 @@ func (cfg *startConfig) tellManager(ctx context.Context, n *node.Node, log *slog
 	wg.Go(func() { // ended by ctx
 		defer tell("STOPPING=1\nSTATUS=stopping")
 		for !answersHere(ctx, addr) {
-			if wait.Sleep(ctx, pollEvery) != nil {
+			if wait.Sleep(ctx, run.PollEvery) != nil {
 				return
 			}
 		}

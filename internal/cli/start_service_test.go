@@ -131,7 +131,7 @@ func TestServiceWithoutCluster(t *testing.T) {
 	}
 	defer func() { _ = first.Process.Kill(); _ = first.Wait() }()
 	m.await(t, "READY=1\nSTATUS=waiting for a cluster")
-	if code := run(nil, []string{"cluster", "init"}, io.Discard, t.Output()); code != exit.OK {
+	if code := execute(nil, []string{"cluster", "init"}, io.Discard, t.Output()); code != exit.OK {
 		t.Fatalf("weir cluster init exits %d", code)
 	}
 	m.await(t, "STATUS=in a cluster of 1 node")

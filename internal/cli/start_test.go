@@ -54,7 +54,7 @@ func TestStartUsage(t *testing.T) {
 	} {
 		t.Run(tt.args, func(t *testing.T) {
 			var stdout, stderr bytes.Buffer
-			code := run(nil, append([]string{"start"}, strings.Fields(tt.args)...), &stdout, &stderr)
+			code := execute(nil, append([]string{"start"}, strings.Fields(tt.args)...), &stdout, &stderr)
 			if code != tt.code || !strings.Contains(stderr.String(), "weir: "+tt.want) && !strings.Contains(stderr.String(), tt.want) {
 				t.Errorf("exit %d, stderr:\n%s\nwant %d, %q", code, &stderr, tt.code, tt.want)
 			}

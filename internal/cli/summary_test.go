@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"weir/internal/run/session"
 	"weir/internal/run/supervisor"
 	"weir/node/api"
 )
@@ -72,26 +73,26 @@ var sampleKill = supervisor.Kill{Node: "names-1", Term: 2, At: time.UnixMilli(10
 
 func TestFiguresOf(t *testing.T) {
 	gap, first := int64(612), int64(1_050)
-	want := figures{
+	want := session.Figures{
 		Pipeline: "gosrc", RecordsIn: 1_204, RecordsOut: 1_180, LinesIn: 2_853_112, LinesOut: 223_980,
 		Deliveries: 2_410, Redelivered: 4, Duplicates: 2, LeaderChanges: 2, LeaderGapMS: &gap, FirstRedeliveryMS: &first,
 		P99US: map[string]int64{"files -> code": 85_300, "code -> names": 840},
 	}
-	if diff := cmp.Diff(want, figuresOf(sampleStatus(), "gosrc", sampleKill)); diff != "" {
+	if diff := cmp.Diff(want, session.FiguresOf(sampleStatus(), "gosrc", sampleKill)); diff != "" {
 		t.Errorf("figures (-want +got):\n%s", diff)
 	}
-	calm := figuresOf(sampleStatus(), "gosrc", supervisor.Kill{})
+	calm := session.FiguresOf(sampleStatus(), "gosrc", supervisor.Kill{})
 	if calm.LeaderGapMS != nil || calm.FirstRedeliveryMS != nil {
 		t.Errorf("nobody was killed, yet gap %v and first redelivery %v", calm.LeaderGapMS, calm.FirstRedeliveryMS)
 	}
-	none := figuresOf(api.Status{}, "gosrc", supervisor.Kill{Node: "a", Term: 1, At: time.UnixMilli(5)})
+	none := session.FiguresOf(api.Status{}, "gosrc", supervisor.Kill{Node: "a", Term: 1, At: time.UnixMilli(5)})
 	if none.LeaderGapMS != nil || none.LeaderChanges != 0 || none.FirstRedeliveryMS != nil {
 		t.Errorf("figures of nothing: %+v", none)
 	}
 }
 
 func TestFiguresJSON(t *testing.T) {
-	f := figuresOf(sampleStatus(), "gosrc", sampleKill)
+	f := session.FiguresOf(sampleStatus(), "gosrc", sampleKill)
 	f.State, f.Seconds, f.Nodes, f.HeldBytesMax = "finished", 9.812, 9, 7_654_321
 	b, err := json.MarshalIndent(f, "", "  ")
 	if err != nil {
@@ -102,14 +103,14 @@ func TestFiguresJSON(t *testing.T) {
 
 func TestSummary(t *testing.T) {
 	b := new(strings.Builder)
-	f := figuresOf(sampleStatus(), "gosrc", sampleKill)
+	f := session.FiguresOf(sampleStatus(), "gosrc", sampleKill)
 	f.State, f.Seconds, f.Nodes, f.HeldBytesMax = "finished", 9.812, 9, 7_654_321
 	writeSummary(b, f, sampleStatus(), sampleKill, runConfig{DataDir: "d"})
 	b.WriteString("\n---\n\n")
-	f = figures{Pipeline: "p", State: "interrupted", LinesIn: 1, LinesOut: 1, RecordsIn: 1, RecordsOut: 1, Nodes: 1, AtLeast: true}
+	f = session.Figures{Pipeline: "p", State: "interrupted", LinesIn: 1, LinesOut: 1, RecordsIn: 1, RecordsOut: 1, Nodes: 1, AtLeast: true}
 	writeSummary(b, f, api.Status{}, supervisor.Kill{}, runConfig{})
 	b.WriteString("\n---\n\n")
-	writeSummary(b, figures{Pipeline: "p", State: "finished", Nodes: 1}, api.Status{}, supervisor.Kill{}, runConfig{DataDir: "d", again: true})
+	writeSummary(b, session.Figures{Pipeline: "p", State: "finished", Nodes: 1}, api.Status{}, supervisor.Kill{}, runConfig{DataDir: "d", again: true})
 	golden(t, "summary.txt", b.String())
 }
 
@@ -131,16 +132,4 @@ func TestStatusTable(t *testing.T) {
 		t.Fatal(err)
 	}
 	golden(t, "status.txt", b.String())
-}
-
-func TestLeaderChanges(t *testing.T) {
-	for leaders, want := range map[string]int{"": 0, "a": 0, "aaa": 0, "ab": 1, "abba": 2} {
-		var elections []api.Election
-		for i, leader := range leaders {
-			elections = append(elections, api.Election{Term: uint64(i + 1), Leader: string(leader)})
-		}
-		if got := leaderChanges(elections); got != want {
-			t.Errorf("leaders %q: %d changes, want %d", leaders, got, want)
-		}
-	}
 }

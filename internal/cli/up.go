@@ -2,27 +2,26 @@ package cli
 
 import (
 	"context"
-	"encoding/hex"
 	"fmt"
-	"io"
-	"log/slog"
 	"maps"
 	"os"
 	"os/signal"
 	"slices"
 	"strconv"
 	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/exit"
+	"weir/internal/run"
+	"weir/internal/run/session"
 	"weir/internal/run/supervisor"
 	"weir/node"
+	"weir/node/spec"
 )
 
 func newUp(funcs node.Funcs) *cobra.Command {
-	cfg := runConfig{Funcs: funcs, Memory: memoryDefault, LogLevel: slog.LevelWarn}
+	v := newRunVerb(funcs)
 	cmd := &cobra.Command{
 		Use:   "up FILE",
 		Short: "Run a whole pipeline on this machine, one process per node",
@@ -36,30 +35,25 @@ reads it.`,
 		Args:              oneFile,
 		ValidArgsFunction: completeFile,
 	}
-	cfg.addFlags(cmd)
-	cmd.Flags().DurationVar(&cfg.KillAfter, "kill-orchestrator", 0,
+	v.addFlags(cmd)
+	cmd.Flags().DurationVar(&v.KillAfter, "kill-orchestrator", 0,
 		"kill -9 the orchestrator's process this long `AFTER` the first record reached a sink")
-	cmd.Flags().IntVar(&cfg.Voters, "voters", votersDefault, "`NUMBER` of nodes that elect the orchestrator, 1 to 5")
-	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
-		cfg.File = args[0]
-		return cfg.watchdog.guard(cmd.Context(), cmd.ErrOrStderr(), func(ctx context.Context) error {
-			return up(ctx, cfg, cmd.OutOrStdout(), cmd.ErrOrStderr())
-		})
-	})
+	cmd.Flags().IntVar(&v.Voters, "voters", votersDefault, "`NUMBER` of nodes that elect the orchestrator, 1 to 5")
+	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error { return v.guard(cmd, args[0], v.up) })
 	return cmd
 }
 
 // up runs the pipeline of a file to its end. Call it from the main goroutine: see MainWith.
-func up(ctx context.Context, cfg runConfig, stdout, stderr io.Writer) error {
+func (v *runVerb) up(ctx context.Context) error {
 	switch {
-	case cfg.Voters < 1 || cfg.Voters > votersMax:
-		return exit.Errorf(exit.Usage, "--voters %d: choose 1 to %d", cfg.Voters, votersMax)
-	case cfg.KillAfter < 0:
-		return exit.Errorf(exit.Usage, "--kill-orchestrator %s: choose a time from 0 on", cfg.KillAfter)
-	case isStream(cfg.File):
-		return exit.Errorf(exit.Usage, "%s can be read once only, and each node reads the pipeline file: write it to a file", cfg.File)
+	case v.Voters < 1 || v.Voters > votersMax:
+		return exit.Errorf(exit.Usage, "--voters %d: choose 1 to %d", v.Voters, votersMax)
+	case v.KillAfter < 0:
+		return exit.Errorf(exit.Usage, "--kill-orchestrator %s: choose a time from 0 on", v.KillAfter)
+	case isStream(v.File):
+		return exit.Errorf(exit.Usage, "%s can be read once only, and each node reads the pipeline file: write it to a file", v.File)
 	}
-	f, err := loadSpec(cfg.File, cfg.Set, stderr)
+	f, err := loadSpec(v.File, v.Set, v.con.Out)
 	if err != nil {
 		return err
 	}
@@ -70,37 +64,31 @@ func up(ctx context.Context, cfg runConfig, stdout, stderr io.Writer) error {
 	signals := make(chan os.Signal, 2) // length 2: the second Ctrl-C must not get lost behind the first
 	defer signal.Stop(signals)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
-	defer signalAtEnd(ctx, signals)()
-	return withRun(cfg, f, supervisor.Plan(f, cfg.Voters), stdout, stderr, func(r *localRun) error {
-		prints, typed := r.usesStdio()
-		r.meter.bars = !prints && !typed // records on the terminal would be wiped with the bars
-		r.meter.draw(r.con)
-		defer r.con.Show("")
-		if err := r.revise(func() error { return r.applyByFleet(r.fleet(exe), signals) }); err != nil {
-			return err
-		}
-		r.meter.began = time.Now()
-		r.meter.draw(r.con)
-		return r.conclude(supervisor.Run(r.fleet(exe), signals))
+	return v.inProcesses(ctx, f, run.Processes{Config: v.fleet(exe), Signals: signals})
+}
+
+func (v *runVerb) inProcesses(ctx context.Context, f *spec.File, at run.Processes) error {
+	return v.inSession(session.Config{File: f, Name: f.Pipeline.Name, Nodes: supervisor.Plan(f, v.Voters)}, func(s *session.Session) error {
+		prints, typed := usesStdio(f)
+		v.meter.bars = !prints && !typed // records on the terminal would be wiped with the bars
+		v.meter.draw(v.con)
+		defer v.con.Show("")
+		return s.InProcesses(ctx, at)
 	})
 }
 
-// fleet describes the processes of the run to the supervisor. They all run exe.
-func (r *localRun) fleet(exe string) supervisor.Config {
+// fleet says how the processes of the run are started. They all run exe.
+func (v *runVerb) fleet(exe string) supervisor.Config {
 	c := supervisor.Config{
-		File: r.spec, Nodes: r.plan, Exe: exe, Env: withoutFlags(os.Environ(), newStart(nil).Flags()), FirstArgs: httpArgs(r.cfg.HTTP),
-		Secret: hex.EncodeToString(r.secret), Socket: r.socket, DataDir: r.cfg.DataDir, Stdout: r.stdout, Console: r.con,
-		KillAfter: r.cfg.KillAfter, Look: r.look,
-		Args: []string{"--file", r.cfg.File, "--memory", r.cfg.Memory.String(), "--voters", strconv.Itoa(r.cfg.Voters), "--log-level", r.cfg.LogLevel.String()},
+		Exe: exe, Env: withoutFlags(os.Environ(), newStart(nil).Flags()), FirstArgs: httpArgs(v.HTTP),
+		Stdout: v.stdout, Console: v.con, KillAfter: v.KillAfter,
+		Args: []string{"--file", v.File, "--memory", v.Memory.String(), "--voters", strconv.Itoa(v.Voters), "--log-level", v.LogLevel.String()},
 	}
-	if logsJSON(r.con) {
+	if logsJSON(v.con) {
 		c.Args = append(c.Args, "--log-format", "json")
 	}
-	for _, name := range slices.Sorted(maps.Keys(r.cfg.Set)) {
-		c.Args = append(c.Args, "--set", name+"="+r.cfg.Set[name])
-	}
-	if r.cfg.Submit != "" {
-		c.Task = r.runJob
+	for _, name := range slices.Sorted(maps.Keys(v.Set)) {
+		c.Args = append(c.Args, "--set", name+"="+v.Set[name])
 	}
 	return c
 }

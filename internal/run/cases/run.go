@@ -16,7 +16,7 @@ import (
 	"weir/internal/base/platform"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/kinds"
-	"weir/internal/run/local"
+	"weir/internal/run"
 	"weir/internal/step"
 	"weir/node"
 	"weir/node/api"
@@ -120,7 +120,7 @@ func (r *Runner) run(ctx context.Context, p *plan) ([]output, error) {
 	for _, w := range p.watches {
 		sinks[w.sink] = &collector{place: w.Place, texts: make(map[uint64][]byte)}
 	}
-	cfg := local.Config(p.pipeline, node.Config{ID: "test", Memory: memory, Conn: newSelfConn(), Log: r.Log})
+	cfg := node.Config{ID: "test", Memory: memory, Conn: newSelfConn(), Log: r.Log}
 	opt := node.AssembleOptions{Node: cfg.ID, Memory: memory, Funcs: r.Funcs, Log: r.Log}
 	for _, logged := range p.pipeline.Roles {
 		if p.file.Roles[logged.Name].IsTotal() { // It comes with its aggregate.
@@ -142,7 +142,7 @@ func (r *Runner) run(ctx context.Context, p *plan) ([]output, error) {
 		}
 		cfg.Roles = append(cfg.Roles, role)
 	}
-	if err := runToEnd(ctx, cfg); err != nil {
+	if err := runToEnd(ctx, run.Config{Pipeline: p.pipeline, Node: cfg}); err != nil {
 		return nil, errors.New(tidy.Replace(err.Error()))
 	}
 	outputs := make([]output, len(p.watches))
@@ -189,16 +189,15 @@ func (p *plan) assemble(r topology.Role, dir string, opt node.AssembleOptions) (
 }
 
 // runToEnd runs a node until its pipeline has finished. When ctx ends, it stops the programs instead of draining them.
-func runToEnd(ctx context.Context, cfg node.Config) error {
-	n, err := node.New(cfg)
+func runToEnd(ctx context.Context, cfg run.Config) error {
+	n, err := run.NewNode(cfg)
 	if err != nil {
 		return err
 	}
-	name := cfg.Pipelines[0].Name
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	ended := make(chan error, 1)
-	go func() { ended <- node.RunToEnd(running, n, name, local.EndEvery, nil) }() // ended by stop
+	go func() { ended <- run.Run(running, cfg, run.Here{Node: n}) }() // ended by stop
 	select {
 	case err := <-ended:
 		return err
@@ -206,8 +205,8 @@ func runToEnd(ctx context.Context, cfg node.Config) error {
 	}
 	patience, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopWait)
 	defer cancel()
-	st, _ := n.Status(patience)         // Without it, the error names no role.
-	_ = n.Dismiss(patience, name, true) // If that fails, the node drains.
+	st, _ := n.Status(patience)                      // Without it, the error names no role.
+	_ = n.Dismiss(patience, cfg.Pipeline.Name, true) // If that fails, the node drains.
 	stop()
 	select {
 	case <-ended:

@@ -22,7 +22,7 @@ import (
 	"weir/internal/base/exit"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
-	"weir/internal/run/local"
+	"weir/internal/run"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/spec"
@@ -60,7 +60,7 @@ func Run(ctx context.Context, f *spec.File, cfg Config) (*Report, error) {
 		defer os.Stdin.Seek(at, io.SeekStart) // The next command of a script may read the same file.
 	}
 	report := newReport(f, cfg.Limit)
-	own := local.Config(f.Pipeline, node.Config{ID: "run", DataDir: dir, DeadLetters: true, Memory: cfg.Memory, Log: cfg.Log, Hooks: report.hooks()})
+	own := node.Config{ID: "run", DataDir: dir, DeadLetters: true, Memory: cfg.Memory, Log: cfg.Log, Hooks: report.hooks()}
 	own.Roles, err = assemble(f, node.AssembleOptions{Node: own.ID, DataDir: dir, Memory: cfg.Memory, Log: cfg.Log, Funcs: cfg.Funcs})
 	if err != nil {
 		return nil, err
@@ -68,11 +68,11 @@ func Run(ctx context.Context, f *spec.File, cfg Config) (*Report, error) {
 	if report.samples, err = replaceTaps(ctx, f, own.Roles, cfg); err != nil {
 		return nil, err
 	}
-	n, err := node.New(own)
+	n, err := run.NewNode(run.Config{Pipeline: f.Pipeline, Node: own})
 	if err != nil {
 		return nil, err
 	}
-	return report, finish(ctx, n, f.Pipeline.Name, report)
+	return report, finish(ctx, n, f, report)
 }
 
 // consumed names the input of a tap if a real run could not get it after a dry one. Stdin and a program's output belong to one command anyway.
@@ -136,21 +136,19 @@ func replaceTaps(ctx context.Context, f *spec.File, roles []node.Role, cfg Confi
 }
 
 // finish runs the node until its pipeline has ended. Otherwise it kills the node, since nothing in flight is worth a drain.
-func finish(ctx context.Context, n *node.Node, pipeline string, report *Report) error {
-	running, kill := context.WithCancelCause(context.WithoutCancel(ctx))
-	defer kill(nil)
-	defer context.AfterFunc(ctx, func() { kill(node.ErrKilled) })()
-	var stuck error
+func finish(ctx context.Context, n *node.Node, f *spec.File, report *Report) error {
+	ctx, giveUp := context.WithCancelCause(ctx)
+	defer giveUp(nil)
 	moved := time.Now()
-	err := node.RunToEnd(running, n, pipeline, local.EndEvery, func(st api.Status) error {
+	look := func(st api.Status) error {
 		retries := len(st.Pipelines) > 0 && strings.Contains(st.Pipelines[0].Reason, " tries again: ")
 		if report.moved.Swap(false) || !retries {
 			moved = time.Now()
 		} else if time.Since(moved) > retryWait {
-			stuck = exit.With(exit.Unreachable, errors.New(st.Pipelines[0].Reason))
-			kill(node.ErrKilled)
+			giveUp(exit.With(exit.Unreachable, errors.New(st.Pipelines[0].Reason)))
 		}
 		return nil
-	})
-	return cmp.Or(context.Cause(ctx), stuck, err)
+	}
+	err := run.Run(ctx, run.Config{File: f, Hasty: true, Look: look}, run.Here{Node: n})
+	return cmp.Or(context.Cause(ctx), err)
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"weir/internal/base/exit"
+	"weir/internal/supervise"
 	"weir/node"
 	"weir/node/api"
 )
@@ -18,7 +19,7 @@ type drain struct {
 }
 
 // onSignal drains at the first Ctrl-C and stops at the second.
-func (f *fleet) onSignal(ctx context.Context) {
+func (f *Fleet) onSignal(ctx context.Context) {
 	switch {
 	case f.drain.begun || f.stopping():
 		f.out.Cut = true
@@ -37,7 +38,7 @@ func (f *fleet) onSignal(ctx context.Context) {
 }
 
 // askLast asks the first node, which is a tap, for the status at its end. Only then does it have the taps told to end.
-func (f *fleet) askLast(ctx context.Context) {
+func (f *Fleet) askLast(ctx context.Context) {
 	var st api.Status
 	await, err := api.AtEnd(ctx, "unix:"+f.Socket)
 	f.inLoop(ctx, func() {
@@ -52,9 +53,9 @@ func (f *fleet) askLast(ctx context.Context) {
 }
 
 // onLast takes in what the first node said at its end. Its counts are exact if no other tap went on.
-func (f *fleet) onLast(st api.Status, err error) {
+func (f *Fleet) onLast(st api.Status, err error) {
 	f.drain.awaited = false
-	if p, ok := f.pipeline(st); ok && err == nil && !f.stopping() {
+	if p := supervise.PipelineOf(st, f.File.Pipeline.Name); p.State != "" && err == nil && !f.stopping() {
 		f.out.Last, f.out.Exact = &st, !slices.ContainsFunc(f.children[1:], f.isTap)
 		if p.State == "failed" {
 			f.stop(&node.FailedError{Pipeline: p})
@@ -66,7 +67,7 @@ func (f *fleet) onLast(st api.Status, err error) {
 // drainOn takes the next step once the taps have ended. The nodes of roles with every end upstream ones first: each emits its open
 // window while the nodes downstream still run. The nodes of one role end in turn, so that the last has all its shards.
 // When none of them is left, the run stops.
-func (f *fleet) drainOn() {
+func (f *Fleet) drainOn() {
 	if f.drain.awaited || len(f.children.running(f.isTap)) > 0 {
 		return
 	}
@@ -84,6 +85,6 @@ func (f *fleet) drainOn() {
 }
 
 // leadsTo reports whether records can get from one role to another.
-func (f *fleet) leadsTo(from, to string) bool {
+func (f *Fleet) leadsTo(from, to string) bool {
 	return from != to && f.File.Pipeline.Index().Downstream(nil, from)[to]
 }

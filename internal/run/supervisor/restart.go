@@ -16,12 +16,12 @@ import (
 const restartsMax = 10
 
 // keepsSums reports whether a role is an aggregate of several nodes.
-func (f *fleet) keepsSums(role string) bool {
+func (f *Fleet) keepsSums(role string) bool {
 	return f.File.Total(role) != "" && f.File.Roles[role].Nodes > 1
 }
 
 // dirArgs are the flags that say what a node keeps, and where. Without a data dir, partial sums go to a temporary one.
-func (f *fleet) dirArgs(n Node) []string {
+func (f *Fleet) dirArgs(n Node) []string {
 	if f.DataDir != "" {
 		return []string{"--data-dir", filepath.Join(f.DataDir, n.ID)}
 	}
@@ -39,7 +39,7 @@ func (f *fleet) dirArgs(n Node) []string {
 }
 
 // restart starts the node of a child again that has ended as how says. If it has ended by itself, or too often, the run fails.
-func (f *fleet) restart(c *child, how, why string) {
+func (f *Fleet) restart(c *child, how, why string) {
 	starts := 0
 	for _, o := range f.children {
 		if o.ID == c.ID {

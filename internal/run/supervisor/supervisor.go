@@ -1,7 +1,7 @@
 // Package supervisor runs the nodes of `weir up`: it starts a `weir start` for each, watches the processes, and ends them. It does
-// not judge the pipeline: the caller does that in Config.Look.
+// not judge the pipeline: the caller does that in Config.Watch.
 //
-// The goroutine that calls Run owns all state. One goroutine for each process reports its hello and end, one polls the status, one
+// The goroutine that calls Run owns all state. One goroutine for each process reports its hello and end, one runs Config.Watch, one
 // runs Config.Task, and one fetches the last status after Ctrl-C. All have ended when Run returns.
 package supervisor
 
@@ -22,6 +22,7 @@ import (
 	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
 	"weir/internal/connector/kinds"
+	"weir/internal/supervise"
 	"weir/node/api"
 	"weir/node/spec"
 )
@@ -46,15 +47,13 @@ type Config struct {
 	Grace     time.Duration // from SIGTERM to SIGKILL; 0: five seconds
 	KillAfter time.Duration // from the first record at a sink to the kill of the orchestrator; 0: no kill
 
-	// Look is given each status. The run ends when it returns true or an error.
-	Look func(Snapshot) (done bool, err error)
-	// Task runs in a goroutine once all nodes are started, and its end ends the run. It may be nil.
-	Task func(context.Context) error
+	// Watch and Task each run in a goroutine once all nodes are started, and the end of either ends the run. Task may be nil.
+	Watch func(context.Context, *Fleet) error
+	Task  func(context.Context) error
 }
 
-// Snapshot is a status of the cluster, with what only the supervisor knows.
-type Snapshot struct {
-	api.Status
+// Seen is what the supervisor adds to a status.
+type Seen struct {
 	Kill    Kill
 	Missing bool // a running process is not yet alive in the status, which may still show a node of an earlier run
 }
@@ -70,8 +69,8 @@ type Outcome struct {
 	Cut     bool        // a second Ctrl-C killed the nodes
 }
 
-// fleet is the loop of one run. Once killAll is set, the run is stopping: no process is started, and out.Err no longer changes.
-type fleet struct {
+// Fleet is the loop of one run. Once killAll is set, the run is stopping: no process is started, and out.Err no longer changes.
+type Fleet struct {
 	Config
 	children children
 	join     string // the first node's address
@@ -79,7 +78,6 @@ type fleet struct {
 	killer   killer
 	drain    drain
 	barrier  Barrier
-	finished bool // the last status has said so
 	out      Outcome
 	killAll  <-chan time.Time
 
@@ -88,7 +86,7 @@ type fleet struct {
 	wg      sync.WaitGroup // of the goroutines that send on these
 }
 
-// Run starts the nodes, and returns when Look, Task, a signal or the loss of a role has ended the run. No process outlives it. Call
+// Run starts the nodes, and returns when Watch, Task, a signal or the loss of a role has ended the run. No process outlives it. Call
 // it on the main thread: see child.start.
 func Run(cfg Config, signals <-chan os.Signal) Outcome {
 	barrier, err := newBarrier()
@@ -97,7 +95,7 @@ func Run(cfg Config, signals <-chan os.Signal) Outcome {
 	}
 	defer barrier.read.Close()
 	defer barrier.write.Close()
-	f := &fleet{Config: cfg, barrier: barrier, killer: killer{after: cfg.KillAfter}, reports: make(chan report), calls: make(chan func())}
+	f := &Fleet{Config: cfg, barrier: barrier, killer: killer{after: cfg.KillAfter}, reports: make(chan report), calls: make(chan func())}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer f.wg.Wait()
 	defer cancel()
@@ -121,8 +119,7 @@ func Run(cfg Config, signals <-chan os.Signal) Outcome {
 			f.children.each((*child).kill)
 		}
 	}
-	f.stop(nil) // all nodes may have ended without a reason to stop
-	f.Console.Show("")
+	f.stop(nil)               // all nodes may have ended without a reason to stop
 	_ = os.RemoveAll(f.spare) // "" is nothing
 	_ = os.Remove(f.Socket)   // only a killed node leaves it behind
 	f.out.Started = len(f.children)
@@ -130,7 +127,7 @@ func Run(cfg Config, signals <-chan os.Signal) Outcome {
 }
 
 // inLoop has the loop call do, unless the run ends first.
-func (f *fleet) inLoop(ctx context.Context, do func()) {
+func (f *Fleet) inLoop(ctx context.Context, do func()) {
 	select {
 	case f.calls <- do:
 	case <-ctx.Done():
@@ -138,7 +135,7 @@ func (f *fleet) inLoop(ctx context.Context, do func()) {
 }
 
 // start starts the process of a node. If it cannot, the run stops.
-func (f *fleet) start(n Node) {
+func (f *Fleet) start(n Node) {
 	if f.NoRoles {
 		n.Role = ""
 	}
@@ -177,7 +174,7 @@ func (f *fleet) start(n Node) {
 }
 
 // onHello starts the other nodes once the first has an address to join.
-func (f *fleet) onHello(ctx context.Context, c *child, h *hello) {
+func (f *Fleet) onHello(ctx context.Context, c *child, h *hello) {
 	if h.Error != "" {
 		f.stop(exit.With(h.Exit, errors.New(h.Error)))
 	}
@@ -188,7 +185,13 @@ func (f *fleet) onHello(ctx context.Context, c *child, h *hello) {
 	for _, n := range f.Nodes[1:] {
 		f.start(n)
 	}
-	f.wg.Go(func() { f.poll(ctx) }) // ended by ctx
+	f.wg.Go(func() { // ended by ctx
+		err := f.Watch(ctx, f)
+		f.inLoop(ctx, func() {
+			f.out.Exact = f.out.Exact || err == nil && !f.stopping()
+			f.stop(err)
+		})
+	})
 	if f.Task != nil {
 		f.wg.Go(func() { // ended by ctx
 			err := f.Task(ctx)
@@ -197,12 +200,26 @@ func (f *fleet) onHello(ctx context.Context, c *child, h *hello) {
 	}
 }
 
-// onStatus kills the orchestrator if that is due, and has the caller judge the status. It returns the pause before the next one.
-func (f *fleet) onStatus(st api.Status, usual time.Duration) time.Duration {
-	if f.stopping() {
-		return PollEvery // these are the figures of nodes that are about to end
+// Observe shows the fleet a status. Once the run is stopping, it waits for the end of ctx and fails: such figures are of nodes that are
+// about to end.
+func (f *Fleet) Observe(ctx context.Context, st api.Status) (Seen, error) {
+	seen := make(chan Seen, 1) // length 1: ctx may have ended
+	f.inLoop(ctx, func() {
+		if !f.stopping() {
+			seen <- f.onStatus(st)
+		}
+	})
+	select {
+	case s := <-seen:
+		return s, nil
+	case <-ctx.Done():
+		return Seen{}, ctx.Err()
 	}
-	p, _ := f.pipeline(st)
+}
+
+// onStatus kills the orchestrator if that is due.
+func (f *Fleet) onStatus(st api.Status) Seen {
+	p := supervise.PipelineOf(st, f.File.Pipeline.Name)
 	if c := f.killer.victim(f.children, st.Leader, p.RecordsOut > 0); c != nil {
 		c.killed, f.killer, f.out.Kill = true, killer{}, Kill{Node: c.ID, Term: st.Term, At: time.Now()}
 		c.kill()
@@ -211,31 +228,11 @@ func (f *fleet) onStatus(st api.Status, usual time.Duration) time.Duration {
 	missing := f.children.running(func(c *child) bool {
 		return !slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.ID == c.ID && n.PID == c.cmd.Process.Pid && n.State == "alive" })
 	})
-	if done, err := f.Look(Snapshot{st, f.out.Kill, len(missing) > 0}); done || err != nil {
-		f.out.Exact = f.out.Exact || err == nil
-		f.stop(err)
-	}
-	before := f.finished
-	f.finished = p.State == "finished"
-	switch {
-	case f.stopping(), f.finished && len(missing) > 0: // A node that is still to come may have more to read.
-		return PollEvery
-	case f.finished && !before: // The next status has the final counts.
-		return 0
-	}
-	return usual
-}
-
-// pipeline finds the pipeline of the run in a status.
-func (f *fleet) pipeline(st api.Status) (api.Pipeline, bool) {
-	if i := slices.IndexFunc(st.Pipelines, func(p api.Pipeline) bool { return p.Name == f.File.Pipeline.Name }); i >= 0 {
-		return st.Pipelines[i], true
-	}
-	return api.Pipeline{}, false
+	return Seen{Kill: f.out.Kill, Missing: len(missing) > 0}
 }
 
 // onEnd judges the end of a process: a role may lose nodes as long as it has one.
-func (f *fleet) onEnd(c *child, err error) {
+func (f *Fleet) onEnd(c *child, err error) {
 	c.gone = true
 	how, code := "was drained", exit.OfProcess(err) // by weir drain or a signal: no node ends well by itself
 	if err != nil {
@@ -269,7 +266,7 @@ func (f *fleet) onEnd(c *child, err error) {
 }
 
 // onLine shows a line of a node's log; the reason of its end is kept for the node's end.
-func (f *fleet) onLine(c *child, text string) {
+func (f *Fleet) onLine(c *child, text string) {
 	if reason, ok := strings.CutPrefix(text, ReasonPrefix); ok {
 		c.reason = reason
 		return
@@ -279,7 +276,7 @@ func (f *fleet) onLine(c *child, text string) {
 }
 
 // log shows a line behind the name of its node. A JSON object has that name as a field, and stays as it is.
-func (f *fleet) log(c *child, text string) {
+func (f *Fleet) log(c *child, text string) {
 	if strings.HasPrefix(text, JSONPrefix) {
 		f.Console.Line(text)
 		return
@@ -288,12 +285,12 @@ func (f *fleet) log(c *child, text string) {
 	f.Console.Line(fmt.Sprintf("%-*s | %s", len(widest.ID), c.ID, text))
 }
 
-func (f *fleet) isTap(c *child) bool { return f.File.Roles[c.Role].Tap != nil }
+func (f *Fleet) isTap(c *child) bool { return f.File.Roles[c.Role].Tap != nil }
 
-func (f *fleet) stopping() bool { return f.killAll != nil }
+func (f *Fleet) stopping() bool { return f.killAll != nil }
 
 // stop ends all nodes. The first reason stays.
-func (f *fleet) stop(err error) {
+func (f *Fleet) stop(err error) {
 	if !f.stopping() {
 		f.out.Err, f.out.Ended, f.killAll = err, time.Now(), time.After(cmp.Or(f.Grace, stopGrace))
 		if !f.NoRoles { // Such nodes run to store a change, which may still be on its way to them.

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"weir/internal/base/exit"
-	"weir/internal/run/local"
 	"weir/node"
 	"weir/node/api"
 )
@@ -43,10 +42,10 @@ func (n *endingNode) Status(context.Context) (api.Status, error) {
 	if n.statuses == 1 {
 		return api.Status{}, errors.New("not up yet")
 	}
-	p := api.Pipeline{Name: pipeName, State: "running"}
+	p := api.Pipeline{Name: "p", State: "running"}
 	if time.Since(n.began) >= n.after {
 		p = n.state
-		p.Name = pipeName
+		p.Name = "p"
 	}
 	return api.Status{Pipelines: []api.Pipeline{p}}, nil
 }
@@ -80,7 +79,7 @@ func TestRunToEnd(t *testing.T) {
 				if tt.interrupt > 0 {
 					time.AfterFunc(tt.interrupt, func() { cancel(exit.ErrInterrupted) })
 				}
-				err := withCode(node.RunToEnd(ctx, n, pipeName, local.EndEvery, nil))
+				err := withCode(node.RunToEnd(ctx, n, "p", 20*time.Millisecond, nil))
 				code, text := exit.OK, ""
 				var coded *exit.Error
 				if errors.As(err, &coded) {

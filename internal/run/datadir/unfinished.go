@@ -1,4 +1,4 @@
-package cli
+package datadir
 
 import (
 	"cmp"
@@ -19,6 +19,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/run/again"
+	"weir/internal/supervise"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/spec"
@@ -189,7 +190,7 @@ func mayGrow(f *spec.File, path string) bool {
 // afterFailure returns what a failed run leaves, which began as u after a run that had left before. It is pure. The remedy may be
 // another file or input, so only those ways stay fixed on which records may have arrived without an ack.
 func (u unfinished) afterFailure(before unfinished, f *spec.File, st api.Status) unfinished {
-	p := pipelineOf(st, f.Pipeline.Name)
+	p := supervise.PipelineOf(st, f.Pipeline.Name)
 	badInput := p.ExitCode == exit.Data
 	left := unfinished{Sums: u.Sums, Open: true, Rejected: badInput && p.RecordsOut > 0, Ways: make(map[string]string)}
 	counted := p.RecordsIn > 0 && slices.ContainsFunc(slices.Collect(maps.Values(f.Roles)), isLiveWindow)
@@ -211,44 +212,44 @@ func (u unfinished) afterFailure(before unfinished, f *spec.File, st api.Status)
 }
 
 // checkRestarts refuses a run in which a tap starts over while a whole role has its lines, or gets some of them from a replay too.
-func (r *localRun) checkRestarts(left unfinished) error {
-	for _, tap := range r.spec.Pipeline.Graph.Roles() {
-		if !again.StartsOver(r.spec.Roles[tap]) {
+func (d *Dir) checkRestarts(f *spec.File, replays bool, say func(string)) error {
+	for _, tap := range f.Pipeline.Graph.Roles() {
+		if !again.StartsOver(f.Roles[tap]) {
 			continue
 		}
-		for _, role := range again.Downstream(r.spec, tap) {
-			if !again.Totals(r.spec.Roles[role]) {
+		for _, role := range again.Downstream(f, tap) {
+			if !again.Totals(f.Roles[role]) {
 				continue
 			}
-			replays := r.replay != nil && len(r.replay.before) > 0
-			if replays || r.holds(role, "input.*") || left.Open && r.holds(role, "result.*") {
+			if replays || d.holds(f, role, "input.*") || d.left.Open && d.holds(f, role, "result.*") {
 				return exit.Errorf(exit.Config, "the run in %s cannot go on: role %s starts over, so role %s would count lines twice; "+
-					"give all input to a run with another --data-dir", r.cfg.DataDir, tap, role)
+					"give all input to a run with another --data-dir", d.Path, tap, role)
 			}
 		}
-		if left.Open {
-			r.con.Line("weir: warning: role " + tap + " starts over, and the sinks keep what the unfinished run has written")
+		if d.left.Open {
+			say("warning: role " + tap + " starts over, and the sinks keep what the unfinished run has written")
 		}
 	}
 	return nil
 }
 
 // holds reports whether a whole role has lines in such files, on any node.
-func (r *localRun) holds(role, files string) bool {
-	paths := glob.In(r.cfg.DataDir, filepath.Join("*", "whole", r.spec.Pipeline.Name, role, files))
+func (d *Dir) holds(f *spec.File, role, files string) bool {
+	paths := glob.In(d.Path, filepath.Join("*", "whole", f.Pipeline.Name, role, files))
 	return slices.ContainsFunc(paths, func(path string) bool {
 		info, err := os.Stat(path)
 		return err == nil && info.Size() > 0
 	})
 }
 
-// takeOver refuses a file that cannot finish what the last run has left, and otherwise calls run. It notes what is left then.
-func (r *localRun) takeOver(run func() error) error {
-	if r.cfg.DataDir == "" {
-		return run()
+// TakeOver refuses a file that cannot finish what the last run has left. Otherwise it notes that a run has begun, and Leave must follow.
+// replays says that the run replays dead letters. say is told of warnings.
+func (d *Dir) TakeOver(f *spec.File, replays bool, say func(sentence string)) error {
+	if d.Path == "" {
+		return nil
 	}
 	var left unfinished
-	path, ours := filepath.Join(r.cfg.DataDir, "unfinished.json"), unfinishedOf(r.spec)
+	path, ours := d.unfinishedFile(), unfinishedOf(f)
 	text, err := os.ReadFile(path)
 	if err == nil {
 		err = json.Unmarshal(text, &left)
@@ -257,52 +258,67 @@ func (r *localRun) takeOver(run func() error) error {
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return exit.Errorf(exit.Disk, "--data-dir: read %s: %w", path, err)
 	case left.Sums != "" && left.Sums != ours.Sums:
-		return r.cfg.cannotGoOn("it has partial sums of an aggregate that this file lacks")
+		return d.CannotGoOn("it has partial sums of an aggregate that this file lacks")
 	case left.Flow != "" && left.Flow != ours.Flow:
-		return r.cfg.cannotGoOn("it has ended with records in flight, which another graph or step would deliver twice")
+		return d.CannotGoOn("it has ended with records in flight, which another graph or step would deliver twice")
 	}
-	why := left.doubles(r.spec, ours)
-	repeats, finite := left.repeats(r.spec)
+	why := left.doubles(f, ours)
+	repeats, finite := left.repeats(f)
 	if why == "" && finite {
 		why = repeats
 	}
 	if why != "" {
 		return exit.Errorf(exit.Config, "the run in %s cannot go on: %s, so lines may arrive twice; "+
-			"start over with another --data-dir, or remove %s to continue at that risk", r.cfg.DataDir, why, path)
+			"start over with another --data-dir, or remove %s to continue at that risk", d.Path, why, path)
 	}
-	if err := r.checkRestarts(left); err != nil {
+	d.left, d.ours, d.repeats = left, ours, repeats
+	if err := d.checkRestarts(f, replays, say); err != nil {
 		return err
 	}
-	if err := ours.save(path); err != nil {
-		return err
-	}
-	r.allFailed = left.AllFailed
-	err = run()
-	_, failed := errors.AsType[*node.FailedError](err)
-	switch {
-	case r.complete:
-		ours = unfinished{AllFailed: r.allFailed}
-	case (failed || exit.OfProcess(err) == exit.Config) && pipelineOf(r.meter.Status, r.spec.Pipeline.Name).RecordsIn == 0: // it has not begun
-		ours = left
-	case failed:
-		ours = ours.afterFailure(left, r.spec, r.meter.Status)
-	case errors.Is(err, exit.ErrInterrupted) && !r.cut: // all was acked
-		ours = unfinished{Sums: ours.Sums, Open: true, Stored: true}
-	}
-	if err == nil && repeats != "" && pipelineOf(r.meter.Status, r.spec.Pipeline.Name).RecordsIn > 0 {
-		err = exit.Errorf(exit.Config, "lines may have arrived twice, since %s: unless all input was new, "+
-			"empty the sinks and start over with another --data-dir", repeats)
-	}
-	if saveErr := ours.save(path); err == nil {
-		return saveErr
-	}
-	return err
+	return d.save(ours)
 }
 
-// save replaces the file at path.
-func (u unfinished) save(path string) error {
+// AllFailed reports whether every line has failed in the last run that had any.
+func (d *Dir) AllFailed() bool { return d.left.AllFailed }
+
+// End is how a run has ended.
+type End struct {
+	Status    api.Status // It is the last one that had the pipeline.
+	Complete  bool       // All input that can be read is acked, though some of it may have failed.
+	Cut       bool       // A second Ctrl-C killed the nodes.
+	AllFailed bool       // It is what AllFailed will report in the next run.
+}
+
+// Leave notes what a run of f leaves that has ended with err. It returns the error of the verb.
+func (d *Dir) Leave(f *spec.File, end End, err error) error {
+	if d.Path == "" {
+		return err
+	}
+	ours := d.ours
+	begun := supervise.PipelineOf(end.Status, f.Pipeline.Name).RecordsIn > 0
+	_, failed := errors.AsType[*node.FailedError](err)
+	switch {
+	case end.Complete:
+		ours = unfinished{AllFailed: end.AllFailed}
+	case (failed || exit.OfProcess(err) == exit.Config) && !begun:
+		ours = d.left
+	case failed:
+		ours = ours.afterFailure(d.left, f, end.Status)
+	case errors.Is(err, exit.ErrInterrupted) && !end.Cut: // all was acked
+		ours = unfinished{Sums: ours.Sums, Open: true, Stored: true}
+	}
+	if err == nil && d.repeats != "" && begun {
+		err = exit.Errorf(exit.Config, "lines may have arrived twice, since %s: unless all input was new, "+
+			"empty the sinks and start over with another --data-dir", d.repeats)
+	}
+	return cmp.Or(err, d.save(ours))
+}
+
+func (d *Dir) unfinishedFile() string { return filepath.Join(d.Path, "unfinished.json") }
+
+func (d *Dir) save(u unfinished) error {
 	text, _ := json.Marshal(u) // texts can be encoded
-	if err := wholefile.Replace(path, text, true); err != nil {
+	if err := wholefile.Replace(d.unfinishedFile(), text, true); err != nil {
 		return exit.Errorf(exit.Disk, "--data-dir: %w", err)
 	}
 	return nil

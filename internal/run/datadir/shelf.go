@@ -1,4 +1,4 @@
-package cli
+package datadir
 
 import (
 	"cmp"
@@ -6,7 +6,6 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"weir/internal/base/exit"
@@ -15,53 +14,27 @@ import (
 	"weir/node/dead"
 )
 
-// shelf is the dead letters of data dirs whose nodes do not run, as after `weir up`. It answers the same calls as a node, except
+// Shelf is the dead letters of data dirs whose nodes do not run, as after `weir up`. It answers the same calls as a node, except
 // replay.
-type shelf struct {
+type Shelf struct {
 	nodes  []string // names of the folders
 	stores []*dead.Store
 }
 
-// pickQuery writes a Pick as the parameters of a route.
-func pickQuery(p api.Pick) string {
-	pipeline, role, _ := strings.Cut(p.Name, "/")
-	params := map[string]string{"pipeline": pipeline, "role": role}
-	if p.Limit > 0 {
-		params["limit"] = strconv.Itoa(p.Limit)
-	}
-	q := query(params)
-	for _, id := range p.IDs {
-		q += api.Path("&id=%s", id)
-	}
-	return q
-}
+// ErrNoShelf says that a directory has no file of dead letters.
+var ErrNoShelf = errors.New("no node has kept dead letters there")
 
-// askDead asks for a route, at the client's node or, where dir is given, on what is in it.
-func askDead[Out any](c *client, dir, route string, p api.Pick, on func(*shelf, api.Pick) (Out, error)) (out Out, err error) {
-	if dir == "" {
-		return out, c.call(route, nil, &out)
-	}
-	s, err := openShelf(dir)
-	if err != nil {
-		return out, err
-	}
-	defer s.close()
-	return on(s, p)
-}
-
-var errNoShelf = errors.New("no node has kept dead letters there")
-
-// openShelf opens the letters of the data dir, or of all that are in it.
-func openShelf(dir string) (*shelf, error) {
+// OpenShelf opens the letters of the data dir, or of all that are in it.
+func OpenShelf(dir string) (*Shelf, error) {
 	paths := append(glob.In(dir, "dead.db"), glob.In(dir, "*/dead.db")...)
 	if len(paths) == 0 {
-		return nil, exit.Errorf(exit.Usage, "--data-dir %s: %w", dir, errNoShelf)
+		return nil, exit.Errorf(exit.Usage, "--data-dir %s: %w", dir, ErrNoShelf)
 	}
-	s := new(shelf)
+	s := new(Shelf)
 	for _, path := range paths {
 		store, err := dead.Open(path, false)
 		if err != nil {
-			s.close()
+			s.Close()
 			if errors.Is(err, dead.ErrInUse) {
 				return nil, exit.Errorf(exit.Busy, "--data-dir %s: its node runs: ask it, without --data-dir", filepath.Dir(path))
 			}
@@ -72,15 +45,16 @@ func openShelf(dir string) (*shelf, error) {
 	return s, nil
 }
 
-func (s *shelf) close() {
+// Close lets nodes open the letters again.
+func (s *Shelf) Close() {
 	for _, store := range s.stores {
 		_ = store.Close() // what was written is on the disk
 	}
 }
 
-// ids returns the letters that are meant, each with the place of a store that has it. Nodes that have ended may not have compared their
+// IDs returns the letters that are meant, each with the place of a store that has it. Nodes that have ended may not have compared their
 // letters, so several may have one, or one that another has retired.
-func (s *shelf) ids(f dead.Filter) (map[string]int, error) {
+func (s *Shelf) IDs(f dead.Filter) (map[string]int, error) {
 	at := make(map[string]int)
 	for i, store := range slices.Backward(s.stores) {
 		if err := store.Each(f, func(l dead.Letter) { at[l.ID] = i }); err != nil {
@@ -99,9 +73,10 @@ func (s *shelf) ids(f dead.Filter) (map[string]int, error) {
 	return at, nil
 }
 
-func (s *shelf) list(p api.Pick) (api.Letters, error) {
+// List returns the letters that p means, the newest first.
+func (s *Shelf) List(p api.Pick) (api.Letters, error) {
 	out := api.Letters{Letters: []dead.Letter{}}
-	at, err := s.ids(dead.Filter{Name: p.Name})
+	at, err := s.IDs(dead.Filter{Name: p.Name})
 	if err != nil {
 		return out, err
 	}
@@ -129,11 +104,11 @@ func (s *shelf) list(p api.Pick) (api.Letters, error) {
 }
 
 // find returns the only letter whose id begins so, and the place of its store.
-func (s *shelf) find(prefix string) (id string, at int, err error) {
+func (s *Shelf) find(prefix string) (id string, at int, err error) {
 	if err := dead.CheckPrefix(prefix); err != nil {
 		return "", 0, exit.With(exit.Usage, err)
 	}
-	places, err := s.ids(dead.Filter{Prefix: prefix})
+	places, err := s.IDs(dead.Filter{Prefix: prefix})
 	ids := slices.Sorted(maps.Keys(places))
 	switch {
 	case err != nil:
@@ -146,7 +121,8 @@ func (s *shelf) find(prefix string) (id string, at int, err error) {
 	return ids[0], places[ids[0]], nil
 }
 
-func (s *shelf) show(p api.Pick) (out api.Letter, err error) {
+// Show returns the first letter that p names, with its body.
+func (s *Shelf) Show(p api.Pick) (out api.Letter, err error) {
 	id, at, err := s.find(p.IDs[0])
 	if err != nil {
 		return out, err
@@ -156,10 +132,11 @@ func (s *shelf) show(p api.Pick) (out api.Letter, err error) {
 	return api.Letter{Letter: l, Body: c.Body}, err
 }
 
-func (s *shelf) drop(p api.Pick) (out api.Dropped, err error) {
+// Drop removes the letters that p means.
+func (s *Shelf) Drop(p api.Pick) (out api.Dropped, err error) {
 	meant := make(map[string]int)
 	if len(p.IDs) == 0 {
-		if meant, err = s.ids(dead.Filter{Name: p.Name}); err != nil {
+		if meant, err = s.IDs(dead.Filter{Name: p.Name}); err != nil {
 			return out, err
 		}
 	}
@@ -180,4 +157,31 @@ func (s *shelf) drop(p api.Pick) (out api.Dropped, err error) {
 		}
 	}
 	return api.Dropped{Letters: len(meant)}, nil
+}
+
+// Gather moves the letters of nodes that the pipeline file has no more to a node that it has.
+func (s *Shelf) Gather(pipeline string, stays func(node string) bool) error {
+	to := slices.IndexFunc(s.nodes, stays)
+	for i, store := range s.stores {
+		if to < 0 || stays(s.nodes[i]) {
+			continue
+		}
+		var ids []string
+		if err := store.Each(dead.Filter{Name: pipeline}, func(l dead.Letter) { ids = append(ids, l.ID) }); err != nil {
+			return err
+		}
+		for _, id := range ids {
+			l, c, err := store.Get(id)
+			if err == nil {
+				_, err = s.stores[to].Put(l, c)
+			}
+			if err != nil {
+				return exit.Errorf(exit.Disk, "move dead letter %s from %s to %s: %w", id, s.nodes[i], s.nodes[to], err)
+			}
+		}
+		if _, err := store.Drop(ids...); err != nil {
+			return err
+		}
+	}
+	return nil
 }

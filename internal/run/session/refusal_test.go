@@ -1,4 +1,4 @@
-package cli
+package session
 
 import (
 	"testing"
@@ -32,10 +32,10 @@ func TestRefusal(t *testing.T) {
 		{"without a leader", []api.Status{by("b-1", false), by("b-1", false), refuses}, ""},
 		{"a standby", []api.Status{by("spare", true), by("spare", true), by("spare", true)}, ""},
 	} {
-		var r refusal
+		r := refusal{file: f, nodes: supervisor.Plan(f, 1)}
 		got, now := "", time.Now()
 		for _, st := range tt.seen {
-			if err := r.check(f, supervisor.Plan(f, 1), st, now); err != nil {
+			if err := r.check(st, now); err != nil {
 				got = err.Error()
 			}
 			now = now.Add(refusalWait / 2)

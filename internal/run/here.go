@@ -1,0 +1,91 @@
+package run
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"weir/internal/supervise"
+	"weir/node"
+	"weir/node/api"
+	"weir/topology"
+)
+
+// hereEvery is how often a node in this process is asked for the status, in a run that has lasted a while. No person notices less,
+// and an answer costs about 0.1 ms.
+const hereEvery = 20 * time.Millisecond
+
+// Here is this process. Its first node serves every role, and is the only voter. A role that has several nodes gets them all here.
+type Here struct {
+	Node  *node.Node    // The first node, if the caller needs it and so has made it. Otherwise Run calls NewNode.
+	Every time.Duration // The longest time between two statuses; 0 means hereEvery.
+}
+
+// Alone completes cfg for a node that creates a cluster on loopback for a pipeline. Without an ID, it has the pipeline's name.
+func Alone(p topology.Pipeline, cfg node.Config) node.Config {
+	cfg.ID = cmp.Or(cfg.ID, topology.NodeID(p.Name))
+	if p.Schedule.Reads() { // It runs once, now.
+		p.Schedule = topology.Schedule{}
+	}
+	cfg.Pipelines = []topology.Pipeline{p}
+	cfg.Listen = "127.0.0.1:0"
+	cfg.Voters = 1
+	return cfg
+}
+
+// NewNode makes the first node of a run in this process.
+func NewNode(cfg Config) (*node.Node, error) {
+	cfg.Node = Alone(cfg.pipeline(), cfg.Node)
+	return cfg.newNode(1, nil)
+}
+
+func (at Here) run(ctx context.Context, cfg Config) (err error) {
+	if at.Node == nil {
+		if at.Node, err = NewNode(cfg); err != nil {
+			return err
+		}
+	}
+	running := ctx
+	if cfg.Hasty {
+		killed, kill := context.WithCancelCause(context.WithoutCancel(ctx))
+		defer kill(nil)
+		defer context.AfterFunc(ctx, func() { kill(errors.Join(context.Cause(ctx), node.ErrKilled)) })()
+		running = killed
+	}
+	p, started, nodes := cfg.pipeline(), 1, 1
+	if cfg.File != nil {
+		for _, r := range cfg.File.Roles {
+			nodes = max(nodes, r.Nodes)
+		}
+	}
+	others, end := context.WithCancelCause(context.WithoutCancel(ctx))
+	var g errgroup.Group
+	// RunToEnd is supervise.Watch for a node. It alone hears of changes in the node's log.
+	err = node.RunToEnd(running, at.Node, p.Name, cmp.Or(at.Every, hereEvery), func(st api.Status) error {
+		for ; started < nodes && supervise.PipelineOf(st, p.Name).State != ""; started++ { // not before there is a cluster to join
+			n, err := at.further(cfg, started+1)
+			if err != nil {
+				return err
+			}
+			g.Go(func() error { return n.Run(others) }) // ended by end
+		}
+		return cfg.Look(st)
+	})
+	end(node.ErrKilled) // nobody is left to whom they could say good-bye
+	if failed := g.Wait(); failed != nil {
+		return errors.Join(err, failed)
+	}
+	return err
+}
+
+// further makes the node of that number, which joins the first one.
+func (at Here) further(cfg Config, number int) (*node.Node, error) {
+	cfg.Node = Alone(cfg.pipeline(), cfg.Node)
+	cfg.Node.ID = topology.NodeID(fmt.Sprintf("%s-%d", cfg.Node.ID, number))
+	cfg.Node.Pipelines, cfg.Node.Join = nil, []string{at.Node.Addr()}
+	return cfg.newNode(number, nil)
+}

@@ -1,0 +1,89 @@
+package run
+
+import (
+	"context"
+	"os"
+	"syscall"
+	"time"
+
+	"weir/internal/run/supervisor"
+	"weir/internal/supervise"
+	"weir/node/api"
+)
+
+const (
+	// PollEvery is the longest time between two statuses: short enough for a display to look alive, and to find who leads now.
+	PollEvery = 150 * time.Millisecond
+	// pollShare is the part of a young run's time that may pass before its end is seen: a 16th.
+	pollShare = 16
+	// pollPerNode is the shortest time between two statuses, for each node. A node's answer takes about a tenth of it in CPU time.
+	pollPerNode = 4 * time.Millisecond
+	// In the first earlyFor of a run, a status may take only earlyWait. It may be waiting for a node at the address of an earlier run.
+	earlyFor  = 500 * time.Millisecond
+	earlyWait = 100 * time.Millisecond
+	// drainWait is how long processes may drain after the end of the context. It leaves a second of the grace of --timeout to tidy up.
+	drainWait = 4 * time.Second
+)
+
+// Processes is this machine, with a process for each node. Call Run on the main thread: see supervisor.Run.
+type Processes struct {
+	supervisor.Config                // Run fills in File and Watch.
+	Signals           chan os.Signal // The first signal drains the nodes, and the second one kills them.
+
+	Seen    supervisor.Seen    // Run sets it before each call of Look.
+	Outcome supervisor.Outcome // Run sets it before it returns.
+}
+
+func (at *Processes) run(ctx context.Context, cfg Config) error {
+	defer context.AfterFunc(ctx, func() {
+		at.signal()
+		time.AfterFunc(drainWait, at.signal)
+	})()
+	at.File = cfg.File
+	at.Watch = func(ctx context.Context, fleet *supervisor.Fleet) error {
+		return watch(ctx, at.place(fleet), cfg.pipeline().Name, cfg.Look)
+	}
+	at.Outcome = supervisor.Run(at.Config, at.Signals)
+	return at.Outcome.Err
+}
+
+func (at *Processes) signal() {
+	select {
+	case at.Signals <- syscall.SIGTERM:
+	default: // The user has sent enough.
+	}
+}
+
+// place asks the first node for the status. The fleet itself drains at a signal, since that node may not answer.
+func (at *Processes) place(fleet *supervisor.Fleet) supervise.Place {
+	began, finished := time.Now(), false
+	var pause time.Duration
+	status := func(ctx context.Context) (api.Status, error) {
+		age := time.Since(began)
+		pause = min(max(age/pollShare, time.Duration(len(at.Nodes))*pollPerNode), PollEvery)
+		st, err := at.ask(ctx, age)
+		if err != nil {
+			return st, err
+		}
+		at.Seen, err = fleet.Observe(ctx, st)
+		before := finished
+		finished = supervise.PipelineOf(st, at.File.Pipeline.Name).State == "finished"
+		if finished && at.Seen.Missing { // A node that is still to come may have more to read.
+			pause = PollEvery
+		} else if finished && !before { // The next status has the final counts.
+			pause = 0
+		}
+		return st, err
+	}
+	return supervise.Place{Status: status, Ready: true, Pause: func(time.Duration) time.Duration { return pause }}
+}
+
+// ask asks the first node of a run of that age.
+func (at *Processes) ask(ctx context.Context, age time.Duration) (api.Status, error) {
+	if age < earlyFor {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, earlyWait)
+		defer cancel()
+	}
+	return api.Get(ctx, "unix:"+at.Socket)
+}

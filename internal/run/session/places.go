@@ -1,0 +1,180 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"weir/internal/base/platform"
+	"weir/internal/run"
+	"weir/internal/run/datadir"
+	"weir/internal/run/supervisor"
+	"weir/internal/supervise"
+	"weir/node"
+	"weir/node/api"
+)
+
+// Here runs the pipeline on one node in this process. cfg has the node's memory and log, and the options of its roles.
+func (s *Session) Here(ctx context.Context, cfg run.Config) error {
+	cfg.File = s.File
+	own := &cfg.Node
+	own.ID, own.Secret, own.FixedSecret, own.Socket = datadir.RunNode, s.secret, true, s.Socket
+	if s.DataDir != "" {
+		own.DataDir, own.DeadLetters = filepath.Join(s.DataDir, datadir.RunNode), true
+	}
+	var n *node.Node
+	err := s.Dir.Revise(s.File.Pipeline, func() error { return s.reviseHere(ctx, *own) })
+	if err == nil {
+		n, err = run.NewNode(cfg)
+	}
+	if err != nil {
+		return s.conclude(supervisor.Outcome{Err: err})
+	}
+	return s.conclude(s.runNode(ctx, n))
+}
+
+// runNode runs the node until the run has ended, or ctx is done and the node has drained.
+func (s *Session) runNode(ctx context.Context, n *node.Node) (out supervisor.Outcome) {
+	at := run.Here{Node: n}
+	if !s.File.Endless() {
+		platform.AddSpareProcs()
+	} else if s.Job == nil { // Nobody waits for an end, and frequent looks would be most of what an idle run costs.
+		at.Every = run.PollEvery
+	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	asks, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	defer s.SayInterrupt(ctx)()
+	s.finished = s.replay == nil // no second look is needed for the figures, which come from a last one
+	s.refusal.nodes = nil
+	for role := range s.File.Roles {
+		s.refusal.nodes = append(s.refusal.nodes, supervisor.Node{ID: datadir.RunNode, Role: role})
+	}
+	var job chan error // nil until the job of --submit is on its way
+	look := func(st api.Status) error {
+		verdict := s.lookHere(st)
+		if !errors.Is(verdict, supervise.ErrNotYet) {
+			out.Ended = time.Now()
+			return verdict
+		}
+		if s.Job != nil && job == nil && supervise.PipelineOf(st, s.Name).State == "running" && st.Quorum {
+			job = make(chan error, 1)
+			wg.Go(func() { job <- s.Job(asks) }) // ended by asks
+		}
+		select {
+		case err := <-job:
+			out.Ended = time.Now()
+			return cmp.Or(err, supervise.ErrDone)
+		default:
+			return verdict
+		}
+	}
+	out.Err = firstOf(run.Run(ctx, run.Config{File: s.File, Look: look}, at))
+	st, _ := n.Status(asks) // it fails only if its context has ended
+	p := supervise.PipelineOf(st, s.Name)
+	if p.State != "" {
+		out.Last = &st
+	}
+	out.Exact = out.Last != nil || out.Err == nil && s.Job == nil && !out.Ended.IsZero()
+	switch {
+	case !out.Ended.IsZero():
+	case p.State == "failed" && p.RecordsIn > 0: // while it drained
+		out.Err = s.failure(p)
+	case out.Err == nil:
+		out.Err = fmt.Errorf("node %s was drained before pipeline %s had finished", datadir.RunNode, p.Name)
+	}
+	return out
+}
+
+// lookHere is look for the frequent statuses of a node in this process. Before the end it judges them only as often as `up` does.
+func (s *Session) lookHere(st api.Status) error {
+	for _, n := range st.Nodes {
+		s.heldMax = max(s.heldMax, n.HeldBytes)
+	}
+	if supervise.Over(supervise.PipelineOf(st, s.Name)) || time.Since(s.lookedAt) >= run.PollEvery {
+		return s.look(st, supervisor.Seen{})
+	}
+	return cmp.Or(s.refusal.check(st, time.Now()), supervise.ErrNotYet)
+}
+
+// firstOf returns the first of joined errors. That is why a node was ended, and the others only follow from it.
+func firstOf(err error) error {
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		return joined.Unwrap()[0]
+	}
+	return err
+}
+
+// SayInterrupt tells the user what an interrupt does when one ends ctx, until stop is called.
+func (s *Session) SayInterrupt(ctx context.Context) (stop func() bool) {
+	return context.AfterFunc(ctx, func() {
+		if !errors.Is(context.Cause(ctx), run.ErrTimedOut) {
+			s.Verb.Say("interrupted: finishing what is in flight; interrupt again to stop at once")
+		}
+	})
+}
+
+// InProcesses runs the pipeline with a process for each node. at says how these are started.
+func (s *Session) InProcesses(ctx context.Context, at run.Processes) error {
+	at.Nodes, at.Secret, at.Socket, at.DataDir, at.Task = s.Nodes, hex.EncodeToString(s.secret), s.Socket, s.DataDir, s.Job
+	if err := s.Dir.Revise(s.File.Pipeline, func() error { return s.reviseProcesses(ctx, at) }); err != nil {
+		return err
+	}
+	s.Began = time.Now()
+	look := func(st api.Status) error { return s.look(st, at.Seen) }
+	_ = run.Run(ctx, run.Config{File: s.File, Look: look}, &at) // The outcome has the error.
+	s.nodeCount = min(s.nodeCount, at.Outcome.Started)
+	return s.conclude(at.Outcome)
+}
+
+// OnCluster runs the pipeline on other machines, as far as its roles can travel. cfg is as for Here.
+func (s *Session) OnCluster(ctx context.Context, cfg run.Config, at run.Cluster) error {
+	var out supervisor.Outcome
+	at.Sick = nil // The summary names these nodes.
+	cfg.File, cfg.Node.Socket = s.File, s.Socket
+	cfg.Look = func(st api.Status) error {
+		st = s.onlyOwn(st)
+		st.Nodes = slices.DeleteFunc(slices.Clone(st.Nodes), func(n api.Node) bool {
+			return !slices.ContainsFunc(st.Roles, func(role api.Role) bool { return role.Node == n.ID })
+		})
+		for len(st.Elections) > 1 && st.Elections[1].CommittedMS < s.Began.UnixMilli() {
+			st.Elections = st.Elections[1:]
+		}
+		p := supervise.PipelineOf(st, s.Name)
+		out.Last, out.Exact = &st, p.State == "finished"
+		s.nodeCount = max(s.nodeCount, len(st.Nodes))
+		if out.Exact || time.Since(s.lookedAt) >= run.PollEvery {
+			s.note(st, p)
+		}
+		return nil
+	}
+	out.Err = run.Run(ctx, cfg, at)
+	return s.conclude(out)
+}
+
+// onlyOwn leaves other pipelines out of a status, and gives that of the run the name that the file has. The user knows no other.
+func (s *Session) onlyOwn(st api.Status) api.Status {
+	from := s.File.Pipeline.Name
+	st.Pipelines = renamed(st.Pipelines, from, s.Name, func(p *api.Pipeline) *string { return &p.Name })
+	st.Edges = renamed(st.Edges, from, s.Name, func(e *api.Edge) *string { return &e.Pipeline })
+	st.Roles = renamed(st.Roles, from, s.Name, func(r *api.Role) *string { return &r.Pipeline })
+	return st
+}
+
+// renamed returns copies of the entries that have the name from, with the name to.
+func renamed[T any](list []T, from, to string, name func(*T) *string) (kept []T) {
+	for _, x := range list {
+		if n := name(&x); *n == from {
+			*n = to
+			kept = append(kept, x)
+		}
+	}
+	return kept
+}

@@ -1,0 +1,174 @@
+package session
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"time"
+
+	"weir/internal/base/exit"
+	"weir/internal/run"
+	"weir/internal/run/datadir"
+	"weir/internal/run/supervisor"
+	"weir/node/api"
+	"weir/node/dead"
+)
+
+// replay is --replay-dead: once all nodes run, it replays the dead letters that earlier runs have left in the data dir. The run
+// is an ordinary one apart from that. The goroutine of the run calls all methods.
+type replay struct {
+	dir, pipeline string
+	before        map[string]int // has the ids of the letters to replay
+	beforeMS      int64          // all of them are older, and no letter of this run is
+
+	done     chan struct{} // nil: the replay has not begun; closed when progress and err are final
+	progress api.Replayed
+	err      error
+}
+
+// ReplayFigures is what came of the letters, as the data dir shows it after the run.
+type ReplayFigures struct {
+	Letters int `json:"letters"` // that have gone through their roles again
+	Again   int `json:"again"`   // new letters that came of these
+	Of      int `json:"of"`
+}
+
+// checkReplay refuses a --replay-dead that does not go with the other flags.
+func (s *Session) checkReplay() error {
+	_, err := os.Stat(s.Dir.SecretFile())
+	switch {
+	case !s.ReplayDead:
+	case s.DataDir == "":
+		return exit.Errorf(exit.Usage, "--replay-dead needs --data-dir: that of the run that has left the dead letters")
+	case s.Job != nil:
+		return exit.Errorf(exit.Usage, "--replay-dead does not go with --submit: a job is done again by submitting it again")
+	case err != nil:
+		return exit.Errorf(exit.Usage, "--replay-dead: %s is not the data dir of an earlier run", s.DataDir)
+	}
+	return nil
+}
+
+// newReplay finds the letters to replay.
+func newReplay(dir, pipeline string, nodes []supervisor.Node) (r *replay, err error) {
+	stays := func(id string) bool {
+		return slices.ContainsFunc(nodes, func(n supervisor.Node) bool { return n.ID == id })
+	}
+	r = &replay{dir: dir, pipeline: pipeline}
+	err = r.withShelf(func(s *datadir.Shelf) error {
+		if r.before, err = s.IDs(dead.Filter{Name: pipeline}); err != nil {
+			return err
+		}
+		newest, err := s.List(api.Pick{Name: pipeline, Limit: 1})
+		for _, l := range newest.Letters {
+			r.beforeMS = max(time.Now().UnixMilli(), l.TimeMS+1) // the clock may have gone back
+		}
+		return errors.Join(err, s.Gather(pipeline, stays))
+	})
+	return r, err
+}
+
+// withShelf calls f with the letters of the data dir, unless no node has a file of letters.
+func (r *replay) withShelf(f func(*datadir.Shelf) error) error {
+	s, err := datadir.OpenShelf(r.dir)
+	if errors.Is(err, datadir.ErrNoShelf) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer s.Close()
+	return f(s)
+}
+
+// due reports whether there are letters to replay. r may be nil.
+func (r *replay) due() bool { return r != nil && len(r.before) > 0 }
+
+// busy begins the replay once all nodes are ready, and reports whether the run must wait for it.
+func (r *replay) busy(socket string, ready bool) bool {
+	if !r.due() {
+		return false
+	}
+	if r.done == nil && ready {
+		r.done = make(chan struct{})
+		route := api.Path("POST /v1/dead/replay?pipeline=%s&before_ms=%s", r.pipeline, strconv.FormatInt(r.beforeMS, 10))
+		go func() { // ended by the last letter, or the end of the first node
+			defer close(r.done)
+			r.progress, r.err = replayAll(len(r.before), func() (last api.Replayed, err error) {
+				err = api.Stream(context.Background(), "unix:"+socket, route, nil, func(value json.RawMessage) error {
+					last = api.Replayed{}
+					return json.Unmarshal(value, &last)
+				})
+				return last, err
+			})
+		}()
+	}
+	select {
+	case <-r.done:
+		return false
+	default:
+		return true
+	}
+}
+
+// replayAll repeats a replay until so many letters are replayed, or a note says why some are not. A replay passes over a keeper that
+// answers late, or that runs and is not yet in the roster. replayAll waits GoOnWait for such a keeper.
+func replayAll(want int, ask func() (api.Replayed, error)) (sum api.Replayed, err error) {
+	for deadline := time.Now().Add(GoOnWait); ; time.Sleep(run.PollEvery) {
+		round, err := ask()
+		sum.Letters += round.Letters
+		sum.Again += round.Again
+		sum.Notes = round.Notes
+		switch {
+		case err != nil, sum.Letters >= want, len(round.Notes) > 0:
+			return sum, err
+		case round.Letters > 0:
+			deadline = time.Now().Add(GoOnWait)
+		case time.Now().After(deadline):
+			for _, id := range round.Silent {
+				sum.Notes = append(sum.Notes, "node "+id+" did not answer, and may keep dead letters")
+			}
+			return sum, nil
+		}
+	}
+}
+
+// end looks at the data dir after the last node has ended, and puts what it finds into the figures. It fails unless all letters are gone.
+func (r *replay) end(figs *Figures, say func(string)) error {
+	if r == nil {
+		return nil
+	}
+	if r.done != nil {
+		<-r.done
+	}
+	left := 0
+	err := r.withShelf(func(s *datadir.Shelf) error {
+		kept, err := s.IDs(dead.Filter{Name: r.pipeline})
+		for id := range kept {
+			if _, old := r.before[id]; old {
+				left++
+			}
+		}
+		figs.DeadLetters = len(kept)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	figs.Replayed = &ReplayFigures{Letters: len(r.before) - left, Again: r.progress.Again, Of: len(r.before)}
+	for _, note := range r.progress.Notes {
+		say(note)
+	}
+	list := "weir dead list --data-dir " + r.dir
+	switch {
+	case r.err != nil:
+		return fmt.Errorf("replay the dead letters: %w", r.err)
+	case r.progress.Again > 0:
+		return exit.Errorf(exit.Data, "%s came of the replay: %s", api.Plural(r.progress.Again, "dead letter"), list)
+	case left > 0:
+		return exit.Errorf(exit.Failed, "%s could not be replayed: %s", api.Plural(left, "dead letter"), list)
+	}
+	return nil
+}

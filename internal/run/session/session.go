@@ -1,0 +1,204 @@
+// Package session is what `weir run` and `weir up` add to run.Run. Both verbs lock the data dir, judge each status, resume after a
+// failure, replay, time out and count in the same way. They differ only in where the nodes run. The package prints nothing.
+//
+// One goroutine at a time judges the statuses. The job of --submit, the replay and the Watchdog each have another.
+package session
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"weir/internal/base/exit"
+	"weir/internal/connector/kinds"
+	"weir/internal/run/datadir"
+	"weir/internal/run/supervisor"
+	"weir/internal/supervise"
+	"weir/node"
+	"weir/node/api"
+	"weir/node/spec"
+)
+
+// gapWait is how long a finished run waits to learn of the leader after a kill: three times the longest election that we promise.
+const gapWait = 3 * time.Second
+
+// Verb is told how a run goes.
+type Verb interface {
+	// Say tells the user something that does not end the run. Any goroutine may call it.
+	Say(sentence string)
+	// Progress gets a status that has the pipeline p, the number of nodes, and the age of the run.
+	Progress(st api.Status, p api.Pipeline, nodes int, took time.Duration)
+	// Summary is called when all nodes have ended. It gets the last status.
+	Summary(Figures, api.Status, supervisor.Kill) error
+}
+
+// Config says what a verb was asked to do.
+type Config struct {
+	File       *spec.File
+	Name       string            // The file gives the pipeline this name. On a cluster, File has another.
+	Nodes      []supervisor.Node // They are the processes of `up`, or the one node of `run`.
+	Began      time.Time
+	DataDir    string // If it is "", nothing is kept.
+	ReplayDead bool
+	Watchdog   *Watchdog
+	Verb       Verb
+
+	// Job does the job of --submit, whose end ends the run. If it is nil, the run ends with its taps.
+	Job func(context.Context) error
+	// FindSecret returns the secret of the run's cluster, which a data dir keeps.
+	FindSecret func(*datadir.Dir) ([]byte, error)
+}
+
+// Session is one run. Call Open, then one of Here, InProcesses and OnCluster, and then Close.
+type Session struct {
+	Config
+	Dir    *datadir.Dir
+	Socket string // It has the API of the first node.
+
+	secret  []byte
+	replay  *replay // It is nil without --replay-dead.
+	refusal refusal
+	resume  resume
+
+	end       datadir.End // Its Status is the last one so far.
+	lookedAt  time.Time   // It is the time of that status, or zero.
+	nodeCount int
+	heldMax   int64 // One node was seen to hold so many bytes.
+	finished  bool  // The last status has said so.
+}
+
+// Open locks the data dir, and refuses one in which the file cannot run.
+func Open(cfg Config) (s *Session, err error) {
+	s = &Session{Config: cfg, nodeCount: len(cfg.Nodes), refusal: refusal{file: cfg.File, nodes: cfg.Nodes}}
+	s.Socket = filepath.Join(api.Dir(), fmt.Sprintf("%s-%d.sock", cfg.Name, os.Getpid()))
+	if s.Dir, err = datadir.New(cfg.DataDir, cfg.Nodes[0].ID); err != nil {
+		return nil, err
+	}
+	if err := s.checkReplay(); err != nil {
+		return nil, err
+	}
+	cfg.Watchdog.session.Store(s)
+	if err := s.Dir.Lock(); err != nil {
+		return nil, err
+	}
+	if cfg.ReplayDead {
+		s.replay, err = newReplay(cfg.DataDir, cfg.Name, cfg.Nodes)
+	}
+	if err == nil {
+		s.secret, err = cfg.FindSecret(s.Dir)
+	}
+	if err == nil {
+		err = s.Dir.TakeOver(cfg.File, s.replay.due(), cfg.Verb.Say)
+	}
+	if err != nil {
+		s.Dir.Unlock()
+		return nil, err
+	}
+	return s, nil
+}
+
+// Close notes what the run leaves to the next one, and unlocks the data dir. It gets the error of the run, and returns that of the verb.
+func (s *Session) Close(err error) error {
+	defer s.Dir.Unlock()
+	return s.Dir.Leave(s.File, s.end, err)
+}
+
+// note takes in a status that has the pipeline p.
+func (s *Session) note(st api.Status, p api.Pipeline) {
+	s.end.Status, s.lookedAt = st, time.Now()
+	for _, n := range st.Nodes {
+		s.heldMax = max(s.heldMax, n.HeldBytes)
+	}
+	s.Verb.Progress(st, p, s.nodeCount, s.lookedAt.Sub(s.Began))
+}
+
+// look judges a status of a run on this machine. It is a supervise.Look that always overrules the state of the pipeline.
+func (s *Session) look(st api.Status, seen supervisor.Seen) error {
+	p, now := supervise.PipelineOf(st, s.Name), time.Now()
+	if p.State == "" && s.lookedAt.IsZero() {
+		return supervise.ErrNotYet
+	}
+	if p.State == "" {
+		return fmt.Errorf("pipeline %s was removed", p.Name)
+	}
+	s.note(st, p)
+	refused := s.refusal.check(st, now)
+	switch _, known := leaderGap(st.Elections, seen.Kill); {
+	case p.State == "failed":
+		return cmp.Or(s.onFailed(p, st.Quorum), supervise.ErrNotYet)
+	case refused != nil:
+		return refused
+	case s.replay.busy(s.Socket, st.Quorum && !seen.Missing), p.State != "finished":
+		s.finished = false
+	case seen.Kill.Node != "" && !known && now.Sub(seen.Kill.At) < gapWait:
+	case s.finished:
+		return supervise.ErrDone
+	default:
+		s.finished = true // a sink may have counted before the tap did: look once more
+	}
+	return supervise.ErrNotYet
+}
+
+// conclude tells how a run went whose nodes have all ended, and returns its error.
+func (s *Session) conclude(out supervisor.Outcome) error {
+	out.Err = cmp.Or(out.Err, s.undelivered())
+	if out.Last != nil {
+		s.end.Status = *out.Last
+	}
+	s.end.Cut, s.end.Complete = out.Cut, out.Err == nil
+	st, figs := s.end.Status, s.figures(out)
+	replayErr := s.replay.end(&figs, s.Verb.Say)
+	if err := s.Verb.Summary(figs, st, out.Kill); err != nil {
+		return err
+	}
+	p := supervise.PipelineOf(st, s.Name)
+	unread := node.Unreadable(p)
+	if unread != nil && s.DataDir != "" {
+		unread = fmt.Errorf("%w, and the next run in %s reads what is mended", unread, s.DataDir)
+	}
+	unchanged := figs.LinesIn == 0 && figs.LinesOut == 0 && figs.DeadLetters > 0
+	s.end.AllFailed = s.Dir.AllFailed() && unchanged || allFailed(st, s.Name) || cutOff(s.File, p.FailingRoles)
+	var useless error
+	if s.Job == nil && s.end.AllFailed {
+		useless = exit.Errorf(exit.Data, "every line has failed: weir dead list --data-dir %s says why", s.DataDir)
+	}
+	return cmp.Or(out.Err, replayErr, unread, useless)
+}
+
+// figures returns the figures of a run that has ended.
+func (s *Session) figures(out supervisor.Outcome) Figures {
+	figs := FiguresOf(s.end.Status, s.Name, out.Kill)
+	switch err := s.Watchdog.explain(out.Err); {
+	case err == nil:
+		figs.State = "finished"
+	case errors.Is(err, exit.ErrInterrupted):
+		figs.State = "interrupted"
+	default:
+		figs.State, figs.Reason = "failed", err.Error()
+	}
+	figs.HeldBytesMax = s.heldMax
+	figs.Seconds = cmp.Or(out.Ended, time.Now()).Sub(s.Began).Round(time.Millisecond).Seconds()
+	figs.Nodes = s.nodeCount
+	figs.AtLeast = !out.Exact
+	return figs
+}
+
+// undelivered returns an error if a sink could not finish its output when it closed.
+func (s *Session) undelivered() error {
+	for _, name := range s.File.Pipeline.Graph.Roles() {
+		check := kinds.OfSink(s.File.Roles[name].Sink).Delivered
+		if check == nil {
+			continue
+		}
+		for _, n := range s.Nodes {
+			if err := check(n.ID); err != nil {
+				return fmt.Errorf("role %s: %w", name, err)
+			}
+		}
+	}
+	return nil
+}
