@@ -33,7 +33,7 @@ node/post                        <- stream
 node/pipes                       <-
 node/worker                      <- stream, node/post, node/pipes, internal/connector/endpoint
 internal/connector               <- topology, stream, internal/connector/text, internal/connector/csv
-internal/connector/*             <- topology, stream, stream/wire, internal/connector, internal/connector/*, internal/step/*, node/post, node/pipes, node/worker, node/job, consensus/state
+internal/connector/*             <- topology, stream, stream/wire, internal/connector, internal/connector/*, internal/step/*, node/post, node/pipes, node/worker, internal/jobs, consensus/state
 internal/pipefile/casefile      <- internal/step/jq
 node/spec                        <- topology, internal/pipefile/casefile, internal/connector, internal/connector/*, internal/step, internal/step/*, node/worker
 node/tap, node/sink              <- stream, internal/connector/*, node/spec
@@ -47,9 +47,10 @@ node/servertest/s3cat            <-
 node/servertest/withservers      <- node/servertest
 node/whole                       <- stream, node/sink, node/tap, node/pipes, internal/connector/file/write, internal/state/store
 node/dead                        <-
-node/internal/window             <- topology, stream
-node/job                         <- node/internal/window, topology, stream, consensus, consensus/state
-node/api                         <- topology, node/job, node/dead
+internal/jobs/admit              <- topology, stream
+internal/jobs                    <- internal/jobs/admit, topology, stream, consensus, consensus/state
+node/job                         <- internal/jobs
+node/api                         <- topology, internal/jobs, node/dead
 internal/supervise               <- node/api
 node/page                        <- topology
 node/internal/sick               <- node/api
@@ -59,17 +60,17 @@ node/host                        <- node/api
 node/why                         <- topology, stream, consensus, node/api, node/report
 node/metrics                     <- node/internal/sick, node/api, topology, stream, gossip, consensus, node/report
 node/peers                       <- topology, consensus, stream/mux, node/api
-node/orchestrator                <- topology, gossip, consensus, node/report, consensus/state
+node/orchestrator                <- topology, gossip, consensus, node/report, consensus/state, internal/jobs
 node/names                       <- topology, consensus, node/api, node/spec
 node/links                       <- topology, stream, stream/mux, gossip, consensus
-node/runner                      <- node/internal/quiesce, node/internal/window, node/internal/sick, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, node/job, internal/connector, internal/state/host, internal/state/operator, internal/step/window
-node/internal/batch              <-
-node/internal/proposal           <- gossip, consensus, node/api
-node/internal/rotation           <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, node/internal/proposal
-node/processor                   <- node/internal/proposal, topology, stream, consensus, node/api, node/job, node/peers, internal/connector/endpoint
-node/internal/jobs               <- topology, gossip, consensus, node/api, node/job, node/names, node/peers, node/processor, node/internal/batch, node/internal/proposal, internal/connector/endpoint, consensus/state, node/orchestrator
-node/letters                     <- node/internal/batch, topology, stream, consensus, node/api, node/dead, node/job, node/names, node/peers, node/runner
-node/admin                       <- node/internal/quiesce, node/internal/sick, node/internal/jobs, node/internal/proposal, topology, stream, gossip, consensus, consensus/state, node/api, node/job, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
+node/runner                      <- node/internal/quiesce, internal/jobs/admit, node/internal/sick, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state/host, internal/state/operator, internal/step/window
+internal/proposal                <- gossip, consensus, node/api
+node/internal/rotation           <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, internal/proposal
+internal/jobs/processor          <- internal/proposal, topology, stream, consensus, node/api, internal/jobs, node/peers, internal/connector/endpoint
+node/processor                   <- internal/jobs/processor
+internal/jobs/queue              <- topology, gossip, consensus, node/api, internal/jobs, node/names, node/peers, internal/jobs/processor, internal/proposal, internal/connector/endpoint, consensus/state, node/orchestrator, node/report
+node/letters                     <- topology, stream, consensus, node/api, node/dead, internal/jobs, node/names, node/peers, node/runner
+node/admin                       <- node/internal/quiesce, node/internal/sick, internal/jobs/queue, internal/proposal, topology, stream, gossip, consensus, consensus/state, node/api, internal/jobs, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
 node                             <- all of the above
 internal/run/ssh                 <- topology, node
 internal/run/supervisor          <- node, node/api, node/spec, internal/connector/kinds, internal/supervise

@@ -12,10 +12,10 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
+	"weir/internal/jobs"
+	"weir/internal/jobs/queue"
+	"weir/internal/proposal"
 	"weir/node/api"
-	"weir/node/internal/jobs"
-	"weir/node/internal/proposal"
-	"weir/node/job"
 	"weir/node/letters"
 	"weir/node/peers"
 	"weir/node/report"
@@ -58,7 +58,7 @@ func (c *Config) cluster() string {
 type Admin struct {
 	cfg      Config
 	proposer proposal.Proposer
-	jobs     *jobs.Manager
+	jobs     *queue.Manager
 	monitor  *monitor
 	recovery *recovery
 	events   *eventLog
@@ -74,7 +74,7 @@ func New(cfg Config) *Admin {
 	m.recovering = &r.running
 	return &Admin{
 		cfg: cfg, proposer: proposer, monitor: m, recovery: r, follower: follower{&cfg}, tokens: tokens{proposer},
-		jobs:   jobs.New(cfg.Self.ID, cfg.Consensus, cfg.Gossip, cfg.Peers, func() []job.Work { return cfg.Runner.Jobs.All() }),
+		jobs:   queue.New(cfg.Self.ID, cfg.Consensus, cfg.Gossip, cfg.Peers, func() []jobs.Work { return cfg.Runner.Jobs.All() }),
 		events: &eventLog{self: cfg.Self, log: cfg.Consensus, events: peers.NewJournal[api.Event](eventsMax)},
 	}
 }
@@ -135,7 +135,7 @@ func (a *Admin) Cancel(ctx context.Context, name string) (api.Job, error) {
 // CallBack posts jobs that have ended to the URLs that their submitters gave. It does so while this node leads, until ctx is done.
 // After a change of the leader a job may be posted twice.
 func (a *Admin) CallBack(ctx context.Context) error {
-	return jobs.NewCallbacks(a.cfg.Consensus, a.cfg.Log).Run(ctx)
+	return queue.NewCallbacks(a.cfg.Consensus, a.cfg.Log).Run(ctx)
 }
 
 // Status returns the status of the whole cluster. For a node that does not answer within a second it uses the last report.

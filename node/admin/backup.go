@@ -15,8 +15,8 @@ import (
 	"weir/gossip"
 	"weir/internal/base/glob"
 	"weir/internal/base/wholefile"
+	"weir/internal/proposal"
 	"weir/node/api"
-	"weir/node/internal/proposal"
 )
 
 // restoreWait is how long a restore may take: it asks the seeds, writes up to 16 MiB, and waits for an election with one voter.

@@ -13,8 +13,8 @@ import (
 
 	"weir/consensus"
 	"weir/internal/base/wait"
+	"weir/internal/jobs/queue"
 	"weir/node/api"
-	"weir/node/internal/jobs"
 	"weir/node/peers"
 	"weir/topology"
 )
@@ -275,7 +275,7 @@ func (l *eventLog) serve(ctx context.Context, in *eventsAfter, send api.SendEven
 		if in.Jobs {
 			look = time.After(jobEventsEvery)
 			now := l.log.State()
-			for _, e := range jobs.Events(told, now) {
+			for _, e := range queue.Events(told, now) {
 				if err := send("", &e); err != nil {
 					return err
 				}

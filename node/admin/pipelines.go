@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"weir/consensus"
+	"weir/internal/jobs"
 	"weir/node/api"
-	"weir/node/internal/jobs"
 	"weir/node/names"
 	"weir/node/report"
 	"weir/topology"

@@ -12,10 +12,10 @@ import (
 
 	"weir/consensus"
 	"weir/internal/base/cron"
+	"weir/internal/jobs"
+	"weir/internal/proposal"
 	"weir/internal/step"
 	"weir/node/api"
-	"weir/node/internal/jobs"
-	"weir/node/internal/proposal"
 	"weir/node/orchestrator"
 	"weir/node/report"
 	"weir/node/runner"
@@ -158,7 +158,7 @@ func changes(old consensus.Pipeline, p topology.Pipeline) []string {
 			add("- role %s", r.Name)
 		}
 	}
-	if waiting := jobs.Waiting(old); waiting > 0 && jobs.TakenBy(old) && !jobs.TakenBy(consensus.Pipeline{Pipeline: p}) {
+	if waiting := jobs.Waiting(old); waiting > 0 && jobs.TakenBy(old.Pipeline) && !jobs.TakenBy(p) {
 		add("- waiting jobs (%d): they do not start until the pipeline has a tap: jobs again", waiting)
 	}
 	list = append(list, reordered(old.Pipeline, p)...)

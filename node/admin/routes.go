@@ -23,7 +23,7 @@ func (a *Admin) Routes(t *api.Table) {
 	a.nodeRoutes(t)
 	a.backupRoutes(t)
 	a.tokens.routes(t)
-	carbontube{a.monitor, a.jobs}.routes(t)
+	a.jobs.CarbontubeRoutes(t, a)
 	a.cfg.Letters.Routes(t)
 	a.deprecatedRoutes(t)
 }

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/proposal"
 	"weir/node/api"
-	"weir/node/internal/proposal"
 	"weir/node/names"
 	"weir/topology"
 )

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/base/batch"
 	"weir/internal/base/wait"
 	"weir/node/dead"
-	"weir/node/internal/batch"
 	"weir/node/peers"
 	"weir/node/runner"
 	"weir/stream"

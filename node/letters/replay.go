@@ -16,9 +16,9 @@ import (
 
 	"weir/internal/base/broker"
 	"weir/internal/base/wait"
+	"weir/internal/jobs"
 	"weir/node/api"
 	"weir/node/dead"
-	"weir/node/job"
 	"weir/node/runner"
 	"weir/stream"
 )
@@ -164,8 +164,8 @@ func (r *replay) replayable(id string, recordMax int) bool {
 		r.note("letter %s: %v", id, err)
 	case l.Port != "":
 		r.note("letter %s came out of role %s by port %s, where no edge starts: there is no role to replay it into", id, l.Role, l.Port)
-	case c.Header[job.HeaderJob] != "": // roles drop the records of a job that has ended
-		r.note("letter %s is of a job: run weir jobs retry %s, and drop the letter", id, c.Header[job.HeaderJob])
+	case c.Header[jobs.HeaderJob] != "": // roles drop the records of a job that has ended
+		r.note("letter %s is of a job: run weir jobs retry %s, and drop the letter", id, c.Header[jobs.HeaderJob])
 	case len(c.Body) > cmp.Or(max(recordMax, 0), stream.RecordBytesMax):
 		r.note("letter %s has %d bytes, more than a record of the pipeline may have: raise record-max", id, len(c.Body))
 	default:

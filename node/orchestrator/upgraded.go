@@ -7,6 +7,7 @@ import (
 	"weir/consensus"
 	"weir/consensus/state"
 	"weir/gossip"
+	"weir/internal/jobs"
 	"weir/topology"
 )
 
@@ -45,9 +46,7 @@ func CheckRelease(p topology.Pipeline, s *consensus.State, members []gossip.Memb
 // rulesDue returns the version of the rules that the cluster should have. A pipeline of jobs needs the newest. Its first job would raise
 // them too, but by then a voter may be dead, and nobody may remember its release.
 func rulesDue(s *consensus.State, members map[topology.NodeID]member) int {
-	takesJobs := func(p consensus.Pipeline) bool {
-		return slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Jobs != nil })
-	}
+	takesJobs := func(p consensus.Pipeline) bool { return jobs.TakenBy(p.Pipeline) }
 	switch {
 	case s.Rules < consensus.RulesKnown && slices.ContainsFunc(s.Pipelines, takesJobs) && allKnow(consensus.RulesKnown, s, members):
 		return consensus.RulesKnown

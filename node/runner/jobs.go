@@ -2,18 +2,17 @@ package runner
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"weir/consensus"
-	"weir/node/job"
+	"weir/internal/jobs"
 	"weir/stream"
 	"weir/topology"
 )
 
-// jobTap is a job.Tap, or a tap that wraps one. It stands for the tap that In makes, so it has no place in connector.Abilities.
+// jobTap is a jobs.Tap, or a tap that wraps one. It stands for the tap that In makes, so it has no place in connector.Abilities.
 type jobTap interface {
-	In(log job.Log, pipeline string) stream.Tap
+	In(log jobs.Log, pipeline string) stream.Tap
 }
 
 // withJobs gives a tap: jobs and a sink: result the log, and has the dead letters of jobs noted there.
@@ -21,7 +20,7 @@ func (rn *Runner) withJobs(p consensus.Pipeline, cfg Role) Role {
 	if t, ok := cfg.Tap.(jobTap); ok {
 		cfg.Tap = t.In(jobLog{rn.Consensus, rn}, p.Name)
 	}
-	if s, ok := cfg.Sink.(*job.Sink); ok {
+	if s, ok := cfg.Sink.(*jobs.Sink); ok {
 		cfg.Sink = s.In(rn.Consensus, p.Name)
 	}
 	return cfg
@@ -29,15 +28,15 @@ func (rn *Runner) withJobs(p consensus.Pipeline, cfg Role) Role {
 
 // stamp returns what notes the steps of the jobs of a pipeline; nil: the pipeline has no jobs.
 func (c *common) stamp(p consensus.Pipeline, role string) func(*stream.Record, map[string]string, time.Time) map[string]string {
-	if !takesJobs(p) {
+	if !jobs.TakenBy(p.Pipeline) {
 		return nil
 	}
-	return job.Stamp(role, string(c.Self.ID))
+	return jobs.Stamp(role, string(c.Self.ID))
 }
 
 // handler returns the handler of a role, which may work on jobs.
 func (c *common) handler(p consensus.Pipeline, role string, h stream.Handler) stream.Handler {
-	if h == nil || !takesJobs(p) {
+	if h == nil || !jobs.TakenBy(p.Pipeline) {
 		return h
 	}
 	return c.Jobs.Handler(c.Consensus, p.Name, role, h)
@@ -52,17 +51,13 @@ func batchOf(p consensus.Pipeline, r topology.Role, cfg Role) (records, bytes in
 	if r.Settings["dedupe"] != "" {
 		return 0, dedupeBatchBytes
 	}
-	if _, results := cfg.Sink.(*job.Sink); results {
-		return consensus.NewsMax, job.WriteBytes
+	if _, results := cfg.Sink.(*jobs.Sink); results {
+		return consensus.NewsMax, jobs.WriteBytes
 	}
-	if cfg.Handler != nil && takesJobs(p) {
+	if cfg.Handler != nil && jobs.TakenBy(p.Pipeline) {
 		return 1, 0
 	}
 	return 0, 0
-}
-
-func takesJobs(p consensus.Pipeline) bool {
-	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Jobs != nil })
 }
 
 // deadOf returns what keeps the dead letters of a pipeline. Nothing does for the run of a command, which nobody could replay them to.
@@ -70,8 +65,8 @@ func (c *common) deadOf(p consensus.Pipeline) func(context.Context, stream.Lette
 	if p.Owner != "" {
 		return nil
 	}
-	if takesJobs(p) {
-		return job.Failed(c.Consensus, string(c.Self.ID), c.Dead)
+	if jobs.TakenBy(p.Pipeline) {
+		return jobs.Failed(c.Consensus, string(c.Self.ID), c.Dead)
 	}
 	return c.Dead
 }

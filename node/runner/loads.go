@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/node/internal/window"
+	"weir/internal/jobs/admit"
 	"weir/topology"
 )
 
@@ -20,7 +20,7 @@ type jobLog struct {
 }
 
 // Loads returns the loads of a pipeline's roles on all nodes that answer.
-func (l jobLog) Loads(ctx context.Context, p topology.Pipeline) []window.Load {
+func (l jobLog) Loads(ctx context.Context, p topology.Pipeline) []admit.Load {
 	loads, _ := l.rn.AnswerLoads(ctx, p.Name) // it never fails
 	var others []topology.NodeID
 	for _, n := range l.State().Roster {
@@ -39,7 +39,7 @@ func (l jobLog) Loads(ctx context.Context, p topology.Pipeline) []window.Load {
 }
 
 // AnswerLoads returns the loads of a pipeline's roles on this node.
-func (rn *Runner) AnswerLoads(_ context.Context, pipeline string) ([]window.Load, error) {
+func (rn *Runner) AnswerLoads(_ context.Context, pipeline string) ([]admit.Load, error) {
 	var running []*roleRun
 	rn.mu.Lock()
 	for key, rr := range rn.roles {
@@ -54,9 +54,9 @@ func (rn *Runner) AnswerLoads(_ context.Context, pipeline string) ([]window.Load
 			began[w.Role] = append(began[w.Role], w.Since)
 		}
 	}
-	var loads []window.Load
+	var loads []admit.Load
 	for _, rr := range running {
-		load := window.Load{Role: rr.key.Role}
+		load := admit.Load{Role: rr.key.Role}
 		if rr.outlet != nil {
 			load.Queued = rr.outlet.Queued()
 		}

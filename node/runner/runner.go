@@ -16,9 +16,9 @@ import (
 
 	"weir/consensus"
 	"weir/internal/base/wait"
+	"weir/internal/jobs"
+	"weir/internal/jobs/admit"
 	"weir/internal/state/host"
-	"weir/node/internal/window"
-	"weir/node/job"
 	"weir/node/links"
 	"weir/stream"
 	"weir/topology"
@@ -48,7 +48,7 @@ type Config struct {
 	// InputEnded reports whether a role has got all of its input.
 	InputEnded func(ctx context.Context, pipeline, role string) bool
 	// AskLoads returns what other nodes answer by AnswerLoads. It leaves out those that take longer than wait.
-	AskLoads func(ctx context.Context, nodes []topology.NodeID, pipeline string, wait time.Duration) map[topology.NodeID][]window.Load
+	AskLoads func(ctx context.Context, nodes []topology.NodeID, pipeline string, wait time.Duration) map[topology.NodeID][]admit.Load
 	// Exec makes a role that the log has the command of. nil: this node runs no such commands.
 	Exec func(topology.Pipeline, topology.Role) (Role, error)
 	// Receive gets what a role with a Spec needs, which may take long. The files stay until release is called. nil: this node runs no
@@ -66,7 +66,7 @@ const BugEpochGen stream.Bug = "epoch for generation"
 // common is what the roles and injections of a node share.
 type common struct {
 	Config
-	Jobs        job.Hands // what the roles have in hand
+	Jobs        jobs.Hands // what the roles have in hand
 	checkpoints *checkpoints
 	group       sync.WaitGroup                    // of roles and their proposals
 	claims      atomic.Pointer[map[uint64]uint64] // the numbers of the claims in the State, by source

@@ -1,4 +1,4 @@
-// Package jobs declares the tap of jobs and the sink of their results. Package node/job, whose names are released, implements both.
+// Package jobs declares the tap of jobs and the sink of their results. Package internal/jobs implements both.
 package jobs
 
 import (
@@ -7,7 +7,7 @@ import (
 	"weir/consensus/state"
 	"weir/internal/base/keys"
 	"weir/internal/connector"
-	"weir/node/job"
+	"weir/internal/jobs"
 	"weir/stream"
 	"weir/topology"
 )
@@ -79,7 +79,7 @@ var TapKind = connector.Tap[*TapSettings]{
 			Endless: true, Resumes: true, StableIDs: true, Remote: true, Messages: true, Jobs: s.limits(), Schedule: s.schedule,
 		}
 	},
-	Open: func(*TapSettings, connector.TapEnv) (stream.Tap, error) { return new(job.Tap), nil },
+	Open: func(*TapSettings, connector.TapEnv) (stream.Tap, error) { return new(jobs.Tap), nil },
 }
 
 // SinkKind stores the results of jobs.
@@ -91,5 +91,5 @@ var SinkKind = connector.Sink[bool]{
 	Traits: func(bool, connector.SinkOptions) connector.SinkTraits {
 		return connector.SinkTraits{Repeats: connector.RepeatsNever, Results: true}
 	},
-	Open: func(bool, connector.SinkEnv) (stream.Sink, error) { return new(job.Sink), nil },
+	Open: func(bool, connector.SinkEnv) (stream.Sink, error) { return new(jobs.Sink), nil },
 }

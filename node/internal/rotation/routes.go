@@ -10,8 +10,8 @@ import (
 	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/base/secretfile"
+	"weir/internal/proposal"
 	"weir/node/api"
-	"weir/node/internal/proposal"
 	"weir/stream/mux"
 )
 

@@ -1,4 +1,4 @@
-package jobs
+package queue
 
 import (
 	"bytes"
@@ -18,8 +18,8 @@ import (
 	"weir/consensus"
 	"weir/internal/base/wait"
 	"weir/internal/connector/endpoint"
-	"weir/node/internal/proposal"
-	"weir/node/processor"
+	"weir/internal/jobs/processor"
+	"weir/internal/proposal"
 	"weir/topology"
 )
 

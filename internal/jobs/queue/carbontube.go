@@ -1,21 +1,30 @@
-package admin
+package queue
 
 import (
 	"context"
 	"slices"
 
+	"weir/internal/jobs"
 	"weir/node/api"
-	"weir/node/internal/jobs"
+	"weir/node/report"
 	"weir/topology"
 )
 
-// carbontube serves the four pages of JSON of carbontube's web server. There a phase or job type is a role, and a worker is a role on a node.
-type carbontube struct {
-	monitor *monitor
-	jobs    *jobs.Manager
+// Monitor asks the nodes of the cluster how they are.
+type Monitor interface {
+	Status(context.Context) (api.Status, error)
+	Reports(context.Context, []topology.NodeID) map[topology.NodeID]report.Node
 }
 
-func (c carbontube) routes(t *api.Table) {
+// carbontube serves the four pages of JSON of carbontube's web server. There a phase or job type is a role, and a worker is a role on a node.
+type carbontube struct {
+	*Manager
+	monitor Monitor
+}
+
+// CarbontubeRoutes adds the pages of carbontube to the table.
+func (m *Manager) CarbontubeRoutes(t *api.Table, monitor Monitor) {
+	c := carbontube{m, monitor}
 	api.Add(t, api.RightLook, "GET /api/pipelines", "List the pipelines that take jobs, as carbontube does", c.listPipelines)
 	api.Add(t, api.RightLook, "GET /api/queues", "Count what waits before each role, as carbontube does", c.listQueues)
 	api.Add(t, api.RightLook, "GET /api/workers/available", "List the roles of the living nodes, as carbontube does", c.listWorkers)
@@ -29,8 +38,8 @@ type tubePipeline struct {
 
 func (c carbontube) listPipelines(context.Context, *struct{}) (*api.Answer[[]tubePipeline], error) {
 	all := []tubePipeline{}
-	for _, p := range c.monitor.cfg.Consensus.State().Pipelines {
-		if jobs.TakenBy(p) {
+	for _, p := range c.log.State().Pipelines {
+		if jobs.TakenBy(p.Pipeline) {
 			phases := slices.DeleteFunc(p.Graph.Roles(), func(name string) bool { r, _ := p.Role(name); return !isPhase(r.Kind) })
 			all = append(all, tubePipeline{p.Name, phases})
 		}
@@ -48,7 +57,7 @@ type tubeQueue struct {
 }
 
 func (c carbontube) listQueues(ctx context.Context, _ *struct{}) (*api.Answer[[]tubeQueue], error) {
-	st, err := c.monitor.status(ctx)
+	st, err := c.monitor.Status(ctx)
 	all := []tubeQueue{}
 	for _, e := range st.Edges {
 		all = append(all, tubeQueue{e.Pipeline, e.From, e.To, e.CreditUsed})
@@ -66,7 +75,7 @@ type tubeWorker struct {
 }
 
 func (c carbontube) listWorkers(ctx context.Context, _ *struct{}) (*api.Answer[[]tubeWorker], error) {
-	s, reports, all := c.monitor.cfg.Consensus.State(), c.monitor.ask(ctx, c.monitor.cfg.Peers.Roster(), question{}), []tubeWorker{}
+	s, reports, all := c.log.State(), c.monitor.Reports(ctx, c.peers.Roster()), []tubeWorker{}
 	for _, node := range s.Roster {
 		for _, r := range reports[node.ID].Roles {
 			p, _ := s.Pipeline(r.Pipeline)
@@ -91,7 +100,7 @@ type tubeJobs struct {
 func (c carbontube) listJobs(ctx context.Context, in *api.PickJobs) (*api.Answer[tubeJobs], error) {
 	type byType = map[string][]api.Job
 	out := tubeJobs{byType{}, byType{}, byType{}, byType{}, []api.Job{}, []api.Job{}}
-	list, err := c.jobs.List(ctx, *in)
+	list, err := c.List(ctx, *in)
 	for _, job := range list.Jobs {
 		state, kind := out.Failed, job.Pipeline
 		switch {

@@ -1,4 +1,4 @@
-package jobs
+package queue
 
 import (
 	"bytes"
@@ -12,8 +12,8 @@ import (
 	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/base/jsonl"
+	"weir/internal/jobs"
 	"weir/node/api"
-	"weir/node/job"
 	"weir/node/peers"
 	"weir/topology"
 )
@@ -90,7 +90,7 @@ func (m *Manager) askRunning(ctx context.Context) (running map[jobKey][]api.JobS
 			ids = append(ids, peer.ID)
 		}
 	}
-	work, _ := peers.AskAll[[]job.Work](ctx, m.peers, ids, "jobs/work", struct{}{}, workWait)
+	work, _ := peers.AskAll[[]jobs.Work](ctx, m.peers, ids, "jobs/work", struct{}{}, workWait)
 	work[m.self] = m.running()
 	for _, node := range slices.Sorted(maps.Keys(work)) {
 		for _, w := range work[node] {
@@ -109,7 +109,7 @@ func (m *Manager) askRunning(ctx context.Context) (running map[jobKey][]api.JobS
 }
 
 // AnswerWork tells a peer which jobs the roles of this node work on.
-func (m *Manager) AnswerWork(context.Context, struct{}) ([]job.Work, error) { return m.running(), nil }
+func (m *Manager) AnswerWork(context.Context, struct{}) ([]jobs.Work, error) { return m.running(), nil }
 
 // jobOf is a job as people see it. Unless it is whole, it has only names and figures: a list needs no token.
 func jobOf(pipeline string, j *consensus.Job, whole bool) api.Job {

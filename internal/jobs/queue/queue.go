@@ -1,24 +1,23 @@
-// Package jobs accepts jobs (submit.go), waits for them, retries and cancels them (this file, bulk.go), lists them (list.go, page.go), and
-// posts those that have ended (callback.go). The cluster's log holds the jobs, so any node can do so. Package job runs their records.
+// Package queue accepts jobs (submit.go), waits for them, retries and cancels them (this file, bulk.go), lists them (list.go, page.go),
+// and posts those that have ended (callback.go). The cluster's log holds the jobs, so any node can do so. Package jobs runs their records.
 //
 // Only Callbacks starts goroutines: one for each job that it posts.
-package jobs
+package queue
 
 import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"strings"
 	"time"
 
 	"weir/consensus"
 	"weir/consensus/state"
 	"weir/gossip"
+	"weir/internal/base/batch"
+	"weir/internal/jobs"
+	"weir/internal/proposal"
 	"weir/node/api"
-	"weir/node/internal/batch"
-	"weir/node/internal/proposal"
-	"weir/node/job"
 	"weir/node/names"
 	"weir/node/peers"
 	"weir/topology"
@@ -38,7 +37,7 @@ type Manager struct {
 	log         *consensus.Consensus
 	members     *gossip.Gossip
 	peers       *peers.Peers
-	running     func() []job.Work // the jobs that the roles of this node work on
+	running     func() []jobs.Work // the jobs that the roles of this node work on
 	proposer    proposal.Proposer
 	submissions *batch.Queue[*submission]
 	probes      chan struct{} // a semaphore
@@ -46,7 +45,7 @@ type Manager struct {
 }
 
 // New makes the Manager of a node.
-func New(self topology.NodeID, log *consensus.Consensus, members *gossip.Gossip, ps *peers.Peers, running func() []job.Work) *Manager {
+func New(self topology.NodeID, log *consensus.Consensus, members *gossip.Gossip, ps *peers.Peers, running func() []jobs.Work) *Manager {
 	return &Manager{
 		self: self, log: log, members: members, peers: ps, running: running, proposer: proposal.New(log, members),
 		submissions: batch.NewQueue(nextEntry), probes: make(chan struct{}, probesMax), searches: make(chan struct{}, 1),
@@ -236,21 +235,8 @@ func pipelineOf(s *consensus.State, name string) (p consensus.Pipeline, err erro
 	if err := names.Check(s, name); err != nil {
 		return p, err
 	}
-	if p, _ = s.Pipeline(name); !TakenBy(p) {
+	if p, _ = s.Pipeline(name); !jobs.TakenBy(p.Pipeline) {
 		err = api.Misplaced.Errorf("pipeline %s takes no jobs: no role of it has tap: jobs", name)
 	}
 	return p, err
-}
-
-// TakenBy reports whether a pipeline takes jobs.
-func TakenBy(p consensus.Pipeline) bool {
-	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Jobs != nil })
-}
-
-// Waiting returns how many jobs of a pipeline its tap has not been given. They never start once the tap is gone.
-func Waiting(p consensus.Pipeline) int {
-	if p.Jobs == nil {
-		return 0
-	}
-	return p.Jobs.Backlog.Len()
 }

@@ -1,4 +1,4 @@
-package window
+package admit
 
 import (
 	"slices"
@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// unlimited is more than any window.
+	// unlimited is more than any limit of open jobs.
 	unlimited = 1 << 20
 	// sinkRecords is how many records a sink counts as starting at once, since they share a write.
 	sinkRecords = 256

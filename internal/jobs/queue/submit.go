@@ -1,4 +1,4 @@
-package jobs
+package queue
 
 import (
 	"bytes"
@@ -14,8 +14,8 @@ import (
 	"weir/consensus"
 	"weir/consensus/state"
 	"weir/internal/base/jsonl"
+	"weir/internal/proposal"
 	"weir/node/api"
-	"weir/node/internal/proposal"
 )
 
 const (

@@ -19,7 +19,7 @@ import (
 	"weir/internal/base/urls"
 	"weir/internal/base/wait"
 	"weir/internal/connector/endpoint"
-	"weir/node/job"
+	"weir/internal/jobs"
 	"weir/stream"
 	"weir/topology"
 )
@@ -78,7 +78,7 @@ func (ps *Processors) Handler(p topology.Pipeline, r topology.Role) stream.Handl
 func (ps *Processors) process(ctx context.Context, pipeline, name string, r *stream.Record) ([]byte, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	c := &call{pipeline: pipeline, number: job.NumberOf(r), cancel: cancel, data: make(chan json.RawMessage, 1)}
+	c := &call{pipeline: pipeline, number: jobs.NumberOf(r), cancel: cancel, data: make(chan json.RawMessage, 1)}
 	token := string(ps.cfg.Self) + "." + rand.Text()
 	ps.mu.Lock()
 	ps.calls[token] = c
@@ -94,7 +94,7 @@ func (ps *Processors) process(ctx context.Context, pipeline, name string, r *str
 		return nil, err
 	}
 	began := time.Now()
-	data, err := ps.post(ctx, p, c, item{r.Header[job.HeaderJob], name, r.Body, token})
+	data, err := ps.post(ctx, p, c, item{r.Header[jobs.HeaderJob], name, r.Body, token})
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}

@@ -1,4 +1,4 @@
-package job
+package jobs
 
 import (
 	"context"
@@ -8,12 +8,12 @@ import (
 	"weir/consensus"
 	"weir/consensus/state"
 	"weir/internal/base/wait"
-	"weir/node/internal/window"
+	"weir/internal/jobs/admit"
 	"weir/topology"
 )
 
 const (
-	// sizeEveryMin and sizeEveryMax bound the time between two looks at the workers. It grows while the window stays as it is.
+	// sizeEveryMin and sizeEveryMax bound the time between two looks at the workers. It grows while the limit stays as it is.
 	sizeEveryMin, sizeEveryMax = 25 * time.Millisecond, 200 * time.Millisecond
 	// aheadMin and aheadMax bound how much work is open beyond what the workers have.
 	aheadMin, aheadMax = 50 * time.Millisecond, 500 * time.Millisecond
@@ -27,16 +27,16 @@ const (
 
 // loadLog is a Log that can ask the nodes what their roles could start. With any other, one job is open at a time.
 type loadLog interface {
-	Loads(context.Context, topology.Pipeline) []window.Load
+	Loads(context.Context, topology.Pipeline) []admit.Load
 }
 
-// releaser sets the window of a backlog, and tells it the time. Each has its own goroutine, so that a silent node delays no due job.
+// releaser sets the limit of open jobs, and tells the backlog the time. Each has its own goroutine, so that a silent node delays no due job.
 type releaser struct {
 	*reader
-	window atomic.Int64
+	limit atomic.Int64 // how many jobs may be open; the log calls it Window
 
 	// only resize uses these
-	sizer   window.Sizer
+	sizer   admit.Sizer
 	steady  bool     // as the sizer said
 	sized   progress // at the last look
 	sizedAt time.Time
@@ -53,7 +53,7 @@ type progress struct {
 // releaseLoop runs until ctx is done.
 func (r *reader) releaseLoop(ctx context.Context) {
 	rel := &releaser{reader: r}
-	rel.window.Store(int64(r.tap.jobs().Window))
+	rel.limit.Store(int64(r.tap.jobs().Window))
 	r.group.Go(func() { rel.repeat(ctx, rel.wake) }) // ended by ctx
 	rel.repeat(ctx, rel.resize)
 }
@@ -85,7 +85,7 @@ func (r *releaser) wake(ctx context.Context, p consensus.Pipeline) time.Duration
 	return 0
 }
 
-// resize keeps the window right. It asks no node while the queue rests.
+// resize keeps the limit right. It asks no node while the queue rests.
 func (r *releaser) resize(ctx context.Context, p consensus.Pipeline) time.Duration {
 	next := restMax
 	now := progress{r.tap.log.State().Epoch, p.Jobs.Last, len(p.Jobs.Open)}
@@ -96,7 +96,7 @@ func (r *releaser) resize(ctx context.Context, p consensus.Pipeline) time.Durati
 		}
 		next = r.every - time.Since(r.sizedAt)
 	}
-	if jobs := r.tap.jobs(); worthEntry(jobs.Window, int(r.window.Load()), jobs.Backlog.Ready() > 0) {
+	if jobs := r.tap.jobs(); worthEntry(jobs.Window, int(r.limit.Load()), jobs.Backlog.Ready() > 0) {
 		began := time.Now()
 		r.release(ctx, jobs)
 		r.commit = min(time.Since(began), 2*max(r.commit, releaseEvery)) // An election must not count as a slow log.
@@ -108,7 +108,7 @@ func (r *releaser) resize(ctx context.Context, p consensus.Pipeline) time.Durati
 // size looks at the workers.
 func (r *releaser) size(ctx context.Context, p consensus.Pipeline) {
 	gap := min(commitsPerJob*r.commit, aheadMax)
-	look := window.Look{At: time.Now(), Pipeline: p.Whole(), Ended: r.acked.Load(), Ahead: max(gap, aheadMin)}
+	look := admit.Look{At: time.Now(), Pipeline: p.Whole(), Ended: r.acked.Load(), Ahead: max(gap, aheadMin)}
 	look.Waiting = p.Jobs.Backlog.Ready() > 0
 	sent := r.sent.Load()
 	for _, job := range p.Jobs.Open {
@@ -122,7 +122,7 @@ func (r *releaser) size(ctx context.Context, p consensus.Pipeline) {
 	}
 	size, steady := r.sizer.Next(look)
 	size = min(size, state.WindowMax)
-	if old := r.window.Swap(int64(size)); steady && int64(size) == old {
+	if old := r.limit.Swap(int64(size)); steady && int64(size) == old {
 		r.every = min(2*r.every, sizeEveryMax)
 	} else {
 		r.every = max(gap, sizeEveryMin)
@@ -130,15 +130,15 @@ func (r *releaser) size(ctx context.Context, p consensus.Pipeline) {
 	r.steady = steady
 }
 
-// worthEntry reports whether the log should get a new window. A wider one is of no use unless jobs wait.
+// worthEntry reports whether the log should get a new limit. A higher one is of no use unless jobs wait.
 func worthEntry(old, wanted int, jobsWait bool) bool {
 	return wanted > old && jobsWait || wanted < old-old/8
 }
 
-// release proposes the window and the time. It waits a while for the effect, since this node may lag behind the leader.
+// release proposes the limit and the time. It waits a while for the effect, since this node may lag behind the leader.
 // There is none without a leader, or while a timed-out job has no room to end.
 func (r *releaser) release(ctx context.Context, before *consensus.Jobs) {
-	_ = r.tap.log.Propose(ctx, state.Release(r.tap.pipeline, int(r.window.Load()), time.Now().UnixMilli())) // the next turn repeats it
+	_ = r.tap.log.Propose(ctx, state.Release(r.tap.pipeline, int(r.limit.Load()), time.Now().UnixMilli())) // the next turn repeats it
 	for late := time.After(tellAgain); ; {
 		moved := r.tap.log.Moved()
 		now := r.tap.jobs()

@@ -1,12 +1,12 @@
-// Package window decides how many jobs of a pipeline are open. It is pure.
+// Package admit decides how many jobs of a pipeline may be open. It is pure.
 //
 // An open job cannot be overtaken, so none should wait for a worker, and no worker should wait for a job:
 //
-//	window = open jobs + free workers - jobs that wait for a worker + what ends during a few commits
+//	limit = open jobs + free workers - jobs that wait for a worker + what ends during a few commits
 //
-// A job that waits for anything else, such as a retry, a merge or a dead node, leaves a worker free. So it widens the window, and nobody
+// A job that waits for anything else, such as a retry, a merge or a dead node, leaves a worker free. So it raises the limit, and nobody
 // has to know what it waits for.
-package window
+package admit
 
 import (
 	"time"
@@ -37,7 +37,7 @@ type Look struct {
 	Ahead    time.Duration // how much work may wait for the workers, so that they do not wait for the log
 }
 
-// Sizer turns a series of looks into windows. The zero value is ready for use.
+// Sizer turns a series of looks into limits. The zero value is ready for use.
 type Sizer struct {
 	wanted    int // at the last look, without the jobs ahead
 	aside     int // open jobs that no worker had, when last no worker lacked one
@@ -54,8 +54,8 @@ type mark struct {
 	handled, ended uint64
 }
 
-// Next returns the window, which is at least 1. steady says that another look would give the same, unless the loads change.
-func (s *Sizer) Next(l Look) (window int, steady bool) {
+// Next returns the limit, which is at least 1. steady says that another look would give the same, unless the loads change.
+func (s *Sizer) Next(l Look) (limit int, steady bool) {
 	first := s.countedAt.IsZero()
 	s.count(l)
 	g := newGraph(l, s.perSecond)
@@ -75,7 +75,7 @@ func (s *Sizer) Next(l Look) (window int, steady bool) {
 	return max(sure+ahead, 1), sure == wanted && ahead == 0
 }
 
-// boost widens the window exponentially while new jobs leave the workers free, as when most fail at once or have one key.
+// boost raises the limit exponentially while new jobs leave the workers free, as when most fail at once or have one key.
 func (s *Sizer) boost(l Look, room int) int {
 	aside := l.Flying
 	for _, load := range l.Loads {

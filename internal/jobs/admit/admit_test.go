@@ -1,4 +1,4 @@
-package window
+package admit
 
 import (
 	"testing"
@@ -66,7 +66,7 @@ func TestOneLook(t *testing.T) {
 	} {
 		got, _ := new(Sizer).Next(Look{At: time.Unix(1, 0), Pipeline: pipelineOf(t, c.graph), Loads: c.loads, Flying: c.flying})
 		if got != c.want {
-			t.Errorf("%s: the window is %d, want %d", c.name, got, c.want)
+			t.Errorf("%s: the limit is %d, want %d", c.name, got, c.want)
 		}
 	}
 }
@@ -94,7 +94,7 @@ func TestSeriesOfLooks(t *testing.T) {
 		l.Ended += uint64(c.ended)
 		l.Loads, l.Flying = []Load{c.load}, c.flying
 		if got, _ := s.Next(l); got != c.want {
-			t.Errorf("%s: the window is %d, want %d", c.name, got, c.want)
+			t.Errorf("%s: the limit is %d, want %d", c.name, got, c.want)
 		}
 	}
 }
