@@ -123,7 +123,7 @@ const (
 // The key of an entry is the followed path, or one of these.
 const (
 	keyOnly    = ""      // the bookmark of a tap that follows one name
-	keyHorizon = "\x00h" // roll.horizon, as a uvarint
+	keyHorizon = "\x00h" // tailSet.horizon, as a uvarint
 	keyRetired = "\x00r" // before the fileID of a retired file
 )
 

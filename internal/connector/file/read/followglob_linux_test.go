@@ -16,7 +16,7 @@ func TestNewFileDoesNotWaitForListing(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			n := newTailNode(t, pattern, text.Config{})
 			n.do("write a/app/0.log a1/;write b/app/x y;write c/x y;start;settle")
-			n.reader.(*tails).roll.listed = chore{began: time.Now(), took: time.Hour}
+			n.reader.(*tails).set.allDirsScan = periodicScan{began: time.Now(), took: time.Hour}
 			n.do("write b/app/0.log b1/;look;write c/app/0.log c1/;look;write d/app/x y;look;write d/app/0.log d1/;look")
 			n.want("a1 b1 c1 d1")
 		})

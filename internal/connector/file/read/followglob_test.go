@@ -97,7 +97,7 @@ func (n *tailNode) open() {
 	case err != nil:
 		n.t.Fatal(err)
 	case r != nil && n.parks:
-		r.roll.openMax = 0
+		r.set.openMax = 0
 	}
 }
 
@@ -285,9 +285,9 @@ func TestFollowGlobTakesTurnsAndForgets(t *testing.T) {
 		time.Sleep(caughtUpFor)
 		wantLag(t, n.tap, n.at, 6, 0, 2)
 		r := n.reader.(*tails)
-		file := r.roll.byPath[n.dir+"/a.log"].in
+		file := r.set.byPath[n.dir+"/a.log"].in
 		n.do("wait;remove a.log;rename c.log old;age")
-		if _, err := file.Stat(); !errors.Is(err, os.ErrClosed) || len(r.roll.held) != 1 || len(parseBook(n.ledger).entries) != 2 {
+		if _, err := file.Stat(); !errors.Is(err, os.ErrClosed) || len(r.set.held) != 1 || len(parseBook(n.ledger).entries) != 2 {
 			t.Errorf("the deleted file gives %v, and the ledger has %q", err, parseBook(n.ledger).entries)
 		}
 		n.do("hold;append b.log b3/;write d.log d1/;wait")

@@ -66,29 +66,29 @@ func (t *tail) settled() (os.FileInfo, bool) {
 
 // admit gives a tail the file that it has just opened, and moves the file and from past what other tails have read. If the file is
 // another's, it ends the tail. It returns errYield while that may turn out so.
-func (l *roll) admit(t *tail, from *bookmark) error {
+func (set *tailSet) admit(t *tail, from *bookmark) error {
 	id := from.id()
-	if holder := l.held[id]; holder != nil && holder != t {
+	if holder := set.held[id]; holder != nil && holder != t {
 		t.over = true
 		return text.ErrTurn
 	}
-	if was, retired := l.retired[id]; retired {
+	if was, retired := set.retired[id]; retired {
 		switch err := t.in.resume(was.place, 0); {
 		case err == nil:
 			from.moveTo(was)
-			l.unretire(id)
-			l.held[id] = t
+			set.unretire(id)
+			set.held[id] = t
 			return nil
 		case !errors.Is(err, stream.ErrReset):
 			return err
 		}
 	}
 	if t.in.packed == nil {
-		kin := l.kin(t.path)
+		kin := set.kin(t.path)
 		if t.awaits(kin) {
 			return errYield
 		}
-		if len(kin) > 0 && l.isShortCopy(t.in) {
+		if len(kin) > 0 && set.isShortCopy(t.in) {
 			from.moveTo(t.in.end())
 		}
 		if _, err := t.in.Seek(from.offset, io.SeekStart); err != nil {
@@ -96,7 +96,7 @@ func (l *roll) admit(t *tail, from *bookmark) error {
 		}
 	}
 	t.delayed = time.Time{}
-	l.held[id] = t
+	set.held[id] = t
 	return nil
 }
 
@@ -107,9 +107,9 @@ func (m *bookmark) moveTo(other bookmark) {
 }
 
 // kin returns the tails of the logs of which a rotation may have made path.
-func (l *roll) kin(path string) (kin []*tail) {
+func (set *tailSet) kin(path string) (kin []*tail) {
 	for _, original := range originals(path) {
-		if t := l.byPath[original]; t != nil {
+		if t := set.byPath[original]; t != nil {
 			kin = append(kin, t)
 		}
 	}
@@ -163,9 +163,9 @@ func hasText(path string, offset int64, s sum) bool {
 }
 
 // isShortCopy reports whether in is a copy of a retired file, and ends before what was read of that.
-func (l *roll) isShortCopy(in *input) bool {
+func (set *tailSet) isShortCopy(in *input) bool {
 	start := in.textAt(0, startBytes)
-	for _, was := range l.retired {
+	for _, was := range set.retired {
 		if in.size < was.offset && was.start.end > 0 && startOf(start[:min(len(start), int(was.start.end))]) == was.start {
 			return true
 		}
@@ -175,11 +175,11 @@ func (l *roll) isShortCopy(in *input) bool {
 
 // earliest opens the oldest file that has had a name and was rotated before any tail saw it, or returns nil. It knows such a file by a
 // number or a date after the name.
-func (l *roll) earliest(path string) *input {
+func (set *tailSet) earliest(path string) *input {
 	base := filepath.Base(path)
-	files, _ := l.tails.names.relatives(path) // Opening the path reports an error.
+	files, _ := set.tails.names.relatives(path) // Opening the path reports an error.
 	files = slices.DeleteFunc(files, func(f neighbour) bool {
-		return f.info.ModTime().UnixNano() <= l.horizon || f.name == base || !namedAlike(base, base+".1", f.name)
+		return f.info.ModTime().UnixNano() <= set.horizon || f.name == base || !namedAlike(base, base+".1", f.name)
 	})
 	inRotation(base, files)
 	for _, f := range files {
@@ -188,7 +188,7 @@ func (l *roll) earliest(path string) *input {
 			continue
 		}
 		id := idOf(in)
-		if l.held[id] == nil && l.retired[id].offset < in.size && !in.begins(path) && !l.isShortCopy(in) {
+		if set.held[id] == nil && set.retired[id].offset < in.size && !in.begins(path) && !set.isShortCopy(in) {
 			return in
 		}
 		in.Close()
@@ -196,29 +196,29 @@ func (l *roll) earliest(path string) *input {
 	return nil
 }
 
-func (l *roll) retire(m bookmark) {
+func (set *tailSet) retire(m bookmark) {
 	m.retired = time.Now().Unix()
-	l.retired[m.id()] = m
-	l.tails.changes.add(m.id().key(), m.append(nil))
-	l.stale = true
+	set.retired[m.id()] = m
+	set.tails.changes.add(m.id().key(), m.append(nil))
+	set.stale = true
 }
 
-func (l *roll) unretire(id fileID) {
-	delete(l.retired, id)
-	l.tails.changes.add(id.key(), nil)
+func (set *tailSet) unretire(id fileID) {
+	delete(set.retired, id)
+	set.tails.changes.add(id.key(), nil)
 }
 
 // expire forgets the files that were retired long before a listing whose tails have all had a turn.
-func (l *roll) expire(listed time.Time) {
-	for id, was := range l.retired {
+func (set *tailSet) expire(listed time.Time) {
+	for id, was := range set.retired {
 		if retired := time.Unix(was.retired+1, 0); listed.Sub(retired) > retiredFor {
-			l.unretire(id)
-			l.raiseHorizon(retired.UnixNano())
+			set.unretire(id)
+			set.raiseHorizon(retired.UnixNano())
 		}
 	}
 }
 
-func (l *roll) raiseHorizon(to int64) {
-	l.horizon = max(l.horizon, to)
-	l.tails.changes.add(keyHorizon, binary.AppendUvarint(nil, uint64(l.horizon)))
+func (set *tailSet) raiseHorizon(to int64) {
+	set.horizon = max(set.horizon, to)
+	set.tails.changes.add(keyHorizon, binary.AppendUvarint(nil, uint64(set.horizon)))
 }

@@ -28,7 +28,7 @@ func FollowedFiles(ledger []byte) (version uint64, names []string) {
 	return version, names
 }
 
-// fileList is the state of a roll's list.
+// fileList is the state of a tailSet's list.
 type fileList struct {
 	version uint64
 	header  []byte // the version in decimal; nil: no list is kept
@@ -36,18 +36,18 @@ type fileList struct {
 }
 
 // announce has the next record bring a changed list to the book. The clock keeps versions rising when a crash has lost some.
-func (l *roll) announce() {
-	cfg := l.tails.tap.cfg
-	if l.files.current || !text.ListsFiles(cfg) {
+func (set *tailSet) announce() {
+	cfg := set.tails.tap.cfg
+	if set.files.current || !text.ListsFiles(cfg) {
 		return
 	}
-	version := max(l.files.version+1, uint64(time.Now().UnixMilli()))
-	l.files = fileList{version: version, header: strconv.AppendUint(nil, version, 10), current: true}
+	version := max(set.files.version+1, uint64(time.Now().UnixMilli()))
+	set.files = fileList{version: version, header: strconv.AppendUint(nil, version, 10), current: true}
 	list := binary.AppendUvarint(nil, version)
-	for _, path := range slices.Sorted(maps.Keys(l.byPath)) {
+	for _, path := range slices.Sorted(maps.Keys(set.byPath)) {
 		list = appendField(list, text.OriginHeader(cfg.Origin, path, 0)[broker.HeaderFile])
 	}
-	l.tails.changes.add(keyList, list)
+	set.tails.changes.add(keyList, list)
 }
 
 // hasList reports whether changes have a new list.

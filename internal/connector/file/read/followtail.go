@@ -42,7 +42,7 @@ type tail struct {
 	// These are for a glob.
 	over    bool        // Its text has ended.
 	missed  time.Time   // since when nothing has the name and no text has come; zero: something has
-	delayed time.Time   // since when roll.admit holds its next file back
+	delayed time.Time   // since when tailSet.admit holds its next file back
 	seen    os.FileInfo // of its file, when it last fell asleep
 	watch   int         // see platform.Changes; 0: it is polled
 	parks   bool        // It closes its file while that has nothing new.
@@ -137,7 +137,7 @@ func (t *tail) step(ctx context.Context, p []byte) (int, error) {
 	if t.amongOthers && errors.Is(err, text.ErrTurn) && t.last == nil { // The file is gone, but a shorter copy may be there.
 		gone := t.newest().bookmark
 		gone.place = t.place
-		t.tails.roll.retire(gone)
+		t.tails.set.retire(gone)
 	}
 	return n, err
 }
@@ -154,7 +154,7 @@ func (t *tail) mayBeEmptied() bool {
 // openFirst opens the file of a glob's name, where no earlier file shows how it is rotated.
 func (t *tail) openFirst() error {
 	meant, _ := os.Stat(t.path)
-	if in := t.tails.roll.earliest(t.path); in != nil {
+	if in := t.tails.set.earliest(t.path); in != nil {
 		t.useFromStart(in)
 		return nil
 	}
@@ -168,16 +168,16 @@ func (t *tail) openFirst() error {
 
 // begin opens the next file of the name.
 func (t *tail) begin() error {
-	roll, open := t.tails.roll, t.open
-	if roll != nil && t.last == nil {
+	set, open := t.tails.set, t.open
+	if set != nil && t.last == nil {
 		open = t.openFirst
 	}
 	if err := open(); err != nil {
 		return err
 	}
 	from := bookmark{place: t.place, birth: idOf(t.in).birth}
-	if roll != nil {
-		if err := roll.admit(t, &from); err != nil {
+	if set != nil {
+		if err := set.admit(t, &from); err != nil {
 			_ = t.Close()
 			return err
 		}
@@ -194,14 +194,14 @@ func (t *tail) begin() error {
 // found takes note of the file in which the follower has found its place again. That may be a copy.
 func (t *tail) found(rewound bool) error {
 	s, id := t.newest(), idOf(t.in)
-	if roll := t.tails.roll; roll != nil && id != s.id() {
+	if set := t.tails.set; set != nil && id != s.id() {
 		reused := id.inode == s.inode && id.birth > 0 && s.birth > 0 && t.in.Name() != t.path
-		if reused || roll.held[id] != nil {
+		if reused || set.held[id] != nil {
 			t.place.inode = s.inode
 			return t.gone()
 		}
-		delete(roll.held, s.id())
-		roll.held[id] = t
+		delete(set.held, s.id())
+		set.held[id] = t
 		t.moved = true
 	}
 	if rewound {
@@ -302,8 +302,8 @@ func (t *tail) shift() {
 	t.stretches = t.stretches[1:]
 	t.moved = true
 	if t.amongOthers && !slices.ContainsFunc(t.stretches, func(s stretch) bool { return s.id() == old.id() }) {
-		delete(t.tails.roll.held, old.id())
-		t.tails.roll.retire(old)
+		delete(t.tails.set.held, old.id())
+		t.tails.set.retire(old)
 	}
 }
 

@@ -37,7 +37,7 @@ type tails struct {
 	teller
 	tap     tailsTap
 	log     *slog.Logger
-	roll    *roll    // nil: the tap follows one name
+	set     *tailSet // nil: the tap follows one name
 	journal *journal // nil: the node has no data directory
 	warned  sync.Once
 
@@ -75,7 +75,7 @@ func newTails(t tailsTap) *tails {
 	}
 	if t.matcher != nil {
 		b.kind = ledgerGlob
-		r.roll = newRoll(r, b)
+		r.set = newTailSet(r, b)
 	} else {
 		b.kind = cmp.Or(b.kind, ledgerBehind)
 		from, _ := parseBookmark(b.entries[keyOnly]) // Without one, all is read.
@@ -111,9 +111,9 @@ func (r *tails) fill(ctx context.Context) (err error) {
 		r.ready = append(r.ready, r.resting...)
 		r.resting = nil
 		r.names = dirNames{} // The clock of a file server may be wrong.
-		if r.roll != nil {
-			err = r.roll.tick()
-			r.roll.announce()
+		if r.set != nil {
+			err = r.set.tick()
+			r.set.announce()
 		}
 	}
 	for began := time.Now(); err == nil && len(r.ready) > 0; {
@@ -124,7 +124,7 @@ func (r *tails) fill(ctx context.Context) (err error) {
 		r.ready = r.ready[1:]
 		err = r.turn(ctx, t)
 	}
-	if r.roll != nil && (len(r.changes) > 0 || len(r.batch) == 0 && r.owesLedger()) {
+	if r.set != nil && (len(r.changes) > 0 || len(r.batch) == 0 && r.owesLedger()) {
 		r.add(stream.Out{}, stream.ErrGap) // Only an ack moves the book, and makes a checkpoint.
 	}
 	switch {
@@ -170,18 +170,18 @@ func (r *tails) turn(ctx context.Context, t *tail) error {
 	err := r.cut(ctx, t)
 	waits := errors.Is(err, text.ErrIdle) || errors.Is(err, errYield)
 	switch {
-	case ctx.Err() != nil, !waits && r.roll == nil:
+	case ctx.Err() != nil, !waits && r.set == nil:
 		r.ready = append(r.ready, t)
 		return cmp.Or(context.Cause(ctx), err)
 	case !waits:
 		if !t.over {
 			aside.Set(ctx, err)
-			r.roll.refuse(t.path)
+			r.set.refuse(t.path)
 		}
-		r.roll.forget(t)
+		r.set.forget(t)
 	case t.quota == 0:
 		r.ready = append(r.ready, t)
-	case r.roll != nil && r.roll.lull(t):
+	case r.set != nil && r.set.lull(t):
 		t.awake = false
 	default:
 		r.resting = append(r.resting, t)
@@ -209,8 +209,8 @@ func (r *tails) add(out stream.Out, outcome error) {
 	for name, value := range out.Header {
 		r.scratch.add(name, []byte(value))
 	}
-	if r.roll != nil && r.roll.files.header != nil {
-		r.scratch.add(broker.HeaderFiles, r.roll.files.header)
+	if r.set != nil && r.set.files.header != nil {
+		r.scratch.add(broker.HeaderFiles, r.set.files.header)
 	}
 	r.batch = journaled{outcome, out.Body, r.scratch, r.changes}.append(r.batch)
 	r.changes = r.changes[:0]
@@ -245,7 +245,7 @@ func (r *tails) owesLedger() bool {
 }
 
 func (r *tails) ledgerDueLocked() bool {
-	return r.roll != nil && r.unsaved && !time.Now().Before(r.ledgerDue)
+	return r.set != nil && r.unsaved && !time.Now().Before(r.ledgerDue)
 }
 
 // Interim returns a ledger if one is due, since a glob's position has no room for its bookmarks. See connector.ReaderAbilities.
@@ -275,8 +275,8 @@ func (r *tails) Close() error {
 	for _, t := range slices.Concat(r.ready, r.resting) {
 		_ = t.Close() // It has only read.
 	}
-	if r.roll != nil {
-		r.roll.close()
+	if r.set != nil {
+		r.set.close()
 	}
 	if r.journal != nil && r.journal.file != nil {
 		if acked := r.ackedBook(); acked.count == r.told.count {

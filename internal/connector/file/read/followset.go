@@ -30,8 +30,8 @@ const (
 	spareMax = time.Minute
 )
 
-// roll knows the tails of a glob. It makes one for each new name, and wakes those whose files change.
-type roll struct {
+// tailSet knows the tails of a glob. It makes one for each new name, and wakes those whose files change.
+type tailSet struct {
 	tails   *tails
 	byPath  map[string]*tail
 	byWatch map[int]*tail
@@ -42,11 +42,15 @@ type roll struct {
 	dirs        map[string]int // the watch of each directory that was listed, by its clean path
 	changedDirs map[int]bool   // their watches that have fired since
 
-	listed, glanced, swept, polled chore
-	stale                          bool                 // A listing may find something.
-	sawAll                         bool                 // The last listing had no sign of a disk that is away.
-	told                           map[string]bool      // The log has said why these paths are not read.
-	refused                        map[string]fileStamp // These have no lines.
+	allDirsScan     periodicScan // It lists all directories for new names.
+	changedDirsScan periodicScan // It lists only the directories whose watches have fired.
+	watchedScan     periodicScan // It checks the files that have a watch, for changes that the kernel does not report.
+	unwatchedScan   periodicScan // It polls the files that have no watch.
+
+	stale   bool                 // A listing may find something.
+	sawAll  bool                 // The last listing had no sign of a disk that is away.
+	told    map[string]bool      // The log has said why these paths are not read.
+	refused map[string]fileStamp // These have no lines.
 
 	held    map[fileID]*tail
 	retired map[fileID]bookmark
@@ -59,47 +63,47 @@ type fileStamp struct {
 	size  int64
 }
 
-// chore is a recurring look, which may take a share of the time.
-type chore struct {
+// periodicScan is a recurring scan of files or directories. The longer it takes, the less often it is due.
+type periodicScan struct {
 	began time.Time
 	took  time.Duration
 }
 
-func (c *chore) due(spare bool) bool {
+func (c *periodicScan) due(spare bool) bool {
 	if spare {
 		return time.Since(c.began) >= min(max(spareMin, spareShare*c.took), spareMax)
 	}
 	return time.Since(c.began) >= max(followEvery, pollShare*c.took)
 }
 
-func (c *chore) done(began time.Time) { *c = chore{began, time.Since(began)} }
+func (c *periodicScan) done(began time.Time) { *c = periodicScan{began, time.Since(began)} }
 
-func newRoll(r *tails, b book) *roll {
+func newTailSet(r *tails, b book) *tailSet {
 	limit := syscall.Rlimit{Cur: 1024}
 	_ = syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) // The usual limit stays.
-	l := &roll{
+	set := &tailSet{
 		tails: r, changes: platform.NewChanges(), openMax: int(min(limit.Cur/4, followedMax)),
 		byPath: make(map[string]*tail), byWatch: make(map[int]*tail), refused: make(map[string]fileStamp),
 		held: make(map[fileID]*tail), retired: make(map[fileID]bookmark), changedDirs: make(map[int]bool),
 	}
-	l.files.version, _ = binary.Uvarint([]byte(b.entries[keyList]))
+	set.files.version, _ = binary.Uvarint([]byte(b.entries[keyList]))
 	if horizon, n := binary.Uvarint([]byte(b.entries[keyHorizon])); n > 0 {
-		l.horizon = int64(horizon)
+		set.horizon = int64(horizon)
 	} else {
-		l.raiseHorizon(time.Now().UnixNano())
+		set.raiseHorizon(time.Now().UnixNano())
 	}
 	for _, key := range slices.Sorted(maps.Keys(b.entries)) {
 		switch from, err := parseBookmark(b.entries[key]); {
 		case err != nil, key == keyList:
 		case from.retired != 0:
-			l.retired[from.id()] = from
+			set.retired[from.id()] = from
 		case from.offset == 0 && hasInode(key, from.inode): // It may have been filled, copied and truncated since.
-			l.enrol(key, bookmark{}).moved = true
+			set.enrol(key, bookmark{}).moved = true
 		default:
-			l.held[from.id()] = l.enrol(key, from)
+			set.held[from.id()] = set.enrol(key, from)
 		}
 	}
-	return l
+	return set
 }
 
 func hasInode(path string, inode uint64) bool {
@@ -107,125 +111,125 @@ func hasInode(path string, inode uint64) bool {
 	return err == nil && inodeOf(info) == inode
 }
 
-func (l *roll) enrol(path string, from bookmark) *tail {
-	t := newTail(l.tails, path, from)
-	t.parks = len(l.byPath) >= l.openMax
-	l.byPath[path] = t
-	l.files.current = false
-	l.tails.wake(t)
+func (set *tailSet) enrol(path string, from bookmark) *tail {
+	t := newTail(set.tails, path, from)
+	t.parks = len(set.byPath) >= set.openMax
+	set.byPath[path] = t
+	set.files.current = false
+	set.tails.wake(t)
 	return t
 }
 
 // tick wakes the tails that may have text, and looks for new files.
-func (l *roll) tick() error {
-	complete := l.changes.Drain(func(watch int) {
-		if t := l.byWatch[watch]; t != nil {
-			l.tails.wake(t)
+func (set *tailSet) tick() error {
+	complete := set.changes.Drain(func(watch int) {
+		if t := set.byWatch[watch]; t != nil {
+			set.tails.wake(t)
 		} else {
-			l.stale = true
-			l.changedDirs[watch] = true
+			set.stale = true
+			set.changedDirs[watch] = true
 		}
 	})
-	l.stale = l.stale || !complete
-	if !complete || l.swept.due(true) {
-		l.sweep(&l.swept, true)
+	set.stale = set.stale || !complete
+	if !complete || set.watchedScan.due(true) {
+		set.sweep(&set.watchedScan, true)
 	}
-	if len(l.byWatch) < len(l.byPath) && l.polled.due(false) {
-		l.sweep(&l.polled, false)
+	if len(set.byWatch) < len(set.byPath) && set.unwatchedScan.due(false) {
+		set.sweep(&set.unwatchedScan, false)
 	}
-	if l.listed.due(!l.stale) {
-		return l.list()
+	if set.allDirsScan.due(!set.stale) {
+		return set.list()
 	}
-	if len(l.changedDirs) > 0 && l.glanced.due(false) {
-		return l.glance()
+	if len(set.changedDirs) > 0 && set.changedDirsScan.due(false) {
+		return set.glance()
 	}
 	return nil
 }
 
 // sweep wakes the tails, with or without a watch, whose files have changed.
-func (l *roll) sweep(c *chore, watched bool) {
+func (set *tailSet) sweep(c *periodicScan, watched bool) {
 	defer c.done(time.Now())
-	for path, t := range l.byPath {
+	for path, t := range set.byPath {
 		if t.awake || (t.watch != 0) != watched {
 			continue
 		}
 		now, err := os.Stat(path)
 		if err != nil || !os.SameFile(now, t.seen) || now.Size() != t.seen.Size() || !now.ModTime().Equal(t.seen.ModTime()) {
-			l.tails.wake(t)
+			set.tails.wake(t)
 		}
 	}
 }
 
 // list makes tails for the new names.
-func (l *roll) list() error {
+func (set *tailSet) list() error {
 	began := time.Now()
-	unserved := slices.ContainsFunc(l.tails.ready, func(t *tail) bool { return len(t.stretches) == 0 })
-	if l.sawAll && !unserved || len(l.retired) > followedMax {
-		l.expire(l.listed.began)
+	unserved := slices.ContainsFunc(set.tails.ready, func(t *tail) bool { return len(t.stretches) == 0 })
+	if set.sawAll && !unserved || len(set.retired) > followedMax {
+		set.expire(set.allDirsScan.began)
 	}
-	l.stale = false
-	l.dirs = make(map[string]int, len(l.dirs))
-	ms, err := l.expand(nil)
+	set.stale = false
+	set.dirs = make(map[string]int, len(set.dirs))
+	ms, err := set.expand(nil)
 	if err != nil {
 		return err
 	}
-	l.listed.done(began)
-	refused, unread := l.enrolNew(ms)
-	l.refused = refused
-	l.report(unread, ms.unmatched)
-	l.sawAll = ms.unmatched == nil && len(ms.unlisted) == 0
+	set.allDirsScan.done(began)
+	refused, unread := set.enrolNew(ms)
+	set.refused = refused
+	set.report(unread, ms.unmatched)
+	set.sawAll = ms.unmatched == nil && len(ms.unlisted) == 0
 	return nil
 }
 
 // glance makes tails for the new names in the directories that have changed. So a new file among thousands of directories does not wait
 // for the next listing, which still follows and reports what is wrong.
-func (l *roll) glance() error {
-	defer l.glanced.done(time.Now())
-	unchanged := maps.Clone(l.dirs)
-	for dir, watch := range l.dirs {
-		for below := ""; l.changedDirs[watch] && dir != below; below, dir = dir, filepath.Dir(dir) {
+func (set *tailSet) glance() error {
+	defer set.changedDirsScan.done(time.Now())
+	unchanged := maps.Clone(set.dirs)
+	for dir, watch := range set.dirs {
+		for below := ""; set.changedDirs[watch] && dir != below; below, dir = dir, filepath.Dir(dir) {
 			delete(unchanged, dir)
 		}
 	}
-	ms, err := l.expand(unchanged)
+	ms, err := set.expand(unchanged)
 	if err == nil {
-		l.enrolNew(ms)
+		set.enrolNew(ms)
 	}
 	return err
 }
 
 // expand returns the matches outside the skipped directories, and watches those that it looks into.
-func (l *roll) expand(skipped map[string]int) (matches, error) {
-	clear(l.changedDirs)
-	return expandIn(l.tails.tap.matcher.patterns, func(dir string) bool {
+func (set *tailSet) expand(skipped map[string]int) (matches, error) {
+	clear(set.changedDirs)
+	return expandIn(set.tails.tap.matcher.patterns, func(dir string) bool {
 		clean := filepath.Clean(dir)
 		if _, skip := skipped[clean]; skip {
 			return false
 		}
-		l.dirs[clean] = l.changes.WatchDir(dir)
-		l.stale = l.stale || l.dirs[clean] == 0
+		set.dirs[clean] = set.changes.WatchDir(dir)
+		set.stale = set.stale || set.dirs[clean] == 0
 		return true
 	})
 }
 
 // enrolNew makes tails for the matches that have none. It returns those that stay refused, and why others are not read.
-func (l *roll) enrolNew(ms matches) (map[string]fileStamp, map[string]error) {
-	tap := l.tails.tap
-	ms.all = slices.DeleteFunc(ms.all, func(m match) bool { return l.byPath[m.path] != nil })
+func (set *tailSet) enrolNew(ms matches) (map[string]fileStamp, map[string]error) {
+	tap := set.tails.tap
+	ms.all = slices.DeleteFunc(ms.all, func(m match) bool { return set.byPath[m.path] != nil })
 	files, unread := tap.followable(ms)
 	refused := make(map[string]fileStamp)
 	for _, f := range files {
-		switch was, bad := l.refused[f.path]; {
+		switch was, bad := set.refused[f.path]; {
 		case bad && was.inode == f.ino && was.size <= f.size:
 			refused[f.path] = was
 		case text.Packing(f.path) != "":
-			if l.told == nil || len(l.kin(f.path)) == 0 { // Otherwise a rotation has made it.
+			if set.told == nil || len(set.kin(f.path)) == 0 { // Otherwise a rotation has made it.
 				unread[f.path] = errCompressed
 			}
-		case len(l.byPath) >= followedMax:
+		case len(set.byPath) >= followedMax:
 			unread[tap.path] = fmt.Errorf("more than %d files match: remove old ones, or divide the pattern among several roles", followedMax)
 		default:
-			l.enrol(f.path, bookmark{})
+			set.enrol(f.path, bookmark{})
 		}
 	}
 	return refused, unread
@@ -244,26 +248,26 @@ func (t tailsTap) followable(ms matches) ([]found, map[string]error) {
 }
 
 // report logs once why a path is not read, and tells status.
-func (l *roll) report(unread map[string]error, unmatched error) {
+func (set *tailSet) report(unread map[string]error, unmatched error) {
 	told, why := make(map[string]bool), ""
-	if len(l.byPath) == 0 && unmatched != nil {
+	if len(set.byPath) == 0 && unmatched != nil {
 		why = unmatched.Error()
 	}
 	for path, err := range unread {
 		told[path] = true
-		if !l.told[path] {
-			l.tails.log.Warn("a file that a pattern names is not followed", "file", path, "err", err)
+		if !set.told[path] {
+			set.tails.log.Warn("a file that a pattern names is not followed", "file", path, "err", err)
 		}
 		if err != errCompressed {
 			why = max(why, fmt.Sprintf("it cannot read %s: %v", glob.Text(path), err))
 		}
 	}
-	l.told = told
-	l.tails.tap.reasons.Store(keyOnly, why)
+	set.told = told
+	set.tails.tap.reasons.Store(keyOnly, why)
 }
 
 // lull reports whether a tail may sleep until its file changes.
-func (l *roll) lull(t *tail) bool {
+func (set *tailSet) lull(t *tail) bool {
 	now, ok := t.settled()
 	if !ok || now.Size() != t.had {
 		return false
@@ -277,47 +281,47 @@ func (l *roll) lull(t *tail) bool {
 	known := t.seen != nil && os.SameFile(now, t.seen)
 	t.seen = now
 	if !known { // One more turn reads what is written before the watch begins.
-		l.unwatch(t)
-		t.watch = l.changes.WatchFile(t.path)
+		set.unwatch(t)
+		t.watch = set.changes.WatchFile(t.path)
 		if t.watch != 0 {
-			l.byWatch[t.watch] = t
+			set.byWatch[t.watch] = t
 		}
 	}
 	return known
 }
 
-func (l *roll) unwatch(t *tail) {
-	if l.byWatch[t.watch] == t {
-		delete(l.byWatch, t.watch)
-		l.changes.Forget(t.watch)
+func (set *tailSet) unwatch(t *tail) {
+	if set.byWatch[t.watch] == t {
+		delete(set.byWatch, t.watch)
+		set.changes.Forget(t.watch)
 	}
 }
 
 // refuse leaves a path alone until it has another file.
-func (l *roll) refuse(path string) {
+func (set *tailSet) refuse(path string) {
 	if info, err := os.Stat(path); err == nil {
-		l.refused[path] = fileStamp{inodeOf(info), info.Size()}
+		set.refused[path] = fileStamp{inodeOf(info), info.Size()}
 	}
 }
 
 // forget ends a tail.
-func (l *roll) forget(t *tail) {
+func (set *tailSet) forget(t *tail) {
 	for len(t.stretches) > 0 {
 		t.shift()
 	}
 	if t.moved {
-		l.tails.changes.add(t.path, nil)
+		set.tails.changes.add(t.path, nil)
 	}
 	_ = t.Close() // It has only read.
 	t.relieve()
-	l.unwatch(t)
-	delete(l.byPath, t.path)
-	l.files.current = false
+	set.unwatch(t)
+	delete(set.byPath, t.path)
+	set.files.current = false
 }
 
-func (l *roll) close() {
-	for _, t := range l.byPath {
+func (set *tailSet) close() {
+	for _, t := range set.byPath {
 		_ = t.Close() // It has only read.
 	}
-	l.changes.Close()
+	set.changes.Close()
 }
