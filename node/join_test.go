@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"log/slog"
 	"net"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -106,8 +107,7 @@ func socket(t *testing.T, answer bool) string {
 	return conn.LocalAddr().String()
 }
 
-// Each cause for which a node waits has a sentence of its own, with what to do about it, and says
-// it once.
+// Each cause for which a node waits has a sentence of its own, with what to do about it. The sentence stays the same.
 func TestSayWaiting(t *testing.T) {
 	tier.In(t, tier.E2E) // only real sockets tell a closed port from a silent one
 	t.Parallel()
@@ -133,15 +133,30 @@ func TestSayWaiting(t *testing.T) {
 			if want := "why=\"" + tt.seed + tt.want; !strings.Contains(line, want) {
 				t.Errorf("%s waits with\n%s want %s", n.ID(), line, want)
 			}
-			time.Sleep(2 * seedsEvery) // a round or two more
-			if found := log.with("level=WARN"); len(found) != 1 {
-				t.Errorf("said %d times:\n%s", len(found), strings.Join(found, ""))
+			if again := n.askSeeds(t.Context()); !strings.Contains(line, "why="+strconv.Quote(again)) {
+				t.Errorf("the next round finds %q, which would be logged as news after\n%s", again, line)
 			}
 		})
 	}
 	t.Cleanup(func() {
 		if found := otherLog.with("connection refused"); len(found) != 1 {
 			t.Errorf("the other cluster says %d times:\n%s", len(found), strings.Join(found, ""))
+		}
+	})
+}
+
+// A node that waits logs its reason once, however often it asks its seeds. Time is virtual.
+func TestWaitingIsSaidOnce(t *testing.T) {
+	inCluster(t, "in -> out", func(t *testing.T, c *cluster) {
+		log := new(lines)
+		c.add(Role{Name: "in", Tap: numbered{}}, func(cfg *Config) {
+			cfg.Join = []string{"10.0.0.200:7411"} // The simulated network has no such node.
+			cfg.Log = slog.New(slog.NewTextHandler(log, nil))
+		})
+		log.await(t, "waiting for a cluster")
+		time.Sleep(saidEvery / 2)
+		if found := log.with("level=WARN"); len(found) != 1 {
+			t.Errorf("said %d times:\n%s", len(found), strings.Join(found, ""))
 		}
 	})
 }

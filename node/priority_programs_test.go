@@ -59,7 +59,8 @@ func awaitJobs(t testing.TB, n *Node, done func(*consensus.Jobs) bool) *consensu
 	}
 }
 
-// An urgent job overtakes 10,000 others at each kind of worker. TestWindowOfJobs has exact bounds: here a busy machine looks like a slow log.
+// At each kind of worker few of 10,000 jobs are open, and an urgent job is the next one to open. A busy machine looks like a slow log
+// and raises the limit for a while, so this waits until few are open. TestWindowOfJobs has exact bounds.
 func TestUrgentJobAtPrograms(t *testing.T) {
 	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		time.Sleep(300 * time.Millisecond)
@@ -76,14 +77,13 @@ func TestUrgentJobAtPrograms(t *testing.T) {
 			t.Parallel()
 			n := jobsNode(t, w)
 			enqueue(t, n, 10_000, 0)
-			awaitJobs(t, n, func(j *consensus.Jobs) bool { return j != nil && len(j.Ended) >= 3 })
+			awaitJobs(t, n, func(j *consensus.Jobs) bool { return j != nil && len(j.Ended) >= 3 && len(j.Open) <= 6 })
 			submitUrgent(t, n)
-			before := len(n.consensus.State().Pipelines[0].Jobs.Ended)
+			opened := awaitJobs(t, n, func(j *consensus.Jobs) bool { return j.Tickets > 10_000 }).Last
 			isUrgent := func(j *consensus.Job) bool { return j.Priority > 0 && j.State == consensus.JobDone }
 			jobs := awaitJobs(t, n, func(j *consensus.Jobs) bool { return slices.ContainsFunc(j.Ended, isUrgent) })
-			got := slices.IndexFunc(jobs.Ended, isUrgent) - before
-			if t.Logf("%d jobs have ended before the urgent one", got); got > 6 {
-				t.Fail()
+			if got := jobs.Ended[slices.IndexFunc(jobs.Ended, isUrgent)].Number; got > opened+1 {
+				t.Errorf("the urgent job was opened as number %d, want at most %d", got, opened+1)
 			}
 		})
 	}

@@ -92,7 +92,7 @@ func podEvents(h *hand) map[int]int {
 		if _, _ = fmt.Sscanf(event.Message, "event %d", &pod); event.Message == podEvent(pod, counts[pod]) {
 			counts[pod]++
 		} else if event.Message != "last" {
-			h.giveUp(fmt.Sprintf("%q in place of %q", podEvent(pod, counts[pod]), event.Message))
+			h.giveUp(fmt.Sprintf("got %q, want %q", event.Message, podEvent(pod, counts[pod])))
 		}
 	}
 	return counts
