@@ -8,7 +8,6 @@ import (
 	"weir/internal/base/health"
 	"weir/internal/base/wait"
 	"weir/stream/wire"
-	"weir/topology"
 )
 
 // How a plain edge moves work from nodes that are behind to those that are idle. It acts only on the messages of its receivers
@@ -31,165 +30,183 @@ const (
 	peersMax = 15
 )
 
-// balancer is the state that the links of an edge have in common.
-type balancer struct {
-	began, last time.Time // The present batch began, and its last work ended.
-	loans       map[uint64]loan
-	lastLoan    uint64
+// edgeBalancer is the state that the linkBalancers of an edge have in common.
+type edgeBalancer struct {
+	began    time.Time       // The present batch of work began then.
+	last     time.Time       // Its last work ended then.
+	loans    map[uint64]loan // It has the open loans by their IDs.
+	lastLoan uint64          // This is the ID of the newest loan.
 }
 
 // loan is work that one node does for another, which keeps the record.
 type loan struct {
-	owner, helper *Sender
+	owner, helper *linkBalancer
 	began         time.Time
 	bytes         int64 // The budget has admitted so many.
 }
 
-// senderShare is what an edge knows of one node's work.
-type senderShare struct {
-	reader  wire.ShareReader
-	frames  []byte // They are due.
-	speed   health.Speed
-	asked   time.Time // It is zero unless a ShareAsk is unanswered.
-	offers  uint64
-	offered time.Time
-	helps   int // It works on so many loans.
-	failed  time.Time
+// linkBalancer steals work for the node of one link, and gives that node's work to others. It knows the node's speed, offers and loans.
+// Records stay in the Sender's window: only Sender.reassign moves them.
+type linkBalancer struct {
+	link *Sender
+	edge *edgeBalancer
+
+	reader   wire.ShareReader // Only the link's ack reader uses it, without the lock.
+	frames   []byte           // The writer has yet to send these.
+	speed    health.Speed
+	asked    time.Time // It is zero unless a ShareAsk is unanswered.
+	offers   uint64    // The node offers these sorts of work.
+	offered  time.Time // It last said so then.
+	borrowed int       // The node works on so many loans.
+	failed   time.Time // It gets no loan until shunFor after this.
 
 	// At the first offer since the node last took a record, it had taken so many, and all nodes had handled so many.
 	taken, handled uint64
 
-	thief *Sender // It gets the first of the recalled records,
-	wants uint64  // up to so many.
+	thief      *linkBalancer // Its node gets the first of the recalled records. It may be nil.
+	thiefWants uint64        // The thief gets at most so many.
 
-	held           bool      // One of these times may lie ahead.
-	stalled, rests time.Time // The node gets no new records until then, after a recall or since it lags.
+	held    bool      // stalled or rests may lie ahead.
+	stalled time.Time // After a recall, the node gets no new records until then.
+	rests   time.Time // A node that lags gets no new records until then.
 }
 
 // tell has the writer send a message.
-func (s *Sender) tell(m wire.Share) {
-	s.share.frames = m.Append(s.share.frames)
-	wait.Raise(s.wake)
+func (b *linkBalancer) tell(m wire.Share) {
+	b.frames = m.Append(b.frames)
+	wait.Raise(b.link.wake)
 }
 
-// shared reads a SHARE frame of the receiver.
-func (s *Sender) shared(body []byte) error {
-	m, err := s.share.reader.Read(body)
+// appendDue hands the writer the messages that tell has collected.
+func (b *linkBalancer) appendDue(frames []byte) []byte {
+	frames = append(frames, b.frames...)
+	b.frames = nil
+	return frames
+}
+
+// receive acts on a SHARE frame of the receiver. It takes the outlet's mu.
+func (b *linkBalancer) receive(body []byte) error {
+	m, err := b.reader.Read(body)
 	if err != nil {
 		return fmt.Errorf("share: %w", err)
 	}
-	s.o.mu.Lock()
-	defer s.o.mu.Unlock()
-	if s.o.closed || s.e.keyed != nil || s.e.lossy != nil {
+	e := b.link.e
+	e.o.mu.Lock()
+	defer e.o.mu.Unlock()
+	if e.o.closed || e.keyed != nil || e.lossy != nil {
 		return nil
 	}
 	switch now := time.Now(); m.Kind {
 	case wire.ShareBehind:
-		s.behind(m, now)
+		b.behind(m, now)
 	case wire.ShareIdle:
-		s.share.asked = time.Time{}
-		s.findWork(m.Count, now)
+		b.asked = time.Time{}
+		b.findWork(m.Count, now)
 	case wire.ShareSpeed:
-		s.timed(m, now)
+		b.timed(m, now)
 	case wire.ShareReturned:
-		return s.returned(m, now)
+		return b.returned(m, now)
 	case wire.ShareLoan, wire.ShareResult, wire.ShareOver:
-		s.relay(m, now)
+		b.relay(m, now)
 	}
 	return nil
 }
 
 // waits reports whether the node should get no new records now.
-func (sh *senderShare) waits(now time.Time) bool {
-	sh.held = now.Before(sh.stalled) || now.Before(sh.rests)
-	return sh.held
+func (b *linkBalancer) waits(now time.Time) bool {
+	b.held = now.Before(b.stalled) || now.Before(b.rests)
+	return b.held
 }
 
 // able reports whether the node may get the work of another.
-func (s *Sender) able(now time.Time) bool { return !s.draining && !s.sick() && !s.share.waits(now) }
+func (b *linkBalancer) able(now time.Time) bool {
+	return !b.link.draining && !b.link.health.sick() && !b.waits(now)
+}
 
 // replaceable reports whether another node may get the work of this one.
-func (s *Sender) replaceable(now time.Time) bool {
-	return slices.ContainsFunc(s.e.senders, func(other *Sender) bool { return other != s && other.able(now) })
+func (b *linkBalancer) replaceable(now time.Time) bool {
+	return slices.ContainsFunc(b.link.e.senders, func(other *Sender) bool { return other != b.link && other.balancer.able(now) })
 }
 
 // spared reports whether a record had better wait for another node that may have it.
-func (s *Sender) spared(not excluded) bool {
+func (b *linkBalancer) spared(not excluded) bool {
 	now := time.Now()
-	if now.Before(s.share.rests) {
-		s.o.alarm.set(s.share.rests, now)
+	if now.Before(b.rests) {
+		b.link.o.alarm.set(b.rests, now)
 	}
-	return s.share.waits(now) && slices.ContainsFunc(s.e.senders, func(other *Sender) bool {
-		return other.able(now) && other.peer != not.node && !not.worse.excludes(other) && !(not.isolated && other.suspects.count > 0)
+	return b.waits(now) && slices.ContainsFunc(b.link.e.senders, func(other *Sender) bool {
+		return other.balancer.able(now) && other.peer != not.node && !not.worse.excludes(other) && !(not.isolated && other.suspects.count > 0)
 	})
 }
 
 // behind notes an offer, and looks for idle nodes. Busy ones help too if this node is far behind them.
-func (s *Sender) behind(m wire.Share, now time.Time) {
-	e, sh := s.e, &s.share
+func (b *linkBalancer) behind(m wire.Share, now time.Time) {
+	e := b.link.e
 	var handled uint64
 	for _, n := range e.latency.counts {
 		handled += n
 	}
-	if sh.taken != s.taken || sh.offers&offersQueue == 0 {
-		sh.taken = s.taken
-		sh.handled = handled
+	if b.taken != b.link.taken || b.offers&offersQueue == 0 {
+		b.taken = b.link.taken
+		b.handled = handled
 	}
-	sh.offers = m.Count
-	sh.offered = now
-	lapped := handled-sh.handled >= lappedAfter*m.Width*uint64(len(e.senders))
-	if sh.offers&offersQueue != 0 && (lapped || sh.waits(now)) && s.replaceable(now) {
-		s.recall(nil, 0)
+	b.offers = m.Count
+	b.offered = now
+	lapped := handled-b.handled >= lappedAfter*m.Width*uint64(len(e.senders))
+	if b.offers&offersQueue != 0 && (lapped || b.waits(now)) && b.replaceable(now) {
+		b.recall(nil, 0)
 	}
 	for _, other := range e.senders {
-		other.askIdle(now)
-		other.relieve(s, now)
+		other.balancer.askIdle(now)
+		other.balancer.relieve(b, now)
 	}
 }
 
 // askIdle asks the node to say when it is idle. The question is repeated, since the node may have been paused.
-func (s *Sender) askIdle(now time.Time) {
-	if now.Sub(s.share.asked) >= wordEvery && s.able(now) {
-		s.share.asked = now
-		s.tell(wire.Share{Kind: wire.ShareAsk})
+func (b *linkBalancer) askIdle(now time.Time) {
+	if now.Sub(b.asked) >= wordEvery && b.able(now) {
+		b.asked = now
+		b.tell(wire.Share{Kind: wire.ShareAsk})
 	}
 }
 
 // relieve has the node answer lines of a lagging owner between its own.
-func (s *Sender) relieve(owner *Sender, now time.Time) {
-	known := s.share.speed.Latest() > 0
-	if owner.share.speed.Lags() && known && s.share.helps == 0 && s.able(now) {
-		s.borrow(owner, offersLines, now)
+func (b *linkBalancer) relieve(owner *linkBalancer, now time.Time) {
+	known := b.speed.Latest() > 0
+	if owner.speed.Lags() && known && b.borrowed == 0 && b.able(now) {
+		b.borrow(owner, offersLines, now)
 	}
 }
 
 // findWork finds work for a node with so many free handlers: the longest queue, or else lines, or else work to repeat.
-func (s *Sender) findWork(free uint64, now time.Time) {
-	if !s.able(now) || s.share.speed.Lags() {
+func (b *linkBalancer) findWork(free uint64, now time.Time) {
+	if !b.able(now) || b.speed.Lags() {
 		return
 	}
-	var longest *Sender
-	for _, other := range s.e.senders {
-		if now.Sub(other.share.offered) > 2*wordEvery {
-			other.share.offers = 0
+	var longest *linkBalancer
+	for _, link := range b.link.e.senders {
+		other := &link.balancer
+		if now.Sub(other.offered) > 2*wordEvery {
+			other.offers = 0
 		}
-		queued := other != s && other.share.offers&offersQueue != 0 && other.untaken() > 0
-		if queued && (longest == nil || other.untaken() > longest.untaken()) {
+		queued := other != b && other.offers&offersQueue != 0 && link.untaken() > 0
+		if queued && (longest == nil || link.untaken() > longest.link.untaken()) {
 			longest = other
 		}
 	}
+	s := b.link
 	if s.untaken() > 0 { // Work is on its way.
 		return
 	}
 	if longest != nil && s.win.next < s.limit && !s.win.full() {
-		longest.recall(s, free)
+		longest.recall(b, free)
 		return
 	}
-	free -= min(free, uint64(s.share.helps))
+	free -= min(free, uint64(b.borrowed))
 	for _, sort := range [...]uint64{offersLines, offersBegun} {
 		for k := range s.e.senders {
-			owner := s.e.senders[(k+int(s.e.balancer.lastLoan%loansMax))%len(s.e.senders)]
-			for free > 0 && (owner != s || sort == offersLines) && s.borrow(owner, sort, now) {
+			owner := &s.e.senders[(k+int(b.edge.lastLoan%loansMax))%len(s.e.senders)].balancer
+			for free > 0 && (owner != b || sort == offersLines) && b.borrow(owner, sort, now) {
 				free--
 			}
 		}
@@ -197,138 +214,110 @@ func (s *Sender) findWork(free uint64, now time.Time) {
 }
 
 // recall asks for the records that no handler has taken. The thief may be nil.
-func (s *Sender) recall(thief *Sender, wants uint64) {
-	s.share.offers &^= offersQueue
-	s.share.thief = thief
-	s.share.wants = wants
-	s.tell(wire.Share{Kind: wire.ShareRecall})
+func (b *linkBalancer) recall(thief *linkBalancer, wants uint64) {
+	b.offers &^= offersQueue
+	b.thief = thief
+	b.thiefWants = wants
+	b.tell(wire.Share{Kind: wire.ShareRecall})
 }
 
-// returned gives recalled records to other nodes. No handler had them, so this counts as no further delivery.
-func (s *Sender) returned(m wire.Share, now time.Time) error {
+// returned gives recalled records to other nodes.
+func (b *linkBalancer) returned(m wire.Share, now time.Time) error {
+	s := b.link
 	if m.ID > s.sent() || m.Count > s.sent()-m.ID {
 		return fmt.Errorf("return of records that were never sent: %w", wire.ErrBad)
 	}
-	e, sh := s.e, &s.share
-	sh.stalled = now.Add(stalledMax)
-	sh.held = true
-	if !slices.Contains(e.senders, sh.thief) || !sh.thief.able(now) || s.o.failed {
-		sh.wants = 0
+	b.stalled = now.Add(stalledMax)
+	b.held = true
+	var thief *Sender
+	if b.thief != nil && slices.Contains(s.e.senders, b.thief.link) && b.thief.able(now) && !s.o.failed {
+		thief = b.thief.link
 	}
-	s.watch(EventWithdrawn, m.ID, m.ID+m.Count)
-	for seq := max(m.ID, s.win.base); seq < m.ID+m.Count; seq++ {
-		en, ok := s.remove(seq)
-		if !ok {
-			continue
-		}
-		u := s.o.copyOut(en, seq)
-		s.drop(en.c, 1, int(en.bytes))
-		e.quarantine.handled(s, en.suspicion)
-		u.suspicion = en.suspicion
-		u.fresh = !en.again
-		e.deliveries--
-		if en.again {
-			e.redelivered--
-		}
-		switch need := wire.RecordBytes(&u.rec); {
-		case e.quarantine.keep(&u, e.senders):
-		case u.failure != nil:
-			u.avoid = topology.NodeID(u.failure.node.Name)
-			e.plain.nacked = append(e.plain.nacked, u)
-		case sh.wants > 0 && sh.thief.ready(need):
-			sh.wants--
-			sh.thief.assign(&u, need)
-		default:
-			e.plain.unassigned = append(e.plain.unassigned, u)
-		}
-	}
-	sh.thief = nil
-	wait.Raise(s.wake) // It may be drained now.
-	e.resume()
+	b.thief = nil
+	s.reassign(wire.Range{Lo: m.ID, Hi: m.ID + m.Count}, thief, b.thiefWants)
 	return nil
 }
 
 // timed notes that a handler of the node has returned, and how fast the node is.
-func (s *Sender) timed(m wire.Share, now time.Time) {
-	b, sh := &s.e.balancer, &s.share
-	sh.stalled = time.Time{}
+func (b *linkBalancer) timed(m wire.Share, now time.Time) {
+	b.stalled = time.Time{}
 	if m.Width > 0 {
-		if began := now.Add(-m.Mean); began.Sub(b.last) > batchGap {
-			b.began = began
+		if began := now.Add(-m.Mean); began.Sub(b.edge.last) > batchGap {
+			b.edge.began = began
 		}
-		b.last = now
+		b.edge.last = now
 		peers := make([]*health.Speed, 0, peersMax)
-		for _, other := range s.e.senders {
-			if other != s && !other.sick() && len(peers) < peersMax {
-				peers = append(peers, &other.share.speed)
+		for _, other := range b.link.e.senders {
+			if other != b.link && !other.health.sick() && len(peers) < peersMax {
+				peers = append(peers, &other.balancer.speed)
 			}
 		}
-		before := sh.speed.Evidence()
-		sh.speed.Note(health.Sample{Mean: m.Mean, Least: m.Least, Bytes: m.Count, Width: m.Width}, peers)
-		if evidence := sh.speed.Evidence(); evidence != before {
-			s.noteSlow(evidence)
+		before := b.speed.Evidence()
+		b.speed.Note(health.Sample{Mean: m.Mean, Least: m.Least, Bytes: m.Count, Width: m.Width}, peers)
+		if evidence := b.speed.Evidence(); evidence != before {
+			b.link.health.noteSlow(evidence)
 		}
-		sh.rests = now.Add(sh.speed.Rest(now.Sub(b.began)))
+		b.rests = now.Add(b.speed.Rest(now.Sub(b.edge.began)))
 	}
-	if !sh.waits(now) {
-		s.e.resume()
+	if !b.waits(now) {
+		b.link.e.resume()
 	}
 }
 
 // borrow asks an owner for work of one sort for this node, and reports whether it did.
-func (s *Sender) borrow(owner *Sender, sort uint64, now time.Time) bool {
-	b := &s.e.balancer
-	if owner.share.offers&sort == 0 || len(b.loans) == loansMax || s.share.speed.Lags() || now.Sub(s.share.failed) < shunFor {
+func (b *linkBalancer) borrow(owner *linkBalancer, sort uint64, now time.Time) bool {
+	e := b.edge
+	if owner.offers&sort == 0 || len(e.loans) == loansMax || b.speed.Lags() || now.Sub(b.failed) < shunFor {
 		return false
 	}
-	if b.loans == nil {
-		b.loans = make(map[uint64]loan)
+	if e.loans == nil {
+		e.loans = make(map[uint64]loan)
 	}
-	b.lastLoan++
-	b.loans[b.lastLoan] = loan{owner: owner, helper: s, began: now}
-	s.share.helps++
-	owner.tell(wire.Share{Kind: wire.ShareBorrow, ID: b.lastLoan, Count: sort, Mean: s.share.speed.Latest()})
+	e.lastLoan++
+	e.loans[e.lastLoan] = loan{owner: owner, helper: b, began: now}
+	b.borrowed++
+	owner.tell(wire.Share{Kind: wire.ShareBorrow, ID: e.lastLoan, Count: sort, Mean: b.speed.Latest()})
 	return true
 }
 
 // relay passes a message about a loan to its other party.
-func (s *Sender) relay(m wire.Share, now time.Time) {
-	l, open := s.e.balancer.loans[m.ID]
-	budget, size := s.o.cfg.Budget, int64(len(m.Data))
+func (b *linkBalancer) relay(m wire.Share, now time.Time) {
+	l, open := b.edge.loans[m.ID]
+	budget, size := b.link.o.cfg.Budget, int64(len(m.Data))
 	switch {
 	case !open:
 		return
 	case m.Kind == wire.ShareLoan && budget.admitLoan(size):
 		l.bytes += size
-		s.e.balancer.loans[m.ID] = l
+		b.edge.loans[m.ID] = l
 		l.helper.tell(m)
 		return
-	case m.Kind == wire.ShareResult && int64(len(l.owner.share.frames)) <= budget.max/loanShare:
+	case m.Kind == wire.ShareResult && int64(len(l.owner.frames)) <= budget.max/loanShare:
 		l.owner.tell(m)
 	case m.Kind != wire.ShareOver: // There is no memory for it, so the owner does the work.
 		l.owner.tell(wire.Share{Kind: wire.ShareOver, ID: m.ID})
-		l.helper.share.failed = now
-	case s == l.owner: // It has nothing to lend, or needs the result no more.
+		l.helper.failed = now
+	case b == l.owner: // It has nothing to lend, or needs the result no more.
 		l.helper.tell(m)
-		s.share.offers &= offersQueue
+		b.offers &= offersQueue
 	default:
 		l.owner.tell(m)
-		s.share.failed = now.Add(probeShare * now.Sub(l.began))
+		b.failed = now.Add(probeShare * now.Sub(l.began))
 	}
 	budget.lent.Add(-l.bytes)
-	delete(s.e.balancer.loans, m.ID)
-	l.helper.share.helps--
-	wait.Raise(l.helper.wake) // It may be drained now.
+	delete(b.edge.loans, m.ID)
+	l.helper.borrowed--
+	wait.Raise(l.helper.link.wake) // It may be drained now.
 	l.helper.relieve(l.owner, now)
 	l.helper.askIdle(now)
 }
 
 // endLoans ends the loans of a link that has ended.
-func (s *Sender) endLoans() {
-	s.share.offers = 0
-	for id, l := range s.e.balancer.loans {
-		if s == l.owner || s == l.helper {
-			s.relay(wire.Share{Kind: wire.ShareOver, ID: id}, time.Now())
+func (b *linkBalancer) endLoans() {
+	b.offers = 0
+	for id, l := range b.edge.loans {
+		if b == l.owner || b == l.helper {
+			b.relay(wire.Share{Kind: wire.ShareOver, ID: id}, time.Now())
 		}
 	}
 }

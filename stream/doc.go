@@ -22,11 +22,22 @@
 // often is a dead letter. Where nobody keeps dead letters, the run stops.
 //
 // Each edge has a kind (edge.go), which picks the link for a record: Outlet.emit → edgeKind.emitRecord → Sender.push. On a plain edge
-// any node may get any record (edge_plain.go), and work moves from slow nodes to idle ones (balance.go, share.go).
+// any node may get any record (edge_plain.go).
 //
 // An edge may have a key: then each record goes to the node that owns its slot (edge_keyed.go), which handles the records of a key
 // in their order (slots.go). A role may also gather (gather.go): it gets the parts of a fork together (merge.go), or all records in
 // the order of their tap (order.go). An inlet has an intake for each of these cases (intake.go).
+//
+// Work stealing moves work from slow nodes to idle ones on a plain edge. Each inlet says when it is behind or idle (share.go), and
+// the linkBalancer of each Sender decides (balance.go). It recalls records that no handler has taken, and Sender.reassign gives them to
+// other links. What a handler has taken can only be lent: the owner keeps the record (loan.go), and a helper works on some of its lines,
+// or repeats slow work, and returns the outputs (errand.go). The balancers relay both ways. Only the owner emits and acks.
+//
+// Health keeps records from a node that fails or hangs while its peers work. It needs no quorum. Each receiver reports its vitals
+// (health_vitals.go), and edgeHealth compares the nodes of an edge (health_edge.go). The linkHealth of each Sender acts on the verdict
+// (health_link.go): a sick node gets single records as probes until one succeeds, and the link to a node that hangs is ended.
+// A failed record remembers where it failed, and loses no attempt to a node that is taken out (health_retry.go). Only the cluster can
+// move keys, so a keyed edge asks for that through OnHealth of its [OutletConfig].
 //
 // A role may change while it works: [Outlet.Revise] gives it other edges, [Inlet.Pause] and [Source.Pause] stop what it
 // takes or reads.

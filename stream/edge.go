@@ -48,7 +48,7 @@ type outEdge struct {
 	keyed      *keyedEdge // It is nil unless the edge has a key.
 	lossy      *lossyEdge // It is nil unless the edge may drop records.
 	quarantine quarantine
-	balancer   balancer
+	balancer   edgeBalancer
 	health     edgeHealth
 
 	records, deliveries, redelivered uint64

@@ -102,7 +102,7 @@ func (p *plainEdge) pick(need int, not excluded) *Sender {
 	for k := range e.senders {
 		at := (p.turn + k) % len(e.senders)
 		s := e.senders[at]
-		if not.sick && s.sick() || not.worse.excludes(s) || s.share.held && s.spared(not) {
+		if not.sick && s.health.sick() || not.worse.excludes(s) || s.balancer.held && s.balancer.spared(not) {
 			continue
 		}
 		others = others || s.peer != not.node && !s.draining

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -34,6 +35,23 @@ func (s *Sender) buffered() bool { return s.distance.trip >= bufferedTrip }
 
 // FeedsBuffer reports whether the acks of the outlet's records wait for a [BufferedSink].
 func (o *Outlet) FeedsBuffer() bool { return o.ahead() >= bufferedTrip }
+
+// flushKey finds a source's flush function in the context of Reader.Next.
+type flushKey struct{}
+
+// AskFlush asks each [BufferedSink] downstream to store the records that a Reader has returned, since somebody waits for their acks.
+// ctx is that of Reader.Next.
+func AskFlush(ctx context.Context) {
+	if flush, ok := ctx.Value(flushKey{}).(func()); ok {
+		flush()
+	}
+}
+
+func (o *Outlet) askFlush() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.eachBuffered((*Sender).ask)
+}
 
 // ask has a FLUSH sent when the records that the link has now are handled, unless one for earlier records is still due.
 func (s *Sender) ask() {

@@ -77,7 +77,7 @@ func (h *edgeHealth) linked(s *Sender) {
 		*n = nodeHealth{Node: health.Node{Name: string(s.peer)}, incarnation: s.incarnation, finding: n.finding}
 	}
 	n.left = time.Time{}
-	s.health = linkHealth{nodeHealth: n}
+	s.health = linkHealth{nodeHealth: n, link: s, edge: h}
 	h.review(now)
 }
 
@@ -100,8 +100,11 @@ func (h *edgeHealth) ownsSlots(id topology.NodeID) bool {
 
 // anyWell reports whether a node that is not sick takes records.
 func (h *edgeHealth) anyWell() bool {
-	return slices.ContainsFunc(h.e.senders, func(s *Sender) bool { return !s.sick() && !s.draining })
+	return slices.ContainsFunc(h.e.senders, func(s *Sender) bool { return !s.health.sick() && !s.draining })
 }
+
+// reviewAt has review run at that time, or sooner.
+func (h *edgeHealth) reviewAt(at, now time.Time) { h.e.o.alarm.set(at, now) }
 
 // review judges all nodes, and acts on the verdicts.
 func (h *edgeHealth) review(now time.Time) {
@@ -113,7 +116,7 @@ func (h *edgeHealth) review(now time.Time) {
 	h.peers = h.peers[:0]
 	for _, s := range e.senders {
 		if doubts {
-			s.noteThrough(now)
+			s.health.noteThrough(now)
 		}
 		if !s.draining {
 			h.peers = append(h.peers, &s.health.Node)
@@ -138,7 +141,7 @@ func (h *edgeHealth) review(now time.Time) {
 		} else if n.Standing != health.Out { // Only a success brings it back.
 			n.Standing = verdict.Standing
 		}
-		s.followStanding(now)
+		s.health.followStanding(now)
 	}
 }
 
@@ -165,7 +168,7 @@ func (h *edgeHealth) takeOut(s *Sender, verdict health.Verdict, now time.Time) {
 	n.overdue = n.overdue || hung
 	// A receiver that retries keyed records may read its link no further. A new link begins with the verdict.
 	if hung || news && h.e.keyed != nil {
-		s.evict(now)
+		s.health.evict(now)
 	}
 	if !news {
 		return

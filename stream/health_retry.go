@@ -38,8 +38,7 @@ type failure struct {
 func isLocalStop(n wire.Nack) bool { return n.Code == wire.CodeStop && n.After > 0 }
 
 // failed adds a nack to the failures of its record. It replaces the node's earlier failure that used no attempt, so the list stays short.
-func (s *Sender) failed(n wire.Nack, before *failure) *failure {
-	h := &s.health
+func (h *linkHealth) failed(n wire.Nack, before *failure) *failure {
 	probe := !h.probeSent.IsZero() && n.Seq == h.probeSeq
 	f := &failure{before: before, node: h.nodeHealth, passed: h.Passed, alone: probe || h.Passed == 0}
 	if before != nil {
@@ -70,15 +69,15 @@ func (f *failure) on(s *Sender) (failed, stopped bool) {
 }
 
 // rescued counts a record that the peer has handled against the nodes that failed it, and have handled none since.
-func (s *Sender) rescued(f *failure, now time.Time) {
-	if f.last && (s.health.Rate > 0 || s.health.Passed == 0) {
+func (h *linkHealth) rescued(f *failure, now time.Time) {
+	if f.last && (h.Rate > 0 || h.Passed == 0) {
 		return // It may have become a dead letter. An older node reports no vitals that would tell.
 	}
 	for ; f != nil; f = f.before {
-		if f.alone && f.node != s.health.nodeHealth && f.node.Passed == f.passed {
+		if f.alone && f.node != h.nodeHealth && f.node.Passed == f.passed {
 			f.alone = false
 			f.node.Rescued++
-			s.o.alarm.set(now, now)
+			h.edge.reviewAt(now, now)
 		}
 	}
 }
@@ -121,17 +120,17 @@ func (h *edgeHealth) triesElsewhere(u *unassigned, pause time.Duration) bool {
 }
 
 // ownerMayMove is triesElsewhere for a keyed edge. The record stays with the receiver, which retries it.
-func (s *Sender) ownerMayMove(seq uint64) bool {
-	if seq < s.win.base || s.win.at(seq).t == nil {
+func (h *linkHealth) ownerMayMove(seq uint64) bool {
+	if seq < h.link.win.base || h.link.win.at(seq).t == nil {
 		return false
 	}
-	en := s.win.at(seq)
-	en.failure = s.failed(wire.Nack{Code: wire.CodeStop, After: 1}, en.failure)
-	switch s.health.Standing {
+	en := h.link.win.at(seq)
+	en.failure = h.failed(wire.Nack{Code: wire.CodeStop, After: 1}, en.failure)
+	switch h.Standing {
 	case health.Alone:
 		return false
 	case health.Alike:
-		return s.e.health.awaitsLinks() && en.failure.stops < localTries
+		return h.edge.awaitsLinks() && en.failure.stops < localTries
 	case health.Trusted:
 		return en.failure.stops < localTries
 	case health.Doubted:
@@ -157,7 +156,7 @@ func (f *failure) rank(s *Sender) rank {
 	failed, stopped := f.on(s)
 	h := &s.health
 	switch {
-	case s.sick() || s.draining:
+	case s.health.sick() || s.draining:
 		return rankNone
 	case stopped:
 		return rankStopped

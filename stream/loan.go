@@ -35,28 +35,28 @@ var errOvertaken = errors.New("another node has finished the work first")
 
 // task is a batch whose work may be lent. It is one piece, or a block that is cut into pieces as they are needed. The inlet's mu guards it.
 type task struct {
-	sh      *sharer
-	b       *Batch
-	split   bool
-	pieces  []*piece
-	done    int // So many pieces have their outputs,
-	bytes   int // of this size.
-	cancel  context.CancelCauseFunc
-	changed chan struct{} // This flag says that a piece of a block has come back.
-	settled chan struct{} // It is set when the task is overtaken, and closed when its batch is settled.
+	sharer      *sharer
+	batch       *Batch
+	split       bool                    // The batch is one block, which is cut into pieces.
+	pieces      []*piece                // They are in the order of their lines.
+	piecesDone  int                     // So many pieces have their outputs.
+	outputBytes int                     // The bodies of all outputs so far have this size.
+	cancel      context.CancelCauseFunc // It stops the handler on this node.
+	changed     chan struct{}           // This flag says that a piece of a block has come back.
+	settled     chan struct{}           // It is set when the task is overtaken, and closed when its batch is settled.
 }
 
 // piece is the work that one call of a handler does.
 type piece struct {
-	t       *task
-	body    []byte // It is unused unless the task is split.
-	records int    // With Sharing.Lines, each line counts.
-	began   time.Time
-	due     time.Time // Its loan is given up then.
-	running int       // So many nodes work on it.
-	lent    int       // So many helpers have got it.
-	done    bool
-	outputs []wire.Record
+	task      *task
+	body      []byte        // It has the piece's lines, and is unused unless the task is split.
+	records   int           // The piece has so many records. With Sharing.Lines, each line counts.
+	began     time.Time     // A node began the piece then.
+	loanEnds  time.Time     // Its loan is given up then.
+	workers   int           // So many nodes work on it.
+	timesLent int           // So many helpers have got it.
+	done      bool          // A node has finished it.
+	outputs   []wire.Record // The first node that finished it made these.
 }
 
 // handle calls the handler, in such a way that other nodes can help. Records that have failed, or may have killed a node, are not lent.
@@ -69,15 +69,15 @@ func (sh *sharer) handle(ctx context.Context, b *Batch) error {
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	t := &task{sh: sh, b: b, cancel: cancel}
+	t := &task{sharer: sh, batch: b, cancel: cancel}
 	in.mu.Lock()
 	t.split = block && b.timed > 2*sh.pieceLines
-	whole := &piece{t: t, body: first.Body, records: b.timed, began: b.began}
+	whole := &piece{task: t, body: first.Body, records: b.timed, began: b.began}
 	t.pieces = []*piece{whole}
 	if t.split {
 		t.changed = make(chan struct{}, 1)
 	} else {
-		whole.running = 1
+		whole.workers = 1
 	}
 	sh.tasks = append(sh.tasks, t)
 	in.mu.Unlock()
@@ -115,10 +115,12 @@ func (b *Batch) units() (n int) {
 
 // work handles the pieces of a block that no other node has, until all are done.
 func (t *task) work(ctx context.Context) error {
-	in := t.sh.in
+	in := t.sharer.in
 	for ctx.Err() == nil {
 		in.mu.Lock()
-		p, complete, size := t.begin(t.waiting(math.MaxInt), t.sh.pieceLines), t.complete(), t.bytes
+		p := t.begin(t.waiting(math.MaxInt), t.sharer.pieceLines)
+		complete := t.complete()
+		size := t.outputBytes
 		in.mu.Unlock()
 		switch {
 		case size > answersMax:
@@ -132,7 +134,7 @@ func (t *task) work(ctx context.Context) error {
 			}
 			continue
 		}
-		outputs, err := t.sh.aside(ctx, t.b.link, p.inputs())
+		outputs, err := t.sharer.aside(ctx, t.batch.link, p.inputs())
 		if poison, ok := errors.AsType[*poisonError](err); ok {
 			err = poison.error // It is not about the whole block. The next attempt finds the line.
 		}
@@ -146,9 +148,9 @@ func (t *task) work(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// waiting returns the index of the first piece that no node has, and that was lent less often than that, or -1.
-func (t *task) waiting(lent int) int {
-	return slices.IndexFunc(t.pieces, func(p *piece) bool { return !p.done && p.running == 0 && p.lent < lent })
+// waiting returns the index of the first piece that no node has, and that was lent fewer than limit times, or -1.
+func (t *task) waiting(limit int) int {
+	return slices.IndexFunc(t.pieces, func(p *piece) bool { return !p.done && p.workers == 0 && p.timesLent < limit })
 }
 
 // begin returns piece i for a node that begins it now, or nil for -1. What it has beyond so many lines, or one, becomes the next piece.
@@ -168,20 +170,20 @@ func (t *task) begin(i, lines int) *piece {
 		t.pieces = slices.Insert(t.pieces, i+1, &rest)
 	}
 	p.began = time.Now()
-	p.running++
+	p.workers++
 	return p
 }
 
-func (t *task) complete() bool { return t.done == len(t.pieces) }
+func (t *task) complete() bool { return t.piecesDone == len(t.pieces) }
 
 // overdue returns a piece that is worth repeating on a node that takes so long for each record, or nil.
 func (t *task) overdue(each time.Duration, now time.Time) *piece {
-	if !t.sh.in.cfg.Sharing.Speculate {
+	if !t.sharer.in.cfg.Sharing.Speculate {
 		return nil
 	}
 	for _, p := range t.pieces {
 		late := now.Sub(p.began) >= max(repeatAfter, 2*each*time.Duration(p.records))
-		if late && !p.done && p.running == 1 && p.lent < lentMax && t.b.replaceable(false) {
+		if late && !p.done && p.workers == 1 && p.timesLent < lentMax && t.batch.replaceable(false) {
 			return p
 		}
 	}
@@ -201,8 +203,8 @@ func (t *task) offers(now time.Time) uint64 {
 
 // inputs returns the records of the piece.
 func (p *piece) inputs() []wire.Record {
-	records := p.t.b.inputs()
-	if p.t.split {
+	records := p.task.batch.inputs()
+	if p.task.split {
 		records[0].Body = p.body
 	}
 	return records
@@ -215,15 +217,15 @@ func (p *piece) finish(outputs []wire.Record) {
 	}
 	p.done = true
 	p.outputs = outputs
-	p.t.done++
+	p.task.piecesDone++
 	for i := range outputs {
-		p.t.bytes += len(outputs[i].Body)
+		p.task.outputBytes += len(outputs[i].Body)
 	}
 }
 
 // lend answers a ShareBorrow. A helper gets a quarter of the remaining lines at most, since others may come.
 func (sh *sharer) lend(r *Receiver, m wire.Share) {
-	p, now := sh.lendable(r, m), time.Now()
+	p := sh.lendable(r, m)
 	if p == nil {
 		r.tell(wire.Share{Kind: wire.ShareOver, ID: m.ID})
 		return
@@ -233,8 +235,8 @@ func (sh *sharer) lend(r *Receiver, m wire.Share) {
 	}
 	r.share.loans[m.ID] = p
 	sh.loans++
-	p.lent++
-	p.due = now.Add(loanMax + 10*m.Mean*time.Duration(p.records))
+	p.timesLent++
+	p.loanEnds = time.Now().Add(loanMax + 10*m.Mean*time.Duration(p.records))
 	loan := carrying(wire.ShareLoan, m.ID, p.inputs())
 	r.tell(loan)
 	if loan.Kind == wire.ShareOver {
@@ -245,14 +247,14 @@ func (sh *sharer) lend(r *Receiver, m wire.Share) {
 func (sh *sharer) lendable(r *Receiver, m wire.Share) *piece {
 	for _, t := range sh.tasks {
 		switch i := t.waiting(lentMax); {
-		case t.b.link != r:
+		case t.batch.link != r:
 		case i >= 0 && m.Mean == 0:
 			return t.begin(i, 1)
 		case i >= 0:
 			return t.begin(i, min(int(pieceTarget/m.Mean), t.pieces[i].records/4))
 		case m.Count == offersBegun:
 			if p := t.overdue(m.Mean, time.Now()); p != nil {
-				p.running++
+				p.workers++
 				return p
 			}
 		}
@@ -277,12 +279,12 @@ func (sh *sharer) endLoan(r *Receiver, m wire.Share) error {
 	if err != nil {
 		return err
 	}
-	t := p.t
-	if slices.ContainsFunc(outputs, func(o wire.Record) bool { return o.Seq >= uint64(t.b.Len()) || o.Path > uint64(len(o.Body)) }) {
+	t := p.task
+	if slices.ContainsFunc(outputs, func(o wire.Record) bool { return o.Seq >= uint64(t.batch.Len()) || o.Path > uint64(len(o.Body)) }) {
 		return fmt.Errorf("a result that does not fit its loan: %w", wire.ErrBad)
 	}
 	p.finish(outputs)
-	if t.complete() && t.b.replaceable(true) {
+	if t.complete() && t.batch.replaceable(true) {
 		t.end()
 		t.settled = make(chan struct{})
 		t.cancel(errOvertaken)
@@ -296,8 +298,8 @@ func (sh *sharer) closeLoan(r *Receiver, id uint64) {
 	p := r.share.loans[id]
 	delete(r.share.loans, id)
 	sh.loans--
-	p.running--
-	wait.Raise(p.t.changed)
+	p.workers--
+	wait.Raise(p.task.changed)
 }
 
 // endLoans ends the loans and errands of a link that has ended.
@@ -312,10 +314,10 @@ func (sh *sharer) endLoans(r *Receiver) {
 
 // withdraw ends those loans of the task whose pieces match.
 func (t *task) withdraw(match func(*piece) bool) {
-	r := t.b.link
+	r := t.batch.link
 	for id, p := range r.share.loans {
-		if p.t == t && match(p) {
-			t.sh.closeLoan(r, id)
+		if p.task == t && match(p) {
+			t.sharer.closeLoan(r, id)
 			r.tell(wire.Share{Kind: wire.ShareOver, ID: id})
 		}
 	}
@@ -323,12 +325,12 @@ func (t *task) withdraw(match func(*piece) bool) {
 
 // expire ends the loans that the owner has waited for too long.
 func (t *task) expire(now time.Time) {
-	t.withdraw(func(p *piece) bool { return t.split && now.After(p.due) })
+	t.withdraw(func(p *piece) bool { return t.split && now.After(p.loanEnds) })
 }
 
 // end lends nothing more, and takes no more results.
 func (t *task) end() {
-	t.sh.tasks = slices.DeleteFunc(t.sh.tasks, func(other *task) bool { return other == t })
+	t.sharer.tasks = slices.DeleteFunc(t.sharer.tasks, func(other *task) bool { return other == t })
 	t.withdraw(func(*piece) bool { return true })
 }
 
@@ -349,9 +351,9 @@ func (b *Batch) replaceable(seize bool) bool {
 // overtake settles the records of a complete task in a batch of its own, since the handler may keep the first one for long.
 func (t *task) overtake(ctx context.Context) {
 	defer close(t.settled)
-	in := t.sh.in
-	b := in.batchOf(t.b.inputs(), t.b.trees, t.b.trailed)
-	b.began = t.b.began
+	in := t.sharer.in
+	b := in.batchOf(t.batch.inputs(), t.batch.trees, t.batch.trailed)
+	b.began = t.batch.began
 	err := t.emit(ctx, b)
 	if err == nil {
 		err = b.flush(ctx)

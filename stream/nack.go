@@ -71,7 +71,7 @@ func (s *Sender) giveBack(n wire.Nack) (stop bool) {
 	if n.Seq >= s.sent() || o.closed { // the end of its link frees it
 		return false
 	}
-	if s.e.keyed != nil && isLocalStop(n) && s.ownerMayMove(n.Seq) {
+	if s.e.keyed != nil && isLocalStop(n) && s.health.ownerMayMove(n.Seq) {
 		return false
 	}
 	sl, ok := s.remove(n.Seq)
@@ -97,7 +97,7 @@ func (s *Sender) giveBack(n wire.Nack) (stop bool) {
 	u := o.copyOut(sl, n.Seq)
 	s.drop(sl.c, 1, int(sl.bytes))
 	u.avoid = s.peer
-	u.failure = s.failed(n, u.failure)
+	u.failure = s.health.failed(n, u.failure)
 	switch {
 	case isLocalStop(n) && s.e.keyed == nil && s.e.health.triesElsewhere(&u, pauseOf(n)):
 	case n.Code == wire.CodeStop:

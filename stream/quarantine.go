@@ -277,7 +277,7 @@ func pauseFor(links []*Sender) time.Duration {
 
 // withoutSuspect reports whether there is a link without a suspect.
 func withoutSuspect(links []*Sender) bool {
-	return slices.ContainsFunc(links, func(s *Sender) bool { return s.suspects.count == 0 && !s.draining && !s.sick() })
+	return slices.ContainsFunc(links, func(s *Sender) bool { return s.suspects.count == 0 && !s.draining && !s.health.sick() })
 }
 
 // clears reports whether the peer took suspects and does not know yet that the sender knows.

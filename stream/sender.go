@@ -45,7 +45,8 @@ func (r *Refused) Error() string { return "link refused: " + r.Text }
 var ErrDrained = errors.New("link drained")
 
 // Sender is the sending end of a link: it writes what the outlet places on it and keeps each
-// record until it is acked. The outlet's mu guards all fields below the first group.
+// record until it is acked. Its balancer steals work, and its health keeps records from a sick peer.
+// The outlet's mu guards all fields below the first group.
 type Sender struct {
 	o           *Outlet
 	e           *outEdge
@@ -71,7 +72,7 @@ type Sender struct {
 	suspects     linkSuspects
 	distance     distance
 	flushes      flushes
-	share        senderShare
+	balancer     linkBalancer
 	health       linkHealth
 	quiet        int // looks at its records since the last one was acked, or the drain began
 	draining     bool
@@ -212,6 +213,7 @@ func (o *Outlet) connect(s *Sender, attempts uint64) {
 	s.since = time.Now()
 	s.e.senders = append(s.e.senders, s)
 	s.e.quarantine.changed, s.e.quarantine.attempts = s.since, attempts
+	s.balancer = linkBalancer{link: s, edge: &s.e.balancer}
 	s.e.health.linked(s)
 	for m := range s.e.lowWaters.all {
 		s.lowWaterRose(m)
@@ -230,7 +232,7 @@ func (o *Outlet) disconnect(s *Sender, died bool) {
 	e := s.e
 	e.senders = slices.DeleteFunc(e.senders, func(other *Sender) bool { return other == s })
 	e.quarantine.changed = time.Now()
-	s.endLoans()
+	s.balancer.endLoans()
 	if e.kind.senderEnded(s, died); o.closed {
 		o.closeStash()
 	}
@@ -299,8 +301,7 @@ func (s *Sender) takePending(frames []byte) (*chunk, topology.Compression, []byt
 		}
 	}
 	s.lowWaterDue = s.lowWaterDue[:0]
-	frames = append(frames, s.share.frames...)
-	s.share.frames = nil
+	frames = s.balancer.appendDue(frames)
 	if s.cancelDue {
 		frames = s.appendCancel(frames)
 	}
@@ -335,7 +336,7 @@ func (s *Sender) takePending(frames []byte) (*chunk, topology.Compression, []byt
 func (s *Sender) drained() bool {
 	s.o.mu.Lock()
 	defer s.o.mu.Unlock()
-	return s.draining && s.share.helps == 0 && (s.win.records == 0 || s.win.records == s.win.parked && s.blocks())
+	return s.draining && s.balancer.borrowed == 0 && (s.win.records == 0 || s.win.records == s.win.parked && s.blocks())
 }
 
 // blocks reports whether records may wait for the link that comes after this one; the caller has the outlet's mu. Where the last

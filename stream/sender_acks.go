@@ -45,9 +45,9 @@ func (s *Sender) readAcks(r *bufio.Reader) error {
 			if err != nil {
 				return fmt.Errorf("vitals: %w", err)
 			}
-			s.heardVitals(v)
+			s.health.heardVitals(v)
 		case wire.TypeShare:
-			if err := s.shared(body); err != nil {
+			if err := s.balancer.receive(body); err != nil {
 				return err
 			}
 		case wire.TypeNack:
@@ -129,7 +129,7 @@ func (s *Sender) noteHandled(r wire.Range, now time.Time) {
 			}
 			s.e.quarantine.handled(s, sl.suspicion)
 			if sl.failure != nil {
-				s.rescued(sl.failure, now)
+				s.health.rescued(sl.failure, now)
 			}
 			s.e.backoff.reset()
 			s.e.latency.count(now.Sub(sl.c.at))
@@ -158,7 +158,7 @@ func (s *Sender) free(r wire.Range, now time.Time, trees []*tree) []*tree {
 		if !sl.handled {
 			s.e.quarantine.handled(s, sl.suspicion)
 			if sl.failure != nil {
-				s.rescued(sl.failure, now)
+				s.health.rescued(sl.failure, now)
 			}
 			fresh = true
 			s.e.latency.counts[latency]++

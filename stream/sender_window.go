@@ -62,7 +62,7 @@ func (s *Sender) place(r *wire.Record, from parent, need int) {
 		wait.Raise(s.wake)
 	}
 	if s.health.probeDue {
-		s.sendsProbe()
+		s.health.sendsProbe()
 	}
 	bytes := s.pending.append(s.win.next, r)
 	en := s.win.at(s.win.add(from))
@@ -168,4 +168,9 @@ func (s *Sender) pack() {
 		s.o.cfg.Budget.chunks.put(c)
 	}
 	s.packed = s.pinned
+}
+
+// unhandled reports whether the window has a record that no handler has finished.
+func (s *Sender) unhandled(seq uint64) bool {
+	return seq >= s.win.base && s.win.at(seq).t != nil && !s.win.at(seq).handled
 }

@@ -179,7 +179,7 @@ func (sh *sharer) look() {
 	}
 	for _, t := range sh.tasks {
 		t.expire(now)
-		sh.offer(t.b.link, t.b.began, now)
+		sh.offer(t.batch.link, t.batch.began, now)
 	}
 }
 
@@ -212,7 +212,7 @@ func (sh *sharer) offer(r *Receiver, since, now time.Time) {
 		sorts = offersQueue
 	}
 	for _, t := range sh.tasks {
-		if t.b.link == r {
+		if t.batch.link == r {
 			sorts |= t.offers(now)
 		}
 	}

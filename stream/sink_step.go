@@ -72,16 +72,3 @@ func filledLines(body []byte) (n uint64) {
 	}
 	return n
 }
-
-// outletKey finds the outlet of a source in the context of Reader.Next.
-type outletKey struct{}
-
-// AskFlush asks each [BufferedSink] downstream to store the records that a Reader has returned, since somebody waits for their acks.
-// ctx is that of Reader.Next.
-func AskFlush(ctx context.Context) {
-	if o, ok := ctx.Value(outletKey{}).(*Outlet); ok {
-		o.mu.Lock()
-		defer o.mu.Unlock()
-		o.eachBuffered((*Sender).ask)
-	}
-}

@@ -132,7 +132,7 @@ func (s *Source) Run(ctx, reading context.Context) error {
 	s.cfg.Outlet.count(demand{running: 1})
 	defer s.cfg.Outlet.count(demand{running: -1})
 	g, ctx := errgroup.WithContext(ctx)
-	reading = context.WithValue(reading, outletKey{}, s.cfg.Outlet)
+	reading = context.WithValue(reading, flushKey{}, s.cfg.Outlet.askFlush)
 	reading, stop := context.WithCancel(context.WithValue(reading, meterKey{}, s.cfg.Outlet.meter))
 	defer stop()
 	defer context.AfterFunc(ctx, stop)() // a fenced source reads no more

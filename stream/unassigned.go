@@ -89,3 +89,38 @@ func (s *Sender) assign(u *unassigned, need int) {
 		s.o.cfg.Budget.chunks.put(u.c)
 	}
 }
+
+// reassign gives records that the peer has returned to other links, the first wants of them to the thief, which may be nil.
+// No handler had them, so this counts as no further delivery.
+func (s *Sender) reassign(r wire.Range, thief *Sender, wants uint64) {
+	e := s.e
+	s.watch(EventWithdrawn, r.Lo, r.Hi)
+	for seq := max(r.Lo, s.win.base); seq < r.Hi; seq++ {
+		en, ok := s.remove(seq)
+		if !ok {
+			continue
+		}
+		u := s.o.copyOut(en, seq)
+		s.drop(en.c, 1, int(en.bytes))
+		e.quarantine.handled(s, en.suspicion)
+		u.suspicion = en.suspicion
+		u.fresh = !en.again
+		e.deliveries--
+		if en.again {
+			e.redelivered--
+		}
+		switch need := wire.RecordBytes(&u.rec); {
+		case e.quarantine.keep(&u, e.senders):
+		case u.failure != nil:
+			u.avoid = topology.NodeID(u.failure.node.Name)
+			e.plain.nacked = append(e.plain.nacked, u)
+		case thief != nil && wants > 0 && thief.ready(need):
+			wants--
+			thief.assign(&u, need)
+		default:
+			e.plain.unassigned = append(e.plain.unassigned, u)
+		}
+	}
+	wait.Raise(s.wake) // It may be drained now.
+	e.resume()
+}
