@@ -1,4 +1,4 @@
-// Package consensus replicates the State of package state by raft, and knows the leader.
+// Package consensus, which programs that use weir do not need, replicates the State of package state by raft, and knows the leader.
 //
 // A few nodes are voters and run raft. All others watch: they get the State from a node that has a newer one, then its
 // entries one by one. When that node dies, they watch another. Voters and watchers apply the same entries with the same

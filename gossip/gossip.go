@@ -1,4 +1,5 @@
-// Package gossip finds the other nodes of a cluster: which are alive, at which addresses, with which roles.
+// Package gossip, which programs that use weir do not need, finds the other nodes of a cluster: which are alive, at which addresses, with
+// which roles.
 //
 // Its result is a hint. Certificates prove identities, the log decides roles and votes, and the orchestrator asks a node
 // itself before it treats it as dead. The package opens no sockets: packets and streams go through a Net.

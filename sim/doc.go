@@ -1,5 +1,5 @@
-// Package sim runs many real nodes in one process, on a simulated network and in virtual time. A scenario or a seed
-// says which faults happen. Afterwards the history of the run shows whether all promises were kept.
+// Package sim, which programs that use weir do not need, runs many real nodes in one process, on a simulated network and in virtual time. A
+// scenario or a seed says which faults happen. Afterwards the history of the run shows whether all promises were kept.
 //
 //	text ── ParseScenario ──> Scenario ── Run ──> Result: timeline, history, violations
 //	                                      │

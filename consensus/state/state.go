@@ -1,5 +1,6 @@
-// Package state is the state machine of the cluster's log: what the log holds, and how an entry changes it. It has no goroutines, clocks
-// or network, so every node that applies the same entries has the same State. Package consensus replicates the entries.
+// Package state, which programs that use weir do not need, is the state machine of the cluster's log: what the log holds, and how an entry
+// changes it. It has no goroutines, clocks or network, so every node that applies the same entries has the same State. Package consensus
+// replicates the entries.
 package state
 
 import (

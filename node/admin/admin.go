@@ -1,4 +1,5 @@
-// Package admin answers calls that show or change the cluster. People can call any node, which then calls the others.
+// Package admin, which programs that use weir do not need, answers calls that show or change the cluster. People can call any node, which
+// then calls the others.
 //
 // Each call runs in the goroutine of its request or stream.
 package admin

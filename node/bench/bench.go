@@ -1,4 +1,4 @@
-// Package bench holds what `weir bench` measures with: a tap that makes records when asked, a
+// Package bench, which programs that use weir do not need, holds what `weir bench` measures with: a tap that makes records when asked, a
 // role that copies, a sink that times, and the raw streams of QUIC and TLS to compare with.
 //
 //	Tap ──> Copy ──> … ──> Sink      through nodes, as any pipeline

@@ -1,4 +1,4 @@
-// Package dead keeps dead letters: records that a role could not handle, each with why, until
+// Package dead, which programs that use weir do not need, keeps dead letters: records that a role could not handle, each with why, until
 // somebody replays or drops it.
 //
 // A Store is one file. Put returns when the letter would survive a power cut, and is idempotent: the

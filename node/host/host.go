@@ -1,5 +1,5 @@
-// Package host reads the figures of this machine, of this process and of the programs that it runs, from Linux's /proc, or elsewhere
-// from ps. A figure that cannot be read is 0. All functions may be called concurrently.
+// Package host, which programs that use weir do not need, reads the figures of this machine, of this process and of the programs that it
+// runs, from Linux's /proc, or elsewhere from ps. A figure that cannot be read is 0. All functions may be called concurrently.
 package host
 
 import (

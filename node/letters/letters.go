@@ -1,5 +1,6 @@
-// Package letters keeps dead letters: records that a role could not handle. A node with a data dir keeps its own. Any other node
-// sends them to one that has a data dir. Every node can list, replay and drop the letters of the whole cluster.
+// Package letters, which programs that use weir do not need, keeps dead letters: records that a role could not handle. A node with a data
+// dir keeps its own. Any other node sends them to one that has a data dir. Every node can list, replay and drop the letters of the whole
+// cluster.
 //
 // Write runs in the goroutine of the handler that failed. A replay starts a goroutine for each role, and a comparison of letters one for
 // each other node. Both wait for them.

@@ -1,5 +1,5 @@
-// Package links opens the links that start at a node, and opens them again when they break. It also says why a link does not
-// work.
+// Package links, which programs that use weir do not need, opens the links that start at a node, and opens them again when they break. It
+// also says why a link does not work.
 //
 // A Set has a goroutine for each link, and one for the heartbeats with each peer. Their context ends them, and Set.Wait waits for
 // them.

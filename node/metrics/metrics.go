@@ -1,5 +1,6 @@
-// Package metrics writes the reports of nodes as Prometheus reads them. It counts nothing itself: a scrape costs one report, and a record
-// costs nothing. All labels are names of nodes, pipelines and roles, so their number is bounded by the State.
+// Package metrics, which programs that use weir do not need, writes the reports of nodes as Prometheus reads them. It counts nothing
+// itself: a scrape costs one report, and a record costs nothing. All labels are names of nodes, pipelines and roles, so their number is
+// bounded by the State.
 package metrics
 
 import (

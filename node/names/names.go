@@ -1,5 +1,5 @@
-// Package names looks up pipelines, roles, edges and nodes by the names that people type. If a name is unknown, the error
-// suggests one that is similar. All errors are *api.Error.
+// Package names, which programs that use weir do not need, looks up pipelines, roles, edges and nodes by the names that people type. If a
+// name is unknown, the error suggests one that is similar. All errors are *api.Error.
 package names
 
 import (

@@ -1,6 +1,6 @@
-// Package orchestrator makes the decisions of the leader. It keeps the roster in step with gossip, chooses voters, assigns shared
-// partitions (assign.go) and shards (placement.go), ends roles and edges that a new version of a pipeline lacks (settle.go), and removes
-// the pipelines of callers that are gone (owner.go).
+// Package orchestrator, which programs that use weir do not need, makes the decisions of the leader. It keeps the roster in step with
+// gossip, chooses voters, assigns shared partitions (assign.go) and shards (placement.go), ends roles and edges that a new version of a
+// pipeline lacks (settle.go), and removes the pipelines of callers that are gone (owner.go).
 //
 // Run starts a goroutine for each node that it probes, and waits for all of them.
 package orchestrator

@@ -1,4 +1,5 @@
-// Package page serves a page for people, which shows a cluster and acts on it by the routes of node/api.
+// Package page, which programs that use weir do not need, serves a page for people, which shows a cluster and acts on it by the routes of
+// node/api.
 //
 // The page is plain files: nothing is built. static/lib has the libraries that it uses, as lib.sh fetches them.
 package page

@@ -1,5 +1,5 @@
-// Package peers carries calls between nodes. A call has a name and one JSON value, and is answered by any number of JSON
-// values on the same stream:
+// Package peers, which programs that use weir do not need, carries calls between nodes. A call has a name and one JSON value, and is
+// answered by any number of JSON values on the same stream:
 //
 //	caller → {"name": "dead/list", "in": {…}}
 //	peer   → {"out": {…}}, …, then {"error": {…}} if the call failed, then the end of the stream

@@ -1,4 +1,5 @@
-// Package pipes sizes the kernel's pipes, and looks how much is in them. What is no pipe stays as it is.
+// Package pipes, which programs that use weir do not need, sizes the kernel's pipes, and looks how much is in them. What is no pipe stays
+// as it is.
 package pipes
 
 import (

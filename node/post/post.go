@@ -1,5 +1,5 @@
-// Package post says what the answer of an HTTP endpoint means for the record that was posted to it.
-// Roles that work by HTTP and sinks that end there read it alike. It is pure: it posts nothing.
+// Package post, which programs that use weir do not need, says what the answer of an HTTP endpoint means for the record that was posted to
+// it. Roles that work by HTTP and sinks that end there read it alike. It is pure: it posts nothing.
 package post
 
 import (

@@ -1,4 +1,4 @@
-// Package report has the reports of nodes, and adds them up to the status of the cluster.
+// Package report, which programs that use weir do not need, has the reports of nodes, and adds them up to the status of the cluster.
 //
 // Each node reports a Node. The reports of all nodes are a Survey, and its Status is what weir status shows. All of it is pure,
 // except History, which keeps the last report of each node.

@@ -1,5 +1,5 @@
-// Package runner runs the roles of a node and opens their links. Runner.follow turns each new State, such as one after weir apply,
-// into roles that start and end, and links that open and drain.
+// Package runner, which programs that use weir do not need, runs the roles of a node and opens their links. Runner.follow turns each new
+// State, such as one after weir apply, into roles that start and end, and links that open and drain.
 package runner
 
 import (

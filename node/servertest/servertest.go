@@ -1,6 +1,6 @@
-// Package servertest runs servers of others for tests: Redis, Postgres, MinIO and two mocks of Kafka, on
-// loopback, in a directory under the temporary one. Only tests and benchmarks import it. A server ends with its
-// test, or with the test's process. The waits are polled: these servers tell nobody.
+// Package servertest, which programs that use weir do not need, runs servers of others for tests: Redis, Postgres, MinIO and two mocks of
+// Kafka, on loopback, in a directory under the temporary one. Only tests and benchmarks import it. A server ends with its test, or with the
+// test's process. The waits are polled: these servers tell nobody.
 package servertest
 
 import (

@@ -20,26 +20,40 @@ import (
 	"weir/stream"
 )
 
-// The settings of the sinks.
+// The settings of the sinks. A nil Log discards what is logged.
 type (
-	FileConfig      = write.FileConfig
-	SeriesConfig    = write.SeriesConfig
+	// FileConfig needs the Path of a file, whose first line is Header if that is set. A fresh run appends to an existing file with Append,
+	// and renames it to PATH.1 or the next free number with Keep. Hasty skips every sync. A nil Disk is the system's. Log gets the log.
+	FileConfig = write.FileConfig
+	// SeriesConfig needs a Path with {n}, a running number, or {date}, the day in UTC. Size limits a file in bytes, and Every in time.
+	// If they are 0, only a Path with {date} rotates, daily. Header is the first line of each file. Log gets the log.
+	SeriesConfig = write.SeriesConfig
+	// DirectoryConfig needs the Path of a directory, and the Name of its files as spec.CheckFileName accepts it. Log gets the log.
 	DirectoryConfig = write.DirectoryConfig
-	TableConfig     = table.Config
-	Column          = table.Column
-	RedisConfig     = redis.SinkConfig
-	S3Config        = s3.SinkConfig
-	HTTPConfig      = http.SinkConfig
+	// TableConfig names a Table and its Columns, by default one named body. Upsert names the columns of a unique key: a line then updates
+	// the row of its key, and the progress is stored under Role, which is "pipeline/role". With Endless the sink waits for ever for a table
+	// that takes no row, and otherwise for 5 minutes, or 30 s if it has never taken one. Log gets the log.
+	TableConfig = table.Config
+	// Column has a Name. It holds the record's Header of that name, or the line's field at the path JSON, such as a.b, or else the line.
+	Column = table.Column
+	// RedisConfig has the URL of a server and the name of a Stream, which keeps about MaxLen entries, or all for 0. Log gets the log.
+	RedisConfig = redis.SinkConfig
+	// S3Config needs an Address, s3://BUCKET/KEY. Each record is an object, unless the key has {n}: then an object starts with the line
+	// Header and ends after Size bytes (128 MiB) or the time Every (a minute). Role tells sinks with one address apart. Log gets the log.
+	S3Config = s3.SinkConfig
+	// HTTPConfig has the URL, Method (POST), Header and Timeout (30 s) of a request. Ordered posts one record at a time. The statuses in
+	// Dead make a dead letter, and those in Retry a later try. Attempts is the role's number of attempts.
+	HTTPConfig = http.SinkConfig
 )
 
 // The file system of a file sink, and its errors.
 type (
-	Disk         = write.Disk         // a simulator may bring its own
-	File         = write.File         // an open file of a Disk
-	DiskError    = write.DiskError    // the output cannot be written
-	LockedError  = write.LockedError  // another run has the output
-	DamagedError = write.DamagedError // a compressed output cannot be continued
-	ReaderGone   = write.ReaderGone   // the reader of a pipe has ended
+	Disk         = write.Disk         // A simulator may bring its own, with the methods Open, Rename, Remove and SyncDir.
+	File         = write.File         // An open file of a Disk has ReadAt, WriteAt, Size, Truncate, Sync, Lock, Named and Close.
+	DiskError    = write.DiskError    // The output at Path cannot be written, and Err says why.
+	LockedError  = write.LockedError  // Another run has the output at Path.
+	DamagedError = write.DamagedError // The compressed output at Path is whole only up to the byte Offset, and Err says why.
+	ReaderGone   = write.ReaderGone   // The reader of the pipe called Name has ended.
 )
 
 // HeaderUnended marks a record after which a file and a Writer put no newline.

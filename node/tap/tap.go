@@ -1,6 +1,6 @@
 // Package tap has the places where records come from: files, objects, standard input, programs, a generator, HTTP and Redis.
 // A record of text is a line or a block of lines, without its final newline. Files named .gz and .zst are decompressed first, and
-// rows of CSV become lines of JSON. The names here forward to the connectors, whose comments have the details.
+// rows of CSV become lines of JSON.
 package tap
 
 import (
@@ -20,29 +20,42 @@ import (
 	"weir/stream"
 )
 
+// Config says how a tap cuts records. The zero value makes a record of each line.
+//
+//   - Block makes blocks of whole lines, of BlockBytes each. If that is 0, they grow with the input: to a size that gives each of
+//     so many Workers 16 blocks, up to BlockMax bytes. Spread keeps them small enough for a cluster.
+//   - Files makes a record of each file. RecordMax limits a record, in bytes; 0 means stream.RecordBytesMax.
+//   - CSV turns rows into JSON objects, with the settings in Dialect. Columns names the columns to read of Parquet.
+//   - JSON turns documents into lines, JSONPath selects the values that become lines, and Events makes a line of each event of a log.
+//   - Raw has File cut compressed data at its newlines. SkipBlank skips records that have only blank lines.
+//   - Origin adds headers that say where a record comes from, and Numbered adds stream.HeaderAt.
+//   - Shared says that all nodes of the role see the same files. Watch has a glob read each new file, without end.
+//   - No glob reads the paths in Outputs, or the rotating files named in Series. LedgerDir keeps long lists of the files that were read.
+//   - Attempts is how often in a row a program may fail soon after its start. A nil Log discards what is logged.
+type Config = text.Config
+
 // These types configure taps.
 type (
-	Config      = text.Config    // how a tap cuts records, and who sees its input; the zero value cuts lines
-	Origin      = text.Origin    // gives records headers that say where they come from
-	Spread      = text.Spread    // keeps blocks small enough for all workers of a cluster to be busy
-	Store       = read.Store     // holds the objects that Objects reads
-	Generated   = generate.Lines // what Generate makes
-	HTTPListen  = http.Listen    // where HTTP listens
-	RedisStream = redis.Stream   // what Redis reads
-	RunProgram  = program.Run    // runs the program of Program once
+	Origin      = text.Origin    // Records get headers with this Host, and with Path if it is set, or else the name of their source.
+	Spread      = text.Spread    // It keeps blocks small enough for all workers of a cluster to be busy. NewSpread makes one.
+	Store       = read.Store     // It holds what Objects reads, and has the methods List, Stat, Open and Away.
+	Generated   = generate.Lines // Generate makes so many Records (0: no end) of Size bytes, at a Rate a second (0: no limit).
+	HTTPListen  = http.Listen    // HTTP serves Path at the address Listen. Token is a bearer token, and Cert and Key are PEM files for TLS.
+	RedisStream = redis.Stream   // Redis reads the Stream at URL. Field names the body; by default it is the only field, or all as JSON.
+	RunProgram  = program.Run    // A func(ctx context.Context, stdout *os.File, rest func() (held bool)) error runs a program once.
 )
 
 // These errors say that the input is wrong, so that reading it again does not help.
 type (
-	DataError     = text.DataError     // a line is too long for a record
-	DamagedError  = text.DamagedError  // a compressed file is damaged
-	EncodingError = text.EncodingError // the text is in UTF-16
-	RowError      = csv.RowError       // a row of CSV is wrong, or its whole file
-	FileSizeError = read.FileSizeError // a file is too large for a record
-	EntryError    = redis.EntryError   // an entry of a stream cannot become a record
+	DataError     = text.DataError     // The line at the byte Offset of File has more than RecordMax bytes.
+	DamagedError  = text.DamagedError  // File, whose Kind is gzip or zstd, is damaged at the byte Offset, and Err says how.
+	EncodingError = text.EncodingError // File is in UTF-16.
+	RowError      = csv.RowError       // The row of CSV at Line of File is wrong, or the whole file for 0, and Why says how.
+	FileSizeError = read.FileSizeError // File has Size bytes, which is more than RecordMax.
+	EntryError    = redis.EntryError   // The entry with this ID in Stream cannot become a record, and Why says why.
 )
 
-// Cutter cuts a file or a pipe into blocks of lines. Unlike a tap, it adds and drops no byte.
+// Cutter cuts a file or a pipe into blocks of lines. Unlike a tap, it adds and drops no byte. With Binary it accepts zero bytes.
 type Cutter = text.Cutter
 
 // BlockBytesMax is the most that Config.BlockMax may be, in bytes.

@@ -1,4 +1,5 @@
-// Package why says what limits a pipeline. It is pure: samples of the nodes go in, sentences come out.
+// Package why, which programs that use weir do not need, says what limits a pipeline. It is pure: samples of the nodes go in, sentences
+// come out.
 //
 // Backpressure makes the limit visible. The roles before it are blocked, the roles after it are idle, and the limit itself is busy:
 //

@@ -1,5 +1,6 @@
-// Package check keeps the history of a simulated run and finds in it the promises that were broken. It runs no
-// nodes. History may be used concurrently; all else is pure. Violation.Rule, which reports show, is the code of a Property.
+// Package check, which programs that use weir do not need, keeps the history of a simulated run and finds in it the promises that were
+// broken. It runs no nodes. History may be used concurrently; all else is pure. Violation.Rule, which reports show, is the code of a
+// Property.
 package check
 
 import (

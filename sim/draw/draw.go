@@ -1,5 +1,5 @@
-// Package draw makes the random numbers of the simulator. They follow from a seed and from names, not from
-// the order of calls, so that two runs of a seed draw the same. It is pure.
+// Package draw, which programs that use weir do not need, makes the random numbers of the simulator. They follow from a seed and from
+// names, not from the order of calls, so that two runs of a seed draw the same. It is pure.
 package draw
 
 import "hash/fnv"

@@ -1,5 +1,5 @@
-// Package fault simulates what nodes run on, and breaks it: a UDP network that loses, delays and repeats
-// packets, and disks that lose writes when the power is cut.
+// Package fault, which programs that use weir do not need, simulates what nodes run on, and breaks it: a UDP network that loses, delays and
+// repeats packets, and disks that lose writes when the power is cut.
 //
 // It knows nothing of scenarios. Network.Run is its only goroutine; the caller starts it and ends it.
 package fault

@@ -1,5 +1,5 @@
-// Package load is the work of simulated nodes: taps that read numbered records, handlers that take time and fail,
-// sinks that write to simulated disks. It tells the history what the nodes do with the records.
+// Package load, which programs that use weir do not need, is the work of simulated nodes: taps that read numbered records, handlers that
+// take time and fail, sinks that write to simulated disks. It tells the history what the nodes do with the records.
 //
 // What happens to a record follows from the seed, the record and its path, never from the order of calls. So the
 // checks know it in advance (Workload.Expect). The package starts no goroutines.

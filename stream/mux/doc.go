@@ -1,7 +1,6 @@
-// Package mux is the one UDP port of a node: QUIC connections for streams and bare packets for
-// gossip, on one socket, behind one identity. It knows peers and kinds of stream; what the
-// streams say is for other packages. It never retries for its caller, never queues a stream
-// and has no plaintext mode.
+// Package mux, which programs that use weir do not need, is the one UDP port of a node: QUIC connections for streams and bare packets for
+// gossip, on one socket, behind one identity. It knows peers and kinds of stream; what the streams say is for other packages. It never
+// retries for its caller, never queues a stream and has no plaintext mode.
 //
 //	          Open(id, addr, kind)                     Send(b, addr)
 //	                  │                                     │

@@ -1,5 +1,5 @@
-// Package wire turns the frames of a link into bytes and back. It is pure: no I/O, no
-// goroutine, no clock.
+// Package wire, which programs that use weir do not need, turns the frames of a link into bytes and back. It is pure: no I/O, no goroutine,
+// no clock.
 //
 // A link is one bidirectional stream, opened by the sender of records:
 //
