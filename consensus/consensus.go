@@ -19,6 +19,7 @@
 package consensus
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -31,6 +32,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/consensus/state"
+	"weir/internal/base/wait"
 	"weir/topology"
 )
 
@@ -149,9 +151,7 @@ func New(c Config) (*Consensus, error) {
 	case c.Bootstrap == (len(c.Seeds) > 0):
 		return nil, errors.New("consensus config: want either Bootstrap or Seeds")
 	}
-	if c.Log == nil {
-		c.Log = slog.New(slog.DiscardHandler)
-	}
+	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	if c.Slack == nil {
 		c.Slack = func() time.Duration { return 0 }
 	}
@@ -377,17 +377,15 @@ func (c *Consensus) Wait(ctx context.Context, index uint64) (*State, error) {
 
 // waitUntil returns the first State that it sees for which ok is true.
 func (c *Consensus) waitUntil(ctx context.Context, ok func(*State) bool) (*State, error) {
-	for {
-		changed := c.Moved()
-		if s := c.State(); ok(s) {
-			return s, nil
-		}
-		select {
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		case <-changed:
-		}
+	var s *State
+	reached := func() bool {
+		s = c.State()
+		return ok(s)
 	}
+	if wait.Until(ctx, c.Moved, reached) != nil {
+		return nil, ctx.Err()
+	}
+	return s, nil
 }
 
 // IsLeader reports whether this node leads and has committed an entry as leader.

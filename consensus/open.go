@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"go.etcd.io/bbolt"
+
+	"weir/internal/base/wholefile"
 )
 
 // To open a store, the program checks all values and copies them into a new file. So it never uses bbolt's own data from the old file,
@@ -59,10 +61,7 @@ func openFile(c StoreConfig) (*bbolt.DB, error) {
 		err = copyFrom(c.Path, db)
 	}
 	if err == nil {
-		err = os.Rename(fresh, c.Path)
-	}
-	if err == nil && !c.NoSync {
-		err = syncDir(filepath.Dir(c.Path))
+		err = wholefile.Rename(fresh, c.Path, !c.NoSync)
 	}
 	if err != nil {
 		return nil, errors.Join(err, db.Close())
@@ -80,14 +79,6 @@ func makeBuckets(tx *bbolt.Tx) error {
 		return err
 	}
 	return put(tx, bucketNode, keyVersion, indexKey(storeVersion))
-}
-
-func syncDir(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
 }
 
 var errNewer = errors.New("it was written by a newer weir")

@@ -11,6 +11,7 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -168,9 +169,7 @@ func New(c Config) (*Gossip, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gossip config: Secret: %w", err)
 	}
-	if c.Log == nil {
-		c.Log = slog.New(slog.DiscardHandler)
-	}
+	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	if c.ClusterEnds == nil {
 		c.ClusterEnds = func() bool { return false }
 	}

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/base/wait"
 	"weir/internal/run/model"
 	"weir/node"
 	"weir/sim/check"
@@ -232,12 +233,7 @@ func (c *cluster) holdsDir(m *member) bool {
 	if c.disks == "" || m.last == nil {
 		return false
 	}
-	select {
-	case <-m.last.ended:
-		return false
-	default:
-		return true
-	}
+	return !wait.Poll(m.last.ended)
 }
 
 // seeds returns the addresses that a joining node gets: the bootstrap node's, and the first of the others.
@@ -283,10 +279,8 @@ func (c *cluster) forceStop(m *member) {
 	if l == nil {
 		return
 	}
-	select {
-	case <-l.ended:
+	if wait.Poll(l.ended) {
 		return
-	default:
 	}
 	l.cut.Store(true)
 	c.history.Add(check.Event{Kind: check.EventKilled, Node: l.id})

@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 
 	"github.com/zeebo/xxh3"
+
+	"weir/internal/base/wait"
 )
 
 // Dead letters of single lines. The letters of a batch leave in bundles. A bundle waits as one letter does, and its letters are given to
@@ -135,7 +137,7 @@ func (b *Batch) awaitBundle(ctx context.Context) (err error) {
 	bundle := b.takeBundle()
 	b.sending++
 	b.mu.Unlock()
-	if err = b.in.letters.enter(ctx); err == nil {
+	if err = wait.Acquire(ctx, b.in.letters.waiting); err == nil {
 		err = b.in.letters.postBundle(ctx, bundle)
 		b.in.letters.leave()
 	}
@@ -157,7 +159,7 @@ func (b *Batch) flushBundle(ctx context.Context) {
 	b.mu.Lock()
 	d, bundle := &b.in.letters, b.takeBundle()
 	b.mu.Unlock()
-	if len(bundle) == 0 || d.enter(ctx) != nil {
+	if len(bundle) == 0 || wait.Acquire(ctx, d.waiting) != nil {
 		return // never acked: the end of their links gives the records back
 	}
 	d.running.Go(func() { // ended by ctx or a place

@@ -130,15 +130,11 @@ func NewInlet(cfg InletConfig) *Inlet {
 	if cfg.Capacity <= 0 {
 		cfg.Capacity = CapacityDefault
 	}
-	if cfg.RecordMax == 0 {
-		cfg.RecordMax = RecordBytesMax
-	}
+	cfg.RecordMax = cmp.Or(cfg.RecordMax, RecordBytesMax)
 	if cfg.Attempts <= 0 {
 		cfg.Attempts = AttemptsDefault
 	}
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
-	}
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	in := &Inlet{
 		cfg:         cfg,
 		links:       make(map[linkKey]*Receiver),

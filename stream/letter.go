@@ -13,6 +13,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"weir/internal/base/wait"
 	"weir/stream/wire"
 )
 
@@ -78,7 +79,7 @@ func (d *deadLetters) add(ctx context.Context, b *Batch, i int, rec Record, err 
 		l.trail = slices.Clone(b.emitters[i].trail)
 	}
 	atomic.AddInt32(&l.t.left, 1)
-	if d.enter(ctx) != nil {
+	if wait.Acquire(ctx, d.waiting) != nil {
 		return // never acked: the end of its link gives it back
 	}
 	d.running.Go(func() { // ended by ctx or a place
@@ -100,16 +101,6 @@ func (b *Batch) letter(i int, rec Record, err error) *letter {
 		l.Stderr = said.Stderr()
 	}
 	return l
-}
-
-// enter waits until fewer than lettersMax letters wait, and counts one more.
-func (d *deadLetters) enter(ctx context.Context) error {
-	select {
-	case d.waiting <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }
 
 func (d *deadLetters) leave() { <-d.waiting }

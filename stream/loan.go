@@ -128,10 +128,7 @@ func (t *task) work(ctx context.Context) error {
 		case complete:
 			return nil
 		case p == nil:
-			select {
-			case <-t.changed:
-			case <-ctx.Done():
-			}
+			_ = wait.For(ctx, t.changed)
 			continue
 		}
 		outputs, err := t.sharer.aside(ctx, t.batch.link, p.inputs())

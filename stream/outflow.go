@@ -157,10 +157,8 @@ func (f *outflow) writeParts(ctx context.Context, frame []byte, with wire.Codec)
 // awaitParts waits until at most so many parts are not written yet.
 func (f *outflow) awaitParts(ctx context.Context, most int) error {
 	for int(f.queued.Load()) > most {
-		select {
-		case <-f.sent:
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := wait.For(ctx, f.sent); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,12 +84,8 @@ type Outlet struct {
 
 // NewOutlet makes an outlet without links.
 func NewOutlet(cfg OutletConfig) *Outlet {
-	if cfg.RecordMax == 0 {
-		cfg.RecordMax = RecordBytesMax
-	}
-	if cfg.Share == 0 {
-		cfg.Share = cfg.Budget.max
-	}
+	cfg.RecordMax = cmp.Or(cfg.RecordMax, RecordBytesMax)
+	cfg.Share = cmp.Or(cfg.Share, cfg.Budget.max)
 	if cfg.Slack == nil {
 		cfg.Slack = func() time.Duration { return 0 }
 	}

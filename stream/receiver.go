@@ -239,10 +239,8 @@ func (r *Receiver) control(t wire.Type, body []byte) error {
 // The rest stays with the sender.
 func (r *Receiver) awaitRoom(ctx context.Context) error {
 	for !r.mayRead() {
-		select {
-		case <-r.room:
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := wait.For(ctx, r.room); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -282,10 +282,8 @@ func (s *Sender) write(ctx context.Context) error {
 		if s.drained() {
 			return cmp.Or(s.out.awaitParts(ctx, 0), ErrDrained)
 		}
-		select {
-		case <-s.wake:
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := wait.For(ctx, s.wake); err != nil {
+			return err
 		}
 	}
 }

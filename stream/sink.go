@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -85,9 +86,7 @@ type SinkHandler struct {
 
 // NewSinkHandler wraps a sink.
 func NewSinkHandler(cfg SinkHandlerConfig) *SinkHandler {
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
-	}
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	h := &SinkHandler{cfg: cfg, sources: make(map[uint64]*seen)}
 	h.step, _ = cfg.Sink.(stepSink)
 	if sink, ok := cfg.Sink.(BufferedSink); ok {

@@ -314,10 +314,8 @@ func (s *Source) waitBelow(ctx context.Context, n uint64, why demand) error {
 		if there <= n {
 			return nil
 		}
-		select {
-		case <-s.room:
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := wait.For(ctx, s.room); err != nil {
+			return err
 		}
 	}
 }

@@ -139,18 +139,10 @@ func worthEntry(old, wanted int, jobsWait bool) bool {
 // There is none without a leader, or while a timed-out job has no room to end.
 func (r *releaser) release(ctx context.Context, before *consensus.Jobs) {
 	_ = r.tap.log.Propose(ctx, state.Release(r.tap.pipeline, int(r.limit.Load()), time.Now().UnixMilli())) // the next turn repeats it
-	for late := time.After(tellAgain); ; {
-		moved := r.tap.log.Moved()
+	ctx, cancel := context.WithTimeout(ctx, tellAgain)
+	defer cancel()
+	_ = wait.Until(ctx, r.tap.log.Moved, func() bool {
 		now := r.tap.jobs()
-		if now.Window != before.Window || now.Turns != before.Turns || now.Last != before.Last || now.Backlog.Len() < before.Backlog.Len() {
-			return
-		}
-		select {
-		case <-moved:
-		case <-late:
-			return
-		case <-ctx.Done():
-			return
-		}
-	}
+		return now.Window != before.Window || now.Turns != before.Turns || now.Last != before.Last || now.Backlog.Len() < before.Backlog.Len()
+	})
 }

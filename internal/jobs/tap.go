@@ -97,10 +97,7 @@ func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 			return stream.Out{Body: job.Doc, Header: header}, r.position[:], nil
 		}
 		fed := stream.Starved(ctx)
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
+		_ = wait.For(ctx, changed)
 		fed()
 		if ctx.Err() != nil {
 			return stream.Out{}, nil, context.Cause(ctx)

@@ -93,12 +93,10 @@ func (ls *Letters) retire(ids []string) (int, error) {
 // catchUp is a round: it compares the backlog with each other node that has a disk. It reports whether all have answered.
 func (ls *Letters) catchUp(ctx context.Context) bool {
 	b := &ls.backlog
-	select {
-	case b.turn <- struct{}{}:
-		defer func() { <-b.turn }()
-	case <-ctx.Done():
+	if wait.Acquire(ctx, b.turn) != nil {
 		return false
 	}
+	defer func() { <-b.turn }()
 	ls.mu.Lock()
 	news := ls.changed
 	ls.changed = nil

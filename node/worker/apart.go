@@ -30,7 +30,7 @@ func (l *line) handle(ctx context.Context, records []stream.Record, b batch) err
 
 // apart gives the lines of a block one by one. It emits the answers, and the lines that fail go to port dead.
 func (l *line) apart(ctx context.Context, r *stream.Record, em stream.Emitter) error {
-	whole := lone{said: errLines{max: l.outputMax}}
+	whole := lone{errKeeper: l.keepErrs()}
 	if err := whole.run(ctx, l.resident, *r); !l.final(ctx, err, r.Attempt) {
 		if err == nil {
 			err = l.emitAnswers(ctx, whole.text, r, em)
@@ -41,7 +41,7 @@ func (l *line) apart(ctx context.Context, r *stream.Record, em stream.Emitter) e
 		return l.handErrs(ctx, &whole.said, r, em)
 	}
 	b := bisection{p: l.program, r: r, em: em, out: new(output)}
-	answers := lone{said: errLines{max: l.outputMax}}
+	answers := lone{errKeeper: l.keepErrs()}
 	for text, n := r.Body, 1; text != nil; n++ {
 		one := *r
 		one.Body, text = cutLines(text, 1)
@@ -99,7 +99,7 @@ func (b *single) Nack(_ int, err error) { b.err = err }
 // lone is an emitter that keeps the answer.
 type lone struct {
 	text []byte // lines, each with a newline
-	said errLines
+	errKeeper
 }
 
 // run gives a record to a process and returns why it failed.
@@ -114,13 +114,18 @@ func (o *lone) Emit(_ context.Context, out stream.Out) error {
 	return nil
 }
 
-// EmitBatch keeps what goes to port err.
-func (o *lone) EmitBatch(_ context.Context, outs []stream.Out) error {
+// errKeeper is the part of an emitter that keeps what a process sends to port err.
+type errKeeper struct{ said errLines }
+
+func (p *program) keepErrs() errKeeper { return errKeeper{errLines{max: p.outputMax}} }
+
+// EmitBatch keeps the bodies.
+func (k *errKeeper) EmitBatch(_ context.Context, outs []stream.Out) error {
 	for i := range outs {
-		o.said.add(outs[i].Body)
+		k.said.add(outs[i].Body)
 	}
 	return nil
 }
 
 // Offer is not used by a process.
-func (o *lone) Offer(stream.Out) error { return errors.ErrUnsupported }
+func (*errKeeper) Offer(stream.Out) error { return errors.ErrUnsupported }

@@ -8,6 +8,7 @@ import (
 
 	"weir/internal/base/bisect"
 	"weir/internal/base/jsonl"
+	"weir/internal/base/wait"
 	"weir/stream"
 )
 
@@ -108,7 +109,7 @@ func (h *batcher) try(ctx context.Context, process int, lines []*batchLine) (sus
 		return nil
 	}
 	for _, l := range lines {
-		l.lineResult = lineResult{said: errLines{max: h.outputMax}}
+		l.lineResult = lineResult{errKeeper: h.keepErrs()}
 	}
 	h.target.send(ctx, process, lines)
 	for _, l := range lines {
@@ -179,10 +180,8 @@ func (h *batcher) handleBlock(ctx context.Context, r *stream.Record, em stream.E
 	defer abandon()
 	leave := func() {}
 	if stream.Lines(r.Body) > uint64(h.queue.size.Lines) {
-		select {
-		case h.blocks <- struct{}{}:
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := wait.Acquire(ctx, h.blocks); err != nil {
+			return err
 		}
 		leave = sync.OnceFunc(func() { <-h.blocks })
 		defer leave()

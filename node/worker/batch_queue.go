@@ -55,10 +55,8 @@ func (q *batchQueue) add(lines []*batchLine) {
 // awaitLines returns when each line has its result.
 func awaitLines(ctx context.Context, lines []*batchLine) error {
 	for _, l := range lines {
-		select {
-		case <-l.done:
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := wait.For(ctx, l.done); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -131,12 +129,7 @@ func newBatchLine(ctx context.Context, r stream.Record) *batchLine {
 }
 
 func (l *batchLine) abandoned() bool {
-	select {
-	case <-l.gone:
-		return true
-	default:
-		return false
-	}
+	return wait.Poll(l.gone)
 }
 
 func suspectsAmong(lines []*batchLine) []*batchLine {
@@ -155,8 +148,8 @@ func blamesBatch(err error) bool {
 type lineResult struct {
 	outs  []stream.Out
 	bytes int // of outs
-	said  errLines
 	err   error
+	errKeeper
 }
 
 // keptOutBytes is what a kept output costs besides its body.
@@ -172,17 +165,6 @@ func (r *lineResult) Emit(_ context.Context, out stream.Out) error {
 	r.bytes += len(out.Body) + keptOutBytes
 	return nil
 }
-
-// EmitBatch keeps what goes to port err.
-func (r *lineResult) EmitBatch(_ context.Context, outs []stream.Out) error {
-	for i := range outs {
-		r.said.add(outs[i].Body)
-	}
-	return nil
-}
-
-// Offer is not used by a process.
-func (r *lineResult) Offer(stream.Out) error { return errors.ErrUnsupported }
 
 // handOn emits the outputs, or returns why the line has failed.
 func (r *lineResult) handOn(ctx context.Context, em stream.Emitter) error {

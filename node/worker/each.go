@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"weir/internal/base/wait"
 	"weir/node/pipes"
 	"weir/stream"
 )
@@ -20,10 +21,8 @@ const looks = 8
 
 // handle runs the program for one record.
 func (p *program) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
-	select {
-	case p.slots <- struct{}{}:
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	if err := wait.Acquire(ctx, p.slots); err != nil {
+		return err
 	}
 	free := func() { <-p.slots } // Emit may block: another process may run meanwhile
 	out := p.outputs.Get().(*output)
@@ -97,9 +96,7 @@ func guard(limit time.Duration, signs func() int64, late func()) (stop func()) {
 	turn := make(chan struct{}, 1) // a lock that a look does not wait for: taken, it is over
 	every := max(limit/looks, time.Millisecond)
 	timer = time.AfterFunc(never, func() {
-		select {
-		case <-turn:
-		default:
+		if !wait.Poll(turn) {
 			return
 		}
 		now := signs()

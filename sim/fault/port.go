@@ -39,10 +39,8 @@ func (p *Port) WriteTo(b []byte, to net.Addr) (int, error) {
 	}
 	addr := udp.AddrPort()
 	addr = netip.AddrPortFrom(addr.Addr().Unmap(), addr.Port())
-	select {
-	case <-p.closed:
+	if wait.Poll(p.closed) {
 		return 0, net.ErrClosed
-	default:
 	}
 	p.net.mu.Lock()
 	defer p.net.mu.Unlock()
@@ -67,10 +65,8 @@ func (p *Port) ReadFrom(b []byte) (int, net.Addr, error) {
 		if !deadline.IsZero() {
 			late = time.After(time.Until(deadline))
 		}
-		select {
-		case <-p.closed:
+		if wait.Poll(p.closed) {
 			return 0, nil, net.ErrClosed
-		default:
 		}
 		select {
 		case <-p.ready: // or the deadline moved

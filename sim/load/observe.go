@@ -1,6 +1,7 @@
 package load
 
 import (
+	"cmp"
 	"sync/atomic"
 
 	"weir/node"
@@ -76,9 +77,7 @@ func noteStream(h *check.History, id topology.NodeID, held *atomic.Int64, e *str
 		h.Add(check.Event{Kind: check.EventSeen, Node: id, Record: e.Lo, N: e.Generation, M: e.Hi, Roots: uint32(e.Held)})
 	default:
 		l := e.Link
-		if l.To == "" {
-			l.To = id
-		}
+		l.To = cmp.Or(l.To, id)
 		life := h.LifeID(check.Life{Link: l, Boot: e.Boot, Generation: e.Generation})
 		h.Add(check.Event{Kind: kinds[e.Kind], Node: id, Life: life, N: e.Lo, M: e.Hi, Again: uint32(e.Again)})
 		if e.Kind == stream.EventSent {

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/base/wait"
 	"weir/stream"
 )
 
@@ -99,10 +100,8 @@ func (p *Pace) Wait(ctx context.Context) error {
 		if !held {
 			return nil
 		}
-		select {
-		case <-open:
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := wait.For(ctx, open); err != nil {
+			return err
 		}
 	}
 }

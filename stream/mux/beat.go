@@ -137,7 +137,7 @@ func (m *Mux) beatOn(ctx context.Context, s *stream, resting func() <-chan struc
 		case <-ctx.Done():
 			return nil
 		}
-		heard := lower(b.heard)
+		heard := wait.Poll(b.heard)
 		if p.look(time.Now(), heard, m.cfg.Slack()) || m.confirmsDoubt(peer, p.misses) {
 			return fmt.Errorf("%w: %d heartbeats without an answer", ErrDead, p.misses)
 		}
@@ -149,7 +149,7 @@ func (m *Mux) beatOn(ctx context.Context, s *stream, resting func() <-chan struc
 			case <-m.done:
 			case <-ctx.Done():
 			}
-			lower(b.heard) // that may be long ago
+			wait.Poll(b.heard) // that may be long ago
 			p.last = time.Now()
 			tick.Reset(beatEvery)
 		}
@@ -159,16 +159,6 @@ func (m *Mux) beatOn(ctx context.Context, s *stream, resting func() <-chan struc
 // confirmsDoubt reports whether a peer is in doubt, and has missed enough heartbeats for that.
 func (m *Mux) confirmsDoubt(peer topology.NodeID, misses int) bool {
 	return misses >= beatMissesDoubted+int(m.cfg.Slack()/beatEvery) && m.cfg.Doubts != nil && m.cfg.Doubts(peer)
-}
-
-// lower clears a flag, and reports whether it was set.
-func lower(flag <-chan struct{}) bool {
-	select {
-	case <-flag:
-		return true
-	default:
-		return false
-	}
 }
 
 // beater sends a beat when asked, unless the peer's own beats make it needless, and flags each answer. When its stream
@@ -265,9 +255,7 @@ func (b *beater) reopen(ctx context.Context) bool {
 			b.s = s
 			return true
 		}
-		select {
-		case <-b.ask:
-		case <-ctx.Done():
+		if wait.For(ctx, b.ask) != nil {
 			return false
 		}
 	}

@@ -71,10 +71,8 @@ func (m *Mux) connect(ctx context.Context, to target) (*conn, error) {
 				return nil, err
 			}
 		}
-		select {
-		case <-d.done:
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
+		if err := wait.For(ctx, d.done); err != nil {
+			return nil, err
 		}
 		switch {
 		case d.err == nil:
@@ -188,9 +186,7 @@ func (m *Mux) greet(ctx context.Context, q *quic.Conn, to target) (*conn, error)
 func (m *Mux) accept(ctx context.Context, ln *quic.Listener) error {
 	places := make(chan struct{}, greetingsMax) // a semaphore
 	for {
-		select {
-		case places <- struct{}{}:
-		case <-ctx.Done():
+		if wait.Acquire(ctx, places) != nil {
 			return nil
 		}
 		q, err := ln.Accept(ctx)

@@ -1,6 +1,7 @@
 package mux
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/rand"
@@ -139,9 +140,7 @@ func New(cfg Config) (*Mux, error) {
 	if cfg.Slack == nil {
 		cfg.Slack = func() time.Duration { return 0 }
 	}
-	if cfg.Log == nil {
-		cfg.Log = slog.New(slog.DiscardHandler)
-	}
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	if cfg.ResetSecret == nil {
 		cfg.ResetSecret = cfg.Secret
 	}

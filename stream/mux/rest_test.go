@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"weir/internal/base/wait"
 )
 
 // A node that rests sends only QUIC's keep-alives. It notices a death of that time a second after the rest has ended.
@@ -13,7 +15,7 @@ func TestBeatRests(t *testing.T) {
 		wire, n1, n2, c := linked(t)
 		over, dead := make(chan struct{}), make(chan error, 1)
 		resting := func() <-chan struct{} {
-			if lower(over) {
+			if wait.Poll(over) {
 				return nil
 			}
 			return over

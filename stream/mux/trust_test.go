@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"weir/internal/base/wait"
 )
 
 // accepts gives a node the secrets of some letters, and the marks of others.
@@ -39,7 +41,7 @@ func TestNodesConnectUnderAnyCommonSecret(t *testing.T) {
 			accepts(t, n1, tt.dialler, "")
 			accepts(t, n2, tt.acceptor, tt.retired)
 			_, err := n1.Resolve(within(t, time.Minute), n2.addr)
-			if !errors.Is(err, tt.want) || lower(n1.LockedOut()) != (tt.want == ErrOldSecret) {
+			if !errors.Is(err, tt.want) || wait.Poll(n1.LockedOut()) != (tt.want == ErrOldSecret) {
 				t.Errorf("%+v: %v", tt, err)
 			}
 		})

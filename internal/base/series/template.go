@@ -1,6 +1,7 @@
 package series
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -21,9 +22,7 @@ const fieldPrefix = "{json:"
 func tokens(name string) (all []string) {
 	for name != "" {
 		end := strings.IndexByte(name[1:], '{') + 1
-		if end == 0 {
-			end = len(name)
-		}
+		end = cmp.Or(end, len(name))
 		if closing := strings.IndexByte(name[:end], '}'); name[0] == '{' && closing > 0 {
 			end = closing + 1
 		}

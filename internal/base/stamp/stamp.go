@@ -2,6 +2,7 @@
 package stamp
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -100,9 +101,7 @@ func (s *scanner) scanBefore(format, outer string) {
 			}
 			i = len(format) - len(after)
 			next := after[1:]
-			if next == "" {
-				next = outer
-			}
+			next = cmp.Or(next, outer)
 			s.directive(after[0], next)
 		}
 	}

@@ -6,10 +6,8 @@ import "context"
 // returns a channel that the next change closes; Until calls it before done, so it misses no change.
 func Until(ctx context.Context, changed func() <-chan struct{}, done func() bool) error {
 	for next := changed(); !done(); next = changed() {
-		select {
-		case <-next:
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := For(ctx, next); err != nil {
+			return err
 		}
 	}
 	return nil

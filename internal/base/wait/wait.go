@@ -14,17 +14,42 @@ func Raise(flag chan<- struct{}) {
 	}
 }
 
+// Poll reports whether c is closed, or is a flag that was set. It clears such a flag, and never blocks.
+func Poll(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}
+
+// For waits until it receives from c, or c is closed. If ctx ends first, it returns the cause.
+func For[T any](ctx context.Context, c <-chan T) error {
+	select {
+	case <-c:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// Acquire takes a place in a semaphore, which the caller frees by receiving from it. If ctx ends first, it returns the cause.
+func Acquire(ctx context.Context, semaphore chan<- struct{}) error {
+	select {
+	case semaphore <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
 // Sleep waits for d. If ctx ends first, it returns the cause.
 func Sleep(ctx context.Context, d time.Duration) error {
 	if d <= 0 {
 		return context.Cause(ctx)
 	}
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return For(ctx, time.After(d))
 }
 
 // Backoff gives the pauses between tries: Min, and then twice the one before, up to Max. It has no jitter and reads no clock.

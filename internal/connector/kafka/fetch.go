@@ -12,6 +12,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"weir/internal/base/wait"
 )
 
 const (
@@ -108,10 +110,7 @@ func (s *session) take(ctx context.Context, broker int32) (wants []*want) {
 		}
 		room := s.room
 		s.mu.Unlock()
-		select {
-		case <-room:
-		case <-ctx.Done():
-		}
+		_ = wait.For(ctx, room)
 		s.mu.Lock()
 	}
 	var later []*want

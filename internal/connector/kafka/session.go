@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"weir/internal/base/wait"
 )
 
 // session is the one client that all readers of a tap share on a node. It lives while somebody uses it.
@@ -36,12 +38,7 @@ type session struct {
 type turn chan struct{}
 
 func (t turn) take(ctx context.Context) error {
-	select {
-	case t <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return wait.Acquire(ctx, t)
 }
 
 func (t turn) give() { <-t }

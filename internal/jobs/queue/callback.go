@@ -89,10 +89,7 @@ func (cs *Callbacks) Run(ctx context.Context) error {
 	defer posts.Wait()
 	for look := time.Tick(callbackLook); ; {
 		if moved := cs.log.Moved(); !cs.due() {
-			select {
-			case <-moved:
-			case <-ctx.Done():
-			}
+			_ = wait.For(ctx, moved)
 		}
 		select {
 		case <-look:
@@ -205,12 +202,10 @@ func (cs *Callbacks) try(ctx context.Context, host *callbackHost, p topology.Pip
 // postInTurn is post, as soon as the host and this node have a place.
 func (cs *Callbacks) postInTurn(ctx context.Context, host *callbackHost, url string, body []byte) (answer string, taken bool) {
 	for _, places := range []chan struct{}{host.places, cs.places} {
-		select {
-		case places <- struct{}{}:
-			defer func() { <-places }()
-		case <-ctx.Done():
+		if wait.Acquire(ctx, places) != nil {
 			return "", false
 		}
+		defer func() { <-places }()
 	}
 	return post(ctx, cs.client, url, body)
 }

@@ -12,6 +12,7 @@ import (
 	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/base/jsonl"
+	"weir/internal/base/wait"
 	"weir/internal/jobs"
 	"weir/node/api"
 	"weir/node/peers"
@@ -33,12 +34,10 @@ func (m *Manager) List(ctx context.Context, p api.PickJobs) (api.Jobs, error) {
 	}
 	running, silent := m.runningIn(ctx, pipelines)
 	if p.ID != "" {
-		select {
-		case m.searches <- struct{}{}:
-			defer func() { <-m.searches }()
-		case <-ctx.Done():
-			return api.Jobs{}, context.Cause(ctx)
+		if err := wait.Acquire(ctx, m.searches); err != nil {
+			return api.Jobs{}, err
 		}
+		defer func() { <-m.searches }()
 	}
 	list, err := pageOf(ctx, pipelines, running, p)
 	list.Silent = silent

@@ -15,6 +15,7 @@ import (
 	"weir/consensus/state"
 	"weir/gossip"
 	"weir/internal/base/batch"
+	"weir/internal/base/wait"
 	"weir/internal/jobs"
 	"weir/internal/proposal"
 	"weir/node/api"
@@ -97,10 +98,7 @@ func (m *Manager) Wait(ctx context.Context, name string) (api.Job, error) {
 			return api.Job{}, api.Conflict.Errorf(
 				"job %s waits until pipeline %s is applied again: the pipeline has failed: %s", job.ID, pipeline, p.Failed.Reason)
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
+		_ = wait.For(ctx, changed)
 	}
 	return jobOf(pipeline, job, true), nil
 }
@@ -123,10 +121,7 @@ func (m *Manager) knownJob(ctx context.Context, name string) (pipeline string, j
 		case ctx.Err() != nil:
 			return m.probeJob(context.WithoutCancel(ctx), name)
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
+		_ = wait.For(ctx, changed)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"weir/internal/base/glob"
 	"weir/internal/base/series"
+	"weir/internal/base/wait"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -214,12 +215,10 @@ func (t objectsTap) Lag(ctx context.Context, partition string, acked stream.Posi
 // list makes sure that the last listing was begun after the call. If not exact, a recent one will do.
 func (t objectsTap) list(ctx context.Context, exact bool) error {
 	before := t.lister.begun.Load()
-	select {
-	case t.objects.turn <- struct{}{}:
-		defer func() { <-t.objects.turn }()
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	if err := wait.Acquire(ctx, t.objects.turn); err != nil {
+		return err
 	}
+	defer func() { <-t.objects.turn }()
 	last, _ := t.listing(false)
 	if last.number > before || !exact && time.Now().Before(last.stale) {
 		return nil

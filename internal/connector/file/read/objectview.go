@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weir/internal/base/jsonl"
+	"weir/internal/base/wait"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -87,10 +88,8 @@ func (v *view) expect(next []task) {
 func (v *view) open(path string) (_ text.Opened, err error) {
 	var o *objectFile
 	if f := v.early[path]; f != nil {
-		select {
-		case <-f.done:
-		case <-v.ctx.Done():
-			return nil, context.Cause(v.ctx)
+		if err := wait.For(v.ctx, f.done); err != nil {
+			return nil, err
 		}
 		f.cancel()
 		delete(v.early, path)
