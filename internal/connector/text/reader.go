@@ -105,13 +105,6 @@ func (r *Reader) decode(c Config) {
 // Source returns what r reads.
 func (r *Reader) Source() Source { return r.src }
 
-// CutAt has the next records end at the first newline with which they have n bytes.
-func (r *Reader) CutAt(n int) {
-	r.rule.Cut = CutFixed
-	r.rule.Block = n
-	r.spread = nil
-}
-
 // Next returns the next record. Body and mark are the caller's until the next call.
 func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	if r.skipping {
