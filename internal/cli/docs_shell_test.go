@@ -67,22 +67,10 @@ func pasteApart(t *testing.T, snippets []snippet) {
 	}
 }
 
-// docPorts are the ports that the snippets of pasteTogether may use.
-var docPorts = regexp.MustCompile(`\b74[1-9][0-9]\b`)
-
-// pasteTogether runs all snippets in one shell, with free ports in place of theirs. They must end all processes that they start.
+// pasteTogether runs all snippets in one shell. They must end all processes that they start.
 func pasteTogether(t *testing.T, snippets []snippet) {
 	tier.Need(t, "bash")
 	r := newReader(t, snippets)
-	ports := make(map[string]string)
-	for i := range snippets {
-		snippets[i].script = docPorts.ReplaceAllStringFunc(snippets[i].script, func(port string) string {
-			if ports[port] == "" {
-				_, ports[port], _ = strings.Cut(servertest.FreeAddr(), ":")
-			}
-			return ports[port]
-		})
-	}
 	m := rand.Text()
 	awaitAtEnd(t, m)
 	r.env = append(r.env, markEnv+"="+m, "TMPDIR="+t.TempDir())
@@ -90,10 +78,11 @@ func pasteTogether(t *testing.T, snippets []snippet) {
 }
 
 // A reader has what the pages assume: a directory with the examples, the tools, a Postgres at $DATABASE_URL,
-// a bucket $BUCKET, and a broker $BROKER with the topics orders and large-orders.
+// a Redis at $REDIS_URL, a bucket $BUCKET, and a broker $BROKER with the topics orders and large-orders.
 type reader struct {
-	dir string
-	env []string
+	dir   string
+	env   []string
+	ports map[string]string // The free port that stands for each of docPorts.
 }
 
 func newReader(t *testing.T, snippets []snippet) reader {
@@ -103,13 +92,17 @@ func newReader(t *testing.T, snippets []snippet) reader {
 	}
 	needTools(t, all)
 	sideBySide(t)
-	r := reader{dir: t.TempDir(), env: append(os.Environ(), "XDG_RUNTIME_DIR="+shortDir(t))}
+	r := reader{dir: t.TempDir(), ports: make(map[string]string), env: append(os.Environ(), "XDG_RUNTIME_DIR="+shortDir(t))}
 	if err := os.CopyFS(filepath.Join(r.dir, "examples"), os.DirFS(filepath.Join(root, "examples"))); err != nil {
 		t.Fatal(err)
 	}
 	if strings.Contains(all, "$DATABASE_URL") {
 		tier.Need(t, "psql")
 		r.env = append(r.env, "DATABASE_URL="+servertest.Postgres(t).URL())
+	}
+	if strings.Contains(all, "$REDIS_URL") {
+		tier.Need(t, "redis-cli")
+		r.env = append(r.env, "REDIS_URL="+servertest.Redis(t).URL())
 	}
 	if strings.Contains(all, "${BUCKET}") {
 		r.env = append(append(r.env, servertest.MinIO(t, "docs").Env()...), "BUCKET=docs")
@@ -124,13 +117,24 @@ func newReader(t *testing.T, snippets []snippet) reader {
 	return r
 }
 
+// docPorts are the ports that snippets may use.
+var docPorts = regexp.MustCompile(`\b74[1-9][0-9]\b`)
+
+// freePort returns the port that this reader uses in place of one of docPorts.
+func (r reader) freePort(port string) string {
+	if r.ports[port] == "" {
+		_, r.ports[port], _ = strings.Cut(servertest.FreeAddr(), ":")
+	}
+	return r.ports[port]
+}
+
 // paste runs snippets in one shell. atExit ends the processes that a failed snippet leaves behind, and timeout those of one that hangs.
 func (r reader) paste(t *testing.T, shell, atExit string, snippets []snippet) {
 	t.Helper()
 	outputs := t.TempDir()
 	script := fmt.Sprintf("trap '%s 2>/dev/null || true' EXIT\n", atExit)
 	for i, s := range snippets {
-		script += fmt.Sprintf("{\n%s} >'%s/%d'\n", s.script, outputs, i)
+		script += fmt.Sprintf("{\n%s} >'%s/%d'\n", docPorts.ReplaceAllStringFunc(s.script, r.freePort), outputs, i)
 	}
 	cmd := exec.Command("timeout", "5m", shell, "-eu", "-c", script)
 	cmd.Dir, cmd.Env = r.dir, r.env

@@ -178,6 +178,46 @@ func TestDocsConnectors(t *testing.T) {
 	}
 }
 
+// TestDocsReferenceOpensWithExample checks each page of the reference but the glossary. TestDocsShell runs the examples.
+func TestDocsReferenceOpensWithExample(t *testing.T) {
+	reference := filepath.Join("docs", "reference")
+	for name, page := range pages(t) {
+		if strings.HasPrefix(name, reference) && name != filepath.Join(reference, "words.md") && !opensWithExample(page) {
+			t.Errorf("%s must open with an sh block and its output block, before any table or other section", name)
+		}
+	}
+}
+
+// opensWithExample reports whether a page's first two blocks are a script and what it prints, with only an introduction above them.
+func opensWithExample(page string) bool {
+	blocks := fence.FindAllStringSubmatch(page, 2)
+	if len(blocks) < 2 || blocks[0][1] != "sh" || blocks[1][1] != "output" || blocks[1][2] == "" {
+		return false
+	}
+	above, _, _ := strings.Cut(page, blocks[1][0])
+	above = strings.Replace(above, blocks[0][0], "", 1)
+	above = strings.Replace(above, "\n## Example\n", "", 1)
+	return !strings.Contains(above, "\n#") && !strings.Contains(above, "\n|")
+}
+
+func TestDocsOpeningMatching(t *testing.T) {
+	const script, output = "```sh\n# a comment\necho a\n```\n", "```output\na\n```\n"
+	for page, want := range map[string]bool{
+		"# A\nText.\n" + script + output:              true,
+		"# A\n## Example\n" + script + output:         true,
+		"# A\n" + script:                              false,
+		"# A\n" + script + "```output\n```\n":         false,
+		"# A\n" + script + "## Keys\n" + output:       false,
+		"# A\n## Keys\n" + script + output:            false,
+		"# A\n| key |\n" + script + output:            false,
+		"# A\n```yaml\na: b\n```\n" + script + output: false,
+	} {
+		if got := opensWithExample(page); got != want {
+			t.Errorf("opensWithExample(%q) = %v, want %v", page, got, want)
+		}
+	}
+}
+
 // TestDocsLinks looks for the files, and the headings, that links lead to.
 func TestDocsLinks(t *testing.T) {
 	all := pages(t)
