@@ -6,6 +6,7 @@ import (
 
 	"weir/internal/base/platform"
 	"weir/internal/chain"
+	"weir/internal/pipefile"
 	"weir/node/runner"
 	"weir/node/worker"
 	"weir/topology"
@@ -32,7 +33,7 @@ func (sh *shipping) pipeRole(p topology.Pipeline, r topology.Role, dir string) (
 		return Role{}, err
 	}
 	steps, err := work.Steps(worker.Config{Dir: dir, Pipeline: p.Name, Node: string(sh.self.ID), Log: sh.warnings.logOf(sh.Node, p)})
-	procs := min(cmp.Or(max(work.Procs, 0), platform.CPUs()), capacityMax)
+	procs := min(cmp.Or(max(work.Procs, 0), platform.CPUs()), pipefile.CapacityMax)
 	return Role{
 		Name: p.Name + "/" + r.Name, Capacity: procs, Procs: procs,
 		Handler: &chain.Handler{Commands: steps, Spans: work.Spans, RecordMax: p.RecordMax},

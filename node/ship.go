@@ -10,7 +10,10 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/assemble"
 	"weir/internal/chain"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/internal/ship"
 	"weir/node/api"
 	"weir/node/peers"
@@ -117,29 +120,31 @@ func (sh *shipping) receive(ctx context.Context, p topology.Pipeline, r topology
 	if chain.IsWork(r.Spec) {
 		return sh.receivePipe(ctx, p, r)
 	}
-	f, release, err := sh.unpack(ctx, p, r)
+	own, release, err := sh.unpack(ctx, p, r)
 	if err != nil {
 		return nil, nil, err
 	}
-	// Only weir's own commands make files in Go, which have no settings. Their sinks keep the records of each source together.
-	opt := AssembleOptions{Node: sh.self.ID, Log: sh.warnings.logOf(sh.Node, p), Together: r.Settings == nil}
+	env := assemble.Env{Node: sh.self.ID, Log: sh.warnings.logOf(sh.Node, p)}
 	if p.Owner == "" { // a command's run leaves no input behind, and its programs never change
-		newest := sh.newest(p, r)
-		opt.DataDir, opt.wholeRun = sh.cfg.DataDir, &newest
+		env.DataDir, env.WholeRun = sh.cfg.DataDir, sh.newest(p, r)
 	}
-	if r.Kind != topology.KindWhole {
-		_, err = Assemble(f, r.Name, opt)
-	} else if f.Roles[r.Name].Step == nil {
-		_, err = wholeRun(f, r.Name, opt)
+	switch own.Kind(r.Name) { // Whether the role can start must show now. One with state opens that only when it starts.
+	case plan.KindOperator, plan.KindTotal:
+	case plan.KindWhole:
+		_, err = assemble.WholeRun(own, r.Name, env)
+	default:
+		_, err = assemble.Role(own, r.Name, env)
 	}
 	if err != nil {
 		release()
 		return nil, nil, withoutRole(err)
 	}
-	return func(topology.Pipeline, topology.Role) (Role, error) { return Assemble(f, p.Name+"/"+r.Name, opt) }, release, nil
+	return func(topology.Pipeline, topology.Role) (Role, error) {
+		return assemble.Role(own, p.Name+"/"+r.Name, env)
+	}, release, nil
 }
 
-// withoutRole returns the cause of an error of Assemble: who shows it names the role.
+// withoutRole returns the cause of an error of assemble.Role: who shows it names the role.
 func withoutRole(err error) error {
 	if cause, ok := errors.AsType[*stream.ConfigError](err); ok {
 		return cause
@@ -147,18 +152,20 @@ func withoutRole(err error) error {
 	return err
 }
 
-// unpack returns the file of a role with a Spec, in the directory of its bundle. Only a node with AllowExec calls it.
-func (sh *shipping) unpack(ctx context.Context, p topology.Pipeline, r topology.Role) (*spec.File, func(), error) {
+// unpack returns the plan of a role with a Spec, in the directory of its bundle. Only a node with AllowExec calls it.
+func (sh *shipping) unpack(ctx context.Context, p topology.Pipeline, r topology.Role) (*plan.Plan, func(), error) {
 	dir, release, err := sh.enter(ctx, workKey{p.Name, p.BundleOf(r)})
 	if err != nil {
 		return nil, nil, err
 	}
-	f, err := spec.Shipped(p, r.Name, dir, func(names []string) (map[string]string, error) { return sh.variables(ctx, p, r.Name, names) })
+	f, err := pipefile.Shipped(p, r.Name, dir, func(names []string) (map[string]string, error) { return sh.variables(ctx, p, r.Name, names) })
 	if err != nil {
 		release()
 		return nil, nil, err
 	}
-	return f, release, nil
+	// Only weir's own commands make files in Go, which have no settings. Their sinks keep the records of each source together.
+	way := plan.Way{Machine: assemble.ThisMachine(), DataDir: p.Owner == "" && sh.cfg.DataDir != "", Together: r.Settings == nil}
+	return plan.New(f, way), release, nil
 }
 
 // enter returns a working directory, which stays until leave is called. Without a bundle it is that of the node.
@@ -213,12 +220,12 @@ func (sh *shipping) newest(began topology.Pipeline, as topology.Role) whole.Run 
 		if r.Spec == "" || r.Kind != as.Kind {
 			p, r = began, as
 		}
-		f, release, err := sh.unpack(ctx, p, r)
+		own, release, err := sh.unpack(ctx, p, r)
 		if err != nil {
 			return stream.Retry(time.Second, err)
 		}
 		defer release()
-		run, err := wholeRun(f, r.Name, AssembleOptions{Node: sh.self.ID, Log: sh.log})
+		run, err := assemble.WholeRun(own, r.Name, assemble.Env{Node: sh.self.ID, Log: sh.log})
 		if err != nil {
 			return stream.Retry(time.Second, errors.New(err.Error())) // as a ConfigError it would fail the pipeline
 		}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/plan"
 	"weir/internal/run/model"
 	"weir/node/spec"
 	"weir/sim/check"
@@ -117,18 +118,8 @@ func classOf(kind topology.Kind) string {
 // route of a step gets all records, and the total of an aggregate has nodes of its own.
 func ShapeOf(f *spec.File) Shape {
 	s := Shape{About: model.DescribeSynthetic(f)}
-	for _, e := range f.Pipeline.Graph.Edges {
-		drops := f.Pipeline.LossyOf(e)
-		if f.Roles[e.From].Step != nil && e.Port != topology.PortDead {
-			e.Port = ""
-		}
-		if slices.Contains(s.Graph.Edges, e) {
-			continue
-		}
-		if s.Graph.Edges = append(s.Graph.Edges, e); drops != "" {
-			s.Lossy = append(s.Lossy, topology.EdgeLossy{Edge: e, Drops: drops})
-		}
-	}
+	p := model.PlanOf(f)
+	s.Graph, s.Lossy = p.Outline()
 	if len(f.Pipeline.Keys) > 0 {
 		s.Keys = keysDefault
 	}
@@ -139,7 +130,7 @@ func ShapeOf(f *spec.File) Shape {
 			kind = topology.KindGo
 		}
 		role, _ := f.Pipeline.Role(name)
-		if of.Stateful() { // Like a worker, it emits while its input still comes.
+		if p.Kind(name) == plan.KindOperator { // Like a worker, it emits while its input still comes.
 			kind = topology.KindGo
 			role.Gather = ""
 		}

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"weir/internal/plan"
 	"weir/internal/run/model"
 	"weir/sim/load"
 	"weir/topology"
@@ -23,7 +24,8 @@ var (
 // RealShape returns the cluster of a pipeline that runs with its own roles. An aggregate is one role, as in the file.
 func RealShape(p *model.Pipeline) Shape {
 	s := Shape{Real: p, About: p.Describe(), Keys: keysDefault} // Lint has checked the real keys.
-	s.Graph, _ = p.File.Written()
+	own := model.PlanOf(p.File)
+	s.Graph, _ = own.Written()
 	for _, name := range s.Graph.Roles() {
 		of := p.File.Roles[name]
 		r := load.Role{Name: name, Kind: topology.KindGo, Nodes: of.Nodes, Takes: model.HandlerTakes}
@@ -35,7 +37,7 @@ func RealShape(p *model.Pipeline) Shape {
 			r.Takes = model.SinkTakes
 		case p.HasState(name):
 			r.Kind = topology.KindWhole
-			if p.Copied(name) && (of.Stateful() || of.Copies > 1) {
+			if p.Copied(name) && (own.Kind(name) == plan.KindOperator || of.Copies > 1) {
 				r.Nodes = max(r.Nodes, 2) // The second one has the copy.
 			}
 		}

@@ -14,30 +14,62 @@ import (
 
 	"weir/internal/base/exit"
 	"weir/internal/connector/kinds"
-	"weir/internal/run/again"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/node/spec"
 )
 
+// explained has the ways to run that --explain can show.
+var explained = map[string]struct {
+	command string
+	way     plan.Way
+}{
+	"run":   {"weir run --data-dir DIR", plan.Way{Place: plan.OneNode, DataDir: true}},
+	"up":    {"weir up --data-dir DIR", plan.Way{Place: plan.Processes, DataDir: true}},
+	"start": {"weir start --data-dir DIR", plan.Way{Place: plan.Standing, DataDir: true, Keep: true}},
+	"join":  {"weir run --join", plan.Way{Place: plan.Cluster}},
+}
+
 func newLint() *cobra.Command {
 	var asJSON bool
+	var explain string
 	cmd := &cobra.Command{
 		Use:   "lint FILE",
 		Short: "Check a pipeline file; exit 78 if it cannot run",
 		Long: `lint checks a pipeline file without running it, and prints each problem with its position on stderr. It exits 0 if
-there are only warnings.`,
-		Example:           "  weir lint enrich.yaml",
+there are only warnings.
+
+With --explain it also prints the plan on stdout, with a row for each role: its kind, whether it gets lines, blocks
+or files, where its state is, where its acks end, which order it needs, and what it does in a second run. The plan is
+that of weir run. --explain=up, --explain=start and --explain=join show those of the other ways to run.`,
+		Example:           "  weir lint enrich.yaml\n  weir lint --explain=up enrich.yaml",
 		Args:              oneFile,
 		ValidArgsFunction: completeFile,
 	}
 	set := addSet(cmd.Flags())
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the problems on stdout instead, as a JSON array")
+	cmd.Flags().StringVar(&explain, "explain", "", "print what each role does under `VERB`: run, up, start or join")
+	cmd.Flags().Lookup("explain").NoOptDefVal = "run"
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
+		as, known := explained[explain]
+		switch {
+		case !cmd.Flags().Changed("explain"):
+		case !known:
+			return exit.Errorf(exit.Usage, "--explain=%s: choose run, up, start or join", explain)
+		case asJSON:
+			return exit.Errorf(exit.Usage, "--explain does not go with --json: leave one out")
+		}
 		f, problems := lint(args[0], set)
 		if f != nil {
 			problems = slices.Concat(problems, absent(f), lintTests(args[0], f))
 		}
 		if !asJSON {
-			return tell(cmd.ErrOrStderr(), problems)
+			if err := tell(cmd.ErrOrStderr(), problems); err != nil || !known {
+				return err
+			}
+			text := plan.New((*pipefile.File)(f), as.way).Explain()
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "Pipeline %s under %s:\n\n%s", f.Pipeline.Name, as.command, text)
+			return err
 		}
 		if err := writeProblemsJSON(cmd.OutOrStdout(), problems); err != nil {
 			return err
@@ -79,10 +111,11 @@ func lint(path string, set map[string]string) (*spec.File, []spec.Problem) {
 
 // lintFile returns what is wrong with a file that was read.
 func lintFile(path string, f *spec.File) []spec.Problem {
-	if err := again.CheckSchedule(f); err != nil {
-		return append(f.Lint(), problemsOf(path, err)...)
+	p := plan.New((*pipefile.File)(f), plan.Way{})
+	if err := p.CheckSchedule(); err != nil {
+		return append(p.Lint(), problemsOf(path, err)...)
 	}
-	return f.Lint()
+	return p.Lint()
 }
 
 // absent warns of inputs and programs that are not on this machine; they may be on that of the node.

@@ -35,10 +35,11 @@ node/worker                      <- stream, node/post, node/pipes, internal/conn
 internal/connector               <- topology, stream, internal/connector/text, internal/connector/csv
 internal/connector/*             <- topology, stream, stream/wire, internal/connector, internal/connector/*, internal/step/*, node/post, node/pipes, node/worker, internal/jobs, consensus/state
 internal/pipefile/casefile      <- internal/step/jq
-node/spec                        <- topology, internal/pipefile/casefile, internal/connector, internal/connector/*, internal/step, internal/step/*, node/worker
+internal/pipefile                <- topology, internal/pipefile/casefile, internal/connector, internal/connector/*, internal/step, internal/step/window, node/worker
+internal/plan                    <- topology, stream, internal/pipefile, internal/connector, internal/connector/*, internal/step, internal/step/window, node/worker
+node/spec                        <- topology, internal/pipefile, internal/plan, internal/connector, internal/connector/*, internal/step, internal/step/*, node/worker
 node/tap, node/sink              <- stream, internal/connector/*, node/spec
 node/bench                       <- stream
-internal/run/again               <- topology, node/spec, internal/connector, internal/connector/kinds
 internal/chain               <- stream, node/pipes, node/tap, node/worker
 internal/ship                <- topology, stream/mux
 node/servertest                  <- internal/tier
@@ -71,25 +72,27 @@ node/processor                   <- internal/jobs/processor
 internal/jobs/queue              <- topology, gossip, consensus, node/api, internal/jobs, node/names, node/peers, internal/jobs/processor, internal/proposal, internal/connector/endpoint, consensus/state, node/orchestrator, node/report
 node/letters                     <- topology, stream, consensus, node/api, node/dead, internal/jobs, node/names, node/peers, node/runner
 node/admin                       <- node/internal/quiesce, node/internal/sick, internal/jobs/queue, internal/proposal, topology, stream, gossip, consensus, consensus/state, node/api, internal/jobs, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
+internal/assemble                <- topology, stream, consensus, internal/pipefile, internal/plan, internal/connector, internal/connector/*, internal/state/*, internal/step, internal/step/window, internal/jobs, node/runner, node/sink, node/tap, node/whole, node/worker
 node                             <- all of the above
+internal/run/again               <- topology, node/spec, internal/connector, internal/connector/kinds
 internal/run/ssh                 <- topology, node
 internal/run/supervisor          <- node, node/api, node/spec, internal/connector/kinds, internal/supervise
 internal/run                     <- topology, node, node/api, node/report, node/spec, node/tap, internal/connector/kinds, internal/supervise, internal/run/ssh, internal/run/supervisor
 internal/run/datadir             <- topology, node, node/api, node/dead, node/spec, internal/connector, internal/connector/kinds, internal/supervise, internal/run/again
 internal/run/session             <- topology, node, node/api, node/dead, node/spec, internal/connector/kinds, internal/supervise, internal/run, internal/run/datadir, internal/run/supervisor
-internal/run/cases               <- topology, stream, node, node/api, node/job, node/spec, node/worker, internal/connector/*, internal/step, internal/step/jq, internal/pipefile/casefile, internal/run
-internal/run/dry                 <- topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run
+internal/run/cases               <- topology, stream, node, node/api, node/job, node/spec, node/worker, internal/connector/*, internal/step, internal/step/jq, internal/pipefile/casefile, internal/run, internal/pipefile, internal/plan, internal/assemble
+internal/run/dry                 <- topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run, internal/pipefile, internal/plan, internal/assemble
 internal/run/pipe                <- topology, stream, node, node/spec, internal/run, internal/chain, node/pipes, node/sink, node/tap, node/worker, internal/connector/text
 mapreduce                        <- topology, stream, node, node/sink, node/tap, internal/run
 sim/draw                         <-
 sim/fault                        <- stream, node/sink, sim/draw
 sim/check                        <- topology
 sim/load                         <- topology, stream, node, node/dead, node/sink, node/whole, sim/draw, sim/fault, sim/check
-internal/run/model               <- topology, stream, node, node/spec, node/whole, internal/connector, internal/connector/kinds, internal/run/cases, consensus, stream/wire, internal/state/host, internal/state/operator, internal/state/store, sim/fault, sim/check, sim/load
-sim                              <- internal/run/model, internal/connector/kinds, consensus, topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load
+internal/run/model               <- topology, stream, node, node/spec, node/whole, internal/connector, internal/connector/kinds, internal/run/cases, consensus, stream/wire, internal/state/host, internal/state/operator, internal/state/store, sim/fault, sim/check, sim/load, internal/pipefile, internal/plan, internal/assemble
+sim                              <- internal/run/model, internal/connector/kinds, consensus, topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load, internal/plan
 internal/cli/simpage             <- internal/run/model, node/page, sim, sim/check
 internal/cli/benchmark           <- topology, node, node/api, node/bench
-internal/cli                     <- topology, internal/cli/*, internal/run, internal/run/*, internal/supervise, internal/chain, internal/ship, internal/pipefile/casefile, internal/connector, internal/connector/kinds, node, node/*, sim, sim/check
+internal/cli                     <- topology, internal/cli/*, internal/run, internal/run/*, internal/supervise, internal/chain, internal/ship, internal/pipefile/casefile, internal/connector, internal/connector/kinds, node, node/*, sim, sim/check, internal/pipefile, internal/plan, internal/assemble
 cmd/weir, cmd/node               <- internal/cli
 internal/compat                  <-
 .                                <- topology, stream, node, node/spec, internal/cli, internal/run
@@ -150,7 +153,7 @@ github.com/jackc/pgx            <- internal/connector/postgres, bench/queues
 github.com/redis/rueidis        <- internal/connector/redis, node/servertest
 modernc.org/sqlite              <- internal/connector/sqlite
 github.com/google/btree <- consensus/state
-github.com/zeebo/xxh3 <- consensus/state, stream, stream/wire, node, node/runner, node/worker, internal/connector/*, internal/run/ssh
+github.com/zeebo/xxh3 <- consensus/state, stream, stream/wire, internal/assemble, node/runner, node/worker, internal/connector/*, internal/run/ssh
 github.com/tidwall/gjson <- stream, internal/base/urls, node/worker
 github.com/danielgtaylor/huma   <- node/api
 github.com/prometheus           <- node/metrics, node/host, internal/base/platform

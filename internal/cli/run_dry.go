@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/exit"
-	"weir/internal/base/platform"
 	"weir/internal/base/terminal"
+	"weir/internal/pipefile"
 	"weir/internal/run/dry"
 )
 
@@ -47,11 +47,10 @@ func (d *dryFlags) run(ctx context.Context, cfg runConfig, stdout, stderr io.Wri
 	if err != nil {
 		return err
 	}
-	f.OnOneNode(platform.CPUs())
 	ctx, stop := drainOnSignal(ctx, false, func() {})
 	defer stop()
 	log := slog.New(logHandler(terminal.NewConsole(stderr), cfg.LogLevel))
-	report, err := dry.Run(ctx, f, dry.Config{Limit: d.limit, Memory: int64(cfg.Memory), Funcs: cfg.Funcs, Log: log})
+	report, err := dry.Run(ctx, (*pipefile.File)(f), dry.Config{Limit: d.limit, Memory: int64(cfg.Memory), Funcs: cfg.Funcs, Log: log})
 	if report == nil {
 		return err
 	}

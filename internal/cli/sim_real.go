@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/exit"
+	"weir/internal/pipefile"
 	"weir/internal/run/cases"
 	"weir/internal/run/model"
 	"weir/node/spec"
@@ -29,7 +30,7 @@ func addSimInput(cmd *cobra.Command, cfg *simConfig) {
 // fileShape returns the cluster of a pipeline file. Its roles are real if there is input for them.
 func fileShape(cfg simConfig, f *spec.File) (sim.Shape, error) {
 	opt := model.Options{Programs: cfg.Programs, Funcs: cfg.Funcs}
-	tests, err := cases.Load(cfg.File, f)
+	tests, err := cases.Load(cfg.File, (*pipefile.File)(f))
 	if err != nil {
 		return sim.Shape{}, exit.With(exit.Config, err)
 	}

@@ -19,7 +19,6 @@ import (
 	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
 	"weir/internal/run/model"
-	"weir/node/spec"
 	"weir/sim"
 	"weir/topology"
 )
@@ -205,7 +204,7 @@ func writeWhatIf(b *strings.Builder, s *sim.Scenario, rows []whatIfRow) {
 			t.Add(cells...)
 		}
 		for _, f := range lossesFirst(row.Findings) {
-			cells[3] = cmp.Or(lossOf(f, s.Real.File), cells[3])
+			cells[3] = cmp.Or(lossOf(f, s.Real), cells[3])
 			cells[4] = cmp.Or(f.Role, "cluster") + ": " + f.Remedy
 			t.Add(cells...)
 			cells = make([]string, len(cells))
@@ -254,14 +253,14 @@ func lossesFirst(all []model.Finding) []model.Finding {
 }
 
 // lossOf says what a finding can lose, and how many lines the run has lost by it; "" = nothing.
-func lossOf(f model.Finding, file *spec.File) string {
+func lossOf(f model.Finding, p *model.Pipeline) string {
 	what := "lines of "
 	switch {
 	case !loses(f):
 		return ""
-	case file.Roles[f.Role].Mode == topology.KindWhole, file.Total(f.Role) != "":
+	case p.HasState(f.Role):
 		return "the state of " + f.Role
-	case file.Roles[f.Role].Tap != nil:
+	case p.File.Roles[f.Role].Tap != nil:
 		what = "unacked lines of "
 	}
 	if f.Lost > 0 {

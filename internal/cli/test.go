@@ -17,6 +17,8 @@ import (
 
 	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/internal/run/cases"
 	"weir/node"
 	"weir/node/spec"
@@ -35,7 +37,7 @@ type testConfig struct {
 // loadedCase is a case with its pipeline.
 type loadedCase struct {
 	cases.Case
-	file *spec.File
+	file *pipefile.File
 }
 
 func newTest(funcs node.Funcs) *cobra.Command {
@@ -92,11 +94,11 @@ func (cfg *testConfig) load(args []string, stderr io.Writer) (all []loadedCase, 
 			uses := func(path string) bool { return cases.Names(path, name) }
 			return !uses(path) && slices.ContainsFunc(paths, uses)
 		})
-		f, err := spec.Load(path, set)
+		f, err := pipefile.Load(path, set, plan.Resolve)
 		if err != nil {
 			return nil, err
 		}
-		if err := tell(stderr, f.Lint()); err != nil {
+		if err := tell(stderr, plan.New(f, plan.Way{}).Lint()); err != nil {
 			return nil, err
 		}
 		some, err := cases.Load(path, f)
@@ -164,7 +166,7 @@ func (cfg *testConfig) writeReport(results []cases.Result) error {
 
 // lintTests returns what is wrong with the cases of a file. It is a warning, since the pipeline can run.
 func lintTests(path string, f *spec.File) []spec.Problem {
-	_, err := cases.Load(path, f)
+	_, err := cases.Load(path, (*pipefile.File)(f))
 	if err == nil {
 		return nil
 	}

@@ -52,10 +52,15 @@ func addKey(rows []keyRow, key, of string, s shown) []keyRow {
 
 // The page of each connector has a table of the keys that it declares.
 func TestKeysInManual(t *testing.T) {
-	var role shown
-	if text, err := json.Marshal(new(Role).keys().Schema()); err != nil || json.Unmarshal(text, &role) != nil {
-		t.Fatal("the schema of a role is no JSON")
+	var file struct {
+		Properties struct {
+			Roles struct{ AdditionalProperties shown }
+		}
 	}
+	if err := json.Unmarshal(Schema(), &file); err != nil {
+		t.Fatal(err)
+	}
+	role := file.Properties.Roles.AdditionalProperties
 	csv := role.Properties["tap"].below()["csv"]
 	pages := map[string][]keyRow{"csv": addKey(nil, "csv", "tap", csv)}
 	role.Properties["tap"].below()["csv"] = shown{Description: "Reads [CSV](csv.md)."}

@@ -10,259 +10,154 @@
 package spec
 
 import (
-	"encoding/hex"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"hash/fnv"
-	"io"
-	"io/fs"
-	"maps"
-	"os"
-	"slices"
-	"time"
-
 	"weir/internal/base/keys"
-	"weir/internal/step/window"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/topology"
 )
 
-// File is a pipeline file that was read, with all defaults filled in.
-type File struct {
-	Pipeline topology.Pipeline
-	Roles    map[string]Role
-	Dir      string // absolute: where programs run, and what relative paths in the file were joined to
+// File is a pipeline file that was read, with all defaults filled in. Pipeline is its topology.Pipeline, and Roles has each Role by its
+// name. Dir is absolute: programs run there, and relative paths were joined to it. Files has the patterns of the key files.
+type File pipefile.File
 
-	Files []string // patterns, relative to Dir, of files that all programs need: see Needs
+// Role is what a role does. Exactly one of Exec, Sh, HTTP, Step, Tap, Sink and Merge is set, and a program may have a Merge too.
+// Env, Files, Document, Order, Mode, Nodes, Capacity, Procs, OK, Every, Zone, Deadline, Attempts, Backoff, Rate, Needs, Records, Send,
+// Origin, Shared, Takeover, Batch, Speculate and Copies are the keys of a role, and their zero values are the defaults. Rate counts
+// per second. Block fixes the bytes of a tap's blocks. Local says that all its nodes are in one process. Resolve sets AnyRecords,
+// Expires and Feeds.
+type Role = pipefile.Role
 
-	sections map[string]section // by role; nil for a File made in Go
+// Merge says how the parts of a record become one. As is object, array, text, or parts for a program. Conflict makes two values of one
+// member an error, Sep stands between texts, Any needs no part from each branch, and Timeout bounds the wait for one.
+type Merge = pipefile.Merge
 
-	undivided []string // These taps are Shared only because any node can read them.
+// Backoff has in Min the first pause between two attempts of a record, and in Max the longest. The zero value is the node's default.
+type Backoff = pipefile.Backoff
 
-	places  map[string]Pos  // of the names of the roles; nil for a File made in Go
-	written map[string]Role // before variables and Dir were put in; nil for a File made in Go
-	unset   map[string][]error
-	odd     []Problem         // what YAML reads in another way than it looks
-	set     map[string]string // the values of variables that come before those of the environment
-}
+// Problem is something in a File that is valid and works badly. Pos is the place of the name of Role, Severity says whether the pipeline
+// may run, and Text is one sentence that names the role.
+type Problem = plan.Problem
 
-// Role is what a role does: exactly one of Exec, Sh, HTTP, Step, Tap, Sink and Merge is set. A program may have a Merge too.
-type Role struct {
-	Exec []string // a program and its arguments; with a slash in it the program's path is joined to Dir
-	Sh   string   // the text of sh -c
-	HTTP *Endpoint
-	Step *Step
-	Tap  *Tap
-	Sink *Sink
+// Severity says whether a pipeline may run in spite of a Problem.
+type Severity = plan.Severity
 
-	Env map[string]Secret `json:",omitempty"` // variables that its program gets, or that of its tap or sink
-
-	Files []string `json:",omitempty"` // patterns, relative to Dir, of files that its program needs
-
-	Document *Document // nil: records are any text
-
-	Merge *Merge
-	Order bool // records come in the order in which their tap read them
-
-	Mode     topology.Kind // how a program is run: KindEach, KindLine, KindFrame, KindWhole; "" for all others
-	Nodes    int           // nodes that serve the role where one command starts them all; at least 1
-	Capacity int           // records worked on at once; 0 = what Procs can, for a program, else the node's default
-	Procs    int           // processes at once; 0 = one a CPU
-	OK       []int         // exit codes that ack, sorted, 0 among them; nil but for KindEach
-	Every    time.Duration // of KindWhole: the program runs over the lines of each such period; 0 = once, over all
-	Zone     string        // of Every: by whose clocks the periods begin; "" = UTC
-	Deadline time.Duration // of a program: how long without a sign of progress; 0 = the worker's default
-	Attempts int           // how often a record may be blamed; 0 = 3
-	Backoff  Backoff       // between two attempts
-	Rate     float64       // how much all nodes of the role take a second: requests of HTTP, else lines; 0 = no bound
-	Needs    []string      // tags that a node must have to serve the role, sorted
-	Records  string        // of a tap, a whole role or a step: line, block or file; "" for other roles
-	Block    int           // of a tap that cuts blocks: bytes of each; 0 = they grow with the input. No file sets it
-	Send     topology.Send // "" = copy
-	Origin   bool          // of a tap: records have headers that say where they come from
-	Shared   bool          // of a tap: all nodes of the role see the same
-	Takeover time.Duration // of a shared tap: see topology.Role
-
-	Batch *Batch `json:",omitempty"` // nil: a program or an endpoint gets records as they come
-
-	Speculate bool `json:",omitempty"` // an idle node may repeat what a slow one has begun
-
-	Copies  int  `json:",omitempty"` // how many nodes have the role's state; 0 = two, if several nodes serve it
-	Local   bool `json:"-"`          // all its nodes are in one process, so a copy would protect nothing. No file sets it
-	Expires bool `json:",omitempty"` // of dedupe: Resolve has found an endless tap upstream, so keys expire while lines come
-
-	Feeds map[string]window.Feed `json:",omitempty"` // of a step with state: what Resolve has found upstream, by role
-
-	AnyRecords bool // Resolve has chosen Records, and the other of line and block would do too
-}
+// The severities.
+const (
+	SeverityError   = plan.SeverityError   // it must not run
+	SeverityWarning = plan.SeverityWarning // it may surprise
+)
 
 // Load reads the file at path as Parse does.
 func Load(path string, set map[string]string) (*File, error) {
-	f, err := os.Open(path)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return nil, &Error{Pos: Pos{File: path}, Text: "there is no such file"}
-	case errors.Is(err, fs.ErrPermission):
-		return nil, &Error{Pos: Pos{File: path}, Text: "the file may not be read by this user"}
-	case err != nil:
-		return nil, fmt.Errorf("open pipeline file: %w", err)
-	}
-	defer f.Close()
-	if info, err := f.Stat(); err == nil && info.IsDir() {
-		return nil, &Error{Pos: Pos{File: path}, Text: "this is a directory: name the pipeline file in it"}
-	}
-	text, err := io.ReadAll(io.LimitReader(f, keys.FileBytesMax+1))
-	if err != nil {
-		return nil, fmt.Errorf("read pipeline file: %w", err)
-	}
-	return Parse(path, text, set)
+	return exported(pipefile.Load(path, set, plan.Resolve))
 }
+
+// Parse reads text as the pipeline file called name, in whose directory relative paths begin. The
+// values of ${NAME} come from set, then from the environment: see Unset.
+func Parse(name string, text []byte, set map[string]string) (*File, error) {
+	return exported(pipefile.Parse(name, text, set, plan.Resolve))
+}
+
+// Schema returns the JSON Schema of pipeline files, for editors. A file that it accepts may still be wrong: Parse has the last word.
+func Schema() []byte { return pipefile.Schema() }
+
+// Command returns a File of one role that runs a program and has no settings of its own: see Adopt.
+func Command(pipeline, role string, argv []string, procs int) *File {
+	return (*File)(pipefile.Command(pipeline, role, argv, procs))
+}
+
+// Shipped returns a File by which a role with a Spec can be assembled. If the role has variables, it calls values for them once.
+func Shipped(p topology.Pipeline, name, dir string, values func(names []string) (map[string]string, error)) (*File, error) {
+	return exported(pipefile.Shipped(p, name, dir, values))
+}
+
+func exported(f *pipefile.File, err error) (*File, error) { return (*File)(f), err }
+
+func (f *File) file() *pipefile.File { return (*pipefile.File)(f) }
+
+func (f *File) plan() *plan.Plan { return plan.New(f.file(), plan.Way{}) }
 
 // Resolve fills in the defaults of each role, and Pipeline.Roles, and validates the pipeline. It makes two roles of each aggregate: see
 // Total. Its error is topology.Problems. Parse calls it; call it for a File that you made in Go.
-func (f *File) Resolve() error {
-	f.markLive()
-	if ps := f.splitAggregates(); len(ps) > 0 {
-		return ps
-	}
-	f.Pipeline.Roles = nil
-	for name, r := range f.Roles {
-		r.Nodes = max(r.Nodes, 1)
-		r.setMode()
-		r.Order = r.Order || r.sink().Upserts
-		if r.tap().Remote && !r.Shared {
-			r.Shared = true
-			f.undivided = append(f.undivided, name)
-		}
-		f.Roles[name] = r
-	}
-	fl := f.flow()
-	fl.setRecords()
-	fl.setExpiry()
-	fl.setFeeds()
-	for i, k := range f.Pipeline.Keys {
-		f.Pipeline.Keys[i].Key.Whole = f.Roles[k.From].Records == "file" || fl.onlyFiles(k.From)
-	}
-	for _, name := range slices.Sorted(maps.Keys(f.Roles)) {
-		r := f.Roles[name]
-		t := r.tap()
-		if t.Schedule.Cron != "" {
-			f.Pipeline.Schedule = t.Schedule
-		}
-		f.Pipeline.Roles = append(f.Pipeline.Roles, topology.Role{
-			Name: name, Kind: r.Kind(), Nodes: r.wholeNodes(), Records: r.Records, AnyRecords: r.AnyRecords,
-			Send: r.Send, Needs: r.Needs, Gather: r.gathers(),
-			Shared: r.Shared, Takeover: r.Takeover, Put: t.Unserved,
-			Jobs: t.Jobs, Origin: r.Origin && t.Unserved, CSV: t.Unserved && r.Tap.CSV,
-		})
-	}
-	return fl.validate()
-}
+func (f *File) Resolve() error { return plan.Resolve(f.file()) }
 
-// validate returns nil or all topology.Problems of the pipeline, each once.
-func (f *flow) validate() error {
-	invalid, _ := errors.AsType[topology.Problems](f.Pipeline.Validate())
-	var ps topology.Problems
-	for _, p := range slices.Concat(invalid, f.checkPorts()) {
-		if p = (topology.Problem{Role: f.writtenName(p.Role), Text: f.asWritten(p.Text)}); !slices.Contains(ps, p) {
-			ps = append(ps, p)
-		}
-	}
-	if len(ps) == 0 {
-		return nil
-	}
-	return ps
-}
+// Lint returns the problems, sorted by role.
+func (f *File) Lint() []Problem { return f.plan().Lint() }
 
-// Unset returns an error for each variable without a value in the named roles, or in all if none is named. Such a role
-// cannot run here, but its pipeline can be drawn, and other nodes can serve the role.
-func (f *File) Unset(roles ...string) error {
-	if len(roles) == 0 {
-		graph, _ := f.Written()
-		roles = graph.Roles()
-	}
-	var errs []error
-	for _, role := range roles {
-		errs = append(errs, f.unset[role]...)
-	}
-	return errors.Join(errs...)
-}
+// Unset returns an error for each variable without a value in the named roles, or in all if none is named.
+func (f *File) Unset(roles ...string) error { return f.file().Unset(roles...) }
 
-// setMode fills in how a program is run.
-func (r *Role) setMode() {
-	if r.step().Stateful {
-		r.makeStateful()
-	}
-	if r.program() && r.Mode == "" {
-		r.Mode = topology.KindEach
-	}
-	if (r.Mode == topology.KindEach || r.Mode == topology.KindWhole) && r.OK == nil {
-		r.OK = DefaultOK(r.Exec, r.Sh)
-	}
-}
+// OnOneNode changes the file so that one node with so many CPUs can serve it all.
+func (f *File) OnOneNode(cpus int) { plan.FitOneNode(f.file(), cpus) }
 
-// Program is a hash of what the log does not hold of a role: its program, step, tap or sink, and how a program is run. It is
-// 16 hex digits, or "" where the file has no such role.
-//
-// It is made of the file as written, without the values of variables and the file's directory. So machines that keep
-// their files in other places have the same hash.
-func (f *File) Program(role string) string {
-	r, ok := f.written[role]
-	if !ok {
-		if r, ok = f.Roles[role]; !ok {
-			return ""
-		}
-	}
-	r.setMode()
-	text, _ := json.Marshal(struct { // these can be encoded
-		Exec   []string      `json:",omitempty"`
-		Sh     string        `json:",omitempty"`
-		Docs   *Document     `json:",omitempty"`
-		HTTP   *Endpoint     `json:",omitempty"`
-		Tap    *Tap          `json:",omitempty"`
-		Sink   *Sink         `json:",omitempty"`
-		Merge  *Merge        `json:",omitempty"`
-		Mode   topology.Kind `json:",omitempty"`
-		Every  time.Duration `json:",omitempty"`
-		Zone   string        `json:",omitempty"`
-		OK     []int         `json:",omitempty"`
-		Rate   float64       `json:",omitempty"`
-		Origin bool          `json:",omitempty"`
-		Step   *Step         `json:",omitempty"`
-		Env    []string      `json:",omitempty"`
-	}{r.Exec, r.Sh, r.Document, r.HTTP, r.Tap, r.Sink, r.Merge, r.Mode, r.Every, r.Zone, r.OK, r.Rate, r.Origin, r.Step, r.Environ()})
-	h := fnv.New64a()
-	_, _ = h.Write(text) // it takes all
-	return hex.EncodeToString(h.Sum(nil))
-}
-
-// wholeNodes is how many nodes share the keys of a whole role; 0 for all others.
-func (r Role) wholeNodes() int {
-	if r.Stateful() {
-		return 1 // Further nodes hold its copy, or stand by.
-	}
-	if r.Mode == topology.KindWhole {
-		return r.Nodes
-	}
-	return 0
-}
-
-// Kind is the role's kind, as the log knows it.
-func (r Role) Kind() topology.Kind {
+// Adopt returns the file with a role that behaves as the cluster's pipeline p says, or f itself if the role needs no change. It fails if
+// the role's program is written for other answers than p expects.
+func (f *File) Adopt(p topology.Pipeline, name string) (*File, error) {
+	own := f.plan()
+	adopted, err := own.Adopt(p, name)
 	switch {
-	case r.Tap != nil:
-		return topology.KindTap
-	case r.Sink != nil:
-		return topology.KindSink
-	case r.HTTP != nil:
-		return topology.KindHTTP
-	case r.Step != nil && r.Mode != topology.KindWhole:
-		return topology.KindGo // which every release knows
-	case r.Merge != nil && !r.program():
-		return topology.KindMerge
+	case err != nil:
+		return nil, err
+	case adopted == own:
+		return f, nil
 	}
-	return r.Mode
+	return (*File)(adopted.File()), nil
 }
 
-// program reports whether the role runs one.
-func (r Role) program() bool { return len(r.Exec) > 0 || r.Sh != "" }
+// Ship makes f a pipeline for the nodes with --allow-exec, and returns the patterns of the files that they need: see Needs.
+func (f *File) Ship() (patterns []string, err error) {
+	for name := range f.Roles {
+		if f.file().Travels(name) {
+			patterns = append(patterns, f.Needs(name)...)
+		}
+	}
+	return keys.Distinct(patterns), plan.Ship(f.file())
+}
+
+// Needs returns the patterns, relative to Dir, of the files that the program or the lookup of a role needs.
+func (f *File) Needs(role string) []string { return f.file().Needs(role) }
+
+// Digests returns a hash for each entry of Needs, and for a program or script of the user's that the role names by another path.
+func (f *File) Digests(role string) map[string]string { return f.file().Digests(role) }
+
+// Program is a hash of what a role runs, as it is written: 16 hex digits, or "" where the file has no such role.
+func (f *File) Program(role string) string { return f.file().Program(role) }
+
+// Variables returns the values that this process has for the variables of a role. They may be secret.
+func (f *File) Variables(role string) map[string]string { return f.file().Variables(role) }
+
+// Place is where the file names a role; the zero value where there is no text.
+func (f *File) Place(role string) Pos { return f.file().Place(role) }
+
+// Total returns the role that adds up the partial sums of an aggregate; "" where the role is no aggregate.
+func (f *File) Total(role string) string { return f.file().Total(role) }
+
+// Written returns the graph and the keys of its edges as the file has them, where an aggregate is one role.
+func (f *File) Written() (topology.Graph, []topology.EdgeKey) { return f.plan().Written() }
+
+// GoRoles returns the names of the roles with the key go.
+func (f *File) GoRoles() []string { return f.plan().GoRoles() }
+
+// Divides reports whether the file asks that the nodes of a tap divide its input: by nodes above 1, or by shared.
+func (f *File) Divides(role string) bool { return f.file().Divides(role) }
+
+// Endless reports whether a tap of the pipeline never ends.
+func (f *File) Endless() bool { return f.plan().Endless() }
+
+// FeedsWhole reports whether a role of mode whole or an aggregate is downstream of a role.
+func (f *File) FeedsWhole(role string) bool { return f.plan().FeedsWhole(role) }
+
+// MergesLines reports whether blocks of lines come to a merge.
+func (f *File) MergesLines(merge string) bool { return f.plan().MergesLines(merge) }
+
+// Numbers reports whether the records of a tap or a step say where in the input they begin.
+func (f *File) Numbers(role string) bool { return f.plan().Numbers(role) }
+
+// ReadsJSON reports whether a role directly downstream of a role takes each of its lines for a JSON document.
+func (f *File) ReadsJSON(role string) bool { return f.plan().ReadsJSON(role) }
+
+// SkipsBlanks reports whether a tap leaves out its blank lines, since they would be in the way of a merge of JSON.
+func (f *File) SkipsBlanks(role string) bool { return f.plan().SkipsBlanks(role) }
+
+// S3Series returns the addresses of the sinks that write numbered objects, which no tap of the pipeline reads.
+func (f *File) S3Series() []string { return f.plan().S3Series() }

@@ -125,7 +125,7 @@ func TestLookalikesAreWarnedOf(t *testing.T) {
 		" {exec: [grep, '“a”']}":         "",
 		"\n    sh: grep ' “a” – b'":      "",
 	} {
-		got := fmt.Sprint(mustParse(t, withRole(text)).odd)
+		got := fmt.Sprint(mustParse(t, withRole(text)).Lint())
 		if !strings.Contains(got, want) || want == "" && got != "[]" {
 			t.Errorf("%q: got %s, want %s", text, got, want)
 		}

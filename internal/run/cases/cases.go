@@ -1,6 +1,6 @@
 // Package cases runs the tests of a pipeline file.
 //
-//	Load ──> Case ── newPlan ──> the graph of the case ── run ──> what each place got ── check ──> Result
+//	Load ──> Case ── newRig ──> the graph of the case ── run ──> what each place got ── check ──> Result
 //
 // Each case runs on a node of its own in this process, which has no socket. Steps, merges and programs are assembled from the
 // unchanged file, so records are cut as in a real run. No tap, sink or endpoint of the file is ever opened.
@@ -16,10 +16,12 @@ import (
 	"strings"
 
 	"weir/internal/base/keys"
+	"weir/internal/connector/file"
 	"weir/internal/connector/file/read"
 	"weir/internal/connector/text"
+	"weir/internal/pipefile"
 	"weir/internal/pipefile/casefile"
-	"weir/node/spec"
+	"weir/internal/plan"
 )
 
 // bytesMax is the most text that a file of a case may hold, and that one place may get. It is all compared in memory.
@@ -35,8 +37,8 @@ type (
 
 // Load returns the cases of the pipeline file at path, which f was read from, and those of NAME.test.yaml beside it. It refuses a
 // case that does not fit the pipeline, or whose input is missing. A pipe has no cases, since it cannot be read again.
-func Load(path string, f *spec.File) ([]Case, error) {
-	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() || spec.OwnStream(path) {
+func Load(path string, f *pipefile.File) ([]Case, error) {
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() || file.OwnStream(path) {
 		return nil, err
 	}
 	var all []Case
@@ -57,11 +59,12 @@ func Load(path string, f *spec.File) ([]Case, error) {
 			return nil, refuse(c.Pos, "the case at %s is named %q too: rename one", first, c.Name)
 		}
 		named[c.Name] = c.Pos
-		if _, err := newPlan(f, c); err != nil {
+		g, err := newRig(f, c)
+		if err != nil {
 			return nil, err
 		}
 		for _, in := range c.Inputs {
-			if _, err := Text(in); err != nil && !isFiles(f, in) && !read.IsParquet(in.File) {
+			if _, err := Text(in); err != nil && !g.isFiles(in) && !read.IsParquet(in.File) {
 				return nil, err
 			}
 		}
@@ -70,9 +73,10 @@ func Load(path string, f *spec.File) ([]Case, error) {
 }
 
 // isFiles reports whether an input is a regular file that becomes one record. It need not be text.
-func isFiles(f *spec.File, in Input) bool {
+func (g *rig) isFiles(in Input) bool {
+	records, _, _ := g.whole.Entry(in.Role)
 	info, err := os.Stat(in.File)
-	return err == nil && info.Mode().IsRegular() && recordsInto(f, in.Role) == "file"
+	return err == nil && info.Mode().IsRegular() && records == plan.Files
 }
 
 // parse reads the key tests. If the file is only for tests, it must have that key, and may have no other but those with x-.

@@ -11,7 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"weir/node/spec"
+	"weir/internal/base/keys"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
 )
 
 // pipelines are the graphs and roles that the tables name. Their programs, files and servers for taps and sinks do not exist.
@@ -55,7 +57,7 @@ func try(t *testing.T, r Runner, pipeline, body string) (string, error) {
 	writeFiles(t, map[string]string{
 		"p.yaml": "pipeline: p\ngraph: " + pipelines[pipeline], "p.test.yaml": "tests:\n- {name: c, " + body + "}\n", "ab": "a\nb\n",
 	})
-	f, err := spec.Load("p.yaml", nil)
+	f, err := pipefile.Load("p.yaml", nil, plan.Resolve)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -194,8 +196,8 @@ const someTests = "\ntests: [{name: c, input: {in: [a]}, mock: {b: {reply: '${X}
 
 func TestTestsAreNoPartOfThePipeline(t *testing.T) {
 	text := "pipeline: p\ngraph: " + pipelines["merge"]
-	without, _ := spec.Parse("p.yaml", []byte(text), nil)
-	with, err := spec.Parse("p.yaml", []byte(text+someTests), nil)
+	without, _ := pipefile.Parse("p.yaml", []byte(text), nil, plan.Resolve)
+	with, err := pipefile.Parse("p.yaml", []byte(text+someTests), nil, plan.Resolve)
 	if err != nil || !reflect.DeepEqual(with, without) {
 		t.Errorf("the files differ, error %v", err)
 	}
@@ -219,15 +221,15 @@ func TestFind(t *testing.T) {
 }
 
 func FuzzParse(f *testing.F) {
-	file, _ := spec.Parse("p.yaml", []byte("pipeline: p\ngraph: "+pipelines["merge"]), nil)
+	file, _ := pipefile.Parse("p.yaml", []byte("pipeline: p\ngraph: "+pipelines["merge"]), nil, plan.Resolve)
 	f.Add(someTests)
 	f.Fuzz(func(t *testing.T, source string) {
 		all, err := parse("p.test.yaml", []byte(source), true)
 		for _, c := range all {
-			_, refused := newPlan(file, c)
+			_, refused := newRig(file, c)
 			err = cmp.Or(err, refused)
 		}
-		if bad, ok := errors.AsType[*spec.Error](err); err != nil && (!ok || bad.File == "") || err == nil && len(all) == 0 {
+		if bad, ok := errors.AsType[*keys.Error](err); err != nil && (!ok || bad.File == "") || err == nil && len(all) == 0 {
 			t.Errorf("got %d cases and error %v", len(all), err)
 		}
 	})

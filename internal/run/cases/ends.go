@@ -15,21 +15,23 @@ import (
 	"strings"
 	"sync"
 
+	"weir/internal/assemble"
 	"weir/internal/base/glob"
 	"weir/internal/base/jsonl"
 	"weir/internal/connector/file/read"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/kinds"
 	"weir/internal/connector/store"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/node"
 	"weir/node/job"
-	"weir/node/spec"
 	"weir/stream"
 	"weir/topology"
 )
 
 // ColumnsFor returns the columns that a tap reads of a sample. One that is not Parquet has the rows as the tap gives them.
-func ColumnsFor(t *spec.Tap, path string) []string {
+func ColumnsFor(t *kinds.Tap, path string) []string {
 	if read.IsParquet(path) {
 		return t.Columns
 	}
@@ -37,20 +39,18 @@ func ColumnsFor(t *spec.Tap, path string) []string {
 }
 
 // assembleTap returns a file tap that cuts an input as the real tap would. Lines of the case itself become files in dir.
-func (p *plan) assembleTap(name, dir string, opt node.AssembleOptions) (node.Role, error) {
-	in := p.taps[name]
-	actual := p.file.Roles[name]
+func (g *rig) assembleTap(fitted *plan.Plan, name, dir string, env assemble.Env) (node.Role, error) {
+	in := g.taps[name]
+	actual := g.file.Roles[name]
 	traits := kinds.OfTap(actual.Tap)
-	r := spec.Role{Tap: &spec.Tap{File: in.File}, Nodes: 1, Records: recordsInto(p.file, in.Role), Origin: actual.Origin}
-	f := withRole(p.file, name, r)
+	records, _, _ := fitted.Entry(in.Role)
+	r := pipefile.Role{Tap: &kinds.Tap{File: in.File}, Nodes: 1, Records: records, Origin: actual.Origin}
 	if actual.Tap != nil {
 		r.Tap.CSV = actual.Tap.CSV
 		r.Tap.Dialect = actual.Tap.Dialect
 		r.Tap.Events = actual.Tap.Events
 		r.Tap.JSON = actual.Tap.JSON
 		r.Tap.Columns = ColumnsFor(actual.Tap, in.File)
-	} else {
-		f.Pipeline.Graph.Edges = append(slices.Clip(f.Pipeline.Graph.Edges), topology.Edge{From: name, To: in.Role})
 	}
 	var err error
 	switch path := filepath.Join(dir, in.Role); {
@@ -69,7 +69,6 @@ func (p *plan) assembleTap(name, dir string, opt node.AssembleOptions) (node.Rol
 		}
 		if r.Records == "file" { // There is no input, and an empty file would be a record.
 			r.Records = "line"
-			f.Roles[name] = r
 		}
 		r.Tap.File = path
 		err = os.WriteFile(path, []byte(joinLines(lines)), 0o600)
@@ -77,18 +76,16 @@ func (p *plan) assembleTap(name, dir string, opt node.AssembleOptions) (node.Rol
 	if err != nil {
 		return node.Role{}, err
 	}
-	made, err := node.Assemble(f, name, opt)
+	var edges []topology.Edge
+	if actual.Tap == nil {
+		edges = append(edges, topology.Edge{From: name, To: in.Role})
+	}
+	made, err := assemble.Role(fitted.With(name, r, edges...), name, env)
 	made.Cut = nil
-	if p.getsJobs(in.Role) {
+	if fitted.GetsJobs(in.Role) {
 		made.Tap = jobTap{made.Tap}
 	}
 	return made, err
-}
-
-// getsJobs reports whether a role is a tap of jobs, or downstream of one.
-func (p *plan) getsJobs(role string) bool {
-	upstream := p.index.Upstream(nil, role)
-	return slices.ContainsFunc(p.file.Pipeline.Roles, func(r topology.Role) bool { return r.Jobs != nil && (r.Name == role || upstream[r.Name]) })
 }
 
 // jobTap gives each record the ID of a job, which programs may use: test-1, test-2 and so on.

@@ -4,24 +4,26 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"maps"
 	"regexp"
 	"slices"
 	"strings"
 
+	"weir/internal/assemble"
 	"weir/internal/base/field"
+	"weir/internal/base/keys"
 	"weir/internal/base/urls"
+	"weir/internal/plan"
+	"weir/internal/step"
 	"weir/node"
-	"weir/node/spec"
 	"weir/node/worker"
 	"weir/stream"
 	"weir/topology"
 )
 
-// Mocked is node.Assemble for an endpoint, a program or Go code that always gives the same reply. What weir does around such a role
+// Mocked is assemble.Role for an endpoint, a program or Go code that always gives the same reply. What weir does around such a role
 // stays real: documents, order, and the fields of a URL. The role's variables need no values.
-func Mocked(f *spec.File, role, reply string, opt node.AssembleOptions) (node.Role, error) {
-	name := strings.TrimPrefix(role, f.Pipeline.Name+"/")
+func Mocked(p *plan.Plan, name, reply string, env assemble.Env) (node.Role, error) {
+	f := p.File()
 	r := f.Roles[name]
 	m := mock{reply: []byte(reply), byLine: r.HTTP == nil && r.Mode != topology.KindFrame, answersAll: r.Mode == topology.KindLine}
 	m.recordMax = cmp.Or(f.Pipeline.RecordMax, stream.RecordBytesMax)
@@ -37,21 +39,14 @@ func Mocked(f *spec.File, role, reply string, opt node.AssembleOptions) (node.Ro
 	r.Exec = nil
 	if r.Mode == topology.KindWhole {
 		r.Sh = `cat >/dev/null; printf %s "$MOCK_REPLY"`
-		r.Env = map[string]spec.Secret{"MOCK_REPLY": spec.Secret(reply)}
+		r.Env = map[string]keys.Secret{"MOCK_REPLY": keys.Secret(reply)}
 	} else {
 		r.Sh = ""
 		r.Mode = ""
-		r.Step = &spec.Step{Go: name}
-		opt.Funcs = node.Funcs{name: worker.Func(r.Document, name, m.handle)}
+		r.Step = &step.Settings{Go: name}
+		env.Funcs = node.Funcs{name: worker.Func(r.Document, name, m.handle)}
 	}
-	return node.Assemble(withRole(f, name, r), role, opt)
-}
-
-// withRole returns a file with one role replaced. It knows of no variable without a value.
-func withRole(f *spec.File, name string, r spec.Role) *spec.File {
-	roles := maps.Clone(f.Roles)
-	roles[name] = r
-	return &spec.File{Pipeline: f.Pipeline, Roles: roles, Dir: f.Dir}
+	return assemble.Role(p.With(name, r), name, env)
 }
 
 // unsetVariable matches what stays in a URL of a variable without a value.

@@ -6,21 +6,20 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
-	"weir/internal/base/platform"
+	"weir/internal/assemble"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/kinds"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/internal/run"
-	"weir/internal/step"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/spec"
 	"weir/stream"
 	"weir/topology"
 )
@@ -54,22 +53,22 @@ type Result struct {
 
 // Check refuses a case of the pipeline file at path that cannot run here: it lacks a variable, Go code or an expected file. Check all
 // cases before the first runs.
-func (r *Runner) Check(path string, f *spec.File, c Case) error {
-	p, err := newPlan(f, c)
+func (r *Runner) Check(path string, f *pipefile.File, c Case) error {
+	g, err := newRig(f, c)
 	if err != nil {
 		return err
 	}
 	for _, name := range f.Pipeline.Graph.Roles() {
 		role := f.Roles[name]
 		r.settle(kinds.OfTap(role.Tap).File, kinds.OfSink(role.Sink).File)
-		if _, mocked := c.Mocks[name]; mocked || !p.runs(name) || role.Tap != nil {
+		if _, mocked := c.Mocks[name]; mocked || !g.Emits(name) || role.Tap != nil {
 			continue
 		}
 		if err := f.Unset(name); err != nil {
 			return err
 		}
-		if step.KindOf(role.Step).UserCode && r.Funcs[role.Step.Go] == nil {
-			return refuse(c.Pos, "this program has no Go function %s: run the test with one that gives it to weir.Main, or mock role %s", role.Step.Go, name)
+		if code := g.whole.StepTraits(name).Func; code != "" && r.Funcs[code] == nil {
+			return refuse(c.Pos, "this program has no Go function %s: run the test with one that gives it to weir.Main, or mock role %s", code, name)
 		}
 	}
 	r.settle(path, c.Pos.File)
@@ -88,52 +87,52 @@ func (r *Runner) Check(path string, f *spec.File, c Case) error {
 }
 
 // Run runs a case that Check has accepted.
-func (r *Runner) Run(ctx context.Context, f *spec.File, c Case) Result {
+func (r *Runner) Run(ctx context.Context, f *pipefile.File, c Case) Result {
 	began := time.Now()
 	res := Result{File: c.Pos.File, Name: c.Name}
 	ctx, cancel := context.WithTimeoutCause(ctx, r.Timeout, fmt.Errorf("the case has not ended within the --timeout of %v", r.Timeout))
 	defer cancel()
-	p, err := newPlan(f, c)
+	g, err := newRig(f, c)
 	var outputs []output
 	if err == nil {
-		outputs, err = r.run(ctx, p)
+		outputs, err = r.run(ctx, g)
 	}
 	if err != nil {
 		res.Failures = []string{fmt.Sprintf("%s: %v", c.Pos, err)}
 	} else {
-		r.judge(ctx, p.watches, outputs, &res)
+		r.judge(ctx, g.watches, outputs, &res)
 	}
 	res.Took = time.Since(began)
 	return res
 }
 
 // run returns the output of each watch, if the pipeline has finished.
-func (r *Runner) run(ctx context.Context, p *plan) ([]output, error) {
+func (r *Runner) run(ctx context.Context, g *rig) ([]output, error) {
 	dir, err := os.MkdirTemp("", "weir-test-")
 	if err != nil {
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
 	tidy := strings.NewReplacer(dir+string(filepath.Separator), "")
-	p.fitToTest()
+	fitted := g.fitToTest()
 	sinks := make(map[string]*collector)
-	for _, w := range p.watches {
+	for _, w := range g.watches {
 		sinks[w.sink] = &collector{place: w.Place, texts: make(map[uint64][]byte)}
 	}
 	cfg := node.Config{ID: "test", Memory: memory, Conn: newSelfConn(), Log: r.Log}
-	opt := node.AssembleOptions{Node: cfg.ID, Memory: memory, Funcs: r.Funcs, Log: r.Log}
-	for _, logged := range p.pipeline.Roles {
-		if p.file.Roles[logged.Name].IsTotal() { // It comes with its aggregate.
+	env := assemble.Env{Node: cfg.ID, Funcs: r.Funcs, Log: r.Log}
+	for _, logged := range g.Pipeline.Roles {
+		if fitted.Kind(logged.Name) == plan.KindTotal { // It comes with its aggregate.
 			continue
 		}
-		role, err := p.assemble(logged, dir, opt)
+		role, err := g.assemble(fitted, logged, dir, env)
 		if err != nil {
 			return nil, err
 		}
 		if sink := sinks[logged.Name]; sink != nil {
 			role.Sink = sink
 		}
-		refusals, err := kinds.RefusalsOf(p.file.Roles[logged.Name].Sink)
+		refusals, err := kinds.RefusalsOf(g.file.Roles[logged.Name].Sink)
 		if err != nil {
 			return nil, err
 		}
@@ -142,40 +141,38 @@ func (r *Runner) run(ctx context.Context, p *plan) ([]output, error) {
 		}
 		cfg.Roles = append(cfg.Roles, role)
 	}
-	if err := runToEnd(ctx, run.Config{Pipeline: p.pipeline, Node: cfg}); err != nil {
+	if err := runToEnd(ctx, run.Config{Pipeline: g.Pipeline, Node: cfg}); err != nil {
 		return nil, errors.New(tidy.Replace(err.Error()))
 	}
-	outputs := make([]output, len(p.watches))
-	for i, w := range p.watches {
+	outputs := make([]output, len(g.watches))
+	for i, w := range g.watches {
 		outputs[i] = sinks[w.sink].output(w.ordered)
 		outputs[i].reason = tidy.Replace(outputs[i].reason)
 	}
 	return outputs, nil
 }
 
-// fitToTest fits a copy of the file and the pipeline to one node, and takes out what only costs time or depends on it.
-func (p *plan) fitToTest() {
-	f := &spec.File{Pipeline: p.pipeline, Roles: maps.Clone(p.file.Roles), Dir: p.file.Dir}
-	f.OnOneNode(platform.CPUs())
-	p.pipeline = f.Pipeline
-	p.pipeline.Schedule = topology.Schedule{}
-	f.Pipeline = p.file.Pipeline
+// fitToTest fits the rig's pipeline to one node, and returns the plan of the file there. It takes out what only costs time or depends on it.
+func (g *rig) fitToTest() *plan.Plan {
+	way := plan.Way{Place: plan.OneNode, Machine: assemble.ThisMachine(), Memory: memory}
+	g.Pipeline = plan.New(&pipefile.File{Pipeline: g.Pipeline, Roles: g.file.Roles}, way).Pipeline()
+	f := g.file.Clone()
 	for name, r := range f.Roles {
 		r.Rate = 0
-		r.Backoff = spec.Backoff{Min: time.Millisecond, Max: time.Millisecond}
+		r.Backoff = pipefile.Backoff{Min: time.Millisecond, Max: time.Millisecond}
 		if r.Every > 0 {
 			r.Every = window
 			r.Zone = ""
 		}
 		f.Roles[name] = r
 	}
-	p.file = f
+	return plan.New(f, way)
 }
 
-func (p *plan) assemble(r topology.Role, dir string, opt node.AssembleOptions) (node.Role, error) {
-	switch m, mocked := p.c.Mocks[r.Name]; {
+func (g *rig) assemble(fitted *plan.Plan, r topology.Role, dir string, env assemble.Env) (node.Role, error) {
+	switch m, mocked := g.c.Mocks[r.Name]; {
 	case r.Kind == topology.KindTap:
-		return p.assembleTap(r.Name, dir, opt)
+		return g.assembleTap(fitted, r.Name, dir, env)
 	case r.Kind == topology.KindSink:
 		role := node.Role{Name: r.Name, Sink: write.Discard()}
 		if r.Gather == topology.GatherOrder {
@@ -183,9 +180,9 @@ func (p *plan) assemble(r topology.Role, dir string, opt node.AssembleOptions) (
 		}
 		return role, nil
 	case mocked:
-		return Mocked(p.file, r.Name, m.Reply, opt)
+		return Mocked(fitted, r.Name, m.Reply, env)
 	}
-	return node.Assemble(p.file, r.Name, opt)
+	return assemble.Role(fitted, r.Name, env)
 }
 
 // runToEnd runs a node until its pipeline has finished. When ctx ends, it stops the programs instead of draining them.

@@ -12,20 +12,22 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
-	"maps"
 	"os"
 	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"weir/internal/assemble"
 	"weir/internal/base/exit"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/internal/run"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/spec"
+	"weir/topology"
 )
 
 const (
@@ -43,9 +45,10 @@ type Config struct {
 	Log    *slog.Logger
 }
 
-// Run makes a dry run of a file that fits one node. If the pipeline fails or ctx ends it, the report has what had passed until then.
+// Run makes a dry run of a file. If the pipeline fails or ctx ends it, the report has what had passed until then.
 // There is no report if the pipeline has not started.
-func Run(ctx context.Context, f *spec.File, cfg Config) (*Report, error) {
+func Run(ctx context.Context, f *pipefile.File, cfg Config) (*Report, error) {
+	p := plan.New(f, plan.Way{Place: plan.OneNode, Machine: assemble.ThisMachine(), DataDir: true, Memory: cfg.Memory})
 	for _, name := range f.Pipeline.Graph.Roles() {
 		if what := consumed(kinds.OfTap(f.Roles[name].Tap)); what != "" {
 			return nil, exit.Errorf(exit.Usage, "--dry: role %s cannot read %s without consuming them: try the pipeline with weir test", name, what)
@@ -59,20 +62,20 @@ func Run(ctx context.Context, f *spec.File, cfg Config) (*Report, error) {
 	if at, err := os.Stdin.Seek(0, io.SeekCurrent); err == nil {
 		defer os.Stdin.Seek(at, io.SeekStart) // The next command of a script may read the same file.
 	}
-	report := newReport(f, cfg.Limit)
+	report := newReport(p, cfg.Limit)
 	own := node.Config{ID: "run", DataDir: dir, DeadLetters: true, Memory: cfg.Memory, Log: cfg.Log, Hooks: report.hooks()}
-	own.Roles, err = assemble(f, node.AssembleOptions{Node: own.ID, DataDir: dir, Memory: cfg.Memory, Log: cfg.Log, Funcs: cfg.Funcs})
+	own.Roles, err = harmlessRoles(p, assemble.Env{Node: own.ID, DataDir: dir, Log: cfg.Log, Funcs: cfg.Funcs})
 	if err != nil {
 		return nil, err
 	}
 	if report.samples, err = replaceTaps(ctx, f, own.Roles, cfg); err != nil {
 		return nil, err
 	}
-	n, err := run.NewNode(run.Config{Pipeline: f.Pipeline, Node: own})
+	n, err := run.NewNode(run.Config{Pipeline: p.Pipeline(), Node: own})
 	if err != nil {
 		return nil, err
 	}
-	return report, finish(ctx, n, f, report)
+	return report, finish(ctx, n, p.Pipeline(), report)
 }
 
 // consumed names the input of a tap if a real run could not get it after a dry one. Stdin and a program's output belong to one command anyway.
@@ -91,19 +94,15 @@ func consumed(t connector.TapTraits) string {
 	return ""
 }
 
-// assemble makes all roles, with sinks that discard. The other roles see the real sinks, since those decide how records are cut, and which
-// files are no input.
-func assemble(f *spec.File, opt node.AssembleOptions) (roles []node.Role, _ error) {
-	harmless := *f
-	harmless.Roles = maps.Clone(f.Roles)
-	for _, name := range f.Pipeline.Graph.Roles() {
-		from := f
-		if r := f.Roles[name]; r.Sink != nil {
-			r.Sink = &spec.Sink{Discard: true}
-			harmless.Roles[name] = r
-			from = &harmless
+// harmlessRoles makes all roles, with sinks that discard. The other roles see the real sinks, since those decide how records are cut, and
+// which files are no input.
+func harmlessRoles(p *plan.Plan, env assemble.Env) (roles []node.Role, _ error) {
+	for _, name := range p.Roles() {
+		from := p
+		if p.Kind(name) == plan.KindSink {
+			from = p.Discarding(name)
 		}
-		role, err := node.Assemble(from, name, opt)
+		role, err := assemble.Role(from, name, env)
 		if err != nil {
 			return nil, err
 		}
@@ -113,7 +112,7 @@ func assemble(f *spec.File, opt node.AssembleOptions) (roles []node.Role, _ erro
 }
 
 // replaceTaps reads all taps at the same time, and puts their samples in their place.
-func replaceTaps(ctx context.Context, f *spec.File, roles []node.Role, cfg Config) (samples []*sample, _ error) {
+func replaceTaps(ctx context.Context, f *pipefile.File, roles []node.Role, cfg Config) (samples []*sample, _ error) {
 	g, ctx := errgroup.WithContext(ctx)
 	for i, role := range roles {
 		r := f.Roles[role.Name]
@@ -136,7 +135,7 @@ func replaceTaps(ctx context.Context, f *spec.File, roles []node.Role, cfg Confi
 }
 
 // finish runs the node until its pipeline has ended. Otherwise it kills the node, since nothing in flight is worth a drain.
-func finish(ctx context.Context, n *node.Node, f *spec.File, report *Report) error {
+func finish(ctx context.Context, n *node.Node, p topology.Pipeline, report *Report) error {
 	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 	moved := time.Now()
@@ -149,6 +148,6 @@ func finish(ctx context.Context, n *node.Node, f *spec.File, report *Report) err
 		}
 		return nil
 	}
-	err := run.Run(ctx, run.Config{File: f, Hasty: true, Look: look}, run.Here{Node: n})
+	err := run.Run(ctx, run.Config{Pipeline: p, Hasty: true, Look: look}, run.Here{Node: n})
 	return cmp.Or(context.Cause(ctx), err)
 }

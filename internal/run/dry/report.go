@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 
 	"weir/internal/base/terminal"
+	"weir/internal/plan"
 	"weir/node"
-	"weir/node/spec"
 	"weir/stream"
 	"weir/topology"
 )
@@ -24,19 +24,19 @@ var newline = []byte{'\n'}
 
 // Report is what a dry run has seen.
 type Report struct {
-	file    *spec.File
+	plan    *plan.Plan
 	samples []*sample
 	edges   map[topology.Edge]*listing
 	letters map[string]*listing // by role
 	moved   atomic.Bool         // Each record sets it.
 }
 
-func newReport(f *spec.File, limit int) *Report {
-	r := &Report{file: f, edges: make(map[topology.Edge]*listing), letters: make(map[string]*listing)}
-	for _, e := range f.Pipeline.Graph.Edges {
-		r.edges[e] = &listing{limit: limit}
-	}
-	for role := range f.Roles {
+func newReport(p *plan.Plan, limit int) *Report {
+	r := &Report{plan: p, edges: make(map[topology.Edge]*listing), letters: make(map[string]*listing)}
+	for _, role := range p.Roles() {
+		for _, exit := range p.Exits(role) {
+			r.edges[exit.Edge] = &listing{limit: limit}
+		}
 		r.letters[role] = &listing{limit: limit}
 	}
 	return r
@@ -66,7 +66,7 @@ func (r *Report) hooks() *node.Hooks {
 
 // Failed returns the roles that have made dead letters. Records that leave by a port dead are none.
 func (r *Report) Failed() []string {
-	return slices.DeleteFunc(r.file.Pipeline.Graph.Roles(), func(role string) bool { return r.letters[role].count == 0 })
+	return slices.DeleteFunc(r.plan.Roles(), func(role string) bool { return r.letters[role].count == 0 })
 }
 
 // String lists the taps, the edges as the file has them, and the dead letters.
@@ -75,11 +75,11 @@ func (r *Report) String() string {
 	for _, s := range r.samples {
 		fmt.Fprintf(&b, "%s has read %s: %s\n", s.role, counted(s.lines), s.end)
 	}
-	graph, _ := r.file.Written()
+	graph, _ := r.plan.Written()
 	for _, written := range graph.Edges {
 		e := written
 		if e.Port == "" {
-			e.From = cmp.Or(r.file.Total(e.From), e.From)
+			e.From = r.plan.Keeper(e.From)
 		}
 		fmt.Fprintf(&b, "%s: %s", written, r.edges[e])
 	}

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 
+	"weir/internal/assemble"
+	"weir/internal/plan"
 	"weir/internal/run/cases"
 	"weir/node"
 	"weir/node/spec"
@@ -29,7 +31,7 @@ func (p *Pipeline) castOf(name string) cast {
 	r := p.File.Roles[name]
 	_, mocked := p.opt.Replies[name]
 	program := len(r.Exec) > 0 || r.Sh != ""
-	function := r.Step != nil && r.Step.Go != ""
+	function := p.plan.StepTraits(name).Func != ""
 	switch {
 	case r.Tap != nil:
 		return castTap
@@ -39,7 +41,7 @@ func (p *Pipeline) castOf(name string) cast {
 		return castPass
 	case program && p.opt.Programs:
 		return castProgram
-	case function && p.opt.Programs, !program && !function && r.HTTP == nil && !asksServer(r):
+	case function && p.opt.Programs, !program && !function && r.HTTP == nil && !p.asksServer(name):
 		return castStep
 	case mocked:
 		return castMock
@@ -48,40 +50,40 @@ func (p *Pipeline) castOf(name string) cast {
 }
 
 // asksServer reports whether a role is a lookup in a table of another process.
-func asksServer(r spec.Role) bool {
-	return r.Step != nil && r.Step.Lookup != nil && r.Step.Lookup.Path("") == ""
+func (p *Pipeline) asksServer(name string) bool {
+	table := p.plan.StepTraits(name).Table
+	return table != nil && table.Path == ""
 }
 
-// assemble makes a role as a node does. The caller replaces a tap or a sink, and by opt.Whole the program of a whole role.
-func (p *Pipeline) assemble(name string, opt node.AssembleOptions) (node.Role, error) {
-	r := p.File.Roles[name]
-	opt.Funcs = p.opt.Funcs
+// assemble makes a role as a node does. The caller replaces a tap or a sink, and by env.Whole the program of a whole role.
+func (p *Pipeline) assemble(name string, env assemble.Env) (node.Role, error) {
+	r, own := p.File.Roles[name], p.planFor(env.DataDir)
+	env.Funcs = p.opt.Funcs
 	switch p.castOf(name) {
 	case castStep, castProgram:
 		if r.Batch != nil { // Virtual time stands still while a program has records, so no more would come to fill a batch.
 			r.Batch = &spec.Batch{Lines: r.Batch.Lines}
-			return node.Assemble(p.with(name, r), name, opt)
+			own = own.With(name, r)
 		}
-		return node.Assemble(p.File, name, opt)
+		return assemble.Role(own, name, env)
 	case castMock:
-		return cases.Mocked(p.with(name, r), name, p.opt.Replies[name], opt)
+		return cases.Mocked(own, name, p.opt.Replies[name], env)
 	case castTap:
-		return node.Assemble(p.with(name, spec.Role{Tap: &spec.Tap{Stdin: true}}), name, opt)
+		return assemble.Role(withTap(own, name, spec.Role{Tap: &spec.Tap{Stdin: true}}), name, env)
 	case castSink:
-		r.Sink = &spec.Sink{Discard: true}
-		return node.Assemble(p.with(name, r), name, opt)
+		return assemble.Role(own.Discarding(name), name, env)
 	}
 	var made node.Role
 	var err error
-	if r.Kind() == topology.KindMerge || r.Step != nil && r.Step.Go == "" && r.Step.Lookup == nil {
-		made, err = node.Assemble(p.File, name, opt)
+	if s := own.StepTraits(name); own.Kind(name) == plan.KindMerge || r.Step != nil && s.Func == "" && s.Table == nil {
+		made, err = assemble.Role(own, name, env)
 	} else {
-		made, err = cases.Mocked(p.with(name, r), name, "{}", opt)
+		made, err = cases.Mocked(own, name, "{}", env)
 	}
 	if made.Handler != nil {
 		made.Handler = p.passOn(name)
 	}
-	if r.Stateful() {
+	if own.Kind(name) == plan.KindOperator {
 		made.Shard = openPasser
 	}
 	return made, err
@@ -90,7 +92,7 @@ func (p *Pipeline) assemble(name string, opt node.AssembleOptions) (node.Role, e
 // passOn returns a handler that emits each record, or the first part of a merge, at one of the role's ports.
 func (p *Pipeline) passOn(name string) stream.Handler {
 	var ports []string
-	for _, e := range p.File.Pipeline.Graph.Out(name) {
+	for _, e := range p.plan.Exits(name) {
 		if e.Port != topology.PortDead && e.Port != topology.PortErr {
 			ports = append(ports, e.Port)
 		}
@@ -125,16 +127,16 @@ func (r *Run) Miscast() error {
 		failing[at.role] = true
 	}
 	for _, role := range slices.Sorted(maps.Keys(failing)) {
-		upstream := r.p.File.Pipeline.Index().Upstream(nil, role)
+		upstream := r.p.plan.Upstream(role)
 		for _, name := range r.p.roles() {
 			if !upstream[name] || r.p.castOf(name) != castPass {
 				continue
 			}
 			remedy := "mock it in a test"
-			switch role := r.p.File.Roles[name]; {
-			case asksServer(role):
+			switch {
+			case r.p.asksServer(name):
 				remedy = "simulate a copy of the pipeline that looks up in a file"
-			case role.HTTP == nil:
+			case r.p.plan.Kind(name) != plan.KindEndpoint:
 				remedy = "add --programs, or " + remedy
 			}
 			return fmt.Errorf("role %s rejects every line, since the modelled %s only passes its input on: %s", role, name, remedy)

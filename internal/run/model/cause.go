@@ -1,13 +1,13 @@
 package model
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"strings"
 
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
+	"weir/internal/plan"
 	"weir/topology"
 )
 
@@ -24,7 +24,7 @@ type cause struct {
 	waits   bool                   // What is missing is not lost.
 	recount func(*difference)      // corrects the counts of what it allows; may be nil
 
-	index   *topology.Index
+	plan    *plan.Plan
 	tainted map[string]bool // These roles are downstream of a whole role whose input it has changed.
 }
 
@@ -42,7 +42,7 @@ func (c *cause) take(d *difference) {
 		c.recount(d)
 	}
 	if !d.dead {
-		maps.Copy(c.tainted, c.index.Downstream(nil, d.role))
+		maps.Copy(c.tainted, c.plan.Downstream(d.role))
 	}
 }
 
@@ -66,7 +66,7 @@ func (r *Run) causes(differences []difference) []*cause {
 	all = append(all, r.deadLetters(differences))
 	all = slices.DeleteFunc(all, func(c *cause) bool { return c == nil || r.p.opt.Exact && !c.Loses })
 	for _, c := range all {
-		c.index = r.p.File.Pipeline.Index()
+		c.plan = r.p.plan
 		c.tainted = make(map[string]bool)
 	}
 	return all
@@ -80,12 +80,12 @@ func (r *Run) about(role, text, remedy string, allows func(*difference) bool) *c
 
 // downstream allows any difference in what a role emits or gives up.
 func (r *Run) downstream(role string) func(*difference) bool {
-	roles := r.p.File.Pipeline.Index().Downstream(nil, role)
+	roles := r.p.plan.Downstream(role)
 	return func(d *difference) bool { return roles[d.role] || d.dead && d.role == role }
 }
 
 // beyond allows any difference in what an edge carries.
-func (r *Run) beyond(e topology.Edge) func(*difference) bool {
+func (r *Run) beyond(e plan.Exit) func(*difference) bool {
 	further := r.downstream(e.To)
 	return func(d *difference) bool { return d.role == e.To || further(d) }
 }
@@ -165,7 +165,7 @@ func (r *Run) standstills(end Ending) (all []*cause) {
 			all = append(all, r.about(name, "has input that only its lost node sees", "serve it on two nodes, with shared: true", nil))
 		case stranded:
 			all = append(all, r.about(name, "has input that only its lost node sees", "use a tap that two nodes share, such as kafka", nil))
-		case !served && r.stateLost(cmp.Or(r.p.File.Total(name), name)) != nil: // That cause says it.
+		case !served && r.stateLost(r.p.plan.Keeper(name)) != nil: // That cause says it.
 		case !served:
 			all = append(all, r.about(name, "has no node left", "serve it on two nodes (nodes: 2)", nil))
 		case holderGone && role.Takeover == topology.TakeoverNever:
@@ -221,10 +221,10 @@ func sorted(results map[string]string) string {
 
 // races lists the settings of a role by which timing decides what arrives where.
 func (r *Run) races(name string) (all []*cause) {
-	role, index := r.p.File.Roles[name], r.p.File.Pipeline.Index()
-	for _, e := range index.Out(name) {
+	role := r.p.File.Roles[name]
+	for _, e := range r.p.plan.Exits(name) {
 		switch {
-		case index.LossyOf(e) != "":
+		case e.Drops != "":
 			c := r.about(name, "has a lossy edge to "+e.To, "remove lossy from that edge", r.beyond(e))
 			c.Loses = true
 			all = append(all, c)
@@ -245,7 +245,7 @@ func (r *Run) races(name string) (all []*cause) {
 func (r *Run) splitting(role string) *cause {
 	moved := make(map[root]bool)
 	surplus := make(map[root]int) // deliveries beyond those of the undisturbed run
-	for _, e := range r.p.File.Pipeline.Graph.Out(role) {
+	for _, e := range r.p.plan.Exits(role) {
 		before := r.cfg.Reference.dealt[e.To]
 		for d := range r.dealt[e.To] {
 			moved[d.root] = moved[d.root] || !before[d]
@@ -273,14 +273,12 @@ func (r *Run) splitting(role string) *cause {
 // deadLetters is about records that have become dead letters, which they have not in the undisturbed run.
 func (r *Run) deadLetters(differences []difference) *cause {
 	given := make(map[root]bool)
-	var ports []func(*difference) bool
-	for _, e := range r.p.File.Pipeline.Graph.Edges {
-		if e.Port == topology.PortDead {
-			ports = append(ports, r.beyond(e))
-		}
+	pastDead := make(map[string]bool)
+	for _, name := range r.p.plan.Roles() {
+		maps.Copy(pastDead, r.p.plan.Beyond(name, topology.PortDead))
 	}
 	for _, d := range differences {
-		if d.foreign && (d.dead || slices.ContainsFunc(ports, func(reaches func(*difference) bool) bool { return reaches(&d) })) {
+		if d.foreign && (d.dead || pastDead[d.role]) {
 			given[d.root] = true
 		}
 	}

@@ -168,16 +168,12 @@ func (r *Run) isAcked(of root) bool { return of.input > 0 && r.inputs[of.input-1
 
 // differences compares all places, and counts their lines. Those of the taps' records come first, and the others in the order of the graph.
 func (r *Run) differences(j *Judgment) (all []difference) {
-	f := r.p.File
-	var periodic []string
+	p := r.p.plan
 	depth := make(map[string]int)
-	for name, role := range f.Roles {
-		depth[name] = len(f.Pipeline.Index().Upstream(nil, name))
-		if role.Every > 0 {
-			periodic = append(periodic, name)
-		}
+	for _, name := range p.Roles() {
+		depth[name] = len(p.Upstream(name))
 	}
-	clocked := f.Pipeline.Index().Downstream(nil, periodic...)
+	clocked := p.Clocked()
 	places := maps.Clone(r.stored)
 	maps.Copy(places, r.cfg.Reference.stored)
 	none := new(holding)
@@ -190,7 +186,7 @@ func (r *Run) differences(j *Judgment) (all []difference) {
 			all = append(all, difference{place: at, Counts: Counts{Repeated: uint64(got.again)}, got: got})
 			continue
 		}
-		if r.cutByTiming(at) {
+		if at.input == 0 && !at.dead && p.CutByTiming(at.role) { // Only its totals can be compared.
 			continue
 		}
 		if r.counts(at) {
@@ -204,7 +200,7 @@ func (r *Run) differences(j *Judgment) (all []difference) {
 		}
 	}
 	all = slices.DeleteFunc(all, func(d difference) bool {
-		harmless := d.Repeated > 0 && !d.foreign && (d.dead || kinds.OfSink(f.Roles[d.role].Sink).Upserts)
+		harmless := d.Repeated > 0 && !d.foreign && (d.dead || kinds.OfSink(r.p.File.Roles[d.role].Sink).Upserts)
 		return d.Counts == Counts{} || harmless
 	})
 	slices.SortStableFunc(all, func(a, b difference) int {

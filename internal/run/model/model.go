@@ -2,7 +2,7 @@
 //
 //	sample ──> modelled tap ──> real steps and programs ──> modelled sink ──> compared with an undisturbed run
 //
-// node.Assemble makes each role, so a new step needs no code here. Taps and sinks behave as their traits say, and open nothing.
+// assemble.Role makes each role, so a new step needs no code here. Taps and sinks behave as their traits say, and open nothing.
 // The only goroutines of the package are those of a RealTime.
 package model
 
@@ -18,6 +18,9 @@ import (
 	"strings"
 	"sync"
 
+	"weir/internal/assemble"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/internal/run/cases"
 	"weir/node"
 	"weir/node/spec"
@@ -98,6 +101,7 @@ func Skipped(f *spec.File, tests []cases.Case) (text []string) {
 type Pipeline struct {
 	File *spec.File
 
+	plan    *plan.Plan // for nodes with data directories
 	opt     Options
 	samples map[string][]stream.Out // by tap: its lines, or its files
 
@@ -107,9 +111,9 @@ type Pipeline struct {
 
 // New reads the samples, and checks that each role can be made.
 func New(ctx context.Context, f *spec.File, opt Options) (*Pipeline, error) {
-	p := &Pipeline{File: f, opt: opt, samples: make(map[string][]stream.Out), references: make(map[string]*Run)}
+	p := &Pipeline{File: f, plan: PlanOf(f), opt: opt, samples: make(map[string][]stream.Out), references: make(map[string]*Run)}
 	for _, name := range p.roles() {
-		if _, err := p.assemble(name, node.AssembleOptions{}); err != nil {
+		if _, err := p.assemble(name, assemble.Env{}); err != nil {
 			return nil, err
 		}
 		samples := opt.Samples[name]
@@ -138,21 +142,31 @@ func numbers() (lines []stream.Out) {
 
 // roles lists the roles that the user has written, in the order of the graph.
 func (p *Pipeline) roles() []string {
-	g, _ := p.File.Written()
+	g, _ := p.plan.Written()
 	return g.Roles()
 }
 
-// with returns the file with one role replaced. It needs none of the file's variables.
-func (p *Pipeline) with(name string, r spec.Role) *spec.File {
-	f := &spec.File{Pipeline: p.File.Pipeline, Roles: maps.Clone(p.File.Roles), Dir: p.File.Dir}
-	for other, role := range f.Roles {
-		if role.Sink != nil && r.Tap != nil { // A sample may be a file that a sink would write.
-			role.Sink = &spec.Sink{Discard: true}
-			f.Roles[other] = role
+// PlanOf returns the plan of a file for simulated nodes.
+func PlanOf(f *spec.File) *plan.Plan {
+	return plan.New((*pipefile.File)(f), plan.Way{Machine: assemble.ThisMachine(), DataDir: true})
+}
+
+// planFor returns the plan of a node with such a data directory.
+func (p *Pipeline) planFor(dataDir string) *plan.Plan {
+	if dataDir != "" {
+		return p.plan
+	}
+	return plan.New(p.plan.File(), plan.Way{Machine: p.plan.Way().Machine})
+}
+
+// withTap returns a plan with one tap replaced. All its sinks discard, since a sample may be a file that one would write.
+func withTap(p *plan.Plan, name string, tap spec.Role) *plan.Plan {
+	for _, other := range p.Roles() {
+		if p.Kind(other) == plan.KindSink {
+			p = p.Discarding(other)
 		}
 	}
-	f.Roles[name] = r
-	return f
+	return p.With(name, tap)
 }
 
 // read adds a sample to those of a tap. The product's own taps unpack it, and convert CSV.
@@ -169,7 +183,7 @@ func (p *Pipeline) read(ctx context.Context, name string, s Sample) error {
 			return nil
 		}
 	}
-	made, err := node.Assemble(p.with(name, r), name, node.AssembleOptions{Stdin: bytes.NewReader(s.Text)})
+	made, err := assemble.Role(withTap(p.planFor(""), name, r), name, assemble.Env{Stdin: bytes.NewReader(s.Text)})
 	if err != nil {
 		return err
 	}
@@ -256,7 +270,7 @@ func (p *Pipeline) Describe() []string {
 			how = "its mock"
 		case len(p.opt.Samples) == 0:
 			how = "passes its input on; --input gives real lines"
-		case asksServer(r):
+		case p.asksServer(name):
 			how = "a lookup in a database server, which passes its input on"
 		case r.HTTP != nil:
 			how = "an endpoint without a mock, which passes its input on"
@@ -281,13 +295,7 @@ func (p *Pipeline) Describe() []string {
 func (p *Pipeline) HasInput() bool { return len(p.opt.Samples) > 0 }
 
 // written returns the name that the file has for a role.
-func (p *Pipeline) written(role string) string {
-	names := p.roles()
-	if i := slices.IndexFunc(names, func(name string) bool { return p.File.Total(name) == role }); i >= 0 {
-		return names[i]
-	}
-	return role
-}
+func (p *Pipeline) written(role string) string { return p.plan.File().WrittenName(role) }
 
 // Reference returns the undisturbed run of a load. It calls run only if there was none yet, and other callers wait for that.
 func (p *Pipeline) Reference(l Load, run func() (*Run, error)) (*Run, error) {

@@ -15,10 +15,8 @@ func (p *Pipeline) Risk(name string, nodes int, durable bool) (Finding, bool) {
 	sink := kinds.OfSink(role.Sink)
 	switch {
 	case role.Tap != nil && recoveryOf(role.Tap) == retries:
-		for other := range p.File.Pipeline.Index().Downstream(nil, name) {
-			if s := p.File.Roles[other].Sink; s != nil && !kinds.OfSink(s).Upserts {
-				return unstarted.tapRepeats(name).Finding, true
-			}
+		if p.plan.ReachesAppender(name) {
+			return unstarted.tapRepeats(name).Finding, true
 		}
 	case recuts(role) && (!durable || role.Shared && nodes > 1):
 		return recutting(name), true

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/assemble"
 	"weir/internal/connector/kinds"
 	"weir/node"
 	"weir/sim/check"
@@ -95,13 +96,13 @@ func (p *Pipeline) NewRun(cfg Config) *Run {
 		texts: make(map[string]string), outputs: make(map[delivery]string), unsteady: make(map[string]string),
 		printed: make(map[string]map[string]string), newest: make(map[sequence]uint64), dealt: make(map[string]map[delivery]bool),
 	}
-	for _, e := range p.File.Pipeline.Graph.Edges {
-		if p.File.Roles[e.From].Send == topology.SendSplit {
-			r.dealt[e.To] = make(map[delivery]bool)
-		}
-	}
 	r.inputs = p.inputs(cfg.Load)
-	for _, role := range p.File.Roles {
+	for name, role := range p.File.Roles {
+		for _, e := range p.plan.Exits(name) {
+			if role.Send == topology.SendSplit {
+				r.dealt[e.To] = make(map[delivery]bool)
+			}
+		}
 		r.patience += max(role.Takeover, 0)
 		if role.Backoff.Max > 0 || role.Attempts > 0 {
 			r.patience += stream.Backoff(role.Backoff).OrDefault().Max
@@ -185,12 +186,12 @@ type seat struct {
 
 func (s *seat) assemble(cfg *node.Config) (made node.Role, err error) {
 	p := s.run.p
-	opt := node.AssembleOptions{Node: cfg.ID, DataDir: cfg.DataDir, Log: cfg.Log, Whole: s}
-	assemble := func() { made, err = p.assemble(s.role, opt) }
+	env := assemble.Env{Node: cfg.ID, DataDir: cfg.DataDir, Log: cfg.Log, Whole: s}
+	build := func() { made, err = p.assemble(s.role, env) }
 	if p.castOf(s.role) == castProgram && p.File.Roles[s.role].Mode != topology.KindWhole {
-		s.run.cfg.RealTime.do(assemble) // Its channels must not belong to virtual time.
+		s.run.cfg.RealTime.do(build) // Its channels must not belong to virtual time.
 	} else {
-		assemble()
+		build()
 	}
 	if err == nil {
 		s.wrap(&made)

@@ -1,16 +1,15 @@
 package model
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
 	"weir/consensus"
 	"weir/internal/base/field"
+	"weir/internal/plan"
 	"weir/internal/state/host"
 	"weir/internal/state/operator"
 	keyed "weir/internal/state/store"
-	"weir/node/spec"
 	"weir/stream"
 	"weir/stream/wire"
 	"weir/topology"
@@ -18,19 +17,11 @@ import (
 
 // This file is about roles with state: how a run watches them, and when their rows may differ.
 
-// keeper returns the role that has the state of a written one. That of an aggregate is its total.
-func (p *Pipeline) keeper(role string) spec.Role {
-	return p.File.Roles[cmp.Or(p.File.Total(role), role)]
-}
-
 // HasState reports whether a role is a whole role, an aggregate or another step with state.
-func (p *Pipeline) HasState(role string) bool { return p.keeper(role).Mode == topology.KindWhole }
+func (p *Pipeline) HasState(role string) bool { return p.plan.Kind(p.plan.Keeper(role)).HasState() }
 
 // Copied reports whether the state of a role has a copy if a second node serves it.
-func (p *Pipeline) Copied(role string) bool {
-	r := p.keeper(role)
-	return (r.Sharded() || r.Stateful()) && r.Copies != 1
-}
+func (p *Pipeline) Copied(role string) bool { return p.plan.Copied(role) }
 
 // Portable reports whether a node on another machine can continue the work of a role.
 func (p *Pipeline) Portable(role string) bool {
@@ -64,7 +55,7 @@ func (s seat) watchShards(open host.Open) host.Open {
 		defer s.run.mu.Unlock()
 		s.life.owned[s.role] = true
 		input := &wholeInput{Sink: sink, seat: s, stored: true}
-		if !s.run.p.File.Roles[s.role].Stateful() {
+		if s.run.p.plan.Kind(s.role) != plan.KindOperator {
 			return tap, input, nil
 		}
 		return tap, struct {
@@ -139,48 +130,29 @@ func (r *Run) lostWith(l *life, role string) *cause {
 
 // stateRaces is about a step with state whose result depends on when its lines come.
 func (r *Run) stateRaces(name string) *cause {
-	f := r.p.File
-	role := f.Roles[name]
-	if !role.Stateful() || r.p.castOf(name) != castStep {
+	p := r.p.plan
+	if p.Kind(name) != plan.KindOperator || r.p.castOf(name) != castStep {
 		return nil
 	}
-	upstream := f.Pipeline.Index().Upstream(nil, name)
+	upstream := p.Upstream(name)
 	inputs := slices.DeleteFunc(slices.Clone(r.inputs), func(in *input) bool { return !upstream[in.role] })
-	partitions := len(inputs)
-	for from := range upstream {
-		if of := f.Roles[from]; of.Sharded() && !of.Stateful() {
-			partitions += of.Nodes - 1
-		}
-	}
+	partitions := len(inputs) + p.ExtraPartitions(name)
 	rows := r.downstream(name)
-	switch {
-	case role.Dedupes() && partitions > 1:
+	switch traits := p.StepTraits(name); {
+	case traits.DropsRepeats && partitions > 1:
 		const remedy = "give lines with one key to one partition, or choose one with min_by in an aggregate"
 		return r.about(name, "passes whichever line of a key comes first from its partitions", remedy, func(d *difference) bool {
 			// Unless keys expire, each one passes exactly once.
-			counted := role.Step.Dedupe.Within == 0 && slices.ContainsFunc(f.Pipeline.Graph.Out(name), func(e topology.Edge) bool { return e.To == d.role })
+			counted := !traits.Forgets && slices.ContainsFunc(p.Exits(name), func(e plan.Exit) bool { return e.To == d.role })
 			return rows(d) && (!counted || d.dead || len(d.got.lines) == d.wanted)
 		})
-	case role.Dedupes():
-	case role.Step.Aggregate.Window.Idle > 0:
+	case traits.Window == nil && partitions > 1:
+		return r.about(name, "takes the lines of its partitions as they come", "give lines with one key to one partition", rows)
+	case traits.Window == nil:
+	case traits.Window.Idle > 0:
 		return r.about(name, "takes a partition that a fault delays for idle", "raise idle, or leave it out", rows)
 	case slices.ContainsFunc(inputs, func(in *input) bool { return in.recovery != resumes && in.opens > 1 }):
 		return r.about(name, "begins a new watermark when a tap that cannot resume starts again", "use a tap that resumes, such as file or kafka", rows)
 	}
 	return nil
-}
-
-// cutByTiming reports whether a place has partial sums of the output of a step with state. Timing cuts that into blocks, so only the
-// totals can be compared.
-func (r *Run) cutByTiming(at place) bool {
-	f := r.p.File
-	if at.input > 0 || at.dead || !f.Roles[at.role].IsTotal() {
-		return false
-	}
-	for from := range f.Pipeline.Index().Upstream(nil, at.role) {
-		if f.Roles[from].Stateful() {
-			return true
-		}
-	}
-	return false
 }

@@ -1,0 +1,138 @@
+package assemble
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+
+	"weir/consensus"
+	"weir/internal/connector/file/read"
+	"weir/internal/state/host"
+	"weir/internal/step/window"
+	"weir/stream"
+	"weir/topology"
+)
+
+// windowInputs reads from the cluster's log which partitions lead to a step with state. One goroutine at a time may use it.
+type windowInputs struct {
+	shard host.Shard
+	feeds map[string]window.Feed
+	ends  bool
+
+	state  *consensus.State // from which inputs was made
+	inputs *window.Inputs
+	lists  map[uint64]followedList // by source
+}
+
+// followedList saves inflating a glob's ledger at each change of the log.
+type followedList struct {
+	ledger  []byte
+	version uint64
+	files   []string
+}
+
+func newWindowInputs(shard host.Shard, feeds map[string]window.Feed, ends bool) *windowInputs {
+	return &windowInputs{shard: shard, feeds: feeds, ends: ends, lists: make(map[uint64]followedList)}
+}
+
+func (w *windowInputs) get() *window.Inputs {
+	s := w.shard.State()
+	if s == w.state {
+		return w.inputs
+	}
+	p, _ := s.Pipeline(w.shard.Pipeline)
+	whole := p.Whole()
+	x := whole.Index()
+	above := x.Upstream(nil, w.shard.Role)
+	w.state = s
+	w.inputs = &window.Inputs{
+		Ends:        w.ends,
+		Paused:      p.Paused || slices.ContainsFunc(p.PausedRoles, func(role string) bool { return above[role] || role == w.shard.Role }),
+		FeedsWindow: host.FeedsState(whole, w.shard.Role),
+	}
+	w.inputs.Partitions = w.partitions(p, x, w.shard.Role)
+	return w.inputs
+}
+
+// partitions returns those whose lines reach a role. It adds the taps without claims to the inputs.
+func (w *windowInputs) partitions(p consensus.Pipeline, x *topology.Index, to string) (all []window.Partition) {
+	whole := p.Whole()
+	reads := func(name string) bool {
+		r, _ := whole.Role(name)
+		return r.Kind.Reads()
+	}
+	for _, name := range slices.Sorted(maps.Keys(x.Upstream(reads, to))) {
+		role, _ := whole.Role(name)
+		switch feed := w.feeds[name]; {
+		case !role.Kind.Reads():
+		case feed.Dedupes:
+			dedupe := w.claimed(p, role)[0]
+			for _, part := range w.partitions(p, x, name) {
+				part.Source = window.Through(dedupe.Source, part.Source)
+				part.Awaited = part.Awaited || dedupe.Awaited
+				if part.Kind == window.Stream { // Its acks are not held, so its last lines may still be in the dedupe.
+					part.Done = part.Done && dedupe.Done
+				}
+				if part.Kind == window.Rows { // Promises end at a dedupe.
+					part.Kind = window.Stream
+				}
+				all = append(all, part)
+			}
+		case feed.Unclaimed || role.Put:
+			w.inputs.Unclaimed = append(w.inputs.Unclaimed, "role "+name)
+		default:
+			all = append(all, w.claimed(p, role)...)
+		}
+	}
+	return all
+}
+
+// claimed returns the partitions of a role. There is at least one, which may be awaited.
+func (w *windowInputs) claimed(p consensus.Pipeline, role topology.Role) (all []window.Partition) {
+	kind, name := w.feeds[role.Name].Kind, "role "+role.Name
+	for _, c := range p.Claims {
+		if c.Role != role.Name || role.Kind == topology.KindTap && abandoned(w.state, p, c) {
+			continue
+		}
+		part := window.Partition{Source: stream.SourceID(p.Name, c.Role, c.Partition), Name: name, Kind: kind, Gen: c.Gen, Done: c.Done}
+		if role.Kind == topology.KindTap {
+			part.Name = "partition " + c.Partition + " of " + name
+		}
+		if kind == window.Followed {
+			list := w.listOf(part.Source, c.Ledger)
+			part.FileVersion = list.version
+			part.Files = list.files
+		}
+		all = append(all, part)
+	}
+	if len(all) < max(role.Nodes, 1) {
+		all = append(all, window.Partition{Source: stream.SourceID(p.Name, role.Name, ""), Name: name, Kind: kind, Awaited: true})
+	}
+	return all
+}
+
+// abandoned reports whether the only node that sees a partition was evicted, or has started again with another path. A node claims all
+// that it reads at once.
+func abandoned(s *consensus.State, p consensus.Pipeline, c consensus.Claim) bool {
+	if c.Shared {
+		return false
+	}
+	return s.GaveUp(c.Holder) && c.Heir == "" || slices.ContainsFunc(p.Claims, func(other consensus.Claim) bool {
+		return other.Role == c.Role && other.Holder == c.Holder && other.Boot != c.Boot && other.Number > c.Number
+	})
+}
+
+func (w *windowInputs) listOf(source uint64, ledger []byte) followedList {
+	if !bytes.Equal(w.lists[source].ledger, ledger) {
+		version, files := read.FollowedFiles(ledger)
+		w.lists[source] = followedList{ledger, version, files}
+	}
+	return w.lists[source]
+}
+
+// needsAcks reports whether a window downstream concludes from a tap's acks that it has got a whole file. A dedupe in between must
+// then ack no earlier than that window.
+func (w *windowInputs) needsAcks() bool {
+	in := w.get()
+	return in.FeedsWindow && slices.ContainsFunc(in.Partitions, func(p window.Partition) bool { return p.Kind != window.Stream })
+}

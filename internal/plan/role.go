@@ -1,0 +1,185 @@
+package plan
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"weir/internal/pipefile"
+	"weir/internal/step/window"
+	"weir/topology"
+)
+
+// Role sums up what the plan says of one role. Each reason completes a sentence after "since".
+type Role struct {
+	Kind Kind
+
+	// Gets says what its records are: Lines, Blocks or Files. It has several of these if its inputs differ, and none for a tap.
+	Gets []string
+	// Emits is how a tap, a whole role or a step cuts its output; "": each record keeps the cut with which it came.
+	Emits    string
+	EmitsWhy string
+
+	State    Storage
+	StateWhy string
+
+	// AcksEnd lists the roles whose acks this role's own ack waits for, sorted. It has the role itself if the acks begin there.
+	AcksEnd []string
+
+	Order    Order
+	OrderWhy string
+
+	Again Again
+}
+
+// A Kind says how a role runs.
+type Kind string
+
+const (
+	KindTap      Kind = "tap"
+	KindSink     Kind = "sink"
+	KindProgram  Kind = "program"  // It gets one record after the other.
+	KindEndpoint Kind = "endpoint" // It makes a request of each record.
+	KindMerge    Kind = "merge"    // It joins the parts of a record, without a program.
+	KindStep     Kind = "step"     // It is a built-in step or Go code without state. The first half of an aggregate is one.
+	KindOperator Kind = "operator" // It is a step that keeps state, and emits while its input still comes.
+	KindTotal    Kind = "total"    // It stores the partial sums of an aggregate, and adds them up at their end.
+	KindWhole    Kind = "whole"    // It stores its input, and runs a program over all of it.
+)
+
+func kindOf(r pipefile.Role) Kind {
+	switch {
+	case r.Tap != nil:
+		return KindTap
+	case r.Sink != nil:
+		return KindSink
+	case r.HTTP != nil:
+		return KindEndpoint
+	case r.Kind() == topology.KindMerge:
+		return KindMerge
+	case r.Stateful():
+		return KindOperator
+	case r.IsTotal():
+		return KindTotal
+	case r.Mode == topology.KindWhole:
+		return KindWhole
+	case r.Step != nil:
+		return KindStep
+	}
+	return KindProgram
+}
+
+// HasState reports whether such a role stores its input, or what follows from it.
+func (k Kind) HasState() bool { return k == KindOperator || k == KindTotal || k == KindWhole }
+
+// Storage is where the state of a role is.
+type Storage string
+
+const (
+	Stateless Storage = ""
+	Spool     Storage = "spool files" // They are on one node.
+	Shards    Storage = "shards"      // They are in a node's store, and a second node may have a copy.
+)
+
+// Order is the order in which a role needs its records.
+type Order string
+
+const (
+	AnyOrder    Order = "any"
+	KeyOrder    Order = "of each key"
+	SourceOrder Order = "of the source"
+)
+
+// Role returns the summary of a role.
+func (p *Plan) Role(name string) Role {
+	r := p.of(name)
+	sum := Role{Kind: r.kind, Gets: p.gets(name), Emits: r.Records, EmitsWhy: p.whyRecords(name), AcksEnd: p.acksEnd(name), Again: p.again(name)}
+	sum.State, sum.StateWhy = p.storage(name)
+	sum.Order, sum.OrderWhy = p.order(name)
+	return sum
+}
+
+// Keeper returns the role that has the state of one that the user has written. That of an aggregate is its total.
+func (p *Plan) Keeper(name string) string { return cmp.Or(p.file.Total(name), name) }
+
+// Storage returns where a role has its state.
+func (p *Plan) Storage(name string) Storage {
+	storage, _ := p.storage(name)
+	return storage
+}
+
+func (p *Plan) storage(name string) (_ Storage, why string) {
+	r := p.of(name)
+	switch {
+	case !r.kind.HasState():
+		return Stateless, ""
+	case r.kind == KindOperator:
+		return Shards, "it stores its state and its output in one commit"
+	case p.way.Place == Cluster && r.Copies == 0 && !r.Local: // pipefile.Shipped gives it two copies.
+		return Shards, "a run on a cluster outlives the loss of a node"
+	}
+	sharded, why := pipefile.Shards(r.Role)
+	if sharded {
+		return Shards, why
+	}
+	return Spool, why
+}
+
+// HoldsAcks reports whether a step with state acks a line only when the roles downstream have. A dedupe must do so without a data
+// directory, since nothing else would have the line after a crash. It also must if its acks are awaited: they end a job, or tell a
+// window that it has a whole file.
+func (p *Plan) HoldsAcks(name string, awaited bool) bool {
+	return p.of(name).step.DropsRepeats && (awaited || !p.way.DataDir)
+}
+
+// awaitsAcks is the argument of HoldsAcks for the graph of the file.
+func (p *Plan) awaitsAcks(name string) bool {
+	ofFiles := func(f window.Feed) bool { return !f.Dedupes && f.Kind != window.Stream }
+	feedsWindow := p.index.Upstream(nil, p.windows...)[name]
+	return p.GetsJobs(name) || feedsWindow && slices.ContainsFunc(slices.Collect(maps.Values(p.of(name).Feeds)), ofFiles)
+}
+
+// endsAcks reports whether a role acks a record without waiting for any other role.
+func (p *Plan) endsAcks(name string) bool {
+	kind := p.Kind(name)
+	return kind == KindSink || kind.HasState() && !p.HoldsAcks(name, p.awaitsAcks(name))
+}
+
+func (p *Plan) acksEnd(name string) []string {
+	if p.endsAcks(name) {
+		return []string{name}
+	}
+	awaited := p.along(name, func(e topology.Edge) bool { return !p.endsAcks(e.From) && p.index.LossyOf(e) == "" })
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(awaited)), func(role string) bool { return !p.endsAcks(role) })
+}
+
+func (p *Plan) order(name string) (_ Order, why string) {
+	switch r := p.of(name); {
+	case r.kind == KindOperator:
+		return SourceOrder, "its result depends on which line comes first"
+	case r.sink.Upserts:
+		return SourceOrder, "a later line must replace an earlier one"
+	case r.Order:
+		return SourceOrder, "it has order: source"
+	case !r.kind.HasState() && r.Merge == nil && p.keyed(name):
+		return KeyOrder, "an edge that leads to it has a key"
+	}
+	return AnyOrder, ""
+}
+
+// keyed reports whether an edge that leads to a role has a key.
+func (p *Plan) keyed(name string) bool {
+	return slices.ContainsFunc(p.index.In(name), func(e topology.Edge) bool {
+		_, keyed := p.index.Key(e)
+		return keyed
+	})
+}
+
+// GetsJobs reports whether a role is a tap of jobs, or downstream of one.
+func (p *Plan) GetsJobs(name string) bool { return JobsReach(p.file.Pipeline, name) }
+
+// JobsReach is GetsJobs for a pipeline in the cluster's log, which may have changed since the node read its file.
+func JobsReach(logged topology.Pipeline, name string) bool {
+	above := logged.Index().Upstream(nil, name)
+	return slices.ContainsFunc(logged.Roles, func(r topology.Role) bool { return r.Jobs != nil && (r.Name == name || above[r.Name]) })
+}

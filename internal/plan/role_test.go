@@ -1,0 +1,128 @@
+package plan
+
+import (
+	"fmt"
+	"reflect"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+// named are roles that are what their names say.
+var named = map[string]string{
+	"file":    "tap: {file: in}",
+	"follow":  "tap: {file: in, follow: true}",
+	"stdin":   "tap: stdin",
+	"jobs":    "tap: jobs",
+	"group":   "tap: {kafka: {brokers: h, topic: t, group: g, until: end}}",
+	"step":    "jq: .a",
+	"each":    "sh: cat",
+	"stays":   "sh: cat, mode: line",
+	"post":    "http: 'http://h/'",
+	"sort":    "sh: sort, mode: whole",
+	"uniq":    "sh: uniq, mode: whole",
+	"sum":     "aggregate: {by: {k: .k}, into: {n: count}}",
+	"visits":  "aggregate: {by: {k: .k}, window: {gap: 1m, time: .t}}",
+	"hourly":  "aggregate: {by: {k: .k}, window: {size: 1h, time: .t}}",
+	"fresh":   "dedupe: {key: .id}",
+	"out":     "sink: {file: out}",
+	"archive": "sink: {file: archive, append: true}",
+	"upsert":  "sink: {sqlite: {file: db, table: t, columns: {k: json:k}, upsert: [k]}}",
+}
+
+// textOf returns the pipeline file of a graph of named roles.
+func textOf(graph string) string {
+	text := "pipeline: p\ngraph: " + graph + "\nroles:\n"
+	for name, role := range named {
+		if strings.Contains(graph, name) {
+			text += "  " + name + ": {" + role + "}\n"
+		}
+	}
+	return text
+}
+
+func TestRole(t *testing.T) {
+	var (
+		run    = Way{Place: OneNode}
+		runDir = Way{Place: OneNode, DataDir: true}
+		upDir  = Way{Place: Processes, DataDir: true}
+		join   = Way{Place: Cluster}
+	)
+	for _, tc := range []struct {
+		graph, role string
+		way         Way
+		want        string // kind | gets | state | acks end at | order | second run
+	}{
+		{"file -> step -> out", "file", run, "tap | [] |  | [out] | any | starts over"},
+		{"file -> step -> out", "file", runDir, "tap | [] |  | [out] | any | continues after what it has read"},
+		{"stdin -> step -> out", "stdin", runDir, "tap | [] |  | [out] | any | starts over"},
+		{"group -> step -> out", "group", run, "tap | [] |  | [out] | any | continues after what it has read"},
+		{"group -> sort -> out", "group", run, "tap | [] |  | [sort] | any | starts over"},
+		{"jobs -> step -> out", "jobs", runDir, "tap | [] |  | [out] | any | takes what comes then"},
+		{"file -> step -> out", "step", run, "step | [block] |  | [out] | any | "},
+		{"file -> step -> post -> out", "step", run, "step | [block] |  | [out] | any | "},
+		{"file -> step -> post -> out", "post", run, "endpoint | [line] |  | [out] | any | "},
+		{"file -> stays -> out", "stays", run, "program | [line] |  | [out] | any | "},
+		{"file, follow -> each -> out", "each", run, "program | [block line] |  | [out] | any | "},
+		{"file -> sum -> out", "file", run, "tap | [] |  | [sum-total] | any | starts over"},
+		{"file -> sum -> out", "sum-total", run, "total | [block] | spool files | [sum-total] | any | begins empty"},
+		{"file -> sum -> out", "sum-total", upDir, "total | [block] | shards | [sum-total] | any | gives a result of the new lines"},
+		{"file -> sum -> upsert", "sum-total", runDir, "total | [block] | spool files | [sum-total] | any | gives a result of all lines so far"},
+		{"file -> sum -> upsert, out", "sum-total", runDir, "total | [block] | spool files | [sum-total] | any | refuses new lines"},
+		{"file -> sort -> out", "sort", upDir, "whole | [block] | spool files | [sort] | any | gives a result of the new lines"},
+		{"file -> sort -> out", "sort", join, "whole | [block] | shards | [sort] | any | begins empty"},
+		{"follow -> hourly -> out", "hourly", runDir, "operator | [block] | shards | [hourly] | of the source | continues with its state"},
+		{"file -> fresh -> out", "fresh", run, "operator | [block] | shards | [out] | of the source | begins empty"},
+		{"file -> fresh -> out", "fresh", runDir, "operator | [block] | shards | [fresh] | of the source | continues with its state"},
+		{"jobs -> fresh -> out", "fresh", runDir, "operator | [line] | shards | [out] | of the source | continues with its state"},
+		{"file -> out", "out", run, "sink | [block] |  | [out] | any | replaces its file"},
+		{"file -> out", "out", runDir, "sink | [block] |  | [out] | any | appends"},
+		{"file -> archive", "archive", run, "sink | [block] |  | [archive] | any | appends"},
+		{"file -> upsert", "upsert", run, "sink | [block] |  | [upsert] | of the source | replaces rows by their key"},
+	} {
+		r := New(parse(t, textOf(tc.graph)), tc.way).Role(tc.role)
+		if got := fmt.Sprintf("%s | %v | %s | %v | %s | %s", r.Kind, r.Gets, r.State, r.AcksEnd, r.Order, r.Again); got != tc.want {
+			t.Errorf("role %s of %s, %+v:\n got %s\nwant %s", tc.role, tc.graph, tc.way, got, tc.want)
+		}
+	}
+}
+
+func TestNothingWaitsForALossyEdge(t *testing.T) {
+	p := New(parse(t, textOf("file -> out, archive")+"edges: {file -> archive: {lossy: newest}}"), Way{})
+	if diff := cmp.Diff([]string{"out"}, p.Role("file").AcksEnd); diff != "" {
+		t.Error(diff)
+	}
+}
+
+// A plan shares nothing that changes with its file, and its goroutines may ask at once.
+func TestPlanIsImmutable(t *testing.T) {
+	text := textOf("follow -> each -> fresh -> hourly -> upsert") + "edges: {follow -> each: {by: key, key: line}}"
+	f := parse(t, text)
+	before := f.Clone()
+	p := New(f, Way{Place: OneNode, RunName: "other"})
+	if !reflect.DeepEqual(f, before) {
+		t.Error("New has changed its file")
+	}
+	want := New(before, p.Way()).Explain()
+	clear(f.Roles)
+	clear(p.Pipeline().Keys)
+	var askers sync.WaitGroup
+	for range 4 {
+		askers.Go(func() {
+			if got := p.Explain(); got != want || len(p.Lint()) == 0 || len(p.Pipeline().Keys) != 1 || p.Pipeline().Keys[0].To != "each" {
+				t.Errorf("the plan has changed with its file:\n%s", got)
+			}
+		})
+	}
+	askers.Wait()
+}
+
+func TestExplain(t *testing.T) {
+	var all strings.Builder
+	for _, graph := range []string{"file -> step -> post -> out", "file -> sum -> upsert", "follow -> fresh -> hourly -> stays -> out"} {
+		fmt.Fprintf(&all, "== %s\n%s\n", graph, New(parse(t, textOf(graph)), Way{Place: OneNode, DataDir: true}).Explain())
+	}
+	golden(t, "explain.txt", all.String())
+}

@@ -1,0 +1,162 @@
+package plan
+
+// A window over input that does not end is live: a stateful step that emits each row when its window closes.
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"weir/internal/step/window"
+	"weir/topology"
+)
+
+// live reports whether the role is a live window.
+func (r *role) live() bool { return r.kind == KindOperator && r.step.Window != nil }
+
+// mayStream reports whether the role is a tap of which only the user knows whether it ends, as with tail -f.
+func (r *role) mayStream() bool { return r.tap.Stdin || r.tap.Program.IsSet() }
+
+// liveWindows returns the windows whose input does not end. One with late or idle says that stdin and programs do not end.
+func (p *Plan) liveWindows() []string {
+	var endless, streams []string
+	for name, r := range p.roles {
+		if r.tap.Endless {
+			endless = append(endless, name)
+		} else if r.mayStream() {
+			streams = append(streams, name)
+		}
+	}
+	for name := range p.Downstream(streams...) {
+		if w := p.of(name).step.Window; w != nil && w.Live {
+			endless = append(endless, name)
+		}
+	}
+	return slices.DeleteFunc(slices.AppendSeq(endless, maps.Keys(p.Downstream(endless...))), func(name string) bool {
+		return p.of(name).step.Window == nil || p.Kind(name) == KindTotal || p.file.Total(name) != ""
+	})
+}
+
+// expires reports whether a role is a dedupe whose keys expire while lines come. Its input never ends, or a window downstream takes
+// stdin or a program for endless.
+func (p *Plan) expires(name string) bool {
+	if !p.of(name).step.DropsRepeats {
+		return false
+	}
+	streams := func(tap string) bool { return p.of(tap).mayStream() }
+	return p.endlessAbove(name) != "" || p.index.Upstream(nil, p.windows...)[name] && p.tapAbove(name, "streams", streams) != ""
+}
+
+// EndsWithStdin reports whether the pipeline is sure to end if its stdin is a regular file, and all its nodes have that stdin.
+func (p *Plan) EndsWithStdin() bool {
+	runsProgram := func(name string) bool { return p.of(name).tap.Program.IsSet() }
+	return p.way.Memory != 0 && !p.Endless() && !slices.ContainsFunc(p.names, runsProgram)
+}
+
+// feeds returns the Feeds of a step with state. The file keeps them, since a node to which a role is shipped does not know the taps.
+func (p *Plan) feeds(name string) map[string]window.Feed {
+	feeds := make(map[string]window.Feed)
+	for from := range p.index.Upstream(p.makesLines, name) {
+		if p.reads(from) {
+			feeds[from] = p.feed(from, name)
+		}
+	}
+	return feeds
+}
+
+// feed says how time advances in the records that a role gets from a tap or a whole role.
+func (p *Plan) feed(from, to string) window.Feed {
+	r := p.of(from)
+	switch t := r.tap; {
+	case r.step.DropsRepeats:
+		return window.Feed{Dedupes: true}
+	case r.live() && p.sendsOnlyRows(from, to):
+		return window.Feed{Kind: window.Rows}
+	case r.kind == KindOperator, r.Every > 0:
+		return window.Feed{Kind: window.Stream}
+	case r.Tap != nil && !t.Resumes:
+		return window.Feed{Kind: window.Stream, Unclaimed: true}
+	case !t.Endless:
+		return window.Feed{Kind: window.Bounded}
+	case r.Tap.Watch:
+		return window.Feed{Kind: window.Watched}
+	case len(t.Globs) > 0:
+		return window.Feed{Kind: window.Followed}
+	}
+	return window.Feed{Kind: window.Stream}
+}
+
+// sendsOnlyRows reports whether a role gets no late or failed lines of a window.
+func (p *Plan) sendsOnlyRows(from, to string) bool {
+	between := p.index.Upstream(p.reads, to)
+	return !slices.ContainsFunc(p.index.Out(from), func(e topology.Edge) bool {
+		return e.Port != "" && (e.To == to || between[e.To] && !p.reads(e.To))
+	})
+}
+
+// forkedWindow returns a live window that the lines of a role reach by several ways, and for which their order matters; "" = none.
+// The branches of a block would come one after the other, so that the first would make the lines of the second late.
+func (p *Plan) forkedWindow(from string) string {
+	if !p.makesLines(from) {
+		return ""
+	}
+	for _, name := range p.windows {
+		above := p.index.Upstream(p.makesLines, name)
+		if !above[from] {
+			continue
+		}
+		if kind := p.feed(from, name).Kind; kind == window.Rows || kind == window.Bounded {
+			continue
+		}
+		below := p.index.Downstream(p.makesLines, from)
+		edges, roles := 0, 0 // on the ways; a single way has as many edges as it has roles after the first
+		for role := range below {
+			if role != name && (!above[role] || p.makesLines(role)) {
+				continue
+			}
+			roles++
+			for _, e := range p.index.In(role) {
+				if e.From == from || below[e.From] && !p.makesLines(e.From) {
+					edges++
+				}
+			}
+		}
+		if edges > roles {
+			return name
+		}
+	}
+	return ""
+}
+
+// lintWindow returns what would make a live window wrong, or keep it from closing.
+func (p *Plan) lintWindow(name string) (texts []string) {
+	r := p.of(name)
+	if to := p.forkedWindow(name); to != "" && r.Records != Lines {
+		texts = append(texts, fmt.Sprintf("has records: %s, whose lines would reach the window of role %s by several ways and out of order: "+
+			"set records: line", r.Records, to))
+	}
+	if !r.live() {
+		return texts
+	}
+	if r.Rate > 0 {
+		texts = append(texts, "has rate, which does not go with a window over endless input: give the rate to the role downstream that needs it")
+	}
+	for _, from := range slices.Sorted(maps.Keys(r.Feeds)) {
+		if r.Feeds[from].Kind == window.Watched && p.file.Divides(from) && r.step.Window.Idle == 0 {
+			texts = append(texts, fmt.Sprintf("has a window that waits for all partitions of role %s, and some get no file: "+
+				"take shared away there, or give the window idle", from))
+		}
+	}
+	return texts
+}
+
+// lintIdle warns of a window that one finished file would hold for ever.
+func (r *role) lintIdle() (texts []string) {
+	for _, from := range slices.Sorted(maps.Keys(r.Feeds)) {
+		if r.live() && r.step.Window.Idle == 0 && r.Feeds[from].Kind == window.Followed {
+			texts = append(texts, fmt.Sprintf("has a window that waits for each file of role %s, so one that is rotated or finished, "+
+				"and still matches, stops all rows: give the window idle, as in idle: 1m", from))
+		}
+	}
+	return texts
+}
