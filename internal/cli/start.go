@@ -19,9 +19,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/assemble"
 	"weir/internal/base/exit"
 	"weir/internal/base/platform"
 	"weir/internal/base/size"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/internal/run/supervisor"
 	"weir/internal/ship"
 	"weir/node"
@@ -360,9 +363,7 @@ func newNode(
 		}
 	}
 	for _, name := range cfg.Roles {
-		opt := node.AssembleOptions{Node: nc.ID, DataDir: cfg.DataDir, Log: log, Stdin: os.Stdin, Stdout: os.Stdout, Funcs: cfg.Funcs}
-		opt.Keep = cfg.HelloFD == 0 // up replaces
-		role, err := cfg.role(f, name, opt)
+		role, err := cfg.role(f, name, assemble.Env{Node: nc.ID, DataDir: cfg.DataDir, Log: log, Funcs: cfg.Funcs})
 		if err != nil {
 			return nil, nil, err
 		}
@@ -376,17 +377,19 @@ func newNode(
 
 // role assembles a role. It takes its settings from the cluster, but for a node of up: the file of that run is newer than what its data
 // dir remembers.
-func (cfg *startConfig) role(f *spec.File, name string, opt node.AssembleOptions) (node.Role, error) {
+func (cfg *startConfig) role(f *spec.File, name string, env assemble.Env) (node.Role, error) {
 	name = cfg.serves(f, name)
 	inFile := strings.TrimPrefix(name, f.Pipeline.Name+"/")
 	if r, ok := f.Roles[inFile]; ok {
 		r.Capacity = cmp.Or(cfg.Capacity, r.Capacity)
 		f.Roles[inFile] = r
 	}
+	way := plan.Way{Place: plan.Processes, Machine: assemble.ThisMachine(), DataDir: cfg.DataDir != ""}
 	if cfg.HelloFD != 0 {
-		return node.Assemble(f, name, opt)
+		return assemble.Role(plan.New((*pipefile.File)(f), way), name, env)
 	}
-	return node.Adopting(f, name, opt)
+	way.Place, way.Keep = plan.Standing, true
+	return assemble.Adopting(plan.New((*pipefile.File)(f), way), name, env)
 }
 
 // secret finds the secret of the cluster. A node that belongs to none yet, and joins none, makes one: then made has it too.
