@@ -32,7 +32,7 @@ func (sh *shipping) routes(t *api.Table) {
 		Pipeline string `path:"pipeline"`
 		Body     api.FileHashes
 	}
-	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/files/known", "Say which files need no upload",
+	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/files/known", "List the files that the node already has, which need no upload",
 		func(_ context.Context, in *asked) (*api.Answer[api.FileHashes], error) {
 			return api.Reply(api.FileHashes{Hashes: append([]string{}, sh.store.Has(in.Body.Hashes)...)}, nil)
 		})

@@ -52,7 +52,7 @@ travel to those nodes. Apply again to roll out a changed script; no record is lo
 func revising(cmd *cobra.Command, ask func(*cobra.Command, string, api.Revision, *ship.Bundle) (api.Plan, error)) *cobra.Command {
 	cmd.Args, cmd.ValidArgsFunction = oneFile, completeFile
 	client := newClient(cmd, "print the changes as JSON")
-	ships := cmd.Flags().Bool("ship", false, "the programs and their files travel to the nodes with --allow-exec")
+	ships := cmd.Flags().Bool("ship", false, "send the programs and their files to the nodes that have --allow-exec")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		f, err := loadDraft(args[0], cmd.ErrOrStderr())
 		if err != nil {

@@ -64,8 +64,8 @@ func newClusterRotate() *cobra.Command {
 	}
 	r := &rotator{client: newClient(cmd, "print the result as JSON; needs --new-secret-file or --status")}
 	cmd.Flags().StringVar(&r.file, "new-secret-file", "", "take the new secret from `FILE`, which is created if it does not exist")
-	cmd.Flags().DurationVar(&r.timeout, "timeout", rotateWait, "stop waiting after this `TIME`; the cluster goes on")
-	status := cmd.Flags().Bool("status", false, "only show how far the last rotation is")
+	cmd.Flags().DurationVar(&r.timeout, "timeout", rotateWait, "stop waiting after this `TIME`; the rotation continues")
+	status := cmd.Flags().Bool("status", false, "only show the progress of the last rotation")
 	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) (err error) {
 		switch {
 		case *status && r.file != "":

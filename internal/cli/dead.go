@@ -203,7 +203,7 @@ func addDataDirFlag(cmd *cobra.Command) *string {
 
 // addAllFlag lets a verb take ids, or --all and perhaps a name.
 func addAllFlag(cmd *cobra.Command) *bool {
-	all := cmd.Flags().Bool("all", false, "all letters, or all of the pipeline or role that is named")
+	all := cmd.Flags().Bool("all", false, "act on all dead letters, or on all of the named pipeline or role")
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case *all:

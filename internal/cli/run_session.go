@@ -79,7 +79,7 @@ func (v *runVerb) addFlags(cmd *cobra.Command) {
 	flags.BoolVar(&v.JSON, "json", false, "print the figures of the run as one JSON object, the last line of stdout")
 	flags.StringVar(&v.Submit, "submit", "", "run one job with the document `JSON`, print its result, and exit")
 	flags.BoolVar(&v.ReplayDead, "replay-dead", false, "also replay the dead letters that earlier runs have left in --data-dir")
-	flags.DurationVar(&v.watchdog.Timeout, "timeout", 0, "after this `TIME`, stop the run, print what held it up, and exit 124; has no variable")
+	flags.DurationVar(&v.watchdog.Timeout, "timeout", 0, "after this `TIME`, stop the run, print what held it up, and exit 124; no environment variable sets this flag")
 	flags.Lookup("timeout").Annotations = map[string][]string{noVariable: {"WEIR_TIMEOUT limits jobs, and must not end a run"}}
 	addLogLevel(cmd, &v.LogLevel)
 }

@@ -128,10 +128,10 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 	flags.StringSliceVar(&cfg.Roles, "role", nil, "serve `ROLE` of the pipeline of --file, or PIPELINE/ROLE; */ROLE is the role "+
 		"of that name of every pipeline, and so is ROLE with its program after --; with --file it may be repeated, or a list with commas")
 	flags.IntVar(&cfg.Capacity, "capacity", 0, "how many `RECORDS` each role works on at once, and how many processes a program "+
-		"after -- has (default as the file says, else one a CPU)")
+		"after -- has (default as the file says, else one per CPU)")
 	flags.StringSliceVar(&cfg.Tags, "tag", nil, "this node has `TAG`, which a role may need; may be repeated, or a list with commas")
 	flags.StringVar(&cfg.Zone, "zone", "", "`NAME` of the rack or data center of this node; voters are spread over zones, then over machines")
-	flags.BoolVar(&cfg.AllowExec, "allow-exec", false, "run the commands of weir mapreduce --join: any command, from anybody who knows "+
+	flags.BoolVar(&cfg.AllowExec, "allow-exec", false, "run the programs that --join and apply --ship send: any command, from anybody who knows "+
 		"the cluster's secret")
 	flags.StringSliceVar(&cfg.Join, "join", nil, "join the cluster of the node at `HOST:PORT`; may be repeated, or a list with commas")
 	flags.StringVar(&cfg.Listen, "listen", ":7411", "`HOST:PORT` of the one UDP port")

@@ -33,15 +33,15 @@ func (a *Admin) lookRoutes(t *api.Table) {
 	type only struct {
 		Pipeline string `query:"pipeline" doc:"only this pipeline"`
 	}
-	api.AddText(t, "GET /readyz", "Say whether the node does its work", a.monitor.ready)
+	api.AddText(t, "GET /readyz", "Check that the node is ready", a.monitor.ready)
 	api.AddText(t, "GET /metrics", "Show metrics for Prometheus", a.monitor.metrics)
-	api.Add(t, api.RightLook, "GET /v1/why", "Say what limits each pipeline",
+	api.Add(t, api.RightLook, "GET /v1/why", "Find the bottleneck of each pipeline",
 		func(ctx context.Context, in *only) (*api.Answer[api.Why], error) {
 			return api.Reply(a.Why(ctx, in.Pipeline))
 		})
 	api.AddEvents(t, api.RightLook, "GET /v1/events", "Show what has changed in the cluster", a.events.serve)
 	api.AddStream(t, api.RightRead, "GET /v1/peek", "Show records that go from one role to another", a.follower.peek)
-	api.AddStream(t, api.RightRead, "GET /v1/logs", "Show what the nodes and programs of a role said", a.follower.logs)
+	api.AddStream(t, api.RightRead, "GET /v1/logs", "Show the log of a role, with the stderr of its programs", a.follower.logs)
 }
 
 func (a *Admin) pipelineRoutes(t *api.Table) {
@@ -63,17 +63,17 @@ func (a *Admin) pipelineRoutes(t *api.Table) {
 	api.Add(t, api.RightAdmin, "DELETE /v1/pipelines/{pipeline}", "Remove a pipeline", handler(a.Remove))
 	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/pause", "Pause a pipeline or a role",
 		func(ctx context.Context, in *of) (*struct{}, error) { return nil, a.Pause(ctx, in.name(), true) })
-	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/quiesce", "Wait until what is paused has nothing in flight", a.postQuiesce)
+	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/quiesce", "Wait until a paused pipeline or role has nothing in flight", a.postQuiesce)
 	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/resume", "Resume a pipeline or a role",
 		func(ctx context.Context, in *of) (*struct{}, error) { return nil, a.Pause(ctx, in.name(), false) })
 }
 
 func (a *Admin) nodeRoutes(t *api.Table) {
 	api.Add(t, api.RightLook, "GET /v1/nodes/{node}", "Show a node with its machine and its processes", a.monitor.showNode)
-	api.AddStream(t, api.RightRead, "GET /v1/nodes/{node}/end", "Wait for the end of a node", a.awaitEnd)
-	api.Add(t, api.RightAdmin, "POST /v1/nodes/{node}/drain", "Have a node finish what is in flight and leave", handler(a.Drain))
-	api.Add(t, api.RightAdmin, "DELETE /v1/nodes/{node}", "Take a dead node out for good", handler(a.Evict))
-	api.Add(t, api.RightAdmin, "POST /v1/cluster", "Make a cluster of nodes that wait for each other",
+	api.AddStream(t, api.RightRead, "GET /v1/nodes/{node}/end", "Wait until a node has exited", a.awaitEnd)
+	api.Add(t, api.RightAdmin, "POST /v1/nodes/{node}/drain", "Drain a node, which finishes its records in flight and leaves", handler(a.Drain))
+	api.Add(t, api.RightAdmin, "DELETE /v1/nodes/{node}", "Evict a dead node for good", handler(a.Evict))
+	api.Add(t, api.RightAdmin, "POST /v1/cluster", "Initialise a cluster from nodes that were all started with --join",
 		func(ctx context.Context, _ *struct{}) (*api.Answer[api.Cluster], error) {
 			return api.Reply(a.Init(ctx))
 		})
@@ -81,7 +81,7 @@ func (a *Admin) nodeRoutes(t *api.Table) {
 		func(ctx context.Context, _ *struct{}) (*api.Answer[api.Recovery], error) {
 			return api.Reply(a.Recover(ctx, api.Recover{}))
 		})
-	api.Add(t, api.RightAdmin, "POST /v1/cluster/recovery", "Begin the log of a cluster without a quorum anew", handler(a.Recover))
+	api.Add(t, api.RightAdmin, "POST /v1/cluster/recovery", "Recover a cluster that has lost its quorum for good", handler(a.Recover))
 }
 
 // handler makes the handler of a route from a method that takes the request and returns the body of the answer.

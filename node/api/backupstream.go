@@ -119,7 +119,7 @@ func (u untilQuote) Read(p []byte) (int, error) {
 
 // AddBackup adds the operation that makes a backup. It is refused if check fails; otherwise write calls Backup.Stream.
 func AddBackup(t *Table, check func() error, write func(context.Context, io.Writer) error) {
-	op := t.operation(RightAdmin, backupRoute, "Copy the state of the cluster")
+	op := t.operation(RightAdmin, backupRoute, "Back up the state of the cluster")
 	op.Responses["200"] = t.response("OK", "application/json", reflect.TypeFor[Backup]())
 	huma.Register(t.api, op, func(context.Context, *struct{}) (*huma.StreamResponse, error) {
 		if err := check(); err != nil {

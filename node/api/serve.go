@@ -68,7 +68,7 @@ func (t *Table) addStatus(ctx context.Context, src Source) {
 	Add(t, RightLook, "GET /v1/status", "Show the cluster", func(ctx context.Context, _ *struct{}) (*Answer[Status], error) {
 		return Reply(src.Status(ctx))
 	})
-	AddStream(t, RightRead, "GET /v1/status/end", "Show the cluster when the node ends", statusWhenEnded(ctx, src))
+	AddStream(t, RightRead, "GET /v1/status/end", "Wait until this node stops, and show its last status", statusWhenEnded(ctx, src))
 	t.addStatusAtEnd(RightLook, statusWhenEnded(ctx, src)) // it needs no token, so its callers must not fill the places of the other
 }
 

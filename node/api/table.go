@@ -67,7 +67,7 @@ func NewTable(ctx context.Context, of Config) *Table {
 		w.Header().Set("Content-Type", "application/openapi+json")
 		_, _ = w.Write(b) // the client has gone: there is nobody to tell
 	}))
-	AddText(t, "GET /livez", "Say that the process answers", func(context.Context, *struct{}) ([]byte, error) { return []byte("ok\n"), nil })
+	AddText(t, "GET /livez", "Check that the process is alive", func(context.Context, *struct{}) ([]byte, error) { return []byte("ok\n"), nil })
 	t.addStatus(ctx, of.Source)
 	t.addProfiles()
 	return t

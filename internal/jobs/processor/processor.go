@@ -166,10 +166,10 @@ func (ps *Processors) forget(s *consensus.State) {
 // Routes adds the calls over HTTP to the table.
 func (ps *Processors) Routes(t *api.Table) {
 	api.Add(t, api.RightSubmit, "POST /register", "Register a processor", ps.register)
-	api.Add(t, api.RightSubmit, "POST /action", "Have processors work on data, one after the other", ps.act)
-	api.Add(t, api.RightSubmit, "POST /complete", "End a step that a processor has accepted", ps.complete)
+	api.Add(t, api.RightSubmit, "POST /action", "Pass data through a list of processors, in order", ps.act)
+	api.Add(t, api.RightSubmit, "POST /complete", "Complete a step that a processor answered with 202", ps.complete)
 	api.Add(t, api.RightLook, "GET /meta", "List processors", ps.meta)
-	api.Add(t, api.RightAdmin, "DELETE /v1/processors/{name}/{id}", "Take a processor out", ps.unregister)
+	api.Add(t, api.RightAdmin, "DELETE /v1/processors/{name}/{id}", "Unregister a processor", ps.unregister)
 }
 
 // Answers are the calls of peers.

@@ -26,8 +26,8 @@ type carbontube struct {
 func (m *Manager) CarbontubeRoutes(t *api.Table, monitor Monitor) {
 	c := carbontube{m, monitor}
 	api.Add(t, api.RightLook, "GET /api/pipelines", "List the pipelines that take jobs, as carbontube does", c.listPipelines)
-	api.Add(t, api.RightLook, "GET /api/queues", "Count what waits before each role, as carbontube does", c.listQueues)
-	api.Add(t, api.RightLook, "GET /api/workers/available", "List the roles of the living nodes, as carbontube does", c.listWorkers)
+	api.Add(t, api.RightLook, "GET /api/queues", "Count the records queued for each role, as carbontube does", c.listQueues)
+	api.Add(t, api.RightLook, "GET /api/workers/available", "List the roles of the live nodes, as carbontube does", c.listWorkers)
 	api.Add(t, api.RightLook, "GET /api/jobs", "List the newest jobs by state and role, as carbontube does", c.listJobs)
 }
 

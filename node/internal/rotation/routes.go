@@ -17,7 +17,7 @@ import (
 
 // Routes adds what people may ask about the secret to the table.
 func (r *Rotator) Routes(t *api.Table) {
-	api.Add(t, api.RightLook, "GET /v1/cluster/rotation", "Show how far the change of the secret is",
+	api.Add(t, api.RightLook, "GET /v1/cluster/rotation", "Show the progress of a rotation of the secret",
 		func(ctx context.Context, _ *struct{}) (*api.Answer[api.Rotation], error) {
 			return api.Reply(r.Show(ctx), nil)
 		})
