@@ -230,7 +230,7 @@ func TestDocsLinks(t *testing.T) {
 			if _, err := os.Stat(filepath.Join(root, path)); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
-			heading := strings.ReplaceAll(strings.TrimPrefix(m[2], "#"), "-", "[ -]")
+			heading := strings.ReplaceAll(strings.TrimPrefix(m[2], "#"), "-", ":?[ -]") // An anchor omits the colon of "mode: each".
 			if !regexp.MustCompile(`(?im)^#+ `+heading).MatchString(all[path]) && heading != "" {
 				t.Errorf("%s: %s has no heading %s", name, path, m[2])
 			}
