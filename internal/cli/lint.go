@@ -31,8 +31,8 @@ var explained = map[string]struct {
 }
 
 func newLint() *cobra.Command {
-	var asJSON bool
-	var explain string
+	var asJSON, explain bool
+	var as string
 	cmd := &cobra.Command{
 		Use:   "lint FILE",
 		Short: "Check a pipeline file; exit 78 if it cannot run",
@@ -41,22 +41,23 @@ there are only warnings.
 
 With --explain it also prints the plan on stdout, with a row for each role: its kind, whether it gets lines, blocks
 or files, where its state is, where its acks end, which order it needs, and what it does in a second run. The plan is
-that of weir run. --explain=up, --explain=start and --explain=join show those of the other ways to run.`,
-		Example:           "  weir lint enrich.yaml\n  weir lint --explain=up enrich.yaml",
+that of weir run, unless --as names another way to run.`,
+		Example:           "  weir lint enrich.yaml\n  weir lint --explain --as up enrich.yaml",
 		Args:              oneFile,
 		ValidArgsFunction: completeFile,
 	}
 	set := addSet(cmd.Flags())
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the problems on stdout instead, as a JSON array")
-	cmd.Flags().StringVar(&explain, "explain", "", "print what each role does under `VERB`: run, up, start or join")
-	cmd.Flags().Lookup("explain").NoOptDefVal = "run"
+	cmd.Flags().BoolVar(&explain, "explain", false, "print the plan, with a row for each role")
+	cmd.Flags().StringVar(&as, "as", "run", "with --explain, the `WAY` to run: run, up, start or join")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
-		as, known := explained[explain]
+		chosen, known := explained[as]
 		switch {
-		case !cmd.Flags().Changed("explain"):
-		case !known:
-			return exit.Errorf(exit.Usage, "--explain=%s: choose run, up, start or join", explain)
-		case asJSON:
+		case !explain && cmd.Flags().Changed("as"):
+			return exit.Errorf(exit.Usage, "--as chooses the plan to print: add --explain")
+		case explain && !known:
+			return exit.Errorf(exit.Usage, "--as %s: choose run, up, start or join", as)
+		case explain && asJSON:
 			return exit.Errorf(exit.Usage, "--explain does not go with --json: leave one out")
 		}
 		f, problems := lint(args[0], set)
@@ -64,11 +65,11 @@ that of weir run. --explain=up, --explain=start and --explain=join show those of
 			problems = slices.Concat(problems, absent(f), lintTests(args[0], f))
 		}
 		if !asJSON {
-			if err := tell(cmd.ErrOrStderr(), problems); err != nil || !known {
+			if err := tell(cmd.ErrOrStderr(), problems); err != nil || !explain {
 				return err
 			}
-			text := plan.New((*pipefile.File)(f), as.way).Explain()
-			_, err := fmt.Fprintf(cmd.OutOrStdout(), "Pipeline %s under %s:\n\n%s", f.Pipeline.Name, as.command, text)
+			text := plan.New((*pipefile.File)(f), chosen.way).Explain()
+			_, err := fmt.Fprintf(cmd.OutOrStdout(), "Pipeline %s under %s:\n\n%s", f.Pipeline.Name, chosen.command, text)
 			return err
 		}
 		if err := writeProblemsJSON(cmd.OutOrStdout(), problems); err != nil {

@@ -28,9 +28,10 @@ const (
 	Added   Again = "gives a result of all lines so far"
 	Refused Again = "refuses new lines" // Neither result would be right in all sinks.
 
-	Appends  Again = "appends"
-	Replaces Again = "replaces its file"
-	Upserts  Again = "replaces rows by their key"
+	Appends   Again = "appends"
+	Replaces  Again = "replaces its file"
+	AddsFiles Again = "adds files, or replaces those of the same name"
+	Upserts   Again = "replaces rows by their key"
 )
 
 func (p *Plan) again(name string) Again {
@@ -53,7 +54,9 @@ func (p *Plan) again(name string) Again {
 		return Upserts
 	case r.kind != KindSink, r.Sink.Discard, r.sink.Results:
 		return Nothing
-	case r.sink.File != "" && !remembers && !r.Sink.Append && !p.feedOf(name).Continues:
+	case r.sink.RecordName != "":
+		return AddsFiles
+	case r.sink.File != "" && !r.sink.Rotates && !remembers && !r.Sink.Append && !p.feedOf(name).Continues:
 		return Replaces
 	}
 	return Appends

@@ -29,6 +29,8 @@ var named = map[string]string{
 	"fresh":   "dedupe: {key: .id}",
 	"out":     "sink: {file: out}",
 	"archive": "sink: {file: archive, append: true}",
+	"series":  "sink: {file: 'part-{n}', rotate: {size: 1MiB}}",
+	"folder":  "sink: {directory: d}",
 	"upsert":  "sink: {sqlite: {file: db, table: t, columns: {k: json:k}, upsert: [k]}}",
 }
 
@@ -80,6 +82,8 @@ func TestRole(t *testing.T) {
 		{"file -> out", "out", run, "sink | [block] |  | [out] | any | replaces its file"},
 		{"file -> out", "out", runDir, "sink | [block] |  | [out] | any | appends"},
 		{"file -> archive", "archive", run, "sink | [block] |  | [archive] | any | appends"},
+		{"file -> series", "series", run, "sink | [block] |  | [series] | any | appends"},
+		{"file -> folder", "folder", run, "sink | [line] |  | [folder] | any | adds files, or replaces those of the same name"},
 		{"file -> upsert", "upsert", run, "sink | [block] |  | [upsert] | of the source | replaces rows by their key"},
 	} {
 		r := New(parse(t, textOf(tc.graph)), tc.way).Role(tc.role)
