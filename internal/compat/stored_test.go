@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"weir/internal/tier"
 	"weir/node/dead"
@@ -24,6 +25,10 @@ import (
 // pipelineFile is the path by which the releases got the pipeline file. The log names files by their absolute paths, and below
 // this one they are the same in each directory.
 const pipelineFile = "/proc/self/cwd/p.yaml"
+
+// inputTime is the time that make.sh gives the input of weir run and up, which refuse a file whose time has changed. Other files get
+// no old time, since tar has cut it to whole seconds.
+var inputTime = time.Unix(1_700_000_000, 0)
 
 // startNode is the command line of a fixture's one node.
 var startNode = []string{
@@ -294,5 +299,8 @@ func unpack(t *testing.T, name string) *site {
 		text, err := io.ReadAll(r)
 		must(t, err)
 		s.write(h.Name, string(text))
+		if h.ModTime.Equal(inputTime) {
+			must(t, os.Chtimes(s.path(h.Name), inputTime, inputTime))
+		}
 	}
 }

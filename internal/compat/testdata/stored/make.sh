@@ -13,7 +13,11 @@ if [ $# = 0 ]; then
 	case $release in
 	0.1.0) ;;
 	0.2.0) set -- "$@" whole jobs ;;
-	*) set -- "$@" whole jobs ledger backup sums s3 kafka table query ;;
+	0.3.0) set -- "$@" whole jobs ledger backup sums s3 kafka table query ;;
+	*)
+		set -- "$@" whole jobs ledger backup sums s3 kafka table query run-sums up-sums run-result up-result run-dedupe up-dedupe \
+			run-parts window schedule backlog
+		;;
 	esac
 fi
 top=$(mktemp -d) pid=
@@ -66,9 +70,45 @@ pipeline() {
 
 # start FLAG... starts one node with the roles in, work and out.
 start() {
-	(umask 077 && "$weir" cluster secret >secret)
+	[ -e secret ] || (umask 077 && "$weir" cluster secret >secret)
 	"$weir" start --listen 127.0.0.1:0 --secret-file secret --data-dir d --file /proc/self/cwd/p.yaml --role in --role work --role out "$@" &
 	pid=$!
+}
+
+# begin run|up runs the pipeline with that verb. These note the time of their input, of which tar keeps only whole seconds.
+begin() {
+	touch -d @1700000000 in.txt
+	"$weir" "$1" /proc/self/cwd/p.yaml --data-dir d &
+	pid=$!
+}
+
+# documents N prints the lines as JSON.
+documents() {
+	lines "$1" | sed 's/^\([0-9]*\) \(.*\)/{"i":\1, "text":"\2"}/'
+}
+
+# stepped TAP STEP SINK writes a pipeline without dead letters. Its role gate holds the step's output while the file closed is there.
+stepped() {
+	pipeline 'in -> work -> step -> gate -> out' "in: {tap: $1}" "step: {$2}" "out: {sink: {file: '$3'}}" \
+		"gate: {sh: 'touch gated; while test -e closed; do sleep 1; done; cat'}"
+	rm bad
+}
+
+# twice N COMMAND... has a run over N documents killed at the held line, and continued up to the late ones with a closed gate.
+# A store that is opened again writes its log into a table. So it then has both, and output that is not acked.
+twice() {
+	last=$(($1 * 7 / 10))
+	shift
+	"$@"
+	await test -s out.txt
+	settle
+	halt
+	mv held closed
+	rm gated
+	"$@"
+	await grep -q ":$last," worked
+	await test -e gated
+	settle
 }
 
 # snapshot adds entries to the log until the node has made a snapshot of all before them.
@@ -83,10 +123,15 @@ snapshot() {
 	await grep -q 'snapshot meta' d/log
 }
 
-# halfway LINE FILE waits until the file has that line, and the log has the tap's position, which it gets each second.
+# halfway LINE FILE waits until the file has that line, there are two dead letters, and the run has settled.
 halfway() {
 	await sh -c "grep -q '^$1 ' $2"
 	await sh -c "'$weir' dead list | grep -c p/work | grep -qx 2"
+	settle
+}
+
+# settle waits until the log has the tap's position, which it gets each second.
+settle() {
 	sleep 10
 	# A voter saves its copy of the State at a pause, and not at each position. Without this the next run would begin at an older
 	# position whenever its election is slow.
@@ -137,8 +182,7 @@ for run; do
 	up) # blocks, on several nodes
 		lines 1000 >in.txt
 		pipeline 'in -> work -> out' 'in: {tap: {file: in.txt}}' 'out: {sink: {file: out.txt}}'
-		"$weir" up /proc/self/cwd/p.yaml --data-dir d &
-		pid=$!
+		begin up
 		halfway 700 out.txt
 		;;
 	whole)
@@ -182,10 +226,12 @@ for run; do
 		rm -r d
 		;;
 	sums) # each line is a group of an aggregate, and comes out only if all its results are right
+		spool='copies: 1, ' # Otherwise releases with shards keep the sums in their store.
+		[ "$release" != 0.3.0 ] || spool=
 		lines 60 >in.txt
 		pipeline 'in -> work -> fields -> sums -> text -> out' 'in: {tap: {file: in.txt}, records: line}' \
 			"fields: {parse: {regex: '(?P<line>(?P<i>[0-9]+) .*)', numbers: [i]}}" \
-			'sums: {aggregate: {by: {i: .i, line: .line}, into: {n: count, sum: sum(.i), min: min(.i), max: max(.i), mean: mean(.i)}}}' \
+			"sums: {${spool}aggregate: {by: {i: .i, line: .line}, into: {n: count, sum: sum(.i), min: min(.i), max: max(.i), mean: mean(.i)}}}" \
 			"text: {jq: 'select([.n, .sum, .min, .max, .mean] == [1, .i, .i, .i, .i]) | .line', raw: true}" 'out: {sink: {file: out.txt}}'
 		start --role fields --role sums --role text
 		halfway '.*"48' '$(find d/whole -name input.0) /dev/null'
@@ -226,6 +272,65 @@ for run; do
 		halfway ".*\"$last" out.txt
 		rm .s.PGSQL.5432
 		;;
+	run-sums | up-sums | run-result | up-result) # an aggregate has spool files under run, and two shards with their copies under up
+		documents 1000 >in.txt
+		stepped '{file: in.txt}' \
+			'nodes: 2, aggregate: {by: {k: .i % 7}, into: {n: count, sum: sum(.i), kinds: distinct(.i % 100), top: top(2; .i; .i)}}' out.txt
+		case $run in
+		*-sums) # it has a part of its input
+			begin "${run%-*}"
+			await grep -q ':700,' worked
+			;;
+		*-result) # its rows are in flight
+			mv held closed
+			rm late
+			begin "${run%-*}"
+			await test -e gated
+			;;
+		esac
+		settle
+		;;
+	run-dedupe | up-dedupe) # new and repeated keys are mixed all through the input; under up the store has a copy
+		documents 1000 >in.txt
+		stepped '{file: in.txt}' "nodes: 2, dedupe: {key: '.i * .i * .i % 1999'}" out.txt
+		twice 1000 begin "${run%-*}"
+		;;
+	run-parts) # the sink has a manifest
+		documents 1000 >in.txt
+		stepped '{file: in.txt}' "jq: '{i, k: (.i % 3)}'" 'out/{json:k}.txt'
+		begin run
+		await grep -q ':700,' out/1.txt
+		settle
+		;;
+	window) # a window is open, and the rows of closed ones are in flight
+		documents 60 >in.txt
+		stepped '{file: in.txt, follow: true}' 'aggregate: {window: {size: 11s, time: .i}, into: {n: count, sum: sum(.i)}}' out.txt
+		twice 60 start --role step --role gate
+		;;
+	schedule) # the first run has ended, and the second one is half way
+		lines 60 | head -n 20 >in.txt
+		pipeline 'in -> work -> out' 'in: {tap: {file: in.txt}, records: line}' 'out: {sink: {file: out.txt}}'
+		printf "schedule: '0 3 29 2 *'\nzone: Europe/Berlin\n" >>p.yaml
+		rm bad
+		start
+		await "$weir" trigger p --wait
+		lines 60 | tail -n 40 >>in.txt
+		"$weir" trigger p
+		await grep -q '^48 ' out.txt
+		settle
+		;;
+	backlog) # the jobs are large enough for a file of their own: some have started, others wait for a worker or for their time
+		pipeline 'in -> work -> out' 'in: {tap: jobs}' 'out: {sink: result}'
+		start
+		await sh -c "'$weir' status | grep -q '^p  *running'"
+		for n in $(seq 32); do
+			delay=0s
+			[ $((n % 10)) != 0 ] || delay=80000h
+			"$weir" submit p "$(printf '{"held":%d, "text":"%040000d"}' "$n" 0)" --id "job$n" --priority $((n % 3)) --delay $delay
+		done
+		snapshot
+		await sh -c 'ls d/log.backlog-*'
+		;;
 	*)
 		echo "make.sh: there is no run $run" >&2
 		exit 2
@@ -233,6 +338,6 @@ for run; do
 	esac
 	[ -z "$pid" ] || halt
 	# A glob is read anew if a file before its position has changed, as an unpacked one has by its ctime. Such a file may go.
-	rm -f bad held late worked in.aa
+	rm -f bad held late closed gated worked in.aa
 	tar --create --sort=name --owner=0 --group=0 --numeric-owner . | gzip -9n >"$here/$release-$run.tar.gz"
 done

@@ -1,0 +1,158 @@
+package compat
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"weir/internal/tier"
+)
+
+// The fixtures of this file are runs over numbered documents, in which the role step keeps state or the sink has a manifest.
+
+// stateReleases are those that have such fixtures.
+var stateReleases = releases[3:]
+
+// documents is how many a run of weir run or weir up has in its input.
+const documents = 1000
+
+// stateRun is a run of weir run or weir up that was killed. Its fixtures are named VERB-NAME.
+type stateRun struct {
+	name string
+	want map[string][]string // the lines of each output file in the end
+}
+
+var stateRuns = []stateRun{
+	{name: "sums", want: sumRows()},
+	{name: "result", want: sumRows()},
+	{name: "dedupe", want: firstDocuments()},
+}
+
+// sumRows is the result of the aggregate in make.sh.
+func sumRows() map[string][]string {
+	var rows []string
+	for k := range 7 {
+		var group []int
+		sum, kinds := 0, make(map[int]bool)
+		for i := documents; i > 0; i-- {
+			if i%7 == k {
+				group = append(group, i)
+				sum += i
+				kinds[i%100] = true
+			}
+		}
+		rows = append(rows, fmt.Sprintf(`{"k":%d,"n":%d,"sum":%d,"kinds":%d,"top":[%d,%d]}`, k, len(group), sum, len(kinds), group[0], group[1]))
+	}
+	return map[string][]string{"out.txt": rows}
+}
+
+// firstDocuments is the result of the dedupe in make.sh.
+func firstDocuments() map[string][]string {
+	var firsts []string
+	seen := make(map[int]bool)
+	for i := 1; i <= documents; i++ {
+		if key := i * i * i % 1999; !seen[key] {
+			seen[key] = true
+			_, text, _ := strings.Cut(strings.TrimSpace(storedRun{lines: documents}.line(i)), " ")
+			firsts = append(firsts, fmt.Sprintf(`{"i":%d, "text":%q}`, i, text))
+		}
+	}
+	return map[string][]string{"out.txt": firsts}
+}
+
+// partitions is what the sink of run-parts writes.
+func partitions() map[string][]string {
+	files := make(map[string][]string)
+	for i := 1; i <= documents; i++ {
+		name := fmt.Sprintf("out/%d.txt", i%3)
+		files[name] = append(files[name], fmt.Sprintf(`{"i":%d,"k":%d}`, i, i%3))
+	}
+	return files
+}
+
+// TestStoredStateOfRun finishes runs of weir run. A third run must then find nothing to do.
+func TestStoredStateOfRun(t *testing.T) {
+	t.Parallel()
+	for _, release := range stateReleases {
+		for _, r := range append(slices.Clone(stateRuns), stateRun{name: "parts", want: partitions()}) {
+			t.Run(release+"-"+r.name, func(t *testing.T) {
+				t.Parallel()
+				s := unpack(t, release+"-run-"+r.name)
+				for range 2 {
+					s.wait(s.start(current, "run", pipelineFile, "--data-dir", "d"))
+					s.hasLines(r.want)
+				}
+				s.readNoneAgain(documents / 4)
+			})
+		}
+	}
+}
+
+// TestStoredStateOfUp finishes runs of weir up, whose state is in shards on the nodes step-1 and step-2. Each shard has a copy,
+// so either node may have lost its store.
+func TestStoredStateOfUp(t *testing.T) {
+	tier.In(t, tier.E2E, tier.Soak)
+	t.Parallel()
+	for _, release := range stateReleases {
+		for _, r := range stateRuns {
+			for _, lost := range tier.Size([]string{"step-1"}, []string{"none", "step-1", "step-2"}) {
+				t.Run(release+"-"+r.name+"-lost-"+lost, func(t *testing.T) {
+					t.Parallel()
+					s := unpack(t, release+"-up-"+r.name)
+					for _, dir := range []string{"state", "whole"} {
+						must(t, os.RemoveAll(s.path(filepath.Join("d", lost, dir))))
+					}
+					s.wait(s.start(current, "up", pipelineFile, "--data-dir", "d"))
+					s.hasLines(r.want)
+				})
+			}
+		}
+	}
+}
+
+// TestStoredWindow continues a live window. The 60 documents are a second apart, and a further one closes their last window.
+func TestStoredWindow(t *testing.T) {
+	t.Parallel()
+	var rows []string
+	for start := 0; start <= 60; start += 11 {
+		first, last := max(start, 1), min(start+10, 60)
+		n := last - first + 1
+		rows = append(rows, fmt.Sprintf(`{"window_start":"1970-01-01T00:00:%02dZ","window_end":"1970-01-01T00:%02d:%02dZ","n":%d,"sum":%d}`,
+			start, (start+11)/60, (start+11)%60, n, n*(first+last)/2))
+	}
+	for _, release := range stateReleases {
+		t.Run(release, func(t *testing.T) {
+			s := unpack(t, release+"-window")
+			s.write("in.txt", s.read("in.txt")+`{"i":100}`+"\n")
+			p := s.start(current, slices.Concat(startNode, []string{"--role", "step", "--role", "gate"})...)
+			s.await("the last window", func() bool {
+				return state(s) == "running" && strings.Contains(s.read("out.txt"), `"window_start":"1970-01-01T00:00:55Z"`)
+			})
+			s.stop(p)
+			s.hasLines(map[string][]string{"out.txt": rows})
+			s.readNoneAgain(30)
+		})
+	}
+}
+
+// hasLines checks that files have these lines once each, in any order, and nothing else.
+func (s *site) hasLines(files map[string][]string) {
+	s.t.Helper()
+	for name, lines := range files {
+		eachOnce(s.t, s.read(name), len(lines), func(i int) string { return lines[i-1] + "\n" })
+	}
+}
+
+// readNoneAgain checks that the role work got no document up to that number. A run that starts over would need no stored state.
+func (s *site) readNoneAgain(last int) {
+	s.t.Helper()
+	worked := s.read("worked")
+	for i := 1; i <= last; i++ {
+		if strings.Contains(worked, fmt.Sprintf(`{"i":%d,`, i)) {
+			s.t.Fatalf("document %d was read again, though the release had come beyond %d", i, last)
+		}
+	}
+}
