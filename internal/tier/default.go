@@ -2,5 +2,5 @@
 
 package tier
 
-// Running is the tier that the build tags select.
-const Running = Default
+// Running is the tier that the build tags select. .ci/tier sets it in the linker instead, so that no test is compiled again.
+var Running = Default

@@ -3,4 +3,4 @@
 package tier
 
 // Running is the tier that the build tags select.
-const Running = Figures
+var Running = Figures

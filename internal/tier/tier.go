@@ -19,8 +19,8 @@ import (
 	"testing"
 )
 
-// Tier is a set of tests that run together.
-type Tier string
+// Tier is a set of tests that run together. It is an alias, since the linker can only set a plain string.
+type Tier = string
 
 // The tiers, by their build tags.
 const (
