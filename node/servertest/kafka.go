@@ -25,7 +25,7 @@ func KafkaFake(t T, args ...string) *Server {
 	t.Helper()
 	s := newServer(t)
 	path := filepath.Join(s.Dir, "kfake")
-	if out, err := exec.Command("go", "build", "-ldflags=-s -w", "-o", path, "weir/node/servertest/kfake").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "run", "-exec", "cp", "weir/node/servertest/kfake", path).CombinedOutput(); err != nil { // Only go run caches what it links.
 		t.Fatal("build kfake: ", err, ": ", string(out))
 	}
 	_, port, _ := net.SplitHostPort(s.Addr)
