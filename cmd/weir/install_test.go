@@ -13,9 +13,10 @@ import (
 	"weir/internal/tier"
 )
 
-// TestInstall installs weir from a clone of HEAD, deletes the clone, and runs a copied example as a user who is not root.
+// TestInstall installs weir as the README says, and runs a copied example as a user who is not root. In make soak it installs from a
+// clone of HEAD and deletes that first. A clone is compiled anew, since the build cache knows a package by its directory.
 func TestInstall(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.E2E, tier.Soak)
 	tier.Need(t, "git", "awk")
 	dir, err := os.MkdirTemp("", "weir") // unlike t.TempDir, another user can reach it
 	check(t, err)
@@ -25,12 +26,18 @@ func TestInstall(t *testing.T) {
 	check(t, err)
 	clone, home, weir := filepath.Join(dir, "clone"), filepath.Join(dir, "home"), filepath.Join(dir, "weir")
 
-	output(t, exec.Command("git", "clone", "-q", "file://"+repository, clone))
-	commit := output(t, exec.Command("git", "-C", clone, "rev-parse", "HEAD"))[:12]
-	install := exec.Command("go", "-C", clone, "install", "-trimpath", "-buildvcs=auto", "./cmd/weir") // -trimpath: the build cache serves any clone
+	sources := repository
+	git, err := os.Stat(filepath.Join(repository, ".git"))
+	check(t, err)
+	if tier.Running == tier.Soak || !git.IsDir() { // Go finds no commit in a linked worktree.
+		sources = clone
+		output(t, exec.Command("git", "clone", "-q", "file://"+repository, clone))
+	}
+	commit := output(t, exec.Command("git", "-C", sources, "rev-parse", "HEAD"))[:12]
+	install := exec.Command("go", "-C", sources, "install", "-buildvcs=auto", "./cmd/weir")
 	install.Env = append(os.Environ(), "GOBIN="+dir, "CGO_ENABLED=0")
 	output(t, install)
-	check(t, os.CopyFS(home, os.DirFS(filepath.Join(clone, "examples", "stores"))))
+	check(t, os.CopyFS(home, os.DirFS(filepath.Join(sources, "examples", "stores"))))
 	check(t, os.RemoveAll(clone))
 
 	if version := output(t, exec.Command(weir, "version")); !strings.Contains(version, commit) {
