@@ -1,7 +1,10 @@
-# What is typed often. Nothing here is needed to build: go install ./cmd/weir
+# What is typed often. Nothing here is needed to build: CGO_ENABLED=0 go install ./cmd/weir
 # docs/tasks/testing.md explains the tiers of tests.
 
 .PHONY: build dist test race lint e2e soak figures bench bench-queues bench-links bench-sick bench-nexmark page-lib ci
+
+# As in the README's commands, so that all share one build.
+export CGO_ENABLED ?= 0
 
 # Where .ci/run installs MinIO and DuckDB.
 export PATH := $(PATH):$(or $(XDG_CACHE_HOME),$(HOME)/.cache)/weir/minio/bin:$(or $(XDG_CACHE_HOME),$(HOME)/.cache)/weir/duckdb/bin
@@ -18,7 +21,7 @@ test:
 
 # The whole default tier. CI runs a part of it: .ci/race.
 race:
-	go test -race -timeout 40m ./...
+	CGO_ENABLED=1 go test -race -timeout 40m ./...
 
 lint:
 	go vet ./...
@@ -28,6 +31,7 @@ e2e:
 	.ci/tier e2e -timeout 30m
 
 soak:
+	.ci/platforms
 	.ci/tier soak -timeout 12h
 	$(MAKE) race
 
