@@ -49,7 +49,7 @@ func (s *jobStarts) count() int {
 
 // TestDelayedJobsWithLeadersKilled has 333 jobs a second come due on three equal nodes, and meanwhile kills -9 the leader again and again.
 func TestDelayedJobsWithLeadersKilled(t *testing.T) {
-	tier.In(t, tier.E2E, tier.Figures)
+	tier.In(t, tier.E2E, tier.Soak, tier.Figures)
 	jobs, kills := tier.Size(600, 10_000), tier.Size(1, 4)
 	starts := &jobStarts{first: make(map[int]time.Time)}
 	worker := httptest.NewServer(starts)

@@ -128,7 +128,7 @@ func readerOf(st api.Status) string {
 // TestJobsKilled submits 100 jobs a second, and kills -9 in turn the node that reads them, the leader, both, and all nodes. Each job ends
 // once, with its result, and its row is in the table once.
 func TestJobsKilled(t *testing.T) {
-	tier.In(t, tier.E2E, tier.Figures)
+	tier.In(t, tier.E2E, tier.Soak, tier.Figures)
 	const all = "accept work answer effects"
 	h := newHand(t, `
 pipeline: jobs

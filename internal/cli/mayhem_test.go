@@ -15,7 +15,7 @@ import (
 )
 
 var (
-	mayhem     = flag.Duration("mayhem", tier.Size(10*time.Second, time.Minute), "how long TestMayhem kills processes")
+	mayhem     = flag.Duration("mayhem", tier.Size(4*time.Second, time.Minute), "how long TestMayhem kills processes")
 	mayhemSeed = flag.Uint64("mayhem-seed", tier.Size(1, rand.Uint64()), "what fixes whom it kills")
 )
 

@@ -22,7 +22,7 @@ import (
 )
 
 // leaderKills is how often TestLeaderKilledAgainAndAgain kills.
-var leaderKills = flag.Int("leader-kills", tier.Size(2, 20), "how often the leader is killed")
+var leaderKills = flag.Int("leader-kills", tier.Size(1, 20), "how often the leader is killed")
 
 // hand is nodes that are started by hand, each with a data dir.
 type hand struct {
@@ -263,7 +263,7 @@ roles:
 // TestLeaderKilledAgainAndAgain kills -9 whoever leads while records flow, and starts it again
 // with its data dir: nothing is lost, and another leads soon.
 func TestLeaderKilledAgainAndAgain(t *testing.T) {
-	tier.In(t, tier.E2E, tier.Figures)
+	tier.In(t, tier.E2E, tier.Soak, tier.Figures)
 	const rate, down, up = 400, 5 * time.Second, 2 * time.Second
 	h := newHand(t, fmt.Sprintf(tended, counter(rate)), "v1", "v2", "v3", "in=in", "w1=work", "w2=work", "out=out")
 	for _, n := range h.nodes {

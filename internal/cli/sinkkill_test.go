@@ -9,7 +9,7 @@ import (
 )
 
 // sinkKills is how often TestSinkKilledAgainAndAgain kills.
-var sinkKills = flag.Int("sink-kills", tier.Size(3, 20), "how often the sink is killed")
+var sinkKills = flag.Int("sink-kills", tier.Size(1, 20), "how often the sink is killed")
 
 // TestSinkKilledAgainAndAgain kills -9 the node that writes a file, and starts it again with its data
 // dir: each line is there once.

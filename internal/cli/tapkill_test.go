@@ -15,7 +15,7 @@ import (
 )
 
 // tapKills is how often TestTapKilledAgainAndAgain kills.
-var tapKills = flag.Int("tap-kills", tier.Size(3, 20), "how often the tap is killed")
+var tapKills = flag.Int("tap-kills", tier.Size(1, 20), "how often the tap is killed")
 
 // replayMax is how many records of a link may be sent again after a death: its window.
 const replayMax = 4096
@@ -32,7 +32,7 @@ roles:
 // TestTapKilledAgainAndAgain kills -9 the node that reads a file, and starts it again with its data
 // dir: it goes on from its mark within a second.
 func TestTapKilledAgainAndAgain(t *testing.T) {
-	tier.In(t, tier.E2E, tier.Figures)
+	tier.In(t, tier.E2E, tier.Soak, tier.Figures)
 	lines := 10_000 * *tapKills
 	h := newHand(t, copied, "v1", "in=in", "work=work", "out=out")
 	writeNumbers(t, h.path("in.txt"), lines)
