@@ -64,13 +64,13 @@ node/peers                       <- topology, consensus, stream/mux, node/api
 node/orchestrator                <- topology, gossip, consensus, node/report, consensus/state, internal/jobs
 node/names                       <- topology, consensus, node/api, node/spec
 node/links                       <- topology, stream, stream/mux, gossip, consensus
-node/runner                      <- node/internal/quiesce, internal/jobs/admit, node/internal/sick, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state/host, internal/state/operator, internal/step/window
+node/runner                      <- node/internal/quiesce, internal/jobs/admit, node/internal/sick, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state/host, internal/state/operator, internal/step, internal/step/window
 internal/proposal                <- gossip, consensus, node/api
 node/internal/rotation           <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, internal/proposal
 internal/jobs/processor          <- internal/proposal, topology, stream, consensus, node/api, internal/jobs, node/peers, internal/connector/endpoint
 node/processor                   <- internal/jobs/processor
 internal/jobs/queue              <- topology, gossip, consensus, node/api, internal/jobs, node/names, node/peers, internal/jobs/processor, internal/proposal, internal/connector/endpoint, consensus/state, node/orchestrator, node/report
-node/letters                     <- topology, stream, consensus, node/api, node/dead, internal/jobs, node/names, node/peers, node/runner
+node/letters                     <- internal/step, topology, stream, consensus, node/api, node/dead, internal/jobs, node/names, node/peers, node/runner
 node/admin                       <- node/internal/quiesce, node/internal/sick, internal/jobs/queue, internal/proposal, topology, stream, gossip, consensus, consensus/state, node/api, internal/jobs, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
 internal/assemble                <- topology, stream, consensus, internal/pipefile, internal/plan, internal/connector, internal/connector/*, internal/state/*, internal/step, internal/step/window, internal/jobs, node/runner, node/sink, node/tap, node/whole, node/worker
 node                             <- all of the above

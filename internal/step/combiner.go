@@ -4,13 +4,14 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"strconv"
-	"strings"
+	"fmt"
 	"time"
 
 	"weir/internal/base/heap"
 	"weir/internal/base/keys"
 	"weir/internal/step/aggregate"
+	"weir/internal/step/jq"
+	"weir/internal/step/kind"
 )
 
 var aggregateKind = Kind{
@@ -18,10 +19,30 @@ var aggregateKind = Kind{
 	Keys: func(s *Settings) keys.Set {
 		return keys.Set{"aggregate": aggregateType.Into(&s.Aggregate, "Groups lines and gives a row for each group.")}
 	},
-	ReadsJSON: true,
-	Refuses:   []Refusal{{[]string{"order"}, "the result of an aggregate does not depend on the order of its lines"}},
-	isSet:     func(s *Settings) bool { return s.Aggregate != nil },
-	operate:   newWindower,
+	Refuses: []Refusal{{Keys: []string{"order"}, Why: "the result of an aggregate does not depend on the order of its lines"}},
+	Keeps:   "windows",
+	isSet:   func(s *Settings) bool { return s.Aggregate != nil },
+	traits:  aggregateTraits,
+	uses: func(s *Settings) jq.Uses {
+		if mayUse(fmt.Sprint(s.Aggregate, s.Aggregate.Window)) {
+			if a, err := aggregate.Compile(*s.Aggregate); err == nil {
+				return a.Uses()
+			}
+		}
+		return jq.Uses{}
+	},
+	reads: func(s *Settings) jq.Reads {
+		if a, err := aggregate.Compile(*s.Aggregate); err == nil {
+			return a.Reads()
+		}
+		return jq.Reads{}
+	},
+	lasting: func(s Settings) Settings { // A window's late and idle may change between runs.
+		a, w := *s.Aggregate, s.Aggregate.Window
+		a.Window = &aggregate.Window{Size: w.Size, Step: w.Step, Gap: w.Gap, Time: w.Time, Zone: w.Zone}
+		return Settings{Aggregate: &a}
+	},
+	operate: newWindower,
 	compile: func(cfg *Config) (func() taker, error) {
 		a, err := aggregate.Compile(*cfg.Aggregate)
 		if err != nil {
@@ -34,23 +55,22 @@ var aggregateKind = Kind{
 	},
 }
 
-// windowPorts are the ports of an aggregate with a window. In an input that ends, no line is late.
-var windowPorts = []string{portLate}
-
+// portLate is the port of an aggregate with a window. In an input that ends, no line is late.
 const portLate = "late"
 
-// window returns the window of an aggregate, or nil.
-func (s *Settings) window() *aggregate.Window {
-	if s.Aggregate == nil {
-		return nil
+func aggregateTraits(s *Settings) Traits {
+	t := Traits{ReadsJSON: true, Sums: true, OneGroup: len(s.Aggregate.By) == 0}
+	if w := s.Aggregate.Window; w != nil {
+		t.Ports = []string{portLate}
+		t.Window = &Window{Live: w.HasLate || w.Late+w.Idle > 0, Idle: w.Idle, Sessions: w.Gap > 0}
 	}
-	return s.Aggregate.Window
+	return t
 }
 
 var aggregateType = keys.Reading(aggregateKeys(new(aggregate.Spec), nil).Schema(), readAggregate)
 
 // aggregateKeys keep the fields in the order of the file. They note the expression of each in written, by the field's name.
-func aggregateKeys(a *aggregate.Spec, written map[string]expression) keys.Set {
+func aggregateKeys(a *aggregate.Spec, written map[string]kind.Expression) keys.Set {
 	fields := func(example string) keys.Type[[]aggregate.Field] {
 		return keys.Reading(keys.MapOf(keys.TextSchema), func(d *keys.Decoder, n keys.Node, key string) (all []aggregate.Field, err error) {
 			if !keys.IsMapping(n) {
@@ -60,10 +80,10 @@ func aggregateKeys(a *aggregate.Spec, written map[string]expression) keys.Set {
 				if _, twice := written[name]; twice {
 					return d.Fail(at, "%s is in by and in into, and a row can have it only once: rename one", name)
 				}
-				e, err := readExpression(d, v, key+" "+name)
+				e, err := kind.ReadExpression(d, v, key+" "+name)
 				written[name] = e
-				warnOfAssignment(d, e, false)
-				all = append(all, aggregate.Field{Name: name, Expr: e.text})
+				e.WarnOfAssignment(d, false)
+				all = append(all, aggregate.Field{Name: name, Expr: e.Text})
 				return err
 			})
 			return all, err
@@ -77,21 +97,21 @@ func aggregateKeys(a *aggregate.Spec, written map[string]expression) keys.Set {
 }
 
 // windowType notes the expression of the time in written.
-func windowType(written map[string]expression) keys.Type[*aggregate.Window] {
+func windowType(written map[string]kind.Expression) keys.Type[*aggregate.Window] {
 	filter := keys.Reading(keys.TextSchema, func(d *keys.Decoder, n keys.Node, _ string) (string, error) {
-		e, err := readExpression(d, n, aggregate.TimeField)
+		e, err := kind.ReadExpression(d, n, aggregate.TimeField)
 		written[aggregate.TimeField] = e
-		return e.text, err
+		return e.Text, err
 	})
 	windowKeys := func(w *aggregate.Window) keys.Set {
-		length := timeSpan(time.Millisecond)
+		length := kind.Span(time.Millisecond)
 		return keys.Set{
 			"time": filter.Into(&w.Time, "A jq filter that gives the time of a line: RFC 3339, or seconds since 1970."),
 			"size": length.Into(&w.Size, "The length of a window, as in 1m or 1d."),
 			"step": length.Into(&w.Step, "The time between the starts of overlapping windows. It must divide size (default: size)."),
 			"gap":  length.Into(&w.Gap, "In place of size: a session ends when its group has had no line for so long."),
 			"zone": keys.Text.Into(&w.Zone, "The time zone by whose clock windows begin (default: UTC)."),
-			"late": timeSpan(0).Into(&w.Late, "How far a line of an endless input may be behind the earlier ones of its partition (default: 0s)."),
+			"late": kind.Span(0).Into(&w.Late, "How far a line of an endless input may be behind the earlier ones of its partition (default: 0s)."),
 			"idle": length.Into(&w.Idle, "A partition that is silent for so long holds no window open (default: it does)."),
 		}
 	}
@@ -104,41 +124,20 @@ func windowType(written map[string]expression) keys.Type[*aggregate.Window] {
 	})
 }
 
-// timeSpan is a duration between the times of lines. It may be whole days, as in 7d.
-func timeSpan(least time.Duration) keys.Type[time.Duration] {
-	const day, daysMax = 24 * time.Hour, 3660 // Ten years are far from an overflow, also if several are added.
-	return keys.Reading(keys.TextSchema, func(d *keys.Decoder, n keys.Node, key string) (time.Duration, error) {
-		text, err := d.Text(n, key)
-		if err != nil {
-			return 0, err
-		}
-		span, err := time.ParseDuration(text)
-		if number, ok := strings.CutSuffix(text, "d"); ok {
-			var days uint64
-			days, err = strconv.ParseUint(number, 10, 64)
-			span = time.Duration(min(days, daysMax+1)) * day
-		}
-		switch {
-		case err != nil:
-			return 0, d.Fail(n, "%s must be a time as 30s, 2m or 1d, not %q", key, text)
-		case span < least || span > daysMax*day:
-			return 0, d.Fail(n, "%s is %s, it can be %v to %dd", key, text, least, daysMax)
-		}
-		return span, nil
-	})
-}
-
 // readAggregate reads an aggregate and compiles it.
 func readAggregate(d *keys.Decoder, n keys.Node, key string) (*aggregate.Spec, error) {
 	var a aggregate.Spec
-	written := make(map[string]expression)
+	written := make(map[string]kind.Expression)
 	if err := d.Mapping(n, key, aggregateKeys(&a, written)); err != nil || !d.Checks() {
 		return &a, err
 	}
 	_, err := aggregate.Compile(a)
-	if bad, ok := errors.AsType[*aggregate.FieldError](err); ok && written[bad.Name].node != nil {
-		return nil, mistake(d, written[bad.Name], bad.Offset, bad.Text)
-	} else if err != nil {
+	if bad, ok := errors.AsType[*aggregate.FieldError](err); ok {
+		if e, known := written[bad.Name]; known {
+			return nil, e.Mistake(d, bad.Offset, bad.Text)
+		}
+	}
+	if err != nil {
 		return nil, d.Fail(n, "aggregate: %v", err)
 	}
 	return &a, nil

@@ -3,24 +3,30 @@ package step
 import (
 	"bytes"
 	"context"
-	"errors"
-	"strings"
 
 	"weir/internal/base/keys"
 	"weir/internal/step/jq"
+	"weir/internal/step/kind"
 )
 
 var jqKind = Kind{
 	Name: "jq",
 	Keys: func(s *Settings) keys.Set {
 		return keys.Set{
-			"jq":  keys.Reading(keys.TextSchema, readFilter).Into(&s.JQ, "A jq filter for each line. Put it in single quotes."),
+			"jq":  kind.Filter.Into(&s.JQ, "A jq filter for each line. Put it in single quotes."),
 			"raw": keys.Bool.Into(&s.Raw, "Whether jq writes strings without quotes, as jq -r does."),
 		}
 	},
-	ReadsJSON: true,
-	Refuses:   []Refusal{{[]string{"output", "under"}, "a filter adds fields by itself, as in '. + {n: (.items | length)}'"}},
-	isSet:     func(s *Settings) bool { return s.JQ != "" },
+	Refuses: []Refusal{{Keys: []string{"output", "under"}, Why: "a filter adds fields by itself, as in '. + {n: (.items | length)}'"}},
+	isSet:   func(s *Settings) bool { return s.JQ != "" },
+	traits:  func(s *Settings) Traits { return Traits{ReadsJSON: true, Filters: s.JQ} },
+	uses:    func(s *Settings) jq.Uses { return usesOf(s.JQ) },
+	reads: func(s *Settings) jq.Reads {
+		if p, err := jq.Compile(s.JQ); err == nil {
+			return p.Reads()
+		}
+		return jq.Reads{}
+	},
 	compile: func(cfg *Config) (func() taker, error) {
 		p, err := cfg.compileFilters(cfg.JQ)
 		return func() taker { return filter{p.Machine(cfg.outputsMax()), cfg.Raw} }, err
@@ -37,20 +43,6 @@ func (c *Config) compileFilters(filters ...string) (*jq.Program, error) {
 	p.WatchFields()
 	c.fields = p
 	return p, nil
-}
-
-// readFilter reads a jq filter and compiles it.
-func readFilter(d *keys.Decoder, n keys.Node, what string) (string, error) {
-	e, err := readExpression(d, n, what)
-	if err != nil || !d.Checks() {
-		return e.text, err
-	}
-	_, err = jq.Compile(e.text)
-	if bad, ok := errors.AsType[*jq.SyntaxError](err); ok {
-		return "", mistake(d, e, bad.Offset, bad.Text)
-	}
-	warnOfAssignment(d, e, strings.HasPrefix(what, "route "))
-	return e.text, err
 }
 
 // filter is the step jq.

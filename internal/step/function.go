@@ -22,6 +22,7 @@ var goKind = Kind{
 	},
 	UserCode: true,
 	isSet:    func(s *Settings) bool { return s.Go != "" },
+	traits:   func(s *Settings) Traits { return Traits{Func: s.Go} },
 	compile:  func(cfg *Config) (func() taker, error) { return func() taker { return newFunction(cfg) }, nil },
 }
 

@@ -17,11 +17,12 @@ import (
 	"weir/internal/connector/postgres"
 	"weir/internal/connector/sqlite"
 	"weir/internal/step/jq"
+	"weir/internal/step/kind"
 	"weir/internal/step/lookup"
 )
 
-// PortMissing takes the lines for which a lookup has no row, if it has an edge.
-const PortMissing = "missing"
+// portMissing takes the lines for which a lookup has no row, if it has an edge.
+const portMissing = "missing"
 
 // refreshMax is the longest time between two readings of a table.
 const refreshMax = 7 * 24 * time.Hour
@@ -31,10 +32,12 @@ var lookupKind = Kind{
 	Keys: func(s *Settings) keys.Set {
 		return keys.Set{"lookup": lookupType.Into(&s.Lookup, "Adds the matching row of a file or a table to each line.")}
 	},
-	ReadsJSON: true,
-	Ports:     []string{PortMissing},
-	Refuses:   []Refusal{{[]string{"output", "under"}, "a lookup adds its row under the field that into names"}},
-	isSet:     func(s *Settings) bool { return s.Lookup != nil },
+	Refuses: []Refusal{{Keys: []string{"output", "under"}, Why: "a lookup adds its row under the field that into names"}},
+	isSet:   func(s *Settings) bool { return s.Lookup != nil },
+	traits: func(s *Settings) Traits {
+		return Traits{ReadsJSON: true, Ports: []string{portMissing}, Table: &Table{Path: s.Lookup.Path(""), Database: s.Lookup.SQLite != nil}}
+	},
+	uses: func(s *Settings) jq.Uses { return usesOf(s.Lookup.Match) },
 	compile: func(cfg *Config) (func() taker, error) {
 		match, err := cfg.compileFilters(cfg.Lookup.Match)
 		if err != nil {
@@ -51,14 +54,13 @@ var lookupKind = Kind{
 
 var lookupType = keys.Object[lookup.Spec]{
 	Keys: func(s *lookup.Spec) keys.Set {
-		filter := keys.Reading(keys.TextSchema, readFilter)
 		return keys.Set{
 			"file":     keys.Expanded.Into(&s.File, "A file of JSON Lines, Parquet or CSV."),
 			"csv":      csv.DialectType.Into(&s.Dialect, "Reads the file as CSV.").Then(func() { s.CSV = true }),
 			"postgres": postgres.LookupType.Into(&s.Postgres, "A table of Postgres."),
 			"sqlite":   sqlite.LookupType.Into(&s.SQLite, "A table of SQLite."),
-			"key":      filter.Into(&s.Key, "A jq filter that gives the key of a row, as in .id."),
-			"match":    filter.Into(&s.Match, "A jq filter that gives the key that a line asks for (default: the same as key)."),
+			"key":      kind.Filter.Into(&s.Key, "A jq filter that gives the key of a row, as in .id."),
+			"match":    kind.Filter.Into(&s.Match, "A jq filter that gives the key that a line asks for (default: the same as key)."),
 			"into":     keys.Text.Into(&s.Into, "The field of the line that gets the row."),
 			"refresh":  keys.Duration(refreshMax).Into(&s.Refresh, "How often a changed file is read again, or cached rows are dropped (default: never)."),
 		}
@@ -96,7 +98,7 @@ type joiner struct {
 	// Of the batch.
 	asked   map[string]bool // the keys of its lines; nil: the table is a file
 	rows    lookup.Rows
-	diverts bool // Lines without a row take PortMissing.
+	diverts bool // Lines without a row take portMissing.
 
 	key, added []byte // used again
 }
@@ -105,7 +107,7 @@ func (j *joiner) SetSource(s jq.Source) { j.machine.SetSource(s) }
 
 // fetch gets the rows for the worker's batch. So a database is asked once, and a file is not replaced within a block.
 func (j *joiner) fetch(ctx context.Context, w *worker) (err error) {
-	j.diverts = w.batch.HasEdge(PortMissing)
+	j.diverts = w.batch.HasEdge(portMissing)
 	if w.cfg.Lookup.File == "" {
 		j.asked = make(map[string]bool)
 		if err := w.preview(ctx); err != nil {

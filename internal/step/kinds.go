@@ -1,22 +1,32 @@
 package step
 
 import (
-	"context"
-	"fmt"
+	"encoding/json"
 
 	"weir/internal/base/keys"
 	"weir/internal/state/operator"
 	"weir/internal/step/aggregate"
+	"weir/internal/step/dedupe"
+	"weir/internal/step/jq"
+	"weir/internal/step/kind"
 	"weir/internal/step/lookup"
 	"weir/internal/step/parse"
 	"weir/topology"
 )
 
-// Kinds is the table of steps. A new step is one file with its Kind, a row here, and a field of Settings.
-var Kinds = []Kind{parseKind, jqKind, routeKind, lookupKind, aggregateKind, dedupeKind, goKind}
+// Kinds is the table of steps, in the order in which messages list them. The function in a row finds the field of Settings that a
+// release has given the kind. A new kind passes nil, and needs no field.
+var Kinds = []Kind{
+	parseKind,
+	jqKind,
+	routeKind,
+	lookupKind,
+	aggregateKind,
+	newRow(dedupe.Kind, func(s *Settings) **Dedupe { return &s.Dedupe }),
+	goKind,
+}
 
-// Settings says what a step does: exactly one of JQ, Routes, Parse, Aggregate and Go is set. Its JSON is part of the program hash, so
-// a new field needs omitempty.
+// Settings says what a step does: exactly one field is set, but for Raw. Its JSON is part of the program hash.
 type Settings struct {
 	JQ        string          `json:",omitempty"` // a filter, whose outputs go on
 	Raw       bool            `json:",omitempty"` // of JQ: strings go on as text, as with jq -r
@@ -26,42 +36,104 @@ type Settings struct {
 	Aggregate *aggregate.Spec `json:",omitempty"`
 	Dedupe    *Dedupe         `json:",omitempty"`
 	Go        string          `json:",omitempty"` // the name of Go code that the node's program has: see node.Funcs
+	Other     others          `json:",omitempty"` // a kind without a field; only a pipeline file sets it
 }
 
-// A Kind is a kind of step.
-type Kind struct {
-	Name string                   // the key of a role that selects it
-	Keys func(*Settings) keys.Set // Name, and the keys that go beside it
+// others holds the settings of a kind that has no field in Settings, under its name. The row of the kind knows their type.
+type others map[string]any
 
-	ReadsJSON bool      // It takes each line for a JSON document.
-	UserCode  bool      // It is compiled into the user's program, so it cannot travel to other nodes.
-	Stateful  bool      // It always runs as an operator.
-	Ports     []string  // Lines may leave by these, which need no edge.
-	Refuses   []Refusal // These keys of a role make no sense with it.
+// These types are declared in the packages below.
+type (
+	Traits  = kind.Traits
+	Table   = kind.Table
+	Window  = kind.Window
+	Refusal = kind.Refusal
+	Dedupe  = dedupe.Settings
+)
+
+// A Kind is a row of Kinds. Its exported fields hold whatever the settings are, so they are known of a role in the cluster's log too.
+type Kind struct {
+	Name    string                   // the key of a role that selects it
+	Keys    func(*Settings) keys.Set // Name, and the keys that go beside it
+	Refuses []Refusal                // These keys of a role make no sense with it.
+
+	UserCode bool   // It is compiled into the user's program, so it cannot travel to other nodes.
+	Stateful bool   // It always runs as an operator.
+	Keeps    string // This plural names its state in messages; "": it has none, so it may change while it runs.
+
+	ReadsJSON bool     // Only KindOf sets it.
+	Ports     []string // Only KindOf sets it.
 
 	isSet   func(*Settings) bool
+	traits  func(*Settings) Traits
+	uses    func(*Settings) jq.Uses  // nil: its filters know nothing of where a line comes from
+	reads   func(*Settings) jq.Reads // nil: it needs all of each line
+	lasting func(Settings) Settings  // It leaves out what may change while the state stays. Each kind with operate has it.
 	compile func(*Config) (newTaker func() taker, err error)
 	operate func(*Config) (operator.Operator, error)
 }
 
-// A Refusal says why a step cannot have some keys, where a list of the roles that can would not help.
-type Refusal struct {
-	Keys []string
-	Why  string
+// newRow makes the row of a kind whose settings are in a field of Settings, or among its others if field is nil.
+func newRow[S, Found any](k kind.Kind[S, Found], field func(*Settings) **S) Kind {
+	get := func(s *Settings) *S { return *field(s) }
+	set := func(s *Settings, own *S) { *field(s) = own }
+	if field == nil {
+		get = func(s *Settings) *S {
+			own, _ := s.Other[k.Name].(*S)
+			return own
+		}
+		set = func(s *Settings, own *S) { s.Other = others{k.Name: own} }
+	}
+	return Kind{
+		Name: k.Name,
+		Keys: func(s *Settings) keys.Set {
+			var own *S
+			return keys.Set{k.Name: k.Type.Into(&own, k.Doc).Then(func() { set(s, own) })}
+		},
+		Refuses:  k.Refuses,
+		Stateful: true,
+		Keeps:    "keys",
+		isSet:    func(s *Settings) bool { return get(s) != nil },
+		traits: func(s *Settings) (t Traits) {
+			if k.Traits != nil {
+				t = k.Traits(get(s))
+			}
+			t.ReadsJSON = true
+			return t
+		},
+		uses: func(s *Settings) jq.Uses { return usesOf(k.Filters(get(s))...) },
+		lasting: func(s Settings) Settings {
+			if k.Lasting != nil {
+				set(&s, new(k.Lasting(*get(&s))))
+			}
+			return s
+		},
+		operate: func(cfg *Config) (operator.Operator, error) {
+			own := get(&cfg.Settings)
+			p, err := cfg.compileFilters(k.Filters(own)...)
+			if err != nil {
+				return nil, err
+			}
+			return newOrdered(cfg, p, k.Open(own, cfg.Endless)), nil
+		},
+	}
 }
 
-// KindOf returns the kind of a step, which may be nil. It returns the zero Kind if none is set.
-func KindOf(s *Settings) Kind {
-	for _, k := range Kinds {
-		if s != nil && k.isSet(s) {
-			k.ReadsJSON = k.ReadsJSON || s.Parse != nil && parsesJSON(s.Parse)
-			if s.window() != nil {
-				k.Ports = windowPorts
-			}
-			return k
+// kindOf returns the kind of a step, which may be nil. It returns the zero Kind if none is set.
+func kindOf(s *Settings) Kind {
+	for i := 0; s != nil && i < len(Kinds); i++ {
+		if Kinds[i].isSet(s) {
+			return Kinds[i]
 		}
 	}
 	return Kind{}
+}
+
+// KindOf returns the kind of a step with two of its traits. Use TraitsOf.
+func KindOf(s *Settings) Kind {
+	k, t := kindOf(s), TraitsOf(s)
+	k.ReadsJSON, k.Ports = t.ReadsJSON, t.Ports
+	return k
 }
 
 // Logged returns the kind of a role in the cluster's log. It returns the zero Kind if the role is no step.
@@ -74,13 +146,36 @@ func Logged(r topology.Role) Kind {
 	return Kind{}
 }
 
-// taker is what a step does with a line. It belongs to one worker.
-type taker interface {
-	// take adds what comes of a line to the worker's outputs. After an error it has added nothing. ctx ends an endless filter.
-	take(ctx context.Context, w *worker, line []byte) error
+// TraitsOf returns the traits of a step. It returns none for nil.
+func TraitsOf(s *Settings) (t Traits) {
+	if k := kindOf(s); k.traits != nil {
+		t = k.traits(s)
+		t.Name, t.Stateful = k.Name, k.Stateful
+	}
+	if t.Stateful || t.Window != nil {
+		t.StateFormat = StateFormat(s)
+	}
+	return t
 }
 
-// tooLong is why a line fails whose output no record can hold.
-func tooLong(size, recordMax int) error {
-	return fmt.Errorf("its output has %d bytes, and a record at most %d: raise record-max", size, recordMax)
+// Uses returns what the filters of a step, which may be nil, ask about where their lines come from.
+func Uses(s *Settings) jq.Uses {
+	if k := kindOf(s); k.uses != nil {
+		return k.uses(s)
+	}
+	return jq.Uses{}
+}
+
+// Reads returns what a step needs of its lines.
+func Reads(s *Settings) jq.Reads {
+	if k := kindOf(s); k.reads != nil {
+		return k.reads(s)
+	}
+	return jq.Reads{}
+}
+
+// StateFormat names the settings on which the state of a step depends that runs as an operator. State of another format is refused.
+func StateFormat(s *Settings) string {
+	format, _ := json.Marshal(kindOf(s).lasting(*s)) // Settings can be encoded.
+	return string(format)
 }

@@ -3,6 +3,7 @@ package step
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"maps"
 
 	"weir/internal/base/broker"
@@ -11,6 +12,11 @@ import (
 
 // headersMax and headerBytesMax are the limits of stream.Out.
 const headersMax, headerBytesMax = 32, 4 << 10
+
+// tooLong is why a line fails whose output no record can hold.
+func tooLong(size, recordMax int) error {
+	return fmt.Errorf("its output has %d bytes, and a record at most %d: raise record-max", size, recordMax)
+}
 
 // output is the lines for one port that have not left yet.
 type output struct {
@@ -49,10 +55,15 @@ func (w *worker) pass(o *output, line []byte) {
 		w.add(o, o.text, 1)
 		return
 	}
+	w.addCopy(o, line, 1)
+}
+
+// addCopy adds so many lines to an output. The last one lacks its newline.
+func (w *worker) addCopy(o *output, text []byte, lines int) {
 	if o.same > 0 {
 		o.text, o.same = append(o.text, w.record.Body[:o.same]...), 0
 	}
-	w.add(o, append(append(o.text, line...), '\n'), 1)
+	w.add(o, append(append(o.text, text...), '\n'), lines)
 }
 
 // emitFull hands on the records that are full, so that a record whose outputs are many times its size needs no more memory than others.
@@ -115,7 +126,7 @@ func (w *worker) passTombstone(ctx context.Context) error {
 func (w *worker) cut(text []byte) int {
 	end := -1
 	switch {
-	case w.file && w.cfg.passes(): // a file that is passed on stays whole
+	case w.file && w.cfg.traits.Passes: // a file that is passed on stays whole
 	case w.cfg.OneToOne && w.combiner == nil:
 		end = bytes.IndexByte(text, '\n')
 	case len(text) > w.cfg.RecordMax:
@@ -129,7 +140,7 @@ func (w *worker) cut(text []byte) int {
 
 // headerOf returns the headers of an output whose lines have these numbers in the input. They are lent until the next call.
 func (w *worker) headerOf(numbers []uint64) map[string]string {
-	if w.file && !w.cfg.passes() { // what is made of a file is lines
+	if w.file && !w.cfg.traits.Passes { // what is made of a file is lines
 		clear(w.header)
 		maps.Copy(w.header, w.record.Header)
 		delete(w.header, stream.HeaderRecord)

@@ -11,6 +11,7 @@ import (
 	"weir/internal/base/jsonl"
 	"weir/internal/base/keys"
 	"weir/internal/step/jq"
+	"weir/internal/step/kind"
 	"weir/internal/step/parse"
 )
 
@@ -20,6 +21,9 @@ var parseKind = Kind{
 		return keys.Set{"parse": formatType.Into(&s.Parse, "How a line of text becomes a JSON object.")}
 	},
 	isSet: func(s *Settings) bool { return s.Parse != nil },
+	traits: func(s *Settings) Traits {
+		return Traits{ReadsJSON: s.Parse.From != "" || s.Parse.Format == "json", MakesJSON: s.Parse.From == ""}
+	},
 	compile: func(cfg *Config) (func() taker, error) {
 		p, err := parse.Compile(*cfg.Parse)
 		if err != nil || cfg.Parse.From == "" {
@@ -29,9 +33,6 @@ var parseKind = Kind{
 		return func() taker { return &fieldParser{parser: p, machine: from.Machine(cfg.outputsMax())} }, err
 	},
 }
-
-// parsesJSON reports whether the lines that parse gets are JSON.
-func parsesJSON(s *parse.Spec) bool { return s.From != "" || s.Format == "json" }
 
 var formatType = keys.Object[parse.Spec]{
 	Keys: func(f *parse.Spec) keys.Set {
@@ -53,7 +54,7 @@ func readFrom(d *keys.Decoder, n keys.Node, key string) (string, error) {
 	if text, _ := keys.Scalar(n); !strings.HasPrefix(text, ".") {
 		return "", d.Fail(n, "from must be the path of a field, as in .message")
 	}
-	return readFilter(d, n, key)
+	return kind.Filter.Read(d, n, key)
 }
 
 // readRegex reads a regular expression, in which the value of a variable is plain text.

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"weir/internal/base/prune"
-	"weir/internal/step/aggregate"
 	"weir/internal/step/jq"
 	"weir/stream"
 )
@@ -19,21 +18,6 @@ type Pruning struct {
 	Prunes bool // It writes only Fields. It must be a parse without from, or a filter that passes its lines.
 	Fields []string
 	Ends   bool // Its outputs lack nothing, so they lose the mark.
-}
-
-// Reads returns what a step needs of its lines.
-func Reads(s *Settings) jq.Reads {
-	switch {
-	case s.JQ != "":
-		if p, err := jq.Compile(s.JQ); err == nil {
-			return p.Reads()
-		}
-	case s.Aggregate != nil:
-		if a, err := aggregate.Compile(*s.Aggregate); err == nil {
-			return a.Reads()
-		}
-	}
-	return jq.Reads{}
 }
 
 const (

@@ -3,9 +3,11 @@ package step
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"weir/internal/base/keys"
 	"weir/internal/step/jq"
+	"weir/internal/step/kind"
 	"weir/topology"
 )
 
@@ -18,16 +20,28 @@ var routeKind = Kind{
 		routes := keys.Reading(keys.MapOf(keys.TextSchema), readRoutes)
 		return keys.Set{"route": routes.Into(&s.Routes, "Ports and their jq filters. A line leaves by the first port whose filter holds.")}
 	},
-	ReadsJSON: true,
-	isSet:     func(s *Settings) bool { return len(s.Routes) > 0 },
-	compile: func(cfg *Config) (func() taker, error) {
-		filters := make([]string, len(cfg.Routes))
-		for i, r := range cfg.Routes {
-			filters[i] = r.Filter
+	isSet: func(s *Settings) bool { return len(s.Routes) > 0 },
+	traits: func(s *Settings) Traits {
+		t := Traits{ReadsJSON: true, Passes: true}
+		for _, r := range s.Routes {
+			t.Filters += "," + r.Filter
+			t.Routes = append(t.Routes, r.Port)
+			t.RoutesAll = t.RoutesAll || strings.TrimSpace(r.Filter) == "true"
 		}
-		p, err := cfg.compileFilters(filters...)
+		return t
+	},
+	uses: func(s *Settings) jq.Uses { return usesOf(filtersOf(s.Routes)...) },
+	compile: func(cfg *Config) (func() taker, error) {
+		p, err := cfg.compileFilters(filtersOf(cfg.Routes)...)
 		return func() taker { return router{p.Machine(cfg.outputsMax()), cfg.Routes} }, err
 	},
+}
+
+func filtersOf(routes []Route) (filters []string) {
+	for _, r := range routes {
+		filters = append(filters, r.Filter)
+	}
+	return filters
 }
 
 // readRoutes reads ports and their filters, in the order of the file.
@@ -40,9 +54,9 @@ func readRoutes(d *keys.Decoder, n keys.Node, _ string) (routes []Route, err err
 			return d.Fail(at, "a route cannot be named %s, since that port has a meaning of its own: choose another name", port)
 		}
 		if err := topology.CheckName(port); err != nil {
-			return d.Fail(at, "a route: %v%s", err, commaHint(v))
+			return d.Fail(at, "a route: %v%s", err, kind.CommaHint(v))
 		}
-		filter, err := readFilter(d, v, "route "+port)
+		filter, err := kind.Filter.Read(d, v, "route "+port)
 		routes = append(routes, Route{port, filter})
 		return err
 	})

@@ -3,45 +3,27 @@ package step
 // Where a line comes from, for the filters that ask.
 
 import (
-	"cmp"
-	"fmt"
+	"slices"
 	"strings"
 
 	"weir/internal/base/broker"
-	"weir/internal/step/aggregate"
 	"weir/internal/step/jq"
 	"weir/stream"
 )
 
-// Uses returns what the filters of a step, which may be nil, ask about where their lines come from.
-func Uses(s *Settings) (u jq.Uses) {
-	if s == nil {
-		return u
-	}
-	text := fmt.Sprint(s.JQ, s.Lookup, s.Routes, s.Aggregate, s.window(), s.Dedupe)
-	if !strings.Contains(text, "$meta") && !strings.Contains(text, "input_filename") {
-		return u // This spares most steps the compiler.
-	}
-	if s.Aggregate != nil {
-		if a, err := aggregate.Compile(*s.Aggregate); err == nil {
-			u = a.Uses()
+// mayUse reports whether the text of filters may ask where a line comes from. This spares most steps the compiler.
+func mayUse(text string) bool {
+	return strings.Contains(text, "$meta") || strings.Contains(text, "input_filename")
+}
+
+// usesOf returns what filters ask about where their lines come from.
+func usesOf(filters ...string) jq.Uses {
+	if slices.ContainsFunc(filters, mayUse) {
+		if p, err := jq.Compile(filters...); err == nil {
+			return p.Uses()
 		}
-		return u
 	}
-	filters := []string{cmp.Or(s.JQ, ".")}
-	if s.Lookup != nil {
-		filters = append(filters, s.Lookup.Match)
-	}
-	if s.Dedupe != nil {
-		filters = s.Dedupe.filters()
-	}
-	for _, r := range s.Routes {
-		filters = append(filters, r.Filter)
-	}
-	if p, err := jq.Compile(filters...); err == nil {
-		u = p.Uses()
-	}
-	return u
+	return jq.Uses{}
 }
 
 // locate finds where the lines of the worker's record come from.

@@ -17,10 +17,11 @@ import (
 // NewOperator compiles a step with state.
 func NewOperator(cfg Config) (operator.Operator, error) {
 	cfg.setDefaults()
-	if cfg.kind.operate == nil {
-		return nil, fmt.Errorf("the step %s has no state", cfg.kind.Name)
+	k := kindOf(&cfg.Settings)
+	if k.operate == nil {
+		return nil, fmt.Errorf("the step %s has no state", k.Name)
 	}
-	return cfg.kind.operate(&cfg)
+	return k.operate(&cfg)
 }
 
 // destination takes what a worker makes of record i.

@@ -1,5 +1,5 @@
-// Package step has the handlers of the built-in steps: jq, route, parse, lookup, and the half of aggregate that combines lines. A Go function
-// over lines is one more kind of step (function.go).
+// Package step has the table of the built-in steps (kinds.go), and runs them. A step with state is a folder below it: see package kind.
+// Each other step has a file here, and so has a Go function over lines (function.go).
 //
 // A step works line by line within a record. A line that fails becomes a dead letter by itself, and the other lines go on. The outputs
 // follow from the record alone, so they have the same IDs at every attempt.
@@ -65,22 +65,19 @@ type Config struct {
 	DeadRow func(ctx context.Context, row []byte, why error) error // stores a dead letter; nil: there is no place for it
 	Hooks   *stream.Hooks
 
-	kind   Kind
+	traits Traits
 	fields field.Counter        // set by a kind that looks for fields, when it is compiled
 	runner stream.HandlerRunner // set by one that also has work between records
 }
 
 func (c *Config) setDefaults() {
-	c.kind = KindOf(&c.Settings)
+	c.traits = TraitsOf(&c.Settings)
 	if c.Func == nil {
 		c.Deadline = cmp.Or(c.Deadline, DeadlineDefault)
 	}
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	c.RecordMax = cmp.Or(c.RecordMax, stream.RecordBytesMax)
 }
-
-// passes reports whether the step hands its lines on unchanged.
-func (c *Config) passes() bool { return len(c.Routes) > 0 || c.Dedupe != nil }
 
 // outputsMax is how many bytes the outputs of one line may have together.
 func (c *Config) outputsMax() int { return max(c.RecordMax, lineOutputsMin) }

@@ -144,7 +144,7 @@ func (t toLate) emit(ctx context.Context, i int, out stream.Out) error {
 	return t.toTx.emit(ctx, i, out)
 }
 
-// toWindow is the destination of a dedupe upstream of a window, which must know the partition of each line.
+// toWindow is the destination of a step with state upstream of a window, which must know the partition of each line.
 type toWindow struct {
 	toTx
 	records []stream.Record

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"weir/internal/base/broker"
@@ -19,6 +20,12 @@ var newline = []byte{'\n'}
 
 // excerptBytes is how much of a line a reason quotes where the line's number is not known.
 const excerptBytes = prune.QuotedBytes
+
+// taker is what a step does with a line. It belongs to one worker.
+type taker interface {
+	// take adds what comes of a line to the worker's outputs. After an error it has added nothing. ctx ends an endless filter.
+	take(ctx context.Context, w *worker, line []byte) error
+}
 
 // worker has what one call of Handle needs. It keeps its machine and its buffers from call to call.
 type worker struct {
@@ -60,10 +67,7 @@ func newWorker(cfg *Config, k taker) *worker {
 	if filters, ok := k.(interface{ SetSource(jq.Source) }); ok {
 		filters.SetSource(w)
 	}
-	for _, r := range cfg.Routes {
-		w.outputs = append(w.outputs, output{port: r.Port})
-	}
-	for _, port := range cfg.kind.Ports {
+	for _, port := range slices.Concat(cfg.traits.Ports, cfg.traits.Routes) {
 		w.outputs = append(w.outputs, output{port: port})
 	}
 	w.outputs = append(w.outputs, output{})
@@ -143,7 +147,7 @@ func (w *worker) lines(ctx context.Context) error {
 	if docs := w.documents(); docs != nil {
 		return w.eachDocument(ctx, docs)
 	}
-	if w.record.Header[broker.HeaderValue] != "" && w.cfg.kind.ReadsJSON {
+	if w.record.Header[broker.HeaderValue] != "" && w.cfg.traits.ReadsJSON {
 		body = broker.InLines(body)
 	}
 	exact := bytes.Equal(body, w.record.Body) // This costs nothing for the same slice.
@@ -164,7 +168,7 @@ func (w *worker) lines(ctx context.Context) error {
 // documents returns the documents of a record that begins with one of several lines, as a request or the output of a program may.
 // nil: the record is read line by line.
 func (w *worker) documents() [][]byte {
-	if w.cfg.Parse != nil && !parsesJSON(w.cfg.Parse) || w.file || w.cfg.Func != nil && w.place.first > 0 {
+	if w.cfg.traits.MakesJSON && !w.cfg.traits.ReadsJSON || w.file || w.cfg.Func != nil && w.place.first > 0 {
 		return nil
 	}
 	first, _, more := bytes.Cut(jsonl.Trim(w.record.Body), newline)
@@ -210,7 +214,7 @@ func (w *worker) line(ctx context.Context, line []byte) error {
 		return context.Cause(ctx)
 	case w.previews:
 		return nil
-	case err != nil && w.cfg.kind.ReadsJSON:
+	case err != nil && w.cfg.traits.ReadsJSON:
 		return w.fail(ctx, line, fmt.Errorf("%w%s", err, jsonl.Hint(text)))
 	case err != nil:
 		return w.fail(ctx, line, err)

@@ -41,7 +41,7 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	if err == nil && orchestrator.NewFeature(r.Pipeline) != "" {
 		err = orchestrator.CheckRelease(r.Pipeline, s, a.cfg.Gossip.Members())
 	}
-	if err = cmp.Or(err, s.CheckRules(r.Pipeline), keepsAggregates(old, r.Pipeline, s.Roster)); err != nil {
+	if err = cmp.Or(err, s.CheckRules(r.Pipeline), keepsState(old, r.Pipeline, s.Roster)); err != nil {
 		plan.Next, plan.Refused = old.Version+1, err.Error()
 		return plan, nil
 	}
@@ -50,22 +50,20 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	return plan, ctx.Err()
 }
 
-// keepsAggregates returns an error if p changes an aggregate or a dedupe that nodes serve. They would mix the state of both versions.
-func keepsAggregates(old consensus.Pipeline, p topology.Pipeline, roster []topology.Node) error {
+// keepsState returns an error if p changes a step with state that nodes serve. They would mix the state of both versions.
+func keepsState(old consensus.Pipeline, p topology.Pipeline, roster []topology.Node) error {
 	for _, r := range p.Roles {
 		was, _ := old.Role(r.Name)
 		served := slices.ContainsFunc(roster, func(n topology.Node) bool { return n.Serves(p.Name, r.Name) || receives(n, was) })
-		if before := was.Settings["dedupe"]; before != "" && before != r.Settings["dedupe"] && served && old.Failed == nil {
-			return fmt.Errorf("pipeline %s: the dedupe of role %s cannot change while it has its keys: give them up with weir remove %[1]s",
-				p.Name, r.Name)
-		}
-		if before := was.Settings["aggregate"]; before != "" && before != r.Settings["aggregate"] && served && old.Failed == nil {
-			if was.Kind == topology.KindWhole { // A live window keeps its state when its nodes stop.
-				return fmt.Errorf("pipeline %s: the aggregate of role %s cannot change while it has its windows: give them up with weir remove %[1]s",
-					p.Name, r.Name)
-			}
-			return fmt.Errorf("pipeline %s: the aggregate of role %s cannot change while it runs: stop its nodes, apply, and start them again",
-				p.Name, r.Name)
+		k := step.Logged(was)
+		switch {
+		case k.Keeps == "" || was.Settings[k.Name] == r.Settings[k.Name] || !served || old.Failed != nil:
+		case was.Kind == topology.KindWhole: // It keeps its state when its nodes stop.
+			return fmt.Errorf("pipeline %s: the %s of role %s cannot change while it has its %s: give them up with weir remove %[1]s",
+				p.Name, k.Name, r.Name, k.Keeps)
+		default:
+			return fmt.Errorf("pipeline %s: the %s of role %s cannot change while it runs: stop its nodes, apply, and start them again",
+				p.Name, k.Name, r.Name)
 		}
 	}
 	return nil

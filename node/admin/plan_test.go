@@ -98,10 +98,10 @@ func TestAggregateStaysWhileServed(t *testing.T) {
 		return topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "a", Settings: map[string]string{"aggregate": aggregate}}}}
 	}
 	old, serving := consensus.Pipeline{Pipeline: with("x")}, []topology.Node{{Roles: []string{"p/a"}}}
-	if keepsAggregates(old, with("y"), serving) == nil {
+	if keepsState(old, with("y"), serving) == nil {
 		t.Error("an aggregate may change while a node serves it")
 	}
-	for _, err := range []error{keepsAggregates(old, with("x"), serving), keepsAggregates(old, with("y"), []topology.Node{{}})} {
+	for _, err := range []error{keepsState(old, with("x"), serving), keepsState(old, with("y"), []topology.Node{{}})} {
 		if err != nil {
 			t.Error(err)
 		}
@@ -115,7 +115,7 @@ func TestChangedLiveWindowNeedsRemove(t *testing.T) {
 		return topology.Pipeline{Name: "p", Roles: []topology.Role{role}}
 	}
 	serving := []topology.Node{{Roles: []string{"p/a"}}}
-	err := keepsAggregates(consensus.Pipeline{Pipeline: with("1m")}, with("2m"), serving)
+	err := keepsState(consensus.Pipeline{Pipeline: with("1m")}, with("2m"), serving)
 	if err == nil || !strings.HasSuffix(err.Error(), "weir remove p") {
 		t.Errorf("got %v, want the advice to remove the pipeline", err)
 	}

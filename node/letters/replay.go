@@ -17,6 +17,7 @@ import (
 	"weir/internal/base/broker"
 	"weir/internal/base/wait"
 	"weir/internal/jobs"
+	"weir/internal/step"
 	"weir/node/api"
 	"weir/node/dead"
 	"weir/node/runner"
@@ -112,7 +113,7 @@ func (ls *Letters) answerReplay(ctx context.Context, in json.RawMessage, tell fu
 func (r *replay) run(ctx context.Context, key runner.Key, ids []string) {
 	p, _ := r.ls.State().Pipeline(key.Pipeline)
 	ids = slices.DeleteFunc(ids, func(id string) bool { return ctx.Err() != nil || !r.replayable(id, p.RecordMax) })
-	if role, _ := p.Role(key.Role); role.Settings["dedupe"] != "" {
+	if role, _ := p.Role(key.Role); step.Logged(role).Stateful { // Its result depends on the order of its lines.
 		r.sortByLine(ids)
 	}
 	resumable := make(map[uint64]bool)

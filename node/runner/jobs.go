@@ -6,6 +6,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/jobs"
+	"weir/internal/step"
 	"weir/stream"
 	"weir/topology"
 )
@@ -42,14 +43,14 @@ func (c *common) handler(p consensus.Pipeline, role string, h stream.Handler) st
 	return c.Jobs.Handler(c.Consensus, p.Name, role, h)
 }
 
-// dedupeBatchBytes ends a batch of dedupe, which needs about 200 bytes of memory for each line.
-const dedupeBatchBytes = 1 << 20
+// statefulBatchBytes ends a batch of a step with state. A dedupe needs about 200 bytes of memory for each line.
+const statefulBatchBytes = 1 << 20
 
 // batchOf returns the limits of a role's batches; 0: the default. A job cannot end before its whole batch is handed on, and the log has
 // room for few results of open jobs. So a handler gets one job at a time, and the result sink as many as one command holds.
 func batchOf(p consensus.Pipeline, r topology.Role, cfg Role) (records, bytes int) {
-	if r.Settings["dedupe"] != "" {
-		return 0, dedupeBatchBytes
+	if step.Logged(r).Stateful {
+		return 0, statefulBatchBytes
 	}
 	if _, results := cfg.Sink.(*jobs.Sink); results {
 		return consensus.NewsMax, jobs.WriteBytes

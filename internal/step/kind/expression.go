@@ -1,9 +1,10 @@
-package step
+package kind
 
 // Expressions in the jq language, and the variables in them. Pure but for variables of the environment.
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"regexp"
 	"strings"
@@ -13,26 +14,44 @@ import (
 	"weir/internal/step/jq"
 )
 
-// expression is the text of a filter, with the values of its variables.
-type expression struct {
+// Filter is the value of a key that has a jq filter.
+var Filter = keys.Reading(keys.TextSchema, readFilter)
+
+// readFilter reads a jq filter and compiles it.
+func readFilter(d *keys.Decoder, n keys.Node, what string) (string, error) {
+	e, err := ReadExpression(d, n, what)
+	if err != nil || !d.Checks() {
+		return e.Text, err
+	}
+	_, err = jq.Compile(e.Text)
+	if bad, ok := errors.AsType[*jq.SyntaxError](err); ok {
+		return "", e.Mistake(d, bad.Offset, bad.Text)
+	}
+	e.WarnOfAssignment(d, strings.HasPrefix(what, "route "))
+	return e.Text, err
+}
+
+// An Expression is the text of a filter, with the values of its variables.
+type Expression struct {
+	Text string
+
 	node    keys.Node
 	what    string // names it in errors
 	written string
-	text    string
 	values  []substitution
 }
 
 // substitution is where the value of a variable is in the text of an expression, and where the variable is as written, in bytes.
 type substitution struct{ from, to, writtenFrom, writtenTo int }
 
-// readExpression reads an expression. A variable without a value counts as the empty string, so that the rest can be checked.
-func readExpression(d *keys.Decoder, n keys.Node, what string) (e expression, err error) {
-	e = expression{node: n, what: what}
+// ReadExpression reads an expression. A variable without a value counts as the empty string, so that the rest can be checked.
+func ReadExpression(d *keys.Decoder, n keys.Node, what string) (e Expression, err error) {
+	e = Expression{node: n, what: what}
 	switch {
 	case keys.IsMapping(n), keys.IsList(n):
 		return e, d.Fail(n, "YAML reads the filter of %s as %s: put it in single quotes", what, keys.Shape(n))
 	case keys.IsNull(n):
-		return e, d.Fail(n, "%s has no filter%s", what, commaHint(n))
+		return e, d.Fail(n, "%s has no filter%s", what, CommaHint(n))
 	}
 	if e.written, err = d.Text(n, what); err != nil {
 		return e, err
@@ -42,7 +61,7 @@ func readExpression(d *keys.Decoder, n keys.Node, what string) (e expression, er
 	}
 	lenient, scanner := *d, jqScanner{}
 	lenient.Lookup = func(name string) (string, bool) { value, _ := d.Lookup(name); return value, true }
-	e.text, err = lenient.ExpandBy(n, e.written, func(before, value, after string) string {
+	e.Text, err = lenient.ExpandBy(n, e.written, func(before, value, after string) string {
 		value, end := jqValue(scanner.contextOf(before), value), len(e.written)-len(after)
 		e.values = append(e.values, substitution{len(before), len(before) + len(value), strings.LastIndex(e.written[:end], "${"), end})
 		return value
@@ -50,8 +69,8 @@ func readExpression(d *keys.Decoder, n keys.Node, what string) (e expression, er
 	return e, err
 }
 
-// mistake makes an error of a place in the text of an expression, in bytes.
-func mistake(d *keys.Decoder, e expression, offset int, text string) error {
+// Mistake makes an error of a place in the text of an expression, in bytes.
+func (e Expression) Mistake(d *keys.Decoder, offset int, text string) error {
 	at := offset
 	for _, v := range e.values {
 		if offset >= v.to {
@@ -65,9 +84,9 @@ func mistake(d *keys.Decoder, e expression, offset int, text string) error {
 	return &keys.Error{Pos: d.Offset(e.node, line, col), Text: keys.Clip(fmt.Sprintf("%s: %s", e.what, text))}
 }
 
-// warnOfAssignment warns of = in a condition. isCondition says that the whole expression is one.
-func warnOfAssignment(d *keys.Decoder, e expression, isCondition bool) {
-	if d.Checks() && jq.AssignsInCondition(e.text, isCondition) {
+// WarnOfAssignment warns of = in a condition. isCondition says that the whole expression is one.
+func (e Expression) WarnOfAssignment(d *keys.Decoder, isCondition bool) {
+	if d.Checks() && jq.AssignsInCondition(e.Text, isCondition) {
 		text := e.what + ": = assigns, so the condition is the same for every line: write == to compare"
 		d.Warnings = append(d.Warnings, keys.Error{Pos: d.Pos(e.node), Text: text})
 	}
@@ -138,8 +157,8 @@ func (s *jqScanner) contextOf(text string) jqContext {
 	return context
 }
 
-// commaHint is keys.QuoteHint for a key without a value: within braces YAML takes what follows a comma for the next key.
-func commaHint(value keys.Node) string {
+// CommaHint is keys.QuoteHint for a key without a value: within braces YAML takes what follows a comma for the next key.
+func CommaHint(value keys.Node) string {
 	if keys.IsNull(value) {
 		return keys.QuoteHint
 	}

@@ -1,21 +1,17 @@
-package step
+package kind
 
-import (
-	"encoding/json"
-	"strings"
-	"time"
-
-	"weir/internal/step/aggregate"
-)
+import "time"
 
 // Traits is all that the rest of weir knows of a step. It follows from the step's settings alone.
 type Traits struct {
-	// Name is the key of a role that selects the step.
+	// Name is the key of a role that selects the step. The table of steps fills it in.
 	Name string
 	// ReadsJSON says that the step takes each line for a JSON document.
 	ReadsJSON bool
 	// MakesJSON says that the step makes a JSON object of each whole line of text.
 	MakesJSON bool
+	// Passes says that each line of its output is one of its input, unchanged.
+	Passes bool
 	// Filters has the text of the jq filters that may compare fields of its input.
 	Filters string
 	// Func names the Go code that the step runs. That is compiled into the user's program, so it cannot travel to other nodes.
@@ -31,7 +27,7 @@ type Traits struct {
 	// Table describes the table in which the step looks up rows; nil: it has none.
 	Table *Table
 
-	// Stateful says that the step always runs as an operator, over a store and in the order of its input.
+	// Stateful says that the step always runs as an operator, over a store and in the order of its input. The table fills it in.
 	Stateful bool
 	// Sums says that the step runs in two halves: one makes partial sums, and the other adds them up.
 	Sums bool
@@ -43,7 +39,7 @@ type Traits struct {
 	DropsRepeats bool
 	// Forgets says that it remembers a line only for a span of event time.
 	Forgets bool
-	// StateFormat names the settings on which the stored state depends. State of another format is refused.
+	// StateFormat names the settings on which the stored state depends. It is the same as step.StateFormat, which takes its place.
 	StateFormat string
 }
 
@@ -63,42 +59,4 @@ type Window struct {
 	Idle time.Duration
 	// Sessions says that a further line may join two rows into one.
 	Sessions bool
-}
-
-// TraitsOf returns the traits of a step. It returns none for nil.
-func TraitsOf(s *Settings) Traits {
-	k := KindOf(s)
-	t := Traits{Name: k.Name, ReadsJSON: k.ReadsJSON, Ports: k.Ports, Stateful: k.Stateful}
-	if s == nil {
-		return t
-	}
-	t.MakesJSON = s.Parse != nil && s.Parse.From == ""
-	t.Filters, t.Func = s.JQ, s.Go
-	for _, r := range s.Routes {
-		t.Filters += "," + r.Filter
-		t.Routes = append(t.Routes, r.Port)
-		t.RoutesAll = t.RoutesAll || strings.TrimSpace(r.Filter) == "true"
-	}
-	if s.Lookup != nil {
-		t.Table = &Table{Path: s.Lookup.Path(""), Database: s.Lookup.SQLite != nil}
-	}
-	kept := *s
-	if s.Aggregate != nil {
-		t.Sums, t.OneGroup = true, len(s.Aggregate.By) == 0
-	}
-	if w := s.window(); w != nil {
-		t.Window = &Window{Live: w.HasLate || w.Late+w.Idle > 0, Idle: w.Idle, Sessions: w.Gap > 0}
-		a := *s.Aggregate // A window's late and idle may change between runs.
-		a.Window = &aggregate.Window{Size: w.Size, Step: w.Step, Gap: w.Gap, Time: w.Time, Zone: w.Zone}
-		kept.Aggregate = &a
-	}
-	if s.Dedupe != nil { // Its time may change, since times compare whichever filter gives them.
-		t.DropsRepeats, t.Forgets = true, s.Dedupe.Within > 0
-		kept.Dedupe = &Dedupe{Key: s.Dedupe.Key, Within: s.Dedupe.Within}
-	}
-	if t.Stateful || t.Window != nil {
-		format, _ := json.Marshal(kept) // Settings can be encoded.
-		t.StateFormat = string(format)
-	}
-	return t
 }

@@ -1,0 +1,127 @@
+package dedupe
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"weir/internal/base/heap"
+	"weir/internal/base/keys"
+	"weir/internal/state/operator"
+	"weir/internal/step/aggregate"
+	"weir/internal/step/jq"
+	"weir/internal/step/kind"
+)
+
+// portDuplicate is the port of the lines that dedupe does not pass.
+const portDuplicate = "duplicate"
+
+// Settings says which lines are duplicates of each other.
+type Settings struct {
+	Key    string        // a filter
+	Within time.Duration `json:",omitempty"` // 0: the whole input
+	Time   string        `json:",omitempty"` // a filter; it is set if Within is
+}
+
+// Kind declares the step dedupe.
+var Kind = kind.Kind[Settings, found]{
+	Name:    "dedupe",
+	Doc:     "Passes the first line of each key.",
+	Type:    keys.Reading(keysOf(new(Settings)).Schema(), readSettings),
+	Refuses: []kind.Refusal{{Keys: []string{"rate"}, Why: "give the rate to the role downstream that needs it"}},
+	Traits: func(s *Settings) kind.Traits {
+		return kind.Traits{Passes: true, Ports: []string{portDuplicate}, DropsRepeats: true, Forgets: s.Within > 0}
+	},
+	Filters: func(s *Settings) []string {
+		if s.Time == "" {
+			return []string{s.Key}
+		}
+		return []string{s.Key, s.Time}
+	},
+	Lasting: func(s Settings) Settings {
+		s.Time = "" // Times compare whichever filter gives them.
+		return s
+	},
+	Open: func(s *Settings, endless bool) kind.Step[found] {
+		heap.Tighten() // Its sieve and the cache of the store will be most of the heap.
+		return &step{set: NewSet(s.Within, endless), timed: s.Time != ""}
+	},
+}
+
+func keysOf(s *Settings) keys.Set {
+	return keys.Set{
+		"key":    kind.Filter.Into(&s.Key, "The jq filter that gives a line's key, as in .id."),
+		"within": kind.Span(time.Millisecond).Into(&s.Within, "How close in time a duplicate is to the first line, as in 1h (default: the whole input)."),
+		"time":   kind.Filter.Into(&s.Time, "The jq filter that gives a line's time, in RFC 3339 or seconds since 1970."),
+	}
+}
+
+func readSettings(d *keys.Decoder, n keys.Node, key string) (*Settings, error) {
+	if !keys.IsMapping(n) {
+		return nil, d.Fail(n, "dedupe must name its key, as in {key: .id}, not %s", keys.Shape(n))
+	}
+	var s Settings
+	if err := d.Mapping(n, key, keysOf(&s)); err != nil {
+		return nil, err
+	}
+	switch seen := keys.Of(n); {
+	case seen["key"] == nil:
+		return nil, d.Fail(n, "dedupe has no key: write key: .id, for example, or key: . for the whole line")
+	case seen["within"] != nil && seen["time"] == nil:
+		return nil, d.Fail(seen["within"], "dedupe has within, which goes by the time in each line: add time: .time, for example")
+	case seen["time"] != nil && seen["within"] == nil:
+		return nil, d.Fail(seen["time"], "dedupe has time, which goes with within: add within: 1h, for example")
+	}
+	return &s, nil
+}
+
+// step passes the lines that its Set has not seen.
+type step struct {
+	set   *Set
+	timed bool
+}
+
+// found is the key and the time of a line.
+type found struct {
+	key  Key
+	time int64
+}
+
+func (s *step) Read(ctx context.Context, doc *kind.Document) (f found, err error) {
+	key, err := doc.One(ctx, 0)
+	if err != nil {
+		return f, fmt.Errorf("key: %w", err)
+	}
+	if key.Kind() == jq.Null { // A misspelt field must not make all lines but one vanish.
+		return f, errors.New("its key is null: correct the filter of key, or put it in [ ] if null is a key like any other")
+	}
+	f.key = KeyOf(doc.Key(key))
+	if !s.timed {
+		return f, nil
+	}
+	t, err := doc.One(ctx, 1)
+	if err != nil {
+		return f, fmt.Errorf("time: %w", err)
+	}
+	if f.time, err = aggregate.ReadTime(t, nil); err != nil {
+		return f, fmt.Errorf("time %w", err)
+	}
+	return f, nil
+}
+
+func (s *step) Take(tx *operator.Tx, line *kind.Line, f found) error {
+	first, err := s.set.Add(tx, line.Origin, f.key, f.time)
+	if first {
+		line.Pass("")
+	} else {
+		line.Pass(portDuplicate)
+	}
+	return err
+}
+
+func (s *step) Flush(tx *operator.Tx) error { return s.set.Flush(tx) }
+
+func (s *step) Advance(_ context.Context, tx *operator.Tx) (bool, error) {
+	return false, s.set.Tidy(tx, tx.Ended())
+}
