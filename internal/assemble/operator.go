@@ -38,7 +38,7 @@ func (b *builder) openOperator(st store.Store, shard host.Shard) (stream.SpoolTa
 	logged, _ := shard.State().Pipeline(shard.Pipeline)
 	ofJobs := plan.JobsReach(logged.Whole(), b.name)
 	oc := operator.Config{
-		Role: b.name, Format: b.plan.StepTraits(b.name).StateFormat, Kept: shard.Kept,
+		Role: b.name, Format: step.StateFormat(r.Step), Kept: shard.Kept,
 		HoldAcks: b.plan.HoldsAcks(b.name, ofJobs || inputs.needsAcks()),
 		HasEdge: func(port string) bool {
 			p, known := shard.State().Pipeline(shard.Pipeline)

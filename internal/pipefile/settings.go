@@ -141,10 +141,11 @@ func stepsDiffer(mine, theirs topology.Role) error {
 	case own != "" && other == "":
 		return fmt.Errorf("its file has the built-in step %s, and the cluster's pipeline has none: start it with the pipeline's file, "+
 			"or weir apply this one", own)
-	case mine.Settings["dedupe"] != theirs.Settings["dedupe"]:
-		return errors.New("its file has another dedupe than the cluster's pipeline: start it with the pipeline's file")
-	case mine.Settings["aggregate"] != theirs.Settings["aggregate"]:
-		return errors.New("its file has another aggregate than the cluster's pipeline: start it with the pipeline's file")
+	}
+	for _, k := range slices.Backward(step.Kinds) {
+		if k.Keeps != "" && mine.Settings[k.Name] != theirs.Settings[k.Name] {
+			return fmt.Errorf("its file has another %s than the cluster's pipeline: start it with the pipeline's file", k.Name)
+		}
 	}
 	return nil
 }

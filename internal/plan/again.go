@@ -77,7 +77,7 @@ func (p *Plan) Totals(name string) bool {
 // FeedsWhole reports whether a role downstream of a role acks its input before it has a result.
 func (p *Plan) FeedsWhole(name string) bool {
 	for after := range p.Downstream(name) {
-		if r := p.of(after); r.kind.HasState() && !r.step.DropsRepeats {
+		if r := p.of(after); r.kind.HasState() && !r.step.Stateful {
 			return true
 		}
 	}

@@ -36,7 +36,7 @@ func (p *Plan) findFlow() {
 	modes := make(map[topology.Kind][]string)
 	for _, name := range p.names {
 		r := p.of(name)
-		if !r.step.DropsRepeats { // It hands on the records that it gets.
+		if !r.step.Stateful { // Its output follows the records that it gets.
 			modes[r.Mode] = append(modes[r.Mode], name)
 		}
 		if path := r.sink.Sample; path != "" {
@@ -162,7 +162,7 @@ func (p *Plan) along(from string, passes func(topology.Edge) bool) map[string]bo
 }
 
 // makesLines reports whether the lines of a role are new ones, which have nothing of the records upstream.
-func (p *Plan) makesLines(role string) bool { return p.reads(role) && !p.of(role).step.DropsRepeats }
+func (p *Plan) makesLines(role string) bool { return p.reads(role) && !p.of(role).step.Stateful }
 
 // endlessAbove returns the first tap upstream of a role that never ends; "" = none.
 func (p *Plan) endlessAbove(role string) string {

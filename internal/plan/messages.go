@@ -26,7 +26,7 @@ func (p *Plan) tombstonePorts(name string) (ports []string) {
 	}
 	leads := func(e topology.Edge) bool {
 		to := p.of(e.To)
-		return carriesResults(e) && (!to.kind.HasState() || to.step.DropsRepeats)
+		return carriesResults(e) && (!to.kind.HasState() || to.step.Stateful)
 	}
 	for i, roles := 0, sinks; i < len(roles); i++ {
 		for _, e := range p.index.In(roles[i]) {

@@ -129,7 +129,7 @@ func (p *Plan) storage(name string) (_ Storage, why string) {
 // directory, since nothing else would have the line after a crash. It also must if its acks are awaited: they end a job, or tell a
 // window that it has a whole file.
 func (p *Plan) HoldsAcks(name string, awaited bool) bool {
-	return p.of(name).step.DropsRepeats && (awaited || !p.way.DataDir)
+	return p.of(name).step.Stateful && (awaited || !p.way.DataDir)
 }
 
 // awaitsAcks is the argument of HoldsAcks for the graph of the file.

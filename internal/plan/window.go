@@ -37,10 +37,10 @@ func (p *Plan) liveWindows() []string {
 	})
 }
 
-// expires reports whether a role is a dedupe whose keys expire while lines come. Its input never ends, or a window downstream takes
+// expires reports whether a role is a step such as dedupe whose keys may expire while lines come. Its input never ends, or a window downstream takes
 // stdin or a program for endless.
 func (p *Plan) expires(name string) bool {
-	if !p.of(name).step.DropsRepeats {
+	if !p.of(name).step.Stateful {
 		return false
 	}
 	streams := func(tap string) bool { return p.of(tap).mayStream() }
@@ -68,7 +68,7 @@ func (p *Plan) feeds(name string) map[string]window.Feed {
 func (p *Plan) feed(from, to string) window.Feed {
 	r := p.of(from)
 	switch t := r.tap; {
-	case r.step.DropsRepeats:
+	case r.step.Stateful:
 		return window.Feed{Dedupes: true}
 	case r.live() && p.sendsOnlyRows(from, to):
 		return window.Feed{Kind: window.Rows}

@@ -22,21 +22,21 @@ var Kinds = []Kind{
 	routeKind,
 	lookupKind,
 	aggregateKind,
-	newRow(dedupe.Kind, func(s *Settings) **Dedupe { return &s.Dedupe }),
+	newRow(dedupe.Kind, func(s *Settings) **dedupe.Settings { return &s.Dedupe }),
 	goKind,
 }
 
 // Settings says what a step does: exactly one field is set, but for Raw. Its JSON is part of the program hash.
 type Settings struct {
-	JQ        string          `json:",omitempty"` // a filter, whose outputs go on
-	Raw       bool            `json:",omitempty"` // of JQ: strings go on as text, as with jq -r
-	Routes    []Route         `json:",omitempty"` // the first that matches a line names its port
-	Lookup    *lookup.Spec    `json:",omitempty"`
-	Parse     *parse.Spec     `json:",omitempty"`
-	Aggregate *aggregate.Spec `json:",omitempty"`
-	Dedupe    *Dedupe         `json:",omitempty"`
-	Go        string          `json:",omitempty"` // the name of Go code that the node's program has: see node.Funcs
-	Other     others          `json:",omitempty"` // a kind without a field; only a pipeline file sets it
+	JQ        string           `json:",omitempty"` // a filter, whose outputs go on
+	Raw       bool             `json:",omitempty"` // of JQ: strings go on as text, as with jq -r
+	Routes    []Route          `json:",omitempty"` // the first that matches a line names its port
+	Lookup    *lookup.Spec     `json:",omitempty"`
+	Parse     *parse.Spec      `json:",omitempty"`
+	Aggregate *aggregate.Spec  `json:",omitempty"`
+	Dedupe    *dedupe.Settings `json:",omitempty"`
+	Go        string           `json:",omitempty"` // the name of Go code that the node's program has: see node.Funcs
+	Other     others           `json:",omitempty"` // a kind without a field; only a pipeline file sets it
 }
 
 // others holds the settings of a kind that has no field in Settings, under its name. The row of the kind knows their type.
@@ -48,7 +48,6 @@ type (
 	Table   = kind.Table
 	Window  = kind.Window
 	Refusal = kind.Refusal
-	Dedupe  = dedupe.Settings
 )
 
 // A Kind is a row of Kinds. Its exported fields hold whatever the settings are, so they are known of a role in the cluster's log too.
@@ -60,9 +59,6 @@ type Kind struct {
 	UserCode bool   // It is compiled into the user's program, so it cannot travel to other nodes.
 	Stateful bool   // It always runs as an operator.
 	Keeps    string // This plural names its state in messages; "": it has none, so it may change while it runs.
-
-	ReadsJSON bool     // Only KindOf sets it.
-	Ports     []string // Only KindOf sets it.
 
 	isSet   func(*Settings) bool
 	traits  func(*Settings) Traits
@@ -129,13 +125,6 @@ func kindOf(s *Settings) Kind {
 	return Kind{}
 }
 
-// KindOf returns the kind of a step with two of its traits. Use TraitsOf.
-func KindOf(s *Settings) Kind {
-	k, t := kindOf(s), TraitsOf(s)
-	k.ReadsJSON, k.Ports = t.ReadsJSON, t.Ports
-	return k
-}
-
 // Logged returns the kind of a role in the cluster's log. It returns the zero Kind if the role is no step.
 func Logged(r topology.Role) Kind {
 	for _, k := range Kinds {
@@ -151,9 +140,6 @@ func TraitsOf(s *Settings) (t Traits) {
 	if k := kindOf(s); k.traits != nil {
 		t = k.traits(s)
 		t.Name, t.Stateful = k.Name, k.Stateful
-	}
-	if t.Stateful || t.Window != nil {
-		t.StateFormat = StateFormat(s)
 	}
 	return t
 }

@@ -28,6 +28,7 @@ type Traits struct {
 	Table *Table
 
 	// Stateful says that the step always runs as an operator, over a store and in the order of its input. The table fills it in.
+	// Its output follows its input line by line, with the keys and headers of those lines.
 	Stateful bool
 	// Sums says that the step runs in two halves: one makes partial sums, and the other adds them up.
 	Sums bool
@@ -39,8 +40,6 @@ type Traits struct {
 	DropsRepeats bool
 	// Forgets says that it remembers a line only for a span of event time.
 	Forgets bool
-	// StateFormat names the settings on which the stored state depends. It is the same as step.StateFormat, which takes its place.
-	StateFormat string
 }
 
 // Table is where a step looks up rows.
