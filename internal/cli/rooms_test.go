@@ -26,9 +26,10 @@ gossip                           <- topology
 consensus/state                  <- topology
 consensus                        <- topology, consensus/state
 internal/base/*                  <-
-internal/state/*                 <- stream, stream/wire, internal/state/store
+internal/state                   <- stream, stream/wire
+internal/state/*                 <- stream, stream/wire, internal/state, internal/state/store
 internal/state/host              <- topology, consensus, internal/state/replica
-internal/step, internal/step/*   <- topology, stream, internal/step/*, internal/state/operator, internal/state/store, internal/connector/*
+internal/step, internal/step/*   <- topology, stream, internal/step/*, internal/state, internal/state/operator, internal/state/store, internal/connector/*
 node/post                        <- stream
 node/pipes                       <-
 node/worker                      <- stream, node/post, node/pipes, internal/connector/endpoint
@@ -64,7 +65,7 @@ node/peers                       <- topology, consensus, stream/mux, node/api
 node/orchestrator                <- topology, gossip, consensus, node/report, consensus/state, internal/jobs
 node/names                       <- topology, consensus, node/api, node/spec
 node/links                       <- topology, stream, stream/mux, gossip, consensus
-node/runner                      <- node/internal/quiesce, internal/jobs/admit, node/internal/sick, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state/host, internal/state/operator, internal/step, internal/step/window
+node/runner                      <- node/internal/quiesce, internal/jobs/admit, node/internal/sick, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/host, internal/step
 internal/proposal                <- gossip, consensus, node/api
 node/internal/rotation           <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, internal/proposal
 internal/jobs/processor          <- internal/proposal, topology, stream, consensus, node/api, internal/jobs, node/peers, internal/connector/endpoint
@@ -88,7 +89,7 @@ sim/draw                         <-
 sim/fault                        <- stream, node/sink, sim/draw
 sim/check                        <- topology
 sim/load                         <- topology, stream, node, node/dead, node/sink, node/whole, sim/draw, sim/fault, sim/check
-internal/run/model               <- topology, stream, node, node/spec, node/whole, internal/connector, internal/connector/kinds, internal/run/cases, consensus, stream/wire, internal/state/host, internal/state/operator, internal/state/store, sim/fault, sim/check, sim/load, internal/pipefile, internal/plan, internal/assemble
+internal/run/model               <- topology, stream, node, node/spec, node/whole, internal/connector, internal/connector/kinds, internal/run/cases, consensus, stream/wire, internal/state, internal/state/host, internal/state/operator, internal/state/store, sim/fault, sim/check, sim/load, internal/pipefile, internal/plan, internal/assemble
 sim                              <- internal/run/model, internal/connector/kinds, consensus, topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load, internal/plan
 internal/cli/simpage             <- internal/run/model, node/page, sim, sim/check
 internal/cli/benchmark           <- topology, node, node/api, node/bench

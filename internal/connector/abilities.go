@@ -25,8 +25,6 @@ type Abilities struct {
 	Comparer stream.Comparer        // It can tell that an input was replaced, without being opened twice.
 	Rereads  stream.RereadTap       // A finished partition may get more input.
 	Lags     stream.LagTap          // It knows how far behind it is.
-	Whole    stream.WholeTap        // It reads the results of a whole role.
-	Spool    stream.SpoolTap        // It does so, and also takes input after its end.
 
 	// Conform tells a shared tap, before it names its partitions, which ones the log has for its role, and whether a release before 0.4.0
 	// serves that role too.
@@ -64,8 +62,6 @@ func AbilitiesOf(tap stream.Tap) Abilities {
 	can.Comparer, _ = tap.(stream.Comparer)
 	can.Rereads, _ = tap.(stream.RereadTap)
 	can.Lags, _ = tap.(stream.LagTap)
-	can.Whole, _ = tap.(stream.WholeTap)
-	can.Spool, _ = tap.(stream.SpoolTap)
 	if t, ok := tap.(interface{ Conform([]string, bool) }); ok && can.Shared {
 		can.Conform = t.Conform
 	}

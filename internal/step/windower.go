@@ -10,6 +10,7 @@ import (
 
 	"weir/internal/base/broker"
 	"weir/internal/base/field"
+	"weir/internal/state"
 	"weir/internal/state/operator"
 	"weir/internal/step/aggregate"
 	"weir/internal/step/window"
@@ -73,7 +74,12 @@ func (x *windower) Advance(ctx context.Context, tx *operator.Tx) (more bool, err
 	return more, err
 }
 
-// WarnOfLoss is called, by any goroutine, when the role stops and its store will not outlast the node.
+// Watermark and WarnOfLoss implement operator.Windowed.
+func (x *windower) Watermark() *state.Watermark {
+	st := x.Status()
+	return &state.Watermark{Time: st.Watermark, HeldBy: st.HeldBy, Silent: st.Silent, Late: st.Late}
+}
+
 func (x *windower) WarnOfLoss() {
 	if x.Status().Open {
 		x.cfg.Log.Warn("open windows have no rows yet, and end with this process: --data-dir keeps them", "role", x.cfg.Role)

@@ -104,7 +104,7 @@ func (rn *Runner) unfinished(s *consensus.State, roles map[*roleRun]*progress) (
 		switch {
 		case rn.givesUp(s, rr, roles[rr]):
 			done = append(done, rr)
-		case rr.windowed() != nil:
+		case rr.windowed():
 			if isFed {
 				fed = append(fed, rr)
 			}
@@ -226,7 +226,7 @@ func (rn *Runner) stuck(s *consensus.State, rr *roleRun) bool {
 		if here != nil && here.outlet != nil && slices.ContainsFunc(here.outlet.Stats(), cutOff) {
 			return true
 		}
-		if here != nil && here.shards != nil && here.shards.Stalled() != "" {
+		if here != nil && here.state != nil && here.state.Stalled() != "" {
 			return true
 		}
 		for _, e := range whole.Graph.Out(behind[i]) {

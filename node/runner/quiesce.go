@@ -25,9 +25,10 @@ func (rr *roleRun) quiesce(pipeline bool) (records int) {
 	if rr.inlet != nil {
 		records = rr.inlet.Quiesce()
 	}
-	_, sinks := rr.sinks()
-	for _, sink := range sinks {
-		records = max(records, sink.RecordsUnstored())
+	if rr.input != nil {
+		for _, h := range rr.input.Handlers() {
+			records = max(records, h.RecordsUnstored())
+		}
 	}
 	if rr.outlet != nil && (pipeline || rr.inlet == nil) {
 		records = max(records, rr.outlet.Quiesce(), rr.unacked())

@@ -42,7 +42,7 @@ func (t *tapRunner) begin(ctx context.Context, run *sourceRun, work func(*source
 // read reads a partition from the newest low water on.
 func (t *tapRunner) read(run *sourceRun) error {
 	rr, c := t.rr, run.claim
-	if rr.whole != nil {
+	if rr.state != nil {
 		if err := t.attend(run); err != nil {
 			return err
 		}

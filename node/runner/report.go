@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"weir/internal/base/field"
 	"weir/node/api"
@@ -50,7 +51,9 @@ func (rr *roleRun) report() report.Role {
 		out.LacksMemory = rr.outlet.LacksMemory()
 		out.Links, out.LossyLinks = rr.Links.Troubles(rr.key.Pipeline, rr.key.Role, stats)
 	}
-	rr.reportSinks(&out)
+	if rr.input != nil {
+		rr.reportInput(&out)
+	}
 	if h, ok := rr.cfg.Handler.(stream.HandlerWaiter); ok {
 		out.Waits = h.Waits()
 	}
@@ -82,10 +85,8 @@ func (rr *roleRun) report() report.Role {
 	if rr.can.Waits != nil {
 		out.Waits = cmp.Or(out.Waits, rr.can.Waits())
 	}
-	if tap := rr.whole; tap != nil {
-		var fault string
-		out.Gathered, out.Gathers, fault = tap.Waits()
-		out.Waits = cmp.Or(out.Waits, fault)
+	if rr.state != nil {
+		rr.reportState(&out)
 	}
 	if out.Tap {
 		rr.reportTap(&out)
@@ -93,10 +94,10 @@ func (rr *roleRun) report() report.Role {
 	return out
 }
 
-// reportSinks adds what the role has written to its report.
-func (rr *roleRun) reportSinks(out *report.Role) {
-	sinks, handlers := rr.sinks()
-	for i, h := range handlers {
+// reportInput adds what the role has written to its report.
+func (rr *roleRun) reportInput(out *report.Role) {
+	out.Fields = rr.input.Missing()
+	for _, h := range rr.input.Handlers() {
 		st := h.Stats()
 		out.Records += st.Records
 		out.Lines += st.Lines
@@ -107,9 +108,18 @@ func (rr *roleRun) reportSinks(out *report.Role) {
 		out.Buffered += h.RecordsBuffered()
 		out.NoSuccess = out.Lines == 0 && out.Dups == 0
 		out.Begun = isClosed(rr.begun)
-		out.Watermark = watermarkOf(sinks[i])
-		if c, ok := sinks[i].(field.Counter); ok {
-			out.Fields = field.Sum(out.Fields, c.Missing())
+	}
+}
+
+// reportState adds what the role has gathered to its report.
+func (rr *roleRun) reportState(out *report.Role) {
+	var fault string
+	out.Gathered, out.Gathers, fault = rr.state.Waits()
+	out.Waits = cmp.Or(out.Waits, fault)
+	if mark := rr.state.Watermark(); mark != nil {
+		out.Watermark = &api.Watermark{HeldBy: mark.HeldBy, Silent: mark.Silent, Late: mark.Late}
+		if !mark.Time.IsZero() {
+			out.Watermark.Time = mark.Time.Format(time.RFC3339Nano)
 		}
 	}
 }

@@ -50,7 +50,7 @@ func (t *tapRunner) reviewLocked(s *consensus.State, p consensus.Pipeline, part 
 	if part.endIsLost(c, t.rr.Self) {
 		part.done = false
 	}
-	if part.done && (t.rr.more(part.name) || t.rr.whole != nil && part.upstream != upstream(p, t.rr.key.Role) || t.rr.can.Rereads != nil && c.Gen != part.doneGen) {
+	if part.done && (t.rr.more(part.name) || t.rr.state != nil && part.upstream != upstream(p, t.rr.key.Role) || t.rr.can.Rereads != nil && c.Gen != part.doneGen) {
 		part.done = false
 	}
 }

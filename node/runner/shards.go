@@ -2,13 +2,13 @@ package runner
 
 import (
 	"context"
-	"errors"
 	"maps"
 	"slices"
 	"time"
 
 	"weir/consensus"
 	"weir/internal/base/wait"
+	"weir/internal/state"
 	"weir/internal/state/host"
 	"weir/stream"
 	"weir/topology"
@@ -27,42 +27,25 @@ const (
 	moveWait = 2 * LeaveTimeout
 )
 
-// Why a role with shards does not run.
-var (
-	errUnplaced = errors.New("it waits for the leader to place its state")
-	errOlder    = errors.New("it keeps state, which needs all nodes to run release 0.4.0 or later: upgrade the others")
-	errStorage  = errors.New("it has begun with another kind of state: start this node with the earlier file, or start over with weir remove")
-)
-
 // chooseStorage decides whether a role that this node has made runs over shards. If not, it clears cfg.Shard. It returns why the role
 // cannot run now.
 func (rn *Runner) chooseStorage(s *consensus.State, p consensus.Pipeline, r topology.Role, cfg *Role) error {
-	sharded := len(p.ShardsOf(r.Name)) > 0
-	if cfg.Shard == nil && !sharded {
-		return nil
-	}
-	older := !sharded && rn.besideOlder(s)
-	switch spooled := p.Spooled(r.Name); {
-	case cfg.Shard == nil, spooled && cfg.Tap == nil:
-		return errStorage
-	case spooled, older && cfg.Tap != nil:
-		if !spooled {
+	at := placement{canShard: cfg.Shard != nil, canSpool: cfg.Tap != nil, sharded: len(p.ShardsOf(r.Name)) > 0, spooled: p.Spooled(r.Name)}
+	at.older = at.canShard && !at.sharded && rn.besideOlder(s)
+	where, err := decideStorage(at)
+	switch where {
+	case inSpool:
+		if !at.spooled {
 			rn.Log.Warn("role keeps its input without a copy: not all nodes are known to run release 0.4.0", "pipeline", p.Name, "role", r.Name)
 		}
 		cfg.Shard = nil
-		return nil
+	case inShards:
+		rn.mu.Lock()
+		rn.offers[Key{p.Name, r.Name}] = p.Version
+		rn.mu.Unlock()
+		wait.Raise(rn.offerDue)
 	}
-	rn.mu.Lock()
-	rn.offers[Key{p.Name, r.Name}] = p.Version
-	rn.mu.Unlock()
-	wait.Raise(rn.offerDue)
-	switch {
-	case older:
-		return errOlder
-	case !sharded:
-		return errUnplaced
-	}
-	return nil
+	return err
 }
 
 // besideOlder reports whether the cluster has a node that may not know shards. A role that begins without them never gets a copy, so it is
@@ -171,26 +154,32 @@ func copying(s *consensus.State, id topology.NodeID) bool {
 	})
 }
 
-// useShards makes the shards that this node owns in p the tap and the sink of the role.
-func (rr *roleRun) useShards(p consensus.Pipeline, r topology.Role) {
-	rr.shards = rr.Stores.Role(host.RoleConfig{
+// openState gives the role its input and its state, if it has these. No other code asks where a running role stores.
+func (rr *roleRun) openState(p consensus.Pipeline, r topology.Role) {
+	if rr.cfg.Shard == nil {
+		rr.moved = func(p consensus.Pipeline) bool { return len(p.ShardsOf(r.Name)) > 0 }
+		if rr.cfg.Sink != nil {
+			rr.input = newSinkInput(rr)
+		}
+		if tap, ok := rr.cfg.Tap.(stream.WholeTap); ok {
+			rr.state = state.Spool(rr.input, tap)
+		}
+		return
+	}
+	shards := rr.Stores.Role(host.RoleConfig{
 		Pipeline: p, Role: r, Open: rr.cfg.Shard, Misrouted: rr.resetLinks, Dead: rr.countFailed(rr.deadOf(p)),
 		Moved: func() {
 			rr.cancel(host.ErrMoved)
 			wait.Raise(rr.again)
 		},
 	})
-	rr.cfg.Tap = rr.shards
-	rr.cfg.Sink = nil
+	rr.moved = func(p consensus.Pipeline) bool { return !shards.Current(p) }
+	rr.input, rr.state = shards, shards
+	rr.cfg.Tap, rr.cfg.Sink = shards, nil
 }
 
-// moved reports whether the role runs with other shards than p gives this node.
-func (rr *roleRun) moved(p consensus.Pipeline) bool {
-	if rr.shards == nil {
-		return len(p.ShardsOf(rr.key.Role)) > 0
-	}
-	return !rr.shards.Current(p)
-}
+// movable reports whether the role has state that the leader may give to another node.
+func (rr *roleRun) movable() bool { return rr.state != nil && rr.state.Movable() }
 
 // resetLinks ends the links that lead to the role. Their senders open new ones.
 func (rr *roleRun) resetLinks() {
@@ -207,18 +196,4 @@ func (rr *roleRun) linkContext() context.Context {
 	rr.mu.Lock()
 	defer rr.mu.Unlock()
 	return rr.inbound
-}
-
-// sinks returns the sinks of the role with their handlers: one for each shard that has begun, its only one, or none.
-func (rr *roleRun) sinks() (sinks []stream.Sink, handlers []*stream.SinkHandler) {
-	if rr.sink != nil {
-		return []stream.Sink{rr.cfg.Sink}, []*stream.SinkHandler{rr.sink}
-	}
-	if rr.shards != nil {
-		for _, in := range rr.shards.Instances() {
-			sinks = append(sinks, in.Sink)
-			handlers = append(handlers, in.Handler)
-		}
-	}
-	return sinks, handlers
 }

@@ -88,8 +88,8 @@ func (t *tapRunner) run(ctx context.Context) error {
 		lease = time.Tick(leaseLook)
 	}
 	var late <-chan struct{} // It receives when a whole role has got records after its end.
-	if t.rr.spool != nil {
-		late = t.rr.spool.Late()
+	if t.rr.state != nil {
+		late = t.rr.state.Late()
 	}
 	var retry <-chan time.Time // ends the pause after a proposal
 	pause, stopped := wait.Backoff{Min: retryMin, Max: retryMax}, t.rr.reading.Done()
@@ -225,10 +225,10 @@ func (t *tapRunner) setLocked(names []string) {
 	for _, here := range names {
 		p := &partition{name: here, here: here}
 		own := t.rr.Owner + ":"
-		if t.rr.cfg.Sink != nil { // no other node has what this one was given
+		if t.rr.input != nil { // no other node has what this one was given
 			own = string(t.rr.Self.ID) + ":"
 		}
-		if !t.rr.can.Shared && t.rr.shards == nil && !strings.HasPrefix(here, own) {
+		if !t.rr.can.Shared && !t.rr.movable() && !strings.HasPrefix(here, own) {
 			p.name = own + here
 		}
 		t.rr.partitions = append(t.rr.partitions, p)
@@ -251,7 +251,7 @@ func (t *tapRunner) follow(ctx context.Context) {
 		t.reviewLocked(s, p, part, c, known)
 		now := situation{
 			self: rr.Self, state: s, can: rr.can, part: part, input: t.input(part),
-			claim: c, whole: rr.whole != nil, known: known, alone: alone, stopped: rr.reading.Err() != nil,
+			claim: c, whole: rr.state != nil, known: known, alone: alone, stopped: rr.reading.Err() != nil,
 		}
 		if c, wanted := t.stepLocked(ctx, now); wanted {
 			want = append(want, c)

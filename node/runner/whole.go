@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/stream"
 	"weir/stream/wire"
 )
 
@@ -22,28 +21,6 @@ const (
 	upstreamWaitPerRole = 5 * time.Millisecond
 )
 
-// wholeTap and spoolTap have the methods of stream.WholeTap and stream.SpoolTap that apply to all partitions of a role.
-type wholeTap interface {
-	Kept() bool
-	Waits() (bytes int64, when, fault string)
-}
-
-type spoolTap interface {
-	wholeTap
-	Late() <-chan struct{}
-	Holds() (open, cut bool)
-	Periodic() bool
-	Cut()
-}
-
-// spoolOf returns the tap of a partition. It is nil if that is no SpoolTap, or a shard that has not begun.
-func (rr *roleRun) spoolOf(partition string) stream.SpoolTap {
-	if rr.shards != nil {
-		return rr.shards.Tap(partition)
-	}
-	return rr.can.Spool
-}
-
 // attend waits until the sink of a whole role has begun. From then on it tells the tap how far the log is, and when the input has ended.
 func (t *tapRunner) attend(run *sourceRun) error {
 	select {
@@ -57,20 +34,14 @@ func (t *tapRunner) attend(run *sourceRun) error {
 	if err != nil {
 		return err
 	}
-	tap, spool := t.rr.can.Whole, t.rr.spoolOf(run.part.name)
-	if spool != nil {
-		tap = spool
-	}
+	tap := t.rr.state.Tap(run.part.name)
 	kept := run.part.lowWater.Next
 	t.group.Go(func() { // ended by run.ctx
 		for began, ended := time.Now(), false; ; {
 			if noted && !ended { // so that it cannot overtake the checkpoint of this end
 				t.undo(run)
 			}
-			end := tap.End
-			if spool != nil {
-				end = spool.Ending()
-			}
+			end := tap.Ending()
 			if ended = t.inputEnded(run); ended {
 				end()
 			}
@@ -147,21 +118,13 @@ const noteFixed = 3 * 8
 
 // note keeps a low water beside the files of a whole role.
 func (t *tapRunner) note(run *sourceRun, m wire.LowWater) error {
-	tap := t.rr.spoolOf(run.part.name)
-	if tap == nil {
-		return nil
-	}
 	b, _ := binary.Append(nil, binary.BigEndian, []uint64{t.rr.Consensus.State().Began, m.Gen, m.Next}) // their size is fixed
-	return tap.Note(append(b, m.Position...))
+	return t.rr.state.Tap(run.part.name).Note(append(b, m.Position...))
 }
 
 // noted returns the low water that note has kept, and State.Began of that time; zero: there is none.
 func (t *tapRunner) noted(run *sourceRun) (m wire.LowWater, began uint64) {
-	tap := t.rr.spoolOf(run.part.name)
-	if tap == nil {
-		return m, 0
-	}
-	b := tap.Noted()
+	b := t.rr.state.Tap(run.part.name).Noted()
 	if len(b) < noteFixed {
 		return m, 0
 	}
@@ -191,10 +154,7 @@ func (t *tapRunner) undo(run *sourceRun) {
 // gotMore is more, without the results that a role with one end only passes over after a restart. If these made it unfinished, a tap
 // that starts later would refuse a replaced input (hasFinished).
 func (rr *roleRun) gotMore(partition string) bool {
-	tap := rr.spoolOf(partition)
-	if tap == nil {
-		return false
-	}
+	tap := rr.state.Tap(partition)
 	open, cut := tap.Holds()
 	return open || cut && tap.Periodic()
 }

@@ -12,27 +12,23 @@ import (
 
 // A node that leaves emits the open window of each whole role with periods. Such a role reads on when the other taps have stopped.
 
-// windowed returns the tap of a whole role with periods that still reads; nil: the role is none.
-func (rr *roleRun) windowed() spoolTap {
-	if tap := rr.spool; tap != nil && tap.Periodic() && rr.reading.Err() == nil {
-		return tap
-	}
-	return nil
+// windowed reports whether this is a whole role with periods that still reads.
+func (rr *roleRun) windowed() bool {
+	return rr.state != nil && rr.state.Periodic() && rr.reading.Err() == nil
 }
 
 // computes reports whether the program of a role with a window to emit runs.
 func (rr *roleRun) computes() bool {
-	tap := rr.windowed()
-	if tap == nil {
+	if !rr.windowed() {
 		return false
 	}
-	_, when, _ := tap.Waits()
+	_, when, _ := rr.state.Waits()
 	return when == stream.WholeRuns
 }
 
 // holds reports whether a whole role has lines in its open input, and whether it has others whose results are not acked.
-func (rr *roleRun) holds(tap spoolTap) (open, cut bool) {
-	open, cut = tap.Holds() // first: a record is counted before the reader goes on
+func (rr *roleRun) holds() (open, cut bool) {
+	open, cut = rr.state.Holds() // first: a record is counted before the reader goes on
 	rr.mu.Lock()
 	defer rr.mu.Unlock()
 	return open, cut || slices.ContainsFunc(rr.partitions, func(p *partition) bool {
@@ -48,11 +44,11 @@ func (rr *roleRun) holds(tap spoolTap) (open, cut bool) {
 // first are the roles that the leave of the roster waits for.
 func (rn *Runner) windows(s *consensus.State, roles map[*roleRun]*progress, reads, fed []*roleRun, putting, stays bool) (first, last []*roleRun) {
 	for _, rr := range rn.all() {
-		tap, at := rr.windowed(), roles[rr]
+		at := roles[rr]
 		if at == nil {
 			continue
 		}
-		if tap == nil || at.givenUp { // A role with shards learns only when it has begun that it has no periods.
+		if !rr.windowed() || at.givenUp { // A role with shards learns only when it has begun that it has no periods.
 			rr.stopReading()
 			continue
 		}
@@ -61,26 +57,26 @@ func (rn *Runner) windows(s *consensus.State, roles map[*roleRun]*progress, read
 		before := func(o *roleRun) bool { return o.key.Pipeline == p.Name && slices.Contains(upstream, o.key.Role) }
 		reading := putting || slices.ContainsFunc(reads, before)
 		gets := slices.Contains(fed, rr) || slices.ContainsFunc(fed, before)
-		emits := slices.ContainsFunc(rn.all(), func(o *roleRun) bool { return before(o) && o.windowed() != nil })
+		emits := slices.ContainsFunc(rn.all(), func(o *roleRun) bool { return before(o) && o.windowed() })
 		_, in := s.Node(rn.Self.ID)
-		switch early := gets && (stays || in && (rr.shards != nil || rn.comesBack(s, p, rr))); {
+		switch early := gets && (stays || in && (rr.movable() || rn.comesBack(s, p, rr))); {
 		case reading || emits && (!gets || stays):
 		case early:
 			if !at.cut && isClosed(rr.begun) {
-				if open, _ := tap.Holds(); !open && rr.shards != nil { // A step with state has new output for as long as it gets records.
+				if open, _ := rr.state.Holds(); !open && rr.movable() { // A step with state has new output for as long as it gets records.
 					at.until = time.Now().Add(LeaveTimeout)
 				}
-				tap.Cut()
+				rr.state.Cut()
 				at.cut = true
 			}
-			if _, cut := rr.holds(tap); cut && (at.until.IsZero() || time.Now().Before(at.until)) {
+			if _, cut := rr.holds(); cut && (at.until.IsZero() || time.Now().Before(at.until)) {
 				first = append(first, rr)
 			} else if stays {
 				rr.stopReading()
 			}
 		case !gets:
-			tap.Cut()
-			if open, cut := rr.holds(tap); !open && !cut {
+			rr.state.Cut()
+			if open, cut := rr.holds(); !open && !cut {
 				rr.stopReading()
 			}
 			first = append(first, rr)
@@ -102,7 +98,7 @@ func (rn *Runner) comesBack(s *consensus.State, p consensus.Pipeline, rr *roleRu
 // failLost fails the pipelines whose input, or what came of it, this node takes with it: no other node has that.
 func (rn *Runner) failLost(ctx context.Context) {
 	for _, rr := range rn.all() {
-		if rr.windowed() == nil && rr.unkept() {
+		if !rr.windowed() && rr.unkept() {
 			rr.failLeft(ctx, "with its input")
 		}
 	}
@@ -112,11 +108,10 @@ func (rn *Runner) failLost(ctx context.Context) {
 // its pipeline also fails if a tap before it is still there after LeaveTimeout.
 func (rn *Runner) failEmptied(ctx context.Context) {
 	for _, rr := range rn.all() {
-		tap := rr.spool
-		if tap == nil || !tap.Periodic() || !rr.unkept() {
+		if rr.state == nil || !rr.state.Periodic() || !rr.unkept() {
 			continue
 		}
-		if open, cut := rr.holds(tap); open || cut {
+		if open, cut := rr.holds(); open || cut {
 			rr.failLeft(ctx, "with its input")
 			continue
 		}
@@ -141,21 +136,19 @@ func (rr *roleRun) tapped() bool {
 
 // unkept reports whether this is a whole role that is at work, and whose files end with the node.
 func (rr *roleRun) unkept() bool {
-	tap := rr.whole
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
 	claimed := slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool {
 		return c.Role == rr.key.Role && c.Holder == rr.Self.ID && (!c.Done || rr.more(c.Partition))
 	})
-	return tap != nil && !tap.Kept() && claimed && !rr.done() && rr.ctx.Err() == nil
+	return rr.state != nil && !rr.state.Kept() && claimed && !rr.done() && rr.ctx.Err() == nil
 }
 
 // more reports whether a partition of a whole role has lines that it has not passed on.
 func (rr *roleRun) more(partition string) bool {
-	tap := rr.spoolOf(partition)
-	if tap == nil {
+	if rr.state == nil || rr.state.Tap(partition) == nil {
 		return false
 	}
-	open, cut := tap.Holds()
+	open, cut := rr.state.Tap(partition).Holds()
 	return open || cut
 }
 

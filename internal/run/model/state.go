@@ -5,13 +5,12 @@ import (
 	"slices"
 
 	"weir/consensus"
-	"weir/internal/base/field"
 	"weir/internal/plan"
+	"weir/internal/state"
 	"weir/internal/state/host"
 	"weir/internal/state/operator"
 	keyed "weir/internal/state/store"
 	"weir/stream"
-	"weir/stream/wire"
 	"weir/topology"
 )
 
@@ -31,19 +30,6 @@ func (p *Pipeline) Portable(role string) bool {
 	return !p.HasState(role) || p.Copied(role)
 }
 
-// stepSink has the methods that a node looks for in the sink of a step with state, beside those of any sink.
-type stepSink interface {
-	stream.HandlerRunner
-	field.Counter
-	Prepare(at []string, letters bool)
-	Failed(stream.ID) (stream.FailedLines, error)
-	HoldsAcks() bool
-	AfterOutput(ack func())
-	AskFlush()
-	LowWater(wire.LowWater)
-	Operator() operator.Operator
-}
-
 // watchShards has the run watch what each shard of a role takes.
 func (s seat) watchShards(open host.Open) host.Open {
 	return func(st keyed.Store, shard host.Shard) (stream.SpoolTap, stream.Sink, error) {
@@ -60,8 +46,8 @@ func (s seat) watchShards(open host.Open) host.Open {
 		}
 		return tap, struct {
 			stream.Sink
-			stepSink
-		}{input, sink.(stepSink)}, nil
+			state.Step
+		}{input, sink.(state.Step)}, nil
 	}
 }
 

@@ -4,12 +4,13 @@ import (
 	"reflect"
 	"testing"
 
+	"weir/internal/state"
 	"weir/internal/state/host"
 	keyed "weir/internal/state/store"
 	"weir/stream"
 )
 
-// A node finds the abilities of a sink by its methods, so one that stepSink lacks would silently not be simulated.
+// A node finds the abilities of a sink by its methods, so one that state.Step lacks would silently not be simulated.
 func TestStepSinkHasAllMethods(t *testing.T) {
 	st := keyed.Memory()
 	defer st.Close()
@@ -20,7 +21,7 @@ func TestStepSinkHasAllMethods(t *testing.T) {
 	defer sink.Close()
 	watched := reflect.TypeFor[interface {
 		stream.Sink
-		stepSink
+		state.Step
 	}]()
 	if real := reflect.TypeOf(sink); !real.Implements(watched) || real.NumMethod() != watched.NumMethod() {
 		t.Errorf("%v has other methods than %v", real, watched)

@@ -8,23 +8,25 @@ import (
 
 	"weir/consensus"
 	"weir/internal/base/wait"
+	"weir/internal/state"
 	"weir/internal/state/replica"
 	"weir/internal/state/store"
 	"weir/stream"
 	"weir/stream/wire"
 )
 
-// Instance is a role over one shard.
-type Instance struct {
+// instance is a role over one shard.
+type instance struct {
 	Tap     stream.SpoolTap
 	Sink    stream.Sink
 	Handler *stream.SinkHandler // Each shard has its own, since what a sink has seen moves with its state.
 
+	step   state.Step // It is Sink, or nil.
 	number int
 	store  *guarded
 }
 
-func (r *Role) open(ctx context.Context, sh consensus.Shard) (*Instance, error) {
+func (r *Role) open(ctx context.Context, sh consensus.Shard) (*instance, error) {
 	cfg := &r.host.cfg
 	pipeline := r.cfg.Pipeline.Name
 	m, owner, err := r.host.own(ctx, storeName(pipeline, sh))
@@ -32,7 +34,7 @@ func (r *Role) open(ctx context.Context, sh consensus.Shard) (*Instance, error) 
 		return nil, err
 	}
 	log := cfg.Log.With("role", sh.Role, "shard", sh.Number)
-	in := &Instance{number: sh.Number, store: &guarded{owner: owner, role: ctx, moved: r.cfg.Moved}}
+	in := &instance{number: sh.Number, store: &guarded{owner: owner, role: ctx, moved: r.cfg.Moved}}
 	in.Tap, in.Sink, err = r.cfg.Open(in.store, Shard{
 		Pipeline: pipeline,
 		Role:     sh.Role,
@@ -47,6 +49,7 @@ func (r *Role) open(ctx context.Context, sh consensus.Shard) (*Instance, error) 
 	if err != nil {
 		return nil, err
 	}
+	in.step, _ = in.Sink.(state.Step)
 	in.Handler = stream.NewSinkHandler(stream.SinkHandlerConfig{Sink: in.Sink, Log: log, Hooks: cfg.Hooks})
 	return in, nil
 }
@@ -57,7 +60,7 @@ func (h *Host) keeps(sh consensus.Shard) bool {
 }
 
 // watch tells the role when an instance gets late records, or loses its store.
-func (r *Role) watch(ctx context.Context, in *Instance) error {
+func (r *Role) watch(ctx context.Context, in *instance) error {
 	for {
 		select {
 		case <-in.Tap.Late():
@@ -71,10 +74,10 @@ func (r *Role) watch(ctx context.Context, in *Instance) error {
 	}
 }
 
-func (in *Instance) lowWater(m wire.LowWater) {
+func (in *instance) lowWater(m wire.LowWater) {
 	in.Handler.ForgetBelow(m)
-	if sink, ok := in.Sink.(interface{ LowWater(wire.LowWater) }); ok {
-		sink.LowWater(m)
+	if in.step != nil {
+		in.step.LowWater(m)
 	}
 }
 

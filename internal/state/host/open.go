@@ -11,11 +11,7 @@ import (
 
 // Open makes the two halves of a role for one shard. A new run has an empty store. Closing the sink ends both halves.
 //
-// The tap has one partition, and keeps its note in the store. The sink may have these further methods:
-//
-//	LowWater(wire.LowWater)    // It gets each new mark, and must not block.
-//	Run(context.Context) error // It runs beside the sink, and its error fails the pipeline.
-//
+// The tap has one partition, and keeps its note in the store. The sink may be a [weir/internal/state.Step].
 // Only the sink of an ordered role may be a [stream.BufferedSink], and only without a data directory or in the run of a command.
 type Open func(store.Store, Shard) (stream.SpoolTap, stream.Sink, error)
 

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/base/field"
+	"weir/internal/state"
 	"weir/stream"
 )
 
@@ -26,7 +28,7 @@ func (r *Role) Partitions(context.Context) (partitions []string, _ error) {
 
 // Tap returns the tap of a partition, or nil before Begin has ended.
 func (r *Role) Tap(partition string) stream.SpoolTap {
-	for i, in := range r.Instances() {
+	for i, in := range r.instances() {
 		if r.shards[i].Partition() == partition {
 			return in.Tap
 		}
@@ -54,13 +56,13 @@ func (r *Role) Kept() bool {
 
 // Periodic reports whether the role has output before its input ends. Until Begin has ended, it may have.
 func (r *Role) Periodic() bool {
-	all := r.Instances()
+	all := r.instances()
 	return len(all) == 0 || all[0].Tap.Periodic()
 }
 
 // Holds reports whether any shard has open input, and whether any has unread output. Until Begin has ended, it may have the latter.
 func (r *Role) Holds() (open, cut bool) {
-	all := r.Instances()
+	all := r.instances()
 	for _, in := range all {
 		hasOpen, hasCut := in.Tap.Holds()
 		open = open || hasOpen
@@ -71,14 +73,14 @@ func (r *Role) Holds() (open, cut bool) {
 
 // Cut ends the present period of all shards.
 func (r *Role) Cut() {
-	for _, in := range r.Instances() {
+	for _, in := range r.instances() {
 		in.Tap.Cut()
 	}
 }
 
 // Waits adds up the [stream.WholeTap.Waits] of its shards.
 func (r *Role) Waits() (bytes int64, when, fault string) {
-	for _, in := range r.Instances() {
+	for _, in := range r.instances() {
 		n, runs, failure := in.Tap.Waits()
 		bytes += n
 		fault = cmp.Or(fault, failure)
@@ -89,9 +91,28 @@ func (r *Role) Waits() (bytes int64, when, fault string) {
 	return bytes, when, cmp.Or(fault, r.Stalled())
 }
 
+// Movable is true of all shards.
+func (r *Role) Movable() bool { return true }
+
+// Watermark returns that of its step. A step has one shard.
+func (r *Role) Watermark() *state.Watermark {
+	if all := r.instances(); len(all) > 0 && all[0].step != nil {
+		return all[0].step.Watermark()
+	}
+	return nil
+}
+
+// Missing returns the counts of its step.
+func (r *Role) Missing() []field.Count {
+	if all := r.instances(); len(all) > 0 && all[0].step != nil {
+		return all[0].step.Missing()
+	}
+	return nil
+}
+
 // Stalled says for what the role has waited unusually long, or returns "".
 func (r *Role) Stalled() string {
-	all := r.Instances()
+	all := r.instances()
 	for _, sh := range r.logged() {
 		waited := time.Since(r.made)
 		if all != nil {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/internal/state"
 	"weir/internal/state/store"
 	"weir/stream"
 	"weir/stream/wire"
@@ -32,6 +33,13 @@ type Operator interface {
 	// Advance does a bounded piece of the work that is due, and is called again while it has more. It is the first call. It also follows
 	// each Apply, low-water mark and tick, and the end of the input.
 	Advance(ctx context.Context, tx *Tx) (more bool, err error)
+}
+
+// Windowed is an Operator that closes windows by the time of its lines. Any goroutine may call these methods.
+type Windowed interface {
+	Watermark() *state.Watermark
+	// WarnOfLoss is called when the role stops and its store will not outlast the node.
+	WarnOfLoss()
 }
 
 // Config says where an operator runs. All fields but HoldAcks and UntilAck are needed.

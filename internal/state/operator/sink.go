@@ -8,12 +8,13 @@ import (
 
 	"weir/internal/base/field"
 	"weir/internal/base/wait"
+	"weir/internal/state"
 	"weir/internal/state/store"
 	"weir/stream"
 	"weir/stream/wire"
 )
 
-// sink is the half that takes records. stream/sink_step.go describes the methods that stream.Sink lacks.
+// sink is the half that takes records. It is a stream.Sink and a state.Step.
 type sink struct {
 	*instance
 	formatted bool              // The store has Config.Format.
@@ -141,8 +142,13 @@ func (s *sink) LowWater(m wire.LowWater) {
 	s.setDueLocked()
 }
 
-// Operator returns the operator, for status. Only those of its methods that are safe for concurrent use may be called.
-func (s *sink) Operator() Operator { return s.operator }
+// Watermark returns that of the operator, if it has one.
+func (s *sink) Watermark() *state.Watermark {
+	if op, ok := s.operator.(Windowed); ok {
+		return op.Watermark()
+	}
+	return nil
+}
 
 // Missing implements field.Counter.
 func (s *sink) Missing() []field.Count {
@@ -155,7 +161,7 @@ func (s *sink) Missing() []field.Count {
 // Close lets an operator warn of what is lost with its store, unless bad input has ended the run.
 func (s *sink) Close() error {
 	s.end(context.Canceled)
-	if op, ok := s.operator.(interface{ WarnOfLoss() }); ok && !s.cfg.Kept() && !stream.IsPoison(context.Cause(s.life)) {
+	if op, ok := s.operator.(Windowed); ok && !s.cfg.Kept() && !stream.IsPoison(context.Cause(s.life)) {
 		op.WarnOfLoss()
 	}
 	return nil

@@ -10,22 +10,52 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/consensus"
+	"weir/internal/base/field"
 	"weir/stream"
 )
 
-// begin opens the shards of a role, or the file of its sink, if it has any.
-func (rr *roleRun) begin() (err error) {
-	if rr.shards != nil {
-		err = rr.shards.Begin(rr.ctx)
-	} else if s, ok := rr.cfg.Sink.(stream.FileSink); ok {
-		err = rr.openFile(s)
+// sinkInput is the state.Input of a role with a Sink.
+type sinkInput struct {
+	*stream.SinkHandler
+	rr *roleRun
+}
+
+func newSinkInput(rr *roleRun) sinkInput {
+	cfg := stream.SinkHandlerConfig{Sink: withLocalFlush(rr.cfg.Sink), Log: rr.Log.With("role", rr.key.Role), Hooks: rr.Hooks}
+	return sinkInput{stream.NewSinkHandler(cfg), rr}
+}
+
+func (in sinkInput) Attach(inlet *stream.InletConfig) {
+	inlet.Handler = in.SinkHandler
+	inlet.OnLowWater = in.ForgetBelow
+	inlet.OnFlush = in.OnFlush()
+}
+
+// Begin opens the file of the sink, if it has one.
+func (in sinkInput) Begin(context.Context) error {
+	if sink, ok := in.rr.cfg.Sink.(stream.FileSink); ok {
+		return in.openFile(sink)
 	}
-	if err != nil {
-		rr.failed(rr.ctx, err)
-		<-rr.ctx.Done()
-	}
+	return nil
+}
+
+// Run leaves the role to other nodes if the sink fails, and they can take it.
+func (in sinkInput) Run(ctx context.Context) error {
+	err := in.SinkHandler.Run(ctx)
+	in.rr.withdraw(err)
 	return err
 }
+
+func (in sinkInput) Handlers() []*stream.SinkHandler { return []*stream.SinkHandler{in.SinkHandler} }
+
+func (in sinkInput) Missing() []field.Count {
+	if counter, ok := in.rr.cfg.Sink.(field.Counter); ok {
+		return counter.Missing()
+	}
+	return nil
+}
+
+func (in sinkInput) Close() error { return in.rr.cfg.Sink.Close() }
 
 // openFile begins a sink, which is fresh unless the log says that this run of the pipeline has opened its file. The log learns of that
 // after the sink has begun, and before it takes a record. So a sink that is killed at any moment neither keeps the output of another
@@ -33,7 +63,8 @@ func (rr *roleRun) begin() (err error) {
 //
 // The log knows a file by role and path, since a node without a data dir has another name after a restart. Files with the same path on
 // two machines count as one, and the later one may not be emptied. A path with {node} in it avoids that.
-func (rr *roleRun) openFile(sink stream.FileSink) error {
+func (in sinkInput) openFile(sink stream.FileSink) error {
+	rr := in.rr
 	path, err := filepath.Abs(sink.Path())
 	if err != nil {
 		return fmt.Errorf("find the file of role %s: %w", rr.key.Role, err)
@@ -62,7 +93,7 @@ func (rr *roleRun) openFile(sink stream.FileSink) error {
 	if refused != nil {
 		return refused
 	}
-	err = rr.sink.Insist(rr.ctx, func() error {
+	err = in.Insist(rr.ctx, func() error {
 		err := sink.Begin(rr.ctx, !opened)
 		if _, ofMachine := errors.AsType[syscall.Errno](err); ofMachine { // Damaged output must still stop the run.
 			rr.withdraw(err)
