@@ -1,6 +1,10 @@
 package gossip
 
-import "fmt"
+import (
+	"fmt"
+
+	"weir/internal/base/varint"
+)
 
 // A member whose roles and tags do not fit into its meta sends these lists whenever it exchanges all members with a node over a stream:
 //
@@ -17,7 +21,7 @@ func listsOf(m Member) ([]byte, error) {
 	if err != nil || b[0] != metaVersionApart {
 		return nil, err
 	}
-	b = appendText(nil, nameOf(m.ID, m.Boot))
+	b = varint.AppendText(nil, nameOf(m.ID, m.Boot))
 	b = appendTexts(appendTexts(b, m.Roles), m.Tags)
 	if len(b) > listsBytesMax {
 		return nil, fmt.Errorf("%d roles and %d tags need %d bytes of gossip, %d is the most: have fewer or shorten their names",
@@ -34,14 +38,14 @@ func (d *delegate) MergeRemoteState(b []byte, _ bool) {
 	if len(b) > listsBytesMax {
 		return
 	}
-	r := reader{b: b}
-	name := r.text()
-	roles := r.texts()
-	tags := r.texts()
+	r := varint.Reader{Rest: b}
+	name := string(r.Text())
+	roles := readTexts(&r)
+	tags := readTexts(&r)
 	d.g.mu.Lock()
 	defer d.g.mu.Unlock()
 	m := d.g.members[idOf(name)]
-	if r.bad || !m.unlisted || name != nameOf(m.ID, m.Boot) {
+	if r.Short || !m.unlisted || name != nameOf(m.ID, m.Boot) {
 		return
 	}
 	m.setLists(roles, tags)

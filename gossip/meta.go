@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+
+	"weir/internal/base/varint"
 )
 
 // Pure: encodes and decodes the meta of a member, which is what it gossips about itself.
@@ -64,7 +66,7 @@ func (m meta) encode() ([]byte, error) {
 	}
 	b = binary.BigEndian.AppendUint64(b, m.logID)
 	b = binary.AppendUvarint(b, m.boot)
-	b = appendText(b, m.program())
+	b = varint.AppendText(b, m.program())
 	b = appendTexts(appendTexts(b, m.roles), m.tags)
 	if len(b) <= metaBytesMax {
 		return b, nil
@@ -102,62 +104,32 @@ func decodeMeta(b []byte) (meta, error) {
 	m := meta{voter: b[1]&flagVoter != 0, leaving: b[1]&flagLeaving != 0, disk: b[1]&flagDisk != 0, logID: binary.BigEndian.Uint64(b[2:])}
 	m.rules = int(b[1] >> rulesShift)
 	m.apart = b[0] == metaVersionApart
-	r := reader{b: b[10:]}
-	m.boot = r.uvarint()
-	version, place, _ := strings.Cut(r.text(), " ")
+	r := varint.Reader{Rest: b[10:]}
+	m.boot = r.Number()
+	version, place, _ := strings.Cut(string(r.Text()), " ")
 	m.version = version
 	m.zone, m.host, _ = strings.Cut(place, " ")
-	m.roles = r.texts()
+	m.roles = readTexts(&r)
 	if b[0] > 1 {
-		m.tags = r.texts()
+		m.tags = readTexts(&r)
 	}
-	if r.bad || len(r.b) > 0 {
+	if r.Short || len(r.Rest) > 0 {
 		return meta{}, errMeta
 	}
 	return m, nil
 }
 
-func appendText(b []byte, s string) []byte {
-	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
-}
-
 func appendTexts(b []byte, list []string) []byte {
 	b = binary.AppendUvarint(b, uint64(len(list)))
 	for _, text := range list {
-		b = appendText(b, text)
+		b = varint.AppendText(b, text)
 	}
 	return b
 }
 
-type reader struct {
-	b   []byte // the bytes that are not read yet
-	bad bool   // b ended early
-}
-
-func (r *reader) uvarint() uint64 {
-	v, n := binary.Uvarint(r.b)
-	if n <= 0 {
-		r.bad = true
-		return 0
-	}
-	r.b = r.b[n:]
-	return v
-}
-
-func (r *reader) text() string {
-	n := r.uvarint()
-	if r.bad || n > uint64(len(r.b)) {
-		r.bad = true
-		return ""
-	}
-	s := string(r.b[:n])
-	r.b = r.b[n:]
-	return s
-}
-
-func (r *reader) texts() (list []string) {
-	for n := r.uvarint(); n > 0 && !r.bad; n-- {
-		list = append(list, r.text())
+func readTexts(r *varint.Reader) (list []string) {
+	for n := r.Number(); n > 0 && !r.Short; n-- {
+		list = append(list, string(r.Text()))
 	}
 	return list
 }

@@ -229,8 +229,7 @@ func (b *Batch) flush(ctx context.Context) error {
 func (b *Batch) close(err error) (made int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	var poison *poisonError
-	if len(b.Records) > 1 && errors.As(err, &poison) {
+	if poison, ok := errors.AsType[*poisonError](err); ok && len(b.Records) > 1 {
 		err = poison.error
 	}
 	for i, e := range b.emitters[:len(b.Records)] {

@@ -257,12 +257,7 @@ func (o *Outlet) room(size int64) bool {
 func (o *Outlet) Writable() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for _, e := range o.edges {
-		if !e.closed && !e.kind.reserveRoom(1, false) {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(o.edges, func(e *outEdge) bool { return !e.closed && !e.kind.reserveRoom(1, false) })
 }
 
 // ExitCode is the exit code that an error asks for by a method of that name, 0 for none.

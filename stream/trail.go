@@ -2,6 +2,7 @@ package stream
 
 import (
 	"encoding/binary"
+	"slices"
 )
 
 // A trail says where a record comes among all that became of its root, for the gathering roles ahead. It is a byte of what the record
@@ -131,12 +132,7 @@ func (s steps) last() bool {
 
 // alone reports whether a record with these steps is all that came of its root.
 func (s steps) alone() bool {
-	for _, step := range s {
-		if step != stepLast {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(s, func(step byte) bool { return step != stepLast })
 }
 
 // relation is how the steps of two records are to each other.

@@ -128,9 +128,7 @@ func newBatchLine(ctx context.Context, r stream.Record) *batchLine {
 	return &batchLine{record: r, pace: pace, gone: ctx.Done(), done: make(chan struct{})}
 }
 
-func (l *batchLine) abandoned() bool {
-	return wait.Poll(l.gone)
-}
+func (l *batchLine) abandoned() bool { return wait.Poll(l.gone) }
 
 func suspectsAmong(lines []*batchLine) []*batchLine {
 	return slices.DeleteFunc(slices.Clone(lines), func(l *batchLine) bool { return !l.suspect })

@@ -190,8 +190,7 @@ func (s *resident) keep(ctx context.Context, keyed <-chan job) {
 		c.last = backoff.Peek() > probeTime || time.Since(unproven) > time.Duration(s.attempts)*s.deadline
 		err := c.run(ctx, *next)
 		next = c.next
-		var config *stream.ConfigError
-		if ctx.Err() != nil || errors.As(err, &config) {
+		if _, wrong := errors.AsType[*stream.ConfigError](err); wrong || ctx.Err() != nil {
 			next = s.refuse(ctx, keyed, next, err)
 			if next == nil {
 				return

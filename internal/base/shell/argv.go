@@ -2,6 +2,7 @@ package shell
 
 import (
 	"path"
+	"slices"
 	"strings"
 
 	"mvdan.cc/sh/v3/syntax"
@@ -33,10 +34,8 @@ func (s Stage) Argv() (argv []string) {
 
 // hasBarePattern reports whether a word has a character outside quotes that some shell expands together with the word's other parts.
 func hasBarePattern(w *syntax.Word) bool {
-	for _, part := range w.Parts {
-		if lit, ok := part.(*syntax.Lit); ok && strings.ContainsAny(lit.Value, "[{~") {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(w.Parts, func(part syntax.WordPart) bool {
+		lit, ok := part.(*syntax.Lit)
+		return ok && strings.ContainsAny(lit.Value, "[{~")
+	})
 }

@@ -37,11 +37,8 @@ type session struct {
 // turn is a lock that may be held during a request, since a context ends the wait for it.
 type turn chan struct{}
 
-func (t turn) take(ctx context.Context) error {
-	return wait.Acquire(ctx, t)
-}
-
-func (t turn) give() { <-t }
+func (t turn) take(ctx context.Context) error { return wait.Acquire(ctx, t) }
+func (t turn) give()                          { <-t }
 
 // acquire returns the session, which the caller must release.
 func (t *Tap) acquire() (*session, error) {

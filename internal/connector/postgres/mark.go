@@ -5,6 +5,8 @@ package postgres
 import (
 	"encoding/binary"
 	"strings"
+
+	"weir/internal/base/varint"
 )
 
 // keyBytesMax is the most that the values of a key may have together. A position has three keys, and 4 KiB at most.
@@ -46,7 +48,7 @@ func (m mark) append(b []byte) []byte {
 		b = binary.AppendUvarint(b, uint64(n))
 	}
 	for _, k := range [...]key{m.from.key, m.to.key, m.after} {
-		b = append(binary.AppendUvarint(b, uint64(len(k))), k...)
+		b = varint.AppendText(b, k)
 	}
 	for _, n := range [...]int64{m.identity, m.journal, m.number} {
 		b = binary.AppendUvarint(b, uint64(n))
@@ -59,28 +61,15 @@ func parseMark(b []byte) (m mark) {
 	if len(b) == 0 || b[0] != markVersion {
 		return mark{}
 	}
-	b = b[1:]
-	whole := true
-	number := func() uint64 {
-		n, size := binary.Uvarint(b)
-		b, whole = b[max(size, 0):], whole && size > 0
-		return n
+	r := varint.Reader{Rest: b[1:]}
+	m.how, m.files, m.from.xid, m.to.xid = uint32(r.Number()), int64(r.Number()), int64(r.Number()), int64(r.Number())
+	m.from.key, m.to.key, m.after = key(r.Text()), key(r.Text()), key(r.Text())
+	if len(r.Rest) > 0 {
+		m.identity = int64(r.Number())
+		m.journal = int64(r.Number())
+		m.number = int64(r.Number())
 	}
-	text := func() (k key) {
-		n := number()
-		if whole = whole && n <= uint64(len(b)); whole {
-			k, b = key(b[:n]), b[n:]
-		}
-		return k
-	}
-	m.how, m.files, m.from.xid, m.to.xid = uint32(number()), int64(number()), int64(number()), int64(number())
-	m.from.key, m.to.key, m.after = text(), text(), text()
-	if len(b) > 0 {
-		m.identity = int64(number())
-		m.journal = int64(number())
-		m.number = int64(number())
-	}
-	if !whole {
+	if r.Short {
 		return mark{}
 	}
 	return m

@@ -295,8 +295,7 @@ func (r *entries) wait(ctx context.Context, err error) error {
 		}
 	}
 	if r.away == 0 {
-		var op *net.OpError
-		if errors.As(err, &op) || errors.Is(err, io.EOF) {
+		if _, ok := errors.AsType[*net.OpError](err); ok || errors.Is(err, io.EOF) {
 			err = fmt.Errorf("nobody answers: %w", err)
 		}
 		text.Logger(r.tap.cfg).Warn("redis is away: it is waited for", "stream", r.tap.name, "err", err)

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 
+	"weir/internal/base/varint"
 	"weir/stream"
 )
 
@@ -41,55 +42,26 @@ func (m *bookmark) append(b []byte) []byte {
 // parseBookmark also reads a plain mark.
 func parseBookmark(entry string) (bookmark, error) {
 	at, err := parseMark(stream.Position(entry))
-	f := fields{rest: []byte(at.name)}
+	f := varint.Reader{Rest: []byte(at.name)}
 	at.name = ""
-	m := bookmark{place: at, birth: int64(f.number())}
-	m.start = head{int64(min(f.number(), startBytes)), uint32(f.number())}
-	m.retired = int64(f.number())
+	m := bookmark{place: at, birth: int64(f.Number())}
+	m.start = head{int64(min(f.Number(), startBytes)), uint32(f.Number())}
+	m.retired = int64(f.Number())
 	return m, err
-}
-
-// fields reads uvarints, and texts that follow their lengths. Past the end it returns zeros.
-type fields struct {
-	rest  []byte
-	short bool
-}
-
-func (f *fields) number() uint64 {
-	v, n := binary.Uvarint(f.rest)
-	if n <= 0 {
-		*f = fields{short: true}
-		return 0
-	}
-	f.rest = f.rest[n:]
-	return v
-}
-
-func (f *fields) text() []byte {
-	n := f.number()
-	if n > uint64(len(f.rest)) {
-		*f = fields{short: true}
-		return nil
-	}
-	text := f.rest[:n:n]
-	f.rest = f.rest[n:]
-	return text
-}
-
-func appendField[T string | []byte](b []byte, text T) []byte {
-	return append(binary.AppendUvarint(b, uint64(len(text))), text...)
 }
 
 // pairs is a list of keys and values, each after its length.
 type pairs []byte
 
-func (p *pairs) add(key string, value []byte) { *p = appendField(appendField(*p, key), value) }
+func (p *pairs) add(key string, value []byte) {
+	*p = varint.AppendText(varint.AppendText(*p, key), value)
+}
 
 // all yields the pairs that are whole.
 func (p pairs) all(yield func(key, value []byte) bool) {
-	for f := (fields{rest: p}); len(f.rest) > 0; {
-		key, value := f.text(), f.text()
-		if f.short || !yield(key, value) {
+	for f := (varint.Reader{Rest: p}); len(f.Rest) > 0; {
+		key, value := f.Text(), f.Text()
+		if f.Short || !yield(key, value) {
 			return
 		}
 	}

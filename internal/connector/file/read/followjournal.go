@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"weir/internal/base/glob"
+	"weir/internal/base/varint"
 	"weir/internal/base/wholefile"
 	"weir/stream"
 )
@@ -157,17 +158,17 @@ var outcomes = []error{nil, stream.ErrGone, stream.ErrGap}
 func (r journaled) append(b []byte) []byte {
 	b = append(b, byte(slices.Index(outcomes, r.outcome)))
 	for _, field := range [][]byte{r.body, r.header, r.changes} {
-		b = appendField(b, field)
+		b = varint.AppendText(b, field)
 	}
 	return b
 }
 
 // parseRecords appends the records of a frame, which point into it.
 func parseRecords(records []journaled, payload []byte) []journaled {
-	for f := (fields{rest: payload}); len(f.rest) > 0; {
-		outcome := f.number()
-		r := journaled{body: f.text(), header: f.text(), changes: f.text()}
-		if f.short || outcome >= uint64(len(outcomes)) {
+	for f := (varint.Reader{Rest: payload}); len(f.Rest) > 0; {
+		outcome := f.Number()
+		r := journaled{body: f.Text(), header: f.Text(), changes: f.Text()}
+		if f.Short || outcome >= uint64(len(outcomes)) {
 			break
 		}
 		r.outcome = outcomes[outcome]

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/internal/base/broker"
+	"weir/internal/base/varint"
 	"weir/internal/connector/text"
 )
 
@@ -20,10 +21,10 @@ const keyList = "\x00f"
 // FollowedFiles returns the list of files in the ledger of a followed glob, by their names in broker.HeaderFile. Version 0 means that
 // the ledger has no list.
 func FollowedFiles(ledger []byte) (version uint64, names []string) {
-	f := fields{rest: []byte(parseBook(ledger).entries[keyList])}
-	version = f.number()
-	for len(f.rest) > 0 {
-		names = append(names, string(f.text()))
+	f := varint.Reader{Rest: []byte(parseBook(ledger).entries[keyList])}
+	version = f.Number()
+	for len(f.Rest) > 0 {
+		names = append(names, string(f.Text()))
 	}
 	return version, names
 }
@@ -45,7 +46,7 @@ func (set *tailSet) announce() {
 	set.files = fileList{version: version, header: strconv.AppendUint(nil, version, 10), current: true}
 	list := binary.AppendUvarint(nil, version)
 	for _, path := range slices.Sorted(maps.Keys(set.byPath)) {
-		list = appendField(list, text.OriginHeader(cfg.Origin, path, 0)[broker.HeaderFile])
+		list = varint.AppendText(list, text.OriginHeader(cfg.Origin, path, 0)[broker.HeaderFile])
 	}
 	set.tails.changes.add(keyList, list)
 }

@@ -3,12 +3,14 @@ package read
 import (
 	"slices"
 	"testing"
+
+	"weir/internal/base/varint"
 )
 
 func FuzzFollowedFiles(f *testing.F) {
 	f.Add("logs/a.log", "\xff\x7f")
 	f.Fuzz(func(t *testing.T, name, rest string) {
-		list := string(appendField([]byte{7}, name)) + rest
+		list := string(varint.AppendText([]byte{7}, name)) + rest
 		version, names := FollowedFiles(book{kind: ledgerGlob, entries: map[string]string{keyList: list}}.ledger())
 		if version != 7 || slices.Index(names, name) != 0 {
 			t.Errorf("version %d with %q, want 7 with %q first", version, names, name)

@@ -10,6 +10,7 @@ import (
 	"maps"
 	"slices"
 
+	"weir/internal/base/varint"
 	"weir/internal/connector/text"
 )
 
@@ -131,21 +132,16 @@ func parseLedger(b []byte) (ledger, error) {
 	if b[0] != ledgerVersion || len(b) < ledgerFixed {
 		return l, errLedger
 	}
-	digest, whole := binary.LittleEndian.Uint64(b[nameEnd:]), true
-	b = b[ledgerFixed:]
-	number := func() int64 {
-		v, n := binary.Uvarint(b)
-		b, whole = b[max(n, 0):], whole && n > 0
-		return int64(v)
-	}
-	l.unread = number()
-	count, last := number(), number()
-	if !whole {
+	digest := binary.LittleEndian.Uint64(b[nameEnd:])
+	r := varint.Reader{Rest: b[ledgerFixed:]}
+	l.unread = int64(r.Number())
+	count, last := int64(r.Number()), int64(r.Number())
+	if r.Short {
 		return l, errLedger
 	}
 	for range count {
-		older, size := number(), number()
-		if !whole || len(b) < entryFixed {
+		older, size := int64(r.Number()), int64(r.Number())
+		if b = r.Rest; len(b) < entryFixed {
 			l.cut = &gap{digest, last}
 			break
 		}
@@ -153,9 +149,9 @@ func parseLedger(b []byte) (ledger, error) {
 		word := func(i int) uint32 { return binary.LittleEndian.Uint32(b[8+4*i:]) }
 		s := stamp{binary.LittleEndian.Uint64(b), last, word(0)}
 		l.files[s.key] = entry{s, size, word(1), lineage{word(2), word(3)}, text.Ahead{}}
-		b, digest = b[entryFixed:], digest-s.hash()
+		r.Rest, digest = b[entryFixed:], digest-s.hash()
 	}
-	for ; l.cut == nil && len(b) >= aheadBytes; b = b[aheadBytes:] {
+	for b = r.Rest; l.cut == nil && len(b) >= aheadBytes; b = b[aheadBytes:] {
 		if e, known := l.files[binary.LittleEndian.Uint64(b)]; known {
 			e.ahead = parseAhead(b[8:])
 			l.files[e.key] = e

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/crc32"
 
+	"weir/internal/base/varint"
 	"weir/internal/connector/parquet"
 	"weir/internal/connector/text"
 	"weir/stream"
@@ -105,22 +106,20 @@ func parseMark(m stream.Position) (place, error) {
 		group:   group,
 		ahead:   ahead,
 	}
-	rest := []byte(m[fixed:])
+	r := varint.Reader{Rest: m[fixed:]}
 	var v [5]uint64
 	for i := range v {
-		n := 0
-		v[i], n = binary.Uvarint(rest)
-		if n <= 0 || i < 4 && v[i] > 1<<62 {
+		v[i] = r.Number()
+		if r.Short || i < 4 && v[i] > 1<<62 {
 			return place{}, fmt.Errorf("mark %x: cut short or damaged", []byte(m))
 		}
-		rest = rest[n:]
 	}
 	p.before = int64(v[0])
 	p.offset = int64(v[1])
 	p.listed = int64(v[2])
 	p.head.end = int64(v[3])
 	p.inode = v[4]
-	p.name = string(rest)
+	p.name = string(r.Rest)
 	return p, nil
 }
 
