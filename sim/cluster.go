@@ -276,10 +276,7 @@ func (c *cluster) drain(m *member) {
 func (c *cluster) forceStop(m *member) {
 	l := m.leaving
 	m.leaving = nil
-	if l == nil {
-		return
-	}
-	if wait.Poll(l.ended) {
+	if l == nil || wait.Poll(l.ended) {
 		return
 	}
 	l.cut.Store(true)

@@ -270,10 +270,7 @@ func (s *Source) readNext(ctx, reading context.Context, out *Out) (position Posi
 	if err == nil && ctx.Err() != nil {
 		err = context.Cause(ctx) // what was read is not numbered, and comes again
 	}
-	if err == nil {
-		err = gone
-	}
-	return position, err
+	return position, cmp.Or(err, gone)
 }
 
 // abandon counts the trees of a slab that are not needed as done.

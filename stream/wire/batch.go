@@ -268,10 +268,10 @@ func appendHeader(b []byte, r *Record) []byte {
 	if r.At == "" {
 		b = binary.AppendUvarint(b, uint64(len(r.Header)))
 	} else {
-		b = appendString(appendString(binary.AppendUvarint(b, uint64(len(r.Header)+1)), HeaderAt), r.At)
+		b = appendBytes(appendBytes(binary.AppendUvarint(b, uint64(len(r.Header)+1)), HeaderAt), r.At)
 	}
 	for k, v := range r.Header {
-		b = appendString(appendString(b, k), v)
+		b = appendBytes(appendBytes(b, k), v)
 	}
 	return b
 }

@@ -86,10 +86,6 @@ func (d *decoder) bytes(max int) []byte {
 
 func (d *decoder) string(max int) string { return string(d.bytes(max)) }
 
-func appendBytes(b, v []byte) []byte {
-	return append(binary.AppendUvarint(b, uint64(len(v))), v...)
-}
-
-func appendString(b []byte, v string) []byte {
+func appendBytes[T string | []byte](b []byte, v T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(v))), v...)
 }

@@ -137,7 +137,7 @@ func (h Hello) Append(b []byte) []byte {
 		b = binary.AppendUvarint(b, h.Min)
 		b = binary.AppendUvarint(b, h.Max)
 		for _, s := range []string{h.Pipeline, h.From, h.Port, h.To} {
-			b = appendString(b, s)
+			b = appendBytes(b, s)
 		}
 		for _, n := range []uint64{h.Boot, h.Generation, h.Epoch, h.RecordMax} {
 			b = binary.AppendUvarint(b, n)
@@ -221,7 +221,7 @@ type HelloErr struct {
 // Append appends the frame; a longer text is cut.
 func (h HelloErr) Append(b []byte) []byte {
 	return frame(b, TypeHelloErr, func(b []byte) []byte {
-		return appendString(binary.AppendUvarint(b, uint64(h.Code)), cut(h.Text))
+		return appendBytes(binary.AppendUvarint(b, uint64(h.Code)), cut(h.Text))
 	})
 }
 
@@ -338,7 +338,7 @@ func (n Nack) Append(b []byte) []byte {
 		for _, v := range []uint64{n.Seq, uint64(n.Code), n.Exit, n.After} {
 			b = binary.AppendUvarint(b, v)
 		}
-		return appendString(b, cut(n.Reason))
+		return appendBytes(b, cut(n.Reason))
 	})
 }
 

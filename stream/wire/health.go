@@ -18,7 +18,7 @@ func AppendVitals(b []byte, v health.Vitals) []byte {
 			uint64(v.Slowest.Milliseconds()), uint64(v.Hung.Milliseconds()), bit(v.Refused), uint64(v.BlameRate * rateUnit), bit(v.Later)} {
 			b = binary.AppendUvarint(b, n)
 		}
-		return appendString(b, cut(v.Reason))
+		return appendBytes(b, cut(v.Reason))
 	})
 }
 

@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"weir/internal/base/field"
+	"weir/internal/base/wait"
 )
 
 // Header marks a record whose lines may lack fields.
@@ -75,11 +76,4 @@ func (g *Gate) Close() {
 }
 
 // Wait returns when the gate is closed and no marked block is in flight.
-func (g *Gate) Wait(ctx context.Context) error {
-	select {
-	case <-g.drained:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
+func (g *Gate) Wait(ctx context.Context) error { return wait.For(ctx, g.drained) }

@@ -52,6 +52,17 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	return For(ctx, time.After(d))
 }
 
+// Until calls done at once, and again after each change, until it reports true. If ctx ends first, Until returns the cause. changed
+// returns a channel that the next change closes; Until calls it before done, so it misses no change.
+func Until(ctx context.Context, changed func() <-chan struct{}, done func() bool) error {
+	for next := changed(); !done(); next = changed() {
+		if err := For(ctx, next); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // Backoff gives the pauses between tries: Min, and then twice the one before, up to Max. It has no jitter and reads no clock.
 type Backoff struct {
 	Min, Max time.Duration
