@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,9 +84,7 @@ func runWith(cfg Config, real *realRun) *Result {
 		r.virtual()
 	}
 	r.result.Real = time.Since(start)
-	if r.result.History == nil {
-		r.result.History = r.history.Load()
-	}
+	r.result.History = cmp.Or(r.result.History, r.history.Load())
 	return r.result
 }
 

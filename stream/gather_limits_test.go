@@ -175,6 +175,7 @@ func TestCancelledBatchIsFreed(t *testing.T) {
 	conn, _ := net.Pipe()
 	conn.Close()
 	s := &Sender{o: o, e: o.edges[0], conn: conn, out: &outflow{conn: conn}}
+	s.balancer = linkBalancer{link: s, edge: &s.e.balancer}
 	s.e.health.linked(s)
 	s.place(&wire.Record{Attempt: 1}, parent{t: new(tree)}, 0)
 	s.cancel(0)
