@@ -38,6 +38,12 @@ func (n Node) Serves(pipeline, role string) bool {
 	return slices.Contains(n.Roles, role) || slices.Contains(n.Roles, FirstPass(pipeline)+"/"+role)
 }
 
+// Place says where a node runs. The nodes of one machine or one zone may fail together.
+type Place struct {
+	Zone    string // "" = none was given
+	Machine string
+}
+
 // Kind is what a role does.
 type Kind string
 
