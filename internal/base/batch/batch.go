@@ -5,6 +5,8 @@ import (
 	"context"
 	"slices"
 	"sync"
+
+	"weir/internal/base/wait"
 )
 
 // Queue holds the items that wait for the next batch. It has no goroutine: one waiting caller at a time processes a batch for all.
@@ -33,9 +35,7 @@ func (q *Queue[T]) Do(ctx context.Context, item T, done <-chan struct{}, process
 		case <-done:
 			return true
 		case q.turn <- struct{}{}:
-			select {
-			case <-done: // this caller must not wait for the items of others
-			default:
+			if !wait.Poll(done) { // this caller must not wait for the items of others
 				process(q.take(q.admit()))
 			}
 			<-q.turn

@@ -37,6 +37,12 @@ func Members(object []byte) iter.Seq2[[]byte, []byte] {
 	}
 }
 
+// Children yields the members of a valid object, or the elements of a valid array, which have no names.
+func Children(value []byte) iter.Seq2[[]byte, []byte] { return Members(value) }
+
+// First returns the value with which a text begins. It may be empty, or no valid JSON.
+func First(text []byte) []byte { return text[:max(0, valueEnd(text, 0))] }
+
 // next goes to the next member, and reports whether there is one.
 func (m *members) next() bool {
 	b := m.text

@@ -3,6 +3,8 @@ package keys
 import (
 	"math"
 	"time"
+
+	"weir/internal/base/cron"
 )
 
 // The usual types of values.
@@ -38,6 +40,22 @@ var (
 		}
 	})
 )
+
+// Cron is a cron line that fires.
+var Cron = Text.Checked(func(d *Decoder, n Node, line string) error {
+	if _, err := cron.Parse(line, ""); err != nil {
+		return d.Fail(n, "%v", err)
+	}
+	return nil
+})
+
+// Zone is the time zone of a Cron.
+var Zone = Text.Checked(func(d *Decoder, n Node, name string) error {
+	if _, err := cron.Zone(name); err != nil {
+		return d.Fail(n, "%v", err)
+	}
+	return nil
+})
 
 // Count is a whole number from 1 to high.
 func Count(high int) Type[int] {

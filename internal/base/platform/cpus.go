@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 )
 
 // CPUs is how many CPUs this process may keep busy: those that it may run on, or its container's quota, rounded up.
@@ -41,3 +42,20 @@ func cpuQuota(root fs.FS) float64 {
 	}
 	return quota
 }
+
+// spareProcs covers the two syncs that a file sink makes at once.
+const spareProcs = 2
+
+var spare atomic.Int32
+
+// Workers is how many goroutines should compute at once.
+func Workers() int { return max(runtime.GOMAXPROCS(0)-int(spare.Load()), 1) }
+
+// AddSpareProcs raises GOMAXPROCS but not Workers, unless the user has set it. A goroutine keeps its processor for the first part
+// of a blocking system call, so on a small machine each fsync would leave the cores idle.
+var AddSpareProcs = sync.OnceFunc(func() {
+	if os.Getenv("GOMAXPROCS") == "" {
+		spare.Store(spareProcs)
+		runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + spareProcs)
+	}
+})

@@ -19,6 +19,15 @@ const maxrssBytes = 1
 // Ctime is when a file was last written, renamed or otherwise changed, in ns since 1970.
 func Ctime(info os.FileInfo) int64 { return info.Sys().(*syscall.Stat_t).Ctimespec.Nano() }
 
+// Birth is when a file was made, in ns since 1970; 0: its file system does not tell. It differs between files that had the same inode.
+func Birth(path string) int64 {
+	var s syscall.Stat_t
+	if syscall.Stat(path, &s) != nil {
+		return 0
+	}
+	return max(s.Birthtimespec.Nano(), 0)
+}
+
 // Unread is how many bytes a pipe holds, of which fd is either end; 0: unknown. FIONREAD would tell of the reading end only.
 func Unread(fd uintptr) int {
 	var stat unix.Stat_t

@@ -8,6 +8,14 @@ import (
 	"unicode/utf8"
 )
 
+// The limits of Amazon S3, in bytes.
+const (
+	// S3KeyMax is the longest key.
+	S3KeyMax = 1024
+	// S3PutMax is the largest object that one request can store.
+	S3PutMax = 5 << 30
+)
+
 // S3 is a place in an object store. Its key is not escaped, and may be a pattern or a prefix.
 type S3 struct{ Bucket, Key string }
 
