@@ -20,7 +20,6 @@ type Bundle struct {
 
 	dir      string
 	manifest *manifest
-	failed   chan struct{}
 	checking sync.Mutex // lets one check read at a time
 
 	mu      sync.Mutex
@@ -34,10 +33,8 @@ type origin struct {
 	info fs.FileInfo
 }
 
-// Failed is closed when a node needs a file that has changed since Pack, and has found it on no other node.
-func (b *Bundle) Failed() <-chan struct{} { return b.failed }
-
-// Err is nil until Failed is closed. Then it names the file in one sentence, and matches ErrRefused.
+// Err is nil until a node needs a file that has changed since Pack, and has found it on no other node. Then it names the file in one
+// sentence, and matches ErrRefused.
 func (b *Bundle) Err() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -52,10 +49,7 @@ func (b *Bundle) Files() (hashes []string) {
 	return hashes
 }
 
-// WriteTo writes the whole bundle, for Store.Take. If a file has changed, the error is that of Err.
-func (b *Bundle) WriteTo(w io.Writer) (int64, error) { return b.WriteWithout(w, nil) }
-
-// WriteWithout is WriteTo without the files that Store.Has has named.
+// WriteWithout writes the bundle for Store.Take, without the files that Store.Has has named. If a file has changed, the error is that of Err.
 func (b *Bundle) WriteWithout(w io.Writer, hashes []string) (int64, error) {
 	omitted := make(map[string]bool)
 	for _, hash := range hashes {
@@ -148,9 +142,7 @@ func (b *Bundle) check(hash string) error {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.err = err; err != nil {
-		close(b.failed)
-	} else {
+	if b.err = err; err == nil {
 		b.origins[hash] = now
 	}
 	return err

@@ -13,7 +13,7 @@
 //	})
 //	m.Handle(mux.KindShip, func(ctx context.Context, _ mux.Peer, c net.Conn) { store.Handle(ctx, c) })
 //
-// A caller that stays calls Pack and Store.Offer, and watches Bundle.Failed. A caller that leaves sends Bundle.WriteTo to a node's
+// A caller that stays calls Pack and Store.Offer, and watches Bundle.Err. A caller that leaves sends Bundle.WriteWithout to a node's
 // Store.Take, and nodes call Store.Keep for as long as the pipeline exists. A node that runs a role calls Store.Fetch.
 //
 // Fetch and Keep start goroutines that ask the peers, and wait for them. DESIGN.md has the formats and the locks.

@@ -29,7 +29,7 @@ func Pack(dir string, patterns []string) (*Bundle, error) {
 			return nil, err
 		}
 	}
-	b := &Bundle{dir: abs, failed: make(chan struct{}), origins: make(map[string]origin)}
+	b := &Bundle{dir: abs, origins: make(map[string]origin)}
 	var entries []entry
 	for _, name := range slices.Sorted(maps.Keys(p.entries)) {
 		e := p.entries[name]

@@ -98,7 +98,7 @@ func (s *Store) Keep(ctx context.Context, hash string) (release func(), err erro
 	return sync.OnceFunc(l.release), nil
 }
 
-// Take is Keep for a bundle that Bundle.WriteTo has written to r. It returns the bundle's hash when the files are on the disk. The
+// Take is Keep for a bundle that Bundle.WriteWithout has written to r. It returns the bundle's hash when the files are on the disk. The
 // caller ends a Read that blocks.
 func (s *Store) Take(ctx context.Context, r io.Reader) (hash string, release func(), err error) {
 	defer func() {

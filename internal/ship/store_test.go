@@ -111,9 +111,6 @@ func TestAChangedFileIsRefused(t *testing.T) {
 				_, _, err := s.Fetch(t.Context(), b.Hash)
 				wantRefusal(t, err, `"model": it changed`)
 				wantRefusal(t, b.Err(), `"model": it changed`)
-				if !t.Failed() {
-					<-b.Failed()
-				}
 			})
 		}
 	}
@@ -252,7 +249,7 @@ func TestTake(t *testing.T) {
 	c, files := newCluster(t), tree{"model": model("m"), "run": "#!", "empty": ""}
 	b, s := files.pack(t), c.add("a", Config{})
 	var whole, rest bytes.Buffer
-	if n, err := b.WriteTo(&whole); err != nil || n != int64(whole.Len()) {
+	if n, err := b.WriteWithout(&whole, nil); err != nil || n != int64(whole.Len()) {
 		t.Fatalf("wrote %d of %d bytes: %v", n, whole.Len(), err)
 	}
 	if _, _, err := s.Take(t.Context(), bytes.NewReader(whole.Bytes()[:modelBytes/2])); err == nil || !strings.Contains(err.Error(), "too early") {
@@ -276,7 +273,7 @@ func TestTake(t *testing.T) {
 	fetch(t, c.add("b", Config{}), b, files)
 
 	must(t, os.Truncate(filepath.Join(b.dir, "model"), 1))
-	_, err = b.WriteTo(io.Discard)
+	_, err = b.WriteWithout(io.Discard, nil)
 	wantRefusal(t, err, `"model": it changed`)
 }
 
