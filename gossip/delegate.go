@@ -26,7 +26,7 @@ type delegate struct{ g *Gossip }
 // NodeMeta returns the meta of this node.
 func (d *delegate) NodeMeta(int) []byte {
 	d.g.mu.Lock()
-	m := metaOf(d.g.self, d.g.leaving)
+	m := meta{d.g.self, d.g.leaving}
 	d.g.mu.Unlock()
 	b, err := m.encode()
 	if err != nil {
@@ -45,13 +45,13 @@ func (d *delegate) NotifyAlive(n *memberlist.Node) error {
 	if err != nil {
 		return err
 	}
-	if n.Name != nameOf(id, m.boot) {
-		return fmt.Errorf("its name %.80q is not that of its start %d", n.Name, m.boot)
+	if n.Name != nameOf(id, m.Boot) {
+		return fmt.Errorf("its name %.80q is not that of its start %d", n.Name, m.Boot)
 	}
 	d.g.mu.Lock()
 	defer d.g.mu.Unlock()
-	if own := d.g.self.LogID; own != 0 && m.logID != 0 && m.logID != own {
-		return fmt.Errorf("it belongs to another cluster of the same secret: log %x, ours is %x", m.logID, own)
+	if own := d.g.self.LogID; own != 0 && m.LogID != 0 && m.LogID != own {
+		return fmt.Errorf("it belongs to another cluster of the same secret: log %x, ours is %x", m.LogID, own)
 	}
 	if _, known := d.g.members[id]; !known && len(d.g.members) >= membersMax {
 		return fmt.Errorf("there are %d members, the most we keep", membersMax)
@@ -71,23 +71,10 @@ func (d *delegate) note(n *memberlist.Node, s State) {
 	if s == StateDead && m.leaving {
 		s = StateLeft
 	}
-	d.g.set(Member{
-		ID:      idOf(n.Name),
-		Addr:    net.JoinHostPort(n.Addr.String(), strconv.Itoa(int(n.Port))),
-		Boot:    m.boot,
-		LogID:   m.logID,
-		Roles:   m.roles,
-		Tags:    m.tags,
-		Version: m.version,
-		Host:    m.host,
-		Zone:    m.zone,
-		Rules:   m.rules,
-		Voter:   m.voter,
-		Disk:    m.disk,
-		State:   s,
-
-		unlisted: m.apart,
-	})
+	m.ID = idOf(n.Name)
+	m.Addr = net.JoinHostPort(n.Addr.String(), strconv.Itoa(int(n.Port)))
+	m.State = s
+	d.g.set(m.Member)
 }
 
 // The other methods do nothing, because only membership is gossiped.

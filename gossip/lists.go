@@ -17,7 +17,7 @@ const listsBytesMax = 256 << 10
 
 // listsOf returns the lists that a member sends apart, or nil if its meta has them.
 func listsOf(m Member) ([]byte, error) {
-	b, err := metaOf(m, false).encode()
+	b, err := meta{Member: m}.encode()
 	if err != nil || b[0] != metaVersionApart {
 		return nil, err
 	}

@@ -32,66 +32,54 @@ const (
 
 var errMeta = errors.New("what it says of itself is cut off or damaged")
 
+// meta is what a member says of itself. It has no ID, Addr, State or Since.
 type meta struct {
-	boot, logID    uint64
-	voter, leaving bool
-	disk           bool
-	rules          int
-	version        string
-	zone, host     string
-	roles, tags    []string
-	apart          bool // The roles and tags travel apart from the meta.
-}
-
-func metaOf(m Member, leaving bool) meta {
-	return meta{
-		boot: m.Boot, logID: m.LogID, voter: m.Voter, leaving: leaving, disk: m.Disk,
-		rules: m.Rules, version: m.Version, zone: m.Zone, host: m.Host, roles: m.Roles, tags: m.Tags,
-	}
+	Member
+	leaving bool
 }
 
 func (m meta) encode() ([]byte, error) {
-	b := []byte{metaVersion, byte(m.rules << rulesShift)}
-	if m.apart {
+	b := []byte{metaVersion, byte(m.Rules << rulesShift)}
+	if m.unlisted {
 		b[0] = metaVersionApart
 	}
-	if m.voter {
+	if m.Voter {
 		b[1] |= flagVoter
 	}
 	if m.leaving {
 		b[1] |= flagLeaving
 	}
-	if m.disk {
+	if m.Disk {
 		b[1] |= flagDisk
 	}
-	b = binary.BigEndian.AppendUint64(b, m.logID)
-	b = binary.AppendUvarint(b, m.boot)
+	b = binary.BigEndian.AppendUint64(b, m.LogID)
+	b = binary.AppendUvarint(b, m.Boot)
 	b = varint.AppendText(b, m.program())
-	b = appendTexts(appendTexts(b, m.roles), m.tags)
+	b = appendTexts(appendTexts(b, m.Roles), m.Tags)
 	if len(b) <= metaBytesMax {
 		return b, nil
 	}
-	if m.apart {
-		return nil, fmt.Errorf("a version of %d bytes does not fit into %d bytes of gossip", len(m.version), metaBytesMax)
+	if m.unlisted {
+		return nil, fmt.Errorf("a version of %d bytes does not fit into %d bytes of gossip", len(m.Version), metaBytesMax)
 	}
-	if m.host != "" && m.zone == "" && len(b)-len(m.program())+len(m.version) <= metaBytesMax {
-		m.host = "" // The host name alone must not make older nodes refuse a member. Its address still tells its machine.
+	if m.Host != "" && m.Zone == "" && len(b)-len(m.program())+len(m.Version) <= metaBytesMax {
+		m.Host = "" // The host name alone must not make older nodes refuse a member. Its address still tells its machine.
 		return m.encode()
 	}
-	m.apart = true
-	m.roles = nil
-	m.tags = nil
+	m.unlisted = true
+	m.Roles = nil
+	m.Tags = nil
 	return m.encode()
 }
 
 func (m meta) program() string {
 	switch {
-	case m.host != "":
-		return m.version + " " + m.zone + " " + m.host
-	case m.zone != "":
-		return m.version + " " + m.zone
+	case m.Host != "":
+		return m.Version + " " + m.Zone + " " + m.Host
+	case m.Zone != "":
+		return m.Version + " " + m.Zone
 	}
-	return m.version
+	return m.Version
 }
 
 func decodeMeta(b []byte) (meta, error) {
@@ -101,17 +89,18 @@ func decodeMeta(b []byte) (meta, error) {
 	if b[0] == 0 || b[0] > metaVersionApart {
 		return meta{}, fmt.Errorf("it gossips in version %d, this node in version %d", b[0], metaVersionApart)
 	}
-	m := meta{voter: b[1]&flagVoter != 0, leaving: b[1]&flagLeaving != 0, disk: b[1]&flagDisk != 0, logID: binary.BigEndian.Uint64(b[2:])}
-	m.rules = int(b[1] >> rulesShift)
-	m.apart = b[0] == metaVersionApart
+	m := meta{leaving: b[1]&flagLeaving != 0}
+	m.Member = Member{Voter: b[1]&flagVoter != 0, Disk: b[1]&flagDisk != 0, LogID: binary.BigEndian.Uint64(b[2:])}
+	m.Rules = int(b[1] >> rulesShift)
+	m.unlisted = b[0] == metaVersionApart
 	r := varint.Reader{Rest: b[10:]}
-	m.boot = r.Number()
+	m.Boot = r.Number()
 	version, place, _ := strings.Cut(string(r.Text()), " ")
-	m.version = version
-	m.zone, m.host, _ = strings.Cut(place, " ")
-	m.roles = readTexts(&r)
+	m.Version = version
+	m.Zone, m.Host, _ = strings.Cut(place, " ")
+	m.Roles = readTexts(&r)
 	if b[0] > 1 {
-		m.tags = readTexts(&r)
+		m.Tags = readTexts(&r)
 	}
 	if r.Short || len(r.Rest) > 0 {
 		return meta{}, errMeta

@@ -42,11 +42,11 @@ func TestPlaceInMeta(t *testing.T) {
 		zone, host string
 		apart      bool
 	}{{1, "", "my host", false}, {1, "z", "my host", false}, {490, "", "", false}, {490, "z", "my host", true}, {600, "", "my host", true}} {
-		b, err := metaOf(Member{Version: "0.4.0", Zone: c.zone, Host: "my host", Roles: []string{strings.Repeat("r", c.roleBytes)}}, false).encode()
+		b, err := meta{Member: Member{Version: "0.4.0", Zone: c.zone, Host: "my host", Roles: []string{strings.Repeat("r", c.roleBytes)}}}.encode()
 		if err != nil {
 			t.Fatal(err)
 		}
-		if m, err := decodeMeta(b); err != nil || m.version != "0.4.0" || m.zone != c.zone || m.host != c.host || m.apart != c.apart {
+		if m, err := decodeMeta(b); err != nil || m.Version != "0.4.0" || m.Zone != c.zone || m.Host != c.host || m.unlisted != c.apart {
 			t.Errorf("%+v: decoded %+v, %v", c, m, err)
 		}
 	}

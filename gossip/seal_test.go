@@ -83,17 +83,17 @@ func FuzzExpands(f *testing.F) {
 func TestMetaVersion1(t *testing.T) {
 	old := []byte{1, flagVoter, 0, 0, 0, 0, 0, 0, 0, 9, 3, 3, '0', '.', '1', 1, 3, 'p', '/', 'b'}
 	m, err := decodeMeta(old)
-	want := meta{boot: 3, logID: 9, voter: true, version: "0.1", roles: []string{"p/b"}}
+	want := meta{Member: Member{Boot: 3, LogID: 9, Voter: true, Version: "0.1", Roles: []string{"p/b"}}}
 	if err != nil || !reflect.DeepEqual(m, want) {
 		t.Errorf("decoded %+v, %v, want %+v", m, err, want)
 	}
 }
 
 func FuzzDecodeMeta(f *testing.F) {
-	for _, m := range []meta{{}, {
-		boot: 3, logID: 9, voter: true, leaving: true, disk: true,
-		rules: 31, version: "1.0", zone: "z", host: "h", roles: []string{"a", "p/b"}, tags: []string{"gpu"},
-	}} {
+	for _, m := range []meta{{}, {leaving: true, Member: Member{
+		Boot: 3, LogID: 9, Voter: true, Disk: true,
+		Rules: 31, Version: "1.0", Zone: "z", Host: "h", Roles: []string{"a", "p/b"}, Tags: []string{"gpu"},
+	}}} {
 		b, err := m.encode()
 		if err != nil {
 			f.Fatal(err)
