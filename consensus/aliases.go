@@ -1,6 +1,9 @@
 package consensus
 
-import "weir/consensus/state"
+import (
+	"weir/consensus/state"
+	"weir/topology"
+)
 
 // The types of the state machine, which package state documents.
 type (
@@ -92,3 +95,8 @@ var (
 	Unregister  = state.Unregister
 	Withdraw    = state.Withdraw
 )
+
+// Unfit says that a node cannot start a role with a Spec, or that it can again.
+func Unfit(pipeline, role string, id topology.NodeID, unfit bool) Command {
+	return state.Unfit(pipeline, role, id, unfit)
+}

@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"encoding/binary"
 	"slices"
 )
 
@@ -36,4 +37,58 @@ func WithCheckpointsOf(s, o *State) *State {
 		}
 	}
 	return &n
+}
+
+// The jobs of a recovered log. The old log may have gone further. Nodes may then still have records, results and positions of
+// numbers that the new log would give to other jobs, and may have acked a job whose results the new log lacks. So a recovery begins a
+// new series of numbers, and each open job starts again under a number of that series.
+
+const (
+	// seriesBits is how many of the low bits of a number count the jobs of a series: a thousand a second for 35 years.
+	seriesBits = 40
+	// seriesSkip is how many series a recovery skips at most. It chooses at random, since a recovery may be lost like any entry.
+	seriesSkip = 1024
+)
+
+// Base returns the number before the first one of the present series. The job of the number Base+1+n is record n of its tap.
+func (j *Jobs) Base() uint64 {
+	if j == nil {
+		return 0
+	}
+	return j.Last >> seriesBits << seriesBits
+}
+
+// restartJobs begins a new series in each pipeline of the first State of a recovered log.
+func (s *State) restartJobs() {
+	for _, p := range s.Pipelines {
+		for _, r := range p.Whole().Roles {
+			if r.Jobs != nil {
+				s.restartJobsOf(p.Name, r.Name)
+			}
+		}
+	}
+}
+
+func (s *State) restartJobsOf(pipeline, tap string) {
+	p, _ := s.editJobs(pipeline) // it is there
+	jobs := p.Jobs
+	// The first number stays unused: only a claim whose Next is above 0 makes a tap of any release read on behind its Position.
+	jobs.Last = jobs.Base() + (1+s.Began%seriesSkip)<<seriesBits + 1
+	p.Claims = slices.Clone(p.Claims)
+	for i, c := range p.Claims {
+		if c.Role != tap {
+			continue
+		}
+		if c.Holder != "" {
+			c.Before = c.Number
+		}
+		c.Number, c.Gen, c.Next, c.Position = s.Began, c.Gen+s.Began, 1, binary.BigEndian.AppendUint64(nil, jobs.Last)
+		p.Claims[i] = c
+	}
+	for i, old := range jobs.Open {
+		job := *old
+		jobs.Last++
+		job.Number, job.Results, job.Failure, job.Steps = jobs.Last, nil, nil, nil
+		jobs.Open[i], jobs.openBytes = &job, jobs.openBytes-old.bytes()+job.bytes()
+	}
 }
