@@ -66,19 +66,17 @@ func (v Survey) ended(s *consensus.State, p consensus.Pipeline, r topology.Role)
 
 // gathering says how much input the whole roles have, and when their programs run; "" where all have ended.
 func (v Survey) gathering(p consensus.Pipeline) string {
+	bytes, when := make(map[string]int64), make(map[string]string) // by role
+	for _, r := range v.rolesOf(p.Name) {
+		if r.Gathers != "" && !r.Past && !r.Done {
+			bytes[r.Role] += r.Gathered
+			when[r.Role] = max(when[r.Role], r.Gathers)
+		}
+	}
 	var whole []string
 	for _, role := range p.Roles {
-		bytes, when := int64(0), ""
-		for _, node := range v.Last {
-			for _, r := range node.Roles {
-				if r.Pipeline == p.Name && r.Role == role.Name && r.Gathers != "" && !r.Past && !r.Done {
-					bytes += r.Gathered
-					when = max(when, r.Gathers)
-				}
-			}
-		}
-		if when != "" {
-			whole = append(whole, fmt.Sprintf("role %s has %s of input, and %s", role.Name, api.Size(bytes), when))
+		if runs := when[role.Name]; runs != "" {
+			whole = append(whole, fmt.Sprintf("role %s has %s of input, and %s", role.Name, api.Size(bytes[role.Name]), runs))
 		}
 	}
 	return strings.Join(whole, "; ")
@@ -86,17 +84,15 @@ func (v Survey) gathering(p consensus.Pipeline) string {
 
 // buffering names the sinks whose records wait for their object to be closed; "" means none.
 func (v Survey) buffering(p consensus.Pipeline) string {
+	buffered := make(map[string]uint64) // by role
+	for _, r := range v.rolesOf(p.Name) {
+		if !r.Past {
+			buffered[r.Role] += r.Buffered
+		}
+	}
 	var sinks []string
 	for _, role := range p.Roles {
-		records := uint64(0)
-		for _, node := range v.Last {
-			for _, r := range node.Roles {
-				if r.Pipeline == p.Name && r.Role == role.Name && !r.Past {
-					records += r.Buffered
-				}
-			}
-		}
-		if records > 0 {
+		if records := buffered[role.Name]; records > 0 {
 			sinks = append(sinks, fmt.Sprintf("role %s has %s in an open object, and acks when that is closed", role.Name, api.Plural(records, "record")))
 		}
 	}

@@ -27,41 +27,36 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 	waits := append(stranded(s, p), silent...)
 	behindLossy := p.LossyRoles()
 	var harmless []string // These waits hold up no other role.
-	for _, id := range slices.Sorted(maps.Keys(v.Last)) {
+	for id, r := range v.rolesOf(p.Name) {
 		_, admitted := s.Node(id)
 		works := admitted || v.Answered[id] && !v.Last[id].Draining // its report may be newer than s
-		for _, r := range v.Last[id].Roles {
-			if r.Pipeline != p.Name {
-				continue
-			}
-			role, known := p.Role(r.Role)
-			if known {
-				count(&out, role.Kind, r)
-			}
-			if r.Past {
-				continue
-			}
-			if admitted {
-				harmless = append(harmless, onNode(id, r.LossyLinks)...)
-			}
-			switch {
-			case !admitted && !v.Answered[id]: // What a node waited for has ended with it.
-			case behindLossy[r.Role], r.DeadWaits == "" && replaced(s, p, out.Sick, r.Role, id):
-				harmless = append(harmless, r.waiting(id, admitted)...)
-			default:
-				waits = append(waits, r.waiting(id, admitted)...)
-			}
-			switch {
-			case !known:
-			case r.Tap:
+		role, known := p.Role(r.Role)
+		if known {
+			count(&out, role.Kind, r)
+		}
+		if r.Past {
+			continue
+		}
+		if admitted {
+			harmless = append(harmless, onNode(id, r.LossyLinks)...)
+		}
+		switch {
+		case !admitted && !v.Answered[id]: // What a node waited for has ended with it.
+		case behindLossy[r.Role], r.DeadWaits == "" && replaced(s, p, out.Sick, r.Role, id):
+			harmless = append(harmless, r.waiting(id, admitted)...)
+		default:
+			waits = append(waits, r.waiting(id, admitted)...)
+		}
+		switch {
+		case !known:
+		case r.Tap:
+			ends[r.Role] = true
+			undone = undone || works && !r.Done // it may see partitions that are not in the log yet
+		case role.Kind == topology.KindSink:
+			if r.Begun {
 				ends[r.Role] = true
-				undone = undone || works && !r.Done // it may see partitions that are not in the log yet
-			case role.Kind == topology.KindSink:
-				if r.Begun {
-					ends[r.Role] = true
-				}
-				undone = undone || works && !r.Begun
 			}
+			undone = undone || works && !r.Begun
 		}
 	}
 	needed, lossy := splitLossy(p.Pipeline)
@@ -91,15 +86,12 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 func (v Survey) failingRoles(pipeline string) []string {
 	failed := make(map[string]bool)
 	succeeded := make(map[string]bool)
-	for _, node := range v.Last {
-		for _, r := range node.Roles {
-			switch {
-			case r.Pipeline != pipeline:
-			case !r.NoSuccess:
-				succeeded[r.Role] = true
-			case r.FailedLines > 0:
-				failed[r.Role] = true
-			}
+	for _, r := range v.rolesOf(pipeline) {
+		switch {
+		case !r.NoSuccess:
+			succeeded[r.Role] = true
+		case r.FailedLines > 0:
+			failed[r.Role] = true
 		}
 	}
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(failed)), func(role string) bool { return succeeded[role] })
@@ -194,11 +186,9 @@ func endRoles(p topology.Pipeline) (n int) {
 // atRate names the roles whose rate limit holds up records; "" means none.
 func (v Survey) atRate(p consensus.Pipeline) string {
 	roles := make(map[string]bool)
-	for id, node := range v.Last {
-		for _, r := range node.Roles {
-			if r.Pipeline == p.Name && r.RateLimited && v.Answered[id] {
-				roles["role "+r.Role] = true
-			}
+	for id, r := range v.rolesOf(p.Name) {
+		if r.RateLimited && v.Answered[id] {
+			roles["role "+r.Role] = true
 		}
 	}
 	if len(roles) == 0 {
@@ -210,12 +200,8 @@ func (v Survey) atRate(p consensus.Pipeline) string {
 // missing lists the keys, columns and fields of aggregates that most lines lacked, over all nodes.
 func (v Survey) missing(p topology.Pipeline) (most []api.Missing) {
 	var sums []field.Count
-	for _, id := range slices.Sorted(maps.Keys(v.Last)) {
-		for _, r := range v.Last[id].Roles {
-			if r.Pipeline == p.Name {
-				sums = field.Sum(sums, r.counts(p))
-			}
-		}
+	for _, r := range v.rolesOf(p.Name) {
+		sums = field.Sum(sums, r.counts(p))
 	}
 	for _, c := range sums {
 		if c.Most() {

@@ -47,18 +47,13 @@ func replaced(s *consensus.State, p consensus.Pipeline, all []api.SickNode, role
 
 // findings lists the findings of all senders of a pipeline.
 func (v Survey) findings(s *consensus.State, pipeline string) (all []api.SickNode) {
-	for id, node := range v.Last {
+	for id, r := range v.rolesOf(pipeline) {
 		_, admitted := s.Node(id)
-		for _, r := range node.Roles {
-			if r.Pipeline != pipeline {
-				continue
+		for _, e := range r.Edges {
+			if !admitted {
+				e.Sick = sick.Ended(e.Sick)
 			}
-			for _, e := range r.Edges {
-				if !admitted {
-					e.Sick = sick.Ended(e.Sick)
-				}
-				all = append(all, e.Sick...)
-			}
+			all = append(all, e.Sick...)
 		}
 	}
 	return all

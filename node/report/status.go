@@ -2,6 +2,8 @@ package report
 
 import (
 	"fmt"
+	"iter"
+	"maps"
 	"slices"
 	"strings"
 
@@ -16,6 +18,19 @@ import (
 type Survey struct {
 	Last     map[topology.NodeID]Node // the last report of each node, dead ones too
 	Answered map[topology.NodeID]bool // the nodes whose report is new
+}
+
+// rolesOf yields the reports of a pipeline's roles with their nodes, sorted by node.
+func (v Survey) rolesOf(pipeline string) iter.Seq2[topology.NodeID, Role] {
+	return func(yield func(topology.NodeID, Role) bool) {
+		for _, id := range slices.Sorted(maps.Keys(v.Last)) {
+			for _, r := range v.Last[id].Roles {
+				if r.Pipeline == pipeline && !yield(id, r) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // Status returns the status of the cluster. members and quorum are those that node self sees.

@@ -11,11 +11,9 @@ import (
 // watermarks returns the watermark of each role that has one, from the nodes that answer.
 func (v Survey) watermarks(p consensus.Pipeline) (all []api.Watermark) {
 	byRole := make(map[string]api.Watermark)
-	for _, id := range slices.Sorted(maps.Keys(v.Last)) {
-		for _, r := range v.Last[id].Roles {
-			if r.Pipeline == p.Name && r.Watermark != nil && !r.Past && v.Answered[id] {
-				byRole[r.Role] = *r.Watermark
-			}
+	for id, r := range v.rolesOf(p.Name) {
+		if r.Watermark != nil && !r.Past && v.Answered[id] {
+			byRole[r.Role] = *r.Watermark
 		}
 	}
 	for _, role := range slices.Sorted(maps.Keys(byRole)) {
