@@ -275,18 +275,11 @@ func (d *dataDir) read() (known bool, err error) {
 
 // write replaces node.json. The old file stays until the new one is on the disk.
 func (d *dataDir) write() error {
-	if err := d.replace(); err != nil {
+	b, _ := json.Marshal(d.identity) // It has only texts, bytes and numbers.
+	if err := wholefile.Replace(d.file("node.json"), []byte(string(b)+"\n"+checksum(string(b))), !d.noSync); err != nil {
 		return d.disk("write it", err)
 	}
 	return nil
-}
-
-func (d *dataDir) replace() error {
-	b, err := json.Marshal(d.identity)
-	if err != nil {
-		return err
-	}
-	return wholefile.Replace(d.file("node.json"), []byte(string(b)+"\n"+checksum(string(b))), !d.noSync)
 }
 
 // checksum is the second line of node.json.

@@ -69,7 +69,7 @@ func (n *Node) findDuplicate(ctx context.Context) error {
 // vacant reports whether addr is a port of this machine's loopback that nobody has. Then there is no need to wait for an answer.
 func (n *Node) vacant(addr string) bool {
 	at, err := netip.ParseAddrPort(addr)
-	if _, onSocket := n.conn.(*net.UDPConn); !onSocket || err != nil || !at.Addr().IsLoopback() {
+	if n.simulated() || err != nil || !at.Addr().IsLoopback() {
 		return false
 	}
 	conn, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(at))

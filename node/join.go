@@ -151,7 +151,7 @@ func (n *Node) askSeed(ctx context.Context, seed string) string {
 	knocking, stop := context.WithCancel(ctx)
 	defer stop()
 	go func() { // ended by stop, and waited for
-		if _, real := n.conn.(*net.UDPConn); !real {
+		if n.simulated() {
 			heard <- nil // a simulated network has no other sockets
 			return
 		}

@@ -81,15 +81,7 @@ func (n *Node) leaveTogether(ctx context.Context, drained bool, stopRoles func()
 // clusterEnds reports whether all nodes of the cluster have drained.
 func (n *Node) clusterEnds() bool {
 	all := n.allDrained.Load()
-	if all == nil {
-		return false
-	}
-	select {
-	case <-*all:
-		return true
-	default:
-		return false
-	}
+	return all != nil && wait.Poll(*all)
 }
 
 // passVote leaves the roster and waits until the others can decide without this node's vote: either a majority of the voters stays

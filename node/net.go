@@ -4,9 +4,12 @@ import (
 	"context"
 	"net"
 	"slices"
+	"time"
 
 	"weir/consensus"
 	"weir/gossip"
+	"weir/internal/jobs/admit"
+	"weir/node/peers"
 	"weir/stream/mux"
 	"weir/topology"
 )
@@ -58,4 +61,33 @@ func (n *Node) withLog() (ids []topology.NodeID) {
 // onlyID adapts a handler that needs only the id of a peer.
 func onlyID(h func(context.Context, topology.NodeID, net.Conn)) func(context.Context, mux.Peer, net.Conn) {
 	return func(ctx context.Context, p mux.Peer, c net.Conn) { h(ctx, p.ID, c) }
+}
+
+const (
+	// leaderSilent is how long a leader must be silent before voters may replace it.
+	leaderSilent = 300 * time.Millisecond
+	// deposedFor is how long after an election the last leader stays in doubt. Heartbeats decide by themselves within that time.
+	deposedFor = time.Second
+)
+
+// doubts reports whether a peer is a leader that has gone silent or was just replaced, while jobs wait. Its links then end with the
+// election. Otherwise the jobs that are due would go to it, and fill the tap's window.
+func (n *Node) doubts(id topology.NodeID) bool {
+	s := n.consensus.State()
+	if !slices.ContainsFunc(s.Pipelines, func(p consensus.Pipeline) bool { return p.Jobs != nil && p.Jobs.Backlog.Len() > 0 }) {
+		return false
+	}
+	if s.Leader == id {
+		return n.consensus.Age() > leaderSilent
+	}
+	last := len(s.Recent) - 1
+	return last > 0 && s.Recent[last-1].Leader == id && time.Since(time.UnixMilli(s.Recent[last].CommittedMS)) < deposedFor
+}
+
+// callLoads is how a tap of jobs asks a node what its roles could start.
+const callLoads = "jobs/loads"
+
+func (n *Node) askLoads(ctx context.Context, nodes []topology.NodeID, pipeline string, wait time.Duration) map[topology.NodeID][]admit.Load {
+	loads, _ := peers.AskAll[[]admit.Load](ctx, n.peers, nodes, callLoads, pipeline, wait) // a silent node starts nothing
+	return loads
 }

@@ -23,7 +23,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/base32"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -133,9 +132,7 @@ func New(cfg Config) (*Node, error) {
 // NewID makes a name for a node: its first role, by which people know the node again, and a random part.
 func NewID(role string) topology.NodeID {
 	name := role[strings.LastIndex(role, "/")+1:]
-	b := make([]byte, 5)
-	_, _ = rand.Read(b)
-	random := "-" + strings.ToLower(base32.StdEncoding.EncodeToString(b))
+	random := "-" + strings.ToLower(rand.Text()[:8])
 	return topology.NodeID(name[:min(len(name), idBytesMax-len(random))] + random)
 }
 

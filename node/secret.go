@@ -109,12 +109,10 @@ func (d *dataDir) otherCluster(secret []byte, more string) error {
 
 // awaitLockOut ends the node when a peer proves that the cluster has dropped its secret.
 func (n *Node) awaitLockOut(ctx context.Context) error {
-	select {
-	case <-n.mux.LockedOut():
-		return &OldSecretError{}
-	case <-ctx.Done():
+	if wait.For(ctx, n.mux.LockedOut()) != nil {
 		return nil
 	}
+	return &OldSecretError{}
 }
 
 // resetSecret returns what stateless resets follow from. The key in a data dir outlasts restarts and rotations, and no other node has it.

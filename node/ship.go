@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/internal/assemble"
+	"weir/internal/base/wait"
 	"weir/internal/chain"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
@@ -194,15 +195,12 @@ func (sh *shipping) enter(ctx context.Context, key workKey) (dir string, leave f
 			d.release()
 		}
 	}
-	select {
-	case d.turn <- struct{}{}:
+	if err = wait.Acquire(ctx, d.turn); err == nil {
 		if d.path == "" {
 			d.path, d.release, err = sh.store.Fetch(ctx, key.bundle)
 		}
 		dir = d.path
 		<-d.turn
-	case <-ctx.Done():
-		err = context.Cause(ctx)
 	}
 	if err != nil {
 		leave()

@@ -37,11 +37,8 @@ func (s *slack) look(late time.Duration) {
 	s.late.Store(max(int64(min(late, slackLateMax)), before-before/slackKeep))
 }
 
-// extra is the time to add to a wait for an answer. It is 0 on a machine that is not busy, and for a nil slack.
+// extra is the time to add to a wait for an answer. It is 0 on a machine that is not busy.
 func (s *slack) extra() time.Duration {
-	if s == nil {
-		return 0
-	}
 	return slackFactor * max(0, time.Duration(s.late.Load())-slackUsual)
 }
 

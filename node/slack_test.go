@@ -29,7 +29,4 @@ func TestSlack(t *testing.T) {
 			t.Errorf("%s: %v longer, want %v", test.name, got, test.want)
 		}
 	}
-	if got := (*slack)(nil).extra(); got != 0 {
-		t.Errorf("without a measure: %v longer", got)
-	}
 }

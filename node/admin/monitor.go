@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"golang.org/x/sync/singleflight"
@@ -91,20 +90,13 @@ func (m *monitor) ask(ctx context.Context, ids []topology.NodeID, q question) ma
 func (m *monitor) report() report.Node {
 	log := m.cfg.Consensus
 	r := report.Node{
-		ID: m.cfg.Self.ID, Boot: m.cfg.Self.Boot, PID: os.Getpid(), CPU: cpu(), RSS: platform.ResidentBytes(),
+		ID: m.cfg.Self.ID, Boot: m.cfg.Self.Boot, PID: os.Getpid(), CPU: platform.CPUTime().Seconds(), RSS: platform.ResidentBytes(),
 		Held: m.cfg.Budget.Held(), Memory: m.cfg.Budget.Max(),
 		Server: log.Server(), Index: log.State().Index, Heard: log.Age(), Quorum: log.Quorum(), Recovers: m.recovering.Load(),
 		Dead: m.cfg.Letters.Counts(), Paths: m.cfg.Paths(), Hash: log.State().Hash(), LogWrite: log.WriteTime(),
 	}
 	m.cfg.Runner.Report(&r)
 	return r
-}
-
-// cpu returns how many seconds of CPU time this process has used.
-func cpu() float64 {
-	var used syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &used) // fails for a wrong argument only
-	return time.Duration(used.Utime.Nano() + used.Stime.Nano()).Seconds()
 }
 
 // status sums up a survey of all nodes.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"weir/internal/base/wait"
 	"weir/node/api"
 	"weir/node/dead"
 	"weir/node/peers"
@@ -35,12 +36,10 @@ type queued struct {
 func (ls *Letters) keep(ctx context.Context, b encoded) (id string, err error) {
 	q := &queued{encoded: b, done: make(chan struct{})}
 	ls.queue.Do(ctx, q, q.done, func(group []*queued) { ls.keepGroup(ctx, group) })
-	select {
-	case <-q.done:
-		return q.id, q.err
-	default:
+	if !wait.Poll(q.done) {
 		return "", context.Cause(ctx)
 	}
+	return q.id, q.err
 }
 
 // nextGroup admits the oldest letters that fit into a group, and at least one.

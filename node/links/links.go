@@ -133,9 +133,7 @@ func (s *Set) DrainAll(ctx context.Context) {
 		s.Drain(l)
 	}
 	for _, r := range s.links {
-		select {
-		case <-r.ended:
-		case <-ctx.Done():
+		if wait.For(ctx, r.ended) != nil {
 			return
 		}
 	}

@@ -1,6 +1,7 @@
 package orchestrator
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -28,9 +29,7 @@ func (o *Orchestrator) watchOwners(ctx context.Context, members map[topology.Nod
 	s, before := o.cfg.Ledger.State(), o.troubled
 	o.troubled = make(map[trouble]time.Time)
 	lasts := func(t trouble) time.Duration {
-		if o.troubled[t] = before[t]; before[t].IsZero() {
-			o.troubled[t] = now
-		}
+		o.troubled[t] = cmp.Or(before[t], now)
 		return now.Sub(o.troubled[t])
 	}
 	for _, p := range s.Pipelines {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"weir/internal/base/field"
 	"weir/internal/base/jsonl"
 )
 
@@ -30,9 +31,8 @@ func strict(text []byte) error {
 		case ':':
 			isKey = false
 		case '"':
-			n := stringEnd(text[i:])
-			s := text[i : i+n]
-			i += n - 1
+			s := field.First(text[i:])
+			i += len(s) - 1
 			if !bytes.Equal(jsonl.Strict(s), s) {
 				return errors.New("it has half of a surrogate pair, which is no UTF-8: such bytes go into body64")
 			}
@@ -55,15 +55,3 @@ func strict(text []byte) error {
 
 // answerKeys are those of answer.
 var answerKeys = []string{"id", "body", "body64", "key", "header", "port", "done", "error", "retry", "poison"}
-
-// stringEnd is the length of the JSON string that a text begins with, its quotes included.
-func stringEnd(text []byte) int {
-	for i := 1; ; i++ {
-		switch text[i] {
-		case '\\':
-			i++
-		case '"':
-			return i + 1
-		}
-	}
-}
