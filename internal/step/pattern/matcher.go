@@ -3,9 +3,7 @@ package pattern
 import (
 	"bytes"
 	"context"
-	"math"
 	"regexp/syntax"
-	"slices"
 	"unicode/utf8"
 )
 
@@ -47,38 +45,24 @@ func (m *Matcher) Find(ctx context.Context, text []byte) ([]int, error) {
 	return nil, nil
 }
 
-// FindAll is FindAllSubmatchIndex with the matches in one slice, 2*(NumSubexp()+1) indexes each. It cannot be stopped.
-func (m *Matcher) FindAll(text []byte) []int {
-	if all, ok := m.TryAll(text); ok {
-		return all
-	}
-	return slices.Concat(m.pattern.FindAllSubmatchIndex(text, -1)...)
-}
-
-// TryAll is FindAll within one budget, so its time is linear in the text. ok is false if that does not suffice.
-func (m *Matcher) TryAll(text []byte) (all []int, ok bool) { return m.tryAll(text, false, math.MaxInt) }
-
-// TryAbutting is TryAll, but as in Perl and jq an empty match also counts right after one that is not empty. It gives up beyond
-// indexesMax.
-func (m *Matcher) TryAbutting(text []byte, indexesMax int) (all []int, ok bool) {
-	return m.tryAll(text, true, indexesMax)
-}
-
-// Backtracks reports whether TryAll and TryAbutting can succeed at all.
+// Backtracks reports whether TryAbutting can succeed at all.
 func (p *Pattern) Backtracks() bool { return p.program() != nil }
 
-func (m *Matcher) tryAll(text []byte, abutting bool, indexesMax int) (all []int, ok bool) {
+// TryAbutting is FindAllSubmatchIndex with the matches in one slice, 2*(NumSubexp()+1) indexes each. As in Perl and jq, an empty match
+// also counts right after one that is not empty. All searches share one budget, so their time is linear in the text. ok is false if that
+// does not suffice, or beyond indexesMax.
+func (m *Matcher) TryAbutting(text []byte, indexesMax int) (all []int, ok bool) {
 	m.all = m.all[:0]
 	m.setBudget(text)
 	for at, lastEnd := 0, -1; at <= len(text) && m.search(text, at); {
 		end := m.slots[1]
-		if end != lastEnd { // An empty match right after another one does not count.
+		if end != lastEnd { // The same empty match counts once.
 			m.all = append(m.all, m.slots...)
 		}
 		if len(m.all) > indexesMax {
 			return nil, false
 		}
-		if !abutting || m.slots[0] == end {
+		if m.slots[0] == end {
 			lastEnd = end
 		}
 		at = max(end, after(text, at))
@@ -108,7 +92,7 @@ func (m *Matcher) search(text []byte, at int) bool {
 	if !anchored && len(p.required) > len(p.prefix) && !bytes.Contains(text[at:], p.required) {
 		return false
 	}
-	m.steps -= int64(len(m.slots)) // This also bounds the result of TryAll.
+	m.steps -= int64(len(m.slots)) // This also bounds the result of TryAbutting.
 	for i := range m.slots {
 		m.slots[i] = -1
 	}

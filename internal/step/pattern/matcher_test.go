@@ -1,6 +1,7 @@
 package pattern
 
 import (
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -23,8 +24,12 @@ var everyday = map[string]string{
 // agree compares both searches with those of package regexp.
 func agree(t testing.TB, m *Matcher, text []byte) {
 	t.Helper()
-	if got, want := m.FindAll(text), slices.Concat(m.pattern.FindAllSubmatchIndex(text, -1)...); !slices.Equal(got, want) {
-		t.Fatalf("all of %#q in %.200q: got %v, want %v", m.pattern, text, got, want)
+	if all, ok := m.TryAbutting(text, math.MaxInt); ok {
+		// Package regexp leaves out an empty match that ends where the match before it does.
+		got := slices.CompactFunc(slices.Collect(slices.Chunk(all, len(m.slots))), func(a, b []int) bool { return a[1] == b[1] })
+		if want := m.pattern.FindAllSubmatchIndex(text, -1); !slices.EqualFunc(got, want, slices.Equal) {
+			t.Fatalf("all of %#q in %.200q: got %v, want %v", m.pattern, text, got, want)
+		}
 	}
 	got, err := m.Find(t.Context(), text)
 	if want := m.pattern.FindSubmatchIndex(text); err != nil || !slices.Equal(got, want) {
@@ -92,7 +97,7 @@ func TestEverydaySearchesNeitherGiveUpNorAllocate(t *testing.T) {
 	for name, pattern := range everyday {
 		m := matcherOf(t, pattern)
 		agree(t, m, text)
-		if allocs := testing.AllocsPerRun(5, func() { m.FindAll(text) }); allocs > 0 || m.steps < 0 {
+		if allocs := testing.AllocsPerRun(5, func() { m.TryAbutting(text, math.MaxInt) }); allocs > 0 || m.steps < 0 {
 			t.Errorf("%s: %v allocations, %d steps left", name, allocs, m.steps)
 		}
 	}
@@ -103,7 +108,7 @@ func TestCostlySearchesAreLeftToRegexp(t *testing.T) {
 	for _, pattern := range []string{`(a+)+b`, `(a|aa)+b`, `aa*b`, `aa*?b`, `a*a*a*b`, `(a)*`, `(a*)*`} {
 		m := matcherOf(t, pattern)
 		agree(t, m, text)
-		if _, ok := m.TryAll(text); ok || len(m.choices) > choicesMax {
+		if _, ok := m.TryAbutting(text, math.MaxInt); ok || len(m.choices) > choicesMax {
 			t.Errorf("%s: %d steps left, %d choices", pattern, m.steps, len(m.choices))
 		}
 	}
