@@ -88,6 +88,7 @@ var (
 	binaries = map[string]dyad{
 		"pow": onNumbers(math.Pow), "atan2": onNumbers(math.Atan2), "fmod": onNumbers(math.Mod), "hypot": onNumbers(math.Hypot),
 	}
+	// formats has all those of gojq, which reports another one only when a line reaches it. So inspect refuses any other.
 	formats = map[string]unary{
 		"": toString, "@text": toString, "@json": toJSON, "@sh": toShell,
 		"@base64": onText(toBase64), "@base64d": onString(fromBase64), "@uri": escaping(uriEscapes()), "@urid": onString(fromURI),
@@ -136,7 +137,7 @@ func (c *compiler) call(f *gojq.Func, at *place) *expr {
 		entries := pipe(&expr{one: toEntries}, &expr{many: iterate})
 		return gather(pipe(entries, c.query(f.Args[0], nil)), fromEntries)
 	case "del/1":
-		return c.deletion(f.Args[0], at)
+		return c.editing(f.Args[0], func(*Machine, Value) (Value, bool) { return Value{}, true })
 	case "test/1", "test/2", "match/1", "match/2", "capture/1", "capture/2", "scan/1", "scan/2",
 		"splits/1", "splits/2", "split/2", "sub/2", "sub/3", "gsub/2", "gsub/3":
 		return c.regex(f, at)

@@ -132,9 +132,7 @@ func (c *compiler) term(t *gojq.Term, at *place) *expr {
 	case gojq.TermTypeString:
 		return c.text(t.Str, at)
 	case gojq.TermTypeFormat:
-		if f := formats[t.Format]; f != nil {
-			return &expr{one: f}
-		}
+		return &expr{one: formats[t.Format]}
 	case gojq.TermTypeIndex:
 		return c.index(nil, t.Index, at)
 	case gojq.TermTypeFunc:
@@ -193,15 +191,11 @@ func (c *compiler) text(s *gojq.String, at *place) *expr {
 		}
 		return literal(s.Str)
 	}
-	format := formats[s.Format]
-	if format == nil {
-		return nil
-	}
 	var parts []*expr
 	for _, q := range slices.Backward(s.Queries) { // the last changes most slowly
 		part := c.query(q, at)
 		if q.Term.Str == nil {
-			part = pipe(part, &expr{one: format})
+			part = pipe(part, &expr{one: formats[s.Format]})
 		}
 		parts = append(parts, part)
 	}

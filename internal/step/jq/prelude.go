@@ -80,8 +80,7 @@ func callEach(q *gojq.Query) {
 			if head.SuffixList = t.SuffixList[:i]; len(rest) > 0 && rest[0].Optional {
 				name, rest = eachOrNoneName, rest[1:]
 			}
-			call := &gojq.Query{Term: &gojq.Term{Type: gojq.TermTypeFunc, Func: &gojq.Func{Name: name}}}
-			piped := &gojq.Query{Left: &gojq.Query{Term: &head}, Op: gojq.OpPipe, Right: call}
+			piped := infix(&gojq.Query{Term: &head}, gojq.OpPipe, calling(name))
 			*t = gojq.Term{Type: gojq.TermTypeQuery, Query: piped, SuffixList: rest}
 		}
 	})

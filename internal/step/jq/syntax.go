@@ -42,9 +42,6 @@ var refused = func() map[string]string {
 	return reasons
 }()
 
-// knownFormats is those of gojq, which reports another one only when a line reaches it.
-var knownFormats = []string{"", "@text", "@json", "@html", "@uri", "@urid", "@csv", "@tsv", "@sh", "@base64", "@base64d"}
-
 // takesPattern reports whether the first argument of a builtin is a regular expression.
 func takesPattern(f *gojq.Func) bool {
 	return signature(f) == "split/2" ||
@@ -111,7 +108,7 @@ func inspect(text string, q *gojq.Query) (mistake *SyntaxError) {
 		var sentence string
 		if reason := refused[f.Name]; reason != "" {
 			sentence = f.Name + " is not available: " + reason
-		} else if f.Name[0] == '@' && !slices.Contains(knownFormats, f.Name) {
+		} else if f.Name[0] == '@' && formats[f.Name] == nil {
 			sentence = "format not defined: " + f.Name
 		} else if takesPattern(f) {
 			pattern, _ := constantString(f.Args[0])

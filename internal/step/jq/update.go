@@ -57,11 +57,6 @@ func (c *compiler) assignment(q *gojq.Query, at *place) *expr {
 	return bind(c.query(q.Right, at), slot, e)
 }
 
-// deletion compiles del.
-func (c *compiler) deletion(q *gojq.Query, _ *place) *expr {
-	return c.editing(q, func(*Machine, Value) (Value, bool) { return Value{}, true })
-}
-
 // picking compiles pick of constant paths.
 func (c *compiler) picking(q *gojq.Query, at *place) *expr {
 	var reads []*expr
