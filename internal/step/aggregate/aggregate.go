@@ -195,6 +195,17 @@ func (a *Aggregate) Grid() *Grid { return a.grid }
 // Uses returns what the filters ask about where their lines come from.
 func (a *Aggregate) Uses() jq.Uses { return a.program.Uses() }
 
+// Interpreted returns the parts of the expressions that are not compiled.
+func (a *Aggregate) Interpreted() []string { return a.program.Interpreted() }
+
+// Reads returns what the filters need of a line. One that gives the line itself needs all of it.
+func (a *Aggregate) Reads() jq.Reads {
+	if reads := a.program.Reads(); !reads.Passes {
+		return reads
+	}
+	return jq.Reads{}
+}
+
 // WarnTo names the log for warnings of text that looks like a number. Call it before Combiner.
 func (a *Aggregate) WarnTo(log *slog.Logger) { a.program.WarnTo(log) }
 

@@ -138,12 +138,10 @@ func appendPane(dst []byte, pane int64) []byte {
 	return binary.BigEndian.AppendUint64(dst, uint64(pane)^1<<63)
 }
 
-func readPane(key []byte) int64 { return int64(binary.BigEndian.Uint64(key) ^ 1<<63) }
-
 // cutPane splits a key that begins with its pane. Without a window, keys have none.
 func (a *Aggregate) cutPane(key []byte) (pane int64, group []byte) {
 	if a.grid == nil {
 		return 0, key
 	}
-	return readPane(key), key[paneBytes:]
+	return int64(binary.BigEndian.Uint64(key) ^ 1<<63), key[paneBytes:]
 }
