@@ -20,6 +20,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/redis/rueidis"
+
 	"weir/internal/base/platform"
 )
 
@@ -88,6 +90,18 @@ func Redis(t T, args ...string) *Server {
 	s.ready = s.listens
 	s.Start()
 	return s
+}
+
+// RedisClient is a client of its own for a test, by which it sees what is in a Redis.
+func RedisClient(t T, url string) rueidis.Client {
+	t.Helper()
+	opt, err := rueidis.ParseURL(url)
+	must(t, err)
+	opt.ForceSingleClient, opt.DisableCache = true, true
+	c, err := rueidis.NewClient(opt)
+	must(t, err)
+	t.Cleanup(c.Close)
+	return c
 }
 
 // PostgresPassword is that of the user weir of a Postgres.
