@@ -14,6 +14,8 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+
+	"weir/internal/base/harness"
 )
 
 func main() {
@@ -120,12 +122,12 @@ func (j job) run(dir string, runs int, duckDB *summary) error {
 		c, share, target := median(costs[i]), "", ""
 		if i > 0 && j.tools[0].program == "weir" {
 			ratio := median(costs[0]).wall.Seconds() / c.wall.Seconds()
-			share, target = fmt.Sprintf("%.2f", ratio), verdict(ratio, t.target, "")
+			share, target = fmt.Sprintf("%.2f", ratio), harness.Verdict(ratio, t.target, "")
 			if t.program == "duckdb" {
 				duckDB.add(j.name, ratio)
 			}
 		} else if t.program == "weir" {
-			target = verdict(c.wall.Seconds(), t.target, " s")
+			target = harness.Verdict(c.wall.Seconds(), t.target, " s")
 		}
 		fmt.Printf("| %s | %s | %.2f s | %.2f s | %d MiB | %s | %s |\n", j.name, t.name, c.wall.Seconds(), c.cpu.Seconds(), c.rss>>20, share, target)
 	}
@@ -145,15 +147,4 @@ func (j job) once(dir string, t tool) (c cost, d digest, err error) {
 	}
 	d, err = digestOf(filepath.Join(dir, "out"), j.json)
 	return c, d, err
-}
-
-// verdict says whether a figure meets its target; 0: it has none.
-func verdict(figure, target float64, unit string) string {
-	switch {
-	case target == 0:
-		return ""
-	case figure > target:
-		return fmt.Sprintf("%g%s: missed", target, unit)
-	}
-	return fmt.Sprintf("%g%s", target, unit)
 }

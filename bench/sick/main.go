@@ -14,6 +14,8 @@ import (
 	"regexp"
 	"syscall"
 	"time"
+
+	"weir/internal/base/harness"
 )
 
 // lineTime is how long a healthy worker takes for a line.
@@ -110,11 +112,5 @@ func (t trial) row(took, alone time.Duration, lines int) string {
 		base = "ideal"
 		ratio = took.Seconds() * rate / float64(lines)
 	}
-	verdict := fmt.Sprint(t.target)
-	if t.target == 0 {
-		verdict = ""
-	} else if ratio > t.target {
-		verdict += ": missed"
-	}
-	return fmt.Sprintf("| %s | %.1f s | %s: %.2f | %s |", t.name, took.Seconds(), base, ratio, verdict)
+	return fmt.Sprintf("| %s | %.1f s | %s: %.2f | %s |", t.name, took.Seconds(), base, ratio, harness.Verdict(ratio, t.target, ""))
 }
