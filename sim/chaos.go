@@ -32,9 +32,8 @@ type hardness struct {
 	duplicated float64       // percent, at most
 	reordered  float64       // percent, at most
 	pauses     bool          // one seed in chaosPauses pauses a role or the pipeline
-	severe     bool          // taps are restarted too
 	badRecords float64       // how many records cannot be handled, relative to LevelHigh
-	torn       bool          // power cuts, full disks, replaced inputs, and the steps of drawOperator and drawSickness
+	torn       bool          // restarts of taps, power cuts, full disks, replaced inputs, and the steps of drawOperator and drawSickness
 }
 
 var hardnesses = map[Level]hardness{
@@ -42,7 +41,7 @@ var hardnesses = map[Level]hardness{
 	LevelMedium: {every: 3 * time.Second, lasts: 8 * time.Second, loss: 3, jitter: 5 * time.Millisecond,
 		duplicated: 2, reordered: 10, pauses: true, badRecords: 0.3},
 	LevelHigh: {every: time.Second, lasts: 10 * time.Second, loss: 10, jitter: 40 * time.Millisecond,
-		duplicated: 10, reordered: 25, pauses: true, severe: true, badRecords: 1, torn: true},
+		duplicated: 10, reordered: 25, pauses: true, badRecords: 1, torn: true},
 }
 
 const (
@@ -102,7 +101,7 @@ func Chaos(level Level, seed uint64, nodes int) (string, error) {
 	fmt.Fprintf(b, "\n%s%s", taps, c.graph)
 	b.WriteString(h.drawNetwork(r))
 	faults := slices.Clone(chaosFaults)
-	if h.severe {
+	if h.torn {
 		faults = append(faults, "restart random tap")
 	}
 	if c.disks {

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -84,7 +83,7 @@ func runWith(cfg Config, real *realRun) *Result {
 		r.virtual()
 	}
 	r.result.Real = time.Since(start)
-	r.result.History = cmp.Or(r.result.History, r.history.Load())
+	r.result.History = r.history.Load()
 	return r.result
 }
 
@@ -165,7 +164,7 @@ func (r *run) run() error {
 	carrier.Go(func() { _ = net.Run(ctx) }) // ended by cancel
 	d.prepare()
 	r.pulse(d)
-	r.sample(d, acked)
+	d.plan(0, func() error { return d.sample(acked) })
 	if r.real != nil {
 		err = r.playReal(ctx, d)
 	} else {
@@ -212,31 +211,27 @@ func (r *run) pulse(d *director) {
 }
 
 // sample adds a sample to the timeline every sampleEvery until the run is over.
-func (r *run) sample(d *director, acked func() uint64) {
-	t := &r.result.Timeline
-	var sample func() error
-	sample = func() error {
-		at := d.net.Now()
-		one := Sample{At: at, Acked: acked()}
-		var views []node.View
-		for _, m := range d.cluster.up() {
-			v := m.life.node.View()
-			views = append(views, v)
-			one.Held += v.Held
-			one.Led = one.Led || v.Leads
-			if n := len(t.Elections); v.Leads && (n == 0 || t.Elections[n-1].Term < v.Term) {
-				t.Elections = append(t.Elections, Election{at, m.name, v.Term})
-			}
+func (d *director) sample(acked func() uint64) error {
+	t := d.timeline
+	at := d.net.Now()
+	one := Sample{At: at, Acked: acked()}
+	var views []node.View
+	for _, m := range d.cluster.up() {
+		v := m.life.node.View()
+		views = append(views, v)
+		one.Held += v.Held
+		one.Led = one.Led || v.Leads
+		if n := len(t.Elections); v.Leads && (n == 0 || t.Elections[n-1].Term < v.Term) {
+			t.Elections = append(t.Elections, Election{at, m.name, v.Term})
 		}
-		d.runs.see(views, d.paused)
-		t.Samples = append(t.Samples, one)
-		t.End = at
-		if !d.over {
-			d.plan(at+sampleEvery, sample)
-		}
-		return nil
 	}
-	d.plan(0, sample)
+	d.runs.see(views, d.paused)
+	t.Samples = append(t.Samples, one)
+	t.End = at
+	if !d.over {
+		d.plan(at+sampleEvery, func() error { return d.sample(acked) })
+	}
+	return nil
 }
 
 // settle waits until all records have been acked and no node has held one for a while, or time is up. Meanwhile the links become
@@ -261,7 +256,6 @@ func (r *run) conclude(d *director, h *check.History) {
 	res := r.result
 	res.Virtual = d.net.Now()
 	res.Nodes, res.Packets = len(d.cluster.members), d.net.Packets()
-	res.History = h
 	res.LeaderChanges = max(len(res.Timeline.Elections)-1, 0)
 	res.Timeline.End = res.Virtual
 	for i := range res.Timeline.Faults {

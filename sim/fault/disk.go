@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -19,12 +20,12 @@ import (
 type Disk struct {
 	NoSync bool // Sync does nothing: a planted bug, which the checks must find
 
-	seed uint64
+	seed  uint64
+	fills atomic.Int64 // faults that leave no room
 
 	mu    sync.Mutex
 	names map[string]*inode   // as programs see them
 	past  []map[string]*inode // the names before each change since the last SyncDir
-	fills int                 // faults that leave no room
 	lag   time.Duration       // of each sync
 	draws uint64              // random numbers drawn so far
 	cuts  int                 // of the power, so far
@@ -51,11 +52,7 @@ func NewDisk(seed uint64) *Disk {
 }
 
 // Fill adds to the number of faults that leave no room.
-func (d *Disk) Fill(by int) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.fills += by
-}
+func (d *Disk) Fill(by int) { d.fills.Add(int64(by)) }
 
 // Lag adds to the time that a sync takes. This also affects the syncs that have begun.
 func (d *Disk) Lag(by time.Duration) {
@@ -82,22 +79,20 @@ func (d *Disk) Cut() {
 	for _, path := range slices.Sorted(maps.Keys(d.names)) {
 		f := d.names[path]
 		dirty := f.dirty
-		for i := range dirty {
-			f.undo(&dirty[len(dirty)-1-i])
+		for _, c := range slices.Backward(dirty) {
+			f.undo(&c)
 		}
 		f.dirty = nil
-		for i := range dirty {
-			switch c := &dirty[i]; int(d.draw() * 4) {
+		for _, c := range dirty {
+			switch int(d.draw() * 4) {
 			case 0: // lost
+				continue
 			case 1: // torn
 				c.bytes = c.bytes[:int(d.draw()*float64(len(c.bytes)))]
-				f.do(c)
 			case 2: // the size without the bytes
 				clear(c.bytes)
-				f.do(c)
-			default:
-				f.do(c)
 			}
+			f.do(&c)
 		}
 	}
 }
@@ -265,7 +260,7 @@ func (f *diskFile) WriteAt(p []byte, at int64) (int, error) {
 	}
 	size := int64(len(f.f.data))
 	var err error
-	if f.m.d.fills > 0 && at+int64(len(p)) > size {
+	if f.m.d.fills.Load() > 0 && at+int64(len(p)) > size {
 		p, err = p[:len(p)/2], &fs.PathError{Op: "write", Path: f.path, Err: syscall.ENOSPC}
 	}
 	gone := f.f.data[min(at, size):min(at+int64(len(p)), size)]

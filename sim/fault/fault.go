@@ -24,7 +24,6 @@ type fate struct {
 	delay     time.Duration // until it arrives
 	overtakes bool          // it may arrive before packets that were sent earlier
 	copies    int           // how often it arrives
-	apart     time.Duration // time between copies
 }
 
 // draw returns the packet's random number from [0, 1) for one decision.

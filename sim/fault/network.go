@@ -157,7 +157,7 @@ func (n *Network) send(from *Port, b []byte, addr netip.AddrPort) {
 		way.newest = due
 	}
 	for i := range f.copies {
-		n.push(n.packet(due+time.Duration(i)*f.apart, from, to, k, b))
+		n.push(n.packet(due+time.Duration(i)*duplicateApart, from, to, k, b))
 	}
 }
 

@@ -80,7 +80,7 @@ type Duplicate struct {
 
 func (d Duplicate) apply(f *fate) {
 	if f.draw("duplicate") < d.Share {
-		f.copies, f.apart = 2, duplicateApart
+		f.copies = 2
 	}
 }
 

@@ -32,9 +32,7 @@ type systemFile struct {
 
 // WriteAt writes half of p if the disk is full.
 func (f systemFile) WriteAt(p []byte, at int64) (int, error) {
-	f.d.mu.Lock()
-	full := f.d.fills > 0
-	f.d.mu.Unlock()
+	full := f.d.fills.Load() > 0
 	if size, err := f.Size(); !full || err != nil || at+int64(len(p)) <= size {
 		return f.File.WriteAt(p, at)
 	}

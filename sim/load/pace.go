@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/internal/base/wait"
@@ -12,13 +13,14 @@ import (
 
 // Pace controls how fast the handlers, the tap and the sink of one node work. It is safe for concurrent use.
 type Pace struct {
-	mu       sync.Mutex
-	holds    int
-	open     chan struct{} // closed while holds is 0
-	refusals int
-	breaks   int
-	factor   float64
-	moved    chan struct{} // closed and replaced when factor changes
+	refusals atomic.Int64
+	breaks   atomic.Int64
+
+	mu     sync.Mutex
+	holds  int
+	open   chan struct{} // closed while holds is 0
+	factor float64
+	moved  chan struct{} // closed and replaced when factor changes
 }
 
 // NewPace returns a pace that changes nothing.
@@ -56,25 +58,13 @@ func (p *Pace) Stretch(factor float64) {
 }
 
 // Refuse adds to the number of faults that make all work fail for now. While it is not 0, records are to be tried later.
-func (p *Pace) Refuse(by int) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.refusals += by
-}
+func (p *Pace) Refuse(by int) { p.refusals.Add(int64(by)) }
 
 // Break adds to the number of faults that make the handlers fail every record.
-func (p *Pace) Break(by int) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.breaks += by
-}
+func (p *Pace) Break(by int) { p.breaks.Add(int64(by)) }
 
 // Broken reports whether the handlers fail every record now.
-func (p *Pace) Broken() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.breaks > 0
-}
+func (p *Pace) Broken() bool { return p.breaks.Load() > 0 }
 
 var errRefused = errors.New("the scenario has it refused")
 
@@ -83,9 +73,7 @@ func (p *Pace) ready(ctx context.Context) error {
 	if err := p.Wait(ctx); err != nil {
 		return err
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.refusals > 0 {
+	if p.refusals.Load() > 0 {
 		return stream.Retry(0, errRefused)
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 )
 
 // Second runs. The input of a run ends where EndInput says. The records that are due later are appended to it for the next run.
+// Under a schedule the inputs grow all the time, and a tap reads what is there when it opens one.
 
 // EndInput makes the taps of this run end: they read only records that are due already.
 func (w *Workload) EndInput() {
@@ -35,6 +36,24 @@ func (w *Workload) Append() {
 			p.ended = false // its program has more to print
 		}
 	}
+}
+
+// scheduled reports whether the taps read only during the runs of a schedule.
+func (w *Workload) scheduled() bool { return w.pipeline.Schedule.Reads() }
+
+// Undelivered returns a partition with a record that was there before a time, and is not acked; "" = there is none.
+func (w *Workload) Undelivered(before time.Time) string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, p := range w.partitions {
+		if p.replaced || w.roles[check.TapOf(p.name)].Kind != topology.KindTap {
+			continue
+		}
+		if due := w.dueAt(p, p.acked.firstMissing(), w.gap); due.Before(before) && w.hasLocked(due) {
+			return p.name
+		}
+	}
+	return ""
 }
 
 // rereadTap is a tap that each run goes on with. Its ledger is the position behind the last record of the earlier runs.

@@ -42,6 +42,13 @@ func (s *recordSet) add(n uint64) {
 	}
 }
 
+func (s *recordSet) firstMissing() (n uint64) {
+	for n < uint64(len(s.has)) && s.has[n] {
+		n++
+	}
+	return n
+}
+
 // number returns the number of the partition's nth record among the records of all partitions.
 func (p *partition) number(n uint64) uint64 { return p.index<<check.RecordBits | n }
 
