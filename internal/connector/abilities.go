@@ -116,6 +116,16 @@ func ReaderAbilitiesOf(r stream.Reader) ReaderAbilities {
 	return can
 }
 
+// A RoutineReset is a [stream.ErrReset] that asks for a new generation as part of a tap's normal work. Its text is the reason.
+type RoutineReset string
+
+func (e RoutineReset) Error() string { return string(e) }
+
+func (RoutineReset) Unwrap() error { return stream.ErrReset }
+
+// Routine says that nobody has to be warned.
+func (RoutineReset) Routine() bool { return true }
+
 // IsRoutine reports whether a [stream.ErrReset] is part of a tap's normal work, and no sign of a changed input. The error of a
 // [stream.RereadTap] says so by having the method Routine.
 func IsRoutine(err error) bool {

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 
 	"weir/internal/base/jsonl"
@@ -114,7 +113,7 @@ func (d *documents) convert(ctx context.Context, scratch []byte) error {
 	}
 	d.out = *bytes.NewBuffer(lines)
 	if wrong != nil {
-		d.err = shapeError{fmt.Errorf("%s %w", d.name, wrong)}
+		d.err = BadData("%s %w", d.name, wrong)
 	}
 	return nil
 }

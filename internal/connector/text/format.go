@@ -86,7 +86,7 @@ func refuseBinary(name string, head []byte, raw bool) error {
 		if format.name == parquetFormat.name {
 			return parquetInStream(name)
 		}
-		return shapeError{fmt.Errorf("%s has %s data, not lines: decompress it first, as with %s", name, format.name, format.tool)}
+		return BadData("%s has %s data, not lines: decompress it first, as with %s", name, format.name, format.tool)
 	}
 	return nil
 }
@@ -112,12 +112,6 @@ func (e *FormatError) Error() string {
 // ExitCode is EX_DATAERR of sysexits.h.
 func (e *FormatError) ExitCode() int { return 65 }
 
-// shapeError says that an input is in a form that cannot be cut into its records. Reading again does not help (exit 65).
-type shapeError struct{ error }
-
-// ExitCode is EX_DATAERR of sysexits.h.
-func (shapeError) ExitCode() int { return 65 }
-
 // checkJSON refuses a file that is no JSON Lines at its start and was not converted, where each line would become a dead letter.
 func (r *Reader) checkJSON(pending []byte) error {
 	if !r.json || len(pending) == 0 {
@@ -131,10 +125,10 @@ func (r *Reader) checkJSON(pending []byte) error {
 		return nil // A rotation does not stop a stream: the lines become dead letters.
 	}
 	if why := jsonl.Unfit(pending); why != "" {
-		return shapeError{fmt.Errorf("%s %s", name, why)}
+		return BadData("%s %s", name, why)
 	}
 	if most := r.rule.RecordMax; len(pending) > most && jsonl.IsList(pending) && bytes.IndexByte(pending[:most+1], '\n') < 0 {
-		return shapeError{fmt.Errorf("%s is a JSON array of more than %d bytes, not JSON Lines: read its elements by json: '.[]' on the tap", name, most)}
+		return BadData("%s is a JSON array of more than %d bytes, not JSON Lines: read its elements by json: '.[]' on the tap", name, most)
 	}
 	return nil
 }

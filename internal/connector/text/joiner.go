@@ -3,7 +3,6 @@ package text
 import (
 	"bytes"
 	"cmp"
-	"fmt"
 	"regexp"
 	"time"
 
@@ -121,15 +120,15 @@ func (j *Joiner) Next(dst, text []byte, ahead Ahead, end End) ([]byte, Event) {
 func (j *Joiner) Why(f Flaw, file string, offset int64) error {
 	switch f {
 	case Foreign:
-		return shapeError{fmt.Errorf("%s: the line at byte %d is not in the format %s: correct the key format", file, offset, j.format)}
+		return BadData("%s: the line at byte %d is not in the format %s: correct the key format", file, offset, j.format)
 	case Split:
 		remedy := "raise record-max"
 		if j.pattern != nil {
 			remedy = "correct the pattern of multiline, or " + remedy
 		}
-		return shapeError{fmt.Errorf("%s: the event at byte %d does not end within %d bytes: %s", file, offset, j.recordMax, remedy)}
+		return BadData("%s: the event at byte %d does not end within %d bytes: %s", file, offset, j.recordMax, remedy)
 	}
-	return shapeError{fmt.Errorf("%s: the line at byte %d is longer than %d bytes as JSON: raise record-max", file, offset, j.recordMax)}
+	return BadData("%s: the line at byte %d is longer than %d bytes as JSON: raise record-max", file, offset, j.recordMax)
 }
 
 // A scan collects the lines of one event.

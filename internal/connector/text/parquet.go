@@ -2,7 +2,6 @@ package text
 
 import (
 	"bytes"
-	"fmt"
 	"io"
 
 	"weir/internal/base/prune"
@@ -24,7 +23,7 @@ func IsParquet(f io.ReaderAt) bool {
 
 // parquetInStream is the error of Parquet that comes where nobody can seek.
 func parquetInStream(name string) error {
-	return shapeError{fmt.Errorf("%s has Parquet data, which is read from its end: give it as a plain file to a tap of file, glob or s3", name)}
+	return BadData("%s has Parquet data, which is read from its end: give it as a plain file to a tap of file, glob or s3", name)
 }
 
 // RefuseParquet returns an error if the decompressed text of a file begins as Parquet.
@@ -39,9 +38,9 @@ func RefuseParquet(name string, head []byte) error {
 func CheckParquet(c Config, name string, is bool) error {
 	switch {
 	case is && (c.CSV || c.Events != nil || c.JSONPath != ""):
-		return shapeError{fmt.Errorf("%s is Parquet, whose rows become JSON by themselves: leave csv, json, format and multiline out", name)}
+		return BadData("%s is Parquet, whose rows become JSON by themselves: leave csv, json, format and multiline out", name)
 	case !is && len(c.Columns) > 0:
-		return shapeError{fmt.Errorf("%s is no Parquet file, and its tap has columns: choose the fields with jq instead", name)}
+		return BadData("%s is no Parquet file, and its tap has columns: choose the fields with jq instead", name)
 	}
 	return nil
 }

@@ -129,6 +129,14 @@ func NewRule(c Config, blocks Cut) Rule {
 	return r
 }
 
+// BadData returns an error which says that the input can make no record. Reading again does not help (exit 65).
+func BadData(format string, args ...any) error { return badData{fmt.Errorf(format, args...)} }
+
+type badData struct{ error }
+
+// ExitCode is EX_DATAERR of sysexits.h.
+func (badData) ExitCode() int { return 65 }
+
 // DataError says that a line of the input is too long for a record. Reading again does not help (exit 65).
 type DataError struct {
 	File      string // or what else is read

@@ -23,11 +23,10 @@ const windowMax = 128 << 20
 // Unpacker reads the text of a file that is compressed or converted. What it holds of it is a window of at most windowMax
 // and a buffer, whatever the file unpacks to.
 type Unpacker struct {
-	file   io.Reader
 	name   string
 	kind   string // gzip or zstd; "": it is not compressed
 	packed *bufio.Reader
-	read   int64     // bytes of file
+	read   int64     // bytes of the file
 	text   io.Reader // nil until the first Read
 	lines  io.Reader // converts the file; nil: it is only decompressed
 	err    error     // has ended the text
@@ -93,8 +92,13 @@ func Decoded(f Opened, lines io.Reader) *Unpacker {
 func (u *Unpacker) Lines() io.Reader { return u.lines }
 
 func newUnpacker(f io.Reader, name, kind string) *Unpacker {
-	u := &Unpacker{file: f, name: name, kind: kind, Free: func() {}}
-	u.packed = bufio.NewReaderSize(counting{u}, ReadMin)
+	u := &Unpacker{name: name, kind: kind, Free: func() {}}
+	counted := readerFunc(func(p []byte) (int, error) {
+		n, err := f.Read(p)
+		u.read += int64(n)
+		return n, err
+	})
+	u.packed = bufio.NewReaderSize(counted, ReadMin)
 	return u
 }
 
@@ -104,23 +108,9 @@ func Unpacked(f *os.File) io.Reader {
 		return u
 	}
 	if err := RefuseFormat(f); err != nil {
-		return refused{err}
+		return readerFunc(func([]byte) (int, error) { return 0, err })
 	}
 	return f
-}
-
-// refused is a reader that only fails.
-type refused struct{ err error }
-
-func (r refused) Read([]byte) (int, error) { return 0, r.err }
-
-// counting reads the file and counts.
-type counting struct{ u *Unpacker }
-
-func (c counting) Read(p []byte) (int, error) {
-	n, err := c.u.file.Read(p)
-	c.u.read += int64(n)
-	return n, err
 }
 
 // Read reads text.
