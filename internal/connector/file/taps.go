@@ -17,9 +17,7 @@ var TapKind = connector.Tap[string]{
 	Doc:     "A file to read.",
 	Type:    pathType("tap: stdin"),
 	Options: connector.TextOptions("follow", "from", "columns"),
-	Check: func(d *keys.Decoder, n keys.Node, _ string, o *connector.TapOptions) error {
-		return checkFollow(d, n, o)
-	},
+	Check:   checkFollow[string],
 	Traits: func(path string, o connector.TapOptions) connector.TapTraits {
 		return tapTraits(path, nil, o)
 	},
@@ -50,10 +48,8 @@ func globKind(name, doc string, patterns keys.Type[[]string]) connector.Tap[[]st
 		Doc:     doc,
 		Type:    patterns,
 		Options: connector.TextOptions("watch", "follow", "from", "columns"),
-		Check: func(d *keys.Decoder, n keys.Node, _ []string, o *connector.TapOptions) error {
-			return checkFollow(d, n, o)
-		},
-		Traits: func(patterns []string, o connector.TapOptions) connector.TapTraits { return tapTraits("", patterns, o) },
+		Check:   checkFollow[[]string],
+		Traits:  func(patterns []string, o connector.TapOptions) connector.TapTraits { return tapTraits("", patterns, o) },
 		Open: func(patterns []string, env connector.TapEnv) (stream.Tap, error) {
 			if env.Follow {
 				return read.FollowGlob(patterns, env.Text, env.FromEnd)
@@ -63,7 +59,7 @@ func globKind(name, doc string, patterns keys.Type[[]string]) connector.Tap[[]st
 	}
 }
 
-func checkFollow(d *keys.Decoder, n keys.Node, o *connector.TapOptions) error {
+func checkFollow[S any](d *keys.Decoder, n keys.Node, _ S, o *connector.TapOptions) error {
 	switch seen := keys.Of(n); {
 	case o.Follow && o.CSV:
 		return d.Fail(seen["csv"], "tap has csv, which does not go with follow: read a file that grows by {sh: 'tail -n +1 -f PATH', csv: true}")

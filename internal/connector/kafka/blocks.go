@@ -140,9 +140,6 @@ func (r *reader) beginMessages() {
 
 // addMessage describes the next value of a block, and reports whether the header has room for that.
 func (r *reader) addMessage(k *kgo.Record, value []byte) bool {
-	if r.header == nil {
-		r.header = make(map[string]string)
-	}
 	clear(r.header)
 	for _, h := range k.Headers {
 		r.add(h)

@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"bytes"
-	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
 	"log/slog"
@@ -15,6 +14,7 @@ import (
 	"weir/internal/base/broker"
 	"weir/internal/base/field"
 	"weir/internal/base/jsonl"
+	"weir/internal/connector/store"
 	"weir/stream"
 )
 
@@ -129,10 +129,7 @@ func (e *encoder) keyOf(r *stream.Record, text, ofRecord []byte) []byte {
 }
 
 func hexID(id stream.ID) (digits [80]byte) {
-	var b [40]byte
-	for i, part := range [...]uint64{id.Source, id.Gen, id.Seq, id.Path, id.Sum} {
-		binary.BigEndian.PutUint64(b[8*i:], part)
-	}
-	hex.Encode(digits[:], b[:])
+	var b [store.IDBytes]byte
+	hex.Encode(digits[:], store.AppendID(b[:0], id))
 	return digits
 }

@@ -95,9 +95,3 @@ func (d *dialer) explain(err error) error {
 	}
 	return err
 }
-
-// dataError says that a Kafka record can be no weir record. Reading again does not help.
-type dataError struct{ error }
-
-// ExitCode is EX_DATAERR of sysexits.h.
-func (dataError) ExitCode() int { return 65 }

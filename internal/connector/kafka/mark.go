@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"weir/stream"
+	"weir/internal/connector"
 )
 
 // mark is a position: a place in a partition. A ledger is a mark too.
@@ -60,17 +60,11 @@ func (m *mark) rewind(offset int64) {
 // of reports whether the mark may be a place in the topic that has the name now.
 func (m *mark) of(topic *metadata) bool { return m.id == 0 || topic.id() == 0 || m.id == topic.id() }
 
-// leftError is the reset after the last mark of a generation.
-type leftError struct{ offset int64 }
-
-func (e leftError) Error() string {
-	if e.offset == offsetStart {
-		return "the partition is read from its start"
+// resetAt is the reset after the last mark of a generation. It is routine: no record comes twice, and the reader has warned of what
+// was wrong.
+func resetAt(offset int64) error {
+	if offset == offsetStart {
+		return connector.RoutineReset("the partition is read from its start")
 	}
-	return fmt.Sprintf("the partition goes on at offset %d", e.offset)
+	return connector.RoutineReset(fmt.Sprintf("the partition goes on at offset %d", offset))
 }
-
-func (leftError) Unwrap() error { return stream.ErrReset }
-
-// Routine says that no record comes twice. The reader has warned of what was wrong.
-func (leftError) Routine() bool { return true }

@@ -16,6 +16,7 @@ import (
 	"weir/internal/base/broker"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
+	"weir/internal/connector/text"
 	"weir/stream"
 )
 
@@ -139,7 +140,7 @@ func (r *reader) take(ctx context.Context) (stream.Out, stream.Position, error) 
 func (r *reader) setAside(ctx context.Context, why error) error {
 	why = fmt.Errorf("%s, partition %d, offset %d: %w", r.tap.name, r.partition, r.at.offset, why)
 	if r.tap.cfg.UntilEnd {
-		return dataError{why}
+		return text.BadData("%v", why)
 	}
 	aside.Set(ctx, why)
 	return nil
@@ -344,12 +345,7 @@ func (r *reader) outOfRange(ctx context.Context) error {
 
 // awaitAcks returns the reset that ends the generation, once all its records are acked. So none of them comes again.
 func (r *reader) awaitAcks(ctx context.Context) error {
-	select {
-	case <-r.left:
-		return leftError{r.at.offset}
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return cmp.Or(wait.For(ctx, r.left), resetAt(r.at.offset))
 }
 
 // Done has nothing to do: Acked is told what counts.

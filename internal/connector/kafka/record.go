@@ -58,9 +58,7 @@ func (r *reader) convert(k *kgo.Record) (stream.Out, error) {
 
 // ownHeaders empties the reader's headers, and sets those that the tap makes.
 func (r *reader) ownHeaders(k *kgo.Record, form string) map[string]string {
-	if clear(r.header); r.header == nil {
-		r.header = make(map[string]string)
-	}
+	clear(r.header)
 	if form != "" {
 		r.header[broker.HeaderValue] = form
 	}

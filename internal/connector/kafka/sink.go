@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/connector/store"
 	"weir/stream"
 )
 
@@ -19,6 +20,7 @@ const stallAfter = 3 * time.Second
 //
 // The sink waits for brokers that are away; brokers that refuse it are a *stream.ConfigError. A record that they refuse is a dead letter.
 type Sink struct {
+	store.Unseen
 	producer producer // the goroutine of the flight uses it
 	encoder  encoder
 
@@ -51,9 +53,6 @@ func NewSink(cfg SinkSettings, log *slog.Logger) (*Sink, error) {
 	}
 	return s, nil
 }
-
-// Load returns nothing.
-func (s *Sink) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
 
 // Write implements stream.Sink.
 func (s *Sink) Write(ctx context.Context, rs []stream.Record, _ stream.Seen) error {

@@ -176,7 +176,7 @@ func (t beyond) Open(_ context.Context, partition string, after stream.Position)
 	if err != nil {
 		return nil, err
 	}
-	r := &reader{tap: t.Tap, partition: n, end: endless, left: make(chan struct{}, 1)}
+	r := &reader{tap: t.Tap, partition: n, end: endless, header: make(map[string]string), left: make(chan struct{}, 1)}
 	r.at, r.pinned = parseMark(after)
 	switch r.placed, r.resumed = r.pinned, r.pinned; {
 	case len(after) == 0:
@@ -185,7 +185,7 @@ func (t beyond) Open(_ context.Context, partition string, after stream.Position)
 	case !r.pinned:
 		return nil, fmt.Errorf("%s: the position is that of another tap: %w", t.name, stream.ErrReset)
 	case r.at.last, !t.continues(r.at.cut):
-		return nil, leftError{r.at.offset}
+		return nil, resetAt(r.at.offset)
 	}
 	if r.session, err = t.acquire(); err != nil {
 		return nil, err

@@ -165,9 +165,9 @@ func TestLongGapEndsTheGeneration(t *testing.T) {
 	_, _, err := r.Next(ended)
 	equal(t, "before all is acked", err, context.Canceled)
 	connector.ReaderAbilitiesOf(r).Browse()
-	equal(t, "in a dry run", next(t, r, 1).err, error(leftError{far}))
+	equal(t, "in a dry run", next(t, r, 1).err, resetAt(far))
 	r.(stream.AckedReader).Acked(last)
-	equal(t, "after that", next(t, r, 1).err, error(leftError{far}))
+	equal(t, "after that", next(t, r, 1).err, resetAt(far))
 	_, err = tap.Open(t.Context(), "t/0", last)
 	equal(t, "a restart at that position resets", errors.Is(err, stream.ErrReset), true)
 }

@@ -35,7 +35,7 @@ func TestOutputsOfOneValue(t *testing.T) {
 		value, output string
 		messages      int
 	}{{"[1,2]\n", "1\n2", 2}, {"[1,\n2]", "1\n2", 2}, {"[1,\n2]", "[2,\n3]", 1}, {"a\nb\n", "A\nB", 1}} {
-		out := must((&reader{tap: &Tap{cfg: TapConfig{RecordMax: 99}}}).convert(kgo.StringRecord(c.value)))
+		out := must((&reader{tap: &Tap{cfg: TapConfig{RecordMax: 99}}, header: make(map[string]string)}).convert(kgo.StringRecord(c.value)))
 		out.Body = []byte(c.output)
 		equal(t, fmt.Sprint(c), len(new(encoder).encode([]stream.Record{{Out: out}})), c.messages)
 	}

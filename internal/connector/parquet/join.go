@@ -9,6 +9,8 @@ import (
 	"reflect"
 
 	"github.com/parquet-go/parquet-go/format"
+
+	"weir/internal/connector/text"
 )
 
 const (
@@ -54,7 +56,7 @@ func groupBytes(g format.RowGroup) (size int64) {
 	return size
 }
 
-const errNotOwn = dataError("weir adds rows only to a complete Parquet file of its own: move it away, or put {n} in the name")
+var errNotOwn = text.BadData("weir adds rows only to a complete Parquet file of its own: move it away, or put {n} in the name")
 
 // readOwnFooter also checks that the chunks of each row group follow each other, as Finish writes them.
 func readOwnFooter(f *io.SectionReader) (*format.FileMetaData, error) {
@@ -90,7 +92,7 @@ func copyGroups(w io.Writer, offset int64, all *format.FileMetaData, files []*io
 			return err
 		}
 		if all.NumRows > 0 && !reflect.DeepEqual(meta.Schema, all.Schema) {
-			return dataError("the Parquet file has other columns than the new rows: set columns to those of the file, or put {n} in the name")
+			return text.BadData("the Parquet file has other columns than the new rows: set columns to those of the file, or put {n} in the name")
 		}
 		all.Schema = meta.Schema
 		all.ColumnOrders = meta.ColumnOrders
@@ -117,7 +119,7 @@ func copyGroups(w io.Writer, offset int64, all *format.FileMetaData, files []*io
 		return err
 	}
 	if len(footer) > footerBytesMax || len(all.RowGroups) > math.MaxInt16 {
-		return dataError("the Parquet file has no room for more row groups: put {n} in the name")
+		return text.BadData("the Parquet file has no room for more row groups: put {n} in the name")
 	}
 	_, err = w.Write(footer)
 	return err

@@ -18,6 +18,8 @@ import (
 
 	"github.com/parquet-go/parquet-go/encoding/thrift"
 	"github.com/parquet-go/parquet-go/format"
+
+	"weir/internal/connector/text"
 )
 
 const (
@@ -34,23 +36,15 @@ type refusal string
 
 func (r refusal) Error() string { return string(r) }
 
-// dataError says that the bytes of a file are at fault, so that reading again does not help.
-type dataError string
-
-func (e dataError) Error() string { return string(e) }
-
-// ExitCode is EX_DATAERR of sysexits.h.
-func (dataError) ExitCode() int { return 65 }
-
 // explain returns the sentence for an error in a file. Errors of the disk or the store stay as they are.
 func explain(name string, err error) error {
 	if _, ok := errors.AsType[*fs.PathError](err); ok {
 		return err
 	}
 	if why, ok := errors.AsType[refusal](err); ok {
-		return dataError(name + " " + string(why))
+		return text.BadData("%s %v", name, why)
 	}
-	return dataError(fmt.Sprintf("%s is a damaged Parquet file (%.200v): copy or write it again", name, err))
+	return text.BadData("%s is a damaged Parquet file (%.200v): copy or write it again", name, err)
 }
 
 // readFooter returns the metadata of a file, and the offset at which that begins.

@@ -62,11 +62,10 @@ func newSource(cfg Config, application string) (*source, error) {
 	addr := net.JoinHostPort(conn.Host, strconv.Itoa(int(conn.Port)))
 	src := &source{Config: cfg, conn: &conn.Config, database: fmt.Sprintf("postgres://%s/%s", addr, cmp.Or(conn.Database, conn.User))}
 	src.slow = slowAfter
+	src.name = "postgres at " + addr + ", table " + cfg.Table
 	if cfg.Query != "" {
 		src.name = "postgres at " + addr + ", query"
-		return src, nil
 	}
-	src.name = "postgres at " + addr + ", table " + cfg.Table
 	return src, nil
 }
 
@@ -83,14 +82,6 @@ type source struct {
 
 // Shared implements stream.SharedTap.
 func (*source) Shared() bool { return true }
-
-// dataError says that the input can make no record. Reading again does not help.
-type dataError struct{ error }
-
-// ExitCode is EX_DATAERR of sysexits.h.
-func (dataError) ExitCode() int { return 65 }
-
-func badData(format string, args ...any) error { return dataError{fmt.Errorf(format, args...)} }
 
 func badConfig(format string, args ...any) error {
 	return &stream.ConfigError{Err: fmt.Errorf(format, args...)}

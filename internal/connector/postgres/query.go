@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"weir/internal/connector/text"
 	"weir/stream"
 )
 
@@ -39,7 +40,7 @@ const queryMarkVersion = 'q'
 
 func parseQueryMark(at stream.Position) (m queryMark, err error) {
 	if _, err := binary.Decode(at, binary.LittleEndian, &m); err != nil || m.Version != queryMarkVersion {
-		return m, badData("the position of its earlier run is damaged, or of a later release")
+		return m, text.BadData("the position of its earlier run is damaged, or of a later release")
 	}
 	return m, nil
 }
@@ -134,7 +135,7 @@ func (r *queryReader) run(ctx context.Context) error {
 		return err
 	}
 	if r.mark.Version != 0 && got != r.mark.Result {
-		return r.tap.named(badData("it was interrupted, and now its rows, their order or the size of records differ, so the output " +
+		return r.tap.named(text.BadData("it was interrupted, and now its rows, their order or the size of records differ, so the output " +
 			"cannot be completed: start over with an empty data directory, or read a table, which can resume"))
 	}
 	r.mark.Version, r.mark.Result, r.ran = queryMarkVersion, got, true

@@ -12,6 +12,7 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/internal/connector/store"
+	"weir/internal/connector/text"
 	"weir/stream"
 )
 
@@ -88,14 +89,14 @@ func (s *session) insist(ctx context.Context, do func(context.Context) error) er
 		if s.fault(err.Error()); !warned {
 			s.Log.Warn("postgres cannot be read, trying again", "err", err)
 		}
-		if err := rest(ctx, pause.Next()); err != nil {
+		if err := text.Rest(ctx, pause.Next()); err != nil {
 			return err
 		}
 	}
 }
 
 func (s *session) try(ctx context.Context, do func(context.Context) error) error {
-	defer s.asking(s.name)()
+	defer s.asking()()
 	if s.patience == 0 {
 		return s.transact(ctx, do)
 	}
@@ -120,7 +121,7 @@ func (s *session) judge(err error) error {
 	case m == store.Passes && pe.Code != readOnly, pe.Code == TimedOut && s.Query == "": // a table is then read in smaller pages
 		return err
 	case m == store.OfRecord:
-		return dataError{err}
+		return text.BadData("%v", err)
 	}
 	return &stream.ConfigError{Err: err}
 }
@@ -167,12 +168,6 @@ func (s *session) close() {
 	s.pg = nil
 }
 
-// rest waits in a reader whose input has nothing.
-func rest(ctx context.Context, d time.Duration) error {
-	defer stream.Starved(ctx)()
-	return wait.Sleep(ctx, d)
-}
-
 // status is why a tap waits. Its methods may be called concurrently.
 type status struct {
 	slow time.Duration // slowAfter, but in tests
@@ -180,19 +175,18 @@ type status struct {
 	mu     sync.Mutex
 	failed string    // the error of the last try
 	held   string    // the transactions of others
-	server string    // that was asked
 	asked  time.Time // zero: no answer is awaited
 }
 
 // Waits says why the tap reads nothing; "": it reads, or there is nothing to read.
-func (s *status) Waits() string {
+func (s *source) Waits() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch took := time.Since(s.asked); {
 	case s.failed != "":
 		return s.failed
 	case !s.asked.IsZero() && took > s.slow:
-		return fmt.Sprintf("%s: the server has not finished its answer for %v", s.server, took.Round(time.Second))
+		return fmt.Sprintf("%s: the server has not finished its answer for %v", s.name, took.Round(time.Second))
 	}
 	return s.held
 }
@@ -209,11 +203,11 @@ func (s *status) hold(why string) {
 	s.held = why
 }
 
-// asking notes that the tap waits for a server, until the caller calls the result.
-func (s *status) asking(server string) (answered func()) {
+// asking notes that the tap waits for the server, until the caller calls the result.
+func (s *status) asking() (answered func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.server, s.asked = server, time.Now()
+	s.asked = time.Now()
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()

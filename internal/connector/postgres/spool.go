@@ -10,6 +10,7 @@ import (
 
 	"weir/internal/base/exit"
 	"weir/internal/base/spool"
+	"weir/internal/connector/text"
 )
 
 const (
@@ -189,5 +190,5 @@ func (c *cutter) cut(cfg *Config) ([]byte, error) {
 
 // tooLarge is the error of a row that fits into no record.
 func (s *source) tooLarge(row string, size int) error {
-	return s.named(badData("%s has %d bytes as JSON, more than %d: raise record-max", row, size, s.RecordMax))
+	return s.named(text.BadData("%s has %d bytes as JSON, more than %d: raise record-max", row, size, s.RecordMax))
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/internal/base/aside"
+	"weir/internal/connector"
 	"weir/stream"
 )
 
@@ -20,14 +21,8 @@ type tableTap struct {
 	ledger []byte
 }
 
-// rereadError is the reset of a reader that lacks the journal of its generation.
-type rereadError struct{}
-
-func (rereadError) Error() string { return "the rows of a table may have changed since they were read" }
-func (rereadError) Unwrap() error { return stream.ErrReset }
-
-// Routine says that nobody has to be warned.
-func (rereadError) Routine() bool { return true }
+// errReread is the reset of a reader that lacks the journal of its generation.
+const errReread = connector.RoutineReset("the rows of a table may have changed since they were read")
 
 func (t tableTap) partition() string { return t.database + "/" + t.Table }
 
@@ -61,7 +56,7 @@ func (t tableTap) Again(_ context.Context, _ string, first stream.Position) (str
 func (t tableTap) resume(id, next int64) (stream.Reader, error) {
 	j := findJournal(t, id)
 	if j == nil {
-		return nil, rereadError{}
+		return nil, errReread
 	}
 	j.trim(next)
 	r := t.newReader(j)
@@ -200,7 +195,7 @@ func (r *tableReader) advance(ctx context.Context) error {
 	r.journal.trim(r.acked.Load())
 	switch {
 	case r.mark.number < r.next: // The data directory is a copy that is older than the position.
-		return rereadError{}
+		return errReread
 	case r.lastPage:
 		r.lastPage = false
 		r.mark.from = r.mark.to

@@ -11,6 +11,7 @@ import (
 	"os"
 	"time"
 
+	"weir/internal/base/wait"
 	"weir/internal/connector/text"
 	"weir/node/pipes"
 	"weir/stream"
@@ -94,12 +95,9 @@ func (s *program) Read(ctx context.Context, p []byte) (int, error) {
 	}
 	for {
 		_ = s.out.SetReadDeadline(time.Time{}) // before the look at exited, whose closer sets one
-		exited := false
-		select {
-		case <-s.exited:
-			exited = true
+		exited := wait.Poll(s.exited)
+		if exited {
 			_ = s.out.SetReadDeadline(time.Now().Add(programRest))
-		default:
 		}
 		stop := context.AfterFunc(ctx, func() { _ = s.out.SetReadDeadline(time.Unix(1, 0)) })
 		fed := stream.Starved(ctx)

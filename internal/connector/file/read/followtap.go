@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"weir/internal/base/wholefile"
+	"weir/internal/connector"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -43,16 +44,6 @@ func newTailsTap(t *followTap, matcher *filesTap) tailsTap {
 	return tailsTap{followTap: t, matcher: matcher, first: new(atomic.Pointer[stream.Position]), live: new(atomic.Pointer[tails])}
 }
 
-// routineReset asks for a new generation, though the input has not changed.
-type routineReset string
-
-func (e routineReset) Error() string { return string(e) }
-
-func (routineReset) Unwrap() error { return stream.ErrReset }
-
-// Routine says that nobody has to be warned.
-func (routineReset) Routine() bool { return true }
-
 // Open begins a generation after what the ledger has. From a position, it repeats the journal.
 func (t tailsTap) Open(ctx context.Context, partition string, at stream.Position) (stream.Reader, error) {
 	switch err := t.has(partition); {
@@ -63,7 +54,7 @@ func (t tailsTap) Open(ctx context.Context, partition string, at stream.Position
 	case len(at) > 0:
 		return t.repeat(at, true)
 	case t.fromEnd && t.book(t.ledger).kind == 0:
-		return nil, routineReset("the ends of the followed files are noted first")
+		return nil, connector.RoutineReset("the ends of the followed files are noted first")
 	}
 	return newTails(t), nil
 }
@@ -86,7 +77,7 @@ func (t tailsTap) beganInLines(at stream.Position) bool {
 func (t tailsTap) repeat(at stream.Position, acked bool) (stream.Reader, error) {
 	r := t.recover(t.ledger, at, acked)
 	if len(r.records) == 0 {
-		return nil, routineReset("the records of followed files cannot be cut again as before")
+		return nil, connector.RoutineReset("the records of followed files cannot be cut again as before")
 	}
 	return r, nil
 }

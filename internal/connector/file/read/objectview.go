@@ -32,7 +32,6 @@ type view struct {
 	*objects
 	files []found // sorted by path
 	cfg   text.Config
-	watch bool
 	ahead int // how many objects are opened early
 
 	ctx    context.Context   // of the call that reads: decompressors pass none on
@@ -53,7 +52,7 @@ func (t *filesTap) viewOf(files []found) *view {
 	if t.objects == nil {
 		return nil
 	}
-	v := &view{objects: t.objects, files: files, cfg: t.cfg, watch: t.cfg.Watch, starts: make(map[string]int64), early: make(map[string]*fetch)}
+	v := &view{objects: t.objects, files: files, cfg: t.cfg, starts: make(map[string]int64), early: make(map[string]*fetch)}
 	if !t.apart() { // else the other partitions are read meanwhile
 		v.ahead = aheadMax
 	}
@@ -229,17 +228,17 @@ func (o *objectFile) download(ctx context.Context, p []byte, at int64) (int, err
 // fault returns the error of the store as that of a file, so that nobody takes it for damaged data.
 func (o *objectFile) fault(op string, err error) error {
 	switch {
-	case errors.Is(err, ErrReplaced) && o.ranged() && !o.view.watch: // other partitions may be done with the old version
+	case errors.Is(err, ErrReplaced) && o.ranged() && !o.view.cfg.Watch: // other partitions may be done with the old version
 		err = errors.New("it was replaced while its ranges were read, so the output may mix both versions: run again to read the new one")
 	case errors.Is(err, ErrReplaced):
 		err = text.Reset("it was replaced since it was listed")
-	case errors.Is(err, fs.ErrNotExist) && op == "read" && o.view.watch:
+	case errors.Is(err, fs.ErrNotExist) && op == "read" && o.view.cfg.Watch:
 		err = text.Reset("it was removed, and its rest is lost")
 	case errors.Is(err, fs.ErrNotExist) && op == "read":
 		err = errors.New("it was removed before all of it was read")
 	case errors.Is(err, fs.ErrPermission):
 		o.view.denied.Store(o.Path, denial{o.Version, err, time.Now().Add(deniedFor)})
-		if op == "read" && o.view.watch {
+		if op == "read" && o.view.cfg.Watch {
 			err = text.Reset("its rest is left for later: %v", err)
 		}
 	}
