@@ -101,8 +101,8 @@ func (b Bucket) create(ctx context.Context, in sdk.PutObjectInput, body [][]byte
 // send makes the request of an upload.
 func (b Bucket) send(ctx context.Context, in sdk.PutObjectInput, body [][]byte) error {
 	at := Address{Bucket: b.Name, Key: *in.Key}
-	ctx, limit := newSinkTimer(ctx, uploadWait)
-	defer limit.stop()
+	ctx, limit := timeLimit(ctx, uploadWait)
+	defer limit.end(nil)
 	err := b.Client.call(ctx, b.Name, func(signed option) error {
 		in.Body = io.TeeReader(new(net.Buffers(slices.Clone(body))), limit)
 		_, err := b.Client.api.PutObject(ctx, &in, signed, sdk.WithAPIOptions(v4.SwapComputePayloadSHA256ForUnsignedPayloadMiddleware))
@@ -126,8 +126,8 @@ func (b Bucket) send(ctx context.Context, in sdk.PutObjectInput, body [][]byte) 
 
 // Meta returns the metadata of an object; nil: there is no such object. It asks by GET, since the answer to a HEAD has no reason for an error.
 func (b Bucket) Meta(ctx context.Context, key string) (map[string]string, error) {
-	ctx, limit := newSinkTimer(ctx, answerWait)
-	defer limit.stop()
+	ctx, limit := timeLimit(ctx, answerWait)
+	defer limit.end(nil)
 	out, err := b.Client.get(ctx, &sdk.GetObjectInput{Bucket: &b.Name, Key: &key})
 	if err = b.judge(ctx, err, key); errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -144,8 +144,8 @@ func (b Bucket) Meta(ctx context.Context, key string) (map[string]string, error)
 
 // Keys calls more for the keys with a prefix that come after a key, in ascending order, until it returns false.
 func (b Bucket) Keys(ctx context.Context, prefix, after string, more func(key string) bool) error {
-	ctx, limit := newSinkTimer(ctx, answerWait)
-	defer limit.stop()
+	ctx, limit := timeLimit(ctx, answerWait)
+	defer limit.end(nil)
 	l := &listing{prefix: Address{Bucket: b.Name, Key: prefix}, deep: true, after: after}
 	err := b.Client.list(ctx, l, limit.extend, func(key string, _ read.Object) bool { return more(key) })
 	return b.judge(ctx, err, prefix)
@@ -169,27 +169,8 @@ func (b Bucket) judge(ctx context.Context, err error, key string) error {
 
 var errTimedOut = errors.New("the request timed out")
 
-// sinkTimer ends a request that makes no progress.
-type sinkTimer struct {
-	timer  *time.Timer
-	wait   time.Duration
-	cancel context.CancelCauseFunc
-}
-
-func newSinkTimer(ctx context.Context, wait time.Duration) (context.Context, *sinkTimer) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	return ctx, &sinkTimer{time.AfterFunc(wait, func() { cancel(fmt.Errorf("%w after %v", errTimedOut, wait)) }), wait, cancel}
-}
-
-func (t *sinkTimer) extend() { t.timer.Reset(t.wait) }
-
-// Write takes a copy of the bytes that are sent, as a sign of progress.
-func (t *sinkTimer) Write(p []byte) (int, error) {
-	t.extend()
-	return len(p), nil
-}
-
-func (t *sinkTimer) stop() {
-	t.timer.Stop()
-	t.cancel(nil)
+// timeLimit returns the context of a request, which ends with errTimedOut if that makes no progress.
+func timeLimit(ctx context.Context, limit time.Duration) (context.Context, *watchdog) {
+	w := newWatchdog(ctx, limit, fmt.Errorf("%w after %v", errTimedOut, limit))
+	return w.ctx, w
 }

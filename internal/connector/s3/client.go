@@ -37,9 +37,6 @@ const (
 // Address is a bucket and a key.
 type Address = urls.S3
 
-// Parse reads s3://BUCKET/KEY.
-func Parse(text string) (Address, error) { return urls.ParseS3(text) }
-
 // Client makes each request once: its caller retries, and bounds the time. Any goroutine may use it.
 type Client struct {
 	api     *sdk.Client
@@ -54,17 +51,9 @@ type Client struct {
 
 // Connect returns a client with the settings of the environment. It sends nothing. Its error is a *stream.ConfigError.
 func Connect() (*Client, error) {
-	c, err := connect()
-	if err != nil {
-		return nil, &stream.ConfigError{Err: err}
-	}
-	return c, nil
-}
-
-func connect() (*Client, error) {
 	cfg, err := loadConfig(context.Background()) // It only reads files.
 	if err != nil {
-		return nil, err
+		return nil, &stream.ConfigError{Err: err}
 	}
 	c := &Client{http: newHTTPClient(cfg), host: "s3.amazonaws.com", keys: newKeyring(), region: cfg.Region}
 	c.api = sdk.NewFromConfig(cfg, func(o *sdk.Options) {
@@ -80,7 +69,10 @@ func connect() (*Client, error) {
 			o.UsePathStyle = !strings.HasSuffix(c.host, ".aliyuncs.com") // Alibaba takes the bucket only as part of the host.
 		}
 	})
-	return c, err
+	if err != nil {
+		return nil, &stream.ConfigError{Err: err}
+	}
+	return c, nil
 }
 
 func hostOf(endpoint string) (string, error) {
@@ -235,4 +227,36 @@ func (c httpClient) Do(r *http.Request) (*http.Response, error) {
 	}
 	res.Body = io.NopCloser(bytes.NewReader(body))
 	return res, nil
+}
+
+// watchdog ends a request that makes no progress.
+type watchdog struct {
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+	timer  *time.Timer
+	limit  time.Duration
+}
+
+func newWatchdog(ctx context.Context, limit time.Duration, why error) *watchdog {
+	w := &watchdog{limit: limit}
+	w.ctx, w.cancel = context.WithCancelCause(ctx)
+	w.timer = time.AfterFunc(limit, func() { w.cancel(why) })
+	return w
+}
+
+func (w *watchdog) extend() { w.timer.Reset(w.limit) }
+
+// Write takes a copy of the bytes that are sent, as a sign of progress.
+func (w *watchdog) Write(p []byte) (int, error) {
+	w.extend()
+	return len(p), nil
+}
+
+// end ends the request, and returns why it has failed.
+func (w *watchdog) end(err error) error {
+	if w.timer.Stop(); err != nil && w.ctx.Err() != nil {
+		err = context.Cause(w.ctx)
+	}
+	w.cancel(nil)
+	return err
 }

@@ -13,6 +13,7 @@ import (
 	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
+	"weir/internal/base/urls"
 	"weir/internal/connector/file/read"
 	"weir/stream"
 )
@@ -31,7 +32,7 @@ const (
 
 // Open implements read.Store.
 func (s *Store) Open(o read.Object, offset int64) read.Download {
-	at, _ := Parse(o.Path) // the store has made it
+	at, _ := urls.ParseS3(o.Path) // the store has made it
 	return &download{store: s, object: o, at: at, offset: offset, size: unknown, closedAt: unknown}
 }
 
@@ -108,7 +109,7 @@ func (d *download) try(ctx context.Context, p []byte) (n int, err error) {
 		d.dog = d.store.watchdog(context.WithoutCancel(ctx))
 	}
 	dog := d.dog
-	dog.timer.Reset(d.store.silence)
+	dog.extend()
 	defer dog.timer.Stop()
 	defer context.AfterFunc(ctx, func() { dog.cancel(nil) })()
 	if d.body == nil {

@@ -59,11 +59,8 @@ func (r refusal) Error() string { return r.text }
 func (r refusal) Unwrap() error { return r.kind }
 
 // Explain turns the error of a request about a place into one sentence without credentials. The result is a *stream.ConfigError unless a
-// retry may help. nil stays nil.
+// retry may help.
 func (c *Client) Explain(err error, at Address) error {
-	if err == nil {
-		return nil
-	}
 	if lasting, ok := errors.AsType[*stream.ConfigError](err); ok {
 		return lasting
 	}

@@ -102,10 +102,10 @@ var SinkKind = connector.Sink[*SinkSettings]{
 		if s.numbered() && env.ByLine(s.Address) {
 			return openParts(s.Address, env)
 		}
-		return newSink(SinkConfig{
+		return NewSink(SinkConfig{
 			Address: env.OnNode(s.Address), Size: env.Rotate.Size, Every: env.Rotate.Every, Header: env.Header, Role: env.FullRole(), Log: env.Log,
-			time: env.Time,
-		}, strings.Contains(s.Address, "{node}"))
+			time: env.Time, own: strings.Contains(s.Address, "{node}"),
+		})
 	},
 }
 

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/internal/base/series"
+	"weir/internal/base/urls"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/store"
 	"weir/stream"
@@ -29,6 +30,7 @@ type SinkConfig struct {
 	Log     *slog.Logger  // nil = discard
 
 	time string // as in series.NewNamer
+	own  bool   // No other node has this address.
 }
 
 // objectsAtOnce is how many objects of single records are uploaded at once: each takes a round trip, whatever its size.
@@ -36,11 +38,8 @@ const objectsAtOnce = 16
 
 // NewSink returns a sink that stores objects with the settings of the AWS_* variables and files. It sends nothing before the first record.
 // Several sinks may write to one address.
-func NewSink(cfg SinkConfig) (stream.Sink, error) { return newSink(cfg, false) }
-
-// newSink is NewSink. own says that no other node has this address.
-func newSink(cfg SinkConfig, own bool) (stream.Sink, error) {
-	bucket, key, err := openBucket(cfg.Address, own)
+func NewSink(cfg SinkConfig) (stream.Sink, error) {
+	bucket, key, err := openBucket(cfg.Address, cfg.own)
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +53,7 @@ func newSink(cfg SinkConfig, own bool) (stream.Sink, error) {
 
 // openBucket returns the bucket and the key of an address.
 func openBucket(address string, own bool) (Bucket, string, error) {
-	at, err := Parse(address)
+	at, err := urls.ParseS3(address)
 	if err != nil {
 		return Bucket{}, "", &stream.ConfigError{Err: err}
 	}

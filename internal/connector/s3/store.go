@@ -10,6 +10,7 @@ import (
 
 	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
 
+	"weir/internal/base/urls"
 	"weir/internal/base/wait"
 	"weir/internal/connector/file/read"
 )
@@ -73,31 +74,13 @@ func (s *Store) retry(ctx context.Context, at Address, try func() error) error {
 }
 
 // watchdog ends a request if the store is silent while somebody waits for it.
-type watchdog struct {
-	ctx    context.Context
-	cancel context.CancelCauseFunc
-	timer  *time.Timer
-}
-
 func (s *Store) watchdog(ctx context.Context) *watchdog {
-	w := new(watchdog)
-	w.ctx, w.cancel = context.WithCancelCause(ctx)
-	w.timer = time.AfterFunc(s.silence, func() { w.cancel(fmt.Errorf("it has sent nothing for %v", s.silence)) })
-	return w
-}
-
-// end ends the request, and returns why it has failed.
-func (w *watchdog) end(err error) error {
-	if w.timer.Stop(); err != nil && w.ctx.Err() != nil {
-		err = context.Cause(w.ctx)
-	}
-	w.cancel(nil)
-	return err
+	return newWatchdog(ctx, s.silence, fmt.Errorf("it has sent nothing for %v", s.silence))
 }
 
 // List implements read.Store. A listing that breaks goes on behind its last key.
 func (s *Store) List(ctx context.Context, prefix string, deep bool, each func(read.Object) bool) error {
-	at, err := Parse(prefix)
+	at, err := urls.ParseS3(prefix)
 	if err != nil {
 		return err
 	}
@@ -108,12 +91,12 @@ func (s *Store) List(ctx context.Context, prefix string, deep bool, each func(re
 // list tries once to read the rest of a listing.
 func (s *Store) list(ctx context.Context, l *listing, each func(read.Object) bool) error {
 	w := s.watchdog(ctx)
-	return w.end(s.client.list(w.ctx, l, func() { w.timer.Reset(s.silence) }, func(_ string, o read.Object) bool { return each(o) }))
+	return w.end(s.client.list(w.ctx, l, w.extend, func(_ string, o read.Object) bool { return each(o) }))
 }
 
 // Stat implements read.Store.
 func (s *Store) Stat(ctx context.Context, path string) (o read.Object, err error) {
-	at, err := Parse(path)
+	at, err := urls.ParseS3(path)
 	if err != nil {
 		return o, err
 	}
