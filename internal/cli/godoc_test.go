@@ -44,9 +44,7 @@ func TestGodoc(t *testing.T) {
 		comment := ""
 		for _, file := range files {
 			comment += file.Doc.Text()
-			if name != "weir/node/spec" { // Its aliases hold the keys of the pipeline file, which docs/reference describes.
-				checkAliases(t, file, packages)
-			}
+			checkAliases(t, file, packages)
 		}
 		listed := strings.Contains(forUsers, "`"+name+"`")
 		if first := new(doc.Package).Synopsis(comment); listed == strings.Contains(first, notForUsers) {

@@ -24,50 +24,83 @@ import (
 	"weir/node/worker"
 )
 
-// Taps and sinks. Each connector declares its own settings, and these are their names for Go programs.
+// Taps and sinks. Each field holds the key of the same name in the pipeline file, and docs/reference/connectors describes these.
 type (
-	Tap  = kinds.Tap  // where records come from
-	Sink = kinds.Sink // where records end
-
-	Dialect       = csv.Dialect
-	Endpoint      = http.Endpoint
-	Generate      = generate.TapSettings
-	HTTPTap       = http.TapSettings
-	JobsTap       = jobs.TapSettings
-	KafkaSASL     = kafka.SASL
-	KafkaSink     = kafka.SinkSettings
-	KafkaTLS      = kafka.TLS
-	KafkaTap      = kafka.TapSettings
-	KafkaTopic    = kafka.KafkaTopic
+	// Tap is where records come from: one of File, Glob, Stdin, Generate, HTTP, Redis, S3, Kafka, Postgres, Exec, Sh, Put and Jobs.
+	// Follow, FromEnd and Watch say how files are read. CSV with its Dialect, Events, JSON and Columns say how text becomes lines.
+	// Only a pipeline file sets Other.
+	Tap = kinds.Tap
+	// Sink is where records end: one of File, Directory, Stdout, Discard, Result, Postgres, SQLite, Redis, HTTP, S3, Kafka, Exec and Sh.
+	// Append, Header, Rotate, Name, Time, CSV and Columns say how files are written. Only a pipeline file sets Other and ByLine.
+	Sink = kinds.Sink
+	// Dialect describes a CSV by Sep, Skip, Encoding, Names, Numbers, Decimal, Quotes and Ragged.
+	Dialect = csv.Dialect
+	// Endpoint has the URL, Header, Timeout and Method of a request, and the statuses that make it Dead or ask for a Retry.
+	Endpoint = http.Endpoint
+	// Generate makes so many Records of Size bytes, at a Rate per second.
+	Generate = generate.TapSettings
+	// HTTPTap has the address to Listen on, a Path, a Token, and the files of its Cert and Key.
+	HTTPTap = http.TapSettings
+	// JobsTap limits the open jobs by Max and Bytes, the ended ones by History, and each by Timeout. Partial accepts part of a result.
+	JobsTap = jobs.TapSettings
+	// KafkaSASL has a Mechanism, a User and a Password.
+	KafkaSASL = kafka.SASL
+	// KafkaSink is a KafkaTopic, and the Key of its messages.
+	KafkaSink = kafka.SinkSettings
+	// KafkaTLS has the files of a CA, and of the client's Cert and Key.
+	KafkaTLS = kafka.TLS
+	// KafkaTap is a KafkaTopic or several Topics, and a Group. It begins at the Latest record or at the time Since, in Unix milliseconds.
+	// UntilEnd stops it at the present end, and Trim cuts a message that is too large.
+	KafkaTap = kafka.TapSettings
+	// KafkaTopic has the Brokers, the Topic, and TLS and SASL to reach them.
+	KafkaTopic = kafka.KafkaTopic
+	// PostgresTable has the URL of a database, a Table, its Columns, and the columns of the key for an Upsert.
 	PostgresTable = postgres.SinkSettings
-	PostgresTap   = postgres.TapSettings
-	RedisStream   = redis.SinkSettings
-	RedisTap      = redis.TapSettings
-	Rotate        = connector.Rotate
-	S3Sink        = s3.SinkSettings
-	S3Tap         = s3.TapSettings
-	SQLiteTable   = sqlite.SinkSettings
+	// PostgresTap reads from the database at URL a Query, or a Table by the columns of Cursor. Poll is the time between two looks.
+	PostgresTap = postgres.TapSettings
+	// RedisStream has the URL of a server, and a Stream that keeps about MaxLen entries.
+	RedisStream = redis.SinkSettings
+	// RedisTap has the URL of a server, a Stream, and the Field that is a record's body.
+	RedisTap = redis.TapSettings
+	// Rotate starts a new file after Size bytes, or after the time Every.
+	Rotate = connector.Rotate
+	// S3Sink has an Address, s3://BUCKET/KEY.
+	S3Sink = s3.SinkSettings
+	// S3Tap has the Patterns of its objects.
+	S3Tap = s3.TapSettings
+	// SQLiteTable is a PostgresTable with the File of a database in place of a URL: it has a Table, Columns and Upsert.
+	SQLiteTable = sqlite.SinkSettings
 )
 
-// Steps and programs.
+// Steps and programs. docs/reference/steps.md describes their keys.
 type (
-	Step            = step.Settings    // a built-in step
-	Route           = step.Route       // a port, and the filter of the lines that leave by it
-	LineFormat      = parse.Spec       // how a line of text becomes a JSON object
-	Aggregate       = aggregate.Spec   // how lines are grouped, and what is computed of each group
-	AggregateField  = aggregate.Field  // a member of the rows of an Aggregate
-	AggregateWindow = aggregate.Window // how an Aggregate divides its groups by time
-	Batch           = worker.Batch     // how many lines a program or an endpoint gets at once
-	Document        = worker.Document  // what a role does with records that are JSON objects
+	// Step is a built-in step: one of JQ, Routes, Lookup, Parse, Aggregate, Dedupe and Go. With Raw, JQ gives strings as text.
+	// Only a pipeline file sets Other.
+	Step = step.Settings
+	// Route is a Port, and the Filter of the lines that leave by it.
+	Route = step.Route
+	// LineFormat makes a JSON object of a line, or of its field From: by a Format, a Regex, or Fields between Sep. Numbers names the
+	// members that are numbers, and Zone is that of syslog's times.
+	LineFormat = parse.Spec
+	// Aggregate groups lines By some fields and perhaps a Window, and computes the fields Into for each group.
+	Aggregate = aggregate.Spec
+	// AggregateField is a member of an aggregate's rows, with its Name and its Expr.
+	AggregateField = aggregate.Field
+	// AggregateWindow divides groups by the Time of their lines: by Size and Step in a Zone, or by a Gap. Late and Idle are for input
+	// that does not end, and HasLate says that Late was given.
+	AggregateWindow = aggregate.Window
+
+	Batch    = worker.Batch    // how many lines a program or an endpoint gets at once
+	Document = worker.Document // what a role does with records that are JSON objects
 )
 
 // Values and errors.
 type (
 	URL         = connector.URL    // an address that is printed without its password
 	Secret      = keys.Secret      // a text that is never printed
-	Pos         = keys.Pos         // a place in a pipeline file
-	Error       = keys.Error       // what is wrong with a pipeline file, in a sentence
-	NotYetError = keys.NotYetError // The file asks for what this version does not have.
+	Pos         = keys.Pos         // a place in a pipeline File: its Line and Col
+	Error       = keys.Error       // what is wrong at a Pos, in the sentence Text
+	NotYetError = keys.NotYetError // What the file asks for at a Pos is not in this version.
 )
 
 // Nearest returns the candidate that is most like word, or "".
