@@ -17,9 +17,11 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/base/platform"
+	"weir/internal/assemble"
 	"weir/internal/base/terminal"
 	"weir/internal/cli"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/internal/run"
 	"weir/node"
 	"weir/node/spec"
@@ -72,13 +74,12 @@ func (p Pipeline) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	f.OnOneNode(platform.CPUs())
-	cfg := run.Alone(f.Pipeline, Config{ID: "run", Memory: runMemory})
-	n, err := p.node(f, cfg, f.Pipeline.Graph.Roles(), true)
+	alone := plan.New((*pipefile.File)(f), plan.Way{Place: plan.OneNode, Machine: assemble.ThisMachine(), Memory: runMemory, Prune: true})
+	n, err := p.node(alone, run.Alone(alone.Pipeline(), Config{ID: "run", Memory: runMemory}), alone.Roles(), assemble.Role)
 	if err != nil {
 		return err
 	}
-	return run.Run(ctx, run.Config{File: f}, run.Here{Node: n})
+	return run.Run(ctx, run.Config{Plan: alone}, run.Here{Node: n})
 }
 
 // Join runs the node that [Pipeline.Node] makes. When ctx is done, the node finishes what is in flight and leaves the cluster.
@@ -98,8 +99,9 @@ func (p Pipeline) Node(cfg Config, roles ...string) (*node.Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	standing := plan.New((*pipefile.File)(f), plan.Way{Machine: assemble.ThisMachine(), DataDir: cfg.DataDir != "", Keep: true})
 	if len(roles) == 0 {
-		roles = f.GoRoles()
+		roles = standing.GoRoles()
 	}
 	if secret := os.Getenv("WEIR_SECRET"); cfg.Secret == nil && secret != "" {
 		if cfg.Secret, err = hex.DecodeString(secret); err != nil {
@@ -112,20 +114,15 @@ func (p Pipeline) Node(cfg Config, roles ...string) (*node.Node, error) {
 	}
 	cfg.ID, cfg.DeadLetters = cmp.Or(cfg.ID, kept, node.NewID(f.Pipeline.Name)), true
 	cfg.Pipelines = append(slices.Clone(cfg.Pipelines), f.Pipeline)
-	return p.node(f, cfg, roles, false)
+	return p.node(standing, cfg, roles, assemble.Adopting)
 }
 
-// node assembles the roles and makes their node. alone says that no other node will come.
-func (p Pipeline) node(f *spec.File, cfg Config, roles []string, alone bool) (n *node.Node, err error) {
+// node assembles roles of a plan with build, and makes their node.
+func (p Pipeline) node(of *plan.Plan, cfg Config, roles []string, build func(*plan.Plan, string, assemble.Env) (node.Role, error)) (n *node.Node, err error) {
 	cfg.Log = cmp.Or(cfg.Log, p.log())
-	opt := node.AssembleOptions{Node: cfg.ID, DataDir: cfg.DataDir, Stdin: p.Stdin, Stdout: p.Stdout, Keep: !alone, Log: cfg.Log, Funcs: p.Funcs}
-	assemble := node.Adopting
-	if alone {
-		assemble, opt.Memory = node.Assemble, cfg.Memory
-		opt.Prune = true
-	}
+	env := assemble.Env{Node: cfg.ID, DataDir: cfg.DataDir, Stdin: p.Stdin, Stdout: p.Stdout, Log: cfg.Log, Funcs: p.Funcs}
 	for _, name := range roles {
-		role, failed := assemble(f, f.Pipeline.Name+"/"+name, opt)
+		role, failed := build(of, of.Pipeline().Name+"/"+name, env)
 		if failed != nil {
 			return nil, failed
 		}

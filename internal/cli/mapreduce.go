@@ -13,11 +13,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/assemble"
 	"weir/internal/base/exit"
 	"weir/internal/base/platform"
 	"weir/internal/base/shell"
 	"weir/internal/base/size"
 	"weir/internal/base/terminal"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/internal/run"
 	"weir/internal/run/pipe"
 	"weir/node"
@@ -134,8 +137,14 @@ func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
 	con, began := terminal.NewConsole(cmd.ErrOrStderr()), time.Now()
 	var failed failures
 	output := pipe.NewTogether()
-	work := run.Config{File: f, Hasty: true, Options: node.AssembleOptions{Together: true}}
+	work := run.Config{Hasty: true}
 	work.Node = node.Config{Memory: int64(cfg.Memory), Log: slog.New(logHandler(con, cfg.LogLevel))}
+	way := plan.Way{Place: plan.Cluster, Machine: assemble.ThisMachine(), Together: true, Spread: true}
+	if cfg.elsewhere() == "" { // Each reducer is a node in this process.
+		work.Node.Secret, work.Node.Memory = newSecret(), max(work.Node.Memory/int64(f.Roles["reduce"].Nodes), memoryLeast)
+		way = plan.Way{Place: plan.Standing, Machine: way.Machine, Together: true, Memory: work.Node.Memory, Prune: true}
+	}
+	work.Plan = plan.New((*pipefile.File)(f), way)
 	work.Adapt = func(name string, role *node.Role) {
 		switch {
 		case name == "input" && cfg.direct():
@@ -168,13 +177,11 @@ func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
 	ctx, stop := drainOnSignal(cmd.Context(), false, func() {})
 	defer stop()
 	err := cfg.onCluster(ctx, con, func(at *run.Cluster) error {
-		if at != nil {
-			at.Fit = func(p *topology.Pipeline, st api.Status) error { return cfg.fit(f, p, st) }
-			return run.Run(ctx, work, *at)
+		if at == nil {
+			return run.Run(ctx, work, run.Here{})
 		}
-		work.Node.Secret = newSecret()
-		work.Node.Memory = max(work.Node.Memory/int64(f.Roles["reduce"].Nodes), memoryLeast) // Each reducer is a node.
-		return run.Run(ctx, work, run.Here{})
+		at.Fit = func(p *topology.Pipeline, st api.Status) error { return cfg.fit(f, p, st) }
+		return run.Run(ctx, work, *at)
 	})
 	con.Show("")
 	if err == nil {

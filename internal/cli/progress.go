@@ -8,10 +8,10 @@ import (
 	"unicode/utf8"
 
 	"weir/internal/base/terminal"
+	"weir/internal/pipefile"
 	"weir/internal/run"
 	"weir/internal/supervise"
 	"weir/node/api"
-	"weir/node/spec"
 	"weir/node/tap"
 )
 
@@ -100,7 +100,7 @@ func micros(us int64) string {
 }
 
 // inputSize is how many bytes all taps have to read; 0 where one does not know.
-func inputSize(f *spec.File) (sum int64) {
+func inputSize(f *pipefile.File) (sum int64) {
 	for _, name := range f.Pipeline.Graph.Roles() {
 		if t := f.Roles[name].Tap; t != nil {
 			size := tap.Size(t)

@@ -75,12 +75,11 @@ node/letters                     <- internal/step, topology, stream, consensus, 
 node/admin                       <- node/internal/quiesce, node/internal/sick, internal/jobs/queue, internal/proposal, topology, stream, gossip, consensus, consensus/state, node/api, internal/jobs, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
 internal/assemble                <- topology, stream, consensus, internal/pipefile, internal/plan, internal/connector, internal/connector/*, internal/state/*, internal/step, internal/step/window, internal/jobs, node/runner, node/sink, node/tap, node/whole, node/worker
 node                             <- all of the above
-internal/run/again               <- topology, node/spec, internal/connector, internal/connector/kinds
 internal/run/ssh                 <- topology, node
-internal/run/supervisor          <- node, node/api, node/spec, internal/connector/kinds, internal/supervise
-internal/run                     <- topology, node, node/api, node/report, node/spec, node/tap, internal/connector/kinds, internal/supervise, internal/run/ssh, internal/run/supervisor
-internal/run/datadir             <- topology, node, node/api, node/dead, node/spec, internal/connector, internal/connector/kinds, internal/supervise, internal/run/again
-internal/run/session             <- topology, node, node/api, node/dead, node/spec, internal/connector/kinds, internal/supervise, internal/run, internal/run/datadir, internal/run/supervisor
+internal/run/supervisor          <- node, node/api, internal/plan, internal/connector/kinds, internal/supervise
+internal/run                     <- topology, node, node/api, node/report, node/spec, node/tap, internal/plan, internal/assemble, internal/connector/kinds, internal/supervise, internal/run/ssh, internal/run/supervisor
+internal/run/datadir             <- node, node/api, node/dead, internal/pipefile, internal/plan, internal/connector, internal/connector/kinds, internal/supervise
+internal/run/session             <- topology, node, node/api, node/dead, internal/pipefile, internal/plan, internal/connector/kinds, internal/supervise, internal/run, internal/run/datadir, internal/run/supervisor
 internal/run/cases               <- topology, stream, node, node/api, node/job, node/spec, node/worker, internal/connector/*, internal/step, internal/step/jq, internal/pipefile/casefile, internal/run, internal/pipefile, internal/plan, internal/assemble
 internal/run/dry                 <- topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run, internal/pipefile, internal/plan, internal/assemble
 internal/run/pipe                <- topology, stream, node, node/spec, internal/run, internal/chain, node/pipes, node/sink, node/tap, node/worker, internal/connector/text
@@ -96,7 +95,7 @@ internal/cli/benchmark           <- topology, node, node/api, node/bench
 internal/cli                     <- topology, internal/cli/*, internal/run, internal/run/*, internal/supervise, internal/chain, internal/ship, internal/pipefile/casefile, internal/connector, internal/connector/kinds, node, node/*, sim, sim/check, internal/pipefile, internal/plan, internal/assemble
 cmd/weir, cmd/node               <- internal/cli
 internal/compat                  <-
-.                                <- topology, stream, node, node/spec, internal/cli, internal/run
+.                                <- topology, stream, node, node/spec, internal/cli, internal/run, internal/pipefile, internal/plan, internal/assemble
 examples/library                 <-
 examples/users, bench            <-
 bench/links, bench/sick          <-
@@ -251,6 +250,12 @@ func TestRoomsTable(t *testing.T) {
 	} {
 		if within(may[from], to) {
 			t.Errorf("the table lets %s import %s", from, to)
+		}
+	}
+	for from, allowed := range may {
+		runs := func(to string) bool { return strings.HasPrefix(to, "internal/run") }
+		if (from == "node" || within(may["node"], from)) && slices.ContainsFunc(allowed, runs) {
+			t.Errorf("the table lets %s import a package of internal/run, which runs nodes", from)
 		}
 	}
 	for from, to := range map[string]string{

@@ -1,22 +1,22 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"log/slog"
-	"maps"
 	"os"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/assemble"
 	"weir/internal/base/exit"
-	"weir/internal/base/platform"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/internal/run"
 	"weir/internal/run/datadir"
 	"weir/internal/run/session"
-	"weir/internal/run/supervisor"
 	"weir/node"
 	"weir/node/admin"
 	"weir/node/spec"
@@ -65,7 +65,7 @@ with --allow-exec, and their programs and files are sent there. Such a run keeps
 				return err
 			}
 			if dry.on {
-				return dry.run(ctx, v.runConfig, cmd.OutOrStdout(), cmd.ErrOrStderr())
+				return dry.run(ctx, v)
 			}
 			return v.run(ctx, machines)
 		})
@@ -90,22 +90,22 @@ func (v *runVerb) run(ctx context.Context, machines joinConfig) error {
 	if err != nil {
 		return err
 	}
-	cfg := session.Config{File: f, Name: f.Pipeline.Name, Nodes: []supervisor.Node{{ID: datadir.RunNode}}, Began: began}
-	if machines.elsewhere() == "" {
-		f.OnOneNode(platform.CPUs())
-	} else if err := v.checkElsewhere(f, machines.elsewhere()); err != nil {
-		return err
-	} else {
-		cfg.File = forCluster(f)
-		cfg.Nodes[0].ID = cfg.File.Pipeline.Name
+	way := plan.Way{Place: plan.OneNode, Machine: assemble.ThisMachine(), DataDir: v.DataDir != "", Memory: int64(v.Memory), Prune: true}
+	if flag := machines.elsewhere(); flag != "" {
+		if err := v.checkElsewhere(f, flag); err != nil {
+			return err
+		}
+		way = plan.Way{Place: plan.Cluster, Machine: way.Machine, RunName: run.Name(f.Pipeline.Name), Spread: true}
 	}
+	own := []plan.Node{{ID: cmp.Or(way.RunName, datadir.RunNode)}}
+	cfg := session.Config{Plan: plan.New((*pipefile.File)(f), way), Name: f.Pipeline.Name, Nodes: own, Began: began}
 	return v.inSession(cfg, func(s *session.Session) error {
-		prints, typed := usesStdio(f) // Progress and summary keep out of the way of records.
+		prints, typed := usesStdio(s.Plan.File()) // Progress and summary keep out of the way of records.
 		v.quiet, v.meter.bars = prints, true
 		v.con.Live = v.con.Live && !typed && (!prints || isRegular(v.stdout))
 		ctx, stop := drainOnSignal(ctx, false, v.abandon)
 		defer stop()
-		if machines.elsewhere() == "" {
+		if way.Place == plan.OneNode {
 			return s.Here(ctx, v.ownNode())
 		}
 		defer s.SayInterrupt(ctx)()
@@ -123,16 +123,16 @@ func (v *runVerb) ownNode() run.Config {
 			exitBroken(v.con, err)
 		}
 	}
-	return run.Config{Node: own, Options: node.AssembleOptions{Funcs: v.Funcs}}
+	return run.Config{Node: own, Env: assemble.Env{Funcs: v.Funcs}}
 }
 
 // checkElsewhere refuses flags and taps that need a pipeline which stays in its cluster. flag names the other machines.
-func (cfg *runConfig) checkElsewhere(f *spec.File, flag string) error {
+func (v *runVerb) checkElsewhere(f *spec.File, flag string) error {
 	switch {
-	case cfg.DataDir != "" || cfg.ReplayDead:
+	case v.DataDir != "" || v.ReplayDead:
 		return exit.Errorf(exit.Usage, "--data-dir and --replay-dead do not go with %s, since the cluster forgets the run at its end: "+
 			"to resume and keep dead letters, use weir apply --ship", flag)
-	case cfg.Submit != "":
+	case v.Submit != "":
 		return exit.Errorf(exit.Usage, "--submit does not go with %s: use weir apply --ship, and then weir submit", flag)
 	}
 	for _, r := range f.Pipeline.Roles {
@@ -142,17 +142,4 @@ func (cfg *runConfig) checkElsewhere(f *spec.File, flag string) error {
 		}
 	}
 	return nil
-}
-
-// forCluster returns a copy of f with the name of a run. The node in this process is the only one of each tap, sink and Go role.
-func forCluster(f *spec.File) *spec.File {
-	copied := *f
-	copied.Pipeline.Name, copied.Pipeline.Roles, copied.Roles = run.Name(f.Pipeline.Name), slices.Clone(f.Pipeline.Roles), maps.Clone(f.Roles)
-	for i, logged := range copied.Pipeline.Roles {
-		if r := copied.Roles[logged.Name]; r.Tap != nil || r.Sink != nil || r.Step != nil && r.Step.Go != "" {
-			r.Nodes, r.Needs = 1, nil
-			copied.Roles[logged.Name], copied.Pipeline.Roles[i].Needs = r, nil
-		}
-	}
-	return &copied
 }

@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/exit"
-	"weir/internal/base/terminal"
 	"weir/internal/pipefile"
 	"weir/internal/run/dry"
 )
@@ -42,21 +41,21 @@ func (d *dryFlags) check(cmd *cobra.Command) error {
 }
 
 // run makes a dry run, and prints its report.
-func (d *dryFlags) run(ctx context.Context, cfg runConfig, stdout, stderr io.Writer) error {
-	f, err := loadOnce(cfg.File, cfg.Set, stderr)
+func (d *dryFlags) run(ctx context.Context, cfg *runVerb) error {
+	f, err := loadOnce(cfg.File, cfg.Set, cfg.con.Out)
 	if err != nil {
 		return err
 	}
 	ctx, stop := drainOnSignal(ctx, false, func() {})
 	defer stop()
-	log := slog.New(logHandler(terminal.NewConsole(stderr), cfg.LogLevel))
+	log := slog.New(logHandler(cfg.con, cfg.LogLevel))
 	report, err := dry.Run(ctx, (*pipefile.File)(f), dry.Config{Limit: d.limit, Memory: int64(cfg.Memory), Funcs: cfg.Funcs, Log: log})
 	if report == nil {
 		return err
 	}
-	_, unwritten := io.WriteString(stdout, report.String())
+	_, unwritten := io.WriteString(cfg.stdout, report.String())
 	if cfg.DataDir != "" {
-		fmt.Fprintf(stderr, "weir: a dry run does not open --data-dir %s, so it may show records that earlier runs have read\n", cfg.DataDir)
+		fmt.Fprintf(cfg.con.Out, "weir: a dry run does not open --data-dir %s, so it may show records that earlier runs have read\n", cfg.DataDir)
 	} else if failed := report.Failed(); err == nil && len(failed) > 0 {
 		err = exit.Errorf(exit.Data, "role %s cannot process some records, which would stop a run without --data-dir", failed[0])
 	}

@@ -15,27 +15,28 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/assemble"
 	"weir/internal/base/exit"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/size"
 	"weir/internal/base/terminal"
 	"weir/internal/base/wait"
 	"weir/internal/connector/kinds"
+	"weir/internal/pipefile"
 	"weir/internal/run"
 	"weir/internal/run/datadir"
 	"weir/internal/run/session"
 	"weir/internal/run/supervisor"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/spec"
 	"weir/topology"
 )
 
 // reportWait is how long a run that hangs after its timeout may take to say so.
 const reportWait = time.Second
 
-// runConfig is what `up` or `run` was asked to do.
-type runConfig struct {
+// runVerb is `run` or `up`: what it was asked to do, and what shows how its session goes.
+type runVerb struct {
 	File      string
 	Set       map[string]string
 	HTTP      api.TCP       // of the first node
@@ -53,11 +54,7 @@ type runConfig struct {
 	again bool // DataDir is that of an earlier run
 	files bool // each record is a whole file: there are no lines to count
 	quiet bool // there is a summary only if it tells of dead letters
-}
 
-// runVerb is `run` or `up`. It shows how their session goes.
-type runVerb struct {
-	runConfig
 	stdout   io.Writer
 	con      *terminal.Console
 	watchdog session.Watchdog
@@ -66,7 +63,7 @@ type runVerb struct {
 }
 
 func newRunVerb(funcs node.Funcs) *runVerb {
-	return &runVerb{runConfig: runConfig{Funcs: funcs, Memory: memoryDefault, LogLevel: slog.LevelWarn}}
+	return &runVerb{Funcs: funcs, Memory: memoryDefault, LogLevel: slog.LevelWarn}
 }
 
 // addFlags adds the flags that `up` and `run` share.
@@ -127,10 +124,10 @@ func (v *runVerb) abandon() {
 	v.con.Show("")
 }
 
-// inSession holds the flags against the pipeline, and calls do in a session. cfg has the file and the nodes.
+// inSession holds the flags against the pipeline, and calls do in a session. cfg has the plan and the nodes.
 func (v *runVerb) inSession(cfg session.Config, do func(*session.Session) error) error {
 	if v.Submit != "" {
-		if !slices.ContainsFunc(cfg.File.Pipeline.Roles, func(r topology.Role) bool { return r.Jobs != nil }) {
+		if !slices.ContainsFunc(cfg.Plan.Pipeline().Roles, func(r topology.Role) bool { return r.Jobs != nil }) {
 			return exit.Errorf(exit.Usage, "--submit: pipeline %s takes no jobs: no role of it has tap: jobs", cfg.Name)
 		}
 		if err := (api.Submit{Doc: jsonl.Trim([]byte(v.Submit))}).Check(); err != nil {
@@ -138,7 +135,7 @@ func (v *runVerb) inSession(cfg session.Config, do func(*session.Session) error)
 		}
 		cfg.Job = v.runJob
 	}
-	if err := v.Funcs.Check(cfg.File); err != nil {
+	if err := assemble.CheckFuncs(cfg.Plan, v.Funcs); err != nil {
 		return err
 	}
 	cfg.DataDir, cfg.ReplayDead, cfg.Watchdog, cfg.Verb, cfg.FindSecret = v.DataDir, v.ReplayDead, &v.watchdog, v, v.secret
@@ -146,10 +143,10 @@ func (v *runVerb) inSession(cfg session.Config, do func(*session.Session) error)
 	if err != nil {
 		return err
 	}
-	v.again, v.files = s.Dir.Again, readsFiles(cfg.File)
+	v.again, v.files = s.Dir.Again, readsFiles(cfg.Plan.File())
 	v.meter.Name, v.meter.Nodes = cfg.Name, len(cfg.Nodes)
 	if v.con.Live && !v.again {
-		v.meter.Total = inputSize(cfg.File)
+		v.meter.Total = inputSize(cfg.Plan.File())
 	}
 	v.session.Store(s)
 	return s.Close(do(s))
@@ -169,7 +166,7 @@ func (v *runVerb) secret(dir *datadir.Dir) ([]byte, error) {
 }
 
 // usesStdio reports whether a role writes records to stdout, and whether one reads them from a terminal.
-func usesStdio(f *spec.File) (prints, typed bool) {
+func usesStdio(f *pipefile.File) (prints, typed bool) {
 	for _, role := range f.Roles {
 		prints = prints || kinds.OfSink(role.Sink).Stdout
 		typed = typed || kinds.OfTap(role.Tap).Stdin && terminal.Interactive(terminal.OnScreen(os.Stdin))
@@ -221,8 +218,8 @@ func (v *runVerb) Summary(figs session.Figures, st api.Status, kill supervisor.K
 	case v.Submit != "", figs.State != "finished" && figs.LinesOut == 0: // the result or the error says it all
 	case v.quiet && figs.DeadLetters == 0 && figs.Replayed == nil:
 	default:
-		writeSummary(v.con.Out, figs, st, kill, v.runConfig)
-		writeResults(v.con.Out, s.File, s.Nodes)
+		writeSummary(v.con.Out, figs, st, kill, v)
+		writeResults(v.con.Out, s.Plan.File(), s.Nodes)
 	}
 	warnSick(v.con.Out, figs.Sick)
 	warnMissing(v.con.Out, figs.Missing)

@@ -9,14 +9,15 @@ import (
 
 	"weir/internal/base/terminal"
 	"weir/internal/connector/kinds"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/internal/run/session"
 	"weir/internal/run/supervisor"
 	"weir/node/api"
-	"weir/node/spec"
 )
 
 // readsFiles reports whether every tap makes a record of each file.
-func readsFiles(f *spec.File) bool {
+func readsFiles(f *pipefile.File) bool {
 	for _, r := range f.Roles {
 		if r.Tap != nil && r.Records != "file" {
 			return false
@@ -26,7 +27,7 @@ func readsFiles(f *spec.File) bool {
 }
 
 // writeSummary tells a person how a run went.
-func writeSummary(w io.Writer, f session.Figures, st api.Status, k supervisor.Kill, cfg runConfig) {
+func writeSummary(w io.Writer, f session.Figures, st api.Status, k supervisor.Kill, cfg *runVerb) {
 	b := new(strings.Builder)
 	atLeast := ""
 	if f.AtLeast {
@@ -82,25 +83,6 @@ func writeSummary(w io.Writer, f session.Figures, st api.Status, k supervisor.Ki
 	fmt.Fprint(w, b) // stderr is gone if it fails: there is nobody to tell
 }
 
-// warnMissing names the keys, columns and fields of aggregates that most lines lacked.
-func warnMissing(w io.Writer, missing []api.Missing) {
-	for _, m := range missing {
-		fmt.Fprintf(w, "weir: warning: %s\n", missingText(m))
-	}
-}
-
-func missingText(m api.Missing) string {
-	share := "all"
-	if m.Missing < m.Lines {
-		share = fmt.Sprintf("%d%%", m.Missing*100/m.Lines)
-	}
-	text := fmt.Sprintf("%s had no value in %s of %s", m.What, share, plural(m.Lines, "line"))
-	if m.Near != "" {
-		text += ": did you mean " + m.Near + "?"
-	}
-	return text
-}
-
 // filesRead says which files a run has read that is not the first in its data dir, and how many it has passed over.
 func filesRead(f session.Figures) string {
 	passed := "passed over, which an earlier run has read"
@@ -117,7 +99,7 @@ func filesRead(f session.Figures) string {
 }
 
 // writeResults says where the sinks have written, as far as that is a file.
-func writeResults(w io.Writer, f *spec.File, nodes []supervisor.Node) {
+func writeResults(w io.Writer, f *pipefile.File, nodes []plan.Node) {
 	for _, name := range f.Pipeline.Graph.Roles() {
 		path := kinds.OfSink(f.Roles[name].Sink).Shown
 		if path == "" {
@@ -136,7 +118,7 @@ func writeResults(w io.Writer, f *spec.File, nodes []supervisor.Node) {
 }
 
 // deadSummary is the lines of a summary about dead letters.
-func deadSummary(f session.Figures, cfg runConfig) (text string) {
+func deadSummary(f session.Figures, cfg *runVerb) (text string) {
 	switch r := f.Replayed; {
 	case r == nil:
 	case r.Of == 0:

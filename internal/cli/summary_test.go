@@ -105,12 +105,12 @@ func TestSummary(t *testing.T) {
 	b := new(strings.Builder)
 	f := session.FiguresOf(sampleStatus(), "gosrc", sampleKill)
 	f.State, f.Seconds, f.Nodes, f.HeldBytesMax = "finished", 9.812, 9, 7_654_321
-	writeSummary(b, f, sampleStatus(), sampleKill, runConfig{DataDir: "d"})
+	writeSummary(b, f, sampleStatus(), sampleKill, &runVerb{DataDir: "d"})
 	b.WriteString("\n---\n\n")
 	f = session.Figures{Pipeline: "p", State: "interrupted", LinesIn: 1, LinesOut: 1, RecordsIn: 1, RecordsOut: 1, Nodes: 1, AtLeast: true}
-	writeSummary(b, f, api.Status{}, supervisor.Kill{}, runConfig{})
+	writeSummary(b, f, api.Status{}, supervisor.Kill{}, &runVerb{})
 	b.WriteString("\n---\n\n")
-	writeSummary(b, session.Figures{Pipeline: "p", State: "finished", Nodes: 1}, api.Status{}, supervisor.Kill{}, runConfig{DataDir: "d", again: true})
+	writeSummary(b, session.Figures{Pipeline: "p", State: "finished", Nodes: 1}, api.Status{}, supervisor.Kill{}, &runVerb{DataDir: "d", again: true})
 	golden(t, "summary.txt", b.String())
 }
 

@@ -12,7 +12,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/assemble"
 	"weir/internal/base/exit"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/internal/run"
 	"weir/internal/run/session"
 	"weir/internal/run/supervisor"
@@ -68,8 +71,9 @@ func (v *runVerb) up(ctx context.Context) error {
 }
 
 func (v *runVerb) inProcesses(ctx context.Context, f *spec.File, at run.Processes) error {
-	return v.inSession(session.Config{File: f, Name: f.Pipeline.Name, Nodes: supervisor.Plan(f, v.Voters)}, func(s *session.Session) error {
-		prints, typed := usesStdio(f)
+	p := plan.New((*pipefile.File)(f), plan.Way{Place: plan.Processes, Machine: assemble.ThisMachine(), DataDir: v.DataDir != ""})
+	return v.inSession(session.Config{Plan: p, Name: f.Pipeline.Name, Nodes: p.Nodes(v.Voters)}, func(s *session.Session) error {
+		prints, typed := usesStdio(p.File())
 		v.meter.bars = !prints && !typed // records on the terminal would be wiped with the bars
 		v.meter.draw(v.con)
 		defer v.con.Show("")

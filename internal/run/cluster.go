@@ -12,10 +12,12 @@ import (
 	"weir/internal/base/exit"
 	"weir/internal/base/platform"
 	"weir/internal/base/wait"
+	"weir/internal/plan"
 	"weir/internal/run/ssh"
 	"weir/internal/supervise"
 	"weir/node"
 	"weir/node/api"
+	"weir/node/spec"
 	"weir/node/tap"
 	"weir/topology"
 )
@@ -60,7 +62,7 @@ type Cluster struct {
 	// Fit may change or refuse the pipeline before it is applied. It may be nil.
 	Fit func(*topology.Pipeline, api.Status) error
 
-	// A run without a Config.File brings what its roles need on the other nodes, and the spreads of its taps.
+	// A run without a plan brings what its roles need on the other nodes, and the spreads of its taps.
 	Shipment *node.Shipment
 	Spreads  []*tap.Spread
 }
@@ -81,19 +83,23 @@ type clusterRun struct {
 }
 
 func (at Cluster) run(ctx context.Context, cfg Config) (err error) {
-	if cfg.File != nil {
-		if at.Shipment, err = node.Pack(cfg.File); err != nil {
+	r := &clusterRun{Cluster: at, cfg: cfg, pipeline: cfg.Pipeline, warnings: make(map[topology.NodeID]int)}
+	if cfg.Plan != nil {
+		packed := cfg.Plan.File().Clone()
+		if r.Shipment, err = node.Pack((*spec.File)(packed)); err != nil {
 			return err
 		}
+		r.pipeline = packed.Pipeline
 	}
-	r := &clusterRun{Cluster: at, cfg: cfg, pipeline: cfg.pipeline(), warnings: make(map[topology.NodeID]int)}
 	r.hitch = hitch{say: at.Say, ownHosts: at.Hosts != nil}
 	own := &cfg.Node
 	own.ID, own.Tags = topology.NodeID(r.pipeline.Name), []string{topology.TagCaller}
 	own.Listen, own.Join, own.JoinWait, own.Secret = ":0", at.Seeds, joinWait, at.Secret
-	if r.node, err = cfg.newNode(1, &r.Spreads); err != nil {
+	n, spreads, err := cfg.newNode(1)
+	if err != nil {
 		return err
 	}
+	r.node, r.Spreads = n, append(spreads, at.Spreads...)
 	defer r.node.Offer(r.Shipment)()
 	running, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(nil)
@@ -142,9 +148,7 @@ func (r *clusterRun) begin(ctx, alive context.Context) error {
 	if err != nil {
 		return err
 	}
-	for i, role := range r.pipeline.Roles { // A whole role gets no more nodes than the cluster has for it.
-		r.pipeline.Roles[i].Nodes = min(role.Nodes, max(len(Serving(role, st)), 1))
-	}
+	plan.FitServers(&r.pipeline, func(role topology.Role) int { return len(Serving(role, st)) })
 	if st.Rules > 0 {
 		r.pipeline.Owner = self
 	} else if r.pipeline.Ships() {

@@ -28,9 +28,6 @@ type Here struct {
 // Alone completes cfg for a node that creates a cluster on loopback for a pipeline. Without an ID, it has the pipeline's name.
 func Alone(p topology.Pipeline, cfg node.Config) node.Config {
 	cfg.ID = cmp.Or(cfg.ID, topology.NodeID(p.Name))
-	if p.Schedule.Reads() { // It runs once, now.
-		p.Schedule = topology.Schedule{}
-	}
 	cfg.Pipelines = []topology.Pipeline{p}
 	cfg.Listen = "127.0.0.1:0"
 	cfg.Voters = 1
@@ -40,7 +37,8 @@ func Alone(p topology.Pipeline, cfg node.Config) node.Config {
 // NewNode makes the first node of a run in this process.
 func NewNode(cfg Config) (*node.Node, error) {
 	cfg.Node = Alone(cfg.pipeline(), cfg.Node)
-	return cfg.newNode(1, nil)
+	n, _, err := cfg.newNode(1)
+	return n, err
 }
 
 func (at Here) run(ctx context.Context, cfg Config) (err error) {
@@ -57,17 +55,18 @@ func (at Here) run(ctx context.Context, cfg Config) (err error) {
 		running = killed
 	}
 	p, started, nodes := cfg.pipeline(), 1, 1
-	if cfg.File != nil {
-		for _, r := range cfg.File.Roles {
-			nodes = max(nodes, r.Nodes)
-		}
+	for _, name := range cfg.roles() {
+		nodes = max(nodes, cfg.Plan.File().Roles[name].Nodes)
 	}
+	cfg.Node = Alone(p, cfg.Node)
+	cfg.Node.Pipelines, cfg.Node.Join = nil, []string{at.Node.Addr()} // The further nodes join the first.
 	others, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	var g errgroup.Group
 	// RunToEnd is supervise.Watch for a node. It alone hears of changes in the node's log.
 	err = node.RunToEnd(running, at.Node, p.Name, cmp.Or(at.Every, hereEvery), func(st api.Status) error {
 		for ; started < nodes && supervise.PipelineOf(st, p.Name).State != ""; started++ { // not before there is a cluster to join
-			n, err := at.further(cfg, started+1)
+			cfg.Node.ID = topology.NodeID(fmt.Sprintf("%s-%d", at.Node.ID(), started+1))
+			n, _, err := cfg.newNode(started + 1)
 			if err != nil {
 				return err
 			}
@@ -80,12 +79,4 @@ func (at Here) run(ctx context.Context, cfg Config) (err error) {
 		return errors.Join(err, failed)
 	}
 	return err
-}
-
-// further makes the node of that number, which joins the first one.
-func (at Here) further(cfg Config, number int) (*node.Node, error) {
-	cfg.Node = Alone(cfg.pipeline(), cfg.Node)
-	cfg.Node.ID = topology.NodeID(fmt.Sprintf("%s-%d", cfg.Node.ID, number))
-	cfg.Node.Pipelines, cfg.Node.Join = nil, []string{at.Node.Addr()}
-	return cfg.newNode(number, nil)
 }

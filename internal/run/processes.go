@@ -27,7 +27,7 @@ const (
 
 // Processes is this machine, with a process for each node. Call Run on the main thread: see supervisor.Run.
 type Processes struct {
-	supervisor.Config                // Run fills in File and Watch.
+	supervisor.Config                // Run fills in Plan and Watch.
 	Signals           chan os.Signal // The first signal drains the nodes, and the second one kills them.
 
 	Seen    supervisor.Seen    // Run sets it before each call of Look.
@@ -39,7 +39,7 @@ func (at *Processes) run(ctx context.Context, cfg Config) error {
 		at.signal()
 		time.AfterFunc(drainWait, at.signal)
 	})()
-	at.File = cfg.File
+	at.Plan = cfg.Plan
 	at.Watch = func(ctx context.Context, fleet *supervisor.Fleet) error {
 		return watch(ctx, at.place(fleet), cfg.pipeline().Name, cfg.Look)
 	}
@@ -61,13 +61,18 @@ func (at *Processes) place(fleet *supervisor.Fleet) supervise.Place {
 	status := func(ctx context.Context) (api.Status, error) {
 		age := time.Since(began)
 		pause = min(max(age/pollShare, time.Duration(len(at.Nodes))*pollPerNode), PollEvery)
-		st, err := at.ask(ctx, age)
+		asking, cancel := ctx, func() {}
+		if age < earlyFor {
+			asking, cancel = context.WithTimeout(ctx, earlyWait)
+		}
+		defer cancel()
+		st, err := api.Get(asking, "unix:"+at.Socket)
 		if err != nil {
 			return st, err
 		}
 		at.Seen, err = fleet.Observe(ctx, st)
 		before := finished
-		finished = supervise.PipelineOf(st, at.File.Pipeline.Name).State == "finished"
+		finished = supervise.PipelineOf(st, at.Plan.File().Pipeline.Name).State == "finished"
 		if finished && at.Seen.Missing { // A node that is still to come may have more to read.
 			pause = PollEvery
 		} else if finished && !before { // The next status has the final counts.
@@ -76,14 +81,4 @@ func (at *Processes) place(fleet *supervisor.Fleet) supervise.Place {
 		return st, err
 	}
 	return supervise.Place{Status: status, Ready: true, Pause: func(time.Duration) time.Duration { return pause }}
-}
-
-// ask asks the first node of a run of that age.
-func (at *Processes) ask(ctx context.Context, age time.Duration) (api.Status, error) {
-	if age < earlyFor {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, earlyWait)
-		defer cancel()
-	}
-	return api.Get(ctx, "unix:"+at.Socket)
 }

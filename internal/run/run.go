@@ -7,12 +7,13 @@ import (
 	"fmt"
 	"os"
 
+	"weir/internal/assemble"
 	"weir/internal/base/exit"
 	"weir/internal/connector/kinds"
+	"weir/internal/plan"
 	"weir/internal/supervise"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/spec"
 	"weir/node/tap"
 	"weir/topology"
 )
@@ -22,15 +23,16 @@ var ErrTimedOut = fmt.Errorf("%w", exit.ErrInterrupted)
 
 // Config says what to run.
 type Config struct {
-	// File has the pipeline and its roles. If it is nil, Pipeline is run, and Node has the roles that this process serves.
-	File     *spec.File
+	// Plan has the pipeline and its roles, for a way that fits the place. If it is nil, Pipeline is run, and Node has the roles that
+	// this process serves.
+	Plan     *plan.Plan
 	Pipeline topology.Pipeline
 
 	// Node configures each node in this process. The place fills in how the node finds the others.
 	Node node.Config
-	// Options are for the roles of File. The place fills in what follows from the node.
-	Options node.AssembleOptions
-	// Adapt may replace parts of each role of File that this process serves. It may be nil.
+	// Env is for the roles of Plan. The place fills in what follows from the node.
+	Env assemble.Env
+	// Adapt may replace parts of each role of Plan that this process serves. It may be nil.
 	Adapt func(name string, role *node.Role)
 
 	// Hasty says that a part of the result is of no use, so an interrupt does not wait for the records in flight.
@@ -54,10 +56,18 @@ func Run(ctx context.Context, cfg Config, at Place) error {
 }
 
 func (cfg Config) pipeline() topology.Pipeline {
-	if cfg.File != nil {
-		return cfg.File.Pipeline
+	if cfg.Plan != nil {
+		return cfg.Plan.Pipeline()
 	}
 	return cfg.Pipeline
+}
+
+// roles returns those of the plan.
+func (cfg Config) roles() []string {
+	if cfg.Plan == nil {
+		return nil
+	}
+	return cfg.Plan.Roles()
 }
 
 // watch is supervise.Watch with an error for a failed pipeline.
@@ -69,38 +79,34 @@ func watch(ctx context.Context, at supervise.Place, pipeline string, look superv
 	return err
 }
 
-// newNode makes the node of that number in this process, from 1. It serves the roles that have so many nodes and do not travel.
-// On a cluster, spreads collects what fits the blocks of each tap to the workers. Otherwise it is nil.
-func (cfg Config) newNode(number int, spreads *[]*tap.Spread) (*node.Node, error) {
-	own, opt := cfg.Node, cfg.Options
-	if cfg.File == nil {
-		return node.New(own)
-	}
-	opt.Node, opt.DataDir, opt.Log = own.ID, own.DataDir, own.Log
-	if spreads == nil {
-		opt.Memory, opt.Prune = own.Memory, true
-	}
-	for _, name := range cfg.File.Pipeline.Graph.Roles() {
-		r := cfg.File.Roles[name]
-		if logged, _ := cfg.File.Pipeline.Role(name); r.Nodes < number || travels(logged) || logged.Put {
+// newNode makes the node of that number in this process, from 1. It serves the roles that have so many nodes, and do not travel to a
+// cluster. There, each tap gets a spread, which fits its blocks to the workers.
+func (cfg Config) newNode(number int) (n *node.Node, spreads []*tap.Spread, err error) {
+	own, env := cfg.Node, cfg.Env
+	env.Node, env.DataDir, env.Log = own.ID, own.DataDir, own.Log
+	for _, name := range cfg.roles() {
+		f, onCluster := cfg.Plan.File(), cfg.Plan.Way().Place == plan.Cluster
+		r := f.Roles[name]
+		if r.Nodes < number || onCluster && f.Travels(name) || kinds.OfTap(r.Tap).Unserved {
 			continue
 		}
-		if spreads != nil && r.Tap != nil {
+		if onCluster && r.Tap != nil {
 			size := tap.Size(r.Tap)
 			if kinds.OfTap(r.Tap).Stdin {
 				size = tap.Unread(os.Stdin)
 			}
-			opt.Spread = tap.NewSpread(size)
-			*spreads = append(*spreads, opt.Spread)
+			env.Spread = tap.NewSpread(size)
+			spreads = append(spreads, env.Spread)
 		}
-		role, err := node.Assemble(cfg.File, cfg.File.Pipeline.Name+"/"+name, opt)
+		role, err := assemble.Role(cfg.Plan, f.Pipeline.Name+"/"+name, env)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		if cfg.Adapt != nil {
 			cfg.Adapt(name, &role)
 		}
 		own.Roles = append(own.Roles, role)
 	}
-	return node.New(own)
+	n, err = node.New(own)
+	return n, spreads, err
 }

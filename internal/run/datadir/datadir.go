@@ -12,7 +12,7 @@ import (
 	"syscall"
 
 	"weir/internal/base/exit"
-	"weir/topology"
+	"weir/internal/plan"
 )
 
 // RunNode is the name of the one node of `run`. No node of `up` has it, since their names end in a number.
@@ -23,16 +23,17 @@ type Dir struct {
 	Path  string // If it is "", nothing is kept, and the methods do nothing.
 	Again bool   // An earlier run has used it.
 
+	plan       *plan.Plan
 	noted      *os.File   // It is the lock. It holds the pipeline that the nodes' log has, or nothing if that is not known.
 	left, ours unfinished // The last run has left the first, and this one leaves the second if it is killed.
 	repeats    string     // It says why this run may store lines twice, if its input turns out to be finite.
 }
 
-// New returns the directory at path for a run whose first node has that name. It changes nothing. It refuses one that another verb has
-// made: what a tap has read is noted under the name of its node, so other nodes would read it all again.
-func New(path, firstNode string) (*Dir, error) {
+// New returns the directory at path for a run of p. It changes nothing. It refuses one that another verb has made: what a tap has read
+// is noted under the name of its node, so other nodes would read it all again.
+func New(path string, p *plan.Plan) (*Dir, error) {
 	entries, _ := os.ReadDir(path) // Lock tells what is wrong with the directory.
-	isRun, owner := firstNode == RunNode, ""
+	isRun, owner := p.Way().Place == plan.OneNode, ""
 	for _, e := range entries {
 		_, err := os.Lstat(filepath.Join(path, e.Name(), "node.json"))
 		switch {
@@ -48,7 +49,7 @@ func New(path, firstNode string) (*Dir, error) {
 	if owner != "" {
 		return nil, exit.Errorf(exit.Config, "data dir %s belongs to weir %s: go on with that command, or choose another directory", path, owner)
 	}
-	return &Dir{Path: path}, nil
+	return &Dir{Path: path, plan: p}, nil
 }
 
 // SecretFile is where the cluster's secret is kept.
@@ -81,12 +82,12 @@ func (d *Dir) Lock() error {
 // Unlock lets other runs have the directory.
 func (d *Dir) Unlock() { d.noted.Close() }
 
-// Revise calls apply if an earlier run had another pipeline than p.
-func (d *Dir) Revise(p topology.Pipeline, apply func() error) error {
+// Revise calls apply if an earlier run had another pipeline.
+func (d *Dir) Revise(apply func() error) error {
 	if d.Path == "" {
 		return nil
 	}
-	want, err := json.Marshal(p)
+	want, err := json.Marshal(d.plan.Pipeline())
 	if err != nil {
 		return err
 	}

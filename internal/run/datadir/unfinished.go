@@ -2,10 +2,8 @@ package datadir
 
 import (
 	"cmp"
-	"crypto/sha256"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -18,12 +16,11 @@ import (
 	"weir/internal/base/wholefile"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
-	"weir/internal/run/again"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/internal/supervise"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/spec"
-	"weir/topology"
 )
 
 // unfinished is what a run in a data dir leaves to the next one, which must do it in the same way. It is kept in a file from the start of
@@ -54,32 +51,12 @@ type fileStamp struct {
 	WrittenNS int64 `json:"written_ns"`
 }
 
-// unfinishedOf is what a run of a file leaves if it is killed.
-func unfinishedOf(f *spec.File) (u unfinished) {
-	flow, sums := []any{f.Pipeline.Graph.String()}, []any{}
-	for _, r := range f.Pipeline.Roles {
-		role := f.Roles[r.Name]
-		if flow = append(flow, r.Name, r.Send); role.Step != nil {
-			flow = append(flow, role.Step, role.Records)
-		}
-		if role.IsTotal() && role.Every == 0 {
-			sums = append(sums, r.Name, role.Step)
-		}
-	}
-	u.Open = true
-	u.Stored = true
-	u.Flow = hashJSON(flow)
-	if len(sums) > 0 {
-		u.Sums = hashJSON(sums)
-	}
-	u.Ways = make(map[string]string)
-	for name, role := range f.Roles {
-		if role.Sink != nil || role.Mode == topology.KindWhole {
-			u.Ways[name] = wayTo(f, name)
-		}
-	}
-	if !f.Endless() { // Files that are followed or watched are meant to change.
-		files := inputFiles(f)
+// unfinishedOf is what a run leaves if it is killed.
+func unfinishedOf(p *plan.Plan) unfinished {
+	u := unfinished{Open: true, Stored: true}
+	u.Flow, u.Sums, u.Ways = p.Hashes()
+	if !p.Endless() { // Files that are followed or watched are meant to change.
+		files := inputFiles(p.File())
 		u.Files = make(map[string]fileStamp, len(files))
 		for path, info := range files {
 			u.Files[path] = fileStamp{info.Size(), info.ModTime().UnixNano()}
@@ -88,29 +65,8 @@ func unfinishedOf(f *spec.File) (u unfinished) {
 	return u
 }
 
-// wayTo returns a hash of the edges, steps and commands that make the records of a role.
-func wayTo(f *spec.File, end string) string {
-	var way []any
-	upstream := again.Upstream(f, end)
-	for _, name := range upstream {
-		role := f.Roles[name]
-		way = append(way, name, role.Send, role.Step, role.Exec, role.Sh)
-		for _, e := range f.Pipeline.Graph.Out(name) {
-			if e.To == end || slices.Contains(upstream, e.To) {
-				way = append(way, e.String())
-			}
-		}
-	}
-	return hashJSON(way)
-}
-
-func hashJSON(values []any) string {
-	text, _ := json.Marshal(values) // settings can be encoded
-	return fmt.Sprintf("%x", sha256.Sum256(text))
-}
-
-// doubles says why a run of f, which begins as ours, may store lines that the last run has stored; "": it does not. It is pure.
-func (u unfinished) doubles(f *spec.File, ours unfinished) string {
+// doubles says why a run of p, which begins as ours, may store lines that the last run has stored; "": it does not. It is pure.
+func (u unfinished) doubles(p *plan.Plan, ours unfinished) string {
 	const inFlight = "it has ended with records in flight, and "
 	for _, end := range slices.Sorted(maps.Keys(u.Ways)) {
 		if way, stays := ours.Ways[end]; stays && way != u.Ways[end] {
@@ -119,17 +75,15 @@ func (u unfinished) doubles(f *spec.File, ours unfinished) string {
 	}
 	for _, path := range slices.Sorted(maps.Keys(u.Files)) {
 		was, is := u.Files[path], ours.Files[path]
-		if ours.Files != nil && is != was && !(is.Bytes > was.Bytes && mayGrow(f, path)) {
+		if ours.Files != nil && is != was && !(is.Bytes > was.Bytes && mayGrow(p.File(), path)) {
 			return inFlight + path + " has changed"
 		}
 	}
-	for _, tap := range f.Pipeline.Graph.Roles() {
-		keeps := func(role string) bool {
-			s := kinds.OfSink(f.Roles[role].Sink)
-			return s.Repeats >= connector.RepeatsOnOtherNode && !s.Upserts
-		}
-		if u.Rejected && again.StartsOver(f.Roles[tap]) && slices.ContainsFunc(again.Downstream(f, tap), keeps) {
-			return "its sinks have the lines before the bad one, and role " + tap + " starts over"
+	for _, tap := range p.Repeaters() {
+		for role := range p.Downstream(tap) {
+			if s := kinds.OfSink(p.File().Roles[role].Sink); u.Rejected && s.Repeats >= connector.RepeatsOnOtherNode && !s.Upserts {
+				return "its sinks have the lines before the bad one, and role " + tap + " starts over"
+			}
 		}
 	}
 	return ""
@@ -137,30 +91,19 @@ func (u unfinished) doubles(f *spec.File, ours unfinished) string {
 
 // repeats says which tap starts over while a sink may have its lines from an unfinished run; "": none does. A pipe or a program may be
 // a live stream, which must be able to restart. So unless the input is known to be finite, only its end shows that it was none.
-func (u unfinished) repeats(f *spec.File) (why string, finite bool) {
-	totals := func(role string) bool { return again.Totals(f.Roles[role]) } // checkRestarts sees to these.
-	for _, tap := range f.Pipeline.Graph.Roles() {
-		if !u.Stored || !again.StartsOver(f.Roles[tap]) {
-			continue
-		}
-		for _, role := range slices.Sorted(maps.Keys(f.Pipeline.Index().Downstream(totals, tap))) {
-			if mayHaveLines(kinds.OfSink(f.Roles[role].Sink)) || countsAgain(f, tap, role) {
+func (u unfinished) repeats(p *plan.Plan) (why string, finite bool) {
+	roles := p.File().Roles
+	for _, tap := range p.Repeaters() {
+		for _, role := range p.UpToTotals(tap) { // checkRestarts sees to the totals.
+			if u.Stored && (mayHaveLines(kinds.OfSink(roles[role].Sink)) || p.CountsLive(role) && p.CountsAgain(tap, role)) {
 				stdin, err := os.Stdin.Stat()
-				finite = kinds.OfTap(f.Roles[tap].Tap).Stdin && err == nil && stdin.Mode().IsRegular()
+				finite = kinds.OfTap(roles[tap].Tap).Stdin && err == nil && stdin.Mode().IsRegular()
 				return "role " + tap + " starts over, and role " + role + " keeps what an unfinished run has written", finite
 			}
 		}
 	}
 	return "", false
 }
-
-// countsAgain reports whether a role is a live window that would add the lines of a tap to its open windows once more.
-func countsAgain(f *spec.File, tap, role string) bool {
-	dedupes := func(role string) bool { return f.Roles[role].Dedupes() }
-	return isLiveWindow(f.Roles[role]) && f.Pipeline.Index().Downstream(dedupes, tap)[role]
-}
-
-func isLiveWindow(r spec.Role) bool { return r.Stateful() && r.Step.Aggregate != nil }
 
 // mayHaveLines reports whether a sink that is meant to store each line once may have lines, to which it would add.
 func mayHaveLines(s connector.SinkTraits) bool {
@@ -178,7 +121,7 @@ func mayHaveLines(s connector.SinkTraits) bool {
 
 // mayGrow reports whether the records of a file keep their IDs when lines are appended. Its last block would not, nor would the records
 // of later files of a glob.
-func mayGrow(f *spec.File, path string) bool {
+func mayGrow(f *pipefile.File, path string) bool {
 	for _, role := range f.Roles {
 		if kinds.OfTap(role.Tap).File == path && role.Records == "line" {
 			return true
@@ -189,18 +132,18 @@ func mayGrow(f *spec.File, path string) bool {
 
 // afterFailure returns what a failed run leaves, which began as u after a run that had left before. It is pure. The remedy may be
 // another file or input, so only those ways stay fixed on which records may have arrived without an ack.
-func (u unfinished) afterFailure(before unfinished, f *spec.File, st api.Status) unfinished {
-	p := supervise.PipelineOf(st, f.Pipeline.Name)
+func (u unfinished) afterFailure(before unfinished, run *plan.Plan, st api.Status) unfinished {
+	p := supervise.PipelineOf(st, run.Pipeline().Name)
 	badInput := p.ExitCode == exit.Data
 	left := unfinished{Sums: u.Sums, Open: true, Rejected: badInput && p.RecordsOut > 0, Ways: make(map[string]string)}
-	counted := p.RecordsIn > 0 && slices.ContainsFunc(slices.Collect(maps.Values(f.Roles)), isLiveWindow)
+	counted := p.RecordsIn > 0 && slices.ContainsFunc(run.Roles(), run.CountsLive)
 	left.Stored = before.Stored || p.RecordsOut > 0 || counted
 	inFlight := slices.ContainsFunc(p.Taps, func(t api.Tap) bool { return t.Read > t.Acked })
 	if inFlight || !badInput { // Otherwise this run has come as far as any before it.
 		maps.Copy(left.Ways, before.Ways)
 	}
 	for _, e := range st.Edges {
-		stored := e.DeliveriesTotal > 0 && (p.RecordsOut > 0 || f.Roles[e.To].Sink == nil)
+		stored := e.DeliveriesTotal > 0 && (p.RecordsOut > 0 || run.Kind(e.To) != plan.KindSink)
 		if way, isEnd := u.Ways[e.To]; isEnd && inFlight && stored {
 			left.Ways[e.To] = way
 		}
@@ -212,16 +155,10 @@ func (u unfinished) afterFailure(before unfinished, f *spec.File, st api.Status)
 }
 
 // checkRestarts refuses a run in which a tap starts over while a whole role has its lines, or gets some of them from a replay too.
-func (d *Dir) checkRestarts(f *spec.File, replays bool, say func(string)) error {
-	for _, tap := range f.Pipeline.Graph.Roles() {
-		if !again.StartsOver(f.Roles[tap]) {
-			continue
-		}
-		for _, role := range again.Downstream(f, tap) {
-			if !again.Totals(f.Roles[role]) {
-				continue
-			}
-			if replays || d.holds(f, role, "input.*") || d.left.Open && d.holds(f, role, "result.*") {
+func (d *Dir) checkRestarts(replays bool, say func(string)) error {
+	for _, tap := range d.plan.Repeaters() {
+		for _, role := range slices.Sorted(maps.Keys(d.plan.Downstream(tap))) {
+			if d.plan.Totals(role) && (replays || d.holds(role, "input.*") || d.left.Open && d.holds(role, "result.*")) {
 				return exit.Errorf(exit.Config, "the run in %s cannot go on: role %s starts over, so role %s would count lines twice; "+
 					"give all input to a run with another --data-dir", d.Path, tap, role)
 			}
@@ -234,8 +171,8 @@ func (d *Dir) checkRestarts(f *spec.File, replays bool, say func(string)) error 
 }
 
 // holds reports whether a whole role has lines in such files, on any node.
-func (d *Dir) holds(f *spec.File, role, files string) bool {
-	paths := glob.In(d.Path, filepath.Join("*", "whole", f.Pipeline.Name, role, files))
+func (d *Dir) holds(role, files string) bool {
+	paths := glob.In(d.Path, filepath.Join("*", "whole", d.plan.Pipeline().Name, role, files))
 	return slices.ContainsFunc(paths, func(path string) bool {
 		info, err := os.Stat(path)
 		return err == nil && info.Size() > 0
@@ -244,12 +181,12 @@ func (d *Dir) holds(f *spec.File, role, files string) bool {
 
 // TakeOver refuses a file that cannot finish what the last run has left. Otherwise it notes that a run has begun, and Leave must follow.
 // replays says that the run replays dead letters. say is told of warnings.
-func (d *Dir) TakeOver(f *spec.File, replays bool, say func(sentence string)) error {
+func (d *Dir) TakeOver(replays bool, say func(sentence string)) error {
 	if d.Path == "" {
 		return nil
 	}
 	var left unfinished
-	path, ours := d.unfinishedFile(), unfinishedOf(f)
+	path, ours := d.unfinishedFile(), unfinishedOf(d.plan)
 	text, err := os.ReadFile(path)
 	if err == nil {
 		err = json.Unmarshal(text, &left)
@@ -262,8 +199,8 @@ func (d *Dir) TakeOver(f *spec.File, replays bool, say func(sentence string)) er
 	case left.Flow != "" && left.Flow != ours.Flow:
 		return d.CannotGoOn("it has ended with records in flight, which another graph or step would deliver twice")
 	}
-	why := left.doubles(f, ours)
-	repeats, finite := left.repeats(f)
+	why := left.doubles(d.plan, ours)
+	repeats, finite := left.repeats(d.plan)
 	if why == "" && finite {
 		why = repeats
 	}
@@ -272,7 +209,7 @@ func (d *Dir) TakeOver(f *spec.File, replays bool, say func(sentence string)) er
 			"start over with another --data-dir, or remove %s to continue at that risk", d.Path, why, path)
 	}
 	d.left, d.ours, d.repeats = left, ours, repeats
-	if err := d.checkRestarts(f, replays, say); err != nil {
+	if err := d.checkRestarts(replays, say); err != nil {
 		return err
 	}
 	return d.save(ours)
@@ -289,13 +226,13 @@ type End struct {
 	AllFailed bool       // It is what AllFailed will report in the next run.
 }
 
-// Leave notes what a run of f leaves that has ended with err. It returns the error of the verb.
-func (d *Dir) Leave(f *spec.File, end End, err error) error {
+// Leave notes what a run leaves that has ended with err. It returns the error of the verb.
+func (d *Dir) Leave(end End, err error) error {
 	if d.Path == "" {
 		return err
 	}
 	ours := d.ours
-	begun := supervise.PipelineOf(end.Status, f.Pipeline.Name).RecordsIn > 0
+	begun := supervise.PipelineOf(end.Status, d.plan.Pipeline().Name).RecordsIn > 0
 	_, failed := errors.AsType[*node.FailedError](err)
 	switch {
 	case end.Complete:
@@ -303,7 +240,7 @@ func (d *Dir) Leave(f *spec.File, end End, err error) error {
 	case (failed || exit.OfProcess(err) == exit.Config) && !begun:
 		ours = d.left
 	case failed:
-		ours = ours.afterFailure(d.left, f, end.Status)
+		ours = ours.afterFailure(d.left, d.plan, end.Status)
 	case errors.Is(err, exit.ErrInterrupted) && !end.Cut: // all was acked
 		ours = unfinished{Sums: ours.Sums, Open: true, Stored: true}
 	}
@@ -322,4 +259,44 @@ func (d *Dir) save(u unfinished) error {
 		return exit.Errorf(exit.Disk, "--data-dir: %w", err)
 	}
 	return nil
+}
+
+// inputFiles returns the local files that the taps of f read, by path. It leaves out those that the pipeline writes, as a tap does.
+// It returns none if one of them is a pipe or a device, of which nobody can tell whether it has changed.
+func inputFiles(f *pipefile.File) map[string]os.FileInfo {
+	var written []os.FileInfo
+	for _, r := range f.Roles {
+		if info, err := os.Stat(kinds.OfSink(r.Sink).File); err == nil {
+			written = append(written, info)
+		}
+	}
+	files := make(map[string]os.FileInfo)
+	for _, path := range inputPaths(f) {
+		switch info, err := os.Stat(path); {
+		case err != nil, info.IsDir(): // Its tap says what is wrong.
+		case slices.ContainsFunc(written, func(w os.FileInfo) bool { return os.SameFile(w, info) }):
+		case !info.Mode().IsRegular():
+			return nil
+		default:
+			files[path] = info
+		}
+	}
+	return files
+}
+
+// inputPaths returns the paths that the taps of f name or match.
+func inputPaths(f *pipefile.File) (paths []string) {
+	for _, r := range f.Roles {
+		t := kinds.OfTap(r.Tap)
+		if t.File != "" {
+			paths = append(paths, t.File)
+		}
+		for _, pattern := range t.Globs {
+			words, _ := glob.Find(pattern) // Its tap says what is wrong.
+			for _, w := range words {
+				paths = append(paths, w.Paths...)
+			}
+		}
+	}
+	return paths
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 
 	"weir/internal/chain"
@@ -13,21 +12,32 @@ import (
 	"weir/node"
 	"weir/node/spec"
 	"weir/node/tap"
+	"weir/stream"
 	"weir/topology"
 )
 
-// onCluster returns what runs a parallel part on a cluster. It packs the files that the commands name, and those of the patterns.
-func onCluster(at run.Cluster, work chain.Work, patterns []string, cfg node.Config) (Cluster, error) {
+// roleRun is the role that runs the commands on a cluster.
+const roleRun = "run"
+
+// shipped is a parallel part, ready for a cluster.
+type shipped struct {
+	at       run.Cluster
+	pipeline topology.Pipeline // It has the name of the run, and the bundle of files.
+	spec     string            // It tells a node how to run the commands.
+}
+
+// ship packs the files that the commands name, and those of the patterns.
+func ship(at run.Cluster, work chain.Work, patterns []string) (*shipped, error) {
 	var texts []string
 	for _, command := range work.Commands {
 		texts = append(texts, command.Text)
 	}
-	graph, err := topology.New().From("input").To(RoleRun).To("output").Graph()
+	graph, err := topology.New().From("input").To(roleRun).To("write").Graph()
 	if err != nil {
 		return nil, err
 	}
 	f := &spec.File{Pipeline: topology.Pipeline{Name: run.Name(name), Graph: graph}, Files: patterns, Roles: map[string]spec.Role{
-		"input": {Tap: &spec.Tap{Stdin: true}}, RoleRun: {Sh: strings.Join(texts, "\n")}, "output": {Sink: &spec.Sink{Stdout: true}},
+		"input": {Tap: &spec.Tap{Stdin: true}}, roleRun: {Sh: strings.Join(texts, "\n")}, "write": {Sink: &spec.Sink{Stdout: true}},
 	}}
 	if f.Dir, err = os.Getwd(); err != nil {
 		return nil, fmt.Errorf("find the current directory: %w", err)
@@ -36,17 +46,22 @@ func onCluster(at run.Cluster, work chain.Work, patterns []string, cfg node.Conf
 		return nil, err
 	}
 	at.Shipment, err = node.Pack(f)
-	return func(ctx context.Context, p topology.Pipeline, here []node.Role, spread *tap.Spread) error {
-		p.Name, p.Bundle, cfg.Roles = f.Pipeline.Name, f.Pipeline.Bundle, here
-		p.Roles[slices.IndexFunc(p.Roles, func(r topology.Role) bool { return r.Name == RoleRun })].Spec = work.Spec()
-		for i, r := range here {
-			here[i].Name = p.Name + "/" + r.Name // else it would serve each pipeline that has a role of that name
-		}
-		at.Spreads = []*tap.Spread{spread}
-		err := run.Run(ctx, run.Config{Pipeline: p, Node: cfg, Hasty: true}, at)
-		if failed, ok := errors.AsType[*node.FailedError](err); ok { // the user knows of no role
-			failed.Pipeline.Reason = strings.TrimPrefix(failed.Pipeline.Reason, "role "+RoleRun+": ")
-		}
-		return err
-	}, err
+	return &shipped{at: at, pipeline: f.Pipeline, spec: work.Spec()}, err
+}
+
+// runOnCluster runs a pipeline whose tap and sink are in this process, until it fails or ctx is done.
+func (s *segment) runOnCluster(ctx context.Context, w *writer) error {
+	at, packed := s.cfg.cluster.at, s.cfg.cluster.pipeline
+	at.Spreads = []*tap.Spread{s.spread}
+	p := topology.Pipeline{Name: packed.Name, Bundle: packed.Bundle, Graph: packed.Graph, RecordMax: max(s.cfg.RecordMax, stream.RecordBytesMax)}
+	p.Roles = []topology.Role{
+		{Name: "input", Kind: topology.KindTap}, {Name: roleRun, Kind: topology.KindGo, Spec: s.cfg.cluster.spec}, {Name: "write", Kind: topology.KindSink},
+	}
+	// Without the pipeline's name, a role would serve each pipeline that has a role of that name.
+	here := []node.Role{{Name: p.Name + "/input", Tap: s}, {Name: p.Name + "/write", Sink: w}}
+	err := run.Run(ctx, run.Config{Pipeline: p, Node: node.Config{Roles: here, Memory: s.cfg.Memory, Log: s.cfg.Log}, Hasty: true}, at)
+	if failed, ok := errors.AsType[*node.FailedError](err); ok { // the user knows of no role
+		failed.Pipeline.Reason = strings.TrimPrefix(failed.Pipeline.Reason, "role "+roleRun+": ")
+	}
+	return err
 }

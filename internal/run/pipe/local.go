@@ -118,7 +118,7 @@ func (l *localRun) work(ctx context.Context, r stream.Record) {
 		}
 		pause := stream.Backoff{}.OrDefault().Pause(r.Attempt)
 		if _, retry := stream.RetryAfter(err); retry {
-			l.warned.Do(func() { l.cfg.Log.Warn("role tries again", "role", RoleRun, "err", err) })
+			l.warned.Do(func() { l.cfg.Log.Warn("role tries again", "role", roleRun, "err", err) })
 			pause = later.Next()
 			l.resume.Store(new(time.Now().Add(pause)))
 		} else {

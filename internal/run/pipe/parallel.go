@@ -15,13 +15,11 @@ import (
 	"weir/internal/base/wait"
 	"weir/internal/chain"
 	"weir/internal/connector/text"
-	"weir/node"
 	"weir/node/tap"
 	"weir/stream"
-	"weir/topology"
 )
 
-// Config says how a Parallel step runs. All fields but the booleans and Cluster are needed.
+// Config says how a Parallel step runs. All fields but the booleans are needed.
 type Config struct {
 	Commands  []chain.Step // follow each other on each block; all but the last print whole lines
 	Procs     int          // blocks at once
@@ -36,16 +34,9 @@ type Config struct {
 	// block that fails on they run once. They must print the same each time, and Unordered must not be set.
 	Spans bool
 
-	// Cluster runs the blocks on other nodes, and Commands run here only over input that cannot be shared out. nil: all runs here.
-	Cluster Cluster
+	// cluster runs the blocks on other nodes, and Commands run here only over input that cannot be shared out. nil: all runs here.
+	cluster *shipped
 }
-
-// Cluster runs a pipeline until it fails or ctx is done. Its node in this process has the roles here, and other nodes serve RoleRun. It
-// keeps spread informed of their number of processes.
-type Cluster func(ctx context.Context, p topology.Pipeline, here []node.Role, spread *tap.Spread) error
-
-// RoleRun is the role that runs the commands.
-const RoleRun = "run"
 
 const (
 	// name is that of the pipeline and of its node.
@@ -61,7 +52,7 @@ func Parallel(cfg Config) chain.Step {
 		// The tap's share of the memory is a fourth. It holds a block for each process, and one more.
 		block := min(max(cfg.Memory/4/int64(cfg.Procs+1)*31/32, 1), tap.BlockBytesMax)
 		cut := tap.Config{RecordMax: cfg.RecordMax, Workers: cfg.Procs, BlockMax: int(block)}
-		if cfg.Cluster != nil {
+		if cfg.cluster != nil {
 			cut.Workers, cut.Spread = 0, tap.NewSpread(tap.Unread(in))
 		}
 		cutter := tap.NewCutter(in, cut)
@@ -129,7 +120,7 @@ func (s *segment) run(ctx context.Context, in, out *os.File) error {
 	}
 	defer context.AfterFunc(ctx, func() { s.end(context.Cause(ctx)) })()
 	defer chain.GiveUp(ctx, out)()
-	if s.cfg.Cluster == nil {
+	if s.cfg.cluster == nil {
 		s.runHere(running, in, w)
 	} else {
 		s.end(cmp.Or(s.runOnCluster(running, w), io.ErrUnexpectedEOF))
@@ -146,18 +137,6 @@ func (s *segment) runHere(ctx context.Context, in *os.File, w *writer) {
 	s.spare = make(chan []byte, s.cfg.Procs+1) // So many blocks may end at once.
 	l := &localRun{segment: s, handler: handler, in: in, writer: w, slots: make(chan struct{}, s.cfg.Procs)}
 	l.run(ctx)
-}
-
-// runOnCluster runs a pipeline whose tap and sink are in this process.
-func (s *segment) runOnCluster(ctx context.Context, w *writer) error {
-	graph, err := topology.New().From("input").To(RoleRun).To("write").Graph()
-	if err != nil {
-		return err
-	}
-	p := topology.Pipeline{Name: name, Graph: graph, RecordMax: max(s.cfg.RecordMax, stream.RecordBytesMax), Roles: []topology.Role{
-		{Name: "input", Kind: topology.KindTap}, {Name: RoleRun, Kind: topology.KindGo}, {Name: "write", Kind: topology.KindSink},
-	}}
-	return s.cfg.Cluster(ctx, p, []node.Role{{Name: "input", Tap: s}, {Name: "write", Sink: w}}, s.spread)
 }
 
 // rest runs the commands over the blocks that are still open, and the rest of the input.
@@ -207,7 +186,7 @@ func (s *segment) Next(ctx context.Context) (stream.Out, stream.Position, error)
 		}
 	}
 	at := span{bytes: int64(len(block)), firstLine: s.line + 1, lastLine: s.line + lines}
-	if s.cfg.Spans && s.cfg.Cluster == nil {
+	if s.cfg.Spans && s.cfg.cluster == nil {
 		at.body, at.bytes = block, int64(cap(block))
 	} else if s.cfg.Spans {
 		at.body = bytes.Clone(block)

@@ -8,7 +8,6 @@ import (
 	"weir/internal/base/shell"
 	"weir/internal/chain"
 	"weir/internal/run"
-	"weir/node"
 	"weir/node/worker"
 )
 
@@ -122,7 +121,7 @@ func (p Part) Step(cfg Config, at *run.Cluster, nodeProcs int, patterns []string
 		return cfg.Commands[0], nil
 	}
 	if at != nil {
-		cfg.Cluster, err = onCluster(*at, work, patterns, node.Config{Memory: cfg.Memory, Log: cfg.Log})
+		cfg.cluster, err = ship(*at, work, patterns)
 	}
 	return Parallel(cfg), err
 }

@@ -1,14 +1,12 @@
 package session
 
 import (
-	"maps"
 	"slices"
 	"strings"
 
 	"weir/internal/run/supervisor"
 	"weir/internal/supervise"
 	"weir/node/api"
-	"weir/node/spec"
 	"weir/topology"
 )
 
@@ -119,17 +117,4 @@ func allFailed(st api.Status, pipeline string) bool {
 		return edges > 0 && records == 0
 	}
 	return p.LinesIn > 0 && p.FailedLines >= p.LinesIn && (p.LinesOut == 0 || slices.ContainsFunc(p.Dead, passedNothing))
-}
-
-// cutOff reports whether each path from a tap to a sink has a role in which every line has failed. That may be fewer lines than were
-// read: blank ones are skipped, and a filter or an aggregate may be upstream. It is pure.
-func cutOff(f *spec.File, failing []string) bool {
-	fails := func(role string) bool { return slices.Contains(failing, role) }
-	taps := slices.DeleteFunc(slices.Collect(maps.Keys(f.Roles)), func(role string) bool { return f.Roles[role].Tap == nil })
-	for role := range f.Pipeline.Index().Downstream(fails, taps...) {
-		if f.Roles[role].Sink != nil && !fails(role) {
-			return false
-		}
-	}
-	return len(failing) > 0
 }

@@ -20,16 +20,16 @@ import (
 	"weir/node/api"
 )
 
-// Here runs the pipeline on one node in this process. cfg has the node's memory and log, and the options of its roles.
+// Here runs the pipeline on one node in this process. cfg has the node's memory and log, and the Go code of its roles.
 func (s *Session) Here(ctx context.Context, cfg run.Config) error {
-	cfg.File = s.File
+	cfg.Plan = s.Plan
 	own := &cfg.Node
 	own.ID, own.Secret, own.FixedSecret, own.Socket = datadir.RunNode, s.secret, true, s.Socket
 	if s.DataDir != "" {
 		own.DataDir, own.DeadLetters = filepath.Join(s.DataDir, datadir.RunNode), true
 	}
 	var n *node.Node
-	err := s.Dir.Revise(s.File.Pipeline, func() error { return s.reviseHere(ctx, *own) })
+	err := s.Dir.Revise(func() error { return s.reviseHere(ctx, *own) })
 	if err == nil {
 		n, err = run.NewNode(cfg)
 	}
@@ -42,7 +42,7 @@ func (s *Session) Here(ctx context.Context, cfg run.Config) error {
 // runNode runs the node until the run has ended, or ctx is done and the node has drained.
 func (s *Session) runNode(ctx context.Context, n *node.Node) (out supervisor.Outcome) {
 	at := run.Here{Node: n}
-	if !s.File.Endless() {
+	if !s.Plan.Endless() {
 		platform.AddSpareProcs()
 	} else if s.Job == nil { // Nobody waits for an end, and frequent looks would be most of what an idle run costs.
 		at.Every = run.PollEvery
@@ -53,18 +53,19 @@ func (s *Session) runNode(ctx context.Context, n *node.Node) (out supervisor.Out
 	defer cancel()
 	defer s.SayInterrupt(ctx)()
 	s.finished = s.replay == nil // no second look is needed for the figures, which come from a last one
-	s.refusal.nodes = nil
-	for role := range s.File.Roles {
-		s.refusal.nodes = append(s.refusal.nodes, supervisor.Node{ID: datadir.RunNode, Role: role})
-	}
-	var job chan error // nil until the job of --submit is on its way
+	var job chan error           // nil until the job of --submit is on its way
 	look := func(st api.Status) error {
-		verdict := s.lookHere(st)
+		s.noteHeld(st)
+		p := supervise.PipelineOf(st, s.Name)
+		verdict := cmp.Or(s.refusal.check(s.Plan, s.Nodes, st, time.Now()), supervise.ErrNotYet)
+		if supervise.Over(p) || time.Since(s.lookedAt) >= run.PollEvery { // as often as up looks
+			verdict = s.look(st, supervisor.Seen{})
+		}
 		if !errors.Is(verdict, supervise.ErrNotYet) {
 			out.Ended = time.Now()
 			return verdict
 		}
-		if s.Job != nil && job == nil && supervise.PipelineOf(st, s.Name).State == "running" && st.Quorum {
+		if s.Job != nil && job == nil && p.State == "running" && st.Quorum {
 			job = make(chan error, 1)
 			wg.Go(func() { job <- s.Job(asks) }) // ended by asks
 		}
@@ -76,7 +77,7 @@ func (s *Session) runNode(ctx context.Context, n *node.Node) (out supervisor.Out
 			return verdict
 		}
 	}
-	out.Err = firstOf(run.Run(ctx, run.Config{File: s.File, Look: look}, at))
+	out.Err = firstOf(run.Run(ctx, run.Config{Plan: s.Plan, Look: look}, at))
 	st, _ := n.Status(asks) // it fails only if its context has ended
 	p := supervise.PipelineOf(st, s.Name)
 	if p.State != "" {
@@ -91,17 +92,6 @@ func (s *Session) runNode(ctx context.Context, n *node.Node) (out supervisor.Out
 		out.Err = fmt.Errorf("node %s was drained before pipeline %s had finished", datadir.RunNode, p.Name)
 	}
 	return out
-}
-
-// lookHere is look for the frequent statuses of a node in this process. Before the end it judges them only as often as `up` does.
-func (s *Session) lookHere(st api.Status) error {
-	for _, n := range st.Nodes {
-		s.heldMax = max(s.heldMax, n.HeldBytes)
-	}
-	if supervise.Over(supervise.PipelineOf(st, s.Name)) || time.Since(s.lookedAt) >= run.PollEvery {
-		return s.look(st, supervisor.Seen{})
-	}
-	return cmp.Or(s.refusal.check(st, time.Now()), supervise.ErrNotYet)
 }
 
 // firstOf returns the first of joined errors. That is why a node was ended, and the others only follow from it.
@@ -124,12 +114,12 @@ func (s *Session) SayInterrupt(ctx context.Context) (stop func() bool) {
 // InProcesses runs the pipeline with a process for each node. at says how these are started.
 func (s *Session) InProcesses(ctx context.Context, at run.Processes) error {
 	at.Nodes, at.Secret, at.Socket, at.DataDir, at.Task = s.Nodes, hex.EncodeToString(s.secret), s.Socket, s.DataDir, s.Job
-	if err := s.Dir.Revise(s.File.Pipeline, func() error { return s.reviseProcesses(ctx, at) }); err != nil {
+	if err := s.Dir.Revise(func() error { return s.reviseProcesses(ctx, at) }); err != nil {
 		return err
 	}
 	s.Began = time.Now()
 	look := func(st api.Status) error { return s.look(st, at.Seen) }
-	_ = run.Run(ctx, run.Config{File: s.File, Look: look}, &at) // The outcome has the error.
+	_ = run.Run(ctx, run.Config{Plan: s.Plan, Look: look}, &at) // The outcome has the error.
 	s.nodeCount = min(s.nodeCount, at.Outcome.Started)
 	return s.conclude(at.Outcome)
 }
@@ -138,7 +128,7 @@ func (s *Session) InProcesses(ctx context.Context, at run.Processes) error {
 func (s *Session) OnCluster(ctx context.Context, cfg run.Config, at run.Cluster) error {
 	var out supervisor.Outcome
 	at.Sick = nil // The summary names these nodes.
-	cfg.File, cfg.Node.Socket = s.File, s.Socket
+	cfg.Plan, cfg.Node.Socket = s.Plan, s.Socket
 	cfg.Look = func(st api.Status) error {
 		st = s.onlyOwn(st)
 		st.Nodes = slices.DeleteFunc(slices.Clone(st.Nodes), func(n api.Node) bool {
@@ -161,7 +151,7 @@ func (s *Session) OnCluster(ctx context.Context, cfg run.Config, at run.Cluster)
 
 // onlyOwn leaves other pipelines out of a status, and gives that of the run the name that the file has. The user knows no other.
 func (s *Session) onlyOwn(st api.Status) api.Status {
-	from := s.File.Pipeline.Name
+	from := s.Plan.File().Pipeline.Name
 	st.Pipelines = renamed(st.Pipelines, from, s.Name, func(p *api.Pipeline) *string { return &p.Name })
 	st.Edges = renamed(st.Edges, from, s.Name, func(e *api.Edge) *string { return &e.Pipeline })
 	st.Roles = renamed(st.Roles, from, s.Name, func(r *api.Role) *string { return &r.Pipeline })

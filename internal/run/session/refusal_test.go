@@ -4,17 +4,18 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/run/supervisor"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/node/api"
-	"weir/node/spec"
 )
 
 // weir up ends only for a refusal of its own nodes, and only if the refusal lasts under a leader.
 func TestRefusal(t *testing.T) {
-	f, err := spec.Parse("t.yaml", []byte("pipeline: p\ngraph: a -> b\nroles: {a: {tap: {stdin: true}}, b: {sink: discard}}\n"), nil)
+	f, err := pipefile.Parse("t.yaml", []byte("pipeline: p\ngraph: a -> b\nroles: {a: {tap: {stdin: true}}, b: {sink: discard}}\n"), nil, plan.Resolve)
 	if err != nil {
 		t.Fatal(err)
 	}
+	p := plan.New(f, plan.Way{Place: plan.Processes})
 	by := func(id string, quorum bool) api.Status {
 		return api.Status{Quorum: quorum, Nodes: []api.Node{{ID: id, NotRunning: map[string]string{"p/b": "it needs gpu"}}}}
 	}
@@ -32,10 +33,10 @@ func TestRefusal(t *testing.T) {
 		{"without a leader", []api.Status{by("b-1", false), by("b-1", false), refuses}, ""},
 		{"a standby", []api.Status{by("spare", true), by("spare", true), by("spare", true)}, ""},
 	} {
-		r := refusal{file: f, nodes: supervisor.Plan(f, 1)}
+		var r refusal
 		got, now := "", time.Now()
 		for _, st := range tt.seen {
-			if err := r.check(st, now); err != nil {
+			if err := r.check(p, p.Nodes(1), st, now); err != nil {
 				got = err.Error()
 			}
 			now = now.Add(refusalWait / 2)

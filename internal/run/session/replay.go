@@ -11,9 +11,10 @@ import (
 	"time"
 
 	"weir/internal/base/exit"
+	"weir/internal/base/wait"
+	"weir/internal/plan"
 	"weir/internal/run"
 	"weir/internal/run/datadir"
-	"weir/internal/run/supervisor"
 	"weir/node/api"
 	"weir/node/dead"
 )
@@ -53,9 +54,9 @@ func (s *Session) checkReplay() error {
 }
 
 // newReplay finds the letters to replay.
-func newReplay(dir, pipeline string, nodes []supervisor.Node) (r *replay, err error) {
+func newReplay(dir, pipeline string, nodes []plan.Node) (r *replay, err error) {
 	stays := func(id string) bool {
-		return slices.ContainsFunc(nodes, func(n supervisor.Node) bool { return n.ID == id })
+		return slices.ContainsFunc(nodes, func(n plan.Node) bool { return n.ID == id })
 	}
 	r = &replay{dir: dir, pipeline: pipeline}
 	err = r.withShelf(func(s *datadir.Shelf) error {
@@ -105,12 +106,7 @@ func (r *replay) busy(socket string, ready bool) bool {
 			})
 		}()
 	}
-	select {
-	case <-r.done:
-		return false
-	default:
-		return true
-	}
+	return !wait.Poll(r.done)
 }
 
 // replayAll repeats a replay until so many letters are replayed, or a note says why some are not. A replay passes over a keeper that

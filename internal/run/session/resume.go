@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"weir/internal/base/exit"
+	"weir/internal/pipefile"
 	"weir/internal/run"
 	"weir/internal/supervise"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/spec"
 )
 
 const (
@@ -56,7 +56,7 @@ func (s *Session) onFailed(p api.Pipeline, quorum bool) error {
 func (s *Session) applyFile(p api.Pipeline) (bool, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), applyWait)
 	defer cancel()
-	rev, addr := Revision(s.File), "unix:"+s.Socket
+	rev, addr := Revision(s.Plan.File()), "unix:"+s.Socket
 	rev.Version = p.Version
 	var change api.Plan
 	if api.Do(ctx, addr, api.Path("POST /v1/pipelines/%s/plan", p.Name), rev, &change) == nil && change.Refused != "" {
@@ -82,7 +82,7 @@ func (s *Session) failure(p api.Pipeline) error {
 
 // reviseHere starts the node of `run` without roles, and applies the pipeline. With its roles it would at once read on by the old graph.
 func (s *Session) reviseHere(ctx context.Context, own node.Config) error {
-	own = run.Alone(s.File.Pipeline, own)
+	own = run.Alone(s.Plan.Pipeline(), own)
 	own.Pipelines, own.HTTP, own.Socket = nil, api.TCP{}, ""
 	n, err := node.New(own)
 	if err != nil {
@@ -92,7 +92,7 @@ func (s *Session) reviseHere(ctx context.Context, own node.Config) error {
 		if !s.takesFile(st) || len(st.Nodes) != 1 || st.Nodes[0].Addr != n.Addr() || len(st.Nodes[0].Roles) > 0 {
 			return supervise.ErrNotYet // the roster has yet to show this start
 		}
-		p, rev := supervise.PipelineOf(st, s.Name), Revision(s.File)
+		p, rev := supervise.PipelineOf(st, s.Name), Revision(s.Plan.File())
 		rev.Version = p.Version
 		switch change, err := n.Apply(ctx, rev); {
 		case change.Refused != "":
@@ -103,7 +103,7 @@ func (s *Session) reviseHere(ctx context.Context, own node.Config) error {
 		s.sayGoesOn(p)
 		return supervise.ErrDone
 	}
-	return firstOf(run.Run(ctx, run.Config{File: s.File, Look: look}, run.Here{Node: n}))
+	return firstOf(run.Run(ctx, run.Config{Plan: s.Plan, Look: look}, run.Here{Node: n}))
 }
 
 // reviseProcesses does the same for `up`: it runs all nodes without their roles, until the log has the pipeline.
@@ -124,15 +124,15 @@ func (s *Session) reviseProcesses(ctx context.Context, at run.Processes) error {
 		}
 		return supervise.ErrNotYet
 	}
-	return run.Run(ctx, run.Config{File: s.File, Look: look}, &at)
+	return run.Run(ctx, run.Config{Plan: s.Plan, Look: look}, &at)
 }
 
 func (s *Session) takesFile(st api.Status) bool {
-	return st.Quorum && st.Epoch > 0 && Stores(st, s.File)
+	return st.Quorum && st.Epoch > 0 && Stores(st, s.Plan.File())
 }
 
 // Revision is what is sent of a file.
-func Revision(f *spec.File) api.Revision {
+func Revision(f *pipefile.File) api.Revision {
 	r := api.Revision{Pipeline: f.Pipeline, Programs: make(map[string]string)}
 	for name := range f.Roles {
 		r.Programs[name] = f.Program(name)
@@ -141,4 +141,6 @@ func Revision(f *spec.File) api.Revision {
 }
 
 // Stores reports whether the cluster's log can keep the file's edges. A data directory of an older release can a moment after its start.
-func Stores(st api.Status, f *spec.File) bool { return st.Rules > 0 || len(f.Pipeline.Compress) == 0 }
+func Stores(st api.Status, f *pipefile.File) bool {
+	return st.Rules > 0 || len(f.Pipeline.Compress) == 0
+}

@@ -11,16 +11,17 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"weir/internal/base/exit"
 	"weir/internal/connector/kinds"
+	"weir/internal/plan"
 	"weir/internal/run/datadir"
 	"weir/internal/run/supervisor"
 	"weir/internal/supervise"
 	"weir/node"
 	"weir/node/api"
-	"weir/node/spec"
 )
 
 // gapWait is how long a finished run waits to learn of the leader after a kill: three times the longest election that we promise.
@@ -38,9 +39,9 @@ type Verb interface {
 
 // Config says what a verb was asked to do.
 type Config struct {
-	File       *spec.File
-	Name       string            // The file gives the pipeline this name. On a cluster, File has another.
-	Nodes      []supervisor.Node // They are the processes of `up`, or the one node of `run`.
+	Plan       *plan.Plan
+	Name       string      // The file gives the pipeline this name. On a cluster, the plan has another.
+	Nodes      []plan.Node // They are the processes of `up`, or the one node of `run`.
 	Began      time.Time
 	DataDir    string // If it is "", nothing is kept.
 	ReplayDead bool
@@ -73,9 +74,9 @@ type Session struct {
 
 // Open locks the data dir, and refuses one in which the file cannot run.
 func Open(cfg Config) (s *Session, err error) {
-	s = &Session{Config: cfg, nodeCount: len(cfg.Nodes), refusal: refusal{file: cfg.File, nodes: cfg.Nodes}}
+	s = &Session{Config: cfg, nodeCount: len(cfg.Nodes)}
 	s.Socket = filepath.Join(api.Dir(), fmt.Sprintf("%s-%d.sock", cfg.Name, os.Getpid()))
-	if s.Dir, err = datadir.New(cfg.DataDir, cfg.Nodes[0].ID); err != nil {
+	if s.Dir, err = datadir.New(cfg.DataDir, cfg.Plan); err != nil {
 		return nil, err
 	}
 	if err := s.checkReplay(); err != nil {
@@ -92,7 +93,7 @@ func Open(cfg Config) (s *Session, err error) {
 		s.secret, err = cfg.FindSecret(s.Dir)
 	}
 	if err == nil {
-		err = s.Dir.TakeOver(cfg.File, s.replay.due(), cfg.Verb.Say)
+		err = s.Dir.TakeOver(s.replay.due(), cfg.Verb.Say)
 	}
 	if err != nil {
 		s.Dir.Unlock()
@@ -104,16 +105,20 @@ func Open(cfg Config) (s *Session, err error) {
 // Close notes what the run leaves to the next one, and unlocks the data dir. It gets the error of the run, and returns that of the verb.
 func (s *Session) Close(err error) error {
 	defer s.Dir.Unlock()
-	return s.Dir.Leave(s.File, s.end, err)
+	return s.Dir.Leave(s.end, err)
 }
 
 // note takes in a status that has the pipeline p.
 func (s *Session) note(st api.Status, p api.Pipeline) {
 	s.end.Status, s.lookedAt = st, time.Now()
+	s.noteHeld(st)
+	s.Verb.Progress(st, p, s.nodeCount, s.lookedAt.Sub(s.Began))
+}
+
+func (s *Session) noteHeld(st api.Status) {
 	for _, n := range st.Nodes {
 		s.heldMax = max(s.heldMax, n.HeldBytes)
 	}
-	s.Verb.Progress(st, p, s.nodeCount, s.lookedAt.Sub(s.Began))
 }
 
 // look judges a status of a run on this machine. It is a supervise.Look that always overrules the state of the pipeline.
@@ -126,7 +131,7 @@ func (s *Session) look(st api.Status, seen supervisor.Seen) error {
 		return fmt.Errorf("pipeline %s was removed", p.Name)
 	}
 	s.note(st, p)
-	refused := s.refusal.check(st, now)
+	refused := s.refusal.check(s.Plan, s.Nodes, st, now)
 	switch _, known := leaderGap(st.Elections, seen.Kill); {
 	case p.State == "failed":
 		return cmp.Or(s.onFailed(p, st.Quorum), supervise.ErrNotYet)
@@ -161,7 +166,8 @@ func (s *Session) conclude(out supervisor.Outcome) error {
 		unread = fmt.Errorf("%w, and the next run in %s reads what is mended", unread, s.DataDir)
 	}
 	unchanged := figs.LinesIn == 0 && figs.LinesOut == 0 && figs.DeadLetters > 0
-	s.end.AllFailed = s.Dir.AllFailed() && unchanged || allFailed(st, s.Name) || cutOff(s.File, p.FailingRoles)
+	// Fewer lines may have failed than were read: blank ones are skipped, and a filter or an aggregate may be upstream.
+	s.end.AllFailed = s.Dir.AllFailed() && unchanged || allFailed(st, s.Name) || s.Plan.CutOff(p.FailingRoles)
 	var useless error
 	if s.Job == nil && s.end.AllFailed {
 		useless = exit.Errorf(exit.Data, "every line has failed: weir dead list --data-dir %s says why", s.DataDir)
@@ -189,8 +195,8 @@ func (s *Session) figures(out supervisor.Outcome) Figures {
 
 // undelivered returns an error if a sink could not finish its output when it closed.
 func (s *Session) undelivered() error {
-	for _, name := range s.File.Pipeline.Graph.Roles() {
-		check := kinds.OfSink(s.File.Roles[name].Sink).Delivered
+	for _, name := range s.Plan.Roles() {
+		check := kinds.OfSink(s.Plan.File().Roles[name].Sink).Delivered
 		if check == nil {
 			continue
 		}
@@ -201,4 +207,45 @@ func (s *Session) undelivered() error {
 		}
 	}
 	return nil
+}
+
+// refusalWait is how long a refusal must last. A node that has restarted judges its roles by its saved State until it has heard of a leader.
+const refusalWait = 2 * time.Second
+
+// refusal finds a role that all its nodes refuse to run. No other node will come for such a role.
+type refusal struct {
+	role  string // "" = none
+	since time.Time
+}
+
+// check takes in a status, and returns an error once a refusal has lasted while the cluster had a quorum.
+func (r *refusal) check(p *plan.Plan, own []plan.Node, st api.Status, now time.Time) error {
+	role, why := refusedRole(p, own, st.Nodes)
+	switch {
+	case role == "" || !st.Quorum:
+		r.role = ""
+	case role != r.role:
+		r.role, r.since = role, now
+	case now.Sub(r.since) >= refusalWait:
+		return exit.Errorf(exit.Config, "role %s cannot run: %s", role, why)
+	}
+	return nil
+}
+
+// refusedRole returns the first role that all its nodes refuse, and a reason. A node that has joined by hand, such as a
+// standby, does not count.
+func refusedRole(p *plan.Plan, own []plan.Node, nodes []api.Node) (role, why string) {
+	for _, name := range p.Roles() {
+		var whys []string
+		for _, n := range nodes {
+			serves := p.Way().Place == plan.OneNode && n.ID == datadir.RunNode || slices.Contains(own, plan.Node{ID: n.ID, Role: name})
+			if why, ok := n.NotRunning[p.File().Pipeline.Name+"/"+name]; ok && serves {
+				whys = append(whys, why)
+			}
+		}
+		if len(whys) >= max(p.File().Roles[name].Nodes, 1) {
+			return name, whys[0]
+		}
+	}
+	return "", ""
 }

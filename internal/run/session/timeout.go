@@ -74,7 +74,7 @@ func (w *Watchdog) cause(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, causeWait)
 	defer cancel()
 	var why api.Why
-	err := api.Do(ctx, "unix:"+s.Socket, api.Path("GET /v1/why?pipeline=%s", s.File.Pipeline.Name), nil, &why)
+	err := api.Do(ctx, "unix:"+s.Socket, api.Path("GET /v1/why?pipeline=%s", s.Plan.File().Pipeline.Name), nil, &why)
 	if err != nil || len(why.Limits) == 0 {
 		return "its nodes are not ready, or do not answer"
 	}

@@ -15,6 +15,7 @@ import (
 	"weir/internal/base/exit"
 	"weir/internal/base/platform"
 	"weir/internal/base/terminal"
+	"weir/internal/plan"
 )
 
 const (
@@ -59,7 +60,7 @@ func SendHello(w io.Writer, addr string, failed exit.Error) error {
 
 // child is the process of a node. Its fields belong to the fleet's loop.
 type child struct {
-	Node
+	plan.Node
 	cmd    *exec.Cmd
 	gone   bool   // has been waited for
 	killed bool   // by us, on purpose

@@ -1,7 +1,6 @@
 package supervisor
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -55,7 +54,7 @@ func (f *Fleet) askLast(ctx context.Context) {
 // onLast takes in what the first node said at its end. Its counts are exact if no other tap went on.
 func (f *Fleet) onLast(st api.Status, err error) {
 	f.drain.awaited = false
-	if p := supervise.PipelineOf(st, f.File.Pipeline.Name); p.State != "" && err == nil && !f.stopping() {
+	if p := supervise.PipelineOf(st, f.Plan.File().Pipeline.Name); p.State != "" && err == nil && !f.stopping() {
 		f.out.Last, f.out.Exact = &st, !slices.ContainsFunc(f.children[1:], f.isTap)
 		if p.State == "failed" {
 			f.stop(&node.FailedError{Pipeline: p})
@@ -71,10 +70,11 @@ func (f *Fleet) drainOn() {
 	if f.drain.awaited || len(f.children.running(f.isTap)) > 0 {
 		return
 	}
-	left := f.children.running(func(c *child) bool { return f.File.Roles[cmp.Or(f.File.Total(c.Role), c.Role)].Every != 0 })
+	left := f.children.running(func(c *child) bool { return f.Plan.File().Roles[f.Plan.Keeper(c.Role)].Every != 0 })
 	for i, c := range left {
 		first := !slices.ContainsFunc(left[:i], func(o *child) bool { return o.Role == c.Role })
-		if first && !slices.Contains(f.drain.emitting, c) && !slices.ContainsFunc(left, func(o *child) bool { return f.leadsTo(o.Role, c.Role) }) {
+		fed := slices.ContainsFunc(left, func(o *child) bool { return o.Role != c.Role && f.Plan.Downstream(o.Role)[c.Role] })
+		if first && !fed && !slices.Contains(f.drain.emitting, c) {
 			f.drain.emitting, f.out.Exact = append(f.drain.emitting, c), false // the node that counted has ended
 			c.terminate()
 		}
@@ -82,9 +82,4 @@ func (f *Fleet) drainOn() {
 	if len(left) == 0 {
 		f.stop(exit.ErrInterrupted)
 	}
-}
-
-// leadsTo reports whether records can get from one role to another.
-func (f *Fleet) leadsTo(from, to string) bool {
-	return from != to && f.File.Pipeline.Index().Downstream(nil, from)[to]
 }

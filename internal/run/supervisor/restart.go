@@ -7,6 +7,7 @@ import (
 	"syscall"
 
 	"weir/internal/base/exit"
+	"weir/internal/plan"
 )
 
 // No other node can take the place of a node of an aggregate: it alone has the partial sums of its keys. So where a role has several,
@@ -17,11 +18,11 @@ const restartsMax = 10
 
 // keepsSums reports whether a role is an aggregate of several nodes.
 func (f *Fleet) keepsSums(role string) bool {
-	return f.File.Total(role) != "" && f.File.Roles[role].Nodes > 1
+	return f.Plan.Keeper(role) != role && f.Plan.File().Roles[role].Nodes > 1
 }
 
 // dirArgs are the flags that say what a node keeps, and where. Without a data dir, partial sums go to a temporary one.
-func (f *Fleet) dirArgs(n Node) []string {
+func (f *Fleet) dirArgs(n plan.Node) []string {
 	if f.DataDir != "" {
 		return []string{"--data-dir", filepath.Join(f.DataDir, n.ID)}
 	}

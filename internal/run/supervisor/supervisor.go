@@ -22,9 +22,9 @@ import (
 	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
 	"weir/internal/connector/kinds"
+	"weir/internal/plan"
 	"weir/internal/supervise"
 	"weir/node/api"
-	"weir/node/spec"
 )
 
 // stopGrace is how long a node may take to end after SIGTERM, unless Config.Grace says otherwise.
@@ -32,16 +32,16 @@ const stopGrace = 5 * time.Second
 
 // Config describes a run.
 type Config struct {
-	File      *spec.File
-	Nodes     []Node   // from Plan; the others join the first
-	NoRoles   bool     // the nodes run without their roles, and the end of any one ends the run
-	Exe       string   // the program that the nodes run
-	Env       []string // of the nodes
-	Args      []string // flags of `weir start` for every node
-	FirstArgs []string // more flags for the first node
-	Secret    string   // of the cluster, in hex
-	Socket    string   // of the first node's API
-	DataDir   string   // holds a directory for each node; "": nothing is kept
+	Plan      *plan.Plan
+	Nodes     []plan.Node // from Plan.Nodes; the others join the first
+	NoRoles   bool        // the nodes run without their roles, and the end of any one ends the run
+	Exe       string      // the program that the nodes run
+	Env       []string    // of the nodes
+	Args      []string    // flags of `weir start` for every node
+	FirstArgs []string    // more flags for the first node
+	Secret    string      // of the cluster, in hex
+	Socket    string      // of the first node's API
+	DataDir   string      // holds a directory for each node; "": nothing is kept
 	Stdout    io.Writer
 	Console   *terminal.Console
 	Grace     time.Duration // from SIGTERM to SIGKILL; 0: five seconds
@@ -135,7 +135,7 @@ func (f *Fleet) inLoop(ctx context.Context, do func()) {
 }
 
 // start starts the process of a node. If it cannot, the run stops.
-func (f *Fleet) start(n Node) {
+func (f *Fleet) start(n plan.Node) {
 	if f.NoRoles {
 		n.Role = ""
 	}
@@ -147,7 +147,7 @@ func (f *Fleet) start(n Node) {
 	if n.Role != "" {
 		args = append(args, "--role", n.Role)
 	}
-	role := f.File.Roles[n.Role]
+	role := f.Plan.File().Roles[n.Role]
 	for _, tag := range role.Needs { // this machine stands for all
 		args = append(args, "--tag", tag)
 	}
@@ -219,7 +219,7 @@ func (f *Fleet) Observe(ctx context.Context, st api.Status) (Seen, error) {
 
 // onStatus kills the orchestrator if that is due.
 func (f *Fleet) onStatus(st api.Status) Seen {
-	p := supervise.PipelineOf(st, f.File.Pipeline.Name)
+	p := supervise.PipelineOf(st, f.Plan.File().Pipeline.Name)
 	if c := f.killer.victim(f.children, st.Leader, p.RecordsOut > 0); c != nil {
 		c.killed, f.killer, f.out.Kill = true, killer{}, Kill{Node: c.ID, Term: st.Term, At: time.Now()}
 		c.kill()
@@ -281,11 +281,11 @@ func (f *Fleet) log(c *child, text string) {
 		f.Console.Line(text)
 		return
 	}
-	widest := slices.MaxFunc(f.Nodes, func(a, b Node) int { return len(a.ID) - len(b.ID) })
+	widest := slices.MaxFunc(f.Nodes, func(a, b plan.Node) int { return len(a.ID) - len(b.ID) })
 	f.Console.Line(fmt.Sprintf("%-*s | %s", len(widest.ID), c.ID, text))
 }
 
-func (f *Fleet) isTap(c *child) bool { return f.File.Roles[c.Role].Tap != nil }
+func (f *Fleet) isTap(c *child) bool { return f.Plan.Kind(c.Role) == plan.KindTap }
 
 func (f *Fleet) stopping() bool { return f.killAll != nil }
 

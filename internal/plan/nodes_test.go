@@ -1,14 +1,13 @@
-package supervisor
+package plan
 
 import (
-	"slices"
 	"strings"
 	"testing"
 
-	"weir/node/spec"
+	"weir/internal/pipefile"
 )
 
-func TestPlanNodes(t *testing.T) {
+func TestNodesOfUp(t *testing.T) {
 	tests := []struct {
 		name   string
 		text   string
@@ -35,45 +34,17 @@ func TestPlanNodes(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			graph, roles, _ := strings.Cut(tt.text, " | ")
 			lines := strings.ReplaceAll(graph, ", ", "\n  ")
-			f, err := spec.Parse("t.yaml", []byte("pipeline: p\ngraph: |\n  "+lines+"\nroles: {"+roles+"}\n"), nil)
+			f, err := pipefile.Parse("t.yaml", []byte("pipeline: p\ngraph: |\n  "+lines+"\nroles: {"+roles+"}\n"), nil, Resolve)
 			if err != nil {
 				t.Fatal(err)
 			}
 			var got []string
-			for _, n := range Plan(f, tt.voters) {
+			for _, n := range New(f, Way{Place: Processes}).Nodes(tt.voters) {
 				got = append(got, n.ID+":"+n.Role)
 			}
 			if s := strings.Join(got, " "); s != tt.want {
-				t.Errorf("planNodes = %s\nwant        %s", s, tt.want)
+				t.Errorf("got  %s\nwant %s", s, tt.want)
 			}
 		})
-	}
-}
-
-func TestNextGeneration(t *testing.T) {
-	parents := map[int]int{2: 1, 3: 1, 4: 2, 5: 4, 6: 7, 7: 0}
-	known := make(map[int]bool)
-	for _, want := range [][]int{{2, 3}, {4}, {5}, nil} {
-		got := nextGeneration(1, known, parents)
-		if slices.Sort(got); !slices.Equal(got, want) {
-			t.Fatalf("after %v come %v, want %v", known, got, want)
-		}
-		for _, pid := range got {
-			known[pid] = true
-		}
-	}
-}
-
-// A leader whose loss would end the run is not killed.
-func TestFleetSparesTheTap(t *testing.T) {
-	var all children
-	for _, n := range []Node{{"in-1", "in"}, {"work-1", "work"}, {"work-2", "work"}, {"out-1", "out"}} {
-		all = append(all, &child{Node: n})
-	}
-	k := killer{after: 1, ripe: true}
-	for leader, want := range map[string]*child{"": nil, "in-1": nil, "out-1": nil, "nobody": nil, "work-1": all[1]} {
-		if got := k.victim(all, leader, true); got != want {
-			t.Errorf("leader %q: the victim is %v, want %v", leader, got, want)
-		}
 	}
 }
