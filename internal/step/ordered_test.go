@@ -1,0 +1,137 @@
+package step
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"weir/internal/base/keys"
+	"weir/internal/state"
+	"weir/internal/state/operator"
+	"weir/internal/state/store"
+	"weir/internal/step/kind"
+	"weir/stream"
+)
+
+// obeying does with each line what its filter says.
+type obeying struct{ taken int }
+
+func (*obeying) Read(ctx context.Context, doc *kind.Document) (string, error) {
+	v, err := doc.One(ctx, 0)
+	if err != nil {
+		return "", err
+	}
+	return string(v.AppendText(nil)), nil
+}
+
+func (o *obeying) Take(_ *operator.Tx, line *kind.Line, order string) error {
+	o.taken++
+	switch order {
+	case "pass":
+		line.Pass("")
+	case "emit":
+		line.Emit("", fmt.Append(nil, o.taken))
+	case "long":
+		line.Emit("", make([]byte, 101))
+	case "fail":
+		line.Fail(errors.New("as told"))
+	default:
+		line.Pass(order)
+	}
+	return nil
+}
+
+func (*obeying) Flush(*operator.Tx) error                            { return nil }
+func (*obeying) Advance(context.Context, *operator.Tx) (bool, error) { return false, nil }
+
+func TestKindWithoutField(t *testing.T) {
+	type settings struct{ Order string }
+	released := Kinds
+	t.Cleanup(func() { Kinds = released })
+	Kinds = append(slices.Clone(Kinds), newRow(kind.Kind[settings, string]{
+		Name:    "obey",
+		Type:    keys.Object[settings]{Keys: func(*settings) keys.Set { return nil }}.Type(),
+		Traits:  func(*settings) Traits { return Traits{Ports: []string{"edged", "edgeless"}} },
+		Filters: func(s *settings) []string { return []string{s.Order} },
+		Open:    func(*settings, bool) kind.Step[string] { return new(obeying) },
+	}, nil))
+	s := Settings{Other: others{"obey": &settings{".[]"}}}
+	if traits := TraitsOf(&s); traits.Name != "obey" || !traits.Stateful || !traits.ReadsJSON {
+		t.Errorf("its traits are %+v", traits)
+	}
+	same(t, "format", []string{StateFormat(&s)}, []string{`{"Other":{"obey":{"Order":".[]"}}}`})
+
+	op, err := NewOperator(Config{Settings: s, RecordMax: 100})
+	if err != nil {
+		t.Fatal(err)
+	}
+	in := block("1 in", `["pass"]`, `["emit"]`, `[]`, `["fail"]`, `["long"]`, `["edged"]`, `["edgeless"]`, `["pass"]`)
+	same(t, "output", operate(t, op, in, 5), []string{
+		"dead [] line 3 of in: the filter has 0 outputs…",
+		`dead ["fail"] line 4 of in: as told`,
+		`dead ["long"] line 5 of in: its output has 101 bytes…`,
+		`edged ["edged"]`,
+		"[\"pass\"]\n2\n[\"pass\"]",
+	})
+}
+
+// operate gives an operator one record. It returns the port, the body and the reason of its first n outputs.
+func operate(t *testing.T, op operator.Operator, in stream.Out, n int) (outputs []string) {
+	t.Helper()
+	st := store.Memory()
+	defer st.Close()
+	tap, sink, err := operator.New(st, op, operator.Config{HasEdge: func(port string) bool { return port != "edgeless" }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancelCause(t.Context())
+	var group sync.WaitGroup
+	defer group.Wait()
+	defer cancel(nil)
+	group.Go(func() { cancel(sink.(state.Step).Run(ctx)) }) // ended by cancel
+	sink.(state.Step).Prepare([]string{in.Header[stream.HeaderAt]}, true)
+	if err := sink.Write(ctx, []stream.Record{{Out: in}}, stream.Seen{}); err != nil {
+		t.Fatal(context.Cause(ctx))
+	}
+	reader, err := tap.Open(ctx, "", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer reader.Close()
+	for range n {
+		out, _, err := reader.Next(ctx)
+		if err != nil {
+			t.Fatal(err)
+		}
+		outputs = append(outputs, strings.TrimSpace(fmt.Sprintf("%s %s %s", out.Port, out.Body, out.Header[stream.HeaderReason])))
+	}
+	return outputs
+}
+
+// A store refuses the state of another format, so these texts must never change.
+func TestStateFormats(t *testing.T) {
+	for text, want := range map[string]string{
+		"dedupe: {key: .id, within: 1s, time: .t}": `{"Dedupe":{"Key":".id","Within":1000000000}}`,
+		"aggregate: {into: {n: count}, window: {size: 1s, time: .t, late: 1s, idle: 2s}}": `{"Aggregate":{"By":null,` +
+			`"Into":[{"Name":"n","Expr":"count"}],"Window":{"Size":1000000000,"Time":".t"}}}`,
+	} {
+		var s Settings
+		set := make(keys.Set)
+		for _, k := range Kinds {
+			set.With(k.Keys(&s))
+		}
+		d := &keys.Decoder{Source: text, Lookup: func(string) (string, bool) { return "", false }}
+		n, err := d.Document()
+		if err == nil {
+			err = d.Mapping(n, "role", set)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		same(t, text, []string{StateFormat(&s)}, []string{want})
+	}
+}
