@@ -7,7 +7,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/exit"
-	"weir/internal/pipefile"
 	"weir/internal/run/session"
 	"weir/internal/ship"
 	"weir/node/api"
@@ -65,7 +64,7 @@ func revising(cmd *cobra.Command, ask func(*cobra.Command, string, api.Revision,
 				return err
 			}
 		}
-		r := session.Revision((*pipefile.File)(f))
+		r := session.Revision(f)
 		for name := range f.Roles {
 			for file, digest := range f.Digests(name) {
 				r.Programs[name+"/"+file] = digest

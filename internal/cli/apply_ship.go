@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/exit"
+	"weir/internal/pipefile"
 	"weir/internal/ship"
 	"weir/node/api"
 	"weir/node/spec"
@@ -18,8 +19,8 @@ import (
 const hashesAsked = 4096
 
 // packFiles makes f a pipeline for the nodes with --allow-exec. The bundle is nil if its roles need no files.
-func packFiles(f *spec.File) (*ship.Bundle, error) {
-	patterns, err := f.Ship()
+func packFiles(f *pipefile.File) (*ship.Bundle, error) {
+	patterns, err := (*spec.File)(f).Ship()
 	if err != nil || len(patterns) == 0 {
 		return nil, err
 	}

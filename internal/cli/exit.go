@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/exit"
+	"weir/internal/base/keys"
 	"weir/node/api"
-	"weir/node/spec"
 )
 
 // verb makes a RunE of f whose errors carry an exit code. Errors without one are cobra's, about wrong flags.
@@ -26,8 +26,8 @@ func withCode(err error) error {
 		tagged      *exit.Error
 		coded       interface{ ExitCode() int } // of a tap, a sink or a program
 		unreachable *api.UnreachableError
-		badFile     *spec.Error
-		notYet      *spec.NotYetError
+		badFile     *keys.Error
+		notYet      *keys.NotYetError
 		path        *fs.PathError
 	)
 	switch {

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/exit"
+	"weir/internal/plan"
 	"weir/node/api"
 	"weir/topology"
 )
@@ -42,7 +43,7 @@ func newGraph() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			graph, keyed := f.Written()
+			graph, keyed := plan.New(f, plan.Way{}).Written()
 			keys := make(topology.Keys)
 			for _, k := range keyed {
 				keys[k.Edge.String()] = k.Key.String()

@@ -13,10 +13,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/exit"
+	"weir/internal/base/keys"
 	"weir/internal/connector/kinds"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
-	"weir/node/spec"
 )
 
 // explained has the ways to run that --explain can show.
@@ -68,7 +68,7 @@ that of weir run, unless --as names another way to run.`,
 			if err := tell(cmd.ErrOrStderr(), problems); err != nil || !explain {
 				return err
 			}
-			text := plan.New((*pipefile.File)(f), chosen.way).Explain()
+			text := plan.New(f, chosen.way).Explain()
 			_, err := fmt.Fprintf(cmd.OutOrStdout(), "Pipeline %s under %s:\n\n%s", f.Pipeline.Name, chosen.command, text)
 			return err
 		}
@@ -91,7 +91,7 @@ it next to the pipeline file, and begin that file with this line:
 		Example: "  weir schema > weir.schema.json",
 		Args:    cobra.NoArgs,
 		RunE: verb(func(cmd *cobra.Command, _ []string) error {
-			_, err := cmd.OutOrStdout().Write(spec.Schema())
+			_, err := cmd.OutOrStdout().Write(pipefile.Schema())
 			return err
 		}),
 	}
@@ -99,8 +99,8 @@ it next to the pipeline file, and begin that file with this line:
 
 // lint reads a pipeline file and returns what is wrong with it; the file is nil where it cannot
 // be read, or lacks a variable.
-func lint(path string, set map[string]string) (*spec.File, []spec.Problem) {
-	f, err := spec.Load(path, set)
+func lint(path string, set map[string]string) (*pipefile.File, []plan.Problem) {
+	f, err := pipefile.Load(path, set, plan.Resolve)
 	if err == nil {
 		err = f.Unset()
 	}
@@ -111,8 +111,8 @@ func lint(path string, set map[string]string) (*spec.File, []spec.Problem) {
 }
 
 // lintFile returns what is wrong with a file that was read.
-func lintFile(path string, f *spec.File) []spec.Problem {
-	p := plan.New((*pipefile.File)(f), plan.Way{})
+func lintFile(path string, f *pipefile.File) []plan.Problem {
+	p := plan.New(f, plan.Way{})
 	if err := p.CheckSchedule(); err != nil {
 		return append(p.Lint(), problemsOf(path, err)...)
 	}
@@ -120,7 +120,7 @@ func lintFile(path string, f *spec.File) []spec.Problem {
 }
 
 // absent warns of inputs and programs that are not on this machine; they may be on that of the node.
-func absent(f *spec.File) (problems []spec.Problem) {
+func absent(f *pipefile.File) (problems []plan.Problem) {
 	for _, name := range f.Pipeline.Graph.Roles() {
 		r := f.Roles[name]
 		path := ""
@@ -131,7 +131,7 @@ func absent(f *spec.File) (problems []spec.Problem) {
 			path = kinds.OfTap(r.Tap).File
 		}
 		if _, err := os.Stat(path); path != "" && errors.Is(err, fs.ErrNotExist) {
-			problems = append(problems, spec.Problem{Pos: f.Place(name), Severity: spec.SeverityWarning, Role: name,
+			problems = append(problems, plan.Problem{Pos: f.Place(name), Severity: plan.SeverityWarning, Role: name,
 				Text: fmt.Sprintf("role %s needs %s, which is not on this machine", name, path)})
 		}
 	}
@@ -139,12 +139,12 @@ func absent(f *spec.File) (problems []spec.Problem) {
 }
 
 // problemsOf is what an error of reading a pipeline file says.
-func problemsOf(path string, err error) (problems []spec.Problem) {
+func problemsOf(path string, err error) (problems []plan.Problem) {
 	for _, err := range parts(err) {
-		p := spec.Problem{Pos: spec.Pos{File: path}, Severity: spec.SeverityError, Text: err.Error()}
-		if bad, ok := errors.AsType[*spec.Error](err); ok {
+		p := plan.Problem{Pos: keys.Pos{File: path}, Severity: plan.SeverityError, Text: err.Error()}
+		if bad, ok := errors.AsType[*keys.Error](err); ok {
 			p.Pos, p.Text = bad.Pos, bad.Text
-		} else if later, ok := errors.AsType[*spec.NotYetError](err); ok {
+		} else if later, ok := errors.AsType[*keys.NotYetError](err); ok {
 			p.Pos, p.Text = later.Pos, fmt.Sprintf("%q is not there yet", later.What)
 		}
 		problems = append(problems, p)
@@ -162,10 +162,10 @@ func parts(err error) []error {
 
 // tell says what is wrong, a line each; its error, with nothing more to say, is that the
 // pipeline cannot run.
-func tell(w io.Writer, problems []spec.Problem) error {
+func tell(w io.Writer, problems []plan.Problem) error {
 	var err error
 	for _, p := range problems {
-		if p.Severity == spec.SeverityError {
+		if p.Severity == plan.SeverityError {
 			err = exit.With(exit.Config, nil)
 		}
 		fmt.Fprintf(w, "weir: %s\n", p) // stderr is gone if it fails: the code says it
@@ -173,9 +173,9 @@ func tell(w io.Writer, problems []spec.Problem) error {
 	return err
 }
 
-func writeProblemsJSON(w io.Writer, problems []spec.Problem) error {
+func writeProblemsJSON(w io.Writer, problems []plan.Problem) error {
 	type problem struct {
-		Severity spec.Severity `json:"severity"`
+		Severity plan.Severity `json:"severity"`
 		Role     string        `json:"role,omitempty"`
 		Text     string        `json:"text"`
 		File     string        `json:"file"`
@@ -190,7 +190,7 @@ func writeProblemsJSON(w io.Writer, problems []spec.Problem) error {
 }
 
 // loadSpec reads a pipeline file for one run and lints it: problems go to w, an error among them ends it.
-func loadSpec(path string, set map[string]string, w io.Writer) (*spec.File, error) {
+func loadSpec(path string, set map[string]string, w io.Writer) (*pipefile.File, error) {
 	f, problems := lint(path, set)
 	if err := tell(w, problems); err != nil {
 		return nil, err
@@ -200,8 +200,8 @@ func loadSpec(path string, set map[string]string, w io.Writer) (*spec.File, erro
 }
 
 // loadDraft is loadSpec for verbs that run nothing: variables need no values.
-func loadDraft(path string, w io.Writer) (*spec.File, error) {
-	f, err := spec.Load(path, nil)
+func loadDraft(path string, w io.Writer) (*pipefile.File, error) {
+	f, err := pipefile.Load(path, nil, plan.Resolve)
 	if err != nil {
 		return nil, tell(w, problemsOf(path, err))
 	}

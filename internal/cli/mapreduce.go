@@ -15,10 +15,12 @@ import (
 
 	"weir/internal/assemble"
 	"weir/internal/base/exit"
+	"weir/internal/base/glob"
 	"weir/internal/base/platform"
 	"weir/internal/base/shell"
 	"weir/internal/base/size"
 	"weir/internal/base/terminal"
+	"weir/internal/connector/kinds"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/run"
@@ -26,7 +28,6 @@ import (
 	"weir/node"
 	"weir/node/api"
 	"weir/node/sink"
-	"weir/node/spec"
 	"weir/node/tap"
 	"weir/topology"
 )
@@ -133,7 +134,7 @@ the exit code is 1.`,
 }
 
 // mapReduce runs the pipeline, with a line of progress on a terminal, and lists what has failed.
-func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
+func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *pipefile.File) error {
 	con, began := terminal.NewConsole(cmd.ErrOrStderr()), time.Now()
 	var failed failures
 	output := pipe.NewTogether()
@@ -144,7 +145,7 @@ func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
 		work.Node.Secret, work.Node.Memory = newSecret(), max(work.Node.Memory/int64(f.Roles["reduce"].Nodes), memoryLeast)
 		way = plan.Way{Place: plan.Standing, Machine: way.Machine, Together: true, Memory: work.Node.Memory, Prune: true}
 	}
-	work.Plan = plan.New((*pipefile.File)(f), way)
+	work.Plan = plan.New(f, way)
 	work.Adapt = func(name string, role *node.Role) {
 		switch {
 		case name == "input" && cfg.direct():
@@ -198,7 +199,7 @@ func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *spec.File) error {
 
 // fit refuses a cluster that has fewer nodes than -j asks for reducers. Without -j it takes as many as there are.
 // Nodes of older releases get bare commands, if these need no files.
-func (cfg mapReduceConfig) fit(f *spec.File, p *topology.Pipeline, st api.Status) error {
+func (cfg mapReduceConfig) fit(f *pipefile.File, p *topology.Pipeline, st api.Status) error {
 	for i, r := range p.Roles {
 		if st.Rules == 0 && p.Bundle == "" {
 			p.Roles[i].Spec, p.Roles[i].Sh = "", f.Roles[r.Name].Sh
@@ -235,13 +236,13 @@ func mapFault(c shell.Command) string {
 }
 
 // mapReduceFile is the pipeline file that the commands stand for.
-func mapReduceFile(cfg mapReduceConfig) (*spec.File, error) {
-	f := &spec.File{
+func mapReduceFile(cfg mapReduceConfig) (*pipefile.File, error) {
+	f := &pipefile.File{
 		Pipeline: topology.Pipeline{Name: mapReduceName, RecordMax: int(min(cfg.RecordMax, math.MaxInt))},
-		Roles: map[string]spec.Role{
-			"input":  {Tap: &spec.Tap{Stdin: true}},
+		Roles: map[string]pipefile.Role{
+			"input":  {Tap: &kinds.Tap{Stdin: true}},
 			"reduce": {Sh: cfg.Reduce, Mode: topology.KindWhole, Order: cfg.Ordered || cfg.direct()},
-			"output": {Sink: &spec.Sink{Stdout: true}},
+			"output": {Sink: &kinds.Sink{Stdout: true}},
 		},
 	}
 	var err error
@@ -257,8 +258,8 @@ func mapReduceFile(cfg mapReduceConfig) (*spec.File, error) {
 	var edges []topology.Edge
 	for i, command := range cfg.Maps {
 		name := fmt.Sprintf("map-%d", i+1)
-		f.Roles[name] = spec.Role{Sh: command, Procs: cfg.procs}
-		f.Roles[lettersRole] = spec.Role{Sink: &spec.Sink{Discard: true}}
+		f.Roles[name] = pipefile.Role{Sh: command, Procs: cfg.procs}
+		f.Roles[lettersRole] = pipefile.Role{Sink: &kinds.Sink{Discard: true}}
 		edges = append(edges, topology.Edge{From: last, To: name}, topology.Edge{From: name, Port: topology.PortDead, To: lettersRole})
 		last = name
 	}
@@ -273,38 +274,38 @@ func mapReduceFile(cfg mapReduceConfig) (*spec.File, error) {
 			key.Sep = "\t"
 		}
 		f.Pipeline.Keys = []topology.EdgeKey{{Edge: toReduce, Key: key}}
-		f.Roles["reduce"] = spec.Role{Sh: cfg.Reduce, Mode: topology.KindWhole, Nodes: min(cfg.Workers, reducersMax), Local: cfg.elsewhere() == ""}
+		f.Roles["reduce"] = pipefile.Role{Sh: cfg.Reduce, Mode: topology.KindWhole, Nodes: min(cfg.Workers, reducersMax), Local: cfg.elsewhere() == ""}
 	}
 	if cfg.elsewhere() != "" {
 		f.Pipeline.Name, f.Files = run.Name(mapReduceName), cfg.Ship
 	}
-	if err := f.Resolve(); err != nil {
+	if err := plan.Resolve(f); err != nil {
 		return nil, err
 	}
 	return f, nil
 }
 
 // readFiles is the tap of the files. Its blocks are as large as its workers can have them.
-func readFiles(cfg mapReduceConfig) (spec.Role, error) {
-	t, size, given := &spec.Tap{}, int64(0), make(map[string]bool)
+func readFiles(cfg mapReduceConfig) (pipefile.Role, error) {
+	t, size, given := &kinds.Tap{}, int64(0), make(map[string]bool)
 	for _, name := range cfg.Files {
 		info, err := os.Stat(name)
 		if err != nil {
-			return spec.Role{}, err
+			return pipefile.Role{}, err
 		}
 		if info.IsDir() {
-			return spec.Role{}, fmt.Errorf("%s is a directory: name the files in it", name)
+			return pipefile.Role{}, fmt.Errorf("%s is a directory: name the files in it", name)
 		}
 		size += info.Size()
 		if name, err = filepath.Abs(name); err != nil {
-			return spec.Role{}, err
+			return pipefile.Role{}, err
 		}
 		if given[name] { // a glob reads it once
-			return spec.Role{}, fmt.Errorf("%s is given twice: a file is read only once", name)
+			return pipefile.Role{}, fmt.Errorf("%s is given twice: a file is read only once", name)
 		}
-		given[name], t.Glob = true, append(t.Glob, spec.Literal(name))
+		given[name], t.Glob = true, append(t.Glob, glob.Quote(name))
 	}
-	return spec.Role{Tap: t, Block: int(min(size/(blocksEach*int64(cfg.Workers)), blockMax))}, nil
+	return pipefile.Role{Tap: t, Block: int(min(size/(blocksEach*int64(cfg.Workers)), blockMax))}, nil
 }
 
 // failures are the records that no map could handle. The zero value has none.

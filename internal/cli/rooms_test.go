@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -375,4 +376,24 @@ func usersOf(table map[string][]string, imp string) ([]string, bool) {
 		}
 	}
 	return nil, false
+}
+
+// TestOnlyPlanWalksAFile keeps the meaning of a file's graph in one package. Other packages walk only pipelines from the cluster's log.
+func TestOnlyPlanWalksAFile(t *testing.T) {
+	walk := regexp.MustCompile(`\.Pipeline(\(\))?\.(Index\(|Upstream\(|Graph\.(In|Out)\()|range .*\.Pipeline(\(\))?\.Graph\.Edges`)
+	knowsFiles := func(imp string) bool {
+		return imp == "weir/internal/pipefile" || imp == "weir/internal/plan" || imp == "weir/node/spec"
+	}
+	for _, f := range sources(t) {
+		if f.test || f.room == "internal/plan" || f.room != "internal/pipefile" && !slices.ContainsFunc(f.imports, knowsFiles) {
+			continue
+		}
+		text, err := os.ReadFile(filepath.Join("..", "..", f.path))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if found := walk.Find(text); found != nil {
+			t.Errorf("%s has %s: ask internal/plan instead", f.path, found)
+		}
+	}
 }

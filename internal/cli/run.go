@@ -19,7 +19,6 @@ import (
 	"weir/internal/run/session"
 	"weir/node"
 	"weir/node/admin"
-	"weir/node/spec"
 )
 
 func newRun(funcs node.Funcs) *cobra.Command {
@@ -98,7 +97,7 @@ func (v *runVerb) run(ctx context.Context, machines joinConfig) error {
 		way = plan.Way{Place: plan.Cluster, Machine: way.Machine, RunName: run.Name(f.Pipeline.Name), Spread: true}
 	}
 	own := []plan.Node{{ID: cmp.Or(way.RunName, datadir.RunNode)}}
-	cfg := session.Config{Plan: plan.New((*pipefile.File)(f), way), Name: f.Pipeline.Name, Nodes: own, Began: began}
+	cfg := session.Config{Plan: plan.New(f, way), Name: f.Pipeline.Name, Nodes: own, Began: began}
 	return v.inSession(cfg, func(s *session.Session) error {
 		prints, typed := usesStdio(s.Plan.File()) // Progress and summary keep out of the way of records.
 		v.quiet, v.meter.bars = prints, true
@@ -127,7 +126,7 @@ func (v *runVerb) ownNode() run.Config {
 }
 
 // checkElsewhere refuses flags and taps that need a pipeline which stays in its cluster. flag names the other machines.
-func (v *runVerb) checkElsewhere(f *spec.File, flag string) error {
+func (v *runVerb) checkElsewhere(f *pipefile.File, flag string) error {
 	switch {
 	case v.DataDir != "" || v.ReplayDead:
 		return exit.Errorf(exit.Usage, "--data-dir and --replay-dead do not go with %s, since the cluster forgets the run at its end: "+

@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/exit"
-	"weir/internal/pipefile"
 	"weir/internal/run/dry"
 )
 
@@ -49,7 +48,7 @@ func (d *dryFlags) run(ctx context.Context, cfg *runVerb) error {
 	ctx, stop := drainOnSignal(ctx, false, func() {})
 	defer stop()
 	log := slog.New(logHandler(cfg.con, cfg.LogLevel))
-	report, err := dry.Run(ctx, (*pipefile.File)(f), dry.Config{Limit: d.limit, Memory: int64(cfg.Memory), Funcs: cfg.Funcs, Log: log})
+	report, err := dry.Run(ctx, f, dry.Config{Limit: d.limit, Memory: int64(cfg.Memory), Funcs: cfg.Funcs, Log: log})
 	if report == nil {
 		return err
 	}

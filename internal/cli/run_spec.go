@@ -7,15 +7,17 @@ import (
 	"os"
 
 	"weir/internal/connector/kinds"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/node/spec"
 	"weir/topology"
 )
 
-// pipedBytesMax is how much is read of a pipeline file that is a pipe, in bytes. It is more than spec.Parse accepts.
+// pipedBytesMax is how much is read of a pipeline file that is a pipe, in bytes. It is more than pipefile.Parse accepts.
 const pipedBytesMax = 1 << 20
 
 // loadOnce is loadSpec for a file that may be a pipe. A pipe is in no directory, so the paths in it are relative to the current one.
-func loadOnce(path string, set map[string]string, w io.Writer) (*spec.File, error) {
+func loadOnce(path string, set map[string]string, w io.Writer) (*pipefile.File, error) {
 	if !isStream(path) {
 		return loadSpec(path, set, w)
 	}
@@ -25,11 +27,11 @@ func loadOnce(path string, set map[string]string, w io.Writer) (*spec.File, erro
 		return nil, tell(w, problemsOf(name, err))
 	}
 	runOnce(f, w)
-	return f, tell(w, f.Lint())
+	return f, tell(w, plan.New(f, plan.Way{}).Lint())
 }
 
 // runOnce takes the schedule from a file that a command runs to its end, and says so. That of a tap of jobs stays.
-func runOnce(f *spec.File, w io.Writer) {
+func runOnce(f *pipefile.File, w io.Writer) {
 	if f.Pipeline.Schedule.Reads() {
 		f.Pipeline.Schedule = topology.Schedule{}
 		fmt.Fprintln(w, "weir: this runs once, now; weir start and weir apply keep the schedule")
@@ -37,7 +39,7 @@ func runOnce(f *spec.File, w io.Writer) {
 }
 
 // parsePipe reads the pipeline file at path, and calls it name. It refuses a variable without a value.
-func parsePipe(path, name string, set map[string]string) (*spec.File, error) {
+func parsePipe(path, name string, set map[string]string) (*pipefile.File, error) {
 	pipe, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -47,7 +49,7 @@ func parsePipe(path, name string, set map[string]string) (*spec.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	f, err := spec.Parse(name, text, set)
+	f, err := pipefile.Parse(name, text, set, plan.Resolve)
 	if err != nil {
 		return nil, err
 	}

@@ -30,7 +30,6 @@ import (
 	"weir/node"
 	"weir/node/admin"
 	"weir/node/api"
-	"weir/node/spec"
 	"weir/topology"
 )
 
@@ -377,7 +376,7 @@ func newNode(
 
 // role assembles a role. It takes its settings from the cluster, but for a node of up: the file of that run is newer than what its data
 // dir remembers.
-func (cfg *startConfig) role(f *spec.File, name string, env assemble.Env) (node.Role, error) {
+func (cfg *startConfig) role(f *pipefile.File, name string, env assemble.Env) (node.Role, error) {
 	name = cfg.serves(f, name)
 	inFile := strings.TrimPrefix(name, f.Pipeline.Name+"/")
 	if r, ok := f.Roles[inFile]; ok {
@@ -386,10 +385,10 @@ func (cfg *startConfig) role(f *spec.File, name string, env assemble.Env) (node.
 	}
 	way := plan.Way{Place: plan.Processes, Machine: assemble.ThisMachine(), DataDir: cfg.DataDir != ""}
 	if cfg.HelloFD != 0 {
-		return assemble.Role(plan.New((*pipefile.File)(f), way), name, env)
+		return assemble.Role(plan.New(f, way), name, env)
 	}
 	way.Place, way.Keep = plan.Standing, true
-	return assemble.Adopting(plan.New((*pipefile.File)(f), way), name, env)
+	return assemble.Adopting(plan.New(f, way), name, env)
 }
 
 // secret finds the secret of the cluster. A node that belongs to none yet, and joins none, makes one: then made has it too.
@@ -426,7 +425,7 @@ func (cfg *startConfig) machine(hostname func() (string, error)) string {
 
 // serves is the role of a node that a --role is, as node.Role has it: that of the file's pipeline, unless
 // it names another, or all.
-func (cfg *startConfig) serves(f *spec.File, role string) string {
+func (cfg *startConfig) serves(f *pipefile.File, role string) string {
 	if all, ok := strings.CutPrefix(role, "*/"); ok {
 		return all
 	}
@@ -445,15 +444,15 @@ func exitBroken(stderr io.Writer, err error) {
 
 // file says what the roles are: the one that was named, or one made of the program after --,
 // which serves the role in whatever pipeline there is.
-func (cfg *startConfig) file() (*spec.File, error) {
+func (cfg *startConfig) file() (*pipefile.File, error) {
 	if cfg.File != "" {
-		f, err := spec.Load(cfg.File, cfg.Set)
+		f, err := pipefile.Load(cfg.File, cfg.Set, plan.Resolve)
 		if err != nil {
 			return nil, exit.With(exit.Config, err)
 		}
 		return f, nil
 	}
-	f := new(spec.File)
+	f := new(pipefile.File)
 	if len(cfg.Program) == 0 {
 		return f, nil
 	}
@@ -461,5 +460,5 @@ func (cfg *startConfig) file() (*spec.File, error) {
 	if !of {
 		pipeline, role = "", pipeline
 	}
-	return spec.Command(pipeline, role, cfg.Program, cfg.Capacity), nil
+	return pipefile.Command(pipeline, role, cfg.Program, cfg.Capacity), nil
 }

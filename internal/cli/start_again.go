@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/pipefile"
 	"weir/internal/run"
 	"weir/internal/run/session"
 	"weir/node"
@@ -33,9 +32,9 @@ func (cfg *startConfig) goOn(ctx context.Context, n *node.Node, log *slog.Logger
 			st, err := n.Status(ctx)
 			p := pipelineOf(st, f.Pipeline.Name)
 			switch {
-			case err != nil || !st.Quorum || len(st.Nodes) == 1 && !session.Stores(st, (*pipefile.File)(f)):
+			case err != nil || !st.Quorum || len(st.Nodes) == 1 && !session.Stores(st, f):
 			case p.State == "failed" && len(st.Nodes) == 1 && p.RecordsIn == 0 && p.GoesOn:
-				r := session.Revision((*pipefile.File)(f))
+				r := session.Revision(f)
 				r.Version = p.Version
 				if _, err := n.Apply(ctx, r); err != nil {
 					cfg.sayFailed(log, p, err)

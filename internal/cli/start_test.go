@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"weir/internal/base/exit"
-	"weir/node/spec"
+	"weir/internal/pipefile"
 	"weir/topology"
 )
 
@@ -67,7 +67,7 @@ func TestStartUsage(t *testing.T) {
 
 // A role of a file is that of the file's pipeline, and a program after -- serves what it is named for.
 func TestStartServes(t *testing.T) {
-	f := &spec.File{Pipeline: topology.Pipeline{Name: "p"}}
+	f := &pipefile.File{Pipeline: topology.Pipeline{Name: "p"}}
 	for _, tt := range []struct{ file, role, want string }{
 		{"p.yaml", "work", "p/work"},
 		{"p.yaml", "p/work", "p/work"},

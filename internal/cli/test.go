@@ -21,7 +21,6 @@ import (
 	"weir/internal/plan"
 	"weir/internal/run/cases"
 	"weir/node"
-	"weir/node/spec"
 )
 
 // caseTimeout is how long a case may take by default. A sample takes seconds, also through a program that is slow to start.
@@ -165,14 +164,14 @@ func (cfg *testConfig) writeReport(results []cases.Result) error {
 }
 
 // lintTests returns what is wrong with the cases of a file. It is a warning, since the pipeline can run.
-func lintTests(path string, f *spec.File) []spec.Problem {
-	_, err := cases.Load(path, (*pipefile.File)(f))
+func lintTests(path string, f *pipefile.File) []plan.Problem {
+	_, err := cases.Load(path, f)
 	if err == nil {
 		return nil
 	}
 	problems := problemsOf(path, err)
 	for i := range problems {
-		problems[i].Severity = spec.SeverityWarning
+		problems[i].Severity = plan.SeverityWarning
 	}
 	return problems
 }

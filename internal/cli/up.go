@@ -20,7 +20,6 @@ import (
 	"weir/internal/run/session"
 	"weir/internal/run/supervisor"
 	"weir/node"
-	"weir/node/spec"
 )
 
 func newUp(funcs node.Funcs) *cobra.Command {
@@ -70,8 +69,8 @@ func (v *runVerb) up(ctx context.Context) error {
 	return v.inProcesses(ctx, f, run.Processes{Config: v.fleet(exe), Signals: signals})
 }
 
-func (v *runVerb) inProcesses(ctx context.Context, f *spec.File, at run.Processes) error {
-	p := plan.New((*pipefile.File)(f), plan.Way{Place: plan.Processes, Machine: assemble.ThisMachine(), DataDir: v.DataDir != ""})
+func (v *runVerb) inProcesses(ctx context.Context, f *pipefile.File, at run.Processes) error {
+	p := plan.New(f, plan.Way{Place: plan.Processes, Machine: assemble.ThisMachine(), DataDir: v.DataDir != ""})
 	return v.inSession(session.Config{Plan: p, Name: f.Pipeline.Name, Nodes: p.Nodes(v.Voters)}, func(s *session.Session) error {
 		prints, typed := usesStdio(p.File())
 		v.meter.bars = !prints && !typed // records on the terminal would be wiped with the bars

@@ -157,7 +157,7 @@ func (f *File) FillDefaults() {
 
 // WrittenRoles returns the roles that the user has written, in the order of the graph.
 func (f *File) WrittenRoles() []string {
-	return slices.DeleteFunc(f.Pipeline.Graph.Roles(), func(name string) bool { return f.Roles[name].IsTotal() })
+	return slices.DeleteFunc(f.Pipeline.Graph.Roles(), func(name string) bool { return f.WrittenName(name) != name })
 }
 
 // AsWritten returns a role without its defaults and the values of variables. A File made in Go has only the zero Role.

@@ -125,8 +125,8 @@ func (p *Plan) storage(name string) (_ Storage, why string) {
 	return Spool, why
 }
 
-// HoldsAcks reports whether a step with state acks a line only when the roles downstream have. A dedupe must do so without a data
-// directory, since nothing else would have the line after a crash. It also must if its acks are awaited: they end a job, or tell a
+// HoldsAcks reports whether a step with state acks a line only when the roles downstream have. One such as dedupe must do so without a
+// data directory, since nothing else would have the line after a crash. It also must if its acks are awaited: they end a job, or tell a
 // window that it has a whole file.
 func (p *Plan) HoldsAcks(name string, awaited bool) bool {
 	return p.of(name).step.Stateful && (awaited || !p.way.DataDir)

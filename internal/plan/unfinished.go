@@ -17,7 +17,8 @@ func (p *Plan) Hashes() (flow, sums string, ways map[string]string) {
 	ways = make(map[string]string)
 	for _, logged := range p.file.Pipeline.Roles {
 		name, r := logged.Name, p.of(logged.Name)
-		if all = append(all, name, logged.Send); r.Step != nil {
+		all = append(all, name, logged.Send)
+		if r.Step != nil {
 			all = append(all, r.Step, r.Records)
 		}
 		if r.kind == KindTotal && r.Every == 0 {

@@ -84,7 +84,7 @@ func FitOneNode(f *pipefile.File, cpus int) {
 		f.Roles[name] = r
 	}
 	// One node has all groups of an aggregate, so its partial sums need not be parted by key.
-	f.Pipeline.Keys = slices.DeleteFunc(f.Pipeline.Keys, func(k topology.EdgeKey) bool { return f.Roles[k.To].IsTotal() })
+	f.Pipeline.Keys = slices.DeleteFunc(f.Pipeline.Keys, func(k topology.EdgeKey) bool { return kindOf(f.Roles[k.To]) == KindTotal })
 	for i := range f.Pipeline.Roles {
 		r := &f.Pipeline.Roles[i]
 		r.Nodes, r.Needs = min(r.Nodes, 1), nil

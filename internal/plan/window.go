@@ -37,8 +37,8 @@ func (p *Plan) liveWindows() []string {
 	})
 }
 
-// expires reports whether a role is a step such as dedupe whose keys may expire while lines come. Its input never ends, or a window downstream takes
-// stdin or a program for endless.
+// expires reports whether a role is a step such as dedupe whose keys may expire while lines come. Its input never ends, or a window
+// downstream takes stdin or a program for endless.
 func (p *Plan) expires(name string) bool {
 	if !p.of(name).step.Stateful {
 		return false

@@ -233,7 +233,8 @@ func (r *clusterRun) watch(ctx, alive context.Context) error {
 
 // look returns an error if the pipeline cannot come to its end.
 func (r *clusterRun) look(ctx, alive context.Context, st api.Status) error {
-	if r.last = st; time.Since(r.warnedAt) >= warningsEvery {
+	r.last = st
+	if time.Since(r.warnedAt) >= warningsEvery {
 		r.logWarnings(alive, false)
 	}
 	p := supervise.PipelineOf(st, r.pipeline.Name)
