@@ -18,12 +18,13 @@ import (
 
 	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/internal/run"
 	"weir/internal/run/session"
 	"weir/internal/run/supervisor"
 	"weir/internal/tier"
 	"weir/node/api"
-	"weir/node/spec"
 )
 
 // The fleet is tested with fake nodes: processes that keep the contract of `weir start` or break
@@ -56,7 +57,7 @@ func newFakeFleet(t *testing.T, killAfter time.Duration, do fakes) (*fakeFleet, 
 			t.Errorf("left running: %s", left)
 		}
 	})
-	f, err := spec.Parse("p.yaml", []byte(fakePipeline), nil)
+	f, err := pipefile.Parse("p.yaml", []byte(fakePipeline), nil, plan.Resolve)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,7 +78,7 @@ func newFakeFleet(t *testing.T, killAfter time.Duration, do fakes) (*fakeFleet, 
 type fakeFleet struct {
 	supervisor.Config
 	verb   *runVerb
-	file   *spec.File
+	file   *pipefile.File
 	stdout bytes.Buffer
 }
 
