@@ -15,8 +15,8 @@ import (
 	"weir/stream/wire"
 )
 
-// instance is a role over one shard.
-type instance struct {
+// Instance is a role over one shard.
+type Instance struct {
 	Tap     stream.SpoolTap
 	Sink    stream.Sink
 	Handler *stream.SinkHandler // Each shard has its own, since what a sink has seen moves with its state.
@@ -26,7 +26,7 @@ type instance struct {
 	store  *guarded
 }
 
-func (r *Role) open(ctx context.Context, sh consensus.Shard) (*instance, error) {
+func (r *Role) open(ctx context.Context, sh consensus.Shard) (*Instance, error) {
 	cfg := &r.host.cfg
 	pipeline := r.cfg.Pipeline.Name
 	m, owner, err := r.host.own(ctx, storeName(pipeline, sh))
@@ -34,7 +34,7 @@ func (r *Role) open(ctx context.Context, sh consensus.Shard) (*instance, error) 
 		return nil, err
 	}
 	log := cfg.Log.With("role", sh.Role, "shard", sh.Number)
-	in := &instance{number: sh.Number, store: &guarded{owner: owner, role: ctx, moved: r.cfg.Moved}}
+	in := &Instance{number: sh.Number, store: &guarded{owner: owner, role: ctx, moved: r.cfg.Moved}}
 	in.Tap, in.Sink, err = r.cfg.Open(in.store, Shard{
 		Pipeline: pipeline,
 		Role:     sh.Role,
@@ -60,7 +60,7 @@ func (h *Host) keeps(sh consensus.Shard) bool {
 }
 
 // watch tells the role when an instance gets late records, or loses its store.
-func (r *Role) watch(ctx context.Context, in *instance) error {
+func (r *Role) watch(ctx context.Context, in *Instance) error {
 	for {
 		select {
 		case <-in.Tap.Late():
@@ -74,7 +74,7 @@ func (r *Role) watch(ctx context.Context, in *instance) error {
 	}
 }
 
-func (in *instance) lowWater(m wire.LowWater) {
+func (in *Instance) lowWater(m wire.LowWater) {
 	in.Handler.ForgetBelow(m)
 	if in.step != nil {
 		in.step.LowWater(m)

@@ -28,7 +28,7 @@ func (r *Role) Partitions(context.Context) (partitions []string, _ error) {
 
 // Tap returns the tap of a partition, or nil before Begin has ended.
 func (r *Role) Tap(partition string) stream.SpoolTap {
-	for i, in := range r.instances() {
+	for i, in := range r.Instances() {
 		if r.shards[i].Partition() == partition {
 			return in.Tap
 		}
@@ -56,13 +56,13 @@ func (r *Role) Kept() bool {
 
 // Periodic reports whether the role has output before its input ends. Until Begin has ended, it may have.
 func (r *Role) Periodic() bool {
-	all := r.instances()
+	all := r.Instances()
 	return len(all) == 0 || all[0].Tap.Periodic()
 }
 
 // Holds reports whether any shard has open input, and whether any has unread output. Until Begin has ended, it may have the latter.
 func (r *Role) Holds() (open, cut bool) {
-	all := r.instances()
+	all := r.Instances()
 	for _, in := range all {
 		hasOpen, hasCut := in.Tap.Holds()
 		open = open || hasOpen
@@ -73,14 +73,14 @@ func (r *Role) Holds() (open, cut bool) {
 
 // Cut ends the present period of all shards.
 func (r *Role) Cut() {
-	for _, in := range r.instances() {
+	for _, in := range r.Instances() {
 		in.Tap.Cut()
 	}
 }
 
 // Waits adds up the [stream.WholeTap.Waits] of its shards.
 func (r *Role) Waits() (bytes int64, when, fault string) {
-	for _, in := range r.instances() {
+	for _, in := range r.Instances() {
 		n, runs, failure := in.Tap.Waits()
 		bytes += n
 		fault = cmp.Or(fault, failure)
@@ -96,7 +96,7 @@ func (r *Role) Movable() bool { return true }
 
 // Watermark returns that of its step. A step has one shard.
 func (r *Role) Watermark() *state.Watermark {
-	if all := r.instances(); len(all) > 0 && all[0].step != nil {
+	if all := r.Instances(); len(all) > 0 && all[0].step != nil {
 		return all[0].step.Watermark()
 	}
 	return nil
@@ -104,7 +104,7 @@ func (r *Role) Watermark() *state.Watermark {
 
 // Missing returns the counts of its step.
 func (r *Role) Missing() []field.Count {
-	if all := r.instances(); len(all) > 0 && all[0].step != nil {
+	if all := r.Instances(); len(all) > 0 && all[0].step != nil {
 		return all[0].step.Missing()
 	}
 	return nil
@@ -112,7 +112,7 @@ func (r *Role) Missing() []field.Count {
 
 // Stalled says for what the role has waited unusually long, or returns "".
 func (r *Role) Stalled() string {
-	all := r.instances()
+	all := r.Instances()
 	for _, sh := range r.logged() {
 		waited := time.Since(r.made)
 		if all != nil {

@@ -42,7 +42,7 @@ type Role struct {
 	index  []int             // It has the place in shards of each shard of the role, or -1.
 	made   time.Time
 	late   chan struct{} // a flag: an instance has got records after its end
-	begun  atomic.Pointer[[]*instance]
+	begun  atomic.Pointer[[]*Instance]
 
 	mu       sync.Mutex                  // It orders Begin with the calls whose effect must reach the instances.
 	marks    map[[2]uint64]wire.LowWater // These came before Begin had ended, by source and generation.
@@ -74,7 +74,7 @@ func (r *Role) Current(p consensus.Pipeline) bool {
 
 // Begin waits until the backups agree with this node, and opens an instance for each shard. All commits last as long as ctx.
 func (r *Role) Begin(ctx context.Context) error {
-	var all []*instance
+	var all []*Instance
 	for _, sh := range r.shards {
 		in, err := r.open(ctx, sh)
 		if errors.Is(err, ErrMoved) {
@@ -98,8 +98,8 @@ func (r *Role) Begin(ctx context.Context) error {
 	return nil
 }
 
-// instances returns those of all its shards, or none before Begin has ended.
-func (r *Role) instances() []*instance {
+// Instances returns those of all its shards, or none before Begin has ended.
+func (r *Role) Instances() []*Instance {
 	if all := r.begun.Load(); all != nil {
 		return *all
 	}
@@ -109,7 +109,7 @@ func (r *Role) instances() []*instance {
 // Run does the instances' own work until ctx is done or one of them fails.
 func (r *Role) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
-	for _, in := range r.instances() { // ctx ends these goroutines.
+	for _, in := range r.Instances() { // ctx ends these goroutines.
 		group.Go(func() error { return in.Handler.Run(ctx) })
 		group.Go(func() error { return r.watch(ctx, in) })
 		if in.step != nil {
@@ -121,7 +121,7 @@ func (r *Role) Run(ctx context.Context) error {
 
 // Handle gives each record to the sink of its shard. The shards write at the same time, so they share the wait for disks and backups.
 func (r *Role) Handle(ctx context.Context, b *stream.Batch) error {
-	all := r.instances()
+	all := r.Instances()
 	if len(r.index) == 1 {
 		return all[0].Handler.Handle(ctx, b)
 	}
@@ -146,14 +146,14 @@ func (r *Role) Handle(ctx context.Context, b *stream.Batch) error {
 	return group.Wait()
 }
 
-// lowWater is the OnLowWater of the role's inlet.
-func (r *Role) lowWater(m wire.LowWater) {
+// LowWater is the OnLowWater of the role's inlet.
+func (r *Role) LowWater(m wire.LowWater) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if key := [2]uint64{m.Source, m.Gen}; r.marks != nil && m.Next >= r.marks[key].Next {
 		r.marks[key] = m
 	}
-	for _, in := range r.instances() {
+	for _, in := range r.Instances() {
 		in.lowWater(m)
 	}
 }
@@ -163,20 +163,25 @@ func (r *Role) TakeLate(on bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.takeLate = on
-	for _, in := range r.instances() {
+	for _, in := range r.Instances() {
 		in.Handler.TakeLate(on)
 	}
 }
 
-// Attach makes the role the handler of an inlet. That passes on flushes only if the sink may buffer: see [Open].
+// Attach makes the role the handler of an inlet.
 func (r *Role) Attach(inlet *stream.InletConfig) {
 	inlet.Handler = r
-	inlet.OnLowWater = r.lowWater
+	inlet.OnLowWater = r.LowWater
+	inlet.OnFlush = r.OnFlush()
+}
+
+// OnFlush returns the OnFlush of the role's inlet. It is nil unless the sink may buffer: see [Open].
+func (r *Role) OnFlush() func() {
 	durable := r.host.cfg.Dir != "" && r.cfg.Pipeline.Owner == ""
 	if durable && !FeedsState(r.cfg.Pipeline.Whole(), r.cfg.Role.Name) || r.cfg.Role.Gather != topology.GatherOrder {
-		return
+		return nil
 	}
-	inlet.OnFlush = func() {
+	return func() {
 		for _, h := range r.Handlers() {
 			if flush := h.OnFlush(); flush != nil {
 				flush()
@@ -187,7 +192,7 @@ func (r *Role) Attach(inlet *stream.InletConfig) {
 
 // Handlers returns that of each shard, or none before Begin has ended.
 func (r *Role) Handlers() (all []*stream.SinkHandler) {
-	for _, in := range r.instances() {
+	for _, in := range r.Instances() {
 		all = append(all, in.Handler)
 	}
 	return all
@@ -202,9 +207,9 @@ func FeedsState(p topology.Pipeline, role string) bool {
 }
 
 // Close ends the instances. Their stores stay.
-func (r *Role) Close() error { return closeAll(r.instances()) }
+func (r *Role) Close() error { return closeAll(r.Instances()) }
 
-func closeAll(all []*instance) (err error) {
+func closeAll(all []*Instance) (err error) {
 	for _, in := range all {
 		if failed := in.Sink.Close(); failed != nil {
 			err = errors.Join(err, fmt.Errorf("close shard %d: %w", in.number, failed))
