@@ -217,14 +217,14 @@ func (p *Plan) lintInput(name string) (texts []string) {
 	for _, e := range p.index.In(name) {
 		t := p.of(e.From)
 		if (t.tap.Stdin || t.tap.Program.IsSet()) && t.Records == Lines && t.AnyRecords && r.Mode == topology.KindEach && r.Rate == 0 {
-			say("starts its program anew for each line of role %s, some 200 a second: set records: block there, if all roles that "+
-				"read it take many lines at once", e.From)
+			say("starts a process for each line, which limits it to about 200 lines a second: set records: block on role %s, if all "+
+				"roles that it feeds accept many lines at once", e.From)
 		}
 	}
 	blame(r.Mode == topology.KindEach, "merged", func(from string, t *role) bool {
 		return t.Records == Lines && p.file.AsWritten(from).Records == "" && t.tap.Jobs == nil && p.feedsMerge[from]
-	}, "starts its program anew for each line, some 200 a second, as what role %s reads is merged: mode: line does 20,000, with a "+
-		"program that answers each line by one")
+	}, "starts a process for each line, since the lines of role %s are merged, which limits it to about 200 lines a second: use "+
+		"mode: line with a program that prints one line for each input line")
 	blame(r.posts(), "posted", func(from string, t *role) bool { return t.Records == Blocks && p.file.AsWritten(from).Records == "" },
 		"posts blocks of many lines, as role %s cuts them: set records: line there for a request a line, or records: block if that is meant")
 	if warning := r.sink.Warning; warning != "" {

@@ -29,16 +29,13 @@ func membersOf(value []byte) members {
 	return members{text: value}
 }
 
-// Members yields the name and the JSON text of each member of an object.
+// Members yields the name and the JSON text of each member of an object, or each element of an array without a name.
 func Members(object []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func(name, value []byte) bool) {
 		for m := membersOf(object); m.next() && yield(m.name, m.value); {
 		}
 	}
 }
-
-// Children yields the members of a valid object, or the elements of a valid array, which have no names.
-func Children(value []byte) iter.Seq2[[]byte, []byte] { return Members(value) }
 
 // First returns the value with which a text begins. It may be empty, or no valid JSON.
 func First(text []byte) []byte { return text[:max(0, valueEnd(text, 0))] }

@@ -197,7 +197,7 @@ func (s *shape) learn(value []byte, depth int) {
 	default:
 		s.Kind = k
 	}
-	for name, child := range field.Children(value) {
+	for name, child := range field.Members(value) {
 		i, known := s.byName[string(name)]
 		if !known && len(s.Fields) == fieldsMax {
 			continue

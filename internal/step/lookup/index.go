@@ -34,7 +34,7 @@ func AppendKey(dst []byte, v jq.Value) ([]byte, bool) {
 		return v.AppendText(dst), true
 	case jq.Array:
 		dst = append(dst, 0xff) // No text in UTF-8 has this byte.
-		for _, item := range field.Children(v.AppendKey(nil)) {
+		for _, item := range field.Members(v.AppendKey(nil)) {
 			switch jq.KindOf(item) {
 			case jq.Null:
 				return dst, false
