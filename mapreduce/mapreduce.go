@@ -58,6 +58,10 @@ func Run(ctx context.Context, job Job) error {
 		case <-over.Done():
 		}
 	})
+	var here run.Here
+	if err == nil {
+		here.Node, err = run.NewNode(cfg) // Reduce must not begin if this fails.
+	}
 	if err != nil {
 		stop()
 		return err
@@ -81,7 +85,7 @@ func Run(ctx context.Context, job Job) error {
 		}
 		reduced <- err
 	}()
-	if err = cmp.Or(run.Run(ctx, cfg, run.Here{}), context.Cause(ctx)); err != nil {
+	if err = cmp.Or(run.Run(ctx, cfg, here), context.Cause(ctx)); err != nil {
 		cancel(err) // what was reduced is not all
 	}
 	close(results)

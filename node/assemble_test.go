@@ -227,3 +227,15 @@ func TestRateCounts(t *testing.T) {
 		}
 	}
 }
+
+func TestRoleThatNoNodeCanHave(t *testing.T) {
+	f := load(t, t.TempDir(), "pipeline: p\ngraph: in -> out\nroles: {in: {tap: put}, out: {sink: discard}}")
+	for role, want := range map[string]string{
+		"in":    "role in: no node serves it: weir put brings its records",
+		"other": "pipeline p has no role other: it has in, out",
+	} {
+		if _, err := Assemble(f, role, AssembleOptions{}); fmt.Sprint(err) != want || stream.ExitCode(err) != 2 {
+			t.Errorf("role %s: got %v with exit code %d, want %s with 2", role, err, stream.ExitCode(err), want)
+		}
+	}
+}

@@ -43,6 +43,14 @@ func ThisMachine() plan.Machine {
 	return plan.Machine{CPUs: platform.CPUs(), Threads: platform.Workers()}
 }
 
+// usageError says that a node was given a role which it cannot have.
+type usageError string
+
+func (e usageError) Error() string { return string(e) }
+
+// ExitCode is what stream.ExitCode finds.
+func (usageError) ExitCode() int { return exit.Usage }
+
 // builder makes one role.
 type builder struct {
 	Env
@@ -59,7 +67,7 @@ func Role(p *plan.Plan, role string, env Env) (runner.Role, error) {
 	r, ok := f.Roles[name]
 	if !ok {
 		have := strings.Join(p.WrittenRoles(), ", ")
-		return runner.Role{}, exit.Errorf(exit.Usage, "pipeline %s has no role %s: it has %s", f.Pipeline.Name, name, have)
+		return runner.Role{}, usageError(fmt.Sprintf("pipeline %s has no role %s: it has %s", f.Pipeline.Name, name, have))
 	}
 	if err := cmp.Or(f.Unset(name), readsOutput(f, r)); err != nil {
 		return runner.Role{}, err

@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/glob"
 	"weir/internal/base/prune"
 	"weir/internal/connector"
@@ -35,7 +34,7 @@ func (b *builder) where() connector.Env {
 func (b *builder) tap() error {
 	r := b.plan.File().Roles[b.name]
 	if kinds.OfTap(r.Tap).Unserved {
-		return exit.Errorf(exit.Usage, "no node serves it: weir put brings its records")
+		return usageError("no node serves it: weir put brings its records")
 	}
 	own := b.plan.Tap(b.name, r.Records)
 	b.made.Counted = own.Env.Counted

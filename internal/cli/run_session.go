@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"os"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -58,7 +57,6 @@ type runVerb struct {
 	stdout   io.Writer
 	con      *terminal.Console
 	watchdog session.Watchdog
-	session  atomic.Pointer[session.Session] // It is nil until the session is open.
 	meter    meter
 }
 
@@ -102,7 +100,7 @@ func (v *runVerb) abort(ctx context.Context, err error, took time.Duration) {
 	ctx, reported := context.WithTimeout(ctx, reportWait)
 	go func() { // ended with the process
 		defer reported()
-		s := v.session.Load()
+		s := v.watchdog.Session()
 		if s != nil {
 			v.con.Show("")
 			defer v.abandon()
@@ -120,7 +118,7 @@ func (v *runVerb) abort(ctx context.Context, err error, took time.Duration) {
 
 // abandon tidies up before the process ends at once. Any goroutine may call it while the session is open.
 func (v *runVerb) abandon() {
-	_ = os.Remove(v.session.Load().Socket) // it may not be there yet
+	_ = os.Remove(v.watchdog.Session().Socket) // it may not be there yet
 	v.con.Show("")
 }
 
@@ -148,7 +146,6 @@ func (v *runVerb) inSession(cfg session.Config, do func(*session.Session) error)
 	if v.con.Live && !v.again {
 		v.meter.Total = inputSize(cfg.Plan.File())
 	}
-	v.session.Store(s)
 	return s.Close(do(s))
 }
 
@@ -176,7 +173,7 @@ func usesStdio(f *pipefile.File) (prints, typed bool) {
 
 // runJob submits the job of --submit once the cluster has the pipeline, waits for its end, and prints the result.
 func (v *runVerb) runJob(ctx context.Context) error {
-	s := v.session.Load()
+	s := v.watchdog.Session()
 	node, cfg := &jobNode{addr: "unix:" + s.Socket}, submitConfig{}
 	cfg.Pipeline, cfg.Doc, cfg.ID = s.Name, json.RawMessage(v.Submit), api.NewJobID()
 	job, err := cfg.submit(ctx, node.persist)
@@ -210,7 +207,7 @@ func (v *runVerb) Progress(st api.Status, p api.Pipeline, nodes int, took time.D
 // Summary tells how the run went.
 func (v *runVerb) Summary(figs session.Figures, st api.Status, kill supervisor.Kill) error {
 	v.con.Show("")
-	switch s := v.session.Load(); {
+	switch s := v.watchdog.Session(); {
 	case v.JSON:
 		if err := json.NewEncoder(v.stdout).Encode(figs); err != nil {
 			return fmt.Errorf("write the figures: %w", err)

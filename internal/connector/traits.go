@@ -13,6 +13,7 @@ type TapTraits struct {
 	Rereadable bool // A run can read it again from its start, and can tell whether it has changed.
 	StableIDs  bool // A record that it reads again has the same ID, so sinks can drop the duplicate.
 	Ordered    bool // Its records have one order. Otherwise only those of each partition have one.
+	SkipsOld   bool // Without a position, it begins at the present end of its input.
 	Commits    bool // It also stores its position outside weir, and may continue from there.
 
 	// Spent says why a second run reads nothing, with the remedy; "" = it may find more.

@@ -19,7 +19,7 @@ const (
 
 	Continues   Again = "continues after what it has read"
 	StartsOver  Again = "starts over"
-	TakesNew    Again = "takes what comes then"
+	TakesNew    Again = "takes only what comes then"
 	KeepsState  Again = "continues with its state"
 	BeginsEmpty Again = "begins empty"
 
@@ -30,18 +30,20 @@ const (
 
 	Appends   Again = "appends"
 	Replaces  Again = "replaces its file"
+	Renames   Again = "renames its file, and begins another"
 	AddsFiles Again = "adds files, or replaces those of the same name"
 	Upserts   Again = "replaces rows by their key"
 )
 
 func (p *Plan) again(name string) Again {
 	r := p.of(name)
-	remembers := p.way.DataDir || p.way.Place == Standing // The log of a cluster has the positions.
 	switch {
 	case r.tap.Listens, r.tap.Unserved, r.tap.Jobs != nil:
 		return TakesNew
-	case r.kind == KindTap && (r.tap.Resumes && remembers || p.commits(name)):
+	case r.kind == KindTap && (r.tap.Resumes && p.way.DataDir || p.commits(name)):
 		return Continues
+	case r.tap.SkipsOld:
+		return TakesNew
 	case r.kind == KindTap:
 		return StartsOver
 	case r.kind.HasState() && !p.way.DataDir:
@@ -56,10 +58,14 @@ func (p *Plan) again(name string) Again {
 		return Nothing
 	case r.sink.RecordName != "":
 		return AddsFiles
-	case r.sink.File != "" && !r.sink.Rotates && !remembers && !r.Sink.Append && !p.feedOf(name).Continues:
-		return Replaces
+	case r.sink.File == "", r.sink.Rotates, r.Sink.Append, p.way.DataDir:
+		return Appends
+	case p.way.Keep:
+		return Renames
+	case p.feedOf(name).Continues:
+		return Appends
 	}
-	return Appends
+	return Replaces
 }
 
 // MayRepeat reports whether a role is a tap that keeps no position, and may give the same lines at its next start.

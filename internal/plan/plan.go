@@ -5,7 +5,7 @@
 // Resolve decides what holds for each way to run, and writes that into the File, since the cluster's log must have it: which
 // aggregates are split, which windows are live, and who emits blocks. New fits a copy of that File to one Way.
 //
-// Plan.Role is the summary that weir lint --explain prints. Load, Tap, Sink, Step, Whole and Program have the settings from which
+// Plan.Role is the summary that weir lint --explain prints. Methods such as Load, Tap, Step and Program have the settings from which
 // package assemble makes a role. To add a decision, add a field to one of these, and to the records in testdata.
 package plan
 

@@ -46,8 +46,8 @@ type Place interface {
 	run(context.Context, Config) error
 }
 
-// Run runs a pipeline until it has finished or failed, or Look ends it. The end of ctx is an interrupt, whose cause Run returns.
-// The error of a failed pipeline is a *node.FailedError. Run returns with nothing running.
+// Run runs a pipeline until it has finished or failed, or Look ends it. The end of ctx is an interrupt. Run then returns its cause, or
+// for Processes exit.ErrInterrupted. The error of a failed pipeline is a *node.FailedError. Run returns with nothing running.
 func Run(ctx context.Context, cfg Config, at Place) error {
 	if cfg.Look == nil {
 		cfg.Look = func(api.Status) error { return nil }

@@ -77,7 +77,7 @@ func tapTraits(path string, patterns []string, o connector.TapOptions) connector
 	return connector.TapTraits{
 		Endless: endless, Resumes: true, Rereadable: !endless, StableIDs: true, Ordered: !o.Watch && !takesTurns,
 		Sharable: true, Origin: true, WholeFiles: !o.Follow, Follows: o.Follow, Journals: takesTurns || o.Follow && o.Events != nil,
-		File: path, Globs: patterns,
+		File: path, Globs: patterns, SkipsOld: o.FromEnd,
 		Size: func() int64 { return read.Size(path, patterns) },
 	}
 }

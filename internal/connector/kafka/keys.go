@@ -90,7 +90,7 @@ var TapKind = connector.Tap[*TapSettings]{
 	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
 		names, patterns := s.topics()
 		return connector.TapTraits{
-			Endless: !s.UntilEnd, Resumes: true, StableIDs: true, Commits: s.Group != "",
+			Endless: !s.UntilEnd, Resumes: true, StableIDs: true, Commits: s.Group != "", SkipsOld: s.Latest,
 			Remote: true, Headers: true, Origin: true, WholeFiles: true,
 			Brokers: s.Brokers, Topics: names, TopicPatterns: patterns,
 		}

@@ -57,6 +57,9 @@ func (w *Watchdog) Guard(ctx context.Context, do func(context.Context) error, ab
 	return w.explain(do(ctx))
 }
 
+// Session returns the session that it watches, or nil. Open may not have returned it yet.
+func (w *Watchdog) Session() *Session { return w.session.Load() }
+
 // explain replaces an interrupt that the timeout has caused.
 func (w *Watchdog) explain(err error) error {
 	if expired := w.expired.Load(); expired != nil && (errors.Is(err, exit.ErrInterrupted) || errors.Is(err, context.Canceled)) {
