@@ -154,6 +154,6 @@ func until(ts *testscript.TestScript, neg bool, args []string, within time.Durat
 		if time.Since(began) > within {
 			ts.Fatalf("%q did not come", args[0])
 		}
-		time.Sleep(50 * time.Millisecond) // between two looks
+		time.Sleep(min(50*time.Millisecond+time.Since(began)/4, 300*time.Millisecond)) // between two looks, each of which starts a process
 	}
 }

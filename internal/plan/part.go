@@ -59,13 +59,14 @@ func (p *Plan) PartFrom(entries ...string) Part {
 	return part
 }
 
-// Entry returns how input enters at a role: its cut, and the key of the role's first edge, if that has one.
+// Entry returns how input enters at a role: its cut, and the key of the role's first edge, if the file gives it one.
 func (p *Plan) Entry(name string) (records string, key topology.Key, keyed bool) {
 	in := p.index.In(name)
 	if len(in) == 0 {
 		return p.of(name).Records, key, false
 	}
 	key, keyed = p.index.Key(in[0])
+	keyed = keyed && !key.Gathers()
 	records = p.of(in[0].From).Records
 	if !p.reads(in[0].From) && records != Lines {
 		records, _, _ = p.Entry(in[0].From)

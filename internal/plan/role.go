@@ -161,18 +161,15 @@ func (p *Plan) order(name string) (_ Order, why string) {
 		return SourceOrder, "a later line must replace an earlier one"
 	case r.Order:
 		return SourceOrder, "it has order: source"
-	case !r.kind.HasState() && r.Merge == nil && p.keyed(name):
+	case !r.kind.HasState() && p.keyed(name):
 		return KeyOrder, "an edge that leads to it has a key"
 	}
 	return AnyOrder, ""
 }
 
-// keyed reports whether an edge that leads to a role has a key.
+// keyed reports whether the file gives a key to an edge that leads to a role. The index also has the keys that merges and orders imply.
 func (p *Plan) keyed(name string) bool {
-	return slices.ContainsFunc(p.index.In(name), func(e topology.Edge) bool {
-		_, keyed := p.index.Key(e)
-		return keyed
-	})
+	return slices.ContainsFunc(p.file.Pipeline.Keys, func(k topology.EdgeKey) bool { return k.To == name })
 }
 
 // GetsJobs reports whether a role is a tap of jobs, or downstream of one.

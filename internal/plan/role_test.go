@@ -136,3 +136,17 @@ func TestExplain(t *testing.T) {
 	}
 	golden(t, "explain.txt", all.String())
 }
+
+// An order implies a key, which a test must neither copy to its input nor take for one that divides the lines.
+func TestImpliedKeys(t *testing.T) {
+	p := New(parse(t, strings.Replace(textOf("file -> each -> fresh -> sort -> out"), "whole", "whole, order: source", 1)+
+		"edges: {file -> each: {by: record}}"), Way{})
+	for role, want := range map[string]bool{"each": true, "fresh": false, "sort": false} {
+		if _, _, keyed := p.Entry(role); keyed != want {
+			t.Errorf("the input of role %s is keyed: %v, want %v", role, keyed, want)
+		}
+	}
+	if !p.KeepsOrder("sort") || !p.KeepsOrder("out") || p.KeepsOrder("each") {
+		t.Error("only the result of the whole program has an order")
+	}
+}
