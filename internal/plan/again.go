@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"weir/internal/base/series"
 	"weir/internal/connector"
 	"weir/topology"
 )
@@ -19,8 +20,9 @@ const (
 
 	Continues   Again = "continues after what it has read"
 	StartsOver  Again = "starts over"
-	TakesNew    Again = "takes only what comes then"
+	TakesNew    Again = "takes only what arrives while it runs"
 	KeepsState  Again = "continues with its state"
+	KeepsClosed Again = "continues with its open windows, and closed ones stay closed"
 	BeginsEmpty Again = "begins empty"
 
 	// These are for a role with one result of all its input. They also hold for the lines of a replay.
@@ -28,11 +30,12 @@ const (
 	Added   Again = "gives a result of all lines so far"
 	Refused Again = "refuses new lines" // Neither result would be right in all sinks.
 
-	Appends   Again = "appends"
-	Replaces  Again = "replaces its file"
-	Renames   Again = "renames its file, and begins another"
-	AddsFiles Again = "adds files, or replaces those of the same name"
-	Upserts   Again = "replaces rows by their key"
+	Appends      Again = "appends"
+	Replaces     Again = "replaces its file"
+	ReplacesSome Again = "replaces the files for which it has lines, and keeps the others"
+	Renames      Again = "renames its old file, and writes a new one"
+	AddsFiles    Again = "adds files, or replaces those of the same name"
+	Upserts      Again = "replaces rows by their key"
 )
 
 func (p *Plan) again(name string) Again {
@@ -48,6 +51,8 @@ func (p *Plan) again(name string) Again {
 		return StartsOver
 	case r.kind.HasState() && !p.way.DataDir:
 		return BeginsEmpty
+	case r.kind == KindOperator && r.step.Window != nil:
+		return KeepsClosed
 	case r.kind == KindOperator:
 		return KeepsState
 	case r.kind.HasState():
@@ -64,6 +69,8 @@ func (p *Plan) again(name string) Again {
 		return Renames
 	case p.feedOf(name).Continues:
 		return Appends
+	case series.HasField(r.sink.File):
+		return ReplacesSome
 	}
 	return Replaces
 }

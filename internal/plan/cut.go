@@ -52,19 +52,28 @@ func (p *Plan) whyRecords(name string) string {
 	return p.defaultCut(name).why
 }
 
-// gets returns what the records of a role are. A step with blocks only keeps the lines of each record together, so it changes nothing.
+// gets returns where the records of a role begin: at a cut, or at the port dead or err. A step with blocks only keeps the lines
+// of each record together, so it changes nothing.
 func (p *Plan) gets(name string) (all []string) {
-	cuts := func(role string) bool { return p.reads(role) || p.of(role).Records == Lines }
-	for from := range p.index.Upstream(cuts, name) {
-		if cuts(from) {
-			all = append(all, p.of(from).Records)
+	seen := make(map[string]bool)
+	for open := []string{name}; len(open) > 0; open = open[1:] {
+		for _, e := range p.index.In(open[0]) {
+			switch from := p.of(e.From); {
+			case !carriesResults(e):
+				all = append(all, e.Port)
+			case p.reads(e.From) || from.Records == Lines:
+				all = append(all, from.Records)
+			case !seen[e.From]:
+				seen[e.From] = true
+				open = append(open, e.From)
+			}
 		}
 	}
 	return keys.Distinct(all)
 }
 
-// defaultCut is how a tap, a whole role or a step cuts by default: in blocks, where each role that follows does with a block what it
-// would do with its lines. A whole role with a program cuts blocks for any role.
+// defaultCut is how a tap, a whole role or a step cuts by default: in blocks, where each role that follows accepts them.
+// A whole role with a program cuts blocks for any role.
 func (p *Plan) defaultCut(name string) cut {
 	r := p.of(name)
 	if r.cutsOutput() && p.feedsMerge[name] && p.blocksFrom(name) != "" {
@@ -76,7 +85,7 @@ func (p *Plan) defaultCut(name string) cut {
 	if r.program() {
 		return cut{Blocks, true, "its program prints one result, not single records"}
 	}
-	c := cut{Blocks, true, "each role that it feeds does with a block what it would do with its lines"}
+	c := cut{Blocks, true, "no role that it feeds needs single lines"}
 	posted := false
 	for _, e := range p.index.Out(name) {
 		if e.Port == topology.PortDead {
@@ -94,7 +103,7 @@ func (p *Plan) defaultCut(name string) cut {
 // gatheredLines says why roles downstream that gather need a record for each line of a role; "": they do not.
 func (p *Plan) gatheredLines(name string) string {
 	if p.feedsMerge[name] {
-		return "a role downstream merges single lines, or takes each for a document"
+		return "a merge downstream, or a role with a document, needs a record for each line"
 	}
 	if e := p.cutBeforeGather[name]; e != nil {
 		return fmt.Sprintf("the key of %s would take a block apart before a merge or an order", e)
@@ -155,9 +164,9 @@ func (p *Plan) refusesBlocks(e topology.Edge) string {
 	case to.Step != nil:
 		return ""
 	case to.sink.Stores == connector.StoresRecords:
-		return "role " + e.To + " takes each record as one thing"
+		return "role " + e.To + " would take a whole block for one item"
 	case p.of(e.From).tap.Trickles:
-		return "its lines come one by one, and role " + e.To + " should get them so"
+		return "its lines come one by one, and role " + e.To + " should not wait for a block to fill"
 	}
 	return ""
 }

@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"strings"
 	"text/tabwriter"
+
+	"weir/topology"
 )
 
-// plurals has the words for the values of the key records.
-var plurals = map[string]string{Lines: "lines", Blocks: "blocks", Files: "files"}
+// plurals has the words for what records may be.
+var plurals = map[string]string{Lines: "lines", Blocks: "blocks", Files: "files", topology.PortDead: "dead letters", topology.PortErr: "stderr"}
 
 // Explain returns a table with a row for each role, and then the reasons for its entries.
 func (p *Plan) Explain() string {
@@ -40,6 +42,11 @@ func (p *Plan) Explain() string {
 		if r.Order != AnyOrder {
 			fmt.Fprintf(&reasons, "Role %s needs the order %s, since %s.\n", name, r.Order, r.OrderWhy)
 		}
+		for _, e := range p.index.Out(name) {
+			if p.index.LossyOf(e) != "" {
+				fmt.Fprintf(&reasons, "The edge %s is lossy, so no ack waits for it.\n", e)
+			}
+		}
 	}
 	_ = table.Flush() // A strings.Builder takes all.
 	return text.String() + "\n" + reasons.String() + p.withoutDataDir()
@@ -70,10 +77,10 @@ func (p *Plan) withoutDataDir() string {
 	var text strings.Builder
 	for _, name := range p.Roles() {
 		if again := bare.again(name); again != p.again(name) {
-			fmt.Fprintf(&text, "Without --data-dir, role %s %s in a second run.\n", name, again)
+			fmt.Fprintf(&text, "In a second run without --data-dir, role %s %s.\n", name, again)
 		}
 		if !bare.endsAcks(name) && p.endsAcks(name) {
-			fmt.Fprintf(&text, "Without --data-dir, acks do not end at role %s.\n", name)
+			fmt.Fprintf(&text, "Without --data-dir, role %s acks a record only after the roles downstream have.\n", name)
 		}
 	}
 	return text.String()

@@ -14,7 +14,8 @@ import (
 type Role struct {
 	Kind Kind
 
-	// Gets says what its records are: Lines, Blocks or Files. It has several of these if its inputs differ, and none for a tap.
+	// Gets says what its records are: Lines, Blocks, Files, or the name of the port dead or err. It has several of these
+	// if its inputs differ, and none for a tap.
 	Gets []string
 	// Emits is how a tap, a whole role or a step cuts its output; "": each record keeps the cut with which it came.
 	Emits    string

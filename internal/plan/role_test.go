@@ -31,6 +31,7 @@ var named = map[string]string{
 	"out":     "sink: {file: out}",
 	"archive": "sink: {file: archive, append: true}",
 	"series":  "sink: {file: 'part-{n}', rotate: {size: 1MiB}}",
+	"parts":   "sink: {file: '{json:k}.txt'}",
 	"folder":  "sink: {directory: d}",
 	"upsert":  "sink: {sqlite: {file: db, table: t, columns: {k: json:k}, upsert: [k]}}",
 }
@@ -63,12 +64,12 @@ func TestRole(t *testing.T) {
 		{"stdin -> step -> out", "stdin", runDir, "tap | [] |  | [out] | any | starts over"},
 		{"group -> step -> out", "group", run, "tap | [] |  | [out] | any | continues after what it has read"},
 		{"group -> sort -> out", "group", run, "tap | [] |  | [sort] | any | starts over"},
-		{"tail -> step -> out", "tail", run, "tap | [] |  | [out] | any | takes only what comes then"},
+		{"tail -> step -> out", "tail", run, "tap | [] |  | [out] | any | takes only what arrives while it runs"},
 		{"tail -> step -> out", "tail", runDir, "tap | [] |  | [out] | any | continues after what it has read"},
 		{"file -> out", "file", Way{Keep: true}, "tap | [] |  | [out] | any | starts over"},
-		{"file -> out", "out", Way{Keep: true}, "sink | [block] |  | [out] | any | renames its file, and begins another"},
+		{"file -> out", "out", Way{Keep: true}, "sink | [block] |  | [out] | any | renames its old file, and writes a new one"},
 		{"group -> out", "out", run, "sink | [block] |  | [out] | any | appends"},
-		{"jobs -> step -> out", "jobs", runDir, "tap | [] |  | [out] | any | takes only what comes then"},
+		{"jobs -> step -> out", "jobs", runDir, "tap | [] |  | [out] | any | takes only what arrives while it runs"},
 		{"file -> step -> out", "step", run, "step | [block] |  | [out] | any | "},
 		{"file -> step -> post -> out", "step", run, "step | [block] |  | [out] | any | "},
 		{"file -> step -> post -> out", "post", run, "endpoint | [line] |  | [out] | any | "},
@@ -81,7 +82,7 @@ func TestRole(t *testing.T) {
 		{"file -> sum -> upsert, out", "sum-total", runDir, "total | [block] | spool files | [sum-total] | any | refuses new lines"},
 		{"file -> sort -> out", "sort", upDir, "whole | [block] | spool files | [sort] | any | gives a result of the new lines"},
 		{"file -> sort -> out", "sort", join, "whole | [block] | shards | [sort] | any | begins empty"},
-		{"follow -> hourly -> out", "hourly", runDir, "operator | [block] | shards | [hourly] | of the source | continues with its state"},
+		{"follow -> hourly -> out", "hourly", runDir, "operator | [block] | shards | [hourly] | of the source | continues with its open windows, and closed ones stay closed"},
 		{"file -> fresh -> out", "fresh", run, "operator | [block] | shards | [out] | of the source | begins empty"},
 		{"file -> fresh -> out", "fresh", runDir, "operator | [block] | shards | [fresh] | of the source | continues with its state"},
 		{"jobs -> fresh -> out", "fresh", runDir, "operator | [line] | shards | [out] | of the source | continues with its state"},
@@ -89,6 +90,9 @@ func TestRole(t *testing.T) {
 		{"file -> out", "out", runDir, "sink | [block] |  | [out] | any | appends"},
 		{"file -> archive", "archive", run, "sink | [block] |  | [archive] | any | appends"},
 		{"file -> series", "series", run, "sink | [block] |  | [series] | any | appends"},
+		{"file -> parts", "parts", run, "sink | [block] |  | [parts] | any | replaces the files for which it has lines, and keeps the others"},
+		{"file -> step -> out; step.dead -> each -> archive", "archive", run, "sink | [dead] |  | [archive] | any | appends"},
+		{"file -> each -> out; each.err -> out", "out", run, "sink | [block err] |  | [out] | any | replaces its file"},
 		{"file -> folder", "folder", run, "sink | [line] |  | [folder] | any | adds files, or replaces those of the same name"},
 		{"file -> upsert", "upsert", run, "sink | [block] |  | [upsert] | of the source | replaces rows by their key"},
 	} {
@@ -103,6 +107,9 @@ func TestNothingWaitsForALossyEdge(t *testing.T) {
 	p := New(parse(t, textOf("file -> out, archive")+"edges: {file -> archive: {lossy: newest}}"), Way{})
 	if diff := cmp.Diff([]string{"out"}, p.Role("file").AcksEnd); diff != "" {
 		t.Error(diff)
+	}
+	if text := p.Explain(); !strings.Contains(text, "The edge file -> archive is lossy") {
+		t.Errorf("the edge is not named:\n%s", text)
 	}
 }
 
