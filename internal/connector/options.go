@@ -24,12 +24,12 @@ type TapOptions struct {
 // Keys declares the options.
 func (o *TapOptions) Keys() keys.Set {
 	return keys.Set{
-		"follow":  keys.Flag.Into(&o.Follow, "Keeps reading lines as they are appended, also across log rotation, like tail -F."),
-		"from":    keys.Is("end", "start", "end").Into(&o.FromEnd, "Where a tap with follow begins when it first starts; end skips the existing lines (default: start)."),
-		"watch":   keys.Flag.Into(&o.Watch, "Keeps the tap running, and reads each new file or object that appears."),
-		"csv":     csv.DialectType.Into(&o.Dialect, "Reads each row of CSV as a JSON object.").Then(func() { o.CSV = true }),
-		"json":    text.PathType.Into(&o.JSON, "A jq path. The tap reads JSON in any layout, and makes a line of each value at that path, as in '.Records[]'."),
-		"columns": keys.Names.Into(&o.Columns, "The columns to read from a Parquet file, in this order (default: all)."),
+		"follow":  keys.Flag.Into(&o.Follow, keys.Cuts, "Keeps reading lines as they are appended, also across log rotation, like tail -F."),
+		"from":    keys.Is("end", "start", "end").Into(&o.FromEnd, keys.Begins, "Where a tap with follow begins when it first starts; end skips the existing lines (default: start)."),
+		"watch":   keys.Flag.Into(&o.Watch, keys.Cuts, "Keeps the tap running, and reads each new file or object that appears."),
+		"csv":     csv.DialectType.Into(&o.Dialect, keys.Cuts, "Reads each row of CSV as a JSON object.").Then(func() { o.CSV = true }),
+		"json":    text.PathType.Into(&o.JSON, keys.Cuts, "A jq path. The tap reads JSON in any layout, and makes a line of each value at that path, as in '.Records[]'."),
+		"columns": keys.Names.Into(&o.Columns, keys.Cuts, "The columns to read from a Parquet file, in this order (default: all)."),
 	}.With(text.EventKeys(&o.Events))
 }
 
@@ -69,13 +69,13 @@ type SinkOptions struct {
 // Keys declares the options.
 func (o *SinkOptions) Keys() keys.Set {
 	return keys.Set{
-		"append":  keys.Bool.Into(&o.Append, "Appends to an existing file instead of replacing it."),
-		"header":  keys.Reading(keys.TextSchema, readHeader).Into(&o.Header, "The first line of each file, such as the column names of a CSV."),
-		"name":    keys.Expanded.Into(&o.Name, "The template for the file names of a directory sink, as in '{stem}.jpg'."),
-		"rotate":  rotateType().Into(&o.Rotate, "Starts a new file or object by size or by time. The name needs {n} to tell them apart."),
-		"time":    keys.Reading(keys.TextSchema, readTime).Into(&o.Time, "The field whose timestamp fills {date} and the other time placeholders, as in 'json:time' (default: the current time)."),
-		"csv":     keys.Flag.Into(&o.CSV, "Writes JSON lines as CSV with a header."),
-		"columns": columnsType().Into(&o.Columns, "The columns of a Parquet file and their types (default: inferred from the first rows)."),
+		"append":  keys.Bool.Into(&o.Append, keys.Tunes, "Appends to an existing file instead of replacing it."),
+		"header":  keys.Reading(keys.TextSchema, readHeader).Into(&o.Header, keys.Computes, "The first line of each file, such as the column names of a CSV."),
+		"name":    keys.Expanded.Into(&o.Name, keys.Locates, "The template for the file names of a directory sink, as in '{stem}.jpg'."),
+		"rotate":  rotateType().Into(&o.Rotate, keys.Tunes, "Starts a new file or object by size or by time. The name needs {n} to tell them apart."),
+		"time":    keys.Reading(keys.TextSchema, readTime).Into(&o.Time, keys.Computes, "The field whose timestamp fills {date} and the other time placeholders, as in 'json:time' (default: the current time)."),
+		"csv":     keys.Flag.Into(&o.CSV, keys.Formats, "Writes JSON lines as CSV with a header."),
+		"columns": columnsType().Into(&o.Columns, keys.Formats, "The columns of a Parquet file and their types (default: inferred from the first rows)."),
 	}
 }
 
@@ -101,8 +101,8 @@ type Rotate struct {
 
 func (r *Rotate) keys() keys.Set {
 	return keys.Set{
-		"size":  keys.Size(rotateSizeMax).Into(&r.Size, "The maximum size of a file or an object, after compression, as in 100MiB."),
-		"every": keys.Duration(rotateEveryMax).Into(&r.Every, "How often to start a new file or object, as in 1h. Periods are aligned to UTC."),
+		"size":  keys.Size(rotateSizeMax).Into(&r.Size, keys.Tunes, "The maximum size of a file or an object, after compression, as in 100MiB."),
+		"every": keys.Duration(rotateEveryMax).Into(&r.Every, keys.Tunes, "How often to start a new file or object, as in 1h. Periods are aligned to UTC."),
 	}
 }
 

@@ -8,15 +8,15 @@ import (
 )
 
 // RecordKey declares the key of a record, for an edge or a sink. It reads field:2 and the like, or {field: 2, sep: ','}.
-func RecordKey(to *topology.Key) keys.Key {
-	schema := keys.AnyOf(keys.TextSchema, fieldKeys(to).Schema("field"))
-	return keys.Reading(schema, readRecordKey).Into(to, "The key of a record: field:2, json:user.id, header:NAME or line.")
+func RecordKey(to *topology.Key, edit keys.Edit) keys.Key {
+	schema := keys.AnyOf(keys.TextSchema, fieldKeys(to, edit).Schema("field"))
+	return keys.Reading(schema, readRecordKey).Into(to, edit, "The key of a record: field:2, json:user.id, header:NAME or line.")
 }
 
-func fieldKeys(key *topology.Key) keys.Set {
+func fieldKeys(key *topology.Key, edit keys.Edit) keys.Set {
 	return keys.Set{
-		"field": keys.Count(topology.FieldMax).Into(&key.Field, "The number of the field that is the key, counted from 1."),
-		"sep":   keys.Separator.Into(&key.Sep, "The text between two fields (default: blanks)."),
+		"field": keys.Count(topology.FieldMax).Into(&key.Field, edit, "The number of the field that is the key, counted from 1."),
+		"sep":   keys.Separator.Into(&key.Sep, edit, "The text between two fields (default: blanks)."),
 	}
 }
 
@@ -32,7 +32,7 @@ func readRecordKey(d *keys.Decoder, n keys.Node, what string) (key topology.Key,
 		return key, nil
 	}
 	key.Kind = topology.KeyField
-	switch err = d.Mapping(n, what, fieldKeys(&key)); {
+	switch err = d.Mapping(n, what, fieldKeys(&key, keys.Cuts)); {
 	case err != nil:
 	case strings.Contains(key.Sep, "\n"):
 		err = d.Fail(keys.ValueOf(n, "sep"), "sep must be the text between two fields, as in ','")

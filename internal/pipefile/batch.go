@@ -23,8 +23,8 @@ const (
 var batchType = keys.Object[worker.Batch]{
 	Keys: func(b *worker.Batch) keys.Set {
 		return keys.Set{
-			"lines": keys.Count(CapacityMax).Into(&b.Lines, "The most lines of a batch."),
-			"wait":  keys.Duration(batchWaitMax).Into(&b.Wait, "How long a line waits for its batch to fill (default: 50ms)."),
+			"lines": keys.Count(CapacityMax).Into(&b.Lines, keys.Tunes, "The most lines of a batch."),
+			"wait":  keys.Duration(batchWaitMax).Into(&b.Wait, keys.Tunes, "How long a line waits for its batch to fill (default: 50ms)."),
 		}
 	},
 	Default: worker.Batch{Wait: batchWaitDefault},

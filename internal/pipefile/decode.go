@@ -35,6 +35,9 @@ func Parse(name string, text []byte, set map[string]string, resolve Resolver) (*
 	return keys.Parse(name, text, func(d *keys.Decoder, doc keys.Node) (*File, error) { return readFile(d, doc, set, resolve) })
 }
 
+// Edits returns what a change of each key of a file means, by the key's path.
+func Edits() map[string]keys.Edit { return (&decoder{f: new(File)}).keys().Schema().Edits() }
+
 // Schema returns the JSON Schema of pipeline files, for editors. A file that it accepts may still be wrong: Parse has the last word.
 func Schema() []byte {
 	file := (&decoder{f: new(File)}).keys().Schema("pipeline", "graph", "roles")
@@ -99,15 +102,15 @@ func (d *decoder) keys() keys.Set {
 	p := &d.f.Pipeline
 	name := keys.Reading(keys.TextSchema, func(d *keys.Decoder, n keys.Node, key string) (string, error) { return validName(d, n, key, "") })
 	return keys.Set{
-		"pipeline":   name.Into(&p.Name, "The name of the pipeline: letters, digits, - and _."),
-		"graph":      keys.Reading(keys.TextSchema, readGraph).Into(&p.Graph, "Where records flow, as in a -> b, c -> d. Several chains are parted by ; or by lines."),
-		"record-max": keys.Size(topology.RecordBytesCeiling).Into(&p.RecordMax, "The most that a line or a whole file may hold, as in 4MiB (default: 1MiB)."),
-		"schedule":   keys.Cron.Into(&p.Schedule.Cron, "When a cluster runs the pipeline, as a cron line such as '0 3 * * *'."),
-		"zone":       keys.Zone.Into(&p.Schedule.Zone, "The time zone of schedule, as in Europe/Berlin (default: UTC)."),
-		"files":      keys.Reading(keys.OneOrMore, readFiles).Into(&d.f.Files, "Files that travel to other nodes with the programs, as in [model.bin, 'lib/**']."),
-		"roles":      {Schema: keys.MapOf(new(Role).keys().Schema()), Read: d.roles, Doc: "What each role of the graph does."},
+		"pipeline":   name.Into(&p.Name, keys.Rereads, "The name of the pipeline: letters, digits, - and _."),
+		"graph":      keys.Reading(keys.TextSchema, readGraph).Into(&p.Graph, keys.Cuts, "Where records flow, as in a -> b, c -> d. Several chains are parted by ; or by lines."),
+		"record-max": keys.Size(topology.RecordBytesCeiling).Into(&p.RecordMax, keys.Tunes, "The most that a line or a whole file may hold, as in 4MiB (default: 1MiB)."),
+		"schedule":   keys.Cron.Into(&p.Schedule.Cron, keys.Tunes, "When a cluster runs the pipeline, as a cron line such as '0 3 * * *'."),
+		"zone":       keys.Zone.Into(&p.Schedule.Zone, keys.Tunes, "The time zone of schedule, as in Europe/Berlin (default: UTC)."),
+		"files":      keys.Reading(keys.OneOrMore, readFiles).Into(&d.f.Files, keys.Tunes, "Files that travel to other nodes with the programs, as in [model.bin, 'lib/**']."),
+		"roles":      {Schema: keys.MapOf(new(Role).keys().Schema()), Read: d.roles, Edit: keys.Groups, Doc: "What each role of the graph does."},
 		"tests":      casefile.Key(new([]casefile.Case)), // Only their form is checked here, and a File keeps nothing of them.
-		"edges":      keys.Later(keys.MapOf(new(edgeSettings).keys().Schema())).Into(&d.edges, "How records pass an edge, which is named as in a -> b."),
+		"edges":      keys.Later(keys.MapOf(new(edgeSettings).keys().Schema())).Into(&d.edges, keys.Groups, "How records pass an edge, which is named as in a -> b."),
 	}
 }
 

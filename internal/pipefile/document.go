@@ -15,9 +15,9 @@ func (r *Role) documentKeys() keys.Set {
 		}
 	}
 	return keys.Set{
-		"output":   keys.Is("merge", "replace", "merge").Into(&doc.Merge, "Whether an answer replaces the document or goes into it (default: replace).").Then(use),
-		"under":    keys.Text.Into(&doc.Under, "The field that an answer becomes, with output: merge."),
-		"requires": keys.Names.Into(&doc.Requires, "The fields without which a document is a dead letter.").Then(use),
+		"output":   keys.Is("merge", "replace", "merge").Into(&doc.Merge, keys.Computes, "Whether an answer replaces the document or goes into it (default: replace).").Then(use),
+		"under":    keys.Text.Into(&doc.Under, keys.Computes, "The field that an answer becomes, with output: merge."),
+		"requires": keys.Names.Into(&doc.Requires, keys.Computes, "The fields without which a document is a dead letter.").Then(use),
 	}
 }
 

@@ -26,10 +26,10 @@ var compressions = keys.OneOf(topology.CompressAuto, topology.CompressOff, topol
 func (s *edgeSettings) keys() keys.Set {
 	compression := keys.Reading(keys.AnyOf(compressions.Schema, keys.Schema{"const": false}), readCompression)
 	return keys.Set{
-		"by":       keys.OneOf("any", "record", "key").Into(&s.by, "Which node downstream gets a record (default: any)."),
-		"key":      connector.RecordKey(&s.key),
-		"lossy":    keys.OneOf(topology.LossyNewest, topology.LossyOldest).Into(&s.lossy, "Which record the edge drops instead of applying backpressure."),
-		"compress": compression.Into(&s.compress, "How records are compressed between nodes (default: auto)."),
+		"by":       keys.OneOf("any", "record", "key").Into(&s.by, keys.Cuts, "Which node downstream gets a record (default: any)."),
+		"key":      connector.RecordKey(&s.key, keys.Cuts),
+		"lossy":    keys.OneOf(topology.LossyNewest, topology.LossyOldest).Into(&s.lossy, keys.Cuts, "Which record the edge drops instead of applying backpressure."),
+		"compress": compression.Into(&s.compress, keys.Tunes, "How records are compressed between nodes (default: auto)."),
 	}
 }
 

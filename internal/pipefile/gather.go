@@ -35,12 +35,12 @@ func (r *Role) gatherKeys() keys.Set {
 		return d.Text(n, key) // It says what is wrong.
 	})
 	return keys.Set{
-		"order":    keys.Is("source", "source").Into(&r.Order, "The role gets records in the order in which the tap read them."),
-		"merge":    forms.Into(&m.As, "How the parts of a record from several branches become one.").Then(func() { r.Merge = m }),
-		"conflict": keys.Is("fail", "last", "fail").Into(&m.Conflict, "What a merge does where two branches change one field (default: last)."),
-		"wait":     keys.Is("any", "all", "any").Into(&m.Any, "Whether a merge needs a part from every branch (default: all)."),
-		"sep":      anyText.Into(&m.Sep, "The text between the parts of merge: text (default: a newline)."),
-		"timeout":  keys.Duration(waitMax).Into(&m.Timeout, "How long a merge waits for a branch after the first one, as in 30s."),
+		"order":    keys.Is("source", "source").Into(&r.Order, keys.Computes, "The role gets records in the order in which the tap read them."),
+		"merge":    forms.Into(&m.As, keys.Computes, "How the parts of a record from several branches become one.").Then(func() { r.Merge = m }),
+		"conflict": keys.Is("fail", "last", "fail").Into(&m.Conflict, keys.Computes, "What a merge does where two branches change one field (default: last)."),
+		"wait":     keys.Is("any", "all", "any").Into(&m.Any, keys.Computes, "Whether a merge needs a part from every branch (default: all)."),
+		"sep":      anyText.Into(&m.Sep, keys.Computes, "The text between the parts of merge: text (default: a newline)."),
+		"timeout":  keys.Duration(waitMax).Into(&m.Timeout, keys.Tunes, "How long a merge waits for a branch after the first one, as in 30s."),
 	}
 }
 

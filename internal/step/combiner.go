@@ -17,7 +17,7 @@ import (
 var aggregateKind = Kind{
 	Name: "aggregate",
 	Keys: func(s *Settings) keys.Set {
-		return keys.Set{"aggregate": aggregateType.Into(&s.Aggregate, "Groups lines and gives a row for each group.")}
+		return keys.Set{"aggregate": aggregateType.Into(&s.Aggregate, keys.Defines, "Groups lines and gives a row for each group.")}
 	},
 	Refuses: []Refusal{{Keys: []string{"order"}, Why: "the result of an aggregate does not depend on the order of its lines"}},
 	Keeps:   "windows",
@@ -90,9 +90,9 @@ func aggregateKeys(a *aggregate.Spec, written map[string]kind.Expression) keys.S
 		})
 	}
 	return keys.Set{
-		"by":     fields("{url: .url}").Into(&a.By, "The fields of a group and their jq filters, as in {url: .url}."),
-		"into":   fields("{hits: count}").Into(&a.Into, "The fields that are computed for each group, as in {hits: count}."),
-		"window": windowType(written).Into(&a.Window, "Divides the groups by the time of their lines, as in {size: 1m, time: .time}."),
+		"by":     fields("{url: .url}").Into(&a.By, keys.Defines, "The fields of a group and their jq filters, as in {url: .url}."),
+		"into":   fields("{hits: count}").Into(&a.Into, keys.Defines, "The fields that are computed for each group, as in {hits: count}."),
+		"window": windowType(written).Into(&a.Window, keys.Defines, "Divides the groups by the time of their lines, as in {size: 1m, time: .time}."),
 	}
 }
 
@@ -106,13 +106,13 @@ func windowType(written map[string]kind.Expression) keys.Type[*aggregate.Window]
 	windowKeys := func(w *aggregate.Window) keys.Set {
 		length := kind.Span(time.Millisecond)
 		return keys.Set{
-			"time": filter.Into(&w.Time, "A jq filter that gives the time of a line: RFC 3339, or seconds since 1970."),
-			"size": length.Into(&w.Size, "The length of a window, as in 1m or 1d."),
-			"step": length.Into(&w.Step, "The time between the starts of overlapping windows. It must divide size (default: size)."),
-			"gap":  length.Into(&w.Gap, "In place of size: a session ends when its group has had no line for so long."),
-			"zone": keys.Text.Into(&w.Zone, "The time zone by whose clock windows begin (default: UTC)."),
-			"late": kind.Span(0).Into(&w.Late, "How far a line of an endless input may be behind the earlier ones of its partition (default: 0s)."),
-			"idle": length.Into(&w.Idle, "A partition that is silent for so long holds no window open (default: it does)."),
+			"time": filter.Into(&w.Time, keys.Defines, "A jq filter that gives the time of a line: RFC 3339, or seconds since 1970."),
+			"size": length.Into(&w.Size, keys.Defines, "The length of a window, as in 1m or 1d."),
+			"step": length.Into(&w.Step, keys.Defines, "The time between the starts of overlapping windows. It must divide size (default: size)."),
+			"gap":  length.Into(&w.Gap, keys.Defines, "In place of size: a session ends when its group has had no line for so long."),
+			"zone": keys.Text.Into(&w.Zone, keys.Defines, "The time zone by whose clock windows begin (default: UTC)."),
+			"late": kind.Span(0).Into(&w.Late, keys.Computes, "How far a line of an endless input may be behind the earlier ones of its partition (default: 0s)."),
+			"idle": length.Into(&w.Idle, keys.Computes, "A partition that is silent for so long holds no window open (default: it does)."),
 		}
 	}
 	return keys.Reading(windowKeys(new(aggregate.Window)).Schema(), func(d *keys.Decoder, n keys.Node, key string) (*aggregate.Window, error) {

@@ -13,8 +13,8 @@ var jqKind = Kind{
 	Name: "jq",
 	Keys: func(s *Settings) keys.Set {
 		return keys.Set{
-			"jq":  kind.Filter.Into(&s.JQ, "A jq filter for each line. Put it in single quotes."),
-			"raw": keys.Bool.Into(&s.Raw, "Whether jq writes strings without quotes, as jq -r does."),
+			"jq":  kind.Filter.Into(&s.JQ, keys.Computes, "A jq filter for each line. Put it in single quotes."),
+			"raw": keys.Bool.Into(&s.Raw, keys.Computes, "Whether jq writes strings without quotes, as jq -r does."),
 		}
 	},
 	Refuses: []Refusal{{Keys: []string{"output", "under"}, Why: "a filter adds fields by itself, as in '. + {n: (.items | length)}'"}},

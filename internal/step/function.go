@@ -18,7 +18,7 @@ type Func = func(ctx context.Context, line []byte, emit func(out []byte)) error
 var goKind = Kind{
 	Name: "go",
 	Keys: func(s *Settings) keys.Set {
-		return keys.Set{"go": keys.Text.Into(&s.Go, "The name of a Go function. Only a program that has it can serve the role.")}
+		return keys.Set{"go": keys.Text.Into(&s.Go, keys.Computes, "The name of a Go function. Only a program that has it can serve the role.")}
 	},
 	UserCode: true,
 	isSet:    func(s *Settings) bool { return s.Go != "" },

@@ -30,7 +30,7 @@ const refreshMax = 7 * 24 * time.Hour
 var lookupKind = Kind{
 	Name: "lookup",
 	Keys: func(s *Settings) keys.Set {
-		return keys.Set{"lookup": lookupType.Into(&s.Lookup, "Adds the matching row of a file or a table to each line.")}
+		return keys.Set{"lookup": lookupType.Into(&s.Lookup, keys.Computes, "Adds the matching row of a file or a table to each line.")}
 	},
 	Refuses: []Refusal{{Keys: []string{"output", "under"}, Why: "a lookup adds its row under the field that into names"}},
 	isSet:   func(s *Settings) bool { return s.Lookup != nil },
@@ -55,14 +55,14 @@ var lookupKind = Kind{
 var lookupType = keys.Object[lookup.Spec]{
 	Keys: func(s *lookup.Spec) keys.Set {
 		return keys.Set{
-			"file":     keys.Expanded.Into(&s.File, "A file of JSON Lines, Parquet or CSV."),
-			"csv":      csv.DialectType.Into(&s.Dialect, "Reads the file as CSV.").Then(func() { s.CSV = true }),
-			"postgres": postgres.LookupType.Into(&s.Postgres, "A table of Postgres."),
-			"sqlite":   sqlite.LookupType.Into(&s.SQLite, "A table of SQLite."),
-			"key":      kind.Filter.Into(&s.Key, "A jq filter that gives the key of a row, as in .id."),
-			"match":    kind.Filter.Into(&s.Match, "A jq filter that gives the key that a line asks for (default: the same as key)."),
-			"into":     keys.Text.Into(&s.Into, "The field of the line that gets the row."),
-			"refresh":  keys.Duration(refreshMax).Into(&s.Refresh, "How often a changed file is read again, or cached rows are dropped (default: never)."),
+			"file":     keys.Expanded.Into(&s.File, keys.Computes, "A file of JSON Lines, Parquet or CSV."),
+			"csv":      csv.DialectType.Into(&s.Dialect, keys.Computes, "Reads the file as CSV.").Then(func() { s.CSV = true }),
+			"postgres": postgres.LookupType.Into(&s.Postgres, keys.Computes, "A table of Postgres."),
+			"sqlite":   sqlite.LookupType.Into(&s.SQLite, keys.Computes, "A table of SQLite."),
+			"key":      kind.Filter.Into(&s.Key, keys.Computes, "A jq filter that gives the key of a row, as in .id."),
+			"match":    kind.Filter.Into(&s.Match, keys.Computes, "A jq filter that gives the key that a line asks for (default: the same as key)."),
+			"into":     keys.Text.Into(&s.Into, keys.Computes, "The field of the line that gets the row."),
+			"refresh":  keys.Duration(refreshMax).Into(&s.Refresh, keys.Tunes, "How often a changed file is read again, or cached rows are dropped (default: never)."),
 		}
 	},
 	Needs:   []string{"key", "into"},

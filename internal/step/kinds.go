@@ -84,7 +84,7 @@ func newRow[S, Found any](k kind.Kind[S, Found], field func(*Settings) **S) Kind
 		Name: k.Name,
 		Keys: func(s *Settings) keys.Set {
 			var own *S
-			return keys.Set{k.Name: k.Type.Into(&own, k.Doc).Then(func() { set(s, own) })}
+			return keys.Set{k.Name: k.Type.Into(&own, keys.Defines, k.Doc).Then(func() { set(s, own) })}
 		},
 		Refuses:  k.Refuses,
 		Stateful: true,

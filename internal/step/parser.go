@@ -18,7 +18,7 @@ import (
 var parseKind = Kind{
 	Name: "parse",
 	Keys: func(s *Settings) keys.Set {
-		return keys.Set{"parse": formatType.Into(&s.Parse, "How a line of text becomes a JSON object.")}
+		return keys.Set{"parse": formatType.Into(&s.Parse, keys.Computes, "How a line of text becomes a JSON object.")}
 	},
 	isSet: func(s *Settings) bool { return s.Parse != nil },
 	traits: func(s *Settings) Traits {
@@ -37,13 +37,13 @@ var parseKind = Kind{
 var formatType = keys.Object[parse.Spec]{
 	Keys: func(f *parse.Spec) keys.Set {
 		return keys.Set{
-			"format":  keys.Text.Into(&f.Format, "combined, logfmt, syslog or json."),
-			"from":    keys.Reading(keys.TextSchema, readFrom).Into(&f.From, "The field of a JSON line that has the text, as in .message. What is found is added to the line."),
-			"zone":    keys.Expanded.Into(&f.Zone, "The time zone of syslog's times that have none, as in Europe/Berlin (default: UTC)."),
-			"regex":   keys.Reading(keys.TextSchema, readRegex).Into(&f.Regex, "A regular expression whose named groups become fields."),
-			"fields":  keys.Names.Into(&f.Fields, "The names of the fields of a line, in order."),
-			"sep":     keys.Separator.Into(&f.Sep, "The text between two fields."),
-			"numbers": keys.Names.Into(&f.Numbers, "The fields that become numbers."),
+			"format":  keys.Text.Into(&f.Format, keys.Computes, "combined, logfmt, syslog or json."),
+			"from":    keys.Reading(keys.TextSchema, readFrom).Into(&f.From, keys.Computes, "The field of a JSON line that has the text, as in .message. What is found is added to the line."),
+			"zone":    keys.Expanded.Into(&f.Zone, keys.Computes, "The time zone of syslog's times that have none, as in Europe/Berlin (default: UTC)."),
+			"regex":   keys.Reading(keys.TextSchema, readRegex).Into(&f.Regex, keys.Computes, "A regular expression whose named groups become fields."),
+			"fields":  keys.Names.Into(&f.Fields, keys.Computes, "The names of the fields of a line, in order."),
+			"sep":     keys.Separator.Into(&f.Sep, keys.Computes, "The text between two fields."),
+			"numbers": keys.Names.Into(&f.Numbers, keys.Computes, "The fields that become numbers."),
 		}
 	},
 	Short: "format",

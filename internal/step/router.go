@@ -18,7 +18,7 @@ var routeKind = Kind{
 	Name: "route",
 	Keys: func(s *Settings) keys.Set {
 		routes := keys.Reading(keys.MapOf(keys.TextSchema), readRoutes)
-		return keys.Set{"route": routes.Into(&s.Routes, "Ports and their jq filters. A line leaves by the first port whose filter holds.")}
+		return keys.Set{"route": routes.Into(&s.Routes, keys.Computes, "Ports and their jq filters. A line leaves by the first port whose filter holds.")}
 	},
 	isSet: func(s *Settings) bool { return len(s.Routes) > 0 },
 	traits: func(s *Settings) Traits {

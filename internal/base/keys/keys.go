@@ -1,6 +1,7 @@
-// Package keys declares the keys of the pipeline file. One declaration gives the decoder, the JSON Schema, and the table in the manual:
+// Package keys declares the keys of the pipeline file. One declaration gives the decoder, the JSON Schema, the tables in the manual,
+// and what an edit of the key means:
 //
-//	keys.Set{"stream": keys.Text.Into(&s.Stream, "The name of the stream.")}
+//	keys.Set{"stream": keys.Text.Into(&s.Stream, keys.Locates, "The name of the stream.")}
 //
 // The package knows YAML, variables and places in the file. It opens no file and starts no goroutine.
 package keys
@@ -33,9 +34,10 @@ func (t Type[T]) Checked(check func(d *Decoder, n Node, value T) error) Type[T] 
 	})
 }
 
-// Into declares a key whose value is stored in to. doc describes the key to users, in whole sentences.
-func (t Type[T]) Into(to *T, doc string) Key {
-	return Key{t.Schema, doc, func(d *Decoder, n Node, key string) (err error) {
+// Into declares a key whose value is stored in to. edit says what a change of the value means. doc describes the key to users, in whole
+// sentences.
+func (t Type[T]) Into(to *T, edit Edit, doc string) Key {
+	return Key{t.Schema, edit, doc, func(d *Decoder, n Node, key string) (err error) {
 		*to, err = t.Read(d, n, key)
 		return err
 	}}
@@ -44,13 +46,14 @@ func (t Type[T]) Into(to *T, doc string) Key {
 // A Key is one key of a mapping.
 type Key struct {
 	Schema Schema
+	Edit   Edit
 	Doc    string
 	Read   func(d *Decoder, n Node, key string) error
 }
 
 // Then returns a Key that also calls found if the mapping has it.
 func (k Key) Then(found func()) Key {
-	return Key{k.Schema, k.Doc, func(d *Decoder, n Node, key string) error {
+	return Key{k.Schema, k.Edit, k.Doc, func(d *Decoder, n Node, key string) error {
 		defer found()
 		return k.Read(d, n, key)
 	}}

@@ -13,7 +13,7 @@ func (s Set) Schema(required ...string) Schema {
 	properties := make(map[string]Schema, len(s))
 	for name, key := range s {
 		properties[name] = maps.Clone(key.Schema)
-		properties[name]["description"] = key.Doc
+		properties[name]["description"] = description{key.Doc, key.Edit}
 	}
 	schema := Schema{"type": "object", "properties": properties, "additionalProperties": false}
 	if len(required) > 0 {

@@ -14,14 +14,14 @@ var DialectType = keys.Reading(keys.AnyOf(keys.Flag.Schema, new(Dialect).keys().
 
 func (c *Dialect) keys() keys.Set {
 	return keys.Set{
-		"sep":      keys.Reading(keys.TextSchema, readSep).Into(&c.Sep, "The character between two fields, or tab (default: detected)."),
-		"skip":     keys.Reading(keys.NumberFrom(0), readSkip).Into(&c.Skip, "How many lines to skip at the start of each file."),
-		"encoding": keys.Text.Checked(checkEncoding).Into(&c.Encoding, "The encoding of a file without a byte order mark, as in windows-1252 (default: UTF-8)."),
-		"names":    keys.Names.Into(&c.Names, "The names of the columns, for a file without a header row."),
-		"numbers":  keys.Names.Into(&c.Numbers, "The columns that are numbers instead of strings."),
-		"decimal":  keys.OneOf(",", ".").Into(&c.Decimal, "The decimal mark of the numeric columns (default: a point)."),
-		"quotes":   keys.OneOf("backslash", "none").Into(&c.Quotes, "With backslash, a backslash escapes a quote. With none, quotes are plain text (default: a quote is escaped by doubling it)."),
-		"ragged":   keys.OneOf("fill", "skip").Into(&c.Ragged, "What to do with a row that has too few or too many fields (default: the row is invalid)."),
+		"sep":      keys.Reading(keys.TextSchema, readSep).Into(&c.Sep, keys.Cuts, "The character between two fields, or tab (default: detected)."),
+		"skip":     keys.Reading(keys.NumberFrom(0), readSkip).Into(&c.Skip, keys.Cuts, "How many lines to skip at the start of each file."),
+		"encoding": keys.Text.Checked(checkEncoding).Into(&c.Encoding, keys.Cuts, "The encoding of a file without a byte order mark, as in windows-1252 (default: UTF-8)."),
+		"names":    keys.Names.Into(&c.Names, keys.Cuts, "The names of the columns, for a file without a header row."),
+		"numbers":  keys.Names.Into(&c.Numbers, keys.Cuts, "The columns that are numbers instead of strings."),
+		"decimal":  keys.OneOf(",", ".").Into(&c.Decimal, keys.Cuts, "The decimal mark of the numeric columns (default: a point)."),
+		"quotes":   keys.OneOf("backslash", "none").Into(&c.Quotes, keys.Cuts, "With backslash, a backslash escapes a quote. With none, quotes are plain text (default: a quote is escaped by doubling it)."),
+		"ragged":   keys.OneOf("fill", "skip").Into(&c.Ragged, keys.Cuts, "What to do with a row that has too few or too many fields (default: the row is invalid)."),
 	}
 }
 

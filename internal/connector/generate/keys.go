@@ -22,9 +22,9 @@ type TapSettings struct {
 
 func (s *TapSettings) keys() keys.Set {
 	return keys.Set{
-		"records": keys.Count(math.MaxInt).Into(&s.Records, "How many lines to generate (default: no limit)."),
-		"size":    keys.Size(topology.RecordBytesCeiling).Into(&s.Size, "The size of a line, as in 1KiB (default: 128)."),
-		"rate":    keys.Count(math.MaxInt).Into(&s.Rate, "How many lines to generate per second (default: as fast as the pipeline accepts them)."),
+		"records": keys.Count(math.MaxInt).Into(&s.Records, keys.Computes, "How many lines to generate (default: no limit)."),
+		"size":    keys.Size(topology.RecordBytesCeiling).Into(&s.Size, keys.Computes, "The size of a line, as in 1KiB (default: 128)."),
+		"rate":    keys.Count(math.MaxInt).Into(&s.Rate, keys.Tunes, "How many lines to generate per second (default: as fast as the pipeline accepts them)."),
 	}
 }
 

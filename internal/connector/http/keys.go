@@ -26,11 +26,11 @@ type TapSettings struct {
 
 func (s *TapSettings) keys() keys.Set {
 	return keys.Set{
-		"listen": keys.Reading(keys.TextSchema, readListen).Into(&s.Listen, "The address to listen on, as in ':8080' or '10.0.0.1:8080'."),
-		"path":   keys.Text.Checked(checkPath).Into(&s.Path, "The URL path at which the tap accepts requests."),
-		"token":  keys.Hidden.Checked(checkToken).Into(&s.Token, "The bearer token that each request must have, as in '${TOKEN}'."),
-		"cert":   keys.Path.Into(&s.Cert, "A PEM file with the certificate for HTTPS."),
-		"key":    keys.Path.Into(&s.Key, "A PEM file with the private key that belongs to cert."),
+		"listen": keys.Reading(keys.TextSchema, readListen).Into(&s.Listen, keys.Tunes, "The address to listen on, as in ':8080' or '10.0.0.1:8080'."),
+		"path":   keys.Text.Checked(checkPath).Into(&s.Path, keys.Tunes, "The URL path at which the tap accepts requests."),
+		"token":  keys.Hidden.Checked(checkToken).Into(&s.Token, keys.Tunes, "The bearer token that each request must have, as in '${TOKEN}'."),
+		"cert":   keys.Path.Into(&s.Cert, keys.Tunes, "A PEM file with the certificate for HTTPS."),
+		"key":    keys.Path.Into(&s.Key, keys.Tunes, "A PEM file with the private key that belongs to cert."),
 	}
 }
 
@@ -133,12 +133,12 @@ func (e *Endpoint) Headers() map[string]string {
 
 func (e *Endpoint) keys() keys.Set {
 	return keys.Set{
-		"url":     connector.URLType("http", "https").Into(&e.URL, "The URL. {json:FIELD} stands for a field of the record."),
-		"method":  keys.Reading(keys.TextSchema, readMethod).Into(&e.Method, "GET, HEAD, POST, PUT, PATCH or DELETE (default: POST)."),
-		"header":  keys.Reading(keys.MapOf(keys.TextSchema), readHeader).Into(&e.Header, "The headers of each request. A value may use ${NAME}."),
-		"timeout": keys.Duration(timeoutMax).Into(&e.Timeout, "How long a request may take (default: 30s)."),
-		"dead":    statusesType(&e.Retry).Into(&e.Dead, "The status codes that make the record a dead letter at once."),
-		"retry":   statusesType(&e.Dead).Into(&e.Retry, "The status codes after which the record is retried without limit."),
+		"url":     connector.URLType("http", "https").Into(&e.URL, keys.Computes, "The URL. {json:FIELD} stands for a field of the record."),
+		"method":  keys.Reading(keys.TextSchema, readMethod).Into(&e.Method, keys.Computes, "GET, HEAD, POST, PUT, PATCH or DELETE (default: POST)."),
+		"header":  keys.Reading(keys.MapOf(keys.TextSchema), readHeader).Into(&e.Header, keys.Computes, "The headers of each request. A value may use ${NAME}."),
+		"timeout": keys.Duration(timeoutMax).Into(&e.Timeout, keys.Tunes, "How long a request may take (default: 30s)."),
+		"dead":    statusesType(&e.Retry).Into(&e.Dead, keys.Tunes, "The status codes that make the record a dead letter at once."),
+		"retry":   statusesType(&e.Dead).Into(&e.Retry, keys.Tunes, "The status codes after which the record is retried without limit."),
 	}
 }
 

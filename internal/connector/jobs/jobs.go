@@ -52,11 +52,11 @@ func (s *TapSettings) limits() *topology.Jobs {
 
 func (s *TapSettings) keys() keys.Set {
 	return keys.Set{
-		"max":     keys.Count(jobsMax).Into(&s.Max, "How many jobs may be unfinished at once.").Then(func() { s.hasMax = true }),
-		"bytes":   keys.Size(bytesMax).Checked(checkBytes).Into(&s.Bytes, "The maximum total size of all unfinished jobs, as in 1GiB."),
-		"history": keys.Count(historyMax).Into(&s.History, "How many ended jobs the cluster keeps."),
-		"timeout": keys.Duration(timeoutMax).Into(&s.Timeout, "How long a job may take, as in 5m."),
-		"partial": keys.Flag.Into(&s.Partial, "Counts a job as done if it has any result, even if one of its branches failed."),
+		"max":     keys.Count(jobsMax).Into(&s.Max, keys.Tunes, "How many jobs may be unfinished at once.").Then(func() { s.hasMax = true }),
+		"bytes":   keys.Size(bytesMax).Checked(checkBytes).Into(&s.Bytes, keys.Tunes, "The maximum total size of all unfinished jobs, as in 1GiB."),
+		"history": keys.Count(historyMax).Into(&s.History, keys.Tunes, "How many ended jobs the cluster keeps."),
+		"timeout": keys.Duration(timeoutMax).Into(&s.Timeout, keys.Tunes, "How long a job may take, as in 5m."),
+		"partial": keys.Flag.Into(&s.Partial, keys.Tunes, "Counts a job as done if it has any result, even if one of its branches failed."),
 	}.With(s.scheduleKeys())
 }
 

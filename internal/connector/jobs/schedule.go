@@ -12,9 +12,9 @@ import (
 func (s *TapSettings) scheduleKeys() keys.Set {
 	document := keys.Reading(keys.AnyOf(keys.TextSchema, keys.Schema{"type": "object"}), readDocument)
 	return keys.Set{
-		"schedule": keys.Cron.Into(&s.schedule.Cron, "A cron line. The tap submits a job at each of its times."),
-		"zone":     keys.Zone.Into(&s.schedule.Zone, "The time zone of the schedule (default: UTC)."),
-		"document": document.Into(&s.schedule.Document, "The document that the schedule submits, as a mapping or JSON text (default: an empty object)."),
+		"schedule": keys.Cron.Into(&s.schedule.Cron, keys.Tunes, "A cron line. The tap submits a job at each of its times."),
+		"zone":     keys.Zone.Into(&s.schedule.Zone, keys.Tunes, "The time zone of the schedule (default: UTC)."),
+		"document": document.Into(&s.schedule.Document, keys.Computes, "The document that the schedule submits, as a mapping or JSON text (default: an empty object)."),
 	}
 }
 

@@ -65,20 +65,20 @@ const example = "{brokers: ['127.0.0.1:9092'], topic: orders}"
 
 func (t *KafkaTopic) keys() keys.Set {
 	return keys.Set{
-		"brokers": keys.Reading(keys.OneOrMore, readBrokers).Into(&t.Brokers, "The bootstrap brokers, as HOST:PORT."),
-		"topic":   keys.Reading(keys.TextSchema, readTopic).Into(&t.Topic, "The name of the topic, which must exist."),
-		"tls":     keys.Reading(keys.AnyOf(keys.Bool.Schema, new(TLS).keys().Schema()), readTLS).Into(&t.TLS, "Connects with TLS."),
-		"sasl":    keys.Reading(new(SASL).keys().Schema("mechanism", "user", "password"), readSASL).Into(&t.SASL, "Authenticates with SASL."),
+		"brokers": keys.Reading(keys.OneOrMore, readBrokers).Into(&t.Brokers, keys.Tunes, "The bootstrap brokers, as HOST:PORT."),
+		"topic":   keys.Reading(keys.TextSchema, readTopic).Into(&t.Topic, keys.Locates, "The name of the topic, which must exist."),
+		"tls":     keys.Reading(keys.AnyOf(keys.Bool.Schema, new(TLS).keys().Schema()), readTLS).Into(&t.TLS, keys.Tunes, "Connects with TLS."),
+		"sasl":    keys.Reading(new(SASL).keys().Schema("mechanism", "user", "password"), readSASL).Into(&t.SASL, keys.Tunes, "Authenticates with SASL."),
 	}
 }
 
 func (s *TapSettings) keys() keys.Set {
 	return s.KafkaTopic.keys().With(keys.Set{
-		"group":    keys.Limited(groupBytesMax).Into(&s.Group, "The consumer group to which the tap commits its acked offsets."),
-		"from":     keys.Reading(keys.TextSchema, s.readFrom).Into(&s.Since, "Where to start in a partition without a checkpoint or a committed offset: earliest (default), latest or a time."),
-		"topic":    keys.Reading(keys.OneOrMore, s.readTopics).Into(&s.Topics, "A topic that exists, a pattern such as 'logs-*' or '^logs-[0-9]+$', or a list of these."),
-		"until":    keys.Is("end", "end").Into(&s.UntilEnd, "Stops at the current end of the topic, instead of waiting for new records."),
-		"oversize": keys.Is("trim", "fail", "trim").Into(&s.Trim, "What to do with a record whose key or headers exceed weir's limits; trim omits them (default: fail)."),
+		"group":    keys.Limited(groupBytesMax).Into(&s.Group, keys.Tunes, "The consumer group to which the tap commits its acked offsets."),
+		"from":     keys.Reading(keys.TextSchema, s.readFrom).Into(&s.Since, keys.Begins, "Where to start in a partition without a checkpoint or a committed offset: earliest (default), latest or a time."),
+		"topic":    keys.Reading(keys.OneOrMore, s.readTopics).Into(&s.Topics, keys.Locates, "A topic that exists, a pattern such as 'logs-*' or '^logs-[0-9]+$', or a list of these."),
+		"until":    keys.Is("end", "end").Into(&s.UntilEnd, keys.Tunes, "Stops at the current end of the topic, instead of waiting for new records."),
+		"oversize": keys.Is("trim", "fail", "trim").Into(&s.Trim, keys.Computes, "What to do with a record whose key or headers exceed weir's limits; trim omits them (default: fail)."),
 	})
 }
 
@@ -153,8 +153,8 @@ func (s *TapSettings) readFrom(d *keys.Decoder, n keys.Node, key string) (int64,
 func (s *SinkSettings) keys() keys.Set {
 	key := new(topology.Key)
 	return s.KafkaTopic.keys().With(keys.Set{
-		"topic": keys.Reading(keys.TextSchema, readSinkTopic).Into(&s.Topic, "The name of the topic, which must exist. It may have placeholders."),
-		"key":   connector.RecordKey(key).Then(func() { s.Key = key }),
+		"topic": keys.Reading(keys.TextSchema, readSinkTopic).Into(&s.Topic, keys.Locates, "The name of the topic, which must exist. It may have placeholders."),
+		"key":   connector.RecordKey(key, keys.Computes).Then(func() { s.Key = key }),
 	})
 }
 
@@ -211,9 +211,9 @@ func readTopic(d *keys.Decoder, n keys.Node, _ string) (string, error) {
 
 func (t *TLS) keys() keys.Set {
 	return keys.Set{
-		"ca":   keys.Path.Into(&t.CA, "A PEM file with the certificate authorities to trust (default: the system's)."),
-		"cert": keys.Path.Into(&t.Cert, "A PEM file with the client's certificate."),
-		"key":  keys.Path.Into(&t.Key, "A PEM file with the private key that belongs to cert."),
+		"ca":   keys.Path.Into(&t.CA, keys.Tunes, "A PEM file with the certificate authorities to trust (default: the system's)."),
+		"cert": keys.Path.Into(&t.Cert, keys.Tunes, "A PEM file with the client's certificate."),
+		"key":  keys.Path.Into(&t.Key, keys.Tunes, "A PEM file with the private key that belongs to cert."),
 	}
 }
 
@@ -236,9 +236,9 @@ func readTLS(d *keys.Decoder, n keys.Node, _ string) (*TLS, error) {
 
 func (s *SASL) keys() keys.Set {
 	return keys.Set{
-		"mechanism": keys.Reading(keys.TextSchema, readMechanism).Into(&s.Mechanism, keys.Or(saslMechanisms)+"."),
-		"user":      keys.Hidden.Into(&s.User, "The name of the user."),
-		"password":  keys.Hidden.Into(&s.Password, "The password, as in '${PASSWORD}'."),
+		"mechanism": keys.Reading(keys.TextSchema, readMechanism).Into(&s.Mechanism, keys.Tunes, keys.Or(saslMechanisms)+"."),
+		"user":      keys.Hidden.Into(&s.User, keys.Tunes, "The name of the user."),
+		"password":  keys.Hidden.Into(&s.Password, keys.Tunes, "The password, as in '${PASSWORD}'."),
 	}
 }
 

@@ -45,7 +45,7 @@ func newRow[H, S, O, T, Env, End any](k connector.Kind[S, O, T, Env, End], field
 		ignores: k.Ignores,
 		key: func(h *H) keys.Key {
 			var s S
-			return k.Type.Into(&s, k.Doc).Then(func() { set(h, s) })
+			return k.Type.Into(&s, keys.Locates, k.Doc).Then(func() { set(h, s) })
 		},
 		isSet: func(h *H) bool {
 			v := reflect.ValueOf(get(h))

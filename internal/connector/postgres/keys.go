@@ -16,7 +16,7 @@ import (
 const pollMax = 24 * time.Hour
 
 func urlKey(to *connector.URL) keys.Key {
-	return connector.URLType("postgres", "postgresql").Into(to, "The database, as in postgres://USER:${PASSWORD}@HOST/DB.")
+	return connector.URLType("postgres", "postgresql").Into(to, keys.Tunes, "The database, as in postgres://USER:${PASSWORD}@HOST/DB.")
 }
 
 // TapSettings reads rows of Postgres. Either Table or Query is set.
@@ -31,10 +31,10 @@ type TapSettings struct {
 func (s *TapSettings) keys() keys.Set {
 	return keys.Set{
 		"url":    urlKey(&s.URL),
-		"table":  keys.Reading(keys.TextSchema, readRelation).Into(&s.Table, "The table or view, as NAME or SCHEMA.NAME."),
-		"cursor": keys.Reading(keys.OneOrMore, readCursor).Into(&s.Cursor, "The columns whose values grow with each new or changed row (default: the primary key)."),
-		"poll":   keys.Duration(pollMax).Into(&s.Poll, "How often to poll for new rows, as in 5s (default: the tap reads the table once and ends)."),
-		"query":  keys.Reading(keys.TextSchema, readQuery).Into(&s.Query, "A SELECT that is read once, in place of a table."),
+		"table":  keys.Reading(keys.TextSchema, readRelation).Into(&s.Table, keys.Locates, "The table or view, as NAME or SCHEMA.NAME."),
+		"cursor": keys.Reading(keys.OneOrMore, readCursor).Into(&s.Cursor, keys.Rereads, "The columns whose values grow with each new or changed row (default: the primary key)."),
+		"poll":   keys.Duration(pollMax).Into(&s.Poll, keys.Tunes, "How often to poll for new rows, as in 5s (default: the tap reads the table once and ends)."),
+		"query":  keys.Reading(keys.TextSchema, readQuery).Into(&s.Query, keys.Locates, "A SELECT that is read once, in place of a table."),
 	}
 }
 

@@ -29,7 +29,7 @@ var LookupType = keys.Object[LookupSettings]{
 	Keys: func(s *LookupSettings) keys.Set {
 		return keys.Set{
 			"url":   urlKey(&s.URL),
-			"table": keys.Reading(keys.TextSchema, readRelation).Into(&s.Table, "The table or view, as NAME or SCHEMA.NAME."),
+			"table": keys.Reading(keys.TextSchema, readRelation).Into(&s.Table, keys.Computes, "The table or view, as NAME or SCHEMA.NAME."),
 		}
 	},
 	Needs:   []string{"url", "table"},

@@ -16,8 +16,8 @@ const example = "{url: 'redis://127.0.0.1:6379', stream: lines}"
 
 func streamKeys(url *connector.URL, stream *string) keys.Set {
 	return keys.Set{
-		"url":    connector.URLType("redis", "rediss").Into(url, "The server, as in redis://HOST:6379/0."),
-		"stream": keys.Limited(streamBytesMax).Into(stream, "The name of the stream."),
+		"url":    connector.URLType("redis", "rediss").Into(url, keys.Tunes, "The server, as in redis://HOST:6379/0."),
+		"stream": keys.Limited(streamBytesMax).Into(stream, keys.Locates, "The name of the stream."),
 	}
 }
 
@@ -30,7 +30,7 @@ type TapSettings struct {
 
 func (s *TapSettings) keys() keys.Set {
 	return streamKeys(&s.URL, &s.Stream).With(keys.Set{
-		"field": keys.Text.Into(&s.Field, "The field of each entry whose value becomes the record."),
+		"field": keys.Text.Into(&s.Field, keys.Computes, "The field of each entry whose value becomes the record."),
 	})
 }
 
@@ -56,7 +56,7 @@ type SinkSettings struct {
 
 func (s *SinkSettings) keys() keys.Set {
 	return streamKeys(&s.URL, &s.Stream).With(keys.Set{
-		"maxlen": keys.Count(math.MaxInt).Into(&s.MaxLen, "Trims the stream to about this many entries (default: no trimming)."),
+		"maxlen": keys.Count(math.MaxInt).Into(&s.MaxLen, keys.Tunes, "Trims the stream to about this many entries (default: no trimming)."),
 	})
 }
 

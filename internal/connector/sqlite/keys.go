@@ -17,7 +17,7 @@ type SinkSettings struct {
 }
 
 func (s *SinkSettings) keys() keys.Set {
-	return table.Keys(&s.Table, 1, &s.Columns).With(keys.Set{"file": keys.Path.Into(&s.File, "The path of the database file.")})
+	return table.Keys(&s.Table, 1, &s.Columns).With(keys.Set{"file": keys.Path.Into(&s.File, keys.Locates, "The path of the database file.")})
 }
 
 // SinkKind fills a table.

@@ -29,8 +29,8 @@ type LookupSettings struct {
 var LookupType = keys.Object[LookupSettings]{
 	Keys: func(s *LookupSettings) keys.Set {
 		return keys.Set{
-			"file":  keys.Expanded.Into(&s.File, "The path of the database file."),
-			"table": keys.Text.Into(&s.Table, "The table or view."),
+			"file":  keys.Expanded.Into(&s.File, keys.Computes, "The path of the database file."),
+			"table": keys.Text.Into(&s.Table, keys.Computes, "The table or view."),
 		}
 	},
 	Needs:   []string{"file", "table"},

@@ -31,9 +31,9 @@ func Keys(name *string, parts int, columns *map[string]string) keys.Set {
 		return nil
 	}
 	return keys.Set{
-		"table":   keys.Text.Checked(checkName).Into(name, "The name of the table."),
-		"columns": keys.Reading(keys.MapOf(keys.TextSchema), readColumns).Into(columns, "Maps each column to its source: body, header:NAME or json:FIELD."),
-		"upsert":  keys.Later(keys.OneOrMore).Into(new(keys.Node), "The columns of a unique key. A line whose key already exists updates that row."),
+		"table":   keys.Text.Checked(checkName).Into(name, keys.Locates, "The name of the table."),
+		"columns": keys.Reading(keys.MapOf(keys.TextSchema), readColumns).Into(columns, keys.Computes, "Maps each column to its source: body, header:NAME or json:FIELD."),
+		"upsert":  keys.Later(keys.OneOrMore).Into(new(keys.Node), keys.Computes, "The columns of a unique key. A line whose key already exists updates that row."),
 	}
 }
 

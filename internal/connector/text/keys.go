@@ -36,9 +36,9 @@ func EventKeys(to **Events) keys.Set {
 	found := func() { *to = e }
 	pattern := keys.Limited(patternBytesMax).Checked(checkPattern)
 	set := keys.Set{
-		"start":    pattern.Into(&e.Start, "A regular expression that matches the first line of each event."),
-		"continue": pattern.Into(&e.Continue, "A regular expression that matches each line of an event but the first. Give either this or start."),
-		"wait":     keys.Duration(waitMax).Into(&e.Wait, "How long the last event of a stream waits for its next line (default: 1s)."),
+		"start":    pattern.Into(&e.Start, keys.Cuts, "A regular expression that matches the first line of each event."),
+		"continue": pattern.Into(&e.Continue, keys.Cuts, "A regular expression that matches each line of an event but the first. Give either this or start."),
+		"wait":     keys.Duration(waitMax).Into(&e.Wait, keys.Tunes, "How long the last event of a stream waits for its next line (default: 1s)."),
 	}
 	multiline := keys.Reading(set.Schema(), func(d *keys.Decoder, n keys.Node, key string) (*Events, error) {
 		if keys.IsMapping(n) {
@@ -52,8 +52,8 @@ func EventKeys(to **Events) keys.Set {
 		return e, nil
 	})
 	return keys.Set{
-		"format":    keys.OneOf("cri", "docker").Into(&e.Format, "The format of container logs, which the tap unwraps.").Then(found),
-		"multiline": multiline.Into(to, "Joins the lines of an event, such as a stack trace."),
+		"format":    keys.OneOf("cri", "docker").Into(&e.Format, keys.Cuts, "The format of container logs, which the tap unwraps.").Then(found),
+		"multiline": multiline.Into(to, keys.Cuts, "Joins the lines of an event, such as a stack trace."),
 	}
 }
 

@@ -51,7 +51,7 @@ var linesSchema = keys.Schema{"type": "array", "items": keys.TextSchema}
 // Key declares the key tests.
 func Key(into *[]Case) keys.Key {
 	schema := keys.ListOf(new(Case).keys().Schema("name", "input", "expect"))
-	return keys.Reading(schema, readCases).Into(into, "The cases that weir test runs. They are no part of the running pipeline.")
+	return keys.Reading(schema, readCases).Into(into, keys.Tunes, "The cases that weir test runs. They are no part of the running pipeline.")
 }
 
 func readCases(d *keys.Decoder, n keys.Node, key string) ([]Case, error) {
@@ -74,7 +74,7 @@ func readCases(d *keys.Decoder, n keys.Node, key string) ([]Case, error) {
 
 func (c *Case) keys() keys.Set {
 	byRole := func(value keys.Schema, read func(d *keys.Decoder, role, value keys.Node) error, doc string) keys.Key {
-		return keys.Key{Schema: keys.MapOf(value), Doc: doc, Read: func(d *keys.Decoder, n keys.Node, key string) error {
+		return keys.Key{Schema: keys.MapOf(value), Edit: keys.Tunes, Doc: doc, Read: func(d *keys.Decoder, n keys.Node, key string) error {
 			if keys.IsNull(n) {
 				return nil
 			}
@@ -84,7 +84,7 @@ func (c *Case) keys() keys.Set {
 	input := keys.AnyOf(linesSchema, new(Input).keys().Schema("file"))
 	expect := keys.AnyOf(linesSchema, new(Expect).keys().Schema())
 	return keys.Set{
-		"name":   keys.Text.Into(&c.Name, "What the case shows."),
+		"name":   keys.Text.Into(&c.Name, keys.Tunes, "What the case shows."),
 		"input":  byRole(input, c.readInput, "The lines that a tap reads, or that any other role gets."),
 		"mock":   byRole(new(Mock).keys().Schema("reply"), c.readMock, "What stands in for an endpoint or a program."),
 		"expect": byRole(expect, c.readExpect, "The lines that a sink gets, or that ROLE or ROLE.PORT emits."),
@@ -92,7 +92,7 @@ func (c *Case) keys() keys.Set {
 }
 
 func (in *Input) keys() keys.Set {
-	return keys.Set{"file": keys.Reading(keys.TextSchema, readPath).Into(&in.File, "The file that has the input.")}
+	return keys.Set{"file": keys.Reading(keys.TextSchema, readPath).Into(&in.File, keys.Tunes, "The file that has the input.")}
 }
 
 func (c *Case) readInput(d *keys.Decoder, role, n keys.Node) (err error) {
@@ -110,7 +110,7 @@ func (c *Case) readInput(d *keys.Decoder, role, n keys.Node) (err error) {
 }
 
 func (m *Mock) keys() keys.Set {
-	return keys.Set{"reply": keys.Reading(keys.TextSchema, readText).Into(&m.Reply, "The answer to each line or request. An empty one emits nothing.")}
+	return keys.Set{"reply": keys.Reading(keys.TextSchema, readText).Into(&m.Reply, keys.Tunes, "The answer to each line or request. An empty one emits nothing.")}
 }
 
 func (c *Case) readMock(d *keys.Decoder, role, n keys.Node) error {
@@ -128,9 +128,9 @@ func (e *Expect) keys() keys.Set {
 		return d.Number(n, key, 0, math.MaxInt32)
 	})
 	return keys.Set{
-		"file":  keys.Reading(keys.TextSchema, readPath).Into(&e.File, "The file that has the expected lines. weir test --update writes it."),
-		"count": count.Into(&e.Count, "How many lines there are."),
-		"all":   keys.Text.Checked(checkCondition).Into(&e.All, "A jq filter that holds for every line. There must be at least one."),
+		"file":  keys.Reading(keys.TextSchema, readPath).Into(&e.File, keys.Tunes, "The file that has the expected lines. weir test --update writes it."),
+		"count": count.Into(&e.Count, keys.Tunes, "How many lines there are."),
+		"all":   keys.Text.Checked(checkCondition).Into(&e.All, keys.Tunes, "A jq filter that holds for every line. There must be at least one."),
 	}
 }
 

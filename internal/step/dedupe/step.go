@@ -51,9 +51,9 @@ var Kind = kind.Kind[Settings, found]{
 
 func keysOf(s *Settings) keys.Set {
 	return keys.Set{
-		"key":    kind.Filter.Into(&s.Key, "The jq filter that gives a line's key, as in .id."),
-		"within": kind.Span(time.Millisecond).Into(&s.Within, "How close in time a duplicate is to the first line, as in 1h (default: the whole input)."),
-		"time":   kind.Filter.Into(&s.Time, "The jq filter that gives a line's time, in RFC 3339 or seconds since 1970."),
+		"key":    kind.Filter.Into(&s.Key, keys.Defines, "The jq filter that gives a line's key, as in .id."),
+		"within": kind.Span(time.Millisecond).Into(&s.Within, keys.Defines, "How close in time a duplicate is to the first line, as in 1h (default: the whole input)."),
+		"time":   kind.Filter.Into(&s.Time, keys.Computes, "The jq filter that gives a line's time, in RFC 3339 or seconds since 1970."),
 	}
 }
 
