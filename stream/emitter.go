@@ -331,11 +331,15 @@ func (e *emitter) placed(items []item) []item {
 	}
 	items = slices.Grow(items, len(e.kept))
 	n, last := 0, lastOutput(e.kept)
+	byPort := ordinalsByPort(e.b.in.cfg.Handler, e.kept)
 	for i := range e.kept {
 		var it item
-		if e.kept[i].Port == PortErr {
+		switch {
+		case e.kept[i].Port == PortErr:
 			it = e.errItem(&e.kept[i])
-		} else {
+		case byPort != nil:
+			it = e.item(&e.kept[i], byPort[i], byPort[i] == len(byPort)-1)
+		default:
 			it = e.item(&e.kept[i], i-e.errs, i == last)
 		}
 		if counts(&e.kept[i]) {

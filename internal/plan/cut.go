@@ -72,9 +72,18 @@ func (p *Plan) gets(name string) (all []string) {
 	return keys.Distinct(all)
 }
 
-// defaultCut is how a tap, a whole role or a step cuts by default: in blocks, where each role that follows accepts them.
-// A whole role with a program cuts blocks for any role.
+// defaultCut is how a tap, a whole role or a step cuts by default. Releases up to 0.4.0 cut blocks for a rejoin, and a pipeline that has
+// begun with these must be able to continue.
 func (p *Plan) defaultCut(name string) cut {
+	c := p.acceptedCut(name)
+	if j, needed := p.cutsFor[name]; needed && c.either {
+		return cut{Lines, true, j.String()}
+	}
+	return c
+}
+
+// acceptedCut is blocks, where each role that follows accepts them. A whole role with a program cuts blocks for any role.
+func (p *Plan) acceptedCut(name string) cut {
 	r := p.of(name)
 	if r.cutsOutput() && p.feedsMerge[name] && p.blocksFrom(name) != "" {
 		return cut{Blocks, false, "a merge downstream goes by the numbers of the lines in a block"}

@@ -22,6 +22,9 @@ type flow struct {
 	feedsMerge map[string]bool                   // the roles whose records come to a merge, or to a role that gets documents
 	// cutBeforeGather has, by tap or whole role, an edge that sends its lines by their keys on their way to a merge or an order.
 	cutBeforeGather map[string]*topology.Edge
+
+	rejoins []rejoin
+	cutsFor map[string]rejoin // by the role that must emit lines for it
 }
 
 // written is a file that a sink writes, or one like it.
@@ -65,6 +68,7 @@ func (p *Plan) findFlow() {
 	for mode, roles := range modes {
 		fl.follows[mode] = x.Downstream(nil, roles...)
 	}
+	p.findRejoins()
 	fl.feedsMerge = x.Upstream(p.reads, merging...)
 	gathered := x.Upstream(p.reads, gathering...)
 	walked := make(map[string]bool) // what is upstream of these has its edge

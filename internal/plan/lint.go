@@ -79,10 +79,10 @@ func (p *Plan) Lint() (ps []Problem) {
 			writers[s.File] = name
 		}
 		for _, text := range slices.Concat(p.lintWhole(name), p.lintFiles(name), p.lintGather(name), p.lintDocuments(name), p.lintSpeculate(name),
-			p.lintMeta(name), p.lintWindow(name), p.lintBatch(name)) {
+			p.lintMeta(name), p.lintWindow(name), p.lintBatch(name), p.lintRejoin(name)) {
 			add(SeverityError, "%s", text)
 		}
-		for _, text := range slices.Concat(p.lintAcross(name), r.lint(), p.lintInput(name), p.lintDedupe(name), r.lintIdle()) {
+		for _, text := range slices.Concat(p.lintAcross(name), r.lint(), p.lintInput(name), p.lintDedupe(name), r.lintIdle(), p.lintBypass(name)) {
 			add(SeverityWarning, "%s", text)
 		}
 	}
@@ -210,13 +210,18 @@ func (p *Plan) lintInput(name string) (texts []string) {
 			say(format, tap)
 		}
 	}
+	rejoined := func(from string) bool { return p.cutsFor[from] != rejoin{} }
+	if from := p.cutterAbove(name); from != "" && r.Mode == topology.KindEach && r.Rate == 0 {
+		say("starts a process for each line, since %s, and that limits it to about 200 lines a second: use mode: line with a program that "+
+			"prints one line for each input line", p.cutsFor[from])
+	}
 	blame(r.Mode == topology.KindEach, "followed", func(from string, t *role) bool {
-		return t.tap.Follows && t.Records == Lines && p.gatheredLines(from) == ""
+		return t.tap.Follows && t.Records == Lines && p.gatheredLines(from) == "" && !rejoined(from)
 	}, "starts a process for each line, which limits it to about 200 lines a second: set records: block on role %s, which may "+
 		"repeat lines after a fault, or use mode: line with a program that prints one line for each input line")
 	for _, e := range p.index.In(name) {
 		t := p.of(e.From)
-		if (t.tap.Stdin || t.tap.Program.IsSet()) && t.Records == Lines && t.AnyRecords && r.Mode == topology.KindEach && r.Rate == 0 {
+		if (t.tap.Stdin || t.tap.Program.IsSet()) && t.Records == Lines && t.AnyRecords && r.Mode == topology.KindEach && r.Rate == 0 && !rejoined(e.From) {
 			say("starts a process for each line, which limits it to about 200 lines a second: set records: block on role %s, if all "+
 				"roles that it feeds accept many lines at once", e.From)
 		}

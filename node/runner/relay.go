@@ -84,6 +84,17 @@ func (r *relay) oldest() *leg {
 	return r.legs[0]
 }
 
+// NumberedPorts returns what the oldest handler says of the IDs of its outputs.
+func (r *relay) NumberedPorts() []string {
+	if h, ok := r.oldest().Handler.(portNumberer); ok {
+		return h.NumberedPorts()
+	}
+	return nil
+}
+
+// portNumberer is a handler whose outputs package stream numbers port by port.
+type portNumberer interface{ NumberedPorts() []string }
+
 // Waits implements stream.HandlerWaiter.
 func (r *relay) Waits() string {
 	if h, ok := r.oldest().Handler.(stream.HandlerWaiter); ok {
