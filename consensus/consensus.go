@@ -92,6 +92,8 @@ type Config struct {
 	Progress func() uint64
 	// ClusterEnds reports whether all nodes are ending, so that a leader needs no successor. nil = never
 	ClusterEnds func() bool
+	// Leaving reports whether this node is about to end, and so takes no new vote. nil = never
+	Leaving func() bool
 	// UntilTick returns the time until the next multiple of a period, in phase with other timers of the process. nil = a phase of its own
 	UntilTick func(period time.Duration) time.Duration
 }
@@ -111,6 +113,7 @@ type Consensus struct {
 	others    func() []topology.NodeID // Config.Others, may be nil
 	progress  func() uint64            // Config.Progress, may be nil
 	allEnd    func() bool              // Config.ClusterEnds, may be nil
+	leaving   func() bool              // Config.Leaving, may be nil
 
 	firstRelease func(context.Context, *State) []topology.NodeID // Config.FirstRelease, may be nil
 	applying     turn                                            // held while entries are applied or the State is replaced; taken before mu
@@ -171,6 +174,7 @@ func New(c Config) (*Consensus, error) {
 		id: c.ID, bootstrap: c.Bootstrap, seeds: c.Seeds, net: c.Net, store: c.Store, staged: staged,
 		log: c.Log, hooks: c.Hooks, slack: c.Slack, others: c.Others, firstRelease: c.FirstRelease, progress: c.Progress,
 		allEnd:     c.ClusterEnds,
+		leaving:    c.Leaving,
 		applying:   make(turn, 1),
 		starts:     make(chan chan<- response),
 		inits:      make(chan chan<- error),
@@ -278,6 +282,10 @@ func (c *Consensus) startVoterWith(ctx context.Context, k storage, bootstrap boo
 func (c *Consensus) answerStart(ctx context.Context) response {
 	if err := errors.Join(c.checkVote(time.Now()), c.startVoter(ctx, false)); err != nil { // removes a vote that was replaced
 		return response{Err: err.Error()}
+	}
+	// A node that leaves asks HasVote. This check follows the start of raft, so either the node sees its vote, or the leader is refused.
+	if c.leaving != nil && c.leaving() && !c.State().Votes(c.id) {
+		return response{Err: "it is leaving"}
 	}
 	v := c.vote()
 	return response{Server: v.id, Applied: v.raft.AppliedIndex(), Behind: v.catchUp.underWay()}

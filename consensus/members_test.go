@@ -234,3 +234,20 @@ func TestVoteThatIsAckedTooEarly(t *testing.T) {
 		await(t, lead, 5*time.Second, "with a fourth voter", func(s *State) bool { return s.Votes(next) })
 	})
 }
+
+// A node that has found that it has no vote to pass on ends a moment later. If it got one in between, the quorum would go with it.
+func TestLeavingNodeTakesNoVote(t *testing.T) {
+	bubble(t, func(t *testing.T, net *fabric) {
+		ms := net.cluster(2, 1)
+		lead, leaver := ms[0], ms[1]
+		leaver.leaves.Store(true)
+		_, err := lead.AddVoters(lead.ctx, []topology.NodeID{leaver.node.ID}, lead.State().ConfigIndex)
+		if err == nil || !strings.Contains(err.Error(), "it is leaving") {
+			t.Errorf("AddVoters: got %v, want a refusal", err)
+		}
+		net.kill(leaver)
+		if err := lead.Propose(lead.ctx, Create(topology.Pipeline{Name: "p"})); err != nil {
+			t.Errorf("the quorum has gone with the node: %v", err)
+		}
+	})
+}

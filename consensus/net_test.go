@@ -42,6 +42,7 @@ type member struct {
 	stop   func() error
 	disk   atomic.Int64 // how long a write takes, in nanoseconds
 	stuck  atomic.Bool  // Its orchestrator makes no progress.
+	leaves atomic.Bool
 }
 
 func newFabric(t *testing.T) *fabric {
@@ -56,6 +57,7 @@ func (f *fabric) start(i int) *member {
 	f.t.Helper()
 	m := &member{fabric: f, node: testNode(i)}
 	c := Config{ID: m.node.ID, Net: m, Bootstrap: i == 1, Slack: func() time.Duration { return f.slack }}
+	c.Leaving = m.leaves.Load
 	m.allowFaults(&c)
 	if i > 1 {
 		c.Seeds = []string{testNode(1).Addr}

@@ -172,6 +172,7 @@ func (n *Node) wire() error {
 		ID: n.self.ID, Bootstrap: len(n.cfg.Join) == 0, Seeds: n.cfg.Join, Net: consensusNet{n}, Store: n.dir.store, Log: n.log,
 		Hooks: n.cfg.Hooks.ofConsensus(), Slack: n.slack.extra, Others: n.withLog, FirstRelease: n.firstFinder(),
 		Progress: func() uint64 { return n.orchestrator.Steps() }, ClusterEnds: n.clusterEnds,
+		Leaving:   func() bool { return n.runner.Leaving() },
 		UntilTick: func(period time.Duration) time.Duration { return n.gossip.UntilTick(period) },
 	})
 	if err != nil {
