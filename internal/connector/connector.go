@@ -104,10 +104,14 @@ type Feed struct {
 type Counted struct {
 	By      string // One such role; "" = there is none.
 	ForEver bool   // It keeps them after its result too, since the next result replaces that one.
+
+	// These tell what follows if the tap begins behind lines that no role has got.
+	Keeper   string // One role with any state, also with periods, whose output would differ.
+	Replaces string // One role whose result would replace a total in a table by a part.
 }
 
 // Twice returns the error of a tap whose input would start over.
 func (c Counted) Twice(why string) error {
 	return &stream.ConfigError{Err: fmt.Errorf("%s, and role %s would count lines twice: "+
-		"start over with another --data-dir, or with weir remove on a cluster", why, c.By)}
+		"start over with --from-start", why, c.By)}
 }

@@ -168,10 +168,25 @@ func carriesResults(e topology.Edge) bool {
 func (p *Plan) countedOf(tap string) (c connector.Counted) {
 	for _, name := range slices.Sorted(maps.Keys(p.Downstream(tap))) {
 		if p.Totals(name) && !c.ForEver {
-			c = connector.Counted{By: name, ForEver: p.LateLines(name) == Added}
+			c.By = name
+			c.ForEver = p.LateLines(name) == Added
+		}
+		if p.of(tap).tap.Commits && p.Kind(name).HasState() {
+			c.Keeper = p.written(name)
+		}
+		if p.of(tap).tap.Commits && p.LateLines(name) != Apart {
+			c.Replaces = p.written(name)
 		}
 	}
 	return c
+}
+
+// written returns the role of the file for which a role keeps state. It is the inverse of Keeper.
+func (p *Plan) written(keeper string) string {
+	if p.Kind(keeper) == KindTotal {
+		return p.index.In(keeper)[0].From
+	}
+	return keeper
 }
 
 // CountsAgain reports whether a role would count the lines of a tap twice if that started over. A dedupe between them prevents it.

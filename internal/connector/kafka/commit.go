@@ -106,7 +106,7 @@ func (s *session) commit(ctx context.Context) {
 	}
 	complaint := ""
 	switch err := s.send(ctx, due); {
-	case errors.Is(err, kerr.UnknownMemberID), errors.Is(err, kerr.IllegalGeneration), errors.Is(err, kerr.RebalanceInProgress):
+	case hasMembers(err):
 		complaint = "other consumers are members of the group: give the tap a group of its own"
 	case err != nil && s.client.Context().Err() == nil:
 		complaint = s.tap.explain(err).Error()

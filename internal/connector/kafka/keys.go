@@ -98,7 +98,7 @@ var TapKind = connector.Tap[*TapSettings]{
 	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
 		cut := env.Text
 		cfg := TapConfig{
-			TapSettings: *s, NoCommit: env.VolatileAcks, Log: env.Log,
+			TapSettings: *s, NoCommit: env.VolatileAcks, Counted: env.Counted, Log: env.Log,
 			AnyRecords: env.AnyRecords, Documents: env.Documents, Tombstones: env.Tombstones, Meta: env.Meta,
 			Blocks: cut.Block, Files: cut.Files, Origin: cut.Origin != nil, SkipBlank: cut.SkipBlank && !cut.Files, RecordMax: cut.RecordMax,
 		}

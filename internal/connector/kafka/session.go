@@ -146,6 +146,9 @@ func (s *session) beginning(ctx context.Context, partition int32, topic *metadat
 	if at.offset < 0 || s.tap.older.Load() { // An older node cannot read a mark with an epoch.
 		at.epoch = 0
 	}
+	if err == nil && at.offset > 0 {
+		err = s.tap.checkSkipped()
+	}
 	if err != nil || at.offset >= 0 {
 		return at, err
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"weir/internal/base/wait"
+	"weir/internal/connector"
 	"weir/stream"
 )
 
@@ -33,8 +34,9 @@ type TapConfig struct {
 	Meta       bool // records have the header broker.HeaderMessages
 	AnyRecords bool // with Blocks: a block may as well have a single value
 
-	RecordMax int          // bytes of a value; 0 = stream.RecordBytesMax
-	Log       *slog.Logger // nil = discard
+	Counted   connector.Counted // says which roles downstream have state
+	RecordMax int               // bytes of a value; 0 = stream.RecordBytesMax
+	Log       *slog.Logger      // nil = discard
 }
 
 // Tap reads the committed records of a topic. Each partition of the topic is one of the tap, named TOPIC/NUMBER. The tap waits for brokers
@@ -47,6 +49,7 @@ type Tap struct {
 
 	older     atomic.Bool // a release before 0.4.0 may read the positions
 	policy    sync.Once   // asks whether the topic is compacted
+	skipped   sync.Once   // warns of lines before the group's offsets
 	compacted atomic.Bool
 	id        atomic.Uint64 // of the topic, when its partitions were last named
 

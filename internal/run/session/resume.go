@@ -74,7 +74,7 @@ func (s *Session) sayGoesOn(p api.Pipeline) {
 
 // failure is why the pipeline failed, and what that means for the next run in its data dir.
 func (s *Session) failure(p api.Pipeline) error {
-	if s.DataDir != "" && p.ExitCode != exit.ReaderGone && !strings.Contains(p.Reason, "another --data-dir") {
+	if s.DataDir != "" && p.ExitCode != exit.ReaderGone && !strings.Contains(p.Reason, "--from-start") && !strings.Contains(p.Reason, "another --data-dir") {
 		p.Reason += fmt.Sprintf("; when that is mended, the next run with --data-dir %s goes on", s.DataDir)
 	}
 	return &node.FailedError{Pipeline: p}

@@ -95,8 +95,9 @@ func (e *DiskError) ExitCode() int { return 74 }
 // file is the sink of a regular file.
 type file struct {
 	Format
-	cfg     FileConfig
-	journal *journal
+	cfg      FileConfig
+	journal  *journal
+	ofSeries bool // The note of the journal is that of a series.
 
 	f      File  // locked; nil when closed
 	begun  bool  // size is known
@@ -239,11 +240,16 @@ func (s *file) begin(ctx context.Context) error {
 	return nil
 }
 
-// changed warns of what others did to the file.
+// changed notes what others did to the file, and warns of it.
 func (s *file) changed(length, written int64) {
 	what := "others have written to the output: it is kept"
 	if length < written {
 		what = "the output is shorter than what was written: what is gone does not come again"
+	}
+	if length == 0 {
+		s.noteOwnFrom(0)
+	} else {
+		s.noteOwnFrom(mixed)
 	}
 	s.cfg.Log.Warn(what, "file", s.cfg.Path, "bytes", length, "written", written)
 }

@@ -36,7 +36,7 @@ type journal struct {
 	disk Disk
 	path string
 	min  int64  // journalMin
-	note []byte // which file of a series it is about; rewrite stores it
+	note []byte // which file of a series it is about, or see file.ownFrom; rewrite stores it
 
 	f       File                   // nil: there is none
 	salt    uint32                 // of its entries

@@ -34,8 +34,10 @@ const (
 // partFiles is the sink of partitions in files.
 type partFiles struct {
 	*parts
-	dir      string // that all files are below
-	only     string // the name, if it has no placeholders
+	dir      string        // that all files are below
+	only     string        // the name, if it has no placeholders
+	names    series.Series // relative to dir
+	made     made
 	numbered bool
 	lock     File       // nil when closed
 	warned   bool       // of joinWarnBytes
@@ -46,7 +48,7 @@ type partFiles struct {
 func OpenParts(cfg PartsConfig) (stream.Sink, error) {
 	all := series.Series{Name: cfg.Template}
 	dir, below := locate(all)
-	s := &partFiles{numbered: all.Numbered(), dir: dir}
+	s := &partFiles{numbered: all.Numbered(), dir: dir, names: series.Series{Name: below}}
 	if all.Prefix() == all.Name {
 		if info, err := os.Stat(all.Name); err == nil && !info.Mode().IsRegular() {
 			return openPartStream(cfg)
@@ -56,6 +58,7 @@ func OpenParts(cfg PartsConfig) (stream.Sink, error) {
 	s.parts = newParts(cfg, below)
 	s.target = s
 	s.manifest.path = filepath.Join(dir, manifestName(below))
+	s.made = madeOf(s.manifest.disk, dir, below)
 	if err := s.take(); err != nil {
 		return nil, err
 	}
@@ -98,6 +101,9 @@ func (s *partFiles) Begin(ctx context.Context, fresh bool) error {
 	if err == nil && (fresh || !s.hides()) {
 		err = s.reveal()
 	}
+	if err == nil {
+		err = s.made.begin(s.madeEarlier)
+	}
 	if err == nil && fresh {
 		err = s.beginRun()
 	}
@@ -134,7 +140,7 @@ func (s *partFiles) beginRun() error {
 		return err
 	case !s.complete && s.format.packing == nil:
 		s.own(s.only)
-		return cmp.Or(m.create(path, writing(nil)), m.sync([]string{path}, nil))
+		return cmp.Or(s.made.add(s.only, 0), m.create(path, writing(nil)), m.sync([]string{path}, nil))
 	case m.disk.Has(path):
 		return m.disk.Remove(path)
 	}
@@ -185,6 +191,11 @@ func (s *partFiles) stage(ctx context.Context, all []*partition) error {
 	if err := m.disk.MakeDir(s.dir); err != nil {
 		return err
 	}
+	if len(m.Hidden) == 0 {
+		if err := s.made.tidy(); err != nil {
+			return err
+		}
+	}
 	m.Undo = make(map[string]int64)
 	for _, p := range all {
 		if err := s.choose(ctx, p, now); err != nil {
@@ -224,6 +235,9 @@ func (s *partFiles) choose(ctx context.Context, p *partition, now time.Time) err
 		}
 		p.open = p.name
 		p.ends = time.Time{}
+		if s.complete {
+			return s.made.add(p.name, mixed)
+		}
 	}
 	if p.open == "" || s.complete && p.open != s.hiddenName(p.name) {
 		return nil
@@ -231,6 +245,9 @@ func (s *partFiles) choose(ctx context.Context, p *partition, now time.Time) err
 	return m.with(s.pathOf(p.open), func(f File, size int64) (err error) {
 		if !known && size > 0 {
 			size, err = s.adopt(ctx, f, p.open)
+		}
+		if !known && err == nil {
+			err = s.made.add(p.open, size)
 		}
 		m.Undo[p.open] = size
 		return err
@@ -306,6 +323,13 @@ func (s *partFiles) write(p *partition, bodies [][]byte, now time.Time) error {
 		for taken := s.numbered; taken; taken = m.disk.Has(s.pathOf(name)) {
 			m.Number++
 			name = series.WithNumber(p.name, m.Number)
+		}
+		listed := p.name // A hidden file gets this name later.
+		if s.numbered {
+			listed = name
+		}
+		if err := s.made.add(listed, 0); err != nil {
+			return err
 		}
 		if err := m.stage(pending{Name: name, Replace: !s.numbered && m.disk.Has(s.pathOf(name))}, writing(body)); err != nil {
 			return err

@@ -94,7 +94,7 @@ func (s *partFiles) finish(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := m.stage(pending{Name: s.only}, writing(empty)); err != nil {
+	if err := cmp.Or(s.made.add(s.only, 0), m.stage(pending{Name: s.only}, writing(empty))); err != nil {
 		return err
 	}
 	if err := m.commit(nil); err != nil {

@@ -18,7 +18,16 @@ func (s *file) kept(ctx context.Context, fresh bool) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	switch startOf(s.cfg, fresh, length > s.blank) {
+	start, from := startOf(s.cfg, fresh, length > s.blank), int64(0)
+	if start == startAppend || start == startContinue {
+		if from, err = s.ownFrom(length); err != nil {
+			return 0, err
+		}
+	}
+	if start != startResume || length == 0 {
+		defer s.noteOwnFrom(from) // Each look at the journal reads the old note.
+	}
+	switch start {
 	case startResume:
 		return s.resume(ctx)
 	case startContinue:

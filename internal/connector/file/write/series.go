@@ -32,7 +32,7 @@ type SeriesConfig struct {
 	boot string // as in FileConfig
 }
 
-// OpenSeries locks a series of files until Close. It makes their directories, and never replaces or removes a file. A Write promises what
+// OpenSeries locks a series of files until Close. It makes their directories, and only Forget removes a file. A Write promises what
 // that of OpenFile does. All files share one journal, so others may move or remove a file as soon as it is closed.
 func OpenSeries(cfg SeriesConfig) (stream.Sink, error) {
 	all := series.Series{Name: cfg.Path, Size: cfg.Size, Every: cfg.Every}
@@ -47,6 +47,8 @@ func OpenSeries(cfg SeriesConfig) (stream.Sink, error) {
 	s.dir, s.names = all.Split()
 	s.hidden = filepath.Join(s.dir, "."+strings.ReplaceAll(s.names.Name, "/", "%"))
 	s.part = newFile(FileConfig{Path: cfg.Path, Header: cfg.Header, Disk: cfg.disk, Log: cfg.Log, boot: cfg.boot})
+	s.made = madeOf(cfg.disk, s.dir, s.names.Name)
+	s.part.ofSeries = true
 	s.part.journal = &journal{disk: cfg.disk, path: s.hidden + ".seen", min: journalMin}
 	if err := s.take(); err != nil {
 		return nil, err
@@ -67,6 +69,7 @@ type fileSeries struct {
 	lock  File       // nil when closed
 	part  *file      // the open file, if its f is set; it has the journal
 	at    place
+	made  made
 	ends  time.Time // of part; zero: never
 	timer *time.Timer
 
@@ -127,6 +130,9 @@ func (s *fileSeries) begin(ctx context.Context, fresh bool) error {
 	}
 	s.release()
 	if err := s.mend(ctx); err != nil {
+		return s.failed(err)
+	}
+	if err := s.made.begin(s.madeEarlier); err != nil {
 		return s.failed(err)
 	}
 	if fresh {
@@ -196,7 +202,7 @@ func (s *fileSeries) choosePart(ctx context.Context, now time.Time) error {
 		size, err = s.part.end(ctx, true)
 	}
 	if err == nil {
-		err = s.cutPart(size)
+		err = cmp.Or(s.cutPart(size), s.made.add(at.Open, size))
 	}
 	if err == nil {
 		err = s.note(at, size)

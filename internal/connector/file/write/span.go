@@ -23,6 +23,9 @@ import (
 // span writes text that needs new files.
 func (s *fileSeries) span(ctx context.Context, text []byte, seen stream.Seen, now time.Time) error {
 	part, j := s.part, s.part.journal
+	if err := s.made.tidy(); err != nil {
+		return err
+	}
 	var tail []byte
 	if part.f != nil {
 		if err := part.begin(ctx); err != nil {
@@ -72,6 +75,9 @@ func (s *fileSeries) stage(at *place, p []byte, now time.Time) error {
 		at.Open = s.names.Path(now, at.Number)
 	}
 	if err := s.disk.MakeDir(s.dir); err != nil {
+		return err
+	}
+	if err := s.made.add(at.Open, 0); err != nil {
 		return err
 	}
 	f, err := s.disk.Open(s.staged(at.Staged))

@@ -1,0 +1,97 @@
+package assemble
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"strings"
+
+	"weir/internal/base/exit"
+	"weir/internal/connector"
+	"weir/internal/connector/kinds"
+	"weir/internal/plan"
+	"weir/node/runner"
+	"weir/stream"
+	"weir/topology"
+)
+
+// Leftovers is what the taps and sinks of a pipeline have outside the data directory, and --from-start takes back.
+type Leftovers struct {
+	taps, sinks []leftover
+}
+
+type leftover struct {
+	connector.Forgetter
+	role string
+	sink stream.Sink // nil for a tap
+}
+
+// OpenLeftovers opens the taps that commit offsets, and locks the files of the sinks, as nodes with these names would. It destroys
+// nothing, and refuses what would keep a run from starting. The caller must call Close, also after an error.
+func OpenLeftovers(p *plan.Plan, nodes func(role string) []string) (*Leftovers, error) {
+	l, f := new(Leftovers), p.File()
+	for _, name := range p.Roles() {
+		r := f.Roles[name]
+		tap, sink := kinds.OfTap(r.Tap), kinds.OfSink(r.Sink)
+		if err := cmp.Or(f.Unset(name), readsOutput(f, r)); err != nil {
+			return l, err
+		}
+		if _, err := os.Stat(tap.File); err != nil && tap.File != "" && !tap.Endless {
+			return l, exit.Errorf(exit.Unreachable, "role %s has no input, so --from-start leaves all as it is: %w", name, err)
+		}
+		if !tap.Commits && sink.File == "" {
+			continue
+		}
+		if info, err := os.Stat(sink.File); err == nil && !info.Mode().IsRegular() { // To close a pipe would end its reader.
+			continue
+		}
+		ids := nodes(name)
+		if !strings.Contains(sink.File, "{node}") {
+			ids = []string{""}
+		}
+		for _, id := range ids {
+			made, err := Role(p, name, Env{Node: topology.NodeID(id)})
+			if err != nil {
+				return l, err
+			}
+			l.add(name, made)
+		}
+	}
+	return l, nil
+}
+
+func (l *Leftovers) add(name string, made runner.Role) {
+	if tap, ok := made.Tap.(connector.Forgetter); ok {
+		l.taps = append(l.taps, leftover{tap, name, nil})
+	}
+	if sink, ok := made.Sink.(connector.Forgetter); ok {
+		l.sinks = append(l.sinks, leftover{sink, name, made.Sink})
+	}
+}
+
+// ForgetOffsets forgets the positions that taps have committed.
+func (l *Leftovers) ForgetOffsets(ctx context.Context, say func(string)) error {
+	return forget(ctx, l.taps, say)
+}
+
+// ForgetFiles takes back what sinks have written to files.
+func (l *Leftovers) ForgetFiles(ctx context.Context, say func(string)) error {
+	return forget(ctx, l.sinks, say)
+}
+
+func forget(ctx context.Context, all []leftover, say func(string)) error {
+	for _, l := range all {
+		if err := l.Forget(ctx, func(sentence string) { say("role " + l.role + " " + sentence) }); err != nil {
+			return fmt.Errorf("role %s: %w", l.role, err)
+		}
+	}
+	return nil
+}
+
+// Close unlocks the files.
+func (l *Leftovers) Close() {
+	for _, s := range l.sinks {
+		_ = s.sink.Close() // It has written nothing.
+	}
+}
