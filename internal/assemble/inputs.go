@@ -8,6 +8,7 @@ import (
 	"weir/consensus"
 	"weir/internal/connector/file/read"
 	"weir/internal/state/host"
+	"weir/internal/state/operator"
 	"weir/internal/step/window"
 	"weir/stream"
 	"weir/topology"
@@ -18,6 +19,7 @@ type windowInputs struct {
 	shard host.Shard
 	feeds map[string]window.Feed
 	ends  bool
+	keeps bool // Open windows can wait for a next run.
 
 	state  *consensus.State // from which inputs was made
 	inputs *window.Inputs
@@ -90,11 +92,16 @@ func (w *windowInputs) partitions(p consensus.Pipeline, x *topology.Index, to st
 // claimed returns the partitions of a role. There is at least one, which may be awaited.
 func (w *windowInputs) claimed(p consensus.Pipeline, role topology.Role) (all []window.Partition) {
 	kind, name := w.feeds[role.Name].Kind, "role "+role.Name
+	suspends := w.keeps && w.feeds[role.Name].Suspends
+	w.inputs.Suspends = w.inputs.Suspends || suspends
 	for _, c := range p.Claims {
 		if c.Role != role.Name || role.Kind == topology.KindTap && abandoned(w.state, p, c) {
 			continue
 		}
-		part := window.Partition{Source: stream.SourceID(p.Name, c.Role, c.Partition), Name: name, Kind: kind, Gen: c.Gen, Done: c.Done}
+		part := window.Partition{Source: stream.SourceID(p.Name, c.Role, c.Partition), Name: name, Kind: kind, Gen: c.Gen, Done: c.Done && !suspends}
+		if kind == window.Rows && suspends {
+			part.Stamp = operator.StampOf(c.Position)
+		}
 		if role.Kind == topology.KindTap {
 			part.Name = "partition " + c.Partition + " of " + name
 		}

@@ -24,6 +24,7 @@ import (
 func (b *builder) openOperator(st store.Store, shard host.Shard) (stream.SpoolTap, stream.Sink, error) {
 	r := b.plan.File().Roles[b.name]
 	inputs := newWindowInputs(shard, r.Feeds, b.plan.EndsWithStdin() && isRegular(cmp.Or[io.Reader](b.Stdin, os.Stdin)))
+	inputs.keeps = b.plan.KeepsOpen()
 	cfg := b.plan.Step(b.name)
 	cfg.Log = b.Log
 	cfg.OneToOne = shard.Records == plan.Lines

@@ -14,7 +14,7 @@ import (
 // TapOptions are the keys that several kinds of taps take beside their own.
 type TapOptions struct {
 	Follow, Watch, CSV bool
-	FromEnd            bool
+	FromEnd, UntilEnd  bool
 	Dialect            *csv.Dialect // nil: CSV has no settings
 	Events             *text.Events // nil: there is neither format nor multiline
 	JSON               string       // the path of the key json
@@ -26,6 +26,7 @@ func (o *TapOptions) Keys() keys.Set {
 	return keys.Set{
 		"follow":  keys.Flag.Into(&o.Follow, keys.Cuts, "Keeps reading lines as they are appended, also across log rotation, like tail -F."),
 		"from":    keys.Is("end", "start", "end").Into(&o.FromEnd, keys.Begins, "Where a tap with follow begins when it first starts; end skips the existing lines (default: start)."),
+		"until":   keys.Is("end", "end").Into(&o.UntilEnd, keys.Cuts, "With follow, stops at the current end of the input. What is open waits in the data directory for the next run."),
 		"watch":   keys.Flag.Into(&o.Watch, keys.Cuts, "Keeps the tap running, and reads each new file or object that appears."),
 		"csv":     csv.DialectType.Into(&o.Dialect, keys.Cuts, "Reads each row of CSV as a JSON object.").Then(func() { o.CSV = true }),
 		"json":    text.PathType.Into(&o.JSON, keys.Cuts, "A jq path. The tap reads JSON in any layout, and makes a line of each value at that path, as in '.Records[]'."),

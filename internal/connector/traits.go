@@ -9,6 +9,7 @@ import (
 // TapTraits are the properties of a tap that follow from its settings. Abilities has what it can do once it is open.
 type TapTraits struct {
 	Endless    bool // It never ends by itself.
+	Suspends   bool // It ends, but its input does not. What is open then waits for the next run.
 	Resumes    bool // It can continue from a stored position, so a crash loses nothing.
 	Rereadable bool // A run can read it again from its start, and can tell whether it has changed.
 	StableIDs  bool // A record that it reads again has the same ID, so sinks can drop the duplicate.

@@ -31,6 +31,8 @@ type Way struct {
 	RunName string
 	// DataDir says that the nodes have data directories.
 	DataDir bool
+	// Trial says that the taps give samples, whose end is final, as under --dry and weir sim.
+	Trial bool
 	// Keep says that a sink renames the file of an earlier run. Otherwise it replaces that file.
 	Keep bool
 	// Memory is that of each node, in bytes, if all nodes are in this process; else 0. Taps then fit their blocks to the machine.

@@ -14,6 +14,14 @@ import (
 // live reports whether the role is a live window.
 func (r *role) live() bool { return r.kind == KindOperator && r.step.Window != nil }
 
+// continues reports whether the role is a tap whose input has no end, though a run may stop reading it.
+func (r *role) continues() bool { return r.tap.Endless || r.tap.Suspends }
+
+// suspendsAbove reports whether a role is a tap with until: end, or downstream of one.
+func (p *Plan) suspendsAbove(name string) bool {
+	return p.of(name).tap.Suspends || p.tapAbove(name, "suspends", func(tap string) bool { return p.of(tap).tap.Suspends }) != ""
+}
+
 // mayStream reports whether the role is a tap of which only the user knows whether it ends, as with tail -f.
 func (r *role) mayStream() bool { return r.tap.Stdin || r.tap.Program.IsSet() }
 
@@ -21,7 +29,7 @@ func (r *role) mayStream() bool { return r.tap.Stdin || r.tap.Program.IsSet() }
 func (p *Plan) liveWindows() []string {
 	var endless, streams []string
 	for name, r := range p.roles {
-		if r.tap.Endless {
+		if r.continues() {
 			endless = append(endless, name)
 		} else if r.mayStream() {
 			streams = append(streams, name)
@@ -44,7 +52,19 @@ func (p *Plan) expires(name string) bool {
 		return false
 	}
 	streams := func(tap string) bool { return p.of(tap).mayStream() }
-	return p.endlessAbove(name) != "" || p.index.Upstream(nil, p.windows...)[name] && p.tapAbove(name, "streams", streams) != ""
+	return p.endlessAbove(name) != "" || p.suspendsAbove(name) || p.index.Upstream(nil, p.windows...)[name] && p.tapAbove(name, "streams", streams) != ""
+}
+
+// KeepsOpen reports whether a window leaves its open rows to the next run, if a tap upstream has until: end. Otherwise there is no next
+// run, as in a test.
+func (p *Plan) KeepsOpen() bool { return p.way.DataDir && !p.way.Trial }
+
+// CheckKept refuses a role with state on a node that could not keep it for the next run of a tap with until: end.
+func (p *Plan) CheckKept(name string) error {
+	if !p.way.DataDir && p.Kind(p.Keeper(name)).HasState() && p.suspendsAbove(name) {
+		return fmt.Errorf("role %s keeps its state for the next run, since a tap has until: end, so its node needs --data-dir", name)
+	}
+	return nil
 }
 
 // EndsWithStdin reports whether the pipeline is sure to end if its stdin is a regular file, and all its nodes have that stdin.
@@ -58,7 +78,9 @@ func (p *Plan) feeds(name string) map[string]window.Feed {
 	feeds := make(map[string]window.Feed)
 	for from := range p.index.Upstream(p.makesLines, name) {
 		if p.reads(from) {
-			feeds[from] = p.feed(from, name)
+			feed := p.feed(from, name)
+			feed.Suspends = p.suspendsAbove(from)
+			feeds[from] = feed
 		}
 	}
 	return feeds
@@ -76,7 +98,7 @@ func (p *Plan) feed(from, to string) window.Feed {
 		return window.Feed{Kind: window.Stream}
 	case r.Tap != nil && !t.Resumes:
 		return window.Feed{Kind: window.Stream, Unclaimed: true}
-	case !t.Endless:
+	case !r.continues():
 		return window.Feed{Kind: window.Bounded}
 	case r.Tap.Watch:
 		return window.Feed{Kind: window.Watched}
@@ -135,6 +157,9 @@ func (p *Plan) lintWindow(name string) (texts []string) {
 		texts = append(texts, fmt.Sprintf("has records: %s, whose lines would reach the window of role %s by several ways and out of order: "+
 			"set records: line", r.Records, to))
 	}
+	if r.tap.Suspends && p.Endless() {
+		texts = append(texts, fmt.Sprintf("has until: end, but role %s never ends, so there would be no next run: leave until out", p.endlessTap()))
+	}
 	if !r.live() {
 		return texts
 	}
@@ -148,6 +173,14 @@ func (p *Plan) lintWindow(name string) (texts []string) {
 		}
 	}
 	return texts
+}
+
+// endlessTap returns the first tap that never ends; "" = none.
+func (p *Plan) endlessTap() string {
+	if i := slices.IndexFunc(p.names, func(name string) bool { return p.of(name).tap.Endless }); i >= 0 {
+		return p.names[i]
+	}
+	return ""
 }
 
 // lintIdle warns of a window that one finished file would hold for ever.

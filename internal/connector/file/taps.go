@@ -1,6 +1,7 @@
 package file
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 
@@ -16,7 +17,7 @@ var TapKind = connector.Tap[string]{
 	Name:    "file",
 	Doc:     "A file to read.",
 	Type:    pathType("tap: stdin"),
-	Options: connector.TextOptions("follow", "from", "columns"),
+	Options: connector.TextOptions("follow", "from", "until", "columns"),
 	Check:   checkFollow[string],
 	Traits: func(path string, o connector.TapOptions) connector.TapTraits {
 		return tapTraits(path, nil, o)
@@ -29,7 +30,8 @@ var TapKind = connector.Tap[string]{
 			if env.AnyRecords && env.Text.Numbered && env.Events == nil && env.DataDir == "" && !env.Alone {
 				env.Text.Block = false // Its successor would have no journal, and single lines need none.
 			}
-			return read.FollowFile(path, env.Text, env.FromEnd)
+			tap, err := read.FollowFile(path, env.Text, env.FromEnd)
+			return limited(tap, err, env)
 		}
 		return read.File(path, env.Text)
 	},
@@ -47,16 +49,29 @@ func globKind(name, doc string, patterns keys.Type[[]string]) connector.Tap[[]st
 		Name:    name,
 		Doc:     doc,
 		Type:    patterns,
-		Options: connector.TextOptions("watch", "follow", "from", "columns"),
+		Options: connector.TextOptions("watch", "follow", "from", "until", "columns"),
 		Check:   checkFollow[[]string],
 		Traits:  func(patterns []string, o connector.TapOptions) connector.TapTraits { return tapTraits("", patterns, o) },
 		Open: func(patterns []string, env connector.TapEnv) (stream.Tap, error) {
 			if env.Follow {
-				return read.FollowGlob(patterns, env.Text, env.FromEnd)
+				tap, err := read.FollowGlob(patterns, env.Text, env.FromEnd)
+				return limited(tap, err, env)
 			}
 			return read.Glob(patterns, env.Text)
 		},
 	}
+}
+
+// limited applies until to the result of opening a tap with follow.
+func limited(tap stream.Tap, err error, env connector.TapEnv) (stream.Tap, error) {
+	switch {
+	case err != nil || !env.UntilEnd:
+		return tap, err
+	case env.DataDir == "":
+		return nil, &stream.ConfigError{Err: errors.New("until: end leaves what is open to the next run, so it needs --data-dir: " +
+			"add that, or leave out follow and until")}
+	}
+	return read.UntilEnd(tap), nil
 }
 
 func checkFollow[S any](d *keys.Decoder, n keys.Node, _ S, o *connector.TapOptions) error {
@@ -67,16 +82,18 @@ func checkFollow[S any](d *keys.Decoder, n keys.Node, _ S, o *connector.TapOptio
 		return d.Fail(seen["watch"], "tap has follow, for files that grow, and watch, for files that come complete: leave one out")
 	case !o.Follow && seen["from"] != nil:
 		return d.Fail(seen["from"], "tap has from, which says where a followed file begins: add follow: true, or leave it out")
+	case !o.Follow && o.UntilEnd:
+		return d.Fail(seen["until"], "tap has until, which says where a followed file ends: add follow: true, or leave it out")
 	}
 	return nil
 }
 
 func tapTraits(path string, patterns []string, o connector.TapOptions) connector.TapTraits {
-	endless := o.Follow || o.Watch
+	endless := o.Follow && !o.UntilEnd || o.Watch
 	takesTurns := o.Follow && patterns != nil
 	return connector.TapTraits{
-		Endless: endless, Resumes: true, Rereadable: !endless, StableIDs: true, Ordered: !o.Watch && !takesTurns,
-		Sharable: true, Origin: true, WholeFiles: !o.Follow, Follows: o.Follow, Journals: takesTurns || o.Follow && o.Events != nil,
+		Endless: endless, Suspends: o.UntilEnd, Resumes: true, Rereadable: !endless, StableIDs: true, Ordered: !o.Watch && !takesTurns,
+		Sharable: true, Origin: true, WholeFiles: !o.Follow, Follows: o.Follow, Journals: takesTurns || o.UntilEnd || o.Follow && o.Events != nil,
 		File: path, Globs: patterns, SkipsOld: o.FromEnd,
 		Size: func() int64 { return read.Size(path, patterns) },
 	}

@@ -21,6 +21,7 @@ type Tap struct {
 	File     string                `json:",omitempty"` // path; .gz and .zst are unpacked
 	Follow   bool                  `json:",omitempty"` // of File or Glob: the lines as they are written, for ever
 	FromEnd  bool                  `json:",omitempty"` // of Follow: without the lines that are there at the first start
+	UntilEnd bool                  `json:",omitempty"` // of Follow: each run stops at the present end
 	Glob     []string              `json:",omitempty"` // patterns of paths; ** is any number of directories
 	Watch    bool                  `json:",omitempty"` // of Glob: each file that comes, for ever
 	Stdin    bool                  `json:",omitempty"`
@@ -45,7 +46,8 @@ type Tap struct {
 
 func (t *Tap) options() connector.TapOptions {
 	return connector.TapOptions{
-		Follow: t.Follow, FromEnd: t.FromEnd, Watch: t.Watch, CSV: t.CSV, Dialect: t.Dialect, Events: t.Events, JSON: t.JSON, Columns: t.Columns,
+		Follow: t.Follow, FromEnd: t.FromEnd, UntilEnd: t.UntilEnd, Watch: t.Watch,
+		CSV: t.CSV, Dialect: t.Dialect, Events: t.Events, JSON: t.JSON, Columns: t.Columns,
 	}
 }
 
@@ -68,6 +70,7 @@ func TapType() keys.Type[*Tap] {
 		err := Taps.read(d, n, key, &t, &o, o.Keys())
 		t.Follow = o.Follow
 		t.FromEnd = o.FromEnd
+		t.UntilEnd = o.UntilEnd
 		t.Watch = o.Watch
 		t.CSV = o.CSV
 		t.Dialect = o.Dialect

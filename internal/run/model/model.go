@@ -148,7 +148,7 @@ func (p *Pipeline) roles() []string {
 
 // PlanOf returns the plan of a file for simulated nodes.
 func PlanOf(f *spec.File) *plan.Plan {
-	return plan.New((*pipefile.File)(f), plan.Way{Machine: assemble.ThisMachine(), DataDir: true})
+	return plan.New((*pipefile.File)(f), plan.Way{Machine: assemble.ThisMachine(), DataDir: true, Trial: true})
 }
 
 // planFor returns the plan of a node with such a data directory.

@@ -53,9 +53,12 @@ func (w *Windows) Advance(st Store, e Event, to Output) (more bool, err error) {
 	w.looked = e.Now
 	w.origins.takeStamps(e.Stamps, in)
 	s := w.origins.survey(in)
-	w.state.Closed = max(w.state.Closed, w.watermark(&s, e.Now.UnixMicro()))
+	if e.Ended || !in.Suspends { // At the start of a run, the log still describes the last one.
+		w.state.Closed = max(w.state.Closed, w.watermark(&s, e.Now.UnixMicro()))
+	}
 	limit := w.state.Closed
-	if e.Ended {
+	ended := e.Ended && !in.Suspends
+	if ended {
 		limit = always
 		s = survey{}
 	}
@@ -70,7 +73,7 @@ func (w *Windows) Advance(st Store, e Event, to Output) (more bool, err error) {
 		err = w.tell(st, to, s.passed == always)
 	}
 	w.save(st)
-	w.show(&s, e.Ended)
+	w.show(&s, ended)
 	freed := w.gap > 0 && out.entries > 0 // Only the next transaction sees which session is the oldest now.
 	return w.behind || freed && in.FeedsWindow, err
 }

@@ -29,6 +29,7 @@ type Feed struct {
 	Kind      Kind `json:",omitempty"`
 	Unclaimed bool `json:",omitempty"` // The log never has its partitions.
 	Dedupes   bool `json:",omitempty"` // Its lines keep the origins that they had upstream.
+	Suspends  bool `json:",omitempty"` // It is a tap with until: end, or downstream of one. So its end is only a pause.
 }
 
 // Inputs is what the cluster's log says about the input of a role.
@@ -37,6 +38,7 @@ type Inputs struct {
 	Unclaimed  []string // names the taps whose partitions the log never has, such as stdin
 	Paused     bool     // Silence does not count towards idle.
 	Ends       bool     // All input is Bounded after all, since stdin is a file.
+	Suspends   bool     // The end of the input is only a pause, after which a later run reads on.
 
 	FeedsWindow bool // Other windows may be downstream.
 }
@@ -56,8 +58,10 @@ type Partition struct {
 	Name    string // for the user
 	Kind    Kind
 	Gen     uint64
-	Done    bool // All its records are acked.
+	Done    bool // All its records are acked, and no later run has more.
 	Awaited bool // It stands for partitions that the log does not have yet.
+
+	Stamp []byte // Of Rows: that of its last position in the log.
 
 	Files       []string // of Followed
 	FileVersion uint64   // of that list; 0: there is none

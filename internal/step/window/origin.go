@@ -26,6 +26,7 @@ func (id originID) key() []byte {
 type origin struct {
 	progress
 	heard time.Duration // origins.awake at its last record
+	fresh bool          // A record has come since the role started.
 	rests bool          // Of Rows: all input of that role is idle.
 	round uint64        // the last survey that knew it
 }
@@ -69,6 +70,7 @@ func (os *origins) get(id originID) *origin {
 func (os *origins) hear(id originID) *origin {
 	o := os.get(id)
 	o.heard = os.awake
+	o.fresh = true
 	os.changed[id] = true
 	return o
 }
@@ -127,6 +129,12 @@ func (os *origins) takeStamps(stamps map[uint64][]byte, in *Inputs) {
 	for source, stamp := range stamps {
 		if p, ok := parsePromise(stamp); ok {
 			os.promises[source] = p
+		}
+	}
+	for i := range in.Partitions { // The last mark of a run may come after its end.
+		if p, ok := parsePromise(in.Partitions[i].Stamp); ok {
+			o := os.get(originID{source: in.Partitions[i].Source})
+			o.Passed = max(o.Passed, os.timeOf(p))
 		}
 	}
 	for source, p := range os.promises {

@@ -17,6 +17,8 @@ const untilEnd = ", until it is read to its end"
 type survey struct {
 	*origins
 	latest, second int64 // the two greatest guesses of all clocks
+	suspends       bool  // The run stops at the present end of its input, so the wall clock says nothing.
+	latestFresh    int64 // the greatest time that an origin has passed which has had lines in this run
 
 	passed  int64  // the least time that the origins have passed; always: all have ended or are idle
 	holder  string // the name of that origin's partition
@@ -29,11 +31,14 @@ type survey struct {
 // survey also forgets the origins that are gone.
 func (os *origins) survey(in *Inputs) survey {
 	os.round++
-	s := survey{origins: os, latest: never, second: never, passed: always, silence: os.awake}
+	s := survey{origins: os, latest: never, second: never, passed: always, silence: os.awake, suspends: in.Suspends, latestFresh: never}
 	for _, o := range os.all {
 		guess := o.Clock.guess()
 		s.second = max(s.second, min(s.latest, guess))
 		s.latest = max(s.latest, guess)
+		if o.fresh {
+			s.latestFresh = max(s.latestFresh, o.Clock.Latest)
+		}
 	}
 	if in.Ends {
 		s.hold(never, "stdin"+untilEnd, "", false)
@@ -82,14 +87,17 @@ func (s *survey) passedBy(c clock) int64 {
 	return c.Latest
 }
 
-// count lets an origin hold the watermark, unless it is idle.
+// count lets an origin hold the watermark, unless it is idle. If runs take turns with pauses, it is idle when it has had no line in this
+// run, and the lines of another have got further ahead of it than idle.
 func (s *survey) count(o *origin, passed int64, partition, file string) {
-	if silence := s.awake - o.heard; s.idle > 0 && silence >= s.idle {
+	switch silence := s.awake - o.heard; {
+	case s.idle > 0 && s.suspends && !o.fresh && passed+s.idle.Microseconds() < s.latestFresh:
+	case s.idle > 0 && !s.suspends && silence >= s.idle:
 		s.idlers++
 		s.silence = min(s.silence, silence)
-		return
+	default:
+		s.hold(passed, partition, file, o.Clock.guess() == never)
 	}
-	s.hold(passed, partition, file, o.Clock.guess() == never)
 }
 
 func (s *survey) hold(passed int64, partition, file string, silent bool) {

@@ -39,6 +39,10 @@ type follower struct {
 	amongOthers bool      // It is one of a glob, so a file beside it with the same text may well be another log.
 	names       *dirNames // of that glob
 
+	until   bool // It stops at the present end.
+	limited bool // It has until, and in is the newest file of the name.
+	stopped bool // Read has come to that end.
+
 	in      *input    // nil: the next is to be opened
 	had     int64     // bytes of it read
 	blank   bool      // all of them were NULs
@@ -48,10 +52,10 @@ type follower struct {
 	renamed time.Time // when that was
 	last    *input    // the file before, until the next is read; nil: that is the one at path
 
-	lost    bool   // the file of the place is to be found again
-	begins  bool   // this is the first search, so a missing file is a reset
-	again   bool   // once it is found, the file is read from its start
-	trouble string // the reason to wait that was logged last; "": none since the last read
+	lost    bool  // the file of the place is to be found again
+	begins  bool  // this is the first search, so a missing file is a reset
+	again   bool  // once it is found, the file is read from its start
+	trouble error // the reason to wait that was logged last; nil: none since the last read
 
 	place place // after the last record
 	mark  []byte
@@ -59,7 +63,7 @@ type follower struct {
 
 // Read waits until there is new text. It retries after errors that may pass.
 func (s *follower) Read(ctx context.Context, p []byte) (int, error) {
-	for {
+	for !s.stopped {
 		n, err := s.look(p)
 		if _, damaged := errors.AsType[*text.DamagedError](err); damaged && s.in != nil {
 			aside.Set(ctx, err)
@@ -76,10 +80,14 @@ func (s *follower) Read(ctx context.Context, p []byte) (int, error) {
 		case err != nil:
 			s.complain(err)
 		}
+		if s.until && s.next == nil {
+			break
+		}
 		if err := text.Rest(ctx, followEvery); err != nil {
 			return 0, err
 		}
 	}
+	return 0, s.stop()
 }
 
 // isFinal reports whether waiting does not help against an error.
@@ -90,18 +98,22 @@ func isFinal(err error) bool {
 
 // relieve takes back a complaint.
 func (s *follower) relieve() {
-	if s.trouble != "" {
-		s.trouble = ""
+	if s.trouble != nil {
+		s.trouble = nil
 		s.idle.Delete(s.path)
 	}
 }
 
 // complain logs once why the tap waits.
 func (s *follower) complain(err error) {
-	if s.trouble != err.Error() {
-		s.trouble = err.Error()
+	if s.trouble == nil || s.trouble.Error() != err.Error() {
+		s.trouble = err
 		s.idle.Store(s.path, fmt.Sprintf("it cannot read %s: %v", glob.Text(s.path), unwrapPath(err)))
-		s.log.Warn("a file that is followed cannot be read: it is waited for", "file", s.path, "err", err)
+		if s.until {
+			s.log.Warn("an input cannot be read: it is left for a later run", "file", s.path, "err", err)
+		} else {
+			s.log.Warn("a file that is followed cannot be read: it is waited for", "file", s.path, "err", err)
+		}
 	}
 }
 
@@ -118,7 +130,7 @@ func (s *follower) look(p []byte) (int, error) {
 			return 0, err
 		}
 	}
-	for {
+	for !s.atLimit() {
 		n, err := s.in.Read(p)
 		s.had += int64(n)
 		if s.blank && n > 0 {
@@ -136,6 +148,7 @@ func (s *follower) look(p []byte) (int, error) {
 		}
 		return 0, s.atEnd()
 	}
+	return 0, nil
 }
 
 // pass skips the NULs at the start of a file, and moves the bytes behind them to the front of p. They are a hole: a program
@@ -234,8 +247,9 @@ func statRegular(path string) (os.FileInfo, error) {
 func (s *follower) use(in *input) {
 	_ = s.Close()
 	s.idle.Delete(s.path)
-	s.trouble = ""
+	s.trouble = nil
 	s.in = in
+	s.limited = s.until && s.isNewest(in)
 	s.had = s.place.offset
 	s.ended = false
 	s.lost = false

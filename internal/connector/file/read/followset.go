@@ -122,6 +122,9 @@ func (set *tailSet) enrol(path string, from bookmark) *tail {
 
 // tick wakes the tails that may have text, and looks for new files.
 func (set *tailSet) tick() error {
+	if set.tails.tap.until && !set.allDirsScan.began.IsZero() {
+		return nil
+	}
 	complete := set.changes.Drain(func(watch int) {
 		if t := set.byWatch[watch]; t != nil {
 			set.tails.wake(t)
@@ -178,6 +181,9 @@ func (set *tailSet) list() error {
 	set.refused = refused
 	set.report(unread, ms.unmatched)
 	set.sawAll = ms.unmatched == nil && len(ms.unlisted) == 0
+	if set.tails.tap.until {
+		return set.noteListing(unread, ms.unmatched)
+	}
 	return nil
 }
 

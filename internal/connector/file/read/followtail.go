@@ -59,6 +59,7 @@ type stretch struct {
 func newTail(r *tails, path string, from bookmark) *tail {
 	cfg := r.tap.cfg
 	t := &tail{tails: r, follower: follower{path: path, log: r.log, began: &r.tap.began, idle: &r.tap.reasons, place: from.place}}
+	t.until = r.tap.until
 	if r.tap.matcher != nil {
 		t.amongOthers = true
 		t.names = &r.names
@@ -103,6 +104,9 @@ func (t *tail) Read(ctx context.Context, p []byte) (int, error) {
 		case t.amongOthers && (err == nil || errors.Is(err, fs.ErrNotExist)):
 			if t.leave() {
 				continue
+			}
+			if t.until && !t.missed.IsZero() {
+				return 0, errYield
 			}
 		case err != nil:
 			t.complain(err)
@@ -250,6 +254,12 @@ func (t *tail) leave() bool {
 	if t.in != nil && t.in.hasName() {
 		linger = movedLinger
 	}
+	if t.until { // A run waits only for a file that is still being written.
+		linger = 0
+		if t.in != nil && time.Since(t.in.info.ModTime()) < followLinger {
+			linger = followLinger
+		}
+	}
 	switch {
 	case time.Since(t.missed) < linger:
 		return false
@@ -281,10 +291,13 @@ func (t *tail) note(cut bool) {
 	for len(t.stretches) > 1 && t.stretches[0].left == 0 {
 		t.shift()
 	}
-	if len(t.stretches) == 0 || !cut && !(t.moved && t.amongOthers) {
+	if len(t.stretches) == 0 || !cut && !(t.moved && (t.amongOthers || t.until)) {
 		return
 	}
 	at, key := t.stretches[0].bookmark, keyOnly
+	if t.until && at.offset == 0 { // The next run takes later copies for news.
+		at.listed = time.Now().UnixNano()
+	}
 	at.how = 0 // No rule cuts these records again.
 	at.head = head{}
 	at.ahead = t.cutter.Ahead()

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"log/slog"
 	"math/rand/v2"
 	"slices"
@@ -81,6 +82,9 @@ func newTails(t tailsTap) *tails {
 		from, _ := parseBookmark(b.entries[keyOnly]) // Without one, all is read.
 		only := newTail(r, t.path, from)
 		only.again = only.lost && b.kind == ledgerWithin
+		if t.until && from.offset == 0 && hasInode(t.path, from.inode) {
+			only.resumeEmpty(from)
+		}
 		r.wake(only)
 	}
 	r.teller = newTeller(b, b.serial)
@@ -124,13 +128,21 @@ func (r *tails) fill(ctx context.Context) (err error) {
 		r.ready = r.ready[1:]
 		err = r.turn(ctx, t)
 	}
-	if r.set != nil && (len(r.changes) > 0 || len(r.batch) == 0 && r.owesLedger()) {
+	if err != nil && len(r.batch) == 0 && r.tap.until { // The only listing would not meet it again.
+		return err
+	}
+	if r.finished() && r.set != nil {
+		r.set.closeBook()
+	}
+	if len(r.changes) > 0 && (r.set != nil || r.tap.until) || len(r.batch) == 0 && r.owesLedger() {
 		r.add(stream.Out{}, stream.ErrGap) // Only an ack moves the book, and makes a checkpoint.
 	}
 	switch {
 	case len(r.batch) > 0: // The next batch meets any error again.
 	case err != nil:
 		return err
+	case r.finished():
+		return io.EOF
 	default:
 		r.mu.Lock()
 		r.rested = time.Now()
@@ -181,7 +193,9 @@ func (r *tails) turn(ctx context.Context, t *tail) error {
 		r.set.forget(t)
 	case t.quota == 0:
 		r.ready = append(r.ready, t)
-	case r.set != nil && r.set.lull(t):
+	case r.tap.until && errors.Is(err, text.ErrIdle):
+		return r.finish(t)
+	case !r.tap.until && r.set != nil && r.set.lull(t):
 		t.awake = false
 	default:
 		r.resting = append(r.resting, t)

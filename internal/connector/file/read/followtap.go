@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"weir/internal/base/wholefile"
@@ -35,13 +36,15 @@ func FollowGlob(patterns []string, cfg text.Config, fromEnd bool) (stream.Tap, e
 type tailsTap struct {
 	*followTap
 	matcher *filesTap // finds the files of a glob; nil: the tap follows one name
+	until   bool      // It stops at the present end.
+	left    *sync.Map // With until, it has the error of each path that is left for the next run.
 	ledger  []byte
 	first   *atomic.Pointer[stream.Position] // what Again was last given
 	live    *atomic.Pointer[tails]           // the reader of the files, while there is one
 }
 
 func newTailsTap(t *followTap, matcher *filesTap) tailsTap {
-	return tailsTap{followTap: t, matcher: matcher, first: new(atomic.Pointer[stream.Position]), live: new(atomic.Pointer[tails])}
+	return tailsTap{followTap: t, matcher: matcher, left: new(sync.Map), first: new(atomic.Pointer[stream.Position]), live: new(atomic.Pointer[tails])}
 }
 
 // Open begins a generation after what the ledger has. From a position, it repeats the journal.
@@ -50,7 +53,7 @@ func (t tailsTap) Open(ctx context.Context, partition string, at stream.Position
 	case err != nil:
 		return nil, err
 	case t.beganInLines(at):
-		return t.followTap.Open(ctx, partition, at)
+		return t.endLines(t.followTap.Open(ctx, partition, at))
 	case len(at) > 0:
 		return t.repeat(at, true)
 	case t.fromEnd && t.book(t.ledger).kind == 0:
@@ -63,7 +66,7 @@ func (t tailsTap) Open(ctx context.Context, partition string, at stream.Position
 func (t tailsTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
 	t.first.Store(&first)
 	if t.beganInLines(first) {
-		return t.followTap.Again(ctx, partition, first)
+		return t.endLines(t.followTap.Again(ctx, partition, first))
 	}
 	return t.repeat(first, false)
 }
@@ -177,7 +180,7 @@ func (t tailsTap) Unread(context.Context, string, []byte) (bool, error) { return
 // leader, by a State that may not know that the generation was begun.
 func (t tailsTap) Input(partition string) stream.Input {
 	ours := t.has(partition) == nil
-	return stream.Input{Several: ours, Watched: ours}
+	return stream.Input{Several: ours, Watched: ours && !t.until}
 }
 
 // teller makes the results of Next from the records of a journal.

@@ -1,0 +1,133 @@
+package read
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+
+	"weir/internal/base/glob"
+	"weir/internal/connector/text"
+	"weir/stream"
+)
+
+// With until: end, a tap lists its files once, and reads each name as far as it reached when it was opened. An open event and a line
+// without its newline are in no record, so the bookmark stays before them, and the next run reads them again with their rest.
+
+// UntilEnd has a tap of FollowFile or FollowGlob stop at the present end of its files.
+func UntilEnd(tap stream.Tap) stream.Tap {
+	t, ok := tap.(tailsTap)
+	if !ok {
+		t = newTailsTap(tap.(*followTap), nil)
+	}
+	t.until = true
+	return t
+}
+
+// Unreadable returns how many files a tap with until has left for the next run, and describes one. See connector.Abilities.
+func (t tailsTap) Unreadable(string) (n int, first string) {
+	for path, why := range t.left.Range {
+		n++
+		first = max(first, fmt.Sprintf("%s: %v", glob.Text(path.(string)), why))
+	}
+	return n, first
+}
+
+// atLimit reports whether the follower has read all that was there when it opened the newest file of its name. So it ends even if that
+// file grows faster than it is read.
+func (s *follower) atLimit() bool { return s.limited && s.had >= s.in.size }
+
+// isNewest reports whether in has the followed name.
+func (s *follower) isNewest(in *input) bool {
+	now, err := os.Stat(s.path)
+	return err == nil && os.SameFile(now, in.info)
+}
+
+// noteListing keeps for Unreadable what the only listing has left out. A pattern that has never matched is an error, as it is without follow.
+func (set *tailSet) noteListing(unread map[string]error, unmatched error) error {
+	for path, why := range unread {
+		if why != errCompressed {
+			set.tails.tap.left.Store(path, why)
+		}
+	}
+	if len(set.byPath) == 0 && set.tails.tap.book(set.tails.tap.ledger).kind == 0 {
+		return unmatched
+	}
+	return nil
+}
+
+// finish ends the turns of a tail that has nothing more now. It returns an error if the only name cannot be read.
+func (r *tails) finish(t *tail) error {
+	switch missing := errors.Is(t.trouble, fs.ErrNotExist); {
+	case t.trouble == nil, missing && len(t.stretches) > 0: // A rotation need not make a new file at once.
+	case r.set == nil:
+		r.ready = append(r.ready, t) // The next batch meets the error again.
+		return t.trouble
+	default:
+		r.tap.left.Store(t.path, unwrapPath(t.trouble))
+	}
+	t.awake = false
+	t.seen, _ = os.Stat(t.path) // Other tails may ask whether it has settled.
+	_ = t.lose(nil)
+	return nil
+}
+
+// closeBook notes what the last turns have changed in a glob.
+func (set *tailSet) closeBook() {
+	if set.sawAll {
+		set.expire(set.allDirsScan.began)
+	}
+	set.announce()
+}
+
+// finished reports whether all tails of a tap with until have had their last turn.
+func (r *tails) finished() bool { return r.tap.until && len(r.ready)+len(r.resting) == 0 }
+
+// resumeEmpty begins with the first copy that a rotation has made of the only file since a run found no record in it, if there is one.
+func (t *tail) resumeEmpty(from bookmark) {
+	copies := tailSet{tails: t.tails, horizon: from.listed}
+	if in := copies.earliest(t.path); in != nil {
+		t.useFromStart(in)
+		t.stretches = []stretch{{bookmark: bookmark{place: t.place, birth: idOf(in).birth}}}
+	}
+}
+
+// lastLines ends a generation that a tap without until has begun in single lines. Its ledger takes the place to the next one.
+type lastLines struct {
+	stream.Reader
+	tap tailsTap
+}
+
+// Ledger implements stream.LedgerReader.
+func (r lastLines) Ledger(ctx context.Context, at stream.Position, done bool) ([]byte, error) {
+	if !done {
+		return nil, nil
+	}
+	return r.tap.Ledger(ctx, r.tap.path, r.tap.ledger, at)
+}
+
+// endLines has the reader of a generation in single lines stop at the present end, if the tap has until.
+func (t tailsTap) endLines(r stream.Reader, err error) (stream.Reader, error) {
+	if err != nil || !t.until {
+		return r, err
+	}
+	lines := r
+	if skips, ok := r.(*skipper); ok {
+		lines = skips.Reader
+	}
+	src := lines.(*text.Reader).Source().(*follower)
+	src.until = true
+	src.limited = src.in != nil && src.isNewest(src.in)
+	return lastLines{r, t}, nil
+}
+
+// stop ends the text of a follower of single lines. The reader first drops the line that lacks its newline.
+func (s *follower) stop() error {
+	if s.stopped {
+		return io.EOF
+	}
+	s.stopped = true
+	return text.ErrAgain
+}
