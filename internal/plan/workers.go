@@ -20,7 +20,7 @@ func (p *Plan) Step(name string) step.Config {
 		Role: name, Dir: p.file.Dir, Settings: *r.Step,
 		Deadline: r.Deadline, RecordMax: p.file.Pipeline.RecordMax, Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff),
 		OneToOne: r.Records == Lines, Unnumbered: !p.Numbers(name), Tombstones: p.tombstonePorts(name),
-		Endless: r.Expires, Pruning: p.pruning(name),
+		Interleaves: p.interleaves(name), Endless: r.Expires, Pruning: p.pruning(name),
 	}
 }
 

@@ -51,6 +51,8 @@ type Config struct {
 	// OneToOne makes a record of each output line, for roles downstream that take a record for one document: HTTP roles and sinks, roles
 	// with output: merge or requires, and merges of single lines. Otherwise the lines of a record's output stay together.
 	OneToOne bool
+	// Interleaves makes the outputs leave in the order of their lines, and not port by port. A record then ends where the port changes.
+	Interleaves bool
 	// Unnumbered leaves stream.HeaderAt out of the outputs. Set it where no built-in step is next: it saves a header for each record.
 	Unnumbered bool
 	// Tombstones lists the ports by which a tombstone leaves unchanged. If there is none, it counts as a blank line.
