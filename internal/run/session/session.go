@@ -45,6 +45,7 @@ type Config struct {
 	Began      time.Time
 	DataDir    string // If it is "", nothing is kept.
 	ReplayDead bool
+	FromStart  bool
 	Watchdog   *Watchdog
 	Verb       Verb
 
@@ -86,7 +87,8 @@ func Open(cfg Config) (s *Session, err error) {
 	if err := s.Dir.Lock(); err != nil {
 		return nil, err
 	}
-	if cfg.ReplayDead {
+	err = s.startOver(cfg.FromStart)
+	if err == nil && cfg.ReplayDead {
 		s.replay, err = newReplay(cfg.DataDir, cfg.Name, cfg.Nodes)
 	}
 	if err == nil {
