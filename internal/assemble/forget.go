@@ -38,7 +38,7 @@ func OpenLeftovers(p *plan.Plan, nodes func(role string) []string) (*Leftovers, 
 			return l, err
 		}
 		if _, err := os.Stat(tap.File); err != nil && tap.File != "" && !tap.Endless {
-			return l, exit.Errorf(exit.Unreachable, "role %s has no input, so --from-start leaves all as it is: %w", name, err)
+			return l, exit.Errorf(exit.Failed, "role %s has no input, so --from-start leaves all as it is: %w", name, err)
 		}
 		if !tap.Commits && sink.File == "" {
 			continue

@@ -31,7 +31,8 @@ acknowledged. The first Ctrl-C stops the taps and finishes the records in flight
 
 A record that a role cannot process stops the run. With --data-dir the record becomes a dead letter instead, and the
 run continues. The next run with that directory resumes where this one ended, even after a failure or kill -9: it
-reads only new files, replaced files and appended lines.
+reads only new files, replaced files and appended lines. With --from-start it reads all input again instead: it forgets
+positions, state and the offsets of a Kafka group, and replaces the files that the pipeline has written.
 
 A summary goes to stderr. A pipeline with sink: stdout prints one only if there are dead letters. FILE may be a
 pipe; its paths are then relative to the current directory.
@@ -55,6 +56,9 @@ with --allow-exec, and their programs and files are sent there. Such a run keeps
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		if err := dry.check(cmd); err != nil {
 			return err
+		}
+		if dry.on && v.FromStart {
+			return exit.Errorf(exit.Usage, "--dry does not go with --from-start: leave one out")
 		}
 		return v.guard(cmd, args[0], func(ctx context.Context) error {
 			if machines.elsewhere() != "" {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"weir/internal/assemble"
 	"weir/internal/base/exit"
@@ -48,6 +49,7 @@ type runVerb struct {
 	Submit    string // the document of the one job to do; "": the run ends with its taps
 
 	ReplayDead bool
+	FromStart  bool
 	Funcs      node.Funcs
 
 	again bool // DataDir is that of an earlier run
@@ -74,9 +76,16 @@ func (v *runVerb) addFlags(cmd *cobra.Command) {
 	flags.BoolVar(&v.JSON, "json", false, "print the figures of the run as one JSON object, the last line of stdout")
 	flags.StringVar(&v.Submit, "submit", "", "run one job with the document `JSON`, print its result, and exit")
 	flags.BoolVar(&v.ReplayDead, "replay-dead", false, "also replay the dead letters that earlier runs have left in --data-dir")
+	addFromStart(flags, &v.FromStart)
 	flags.DurationVar(&v.watchdog.Timeout, "timeout", 0, "after this `TIME`, stop the run, print what held it up, and exit 124; no environment variable sets this flag")
 	flags.Lookup("timeout").Annotations = map[string][]string{noVariable: {"WEIR_TIMEOUT limits jobs, and must not end a run"}}
 	addLogLevel(cmd, &v.LogLevel)
+}
+
+// addFromStart adds the flag of run, up and apply.
+func addFromStart(flags *pflag.FlagSet, on *bool) {
+	flags.BoolVar(on, "from-start", false, "forget positions, state and dead letters, and replace the files that the pipeline has written; no environment variable sets this flag")
+	flags.Lookup("from-start").Annotations = map[string][]string{noVariable: {"a variable would make every run destroy the last one"}}
 }
 
 // guard calls do under --timeout.
@@ -137,6 +146,7 @@ func (v *runVerb) inSession(cfg session.Config, do func(*session.Session) error)
 		return err
 	}
 	cfg.DataDir, cfg.ReplayDead, cfg.Watchdog, cfg.Verb, cfg.FindSecret = v.DataDir, v.ReplayDead, &v.watchdog, v, v.secret
+	cfg.FromStart = v.FromStart
 	s, err := session.Open(cfg)
 	if err != nil {
 		return err
@@ -154,7 +164,7 @@ func (v *runVerb) secret(dir *datadir.Dir) ([]byte, error) {
 	if dir.Path == "" {
 		return newSecret(), nil
 	}
-	if !dir.Again {
+	if !dir.Again { // After --from-start, the old secret stays.
 		if err := writeSecret(dir.SecretFile()); err != nil {
 			return nil, exit.Errorf(exit.Disk, "--data-dir: %w", err)
 		}

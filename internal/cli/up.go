@@ -31,8 +31,8 @@ func newUp(funcs node.Funcs) *cobra.Command {
 cluster behaves, for example when a node is killed. The first Ctrl-C stops the taps and finishes the records in
 flight. A second one stops at once.
 
-Dead letters, resuming with --data-dir, and jobs work as in weir run. FILE cannot be a pipe, because every node
-reads it.`,
+Dead letters, resuming with --data-dir, --from-start and jobs work as in weir run. FILE cannot be a pipe, because
+every node reads it.`,
 		Example:           "  weir up examples/gosrc/weir.yaml --set src=$(go env GOROOT)/src",
 		Args:              oneFile,
 		ValidArgsFunction: completeFile,
