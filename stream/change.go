@@ -46,6 +46,7 @@ func (o *Outlet) Revise(edges []topology.Edge, send topology.Send) bool {
 			o.edges = append(o.edges, e)
 		}
 		e.open(o.routes[edge])
+		e.branch = branchOf(edge, edges, send)
 		o.open = append(o.open, e)
 		if e.lossy != nil {
 			o.lossy = append(o.lossy, e.lossy)

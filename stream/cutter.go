@@ -70,6 +70,7 @@ func (c *cutter) cut(k *topology.Key, r *wire.Record) []wire.Record {
 	} else {
 		c.sort(r, &bytesOf, slots)
 	}
+	shareAmong(c.parts, r.Lineage)
 	return c.parts
 }
 

@@ -50,7 +50,7 @@
 // Goroutines: [Outlet.Serve] runs the writer and the ack reader of a link, [Inlet.Serve] the reader and the ack writer.
 // Each has one more, which ends blocked reads and writes. Across a network, another one writes the compressed parts.
 // [Inlet.Run] runs the handler loops, at most the role's capacity, started when there is work for them.
-// [Source.Run] runs one that reads and one that sends low-water marks.
+// [Source.Run] runs one that reads, one that sends low-water marks, and one that writes receipts.
 // Each of these functions returns when its goroutines have ended.
 //
 // Locks: a goroutine that holds one may take those behind it in the same row, and no others:
@@ -60,6 +60,7 @@
 //	Inlet.mu → stash.mu → Budget.mu
 //	Inlet.mu → stash.mu → spill.mu
 //	Inlet.mu → Receiver.mu → Source.mu
+//	Inlet.mu → Receiver.mu → receipts.mu
 //	Inlet.mu → Batch.mu
 //	Inlet.mu → group.mu
 //	Inlet.mu → meter.mu
@@ -67,6 +68,7 @@
 //	buffer.mu → SinkHandler.mu
 //	buffer.mu → Batch.mu → Outlet.mu → stash.mu → Budget.mu
 //	buffer.mu → Receiver.mu → Source.mu
+//	buffer.mu → Receiver.mu → receipts.mu
 //	buffer.mu → group.mu
 //	buffer.mu → meter.mu
 //	buffer.mu → spill.mu

@@ -34,8 +34,9 @@ type edgeKind interface {
 type outEdge struct {
 	o         *Outlet
 	edge      topology.Edge
-	closed    bool // It gets no new records, but still delivers those that it has.
-	direct    bool // It is open, and neither lossy nor trailed, so Outlet.emitDirect waits for it.
+	closed    bool   // It gets no new records, but still delivers those that it has.
+	direct    bool   // It is open, and neither lossy nor trailed, so Outlet.emitDirect waits for it.
+	branch    uint32 // It adds this to the way in each record's lineage.
 	trail     topology.Trail
 	compress  topology.Compression
 	senders   []*Sender

@@ -41,7 +41,8 @@ type lossyEdges []*lossyEdge
 func (ls lossyEdges) offer(it *item) (sent bool) {
 	for _, l := range ls {
 		if l.e.edge.Port == it.port {
-			l.take(&it.rec)
+			r := l.e.copyOf(it.rec)
+			l.take(&r)
 			sent = true
 		}
 	}

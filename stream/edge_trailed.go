@@ -51,7 +51,7 @@ type edgeCopy struct {
 
 // record returns the record that a copy is.
 func (c *edgeCopy) record(it *item) wire.Record {
-	r := it.rec
+	r := c.e.copyOf(it.rec)
 	r.Trail = c.trail
 	if c.tombstone != nil {
 		r.Key, r.Header, r.At, r.Body = nil, nil, "", c.tombstone

@@ -89,6 +89,7 @@ func (g *gatherIntake) wantTick() {
 func (b *Batch) addParts(x *group) {
 	i := len(b.Records) - 1
 	b.emitters[i].group = x
+	b.shares[i].of = mergedLineage(x.real)
 	b.Records[i].KeySlot = 0 // The slot of a fork says nothing about a key.
 	from := len(b.parts)
 	for k := range x.real {

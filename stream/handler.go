@@ -62,6 +62,7 @@ type Batch struct {
 	again      []waiting
 	trees      []*tree
 	claims     []uint64
+	shares     []shares // mu guards all but their field of
 	blocks     []*block // what the records are parts of
 	bytes      int      // of bodies
 	items      []item
@@ -142,6 +143,7 @@ type tombstone struct {
 func (b *Batch) reset() {
 	b.Records, b.trees, b.claims, b.blocks, b.bytes = b.Records[:0], b.trees[:0], b.claims[:0], b.blocks[:0], 0
 	b.lone, b.suspects, b.keyed, b.tombstones, b.parts = false, false, false, b.tombstones[:0], b.parts[:0]
+	b.shares = b.shares[:0]
 	b.trailed, b.bundle, b.bundled = b.outlet.gathered(), nil, 0
 }
 
@@ -171,6 +173,7 @@ func (b *Batch) add(w *wire.Record, t *tree) {
 	b.Records = appendRecord(b.Records, w, t)
 	b.trees = append(b.trees, t)
 	b.claims = append(b.claims, w.Claim)
+	b.shares = append(b.shares, shares{of: w.Lineage})
 	b.bytes += len(w.Body)
 	if i == len(b.emitters) {
 		b.emitters = append(b.emitters, &emitter{b: b, i: i})
@@ -197,15 +200,16 @@ func (b *Batch) flush(ctx context.Context) error {
 	b.mu.Lock()
 	b.items = b.items[:0]
 	for _, e := range b.emitters[:len(b.Records)] {
+		before := len(b.items)
 		switch {
 		case e.nack != nil && !handledPartly(e.nack):
 		case b.trailed:
-			before := len(b.items)
 			b.items = e.placed(b.items)
 			e.blameTombstone(b.items[before:])
 		case e.has:
 			b.items = append(b.items, e.item(&e.held, e.ordinal, true))
 		}
+		e.shareRest(b.items[before:])
 	}
 	if slices.ContainsFunc(b.stashed, (*stashed).onDisk) {
 		b.in.cfg.Budget.spill.evict() // placed has hashed them

@@ -351,6 +351,9 @@ func (t *task) overtake(ctx context.Context) {
 	in := t.sharer.in
 	b := in.batchOf(t.batch.inputs(), t.batch.trees, t.batch.trailed)
 	b.began = t.batch.began
+	for i := range b.shares {
+		b.shares[i].of = t.batch.lineage(i)
+	}
 	err := t.emit(ctx, b)
 	if err == nil {
 		err = b.flush(ctx)

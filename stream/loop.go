@@ -101,8 +101,14 @@ func (in *Inlet) handlerLoop(ctx context.Context) {
 			continue
 		}
 		took := time.Since(b.began)
-		if err == nil || b.Len() == 1 && handledPartly(err) {
-			err = cmp.Or(b.flush(ctx), err) // its wait for credit is not the handler's work
+		switch {
+		case err == nil:
+			err = b.flush(ctx) // its wait for credit is not the handler's work
+		case b.Len() == 1 && handledPartly(err):
+			b.mu.Lock()
+			b.shares[0].withhold()
+			b.mu.Unlock()
+			err = cmp.Or(b.flush(ctx), err)
 		}
 		in.finish(ctx, b, err, took)
 	}

@@ -30,6 +30,7 @@ type outflow struct {
 	conn   net.Conn
 	codecs *codecs
 	first  bool // as Hello.FirstRelease
+	plain  bool // The receiver does not speak wire.VersionLineage.
 	far    bool // The link crosses a network, and its receiver speaks wire.VersionFar. Otherwise bytes are written as they come.
 
 	limit  atomic.Uint64
@@ -56,7 +57,7 @@ type queuedPart struct {
 func newOutflow(conn net.Conn, version uint64, first bool, codecs *codecs) *outflow {
 	_, remote := conn.(path)
 	f := &outflow{
-		conn: conn, codecs: codecs, first: first, far: remote && version >= wire.VersionFar,
+		conn: conn, codecs: codecs, first: first, plain: version < wire.VersionLineage, far: remote && version >= wire.VersionFar,
 		raised: make(chan struct{}, 1), parts: make(chan queuedPart, partsAhead+1), sent: make(chan struct{}, 1),
 	}
 	f.limit.Store(wire.WindowBytes)
@@ -119,10 +120,14 @@ func (f *outflow) perByte() float64 { return math.Float64frombits(f.speed.Load()
 
 // writeBatch writes a BATCH frame as the receiver reads it, and returns how many bytes that takes. It does not keep the frame.
 func (f *outflow) writeBatch(ctx context.Context, frame []byte, how topology.Compression) (written int, err error) {
-	if f.first {
-		if frame, err = wire.ForFirstRelease(frame); err != nil {
-			return 0, err
-		}
+	switch {
+	case f.first:
+		frame, err = wire.ForFirstRelease(frame)
+	case f.plain:
+		frame, err = wire.WithoutLineage(frame)
+	}
+	if err != nil {
+		return 0, err
 	}
 	if f.far {
 		if with := f.compressor.choose(how, len(frame), f.perByte()); with != 0 {

@@ -20,7 +20,7 @@ func TestCompressesAheadInOrder(t *testing.T) {
 		b, text := NewBudget(0), newSamples(0, 0, true).data
 		near, far := net.Pipe()
 		defer far.Close()
-		f := newOutflow(farConn{Conn: near}, wire.VersionFar, false, &b.codecs)
+		f := newOutflow(farConn{Conn: near}, wire.VersionLineage, false, &b.codecs)
 		go func() { _ = f.run(t.Context()) }() // It ends with the test, like the next one.
 		taken := make(chan error, batches)
 		go func() {

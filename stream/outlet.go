@@ -165,7 +165,7 @@ func (o *Outlet) emitDirect(ctx context.Context, it *item) error {
 		if !e.direct || e.edge.Port != it.port {
 			continue
 		}
-		done, err := e.kind.emitRecord(ctx, it.rec, it.parent)
+		done, err := e.kind.emitRecord(ctx, e.copyOf(it.rec), it.parent)
 		if err != nil {
 			return err
 		}
@@ -207,7 +207,7 @@ func (o *Outlet) offer(it *item) error {
 		return o.noEdge(it.port)
 	}
 	for _, e := range takers { // the second edge may go beyond the memory that both looked at
-		e.kind.offerRecord(it.rec, it.parent)
+		e.kind.offerRecord(e.copyOf(it.rec), it.parent)
 	}
 	return nil
 }

@@ -61,8 +61,8 @@ func Accept(conn net.Conn) (*Incoming, error) {
 	}
 	bytes.n.Store(uint64(r.Buffered())) // windows count from here
 	l := &Incoming{Hello: h, conn: conn, bytes: bytes, r: r}
-	if h.Min > wire.VersionFar || h.Max < wire.Version {
-		text := fmt.Sprintf("this node speaks versions %d to %d of the link protocol, not %d to %d", wire.Version, wire.VersionFar, h.Min, h.Max)
+	if h.Min > wire.VersionLineage || h.Max < wire.Version {
+		text := fmt.Sprintf("this node speaks versions %d to %d of the link protocol, not %d to %d", wire.Version, wire.VersionLineage, h.Min, h.Max)
 		return nil, errors.Join(&Refused{wire.CodeVersion, text}, l.Refuse(wire.CodeVersion, text))
 	}
 	return l, nil
@@ -123,7 +123,7 @@ type Receiver struct {
 func newReceiver(in *Inlet, l *Incoming, from topology.NodeID, stop context.CancelCauseFunc) *Receiver {
 	return &Receiver{
 		in: in, conn: l.conn, bytes: l.bytes, br: l.r, hello: l.Hello, key: linkKey{l.Edge(), from}, stop: stop,
-		root: rootPath(l.Pipeline, l.From), first: l.FirstRelease, version: min(l.Max, wire.VersionFar),
+		root: rootPath(l.Pipeline, l.From), first: l.FirstRelease, version: min(l.Max, wire.VersionLineage),
 		room: make(chan struct{}, 1), wake: make(chan struct{}, 1),
 	}
 }

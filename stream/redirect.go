@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"weir/stream/wire"
 	"weir/topology"
 )
 
@@ -32,6 +33,7 @@ func (o *Outlet) Redirect(edge topology.Edge) {
 		// What is known against a record was about another role, so it starts afresh.
 		moved := unassigned{parent: u.parent, c: u.c, rec: u.rec, fresh: true}
 		moved.rec.Attempt = 1
+		moved.rec.Lineage = wire.Lineage{} // Its copies would have one way.
 		moved.failure = nil
 		for _, e := range targets {
 			e.note(&moved.rec, u.t)

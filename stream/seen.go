@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ type seen struct {
 	generations []*generation // in the order they were first met, at most generationsMax
 	last        *generation   // of the record before
 	touched     []touch       // pages that have something pending
+	addends     []addend      // shares that are pending
 	pool        *pages        // nil: none is used again
 
 	loaded bool   // what the sink kept of it is here
@@ -31,12 +33,14 @@ type generation struct {
 	mark   uint64            // what low may rise to, at a sink behind a lossy edge
 	tracks map[uint64]*track // by path
 	recent [16]*track        // some of them, by four bits of the path
+	result result            // of the record before
 }
 
 // track is the seqs of one path, from the low-water mark on: pages in ascending order.
 type track struct {
 	path  uint64
 	pages []*page
+	twin  *track // Its path differs only in the bit that marks a last output. It may be nil.
 }
 
 // page is pageSeqs seqs of one path, each with 32 bits of the sum of its body: that another body
@@ -48,6 +52,8 @@ type page struct {
 	touched bool   // something may be pending
 	sums    [pageSeqs]uint32
 	more    []other // further bodies of one seq, at most othersMax
+
+	shares *[pageSeqs]uint64 // the sums of the results that are begun; nil on other pages
 }
 
 // other is a body that a handler made otherwise at another attempt.
@@ -73,6 +79,7 @@ func (ps *pages) get() *page {
 	p := ps.free[len(ps.free)-1]
 	ps.free = ps.free[:len(ps.free)-1]
 	p.has, p.more = 0, nil // nothing of it is pending
+	p.shares = nil
 	return p
 }
 
@@ -108,7 +115,7 @@ const (
 	unseen      outcome = iota
 	had                 // it is durable, or was acked end to end
 	samePending         // it is pending: the same is in the same Write
-	otherwise           // its place was had with another body
+	otherwise           // it is new, but its place was had with another body, or its root with another result
 )
 
 // generation returns what is known of a generation, from now on if nothing is.
@@ -134,58 +141,84 @@ func (s *seen) add(id *ID) outcome {
 	if id.Seq < l.low {
 		return had
 	}
-	t := l.recent[id.Path>>1&15] // the lowest bit is not of the hash
-	if t == nil || t.path != id.Path {
-		if t = l.tracks[id.Path]; t == nil {
-			t = &track{path: id.Path}
-			l.tracks[id.Path] = t
-		}
-		l.recent[id.Path>>1&15] = t
+	return s.note(l, l.track(id.Path), id.Seq, uint32(id.Sum))
+}
+
+// track returns the track of a path, a new one if there is none.
+func (l *generation) track(path uint64) *track {
+	t := l.recent[path>>1&15] // the lowest bit is not of the hash
+	if t != nil && t.path == path {
+		return t
 	}
-	p := s.page(t, id.Seq)
-	v := p.note(id.Seq, uint32(id.Sum))
-	if !p.touched && (v == unseen || v == otherwise) {
+	if t = l.tracks[path]; t == nil {
+		t = &track{path: path, twin: l.tracks[path^1]}
+		if l.tracks[path] = t; t.twin != nil {
+			t.twin.twin = t
+		}
+	}
+	l.recent[path>>1&15] = t
+	return t
+}
+
+// note notes a seq of a track with a sum as pending, unless it is there.
+func (s *seen) note(l *generation, t *track, seq uint64, sum uint32) outcome {
+	p := s.page(t, seq)
+	v, at := p.find(seq, sum), seq-p.first
+	switch {
+	case v == unseen:
+		p.pending |= 1 << at
+		p.sums[at] = sum
+	case v != otherwise:
+		return v
+	case len(p.more) < othersMax:
+		p.more = append(p.more, other{uint8(at), true, sum})
+	}
+	if !p.touched {
 		p.touched = true
 		s.touched = append(s.touched, touch{l, t, p})
 	}
 	return v
 }
 
-// page returns the page of a seq, a new one if there is none. The last is the usual one.
+// page returns the page of a seq, a new one if there is none.
 func (s *seen) page(t *track, seq uint64) *page {
-	first := seq &^ (pageSeqs - 1)
-	i := len(t.pages)
-	if i > 0 && first <= t.pages[i-1].first {
-		if first == t.pages[i-1].first {
-			return t.pages[i-1]
-		}
-		var ok bool
-		i, ok = slices.BinarySearchFunc(t.pages, first, func(p *page, first uint64) int {
-			switch {
-			case p.first < first:
-				return -1
-			case p.first > first:
-				return 1
-			}
-			return 0
-		})
-		if ok {
-			return t.pages[i]
-		}
+	i, found := t.search(seq)
+	if !found {
+		p := s.pool.get()
+		p.first = seq &^ (pageSeqs - 1)
+		t.pages = slices.Insert(t.pages, i, p)
 	}
-	p := s.pool.get()
-	p.first = first
-	t.pages = slices.Insert(t.pages, i, p)
-	return p
+	return t.pages[i]
 }
 
-func (p *page) note(seq uint64, sum uint32) outcome {
+// search returns the index at which the page of a seq is or belongs. The last is the usual one.
+func (t *track) search(seq uint64) (i int, found bool) {
+	first, last := seq&^(pageSeqs-1), len(t.pages)-1
+	switch {
+	case last < 0 || first > t.pages[last].first:
+		return last + 1, false
+	case first == t.pages[last].first:
+		return last, true
+	}
+	return slices.BinarySearchFunc(t.pages, first, func(p *page, first uint64) int { return cmp.Compare(p.first, first) })
+}
+
+// find returns what a track has of a seq with a sum.
+func (t *track) find(seq uint64, sum uint32) outcome {
+	if i, found := t.search(seq); found {
+		return t.pages[i].find(seq, sum)
+	}
+	return unseen
+}
+
+// holds reports whether a track, which may be nil, has a seq with any sum.
+func (t *track) holds(seq uint64) bool { return t != nil && t.find(seq, 0) != unseen }
+
+func (p *page) find(seq uint64, sum uint32) outcome {
 	at := seq - p.first
 	bit := uint64(1) << at
 	switch {
 	case (p.has|p.pending)&bit == 0:
-		p.pending |= bit
-		p.sums[at] = sum
 		return unseen
 	case p.sums[at] == sum && p.has&bit != 0:
 		return had
@@ -201,25 +234,19 @@ func (p *page) note(seq uint64, sum uint32) outcome {
 			return had
 		}
 	}
-	if len(p.more) < othersMax {
-		p.more = append(p.more, other{uint8(at), true, sum})
-	}
 	return otherwise
 }
 
-// commit keeps what is pending, and returns how many of these are bodies made otherwise.
-func (s *seen) commit() (others int) {
+// commit keeps what is pending.
+func (s *seen) commit() {
 	for _, t := range s.touched {
 		t.p.has, t.p.pending, t.p.touched = t.p.has|t.p.pending, 0, false
 		for i := range t.p.more {
-			if o := &t.p.more[i]; o.pending {
-				o.pending = false
-				others++
-			}
+			t.p.more[i].pending = false
 		}
 	}
 	s.touched = s.touched[:0]
-	return others
+	s.addends = s.addends[:0]
 }
 
 // undo forgets what is pending.
@@ -228,7 +255,11 @@ func (s *seen) undo() {
 		t.p.pending, t.p.touched = 0, false
 		t.p.more = slices.DeleteFunc(t.p.more, func(o other) bool { return o.pending })
 	}
+	for _, a := range s.addends {
+		*a.sum -= a.share
+	}
 	s.touched = s.touched[:0]
+	s.addends = s.addends[:0]
 }
 
 // forgetBelow raises the low-water mark of a generation, and forgets what is below. What is pending may
@@ -240,6 +271,7 @@ func (s *seen) forgetBelow(gen, low uint64) {
 	}
 	l.low = low
 	clear(l.recent[:])
+	l.result = result{}
 	for path, t := range l.tracks {
 		n := 0
 		for n < len(t.pages) && t.pages[n].first+pageSeqs <= low {
@@ -250,6 +282,9 @@ func (s *seen) forgetBelow(gen, low uint64) {
 		}
 		if t.pages = slices.Delete(t.pages, 0, n); len(t.pages) == 0 {
 			delete(l.tracks, path)
+			if t.twin != nil {
+				t.twin.twin = nil
+			}
 		}
 	}
 }
@@ -258,6 +293,9 @@ func (s *seen) forgetBelow(gen, low uint64) {
 func (s *seen) held() (n int) {
 	for _, l := range s.generations {
 		for _, t := range l.tracks {
+			if t.path>>32 == resultPaths {
+				continue
+			}
 			for _, p := range t.pages {
 				n += bits.OnesCount64(l.above(p, p.has))
 				for _, o := range p.more {

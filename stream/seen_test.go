@@ -161,7 +161,8 @@ func TestSeenOtherwise(t *testing.T) {
 			t.Errorf("body %d: outcome %d", i, v)
 		}
 	}
-	if n := s.commit(); n != othersMax {
+	s.commit()
+	if n := s.held() - 1; n != othersMax {
 		t.Errorf("%d bodies made otherwise", n)
 	}
 	if v := s.add(&ID{Seq: 9, Sum: othersMax + 7}); v != otherwise || len(s.generations[0].tracks[0].pages[0].more) != othersMax {

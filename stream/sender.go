@@ -177,7 +177,7 @@ func (o *Outlet) greet(conn net.Conn, r *bufio.Reader, h Hello) (ok wire.HelloOK
 		return ok, err
 	}
 	hello := wire.Hello{
-		Min: wire.Version, Max: wire.VersionFar,
+		Min: wire.Version, Max: wire.VersionLineage,
 		Pipeline: h.Link.Pipeline, From: h.Link.Edge.From, Port: h.Link.Edge.Port, To: h.Link.Edge.To,
 		Boot: h.Boot, Generation: h.Generation, Epoch: h.Epoch, RecordMax: uint64(o.cfg.RecordMax),
 	}

@@ -71,6 +71,7 @@ type SinkHandler struct {
 	at     []int    // indices of a batch's records
 	some   []Record // those of them that are new, where some are not
 	code   []byte   // of what was seen
+	others uint64   // of the records that are pending: those that may repeat lines
 	failed error    // of a Write whose records come again, and which the later ones of the batch must not overtake
 
 	mu      sync.Mutex
@@ -227,9 +228,10 @@ func (h *SinkHandler) sort(b *Batch, at []int) (fresh, pending []int, code Seen)
 	code.Source = b.Records[at[0]].ID.Source
 	s := h.source(code.Source)
 	fresh = at[:0]
+	h.others = 0
 	for _, i := range at {
 		id := &b.Records[i].ID
-		switch outcome := s.add(id); {
+		switch outcome := s.admit(id, b.lineage(i)); {
 		case outcome == had && h.late && id.Seq < s.last.low:
 			fresh = append(fresh, i)
 		case outcome == had:
@@ -237,6 +239,9 @@ func (h *SinkHandler) sort(b *Batch, at []int) (fresh, pending []int, code Seen)
 			h.cfg.Hooks.Sometimes("a sink drops what it had")
 		case outcome == samePending:
 			pending = append(pending, i)
+		case outcome == otherwise:
+			h.others++
+			fallthrough
 		default:
 			fresh = append(fresh, i)
 		}
@@ -281,11 +286,11 @@ func (h *SinkHandler) written(b *Batch, at []int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	s := h.source(b.Records[0].ID.Source)
-	others := s.commit()
-	if others > 0 {
+	s.commit()
+	if h.others > 0 {
 		h.cfg.Hooks.Sometimes("an output comes again with another body")
 	}
-	h.stats.Nondeterministic += uint64(others)
+	h.stats.Nondeterministic += h.others
 	h.stats.Records += uint64(len(at))
 	h.stats.Lines += lines
 	h.bytes += uint64(bytes)
@@ -409,7 +414,7 @@ func (h *SinkHandler) TakeLate(on bool) {
 type SinkStats struct {
 	Records, Lines   uint64 // written
 	Duplicates       uint64 // records that it had, and dropped
-	Nondeterministic uint64 // records written that it had with another body
+	Nondeterministic uint64 // records written although it had another result of their root, or a part of one
 	Held             int    // IDs that it remembers above the low-water marks
 	Waits            string // why a Write is tried again; empty: it is not
 }

@@ -229,6 +229,7 @@ func (q *slots) nextAttempt(b *Batch, i int, n wire.Nack) waiting {
 	w := newWaiting(r, wire.Record{
 		Source: rec.ID.Source, Gen: rec.ID.Gen, Claim: b.claims[i], Seq: rec.ID.Seq, Path: rec.ID.Path,
 		Attempt: uint64(rec.Attempt), Keyed: true, Slot: e.slot, Lane: e.lane, Trail: e.trail, Key: rec.Key, Body: rec.Body, Header: rec.Header,
+		Lineage: b.lineage(i),
 	}, t)
 	now := time.Now()
 	switch {

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/zeebo/xxh3"
 	"golang.org/x/sync/errgroup"
 
 	"weir/internal/base/wait"
@@ -46,12 +47,16 @@ type SourceConfig struct {
 	// OnFirst is told of the position after the first record, which is lent. Its error ends the source before the
 	// record is sent.
 	OnFirst func(context.Context, Position) error
+	// ReceiptsDir is a directory in which the source notes which records are acked. After a crash, it does not send these again.
+	// "": it notes nothing.
+	ReceiptsDir string
 }
 
 // Source reads one partition of a tap into an outlet, and knows up to where all records are acked.
 type Source struct {
-	cfg  SourceConfig
-	gate gate
+	cfg      SourceConfig
+	gate     gate
+	receipts *receipts // nil: it keeps none
 
 	mu    sync.Mutex
 	roots roots
@@ -79,13 +84,14 @@ type roots struct {
 
 type root struct {
 	position Position
+	receipt  uint64 // 0: it gets none
 	acked    bool
 }
 
 func (r *roots) at(seq uint64) *root { return &r.ring[seq&uint64(len(r.ring)-1)] }
 
 // add gives a record the next seq.
-func (r *roots) push(position Position) uint64 {
+func (r *roots) push(position Position, receipt uint64) uint64 {
 	if r.next-r.low == uint64(len(r.ring)) {
 		ring := make([]root, max(1024, 2*len(r.ring)))
 		for seq := r.low; seq < r.next; seq++ {
@@ -94,7 +100,7 @@ func (r *roots) push(position Position) uint64 {
 		r.ring = ring
 	}
 	seq := r.next
-	*r.at(seq) = root{position: position}
+	*r.at(seq) = root{position: position, receipt: receipt}
 	r.next++
 	return seq
 }
@@ -116,6 +122,7 @@ func (r *roots) ack(lo, hi uint64) (rose bool) {
 // NewSource makes a source; it reads nothing before Run.
 func NewSource(cfg SourceConfig) *Source {
 	s := &Source{cfg: cfg, room: make(chan struct{}, 1), moved: make(chan struct{}, 1), fenced: make(chan struct{}, 1)}
+	s.receipts = openReceipts(&cfg)
 	s.roots.low, s.roots.next = cfg.Next, cfg.Next
 	s.roots.position = cfg.Position
 	if cfg.Next > 0 {
@@ -151,7 +158,14 @@ func (s *Source) Run(ctx, reading context.Context) error {
 		return nil
 	})
 	g.Go(func() error { return s.sendLowWater(ctx, finished) }) // ended by finished or ctx
+	var writing sync.WaitGroup
+	if s.receipts != nil {
+		writing.Go(func() { s.receipts.run(ctx) }) // ended by ctx, so by Wait at the latest
+	}
 	err := g.Wait()
+	if writing.Wait(); err == nil && s.receipts != nil {
+		s.receipts.remove()
+	}
 	// The failure may have overtaken the last mark. Without that mark, the next generation would read acked records again.
 	if m := s.lowWater(); err != nil && !errors.Is(err, ErrFenced) && m.Next > s.cfg.Next && s.cfg.OnLowWater != nil {
 		s.watch(EventLowWater, m.Next)
@@ -209,7 +223,13 @@ func (s *Source) read(ctx, reading context.Context) error {
 			positions = make([]byte, 0, 16<<10)
 		}
 		positions = append(positions, position...)
-		seq, span := s.number(positions[len(positions)-len(position):], &out, gone && errors.Is(err, ErrGap))
+		gap, sum, receipt := gone && errors.Is(err, ErrGap), xxh3.Hash(out.Body), uint64(0)
+		if s.receipts != nil && !gone {
+			if receipt, gone = s.receipts.of(s.roots.next, sum); gone { // Only this goroutine changes next.
+				gap, out = true, Out{}
+			}
+		}
+		seq, span := s.number(positions[len(positions)-len(position):], receipt, &out, gap)
 		if span >= sourceSpan {
 			if err := s.waitBelow(ctx, sourceSpan-1, demand{blocked: 1}); err != nil {
 				return err
@@ -281,7 +301,7 @@ func (s *Source) abandon(sl *slab, used int) {
 }
 
 // number gives a record its seq; span is how many there are from the low-water mark to it.
-func (s *Source) number(position Position, out *Out, gap bool) (seq, span uint64) {
+func (s *Source) number(position Position, receipt uint64, out *Out, gap bool) (seq, span uint64) {
 	lines := out.lines()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -291,7 +311,7 @@ func (s *Source) number(position Position, out *Out, gap bool) (seq, span uint64
 		s.lines += lines
 		s.bytes += uint64(len(out.Body)) + 1
 	}
-	seq = s.roots.push(position)
+	seq = s.roots.push(position, receipt)
 	return seq, s.roots.next - s.roots.low
 }
 
@@ -320,16 +340,21 @@ func (s *Source) waitBelow(ctx context.Context, n uint64, why demand) error {
 // ack is told by the tree that these roots are acked end to end.
 func (s *Source) ack(lo, hi uint64) {
 	var positions [64]Position // on the stack: the reader is told outside mu
+	var receipts [len(positions)]uint64
 	rose := false
 	for lo < hi {
 		n := min(hi-lo, uint64(len(positions)))
 		s.mu.Lock()
 		for i := range n {
 			positions[i] = s.roots.at(lo + i).position
+			receipts[i] = s.roots.at(lo + i).receipt
 		}
 		s.acked += n
 		rose = s.roots.ack(lo, lo+n) || rose
 		s.mu.Unlock()
+		if s.receipts != nil {
+			s.receipts.add(lo, receipts[:n])
+		}
 		for _, p := range positions[:n] {
 			s.cfg.Reader.Done(p, nil)
 		}

@@ -223,6 +223,7 @@ func writePipelines(b *strings.Builder, ps []api.Pipeline) {
 		}
 		writeSick(b, p.Name, p.Sick)
 		writeAside(b, "", p)
+		writeRepeats(b, p.Name+": ", p.Nondeterministic)
 		for _, m := range p.Missing {
 			fmt.Fprintf(b, "%s: %s\n", p.Name, missingText(m))
 		}

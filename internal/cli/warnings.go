@@ -63,6 +63,14 @@ func warnMissing(w io.Writer, missing []api.Missing) {
 	}
 }
 
+// writeRepeats says that so many records were stored although a part of another result was.
+func writeRepeats(w io.Writer, prefix string, records uint64) {
+	if records > 0 {
+		fmt.Fprintf(w, "%sthe lines of %s may be stored or counted twice: a result was half stored, and the next attempt gave another\n",
+			prefix, plural(records, "record"))
+	}
+}
+
 func missingText(m api.Missing) string {
 	share := "all"
 	if m.Missing < m.Lines {

@@ -140,8 +140,8 @@ type Pipeline struct {
 	RecordsIn  uint64   `json:"records_in"`
 	RecordsOut uint64   `json:"records_out"`
 	Duplicates uint64   `json:"duplicates"` // records that a sink had, and dropped
-	// Nondeterministic is records written whose place a sink had with another body: a handler made
-	// something else of the same record at another attempt.
+	// Nondeterministic counts the records whose lines may be stored twice. A sink or a role with state took them although it had a part
+	// of another result of the same input.
 	Nondeterministic uint64        `json:"nondeterministic,omitempty"`
 	ErrLost          uint64        `json:"err_lost,omitempty"`      // lines that programs wrote to stderr and that port err has not
 	FailedLines      uint64        `json:"failed_lines,omitempty"`  // lines that its roles have stored as dead letters since they began

@@ -119,6 +119,7 @@ func (v Survey) absent(s *consensus.State, p topology.Pipeline) string {
 func count(out *api.Pipeline, kind topology.Kind, r Role) {
 	out.ErrLost += r.ErrLost
 	out.FailedLines += r.FailedLines
+	out.Nondeterministic += r.Others
 	switch {
 	case kind == topology.KindWhole: // what it reads and writes is neither the pipeline's input nor its output
 	case r.Tap:
@@ -130,7 +131,6 @@ func count(out *api.Pipeline, kind topology.Kind, r Role) {
 		out.LinesOut += r.Lines
 		out.BytesOut += r.Written
 		out.Duplicates += r.Dups
-		out.Nondeterministic += r.Others
 	}
 }
 

@@ -28,6 +28,7 @@ import (
 type Config struct {
 	Self      topology.Node
 	Owner     string // names the partitions that only this node sees; a node with the same owner may read them on
+	DataDir   string // "": the node has none
 	Roles     []Role
 	Consensus *consensus.Consensus
 	Links     *links.Opener

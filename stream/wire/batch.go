@@ -21,6 +21,8 @@ type Record struct {
 
 	// At is the header HeaderAt of a record that was decoded. It is kept apart, since a map for each line would cost more than its hop.
 	At string
+
+	Lineage Lineage
 }
 
 // HeaderAt is the header that says where in the input a record begins.
@@ -43,7 +45,7 @@ const (
 	flagPath    = 1 << 2 // 8 bytes
 	flagAttempt = 1 << 3 // other than 1
 	flagKey     = 1 << 4
-	flagHeader  = 1 << 5
+	flagHeader  = 1 << 5 // headers, a lineage, or both
 	flagMore    = 1 << 6 // a second byte of flags, the next three
 	flagSlot    = 1 << 7 // 1 byte
 
@@ -78,7 +80,7 @@ type Coder struct {
 
 // RecordBytes is the least upper bound, cheaply found, of what Append adds for r.
 func RecordBytes(r *Record) int {
-	n := 1 + 16 + 10 + 10 + 8 + 10 + uvarintBytes(uint64(len(r.Body))) + len(r.Body)
+	n := 1 + 16 + 10 + 10 + 8 + 10 + lineageBytesMax + uvarintBytes(uint64(len(r.Body))) + len(r.Body)
 	if r.Keyed {
 		n += 2
 	}
@@ -152,7 +154,7 @@ func (c *Coder) Append(b []byte, r *Record) []byte {
 		flags |= flagKey
 		b = appendBytes(b, r.Key)
 	}
-	if len(r.Header) > 0 || r.At != "" {
+	if r.Lineage.Origin != 0 || len(r.Header) > 0 || r.At != "" {
 		flags |= flagHeader
 		b = appendHeader(b, r)
 	}
@@ -254,7 +256,9 @@ func (b *Batch) Next(r *Record) error {
 		r.Key = d.bytes(keyBytesMax)
 	}
 	if flags&flagHeader != 0 {
-		r.Header, r.At = d.header()
+		if n := d.lineage(&r.Lineage); n > 0 {
+			r.Header, r.At = d.header(n)
+		}
 	}
 	r.Body = d.bytes(len(d.b))
 	b.left--
@@ -266,9 +270,12 @@ func (b *Batch) Next(r *Record) error {
 
 func appendHeader(b []byte, r *Record) []byte {
 	if r.At == "" {
-		b = binary.AppendUvarint(b, uint64(len(r.Header)))
+		b = r.Lineage.append(b, len(r.Header))
 	} else {
-		b = appendBytes(appendBytes(binary.AppendUvarint(b, uint64(len(r.Header)+1)), HeaderAt), r.At)
+		b = appendBytes(appendBytes(r.Lineage.append(b, len(r.Header)+1), HeaderAt), r.At)
+	}
+	if r.Header == nil { // a loop over no map takes its time too
+		return b
 	}
 	for k, v := range r.Header {
 		b = appendBytes(appendBytes(b, k), v)
@@ -276,9 +283,8 @@ func appendHeader(b []byte, r *Record) []byte {
 	return b
 }
 
-// header returns HeaderAt apart from the other headers, which are nil if there are none.
-func (d *decoder) header() (h map[string]string, at string) {
-	n := d.uvarint()
+// header reads n headers. It returns HeaderAt apart from the others, which are nil if there are none.
+func (d *decoder) header(n uint64) (h map[string]string, at string) {
 	if n > headersMax {
 		d.fail(ErrLarge)
 		return nil, ""

@@ -30,6 +30,7 @@ func ForFirstRelease(frame []byte) ([]byte, error) {
 		}
 		at, suspect := len(out), r.Suspect
 		r.Suspect = false
+		r.Lineage = Lineage{}
 		if out = c.Append(out, &r); suspect {
 			out[at] |= flagMore
 		}

@@ -23,6 +23,8 @@ const (
 	Version = 1
 	// VersionFar adds PART and WINDOW.
 	VersionFar = 2
+	// VersionLineage adds the [Lineage] of a record.
+	VersionLineage = 3
 )
 
 // Type is a frame's first byte.
@@ -58,8 +60,8 @@ const (
 	// ControlBytesMax bounds every frame but BATCH and PART. It is checked before allocation.
 	ControlBytesMax = 64 << 10
 	// RecordOverheadMax is the most a record takes on the wire besides its body: flags, ID,
-	// attempt, slot, lengths, a trail, a key and headers.
-	RecordOverheadMax = 3 + 5*binary.MaxVarintLen64 + 8 + trailBytesMax + keyBytesMax + headerBytesMax +
+	// attempt, slot, lengths, a trail, a lineage, a key and headers.
+	RecordOverheadMax = 3 + 5*binary.MaxVarintLen64 + 8 + trailBytesMax + lineageBytesMax + keyBytesMax + headerBytesMax +
 		2*headersMax*binary.MaxVarintLen16 + 4*binary.MaxVarintLen32
 	// BatchBytes is how large a batch of several records may be: writes of 128 KiB measured best. A single record may be
 	// larger.

@@ -23,7 +23,8 @@ type Figures struct {
 	Files             api.Files        `json:"files,omitzero"` // of all taps; passed over: not read by this run
 	Deliveries        uint64           `json:"deliveries"`
 	Redelivered       uint64           `json:"redelivered"`
-	Duplicates        uint64           `json:"duplicates"` // dropped
+	Duplicates        uint64           `json:"duplicates"`                 // dropped
+	Nondeterministic  uint64           `json:"nondeterministic,omitempty"` // as in api.Pipeline
 	DeadLetters       int              `json:"dead_letters"`
 	FailedLines       uint64           `json:"failed_lines,omitempty"` // in the dead letters of this run
 	SetAside          uint64           `json:"set_aside,omitempty"`
@@ -73,6 +74,7 @@ func FiguresOf(st api.Status, pipeline string, k supervisor.Kill) Figures {
 	f.LinesIn, f.LinesOut = p.LinesIn, p.LinesOut
 	f.Duplicates, f.Missing = p.Duplicates, p.Missing
 	f.FailedLines = p.FailedLines
+	f.Nondeterministic = p.Nondeterministic
 	f.Sick = p.Sick
 	for _, t := range p.Taps {
 		f.Files = f.Files.Plus(t.Files)
