@@ -54,7 +54,7 @@ func (t *tapRunner) read(run *sourceRun) error {
 	}
 	cfg := stream.SourceConfig{
 		ID: id, Gen: c.Gen, Partition: run.part.here, Outlet: rr.outlet, Budget: rr.Budget,
-		Claim: c.Number, Next: from.Next, Position: from.Position,
+		Claim: c.Number, Next: from.Next, Position: from.Position, ReceiptsDir: rr.receiptsDir(),
 	}
 	var reader connector.ReaderAbilities // It is set when the partition is open.
 	if !rr.can.ReadsOnce {
