@@ -233,10 +233,8 @@ func (s *sink) connect(ctx context.Context) error {
 	if durable == "off" {
 		s.begin += "; SET LOCAL synchronous_commit = on"
 	}
-	if s.Upserts() {
-		if err := s.findProgress(ctx); err != nil {
-			return err
-		}
+	if err := s.findProgress(ctx); err != nil {
+		return err
 	}
 	s.sql, err = s.statements(ctx)
 	return err
@@ -251,9 +249,13 @@ func (s *sink) findProgress(ctx context.Context) error {
 		return err
 	}
 	s.KeepProgress(kept)
-	if !kept {
-		s.log.Warn("upsert may not use the table weir_seen: if this node dies, an earlier line can overwrite a later one",
-			"sink", s.name, "remedy", table.CreateProgress("bytea")+", and grant SELECT, INSERT and UPDATE on it", "err", made)
+	about := []any{"sink", s.name, "remedy", table.CreateProgress("bytea") + ", and grant SELECT, INSERT and UPDATE on it", "err", made}
+	switch {
+	case kept:
+	case s.Upserts():
+		s.log.Warn("upsert may not use the table weir_seen: if this node dies, an earlier line can overwrite a later one", about...)
+	default:
+		s.log.Info("the sink may not use the table weir_seen: if this node dies, a second result of a line is stored too", about...)
 	}
 	return nil
 }

@@ -119,7 +119,7 @@ func (s *sink) open(ctx context.Context) error {
 			err = insert.Close()
 		}
 	}
-	if err == nil && s.Upserts() {
+	if err == nil {
 		_, err = db.ExecContext(ctx, table.CreateProgress("BLOB"))
 	}
 	var file os.FileInfo

@@ -9,11 +9,12 @@ import (
 	"weir/stream"
 )
 
-// progress keeps what a sink with upsert has seen, in the transaction that writes the rows. Without it, a record that comes
-// again after the death of the sink would overwrite the row of a later one.
+// progress keeps what a sink has seen, in the transaction that writes the rows. Without it, a table would take a record's second result
+// after the death of the sink, since that has another ID. With upsert, a record that comes again would also overwrite the row of a later one.
 type progress struct {
-	role string
-	kept bool // false: the sink does not upsert, or may not use the table
+	role    string
+	kept    bool // false: the sink may not use the table
+	upserts bool // Otherwise the unique key skips the rows of a partly refused block that comes again.
 }
 
 // CreateProgress is the text that makes the table of progress. ofBytes is the type of a column of bytes.
@@ -49,7 +50,7 @@ func (p *progress) put(tx Transaction, key string, value []byte) error {
 // saveRefusal notes that a block is written but for some lines. The block cannot count as seen: if it comes again, these
 // lines have yet to become dead letters.
 func (p *progress) saveRefusal(tx Transaction, block *stream.Record, refused refusal) error {
-	if !p.kept {
+	if !p.kept || !p.upserts {
 		return nil
 	}
 	text, _ := json.Marshal(refused) // texts and numbers
@@ -58,7 +59,7 @@ func (p *progress) saveRefusal(tx Transaction, block *stream.Record, refused ref
 
 // refusalOf returns what saveRefusal noted of any of the records.
 func (p *progress) refusalOf(tx Transaction, rs []stream.Record) (refused refusal, err error) {
-	if !p.kept {
+	if !p.kept || !p.upserts {
 		return refused, nil
 	}
 	var ids []string

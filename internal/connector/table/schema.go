@@ -22,7 +22,7 @@ type Config struct {
 	// if the table has never taken one.
 	Endless bool
 
-	Role string       // "pipeline/role": with Upsert, the sink keeps its progress under this name in the table weir_seen
+	Role string       // "pipeline/role": the sink keeps its progress under this name in the table weir_seen
 	Log  *slog.Logger // nil = discard
 }
 

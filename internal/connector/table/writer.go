@@ -59,12 +59,13 @@ type Writer struct {
 // NewWriter returns the writer of a table.
 func NewWriter(db Database, cfg Config) *Writer {
 	return &Writer{
-		Schema: schemaOf(cfg), db: db, progress: progress{role: cfg.Role, kept: len(cfg.Upsert) > 0}, patience: store.Patience{Endless: cfg.Endless},
-		log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
+		Schema: schemaOf(cfg), db: db, patience: store.Patience{Endless: cfg.Endless},
+		progress: progress{role: cfg.Role, kept: true, upserts: len(cfg.Upsert) > 0},
+		log:      cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
 	}
 }
 
-// KeepProgress says whether a sink with upsert may use the table weir_seen. By default it may.
+// KeepProgress says whether the sink may use the table weir_seen. By default it may.
 func (t *Writer) KeepProgress(may bool) { t.progress.kept = may }
 
 // transact runs a transaction. If a table that was in use does not fit any more, it may have been dropped or replaced. So a second
@@ -86,11 +87,8 @@ type rowID struct {
 
 func idOf(r *Row) rowID { return rowID{store.ParseID(r.ID), r.Line} }
 
-// Load returns what a sink with upsert has seen of the source. Others need not know, since the table refuses an ID that it has.
+// Load returns what the sink has seen of the source.
 func (t *Writer) Load(ctx context.Context, source uint64) (seen []byte, err error) {
-	if !t.Upserts() {
-		return nil, nil
-	}
 	err = t.transact(ctx, false, func(tx Transaction) (err error) {
 		seen, err = t.progress.read(tx, source)
 		return err

@@ -59,7 +59,7 @@ func (f *failures) add(b *store.Batch, id stream.ID, ordinal uint64, l stream.Fa
 	b.Set(key(keyFailed, id.Source, id.Gen, id.Seq, id.Path, id.Sum, ordinal), value)
 }
 
-// of returns the failed lines of a record.
+// of returns the failed lines of a record. It may have had another body then, since only its first result has an effect.
 func (f *failures) of(id stream.ID) (lines stream.FailedLines, err error) {
 	f.mu.Lock()
 	s, known := f.spans[generation{id.Source, id.Gen}]
@@ -68,7 +68,7 @@ func (f *failures) of(id stream.ID) (lines stream.FailedLines, err error) {
 		return nil, nil
 	}
 	var d decoder
-	prefix := key(keyFailed, id.Source, id.Gen, id.Seq, id.Path, id.Sum)
+	prefix := key(keyFailed, id.Source, id.Gen, id.Seq, id.Path)
 	err = f.store.Scan(prefix, store.After(prefix), func(_, value []byte) bool {
 		d.rest = bytes.Clone(value)
 		index := int(d.number())
