@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 
 	"weir/internal/base/broker"
 	"weir/stream"
@@ -64,6 +65,28 @@ func (w *worker) addCopy(o *output, text []byte, lines int) {
 		o.text, o.same = append(o.text, w.record.Body[:o.same]...), 0
 	}
 	w.add(o, append(append(o.text, text...), '\n'), lines)
+}
+
+// endRun hands on the lines before the current one, if that has gone to another port.
+func (w *worker) endRun(ctx context.Context) error {
+	for k := range w.outputs {
+		if o := &w.outputs[k]; o != w.run && (o.same > 0 || len(o.text) > 0) {
+			err := w.emit(ctx, w.run, true)
+			w.run.reset(w.cfg.RecordMax)
+			w.run = o
+			return err
+		}
+	}
+	return nil
+}
+
+// NumberedPorts returns the ports in the order in which a step emits at them unless it interleaves. Package stream numbers the outputs of
+// one that does in this order too. So their IDs are those that releases up to 0.4.0 gave, which a sink may have stored.
+func (s *step) NumberedPorts() []string {
+	if !s.cfg.Interleaves {
+		return nil
+	}
+	return slices.Concat(s.cfg.traits.Ports, s.cfg.traits.Routes, []string{""})
 }
 
 // emitFull hands on the records that are full, so that a record whose outputs are many times its size needs no more memory than others.

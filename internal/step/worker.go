@@ -50,9 +50,10 @@ type worker struct {
 	file     bool // it is one document, whatever newlines it has
 	place    place
 	messages broker.Messages
-	numbered bool  // its outputs say where their lines come from
-	failed   []int // the indices of its lines that a combiner has given up, in order
-	skip     []int // those of failed that a second pass has yet to pass over
+	numbered bool    // its outputs say where their lines come from
+	failed   []int   // the indices of its lines that a combiner has given up, in order
+	run      *output // It has the newest lines, if the step interleaves.
+	skip     []int   // those of failed that a second pass has yet to pass over
 
 	// Of the line.
 	index  int  // among the lines of the record, from 0
@@ -120,6 +121,7 @@ func (w *worker) apply(ctx context.Context, to destination, rs []stream.Record, 
 	w.i = i
 	w.record = &rs[i]
 	w.failed = w.failed[:0]
+	w.run = w.plain
 	if len(w.cfg.Tombstones) > 0 && broker.IsTombstone(w.record.Body, w.record.Header) {
 		w.succeeded = true
 		return w.passTombstone(ctx)
@@ -220,6 +222,11 @@ func (w *worker) line(ctx context.Context, line []byte) error {
 		return w.fail(ctx, line, err)
 	}
 	w.succeeded = true
+	if w.cfg.Interleaves {
+		if err := w.endRun(ctx); err != nil {
+			return err
+		}
+	}
 	if w.full {
 		return w.emitFull(ctx)
 	}
