@@ -107,16 +107,7 @@ func lint(path string, set map[string]string) (*pipefile.File, []plan.Problem) {
 	if err != nil {
 		return nil, problemsOf(path, err)
 	}
-	return f, lintFile(path, f)
-}
-
-// lintFile returns what is wrong with a file that was read.
-func lintFile(path string, f *pipefile.File) []plan.Problem {
-	p := plan.New(f, plan.Way{})
-	if err := p.CheckSchedule(); err != nil {
-		return append(p.Lint(), problemsOf(path, err)...)
-	}
-	return p.Lint()
+	return f, plan.Judge(f)
 }
 
 // absent warns of inputs and programs that are not on this machine; they may be on that of the node.
@@ -205,5 +196,5 @@ func loadDraft(path string, w io.Writer) (*pipefile.File, error) {
 	if err != nil {
 		return nil, tell(w, problemsOf(path, err))
 	}
-	return f, tell(w, lintFile(path, f))
+	return f, tell(w, plan.Judge(f))
 }

@@ -27,7 +27,7 @@ func loadOnce(path string, set map[string]string, w io.Writer) (*pipefile.File, 
 		return nil, tell(w, problemsOf(name, err))
 	}
 	runOnce(f, w)
-	return f, tell(w, plan.New(f, plan.Way{}).Lint())
+	return f, tell(w, plan.Judge(f))
 }
 
 // runOnce takes the schedule from a file that a command runs to its end, and says so. That of a tap of jobs stays.

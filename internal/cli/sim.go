@@ -16,6 +16,8 @@ import (
 
 	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/node"
 	"weir/node/spec"
 	"weir/sim"
@@ -59,6 +61,7 @@ type simConfig struct {
 	Programs      bool
 	Set           settings
 	Funcs         node.Funcs
+	Problems      io.Writer // gets those of the file; nil = discard
 }
 
 func newSim(funcs node.Funcs) *cobra.Command {
@@ -107,6 +110,7 @@ the faults and the fate of each packet, but not Go's scheduler, so a failing see
 			return listScenarios(cmd.OutOrStdout())
 		}
 		cfg.File = strings.Join(args, "")
+		cfg.Problems = cmd.ErrOrStderr()
 		if err := checkSimFiles(cfg); err != nil {
 			return err
 		}
@@ -190,6 +194,9 @@ func simShape(cfg simConfig) (sim.Shape, error) {
 		f, err := spec.Load(cfg.File, cfg.Set)
 		if err != nil {
 			return shape, exit.With(exit.Config, err)
+		}
+		if err := tell(cmp.Or(cfg.Problems, io.Discard), plan.Judge((*pipefile.File)(f))); err != nil {
+			return shape, err
 		}
 		if shape, err = scenarioShape(cfg, f); err != nil {
 			return shape, err

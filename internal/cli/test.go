@@ -97,7 +97,7 @@ func (cfg *testConfig) load(args []string, stderr io.Writer) (all []loadedCase, 
 		if err != nil {
 			return nil, err
 		}
-		if err := tell(stderr, plan.New(f, plan.Way{}).Lint()); err != nil {
+		if err := tell(stderr, plan.Judge(f)); err != nil {
 			return nil, err
 		}
 		some, err := cases.Load(path, f)

@@ -63,7 +63,7 @@ func (p *Plan) Lint() (ps []Problem) {
 			add(SeverityError, "is a tap with %d nodes that would listen on one port: set nodes: 1", r.Nodes)
 		case r.Tap != nil && !r.Shared:
 			add(SeverityError, "is a tap with %d nodes, and each would read everything: set nodes: 1", r.Nodes)
-		case s.Clash != "":
+		case s.Clash != "" && !r.Order: // lintGather allows such a role only one node.
 			add(SeverityError, "has %d nodes that would write %s, or set nodes: 1", r.Nodes, s.Clash)
 		}
 		if t.Stdin {
@@ -179,7 +179,7 @@ func (r *role) lint() []string {
 	}
 	if r.Mode == topology.KindLine && shell.SilentJQ(cs) {
 		texts = append(texts, "runs jq, which answers nothing to a line that its filter fails on or leaves out: write try (FILTER) "+
-			"catch null, or use mode: each")
+			"catch null with no select or empty in it, or use mode: each")
 	}
 	for _, name := range dropping {
 		texts = append(texts, fmt.Sprintf("runs %s, which drops lines: a program of mode: %s answers each, so it needs mode: each", name, r.Mode))

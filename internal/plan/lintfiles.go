@@ -41,12 +41,18 @@ func (p *Plan) lintFiles(role string) (texts []string) {
 	if r.sink.RecordName == "" || files != "" && !whole || p.follows[topology.KindFrame][role] { // frame can set headers
 		return texts
 	}
+	const manyLines = "end the address with a name such as part-{n}.gz for objects of many lines"
+	onlyLines := whole || p.tapAbove(role, "lines", func(tap string) bool { return !p.of(tap).tap.WholeFiles }) != ""
 	remedy := "set records: file at the tap, or use {id}"
-	if whole {
+	switch {
+	case r.sink.Objects != "" && onlyLines:
+		remedy = manyLines
+	case r.sink.Objects != "":
+		remedy = manyLines + ", or set records: file at the tap"
+	case whole:
 		remedy = "what mode: whole makes is none, so use {id}"
-	}
-	if r.sink.Objects != "" {
-		remedy = "end the address with a name such as part-{n}.gz for objects of many lines, or set records: file at the tap"
+	case onlyLines:
+		remedy = "use {id}"
 	}
 	for _, word := range []string{"{name}", "{stem}", "{dir}"} {
 		if strings.Contains(r.sink.RecordName, word) {
@@ -72,7 +78,7 @@ func oneDirectory(patterns []string) bool {
 	dirs := make(map[string]bool)
 	for _, word := range pipefile.Words(patterns) {
 		dir, plain := glob.Prefix(filepath.Dir(word))
-		if dirs[dir] = true; !plain {
+		if dirs[dir] = true; !plain || filepath.Base(word) == "**" {
 			return false
 		}
 	}

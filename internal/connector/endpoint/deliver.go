@@ -10,6 +10,7 @@ import (
 
 	"weir/internal/base/field"
 	"weir/internal/base/urls"
+	"weir/internal/connector"
 	"weir/node/post"
 	"weir/stream"
 )
@@ -34,7 +35,7 @@ func (c *Client) Deliver(ctx context.Context, r *stream.Record, keep func(answer
 	if c.url.HasFields() && !r.IsFile() && field.Blank(r.Body) {
 		return nil
 	}
-	if r.IsFile() || !bytes.Contains(r.Body, newline) || c.url.HasFields() && urls.IsDocument(r.Body) {
+	if isOneRequest(c.url, r) {
 		answer, err := d.post(ctx, r.Body, "")
 		if err != nil {
 			return err
@@ -52,6 +53,31 @@ func (c *Client) Deliver(ctx context.Context, r *stream.Record, keep func(answer
 		c.memo.put(r.ID, d.done)
 	}
 	return err
+}
+
+// isOneRequest reports whether a record cannot be taken apart into lines.
+func isOneRequest(url *urls.Template, r *stream.Record) bool {
+	return r.IsFile() || !bytes.Contains(r.Body, newline) || url.HasFields() && urls.IsDocument(r.Body)
+}
+
+// Refusals returns those of an endpoint: the lines that lack a field of its URL.
+func Refusals(url string) connector.Refusals {
+	t, err := urls.Parse(url)
+	if err != nil || !t.HasFields() { // An error is that of a variable without a value.
+		return nil
+	}
+	return func(r *stream.Record) stream.FailedLines {
+		check := func(body []byte) (err error) {
+			if r.IsFile() || !field.Blank(body) {
+				_, err = t.Of(body)
+			}
+			return err
+		}
+		if isOneRequest(t, r) {
+			return connector.RefuseWhole(func(r *stream.Record) error { return check(r.Body) })(r)
+		}
+		return connector.RefuseLines(r, check)
+	}
 }
 
 // DeliverBatch posts a record that the caller has made of so many lines, and returns the answer. The caller bisects a batch that fails.

@@ -55,10 +55,37 @@ func openSink(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
 	if err != nil {
 		return nil, err
 	}
-	if series.HasField(cfg.Topic) || series.HasTime(cfg.Topic) {
-		sink.producer.router = &router{namer: series.NewNamer(cfg.Topic, env.Time, series.Topics), exists: make(map[string]bool)}
+	if namer := topicNamer(s, env); namer != nil {
+		sink.producer.router = &router{namer: namer, exists: make(map[string]bool)}
 	}
 	return sink, nil
+}
+
+// topicNamer returns nil for a sink that has one topic.
+func topicNamer(s *SinkSettings, env connector.SinkEnv) *series.Namer {
+	if topic := env.OnNode(s.Topic); series.HasField(topic) || series.HasTime(topic) {
+		return series.NewNamer(topic, env.Time, series.Topics)
+	}
+	return nil
+}
+
+// Refusals returns those of a sink: the lines that name no topic. A line that lacks the key is written without one.
+func Refusals(s *SinkSettings, env connector.SinkEnv) connector.Refusals {
+	namer := topicNamer(s, env)
+	if namer == nil {
+		return nil
+	}
+	var e encoder
+	return func(r *stream.Record) (failed stream.FailedLines) {
+		for _, m := range e.encode([]stream.Record{*r}) {
+			if _, err := namer.Name(m.value, time.Now()); err != nil && isOneValue(r) {
+				return stream.FailedLines{{Body: r.Body, Err: err}}
+			} else if err != nil {
+				failed = append(failed, stream.FailedLine{Index: m.line, Body: slices.Clone(m.value), Err: err})
+			}
+		}
+		return failed
+	}
 }
 
 // route gives each message a topic that exists, or a refusal. It returns those without a refusal, also with an error.

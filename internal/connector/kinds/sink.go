@@ -1,13 +1,9 @@
 package kinds
 
 import (
-	"cmp"
-
 	"weir/internal/base/keys"
 	"weir/internal/base/series"
 	"weir/internal/connector"
-	"weir/internal/connector/file"
-	"weir/internal/connector/file/write"
 	"weir/internal/connector/http"
 	"weir/internal/connector/kafka"
 	"weir/internal/connector/postgres"
@@ -97,15 +93,6 @@ func OfSink(s *Sink) (none connector.SinkTraits) {
 		return r.traits(s, s.options())
 	}
 	return none
-}
-
-// RefusalsOf returns a function that tells which lines a sink could not name or encode, without opening it; nil: it takes all.
-func RefusalsOf(s *Sink) (func(*stream.Record) stream.FailedLines, error) {
-	t := OfSink(s)
-	if s == nil || !t.ReadsJSON && s.Time == "" || t.RecordName != "" {
-		return nil, nil
-	}
-	return write.Refusals(file.PartsOf(cmp.Or(t.File, t.Objects), connector.SinkEnv{SinkOptions: s.options()}))
 }
 
 // OpenSink opens a sink.

@@ -13,6 +13,7 @@ import (
 
 	"weir/internal/base/series"
 	"weir/internal/base/urls"
+	"weir/internal/connector"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/store"
 	"weir/stream"
@@ -75,15 +76,7 @@ func (s *namedObjects) Write(ctx context.Context, rs []stream.Record, _ stream.S
 	today := time.Now()
 	bodies := make(map[string][]byte, len(rs)) // Of several records with one key, only the last one is written.
 	for i := range rs {
-		key, err := s.namer.Name(rs[i].Body, today)
-		if err != nil {
-			return stream.Poison(err)
-		}
-		prefix, template := SplitObjectKey(string(key)) // No record can lead out of the prefix.
-		name, err := write.FileName(template, &rs[i])
-		if err == nil && !utf8.ValidString(name) {
-			err = fmt.Errorf("its object cannot be called %q, which is not UTF-8", name)
-		}
+		prefix, name, err := keyOf(s.namer, &rs[i], today)
 		if err != nil {
 			return stream.Poison(err)
 		}
@@ -105,6 +98,33 @@ func (s *namedObjects) Write(ctx context.Context, rs []stream.Record, _ stream.S
 		return stream.Poison(err)
 	}
 	return err
+}
+
+// keyOf returns the key of the object that a record is, in two parts.
+func keyOf(namer *series.Namer, r *stream.Record, now time.Time) (prefix, name string, _ error) {
+	key, err := namer.Name(r.Body, now)
+	if err != nil {
+		return "", "", err
+	}
+	prefix, template := SplitObjectKey(string(key)) // No record can lead out of the prefix.
+	name, err = write.FileName(template, r)
+	if err == nil && !utf8.ValidString(name) {
+		err = fmt.Errorf("its object cannot be called %q, which is not UTF-8", name)
+	}
+	return prefix, name, err
+}
+
+// NamedRefusals returns those of a sink that stores each record as an object.
+func NamedRefusals(address string, env connector.SinkEnv) connector.Refusals {
+	at, err := urls.ParseS3(env.OnNode(address))
+	if err != nil || strings.Contains(at.Key, "${") { // It has a variable without a value.
+		return nil
+	}
+	namer := series.NewNamer(at.Key, env.Time, series.Paths)
+	return connector.RefuseWhole(func(r *stream.Record) error {
+		_, _, err := keyOf(namer, r, time.Now())
+		return err
+	})
 }
 
 func (s *namedObjects) Close() error {

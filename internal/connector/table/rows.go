@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"weir/internal/base/field"
+	"weir/internal/connector"
 	"weir/internal/connector/store"
 	"weir/stream"
 )
@@ -75,6 +76,22 @@ func rows(rs []stream.Record, write func([]Row) error) error {
 }
 
 var newline = []byte{'\n'}
+
+// Refusals returns those of a sink: the lines that do not fit its columns, whatever their types are.
+func Refusals(cfg Config) connector.Refusals {
+	f := schemaOf(cfg).fields
+	return func(r *stream.Record) (failed stream.FailedLines) {
+		_ = rows([]stream.Record{*r}, func(all []Row) error { // It returns no error.
+			for _, row := range all {
+				if _, err := f.of(context.Background(), &row); err != nil && !f.skips(row) { // Finding a member never waits.
+					failed = append(failed, stream.FailedLine{Index: int(row.Line), Body: row.Body, Err: errors.New(err.Error())})
+				}
+			}
+			return nil
+		})
+		return failed
+	}
+}
 
 // Database is where a sink writes rows. Its errors are a doubt, a stream.Poison, a stream.Retry or a *stream.ConfigError.
 type Database interface {

@@ -113,6 +113,16 @@ func (r *jobReader) Next(ctx context.Context) (stream.Out, stream.Position, erro
 	return out, at, err
 }
 
+// headers says whether the records of a case have the real ones. They do if it stands in only for taps of local files.
+func (g *rig) headers() kinds.Headers {
+	for _, in := range g.c.Inputs {
+		if t := kinds.OfTap(g.file.Roles[in.Role].Tap); t.File == "" && len(t.Globs) == 0 || len(g.c.Mocks) > 0 {
+			return kinds.UnknownHeaders
+		}
+	}
+	return kinds.RealHeaders
+}
+
 // A strictSink fails the case at a line that the real sink would refuse.
 type strictSink struct {
 	stream.Sink

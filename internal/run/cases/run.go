@@ -132,7 +132,7 @@ func (r *Runner) run(ctx context.Context, g *rig) ([]output, error) {
 		if sink := sinks[logged.Name]; sink != nil {
 			role.Sink = sink
 		}
-		refusals, err := kinds.RefusalsOf(g.file.Roles[logged.Name].Sink)
+		refusals, err := kinds.RefusalsOf(g.file.Roles[logged.Name].Sink, g.headers())
 		if err != nil {
 			return nil, err
 		}

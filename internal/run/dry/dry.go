@@ -48,7 +48,7 @@ type Config struct {
 // Run makes a dry run of a file. If the pipeline fails or ctx ends it, the report has what had passed until then.
 // There is no report if the pipeline has not started.
 func Run(ctx context.Context, f *pipefile.File, cfg Config) (*Report, error) {
-	p := plan.New(f, plan.Way{Place: plan.OneNode, Machine: assemble.ThisMachine(), DataDir: true, Memory: cfg.Memory})
+	p := plan.New(f, plan.Way{Place: plan.OneNode, Machine: assemble.ThisMachine(), DataDir: true, Memory: cfg.Memory, Trial: true})
 	for _, name := range f.Pipeline.Graph.Roles() {
 		if what := consumed(kinds.OfTap(f.Roles[name].Tap)); what != "" {
 			return nil, exit.Errorf(exit.Usage, "--dry: role %s cannot read %s without consuming them: try the pipeline with weir test", name, what)
@@ -94,8 +94,8 @@ func consumed(t connector.TapTraits) string {
 	return ""
 }
 
-// harmlessRoles makes all roles, with sinks that discard. The other roles see the real sinks, since those decide how records are cut, and
-// which files are no input.
+// harmlessRoles makes all roles, with sinks that check each line and discard it. The other roles see the real sinks, since those decide
+// how records are cut, and which files are no input.
 func harmlessRoles(p *plan.Plan, env assemble.Env) (roles []node.Role, _ error) {
 	for _, name := range p.Roles() {
 		from := p
@@ -106,6 +106,11 @@ func harmlessRoles(p *plan.Plan, env assemble.Env) (roles []node.Role, _ error) 
 		if err != nil {
 			return nil, err
 		}
+		refusals, err := kinds.RefusalsOf(p.File().Roles[name].Sink, kinds.RealHeaders)
+		if err != nil {
+			return nil, fmt.Errorf("role %s: %w", name, err)
+		}
+		role.Sink = refusals.Guard(role.Sink)
 		roles = append(roles, role)
 	}
 	return roles, nil

@@ -162,12 +162,12 @@ func (r *Run) standstills(end Ending) (all []*cause) {
 		holderGone := slices.ContainsFunc(r.cfg.Nodes[name], func(node string) bool { return !r.isUp(node) })
 		switch {
 		case stranded && kinds.OfTap(role.Tap).Sharable:
-			all = append(all, r.about(name, "has input that only its lost node sees", "serve it on two nodes, with shared: true", nil))
+			all = append(all, r.about(name, "has input that only its lost node sees", r.p.sharingRemedy(name), nil))
 		case stranded:
 			all = append(all, r.about(name, "has input that only its lost node sees", "use a tap that two nodes share, such as kafka", nil))
 		case !served && r.stateLost(r.p.plan.Keeper(name)) != nil: // That cause says it.
 		case !served:
-			all = append(all, r.about(name, "has no node left", "serve it on two nodes (nodes: 2)", nil))
+			all = append(all, r.about(name, "has no node left", r.p.spareRemedy(name), nil))
 		case holderGone && role.Takeover == topology.TakeoverNever:
 			all = append(all, r.about(name, "waits for its lost node", "give takeover a time", nil))
 		}

@@ -207,7 +207,7 @@ func (s seat) wrap(made *node.Role) {
 	case cast == castTap:
 		made.Tap = &tap{s}
 	case cast == castSink:
-		made.Sink = &sink{s}
+		made.Sink = s.run.p.refusals(s.role).Guard(&sink{s})
 	case made.Handler != nil:
 		made.Handler = &handler{seat: s, inner: made.Handler, program: cast == castProgram}
 	default:

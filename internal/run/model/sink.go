@@ -39,6 +39,20 @@ func sinkText(r spec.Role) string {
 	return "a sink that may repeat lines"
 }
 
+// refusals returns the checks of the real sink. There are none if it gets other lines than in a real run.
+func (p *Pipeline) refusals(name string) connector.Refusals {
+	for above := range p.plan.Upstream(name) {
+		if p.castOf(above) == castPass || !p.HasInput() {
+			return nil
+		}
+	}
+	refusals, err := kinds.RefusalsOf(p.File.Roles[name].Sink, kinds.UnknownHeaders)
+	if err != nil { // Its header has a variable without a value.
+		return nil
+	}
+	return refusals
+}
+
 // A store is what a sink knows beyond the life of its node.
 type store struct {
 	seen   map[uint64][]byte // by source

@@ -102,7 +102,7 @@ func (r *Run) stateLost(role string) (c *cause) {
 // lostWith says why the state of a role has not outlived a node.
 func (r *Run) lostWith(l *life, role string) *cause {
 	const inMemory = "loses its state when its node ends without a data directory"
-	const orCopy = ", or serve it on two nodes with copies: 2"
+	orCopy := ", or " + r.p.copyRemedy(r.p.written(role))
 	switch name := r.p.written(role); {
 	case l.durable && r.p.Copied(name) && len(r.cfg.Nodes[name]) > 1:
 		return r.about(role, "has lost the last copy of its state", "replace a lost node before the next one fails", nil)
@@ -136,7 +136,7 @@ func (r *Run) stateRaces(name string) *cause {
 		return r.about(name, "takes the lines of its partitions as they come", "give lines with one key to one partition", rows)
 	case traits.Window == nil:
 	case traits.Window.Idle > 0:
-		return r.about(name, "takes a partition that a fault delays for idle", "raise idle, or leave it out", rows)
+		return r.about(name, "takes a partition that a fault delays for idle", "raise idle", rows)
 	case slices.ContainsFunc(inputs, func(in *input) bool { return in.recovery != resumes && in.opens > 1 }):
 		return r.about(name, "begins a new watermark when a tap that cannot resume starts again", "use a tap that resumes, such as file or kafka", rows)
 	}

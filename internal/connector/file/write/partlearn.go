@@ -4,6 +4,7 @@ package write
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"time"
 
@@ -98,8 +99,19 @@ func (s *parts) learn() {
 	}
 }
 
-// Refusals returns a function that tells which lines of a record such a sink would refuse. It stores nothing.
-func Refusals(cfg PartsConfig) (func(*stream.Record) stream.FailedLines, error) {
+// Refusals returns those of such a sink. It learns its columns as the sink would, and keeps no rows after that.
+func Refusals(cfg PartsConfig) (connector.Refusals, error) {
 	s := newParts(cfg, cfg.Template)
-	return s.Refused, s.start()
+	return func(r *stream.Record) stream.FailedLines {
+		s.addEach([]stream.Record{*r}, time.Now())
+		failed := s.refused[r.ID]
+		clear(s.refused)
+		if !s.learning {
+			s.empty()
+		}
+		if s.broken != nil {
+			return stream.FailedLines{{Body: r.Body, Err: errors.New(s.broken.Error())}}
+		}
+		return failed
+	}, s.start()
 }

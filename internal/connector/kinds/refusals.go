@@ -1,0 +1,57 @@
+package kinds
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"weir/internal/connector"
+	"weir/internal/connector/endpoint"
+	"weir/internal/connector/file"
+	"weir/internal/connector/file/write"
+	"weir/internal/connector/kafka"
+	"weir/internal/connector/s3"
+	tables "weir/internal/connector/table"
+)
+
+// Headers says whether records have the headers and keys that they would have in a real run.
+type Headers bool
+
+const (
+	RealHeaders    Headers = true
+	UnknownHeaders Headers = false // No line is refused for what it lacks of these.
+)
+
+// RefusalsOf returns the checks that a sink makes by itself, without opening it; nil: it takes all.
+func RefusalsOf(s *Sink, headers Headers) (connector.Refusals, error) {
+	if s == nil {
+		return nil, nil
+	}
+	t, env := OfSink(s), connector.SinkEnv{Env: connector.Env{Node: "node"}, SinkOptions: s.options()}
+	switch {
+	case s.Postgres != nil:
+		return tableRefusals(s.Postgres.Columns, s.Postgres.Upsert, headers), nil
+	case s.SQLite != nil:
+		return tableRefusals(s.SQLite.Columns, s.SQLite.Upsert, headers), nil
+	case s.Kafka != nil:
+		return kafka.Refusals(s.Kafka, env), nil
+	case s.HTTP != nil:
+		return endpoint.Refusals(string(s.HTTP.URL)), nil
+	case t.RecordName != "" && headers == UnknownHeaders:
+		return nil, nil
+	case t.RecordName != "" && s.S3 != nil:
+		return s3.NamedRefusals(s.S3.Address, env), nil
+	case t.RecordName != "":
+		return write.DirectoryRefusals(s.Name), nil
+	case t.ReadsJSON || s.Time != "":
+		return write.Refusals(file.PartsOf(cmp.Or(t.File, t.Objects), env))
+	}
+	return nil, nil
+}
+
+func tableRefusals(columns map[string]string, upsert []string, headers Headers) connector.Refusals {
+	if headers == UnknownHeaders {
+		upsert = slices.DeleteFunc(slices.Clone(upsert), func(name string) bool { return strings.HasPrefix(columns[name], "header:") })
+	}
+	return tables.Refusals(tables.ConfigOf("", columns, upsert, connector.SinkEnv{}))
+}
