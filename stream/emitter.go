@@ -55,7 +55,7 @@ const heldBytesMax = 4 << 10
 // item is an output as it goes to the outlet.
 func (e *emitter) item(o *Out, ordinal int, last bool) item {
 	id := &e.b.Records[e.i].ID
-	return item{
+	return e.shared(item{
 		rec: wire.Record{
 			Source: id.Source, Gen: id.Gen, Claim: e.b.claims[e.i], Seq: id.Seq,
 			Path:    childPath(id.Path, e.b.outlet.path, ordinal, last),
@@ -63,7 +63,7 @@ func (e *emitter) item(o *Out, ordinal int, last bool) item {
 		},
 		port:   o.Port,
 		parent: parent{t: e.b.trees[e.i]},
-	}
+	})
 }
 
 // errItem is the next output at PortErr. These have numbers of their own: a program may say other things at each attempt,
