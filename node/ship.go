@@ -141,7 +141,9 @@ func (sh *shipping) receive(ctx context.Context, p topology.Pipeline, r topology
 		return nil, nil, withoutRole(err)
 	}
 	return func(topology.Pipeline, topology.Role) (Role, error) {
-		return assemble.Role(own, p.Name+"/"+r.Name, env)
+		made, err := assemble.Role(own, p.Name+"/"+r.Name, env)
+		made.Premises = assemble.Premises(own, r.Name)
+		return made, err
 	}, release, nil
 }
 

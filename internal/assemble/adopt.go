@@ -24,6 +24,7 @@ func Adopting(p *plan.Plan, role string, env Env) (runner.Role, error) {
 		return runner.Role{}, err
 	}
 	own.Digests = digests(p.File(), name)
+	own.Premises = Premises(p, name)
 	log := cmp.Or(env.Log, slog.New(slog.DiscardHandler))
 	_, inFile := p.File().Pipeline.Role(name)
 	made := own
@@ -36,10 +37,15 @@ func Adopting(p *plan.Plan, role string, env Env) (runner.Role, error) {
 	}
 	made.Adopt = func(logged topology.Pipeline, r topology.Role) (runner.Role, error) {
 		adopted, err := p.Adopt(logged, r.Name)
+		changed := adopted != p
+		if err == nil {
+			adopted = adopted.Feeding(logged, r.Name)
+		}
 		switch {
 		case adopted == p && logged.Schedule.Reads(): // Each run lists its files and loads its tables anew.
 		case err != nil || adopted == p:
 			return own, err
+		case !changed:
 		case inFile:
 			log.Warn("role has other settings in the cluster than in this node's file, and uses the cluster's: weir plan shows them",
 				"pipeline", logged.Name, "role", r.Name)
@@ -47,9 +53,19 @@ func Adopting(p *plan.Plan, role string, env Env) (runner.Role, error) {
 			log.Warn("the cluster knows only the mode of this role: if its file has output or other settings, weir apply that file",
 				"pipeline", logged.Name, "role", r.Name)
 		}
-		return reassemble(adopted, r.Name, own, env)
+		again, err := reassemble(adopted, r.Name, own, env)
+		again.Premises = own.Premises
+		if !changed {
+			again.Program = own.Program
+		}
+		return again, err
 	}
 	return made, nil
+}
+
+// Premises returns the Premises of a role that the node assembles again at each of its starts.
+func Premises(p *plan.Plan, name string) func(topology.Pipeline) string {
+	return func(logged topology.Pipeline) string { return p.Premises(logged, name) }
 }
 
 // digests returns the Digests of a role. A program that stays has read its files when it began. Any other reads them for each run.

@@ -7,6 +7,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/connector/file/read"
+	"weir/internal/plan"
 	"weir/internal/state/host"
 	"weir/internal/state/operator"
 	"weir/internal/step/window"
@@ -17,13 +18,20 @@ import (
 // windowInputs reads from the cluster's log which partitions lead to a step with state. One goroutine at a time may use it.
 type windowInputs struct {
 	shard host.Shard
-	feeds map[string]window.Feed
+	plan  *plan.Plan
 	ends  bool
-	keeps bool // Open windows can wait for a next run.
 
 	state  *consensus.State // from which inputs was made
 	inputs *window.Inputs
+	feeds  map[string]window.Feed
+	graph  loggedGraph             // from which feeds was made
 	lists  map[uint64]followedList // by source
+}
+
+// loggedGraph tells the graphs of a pipeline apart.
+type loggedGraph struct {
+	version uint64
+	edges   int // These include the edges that are leaving.
 }
 
 // followedList saves inflating a glob's ledger at each change of the log.
@@ -33,8 +41,8 @@ type followedList struct {
 	files   []string
 }
 
-func newWindowInputs(shard host.Shard, feeds map[string]window.Feed, ends bool) *windowInputs {
-	return &windowInputs{shard: shard, feeds: feeds, ends: ends, lists: make(map[uint64]followedList)}
+func newWindowInputs(shard host.Shard, p *plan.Plan, ends bool) *windowInputs {
+	return &windowInputs{shard: shard, plan: p, ends: ends, lists: make(map[uint64]followedList)}
 }
 
 func (w *windowInputs) get() *window.Inputs {
@@ -46,6 +54,10 @@ func (w *windowInputs) get() *window.Inputs {
 	whole := p.Whole()
 	x := whole.Index()
 	above := x.Upstream(nil, w.shard.Role)
+	if graph := (loggedGraph{p.Version, len(whole.Graph.Edges)}); graph != w.graph {
+		w.graph = graph
+		w.feeds = w.plan.FeedsIn(whole, w.shard.Role)
+	}
 	w.state = s
 	w.inputs = &window.Inputs{
 		Ends:        w.ends,
@@ -92,7 +104,7 @@ func (w *windowInputs) partitions(p consensus.Pipeline, x *topology.Index, to st
 // claimed returns the partitions of a role. There is at least one, which may be awaited.
 func (w *windowInputs) claimed(p consensus.Pipeline, role topology.Role) (all []window.Partition) {
 	kind, name := w.feeds[role.Name].Kind, "role "+role.Name
-	suspends := w.keeps && w.feeds[role.Name].Suspends
+	suspends := w.plan.KeepsOpen() && w.feeds[role.Name].Suspends
 	w.inputs.Suspends = w.inputs.Suspends || suspends
 	for _, c := range p.Claims {
 		if c.Role != role.Name || role.Kind == topology.KindTap && abandoned(w.state, p, c) {
@@ -135,11 +147,4 @@ func (w *windowInputs) listOf(source uint64, ledger []byte) followedList {
 		w.lists[source] = followedList{ledger, version, files}
 	}
 	return w.lists[source]
-}
-
-// needsAcks reports whether a window downstream concludes from a tap's acks that it has got a whole file. A dedupe in between must
-// then ack no earlier than that window.
-func (w *windowInputs) needsAcks() bool {
-	in := w.get()
-	return in.FeedsWindow && slices.ContainsFunc(in.Partitions, func(p window.Partition) bool { return p.Kind != window.Stream })
 }

@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"weir/consensus"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
 	"weir/internal/state/host"
 	"weir/node/spec"
 )
@@ -26,7 +28,7 @@ roles:
 		claims := []consensus.Claim{{Role: "fresh", Done: emitted}, {Role: "log", Shared: true, Done: true}}
 		s := &consensus.State{Pipelines: []consensus.Pipeline{{Pipeline: f.Pipeline, Claims: claims}}}
 		shard := host.Shard{Pipeline: "p", Role: "count", State: func() *consensus.State { return s }}
-		if got := newWindowInputs(shard, f.Roles["count"].Feeds, false).get().Partitions; len(got) != 1 || got[0].Done != emitted {
+		if got := newWindowInputs(shard, plan.New((*pipefile.File)(f), plan.Way{}), false).get().Partitions; len(got) != 1 || got[0].Done != emitted {
 			t.Errorf("the dedupe is done: %v; the window sees %+v", emitted, got)
 		}
 	}

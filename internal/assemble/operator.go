@@ -23,12 +23,12 @@ import (
 // depends on that comes from the cluster's log.
 func (b *builder) openOperator(st store.Store, shard host.Shard) (stream.SpoolTap, stream.Sink, error) {
 	r := b.plan.File().Roles[b.name]
-	inputs := newWindowInputs(shard, r.Feeds, b.plan.EndsWithStdin() && isRegular(cmp.Or[io.Reader](b.Stdin, os.Stdin)))
-	inputs.keeps = b.plan.KeepsOpen()
+	inputs := newWindowInputs(shard, b.plan, b.plan.EndsWithStdin() && isRegular(cmp.Or[io.Reader](b.Stdin, os.Stdin)))
+	logged, _ := shard.State().Pipeline(shard.Pipeline)
 	cfg := b.plan.Step(b.name)
 	cfg.Log = b.Log
 	cfg.OneToOne = shard.Records == plan.Lines
-	cfg.Endless = cfg.Endless && !inputs.ends
+	cfg.Endless = b.plan.ExpiresIn(logged.Whole(), b.name) && !inputs.ends
 	cfg.Inputs = inputs.get
 	cfg.DeadRow = deadRow(shard)
 	cfg.Hooks = shard.Hooks
@@ -36,17 +36,15 @@ func (b *builder) openOperator(st store.Store, shard host.Shard) (stream.SpoolTa
 	if err != nil {
 		return nil, nil, &stream.ConfigError{Err: err}
 	}
-	logged, _ := shard.State().Pipeline(shard.Pipeline)
-	ofJobs := plan.JobsReach(logged.Whole(), b.name)
 	oc := operator.Config{
 		Role: b.name, Format: step.StateFormat(r.Step), Kept: shard.Kept,
-		HoldAcks: b.plan.HoldsAcks(b.name, ofJobs || inputs.needsAcks()),
+		HoldAcks: b.plan.HoldsAcksIn(logged.Whole(), b.name),
 		HasEdge: func(port string) bool {
 			p, known := shard.State().Pipeline(shard.Pipeline)
 			return known && slices.ContainsFunc(p.Graph.Edges, func(e topology.Edge) bool { return e.From == b.name && e.Port == port })
 		},
 	}
-	if ofJobs { // An ack may end the job, and later roles drop the records of a job that has ended.
+	if plan.JobsReach(logged.Whole(), b.name) { // An ack may end the job, and later roles drop the records of a job that has ended.
 		oc.UntilAck = jobs.HeaderJob
 	}
 	return operator.New(st, op, oc)

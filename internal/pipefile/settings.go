@@ -87,7 +87,7 @@ func Command(pipeline, role string, argv []string, procs int) *File {
 //
 // A program is written for one way to read its answers. So Adopt fails if f is a pipeline file and has another mode, batch, output, under
 // or ok than p. A File of Command takes these from p too. A step takes the filters of p, with the variables of f. An aggregate must be
-// that of p, since all its nodes add up each other's sums.
+// that of p but for late and idle, since all its nodes add up each other's sums.
 func (f *File) Adopt(p topology.Pipeline, name string) (*File, error) {
 	own := f.Roles[name]
 	theirs, _ := p.Role(name)
@@ -143,11 +143,32 @@ func stepsDiffer(mine, theirs topology.Role) error {
 			"or weir apply this one", own)
 	}
 	for _, k := range slices.Backward(step.Kinds) {
-		if k.Keeps != "" && mine.Settings[k.Name] != theirs.Settings[k.Name] {
+		if k.Keeps != "" && mine.Settings[k.Name] != theirs.Settings[k.Name] && !SameState(mine, theirs) {
 			return fmt.Errorf("its file has another %s than the cluster's pipeline: start it with the pipeline's file", k.Name)
 		}
 	}
 	return nil
+}
+
+// OperatorOf returns the step with state that a role of the cluster's log is. Its variables stay as they are written.
+func OperatorOf(logged topology.Role) (Role, error) {
+	r, err := readSettings(new(keys.Decoder).Marking(), Role{}, logged)
+	r.makeStateful()
+	return r, err
+}
+
+// SameState reports whether two logged roles are a window or a dedupe, and one can continue with the state of the other. They may differ
+// in late and idle, for example.
+func SameState(a, b topology.Role) bool {
+	var formats []string
+	for _, logged := range []topology.Role{a, b} {
+		r, err := OperatorOf(logged)
+		if t := r.step(); err != nil || t.Window == nil && !t.Stateful {
+			return false
+		}
+		formats = append(formats, step.StateFormat(r.Step))
+	}
+	return formats[0] == formats[1]
 }
 
 // readSettings reads the settings of the cluster's role as those of a role like own. They pass all checks that a file passes.

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"weir/internal/pipefile"
-	"weir/internal/step/window"
 	"weir/topology"
 )
 
@@ -135,9 +134,8 @@ func (p *Plan) HoldsAcks(name string, awaited bool) bool {
 
 // awaitsAcks is the argument of HoldsAcks for the graph of the file.
 func (p *Plan) awaitsAcks(name string) bool {
-	ofFiles := func(f window.Feed) bool { return !f.Dedupes && f.Kind != window.Stream }
 	feedsWindow := p.index.Upstream(nil, p.windows...)[name]
-	return p.GetsJobs(name) || feedsWindow && slices.ContainsFunc(slices.Collect(maps.Values(p.of(name).Feeds)), ofFiles)
+	return p.GetsJobs(name) || feedsWindow && ofFiles(p.of(name).Feeds)
 }
 
 // endsAcks reports whether a role acks a record without waiting for any other role.

@@ -89,30 +89,41 @@ func (p *Plan) feeds(name string) map[string]window.Feed {
 // feed says how time advances in the records that a role gets from a tap or a whole role.
 func (p *Plan) feed(from, to string) window.Feed {
 	r := p.of(from)
-	switch t := r.tap; {
+	switch {
+	case r.Tap != nil:
+		return p.TapFeed(from)
 	case r.step.Stateful:
 		return window.Feed{Dedupes: true}
-	case r.live() && p.sendsOnlyRows(from, to):
+	case r.live() && sendsOnlyRows(p.index, p.reads, from, to):
 		return window.Feed{Kind: window.Rows}
 	case r.kind == KindOperator, r.Every > 0:
 		return window.Feed{Kind: window.Stream}
-	case r.Tap != nil && !t.Resumes:
-		return window.Feed{Kind: window.Stream, Unclaimed: true}
-	case !r.continues():
-		return window.Feed{Kind: window.Bounded}
-	case r.Tap.Watch:
-		return window.Feed{Kind: window.Watched}
-	case len(t.Globs) > 0:
-		return window.Feed{Kind: window.Followed}
 	}
-	return window.Feed{Kind: window.Stream}
+	return window.Feed{Kind: window.Bounded}
+}
+
+// TapFeed says how time advances in the records of a tap.
+func (p *Plan) TapFeed(name string) window.Feed {
+	r := p.of(name)
+	feed := window.Feed{Kind: window.Stream, Suspends: r.tap.Suspends}
+	switch {
+	case !r.tap.Resumes:
+		feed.Unclaimed = true
+	case !r.continues():
+		feed.Kind = window.Bounded
+	case r.Tap.Watch:
+		feed.Kind = window.Watched
+	case len(r.tap.Globs) > 0:
+		feed.Kind = window.Followed
+	}
+	return feed
 }
 
 // sendsOnlyRows reports whether a role gets no late or failed lines of a window.
-func (p *Plan) sendsOnlyRows(from, to string) bool {
-	between := p.index.Upstream(p.reads, to)
-	return !slices.ContainsFunc(p.index.Out(from), func(e topology.Edge) bool {
-		return e.Port != "" && (e.To == to || between[e.To] && !p.reads(e.To))
+func sendsOnlyRows(x *topology.Index, reads func(role string) bool, from, to string) bool {
+	between := x.Upstream(reads, to)
+	return !slices.ContainsFunc(x.Out(from), func(e topology.Edge) bool {
+		return e.Port != "" && (e.To == to || between[e.To] && !reads(e.To))
 	})
 }
 

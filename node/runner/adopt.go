@@ -29,8 +29,8 @@ func (rn *Runner) adopter(p consensus.Pipeline, r topology.Role) func(topology.P
 }
 
 // outdated reports whether a role that runs must start again with new settings. Upstream roles then send again what it had not acked.
-// Only a handler does so: taps, sinks and whole roles keep their settings until their node starts again. So does a role whose program
-// does not fit the new settings, which lets its nodes be replaced one after the other.
+// Only a handler does so: taps, sinks and whole roles keep their settings until their node starts again, unless they are overtaken. So does
+// a role whose program does not fit the new settings, which lets its nodes be replaced one after the other.
 func (rn *Runner) outdated(rr *roleRun, p consensus.Pipeline, r topology.Role) bool {
 	rn.mu.Lock()
 	a, adopts := rn.adopted[rr.key]
@@ -49,6 +49,33 @@ func (rn *Runner) outdated(rr *roleRun, p consensus.Pipeline, r topology.Role) b
 		rn.Log.Warn("role keeps its earlier settings until its node starts again", "pipeline", p.Name, "role", r.Name, "why", err)
 	}
 	return err == nil
+}
+
+// premises is what Role.Premises has returned at the start of a role, with the pipeline for which that was last checked.
+type premises struct {
+	text    string
+	version uint64
+	leaving bool // Parts of earlier versions were still there.
+}
+
+// overtaken reports whether a role must start again because its Premises have changed. It waits until the old edges are empty, since
+// what it sends again would take the new ones too.
+func (rn *Runner) overtaken(rr *roleRun, p consensus.Pipeline, r topology.Role) bool {
+	was := rr.premises
+	if rr.cfg.Premises == nil || p.Ends() || was.version == p.Version && !was.leaving {
+		return false
+	}
+	rr.premises = premises{text: was.text, version: p.Version}
+	if rr.cfg.Premises(p.Whole()) == was.text {
+		return false
+	}
+	if adopt := rn.adopter(p, r); adopt != nil && !rn.receives(p, r) {
+		if _, err := adopt(p.Whole(), r); err != nil {
+			rn.Log.Warn("role keeps its earlier settings until its node starts again", "pipeline", p.Name, "role", r.Name, "why", err)
+			return false
+		}
+	}
+	return true
 }
 
 // adoptedPrograms adds the hashes of the roles that run with a pipeline's settings, by "pipeline/role".

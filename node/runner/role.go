@@ -47,6 +47,8 @@ type Role struct {
 	With []Role
 	// Adopt returns the role as it runs in a pipeline, with that pipeline's settings; nil: it runs as it is. One goroutine calls it.
 	Adopt func(topology.Pipeline, topology.Role) (Role, error)
+	// Premises returns what the role concludes from a pipeline when it starts. It starts again when that changes. Assemble sets it.
+	Premises func(topology.Pipeline) string
 	// Cut returns Tap and Sink for records that are "line" or "block"; nil: the role has one way to cut its input. One goroutine calls it.
 	Cut func(records string) (stream.Tap, stream.Sink, error)
 	// Shard opens the role over a store of keyed state, which may have a copy. Tap and Sink are then optional, and used only where the role

@@ -60,6 +60,8 @@ type roleRun struct {
 	version uint64   // of the pipeline, for which outlet has the edges; only Runner.Run uses it
 	routes  routesOf // that outlet has; likewise
 
+	premises premises // Only Runner.Run uses them.
+
 	mu             sync.Mutex
 	inbound        context.Context // of the links that lead here
 	endInbound     context.CancelFunc

@@ -60,7 +60,7 @@ func (rn *Runner) examine(rr *roleRun, pc *parcel, s *consensus.State, p consens
 		return st
 	}
 	st.superseded = rn.superseded(rr, pc, p, r)
-	st.outdated = st.superseded == nil && pc == nil && !rn.leaving.Load() && rn.outdated(rr, p, r)
+	st.outdated = st.superseded == nil && !rn.leaving.Load() && (pc == nil && rn.outdated(rr, p, r) || rn.overtaken(rr, p, r))
 	return st
 }
 
@@ -90,6 +90,9 @@ func (rn *Runner) launch(ctx context.Context, cfg Role, pc *parcel, s *consensus
 	rn.endLinks(key) // those of an earlier run have ended with it, though the layout may still have them
 	cfg, replaced := pc.relayed(rn.withJobs(p, cfg))
 	rr, all := newRoleRun(ctx, rn.common, s, p, r, cfg), rn.all()
+	if cfg.Premises != nil {
+		rr.premises = premises{cfg.Premises(p.Whole()), p.Version, p.Ends()}
+	}
 	rr.takeTurn(rn.get(key))
 	if pc != nil && (cfg.Handler != nil || p.Owner != "") { // a whole role of a pipeline that stays takes its files for each run
 		rr.hold(pc, replaced)

@@ -1,0 +1,137 @@
+package plan
+
+// What a role concludes from the pipeline in the cluster's log. After weir apply, that has another graph than the file of the node.
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"weir/internal/pipefile"
+	"weir/internal/step"
+	"weir/internal/step/window"
+	"weir/topology"
+)
+
+// FeedsIn returns a Feed for each role of a logged pipeline whose lines reach a step with state, directly or through a dedupe.
+func (p *Plan) FeedsIn(logged topology.Pipeline, name string) map[string]window.Feed {
+	x := logged.Index()
+	reads := func(role string) bool { return roleIn(logged, role).Kind.Reads() }
+	makesLines := func(role string) bool { return reads(role) && !step.Logged(roleIn(logged, role)).Stateful }
+	feeds := make(map[string]window.Feed)
+	maps.Copy(feeds, p.of(name).Feeds)
+	for from := range x.Upstream(makesLines, name) {
+		var feed window.Feed
+		switch r := roleIn(logged, from); {
+		case !reads(from), r.Settings == nil && !r.Put: // Without settings in the log, the file of each node decides.
+			continue
+		case r.Kind == topology.KindTap:
+			feed = p.tapFeedIn(logged, r, name)
+		case !makesLines(from):
+			feed.Dedupes = true
+		case isOperator(r) && sendsOnlyRows(x, reads, from, name):
+			feed.Kind = window.Rows
+		case !isOperator(r) && r.Settings["every"] == "":
+			feed.Kind = window.Bounded
+		}
+		feed.Suspends = feed.Suspends || p.of(name).Feeds[from].Suspends ||
+			slices.ContainsFunc(p.tapsAbove(logged, from), func(f window.Feed) bool { return f.Suspends })
+		feeds[from] = feed
+	}
+	return feeds
+}
+
+func roleIn(logged topology.Pipeline, name string) topology.Role {
+	r, _ := logged.Role(name)
+	return r
+}
+
+func isOperator(r topology.Role) bool {
+	return r.Kind == topology.KindWhole && r.Gather == topology.GatherOrder && step.Logged(r).Name != ""
+}
+
+// tapsAbove returns the Feeds of all taps upstream of a role.
+func (p *Plan) tapsAbove(logged topology.Pipeline, name string) (feeds []window.Feed) {
+	for from := range logged.Index().Upstream(nil, name) {
+		if r := roleIn(logged, from); r.Kind == topology.KindTap {
+			feeds = append(feeds, p.tapFeedIn(logged, r, name))
+		}
+	}
+	return feeds
+}
+
+// tapFeedIn returns the Feed of a tap for a role downstream.
+func (p *Plan) tapFeedIn(_ topology.Pipeline, tap topology.Role, to string) window.Feed {
+	if feed, known := p.of(to).Feeds[tap.Name]; known {
+		return feed
+	}
+	if p.of(tap.Name).tap.Resumes || p.of(tap.Name).mayStream() || p.of(tap.Name).tap.Endless {
+		return p.TapFeed(tap.Name)
+	}
+	return window.Feed{Kind: window.Stream, Unclaimed: tap.Put}
+}
+
+// ExpiresIn is Role.Expires in a logged pipeline.
+func (p *Plan) ExpiresIn(logged topology.Pipeline, name string) bool {
+	for from := range logged.Index().Upstream(nil, name) {
+		r := roleIn(logged, from)
+		isNew := r.Kind == topology.KindTap && r.Settings != nil && !p.Upstream(name)[from]
+		if isNew && p.of(name).step.Stateful && p.tapFeedIn(logged, r, name).Kind != window.Bounded {
+			return true
+		}
+	}
+	return p.of(name).Expires
+}
+
+// HoldsAcksIn is HoldsAcks in a logged pipeline. A window concludes from a tap's acks that it has got a whole file. So a dedupe in between
+// must ack no earlier than that window.
+func (p *Plan) HoldsAcksIn(logged topology.Pipeline, name string) bool {
+	below := logged.Index().Downstream(nil, name)
+	feedsWindow := slices.ContainsFunc(logged.Roles, func(r topology.Role) bool {
+		return below[r.Name] && r.Kind == topology.KindWhole && r.Gather == topology.GatherOrder
+	})
+	return p.HoldsAcks(name, JobsReach(logged, name) || feedsWindow && ofFiles(p.FeedsIn(logged, name)))
+}
+
+// Feeding returns the plan in which a tap of several files serves the steps with state that a logged pipeline has for it. It returns p
+// itself if the tap already gives them what they need.
+func (p *Plan) Feeding(logged topology.Pipeline, tap string) *Plan {
+	if kind := p.TapFeed(tap).Kind; p.Kind(tap) != KindTap || kind != window.Followed && kind != window.Watched {
+		return p
+	}
+	with := p
+	for _, theirs := range logged.Roles {
+		if !isOperator(theirs) {
+			continue
+		}
+		r, err := pipefile.OperatorOf(theirs)
+		if r.Feeds = p.FeedsIn(logged, theirs.Name); err == nil && r.Feeds[tap] != (window.Feed{}) {
+			with = with.With(theirs.Name, r)
+		}
+	}
+	if with.fileHeaders(tap) == p.fileHeaders(tap) {
+		return p
+	}
+	return with
+}
+
+func (p *Plan) fileHeaders(tap string) [2]bool {
+	t := p.Tap(tap, p.of(tap).Records)
+	return [2]bool{t.NamesFiles, t.ListsFiles}
+}
+
+// Premises returns all that a step with state or a tap takes from a logged pipeline only when it starts, as a text to compare.
+func (p *Plan) Premises(logged topology.Pipeline, name string) string {
+	switch p.Kind(name) {
+	case KindOperator:
+		return fmt.Sprint(roleIn(logged, name).Settings, p.ExpiresIn(logged, name), p.HoldsAcksIn(logged, name), JobsReach(logged, name))
+	case KindTap:
+		return fmt.Sprint(p.Feeding(logged, name).fileHeaders(name))
+	}
+	return ""
+}
+
+// ofFiles reports whether a window downstream learns from acks that some of this input has ended.
+func ofFiles(feeds map[string]window.Feed) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(feeds)), func(f window.Feed) bool { return !f.Dedupes && f.Kind != window.Stream })
+}
