@@ -45,6 +45,8 @@ type Role struct {
 	Pruning *prune.Gate
 	// With are roles that each node of this role serves too, such as the one that adds up the partial sums of an aggregate.
 	With []Role
+	// Dir is the directory of the pipeline file. A Sink continues its file there when the directory has moved. Assemble sets it.
+	Dir string
 	// Adopt returns the role as it runs in a pipeline, with that pipeline's settings; nil: it runs as it is. One goroutine calls it.
 	Adopt func(topology.Pipeline, topology.Role) (Role, error)
 	// Premises returns what the role concludes from a pipeline when it starts. It starts again when that changes. Assemble sets it.
