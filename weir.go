@@ -113,7 +113,9 @@ func (p Pipeline) Node(cfg Config, roles ...string) (*node.Node, error) {
 		return nil, err
 	}
 	cfg.ID, cfg.DeadLetters = cmp.Or(cfg.ID, kept, node.NewID(f.Pipeline.Name)), true
-	cfg.Pipelines = append(slices.Clone(cfg.Pipelines), f.Pipeline)
+	logged := f.Pipeline
+	logged.Basis = standing.Basis().Text()
+	cfg.Pipelines = append(slices.Clone(cfg.Pipelines), logged)
 	return p.node(standing, cfg, roles, assemble.Adopting)
 }
 

@@ -197,7 +197,7 @@ func (n *Node) wire() error {
 	n.stores = n.newStores()
 	n.runner = runner.New(n.withCommands(runner.Config{
 		Process: n.process, Stores: n.stores, AskLoads: n.askLoads,
-		Older: n.runsOlder, Upgraded: n.upgraded, Expected: n.cfg.Expected,
+		Older: n.runsOlder, Upgraded: n.upgraded, Expected: n.cfg.Expected, DataDir: n.cfg.DataDir,
 		Self: n.self, Owner: n.cfg.owner(n.self.ID), Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extra,
 		Links: links.New(links.Config{
 			Resting: n.rest.until,
@@ -443,6 +443,12 @@ func (n *Node) create(ctx context.Context) error {
 		has := func(s *consensus.State) bool { _, ok := s.Pipeline(p.Name); return ok }
 		if err := n.consensus.ProposeUntil(ctx, consensus.Create(p), has); err != nil {
 			return err
+		}
+	}
+	for _, p := range n.cfg.Pipelines { // A pipeline that an older release has made adopts the basis of the same file.
+		logged, _ := n.consensus.State().Pipeline(p.Name)
+		if logged.Basis == "" && p.Basis != "" && wait.Until(ctx, n.consensus.Moved, n.consensus.Quorum) == nil {
+			_ = n.consensus.Propose(ctx, consensus.Create(p)) // The next start or apply tries again.
 		}
 	}
 	return nil

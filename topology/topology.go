@@ -193,9 +193,16 @@ type Pipeline struct {
 	// Owner is the node of the command that runs the pipeline. The cluster removes the pipeline when that node is gone. "" = it stays.
 	Owner NodeID `json:"owner,omitempty"`
 
+	// Basis is what the positions, the state and the output of a standing pipeline depend on, in a format of its own; "" = unknown.
+	// Releases before 0.5.0 drop it. So it is no part of a version, and no entry of the log may have another effect because of it.
+	Basis string `json:"basis,omitempty"`
+
 	// Unfit lists the nodes that cannot start a role with a Spec. They do not serve it. Only the cluster sets it.
 	Unfit []Unfit `json:"unfit,omitempty"`
 }
+
+// BasisBytesMax is the most that Pipeline.Basis may hold: enough for some 130 roles. The State of all pipelines must fit into a frame.
+const BasisBytesMax = 32 << 10
 
 // Unfit is a node that cannot start a role.
 type Unfit struct {

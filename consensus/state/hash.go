@@ -13,6 +13,7 @@ func (s *State) Hash() string {
 	n.Index, n.Fences = 0, nil
 	for i := range n.Pipelines {
 		n.Pipelines[i].Jobs = nil
+		n.Pipelines[i].Basis = "" // Nodes of older releases lack it.
 	}
 	return hashOf(n)
 }

@@ -147,6 +147,7 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 		return Pipeline{Pipeline: p, Created: s.Index}, nil
 	}
 	if old.Failed == nil && samePipeline(old.Pipeline, p) {
+		old.Basis = cmp.Or(p.Basis, old.Basis)
 		return old, nil
 	}
 	p.Version = old.Version + 1
@@ -331,6 +332,7 @@ func endKind(k topology.Kind) topology.Kind {
 func samePipeline(a, b topology.Pipeline) bool {
 	a.Graph.Edges, b.Graph.Edges = sortedEdges(a), sortedEdges(b)
 	a.Version, b.Version = 0, 0
+	a.Basis = b.Basis
 	a.Roles = slices.Clone(a.Roles)
 	for i, r := range a.Roles {
 		if other, _ := b.Role(r.Name); r.SameSettings(other) { // no settings are as good as unknown ones
@@ -357,10 +359,14 @@ func (s *State) create(p *topology.Pipeline) error {
 	if p == nil || p.Name == "" {
 		return errors.New("create pipeline: it has no name")
 	}
-	if _, known := s.Pipeline(p.Name); known {
-		return nil
+	old, known := s.Pipeline(p.Name)
+	if !known {
+		return s.applyRevision(p, 0)
 	}
-	return s.applyRevision(p, 0)
+	if next, err := s.Revise(*p); old.Basis == "" && err == nil && next.Version == old.Version { // It adopts the plan of the same file.
+		s.editPipeline(p.Name).Basis = p.Basis
+	}
+	return nil
 }
 
 // applyRevision carries out Apply.
@@ -374,8 +380,11 @@ func (s *State) applyRevision(p *topology.Pipeline, at uint64) error {
 	}
 	i, known := slices.BinarySearchFunc(s.Pipelines, p.Name, comparePipeline)
 	switch {
-	case known && s.Pipelines[i].Version == next.Version:
-		return nil // p changes nothing, perhaps because it is proposed twice
+	case known && s.Pipelines[i].Version == next.Version: // p changes nothing else, perhaps because it is proposed twice
+		if s.Pipelines[i].Basis != next.Basis {
+			s.editPipeline(p.Name).Basis = next.Basis
+		}
+		return nil
 	case known && s.Pipelines[i].Version != at:
 		return fmt.Errorf("pipeline %s was changed meanwhile: it is at version %d, not %d as planned; look at it again with weir plan",
 			p.Name, s.Pipelines[i].Version, at)

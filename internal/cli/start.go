@@ -352,6 +352,9 @@ func newNode(
 	if cfg.HelloFD != 0 {
 		runOnce(f, io.Discard) // up has said it
 	}
+	if cfg.File != "" && cfg.HelloFD == 0 { // The data directory of up has the basis.
+		f.Pipeline.Basis = plan.LoggedBasis(f)
+	}
 	if cfg.File != "" {
 		nc.Pipelines = []topology.Pipeline{f.Pipeline}
 	}

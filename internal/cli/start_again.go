@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/plan"
 	"weir/internal/run"
 	"weir/internal/run/session"
 	"weir/node"
@@ -36,6 +37,7 @@ func (cfg *startConfig) goOn(ctx context.Context, n *node.Node, log *slog.Logger
 			case p.State == "failed" && len(st.Nodes) == 1 && p.RecordsIn == 0 && p.GoesOn:
 				r := session.Revision(f)
 				r.Version = p.Version
+				r.Pipeline.Basis = plan.LoggedBasis(f)
 				if _, err := n.Apply(ctx, r); err != nil {
 					cfg.sayFailed(log, p, err)
 				} else {

@@ -28,6 +28,9 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	if err := cmp.Or(r.Pipeline.Validate(), checkCron(r.Pipeline.Schedule)); err != nil {
 		return api.Plan{}, api.BadConfig.Errorf("%s", err.Error())
 	}
+	if len(r.Pipeline.Basis) > topology.BasisBytesMax {
+		return api.Plan{}, api.BadConfig.Errorf("the basis has %d bytes, it can have %d", len(r.Pipeline.Basis), topology.BasisBytesMax)
+	}
 	if r.Pipeline.Home != "" || r.Pipeline.HasProcessors() {
 		return api.Plan{}, api.BadConfig.Errorf("only POST /action makes pipelines with processors or a home")
 	}
@@ -37,6 +40,13 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	}
 	old, _ := s.Pipeline(r.Pipeline.Name)
 	plan := api.Plan{Pipeline: r.Pipeline.Name, Version: old.Version, Changes: changes(old, r.Pipeline), Lacks: []string{}}
+	v, _ := verdict(s, old, r.Pipeline)
+	if v.Refusal != "" {
+		plan.Next, plan.Refused = old.Version+1, "pipeline "+old.Name+" cannot go on: "+v.Refusal
+		plan.NeedsFromStart = true
+		return plan, nil
+	}
+	plan.Notes = v.Notes
 	next, err := s.Revise(r.Pipeline)
 	if err == nil && orchestrator.NewFeature(r.Pipeline) != "" {
 		err = orchestrator.CheckRelease(r.Pipeline, s, a.cfg.Gossip.Members())
@@ -59,7 +69,7 @@ func keepsState(old consensus.Pipeline, p topology.Pipeline, roster []topology.N
 		switch {
 		case k.Keeps == "" || was.Settings[k.Name] == r.Settings[k.Name] || !served || old.Failed != nil:
 		case was.Kind == topology.KindWhole: // It keeps its state when its nodes stop.
-			return fmt.Errorf("pipeline %s: the %s of role %s cannot change while it has its %s: give them up with weir remove %[1]s",
+			return fmt.Errorf("pipeline %s: the %s of role %s cannot change while it has its %s: give them up with --from-start",
 				p.Name, k.Name, r.Name, k.Keeps)
 		default:
 			return fmt.Errorf("pipeline %s: the %s of role %s cannot change while it runs: stop its nodes, apply, and start them again",
@@ -89,9 +99,15 @@ func (a *Admin) Apply(ctx context.Context, r api.Revision) (api.Plan, error) {
 	if err := a.awaitWholeLines(ctx, r.Pipeline); err != nil {
 		return plan, err
 	}
+	s := a.cfg.Consensus.State()
+	old, _ := s.Pipeline(r.Pipeline.Name)
+	_, r.Pipeline.Basis = verdict(s, old, r.Pipeline)
+	if old.Version == r.Version && plan.Version == plan.Next && (r.Pipeline.Basis == "" || r.Pipeline.Basis == old.Basis) {
+		return plan, nil
+	}
 	err = a.proposer.Propose(ctx, consensus.Apply(r.Pipeline, r.Version), func(s *consensus.State) bool {
 		p, _ := s.Pipeline(r.Pipeline.Name)
-		return p.Version >= plan.Next
+		return p.Version >= plan.Next && (plan.Version < plan.Next || p.Basis == r.Pipeline.Basis)
 	})
 	ofRole := func(change string) bool { return strings.HasPrefix(change, "~ role") }
 	if err == nil && (plan.Version > 0 && slices.ContainsFunc(plan.Changes, ofRole) || r.Pipeline.Ships() && r.Pipeline.Owner == "") {

@@ -32,6 +32,11 @@ type Plan struct {
 	Changes  []string `json:"changes"`           // what comes, goes or turns, as "+ edge a -> b"
 	Lacks    []string `json:"lacks"`             // what nodes do not have that it needs
 	Refused  string   `json:"refused,omitempty"` // why it cannot be applied, and what can
+
+	// NeedsFromStart says that it is Refused because the result would be wrong if the pipeline continued.
+	NeedsFromStart bool `json:"needs_from_start,omitempty"`
+	// Notes say which changes hold only for new input.
+	Notes []string `json:"notes,omitempty"`
 }
 
 // Remove names the pipeline that shall end.

@@ -68,9 +68,9 @@ type Use struct {
 
 // Uses returns the keys of the valid mapping n at any depth, sorted by path.
 func (s Schema) Uses(n Node) (uses []Use) {
-	properties, values := s.properties(), Of(n)
-	for _, name := range slices.Sorted(maps.Keys(values)) {
-		property, value := properties[name], values[name]
+	properties := s.properties()
+	for _, name := range slices.Sorted(maps.Keys(Of(n))) {
+		property, value := properties[name], ValueOf(n, name)
 		if !IsMapping(value) || len(property.properties()) == 0 {
 			uses = append(uses, Use{name, property.edit(), value})
 			continue

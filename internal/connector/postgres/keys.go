@@ -15,8 +15,8 @@ import (
 // pollMax is the longest time between two looks at a table.
 const pollMax = 24 * time.Hour
 
-func urlKey(to *connector.URL) keys.Key {
-	return connector.URLType("postgres", "postgresql").Into(to, keys.Tunes, "The database, as in postgres://USER:${PASSWORD}@HOST/DB.")
+func urlKey(to *connector.URL, edit keys.Edit) keys.Key {
+	return connector.URLType("postgres", "postgresql").Into(to, edit, "The database, as in postgres://USER:${PASSWORD}@HOST/DB.")
 }
 
 // TapSettings reads rows of Postgres. Either Table or Query is set.
@@ -30,11 +30,11 @@ type TapSettings struct {
 
 func (s *TapSettings) keys() keys.Set {
 	return keys.Set{
-		"url":    urlKey(&s.URL),
+		"url":    urlKey(&s.URL, keys.Rereads),
 		"table":  keys.Reading(keys.TextSchema, readRelation).Into(&s.Table, keys.Locates, "The table or view, as NAME or SCHEMA.NAME."),
 		"cursor": keys.Reading(keys.OneOrMore, readCursor).Into(&s.Cursor, keys.Rereads, "The columns whose values grow with each new or changed row (default: the primary key)."),
 		"poll":   keys.Duration(pollMax).Into(&s.Poll, keys.Tunes, "How often to poll for new rows, as in 5s (default: the tap reads the table once and ends)."),
-		"query":  keys.Reading(keys.TextSchema, readQuery).Into(&s.Query, keys.Locates, "A SELECT that is read once, in place of a table."),
+		"query":  keys.Reading(keys.TextSchema, readQuery).Into(&s.Query, keys.Rereads, "A SELECT that is read once, in place of a table."),
 	}
 }
 
@@ -114,7 +114,7 @@ type SinkSettings struct {
 }
 
 func (s *SinkSettings) keys() keys.Set {
-	return table.Keys(&s.Table, 2, &s.Columns).With(keys.Set{"url": urlKey(&s.URL)})
+	return table.Keys(&s.Table, 2, &s.Columns).With(keys.Set{"url": urlKey(&s.URL, keys.Locates)})
 }
 
 // SinkKind fills a table.

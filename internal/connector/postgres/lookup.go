@@ -28,7 +28,7 @@ type LookupSettings struct {
 var LookupType = keys.Object[LookupSettings]{
 	Keys: func(s *LookupSettings) keys.Set {
 		return keys.Set{
-			"url":   urlKey(&s.URL),
+			"url":   urlKey(&s.URL, keys.Computes),
 			"table": keys.Reading(keys.TextSchema, readRelation).Into(&s.Table, keys.Computes, "The table or view, as NAME or SCHEMA.NAME."),
 		}
 	},

@@ -14,9 +14,9 @@ const streamBytesMax = 512
 
 const example = "{url: 'redis://127.0.0.1:6379', stream: lines}"
 
-func streamKeys(url *connector.URL, stream *string) keys.Set {
+func streamKeys(url *connector.URL, stream *string, otherURL keys.Edit) keys.Set {
 	return keys.Set{
-		"url":    connector.URLType("redis", "rediss").Into(url, keys.Tunes, "The server, as in redis://HOST:6379/0."),
+		"url":    connector.URLType("redis", "rediss").Into(url, otherURL, "The server, as in redis://HOST:6379/0."),
 		"stream": keys.Limited(streamBytesMax).Into(stream, keys.Locates, "The name of the stream."),
 	}
 }
@@ -29,8 +29,8 @@ type TapSettings struct {
 }
 
 func (s *TapSettings) keys() keys.Set {
-	return streamKeys(&s.URL, &s.Stream).With(keys.Set{
-		"field": keys.Text.Into(&s.Field, keys.Computes, "The field of each entry whose value becomes the record."),
+	return streamKeys(&s.URL, &s.Stream, keys.Rereads).With(keys.Set{
+		"field": keys.Text.Into(&s.Field, keys.Rereads, "The field of each entry whose value becomes the record."),
 	})
 }
 
@@ -55,7 +55,7 @@ type SinkSettings struct {
 }
 
 func (s *SinkSettings) keys() keys.Set {
-	return streamKeys(&s.URL, &s.Stream).With(keys.Set{
+	return streamKeys(&s.URL, &s.Stream, keys.Locates).With(keys.Set{
 		"maxlen": keys.Count(math.MaxInt).Into(&s.MaxLen, keys.Tunes, "Trims the stream to about this many entries (default: no trimming)."),
 	})
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
-	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -26,8 +25,16 @@ import (
 // unfinished is what a run in a data dir leaves to the next one, which must do it in the same way. It is kept in a file from the start of
 // a run on, so a run that is killed leaves it too.
 type unfinished struct {
-	// Flow is a hash of all that the IDs of records follow from. Sinks drop a record that comes again only if it has the same ID.
-	// "": no record is in flight.
+	// Basis is the plan of the run. Releases before 0.5.0 drop it when they write the file, so it is never older than their runs.
+	Basis *plan.Basis `json:"basis,omitempty"`
+	// Used and Emitted are as in plan.Progress.
+	Used    []string `json:"used,omitempty"`
+	Emitted []string `json:"emitted,omitempty"`
+	// Folder is that of the pipeline file.
+	Folder string `json:"folder,omitempty"`
+
+	// Flow is a hash of all that the IDs of records follow from; "": no record is in flight. Releases without a Basis compare this hash
+	// and the following ones.
 	Flow string `json:"flow,omitempty"`
 	// Sums is a hash of the aggregates that emit at the end of their input; "": none has partial sums.
 	Sums string `json:"sums,omitempty"`
@@ -53,7 +60,7 @@ type fileStamp struct {
 
 // unfinishedOf is what a run leaves if it is killed.
 func unfinishedOf(p *plan.Plan) unfinished {
-	u := unfinished{Open: true, Stored: true}
+	u := unfinished{Basis: new(p.Basis()), Used: p.Roles(), Folder: p.File().Dir, Open: true, Stored: true}
 	u.Flow, u.Sums, u.Ways = p.Hashes()
 	if !p.Endless() { // Files that are followed or watched are meant to change.
 		files := inputFiles(p.File())
@@ -65,26 +72,55 @@ func unfinishedOf(p *plan.Plan) unfinished {
 	return u
 }
 
-// doubles says why a run of p, which begins as ours, may store lines that the last run has stored; "": it does not. It is pure.
+// doubles says how the input may make a run of p, which begins as ours, store lines that the last run has stored, and the remedy.
+// It returns "" if it does not. It is pure.
 func (u unfinished) doubles(p *plan.Plan, ours unfinished) string {
-	const inFlight = "it has ended with records in flight, and "
-	for _, end := range slices.Sorted(maps.Keys(u.Ways)) {
-		if way, stays := ours.Ways[end]; stays && way != u.Ways[end] {
-			return inFlight + "the graph or a step upstream of role " + end + " has changed"
-		}
+	const inFlight = " while records are in flight, so their lines may arrive twice: "
+	if path := u.changedFile(p, ours); path != "" {
+		return path + " has changed" + inFlight + "put it back until the run has ended"
 	}
-	for _, path := range slices.Sorted(maps.Keys(u.Files)) {
-		was, is := u.Files[path], ours.Files[path]
-		if ours.Files != nil && is != was && !(is.Bytes > was.Bytes && mayGrow(p.File(), path)) {
-			return inFlight + path + " has changed"
+	for _, name := range p.Roles() {
+		r := p.File().Roles[name]
+		if t := kinds.OfTap(r.Tap); len(u.Ways) > 0 && u.moved(ours) && r.Shared && t.File+strings.Join(t.Globs, "") != "" {
+			return "the folder of the shared role " + name + " has moved" + inFlight + "move it back until the run has ended"
 		}
 	}
 	for _, tap := range p.Repeaters() {
 		for role := range p.Downstream(tap) {
 			if s := kinds.OfSink(p.File().Roles[role].Sink); u.Rejected && s.Repeats >= connector.RepeatsOnOtherNode && !s.Upserts {
-				return "its sinks have the lines before the bad one, and role " + tap + " starts over"
+				return "its sinks have the lines before the bad one, and role " + tap + " starts over, so lines may arrive twice: " +
+					"give the remaining input to a run with another --data-dir"
 			}
 		}
+	}
+	return ""
+}
+
+func (u unfinished) moved(ours unfinished) bool { return u.Folder != "" && u.Folder != ours.Folder }
+
+// changedFile returns an input file that is no longer as it was when the records in flight were read; "": there is none.
+func (u unfinished) changedFile(p *plan.Plan, ours unfinished) string {
+	if u.Files == nil || ours.Files == nil {
+		return ""
+	}
+	paths := make(map[string]string) // of ours, by their names in the folder
+	for path := range ours.Files {
+		paths[relative(ours.Folder, path)] = path
+	}
+	for _, old := range slices.Sorted(maps.Keys(u.Files)) {
+		name := relative(cmp.Or(u.Folder, ours.Folder), old)
+		path := cmp.Or(paths[name], old)
+		delete(paths, name)
+		was, is := u.Files[old], ours.Files[path]
+		if path != old {
+			is.WrittenNS = was.WrittenNS // A copy of the folder has new times.
+		}
+		if is != was && !(is.Bytes > was.Bytes && mayGrow(p.File(), path)) {
+			return path
+		}
+	}
+	if added := slices.Sorted(maps.Values(paths)); u.moved(ours) && len(added) > 0 { // After a move, a tap cannot tell new files by their times.
+		return added[0]
 	}
 	return ""
 }
@@ -160,7 +196,7 @@ func (d *Dir) checkRestarts(replays bool, say func(string)) error {
 		for _, role := range slices.Sorted(maps.Keys(d.plan.Downstream(tap))) {
 			if d.plan.Totals(role) && (replays || d.holds(role, "input.*") || d.left.Open && d.holds(role, "result.*")) {
 				return exit.Errorf(exit.Config, "the run in %s cannot go on: role %s starts over, so role %s would count lines twice; "+
-					"give all input to a run with another --data-dir", d.Path, tap, role)
+					"give all input to a run with --from-start", d.Path, tap, role)
 			}
 		}
 		if d.left.Open {
@@ -179,38 +215,35 @@ func (d *Dir) holds(role, files string) bool {
 	})
 }
 
-// TakeOver refuses a file that cannot finish what the last run has left. Otherwise it notes that a run has begun, and Leave must follow.
+// TakeOver refuses a file that cannot continue what the last run has left. Otherwise it notes that a run has begun, and Leave must follow.
 // replays says that the run replays dead letters. say is told of warnings.
 func (d *Dir) TakeOver(replays bool, say func(sentence string)) error {
 	if d.Path == "" {
 		return nil
 	}
-	var left unfinished
-	path, ours := d.unfinishedFile(), unfinishedOf(d.plan)
-	text, err := os.ReadFile(path)
-	if err == nil {
-		err = json.Unmarshal(text, &left)
+	left, err := d.load()
+	if err != nil {
+		return err
 	}
-	switch {
-	case err != nil && !errors.Is(err, fs.ErrNotExist):
-		return exit.Errorf(exit.Disk, "--data-dir: read %s: %w", path, err)
-	case left.Sums != "" && left.Sums != ours.Sums:
-		return d.CannotGoOn("it has partial sums of an aggregate that this file lacks")
-	case left.Flow != "" && left.Flow != ours.Flow:
-		return d.CannotGoOn("it has ended with records in flight, which another graph or step would deliver twice")
-	}
-	why := left.doubles(d.plan, ours)
+	ours := unfinishedOf(d.plan)
+	verdict := left.verdict(d.plan, ours)
 	repeats, finite := left.repeats(d.plan)
-	if why == "" && finite {
-		why = repeats
+	switch {
+	case verdict.Refusal != "":
+		return exit.Errorf(exit.Config, "the run in %s cannot go on: %s", d.Path, verdict.Refusal)
+	case finite:
+		return exit.Errorf(exit.Config, "the run in %s cannot go on: %s, so lines may arrive twice: start over with --from-start", d.Path, repeats)
 	}
-	if why != "" {
-		return exit.Errorf(exit.Config, "the run in %s cannot go on: %s, so lines may arrive twice; "+
-			"start over with another --data-dir, or remove %s to continue at that risk", d.Path, why, path)
-	}
+	left.Used = left.within(verdict.Basis, left.Used)
+	left.Emitted = left.within(verdict.Basis, left.Emitted)
+	ours.Basis = &verdict.Basis
+	ours.Emitted = left.Emitted
 	d.left, d.ours, d.repeats = left, ours, repeats
 	if err := d.checkRestarts(replays, say); err != nil {
 		return err
+	}
+	for _, note := range verdict.Notes {
+		say(note)
 	}
 	return d.save(ours)
 }
@@ -231,22 +264,29 @@ func (d *Dir) Leave(end End, err error) error {
 	if d.Path == "" {
 		return err
 	}
-	ours := d.ours
+	ours, used := d.ours, d.ours.Used
 	begun := supervise.PipelineOf(end.Status, d.plan.Pipeline().Name).RecordsIn > 0
 	_, failed := errors.AsType[*node.FailedError](err)
 	switch {
 	case end.Complete:
 		ours = unfinished{AllFailed: end.AllFailed}
+		used = reached(d.plan, d.left.Used, end.Status)
 	case (failed || exit.OfProcess(err) == exit.Config) && !begun:
-		ours = d.left
+		return cmp.Or(err, d.save(d.left))
 	case failed:
+		used = reached(d.plan, d.left.Used, end.Status)
 		ours = ours.afterFailure(d.left, d.plan, end.Status)
 	case errors.Is(err, exit.ErrInterrupted) && !end.Cut: // all was acked
 		ours = unfinished{Sums: ours.Sums, Open: true, Stored: true}
 	}
+	ours.Basis, ours.Folder = d.ours.Basis, d.ours.Folder
+	ours.Used, ours.Emitted = used, d.left.Emitted
+	if end.Complete {
+		ours.Emitted = used
+	}
 	if err == nil && d.repeats != "" && begun {
 		err = exit.Errorf(exit.Config, "lines may have arrived twice, since %s: unless all input was new, "+
-			"empty the sinks and start over with another --data-dir", d.repeats)
+			"start over with --from-start", d.repeats)
 	}
 	return cmp.Or(err, d.save(ours))
 }

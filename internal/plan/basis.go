@@ -1,0 +1,251 @@
+package plan
+
+// What a pipeline stores of its plan, so that a later plan can be compared with it.
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"weir/internal/base/keys"
+	"weir/internal/connector/kinds"
+	"weir/internal/pipefile"
+	"weir/internal/step"
+	"weir/topology"
+)
+
+// A Basis is all that the positions, the state and the output of a pipeline depend on. Data directories and the cluster's log store it,
+// so its JSON may only gain fields. It has digests in place of values, since those may be secret.
+type Basis struct {
+	Pipeline string               `json:"pipeline"`
+	Roles    map[string]RoleBasis `json:"roles"`
+	// Retired has the inputs of taps that an edit has removed. Their positions are gone, and their lines are still in the output.
+	Retired []RetiredTap `json:"retired,omitempty"`
+}
+
+// RoleBasis is the part of a Basis for one role.
+type RoleBasis struct {
+	Kind Kind `json:"kind"`
+	// Keys has a digest of each key on which a result depends, by its path.
+	Keys map[string]string `json:"keys,omitempty"`
+	// From has the roles with an edge to this one, sorted.
+	From []string `json:"from,omitempty"`
+	// Edges is a digest of those edges on which the IDs of its records depend.
+	Edges string `json:"edges,omitempty"`
+	// Records is how it cuts its output, and AnyRecords says that another cut would do as well.
+	Records    string `json:"records,omitempty"`
+	AnyRecords bool   `json:"any_records,omitempty"`
+	// Splits says that the content of a line decides whether it comes to this role, to which node of it, or into which file.
+	Splits bool `json:"splits,omitempty"`
+
+	Keeps Keeps `json:"keeps,omitempty"`
+	// State is a digest of the settings that define its state. Unlike Keys, it does not depend on how they are spelled.
+	State string `json:"state,omitempty"`
+
+	// Inputs are the paths, patterns or topics of a tap that keeps a position. Any other input is named by a digest.
+	Inputs []string `json:"inputs,omitempty"`
+
+	// Output is a digest of where a sink writes, and Writes says what it does with what is there.
+	Output string `json:"output,omitempty"`
+	Writes Writes `json:"writes,omitempty"`
+}
+
+// A RetiredTap is a tap that has read input, and is no longer in the pipeline.
+type RetiredTap struct {
+	Role   string   `json:"role"`
+	Inputs []string `json:"inputs"`
+}
+
+// Keeps is what a role with state carries from run to run.
+type Keeps string
+
+const (
+	KeepsPeriod  Keeps = "period"  // It keeps the input of the present period of every, and emits that when it stops.
+	KeepsPending Keeps = "pending" // It keeps its input until it has emitted the result.
+	KeepsFinal   Keeps = "final"   // It is like KeepsPending, and then refuses new lines, since an upsert table has its result.
+	KeepsAll     Keeps = "all"     // It keeps all input, since each result replaces the last one in an upsert table.
+	KeepsKeys    Keeps = "keys"    // It keeps the keys by which it drops lines that it has seen.
+	KeepsCounts  Keeps = "counts"  // It keeps the effect of each line, as a live window does.
+)
+
+// Writes is what a sink does with the output of earlier runs.
+type Writes string
+
+const (
+	// WritesOver says that a line which comes again replaces itself, or that nothing is kept.
+	WritesOver Writes = ""
+	// WritesMore says that the sink adds to what is there.
+	WritesMore Writes = "more"
+	// WritesOwn says that the sink adds to a file which its role has begun, and replaces any other.
+	WritesOwn Writes = "own"
+)
+
+// Basis returns what the progress of the pipeline depends on. The nodes of a standing cluster may each have other values for the
+// variables, so for these it is made of the file as written.
+func (p *Plan) Basis() Basis {
+	b := Basis{Pipeline: p.file.Pipeline.Name, Roles: make(map[string]RoleBasis, len(p.names))}
+	for _, name := range p.names {
+		b.Roles[name] = p.roleBasis(name)
+	}
+	return b
+}
+
+func (p *Plan) roleBasis(name string) RoleBasis {
+	r := p.of(name)
+	b := RoleBasis{Kind: r.kind, Keys: make(map[string]string), Records: r.Records, AnyRecords: r.AnyRecords, Keeps: p.keeps(name)}
+	var place []string
+	for _, use := range p.file.Uses(name) {
+		value := use.Value
+		if p.way.Place == Standing || use.Edit == keys.Rereads { // Another value of a variable names other input.
+			value = use.Written
+		}
+		switch use.Edit {
+		case keys.Tunes, keys.Groups:
+			continue
+		case keys.Locates:
+			value = p.relative(value)
+			place = append(place, use.Path, value)
+		case keys.Rereads:
+			place = append(place, use.Path, value)
+		}
+		b.Keys[use.Path] = digest(value)
+	}
+	delete(b.Keys, "records") // Records has the cut that holds, whether the file names it or not.
+	p.addEdges(name, &b)
+	switch {
+	case r.kind.HasState():
+		b.State = p.stateDigest(name)
+	case r.kind == KindTap && r.tap.Resumes && r.tap.Jobs == nil:
+		if b.Inputs = p.inputs(name); len(b.Inputs) == 0 {
+			b.Inputs = []string{"#" + digest(place...)}
+		}
+	case r.kind == KindSink:
+		b.Output = digest(place...)
+		b.Writes = r.writes()
+		b.Splits = b.Splits || r.Nodes > 1 || strings.Contains(r.sink.RecordName, "{id}")
+	}
+	return b
+}
+
+// addEdges fills in what the graph says of a role.
+func (p *Plan) addEdges(name string, b *RoleBasis) {
+	var edges []string
+	for _, e := range p.index.In(name) {
+		key, _ := p.index.Key(e)
+		b.From = append(b.From, e.From)
+		b.Splits = b.Splits || key.OfLines() && p.of(name).Nodes > 1 || e.Port != "" && carriesResults(e)
+		edges = append(edges, fmt.Sprint(e, key, p.index.LossyOf(e)))
+	}
+	for _, e := range p.index.Out(name) {
+		if e.Port != "" && carriesResults(e) || p.of(name).Send == topology.SendSplit { // It takes records from the other edges.
+			edges = append(edges, e.String())
+		}
+	}
+	slices.Sort(b.From)
+	slices.Sort(edges)
+	b.Edges = digest(edges...)
+}
+
+func (p *Plan) keeps(name string) Keeps {
+	switch r := p.of(name); {
+	case !r.kind.HasState():
+		return ""
+	case r.step.DropsRepeats:
+		return KeepsKeys
+	case r.kind == KindOperator:
+		return KeepsCounts
+	case !p.Totals(name):
+		return KeepsPeriod
+	}
+	switch p.LateLines(name) {
+	case Added:
+		return KeepsAll
+	case Refused:
+		return KeepsFinal
+	}
+	return KeepsPending
+}
+
+// stateDigest returns the State of a role. A program's input is stored as it came, so that has none.
+func (p *Plan) stateDigest(name string) string {
+	settings := p.of(name).Step
+	if written := p.file.AsWritten(name).Step; p.way.Place == Standing && written != nil {
+		settings = written
+	}
+	switch {
+	case settings == nil:
+		return ""
+	case p.Kind(name) == KindOperator:
+		return digest(step.StateFormat(settings))
+	}
+	text, _ := json.Marshal(settings) // Settings can be encoded.
+	return digest(string(text))
+}
+
+// inputs returns the paths, patterns and topics of a tap. Each begins with its kind, so that a file is never taken for a topic.
+func (p *Plan) inputs(name string) (inputs []string) {
+	t := p.of(name).tap
+	if written := p.file.AsWritten(name).Tap; p.way.Place == Standing && written != nil {
+		t = kinds.OfTap(written)
+	}
+	for _, path := range append(slices.Clip(t.Globs), t.File) {
+		if path != "" {
+			inputs = append(inputs, "file:"+p.relative(path))
+		}
+	}
+	for _, pattern := range t.Objects {
+		inputs = append(inputs, "object:"+pattern)
+	}
+	for _, topic := range t.Topics {
+		inputs = append(inputs, "topic:"+topic)
+	}
+	if len(t.TopicPatterns) > 0 {
+		inputs = append(inputs, "topic:*")
+	}
+	return inputs
+}
+
+// relative returns a path in one spelling, which does not change when the folder of the file moves.
+func (p *Plan) relative(path string) string {
+	path = filepath.Clean(path)
+	for _, dir := range []string{p.file.Dir, keys.Mark} {
+		path = strings.TrimPrefix(path, dir+"/")
+	}
+	return path
+}
+
+func (r *role) writes() Writes {
+	switch s := r.sink; {
+	case s.Upserts, s.Stdout, s.Results, r.Sink.Discard, s.RecordName != "" && !strings.Contains(s.RecordName, "{id}"):
+		return WritesOver
+	case s.File != "" && !s.Rotates && !r.Sink.Append:
+		return WritesOwn
+	}
+	return WritesMore
+}
+
+func digest(texts ...string) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q", texts))
+	return fmt.Sprintf("%x", sum[:6])
+}
+
+// Text returns the basis as topology.Pipeline has it, or "" if it is too long for that.
+func (b Basis) Text() string {
+	text, _ := json.Marshal(b) // It has only texts and flags.
+	if len(text) > topology.BasisBytesMax {
+		return ""
+	}
+	return string(text)
+}
+
+// ParseBasis reads what Text has returned. It reports false for "", and for anything else that is no basis.
+func ParseBasis(text string) (b Basis, ok bool) {
+	err := json.Unmarshal([]byte(text), &b)
+	return b, err == nil && len(b.Roles) > 0
+}
+
+// LoggedBasis returns the Basis of a file on standing nodes, as topology.Pipeline has it.
+func LoggedBasis(f *pipefile.File) string { return New(f, Way{}).Basis().Text() }

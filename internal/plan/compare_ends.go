@@ -1,0 +1,150 @@
+package plan
+
+// The rules of Compare for taps and sinks.
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"weir/internal/base/keys"
+	"weir/topology"
+)
+
+// retiredMax is how many removed taps a Basis remembers. It forgets the oldest first.
+const retiredMax = 32
+
+// CheckOwn returns an error if a tap or a sink cannot continue as the file of its node has it. The cluster's pipeline has only a
+// Basis of these, so a node may start with an edit that nobody has applied.
+func (p *Plan) CheckOwn(logged topology.Pipeline, name string) error {
+	was, stored := ParseBasis(logged.Basis)
+	if kind := p.Kind(name); !stored || kind != was.Roles[name].Kind || kind != KindTap && kind != KindSink || p.file.Uses(name) == nil {
+		return nil
+	}
+	own, now := p.roleBasis(name), was
+	own.From = was.Roles[name].From
+	now.Roles = maps.Clone(was.Roles)
+	now.Roles[name] = own
+	c := newRevision(was, Progress{Used: slices.Collect(maps.Keys(was.Roles))}, now)
+	if refusal := cmp.Or(c.rereads(name), c.spoilsOutput(name)); refusal != "" {
+		return fmt.Errorf("in this node's file, %s, or weir apply that file, which may need --from-start", refusal)
+	}
+	return nil
+}
+
+// rereads refuses a tap that would read input again which a role downstream has counted or stored.
+func (c *revision) rereads(tap string) string {
+	edit, remedy := c.losesPosition(tap)
+	if edit == "" {
+		return ""
+	}
+	dropsRepeats := func(name string) bool { return c.continues(name) && c.now.Roles[name].Keeps == KeepsKeys }
+	for _, name := range walk(tap, c.next, dropsRepeats) {
+		r := c.now.Roles[name]
+		counts := c.stays(name) && c.holds(name) && !dropsRepeats(name)
+		former := c.formerSink(name)
+		stores := former != "" && (r.Writes == WritesMore || r.Writes == WritesOwn && c.stays(former) && former == name)
+		if counts || stores {
+			return fmt.Sprintf("%s, so its input would be read again, and role %s would have those lines twice: %s", edit, c.now.written(name), remedy)
+		}
+	}
+	return ""
+}
+
+// losesPosition names the edit after which a tap reads what has been read before, and the remedy. edit is "" if there is none.
+func (c *revision) losesPosition(tap string) (edit, remedy string) {
+	now := c.now.Roles[tap]
+	if key := c.changed(tap, keys.Rereads); key != "" && c.continues(tap) && c.changed(tap, keys.Locates) == "" {
+		return fmt.Sprintf("role %s has another %s", tap, key), "undo that edit, rename the role if it now reads only other input"
+	}
+	inputs := now.Inputs
+	if c.stays(tap) {
+		inputs = slices.DeleteFunc(slices.Clone(inputs), func(input string) bool { return overlap(c.was.Roles[tap].Inputs, []string{input}) })
+	}
+	for _, other := range slices.Sorted(maps.Keys(c.was.Roles)) {
+		read := c.was.Roles[other].Inputs
+		switch {
+		case !c.used(other) || !overlap(read, inputs) || c.stays(other) && overlap(read, c.now.Roles[other].Inputs):
+		case c.was.Pipeline != c.now.Pipeline:
+			return fmt.Sprintf("pipeline %s is now named %s", c.was.Pipeline, c.now.Pipeline), "give it its old name"
+		default:
+			return fmt.Sprintf("role %s has taken the place of role %s", tap, other), "name the tap " + other
+		}
+	}
+	for _, gone := range c.was.Retired {
+		if overlap(gone.Inputs, inputs) {
+			return fmt.Sprintf("role %s lost its position when it was removed", gone.Role), "remove role " + tap
+		}
+	}
+	return "", ""
+}
+
+// overlap reports whether two lists of inputs may have one in common. It compares what precedes and follows the wildcards of patterns.
+func overlap(a, b []string) bool {
+	ends := func(input string) (prefix, suffix string, pattern bool) {
+		first := strings.IndexAny(input, "*?[{")
+		if first < 0 {
+			return input, input, false
+		}
+		return input[:first], input[strings.LastIndexAny(input, "*?[]{}")+1:], true
+	}
+	for _, x := range a {
+		xPrefix, xSuffix, xPattern := ends(x)
+		for _, y := range b {
+			yPrefix, ySuffix, yPattern := ends(y)
+			begin := xPattern && strings.HasPrefix(yPrefix, xPrefix) || yPattern && strings.HasPrefix(xPrefix, yPrefix)
+			end := xPattern && strings.HasSuffix(ySuffix, xSuffix) || yPattern && strings.HasSuffix(xSuffix, ySuffix)
+			if x == y || begin && end {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// retired returns the taps whose positions are gone after the edit, the oldest first.
+func (c *revision) retired() []RetiredTap {
+	if c.was.Pipeline != c.now.Pipeline {
+		return nil
+	}
+	taps := slices.Clone(c.was.Retired)
+	for _, name := range slices.Sorted(maps.Keys(c.was.Roles)) {
+		if inputs := c.was.Roles[name].Inputs; len(inputs) > 0 && c.used(name) && !c.stays(name) {
+			taps = append(taps, RetiredTap{name, inputs})
+		}
+	}
+	return taps[max(len(taps)-retiredMax, 0):]
+}
+
+// formerSink returns the role of was that has written to where a sink of now writes; "": none has.
+func (c *revision) formerSink(name string) string {
+	output := c.now.Roles[name].Output
+	wrote := func(role string) bool { return output != "" && c.used(role) && c.was.Roles[role].Output == output }
+	if wrote(name) {
+		return name
+	}
+	for _, other := range slices.Sorted(maps.Keys(c.was.Roles)) {
+		if wrote(other) {
+			return other
+		}
+	}
+	return ""
+}
+
+// spoilsOutput refuses a sink that would replace the output of earlier input, or add to it in another format.
+func (c *revision) spoilsOutput(name string) string {
+	former := c.formerSink(name)
+	switch tap := c.resumingTap(name); {
+	case former == "":
+	case former != name && tap != "" && c.now.Roles[name].Writes == WritesOwn:
+		return fmt.Sprintf("role %s has taken the place of role %s, and would replace its file while role %s continues: name the sink %[2]s",
+			name, former, tap)
+	case former == name && c.stays(name):
+		if key := c.changed(name, keys.Formats); key != "" {
+			return fmt.Sprintf("role %s has another %s, and would add to output of the old format: undo that edit, write to another place", name, key)
+		}
+	}
+	return ""
+}

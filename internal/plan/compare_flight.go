@@ -1,0 +1,71 @@
+package plan
+
+// The rules of Compare for records in flight.
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"weir/internal/base/keys"
+)
+
+// renumbers refuses an edit after which the records in flight reach a sink or a role with state under other IDs.
+func (c *revision) renumbers(end string) string {
+	now, former := c.now.Roles[end], cmp.Or(c.formerSink(end), end)
+	if !slices.Contains(c.progress.InFlight, former) || !c.stays(end) && former == end || now.Keeps == KeepsKeys ||
+		now.Kind == KindSink && (now.Writes == WritesOver || now.Output != c.was.Roles[former].Output) {
+		return ""
+	}
+	hasState := func(name string) bool { return c.now.Roles[name].Keeps != "" }
+	way := append(c.upstream(end, hasState), end)
+	recomputed := make(map[string]string) // It has a role upstream whose lines may now be others, by role.
+	for _, name := range way {
+		if c.recomputes(name) {
+			for _, after := range walk(name, c.next, hasState) {
+				recomputed[after] = name
+			}
+		}
+	}
+	for _, name := range way {
+		edit := c.otherIDs(name, end)
+		if edit == "" && recomputed[name] != "" && c.now.Roles[name].Splits && (name == end || !hasState(name)) {
+			edit = "role " + recomputed[name] + " may now send a line another way"
+		}
+		if edit != "" {
+			return fmt.Sprintf("%s while records are in flight, so role %s could get their lines twice: "+
+				"run the earlier file until it ends or you stop it with Ctrl-C", edit, c.now.written(end))
+		}
+	}
+	return ""
+}
+
+// recomputes reports whether a role has another step or another command. A sink drops the second result of a line only if it has the first.
+func (c *revision) recomputes(name string) bool {
+	was, now := c.was.Roles[name], c.now.Roles[name]
+	return now.Kind == KindStep && c.changed(name, keys.Computes) != "" ||
+		now.Kind == KindProgram && (was.Keys["exec"] != now.Keys["exec"] || was.Keys["sh"] != now.Keys["sh"])
+}
+
+// otherIDs names the edit of a role after which its records have other IDs on their way to end; "": there is none.
+func (c *revision) otherIDs(name, end string) string {
+	was, now, written := c.was.Roles[name], c.now.Roles[name], c.now.written(name)
+	meanings := []keys.Edit{keys.Cuts}
+	switch {
+	case now.Kind == KindTap:
+		meanings = append(meanings, keys.Locates, keys.Rereads)
+	case name == end:
+		meanings = nil
+	}
+	switch key := c.changed(name, meanings...); {
+	case !c.stays(name):
+		return "role " + written + " is new"
+	case key != "":
+		return "role " + written + " has another " + key
+	case was.Edges != now.Edges && (name == end || now.Keeps == ""):
+		return "role " + written + " has other edges"
+	case was.Records != now.Records && !now.AnyRecords && name != end:
+		return "role " + written + " has records: " + now.Records
+	}
+	return ""
+}

@@ -1,0 +1,82 @@
+package plan
+
+// The rules of Compare for roles with state.
+
+import (
+	"fmt"
+	"slices"
+
+	"weir/internal/base/keys"
+	"weir/internal/pipefile"
+)
+
+// holds reports whether a role of was has state on which later results depend.
+func (c *revision) holds(name string) bool {
+	switch c.was.Roles[name].Keeps {
+	case "":
+		return false
+	case KeepsPeriod:
+		return c.used(name) && slices.Contains(c.progress.InFlight, name)
+	case KeepsPending, KeepsFinal:
+		return c.used(name) && slices.Contains(c.progress.Pending, name)
+	}
+	return c.used(name)
+}
+
+// losesState refuses to drop state that a role of was holds, or to mix it with state of another meaning.
+func (c *revision) losesState(name string) string {
+	if !c.holds(name) {
+		return ""
+	}
+	was, now, written := c.was.Roles[name], c.now.Roles[name], c.was.written(name)
+	if c.stays(name) && now.Kind == was.Kind {
+		if key := c.changed(name, keys.Defines); key != "" && now.State != was.State {
+			return fmt.Sprintf("role %s has another %s, and its state was made with the old one: undo that edit", written, key)
+		}
+		return ""
+	}
+	for _, other := range c.names {
+		r := c.now.Roles[other]
+		if c.was.Pipeline == c.now.Pipeline && !c.stays(other) && r.Kind == was.Kind && r.State == was.State {
+			return fmt.Sprintf("role %s is now named %s, and would begin without the state that the earlier input has made: give it its old name",
+				written, c.now.written(other))
+		}
+	}
+	unemitted := was.Keeps != KeepsKeys && (was.Keeps != KeepsAll || slices.Contains(c.progress.Pending, name))
+	switch {
+	case !unemitted:
+		return ""
+	case !c.stays(written):
+		return fmt.Sprintf("role %s has gone, and the lines that it has not emitted yet would be lost: put it back", written)
+	case was.Kind == KindOperator:
+		return fmt.Sprintf("role %s no longer counts an endless input, and its open windows would be lost: undo that edit", written)
+	}
+	return fmt.Sprintf("role %s now keeps its state in another way, and the lines that it has not emitted yet would be lost: "+
+		"run the earlier file to its end first", written)
+}
+
+// replacesTotal refuses a role that would write the result of a part of the input over that of all.
+func (c *revision) replacesTotal(name string) string {
+	was, now, written := c.was.Roles[name], c.now.Roles[name], c.now.written(name)
+	upserts := now.Keeps == KeepsAll || now.Keeps == KeepsFinal
+	total := name + pipefile.TotalSuffix
+	wasTotal := now.Keeps == KeepsCounts && c.used(total) && slices.Contains([]Keeps{KeepsAll, KeepsFinal}, c.was.Roles[total].Keeps)
+	tap := c.resumingTap(name)
+	var edit string
+	switch {
+	case tap == "" || !upserts && !wasTotal:
+		return ""
+	case wasTotal:
+		edit = "now counts an endless input, and begins without its sums"
+	case !c.stays(name) || was.Kind != now.Kind:
+		edit = "is new"
+	case !c.used(name) || was.Keeps == KeepsAll || was.Keeps == now.Keeps:
+		return ""
+	case was.Keeps == KeepsPeriod || slices.Contains(c.progress.Emitted, name):
+		edit = "has not kept the lines of earlier runs"
+	default:
+		return ""
+	}
+	return fmt.Sprintf("role %s %s while role %s continues, so an upsert table would get the result of only a part of the input: undo that edit",
+		written, edit, tap)
+}

@@ -1,0 +1,249 @@
+package plan
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"weir/internal/pipefile"
+)
+
+// The files that the cases edit.
+const (
+	copying = `pipeline: p
+graph: in -> pick -> out
+roles:
+  in:   {tap: {glob: 'in/*.jsonl'}}
+  pick: {jq: 'select(.ok)'}
+  out:  {sink: {file: out.jsonl}}
+`
+	totalling = `pipeline: p
+graph: in -> pick -> count -> out
+roles:
+  in:    {tap: {glob: 'in/*.jsonl'}}
+  pick:  {jq: 'select(.ok)'}
+  count: {aggregate: {by: {user: .user}, into: {n: count}}}
+  out:   {sink: {sqlite: {file: o.db, table: t, columns: {user: json:user, n: json:n}, upsert: [user]}}}
+`
+	following = `pipeline: p
+graph: in -> once -> count -> out
+roles:
+  in:    {tap: {file: app.log, follow: true}}
+  once:  {dedupe: {key: .id, within: 1h, time: .time}}
+  count: {aggregate: {window: {size: 1m, time: .time, late: 5s}, into: {n: count}}}
+  out:   {sink: {file: out.jsonl}}
+`
+	routing = `pipeline: p
+graph: in -> kind -> rest; kind.bad -> out
+roles:
+  in:   {tap: {file: in.jsonl}}
+  kind: {route: {bad: '.bad'}}
+  rest: {sink: {file: rest.jsonl}}
+  out:  {sink: {file: out.jsonl}}
+`
+	exporting = `pipeline: p
+graph: in -> out
+roles:
+  in:  {tap: {postgres: {url: 'postgres://ann:one@db/shop', table: orders, cursor: [id]}}}
+  out: {sink: {file: out.jsonl}}
+`
+)
+
+// The ways in which the earlier run may have ended.
+type ending int
+
+const (
+	finished ending = iota
+	stopped         // by Ctrl-C, with all records acked
+	killed
+	unread // before it had a line
+)
+
+func (e ending) progress(b Basis) Progress {
+	all := slices.Collect(maps.Keys(b.Roles))
+	switch e {
+	case finished:
+		return Progress{Used: all, Emitted: all}
+	case stopped:
+		return Progress{Used: all, Pending: all}
+	case killed:
+		return Progress{Used: all, Pending: all, InFlight: all}
+	}
+	return Progress{}
+}
+
+func basisOf(t *testing.T, path, text string, way Way) Basis {
+	t.Helper()
+	f, err := pipefile.Parse(path, []byte(text), nil, Resolve)
+	if err != nil {
+		t.Fatalf("%v in\n%s", err, text)
+	}
+	b, ok := ParseBasis(New(f, way).Basis().Text())
+	if !ok {
+		t.Fatal("the basis cannot be read back")
+	}
+	return b
+}
+
+// edited replaces texts, given as pairs of old and new.
+func edited(t *testing.T, text string, pairs ...string) string {
+	t.Helper()
+	for pair := range slices.Chunk(pairs, 2) {
+		if !strings.Contains(text, pair[0]) {
+			t.Fatalf("the file lacks %q", pair[0])
+		}
+		text = strings.ReplaceAll(text, pair[0], pair[1])
+	}
+	return text
+}
+
+func TestCompare(t *testing.T) {
+	const noUpsert = ", upsert: [user]"
+	summing := strings.Replace(totalling, noUpsert, "", 1)
+	newSink := []string{"roles:", "roles:\n  also: {sink: {file: also.jsonl}}", "graph: ", "graph: in -> also; "}
+	renameTap := []string{"in -> ", "logs -> ", "  in: ", "  logs: "}
+	renameCount := []string{"> count", "> peruser", "  count:", "  peruser:"}
+	for _, c := range []struct {
+		name    string
+		file    string
+		ended   ending
+		edit    []string
+		refusal string // "": it continues
+		note    string // "": there is none
+	}{
+		{"nothing", following, killed, nil, "", ""},
+		{"tuning", copying, killed, []string{"(.ok)'", "(.ok)', nodes: 3, rate: 5/s"}, "", ""},
+		{"wider glob", totalling, finished, []string{"*.jsonl", "*.json*"}, "", ""},
+		{"wider glob after a kill", totalling, killed, []string{"*.jsonl", "*.json*"}, "role in has another tap.glob while records are in flight", ""},
+		{"same glob, spelled otherwise", totalling, killed, []string{"'in/", "'./in/"}, "", ""},
+		{"follow", copying, finished, []string{"jsonl'}", "jsonl', follow: true}"}, "", ""},
+		{"filter", totalling, finished, []string{".ok", ".good"}, "", "the new jq of role pick applies only to new input"},
+		{"filter after a kill", copying, killed, []string{".ok", ".good"}, "", "the new jq of role pick"},
+		{"route after a kill", routing, killed, []string{"'.bad'", "'.worse'"}, "role kind may now send a line another way", ""},
+		{"route", routing, stopped, []string{"'.bad'", "'.worse'"}, "", "the new route"},
+		{"new step after a kill", copying, killed, []string{"-> out", "-> more -> out", "roles:", "roles:\n  more: {jq: .}"}, "role more is new while", ""},
+		{"new sink", copying, finished, newSink, "", "role also gets only the results of new input"},
+		{"new sink after a kill", copying, killed, newSink, "", "role also gets only"},
+
+		{"aggregate", totalling, finished, []string{"n: count", "n: sum(.x)"}, "role count has another aggregate.into, and its state", ""},
+		{"aggregate without a line", totalling, unread, []string{"n: count", "n: sum(.x)"}, "", ""},
+		{"aggregate whose sums are emitted", summing, finished, []string{"n: count", "n: sum(.x)"}, "", "the new aggregate.into"},
+		{"aggregate whose sums wait", summing, stopped, []string{"n: count", "n: sum(.x)"}, "role count has another aggregate.into", ""},
+		{"renamed aggregate", totalling, finished, renameCount, "role count is now named peruser", ""},
+		{"renamed and changed aggregate", totalling, finished, append(renameCount, "n: count", "n: sum(.x)"), "role peruser is new while role in continues", ""},
+		{"renamed aggregate whose sums are emitted", summing, finished, renameCount, "", "warning: role peruser begins empty"},
+		{"removed aggregate whose sums wait", summing, stopped, []string{"-> count ", "", "  count:", "#"}, "role count has gone", ""},
+		{"upsert after a result", summing, finished, []string{"json:n}", "json:n}" + noUpsert}, "role count has not kept the lines of earlier runs", ""},
+		{"upsert before a result", summing, stopped, []string{"json:n}", "json:n}" + noUpsert}, "", "the new sink.sqlite.upsert"},
+
+		{"late", following, killed, []string{"late: 5s", "late: 9s, idle: 1m"}, "", "the new aggregate.window.idle"},
+		{"size", following, stopped, []string{"size: 1m", "size: 2m"}, "role count has another aggregate.window.size", ""},
+		{"same size, spelled otherwise", following, stopped, []string{"size: 1m", "size: 60s"}, "", "the new aggregate.window.size"},
+		{"window that no longer follows", following, stopped, []string{", follow: true", "", ", late: 5s", ""}, "its open windows would be lost", ""},
+		{"key of a dedupe", following, stopped, []string{"key: .id", "key: .n"}, "role once has another dedupe.key", ""},
+		{"renamed dedupe", following, stopped, []string{"once", "first"}, "role once is now named first", ""},
+		{"removed dedupe", following, stopped, []string{"-> once ", "", "  once:", "#"}, "", ""},
+		{"from", following, stopped, []string{"follow: true", "follow: true, from: end"}, "", "warning: role in has a position"},
+
+		{"renamed tap", copying, finished, renameTap, "role logs has taken the place of role in", ""},
+		{"renamed tap before a total", totalling, finished, append(renameTap, "*.jsonl", "*.json*"), "role count would have those lines twice", ""},
+		{"renamed tap before a dedupe", following, stopped, renameTap, "", ""},
+		{"another tap", copying, finished, append(renameTap, "'in/", "'other/"), "", ""},
+		{"renamed sink", copying, finished, []string{"> out", "> end", "  out:", "  end:"}, "role end has taken the place of role out", ""},
+		{"another file", copying, finished, []string{"out.jsonl", "new.jsonl"}, "", "role out gets only"},
+		{"format", copying, finished, []string{"out.jsonl", "out.jsonl, csv: true"}, "role out has another sink.csv", ""},
+		{"renamed pipeline that replaces its file", copying, finished, []string{": p\n", ": q\n"}, "", ""},
+		{"renamed pipeline that replaces its rows", totalling, finished, []string{": p\n", ": q\n"}, "", ""},
+		{"renamed pipeline that adds rows", summing, finished, []string{": p\n", ": q\n"}, "pipeline p is now named q", ""},
+		{"password", exporting, killed, []string{"ann:one", "bob:two", "shop", "shop?sslmode=disable"}, "", ""},
+		{"host", exporting, finished, []string{"@db", "@10.0.0.1"}, "role in has another tap.postgres.url", ""},
+		{"cursor", exporting, finished, []string{"[id]", "[at]"}, "role in has another tap.postgres.cursor", ""},
+		{"another table", exporting, finished, []string{"orders", "users", "[id]", "[at]"}, "", ""},
+		{"another host under another name", exporting, finished, append(renameTap, "@db", "@other"), "", ""},
+	} {
+		for _, way := range []Way{{Place: OneNode, DataDir: true}, {Place: Processes, DataDir: true}, {}} {
+			was := basisOf(t, "/here/p.yaml", c.file, way)
+			now := basisOf(t, "/moved/p.yaml", edited(t, c.file, c.edit...), way)
+			v := Compare(was, c.ended.progress(was), now)
+			notes := strings.Join(v.Notes, "\n")
+			if !strings.Contains(v.Refusal, c.refusal) || (v.Refusal == "") != (c.refusal == "") {
+				t.Errorf("%s, place %d: got the refusal %q, want %q", c.name, way.Place, v.Refusal, c.refusal)
+			}
+			if !strings.Contains(notes, c.note) || (notes == "") != (c.note == "") {
+				t.Errorf("%s, place %d: got the notes %q, want %q", c.name, way.Place, notes, c.note)
+			}
+			if v := Compare(was, unread.progress(was), now); v.Refusal != "" || len(v.Notes) > 0 {
+				t.Errorf("%s, place %d: without progress, got %q and %q", c.name, way.Place, v.Refusal, v.Notes)
+			}
+		}
+	}
+}
+
+// A tap loses its position when it is removed, so it cannot simply come back.
+func TestCompareRemembersRemovedTaps(t *testing.T) {
+	way := Way{Place: OneNode, DataDir: true}
+	both := basisOf(t, "p.yaml", edited(t, copying, "graph: ", "graph: more -> out; ", "roles:", "roles:\n  more: {tap: {file: more.txt}}"), way)
+	stored := both
+	for range 2 {
+		v := Compare(stored, finished.progress(stored), basisOf(t, "p.yaml", copying, way))
+		if v.Refusal != "" {
+			t.Fatal(v.Refusal)
+		}
+		stored = v.Basis
+	}
+	if v := Compare(stored, finished.progress(stored), both); !strings.HasPrefix(v.Refusal, "role more lost its position") {
+		t.Errorf("got the refusal %q, want one of role more", v.Refusal)
+	}
+}
+
+func TestBasisHasNoSecret(t *testing.T) {
+	t.Setenv("TOKEN", "hunter2")
+	text := edited(t, exporting, "ann:one", "ann:${TOKEN}", "{file: out.jsonl}", "{http: 'http://hooks/${TOKEN}'}")
+	run := basisOf(t, "p.yaml", text, Way{Place: OneNode}).Text()
+	standing := basisOf(t, "p.yaml", text, Way{}).Text()
+	if strings.Contains(run+standing, "hunter2") {
+		t.Errorf("the value of a variable is in %s or %s", run, standing)
+	}
+	t.Setenv("TOKEN", "other")
+	if other := basisOf(t, "p.yaml", text, Way{}).Text(); other != standing {
+		t.Errorf("on standing nodes, the basis depends on a variable:\n%s\n%s", standing, other)
+	}
+}
+
+func TestCheckOwn(t *testing.T) {
+	planOf := func(text string) *Plan {
+		f, err := pipefile.Parse("p.yaml", []byte(text), nil, Resolve)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return New(f, Way{DataDir: true})
+	}
+	logged := planOf(exporting).Pipeline()
+	logged.Basis = planOf(exporting).Basis().Text()
+	for _, c := range []struct{ role, old, new, want string }{
+		{"in", "ann:one", "ann:two", ""},
+		{"in", "[id]", "[at]", "role in has another tap.postgres.cursor"},
+		{"out", "[id]", "[at]", ""},
+		{"out", "out.jsonl", "out.jsonl, csv: true", "role out has another sink.csv"},
+	} {
+		err := planOf(edited(t, exporting, c.old, c.new)).CheckOwn(logged, c.role)
+		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			t.Errorf("role %s with %s: got %v, want %q", c.role, c.new, err, c.want)
+		}
+	}
+}
+
+// A Basis comes from a file or from the network, so Compare must end whatever it holds.
+func FuzzBasis(f *testing.F) {
+	const loop = `{"pipeline":"p","roles":{"a":{"kind":"tap","from":["b"],"inputs":["file:*]"]},"b":{"kind":"total","keeps":"all","from":["a","x"]}}}`
+	f.Add(loop, strings.ReplaceAll(loop, `"a"`, `"c"`))
+	f.Add(loop, strings.ReplaceAll(loop, "*]", "}{"))
+	f.Fuzz(func(t *testing.T, before, after string) {
+		was, _ := ParseBasis(before)
+		now, _ := ParseBasis(after)
+		if v := Compare(was, killed.progress(was), now); v.Refusal != "" && !strings.HasSuffix(v.Refusal, "--from-start") {
+			t.Errorf("the refusal %q has no remedy", v.Refusal)
+		}
+	})
+}

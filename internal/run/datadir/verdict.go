@@ -1,0 +1,124 @@
+package datadir
+
+// Whether a file can continue what earlier runs have left.
+
+import (
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"weir/internal/base/exit"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
+	"weir/node/api"
+)
+
+// Preview says whether a file can continue in the directory of `run` or `up`. It changes nothing, and needs no lock.
+func Preview(path string, f *pipefile.File, on plan.Machine) (plan.Verdict, error) {
+	d := &Dir{Path: path}
+	nodes := d.Nodes()
+	if len(nodes) == 0 {
+		return plan.Verdict{}, exit.Errorf(exit.Usage, "--data-dir %s: neither weir run nor weir up has run there", path)
+	}
+	way := plan.Way{Place: plan.Processes, Machine: on, DataDir: true}
+	if slices.Contains(nodes, RunNode) {
+		way.Place = plan.OneNode
+	}
+	d.plan = plan.New(f, way)
+	left, err := d.load()
+	if err != nil {
+		return plan.Verdict{}, err
+	}
+	return left.verdict(d.plan, unfinishedOf(d.plan)), nil
+}
+
+// load returns what the last run has left.
+func (d *Dir) load() (left unfinished, err error) {
+	text, err := os.ReadFile(d.unfinishedFile())
+	if err == nil {
+		err = json.Unmarshal(text, &left)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return left, exit.Errorf(exit.Disk, "--data-dir: read %s: %w", d.unfinishedFile(), err)
+	}
+	if left.Basis == nil && len(d.Nodes()) > 0 { // An earlier release has run here, and has not said how far each role has come.
+		left.Used = d.plan.Roles()
+		if !left.Open {
+			left.Emitted = left.Used
+		}
+	}
+	return left, nil
+}
+
+// verdict compares what a run has left with a run of p, which begins as ours. It is pure.
+func (u unfinished) verdict(p *plan.Plan, ours unfinished) plan.Verdict {
+	v := plan.Verdict{Basis: *ours.Basis}
+	why := u.hashesDiffer(ours)
+	if u.Basis != nil {
+		v = plan.Compare(*u.Basis, u.progress(), *ours.Basis)
+		why = ""
+	}
+	if why == "" {
+		why = u.doubles(p, ours)
+	}
+	if v.Refusal == "" && why != "" {
+		return plan.Verdict{Refusal: why + ", or start over with --from-start"}
+	}
+	return v
+}
+
+func (u unfinished) progress() plan.Progress {
+	progress := plan.Progress{Used: u.Used, Emitted: u.Emitted, InFlight: slices.Collect(maps.Keys(u.Ways))}
+	if u.Open {
+		progress.Pending = u.Used
+	}
+	return progress
+}
+
+// hashesDiffer stands in for plan.Compare where a release without a Basis has left the directory. It returns "" if the run can continue.
+func (u unfinished) hashesDiffer(ours unfinished) string {
+	differs := u.Flow != "" && u.Flow != ours.Flow
+	for end, way := range u.Ways {
+		differs = differs || ours.Ways[end] != "" && ours.Ways[end] != way
+	}
+	switch {
+	case u.Sums != "" && u.Sums != ours.Sums:
+		return "it has partial sums of an aggregate that this file lacks: run the earlier file to its end"
+	case differs:
+		return "it has ended with records in flight, which another graph or step would deliver twice: " +
+			"run the earlier file until it ends or you stop it with Ctrl-C"
+	}
+	return ""
+}
+
+// within returns those of the roles that are in the pipeline of the basis, if they were roles of the same pipeline.
+func (u unfinished) within(b plan.Basis, roles []string) []string {
+	return slices.DeleteFunc(slices.Clone(roles), func(name string) bool {
+		_, stays := b.Roles[name]
+		return !stays || u.Basis != nil && u.Basis.Pipeline != b.Pipeline
+	})
+}
+
+// reached returns the roles that have had lines, in earlier runs or in the one that has ended with this status.
+func reached(p *plan.Plan, earlier []string, st api.Status) []string {
+	roles := slices.Clone(earlier)
+	for _, e := range st.Edges {
+		if e.Pipeline == p.File().Pipeline.Name && e.DeliveriesTotal > 0 {
+			roles = append(roles, e.From, e.To)
+		}
+	}
+	slices.Sort(roles)
+	return slices.Compact(roles)
+}
+
+// relative returns a path as it is named from the folder of a pipeline file, if it is within that.
+func relative(folder, path string) string {
+	if rel, err := filepath.Rel(folder, path); err == nil && filepath.IsLocal(rel) {
+		return rel
+	}
+	return path
+}

@@ -1,0 +1,53 @@
+package admin
+
+import (
+	"slices"
+
+	"weir/consensus"
+	"weir/internal/plan"
+	"weir/topology"
+)
+
+// verdict says whether a pipeline gives a right result if it continues as p, and what the log should store as its basis then.
+// It refuses nothing unless both versions have a basis. It is pure.
+func verdict(s *consensus.State, old consensus.Pipeline, p topology.Pipeline) (v plan.Verdict, basis string) {
+	was, stored := plan.ParseBasis(old.Basis)
+	now, given := plan.ParseBasis(p.Basis)
+	switch {
+	case !given:
+		return v, ""
+	case !stored || !s.GoesOn(old):
+		return v, now.Text()
+	}
+	v = plan.Compare(was, progressOf(old, was), now)
+	return v, v.Basis.Text()
+}
+
+// progressOf returns what the log shows of the progress of a pipeline. No record counts as in flight, since edges that end stay open
+// until their records are acked.
+func progressOf(p consensus.Pipeline, basis plan.Basis) (progress plan.Progress) {
+	claimed, read := make(map[string]bool), make(map[string]bool)
+	for _, c := range p.Claims {
+		claimed[c.Role] = true
+		read[c.Role] = read[c.Role] || c.Next > 0 || len(c.Position) > 0 || len(c.Ledger) > 0
+	}
+	for _, shard := range p.Shards {
+		claimed[shard.Role] = true
+	}
+	hadInput := false
+	for name, r := range basis.Roles {
+		hadInput = hadInput || r.Kind == plan.KindTap && (read[name] || len(r.Inputs) == 0) // The log knows nothing of the second sort.
+	}
+	p.Failed = nil
+	progress.Pending = p.Unfinished()
+	for name, r := range basis.Roles {
+		switch {
+		case !hadInput, len(p.Claims)+len(p.Opened) == 0, r.Kind == plan.KindTap && !read[name], r.Kind.HasState() && !claimed[name]:
+			continue
+		case !slices.Contains(progress.Pending, name):
+			progress.Emitted = append(progress.Emitted, name)
+		}
+		progress.Used = append(progress.Used, name)
+	}
+	return progress
+}
