@@ -389,3 +389,35 @@ func TestReviseMergeTwice(t *testing.T) {
 		}
 	}
 }
+
+// Releases before 0.5.0 drop the Basis, so it must decide nothing on which all nodes agree.
+func TestBasisIsNoPartOfAVersion(t *testing.T) {
+	bare := pipelineOf(t, "tap -> sink", tapAndSink)
+	with := func(p topology.Pipeline, basis string) topology.Pipeline {
+		p.Basis = basis
+		return p
+	}
+	other := pipelineOf(t, "tap -> work -> sink", tapAndSink)
+	s, _ := do(t, new(State), Create(bare))
+	hash := s.Hash()
+	for _, step := range []struct {
+		name    string
+		command Command
+		want    string
+	}{
+		{"a node starts with another file", Create(with(other, "x")), ""},
+		{"a node starts with the same file", Create(with(bare, "a")), "a"},
+		{"a later node does", Create(with(bare, "b")), "a"},
+		{"the file is applied", Apply(with(bare, "c"), 1), "c"},
+		{"an older program applies it", Apply(bare, 1), "c"},
+	} {
+		s, _ = do(t, s, step.command)
+		if p, _ := s.Pipeline("p"); p.Basis != step.want || p.Version != 1 || s.Hash() != hash {
+			t.Errorf("%s: got basis %q, version %d and hash %s, want %q, 1 and %s", step.name, p.Basis, p.Version, s.Hash(), step.want, hash)
+		}
+	}
+	s, _ = do(t, s, Apply(other, 1))
+	if p, _ := s.Pipeline("p"); p.Basis != "" {
+		t.Errorf("an older program has changed the pipeline, and the basis %q stays", p.Basis)
+	}
+}

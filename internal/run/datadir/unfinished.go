@@ -155,11 +155,11 @@ func mayHaveLines(s connector.SinkTraits) bool {
 	return err == nil && info.Size() > 0
 }
 
-// mayGrow reports whether the records of a file keep their IDs when lines are appended. Its last block would not, nor would the records
-// of later files of a glob.
+// mayGrow reports whether the records of a file keep their IDs when lines are appended. Its last block or event would not, nor would
+// the records of later files of a glob.
 func mayGrow(f *pipefile.File, path string) bool {
 	for _, role := range f.Roles {
-		if kinds.OfTap(role.Tap).File == path && role.Records == "line" {
+		if kinds.OfTap(role.Tap).File == path && role.Records == "line" && role.Tap.Events == nil {
 			return true
 		}
 	}

@@ -1,0 +1,74 @@
+package plan
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"weir/internal/base/keys"
+	"weir/internal/pipefile"
+)
+
+// editRows are the rows of the manual's table of edits.
+var editRows = []struct {
+	edit    keys.Edit
+	verdict string
+}{
+	{keys.Tunes, "It continues. No result depends on the key."},
+	{keys.Computes, "It continues, and the edit applies to new input."},
+	{keys.Locates, "It continues. A tap reads what it has not read yet, and a sink writes new results to the new place. " +
+		"A tap's key cannot change while records are in flight."},
+	{keys.Cuts, "It continues, unless records are in flight."},
+	{keys.Begins, "It continues with a warning, since a tap that has a position ignores the key."},
+	{keys.Rereads, "It is refused if a role downstream would get the old input twice."},
+	{keys.Defines, "It is refused while the role has state."},
+	{keys.Formats, "It is refused if the sink has written to the same place."},
+}
+
+// Each key declares what a change of it means, and the manual lists it there.
+func TestEditsInManual(t *testing.T) {
+	edits := pipefile.Edits()
+	listed := map[keys.Edit][]string{keys.Groups: nil}
+	for _, row := range editRows {
+		listed[row.edit] = nil
+	}
+	for _, path := range slices.Sorted(maps.Keys(edits)) {
+		edit := edits[path]
+		if _, known := listed[edit]; !known {
+			t.Errorf("the key %s does not declare what a change of it means: it has %q", path, edit)
+		}
+		if parent := path[:max(strings.LastIndex(path, "."), 0)]; edits[parent] != edit && !strings.HasPrefix(path, "tests.") {
+			name := "`" + strings.NewReplacer("roles.*.", "", "*.", "").Replace(path) + "`"
+			if edits["roles.*."+path] != "" {
+				name += " of the file"
+			}
+			listed[edit] = append(listed[edit], name)
+		}
+	}
+	table := "<!-- edits -->\n| after a change of | the pipeline |\n|---|---|\n"
+	for _, row := range editRows {
+		slices.Sort(listed[row.edit])
+		table += fmt.Sprintf("| %s | %s |\n", strings.Join(listed[row.edit], ", "), row.verdict)
+	}
+	const path = "../../docs/tasks/change.md"
+	page, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	marked := regexp.MustCompile(`(?s)<!-- edits -->.*?<!-- end -->`)
+	switch want := marked.ReplaceAllLiteralString(string(page), table+"<!-- end -->"); {
+	case !marked.Match(page):
+		t.Errorf("%s lacks the lines <!-- edits --> and <!-- end -->", path)
+	case want == string(page):
+	case !*update:
+		t.Errorf("%s has other edits than the keys declare: run this test with -update", path)
+	default:
+		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
