@@ -14,7 +14,7 @@ const openedMax = rosterMax
 // Opening is a file that a sink emptied when it opened it for the first time. After a restart the sink appends to the file.
 type Opening struct {
 	File uint64 `json:"file"` // a hash of role and path
-	By   uint64 `json:"by"`   // a random number, by which a sink recognizes its own Opening
+	By   uint64 `json:"by"`   // a hash of role and relative path; up to 0.4.0 a random number
 }
 
 // OpenedBy returns By of the Opening of a file, and whether there is one.

@@ -25,6 +25,7 @@ type Abilities struct {
 	Comparer stream.Comparer        // It can tell that an input was replaced, without being opened twice.
 	Rereads  stream.RereadTap       // A finished partition may get more input.
 	Lags     stream.LagTap          // It knows how far behind it is.
+	Heir     Heir                   // It continues what its role has read under another name. The tap has a method that returns it.
 
 	// Conform tells a shared tap, before it names its partitions, which ones the log has for its role, and whether a release before 0.4.0
 	// serves that role too.
@@ -64,6 +65,9 @@ func AbilitiesOf(tap stream.Tap) Abilities {
 	can.Lags, _ = tap.(stream.LagTap)
 	if t, ok := tap.(interface{ Conform([]string, bool) }); ok && can.Shared {
 		can.Conform = t.Conform
+	}
+	if t, ok := tap.(interface{ Heir() Heir }); ok {
+		can.Heir = t.Heir()
 	}
 	if t, ok := tap.(interface{ Waits() string }); ok {
 		can.Waits = t.Waits

@@ -76,6 +76,8 @@ func decide(s situation) action {
 		return doClaim
 	case s.can.Shared && !s.known:
 		return doAnnounce
+	case part.former && s.known && c.Holder != s.self.ID && serves(s.state, c): // Another node of the role ends it.
+		return doNothing
 	case ours, s.can.Shared, succeeded: // A newer claim is on its way, or the leader decides, or a later start of this node reads.
 		return doNothing
 	}
@@ -86,6 +88,12 @@ func decide(s situation) action {
 func current(s *consensus.State, self topology.Node) bool {
 	logged, _ := s.Node(self.ID)
 	return logged.Boot == self.Boot
+}
+
+// serves reports whether the holder of a claim has not started again or left since.
+func serves(s *consensus.State, c consensus.Claim) bool {
+	holder, admitted := s.Node(c.Holder)
+	return admitted && holder.Boot == c.Boot
 }
 
 func admitted(s *consensus.State, id topology.NodeID) bool {

@@ -24,7 +24,7 @@ func (t *tapRunner) inheritLocked(p consensus.Pipeline) {
 				}
 			}
 		}
-		if name != part.name && part.run == nil {
+		if name != part.name && part.run == nil && !part.former {
 			rr.partitions[i] = &partition{name: name, here: part.here, past: part.past}
 		}
 	}

@@ -11,10 +11,12 @@ import (
 	"weir/topology"
 )
 
-// partition is a partition of a tap on this node. The role's mu guards all fields but the names, lowWater, lag and aside.
+// partition is a partition of a tap on this node. The role's mu guards all fields but the names, former, lowWater, lag and aside.
 type partition struct {
 	name string // in the log; it begins with the owner's name if the tap is not shared
 	here string // in the tap
+
+	former bool // The role has read it before an edit, and it only remains to end its generation.
 
 	run  *sourceRun         // nil: it is not read here
 	past stream.SourceStats // of earlier sources
@@ -61,6 +63,7 @@ type sourceRun struct {
 	alone  bool           // no leader has confirmed the claim, so its position may be old
 
 	// The goroutine that reads sets these.
+	former bool          // the generation is of a connector.KinFormer
 	acked  wire.LowWater // how far the generation is acked
 	ledger []byte        // for the log; empty: it has the newest
 	done   bool          // the partition is read to its end, and acked

@@ -72,12 +72,19 @@ func (t *tapRunner) read(run *sourceRun) error {
 			}
 		}
 	}
-	tap, err := t.tapFor(run, from.Position != nil)
+	tap, err := t.tapAt(run, from)
 	if err = cmp.Or(context.Cause(run.ctx), err); err != nil {
 		return err // if the claim was lost meanwhile, another node may have the partition open
 	}
+	if tap == nil {
+		return t.settle(run, from)
+	}
 	guard := t.guard(run)
-	if err = t.open(run, tap, &cfg); errors.Is(err, stream.ErrReset) && (cfg.Position != nil || rr.can.Rereads != nil) {
+	err = t.open(run, tap, &cfg)
+	if run.former && errors.Is(err, stream.ErrReset) {
+		return t.settle(run, from)
+	}
+	if errors.Is(err, stream.ErrReset) && (cfg.Position != nil || rr.can.Rereads != nil) {
 		if gen := t.generation(); gen != c.Gen {
 			return t.renew(run, gen, err)
 		}
@@ -113,6 +120,9 @@ func (t *tapRunner) read(run *sourceRun) error {
 	err = errors.Join(s.Run(run.ctx, reading), cfg.Reader.Close())
 	if reader.Files != nil {
 		run.open = reader.Files.Counted(run.acked.Position)
+	}
+	if run.former {
+		return t.concludeFormer(run, reader.Ledger, err)
 	}
 	if err = t.conclude(run, reader.Ledger, from.Position != nil, err); errors.Is(err, stream.ErrReset) && !rr.can.ReadsOnce {
 		return t.renew(run, t.generation(), err)

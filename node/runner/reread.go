@@ -74,6 +74,9 @@ func (t *tapRunner) lookAgain(run *sourceRun) (err error) {
 			return err
 		}
 	}
+	if ledger, err = t.succeed(run, ledger); err != nil {
+		return err
+	}
 	err = t.finish(run, ledger, true)
 	if run.done && !t.rr.can.Shared && t.input(run.part).Files == 0 {
 		t.rr.Log.Warn("the input of an earlier run is gone, and there is no other", "role", t.rr.key.Role, "input", run.part.here)

@@ -7,8 +7,6 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"github.com/zeebo/xxh3"
-
 	"weir/consensus"
 	"weir/internal/base/field"
 	"weir/stream"
@@ -61,7 +59,7 @@ func (in sinkInput) Close() error { return in.rr.cfg.Sink.Close() }
 // after the sink has begun, and before it takes a record. So a sink that is killed at any moment neither keeps the output of another
 // run nor loses any of this one.
 //
-// The log knows a file by role and path, since a node without a data dir has another name after a restart. Files with the same path on
+// The log knows a file by role and path, also relative to the pipeline file, since a node without a data dir has another name after a restart. Files with the same path on
 // two machines count as one, and the later one may not be emptied. A path with {node} in it avoids that.
 func (in sinkInput) openFile(sink stream.FileSink) error {
 	rr := in.rr
@@ -69,12 +67,12 @@ func (in sinkInput) openFile(sink stream.FileSink) error {
 	if err != nil {
 		return fmt.Errorf("find the file of role %s: %w", rr.key.Role, err)
 	}
-	ours := consensus.Opening{File: xxh3.HashString(rr.key.Role + " " + path), By: newGeneration()}
+	file := output{rr.key.Role, path, rr.cfg.Dir}
 	var opened bool
 	var refused error
 	decided := func(s *consensus.State) bool {
 		p, _ := s.Pipeline(rr.key.Pipeline)
-		if _, opened = p.OpenedBy(ours.File); !opened {
+		if opened = file.opened(p); !opened {
 			refused = p.MayOpen()
 		}
 		return opened || refused != nil
@@ -103,6 +101,29 @@ func (in sinkInput) openFile(sink stream.FileSink) error {
 	if err != nil {
 		return err
 	}
-	err = rr.Consensus.ProposeUntil(rr.ctx, consensus.Open(rr.key.Pipeline, ours), decided)
+	if !opened {
+		return in.noteOpening(file)
+	}
+	rr.group.Go(func() { _ = in.noteOpening(file) }) // ended by rr.ctx; a sink that continues waits for no leader
+	return nil
+}
+
+// noteOpening tells the log what it lacks of a file that the sink has begun.
+func (in sinkInput) noteOpening(file output) error {
+	rr := in.rr
+	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
+	ours, lacks := file.opening(p)
+	if !lacks {
+		return nil
+	}
+	var refused error
+	err := rr.Consensus.ProposeUntil(rr.ctx, consensus.Open(rr.key.Pipeline, ours), func(s *consensus.State) bool {
+		p, _ := s.Pipeline(rr.key.Pipeline)
+		_, noted := p.OpenedBy(ours.File)
+		if !noted {
+			refused = p.MayOpen()
+		}
+		return noted || refused != nil
+	})
 	return errors.Join(err, refused)
 }

@@ -12,6 +12,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/base/wait"
+	"weir/internal/connector"
 	"weir/stream"
 	"weir/topology"
 )
@@ -53,6 +54,8 @@ var (
 type tapRunner struct {
 	rr   *roleRun
 	kept bool // the partitions are those of the log
+
+	succeeded bool // no former partition is unfinished
 
 	group   sync.WaitGroup
 	ended   chan *sourceRun
@@ -246,12 +249,19 @@ func (t *tapRunner) follow(ctx context.Context) {
 	rr.mu.Lock()
 	t.adoptLocked(p)
 	t.inheritLocked(p)
+	waits := t.addFormerLocked(s, p)
 	for _, part := range rr.partitions {
+		if waits && !part.former && part.run == nil {
+			continue
+		}
 		c, known := t.claim(p, part)
 		t.reviewLocked(s, p, part, c, known)
 		now := situation{
 			self: rr.Self, state: s, can: rr.can, part: part, input: t.input(part),
 			claim: c, whole: rr.state != nil, known: known, alone: alone, stopped: rr.reading.Err() != nil,
+		}
+		if part.former {
+			now.can = connector.Abilities{Shared: c.Shared}
 		}
 		if c, wanted := t.stepLocked(ctx, now); wanted {
 			want = append(want, c)
@@ -347,7 +357,8 @@ func (t *tapRunner) claim(p consensus.Pipeline, part *partition) (c consensus.Cl
 		return c, true
 	}
 	gen := cmp.Or(t.rr.cfg.Generation, t.rr.generation(p))
-	return consensus.Claim{Role: t.rr.key.Role, Partition: part.name, Shared: t.rr.can.Shared, Gen: gen, All: t.rr.can.Keeper != nil}, false
+	all := t.rr.can.Keeper != nil && len(t.formers(p)) == 0 // The log would take a former partition for a rival's.
+	return consensus.Claim{Role: t.rr.key.Role, Partition: part.name, Shared: t.rr.can.Shared, Gen: gen, All: all}, false
 }
 
 // lapsed reports whether another node may have the shared partitions by now.

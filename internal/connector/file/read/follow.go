@@ -38,7 +38,7 @@ func FollowFile(path string, cfg text.Config, fromEnd bool) (stream.Tap, error) 
 	return t, nil
 }
 
-// followTap reads the lines of one name. Their numbers do not depend on timing, so a position is all that it stores.
+// followTap reads the lines of one name. Their numbers do not depend on timing, so a generation lasts across restarts.
 type followTap struct {
 	text.Scope
 	cfg     text.Config
@@ -117,4 +117,50 @@ func (t *followTap) Again(ctx context.Context, partition string, first stream.Po
 		}
 	}
 	return text.NewReader(t.cfg, src, t.lineRule(), 0), nil
+}
+
+// Beyond implements stream.RereadTap. The ledger is a book, which has a place from another generation or from another tap of the role.
+func (t *followTap) Beyond(ledger []byte) stream.Tap { return followBeyond{t, parseBook(ledger)} }
+
+// Unread implements stream.RereadTap. It is the reader that waits for lines.
+func (t *followTap) Unread(context.Context, string, []byte) (bool, error) { return true, nil }
+
+// Input implements stream.RereadTap. The tap counts no files.
+func (t *followTap) Input(string) stream.Input { return stream.Input{} }
+
+// Ledger implements stream.RereadTap.
+func (t *followTap) Ledger(_ context.Context, _ string, ledger []byte, at stream.Position) ([]byte, error) {
+	mark, err := parseBookmark(string(at))
+	if err != nil {
+		return ledger, nil // Nothing is acked.
+	}
+	return book{kind: ledgerBehind, entries: map[string]string{keyOnly: string(mark.append(nil))}}.ledger(), nil
+}
+
+// followBeyond is a followTap whose generations begin at the bookmark of a book.
+type followBeyond struct {
+	*followTap
+	book book
+}
+
+func (t followBeyond) Open(ctx context.Context, partition string, at stream.Position) (stream.Reader, error) {
+	if len(at) > 0 || t.book.kind != ledgerBehind {
+		return t.followTap.Open(ctx, partition, at)
+	}
+	from, _ := parseBookmark(t.book.entries[keyOnly]) // Without one, all is read.
+	from.how = t.lineRule().How("follow")
+	from.name = skippedName
+	r, err := t.skipTo(ctx, partition, from.place.append(nil))
+	if errors.Is(err, stream.ErrReset) { // That file is gone.
+		return t.followTap.Open(ctx, partition, nil)
+	}
+	return r, err
+}
+
+// Lag implements stream.LagTap. Until something of a generation is acked, the book has the position.
+func (t followBeyond) Lag(ctx context.Context, partition string, acked stream.Position) (stream.Lag, error) {
+	if len(acked) == 0 && t.book.kind == ledgerBehind {
+		acked = stream.Position(t.book.entries[keyOnly])
+	}
+	return t.followTap.Lag(ctx, partition, acked)
 }
