@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/internal/base/platform"
+	"weir/internal/plan"
 	"weir/internal/run"
 	"weir/internal/run/datadir"
 	"weir/internal/run/supervisor"
@@ -113,8 +114,11 @@ func (s *Session) SayInterrupt(ctx context.Context) (stop func() bool) {
 
 // InProcesses runs the pipeline with a process for each node. at says how these are started.
 func (s *Session) InProcesses(ctx context.Context, at run.Processes) error {
-	at.Nodes, at.Secret, at.Socket, at.DataDir, at.Task = s.Nodes, hex.EncodeToString(s.secret), s.Socket, s.DataDir, s.Job
-	if err := s.Dir.Revise(func() error { return s.reviseProcesses(ctx, at) }); err != nil {
+	at.Nodes = s.withFormerVoters()
+	at.Secret = hex.EncodeToString(s.secret)
+	at.Socket, at.DataDir = s.Socket, s.DataDir
+	at.Task = s.Job
+	if err := s.Dir.Revise(func() error { return s.reviseProcesses(ctx, s.voterFirst(at)) }); err != nil {
 		return err
 	}
 	s.Began = time.Now()
@@ -122,6 +126,27 @@ func (s *Session) InProcesses(ctx context.Context, at run.Processes) error {
 	_ = run.Run(ctx, run.Config{Plan: s.Plan, Look: look}, &at) // The outcome has the error.
 	s.nodeCount = min(s.nodeCount, at.Outcome.Started)
 	return s.conclude(at.Outcome)
+}
+
+// withFormerVoters returns the nodes of the file, and the voters of earlier runs that an edit has taken out of it. These run without a
+// role, since the others may have no quorum without them.
+func (s *Session) withFormerVoters() []plan.Node {
+	nodes := slices.Clone(s.Nodes)
+	for _, id := range s.Dir.Nodes() {
+		if !slices.ContainsFunc(s.Nodes, func(n plan.Node) bool { return n.ID == id }) && s.Dir.Votes(id) {
+			nodes = append(nodes, plan.Node{ID: id})
+		}
+	}
+	return nodes
+}
+
+// voterFirst has the nodes join a voter of the earlier runs. A node that an edit has added would make a cluster of its own.
+func (s *Session) voterFirst(at run.Processes) run.Processes {
+	if i := slices.IndexFunc(at.Nodes, func(n plan.Node) bool { return s.Dir.Votes(n.ID) }); i > 0 {
+		at.Nodes = slices.Clone(at.Nodes)
+		at.Nodes[0], at.Nodes[i] = at.Nodes[i], at.Nodes[0]
+	}
+	return at
 }
 
 // OnCluster runs the pipeline on other machines, as far as its roles can travel. cfg is as for Here.
