@@ -13,6 +13,9 @@ import (
 // share, and the last has the rest. So the records that a sink has of a root add up to 0 only if none is missing, and if they fit together
 // as the outputs of one attempt do.
 
+// withheld is added to a share that must not complete a result. No number of them adds up to 0.
+const withheld = 1
+
 // originOf returns the origin of a root whose body has this hash.
 func originOf(sum uint64) uint32 { return max(uint32(sum), 1) }
 
@@ -35,7 +38,7 @@ func (s *shares) next(path uint64, body []byte) wire.Lineage {
 }
 
 // withhold gives a share to nobody. It stands for dead letters, of which a sink cannot know whether they are stored.
-func (s *shares) withhold() { s.given++ }
+func (s *shares) withhold() { s.given -= withheld }
 
 // rest returns the lineage of the last output.
 func (s *shares) rest() wire.Lineage {
@@ -93,7 +96,7 @@ func mergedLineage(parts []part) (l wire.Lineage) {
 		case other.Origin != l.Origin:
 			return wire.Lineage{}
 		case other.Share != l.Share:
-			l.Share = 1
+			l.Share = withheld
 		}
 	}
 	return l

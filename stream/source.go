@@ -245,6 +245,7 @@ func (s *Source) read(ctx, reading context.Context) error {
 			sl, used = s.cfg.Budget.slabs.get(rootsPerSlab, s, seq), 0
 		}
 		it.rec.Seq, it.rec.Key, it.rec.Body, it.rec.Header = seq, out.Key, out.Body, out.Header
+		it.rec.Lineage.Origin = originOf(sum)
 		it.port, it.t, it.at = out.Port, &sl.trees[used], place{}
 		if gathered {
 			it.at = place{of: rootTrail, root: true, none: gone, tombstone: tombstoneNothing, last: true}

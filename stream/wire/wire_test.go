@@ -35,6 +35,9 @@ func genRecord(t *rapid.T) Record {
 	if rapid.Bool().Draw(t, "headed") {
 		r.Header = map[string]string{rapid.String().Draw(t, "k"): rapid.String().Draw(t, "v"), "x": ""}
 	}
+	if origin := rapid.Uint32Max(3).Draw(t, "origin"); origin != 0 {
+		r.Lineage = Lineage{origin, rapid.Uint32Max(1).Draw(t, "way"), rapid.Uint64Max(1).Draw(t, "share")}
+	}
 	return r
 }
 
@@ -74,6 +77,22 @@ func TestBatchRoundTrip(t *testing.T) {
 			if d := cmp.Diff(want[i], got); d != "" {
 				t.Fatalf("record %d (-want +got):\n%s", i, d)
 			}
+		}
+	})
+}
+
+// An older node gets the bytes that it would have written itself.
+func TestWithoutLineage(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		r := genRecord(t)
+		delete(r.Header, "x") // Several headers have no fixed order.
+		with := new(Coder).Append(make([]byte, BatchPrefix), &r)
+		r.Lineage = Lineage{}
+		want := new(Coder).Append(make([]byte, BatchPrefix), &r)
+		FinishBatch(with, 7, 1, true)
+		FinishBatch(want, 7, 1, true)
+		if got, err := WithoutLineage(with); err != nil || string(got) != string(want) {
+			t.Fatalf("got %x, %v; want %x", got, err, want)
 		}
 	})
 }
@@ -153,6 +172,7 @@ func TestLengthsBeforeAllocation(t *testing.T) {
 func FuzzDecode(f *testing.F) {
 	var c Coder
 	r := Record{Source: 1, Seq: 3, Attempt: 2, Key: []byte("k"), Header: map[string]string{"a": "b"}, Body: []byte("body")}
+	r.Lineage = Lineage{1, 2, 3}
 	b := c.Append(make([]byte, BatchPrefix), &r)
 	FinishBatch(b, 0, 1, false)
 	f.Add(b[HeaderBytes:])
