@@ -21,7 +21,7 @@ Ctrl-C stops the waiting, not the removal. Output and dead letters are kept. A r
 not ended loses the lines that its program has not yet processed. Jobs that are scheduled or wait for a worker are dropped.
 
 The read positions of the taps are deleted too, so the pipeline starts from the beginning if you apply it again.
-Starting a node with the pipeline's file creates the pipeline again.`,
+Starting a node with the pipeline's file creates the pipeline again. To replace its files too, use weir apply --from-start.`,
 		Example:           "  weir remove enrich",
 		Args:              takes(1, 1, "a pipeline, not %d arguments"),
 		ValidArgsFunction: completeNames(pipelineNames),
@@ -32,24 +32,8 @@ Starting a node with the pipeline's file creates the pipeline again.`,
 		if err != nil {
 			return err
 		}
-		ctx, cancel := context.WithCancel(cmd.Context())
-		defer cancel()
-		status := statusToTheEnd(ctx, at)
-		var r api.Removed
-		if err := call(cmd.Context(), at, api.Path("DELETE /v1/pipelines/%s", args[0]), nil, &r); err != nil {
-			return err
-		}
-		con := terminal.NewConsole(cmd.ErrOrStderr())
-		if r.Partitions > 0 {
-			con.Line(fmt.Sprintf("weir: how far %s is read will be forgotten", plural(uint64(r.Partitions), "input")))
-		}
-		if r.Jobs > 0 {
-			con.Line(fmt.Sprintf("weir: %s will be dropped", plural(uint64(r.Jobs), "waiting job")))
-		}
-		for _, role := range r.Lose {
-			con.Line(fmt.Sprintf("weir: role %s loses the lines and state that it has stored", role))
-		}
-		if err := awaitRemoved(cmd.Context(), con, status, r.Name); err != nil {
+		r, err := remove(cmd, at, args[0])
+		if err != nil {
 			return err
 		}
 		text := r.Name + " is removed"
@@ -59,6 +43,28 @@ Starting a node with the pipeline's file creates the pipeline again.`,
 		return printf(cmd, "%s\n", text)
 	})
 	return cmd
+}
+
+// remove removes a pipeline, says what is lost with it, and waits for its end.
+func remove(cmd *cobra.Command, at, name string) (api.Removed, error) {
+	ctx, cancel := context.WithCancel(cmd.Context())
+	defer cancel()
+	status := statusToTheEnd(ctx, at)
+	var r api.Removed
+	if err := call(cmd.Context(), at, api.Path("DELETE /v1/pipelines/%s", name), nil, &r); err != nil {
+		return r, err
+	}
+	con := terminal.NewConsole(cmd.ErrOrStderr())
+	if r.Partitions > 0 {
+		con.Line(fmt.Sprintf("weir: how far %s is read will be forgotten", plural(uint64(r.Partitions), "input")))
+	}
+	if r.Jobs > 0 {
+		con.Line(fmt.Sprintf("weir: %s will be dropped", plural(uint64(r.Jobs), "waiting job")))
+	}
+	for _, role := range r.Lose {
+		con.Line(fmt.Sprintf("weir: role %s loses the lines and state that it has stored", role))
+	}
+	return r, awaitRemoved(cmd.Context(), con, status, r.Name)
 }
 
 // statusToTheEnd returns a function that gets a node's status. After the node's end it gives the last one, once. The nodes of weir run

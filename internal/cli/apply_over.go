@@ -1,0 +1,58 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"weir/internal/base/terminal"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
+	"weir/node/api"
+)
+
+// startOver is what --from-start does before apply creates the pipeline: it removes the pipeline, has the nodes forget their files
+// and offsets, and drops the dead letters.
+func startOver(cmd *cobra.Command, addr string, f *pipefile.File) error {
+	ctx, name, p := cmd.Context(), f.Pipeline.Name, plan.New(f, plan.Way{})
+	say := func(sentence string) { fmt.Fprintln(cmd.ErrOrStderr(), "weir:", terminal.Printable(sentence)) }
+	at, err := nodeAt(ctx, addr)
+	if err != nil {
+		return err
+	}
+	var forgotten struct{ Said []string }
+	forget := func(check bool) error {
+		ends := slices.DeleteFunc(p.Roles(), func(role string) bool { return p.Kind(role) != plan.KindTap && p.Kind(role) != plan.KindSink })
+		body := struct {
+			Roles []string `json:"roles"`
+			Check bool     `json:"check"`
+		}{ends, check}
+		return api.Do(ctx, at, api.Path("POST /v1/pipelines/%s/forget", name), body, &forgotten)
+	}
+	if err := forget(true); err != nil {
+		return lacking(err, "start over")
+	}
+	st, err := api.Get(ctx, at)
+	if err == nil && pipelineOf(st, name).State != "" {
+		_, err = remove(cmd, at, name)
+	}
+	if err != nil {
+		return err
+	}
+	var dropped api.Dropped
+	if err = forget(false); err == nil {
+		err = api.Do(ctx, at, "DELETE /v1/dead"+pickQuery(api.Pick{Name: name}), nil, &dropped)
+	}
+	for _, sentence := range slices.Concat(forgotten.Said, p.Stays()) {
+		say(sentence)
+	}
+	if err != nil {
+		return fmt.Errorf("%w; pipeline %s is removed: when that is mended, apply it with --from-start again", err, name)
+	}
+	if dropped.Letters > 0 {
+		say(fmt.Sprintf("the dead letters of earlier runs are dropped, %d in all, since their lines are read again", dropped.Letters))
+	}
+	tellSilent(cmd.ErrOrStderr(), dropped.Silent, "dead letters that are kept there are not dropped, and must not be replayed")
+	return nil
+}
